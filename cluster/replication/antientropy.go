@@ -7,35 +7,48 @@ import (
 	"time"
 )
 
+// Anti-entropy finds differences that version vectors cannot show, such as a record lost to a damaged disk. Node a
+// compares its store with that of node b like this:
+//
+//	a -> b  frameCompare     which records to include; both now build a Merkle tree of them
+//	b -> a  frameSums        the hashes of the top level
+//
+// Then, for each tree node whose hashes differ:
+//
+//	a -> b  frameSums        the hashes of its leaves
+//	b -> a  frameLeaf        b's records, for each leaf that differs
+//	b -> a  frameCompareEnd  there are no more such leaves
+//	a -> b  frameLeaf        a's records of the same leaves
+
 // Limits of an anti-entropy comparison. Its Merkle tree splits the key space into 256 nodes of 256 leaves each.
 const (
 	sumNodes     = 256
 	sumLeaves    = sumNodes * sumNodes
-	sumAhead     = 5 * 60 // skip records expiring within this many seconds, so expiry causes no diff
-	maxLeaves    = 64     // leaves exchanged in one comparison; the next one follows soon
-	compareLife  = 2 * time.Minute
+	sumAhead     = 5 * 60           // records that expire within this many seconds are not compared
+	maxLeaves    = 64               // exchanged leaves after which a comparison ends
+	compareLife  = 2 * time.Minute  // longest time for which a peer's comparison is served
 	comparePiece = 4096             // records examined in one step
 	comparePause = time.Millisecond // between two steps, to limit the CPU share of a comparison
 	maxLeaf      = 100_000          // records sent for one leaf
-	compareWait  = 10 * time.Second
+	compareWait  = 10 * time.Second // a comparison is abandoned if the peer is silent for this long
 )
 
 // sums is the Merkle tree of one anti-entropy comparison. Each leaf is the sum of the keyed hashes of the records in
 // its key range. It includes the records that both version vectors covered when the comparison began and that do not
 // expire soon.
 //
-// Exception: if both vectors have the same entry for an origin (writer), unchanged since the last comparison, all its
-// records are included, even those numbered above the entry (cut is MaxNumber). Such records follow a gap in the
-// numbers. If the only disk with the gap's records is lost, the vectors never pass it, and only anti-entropy spreads
-// the rest.
+// There is one exception. If both vectors have the same entry for an origin, and it has not changed since the last
+// comparison, the tree also includes the origin's records above that entry. Such records follow a gap in the sequence
+// numbers. If the records of the gap are lost for good, no vector ever passes it, and only anti-entropy can spread the
+// later ones.
 type sums struct {
 	id      uint64
 	peer    *peer
-	horizon uint32
+	horizon uint32   // only records that expire after this Unix second are included
 	cut     []uint64 // by origin index: the last sequence number that is included
-	at      Key
-	done    bool
-	dirty   bool // leaves still holds an earlier comparison and must be cleared
+	at      Key      // key at which hashing continues
+	done    bool     // the whole store has been hashed
+	dirty   bool     // leaves still holds an earlier comparison and must be cleared
 	began   time.Duration
 	heard   time.Duration // time of the peer's last message; set only if the peer initiated the comparison
 	leaves  [sumLeaves]uint64
@@ -44,31 +57,35 @@ type sums struct {
 // comparison is an anti-entropy comparison that this replica has initiated.
 type comparison struct {
 	*sums
-	theirs    []uint64 // the peer's hashes of the 256 tree nodes; nil until they arrive
-	compared  bool
-	next      []byte // tree nodes whose hashes differ and whose leaves are still to be sent
-	exchanged int
-	lastHeard time.Duration
+	theirs    []uint64      // the peer's hashes of the 256 tree nodes; nil until they arrive
+	compared  bool          // the top levels of both trees have been compared
+	next      []byte        // tree nodes whose hashes differ and whose leaves are still to be sent
+	exchanged int           // number of leaves received from the peer
+	lastHeard time.Duration // when the comparison last made progress
 }
 
+// leafOf returns the index of the leaf whose key range contains k.
 func leafOf(k Key) int { return int(k.Hi >> 48) }
 
+// covers reports whether the tree includes a record with this dot and deadline.
 func (s *sums) covers(d Dot, deadline uint32) bool {
 	return d.Index() != 0 && d.Number() <= at(s.cut, d.Index()) && deadline > s.horizon
 }
 
 func (s *sums) running() bool { return s != nil && !s.done }
 
-// add hashes the next batch of the store's records into the leaves. After the first one, a node does that only on a
-// Tick: if each message of each client paid for a batch, those of other nodes would wait until this node lags.
+// add hashes the next batch of the store's records into the leaves. On a node, all batches but the first wait for a
+// Tick. If every received message triggered a batch, a node with many clients would fall behind its peers.
 func (s *sums) add(r *Replica) {
 	if s.done || s.at != (Key{}) && !r.ticking && !r.cfg.Client {
 		return
 	}
+
 	if s.dirty {
 		clear(s.leaves[:])
 	}
 	s.dirty = false
+
 	next, more := r.store.Each(s.at, comparePiece, r.now, func(rec *Record, d Dot) {
 		if s.covers(d, r.cfg.Deadline(rec)) {
 			s.leaves[leafOf(rec.Key())] += r.cfg.Digest(rec)
@@ -96,7 +113,10 @@ func (r *Replica) runComparison() {
 		r.followRounds()
 		return
 	}
+
 	r.runRound()
+
+	// Serve the comparison that a peer has started. The peer gets the top level as soon as the tree is built.
 	if s := r.served; s != nil {
 		wasDone := s.done
 		s.add(r)
@@ -109,6 +129,8 @@ func (r *Replica) runComparison() {
 		if r.now.Mono > s.began+compareLife {
 			r.endServed()
 		}
+
+		// Start or continue this replica's own comparison.
 	}
 	a := r.comparison
 	if a == nil {
@@ -129,26 +151,36 @@ func (r *Replica) runComparison() {
 	}
 }
 
+// horizon returns the Unix second up to which expiring records are left out of a new comparison. Otherwise a record
+// that expires during the comparison would look like a difference.
 func (r *Replica) horizon() uint32 { return uint32(max(0, r.now.Guarded/1000)) + sumAhead }
 
 // beginComparison starts anti-entropy with the peer whose last comparison is the oldest.
 func (r *Replica) beginComparison() {
 	r.compareAt = r.now.Mono + r.cfg.AuditEvery + time.Duration(r.cfg.Random()%uint64(r.cfg.AuditEvery/4+1))
+
 	var best *peer
 	for _, p := range r.order {
-		if p.hello && !p.client && (best == nil || max(p.compareAt, r.lastEqual(p)) < max(best.compareAt, r.lastEqual(best))) {
+		if p.hello && !p.client &&
+			(best == nil || max(p.compareAt, r.lastEqual(p)) < max(best.compareAt, r.lastEqual(best))) {
 			best = p
 		}
 	}
 	if best == nil {
 		return
 	}
-	if r.without("compare-level") && slices.ContainsFunc(r.reg.list, func(o *origin) bool { return o != nil && o.applied != at(best.applied, o.Index) }) {
+	if r.without("compare-level") &&
+		slices.ContainsFunc(r.reg.list, func(o *origin) bool {
+			return o != nil && o.applied != at(best.applied, o.Index)
+		}) {
 		return
 	}
+
 	best.compareAt = r.now.Mono
 	best.probeID++
 	s := &sums{id: best.probeID, peer: best, horizon: r.horizon(), began: r.now.Mono}
+
+	// Include the records that both vectors cover, or all records of an origin at which both have stood still.
 	s.cut = make([]uint64, len(r.reg.list))
 	for i, o := range r.reg.list {
 		if o != nil {
@@ -160,15 +192,17 @@ func (r *Replica) beginComparison() {
 			o.compared = o.applied + 1
 		}
 	}
+
 	r.comparison = &comparison{sums: s, lastHeard: r.now.Mono}
 	r.queueFrame(best, frameCompare, func(w *writer) { r.writeCut(w, s) })
 }
 
-// writeCut encodes which records the Merkle tree s covers: those that expire after s.horizon, up to the sequence number
-// that s.cut gives for their origin.
+// writeCut encodes which records the Merkle tree s includes: its expiry horizon, and the last sequence number of each
+// origin.
 func (r *Replica) writeCut(w *writer, s *sums) {
 	w.uint(s.id)
 	w.uint(uint64(s.horizon))
+
 	n := 0
 	for _, c := range s.cut {
 		n += int(bit(c > 0))
@@ -182,6 +216,7 @@ func (r *Replica) writeCut(w *writer, s *sums) {
 	}
 }
 
+// lastEqual returns when a comparison with p last found no difference.
 func (r *Replica) lastEqual(p *peer) time.Duration {
 	if at, ok := r.equalAt[p.name]; ok {
 		return at
@@ -189,6 +224,7 @@ func (r *Replica) lastEqual(p *peer) time.Duration {
 	return never
 }
 
+// receiveCompare starts building the Merkle tree for a peer's comparison. A node serves one comparison at a time.
 func (r *Replica) receiveCompare(p *peer, f *reader) {
 	id, horizon := f.uint(), uint32(f.limited(1<<32-1))
 	s := r.served
@@ -203,6 +239,8 @@ func (r *Replica) receiveCompare(p *peer, f *reader) {
 	case s.peer != p && r.now.Mono < s.heard+compareWait:
 		return // busy with another peer's comparison; this peer will try again
 	}
+
+	// Translate the peer's bounds to local origin indices.
 	cut := grow(s.cut[:0], uint32(len(r.reg.list)-1))
 	clear(cut)
 	for range f.count(9) {
@@ -217,7 +255,9 @@ func (r *Replica) receiveCompare(p *peer, f *reader) {
 	if f.err != nil {
 		return
 	}
-	s.id, s.peer, s.horizon, s.cut, s.at, s.done, s.dirty, s.began, s.heard = id, p, horizon, cut, Key{}, false, true, r.now.Mono, r.now.Mono
+
+	s.id, s.peer, s.horizon, s.cut, s.at, s.done, s.dirty, s.began, s.heard = id, p, horizon, cut, Key{}, false, true,
+		r.now.Mono, r.now.Mono
 	r.served, r.spare = s, nil
 }
 
@@ -242,16 +282,20 @@ func (r *Replica) receiveSums(p *peer, f *reader) {
 	if f.err != nil {
 		return
 	}
+
+	// Node 0 stands for the top level.
 	if node == 0 {
 		if a := r.comparison; a != nil && a.peer == p && a.id == id {
 			a.theirs, a.lastHeard = list, r.now.Mono
 		}
 		return
 	}
+
 	s := r.served
 	if s == nil || s.peer != p || s.id != id || !s.done {
 		return
 	}
+
 	s.heard = r.now.Mono
 	first := int(node-1) * sumNodes
 	sent := 0
@@ -272,6 +316,7 @@ func (r *Replica) compare(a *comparison) {
 			a.next = append(a.next, byte(i))
 		}
 	}
+
 	if len(a.next) == 0 {
 		r.endComparison(a, true)
 		return
@@ -289,15 +334,18 @@ func (r *Replica) askNode(a *comparison) {
 	r.sendSums(a.peer, a.id, uint64(node)+1, a.leaves[node*sumNodes:(node+1)*sumNodes])
 }
 
+// receiveCompareEnd moves on to the next tree node that differs, or ends the comparison.
 func (r *Replica) receiveCompareEnd(p *peer, f *reader) {
 	a := r.comparison
 	if a == nil || a.peer != p || a.id != f.uint() || !a.compared || r.cfg.Client {
 		return
 	}
+
 	if len(a.next) > 0 && a.exchanged < maxLeaves {
 		r.askNode(a)
 		return
 	}
+
 	r.endComparison(a, false)
 	// Compare again soon, to verify the repair and to handle the leaves that exceeded this comparison's limit.
 	r.compareAt = r.now.Mono + r.cfg.AuditEvery/16
@@ -329,7 +377,9 @@ func (r *Replica) sendLeaf(p *peer, s *sums, leaf int, answer bool) {
 // stops when the peer's send queue is half full, and queues the origins and definitions that the records refer to.
 func (r *Replica) gather(p *peer, first, last int, wanted func(leaf int) bool) (b []byte) {
 	n := 0
-	r.store.Scan(Key{Hi: uint64(first) << 48}, maxLeaf, r.now, func(Dot) bool { return true }, func(rec *Record, d Dot) bool {
+	r.store.Scan(Key{Hi: uint64(first) << 48}, maxLeaf, r.now, func(Dot) bool {
+		return true
+	}, func(rec *Record, d Dot) bool {
 		leaf := leafOf(rec.Key())
 		if leaf > last || n >= maxLeaf || len(b)+p.waiting() > maxOut/2 {
 			return false
@@ -337,6 +387,7 @@ func (r *Replica) gather(p *peer, first, last int, wanted func(leaf int) bool) (
 		if !wanted(leaf) {
 			return true
 		}
+
 		n++
 		if o := r.reg.get(d.Index()); o != nil {
 			r.define(p, o)
@@ -350,12 +401,14 @@ func (r *Replica) gather(p *peer, first, last int, wanted func(leaf int) bool) (
 	return b
 }
 
+// receiveLeaf merges the peer's records of a leaf that differs. The initiator of the comparison replies with its own.
 func (r *Replica) receiveLeaf(p *peer, f *reader) error {
 	id, leaf, answer := f.uint(), f.limited(sumLeaves-1), f.flag()
 	b := f.take(len(f.b))
 	if f.err != nil || len(b)%(RecordSize+8) != 0 {
 		return fmt.Errorf("%w: leaf", ErrProtocol)
 	}
+
 	mine := r.comparison != nil && r.comparison.peer == p && r.comparison.id == id
 	theirs := r.served != nil && r.served.peer == p && r.served.id == id
 	if !mine && !theirs || r.cfg.Client {
@@ -365,6 +418,7 @@ func (r *Replica) receiveLeaf(p *peer, f *reader) error {
 	if mine {
 		s = r.comparison.sums
 	}
+
 	if _, err := r.mergeAll(p, b, func(rec *Record, d Dot) {
 		// It is a repair only if the version vector said that this replica already held the record. Any other record
 		// was written after the comparison began, or follows a gap in the sequence numbers.
@@ -382,6 +436,7 @@ func (r *Replica) receiveLeaf(p *peer, f *reader) error {
 	} else if err != nil {
 		return nil // mergeAll has counted the error, and the next comparison will retry
 	}
+
 	if mine {
 		r.comparison.lastHeard = r.now.Mono
 		r.comparison.exchanged++

@@ -18,10 +18,10 @@ const (
 
 // rounds is the state of a node's anti-entropy with its clients. A client uses only the field sums.
 type rounds struct {
-	sums      *sums // Merkle tree of the last round; nil before the first
-	count     uint64
-	wanted    bool // a client has asked for a round
-	notBefore time.Duration
+	sums      *sums         // Merkle tree of the last round; nil before the first
+	count     uint64        // number of rounds so far, and id of the latest
+	wanted    bool          // a client has asked for a round
+	notBefore time.Duration // end of the pause after the last round
 	next      time.Duration // time of the next round for all clients
 }
 
@@ -31,6 +31,7 @@ func (rs *rounds) renew(id uint64, horizon uint32, now time.Duration) *sums {
 	if !used {
 		rs.sums = new(sums)
 	}
+
 	s := rs.sums
 	s.id, s.horizon, s.cut, s.at, s.done, s.dirty, s.began = id, horizon, nil, Key{}, false, used, now
 	return s
@@ -53,11 +54,14 @@ func (r *Replica) receiveWantRound(p *peer) {
 // runRound begins a round if one is due, and continues the one in progress.
 func (r *Replica) runRound() {
 	rs := &r.rounds
+
+	// Continue the round in progress. Once the tree is built, its clients get the top level.
 	if s := rs.sums; s.running() {
 		s.add(r)
 		if !s.done {
 			return
 		}
+
 		top := s.top()
 		for _, p := range r.order {
 			if p.member.round == s.id {
@@ -68,6 +72,8 @@ func (r *Replica) runRound() {
 		rs.notBefore = r.now.Mono + max(r.cfg.AuditEvery/12, roundRest*(r.now.Mono-s.began))
 		return
 	}
+
+	// A periodic round is for all clients that run anti-entropy. Any other round is only for those that have asked.
 	all := rs.sums != nil && r.now.Mono >= rs.next
 	if r.now.Mono < rs.notBefore || !rs.wanted && !all {
 		return
@@ -80,11 +86,13 @@ func (r *Replica) runRound() {
 	if !slices.ContainsFunc(r.order, joins) {
 		return
 	}
+
 	rs.count++
 	s := rs.renew(rs.count, r.horizon(), r.now.Mono)
 	for _, v := range r.Vector() {
 		s.cut = atLeast(s.cut, v.Index, v.Number)
 	}
+
 	var w writer
 	r.writeCut(&w, s)
 	for _, p := range r.order {
@@ -104,6 +112,7 @@ func (r *Replica) receiveBranch(p *peer, f *reader) {
 	if f.err != nil || s == nil || !s.done || s.id != id || p.member.round != id || p.member.branches == maxBranches {
 		return
 	}
+
 	p.member.branches++
 	first := node * sumNodes
 	b := r.gather(p, first, first+sumNodes-1, func(leaf int) bool { return s.leaves[leaf] != theirs[leaf-first] })
@@ -127,10 +136,13 @@ func (r *Replica) followRounds() {
 		}
 		return
 	}
+
+	// Build the tree only when all records that the node has hashed have arrived, or they would show as differences.
 	if !a.done && r.holds(a.cut) {
 		a.add(r)
 		a.lastHeard = r.now.Mono
 	}
+
 	switch {
 	case a.done && a.theirs != nil && !a.compared:
 		a.compared = true
@@ -141,6 +153,7 @@ func (r *Replica) followRounds() {
 				a.next = append(a.next, node)
 			}
 		}
+
 		if len(a.next) == 0 {
 			r.endComparison(a, true)
 			return
@@ -158,6 +171,7 @@ func (r *Replica) receiveRound(p *peer, f *reader) {
 	if !r.cfg.Client || r.cfg.Digest == nil || r.cfg.AuditEvery < 0 {
 		return
 	}
+
 	r.comparison = nil
 	s := r.rounds.renew(f.uint(), uint32(f.limited(1<<32-1)), r.now.Mono)
 	s.peer = p
@@ -167,12 +181,14 @@ func (r *Replica) receiveRound(p *peer, f *reader) {
 			s.cut = atLeast(s.cut, o.Index, n)
 		}
 	}
+
 	if f.err == nil {
 		r.comparison = &comparison{sums: s, lastHeard: r.now.Mono}
 		p.compareAt = r.now.Mono + 2*roundEvery*r.cfg.AuditEvery
 	}
 }
 
+// askBranch sends the node a client's leaf hashes under the next tree node that differs.
 func (r *Replica) askBranch(a *comparison) {
 	node := int(a.next[0])
 	a.next, a.lastHeard = a.next[1:], r.now.Mono
@@ -192,12 +208,14 @@ func (r *Replica) receiveRepair(p *peer, f *reader) error {
 	if f.err != nil || !r.cfg.Client || a == nil || a.peer != p || a.id != id || !a.compared {
 		return nil
 	}
+
 	_, err := r.mergeAll(p, b, func(rec *Record, d Dot) {
 		if a.covers(d, r.cfg.Deadline(rec)) { // a record outside the tree is just new, not a repair
 			r.stats.Repaired++
 			p.compareAt = r.now.Mono // ask for another round at once: more records may be missing
 		}
 	})
+
 	switch {
 	case errors.Is(err, ErrDefinition):
 		return err

@@ -46,15 +46,17 @@ type awaited struct {
 type wait struct {
 	origin *origin
 	number uint64
-	at     time.Duration
+	at     time.Duration // when the voters were asked
 	asked  []*peer
 }
 
+// await requests the fsyncs that a write at the given level needs for record number of o, here and on other voters.
 func (r *Replica) await(o *origin, number uint64, level Wait) {
 	if o == nil || level == WaitNobody {
 		return
 	}
 	r.syncFor(o, number)
+
 	a := &o.awaited
 	switch {
 	case level == WaitAll && number > a.all:
@@ -101,11 +103,13 @@ func (r *Replica) askNearest(o *origin, number uint64) {
 	if lacking <= 0 {
 		return
 	}
+
 	list = slices.DeleteFunc(list, func(p *peer) bool { return !r.counts(p) || p.distance >= slowSync })
 	if len(list) < lacking { // too few voters are near enough to answer within slowSync
 		r.askAll(o, number)
 		return
 	}
+
 	late := func(p *peer) byte { return bit(r.now.Mono < p.lateUntil) }
 	slices.SortFunc(list, func(a, b *peer) int {
 		// Latency is compared in whole milliseconds, so that nodes in one network pick the same voters and share
@@ -113,12 +117,14 @@ func (r *Replica) askNearest(o *origin, number uint64) {
 		nearer := cmp.Compare(a.distance.Milliseconds(), b.distance.Milliseconds())
 		return cmp.Or(cmp.Compare(late(a), late(b)), nearer, cmp.Compare(a.name, b.name))
 	})
+
 	for _, p := range list[:lacking] {
 		r.ask(p, o, number)
 	}
 	r.waits = append(r.waits, wait{o, number, r.now.Mono, slices.Clone(list[:lacking])})
 }
 
+// askAll requests an fsync from every voter that has not acknowledged record number of o.
 func (r *Replica) askAll(o *origin, number uint64) {
 	list, _ := r.unconfirmed(nil, o, number)
 	for _, p := range list {
@@ -126,6 +132,7 @@ func (r *Replica) askAll(o *origin, number uint64) {
 	}
 }
 
+// ask requests that p fsync and acknowledge record number of o, unless it has been asked already.
 func (r *Replica) ask(p *peer, o *origin, number uint64) {
 	if at(p.awaited, o.Index) < number {
 		p.awaited = atLeast(p.awaited, o.Index, number)
@@ -173,11 +180,13 @@ func (w *wait) late(unconfirmed []*peer, now time.Duration) (late *peer, at time
 	return late, at
 }
 
+// receiveAwait handles a peer's request to fsync a record and acknowledge it without delay.
 func (r *Replica) receiveAwait(p *peer, f *reader) {
 	o, number := p.origin(r, f.uint()), f.limited(MaxNumber)
 	if o == nil || f.err != nil || p.client || r.cfg.Client {
 		return
 	}
+
 	p.awaits = atLeast(p.awaits, o.Index, number)
 	r.syncFor(o, number)
 	if o.durable >= number {

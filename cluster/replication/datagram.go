@@ -6,25 +6,26 @@ import (
 )
 
 const (
-	// maxDatagram is the size of the largest signed datagram. It fits an encrypted gossip packet with any label.
+	// maxDatagram is the size limit of a signed datagram in bytes. It leaves room in a UDP packet for the encryption
+	// and the cluster label that the gossip layer adds.
 	maxDatagram = 1024
 	// datagramOverhead bounds the size of a signed datagram without its node name, records and definitions.
 	datagramOverhead = ed25519.SignatureSize + 2 + 8 + 8 + 6 + 1 + 1 + 1
 )
 
-// A Datagram carries consecutive records of one node by gossip. Its encoding is an Ed25519 signature of these fields:
-// node, serial (8), origin id (8), first, final (1), n, n records, m, m × (length, definition). Later versions may
-// add fields at the end.
+// A Datagram carries consecutive records of one node by gossip. Its encoding is an Ed25519 signature, followed by the
+// signed fields in the order of the struct below. The records and the definitions are each preceded by their count.
+// Later versions may add fields at the end.
 //
 // Its methods do not use the replica, so the host can sign and verify without holding its lock.
 type Datagram struct {
 	node        string
 	serial      uint64 // counts the datagrams of one run of the node
 	origin      OriginID
-	first       uint64 // sequence number of the first record
-	final       bool   // the last record ends a write
-	records     []byte
-	definitions []string
+	first       uint64   // sequence number of the first record
+	final       bool     // the last record ends a write
+	records     []byte   // encoded records of RecordSize bytes each
+	definitions []string // the definitions that these records need
 
 	signed []byte            // the encoding, if the datagram was parsed
 	signer ed25519.PublicKey // the key that Verify has accepted
@@ -35,6 +36,7 @@ func ParseDatagram(b []byte) (*Datagram, error) {
 	if len(b) > maxDatagram {
 		return nil, fmt.Errorf("%w: a datagram of %d bytes, limit %d", ErrProtocol, len(b), maxDatagram)
 	}
+
 	in := reader{b: b}
 	in.take(ed25519.SignatureSize)
 	d := &Datagram{signed: b, node: in.string(maxName), serial: in.fixed(), origin: OriginID(in.fixed())}
@@ -43,6 +45,7 @@ func ParseDatagram(b []byte) (*Datagram, error) {
 	for range in.count(1) {
 		d.definitions = append(d.definitions, in.string(maxDefinition))
 	}
+
 	if d.origin < lanes || d.first == 0 || len(d.records) == 0 || d.last() > MaxNumber {
 		in.fail("datagram")
 	}
@@ -58,7 +61,7 @@ func (d *Datagram) Node() string { return d.node }
 // Bytes returns the signed encoding from which d was parsed.
 func (d *Datagram) Bytes() []byte { return d.signed }
 
-// Sign returns the signed encoding. key belongs to [Config.Signer].
+// Sign returns the signed encoding of d. key must be the private key for [Config.Signer].
 func (d *Datagram) Sign(key ed25519.PrivateKey) []byte {
 	var w writer
 	w.string(d.node)
@@ -85,4 +88,5 @@ func (d *Datagram) Verify(key ed25519.PublicKey) bool {
 	return true
 }
 
+// last returns the sequence number of the last record.
 func (d *Datagram) last() uint64 { return d.first + uint64(len(d.records)/RecordSize) - 1 }

@@ -12,6 +12,8 @@ type raise struct {
 	at     time.Duration // when the write was handed to the host
 }
 
+// written starts the replication of records that this node has written. It appends them to the log and the journal,
+// wakes all sessions, and schedules gossip.
 func (r *Replica) written(e Written) {
 	o := r.reg.get(e.Index)
 	if o != nil && o.Fenced {
@@ -24,6 +26,7 @@ func (r *Replica) written(e Written) {
 		panic("replication: Written does not continue an origin of this node") // a bug in the host
 	}
 
+	// An origin is stored only with its first record, so a run that writes nothing leaves none behind.
 	if e.First == 1 {
 		r.out.Origins = append(r.out.Origins, o.Origin)
 	}
@@ -33,6 +36,7 @@ func (r *Replica) written(e Written) {
 		r.log.append(o, dots[i].Number(), e.Records[i][:])
 		o.latest = max(o.latest, r.cfg.Deadline(&e.Records[i]))
 	}
+
 	o.applied += uint64(len(e.Records))
 	if r.without("durable-when-sent") {
 		o.durable = o.applied
@@ -44,6 +48,8 @@ func (r *Replica) written(e Written) {
 	for i := range e.Unnamed {
 		r.addUnnamed(&e.Unnamed[i])
 	}
+
+	// The peers get the records now, in parallel with the local fsync.
 	for _, p := range r.order {
 		r.wake(p)
 		r.takeSample(p, o)
@@ -59,6 +65,7 @@ func (r *Replica) journaled(token uint64) {
 		r.raiseDurable(r.raises[n].vector)
 		n++
 	}
+
 	r.raises = append(r.raises[:0], r.raises[n:]...)
 	if len(r.raises) == 0 {
 		r.unsynced = 0
@@ -73,6 +80,7 @@ func (r *Replica) dropRaises(o *origin) {
 	}
 }
 
+// raiseDurable raises the durable version vector to vector, and acknowledges to the peers that wait for that.
 func (r *Replica) raiseDurable(vector []VectorEntry) {
 	for _, v := range vector {
 		if o := r.reg.get(v.Index); o != nil && v.Number > o.durable {
@@ -101,6 +109,8 @@ func (r *Replica) journal(records []Record, dots []Dot, vector ...VectorEntry) {
 			return
 		}
 	}
+
+	// Append to the step's last write, unless that would make it too large.
 	n := len(r.out.Journal)
 	if n == 0 || len(r.out.Journal[n-1].Records)+len(records) > maxJournaled {
 		r.token++
@@ -114,11 +124,13 @@ func (r *Replica) journal(records []Record, dots []Dot, vector ...VectorEntry) {
 	} else {
 		w.Records, w.Dots = append(w.Records, records...), append(w.Dots, dots...)
 	}
+
 	for _, v := range vector {
 		if o := r.reg.get(v.Index); o != nil && o.awaited.here > o.durable {
-			r.out.Sync = true
+			r.out.Sync = true // a write is waiting for records of this origin
 		}
-		if i := slices.IndexFunc(w.Vector, func(e VectorEntry) bool { return e.Index == v.Index }); i >= 0 && len(vector) == 1 {
+		if i := slices.IndexFunc(w.Vector, func(e VectorEntry) bool { return e.Index == v.Index }); i >= 0 &&
+			len(vector) == 1 {
 			w.Vector[i].Number = max(w.Vector[i].Number, v.Number)
 		} else {
 			w.Vector = append(w.Vector, v)

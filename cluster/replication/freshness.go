@@ -6,6 +6,11 @@ import (
 	"time"
 )
 
+// A replica measures its staleness with probes. It notes the time, and asks a peer for its version vector. Once it
+// holds all that the answer covers, it has everything that the peer had at the noted time. That time is its view of the
+// peer. Any two majorities overlap, so with views of a majority of the voters, a replica has every write that a
+// majority had acknowledged before the oldest of these views ([Replica.FreshSince]).
+
 // never is the monotonic time that stands for an event that has not happened, such as catching up with a peer.
 const never = time.Duration(math.MinInt64)
 
@@ -19,7 +24,7 @@ type probe struct {
 	need     []uint64 // the peer's version vector when it answered, by origin index
 	hash     uint64   // hash of the voter configuration under which the peer answered
 	votes    bool     // whether the peer was one of these voters
-	ages     []uint64 // the peer's staleness relative to each voter, in ms + 1; 0: unknown
+	ages     []uint64 // the peer's staleness relative to each voter: see Replica.age
 }
 
 // probe requests the peer's version vector, at most once per interval every.
@@ -27,10 +32,13 @@ func (r *Replica) probe(p *peer, every time.Duration) {
 	if r.now.Mono < p.probeAt+every || p.client {
 		return
 	}
-	p.probes = slices.DeleteFunc(p.probes, func(q probe) bool { return !q.answered && r.now.Mono > q.sent+probeTimeout })
+	p.probes = slices.DeleteFunc(p.probes, func(q probe) bool {
+		return !q.answered && r.now.Mono > q.sent+probeTimeout
+	})
 	if len(p.probes) >= maxProbes {
 		return
 	}
+
 	p.probeAt = r.now.Mono
 	p.probeID++
 	p.probes = append(p.probes, probe{id: p.probeID, sent: r.now.Mono, read: r.reads.begun})
@@ -45,6 +53,7 @@ func (r *Replica) receiveProbe(p *peer, f *reader) {
 	if f.err != nil || r.cfg.Client || len(p.answers) == maxProbes {
 		return // a correct peer never has more than maxProbes outstanding
 	}
+
 	p.answers = append(p.answers, id)
 	r.wake(p)
 	r.probe(p, r.cfg.ProbeEvery/2) // piggyback our own probe on the answer: it saves a packet when idle
@@ -80,6 +89,7 @@ func (r *Replica) age(name string) uint64 {
 	return uint64((r.now.Mono-at+time.Millisecond-1)/time.Millisecond) + 1
 }
 
+// receiveAnswer records a peer's answer to a probe. updateView uses it once the peer's records have arrived.
 func (r *Replica) receiveAnswer(p *peer, f *reader) {
 	id, wall, guarded := f.uint(), f.limited(1<<62), f.limited(1<<62)
 	n := f.count(1)
@@ -89,14 +99,17 @@ func (r *Replica) receiveAnswer(p *peer, f *reader) {
 	if f.err != nil {
 		return
 	}
+
 	ages := make([]uint64, n)
 	for i := range ages {
 		ages[i] = f.uint()
 	}
-	records, counted := uint64(0), len(f.b) > 0
+	records, counted := uint64(0), len(f.b) > 0 // older releases omit the record count
 	if counted {
 		records = f.limited(1 << 62)
 	}
+
+	// The answer refers to the version vector that the peer has sent just before it.
 	i := slices.IndexFunc(p.probes, func(q probe) bool { return q.id == id && !q.answered })
 	if f.err != nil || i < 0 {
 		return
@@ -110,6 +123,8 @@ func (r *Replica) receiveAnswer(p *peer, f *reader) {
 	if !p.backlog {
 		p.drained = q.sent
 	}
+
+	// Estimate the round-trip time and the offset of the peer's clock.
 	p.rtt = r.now.Mono - q.sent
 	if !p.timed || p.rtt < p.distance {
 		p.distance = p.rtt
@@ -135,16 +150,20 @@ func (r *Replica) updateView(p *peer) {
 	}
 	q := p.probes[last]
 	p.probes = append(p.probes[:0], p.probes[last+1:]...)
+
 	if !r.caughtUp {
 		r.caughtUp = true
 		if slices.ContainsFunc(r.reg.list, func(o *origin) bool { return o != nil && o.Partial }) {
-			r.searching, r.searchAt = true, Key{} // look for own records that no peer will pull: see needsDot
+			r.searching, r.searchAt = true, Key{} // find own records that no peer will pull: see needsDot
 		}
 	}
+
 	p.viewed = q.sent
 	if p.caught != q.hash && p.catchUpHash == 0 {
 		p.catchUpTo, p.catchUpHash = q.need, q.hash
 	}
+
+	// The answer counts towards freshness only if both sides agree on the voters.
 	if (q.hash != r.voters.Hash || p.hash != q.hash) && !r.without("other-hash") || len(q.ages) != len(r.voters.Names) {
 		return // the peer uses another voter configuration
 	}
@@ -154,9 +173,11 @@ func (r *Replica) updateView(p *peer) {
 			r.reads.answered[p.name] = max(r.reads.answered[p.name], q.read)
 		}
 	}
+
+	// This replica now has all that the peer had, so it inherits the peer's views of the other voters.
 	if !r.cfg.Client && !slices.Contains(r.voters.Names, p.name) && !r.without("hearsay-views") {
-		// q.ages says how current the peer is with each voter. A non-voter is not believed, because by lying it could
-		// make any replica look fresh. A client is the exception: it trusts the node that it follows.
+		// A peer that is not a voter is not believed, because by lying it could make any replica look fresh. A client
+		// is the exception: it trusts the node that it follows.
 		return
 	}
 	for i, name := range r.voters.Names {
@@ -173,23 +194,27 @@ func (r *Replica) receiveVoters(p *peer, f *reader) {
 		p.probeAt = -time.Hour // probe again at once, because the peer's earlier answers did not count
 	}
 	p.hash, p.votes = hash, votes
+
 	v := Voters{Hash: p.hash, Number: f.uint()}
 	n := f.count(1)
 	if n > maxVoters {
 		f.fail("too many voters")
 		return
 	}
+
 	r.out.Acks, r.out.Views = true, true
 	if !r.cfg.Client { // nodes agree on their voters among themselves
 		f.take(len(f.b))
 		return
 	}
+
 	for range n {
 		v.Names = append(v.Names, f.string(maxName))
 	}
 	if f.err != nil {
 		return
 	}
+
 	// A client adopts the newest configuration among its peers. Only a SetVoters event can bring back an older one.
 	p.voters = v
 	if v.Hash != r.voters.Hash && v.Number >= r.voters.Number {
@@ -202,6 +227,7 @@ func (r *Replica) receiveVoters(p *peer, f *reader) {
 // again.
 type carried struct{ quorum, all time.Duration }
 
+// setVoters switches to the voter configuration v. votes says whether this replica votes under it.
 func (r *Replica) setVoters(v Voters, votes bool) {
 	changed := v.Hash != r.voters.Hash
 	switch {
@@ -213,6 +239,7 @@ func (r *Replica) setVoters(v Voters, votes bool) {
 		quorum, all := r.FreshSince()
 		r.carried = carried{min(quorum, r.now.Mono), min(all, r.now.Mono)}
 	}
+
 	if changed {
 		// Freshness counts only under the voter configuration in which it was measured.
 		clear(r.views)
@@ -221,6 +248,7 @@ func (r *Replica) setVoters(v Voters, votes bool) {
 			p.probes, p.probeAt = nil, -time.Hour
 		}
 	}
+
 	r.voters, r.votes = v, votes
 	r.out.Views, r.out.Acks = true, true
 	for _, p := range r.order {
@@ -238,15 +266,18 @@ func (r *Replica) reportCaughtUp(p *peer) {
 		p.catchUpTo, p.catchUpHash = nil, 0
 		return
 	}
+
 	for i, n := range p.catchUpTo {
 		if o := r.reg.get(uint32(i)); n > 0 && o != nil && o.durable < n {
 			return
 		}
 	}
+
 	p.caught, p.catchUpTo, p.catchUpHash = p.catchUpHash, nil, 0
 	r.out.CaughtUp = append(r.out.CaughtUp, CaughtUp{p.name, p.incarnation, p.caught})
 }
 
+// holds reports whether the version vector covers need, which is indexed by origin index.
 func (r *Replica) holds(need []uint64) bool {
 	for i, n := range need {
 		if n == 0 {
@@ -259,6 +290,7 @@ func (r *Replica) holds(need []uint64) bool {
 	return true
 }
 
+// view records that this replica holds all that the named node held at the given time, unless a later time is known.
 func (r *Replica) view(name string, at time.Duration) {
 	if old, ok := r.views[name]; !ok || at > old {
 		if !ok && len(r.views) > 4096 {
@@ -287,6 +319,7 @@ func (r *Replica) FreshSince() (quorum, all time.Duration) {
 	if n == 0 {
 		return never, never
 	}
+
 	at := make([]time.Duration, 0, n)
 	for _, name := range r.voters.Names {
 		if name == r.cfg.Name && !r.cfg.Client {
@@ -300,6 +333,8 @@ func (r *Replica) FreshSince() (quorum, all time.Duration) {
 	for len(at) < n {
 		at = append(at, never)
 	}
+
+	// Sort the newest view first, so that the first k views are all at least as new as the k-th.
 	slices.SortFunc(at, func(a, b time.Duration) int {
 		switch {
 		case a > b:
@@ -321,6 +356,7 @@ func (r *Replica) Confirmed(index uint32, number uint64) (names []string) {
 	if o := r.reg.get(index); o == nil || o.Fenced {
 		return nil // a clone reused these sequence numbers, so the acknowledgements may be for its records
 	}
+
 	for _, p := range r.order {
 		votes, held := r.counts(p), at(p.durable, index)
 		switch {
@@ -398,8 +434,10 @@ type Lag struct {
 
 // LagBounds are the upper bounds of Lag.Buckets.
 var LagBounds = [...]time.Duration{
-	250 * time.Microsecond, 500 * time.Microsecond, time.Millisecond, 2500 * time.Microsecond, 5 * time.Millisecond, 10 * time.Millisecond, 25 * time.Millisecond,
-	50 * time.Millisecond, 100 * time.Millisecond, 250 * time.Millisecond, time.Second, 5 * time.Second, 30 * time.Second,
+	250 * time.Microsecond, 500 * time.Microsecond, time.Millisecond, 2500 * time.Microsecond, 5 * time.Millisecond,
+	10 * time.Millisecond, 25 * time.Millisecond,
+	50 * time.Millisecond, 100 * time.Millisecond, 250 * time.Millisecond, time.Second, 5 * time.Second,
+	30 * time.Second,
 }
 
 // Quantile returns the upper bound of the bucket that contains quantile q, but at most the last of [LagBounds].
@@ -423,15 +461,18 @@ func (r *Replica) takeSample(p *peer, o *origin) {
 	}
 }
 
+// measure ends the peer's lag sample, and adds it to the histogram, once the peer reports the sampled record.
 func (r *Replica) measure(p *peer, o *origin) {
 	if p.sample.number == 0 || p.sample.index != o.Index || p.applied[o.Index] < p.sample.number {
 		return
 	}
+
 	d := r.now.Mono - p.sample.at
 	p.sample = sample{}
 	p.lag.Count++
 	p.lag.Sum += d
 	p.lag.Last = d
+
 	i := 0
 	for i < len(LagBounds) && d > LagBounds[i] {
 		i++

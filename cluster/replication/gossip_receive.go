@@ -11,14 +11,14 @@ const (
 	// signerFor is how long a node's datagrams are accepted after its last message in a session. Only a session shows
 	// that its certificate is still valid.
 	signerFor  = 30 * time.Second
-	maxWaiting = 2 * maxRound // datagrams of one node that wait for others
+	maxWaiting = 2 * maxRound // most datagrams of one node that are buffered until they can be merged
 )
 
 type (
 	// Gossiped is the event that a datagram has arrived and passed [Datagram.Verify].
 	Gossiped struct{ Datagram *Datagram }
-	// ForgetSigners is the event that a node may have been locked out. Its session may still be ending, so for the next
-	// signerFor no node's key outlives its session.
+	// ForgetSigners is the event that some node may have lost its access to the cluster. Its session may take a moment
+	// to end. So for the next 30 seconds, the replica forgets a node's signing key as soon as it has no session.
 	ForgetSigners struct{}
 )
 
@@ -29,10 +29,10 @@ func (ForgetSigners) event() {}
 type signer struct {
 	node    string
 	key     ed25519.PublicKey
-	session PeerID
+	session PeerID        // the session in which the node announced key
 	heard   time.Duration // time of the session's last message
-	serial  uint64        // of its newest datagram
-	waiting []*Datagram   // sorted by serial, and thus in the order of their records
+	serial  uint64        // serial number of the node's newest datagram
+	waiting []*Datagram   // datagrams that cannot be merged yet, sorted by serial
 }
 
 // Signers returns the names of the nodes that exchange datagrams with this one. See [Outputs.Signers].
@@ -51,11 +51,13 @@ func (r *Replica) Signer(d *Datagram) ed25519.PublicKey {
 	return nil
 }
 
+// signerOf returns the node that d names as its writer, or nil if that node has announced no key or d is a repeat.
 func (r *Replica) signerOf(d *Datagram) *signer {
 	i := slices.IndexFunc(r.signers, func(s *signer) bool { return s.node == d.node })
 	if i < 0 {
 		return nil
 	}
+
 	s := r.signers[i]
 	if _, waits := s.find(d); waits || d.serial <= s.serial && !r.lacks(d) {
 		return nil
@@ -63,17 +65,20 @@ func (r *Replica) signerOf(d *Datagram) *signer {
 	return s
 }
 
+// find returns the position of d among the buffered datagrams, and whether it is already there.
 func (s *signer) find(d *Datagram) (int, bool) {
 	return slices.BinarySearchFunc(s.waiting, d, func(a, b *Datagram) int { return cmp.Compare(a.serial, b.serial) })
 }
 
-// lacks reports whether d has records that are missing here, of a known origin of its node.
+// lacks reports whether d has records that this replica is missing. It is false if the origin of d is unknown or
+// belongs to another node.
 func (r *Replica) lacks(d *Datagram) bool {
 	o := r.reg.byID[d.origin]
 	return o != nil && o.Node == d.node && d.last() > o.applied
 }
 
-// announceSigner answers a node's hello. The node's former key is void, because it may now run another release.
+// announceSigner sends our signing key to a node that has just connected. It also forgets that node's previous key,
+// because the node may have restarted with a release that does not gossip.
 func (r *Replica) announceSigner(p *peer) {
 	if r.cfg.Signer == nil || p.client {
 		return
@@ -85,11 +90,13 @@ func (r *Replica) announceSigner(p *peer) {
 	})
 }
 
+// receiveSigner stores the key with which the peer signs its datagrams. Only the first key of a session counts.
 func (r *Replica) receiveSigner(p *peer, f *reader) {
 	key, serial := f.take(ed25519.PublicKeySize), f.uint()
 	if f.err != nil || r.cfg.Signer == nil || p.signer != nil {
 		return
 	}
+
 	r.dropSigners(func(s *signer) bool { return s.node == p.name })
 	p.signer = &signer{node: p.name, key: slices.Clone(key), session: p.id, heard: r.now.Mono, serial: serial}
 	r.signers, r.out.Signers = append(r.signers, p.signer), true
@@ -106,31 +113,39 @@ func (r *Replica) dropSigners(drop func(*signer) bool) {
 	r.out.Signers = r.out.Signers || len(r.signers) < n
 }
 
+// gossiped handles a verified datagram: it has it relayed if it is new, and merges its records if it can.
 func (r *Replica) gossiped(d *Datagram) {
 	s := r.signerOf(d)
 	if s == nil || !s.key.Equal(d.signer) && !r.without("gossip-unsigned") {
 		return
 	}
+
+	// Relay a new datagram even if its records are already here, because another node may still lack them.
 	if d.serial > s.serial {
-		s.serial, r.out.Relay = d.serial, d // even if a session was faster here: another node may have none
+		s.serial, r.out.Relay = d.serial, d
 		if r.reg.byID[d.origin] == nil {
 			_, _ = r.admitOrigin(Origin{ID: d.origin, Node: d.node}) // if this fails, d is dropped below
 		}
 	}
+
+	// Datagrams arrive in any order, so each goes through the buffer.
 	i, _ := s.find(d)
 	s.waiting = slices.Insert(s.waiting, i, d)
 	if r.lacks(d) {
 		r.mergeWaiting(s, r.reg.byID[d.origin])
 	}
+
+	// Keep only the datagrams that are still needed, and of too many the newest.
 	s.waiting = slices.DeleteFunc(s.waiting, func(d *Datagram) bool { return !r.lacks(d) })
 	s.waiting = slices.Delete(s.waiting, 0, max(0, len(s.waiting)-maxWaiting))
 }
 
-// mergeWaiting merges the waiting records that continue the version vector of o and complete a write. Clients would
-// wait for a gap to close, and half of a write can mean something else than the whole.
+// mergeWaiting merges the buffered records that continue the version vector of o, up to the end of the last complete
+// write. Records after a gap stay buffered, because they could not be passed on to clients. So does a partial write,
+// which may have another meaning than the whole, such as a cutoff without its exemptions.
 func (r *Replica) mergeWaiting(s *signer, o *origin) {
 	var records []byte
-	whole := 0
+	whole := 0 // length of the prefix of records that consists of complete writes
 	for _, d := range s.waiting {
 		next := o.applied + 1 + uint64(len(records)/RecordSize)
 		if d.origin != o.ID || d.first > next || d.last() < next {
@@ -144,14 +159,16 @@ func (r *Replica) mergeWaiting(s *signer, o *origin) {
 			whole = len(records)
 		}
 	}
+
 	if whole > 0 {
 		before := o.applied
-		_ = r.mergeRun(o, before+1, records[:whole], 0, true) // a session delivers what fails here
+		_ = r.mergeRun(o, before+1, records[:whole], 0, true) // on failure, a session delivers them later
 		r.stats.Gossiped += o.applied - before
 	}
 }
 
-// defineMissing adds the definitions of d only if one is needed, because they use up a quota that sessions need too.
+// defineMissing stores the definitions in d, but only if a record needs one that is unknown. Each definition counts
+// against the sender's rate limit, which its session shares.
 func (r *Replica) defineMissing(d *Datagram) error {
 	for record := range slices.Chunk(d.records, RecordSize) {
 		if r.store.Definition(r.cfg.DefinitionID((*Record)(record))) != nil {

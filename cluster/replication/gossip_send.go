@@ -8,36 +8,38 @@ import (
 // A node gossips its urgent records in rounds. A round sends what is new, preceded by as many unconfirmed records as
 // fit, so each datagram makes up for lost ones.
 //
-// A signature costs more than replicating a record. So a busy node waits for its peers' version vectors, and gossips
-// only if a session has failed to deliver. Its frequent messages also let TCP notice a lost segment early.
+// Signing a datagram costs more CPU than sending a record in a session. So a node that writes often waits for its
+// peers' version vectors, and gossips only what a session has failed to deliver. Such a node also needs gossip less,
+// because TCP detects a lost segment sooner when more segments follow.
 const (
-	gossipDelay = time.Millisecond // head start of the sessions, with which gossip competes for the CPU
+	gossipDelay = time.Millisecond // delay after a write, so that signing does not hold up the sessions
 	busyRate    = 30               // signatures a second beyond which a node is busy
 	stalledRate = 100              // replaces busyRate while a session is missing or has stalled lately
 	busyBurst   = 5                // signatures in a burst
-	busyDelay   = 2 * slowVector   // between the rounds of a busy node
-	maxRound    = 64               // datagrams; a larger round is not sent
+	busyDelay   = 2 * slowVector   // interval between the rounds of a busy node
+	maxRound    = 64               // most datagrams in a round; a larger round is not sent at all
 )
 
-// gossiping is the sender's state.
+// gossiping is the state of a node's outgoing gossip.
 type gossiping struct {
 	due    time.Duration // time of the next round; 0: none
-	origin *origin
-	seen   uint64      // last record that existed at the previous round
-	sent   uint64      // last record that was gossiped or need not be
-	serial uint64      // of the last datagram
-	rate   tokenBucket // of the signatures that gossiping each write at once would take
-	busy   bool        // a write has exceeded the rate since the previous round
+	origin *origin       // the urgent origin that the next two fields refer to
+	seen   uint64        // the origin's last sequence number at the previous round
+	sent   uint64        // records up to this number need no further round
+	serial uint64        // serial number of the last datagram
+	rate   tokenBucket   // detects a busy node: each write and each extra datagram takes a token
+	busy   bool          // a write has exceeded the rate since the previous round
 
-	strictUntil time.Duration // see [ForgetSigners]
+	strictUntil time.Duration // until then, signing keys end with their sessions: see [ForgetSigners]
 }
 
-// scheduleGossip is called after a write to o.
+// scheduleGossip schedules a round after a write to o, and notes whether the node is busy.
 func (r *Replica) scheduleGossip(o *origin) {
 	g := &r.gossiping
 	if o != r.own[Urgent] || len(r.signers) == 0 {
 		return
 	}
+
 	if o != g.origin {
 		g.origin, g.seen, g.sent = o, 0, 0
 	}
@@ -63,6 +65,9 @@ func (r *Replica) runGossip() {
 	if o.Fenced {
 		return
 	}
+
+	// Records that all peers have reported need no gossip. A busy node sends a round only if some peer still lacks a
+	// record that already existed at the previous round.
 	overdue, confirmed := g.seen, r.confirmedByAll(o)
 	g.seen, g.sent = o.applied, max(g.sent, confirmed)
 	if g.busy {
@@ -71,16 +76,18 @@ func (r *Replica) runGossip() {
 			return
 		}
 	}
+
 	r.out.Gossip = r.datagrams(o, max(confirmed, o.floor), g.sent)
 	g.sent = o.applied
-	g.rate.left -= float64(max(len(r.out.Gossip)-1, 0)) // a write has paid for the first
+	g.rate.left -= float64(max(len(r.out.Gossip)-1, 0)) // scheduleGossip took the token for the first datagram
 	for _, d := range r.out.Gossip {
 		g.serial++
 		d.serial = g.serial
 	}
 }
 
-// confirmedByAll returns the number up to which all nodes that take gossip are known to hold o.
+// confirmedByAll returns the sequence number up to which all gossiping peers have reported the records of o. It is 0 if
+// one of them has no session.
 func (r *Replica) confirmedByAll(o *origin) uint64 {
 	number := o.applied
 	for _, s := range r.signers {
@@ -92,8 +99,8 @@ func (r *Replica) confirmedByAll(o *origin) uint64 {
 	return number
 }
 
-// datagrams returns the records of o after sent, and fills up the first datagram with those after floor. It returns nil
-// if they do not fit into a round.
+// datagrams packs the records of o numbered above sent into datagrams. Spare room in the first one repeats earlier
+// records numbered above floor. It returns nil if the records do not fit into one round.
 func (r *Replica) datagrams(o *origin, floor, sent uint64) (list []*Datagram) {
 	for last := o.applied; last > sent; last = list[0].first - 1 {
 		d := r.datagram(o, floor, last)
@@ -105,7 +112,7 @@ func (r *Replica) datagrams(o *origin, floor, sent uint64) (list []*Datagram) {
 	return list
 }
 
-// datagram returns as many of the records after floor as fit, ending with last.
+// datagram packs records of o into one datagram, going back from number last until it is full or reaches floor.
 func (r *Replica) datagram(o *origin, floor, last uint64) *Datagram {
 	d := &Datagram{node: o.Node, origin: o.ID, first: last + 1, final: last == o.applied}
 	var defined []uint64
@@ -120,6 +127,7 @@ func (r *Replica) datagram(o *origin, floor, last uint64) *Datagram {
 		if room < 0 {
 			break
 		}
+
 		d.records = slices.Insert(d.records, 0, record...)
 		if definition != nil { // nil if it was evicted with its records
 			d.definitions = append(d.definitions, string(definition))

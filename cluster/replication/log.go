@@ -2,12 +2,13 @@ package replication
 
 import "sort"
 
+// chunkRecords is the capacity of a chunk, which is the unit of eviction.
 const chunkRecords = 512
 
 // chunk holds consecutive records of one origin.
 type chunk struct {
 	origin *origin
-	first  uint64
+	first  uint64 // sequence number of the first record in data
 	data   []byte
 }
 
@@ -16,8 +17,8 @@ func (c *chunk) last() uint64 { return c.first + uint64(len(c.data)/RecordSize) 
 // hotLog is the in-memory replication log: the latest records of all origins as they were written, including superseded
 // ones. When it is full, it evicts the oldest chunk. A peer that needs evicted records scans the store.
 type hotLog struct {
-	limit int // bytes
-	bytes int
+	limit int      // capacity in bytes
+	bytes int      // total size of the records in all chunks
 	order []*chunk // oldest first; chunks before head are gone
 	head  int
 }
@@ -25,6 +26,7 @@ type hotLog struct {
 // append adds whole encoded records of o, numbered from first, and evicts old chunks beyond the limit.
 func (l *hotLog) append(o *origin, first uint64, records []byte) {
 	for len(records) > 0 {
+		// Continue the origin's last chunk, unless it is full or the numbers do not follow on.
 		var c *chunk
 		if n := len(o.chunks); n > 0 {
 			c = o.chunks[n-1]
@@ -38,17 +40,20 @@ func (l *hotLog) append(o *origin, first uint64, records []byte) {
 			o.chunks = append(o.chunks, c)
 			l.order = append(l.order, c)
 		}
+
 		n := min(len(records), chunkRecords*RecordSize-len(c.data))
 		c.data = append(c.data, records[:n]...)
 		records = records[n:]
 		first += uint64(n / RecordSize)
 		l.bytes += n
+
 		for l.bytes > l.limit && l.order[l.head] != c {
 			l.evict()
 		}
 	}
 }
 
+// evict drops the oldest chunk.
 func (l *hotLog) evict() {
 	c := l.order[l.head]
 	l.order[l.head] = nil
@@ -57,6 +62,7 @@ func (l *hotLog) evict() {
 		l.order = append(l.order[:0], l.order[l.head:]...)
 		l.head = 0
 	}
+
 	l.bytes -= len(c.data)
 	o := c.origin
 	if len(o.chunks) > 0 && o.chunks[0] == c { // otherwise the origin has dropped the chunk already

@@ -9,9 +9,9 @@ import (
 // Origin is the persistent description of a writer that numbers its records consecutively. A node starts a new origin
 // in each run (process lifetime), one per [Lane].
 type Origin struct {
-	Index uint32
-	ID    OriginID
-	Node  string
+	Index uint32   // short name of the origin in dots; valid only on this replica
+	ID    OriginID // the same on all replicas
+	Node  string   // name of the node that writes it
 	// Sealed is the origin's final sequence number, or 0 if more records may follow.
 	Sealed uint64
 	// Expires is when its last record expires, in Unix seconds. It is 0 until it is sealed and all records are held.
@@ -36,24 +36,34 @@ type definition struct {
 	expires uint32
 }
 
-// origin is an Origin with its replication state. applied and durable are its entries in the version vectors.
+// origin is an Origin with its replication state.
 type origin struct {
 	Origin
-	own      bool // the origin belongs to this run of this node
-	applied  uint64
-	durable  uint64
-	floor    uint64 // the log holds the records numbered floor+1 to applied
-	chunks   []*chunk
-	latest   uint32 // latest known deadline of its records
+	own bool // this run of this node is writing the origin
+
+	// applied is the origin's entry in the version vector: all records up to this number have been merged. It never
+	// falls, except that fencing resets it to 0.
+	applied uint64
+	// durable is the origin's entry in the durable version vector: all records up to this number are on disk.
+	//
+	// Invariant: durable <= applied.
+	durable uint64
+	// floor is the last number that the log does not have. chunks holds the records from floor+1 to applied.
+	//
+	// Invariant: floor <= applied.
+	floor  uint64
+	chunks []*chunk
+
+	latest   uint32 // latest known deadline of its records, in Unix seconds
 	compared uint64 // applied+1 as of the last anti-entropy comparison; 0: none yet
 
-	behind    bool // the origin is in Replica.behind
-	since     Now  // when this replica fell behind, or when applied last rose
-	asked     PeerID
-	askedAt   Now
-	askedTo   uint64
+	behind    bool   // the origin is in Replica.behind
+	since     Now    // when this replica fell behind, or when applied last rose
+	asked     PeerID // the peer that has an outstanding pull for the origin; 0: none
+	askedAt   Now    // when that pull was sent, or last delivered records
+	askedTo   uint64 // the pull is complete when applied reaches this number
 	refusedAt Now
-	refused   bool
+	refused   bool   // the store or a quota has refused a record, which must be pulled again
 	owner     PeerID // session in which the origin's node last said that it is still writing it
 	doubt     doubt
 	awaited   awaited
@@ -72,10 +82,10 @@ func (o *origin) expires() uint32 {
 
 // registry holds origins by index. Index 0 is not used.
 type registry struct {
-	list []*origin
+	list []*origin // by index; nil where an index is unused
 	byID map[OriginID]*origin
 	of   map[string]int // number of origins of each node
-	free []uint32
+	free []uint32       // unused indices of list
 }
 
 func newRegistry() registry {
@@ -94,6 +104,7 @@ func (r *registry) add(o Origin) *origin {
 	if len(r.byID) >= MaxOrigins {
 		return nil
 	}
+
 	if o.Index == 0 {
 		if n := len(r.free); n > 0 {
 			o.Index, r.free = r.free[n-1], r.free[:n-1]
@@ -104,6 +115,7 @@ func (r *registry) add(o Origin) *origin {
 	for int(o.Index) >= len(r.list) {
 		r.list = append(r.list, nil)
 	}
+
 	made := &origin{Origin: o}
 	r.list[o.Index], r.byID[o.ID] = made, made
 	r.of[o.Node]++
@@ -120,6 +132,7 @@ func (r *registry) drop(o *origin) {
 	r.free = append(r.free, o.Index)
 }
 
+// grow extends s with zero values, if necessary, so that s[index] exists.
 func grow[T any](s []T, index uint32) []T {
 	if int(index) < len(s) {
 		return s
@@ -127,7 +140,8 @@ func grow[T any](s []T, index uint32) []T {
 	return growTo(s, int(index)+1)
 }
 
-// growTo at least doubles the capacity. Origins become known one by one, and append would copy a long slice more often.
+// growTo extends s to length n. If it has to reallocate, it reserves at least twice the old length, because append
+// grows long slices in smaller steps and would copy them more often.
 func growTo[T any](s []T, n int) []T {
 	if n > cap(s) {
 		s = slices.Grow(s, max(n, 2*len(s))-len(s))
@@ -142,6 +156,7 @@ func atLeast(s []uint64, index uint32, n uint64) []uint64 {
 	return s
 }
 
+// at returns s[index], or the zero value if s is too short.
 func at[T any](s []T, index uint32) (v T) {
 	if int(index) < len(s) {
 		v = s[index]
@@ -175,6 +190,8 @@ func (r *Replica) Seen(index uint32, second uint32) {
 	}
 }
 
+// receiveOrigin handles a peer's description of an origin. It maps the peer's index for the origin to ours, registers
+// the origin if it is new, and learns whether it has been sealed.
 func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 	ref := f.limited(1<<24 - 1)
 	in := Origin{ID: OriginID(f.fixed()), Sealed: f.limited(MaxNumber), Expires: uint32(f.limited(1<<32 - 1))}
@@ -183,11 +200,13 @@ func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 	if f.err != nil || ref == 0 || in.ID < lanes || len(node) == 0 {
 		return fmt.Errorf("%w: origin", ErrProtocol)
 	}
+
 	// ref is the peer's index for the origin. It sizes p.refs, so it is bounded: no honest peer needs a larger one.
 	if ref > 4*MaxOrigins {
 		return fmt.Errorf("%w: origin out of range", ErrProtocol)
 	}
 	p.refs = grow(p.refs, uint32(ref))
+
 	o := r.reg.byID[in.ID]
 	if p.client { // a client cannot introduce an origin, only refer to one that a node has told it of
 		p.refs[ref] = 0
@@ -202,6 +221,7 @@ func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 		}
 		return nil
 	}
+
 	if o == nil {
 		if in.Sealed > 0 && in.Expires > 0 && r.expired(in.Expires) {
 			p.refs[ref] = 0 // all its records have expired
@@ -218,6 +238,8 @@ func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 		return fmt.Errorf("%w: an origin of two nodes", ErrProtocol)
 	}
 	p.refs[ref] = o.Index
+
+	// If the writer itself says that it is still writing the origin, that overrides what any other node says.
 	if live {
 		o.owner, o.doubt = p.id, doubt{}
 		if o.Sealed > 0 && !o.Fenced { // another node said that the origin had ended, but its writer says not
@@ -226,6 +248,8 @@ func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 		}
 		return nil
 	}
+
+	// Accept a seal or an expiry only if no connected writer contradicts it.
 	if p.name == o.Node {
 		o.owner = 0
 	}
@@ -244,10 +268,12 @@ func (r *Replica) admitOrigin(in Origin) (*origin, error) {
 	if in.Node == r.cfg.Name && r.caughtUp {
 		r.stats.Impostors++ // if this node had written it, the first peer would most likely have known it
 	}
+
 	if r.reg.of[in.Node] >= nodeOrigins && r.metered() {
 		r.meter(in.Node).refused++
 		return nil, nil
 	}
+
 	o := r.reg.add(in)
 	if o == nil {
 		return nil, fmt.Errorf("%w: more than %d origins", ErrRefused, MaxOrigins)
@@ -259,6 +285,7 @@ func (r *Replica) admitOrigin(in Origin) (*origin, error) {
 // expired reports whether an origin whose last record expires at the Unix time second can be forgotten by now.
 func (r *Replica) expired(second uint32) bool { return r.now.Guarded/1000 > int64(second)+dropAfter }
 
+// origin returns the origin that the peer refers to by the index ref, or nil if it is unknown here.
 func (p *peer) origin(r *Replica, ref uint64) *origin {
 	if ref >= uint64(len(p.refs)) {
 		return nil
@@ -278,11 +305,12 @@ func (r *Replica) dropOrigins() {
 	for _, o := range r.reg.list {
 		if o != nil && o.Node == r.cfg.Name && !o.own && o.Sealed == 0 && r.caughtUp && !o.behind &&
 			o.applied > 0 && !r.cfg.Client {
-			o.Sealed = o.applied // an earlier run whose disk was lost: only this node can declare its end
+			o.Sealed = o.applied // only this node can seal an origin of its earlier runs
 			r.move(o)            // peers learn of the seal with the version vector
 			r.out.Origins = append(r.out.Origins, o.Origin)
-			continue // if it were dropped now, they never would
+			continue // keep the origin for now, so that the peers hear of the seal
 		}
+
 		if o == nil || o.own || r.owner(o) != nil {
 			continue
 		}
@@ -291,6 +319,7 @@ func (r *Replica) dropOrigins() {
 		if !whole && (o.Node != r.cfg.Name || !o.doubtful() || !r.caughtUp && len(r.voters.Names) != 1 || o.behind) {
 			continue
 		}
+
 		if o.Expires == 0 && o.latest == 0 {
 			// No deadline is known, because scans skip expired and superseded records. The current time is safe.
 			o.latest = uint32(max(1, r.now.Guarded/1000))
@@ -299,6 +328,7 @@ func (r *Replica) dropOrigins() {
 			o.Expires = o.latest
 			r.out.Origins = append(r.out.Origins, o.Origin)
 		}
+
 		if r.expired(o.Expires) && r.expired(o.latest) {
 			r.drop(o)
 		}
@@ -314,6 +344,8 @@ func (r *Replica) drop(o *origin) {
 			s.vector = slices.DeleteFunc(s.vector, is)
 		}
 	}
+
+	// Collect all slices of sequence numbers that are indexed by origin, to zero the origin's entry below.
 	numbers := [][]uint64{r.changed}
 	if r.comparison != nil {
 		numbers = append(numbers, r.comparison.cut)
@@ -324,6 +356,7 @@ func (r *Replica) drop(o *origin) {
 	if r.served != nil {
 		numbers = append(numbers, r.served.cut)
 	}
+
 	for _, p := range r.order {
 		numbers = append(numbers,
 			p.applied, p.durable, p.cursor, p.sentOldest, p.below, p.catchUpTo, p.awaits, p.awaited)
@@ -347,11 +380,13 @@ func (r *Replica) drop(o *origin) {
 		p.todo = slices.DeleteFunc(p.todo, func(i uint32) bool { return i == o.Index })
 		p.pulls = slices.DeleteFunc(p.pulls, func(q pull) bool { return q.index == o.Index })
 	}
+
 	for _, s := range numbers {
 		if int(o.Index) < len(s) {
 			s[o.Index] = 0
 		}
 	}
+
 	r.log.forget(o)
 	r.reg.drop(o)
 	r.out.Dropped = append(r.out.Dropped, o.Index)

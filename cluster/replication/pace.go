@@ -30,8 +30,8 @@ func (SetMembers) event() {}
 
 // pacing decides when a replica sends its version vector, and whether it asks for prompt vectors in return.
 type pacing struct {
-	members    int
-	relayUntil time.Duration
+	members    int           // number of live nodes: see [SetMembers]
+	relayUntil time.Duration // until then, this replica asks its peers for prompt vectors
 	patient    bool          // batched vectors suffice: there is a working session with every member
 	version    uint64        // vector changes up to this Replica.version are no longer held back
 	at         time.Duration // when the next changes are released; 0: none are pending
@@ -41,11 +41,11 @@ type pacing struct {
 type peerPace struct {
 	stated            bool // the peer has sent a framePace, which older releases never do
 	patient           bool // the peer accepts batched vectors
-	sent, sentPatient bool
-	taken             int // records that the peer has sent since it last got a vector
+	sent, sentPatient bool // whether we have sent a framePace, and its value
+	taken             int  // records that the peer has sent since it last got a vector
 }
 
-// move is like advance, but lets all peers be sent the changed version vector now instead of with the next batch.
+// move notes that the version vector entry of o has changed, and releases all pending changes to the peers at once.
 func (r *Replica) move(o *origin) {
 	r.advance(o)
 	r.pacing.version, r.pacing.at = r.version, 0
@@ -61,6 +61,8 @@ func (r *Replica) runPace() {
 	case r.now.Mono >= c.at:
 		c.version, c.at = r.version, 0
 	}
+
+	// Batched vectors are enough for this replica only while every member can push its records here.
 	nodes := 1
 	for _, p := range r.order {
 		if p.hello && !p.client {
@@ -71,6 +73,7 @@ func (r *Replica) runPace() {
 		}
 	}
 	c.patient = nodes >= c.members && r.now.Mono >= c.relayUntil
+
 	for _, p := range r.order {
 		if p.hello && (r.owesPace(p) || r.owesVector(p) && r.now.Mono >= p.vectorAt+r.vectorEvery(p)) {
 			r.wake(p)
@@ -87,6 +90,7 @@ func (p *peer) stallsAt() (_ time.Duration, ok bool) {
 	return p.probes[i].sent + stall + 2*p.rtt, true
 }
 
+// needRelay makes this replica ask for prompt version vectors for a while, so that it soon learns what to pull.
 func (r *Replica) needRelay() { r.pacing.relayUntil = r.now.Mono + relayFor }
 
 // owesVector reports whether the peer is due a version vector, to be sent as soon as vectorEvery allows.
@@ -121,6 +125,7 @@ func (r *Replica) took(p *peer, records int) {
 	}
 }
 
+// owesPace reports whether the peer has yet to be told if this replica currently accepts batched vectors.
 func (r *Replica) owesPace(p *peer) bool {
 	return !r.cfg.Client && !p.client && (!p.pace.sent || p.pace.sentPatient != r.pacing.patient)
 }

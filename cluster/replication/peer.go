@@ -14,34 +14,40 @@ type peer struct {
 	client      bool
 	hello       bool        // the peer's hello frame has arrived
 	protocol    uint64      // the version in that frame
-	incarnation Incarnation // of the peer's data directory
+	incarnation Incarnation // identifies the peer's data directory
 	helloSent   bool        // our hello frame has been sent
 	vectorSent  bool        // our first version vector has been sent
 	heard       bool        // the peer's first version vector has arrived
 	signer      *signer     // nil until the peer has announced a key for its datagrams
 
-	refs       []uint32            // maps the peer's origin indices to ours; 0: unknown here
-	unknown    map[uint64]OriginID // origins that a client named but are unknown here, by the client's index
-	applied    []uint64            // the peer's version vector, by index
-	durable    []uint64
-	cursor     []uint64     // by index: last sequence number sent
-	asked      []bool       // by index: we have pulled this origin from the peer
-	sentOldest []uint64     // by index: oldest number in our log, as last sent to the peer
-	below      []uint64     // by index: oldest number in the peer's log, as it last told us
-	defined    []definition // by index: the origin's state as last sent
-	defs       map[uint64]bool
-	pushed     uint64   // for a client: todo reflects all changes up to this Replica.version
-	todo       []uint32 // for a client: origins that may have more records to send
+	refs    []uint32            // maps the peer's origin indices to ours; 0: unknown here
+	unknown map[uint64]OriginID // origins that a client named but are unknown here, by the client's index
 
-	names    []byte // encoded origin definitions, which go first in the next message
-	out      []byte // small frames that wait for the next message
-	pulls    []pull
-	woken    bool
-	answers  []uint64 // ids of probes to answer after the next version vector
-	controls int      // number of control messages in out
-	due      bool     // the version vector, or the rest of it, must be sent at once
-	vectorAt time.Duration
-	version  uint64 // Replica.version when the peer was last sent the version vector
+	// applied and durable are the peer's two version vectors as far as we know them, by index. They only rise, except
+	// that an entry of applied is lowered if the origin's writer refutes it.
+	applied []uint64
+	durable []uint64
+	// cursor is, by index, the sequence number after which pushing continues. It runs ahead of applied by the records
+	// in flight. It never moves back: a peer that has missed a record pulls it.
+	cursor []uint64
+
+	asked      []bool          // by index: we have pulled this origin from the peer
+	sentOldest []uint64        // by index: oldest number in our log, as last sent to the peer
+	below      []uint64        // by index: oldest number in the peer's log, as it last told us
+	defined    []definition    // by index: the origin's state as last sent
+	defs       map[uint64]bool // ids of the definitions sent in this session
+	pushed     uint64          // for a client: the Replica.version up to which the next field is current
+	todo       []uint32        // for a client: origins that may have more records to send
+
+	names    []byte        // encoded origin definitions, which go first in the next message
+	out      []byte        // small frames that wait for the next message
+	pulls    []pull        // the peer's pulls that are being served; at most one per origin
+	woken    bool          // the host will call Fill again without another wake-up
+	answers  []uint64      // ids of probes to answer after the next version vector
+	controls int           // number of queued control messages
+	due      bool          // the version vector, or the rest of it, must be sent at once
+	vectorAt time.Duration // when the peer was last sent the version vector
+	version  uint64        // Replica.version when the peer was last sent the version vector
 
 	pace        peerPace
 	awaits      []uint64      // by index: the peer waits until this number is durable here
@@ -49,7 +55,7 @@ type peer struct {
 	confirmedAt time.Duration // when the peer last acknowledged records that we waited for
 	lateUntil   time.Duration // until then other voters are asked first, because the peer was slow
 
-	// hash and votes are the peer's voter configuration and whether it votes; sentHash and sentVotes are ours, as sent.
+	// The hash of the peer's voter configuration and whether the peer votes, each beside our own value as last sent.
 	hash, sentHash   uint64
 	votes, sentVotes bool
 	voters           Voters // the peer's full voter list; only a client stores it
@@ -58,41 +64,41 @@ type peer struct {
 	knowsKeys bool   // the peer understands frameKeys
 
 	backlog bool          // the last message from the peer was full, so more is likely to follow
-	drained time.Duration // when the latest probe was sent that the peer has answered without a backlog
+	drained time.Duration // send time of the latest probe whose answer came in a message that was not full
 
 	reads  peerReads
-	probes []probe
+	probes []probe       // probes that await their answer or the records in it, oldest first
 	viewed time.Duration // this replica holds everything that the peer held at this time
 	// catchUpTo is a version vector that the peer reported under the voter configuration with hash catchUpHash. Once
-	// all its records are durable here, CaughtUp is emitted and caught is set to that hash. A hash of 0 means none.
+	// all its records are durable here, CaughtUp is emitted. A hash of 0 means that none is pending.
 	catchUpTo   []uint64
 	catchUpHash uint64
-	caught      uint64
-	probeID     uint64
-	answered    uint64 // id of the last probe that the peer has answered
-	probeAt     time.Duration
+	caught      uint64        // hash of the configuration for which CaughtUp was last emitted
+	probeID     uint64        // last id given to a probe, scan or comparison
+	answered    uint64        // id of the last probe that the peer has answered
+	probeAt     time.Duration // when the last probe was sent
 	overflows   bool          // the peer has named more origins of one node than the quota allows
-	compareAt   time.Duration // when anti-entropy with the peer last began; in a client, when to request it next
+	compareAt   time.Duration // when anti-entropy last began; on a client, when to request it next
 	member      roundState
 	sample      sample
 	sampleAt    time.Duration // earliest time of the next lag sample
 
-	scan      *serving // scan that this replica sends to the peer
-	part      *part    // key range that the peer is sending for our scan
-	scanSent  uint64
-	scanTaken uint64
-	gotScan   uint64
-	saidScan  uint64
-	busyUntil time.Duration
+	scan      *serving      // scan that this replica sends to the peer
+	part      *part         // key range that the peer is sending for our scan
+	scanSent  uint64        // records that we have sent in the scan that we serve
+	scanTaken uint64        // how many of them the peer has acknowledged
+	gotScan   uint64        // records that we have received in the scan that the peer serves
+	saidScan  uint64        // how many of them we have acknowledged
+	busyUntil time.Duration // until then, the peer is not asked to serve a scan
 	scanAt    time.Duration // when the peer was last asked to serve a key range
 
 	distance time.Duration // minimum rtt of the session, which is independent of load
-	rtt      time.Duration
-	offset   int64 // the peer's wall clock minus ours, in milliseconds
+	rtt      time.Duration // round-trip time of the last probe
+	offset   int64         // the peer's wall clock minus ours, in milliseconds
 	// The peer's expiry clock ([Now.Guarded]) in Unix milliseconds, and when the peer reported it.
 	guarded   int64
 	guardedAt time.Duration
-	timed     bool
+	timed     bool   // the round-trip time and the clock offset have been measured
 	records   uint64 // number of records that the peer holds
 	counted   bool   // the peer has reported its record count
 	lag       Lag
@@ -102,13 +108,19 @@ func (r *Replica) connect(e Connected) {
 	if r.peers[e.Peer] != nil {
 		return
 	}
-	p := &peer{id: e.Peer, name: e.Name, proved: e.Name != "", client: e.Client, defs: make(map[uint64]bool), vectorAt: -time.Hour, probeAt: -time.Hour}
+
+	// The times lie in the past, so that the first version vector and the first probe are due at once.
+	p := &peer{
+		id: e.Peer, name: e.Name, proved: e.Name != "",
+		client: e.Client, defs: make(map[uint64]bool), vectorAt: -time.Hour, probeAt: -time.Hour,
+	}
 	r.peers[p.id] = p
 	i, _ := slices.BinarySearchFunc(r.order, p.id, func(p *peer, id PeerID) int { return cmp.Compare(p.id, id) })
 	r.order = slices.Insert(r.order, i, p)
 	r.wake(p)
 }
 
+// disconnect forgets a session, and cancels the scans, comparisons and pulls that depend on it.
 func (r *Replica) disconnect(id PeerID) {
 	p := r.peers[id]
 	if p == nil {
@@ -116,6 +128,7 @@ func (r *Replica) disconnect(id PeerID) {
 	}
 	delete(r.peers, id)
 	r.order = slices.DeleteFunc(r.order, func(q *peer) bool { return q == p })
+
 	if p.scan != nil {
 		r.serving--
 	}
@@ -136,6 +149,7 @@ func (r *Replica) disconnect(id PeerID) {
 	r.out.Views = true
 }
 
+// wake asks the host to call Fill for the peer.
 func (r *Replica) wake(p *peer) {
 	if !p.woken {
 		p.woken = true
@@ -151,6 +165,7 @@ func (r *Replica) wakeClients() {
 	}
 }
 
+// waiting returns the size of the peer's send queue in bytes.
 func (p *peer) waiting() int { return len(p.names) + len(p.out) }
 
 // queue appends the frames that fn writes to the send queue. If the queue is full they are dropped, and a peer that

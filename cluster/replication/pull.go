@@ -4,9 +4,10 @@ import (
 	"slices"
 )
 
+// pull is a peer's request for records from this replica's log.
 type pull struct {
-	index    uint32
-	next, to uint64
+	index    uint32 // index of the origin
+	next, to uint64 // first and last sequence number still to be sent
 }
 
 // heard notes that some peer holds the records of o up to number. If this replica has fewer, it queues o for a pull.
@@ -18,12 +19,14 @@ func (r *Replica) heard(o *origin, number uint64) {
 	r.behind = append(r.behind, o)
 }
 
+// receivePull queues the records that a peer requests, or tells it that the log no longer has them.
 func (r *Replica) receivePull(p *peer, f *reader) {
 	o := p.origin(r, f.uint())
 	from := f.limited(MaxNumber)
 	if o == nil || f.err != nil || from == 0 || p.waiting() >= maxOut {
 		return // the peer will ask again
 	}
+
 	if from <= o.floor {
 		r.define(p, o)
 		p.queue(func(w *writer) { w.below(o) })
@@ -34,8 +37,8 @@ func (r *Replica) receivePull(p *peer, f *reader) {
 		return
 	}
 
-	// Clients up to release 0.6 pull what needsFirstScan holds back. With one record they are no longer empty, and the
-	// push brings the rest.
+	// An empty client is pushed nothing during its first scan (see needsFirstScan), but up to release 0.6 it then
+	// pulls. Send it just one record. It is then no longer empty, so the rest is pushed, and not sent twice.
 	to := o.applied
 	if p.client && r.needsFirstScan(p) {
 		to = from
@@ -45,12 +48,14 @@ func (r *Replica) receivePull(p *peer, f *reader) {
 	r.wake(p)
 }
 
+// receiveBelow notes where the peer's log of an origin begins. Only a scan can fetch earlier records from that peer.
 func (r *Replica) receiveBelow(p *peer, f *reader) {
 	o := r.reg.byID[OriginID(f.fixed())]
 	floor := f.limited(MaxNumber)
 	if o == nil || f.err != nil {
 		return
 	}
+
 	p.below = atLeast(p.below, o.Index, floor+1)
 	if o.asked == p.id {
 		o.asked = 0
@@ -72,6 +77,7 @@ func (r *Replica) pullMissing() {
 	if len(r.behind) == 0 || r.without("no-pull") {
 		return
 	}
+
 	kept := r.behind[:0]
 	for _, o := range r.behind {
 		o.behind = r.pullOrigin(o)
@@ -89,6 +95,8 @@ func (r *Replica) pullOrigin(o *origin) bool {
 	if r.reg.get(o.Index) != o {
 		return false
 	}
+
+	// Find a peer whose log has the missing records.
 	var best *peer
 	more, direct, scannable, n := false, false, false, uint64(0)
 	behind := uint64(0)
@@ -101,6 +109,7 @@ func (r *Replica) pullOrigin(o *origin) bool {
 		if claim <= o.applied {
 			continue
 		}
+
 		more = true
 		behind = max(behind, claim-o.applied)
 		if at(p.below, o.Index) > o.applied+1 {
@@ -110,12 +119,16 @@ func (r *Replica) pullOrigin(o *origin) bool {
 		if p.name == o.Node && !r.cfg.Client {
 			direct = true
 		}
+
 		// Pick a random suitable peer (reservoir sampling), avoiding the one that did not answer the last pull.
 		n++
 		if best == nil || best.id == o.asked || p.id != o.asked && r.cfg.Random()%n == 0 {
 			best = p
 		}
 	}
+
+	// Records that are already on their way should not be pulled too. That is likely if the writer is connected, and if
+	// the gap is large.
 	wait := r.cfg.PullAfter
 	switch {
 	case behind > pullFew && direct:
@@ -126,6 +139,8 @@ func (r *Replica) pullOrigin(o *origin) bool {
 	pending := o.asked != 0 && r.now.Mono < o.askedAt.Mono+pullTimeout
 	// A peer that claims to have the records in its log but sends none must not block a scan from other peers.
 	ignored := o.asked != 0 && !pending && !o.refused && r.now.Mono >= o.since.Mono+pullPatience
+
+	// The empty cases are reasons to wait.
 	switch {
 	case !more || o.own:
 		return false
@@ -163,7 +178,7 @@ func (r *Replica) awaitsPush(p *peer, o *origin) bool {
 		return false
 	}
 
-	// Answered probes stay until their records have arrived, so they may have taken all the room.
+	// Make room for another probe. Answered probes are kept until their records arrive, so they may fill the list.
 	if len(p.probes) == maxProbes && p.probes[maxProbes-1].answered {
 		p.probes = p.probes[:maxProbes-1]
 	}

@@ -14,15 +14,17 @@ var ErrQuota = errors.New("replication: a node has written more than one node ma
 
 // Limits on the load that one node can cause on others, in addition to NodeRecords and NodeRate.
 const (
-	nodeOrigins = MaxOrigins / 2
-	rateBurst   = 10 // a burst may hold this many seconds' worth of NodeRate
+	nodeOrigins = MaxOrigins / 2 // most origins of one node
+	rateBurst   = 10             // a burst may hold this many seconds' worth of NodeRate
 	// Rate limit for the definitions (record schemas) that a node sends. Each new session resends them in a burst.
 	definitionBurst, definitionRate = 4096, 100
 	recountEvery                    = 5 * time.Second
 	recountBudget                   = 20_000 // records examined in one step
-	fenceEvery                      = 10 * time.Second
-	fenceBurst                      = 3
-	maxDoubt                        = 250 * time.Millisecond
+	// A peer may make this node abandon its origins fenceBurst times in a row, and then once per fenceEvery.
+	fenceEvery = 10 * time.Second
+	fenceBurst = 3
+	// maxDoubt is the longest wait for a writer to confirm a peer's claim to hold its records.
+	maxDoubt = 250 * time.Millisecond
 	// doubtAfter is how long to wait for records that a peer claims to hold before asking their writer about them.
 	doubtAfter = 5 * time.Millisecond
 )
@@ -33,16 +35,16 @@ type meter struct {
 	// held is an upper bound on the node's live records. Every record that changes the store increments it, and only a
 	// recount lowers it.
 	held        int
-	refused     uint64
-	rate        tokenBucket // for records
+	refused     uint64      // number of refusals for exceeding a quota
+	rate        tokenBucket // limits the records per second
 	definitions tokenBucket
 	fences      tokenBucket
 }
 
 // tokenBucket is a rate limiter that allows bursts.
 type tokenBucket struct {
-	left  float64
-	at    time.Duration
+	left  float64       // tokens available; may be negative
+	at    time.Duration // time of the last refill
 	begun bool
 }
 
@@ -54,6 +56,7 @@ func (b *tokenBucket) take(n, burst, perSecond float64, now time.Duration) bool 
 	}
 	b.left = min(burst, b.left+perSecond*(now-b.at).Seconds())
 	b.at = now
+
 	if b.left < 1 {
 		return false
 	}
@@ -61,6 +64,7 @@ func (b *tokenBucket) take(n, burst, perSecond float64, now time.Duration) bool 
 	return true
 }
 
+// meter returns the quota usage of the named node, and creates the entry if necessary.
 func (r *Replica) meter(node string) *meter {
 	m := r.meters[node]
 	if m == nil {
@@ -84,6 +88,8 @@ func (r *Replica) checkQuota(m *meter, node string, direct bool) error {
 	if m.held < limit || !r.metered() {
 		return nil
 	}
+
+	// The count may include expired records, so a recount may make room for the next attempt.
 	if r.now.Mono >= r.countedAt+recountEvery || r.countedAt == 0 {
 		r.recount()
 	}
@@ -103,9 +109,9 @@ func (r *Replica) checkRate(m *meter, node string, n int) error {
 
 // counting is a pass over the store that counts the live records of each origin.
 type counting struct {
-	at    Key
+	at    Key            // key at which the pass continues
 	held  []int          // live records so far, by origin index
-	since map[string]int // each meter's held when the pass began
+	since map[string]int // by node: its record count when the pass began
 }
 
 // recount starts an incremental pass over the store, which removes expired and superseded records from the meters.
@@ -119,14 +125,15 @@ func (r *Replica) recount() {
 	}
 }
 
-// recountEarly starts a recount when a meter is halfway from its last count to the quota. Overwrites raise a meter too,
-// and would otherwise get the node's records refused until the next recount. It also recounts while this node is near
-// its own quota: it may then write nothing, and only a recount shows that its records have expired.
+// recountEarly starts a recount before a node reaches its quota, namely when it has used half of the room that it had
+// at the last count. The running count includes overwritten records, which must not cause refusals. It also recounts
+// while this node is near its own quota, because only a recount shows that records have expired.
 func (r *Replica) recountEarly() {
 	if r.now.Mono < r.metersAt || !r.metered() {
 		return
 	}
 	r.metersAt = r.now.Mono + recountEvery
+
 	for node, m := range r.meters {
 		near := node == r.cfg.Name && m.held >= r.cfg.NodeRecords/10*8
 		if near || m.held > m.counted && m.held > (m.counted+r.cfg.NodeRecords)/2 {
@@ -141,6 +148,7 @@ func (r *Replica) count() {
 	if c == nil {
 		return
 	}
+
 	next, more := r.store.Each(c.at, recountBudget, r.now, func(_ *Record, d Dot) {
 		if int(d.Index()) < len(c.held) {
 			c.held[d.Index()]++
@@ -150,6 +158,7 @@ func (r *Replica) count() {
 	if more {
 		return
 	}
+
 	r.counting, r.countedAt = nil, r.now.Mono
 	exact := make(map[string]int)
 	for i, n := range c.held {
@@ -158,10 +167,12 @@ func (r *Replica) count() {
 			r.meter(o.Node)
 		}
 	}
+
 	for node, m := range r.meters {
 		m.held += exact[node] - c.since[node] // records that arrived during the pass count too
 		m.counted = exact[node]
-		if _, ok := exact[node]; !ok && m.held <= 0 && !slices.ContainsFunc(r.order, func(p *peer) bool { return p.name == node }) {
+		if _, ok := exact[node]; !ok && m.held <= 0 &&
+			!slices.ContainsFunc(r.order, func(p *peer) bool { return p.name == node }) {
 			delete(r.meters, node)
 		}
 	}
@@ -191,9 +202,9 @@ func (r *Replica) Nodes() []NodeStats {
 // WritePause returns how long this node must run without writing before it may write, or 0 if it may write now. The
 // result is the largest Duration if its peers have no room for further origins, whose records would never reach them.
 //
-// Each run that writes adds an origin, until its records have expired. The pause keeps a crash loop from using up the
-// room. It starts at a minute when three quarters are used, and doubles with each further 64th, so it soon outlasts the
-// runs of any loop.
+// Each run that writes adds an origin, which stays until its records have expired. The pause keeps a node in a crash
+// loop from exhausting the limit on origins. It is one minute when three quarters of the limit are used, and doubles
+// with each further 64th, so the node soon crashes before it has written anything.
 func (r *Replica) WritePause() time.Duration {
 	const parts, first, full = 64, 48, 63 // the last part is spare, because peers forget origins at different times
 
@@ -206,6 +217,7 @@ func (r *Replica) WritePause() time.Duration {
 			limit = min(limit, p.nodeOrigins())
 		}
 	}
+
 	used := parts * r.reg.of[r.cfg.Name] / limit
 	writes := r.own != [lanes]*origin{}
 	if !writes { // the origins of other nodes must not stop a node that already has its own
@@ -255,31 +267,35 @@ func (r *Replica) claim(p *peer, o *origin) (number uint64, waits bool) {
 	if owner == nil || p == owner || number <= at(owner.applied, o.Index) || r.silent(o, owner) {
 		return number, false
 	}
+
+	// The peer claims more than the writer has reported.
 	d := &o.doubt
 	given := at(owner.applied, o.Index)
 	if d.peer != p.id {
 		// Only one peer's claim is verified at a time per origin. Another peer's pending claim gives way to this one
 		// only once its records have arrived or the writer has confirmed them.
-		if q := r.peers[d.peer]; q != nil && (at(q.applied, o.Index) > max(given, o.applied) || r.without("stale-doubts")) {
+		if q := r.peers[d.peer]; q != nil &&
+			(at(q.applied, o.Index) > max(given, o.applied) || r.without("stale-doubts")) {
 			return given, true
 		}
 		*d = doubt{peer: p.id, number: number, at: r.now.Mono}
 		return given, true
 	}
+
 	switch {
-	case d.probe == 0 && given < d.number:
+	case d.probe == 0 && given < d.number: // the writer has not been probed yet
 		if r.now.Mono >= d.at+doubtAfter {
 			d.at, d.probe = r.now.Mono, owner.probeID+1
 			r.probe(owner, 0)
 		}
 		return given, true
-	case owner.answered < d.probe:
+	case owner.answered < d.probe: // the writer has not answered yet
 		return given, true
-	case given < d.number:
+	case given < d.number: // the writer has refuted the claim
 		*d = doubt{}
 		r.stats.Impostors++
 		p.applied[o.Index] = given
-		// Cap what pending probes wait for, too. That loses nothing: the writer has no records beyond given.
+		// The peer's answered probes must not wait for the refuted records either, because these do not exist.
 		for i := range p.probes {
 			if need := p.probes[i].need; at(need, o.Index) > given {
 				need[o.Index] = given
@@ -301,7 +317,7 @@ func (r *Replica) silent(o *origin, owner *peer) bool {
 // doubt is a peer's unverified claim to hold more records of an origin than the origin's writer says it has written.
 type doubt struct {
 	peer   PeerID
-	number uint64
-	at     time.Duration
-	probe  uint64 // id of the probe to the writer; 0: not sent yet
+	number uint64        // the sequence number that the peer claims
+	at     time.Duration // when the claim was noticed, or the writer was probed
+	probe  uint64        // id of the probe to the writer; 0: not sent yet
 }

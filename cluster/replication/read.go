@@ -17,7 +17,7 @@ func (BeginRead) event() {}
 
 // reads tracks a replica's quorum reads by their numbers.
 type reads struct {
-	begun, done uint64
+	begun, done uint64            // the latest read that has begun, and that is complete; done <= begun
 	answered    map[string]uint64 // by voter name: the latest read that the voter's answers satisfy
 }
 
@@ -47,6 +47,8 @@ func (r *Replica) runReads() {
 		}
 		return
 	}
+
+	// Complete the reads up to the latest one that a majority has answered.
 	var room [8]uint64
 	answered := room[:0]
 	for _, name := range r.voters.Names {
@@ -60,6 +62,8 @@ func (r *Replica) runReads() {
 		slices.Sort(answered)
 		r.endReads(answered[len(answered)-majority])
 	}
+
+	// Notify the clients whose reads are complete, and probe the voters for the remaining reads.
 	for _, p := range r.order {
 		switch {
 		case !p.hello:
@@ -112,6 +116,7 @@ func (r *Replica) fillRead(w *writer, p *peer) {
 	}
 }
 
+// receiveRead notes on a client that its node has completed a quorum read, and which records the client must wait for.
 func (r *Replica) receiveRead(p *peer, f *reader) {
 	switch s, completed := &p.reads, f.uint(); {
 	case f.err != nil || !r.cfg.Client || completed != s.asked:

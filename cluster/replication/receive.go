@@ -6,14 +6,17 @@ import (
 	"slices"
 )
 
+// receive handles the frames of a message in order. An error ends the session.
 func (r *Replica) receive(p *peer, message []byte) error {
 	if len(message) > maxMessage {
 		return fmt.Errorf("%w: %d bytes, limit %d", ErrProtocol, len(message), maxMessage)
 	}
+
 	if p.signer != nil {
 		p.signer.heard = r.now.Mono
 	}
 	p.backlog = len(message) >= fillTarget
+
 	in := reader{b: message}
 	for {
 		t, f, ok := in.next()
@@ -32,15 +35,19 @@ func (r *Replica) receive(p *peer, message []byte) error {
 	}
 }
 
+// frame passes one frame to its handler. The caller checks f.err afterwards.
 func (r *Replica) frame(p *peer, t frameType, f *reader) error {
+	// A client may request records and report its own progress, but nothing else.
 	if p.client && t < frameUnknown {
 		switch t {
-		case frameHello, frameOrigin, frameVector, framePull, frameScan, frameProbe, frameWindow, frameWantRound, frameBranch,
+		case frameHello, frameOrigin, frameVector, framePull, frameScan, frameProbe, frameWindow, frameWantRound,
+			frameBranch,
 			frameWantRead:
 		default:
 			return fmt.Errorf("%w: frame %d from a client", ErrProtocol, t)
 		}
 	}
+
 	switch t {
 	case frameHello:
 		return r.receiveHello(p, f)
@@ -117,6 +124,7 @@ func (r *Replica) frame(p *peer, t frameType, f *reader) error {
 	return nil
 }
 
+// receiveHello checks that the peer is compatible and is who it claims to be, and records its identity.
 func (r *Replica) receiveHello(p *peer, f *reader) error {
 	h := f.hello()
 	switch {
@@ -137,6 +145,7 @@ func (r *Replica) receiveHello(p *peer, f *reader) error {
 	case r.severalKeys && !h.keys && !r.without("one-key-peers"):
 		return errOneKey
 	}
+
 	p.knowsKeys, p.protocol = h.keys, h.version
 	p.hello, p.name, p.client, p.incarnation = true, h.name, h.client, h.incarnation
 	r.announceSigner(p)
@@ -159,6 +168,8 @@ func (r *Replica) addDefinition(node string, definition []byte) error {
 	return nil
 }
 
+// receiveVector updates the peer's version vectors. Its applied numbers show what to pull and to push, and its durable
+// numbers acknowledge writes.
 func (r *Replica) receiveVector(p *peer, f *reader) error {
 	for range f.count(3) {
 		ref, applied, durable := f.uint(), f.limited(MaxNumber), f.limited(MaxNumber)
@@ -166,6 +177,7 @@ func (r *Replica) receiveVector(p *peer, f *reader) error {
 		if o == nil || f.err != nil {
 			continue
 		}
+
 		p.applied, p.durable = grow(p.applied, o.Index), grow(p.durable, o.Index)
 		if applied > p.applied[o.Index] {
 			p.applied[o.Index] = applied
@@ -175,6 +187,7 @@ func (r *Replica) receiveVector(p *peer, f *reader) error {
 				p.todo = append(p.todo, o.Index) // the client advanced, perhaps by a scan: resume pushing
 			}
 		}
+
 		if durable > p.durable[o.Index] {
 			if p.durable[o.Index] < at(p.awaited, o.Index) {
 				p.confirmedAt = r.now.Mono
@@ -182,14 +195,16 @@ func (r *Replica) receiveVector(p *peer, f *reader) error {
 			p.durable[o.Index] = durable
 			r.out.Acks = r.out.Acks || !p.client // a pending write may wait for a record of any node
 		}
+
 		if o.own && !p.client {
 			p.cursor = atLeast(p.cursor, o.Index, applied)
 			r.measure(p, o)
-			if applied > o.applied {
+			if applied > o.applied { // the peer has records of ours that we never wrote
 				return r.fence(p)
 			}
 		}
 	}
+
 	p.heard = true
 	r.wake(p) // the flow-control window may have opened
 	return nil
@@ -207,12 +222,15 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 	if o == nil {
 		return nil // all records of the origin have expired
 	}
+
 	last := first + n - 1
 	r.took(p, int(n))
 	if !p.pace.stated {
 		r.out.Sync = true // the peer's older release never requests an fsync, so assume that it waits
 	}
 	p.applied = atLeast(p.applied, o.Index, last) // a peer holds what it sends
+
+	// Skip the records that the version vector already covers.
 	if last <= o.applied {
 		r.stats.Duplicates += n
 		if r.cfg.Client {
@@ -225,6 +243,8 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 		r.stats.Duplicates += o.applied + 1 - first
 		first = o.applied + 1
 	}
+
+	// Check that this peer may send records of this origin.
 	if o.own { // another node has written under this node's name
 		return r.fence(p)
 	}
@@ -243,6 +263,7 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 			}
 		}
 	}
+
 	return r.mergeRun(o, first, b, p.id, p.name == o.Node)
 }
 
@@ -255,12 +276,13 @@ func (r *Replica) mergeRun(o *origin, first uint64, b []byte, from PeerID, direc
 		r.refuse(o, err)
 		return nil
 	}
+
 	gap := first > o.applied+1
 	var records []Record
 	var dots []Dot
 	run := b
-	taken := first - 1
-	var broken error // error that ends the session
+	taken := first - 1 // sequence number of the last record merged
+	var broken error   // error that ends the session
 	for number := first; len(b) > 0; b, number = b[RecordSize:], number+1 {
 		rec := (*Record)(b)
 		if r.without("skip-record") && number%20 == 19 {
@@ -270,6 +292,7 @@ func (r *Replica) mergeRun(o *origin, first uint64, b []byte, from PeerID, direc
 		if (number-first)%MaxRun == 0 {
 			r.prefetch(b, RecordSize)
 		}
+
 		var did Merged
 		err := r.checkQuota(m, o.Node, direct)
 		if err == nil {
@@ -283,6 +306,7 @@ func (r *Replica) mergeRun(o *origin, first uint64, b []byte, from PeerID, direc
 			}
 			break
 		}
+
 		if did.Changed {
 			m.held++
 		}
@@ -300,11 +324,15 @@ func (r *Replica) mergeRun(o *origin, first uint64, b []byte, from PeerID, direc
 		taken = number
 	}
 	r.stats.Received += taken + 1 - first
+
+	// Records after a gap are stored, but the version vector must not cover them. A pull will close the gap.
 	if gap && !r.without("raise-early") {
 		r.heard(o, last)
 		r.journal(records, dots)
 		return broken
 	}
+
+	// Raise the version vector. The records also enter the log, from which clients and pulls are served.
 	if taken >= first {
 		if !gap {
 			r.log.append(o, first, run[:(taken+1-first)*RecordSize])
@@ -317,6 +345,7 @@ func (r *Replica) mergeRun(o *origin, first uint64, b []byte, from PeerID, direc
 		case o.asked == from:
 			o.askedAt = r.now
 		}
+
 		r.advance(o)
 		r.wakeClients()
 		r.journal(records, dots, VectorEntry{o.Index, o.applied})

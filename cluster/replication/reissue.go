@@ -13,6 +13,8 @@ type unnamed struct {
 	clone  bool // a clone of this node used the same dot, perhaps for another record
 }
 
+// addUnnamed queues a record for a reissue. The delay is random, so that usually only one of the nodes that hold the
+// record rewrites it.
 func (r *Replica) addUnnamed(rec *Record) {
 	if len(r.unnamed) >= maxUnnamed {
 		r.lost = true
@@ -29,6 +31,8 @@ func (r *Replica) reissueUnnamed() {
 		r.unnamed = r.unnamed[:0]
 		return
 	}
+
+	// Continue the search of the store for such records, while the queue has room.
 	if r.searching && len(r.unnamed) < maxUnnamed/2 {
 		next, more := r.store.Scan(r.searchAt, searchBudget, r.now, r.needsDot, func(rec *Record, _ Dot) bool {
 			r.addUnnamed(rec)
@@ -39,6 +43,8 @@ func (r *Replica) reissueUnnamed() {
 			r.searchAt = Key{}
 		}
 	}
+
+	// A fenced node votes again once all records of its fenced origins have new dots.
 	if r.renaming && !r.searching && !r.lost &&
 		!slices.ContainsFunc(r.unnamed, func(u unnamed) bool { return u.clone }) {
 		r.renaming = false
@@ -46,12 +52,14 @@ func (r *Replica) reissueUnnamed() {
 			r.wake(p) // tell the peer that this replica votes again
 		}
 	}
+
 	if len(r.unnamed) == 0 {
 		if r.lost {
 			r.lost, r.searching = false, true
 		}
 		return
 	}
+
 	kept := r.unnamed[:0]
 	for _, u := range r.unnamed {
 		if r.now.Mono < u.due {
@@ -85,13 +93,15 @@ func (r *Replica) fence(p *peer) error {
 		r.stats.Impostors++
 		return fmt.Errorf("%w: of this node, again", ErrImpostor)
 	}
+
 	r.out.Fence = true
 	if r.without("ignore-fence") {
 		return nil
 	}
+
 	// A sequence number may now stand for different records here and on the clone. So reset the version vector for all
-	// current origins, which the clone shares, and fetch them again like another node's. r.cloned makes Step close all
-	// sessions, so that peers forget the old vector.
+	// current origins, and fetch them again like another node's. Step then closes all sessions, so that the peers
+	// forget the old vector.
 	for lane, o := range r.own {
 		if o != nil {
 			o.Fenced, o.own, o.Sealed, o.applied, o.durable = true, false, max(1, o.applied), 0, 0
@@ -101,6 +111,7 @@ func (r *Replica) fence(p *peer) error {
 			r.out.Origins = append(r.out.Origins, o.Origin)
 		}
 	}
+
 	r.searching, r.searchAt, r.renaming = true, Key{}, !r.without("fenced-votes")
 	r.cloned = true
 	return nil

@@ -12,103 +12,109 @@ import (
 const (
 	pullTimeout   = 250 * time.Millisecond // wait for a pull's answer before asking another peer
 	pullPatience  = 2 * time.Second        // time without progress before a scan starts beside the pulls
-	pullFew       = 4096                   // records; a larger gap is probably being pushed, so its pull waits
+	pullFew       = 4096                   // a gap of more records than this is pulled only after a delay
 	refusedRetry  = time.Second            // pause after the store has refused a record
-	originsEvery  = time.Minute            // between searches for expired origins
+	originsEvery  = time.Minute            // interval between searches for expired origins
 	dropAfter     = 2 * 60 * 60            // seconds from an origin's last record deadline until it is forgotten
-	probeTimeout  = 10 * time.Second
-	maxProbes     = 8
-	maxUnnamed    = 1 << 14
-	reissueRetry  = 2 * time.Second
-	maxOut        = 384 << 10       // most bytes of small frames queued for one peer
-	maxDefined    = 256 << 10       // most bytes of origin definitions in one message
-	maxUndefined  = 256             // most new origins that the reply to a scan request may define
-	recordsInRun  = 1024            // records in one frame
-	searchBudget  = 20_000          // records examined per step when searching for any to reissue
-	scanBudget    = 100_000         // records examined for one message of a scan
-	scanTimeout   = 5 * time.Second // time in which a scan must begin
-	maxJournaled  = 4096            // records in one journal write
+	probeTimeout  = 10 * time.Second       // time after which an unanswered probe is given up
+	maxProbes     = 8                      // most outstanding probes per peer
+	maxUnnamed    = 1 << 14                // most records queued for a reissue
+	reissueRetry  = 2 * time.Second        // wait before asking the host again to reissue a record
+	maxOut        = 384 << 10              // most bytes of small frames queued for one peer
+	maxDefined    = 256 << 10              // most bytes of origin definitions in one message
+	maxUndefined  = 256                    // most new origins that the reply to a scan request may define
+	recordsInRun  = 1024                   // records in one frame
+	searchBudget  = 20_000                 // records examined per step when searching for any to reissue
+	scanBudget    = 100_000                // records examined for one message of a scan
+	scanTimeout   = 5 * time.Second        // time in which a scan must begin
+	maxJournaled  = 4096                   // records in one journal write
 	maxVoters     = 256
-	maxRaises     = 4096 // advances of the durable vector that may wait for an fsync
-	maxUnknown    = 1024
+	maxRaises     = 4096     // advances of the durable vector that may wait for an fsync
+	maxUnknown    = 1024     // most unknown origins remembered for one client
 	maxControls   = 256      // control messages in one message
 	scanWindow    = 32_768   // flow-control window of a scan, in records
 	scanFrame     = 512      // scanned records in one frame
 	fillTarget    = 64 << 10 // approximate size of a message
-	bootstrapPart = 8
+	bootstrapPart = 8        // key ranges of a scan that is split among several peers
 )
 
 // Replica is the replication state machine of one node or client. See the package comment.
 type Replica struct {
 	cfg   Config
 	store Store
-	now   Now
-	out   Outputs
+	now   Now     // time of the current call of Step or Fill
+	out   Outputs // result of the current step
 
-	reg     registry
-	own     [lanes]*origin // origins of this run, by lane; nil before the first record
-	log     hotLog
-	version uint64 // counts the changes of the version vector
-	changed []uint64
-	moved   []uint32
+	reg registry
+	own [lanes]*origin // origins of this run, by lane; nil before the first record
+	log hotLog
+
+	// These fields track which entries of the version vector have changed, so that a peer is sent only those.
+	version uint64       // number of changes so far
+	changed []uint64     // by origin index: the value of version after the entry's last change
+	moved   []uint32     // buffer for the result of movedSince
 	moves   [1024]uint32 // ring buffer of the origin indices of the latest changes, by version
 
 	peers map[PeerID]*peer
 	order []*peer // the peers sorted by id, for deterministic iteration
 
-	behind    []*origin
-	token     uint64
-	raises    []raise // advances of the durable version vector that wait for an fsync
+	behind []*origin // origins of which a peer has more records; each is listed once
+	token  uint64    // token of the latest journal write
+	raises []raise   // advances of the durable version vector that wait for an fsync, by token
+
+	// Records without a valid dot are queued, and then written again: see reissue.go.
 	unnamed   []unnamed
-	lost      bool // the list unnamed overflowed, so the store must be searched for its records
+	lost      bool // the queue overflowed, so the store must be searched for the rest
 	searchAt  Key  // key at which that search of the store continues
-	searching bool
+	searching bool // the search is in progress
 	// renaming is true while records are being rewritten because a clone of this node used their sequence numbers. The
 	// version vector does not cover them meanwhile, so this replica does not vote.
 	renaming bool
 
 	gossiping gossiping
-	signers   []*signer
+	signers   []*signer // nodes whose datagrams are accepted; at most one entry per node
 
 	pacing   pacing
 	waits    []wait        // pending quorum writes, oldest first
-	waitsAt  time.Duration // when the first of waits times out
+	waitsAt  time.Duration // when the oldest of these writes times out
 	synced   uint64        // token of the last journal write that the host was told to fsync
 	unsynced int           // records journaled since then
 
-	scan *scan
+	scan *scan // the scan that this replica is receiving, or nil
 	// copied is true after the first complete scan. Later scans use one peer only: a scan split among several raises
 	// the version vector only to the minimum of theirs, so one peer that withholds records could hold it back.
 	copied  bool
-	serving int
+	serving int // number of scans that this replica is sending
 
-	keys        []byte
+	keys        []byte // description of the fingerprint keys: see [SetKeys]
 	keysVersion uint64 // number of changes of keys; 0: there are no keys to send
 	severalKeys bool
 
-	voters     Voters
-	votes      bool // whether this replica is a voter
-	views      map[string]time.Duration
-	reads      reads
-	caughtUp   bool
-	carried    carried
-	rounds     rounds
-	comparison *comparison
-	equalAt    map[string]time.Duration // by peer name: time of the last anti-entropy run that found no difference
-	served     *sums
-	spare      *sums  // Merkle tree of an earlier comparison, for reuse
-	scratch    []byte // buffer for records with their dots, used within one step
-	run        [MaxRun]Key
-	compareAt  time.Duration
+	voters   Voters
+	votes    bool                     // whether this replica is a voter
+	views    map[string]time.Duration // by node name: see [Replica.View]
+	reads    reads
+	caughtUp bool // this replica has caught up with some peer since it started
+	carried  carried
 
-	ticking   bool // the event of this step is a Tick
-	cloned    bool // this step has found that another node writes under this node's name
-	originsAt time.Duration
+	// The state of anti-entropy.
+	rounds     rounds
+	comparison *comparison              // the comparison that this replica drives, or nil
+	equalAt    map[string]time.Duration // by peer name: when a comparison last found no difference
+	served     *sums                    // Merkle tree of the comparison that a peer drives, or nil
+	spare      *sums                    // Merkle tree of an earlier comparison, for reuse
+	scratch    []byte                   // buffer for records with their dots, used within one step
+	run        [MaxRun]Key              // buffer for the argument of Store.Ahead
+	compareAt  time.Duration            // when the next comparison is due
+
+	ticking   bool              // the event of this step is a Tick
+	cloned    bool              // this step has found that another node writes under this node's name
+	originsAt time.Duration     // when to look for expired origins next
 	began     time.Duration     // time of the first step: see WritePause
 	meters    map[string]*meter // quota usage by node name
-	counting  *counting
-	countedAt time.Duration
-	metersAt  time.Duration // when recountEarly next checks the meters
+	counting  *counting         // the recount in progress, or nil
+	countedAt time.Duration     // when a recount last began or ended
+	metersAt  time.Duration     // when recountEarly next checks the meters
 	stats     Stats
 }
 
@@ -118,12 +124,22 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+
 	r := &Replica{
-		cfg: cfg, store: store, reg: newRegistry(), peers: make(map[PeerID]*peer), views: make(map[string]time.Duration),
-		equalAt: make(map[string]time.Duration), meters: make(map[string]*meter),
-		log: hotLog{limit: cfg.LogBytes}, searching: !cfg.Client,
-		carried: carried{never, never}, reads: reads{answered: make(map[string]uint64)},
+		cfg:       cfg,
+		store:     store,
+		reg:       newRegistry(),
+		peers:     make(map[PeerID]*peer),
+		views:     make(map[string]time.Duration),
+		equalAt:   make(map[string]time.Duration),
+		meters:    make(map[string]*meter),
+		log:       hotLog{limit: cfg.LogBytes},
+		searching: !cfg.Client,
+		carried:   carried{never, never},
+		reads:     reads{answered: make(map[string]uint64)},
 	}
+
+	// Origins keep their indices, because the dots in the store refer to them.
 	for _, o := range origins {
 		if o.Index == 0 || o.Index >= 1<<24 || o.ID == 0 || r.reg.byID[o.ID] != nil || r.reg.get(o.Index) != nil {
 			return nil, errors.New("replication: an origin stands twice or has no index")
@@ -137,15 +153,20 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 			r.reg.free = append(r.reg.free, uint32(i))
 		}
 	}
+
+	// Seal the origins of this node's earlier runs, unless some of their records may be missing here.
 	for _, o := range r.reg.list {
 		if o != nil && o.Node == cfg.Name && o.Sealed == 0 && !o.doubtful() && !cfg.Client {
-			o.Sealed = 1 // an earlier run's origin has ended; its real last number is set below
+			o.Sealed = 1 // raised to the real last number below
 		}
 	}
+
 	if !cfg.Client {
 		r.recount()
 		r.renaming = slices.ContainsFunc(origins, func(o Origin) bool { return o.Fenced })
 	}
+
+	// Restore the version vector. All that it covers is on disk, and none of it is in the log.
 	for _, v := range vector {
 		if o := r.reg.get(v.Index); o != nil {
 			o.applied, o.durable, o.floor = v.Number, v.Number, v.Number
@@ -164,6 +185,7 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 	r.now, r.began = now, cmp.Or(r.began, now.Mono)
 	_, r.ticking = e.(Tick)
 	r.dropSigners(r.signerEnded)
+
 	switch e := e.(type) {
 	case Connected:
 		r.connect(e)
@@ -189,7 +211,8 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 	case SetKeys:
 		r.setKeys(e)
 	case SendControl:
-		if p := r.peers[e.Peer]; p != nil && p.waiting()+len(e.Message) < maxOut && len(e.Message) <= maxControl && p.controls < maxControls {
+		if p := r.peers[e.Peer]; p != nil && p.waiting()+len(e.Message) < maxOut && len(e.Message) <= maxControl &&
+			p.controls < maxControls {
 			p.controls++
 			w := writer{b: p.out}
 			w.frame(frameControl)
@@ -206,6 +229,7 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 		r.reads.begun++
 	case Tick:
 	}
+
 	if r.cloned {
 		r.cloned = false
 		r.closeAll(ErrClone)
@@ -216,9 +240,11 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 	return &r.out
 }
 
+// setKeys schedules the new fingerprint keys for all peers, and disconnects those that cannot handle them.
 func (r *Replica) setKeys(e SetKeys) {
 	r.keys, r.severalKeys = e.Keys, e.Several
 	r.keysVersion++
+
 	for _, p := range slices.Clone(r.order) {
 		switch {
 		case p.hello && r.severalKeys && !p.knowsKeys:
@@ -239,7 +265,7 @@ func (r *Replica) without(name string) bool {
 	return faulty && r.cfg.Mutant != nil && r.cfg.Mutant(name)
 }
 
-// advance notes that the version vector entry of o has changed. Only waiting peers are sent the change promptly: see
+// advance notes that the version vector entry of o has changed. Most peers get the change with the next batch: see
 // pace.go.
 func (r *Replica) advance(o *origin) {
 	r.version++
@@ -260,6 +286,7 @@ func (r *Replica) movedSince(version uint64) []uint32 {
 		}
 		slices.Sort(list)
 	} else {
+		// The ring buffer does not reach back that far.
 		for i, o := range r.reg.list {
 			if o != nil && at(r.changed, o.Index) > version {
 				list = append(list, uint32(i))
@@ -277,10 +304,12 @@ func (r *Replica) work() {
 	r.reissueUnnamed()
 	r.recountEarly()
 	r.count()
+
 	if r.now.Mono >= r.originsAt {
 		r.originsAt = r.now.Mono + originsEvery
 		r.dropOrigins()
 	}
+
 	for _, p := range r.order {
 		if !p.hello {
 			continue
@@ -289,6 +318,7 @@ func (r *Replica) work() {
 		r.updateView(p)
 		r.reportCaughtUp(p)
 	}
+
 	r.runReads()
 	r.runComparison()
 	r.runWaits()
@@ -299,9 +329,11 @@ func (r *Replica) work() {
 // Deadline returns the time of the next Tick if no other event comes first.
 func (r *Replica) Deadline() time.Duration {
 	next := r.now.Mono + r.cfg.ProbeEvery
+
+	// Work in progress is polled.
 	if len(r.behind) > 0 || r.scan != nil || r.searching {
 		pause := 5 * time.Millisecond
-		if r.cfg.Client { // it has no shorter timer than pullTimeout, and may be behind for minutes
+		if r.cfg.Client { // a client may be behind for minutes, and its shortest timer is pullTimeout
 			pause = pullTimeout / 5
 		}
 		next = min(next, r.now.Mono+pause)
@@ -312,6 +344,7 @@ func (r *Replica) Deadline() time.Duration {
 	if r.counting != nil || r.comparison != nil || r.served.running() || !r.cfg.Client && r.rounds.sums.running() {
 		next = min(next, r.now.Mono+comparePause)
 	}
+
 	if r.pacing.at != 0 {
 		next = min(next, r.pacing.at)
 	}
@@ -324,6 +357,7 @@ func (r *Replica) Deadline() time.Duration {
 	if due, ok := r.syncAt(); ok {
 		next = min(next, due)
 	}
+
 	for _, p := range r.order {
 		if p.hello && r.owesVector(p) && !p.woken {
 			next = min(next, p.vectorAt+r.vectorEvery(p))
@@ -331,9 +365,11 @@ func (r *Replica) Deadline() time.Duration {
 		if at, ok := p.stallsAt(); ok && at > r.now.Mono {
 			next = min(next, at)
 		}
-		if p.hello && !p.client && len(p.probes) < maxProbes { // only then would r.probe send a probe
+		if p.hello && !p.client && len(p.probes) < maxProbes { // the conditions under which a probe can be sent
 			next = min(next, p.probeAt+r.cfg.ProbeEvery)
 		}
 	}
+
+	// The lower bound keeps an overdue timer from making the host spin.
 	return max(next, r.now.Mono+100*time.Microsecond)
 }

@@ -15,14 +15,14 @@ type scan struct {
 
 // part is an inclusive key range of a scan, served by one peer at a time.
 type part struct {
-	from, to  Key
-	peer      *peer // the peer that serves the part, if there is one
-	id        uint64
-	begun     bool
+	from, to  Key           // from advances as records arrive, so an interrupted part can resume
+	peer      *peer         // the peer that serves the part, if there is one
+	id        uint64        // id of the request to that peer
+	begun     bool          // the peer has accepted the request
 	vector    []VectorEntry // the server's version vector before it began the part
 	done      bool
 	askedAt   time.Duration
-	notBefore time.Duration
+	notBefore time.Duration // earliest time of the next request, after a failure
 }
 
 // release takes the key range s away from the peer serving it, so that another can send the rest. What has arrived is
@@ -42,6 +42,7 @@ func (r *Replica) startScan() {
 	if !r.copied && r.lacksMost() {
 		n = bootstrapPart
 	}
+
 	step := (1<<63)/n*2 - 1
 	for i := range n {
 		s := &part{from: Key{Hi: i * (step + 1)}, to: Key{i*(step+1) + step, ^uint64(0)}}
@@ -61,6 +62,7 @@ func (r *Replica) lacksMost() bool {
 			held += o.applied
 		}
 	}
+
 	servers := 0
 	for _, p := range r.order {
 		if !p.hello || p.client {
@@ -85,6 +87,7 @@ func (r *Replica) runScan() {
 	if r.scan == nil {
 		return
 	}
+
 	done := true
 	for _, s := range r.scan.parts {
 		if s.done {
@@ -92,12 +95,14 @@ func (r *Replica) runScan() {
 		}
 		done = false
 		if s.peer != nil && !s.begun && r.now.Mono > s.askedAt+scanTimeout {
+			// The peer has not answered, so try another.
 			s.peer.busyUntil = r.now.Mono + scanTimeout
 			r.release(s)
 		}
 		if s.peer != nil || r.now.Mono < s.notBefore {
 			continue
 		}
+
 		if p := r.scanServer(); p != nil {
 			p.probeID++ // the probe counter also supplies unique scan ids
 			s.peer, s.id, s.begun, s.askedAt = p, p.probeID, false, r.now.Mono
@@ -110,6 +115,7 @@ func (r *Replica) runScan() {
 			})
 		}
 	}
+
 	// A client has one session at a time, and continues the scan in its next one.
 	betweenNodes := r.cfg.Client && !slices.ContainsFunc(r.order, func(p *peer) bool { return p.heard })
 	if done {
@@ -128,7 +134,8 @@ func (r *Replica) runScan() {
 // that claims records it does not have cannot starve the others.
 func (r *Replica) scanServer() (server *peer) {
 	for _, p := range r.order {
-		if !p.hello || p.client || p.part != nil || r.now.Mono < p.busyUntil || p.waiting() >= maxOut || !r.knowsMore(p) {
+		if !p.hello || p.client || p.part != nil || r.now.Mono < p.busyUntil || p.waiting() >= maxOut ||
+			!r.knowsMore(p) {
 			continue
 		}
 		if server == nil || p.scanAt < server.scanAt {
@@ -169,6 +176,7 @@ func (r *Replica) endScan() {
 		}
 		held = next
 	}
+
 	r.scan, r.copied = nil, true
 	var raised []VectorEntry
 	for index := range uint32(len(r.reg.list)) {
@@ -183,6 +191,7 @@ func (r *Replica) endScan() {
 		if held[index] <= o.applied {
 			continue
 		}
+
 		o.applied = held[index]
 		o.since = r.now
 		if !r.without("floor-kept") {
@@ -191,14 +200,16 @@ func (r *Replica) endScan() {
 		r.move(o)
 		raised = append(raised, VectorEntry{index, o.applied})
 	}
+
 	r.wakeClients()
 	r.journal(nil, nil, raised...)
 }
 
+// receiveScanBegin handles a peer's reply to a scan request. If the peer accepts, the reply has the version vector that
+// this replica may adopt when the scan is complete.
 func (r *Replica) receiveScanBegin(p *peer, f *reader) {
 	id, accepted := f.uint(), f.flag()
 	vector := []VectorEntry{}
-	// The server's version vector omits the origins in which it is not ahead of this replica.
 	listed := make(map[uint32]bool)
 	for range f.count(2) {
 		o := p.origin(r, f.uint())
@@ -208,6 +219,7 @@ func (r *Replica) receiveScanBegin(p *peer, f *reader) {
 			listed[o.Index] = true
 		}
 	}
+
 	s := p.part
 	if f.err != nil {
 		return
@@ -218,12 +230,15 @@ func (r *Replica) receiveScanBegin(p *peer, f *reader) {
 	if s == nil || s.id != id {
 		return // this replica has given up the scan
 	}
+
 	if !accepted {
 		r.release(s)
 		s.notBefore = r.now.Mono + pullTimeout
 		p.busyUntil = r.now.Mono + 2*pullTimeout
 		return
 	}
+
+	// The server has omitted the origins in which it is not ahead of this replica.
 	for _, o := range r.reg.list {
 		if o != nil && !listed[o.Index] && o.applied > 0 {
 			vector = append(vector, VectorEntry{o.Index, o.applied})
@@ -250,11 +265,13 @@ func (r *Replica) receiveScanned(p *peer, f *reader, early bool) error {
 	if f.err != nil {
 		return fmt.Errorf("%w: scanned records", ErrProtocol)
 	}
+
 	p.gotScan += uint64(len(b) / entrySize)
 	if p.gotScan >= p.saidScan+scanWindow/4 { // acknowledge even an abandoned scan, so that its sender finishes
 		p.saidScan = p.gotScan
 		r.queueNumbers(p, frameWindow, p.gotScan)
 	}
+
 	s := p.part
 	if s == nil || s.id != id || !s.begun {
 		return nil
@@ -272,6 +289,8 @@ func (r *Replica) receiveScanned(p *peer, f *reader, early bool) error {
 		}
 		return nil
 	}
+
+	// If the part is interrupted, it resumes after the last record merged.
 	if last != nil && !early {
 		if next, ok := last.Key().next(); ok {
 			s.from = next
@@ -294,6 +313,8 @@ func (r *Replica) mergeAll(p *peer, b []byte, changed func(*Record, Dot)) (last 
 		if i%MaxRun == 0 {
 			r.prefetch(b, entrySize)
 		}
+
+		// Translate the dot from the peer's origin index to ours.
 		rec := (*Record)(b)
 		theirs := dotOf(b[RecordSize:])
 		var d Dot // stays 0 if the origin has been forgotten; the record is merged anyway
@@ -301,6 +322,7 @@ func (r *Replica) mergeAll(p *peer, b []byte, changed func(*Record, Dot)) (last 
 			d = MakeDot(o.Index, theirs.Number())
 			o.latest = max(o.latest, r.cfg.Deadline(rec))
 		}
+
 		node := p.name // a record without a dot is charged to the sender's quota
 		if d != 0 {
 			node = r.reg.get(d.Index()).Node
@@ -322,6 +344,7 @@ func (r *Replica) mergeAll(p *peer, b []byte, changed func(*Record, Dot)) (last 
 			}
 			break
 		}
+
 		switch {
 		case !r.journals(m):
 		case r.cfg.Client: // a client has no journal
@@ -342,10 +365,12 @@ func (r *Replica) mergeAll(p *peer, b []byte, changed func(*Record, Dot)) (last 
 		last = rec
 		r.stats.Scanned++
 	}
+
 	r.journal(records, dots)
 	return last, err
 }
 
+// receiveScanEnd marks the key range that the peer was sending as complete.
 func (r *Replica) receiveScanEnd(p *peer, f *reader) {
 	if s := p.part; s != nil && s.id == f.uint() && s.begun {
 		s.done, s.peer, p.part = true, nil, nil

@@ -18,19 +18,19 @@ type serving struct {
 	piece  int           // number of the next batch to take from shared
 	sentAt time.Duration // when the last batch was sent, the scan began, or it got its permit
 	turn   bool          // the scan holds one of the Config.Scans permits to read the store
-	waits  bool          // the peer is ready for a piece, but the scan has no permit
+	waits  bool          // the peer is ready for a batch, but the scan has no permit
 }
 
 // walk is an iterator over a key range of the store.
 type walk struct {
 	position
 	to    Key
-	begin Key      // start of the range; the walk returns here after the Store.Early records
+	begin Key      // start of the range, to which the scan returns after the Store.Early records
 	has   []uint64 // the peer's version vector when it asked; covered records are skipped
 	bound []uint64 // only for the mutation test scan-upper-bound
 }
 
-// position is the place at which a walk continues.
+// position is the place at which a scan of the store continues.
 type position struct {
 	from  Key
 	early func(*Record) bool // selects the records that go first; nil once they have been sent
@@ -46,11 +46,13 @@ type piece struct {
 	next        position
 }
 
+// receiveScan accepts or refuses a peer's request for a scan. fillScan sends the records.
 func (r *Replica) receiveScan(p *peer, f *reader) {
 	id, from, to := f.uint(), f.key(), f.key()
 	if f.err != nil || r.cfg.Client {
 		return
 	}
+
 	s := p.scan
 	if s != nil { // the peer has given up the earlier scan
 		r.endServing(p)
@@ -58,21 +60,26 @@ func (r *Replica) receiveScan(p *peer, f *reader) {
 		s = new(serving)
 	}
 	*s = serving{id: id, walk: walk{position: position{from: from}, to: to}, sentAt: r.now.Mono}
+
+	// The reply must describe each origin in it that the peer does not know yet. If these are too many, refuse the scan
+	// and send the version vector, which describes them over several messages.
 	undefined := 0
 	for _, o := range r.reg.list {
 		if o != nil && o.applied > at(p.applied, o.Index) && at(p.defined, o.Index).id != o.ID {
 			undefined++
 		}
 	}
-	if undefined > maxUndefined { // too many origins to introduce here: refuse, and send the vector, which does it
+	if undefined > maxUndefined {
 		p.due = true
 	}
+
 	p.queue(func(w *writer) {
 		var vector []VectorEntry
 		accepted := undefined <= maxUndefined && r.admit(p, s)
 		if accepted {
 			vector = r.beginServing(p, s)
 		}
+
 		w.frame(frameScanBegin)
 		w.uint(s.id)
 		w.flag(accepted)
@@ -99,6 +106,7 @@ func (r *Replica) beginServing(p *peer, s *serving) (vector []VectorEntry) {
 	r.serving++
 	p.scan, p.scanSent, p.scanTaken = s, 0, 0
 	s.has, s.begin, s.early = slices.Clone(p.applied), s.from, r.store.Early(r.now)
+
 	for _, o := range r.reg.list {
 		if o == nil {
 			continue
@@ -139,6 +147,7 @@ func (r *Replica) scheduleServed() {
 	if r.serving == 0 {
 		return
 	}
+
 	free := r.cfg.Scans
 	for _, p := range r.order {
 		s := p.scan
@@ -152,6 +161,7 @@ func (r *Replica) scheduleServed() {
 			s.shared = nil
 		}
 	}
+
 	for _, p := range r.order {
 		if s := p.scan; s != nil && s.waits && free > 0 {
 			free--
@@ -168,6 +178,8 @@ func (r *Replica) fillScan(w *writer, p *peer) {
 	if s == nil || s.waits || p.scanSent >= p.scanTaken+scanWindow {
 		return
 	}
+
+	// Take the batch from the shared scan if there is one. Reading the store needs a permit.
 	var sent piece
 	kept := r.sharedPiece(s)
 	if kept == nil && !s.turn {
@@ -187,6 +199,7 @@ func (r *Replica) fillScan(w *writer, p *peer) {
 		s.waits = true
 		return
 	}
+
 	s.position, s.sentAt = sent.next, r.now.Mono
 	p.scanSent += uint64(sent.records)
 	r.stats.ScanSent += uint64(sent.records)
@@ -198,7 +211,8 @@ func (r *Replica) fillScan(w *writer, p *peer) {
 	}
 }
 
-// readPiece reads the next records of a walk from the store. entries has them with their dots, in the scratch buffer.
+// readPiece reads the next batch of a scan from the store. entries has its records with their dots, and is valid until
+// r.scratch is used again.
 func (r *Replica) readPiece(k *walk) (c piece, entries []byte) {
 	entries = r.scratch[:0]
 	next, more := r.store.Scan(k.from, scanBudget, r.now, func(d Dot) bool {
@@ -214,6 +228,7 @@ func (r *Replica) readPiece(k *walk) (c piece, entries []byte) {
 		if k.early != nil && !k.early(rec) {
 			return true
 		}
+
 		if o := r.reg.get(d.Index()); o != nil {
 			c.origins = include(c.origins, o, func(a, b *origin) int { return cmp.Compare(a.Index, b.Index) })
 		} else {
@@ -225,6 +240,8 @@ func (r *Replica) readPiece(k *walk) (c piece, entries []byte) {
 		return c.records < r.cfg.ScanPiece
 	})
 	r.scratch = entries
+
+	// With early records the range is read twice: first for these, and then for all records.
 	c.frame, c.next = frameScanned, position{from: next, early: k.early, ended: !more || k.to.less(next)}
 	if k.early != nil {
 		c.frame = frameEarly
@@ -235,6 +252,7 @@ func (r *Replica) readPiece(k *walk) (c piece, entries []byte) {
 	return c, entries
 }
 
+// include inserts v into the sorted list, unless it is already there.
 func include[T any](list []T, v T, compare func(a, b T) int) []T {
 	i, found := slices.BinarySearchFunc(list, v, compare)
 	if found {

@@ -12,8 +12,8 @@ const (
 	sharedStall = 30 * time.Second
 )
 
-// shared is a scan of the whole store for clients that start together. It caches its encoded batches (pieces), so the
-// store is read once. Each client reads at its own pace, and a piece is built when the first client needs it.
+// shared is a scan of the whole store for clients that start together. It caches its encoded batches, so the store is
+// read once. Each client reads at its own pace, and a batch is built when the first client needs it.
 //
 // All clients get the version vector from when the scan began. To each it therefore looks like an ordinary but slow
 // scan, and the log delivers later writes. For the same reason a client can detach at any piece and get the rest from
@@ -55,6 +55,7 @@ func (r *Replica) share(p *peer, s *serving) *shared {
 	if !p.client || s.to != lastKey || !r.isNewClient(p) {
 		return nil
 	}
+
 	var running []*shared
 	company := false
 	for _, q := range r.order {
@@ -66,6 +67,8 @@ func (r *Replica) share(p *peer, s *serving) *shared {
 			running = append(running, sh)
 		}
 	}
+
+	// Join a running shared scan if possible.
 	resumes := s.from != Key{}
 	for _, sh := range running {
 		// A client that has got the beginning in an earlier session joins at the piece with its next key.
@@ -81,6 +84,7 @@ func (r *Replica) share(p *peer, s *serving) *shared {
 			return sh
 		}
 	}
+
 	if resumes || !company || len(running) >= r.cfg.Scans {
 		return nil
 	}
@@ -117,6 +121,8 @@ func (r *Replica) sharedPiece(s *serving) *keptPiece {
 	if sh == nil {
 		return nil
 	}
+
+	// The first client to need a batch reads it from the store.
 	if s.piece == sh.first+len(sh.pieces) && r.makeRoom(sh) {
 		c, entries := r.readPiece(&sh.walk)
 		w := writer{b: make([]byte, 0, len(entries))}
@@ -125,9 +131,12 @@ func (r *Replica) sharedPiece(s *serving) *keptPiece {
 		sh.position = c.next
 		sh.bytes += len(w.b)
 	}
+
+	// A cached batch is unusable after a change of keys, or if it names an origin whose index may have been reused.
 	forgotten := func(o *origin) bool { return r.reg.get(o.Index) != o }
 	i := s.piece - sh.first
-	if i < 0 || i >= len(sh.pieces) || sh.keys != r.keysVersion || slices.ContainsFunc(sh.pieces[i].origins, forgotten) {
+	if i < 0 || i >= len(sh.pieces) || sh.keys != r.keysVersion ||
+		slices.ContainsFunc(sh.pieces[i].origins, forgotten) {
 		s.shared = nil
 		return nil
 	}
@@ -140,6 +149,7 @@ func (r *Replica) sharedPiece(s *serving) *keptPiece {
 // the majority, and a client far behind or far ahead of it falls back to reading the store.
 func (r *Replica) makeRoom(sh *shared) bool {
 	for sh.bytes >= r.cfg.LogBytes {
+		// lead is the number of clients in the newer half of the cache, minus the number in the older half.
 		lead, needed := 0, false
 		for _, p := range r.order {
 			s := p.scan
@@ -152,6 +162,7 @@ func (r *Replica) makeRoom(sh *shared) bool {
 				lead -= 2
 			}
 		}
+
 		if needed && lead < 0 {
 			return false
 		}

@@ -14,6 +14,8 @@ func (r *Replica) Fill(now Now, id PeerID, b []byte) []byte {
 	}
 	r.now = now
 	w := &writer{b: b}
+
+	// Nothing else is sent until both sides have introduced themselves.
 	if !p.helloSent {
 		p.helloSent = true
 		w.hello(hello{protocolVersion, r.cfg.KeyID, r.cfg.Name, r.cfg.Incarnation, r.cfg.Boot, r.cfg.Client, true})
@@ -22,6 +24,7 @@ func (r *Replica) Fill(now Now, id PeerID, b []byte) []byte {
 		p.woken = len(w.b) > len(b)
 		return outgoing(w.b, len(b))
 	}
+
 	start := len(b)
 	// The order matters, because later frames depend on earlier ones: fingerprint keys, origin definitions, voters, the
 	// version vector, and then answers to probes.
@@ -35,6 +38,7 @@ func (r *Replica) Fill(now Now, id PeerID, b []byte) []byte {
 	p.names = p.names[:0]
 	r.fillVoters(w, p)
 	r.fillPace(w, p)
+
 	if !p.vectorSent || p.due || len(p.answers) > 0 || r.owesRead(p) ||
 		r.owesVector(p) && now.Mono >= p.vectorAt+r.vectorEvery(p) {
 		p.due = !r.fillVector(w, p)
@@ -47,6 +51,8 @@ func (r *Replica) Fill(now Now, id PeerID, b []byte) []byte {
 		w.b = append(w.b, p.out...)
 		p.out, p.controls = p.out[:0], 0
 	}
+
+	// Records fill the rest of the message: urgent ones, then bulk ones, then those of a scan.
 	for _, lane := range [lanes]Lane{Urgent, Bulk} {
 		for len(w.b)-start < fillTarget && r.fillLane(w, p, lane) {
 		}
@@ -54,6 +60,7 @@ func (r *Replica) Fill(now Now, id PeerID, b []byte) []byte {
 	if len(w.b)-start < fillTarget {
 		r.fillScan(w, p)
 	}
+
 	p.woken = len(w.b) > len(b)
 	return outgoing(w.b, len(b))
 }
@@ -97,6 +104,7 @@ func (r *Replica) fillVoters(w *writer, p *peer) {
 	if r.cfg.Client || p.sentHash == r.voters.Hash && p.sentVotes == votes {
 		return
 	}
+
 	p.sentHash, p.sentVotes = r.voters.Hash, votes
 	w.frame(frameVoters)
 	w.fixed(r.voters.Hash)
@@ -121,6 +129,7 @@ func (r *Replica) fillVector(w *writer, p *peer) bool {
 		}
 		r.defineIn(w, p, r.reg.get(index))
 	}
+
 	var moved []*origin
 	flush := func() {
 		w.frame(frameVector)
@@ -142,6 +151,7 @@ func (r *Replica) fillVector(w *writer, p *peer) bool {
 	if len(moved) > 0 || !p.vectorSent { // the first vector is sent even if it is empty
 		flush()
 	}
+
 	p.vectorSent, p.pace.taken = true, 0
 	p.version, p.vectorAt = r.version, r.now.Mono
 	return true
@@ -153,6 +163,8 @@ func (r *Replica) fillLane(w *writer, p *peer, lane Lane) bool {
 	if r.cfg.Client || !p.heard { // nothing is sent until the peer's version vector shows where to begin
 		return false
 	}
+
+	// A client is pushed the records of all origins, and a node only those that this node writes.
 	if p.client {
 		if r.fillClient(w, p, lane) {
 			return true
@@ -160,6 +172,8 @@ func (r *Replica) fillLane(w *writer, p *peer, lane Lane) bool {
 	} else if o := r.own[lane]; o != nil && r.fillPush(w, p, o) {
 		return true
 	}
+
+	// With nothing to push, serve the peer's pulls.
 	for i := 0; i < len(p.pulls); i++ {
 		q := &p.pulls[i]
 		o := r.reg.get(q.index)
@@ -171,6 +185,7 @@ func (r *Replica) fillLane(w *writer, p *peer, lane Lane) bool {
 			i--
 			continue
 		}
+
 		n := r.fillRun(w, p, o, q.next, min(q.to, r.window(p, o)))
 		if n == 0 {
 			if q.next <= o.floor { // the log no longer has these records
@@ -217,8 +232,8 @@ func (r *Replica) fillClient(w *writer, p *peer, lane Lane) bool {
 	return false
 }
 
-// needsFirstScan reports whether a client is empty and the log lacks some records. The scan that it needs has the
-// records of all origins, so it is pushed none before that has ended.
+// needsFirstScan reports whether a client is empty and cannot get all records from the log. Such a client is pushed
+// nothing, because its scan will deliver the same records.
 func (r *Replica) needsFirstScan(p *peer) bool {
 	return !slices.ContainsFunc(p.applied, func(n uint64) bool { return n > 0 }) &&
 		slices.ContainsFunc(r.reg.list, func(o *origin) bool { return o != nil && o.floor > 0 })
@@ -242,6 +257,7 @@ func (r *Replica) fillPush(w *writer, p *peer, o *origin) bool {
 	if cursor >= o.applied {
 		return false
 	}
+
 	if cursor < o.floor {
 		p.sentOldest = grow(p.sentOldest, o.Index)
 		if p.sentOldest[o.Index] != o.floor+1 && cursor < p.sentOldest[o.Index] || p.sentOldest[o.Index] == 0 {
@@ -252,12 +268,13 @@ func (r *Replica) fillPush(w *writer, p *peer, o *origin) bool {
 		}
 		return false
 	}
+
 	n := r.fillRun(w, p, o, cursor+1, r.window(p, o))
 	p.cursor[o.Index] += n
 	return n > 0
 }
 
-// fillRun writes one frame of log records numbered from to to, inclusive, and returns how many it wrote.
+// fillRun writes one frame with logged records of o in the range [from, to], and returns how many it wrote.
 func (r *Replica) fillRun(w *writer, p *peer, o *origin, from, to uint64) uint64 {
 	if from > to {
 		return 0
@@ -266,6 +283,7 @@ func (r *Replica) fillRun(w *writer, p *peer, o *origin, from, to uint64) uint64
 	if len(b) == 0 {
 		return 0
 	}
+
 	r.defineIn(w, p, o)
 	r.fillDefinitions(w, p, b)
 	w.frame(frameRecords)
@@ -273,11 +291,13 @@ func (r *Replica) fillRun(w *writer, p *peer, o *origin, from, to uint64) uint64
 	w.uint(from)
 	w.records(b)
 	w.end()
+
 	n := uint64(len(b) / RecordSize)
 	r.stats.Sent += n
 	return n
 }
 
+// fillDefinitions writes the definitions that the encoded records need, unless the peer has been sent them.
 func (r *Replica) fillDefinitions(w *writer, p *peer, records []byte) {
 	last := uint64(0)
 	for ; len(records) > 0; records = records[RecordSize:] {
@@ -294,7 +314,8 @@ func (r *Replica) fillDefinition(w *writer, p *peer, id uint64) {
 	if p.defs[id] {
 		return
 	}
-	if d := r.store.Definition(id); d != nil { // nil if evicted with its records; it may return, so do not mark it sent
+	// The store may have evicted the definition with its records. It is then not marked as sent, because it may return.
+	if d := r.store.Definition(id); d != nil {
 		p.defs[id] = true
 		w.frame(frameDefine)
 		w.b = append(w.b, d...)

@@ -10,10 +10,10 @@ type Stats struct {
 	Sent, Received uint64 // records from a log, as opposed to scanned
 	Gossiped       uint64 // received records that gossip delivered before any session
 	Duplicates     uint64 // received records that were here already
-	ScanSent       uint64
+	ScanSent       uint64 // records sent in scans
 	Scanned        uint64 // records received by scans and anti-entropy
 	ScannedNew     uint64 // scanned records that changed something
-	Refused        uint64
+	Refused        uint64 // times that the store or a quota refused a record
 	LastRefused    error
 	Pulls          uint64
 	Scans          uint64
@@ -21,8 +21,8 @@ type Stats struct {
 	Impostors      uint64 // peers' claims of records or origins that the named writer never wrote
 	Unasked        uint64 // records of other nodes that arrived without being asked for
 
-	AuditsEqual      uint64
-	AuditDifferences uint64
+	AuditsEqual      uint64 // anti-entropy comparisons that found no difference
+	AuditDifferences uint64 // anti-entropy comparisons that found one
 	Repaired         uint64 // records that anti-entropy found missing although the version vector covered them
 
 	Origins  int
@@ -37,13 +37,13 @@ type PeerStats struct {
 	Client bool
 	RTT    time.Duration
 	Offset time.Duration // the peer's wall clock minus this replica's
-	Timed  bool
-	Behind uint64 // number of records that the peer lacks and this replica holds
-	Ahead  uint64 // number of records that the peer holds and this replica lacks
+	Timed  bool          // RTT and Offset have been measured
+	Behind uint64        // number of records that the peer lacks and this replica holds
+	Ahead  uint64        // number of records that the peer holds and this replica lacks
 	// Records is the peer's last reported record count, including expired ones not yet freed. It is valid if Counted.
 	Records uint64
 	Counted bool
-	View    time.Duration
+	View    time.Duration // this replica holds all that the peer held at this monotonic time
 	Votes   bool
 	// Guarded is the peer's expiry clock ([Now.Guarded]) in Unix milliseconds, as reported at GuardedAt; 0 if unknown.
 	Guarded   int64
@@ -58,7 +58,9 @@ type PeerStats struct {
 func (r *Replica) Stats() Stats {
 	s := r.stats
 	s.Origins, s.LogBytes, s.Behind = len(r.reg.byID), r.log.bytes, len(r.behind)
-	for _, from := range r.signers { // without sessions, only waiting datagrams show a gap
+
+	// A buffered datagram also shows that records are missing, even if no version vector has said so.
+	for _, from := range r.signers {
 		if slices.ContainsFunc(from.waiting, func(d *Datagram) bool {
 			return r.lacks(d) && !r.reg.byID[d.origin].behind
 		}) {
@@ -73,8 +75,10 @@ func (r *Replica) Peers() []PeerStats {
 	list := make([]PeerStats, 0, len(r.order))
 	for _, p := range r.order {
 		s := PeerStats{
-			ID: p.id, Name: p.name, Client: p.client, RTT: p.rtt, Offset: time.Duration(p.offset) * time.Millisecond, Timed: p.timed,
-			View: p.viewed, Votes: p.votes, Guarded: p.guarded, GuardedAt: p.guardedAt, Audit: r.lastEqual(p), Lag: p.lag,
+			ID: p.id, Name: p.name, Client: p.client, RTT: p.rtt, Offset: time.Duration(p.offset) * time.Millisecond,
+			Timed: p.timed,
+			View:  p.viewed, Votes: p.votes, Guarded: p.guarded, GuardedAt: p.guardedAt, Audit: r.lastEqual(p),
+			Lag:         p.lag,
 			Incarnation: p.incarnation, Records: p.records, Counted: p.counted,
 		}
 		for i, o := range r.reg.list {

@@ -73,7 +73,7 @@ const (
 	MaxOrigins = 1 << 13
 )
 
-// ForgetAfter is the time from the latest deadline of an origin's records until a replica forgets the origin.
+// ForgetAfter is how long a replica remembers an origin after the last of its records has expired.
 const ForgetAfter = dropAfter * time.Second
 
 // MakeDot returns the dot for an index and a number.
@@ -99,9 +99,9 @@ type Now struct {
 type Merged struct {
 	Changed bool // the content has changed, so the record must go to the journal
 	Unnamed bool // the stored record now combines two versions, so no Dot identifies it
-	// Loose is true if nothing has changed, but the record must be journaled anyway. The stored record that subsumes it
-	// was merged from others and exists only in memory. The disk has just the inputs of that merge, and some of those
-	// may expire before this record does.
+	// Loose is true if the store is unchanged, but the record must be journaled anyway. That happens when the stored
+	// record already covers it, but is a join of several records and exists only in memory. The disk has only the
+	// inputs of that join, and some of those may expire before this record does.
 	Loose bool
 }
 
@@ -152,8 +152,8 @@ var (
 
 // Voters is a voter configuration. Acknowledgements and freshness count towards a quorum only within one configuration.
 type Voters struct {
-	Number uint64
-	Hash   uint64
+	Number uint64   // rises with each change of the configuration
+	Hash   uint64   // identifies the configuration
 	Names  []string // sorted
 }
 
@@ -173,10 +173,11 @@ type Config struct {
 	Name        string // name of this node; a client may use any name
 	Incarnation Incarnation
 	Boot        uint64 // random number of this run, new at each start
-	KeyID       uint64
-	Client      bool // a client only reads: it accepts everything from its peers, and serves no records
+	KeyID       uint64 // identifies the fingerprint key; a peer with another id is rejected
+	Client      bool   // a client only reads: it accepts everything from its peers, and serves no records
 
-	// Signer is the public key for the datagrams of this run, new at each start. Nil: the replica does not gossip.
+	// Signer is the public key that verifies this node's datagrams. It is new at each start. If it is nil, the replica
+	// does not gossip.
 	Signer ed25519.PublicKey
 
 	// Digest is a keyed hash (a PRF) of a record, for anti-entropy. It is required unless Client is set. A client
@@ -206,6 +207,7 @@ type Config struct {
 	Mutant       func(name string) bool // selects safety rules to disable in tests; needs the build tag faults
 }
 
+// validate checks c, and replaces its zero fields by their defaults.
 func (c *Config) validate() error {
 	switch {
 	case c.Name == "" || len(c.Name) > maxName:
@@ -215,6 +217,7 @@ func (c *Config) validate() error {
 	case c.Mutant != nil && !faulty:
 		return errors.New("replication: rules are left out only when built with the tag faults")
 	}
+
 	def := func(d *time.Duration, v time.Duration) {
 		if *d == 0 {
 			*d = v
@@ -225,10 +228,18 @@ func (c *Config) validate() error {
 	def(&c.AuditEvery, time.Minute)
 	def(&c.PullAfter, 20*time.Millisecond)
 	def(&c.ReissueAfter, 10*time.Millisecond)
+
 	for _, v := range []struct {
 		v   *int
 		def int
-	}{{&c.LogBytes, 40 << 20}, {&c.Window, 16384}, {&c.Scans, 4}, {&c.ScanPiece, 4096}, {&c.NodeRecords, 1 << 24}, {&c.NodeRate, DefaultNodeRate}} {
+	}{
+		{&c.LogBytes, 40 << 20},
+		{&c.Window, 16384},
+		{&c.Scans, 4},
+		{&c.ScanPiece, 4096},
+		{&c.NodeRecords, 1 << 24},
+		{&c.NodeRate, DefaultNodeRate},
+	} {
 		if *v.v == 0 {
 			*v.v = v.def
 		}
@@ -279,9 +290,9 @@ type (
 		Peer    PeerID
 		Message []byte
 	}
-	// SetKeys: the host's fingerprint keys, which it hashes record keys with, have changed. The replica sends Keys,
-	// uninterpreted, to all peers before any later record. Several is true if more than the first key may be in use;
-	// peers whose release supports only one key are then disconnected.
+	// SetKeys: the secret keys with which the host computes fingerprints have changed. The replica forwards the
+	// description in Keys to all peers before any later record. Several is true if more than one key may be in use.
+	// Peers whose release supports only one key are then disconnected.
 	SetKeys struct {
 		Keys    []byte // description of the keys, at most 1 KiB; retained
 		Several bool
@@ -303,9 +314,9 @@ func (Tick) event()         {}
 // JournalWrite is a batch that the host must make durable, in token order, and then report with [Journaled]. The host
 // may defer the fsync until [Outputs.Sync].
 type JournalWrite struct {
-	Token   uint64
+	Token   uint64 // sequence number of the write
 	Records []Record
-	Dots    []Dot
+	Dots    []Dot         // Dots[i] belongs to Records[i]
 	Vector  []VectorEntry // version vector entries, valid once this and all earlier writes are durable
 }
 
@@ -343,7 +354,7 @@ type Closing struct {
 	Err  error
 }
 
-// Outputs has the requests of a step to the host. It is valid until the next step.
+// Outputs lists what the host must do after a step. It is valid until the next step.
 type Outputs struct {
 	Wake    []PeerID // peers for which Fill has a message
 	Journal []JournalWrite
@@ -369,9 +380,11 @@ type Outputs struct {
 	Signers bool        // the result of [Replica.Signers] has changed
 }
 
+// reset empties o for the next step. It reuses all slices except Gossip, which the host may retain.
 func (o *Outputs) reset() {
 	*o = Outputs{
-		Wake: o.Wake[:0], Journal: o.Journal[:0], Origins: o.Origins[:0], Dropped: o.Dropped[:0], Reissue: o.Reissue[:0],
+		Wake: o.Wake[:0], Journal: o.Journal[:0], Origins: o.Origins[:0], Dropped: o.Dropped[:0],
+		Reissue: o.Reissue[:0],
 		Control: o.Control[:0], Keys: o.Keys[:0], Close: o.Close[:0], Changed: o.Changed[:0], CaughtUp: o.CaughtUp[:0],
 	}
 }

@@ -69,6 +69,7 @@ type hello struct {
 	keys        bool // the sender understands frameKeys; versions that know only one key omit it
 }
 
+// writer appends frames to a message.
 type writer struct {
 	b     []byte
 	start int // where the content of the open frame begins
@@ -80,6 +81,7 @@ func (w *writer) frame(t frameType) {
 	w.start = len(w.b)
 }
 
+// end closes the open frame by filling in its length.
 func (w *writer) end() {
 	n := len(w.b) - w.start
 	// The length is a uvarint that always takes four bytes.
@@ -151,6 +153,7 @@ func (r *reader) uint() uint64 {
 	return v
 }
 
+// limited reads a uvarint, and fails if it exceeds limit.
 func (r *reader) limited(limit uint64) uint64 {
 	v := r.uint()
 	if v > limit {
@@ -238,6 +241,7 @@ func (w *writer) scanned(t frameType, id uint64, entries []byte) {
 				w.b = append(w.b, entries[i:i+8]...)
 			}
 		}
+
 		d := dotOf(entries[RecordSize:])
 		w.uint(uint64(d.Index()))
 		w.uint(d.Number())

@@ -1,8 +1,9 @@
-// Package next turns messages of package replication into messages of a possible later version of the protocol. Frames that may grow get more content at their
-// end, and there is a type of frame that this version does not know.
+// Package next turns messages of package replication into messages of a possible later version of the protocol. Frames
+// that may grow get more content at their end, and there is a type of frame that this version does not know.
 //
-// The package knows only where frames begin and end. A reader of this version finds everything in the result that was in the message. Message may be called
-// concurrently. The simulator and programs built with the tag nextversion use the package.
+// The package knows only where frames begin and end. A reader of this version finds everything in the result that was
+// in the message. Message may be called concurrently. The simulator and programs built with the tag nextversion use the
+// package.
 package next
 
 import "encoding/binary"

@@ -24,12 +24,14 @@ func (h *host) checkHolders(wr *write, want int) {
 	w := h.w
 	holders, why := 0, ""
 	for _, name := range h.voters.Names {
-		if h := w.byName[name]; h.holdsContent(h.disk, &wr.record) || h.before != nil && w.now < h.wipedAt+time.Second && h.holdsContent(h.before, &wr.record) {
+		if h := w.byName[name]; h.holdsContent(h.disk, &wr.record) ||
+			h.before != nil && w.now < h.wipedAt+time.Second && h.holdsContent(h.before, &wr.record) {
 			holders++ // a disk wiped within the last second counts: it held the record when it acknowledged
 		} else {
 			why += " " + name
 		}
 	}
+
 	if holders < want && w.rogue == nil {
 		w.failf("%s acknowledged a write of %v for %d voters of %d, and it is not on the disks of%s: %s",
 			h.name, wr.began, want, len(h.voters.Names), why, h.store.describe(&wr.record))
@@ -50,8 +52,8 @@ type holder interface {
 	describe(r *replication.Record) string
 }
 
-// holdsContent reports whether s holds at least the record r, or r has expired. Expiry is judged by the true time,
-// which no host's guarded time is ahead of.
+// holdsContent reports whether s covers the record r, or r has expired. Expiry is judged by the simulation's true time,
+// because no host expires a record earlier than that.
 func (h *host) holdsContent(s holder, r *replication.Record) bool {
 	return s.covers(r) || expired(r, epoch+int64(h.w.now/time.Millisecond))
 }
@@ -68,11 +70,14 @@ func (h *host) checkVector() {
 	}
 }
 
+// checkRange verifies that s covers the records of origin id in the range [from, to]. what names the vector that claims
+// them. It returns the number up to which the origin has now been checked.
 func (h *host) checkRange(s holder, what string, id replication.OriginID, from, to uint64) uint64 {
 	list := h.w.content[id]
 	if h.w.ambiguous[id] || h.w.rogue != nil {
 		return to
 	}
+
 	for n := from; n <= to; n++ {
 		if n > uint64(len(list)) {
 			// An origin that never numbered a record, or whose records are gone, may be sealed at 1 without content.
@@ -83,7 +88,8 @@ func (h *host) checkRange(s holder, what string, id replication.OriginID, from, 
 			return to
 		}
 		if !h.holdsContent(s, &list[n-1]) {
-			h.w.failf("%s: its %s claims number %d of origin %x, and the content is not there: %s", h.name, what, n, uint64(id), s.describe(&list[n-1]))
+			h.w.failf("%s: its %s claims number %d of origin %x, and the content is not there: %s",
+				h.name, what, n, uint64(id), s.describe(&list[n-1]))
 			return to
 		}
 	}
@@ -105,6 +111,7 @@ func (h *host) checkDurable() {
 		if n == 0 || !ok {
 			continue
 		}
+
 		o, known := h.disk.origins[uint32(index)]
 		stored := h.disk.vector[uint32(index)]
 		if whole(o, h.name) {
@@ -115,7 +122,8 @@ func (h *host) checkDurable() {
 				h.name, n, uint64(id), stored)
 			return
 		} else if !known && len(h.w.content[id]) > 0 {
-			h.w.failf("%s says that it holds number %d of origin %x durably, which its disk does not know", h.name, n, uint64(id))
+			h.w.failf("%s says that it holds number %d of origin %x durably, which its disk does not know",
+				h.name, n, uint64(id))
 			return
 		}
 	}
@@ -133,6 +141,7 @@ func (h *host) checkFresh() {
 	default:
 		at = quorum + h.base
 	}
+
 	for h.fresh < len(h.w.acked) && h.w.acked[h.fresh].at < at {
 		wr := h.w.acked[h.fresh]
 		if !h.holdsContent(h.store, &wr.record) && h.w.rogue == nil {
@@ -151,7 +160,8 @@ func (h *host) viewsOf(wr *write) string {
 	fmt.Fprintf(&b, "%x:%d, here %d; ", uint64(wr.origin), wr.need.Number(), h.vectorByID()[wr.origin])
 	for _, name := range h.voters.Names {
 		p := h.w.byName[name]
-		fmt.Fprintf(&b, "%s (run %d, votes %v, has it %v, on disk %v) as of %v; ", name, p.run, p.votes, p.store.covers(r), p.disk.covers(r), h.core.View(name)+h.base)
+		fmt.Fprintf(&b, "%s (run %d, votes %v, has it %v, on disk %v) as of %v; ",
+			name, p.run, p.votes, p.store.covers(r), p.disk.covers(r), h.core.View(name)+h.base)
 	}
 	return b.String()
 }
@@ -170,6 +180,7 @@ func (w *World) quiesce(limit time.Duration) {
 			h.start()
 		}
 	}
+
 	if !w.await(limit, "not level", w.difference) {
 		return
 	}
@@ -200,10 +211,11 @@ func (w *World) checkRetries(limit time.Duration) {
 	if w.large || w.rogue != nil { // there are no voters, or some cannot vote
 		return
 	}
+
 	first, seen := len(w.writes), make(map[replication.Record]bool)
 	for _, wr := range slices.Backward(w.writes[w.retried:]) {
 		r := wr.record
-		same := r // blocks of one key differ only in their stamps, and a retry gets a new one
+		same := r // identifies duplicates; a block's timestamp is ignored, since a retry gets a new one
 		if stamped(&r) {
 			clear(same[16:])
 		}
@@ -238,6 +250,7 @@ func (w *World) checkRetries(limit time.Duration) {
 
 // difference describes one way in which the replicas differ, or returns "" if they have converged.
 func (w *World) difference() string {
+	// All hosts are compared with the first node.
 	first := w.nodes[0]
 	expected := w.live(first)
 	vector := first.vectorByID()
@@ -248,6 +261,7 @@ func (w *World) difference() string {
 	}
 	stranded := w.stranded()
 	maps.DeleteFunc(expected, func(k replication.Key, _ *dottedRecord) bool { return stranded[k] })
+
 	for _, h := range w.hosts {
 		if h.rogue != nil {
 			continue
@@ -267,6 +281,7 @@ func (w *World) difference() string {
 				return d
 			}
 			continue
+
 		}
 		live := w.live(h)
 		maps.DeleteFunc(live, func(k replication.Key, _ *dottedRecord) bool { return stranded[k] })
@@ -287,6 +302,7 @@ func (w *World) difference() string {
 				return h.name + " holds content without a name"
 			}
 		}
+
 		// Compare the version vectors for all origins, including those that a replica has not heard of. No other check
 		// covers records that expire soon. But each replica forgets an expired origin in its own time.
 		have := h.vectorByID()
@@ -295,6 +311,7 @@ func (w *World) difference() string {
 				return h.name + " has another vector than " + first.name
 			}
 		}
+
 		if len(h.journal.queue) > 0 || h.journal.missed || h.diskFails() {
 			return h.name + " writes to its disk"
 		}
@@ -314,6 +331,7 @@ func (w *World) stranded() map[replication.Key]bool {
 	if w.compares {
 		return keys
 	}
+
 	for _, h := range w.nodes {
 		applied := make(map[uint32]uint64)
 		for _, v := range h.core.Vector() {
@@ -332,7 +350,9 @@ func (w *World) stranded() map[replication.Key]bool {
 }
 
 // lacks describes what client h lacks compared with the nodes, or returns "".
-func (w *World) lacks(h *host, expected map[replication.Key]*dottedRecord, vector map[replication.OriginID]uint64) string {
+func (w *World) lacks(
+	h *host, expected map[replication.Key]*dottedRecord, vector map[replication.OriginID]uint64,
+) string {
 	for _, e := range expected {
 		if !h.store.covers(&e.record) {
 			return h.name + " lacks content"
@@ -371,6 +391,8 @@ func (w *World) checkEnd() {
 	for _, h := range w.hosts {
 		h.rotten = false // anti-entropy must have repaired the bit rot by now
 	}
+
+	// Every node must hold every acknowledged write.
 	first := w.nodes[0]
 	now := first.now().Guarded
 	all := newStore("")
@@ -386,6 +408,8 @@ func (w *World) checkEnd() {
 			}
 		}
 	}
+
+	// Every stored record must follow from the writes.
 	for _, k := range sortedKeys(w.live(first)) {
 		if w.rogue != nil {
 			break
@@ -394,6 +418,7 @@ func (w *World) checkEnd() {
 			w.failf("all hold content that nobody wrote")
 		}
 	}
+
 	for _, h := range w.hosts {
 		if h.rogue != nil {
 			continue
@@ -413,6 +438,7 @@ func (w *World) checkEnd() {
 		if !h.client && !w.large {
 			h.verifyDisk()
 		}
+
 		s := h.core.Stats()
 		w.result.Scans += s.Scans
 		w.result.Pulls += s.Pulls
@@ -423,8 +449,8 @@ func (w *World) checkEnd() {
 
 // checkRogue verifies that h holds no more of the rogue's records than the quota allows, no record with implausible
 // times, and every acknowledged write. Until anti-entropy runs, a rogue can make others believe that they hold the
-// records of a node that is down (docs/contributing/adr/0010). So a run with a rogue does not verify version vectors, freshness or
-// acknowledgements along the way, and wipes no disk.
+// records of a node that is down (docs/contributing/adr/0010). So a run with a rogue does not verify version vectors,
+// freshness or acknowledgements along the way, and wipes no disk.
 func (h *host) checkRogue() {
 	w := h.w
 	n := 0
@@ -436,11 +462,14 @@ func (h *host) checkRogue() {
 	if limit := rogueRecords * len(w.nodes); n > limit && !h.client {
 		w.failf("%s holds %d records of the rogue, limit %d", h.name, n, limit)
 	}
+
 	for _, wr := range w.writes {
 		if wr.quorum && !h.holdsContent(h.store, &wr.record) {
-			w.failf("%s lacks a write of %s at %v that a majority acknowledged: %s", h.name, wr.by, wr.began, h.store.describe(&wr.record))
+			w.failf("%s lacks a write of %s at %v that a majority acknowledged: %s",
+				h.name, wr.by, wr.began, h.store.describe(&wr.record))
 		}
 	}
+
 	for _, e := range h.store.records {
 		if parse(&e.record).Plausible(epoch+int64(w.now/time.Millisecond)) != nil {
 			w.failf("%s holds a record that is out of bounds: %s", h.name, h.store.describe(&e.record))

@@ -11,11 +11,11 @@ import (
 // disk is a host's fsynced state, which survives a crash.
 type disk struct {
 	records []dottedRecord
-	byKey   map[replication.Key][]replication.Record // index of records
+	byKey   map[replication.Key][]replication.Record // the same records, by key
 	origins map[uint32]replication.Origin
-	vector  map[uint32]uint64
+	vector  map[uint32]uint64 // version vector, by origin index
 	last    map[uint32]uint64 // by origin index: the highest number among the records
-	voters  []byte
+	voters  []byte            // persisted state of the voters machine
 }
 
 func newDisk() *disk {
@@ -25,6 +25,7 @@ func newDisk() *disk {
 	}
 }
 
+// apply makes a journal batch durable.
 func (d *disk) apply(h *host, b *batch) {
 	for _, index := range b.dropped {
 		delete(d.origins, index)
@@ -35,6 +36,7 @@ func (d *disk) apply(h *host, b *batch) {
 		o.Fenced = o.Fenced && h.w.broken != "fence-forgotten"
 		d.origins[o.Index] = o
 	}
+
 	for i := range b.records {
 		r, dot := &b.records[i], b.dots[i]
 		d.records = append(d.records, dottedRecord{*r, dot})
@@ -77,6 +79,7 @@ func (d *disk) describe(r *replication.Record) string {
 	return b.String()
 }
 
+// raise stores version vector entries, and verifies that the disk has the records that they claim.
 func (d *disk) raise(h *host, vector []replication.VectorEntry) {
 	for _, v := range vector {
 		old := d.vector[v.Index]
@@ -87,8 +90,8 @@ func (d *disk) raise(h *host, vector []replication.VectorEntry) {
 	}
 }
 
-// whole reports whether the origin is one that the named node wrote up to release 0.5. Each of its records was on disk
-// before it was sent, so the last one stands for its entry in the version vector.
+// whole reports whether the named node wrote the origin with release 0.5 or earlier. Those releases fsynced each record
+// before sending it, so the highest number on disk is also the origin's entry in the version vector.
 func whole(o replication.Origin, node string) bool { return o.Node == node && !o.Partial && !o.Fenced }
 
 // downgrade stores the origins of h as release 0.5 did, so that the next start is an upgrade. It leaves out those that
@@ -110,9 +113,10 @@ func (d *disk) downgrade(h *host) {
 func (d *disk) restore(h *host) ([]replication.Origin, []replication.VectorEntry, map[uint32]uint32) {
 	now := h.now()
 	last, latest := make(map[uint32]uint64), make(map[uint32]uint32)
-	// The journal files of expired records may have been deleted. After an hour they are.
+	// Simulate the deletion of old journal files, either a second or an hour after their records have expired.
 	gone := now.Guarded - []int64{1000, 3_600_000}[h.w.rng.IntN(2)]
 	d.records = slices.DeleteFunc(d.records, func(e dottedRecord) bool { return expired(&e.record, gone) })
+
 	for i := range d.records {
 		e := &d.records[i]
 		h.store.defs[definition(&e.record)] = true
@@ -125,6 +129,8 @@ func (d *disk) restore(h *host) ([]replication.Origin, []replication.VectorEntry
 		}
 		_, _ = h.store.Merge(&e.record, dot, now, false)
 	}
+
+	// Work out up to which number each origin is held, and which origins have ended.
 	var origins []replication.Origin
 	held := maps.Clone(d.vector)
 	for _, index := range slices.Sorted(maps.Keys(d.origins)) {
@@ -145,6 +151,7 @@ func (d *disk) restore(h *host) ([]replication.Origin, []replication.VectorEntry
 		}
 		origins = append(origins, o)
 	}
+
 	var vector []replication.VectorEntry
 	for _, index := range slices.Sorted(maps.Keys(held)) {
 		if held[index] > 0 {

@@ -58,6 +58,7 @@ func (w *World) workload(end time.Duration) {
 	w.keys = uint64(w.rng.IntN(60) + 3)
 	every := w.between(500*time.Microsecond, 20*time.Millisecond)
 	w.short = w.chance(0.3)
+
 	var next func()
 	next = func() {
 		if w.now >= end || len(w.result.Failures) > 0 {
@@ -79,13 +80,14 @@ func (w *World) workload(end time.Duration) {
 // randomWrite writes one of the workload's keys at h.
 func (w *World) randomWrite(h *host) {
 	seconds := uint32(epoch/1000) + uint32(w.now/time.Hour+1)*3600 + uint32(w.rng.IntN(5))
-	if w.chance(0.2) { // it outlives a skip
+	if w.chance(0.2) { // long enough to survive the hours that Run may skip
 		seconds += 4 * 3600
 	}
 	if w.short && w.chance(0.5) {
 		seconds = uint32(epoch/1000) + uint32(w.now/time.Second) + uint32(w.rng.IntN(3))
 	}
-	// Values rise with time, or soon all writes would be covered.
+
+	// Values rise with time. Otherwise the stored records would soon make every new write redundant.
 	key, value := w.rng.Uint64N(w.keys), epoch+int64(w.now/(20*time.Millisecond))+int64(w.rng.IntN(50))
 	r := makeRecord(key, value, seconds)
 	if h.next {
@@ -97,24 +99,27 @@ func (w *World) randomWrite(h *host) {
 // nemesis injects random faults until end.
 func (w *World) nemesis(end time.Duration) {
 	pause := w.between(10*time.Millisecond, 80*time.Millisecond)
+	// Each run enables only some kinds of fault.
 	wipes, steps, disks, versions := w.chance(0.4), w.chance(0.3), w.chance(0.4), w.chance(0.4)
+
 	var next func()
 	next = func() {
 		if w.now >= end || len(w.result.Failures) > 0 {
 			return
 		}
+
 		w.mark(6)
 		h := w.hosts[w.rng.IntN(len(w.hosts))]
 		switch k := w.rng.IntN(28); {
-		case k < 4:
+		case k < 4: // break a connection
 			if l := w.links[w.rng.IntN(len(w.links))]; l.conn != nil {
 				l.conn.close(w.chance(0.7))
 			}
 		case k < 7: // a one-way partition
 			w.sever([]*host{h}, w.others(h, true), false, w.between(10*time.Millisecond, 600*time.Millisecond))
-		case k < 9:
+		case k < 9: // isolate one host
 			w.sever([]*host{h}, w.others(h, false), true, w.between(50*time.Millisecond, 800*time.Millisecond))
-		case k < 11:
+		case k < 11: // split the cluster in two
 			var a, b []*host
 			for _, x := range w.hosts {
 				if w.chance(0.5) {
@@ -124,12 +129,12 @@ func (w *World) nemesis(end time.Duration) {
 				}
 			}
 			w.sever(a, b, true, w.between(50*time.Millisecond, 800*time.Millisecond))
-		case k < 15:
+		case k < 15: // crash, perhaps with the loss of the disk
 			w.crash(h, wipes && w.chance(0.4) && w.rogue == nil, w.between(time.Millisecond, 300*time.Millisecond))
 			if versions && !h.up {
 				h.disk.downgrade(h)
 			}
-		case k < 17:
+		case k < 17: // freeze the process
 			if h.up {
 				w.result.Pauses++
 				h.paused = w.now + w.between(5*time.Millisecond, 500*time.Millisecond)
@@ -141,7 +146,7 @@ func (w *World) nemesis(end time.Duration) {
 			h.guarded = int64(w.between(-20*time.Second, 0) / time.Millisecond)
 		case k >= 25:
 			w.killWriter(w.nodes[w.rng.IntN(len(w.nodes))])
-		case k == 24:
+		case k == 24: // hang the disk
 			if disks && !h.client {
 				w.result.Hangs++
 				h.hangs = w.now + w.between(5*time.Millisecond, 600*time.Millisecond)
@@ -156,11 +161,12 @@ func (w *World) nemesis(end time.Duration) {
 			}
 		case h.client:
 			h.links[0].move()
-		case h.up && k == 19:
+		case h.up && k == 19: // fill the store
 			s := h.store
 			s.full = true
 			w.after(w.between(5*time.Millisecond, 400*time.Millisecond), func() { s.full = false })
 		}
+
 		w.after(w.between(pause/2, pause*2), next)
 	}
 	w.after(0, next)
@@ -202,7 +208,8 @@ func (w *World) killWriter(h *host) {
 			}
 		})
 	}
-	if w.chance(0.3) { // what a scan sends is ahead of the version vector, and leaves a gap
+
+	if w.chance(0.3) { // crash while serving a scan, which can leave the peer with records above a gap
 		before := h.core.Stats().ScanSent
 		h.hangs = w.now + 100*time.Millisecond
 		w.killWhen(h, &w.result.InScan, func() bool { return h.core.Stats().ScanSent > before })
@@ -211,7 +218,7 @@ func (w *World) killWriter(h *host) {
 	h.later(hang, kill)
 }
 
-// killWhen crashes h just after the first step of this run after which due returns true, and counts that.
+// killWhen crashes h shortly after the first step at which due returns true, and then increments *count.
 func (w *World) killWhen(h *host, count *int, due func() bool) {
 	h.doom = func() bool {
 		if w.calm || !due() {
@@ -267,6 +274,7 @@ func (w *World) sever(a, b []*host, both bool, d time.Duration) {
 			w.release()
 		}
 	}
+
 	set(true)
 	w.after(d, func() { set(false) })
 }

@@ -16,8 +16,8 @@ func (h *host) newKey() ed25519.PrivateKey {
 	return ed25519.NewKeyFromSeed(seed)
 }
 
-// gossip delivers a datagram to each node up to three times, also across cut links and into the node's next run. That
-// stands for relays and replays too. Forgeries arrive first.
+// gossip delivers a datagram to each node up to three times with random delays, which simulates loss, relays and
+// replays. It ignores partitions and restarts. Some nodes get a forged copy first.
 func (h *host) gossip(d *replication.Datagram) {
 	w, signed := h.w, d.Sign(h.key)
 	for _, to := range w.nodes {
@@ -55,6 +55,7 @@ func (h *host) deliver(after time.Duration, b []byte, forged bool) {
 		if err != nil || !h.up || w.now < h.paused {
 			return
 		}
+
 		d.Verify(h.core.Signer(d))
 		before := h.core.Stats().Gossiped
 		h.step(replication.Gossiped{Datagram: d})

@@ -28,10 +28,10 @@ type host struct {
 	rogue  *rogue // nil for an honest host
 
 	up       bool
-	run      int // counts starts; callbacks from an earlier run are dropped
-	base     time.Duration
-	wall     int64 // errors of the wall clock and (next field) guarded time, in milliseconds
-	guarded  int64
+	run      int           // counts starts; callbacks from an earlier run are dropped
+	base     time.Duration // virtual time at which the host's monotonic clock was zero
+	wall     int64         // error of the wall clock, in milliseconds
+	guarded  int64         // error of the clock that decides expiry, in milliseconds
 	paused   time.Duration // the host is frozen until this time
 	core     *replication.Replica
 	key      ed25519.PrivateKey // signs the datagrams of this run
@@ -43,9 +43,9 @@ type host struct {
 	voters  replication.Voters
 	losses  uint32
 	votes   bool
-	caught  []replication.CaughtUp
-	lost    bool  // wiped, and not yet a voter again
-	before  *disk // the disk that was last wiped
+	caught  []replication.CaughtUp // events that the voters machine has yet to get
+	lost    bool                   // wiped, and not yet a voter again
+	before  *disk                  // the disk that was last wiped
 	wipedAt time.Duration
 	rotten  bool                    // the disk has silently lost a record
 	slow    time.Duration           // extra latency of each fsync
@@ -55,10 +55,10 @@ type host struct {
 	next    bool                    // the host runs the made-up later protocol version
 	same    [2]replication.OriginID // origin ids to reuse by lane, which makes the host a clone
 
-	own     [2]replication.Dot              // the last dot that this run has given, by lane; 0: it has no origin there
+	own     [2]replication.Dot              // by lane: dot of this run's last write; 0: none
 	ids     map[uint32]replication.OriginID // origin ids by index
 	origins map[uint32]replication.Origin   // changed origins that are not on disk yet
-	dropped map[uint32]bool
+	dropped map[uint32]bool                 // indices of forgotten origins that are still on disk
 
 	journal journal
 	waiters []*write    // writes that wait for the voters
@@ -86,14 +86,18 @@ func (h *host) start() {
 	w := h.w
 	h.up, h.run = true, h.run+1
 	h.base = w.now - w.between(time.Second, time.Hour)
+
+	// Nothing in memory survives a restart.
 	h.store = newStore(w.broken)
 	h.store.arrived = w.arrived
 	h.store.trusted = func() bool { return !h.client && h.wall == 0 }
 	h.sessions = make(map[replication.PeerID]*session)
-	h.ids, h.origins, h.dropped = make(map[uint32]replication.OriginID), make(map[uint32]replication.Origin), make(map[uint32]bool)
+	h.ids, h.origins, h.dropped = make(map[uint32]replication.OriginID), make(map[uint32]replication.Origin),
+		make(map[uint32]bool)
 	h.own, h.journal, h.waiters, h.caught, h.doom = [2]replication.Dot{}, journal{}, nil, nil, nil
 	h.verified, h.fresh, h.tickAt, h.paused = make(map[replication.OriginID]uint64), 0, 0, 0
 	h.voters, h.votes, h.losses = replication.Voters{}, false, 0
+
 	cfg := replication.Config{
 		Name: h.name, Incarnation: h.inc, Boot: h.rng.Uint64(), KeyID: 7, Client: h.client,
 		Digest: digest, Deadline: deadline, DefinitionID: definition, Random: h.rng.Uint64,
@@ -117,6 +121,7 @@ func (h *host) start() {
 	default:
 		cfg.Mutant = func(name string) bool { return name == string(w.broken) }
 	}
+
 	origins, vector, latest := h.disk.restore(h)
 	if h.client {
 		h.store.merging = h.checkWrittenAhead
@@ -131,10 +136,12 @@ func (h *host) start() {
 		core.Seen(index, latest[index])
 	}
 	w.mark(2, h.id, uint64(h.run))
+
 	if h.rogue != nil {
 		h.misbehave(h.run)
 	} else if !h.client && !w.large {
-		machine, err := voters.New(voters.Voter{Name: h.name, Incarnation: voters.Incarnation(h.inc)}, h.disk.voters, h.rng.Uint64())
+		machine, err := voters.New(voters.Voter{Name: h.name, Incarnation: voters.Incarnation(h.inc)}, h.disk.voters,
+			h.rng.Uint64())
 		if err != nil {
 			w.failf("%s: voters: %v", h.name, err)
 			return
@@ -143,6 +150,7 @@ func (h *host) start() {
 		h.adopt()
 		h.votersTick(h.run)
 	}
+
 	h.step(replication.SetMembers{Count: len(w.nodes)})
 	if !h.client {
 		h.housekeep()
@@ -164,6 +172,7 @@ func (h *host) stop() {
 	if slices.ContainsFunc(h.core.Own(), func(d replication.Dot) bool { return !h.core.Durable(d) }) {
 		w.result.Unsynced++
 	}
+
 	for _, b := range h.journal.queue {
 		if !b.taken || w.now < max(h.refuses, h.hangs) || w.chance(0.5) {
 			break
@@ -171,6 +180,7 @@ func (h *host) stop() {
 		h.disk.apply(h, b)
 	}
 	h.hangs = 0
+
 	for _, l := range slices.Clone(w.links) {
 		if l.conn != nil && (l.ends[0] == h || l.ends[1] == h) {
 			l.conn.close(w.chance(0.5))
@@ -188,6 +198,7 @@ func (h *host) wipe() {
 	if h.w.broken != "incarnation-kept" {
 		h.inc = h.incarnation()
 	}
+
 	for _, wr := range h.w.writes {
 		if wr.by == h.name && wr.local {
 			wr.local = false // its only promised copy is gone
@@ -230,6 +241,7 @@ func (h *host) step(e replication.Event) {
 	for _, d := range out.Gossip {
 		h.gossip(d)
 	}
+
 	for _, o := range out.Origins {
 		h.origins[o.Index] = o
 		h.ids[o.Index] = o.ID
@@ -242,6 +254,7 @@ func (h *host) step(e replication.Event) {
 		delete(h.verified, h.ids[index])
 		delete(h.ids, index)
 	}
+
 	if len(out.Reissue) > 0 {
 		records := slices.Clone(out.Reissue)
 		h.later(time.Microsecond, func() { h.reissue(records) })
@@ -253,12 +266,14 @@ func (h *host) step(e replication.Event) {
 		}
 	}
 	h.caught = append(h.caught, out.CaughtUp...)
+
 	for i := range out.Journal {
 		h.persist(&out.Journal[i])
 	}
 	if out.Sync {
 		h.flush()
 	}
+
 	if out.Fence && w.broken != "ignore-fence" {
 		h.own = [2]replication.Dot{}
 	}
@@ -268,10 +283,12 @@ func (h *host) step(e replication.Event) {
 	if h.client {
 		h.voters = h.core.Voters()
 	}
+
 	acks, views, closing := out.Acks, out.Views, slices.Clone(out.Close) // copied, because a nested step reuses out
 	if acks || views {
 		h.settle()
 	}
+
 	if !w.large && !h.rotten && h.rogue == nil {
 		h.checkVector()
 		if acks {
@@ -281,6 +298,7 @@ func (h *host) step(e replication.Event) {
 			h.checkFresh()
 		}
 	}
+
 	for _, c := range closing {
 		if s := h.sessions[c.Peer]; s != nil {
 			if !errors.Is(c.Err, replication.ErrClone) && h.rogue == nil && s.other.rogue == nil {
@@ -289,6 +307,7 @@ func (h *host) step(e replication.Event) {
 			s.conn.close(true)
 		}
 	}
+
 	if h.doom != nil && h.doom() {
 		h.doom = nil
 	}
@@ -302,6 +321,7 @@ func (h *host) schedule() {
 	if h.tickAt > h.w.now && h.tickAt <= next {
 		return
 	}
+
 	h.tickAt = next
 	h.later(next-h.w.now, func() {
 		if h.tickAt == next {
@@ -321,6 +341,7 @@ func (h *host) fill(s *session) {
 		h.schedule()
 		return
 	}
+
 	if h.next {
 		b = next.Message(b)
 	}
@@ -331,10 +352,12 @@ func (h *host) fill(s *session) {
 	h.later(2*time.Microsecond+time.Duration(len(b)), func() { h.fill(s) })
 }
 
+// votersTick periodically tells the voters machine the time, the reachable nodes, and with whom h has caught up.
 func (h *host) votersTick(run int) {
 	if h.run != run || h.machine == nil {
 		return
 	}
+
 	list := h.caught
 	h.caught = nil
 	for _, c := range list {
@@ -343,6 +366,7 @@ func (h *host) votersTick(run int) {
 			With: []voters.Voter{{Name: c.Name, Incarnation: voters.Incarnation(c.Incarnation)}},
 		})
 	}
+
 	var seen []voters.Voter
 	for _, p := range h.w.nodes {
 		if p != h && (!p.up || h.w.isCut(p, h)) {
@@ -354,6 +378,7 @@ func (h *host) votersTick(run int) {
 			h.stepVoters(voters.PeerSeen{Name: v.Name, Incarnation: v.Incarnation})
 		}
 	}
+
 	if h.w.setup && h.machine.Config().IsZero() && len(seen) == len(h.w.nodes) {
 		h.stepVoters(voters.Bootstrap{Expect: len(seen), Seen: seen})
 	}
@@ -361,6 +386,7 @@ func (h *host) votersTick(run int) {
 	h.later(h.w.between(20*time.Millisecond, 30*time.Millisecond), func() { h.votersTick(run) })
 }
 
+// stepVoters passes an event to the voters machine, and carries out its outputs.
 func (h *host) stepVoters(e voters.Event) {
 	for _, out := range h.machine.Step(e) {
 		switch out := out.(type) {
@@ -387,6 +413,7 @@ func (h *host) adopt() {
 	if st.Config.IsZero() || h.voters.Hash == st.Hash && h.votes == votes {
 		return
 	}
+
 	v := replication.Voters{Number: st.Config.Number, Hash: st.Hash}
 	for _, voter := range st.Config.Voters {
 		v.Names = append(v.Names, voter.Name)

@@ -11,10 +11,10 @@ import (
 // while the durable version vector stands still. When the disk works again, everything above that vector is written
 // from memory.
 type backfill struct {
-	token  uint64
-	vector []replication.VectorEntry
-	from   replication.Key
-	last   bool
+	token  uint64                    // latest journal token when the backfill began
+	vector []replication.VectorEntry // version vector when the backfill began
+	from   replication.Key           // key at which the next batch starts
+	last   bool                      // the final batch has been queued
 }
 
 // backfillRecords is how many records go into one batch.
@@ -30,6 +30,7 @@ func (h *host) startBackfill() {
 	h.backfillChunk(j.backfill)
 }
 
+// backfillChunk journals the next batch of the records that the durable version vector does not cover.
 func (h *host) backfillChunk(m *backfill) {
 	b := &batch{backfill: m}
 	durable := h.core.DurableVector()
@@ -39,6 +40,7 @@ func (h *host) backfillChunk(m *backfill) {
 		b.records, b.dots = append(b.records, *r), append(b.dots, d)
 		return len(b.records) < backfillRecords
 	})
+
 	m.from, m.last = next, !more
 	if m.last {
 		b.vector = m.vector

@@ -111,6 +111,7 @@ func (h *host) sync() {
 	if !w.calm && w.chance(0.02) {
 		d *= 30
 	}
+
 	var finish func()
 	began := w.now
 	finish = func() {
@@ -132,8 +133,9 @@ func (h *host) sync() {
 	h.later(d, finish)
 }
 
-// assign adds the changes to origins to b. After the disk has refused a batch, only the backfill may store a version
-// vector, because the next start would claim the refused records.
+// assign makes b part of the commit that is starting, and attaches the pending changes to origins. If the disk lacks
+// records, it removes the version vector from all batches but a backfill's, because after a restart that vector would
+// claim the missing records.
 func (h *host) assign(b *batch) {
 	b.taken = true
 	if h.journal.missed && b.backfill == nil {
@@ -151,7 +153,7 @@ func (h *host) assign(b *batch) {
 	clear(h.dropped)
 }
 
-// finish ends the commit of the first n batches, of which the first reached are on disk.
+// finish ends the commit of the first n queued batches. reached is how many of them got to the disk.
 func (h *host) finish(n int, ok bool, reached int) {
 	j := &h.journal
 	group := j.queue[:n:n]
@@ -218,7 +220,7 @@ func (h *host) done(b *batch, ok bool) {
 	}
 }
 
-// journaled handles that all journal writes up to token are durable.
+// journaled tells the replica and the waiting writes that all journal writes up to token are durable.
 func (h *host) journaled(token uint64) {
 	if token > h.journal.lastDurable {
 		h.journal.lastDurable = token

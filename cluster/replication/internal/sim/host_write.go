@@ -9,16 +9,16 @@ import (
 
 // write is one simulated write request. It takes the path of node/write_commit.go and node/write_ack.go.
 type write struct {
-	by     string
+	by     string // name of the writing node
 	record replication.Record
 	began  time.Duration
-	// wait is the level passed to the replica. Even if that is local, the write goes on to wait for a majority.
+	// wait is the level passed to the replica. At any level, the simulator tracks the write until a majority has it.
 	wait replication.Wait
 
-	need     replication.Dot      // the write's own dot, or that of the record that covers it
-	origin   replication.OriginID // of need
-	token    uint64               // the journal write that it waits for
-	barriers map[string][]replication.VectorEntry
+	need     replication.Dot                      // the write's own dot, or that of the record that covers it
+	origin   replication.OriginID                 // the origin of that dot
+	token    uint64                               // the journal write that it waits for
+	barriers map[string][]replication.VectorEntry // by voter: its version vector when it acknowledged
 
 	local  bool          // acknowledged as durable on the writing host, whose disk has not been lost since
 	quorum bool          // acknowledged by a majority
@@ -35,6 +35,8 @@ func (h *host) write(r replication.Record, lane replication.Lane) *write {
 	if !h.up || w.now < h.paused || h.client {
 		return nil
 	}
+
+	// A block or unblock must be later than the stored one to take effect.
 	held, dot, ok := h.store.Held(&r, h.now())
 	if ok && stamped(&r) {
 		p := parse(&r)
@@ -48,11 +50,12 @@ func (h *host) write(r replication.Record, lane replication.Lane) *write {
 	records := []replication.Record{r}
 	apply := func() { h.awaitDisk(wr, h.apply(records, lane, wr.wait, false)) }
 	switch {
-	case ok && dot != 0 && join(&held, &r) == held && h.inVector(dot):
+	case ok && dot != 0 && join(&held, &r) == held && h.inVector(dot): // the stored record covers the write
 		h.awaitDisk(wr, dot)
 	case h.diskFails():
 		w.result.Refused++
 	case stamped(&r) && !w.large && w.broken != "unblock-before-fsync":
+		// A block or unblock goes to disk before any peer sees it.
 		h.enqueue(&batch{records: records, dots: []replication.Dot{0}, then: func(ok bool) {
 			if ok {
 				apply()
@@ -118,6 +121,7 @@ func (h *host) newOrigin(lane replication.Lane) uint32 {
 	} else if h.w.broken == "reuse-epoch" {
 		id = replication.MakeOrigin(mix(99, h.id), lane)
 	}
+
 	index, err := h.core.NewOrigin(id)
 	if err != nil && h.w.cloned() { // the replica has heard of the id
 		id = replication.MakeOrigin(h.rng.Uint64(), lane)
@@ -172,11 +176,12 @@ func (h *host) confirm(wr *write) {
 // settle acknowledges the waiting writes that enough voters have confirmed.
 func (h *host) settle() { h.waiters = slices.DeleteFunc(h.waiters, h.receipt) }
 
-// receipt acknowledges wr at the levels that it has reached, and reports whether it waits for no more.
+// receipt acknowledges wr at the levels that it has reached, and reports whether it is complete.
 func (h *host) receipt(wr *write) bool {
 	if len(h.voters.Names) == 0 || !h.core.Durable(wr.need) {
 		return false
 	}
+
 	voting, confirmed := 0, h.core.Confirmed(wr.need.Index(), wr.need.Number())
 	for _, name := range h.voters.Names {
 		switch {

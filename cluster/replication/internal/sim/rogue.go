@@ -13,15 +13,15 @@ import (
 // removed or shortened, no replica may understate its staleness, and the honest nodes must converge on their own
 // writes. They must keep no more of the rogue's records than one node's quota.
 type rogue struct {
-	made     []replication.OriginID // origins that it has invented
-	numbers  map[replication.OriginID]uint64
-	messages [][]byte // messages captured from its sessions, for replay
+	made     []replication.OriginID          // origins that it has invented
+	numbers  map[replication.OriginID]uint64 // last sequence number used in each of them
+	messages [][]byte                        // messages captured from its sessions, for replay
 }
 
 const (
 	rogueName    = "r1"
-	rogueRecords = 300 // Config.NodeRecords in a run with a rogue
-	rogueRef     = 30_000
+	rogueRecords = 300    // Config.NodeRecords in a run with a rogue
+	rogueRef     = 30_000 // origin index in forged frames, far above the real ones
 )
 
 // addRogue adds a rogue host with a link to every node.
@@ -42,6 +42,7 @@ func (h *host) misbehave(run int) {
 		if h.run != run {
 			return
 		}
+
 		var open []*session
 		for _, l := range h.links {
 			if l.conn != nil && l.conn.ends[1].sent {
@@ -97,6 +98,7 @@ func (f *frames) origin(ref uint64, id replication.OriginID, sealed, expires uin
 func (h *host) evil(s *session) []byte {
 	w, g, rng := h.w, h.rogue, h.w.rng
 	f := &frames{}
+
 	// Pick an active origin of an honest node, and one of the rogue's own.
 	var live replication.OriginID
 	honest := ""
@@ -116,6 +118,7 @@ func (h *host) evil(s *session) []byte {
 	if live == 0 {
 		live, honest = own, rogueName
 	}
+
 	number := uint64(len(w.content[live]))
 	record := func() replication.Record {
 		return makeRecord(rng.Uint64N(60), epoch+int64(rng.IntN(100)), uint32(epoch/1000)+3600)
@@ -132,6 +135,8 @@ func (h *host) evil(s *session) []byte {
 			f.add(5, fixed(d+1))
 		}
 	}
+
+	// The first argument of f.add is a frame type of wire.go in package replication.
 	switch rng.IntN(14) {
 	case 0: // claim more records than their writer has written
 		f.origin(rogueRef, live, 0, 0, honest, 0)
@@ -214,7 +219,7 @@ func (h *host) evil(s *session) []byte {
 			}
 			f.add(13, ages)
 		}
-	case 10:
+	case 10: // flood with definitions
 		for range 20 {
 			f.add(5, fixed(rng.Uint64()))
 		}
@@ -232,13 +237,14 @@ func (h *host) evil(s *session) []byte {
 	case 13: // send Merkle tree leaves for guessed comparison ids
 		for id := range uint64(30) {
 			r := record()
-			f.add(17, num(id, uint64(r[0])<<8|uint64(r[1])), []byte{1, 1}, r[:], fixed(uint64(replication.MakeDot(rogueRef, 1))))
+			f.add(17, num(id, uint64(r[0])<<8|uint64(r[1])), []byte{1, 1}, r[:],
+				fixed(uint64(replication.MakeDot(rogueRef, 1))))
 		}
 	}
 	return f.b
 }
 
-// overheard keeps a few messages of the rogue's sessions.
+// overheard captures a message for a later replay, if h is the rogue.
 func (h *host) overheard(message []byte) {
 	if g := h.rogue; g != nil && len(message) < 4096 {
 		if len(g.messages) < 50 {

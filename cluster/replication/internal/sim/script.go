@@ -36,7 +36,7 @@ import (
 //	fail n1                            make the next commit report failure although it reaches the disk
 //	roll n1                            restart the node with the other protocol version
 //	pause n1 300ms                     freeze the node for this long
-//	clock n1 -10s                      offset the wall clock and, if negative, guarded time
+//	clock n1 -10s                      offset the wall clock and, if negative, the clock that decides expiry
 //	follow c1 n2                       connect a client to another node
 //	run 100ms                          let virtual time pass
 //	skip 3h                            let it pass at once, with all machines suspended
@@ -67,6 +67,7 @@ func (s Script) Run(mutant string) (Result, error) {
 			fn(c)
 		}
 	}
+
 	var w *World
 	lines := bufio.NewScanner(strings.NewReader(s.text))
 	for n := 1; lines.Scan(); n++ {
@@ -75,6 +76,7 @@ func (s Script) Run(mutant string) (Result, error) {
 		if len(f) == 0 || f[0] == "mutants" {
 			continue
 		}
+
 		var err error
 		switch f[0] {
 		case "nodes":
@@ -101,10 +103,12 @@ func (s Script) Run(mutant string) (Result, error) {
 			return Result{}, fmt.Errorf("line %d: %w", n, err)
 		}
 	}
+
 	w.quiesce(20 * time.Second)
 	return w.Result(), nil
 }
 
+// setting parses the arguments of a "set" line, and returns a function that applies them.
 func setting(fields []string) (func(*replication.Config), error) {
 	values := make(map[string]time.Duration)
 	for _, f := range fields {
@@ -118,6 +122,7 @@ func setting(fields []string) (func(*replication.Config), error) {
 		}
 		values[name] = d
 	}
+
 	return func(c *replication.Config) {
 		for name, v := range values {
 			switch name {
@@ -142,6 +147,7 @@ func setting(fields []string) (func(*replication.Config), error) {
 	}, nil
 }
 
+// command executes one line of a script, split into the fields f.
 func (w *World) command(f []string) error {
 	arg := func(i int) string {
 		if i < len(f) {
@@ -151,6 +157,7 @@ func (w *World) command(f []string) error {
 	}
 	d, _ := time.ParseDuration(arg(len(f) - 1))
 	h := w.byName[arg(1)]
+
 	switch f[0] {
 	case "run":
 		w.run(w.now + d)
@@ -195,6 +202,8 @@ func (w *World) command(f []string) error {
 		}
 		return nil
 	}
+
+	// The remaining commands act on one host.
 	if h == nil {
 		return fmt.Errorf("no host %q", arg(1))
 	}
@@ -216,6 +225,7 @@ func (w *World) command(f []string) error {
 		if len(f) > 5 && err == nil {
 			span, err = time.ParseDuration(f[5])
 		}
+
 		for k := first; k <= last && err == nil; k++ {
 			r := makeRecord(k, value, uint32(epoch/1000+int64(span/time.Second)))
 			if h.next {
@@ -229,7 +239,8 @@ func (w *World) command(f []string) error {
 		var next func()
 		next = func() {
 			if w.now < end {
-				h.write(makeRecord(w.rng.Uint64N(1000), epoch+int64(len(w.writes)), uint32(epoch/1000)+3600), replication.Urgent)
+				h.write(makeRecord(w.rng.Uint64N(1000), epoch+int64(len(w.writes)), uint32(epoch/1000)+3600),
+					replication.Urgent)
 				w.after(200*time.Microsecond, next)
 			}
 		}
@@ -271,7 +282,9 @@ func (w *World) command(f []string) error {
 		r := makeRecord(k, 0, 1)
 		h.stop()
 		h.rotten = true
-		h.disk.records = slices.DeleteFunc(h.disk.records, func(e dottedRecord) bool { return e.record.Key() == r.Key() })
+		h.disk.records = slices.DeleteFunc(h.disk.records, func(e dottedRecord) bool {
+			return e.record.Key() == r.Key()
+		})
 		delete(h.disk.byKey, r.Key())
 		h.start()
 		return err

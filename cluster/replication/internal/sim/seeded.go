@@ -13,8 +13,10 @@ import (
 func Seeded(seed uint64, o Options) Options {
 	rng := rand.New(rand.NewPCG(seed, 3))
 	o.Seed = seed
-	o.Gossip = o.Gossip || seed%2 == 1 // in the other runs gossip cannot hide a fault of the sessions
-	nodes, clients, span := 3+rng.IntN(3)+rng.IntN(2)*rng.IntN(5), rng.IntN(3), time.Duration(500+rng.IntN(2000))*time.Millisecond
+	o.Gossip = o.Gossip || seed%2 == 1 // half of the runs have no gossip, which could hide bugs of the sessions
+
+	nodes, clients, span := 3+rng.IntN(3)+rng.IntN(2)*rng.IntN(5), rng.IntN(3),
+		time.Duration(500+rng.IntN(2000))*time.Millisecond
 	logBytes := []int{600, 2_000, 20_000, 1 << 20}[rng.IntN(4)]
 	window := []int{3, 50, 16384}[rng.IntN(3)]
 	piece := []int{1, 5, 4096}[rng.IntN(3)]
@@ -23,9 +25,10 @@ func Seeded(seed uint64, o Options) Options {
 	if o.Rogue { // only anti-entropy repairs the effects of a rogue's lies
 		compareEvery = 200 * time.Millisecond
 	}
-	if seed%8 == 0 && !o.Rogue { // nobody can give a single node back what it has lost
+	if seed%8 == 0 && !o.Rogue { // test a single node too, which has no peer to restore lost records
 		nodes, clients = 1, max(1, clients)
 	}
+
 	if o.Nodes == 0 {
 		o.Nodes = min(nodes, 9)
 	}
@@ -35,6 +38,7 @@ func Seeded(seed uint64, o Options) Options {
 	if o.For == 0 {
 		o.For = span
 	}
+
 	earlier := o.Config
 	o.Config = func(c *replication.Config) {
 		c.LogBytes, c.Window, c.Scans, c.ScanPiece, c.AuditEvery = logBytes, window, scans, piece, compareEvery
@@ -54,6 +58,7 @@ func (r *Result) Add(o *Result) {
 	r.Bytes += o.Bytes
 	r.Writes += o.Writes
 	r.Quorum += o.Quorum
+
 	r.Crashes += o.Crashes
 	r.Wipes += o.Wipes
 	r.Rolls += o.Rolls
@@ -69,6 +74,7 @@ func (r *Result) Add(o *Result) {
 	r.Upgraded += o.Upgraded
 	r.Retries += o.Retries
 	r.Breaks += o.Breaks
+
 	r.Scans += o.Scans
 	r.Pulls += o.Pulls
 	r.Reissued += o.Reissued
@@ -80,7 +86,9 @@ func (r *Result) Add(o *Result) {
 
 func (r Result) String() string {
 	return fmt.Sprintf("trace %016x, %d events, %v virtual, %d messages, %d bytes, %d writes (%d at quorum), %d crashes, %d wipes, %d changes of version, %d cuts, %d pauses, %d clock steps, %d refusals of a disk, %d sessions ended, %d scans, %d pulls, %d reissued, %d repaired, %d looked up in fresh views",
-		r.Trace, r.Events, r.Virtual.Round(time.Millisecond), r.Messages, r.Bytes, r.Writes, r.Quorum, r.Crashes, r.Wipes, r.Rolls, r.Cuts, r.Pauses, r.Steps, r.Refusals, r.Breaks, r.Scans, r.Pulls, r.Reissued, r.Repaired, r.Checked) +
+		r.Trace, r.Events, r.Virtual.Round(time.Millisecond), r.Messages, r.Bytes, r.Writes, r.Quorum, r.Crashes,
+		r.Wipes, r.Rolls, r.Cuts, r.Pauses, r.Steps, r.Refusals, r.Breaks, r.Scans, r.Pulls, r.Reissued, r.Repaired,
+		r.Checked) +
 		fmt.Sprintf(", %d gossiped, %d forged datagrams", r.Gossiped, r.Forged) +
 		fmt.Sprintf(", %d hung disks, %d writes refused, %d origins upgraded", r.Hangs, r.Refused, r.Upgraded) +
 		fmt.Sprintf(", %d crashes before an fsync, %d in a pull of own records", r.Unsynced, r.InPull) +

@@ -57,36 +57,36 @@ type Result struct {
 	Pauses   int
 	Steps    int // wall clock jumps
 	Refusals int // batches of records that a disk refused
-	Hangs    int // of a disk
+	Hangs    int // times that a disk hung
 	Refused  int // writes that a node refused because of its disk
 	Unsynced int // crashes of a writer between sending and fsync
 	InPull   int // crashes of a writer while it fetched records that it had lost
 	InScan   int // crashes that were aimed at a scan
-	Upgraded int // origins that a start found as release 0.5 wrote them
-	Retries  int // of writes that no majority had acknowledged
+	Upgraded int // origins rewritten on disk in the format of release 0.5
+	Retries  int // writes repeated because no majority had acknowledged them
 	Breaks   int // sessions that ended
 	Scans    uint64
 	Pulls    uint64
 	Reissued uint64
 	Repaired uint64
 	Gossiped uint64 // records that a datagram delivered first
-	Forged   int    // datagrams
+	Forged   int    // forged datagrams sent
 	Checked  uint64 // acknowledged writes looked up on replicas that claimed to be fresh
 	Failures []string
 }
 
-// rule names a mutant.
+// rule is the name of a planted bug: see [Mutants].
 type rule string
 
 // World is one simulated cluster.
 type World struct {
 	o      Options
-	broken rule
+	broken rule // the planted bug, or ""
 	rng    *rand.Rand
-	now    time.Duration
-	order  uint64
+	now    time.Duration // virtual time
+	order  uint64        // number of events scheduled; orders those with equal times
 	queue  events
-	trace  uint64
+	trace  uint64 // running hash for Result.Trace
 	result Result
 
 	nodes  []*host // the honest nodes; hosts also has the clients and the rogue
@@ -98,32 +98,34 @@ type World struct {
 	// Ground truth: each origin's records, by sequence number - 1.
 	content   map[replication.OriginID][]replication.Record
 	writes    []*write
-	acked     []*write                    // writes that a majority has acknowledged, oldest first
-	retried   int                         // how many of writes checkRetries has handled
-	stored    map[replication.Record]bool // the blocks and unblocks that have ever been on a disk
-	cut       map[[2]*host]bool
-	calm      bool
-	ambiguous map[replication.OriginID]bool // origins whose dots may have several contents, due to a clone or a rogue
+	acked     []*write                      // writes that a majority has acknowledged, oldest first
+	retried   int                           // how many of writes checkRetries has handled
+	stored    map[replication.Record]bool   // the blocks and unblocks that have ever been on a disk
+	cut       map[[2]*host]bool             // pairs (from, to) between which no message passes
+	calm      bool                          // no random faults are injected
+	ambiguous map[replication.OriginID]bool // origins whose dots a clone or a rogue may have reused
 	forgotten map[replication.OriginID]bool // origins that some replica has dropped after a skip of hours
 	setup     bool                          // the first voters are still being agreed on
 
-	keys  uint64 // how many the workload writes
-	short bool   // half of its records expire within seconds
+	keys  uint64 // number of distinct keys that the workload writes
+	short bool   // half of the workload's records expire within seconds
 
-	latency  [2]time.Duration
-	silent   time.Duration
-	syncs    [2]time.Duration
-	large    bool // see Options.large
-	compares bool // anti-entropy is on
-	arrived  func(replication.Key)
+	latency  [2]time.Duration      // minimum and maximum delay of a message
+	silent   time.Duration         // time after which a connection over a cut link breaks
+	syncs    [2]time.Duration      // minimum and maximum duration of an fsync
+	large    bool                  // see Options.large
+	compares bool                  // anti-entropy is on
+	arrived  func(replication.Key) // called when a store gets a new key; may be nil
 }
 
+// action is a function that is scheduled for a virtual time.
 type action struct {
 	at    time.Duration
 	order uint64
 	do    func()
 }
 
+// events is a priority queue with the earliest event first.
 type events []action
 
 func (a *action) before(b *action) bool { return a.at < b.at || a.at == b.at && a.order < b.order }
@@ -153,6 +155,8 @@ func (e *events) pop() action {
 	if len(h) == 0 {
 		return first
 	}
+
+	// Sift the last element down from the root.
 	i := 0
 	for {
 		least := 4*i + 1
@@ -217,6 +221,7 @@ func (w *World) failf(format string, args ...any) {
 	}
 }
 
+// mark mixes the time and values into the trace hash. The first value identifies the kind of event.
 func (w *World) mark(values ...uint64) {
 	h := mix(w.trace, uint64(w.now))
 	for _, v := range values {
@@ -243,12 +248,17 @@ func New(o Options) *World {
 	if o.For == 0 {
 		o.For = 1500 * time.Millisecond
 	}
+
 	w := &World{
-		o: o, broken: rule(o.Mutant), rng: rand.New(rand.NewPCG(o.Seed, 1)), byName: make(map[string]*host), content: make(map[replication.OriginID][]replication.Record),
-		stored: make(map[replication.Record]bool), forgotten: make(map[replication.OriginID]bool),
-		cut: make(map[[2]*host]bool), ambiguous: make(map[replication.OriginID]bool), latency: [2]time.Duration{100 * time.Microsecond, 500 * time.Microsecond}, silent: 300 * time.Millisecond,
-		syncs: [2]time.Duration{100 * time.Microsecond, 3 * time.Millisecond}, calm: true, setup: true, large: o.large || o.Nodes > voters.MaxVoters,
+		o: o, broken: rule(o.Mutant), rng: rand.New(rand.NewPCG(o.Seed, 1)), byName: make(map[string]*host),
+		content: make(map[replication.OriginID][]replication.Record),
+		stored:  make(map[replication.Record]bool), forgotten: make(map[replication.OriginID]bool),
+		cut: make(map[[2]*host]bool), ambiguous: make(map[replication.OriginID]bool),
+		latency: [2]time.Duration{100 * time.Microsecond, 500 * time.Microsecond}, silent: 300 * time.Millisecond,
+		syncs: [2]time.Duration{100 * time.Microsecond, 3 * time.Millisecond}, calm: true, setup: true,
+		large: o.large || o.Nodes > voters.MaxVoters,
 	}
+
 	for i := range o.Nodes {
 		w.nodes = append(w.nodes, w.addHost(fmt.Sprintf("n%d", i+1), uint64(i+1), false))
 	}
@@ -259,6 +269,7 @@ func New(o Options) *World {
 	if o.Rogue {
 		w.addRogue()
 	}
+
 	for _, h := range w.hosts {
 		h.start()
 	}
@@ -286,6 +297,7 @@ func (w *World) connectAll() {
 	for _, c := range w.hosts[n:] {
 		w.links = append(w.links, &link{w: w, ends: [2]*host{c, w.nodes[w.rng.IntN(n)]}})
 	}
+
 	for _, l := range w.links {
 		l.ends[0].links = append(l.ends[0].links, l)
 		if l.ends[0].client {
@@ -353,6 +365,7 @@ func (l *link) dial(after time.Duration) {
 			l.dial(l.w.between(5*time.Millisecond, 40*time.Millisecond))
 			return
 		}
+
 		c := &conn{link: l}
 		l.conn = c
 		for i, h := range l.ends {
@@ -385,6 +398,7 @@ func (c *conn) close(hard bool) {
 	w := c.link.w
 	w.result.Breaks++
 	c.link.conn = nil
+
 	first := w.rng.IntN(2)
 	c.ends[first].shut()
 	other := c.ends[1-first]
@@ -417,6 +431,7 @@ func (s *session) send(message []byte) {
 	s.other.overheard(message)
 	w.result.Messages++
 	w.result.Bytes += uint64(len(message))
+
 	c, side := s.conn, 1-s.side
 	t := max(w.now+w.between(w.latency[0], w.latency[1]), c.last[side]+1)
 	c.last[side] = t
@@ -446,6 +461,7 @@ func (c *conn) pump(side int) {
 			w.at(s.host.paused, func() { c.pump(side) })
 			return
 		}
+
 		message := c.queue[side][0].message
 		s.heard = s.heard || len(message) > 100
 		c.queue[side] = c.queue[side][1:]

@@ -23,6 +23,7 @@ func RunSpread(seed uint64, nodes, records int) Spread {
 	w := New(Options{Seed: seed, Nodes: nodes, Calm: true, large: true, Config: func(c *replication.Config) {
 		c.ProbeEvery = time.Second
 	}})
+
 	s.Links = len(w.links)
 	for _, l := range w.links {
 		if w.chance(0.1) {
@@ -30,6 +31,8 @@ func RunSpread(seed uint64, nodes, records int) Spread {
 			s.Dead++
 		}
 	}
+
+	// A key first appears on its writer, so latency is measured from its first arrival.
 	began := make(map[replication.Key]time.Duration)
 	var took []time.Duration
 	w.arrived = func(k replication.Key) {
@@ -41,6 +44,8 @@ func RunSpread(seed uint64, nodes, records int) Spread {
 	for _, h := range w.hosts {
 		h.store.arrived = w.arrived
 	}
+
+	// Let the sessions come up before the writes begin.
 	w.run(500 * time.Millisecond)
 	for i := range records {
 		w.after(w.between(0, 100*time.Millisecond), func() {
@@ -50,6 +55,7 @@ func RunSpread(seed uint64, nodes, records int) Spread {
 	for w.now < 10*time.Second && len(took) < nodes*records && len(w.result.Failures) == 0 {
 		w.run(w.now + 10*time.Millisecond)
 	}
+
 	slices.Sort(took)
 	s.Copies = len(took)
 	if len(took) > 0 {

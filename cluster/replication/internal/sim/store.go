@@ -78,7 +78,9 @@ func (s *store) covers(r *replication.Record) bool {
 
 func (*store) Ahead([]replication.Key) {}
 
-func (s *store) Merge(r *replication.Record, d replication.Dot, now replication.Now, _ bool) (replication.Merged, error) {
+func (s *store) Merge(
+	r *replication.Record, d replication.Dot, now replication.Now, _ bool,
+) (replication.Merged, error) {
 	if !s.defs[definition(r)] {
 		return replication.Merged{}, replication.ErrDefinition
 	}
@@ -91,6 +93,7 @@ func (s *store) Merge(r *replication.Record, d replication.Dot, now replication.
 			return replication.Merged{}, err
 		}
 	}
+
 	if expired(r, now.Guarded) {
 		return replication.Merged{}, nil
 	}
@@ -105,6 +108,7 @@ func (s *store) Merge(r *replication.Record, d replication.Dot, now replication.
 
 var errFull = errors.New("full")
 
+// merge joins r with the stored record without validating it. A result that equals neither of the two has no dot.
 func (s *store) merge(r *replication.Record, d replication.Dot, guarded int64) replication.Merged {
 	key := r.Key()
 	e := s.records[key]
@@ -121,6 +125,7 @@ func (s *store) merge(r *replication.Record, d replication.Dot, guarded int64) r
 		}
 		return replication.Merged{Changed: true, Unnamed: d == 0}
 	}
+
 	switch joined := s.join(&e.record, r); joined {
 	case e.record:
 		if e.dot != 0 || *r != e.record || d == 0 {
@@ -154,7 +159,10 @@ func (s *store) Held(r *replication.Record, now replication.Now) (replication.Re
 	return e.record, e.dot, true
 }
 
-func (s *store) Scan(from replication.Key, budget int, now replication.Now, keep func(replication.Dot) bool, fn func(*replication.Record, replication.Dot) bool) (replication.Key, bool) {
+func (s *store) Scan(
+	from replication.Key, budget int, now replication.Now, keep func(replication.Dot) bool,
+	fn func(*replication.Record, replication.Dot) bool,
+) (replication.Key, bool) {
 	i, _ := slices.BinarySearchFunc(s.keys, from, compareKeys)
 	for ; i < len(s.keys); i++ {
 		budget--
@@ -176,8 +184,12 @@ func (s *store) Scan(from replication.Key, budget int, now replication.Now, keep
 	return replication.Key{}, false
 }
 
-func (s *store) Each(from replication.Key, budget int, now replication.Now, fn func(*replication.Record, replication.Dot)) (replication.Key, bool) {
-	return s.Scan(from, budget, now, func(replication.Dot) bool { return true }, func(r *replication.Record, d replication.Dot) bool {
+func (s *store) Each(
+	from replication.Key, budget int, now replication.Now, fn func(*replication.Record, replication.Dot),
+) (replication.Key, bool) {
+	return s.Scan(from, budget, now, func(replication.Dot) bool {
+		return true
+	}, func(r *replication.Record, d replication.Dot) bool {
 		fn(r, d)
 		return true
 	})

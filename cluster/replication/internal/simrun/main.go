@@ -1,4 +1,4 @@
-// Command simrun simulates clusters, for many seeds or for one seed with its trace. It exits with status 1 if a promise is broken.
+// Command simrun runs the cluster simulator for a range of seeds. It exits with status 1 if a run violates a guarantee.
 package main
 
 import (
@@ -21,14 +21,17 @@ func main() {
 	flag.DurationVar(&o.For, "for", 0, "virtual time of faults; 0: by the seed")
 	flag.StringVar(&o.Mutant, "mutant", "", "a rule to leave out")
 	flag.BoolVar(&o.Rogue, "rogue", false, "a host that everybody trusts sends what it likes")
-	spread := flag.Int("spread", 0, "copy 400 records through a cluster of that many nodes, with one link in ten dead, twice")
+	spread := flag.Int("spread",
+		0, "copy 400 records through a cluster of that many nodes, with one link in ten dead, twice")
 	flag.Parse()
+
 	debug.SetGCPercent(400) // the simulation makes much garbage, and the machine has enough memory for it
 	if *spread > 0 {
 		debug.SetGCPercent(1600) // a thousand nodes take half a gigabyte, and their garbage up to three
 		spreadOut(*seed, *spread)
 		return
 	}
+
 	began := time.Now()
 	var total sim.Result
 	failed := 0
@@ -45,17 +48,24 @@ func main() {
 		}
 		if *seeds > 1 && time.Since(shown) > 10*time.Second {
 			shown = time.Now()
-			fmt.Printf("%d of %d seeds, %d failed, %v\n", s-*seed+1, *seeds, failed, time.Since(began).Round(time.Second))
+			fmt.Printf("%d of %d seeds, %d failed, %v\n",
+				s-*seed+1, *seeds, failed, time.Since(began).Round(time.Second))
 		}
 	}
-	fmt.Printf("%d seeds from %d, %d failed, %.2f cluster-hours, %v\n%v\n", *seeds, *seed, failed, total.Virtual.Hours(), time.Since(began).Round(time.Millisecond), total)
-	r := history.Report{Test: history.Simulation, Seed: *seed, Rounds: int(*seeds), Seconds: int(total.Virtual.Seconds()), Counts: history.Counts{
-		Acknowledged: int64(total.Quorum), Checks: int64(total.Checked), Judged: int64(total.Checked),
-		Broken: map[history.Kind]int{history.Lost: failed},
-		Faults: map[string]int{
-			"kill": total.Crashes, "wipe": total.Wipes, "partition/other": total.Cuts, "pause": total.Pauses, "clock": total.Steps, "disk": total.Refusals, "upgrade/rolling": total.Rolls,
+	fmt.Printf("%d seeds from %d, %d failed, %.2f cluster-hours, %v\n%v\n",
+		*seeds, *seed, failed, total.Virtual.Hours(), time.Since(began).Round(time.Millisecond), total)
+
+	r := history.Report{
+		Test: history.Simulation, Seed: *seed, Rounds: int(*seeds),
+		Seconds: int(total.Virtual.Seconds()), Counts: history.Counts{
+			Acknowledged: int64(total.Quorum), Checks: int64(total.Checked), Judged: int64(total.Checked),
+			Broken: map[history.Kind]int{history.Lost: failed},
+			Faults: map[string]int{
+				"kill": total.Crashes, "wipe": total.Wipes, "partition/other": total.Cuts, "pause": total.Pauses,
+				"clock": total.Steps, "disk": total.Refusals, "upgrade/rolling": total.Rolls,
+			},
 		},
-	}}
+	}
 	if err := r.Save(); err != nil {
 		fmt.Println(err)
 		failed++
@@ -65,6 +75,7 @@ func main() {
 	}
 }
 
+// spreadOut measures propagation latency in a large cluster. It runs twice, to verify that the run is deterministic.
 func spreadOut(seed uint64, nodes int) {
 	var traces [2]uint64
 	for i := range traces {
@@ -78,6 +89,7 @@ func spreadOut(seed uint64, nodes int) {
 			os.Exit(1)
 		}
 	}
+
 	if traces[0] != traces[1] {
 		fmt.Println("the same seed has another trace")
 		os.Exit(1)

@@ -15,6 +15,7 @@ func followed(t *testing.T) *pair {
 	return p
 }
 
+// reconnect replaces the session of the pair by a new one.
 func (p *pair) reconnect() {
 	for side := range 2 {
 		p.step(side, Disconnected{Peer: 1})
@@ -22,8 +23,9 @@ func (p *pair) reconnect() {
 	}
 }
 
-// A client gets what its vector claims and its store lacks: in a new session at once, otherwise in the next round.
-func TestClientMendsAGap(t *testing.T) {
+// Anti-entropy restores records that a client has lost although its version vector covers them. That happens at once in
+// a new session, and otherwise in the node's next periodic round.
+func TestAntiEntropyRepairsClient(t *testing.T) {
 	lose := func(n uint64) func(*table) {
 		return func(s *table) {
 			for i := range n {
@@ -33,6 +35,7 @@ func TestClientMendsAGap(t *testing.T) {
 		}
 	}
 	older := func(s *table) { r := testRecord(7, 4); s.records[r.Key()] = r }
+
 	for _, test := range []struct {
 		name      string
 		damage    func(*table)
@@ -40,66 +43,77 @@ func TestClientMendsAGap(t *testing.T) {
 		within    time.Duration
 		repaired  uint64
 	}{
-		{"a new session", lose(1), true, 50 * time.Millisecond, 1},
-		{"the same session", lose(1), false, 1300 * time.Millisecond, 1},
-		{"another value", older, true, 50 * time.Millisecond, 1},
-		{"more than one round brings", lose(200), true, 300 * time.Millisecond, 200},
+		{"lost record, new session", lose(1), true, 50 * time.Millisecond, 1},
+		{"lost record, same session", lose(1), false, 1300 * time.Millisecond, 1},
+		{"outdated record", older, true, 50 * time.Millisecond, 1},
+		{"more lost records than one round repairs", lose(200), true, 300 * time.Millisecond, 200},
 	} {
 		p := followed(t)
+		// Hash the value too, so that an outdated record shows as a difference.
 		p.r[0].cfg.Digest = func(r *Record) uint64 { return r.Key().Hi * uint64(r[23]) }
 		p.r[1].cfg.Digest = p.r[0].cfg.Digest
+
 		test.damage(p.store[1])
 		if test.reconnect {
 			p.reconnect()
 		}
 		p.exchange(test.within)
+
 		for key, want := range p.store[0].records {
 			if p.store[1].records[key] != want {
-				t.Fatalf("%s: a record is missing: %+v", test.name, p.r[1].Stats())
+				t.Fatalf("%s: the client's record = %x, want %x", test.name, p.store[1].records[key], want)
 			}
 		}
 		if got := p.r[1].Stats().Repaired; got != test.repaired || p.ended != nil {
-			t.Errorf("%s: %d repaired: %v", test.name, got, p.ended)
+			t.Errorf("%s: Repaired = %d, session error %v; want %d, nil", test.name, got, p.ended, test.repaired)
 		}
 	}
 }
 
-// What only the client holds stays there, reaches no node, and causes no further rounds.
-func TestClientHoldsMore(t *testing.T) {
+// A record that only the client holds stays on the client, does not reach the node, and causes no further rounds.
+func TestAntiEntropyNeverCopiesFromClient(t *testing.T) {
 	p := followed(t)
 	lost := testRecord(7, 5)
 	delete(p.store[0].records, lost.Key())
+
 	before := p.r[0].rounds.count
 	p.reconnect()
 	p.exchange(500 * time.Millisecond)
+
 	st := p.r[1].Stats()
 	if len(p.store[0].records) != 299 || len(p.store[1].records) != 300 || st.AuditDifferences != 1 {
-		t.Errorf("%d and %d records: %+v", len(p.store[0].records), len(p.store[1].records), st)
+		t.Errorf("the node has %d records, the client %d, AuditDifferences = %d; want 299, 300, 1",
+			len(p.store[0].records), len(p.store[1].records), st.AuditDifferences)
 	}
 	if n := p.r[0].rounds.count - before; n != 1 {
-		t.Errorf("%d rounds", n)
+		t.Errorf("the node ran %d rounds, want 1", n)
 	}
 }
 
-// A node reads its store once for any number of clients, however often they ask.
-func TestClientsShareARound(t *testing.T) {
+// A node hashes its store once for all clients that wait for anti-entropy, however often they ask.
+func TestClientsShareAntiEntropyRound(t *testing.T) {
 	p := followed(t)
 	node, digests := p.r[0], 0
 	node.cfg.Digest = func(*Record) uint64 { digests++; return 1 }
-	want := frames(func(w *writer) { w.frame(frameWantRound); w.end() })
+
+	// Connect about 300 clients, each of which asks twice.
+	request := frames(func(w *writer) { w.frame(frameWantRound); w.end() })
 	for id := PeerID(2); id < 300; id++ {
 		p.step(0, Connected{Peer: id, Name: "c", Client: true})
-		p.step(0, Received{id, frames(func(w *writer) { w.hello(hello{1, 0, "c", Incarnation{}, 1, true, true}) })})
-		p.step(0, Received{id, want})
-		p.step(0, Received{id, want})
+		p.step(0, Received{id, frames(func(w *writer) {
+			w.hello(hello{version: 1, name: "c", boot: 1, client: true, keys: true})
+		})})
+		p.step(0, Received{id, request})
+		p.step(0, Received{id, request})
 	}
 	p.exchange(50 * time.Millisecond)
+
 	for _, c := range node.order {
 		if c.member.round == 0 || c.member.waits {
-			t.Fatalf("client %d: %+v", c.id, c.member)
+			t.Fatalf("client %d has the round state %+v, want it to have joined a round", c.id, c.member)
 		}
 	}
 	if digests > 2*300 { // the first client had a round of its own
-		t.Errorf("%d digests of 300 records", digests)
+		t.Errorf("Digest was called %d times for 300 records, want at most 600", digests)
 	}
 }

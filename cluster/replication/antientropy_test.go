@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A node hashes its store only on ticks. If each message took a turn too, the messages of many clients would wait for
-// the whole comparison, and with them those of the other nodes.
+// During anti-entropy, a node hashes the next batch of its store on a tick, but not on a message. Otherwise a node with
+// many clients would delay the messages of its peers until the whole store is hashed.
 func TestMessagesDoNotDriveComparison(t *testing.T) {
 	p := newPair(t, func(_ int, c *Config) { c.AuditEvery = time.Hour })
 	records := make([]Record, 3*comparePiece)
@@ -14,6 +14,7 @@ func TestMessagesDoNotDriveComparison(t *testing.T) {
 		records[i] = testRecord(uint64(i+1), 1)
 	}
 	p.write(0, records...)
+
 	node := p.r[0]
 	node.beginComparison()
 	p.step(0, Tick{})
@@ -23,6 +24,7 @@ func TestMessagesDoNotDriveComparison(t *testing.T) {
 	if at := node.comparison.at; at != first {
 		t.Errorf("after a message the comparison is at %v, want still %v", at, first)
 	}
+
 	p.step(0, Tick{})
 	if at := node.comparison.at; !first.less(at) {
 		t.Errorf("after a tick the comparison is at %v, want beyond %v", at, first)

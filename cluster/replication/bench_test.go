@@ -5,14 +5,15 @@ import (
 	"time"
 )
 
-// sink is a store that costs nothing, so that the state machine is what is measured.
+// sink is a store that discards records, so that a benchmark measures only the state machine.
 type sink struct{ table }
 
 func (*sink) Ahead([]Key) {}
 
 func (*sink) Merge(*Record, Dot, Now, bool) (Merged, error) { return Merged{Changed: true}, nil }
 
-// BenchmarkReplicas copies records from one replica to another without a network: ns and bytes are for each record, both sides together.
+// BenchmarkReplicas copies records from one replica to another without a network. One operation is one record, and
+// includes the work of both sides.
 func BenchmarkReplicas(b *testing.B) {
 	for _, size := range []int{1, 32, 1000} {
 		b.Run(map[int]string{1: "single", 32: "batches of 32", 1000: "batches of 1000"}[size], func(b *testing.B) {
@@ -24,6 +25,7 @@ func BenchmarkReplicas(b *testing.B) {
 			for i := range records {
 				records[i] = testRecord(uint64(i), 1)
 			}
+
 			var message []byte
 			b.ReportAllocs()
 			b.ResetTimer()
@@ -44,17 +46,18 @@ func BenchmarkReplicas(b *testing.B) {
 					}
 				}
 			}
+
 			b.StopTimer()
 			p.exchange(10 * time.Millisecond)
 			if v := p.r[1].Vector(); v[len(v)-1].Number < uint64(b.N) {
-				b.Fatal("not level")
+				b.Fatalf("the receiver's Vector() = %v, want at least %d records", v, b.N)
 			}
 			b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "records/s")
 		})
 	}
 }
 
-// BenchmarkClients is what it costs a node to pass a record on to a thousand clients when it knows two thousand origins.
+// BenchmarkClients measures how long a node with 2000 origins takes to push one record to 1000 clients.
 func BenchmarkClients(b *testing.B) {
 	const clients = 1000
 	r, err := New(testConfig("a"), newTable(), nil, nil)
@@ -69,11 +72,16 @@ func BenchmarkClients(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	for id := range PeerID(clients) {
 		r.Step(now, Connected{Peer: id, Client: true})
-		r.Step(now, Received{id, frames(func(w *writer) { w.hello(hello{1, 0, "c", Incarnation{}, 1, true, true}) })})
+		r.Step(now, Received{
+			id,
+			frames(func(w *writer) { w.hello(hello{version: 1, name: "c", boot: 1, client: true, keys: true}) }),
+		})
 		r.Step(now, Received{id, frames(func(w *writer) { w.frame(frameVector); w.uint(0); w.end() })})
 	}
+
 	var message []byte
 	fill := func() {
 		for id := range PeerID(clients) {
@@ -86,6 +94,7 @@ func BenchmarkClients(b *testing.B) {
 		}
 	}
 	fill()
+
 	records := []Record{testRecord(1, 1)}
 	b.ReportAllocs()
 	b.ResetTimer()

@@ -7,12 +7,13 @@ import (
 	"github.com/revokd/revokd/internal/testkit/alloctest"
 )
 
-// seeds are messages of each kind.
+// messages returns sample messages with most frame types.
 func messages() [][]byte {
 	p := newPair(new(testing.T), nil)
 	p.write(0, testRecord(1, 1), testRecord(2, 1))
 	p.exchange(30 * time.Millisecond)
 	id := uint64(p.r[1].own[Urgent].ID)
+
 	one := func(t frameType, fn func(w *writer)) []byte {
 		return frames(func(w *writer) { w.frame(t); fn(w); w.end() })
 	}
@@ -59,12 +60,12 @@ func messages() [][]byte {
 		one(frameRepair, func(w *writer) { w.uint(1); w.uint(1); w.records(r[:]); w.fixed(1) }),
 		one(frameWindow, func(w *writer) { w.uint(1) }),
 		one(frameVoters, func(w *writer) { w.fixed(1); w.flag(true); w.uint(1); w.uint(1); w.string("a") }),
-		frames(func(w *writer) { w.hello(hello{1, 0, "b", Incarnation{}, 1, false, true}) }),
+		frames(func(w *writer) { w.hello(hello{version: 1, name: "b", boot: 1, keys: true}) }),
 	}
 }
 
-// FuzzReceived: whatever a peer sends, nothing panics, and N bytes cost at most 4 N + 64 KiB of memory, and there are 64 KiB more for what the process allocates
-// beside a step that cannot be repeated. The sums of a comparison are one allocation of a replica's life, and a session has a little of its own: both are made before.
+// FuzzReceived checks that no message makes a replica panic, allocate out of proportion, or claim writes that it has
+// not made. A message of N bytes may allocate 4N bytes plus 64 KiB, and another 64 KiB are allowed for runtime noise.
 func FuzzReceived(f *testing.F) {
 	for _, m := range messages() {
 		f.Add(m, false)
@@ -74,10 +75,12 @@ func FuzzReceived(f *testing.F) {
 		if len(message) > maxMessage {
 			return
 		}
+
 		p := newPair(t, func(side int, c *Config) { c.Client, c.AuditEvery = client && side == 1, time.Hour })
 		p.write(0, testRecord(1, 1), testRecord(2, 2))
 		p.exchange(20 * time.Millisecond)
 		if !client {
+			// Have the Merkle tree allocated before measuring. That happens only once in a replica's life.
 			p.step(0, Received{1, frames(func(w *writer) {
 				w.frame(frameCompare)
 				w.uint(1)
@@ -86,27 +89,30 @@ func FuzzReceived(f *testing.F) {
 				w.end()
 			})})
 		}
+
 		n := alloctest.Bytes(func() { p.r[0].Step(p.now, Received{1, message}) })
 		if limit := uint64(4*len(message) + 128<<10); n > limit {
-			t.Errorf("%d bytes allocate %d, limit %d", len(message), n, limit)
+			t.Errorf("Step with a message of %d bytes allocated %d bytes, want at most %d", len(message), n, limit)
 		}
-		// It goes on, and so does its other end.
+
+		// The replica must keep working.
 		for range 3 {
 			p.now.Mono += time.Second
 			p.r[0].Step(p.now, Tick{})
 			if b := p.r[0].Fill(p.now, 1, nil); len(b) > MaxMessage {
-				t.Fatalf("a message of %d bytes", len(b))
+				t.Fatalf("Fill returned %d bytes, want at most %d", len(b), MaxMessage)
 			}
 		}
 		for _, v := range p.r[0].Vector() {
 			if v.Index == p.own[0] && v.Number > 2 {
-				t.Errorf("it has written %d records", v.Number)
+				t.Errorf("Vector() claims %d own records, want at most 2", v.Number)
 			}
 		}
 	})
 }
 
-// FuzzFrames: a message is taken apart to its end or to an error, for no more memory than it has itself, and what was written is read back.
+// FuzzFrames checks that any message splits into frames or gives an error, with bounded allocation, and that the frames
+// survive a round trip through the writer.
 func FuzzFrames(f *testing.F) {
 	for _, m := range messages() {
 		f.Add(m)
@@ -114,7 +120,7 @@ func FuzzFrames(f *testing.F) {
 	f.Fuzz(func(t *testing.T, message []byte) {
 		var in reader
 		var again writer
-		alloctest.AtMost(t, 8*len(message)+64<<10, func() { // append takes five times what it ends with
+		alloctest.AtMost(t, 8*len(message)+64<<10, func() { // growing by append allocates about 5 times the final size
 			in, again = reader{b: message}, writer{}
 			for total := 0; ; {
 				typ, content, ok := in.next()
@@ -123,16 +129,18 @@ func FuzzFrames(f *testing.F) {
 				}
 				total += 2 + len(content.b)
 				if total > len(message) {
-					t.Fatalf("frames of %d bytes in %d", total, len(message))
+					t.Fatalf("next returned frames of %d bytes in all, want at most %d", total, len(message))
 				}
 				again.frame(typ)
 				again.records(content.b)
 				again.end()
 			}
 		})
+
 		if in.err == nil && len(in.b) != 0 {
-			t.Fatal("bytes are left over")
+			t.Fatalf("next left %d bytes without an error, want 0", len(in.b))
 		}
+
 		back, second := reader{b: again.b}, reader{b: message}
 		for {
 			t1, c1, ok1 := back.next()
@@ -141,13 +149,13 @@ func FuzzFrames(f *testing.F) {
 				break
 			}
 			if t1 != t2 || string(c1.b) != string(c2.b) {
-				t.Fatal("read back otherwise")
+				t.Fatalf("after a round trip, next() = %d, %x; want %d, %x", t1, c1.b, t2, c2.b)
 			}
 		}
 	})
 }
 
-// A message full of one thing costs no more than its size allows.
+// A large message that repeats one frame allocates at most four times its size, plus 64 KiB.
 func TestAllocationOfRepeatedFrames(t *testing.T) {
 	for i, m := range messages() {
 		if frameType(m[0]) == frameHello {
@@ -156,6 +164,7 @@ func TestAllocationOfRepeatedFrames(t *testing.T) {
 		p := newPair(t, func(_ int, c *Config) { c.AuditEvery = time.Hour })
 		p.write(0, testRecord(1, 1))
 		p.exchange(20 * time.Millisecond)
+		// Have the Merkle tree allocated before measuring.
 		p.step(0, Received{1, frames(func(w *writer) {
 			w.frame(frameCompare)
 			w.uint(1)
@@ -163,15 +172,18 @@ func TestAllocationOfRepeatedFrames(t *testing.T) {
 			w.uint(0)
 			w.end()
 		})})
+
 		var b []byte
 		for len(b)+len(m) < 256<<10 {
 			b = append(b, m...)
 		}
+
 		began := time.Now()
 		n := alloctest.Bytes(func() { p.r[0].Step(p.now, Received{1, b}) })
 		t.Logf("frame %d: %d bytes allocate %d, %v", frameType(m[0]), len(b), n, time.Since(began))
 		if limit := uint64(4*len(b) + 64<<10); n > limit {
-			t.Errorf("message %d (frame %d): %d bytes allocate %d, limit %d", i, frameType(m[0]), len(b), n, limit)
+			t.Errorf("Step with message %d (frame type %d, %d bytes) allocated %d bytes, want at most %d",
+				i, frameType(m[0]), len(b), n, limit)
 		}
 	}
 }

@@ -20,7 +20,7 @@ func signingKey(name string) ed25519.PrivateKey {
 type defining struct {
 	*table
 	known map[uint64][]byte
-	added int
+	added int // number of successful calls of Define
 }
 
 func (s *defining) Definition(id uint64) []byte { return s.known[id] }
@@ -48,6 +48,7 @@ func newGossipPair(t testing.TB, change ...func(side int, c *Config)) *gossipPai
 			f(side, c)
 		}
 	})}
+
 	from := &defining{table: p.store[0], known: map[uint64][]byte{1: {1}, 2: bytes.Repeat([]byte{2}, 200)}}
 	p.to = &defining{table: p.store[1], known: map[uint64][]byte{}}
 	p.to.refuse = func(r *Record) error {
@@ -57,6 +58,7 @@ func newGossipPair(t testing.TB, change ...func(side int, c *Config)) *gossipPai
 		return nil
 	}
 	p.r[0].store, p.r[1].store = from, p.to
+
 	for side := range 2 {
 		p.step(side, SetVoters{Voters: Voters{Number: 1, Hash: 7, Names: []string{"a", "b"}}, Self: true})
 	}
@@ -88,6 +90,7 @@ func (p *gossipPair) wait(d time.Duration) (signed [][]byte) {
 	return signed
 }
 
+// gossip writes n records at once, and returns the resulting datagrams without delivering them.
 func (p *gossipPair) gossip(n int) [][]byte {
 	p.put(n)
 	return p.wait(2 * busyDelay)
@@ -106,6 +109,7 @@ func (p *gossipPair) deliver(signed ...[]byte) (relayed int) {
 	return relayed
 }
 
+// holds fails the test unless the receiver has exactly n records.
 func (p *gossipPair) holds(what string, n int) {
 	p.t.Helper()
 	if got := p.to.Size(); got != n {
@@ -113,62 +117,87 @@ func (p *gossipPair) holds(what string, n int) {
 	}
 }
 
+// Gossiped records are stored and journaled, but neither make the receiver fresher nor acknowledge the write.
 func TestGossipIsNeitherFreshnessNorAcknowledgement(t *testing.T) {
 	p := newGossipPair(t)
 	p.step(1, Disconnected{1})
 	fresh, _ := p.r[1].FreshSince()
 	if fresh == never {
-		t.Fatal("the receiver was never fresh")
+		t.Fatal("before the datagram, FreshSince() = never, want a time")
 	}
+
 	p.deliver(p.gossip(3)...)
 	p.holds("the first write of a run", 3)
 	if out := p.r[1].out; len(out.Origins) != 1 || len(out.Journal) != 1 || len(out.Journal[0].Records) != 3 {
-		t.Errorf("the journal gets %v and %v", out.Origins, out.Journal)
+		t.Errorf("Step(Gossiped) gave Origins %v and Journal %v, want 1 origin and 1 write of 3 records",
+			out.Origins, out.Journal)
 	}
 	if after, _ := p.r[1].FreshSince(); after != fresh {
-		t.Errorf("fresh since %v, and %v before the datagram", after, fresh)
+		t.Errorf("after the datagram, FreshSince() = %v, want still %v", after, fresh)
 	}
 	if names := p.r[0].Confirmed(p.own[0], 1); names != nil {
-		t.Errorf("confirmed by %v", names)
+		t.Errorf("Confirmed() = %v, want none", names)
 	}
 	if n := p.r[1].Stats().Gossiped; n != 3 {
-		t.Errorf("%d records are counted", n)
+		t.Errorf("Stats().Gossiped = %d, want 3", n)
 	}
 }
 
-// A cutoff and its exemptions are one write.
+// However datagrams are reordered and repeated, the receiver merges only whole writes, in order. Half of a write could
+// be a cutoff without its exemptions.
 func TestGossipMergesWholeWritesInOrder(t *testing.T) {
 	for seed := range uint64(20) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		p := newGossipPair(t, func(_ int, c *Config) { c.Name = strings.Repeat(c.Name, 1+rng.IntN(maxName)) })
+
+		// Make eight writes of random sizes. ends has the total number of records after each.
 		var signed [][]byte
 		ends := []int{0}
 		for range 8 {
 			signed = append(signed, p.gossip(1+rng.IntN(60))...)
 			ends = append(ends, int(p.next[0]-1))
 		}
+
+		// Deliver the datagrams in random order, half of them twice.
 		signed = append(signed, signed[:len(signed)/2]...)
 		for _, i := range rng.Perm(len(signed)) {
 			p.deliver(signed[i])
 			if n := p.to.Size(); !slices.Contains(ends, n) || p.r[1].Stats().Gossiped != uint64(n) {
-				t.Fatalf("seed %d: %d records, and the writes end at %v", seed, n, ends)
+				t.Fatalf("seed %d: the receiver has %d records and Gossiped = %d, want both to be the same one of %v",
+					seed, n, p.r[1].Stats().Gossiped, ends)
 			}
 		}
+
 		p.holds("all datagrams", ends[8])
 		if p.to.added > 3 || len(p.r[1].signers[0].waiting) > 0 {
-			t.Fatalf("seed %d: %d definitions were charged, or datagrams still wait", seed, p.to.added)
+			t.Fatalf("seed %d: %d calls of Define and %d buffered datagrams, want at most 3 and 0",
+				seed, p.to.added, len(p.r[1].signers[0].waiting))
 		}
 	}
 }
 
+// A datagram repeats earlier unconfirmed records, so it makes up for lost datagrams.
 func TestDatagramMakesUpForLostOnes(t *testing.T) {
 	p := newGossipPair(t)
-	for range 10 {
+	p.deliverAfterLosses(10)
+	p.holds("after ten lost datagrams", 11)
+}
+
+// deliverAfterLosses gossips lost+1 single records, and delivers only the datagram of the last.
+func (p *gossipPair) deliverAfterLosses(lost int) {
+	for range lost {
 		p.gossip(1)
 	}
 	p.deliver(p.gossip(1)...)
-	p.holds("after ten lost datagrams", 11)
+}
 
+// After a loss that is too large to make up for, datagrams wait in a bounded buffer, and the receiver counts as behind
+// until the session has closed the gap.
+func TestDatagramsAfterGapWaitForSession(t *testing.T) {
+	p := newGossipPair(t)
+	p.deliverAfterLosses(10)
+
+	// Lose more records than one datagram can repeat, and then deliver twice as many datagrams as the buffer holds.
 	p.gossip(50)
 	for range 2 * maxWaiting {
 		p.put(1)
@@ -176,32 +205,57 @@ func TestDatagramMakesUpForLostOnes(t *testing.T) {
 	}
 	p.holds("beyond a gap", 11)
 	if n := len(p.r[1].signers[0].waiting); n != maxWaiting {
-		t.Errorf("%d datagrams wait", n)
+		t.Errorf("%d datagrams are buffered, want %d", n, maxWaiting)
 	}
+
+	// The session closes the gap, and gossip works again.
 	behind := p.r[1].Stats().Behind
 	p.exchange(time.Second)
 	if after := p.r[1].Stats().Behind; behind != 1 || after != 0 {
-		t.Errorf("behind in %d origins at the gap, and in %d afterwards", behind, after)
+		t.Errorf("Stats().Behind = %d at the gap and %d afterwards, want 1 and 0", behind, after)
 	}
 	p.deliver(p.gossip(1)...)
 	p.holds("after the session has closed the gap", int(p.next[0]-1))
 }
 
+// A node relays a writer's newest datagram even if it already has the records, but no repeat and no older datagram.
 func TestNewestDatagramIsRelayedOnce(t *testing.T) {
 	p := newGossipPair(t)
 	older, newer := p.gossip(1)[0], p.gossip(1)[0]
-	p.exchange(time.Second) // the session is faster
-	if a, b := p.deliver(newer), p.deliver(newer, older); a != 1 || b != 0 || p.r[1].Stats().Gossiped != 0 {
-		t.Errorf("relayed %d, then %d; %+v", a, b, p.r[1].Stats())
+	p.exchange(time.Second) // the session delivers both records first
+
+	if n := p.deliver(newer); n != 1 {
+		t.Errorf("the newest datagram was relayed %d times, want 1", n)
+	}
+	if n := p.deliver(newer, older); n != 0 {
+		t.Errorf("a repeat and an older datagram were relayed %d times, want 0", n)
+	}
+	if n := p.r[1].Stats().Gossiped; n != 0 {
+		t.Errorf("Stats().Gossiped = %d, want 0", n)
 	}
 	if d, _ := ParseDatagram(newer); p.r[1].Signer(d) != nil {
-		t.Error("a repeat is verified again")
+		t.Error("Signer(repeat) returned a key, want nil so that it is not verified again")
 	}
 }
 
+// A datagram with a wrong signature has no effect, and does not keep the genuine one from being merged.
 func TestForgedDatagramsChangeNothing(t *testing.T) {
 	p := newGossipPair(t)
 	good := p.gossip(1)[0]
+
+	before := p.r[1].Stats()
+	relayed := p.deliver(forgeries(good)...)
+	if after := p.r[1].Stats(); relayed > 0 || after != before || p.to.added > 0 {
+		t.Fatalf("forgeries caused %d relays, %d definitions and Stats() = %+v; want 0, 0, %+v",
+			relayed, p.to.added, after, before)
+	}
+
+	p.deliver(good)
+	p.holds("the original", 1)
+}
+
+// forgeries returns variants of a datagram: signed by another node, extended, with one bit flipped, and truncated.
+func forgeries(good []byte) [][]byte {
 	d, _ := ParseDatagram(good)
 	forged := [][]byte{d.Sign(signingKey("b")), append(slices.Clone(good), 0)}
 	for i := range good {
@@ -209,24 +263,31 @@ func TestForgedDatagramsChangeNothing(t *testing.T) {
 		flipped[i] ^= 1
 		forged = append(forged, flipped, good[:i])
 	}
-	before := p.r[1].Stats()
-	if p.deliver(forged...) > 0 || p.r[1].Stats() != before || p.to.added > 0 {
-		t.Fatalf("a forgery had an effect: %+v", p.r[1].Stats())
-	}
-	p.deliver(good)
-	p.holds("the original", 1)
+	return forged
+}
 
+// A correctly signed datagram cannot add records to the origin of a third node, or of the receiver.
+func TestDatagramCannotWriteToForeignOrigin(t *testing.T) {
+	p := newGossipPair(t)
+	good := p.gossip(1)[0]
+	p.deliver(forgeries(good)...)
+	p.deliver(good)
+
+	// Node a signs the same record again under each foreign origin.
+	d, _ := ParseDatagram(good)
 	third, _ := p.r[1].admitOrigin(Origin{ID: 98, Node: "c"})
 	for _, o := range []*origin{third, p.r[1].own[Urgent]} {
 		d.serial, d.origin = d.serial+1, o.ID
 		p.deliver(d.Sign(signingKey("a")))
 		if o.applied != 0 || o.Fenced {
-			t.Errorf("a has written to an origin of %s", o.Node)
+			t.Errorf("the origin of %s has applied = %d, Fenced = %v; want 0, false", o.Node, o.applied, o.Fenced)
 		}
 	}
 }
 
-func TestSignerEnds(t *testing.T) {
+// A node's signing key is accepted for 30 seconds after its session. It ends sooner after ForgetSigners, or if the node
+// comes back with another key or with none.
+func TestSigningKeyExpires(t *testing.T) {
 	reconnect := func(p *gossipPair, key ed25519.PublicKey) {
 		p.r[0], _ = New(testConfig("a"), newTable(), nil, nil)
 		p.r[0].cfg.Signer = key
@@ -234,9 +295,10 @@ func TestSignerEnds(t *testing.T) {
 		p.step(1, Connected{Peer: 1, Name: "a"})
 		p.exchange(10 * time.Millisecond)
 	}
+
 	for name, c := range map[string]struct {
 		happen           func(*gossipPair)
-		records, signers int
+		records, signers int // how many of each the receiver should have in the end
 	}{
 		"29 s without a session": {func(p *gossipPair) { p.now.Mono += 29 * time.Second }, 1, 1},
 		"30 s without a session": {func(p *gossipPair) { p.now.Mono += 30 * time.Second }, 0, 0},
@@ -249,20 +311,22 @@ func TestSignerEnds(t *testing.T) {
 			p.now.Mono += time.Minute // each message of the session renews the key
 			p.exchange(10 * time.Millisecond)
 			p.step(1, Disconnected{1})
+
 			d, _ := ParseDatagram(p.gossip(1)[0])
 			d.Verify(p.r[1].Signer(d)) // the host verifies without the lock, so anything can come in between
 			c.happen(p)
 			p.step(1, Gossiped{d})
+
 			p.holds(name, c.records)
 			if names := p.r[1].Signers(); len(names) != c.signers {
-				t.Errorf("signers: %v", names)
+				t.Errorf("Signers() = %v, want %d names", names, c.signers)
 			}
 		})
 	}
 }
 
-// A lockout leaves the nodes with a session alone. But a session that ends just afterwards takes its key along.
-func TestSignerAfterLockout(t *testing.T) {
+// After ForgetSigners, a node's datagrams are accepted while it has a session, and refused as soon as that ends.
+func TestForgetSignersEndsKeyWithSession(t *testing.T) {
 	p := newGossipPair(t)
 	p.step(1, ForgetSigners{})
 	p.deliver(p.gossip(1)[0])
@@ -273,6 +337,7 @@ func TestSignerAfterLockout(t *testing.T) {
 	p.holds("without one", 1)
 }
 
+// No datagrams are sent to a release without gossip, for bulk records, or for a write too large for a round or the log.
 func TestWhatIsNotGossiped(t *testing.T) {
 	older := newGossipPair(t, func(side int, c *Config) {
 		if side == 1 {
@@ -282,16 +347,18 @@ func TestWhatIsNotGossiped(t *testing.T) {
 	bulk := newGossipPair(t)
 	bulk.own[0], _ = bulk.r[0].NewOrigin(MakeOrigin(77, Bulk))
 	short := newGossipPair(t, func(_ int, c *Config) { c.LogBytes = 600 })
+
 	for name, signed := range map[string][][]byte{
 		"to an older release": older.gossip(1), "bulk": bulk.gossip(1),
 		"a huge write": newGossipPair(t).gossip(5000), "a write that has left the log": short.gossip(600),
 	} {
 		if len(signed) > 0 {
-			t.Errorf("%s: %d datagrams", name, len(signed))
+			t.Errorf("%s: the writer sent %d datagrams, want 0", name, len(signed))
 		}
 	}
 }
 
+// A node that writes 1000 times a second gossips only while its session fails to deliver.
 func TestBusyNodeGossipsOnlyWhatIsOverdue(t *testing.T) {
 	p := newGossipPair(t)
 	healthy := func() (datagrams uint64) {
@@ -302,29 +369,36 @@ func TestBusyNodeGossipsOnlyWhatIsOverdue(t *testing.T) {
 		}
 		return p.r[0].gossiping.serial - before
 	}
+
+	// With a working session, only the first burst is gossiped.
 	if first, second := healthy(), healthy(); first > busyBurst || second > 0 {
-		t.Fatalf("%d datagrams in the first second, and %d in the next", first, second)
+		t.Fatalf("sent %d datagrams in the first second and %d in the next, want at most %d and 0",
+			first, second, busyBurst)
 	}
+
+	// With a stalled session, gossip keeps the receiver within half a second of the writer.
 	for range 3000 {
 		p.deliver(p.wait(time.Millisecond)...)
 		p.put(2)
 		if behind := int(p.next[0]) - p.to.Size(); behind > 1000 {
-			t.Fatalf("with a stalled session the receiver is %d records behind, more than half a second", behind)
+			t.Fatalf("with a stalled session the receiver is %d records behind, want at most 1000", behind)
 		}
 	}
 	p.deliver(p.wait(2 * busyDelay)...)
 	p.holds("after the last write", int(p.next[0]-1))
+
+	// After an idle second, a write is gossiped at once again.
 	p.wait(time.Second)
 	p.put(1)
-	if len(p.wait(gossipDelay)) != 1 {
-		t.Error("a node that is no longer busy still waits")
+	if n := len(p.wait(gossipDelay)); n != 1 {
+		t.Errorf("a node that is no longer busy sent %d datagrams within %v, want 1", n, gossipDelay)
 	}
 }
 
-// The rate up to which each write is gossiped at once depends on whether the session delivers.
+// Each write is gossiped up to busyRate writes a second, or up to stalledRate while the session is stalled.
 func TestGossipRates(t *testing.T) {
 	for name, c := range map[string]struct {
-		perSecond, records int
+		perSecond, records int // writes per second, and records per write
 		stalled            bool
 		least, most        uint64 // datagrams in three seconds
 	}{
@@ -351,15 +425,17 @@ func TestGossipRates(t *testing.T) {
 				}
 				return p.r[0].gossiping.serial - before
 			}
-			run(2)
+
+			run(2) // use up the initial burst
 			if n := run(3); n < c.least || n > c.most {
-				t.Errorf("%d datagrams, want %d to %d", n, c.least, c.most)
+				t.Errorf("the writer sent %d datagrams in 3 s, want %d to %d", n, c.least, c.most)
 			}
 		})
 	}
 }
 
-// FuzzDatagram signs its input, so that it reaches the replica as well as the decoder.
+// FuzzDatagram checks that a datagram survives a round trip, and is merged only if it is a whole first write of its
+// signer. The input is signed, so that it reaches the replica as well as the decoder.
 func FuzzDatagram(f *testing.F) {
 	for _, b := range append(newGossipPair(f).gossip(1), newGossipPair(f).gossip(30)...) {
 		f.Add(b[ed25519.SignatureSize:])
@@ -372,14 +448,16 @@ func FuzzDatagram(f *testing.F) {
 		if err != nil {
 			return
 		}
+
 		again, err := ParseDatagram(d.Sign(key))
 		if err != nil {
 			t.Fatal(err)
 		}
 		again.signed = d.signed
 		if !reflect.DeepEqual(d, again) {
-			t.Fatalf("%+v is decoded as %+v", d, again)
+			t.Fatalf("ParseDatagram(d.Sign()) = %+v, want %+v", again, d)
 		}
+
 		p := newGossipPair(t)
 		p.deliver(signed, signed)
 		if d.node != "a" || d.first != 1 || !d.final {

@@ -8,52 +8,73 @@ import (
 	"testing"
 )
 
-// mutants are rules whose loss the simulator does not come by. holds plays the history of the test with a rule left out, and says of each promise in it
-// whether it was kept.
+// mutants lists the planted bugs that the simulator cannot find, by the name of the safety rule that each disables.
 var mutants = map[string]struct {
-	what, test string
-	holds      func(t *testing.T, mutant string) []bool
+	what string // the bug
+	test string // the test that guards the rule
+	// holds runs that test's scenario with the mutant, and reports for each of its assertions whether it held.
+	holds func(t *testing.T, mutant string) []bool
 }{
-	"fence-always": {"a node takes other names whenever somebody says that it must", "TestFencesAreMetered", func(t *testing.T, mutant string) []bool {
-		return []bool{fencesOf(t, mutant) == fenceBurst}
-	}},
-	"fenced-votes": {"a node whose names somebody else uses votes before it has given others", "TestFencedNodeDoesNotVote", func(t *testing.T, mutant string) []bool {
-		return []bool{!fencedVotes(t, mutant)}
-	}},
-	"hearsay":       {"who says that he holds more than its node has given is believed", "TestRogueDefences", defended("hearsay")},
-	"hearsay-views": {"everybody's views of voters count", "TestRogueDefences", defended("hearsay-views")},
-	"other-key": {"a node with another fingerprint key is let in", "TestIncompatiblePeers", func(t *testing.T, mutant string) []bool {
-		return []bool{newAlone(t, mutant).turnsAway(frames(func(w *writer) { w.hello(hello{1, 99, "b", Incarnation{}, 1, false, true}) }))}
-	}},
-	"one-key-peers": {"a version that knows of one fingerprint key is let in when there are several", "TestVersionsWithOneKey", func(t *testing.T, mutant string) []bool {
-		r := newAlone(t, mutant)
-		r.Step(Now{}, SetKeys{Keys: []byte("two"), Several: true})
-		return []bool{r.turnsAway(frames(func(w *writer) { w.hello(hello{1, 0, "b", Incarnation{}, 1, false, false}) }))}
-	}},
-	"non-voters": {"everybody's acknowledgements and views count", "TestVotesCountUnderOneConfiguration", func(t *testing.T, mutant string) []bool {
-		confirms, views := voteOf(t, 7, false, mutant)
-		return []bool{!confirms, !views}
-	}},
-	"other-hash": {"acknowledgements and views count under other voters too", "TestVotesCountUnderOneConfiguration", func(t *testing.T, mutant string) []bool {
-		confirms, views := voteOf(t, 8, true, mutant)
-		return []bool{!confirms, !views}
-	}},
-	"raise-early": {"the vector rises over a hole", "TestRefusedRecordHoldsTheVector", func(t *testing.T, mutant string) []bool {
-		return []bool{refusing(t, mutant).holdsAt(2)}
-	}},
-	"stale-doubts": {"who was doubted, and claims nothing any more, keeps others from being believed", "TestWhoIsCutOffHoldsNobodyUp", func(t *testing.T, mutant string) []bool {
-		return []bool{doubtsAnswered.run(t, mutant) == nil}
-	}},
-	"unasked": {"records of others are taken that nobody has asked for", "TestRogueDefences", defended("unasked")},
+	"fence-always": {
+		"a node abandons its origins whenever a peer reports a clone", "TestFencingIsRateLimited",
+		func(t *testing.T, mutant string) []bool { return []bool{fencesOf(t, mutant) == fenceBurst} },
+	},
+	"fenced-votes": {
+		"a fenced node votes before it has reissued its records", "TestFencedNodeDoesNotVote",
+		func(t *testing.T, mutant string) []bool { return []bool{!fencedVotes(t, mutant)} },
+	},
+	"hearsay":       {"a peer may claim more records than their writer has", "TestRogueDefences", defended("hearsay")},
+	"hearsay-views": {"a non-voter's views of the voters count", "TestRogueDefences", defended("hearsay-views")},
+	"other-key": {
+		"a node with another fingerprint key is let in", "TestIncompatiblePeerIsRejected",
+		func(t *testing.T, mutant string) []bool {
+			message := frames(func(w *writer) { w.hello(hello{version: 1, keyID: 99, name: "b", boot: 1, keys: true}) })
+			return []bool{newAlone(t, mutant).turnsAway(message)}
+		},
+	},
+	"one-key-peers": {
+		"a version that knows of one fingerprint key is let in when there are several",
+		"TestSecondKeyRejectsSingleKeyPeers",
+		func(t *testing.T, mutant string) []bool {
+			r := newAlone(t, mutant)
+			r.Step(Now{}, SetKeys{Keys: []byte("two"), Several: true})
+			message := frames(func(w *writer) { w.hello(hello{version: 1, name: "b", boot: 1}) })
+			return []bool{r.turnsAway(message)}
+		},
+	},
+	"non-voters": {
+		"everybody's acknowledgements and views count", "TestVotesCountUnderOneConfiguration",
+		func(t *testing.T, mutant string) []bool {
+			confirms, views := voteOf(t, 7, false, mutant)
+			return []bool{!confirms, !views}
+		},
+	},
+	"other-hash": {
+		"acknowledgements and views count under other voters too", "TestVotesCountUnderOneConfiguration",
+		func(t *testing.T, mutant string) []bool {
+			confirms, views := voteOf(t, 8, true, mutant)
+			return []bool{!confirms, !views}
+		},
+	},
+	"raise-early": {
+		"the vector rises over a gap", "TestRefusedRecordHoldsTheVector",
+		func(t *testing.T, mutant string) []bool { return []bool{refusing(t, mutant).holdsAt(2)} },
+	},
+	"stale-doubts": {
+		"a settled claim keeps the claims of other peers from being verified", "TestMajorityProceedsDuringPartition",
+		func(t *testing.T, mutant string) []bool { return []bool{doubtsAnswered.run(t, mutant) == nil} },
+	},
+	"unasked": {"relayed records are merged without a pull", "TestRogueDefences", defended("unasked")},
 }
 
+// defended returns a function that runs the case of TestRogueDefences for the named rule.
 func defended(rule string) func(*testing.T, string) []bool {
 	return func(t *testing.T, mutant string) []bool {
 		return []bool{defences[rule](newRogueTest(t, func(c *Config) { c.Mutant = leaveOut(mutant) }))}
 	}
 }
 
-// Every rule that is left out is noticed. internal/testkit/mutants reads what this logs.
+// Each scenario passes with all safety rules, and fails when its rule is disabled. test/mutants parses the log.
 func TestMutants(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(mutants)) {
 		m := mutants[name]
@@ -61,7 +82,7 @@ func TestMutants(t *testing.T) {
 			for _, mutant := range []string{"", name} {
 				for i, held := range m.holds(t, mutant) {
 					if held != (mutant == "") {
-						t.Errorf("without %q: promise %d is kept: %v", mutant, i, held)
+						t.Errorf("with mutant %q, assertion %d held = %v, want %v", mutant, i, held, !held)
 					}
 				}
 			}

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// ticks counts the ticks that a replica asks for in a time in which nothing arrives.
+// ticks returns how many ticks r asks for during d, if no message arrives.
 func ticks(r *Replica, now Now, d time.Duration) (n int) {
 	for end := now.Mono + d; ; n++ {
 		now.Mono = r.Deadline()
@@ -19,6 +19,7 @@ func ticks(r *Replica, now Now, d time.Duration) (n int) {
 	}
 }
 
+// An idle replica asks for at most two ticks a second.
 func TestIdleReplicaSleeps(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
@@ -33,25 +34,27 @@ func TestIdleReplicaSleeps(t *testing.T) {
 			p := newPair(t, func(side int, c *Config) { c.Client = tt.client && side == 1 })
 			// The peer answers nothing meanwhile, so the open probes reach their limit too.
 			if n := ticks(p.r[tt.side], p.now, 30*time.Second); n > 60 {
-				t.Errorf("%d ticks in 30 s", n)
+				t.Errorf("Deadline asked for %d ticks in 30 s, want at most 60", n)
 			}
 		})
 	}
 }
 
-// flow is a mesh whose hosts tick at the deadline, write only when woken, and sync only when told to.
+// flow is a mesh whose hosts do only what their replicas ask for: they tick at the deadline, send when woken, and fsync
+// when told to. It counts the fsyncs and version vectors.
 type flow struct {
 	*mesh
-	woken   map[[2]int]bool
-	pending []uint64 // last token of each node that is not durable
+	woken   map[[2]int]bool // by (from, to): Fill is due
+	pending []uint64        // by node: token of the last journal write that awaits an fsync
 	tickAt  []time.Duration
-	stuck   map[int]bool // nodes whose disk does not answer
-	old     map[int]bool // nodes that neither send nor read the frames of pace.go and await.go
-	syncs   []int
-	vectors map[[2]int]int
+	stuck   map[int]bool   // nodes whose disk does not answer
+	old     map[int]bool   // nodes that neither send nor read the frames of pace.go and await.go
+	syncs   []int          // by node: number of fsyncs
+	vectors map[[2]int]int // by (from, to): number of version vectors sent
 }
 
-// newFlow returns n nodes that have just exchanged probes and samples, so that neither is due for most of a second.
+// newFlow returns n connected nodes with their counters at zero. They have just exchanged probes and lag samples, so
+// these cause no messages for most of a second.
 func newFlow(t *testing.T, n int, prepare ...func(*flow)) *flow {
 	f := &flow{
 		mesh: newMesh(t, n, ""), woken: map[[2]int]bool{}, pending: make([]uint64, n), tickAt: make([]time.Duration, n),
@@ -60,11 +63,13 @@ func newFlow(t *testing.T, n int, prepare ...func(*flow)) *flow {
 	for _, fn := range prepare {
 		fn(f)
 	}
+
 	for i := range n {
 		for j := range n {
 			f.woken[[2]int{i, j}] = i != j
 		}
 	}
+
 	f.run(time.Millisecond)
 	for i := range n {
 		f.write(i, WaitAll)
@@ -78,8 +83,9 @@ func newFlow(t *testing.T, n int, prepare ...func(*flow)) *flow {
 func (f *flow) step(i int, e Event) {
 	out := f.r[i].Step(f.now, e)
 	if len(out.Close) > 0 {
-		f.t.Fatal(out.Close[0].Err)
+		f.t.Fatalf("Step(%T) closed a session with %v, want it kept open", e, out.Close[0].Err)
 	}
+
 	for _, id := range out.Wake {
 		f.woken[[2]int{i, int(id) - 1}] = true
 	}
@@ -94,7 +100,7 @@ func (f *flow) step(i int, e Event) {
 	}
 }
 
-// write writes a record, and passes all messages that follow from it at once.
+// write writes a record on node i, and delivers all resulting messages without letting time pass.
 func (f *flow) write(i int, level Wait) Dot {
 	d := MakeDot(f.own[i], f.next[i])
 	rec := testRecord(uint64(i)<<32|d.Number(), 1)
@@ -107,6 +113,7 @@ func (f *flow) write(i int, level Wait) Dot {
 	return d
 }
 
+// pass delivers messages until no session is woken.
 func (f *flow) pass() {
 	for again := true; again; {
 		again = false
@@ -124,7 +131,8 @@ func (f *flow) pass() {
 	}
 }
 
-// inspect counts the vectors of a message, and leaves out what an earlier release does not know.
+// inspect counts the version vectors in a message, and returns the message. If either end runs an old release, it
+// removes the frames that such a release does not know.
 func (f *flow) inspect(way [2]int, message []byte) []byte {
 	var w writer
 	for in := (reader{b: message}); ; {
@@ -159,7 +167,7 @@ func (f *flow) run(d time.Duration) {
 func (f *flow) wantConfirmed(i int, d Dot, want int, when string) {
 	f.t.Helper()
 	if got := f.r[i].Confirmed(d.Index(), d.Number()); len(got) != want {
-		f.t.Fatalf("%s: confirmed by %v, want %d voters", when, got, want)
+		f.t.Fatalf("%s: Confirmed() = %v, want %d voters", when, got, want)
 	}
 }
 
@@ -169,80 +177,107 @@ func (f *flow) dotAt(j, i int, d Dot) Dot {
 	return known
 }
 
+// holds reports whether node j has the record that node i knows as d.
 func (f *flow) holds(j, i int, d Dot) bool {
 	return f.r[j].ReachedOrigin(f.r[i].OriginOf(d), d.Number())
 }
 
-func TestNobodyWaits(t *testing.T) {
+// If no write waits for the peers, they get each record at once, but share one fsync and one version vector among many.
+func TestFsyncsAndVectorsAreBatched(t *testing.T) {
 	f := newFlow(t, 5)
+
+	// Write once a millisecond until the peers' fsync is due.
 	var d Dot
 	for range slowSync / time.Millisecond {
 		d = f.write(0, WaitSelf)
 		for j := 1; j < 5; j++ {
 			if !f.holds(j, 0, d) || f.syncs[j] > 0 || len(f.vectors) > 0 {
-				t.Fatalf("node %d holds the record: %v; syncs %v, vectors %v", j, f.holds(j, 0, d), f.syncs, f.vectors)
+				t.Fatalf("node %d has the record: %v, after %d fsyncs and the vectors %v; want true, 0, none",
+					j, f.holds(j, 0, d), f.syncs[j], f.vectors)
 			}
 		}
 		f.run(time.Millisecond)
 	}
+
 	if !slices.Equal(f.syncs, []int{int(slowSync / time.Millisecond), 1, 1, 1, 1}) { // the writer syncs each write
-		t.Errorf("syncs after %s: %v", slowSync, f.syncs)
+		t.Errorf("fsyncs by node after %s = %v, want one per write on the writer and 1 on each peer", slowSync, f.syncs)
 	}
+
 	f.run(slowVector - slowSync)
 	f.wantConfirmed(0, d, 4, "after the slow vector")
 	for way, n := range f.vectors {
 		if n != 1 {
-			t.Errorf("%d vectors from %d to %d", n, way[0], way[1])
+			t.Errorf("node %d sent %d vectors to node %d, want 1", way[0], n, way[1])
 		}
 	}
 }
 
-func TestWriteHurriesAsManyAsItNeeds(t *testing.T) {
-	for level, want := range map[Wait]int{WaitSelf: 0, WaitMajority: 2, WaitAll: 4} {
+// peersNeededOfFive is how many peers must acknowledge a write at each level in a cluster of five voters.
+var peersNeededOfFive = map[Wait]int{WaitSelf: 0, WaitMajority: 2, WaitAll: 4}
+
+// A write gets an immediate acknowledgement from just as many voters as its level needs.
+func TestWriteAsksOnlyNeededVoters(t *testing.T) {
+	for level, want := range peersNeededOfFive {
 		f := newFlow(t, 5)
 		f.wantConfirmed(0, f.write(0, level), want, "with the write")
 		if len(f.vectors) != want {
-			t.Errorf("level %d: vectors %v", level, f.vectors)
+			t.Errorf("level %d: vectors sent = %v, want them from %d peers", level, f.vectors, want)
 		}
+	}
+}
 
-		f = newFlow(t, 5)
+// Await for an earlier write gets an immediate acknowledgement from just as many voters as its level needs.
+func TestAwaitAsksOnlyNeededVoters(t *testing.T) {
+	for level, want := range peersNeededOfFive {
+		f := newFlow(t, 5)
 		d := f.write(0, WaitSelf)
 		f.step(0, Await{d, level})
 		f.pass()
 		f.wantConfirmed(0, d, want, "after the write")
+	}
+}
 
-		f = newFlow(t, 5)
-		d = f.dotAt(1, 0, f.write(0, WaitSelf))
+// Await also works for a record that another node wrote, as when that record already covers a local write.
+func TestAwaitRecordOfAnotherNode(t *testing.T) {
+	for level, want := range peersNeededOfFive {
+		f := newFlow(t, 5)
+		d := f.dotAt(1, 0, f.write(0, WaitSelf))
+
 		f.step(1, Await{d, level})
 		f.pass()
 		f.wantConfirmed(1, d, want, "a write that a record of another node covers")
 		if !f.r[1].Durable(d) {
-			t.Errorf("level %d: the covering record is not durable on the node that waits", level)
+			t.Errorf("level %d: Durable() = false on the waiting node, want true", level)
 		}
 	}
 }
 
+// A voter acknowledges a record only after its fsync.
 func TestOnlySyncedRecordsAreConfirmed(t *testing.T) {
 	f := newFlow(t, 3)
 	f.stuck[1], f.stuck[2] = true, true
 	d := f.write(0, WaitAll)
 	f.run(3 * slowVector)
 	f.wantConfirmed(0, d, 0, "without a sync")
+
 	f.step(1, Journaled{f.pending[1]})
 	f.pass()
 	f.wantConfirmed(0, d, 1, "after one sync")
 }
 
-func TestSlowVoterCostsOneWait(t *testing.T) {
+// If the chosen voter does not answer, a write asks all voters after a short wait. The next write avoids that voter.
+func TestSlowVoterDelaysOnlyOneWrite(t *testing.T) {
 	f := newFlow(t, 3)
 	f.stuck[1] = true
 	d := f.write(0, WaitMajority)
 	f.wantConfirmed(0, d, 0, "the slow voter is asked")
 	f.run(slowSync)
+
 	f.wantConfirmed(0, d, 1, "all are asked")
 	f.wantConfirmed(0, f.write(0, WaitMajority), 1, "the next write")
 }
 
+// While the chosen voter keeps acknowledging earlier writes, no other voter is asked, even if it falls behind.
 func TestBusyVoterIsNotReplaced(t *testing.T) {
 	f := newFlow(t, 3)
 	f.stuck[1] = true
@@ -254,15 +289,17 @@ func TestBusyVoterIsNotReplaced(t *testing.T) {
 		f.pass()
 		f.run(4 * time.Millisecond)
 	}
+
 	if n := f.vectors[[2]int{2, 0}]; n != 0 {
-		t.Errorf("the other voter has sent %d vectors", n)
+		t.Errorf("the other voter sent %d vectors, want 0", n)
 	}
 }
 
-func TestChoiceOfVoters(t *testing.T) {
+// A majority write asks the voter with the shortest round trip, or all voters if none is near.
+func TestWriteAsksNearestVoter(t *testing.T) {
 	const near, far = time.Millisecond, 80 * time.Millisecond
 	for _, tt := range []struct {
-		rtt  [2]time.Duration
+		rtt  [2]time.Duration // to b and to c
 		want []string
 	}{
 		{[2]time.Duration{2 * near, near}, []string{"c"}},
@@ -273,35 +310,40 @@ func TestChoiceOfVoters(t *testing.T) {
 		for i, p := range f.r[0].order {
 			p.distance = tt.rtt[i]
 		}
+
 		d := f.write(0, WaitMajority)
 		if got := f.r[0].Confirmed(d.Index(), d.Number()); !slices.Equal(got, tt.want) {
-			t.Errorf("round trips %v: %v have confirmed, want %v", tt.rtt, got, tt.want)
+			t.Errorf("with round trips %v, Confirmed() = %v, want %v", tt.rtt, got, tt.want)
 		}
 	}
 }
 
-// An earlier release does not say when it waits, so it is served as if it always did.
-func TestEarlierReleaseNeverWaitsLong(t *testing.T) {
+// An old release does not say when a write waits, so its peers fsync and acknowledge all its records promptly.
+func TestOldReleaseIsAcknowledgedPromptly(t *testing.T) {
 	f := newFlow(t, 3, func(f *flow) { f.old[0] = true })
 	d := f.write(0, WaitMajority)
 	f.run(f.r[0].cfg.VectorEvery)
-	f.wantConfirmed(0, d, 2, "its write")
+	f.wantConfirmed(0, d, 2, "a write of the old release")
 }
 
-func TestWindowOpensAtOnce(t *testing.T) {
+// A receiver acknowledges bulk records before the flow-control window is full, so batched vectors never stall them.
+func TestBulkWindowReopensWithoutDelay(t *testing.T) {
 	f := newFlow(t, 2, func(f *flow) {
 		for i, r := range f.r {
 			r.cfg.Window = 16
 			f.own[i], _ = r.NewOrigin(MakeOrigin(uint64(i+1)<<30, Bulk))
 		}
 	})
+
 	for range 100 {
 		if d := f.write(0, WaitSelf); !f.holds(1, 0, d) {
-			t.Fatalf("record %d waits for the window", d.Number())
+			t.Fatalf("the peer lacks record %d after the write, want it delivered at once", d.Number())
 		}
 	}
 }
 
+// If the link between nodes 0 and 2 is dead, records reach node 2 through node 1. Only the first may have to wait for a
+// batched version vector, and only if node 2 has not noticed the failure yet.
 func TestRecordsGoAroundADeadLink(t *testing.T) {
 	const prompt = 20 * time.Millisecond
 	disconnect := func(f *flow) {
@@ -320,13 +362,14 @@ func TestRecordsGoAroundADeadLink(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newFlow(t, 3)
-			f.cut = func(from, to int) bool { return from+to == 2 }
+			f.cut = func(from, to int) bool { return from+to == 2 } // between nodes 0 and 2
 			tt.after(f)
+
 			for _, limit := range []time.Duration{tt.first, prompt, prompt} {
 				d := f.write(0, WaitSelf)
 				f.run(limit)
 				if !f.holds(2, 0, d) {
-					t.Fatalf("record %d has not arrived after %s", d.Number(), limit)
+					t.Fatalf("node 2 lacks record %d, want it relayed within %s", d.Number(), limit)
 				}
 				f.run(2 * stall)
 			}
@@ -334,34 +377,44 @@ func TestRecordsGoAroundADeadLink(t *testing.T) {
 	}
 }
 
-// A vector may overtake a record. That must cause neither a question nor prompt vectors, or load would feed itself.
-func TestRecordOnItsWayIsNotDoubted(t *testing.T) {
+// A third node's version vector may announce a record just before the record arrives. That must cause no probe, no pull
+// and no prompt vectors, because under load the extra messages would delay records further.
+func TestSlightlyLateRecordCausesNoTraffic(t *testing.T) {
 	f := newFlow(t, 3)
+
+	// Node 0 writes. Its message to node 2 is held back, but node 1 gets the record.
 	f.mesh.write(0, testRecord(99, 1))
 	late := f.r[0].Fill(f.now, 3, nil)
 	f.woken[[2]int{0, 1}], f.woken[[2]int{0, 2}] = true, true
 	f.pass()
+
+	// Node 1 sends its vector to node 2.
 	asked := f.r[2].peers[1].probeID
 	f.r[1].sendVectorNow(f.r[1].peers[3])
 	f.step(2, Received{2, f.r[1].Fill(f.now, 3, nil)})
 	f.run(doubtAfter - time.Millisecond)
 	if f.r[2].Stats().Behind != 1 {
-		t.Fatal("the vector has not overtaken the record")
+		t.Fatalf("after the vector, Stats().Behind = %d, want 1", f.r[2].Stats().Behind)
 	}
+
+	// The record arrives.
 	f.step(2, Received{1, late})
 	f.run(slowVector)
 	if r := f.r[2]; r.peers[1].probeID != asked || r.Stats().Pulls != 0 || !r.pacing.patient {
-		t.Errorf("%d questions, %d pulls, patient: %v", r.peers[1].probeID-asked, r.Stats().Pulls, r.pacing.patient)
+		t.Errorf("node 2 sent %d probes and %d pulls, accepts batched vectors: %v; want 0, 0, true",
+			r.peers[1].probeID-asked, r.Stats().Pulls, r.pacing.patient)
 	}
 }
 
-func TestLagDoesNotIncludeSlowVectors(t *testing.T) {
+// The measured replication lag does not include the time for which version vectors are batched.
+func TestLagExcludesVectorBatching(t *testing.T) {
 	f := newFlow(t, 2)
 	for range 30 {
 		f.write(0, WaitSelf)
 		f.run(slowVector)
 	}
+
 	if lag := f.r[0].Peers()[0].Lag; lag.Count < 3 || lag.Sum != 0 {
-		t.Errorf("on a link without delay: %+v", lag)
+		t.Errorf("Lag on a link without delay = %+v, want at least 3 samples with a sum of 0", lag)
 	}
 }

@@ -9,12 +9,12 @@ import (
 	"time"
 )
 
-// table is the least store: the later of two values under a key wins.
+// table is a minimal Store. Of two records with the same key, the one with the greater value wins.
 type table struct {
 	records map[Key]Record
 	dots    map[Key]Dot
-	refuse  func(*Record) error
-	early   func(*Record) bool
+	refuse  func(*Record) error // if set, Merge calls it first and returns its error
+	early   func(*Record) bool  // the result of Early
 }
 
 func newTable() *table { return &table{records: map[Key]Record{}, dots: map[Key]Dot{}} }
@@ -52,6 +52,7 @@ func (t *table) Scan(from Key, budget int, _ Now, keep func(Dot) bool, fn func(*
 		}
 		return 1
 	})
+
 	for i, k := range keys {
 		r := t.records[k]
 		budget--
@@ -69,7 +70,10 @@ func (t *table) Scan(from Key, budget int, _ Now, keep func(Dot) bool, fn func(*
 }
 
 func (t *table) Each(from Key, budget int, now Now, fn func(*Record, Dot)) (Key, bool) {
-	return t.Scan(from, budget, now, func(Dot) bool { return true }, func(r *Record, d Dot) bool { fn(r, d); return true })
+	return t.Scan(from, budget, now, func(Dot) bool { return true }, func(r *Record, d Dot) bool {
+		fn(r, d)
+		return true
+	})
 }
 
 func (t *table) Size() int { return len(t.records) }
@@ -98,15 +102,15 @@ func testRecord(key, value uint64) (r Record) {
 	return r
 }
 
-// pair is two replicas and the session between them, without a network.
+// pair is two replicas, a (side 0) and b (side 1), and the session between them, without a network.
 type pair struct {
 	t     testing.TB
 	r     [2]*Replica
 	store [2]*table
-	own   [2]uint32
-	next  [2]uint64
+	own   [2]uint32 // index of each side's origin
+	next  [2]uint64 // sequence number of each side's next write
 	now   Now
-	ended error
+	ended error // why a replica last closed a session
 }
 
 func newPair(t testing.TB, change func(side int, c *Config)) *pair {
@@ -129,13 +133,14 @@ func newPair(t testing.TB, change func(side int, c *Config)) *pair {
 		}
 		p.next[i] = 1
 	}
+
 	p.step(0, Connected{Peer: 1, Name: p.r[1].cfg.Name, Client: p.r[1].cfg.Client})
 	p.step(1, Connected{Peer: 1, Name: p.r[0].cfg.Name, Client: p.r[0].cfg.Client})
 	p.exchange(50 * time.Millisecond)
 	return p
 }
 
-// step carries out an event; what is given to the journal is durable at once.
+// step passes an event to one side. Its journal writes become durable at once.
 func (p *pair) step(side int, e Event) {
 	out := p.r[side].Step(p.now, e)
 	if len(out.Close) > 0 {
@@ -150,7 +155,7 @@ func (p *pair) step(side int, e Event) {
 	}
 }
 
-// exchange passes messages for a while.
+// exchange lets d pass in steps of a millisecond, and delivers all messages.
 func (p *pair) exchange(d time.Duration) {
 	for end := p.now.Mono + d; p.now.Mono < end; p.now.Mono += time.Millisecond {
 		for side := range 2 {
@@ -161,7 +166,7 @@ func (p *pair) exchange(d time.Duration) {
 					break
 				}
 				if len(b) > MaxMessage {
-					p.t.Fatalf("a message of %d bytes", len(b))
+					p.t.Fatalf("Fill returned %d bytes, want at most %d", len(b), MaxMessage)
 				}
 				p.step(1-side, Received{1, b})
 			}
@@ -171,7 +176,8 @@ func (p *pair) exchange(d time.Duration) {
 
 func (p *pair) write(side int, records ...Record) {
 	for i := range records {
-		if _, err := p.store[side].Merge(&records[i], MakeDot(p.own[side], p.next[side]+uint64(i)), p.now, true); err != nil {
+		if _, err := p.store[side].Merge(&records[i], MakeDot(p.own[side], p.next[side]+uint64(i)), p.now,
+			true); err != nil {
 			p.t.Fatal(err)
 		}
 	}
@@ -180,7 +186,7 @@ func (p *pair) write(side int, records ...Record) {
 	p.step(side, Written{Index: p.own[side], First: first, Records: records})
 }
 
-// frames builds messages as a peer would.
+// frames returns the message that fn writes.
 func frames(fn func(w *writer)) []byte {
 	w := &writer{}
 	fn(w)

@@ -6,23 +6,30 @@ import (
 	"time"
 )
 
-// mesh is nodes with a session between any two, without a network.
+// mesh is a cluster of voters a, b, c and so on, with a session between any two, without a network. The others know
+// node i as peer i+1.
 type mesh struct {
 	t     testing.TB
 	r     []*Replica
 	store []*table
-	own   []uint32
-	next  []uint64
-	cut   func(from, to int) bool // messages are lost
+	own   []uint32                // index of each node's origin
+	next  []uint64                // sequence number of each node's next write
+	cut   func(from, to int) bool // reports whether exchange drops the messages in this direction
 	now   Now
 }
 
 func newMesh(t testing.TB, n int, mutant string) *mesh {
-	m := &mesh{t: t, now: Now{Mono: time.Hour, Wall: 1_800_000_000_000, Guarded: 1_800_000_000_000}, cut: func(int, int) bool { return false }}
+	m := &mesh{
+		t: t, now: Now{Mono: time.Hour, Wall: 1_800_000_000_000, Guarded: 1_800_000_000_000},
+		cut: func(int, int) bool {
+			return false
+		},
+	}
 	voters := Voters{Number: 1, Hash: 7}
 	for i := range n {
 		voters.Names = append(voters.Names, string(rune('a'+i)))
 	}
+
 	for i, name := range voters.Names {
 		store, cfg := newTable(), testConfig(name)
 		cfg.Mutant = leaveOut(mutant)
@@ -37,6 +44,7 @@ func newMesh(t testing.TB, n int, mutant string) *mesh {
 		m.r, m.store, m.own, m.next = append(m.r, r), append(m.store, store), append(m.own, own), append(m.next, 1)
 		m.step(i, SetVoters{voters, true})
 	}
+
 	for i := range n {
 		for j, name := range voters.Names {
 			if i != j {
@@ -47,11 +55,11 @@ func newMesh(t testing.TB, n int, mutant string) *mesh {
 	return m
 }
 
-// step carries out an event; what is given to the journal is durable at once.
+// step passes an event to node i. Its journal writes become durable at once.
 func (m *mesh) step(i int, e Event) {
 	out := m.r[i].Step(m.now, e)
 	if len(out.Close) > 0 {
-		m.t.Fatal(out.Close[0].Err)
+		m.t.Fatalf("Step(%T) closed a session with %v, want it kept open", e, out.Close[0].Err)
 	}
 	if n := len(out.Journal); n > 0 {
 		m.step(i, Journaled{out.Journal[n-1].Token})
@@ -69,7 +77,7 @@ func (m *mesh) write(i int, records ...Record) {
 	m.step(i, Written{Index: m.own[i], First: first, Records: records})
 }
 
-// exchange passes messages for a while.
+// exchange lets d pass in steps of a millisecond, and delivers all messages.
 func (m *mesh) exchange(d time.Duration) {
 	for end := m.now.Mono + d; m.now.Mono < end; m.now.Mono += time.Millisecond {
 		for i := range m.r {
@@ -89,25 +97,26 @@ func (m *mesh) exchange(d time.Duration) {
 	}
 }
 
-// deliver passes on what one has for another now.
+// deliver passes one message from one node to another.
 func (m *mesh) deliver(from, to int) {
-	m.now.Mono += 3 * time.Millisecond // a vector may be sent again
+	m.now.Mono += 3 * time.Millisecond // longer than Config.VectorEvery
 	if b := m.r[from].Fill(m.now, PeerID(to+1), nil); len(b) > 0 {
 		m.step(to, Received{PeerID(from + 1), b})
 	}
 }
 
-// cutOff is a history in which two of five, a and b, are cut off when what they had written last has come to some of the others only.
+// cutOff is a scenario in which nodes a and b are partitioned from c, d and e, after their last records have reached
+// only some of these three.
 type cutOff struct {
 	name     string
-	doubts   bool          // c had asked about what d holds, and d about what c does
-	answered time.Duration // so long before the cut
-	holds    [2][3]int     // of the last two records of a, and of b: how many c, d and e hold
+	doubts   bool          // before the partition, c and d each asked a writer to verify a claim of the other
+	answered time.Duration // time between those requests and the partition
+	holds    [2][3]int     // for a and for b: how many of its last two records c, d and e hold
 }
 
-// Sessions with who is cut off seem to be there for a while. The three level among themselves at once, and go on to acknowledge and to see what a majority
-// holds: also when one was asked before whether another one can hold what it claims.
-func TestWhoIsCutOffHoldsNobodyUp(t *testing.T) {
+// When two of five nodes go silent without closing their sessions, the other three catch up with each other, keep
+// acknowledging writes, and stay fresh. Claims that only a silent node could verify must not block them.
+func TestMajorityProceedsDuringPartition(t *testing.T) {
 	for _, x := range cutOffs {
 		t.Run(x.name, func(t *testing.T) {
 			if err := x.run(t, ""); err != nil {
@@ -117,7 +126,10 @@ func TestWhoIsCutOffHoldsNobodyUp(t *testing.T) {
 	}
 }
 
-var doubtsAnswered = cutOff{name: "doubts that were answered", doubts: true, answered: 2 * time.Second, holds: [2][3]int{{0, 0, 2}, {0, 0, 2}}}
+var doubtsAnswered = cutOff{
+	name:   "doubts that were answered",
+	doubts: true, answered: 2 * time.Second, holds: [2][3]int{{0, 0, 2}, {0, 0, 2}},
+}
 
 var cutOffs = []cutOff{
 	{name: "one holds more", holds: [2][3]int{{0, 0, 2}, {0, 0, 2}}},
@@ -125,9 +137,13 @@ var cutOffs = []cutOff{
 	{name: "more of one, and less of the other", holds: [2][3]int{{2, 0, 1}, {0, 1, 2}}},
 	{name: "doubts nobody has answered", doubts: true, holds: [2][3]int{{0, 0, 2}, {0, 0, 2}}},
 	doubtsAnswered,
-	{name: "doubts, and two hold more", doubts: true, answered: 2 * time.Second, holds: [2][3]int{{0, 1, 2}, {2, 1, 0}}},
+	{
+		name:   "doubts, and two hold more",
+		doubts: true, answered: 2 * time.Second, holds: [2][3]int{{0, 1, 2}, {2, 1, 0}},
+	},
 }
 
+// run plays the scenario, and returns an error if the majority does not make progress.
 func (x *cutOff) run(t *testing.T, mutant string) error {
 	const a, b, c, d, e = 0, 1, 2, 3, 4
 	m := newMesh(t, 5, mutant)
@@ -135,6 +151,8 @@ func (x *cutOff) run(t *testing.T, mutant string) error {
 		m.write(i, testRecord(uint64(i+1), 1))
 	}
 	m.exchange(3 * time.Second)
+
+	// Let c and d each hear of a record from the other before it arrives, so that they ask its writer about it.
 	if x.doubts {
 		for _, i := range []int{a, b} {
 			for k, first := range []int{d, c} {
@@ -146,14 +164,18 @@ func (x *cutOff) run(t *testing.T, mutant string) error {
 				m.deliver(first, second)
 				m.now.Mono += doubtAfter
 				m.step(second, Tick{})
-				if o := m.r[second].reg.byID[m.r[i].own[Urgent].ID]; o.doubt.peer != PeerID(first+1) || o.doubt.probe == 0 {
-					t.Fatalf("%s does not doubt %s", m.r[second].cfg.Name, m.r[first].cfg.Name)
+				if o := m.r[second].reg.byID[m.r[i].own[Urgent].ID]; o.doubt.peer != PeerID(first+1) ||
+					o.doubt.probe == 0 {
+					t.Fatalf("%s has the pending claim %+v, want one of %s with a probe",
+						m.r[second].cfg.Name, o.doubt, m.r[first].cfg.Name)
 				}
 				m.deliver(i, second)
 			}
 		}
 		m.exchange(x.answered)
 	}
+
+	// The last records of a and b reach only some nodes.
 	for k := range 2 {
 		for _, i := range []int{a, b} {
 			m.write(i, testRecord(uint64(100+10*i+k), 1))
@@ -164,6 +186,8 @@ func (x *cutOff) run(t *testing.T, mutant string) error {
 			}
 		}
 	}
+
+	// Cut off a and b. The other three keep writing for four seconds.
 	m.cut = func(from, to int) bool { return from <= b || to <= b }
 	begun := m.now.Mono
 	m.exchange(maxDoubt + 50*time.Millisecond)
@@ -175,25 +199,27 @@ func (x *cutOff) run(t *testing.T, mutant string) error {
 		for i := c; i <= e; i++ {
 			r, since := m.r[i], m.now.Mono-begun
 			if n := len(r.Confirmed(m.own[i], m.next[i]-1)); n != 2 {
-				return fmt.Errorf("%s, %s after the cut: %d have confirmed its write", r.cfg.Name, since, n)
+				return fmt.Errorf("%s, %s after the cut: Confirmed() has %d voters, want 2", r.cfg.Name, since, n)
 			}
 			if !r.Reached(r.Barrier([]string{"c", "d", "e"})) {
-				return fmt.Errorf("%s, %s after the cut: it lacks what the other two hold", r.cfg.Name, since)
+				return fmt.Errorf("%s, %s after the cut: Reached(Barrier()) = false, want true", r.cfg.Name, since)
 			}
 			if view, _ := r.FreshSince(); m.now.Mono-view > 2*time.Second {
-				return fmt.Errorf("%s, %s after the cut: the view of a majority is %s old", r.cfg.Name, since, m.now.Mono-view)
+				return fmt.Errorf("%s, %s after the cut: FreshSince() is %s ago, want at most 2s",
+					r.cfg.Name, since, m.now.Mono-view)
 			}
 		}
 	}
 	return nil
 }
 
-// Who lacks nearly all copies from several: also when the logs of those who write now have given it something already.
-func TestLacksMost(t *testing.T) {
+// A scan is split among peers if there are several, and the replica holds less than an eighth of their records.
+func TestNearlyEmptyReplicaScansInParallel(t *testing.T) {
 	m := newMesh(t, 3, "")
 	m.exchange(50 * time.Millisecond)
 	r := m.r[0]
 	old := r.reg.add(Origin{ID: MakeOrigin(1<<40, Urgent), Node: "gone"})
+
 	for _, test := range []struct {
 		held    uint64
 		servers int
@@ -205,12 +231,15 @@ func TestLacksMost(t *testing.T) {
 			p.applied[old.Index], p.hello = 1000, i < test.servers
 		}
 		if got := r.lacksMost(); got != test.want {
-			t.Errorf("%d of 1000 held, %d peers: %v", test.held, test.servers, got)
+			t.Errorf("with %d of 1000 records and %d peers, lacksMost() = %v, want %v",
+				test.held, test.servers, got, test.want)
 		}
 	}
+
+	// Start a scan with 10 of 1000 records and two peers.
 	old.applied, r.order[1].hello = 10, true
 	r.startScan()
 	if len(r.scan.parts) != bootstrapPart {
-		t.Errorf("%d parts", len(r.scan.parts))
+		t.Errorf("startScan made %d parts, want %d", len(r.scan.parts), bootstrapPart)
 	}
 }

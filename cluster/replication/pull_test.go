@@ -88,12 +88,13 @@ func (l *slowLink) finish(limit time.Duration) {
 	l.t.Helper()
 	for end := l.now.Mono + limit; !l.client.Leveled() || l.store[1].Size() < l.store[0].Size(); l.tick() {
 		if l.now.Mono > end {
-			l.t.Fatalf("after %s the client has %d of %d records", limit, l.store[1].Size(), l.store[0].Size())
+			l.t.Fatalf("after %s the client has %d records, want it caught up with all %d",
+				limit, l.store[1].Size(), l.store[0].Size())
 		}
 	}
 }
 
-// A new client is sent each record once, however slowly it takes them, and wherever the node has them.
+// A new client is sent each record once, however slow its link is, and whether the records come from the log or a scan.
 func TestNewClientIsSentEachRecordOnce(t *testing.T) {
 	for name, fill := range map[string]func(*slowLink){
 		"urgent records": func(l *slowLink) { l.addOrigin(Urgent, 20_000) },
@@ -112,6 +113,7 @@ func TestNewClientIsSentEachRecordOnce(t *testing.T) {
 	} {
 		for _, rate := range []int{30_000, 150_000, 100_000_000} {
 			t.Run(fmt.Sprintf("%s at %d bytes a second", name, rate), func(t *testing.T) {
+				t.Parallel()
 				l := newSlowLink(t, rate)
 				fill(l)
 				l.connect()
@@ -126,7 +128,7 @@ func TestNewClientIsSentEachRecordOnce(t *testing.T) {
 	}
 }
 
-// What is written during a client's first scan is pushed after it.
+// Records that are written during a client's first scan are pushed after it, so the client need not pull them.
 func TestWritesDuringFirstScanFollowIt(t *testing.T) {
 	l := newSlowLink(t, 150_000)
 	l.node.log.forget(l.addOrigin(Urgent, 10_000))
@@ -143,8 +145,7 @@ func TestWritesDuringFirstScanFollowIt(t *testing.T) {
 	}
 }
 
-// A client pulls what its node has sent in vain, even if other records keep coming, and even if so many answered probes
-// wait for the missing records that it would send no further one.
+// A client pulls a record whose push it has missed, even if other records keep coming and its list of probes is full.
 func TestClientPullsWhatIsNotPushed(t *testing.T) {
 	l := newSlowLink(t, 100_000_000)
 	busy, lost := l.addOrigin(Bulk, 1), l.addOrigin(Urgent, 1)
@@ -155,6 +156,8 @@ func TestClientPullsWhatIsNotPushed(t *testing.T) {
 	l.write(lost, 1)
 	l.node.peers[1].cursor[lost.Index]++
 	l.node.sendVectorNow(l.node.peers[1])
+
+	// Fill the client's list with probes that will never complete.
 	for range maxProbes {
 		waiting := probe{answered: true, need: []uint64{0, MaxNumber}}
 		l.client.peers[1].probes = append(l.client.peers[1].probes, waiting)
@@ -165,11 +168,12 @@ func TestClientPullsWhatIsNotPushed(t *testing.T) {
 		l.tick()
 	}
 	if !l.client.ReachedOrigin(lost.ID, 2) {
-		t.Errorf("the client lacks the record after %s and %d pulls", 2*pullTimeout, l.client.Stats().Pulls)
+		t.Errorf("ReachedOrigin(missed record) = false after %s and %d pulls, want true",
+			2*pullTimeout, l.client.Stats().Pulls)
 	}
 }
 
-// Up to release 0.6 a client pulls during its first scan. It gets those records by one stream, not by two.
+// Up to release 0.6, a client pulls during its first scan. The node must not send those records twice from its log.
 func TestPullDuringFirstScanIsNotPushedToo(t *testing.T) {
 	l := newSlowLink(t, 150_000)
 	l.node.log.forget(l.addOrigin(Urgent, 10_000))
@@ -179,6 +183,7 @@ func TestPullDuringFirstScanIsNotPushedToo(t *testing.T) {
 		l.tick()
 	}
 
+	// Send the pull as such a client would.
 	node, o := l.client.peers[1], l.client.reg.byID[current.ID]
 	l.client.define(node, o)
 	l.client.queueNumbers(node, framePull, uint64(o.Index), 1)
@@ -186,6 +191,7 @@ func TestPullDuringFirstScanIsNotPushedToo(t *testing.T) {
 	for range 100 {
 		l.tick()
 	}
+
 	if sent := l.node.Stats().Sent; sent == 0 || sent > 5000 {
 		t.Errorf("the node has sent %d records from its log, want 1 to 5000", sent)
 	}

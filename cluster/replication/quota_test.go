@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// restarted returns a replica a that knows this many origins of its own and of others. It has a session with a node of
-// the protocol version, unless that is 0.
+// restarted returns a replica that starts with the given numbers of own and foreign origins. Unless protocol is 0, it
+// has a session with a node of that protocol version.
 func restarted(t *testing.T, own, others int, protocol uint64) (*Replica, Now) {
 	origins := make([]Origin, own+others)
 	for i := range origins {
@@ -16,36 +16,43 @@ func restarted(t *testing.T, own, others int, protocol uint64) (*Replica, Now) {
 			origins[i].Node = string(rune('c' + i%4))
 		}
 	}
+
 	r, err := New(testConfig("a"), newTable(), origins, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	now := Now{Mono: time.Hour, Wall: 1_800_000_000_000, Guarded: 1_800_000_000_000}
 	r.Step(now, Tick{})
 	if protocol != 0 {
 		r.Step(now, Connected{Peer: 1, Name: "b"})
-		h := hello{protocol, 0, "b", Incarnation{}, 1, false, true}
+		h := hello{version: protocol, name: "b", boot: 1, keys: true}
 		r.Step(now, Received{1, frames(func(w *writer) { w.hello(h) })})
 	}
 	return r, now
 }
 
-func TestWritePause(t *testing.T) {
+// A node that has used three quarters of the limit on origins must pause before it writes. The pause doubles with each
+// further 64th of the limit, and never ends from 63/64 on.
+func TestWritePauseGrowsNearOriginLimit(t *testing.T) {
 	const forever = math.MaxInt64
 	for _, c := range []struct {
-		own, others int
-		protocol    uint64
+		own, others int    // numbers of origins
+		protocol    uint64 // the peer's version; 0: no peer
 		want        time.Duration
 	}{
+		// A peer of version 2 accepts 4096 origins of one node.
 		{3071, 0, 2, 0},
 		{3072, 0, 2, time.Minute},
 		{3072 + 3*64, 0, 2, 8 * time.Minute},
 		{4032, 0, 2, forever},
+		// A peer of version 1 accepts 2048.
 		{1535, 0, 1, 0},
 		{1536, 0, 1, time.Minute},
 		{2016, 0, 1, forever},
 		{2100, 0, 1, forever},
 		{2100, 0, 2, 0}, // the peer was upgraded
+		// All nodes together may have 8192.
 		{6143, 0, 0, 0},
 		{6144, 0, 0, time.Minute},
 		{1, 6143, 2, time.Minute},
@@ -53,25 +60,29 @@ func TestWritePause(t *testing.T) {
 	} {
 		r, now := restarted(t, c.own, c.others, c.protocol)
 		if got := r.WritePause(); got != c.want {
-			t.Errorf("%+v: %s", c, got)
+			t.Errorf("%+v: WritePause() = %s, want %s", c, got, c.want)
 		}
 		if c.want == 0 || c.want == forever {
 			continue
 		}
+
+		// The pause ends exactly on time.
 		now.Mono += c.want - 1
 		r.Step(now, Tick{})
 		before := r.WritePause()
 		now.Mono++
 		r.Step(now, Tick{})
 		if after := r.WritePause(); before != c.want || after != 0 {
-			t.Errorf("%+v: %s just before the end of the pause, and then %s", c, before, after)
+			t.Errorf("%+v: WritePause() = %s just before its end and %s at its end, want %s and 0",
+				c, before, after, c.want)
 		}
 	}
 }
 
-// A node that writes is not paused by its own origins.
-func TestWritePauseWhileWriting(t *testing.T) {
+// A node that has begun to write is not paused when its new origins cross the threshold for a pause.
+func TestWritingNodeIsNotPaused(t *testing.T) {
 	r, now := restarted(t, 3071, 5000, 2)
+
 	for lane := range Lane(lanes) {
 		index, err := r.NewOrigin(MakeOrigin(uint64(lane+1)<<20, lane))
 		if err != nil {
@@ -79,7 +90,7 @@ func TestWritePauseWhileWriting(t *testing.T) {
 		}
 		r.Step(now, Written{Index: index, First: 1, Records: []Record{testRecord(uint64(lane), 1)}})
 		if got := r.WritePause(); got != 0 {
-			t.Errorf("lane %d: %s", lane, got)
+			t.Errorf("after a write in lane %d, WritePause() = %s, want 0", lane, got)
 		}
 	}
 }

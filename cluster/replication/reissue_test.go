@@ -5,9 +5,10 @@ import (
 	"time"
 )
 
-// refs are what a peer has been told of origins, and what a message names without that.
+// refs is the set of origin indices that a session has described so far.
 type refs map[uint64]bool
 
+// unknown adds the origins that message describes to s, and returns those that it uses without a prior description.
 func (s refs) unknown(t *testing.T, message []byte) (list []uint64) {
 	in := reader{b: message}
 	name := func(ref uint64) {
@@ -15,6 +16,7 @@ func (s refs) unknown(t *testing.T, message []byte) (list []uint64) {
 			list = append(list, ref)
 		}
 	}
+
 	for {
 		kind, f, ok := in.next()
 		if !ok {
@@ -46,12 +48,12 @@ func (s refs) unknown(t *testing.T, message []byte) (list []uint64) {
 	return list
 }
 
-// What a message says of an origin stands behind what the origin is, also when something that goes behind the vector names it too: the vector would not be heard, and not
-// come again. Here all begins with one exchange: the peer's vector, with what has to be asked for.
-func TestVectorsNameWhatIsKnown(t *testing.T) {
+// A replica describes an origin before any frame refers to it, even if a queued pull or reply needs the same origin as
+// the version vector. The peer would ignore a vector entry of an unknown origin, and the entry is not sent again.
+func TestOriginIsDescribedBeforeUse(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		then func(w *writer) // what the peer says behind its vector
+		then func(w *writer) // writes the frames that follow the peer's vector
 	}{
 		{"a pull", func(*writer) {}},
 		{"a scan", func(w *writer) {
@@ -80,26 +82,29 @@ func TestVectorsNameWhatIsKnown(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
+			// The peer is ahead in the first origin and behind in the second.
 			now := Now{Mono: time.Hour, Wall: 1_800_000_000_000, Guarded: 1_800_000_000_000}
 			r.Step(now, Connected{Peer: 1, Name: "b"})
 			r.Step(now, Received{1, frames(func(w *writer) {
-				w.hello(hello{1, 0, "b", Incarnation{9}, 1, false, true})
+				w.hello(hello{version: 1, name: "b", incarnation: Incarnation{9}, boot: 1, keys: true})
 				for i, n := range []uint64{24, 7} {
 					w.names(uint64(6+i), list[i].ID, "c", 24, 0, false)
 					w.claims(uint64(6+i), n)
 				}
 				c.then(w)
 			})})
+
 			told, claimed := refs{}, false
 			for range 10 {
 				b := r.Fill(now, 1, nil)
 				if unknown := told.unknown(t, b); len(unknown) > 0 {
-					t.Fatalf("it names %v before it has said what they are", unknown)
+					t.Fatalf("Fill referred to the origins %v before describing them, want none", unknown)
 				}
 				claimed = claimed || len(told) == 2
 			}
 			if !claimed {
-				t.Error("it has told nothing")
+				t.Errorf("Fill described %d origins, want 2", len(told))
 			}
 		})
 	}

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// leaveOut is a Config.Mutant; empty: with all rules.
+// leaveOut returns a Config.Mutant that disables the named safety rule, or nil if rule is empty.
 func leaveOut(rule string) func(string) bool {
 	if rule == "" {
 		return nil
@@ -18,7 +18,7 @@ func leaveOut(rule string) func(string) bool {
 	return func(name string) bool { return name == rule }
 }
 
-// Votes count under one configuration, and only those of voters (guarantees 1, rule 3).
+// A peer counts for acknowledgements and for freshness only if it votes, and under the same voter configuration.
 func TestVotesCountUnderOneConfiguration(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -31,42 +31,46 @@ func TestVotesCountUnderOneConfiguration(t *testing.T) {
 		{name: "no voter", hash: 7, votes: false},
 	} {
 		if confirms, views := voteOf(t, c.hash, c.votes, ""); confirms != c.counts || views != c.counts {
-			t.Errorf("%s: confirmed %v, a view of all %v", c.name, confirms, views)
+			t.Errorf("%s: the peer counts for Confirmed: %v, for FreshSince: %v; want %v for both",
+				c.name, confirms, views, c.counts)
 		}
 	}
 }
 
-// voteOf reports whether a, which has voters of the hash 7, counts what b confirms and what it says about views.
+// voteOf reports whether node a, whose voter configuration has hash 7, counts b for acknowledgements and for freshness.
+// hash and votes describe the configuration of b.
 func voteOf(t testing.TB, hash uint64, votes bool, mutant string) (confirms, views bool) {
 	names := []string{"a", "b"}
 	p := newPair(t, func(_ int, cfg *Config) { cfg.Mutant = leaveOut(mutant) })
-	p.step(0, SetVoters{Voters{1, 7, names}, true})
-	p.step(1, SetVoters{Voters{1, hash, names}, votes})
+	p.step(0, SetVoters{Voters: Voters{Number: 1, Hash: 7, Names: names}, Self: true})
+	p.step(1, SetVoters{Voters: Voters{Number: 1, Hash: hash, Names: names}, Self: votes})
 	p.write(0, testRecord(1, 1))
 	p.exchange(3 * time.Second)
 	_, all := p.r[0].FreshSince()
 	return len(p.r[0].Confirmed(p.own[0], 1)) == 1, all != never
 }
 
-// A record that the store refuses holds the vector, and what follows over the hole does not raise it.
+// The version vector stops below a record that the store refuses, even if later records arrive. It catches up when the
+// store accepts the record.
 func TestRefusedRecordHoldsTheVector(t *testing.T) {
 	p := refusing(t, "")
 	if !p.holdsAt(2) {
-		t.Errorf("the vector is %v", p.r[1].Vector())
+		t.Errorf("with record 3 refused, Vector() = %v, want one entry at 2", p.r[1].Vector())
 	}
 	if st := p.r[1].Stats(); st.Refused == 0 || !errors.Is(st.LastRefused, errFull) {
-		t.Errorf("%+v", st)
+		t.Errorf("Stats() has Refused = %d, LastRefused = %v; want above 0, %v", st.Refused, st.LastRefused, errFull)
 	}
+
 	p.store[1].refuse = nil
 	p.exchange(3 * time.Second)
 	if !p.holdsAt(5) {
-		t.Errorf("not level when there is room: %v", p.r[1].Vector())
+		t.Errorf("with room in the store, Vector() = %v, want one entry at 5", p.r[1].Vector())
 	}
 }
 
 var errFull = errors.New("full")
 
-// refusing is a pair in which b has refused the third of a's five records.
+// refusing returns a pair in which b has refused the third of a's five records.
 func refusing(t testing.TB, mutant string) *pair {
 	p := newPair(t, func(side int, c *Config) {
 		if side == 1 {
@@ -86,30 +90,32 @@ func refusing(t testing.TB, mutant string) *pair {
 	return p
 }
 
-// holdsAt reports whether b's vector says so many of a's records, and nothing else.
+// holdsAt reports whether the version vector of b has exactly one entry, with this number.
 func (p *pair) holdsAt(number uint64) bool {
 	v := p.r[1].Vector()
 	return len(v) == 1 && v[0].Number == number
 }
 
-// A missing definition ends the session; the next one brings it.
+// A record whose definition is missing ends the session, so that the next session sends the definition again.
 func TestMissingDefinitionEndsTheSession(t *testing.T) {
 	p := newPair(t, nil)
 	p.store[1].refuse = func(*Record) error { return fmt.Errorf("%w: 7", ErrDefinition) }
 	p.write(0, testRecord(1, 1))
 	p.exchange(10 * time.Millisecond)
+
 	if !errors.Is(p.ended, ErrDefinition) {
-		t.Fatal(p.ended)
+		t.Fatalf("the session ended with %v, want ErrDefinition", p.ended)
 	}
 }
 
-// A session begins with what the peer lacks, and not with the whole log.
+// A new session sends only the records that the peer lacks, not the whole log.
 func TestReconnectSendsOnlyWhatIsMissing(t *testing.T) {
 	p := newPair(t, nil)
 	for k := range uint64(1000) {
 		p.write(0, testRecord(k, 1))
 	}
 	p.exchange(20 * time.Millisecond)
+
 	p.step(0, Disconnected{1})
 	p.step(1, Disconnected{1})
 	p.write(0, testRecord(5000, 1), testRecord(5001, 1))
@@ -117,16 +123,19 @@ func TestReconnectSendsOnlyWhatIsMissing(t *testing.T) {
 	p.step(0, Connected{Peer: 1, Name: "b"})
 	p.step(1, Connected{Peer: 1, Name: "a"})
 	p.exchange(50 * time.Millisecond)
+
 	if n := p.r[0].Stats().Sent - sent; n != 2 || p.r[1].Stats().Duplicates != 0 {
-		t.Errorf("%d records were sent again", n)
+		t.Errorf("the new session sent %d records with %d duplicates, want 2 and 0", n, p.r[1].Stats().Duplicates)
 	}
 }
 
-// A client says nothing about anybody but itself.
-func TestClientIsBelievedAboutItselfOnly(t *testing.T) {
+// newPairWithLyingClient returns a node with one record, and its client. The client has declared the node's origin
+// sealed, has invented another origin, and has claimed 2^30 durable records of both.
+func newPairWithLyingClient(t *testing.T) *pair {
 	p := newPair(t, func(side int, c *Config) { c.Client = side == 1 })
 	p.write(0, testRecord(1, 1))
 	p.exchange(20 * time.Millisecond)
+
 	p.step(0, Received{1, frames(func(w *writer) {
 		w.origin(&origin{Origin: Origin{Index: 1, ID: p.r[0].own[Urgent].ID, Node: "a", Sealed: 1, Expires: 1}})
 		w.origin(&origin{Origin: Origin{Index: 2, ID: 12345, Node: "x"}})
@@ -139,36 +148,66 @@ func TestClientIsBelievedAboutItselfOnly(t *testing.T) {
 		}
 		w.end()
 	})})
-	out := p.r[0].Step(p.now, Tick{})
-	if p.ended != nil || out.Fence || len(p.r[0].Origins()) != 1 || p.r[0].Origins()[0].Sealed != 0 || len(p.r[0].Confirmed(p.own[0], 1)) != 0 || len(p.r[0].Barrier([]string{"b"})) != 0 || p.r[0].Stats().Behind != 0 {
-		t.Errorf("%v %+v %+v", p.ended, p.r[0].Origins(), p.r[0].Stats())
+	return p
+}
+
+// A client's claims cannot seal or add an origin, fence its node, acknowledge a write, or make the node wait for
+// records.
+func TestNodeIgnoresClaimsOfClient(t *testing.T) {
+	p := newPairWithLyingClient(t)
+	node := p.r[0]
+
+	if out := node.Step(p.now, Tick{}); p.ended != nil || out.Fence {
+		t.Errorf("session error = %v, Fence = %v; want nil, false", p.ended, out.Fence)
 	}
+	if got := node.Origins(); len(got) != 1 || got[0].Sealed != 0 {
+		t.Errorf("Origins() = %+v, want one unsealed origin", got)
+	}
+	if got := node.Confirmed(p.own[0], 1); len(got) != 0 {
+		t.Errorf("Confirmed() = %v, want none", got)
+	}
+	if got := node.Barrier([]string{"b"}); len(got) != 0 {
+		t.Errorf("Barrier(client) = %v, want none", got)
+	}
+	if got := node.Stats().Behind; got != 0 {
+		t.Errorf("Stats().Behind = %d, want 0", got)
+	}
+}
+
+// A client that sends a definition, which only nodes may do, loses its session.
+func TestDefinitionFromClientEndsSession(t *testing.T) {
+	p := newPairWithLyingClient(t)
+	p.step(0, Tick{})
+
 	p.step(0, Received{1, frames(func(w *writer) {
 		w.frame(frameDefine)
 		w.uint(1)
 		w.end()
 	})})
 	if !errors.Is(p.ended, ErrProtocol) {
-		t.Errorf("a client defines: %v", p.ended)
+		t.Errorf("the session ended with %v, want ErrProtocol", p.ended)
 	}
 }
 
-// Another key, another name, no hello.
-func TestIncompatiblePeers(t *testing.T) {
+// A session ends unless it begins with a hello that has the right fingerprint key, the authenticated name and a valid
+// version.
+func TestIncompatiblePeerIsRejected(t *testing.T) {
 	for name, message := range map[string][]byte{
-		"another key":  frames(func(w *writer) { w.hello(hello{1, 99, "b", Incarnation{}, 1, false, true}) }),
-		"another name": frames(func(w *writer) { w.hello(hello{1, 0, "c", Incarnation{}, 1, false, true}) }),
-		"this name":    frames(func(w *writer) { w.hello(hello{1, 0, "a", Incarnation{}, 1, false, true}) }),
-		"version 0":    frames(func(w *writer) { w.hello(hello{0, 0, "b", Incarnation{}, 1, false, true}) }),
+		"another key": frames(func(w *writer) {
+			w.hello(hello{version: 1, keyID: 99, name: "b", boot: 1, keys: true})
+		}),
+		"another name": frames(func(w *writer) { w.hello(hello{version: 1, name: "c", boot: 1, keys: true}) }),
+		"this name":    frames(func(w *writer) { w.hello(hello{version: 1, name: "a", boot: 1, keys: true}) }),
+		"version 0":    frames(func(w *writer) { w.hello(hello{version: 0, name: "b", boot: 1, keys: true}) }),
 		"no hello":     frames(func(w *writer) { w.frame(frameProbe); w.uint(1); w.end() }),
 	} {
 		if !newAlone(t, "").turnsAway(message) {
-			t.Error(name)
+			t.Errorf("%s: the peer was not rejected, want ErrIncompatible or ErrProtocol", name)
 		}
 	}
 }
 
-// newAlone is a replica without sessions.
+// newAlone returns a replica without sessions.
 func newAlone(t testing.TB, mutant string) *Replica {
 	cfg := testConfig("a")
 	cfg.Mutant = leaveOut(mutant)
@@ -183,70 +222,96 @@ func newAlone(t testing.TB, mutant string) *Replica {
 func (r *Replica) turnsAway(message []byte) bool {
 	r.Step(Now{}, Connected{Peer: 1, Name: "b"})
 	out := r.Step(Now{}, Received{1, message})
-	return len(out.Close) == 1 && (errors.Is(out.Close[0].Err, ErrIncompatible) || errors.Is(out.Close[0].Err, ErrProtocol))
+	return len(out.Close) == 1 &&
+		(errors.Is(out.Close[0].Err, ErrIncompatible) || errors.Is(out.Close[0].Err, ErrProtocol))
 }
 
-// Who knows of one key is talked to as long as there is one. What is known of the keys goes ahead of all that follows.
-func TestVersionsWithOneKey(t *testing.T) {
-	for _, knows := range []bool{false, true} {
-		r, err := New(testConfig("a"), newTable(), nil, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		greet := func(id PeerID, name string) *Outputs {
-			r.Step(Now{}, Connected{Peer: id, Name: name})
-			return r.Step(Now{}, Received{id, frames(func(w *writer) { w.hello(hello{1, 0, name, Incarnation{}, 1, false, knows}) })})
-		}
-		r.Step(Now{}, SetKeys{Keys: []byte("one")})
-		if out := greet(1, "b"); len(out.Close) != 0 {
-			t.Fatalf("%v: %v", knows, out.Close)
-		}
-		for len(r.Fill(Now{}, 1, nil)) > 0 {
-			continue
-		}
-		out := r.Step(Now{}, SetKeys{Keys: []byte("two"), Several: true})
-		if closed := len(out.Close) == 1 && errors.Is(out.Close[0].Err, ErrIncompatible); closed == knows {
-			t.Errorf("%v: %+v", knows, out.Close)
-		}
-		out = greet(2, "c")
-		if (len(out.Close) == 0) != knows {
-			t.Errorf("%v: %+v", knows, out.Close)
-		}
-		if !knows {
-			continue
-		}
-		in := reader{b: r.Fill(Now{}, 1, nil)}
-		if frame, f, ok := in.next(); !ok || frame != frameKeys || f.string(maxKeys) != "two" {
-			t.Errorf("the first frame is %d", frame)
-		}
+// greet connects a node to r. multiKey says whether the node's release supports several fingerprint keys.
+func greet(r *Replica, id PeerID, name string, multiKey bool) *Outputs {
+	r.Step(Now{}, Connected{Peer: id, Name: name})
+	h := hello{version: 1, name: name, boot: 1, keys: multiKey}
+	return r.Step(Now{}, Received{id, frames(func(w *writer) { w.hello(h) })})
+}
+
+// addSecondKey connects peer 1 to a replica with one fingerprint key, and then gives the replica the keys "two". It
+// returns the sessions that this change closes.
+func addSecondKey(t *testing.T, multiKey bool) (*Replica, []Closing) {
+	t.Helper()
+	r := newAlone(t, "")
+	r.Step(Now{}, SetKeys{Keys: []byte("one")})
+	if out := greet(r, 1, "b", multiKey); len(out.Close) != 0 {
+		t.Fatalf("with one key, the hello closed %v, want no session", out.Close)
+	}
+	for len(r.Fill(Now{}, 1, nil)) > 0 {
+		continue
 	}
 
-	// Nodes tell each other; a client tells nobody.
+	return r, r.Step(Now{}, SetKeys{Keys: []byte("two"), Several: true}).Close
+}
+
+// Once there are several fingerprint keys, a release that supports only one is disconnected and cannot connect again.
+func TestSecondKeyRejectsSingleKeyPeers(t *testing.T) {
+	r, closed := addSecondKey(t, false)
+	if len(closed) != 1 || !errors.Is(closed[0].Err, ErrIncompatible) {
+		t.Errorf("SetKeys closed %v, want one session with ErrIncompatible", closed)
+	}
+	if out := greet(r, 2, "c", false); len(out.Close) == 0 {
+		t.Error("the hello of a new single-key peer was accepted, want the session closed")
+	}
+}
+
+// A peer that supports several fingerprint keys keeps its session, and is sent new keys before anything else.
+func TestNewKeysAreSentFirst(t *testing.T) {
+	r, closed := addSecondKey(t, true)
+	if len(closed) != 0 {
+		t.Errorf("SetKeys closed %v, want no session", closed)
+	}
+	if out := greet(r, 2, "c", true); len(out.Close) != 0 {
+		t.Errorf("the hello of a new peer closed %v, want no session", out.Close)
+	}
+
+	in := reader{b: r.Fill(Now{}, 1, nil)}
+	frame, f, ok := in.next()
+	if keys := f.string(maxKeys); !ok || frame != frameKeys || keys != "two" {
+		t.Errorf("Fill began with frame %d and %q, want frameKeys and \"two\"", frame, keys)
+	}
+}
+
+// A peer's description of its keys is passed to the host, without any fields that follow it, unless it is too long.
+func TestPeerKeysReachHost(t *testing.T) {
 	p := newPair(t, nil)
 	p.step(0, SetKeys{Keys: []byte("x")})
+
 	message := frames(func(w *writer) { w.frame(frameKeys); w.string("y"); w.bytes('m', 'o', 'r', 'e'); w.end() })
-	if out := p.r[0].Step(p.now, Received{1, message}); len(out.Keys) != 1 || string(out.Keys[0].Keys) != "y" || len(out.Close) != 0 {
-		t.Errorf("%+v", out)
+	out := p.r[0].Step(p.now, Received{1, message})
+	if len(out.Keys) != 1 || string(out.Keys[0].Keys) != "y" || len(out.Close) != 0 {
+		t.Errorf("Step gave Keys = %v, Close = %v; want the keys \"y\" and no closing", out.Keys, out.Close)
 	}
+
 	long := frames(func(w *writer) { w.frame(frameKeys); w.string(string(make([]byte, maxKeys+1))); w.end() })
 	if out := p.r[0].Step(p.now, Received{1, long}); len(out.Close) != 1 || !errors.Is(out.Close[0].Err, ErrProtocol) {
-		t.Errorf("%+v", out)
+		t.Errorf("Step with oversized keys gave Close = %v, want ErrProtocol", out.Close)
 	}
 }
 
-// A node tells with its answers how many records it holds; earlier versions do not.
-func TestAnswerTellsHowManyRecords(t *testing.T) {
+// The answer to a probe says how many records the peer holds.
+func TestProbeAnswerReportsRecordCount(t *testing.T) {
 	p := newPair(t, nil)
 	p.write(1, testRecord(1, 1), testRecord(2, 1), testRecord(3, 1))
 	p.exchange(3 * time.Second)
+
 	for side := range 2 {
 		if s := p.r[side].Peers()[0]; s.Records != 3 || !s.Counted {
-			t.Errorf("%d knows of %d records, %v", side, s.Records, s.Counted)
+			t.Errorf("side %d: Peers() has Records = %d, Counted = %v; want 3, true", side, s.Records, s.Counted)
 		}
 	}
+}
+
+// The record count in a probe's answer may be absent or followed by unknown fields. A malformed one ends the session.
+func TestRecordCountInAnswerIsOptional(t *testing.T) {
 	for _, c := range []struct {
 		name    string
-		rest    []byte // of the answer
+		rest    []byte // the answer's bytes from the record count on
 		records uint64
 		counted bool
 		ended   error
@@ -259,7 +324,7 @@ func TestAnswerTellsHowManyRecords(t *testing.T) {
 	} {
 		p := newPair(t, nil)
 		p.now.Mono += time.Second
-		p.step(0, Tick{}) // it asks
+		p.step(0, Tick{}) // sends a probe
 		p.step(0, Received{1, frames(func(w *writer) {
 			w.frame(frameAnswer)
 			w.uint(p.r[0].peers[1].probeID)
@@ -269,30 +334,35 @@ func TestAnswerTellsHowManyRecords(t *testing.T) {
 			w.bytes(c.rest...)
 			w.end()
 		})})
+
 		if c.ended != nil {
 			if !errors.Is(p.ended, c.ended) {
-				t.Errorf("%s: %v", c.name, p.ended)
+				t.Errorf("%s: the session ended with %v, want %v", c.name, p.ended, c.ended)
 			}
 			continue
 		}
-		if s := p.r[0].Peers()[0]; p.ended != nil || s.Records != c.records || s.Counted != c.counted || s.GuardedAt != p.now.Mono {
-			t.Errorf("%s: %v, %+v", c.name, p.ended, s)
+		s := p.r[0].Peers()[0]
+		if p.ended != nil || s.Records != c.records || s.Counted != c.counted || s.GuardedAt != p.now.Mono {
+			t.Errorf("%s: session error %v, Records = %d, Counted = %v, GuardedAt = %v; want nil, %d, %v, %v",
+				c.name, p.ended, s.Records, s.Counted, s.GuardedAt, c.records, c.counted, p.now.Mono)
 		}
 	}
 }
 
-// Frames of a later version are passed over.
-func TestUnknownFrameIsPassedOver(t *testing.T) {
+// A frame type of a later version is skipped, and the session keeps working.
+func TestUnknownFrameIsSkipped(t *testing.T) {
 	p := newPair(t, nil)
 	p.step(0, Received{1, frames(func(w *writer) { w.frame(200); w.uint(5); w.end() })})
 	p.write(1, testRecord(1, 1))
 	p.exchange(10 * time.Millisecond)
+
 	if p.ended != nil || len(p.store[0].records) != 1 {
-		t.Error(p.ended)
+		t.Errorf("session error %v, %d records replicated; want nil, 1", p.ended, len(p.store[0].records))
 	}
 }
 
-// Origins whose records have expired are forgotten, those of a run that was lost with its disk too, and their indices come again without claims.
+// Origins are forgotten after their records have expired, so a node that loses its disk every hour does not make them
+// pile up.
 func TestOriginsAreBounded(t *testing.T) {
 	p := newPair(t, func(_ int, c *Config) {
 		c.Deadline = func(r *Record) uint32 { return binary.BigEndian.Uint32(r[32:]) }
@@ -302,8 +372,9 @@ func TestOriginsAreBounded(t *testing.T) {
 		binary.BigEndian.PutUint32(r[32:], uint32(p.now.Guarded/1000)+60)
 		return r
 	}
+
 	for run := range uint64(20) {
-		// "a" begins anew with an empty disk; only "b" knows what it wrote.
+		// Node a restarts with an empty disk, so only b knows what it wrote.
 		r, err := New(p.r[0].cfg, newTable(), nil, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -316,6 +387,8 @@ func TestOriginsAreBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 		p.exchange(1500 * time.Millisecond)
+
+		// It writes records that expire in a minute.
 		p.write(0, record(run), record(run+100))
 		p.exchange(20 * time.Millisecond)
 		for range 4 { // an hour passes
@@ -323,16 +396,18 @@ func TestOriginsAreBounded(t *testing.T) {
 			p.now.Guarded += (15 * time.Minute).Milliseconds()
 			p.exchange(100 * time.Millisecond)
 		}
+
 		for side := range 2 {
 			if n := len(p.r[side].Origins()); n > 6 {
-				t.Fatalf("run %d: replica %d knows %d origins: %+v; %v %+v", run, side, n, p.r[side].Origins(), p.ended, p.r[0].Origins())
+				t.Fatalf("run %d, side %d: Origins() = %+v, want at most 6 (session error: %v)",
+					run, side, p.r[side].Origins(), p.ended)
 			}
 		}
 	}
 }
 
-// When a clone is noticed in one lane, records of this run may be on their way to the disk under the origin of the other, too.
-func TestCloneNoticedInOneLane(t *testing.T) {
+// When a node detects a clone of itself, it abandons the origins of both lanes, even one without records so far.
+func TestFenceCoversBothLanes(t *testing.T) {
 	r, err := New(testConfig("a"), newTable(), nil, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -344,24 +419,30 @@ func TestCloneNoticedInOneLane(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	r.Step(now, Written{Index: index[Urgent], First: 1, Records: []Record{testRecord(1, 1)}})
 	_ = r.fence(&peer{name: "b"})
 	next, err := r.NewOrigin(MakeOrigin(200, Bulk))
 	if err != nil || next == index[Bulk] {
-		t.Fatalf("index %d again: %v", next, err)
+		t.Fatalf("NewOrigin() = %d, %v; want a new index", next, err)
 	}
+
+	// A write that was already under way in the old bulk origin is queued for a reissue.
 	r.Step(now, Written{Index: index[Bulk], First: 1, Records: []Record{testRecord(2, 2)}})
 	if len(r.unnamed) == 0 || len(r.Own()) != 0 {
-		t.Errorf("%d records wait for other numbers, %v", len(r.unnamed), r.Own())
+		t.Errorf("%d records await a reissue, Own() = %v; want at least 1, none", len(r.unnamed), r.Own())
 	}
+
+	// The new origin takes writes as usual.
 	r.Step(now, Written{Index: next, First: 1, Records: []Record{testRecord(3, 3)}})
 	if own := r.Own(); len(own) != 1 || own[0] != MakeDot(next, 1) {
-		t.Errorf("%v", own)
+		t.Errorf("Own() = %v, want [%v]", own, MakeDot(next, 1))
 	}
 }
 
-// A disk that takes nothing for long costs no more memory with each message, and what it then takes counts.
-func TestRaisesAreBounded(t *testing.T) {
+// While the disk stalls, the queue of version vectors that wait for an fsync stays bounded. Writes beyond the bound are
+// merged into one entry, which becomes durable only with the last of them.
+func TestStalledDiskUsesBoundedMemory(t *testing.T) {
 	r, err := New(testConfig("a"), newTable(), nil, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -374,107 +455,153 @@ func TestRaisesAreBounded(t *testing.T) {
 		r.journal([]Record{testRecord(i, i)}, []Dot{MakeDot(o.Index, i+1)}, VectorEntry{o.Index, i + 1})
 		r.flush()
 	}
+
 	if len(r.raises) > maxRaises {
-		t.Errorf("%d wait", len(r.raises))
+		t.Errorf("%d vectors wait for an fsync, want at most %d", len(r.raises), maxRaises)
 	}
+
 	r.journaled(n - 1)
 	if o.durable >= n-1 {
-		t.Errorf("durable up to %d", o.durable)
+		t.Errorf("with all but the last write on disk, durable = %d, want below %d", o.durable, n-1)
 	}
+
 	r.journaled(n)
 	if o.durable != n {
-		t.Errorf("durable up to %d of %d", o.durable, n)
+		t.Errorf("with all writes on disk, durable = %d, want %d", o.durable, n)
 	}
 }
 
-// What was written under a name that somebody else has used is asked for again until it has another, however often the host has no room for it.
-func TestFencedContentIsAskedForAgain(t *testing.T) {
-	store := newTable()
-	r, err := New(testConfig("a"), store, nil, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	now := Now{Mono: time.Second}
+// fencedNode is a node that has written one record, and has detected a clone of itself before the fsync.
+type fencedNode struct {
+	replica *Replica
+	store   *table
+	now     Now
+	index   uint32 // index of the fenced origin
+	record  Record
+}
+
+func newFencedNode(t *testing.T) *fencedNode {
+	t.Helper()
+	r := newAlone(t, "")
 	index, err := r.NewOrigin(MakeOrigin(100, Urgent))
 	if err != nil {
 		t.Fatal(err)
 	}
-	rec := testRecord(1, 1)
-	_, _ = store.Merge(&rec, MakeDot(index, 1), now, true)
-	r.Step(now, Written{Index: index, First: 1, Records: []Record{rec}})
+	n := &fencedNode{r, r.store.(*table), Now{Mono: time.Second}, index, testRecord(1, 1)}
+	_, _ = n.store.Merge(&n.record, MakeDot(index, 1), n.now, true)
+	r.Step(n.now, Written{Index: index, First: 1, Records: []Record{n.record}})
+
 	r.out.reset()
 	if err := r.fence(&peer{name: "b"}); err != nil {
 		t.Fatal(err)
 	}
+	return n
+}
+
+// countReissues lets d pass in steps of 100 ms, and returns how many records the replica asks the host to reissue.
+func (n *fencedNode) countReissues(d time.Duration) (count int) {
+	for range d / (100 * time.Millisecond) {
+		n.now.Mono += 100 * time.Millisecond
+		count += len(n.replica.Step(n.now, Tick{}).Reissue)
+	}
+	return count
+}
+
+// Fencing marks the origin for the host to store, and an fsync that was under way no longer makes its dots durable.
+// They may stand for the clone's records now.
+func TestFenceInvalidatesOrigin(t *testing.T) {
+	n := newFencedNode(t)
+	r := n.replica
 	if len(r.out.Origins) != 1 || !r.out.Origins[0].Fenced {
-		t.Errorf("the host is told %+v", r.out.Origins)
+		t.Errorf("after fence, Outputs.Origins = %+v, want one fenced origin", r.out.Origins)
 	}
-	r.Step(now, Journaled{r.token})
-	if r.Durable(MakeDot(index, 1)) {
-		t.Error("an fsync from before the fence makes the clone's record durable")
+
+	r.Step(n.now, Journaled{r.token})
+	if r.Durable(MakeDot(n.index, 1)) {
+		t.Error("Durable(fenced dot) = true after the fsync, want false")
 	}
-	asked := 0
-	for range 50 {
-		now.Mono += 100 * time.Millisecond
-		asked += len(r.Step(now, Tick{}).Reissue)
+}
+
+// The replica keeps asking the host to reissue a record of a fenced origin until the record has a new dot.
+func TestFencedRecordIsReissuedUntilWritten(t *testing.T) {
+	n := newFencedNode(t)
+	r := n.replica
+	r.Step(n.now, Journaled{r.token})
+
+	// The host ignores the requests.
+	if got := n.countReissues(5 * time.Second); got < 2 || got > 4 {
+		t.Errorf("Step asked for %d reissues in 5 s, want 2 to 4", got)
 	}
-	if asked < 2 || asked > 4 {
-		t.Errorf("asked for %d times in 5 s", asked)
-	}
+
+	// The host writes the record under a new origin.
 	other, err := r.NewOrigin(MakeOrigin(200, Urgent))
 	if err != nil {
 		t.Fatal(err)
 	}
-	store.dots[rec.Key()] = MakeDot(other, 1)
-	r.Step(now, Written{Index: other, First: 1, Records: []Record{rec}})
-	for range 50 {
-		now.Mono += 100 * time.Millisecond
-		if n := len(r.Step(now, Tick{}).Reissue); n > 0 || len(r.unnamed) > 0 && now.Mono > 10*time.Second {
-			t.Fatalf("asked for %d times after it has a name, %d wait", n, len(r.unnamed))
-		}
-	}
+	n.store.dots[n.record.Key()] = MakeDot(other, 1)
+	r.Step(n.now, Written{Index: other, First: 1, Records: []Record{n.record}})
 
-	// So it is after a restart that finds the origin marked.
-	r, err = New(testConfig("a"), store, []Origin{{Index: index, ID: MakeOrigin(100, Urgent), Node: "a", Fenced: true}}, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	store.dots[rec.Key()] = MakeDot(index, 1)
-	asked = 0
-	for range 5 {
-		now.Mono += 100 * time.Millisecond
-		asked += len(r.Step(now, Tick{}).Reissue)
-	}
-	if asked != 1 || len(r.Confirmed(index, 1)) != 0 || len(r.Vector()) != 0 {
-		t.Errorf("after a restart: asked for %d times, vector %v", asked, r.Vector())
+	// The requests stop at once, and the queue is empty within four seconds.
+	deadline := n.now.Mono + 4*time.Second
+	for range 50 {
+		if got := n.countReissues(100 * time.Millisecond); got > 0 || len(r.unnamed) > 0 && n.now.Mono > deadline {
+			t.Fatalf("after the write, Step asked for %d reissues with %d queued, want none", got, len(r.unnamed))
+		}
 	}
 }
 
-// An origin of an earlier run of which something was lost for good does not stay for ever.
-func TestDoubtfulOriginsAreForgotten(t *testing.T) {
+// A node that restarts with a fenced origin reissues that origin's records, and does not claim them under their old
+// dots.
+func TestFencedRecordIsReissuedAfterRestart(t *testing.T) {
+	n := newFencedNode(t)
+	origins := []Origin{{Index: n.index, ID: MakeOrigin(100, Urgent), Node: "a", Fenced: true}}
+	r, err := New(testConfig("a"), n.store, origins, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	n.replica = r
+
+	if got := n.countReissues(500 * time.Millisecond); got != 1 {
+		t.Errorf("Step asked for %d reissues, want 1", got)
+	}
+	if confirmed := r.Confirmed(n.index, 1); len(confirmed) != 0 || len(r.Vector()) != 0 {
+		t.Errorf("Confirmed() = %v, Vector() = %v; want both empty", confirmed, r.Vector())
+	}
+}
+
+// A node forgets an expired origin of its own although records of it are missing, but only once it has caught up with a
+// peer. It keeps such an origin of another node.
+func TestOwnIncompleteOriginExpires(t *testing.T) {
 	second := uint32(1_800_000_000)
 	for _, caughtUp := range []bool{false, true} {
-		r, err := New(testConfig("a"), newTable(), []Origin{{Index: 1, ID: 101, Node: "a", Sealed: 9, Partial: true}, {Index: 2, ID: 103, Node: "b", Sealed: 9, Partial: true}}, nil)
+		r, err := New(testConfig("a"), newTable(),
+			[]Origin{
+				{Index: 1, ID: 101, Node: "a", Sealed: 9, Partial: true},
+				{Index: 2, ID: 103, Node: "b", Sealed: 9, Partial: true},
+			}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		r.Seen(1, second)
 		r.Seen(2, second)
 		r.caughtUp = caughtUp
+
+		// The last millisecond before the origins may be forgotten.
 		now := Now{Mono: time.Second, Guarded: int64(second+dropAfter)*1000 + 999}
 		if out := r.Step(now, Tick{}); len(out.Dropped) != 0 {
-			t.Errorf("dropped before its time: %v", out.Dropped)
+			t.Errorf("before the expiry, Dropped = %v, want none", out.Dropped)
 		}
+
 		now.Mono += 2 * originsEvery
 		now.Guarded += 1000
 		if out := r.Step(now, Tick{}); caughtUp != (len(out.Dropped) == 1 && out.Dropped[0] == 1) {
-			t.Errorf("leveled %v: dropped %v", caughtUp, out.Dropped)
+			t.Errorf("caught up: %v; Dropped = %v, want [1] if and only if caught up", caughtUp, out.Dropped)
 		}
 	}
 }
 
-// A step needs little stack: each of thousands of sessions has a goroutine that makes some.
-func TestStack(t *testing.T) {
+// Step needs at most 32 KiB of stack. That matters because each of thousands of sessions calls it on its own goroutine.
+func TestStepUsesLittleStack(t *testing.T) {
 	const goroutines, limit = 64, 32 << 10
 	p := newPair(t, nil)
 	used := func() uint64 {
@@ -482,6 +609,8 @@ func TestStack(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return m.StackInuse
 	}
+
+	// Each goroutine stays alive after its step, so that its stack is still counted.
 	before := used()
 	stepped, over := make(chan struct{}), make(chan struct{})
 	var running sync.WaitGroup
@@ -493,8 +622,9 @@ func TestStack(t *testing.T) {
 		})
 		<-stepped // one after another
 	}
+
 	if after := used(); after > before+goroutines*limit {
-		t.Errorf("%d bytes of stack for a step, limit %d", (after-before)/goroutines, limit)
+		t.Errorf("Step used %d bytes of stack, want at most %d", (after-before)/goroutines, limit)
 	}
 	close(over)
 	running.Wait()

@@ -6,11 +6,12 @@ import (
 	"time"
 )
 
-// rogueTest is a node a, an honest peer b, and r, which has a certificate and sends a what it likes.
+// rogueTest is a pair of honest voters, a and b, with two records each. Node a also has a session with r, a node with a
+// valid certificate whose messages the test forges.
 type rogueTest struct {
 	*pair
 	closed error // why a has ended the session with r
-	fences int
+	fences int   // how often a has abandoned its origins
 }
 
 const roguePeer = 9
@@ -22,8 +23,8 @@ func newRogueTest(t testing.TB, change func(c *Config)) *rogueTest {
 		}
 	})}
 	names := []string{"a", "b"}
-	x.step(0, SetVoters{Voters{1, 7, names}, true})
-	x.step(1, SetVoters{Voters{1, 7, names}, true})
+	x.step(0, SetVoters{Voters: Voters{Number: 1, Hash: 7, Names: names}, Self: true})
+	x.step(1, SetVoters{Voters: Voters{Number: 1, Hash: 7, Names: names}, Self: true})
 	x.write(0, testRecord(1, 1), testRecord(2, 1))
 	x.write(1, testRecord(3, 1), testRecord(4, 1))
 	x.exchange(50 * time.Millisecond)
@@ -34,9 +35,12 @@ func newRogueTest(t testing.TB, change func(c *Config)) *rogueTest {
 func (x *rogueTest) connect() {
 	x.closed = nil
 	x.event(Connected{Peer: roguePeer, Name: "r"})
-	x.say(func(w *writer) { w.hello(hello{1, 0, "r", Incarnation{9}, 1, false, true}) })
+	x.say(func(w *writer) {
+		w.hello(hello{version: 1, name: "r", incarnation: Incarnation{9}, boot: 1, keys: true})
+	})
 }
 
+// event passes an event to node a, and records closed sessions and fences.
 func (x *rogueTest) event(e Event) {
 	out := x.r[0].Step(x.now, e)
 	for _, c := range out.Close {
@@ -54,11 +58,13 @@ func (x *rogueTest) event(e Event) {
 	}
 }
 
+// say sends a message from the rogue to node a.
 func (x *rogueTest) say(fn func(w *writer)) { x.event(Received{roguePeer, frames(fn)}) }
 
-// id is that of b's origin.
+// id returns the id of the origin that b writes.
 func (x *rogueTest) id() OriginID { return x.r[1].own[Urgent].ID }
 
+// claims writes a version vector with one entry, which is both applied and durable.
 func (w *writer) claims(ref, number uint64) {
 	w.frame(frameVector)
 	w.uint(1)
@@ -68,6 +74,7 @@ func (w *writer) claims(ref, number uint64) {
 	w.end()
 }
 
+// run writes a frame of records numbered from first.
 func (w *writer) run(ref, first uint64, records ...Record) {
 	w.frame(frameRecords)
 	w.uint(ref)
@@ -78,36 +85,53 @@ func (w *writer) run(ref, first uint64, records ...Record) {
 	w.end()
 }
 
+// names writes a frame that describes an origin. own says that the sender is still writing it.
 func (w *writer) names(ref uint64, id OriginID, node string, sealed uint64, expires uint32, own bool) {
-	w.origin(&origin{Origin: Origin{Index: uint32(ref), ID: id, Node: node, Sealed: sealed, Expires: expires}, own: own, applied: sealed})
+	w.origin(&origin{
+		Origin: Origin{Index: uint32(ref), ID: id, Node: node, Sealed: sealed, Expires: expires}, own: own,
+		applied: sealed,
+	})
 }
 
-// T-ROGUE: whatever a node with a certificate sends, the others take what the rest write, claim what they hold, and no more.
-func TestRogue(t *testing.T) {
-	evil := testRecord(1000, 9)
-	ended := func(x *rogueTest) bool { return errors.Is(x.closed, ErrProtocol) }
-	held := func(x *rogueTest, k uint64) bool {
-		_, ok := x.store[0].records[(&[]Record{testRecord(k, 0)}[0]).Key()]
-		return ok
-	}
-	for _, c := range []struct {
-		name   string
-		config func(*Config)
-		do     func(x *rogueTest)
-		ok     func(x *rogueTest) bool // nil: nothing in particular
-	}{
+// hasKey reports whether node a stores a record with the key of testRecord(key, ...).
+func (x *rogueTest) hasKey(key uint64) bool {
+	r := testRecord(key, 0)
+	_, ok := x.store[0].records[r.Key()]
+	return ok
+}
+
+func endedWithProtocolError(x *rogueTest) bool { return errors.Is(x.closed, ErrProtocol) }
+
+var forgedRecord = testRecord(1000, 9)
+
+// rogueCase is one way in which an authenticated node can misbehave.
+type rogueCase struct {
+	name   string
+	config func(*Config) // changes the configuration of node a; may be nil
+	do     func(x *rogueTest)
+	want   string                  // what ok checks, in words
+	ok     func(x *rogueTest) bool // nil: it is enough that the honest nodes keep working
+}
+
+// A node that lies about the origins and records of others cannot make an honest node store or claim false records.
+func TestRogueCannotSpeakForOthers(t *testing.T) {
+	runRogueCases(t, []rogueCase{
 		{name: "records of another node, unasked", do: func(x *rogueTest) {
-			x.say(func(w *writer) { w.names(5, x.id(), "b", 0, 0, false); w.run(5, 3, evil) })
-		}, ok: func(x *rogueTest) bool { return !held(x, 1000) && x.r[0].Stats().Unasked == 1 }},
+			x.say(func(w *writer) { w.names(5, x.id(), "b", 0, 0, false); w.run(5, 3, forgedRecord) })
+		}, want: "the record dropped and counted", ok: func(x *rogueTest) bool {
+			return !x.hasKey(1000) && x.r[0].Stats().Unasked == 1
+		}},
 		{name: "records of another node, as its own", do: func(x *rogueTest) {
-			x.say(func(w *writer) { w.names(5, x.id(), "r", 0, 0, true); w.run(5, 3, evil) })
-		}, ok: ended},
-		{name: "more of another node than it has given", do: func(x *rogueTest) {
+			x.say(func(w *writer) { w.names(5, x.id(), "r", 0, 0, true); w.run(5, 3, forgedRecord) })
+		}, want: "ErrProtocol", ok: endedWithProtocolError},
+		{name: "more of another node than it has written", do: func(x *rogueTest) {
 			x.say(func(w *writer) { w.names(5, x.id(), "b", 0, 0, true); w.claims(5, 500) })
 			x.exchange(100 * time.Millisecond)
-			x.say(func(w *writer) { w.run(5, 3, evil) })
-		}, ok: func(x *rogueTest) bool { return !held(x, 1000) && x.r[0].Stats().Impostors > 0 }},
-		{name: "a log that begins above what was given", do: func(x *rogueTest) {
+			x.say(func(w *writer) { w.run(5, 3, forgedRecord) })
+		}, want: "the record dropped and the claim refuted", ok: func(x *rogueTest) bool {
+			return !x.hasKey(1000) && x.r[0].Stats().Impostors > 0
+		}},
+		{name: "a log that begins above what was written", do: func(x *rogueTest) {
 			x.say(func(w *writer) {
 				w.names(5, x.id(), "b", 0, 0, false)
 				w.frame(frameBelow)
@@ -116,8 +140,8 @@ func TestRogue(t *testing.T) {
 				w.end()
 			})
 			x.exchange(100 * time.Millisecond)
-		}, ok: func(x *rogueTest) bool { return x.r[0].Stats().Scans == 0 }},
-		{name: "the only log that reaches back, and no answer", do: func(x *rogueTest) {
+		}, want: "no scan", ok: func(x *rogueTest) bool { return x.r[0].Stats().Scans == 0 }},
+		{name: "claims a record, and ignores the pulls for it", do: func(x *rogueTest) {
 			x.step(0, Disconnected{1})
 			x.step(1, Disconnected{1})
 			x.write(1, testRecord(60, 1))
@@ -126,7 +150,9 @@ func TestRogue(t *testing.T) {
 			x.step(0, Connected{Peer: 1, Name: "b"})
 			x.step(1, Connected{Peer: 1, Name: "a"})
 			x.exchange(10 * time.Second)
-		}, ok: func(x *rogueTest) bool { return held(x, 60) && x.r[0].Stats().Scans == 1 }},
+		}, want: "the record fetched by one scan", ok: func(x *rogueTest) bool {
+			return x.hasKey(60) && x.r[0].Stats().Scans == 1
+		}},
 		{name: "a scan that nobody asked for", do: func(x *rogueTest) {
 			x.say(func(w *writer) {
 				w.names(5, x.id(), "b", 0, 0, false)
@@ -149,28 +175,40 @@ func TestRogue(t *testing.T) {
 			x.now.Guarded += 3 * dropAfter * 1000
 			x.now.Mono += 2 * originsEvery
 			x.event(Tick{})
-		}, ok: func(x *rogueTest) bool { return x.r[0].reg.byID[x.id()] != nil && x.r[0].reg.byID[x.id()].Sealed == 0 }},
-		{name: "this node's numbers are used, once", do: func(x *rogueTest) {
+		}, want: "the origin kept and unsealed", ok: func(x *rogueTest) bool {
+			return x.r[0].reg.byID[x.id()] != nil && x.r[0].reg.byID[x.id()].Sealed == 0
+		}},
+		{name: "one report of a clone of this node", do: func(x *rogueTest) {
 			x.say(func(w *writer) { w.names(5, x.r[0].own[Urgent].ID, "a", 0, 0, false); w.claims(5, 500) })
-		}, ok: func(x *rogueTest) bool { return x.fences == 1 }},
-		{name: "another node's origin is two nodes'", do: func(x *rogueTest) {
+		}, want: "one fence", ok: func(x *rogueTest) bool { return x.fences == 1 }},
+		{name: "an origin attributed to the wrong node", do: func(x *rogueTest) {
 			x.say(func(w *writer) { w.names(5, x.id(), "c", 0, 0, true) })
-		}, ok: ended},
+		}, want: "ErrProtocol", ok: endedWithProtocolError},
+	})
+}
+
+// A node that exceeds its quotas or misnumbers its own records is limited, and does not harm the honest nodes.
+func TestRogue(t *testing.T) {
+	runRogueCases(t, []rogueCase{
 		{name: "more origins than one node may have", do: func(x *rogueTest) {
 			for i := range uint64(nodeOrigins + 50) {
 				x.say(func(w *writer) { w.names(1+i, OriginID(1000+2*i), "r", 0, 0, true) })
 			}
-		}, ok: func(x *rogueTest) bool { return len(x.r[0].Origins()) <= nodeOrigins+2 && x.closed == nil }},
-		{name: "more records than one node may have", config: func(c *Config) { c.NodeRecords = 10 }, do: func(x *rogueTest) {
+		}, want: "the extra origins ignored", ok: func(x *rogueTest) bool {
+			return len(x.r[0].Origins()) <= nodeOrigins+2 && x.closed == nil
+		}},
+		{name: "more records than one node may have", config: func(c *Config) {
+			c.NodeRecords = 10
+		}, do: func(x *rogueTest) {
 			x.say(func(w *writer) {
 				w.names(5, 1000, "r", 0, 0, true)
 				for i := range uint64(30) {
 					w.run(5, 1+i, testRecord(1000+i, 1))
 				}
 			})
-		}, ok: func(x *rogueTest) bool {
+		}, want: "10 records merged and then ErrQuota", ok: func(x *rogueTest) bool {
 			v := x.r[0].reg.byID[1000].applied
-			return v == 10 && held(x, 1009) && !held(x, 1010) && errors.Is(x.r[0].Stats().LastRefused, ErrQuota)
+			return v == 10 && x.hasKey(1009) && !x.hasKey(1010) && errors.Is(x.r[0].Stats().LastRefused, ErrQuota)
 		}},
 		{name: "faster than one node may write", config: func(c *Config) { c.NodeRate = 1 }, do: func(x *rogueTest) {
 			x.say(func(w *writer) {
@@ -179,18 +217,30 @@ func TestRogue(t *testing.T) {
 					w.run(5, 1+i, testRecord(1000+i, 1))
 				}
 			})
-		}, ok: func(x *rogueTest) bool { return x.r[0].reg.byID[1000].applied == 1*rateBurst }},
+		}, want: "only the first burst merged", ok: func(x *rogueTest) bool {
+			return x.r[0].reg.byID[1000].applied == 1*rateBurst
+		}},
 		{name: "the same number with other content", do: func(x *rogueTest) {
 			x.say(func(w *writer) { w.names(5, 1000, "r", 0, 0, true); w.run(5, 1, testRecord(1000, 1)) })
 			x.say(func(w *writer) { w.run(5, 1, testRecord(1001, 1)) })
-		}, ok: func(x *rogueTest) bool { return held(x, 1000) && !held(x, 1001) }},
-		{name: "a hole", do: func(x *rogueTest) {
+		}, want: "only the first record stored", ok: func(x *rogueTest) bool {
+			return x.hasKey(1000) && !x.hasKey(1001)
+		}},
+		{name: "a gap in the numbers", do: func(x *rogueTest) {
 			x.say(func(w *writer) { w.names(5, 1000, "r", 0, 0, true); w.run(5, 7, testRecord(1000, 1)) })
-		}, ok: func(x *rogueTest) bool { return x.r[0].reg.byID[1000].applied == 0 }},
+		}, want: "the vector still at 0", ok: func(x *rogueTest) bool { return x.r[0].reg.byID[1000].applied == 0 }},
+	})
+}
+
+// A node that poses as a voter can neither make a replica fresh nor acknowledge its writes.
+func TestRogueCannotPoseAsVoter(t *testing.T) {
+	runRogueCases(t, []rogueCase{
 		{name: "views of the voters", do: func(x *rogueTest) {
 			x.step(0, Disconnected{1})
 			x.step(1, Disconnected{1})
 			x.now.Mono += time.Hour
+
+			// With b gone for an hour, the rogue answers all probes, and says that it is current with both voters.
 			for range 3 {
 				x.event(Tick{})
 				x.say(func(w *writer) {
@@ -214,8 +264,9 @@ func TestRogue(t *testing.T) {
 				})
 				x.now.Mono += time.Second
 			}
+
 			if x.r[0].now.Mono-x.r[0].View("b") < time.Hour {
-				x.t.Error("the view of b is young, and b is not there")
+				x.t.Errorf("View(b) is %v old, want at least an hour", x.r[0].now.Mono-x.r[0].View("b"))
 			}
 			x.step(0, Connected{Peer: 1, Name: "b"})
 			x.step(1, Connected{Peer: 1, Name: "a"})
@@ -231,14 +282,20 @@ func TestRogue(t *testing.T) {
 				w.names(5, x.r[0].own[Urgent].ID, "a", 0, 0, false)
 				w.claims(5, 2)
 			})
-		}, ok: func(x *rogueTest) bool {
+		}, want: "an acknowledgement by b only", ok: func(x *rogueTest) bool {
 			c := x.r[0].Confirmed(x.own[0], 2)
-			return len(c) == 1 && c[0] == "b" // under other voters it counts for nothing
+			return len(c) == 1 && c[0] == "b" // the rogue has another voter configuration
 		}},
-		{name: "a size that is not there", do: func(x *rogueTest) {
+	})
+}
+
+// A malformed message ends the session of its sender, and no other.
+func TestMalformedMessageEndsOnlyItsSession(t *testing.T) {
+	runRogueCases(t, []rogueCase{
+		{name: "a frame longer than its message", do: func(x *rogueTest) {
 			x.event(Received{roguePeer, []byte{byte(frameRecords), 0xff, 0xff, 0xff, 0x7f}})
-		}, ok: ended},
-		{name: "a count that is not there", do: func(x *rogueTest) {
+		}, want: "ErrProtocol", ok: endedWithProtocolError},
+		{name: "a count larger than its frame", do: func(x *rogueTest) {
 			x.say(func(w *writer) {
 				w.frame(frameVoters)
 				w.fixed(1)
@@ -247,7 +304,7 @@ func TestRogue(t *testing.T) {
 				w.uint(1 << 40)
 				w.end()
 			})
-		}, ok: ended},
+		}, want: "ErrProtocol", ok: endedWithProtocolError},
 		{name: "half a record", do: func(x *rogueTest) {
 			x.say(func(w *writer) {
 				w.names(5, 1000, "r", 0, 0, true)
@@ -257,13 +314,22 @@ func TestRogue(t *testing.T) {
 				w.bytes(1, 2, 3)
 				w.end()
 			})
-		}, ok: ended},
+		}, want: "ErrProtocol", ok: endedWithProtocolError},
 		{name: "numbers beyond the last", do: func(x *rogueTest) {
-			x.say(func(w *writer) { w.names(5, 1000, "r", 0, 0, true); w.run(5, MaxNumber, evil, evil) })
-		}, ok: ended},
+			x.say(func(w *writer) {
+				w.names(5, 1000, "r", 0, 0, true)
+				w.run(5, MaxNumber, forgedRecord, forgedRecord)
+			})
+		}, want: "ErrProtocol", ok: endedWithProtocolError},
 		{name: "a message that is too long", do: func(x *rogueTest) {
 			x.event(Received{roguePeer, make([]byte, maxMessage+1)})
-		}, ok: ended},
+		}, want: "ErrProtocol", ok: endedWithProtocolError},
+	})
+}
+
+// The honest nodes keep replicating while a rogue floods one of them with frames, or replays their messages.
+func TestRogueFloodIsContained(t *testing.T) {
+	runRogueCases(t, []rogueCase{
 		{name: "definitions without end", do: func(x *rogueTest) {
 			x.say(func(w *writer) {
 				for i := range uint64(definitionBurst + 10) {
@@ -272,7 +338,7 @@ func TestRogue(t *testing.T) {
 					w.end()
 				}
 			})
-		}, ok: func(x *rogueTest) bool { return errors.Is(x.closed, ErrQuota) }},
+		}, want: "ErrQuota", ok: func(x *rogueTest) bool { return errors.Is(x.closed, ErrQuota) }},
 		{name: "control messages without end", do: func(x *rogueTest) {
 			x.say(func(w *writer) {
 				for range maxControls + 1 {
@@ -281,8 +347,8 @@ func TestRogue(t *testing.T) {
 					w.end()
 				}
 			})
-		}, ok: ended},
-		{name: "questions without end", do: func(x *rogueTest) {
+		}, want: "ErrProtocol", ok: endedWithProtocolError},
+		{name: "probes and pulls without end", do: func(x *rogueTest) {
 			x.say(func(w *writer) {
 				for i := range uint64(20_000) {
 					w.frame(frameProbe)
@@ -294,8 +360,10 @@ func TestRogue(t *testing.T) {
 					w.end()
 				}
 			})
-		}, ok: func(x *rogueTest) bool { return len(x.r[0].Fill(x.now, roguePeer, nil)) < MaxMessage }},
-		{name: "comparisons that end in nothing", do: func(x *rogueTest) {
+		}, want: "a reply within MaxMessage", ok: func(x *rogueTest) bool {
+			return len(x.r[0].Fill(x.now, roguePeer, nil)) < MaxMessage
+		}},
+		{name: "abandoned comparisons", do: func(x *rogueTest) {
 			for i := range uint64(50) {
 				x.say(func(w *writer) {
 					w.frame(frameCompare)
@@ -307,51 +375,61 @@ func TestRogue(t *testing.T) {
 					w.uint(i)
 					w.uint(1)
 					w.flag(true)
-					w.records(evil[:])
+					w.records(forgedRecord[:])
 					w.fixed(uint64(MakeDot(5, 1)))
 					w.end()
 				})
 			}
 		}},
-		{name: "what another session has sent", do: func(x *rogueTest) {
+		{name: "a replay of another session's message", do: func(x *rogueTest) {
 			x.write(1, testRecord(50, 1))
 			b := x.r[1].Fill(x.now, 1, nil)
 			x.event(Received{roguePeer, b})
 			x.step(0, Received{1, b})
 		}},
-	} {
+	})
+}
+
+// runRogueCases runs each case in a new cluster, and then checks that the honest nodes still replicate and acknowledge.
+func runRogueCases(t *testing.T, cases []rogueCase) {
+	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			x := newRogueTest(t, c.config)
 			c.do(x)
 			if c.ok != nil && !c.ok(x) {
-				t.Errorf("ended %v, %+v, %+v", x.closed, x.r[0].Stats(), x.r[0].Origins())
+				t.Errorf("session error %v, Stats() = %+v, Origins() = %+v; want %s",
+					x.closed, x.r[0].Stats(), x.r[0].Origins(), c.want)
 			}
 			if x.fences > 0 {
-				return // all begins anew
+				return // fencing has closed the honest session too
 			}
-			// The others go on.
+
 			x.write(1, testRecord(70, 1))
 			x.write(0, testRecord(71, 1))
 			x.exchange(3 * time.Second)
 			o := x.r[0].reg.byID[x.id()]
-			if x.ended != nil || !held(x, 70) || o.applied != x.next[1]-1 || x.r[0].own[Urgent].applied != x.next[0]-1 {
-				t.Errorf("the honest session: %v, %+v; own %+v", x.ended, o, x.r[0].own[Urgent])
+			if x.ended != nil || !x.hasKey(70) || o.applied != x.next[1]-1 ||
+				x.r[0].own[Urgent].applied != x.next[0]-1 {
+				t.Errorf("honest session: error %v, origins %+v and %+v; want no error and exactly the written records",
+					x.ended, o, x.r[0].own[Urgent])
 			}
 			if c := x.r[0].Confirmed(x.own[0], x.next[0]-1); len(c) != 1 || c[0] != "b" {
-				t.Errorf("confirmed by %v", c)
+				t.Errorf("Confirmed() = %v, want [b]", c)
 			}
 		})
 	}
 }
 
-// Who says again and again that this node's numbers are used is not listened to any more; it makes the node take other ones three times at once.
-func TestFencesAreMetered(t *testing.T) {
+// A peer that keeps reporting a clone of this node can make the node abandon its origins only fenceBurst times in a
+// row.
+func TestFencingIsRateLimited(t *testing.T) {
 	if n := fencesOf(t, ""); n != fenceBurst {
-		t.Errorf("%d times, want %d", n, fenceBurst)
+		t.Errorf("20 reports of a clone caused %d fences, want %d", n, fenceBurst)
 	}
 }
 
-// fencesOf is how often a takes other numbers when it is told twenty times that its own are used.
+// fencesOf returns how often node a abandons its origins when the rogue claims 20 times to hold more of a's records
+// than a has written.
 func fencesOf(t testing.TB, mutant string) int {
 	x := newRogueTest(t, func(c *Config) { c.Mutant = leaveOut(mutant) })
 	for i := range uint64(20) {
@@ -362,6 +440,7 @@ func fencesOf(t testing.TB, mutant string) int {
 			}
 			id = x.r[0].own[Urgent]
 		}
+
 		x.event(Disconnected{roguePeer})
 		x.connect()
 		x.say(func(w *writer) { w.names(5, id.ID, "a", 0, 0, false); w.claims(5, 500) })
@@ -370,16 +449,17 @@ func fencesOf(t testing.TB, mutant string) int {
 	return x.fences
 }
 
-// Each defence is what stops it: see TestMutants.
+// Unrequested records, false views and inflated claims of a rogue have no effect. TestMutants runs the same cases to
+// show that each depends on one safety rule.
 func TestRogueDefences(t *testing.T) {
 	for name, holds := range defences {
 		if !holds(newRogueTest(t, nil)) {
-			t.Error(name)
+			t.Errorf("rule %q: the rogue changed the node's vector or view, want both unchanged", name)
 		}
 	}
 }
 
-// defences are what a rogue tries, by the rule that stops it; each reports whether that was in vain.
+// defences maps a safety rule to the misbehaviour that it stops. Each function reports whether node a was unaffected.
 var defences = map[string]func(x *rogueTest) bool{
 	"unasked": func(x *rogueTest) bool {
 		x.say(func(w *writer) { w.names(5, x.id(), "b", 0, 0, false); w.run(5, 3, testRecord(1000, 9)) })
@@ -417,56 +497,64 @@ var defences = map[string]func(x *rogueTest) bool{
 	},
 }
 
-// A node whose numbers somebody else has used no longer claims what it wrote under them: it is no voter until it has written that under others, or a view that
-// names it would lack what it has confirmed.
+// A node that has detected a clone does not vote until it has reissued its records. Its version vector omits them
+// meanwhile, so a peer that caught up with it would look fresh while lacking acknowledged writes.
 func TestFencedNodeDoesNotVote(t *testing.T) {
 	if fencedVotes(t, "") {
-		t.Error("it votes")
+		t.Error("the fenced node told its peer votes = true, want false")
 	}
 }
 
-// fencedVotes reports whether a votes for b when others have used its numbers; it votes again when it has written what it had.
+// fencedVotes reports whether node a tells b that it votes just after a fence. It also checks that a votes once its
+// records have new dots.
 func fencedVotes(t testing.TB, mutant string) bool {
 	x := newRogueTest(t, func(c *Config) { c.Mutant = leaveOut(mutant) })
 	id := x.r[0].own[Urgent].ID
 	x.say(func(w *writer) { w.names(5, id, "a", 0, 0, false); w.claims(5, 500) })
 	index, err := x.r[0].NewOrigin(MakeOrigin(5000, Urgent))
 	if err != nil || x.fences != 1 {
-		t.Fatal(err, x.fences)
+		t.Fatalf("NewOrigin() = %v after %d fences, want nil after 1", err, x.fences)
 	}
+
 	x.own[0], x.next[0] = index, 1
 	x.step(1, Disconnected{1})
 	x.step(0, Connected{Peer: 1, Name: "b"})
 	x.step(1, Connected{Peer: 1, Name: "a"})
 	x.exchange(50 * time.Millisecond)
 	votes := x.r[1].peers[1].votes
-	x.write(0, testRecord(1, 2), testRecord(2, 2)) // instead of what it had
+
+	x.write(0, testRecord(1, 2), testRecord(2, 2)) // supersede both fenced records
 	x.exchange(3 * time.Second)
 	if !x.r[1].peers[1].votes {
-		t.Error("a does not vote again")
+		t.Error("after rewriting its records, the node told its peer votes = false, want true")
 	}
 	return votes
 }
 
-// One of two peers says that it holds what only a scan brings, and its scans are empty. The other one is asked too, and is the only server of what follows a scan that was divided.
-func TestScanOfWhoHasNothing(t *testing.T) {
+// A rogue that claims records but serves empty scans cannot keep a replica from catching up through an honest peer.
+func TestEmptyScansOfRogueDoNotBlockCatchUp(t *testing.T) {
 	r, err := New(testConfig("a"), newTable(), nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	// The rogue (peer 1) and b (peer 2) both claim 50 records that have left their logs.
 	now := Now{Mono: time.Hour, Wall: 1_800_000_000_000, Guarded: 1_800_000_000_000}
 	const id, holds = OriginID(1000), 50
 	names := map[PeerID]string{1: "r", 2: "b"}
 	for peer := PeerID(1); peer <= 2; peer++ {
 		r.Step(now, Connected{Peer: peer, Name: names[peer]})
 		r.Step(now, Received{peer, frames(func(w *writer) {
-			w.hello(hello{1, 0, names[peer], Incarnation{byte(peer)}, 1, false, true})
+			w.hello(hello{version: 1, name: names[peer], incarnation: Incarnation{byte(peer)}, boot: 1, keys: true})
 			w.names(5, id, "c", 0, 0, false)
 			w.claims(5, holds)
 			w.below(&origin{Origin: Origin{ID: id}, floor: holds})
 		})})
 	}
-	for end := now.Mono + 5*time.Second; now.Mono < end && r.reg.byID[id].applied < holds; now.Mono += 10 * time.Millisecond {
+
+	// Both accept every scan request, but only the vector in b's reply covers the records.
+	for end := now.Mono + 5*time.Second; now.Mono < end &&
+		r.reg.byID[id].applied < holds; now.Mono += 10 * time.Millisecond {
 		r.Step(now, Tick{})
 		for peer := PeerID(1); peer <= 2; peer++ {
 			in := reader{b: r.Fill(now, peer, nil)}
@@ -494,13 +582,15 @@ func TestScanOfWhoHasNothing(t *testing.T) {
 			}
 		}
 	}
+
 	if n := r.reg.byID[id].applied; n != holds {
-		t.Errorf("holds %d of %d after %d scans", n, holds, r.Stats().Scans)
+		t.Errorf("after %d scans the vector is at %d, want %d", r.Stats().Scans, n, holds)
 	}
 }
 
-// Somebody says of an origin whose node is away that it has expired. Who holds its records knows better, and a client that learns of it from him takes them.
-func TestOriginSaidToHaveExpired(t *testing.T) {
+// If a rogue declares the origin of an absent node expired, a node that holds live records of it still passes them on
+// to a new client.
+func TestFalseExpiryDoesNotHideRecords(t *testing.T) {
 	a, err := New(testConfig("a"), newTable(), nil, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -511,18 +601,23 @@ func TestOriginSaidToHaveExpired(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	now := Now{Mono: time.Hour, Wall: 1_800_000_000_000, Guarded: 1_800_000_000_000}
 	record := testRecord(7, 1)
 	hears := func(peer PeerID, name string, fn func(w *writer)) {
 		a.Step(now, Connected{Peer: peer, Name: name})
 		a.Step(now, Received{peer, frames(func(w *writer) {
-			w.hello(hello{1, 0, name, Incarnation{byte(peer)}, 1, false, true})
+			w.hello(hello{version: 1, name: name, incarnation: Incarnation{byte(peer)}, boot: 1, keys: true})
 			fn(w)
 		})})
 	}
+
+	// Node c writes a record and leaves. The rogue says that c's origin expired in 1970.
 	hears(1, "c", func(w *writer) { w.names(5, 1000, "c", 0, 0, true); w.run(5, 1, record) })
 	a.Step(now, Disconnected{1})
 	hears(2, "r", func(w *writer) { w.names(5, 1000, "c", 1, 1, false) })
+
+	// A new client follows node a for a second.
 	a.Step(now, Connected{Peer: 3, Client: true})
 	client.Step(now, Connected{Peer: 3, Name: "a"})
 	for range 100 {
@@ -536,7 +631,8 @@ func TestOriginSaidToHaveExpired(t *testing.T) {
 			a.Step(now, Received{3, b})
 		}
 	}
+
 	if _, ok := held.records[record.Key()]; !ok {
-		t.Errorf("the client has no record; the node says %+v", a.Origins())
+		t.Errorf("the client lacks the record, want it replicated; the node's Origins() = %+v", a.Origins())
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/revokd/revokd/internal/testkit/sweep"
 )
 
-// shelf is the store of a node with a crowd. It counts what scans read, and its records expire.
+// shelf is a store whose scans skip expired records, and count the records that they read.
 type shelf struct {
 	*table
 	sorted []Key
@@ -59,16 +59,18 @@ type crowd struct {
 	sessions  PeerID
 }
 
+// follower is a client of the node.
 type follower struct {
 	*Replica
 	store   *table
 	id      PeerID
-	every   int // it takes a message in each tick whose number is a multiple; 0: it is stalled
-	checked uint64
+	every   int    // the client exchanges messages every this many ticks; 0: it is stalled
+	checked uint64 // its version vector has been verified up to this number
 }
 
 const crowdPiece = 20
 
+// newCrowd returns a node whose records are no longer in its log, so that a new client needs a scan.
 func newCrowd(t *testing.T, records, logBytes int) *crowd {
 	c := &crowd{t: t, store: &shelf{table: newTable()}, id: MakeOrigin(1<<20, Urgent)}
 	c.now = Now{Mono: time.Hour, Wall: 1_800_000_000_000, Guarded: 1_800_000_000_000}
@@ -81,6 +83,7 @@ func newCrowd(t *testing.T, records, logBytes int) *crowd {
 	if c.own, err = c.node.NewOrigin(c.id); err != nil {
 		t.Fatal(err)
 	}
+
 	for key := range uint64(records) {
 		c.write(key+1, time.Hour)
 	}
@@ -89,7 +92,7 @@ func newCrowd(t *testing.T, records, logBytes int) *crowd {
 	return c
 }
 
-// write adds a record, or replaces the one under its key. Every seventh key can be early.
+// write adds or replaces a record. It sets the last byte for every seventh key, which a test can use for Store.Early.
 func (c *crowd) write(key uint64, life time.Duration) {
 	number := uint64(len(c.written) + 1)
 	r := testRecord(key, number)
@@ -104,7 +107,8 @@ func (c *crowd) write(key uint64, life time.Duration) {
 	c.node.Step(c.now, Written{Index: c.own, First: number, Records: []Record{r}})
 }
 
-// join starts n clients. Those with a vector stand for clients with a filter.
+// join starts n clients whose version vectors are at the given number. Above 0, that simulates clients that have
+// started from a Bloom filter.
 func (c *crowd) join(n int, vector uint64) []*follower {
 	for range n {
 		cfg := testConfig(fmt.Sprint("client", c.sessions))
@@ -150,13 +154,14 @@ func (c *crowd) tick() {
 		c.deliver(c.node, f.id, f.Fill(c.now, f.id, nil))
 		c.check(f)
 	}
+
 	for _, sh := range c.shared() {
 		if sh.bytes > c.node.cfg.LogBytes+crowdPiece*entrySize+16 {
-			c.t.Fatalf("a shared scan keeps %d bytes", sh.bytes)
+			c.t.Fatalf("a shared scan caches %d bytes, want at most %d plus one batch", sh.bytes, c.node.cfg.LogBytes)
 		}
 	}
 	if n, free := len(c.shared()), c.node.freeTurns(); n > c.node.cfg.Scans || free < 0 {
-		c.t.Fatalf("%d shared scans, %d free turns", n, free)
+		c.t.Fatalf("%d shared scans and %d free permits, want at most %d and at least 0", n, free, c.node.cfg.Scans)
 	}
 }
 
@@ -171,7 +176,7 @@ func (c *crowd) deliver(to *Replica, id PeerID, message []byte) {
 		return
 	}
 	if out := to.Step(c.now, Received{id, message}); len(out.Close) > 0 {
-		c.t.Fatal(out.Close[0].Err)
+		c.t.Fatalf("Step(Received) closed the session with %v, want it kept open", out.Close[0].Err)
 	}
 }
 
@@ -180,7 +185,7 @@ func (c *crowd) check(f *follower) {
 	for ; f.checked < f.holds(); f.checked++ {
 		r := &c.written[f.checked]
 		if held := f.store.records[r.Key()]; live(r, c.now) && bytes.Compare(held[16:], r[16:]) < 0 {
-			c.t.Fatalf("%s claims %d records, and lacks number %d", f.cfg.Name, f.holds(), f.checked+1)
+			c.t.Fatalf("%s lacks record %d, want all %d that its vector claims", f.cfg.Name, f.checked+1, f.holds())
 		}
 	}
 }
@@ -191,13 +196,13 @@ func (c *crowd) ticks(n int) {
 	}
 }
 
-// finish returns the number of ticks until the clients hold everything.
+// finish runs until the listed clients hold everything, and returns the number of ticks that this took.
 func (c *crowd) finish(list []*follower) (ticks int) {
 	c.t.Helper()
 	for slices.ContainsFunc(list, func(f *follower) bool { return f.holds() < uint64(len(c.written)) }) {
 		c.tick()
 		if ticks > 20_000 {
-			c.t.Fatal("a client never gets everything")
+			c.t.Fatalf("a client still lacks records after %d ticks, want all caught up", ticks)
 		}
 		ticks++
 	}
@@ -221,35 +226,44 @@ func (c *crowd) wantScans(most int) {
 	}
 }
 
+// Values of Config.LogBytes, which also limits the cache of a shared scan.
 const (
 	roomy = 1 << 20
 	tight = 8 << 10 // a quarter of a scan of 1000 records
 )
 
-func TestCrowdSharesAScan(t *testing.T) {
-	alone := newCrowd(t, 1000, roomy)
-	lone := alone.join(1, 0)
-	alone.ticks(20)
-	if alone.store.read == 0 || len(alone.shared()) > 0 {
-		t.Error("a lone client waits, or pieces are kept for it")
+// A single client's scan starts without waiting for other clients, and is not cached.
+func TestSingleClientScanIsNotCached(t *testing.T) {
+	c := newCrowd(t, 1000, roomy)
+	c.join(1, 0)
+	c.ticks(20)
+
+	if c.store.read == 0 || len(c.shared()) > 0 {
+		t.Errorf("the node has read %d records and has %d shared scans, want some and 0", c.store.read, len(c.shared()))
 	}
-	pace := 20 + alone.finish(lone)
+}
+
+// Fifty clients that start together share one scan of the store, and finish as fast as a single client.
+func TestClientsShareScan(t *testing.T) {
+	alone := newCrowd(t, 1000, roomy)
+	pace := alone.finish(alone.join(1, 0))
+
 	for name, room := range map[string]int{"the scan fits into memory": roomy, "it does not": tight} {
 		t.Run(name, func(t *testing.T) {
 			c := newCrowd(t, 1000, room)
 			if ticks := c.finish(c.join(50, 0)); ticks > pace {
-				t.Errorf("%d ticks, and a lone client takes %d", ticks, pace)
+				t.Errorf("50 clients took %d ticks, want at most the %d of a single client", ticks, pace)
 			}
 			c.wantScans(2) // for the first client, which was alone, and for all others
 			if len(c.shared()) > 0 || c.node.serving != 0 {
-				t.Error("the node still keeps a scan")
+				t.Errorf("%d shared and %d served scans remain, want none", len(c.shared()), c.node.serving)
 			}
 		})
 	}
 }
 
-// The pieces that a late client gets lack what was written before it came.
-func TestLateClientsJoin(t *testing.T) {
+// A client can join a shared scan late, and still gets the records that were written after the scan began.
+func TestLateClientsJoinSharedScan(t *testing.T) {
 	c := newCrowd(t, 1000, roomy)
 	c.join(2, 0)
 	for key := range uint64(20) {
@@ -258,42 +272,54 @@ func TestLateClientsJoin(t *testing.T) {
 		c.write(1+key, time.Hour)
 		c.join(1, 0)
 	}
+
 	c.finish(c.followers)
-	c.wantScans(2)
+	c.wantScans(2) // one for the first client, and one shared by the others
 }
 
-func TestBrokenSessionsJoinAgain(t *testing.T) {
+// Clients that reconnect during a shared scan join it again, so the store is not read once more for each.
+func TestReconnectedClientsRejoinSharedScan(t *testing.T) {
 	c := newCrowd(t, 1000, roomy)
 	list := c.join(20, 0)
-	list[1].every = 2 // it keeps the shared scan
+	list[1].every = 2 // a slow client keeps the shared scan alive
 	c.ticks(30)
+
 	for _, f := range list[2:] {
 		c.disconnect(f)
 		c.connect(f)
 	}
+
 	c.finish(list)
-	c.wantScans(2)
+	c.wantScans(2) // one for the first client, and one shared by the others
 }
 
-func TestSlowClientsHoldNobodyUp(t *testing.T) {
+// Slow or stalled clients neither delay the others in a shared scan, nor hold on to its cache or to scan permits.
+func TestSlowClientsDoNotDelaySharedScan(t *testing.T) {
 	for _, room := range []int{roomy, tight} {
-		for _, every := range []int{0, 20} {
+		for _, every := range []int{0, 20} { // stalled, or 20 times slower
 			c := newCrowd(t, 1000, room)
 			list := c.join(40, 0)
 			c.ticks(6)
 			for _, f := range list[:10] {
 				f.every = every
 			}
+
 			if ticks := c.finish(list[10:]); ticks > 1000/crowdPiece {
-				t.Errorf("room %d, every %d: the others took %d ticks", room, every, ticks)
+				t.Errorf("cache %d, interval %d: the fast clients took %d ticks, want at most %d",
+					room, every, ticks, 1000/crowdPiece)
 			}
 			c.wantScans(2)
-			for range 4 { // those that waited for a turn get it, and let it pass
+
+			// The ten slow clients get the permits in turn, and each times out.
+			for range 4 {
 				c.pass(sharedStall)
 			}
 			if len(c.shared()) > 0 || c.node.freeTurns() != c.node.cfg.Scans {
-				t.Errorf("room %d, every %d: stalled clients keep memory or turns", room, every)
+				t.Errorf("cache %d, interval %d: %d shared scans and %d free permits, want 0 and %d",
+					room, every, len(c.shared()), c.node.freeTurns(), c.node.cfg.Scans)
 			}
+
+			// They can still finish.
 			for _, f := range list[:10] {
 				f.every = 1
 			}
@@ -302,32 +328,37 @@ func TestSlowClientsHoldNobodyUp(t *testing.T) {
 	}
 }
 
-func TestFastClientLeavesTheCrowd(t *testing.T) {
+// A client that runs too far ahead of the others for the cache continues with its own scan, at full speed.
+func TestFastClientLeavesSharedScan(t *testing.T) {
 	c := newCrowd(t, 1000, tight)
 	list := c.join(20, 0)
 	c.ticks(6)
 	for _, f := range list[:19] {
 		f.every = 5
 	}
+
 	if ticks := c.finish(list[19:]); ticks > 1000/crowdPiece {
-		t.Errorf("it took %d ticks", ticks)
+		t.Errorf("the fast client took %d ticks, want at most %d", ticks, 1000/crowdPiece)
 	}
 	c.finish(list)
-	c.wantScans(3)
+	c.wantScans(3) // the first client's, the shared one, and the fast client's
 }
 
-// A client with a filter, or one that was away, gets only what it lacks.
+// A client whose version vector already covers some records joins no shared scan, and gets only those that it lacks.
 func TestClientWithRecordsSharesNothing(t *testing.T) {
 	c := newCrowd(t, 1000, roomy)
 	c.join(5, 0)
 	f := c.join(1, 900)[0]
 	c.finish(c.followers)
+
 	if n := len(f.store.records); n != 100 {
-		t.Errorf("it got %d records, and lacked 100", n)
+		t.Errorf("the client got %d records, want the 100 that it lacked", n)
 	}
 }
 
-func TestSharedScanCloses(t *testing.T) {
+// A new client starts a new shared scan if the running one is too old, predates a change of keys, or can no longer be
+// completed from the log.
+func TestOutdatedSharedScanTakesNoNewClients(t *testing.T) {
 	for name, change := range map[string]func(*crowd){
 		"it is old":        func(c *crowd) { c.node.peers[2].scan.shared.began -= sharedOpen },
 		"the keys changed": func(c *crowd) { c.node.Step(c.now, SetKeys{Keys: []byte("other")}) },
@@ -340,34 +371,38 @@ func TestSharedScanCloses(t *testing.T) {
 		c.join(2, 0)
 		c.ticks(10)
 		old := c.shared()[0]
+
 		change(c)
 		f := c.join(1, 0)[0]
 		c.ticks(10)
 		if sh := c.node.peers[f.id].scan.shared; sh == nil || sh == old {
-			t.Errorf("%s: the next client has no new shared scan", name)
+			t.Errorf("%s: the next client has shared scan %p, want a new one instead of %p", name, sh, old)
 		}
 		c.finish(c.followers)
 	}
 }
 
-// A kept piece names origins by index. It must not be sent once another origin can have that index.
-func TestSharedScanAndForgottenOrigin(t *testing.T) {
+// A cached batch is not sent after one of its origins has been forgotten, because another origin may reuse the index.
+func TestSharedScanOmitsForgottenOrigin(t *testing.T) {
 	c := newCrowd(t, 1000, roomy)
 	gone := c.node.reg.add(Origin{ID: MakeOrigin(2<<20, Urgent), Node: "gone"})
 	first := c.store.sorted[0]
 	c.store.dots[first] = MakeDot(gone.Index, 7)
 	c.join(2, 0)
 	c.ticks(10)
+
 	c.node.drop(gone)
 	f := c.join(1, 0)
 	c.finish(f)
+
 	if d := f[0].store.dots[first]; d != 0 || f[0].reg.byID[gone.ID] != nil {
-		t.Errorf("the client has the forgotten origin, and the dot %x", d)
+		t.Errorf("the client has dot %x and origin %v, want 0 and nil", d, f[0].reg.byID[gone.ID])
 	}
 }
 
-// Clients come, stall, lose their sessions and go, while records are written, replaced and expire.
-func TestSeededCrowds(t *testing.T) {
+// Clients join, stall, reconnect and leave at random, while records are written, replaced and expire. No client ever
+// claims a record that it lacks (tick checks that), and all catch up in the end.
+func TestSharedScansUnderRandomChurn(t *testing.T) {
 	var read, sent int
 	for seed := range sweep.Size[uint64](t, 6, 24) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -377,6 +412,7 @@ func TestSeededCrowds(t *testing.T) {
 				c.store.early = func(r *Record) bool { return r[39] == 1 }
 			}
 			c.join(4, 0)
+
 			for range 400 {
 				i := rng.IntN(len(c.followers))
 				switch f, n := c.followers[i], rng.IntN(100); {
@@ -401,24 +437,27 @@ func TestSeededCrowds(t *testing.T) {
 				}
 				c.tick()
 			}
+
+			// Let all clients finish.
 			for _, f := range c.followers {
 				f.every = 1
 			}
 			c.finish(c.followers)
 			c.ticks(200)
 			if c.node.serving != 0 {
-				t.Errorf("%d scans are left", c.node.serving)
+				t.Errorf("the node still serves %d scans, want 0", c.node.serving)
 			}
 			read, sent = read+c.store.read, sent+int(c.node.Stats().ScanSent)
 		})
 	}
+
 	if read > sent {
-		t.Errorf("%d records were read and %d sent: the seeds hardly share", read, sent)
+		t.Errorf("scans read %d records to send %d, want no more read than sent", read, sent)
 	}
 }
 
-// A client that loses its session continues its scan in the next one, alone and in a crowd. Under overload it might
-// otherwise never finish.
+// A client that loses its session resumes its scan in the next one, whether or not the scan is shared. Under overload
+// it might otherwise never finish.
 func TestBrokenSessionResumesScan(t *testing.T) {
 	for _, clients := range []int{1, 20} {
 		for _, room := range []int{roomy, tight} {
@@ -436,7 +475,8 @@ func TestBrokenSessionResumesScan(t *testing.T) {
 			c.finish(list)
 			for _, f := range list {
 				if got := f.Stats().Scanned; got > 1000+2*crowdPiece {
-					t.Errorf("%d clients, room %d: one has got %d of 1000 records", clients, room, got)
+					t.Errorf("%d clients, cache %d: Stats().Scanned = %d, want at most %d",
+						clients, room, got, 1000+2*crowdPiece)
 				}
 			}
 		}

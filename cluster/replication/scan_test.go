@@ -9,11 +9,12 @@ import (
 	"time"
 )
 
-// What must not come behind the others comes before all of them in a scan, and a scan that breaks off in the middle of it goes on without a gap.
-func TestEarlyRecordsOfAScan(t *testing.T) {
+// A scan delivers the records that Store.Early selects before all others, and loses none, wherever it is interrupted.
+func TestScanSendsEarlyRecordsFirst(t *testing.T) {
 	const records, early = 600, 200
 	isEarly := func(r *Record) bool { return r[39] == 1 }
 	for broken := 0; broken < records+early; broken += 49 {
+		// While disconnected, a writes more than its log holds. Every third record is early.
 		p := newPair(t, func(_ int, c *Config) { c.LogBytes, c.ScanPiece = 400, 50 })
 		p.step(0, Disconnected{1})
 		p.step(1, Disconnected{1})
@@ -25,6 +26,8 @@ func TestEarlyRecordsOfAScan(t *testing.T) {
 			p.write(0, r)
 		}
 		p.store[0].early = isEarly
+
+		// The store of b checks the order, and interrupts the scan by refusing one merge.
 		merges := 0
 		p.store[1].refuse = func(r *Record) error {
 			merges++
@@ -32,10 +35,12 @@ func TestEarlyRecordsOfAScan(t *testing.T) {
 				return errors.New("no room")
 			}
 			if n := len(p.store[1].records); !isEarly(r) && n < early {
-				t.Fatalf("broken at %d: others came behind %d that are early", broken, n)
+				t.Fatalf("interrupted at %d: an ordinary record came after %d early ones, want all %d first",
+					broken, n, early)
 			}
 			return nil
 		}
+
 		p.step(0, Connected{Peer: 2, Name: "b"})
 		p.step(1, Connected{Peer: 2, Name: "a"})
 		for range 1500 {
@@ -47,16 +52,21 @@ func TestEarlyRecordsOfAScan(t *testing.T) {
 				}
 			}
 		}
-		if n := len(p.store[1].records); n != records || p.r[1].reg.byID[MakeOrigin(1<<20, Urgent)].applied != records || merges < records+early {
-			t.Fatalf("broken at %d: %d records in %d merges, %+v", broken, n, merges, p.r[1].Stats())
+
+		n, applied := len(p.store[1].records), p.r[1].reg.byID[MakeOrigin(1<<20, Urgent)].applied
+		if n != records || applied != records || merges < records+early {
+			t.Fatalf("interrupted at %d: %d records, vector at %d, %d merges; want %d, %d, at least %d",
+				broken, n, applied, merges, records, records, records+early)
 		}
 	}
 }
 
-// A part of the key space is served from its own beginning after what goes first has been sent.
-func TestEarlyRecordsOfAPart(t *testing.T) {
+// A scan of a key range sends the early records of that range, then all records of the range, and none outside it.
+func TestRangeScanSendsEarlyRecordsThenAll(t *testing.T) {
 	p := newPair(t, func(_ int, c *Config) { c.ScanPiece = 10 })
 	p.store[0].early = func(r *Record) bool { return r[39] == 1 }
+
+	// Every second record is early. The range is the middle half of the key space.
 	from, to := Key{Hi: 1 << 62}, Key{Hi: 3 << 62}
 	want := map[sentRecord]bool{}
 	for key := range uint64(200) {
@@ -70,6 +80,8 @@ func TestEarlyRecordsOfAPart(t *testing.T) {
 			}
 		}
 	}
+
+	// Request the range as an empty peer.
 	p.r[0].peers[1].applied = nil
 	p.step(0, Received{1, frames(func(w *writer) {
 		w.frame(frameScan)
@@ -78,11 +90,13 @@ func TestEarlyRecordsOfAPart(t *testing.T) {
 		w.key(to)
 		w.end()
 	})})
+
+	// Collect the records of the reply.
 	got := map[sentRecord]bool{}
 	for ended := false; !ended; {
 		b := p.r[0].Fill(p.now, 1, nil)
 		if len(b) == 0 {
-			t.Fatal("it never ends")
+			t.Fatal("Fill returned nothing, want more frames up to frameScanEnd")
 		}
 		in := reader{b: b}
 		for {
@@ -100,8 +114,9 @@ func TestEarlyRecordsOfAPart(t *testing.T) {
 			}
 		}
 	}
+
 	if !maps.Equal(got, want) {
-		t.Errorf("%d records came, %d should", len(got), len(want))
+		t.Errorf("the scan sent %v, want %v", got, want)
 	}
 }
 
@@ -111,18 +126,23 @@ type sentRecord struct {
 	key   Key
 }
 
-// As many origins as there can be, with names as long as they can be, fit into messages, whatever is asked for at once; and no answer to a probe counts before all of the vector
-// that it names has come.
-func TestFullVector(t *testing.T) {
+// The largest possible version vector is split over messages within the size limit, and the receiver does not count as
+// fresh before all of it has arrived.
+func TestLargestVectorSpansMessages(t *testing.T) {
 	const origins = MaxOrigins - 2
 	p := newPair(t, nil)
 	p.step(0, Disconnected{1})
 	p.step(1, Disconnected{1})
+
+	// Restart a, the only voter, with nearly MaxOrigins origins whose fields are as long as possible.
 	var list []Origin
 	var vector []VectorEntry
 	for i := range uint32(origins) {
 		name := fmt.Sprintf("%0*d", maxName, i)
-		list = append(list, Origin{Index: i + 1, ID: MakeOrigin(1<<40+uint64(i)<<8, Bulk), Node: name, Sealed: MaxNumber, Expires: math.MaxUint32})
+		list = append(list, Origin{
+			Index: i + 1, ID: MakeOrigin(1<<40+uint64(i)<<8, Bulk), Node: name,
+			Sealed: MaxNumber, Expires: math.MaxUint32,
+		})
 		vector = append(vector, VectorEntry{i + 1, MaxNumber})
 	}
 	full, err := New(testConfig("a"), p.store[0], list, vector)
@@ -134,6 +154,8 @@ func TestFullVector(t *testing.T) {
 	p.step(0, voters)
 	voters.Self = false
 	p.step(1, voters)
+
+	// Reconnect, and check each message.
 	p.step(0, Connected{Peer: 2, Name: "b"})
 	p.step(1, Connected{Peer: 2, Name: "a"})
 	largest, messages := 0, 0
@@ -143,31 +165,34 @@ func TestFullVector(t *testing.T) {
 			b := p.r[side].Fill(p.now, 2, nil)
 			largest = max(largest, len(b))
 			if len(b) > MaxMessage {
-				t.Fatalf("a message of %d bytes", len(b))
+				t.Fatalf("Fill returned %d bytes, want at most %d", len(b), MaxMessage)
 			}
 			if len(b) > 0 {
 				messages++
 				p.step(1-side, Received{2, b})
 			}
 			if p.ended != nil {
-				t.Fatal(p.ended)
+				t.Fatalf("the session ended with %v, want it kept open", p.ended)
 			}
 		}
 		peer := p.r[1].order[0]
 		if p.r[1].View("a") != never && len(peer.applied) <= origins {
-			t.Fatalf("a view of %d origins of %d", len(peer.applied), origins)
+			t.Fatalf("View(a) is set after %d vector entries, want all %d first", len(peer.applied), origins)
 		}
 		p.now.Mono += time.Millisecond
 	}
+
 	peer := p.r[1].order[0]
 	for i := range origins {
 		if o := p.r[1].reg.byID[list[i].ID]; o == nil || at(peer.applied, o.Index) != MaxNumber {
-			t.Fatalf("origin %d is not known", i)
+			t.Fatalf("b lacks a's vector entry for origin %d, want it at MaxNumber", i)
 		}
 	}
-	// Nothing of it can be had from a log, and the scan has no records: its end brings the vector.
+
+	// The log and the store of a are empty, so b adopts the vector at the end of an empty scan.
 	if n := len(p.r[1].Vector()); n != origins || !p.r[1].Leveled() || p.r[1].View("a") == never {
-		t.Errorf("%d origins of %d are held, leveled %v; %+v", n, origins, p.r[1].Leveled(), p.r[1].Stats())
+		t.Errorf("len(Vector()) = %d, Leveled() = %v, View(a) = %v; want %d, true, a time",
+			n, p.r[1].Leveled(), p.r[1].View("a"), origins)
 	}
 	t.Logf("%d messages, the largest of %d bytes", messages, largest)
 }

@@ -29,9 +29,9 @@ type traceNode struct {
 	replica *Replica // nil while the node is stopped
 	runs    uint64
 	tickAt  time.Duration
-	last    Dot    // of this run's last write
-	dirty   uint64 // the last journal write, until its fsync
-	syncing bool   // an fsync has begun and does not end yet
+	last    Dot    // dot of this run's last write
+	dirty   uint64 // token of the last journal write that awaits an fsync; 0: none
+	syncing bool   // an fsync is in progress
 
 	// The disk.
 	store   *table
@@ -46,7 +46,7 @@ type traceLink struct {
 	lossy    bool
 }
 
-// originID puts the node and its run into the id, where originName finds them.
+// originID encodes the node's name and run number in an origin id, so that originName can print them.
 func (n *traceNode) originID() OriginID { return MakeOrigin(uint64(n.name[0])<<16|n.runs<<8, Urgent) }
 
 func originName(id OriginID) string { return fmt.Sprintf("%c%d", byte(id>>16), byte(id>>8)) }
@@ -74,6 +74,7 @@ func (c *traceCluster) start(n *traceNode) {
 	if c.antiEntropy {
 		cfg.AuditEvery = time.Minute
 	}
+
 	r, err := New(cfg, n.store, n.origins, n.vector)
 	c.must(err)
 	for _, o := range n.origins {
@@ -82,6 +83,7 @@ func (c *traceCluster) start(n *traceNode) {
 	index, err := r.NewOrigin(n.originID())
 	c.must(err)
 	n.replica, n.last, n.dirty = r, MakeDot(index, 0), 0
+
 	c.step(n, SetVoters{Voters: Voters{Number: 1, Hash: 1, Names: c.voters}, Self: true})
 	c.step(n, SetMembers{len(c.voters)})
 	for _, peer := range c.nodes {
@@ -108,9 +110,11 @@ func (c *traceCluster) write(n *traceNode, r Record) {
 	n.last++
 	_, err := n.store.Merge(&r, n.last, c.now, true)
 	c.must(err)
+
 	n.syncing = true // the messages leave while the disk works
 	c.step(n, Written{Index: n.last.Index(), First: n.last.Number(), Records: []Record{r}, Wait: WaitMajority})
 	c.deliver()
+
 	n.syncing = false
 	c.step(n, Await{n.last, WaitSelf})
 	c.deliver()
@@ -181,6 +185,7 @@ func (c *traceCluster) send(l *traceLink, message []byte) {
 			frames = append(frames, s)
 		}
 	}
+
 	fate := ""
 	if l.lossy {
 		fate = "  LOST"

@@ -32,7 +32,7 @@ var update = flag.Bool("update", false, "rewrite the output in testdata/traces")
 func TestTraces(t *testing.T) {
 	files, err := filepath.Glob("testdata/traces/*.txt")
 	if len(files) == 0 {
-		t.Fatal("no traces:", err)
+		t.Fatalf("Glob() = %v, %v; want some trace files", files, err)
 	}
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
@@ -41,6 +41,8 @@ func TestTraces(t *testing.T) {
 				t.Fatal(err)
 			}
 			want := strings.ReplaceAll(string(b), "\r\n", "\n")
+
+			// Run the commands, and regenerate the indented output below them.
 			c := &traceCluster{t: t, now: Now{Mono: time.Hour, Wall: 1_800_000_000_000, Guarded: 1_800_000_000_000}}
 			for line := range strings.Lines(want) {
 				if line[0] == ' ' {
@@ -51,15 +53,18 @@ func TestTraces(t *testing.T) {
 					c.do(words[0], words[1:])
 				}
 			}
+
 			if *update {
 				c.must(os.WriteFile(file, c.out.Bytes(), 0o644))
 			} else if d := diff.Diff("want", []byte(want), "got", c.out.Bytes()); d != nil {
-				t.Errorf("%s\nIf the change is intended, run with -update and check the comments.", d)
+				t.Errorf("the trace differs (-want +got):\n%s\nIf intended, run with -update and check the comments.",
+					d)
 			}
 		})
 	}
 }
 
+// do executes one command of a trace.
 func (c *traceCluster) do(command string, args []string) {
 	switch command {
 	case "cluster":

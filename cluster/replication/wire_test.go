@@ -6,10 +6,11 @@ import (
 	"testing"
 )
 
-// What a scan sends arrives as it was, whatever is the same as in the record before; a piece of it is an error.
+// Scanned records survive their delta compression unchanged, and a truncated frame is not mistaken for the whole.
 func TestScannedRoundTrip(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {
+		// Each record shares a random half of its 8-byte words with the previous one.
 		var entries []byte
 		var last Record
 		for range rng.IntN(20) {
@@ -23,21 +24,23 @@ func TestScannedRoundTrip(t *testing.T) {
 			d := MakeDot(rng.Uint32()>>(8+rng.IntN(24)), rng.Uint64()>>(24+rng.IntN(40)))
 			entries = putDot(append(entries, last[:]...), d)
 		}
+
 		var w writer
 		w.scanned(frameScanned, 7, entries)
 		in := reader{b: w.b}
 		kind, f, ok := in.next()
 		if !ok || kind != frameScanned || f.uint() != 7 {
-			t.Fatal("no frame")
+			t.Fatalf("next() = type %d, %v; want a frameScanned with scan id 7", kind, ok)
 		}
 		content := f.b
 		if got := f.scanned(nil); f.err != nil || !bytes.Equal(got, entries) {
-			t.Fatalf("%x became %x, %v", entries, got, f.err)
+			t.Fatalf("decoding gave %x, %v; want %x", got, f.err, entries)
 		}
+
 		if n := len(content); n > 0 {
 			cut := reader{b: content[:n-1]}
 			if got := cut.scanned(nil); cut.err == nil && bytes.Equal(got, entries) {
-				t.Fatal("a byte is missing and nothing is")
+				t.Fatal("decoding without the last byte gave all records, want an error or other records")
 			}
 		}
 	}

@@ -9,28 +9,30 @@ import (
 	"testing"
 )
 
-// byRogue are mutants that show only where there is one.
+// byRogue lists the mutants that only a run with a rogue can detect.
 var byRogue = map[string]bool{"no-meter": true, "no-bounds": true}
 
-// Every rule that is left out is noticed, by each scenario that names it, or by chance. internal/testkit/mutants reads what this logs.
+// Each planted bug is caught by every scenario that names it or, if none does, by a random run. test/mutants parses the
+// log.
 func TestMutants(t *testing.T) {
 	byScript := make(map[string][]string)
 	list := scripts(t)
 	for _, name := range slices.Sorted(maps.Keys(list)) {
 		for _, m := range list[name].Mutants {
 			if Mutants[m] == "" {
-				t.Errorf("scenario %s: nobody knows %q", name, m)
+				t.Errorf("scenario %s names the mutant %q, want a key of Mutants", name, m)
 			}
 			byScript[m] = append(byScript[m], name)
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(Mutants)) {
 		t.Run(name, func(t *testing.T) {
 			by := ""
 			for _, script := range byScript[name] {
 				r, err := list[script].Run(name)
 				if err != nil || len(r.Failures) == 0 {
-					t.Fatalf("not caught by scenario %s: %v", script, err)
+					t.Fatalf("scenario %s: Run() = %q, %v; want a failure and no error", script, r.Failures, err)
 				}
 				t.Log(script, r.Failures[0])
 				by = "scenario " + byScript[name][0]
@@ -43,7 +45,7 @@ func TestMutants(t *testing.T) {
 	}
 }
 
-// bySeed looks for the first cluster that shows a mutant by chance.
+// bySeed returns the first seed whose random run catches the mutant.
 func bySeed(t *testing.T, mutant string) string {
 	const most = 40
 	for seed := uint64(1); seed <= most; seed++ {
@@ -52,6 +54,6 @@ func bySeed(t *testing.T, mutant string) string {
 			return fmt.Sprint("seed ", seed)
 		}
 	}
-	t.Fatalf("not caught by %d seeds", most)
+	t.Fatalf("Run passed for %d seeds, want a failure", most)
 	return ""
 }

@@ -10,8 +10,9 @@ import (
 func scripts(t *testing.T) map[string]Script {
 	files, err := filepath.Glob("testdata/scenarios/*.txt")
 	if err != nil || len(files) == 0 {
-		t.Fatal(err, files)
+		t.Fatalf("Glob() = %v, %v; want some scenario files", files, err)
 	}
+
 	list := make(map[string]Script)
 	for _, name := range files {
 		b, err := os.ReadFile(name)
@@ -23,7 +24,7 @@ func scripts(t *testing.T) map[string]Script {
 	return list
 }
 
-// Every history holds. That each breaks a promise when its rule is left out is TestMutants, built with the tag faults.
+// Each script in testdata/scenarios runs without violating a guarantee. TestMutants runs them with planted bugs.
 func TestScenarios(t *testing.T) {
 	t.Parallel()
 	for name, s := range scripts(t) {
@@ -31,7 +32,7 @@ func TestScenarios(t *testing.T) {
 			t.Parallel()
 			r, err := s.Run("")
 			if err != nil || len(r.Failures) > 0 {
-				t.Fatal(err, r.Failures)
+				t.Fatalf("Run() = %q, %v; want no failures", r.Failures, err)
 			}
 		})
 	}

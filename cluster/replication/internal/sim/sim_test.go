@@ -21,7 +21,7 @@ func seedCount(t *testing.T) uint64 {
 	return cmp.Or(*seeds, sweep.Size[uint64](t, sampleSeeds, fullSeeds))
 }
 
-// Clusters of 3 to 9 nodes, and single nodes, with everything that can happen to them: package comment.
+// Clusters of up to 9 nodes keep all guarantees under random writes and faults.
 func TestSeeds(t *testing.T) {
 	t.Parallel()
 	n := seedCount(t)
@@ -30,21 +30,48 @@ func TestSeeds(t *testing.T) {
 		r := Run(Seeded(seed, Options{Clients: -1}))
 		total.Add(&r)
 		if len(r.Failures) > 0 {
-			t.Fatalf("seed %d: %q\nagain with: go run ./cluster/replication/internal/simrun -seed %d", seed, r.Failures, seed)
+			t.Fatalf("Run(seed %d) failed with %q, want no failures\n"+
+				"again with: go run ./cluster/replication/internal/simrun -seed %d", seed, r.Failures, seed)
 		}
 	}
 	t.Log(total)
-	// What did not happen was not tested.
-	if total.Crashes < int(n) || total.Wipes == 0 || total.Rolls < int(n)/2 || total.Refusals < int(n) || total.Scans < n || total.Reissued < n || total.Checked < 100*n || total.Quorum < 10*int(n) || total.Repaired > 0 ||
-		total.Cuts < int(n) || total.Pauses < int(n)/2 || total.Steps < int(n)/5 || total.Pulls < n ||
-		total.Unsynced < int(n) || total.InPull < int(n)/5 || total.InScan == 0 || total.Hangs == 0 ||
-		total.Refused == 0 || total.Upgraded == 0 || total.Retries < int(n) ||
-		total.Gossiped < n || total.Forged < int(n) {
-		t.Errorf("too little has happened: %v", total)
+	if total.Repaired > 0 {
+		t.Errorf("Repaired = %d, want 0, because no fault of these runs needs anti-entropy", total.Repaired)
+	}
+
+	// The runs prove something only if each kind of fault and of recovery has occurred.
+	wantAtLeast(t, "Crashes", total.Crashes, n)
+	wantAtLeast(t, "Wipes", total.Wipes, 1)
+	wantAtLeast(t, "Rolls", total.Rolls, n/2)
+	wantAtLeast(t, "Refusals", total.Refusals, n)
+	wantAtLeast(t, "Scans", total.Scans, n)
+	wantAtLeast(t, "Reissued", total.Reissued, n)
+	wantAtLeast(t, "Checked", total.Checked, 100*n)
+	wantAtLeast(t, "Quorum", total.Quorum, 10*n)
+	wantAtLeast(t, "Cuts", total.Cuts, n)
+	wantAtLeast(t, "Pauses", total.Pauses, n/2)
+	wantAtLeast(t, "Steps", total.Steps, n/5)
+	wantAtLeast(t, "Pulls", total.Pulls, n)
+	wantAtLeast(t, "Unsynced", total.Unsynced, n)
+	wantAtLeast(t, "InPull", total.InPull, n/5)
+	wantAtLeast(t, "InScan", total.InScan, 1)
+	wantAtLeast(t, "Hangs", total.Hangs, 1)
+	wantAtLeast(t, "Refused", total.Refused, 1)
+	wantAtLeast(t, "Upgraded", total.Upgraded, 1)
+	wantAtLeast(t, "Retries", total.Retries, n)
+	wantAtLeast(t, "Gossiped", total.Gossiped, n)
+	wantAtLeast(t, "Forged", total.Forged, n)
+}
+
+func wantAtLeast[T int | uint64](t *testing.T, counter string, got T, want uint64) {
+	t.Helper()
+	if uint64(got) < want {
+		t.Errorf("Result.%s = %d over all seeds, want at least %d", counter, got, want)
 	}
 }
 
-// With a host that is trusted and sends what it likes, nobody keeps more than he must, nothing out of bounds is taken, and in the end everybody has what was acknowledged.
+// With an authenticated node that sends forged messages, the honest nodes enforce its quota, refuse implausible
+// records, and end up with every acknowledged write.
 func TestRogueSeeds(t *testing.T) {
 	t.Parallel()
 	n := seedCount(t) / 2
@@ -53,52 +80,59 @@ func TestRogueSeeds(t *testing.T) {
 		r := Run(Seeded(seed, Options{Clients: -1, Rogue: true}))
 		total.Add(&r)
 		if len(r.Failures) > 0 {
-			t.Fatalf("seed %d: %q\nagain with: go run ./cluster/replication/internal/simrun -rogue -seed %d", seed, r.Failures, seed)
+			t.Fatalf("Run(seed %d) failed with %q, want no failures\n"+
+				"again with: go run ./cluster/replication/internal/simrun -rogue -seed %d", seed, r.Failures, seed)
 		}
 	}
 	t.Log(total)
-	if total.Crashes < int(n) || total.Cuts < int(n) || total.Scans < n || total.Pulls < n || total.Quorum < 10*int(n) {
-		t.Errorf("too little has happened: %v", total)
-	}
+
+	// The runs prove something only if faults, recoveries and writes have occurred.
+	wantAtLeast(t, "Crashes", total.Crashes, n)
+	wantAtLeast(t, "Cuts", total.Cuts, n)
+	wantAtLeast(t, "Scans", total.Scans, n)
+	wantAtLeast(t, "Pulls", total.Pulls, n)
+	wantAtLeast(t, "Quorum", total.Quorum, 10*n)
 }
 
-// The same seed is the same run, to the bit.
+// The simulation is deterministic: the same seed gives the same trace, and another seed gives another.
 func TestSameSeedSameTrace(t *testing.T) {
 	t.Parallel()
 	for seed := range sweep.Size[uint64](t, 1, 4) {
-		a, b := Run(Seeded(seed, Options{Clients: 2, For: 600 * time.Millisecond})), Run(Seeded(seed, Options{Clients: 2, For: 600 * time.Millisecond}))
+		a, b := Run(Seeded(seed, Options{Clients: 2, For: 600 * time.Millisecond})),
+			Run(Seeded(seed, Options{Clients: 2, For: 600 * time.Millisecond}))
 		if a.Trace != b.Trace || a.Events != b.Events || a.Bytes != b.Bytes {
-			t.Fatalf("seed %d: %v\n%v", seed, a, b)
+			t.Fatalf("the second Run(seed %d) = %v, want %v", seed, b, a)
 		}
 		if other := Run(Seeded(seed+100, Options{Clients: 2, For: 600 * time.Millisecond})); other.Trace == a.Trace {
-			t.Fatal("another seed has the same trace")
+			t.Fatalf("Run(seed %d) has the trace %x of seed %d, want another", seed+100, other.Trace, seed)
 		}
 	}
 }
 
-// A small cluster is held against the same: it has no voters, so nothing is acknowledged.
+// RunSpread also delivers every record in small clusters. It runs without voters, so no write is acknowledged.
 func TestSpreadOfFew(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{3, 5, 6, 8} {
 		if s := RunSpread(1, nodes, 100); len(s.Failures) > 0 || s.Quorum > 0 {
-			t.Errorf("%d nodes: %d acknowledged, %v", nodes, s.Quorum, s.Failures)
+			t.Errorf("RunSpread(%d nodes) has Quorum = %d, Failures = %q; want 0, none", nodes, s.Quorum, s.Failures)
 		}
 	}
 }
 
-// A large cluster, with the sessions that it has, and one link in ten dead.
+// In a large cluster with one link in ten dead, every record reaches every node, in 99 % of the cases within 20 ms.
 func TestSpread(t *testing.T) {
 	t.Parallel()
 	large := sweep.Size(t, sampleNodes, fullNodes)
 	a := RunSpread(1, large, 500)
 	t.Logf("p50 %v, p99 %v, most %v; %d of %d links dead; %v", a.P50, a.P99, a.Max, a.Dead, a.Links, a.Result)
 	if len(a.Failures) > 0 || a.Dead == 0 {
-		t.Fatal(a.Failures)
+		t.Fatalf("RunSpread has Failures = %q and %d dead links, want none and some", a.Failures, a.Dead)
 	}
 	if a.P99 > 20*time.Millisecond { // of virtual time
-		t.Errorf("p99 is %v, at most 20 ms", a.P99)
+		t.Errorf("RunSpread has P99 = %v, want at most 20ms", a.P99)
 	}
+
 	if b := RunSpread(1, large, 500); b.Trace != a.Trace {
-		t.Error("the same seed has another trace")
+		t.Errorf("the second RunSpread has Trace = %x, want %x", b.Trace, a.Trace)
 	}
 }

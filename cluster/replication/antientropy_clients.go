@@ -9,45 +9,45 @@ import (
 // Clients run anti-entropy against their node too. A node may have thousands of clients, so it builds one Merkle tree
 // for all of them, in a round. Repairs flow only from the node to the client.
 const (
-	roundEvery = 10 // periodic rounds run every roundEvery × Config.AuditEvery
-	roundRest  = 10 // after a round, a node pauses for roundRest × the round's duration
+	roundIntervalFactor = 10 // periodic rounds run every roundIntervalFactor × Config.AuditEvery
+	roundPauseFactor    = 10 // after a round, a node pauses for roundPauseFactor × the round's duration
 	// maxBranches limits the Merkle subtrees whose leaves a client may compare per round. Each costs the server a scan
 	// of 1/256 of its store, and a client with records that its server lacks would ask again in every round.
 	maxBranches = 32
 )
 
-// rounds is the state of a node's anti-entropy with its clients. A client uses only the field sums.
-type rounds struct {
-	sums      *sums         // Merkle tree of the last round; nil before the first
-	count     uint64        // number of rounds so far, and id of the latest
-	wanted    bool          // a client has asked for a round
-	notBefore time.Duration // end of the pause after the last round
-	next      time.Duration // time of the next round for all clients
+// clientRounds is the state of a node's anti-entropy with its clients. A client uses only the field tree.
+type clientRounds struct {
+	tree         *merkleTree   // Merkle tree of the last round; nil before the first
+	count        uint64        // number of rounds so far, and id of the latest
+	requested    bool          // a client has asked for a round
+	notBefore    time.Duration // end of the pause after the last round
+	nextPeriodic time.Duration // time of the next round for all clients
 }
 
-// renew resets the Merkle tree for a new round and returns it. The tree is reused, because it takes half a MiB.
-func (rs *rounds) renew(id uint64, horizon uint32, now time.Duration) *sums {
-	used := rs.sums != nil
+// resetTree resets the Merkle tree for a new round and returns it. The tree is reused, because it takes half a MiB.
+func (rs *clientRounds) resetTree(id uint64, horizon uint32, now time.Duration) *merkleTree {
+	used := rs.tree != nil
 	if !used {
-		rs.sums = new(sums)
+		rs.tree = new(merkleTree)
 	}
 
-	s := rs.sums
-	s.id, s.horizon, s.cut, s.at, s.done, s.dirty, s.began = id, horizon, nil, Key{}, false, used, now
+	s := rs.tree
+	s.id, s.horizon, s.bounds, s.cursor, s.done, s.dirty, s.startedAt = id, horizon, nil, Key{}, false, used, now
 	return s
 }
 
 // roundState is one client's participation in anti-entropy rounds.
 type roundState struct {
-	compares bool   // the client has asked for a round in this session
-	waits    bool   // the client waits for the next round
-	round    uint64 // id of the last round that the client is part of
-	branches int    // tree nodes that the client has descended into in this round
+	subscribed bool   // the client has asked for a round in this session
+	waiting    bool   // the client waits for the next round
+	round      uint64 // id of the last round that the client is part of
+	branches   int    // tree nodes that the client has descended into in this round
 }
 
 func (r *Replica) receiveWantRound(p *peer) {
 	if p.client && !r.cfg.Client {
-		p.member.compares, p.member.waits, r.rounds.wanted = true, true, true
+		p.round.subscribed, p.round.waiting, r.rounds.requested = true, true, true
 	}
 }
 
@@ -56,49 +56,49 @@ func (r *Replica) runRound() {
 	rs := &r.rounds
 
 	// Continue the round in progress. Once the tree is built, its clients get the top level.
-	if s := rs.sums; s.running() {
-		s.add(r)
+	if s := rs.tree; s.running() {
+		s.hashNextBatch(r)
 		if !s.done {
 			return
 		}
 
-		top := s.top()
-		for _, p := range r.order {
-			if p.member.round == s.id {
-				r.sendSums(p, s.id, 0, top)
+		top := s.topLevel()
+		for _, p := range r.sortedPeers {
+			if p.round.round == s.id {
+				r.sendHashes(p, s.id, 0, top)
 			}
 		}
 		// The pause also gives the clients time to request the leaves that differ.
-		rs.notBefore = r.now.Mono + max(r.cfg.AuditEvery/12, roundRest*(r.now.Mono-s.began))
+		rs.notBefore = r.now.Mono + max(r.cfg.AuditEvery/12, roundPauseFactor*(r.now.Mono-s.startedAt))
 		return
 	}
 
 	// A periodic round is for all clients that run anti-entropy. Any other round is only for those that have asked.
-	all := rs.sums != nil && r.now.Mono >= rs.next
-	if r.now.Mono < rs.notBefore || !rs.wanted && !all {
+	all := rs.tree != nil && r.now.Mono >= rs.nextPeriodic
+	if r.now.Mono < rs.notBefore || !rs.requested && !all {
 		return
 	}
-	if all || rs.sums == nil {
-		rs.next = r.now.Mono + roundEvery*r.cfg.AuditEvery
+	if all || rs.tree == nil {
+		rs.nextPeriodic = r.now.Mono + roundIntervalFactor*r.cfg.AuditEvery
 	}
-	rs.wanted = false
-	joins := func(p *peer) bool { return p.member.waits || all && p.member.compares }
-	if !slices.ContainsFunc(r.order, joins) {
+	rs.requested = false
+	joins := func(p *peer) bool { return p.round.waiting || all && p.round.subscribed }
+	if !slices.ContainsFunc(r.sortedPeers, joins) {
 		return
 	}
 
 	rs.count++
-	s := rs.renew(rs.count, r.horizon(), r.now.Mono)
+	s := rs.resetTree(rs.count, r.expiryHorizon(), r.now.Mono)
 	for _, v := range r.Vector() {
-		s.cut = atLeast(s.cut, v.Index, v.Number)
+		s.bounds = raiseEntry(s.bounds, v.Index, v.Number)
 	}
 
 	var w writer
-	r.writeCut(&w, s)
-	for _, p := range r.order {
+	r.writeTreeBounds(&w, s)
+	for _, p := range r.sortedPeers {
 		if joins(p) {
-			p.member = roundState{compares: true, round: s.id}
-			p.due = true // the version vector goes first and introduces the origins that this frame names
+			p.round = roundState{subscribed: true, round: s.id}
+			p.vectorDue = true // the version vector goes first and introduces the origins that this frame names
 			r.queueFrame(p, frameRound, func(out *writer) { out.records(w.b) })
 		}
 	}
@@ -107,15 +107,17 @@ func (r *Replica) runRound() {
 // receiveBranch compares a client's leaf hashes under one Merkle tree node, and sends it the records of the leaves that
 // differ.
 func (r *Replica) receiveBranch(p *peer, f *reader) {
-	id, node, theirs := f.uint(), int(f.limited(sumNodes-1)), f.sums()
-	s := r.rounds.sums
-	if f.err != nil || s == nil || !s.done || s.id != id || p.member.round != id || p.member.branches == maxBranches {
+	id, node, theirs := f.uint(), int(f.uintUpTo(treeFanout-1)), f.hashes()
+	s := r.rounds.tree
+	if f.err != nil || s == nil || !s.done || s.id != id || p.round.round != id || p.round.branches == maxBranches {
 		return
 	}
 
-	p.member.branches++
-	first := node * sumNodes
-	b := r.gather(p, first, first+sumNodes-1, func(leaf int) bool { return s.leaves[leaf] != theirs[leaf-first] })
+	p.round.branches++
+	first := node * treeFanout
+	b := r.encodeLeaves(p, first, first+treeFanout-1, func(leaf int) bool {
+		return s.leaves[leaf] != theirs[leaf-first]
+	})
 	r.queueFrame(p, frameRepair, func(w *writer) {
 		w.uint(id)
 		w.uint(uint64(len(b) / entrySize))
@@ -123,14 +125,15 @@ func (r *Replica) receiveBranch(p *peer, f *reader) {
 	})
 }
 
-// followRounds drives anti-entropy on a client: it requests a round, builds its Merkle tree, and fetches what differs.
-func (r *Replica) followRounds() {
-	a := r.comparison
-	if a == nil {
-		for _, p := range r.order {
-			if p.answered > 0 && r.scan == nil && r.caughtUp && r.now.Mono >= p.compareAt {
+// runClientComparison drives anti-entropy on a client: it requests a round, builds its Merkle tree, and fetches what
+// differs.
+func (r *Replica) runClientComparison() {
+	c := r.comparison
+	if c == nil {
+		for _, p := range r.sortedPeers {
+			if p.lastAnswerID > 0 && r.scan == nil && r.caughtUp && r.now.Mono >= p.compareAt {
 				// The node starts rounds periodically, so the client asks again only if none comes.
-				p.compareAt = r.now.Mono + 2*roundEvery*r.cfg.AuditEvery
+				p.compareAt = r.now.Mono + 2*roundIntervalFactor*r.cfg.AuditEvery
 				r.queueNumbers(p, frameWantRound)
 			}
 		}
@@ -138,31 +141,31 @@ func (r *Replica) followRounds() {
 	}
 
 	// Build the tree only when all records that the node has hashed have arrived, or they would show as differences.
-	if !a.done && r.holds(a.cut) {
-		a.add(r)
-		a.lastHeard = r.now.Mono
+	if !c.done && r.coversVector(c.bounds) {
+		c.hashNextBatch(r)
+		c.progressAt = r.now.Mono
 	}
 
 	switch {
-	case a.done && a.theirs != nil && !a.compared:
-		a.compared = true
+	case c.done && c.peerHashes != nil && !c.compared:
+		c.compared = true
 		start := byte(r.cfg.Random()) // random, so that subtrees that always differ cannot use up maxBranches
-		top := a.top()
-		for i := range sumNodes {
-			if node := start + byte(i); top[node] != a.theirs[node] && len(a.next) < maxBranches {
-				a.next = append(a.next, node)
+		top := c.topLevel()
+		for i := range treeFanout {
+			if node := start + byte(i); top[node] != c.peerHashes[node] && len(c.differingNodes) < maxBranches {
+				c.differingNodes = append(c.differingNodes, node)
 			}
 		}
 
-		if len(a.next) == 0 {
-			r.endComparison(a, true)
+		if len(c.differingNodes) == 0 {
+			r.endComparison(c, true)
 			return
 		}
 		r.stats.AuditDifferences++
-		r.askBranch(a)
-	case r.now.Mono > a.lastHeard+compareWait && (a.compared || r.now.Mono > a.began+compareLife):
+		r.requestRepair(c)
+	case r.now.Mono > c.progressAt+compareTimeout && (c.compared || r.now.Mono > c.startedAt+maxCompareTime):
 		r.comparison = nil // the node has begun another round, or this replica is far behind
-		a.peer.compareAt = r.now.Mono + r.cfg.AuditEvery
+		c.peer.compareAt = r.now.Mono + r.cfg.AuditEvery
 	}
 }
 
@@ -173,29 +176,29 @@ func (r *Replica) receiveRound(p *peer, f *reader) {
 	}
 
 	r.comparison = nil
-	s := r.rounds.renew(f.uint(), uint32(f.limited(1<<32-1)), r.now.Mono)
+	s := r.rounds.resetTree(f.uint(), uint32(f.uintUpTo(1<<32-1)), r.now.Mono)
 	s.peer = p
 	for range f.count(9) {
-		origin, n := OriginID(f.fixed()), f.limited(MaxNumber)
-		if o := r.reg.byID[origin]; o != nil {
-			s.cut = atLeast(s.cut, o.Index, n)
+		origin, n := OriginID(f.fixed64()), f.uintUpTo(MaxNumber)
+		if o := r.origins.byID[origin]; o != nil {
+			s.bounds = raiseEntry(s.bounds, o.Index, n)
 		}
 	}
 
 	if f.err == nil {
-		r.comparison = &comparison{sums: s, lastHeard: r.now.Mono}
-		p.compareAt = r.now.Mono + 2*roundEvery*r.cfg.AuditEvery
+		r.comparison = &comparison{merkleTree: s, progressAt: r.now.Mono}
+		p.compareAt = r.now.Mono + 2*roundIntervalFactor*r.cfg.AuditEvery
 	}
 }
 
-// askBranch sends the node a client's leaf hashes under the next tree node that differs.
-func (r *Replica) askBranch(a *comparison) {
-	node := int(a.next[0])
-	a.next, a.lastHeard = a.next[1:], r.now.Mono
+// requestRepair sends the node a client's leaf hashes under the next tree node that differs.
+func (r *Replica) requestRepair(a *comparison) {
+	node := int(a.differingNodes[0])
+	a.differingNodes, a.progressAt = a.differingNodes[1:], r.now.Mono
 	r.queueFrame(a.peer, frameBranch, func(w *writer) {
 		w.uint(a.id)
 		w.uint(uint64(node))
-		w.sums(a.leaves[node*sumNodes : (node+1)*sumNodes])
+		w.hashes(a.leaves[node*treeFanout : (node+1)*treeFanout])
 	})
 }
 
@@ -209,7 +212,7 @@ func (r *Replica) receiveRepair(p *peer, f *reader) error {
 		return nil
 	}
 
-	_, err := r.mergeAll(p, b, func(rec *Record, d Dot) {
+	_, err := r.mergeEntries(p, b, func(rec *Record, d Dot) {
 		if a.covers(d, r.cfg.Deadline(rec)) { // a record outside the tree is just new, not a repair
 			r.stats.Repaired++
 			p.compareAt = r.now.Mono // ask for another round at once: more records may be missing
@@ -219,8 +222,8 @@ func (r *Replica) receiveRepair(p *peer, f *reader) error {
 	switch {
 	case errors.Is(err, ErrDefinition):
 		return err
-	case len(a.next) > 0:
-		r.askBranch(a)
+	case len(a.differingNodes) > 0:
+		r.requestRepair(a)
 	default:
 		r.endComparison(a, false)
 	}

@@ -9,24 +9,24 @@ import (
 // many clients would delay the messages of its peers until the whole store is hashed.
 func TestMessagesDoNotDriveComparison(t *testing.T) {
 	p := newPair(t, func(_ int, c *Config) { c.AuditEvery = time.Hour })
-	records := make([]Record, 3*comparePiece)
+	records := make([]Record, 3*compareBatch)
 	for i := range records {
 		records[i] = testRecord(uint64(i+1), 1)
 	}
 	p.write(0, records...)
 
-	node := p.r[0]
+	node := p.replicas[0]
 	node.beginComparison()
 	p.step(0, Tick{})
-	first := node.comparison.at
+	first := node.comparison.cursor
 
 	p.step(0, Received{1, nil})
-	if at := node.comparison.at; at != first {
+	if at := node.comparison.cursor; at != first {
 		t.Errorf("after a message the comparison is at %v, want still %v", at, first)
 	}
 
 	p.step(0, Tick{})
-	if at := node.comparison.at; !first.less(at) {
+	if at := node.comparison.cursor; !first.less(at) {
 		t.Errorf("after a tick the comparison is at %v, want beyond %v", at, first)
 	}
 }

@@ -5,12 +5,14 @@ import (
 	"time"
 )
 
-// sink is a store that discards records, so that a benchmark measures only the state machine.
-type sink struct{ table }
+// discardStore is a store that discards records, so that a benchmark measures only the state machine.
+type discardStore struct{ mapStore }
 
-func (*sink) Ahead([]Key) {}
+func (*discardStore) Ahead([]Key) {}
 
-func (*sink) Merge(*Record, Dot, Now, bool) (Merged, error) { return Merged{Changed: true}, nil }
+func (*discardStore) Merge(*Record, Dot, Now, bool) (Merged, error) {
+	return Merged{Changed: true}, nil
+}
 
 // BenchmarkReplicas copies records from one replica to another without a network. One operation is one record, and
 // includes the work of both sides.
@@ -18,8 +20,8 @@ func BenchmarkReplicas(b *testing.B) {
 	for _, size := range []int{1, 32, 1000} {
 		b.Run(map[int]string{1: "single", 32: "batches of 32", 1000: "batches of 1000"}[size], func(b *testing.B) {
 			p := newPair(b, nil)
-			for i := range p.r {
-				p.r[i].store = &sink{}
+			for i := range p.replicas {
+				p.replicas[i].store = &discardStore{}
 			}
 			records := make([]Record, size)
 			for i := range records {
@@ -31,17 +33,17 @@ func BenchmarkReplicas(b *testing.B) {
 			b.ResetTimer()
 			for n := 0; n < b.N; n += size {
 				p.now.Mono += 100 * time.Microsecond
-				p.r[0].Step(p.now, Written{Index: p.own[0], First: p.next[0], Records: records})
-				p.next[0] += uint64(size)
+				p.replicas[0].Step(p.now, Written{Index: p.originIndex[0], First: p.nextNumber[0], Records: records})
+				p.nextNumber[0] += uint64(size)
 				for side := range 2 {
 					for {
-						message = p.r[side].Fill(p.now, 1, message[:0])
+						message = p.replicas[side].Fill(p.now, 1, message[:0])
 						if len(message) == 0 {
 							break
 						}
-						out := p.r[1-side].Step(p.now, Received{1, message})
+						out := p.replicas[1-side].Step(p.now, Received{1, message})
 						if len(out.Journal) > 0 {
-							p.r[1-side].Step(p.now, Journaled{out.Journal[len(out.Journal)-1].Token})
+							p.replicas[1-side].Step(p.now, Journaled{out.Journal[len(out.Journal)-1].Token})
 						}
 					}
 				}
@@ -49,7 +51,7 @@ func BenchmarkReplicas(b *testing.B) {
 
 			b.StopTimer()
 			p.exchange(10 * time.Millisecond)
-			if v := p.r[1].Vector(); v[len(v)-1].Number < uint64(b.N) {
+			if v := p.replicas[1].Vector(); v[len(v)-1].Number < uint64(b.N) {
 				b.Fatalf("the receiver's Vector() = %v, want at least %d records", v, b.N)
 			}
 			b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "records/s")
@@ -60,13 +62,13 @@ func BenchmarkReplicas(b *testing.B) {
 // BenchmarkClients measures how long a node with 2000 origins takes to push one record to 1000 clients.
 func BenchmarkClients(b *testing.B) {
 	const clients = 1000
-	r, err := New(testConfig("a"), newTable(), nil, nil)
+	r, err := New(testConfig("a"), newMapStore(), nil, nil)
 	if err != nil {
 		b.Fatal(err)
 	}
 	now := Now{Mono: time.Hour}
 	for i := range uint64(2000) {
-		r.reg.add(Origin{ID: OriginID(1000 + i), Node: "old"}).applied = 5
+		r.origins.add(Origin{ID: OriginID(1000 + i), Node: "old"}).applied = 5
 	}
 	index, err := r.NewOrigin(2)
 	if err != nil {
@@ -77,9 +79,11 @@ func BenchmarkClients(b *testing.B) {
 		r.Step(now, Connected{Peer: id, Client: true})
 		r.Step(now, Received{
 			id,
-			frames(func(w *writer) { w.hello(hello{version: 1, name: "c", boot: 1, client: true, keys: true}) }),
+			buildMessage(func(w *writer) {
+				w.hello(hello{version: 1, name: "c", boot: 1, client: true, supportsKeys: true})
+			}),
 		})
-		r.Step(now, Received{id, frames(func(w *writer) { w.frame(frameVector); w.uint(0); w.end() })})
+		r.Step(now, Received{id, buildMessage(func(w *writer) { w.beginFrame(frameVector); w.uint(0); w.endFrame() })})
 	}
 
 	var message []byte

@@ -39,8 +39,8 @@ func ParseDatagram(b []byte) (*Datagram, error) {
 
 	in := reader{b: b}
 	in.take(ed25519.SignatureSize)
-	d := &Datagram{signed: b, node: in.string(maxName), serial: in.fixed(), origin: OriginID(in.fixed())}
-	d.first, d.final = in.limited(MaxNumber), in.flag()
+	d := &Datagram{signed: b, node: in.string(maxName), serial: in.fixed64(), origin: OriginID(in.fixed64())}
+	d.first, d.final = in.uintUpTo(MaxNumber), in.flag()
 	d.records = in.take(in.count(RecordSize) * RecordSize)
 	for range in.count(1) {
 		d.definitions = append(d.definitions, in.string(maxDefinition))
@@ -65,8 +65,8 @@ func (d *Datagram) Bytes() []byte { return d.signed }
 func (d *Datagram) Sign(key ed25519.PrivateKey) []byte {
 	var w writer
 	w.string(d.node)
-	w.fixed(d.serial)
-	w.fixed(uint64(d.origin))
+	w.fixed64(d.serial)
+	w.fixed64(uint64(d.origin))
 	w.uint(d.first)
 	w.flag(d.final)
 	w.uint(uint64(len(d.records) / RecordSize))

@@ -3,11 +3,11 @@
 // A revocation is a record. Its writer numbers its records 1, 2, 3 and so on, and each replica keeps a version vector,
 // which says for each writer up to which number it holds them all. Without its optimizations, the protocol is this:
 //
-//	when this node has written record n:                          // Replica.written
+//	when this node has written record n:                          // Replica.handleWritten
 //	    append it to the log in memory and to the journal on disk
 //	    stream it to every peer                                   // Replica.fillPush
 //	    gossip it in a signed datagram                            // Replica.runGossip
-//	when record n of a writer arrives, by stream or by gossip:    // Replica.mergeRun
+//	when record n of a writer arrives, by stream or by gossip:    // Replica.mergeConsecutive
 //	    merge it into the store, and journal it
 //	    if vector[writer] == n-1: vector[writer] = n
 //	when the vector has changed, send it to every peer            // Replica.fillVector

@@ -5,20 +5,20 @@ import (
 	"time"
 )
 
-// raise is an advance of the durable version vector that waits for a journal write to be fsynced.
-type raise struct {
-	token  uint64
-	vector []VectorEntry
-	at     time.Duration // when the write was handed to the host
+// pendingVector is an advance of the durable version vector that waits for a journal write to be fsynced.
+type pendingVector struct {
+	token    uint64
+	vector   []VectorEntry
+	queuedAt time.Duration // when the write was handed to the host
 }
 
-// written starts the replication of records that this node has written. It appends them to the log and the journal,
-// wakes all sessions, and schedules gossip.
-func (r *Replica) written(e Written) {
-	o := r.reg.get(e.Index)
+// handleWritten starts the replication of records that this node has written. It appends them to the log and the
+// journal, wakes all sessions, and schedules gossip.
+func (r *Replica) handleWritten(e Written) {
+	o := r.origins.get(e.Index)
 	if o != nil && o.Fenced {
 		for i := range e.Records { // a clone of this node used these sequence numbers too, so renumber the records
-			r.addUnnamed(&e.Records[i])
+			r.queueReissue(&e.Records[i])
 		}
 		return
 	}
@@ -34,59 +34,59 @@ func (r *Replica) written(e Written) {
 	for i := range e.Records {
 		dots[i] = MakeDot(o.Index, e.First+uint64(i))
 		r.log.append(o, dots[i].Number(), e.Records[i][:])
-		o.latest = max(o.latest, r.cfg.Deadline(&e.Records[i]))
+		o.maxDeadline = max(o.maxDeadline, r.cfg.Deadline(&e.Records[i]))
 	}
 
 	o.applied += uint64(len(e.Records))
 	if r.without("durable-when-sent") {
 		o.durable = o.applied
 	}
-	r.meter(o.Node).held += len(e.Records)
-	r.advance(o)
+	r.usageOf(o.Node).records += len(e.Records)
+	r.markChanged(o)
 	r.journal(slices.Clone(e.Records), dots, VectorEntry{o.Index, o.applied})
 
 	for i := range e.Unnamed {
-		r.addUnnamed(&e.Unnamed[i])
+		r.queueReissue(&e.Unnamed[i])
 	}
 
 	// The peers get the records now, in parallel with the local fsync.
-	for _, p := range r.order {
+	for _, p := range r.sortedPeers {
 		r.wake(p)
-		r.takeSample(p, o)
+		r.startLagSample(p, o)
 	}
 	r.await(o, o.applied, e.Wait)
 	r.scheduleGossip(o)
 }
 
-// journaled advances the durable version vector once the journal writes up to token are on disk.
-func (r *Replica) journaled(token uint64) {
+// handleJournaled advances the durable version vector once the journal writes up to token are on disk.
+func (r *Replica) handleJournaled(token uint64) {
 	n := 0
-	for n < len(r.raises) && r.raises[n].token <= token { // raises is sorted by token
-		r.raiseDurable(r.raises[n].vector)
+	for n < len(r.pendingVectors) && r.pendingVectors[n].token <= token { // the queue is sorted by token
+		r.raiseDurable(r.pendingVectors[n].vector)
 		n++
 	}
 
-	r.raises = append(r.raises[:0], r.raises[n:]...)
-	if len(r.raises) == 0 {
-		r.unsynced = 0
+	r.pendingVectors = append(r.pendingVectors[:0], r.pendingVectors[n:]...)
+	if len(r.pendingVectors) == 0 {
+		r.unsyncedRecords = 0
 	}
 }
 
-// dropRaises keeps the pending journal writes from advancing the durable version vector for o.
-func (r *Replica) dropRaises(o *origin) {
-	is := func(v VectorEntry) bool { return v.Index == o.Index }
-	for i := range r.raises {
-		r.raises[i].vector = slices.DeleteFunc(r.raises[i].vector, is)
+// dropPendingEntries keeps the pending journal writes from advancing the durable version vector for o.
+func (r *Replica) dropPendingEntries(o *origin) {
+	isOrigin := func(v VectorEntry) bool { return v.Index == o.Index }
+	for i := range r.pendingVectors {
+		r.pendingVectors[i].vector = slices.DeleteFunc(r.pendingVectors[i].vector, isOrigin)
 	}
 }
 
 // raiseDurable raises the durable version vector to vector, and acknowledges to the peers that wait for that.
 func (r *Replica) raiseDurable(vector []VectorEntry) {
 	for _, v := range vector {
-		if o := r.reg.get(v.Index); o != nil && v.Number > o.durable {
-			r.confirm(o)
+		if o := r.origins.get(v.Index); o != nil && v.Number > o.durable {
+			r.ackWaitingPeers(o)
 			o.durable = v.Number
-			r.advance(o)
+			r.markChanged(o)
 			r.out.Acks = true
 		}
 	}
@@ -103,7 +103,8 @@ func (r *Replica) journal(records []Record, dots []Dot, vector ...VectorEntry) {
 		return
 	case len(records)+len(vector) == 0:
 		return
-	case len(records) == 0 && len(r.raises) == 0 && r.without("vector-not-journaled"), r.without("durable-early"):
+	case len(records) == 0 && len(r.pendingVectors) == 0 &&
+		r.without("vector-not-journaled"), r.without("durable-early"):
 		r.raiseDurable(vector)
 		if len(records) == 0 {
 			return
@@ -112,12 +113,12 @@ func (r *Replica) journal(records []Record, dots []Dot, vector ...VectorEntry) {
 
 	// Append to the step's last write, unless that would make it too large.
 	n := len(r.out.Journal)
-	if n == 0 || len(r.out.Journal[n-1].Records)+len(records) > maxJournaled {
-		r.token++
-		r.out.Journal = append(r.out.Journal, JournalWrite{Token: r.token})
+	if n == 0 || len(r.out.Journal[n-1].Records)+len(records) > maxJournalBatch {
+		r.journalToken++
+		r.out.Journal = append(r.out.Journal, JournalWrite{Token: r.journalToken})
 		n++
 	}
-	r.unsynced += len(records)
+	r.unsyncedRecords += len(records)
 	w := &r.out.Journal[n-1]
 	if w.Records == nil {
 		w.Records, w.Dots = records, dots
@@ -126,7 +127,7 @@ func (r *Replica) journal(records []Record, dots []Dot, vector ...VectorEntry) {
 	}
 
 	for _, v := range vector {
-		if o := r.reg.get(v.Index); o != nil && o.awaited.here > o.durable {
+		if o := r.origins.get(v.Index); o != nil && o.awaited.local > o.durable {
 			r.out.Sync = true // a write is waiting for records of this origin
 		}
 		if i := slices.IndexFunc(w.Vector, func(e VectorEntry) bool { return e.Index == v.Index }); i >= 0 &&
@@ -138,16 +139,17 @@ func (r *Replica) journal(records []Record, dots []Dot, vector ...VectorEntry) {
 	}
 }
 
-// flush queues the version vectors of this step's journal writes in r.raises, until the writes are durable.
-func (r *Replica) flush() {
+// queuePendingVectors queues the version vectors of this step's journal writes, until the writes are
+// durable.
+func (r *Replica) queuePendingVectors() {
 	for i := range r.out.Journal {
 		w := &r.out.Journal[i]
-		if len(r.raises) < maxRaises {
-			r.raises = append(r.raises, raise{w.Token, slices.Clone(w.Vector), r.now.Mono})
+		if len(r.pendingVectors) < maxPendingVectors {
+			r.pendingVectors = append(r.pendingVectors, pendingVector{w.Token, slices.Clone(w.Vector), r.now.Mono})
 			continue
 		}
 		// The queue is full because the disk has stalled. To bound memory, merge the write into the last entry.
-		last := &r.raises[len(r.raises)-1]
+		last := &r.pendingVectors[len(r.pendingVectors)-1]
 		last.token = w.Token
 		for _, v := range w.Vector {
 			if i := slices.IndexFunc(last.vector, func(e VectorEntry) bool { return e.Index == v.Index }); i >= 0 {

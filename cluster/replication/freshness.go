@@ -17,23 +17,23 @@ const never = time.Duration(math.MinInt64)
 // probe is a request for a peer's version vector. Once this replica holds everything in the answer, it is caught up
 // with the peer as of the time when the probe was sent.
 type probe struct {
-	id       uint64
-	sent     time.Duration
-	read     uint64 // number of the latest quorum read begun before the probe was sent: see read.go
-	answered bool
-	need     []uint64 // the peer's version vector when it answered, by origin index
-	hash     uint64   // hash of the voter configuration under which the peer answered
-	votes    bool     // whether the peer was one of these voters
-	ages     []uint64 // the peer's staleness relative to each voter: see Replica.age
+	id         uint64
+	sentAt     time.Duration
+	read       uint64 // number of the latest quorum read begun before the probe was sent: see read.go
+	answered   bool
+	vector     []uint64 // the peer's version vector when it answered, by origin index
+	votersHash uint64   // hash of the voter configuration under which the peer answered
+	isVoter    bool     // whether the peer was one of these voters
+	ages       []uint64 // the peer's staleness relative to each voter: see Replica.encodeStaleness
 }
 
-// probe requests the peer's version vector, at most once per interval every.
-func (r *Replica) probe(p *peer, every time.Duration) {
+// maybeProbe requests the peer's version vector, at most once per interval every.
+func (r *Replica) maybeProbe(p *peer, every time.Duration) {
 	if r.now.Mono < p.probeAt+every || p.client {
 		return
 	}
 	p.probes = slices.DeleteFunc(p.probes, func(q probe) bool {
-		return !q.answered && r.now.Mono > q.sent+probeTimeout
+		return !q.answered && r.now.Mono > q.sentAt+probeTimeout
 	})
 	if len(p.probes) >= maxProbes {
 		return
@@ -41,46 +41,46 @@ func (r *Replica) probe(p *peer, every time.Duration) {
 
 	p.probeAt = r.now.Mono
 	p.probeID++
-	p.probes = append(p.probes, probe{id: p.probeID, sent: r.now.Mono, read: r.reads.begun})
+	p.probes = append(p.probes, probe{id: p.probeID, sentAt: r.now.Mono, read: r.reads.begun})
 	if !r.cfg.Client {
-		p.reads.asked = r.reads.begun
+		p.reads.requested = r.reads.begun
 	}
 	r.queueNumbers(p, frameProbe, p.probeID)
 }
 
 func (r *Replica) receiveProbe(p *peer, f *reader) {
 	id := f.uint()
-	if f.err != nil || r.cfg.Client || len(p.answers) == maxProbes {
+	if f.err != nil || r.cfg.Client || len(p.probesToAnswer) == maxProbes {
 		return // a correct peer never has more than maxProbes outstanding
 	}
 
-	p.answers = append(p.answers, id)
+	p.probesToAnswer = append(p.probesToAnswer, id)
 	r.wake(p)
-	r.probe(p, r.cfg.ProbeEvery/2) // piggyback our own probe on the answer: it saves a packet when idle
+	r.maybeProbe(p, r.cfg.ProbeEvery/2) // piggyback our own probe on the answer: it saves a packet when idle
 }
 
 // fillAnswers answers the peer's probes. Each answer refers to the version vector that was written just before it.
 func (r *Replica) fillAnswers(w *writer, p *peer) {
-	for _, id := range p.answers {
-		w.frame(frameAnswer)
+	for _, id := range p.probesToAnswer {
+		w.beginFrame(frameAnswer)
 		w.uint(id)
 		w.uint(uint64(max(0, r.now.Wall)))
 		w.uint(uint64(max(0, r.now.Guarded)))
 		w.uint(uint64(len(r.voters.Names)))
 		for _, name := range r.voters.Names {
-			w.uint(r.age(name))
+			w.uint(r.encodeStaleness(name))
 		}
 		w.uint(uint64(r.store.Size()))
-		w.end()
+		w.endFrame()
 	}
-	p.answers = p.answers[:0]
+	p.probesToAnswer = p.probesToAnswer[:0]
 }
 
-// age encodes this replica's staleness relative to a voter: milliseconds, rounded up, plus 1. It returns 0 if the
-// replica has never caught up with that voter.
-func (r *Replica) age(name string) uint64 {
+// encodeStaleness encodes this replica's staleness relative to a voter: milliseconds, rounded up, plus 1. It returns 0
+// if the replica has never caught up with that voter.
+func (r *Replica) encodeStaleness(name string) uint64 {
 	if name == r.cfg.Name && !r.cfg.Client {
-		return uint64(bit(r.votes))
+		return uint64(boolByte(r.isVoter))
 	}
 	at := r.View(name)
 	if at == never {
@@ -91,7 +91,7 @@ func (r *Replica) age(name string) uint64 {
 
 // receiveAnswer records a peer's answer to a probe. updateView uses it once the peer's records have arrived.
 func (r *Replica) receiveAnswer(p *peer, f *reader) {
-	id, wall, guarded := f.uint(), f.limited(1<<62), f.limited(1<<62)
+	id, wall, guarded := f.uint(), f.uintUpTo(1<<62), f.uintUpTo(1<<62)
 	n := f.count(1)
 	if n > maxVoters {
 		f.fail("too many ages")
@@ -106,7 +106,7 @@ func (r *Replica) receiveAnswer(p *peer, f *reader) {
 	}
 	records, counted := uint64(0), len(f.b) > 0 // older releases omit the record count
 	if counted {
-		records = f.limited(1 << 62)
+		records = f.uintUpTo(1 << 62)
 	}
 
 	// The answer refers to the version vector that the peer has sent just before it.
@@ -115,24 +115,24 @@ func (r *Replica) receiveAnswer(p *peer, f *reader) {
 		return
 	}
 	q := &p.probes[i]
-	p.answered = max(p.answered, id)
-	q.answered, q.need, q.hash, q.votes, q.ages = true, slices.Clone(p.applied), p.hash, p.votes, ages
+	p.lastAnswerID = max(p.lastAnswerID, id)
+	q.answered, q.vector, q.votersHash, q.isVoter, q.ages = true, slices.Clone(p.applied), p.votersHash, p.isVoter, ages
 	if r.without("view-at-answer") {
-		q.sent = r.now.Mono
+		q.sentAt = r.now.Mono
 	}
 	if !p.backlog {
-		p.drained = q.sent
+		p.drainedAt = q.sentAt
 	}
 
 	// Estimate the round-trip time and the offset of the peer's clock.
-	p.rtt = r.now.Mono - q.sent
-	if !p.timed || p.rtt < p.distance {
-		p.distance = p.rtt
+	p.rtt = r.now.Mono - q.sentAt
+	if !p.hasRTT || p.rtt < p.minRTT {
+		p.minRTT = p.rtt
 	}
-	p.guarded, p.guardedAt = int64(guarded), r.now.Mono
-	p.records, p.counted = records, counted
-	if !p.timed || p.rtt < time.Second {
-		p.timed, p.offset = true, int64(wall)-(r.now.Wall-p.rtt.Milliseconds()/2)
+	p.expiryClock, p.expiryClockAt = int64(guarded), r.now.Mono
+	p.records, p.hasRecordCount = records, counted
+	if !p.hasRTT || p.rtt < time.Second {
+		p.hasRTT, p.clockOffset = true, int64(wall)-(r.now.Wall-p.rtt.Milliseconds()/2)
 	}
 }
 
@@ -141,11 +141,11 @@ func (r *Replica) receiveAnswer(p *peer, f *reader) {
 func (r *Replica) updateView(p *peer) {
 	last := -1
 	for i := range p.probes {
-		if p.probes[i].answered && (r.holds(p.probes[i].need) || r.without("view-without-holding")) {
+		if p.probes[i].answered && (r.coversVector(p.probes[i].vector) || r.without("view-without-holding")) {
 			last = i
 		}
 	}
-	if last < 0 || p.overflows { // on overflow the peer has records that this replica cannot track
+	if last < 0 || p.tooManyOrigins { // on overflow the peer has records that this replica cannot track
 		return
 	}
 	q := p.probes[last]
@@ -153,22 +153,23 @@ func (r *Replica) updateView(p *peer) {
 
 	if !r.caughtUp {
 		r.caughtUp = true
-		if slices.ContainsFunc(r.reg.list, func(o *origin) bool { return o != nil && o.Partial }) {
-			r.searching, r.searchAt = true, Key{} // find own records that no peer will pull: see needsDot
+		if slices.ContainsFunc(r.origins.byIndex, func(o *origin) bool { return o != nil && o.Partial }) {
+			r.searching, r.searchCursor = true, Key{} // find own records that no peer will pull: see needsDot
 		}
 	}
 
-	p.viewed = q.sent
-	if p.caught != q.hash && p.catchUpHash == 0 {
-		p.catchUpTo, p.catchUpHash = q.need, q.hash
+	p.freshAsOf = q.sentAt
+	if p.caughtUpHash != q.votersHash && p.catchUpHash == 0 {
+		p.catchUpTo, p.catchUpHash = q.vector, q.votersHash
 	}
 
 	// The answer counts towards freshness only if both sides agree on the voters.
-	if (q.hash != r.voters.Hash || p.hash != q.hash) && !r.without("other-hash") || len(q.ages) != len(r.voters.Names) {
+	if (q.votersHash != r.voters.Hash || p.votersHash != q.votersHash) && !r.without("other-hash") ||
+		len(q.ages) != len(r.voters.Names) {
 		return // the peer uses another voter configuration
 	}
-	if q.votes && p.votes || r.without("non-voters") {
-		r.view(p.name, q.sent)
+	if q.isVoter && p.isVoter || r.without("non-voters") {
+		r.advanceView(p.name, q.sentAt)
 		if slices.Contains(r.voters.Names, p.name) {
 			r.reads.answered[p.name] = max(r.reads.answered[p.name], q.read)
 		}
@@ -182,20 +183,20 @@ func (r *Replica) updateView(p *peer) {
 	}
 	for i, name := range r.voters.Names {
 		if age := q.ages[i]; age > 0 && age < 1<<40 && name != p.name {
-			r.view(name, q.sent-time.Duration(age-1)*time.Millisecond)
+			r.advanceView(name, q.sentAt-time.Duration(age-1)*time.Millisecond)
 		}
 	}
 }
 
 // receiveVoters notes the peer's voter configuration, which applies to all its later acknowledgements and answers.
 func (r *Replica) receiveVoters(p *peer, f *reader) {
-	hash, votes := f.fixed(), f.flag()
-	if p.answered > 0 && hash == r.voters.Hash && (hash != p.hash || votes != p.votes) {
+	hash, votes := f.fixed64(), f.flag()
+	if p.lastAnswerID > 0 && hash == r.voters.Hash && (hash != p.votersHash || votes != p.isVoter) {
 		p.probeAt = -time.Hour // probe again at once, because the peer's earlier answers did not count
 	}
-	p.hash, p.votes = hash, votes
+	p.votersHash, p.isVoter = hash, votes
 
-	v := Voters{Hash: p.hash, Number: f.uint()}
+	v := Voters{Hash: p.votersHash, Number: f.uint()}
 	n := f.count(1)
 	if n > maxVoters {
 		f.fail("too many voters")
@@ -222,36 +223,36 @@ func (r *Replica) receiveVoters(p *peer, f *reader) {
 	}
 }
 
-// carried is the result of FreshSince at the moment when the voter configuration changed. It remains valid, as it does
-// on a replica that has not heard of the change. Without it, checks would be Unknown until a majority has answered
-// again.
-type carried struct{ quorum, all time.Duration }
+// priorFreshness is the result of FreshSince at the moment when the voter configuration changed. It remains valid, as
+// it does on a replica that has not heard of the change. Without it, checks would be Unknown until a majority has
+// answered again.
+type priorFreshness struct{ quorum, all time.Duration }
 
 // setVoters switches to the voter configuration v. votes says whether this replica votes under it.
 func (r *Replica) setVoters(v Voters, votes bool) {
 	changed := v.Hash != r.voters.Hash
 	switch {
-	case changed && v.Number <= r.voters.Number, r.votes && !votes && slices.Contains(v.Names, r.cfg.Name):
+	case changed && v.Number <= r.voters.Number, r.isVoter && !votes && slices.Contains(v.Names, r.cfg.Name):
 		// The new list does not succeed the old one, or it names this node with another data directory. The freshness
 		// measured so far may then stem from another cluster, so it is dropped.
-		r.carried = carried{never, never}
+		r.priorFreshness = priorFreshness{never, never}
 	case changed:
 		quorum, all := r.FreshSince()
-		r.carried = carried{min(quorum, r.now.Mono), min(all, r.now.Mono)}
+		r.priorFreshness = priorFreshness{min(quorum, r.now.Mono), min(all, r.now.Mono)}
 	}
 
 	if changed {
 		// Freshness counts only under the voter configuration in which it was measured.
 		clear(r.views)
 		clear(r.reads.answered)
-		for _, p := range r.order {
+		for _, p := range r.sortedPeers {
 			p.probes, p.probeAt = nil, -time.Hour
 		}
 	}
 
-	r.voters, r.votes = v, votes
+	r.voters, r.isVoter = v, votes
 	r.out.Views, r.out.Acks = true, true
-	for _, p := range r.order {
+	for _, p := range r.sortedPeers {
 		r.wake(p)
 	}
 }
@@ -268,30 +269,31 @@ func (r *Replica) reportCaughtUp(p *peer) {
 	}
 
 	for i, n := range p.catchUpTo {
-		if o := r.reg.get(uint32(i)); n > 0 && o != nil && o.durable < n {
+		if o := r.origins.get(uint32(i)); n > 0 && o != nil && o.durable < n {
 			return
 		}
 	}
 
-	p.caught, p.catchUpTo, p.catchUpHash = p.catchUpHash, nil, 0
-	r.out.CaughtUp = append(r.out.CaughtUp, CaughtUp{p.name, p.incarnation, p.caught})
+	p.caughtUpHash, p.catchUpTo, p.catchUpHash = p.catchUpHash, nil, 0
+	r.out.CaughtUp = append(r.out.CaughtUp, CaughtUp{p.name, p.incarnation, p.caughtUpHash})
 }
 
-// holds reports whether the version vector covers need, which is indexed by origin index.
-func (r *Replica) holds(need []uint64) bool {
+// coversVector reports whether the version vector covers need, which is indexed by origin index.
+func (r *Replica) coversVector(need []uint64) bool {
 	for i, n := range need {
 		if n == 0 {
 			continue
 		}
-		if o := r.reg.get(uint32(i)); o != nil && o.applied < n {
+		if o := r.origins.get(uint32(i)); o != nil && o.applied < n {
 			return false
 		}
 	}
 	return true
 }
 
-// view records that this replica holds all that the named node held at the given time, unless a later time is known.
-func (r *Replica) view(name string, at time.Duration) {
+// advanceView records that this replica holds all that the named node held at the given time, unless a later time is
+// known.
+func (r *Replica) advanceView(name string, at time.Duration) {
 	if old, ok := r.views[name]; !ok || at > old {
 		if !ok && len(r.views) > 4096 {
 			return
@@ -323,7 +325,7 @@ func (r *Replica) FreshSince() (quorum, all time.Duration) {
 	at := make([]time.Duration, 0, n)
 	for _, name := range r.voters.Names {
 		if name == r.cfg.Name && !r.cfg.Client {
-			if r.votes {
+			if r.isVoter {
 				at = append(at, math.MaxInt64)
 			}
 			continue
@@ -344,7 +346,7 @@ func (r *Replica) FreshSince() (quorum, all time.Duration) {
 		}
 		return 0
 	})
-	return max(at[r.voters.Majority()-1], r.carried.quorum), max(at[n-1], r.carried.all)
+	return max(at[r.voters.Majority()-1], r.priorFreshness.quorum), max(at[n-1], r.priorFreshness.all)
 }
 
 // Leveled reports whether this replica has caught up with any peer since it started.
@@ -353,21 +355,21 @@ func (r *Replica) Leveled() bool { return r.caughtUp }
 // Confirmed returns the connected voters that have acknowledged the origin with this index as durable up to number. It
 // counts only peers with the same voter configuration, and excludes this replica.
 func (r *Replica) Confirmed(index uint32, number uint64) (names []string) {
-	if o := r.reg.get(index); o == nil || o.Fenced {
+	if o := r.origins.get(index); o == nil || o.Fenced {
 		return nil // a clone reused these sequence numbers, so the acknowledgements may be for its records
 	}
 
-	for _, p := range r.order {
-		votes, held := r.counts(p), at(p.durable, index)
+	for _, p := range r.sortedPeers {
+		votes, held := r.countsForQuorum(p), entryAt(p.durable, index)
 		switch {
 		case r.without("non-voters"):
-			votes = p.hash == r.voters.Hash
+			votes = p.votersHash == r.voters.Hash
 		case r.without("other-hash"):
-			votes = p.votes
+			votes = p.isVoter
 		case r.without("ack-applied"):
-			held = at(p.applied, index)
+			held = entryAt(p.applied, index)
 		}
-		if p.hello && !p.client && votes && held >= number {
+		if p.gotHello && !p.client && votes && held >= number {
 			names = append(names, p.name)
 		}
 	}
@@ -376,7 +378,7 @@ func (r *Replica) Confirmed(index uint32, number uint64) (names []string) {
 
 // Own returns, for each lane (urgent, bulk), the dot of the last record that this node has written since it started.
 func (r *Replica) Own() (last []Dot) {
-	for _, o := range r.own {
+	for _, o := range r.ownOrigins {
 		if o != nil && o.applied > 0 {
 			last = append(last, MakeDot(o.Index, o.applied))
 		}
@@ -386,14 +388,14 @@ func (r *Replica) Own() (last []Dot) {
 
 // Durable reports whether the record that d identifies is on this replica's disk.
 func (r *Replica) Durable(d Dot) bool {
-	o := r.reg.get(d.Index())
+	o := r.origins.get(d.Index())
 	return o != nil && o.durable >= d.Number()
 }
 
 // Barrier returns the named peers' current version vectors, concatenated. [Replica.Reached] tests for catching up.
 func (r *Replica) Barrier(names []string) []VectorEntry {
 	var list []VectorEntry
-	for _, p := range r.order {
+	for _, p := range r.sortedPeers {
 		if p.client || !slices.Contains(names, p.name) {
 			continue
 		}
@@ -409,15 +411,15 @@ func (r *Replica) Barrier(names []string) []VectorEntry {
 // Reached reports whether this replica holds everything in a vector.
 func (r *Replica) Reached(vector []VectorEntry) bool {
 	for _, v := range vector {
-		if o := r.reg.get(v.Index); o != nil && o.applied < v.Number {
+		if o := r.origins.get(v.Index); o != nil && o.applied < v.Number {
 			return false
 		}
 	}
 	return true
 }
 
-// sample is a record of this node whose replication lag to a peer is being measured.
-type sample struct {
+// lagSample is a record of this node whose replication lag to a peer is being measured.
+type lagSample struct {
 	index  uint32
 	number uint64
 	at     time.Duration
@@ -452,23 +454,23 @@ func (l *Lag) Quantile(q float64) time.Duration {
 	return 0
 }
 
-// takeSample starts measuring the replication lag of the origin's latest record. Each sample makes the peer send a
+// startLagSample starts measuring the replication lag of the origin's latest record. Each sample makes the peer send a
 // version vector, so there is at most one per peer and ProbeEvery.
-func (r *Replica) takeSample(p *peer, o *origin) {
-	if p.hello && !p.client && p.sample.number == 0 && r.now.Mono >= p.sampleAt {
-		p.sample, p.sampleAt = sample{o.Index, o.applied, r.now.Mono}, r.now.Mono+r.cfg.ProbeEvery
-		r.tellAwait(p, o, 0)
+func (r *Replica) startLagSample(p *peer, o *origin) {
+	if p.gotHello && !p.client && p.sample.number == 0 && r.now.Mono >= p.sampleAt {
+		p.sample, p.sampleAt = lagSample{o.Index, o.applied, r.now.Mono}, r.now.Mono+r.cfg.ProbeEvery
+		r.sendAwait(p, o, 0)
 	}
 }
 
-// measure ends the peer's lag sample, and adds it to the histogram, once the peer reports the sampled record.
-func (r *Replica) measure(p *peer, o *origin) {
+// finishLagSample ends the peer's lag sample, and adds it to the histogram, once the peer reports the sampled record.
+func (r *Replica) finishLagSample(p *peer, o *origin) {
 	if p.sample.number == 0 || p.sample.index != o.Index || p.applied[o.Index] < p.sample.number {
 		return
 	}
 
 	d := r.now.Mono - p.sample.at
-	p.sample = sample{}
+	p.sample = lagSample{}
 	p.lag.Count++
 	p.lag.Sum += d
 	p.lag.Last = d

@@ -29,7 +29,7 @@ func TestFreshnessSurvivesChangeOfVoters(t *testing.T) {
 			p.step(side, SetVoters{Voters: Voters{Number: 5, Hash: 7, Names: two}, Self: true})
 		}
 		p.exchange(10 * time.Millisecond)
-		want, _ := p.r[0].FreshSince()
+		want, _ := p.replicas[0].FreshSince()
 		if want == never {
 			t.Fatal("before the change, FreshSince() = never, want a time")
 		}
@@ -40,7 +40,7 @@ func TestFreshnessSurvivesChangeOfVoters(t *testing.T) {
 		// Only a learns of the change, so the answers of b no longer count.
 		p.step(0, test.next)
 		p.exchange(1100 * time.Millisecond)
-		if got, _ := p.r[0].FreshSince(); got != want {
+		if got, _ := p.replicas[0].FreshSince(); got != want {
 			t.Errorf("%s: FreshSince() = %s, want %s", test.name, got, want)
 		}
 
@@ -48,7 +48,7 @@ func TestFreshnessSurvivesChangeOfVoters(t *testing.T) {
 		p.step(1, SetVoters{test.next.Voters, true})
 		began := p.now.Mono
 		p.exchange(10 * time.Millisecond)
-		if got := p.r[0].View("b"); got < began {
+		if got := p.replicas[0].View("b"); got < began {
 			t.Errorf("%s: View(b) = %s, want at least %s", test.name, got, began)
 		}
 	}
@@ -62,7 +62,7 @@ func TestSoleVoterIsFreshUntilVoterIsAdded(t *testing.T) {
 	changed := p.now.Mono
 	p.exchange(10 * time.Millisecond)
 
-	if quorum, all := p.r[0].FreshSince(); quorum != changed || all != changed {
+	if quorum, all := p.replicas[0].FreshSince(); quorum != changed || all != changed {
 		t.Errorf("FreshSince() = %s, %s; want %s for both", quorum, all, changed)
 	}
 }

@@ -7,38 +7,38 @@ import (
 	"github.com/revokd/revokd/internal/testkit/alloctest"
 )
 
-// messages returns sample messages with most frame types.
-func messages() [][]byte {
+// sampleMessages returns sample messages with most frame types.
+func sampleMessages() [][]byte {
 	p := newPair(new(testing.T), nil)
 	p.write(0, testRecord(1, 1), testRecord(2, 1))
 	p.exchange(30 * time.Millisecond)
-	id := uint64(p.r[1].own[Urgent].ID)
+	id := uint64(p.replicas[1].ownOrigins[Urgent].ID)
 
 	one := func(t frameType, fn func(w *writer)) []byte {
-		return frames(func(w *writer) { w.frame(t); fn(w); w.end() })
+		return buildMessage(func(w *writer) { w.beginFrame(t); fn(w); w.endFrame() })
 	}
 	r := testRecord(9, 9)
 	return [][]byte{
-		frames(func(w *writer) {
+		buildMessage(func(w *writer) {
 			w.origin(&origin{Origin: Origin{Index: 1, ID: 99, Node: "b"}})
-			w.frame(frameVector)
+			w.beginFrame(frameVector)
 			w.uint(1)
 			w.uint(1)
 			w.uint(5)
 			w.uint(4)
-			w.end()
-			w.frame(frameRecords)
+			w.endFrame()
+			w.beginFrame(frameRecords)
 			w.uint(1)
 			w.uint(1)
 			w.records(r[:])
-			w.end()
+			w.endFrame()
 		}),
 		one(frameDefine, func(w *writer) { w.uint(7) }),
 		one(framePull, func(w *writer) { w.uint(1); w.uint(1) }),
-		one(frameBelow, func(w *writer) { w.fixed(id); w.uint(3) }),
+		one(frameLogFloor, func(w *writer) { w.fixed64(id); w.uint(3) }),
 		one(frameScan, func(w *writer) { w.uint(1); w.key(Key{}); w.key(lastKey) }),
 		one(frameScanBegin, func(w *writer) { w.uint(1); w.flag(true); w.uint(0) }),
-		one(frameScanned, func(w *writer) { w.uint(1); w.records(r[:]); w.fixed(1) }),
+		one(frameScanned, func(w *writer) { w.uint(1); w.records(r[:]); w.fixed64(1) }),
 		one(frameScanEnd, func(w *writer) { w.uint(1) }),
 		one(frameProbe, func(w *writer) { w.uint(1) }),
 		one(frameAnswer, func(w *writer) {
@@ -50,24 +50,24 @@ func messages() [][]byte {
 			w.uint(5)
 		}),
 		one(frameControl, func(w *writer) { w.uint(1) }),
-		one(frameCompare, func(w *writer) { w.uint(1); w.uint(2); w.uint(1); w.fixed(id); w.uint(1) }),
-		one(frameSums, func(w *writer) { w.uint(1); w.uint(0); w.records(make([]byte, 256*8)) }),
-		one(frameLeaf, func(w *writer) { w.uint(1); w.uint(0); w.flag(true); w.records(r[:]); w.fixed(1) }),
+		one(frameCompare, func(w *writer) { w.uint(1); w.uint(2); w.uint(1); w.fixed64(id); w.uint(1) }),
+		one(frameHashes, func(w *writer) { w.uint(1); w.uint(0); w.records(make([]byte, 256*8)) }),
+		one(frameLeaf, func(w *writer) { w.uint(1); w.uint(0); w.flag(true); w.records(r[:]); w.fixed64(1) }),
 		one(frameCompareEnd, func(w *writer) { w.uint(1) }),
 		one(frameWantRound, func(*writer) {}),
-		one(frameRound, func(w *writer) { w.uint(1); w.uint(2); w.uint(1); w.fixed(id); w.uint(1) }),
+		one(frameRound, func(w *writer) { w.uint(1); w.uint(2); w.uint(1); w.fixed64(id); w.uint(1) }),
 		one(frameBranch, func(w *writer) { w.uint(1); w.uint(0); w.records(make([]byte, 256*8)) }),
-		one(frameRepair, func(w *writer) { w.uint(1); w.uint(1); w.records(r[:]); w.fixed(1) }),
+		one(frameRepair, func(w *writer) { w.uint(1); w.uint(1); w.records(r[:]); w.fixed64(1) }),
 		one(frameWindow, func(w *writer) { w.uint(1) }),
-		one(frameVoters, func(w *writer) { w.fixed(1); w.flag(true); w.uint(1); w.uint(1); w.string("a") }),
-		frames(func(w *writer) { w.hello(hello{version: 1, name: "b", boot: 1, keys: true}) }),
+		one(frameVoters, func(w *writer) { w.fixed64(1); w.flag(true); w.uint(1); w.uint(1); w.string("a") }),
+		buildMessage(func(w *writer) { w.hello(hello{version: 1, name: "b", boot: 1, supportsKeys: true}) }),
 	}
 }
 
 // FuzzReceived checks that no message makes a replica panic, allocate out of proportion, or claim writes that it has
 // not made. A message of N bytes may allocate 4N bytes plus 64 KiB, and another 64 KiB are allowed for runtime noise.
 func FuzzReceived(f *testing.F) {
-	for _, m := range messages() {
+	for _, m := range sampleMessages() {
 		f.Add(m, false)
 		f.Add(m, true)
 	}
@@ -81,16 +81,16 @@ func FuzzReceived(f *testing.F) {
 		p.exchange(20 * time.Millisecond)
 		if !client {
 			// Have the Merkle tree allocated before measuring. That happens only once in a replica's life.
-			p.step(0, Received{1, frames(func(w *writer) {
-				w.frame(frameCompare)
+			p.step(0, Received{1, buildMessage(func(w *writer) {
+				w.beginFrame(frameCompare)
 				w.uint(1)
 				w.uint(2)
 				w.uint(0)
-				w.end()
+				w.endFrame()
 			})})
 		}
 
-		n := alloctest.Bytes(func() { p.r[0].Step(p.now, Received{1, message}) })
+		n := alloctest.Bytes(func() { p.replicas[0].Step(p.now, Received{1, message}) })
 		if limit := uint64(4*len(message) + 128<<10); n > limit {
 			t.Errorf("Step with a message of %d bytes allocated %d bytes, want at most %d", len(message), n, limit)
 		}
@@ -98,13 +98,13 @@ func FuzzReceived(f *testing.F) {
 		// The replica must keep working.
 		for range 3 {
 			p.now.Mono += time.Second
-			p.r[0].Step(p.now, Tick{})
-			if b := p.r[0].Fill(p.now, 1, nil); len(b) > MaxMessage {
+			p.replicas[0].Step(p.now, Tick{})
+			if b := p.replicas[0].Fill(p.now, 1, nil); len(b) > MaxMessage {
 				t.Fatalf("Fill returned %d bytes, want at most %d", len(b), MaxMessage)
 			}
 		}
-		for _, v := range p.r[0].Vector() {
-			if v.Index == p.own[0] && v.Number > 2 {
+		for _, v := range p.replicas[0].Vector() {
+			if v.Index == p.originIndex[0] && v.Number > 2 {
 				t.Errorf("Vector() claims %d own records, want at most 2", v.Number)
 			}
 		}
@@ -114,7 +114,7 @@ func FuzzReceived(f *testing.F) {
 // FuzzFrames checks that any message splits into frames or gives an error, with bounded allocation, and that the frames
 // survive a round trip through the writer.
 func FuzzFrames(f *testing.F) {
-	for _, m := range messages() {
+	for _, m := range sampleMessages() {
 		f.Add(m)
 	}
 	f.Fuzz(func(t *testing.T, message []byte) {
@@ -131,9 +131,9 @@ func FuzzFrames(f *testing.F) {
 				if total > len(message) {
 					t.Fatalf("next returned frames of %d bytes in all, want at most %d", total, len(message))
 				}
-				again.frame(typ)
+				again.beginFrame(typ)
 				again.records(content.b)
-				again.end()
+				again.endFrame()
 			}
 		})
 
@@ -157,7 +157,7 @@ func FuzzFrames(f *testing.F) {
 
 // A large message that repeats one frame allocates at most four times its size, plus 64 KiB.
 func TestAllocationOfRepeatedFrames(t *testing.T) {
-	for i, m := range messages() {
+	for i, m := range sampleMessages() {
 		if frameType(m[0]) == frameHello {
 			continue
 		}
@@ -165,12 +165,12 @@ func TestAllocationOfRepeatedFrames(t *testing.T) {
 		p.write(0, testRecord(1, 1))
 		p.exchange(20 * time.Millisecond)
 		// Have the Merkle tree allocated before measuring.
-		p.step(0, Received{1, frames(func(w *writer) {
-			w.frame(frameCompare)
+		p.step(0, Received{1, buildMessage(func(w *writer) {
+			w.beginFrame(frameCompare)
 			w.uint(1)
 			w.uint(2)
 			w.uint(0)
-			w.end()
+			w.endFrame()
 		})})
 
 		var b []byte
@@ -179,7 +179,7 @@ func TestAllocationOfRepeatedFrames(t *testing.T) {
 		}
 
 		began := time.Now()
-		n := alloctest.Bytes(func() { p.r[0].Step(p.now, Received{1, b}) })
+		n := alloctest.Bytes(func() { p.replicas[0].Step(p.now, Received{1, b}) })
 		t.Logf("frame %d: %d bytes allocate %d, %v", frameType(m[0]), len(b), n, time.Since(began))
 		if limit := uint64(4*len(b) + 64<<10); n > limit {
 			t.Errorf("Step with message %d (frame type %d, %d bytes) allocated %d bytes, want at most %d",

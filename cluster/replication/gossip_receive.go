@@ -8,10 +8,11 @@ import (
 )
 
 const (
-	// signerFor is how long a node's datagrams are accepted after its last message in a session. Only a session shows
+	// signerTTL is how long a node's datagrams are accepted after its last message in a session. Only a session shows
 	// that its certificate is still valid.
-	signerFor  = 30 * time.Second
-	maxWaiting = 2 * maxRound // most datagrams of one node that are buffered until they can be merged
+	signerTTL = 30 * time.Second
+	// Most datagrams of one node that are buffered until they can be merged.
+	maxBufferedDatagrams = 2 * maxRoundDatagrams
 )
 
 type (
@@ -27,12 +28,12 @@ func (ForgetSigners) event() {}
 
 // signer is a node that exchanges datagrams with this one. It outlives the session in which it announced its key.
 type signer struct {
-	node    string
-	key     ed25519.PublicKey
-	session PeerID        // the session in which the node announced key
-	heard   time.Duration // time of the session's last message
-	serial  uint64        // serial number of the node's newest datagram
-	waiting []*Datagram   // datagrams that cannot be merged yet, sorted by serial
+	node          string
+	key           ed25519.PublicKey
+	session       PeerID        // the session in which the node announced key
+	lastMessageAt time.Duration // time of the session's last message
+	serial        uint64        // serial number of the node's newest datagram
+	buffered      []*Datagram   // datagrams that cannot be merged yet, sorted by serial
 }
 
 // Signers returns the names of the nodes that exchange datagrams with this one. See [Outputs.Signers].
@@ -59,7 +60,7 @@ func (r *Replica) signerOf(d *Datagram) *signer {
 	}
 
 	s := r.signers[i]
-	if _, waits := s.find(d); waits || d.serial <= s.serial && !r.lacks(d) {
+	if _, waits := s.find(d); waits || d.serial <= s.serial && !r.needsDatagram(d) {
 		return nil
 	}
 	return s
@@ -67,13 +68,13 @@ func (r *Replica) signerOf(d *Datagram) *signer {
 
 // find returns the position of d among the buffered datagrams, and whether it is already there.
 func (s *signer) find(d *Datagram) (int, bool) {
-	return slices.BinarySearchFunc(s.waiting, d, func(a, b *Datagram) int { return cmp.Compare(a.serial, b.serial) })
+	return slices.BinarySearchFunc(s.buffered, d, func(a, b *Datagram) int { return cmp.Compare(a.serial, b.serial) })
 }
 
-// lacks reports whether d has records that this replica is missing. It is false if the origin of d is unknown or
-// belongs to another node.
-func (r *Replica) lacks(d *Datagram) bool {
-	o := r.reg.byID[d.origin]
+// needsDatagram reports whether d has records that this replica is missing. It is false if the origin of d is unknown
+// or belongs to another node.
+func (r *Replica) needsDatagram(d *Datagram) bool {
+	o := r.origins.byID[d.origin]
 	return o != nil && o.Node == d.node && d.last() > o.applied
 }
 
@@ -86,7 +87,7 @@ func (r *Replica) announceSigner(p *peer) {
 	r.dropSigners(func(s *signer) bool { return s.node == p.name })
 	r.queueFrame(p, frameSigner, func(w *writer) {
 		w.bytes(r.cfg.Signer...)
-		w.uint(r.gossiping.serial)
+		w.uint(r.gossip.serial)
 	})
 }
 
@@ -98,13 +99,14 @@ func (r *Replica) receiveSigner(p *peer, f *reader) {
 	}
 
 	r.dropSigners(func(s *signer) bool { return s.node == p.name })
-	p.signer = &signer{node: p.name, key: slices.Clone(key), session: p.id, heard: r.now.Mono, serial: serial}
+	p.signer = &signer{node: p.name, key: slices.Clone(key), session: p.id, lastMessageAt: r.now.Mono, serial: serial}
 	r.signers, r.out.Signers = append(r.signers, p.signer), true
 }
 
-// signerEnded reports whether the datagrams of s are no longer accepted.
-func (r *Replica) signerEnded(s *signer) bool {
-	return r.peers[s.session] == nil && (r.now.Mono >= s.heard+signerFor || r.now.Mono < r.gossiping.strictUntil)
+// signerExpired reports whether the datagrams of s are no longer accepted.
+func (r *Replica) signerExpired(s *signer) bool {
+	return r.peers[s.session] == nil &&
+		(r.now.Mono >= s.lastMessageAt+signerTTL || r.now.Mono < r.gossip.needSessionUntil)
 }
 
 func (r *Replica) dropSigners(drop func(*signer) bool) {
@@ -113,8 +115,8 @@ func (r *Replica) dropSigners(drop func(*signer) bool) {
 	r.out.Signers = r.out.Signers || len(r.signers) < n
 }
 
-// gossiped handles a verified datagram: it has it relayed if it is new, and merges its records if it can.
-func (r *Replica) gossiped(d *Datagram) {
+// handleDatagram handles a verified datagram: it has it relayed if it is new, and merges its records if it can.
+func (r *Replica) handleDatagram(d *Datagram) {
 	s := r.signerOf(d)
 	if s == nil || !s.key.Equal(d.signer) && !r.without("gossip-unsigned") {
 		return
@@ -123,30 +125,30 @@ func (r *Replica) gossiped(d *Datagram) {
 	// Relay a new datagram even if its records are already here, because another node may still lack them.
 	if d.serial > s.serial {
 		s.serial, r.out.Relay = d.serial, d
-		if r.reg.byID[d.origin] == nil {
+		if r.origins.byID[d.origin] == nil {
 			_, _ = r.admitOrigin(Origin{ID: d.origin, Node: d.node}) // if this fails, d is dropped below
 		}
 	}
 
 	// Datagrams arrive in any order, so each goes through the buffer.
 	i, _ := s.find(d)
-	s.waiting = slices.Insert(s.waiting, i, d)
-	if r.lacks(d) {
-		r.mergeWaiting(s, r.reg.byID[d.origin])
+	s.buffered = slices.Insert(s.buffered, i, d)
+	if r.needsDatagram(d) {
+		r.mergeBuffered(s, r.origins.byID[d.origin])
 	}
 
 	// Keep only the datagrams that are still needed, and of too many the newest.
-	s.waiting = slices.DeleteFunc(s.waiting, func(d *Datagram) bool { return !r.lacks(d) })
-	s.waiting = slices.Delete(s.waiting, 0, max(0, len(s.waiting)-maxWaiting))
+	s.buffered = slices.DeleteFunc(s.buffered, func(d *Datagram) bool { return !r.needsDatagram(d) })
+	s.buffered = slices.Delete(s.buffered, 0, max(0, len(s.buffered)-maxBufferedDatagrams))
 }
 
-// mergeWaiting merges the buffered records that continue the version vector of o, up to the end of the last complete
+// mergeBuffered merges the buffered records that continue the version vector of o, up to the end of the last complete
 // write. Records after a gap stay buffered, because they could not be passed on to clients. So does a partial write,
 // which may have another meaning than the whole, such as a cutoff without its exemptions.
-func (r *Replica) mergeWaiting(s *signer, o *origin) {
+func (r *Replica) mergeBuffered(s *signer, o *origin) {
 	var records []byte
 	whole := 0 // length of the prefix of records that consists of complete writes
-	for _, d := range s.waiting {
+	for _, d := range s.buffered {
 		next := o.applied + 1 + uint64(len(records)/RecordSize)
 		if d.origin != o.ID || d.first > next || d.last() < next {
 			continue
@@ -162,7 +164,7 @@ func (r *Replica) mergeWaiting(s *signer, o *origin) {
 
 	if whole > 0 {
 		before := o.applied
-		_ = r.mergeRun(o, before+1, records[:whole], 0, true) // on failure, a session delivers them later
+		_ = r.mergeConsecutive(o, before+1, records[:whole], 0, true) // on failure, a session delivers them later
 		r.stats.Gossiped += o.applied - before
 	}
 }

@@ -16,16 +16,16 @@ func signingKey(name string) ed25519.PrivateKey {
 	return ed25519.NewKeyFromSeed(bytes.Repeat([]byte(name[:1]), ed25519.SeedSize))
 }
 
-// defining is a store whose records need the definition that their last byte names.
-type defining struct {
-	*table
+// definitionStore is a store whose records need the definition that their last byte names.
+type definitionStore struct {
+	*mapStore
 	known map[uint64][]byte
 	added int // number of successful calls of Define
 }
 
-func (s *defining) Definition(id uint64) []byte { return s.known[id] }
+func (s *definitionStore) Definition(id uint64) []byte { return s.known[id] }
 
-func (s *defining) Define(b []byte, _ Now) error {
+func (s *definitionStore) Define(b []byte, _ Now) error {
 	if len(b) == 0 {
 		return ErrProtocol
 	}
@@ -37,7 +37,7 @@ func (s *defining) Define(b []byte, _ Now) error {
 // gossipPair is a pair in which the first replica writes. Their session stalls unless the test calls exchange.
 type gossipPair struct {
 	*pair
-	to *defining
+	receiverStore *definitionStore
 }
 
 func newGossipPair(t testing.TB, change ...func(side int, c *Config)) *gossipPair {
@@ -49,15 +49,15 @@ func newGossipPair(t testing.TB, change ...func(side int, c *Config)) *gossipPai
 		}
 	})}
 
-	from := &defining{table: p.store[0], known: map[uint64][]byte{1: {1}, 2: bytes.Repeat([]byte{2}, 200)}}
-	p.to = &defining{table: p.store[1], known: map[uint64][]byte{}}
-	p.to.refuse = func(r *Record) error {
-		if p.to.known[uint64(r[RecordSize-1])] == nil {
+	from := &definitionStore{mapStore: p.store[0], known: map[uint64][]byte{1: {1}, 2: bytes.Repeat([]byte{2}, 200)}}
+	p.receiverStore = &definitionStore{mapStore: p.store[1], known: map[uint64][]byte{}}
+	p.receiverStore.refuse = func(r *Record) error {
+		if p.receiverStore.known[uint64(r[RecordSize-1])] == nil {
 			return ErrDefinition
 		}
 		return nil
 	}
-	p.r[0].store, p.r[1].store = from, p.to
+	p.replicas[0].store, p.replicas[1].store = from, p.receiverStore
 
 	for side := range 2 {
 		p.step(side, SetVoters{Voters: Voters{Number: 1, Hash: 7, Names: []string{"a", "b"}}, Self: true})
@@ -66,23 +66,23 @@ func newGossipPair(t testing.TB, change ...func(side int, c *Config)) *gossipPai
 	return p
 }
 
-// put writes n records at once.
-func (p *gossipPair) put(n int) {
+// writeRecords writes n records at once.
+func (p *gossipPair) writeRecords(n int) {
 	records := make([]Record, n)
 	for i := range records {
-		number := p.next[0] + uint64(i)
+		number := p.nextNumber[0] + uint64(i)
 		records[i] = testRecord(number, 1)
 		records[i][RecordSize-1] = byte(1 + number%2)
 	}
 	p.write(0, records...)
 }
 
-// wait lets time pass, ticks the writer at its deadlines only, and returns its datagrams.
-func (p *gossipPair) wait(d time.Duration) (signed [][]byte) {
+// runWriter lets time pass, ticks the writer at its deadlines only, and returns its datagrams.
+func (p *gossipPair) runWriter(d time.Duration) (signed [][]byte) {
 	end := p.now.Mono + d
-	for p.r[0].Deadline() <= end {
-		p.now.Mono = max(p.now.Mono, p.r[0].Deadline())
-		for _, d := range p.r[0].Step(p.now, Tick{}).Gossip {
+	for p.replicas[0].Deadline() <= end {
+		p.now.Mono = max(p.now.Mono, p.replicas[0].Deadline())
+		for _, d := range p.replicas[0].Step(p.now, Tick{}).Gossip {
 			signed = append(signed, d.Sign(signingKey("a")))
 		}
 	}
@@ -92,16 +92,16 @@ func (p *gossipPair) wait(d time.Duration) (signed [][]byte) {
 
 // gossip writes n records at once, and returns the resulting datagrams without delivering them.
 func (p *gossipPair) gossip(n int) [][]byte {
-	p.put(n)
-	return p.wait(2 * busyDelay)
+	p.writeRecords(n)
+	return p.runWriter(2 * busyDelay)
 }
 
 // deliver passes datagrams to the second replica, and returns how many it wants relayed.
 func (p *gossipPair) deliver(signed ...[]byte) (relayed int) {
 	for _, b := range signed {
 		if d, err := ParseDatagram(b); err == nil {
-			d.Verify(p.r[1].Signer(d))
-			if p.r[1].Step(p.now, Gossiped{d}).Relay != nil {
+			d.Verify(p.replicas[1].Signer(d))
+			if p.replicas[1].Step(p.now, Gossiped{d}).Relay != nil {
 				relayed++
 			}
 		}
@@ -109,10 +109,10 @@ func (p *gossipPair) deliver(signed ...[]byte) (relayed int) {
 	return relayed
 }
 
-// holds fails the test unless the receiver has exactly n records.
-func (p *gossipPair) holds(what string, n int) {
+// wantRecords fails the test unless the receiver has exactly n records.
+func (p *gossipPair) wantRecords(what string, n int) {
 	p.t.Helper()
-	if got := p.to.Size(); got != n {
+	if got := p.receiverStore.Size(); got != n {
 		p.t.Fatalf("%s: the receiver holds %d records, want %d", what, got, n)
 	}
 }
@@ -121,24 +121,24 @@ func (p *gossipPair) holds(what string, n int) {
 func TestGossipIsNeitherFreshnessNorAcknowledgement(t *testing.T) {
 	p := newGossipPair(t)
 	p.step(1, Disconnected{1})
-	fresh, _ := p.r[1].FreshSince()
+	fresh, _ := p.replicas[1].FreshSince()
 	if fresh == never {
 		t.Fatal("before the datagram, FreshSince() = never, want a time")
 	}
 
 	p.deliver(p.gossip(3)...)
-	p.holds("the first write of a run", 3)
-	if out := p.r[1].out; len(out.Origins) != 1 || len(out.Journal) != 1 || len(out.Journal[0].Records) != 3 {
+	p.wantRecords("the first write of a run", 3)
+	if out := p.replicas[1].out; len(out.Origins) != 1 || len(out.Journal) != 1 || len(out.Journal[0].Records) != 3 {
 		t.Errorf("Step(Gossiped) gave Origins %v and Journal %v, want 1 origin and 1 write of 3 records",
 			out.Origins, out.Journal)
 	}
-	if after, _ := p.r[1].FreshSince(); after != fresh {
+	if after, _ := p.replicas[1].FreshSince(); after != fresh {
 		t.Errorf("after the datagram, FreshSince() = %v, want still %v", after, fresh)
 	}
-	if names := p.r[0].Confirmed(p.own[0], 1); names != nil {
+	if names := p.replicas[0].Confirmed(p.originIndex[0], 1); names != nil {
 		t.Errorf("Confirmed() = %v, want none", names)
 	}
-	if n := p.r[1].Stats().Gossiped; n != 3 {
+	if n := p.replicas[1].Stats().Gossiped; n != 3 {
 		t.Errorf("Stats().Gossiped = %d, want 3", n)
 	}
 }
@@ -155,23 +155,23 @@ func TestGossipMergesWholeWritesInOrder(t *testing.T) {
 		ends := []int{0}
 		for range 8 {
 			signed = append(signed, p.gossip(1+rng.IntN(60))...)
-			ends = append(ends, int(p.next[0]-1))
+			ends = append(ends, int(p.nextNumber[0]-1))
 		}
 
 		// Deliver the datagrams in random order, half of them twice.
 		signed = append(signed, signed[:len(signed)/2]...)
 		for _, i := range rng.Perm(len(signed)) {
 			p.deliver(signed[i])
-			if n := p.to.Size(); !slices.Contains(ends, n) || p.r[1].Stats().Gossiped != uint64(n) {
+			if n := p.receiverStore.Size(); !slices.Contains(ends, n) || p.replicas[1].Stats().Gossiped != uint64(n) {
 				t.Fatalf("seed %d: the receiver has %d records and Gossiped = %d, want both to be the same one of %v",
-					seed, n, p.r[1].Stats().Gossiped, ends)
+					seed, n, p.replicas[1].Stats().Gossiped, ends)
 			}
 		}
 
-		p.holds("all datagrams", ends[8])
-		if p.to.added > 3 || len(p.r[1].signers[0].waiting) > 0 {
+		p.wantRecords("all datagrams", ends[8])
+		if p.receiverStore.added > 3 || len(p.replicas[1].signers[0].buffered) > 0 {
 			t.Fatalf("seed %d: %d calls of Define and %d buffered datagrams, want at most 3 and 0",
-				seed, p.to.added, len(p.r[1].signers[0].waiting))
+				seed, p.receiverStore.added, len(p.replicas[1].signers[0].buffered))
 		}
 	}
 }
@@ -180,7 +180,7 @@ func TestGossipMergesWholeWritesInOrder(t *testing.T) {
 func TestDatagramMakesUpForLostOnes(t *testing.T) {
 	p := newGossipPair(t)
 	p.deliverAfterLosses(10)
-	p.holds("after ten lost datagrams", 11)
+	p.wantRecords("after ten lost datagrams", 11)
 }
 
 // deliverAfterLosses gossips lost+1 single records, and delivers only the datagram of the last.
@@ -199,23 +199,23 @@ func TestDatagramsAfterGapWaitForSession(t *testing.T) {
 
 	// Lose more records than one datagram can repeat, and then deliver twice as many datagrams as the buffer holds.
 	p.gossip(50)
-	for range 2 * maxWaiting {
-		p.put(1)
-		p.deliver(p.wait(20 * time.Millisecond)...)
+	for range 2 * maxBufferedDatagrams {
+		p.writeRecords(1)
+		p.deliver(p.runWriter(20 * time.Millisecond)...)
 	}
-	p.holds("beyond a gap", 11)
-	if n := len(p.r[1].signers[0].waiting); n != maxWaiting {
-		t.Errorf("%d datagrams are buffered, want %d", n, maxWaiting)
+	p.wantRecords("beyond a gap", 11)
+	if n := len(p.replicas[1].signers[0].buffered); n != maxBufferedDatagrams {
+		t.Errorf("%d datagrams are buffered, want %d", n, maxBufferedDatagrams)
 	}
 
 	// The session closes the gap, and gossip works again.
-	behind := p.r[1].Stats().Behind
+	behind := p.replicas[1].Stats().Behind
 	p.exchange(time.Second)
-	if after := p.r[1].Stats().Behind; behind != 1 || after != 0 {
+	if after := p.replicas[1].Stats().Behind; behind != 1 || after != 0 {
 		t.Errorf("Stats().Behind = %d at the gap and %d afterwards, want 1 and 0", behind, after)
 	}
 	p.deliver(p.gossip(1)...)
-	p.holds("after the session has closed the gap", int(p.next[0]-1))
+	p.wantRecords("after the session has closed the gap", int(p.nextNumber[0]-1))
 }
 
 // A node relays a writer's newest datagram even if it already has the records, but no repeat and no older datagram.
@@ -230,10 +230,10 @@ func TestNewestDatagramIsRelayedOnce(t *testing.T) {
 	if n := p.deliver(newer, older); n != 0 {
 		t.Errorf("a repeat and an older datagram were relayed %d times, want 0", n)
 	}
-	if n := p.r[1].Stats().Gossiped; n != 0 {
+	if n := p.replicas[1].Stats().Gossiped; n != 0 {
 		t.Errorf("Stats().Gossiped = %d, want 0", n)
 	}
-	if d, _ := ParseDatagram(newer); p.r[1].Signer(d) != nil {
+	if d, _ := ParseDatagram(newer); p.replicas[1].Signer(d) != nil {
 		t.Error("Signer(repeat) returned a key, want nil so that it is not verified again")
 	}
 }
@@ -243,15 +243,15 @@ func TestForgedDatagramsChangeNothing(t *testing.T) {
 	p := newGossipPair(t)
 	good := p.gossip(1)[0]
 
-	before := p.r[1].Stats()
+	before := p.replicas[1].Stats()
 	relayed := p.deliver(forgeries(good)...)
-	if after := p.r[1].Stats(); relayed > 0 || after != before || p.to.added > 0 {
+	if after := p.replicas[1].Stats(); relayed > 0 || after != before || p.receiverStore.added > 0 {
 		t.Fatalf("forgeries caused %d relays, %d definitions and Stats() = %+v; want 0, 0, %+v",
-			relayed, p.to.added, after, before)
+			relayed, p.receiverStore.added, after, before)
 	}
 
 	p.deliver(good)
-	p.holds("the original", 1)
+	p.wantRecords("the original", 1)
 }
 
 // forgeries returns variants of a datagram: signed by another node, extended, with one bit flipped, and truncated.
@@ -275,8 +275,8 @@ func TestDatagramCannotWriteToForeignOrigin(t *testing.T) {
 
 	// Node a signs the same record again under each foreign origin.
 	d, _ := ParseDatagram(good)
-	third, _ := p.r[1].admitOrigin(Origin{ID: 98, Node: "c"})
-	for _, o := range []*origin{third, p.r[1].own[Urgent]} {
+	third, _ := p.replicas[1].admitOrigin(Origin{ID: 98, Node: "c"})
+	for _, o := range []*origin{third, p.replicas[1].ownOrigins[Urgent]} {
 		d.serial, d.origin = d.serial+1, o.ID
 		p.deliver(d.Sign(signingKey("a")))
 		if o.applied != 0 || o.Fenced {
@@ -289,8 +289,8 @@ func TestDatagramCannotWriteToForeignOrigin(t *testing.T) {
 // comes back with another key or with none.
 func TestSigningKeyExpires(t *testing.T) {
 	reconnect := func(p *gossipPair, key ed25519.PublicKey) {
-		p.r[0], _ = New(testConfig("a"), newTable(), nil, nil)
-		p.r[0].cfg.Signer = key
+		p.replicas[0], _ = New(testConfig("a"), newMapStore(), nil, nil)
+		p.replicas[0].cfg.Signer = key
 		p.step(0, Connected{Peer: 1, Name: "b"})
 		p.step(1, Connected{Peer: 1, Name: "a"})
 		p.exchange(10 * time.Millisecond)
@@ -313,12 +313,12 @@ func TestSigningKeyExpires(t *testing.T) {
 			p.step(1, Disconnected{1})
 
 			d, _ := ParseDatagram(p.gossip(1)[0])
-			d.Verify(p.r[1].Signer(d)) // the host verifies without the lock, so anything can come in between
+			d.Verify(p.replicas[1].Signer(d)) // the host verifies without the lock, so anything can come in between
 			c.happen(p)
 			p.step(1, Gossiped{d})
 
-			p.holds(name, c.records)
-			if names := p.r[1].Signers(); len(names) != c.signers {
+			p.wantRecords(name, c.records)
+			if names := p.replicas[1].Signers(); len(names) != c.signers {
 				t.Errorf("Signers() = %v, want %d names", names, c.signers)
 			}
 		})
@@ -330,11 +330,11 @@ func TestForgetSignersEndsKeyWithSession(t *testing.T) {
 	p := newGossipPair(t)
 	p.step(1, ForgetSigners{})
 	p.deliver(p.gossip(1)[0])
-	p.holds("with a session", 1)
+	p.wantRecords("with a session", 1)
 
 	p.step(1, Disconnected{1})
 	p.deliver(p.gossip(1)[0])
-	p.holds("without one", 1)
+	p.wantRecords("without one", 1)
 }
 
 // No datagrams are sent to a release without gossip, for bulk records, or for a write too large for a round or the log.
@@ -345,7 +345,7 @@ func TestWhatIsNotGossiped(t *testing.T) {
 		}
 	})
 	bulk := newGossipPair(t)
-	bulk.own[0], _ = bulk.r[0].NewOrigin(MakeOrigin(77, Bulk))
+	bulk.originIndex[0], _ = bulk.replicas[0].NewOrigin(MakeOrigin(77, Bulk))
 	short := newGossipPair(t, func(_ int, c *Config) { c.LogBytes = 600 })
 
 	for name, signed := range map[string][][]byte{
@@ -362,12 +362,12 @@ func TestWhatIsNotGossiped(t *testing.T) {
 func TestBusyNodeGossipsOnlyWhatIsOverdue(t *testing.T) {
 	p := newGossipPair(t)
 	healthy := func() (datagrams uint64) {
-		before := p.r[0].gossiping.serial
+		before := p.replicas[0].gossip.serial
 		for range 1000 {
-			p.put(2)
+			p.writeRecords(2)
 			p.exchange(time.Millisecond)
 		}
-		return p.r[0].gossiping.serial - before
+		return p.replicas[0].gossip.serial - before
 	}
 
 	// With a working session, only the first burst is gossiped.
@@ -378,19 +378,19 @@ func TestBusyNodeGossipsOnlyWhatIsOverdue(t *testing.T) {
 
 	// With a stalled session, gossip keeps the receiver within half a second of the writer.
 	for range 3000 {
-		p.deliver(p.wait(time.Millisecond)...)
-		p.put(2)
-		if behind := int(p.next[0]) - p.to.Size(); behind > 1000 {
+		p.deliver(p.runWriter(time.Millisecond)...)
+		p.writeRecords(2)
+		if behind := int(p.nextNumber[0]) - p.receiverStore.Size(); behind > 1000 {
 			t.Fatalf("with a stalled session the receiver is %d records behind, want at most 1000", behind)
 		}
 	}
-	p.deliver(p.wait(2 * busyDelay)...)
-	p.holds("after the last write", int(p.next[0]-1))
+	p.deliver(p.runWriter(2 * busyDelay)...)
+	p.wantRecords("after the last write", int(p.nextNumber[0]-1))
 
 	// After an idle second, a write is gossiped at once again.
-	p.wait(time.Second)
-	p.put(1)
-	if n := len(p.wait(gossipDelay)); n != 1 {
+	p.runWriter(time.Second)
+	p.writeRecords(1)
+	if n := len(p.runWriter(gossipDelay)); n != 1 {
 		t.Errorf("a node that is no longer busy sent %d datagrams within %v, want 1", n, gossipDelay)
 	}
 }
@@ -413,17 +413,17 @@ func TestGossipRates(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := newGossipPair(t)
 			run := func(seconds int) (datagrams uint64) {
-				before, pause := p.r[0].gossiping.serial, time.Second/time.Duration(c.perSecond)
+				before, pause := p.replicas[0].gossip.serial, time.Second/time.Duration(c.perSecond)
 				for range seconds * c.perSecond {
-					p.put(c.records)
-					p.wait(gossipDelay)
+					p.writeRecords(c.records)
+					p.runWriter(gossipDelay)
 					if c.stalled {
-						p.wait(pause - gossipDelay)
+						p.runWriter(pause - gossipDelay)
 					} else {
 						p.exchange(pause - gossipDelay)
 					}
 				}
-				return p.r[0].gossiping.serial - before
+				return p.replicas[0].gossip.serial - before
 			}
 
 			run(2) // use up the initial burst
@@ -461,7 +461,7 @@ func FuzzDatagram(f *testing.F) {
 		p := newGossipPair(t)
 		p.deliver(signed, signed)
 		if d.node != "a" || d.first != 1 || !d.final {
-			p.holds("not a whole first write of the signer", 0)
+			p.wantRecords("not a whole first write of the signer", 0)
 		}
 	})
 }

@@ -14,17 +14,17 @@ type chunk struct {
 
 func (c *chunk) last() uint64 { return c.first + uint64(len(c.data)/RecordSize) - 1 }
 
-// hotLog is the in-memory replication log: the latest records of all origins as they were written, including superseded
+// memLog is the in-memory replication log: the latest records of all origins as they were written, including superseded
 // ones. When it is full, it evicts the oldest chunk. A peer that needs evicted records scans the store.
-type hotLog struct {
-	limit int      // capacity in bytes
-	bytes int      // total size of the records in all chunks
-	order []*chunk // oldest first; chunks before head are gone
-	head  int
+type memLog struct {
+	limit  int      // capacity in bytes
+	bytes  int      // total size of the records in all chunks
+	chunks []*chunk // oldest first; chunks before head are gone
+	head   int
 }
 
 // append adds whole encoded records of o, numbered from first, and evicts old chunks beyond the limit.
-func (l *hotLog) append(o *origin, first uint64, records []byte) {
+func (l *memLog) append(o *origin, first uint64, records []byte) {
 	for len(records) > 0 {
 		// Continue the origin's last chunk, unless it is full or the numbers do not follow on.
 		var c *chunk
@@ -38,7 +38,7 @@ func (l *hotLog) append(o *origin, first uint64, records []byte) {
 				c.data = make([]byte, 0, chunkRecords*RecordSize)
 			}
 			o.chunks = append(o.chunks, c)
-			l.order = append(l.order, c)
+			l.chunks = append(l.chunks, c)
 		}
 
 		n := min(len(records), chunkRecords*RecordSize-len(c.data))
@@ -47,42 +47,42 @@ func (l *hotLog) append(o *origin, first uint64, records []byte) {
 		first += uint64(n / RecordSize)
 		l.bytes += n
 
-		for l.bytes > l.limit && l.order[l.head] != c {
+		for l.bytes > l.limit && l.chunks[l.head] != c {
 			l.evict()
 		}
 	}
 }
 
 // evict drops the oldest chunk.
-func (l *hotLog) evict() {
-	c := l.order[l.head]
-	l.order[l.head] = nil
+func (l *memLog) evict() {
+	c := l.chunks[l.head]
+	l.chunks[l.head] = nil
 	l.head++
-	if l.head > len(l.order)/2 {
-		l.order = append(l.order[:0], l.order[l.head:]...)
+	if l.head > len(l.chunks)/2 {
+		l.chunks = append(l.chunks[:0], l.chunks[l.head:]...)
 		l.head = 0
 	}
 
 	l.bytes -= len(c.data)
 	o := c.origin
 	if len(o.chunks) > 0 && o.chunks[0] == c { // otherwise the origin has dropped the chunk already
-		o.floor = c.last()
+		o.logFloor = c.last()
 		o.chunks = o.chunks[1:]
 	}
 }
 
 // forget drops all log records of o. A scan needs this: it bypasses the log, which would be left with a gap.
-func (l *hotLog) forget(o *origin) {
+func (l *memLog) forget(o *origin) {
 	for _, c := range o.chunks {
 		l.bytes -= len(c.data)
-		c.data = nil // the empty chunk stays in l.order until it is evicted
+		c.data = nil // the empty chunk stays in l.chunks until it is evicted
 	}
 	o.chunks = nil
-	o.floor = o.applied
+	o.logFloor = o.applied
 }
 
-// read returns up to limit logged records of o, starting at sequence number from, or none if from is not in the log.
-func (o *origin) read(from uint64, limit int) []byte {
+// readLog returns up to limit logged records of o, starting at sequence number from, or none if from is not in the log.
+func (o *origin) readLog(from uint64, limit int) []byte {
 	i := sort.Search(len(o.chunks), func(i int) bool { return o.chunks[i].last() >= from })
 	if i == len(o.chunks) || o.chunks[i].first > from {
 		return nil

@@ -17,60 +17,65 @@ var mutants = map[string]struct {
 }{
 	"fence-always": {
 		"a node abandons its origins whenever a peer reports a clone", "TestFencingIsRateLimited",
-		func(t *testing.T, mutant string) []bool { return []bool{fencesOf(t, mutant) == fenceBurst} },
+		func(t *testing.T, mutant string) []bool { return []bool{countFences(t, mutant) == fenceBurst} },
 	},
 	"fenced-votes": {
 		"a fenced node votes before it has reissued its records", "TestFencedNodeDoesNotVote",
-		func(t *testing.T, mutant string) []bool { return []bool{!fencedVotes(t, mutant)} },
+		func(t *testing.T, mutant string) []bool { return []bool{!votesWhileFenced(t, mutant)} },
 	},
-	"hearsay":       {"a peer may claim more records than their writer has", "TestRogueDefences", defended("hearsay")},
-	"hearsay-views": {"a non-voter's views of the voters count", "TestRogueDefences", defended("hearsay-views")},
+	"hearsay": {
+		"a peer may claim more records than their writer has", "TestRogueDefences",
+		rogueDefence("hearsay"),
+	},
+	"hearsay-views": {"a non-voter's views of the voters count", "TestRogueDefences", rogueDefence("hearsay-views")},
 	"other-key": {
 		"a node with another fingerprint key is let in", "TestIncompatiblePeerIsRejected",
 		func(t *testing.T, mutant string) []bool {
-			message := frames(func(w *writer) { w.hello(hello{version: 1, keyID: 99, name: "b", boot: 1, keys: true}) })
-			return []bool{newAlone(t, mutant).turnsAway(message)}
+			message := buildMessage(func(w *writer) {
+				w.hello(hello{version: 1, keyID: 99, name: "b", boot: 1, supportsKeys: true})
+			})
+			return []bool{newReplica(t, mutant).rejectsPeer(message)}
 		},
 	},
 	"one-key-peers": {
 		"a version that knows of one fingerprint key is let in when there are several",
 		"TestSecondKeyRejectsSingleKeyPeers",
 		func(t *testing.T, mutant string) []bool {
-			r := newAlone(t, mutant)
+			r := newReplica(t, mutant)
 			r.Step(Now{}, SetKeys{Keys: []byte("two"), Several: true})
-			message := frames(func(w *writer) { w.hello(hello{version: 1, name: "b", boot: 1}) })
-			return []bool{r.turnsAway(message)}
+			message := buildMessage(func(w *writer) { w.hello(hello{version: 1, name: "b", boot: 1}) })
+			return []bool{r.rejectsPeer(message)}
 		},
 	},
 	"non-voters": {
 		"everybody's acknowledgements and views count", "TestVotesCountUnderOneConfiguration",
 		func(t *testing.T, mutant string) []bool {
-			confirms, views := voteOf(t, 7, false, mutant)
+			confirms, views := peerCounts(t, 7, false, mutant)
 			return []bool{!confirms, !views}
 		},
 	},
 	"other-hash": {
 		"acknowledgements and views count under other voters too", "TestVotesCountUnderOneConfiguration",
 		func(t *testing.T, mutant string) []bool {
-			confirms, views := voteOf(t, 8, true, mutant)
+			confirms, views := peerCounts(t, 8, true, mutant)
 			return []bool{!confirms, !views}
 		},
 	},
 	"raise-early": {
 		"the vector rises over a gap", "TestRefusedRecordHoldsTheVector",
-		func(t *testing.T, mutant string) []bool { return []bool{refusing(t, mutant).holdsAt(2)} },
+		func(t *testing.T, mutant string) []bool { return []bool{newPairWithRefusal(t, mutant).vectorIsAt(2)} },
 	},
 	"stale-doubts": {
 		"a settled claim keeps the claims of other peers from being verified", "TestMajorityProceedsDuringPartition",
-		func(t *testing.T, mutant string) []bool { return []bool{doubtsAnswered.run(t, mutant) == nil} },
+		func(t *testing.T, mutant string) []bool { return []bool{verifiedClaimsCase.run(t, mutant) == nil} },
 	},
-	"unasked": {"relayed records are merged without a pull", "TestRogueDefences", defended("unasked")},
+	"unasked": {"relayed records are merged without a pull", "TestRogueDefences", rogueDefence("unasked")},
 }
 
-// defended returns a function that runs the case of TestRogueDefences for the named rule.
-func defended(rule string) func(*testing.T, string) []bool {
+// rogueDefence returns a function that runs the case of TestRogueDefences for the named rule.
+func rogueDefence(rule string) func(*testing.T, string) []bool {
 	return func(t *testing.T, mutant string) []bool {
-		return []bool{defences[rule](newRogueTest(t, func(c *Config) { c.Mutant = leaveOut(mutant) }))}
+		return []bool{defences[rule](newRogueTest(t, func(c *Config) { c.Mutant = disableRule(mutant) }))}
 	}
 }
 

@@ -26,11 +26,11 @@ type Origin struct {
 	Fenced bool
 }
 
-// doubtful reports whether records that this node has written may be missing here.
-func (o *Origin) doubtful() bool { return o.Partial || o.Fenced }
+// mayLackRecords reports whether records that this node has written may be missing here.
+func (o *Origin) mayLackRecords() bool { return o.Partial || o.Fenced }
 
-// definition is the state of an origin as last sent to a peer.
-type definition struct {
+// originSummary is the state of an origin as last sent to a peer.
+type originSummary struct {
 	id      OriginID
 	sealed  uint64
 	expires uint32
@@ -48,28 +48,28 @@ type origin struct {
 	//
 	// Invariant: durable <= applied.
 	durable uint64
-	// floor is the last number that the log does not have. chunks holds the records from floor+1 to applied.
+	// logFloor is the last number that the log does not have. chunks holds the records from logFloor+1 to applied.
 	//
-	// Invariant: floor <= applied.
-	floor  uint64
-	chunks []*chunk
+	// Invariant: logFloor <= applied.
+	logFloor uint64
+	chunks   []*chunk
 
-	latest   uint32 // latest known deadline of its records, in Unix seconds
-	compared uint64 // applied+1 as of the last anti-entropy comparison; 0: none yet
+	maxDeadline  uint32 // latest known deadline of its records, in Unix seconds
+	lastCompared uint64 // applied+1 as of the last anti-entropy comparison; 0: none yet
 
-	behind    bool   // the origin is in Replica.behind
-	since     Now    // when this replica fell behind, or when applied last rose
-	asked     PeerID // the peer that has an outstanding pull for the origin; 0: none
-	askedAt   Now    // when that pull was sent, or last delivered records
-	askedTo   uint64 // the pull is complete when applied reaches this number
-	refusedAt Now
-	refused   bool   // the store or a quota has refused a record, which must be pulled again
-	owner     PeerID // session in which the origin's node last said that it is still writing it
-	doubt     doubt
-	awaited   awaited
+	lagging       bool   // the origin is in Replica.lagging
+	progressAt    Now    // when this replica fell behind, or when applied last rose
+	pullPeer      PeerID // the peer that has an outstanding pull for the origin; 0: none
+	askedAt       Now    // when that pull was sent, or last delivered records
+	pullEnd       uint64 // the pull is complete when applied reaches this number
+	refusedAt     Now
+	refused       bool   // the store or a quota has refused a record, which must be pulled again
+	writerSession PeerID // session in which the origin's node last said that it is still writing it
+	claim         pendingClaim
+	awaited       awaitedNumbers
 }
 
-func (o *origin) definition() definition { return definition{o.ID, o.Sealed, o.expires()} }
+func (o *origin) summary() originSummary { return originSummary{o.ID, o.Sealed, o.expires()} }
 
 // expires returns the origin's expiry as sent to peers, in Unix seconds, or 0 while records are missing. It is never
 // earlier than the deadline of a record held here, because peers ignore the records of an expired origin.
@@ -77,30 +77,33 @@ func (o *origin) expires() uint32 {
 	if o.Sealed == 0 || o.applied < o.Sealed || o.Expires == 0 {
 		return 0
 	}
-	return max(o.Expires, o.latest)
+	return max(o.Expires, o.maxDeadline)
 }
 
-// registry holds origins by index. Index 0 is not used.
-type registry struct {
-	list []*origin // by index; nil where an index is unused
-	byID map[OriginID]*origin
-	of   map[string]int // number of origins of each node
-	free []uint32       // unused indices of list
+// originRegistry holds origins by index. Index 0 is not used.
+type originRegistry struct {
+	byIndex     []*origin // by index; nil where an index is unused
+	byID        map[OriginID]*origin
+	countByNode map[string]int // number of origins of each node
+	free        []uint32       // unused indices of list
 }
 
-func newRegistry() registry {
-	return registry{list: make([]*origin, 1), byID: make(map[OriginID]*origin), of: make(map[string]int)}
+func newRegistry() originRegistry {
+	return originRegistry{
+		byIndex: make([]*origin, 1), byID: make(map[OriginID]*origin),
+		countByNode: make(map[string]int),
+	}
 }
 
-func (r *registry) get(index uint32) *origin {
-	if int(index) >= len(r.list) {
+func (r *originRegistry) get(index uint32) *origin {
+	if int(index) >= len(r.byIndex) {
 		return nil
 	}
-	return r.list[index]
+	return r.byIndex[index]
 }
 
 // add registers o under o.Index, or under a free index if that is 0. It returns nil if the registry is full.
-func (r *registry) add(o Origin) *origin {
+func (r *originRegistry) add(o Origin) *origin {
 	if len(r.byID) >= MaxOrigins {
 		return nil
 	}
@@ -109,25 +112,25 @@ func (r *registry) add(o Origin) *origin {
 		if n := len(r.free); n > 0 {
 			o.Index, r.free = r.free[n-1], r.free[:n-1]
 		} else {
-			o.Index = uint32(len(r.list))
+			o.Index = uint32(len(r.byIndex))
 		}
 	}
-	for int(o.Index) >= len(r.list) {
-		r.list = append(r.list, nil)
+	for int(o.Index) >= len(r.byIndex) {
+		r.byIndex = append(r.byIndex, nil)
 	}
 
 	made := &origin{Origin: o}
-	r.list[o.Index], r.byID[o.ID] = made, made
-	r.of[o.Node]++
+	r.byIndex[o.Index], r.byID[o.ID] = made, made
+	r.countByNode[o.Node]++
 	return made
 }
 
-func (r *registry) drop(o *origin) {
-	r.list[o.Index] = nil
+func (r *originRegistry) drop(o *origin) {
+	r.byIndex[o.Index] = nil
 	delete(r.byID, o.ID)
-	r.of[o.Node]--
-	if r.of[o.Node] == 0 {
-		delete(r.of, o.Node)
+	r.countByNode[o.Node]--
+	if r.countByNode[o.Node] == 0 {
+		delete(r.countByNode, o.Node)
 	}
 	r.free = append(r.free, o.Index)
 }
@@ -149,15 +152,15 @@ func growTo[T any](s []T, n int) []T {
 	return append(s, make([]T, n-len(s))...)
 }
 
-// atLeast raises s[index] to at least n, growing s if necessary.
-func atLeast(s []uint64, index uint32, n uint64) []uint64 {
+// raiseEntry raises s[index] to at least n, growing s if necessary.
+func raiseEntry(s []uint64, index uint32, n uint64) []uint64 {
 	s = grow(s, index)
 	s[index] = max(s[index], n)
 	return s
 }
 
-// at returns s[index], or the zero value if s is too short.
-func at[T any](s []T, index uint32) (v T) {
+// entryAt returns s[index], or the zero value if s is too short.
+func entryAt[T any](s []T, index uint32) (v T) {
 	if int(index) < len(s) {
 		v = s[index]
 	}
@@ -167,81 +170,82 @@ func at[T any](s []T, index uint32) (v T) {
 // NewOrigin starts a new origin of this node in the lane of id, seals the lane's previous one, and returns its index.
 // [Outputs.Origins] lists the origin with its first record. The host must respect [Replica.WritePause].
 func (r *Replica) NewOrigin(id OriginID) (index uint32, err error) {
-	if r.reg.byID[id] != nil || id < lanes {
+	if r.origins.byID[id] != nil || id < lanes {
 		return 0, errors.New("replication: the origin exists")
 	}
-	o := r.reg.add(Origin{ID: id, Node: r.cfg.Name, Partial: !r.without("own-origin-whole")})
+	o := r.origins.add(Origin{ID: id, Node: r.cfg.Name, Partial: !r.without("own-origin-whole")})
 	if o == nil {
 		return 0, fmt.Errorf("replication: more than %d origins", MaxOrigins)
 	}
 
-	if before := r.own[id.Lane()]; before != nil {
+	if before := r.ownOrigins[id.Lane()]; before != nil {
 		before.own, before.Sealed = false, before.applied
 	}
-	o.own, r.own[id.Lane()] = true, o
+	o.own, r.ownOrigins[id.Lane()] = true, o
 	return o.Index, nil
 }
 
 // Seen tells the replica the latest deadline, in Unix seconds, of an origin's records on disk. The origin is forgotten
 // [ForgetAfter] later. Seen must be called before the first step.
 func (r *Replica) Seen(index uint32, second uint32) {
-	if o := r.reg.get(index); o != nil {
-		o.latest = max(o.latest, second)
+	if o := r.origins.get(index); o != nil {
+		o.maxDeadline = max(o.maxDeadline, second)
 	}
 }
 
 // receiveOrigin handles a peer's description of an origin. It maps the peer's index for the origin to ours, registers
 // the origin if it is new, and learns whether it has been sealed.
 func (r *Replica) receiveOrigin(p *peer, f *reader) error {
-	ref := f.limited(1<<24 - 1)
-	in := Origin{ID: OriginID(f.fixed()), Sealed: f.limited(MaxNumber), Expires: uint32(f.limited(1<<32 - 1))}
-	node := f.take(int(f.limited(maxName)))
+	ref := f.uintUpTo(1<<24 - 1)
+	in := Origin{ID: OriginID(f.fixed64()), Sealed: f.uintUpTo(MaxNumber), Expires: uint32(f.uintUpTo(1<<32 - 1))}
+	node := f.take(int(f.uintUpTo(maxName)))
 	live := len(f.b) > 0 && f.flag() && p.name == string(node) && in.Sealed == 0 // older versions leave out this flag
 	if f.err != nil || ref == 0 || in.ID < lanes || len(node) == 0 {
 		return fmt.Errorf("%w: origin", ErrProtocol)
 	}
 
-	// ref is the peer's index for the origin. It sizes p.refs, so it is bounded: no honest peer needs a larger one.
+	// ref is the peer's index for the origin. It sizes p.localIndex, so it is bounded: no honest peer needs a larger
+	// one.
 	if ref > 4*MaxOrigins {
 		return fmt.Errorf("%w: origin out of range", ErrProtocol)
 	}
-	p.refs = grow(p.refs, uint32(ref))
+	p.localIndex = grow(p.localIndex, uint32(ref))
 
-	o := r.reg.byID[in.ID]
+	o := r.origins.byID[in.ID]
 	if p.client { // a client cannot introduce an origin, only refer to one that a node has told it of
-		p.refs[ref] = 0
+		p.localIndex[ref] = 0
 		switch {
 		case o != nil:
-			p.refs[ref] = o.Index
-		case len(p.unknown) < maxUnknown:
-			if p.unknown == nil {
-				p.unknown = make(map[uint64]OriginID)
+			p.localIndex[ref] = o.Index
+		case len(p.unknownOrigins) < maxUnknownOrigins:
+			if p.unknownOrigins == nil {
+				p.unknownOrigins = make(map[uint64]OriginID)
 			}
-			p.unknown[ref] = in.ID // this replica may learn of the origin later
+			p.unknownOrigins[ref] = in.ID // this replica may learn of the origin later
 		}
 		return nil
 	}
 
 	if o == nil {
-		if in.Sealed > 0 && in.Expires > 0 && r.expired(in.Expires) {
-			p.refs[ref] = 0 // all its records have expired
+		if in.Sealed > 0 && in.Expires > 0 && r.canForget(in.Expires) {
+			p.localIndex[ref] = 0 // all its records have expired
 			return nil
 		}
 		in.Node = string(node)
 		var err error
 		o, err = r.admitOrigin(in)
 		if o == nil {
-			p.refs[ref], p.overflows = 0, true
+			p.localIndex[ref], p.tooManyOrigins = 0, true
 			return err
 		}
 	} else if o.Node != string(node) {
 		return fmt.Errorf("%w: an origin of two nodes", ErrProtocol)
 	}
-	p.refs[ref] = o.Index
+	p.localIndex[ref] = o.Index
 
 	// If the writer itself says that it is still writing the origin, that overrides what any other node says.
 	if live {
-		o.owner, o.doubt = p.id, doubt{}
+		o.writerSession, o.claim = p.id, pendingClaim{}
 		if o.Sealed > 0 && !o.Fenced { // another node said that the origin had ended, but its writer says not
 			o.Sealed, o.Expires = 0, 0
 			r.out.Origins = append(r.out.Origins, o.Origin)
@@ -251,9 +255,9 @@ func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 
 	// Accept a seal or an expiry only if no connected writer contradicts it.
 	if p.name == o.Node {
-		o.owner = 0
+		o.writerSession = 0
 	}
-	if (in.Sealed > o.Sealed || in.Expires > o.Expires) && !o.own && r.owner(o) == nil {
+	if (in.Sealed > o.Sealed || in.Expires > o.Expires) && !o.own && r.writerSession(o) == nil {
 		o.Sealed, o.Expires = max(o.Sealed, in.Sealed), max(o.Expires, in.Expires)
 		r.out.Origins = append(r.out.Origins, o.Origin)
 	}
@@ -269,12 +273,12 @@ func (r *Replica) admitOrigin(in Origin) (*origin, error) {
 		r.stats.Impostors++ // if this node had written it, the first peer would most likely have known it
 	}
 
-	if r.reg.of[in.Node] >= nodeOrigins && r.metered() {
-		r.meter(in.Node).refused++
+	if r.origins.countByNode[in.Node] >= maxNodeOrigins && r.enforcesQuotas() {
+		r.usageOf(in.Node).refusals++
 		return nil, nil
 	}
 
-	o := r.reg.add(in)
+	o := r.origins.add(in)
 	if o == nil {
 		return nil, fmt.Errorf("%w: more than %d origins", ErrRefused, MaxOrigins)
 	}
@@ -282,103 +286,106 @@ func (r *Replica) admitOrigin(in Origin) (*origin, error) {
 	return o, nil
 }
 
-// expired reports whether an origin whose last record expires at the Unix time second can be forgotten by now.
-func (r *Replica) expired(second uint32) bool { return r.now.Guarded/1000 > int64(second)+dropAfter }
+// canForget reports whether an origin whose last record expires at the Unix time second can be forgotten by now.
+func (r *Replica) canForget(second uint32) bool {
+	return r.now.Guarded/1000 > int64(second)+forgetAfterSeconds
+}
 
 // origin returns the origin that the peer refers to by the index ref, or nil if it is unknown here.
 func (p *peer) origin(r *Replica, ref uint64) *origin {
-	if ref >= uint64(len(p.refs)) {
+	if ref >= uint64(len(p.localIndex)) {
 		return nil
 	}
-	if p.refs[ref] == 0 && p.unknown[ref] != 0 {
-		if o := r.reg.byID[p.unknown[ref]]; o != nil {
-			p.refs[ref] = o.Index
-			delete(p.unknown, ref)
+	if p.localIndex[ref] == 0 && p.unknownOrigins[ref] != 0 {
+		if o := r.origins.byID[p.unknownOrigins[ref]]; o != nil {
+			p.localIndex[ref] = o.Index
+			delete(p.unknownOrigins, ref)
 		}
 	}
-	return r.reg.get(p.refs[ref])
+	return r.origins.get(p.localIndex[ref])
 }
 
-// dropOrigins forgets origins whose records have all expired. A peer that still mentions such an origin also sends its
-// expiry, so the origin is not mistaken for a new one.
-func (r *Replica) dropOrigins() {
-	for _, o := range r.reg.list {
-		if o != nil && o.Node == r.cfg.Name && !o.own && o.Sealed == 0 && r.caughtUp && !o.behind &&
+// dropExpiredOrigins forgets origins whose records have all expired. A peer that still mentions such an origin also
+// sends its expiry, so the origin is not mistaken for a new one.
+func (r *Replica) dropExpiredOrigins() {
+	for _, o := range r.origins.byIndex {
+		if o != nil && o.Node == r.cfg.Name && !o.own && o.Sealed == 0 && r.caughtUp && !o.lagging &&
 			o.applied > 0 && !r.cfg.Client {
 			o.Sealed = o.applied // only this node can seal an origin of its earlier runs
-			r.move(o)            // peers learn of the seal with the version vector
+			r.markChangedNow(o)  // peers learn of the seal with the version vector
 			r.out.Origins = append(r.out.Origins, o.Origin)
 			continue // keep the origin for now, so that the peers hear of the seal
 		}
 
-		if o == nil || o.own || r.owner(o) != nil {
+		if o == nil || o.own || r.writerSession(o) != nil {
 			continue
 		}
 		whole := o.Sealed > 0 && o.applied >= o.Sealed
 		// An origin with missing records is kept, unless this node has lost them and they will never come.
-		if !whole && (o.Node != r.cfg.Name || !o.doubtful() || !r.caughtUp && len(r.voters.Names) != 1 || o.behind) {
+		if !whole && (o.Node != r.cfg.Name || !o.mayLackRecords() || !r.caughtUp && len(r.voters.Names) != 1 ||
+			o.lagging) {
 			continue
 		}
 
-		if o.Expires == 0 && o.latest == 0 {
+		if o.Expires == 0 && o.maxDeadline == 0 {
 			// No deadline is known, because scans skip expired and superseded records. The current time is safe.
-			o.latest = uint32(max(1, r.now.Guarded/1000))
+			o.maxDeadline = uint32(max(1, r.now.Guarded/1000))
 		}
 		if o.Expires == 0 && whole {
-			o.Expires = o.latest
+			o.Expires = o.maxDeadline
 			r.out.Origins = append(r.out.Origins, o.Origin)
 		}
 
-		if r.expired(o.Expires) && r.expired(o.latest) {
-			r.drop(o)
+		if r.canForget(o.Expires) && r.canForget(o.maxDeadline) {
+			r.dropOrigin(o)
 		}
 	}
 }
 
-// drop forgets an origin. Another origin may get its index, so the index is removed wherever it is stored.
-func (r *Replica) drop(o *origin) {
-	is := func(v VectorEntry) bool { return v.Index == o.Index }
-	r.dropRaises(o)
+// dropOrigin forgets an origin. Another origin may get its index, so the index is removed wherever it is stored.
+func (r *Replica) dropOrigin(o *origin) {
+	isOrigin := func(v VectorEntry) bool { return v.Index == o.Index }
+	r.dropPendingEntries(o)
 	if r.scan != nil {
 		for _, s := range r.scan.parts {
-			s.vector = slices.DeleteFunc(s.vector, is)
+			s.vector = slices.DeleteFunc(s.vector, isOrigin)
 		}
 	}
 
 	// Collect all slices of sequence numbers that are indexed by origin, to zero the origin's entry below.
-	numbers := [][]uint64{r.changed}
+	numbers := [][]uint64{r.entryVersions}
 	if r.comparison != nil {
-		numbers = append(numbers, r.comparison.cut)
+		numbers = append(numbers, r.comparison.bounds)
 	}
-	if r.rounds.sums != nil {
-		numbers = append(numbers, r.rounds.sums.cut)
+	if r.rounds.tree != nil {
+		numbers = append(numbers, r.rounds.tree.bounds)
 	}
-	if r.served != nil {
-		numbers = append(numbers, r.served.cut)
+	if r.servedTree != nil {
+		numbers = append(numbers, r.servedTree.bounds)
 	}
 
-	for _, p := range r.order {
+	for _, p := range r.sortedPeers {
 		numbers = append(numbers,
-			p.applied, p.durable, p.cursor, p.sentOldest, p.below, p.catchUpTo, p.awaits, p.awaited)
+			p.applied, p.durable, p.cursor, p.sentLogStart, p.logStart, p.catchUpTo, p.acksOwed, p.acksRequested)
 		for i := range p.probes {
-			numbers = append(numbers, p.probes[i].need)
+			numbers = append(numbers, p.probes[i].vector)
 		}
 		if p.scan != nil {
-			numbers = append(numbers, p.scan.has)
+			numbers = append(numbers, p.scan.peerVector)
 		}
-		for ref, index := range p.refs {
+		for ref, index := range p.localIndex {
 			if index == o.Index {
-				p.refs[ref] = 0
+				p.localIndex[ref] = 0
 			}
 		}
-		if int(o.Index) < len(p.asked) {
-			p.asked[o.Index] = false
+		if int(o.Index) < len(p.pulled) {
+			p.pulled[o.Index] = false
 		}
-		if int(o.Index) < len(p.defined) {
-			p.defined[o.Index] = definition{}
+		if int(o.Index) < len(p.sentOrigins) {
+			p.sentOrigins[o.Index] = originSummary{}
 		}
-		p.todo = slices.DeleteFunc(p.todo, func(i uint32) bool { return i == o.Index })
-		p.pulls = slices.DeleteFunc(p.pulls, func(q pull) bool { return q.index == o.Index })
+		p.pushQueue = slices.DeleteFunc(p.pushQueue, func(i uint32) bool { return i == o.Index })
+		p.pulls = slices.DeleteFunc(p.pulls, func(q pullRequest) bool { return q.index == o.Index })
 	}
 
 	for _, s := range numbers {
@@ -388,6 +395,6 @@ func (r *Replica) drop(o *origin) {
 	}
 
 	r.log.forget(o)
-	r.reg.drop(o)
+	r.origins.drop(o)
 	r.out.Dropped = append(r.out.Dropped, o.Index)
 }

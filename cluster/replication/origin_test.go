@@ -23,16 +23,16 @@ func TestRegistryReleasesDroppedOrigins(t *testing.T) {
 	for _, o := range r.byID {
 		want[o.Node]++
 	}
-	if len(r.of) != len(want) {
-		t.Errorf("the registry counts origins of %d nodes, want %d", len(r.of), len(want))
+	if len(r.countByNode) != len(want) {
+		t.Errorf("the registry counts origins of %d nodes, want %d", len(r.countByNode), len(want))
 	}
 	for node, n := range want {
-		if r.of[node] != n {
-			t.Errorf("the registry counts %d origins of %s, want %d", r.of[node], node, n)
+		if r.countByNode[node] != n {
+			t.Errorf("the registry counts %d origins of %s, want %d", r.countByNode[node], node, n)
 		}
 	}
 
-	if o := r.add(Origin{ID: 5000, Node: "a"}); o.Index > uint32(len(kept)) || r.of["a"] != 1 {
-		t.Errorf("add gave index %d and a count of %d, want a reused index and 1", o.Index, r.of["a"])
+	if o := r.add(Origin{ID: 5000, Node: "a"}); o.Index > uint32(len(kept)) || r.countByNode["a"] != 1 {
+		t.Errorf("add gave index %d and a count of %d, want a reused index and 1", o.Index, r.countByNode["a"])
 	}
 }

@@ -9,19 +9,19 @@ import (
 	"time"
 )
 
-// table is a minimal Store. Of two records with the same key, the one with the greater value wins.
-type table struct {
+// mapStore is a minimal Store. Of two records with the same key, the one with the greater value wins.
+type mapStore struct {
 	records map[Key]Record
 	dots    map[Key]Dot
 	refuse  func(*Record) error // if set, Merge calls it first and returns its error
 	early   func(*Record) bool  // the result of Early
 }
 
-func newTable() *table { return &table{records: map[Key]Record{}, dots: map[Key]Dot{}} }
+func newMapStore() *mapStore { return &mapStore{records: map[Key]Record{}, dots: map[Key]Dot{}} }
 
-func (*table) Ahead([]Key) {}
+func (*mapStore) Ahead([]Key) {}
 
-func (t *table) Merge(r *Record, d Dot, _ Now, _ bool) (Merged, error) {
+func (t *mapStore) Merge(r *Record, d Dot, _ Now, _ bool) (Merged, error) {
 	if t.refuse != nil {
 		if err := t.refuse(r); err != nil {
 			return Merged{}, err
@@ -34,12 +34,12 @@ func (t *table) Merge(r *Record, d Dot, _ Now, _ bool) (Merged, error) {
 	return Merged{Changed: true, Unnamed: d.Index() == 0}, nil
 }
 
-func (t *table) Held(r *Record, _ Now) (Record, Dot, bool) {
+func (t *mapStore) Held(r *Record, _ Now) (Record, Dot, bool) {
 	held, ok := t.records[r.Key()]
 	return held, t.dots[r.Key()], ok
 }
 
-func (t *table) Scan(from Key, budget int, _ Now, keep func(Dot) bool, fn func(*Record, Dot) bool) (Key, bool) {
+func (t *mapStore) Scan(from Key, budget int, _ Now, keep func(Dot) bool, fn func(*Record, Dot) bool) (Key, bool) {
 	var keys []Key
 	for k := range t.records {
 		if !k.less(from) {
@@ -69,20 +69,20 @@ func (t *table) Scan(from Key, budget int, _ Now, keep func(Dot) bool, fn func(*
 	return Key{}, false
 }
 
-func (t *table) Each(from Key, budget int, now Now, fn func(*Record, Dot)) (Key, bool) {
+func (t *mapStore) Each(from Key, budget int, now Now, fn func(*Record, Dot)) (Key, bool) {
 	return t.Scan(from, budget, now, func(Dot) bool { return true }, func(r *Record, d Dot) bool {
 		fn(r, d)
 		return true
 	})
 }
 
-func (t *table) Size() int { return len(t.records) }
+func (t *mapStore) Size() int { return len(t.records) }
 
-func (t *table) Early(Now) func(*Record) bool { return t.early }
+func (t *mapStore) Early(Now) func(*Record) bool { return t.early }
 
-func (t *table) Definition(uint64) []byte { return nil }
+func (t *mapStore) Definition(uint64) []byte { return nil }
 
-func (t *table) Define(_ []byte, _ Now) error { return nil }
+func (t *mapStore) Define(_ []byte, _ Now) error { return nil }
 
 func testConfig(name string) Config {
 	n := uint64(1)
@@ -104,13 +104,13 @@ func testRecord(key, value uint64) (r Record) {
 
 // pair is two replicas, a (side 0) and b (side 1), and the session between them, without a network.
 type pair struct {
-	t     testing.TB
-	r     [2]*Replica
-	store [2]*table
-	own   [2]uint32 // index of each side's origin
-	next  [2]uint64 // sequence number of each side's next write
-	now   Now
-	ended error // why a replica last closed a session
+	t           testing.TB
+	replicas    [2]*Replica
+	store       [2]*mapStore
+	originIndex [2]uint32 // index of each side's origin
+	nextNumber  [2]uint64 // sequence number of each side's next write
+	now         Now
+	sessionErr  error // why a replica last closed a session
 }
 
 func newPair(t testing.TB, change func(side int, c *Config)) *pair {
@@ -120,31 +120,31 @@ func newPair(t testing.TB, change func(side int, c *Config)) *pair {
 		if change != nil {
 			change(i, &cfg)
 		}
-		p.store[i] = newTable()
+		p.store[i] = newMapStore()
 		r, err := New(cfg, p.store[i], nil, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.r[i] = r
+		p.replicas[i] = r
 		if !cfg.Client {
-			if p.own[i], err = r.NewOrigin(MakeOrigin(uint64(i+1)<<20, Urgent)); err != nil {
+			if p.originIndex[i], err = r.NewOrigin(MakeOrigin(uint64(i+1)<<20, Urgent)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		p.next[i] = 1
+		p.nextNumber[i] = 1
 	}
 
-	p.step(0, Connected{Peer: 1, Name: p.r[1].cfg.Name, Client: p.r[1].cfg.Client})
-	p.step(1, Connected{Peer: 1, Name: p.r[0].cfg.Name, Client: p.r[0].cfg.Client})
+	p.step(0, Connected{Peer: 1, Name: p.replicas[1].cfg.Name, Client: p.replicas[1].cfg.Client})
+	p.step(1, Connected{Peer: 1, Name: p.replicas[0].cfg.Name, Client: p.replicas[0].cfg.Client})
 	p.exchange(50 * time.Millisecond)
 	return p
 }
 
 // step passes an event to one side. Its journal writes become durable at once.
 func (p *pair) step(side int, e Event) {
-	out := p.r[side].Step(p.now, e)
+	out := p.replicas[side].Step(p.now, e)
 	if len(out.Close) > 0 {
-		p.ended = out.Close[0].Err
+		p.sessionErr = out.Close[0].Err
 	}
 	token := uint64(0)
 	for _, j := range out.Journal {
@@ -161,7 +161,7 @@ func (p *pair) exchange(d time.Duration) {
 		for side := range 2 {
 			p.step(side, Tick{})
 			for {
-				b := p.r[side].Fill(p.now, 1, nil)
+				b := p.replicas[side].Fill(p.now, 1, nil)
 				if len(b) == 0 {
 					break
 				}
@@ -176,18 +176,18 @@ func (p *pair) exchange(d time.Duration) {
 
 func (p *pair) write(side int, records ...Record) {
 	for i := range records {
-		if _, err := p.store[side].Merge(&records[i], MakeDot(p.own[side], p.next[side]+uint64(i)), p.now,
+		if _, err := p.store[side].Merge(&records[i], MakeDot(p.originIndex[side], p.nextNumber[side]+uint64(i)), p.now,
 			true); err != nil {
 			p.t.Fatal(err)
 		}
 	}
-	first := p.next[side]
-	p.next[side] += uint64(len(records))
-	p.step(side, Written{Index: p.own[side], First: first, Records: records})
+	first := p.nextNumber[side]
+	p.nextNumber[side] += uint64(len(records))
+	p.step(side, Written{Index: p.originIndex[side], First: first, Records: records})
 }
 
-// frames returns the message that fn writes.
-func frames(fn func(w *writer)) []byte {
+// buildMessage returns the message that fn writes.
+func buildMessage(fn func(w *writer)) []byte {
 	w := &writer{}
 	fn(w)
 	return w.b

@@ -9,13 +9,13 @@ import (
 // mesh is a cluster of voters a, b, c and so on, with a session between any two, without a network. The others know
 // node i as peer i+1.
 type mesh struct {
-	t     testing.TB
-	r     []*Replica
-	store []*table
-	own   []uint32                // index of each node's origin
-	next  []uint64                // sequence number of each node's next write
-	cut   func(from, to int) bool // reports whether exchange drops the messages in this direction
-	now   Now
+	t           testing.TB
+	replicas    []*Replica
+	store       []*mapStore
+	originIndex []uint32                // index of each node's origin
+	nextNumber  []uint64                // sequence number of each node's next write
+	cut         func(from, to int) bool // reports whether exchange drops the messages in this direction
+	now         Now
 }
 
 func newMesh(t testing.TB, n int, mutant string) *mesh {
@@ -31,8 +31,8 @@ func newMesh(t testing.TB, n int, mutant string) *mesh {
 	}
 
 	for i, name := range voters.Names {
-		store, cfg := newTable(), testConfig(name)
-		cfg.Mutant = leaveOut(mutant)
+		store, cfg := newMapStore(), testConfig(name)
+		cfg.Mutant = disableRule(mutant)
 		r, err := New(cfg, store, nil, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -41,7 +41,8 @@ func newMesh(t testing.TB, n int, mutant string) *mesh {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m.r, m.store, m.own, m.next = append(m.r, r), append(m.store, store), append(m.own, own), append(m.next, 1)
+		m.replicas, m.store, m.originIndex, m.nextNumber = append(m.replicas, r), append(m.store, store),
+			append(m.originIndex, own), append(m.nextNumber, 1)
 		m.step(i, SetVoters{voters, true})
 	}
 
@@ -57,7 +58,7 @@ func newMesh(t testing.TB, n int, mutant string) *mesh {
 
 // step passes an event to node i. Its journal writes become durable at once.
 func (m *mesh) step(i int, e Event) {
-	out := m.r[i].Step(m.now, e)
+	out := m.replicas[i].Step(m.now, e)
 	if len(out.Close) > 0 {
 		m.t.Fatalf("Step(%T) closed a session with %v, want it kept open", e, out.Close[0].Err)
 	}
@@ -67,24 +68,25 @@ func (m *mesh) step(i int, e Event) {
 }
 
 func (m *mesh) write(i int, records ...Record) {
-	first := m.next[i]
+	first := m.nextNumber[i]
 	for k := range records {
-		if _, err := m.store[i].Merge(&records[k], MakeDot(m.own[i], first+uint64(k)), m.now, true); err != nil {
+		if _, err := m.store[i].Merge(&records[k], MakeDot(m.originIndex[i], first+uint64(k)), m.now,
+			true); err != nil {
 			m.t.Fatal(err)
 		}
 	}
-	m.next[i] += uint64(len(records))
-	m.step(i, Written{Index: m.own[i], First: first, Records: records})
+	m.nextNumber[i] += uint64(len(records))
+	m.step(i, Written{Index: m.originIndex[i], First: first, Records: records})
 }
 
 // exchange lets d pass in steps of a millisecond, and delivers all messages.
 func (m *mesh) exchange(d time.Duration) {
 	for end := m.now.Mono + d; m.now.Mono < end; m.now.Mono += time.Millisecond {
-		for i := range m.r {
+		for i := range m.replicas {
 			m.step(i, Tick{})
-			for j := range m.r {
+			for j := range m.replicas {
 				for i != j {
-					b := m.r[i].Fill(m.now, PeerID(j+1), nil)
+					b := m.replicas[i].Fill(m.now, PeerID(j+1), nil)
 					if len(b) == 0 {
 						break
 					}
@@ -100,24 +102,24 @@ func (m *mesh) exchange(d time.Duration) {
 // deliver passes one message from one node to another.
 func (m *mesh) deliver(from, to int) {
 	m.now.Mono += 3 * time.Millisecond // longer than Config.VectorEvery
-	if b := m.r[from].Fill(m.now, PeerID(to+1), nil); len(b) > 0 {
+	if b := m.replicas[from].Fill(m.now, PeerID(to+1), nil); len(b) > 0 {
 		m.step(to, Received{PeerID(from + 1), b})
 	}
 }
 
-// cutOff is a scenario in which nodes a and b are partitioned from c, d and e, after their last records have reached
-// only some of these three.
-type cutOff struct {
-	name     string
-	doubts   bool          // before the partition, c and d each asked a writer to verify a claim of the other
-	answered time.Duration // time between those requests and the partition
-	holds    [2][3]int     // for a and for b: how many of its last two records c, d and e hold
+// partitionCase is a scenario in which nodes a and b are partitioned from c, d and e, after their last records have
+// reached only some of these three.
+type partitionCase struct {
+	name        string
+	checkClaims bool          // before the partition, c and d each asked a writer to verify a claim of the other
+	answerTime  time.Duration // time between those requests and the partition
+	holds       [2][3]int     // for a and for b: how many of its last two records c, d and e hold
 }
 
 // When two of five nodes go silent without closing their sessions, the other three catch up with each other, keep
 // acknowledging writes, and stay fresh. Claims that only a silent node could verify must not block them.
 func TestMajorityProceedsDuringPartition(t *testing.T) {
-	for _, x := range cutOffs {
+	for _, x := range partitionCases {
 		t.Run(x.name, func(t *testing.T) {
 			if err := x.run(t, ""); err != nil {
 				t.Error(err)
@@ -126,53 +128,53 @@ func TestMajorityProceedsDuringPartition(t *testing.T) {
 	}
 }
 
-var doubtsAnswered = cutOff{
-	name:   "doubts that were answered",
-	doubts: true, answered: 2 * time.Second, holds: [2][3]int{{0, 0, 2}, {0, 0, 2}},
+var verifiedClaimsCase = partitionCase{
+	name:        "doubts that were answered",
+	checkClaims: true, answerTime: 2 * time.Second, holds: [2][3]int{{0, 0, 2}, {0, 0, 2}},
 }
 
-var cutOffs = []cutOff{
+var partitionCases = []partitionCase{
 	{name: "one holds more", holds: [2][3]int{{0, 0, 2}, {0, 0, 2}}},
 	{name: "each holds more than the next", holds: [2][3]int{{0, 1, 2}, {0, 1, 2}}},
 	{name: "more of one, and less of the other", holds: [2][3]int{{2, 0, 1}, {0, 1, 2}}},
-	{name: "doubts nobody has answered", doubts: true, holds: [2][3]int{{0, 0, 2}, {0, 0, 2}}},
-	doubtsAnswered,
+	{name: "doubts nobody has answered", checkClaims: true, holds: [2][3]int{{0, 0, 2}, {0, 0, 2}}},
+	verifiedClaimsCase,
 	{
-		name:   "doubts, and two hold more",
-		doubts: true, answered: 2 * time.Second, holds: [2][3]int{{0, 1, 2}, {2, 1, 0}},
+		name:        "doubts, and two hold more",
+		checkClaims: true, answerTime: 2 * time.Second, holds: [2][3]int{{0, 1, 2}, {2, 1, 0}},
 	},
 }
 
 // run plays the scenario, and returns an error if the majority does not make progress.
-func (x *cutOff) run(t *testing.T, mutant string) error {
+func (x *partitionCase) run(t *testing.T, mutant string) error {
 	const a, b, c, d, e = 0, 1, 2, 3, 4
 	m := newMesh(t, 5, mutant)
-	for i := range m.r {
+	for i := range m.replicas {
 		m.write(i, testRecord(uint64(i+1), 1))
 	}
 	m.exchange(3 * time.Second)
 
 	// Let c and d each hear of a record from the other before it arrives, so that they ask its writer about it.
-	if x.doubts {
+	if x.checkClaims {
 		for _, i := range []int{a, b} {
 			for k, first := range []int{d, c} {
 				second := c + d - first
 				m.write(i, testRecord(uint64(50+10*i+k), 1))
 				m.deliver(i, first)
-				m.now.Mono += slowVector
+				m.now.Mono += maxVectorDelay
 				m.step(first, Tick{})
 				m.deliver(first, second)
-				m.now.Mono += doubtAfter
+				m.now.Mono += claimCheckDelay
 				m.step(second, Tick{})
-				if o := m.r[second].reg.byID[m.r[i].own[Urgent].ID]; o.doubt.peer != PeerID(first+1) ||
-					o.doubt.probe == 0 {
+				o := m.replicas[second].origins.byID[m.replicas[i].ownOrigins[Urgent].ID]
+				if o.claim.peer != PeerID(first+1) || o.claim.probe == 0 {
 					t.Fatalf("%s has the pending claim %+v, want one of %s with a probe",
-						m.r[second].cfg.Name, o.doubt, m.r[first].cfg.Name)
+						m.replicas[second].cfg.Name, o.claim, m.replicas[first].cfg.Name)
 				}
 				m.deliver(i, second)
 			}
 		}
-		m.exchange(x.answered)
+		m.exchange(x.answerTime)
 	}
 
 	// The last records of a and b reach only some nodes.
@@ -190,15 +192,15 @@ func (x *cutOff) run(t *testing.T, mutant string) error {
 	// Cut off a and b. The other three keep writing for four seconds.
 	m.cut = func(from, to int) bool { return from <= b || to <= b }
 	begun := m.now.Mono
-	m.exchange(maxDoubt + 50*time.Millisecond)
+	m.exchange(claimCheckTimeout + 50*time.Millisecond)
 	for round := range 40 {
 		for i := c; i <= e; i++ {
 			m.write(i, testRecord(uint64(1000+100*round+i), 1))
 		}
 		m.exchange(100 * time.Millisecond)
 		for i := c; i <= e; i++ {
-			r, since := m.r[i], m.now.Mono-begun
-			if n := len(r.Confirmed(m.own[i], m.next[i]-1)); n != 2 {
+			r, since := m.replicas[i], m.now.Mono-begun
+			if n := len(r.Confirmed(m.originIndex[i], m.nextNumber[i]-1)); n != 2 {
 				return fmt.Errorf("%s, %s after the cut: Confirmed() has %d voters, want 2", r.cfg.Name, since, n)
 			}
 			if !r.Reached(r.Barrier([]string{"c", "d", "e"})) {
@@ -217,8 +219,8 @@ func (x *cutOff) run(t *testing.T, mutant string) error {
 func TestNearlyEmptyReplicaScansInParallel(t *testing.T) {
 	m := newMesh(t, 3, "")
 	m.exchange(50 * time.Millisecond)
-	r := m.r[0]
-	old := r.reg.add(Origin{ID: MakeOrigin(1<<40, Urgent), Node: "gone"})
+	r := m.replicas[0]
+	old := r.origins.add(Origin{ID: MakeOrigin(1<<40, Urgent), Node: "gone"})
 
 	for _, test := range []struct {
 		held    uint64
@@ -226,20 +228,20 @@ func TestNearlyEmptyReplicaScansInParallel(t *testing.T) {
 		want    bool
 	}{{0, 2, true}, {10, 2, true}, {124, 2, true}, {125, 2, false}, {1000, 2, false}, {0, 1, false}} {
 		old.applied = test.held
-		for i, p := range r.order {
+		for i, p := range r.sortedPeers {
 			p.applied = grow(p.applied, old.Index)
-			p.applied[old.Index], p.hello = 1000, i < test.servers
+			p.applied[old.Index], p.gotHello = 1000, i < test.servers
 		}
-		if got := r.lacksMost(); got != test.want {
-			t.Errorf("with %d of 1000 records and %d peers, lacksMost() = %v, want %v",
+		if got := r.wantsParallelScan(); got != test.want {
+			t.Errorf("with %d of 1000 records and %d peers, wantsParallelScan() = %v, want %v",
 				test.held, test.servers, got, test.want)
 		}
 	}
 
 	// Start a scan with 10 of 1000 records and two peers.
-	old.applied, r.order[1].hello = 10, true
+	old.applied, r.sortedPeers[1].gotHello = 10, true
 	r.startScan()
-	if len(r.scan.parts) != bootstrapPart {
-		t.Errorf("startScan made %d parts, want %d", len(r.scan.parts), bootstrapPart)
+	if len(r.scan.parts) != parallelScanParts {
+		t.Errorf("startScan made %d parts, want %d", len(r.scan.parts), parallelScanParts)
 	}
 }

@@ -8,20 +8,20 @@ import (
 
 // peer is the state of a session with another node or a client. Slices "by index" are indexed by local origin index.
 type peer struct {
-	id          PeerID
-	name        string
-	proved      bool // the transport has authenticated name
-	client      bool
-	hello       bool        // the peer's hello frame has arrived
-	protocol    uint64      // the version in that frame
-	incarnation Incarnation // identifies the peer's data directory
-	helloSent   bool        // our hello frame has been sent
-	vectorSent  bool        // our first version vector has been sent
-	heard       bool        // the peer's first version vector has arrived
-	signer      *signer     // nil until the peer has announced a key for its datagrams
+	id            PeerID
+	name          string
+	authenticated bool // the transport has authenticated name
+	client        bool
+	gotHello      bool        // the peer's hello frame has arrived
+	protocol      uint64      // the version in that frame
+	incarnation   Incarnation // identifies the peer's data directory
+	helloSent     bool        // our hello frame has been sent
+	vectorSent    bool        // our first version vector has been sent
+	gotVector     bool        // the peer's first version vector has arrived
+	signer        *signer     // nil until the peer has announced a key for its datagrams
 
-	refs    []uint32            // maps the peer's origin indices to ours; 0: unknown here
-	unknown map[uint64]OriginID // origins that a client named but are unknown here, by the client's index
+	localIndex     []uint32            // maps the peer's origin indices to ours; 0: unknown here
+	unknownOrigins map[uint64]OriginID // origins that a client named but are unknown here, by the client's index
 
 	// applied and durable are the peer's two version vectors as far as we know them, by index. They only rise, except
 	// that an entry of applied is lowered if the origin's writer refutes it.
@@ -31,77 +31,77 @@ type peer struct {
 	// in flight. It never moves back: a peer that has missed a record pulls it.
 	cursor []uint64
 
-	asked      []bool          // by index: we have pulled this origin from the peer
-	sentOldest []uint64        // by index: oldest number in our log, as last sent to the peer
-	below      []uint64        // by index: oldest number in the peer's log, as it last told us
-	defined    []definition    // by index: the origin's state as last sent
-	defs       map[uint64]bool // ids of the definitions sent in this session
-	pushed     uint64          // for a client: the Replica.version up to which the next field is current
-	todo       []uint32        // for a client: origins that may have more records to send
+	pulled          []bool          // by index: we have pulled this origin from the peer
+	sentLogStart    []uint64        // by index: oldest number in our log, as last sent to the peer
+	logStart        []uint64        // by index: oldest number in the peer's log, as it last told us
+	sentOrigins     []originSummary // by index: the origin's state as last sent
+	sentDefinitions map[uint64]bool // ids of the definitions sent in this session
+	pushVersion     uint64          // for a client: the Replica.version up to which pushQueue is current
+	pushQueue       []uint32        // for a client: origins that may have more records to send
 
-	names    []byte        // encoded origin definitions, which go first in the next message
-	out      []byte        // small frames that wait for the next message
-	pulls    []pull        // the peer's pulls that are being served; at most one per origin
-	woken    bool          // the host will call Fill again without another wake-up
-	answers  []uint64      // ids of probes to answer after the next version vector
-	controls int           // number of queued control messages
-	due      bool          // the version vector, or the rest of it, must be sent at once
-	vectorAt time.Duration // when the peer was last sent the version vector
-	version  uint64        // Replica.version when the peer was last sent the version vector
+	originFrames   []byte        // encoded origin definitions, which go first in the next message
+	sendQueue      []byte        // small frames that wait for the next message
+	pulls          []pullRequest // the peer's pulls that are being served; at most one per origin
+	woken          bool          // the host will call Fill again without another wake-up
+	probesToAnswer []uint64      // ids of probes to answer after the next version vector
+	queuedControls int           // number of queued control messages
+	vectorDue      bool          // the version vector, or the rest of it, must be sent at once
+	vectorSentAt   time.Duration // when the peer was last sent the version vector
+	sentVersion    uint64        // Replica.version when the peer was last sent the version vector
 
-	pace        peerPace
-	awaits      []uint64      // by index: the peer waits until this number is durable here
-	awaited     []uint64      // by index: we have asked the peer to fsync up to this number
-	confirmedAt time.Duration // when the peer last acknowledged records that we waited for
-	lateUntil   time.Duration // until then other voters are asked first, because the peer was slow
+	pace          peerPace
+	acksOwed      []uint64      // by index: the peer waits until this number is durable here
+	acksRequested []uint64      // by index: we have asked the peer to fsync up to this number
+	confirmedAt   time.Duration // when the peer last acknowledged records that we waited for
+	slowUntil     time.Duration // until then other voters are asked first, because the peer was slow
 
 	// The hash of the peer's voter configuration and whether the peer votes, each beside our own value as last sent.
-	hash, sentHash   uint64
-	votes, sentVotes bool
-	voters           Voters // the peer's full voter list; only a client stores it
+	votersHash, sentHash uint64
+	isVoter, sentIsVoter bool
+	voters               Voters // the peer's full voter list; only a client stores it
 
-	sentKeys  uint64 // Replica.keysVersion as last sent
-	knowsKeys bool   // the peer understands frameKeys
+	sentKeys     uint64 // Replica.keysVersion as last sent
+	supportsKeys bool   // the peer understands frameKeys
 
-	backlog bool          // the last message from the peer was full, so more is likely to follow
-	drained time.Duration // send time of the latest probe whose answer came in a message that was not full
+	backlog   bool          // the last message from the peer was full, so more is likely to follow
+	drainedAt time.Duration // send time of the latest probe whose answer came in a message that was not full
 
-	reads  peerReads
-	probes []probe       // probes that await their answer or the records in it, oldest first
-	viewed time.Duration // this replica holds everything that the peer held at this time
+	reads     peerReads
+	probes    []probe       // probes that await their answer or the records in it, oldest first
+	freshAsOf time.Duration // this replica holds everything that the peer held at this time
 	// catchUpTo is a version vector that the peer reported under the voter configuration with hash catchUpHash. Once
 	// all its records are durable here, CaughtUp is emitted. A hash of 0 means that none is pending.
-	catchUpTo   []uint64
-	catchUpHash uint64
-	caught      uint64        // hash of the configuration for which CaughtUp was last emitted
-	probeID     uint64        // last id given to a probe, scan or comparison
-	answered    uint64        // id of the last probe that the peer has answered
-	probeAt     time.Duration // when the last probe was sent
-	overflows   bool          // the peer has named more origins of one node than the quota allows
-	compareAt   time.Duration // when anti-entropy last began; on a client, when to request it next
-	member      roundState
-	sample      sample
-	sampleAt    time.Duration // earliest time of the next lag sample
+	catchUpTo      []uint64
+	catchUpHash    uint64
+	caughtUpHash   uint64        // hash of the configuration for which CaughtUp was last emitted
+	probeID        uint64        // last id given to a probe, scan or comparison
+	lastAnswerID   uint64        // id of the last probe that the peer has answered
+	probeAt        time.Duration // when the last probe was sent
+	tooManyOrigins bool          // the peer has named more origins of one node than the quota allows
+	compareAt      time.Duration // when anti-entropy last began; on a client, when to request it next
+	round          roundState
+	sample         lagSample
+	sampleAt       time.Duration // earliest time of the next lag sample
 
-	scan      *serving      // scan that this replica sends to the peer
-	part      *part         // key range that the peer is sending for our scan
-	scanSent  uint64        // records that we have sent in the scan that we serve
-	scanTaken uint64        // how many of them the peer has acknowledged
-	gotScan   uint64        // records that we have received in the scan that the peer serves
-	saidScan  uint64        // how many of them we have acknowledged
-	busyUntil time.Duration // until then, the peer is not asked to serve a scan
-	scanAt    time.Duration // when the peer was last asked to serve a key range
+	scan            *servedScan   // scan that this replica sends to the peer
+	part            *scanPart     // key range that the peer is sending for our scan
+	scanSent        uint64        // records that we have sent in the scan that we serve
+	scanAcked       uint64        // how many of them the peer has acknowledged
+	scanReceived    uint64        // records that we have received in the scan that the peer serves
+	scanAckSent     uint64        // how many of them we have acknowledged
+	busyUntil       time.Duration // until then, the peer is not asked to serve a scan
+	scanRequestedAt time.Duration // when the peer was last asked to serve a key range
 
-	distance time.Duration // minimum rtt of the session, which is independent of load
-	rtt      time.Duration // round-trip time of the last probe
-	offset   int64         // the peer's wall clock minus ours, in milliseconds
+	minRTT      time.Duration // minimum rtt of the session, which is independent of load
+	rtt         time.Duration // round-trip time of the last probe
+	clockOffset int64         // the peer's wall clock minus ours, in milliseconds
 	// The peer's expiry clock ([Now.Guarded]) in Unix milliseconds, and when the peer reported it.
-	guarded   int64
-	guardedAt time.Duration
-	timed     bool   // the round-trip time and the clock offset have been measured
-	records   uint64 // number of records that the peer holds
-	counted   bool   // the peer has reported its record count
-	lag       Lag
+	expiryClock    int64
+	expiryClockAt  time.Duration
+	hasRTT         bool   // the round-trip time and the clock offset have been measured
+	records        uint64 // number of records that the peer holds
+	hasRecordCount bool   // the peer has reported its record count
+	lag            Lag
 }
 
 func (r *Replica) connect(e Connected) {
@@ -111,12 +111,12 @@ func (r *Replica) connect(e Connected) {
 
 	// The times lie in the past, so that the first version vector and the first probe are due at once.
 	p := &peer{
-		id: e.Peer, name: e.Name, proved: e.Name != "",
-		client: e.Client, defs: make(map[uint64]bool), vectorAt: -time.Hour, probeAt: -time.Hour,
+		id: e.Peer, name: e.Name, authenticated: e.Name != "",
+		client: e.Client, sentDefinitions: make(map[uint64]bool), vectorSentAt: -time.Hour, probeAt: -time.Hour,
 	}
 	r.peers[p.id] = p
-	i, _ := slices.BinarySearchFunc(r.order, p.id, func(p *peer, id PeerID) int { return cmp.Compare(p.id, id) })
-	r.order = slices.Insert(r.order, i, p)
+	i, _ := slices.BinarySearchFunc(r.sortedPeers, p.id, func(p *peer, id PeerID) int { return cmp.Compare(p.id, id) })
+	r.sortedPeers = slices.Insert(r.sortedPeers, i, p)
 	r.wake(p)
 }
 
@@ -127,23 +127,23 @@ func (r *Replica) disconnect(id PeerID) {
 		return
 	}
 	delete(r.peers, id)
-	r.order = slices.DeleteFunc(r.order, func(q *peer) bool { return q == p })
+	r.sortedPeers = slices.DeleteFunc(r.sortedPeers, func(q *peer) bool { return q == p })
 
 	if p.scan != nil {
-		r.serving--
+		r.servedScans--
 	}
 	if p.part != nil {
-		r.release(p.part)
+		r.releasePart(p.part)
 	}
 	if r.comparison != nil && r.comparison.peer == p {
 		r.comparison = nil
 	}
-	if r.served != nil && r.served.peer == p {
-		r.endServed()
+	if r.servedTree != nil && r.servedTree.peer == p {
+		r.endServedComparison()
 	}
-	for _, o := range r.reg.list {
-		if o != nil && o.asked == id {
-			o.asked = 0
+	for _, o := range r.origins.byIndex {
+		if o != nil && o.pullPeer == id {
+			o.pullPeer = 0
 		}
 	}
 	r.out.Views = true
@@ -158,34 +158,34 @@ func (r *Replica) wake(p *peer) {
 }
 
 func (r *Replica) wakeClients() {
-	for _, p := range r.order {
+	for _, p := range r.sortedPeers {
 		if p.client {
 			r.wake(p)
 		}
 	}
 }
 
-// waiting returns the size of the peer's send queue in bytes.
-func (p *peer) waiting() int { return len(p.names) + len(p.out) }
+// queuedBytes returns the size of the peer's send queue in bytes.
+func (p *peer) queuedBytes() int { return len(p.originFrames) + len(p.sendQueue) }
 
 // queue appends the frames that fn writes to the send queue. If the queue is full they are dropped, and a peer that
 // needs them asks again.
 func (p *peer) queue(fn func(*writer)) {
-	if p.waiting() < maxOut {
-		w := writer{b: p.out}
+	if p.queuedBytes() < maxQueuedBytes {
+		w := writer{b: p.sendQueue}
 		fn(&w)
-		p.out = w.b
+		p.sendQueue = w.b
 	}
 }
 
 // queueFrame queues a frame whose content fn writes, unless the send queue is full, and wakes the session.
 func (r *Replica) queueFrame(p *peer, t frameType, fn func(*writer)) {
-	if p.waiting() < maxOut {
-		w := writer{b: p.out}
-		w.frame(t)
+	if p.queuedBytes() < maxQueuedBytes {
+		w := writer{b: p.sendQueue}
+		w.beginFrame(t)
 		fn(&w)
-		w.end()
-		p.out = w.b
+		w.endFrame()
+		p.sendQueue = w.b
 	}
 	r.wake(p)
 }

@@ -4,32 +4,33 @@ import (
 	"slices"
 )
 
-// pull is a peer's request for records from this replica's log.
-type pull struct {
+// pullRequest is a peer's request for records from this replica's log.
+type pullRequest struct {
 	index    uint32 // index of the origin
 	next, to uint64 // first and last sequence number still to be sent
 }
 
-// heard notes that some peer holds the records of o up to number. If this replica has fewer, it queues o for a pull.
-func (r *Replica) heard(o *origin, number uint64) {
-	if number <= o.applied || o.behind {
+// noteAvailable notes that some peer holds the records of o up to number. If this replica has fewer, it queues o for a
+// pull.
+func (r *Replica) noteAvailable(o *origin, number uint64) {
+	if number <= o.applied || o.lagging {
 		return
 	}
-	o.behind, o.since = true, r.now
-	r.behind = append(r.behind, o)
+	o.lagging, o.progressAt = true, r.now
+	r.lagging = append(r.lagging, o)
 }
 
 // receivePull queues the records that a peer requests, or tells it that the log no longer has them.
 func (r *Replica) receivePull(p *peer, f *reader) {
 	o := p.origin(r, f.uint())
-	from := f.limited(MaxNumber)
-	if o == nil || f.err != nil || from == 0 || p.waiting() >= maxOut {
+	from := f.uintUpTo(MaxNumber)
+	if o == nil || f.err != nil || from == 0 || p.queuedBytes() >= maxQueuedBytes {
 		return // the peer will ask again
 	}
 
-	if from <= o.floor {
-		r.define(p, o)
-		p.queue(func(w *writer) { w.below(o) })
+	if from <= o.logFloor {
+		r.queueOrigin(p, o)
+		p.queue(func(w *writer) { w.logFloor(o) })
 		r.wake(p)
 		return
 	}
@@ -43,86 +44,87 @@ func (r *Replica) receivePull(p *peer, f *reader) {
 	if p.client && r.needsFirstScan(p) {
 		to = from
 	}
-	p.pulls = slices.DeleteFunc(p.pulls, func(q pull) bool { return q.index == o.Index })
-	p.pulls = append(p.pulls, pull{o.Index, from, to})
+	p.pulls = slices.DeleteFunc(p.pulls, func(q pullRequest) bool { return q.index == o.Index })
+	p.pulls = append(p.pulls, pullRequest{o.Index, from, to})
 	r.wake(p)
 }
 
-// receiveBelow notes where the peer's log of an origin begins. Only a scan can fetch earlier records from that peer.
-func (r *Replica) receiveBelow(p *peer, f *reader) {
-	o := r.reg.byID[OriginID(f.fixed())]
-	floor := f.limited(MaxNumber)
+// receiveLogFloor notes where the peer's log of an origin begins. Only a scan can fetch earlier records from that peer.
+func (r *Replica) receiveLogFloor(p *peer, f *reader) {
+	o := r.origins.byID[OriginID(f.fixed64())]
+	floor := f.uintUpTo(MaxNumber)
 	if o == nil || f.err != nil {
 		return
 	}
 
-	p.below = atLeast(p.below, o.Index, floor+1)
-	if o.asked == p.id {
-		o.asked = 0
+	p.logStart = raiseEntry(p.logStart, o.Index, floor+1)
+	if o.pullPeer == p.id {
+		o.pullPeer = 0
 	}
-	p.applied = atLeast(p.applied, o.Index, floor)
-	r.heard(o, floor)
+	p.applied = raiseEntry(p.applied, o.Index, floor)
+	r.noteAvailable(o, floor)
 }
 
-// below writes a frameBelow, which tells the peer that records of o up to o.floor are gone from this replica's log.
-func (w *writer) below(o *origin) {
-	w.frame(frameBelow)
-	w.fixed(uint64(o.ID))
-	w.uint(o.floor)
-	w.end()
+// logFloor writes a frameLogFloor, which tells the peer that records of o up to o.logFloor are gone from this replica's
+// log.
+func (w *writer) logFloor(o *origin) {
+	w.beginFrame(frameLogFloor)
+	w.fixed64(uint64(o.ID))
+	w.uint(o.logFloor)
+	w.endFrame()
 }
 
 // pullMissing requests records from peers for every origin in which this replica is behind.
 func (r *Replica) pullMissing() {
-	if len(r.behind) == 0 || r.without("no-pull") {
+	if len(r.lagging) == 0 || r.without("no-pull") {
 		return
 	}
 
-	kept := r.behind[:0]
-	for _, o := range r.behind {
-		o.behind = r.pullOrigin(o)
-		if o.behind {
+	kept := r.lagging[:0]
+	for _, o := range r.lagging {
+		o.lagging = r.pullOrigin(o)
+		if o.lagging {
 			kept = append(kept, o)
 		}
 	}
-	clear(r.behind[len(kept):])
-	r.behind = kept
+	clear(r.lagging[len(kept):])
+	r.lagging = kept
 }
 
 // pullOrigin requests the missing records of o, by pull or by scan, if that is due. It reports whether a peer may still
 // have more.
 func (r *Replica) pullOrigin(o *origin) bool {
-	if r.reg.get(o.Index) != o {
+	if r.origins.get(o.Index) != o {
 		return false
 	}
 
 	// Find a peer whose log has the missing records.
 	var best *peer
-	more, direct, scannable, n := false, false, false, uint64(0)
-	behind := uint64(0)
-	for _, p := range r.order {
-		if !p.hello || p.client || at(p.applied, o.Index) <= o.applied {
+	peerAhead, writerHasThem, scannable, candidates := false, false, false, uint64(0)
+	gap := uint64(0)
+	for _, p := range r.sortedPeers {
+		if !p.gotHello || p.client || entryAt(p.applied, o.Index) <= o.applied {
 			continue
 		}
-		claim, waits := r.claim(p, o)
-		more = more || waits
+		claim, verifying := r.verifiedClaim(p, o)
+		peerAhead = peerAhead || verifying
 		if claim <= o.applied {
 			continue
 		}
 
-		more = true
-		behind = max(behind, claim-o.applied)
-		if at(p.below, o.Index) > o.applied+1 {
+		peerAhead = true
+		gap = max(gap, claim-o.applied)
+		if entryAt(p.logStart, o.Index) > o.applied+1 {
 			scannable = true // this peer's log has evicted the records, so only a scan can fetch them
 			continue
 		}
 		if p.name == o.Node && !r.cfg.Client {
-			direct = true
+			writerHasThem = true
 		}
 
 		// Pick a random suitable peer (reservoir sampling), avoiding the one that did not answer the last pull.
-		n++
-		if best == nil || best.id == o.asked || p.id != o.asked && r.cfg.Random()%n == 0 {
+		candidates++
+		if best == nil || best.id == o.pullPeer || p.id != o.pullPeer && r.cfg.Random()%candidates == 0 {
 			best = p
 		}
 	}
@@ -131,37 +133,37 @@ func (r *Replica) pullOrigin(o *origin) bool {
 	// the gap is large.
 	wait := r.cfg.PullAfter
 	switch {
-	case behind > pullFew && direct:
+	case gap > smallGapRecords && writerHasThem:
 		wait = pullTimeout
-	case behind <= pullFew && !direct:
+	case gap <= smallGapRecords && !writerHasThem:
 		wait = 0
 	}
-	pending := o.asked != 0 && r.now.Mono < o.askedAt.Mono+pullTimeout
+	pending := o.pullPeer != 0 && r.now.Mono < o.askedAt.Mono+pullTimeout
 	// A peer that claims to have the records in its log but sends none must not block a scan from other peers.
-	ignored := o.asked != 0 && !pending && !o.refused && r.now.Mono >= o.since.Mono+pullPatience
+	ignored := o.pullPeer != 0 && !pending && !o.refused && r.now.Mono >= o.progressAt.Mono+scanAfterPulling
 
 	// The empty cases are reasons to wait.
 	switch {
-	case !more || o.own:
+	case !peerAhead || o.own:
 		return false
-	case o.refused && r.now.Mono < o.refusedAt.Mono+refusedRetry:
+	case o.refused && r.now.Mono < o.refusedAt.Mono+refusalBackoff:
 	case scannable && r.scan == nil && (best == nil || ignored):
 		r.startScan()
 	case best == nil, pending:
-	case r.now.Mono < o.since.Mono+wait: // the origin's writer will probably push the records soon
+	case r.now.Mono < o.progressAt.Mono+wait: // the origin's writer will probably push the records soon
 	case r.cfg.Client && !o.refused && r.awaitsPush(best, o):
-	case best.waiting() >= maxOut:
+	case best.queuedBytes() >= maxQueuedBytes:
 	default:
-		claim, _ := r.claim(best, o)
-		o.asked, o.askedAt, o.askedTo = best.id, r.now, claim
-		best.asked = grow(best.asked, o.Index)
-		best.asked[o.Index] = true
+		claim, _ := r.verifiedClaim(best, o)
+		o.pullPeer, o.askedAt, o.pullEnd = best.id, r.now, claim
+		best.pulled = grow(best.pulled, o.Index)
+		best.pulled[o.Index] = true
 		o.refused = false
 		r.stats.Pulls++
-		if o.Sealed == 0 && r.owner(o) == nil {
-			r.needRelay()
+		if o.Sealed == 0 && r.writerSession(o) == nil {
+			r.wantPromptVectors()
 		}
-		r.define(best, o)
+		r.queueOrigin(best, o)
 		r.queueNumbers(best, framePull, uint64(o.Index), o.applied+1)
 	}
 	return true
@@ -171,10 +173,10 @@ func (r *Replica) pullOrigin(o *origin) bool {
 // have them sent twice. Silence proves nothing, because on a slow link they may be in flight for seconds. But a session
 // keeps its order: if the node has answered a later probe and had nothing else to send, they are not on their way.
 func (r *Replica) awaitsPush(p *peer, o *origin) bool {
-	if r.now.Mono < o.since.Mono+pullTimeout || r.scan != nil && !r.caughtUp { // see needsFirstScan
+	if r.now.Mono < o.progressAt.Mono+pullTimeout || r.scan != nil && !r.caughtUp { // see needsFirstScan
 		return true
 	}
-	if p.drained > max(o.since.Mono, o.askedAt.Mono) {
+	if p.drainedAt > max(o.progressAt.Mono, o.askedAt.Mono) {
 		return false
 	}
 
@@ -182,6 +184,6 @@ func (r *Replica) awaitsPush(p *peer, o *origin) bool {
 	if len(p.probes) == maxProbes && p.probes[maxProbes-1].answered {
 		p.probes = p.probes[:maxProbes-1]
 	}
-	r.probe(p, pullTimeout)
+	r.maybeProbe(p, pullTimeout)
 	return true
 }

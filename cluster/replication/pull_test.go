@@ -10,7 +10,7 @@ import (
 type slowLink struct {
 	t            *testing.T
 	node, client *Replica
-	store        [2]*table // of the node and of the client
+	store        [2]*mapStore // of the node and of the client
 	now          Now
 	rate         int      // bytes a second from the node to the client
 	queue        [][]byte // messages on their way to the client
@@ -18,7 +18,7 @@ type slowLink struct {
 }
 
 func newSlowLink(t *testing.T, rate int) *slowLink {
-	l := &slowLink{t: t, rate: rate, store: [2]*table{newTable(), newTable()}}
+	l := &slowLink{t: t, rate: rate, store: [2]*mapStore{newMapStore(), newMapStore()}}
 	l.now = Now{Mono: time.Hour, Wall: 1_800_000_000_000, Guarded: 1_800_000_000_000}
 	cfg := testConfig("client")
 	cfg.Client = true
@@ -35,11 +35,11 @@ func newSlowLink(t *testing.T, rate int) *slowLink {
 
 // addOrigin has the node write n records under a new origin, which it returns.
 func (l *slowLink) addOrigin(lane Lane, n int) *origin {
-	index, err := l.node.NewOrigin(MakeOrigin(uint64(len(l.node.reg.list))<<20, lane))
+	index, err := l.node.NewOrigin(MakeOrigin(uint64(len(l.node.origins.byIndex))<<20, lane))
 	if err != nil {
 		l.t.Fatalf("NewOrigin: %v", err)
 	}
-	o := l.node.reg.get(index)
+	o := l.node.origins.get(index)
 	l.write(o, n)
 	return o
 }
@@ -83,8 +83,8 @@ func (l *slowLink) tick() {
 	}
 }
 
-// finish runs until the client has caught up and has all records, for at most limit.
-func (l *slowLink) finish(limit time.Duration) {
+// runUntilCaughtUp runs until the client has caught up and has all records, for at most limit.
+func (l *slowLink) runUntilCaughtUp(limit time.Duration) {
 	l.t.Helper()
 	for end := l.now.Mono + limit; !l.client.Leveled() || l.store[1].Size() < l.store[0].Size(); l.tick() {
 		if l.now.Mono > end {
@@ -117,7 +117,7 @@ func TestNewClientIsSentEachRecordOnce(t *testing.T) {
 				l := newSlowLink(t, rate)
 				fill(l)
 				l.connect()
-				l.finish(2 * time.Minute)
+				l.runUntilCaughtUp(2 * time.Minute)
 
 				if s := l.node.Stats(); int(s.Sent+s.ScanSent) != l.store[0].Size() {
 					t.Errorf("the node has sent %d records from its log and %d by scan, want %d in all",
@@ -139,7 +139,7 @@ func TestWritesDuringFirstScanFollowIt(t *testing.T) {
 		l.tick()
 	}
 
-	l.finish(10 * time.Second)
+	l.runUntilCaughtUp(10 * time.Second)
 	if pulls := l.client.Stats().Pulls; pulls != 0 {
 		t.Errorf("the client has pulled %d times, want 0", pulls)
 	}
@@ -150,7 +150,7 @@ func TestClientPullsWhatIsNotPushed(t *testing.T) {
 	l := newSlowLink(t, 100_000_000)
 	busy, lost := l.addOrigin(Bulk, 1), l.addOrigin(Urgent, 1)
 	l.connect()
-	l.finish(time.Second)
+	l.runUntilCaughtUp(time.Second)
 
 	// Move the node's cursor past a record, as if it had sent it.
 	l.write(lost, 1)
@@ -159,7 +159,7 @@ func TestClientPullsWhatIsNotPushed(t *testing.T) {
 
 	// Fill the client's list with probes that will never complete.
 	for range maxProbes {
-		waiting := probe{answered: true, need: []uint64{0, MaxNumber}}
+		waiting := probe{answered: true, vector: []uint64{0, MaxNumber}}
 		l.client.peers[1].probes = append(l.client.peers[1].probes, waiting)
 	}
 
@@ -184,10 +184,10 @@ func TestPullDuringFirstScanIsNotPushedToo(t *testing.T) {
 	}
 
 	// Send the pull as such a client would.
-	node, o := l.client.peers[1], l.client.reg.byID[current.ID]
-	l.client.define(node, o)
+	node, o := l.client.peers[1], l.client.origins.byID[current.ID]
+	l.client.queueOrigin(node, o)
 	l.client.queueNumbers(node, framePull, uint64(o.Index), 1)
-	l.finish(time.Minute)
+	l.runUntilCaughtUp(time.Minute)
 	for range 100 {
 		l.tick()
 	}

@@ -14,8 +14,8 @@ var ErrQuota = errors.New("replication: a node has written more than one node ma
 
 // Limits on the load that one node can cause on others, in addition to NodeRecords and NodeRate.
 const (
-	nodeOrigins = MaxOrigins / 2 // most origins of one node
-	rateBurst   = 10             // a burst may hold this many seconds' worth of NodeRate
+	maxNodeOrigins   = MaxOrigins / 2 // most origins of one node
+	rateBurstSeconds = 10             // a burst may hold this many seconds' worth of NodeRate
 	// Rate limit for the definitions (record schemas) that a node sends. Each new session resends them in a burst.
 	definitionBurst, definitionRate = 4096, 100
 	recountEvery                    = 5 * time.Second
@@ -23,19 +23,19 @@ const (
 	// A peer may make this node abandon its origins fenceBurst times in a row, and then once per fenceEvery.
 	fenceEvery = 10 * time.Second
 	fenceBurst = 3
-	// maxDoubt is the longest wait for a writer to confirm a peer's claim to hold its records.
-	maxDoubt = 250 * time.Millisecond
-	// doubtAfter is how long to wait for records that a peer claims to hold before asking their writer about them.
-	doubtAfter = 5 * time.Millisecond
+	// claimCheckTimeout is the longest wait for a writer to confirm a peer's claim to hold its records.
+	claimCheckTimeout = 250 * time.Millisecond
+	// claimCheckDelay is how long to wait for records that a peer claims to hold before asking their writer about them.
+	claimCheckDelay = 5 * time.Millisecond
 )
 
-// meter tracks one node's use of its quotas on this replica.
-type meter struct {
-	counted int // live records at the last recount
-	// held is an upper bound on the node's live records. Every record that changes the store increments it, and only a
-	// recount lowers it.
-	held        int
-	refused     uint64      // number of refusals for exceeding a quota
+// quotaUsage tracks one node's use of its quotas on this replica.
+type quotaUsage struct {
+	lastCount int // live records at the last recount
+	// records is an upper bound on the node's live records. Every record that changes the store increments it, and only
+	// a recount lowers it.
+	records     int
+	refusals    uint64      // number of refusals for exceeding a quota
 	rate        tokenBucket // limits the records per second
 	definitions tokenBucket
 	fences      tokenBucket
@@ -43,84 +43,85 @@ type meter struct {
 
 // tokenBucket is a rate limiter that allows bursts.
 type tokenBucket struct {
-	left  float64       // tokens available; may be negative
-	at    time.Duration // time of the last refill
-	begun bool
+	tokens      float64       // tokens available; may be negative
+	refilledAt  time.Duration // time of the last refill
+	initialized bool
 }
 
 // take takes n tokens if at least one is left, and reports whether it did. The balance may go negative, which delays
 // later calls.
 func (b *tokenBucket) take(n, burst, perSecond float64, now time.Duration) bool {
-	if !b.begun {
-		b.begun, b.left, b.at = true, burst, now
+	if !b.initialized {
+		b.initialized, b.tokens, b.refilledAt = true, burst, now
 	}
-	b.left = min(burst, b.left+perSecond*(now-b.at).Seconds())
-	b.at = now
+	b.tokens = min(burst, b.tokens+perSecond*(now-b.refilledAt).Seconds())
+	b.refilledAt = now
 
-	if b.left < 1 {
+	if b.tokens < 1 {
 		return false
 	}
-	b.left -= n
+	b.tokens -= n
 	return true
 }
 
-// meter returns the quota usage of the named node, and creates the entry if necessary.
-func (r *Replica) meter(node string) *meter {
-	m := r.meters[node]
+// usageOf returns the quota usage of the named node, and creates the entry if necessary.
+func (r *Replica) usageOf(node string) *quotaUsage {
+	m := r.usageByNode[node]
 	if m == nil {
-		m = new(meter)
-		r.meters[node] = m
+		m = new(quotaUsage)
+		r.usageByNode[node] = m
 	}
 	return m
 }
 
-// metered reports whether this replica enforces quotas. A client does not, because its node already has.
-func (r *Replica) metered() bool { return !r.cfg.Client && !r.without("no-meter") }
+// enforcesQuotas reports whether this replica enforces quotas. A client does not, because its node already has.
+func (r *Replica) enforcesQuotas() bool { return !r.cfg.Client && !r.without("no-meter") }
 
 // checkQuota returns an error if one more record would exceed the quota of the node that wrote it. direct is false if
 // another node relayed the record. The limit is then multiplied by the number of voters, because each voter may have
 // accepted a full quota of different records. Refusing a relayed record would also hold up those sent after it.
-func (r *Replica) checkQuota(m *meter, node string, direct bool) error {
+func (r *Replica) checkQuota(m *quotaUsage, node string, direct bool) error {
 	limit := r.cfg.NodeRecords
 	if !direct {
 		limit *= max(2, len(r.voters.Names))
 	}
-	if m.held < limit || !r.metered() {
+	if m.records < limit || !r.enforcesQuotas() {
 		return nil
 	}
 
 	// The count may include expired records, so a recount may make room for the next attempt.
 	if r.now.Mono >= r.countedAt+recountEvery || r.countedAt == 0 {
-		r.recount()
+		r.startRecount()
 	}
-	m.refused++
+	m.refusals++
 	return fmt.Errorf("%w: %s, limit %d records", ErrQuota, node, limit)
 }
 
 // checkRate charges n records to the node's rate limit, and returns an error if that is exhausted.
-func (r *Replica) checkRate(m *meter, node string, n int) error {
+func (r *Replica) checkRate(m *quotaUsage, node string, n int) error {
 	rate := float64(r.cfg.NodeRate)
-	if !r.metered() || m.rate.take(float64(n), rate*rateBurst, rate, r.now.Mono) {
+	if !r.enforcesQuotas() || m.rate.take(float64(n), rate*rateBurstSeconds, rate, r.now.Mono) {
 		return nil
 	}
-	m.refused++
+	m.refusals++
 	return fmt.Errorf("%w: %s, limit %d records a second", ErrQuota, node, r.cfg.NodeRate)
 }
 
-// counting is a pass over the store that counts the live records of each origin.
-type counting struct {
-	at    Key            // key at which the pass continues
-	held  []int          // live records so far, by origin index
-	since map[string]int // by node: its record count when the pass began
+// recountState is a pass over the store that counts the live records of each origin.
+type recountState struct {
+	cursor      Key            // key at which the pass continues
+	byOrigin    []int          // live records so far, by origin index
+	startCounts map[string]int // by node: its record count when the pass began
 }
 
-// recount starts an incremental pass over the store, which removes expired and superseded records from the meters.
-func (r *Replica) recount() {
-	if r.counting == nil {
+// startRecount starts an incremental pass over the store, which removes expired and superseded records from the quota
+// usage.
+func (r *Replica) startRecount() {
+	if r.recounting == nil {
 		r.countedAt = r.now.Mono
-		r.counting = &counting{held: make([]int, len(r.reg.list)), since: make(map[string]int)}
-		for node, m := range r.meters {
-			r.counting.since[node] = m.held
+		r.recounting = &recountState{byOrigin: make([]int, len(r.origins.byIndex)), startCounts: make(map[string]int)}
+		for node, m := range r.usageByNode {
+			r.recounting.startCounts[node] = m.records
 		}
 	}
 }
@@ -129,51 +130,51 @@ func (r *Replica) recount() {
 // at the last count. The running count includes overwritten records, which must not cause refusals. It also recounts
 // while this node is near its own quota, because only a recount shows that records have expired.
 func (r *Replica) recountEarly() {
-	if r.now.Mono < r.metersAt || !r.metered() {
+	if r.now.Mono < r.usageCheckAt || !r.enforcesQuotas() {
 		return
 	}
-	r.metersAt = r.now.Mono + recountEvery
+	r.usageCheckAt = r.now.Mono + recountEvery
 
-	for node, m := range r.meters {
-		near := node == r.cfg.Name && m.held >= r.cfg.NodeRecords/10*8
-		if near || m.held > m.counted && m.held > (m.counted+r.cfg.NodeRecords)/2 {
-			r.recount()
+	for node, m := range r.usageByNode {
+		near := node == r.cfg.Name && m.records >= r.cfg.NodeRecords/10*8
+		if near || m.records > m.lastCount && m.records > (m.lastCount+r.cfg.NodeRecords)/2 {
+			r.startRecount()
 		}
 	}
 }
 
-// count continues a recount, and corrects the meters when it is complete.
-func (r *Replica) count() {
-	c := r.counting
+// continueRecount continues a recount, and corrects the quota usage when it is complete.
+func (r *Replica) continueRecount() {
+	c := r.recounting
 	if c == nil {
 		return
 	}
 
-	next, more := r.store.Each(c.at, recountBudget, r.now, func(_ *Record, d Dot) {
-		if int(d.Index()) < len(c.held) {
-			c.held[d.Index()]++
+	next, more := r.store.Each(c.cursor, recountBudget, r.now, func(_ *Record, d Dot) {
+		if int(d.Index()) < len(c.byOrigin) {
+			c.byOrigin[d.Index()]++
 		}
 	})
-	c.at = next
+	c.cursor = next
 	if more {
 		return
 	}
 
-	r.counting, r.countedAt = nil, r.now.Mono
+	r.recounting, r.countedAt = nil, r.now.Mono
 	exact := make(map[string]int)
-	for i, n := range c.held {
-		if o := r.reg.get(uint32(i)); o != nil {
+	for i, n := range c.byOrigin {
+		if o := r.origins.get(uint32(i)); o != nil {
 			exact[o.Node] += n
-			r.meter(o.Node)
+			r.usageOf(o.Node)
 		}
 	}
 
-	for node, m := range r.meters {
-		m.held += exact[node] - c.since[node] // records that arrived during the pass count too
-		m.counted = exact[node]
-		if _, ok := exact[node]; !ok && m.held <= 0 &&
-			!slices.ContainsFunc(r.order, func(p *peer) bool { return p.name == node }) {
-			delete(r.meters, node)
+	for node, m := range r.usageByNode {
+		m.records += exact[node] - c.startCounts[node] // records that arrived during the pass count too
+		m.lastCount = exact[node]
+		if _, ok := exact[node]; !ok && m.records <= 0 &&
+			!slices.ContainsFunc(r.sortedPeers, func(p *peer) bool { return p.name == node }) {
+			delete(r.usageByNode, node)
 		}
 	}
 }
@@ -188,11 +189,11 @@ type NodeStats struct {
 
 // Nodes describes the nodes whose origins are known, in any order.
 func (r *Replica) Nodes() []NodeStats {
-	list := make([]NodeStats, 0, len(r.reg.of))
-	for node, n := range r.reg.of {
+	list := make([]NodeStats, 0, len(r.origins.countByNode))
+	for node, n := range r.origins.countByNode {
 		s := NodeStats{Name: node, Origins: n}
-		if m := r.meters[node]; m != nil {
-			s.Records, s.Refused = max(0, m.held), m.refused
+		if m := r.usageByNode[node]; m != nil {
+			s.Records, s.Refused = max(0, m.records), m.refusals
 		}
 		list = append(list, s)
 	}
@@ -210,112 +211,114 @@ func (r *Replica) WritePause() time.Duration {
 
 	limit := MaxOrigins
 	if len(r.voters.Names) > 1 {
-		limit = nodeOrigins
+		limit = maxNodeOrigins
 	}
-	for _, p := range r.order {
-		if p.hello && !p.client {
-			limit = min(limit, p.nodeOrigins())
+	for _, p := range r.sortedPeers {
+		if p.gotHello && !p.client {
+			limit = min(limit, p.maxNodeOrigins())
 		}
 	}
 
-	used := parts * r.reg.of[r.cfg.Name] / limit
-	writes := r.own != [lanes]*origin{}
+	used := parts * r.origins.countByNode[r.cfg.Name] / limit
+	writes := r.ownOrigins != [lanes]*origin{}
 	if !writes { // the origins of other nodes must not stop a node that already has its own
-		used = max(used, parts*len(r.reg.byID)/MaxOrigins)
+		used = max(used, parts*len(r.origins.byID)/MaxOrigins)
 	}
 
 	switch {
 	case used >= full:
 		return math.MaxInt64
-	case used < first, writes, r.now.Mono-r.began >= time.Minute<<(used-first):
+	case used < first, writes, r.now.Mono-r.startedAt >= time.Minute<<(used-first):
 		return 0
 	}
 	return time.Minute << (used - first)
 }
 
-// nodeOrigins returns how many origins of one node the peer accepts.
-func (p *peer) nodeOrigins() int {
+// maxNodeOrigins returns how many origins of one node the peer accepts.
+func (p *peer) maxNodeOrigins() int {
 	if p.protocol < 2 {
 		return MaxOrigins / 4
 	}
-	return nodeOrigins
+	return maxNodeOrigins
 }
 
 // Held returns an upper bound on the number of live records that this node has written.
 func (r *Replica) Held() int {
-	if m := r.meters[r.cfg.Name]; m != nil {
-		return m.held
+	if m := r.usageByNode[r.cfg.Name]; m != nil {
+		return m.records
 	}
 	return 0
 }
 
-// owner returns the session with the node that says it is still writing o, or nil if there is none.
-func (r *Replica) owner(o *origin) *peer {
-	if o.owner == 0 || r.without("hearsay") {
+// writerSession returns the session with the node that says it is still writing o, or nil if there is none.
+func (r *Replica) writerSession(o *origin) *peer {
+	if o.writerSession == 0 || r.without("hearsay") {
 		return nil
 	}
-	return r.peers[o.owner]
+	return r.peers[o.writerSession]
 }
 
-// claim returns the sequence number up to which the peer is believed to hold o. No peer can hold more than the origin's
-// writer has written. If the peer claims more, the writer is probed, and waits is true until it answers. If the writer
-// reports a lower number, one of the two is lying, and the peer's claim is capped. If the writer does not answer,
-// relays are the only source, so every peer is believed until it does.
-func (r *Replica) claim(p *peer, o *origin) (number uint64, waits bool) {
-	number = at(p.applied, o.Index)
-	owner := r.owner(o)
-	if owner == nil || p == owner || number <= at(owner.applied, o.Index) || r.silent(o, owner) {
+// verifiedClaim returns the sequence number up to which the peer is believed to hold o. No peer can hold more than the
+// origin's writer has written. If the peer claims more, the writer is probed, and waits is true until it answers. If
+// the writer reports a lower number, one of the two is lying, and the peer's claim is capped. If the writer does not
+// answer, relays are the only source, so every peer is believed until it does.
+func (r *Replica) verifiedClaim(p *peer, o *origin) (number uint64, waits bool) {
+	number = entryAt(p.applied, o.Index)
+	source := r.writerSession(o)
+	if source == nil || p == source || number <= entryAt(source.applied, o.Index) || r.writerTimedOut(o, source) {
 		return number, false
 	}
 
 	// The peer claims more than the writer has reported.
-	d := &o.doubt
-	given := at(owner.applied, o.Index)
-	if d.peer != p.id {
+	claim := &o.claim
+	written := entryAt(source.applied, o.Index)
+	if claim.peer != p.id {
 		// Only one peer's claim is verified at a time per origin. Another peer's pending claim gives way to this one
 		// only once its records have arrived or the writer has confirmed them.
-		if q := r.peers[d.peer]; q != nil &&
-			(at(q.applied, o.Index) > max(given, o.applied) || r.without("stale-doubts")) {
-			return given, true
+		if q := r.peers[claim.peer]; q != nil &&
+			(entryAt(q.applied, o.Index) > max(written, o.applied) || r.without("stale-doubts")) {
+			return written, true
 		}
-		*d = doubt{peer: p.id, number: number, at: r.now.Mono}
-		return given, true
+		*claim = pendingClaim{peer: p.id, number: number, at: r.now.Mono}
+		return written, true
 	}
 
 	switch {
-	case d.probe == 0 && given < d.number: // the writer has not been probed yet
-		if r.now.Mono >= d.at+doubtAfter {
-			d.at, d.probe = r.now.Mono, owner.probeID+1
-			r.probe(owner, 0)
+	case claim.probe == 0 && written < claim.number: // the writer has not been probed yet
+		if r.now.Mono >= claim.at+claimCheckDelay {
+			claim.at, claim.probe = r.now.Mono, source.probeID+1
+			r.maybeProbe(source, 0)
 		}
-		return given, true
-	case owner.answered < d.probe: // the writer has not answered yet
-		return given, true
-	case given < d.number: // the writer has refuted the claim
-		*d = doubt{}
+		return written, true
+	case source.lastAnswerID < claim.probe: // the writer has not answered yet
+		return written, true
+	case written < claim.number: // the writer has refuted the claim
+		*claim = pendingClaim{}
 		r.stats.Impostors++
-		p.applied[o.Index] = given
+		p.applied[o.Index] = written
 		// The peer's answered probes must not wait for the refuted records either, because these do not exist.
 		for i := range p.probes {
-			if need := p.probes[i].need; at(need, o.Index) > given {
-				need[o.Index] = given
+			if need := p.probes[i].vector; entryAt(need, o.Index) > written {
+				need[o.Index] = written
 			}
 		}
-		return given, false
+		return written, false
 	default: // the claim was true, but the peer has claimed more since then
-		*d = doubt{}
-		return r.claim(p, o)
+		*claim = pendingClaim{}
+		return r.verifiedClaim(p, o)
 	}
 }
 
-// silent reports whether the writer of o was probed about a peer's claim and its answer is overdue.
-func (r *Replica) silent(o *origin, owner *peer) bool {
-	d := &o.doubt
-	return d.peer != 0 && owner.answered < d.probe && r.now.Mono > d.at+min(maxDoubt, r.cfg.PullAfter/4+2*owner.rtt)
+// writerTimedOut reports whether the writer of o was probed about a peer's claim and its answer is overdue.
+func (r *Replica) writerTimedOut(o *origin, owner *peer) bool {
+	d := &o.claim
+	return d.peer != 0 && owner.lastAnswerID < d.probe &&
+		r.now.Mono > d.at+min(claimCheckTimeout, r.cfg.PullAfter/4+2*owner.rtt)
 }
 
-// doubt is a peer's unverified claim to hold more records of an origin than the origin's writer says it has written.
-type doubt struct {
+// pendingClaim is a peer's unverified claim to hold more records of an origin than the origin's writer says it has
+// written.
+type pendingClaim struct {
 	peer   PeerID
 	number uint64        // the sequence number that the peer claims
 	at     time.Duration // when the claim was noticed, or the writer was probed

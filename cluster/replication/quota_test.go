@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// restarted returns a replica that starts with the given numbers of own and foreign origins. Unless protocol is 0, it
-// has a session with a node of that protocol version.
-func restarted(t *testing.T, own, others int, protocol uint64) (*Replica, Now) {
+// newReplicaWithOrigins returns a replica that starts with the given numbers of own and foreign origins. Unless
+// protocol is 0, it has a session with a node of that protocol version.
+func newReplicaWithOrigins(t *testing.T, own, others int, protocol uint64) (*Replica, Now) {
 	origins := make([]Origin, own+others)
 	for i := range origins {
 		origins[i] = Origin{Index: uint32(i + 1), ID: OriginID(1000 + 2*i), Node: "a"}
@@ -17,7 +17,7 @@ func restarted(t *testing.T, own, others int, protocol uint64) (*Replica, Now) {
 		}
 	}
 
-	r, err := New(testConfig("a"), newTable(), origins, nil)
+	r, err := New(testConfig("a"), newMapStore(), origins, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,8 +26,8 @@ func restarted(t *testing.T, own, others int, protocol uint64) (*Replica, Now) {
 	r.Step(now, Tick{})
 	if protocol != 0 {
 		r.Step(now, Connected{Peer: 1, Name: "b"})
-		h := hello{version: protocol, name: "b", boot: 1, keys: true}
-		r.Step(now, Received{1, frames(func(w *writer) { w.hello(h) })})
+		h := hello{version: protocol, name: "b", boot: 1, supportsKeys: true}
+		r.Step(now, Received{1, buildMessage(func(w *writer) { w.hello(h) })})
 	}
 	return r, now
 }
@@ -58,7 +58,7 @@ func TestWritePauseGrowsNearOriginLimit(t *testing.T) {
 		{1, 6143, 2, time.Minute},
 		{1, 8063, 2, forever},
 	} {
-		r, now := restarted(t, c.own, c.others, c.protocol)
+		r, now := newReplicaWithOrigins(t, c.own, c.others, c.protocol)
 		if got := r.WritePause(); got != c.want {
 			t.Errorf("%+v: WritePause() = %s, want %s", c, got, c.want)
 		}
@@ -81,7 +81,7 @@ func TestWritePauseGrowsNearOriginLimit(t *testing.T) {
 
 // A node that has begun to write is not paused when its new origins cross the threshold for a pause.
 func TestWritingNodeIsNotPaused(t *testing.T) {
-	r, now := restarted(t, 3071, 5000, 2)
+	r, now := newReplicaWithOrigins(t, 3071, 5000, 2)
 
 	for lane := range Lane(lanes) {
 		index, err := r.NewOrigin(MakeOrigin(uint64(lane+1)<<20, lane))

@@ -15,22 +15,22 @@ type BeginRead struct{}
 
 func (BeginRead) event() {}
 
-// reads tracks a replica's quorum reads by their numbers.
-type reads struct {
+// quorumReads tracks a replica's quorum reads by their numbers.
+type quorumReads struct {
 	begun, done uint64            // the latest read that has begun, and that is complete; done <= begun
 	answered    map[string]uint64 // by voter name: the latest read that the voter's answers satisfy
 }
 
 // peerReads tracks the quorum reads of one session.
 type peerReads struct {
-	asked uint64 // number of the latest local read for which this peer was queried
+	requested uint64 // number of the latest local read for which this peer was queried
 
 	// On a node: the client's number for the read that it waits for, and the local read that serves it.
-	theirs, ours uint64
+	clientRead, localRead uint64
 
 	// On a client: the read that the node has completed, and the node's version vector at that time.
 	completed uint64
-	need      []uint64
+	vector    []uint64
 }
 
 // Reads returns the number of the latest read that has begun, and the number up to which all reads are complete.
@@ -42,8 +42,8 @@ func (r *Replica) runReads() {
 		return
 	}
 	if r.cfg.Client {
-		for _, p := range r.order {
-			r.readFrom(p)
+		for _, p := range r.sortedPeers {
+			r.runClientRead(p)
 		}
 		return
 	}
@@ -54,7 +54,7 @@ func (r *Replica) runReads() {
 	for _, name := range r.voters.Names {
 		if name != r.cfg.Name {
 			answered = append(answered, r.reads.answered[name])
-		} else if r.votes {
+		} else if r.isVoter {
 			answered = append(answered, r.reads.begun)
 		}
 	}
@@ -64,16 +64,16 @@ func (r *Replica) runReads() {
 	}
 
 	// Notify the clients whose reads are complete, and probe the voters for the remaining reads.
-	for _, p := range r.order {
+	for _, p := range r.sortedPeers {
 		switch {
-		case !p.hello:
+		case !p.gotHello:
 		case p.client:
 			if r.owesRead(p) {
 				r.wake(p)
 			}
-		case p.reads.asked < r.reads.begun && r.reads.done < r.reads.begun && p.answered == p.probeID &&
+		case p.reads.requested < r.reads.begun && r.reads.done < r.reads.begun && p.lastAnswerID == p.probeID &&
 			slices.Contains(r.voters.Names, p.name):
-			r.probe(p, 0)
+			r.maybeProbe(p, 0)
 		}
 	}
 }
@@ -84,45 +84,47 @@ func (r *Replica) endReads(upTo uint64) {
 	}
 }
 
-// readFrom drives quorum reads on a client: it asks the node p for one, and completes it once caught up with p.
-func (r *Replica) readFrom(p *peer) {
+// runClientRead drives quorum reads on a client: it asks the node p for one, and completes it once caught up with p.
+func (r *Replica) runClientRead(p *peer) {
 	s := &p.reads
-	if s.completed > r.reads.done && !p.overflows && r.holds(s.need) {
+	if s.completed > r.reads.done && !p.tooManyOrigins && r.coversVector(s.vector) {
 		r.endReads(s.completed)
 	}
-	if p.hello && p.hash == r.voters.Hash && s.asked <= r.reads.done && r.reads.done < r.reads.begun {
-		s.asked = r.reads.begun
-		r.queueNumbers(p, frameWantRead, s.asked)
+	if p.gotHello && p.votersHash == r.voters.Hash && s.requested <= r.reads.done && r.reads.done < r.reads.begun {
+		s.requested = r.reads.begun
+		r.queueNumbers(p, frameWantRead, s.requested)
 	}
 }
 
 func (r *Replica) receiveWantRead(p *peer, f *reader) {
 	if theirs := f.uint(); f.err == nil && p.client && !r.cfg.Client {
 		r.reads.begun++
-		p.reads.theirs, p.reads.ours = theirs, r.reads.begun
+		p.reads.clientRead, p.reads.localRead = theirs, r.reads.begun
 	}
 }
 
 // owesRead reports whether the read that a client waits for is complete here.
-func (r *Replica) owesRead(p *peer) bool { return p.reads.ours != 0 && p.reads.ours <= r.reads.done }
+func (r *Replica) owesRead(p *peer) bool {
+	return p.reads.localRead != 0 && p.reads.localRead <= r.reads.done
+}
 
 // fillRead tells a client that its quorum read is complete on this node. The version vector must precede it.
 func (r *Replica) fillRead(w *writer, p *peer) {
 	if r.owesRead(p) {
-		w.frame(frameRead)
-		w.uint(p.reads.theirs)
-		w.end()
-		p.reads.ours = 0
+		w.beginFrame(frameRead)
+		w.uint(p.reads.clientRead)
+		w.endFrame()
+		p.reads.localRead = 0
 	}
 }
 
 // receiveRead notes on a client that its node has completed a quorum read, and which records the client must wait for.
 func (r *Replica) receiveRead(p *peer, f *reader) {
 	switch s, completed := &p.reads, f.uint(); {
-	case f.err != nil || !r.cfg.Client || completed != s.asked:
-	case p.hash != r.voters.Hash: // the node used another voter configuration, so ask again
-		s.asked = 0
+	case f.err != nil || !r.cfg.Client || completed != s.requested:
+	case p.votersHash != r.voters.Hash: // the node used another voter configuration, so ask again
+		s.requested = 0
 	default:
-		s.completed, s.need = completed, slices.Clone(p.applied)
+		s.completed, s.vector = completed, slices.Clone(p.applied)
 	}
 }

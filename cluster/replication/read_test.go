@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// complete reports whether all quorum reads of node i are complete.
-func (m *mesh) complete(i int) bool {
-	begun, done := m.r[i].Reads()
+// readsComplete reports whether all quorum reads of node i are complete.
+func (m *mesh) readsComplete(i int) bool {
+	begun, done := m.replicas[i].Reads()
 	return begun == done
 }
 
@@ -15,12 +15,12 @@ func (m *mesh) complete(i int) bool {
 func TestConcurrentReadsShareProbe(t *testing.T) {
 	m := newMesh(t, 3, "")
 	m.exchange(20 * time.Millisecond)
-	asked := m.r[0].peers[2].probeID
+	asked := m.replicas[0].peers[2].probeID
 
 	// Node a begins a read. The answer of b is held back.
 	m.step(0, BeginRead{})
 	m.deliver(0, 1)
-	answer := m.r[1].Fill(m.now, 1, nil)
+	answer := m.replicas[1].Fill(m.now, 1, nil)
 
 	// Meanwhile b and c store a record, and a begins 100 more reads, which must see it.
 	late := testRecord(1, 1)
@@ -30,25 +30,25 @@ func TestConcurrentReadsShareProbe(t *testing.T) {
 		m.step(0, BeginRead{})
 	}
 	m.step(0, Received{2, answer})
-	if _, done := m.r[0].Reads(); done != 1 {
+	if _, done := m.replicas[0].Reads(); done != 1 {
 		t.Fatalf("after the first answer, Reads() has %d done, want 1", done)
 	}
 
 	// The second answer of b announces the record, which a does not have yet.
 	m.deliver(0, 1)
 	m.deliver(1, 0)
-	if m.complete(0) {
+	if m.readsComplete(0) {
 		t.Fatal("the reads are complete, want them to wait for the announced record")
 	}
 
 	// With c cut off, a pulls the record from b.
 	m.cut = func(from, to int) bool { return from == 2 || to == 2 }
 	m.exchange(400 * time.Millisecond)
-	if _, _, held := m.store[0].Held(&late, m.now); !held || !m.complete(0) {
-		t.Fatalf("record held: %t, reads complete: %t; want both", held, m.complete(0))
+	if _, _, held := m.store[0].Held(&late, m.now); !held || !m.readsComplete(0) {
+		t.Fatalf("record held: %t, reads complete: %t; want both", held, m.readsComplete(0))
 	}
-	if questions := m.r[0].peers[2].probeID - asked; questions != 2 {
-		t.Errorf("a sent b %d probes for 101 reads, want 2", questions)
+	if probes := m.replicas[0].peers[2].probeID - asked; probes != 2 {
+		t.Errorf("a sent b %d probes for 101 reads, want 2", probes)
 	}
 }
 
@@ -70,14 +70,14 @@ func TestReadsNeedVoters(t *testing.T) {
 			m.deliver(i, n-1)
 		}
 	}
-	if m.complete(n - 1) {
+	if m.readsComplete(n - 1) {
 		t.Fatal("the read is complete with one voter of three, want it pending")
 	}
 
 	// Voter c answers too.
 	m.deliver(n-1, 2)
 	m.deliver(2, n-1)
-	if !m.complete(n - 1) {
+	if !m.readsComplete(n - 1) {
 		t.Fatal("the read is pending with two voters of three, want it complete")
 	}
 }
@@ -85,7 +85,7 @@ func TestReadsNeedVoters(t *testing.T) {
 // A client's quorum read completes only after its node has reached a majority, and the client has the node's records.
 func TestClientReadWaitsForQuorum(t *testing.T) {
 	m := newMesh(t, 3, "")
-	cfg, store := testConfig("client"), newTable()
+	cfg, store := testConfig("client"), newMapStore()
 	cfg.Client = true
 	client, err := New(cfg, store, nil, nil)
 	if err != nil {
@@ -105,7 +105,7 @@ func TestClientReadWaitsForQuorum(t *testing.T) {
 			if b := client.Fill(m.now, 1, nil); len(b) > 0 {
 				m.step(0, Received{session, b})
 			}
-			if b := m.r[0].Fill(m.now, session, nil); len(b) > 0 {
+			if b := m.replicas[0].Fill(m.now, session, nil); len(b) > 0 {
 				client.Step(m.now, Received{1, b})
 			}
 		}
@@ -146,7 +146,7 @@ func TestOverwritesDoNotExhaustQuota(t *testing.T) {
 		p.exchange(2 * time.Millisecond)
 	}
 
-	if refused, own := p.r[1].stats.Refused, p.r[0].Held(); refused != 0 || own >= 100 {
+	if refused, own := p.replicas[1].stats.Refused, p.replicas[0].Held(); refused != 0 || own >= 100 {
 		t.Errorf("the peer's Refused = %d, the writer's Held() = %d; want 0 and below 100", refused, own)
 	}
 }

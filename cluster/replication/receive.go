@@ -13,9 +13,9 @@ func (r *Replica) receive(p *peer, message []byte) error {
 	}
 
 	if p.signer != nil {
-		p.signer.heard = r.now.Mono
+		p.signer.lastMessageAt = r.now.Mono
 	}
-	p.backlog = len(message) >= fillTarget
+	p.backlog = len(message) >= targetMessageSize
 
 	in := reader{b: message}
 	for {
@@ -23,10 +23,10 @@ func (r *Replica) receive(p *peer, message []byte) error {
 		if !ok {
 			return in.err
 		}
-		if !p.hello && t != frameHello {
+		if !p.gotHello && t != frameHello {
 			return fmt.Errorf("%w: no hello", ErrProtocol)
 		}
-		if err := r.frame(p, t, &f); err != nil {
+		if err := r.receiveFrame(p, t, &f); err != nil {
 			return err
 		}
 		if f.err != nil {
@@ -35,8 +35,8 @@ func (r *Replica) receive(p *peer, message []byte) error {
 	}
 }
 
-// frame passes one frame to its handler. The caller checks f.err afterwards.
-func (r *Replica) frame(p *peer, t frameType, f *reader) error {
+// receiveFrame passes one frame to its handler. The caller checks f.err afterwards.
+func (r *Replica) receiveFrame(p *peer, t frameType, f *reader) error {
 	// A client may request records and report its own progress, but nothing else.
 	if p.client && t < frameUnknown {
 		switch t {
@@ -61,8 +61,8 @@ func (r *Replica) frame(p *peer, t frameType, f *reader) error {
 		return r.addDefinition(p.name, f.take(len(f.b)))
 	case framePull:
 		r.receivePull(p, f)
-	case frameBelow:
-		r.receiveBelow(p, f)
+	case frameLogFloor:
+		r.receiveLogFloor(p, f)
 	case frameScan:
 		r.receiveScan(p, f)
 	case frameScanBegin:
@@ -72,7 +72,7 @@ func (r *Replica) frame(p *peer, t frameType, f *reader) error {
 	case frameScanEnd:
 		r.receiveScanEnd(p, f)
 	case frameWindow:
-		p.scanTaken = max(p.scanTaken, f.uint())
+		p.scanAcked = max(p.scanAcked, f.uint())
 		r.wake(p)
 	case frameVoters:
 		r.receiveVoters(p, f)
@@ -89,13 +89,13 @@ func (r *Replica) frame(p *peer, t frameType, f *reader) error {
 		}
 		r.out.Control = append(r.out.Control, Control{p.id, p.name, slices.Clone(f.take(len(f.b)))})
 	case frameKeys:
-		if b := f.take(int(f.limited(maxKeys))); f.err == nil {
+		if b := f.take(int(f.uintUpTo(maxKeys))); f.err == nil {
 			r.out.Keys = append(r.out.Keys, Keys{p.id, p.name, slices.Clone(b)})
 		}
 	case frameCompare:
 		r.receiveCompare(p, f)
-	case frameSums:
-		r.receiveSums(p, f)
+	case frameHashes:
+		r.receiveHashes(p, f)
 	case frameLeaf:
 		return r.receiveLeaf(p, f)
 	case frameCompareEnd:
@@ -130,24 +130,24 @@ func (r *Replica) receiveHello(p *peer, f *reader) error {
 	switch {
 	case f.err != nil:
 		return f.err
-	case p.hello:
+	case p.gotHello:
 		return fmt.Errorf("%w: a second hello", ErrProtocol)
 	case h.version == 0:
 		return fmt.Errorf("%w: protocol version 0", ErrIncompatible)
 	case h.keyID != r.cfg.KeyID && !r.without("other-key"):
 		return fmt.Errorf("%w: it has fingerprint key %016x, not %016x", ErrIncompatible, h.keyID, r.cfg.KeyID)
-	case p.proved && p.name != h.name:
+	case p.authenticated && p.name != h.name:
 		return fmt.Errorf("%w: it is not who it says", ErrIncompatible)
 	case h.name == r.cfg.Name && !h.client && !r.cfg.Client:
 		return fmt.Errorf("%w: it has this node's name", ErrIncompatible)
 	case p.client && !h.client:
 		return fmt.Errorf("%w: a client that says it is a node", ErrIncompatible)
-	case r.severalKeys && !h.keys && !r.without("one-key-peers"):
-		return errOneKey
+	case r.severalKeys && !h.supportsKeys && !r.without("one-key-peers"):
+		return errSingleKeyPeer
 	}
 
-	p.knowsKeys, p.protocol = h.keys, h.version
-	p.hello, p.name, p.client, p.incarnation = true, h.name, h.client, h.incarnation
+	p.supportsKeys, p.protocol = h.supportsKeys, h.version
+	p.gotHello, p.name, p.client, p.incarnation = true, h.name, h.client, h.incarnation
 	r.announceSigner(p)
 	r.wake(p)
 	return nil
@@ -158,7 +158,7 @@ func (r *Replica) addDefinition(node string, definition []byte) error {
 	if len(definition) > maxDefinition {
 		return fmt.Errorf("%w: a definition of %d bytes, limit %d", ErrProtocol, len(definition), maxDefinition)
 	}
-	if r.metered() && !r.meter(node).definitions.take(1, definitionBurst, definitionRate, r.now.Mono) {
+	if r.enforcesQuotas() && !r.usageOf(node).definitions.take(1, definitionBurst, definitionRate, r.now.Mono) {
 		return fmt.Errorf("%w: more than %d definitions at once, or %d a second",
 			ErrQuota, definitionBurst, definitionRate)
 	}
@@ -172,7 +172,7 @@ func (r *Replica) addDefinition(node string, definition []byte) error {
 // numbers acknowledge writes.
 func (r *Replica) receiveVector(p *peer, f *reader) error {
 	for range f.count(3) {
-		ref, applied, durable := f.uint(), f.limited(MaxNumber), f.limited(MaxNumber)
+		ref, applied, durable := f.uint(), f.uintUpTo(MaxNumber), f.uintUpTo(MaxNumber)
 		o := p.origin(r, ref)
 		if o == nil || f.err != nil {
 			continue
@@ -182,14 +182,14 @@ func (r *Replica) receiveVector(p *peer, f *reader) error {
 		if applied > p.applied[o.Index] {
 			p.applied[o.Index] = applied
 			if !p.client {
-				r.heard(o, applied)
-			} else if applied < o.applied && !slices.Contains(p.todo, o.Index) {
-				p.todo = append(p.todo, o.Index) // the client advanced, perhaps by a scan: resume pushing
+				r.noteAvailable(o, applied)
+			} else if applied < o.applied && !slices.Contains(p.pushQueue, o.Index) {
+				p.pushQueue = append(p.pushQueue, o.Index) // the client advanced, perhaps by a scan: resume pushing
 			}
 		}
 
 		if durable > p.durable[o.Index] {
-			if p.durable[o.Index] < at(p.awaited, o.Index) {
+			if p.durable[o.Index] < entryAt(p.acksRequested, o.Index) {
 				p.confirmedAt = r.now.Mono
 			}
 			p.durable[o.Index] = durable
@@ -197,15 +197,15 @@ func (r *Replica) receiveVector(p *peer, f *reader) error {
 		}
 
 		if o.own && !p.client {
-			p.cursor = atLeast(p.cursor, o.Index, applied)
-			r.measure(p, o)
+			p.cursor = raiseEntry(p.cursor, o.Index, applied)
+			r.finishLagSample(p, o)
 			if applied > o.applied { // the peer has records of ours that we never wrote
 				return r.fence(p)
 			}
 		}
 	}
 
-	p.heard = true
+	p.gotVector = true
 	r.wake(p) // the flow-control window may have opened
 	return nil
 }
@@ -213,7 +213,7 @@ func (r *Replica) receiveVector(p *peer, f *reader) error {
 // receiveRecords merges consecutive records from a peer's log.
 func (r *Replica) receiveRecords(p *peer, f *reader) error {
 	o := p.origin(r, f.uint())
-	first := f.limited(MaxNumber)
+	first := f.uintUpTo(MaxNumber)
 	b := f.take(len(f.b))
 	n := uint64(len(b) / RecordSize)
 	if f.err != nil || len(b)%RecordSize != 0 || n == 0 || first == 0 || first+n-1 > MaxNumber {
@@ -224,17 +224,17 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 	}
 
 	last := first + n - 1
-	r.took(p, int(n))
-	if !p.pace.stated {
+	r.countReceived(p, int(n))
+	if !p.pace.supported {
 		r.out.Sync = true // the peer's older release never requests an fsync, so assume that it waits
 	}
-	p.applied = atLeast(p.applied, o.Index, last) // a peer holds what it sends
+	p.applied = raiseEntry(p.applied, o.Index, last) // a peer holds what it sends
 
 	// Skip the records that the version vector already covers.
 	if last <= o.applied {
 		r.stats.Duplicates += n
 		if r.cfg.Client {
-			r.move(o) // acknowledge again: the node does not know that the records are here
+			r.markChangedNow(o) // acknowledge again: the node does not know that the records are here
 		}
 		return nil
 	}
@@ -249,11 +249,11 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 		return r.fence(p)
 	}
 	if p.name != o.Node && !r.cfg.Client && !r.without("unasked") {
-		if !at(p.asked, o.Index) {
+		if !entryAt(p.pulled, o.Index) {
 			r.stats.Unasked += n
 			return nil // only an origin's writer may push its records unasked
 		}
-		if claim, _ := r.claim(p, o); last > claim { // a relay cannot hold more than the writer has written
+		if claim, _ := r.verifiedClaim(p, o); last > claim { // a relay cannot hold more than the writer has written
 			if claim <= o.applied {
 				return nil
 			}
@@ -264,97 +264,97 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 		}
 	}
 
-	return r.mergeRun(o, first, b, p.id, p.name == o.Node)
+	return r.mergeConsecutive(o, first, b, p.id, p.name == o.Node)
 }
 
-// mergeRun merges consecutive records of o that the version vector does not cover, numbered from first. from is the
-// session that delivered them, or 0. direct is true if they come from their writer. An error must end the session.
-func (r *Replica) mergeRun(o *origin, first uint64, b []byte, from PeerID, direct bool) error {
+// mergeConsecutive merges consecutive records of o that the version vector does not cover, numbered from first. from is
+// the session that delivered them, or 0. direct is true if they come from their writer. An error must end the session.
+func (r *Replica) mergeConsecutive(o *origin, first uint64, b []byte, from PeerID, direct bool) error {
 	last := first + uint64(len(b)/RecordSize) - 1
-	m := r.meter(o.Node)
-	if err := r.checkRate(m, o.Node, len(b)/RecordSize); err != nil {
-		r.refuse(o, err)
+	usage := r.usageOf(o.Node)
+	if err := r.checkRate(usage, o.Node, len(b)/RecordSize); err != nil {
+		r.noteRefusal(o, err)
 		return nil
 	}
 
 	gap := first > o.applied+1
 	var records []Record
 	var dots []Dot
-	run := b
-	taken := first - 1 // sequence number of the last record merged
-	var broken error   // error that ends the session
+	encoded := b
+	lastMerged := first - 1 // sequence number of the last record merged
+	var sessionErr error    // error that ends the session
 	for number := first; len(b) > 0; b, number = b[RecordSize:], number+1 {
 		rec := (*Record)(b)
 		if r.without("skip-record") && number%20 == 19 {
-			taken = number
+			lastMerged = number
 			continue
 		}
 		if (number-first)%MaxRun == 0 {
 			r.prefetch(b, RecordSize)
 		}
 
-		var did Merged
-		err := r.checkQuota(m, o.Node, direct)
+		var merged Merged
+		err := r.checkQuota(usage, o.Node, direct)
 		if err == nil {
-			did, err = r.store.Merge(rec, MakeDot(o.Index, number), r.now, direct)
+			merged, err = r.store.Merge(rec, MakeDot(o.Index, number), r.now, direct)
 		}
 		if err != nil {
 			if errors.Is(err, ErrDefinition) {
-				broken = err
+				sessionErr = err
 			} else {
-				r.refuse(o, err)
+				r.noteRefusal(o, err)
 			}
 			break
 		}
 
-		if did.Changed {
-			m.held++
+		if merged.Changed {
+			usage.records++
 		}
-		if r.journals(did) {
+		if r.mustJournal(merged) {
 			if records == nil {
 				n := len(b) / RecordSize
 				records, dots = make([]Record, 0, n), make([]Dot, 0, n)
 			}
 			records, dots = append(records, *rec), append(dots, MakeDot(o.Index, number))
 		}
-		if did.Unnamed {
-			r.addUnnamed(rec)
+		if merged.Unnamed {
+			r.queueReissue(rec)
 		}
-		o.latest = max(o.latest, r.cfg.Deadline(rec))
-		taken = number
+		o.maxDeadline = max(o.maxDeadline, r.cfg.Deadline(rec))
+		lastMerged = number
 	}
-	r.stats.Received += taken + 1 - first
+	r.stats.Received += lastMerged + 1 - first
 
 	// Records after a gap are stored, but the version vector must not cover them. A pull will close the gap.
 	if gap && !r.without("raise-early") {
-		r.heard(o, last)
+		r.noteAvailable(o, last)
 		r.journal(records, dots)
-		return broken
+		return sessionErr
 	}
 
 	// Raise the version vector. The records also enter the log, from which clients and pulls are served.
-	if taken >= first {
+	if lastMerged >= first {
 		if !gap {
-			r.log.append(o, first, run[:(taken+1-first)*RecordSize])
+			r.log.append(o, first, encoded[:(lastMerged+1-first)*RecordSize])
 		}
-		o.applied = taken
-		o.since, o.refused = r.now, o.refused && taken < last
+		o.applied = lastMerged
+		o.progressAt, o.refused = r.now, o.refused && lastMerged < last
 		switch {
-		case o.applied >= o.askedTo:
-			o.asked = 0
-		case o.asked == from:
+		case o.applied >= o.pullEnd:
+			o.pullPeer = 0
+		case o.pullPeer == from:
 			o.askedAt = r.now
 		}
 
-		r.advance(o)
+		r.markChanged(o)
 		r.wakeClients()
 		r.journal(records, dots, VectorEntry{o.Index, o.applied})
 	}
-	return broken
+	return sessionErr
 }
 
-// journals reports whether the record whose merge gave m must be written to the journal before it is acknowledged.
-func (r *Replica) journals(m Merged) bool {
+// mustJournal reports whether the record whose merge gave m must be written to the journal before it is acknowledged.
+func (r *Replica) mustJournal(m Merged) bool {
 	return m.Changed || m.Loose && !r.cfg.Client && !r.without("loose-not-kept")
 }
 
@@ -366,16 +366,16 @@ func (r *Replica) prefetch(b []byte, size int) {
 		return // not worth it for so few
 	}
 	for i := range n {
-		r.run[i] = (*Record)(b[i*size:]).Key()
+		r.prefetchKeys[i] = (*Record)(b[i*size:]).Key()
 	}
-	r.store.Ahead(r.run[:n])
+	r.store.Ahead(r.prefetchKeys[:n])
 }
 
-// refuse notes that a record of o was rejected, by the store or by a quota, and schedules a retry. Until that succeeds
-// the version vector does not rise, and the replica grows stale.
-func (r *Replica) refuse(o *origin, err error) {
+// noteRefusal notes that a record of o was rejected, by the store or by a quota, and schedules a retry. Until that
+// succeeds the version vector does not rise, and the replica grows stale.
+func (r *Replica) noteRefusal(o *origin, err error) {
 	o.refused, o.refusedAt = true, r.now
 	r.stats.Refused++
 	r.stats.LastRefused = err
-	r.heard(o, o.applied+1)
+	r.noteAvailable(o, o.applied+1)
 }

@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// refs is the set of origin indices that a session has described so far.
-type refs map[uint64]bool
+// describedOrigins is the set of origin indices that a session has described so far.
+type describedOrigins map[uint64]bool
 
 // unknown adds the origins that message describes to s, and returns those that it uses without a prior description.
-func (s refs) unknown(t *testing.T, message []byte) (list []uint64) {
+func (s describedOrigins) unknown(t *testing.T, message []byte) (list []uint64) {
 	in := reader{b: message}
 	name := func(ref uint64) {
 		if !s[ref] {
@@ -57,20 +57,20 @@ func TestOriginIsDescribedBeforeUse(t *testing.T) {
 	}{
 		{"a pull", func(*writer) {}},
 		{"a scan", func(w *writer) {
-			w.frame(frameProbe)
+			w.beginFrame(frameProbe)
 			w.uint(1)
-			w.end()
-			w.frame(frameScan)
+			w.endFrame()
+			w.beginFrame(frameScan)
 			w.uint(2)
 			w.key(Key{})
 			w.key(lastKey)
-			w.end()
+			w.endFrame()
 		}},
 		{"a pull from below the log", func(w *writer) {
-			w.frame(framePull)
+			w.beginFrame(framePull)
 			w.uint(7)
 			w.uint(1)
-			w.end()
+			w.endFrame()
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -78,7 +78,7 @@ func TestOriginIsDescribedBeforeUse(t *testing.T) {
 				{Index: 1, ID: MakeOrigin(1<<40, Bulk), Node: "c", Sealed: 24},
 				{Index: 2, ID: MakeOrigin(2<<40, Bulk), Node: "c", Sealed: 24},
 			}
-			r, err := New(testConfig("a"), newTable(), list, []VectorEntry{{1, 23}, {2, 24}})
+			r, err := New(testConfig("a"), newMapStore(), list, []VectorEntry{{1, 23}, {2, 24}})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -86,25 +86,25 @@ func TestOriginIsDescribedBeforeUse(t *testing.T) {
 			// The peer is ahead in the first origin and behind in the second.
 			now := Now{Mono: time.Hour, Wall: 1_800_000_000_000, Guarded: 1_800_000_000_000}
 			r.Step(now, Connected{Peer: 1, Name: "b"})
-			r.Step(now, Received{1, frames(func(w *writer) {
-				w.hello(hello{version: 1, name: "b", incarnation: Incarnation{9}, boot: 1, keys: true})
+			r.Step(now, Received{1, buildMessage(func(w *writer) {
+				w.hello(hello{version: 1, name: "b", incarnation: Incarnation{9}, boot: 1, supportsKeys: true})
 				for i, n := range []uint64{24, 7} {
-					w.names(uint64(6+i), list[i].ID, "c", 24, 0, false)
-					w.claims(uint64(6+i), n)
+					w.describeOrigin(uint64(6+i), list[i].ID, "c", 24, 0, false)
+					w.vectorEntry(uint64(6+i), n)
 				}
 				c.then(w)
 			})})
 
-			told, claimed := refs{}, false
+			described, describedBoth := describedOrigins{}, false
 			for range 10 {
 				b := r.Fill(now, 1, nil)
-				if unknown := told.unknown(t, b); len(unknown) > 0 {
+				if unknown := described.unknown(t, b); len(unknown) > 0 {
 					t.Fatalf("Fill referred to the origins %v before describing them, want none", unknown)
 				}
-				claimed = claimed || len(told) == 2
+				describedBoth = describedBoth || len(described) == 2
 			}
-			if !claimed {
-				t.Errorf("Fill described %d origins, want 2", len(told))
+			if !describedBoth {
+				t.Errorf("Fill described %d origins, want 2", len(described))
 			}
 		})
 	}

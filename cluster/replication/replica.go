@@ -10,32 +10,32 @@ import (
 
 // Limits and intervals that need no configuration.
 const (
-	pullTimeout   = 250 * time.Millisecond // wait for a pull's answer before asking another peer
-	pullPatience  = 2 * time.Second        // time without progress before a scan starts beside the pulls
-	pullFew       = 4096                   // a gap of more records than this is pulled only after a delay
-	refusedRetry  = time.Second            // pause after the store has refused a record
-	originsEvery  = time.Minute            // interval between searches for expired origins
-	dropAfter     = 2 * 60 * 60            // seconds from an origin's last record deadline until it is forgotten
-	probeTimeout  = 10 * time.Second       // time after which an unanswered probe is given up
-	maxProbes     = 8                      // most outstanding probes per peer
-	maxUnnamed    = 1 << 14                // most records queued for a reissue
-	reissueRetry  = 2 * time.Second        // wait before asking the host again to reissue a record
-	maxOut        = 384 << 10              // most bytes of small frames queued for one peer
-	maxDefined    = 256 << 10              // most bytes of origin definitions in one message
-	maxUndefined  = 256                    // most new origins that the reply to a scan request may define
-	recordsInRun  = 1024                   // records in one frame
-	searchBudget  = 20_000                 // records examined per step when searching for any to reissue
-	scanBudget    = 100_000                // records examined for one message of a scan
-	scanTimeout   = 5 * time.Second        // time in which a scan must begin
-	maxJournaled  = 4096                   // records in one journal write
-	maxVoters     = 256
-	maxRaises     = 4096     // advances of the durable vector that may wait for an fsync
-	maxUnknown    = 1024     // most unknown origins remembered for one client
-	maxControls   = 256      // control messages in one message
-	scanWindow    = 32_768   // flow-control window of a scan, in records
-	scanFrame     = 512      // scanned records in one frame
-	fillTarget    = 64 << 10 // approximate size of a message
-	bootstrapPart = 8        // key ranges of a scan that is split among several peers
+	pullTimeout         = 250 * time.Millisecond // wait for a pull's answer before asking another peer
+	scanAfterPulling    = 2 * time.Second        // time without progress before a scan starts beside the pulls
+	smallGapRecords     = 4096                   // a gap of more records than this is pulled only after a delay
+	refusalBackoff      = time.Second            // pause after the store has refused a record
+	originSweepInterval = time.Minute            // interval between searches for expired origins
+	forgetAfterSeconds  = 2 * 60 * 60            // seconds from an origin's last record deadline until it is forgotten
+	probeTimeout        = 10 * time.Second       // time after which an unanswered probe is given up
+	maxProbes           = 8                      // most outstanding probes per peer
+	maxReissueQueue     = 1 << 14                // most records queued for a reissue
+	reissueRetry        = 2 * time.Second        // wait before asking the host again to reissue a record
+	maxQueuedBytes      = 384 << 10              // most bytes of small frames queued for one peer
+	maxOriginBytes      = 256 << 10              // most bytes of origin definitions in one message
+	maxScanNewOrigins   = 256                    // most new origins that the reply to a scan request may define
+	recordsPerFrame     = 1024                   // records in one frame
+	searchBudget        = 20_000                 // records examined per step when searching for any to reissue
+	scanBudget          = 100_000                // records examined for one message of a scan
+	scanTimeout         = 5 * time.Second        // time in which a scan must begin
+	maxJournalBatch     = 4096                   // records in one journal write
+	maxVoters           = 256
+	maxPendingVectors   = 4096     // advances of the durable vector that may wait for an fsync
+	maxUnknownOrigins   = 1024     // most unknown origins remembered for one client
+	maxControls         = 256      // control messages in one message
+	scanWindow          = 32_768   // flow-control window of a scan, in records
+	scanFrameRecords    = 512      // scanned records in one frame
+	targetMessageSize   = 64 << 10 // approximate size of a message
+	parallelScanParts   = 8        // key ranges of a scan that is split among several peers
 )
 
 // Replica is the replication state machine of one node or client. See the package comment.
@@ -45,77 +45,77 @@ type Replica struct {
 	now   Now     // time of the current call of Step or Fill
 	out   Outputs // result of the current step
 
-	reg registry
-	own [lanes]*origin // origins of this run, by lane; nil before the first record
-	log hotLog
+	origins    originRegistry
+	ownOrigins [lanes]*origin // origins of this run, by lane; nil before the first record
+	log        memLog
 
 	// These fields track which entries of the version vector have changed, so that a peer is sent only those.
-	version uint64       // number of changes so far
-	changed []uint64     // by origin index: the value of version after the entry's last change
-	moved   []uint32     // buffer for the result of movedSince
-	moves   [1024]uint32 // ring buffer of the origin indices of the latest changes, by version
+	version       uint64       // number of changes so far
+	entryVersions []uint64     // by origin index: the value of version after the entry's last change
+	changedBuf    []uint32     // buffer for the result of changedSince
+	recentChanges [1024]uint32 // ring buffer of the origin indices of the latest changes, by version
 
-	peers map[PeerID]*peer
-	order []*peer // the peers sorted by id, for deterministic iteration
+	peers       map[PeerID]*peer
+	sortedPeers []*peer // the peers sorted by id, for deterministic iteration
 
-	behind []*origin // origins of which a peer has more records; each is listed once
-	token  uint64    // token of the latest journal write
-	raises []raise   // advances of the durable version vector that wait for an fsync, by token
+	lagging        []*origin       // origins of which a peer has more records; each is listed once
+	journalToken   uint64          // token of the latest journal write
+	pendingVectors []pendingVector // advances of the durable version vector that wait for an fsync, by token
 
 	// Records without a valid dot are queued, and then written again: see reissue.go.
-	unnamed   []unnamed
-	lost      bool // the queue overflowed, so the store must be searched for the rest
-	searchAt  Key  // key at which that search of the store continues
-	searching bool // the search is in progress
-	// renaming is true while records are being rewritten because a clone of this node used their sequence numbers. The
-	// version vector does not cover them meanwhile, so this replica does not vote.
-	renaming bool
+	reissueQueue    []pendingReissue
+	reissueOverflow bool // the queue overflowed, so the store must be searched for the rest
+	searchCursor    Key  // key at which that search of the store continues
+	searching       bool // the search is in progress
+	// reissuingFenced is true while records are being rewritten because a clone of this node used their sequence
+	// numbers. The version vector does not cover them meanwhile, so this replica does not vote.
+	reissuingFenced bool
 
-	gossiping gossiping
-	signers   []*signer // nodes whose datagrams are accepted; at most one entry per node
+	gossip  gossipState
+	signers []*signer // nodes whose datagrams are accepted; at most one entry per node
 
-	pacing   pacing
-	waits    []wait        // pending quorum writes, oldest first
-	waitsAt  time.Duration // when the oldest of these writes times out
-	synced   uint64        // token of the last journal write that the host was told to fsync
-	unsynced int           // records journaled since then
+	pacing          pacing
+	quorumWaits     []quorumWait  // pending quorum writes, oldest first
+	waitDeadline    time.Duration // when the oldest of these writes times out
+	syncToken       uint64        // token of the last journal write that the host was told to fsync
+	unsyncedRecords int           // records journaled since then
 
 	scan *scan // the scan that this replica is receiving, or nil
-	// copied is true after the first complete scan. Later scans use one peer only: a scan split among several raises
-	// the version vector only to the minimum of theirs, so one peer that withholds records could hold it back.
-	copied  bool
-	serving int // number of scans that this replica is sending
+	// scannedOnce is true after the first complete scan. Later scans use one peer only: a scan split among several
+	// raises the version vector only to the minimum of theirs, so one peer that withholds records could hold it back.
+	scannedOnce bool
+	servedScans int // number of scans that this replica is sending
 
 	keys        []byte // description of the fingerprint keys: see [SetKeys]
 	keysVersion uint64 // number of changes of keys; 0: there are no keys to send
 	severalKeys bool
 
-	voters   Voters
-	votes    bool                     // whether this replica is a voter
-	views    map[string]time.Duration // by node name: see [Replica.View]
-	reads    reads
-	caughtUp bool // this replica has caught up with some peer since it started
-	carried  carried
+	voters         Voters
+	isVoter        bool                     // whether this replica is a voter
+	views          map[string]time.Duration // by node name: see [Replica.View]
+	reads          quorumReads
+	caughtUp       bool // this replica has caught up with some peer since it started
+	priorFreshness priorFreshness
 
 	// The state of anti-entropy.
-	rounds     rounds
-	comparison *comparison              // the comparison that this replica drives, or nil
-	equalAt    map[string]time.Duration // by peer name: when a comparison last found no difference
-	served     *sums                    // Merkle tree of the comparison that a peer drives, or nil
-	spare      *sums                    // Merkle tree of an earlier comparison, for reuse
-	scratch    []byte                   // buffer for records with their dots, used within one step
-	run        [MaxRun]Key              // buffer for the argument of Store.Ahead
-	compareAt  time.Duration            // when the next comparison is due
+	rounds       clientRounds
+	comparison   *comparison              // the comparison that this replica drives, or nil
+	equalAt      map[string]time.Duration // by peer name: when a comparison last found no difference
+	servedTree   *merkleTree              // Merkle tree of the comparison that a peer drives, or nil
+	spareTree    *merkleTree              // Merkle tree of an earlier comparison, for reuse
+	scratch      []byte                   // buffer for records with their dots, used within one step
+	prefetchKeys [MaxRun]Key              // buffer for the argument of Store.Ahead
+	compareAt    time.Duration            // when the next comparison is due
 
-	ticking   bool              // the event of this step is a Tick
-	cloned    bool              // this step has found that another node writes under this node's name
-	originsAt time.Duration     // when to look for expired origins next
-	began     time.Duration     // time of the first step: see WritePause
-	meters    map[string]*meter // quota usage by node name
-	counting  *counting         // the recount in progress, or nil
-	countedAt time.Duration     // when a recount last began or ended
-	metersAt  time.Duration     // when recountEarly next checks the meters
-	stats     Stats
+	inTick        bool                   // the event of this step is a Tick
+	cloneDetected bool                   // this step has found that another node writes under this node's name
+	originSweepAt time.Duration          // when to look for expired origins next
+	startedAt     time.Duration          // time of the first step: see WritePause
+	usageByNode   map[string]*quotaUsage // quota usage by node name
+	recounting    *recountState          // the recount in progress, or nil
+	countedAt     time.Duration          // when a recount last began or ended
+	usageCheckAt  time.Duration          // when recountEarly next checks the quota usage
+	stats         Stats
 }
 
 // New returns a replica that resumes from the origins and the version vector that an earlier run left on disk. It fails
@@ -126,54 +126,55 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 	}
 
 	r := &Replica{
-		cfg:       cfg,
-		store:     store,
-		reg:       newRegistry(),
-		peers:     make(map[PeerID]*peer),
-		views:     make(map[string]time.Duration),
-		equalAt:   make(map[string]time.Duration),
-		meters:    make(map[string]*meter),
-		log:       hotLog{limit: cfg.LogBytes},
-		searching: !cfg.Client,
-		carried:   carried{never, never},
-		reads:     reads{answered: make(map[string]uint64)},
+		cfg:            cfg,
+		store:          store,
+		origins:        newRegistry(),
+		peers:          make(map[PeerID]*peer),
+		views:          make(map[string]time.Duration),
+		equalAt:        make(map[string]time.Duration),
+		usageByNode:    make(map[string]*quotaUsage),
+		log:            memLog{limit: cfg.LogBytes},
+		searching:      !cfg.Client,
+		priorFreshness: priorFreshness{never, never},
+		reads:          quorumReads{answered: make(map[string]uint64)},
 	}
 
 	// Origins keep their indices, because the dots in the store refer to them.
 	for _, o := range origins {
-		if o.Index == 0 || o.Index >= 1<<24 || o.ID == 0 || r.reg.byID[o.ID] != nil || r.reg.get(o.Index) != nil {
+		if o.Index == 0 || o.Index >= 1<<24 || o.ID == 0 || r.origins.byID[o.ID] != nil ||
+			r.origins.get(o.Index) != nil {
 			return nil, errors.New("replication: an origin stands twice or has no index")
 		}
-		if r.reg.add(o) == nil {
+		if r.origins.add(o) == nil {
 			return nil, fmt.Errorf("replication: more than %d origins", MaxOrigins)
 		}
 	}
-	for i := 1; i < len(r.reg.list); i++ {
-		if r.reg.list[i] == nil {
-			r.reg.free = append(r.reg.free, uint32(i))
+	for i := 1; i < len(r.origins.byIndex); i++ {
+		if r.origins.byIndex[i] == nil {
+			r.origins.free = append(r.origins.free, uint32(i))
 		}
 	}
 
 	// Seal the origins of this node's earlier runs, unless some of their records may be missing here.
-	for _, o := range r.reg.list {
-		if o != nil && o.Node == cfg.Name && o.Sealed == 0 && !o.doubtful() && !cfg.Client {
+	for _, o := range r.origins.byIndex {
+		if o != nil && o.Node == cfg.Name && o.Sealed == 0 && !o.mayLackRecords() && !cfg.Client {
 			o.Sealed = 1 // raised to the real last number below
 		}
 	}
 
 	if !cfg.Client {
-		r.recount()
-		r.renaming = slices.ContainsFunc(origins, func(o Origin) bool { return o.Fenced })
+		r.startRecount()
+		r.reissuingFenced = slices.ContainsFunc(origins, func(o Origin) bool { return o.Fenced })
 	}
 
 	// Restore the version vector. All that it covers is on disk, and none of it is in the log.
 	for _, v := range vector {
-		if o := r.reg.get(v.Index); o != nil {
-			o.applied, o.durable, o.floor = v.Number, v.Number, v.Number
+		if o := r.origins.get(v.Index); o != nil {
+			o.applied, o.durable, o.logFloor = v.Number, v.Number, v.Number
 			if o.Node == cfg.Name && !cfg.Client {
 				o.Sealed = max(o.Sealed, v.Number)
 			}
-			r.move(o)
+			r.markChangedNow(o)
 		}
 	}
 	return r, nil
@@ -182,9 +183,9 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 // Step handles an event and returns requests to the host, valid until the next step. now.Mono must not decrease.
 func (r *Replica) Step(now Now, e Event) *Outputs {
 	r.out.reset()
-	r.now, r.began = now, cmp.Or(r.began, now.Mono)
-	_, r.ticking = e.(Tick)
-	r.dropSigners(r.signerEnded)
+	r.now, r.startedAt = now, cmp.Or(r.startedAt, now.Mono)
+	_, r.inTick = e.(Tick)
+	r.dropSigners(r.signerExpired)
 
 	switch e := e.(type) {
 	case Connected:
@@ -199,30 +200,31 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 			}
 		}
 	case Written:
-		r.written(e)
+		r.handleWritten(e)
 	case Gossiped:
-		r.gossiped(e.Datagram)
+		r.handleDatagram(e.Datagram)
 	case ForgetSigners:
-		r.gossiping.strictUntil = now.Mono + signerFor
+		r.gossip.needSessionUntil = now.Mono + signerTTL
 	case Journaled:
-		r.journaled(e.Token)
+		r.handleJournaled(e.Token)
 	case SetVoters:
 		r.setVoters(e.Voters, e.Self)
 	case SetKeys:
 		r.setKeys(e)
 	case SendControl:
-		if p := r.peers[e.Peer]; p != nil && p.waiting()+len(e.Message) < maxOut && len(e.Message) <= maxControl &&
-			p.controls < maxControls {
-			p.controls++
-			w := writer{b: p.out}
-			w.frame(frameControl)
+		if p := r.peers[e.Peer]; p != nil && p.queuedBytes()+len(e.Message) < maxQueuedBytes &&
+			len(e.Message) <= maxControl &&
+			p.queuedControls < maxControls {
+			p.queuedControls++
+			w := writer{b: p.sendQueue}
+			w.beginFrame(frameControl)
 			w.b = append(w.b, e.Message...)
-			w.end()
-			p.out = w.b
+			w.endFrame()
+			p.sendQueue = w.b
 			r.wake(p)
 		}
 	case Await:
-		r.await(r.reg.get(e.Dot.Index()), e.Dot.Number(), e.For)
+		r.await(r.origins.get(e.Dot.Index()), e.Dot.Number(), e.For)
 	case SetMembers:
 		r.pacing.members = e.Count
 	case BeginRead:
@@ -230,12 +232,12 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 	case Tick:
 	}
 
-	if r.cloned {
-		r.cloned = false
+	if r.cloneDetected {
+		r.cloneDetected = false
 		r.closeAll(ErrClone)
 	}
-	r.work()
-	r.flush()
+	r.runDueTasks()
+	r.queuePendingVectors()
 	r.runSync()
 	return &r.out
 }
@@ -245,76 +247,79 @@ func (r *Replica) setKeys(e SetKeys) {
 	r.keys, r.severalKeys = e.Keys, e.Several
 	r.keysVersion++
 
-	for _, p := range slices.Clone(r.order) {
+	for _, p := range slices.Clone(r.sortedPeers) {
 		switch {
-		case p.hello && r.severalKeys && !p.knowsKeys:
-			r.out.Close = append(r.out.Close, Closing{p.id, errOneKey})
+		case p.gotHello && r.severalKeys && !p.supportsKeys:
+			r.out.Close = append(r.out.Close, Closing{p.id, errSingleKeyPeer})
 			r.disconnect(p.id)
-		case p.hello:
+		case p.gotHello:
 			r.wake(p)
 		}
 	}
 }
 
-// errOneKey rejects a peer whose release knows only one fingerprint (hash) key and would miss records under another.
-var errOneKey = fmt.Errorf("%w: its version knows of one fingerprint key, and there are several", ErrIncompatible)
+// errSingleKeyPeer rejects a peer whose release knows only one fingerprint (hash) key and would miss records under
+// another.
+var errSingleKeyPeer = fmt.Errorf("%w: its version knows of one fingerprint key, and there are several",
+	ErrIncompatible)
 
 // without reports whether a mutation test has disabled the named safety rule. It is always false without the build tag
 // faults.
 func (r *Replica) without(name string) bool {
-	return faulty && r.cfg.Mutant != nil && r.cfg.Mutant(name)
+	return mutantsEnabled && r.cfg.Mutant != nil && r.cfg.Mutant(name)
 }
 
-// advance notes that the version vector entry of o has changed. Most peers get the change with the next batch: see
+// markChanged notes that the version vector entry of o has changed. Most peers get the change with the next batch: see
 // pace.go.
-func (r *Replica) advance(o *origin) {
+func (r *Replica) markChanged(o *origin) {
 	r.version++
-	r.changed = grow(r.changed, o.Index)
-	r.changed[o.Index] = r.version
-	r.moves[r.version%uint64(len(r.moves))] = o.Index
+	r.entryVersions = grow(r.entryVersions, o.Index)
+	r.entryVersions[o.Index] = r.version
+	r.recentChanges[r.version%uint64(len(r.recentChanges))] = o.Index
 }
 
-// movedSince returns the sorted indices of the origins whose version vector entry has changed since version. The next
+// changedSince returns the sorted indices of the origins whose version vector entry has changed since version. The next
 // call reuses the slice.
-func (r *Replica) movedSince(version uint64) []uint32 {
-	list := r.moved[:0]
-	if r.version-version < uint64(len(r.moves)) {
+func (r *Replica) changedSince(version uint64) []uint32 {
+	list := r.changedBuf[:0]
+	if r.version-version < uint64(len(r.recentChanges)) {
 		for v := version + 1; v <= r.version; v++ {
-			if index := r.moves[v%uint64(len(r.moves))]; at(r.changed, index) == v && r.reg.get(index) != nil {
+			if index := r.recentChanges[v%uint64(len(r.recentChanges))]; entryAt(r.entryVersions, index) == v &&
+				r.origins.get(index) != nil {
 				list = append(list, index)
 			}
 		}
 		slices.Sort(list)
 	} else {
 		// The ring buffer does not reach back that far.
-		for i, o := range r.reg.list {
-			if o != nil && at(r.changed, o.Index) > version {
+		for i, o := range r.origins.byIndex {
+			if o != nil && entryAt(r.entryVersions, o.Index) > version {
 				list = append(list, uint32(i))
 			}
 		}
 	}
-	r.moved = list
+	r.changedBuf = list
 	return list
 }
 
-// work runs the background tasks that are due, at the end of each step.
-func (r *Replica) work() {
+// runDueTasks runs the background tasks that are due, at the end of each step.
+func (r *Replica) runDueTasks() {
 	r.pullMissing()
 	r.runScan()
-	r.reissueUnnamed()
+	r.runReissues()
 	r.recountEarly()
-	r.count()
+	r.continueRecount()
 
-	if r.now.Mono >= r.originsAt {
-		r.originsAt = r.now.Mono + originsEvery
-		r.dropOrigins()
+	if r.now.Mono >= r.originSweepAt {
+		r.originSweepAt = r.now.Mono + originSweepInterval
+		r.dropExpiredOrigins()
 	}
 
-	for _, p := range r.order {
-		if !p.hello {
+	for _, p := range r.sortedPeers {
+		if !p.gotHello {
 			continue
 		}
-		r.probe(p, r.cfg.ProbeEvery)
+		r.maybeProbe(p, r.cfg.ProbeEvery)
 		r.updateView(p)
 		r.reportCaughtUp(p)
 	}
@@ -331,41 +336,42 @@ func (r *Replica) Deadline() time.Duration {
 	next := r.now.Mono + r.cfg.ProbeEvery
 
 	// Work in progress is polled.
-	if len(r.behind) > 0 || r.scan != nil || r.searching {
+	if len(r.lagging) > 0 || r.scan != nil || r.searching {
 		pause := 5 * time.Millisecond
 		if r.cfg.Client { // a client may be behind for minutes, and its shortest timer is pullTimeout
 			pause = pullTimeout / 5
 		}
 		next = min(next, r.now.Mono+pause)
 	}
-	if len(r.unnamed) > 0 {
+	if len(r.reissueQueue) > 0 {
 		next = min(next, r.now.Mono+r.cfg.ReissueAfter)
 	}
-	if r.counting != nil || r.comparison != nil || r.served.running() || !r.cfg.Client && r.rounds.sums.running() {
+	if r.recounting != nil || r.comparison != nil || r.servedTree.running() ||
+		!r.cfg.Client && r.rounds.tree.running() {
 		next = min(next, r.now.Mono+comparePause)
 	}
 
-	if r.pacing.at != 0 {
-		next = min(next, r.pacing.at)
+	if r.pacing.releaseAt != 0 {
+		next = min(next, r.pacing.releaseAt)
 	}
-	if r.gossiping.due != 0 {
-		next = min(next, r.gossiping.due)
+	if r.gossip.nextRoundAt != 0 {
+		next = min(next, r.gossip.nextRoundAt)
 	}
-	if len(r.waits) > 0 {
-		next = min(next, r.waitsAt)
+	if len(r.quorumWaits) > 0 {
+		next = min(next, r.waitDeadline)
 	}
-	if due, ok := r.syncAt(); ok {
+	if due, ok := r.nextSyncAt(); ok {
 		next = min(next, due)
 	}
 
-	for _, p := range r.order {
-		if p.hello && r.owesVector(p) && !p.woken {
-			next = min(next, p.vectorAt+r.vectorEvery(p))
+	for _, p := range r.sortedPeers {
+		if p.gotHello && r.owesVector(p) && !p.woken {
+			next = min(next, p.vectorSentAt+r.vectorEvery(p))
 		}
 		if at, ok := p.stallsAt(); ok && at > r.now.Mono {
 			next = min(next, at)
 		}
-		if p.hello && !p.client && len(p.probes) < maxProbes { // the conditions under which a probe can be sent
+		if p.gotHello && !p.client && len(p.probes) < maxProbes { // the conditions under which a probe can be sent
 			next = min(next, p.probeAt+r.cfg.ProbeEvery)
 		}
 	}

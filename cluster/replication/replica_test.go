@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// leaveOut returns a Config.Mutant that disables the named safety rule, or nil if rule is empty.
-func leaveOut(rule string) func(string) bool {
+// disableRule returns a Config.Mutant that disables the named safety rule, or nil if rule is empty.
+func disableRule(rule string) func(string) bool {
 	if rule == "" {
 		return nil
 	}
@@ -30,51 +30,51 @@ func TestVotesCountUnderOneConfiguration(t *testing.T) {
 		{name: "other voters", hash: 8, votes: true},
 		{name: "no voter", hash: 7, votes: false},
 	} {
-		if confirms, views := voteOf(t, c.hash, c.votes, ""); confirms != c.counts || views != c.counts {
+		if confirms, views := peerCounts(t, c.hash, c.votes, ""); confirms != c.counts || views != c.counts {
 			t.Errorf("%s: the peer counts for Confirmed: %v, for FreshSince: %v; want %v for both",
 				c.name, confirms, views, c.counts)
 		}
 	}
 }
 
-// voteOf reports whether node a, whose voter configuration has hash 7, counts b for acknowledgements and for freshness.
-// hash and votes describe the configuration of b.
-func voteOf(t testing.TB, hash uint64, votes bool, mutant string) (confirms, views bool) {
+// peerCounts reports whether node a, whose voter configuration has hash 7, counts b for acknowledgements and for
+// freshness. hash and votes describe the configuration of b.
+func peerCounts(t testing.TB, hash uint64, votes bool, mutant string) (confirms, views bool) {
 	names := []string{"a", "b"}
-	p := newPair(t, func(_ int, cfg *Config) { cfg.Mutant = leaveOut(mutant) })
+	p := newPair(t, func(_ int, cfg *Config) { cfg.Mutant = disableRule(mutant) })
 	p.step(0, SetVoters{Voters: Voters{Number: 1, Hash: 7, Names: names}, Self: true})
 	p.step(1, SetVoters{Voters: Voters{Number: 1, Hash: hash, Names: names}, Self: votes})
 	p.write(0, testRecord(1, 1))
 	p.exchange(3 * time.Second)
-	_, all := p.r[0].FreshSince()
-	return len(p.r[0].Confirmed(p.own[0], 1)) == 1, all != never
+	_, all := p.replicas[0].FreshSince()
+	return len(p.replicas[0].Confirmed(p.originIndex[0], 1)) == 1, all != never
 }
 
 // The version vector stops below a record that the store refuses, even if later records arrive. It catches up when the
 // store accepts the record.
 func TestRefusedRecordHoldsTheVector(t *testing.T) {
-	p := refusing(t, "")
-	if !p.holdsAt(2) {
-		t.Errorf("with record 3 refused, Vector() = %v, want one entry at 2", p.r[1].Vector())
+	p := newPairWithRefusal(t, "")
+	if !p.vectorIsAt(2) {
+		t.Errorf("with record 3 refused, Vector() = %v, want one entry at 2", p.replicas[1].Vector())
 	}
-	if st := p.r[1].Stats(); st.Refused == 0 || !errors.Is(st.LastRefused, errFull) {
+	if st := p.replicas[1].Stats(); st.Refused == 0 || !errors.Is(st.LastRefused, errFull) {
 		t.Errorf("Stats() has Refused = %d, LastRefused = %v; want above 0, %v", st.Refused, st.LastRefused, errFull)
 	}
 
 	p.store[1].refuse = nil
 	p.exchange(3 * time.Second)
-	if !p.holdsAt(5) {
-		t.Errorf("with room in the store, Vector() = %v, want one entry at 5", p.r[1].Vector())
+	if !p.vectorIsAt(5) {
+		t.Errorf("with room in the store, Vector() = %v, want one entry at 5", p.replicas[1].Vector())
 	}
 }
 
 var errFull = errors.New("full")
 
-// refusing returns a pair in which b has refused the third of a's five records.
-func refusing(t testing.TB, mutant string) *pair {
+// newPairWithRefusal returns a pair in which b has refused the third of a's five records.
+func newPairWithRefusal(t testing.TB, mutant string) *pair {
 	p := newPair(t, func(side int, c *Config) {
 		if side == 1 {
-			c.Mutant = leaveOut(mutant)
+			c.Mutant = disableRule(mutant)
 		}
 	})
 	p.store[1].refuse = func(r *Record) error {
@@ -90,9 +90,9 @@ func refusing(t testing.TB, mutant string) *pair {
 	return p
 }
 
-// holdsAt reports whether the version vector of b has exactly one entry, with this number.
-func (p *pair) holdsAt(number uint64) bool {
-	v := p.r[1].Vector()
+// vectorIsAt reports whether the version vector of b has exactly one entry, with this number.
+func (p *pair) vectorIsAt(number uint64) bool {
+	v := p.replicas[1].Vector()
 	return len(v) == 1 && v[0].Number == number
 }
 
@@ -103,8 +103,8 @@ func TestMissingDefinitionEndsTheSession(t *testing.T) {
 	p.write(0, testRecord(1, 1))
 	p.exchange(10 * time.Millisecond)
 
-	if !errors.Is(p.ended, ErrDefinition) {
-		t.Fatalf("the session ended with %v, want ErrDefinition", p.ended)
+	if !errors.Is(p.sessionErr, ErrDefinition) {
+		t.Fatalf("the session ended with %v, want ErrDefinition", p.sessionErr)
 	}
 }
 
@@ -119,13 +119,14 @@ func TestReconnectSendsOnlyWhatIsMissing(t *testing.T) {
 	p.step(0, Disconnected{1})
 	p.step(1, Disconnected{1})
 	p.write(0, testRecord(5000, 1), testRecord(5001, 1))
-	sent := p.r[0].Stats().Sent
+	sent := p.replicas[0].Stats().Sent
 	p.step(0, Connected{Peer: 1, Name: "b"})
 	p.step(1, Connected{Peer: 1, Name: "a"})
 	p.exchange(50 * time.Millisecond)
 
-	if n := p.r[0].Stats().Sent - sent; n != 2 || p.r[1].Stats().Duplicates != 0 {
-		t.Errorf("the new session sent %d records with %d duplicates, want 2 and 0", n, p.r[1].Stats().Duplicates)
+	if n := p.replicas[0].Stats().Sent - sent; n != 2 || p.replicas[1].Stats().Duplicates != 0 {
+		t.Errorf("the new session sent %d records with %d duplicates, want 2 and 0",
+			n, p.replicas[1].Stats().Duplicates)
 	}
 }
 
@@ -136,17 +137,20 @@ func newPairWithLyingClient(t *testing.T) *pair {
 	p.write(0, testRecord(1, 1))
 	p.exchange(20 * time.Millisecond)
 
-	p.step(0, Received{1, frames(func(w *writer) {
-		w.origin(&origin{Origin: Origin{Index: 1, ID: p.r[0].own[Urgent].ID, Node: "a", Sealed: 1, Expires: 1}})
+	p.step(0, Received{1, buildMessage(func(w *writer) {
+		w.origin(&origin{Origin: Origin{
+			Index: 1, ID: p.replicas[0].ownOrigins[Urgent].ID, Node: "a",
+			Sealed: 1, Expires: 1,
+		}})
 		w.origin(&origin{Origin: Origin{Index: 2, ID: 12345, Node: "x"}})
-		w.frame(frameVector)
+		w.beginFrame(frameVector)
 		w.uint(2)
 		for ref := range uint64(2) {
 			w.uint(ref + 1)
 			w.uint(1 << 30)
 			w.uint(1 << 30)
 		}
-		w.end()
+		w.endFrame()
 	})})
 	return p
 }
@@ -155,15 +159,15 @@ func newPairWithLyingClient(t *testing.T) *pair {
 // records.
 func TestNodeIgnoresClaimsOfClient(t *testing.T) {
 	p := newPairWithLyingClient(t)
-	node := p.r[0]
+	node := p.replicas[0]
 
-	if out := node.Step(p.now, Tick{}); p.ended != nil || out.Fence {
-		t.Errorf("session error = %v, Fence = %v; want nil, false", p.ended, out.Fence)
+	if out := node.Step(p.now, Tick{}); p.sessionErr != nil || out.Fence {
+		t.Errorf("session error = %v, Fence = %v; want nil, false", p.sessionErr, out.Fence)
 	}
 	if got := node.Origins(); len(got) != 1 || got[0].Sealed != 0 {
 		t.Errorf("Origins() = %+v, want one unsealed origin", got)
 	}
-	if got := node.Confirmed(p.own[0], 1); len(got) != 0 {
+	if got := node.Confirmed(p.originIndex[0], 1); len(got) != 0 {
 		t.Errorf("Confirmed() = %v, want none", got)
 	}
 	if got := node.Barrier([]string{"b"}); len(got) != 0 {
@@ -179,13 +183,13 @@ func TestDefinitionFromClientEndsSession(t *testing.T) {
 	p := newPairWithLyingClient(t)
 	p.step(0, Tick{})
 
-	p.step(0, Received{1, frames(func(w *writer) {
-		w.frame(frameDefine)
+	p.step(0, Received{1, buildMessage(func(w *writer) {
+		w.beginFrame(frameDefine)
 		w.uint(1)
-		w.end()
+		w.endFrame()
 	})})
-	if !errors.Is(p.ended, ErrProtocol) {
-		t.Errorf("the session ended with %v, want ErrProtocol", p.ended)
+	if !errors.Is(p.sessionErr, ErrProtocol) {
+		t.Errorf("the session ended with %v, want ErrProtocol", p.sessionErr)
 	}
 }
 
@@ -193,33 +197,39 @@ func TestDefinitionFromClientEndsSession(t *testing.T) {
 // version.
 func TestIncompatiblePeerIsRejected(t *testing.T) {
 	for name, message := range map[string][]byte{
-		"another key": frames(func(w *writer) {
-			w.hello(hello{version: 1, keyID: 99, name: "b", boot: 1, keys: true})
+		"another key": buildMessage(func(w *writer) {
+			w.hello(hello{version: 1, keyID: 99, name: "b", boot: 1, supportsKeys: true})
 		}),
-		"another name": frames(func(w *writer) { w.hello(hello{version: 1, name: "c", boot: 1, keys: true}) }),
-		"this name":    frames(func(w *writer) { w.hello(hello{version: 1, name: "a", boot: 1, keys: true}) }),
-		"version 0":    frames(func(w *writer) { w.hello(hello{version: 0, name: "b", boot: 1, keys: true}) }),
-		"no hello":     frames(func(w *writer) { w.frame(frameProbe); w.uint(1); w.end() }),
+		"another name": buildMessage(func(w *writer) {
+			w.hello(hello{version: 1, name: "c", boot: 1, supportsKeys: true})
+		}),
+		"this name": buildMessage(func(w *writer) {
+			w.hello(hello{version: 1, name: "a", boot: 1, supportsKeys: true})
+		}),
+		"version 0": buildMessage(func(w *writer) {
+			w.hello(hello{version: 0, name: "b", boot: 1, supportsKeys: true})
+		}),
+		"no hello": buildMessage(func(w *writer) { w.beginFrame(frameProbe); w.uint(1); w.endFrame() }),
 	} {
-		if !newAlone(t, "").turnsAway(message) {
+		if !newReplica(t, "").rejectsPeer(message) {
 			t.Errorf("%s: the peer was not rejected, want ErrIncompatible or ErrProtocol", name)
 		}
 	}
 }
 
-// newAlone returns a replica without sessions.
-func newAlone(t testing.TB, mutant string) *Replica {
+// newReplica returns a replica without sessions.
+func newReplica(t testing.TB, mutant string) *Replica {
 	cfg := testConfig("a")
-	cfg.Mutant = leaveOut(mutant)
-	r, err := New(cfg, newTable(), nil, nil)
+	cfg.Mutant = disableRule(mutant)
+	r, err := New(cfg, newMapStore(), nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return r
 }
 
-// turnsAway reports whether a session with b ends at its first message.
-func (r *Replica) turnsAway(message []byte) bool {
+// rejectsPeer reports whether a session with b ends at its first message.
+func (r *Replica) rejectsPeer(message []byte) bool {
 	r.Step(Now{}, Connected{Peer: 1, Name: "b"})
 	out := r.Step(Now{}, Received{1, message})
 	return len(out.Close) == 1 &&
@@ -229,15 +239,15 @@ func (r *Replica) turnsAway(message []byte) bool {
 // greet connects a node to r. multiKey says whether the node's release supports several fingerprint keys.
 func greet(r *Replica, id PeerID, name string, multiKey bool) *Outputs {
 	r.Step(Now{}, Connected{Peer: id, Name: name})
-	h := hello{version: 1, name: name, boot: 1, keys: multiKey}
-	return r.Step(Now{}, Received{id, frames(func(w *writer) { w.hello(h) })})
+	h := hello{version: 1, name: name, boot: 1, supportsKeys: multiKey}
+	return r.Step(Now{}, Received{id, buildMessage(func(w *writer) { w.hello(h) })})
 }
 
 // addSecondKey connects peer 1 to a replica with one fingerprint key, and then gives the replica the keys "two". It
 // returns the sessions that this change closes.
 func addSecondKey(t *testing.T, multiKey bool) (*Replica, []Closing) {
 	t.Helper()
-	r := newAlone(t, "")
+	r := newReplica(t, "")
 	r.Step(Now{}, SetKeys{Keys: []byte("one")})
 	if out := greet(r, 1, "b", multiKey); len(out.Close) != 0 {
 		t.Fatalf("with one key, the hello closed %v, want no session", out.Close)
@@ -282,14 +292,24 @@ func TestPeerKeysReachHost(t *testing.T) {
 	p := newPair(t, nil)
 	p.step(0, SetKeys{Keys: []byte("x")})
 
-	message := frames(func(w *writer) { w.frame(frameKeys); w.string("y"); w.bytes('m', 'o', 'r', 'e'); w.end() })
-	out := p.r[0].Step(p.now, Received{1, message})
+	message := buildMessage(func(w *writer) {
+		w.beginFrame(frameKeys)
+		w.string("y")
+		w.bytes('m', 'o', 'r', 'e')
+		w.endFrame()
+	})
+	out := p.replicas[0].Step(p.now, Received{1, message})
 	if len(out.Keys) != 1 || string(out.Keys[0].Keys) != "y" || len(out.Close) != 0 {
 		t.Errorf("Step gave Keys = %v, Close = %v; want the keys \"y\" and no closing", out.Keys, out.Close)
 	}
 
-	long := frames(func(w *writer) { w.frame(frameKeys); w.string(string(make([]byte, maxKeys+1))); w.end() })
-	if out := p.r[0].Step(p.now, Received{1, long}); len(out.Close) != 1 || !errors.Is(out.Close[0].Err, ErrProtocol) {
+	long := buildMessage(func(w *writer) {
+		w.beginFrame(frameKeys)
+		w.string(string(make([]byte, maxKeys+1)))
+		w.endFrame()
+	})
+	if out := p.replicas[0].Step(p.now, Received{1, long}); len(out.Close) != 1 ||
+		!errors.Is(out.Close[0].Err, ErrProtocol) {
 		t.Errorf("Step with oversized keys gave Close = %v, want ErrProtocol", out.Close)
 	}
 }
@@ -301,7 +321,7 @@ func TestProbeAnswerReportsRecordCount(t *testing.T) {
 	p.exchange(3 * time.Second)
 
 	for side := range 2 {
-		if s := p.r[side].Peers()[0]; s.Records != 3 || !s.Counted {
+		if s := p.replicas[side].Peers()[0]; s.Records != 3 || !s.Counted {
 			t.Errorf("side %d: Peers() has Records = %d, Counted = %v; want 3, true", side, s.Records, s.Counted)
 		}
 	}
@@ -325,26 +345,26 @@ func TestRecordCountInAnswerIsOptional(t *testing.T) {
 		p := newPair(t, nil)
 		p.now.Mono += time.Second
 		p.step(0, Tick{}) // sends a probe
-		p.step(0, Received{1, frames(func(w *writer) {
-			w.frame(frameAnswer)
-			w.uint(p.r[0].peers[1].probeID)
+		p.step(0, Received{1, buildMessage(func(w *writer) {
+			w.beginFrame(frameAnswer)
+			w.uint(p.replicas[0].peers[1].probeID)
 			w.uint(uint64(p.now.Wall))
 			w.uint(uint64(p.now.Guarded))
 			w.uint(0)
 			w.bytes(c.rest...)
-			w.end()
+			w.endFrame()
 		})})
 
 		if c.ended != nil {
-			if !errors.Is(p.ended, c.ended) {
-				t.Errorf("%s: the session ended with %v, want %v", c.name, p.ended, c.ended)
+			if !errors.Is(p.sessionErr, c.ended) {
+				t.Errorf("%s: the session ended with %v, want %v", c.name, p.sessionErr, c.ended)
 			}
 			continue
 		}
-		s := p.r[0].Peers()[0]
-		if p.ended != nil || s.Records != c.records || s.Counted != c.counted || s.GuardedAt != p.now.Mono {
+		s := p.replicas[0].Peers()[0]
+		if p.sessionErr != nil || s.Records != c.records || s.Counted != c.counted || s.GuardedAt != p.now.Mono {
 			t.Errorf("%s: session error %v, Records = %d, Counted = %v, GuardedAt = %v; want nil, %d, %v, %v",
-				c.name, p.ended, s.Records, s.Counted, s.GuardedAt, c.records, c.counted, p.now.Mono)
+				c.name, p.sessionErr, s.Records, s.Counted, s.GuardedAt, c.records, c.counted, p.now.Mono)
 		}
 	}
 }
@@ -352,12 +372,12 @@ func TestRecordCountInAnswerIsOptional(t *testing.T) {
 // A frame type of a later version is skipped, and the session keeps working.
 func TestUnknownFrameIsSkipped(t *testing.T) {
 	p := newPair(t, nil)
-	p.step(0, Received{1, frames(func(w *writer) { w.frame(200); w.uint(5); w.end() })})
+	p.step(0, Received{1, buildMessage(func(w *writer) { w.beginFrame(200); w.uint(5); w.endFrame() })})
 	p.write(1, testRecord(1, 1))
 	p.exchange(10 * time.Millisecond)
 
-	if p.ended != nil || len(p.store[0].records) != 1 {
-		t.Errorf("session error %v, %d records replicated; want nil, 1", p.ended, len(p.store[0].records))
+	if p.sessionErr != nil || len(p.store[0].records) != 1 {
+		t.Errorf("session error %v, %d records replicated; want nil, 1", p.sessionErr, len(p.store[0].records))
 	}
 }
 
@@ -375,15 +395,15 @@ func TestOriginsAreBounded(t *testing.T) {
 
 	for run := range uint64(20) {
 		// Node a restarts with an empty disk, so only b knows what it wrote.
-		r, err := New(p.r[0].cfg, newTable(), nil, nil)
+		r, err := New(p.replicas[0].cfg, newMapStore(), nil, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		p.step(1, Disconnected{1})
-		p.r[0], p.store[0], p.next[0] = r, r.store.(*table), 1
+		p.replicas[0], p.store[0], p.nextNumber[0] = r, r.store.(*mapStore), 1
 		p.step(0, Connected{Peer: 1, Name: "b"})
 		p.step(1, Connected{Peer: 1, Name: "a"})
-		if p.own[0], err = r.NewOrigin(MakeOrigin(1000+2*run, Urgent)); err != nil {
+		if p.originIndex[0], err = r.NewOrigin(MakeOrigin(1000+2*run, Urgent)); err != nil {
 			t.Fatal(err)
 		}
 		p.exchange(1500 * time.Millisecond)
@@ -398,9 +418,9 @@ func TestOriginsAreBounded(t *testing.T) {
 		}
 
 		for side := range 2 {
-			if n := len(p.r[side].Origins()); n > 6 {
+			if n := len(p.replicas[side].Origins()); n > 6 {
 				t.Fatalf("run %d, side %d: Origins() = %+v, want at most 6 (session error: %v)",
-					run, side, p.r[side].Origins(), p.ended)
+					run, side, p.replicas[side].Origins(), p.sessionErr)
 			}
 		}
 	}
@@ -408,7 +428,7 @@ func TestOriginsAreBounded(t *testing.T) {
 
 // When a node detects a clone of itself, it abandons the origins of both lanes, even one without records so far.
 func TestFenceCoversBothLanes(t *testing.T) {
-	r, err := New(testConfig("a"), newTable(), nil, nil)
+	r, err := New(testConfig("a"), newMapStore(), nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -429,8 +449,8 @@ func TestFenceCoversBothLanes(t *testing.T) {
 
 	// A write that was already under way in the old bulk origin is queued for a reissue.
 	r.Step(now, Written{Index: index[Bulk], First: 1, Records: []Record{testRecord(2, 2)}})
-	if len(r.unnamed) == 0 || len(r.Own()) != 0 {
-		t.Errorf("%d records await a reissue, Own() = %v; want at least 1, none", len(r.unnamed), r.Own())
+	if len(r.reissueQueue) == 0 || len(r.Own()) != 0 {
+		t.Errorf("%d records await a reissue, Own() = %v; want at least 1, none", len(r.reissueQueue), r.Own())
 	}
 
 	// The new origin takes writes as usual.
@@ -443,29 +463,29 @@ func TestFenceCoversBothLanes(t *testing.T) {
 // While the disk stalls, the queue of version vectors that wait for an fsync stays bounded. Writes beyond the bound are
 // merged into one entry, which becomes durable only with the last of them.
 func TestStalledDiskUsesBoundedMemory(t *testing.T) {
-	r, err := New(testConfig("a"), newTable(), nil, nil)
+	r, err := New(testConfig("a"), newMapStore(), nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := r.reg.add(Origin{ID: 101, Node: "b"})
-	const n = 3 * maxRaises
+	o := r.origins.add(Origin{ID: 101, Node: "b"})
+	const n = 3 * maxPendingVectors
 	for i := range uint64(n) {
 		r.out.reset()
 		o.applied = i + 1
 		r.journal([]Record{testRecord(i, i)}, []Dot{MakeDot(o.Index, i+1)}, VectorEntry{o.Index, i + 1})
-		r.flush()
+		r.queuePendingVectors()
 	}
 
-	if len(r.raises) > maxRaises {
-		t.Errorf("%d vectors wait for an fsync, want at most %d", len(r.raises), maxRaises)
+	if len(r.pendingVectors) > maxPendingVectors {
+		t.Errorf("%d vectors wait for an fsync, want at most %d", len(r.pendingVectors), maxPendingVectors)
 	}
 
-	r.journaled(n - 1)
+	r.handleJournaled(n - 1)
 	if o.durable >= n-1 {
 		t.Errorf("with all but the last write on disk, durable = %d, want below %d", o.durable, n-1)
 	}
 
-	r.journaled(n)
+	r.handleJournaled(n)
 	if o.durable != n {
 		t.Errorf("with all writes on disk, durable = %d, want %d", o.durable, n)
 	}
@@ -474,7 +494,7 @@ func TestStalledDiskUsesBoundedMemory(t *testing.T) {
 // fencedNode is a node that has written one record, and has detected a clone of itself before the fsync.
 type fencedNode struct {
 	replica *Replica
-	store   *table
+	store   *mapStore
 	now     Now
 	index   uint32 // index of the fenced origin
 	record  Record
@@ -482,12 +502,12 @@ type fencedNode struct {
 
 func newFencedNode(t *testing.T) *fencedNode {
 	t.Helper()
-	r := newAlone(t, "")
+	r := newReplica(t, "")
 	index, err := r.NewOrigin(MakeOrigin(100, Urgent))
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &fencedNode{r, r.store.(*table), Now{Mono: time.Second}, index, testRecord(1, 1)}
+	n := &fencedNode{r, r.store.(*mapStore), Now{Mono: time.Second}, index, testRecord(1, 1)}
 	_, _ = n.store.Merge(&n.record, MakeDot(index, 1), n.now, true)
 	r.Step(n.now, Written{Index: index, First: 1, Records: []Record{n.record}})
 
@@ -516,7 +536,7 @@ func TestFenceInvalidatesOrigin(t *testing.T) {
 		t.Errorf("after fence, Outputs.Origins = %+v, want one fenced origin", r.out.Origins)
 	}
 
-	r.Step(n.now, Journaled{r.token})
+	r.Step(n.now, Journaled{r.journalToken})
 	if r.Durable(MakeDot(n.index, 1)) {
 		t.Error("Durable(fenced dot) = true after the fsync, want false")
 	}
@@ -526,7 +546,7 @@ func TestFenceInvalidatesOrigin(t *testing.T) {
 func TestFencedRecordIsReissuedUntilWritten(t *testing.T) {
 	n := newFencedNode(t)
 	r := n.replica
-	r.Step(n.now, Journaled{r.token})
+	r.Step(n.now, Journaled{r.journalToken})
 
 	// The host ignores the requests.
 	if got := n.countReissues(5 * time.Second); got < 2 || got > 4 {
@@ -544,8 +564,8 @@ func TestFencedRecordIsReissuedUntilWritten(t *testing.T) {
 	// The requests stop at once, and the queue is empty within four seconds.
 	deadline := n.now.Mono + 4*time.Second
 	for range 50 {
-		if got := n.countReissues(100 * time.Millisecond); got > 0 || len(r.unnamed) > 0 && n.now.Mono > deadline {
-			t.Fatalf("after the write, Step asked for %d reissues with %d queued, want none", got, len(r.unnamed))
+		if got := n.countReissues(100 * time.Millisecond); got > 0 || len(r.reissueQueue) > 0 && n.now.Mono > deadline {
+			t.Fatalf("after the write, Step asked for %d reissues with %d queued, want none", got, len(r.reissueQueue))
 		}
 	}
 }
@@ -574,7 +594,7 @@ func TestFencedRecordIsReissuedAfterRestart(t *testing.T) {
 func TestOwnIncompleteOriginExpires(t *testing.T) {
 	second := uint32(1_800_000_000)
 	for _, caughtUp := range []bool{false, true} {
-		r, err := New(testConfig("a"), newTable(),
+		r, err := New(testConfig("a"), newMapStore(),
 			[]Origin{
 				{Index: 1, ID: 101, Node: "a", Sealed: 9, Partial: true},
 				{Index: 2, ID: 103, Node: "b", Sealed: 9, Partial: true},
@@ -587,12 +607,12 @@ func TestOwnIncompleteOriginExpires(t *testing.T) {
 		r.caughtUp = caughtUp
 
 		// The last millisecond before the origins may be forgotten.
-		now := Now{Mono: time.Second, Guarded: int64(second+dropAfter)*1000 + 999}
+		now := Now{Mono: time.Second, Guarded: int64(second+forgetAfterSeconds)*1000 + 999}
 		if out := r.Step(now, Tick{}); len(out.Dropped) != 0 {
 			t.Errorf("before the expiry, Dropped = %v, want none", out.Dropped)
 		}
 
-		now.Mono += 2 * originsEvery
+		now.Mono += 2 * originSweepInterval
 		now.Guarded += 1000
 		if out := r.Step(now, Tick{}); caughtUp != (len(out.Dropped) == 1 && out.Dropped[0] == 1) {
 			t.Errorf("caught up: %v; Dropped = %v, want [1] if and only if caught up", caughtUp, out.Dropped)
@@ -616,7 +636,7 @@ func TestStepUsesLittleStack(t *testing.T) {
 	var running sync.WaitGroup
 	for range goroutines {
 		running.Go(func() {
-			p.r[0].Step(p.now, Tick{})
+			p.replicas[0].Step(p.now, Tick{})
 			stepped <- struct{}{}
 			<-over
 		})

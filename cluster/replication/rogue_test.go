@@ -10,8 +10,8 @@ import (
 // valid certificate whose messages the test forges.
 type rogueTest struct {
 	*pair
-	closed error // why a has ended the session with r
-	fences int   // how often a has abandoned its origins
+	rogueErr error // why a has ended the session with r
+	fences   int   // how often a has abandoned its origins
 }
 
 const roguePeer = 9
@@ -33,60 +33,62 @@ func newRogueTest(t testing.TB, change func(c *Config)) *rogueTest {
 }
 
 func (x *rogueTest) connect() {
-	x.closed = nil
-	x.event(Connected{Peer: roguePeer, Name: "r"})
-	x.say(func(w *writer) {
-		w.hello(hello{version: 1, name: "r", incarnation: Incarnation{9}, boot: 1, keys: true})
+	x.rogueErr = nil
+	x.stepTarget(Connected{Peer: roguePeer, Name: "r"})
+	x.rogueSends(func(w *writer) {
+		w.hello(hello{version: 1, name: "r", incarnation: Incarnation{9}, boot: 1, supportsKeys: true})
 	})
 }
 
-// event passes an event to node a, and records closed sessions and fences.
-func (x *rogueTest) event(e Event) {
-	out := x.r[0].Step(x.now, e)
+// stepTarget passes an event to node a, and records closed sessions and fences.
+func (x *rogueTest) stepTarget(e Event) {
+	out := x.replicas[0].Step(x.now, e)
 	for _, c := range out.Close {
 		if c.Peer == roguePeer {
-			x.closed = c.Err
+			x.rogueErr = c.Err
 		} else {
-			x.ended = c.Err
+			x.sessionErr = c.Err
 		}
 	}
 	if out.Fence {
 		x.fences++
 	}
 	for _, j := range append([]JournalWrite(nil), out.Journal...) {
-		x.event(Journaled{j.Token})
+		x.stepTarget(Journaled{j.Token})
 	}
 }
 
-// say sends a message from the rogue to node a.
-func (x *rogueTest) say(fn func(w *writer)) { x.event(Received{roguePeer, frames(fn)}) }
+// rogueSends sends a message from the rogue to node a.
+func (x *rogueTest) rogueSends(fn func(w *writer)) {
+	x.stepTarget(Received{roguePeer, buildMessage(fn)})
+}
 
-// id returns the id of the origin that b writes.
-func (x *rogueTest) id() OriginID { return x.r[1].own[Urgent].ID }
+// honestOrigin returns the id of the origin that b writes.
+func (x *rogueTest) honestOrigin() OriginID { return x.replicas[1].ownOrigins[Urgent].ID }
 
-// claims writes a version vector with one entry, which is both applied and durable.
-func (w *writer) claims(ref, number uint64) {
-	w.frame(frameVector)
+// vectorEntry writes a version vector with one entry, which is both applied and durable.
+func (w *writer) vectorEntry(ref, number uint64) {
+	w.beginFrame(frameVector)
 	w.uint(1)
 	w.uint(ref)
 	w.uint(number)
 	w.uint(number)
-	w.end()
+	w.endFrame()
 }
 
-// run writes a frame of records numbered from first.
-func (w *writer) run(ref, first uint64, records ...Record) {
-	w.frame(frameRecords)
+// recordsFrame writes a frame of records numbered from first.
+func (w *writer) recordsFrame(ref, first uint64, records ...Record) {
+	w.beginFrame(frameRecords)
 	w.uint(ref)
 	w.uint(first)
 	for i := range records {
 		w.records(records[i][:])
 	}
-	w.end()
+	w.endFrame()
 }
 
-// names writes a frame that describes an origin. own says that the sender is still writing it.
-func (w *writer) names(ref uint64, id OriginID, node string, sealed uint64, expires uint32, own bool) {
+// describeOrigin writes a frame that describes an origin. own says that the sender is still writing it.
+func (w *writer) describeOrigin(ref uint64, id OriginID, node string, sealed uint64, expires uint32, own bool) {
 	w.origin(&origin{
 		Origin: Origin{Index: uint32(ref), ID: id, Node: node, Sealed: sealed, Expires: expires}, own: own,
 		applied: sealed,
@@ -100,7 +102,7 @@ func (x *rogueTest) hasKey(key uint64) bool {
 	return ok
 }
 
-func endedWithProtocolError(x *rogueTest) bool { return errors.Is(x.closed, ErrProtocol) }
+func endedWithProtocolError(x *rogueTest) bool { return errors.Is(x.rogueErr, ErrProtocol) }
 
 var forgedRecord = testRecord(1000, 9)
 
@@ -117,72 +119,88 @@ type rogueCase struct {
 func TestRogueCannotSpeakForOthers(t *testing.T) {
 	runRogueCases(t, []rogueCase{
 		{name: "records of another node, unasked", do: func(x *rogueTest) {
-			x.say(func(w *writer) { w.names(5, x.id(), "b", 0, 0, false); w.run(5, 3, forgedRecord) })
+			x.rogueSends(func(w *writer) {
+				w.describeOrigin(5, x.honestOrigin(), "b", 0, 0, false)
+				w.recordsFrame(5, 3, forgedRecord)
+			})
 		}, want: "the record dropped and counted", ok: func(x *rogueTest) bool {
-			return !x.hasKey(1000) && x.r[0].Stats().Unasked == 1
+			return !x.hasKey(1000) && x.replicas[0].Stats().Unasked == 1
 		}},
 		{name: "records of another node, as its own", do: func(x *rogueTest) {
-			x.say(func(w *writer) { w.names(5, x.id(), "r", 0, 0, true); w.run(5, 3, forgedRecord) })
+			x.rogueSends(func(w *writer) {
+				w.describeOrigin(5, x.honestOrigin(), "r", 0, 0, true)
+				w.recordsFrame(5, 3, forgedRecord)
+			})
 		}, want: "ErrProtocol", ok: endedWithProtocolError},
 		{name: "more of another node than it has written", do: func(x *rogueTest) {
-			x.say(func(w *writer) { w.names(5, x.id(), "b", 0, 0, true); w.claims(5, 500) })
-			x.exchange(100 * time.Millisecond)
-			x.say(func(w *writer) { w.run(5, 3, forgedRecord) })
-		}, want: "the record dropped and the claim refuted", ok: func(x *rogueTest) bool {
-			return !x.hasKey(1000) && x.r[0].Stats().Impostors > 0
-		}},
-		{name: "a log that begins above what was written", do: func(x *rogueTest) {
-			x.say(func(w *writer) {
-				w.names(5, x.id(), "b", 0, 0, false)
-				w.frame(frameBelow)
-				w.fixed(uint64(x.id()))
-				w.uint(400)
-				w.end()
+			x.rogueSends(func(w *writer) {
+				w.describeOrigin(5, x.honestOrigin(), "b", 0, 0, true)
+				w.vectorEntry(5, 500)
 			})
 			x.exchange(100 * time.Millisecond)
-		}, want: "no scan", ok: func(x *rogueTest) bool { return x.r[0].Stats().Scans == 0 }},
+			x.rogueSends(func(w *writer) { w.recordsFrame(5, 3, forgedRecord) })
+		}, want: "the record dropped and the claim refuted", ok: func(x *rogueTest) bool {
+			return !x.hasKey(1000) && x.replicas[0].Stats().Impostors > 0
+		}},
+		{name: "a log that begins above what was written", do: func(x *rogueTest) {
+			x.rogueSends(func(w *writer) {
+				w.describeOrigin(5, x.honestOrigin(), "b", 0, 0, false)
+				w.beginFrame(frameLogFloor)
+				w.fixed64(uint64(x.honestOrigin()))
+				w.uint(400)
+				w.endFrame()
+			})
+			x.exchange(100 * time.Millisecond)
+		}, want: "no scan", ok: func(x *rogueTest) bool { return x.replicas[0].Stats().Scans == 0 }},
 		{name: "claims a record, and ignores the pulls for it", do: func(x *rogueTest) {
 			x.step(0, Disconnected{1})
 			x.step(1, Disconnected{1})
 			x.write(1, testRecord(60, 1))
-			x.r[1].log.forget(x.r[1].own[Urgent])
-			x.say(func(w *writer) { w.names(5, x.id(), "b", 0, 0, false); w.claims(5, 3) })
+			x.replicas[1].log.forget(x.replicas[1].ownOrigins[Urgent])
+			x.rogueSends(func(w *writer) {
+				w.describeOrigin(5, x.honestOrigin(), "b", 0, 0, false)
+				w.vectorEntry(5, 3)
+			})
 			x.step(0, Connected{Peer: 1, Name: "b"})
 			x.step(1, Connected{Peer: 1, Name: "a"})
 			x.exchange(10 * time.Second)
 		}, want: "the record fetched by one scan", ok: func(x *rogueTest) bool {
-			return x.hasKey(60) && x.r[0].Stats().Scans == 1
+			return x.hasKey(60) && x.replicas[0].Stats().Scans == 1
 		}},
 		{name: "a scan that nobody asked for", do: func(x *rogueTest) {
-			x.say(func(w *writer) {
-				w.names(5, x.id(), "b", 0, 0, false)
+			x.rogueSends(func(w *writer) {
+				w.describeOrigin(5, x.honestOrigin(), "b", 0, 0, false)
 				for id := range uint64(20) {
-					w.frame(frameScanBegin)
+					w.beginFrame(frameScanBegin)
 					w.uint(id)
 					w.flag(true)
 					w.uint(1)
 					w.uint(5)
 					w.uint(400)
-					w.end()
-					w.frame(frameScanEnd)
+					w.endFrame()
+					w.beginFrame(frameScanEnd)
 					w.uint(id)
-					w.end()
+					w.endFrame()
 				}
 			})
 		}},
 		{name: "another node's origin is sealed and has expired", do: func(x *rogueTest) {
-			x.say(func(w *writer) { w.names(5, x.id(), "b", 2, 1, false) })
-			x.now.Guarded += 3 * dropAfter * 1000
-			x.now.Mono += 2 * originsEvery
-			x.event(Tick{})
+			x.rogueSends(func(w *writer) { w.describeOrigin(5, x.honestOrigin(), "b", 2, 1, false) })
+			x.now.Guarded += 3 * forgetAfterSeconds * 1000
+			x.now.Mono += 2 * originSweepInterval
+			x.stepTarget(Tick{})
 		}, want: "the origin kept and unsealed", ok: func(x *rogueTest) bool {
-			return x.r[0].reg.byID[x.id()] != nil && x.r[0].reg.byID[x.id()].Sealed == 0
+			return x.replicas[0].origins.byID[x.honestOrigin()] != nil &&
+				x.replicas[0].origins.byID[x.honestOrigin()].Sealed == 0
 		}},
 		{name: "one report of a clone of this node", do: func(x *rogueTest) {
-			x.say(func(w *writer) { w.names(5, x.r[0].own[Urgent].ID, "a", 0, 0, false); w.claims(5, 500) })
+			x.rogueSends(func(w *writer) {
+				w.describeOrigin(5, x.replicas[0].ownOrigins[Urgent].ID, "a", 0, 0, false)
+				w.vectorEntry(5, 500)
+			})
 		}, want: "one fence", ok: func(x *rogueTest) bool { return x.fences == 1 }},
 		{name: "an origin attributed to the wrong node", do: func(x *rogueTest) {
-			x.say(func(w *writer) { w.names(5, x.id(), "c", 0, 0, true) })
+			x.rogueSends(func(w *writer) { w.describeOrigin(5, x.honestOrigin(), "c", 0, 0, true) })
 		}, want: "ErrProtocol", ok: endedWithProtocolError},
 	})
 }
@@ -191,44 +209,53 @@ func TestRogueCannotSpeakForOthers(t *testing.T) {
 func TestRogue(t *testing.T) {
 	runRogueCases(t, []rogueCase{
 		{name: "more origins than one node may have", do: func(x *rogueTest) {
-			for i := range uint64(nodeOrigins + 50) {
-				x.say(func(w *writer) { w.names(1+i, OriginID(1000+2*i), "r", 0, 0, true) })
+			for i := range uint64(maxNodeOrigins + 50) {
+				x.rogueSends(func(w *writer) { w.describeOrigin(1+i, OriginID(1000+2*i), "r", 0, 0, true) })
 			}
 		}, want: "the extra origins ignored", ok: func(x *rogueTest) bool {
-			return len(x.r[0].Origins()) <= nodeOrigins+2 && x.closed == nil
+			return len(x.replicas[0].Origins()) <= maxNodeOrigins+2 && x.rogueErr == nil
 		}},
 		{name: "more records than one node may have", config: func(c *Config) {
 			c.NodeRecords = 10
 		}, do: func(x *rogueTest) {
-			x.say(func(w *writer) {
-				w.names(5, 1000, "r", 0, 0, true)
+			x.rogueSends(func(w *writer) {
+				w.describeOrigin(5, 1000, "r", 0, 0, true)
 				for i := range uint64(30) {
-					w.run(5, 1+i, testRecord(1000+i, 1))
+					w.recordsFrame(5, 1+i, testRecord(1000+i, 1))
 				}
 			})
 		}, want: "10 records merged and then ErrQuota", ok: func(x *rogueTest) bool {
-			v := x.r[0].reg.byID[1000].applied
-			return v == 10 && x.hasKey(1009) && !x.hasKey(1010) && errors.Is(x.r[0].Stats().LastRefused, ErrQuota)
+			v := x.replicas[0].origins.byID[1000].applied
+			return v == 10 && x.hasKey(1009) && !x.hasKey(1010) &&
+				errors.Is(x.replicas[0].Stats().LastRefused, ErrQuota)
 		}},
 		{name: "faster than one node may write", config: func(c *Config) { c.NodeRate = 1 }, do: func(x *rogueTest) {
-			x.say(func(w *writer) {
-				w.names(5, 1000, "r", 0, 0, true)
+			x.rogueSends(func(w *writer) {
+				w.describeOrigin(5, 1000, "r", 0, 0, true)
 				for i := range uint64(30) {
-					w.run(5, 1+i, testRecord(1000+i, 1))
+					w.recordsFrame(5, 1+i, testRecord(1000+i, 1))
 				}
 			})
 		}, want: "only the first burst merged", ok: func(x *rogueTest) bool {
-			return x.r[0].reg.byID[1000].applied == 1*rateBurst
+			return x.replicas[0].origins.byID[1000].applied == 1*rateBurstSeconds
 		}},
 		{name: "the same number with other content", do: func(x *rogueTest) {
-			x.say(func(w *writer) { w.names(5, 1000, "r", 0, 0, true); w.run(5, 1, testRecord(1000, 1)) })
-			x.say(func(w *writer) { w.run(5, 1, testRecord(1001, 1)) })
+			x.rogueSends(func(w *writer) {
+				w.describeOrigin(5, 1000, "r", 0, 0, true)
+				w.recordsFrame(5, 1, testRecord(1000, 1))
+			})
+			x.rogueSends(func(w *writer) { w.recordsFrame(5, 1, testRecord(1001, 1)) })
 		}, want: "only the first record stored", ok: func(x *rogueTest) bool {
 			return x.hasKey(1000) && !x.hasKey(1001)
 		}},
 		{name: "a gap in the numbers", do: func(x *rogueTest) {
-			x.say(func(w *writer) { w.names(5, 1000, "r", 0, 0, true); w.run(5, 7, testRecord(1000, 1)) })
-		}, want: "the vector still at 0", ok: func(x *rogueTest) bool { return x.r[0].reg.byID[1000].applied == 0 }},
+			x.rogueSends(func(w *writer) {
+				w.describeOrigin(5, 1000, "r", 0, 0, true)
+				w.recordsFrame(5, 7, testRecord(1000, 1))
+			})
+		}, want: "the vector still at 0", ok: func(x *rogueTest) bool {
+			return x.replicas[0].origins.byID[1000].applied == 0
+		}},
 	})
 }
 
@@ -242,48 +269,48 @@ func TestRogueCannotPoseAsVoter(t *testing.T) {
 
 			// With b gone for an hour, the rogue answers all probes, and says that it is current with both voters.
 			for range 3 {
-				x.event(Tick{})
-				x.say(func(w *writer) {
-					w.frame(frameVoters)
-					w.fixed(7)
+				x.stepTarget(Tick{})
+				x.rogueSends(func(w *writer) {
+					w.beginFrame(frameVoters)
+					w.fixed64(7)
 					w.flag(true)
 					w.uint(1)
 					w.uint(0)
-					w.end()
-					w.claims(0, 0)
+					w.endFrame()
+					w.vectorEntry(0, 0)
 					for id := range uint64(20) {
-						w.frame(frameAnswer)
+						w.beginFrame(frameAnswer)
 						w.uint(id)
 						w.uint(1)
 						w.uint(1)
 						w.uint(2)
 						w.uint(1)
 						w.uint(1)
-						w.end()
+						w.endFrame()
 					}
 				})
 				x.now.Mono += time.Second
 			}
 
-			if x.r[0].now.Mono-x.r[0].View("b") < time.Hour {
-				x.t.Errorf("View(b) is %v old, want at least an hour", x.r[0].now.Mono-x.r[0].View("b"))
+			if x.replicas[0].now.Mono-x.replicas[0].View("b") < time.Hour {
+				x.t.Errorf("View(b) is %v old, want at least an hour", x.replicas[0].now.Mono-x.replicas[0].View("b"))
 			}
 			x.step(0, Connected{Peer: 1, Name: "b"})
 			x.step(1, Connected{Peer: 1, Name: "a"})
 		}},
 		{name: "acknowledgements", do: func(x *rogueTest) {
-			x.say(func(w *writer) {
-				w.frame(frameVoters)
-				w.fixed(8)
+			x.rogueSends(func(w *writer) {
+				w.beginFrame(frameVoters)
+				w.fixed64(8)
 				w.flag(true)
 				w.uint(1)
 				w.uint(0)
-				w.end()
-				w.names(5, x.r[0].own[Urgent].ID, "a", 0, 0, false)
-				w.claims(5, 2)
+				w.endFrame()
+				w.describeOrigin(5, x.replicas[0].ownOrigins[Urgent].ID, "a", 0, 0, false)
+				w.vectorEntry(5, 2)
 			})
 		}, want: "an acknowledgement by b only", ok: func(x *rogueTest) bool {
-			c := x.r[0].Confirmed(x.own[0], 2)
+			c := x.replicas[0].Confirmed(x.originIndex[0], 2)
 			return len(c) == 1 && c[0] == "b" // the rogue has another voter configuration
 		}},
 	})
@@ -293,36 +320,36 @@ func TestRogueCannotPoseAsVoter(t *testing.T) {
 func TestMalformedMessageEndsOnlyItsSession(t *testing.T) {
 	runRogueCases(t, []rogueCase{
 		{name: "a frame longer than its message", do: func(x *rogueTest) {
-			x.event(Received{roguePeer, []byte{byte(frameRecords), 0xff, 0xff, 0xff, 0x7f}})
+			x.stepTarget(Received{roguePeer, []byte{byte(frameRecords), 0xff, 0xff, 0xff, 0x7f}})
 		}, want: "ErrProtocol", ok: endedWithProtocolError},
 		{name: "a count larger than its frame", do: func(x *rogueTest) {
-			x.say(func(w *writer) {
-				w.frame(frameVoters)
-				w.fixed(1)
+			x.rogueSends(func(w *writer) {
+				w.beginFrame(frameVoters)
+				w.fixed64(1)
 				w.flag(true)
 				w.uint(1)
 				w.uint(1 << 40)
-				w.end()
+				w.endFrame()
 			})
 		}, want: "ErrProtocol", ok: endedWithProtocolError},
 		{name: "half a record", do: func(x *rogueTest) {
-			x.say(func(w *writer) {
-				w.names(5, 1000, "r", 0, 0, true)
-				w.frame(frameRecords)
+			x.rogueSends(func(w *writer) {
+				w.describeOrigin(5, 1000, "r", 0, 0, true)
+				w.beginFrame(frameRecords)
 				w.uint(5)
 				w.uint(1)
 				w.bytes(1, 2, 3)
-				w.end()
+				w.endFrame()
 			})
 		}, want: "ErrProtocol", ok: endedWithProtocolError},
 		{name: "numbers beyond the last", do: func(x *rogueTest) {
-			x.say(func(w *writer) {
-				w.names(5, 1000, "r", 0, 0, true)
-				w.run(5, MaxNumber, forgedRecord, forgedRecord)
+			x.rogueSends(func(w *writer) {
+				w.describeOrigin(5, 1000, "r", 0, 0, true)
+				w.recordsFrame(5, MaxNumber, forgedRecord, forgedRecord)
 			})
 		}, want: "ErrProtocol", ok: endedWithProtocolError},
 		{name: "a message that is too long", do: func(x *rogueTest) {
-			x.event(Received{roguePeer, make([]byte, maxMessage+1)})
+			x.stepTarget(Received{roguePeer, make([]byte, maxMessage+1)})
 		}, want: "ErrProtocol", ok: endedWithProtocolError},
 	})
 }
@@ -331,60 +358,60 @@ func TestMalformedMessageEndsOnlyItsSession(t *testing.T) {
 func TestRogueFloodIsContained(t *testing.T) {
 	runRogueCases(t, []rogueCase{
 		{name: "definitions without end", do: func(x *rogueTest) {
-			x.say(func(w *writer) {
+			x.rogueSends(func(w *writer) {
 				for i := range uint64(definitionBurst + 10) {
-					w.frame(frameDefine)
+					w.beginFrame(frameDefine)
 					w.uint(i)
-					w.end()
+					w.endFrame()
 				}
 			})
-		}, want: "ErrQuota", ok: func(x *rogueTest) bool { return errors.Is(x.closed, ErrQuota) }},
+		}, want: "ErrQuota", ok: func(x *rogueTest) bool { return errors.Is(x.rogueErr, ErrQuota) }},
 		{name: "control messages without end", do: func(x *rogueTest) {
-			x.say(func(w *writer) {
+			x.rogueSends(func(w *writer) {
 				for range maxControls + 1 {
-					w.frame(frameControl)
+					w.beginFrame(frameControl)
 					w.uint(1)
-					w.end()
+					w.endFrame()
 				}
 			})
 		}, want: "ErrProtocol", ok: endedWithProtocolError},
 		{name: "probes and pulls without end", do: func(x *rogueTest) {
-			x.say(func(w *writer) {
+			x.rogueSends(func(w *writer) {
 				for i := range uint64(20_000) {
-					w.frame(frameProbe)
+					w.beginFrame(frameProbe)
 					w.uint(i)
-					w.end()
-					w.frame(framePull)
+					w.endFrame()
+					w.beginFrame(framePull)
 					w.uint(1)
 					w.uint(1)
-					w.end()
+					w.endFrame()
 				}
 			})
 		}, want: "a reply within MaxMessage", ok: func(x *rogueTest) bool {
-			return len(x.r[0].Fill(x.now, roguePeer, nil)) < MaxMessage
+			return len(x.replicas[0].Fill(x.now, roguePeer, nil)) < MaxMessage
 		}},
 		{name: "abandoned comparisons", do: func(x *rogueTest) {
 			for i := range uint64(50) {
-				x.say(func(w *writer) {
-					w.frame(frameCompare)
+				x.rogueSends(func(w *writer) {
+					w.beginFrame(frameCompare)
 					w.uint(i)
 					w.uint(0)
 					w.uint(0)
-					w.end()
-					w.frame(frameLeaf)
+					w.endFrame()
+					w.beginFrame(frameLeaf)
 					w.uint(i)
 					w.uint(1)
 					w.flag(true)
 					w.records(forgedRecord[:])
-					w.fixed(uint64(MakeDot(5, 1)))
-					w.end()
+					w.fixed64(uint64(MakeDot(5, 1)))
+					w.endFrame()
 				})
 			}
 		}},
 		{name: "a replay of another session's message", do: func(x *rogueTest) {
 			x.write(1, testRecord(50, 1))
-			b := x.r[1].Fill(x.now, 1, nil)
-			x.event(Received{roguePeer, b})
+			b := x.replicas[1].Fill(x.now, 1, nil)
+			x.stepTarget(Received{roguePeer, b})
 			x.step(0, Received{1, b})
 		}},
 	})
@@ -398,7 +425,7 @@ func runRogueCases(t *testing.T, cases []rogueCase) {
 			c.do(x)
 			if c.ok != nil && !c.ok(x) {
 				t.Errorf("session error %v, Stats() = %+v, Origins() = %+v; want %s",
-					x.closed, x.r[0].Stats(), x.r[0].Origins(), c.want)
+					x.rogueErr, x.replicas[0].Stats(), x.replicas[0].Origins(), c.want)
 			}
 			if x.fences > 0 {
 				return // fencing has closed the honest session too
@@ -407,13 +434,13 @@ func runRogueCases(t *testing.T, cases []rogueCase) {
 			x.write(1, testRecord(70, 1))
 			x.write(0, testRecord(71, 1))
 			x.exchange(3 * time.Second)
-			o := x.r[0].reg.byID[x.id()]
-			if x.ended != nil || !x.hasKey(70) || o.applied != x.next[1]-1 ||
-				x.r[0].own[Urgent].applied != x.next[0]-1 {
+			o := x.replicas[0].origins.byID[x.honestOrigin()]
+			if x.sessionErr != nil || !x.hasKey(70) || o.applied != x.nextNumber[1]-1 ||
+				x.replicas[0].ownOrigins[Urgent].applied != x.nextNumber[0]-1 {
 				t.Errorf("honest session: error %v, origins %+v and %+v; want no error and exactly the written records",
-					x.ended, o, x.r[0].own[Urgent])
+					x.sessionErr, o, x.replicas[0].ownOrigins[Urgent])
 			}
-			if c := x.r[0].Confirmed(x.own[0], x.next[0]-1); len(c) != 1 || c[0] != "b" {
+			if c := x.replicas[0].Confirmed(x.originIndex[0], x.nextNumber[0]-1); len(c) != 1 || c[0] != "b" {
 				t.Errorf("Confirmed() = %v, want [b]", c)
 			}
 		})
@@ -423,27 +450,27 @@ func runRogueCases(t *testing.T, cases []rogueCase) {
 // A peer that keeps reporting a clone of this node can make the node abandon its origins only fenceBurst times in a
 // row.
 func TestFencingIsRateLimited(t *testing.T) {
-	if n := fencesOf(t, ""); n != fenceBurst {
+	if n := countFences(t, ""); n != fenceBurst {
 		t.Errorf("20 reports of a clone caused %d fences, want %d", n, fenceBurst)
 	}
 }
 
-// fencesOf returns how often node a abandons its origins when the rogue claims 20 times to hold more of a's records
+// countFences returns how often node a abandons its origins when the rogue claims 20 times to hold more of a's records
 // than a has written.
-func fencesOf(t testing.TB, mutant string) int {
-	x := newRogueTest(t, func(c *Config) { c.Mutant = leaveOut(mutant) })
+func countFences(t testing.TB, mutant string) int {
+	x := newRogueTest(t, func(c *Config) { c.Mutant = disableRule(mutant) })
 	for i := range uint64(20) {
-		id := x.r[0].own[Urgent]
+		id := x.replicas[0].ownOrigins[Urgent]
 		if id == nil {
-			if _, err := x.r[0].NewOrigin(MakeOrigin(5000+2*i, Urgent)); err != nil {
+			if _, err := x.replicas[0].NewOrigin(MakeOrigin(5000+2*i, Urgent)); err != nil {
 				t.Fatal(err)
 			}
-			id = x.r[0].own[Urgent]
+			id = x.replicas[0].ownOrigins[Urgent]
 		}
 
-		x.event(Disconnected{roguePeer})
+		x.stepTarget(Disconnected{roguePeer})
 		x.connect()
-		x.say(func(w *writer) { w.names(5, id.ID, "a", 0, 0, false); w.claims(5, 500) })
+		x.rogueSends(func(w *writer) { w.describeOrigin(5, id.ID, "a", 0, 0, false); w.vectorEntry(5, 500) })
 		x.now.Mono += 100 * time.Millisecond
 	}
 	return x.fences
@@ -462,70 +489,73 @@ func TestRogueDefences(t *testing.T) {
 // defences maps a safety rule to the misbehaviour that it stops. Each function reports whether node a was unaffected.
 var defences = map[string]func(x *rogueTest) bool{
 	"unasked": func(x *rogueTest) bool {
-		x.say(func(w *writer) { w.names(5, x.id(), "b", 0, 0, false); w.run(5, 3, testRecord(1000, 9)) })
-		return x.r[0].reg.byID[x.id()].applied == 2
+		x.rogueSends(func(w *writer) {
+			w.describeOrigin(5, x.honestOrigin(), "b", 0, 0, false)
+			w.recordsFrame(5, 3, testRecord(1000, 9))
+		})
+		return x.replicas[0].origins.byID[x.honestOrigin()].applied == 2
 	},
 	"hearsay-views": func(x *rogueTest) bool {
 		x.step(0, Disconnected{1})
 		x.now.Mono += time.Hour
-		x.event(Tick{})
-		x.say(func(w *writer) {
-			w.frame(frameVoters)
-			w.fixed(7)
+		x.stepTarget(Tick{})
+		x.rogueSends(func(w *writer) {
+			w.beginFrame(frameVoters)
+			w.fixed64(7)
 			w.flag(true)
 			w.uint(1)
 			w.uint(0)
-			w.end()
+			w.endFrame()
 			for id := range uint64(20) {
-				w.frame(frameAnswer)
+				w.beginFrame(frameAnswer)
 				w.uint(id)
 				w.uint(1)
 				w.uint(1)
 				w.uint(2)
 				w.uint(1)
 				w.uint(1)
-				w.end()
+				w.endFrame()
 			}
 		})
-		return x.r[0].now.Mono-x.r[0].View("b") >= time.Hour
+		return x.replicas[0].now.Mono-x.replicas[0].View("b") >= time.Hour
 	},
 	"hearsay": func(x *rogueTest) bool {
-		x.say(func(w *writer) { w.names(5, x.id(), "b", 0, 0, false); w.claims(5, 500) })
+		x.rogueSends(func(w *writer) { w.describeOrigin(5, x.honestOrigin(), "b", 0, 0, false); w.vectorEntry(5, 500) })
 		x.exchange(100 * time.Millisecond)
-		x.say(func(w *writer) { w.run(5, 3, testRecord(1000, 9)) })
-		return x.r[0].reg.byID[x.id()].applied == 2
+		x.rogueSends(func(w *writer) { w.recordsFrame(5, 3, testRecord(1000, 9)) })
+		return x.replicas[0].origins.byID[x.honestOrigin()].applied == 2
 	},
 }
 
 // A node that has detected a clone does not vote until it has reissued its records. Its version vector omits them
 // meanwhile, so a peer that caught up with it would look fresh while lacking acknowledged writes.
 func TestFencedNodeDoesNotVote(t *testing.T) {
-	if fencedVotes(t, "") {
+	if votesWhileFenced(t, "") {
 		t.Error("the fenced node told its peer votes = true, want false")
 	}
 }
 
-// fencedVotes reports whether node a tells b that it votes just after a fence. It also checks that a votes once its
-// records have new dots.
-func fencedVotes(t testing.TB, mutant string) bool {
-	x := newRogueTest(t, func(c *Config) { c.Mutant = leaveOut(mutant) })
-	id := x.r[0].own[Urgent].ID
-	x.say(func(w *writer) { w.names(5, id, "a", 0, 0, false); w.claims(5, 500) })
-	index, err := x.r[0].NewOrigin(MakeOrigin(5000, Urgent))
+// votesWhileFenced reports whether node a tells b that it votes just after a fence. It also checks that a votes once
+// its records have new dots.
+func votesWhileFenced(t testing.TB, mutant string) bool {
+	x := newRogueTest(t, func(c *Config) { c.Mutant = disableRule(mutant) })
+	id := x.replicas[0].ownOrigins[Urgent].ID
+	x.rogueSends(func(w *writer) { w.describeOrigin(5, id, "a", 0, 0, false); w.vectorEntry(5, 500) })
+	index, err := x.replicas[0].NewOrigin(MakeOrigin(5000, Urgent))
 	if err != nil || x.fences != 1 {
 		t.Fatalf("NewOrigin() = %v after %d fences, want nil after 1", err, x.fences)
 	}
 
-	x.own[0], x.next[0] = index, 1
+	x.originIndex[0], x.nextNumber[0] = index, 1
 	x.step(1, Disconnected{1})
 	x.step(0, Connected{Peer: 1, Name: "b"})
 	x.step(1, Connected{Peer: 1, Name: "a"})
 	x.exchange(50 * time.Millisecond)
-	votes := x.r[1].peers[1].votes
+	votes := x.replicas[1].peers[1].isVoter
 
 	x.write(0, testRecord(1, 2), testRecord(2, 2)) // supersede both fenced records
 	x.exchange(3 * time.Second)
-	if !x.r[1].peers[1].votes {
+	if !x.replicas[1].peers[1].isVoter {
 		t.Error("after rewriting its records, the node told its peer votes = false, want true")
 	}
 	return votes
@@ -533,7 +563,7 @@ func fencedVotes(t testing.TB, mutant string) bool {
 
 // A rogue that claims records but serves empty scans cannot keep a replica from catching up through an honest peer.
 func TestEmptyScansOfRogueDoNotBlockCatchUp(t *testing.T) {
-	r, err := New(testConfig("a"), newTable(), nil, nil)
+	r, err := New(testConfig("a"), newMapStore(), nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -544,17 +574,20 @@ func TestEmptyScansOfRogueDoNotBlockCatchUp(t *testing.T) {
 	names := map[PeerID]string{1: "r", 2: "b"}
 	for peer := PeerID(1); peer <= 2; peer++ {
 		r.Step(now, Connected{Peer: peer, Name: names[peer]})
-		r.Step(now, Received{peer, frames(func(w *writer) {
-			w.hello(hello{version: 1, name: names[peer], incarnation: Incarnation{byte(peer)}, boot: 1, keys: true})
-			w.names(5, id, "c", 0, 0, false)
-			w.claims(5, holds)
-			w.below(&origin{Origin: Origin{ID: id}, floor: holds})
+		r.Step(now, Received{peer, buildMessage(func(w *writer) {
+			w.hello(hello{
+				version: 1, name: names[peer], incarnation: Incarnation{byte(peer)}, boot: 1,
+				supportsKeys: true,
+			})
+			w.describeOrigin(5, id, "c", 0, 0, false)
+			w.vectorEntry(5, holds)
+			w.logFloor(&origin{Origin: Origin{ID: id}, logFloor: holds})
 		})})
 	}
 
 	// Both accept every scan request, but only the vector in b's reply covers the records.
 	for end := now.Mono + 5*time.Second; now.Mono < end &&
-		r.reg.byID[id].applied < holds; now.Mono += 10 * time.Millisecond {
+		r.origins.byID[id].applied < holds; now.Mono += 10 * time.Millisecond {
 		r.Step(now, Tick{})
 		for peer := PeerID(1); peer <= 2; peer++ {
 			in := reader{b: r.Fill(now, peer, nil)}
@@ -563,8 +596,8 @@ func TestEmptyScansOfRogueDoNotBlockCatchUp(t *testing.T) {
 					continue
 				}
 				scan := f.uint()
-				r.Step(now, Received{peer, frames(func(w *writer) {
-					w.frame(frameScanBegin)
+				r.Step(now, Received{peer, buildMessage(func(w *writer) {
+					w.beginFrame(frameScanBegin)
 					w.uint(scan)
 					w.flag(true)
 					if peer == 1 {
@@ -574,16 +607,16 @@ func TestEmptyScansOfRogueDoNotBlockCatchUp(t *testing.T) {
 						w.uint(5)
 						w.uint(holds)
 					}
-					w.end()
-					w.frame(frameScanEnd)
+					w.endFrame()
+					w.beginFrame(frameScanEnd)
 					w.uint(scan)
-					w.end()
+					w.endFrame()
 				})})
 			}
 		}
 	}
 
-	if n := r.reg.byID[id].applied; n != holds {
+	if n := r.origins.byID[id].applied; n != holds {
 		t.Errorf("after %d scans the vector is at %d, want %d", r.Stats().Scans, n, holds)
 	}
 }
@@ -591,31 +624,31 @@ func TestEmptyScansOfRogueDoNotBlockCatchUp(t *testing.T) {
 // If a rogue declares the origin of an absent node expired, a node that holds live records of it still passes them on
 // to a new client.
 func TestFalseExpiryDoesNotHideRecords(t *testing.T) {
-	a, err := New(testConfig("a"), newTable(), nil, nil)
+	a, err := New(testConfig("a"), newMapStore(), nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg, held := testConfig("client"), newTable()
+	cfg, clientStore := testConfig("client"), newMapStore()
 	cfg.Client = true
-	client, err := New(cfg, held, nil, nil)
+	client, err := New(cfg, clientStore, nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	now := Now{Mono: time.Hour, Wall: 1_800_000_000_000, Guarded: 1_800_000_000_000}
 	record := testRecord(7, 1)
-	hears := func(peer PeerID, name string, fn func(w *writer)) {
+	connectAndSend := func(peer PeerID, name string, fn func(w *writer)) {
 		a.Step(now, Connected{Peer: peer, Name: name})
-		a.Step(now, Received{peer, frames(func(w *writer) {
-			w.hello(hello{version: 1, name: name, incarnation: Incarnation{byte(peer)}, boot: 1, keys: true})
+		a.Step(now, Received{peer, buildMessage(func(w *writer) {
+			w.hello(hello{version: 1, name: name, incarnation: Incarnation{byte(peer)}, boot: 1, supportsKeys: true})
 			fn(w)
 		})})
 	}
 
 	// Node c writes a record and leaves. The rogue says that c's origin expired in 1970.
-	hears(1, "c", func(w *writer) { w.names(5, 1000, "c", 0, 0, true); w.run(5, 1, record) })
+	connectAndSend(1, "c", func(w *writer) { w.describeOrigin(5, 1000, "c", 0, 0, true); w.recordsFrame(5, 1, record) })
 	a.Step(now, Disconnected{1})
-	hears(2, "r", func(w *writer) { w.names(5, 1000, "c", 1, 1, false) })
+	connectAndSend(2, "r", func(w *writer) { w.describeOrigin(5, 1000, "c", 1, 1, false) })
 
 	// A new client follows node a for a second.
 	a.Step(now, Connected{Peer: 3, Client: true})
@@ -632,7 +665,7 @@ func TestFalseExpiryDoesNotHideRecords(t *testing.T) {
 		}
 	}
 
-	if _, ok := held.records[record.Key()]; !ok {
+	if _, ok := clientStore.records[record.Key()]; !ok {
 		t.Errorf("the client lacks the record, want it replicated; the node's Origins() = %+v", a.Origins())
 	}
 }

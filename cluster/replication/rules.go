@@ -2,6 +2,6 @@
 
 package replication
 
-// faulty reports whether tests can disable safety rules. It is constant false here, so the compiler removes the code
-// for that from the program.
-const faulty = false
+// mutantsEnabled reports whether tests can disable safety rules. It is constant false here, so the compiler removes the
+// code for that from the program.
+const mutantsEnabled = false

@@ -2,5 +2,5 @@
 
 package replication
 
-// faulty reports whether tests can disable safety rules. See [Config.Mutant].
-const faulty = true
+// mutantsEnabled reports whether tests can disable safety rules. See [Config.Mutant].
+const mutantsEnabled = true

@@ -10,68 +10,68 @@ import (
 // scan copies records from peers' stores when their replication logs no longer have them. Its parts are key ranges that
 // cover the key space. Once all have arrived, this replica has every record that all those peers held at the start.
 type scan struct {
-	parts []*part
+	parts []*scanPart
 }
 
-// part is an inclusive key range of a scan, served by one peer at a time.
-type part struct {
+// scanPart is an inclusive key range of a scan, served by one peer at a time.
+type scanPart struct {
 	from, to  Key           // from advances as records arrive, so an interrupted part can resume
 	peer      *peer         // the peer that serves the part, if there is one
 	id        uint64        // id of the request to that peer
-	begun     bool          // the peer has accepted the request
+	accepted  bool          // the peer has accepted the request
 	vector    []VectorEntry // the server's version vector before it began the part
 	done      bool
 	askedAt   time.Duration
 	notBefore time.Duration // earliest time of the next request, after a failure
 }
 
-// release takes the key range s away from the peer serving it, so that another can send the rest. What has arrived is
-// kept as a finished part with the first peer's version vector, which endScan must include in its minimum.
-func (r *Replica) release(s *part) {
+// releasePart takes the key range s away from the peer serving it, so that another can send the rest. What has arrived
+// is kept as a finished part with the first peer's version vector, which endScan must include in its minimum.
+func (r *Replica) releasePart(s *scanPart) {
 	s.peer.part, s.peer = nil, nil
-	if s.begun && r.scan != nil {
-		r.scan.parts = append(r.scan.parts, &part{done: true, vector: s.vector})
+	if s.accepted && r.scan != nil {
+		r.scan.parts = append(r.scan.parts, &scanPart{done: true, vector: s.vector})
 	}
-	s.begun, s.vector = false, nil
+	s.accepted, s.vector = false, nil
 }
 
 // startScan begins a scan. If much is missing, several peers send parts of it at the same time.
 func (r *Replica) startScan() {
 	r.scan = &scan{}
 	n := uint64(1)
-	if !r.copied && r.lacksMost() {
-		n = bootstrapPart
+	if !r.scannedOnce && r.wantsParallelScan() {
+		n = parallelScanParts
 	}
 
 	step := (1<<63)/n*2 - 1
 	for i := range n {
-		s := &part{from: Key{Hi: i * (step + 1)}, to: Key{i*(step+1) + step, ^uint64(0)}}
+		s := &scanPart{from: Key{Hi: i * (step + 1)}, to: Key{i*(step+1) + step, ^uint64(0)}}
 		r.scan.parts = append(r.scan.parts, s)
 	}
 	r.scan.parts[n-1].to = lastKey
 	r.stats.Scans++
 }
 
-// lacksMost reports whether a parallel scan pays off: there are several peers to copy from, and this replica holds less
-// than an eighth of the records of the fullest one. The threshold is above zero because the logs have already delivered
-// the newest records when a scan begins.
-func (r *Replica) lacksMost() bool {
+// wantsParallelScan reports whether a parallel scan pays off: there are several peers to copy from, and this replica
+// holds less than an eighth of the records of the fullest one. The threshold is above zero because the logs have
+// already delivered the newest records when a scan begins.
+func (r *Replica) wantsParallelScan() bool {
 	var held, best uint64
-	for _, o := range r.reg.list {
+	for _, o := range r.origins.byIndex {
 		if o != nil && !o.own {
 			held += o.applied
 		}
 	}
 
 	servers := 0
-	for _, p := range r.order {
-		if !p.hello || p.client {
+	for _, p := range r.sortedPeers {
+		if !p.gotHello || p.client {
 			continue
 		}
 		servers++
 		var holds uint64
 		for i, n := range p.applied {
-			if o := r.reg.get(uint32(i)); o != nil && !o.own {
+			if o := r.origins.get(uint32(i)); o != nil && !o.own {
 				holds += n
 			}
 		}
@@ -83,75 +83,75 @@ func (r *Replica) lacksMost() bool {
 // runScan assigns the scan's key ranges to peers, and ends the scan when all have arrived. It also schedules the scans
 // that this replica serves.
 func (r *Replica) runScan() {
-	r.scheduleServed()
+	r.scheduleServedScans()
 	if r.scan == nil {
 		return
 	}
 
 	done := true
-	for _, s := range r.scan.parts {
-		if s.done {
+	for _, part := range r.scan.parts {
+		if part.done {
 			continue
 		}
 		done = false
-		if s.peer != nil && !s.begun && r.now.Mono > s.askedAt+scanTimeout {
+		if part.peer != nil && !part.accepted && r.now.Mono > part.askedAt+scanTimeout {
 			// The peer has not answered, so try another.
-			s.peer.busyUntil = r.now.Mono + scanTimeout
-			r.release(s)
+			part.peer.busyUntil = r.now.Mono + scanTimeout
+			r.releasePart(part)
 		}
-		if s.peer != nil || r.now.Mono < s.notBefore {
+		if part.peer != nil || r.now.Mono < part.notBefore {
 			continue
 		}
 
-		if p := r.scanServer(); p != nil {
+		if p := r.pickScanServer(); p != nil {
 			p.probeID++ // the probe counter also supplies unique scan ids
-			s.peer, s.id, s.begun, s.askedAt = p, p.probeID, false, r.now.Mono
-			p.part, p.scanAt = s, r.now.Mono
-			p.due = true // send our version vector first, so that the server skips the records that we have
+			part.peer, part.id, part.accepted, part.askedAt = p, p.probeID, false, r.now.Mono
+			p.part, p.scanRequestedAt = part, r.now.Mono
+			p.vectorDue = true // send our version vector first, so that the server skips the records that we have
 			r.queueFrame(p, frameScan, func(w *writer) {
-				w.uint(s.id)
-				w.key(s.from)
-				w.key(s.to)
+				w.uint(part.id)
+				w.key(part.from)
+				w.key(part.to)
 			})
 		}
 	}
 
 	// A client has one session at a time, and continues the scan in its next one.
-	betweenNodes := r.cfg.Client && !slices.ContainsFunc(r.order, func(p *peer) bool { return p.heard })
+	betweenNodes := r.cfg.Client && !slices.ContainsFunc(r.sortedPeers, func(p *peer) bool { return p.gotVector })
 	if done {
 		r.endScan()
-	} else if !betweenNodes && !slices.ContainsFunc(r.order, r.knowsMore) {
-		for _, s := range r.scan.parts { // abandon the scan: no peer has anything that this replica lacks
-			if s.peer != nil {
-				s.peer.part = nil
+	} else if !betweenNodes && !slices.ContainsFunc(r.sortedPeers, r.peerIsAhead) {
+		for _, part := range r.scan.parts { // abandon the scan: no peer has anything that this replica lacks
+			if part.peer != nil {
+				part.peer.part = nil
 			}
 		}
 		r.scan = nil
 	}
 }
 
-// scanServer returns a peer that can serve a key range, or nil. It prefers the least recently asked peer, so that one
-// that claims records it does not have cannot starve the others.
-func (r *Replica) scanServer() (server *peer) {
-	for _, p := range r.order {
-		if !p.hello || p.client || p.part != nil || r.now.Mono < p.busyUntil || p.waiting() >= maxOut ||
-			!r.knowsMore(p) {
+// pickScanServer returns a peer that can serve a key range, or nil. It prefers the least recently asked peer, so that
+// one that claims records it does not have cannot starve the others.
+func (r *Replica) pickScanServer() (server *peer) {
+	for _, p := range r.sortedPeers {
+		if !p.gotHello || p.client || p.part != nil || r.now.Mono < p.busyUntil || p.queuedBytes() >= maxQueuedBytes ||
+			!r.peerIsAhead(p) {
 			continue
 		}
-		if server == nil || p.scanAt < server.scanAt {
+		if server == nil || p.scanRequestedAt < server.scanRequestedAt {
 			server = p
 		}
 	}
 	return server
 }
 
-// knowsMore reports whether a peer holds records that this replica lacks.
-func (r *Replica) knowsMore(p *peer) bool {
+// peerIsAhead reports whether a peer holds records that this replica lacks.
+func (r *Replica) peerIsAhead(p *peer) bool {
 	if p.client {
 		return false
 	}
 	for i, n := range p.applied {
-		if o := r.reg.get(uint32(i)); o != nil && n > o.applied {
+		if o := r.origins.get(uint32(i)); o != nil && n > o.applied {
 			return true
 		}
 	}
@@ -177,27 +177,27 @@ func (r *Replica) endScan() {
 		held = next
 	}
 
-	r.scan, r.copied = nil, true
+	r.scan, r.scannedOnce = nil, true
 	var raised []VectorEntry
-	for index := range uint32(len(r.reg.list)) {
-		o := r.reg.get(index)
+	for index := range uint32(len(r.origins.byIndex)) {
+		o := r.origins.get(index)
 		if o == nil || o.own {
 			continue
 		}
 		// Do not believe a number beyond what the origin's writer itself has reported.
-		if owner := r.owner(o); owner != nil && !r.silent(o, owner) {
-			held[index] = min(held[index], at(owner.applied, index))
+		if owner := r.writerSession(o); owner != nil && !r.writerTimedOut(o, owner) {
+			held[index] = min(held[index], entryAt(owner.applied, index))
 		}
 		if held[index] <= o.applied {
 			continue
 		}
 
 		o.applied = held[index]
-		o.since = r.now
+		o.progressAt = r.now
 		if !r.without("floor-kept") {
 			r.log.forget(o)
 		}
-		r.move(o)
+		r.markChangedNow(o)
 		raised = append(raised, VectorEntry{index, o.applied})
 	}
 
@@ -213,7 +213,7 @@ func (r *Replica) receiveScanBegin(p *peer, f *reader) {
 	listed := make(map[uint32]bool)
 	for range f.count(2) {
 		o := p.origin(r, f.uint())
-		n := f.limited(MaxNumber)
+		n := f.uintUpTo(MaxNumber)
 		if o != nil && !listed[o.Index] {
 			vector = append(vector, VectorEntry{o.Index, n})
 			listed[o.Index] = true
@@ -225,31 +225,31 @@ func (r *Replica) receiveScanBegin(p *peer, f *reader) {
 		return
 	}
 	if accepted {
-		p.gotScan, p.saidScan = 0, 0
+		p.scanReceived, p.scanAckSent = 0, 0
 	}
 	if s == nil || s.id != id {
 		return // this replica has given up the scan
 	}
 
 	if !accepted {
-		r.release(s)
+		r.releasePart(s)
 		s.notBefore = r.now.Mono + pullTimeout
 		p.busyUntil = r.now.Mono + 2*pullTimeout
 		return
 	}
 
 	// The server has omitted the origins in which it is not ahead of this replica.
-	for _, o := range r.reg.list {
+	for _, o := range r.origins.byIndex {
 		if o != nil && !listed[o.Index] && o.applied > 0 {
 			vector = append(vector, VectorEntry{o.Index, o.applied})
 		}
 	}
-	s.begun, s.vector = true, vector
+	s.accepted, s.vector = true, vector
 	if r.without("raise-at-begin") {
 		for _, v := range vector {
-			if o := r.reg.get(v.Index); v.Number > o.applied {
+			if o := r.origins.get(v.Index); v.Number > o.applied {
 				o.applied = v.Number
-				r.move(o)
+				r.markChangedNow(o)
 				r.journal(nil, nil, v)
 			}
 		}
@@ -260,27 +260,27 @@ func (r *Replica) receiveScanBegin(p *peer, f *reader) {
 // ahead of key order (see [Store.Early]), so they do not advance the key at which an interrupted scan would resume.
 func (r *Replica) receiveScanned(p *peer, f *reader, early bool) error {
 	id := f.uint()
-	b := f.scanned(r.scratch[:0])
+	b := f.scannedRecords(r.scratch[:0])
 	r.scratch = b
 	if f.err != nil {
 		return fmt.Errorf("%w: scanned records", ErrProtocol)
 	}
 
-	p.gotScan += uint64(len(b) / entrySize)
-	if p.gotScan >= p.saidScan+scanWindow/4 { // acknowledge even an abandoned scan, so that its sender finishes
-		p.saidScan = p.gotScan
-		r.queueNumbers(p, frameWindow, p.gotScan)
+	p.scanReceived += uint64(len(b) / entrySize)
+	if p.scanReceived >= p.scanAckSent+scanWindow/4 { // acknowledge even an abandoned scan, so that its sender finishes
+		p.scanAckSent = p.scanReceived
+		r.queueNumbers(p, frameWindow, p.scanReceived)
 	}
 
 	s := p.part
-	if s == nil || s.id != id || !s.begun {
+	if s == nil || s.id != id || !s.accepted {
 		return nil
 	}
-	last, err := r.mergeAll(p, b, nil)
+	last, err := r.mergeEntries(p, b, nil)
 	if err != nil {
 		// The scan cannot end without the record. The part is released, and tried again later.
-		r.release(s)
-		s.notBefore = r.now.Mono + refusedRetry
+		r.releasePart(s)
+		s.notBefore = r.now.Mono + refusalBackoff
 		if errors.Is(err, ErrQuota) {
 			p.busyUntil = r.now.Mono + scanTimeout // another peer may not have the refused records
 		}
@@ -299,16 +299,16 @@ func (r *Replica) receiveScanned(p *peer, f *reader, early bool) error {
 	return nil
 }
 
-// mergeAll merges the records in b, each followed by its dot, and returns the last one merged. It calls changed, if not
-// nil, for each record that changed the store.
-func (r *Replica) mergeAll(p *peer, b []byte, changed func(*Record, Dot)) (last *Record, err error) {
+// mergeEntries merges the records in b, each followed by its dot, and returns the last one merged. It calls changed, if
+// not nil, for each record that changed the store.
+func (r *Replica) mergeEntries(p *peer, b []byte, changed func(*Record, Dot)) (last *Record, err error) {
 	var records []Record
 	var dots []Dot
 	if !r.cfg.Client {
 		records, dots = make([]Record, 0, len(b)/entrySize), make([]Dot, 0, len(b)/entrySize)
 	}
-	var meter *meter // quota of the node that wrote the previous record
-	var metered string
+	var usage *quotaUsage // quota of the node that wrote the previous record
+	var usageNode string
 	for i := 0; len(b) > 0; i, b = i+1, b[entrySize:] {
 		if i%MaxRun == 0 {
 			r.prefetch(b, entrySize)
@@ -316,22 +316,22 @@ func (r *Replica) mergeAll(p *peer, b []byte, changed func(*Record, Dot)) (last 
 
 		// Translate the dot from the peer's origin index to ours.
 		rec := (*Record)(b)
-		theirs := dotOf(b[RecordSize:])
+		peerDot := decodeDot(b[RecordSize:])
 		var d Dot // stays 0 if the origin has been forgotten; the record is merged anyway
-		if o := p.origin(r, uint64(theirs.Index())); o != nil && theirs.Index() != 0 {
-			d = MakeDot(o.Index, theirs.Number())
-			o.latest = max(o.latest, r.cfg.Deadline(rec))
+		if o := p.origin(r, uint64(peerDot.Index())); o != nil && peerDot.Index() != 0 {
+			d = MakeDot(o.Index, peerDot.Number())
+			o.maxDeadline = max(o.maxDeadline, r.cfg.Deadline(rec))
 		}
 
 		node := p.name // a record without a dot is charged to the sender's quota
 		if d != 0 {
-			node = r.reg.get(d.Index()).Node
+			node = r.origins.get(d.Index()).Node
 		}
-		if meter == nil || node != metered {
-			meter, metered = r.meter(node), node
+		if usage == nil || node != usageNode {
+			usage, usageNode = r.usageOf(node), node
 		}
 		var m Merged
-		refused := r.checkQuota(meter, node, p.name == node)
+		refused := r.checkQuota(usage, node, p.name == node)
 		if refused == nil {
 			m, refused = r.store.Merge(rec, d, r.now, false)
 		}
@@ -346,21 +346,21 @@ func (r *Replica) mergeAll(p *peer, b []byte, changed func(*Record, Dot)) (last 
 		}
 
 		switch {
-		case !r.journals(m):
+		case !r.mustJournal(m):
 		case r.cfg.Client: // a client has no journal
 			r.out.Changed = append(r.out.Changed, *rec)
 		default:
 			records, dots = append(records, *rec), append(dots, d)
 		}
 		if m.Changed {
-			meter.held++
+			usage.records++
 			r.stats.ScannedNew++
 			if changed != nil {
 				changed(rec, d)
 			}
 		}
 		if m.Unnamed || m.Changed && r.needsDot(d) {
-			r.addUnnamed(rec)
+			r.queueReissue(rec)
 		}
 		last = rec
 		r.stats.Scanned++
@@ -372,7 +372,7 @@ func (r *Replica) mergeAll(p *peer, b []byte, changed func(*Record, Dot)) (last 
 
 // receiveScanEnd marks the key range that the peer was sending as complete.
 func (r *Replica) receiveScanEnd(p *peer, f *reader) {
-	if s := p.part; s != nil && s.id == f.uint() && s.begun {
+	if s := p.part; s != nil && s.id == f.uint() && s.accepted {
 		s.done, s.peer, p.part = true, nil, nil
 		if r.without("scan-vector-late") {
 			s.vector = nil

@@ -13,7 +13,7 @@ import (
 func TestScanSendsEarlyRecordsFirst(t *testing.T) {
 	const records, early = 600, 200
 	isEarly := func(r *Record) bool { return r[39] == 1 }
-	for broken := 0; broken < records+early; broken += 49 {
+	for failAt := 0; failAt < records+early; failAt += 49 {
 		// While disconnected, a writes more than its log holds. Every third record is early.
 		p := newPair(t, func(_ int, c *Config) { c.LogBytes, c.ScanPiece = 400, 50 })
 		p.step(0, Disconnected{1})
@@ -31,12 +31,12 @@ func TestScanSendsEarlyRecordsFirst(t *testing.T) {
 		merges := 0
 		p.store[1].refuse = func(r *Record) error {
 			merges++
-			if merges == broken {
+			if merges == failAt {
 				return errors.New("no room")
 			}
 			if n := len(p.store[1].records); !isEarly(r) && n < early {
 				t.Fatalf("interrupted at %d: an ordinary record came after %d early ones, want all %d first",
-					broken, n, early)
+					failAt, n, early)
 			}
 			return nil
 		}
@@ -47,16 +47,16 @@ func TestScanSendsEarlyRecordsFirst(t *testing.T) {
 			p.now.Mono += time.Millisecond
 			for side := range 2 {
 				p.step(side, Tick{})
-				if b := p.r[side].Fill(p.now, 2, nil); len(b) > 0 {
+				if b := p.replicas[side].Fill(p.now, 2, nil); len(b) > 0 {
 					p.step(1-side, Received{2, b})
 				}
 			}
 		}
 
-		n, applied := len(p.store[1].records), p.r[1].reg.byID[MakeOrigin(1<<20, Urgent)].applied
+		n, applied := len(p.store[1].records), p.replicas[1].origins.byID[MakeOrigin(1<<20, Urgent)].applied
 		if n != records || applied != records || merges < records+early {
 			t.Fatalf("interrupted at %d: %d records, vector at %d, %d merges; want %d, %d, at least %d",
-				broken, n, applied, merges, records, records, records+early)
+				failAt, n, applied, merges, records, records, records+early)
 		}
 	}
 }
@@ -82,19 +82,19 @@ func TestRangeScanSendsEarlyRecordsThenAll(t *testing.T) {
 	}
 
 	// Request the range as an empty peer.
-	p.r[0].peers[1].applied = nil
-	p.step(0, Received{1, frames(func(w *writer) {
-		w.frame(frameScan)
+	p.replicas[0].peers[1].applied = nil
+	p.step(0, Received{1, buildMessage(func(w *writer) {
+		w.beginFrame(frameScan)
 		w.uint(1 << 20)
 		w.key(from)
 		w.key(to)
-		w.end()
+		w.endFrame()
 	})})
 
 	// Collect the records of the reply.
 	got := map[sentRecord]bool{}
 	for ended := false; !ended; {
-		b := p.r[0].Fill(p.now, 1, nil)
+		b := p.replicas[0].Fill(p.now, 1, nil)
 		if len(b) == 0 {
 			t.Fatal("Fill returned nothing, want more frames up to frameScanEnd")
 		}
@@ -109,7 +109,7 @@ func TestRangeScanSendsEarlyRecordsThenAll(t *testing.T) {
 				continue
 			}
 			f.uint()
-			for list := f.scanned(nil); len(list) > 0; list = list[entrySize:] {
+			for list := f.scannedRecords(nil); len(list) > 0; list = list[entrySize:] {
 				got[sentRecord{ft, (*Record)(list).Key()}] = true
 			}
 		}
@@ -149,7 +149,7 @@ func TestLargestVectorSpansMessages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.r[0] = full
+	p.replicas[0] = full
 	voters := SetVoters{Voters: Voters{Hash: 7, Names: []string{"a"}}, Self: true}
 	p.step(0, voters)
 	voters.Self = false
@@ -162,7 +162,7 @@ func TestLargestVectorSpansMessages(t *testing.T) {
 	for range 4000 {
 		for side := range 2 {
 			p.step(side, Tick{})
-			b := p.r[side].Fill(p.now, 2, nil)
+			b := p.replicas[side].Fill(p.now, 2, nil)
 			largest = max(largest, len(b))
 			if len(b) > MaxMessage {
 				t.Fatalf("Fill returned %d bytes, want at most %d", len(b), MaxMessage)
@@ -171,28 +171,28 @@ func TestLargestVectorSpansMessages(t *testing.T) {
 				messages++
 				p.step(1-side, Received{2, b})
 			}
-			if p.ended != nil {
-				t.Fatalf("the session ended with %v, want it kept open", p.ended)
+			if p.sessionErr != nil {
+				t.Fatalf("the session ended with %v, want it kept open", p.sessionErr)
 			}
 		}
-		peer := p.r[1].order[0]
-		if p.r[1].View("a") != never && len(peer.applied) <= origins {
+		peer := p.replicas[1].sortedPeers[0]
+		if p.replicas[1].View("a") != never && len(peer.applied) <= origins {
 			t.Fatalf("View(a) is set after %d vector entries, want all %d first", len(peer.applied), origins)
 		}
 		p.now.Mono += time.Millisecond
 	}
 
-	peer := p.r[1].order[0]
+	peer := p.replicas[1].sortedPeers[0]
 	for i := range origins {
-		if o := p.r[1].reg.byID[list[i].ID]; o == nil || at(peer.applied, o.Index) != MaxNumber {
+		if o := p.replicas[1].origins.byID[list[i].ID]; o == nil || entryAt(peer.applied, o.Index) != MaxNumber {
 			t.Fatalf("b lacks a's vector entry for origin %d, want it at MaxNumber", i)
 		}
 	}
 
 	// The log and the store of a are empty, so b adopts the vector at the end of an empty scan.
-	if n := len(p.r[1].Vector()); n != origins || !p.r[1].Leveled() || p.r[1].View("a") == never {
+	if n := len(p.replicas[1].Vector()); n != origins || !p.replicas[1].Leveled() || p.replicas[1].View("a") == never {
 		t.Errorf("len(Vector()) = %d, Leveled() = %v, View(a) = %v; want %d, true, a time",
-			n, p.r[1].Leveled(), p.r[1].View("a"), origins)
+			n, p.replicas[1].Leveled(), p.replicas[1].View("a"), origins)
 	}
 	t.Logf("%d messages, the largest of %d bytes", messages, largest)
 }

@@ -20,9 +20,9 @@ func (r *Replica) Fill(now Now, id PeerID, b []byte) []byte {
 		p.helloSent = true
 		w.hello(hello{protocolVersion, r.cfg.KeyID, r.cfg.Name, r.cfg.Incarnation, r.cfg.Boot, r.cfg.Client, true})
 	}
-	if !p.hello {
+	if !p.gotHello {
 		p.woken = len(w.b) > len(b)
-		return outgoing(w.b, len(b))
+		return rewriteOutgoing(w.b, len(b))
 	}
 
 	start := len(b)
@@ -30,120 +30,120 @@ func (r *Replica) Fill(now Now, id PeerID, b []byte) []byte {
 	// version vector, and then answers to probes.
 	if p.sentKeys != r.keysVersion {
 		p.sentKeys = r.keysVersion
-		w.frame(frameKeys)
+		w.beginFrame(frameKeys)
 		w.string(string(r.keys))
-		w.end()
+		w.endFrame()
 	}
-	w.b = append(w.b, p.names...)
-	p.names = p.names[:0]
+	w.b = append(w.b, p.originFrames...)
+	p.originFrames = p.originFrames[:0]
 	r.fillVoters(w, p)
 	r.fillPace(w, p)
 
-	if !p.vectorSent || p.due || len(p.answers) > 0 || r.owesRead(p) ||
-		r.owesVector(p) && now.Mono >= p.vectorAt+r.vectorEvery(p) {
-		p.due = !r.fillVector(w, p)
-		if !p.due {
+	if !p.vectorSent || p.vectorDue || len(p.probesToAnswer) > 0 || r.owesRead(p) ||
+		r.owesVector(p) && now.Mono >= p.vectorSentAt+r.vectorEvery(p) {
+		p.vectorDue = !r.fillVector(w, p)
+		if !p.vectorDue {
 			r.fillAnswers(w, p)
 			r.fillRead(w, p)
 		}
 	}
-	if len(p.out) > 0 {
-		w.b = append(w.b, p.out...)
-		p.out, p.controls = p.out[:0], 0
+	if len(p.sendQueue) > 0 {
+		w.b = append(w.b, p.sendQueue...)
+		p.sendQueue, p.queuedControls = p.sendQueue[:0], 0
 	}
 
 	// Records fill the rest of the message: urgent ones, then bulk ones, then those of a scan.
 	for _, lane := range [lanes]Lane{Urgent, Bulk} {
-		for len(w.b)-start < fillTarget && r.fillLane(w, p, lane) {
+		for len(w.b)-start < targetMessageSize && r.fillLane(w, p, lane) {
 		}
 	}
-	if len(w.b)-start < fillTarget {
+	if len(w.b)-start < targetMessageSize {
 		r.fillScan(w, p)
 	}
 
 	p.woken = len(w.b) > len(b)
-	return outgoing(w.b, len(b))
+	return rewriteOutgoing(w.b, len(b))
 }
 
-// define queues the definition of an origin for a peer, unless the peer has the current one. It is sent ahead of all
-// other queued frames.
-func (r *Replica) define(p *peer, o *origin) {
-	p.defined = grow(p.defined, o.Index)
-	if p.defined[o.Index] == o.definition() {
+// queueOrigin queues the definition of an origin for a peer, unless the peer has the current one. It is sent ahead of
+// all other queued frames.
+func (r *Replica) queueOrigin(p *peer, o *origin) {
+	p.sentOrigins = grow(p.sentOrigins, o.Index)
+	if p.sentOrigins[o.Index] == o.summary() {
 		return
 	}
-	w := writer{b: p.names}
+	w := writer{b: p.originFrames}
 	w.origin(o)
-	p.names = w.b
-	p.defined[o.Index] = o.definition()
+	p.originFrames = w.b
+	p.sentOrigins[o.Index] = o.summary()
 }
 
-// defineIn is like define, but writes into the current message.
-func (r *Replica) defineIn(w *writer, p *peer, o *origin) {
-	p.defined = grow(p.defined, o.Index)
-	if p.defined[o.Index] != o.definition() {
+// fillOrigin is like define, but writes into the current message.
+func (r *Replica) fillOrigin(w *writer, p *peer, o *origin) {
+	p.sentOrigins = grow(p.sentOrigins, o.Index)
+	if p.sentOrigins[o.Index] != o.summary() {
 		w.origin(o)
-		p.defined[o.Index] = o.definition()
+		p.sentOrigins[o.Index] = o.summary()
 	}
 }
 
 func (w *writer) origin(o *origin) {
-	w.frame(frameOrigin)
+	w.beginFrame(frameOrigin)
 	w.uint(uint64(o.Index))
-	w.fixed(uint64(o.ID))
+	w.fixed64(uint64(o.ID))
 	w.uint(o.Sealed)
 	w.uint(uint64(o.expires()))
 	w.string(o.Node)
 	w.flag(o.own)
-	w.end()
+	w.endFrame()
 }
 
 // fillVoters writes the voter configuration under which this replica acknowledges from now on, if it has changed.
 func (r *Replica) fillVoters(w *writer, p *peer) {
-	votes := r.votes && !r.renaming
-	if r.cfg.Client || p.sentHash == r.voters.Hash && p.sentVotes == votes {
+	votes := r.isVoter && !r.reissuingFenced
+	if r.cfg.Client || p.sentHash == r.voters.Hash && p.sentIsVoter == votes {
 		return
 	}
 
-	p.sentHash, p.sentVotes = r.voters.Hash, votes
-	w.frame(frameVoters)
-	w.fixed(r.voters.Hash)
+	p.sentHash, p.sentIsVoter = r.voters.Hash, votes
+	w.beginFrame(frameVoters)
+	w.fixed64(r.voters.Hash)
 	w.flag(votes)
 	w.uint(r.voters.Number)
 	w.uint(uint64(len(r.voters.Names)))
 	for _, name := range r.voters.Names {
 		w.string(name)
 	}
-	w.end()
+	w.endFrame()
 }
 
 // fillVector writes the version vector entries that changed since the peer last got them. If too many origins need
 // defining for one message, it writes no vector and returns false, and the next message continues.
 func (r *Replica) fillVector(w *writer, p *peer) bool {
 	const inFrame = 1024
-	indices := r.movedSince(p.version)
+	indices := r.changedSince(p.sentVersion)
 	start := len(w.b)
 	for _, index := range indices {
-		if len(w.b)-start > maxDefined {
+		if len(w.b)-start > maxOriginBytes {
 			return false
 		}
-		r.defineIn(w, p, r.reg.get(index))
+		r.fillOrigin(w, p, r.origins.get(index))
 	}
 
 	var moved []*origin
 	flush := func() {
-		w.frame(frameVector)
+		w.beginFrame(frameVector)
 		w.uint(uint64(len(moved)))
 		for _, o := range moved {
 			w.uint(uint64(o.Index))
 			w.uint(o.applied)
 			w.uint(o.durable)
 		}
-		w.end()
+		w.endFrame()
 		moved = moved[:0]
 	}
 	for _, index := range indices {
-		moved = append(moved, r.reg.get(index))
+		moved = append(moved, r.origins.get(index))
 		if len(moved) == inFrame {
 			flush()
 		}
@@ -152,15 +152,15 @@ func (r *Replica) fillVector(w *writer, p *peer) bool {
 		flush()
 	}
 
-	p.vectorSent, p.pace.taken = true, 0
-	p.version, p.vectorAt = r.version, r.now.Mono
+	p.vectorSent, p.pace.unackedRecords = true, 0
+	p.sentVersion, p.vectorSentAt = r.version, r.now.Mono
 	return true
 }
 
 // fillLane writes one batch of records of the lane (urgent or bulk), pushed or pulled. It reports whether it wrote
 // anything.
 func (r *Replica) fillLane(w *writer, p *peer, lane Lane) bool {
-	if r.cfg.Client || !p.heard { // nothing is sent until the peer's version vector shows where to begin
+	if r.cfg.Client || !p.gotVector { // nothing is sent until the peer's version vector shows where to begin
 		return false
 	}
 
@@ -169,14 +169,14 @@ func (r *Replica) fillLane(w *writer, p *peer, lane Lane) bool {
 		if r.fillClient(w, p, lane) {
 			return true
 		}
-	} else if o := r.own[lane]; o != nil && r.fillPush(w, p, o) {
+	} else if o := r.ownOrigins[lane]; o != nil && r.fillPush(w, p, o) {
 		return true
 	}
 
 	// With nothing to push, serve the peer's pulls.
 	for i := 0; i < len(p.pulls); i++ {
 		q := &p.pulls[i]
-		o := r.reg.get(q.index)
+		o := r.origins.get(q.index)
 		if o != nil && o.ID.Lane() != lane {
 			continue
 		}
@@ -186,11 +186,11 @@ func (r *Replica) fillLane(w *writer, p *peer, lane Lane) bool {
 			continue
 		}
 
-		n := r.fillRun(w, p, o, q.next, min(q.to, r.window(p, o)))
+		n := r.fillRecords(w, p, o, q.next, min(q.to, r.windowEnd(p, o)))
 		if n == 0 {
-			if q.next <= o.floor { // the log no longer has these records
-				r.defineIn(w, p, o)
-				w.below(o)
+			if q.next <= o.logFloor { // the log no longer has these records
+				r.fillOrigin(w, p, o)
+				w.logFloor(o)
 				q.next = q.to + 1
 				return true
 			}
@@ -205,27 +205,27 @@ func (r *Replica) fillLane(w *writer, p *peer, lane Lane) bool {
 // fillClient is fillLane for a client, which is pushed the records of all origins. It looks only at origins that have
 // changed since they were last sent completely.
 func (r *Replica) fillClient(w *writer, p *peer, lane Lane) bool {
-	if p.pushed < r.version {
-		for _, index := range r.movedSince(p.pushed) {
-			if !slices.Contains(p.todo, index) {
-				p.todo = append(p.todo, index)
+	if p.pushVersion < r.version {
+		for _, index := range r.changedSince(p.pushVersion) {
+			if !slices.Contains(p.pushQueue, index) {
+				p.pushQueue = append(p.pushQueue, index)
 			}
 		}
-		p.pushed = r.version
+		p.pushVersion = r.version
 	}
 
 	scans := r.needsFirstScan(p)
-	for i := 0; i < len(p.todo); i++ {
-		o := r.reg.get(p.todo[i])
-		if o != nil && (o.ID.Lane() != lane || scans && o.floor == 0) {
+	for i := 0; i < len(p.pushQueue); i++ {
+		o := r.origins.get(p.pushQueue[i])
+		if o != nil && (o.ID.Lane() != lane || scans && o.logFloor == 0) {
 			continue
 		}
 		if o != nil && r.fillPush(w, p, o) {
 			return true
 		}
 		// Drop the origin if all is sent or the log lacks the next record. If flow control blocks it, it stays.
-		if o == nil || p.cursor[o.Index] >= o.applied || p.cursor[o.Index] < o.floor {
-			p.todo = slices.Delete(p.todo, i, i+1)
+		if o == nil || p.cursor[o.Index] >= o.applied || p.cursor[o.Index] < o.logFloor {
+			p.pushQueue = slices.Delete(p.pushQueue, i, i+1)
 			i--
 		}
 	}
@@ -236,61 +236,61 @@ func (r *Replica) fillClient(w *writer, p *peer, lane Lane) bool {
 // nothing, because its scan will deliver the same records.
 func (r *Replica) needsFirstScan(p *peer) bool {
 	return !slices.ContainsFunc(p.applied, func(n uint64) bool { return n > 0 }) &&
-		slices.ContainsFunc(r.reg.list, func(o *origin) bool { return o != nil && o.floor > 0 })
+		slices.ContainsFunc(r.origins.byIndex, func(o *origin) bool { return o != nil && o.logFloor > 0 })
 }
 
-// window returns the highest sequence number that flow control allows to send. Bulk records may be only Config.Window
-// ahead of the peer's version vector, so that urgent records do not queue behind them.
-func (r *Replica) window(p *peer, o *origin) uint64 {
+// windowEnd returns the highest sequence number that flow control allows to send. Bulk records may be only
+// Config.Window ahead of the peer's version vector, so that urgent records do not queue behind them.
+func (r *Replica) windowEnd(p *peer, o *origin) uint64 {
 	if o.ID.Lane() == Urgent {
 		return o.applied
 	}
-	return min(o.applied, at(p.applied, o.Index)+uint64(r.cfg.Window))
+	return min(o.applied, entryAt(p.applied, o.Index)+uint64(r.cfg.Window))
 }
 
 // fillPush writes the next records of o after the peer's cursor, or tells the peer that the log no longer has them. It
 // reports whether it wrote anything.
 func (r *Replica) fillPush(w *writer, p *peer, o *origin) bool {
 	p.cursor = grow(p.cursor, o.Index)
-	cursor := max(p.cursor[o.Index], at(p.applied, o.Index))
+	cursor := max(p.cursor[o.Index], entryAt(p.applied, o.Index))
 	p.cursor[o.Index] = cursor
 	if cursor >= o.applied {
 		return false
 	}
 
-	if cursor < o.floor {
-		p.sentOldest = grow(p.sentOldest, o.Index)
-		if p.sentOldest[o.Index] != o.floor+1 && cursor < p.sentOldest[o.Index] || p.sentOldest[o.Index] == 0 {
-			p.sentOldest[o.Index] = o.floor + 1
-			r.defineIn(w, p, o)
-			w.below(o)
+	if cursor < o.logFloor {
+		p.sentLogStart = grow(p.sentLogStart, o.Index)
+		if p.sentLogStart[o.Index] != o.logFloor+1 && cursor < p.sentLogStart[o.Index] || p.sentLogStart[o.Index] == 0 {
+			p.sentLogStart[o.Index] = o.logFloor + 1
+			r.fillOrigin(w, p, o)
+			w.logFloor(o)
 			return true
 		}
 		return false
 	}
 
-	n := r.fillRun(w, p, o, cursor+1, r.window(p, o))
+	n := r.fillRecords(w, p, o, cursor+1, r.windowEnd(p, o))
 	p.cursor[o.Index] += n
 	return n > 0
 }
 
-// fillRun writes one frame with logged records of o in the range [from, to], and returns how many it wrote.
-func (r *Replica) fillRun(w *writer, p *peer, o *origin, from, to uint64) uint64 {
+// fillRecords writes one frame with logged records of o in the range [from, to], and returns how many it wrote.
+func (r *Replica) fillRecords(w *writer, p *peer, o *origin, from, to uint64) uint64 {
 	if from > to {
 		return 0
 	}
-	b := o.read(from, int(min(recordsInRun, to-from+1)))
+	b := o.readLog(from, int(min(recordsPerFrame, to-from+1)))
 	if len(b) == 0 {
 		return 0
 	}
 
-	r.defineIn(w, p, o)
+	r.fillOrigin(w, p, o)
 	r.fillDefinitions(w, p, b)
-	w.frame(frameRecords)
+	w.beginFrame(frameRecords)
 	w.uint(uint64(o.Index))
 	w.uint(from)
 	w.records(b)
-	w.end()
+	w.endFrame()
 
 	n := uint64(len(b) / RecordSize)
 	r.stats.Sent += n
@@ -311,16 +311,16 @@ func (r *Replica) fillDefinitions(w *writer, p *peer, records []byte) {
 }
 
 func (r *Replica) fillDefinition(w *writer, p *peer, id uint64) {
-	if p.defs[id] {
+	if p.sentDefinitions[id] {
 		return
 	}
 	// The store may have evicted the definition with its records. It is then not marked as sent, because it may return.
 	if d := r.store.Definition(id); d != nil {
-		p.defs[id] = true
-		w.frame(frameDefine)
+		p.sentDefinitions[id] = true
+		w.beginFrame(frameDefine)
 		w.b = append(w.b, d...)
-		w.end()
+		w.endFrame()
 	}
 }
 
-func putDot(b []byte, d Dot) []byte { return binary.BigEndian.AppendUint64(b, uint64(d)) }
+func appendDot(b []byte, d Dot) []byte { return binary.BigEndian.AppendUint64(b, uint64(d)) }

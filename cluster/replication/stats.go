@@ -57,12 +57,12 @@ type PeerStats struct {
 // Stats returns the counters.
 func (r *Replica) Stats() Stats {
 	s := r.stats
-	s.Origins, s.LogBytes, s.Behind = len(r.reg.byID), r.log.bytes, len(r.behind)
+	s.Origins, s.LogBytes, s.Behind = len(r.origins.byID), r.log.bytes, len(r.lagging)
 
 	// A buffered datagram also shows that records are missing, even if no version vector has said so.
 	for _, from := range r.signers {
-		if slices.ContainsFunc(from.waiting, func(d *Datagram) bool {
-			return r.lacks(d) && !r.reg.byID[d.origin].behind
+		if slices.ContainsFunc(from.buffered, func(d *Datagram) bool {
+			return r.needsDatagram(d) && !r.origins.byID[d.origin].lagging
 		}) {
 			s.Behind++
 		}
@@ -72,20 +72,22 @@ func (r *Replica) Stats() Stats {
 
 // Peers describes the sessions, in the order in which they began.
 func (r *Replica) Peers() []PeerStats {
-	list := make([]PeerStats, 0, len(r.order))
-	for _, p := range r.order {
+	list := make([]PeerStats, 0, len(r.sortedPeers))
+	for _, p := range r.sortedPeers {
 		s := PeerStats{
-			ID: p.id, Name: p.name, Client: p.client, RTT: p.rtt, Offset: time.Duration(p.offset) * time.Millisecond,
-			Timed: p.timed,
-			View:  p.viewed, Votes: p.votes, Guarded: p.guarded, GuardedAt: p.guardedAt, Audit: r.lastEqual(p),
+			ID: p.id, Name: p.name, Client: p.client, RTT: p.rtt,
+			Offset: time.Duration(p.clockOffset) * time.Millisecond,
+			Timed:  p.hasRTT,
+			View:   p.freshAsOf, Votes: p.isVoter, Guarded: p.expiryClock, GuardedAt: p.expiryClockAt,
+			Audit:       r.lastEqual(p),
 			Lag:         p.lag,
-			Incarnation: p.incarnation, Records: p.records, Counted: p.counted,
+			Incarnation: p.incarnation, Records: p.records, Counted: p.hasRecordCount,
 		}
-		for i, o := range r.reg.list {
+		for i, o := range r.origins.byIndex {
 			if o == nil {
 				continue
 			}
-			if theirs := at(p.applied, uint32(i)); theirs < o.applied {
+			if theirs := entryAt(p.applied, uint32(i)); theirs < o.applied {
 				s.Behind += o.applied - theirs
 			} else {
 				s.Ahead += theirs - o.applied
@@ -99,7 +101,7 @@ func (r *Replica) Peers() []PeerStats {
 // Vector returns the version vector: for each origin, the number up to which this replica holds every record.
 func (r *Replica) Vector() []VectorEntry {
 	var list []VectorEntry
-	for i, o := range r.reg.list {
+	for i, o := range r.origins.byIndex {
 		if o != nil && o.applied > 0 {
 			list = append(list, VectorEntry{uint32(i), o.applied})
 		}
@@ -109,8 +111,8 @@ func (r *Replica) Vector() []VectorEntry {
 
 // DurableVector returns the version vector of the records that are on disk, indexed by origin index.
 func (r *Replica) DurableVector() []uint64 {
-	list := make([]uint64, len(r.reg.list))
-	for i, o := range r.reg.list {
+	list := make([]uint64, len(r.origins.byIndex))
+	for i, o := range r.origins.byIndex {
 		if o != nil {
 			list[i] = o.durable
 		}
@@ -120,7 +122,7 @@ func (r *Replica) DurableVector() []uint64 {
 
 // VotersOf returns the voter configuration that a peer follows. Only a client replica tracks it.
 func (r *Replica) VotersOf(id PeerID) Voters {
-	for _, p := range r.order {
+	for _, p := range r.sortedPeers {
 		if p.id == id {
 			return p.voters
 		}
@@ -133,13 +135,13 @@ func (r *Replica) Voters() Voters { return r.voters }
 
 // ReachedOrigin reports whether this replica holds everything of an origin up to a number.
 func (r *Replica) ReachedOrigin(id OriginID, number uint64) bool {
-	o := r.reg.byID[id]
+	o := r.origins.byID[id]
 	return o != nil && o.applied >= number
 }
 
 // OriginOf returns the id of the origin of a dot, or 0 if the origin is not known.
 func (r *Replica) OriginOf(d Dot) OriginID {
-	if o := r.reg.get(d.Index()); o != nil {
+	if o := r.origins.get(d.Index()); o != nil {
 		return o.ID
 	}
 	return 0
@@ -147,7 +149,7 @@ func (r *Replica) OriginOf(d Dot) OriginID {
 
 // DotOf returns the dot of a record, from its origin and its number. ok is false if the origin is not known.
 func (r *Replica) DotOf(id OriginID, number uint64) (d Dot, ok bool) {
-	if o := r.reg.byID[id]; o != nil {
+	if o := r.origins.byID[id]; o != nil {
 		return MakeDot(o.Index, number), true
 	}
 	return 0, false
@@ -156,7 +158,7 @@ func (r *Replica) DotOf(id OriginID, number uint64) (d Dot, ok bool) {
 // Origins returns the known origins.
 func (r *Replica) Origins() []Origin {
 	var list []Origin
-	for _, o := range r.reg.list {
+	for _, o := range r.origins.byIndex {
 		if o != nil {
 			list = append(list, o.Origin)
 		}

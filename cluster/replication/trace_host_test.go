@@ -34,7 +34,7 @@ type traceNode struct {
 	syncing bool   // an fsync is in progress
 
 	// The disk.
-	store   *table
+	store   *mapStore
 	origins []Origin
 	vector  []VectorEntry
 }

@@ -72,7 +72,7 @@ func (c *traceCluster) do(command string, args []string) {
 		c.gossip, c.antiEntropy = slices.Contains(args, "+gossip"), slices.Contains(args, "+anti-entropy")
 		c.voters = slices.DeleteFunc(args, func(arg string) bool { return arg[0] == '+' })
 		for _, name := range c.voters {
-			c.nodes = append(c.nodes, &traceNode{name: name, store: newTable()})
+			c.nodes = append(c.nodes, &traceNode{name: name, store: newMapStore()})
 			c.start(c.node(name))
 		}
 		c.run(100 * time.Millisecond)
@@ -155,20 +155,20 @@ func (n *traceNode) describe(t frameType, f *reader) string {
 		return "want vector"
 	case framePull:
 		return "pull " + n.dot(f.uint(), f.uint())
-	case frameBelow:
-		return fmt.Sprintf("log begins after %s:%d", originName(OriginID(f.fixed())), f.uint())
+	case frameLogFloor:
+		return fmt.Sprintf("log begins after %s:%d", originName(OriginID(f.fixed64())), f.uint())
 	case frameScan:
 		return "scan"
 	case frameScanBegin:
 		return "scan begins"
 	case frameScanned:
 		f.uint() // scan id
-		return fmt.Sprint("scanned ", recordNames(f.scanned(nil), entrySize))
+		return fmt.Sprint("scanned ", recordNames(f.scannedRecords(nil), entrySize))
 	case frameScanEnd:
 		return "scan ends"
 	case frameCompare:
 		return "compare"
-	case frameSums:
+	case frameHashes:
 		if _, branch := f.uint(), f.uint(); branch > 0 {
 			return fmt.Sprint("hashes of branch ", branch-1)
 		}

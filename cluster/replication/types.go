@@ -74,7 +74,7 @@ const (
 )
 
 // ForgetAfter is how long a replica remembers an origin after the last of its records has expired.
-const ForgetAfter = dropAfter * time.Second
+const ForgetAfter = forgetAfterSeconds * time.Second
 
 // MakeDot returns the dot for an index and a number.
 func MakeDot(index uint32, number uint64) Dot { return Dot(index)<<numberBits | Dot(number) }
@@ -214,20 +214,20 @@ func (c *Config) validate() error {
 		return fmt.Errorf("replication: Name has %d bytes, limit 1 to %d", len(c.Name), maxName)
 	case c.Deadline == nil || c.DefinitionID == nil || c.Random == nil || c.Digest == nil && !c.Client:
 		return errors.New("replication: a function is missing")
-	case c.Mutant != nil && !faulty:
+	case c.Mutant != nil && !mutantsEnabled:
 		return errors.New("replication: rules are left out only when built with the tag faults")
 	}
 
-	def := func(d *time.Duration, v time.Duration) {
+	setDefault := func(d *time.Duration, v time.Duration) {
 		if *d == 0 {
 			*d = v
 		}
 	}
-	def(&c.VectorEvery, 2*time.Millisecond)
-	def(&c.ProbeEvery, time.Second)
-	def(&c.AuditEvery, time.Minute)
-	def(&c.PullAfter, 20*time.Millisecond)
-	def(&c.ReissueAfter, 10*time.Millisecond)
+	setDefault(&c.VectorEvery, 2*time.Millisecond)
+	setDefault(&c.ProbeEvery, time.Second)
+	setDefault(&c.AuditEvery, time.Minute)
+	setDefault(&c.PullAfter, 20*time.Millisecond)
+	setDefault(&c.ReissueAfter, 10*time.Millisecond)
 
 	for _, v := range []struct {
 		v   *int

@@ -6,5 +6,6 @@ package replication
 // Version 2 accepts twice as many origins of one node.
 const protocolVersion = 2
 
-// outgoing returns b unchanged. With the build tag nextversion, it rewrites the message as a later release would.
-func outgoing(b []byte, _ int) []byte { return b }
+// rewriteOutgoing returns b unchanged. With the build tag nextversion, it rewrites the message as a later release
+// would.
+func rewriteOutgoing(b []byte, _ int) []byte { return b }

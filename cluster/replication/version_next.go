@@ -7,5 +7,7 @@ import "github.com/revokd/revokd/cluster/replication/internal/next"
 // protocolVersion is a made-up later version, for tests of upgrades.
 const protocolVersion = 3
 
-// outgoing rewrites the message in b[start:] as the made-up later version would send it.
-func outgoing(b []byte, start int) []byte { return append(b[:start], next.Message(b[start:])...) }
+// rewriteOutgoing rewrites the message in b[start:] as the made-up later version would send it.
+func rewriteOutgoing(b []byte, start int) []byte {
+	return append(b[:start], next.Message(b[start:])...)
+}

@@ -19,16 +19,16 @@ const (
 	frameRecords    frameType = 4  // ref, first sequence number, records
 	frameDefine     frameType = 5  // a definition
 	framePull       frameType = 6  // ref, first sequence number wanted
-	frameBelow      frameType = 7  // origin id (8), floor; the sender's log has only records above floor
+	frameLogFloor   frameType = 7  // origin id (8), floor; the sender's log has only records above floor
 	frameScan       frameType = 8  // scan id, first key (16), last key (16)
 	frameScanBegin  frameType = 9  // scan id, accepted (1), n, then n × (ref, applied)
-	frameScanned    frameType = 10 // scan id, records: see writer.scanned
+	frameScanned    frameType = 10 // scan id, records: see writer.scannedRecords
 	frameScanEnd    frameType = 11 // scan id
 	frameProbe      frameType = 12 // probe id
-	frameAnswer     frameType = 13 // probe id, wall ms, guarded ms, n, n × Replica.age, record count (optional)
+	frameAnswer     frameType = 13 // probe id, Now.Wall, Now.Guarded, n, n × staleness, record count (optional)
 	frameControl    frameType = 14 // a message of the host
 	frameCompare    frameType = 15 // comparison id, horizon, n, then n × (origin id (8), last number)
-	frameSums       frameType = 16 // comparison id, tree node + 1 or 0 for the top level, 256 × hash (8)
+	frameHashes     frameType = 16 // comparison id, tree node + 1 or 0 for the top level, 256 × hash (8)
 	frameLeaf       frameType = 17 // comparison id, leaf, reply wanted (1), then each record with its dot (8)
 	frameCompareEnd frameType = 18 // comparison id
 	frameWindow     frameType = 19 // number of scanned records that the sender has handled
@@ -36,7 +36,7 @@ const (
 	frameVoters     frameType = 20 // configuration hash (8), sender votes (1), number, n, then n names
 	frameKeys       frameType = 22 // length, fingerprint keys; only from nodes, before records under these keys
 	frameWantRound  frameType = 23 // nothing; only from clients
-	frameRound      frameType = 24 // like frameCompare, to a client; the top-level frameSums follows
+	frameRound      frameType = 24 // like frameCompare, to a client; the top-level frameHashes follows
 	frameBranch     frameType = 25 // round id, tree node, 256 × leaf hash (8); only from clients
 	frameRepair     frameType = 26 // round id, n, then n × (record, dot (8))
 	frameWantRead   frameType = 27 // quorum read number; only from clients
@@ -60,13 +60,13 @@ const (
 
 // hello is the content of the first frame of a session.
 type hello struct {
-	version     uint64
-	keyID       uint64
-	name        string
-	incarnation Incarnation
-	boot        uint64
-	client      bool
-	keys        bool // the sender understands frameKeys; versions that know only one key omit it
+	version      uint64
+	keyID        uint64
+	name         string
+	incarnation  Incarnation
+	boot         uint64
+	client       bool
+	supportsKeys bool // the sender understands frameKeys; versions that know only one key omit it
 }
 
 // writer appends frames to a message.
@@ -75,14 +75,14 @@ type writer struct {
 	start int // where the content of the open frame begins
 }
 
-// frame opens a frame. It leaves four bytes for the length, so the content has at most 2^28 bytes.
-func (w *writer) frame(t frameType) {
+// beginFrame opens a frame. It leaves four bytes for the length, so the content has at most 2^28 bytes.
+func (w *writer) beginFrame(t frameType) {
 	w.b = append(w.b, byte(t), 0, 0, 0, 0)
 	w.start = len(w.b)
 }
 
-// end closes the open frame by filling in its length.
-func (w *writer) end() {
+// endFrame closes the open frame by filling in its length.
+func (w *writer) endFrame() {
 	n := len(w.b) - w.start
 	// The length is a uvarint that always takes four bytes.
 	w.b[w.start-4] = byte(n) | 0x80
@@ -92,28 +92,28 @@ func (w *writer) end() {
 }
 
 func (w *writer) uint(v uint64)    { w.b = binary.AppendUvarint(w.b, v) }
-func (w *writer) fixed(v uint64)   { w.b = binary.BigEndian.AppendUint64(w.b, v) }
+func (w *writer) fixed64(v uint64) { w.b = binary.BigEndian.AppendUint64(w.b, v) }
 func (w *writer) bytes(v ...byte)  { w.b = append(w.b, v...) }
-func (w *writer) key(k Key)        { w.fixed(k.Hi); w.fixed(k.Lo) }
-func (w *writer) flag(v bool)      { w.b = append(w.b, bit(v)) }
+func (w *writer) key(k Key)        { w.fixed64(k.Hi); w.fixed64(k.Lo) }
+func (w *writer) flag(v bool)      { w.b = append(w.b, boolByte(v)) }
 func (w *writer) string(s string)  { w.uint(uint64(len(s))); w.b = append(w.b, s...) }
 func (w *writer) records(b []byte) { w.b = append(w.b, b...) }
 
-func (w *writer) sums(list []uint64) {
+func (w *writer) hashes(list []uint64) {
 	for _, v := range list {
-		w.fixed(v)
+		w.fixed64(v)
 	}
 }
 
-func (r *reader) sums() []uint64 {
-	list := make([]uint64, sumNodes)
+func (r *reader) hashes() []uint64 {
+	list := make([]uint64, treeFanout)
 	for i := range list {
-		list[i] = r.fixed()
+		list[i] = r.fixed64()
 	}
 	return list
 }
 
-func bit(v bool) byte {
+func boolByte(v bool) byte {
 	if v {
 		return 1
 	}
@@ -153,8 +153,8 @@ func (r *reader) uint() uint64 {
 	return v
 }
 
-// limited reads a uvarint, and fails if it exceeds limit.
-func (r *reader) limited(limit uint64) uint64 {
+// uintUpTo reads a uvarint, and fails if it exceeds limit.
+func (r *reader) uintUpTo(limit uint64) uint64 {
 	v := r.uint()
 	if v > limit {
 		r.fail("number out of range")
@@ -163,7 +163,7 @@ func (r *reader) limited(limit uint64) uint64 {
 	return v
 }
 
-func (r *reader) fixed() uint64 {
+func (r *reader) fixed64() uint64 {
 	if b := r.take(8); b != nil {
 		return binary.BigEndian.Uint64(b)
 	}
@@ -178,13 +178,13 @@ func (r *reader) byte() byte {
 }
 
 func (r *reader) flag() bool { return r.byte() != 0 }
-func (r *reader) key() Key   { return Key{r.fixed(), r.fixed()} }
+func (r *reader) key() Key   { return Key{r.fixed64(), r.fixed64()} }
 
-func (r *reader) string(limit int) string { return string(r.take(int(r.limited(uint64(limit))))) }
+func (r *reader) string(limit int) string { return string(r.take(int(r.uintUpTo(uint64(limit))))) }
 
 // count reads the number of items that follow, each of at least size bytes. It fails if the rest of the message is too
 // short for them, so that a forged count cannot cause a large allocation.
-func (r *reader) count(size int) int { return int(r.limited(uint64(len(r.b) / size))) }
+func (r *reader) count(size int) int { return int(r.uintUpTo(uint64(len(r.b) / size))) }
 
 // next returns the next frame of a message. ok is false at the end or after an error.
 func (r *reader) next() (t frameType, content reader, ok bool) {
@@ -192,44 +192,44 @@ func (r *reader) next() (t frameType, content reader, ok bool) {
 		return 0, reader{}, false
 	}
 	t = frameType(r.byte())
-	b := r.take(int(r.limited(maxMessage)))
+	b := r.take(int(r.uintUpTo(maxMessage)))
 	return t, reader{b: b}, r.err == nil
 }
 
 func (w *writer) hello(h hello) {
-	w.frame(frameHello)
+	w.beginFrame(frameHello)
 	w.uint(h.version)
-	w.fixed(h.keyID)
+	w.fixed64(h.keyID)
 	w.string(h.name)
 	w.bytes(h.incarnation[:]...)
-	w.fixed(h.boot)
+	w.fixed64(h.boot)
 	w.flag(h.client)
-	w.flag(h.keys)
-	w.end()
+	w.flag(h.supportsKeys)
+	w.endFrame()
 }
 
 // hello reads the fields that this version knows. Later versions may add fields at the end.
 func (r *reader) hello() (h hello) {
 	h.version = r.uint()
-	h.keyID = r.fixed()
+	h.keyID = r.fixed64()
 	h.name = r.string(maxName)
 	copy(h.incarnation[:], r.take(len(h.incarnation)))
-	h.boot = r.fixed()
+	h.boot = r.fixed64()
 	h.client = r.flag()
-	h.keys = len(r.b) > 0 && r.flag()
+	h.supportsKeys = len(r.b) > 0 && r.flag()
 	return h
 }
 
-func dotOf(b []byte) Dot { return Dot(binary.BigEndian.Uint64(b)) }
+func decodeDot(b []byte) Dot { return Dot(binary.BigEndian.Uint64(b)) }
 
 // entrySize is the size in bytes of a record followed by its dot.
 const entrySize = RecordSize + 8
 
-// scanned writes a frame of scan records with their dots, delta-compressed. Each record begins with a mask byte that
-// has one bit per 8-byte word, set if the word equals that of the previous record and is omitted. The other words
+// scannedRecords writes a frame of scan records with their dots, delta-compressed. Each record begins with a mask byte
+// that has one bit per 8-byte word, set if the word equals that of the previous record and is omitted. The other words
 // follow, and then the dot's ref and number.
-func (w *writer) scanned(t frameType, id uint64, entries []byte) {
-	w.frame(t)
+func (w *writer) scannedRecords(t frameType, id uint64, entries []byte) {
+	w.beginFrame(t)
 	w.uint(id)
 	for before := new(Record); len(entries) > 0; entries = entries[entrySize:] {
 		at := len(w.b)
@@ -242,16 +242,16 @@ func (w *writer) scanned(t frameType, id uint64, entries []byte) {
 			}
 		}
 
-		d := dotOf(entries[RecordSize:])
+		d := decodeDot(entries[RecordSize:])
 		w.uint(uint64(d.Index()))
 		w.uint(d.Number())
 		before = (*Record)(entries)
 	}
-	w.end()
+	w.endFrame()
 }
 
-// scanned reads the records in the rest of a frame, and appends them to b with their dots.
-func (r *reader) scanned(b []byte) []byte {
+// scannedRecords reads the records in the rest of a frame, and appends them to b with their dots.
+func (r *reader) scannedRecords(b []byte) []byte {
 	for rec := new(Record); len(r.b) > 0; {
 		same := r.byte()
 		for i := 0; i < RecordSize; i += 8 {
@@ -259,8 +259,8 @@ func (r *reader) scanned(b []byte) []byte {
 				copy(rec[i:i+8], r.take(8))
 			}
 		}
-		index, number := r.limited(1<<24-1), r.limited(MaxNumber)
-		b = putDot(append(b, rec[:]...), MakeDot(uint32(index), number))
+		index, number := r.uintUpTo(1<<24-1), r.uintUpTo(MaxNumber)
+		b = appendDot(append(b, rec[:]...), MakeDot(uint32(index), number))
 	}
 	return b
 }

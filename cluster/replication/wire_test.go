@@ -22,24 +22,24 @@ func TestScannedRoundTrip(t *testing.T) {
 				}
 			}
 			d := MakeDot(rng.Uint32()>>(8+rng.IntN(24)), rng.Uint64()>>(24+rng.IntN(40)))
-			entries = putDot(append(entries, last[:]...), d)
+			entries = appendDot(append(entries, last[:]...), d)
 		}
 
 		var w writer
-		w.scanned(frameScanned, 7, entries)
+		w.scannedRecords(frameScanned, 7, entries)
 		in := reader{b: w.b}
 		kind, f, ok := in.next()
 		if !ok || kind != frameScanned || f.uint() != 7 {
 			t.Fatalf("next() = type %d, %v; want a frameScanned with scan id 7", kind, ok)
 		}
 		content := f.b
-		if got := f.scanned(nil); f.err != nil || !bytes.Equal(got, entries) {
+		if got := f.scannedRecords(nil); f.err != nil || !bytes.Equal(got, entries) {
 			t.Fatalf("decoding gave %x, %v; want %x", got, f.err, entries)
 		}
 
 		if n := len(content); n > 0 {
 			cut := reader{b: content[:n-1]}
-			if got := cut.scanned(nil); cut.err == nil && bytes.Equal(got, entries) {
+			if got := cut.scannedRecords(nil); cut.err == nil && bytes.Equal(got, entries) {
 				t.Fatal("decoding without the last byte gave all records, want an error or other records")
 			}
 		}

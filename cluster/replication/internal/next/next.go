@@ -11,9 +11,9 @@ import "encoding/binary"
 // Frame is a type of frame that this version does not know.
 const Frame = 63
 
-// fixed lists the frame types that cannot be extended, because their last field takes the rest of the frame: records, a
-// definition, scanned records, a control message, a leaf.
-var fixed = map[byte]bool{4: true, 5: true, 10: true, 14: true, 17: true, 21: true}
+// notExtensible lists the frame types that cannot be extended, because their last field takes the rest of the frame:
+// records, a definition, scanned records, a control message, a leaf.
+var notExtensible = map[byte]bool{4: true, 5: true, 10: true, 14: true, 17: true, 21: true}
 
 // Message returns the message as a later version would send it.
 func Message(message []byte) []byte {
@@ -24,7 +24,7 @@ func Message(message []byte) []byte {
 		t, content := message[0], message[1+n:end]
 		message = message[end:]
 		more := []byte("more")
-		if fixed[t] {
+		if notExtensible[t] {
 			more = nil
 		}
 		out = append(out, t)

@@ -25,7 +25,7 @@ func (h *host) checkHolders(wr *write, want int) {
 	holders, why := 0, ""
 	for _, name := range h.voters.Names {
 		if h := w.byName[name]; h.holdsContent(h.disk, &wr.record) ||
-			h.before != nil && w.now < h.wipedAt+time.Second && h.holdsContent(h.before, &wr.record) {
+			h.wipedDisk != nil && w.now < h.wipedAt+time.Second && h.holdsContent(h.wipedDisk, &wr.record) {
 			holders++ // a disk wiped within the last second counts: it held the record when it acknowledged
 		} else {
 			why += " " + name
@@ -41,27 +41,27 @@ func (h *host) checkHolders(wr *write, want int) {
 // checkWrittenAhead verifies that a block or unblock that reaches the client h has been on the disk of a node.
 // Otherwise a crash could leave the client alone with it, accepting tokens that all nodes reject.
 func (h *host) checkWrittenAhead(r *replication.Record) {
-	if w := h.w; stamped(r) && !w.stored[*r] && w.rogue == nil && !w.large {
+	if w := h.w; isBlockOrUnblock(r) && !w.durableBlocks[*r] && w.rogue == nil && !w.large {
 		w.failf("%s gets a block or unblock that no node has had on disk: %s", h.name, describe(r))
 	}
 }
 
-// holder is a store or a disk.
-type holder interface {
+// recordHolder is a store or a disk.
+type recordHolder interface {
 	covers(r *replication.Record) bool
 	describe(r *replication.Record) string
 }
 
 // holdsContent reports whether s covers the record r, or r has expired. Expiry is judged by the simulation's true time,
 // because no host expires a record earlier than that.
-func (h *host) holdsContent(s holder, r *replication.Record) bool {
+func (h *host) holdsContent(s recordHolder, r *replication.Record) bool {
 	return s.covers(r) || expired(r, epoch+int64(h.w.now/time.Millisecond))
 }
 
 // checkVector verifies that the store has every record that the version vector claims.
 func (h *host) checkVector() {
-	for _, v := range h.core.Vector() {
-		id, ok := h.ids[v.Index]
+	for _, v := range h.replica.Vector() {
+		id, ok := h.originIDs[v.Index]
 		if !ok {
 			h.w.failf("%s: index %d has no origin", h.name, v.Index)
 			return
@@ -72,8 +72,8 @@ func (h *host) checkVector() {
 
 // checkRange verifies that s covers the records of origin id in the range [from, to]. what names the vector that claims
 // them. It returns the number up to which the origin has now been checked.
-func (h *host) checkRange(s holder, what string, id replication.OriginID, from, to uint64) uint64 {
-	list := h.w.content[id]
+func (h *host) checkRange(s recordHolder, what string, id replication.OriginID, from, to uint64) uint64 {
+	list := h.w.originRecords[id]
 	if h.w.ambiguous[id] || h.w.rogue != nil {
 		return to
 	}
@@ -81,7 +81,7 @@ func (h *host) checkRange(s holder, what string, id replication.OriginID, from, 
 	for n := from; n <= to; n++ {
 		if n > uint64(len(list)) {
 			// An origin that never numbered a record, or whose records are gone, may be sealed at 1 without content.
-			if from == 1 && len(list) == 0 || h.w.broken != "" {
+			if from == 1 && len(list) == 0 || h.w.mutant != "" {
 				return to
 			}
 			h.w.failf("%s: its %s claims number %d of origin %x, which gave %d", h.name, what, n, uint64(id), len(list))
@@ -106,22 +106,22 @@ func (h *host) checkDurable() {
 	if h.client {
 		return
 	}
-	for index, n := range h.core.DurableVector() {
-		id, ok := h.ids[uint32(index)]
+	for index, n := range h.replica.DurableVector() {
+		id, ok := h.originIDs[uint32(index)]
 		if n == 0 || !ok {
 			continue
 		}
 
 		o, known := h.disk.origins[uint32(index)]
 		stored := h.disk.vector[uint32(index)]
-		if whole(o, h.name) {
-			stored = max(stored, h.disk.last[o.Index], o.Sealed)
+		if isLegacyOwnOrigin(o, h.name) {
+			stored = max(stored, h.disk.maxNumber[o.Index], o.Sealed)
 		}
 		if known && o.ID == id && stored < n {
 			h.w.failf("%s says that it holds number %d of origin %x durably; its disk has the vector at %d",
 				h.name, n, uint64(id), stored)
 			return
-		} else if !known && len(h.w.content[id]) > 0 {
+		} else if !known && len(h.w.originRecords[id]) > 0 {
 			h.w.failf("%s says that it holds number %d of origin %x durably, which its disk does not know",
 				h.name, n, uint64(id))
 			return
@@ -132,50 +132,55 @@ func (h *host) checkDurable() {
 // checkFresh verifies that the replica has every write that was acknowledged before the time as of which it claims to
 // be fresh.
 func (h *host) checkFresh() {
-	quorum, _ := h.core.FreshSince()
+	quorum, _ := h.replica.FreshSince()
 	at := h.w.now
 	switch quorum {
 	case math.MinInt64:
 		return
 	case math.MaxInt64:
 	default:
-		at = quorum + h.base
+		at = quorum + h.monoBase
 	}
 
-	for h.fresh < len(h.w.acked) && h.w.acked[h.fresh].at < at {
-		wr := h.w.acked[h.fresh]
+	for h.ackedChecked < len(h.w.acked) && h.w.acked[h.ackedChecked].ackedAt < at {
+		wr := h.w.acked[h.ackedChecked]
 		if !h.holdsContent(h.store, &wr.record) && h.w.rogue == nil {
-			h.w.failf("%s calls its view fresh as of %v, and lacks a write of %s that a majority acknowledged at %v: %s; %s", h.name, at, wr.by, wr.at, h.store.describe(&wr.record), h.viewsOf(wr))
+			h.w.failf("%s calls its view fresh as of %v, and lacks a write of %s "+
+				"that a majority acknowledged at %v: %s; %s",
+				h.name, at, wr.node, wr.ackedAt, h.store.describe(&wr.record), h.describeViews(wr))
 			return
 		}
-		h.fresh++
+		h.ackedChecked++
 		h.w.result.Checked++
 	}
 }
 
-// viewsOf describes, for a failure message, how fresh h is relative to each voter, and which voters have the write.
-func (h *host) viewsOf(wr *write) string {
+// describeViews describes, for a failure message, how fresh h is relative to each voter, and which voters have the
+// write.
+func (h *host) describeViews(wr *write) string {
 	r := &wr.record
 	var b strings.Builder
-	fmt.Fprintf(&b, "%x:%d, here %d; ", uint64(wr.origin), wr.need.Number(), h.vectorByID()[wr.origin])
+	fmt.Fprintf(&b, "%x:%d, here %d; ", uint64(wr.origin), wr.dot.Number(), h.vectorByID()[wr.origin])
 	for _, name := range h.voters.Names {
 		p := h.w.byName[name]
 		fmt.Fprintf(&b, "%s (run %d, votes %v, has it %v, on disk %v) as of %v; ",
-			name, p.run, p.votes, p.store.covers(r), p.disk.covers(r), h.core.View(name)+h.base)
+			name, p.run, p.isVoter, p.store.covers(r), p.disk.covers(r), h.replica.View(name)+h.monoBase)
 	}
 	return b.String()
 }
 
-// cloned reports whether fencing is expected in this run: it has a cloned node, a rogue or a mutant.
-func (w *World) cloned() bool { return len(w.ambiguous) > 0 || w.rogue != nil || w.broken != "" }
+// expectsFencing reports whether fencing is expected in this run: it has a cloned node, a rogue or a mutant.
+func (w *World) expectsFencing() bool {
+	return len(w.ambiguous) > 0 || w.rogue != nil || w.mutant != ""
+}
 
 // quiesce heals all faults, waits up to limit for the replicas to converge, and runs the final checks.
 func (w *World) quiesce(limit time.Duration) {
-	w.calm = true
+	w.faultsOff = true
 	clear(w.cut)
-	w.release()
+	w.resumeDelivery()
 	for _, h := range w.hosts {
-		h.wall, h.guarded, h.store.full, h.refuses, h.hangs, h.doom = 0, 0, false, 0, 0, nil
+		h.wallSkew, h.expirySkew, h.store.full, h.diskFailsUntil, h.diskHangsUntil, h.crashHook = 0, 0, false, 0, 0, nil
 		if !h.up {
 			h.start()
 		}
@@ -216,15 +221,15 @@ func (w *World) checkRetries(limit time.Duration) {
 	for _, wr := range slices.Backward(w.writes[w.retried:]) {
 		r := wr.record
 		same := r // identifies duplicates; a block's timestamp is ignored, since a retry gets a new one
-		if stamped(&r) {
+		if isBlockOrUnblock(&r) {
 			clear(same[16:])
 		}
-		if wr.quorum || seen[same] || expired(&r, w.nodes[0].now().Guarded+limit.Milliseconds()) {
+		if wr.ackedQuorum || seen[same] || expired(&r, w.nodes[0].now().Guarded+limit.Milliseconds()) {
 			continue
 		}
 		seen[same] = true
 		for _, h := range w.nodes {
-			if h.name == wr.by || !stamped(&r) && h.store.covers(&r) {
+			if h.name == wr.node || !isBlockOrUnblock(&r) && h.store.covers(&r) {
 				h.write(r, replication.Urgent)
 			}
 		}
@@ -234,12 +239,12 @@ func (w *World) checkRetries(limit time.Duration) {
 	w.retried = len(w.writes)
 	w.result.Retries += len(retries)
 	w.await(limit, "not acknowledged", func() string {
-		if i := slices.IndexFunc(retries, func(wr *write) bool { return !wr.quorum }); i >= 0 {
-			return "a retry at " + retries[i].by + ": " + w.byName[retries[i].by].store.describe(&retries[i].record)
+		if i := slices.IndexFunc(retries, func(wr *write) bool { return !wr.ackedQuorum }); i >= 0 {
+			return "a retry at " + retries[i].node + ": " + w.byName[retries[i].node].store.describe(&retries[i].record)
 		}
 		for _, h := range w.nodes {
 			for _, wr := range h.waiters {
-				if h.ids[wr.need.Index()] == wr.origin && !w.ambiguous[wr.origin] { // neither forgotten nor fenced
+				if h.originIDs[wr.dot.Index()] == wr.origin && !w.ambiguous[wr.origin] { // neither forgotten nor fenced
 					return fmt.Sprintf("a write of %s at %v", h.name, wr.began)
 				}
 			}
@@ -252,38 +257,38 @@ func (w *World) checkRetries(limit time.Duration) {
 func (w *World) difference() string {
 	// All hosts are compared with the first node.
 	first := w.nodes[0]
-	expected := w.live(first)
+	expected := w.liveRecords(first)
 	vector := first.vectorByID()
-	for _, o := range first.core.Origins() {
+	for _, o := range first.replica.Origins() {
 		if o.Node == rogueName { // nodes may accept different amounts from the rogue, because of quotas
 			delete(vector, o.ID)
 		}
 	}
-	stranded := w.stranded()
+	stranded := w.strandedKeys()
 	maps.DeleteFunc(expected, func(k replication.Key, _ *dottedRecord) bool { return stranded[k] })
 
 	for _, h := range w.hosts {
 		if h.rogue != nil {
 			continue
 		}
-		if h.core.Stats().Behind > 0 && w.rogue == nil {
+		if h.replica.Stats().Behind > 0 && w.rogue == nil {
 			return h.name + " is behind"
 		}
 		if w.rogue != nil { // with a rogue, only the honest writes must be everywhere
 			for _, wr := range w.writes {
-				if (wr.quorum || wr.local && !h.client) && !h.holdsContent(h.store, &wr.record) {
+				if (wr.ackedQuorum || wr.ackedLocal && !h.client) && !h.holdsContent(h.store, &wr.record) {
 					return h.name + " lacks content"
 				}
 			}
 		}
 		if h.client { // a client may hold extra records, which a node sent it before losing its disk
-			if d := w.lacks(h, expected, vector); d != "" {
+			if d := w.clientDifference(h, expected, vector); d != "" {
 				return d
 			}
 			continue
 
 		}
-		live := w.live(h)
+		live := w.liveRecords(h)
 		maps.DeleteFunc(live, func(k replication.Key, _ *dottedRecord) bool { return stranded[k] })
 		if w.rogue != nil {
 			live, expected = nil, nil
@@ -306,42 +311,43 @@ func (w *World) difference() string {
 		// Compare the version vectors for all origins, including those that a replica has not heard of. No other check
 		// covers records that expire soon. But each replica forgets an expired origin in its own time.
 		have := h.vectorByID()
-		for id := range w.content {
+		for id := range w.originRecords {
 			if have[id] != vector[id] && !w.ambiguous[id] && !w.forgotten[id] && w.rogue == nil {
 				return h.name + " has another vector than " + first.name
 			}
 		}
 
-		if len(h.journal.queue) > 0 || h.journal.missed || h.diskFails() {
+		if len(h.journal.queue) > 0 || h.journal.needsBackfill || h.diskFails() {
 			return h.name + " writes to its disk"
 		}
 		// A node that refuses the rogue's records cannot catch up and vote.
-		if !w.large && !h.votes && (w.rogue == nil || h.core.Stats().Refused == 0) {
+		if !w.large && !h.isVoter && (w.rogue == nil || h.replica.Stats().Refused == 0) {
 			return h.name + " does not vote"
 		}
 	}
 	return ""
 }
 
-// stranded returns the keys of records that a node holds above a gap in another node's origin. If the writer has lost
-// them, with its disk or by a crash before the fsync, only anti-entropy or a retry spreads such records. So the result
-// is empty when anti-entropy is on. A crash cannot strand a block or unblock, which its writer has on disk.
-func (w *World) stranded() map[replication.Key]bool {
+// strandedKeys returns the keys of records that a node holds above a gap in another node's origin. If the writer has
+// lost them, with its disk or by a crash before the fsync, only anti-entropy or a retry spreads such records. So the
+// result is empty when anti-entropy is on. A crash cannot strand a block or unblock, which its writer has on disk.
+func (w *World) strandedKeys() map[replication.Key]bool {
 	keys := make(map[replication.Key]bool)
-	if w.compares {
+	if w.antiEntropy {
 		return keys
 	}
 
 	for _, h := range w.nodes {
 		applied := make(map[uint32]uint64)
-		for _, v := range h.core.Vector() {
+		for _, v := range h.replica.Vector() {
 			applied[v.Index] = v.Number
 		}
 		for k, e := range h.store.records {
 			if e.dot.Index() == 0 || e.dot.Number() <= applied[e.dot.Index()] {
 				continue
 			}
-			if name, _ := h.nodeOf(e.dot.Index()); name != h.name && (!stamped(&e.record) || w.result.Wipes > 0) {
+			if name, _ := h.nodeOf(e.dot.Index()); name != h.name &&
+				(!isBlockOrUnblock(&e.record) || w.result.Wipes > 0) {
 				keys[k] = true
 			}
 		}
@@ -349,8 +355,8 @@ func (w *World) stranded() map[replication.Key]bool {
 	return keys
 }
 
-// lacks describes what client h lacks compared with the nodes, or returns "".
-func (w *World) lacks(
+// clientDifference describes what client h lacks compared with the nodes, or returns "".
+func (w *World) clientDifference(
 	h *host, expected map[replication.Key]*dottedRecord, vector map[replication.OriginID]uint64,
 ) string {
 	for _, e := range expected {
@@ -360,15 +366,15 @@ func (w *World) lacks(
 	}
 	have := h.vectorByID()
 	for id, n := range vector {
-		if have[id] < n && len(w.content[id]) > 0 && !w.forgotten[id] {
+		if have[id] < n && len(w.originRecords[id]) > 0 && !w.forgotten[id] {
 			return h.name + " has another vector than the nodes"
 		}
 	}
 	return ""
 }
 
-// live returns the records of h that will not expire within a minute.
-func (w *World) live(h *host) map[replication.Key]*dottedRecord {
+// liveRecords returns the records of h that will not expire within a minute.
+func (w *World) liveRecords(h *host) map[replication.Key]*dottedRecord {
 	live := make(map[replication.Key]*dottedRecord, len(h.store.records))
 	for k, e := range h.store.records {
 		if !expired(&e.record, h.now().Guarded+int64(time.Minute/time.Millisecond)) {
@@ -380,8 +386,8 @@ func (w *World) live(h *host) map[replication.Key]*dottedRecord {
 
 func (h *host) vectorByID() map[replication.OriginID]uint64 {
 	m := make(map[replication.OriginID]uint64)
-	for _, v := range h.core.Vector() {
-		m[h.ids[v.Index]] = v.Number
+	for _, v := range h.replica.Vector() {
+		m[h.originIDs[v.Index]] = v.Number
 	}
 	return m
 }
@@ -389,7 +395,7 @@ func (h *host) vectorByID() map[replication.OriginID]uint64 {
 // checkEnd verifies the converged state: every acknowledged write is present, and nothing that was never written.
 func (w *World) checkEnd() {
 	for _, h := range w.hosts {
-		h.rotten = false // anti-entropy must have repaired the bit rot by now
+		h.hasBitRot = false // anti-entropy must have repaired the bit rot by now
 	}
 
 	// Every node must hold every acknowledged write.
@@ -398,19 +404,19 @@ func (w *World) checkEnd() {
 	all := newStore("")
 	for _, wr := range w.writes {
 		all.merge(&wr.record, 1, 0)
-		if !wr.quorum && !wr.local || expired(&wr.record, now) {
+		if !wr.ackedQuorum && !wr.ackedLocal || expired(&wr.record, now) {
 			continue
 		}
 		for _, h := range w.nodes {
 			if !h.store.covers(&wr.record) {
 				w.failf("a write of %s at %v was acknowledged (a majority: %v), and %s lacks it",
-					wr.by, wr.began, wr.quorum, h.name)
+					wr.node, wr.began, wr.ackedQuorum, h.name)
 			}
 		}
 	}
 
 	// Every stored record must follow from the writes.
-	for _, k := range sortedKeys(w.live(first)) {
+	for _, k := range sortedKeys(w.liveRecords(first)) {
 		if w.rogue != nil {
 			break
 		}
@@ -427,11 +433,11 @@ func (w *World) checkEnd() {
 			h.checkRogue()
 		}
 		h.checkFresh()
-		if n := len(h.core.Origins()); n > len(w.content)+2*len(w.nodes) && w.rogue == nil {
-			w.failf("%s knows %d origins; there were %d", h.name, n, len(w.content))
+		if n := len(h.replica.Origins()); n > len(w.originRecords)+2*len(w.nodes) && w.rogue == nil {
+			w.failf("%s knows %d origins; there were %d", h.name, n, len(w.originRecords))
 		}
-		for _, o := range h.core.Origins() {
-			if n, m := h.vectorByID()[o.ID], w.content[o.ID]; n > 0 && len(m) > 0 {
+		for _, o := range h.replica.Origins() {
+			if n, m := h.vectorByID()[o.ID], w.originRecords[o.ID]; n > 0 && len(m) > 0 {
 				h.checkRange(h.store, "vector", o.ID, 1, n)
 			}
 		}
@@ -439,7 +445,7 @@ func (w *World) checkEnd() {
 			h.verifyDisk()
 		}
 
-		s := h.core.Stats()
+		s := h.replica.Stats()
 		w.result.Scans += s.Scans
 		w.result.Pulls += s.Pulls
 		w.result.Reissued += s.Reissued
@@ -464,9 +470,9 @@ func (h *host) checkRogue() {
 	}
 
 	for _, wr := range w.writes {
-		if wr.quorum && !h.holdsContent(h.store, &wr.record) {
+		if wr.ackedQuorum && !h.holdsContent(h.store, &wr.record) {
 			w.failf("%s lacks a write of %s at %v that a majority acknowledged: %s",
-				h.name, wr.by, wr.began, h.store.describe(&wr.record))
+				h.name, wr.node, wr.began, h.store.describe(&wr.record))
 		}
 	}
 
@@ -478,7 +484,7 @@ func (h *host) checkRogue() {
 }
 
 func (h *host) nodeOf(index uint32) (string, bool) {
-	for _, o := range h.core.Origins() {
+	for _, o := range h.replica.Origins() {
 		if o.Index == index {
 			return o.Node, true
 		}
@@ -511,11 +517,12 @@ func (s *store) describe(r *replication.Record) string {
 func (w *World) Describe() string {
 	var b strings.Builder
 	for _, h := range w.hosts {
-		fmt.Fprintf(&b, "%s up %v stats %+v\n", h.name, h.up, h.core.Stats())
-		for _, v := range h.core.Vector() {
-			fmt.Fprintf(&b, "  %x %d of %d\n", uint64(h.ids[v.Index]), v.Number, len(w.content[h.ids[v.Index]]))
+		fmt.Fprintf(&b, "%s up %v stats %+v\n", h.name, h.up, h.replica.Stats())
+		for _, v := range h.replica.Vector() {
+			fmt.Fprintf(&b, "  %x %d of %d\n",
+				uint64(h.originIDs[v.Index]), v.Number, len(w.originRecords[h.originIDs[v.Index]]))
 		}
-		for _, p := range h.core.Peers() {
+		for _, p := range h.replica.Peers() {
 			fmt.Fprintf(&b, "  peer %s behind %d ahead %d\n", p.Name, p.Behind, p.Ahead)
 		}
 	}

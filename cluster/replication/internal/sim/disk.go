@@ -10,18 +10,18 @@ import (
 
 // disk is a host's fsynced state, which survives a crash.
 type disk struct {
-	records []dottedRecord
-	byKey   map[replication.Key][]replication.Record // the same records, by key
-	origins map[uint32]replication.Origin
-	vector  map[uint32]uint64 // version vector, by origin index
-	last    map[uint32]uint64 // by origin index: the highest number among the records
-	voters  []byte            // persisted state of the voters machine
+	records   []dottedRecord
+	byKey     map[replication.Key][]replication.Record // the same records, by key
+	origins   map[uint32]replication.Origin
+	vector    map[uint32]uint64 // version vector, by origin index
+	maxNumber map[uint32]uint64 // by origin index: the highest number among the records
+	voters    []byte            // persisted state of the voters machine
 }
 
 func newDisk() *disk {
 	return &disk{
 		byKey: make(map[replication.Key][]replication.Record), origins: make(map[uint32]replication.Origin),
-		vector: make(map[uint32]uint64), last: make(map[uint32]uint64),
+		vector: make(map[uint32]uint64), maxNumber: make(map[uint32]uint64),
 	}
 }
 
@@ -30,10 +30,10 @@ func (d *disk) apply(h *host, b *batch) {
 	for _, index := range b.dropped {
 		delete(d.origins, index)
 		delete(d.vector, index)
-		delete(d.last, index)
+		delete(d.maxNumber, index)
 	}
 	for _, o := range b.origins {
-		o.Fenced = o.Fenced && h.w.broken != "fence-forgotten"
+		o.Fenced = o.Fenced && h.w.mutant != "fence-forgotten"
 		d.origins[o.Index] = o
 	}
 
@@ -41,12 +41,12 @@ func (d *disk) apply(h *host, b *batch) {
 		r, dot := &b.records[i], b.dots[i]
 		d.records = append(d.records, dottedRecord{*r, dot})
 		d.byKey[r.Key()] = append(d.byKey[r.Key()], *r)
-		d.last[dot.Index()] = max(d.last[dot.Index()], dot.Number())
-		if stamped(r) {
-			h.w.stored[*r] = true
+		d.maxNumber[dot.Index()] = max(d.maxNumber[dot.Index()], dot.Number())
+		if isBlockOrUnblock(r) {
+			h.w.durableBlocks[*r] = true
 		}
 	}
-	d.raise(h, b.vector)
+	d.storeVector(h, b.vector)
 }
 
 // covers reports whether a restart would recover at least r for as long as r is live. Records that expire before r do
@@ -79,27 +79,29 @@ func (d *disk) describe(r *replication.Record) string {
 	return b.String()
 }
 
-// raise stores version vector entries, and verifies that the disk has the records that they claim.
-func (d *disk) raise(h *host, vector []replication.VectorEntry) {
+// storeVector stores version vector entries, and verifies that the disk has the records that they claim.
+func (d *disk) storeVector(h *host, vector []replication.VectorEntry) {
 	for _, v := range vector {
 		old := d.vector[v.Index]
 		d.vector[v.Index] = v.Number
-		if o, ok := d.origins[v.Index]; ok && !h.w.large && !h.rotten && h.rogue == nil {
+		if o, ok := d.origins[v.Index]; ok && !h.w.large && !h.hasBitRot && h.rogue == nil {
 			h.checkDisk(o.ID, old+1, v.Number)
 		}
 	}
 }
 
-// whole reports whether the named node wrote the origin with release 0.5 or earlier. Those releases fsynced each record
-// before sending it, so the highest number on disk is also the origin's entry in the version vector.
-func whole(o replication.Origin, node string) bool { return o.Node == node && !o.Partial && !o.Fenced }
+// isLegacyOwnOrigin reports whether the named node wrote the origin with release 0.5 or earlier. Those releases fsynced
+// each record before sending it, so the highest number on disk is also the origin's entry in the version vector.
+func isLegacyOwnOrigin(o replication.Origin, node string) bool {
+	return o.Node == node && !o.Partial && !o.Fenced
+}
 
 // downgrade stores the origins of h as release 0.5 did, so that the next start is an upgrade. It leaves out those that
 // 0.5 cannot have written, because h has sent records of them that are not on disk.
 func (d *disk) downgrade(h *host) {
 	for index, o := range d.origins {
-		n := uint64(len(h.w.content[o.ID]))
-		if o.Node == h.name && o.Partial && !o.Fenced && n > 0 && d.vector[index] == n && d.last[index] == n {
+		n := uint64(len(h.w.originRecords[o.ID]))
+		if o.Node == h.name && o.Partial && !o.Fenced && n > 0 && d.vector[index] == n && d.maxNumber[index] == n {
 			o.Partial = false
 			d.origins[index] = o
 			delete(d.vector, index)
@@ -119,12 +121,12 @@ func (d *disk) restore(h *host) ([]replication.Origin, []replication.VectorEntry
 
 	for i := range d.records {
 		e := &d.records[i]
-		h.store.defs[definition(&e.record)] = true
+		h.store.defs[definitionID(&e.record)] = true
 		last[e.dot.Index()] = max(last[e.dot.Index()], e.dot.Number())
 		latest[e.dot.Index()] = max(latest[e.dot.Index()], deadline(&e.record))
 		dot := e.dot
 		o := d.origins[dot.Index()]
-		if o.Fenced || o.Partial && dot.Number() > d.vector[o.Index] && h.w.broken != "loose-dots-kept" {
+		if o.Fenced || o.Partial && dot.Number() > d.vector[o.Index] && h.w.mutant != "loose-dots-kept" {
 			dot = 0
 		}
 		_, _ = h.store.Merge(&e.record, dot, now, false)
@@ -135,12 +137,12 @@ func (d *disk) restore(h *host) ([]replication.Origin, []replication.VectorEntry
 	held := maps.Clone(d.vector)
 	for _, index := range slices.Sorted(maps.Keys(d.origins)) {
 		o := d.origins[index]
-		h.ids[index] = o.ID
-		own := whole(o, h.name)
+		h.originIDs[index] = o.ID
+		own := isLegacyOwnOrigin(o, h.name)
 		if own {
 			held[index] = max(held[index], last[index], o.Sealed)
 		}
-		if o.Fenced && h.w.broken != "fenced-vector-kept" {
+		if o.Fenced && h.w.mutant != "fenced-vector-kept" {
 			held[index] = 0
 		} else if o.Node == h.name { // the run that wrote it has ended
 			o.Sealed = max(o.Sealed, held[index])

@@ -14,13 +14,13 @@ func Run(o Options) Result {
 		if len(w.result.Failures) > 0 || o.Calm {
 			break
 		}
-		w.calm = false
-		end := w.now + w.o.For/2
+		w.faultsOff = false
+		end := w.now + w.opts.For/2
 		w.workload(end)
-		w.nemesis(end)
+		w.injectFaults(end)
 		w.run(end)
 		if w.rogue == nil && w.chance(0.3) { // origins are sealed, or even forgotten, while the faults last
-			w.skip([]time.Duration{2 * time.Minute, 200 * time.Minute}[w.rng.IntN(2)])
+			w.skipTime([]time.Duration{2 * time.Minute, 200 * time.Minute}[w.rng.IntN(2)])
 			w.run(w.now + 100*time.Millisecond)
 		}
 		w.quiesce(20 * time.Second)
@@ -43,10 +43,10 @@ func (w *World) settleVoters() {
 		w.run(w.now + 20*time.Millisecond)
 		all := true
 		for _, h := range w.hosts {
-			all = all && (h.votes || h.client && h.voters.Hash != 0 || h.rogue != nil)
+			all = all && (h.isVoter || h.client && h.voters.Hash != 0 || h.rogue != nil)
 		}
 		if all {
-			w.setup = false
+			w.bootstrapping = false
 			return
 		}
 	}
@@ -55,9 +55,9 @@ func (w *World) settleVoters() {
 
 // workload schedules random writes until end. It uses few keys, so that writes conflict.
 func (w *World) workload(end time.Duration) {
-	w.keys = uint64(w.rng.IntN(60) + 3)
-	every := w.between(500*time.Microsecond, 20*time.Millisecond)
-	w.short = w.chance(0.3)
+	w.keyCount = uint64(w.rng.IntN(60) + 3)
+	every := w.randomDuration(500*time.Microsecond, 20*time.Millisecond)
+	w.shortLived = w.chance(0.3)
 
 	var next func()
 	next = func() {
@@ -72,7 +72,7 @@ func (w *World) workload(end time.Duration) {
 		for range n {
 			w.randomWrite(h)
 		}
-		w.after(w.between(every/2, every*2), next)
+		w.after(w.randomDuration(every/2, every*2), next)
 	}
 	w.after(0, next)
 }
@@ -83,22 +83,22 @@ func (w *World) randomWrite(h *host) {
 	if w.chance(0.2) { // long enough to survive the hours that Run may skip
 		seconds += 4 * 3600
 	}
-	if w.short && w.chance(0.5) {
+	if w.shortLived && w.chance(0.5) {
 		seconds = uint32(epoch/1000) + uint32(w.now/time.Second) + uint32(w.rng.IntN(3))
 	}
 
 	// Values rise with time. Otherwise the stored records would soon make every new write redundant.
-	key, value := w.rng.Uint64N(w.keys), epoch+int64(w.now/(20*time.Millisecond))+int64(w.rng.IntN(50))
+	key, value := w.rng.Uint64N(w.keyCount), epoch+int64(w.now/(20*time.Millisecond))+int64(w.rng.IntN(50))
 	r := makeRecord(key, value, seconds)
-	if h.next {
-		r = nextRecord(r, key)
+	if h.nextVersion {
+		r = nextVersionRecord(r, key)
 	}
 	h.write(r, replication.Lane(w.rng.IntN(2)))
 }
 
-// nemesis injects random faults until end.
-func (w *World) nemesis(end time.Duration) {
-	pause := w.between(10*time.Millisecond, 80*time.Millisecond)
+// injectFaults injects random faults until end.
+func (w *World) injectFaults(end time.Duration) {
+	pause := w.randomDuration(10*time.Millisecond, 80*time.Millisecond)
 	// Each run enables only some kinds of fault.
 	wipes, steps, disks, versions := w.chance(0.4), w.chance(0.3), w.chance(0.4), w.chance(0.4)
 
@@ -108,7 +108,7 @@ func (w *World) nemesis(end time.Duration) {
 			return
 		}
 
-		w.mark(6)
+		w.addToTrace(6)
 		h := w.hosts[w.rng.IntN(len(w.hosts))]
 		switch k := w.rng.IntN(28); {
 		case k < 4: // break a connection
@@ -116,9 +116,11 @@ func (w *World) nemesis(end time.Duration) {
 				l.conn.close(w.chance(0.7))
 			}
 		case k < 7: // a one-way partition
-			w.sever([]*host{h}, w.others(h, true), false, w.between(10*time.Millisecond, 600*time.Millisecond))
+			w.partition([]*host{h}, w.others(h, true), false,
+				w.randomDuration(10*time.Millisecond, 600*time.Millisecond))
 		case k < 9: // isolate one host
-			w.sever([]*host{h}, w.others(h, false), true, w.between(50*time.Millisecond, 800*time.Millisecond))
+			w.partition([]*host{h}, w.others(h, false), true,
+				w.randomDuration(50*time.Millisecond, 800*time.Millisecond))
 		case k < 11: // split the cluster in two
 			var a, b []*host
 			for _, x := range w.hosts {
@@ -128,46 +130,47 @@ func (w *World) nemesis(end time.Duration) {
 					b = append(b, x)
 				}
 			}
-			w.sever(a, b, true, w.between(50*time.Millisecond, 800*time.Millisecond))
+			w.partition(a, b, true, w.randomDuration(50*time.Millisecond, 800*time.Millisecond))
 		case k < 15: // crash, perhaps with the loss of the disk
-			w.crash(h, wipes && w.chance(0.4) && w.rogue == nil, w.between(time.Millisecond, 300*time.Millisecond))
+			w.crash(h, wipes && w.chance(0.4) &&
+				w.rogue == nil, w.randomDuration(time.Millisecond, 300*time.Millisecond))
 			if versions && !h.up {
 				h.disk.downgrade(h)
 			}
 		case k < 17: // freeze the process
 			if h.up {
 				w.result.Pauses++
-				h.paused = w.now + w.between(5*time.Millisecond, 500*time.Millisecond)
+				h.pausedUntil = w.now + w.randomDuration(5*time.Millisecond, 500*time.Millisecond)
 			}
 		case k < 18 && steps && w.rogue == nil:
 			// Not with a rogue: a host with a wrong clock cannot validate record times.
 			w.result.Steps++
-			h.wall = int64(w.between(-time.Hour, time.Hour) / time.Millisecond)
-			h.guarded = int64(w.between(-20*time.Second, 0) / time.Millisecond)
+			h.wallSkew = int64(w.randomDuration(-time.Hour, time.Hour) / time.Millisecond)
+			h.expirySkew = int64(w.randomDuration(-20*time.Second, 0) / time.Millisecond)
 		case k >= 25:
 			w.killWriter(w.nodes[w.rng.IntN(len(w.nodes))])
 		case k == 24: // hang the disk
 			if disks && !h.client {
 				w.result.Hangs++
-				h.hangs = w.now + w.between(5*time.Millisecond, 600*time.Millisecond)
+				h.diskHangsUntil = w.now + w.randomDuration(5*time.Millisecond, 600*time.Millisecond)
 			}
 		case k >= 22:
 			if disks && !h.client { // the disk is full or failing, while memory keeps working
-				h.refuses = w.now + w.between(5*time.Millisecond, 600*time.Millisecond)
+				h.diskFailsUntil = w.now + w.randomDuration(5*time.Millisecond, 600*time.Millisecond)
 			}
 		case k >= 20:
 			if versions && h.up {
-				w.roll(h, w.between(time.Millisecond, 100*time.Millisecond))
+				w.switchVersion(h, w.randomDuration(time.Millisecond, 100*time.Millisecond))
 			}
 		case h.client:
-			h.links[0].move()
+			h.links[0].switchNode()
 		case h.up && k == 19: // fill the store
 			s := h.store
 			s.full = true
-			w.after(w.between(5*time.Millisecond, 400*time.Millisecond), func() { s.full = false })
+			w.after(w.randomDuration(5*time.Millisecond, 400*time.Millisecond), func() { s.full = false })
 		}
 
-		w.after(w.between(pause/2, pause*2), next)
+		w.after(w.randomDuration(pause/2, pause*2), next)
 	}
 	w.after(0, next)
 }
@@ -175,44 +178,44 @@ func (w *World) nemesis(end time.Duration) {
 // killWriter makes h write while its disk hangs, and kills it before the fsync ends. The other nodes may die with it.
 // After its restart, it may be killed again: in the same way, while it fetches what it has lost, or during a scan.
 func (w *World) killWriter(h *host) {
-	if !h.up || w.calm {
+	if !h.up || w.faultsOff {
 		return
 	}
-	hang := w.between(200*time.Microsecond, 10*time.Millisecond)
-	h.hangs = w.now + hang + time.Millisecond
+	hang := w.randomDuration(200*time.Microsecond, 10*time.Millisecond)
+	h.diskHangsUntil = w.now + hang + time.Millisecond
 	for range 1 + w.rng.IntN(30) {
-		h.later(w.between(0, hang), func() { w.randomWrite(h) })
+		h.later(w.randomDuration(0, hang), func() { w.randomWrite(h) })
 	}
 
 	kill := func() {
-		if w.calm {
+		if w.faultsOff {
 			return
 		}
 		if w.chance(0.15) { // a power failure
 			for _, x := range w.nodes {
 				if x != h {
-					w.crash(x, false, w.between(time.Millisecond, 50*time.Millisecond))
+					w.crash(x, false, w.randomDuration(time.Millisecond, 50*time.Millisecond))
 				}
 			}
 		}
-		down := w.between(time.Millisecond, 50*time.Millisecond)
+		down := w.randomDuration(time.Millisecond, 50*time.Millisecond)
 		w.crash(h, false, down)
 		w.after(down, func() {
 			switch w.rng.IntN(4) {
 			case 0:
-				w.after(w.between(0, 20*time.Millisecond), func() { w.killWriter(h) })
+				w.after(w.randomDuration(0, 20*time.Millisecond), func() { w.killWriter(h) })
 			case 1:
-				w.killWhen(h, &w.result.InPull, h.fetchesOwn)
+				w.killWhen(h, &w.result.InPull, h.isRefetchingOwnRecords)
 			case 2:
-				w.killWhen(h, &w.result.InScan, func() bool { s := h.core.Stats(); return s.Scanned+s.ScanSent > 0 })
+				w.killWhen(h, &w.result.InScan, func() bool { s := h.replica.Stats(); return s.Scanned+s.ScanSent > 0 })
 			}
 		})
 	}
 
 	if w.chance(0.3) { // crash while serving a scan, which can leave the peer with records above a gap
-		before := h.core.Stats().ScanSent
-		h.hangs = w.now + 100*time.Millisecond
-		w.killWhen(h, &w.result.InScan, func() bool { return h.core.Stats().ScanSent > before })
+		before := h.replica.Stats().ScanSent
+		h.diskHangsUntil = w.now + 100*time.Millisecond
+		w.killWhen(h, &w.result.InScan, func() bool { return h.replica.Stats().ScanSent > before })
 		hang = 99 * time.Millisecond
 	}
 	h.later(hang, kill)
@@ -220,26 +223,26 @@ func (w *World) killWriter(h *host) {
 
 // killWhen crashes h shortly after the first step at which due returns true, and then increments *count.
 func (w *World) killWhen(h *host, count *int, due func() bool) {
-	h.doom = func() bool {
-		if w.calm || !due() {
-			return w.calm
+	h.crashHook = func() bool {
+		if w.faultsOff || !due() {
+			return w.faultsOff
 		}
-		h.later(w.between(0, 2*time.Millisecond), func() {
-			if !w.calm {
+		h.later(w.randomDuration(0, 2*time.Millisecond), func() {
+			if !w.faultsOff {
 				*count++
-				w.crash(h, false, w.between(time.Millisecond, 50*time.Millisecond))
+				w.crash(h, false, w.randomDuration(time.Millisecond, 50*time.Millisecond))
 			}
 		})
 		return true
 	}
 }
 
-// fetchesOwn reports whether records that h wrote in an earlier run are on their way to its disk.
-func (h *host) fetchesOwn() bool {
+// isRefetchingOwnRecords reports whether records that h wrote in an earlier run are on their way to its disk.
+func (h *host) isRefetchingOwnRecords() bool {
 	for _, b := range h.journal.queue {
 		for _, d := range b.dots {
 			name, _ := h.nodeOf(d.Index())
-			if name == h.name && d.Index() != h.own[0].Index() && d.Index() != h.own[1].Index() {
+			if name == h.name && d.Index() != h.lastDots[0].Index() && d.Index() != h.lastDots[1].Index() {
 				return true
 			}
 		}
@@ -258,8 +261,8 @@ func (w *World) others(h *host, some bool) []*host {
 	return list
 }
 
-// sever drops traffic from the hosts in a to those in b for the duration d, and also the reverse if both is set.
-func (w *World) sever(a, b []*host, both bool, d time.Duration) {
+// partition drops traffic from the hosts in a to those in b for the duration d, and also the reverse if both is set.
+func (w *World) partition(a, b []*host, both bool, d time.Duration) {
 	w.result.Cuts++
 	set := func(cut bool) {
 		for _, x := range a {
@@ -271,7 +274,7 @@ func (w *World) sever(a, b []*host, both bool, d time.Duration) {
 			}
 		}
 		if !cut {
-			w.release()
+			w.resumeDelivery()
 		}
 	}
 
@@ -285,7 +288,7 @@ func (w *World) crash(h *host, wipe bool, d time.Duration) {
 		return
 	}
 	h.stop()
-	if wipe && !h.client && w.mayLose(h) {
+	if wipe && !h.client && w.canWipe(h) {
 		h.wipe()
 	}
 	w.after(d, func() {
@@ -295,19 +298,19 @@ func (w *World) crash(h *host, wipe bool, d time.Duration) {
 	})
 }
 
-// roll restarts a host with the other protocol version, as in a rolling upgrade or rollback.
-func (w *World) roll(h *host, d time.Duration) {
-	h.next = !h.next
+// switchVersion restarts a host with the other protocol version, as in a rolling upgrade or rollback.
+func (w *World) switchVersion(h *host, d time.Duration) {
+	h.nextVersion = !h.nextVersion
 	w.result.Rolls++
 	w.crash(h, false, d)
 }
 
-// mayLose reports whether the disk of h may be wiped while a majority stays intact. A wiped node counts as lost until
+// canWipe reports whether the disk of h may be wiped while a majority stays intact. A wiped node counts as lost until
 // it votes again.
-func (w *World) mayLose(h *host) bool {
+func (w *World) canWipe(h *host) bool {
 	n := 1
 	for _, x := range w.nodes {
-		if x != h && (x.lost || !x.up || !x.votes) {
+		if x != h && (x.wiped || !x.up || !x.isVoter) {
 			n++
 		}
 	}

@@ -23,11 +23,11 @@ func (h *host) gossip(d *replication.Datagram) {
 	for _, to := range w.nodes {
 		if w.chance(0.1) {
 			w.result.Forged++
-			to.deliver(0, h.forge(signed), true)
+			to.deliverDatagram(0, h.forge(signed), true)
 		}
 		for _, latest := range []time.Duration{time.Millisecond, 20 * time.Millisecond, time.Second} {
 			if w.chance(0.5) {
-				to.deliver(w.between(0, latest), signed, false)
+				to.deliverDatagram(w.randomDuration(0, latest), signed, false)
 			}
 		}
 	}
@@ -44,22 +44,22 @@ func (h *host) forge(signed []byte) []byte {
 	return b
 }
 
-// deliver passes a datagram to the replica whether or not its signature is valid.
-func (h *host) deliver(after time.Duration, b []byte, forged bool) {
+// deliverDatagram passes a datagram to the replica whether or not its signature is valid.
+func (h *host) deliverDatagram(after time.Duration, b []byte, forged bool) {
 	w := h.w
 	w.after(after, func() {
 		d, err := replication.ParseDatagram(b)
 		if err != nil && !forged {
 			w.failf("%s cannot parse a datagram: %v", h.name, err)
 		}
-		if err != nil || !h.up || w.now < h.paused {
+		if err != nil || !h.up || w.now < h.pausedUntil {
 			return
 		}
 
-		d.Verify(h.core.Signer(d))
-		before := h.core.Stats().Gossiped
+		d.Verify(h.replica.Signer(d))
+		before := h.replica.Stats().Gossiped
 		h.step(replication.Gossiped{Datagram: d})
-		merged := h.core.Stats().Gossiped - before
+		merged := h.replica.Stats().Gossiped - before
 		w.result.Gossiped += merged
 		if forged && merged > 0 {
 			w.failf("%s has merged a forged datagram", h.name)

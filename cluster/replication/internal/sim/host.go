@@ -18,58 +18,58 @@ const epoch = int64(1_800_000_000_000)
 
 // host is a simulated machine. It drives one replica, as package node does in production.
 type host struct {
-	w      *World
-	name   string
-	id     uint64
-	client bool
-	inc    replication.Incarnation
-	rng    *rand.Rand
-	links  []*link
-	rogue  *rogue // nil for an honest host
+	w             *World
+	name          string
+	id            uint64
+	client        bool
+	incarnationID replication.Incarnation
+	rng           *rand.Rand
+	links         []*link
+	rogue         *rogue // nil for an honest host
 
-	up       bool
-	run      int           // counts starts; callbacks from an earlier run are dropped
-	base     time.Duration // virtual time at which the host's monotonic clock was zero
-	wall     int64         // error of the wall clock, in milliseconds
-	guarded  int64         // error of the clock that decides expiry, in milliseconds
-	paused   time.Duration // the host is frozen until this time
-	core     *replication.Replica
-	key      ed25519.PrivateKey // signs the datagrams of this run
-	store    *store
-	disk     *disk
-	sessions map[replication.PeerID]*session
+	up          bool
+	run         int           // counts starts; callbacks from an earlier run are dropped
+	monoBase    time.Duration // virtual time at which the host's monotonic clock was zero
+	wallSkew    int64         // error of the wall clock, in milliseconds
+	expirySkew  int64         // error of the clock that decides expiry, in milliseconds
+	pausedUntil time.Duration // the host is frozen until this time
+	replica     *replication.Replica
+	key         ed25519.PrivateKey // signs the datagrams of this run
+	store       *store
+	disk        *disk
+	sessions    map[replication.PeerID]*session
 
-	machine *voters.Machine
-	voters  replication.Voters
-	losses  uint32
-	votes   bool
-	caught  []replication.CaughtUp // events that the voters machine has yet to get
-	lost    bool                   // wiped, and not yet a voter again
-	before  *disk                  // the disk that was last wiped
-	wipedAt time.Duration
-	rotten  bool                    // the disk has silently lost a record
-	slow    time.Duration           // extra latency of each fsync
-	refuses time.Duration           // disk writes fail until this time
-	hangs   time.Duration           // no commit ends before this time
-	fails   bool                    // the next commit reports failure but reaches the disk
-	next    bool                    // the host runs the made-up later protocol version
-	same    [2]replication.OriginID // origin ids to reuse by lane, which makes the host a clone
+	votersMachine  *voters.Machine
+	voters         replication.Voters
+	losses         uint32
+	isVoter        bool
+	caughtUpEvents []replication.CaughtUp // events that the voters machine has yet to get
+	wiped          bool                   // wiped, and not yet a voter again
+	wipedDisk      *disk                  // the disk that was last wiped
+	wipedAt        time.Duration
+	hasBitRot      bool                    // the disk has silently lost a record
+	fsyncDelay     time.Duration           // extra latency of each fsync
+	diskFailsUntil time.Duration           // disk writes fail until this time
+	diskHangsUntil time.Duration           // no commit ends before this time
+	failNextCommit bool                    // the next commit reports failure but reaches the disk
+	nextVersion    bool                    // the host runs the made-up later protocol version
+	clonedOrigins  [2]replication.OriginID // origin ids to reuse by lane, which makes the host a clone
 
-	own     [2]replication.Dot              // by lane: dot of this run's last write; 0: none
-	ids     map[uint32]replication.OriginID // origin ids by index
-	origins map[uint32]replication.Origin   // changed origins that are not on disk yet
-	dropped map[uint32]bool                 // indices of forgotten origins that are still on disk
+	lastDots       [2]replication.Dot              // by lane: dot of this run's last write; 0: none
+	originIDs      map[uint32]replication.OriginID // origin ids by index
+	dirtyOrigins   map[uint32]replication.Origin   // changed origins that are not on disk yet
+	droppedOrigins map[uint32]bool                 // indices of forgotten origins that are still on disk
 
-	journal journal
-	waiters []*write    // writes that wait for the voters
-	doom    func() bool // called after each step until it returns true: see killWhen
-	tickAt  time.Duration
+	journal   journal
+	waiters   []*write    // writes that wait for the voters
+	crashHook func() bool // called after each step until it returns true: see killWhen
+	tickAt    time.Duration
 
-	verified map[replication.OriginID]uint64 // by origin: the number up to which checkVector has checked
-	fresh    int                             // how many of World.acked checkFresh has checked
+	verified     map[replication.OriginID]uint64 // by origin: the number up to which checkVector has checked
+	ackedChecked int                             // how many of World.acked checkFresh has checked
 }
 
-func (h *host) incarnation() (inc replication.Incarnation) {
+func (h *host) newIncarnation() (inc replication.Incarnation) {
 	for i := range inc {
 		inc[i] = byte(h.rng.Uint32())
 	}
@@ -78,76 +78,78 @@ func (h *host) incarnation() (inc replication.Incarnation) {
 
 func (h *host) now() replication.Now {
 	ms := epoch + int64(h.w.now/time.Millisecond)
-	return replication.Now{Mono: h.w.now - h.base, Wall: ms + h.wall, Guarded: ms + h.guarded}
+	return replication.Now{Mono: h.w.now - h.monoBase, Wall: ms + h.wallSkew, Guarded: ms + h.expirySkew}
 }
 
 // start boots the host from its disk.
 func (h *host) start() {
 	w := h.w
 	h.up, h.run = true, h.run+1
-	h.base = w.now - w.between(time.Second, time.Hour)
+	h.monoBase = w.now - w.randomDuration(time.Second, time.Hour)
 
 	// Nothing in memory survives a restart.
-	h.store = newStore(w.broken)
-	h.store.arrived = w.arrived
-	h.store.trusted = func() bool { return !h.client && h.wall == 0 }
+	h.store = newStore(w.mutant)
+	h.store.onNewKey = w.onNewKey
+	h.store.clockTrusted = func() bool { return !h.client && h.wallSkew == 0 }
 	h.sessions = make(map[replication.PeerID]*session)
-	h.ids, h.origins, h.dropped = make(map[uint32]replication.OriginID), make(map[uint32]replication.Origin),
+	h.originIDs, h.dirtyOrigins, h.droppedOrigins = make(map[uint32]replication.OriginID),
+		make(map[uint32]replication.Origin),
 		make(map[uint32]bool)
-	h.own, h.journal, h.waiters, h.caught, h.doom = [2]replication.Dot{}, journal{}, nil, nil, nil
-	h.verified, h.fresh, h.tickAt, h.paused = make(map[replication.OriginID]uint64), 0, 0, 0
-	h.voters, h.votes, h.losses = replication.Voters{}, false, 0
+	h.lastDots, h.journal, h.waiters, h.caughtUpEvents, h.crashHook = [2]replication.Dot{}, journal{}, nil, nil, nil
+	h.verified, h.ackedChecked, h.tickAt, h.pausedUntil = make(map[replication.OriginID]uint64), 0, 0, 0
+	h.voters, h.isVoter, h.losses = replication.Voters{}, false, 0
 
 	cfg := replication.Config{
-		Name: h.name, Incarnation: h.inc, Boot: h.rng.Uint64(), KeyID: 7, Client: h.client,
-		Digest: digest, Deadline: deadline, DefinitionID: definition, Random: h.rng.Uint64,
+		Name: h.name, Incarnation: h.incarnationID, Boot: h.rng.Uint64(), KeyID: 7, Client: h.client,
+		Digest: digest, Deadline: deadline, DefinitionID: definitionID, Random: h.rng.Uint64,
 		ProbeEvery: 20 * time.Millisecond, AuditEvery: -1,
 	}
-	if w.o.Gossip && !h.client {
+	if w.opts.Gossip && !h.client {
 		h.key = h.newKey()
 		cfg.Signer = h.key.Public().(ed25519.PublicKey)
 	}
 	if w.rogue != nil {
 		cfg.NodeRecords = rogueRecords
 	}
-	if w.o.Config != nil {
-		w.o.Config(&cfg)
+	if w.opts.Config != nil {
+		w.opts.Config(&cfg)
 	}
-	w.compares = cfg.AuditEvery > 0
-	switch w.broken {
+	w.antiEntropy = cfg.AuditEvery > 0
+	switch w.mutant {
 	case "":
 	case "no-compare":
 		cfg.AuditEvery = -1
 	default:
-		cfg.Mutant = func(name string) bool { return name == string(w.broken) }
+		cfg.Mutant = func(name string) bool { return name == string(w.mutant) }
 	}
 
 	origins, vector, latest := h.disk.restore(h)
 	if h.client {
-		h.store.merging = h.checkWrittenAhead
+		h.store.onMerge = h.checkWrittenAhead
 	}
 	core, err := replication.New(cfg, h.store, origins, vector)
 	if err != nil {
 		w.failf("%s does not start: %v", h.name, err)
 		return
 	}
-	h.core = core
+	h.replica = core
 	for _, index := range slices.Sorted(maps.Keys(latest)) {
 		core.Seen(index, latest[index])
 	}
-	w.mark(2, h.id, uint64(h.run))
+	w.addToTrace(2, h.id, uint64(h.run))
 
 	if h.rogue != nil {
 		h.misbehave(h.run)
 	} else if !h.client && !w.large {
-		machine, err := voters.New(voters.Voter{Name: h.name, Incarnation: voters.Incarnation(h.inc)}, h.disk.voters,
+		machine, err := voters.New(voters.Voter{Name: h.name, Incarnation: voters.Incarnation(h.incarnationID)},
+			h.disk.voters,
 			h.rng.Uint64())
 		if err != nil {
 			w.failf("%s: voters: %v", h.name, err)
 			return
 		}
-		h.machine = machine
-		h.adopt()
+		h.votersMachine = machine
+		h.applyVoters()
 		h.votersTick(h.run)
 	}
 
@@ -156,7 +158,7 @@ func (h *host) start() {
 		h.housekeep()
 	}
 	for _, l := range h.links {
-		l.dial(w.between(0, 5*time.Millisecond))
+		l.dial(w.randomDuration(0, 5*time.Millisecond))
 	}
 }
 
@@ -167,19 +169,19 @@ func (h *host) stop() {
 	}
 	w := h.w
 	w.result.Crashes++
-	w.mark(3, h.id)
+	w.addToTrace(3, h.id)
 	h.up = false
-	if slices.ContainsFunc(h.core.Own(), func(d replication.Dot) bool { return !h.core.Durable(d) }) {
+	if slices.ContainsFunc(h.replica.Own(), func(d replication.Dot) bool { return !h.replica.Durable(d) }) {
 		w.result.Unsynced++
 	}
 
 	for _, b := range h.journal.queue {
-		if !b.taken || w.now < max(h.refuses, h.hangs) || w.chance(0.5) {
+		if !b.inCommit || w.now < max(h.diskFailsUntil, h.diskHangsUntil) || w.chance(0.5) {
 			break
 		}
 		h.disk.apply(h, b)
 	}
-	h.hangs = 0
+	h.diskHangsUntil = 0
 
 	for _, l := range slices.Clone(w.links) {
 		if l.conn != nil && (l.ends[0] == h || l.ends[1] == h) {
@@ -192,16 +194,16 @@ func (h *host) stop() {
 // wipe replaces the host's disk with an empty one.
 func (h *host) wipe() {
 	h.w.result.Wipes++
-	h.before, h.wipedAt = h.disk, h.w.now
+	h.wipedDisk, h.wipedAt = h.disk, h.w.now
 	h.disk = newDisk()
-	h.lost = true
-	if h.w.broken != "incarnation-kept" {
-		h.inc = h.incarnation()
+	h.wiped = true
+	if h.w.mutant != "incarnation-kept" {
+		h.incarnationID = h.newIncarnation()
 	}
 
 	for _, wr := range h.w.writes {
-		if wr.by == h.name && wr.local {
-			wr.local = false // its only promised copy is gone
+		if wr.node == h.name && wr.ackedLocal {
+			wr.ackedLocal = false // its only promised copy is gone
 		}
 	}
 }
@@ -213,8 +215,8 @@ func (h *host) later(d time.Duration, do func()) {
 	try = func() {
 		switch {
 		case !h.up || h.run != run:
-		case h.w.now < h.paused:
-			h.w.at(h.paused, try)
+		case h.w.now < h.pausedUntil:
+			h.w.scheduleAt(h.pausedUntil, try)
 		default:
 			do()
 		}
@@ -225,13 +227,13 @@ func (h *host) later(d time.Duration, do func()) {
 func (h *host) open(s *session) {
 	s.open = true
 	h.sessions[s.id] = s
-	h.step(replication.Connected{Peer: s.id, Name: s.other.name, Client: s.other.client})
+	h.step(replication.Connected{Peer: s.id, Name: s.remote.name, Client: s.remote.client})
 }
 
 // step passes an event to the replica, carries out its outputs, and checks the invariants.
 func (h *host) step(e replication.Event) {
 	w := h.w
-	out := h.core.Step(h.now(), e)
+	out := h.replica.Step(h.now(), e)
 	for _, id := range out.Wake {
 		if s := h.sessions[id]; s != nil && !s.filling {
 			s.filling = true
@@ -243,16 +245,16 @@ func (h *host) step(e replication.Event) {
 	}
 
 	for _, o := range out.Origins {
-		h.origins[o.Index] = o
-		h.ids[o.Index] = o.ID
+		h.dirtyOrigins[o.Index] = o
+		h.originIDs[o.Index] = o.ID
 	}
 	for _, index := range out.Dropped {
-		h.dropped[index] = true
-		delete(h.origins, index)
-		w.forgotten[h.ids[index]] = w.now > replication.ForgetAfter
-		delete(h.journal.deferred, index)
-		delete(h.verified, h.ids[index])
-		delete(h.ids, index)
+		h.droppedOrigins[index] = true
+		delete(h.dirtyOrigins, index)
+		w.forgotten[h.originIDs[index]] = w.now > replication.ForgetAfter
+		delete(h.journal.deferredVector, index)
+		delete(h.verified, h.originIDs[index])
+		delete(h.originIDs, index)
 	}
 
 	if len(out.Reissue) > 0 {
@@ -260,12 +262,12 @@ func (h *host) step(e replication.Event) {
 		h.later(time.Microsecond, func() { h.reissue(records) })
 	}
 	for _, c := range out.Control {
-		if h.machine != nil {
+		if h.votersMachine != nil {
 			name, message := c.Name, slices.Clone(c.Message)
 			h.later(time.Microsecond, func() { h.stepVoters(voters.Received{From: name, Data: message}) })
 		}
 	}
-	h.caught = append(h.caught, out.CaughtUp...)
+	h.caughtUpEvents = append(h.caughtUpEvents, out.CaughtUp...)
 
 	for i := range out.Journal {
 		h.persist(&out.Journal[i])
@@ -274,22 +276,22 @@ func (h *host) step(e replication.Event) {
 		h.flush()
 	}
 
-	if out.Fence && w.broken != "ignore-fence" {
-		h.own = [2]replication.Dot{}
+	if out.Fence && w.mutant != "ignore-fence" {
+		h.lastDots = [2]replication.Dot{}
 	}
-	if out.Fence && !h.w.cloned() {
+	if out.Fence && !h.w.expectsFencing() {
 		w.failf("%s is told that it has a clone", h.name)
 	}
 	if h.client {
-		h.voters = h.core.Voters()
+		h.voters = h.replica.Voters()
 	}
 
 	acks, views, closing := out.Acks, out.Views, slices.Clone(out.Close) // copied, because a nested step reuses out
 	if acks || views {
-		h.settle()
+		h.ackWaiters()
 	}
 
-	if !w.large && !h.rotten && h.rogue == nil {
+	if !w.large && !h.hasBitRot && h.rogue == nil {
 		h.checkVector()
 		if acks {
 			h.checkDurable()
@@ -301,22 +303,22 @@ func (h *host) step(e replication.Event) {
 
 	for _, c := range closing {
 		if s := h.sessions[c.Peer]; s != nil {
-			if !errors.Is(c.Err, replication.ErrClone) && h.rogue == nil && s.other.rogue == nil {
-				w.failf("%s ends the session with %s: %v", h.name, s.other.name, c.Err)
+			if !errors.Is(c.Err, replication.ErrClone) && h.rogue == nil && s.remote.rogue == nil {
+				w.failf("%s ends the session with %s: %v", h.name, s.remote.name, c.Err)
 			}
 			s.conn.close(true)
 		}
 	}
 
-	if h.doom != nil && h.doom() {
-		h.doom = nil
+	if h.crashHook != nil && h.crashHook() {
+		h.crashHook = nil
 	}
-	h.schedule()
+	h.scheduleTick()
 }
 
-// schedule arranges a Tick at the replica's next deadline.
-func (h *host) schedule() {
-	next := h.core.Deadline() + h.base
+// scheduleTick arranges a Tick at the replica's next deadline.
+func (h *host) scheduleTick() {
+	next := h.replica.Deadline() + h.monoBase
 	next = max(next, h.w.now+50*time.Microsecond)
 	if h.tickAt > h.w.now && h.tickAt <= next {
 		return
@@ -335,14 +337,14 @@ func (h *host) fill(s *session) {
 	if !s.open {
 		return
 	}
-	b := h.core.Fill(h.now(), s.id, nil)
+	b := h.replica.Fill(h.now(), s.id, nil)
 	if len(b) == 0 {
 		s.filling = false
-		h.schedule()
+		h.scheduleTick()
 		return
 	}
 
-	if h.next {
+	if h.nextVersion {
 		b = next.Message(b)
 	}
 	if len(b) > replication.MaxMessage {
@@ -354,15 +356,15 @@ func (h *host) fill(s *session) {
 
 // votersTick periodically tells the voters machine the time, the reachable nodes, and with whom h has caught up.
 func (h *host) votersTick(run int) {
-	if h.run != run || h.machine == nil {
+	if h.run != run || h.votersMachine == nil {
 		return
 	}
 
-	list := h.caught
-	h.caught = nil
+	list := h.caughtUpEvents
+	h.caughtUpEvents = nil
 	for _, c := range list {
 		h.stepVoters(voters.CaughtUp{
-			Name: h.name, Incarnation: voters.Incarnation(h.inc), Hash: c.Hash,
+			Name: h.name, Incarnation: voters.Incarnation(h.incarnationID), Hash: c.Hash,
 			With: []voters.Voter{{Name: c.Name, Incarnation: voters.Incarnation(c.Incarnation)}},
 		})
 	}
@@ -372,45 +374,45 @@ func (h *host) votersTick(run int) {
 		if p != h && (!p.up || h.w.isCut(p, h)) {
 			continue
 		}
-		v := voters.Voter{Name: p.name, Incarnation: voters.Incarnation(p.inc)}
+		v := voters.Voter{Name: p.name, Incarnation: voters.Incarnation(p.incarnationID)}
 		seen = append(seen, v)
 		if p != h {
 			h.stepVoters(voters.PeerSeen{Name: v.Name, Incarnation: v.Incarnation})
 		}
 	}
 
-	if h.w.setup && h.machine.Config().IsZero() && len(seen) == len(h.w.nodes) {
+	if h.w.bootstrapping && h.votersMachine.Config().IsZero() && len(seen) == len(h.w.nodes) {
 		h.stepVoters(voters.Bootstrap{Expect: len(seen), Seen: seen})
 	}
-	h.stepVoters(voters.Tick{Now: (h.w.now - h.base).Milliseconds()})
-	h.later(h.w.between(20*time.Millisecond, 30*time.Millisecond), func() { h.votersTick(run) })
+	h.stepVoters(voters.Tick{Now: (h.w.now - h.monoBase).Milliseconds()})
+	h.later(h.w.randomDuration(20*time.Millisecond, 30*time.Millisecond), func() { h.votersTick(run) })
 }
 
 // stepVoters passes an event to the voters machine, and carries out its outputs.
 func (h *host) stepVoters(e voters.Event) {
-	for _, out := range h.machine.Step(e) {
+	for _, out := range h.votersMachine.Step(e) {
 		switch out := out.(type) {
 		case voters.Persist:
 			h.disk.voters = slices.Clone(out.State)
 		case voters.Send:
 			for _, id := range slices.Sorted(maps.Keys(h.sessions)) {
-				if s := h.sessions[id]; s.other.name == out.To {
+				if s := h.sessions[id]; s.remote.name == out.To {
 					h.step(replication.SendControl{Peer: id, Message: out.Data})
 				}
 			}
 		}
 	}
-	h.adopt()
+	h.applyVoters()
 }
 
-// adopt passes the current configuration of the voters machine to the replica, if it has changed.
-func (h *host) adopt() {
-	st := h.machine.Status()
+// applyVoters passes the current configuration of the voters machine to the replica, if it has changed.
+func (h *host) applyVoters() {
+	st := h.votersMachine.Status()
 	votes := st.Votes
-	if h.w.broken == "silent-votes" && !st.Config.IsZero() {
+	if h.w.mutant == "silent-votes" && !st.Config.IsZero() {
 		votes = true
 	}
-	if st.Config.IsZero() || h.voters.Hash == st.Hash && h.votes == votes {
+	if st.Config.IsZero() || h.voters.Hash == st.Hash && h.isVoter == votes {
 		return
 	}
 
@@ -418,10 +420,10 @@ func (h *host) adopt() {
 	for _, voter := range st.Config.Voters {
 		v.Names = append(v.Names, voter.Name)
 	}
-	h.voters, h.votes, h.losses = v, votes, st.Config.Losses
+	h.voters, h.isVoter, h.losses = v, votes, st.Config.Losses
 	if votes {
-		h.lost = false
+		h.wiped = false
 	}
-	h.w.mark(5, h.id, v.Number, v.Hash)
+	h.w.addToTrace(5, h.id, v.Number, v.Hash)
 	h.step(replication.SetVoters{Voters: v, Self: votes})
 }

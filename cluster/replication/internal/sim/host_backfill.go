@@ -23,17 +23,17 @@ const backfillRecords = 7
 // startBackfill starts a backfill if the disk lacks records and accepts writes again.
 func (h *host) startBackfill() {
 	j := &h.journal
-	if !j.missed || j.backfill != nil || h.diskFails() {
+	if !j.needsBackfill || j.backfill != nil || h.diskFails() {
 		return
 	}
-	j.backfill, j.deferred = &backfill{token: j.lastSent, vector: h.core.Vector()}, make(map[uint32]uint64)
+	j.backfill, j.deferredVector = &backfill{token: j.lastToken, vector: h.replica.Vector()}, make(map[uint32]uint64)
 	h.backfillChunk(j.backfill)
 }
 
 // backfillChunk journals the next batch of the records that the durable version vector does not cover.
 func (h *host) backfillChunk(m *backfill) {
 	b := &batch{backfill: m}
-	durable := h.core.DurableVector()
+	durable := h.replica.DurableVector()
 	next, more := h.store.Scan(m.from, 1000, h.now(), func(d replication.Dot) bool {
 		return d.Index() == 0 || int(d.Index()) >= len(durable) || d.Number() > durable[d.Index()]
 	}, func(r *replication.Record, d replication.Dot) bool {
@@ -58,11 +58,11 @@ func (h *host) continueBackfill(m *backfill) {
 	}
 
 	j := &h.journal
-	b := &batch{token: j.lastSent}
-	for _, index := range slices.Sorted(maps.Keys(j.deferred)) {
-		b.vector = append(b.vector, replication.VectorEntry{Index: index, Number: j.deferred[index]})
+	b := &batch{token: j.lastToken}
+	for _, index := range slices.Sorted(maps.Keys(j.deferredVector)) {
+		b.vector = append(b.vector, replication.VectorEntry{Index: index, Number: j.deferredVector[index]})
 	}
-	j.missed, j.backfill, j.deferred = false, nil, nil
+	j.needsBackfill, j.backfill, j.deferredVector = false, nil, nil
 	h.enqueue(b)
 	h.flush()
 	h.journaled(m.token)

@@ -13,32 +13,32 @@ import (
 type journal struct {
 	queue   []*batch
 	syncing bool
-	due     bool // queue has a batch that needs an fsync now
+	syncDue bool // queue has a batch that needs an fsync now
 	failure bool // the last commit has failed, and no probe has succeeded since
 	overdue bool // the commit in progress is known to hang
 
-	missed   bool              // the disk has refused a batch, so it lacks records that are in memory
-	backfill *backfill         // set while the missing records are written
-	deferred map[uint32]uint64 // version vector entries to store when the backfill is complete
+	needsBackfill  bool              // the disk has refused a batch, so it lacks records that are in memory
+	backfill       *backfill         // set while the missing records are written
+	deferredVector map[uint32]uint64 // version vector entries to store when the backfill is complete
 
-	lastSent    uint64   // token of the latest journal write
+	lastToken   uint64   // token of the latest journal write
 	lastDurable uint64   // the token up to which all writes are durable
 	waiters     []*write // writes that wait for the disk, in the order of their tokens
 }
 
 // batch is one write to the journal.
 type batch struct {
-	records  []replication.Record
-	dots     []replication.Dot
-	token    uint64
-	vector   []replication.VectorEntry
-	backfill *backfill     // set if the batch rewrites records that the disk had refused
-	then     func(ok bool) // called with the result; may be nil
-	meta     bool          // the batch only stores changes to origins
+	records     []replication.Record
+	dots        []replication.Dot
+	token       uint64
+	vector      []replication.VectorEntry
+	backfill    *backfill     // set if the batch rewrites records that the disk had refused
+	onDone      func(ok bool) // called with the result; may be nil
+	originsOnly bool          // the batch only stores changes to origins
 
-	taken   bool // the batch is part of the fsync in progress
-	origins []replication.Origin
-	dropped []uint32
+	inCommit bool // the batch is part of the fsync in progress
+	origins  []replication.Origin
+	dropped  []uint32
 }
 
 // overdueAfter is how long a commit hangs before the journal reports it.
@@ -50,25 +50,25 @@ func (h *host) diskFails() bool { return h.journal.failure || h.journal.overdue 
 // persist queues records for the disk, unless a later backfill will write them.
 func (h *host) persist(w *replication.JournalWrite) {
 	j, token := &h.journal, w.Token
-	j.lastSent = token
+	j.lastToken = token
 	if h.w.large { // large runs use an ideal disk that only adds latency
-		h.later(h.w.syncs[0], func() { h.journaled(token) })
+		h.later(h.w.fsyncLatency[0], func() { h.journaled(token) })
 		return
 	}
-	if h.w.broken == "vector-before-records" {
-		h.disk.raise(h, w.Vector)
+	if h.w.mutant == "vector-before-records" {
+		h.disk.storeVector(h, w.Vector)
 	}
-	if j.missed && j.backfill == nil {
+	if j.needsBackfill && j.backfill == nil {
 		return
 	}
 
 	b := &batch{token: token, records: slices.Clone(w.Records), dots: slices.Clone(w.Dots)}
 	b.vector = slices.Clone(w.Vector)
-	if j.missed {
+	if j.needsBackfill {
 		// The backfill may have passed these records, so they are written now. Their version vector and token must
 		// wait until it is complete.
 		for _, v := range b.vector {
-			j.deferred[v.Index] = max(j.deferred[v.Index], v.Number)
+			j.deferredVector[v.Index] = max(j.deferredVector[v.Index], v.Number)
 		}
 		b.token, b.vector = 0, nil
 	}
@@ -81,10 +81,10 @@ func (h *host) enqueue(b *batch) { h.journal.queue = append(h.journal.queue, b) 
 // flush starts the commit of all queued batches. Like the committer of a real journal, that takes a moment.
 func (h *host) flush() {
 	j := &h.journal
-	if j.due || len(j.queue) == 0 || j.queue[len(j.queue)-1].taken {
+	if j.syncDue || len(j.queue) == 0 || j.queue[len(j.queue)-1].inCommit {
 		return
 	}
-	j.due = true
+	j.syncDue = true
 	if !j.syncing {
 		h.later(time.Microsecond, h.sync)
 	}
@@ -93,22 +93,22 @@ func (h *host) flush() {
 // sync starts a group commit of all queued batches, if one is due.
 func (h *host) sync() {
 	w, j := h.w, &h.journal
-	if j.syncing || !j.due {
+	if j.syncing || !j.syncDue {
 		return
 	}
-	j.syncing, j.due = true, false
+	j.syncing, j.syncDue = true, false
 	for _, b := range j.queue {
-		h.assign(b)
+		h.addToCommit(b)
 	}
 
 	// The batches of one group commit fail together. The first of them may be on disk anyway.
 	n := len(j.queue)
-	failed, reached := !w.calm && w.chance(0.005), min(n, w.rng.IntN(2*n))
-	if h.fails {
-		failed, reached, h.fails = true, n, false
+	failed, reached := !w.faultsOff && w.chance(0.005), min(n, w.rng.IntN(2*n))
+	if h.failNextCommit {
+		failed, reached, h.failNextCommit = true, n, false
 	}
-	d := w.between(w.syncs[0], w.syncs[1]) + h.slow
-	if !w.calm && w.chance(0.02) {
+	d := w.randomDuration(w.fsyncLatency[0], w.fsyncLatency[1]) + h.fsyncDelay
+	if !w.faultsOff && w.chance(0.02) {
 		d *= 30
 	}
 
@@ -116,45 +116,45 @@ func (h *host) sync() {
 	began := w.now
 	finish = func() {
 		switch {
-		case w.now < h.hangs:
+		case w.now < h.diskHangsUntil:
 			if w.now >= began+overdueAfter {
 				j.overdue = true
 				h.wakeWriters(math.MaxUint64, false)
 			}
-			h.later(min(h.hangs-w.now, overdueAfter), finish)
-		case w.now < h.refuses:
-			h.finish(n, false, 0)
+			h.later(min(h.diskHangsUntil-w.now, overdueAfter), finish)
+		case w.now < h.diskFailsUntil:
+			h.finishCommit(n, false, 0)
 		case failed:
-			h.finish(n, false, reached)
+			h.finishCommit(n, false, reached)
 		default:
-			h.finish(n, true, n)
+			h.finishCommit(n, true, n)
 		}
 	}
 	h.later(d, finish)
 }
 
-// assign makes b part of the commit that is starting, and attaches the pending changes to origins. If the disk lacks
-// records, it removes the version vector from all batches but a backfill's, because after a restart that vector would
-// claim the missing records.
-func (h *host) assign(b *batch) {
-	b.taken = true
-	if h.journal.missed && b.backfill == nil {
+// addToCommit makes b part of the commit that is starting, and attaches the pending changes to origins. If the disk
+// lacks records, it removes the version vector from all batches but a backfill's, because after a restart that vector
+// would claim the missing records.
+func (h *host) addToCommit(b *batch) {
+	b.inCommit = true
+	if h.journal.needsBackfill && b.backfill == nil {
 		b.vector = nil
 	}
-	if len(h.origins)+len(h.dropped) == 0 {
+	if len(h.dirtyOrigins)+len(h.droppedOrigins) == 0 {
 		return
 	}
 
-	b.dropped = slices.Sorted(maps.Keys(h.dropped))
-	for _, index := range slices.Sorted(maps.Keys(h.origins)) {
-		b.origins = append(b.origins, h.origins[index])
+	b.dropped = slices.Sorted(maps.Keys(h.droppedOrigins))
+	for _, index := range slices.Sorted(maps.Keys(h.dirtyOrigins)) {
+		b.origins = append(b.origins, h.dirtyOrigins[index])
 	}
-	clear(h.origins)
-	clear(h.dropped)
+	clear(h.dirtyOrigins)
+	clear(h.droppedOrigins)
 }
 
-// finish ends the commit of the first n queued batches. reached is how many of them got to the disk.
-func (h *host) finish(n int, ok bool, reached int) {
+// finishCommit ends the commit of the first n queued batches. reached is how many of them got to the disk.
+func (h *host) finishCommit(n int, ok bool, reached int) {
 	j := &h.journal
 	group := j.queue[:n:n]
 	j.queue = slices.Clone(j.queue[n:])
@@ -165,10 +165,10 @@ func (h *host) finish(n int, ok bool, reached int) {
 	j.failure, j.overdue = !ok, false
 	if !ok {
 		h.requeue(group)
-		h.probe()
+		h.probeDisk()
 	}
 	for _, b := range group {
-		h.done(b, ok)
+		h.batchDone(b, ok)
 	}
 	j.syncing = false
 	h.sync()
@@ -178,45 +178,45 @@ func (h *host) finish(n int, ok bool, reached int) {
 func (h *host) requeue(group []*batch) {
 	for _, b := range group {
 		for _, o := range b.origins {
-			if _, ok := h.origins[o.Index]; !ok && h.ids[o.Index] == o.ID {
-				h.origins[o.Index] = o
+			if _, ok := h.dirtyOrigins[o.Index]; !ok && h.originIDs[o.Index] == o.ID {
+				h.dirtyOrigins[o.Index] = o
 			}
 		}
 		for _, index := range b.dropped {
-			h.dropped[index] = true
+			h.droppedOrigins[index] = true
 		}
 	}
 }
 
-// probe ends the journal's error state some time after the disk works again.
-func (h *host) probe() {
-	h.later(h.w.between(time.Millisecond, 50*time.Millisecond), func() {
-		if h.w.now < h.refuses {
-			h.probe()
+// probeDisk ends the journal's error state some time after the disk works again.
+func (h *host) probeDisk() {
+	h.later(h.w.randomDuration(time.Millisecond, 50*time.Millisecond), func() {
+		if h.w.now < h.diskFailsUntil {
+			h.probeDisk()
 			return
 		}
 		h.journal.failure = false
 	})
 }
 
-// done handles the result of a batch.
-func (h *host) done(b *batch, ok bool) {
+// batchDone handles the result of a batch.
+func (h *host) batchDone(b *batch, ok bool) {
 	j := &h.journal
 	switch {
-	case b.meta:
+	case b.originsOnly:
 	case !ok:
-		h.wakeWriters(j.lastSent, false)
-		j.missed, j.backfill = h.w.broken != "vector-over-refused", nil // a running backfill must start over
+		h.wakeWriters(j.lastToken, false)
+		j.needsBackfill, j.backfill = h.w.mutant != "vector-over-refused", nil // a running backfill must start over
 		h.w.result.Refusals++
 	case b.backfill != nil:
 		if b.backfill == j.backfill {
 			h.continueBackfill(b.backfill)
 		}
-	case !j.missed:
+	case !j.needsBackfill:
 		h.journaled(b.token)
 	}
-	if b.then != nil {
-		b.then(ok)
+	if b.onDone != nil {
+		b.onDone(ok)
 	}
 }
 
@@ -231,9 +231,9 @@ func (h *host) journaled(token uint64) {
 
 // housekeep periodically journals changed origins and retries failed disk writes.
 func (h *host) housekeep() {
-	h.later(h.w.between(200*time.Millisecond, 400*time.Millisecond), func() {
-		if len(h.origins)+len(h.dropped) > 0 && !h.w.large {
-			h.enqueue(&batch{meta: true})
+	h.later(h.w.randomDuration(200*time.Millisecond, 400*time.Millisecond), func() {
+		if len(h.dirtyOrigins)+len(h.droppedOrigins) > 0 && !h.w.large {
+			h.enqueue(&batch{originsOnly: true})
 			h.flush()
 		}
 		h.startBackfill()

@@ -9,14 +9,14 @@ import (
 	"testing"
 )
 
-// byRogue lists the mutants that only a run with a rogue can detect.
-var byRogue = map[string]bool{"no-meter": true, "no-bounds": true}
+// needsRogue lists the mutants that only a run with a rogue can detect.
+var needsRogue = map[string]bool{"no-meter": true, "no-bounds": true}
 
 // Each planted bug is caught by every scenario that names it or, if none does, by a random run. test/mutants parses the
 // log.
 func TestMutants(t *testing.T) {
 	byScript := make(map[string][]string)
-	list := scripts(t)
+	list := loadScripts(t)
 	for _, name := range slices.Sorted(maps.Keys(list)) {
 		for _, m := range list[name].Mutants {
 			if Mutants[m] == "" {
@@ -38,18 +38,19 @@ func TestMutants(t *testing.T) {
 				by = "scenario " + byScript[name][0]
 			}
 			if by == "" {
-				by = bySeed(t, name)
+				by = firstCatchingSeed(t, name)
 			}
 			t.Logf("%s\t%s\t%s", name, Mutants[name], by)
 		})
 	}
 }
 
-// bySeed returns the first seed whose random run catches the mutant.
-func bySeed(t *testing.T, mutant string) string {
+// firstCatchingSeed returns the first seed whose random run catches the mutant.
+func firstCatchingSeed(t *testing.T, mutant string) string {
 	const most = 40
 	for seed := uint64(1); seed <= most; seed++ {
-		if r := Run(Seeded(seed, Options{Clients: -1, Mutant: mutant, Rogue: byRogue[mutant]})); len(r.Failures) > 0 {
+		if r := Run(Seeded(seed,
+			Options{Clients: -1, Mutant: mutant, Rogue: needsRogue[mutant]})); len(r.Failures) > 0 {
 			t.Log(r.Failures[0])
 			return fmt.Sprint("seed ", seed)
 		}

@@ -13,7 +13,7 @@ import (
 // removed or shortened, no replica may understate its staleness, and the honest nodes must converge on their own
 // writes. They must keep no more of the rogue's records than one node's quota.
 type rogue struct {
-	made     []replication.OriginID          // origins that it has invented
+	origins  []replication.OriginID          // origins that it has invented
 	numbers  map[replication.OriginID]uint64 // last sequence number used in each of them
 	messages [][]byte                        // messages captured from its sessions, for replay
 }
@@ -38,7 +38,7 @@ func (w *World) addRogue() {
 
 // misbehave sends a forged message to a random peer every few milliseconds.
 func (h *host) misbehave(run int) {
-	h.later(h.w.between(2*time.Millisecond, 30*time.Millisecond), func() {
+	h.later(h.w.randomDuration(2*time.Millisecond, 30*time.Millisecond), func() {
 		if h.run != run {
 			return
 		}
@@ -49,55 +49,56 @@ func (h *host) misbehave(run int) {
 				open = append(open, l.conn.ends[1])
 			}
 		}
-		if len(open) > 0 && !h.w.calm {
+		if len(open) > 0 && !h.w.faultsOff {
 			s := open[h.w.rng.IntN(len(open))]
-			message := h.evil(s)
-			h.w.mark(7, uint64(len(message)))
+			message := h.forgeMessage(s)
+			h.w.addToTrace(7, uint64(len(message)))
 			s.send(message)
 		}
 		h.misbehave(run)
 	})
 }
 
-// talk reports whether two nodes have a working session.
-func (w *World) talk(a, b *host) bool {
-	if w.isCut(a, b) || w.isCut(b, a) || a.paused > w.now || b.paused > w.now {
+// connected reports whether two nodes have a working session.
+func (w *World) connected(a, b *host) bool {
+	if w.isCut(a, b) || w.isCut(b, a) || a.pausedUntil > w.now || b.pausedUntil > w.now {
 		return false
 	}
 	for _, l := range a.links {
 		if l.conn != nil && (l.ends == [2]*host{a, b} || l.ends == [2]*host{b, a}) {
-			return l.conn.ends[0].heard && l.conn.ends[1].heard
+			return l.conn.ends[0].established && l.conn.ends[1].established
 		}
 	}
 	return false
 }
 
-// frames builds messages as package replication does: see wire.go there.
-type frames struct{ b []byte }
+// messageBuilder builds messages as package replication does: see wire.go there.
+type messageBuilder struct{ b []byte }
 
-func (f *frames) add(t byte, content ...[]byte) {
+func (f *messageBuilder) add(t byte, content ...[]byte) {
 	all := slices.Concat(content...)
 	f.b = binary.AppendUvarint(append(f.b, t), uint64(len(all)))
 	f.b = append(f.b, all...)
 }
 
-func num(values ...uint64) (b []byte) {
+func uvarints(values ...uint64) (b []byte) {
 	for _, v := range values {
 		b = binary.AppendUvarint(b, v)
 	}
 	return b
 }
 
-func fixed(v uint64) []byte { return binary.BigEndian.AppendUint64(nil, v) }
+func fixed64(v uint64) []byte { return binary.BigEndian.AppendUint64(nil, v) }
 
-func (f *frames) origin(ref uint64, id replication.OriginID, sealed, expires uint64, node string, own byte) {
-	f.add(2, num(ref), fixed(uint64(id)), num(sealed, expires, uint64(len(node))), []byte(node), []byte{own})
+func (f *messageBuilder) origin(ref uint64, id replication.OriginID, sealed, expires uint64, node string, own byte) {
+	f.add(2, uvarints(ref), fixed64(uint64(id)), uvarints(sealed, expires, uint64(len(node))), []byte(node),
+		[]byte{own})
 }
 
-// evil returns a random message of a kind that no honest node sends.
-func (h *host) evil(s *session) []byte {
+// forgeMessage returns a random message of a kind that no honest node sends.
+func (h *host) forgeMessage(s *session) []byte {
 	w, g, rng := h.w, h.rogue, h.w.rng
-	f := &frames{}
+	f := &messageBuilder{}
 
 	// Pick an active origin of an honest node, and one of the rogue's own.
 	var live replication.OriginID
@@ -105,21 +106,21 @@ func (h *host) evil(s *session) []byte {
 	for _, n := range w.nodes {
 		// The target must be able to ask the origin's writer. Otherwise it believes relays, and only anti-entropy would
 		// find the lie.
-		if id := n.ids[n.own[rng.IntN(2)].Index()]; id != 0 && (n == s.other || w.talk(n, s.other)) {
+		if id := n.originIDs[n.lastDots[rng.IntN(2)].Index()]; id != 0 && (n == s.remote || w.connected(n, s.remote)) {
 			live, honest = id, n.name
 		}
 	}
-	if len(g.made) == 0 || rng.IntN(20) == 0 {
+	if len(g.origins) == 0 || rng.IntN(20) == 0 {
 		id := replication.MakeOrigin(rng.Uint64(), replication.Lane(rng.IntN(2)))
-		g.made = append(g.made, id)
+		g.origins = append(g.origins, id)
 		w.ambiguous[id] = true
 	}
-	own := g.made[rng.IntN(len(g.made))]
+	own := g.origins[rng.IntN(len(g.origins))]
 	if live == 0 {
 		live, honest = own, rogueName
 	}
 
-	number := uint64(len(w.content[live]))
+	number := uint64(len(w.originRecords[live]))
 	record := func() replication.Record {
 		return makeRecord(rng.Uint64N(60), epoch+int64(rng.IntN(100)), uint32(epoch/1000)+3600)
 	}
@@ -132,7 +133,7 @@ func (h *host) evil(s *session) []byte {
 	}
 	define := func() {
 		for d := range uint64(3) {
-			f.add(5, fixed(d+1))
+			f.add(5, fixed64(d+1))
 		}
 	}
 
@@ -141,15 +142,15 @@ func (h *host) evil(s *session) []byte {
 	case 0: // claim more records than their writer has written
 		f.origin(rogueRef, live, 0, 0, honest, 0)
 		n := number + 1 + rng.Uint64N(100)
-		f.add(3, num(1, rogueRef, n, n))
+		f.add(3, uvarints(1, rogueRef, n, n))
 	case 1: // push records of another node's origin, unasked
 		f.origin(rogueRef, live, 0, 0, honest, 1)
 		define()
-		f.add(4, num(rogueRef, number+1), run(3, record))
+		f.add(4, uvarints(rogueRef, number+1), run(3, record))
 	case 2: // a record with implausible times or an invalid class
 		f.origin(rogueRef, own, 0, 0, rogueName, 1)
 		define()
-		f.add(4, num(rogueRef, g.numbers[own]+1), run(1, func() replication.Record {
+		f.add(4, uvarints(rogueRef, g.numbers[own]+1), run(1, func() replication.Record {
 			r := record()
 			switch rng.IntN(3) {
 			case 0:
@@ -169,7 +170,7 @@ func (h *host) evil(s *session) []byte {
 			first = 1
 		}
 		n := rng.IntN(300) + 1
-		f.add(4, num(rogueRef, first), run(n, func() replication.Record {
+		f.add(4, uvarints(rogueRef, first), run(n, func() replication.Record {
 			return makeRecord(1000+rng.Uint64N(100_000), epoch+int64(rng.IntN(100)), uint32(epoch/1000)+3600)
 		}))
 		g.numbers[own] = max(g.numbers[own], first+uint64(n)-1)
@@ -178,25 +179,25 @@ func (h *host) evil(s *session) []byte {
 		w.ambiguous[id] = true
 		f.origin(rogueRef, id, 0, 0, honest, byte(rng.IntN(2)))
 		define()
-		f.add(4, num(rogueRef, 1), run(1, record))
+		f.add(4, uvarints(rogueRef, 1), run(1, record))
 	case 5: // declare an active origin sealed and long expired
 		f.origin(rogueRef, live, 1+rng.Uint64N(number+1), 1, honest, byte(rng.IntN(2)))
 	case 6: // claim that the log has evicted the records, to provoke a scan
 		f.origin(rogueRef, live, 0, 0, honest, 0)
-		f.add(7, fixed(uint64(live)), num(number+rng.Uint64N(50)))
+		f.add(7, fixed64(uint64(live)), uvarints(number+rng.Uint64N(50)))
 	case 7: // flood with requests
 		for range 200 {
 			switch rng.IntN(5) {
 			case 0:
-				f.add(6, num(1+rng.Uint64N(5), 1+rng.Uint64N(50)))
+				f.add(6, uvarints(1+rng.Uint64N(5), 1+rng.Uint64N(50)))
 			case 1:
-				f.add(12, num(rng.Uint64N(1000)))
+				f.add(12, uvarints(rng.Uint64N(1000)))
 			case 2:
-				f.add(14, fixed(rng.Uint64()))
+				f.add(14, fixed64(rng.Uint64()))
 			case 3:
-				f.add(15, num(rng.Uint64N(9), 0, 0))
+				f.add(15, uvarints(rng.Uint64N(9), 0, 0))
 			case 4:
-				f.add(8, num(rng.Uint64N(9)), make([]byte, 32))
+				f.add(8, uvarints(rng.Uint64N(9)), make([]byte, 32))
 			}
 		}
 	case 8: // oversized lengths and counts, which end the session
@@ -204,16 +205,16 @@ func (h *host) evil(s *session) []byte {
 		case 0:
 			f.b = append(f.b, 4, 0xff, 0xff, 0xff, 0x7f, 1)
 		case 1:
-			f.add(3, num(1<<40))
+			f.add(3, uvarints(1<<40))
 		case 2:
-			f.add(20, fixed(1), []byte{1}, num(1, 1<<30))
+			f.add(20, fixed64(1), []byte{1}, uvarints(1, 1<<30))
 		}
 	case 9: // pose as a voter that is fresh relative to all others
 		hash := w.nodes[0].voters.Hash
-		f.add(20, fixed(hash), []byte{1}, num(1, 0))
-		f.add(3, num(0))
+		f.add(20, fixed64(hash), []byte{1}, uvarints(1, 0))
+		f.add(3, uvarints(0))
 		for id := range uint64(100) {
-			ages := num(id, uint64(epoch), uint64(epoch), uint64(len(w.nodes)))
+			ages := uvarints(id, uint64(epoch), uint64(epoch), uint64(len(w.nodes)))
 			for range w.nodes {
 				ages = append(ages, 1)
 			}
@@ -221,7 +222,7 @@ func (h *host) evil(s *session) []byte {
 		}
 	case 10: // flood with definitions
 		for range 20 {
-			f.add(5, fixed(rng.Uint64()))
+			f.add(5, fixed64(rng.Uint64()))
 		}
 	case 11: // replay a captured message
 		if len(g.messages) > 0 {
@@ -231,21 +232,21 @@ func (h *host) evil(s *session) []byte {
 		f.origin(rogueRef, live, 0, 0, honest, 0)
 		f.origin(rogueRef+1, own, 0, 0, rogueName, 0)
 		for id := range uint64(60) {
-			f.add(9, num(id), []byte{1}, num(2, rogueRef, number+1+rng.Uint64N(9), rogueRef+1, 5))
-			f.add(11, num(id))
+			f.add(9, uvarints(id), []byte{1}, uvarints(2, rogueRef, number+1+rng.Uint64N(9), rogueRef+1, 5))
+			f.add(11, uvarints(id))
 		}
 	case 13: // send Merkle tree leaves for guessed comparison ids
 		for id := range uint64(30) {
 			r := record()
-			f.add(17, num(id, uint64(r[0])<<8|uint64(r[1])), []byte{1, 1}, r[:],
-				fixed(uint64(replication.MakeDot(rogueRef, 1))))
+			f.add(17, uvarints(id, uint64(r[0])<<8|uint64(r[1])), []byte{1, 1}, r[:],
+				fixed64(uint64(replication.MakeDot(rogueRef, 1))))
 		}
 	}
 	return f.b
 }
 
-// overheard captures a message for a later replay, if h is the rogue.
-func (h *host) overheard(message []byte) {
+// captureMessage captures a message for a later replay, if h is the rogue.
+func (h *host) captureMessage(message []byte) {
 	if g := h.rogue; g != nil && len(message) < 4096 {
 		if len(g.messages) < 50 {
 			g.messages = append(g.messages, slices.Clone(message))

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func scripts(t *testing.T) map[string]Script {
+func loadScripts(t *testing.T) map[string]Script {
 	files, err := filepath.Glob("testdata/scenarios/*.txt")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("Glob() = %v, %v; want some scenario files", files, err)
@@ -27,7 +27,7 @@ func scripts(t *testing.T) map[string]Script {
 // Each script in testdata/scenarios runs without violating a guarantee. TestMutants runs them with planted bugs.
 func TestScenarios(t *testing.T) {
 	t.Parallel()
-	for name, s := range scripts(t) {
+	for name, s := range loadScripts(t) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r, err := s.Run("")

@@ -87,7 +87,7 @@ func (s Script) Run(mutant string) (Result, error) {
 			o.Seed, err = strconv.ParseUint(f[1], 10, 64)
 		case "set":
 			var fn func(*replication.Config)
-			fn, err = setting(f[1:])
+			fn, err = parseSettings(f[1:])
 			cfg = append(cfg, fn)
 		default:
 			if w == nil {
@@ -108,8 +108,8 @@ func (s Script) Run(mutant string) (Result, error) {
 	return w.Result(), nil
 }
 
-// setting parses the arguments of a "set" line, and returns a function that applies them.
-func setting(fields []string) (func(*replication.Config), error) {
+// parseSettings parses the arguments of a "set" line, and returns a function that applies them.
+func parseSettings(fields []string) (func(*replication.Config), error) {
 	values := make(map[string]time.Duration)
 	for _, f := range fields {
 		name, v, _ := strings.Cut(f, "=")
@@ -163,12 +163,12 @@ func (w *World) command(f []string) error {
 		w.run(w.now + d)
 		return nil
 	case "skip":
-		w.skip(d)
+		w.skipTime(d)
 		return nil
 	case "chance":
-		w.calm = false
+		w.faultsOff = false
 		w.workload(w.now + d)
-		w.nemesis(w.now + d)
+		w.injectFaults(w.now + d)
 		w.run(w.now + d)
 		return nil
 	case "level":
@@ -176,12 +176,12 @@ func (w *World) command(f []string) error {
 		return nil
 	case "heal":
 		clear(w.cut)
-		w.release()
+		w.resumeDelivery()
 		return nil
 	case "repaired":
 		n := uint64(0)
 		for _, h := range w.nodes {
-			n += h.core.Stats().Repaired
+			n += h.replica.Stats().Repaired
 		}
 		if n == 0 {
 			w.failf("no comparison has repaired anything")
@@ -228,8 +228,8 @@ func (w *World) command(f []string) error {
 
 		for k := first; k <= last && err == nil; k++ {
 			r := makeRecord(k, value, uint32(epoch/1000+int64(span/time.Second)))
-			if h.next {
-				r = nextRecord(r, k)
+			if h.nextVersion {
+				r = nextVersionRecord(r, k)
 			}
 			h.write(r, replication.Urgent)
 		}
@@ -248,17 +248,17 @@ func (w *World) command(f []string) error {
 	case "acked":
 		k, err := strconv.ParseUint(arg(2), 10, 64)
 		r := makeRecord(k, 0, 1)
-		if h.next {
-			r = nextRecord(r, k)
+		if h.nextVersion {
+			r = nextVersionRecord(r, k)
 		}
 		i := len(w.writes) - 1
-		for i >= 0 && (w.writes[i].by != h.name || w.writes[i].record.Key() != r.Key()) {
+		for i >= 0 && (w.writes[i].node != h.name || w.writes[i].record.Key() != r.Key()) {
 			i--
 		}
 		if i < 0 {
 			return fmt.Errorf("nothing was written")
 		}
-		if want := arg(3) == "yes"; want != w.writes[i].quorum {
+		if want := arg(3) == "yes"; want != w.writes[i].ackedQuorum {
 			w.failf("a write of %s is acknowledged: %v", h.name, !want)
 		}
 		return err
@@ -268,20 +268,20 @@ func (w *World) command(f []string) error {
 		h.stop()
 		h.wipe()
 	case "clone":
-		same := [2]replication.OriginID{h.ids[h.own[0].Index()], h.ids[h.own[1].Index()]}
+		same := [2]replication.OriginID{h.originIDs[h.lastDots[0].Index()], h.originIDs[h.lastDots[1].Index()]}
 		for _, id := range same {
 			w.ambiguous[id] = id != 0
 		}
 		h.stop()
 		h.wipe()
-		h.same = same
+		h.clonedOrigins = same
 	case "start":
 		h.start()
 	case "rot":
 		k, err := strconv.ParseUint(arg(2), 10, 64)
 		r := makeRecord(k, 0, 1)
 		h.stop()
-		h.rotten = true
+		h.hasBitRot = true
 		h.disk.records = slices.DeleteFunc(h.disk.records, func(e dottedRecord) bool {
 			return e.record.Key() == r.Key()
 		})
@@ -289,11 +289,11 @@ func (w *World) command(f []string) error {
 		h.start()
 		return err
 	case "slow":
-		h.slow = d
+		h.fsyncDelay = d
 	case "refuse":
-		h.refuses = w.now + d
+		h.diskFailsUntil = w.now + d
 	case "hang":
-		h.hangs = w.now + d
+		h.diskHangsUntil = w.now + d
 	case "upgrade":
 		h.stop()
 		h.disk.downgrade(h)
@@ -307,7 +307,7 @@ func (w *World) command(f []string) error {
 		return err
 	case "origins":
 		want, err := strconv.Atoi(arg(2))
-		if n := len(h.core.Origins()); n != want {
+		if n := len(h.replica.Origins()); n != want {
 			w.failf("%s knows %d origins", h.name, n)
 		}
 		return err
@@ -316,16 +316,16 @@ func (w *World) command(f []string) error {
 		s.full = true
 		w.after(d, func() { s.full = false })
 	case "fail":
-		h.fails = true
+		h.failNextCommit = true
 	case "roll":
-		w.roll(h, time.Millisecond)
+		w.switchVersion(h, time.Millisecond)
 	case "pause":
-		h.paused = w.now + d
+		h.pausedUntil = w.now + d
 	case "clock":
-		h.wall, h.guarded = d.Milliseconds(), min(0, d.Milliseconds())
+		h.wallSkew, h.expirySkew = d.Milliseconds(), min(0, d.Milliseconds())
 	case "follow":
-		if n := w.byName[arg(2)]; n != nil && n.rotten {
-			h.rotten = true // the client copies the gap, and must be repaired by the end like its node
+		if n := w.byName[arg(2)]; n != nil && n.hasBitRot {
+			h.hasBitRot = true // the client copies the gap, and must be repaired by the end like its node
 		}
 		h.links[0].ends[1] = w.byName[arg(2)]
 		if c := h.links[0].conn; c != nil {

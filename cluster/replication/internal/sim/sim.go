@@ -75,19 +75,19 @@ type Result struct {
 	Failures []string
 }
 
-// rule is the name of a planted bug: see [Mutants].
-type rule string
+// mutantName is the name of a planted bug: see [Mutants].
+type mutantName string
 
 // World is one simulated cluster.
 type World struct {
-	o      Options
-	broken rule // the planted bug, or ""
-	rng    *rand.Rand
-	now    time.Duration // virtual time
-	order  uint64        // number of events scheduled; orders those with equal times
-	queue  events
-	trace  uint64 // running hash for Result.Trace
-	result Result
+	opts     Options
+	mutant   mutantName // the planted bug, or ""
+	rng      *rand.Rand
+	now      time.Duration // virtual time
+	eventSeq uint64        // number of events scheduled; orders those with equal times
+	queue    eventQueue
+	trace    uint64 // running hash for Result.Trace
+	result   Result
 
 	nodes  []*host // the honest nodes; hosts also has the clients and the rogue
 	hosts  []*host
@@ -96,42 +96,42 @@ type World struct {
 	links  []*link
 	lastID replication.PeerID
 	// Ground truth: each origin's records, by sequence number - 1.
-	content   map[replication.OriginID][]replication.Record
-	writes    []*write
-	acked     []*write                      // writes that a majority has acknowledged, oldest first
-	retried   int                           // how many of writes checkRetries has handled
-	stored    map[replication.Record]bool   // the blocks and unblocks that have ever been on a disk
-	cut       map[[2]*host]bool             // pairs (from, to) between which no message passes
-	calm      bool                          // no random faults are injected
-	ambiguous map[replication.OriginID]bool // origins whose dots a clone or a rogue may have reused
-	forgotten map[replication.OriginID]bool // origins that some replica has dropped after a skip of hours
-	setup     bool                          // the first voters are still being agreed on
+	originRecords map[replication.OriginID][]replication.Record
+	writes        []*write
+	acked         []*write                      // writes that a majority has acknowledged, oldest first
+	retried       int                           // how many of writes checkRetries has handled
+	durableBlocks map[replication.Record]bool   // the blocks and unblocks that have ever been on a disk
+	cut           map[[2]*host]bool             // pairs (from, to) between which no message passes
+	faultsOff     bool                          // no random faults are injected
+	ambiguous     map[replication.OriginID]bool // origins whose dots a clone or a rogue may have reused
+	forgotten     map[replication.OriginID]bool // origins that some replica has dropped after a skip of hours
+	bootstrapping bool                          // the first voters are still being agreed on
 
-	keys  uint64 // number of distinct keys that the workload writes
-	short bool   // half of the workload's records expire within seconds
+	keyCount   uint64 // number of distinct keys that the workload writes
+	shortLived bool   // half of the workload's records expire within seconds
 
-	latency  [2]time.Duration      // minimum and maximum delay of a message
-	silent   time.Duration         // time after which a connection over a cut link breaks
-	syncs    [2]time.Duration      // minimum and maximum duration of an fsync
-	large    bool                  // see Options.large
-	compares bool                  // anti-entropy is on
-	arrived  func(replication.Key) // called when a store gets a new key; may be nil
+	latency      [2]time.Duration      // minimum and maximum delay of a message
+	cutTimeout   time.Duration         // time after which a connection over a cut link breaks
+	fsyncLatency [2]time.Duration      // minimum and maximum duration of an fsync
+	large        bool                  // see Options.large
+	antiEntropy  bool                  // anti-entropy is on
+	onNewKey     func(replication.Key) // called when a store gets a new key; may be nil
 }
 
-// action is a function that is scheduled for a virtual time.
-type action struct {
-	at    time.Duration
-	order uint64
-	do    func()
+// event is a function that is scheduled for a virtual time.
+type event struct {
+	at  time.Duration
+	seq uint64
+	do  func()
 }
 
-// events is a priority queue with the earliest event first.
-type events []action
+// eventQueue is a priority queue with the earliest event first.
+type eventQueue []event
 
-func (a *action) before(b *action) bool { return a.at < b.at || a.at == b.at && a.order < b.order }
+func (a *event) before(b *event) bool { return a.at < b.at || a.at == b.at && a.seq < b.seq }
 
 // push and pop maintain a 4-ary heap. container/heap would allocate on every call.
-func (e *events) push(a action) {
+func (e *eventQueue) push(a event) {
 	h := append(*e, a)
 	i := len(h) - 1
 	for i > 0 {
@@ -146,10 +146,10 @@ func (e *events) push(a action) {
 	*e = h
 }
 
-func (e *events) pop() action {
+func (e *eventQueue) pop() event {
 	h := *e
 	first, last := h[0], h[len(h)-1]
-	h[len(h)-1] = action{}
+	h[len(h)-1] = event{}
 	h = h[:len(h)-1]
 	*e = h
 	if len(h) == 0 {
@@ -178,11 +178,11 @@ func (e *events) pop() action {
 	return first
 }
 
-func (w *World) after(d time.Duration, do func()) { w.at(w.now+d, do) }
+func (w *World) after(d time.Duration, do func()) { w.scheduleAt(w.now+d, do) }
 
-func (w *World) at(t time.Duration, do func()) {
-	w.order++
-	w.queue.push(action{max(t, w.now), w.order, do})
+func (w *World) scheduleAt(t time.Duration, do func()) {
+	w.eventSeq++
+	w.queue.push(event{max(t, w.now), w.eventSeq, do})
 }
 
 // run processes events until the given virtual time or the first failure.
@@ -196,8 +196,8 @@ func (w *World) run(until time.Duration) {
 	w.now = max(w.now, until)
 }
 
-// skip lets d pass in which nothing happens, as if all machines were suspended. Sessions time out meanwhile.
-func (w *World) skip(d time.Duration) {
+// skipTime lets d pass in which nothing happens, as if all machines were suspended. Sessions time out meanwhile.
+func (w *World) skipTime(d time.Duration) {
 	w.now += d
 	for i := range w.queue {
 		w.queue[i].at += d
@@ -221,8 +221,8 @@ func (w *World) failf(format string, args ...any) {
 	}
 }
 
-// mark mixes the time and values into the trace hash. The first value identifies the kind of event.
-func (w *World) mark(values ...uint64) {
+// addToTrace mixes the time and values into the trace hash. The first value identifies the kind of event.
+func (w *World) addToTrace(values ...uint64) {
 	h := mix(w.trace, uint64(w.now))
 	for _, v := range values {
 		h = mix(h, v)
@@ -230,8 +230,8 @@ func (w *World) mark(values ...uint64) {
 	w.trace = h
 }
 
-// between returns a random duration.
-func (w *World) between(a, b time.Duration) time.Duration {
+// randomDuration returns a random duration.
+func (w *World) randomDuration(a, b time.Duration) time.Duration {
 	if b <= a {
 		return a
 	}
@@ -250,13 +250,14 @@ func New(o Options) *World {
 	}
 
 	w := &World{
-		o: o, broken: rule(o.Mutant), rng: rand.New(rand.NewPCG(o.Seed, 1)), byName: make(map[string]*host),
-		content: make(map[replication.OriginID][]replication.Record),
-		stored:  make(map[replication.Record]bool), forgotten: make(map[replication.OriginID]bool),
+		opts: o, mutant: mutantName(o.Mutant), rng: rand.New(rand.NewPCG(o.Seed, 1)), byName: make(map[string]*host),
+		originRecords: make(map[replication.OriginID][]replication.Record),
+		durableBlocks: make(map[replication.Record]bool), forgotten: make(map[replication.OriginID]bool),
 		cut: make(map[[2]*host]bool), ambiguous: make(map[replication.OriginID]bool),
-		latency: [2]time.Duration{100 * time.Microsecond, 500 * time.Microsecond}, silent: 300 * time.Millisecond,
-		syncs: [2]time.Duration{100 * time.Microsecond, 3 * time.Millisecond}, calm: true, setup: true,
-		large: o.large || o.Nodes > voters.MaxVoters,
+		latency: [2]time.Duration{100 * time.Microsecond, 500 * time.Microsecond}, cutTimeout: 300 * time.Millisecond,
+		fsyncLatency: [2]time.Duration{100 * time.Microsecond, 3 * time.Millisecond}, faultsOff: true,
+		bootstrapping: true,
+		large:         o.large || o.Nodes > voters.MaxVoters,
 	}
 
 	for i := range o.Nodes {
@@ -277,8 +278,11 @@ func New(o Options) *World {
 }
 
 func (w *World) addHost(name string, id uint64, client bool) *host {
-	h := &host{w: w, name: name, id: id, client: client, disk: newDisk(), rng: rand.New(rand.NewPCG(w.o.Seed, id+99))}
-	h.inc = h.incarnation()
+	h := &host{
+		w: w, name: name, id: id, client: client, disk: newDisk(),
+		rng: rand.New(rand.NewPCG(w.opts.Seed, id+99)),
+	}
+	h.incarnationID = h.newIncarnation()
 	w.hosts = append(w.hosts, h)
 	w.byName[name] = h
 	return h
@@ -309,21 +313,21 @@ func (w *World) connectAll() {
 
 // link is a pair of hosts that keep redialing a session. A client's link can move to another node.
 type link struct {
-	w    *World
-	ends [2]*host
-	dead bool // permanently down
-	conn *conn
-	busy bool // a dial is under way
+	w       *World
+	ends    [2]*host
+	dead    bool // permanently down
+	conn    *conn
+	dialing bool // a dial is under way
 }
 
 // conn is a simulated TCP connection: two ends, with ordered delivery in both directions.
 type conn struct {
-	link    *link
-	ends    [2]*session
-	last    [2]time.Duration // by end: arrival time of the last message
-	queue   [2][]packet      // by end: messages in flight
-	waiting [2]bool          // by end: a timeout is running because the link is cut
-	over    bool
+	link         *link
+	ends         [2]*session
+	lastArrival  [2]time.Duration // by end: arrival time of the last message
+	queue        [2][]packet      // by end: messages in flight
+	timerRunning [2]bool          // by end: a timeout is running because the link is cut
+	closed       bool
 }
 
 type packet struct {
@@ -333,36 +337,36 @@ type packet struct {
 
 // session is one end of a conn.
 type session struct {
-	id      replication.PeerID
-	conn    *conn
-	side    int // index in conn.ends
-	host    *host
-	other   *host
-	filling bool
-	open    bool
-	sent    bool // this end has sent a message
-	heard   bool // this end has received a message of over 100 bytes
+	id          replication.PeerID
+	conn        *conn
+	side        int // index in conn.ends
+	host        *host
+	remote      *host
+	filling     bool
+	open        bool
+	sent        bool // this end has sent a message
+	established bool // this end has received a message of over 100 bytes
 }
 
 func (w *World) isCut(from, to *host) bool { return w.cut[[2]*host{from, to}] }
 
 // dial opens a session over the link after a delay, and retries while the other end is unreachable.
 func (l *link) dial(after time.Duration) {
-	if l.busy || l.dead {
+	if l.dialing || l.dead {
 		return
 	}
-	l.busy = true
+	l.dialing = true
 	l.w.after(after, func() {
-		l.busy = false
+		l.dialing = false
 		a, b := l.ends[0], l.ends[1]
 		if l.conn != nil || !a.up {
 			return
 		}
 		if !b.up || l.w.isCut(a, b) || l.w.isCut(b, a) {
 			if a.client && l.w.chance(0.3) {
-				l.move()
+				l.switchNode()
 			}
-			l.dial(l.w.between(5*time.Millisecond, 40*time.Millisecond))
+			l.dial(l.w.randomDuration(5*time.Millisecond, 40*time.Millisecond))
 			return
 		}
 
@@ -370,7 +374,7 @@ func (l *link) dial(after time.Duration) {
 		l.conn = c
 		for i, h := range l.ends {
 			l.w.lastID++
-			c.ends[i] = &session{id: l.w.lastID, conn: c, side: i, host: h, other: l.ends[1-i]}
+			c.ends[i] = &session{id: l.w.lastID, conn: c, side: i, host: h, remote: l.ends[1-i]}
 		}
 		for _, s := range c.ends {
 			s.host.open(s)
@@ -378,40 +382,40 @@ func (l *link) dial(after time.Duration) {
 	})
 }
 
-// move reconnects a client to a random node.
-func (l *link) move() {
+// switchNode reconnects a client to a random node.
+func (l *link) switchNode() {
 	c, old := l.ends[0], l.ends[1]
 	next := l.w.nodes[l.w.rng.IntN(len(l.w.nodes))]
 	if l.conn != nil {
 		l.conn.close(true)
 	}
 	l.ends[1] = next
-	l.w.mark(4, c.id, old.id, next.id)
+	l.w.addToTrace(4, c.id, old.id, next.id)
 }
 
 // close ends the connection. If hard is set, messages in flight are lost; otherwise one end notices only later.
 func (c *conn) close(hard bool) {
-	if c.over {
+	if c.closed {
 		return
 	}
-	c.over = true
+	c.closed = true
 	w := c.link.w
 	w.result.Breaks++
 	c.link.conn = nil
 
 	first := w.rng.IntN(2)
-	c.ends[first].shut()
+	c.ends[first].closeEnd()
 	other := c.ends[1-first]
 	if hard || !other.open {
-		other.shut()
+		other.closeEnd()
 	} else { // the other end still receives the messages in flight, then the close
-		w.at(max(c.last[1-first], w.now)+w.between(0, w.latency[1]), other.shut)
+		w.scheduleAt(max(c.lastArrival[1-first], w.now)+w.randomDuration(0, w.latency[1]), other.closeEnd)
 	}
-	c.link.dial(w.between(1*time.Millisecond, 30*time.Millisecond))
+	c.link.dial(w.randomDuration(1*time.Millisecond, 30*time.Millisecond))
 }
 
-// shut closes this end and tells its replica.
-func (s *session) shut() {
+// closeEnd closes this end and tells its replica.
+func (s *session) closeEnd() {
 	if !s.open {
 		return
 	}
@@ -427,74 +431,74 @@ func (s *session) shut() {
 func (s *session) send(message []byte) {
 	w := s.host.w
 	s.sent = true
-	s.host.overheard(message)
-	s.other.overheard(message)
+	s.host.captureMessage(message)
+	s.remote.captureMessage(message)
 	w.result.Messages++
 	w.result.Bytes += uint64(len(message))
 
 	c, side := s.conn, 1-s.side
-	t := max(w.now+w.between(w.latency[0], w.latency[1]), c.last[side]+1)
-	c.last[side] = t
+	t := max(w.now+w.randomDuration(w.latency[0], w.latency[1]), c.lastArrival[side]+1)
+	c.lastArrival[side] = t
 	c.queue[side] = append(c.queue[side], packet{t, message})
-	w.at(t, func() { c.pump(side) })
+	w.scheduleAt(t, func() { c.deliverDue(side) })
 }
 
-// pump delivers the messages that have arrived at one end, in order. It holds them back while the link is cut or the
-// host is paused.
-func (c *conn) pump(side int) {
+// deliverDue delivers the messages that have arrived at one end, in order. It holds them back while the link is cut or
+// the host is paused.
+func (c *conn) deliverDue(side int) {
 	w, s := c.link.w, c.ends[side]
 	for s.open && s.host.up && len(c.queue[side]) > 0 && c.queue[side][0].at <= w.now {
 		switch {
-		case w.isCut(s.other, s.host):
-			if !c.waiting[side] {
-				c.waiting[side] = true
+		case w.isCut(s.remote, s.host):
+			if !c.timerRunning[side] {
+				c.timerRunning[side] = true
 				first := c.queue[side][0].at
-				w.after(w.silent, func() { // like TCP, give up if the link is still cut after a timeout
-					c.waiting[side] = false
-					if len(c.queue[side]) > 0 && c.queue[side][0].at == first && w.isCut(s.other, s.host) {
+				w.after(w.cutTimeout, func() { // like TCP, give up if the link is still cut after a timeout
+					c.timerRunning[side] = false
+					if len(c.queue[side]) > 0 && c.queue[side][0].at == first && w.isCut(s.remote, s.host) {
 						c.close(true)
 					}
 				})
 			}
 			return
-		case w.now < s.host.paused:
-			w.at(s.host.paused, func() { c.pump(side) })
+		case w.now < s.host.pausedUntil:
+			w.scheduleAt(s.host.pausedUntil, func() { c.deliverDue(side) })
 			return
 		}
 
 		message := c.queue[side][0].message
-		s.heard = s.heard || len(message) > 100
+		s.established = s.established || len(message) > 100
 		c.queue[side] = c.queue[side][1:]
-		w.mark(1, s.other.id, s.host.id, uint64(len(message)), uint64(crc32.Checksum(message, castagnoli)))
+		w.addToTrace(1, s.remote.id, s.host.id, uint64(len(message)), uint64(crc32.Checksum(message, castagnoli)))
 		s.host.step(replication.Received{Peer: s.id, Message: message})
 	}
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// release delivers the messages that a partition held back.
-func (w *World) release() {
+// resumeDelivery delivers the messages that a partition held back.
+func (w *World) resumeDelivery() {
 	for _, l := range w.links {
 		c := l.conn
 		if c == nil {
 			continue
 		}
 		for side := range 2 {
-			w.after(w.between(w.latency[0], w.latency[1]), func() { c.pump(side) })
+			w.after(w.randomDuration(w.latency[0], w.latency[1]), func() { c.deliverDue(side) })
 		}
 	}
 }
 
-// newContent records the ground truth for a dot, and fails the run if a number is reused or skipped.
-func (w *World) newContent(id replication.OriginID, number uint64, r *replication.Record) {
-	list := w.content[id]
+// recordDot records the ground truth for a dot, and fails the run if a number is reused or skipped.
+func (w *World) recordDot(id replication.OriginID, number uint64, r *replication.Record) {
+	list := w.originRecords[id]
 	switch {
 	case number <= uint64(len(list)):
-		if list[number-1] != *r && w.broken == "" && !w.ambiguous[id] {
+		if list[number-1] != *r && w.mutant == "" && !w.ambiguous[id] {
 			w.failf("number %d of origin %x stands for two contents", number, uint64(id))
 		}
 	case number == uint64(len(list))+1:
-		w.content[id] = append(list, *r)
+		w.originRecords[id] = append(list, *r)
 	default:
 		w.failf("origin %x jumps from %d to %d", uint64(id), len(list), number)
 	}
@@ -519,9 +523,9 @@ func makeRecord(key uint64, value int64, expires uint32) replication.Record {
 	return r
 }
 
-// nextRecord returns r as the made-up later version would write it: with an extra flag and, for every fourth key, an
-// unknown class under a key of its own.
-func nextRecord(r replication.Record, key uint64) replication.Record {
+// nextVersionRecord returns r as the made-up later version would write it: with an extra flag and, for every fourth
+// key, an unknown class under a key of its own.
+func nextVersionRecord(r replication.Record, key uint64) replication.Record {
 	if key%4 == 0 {
 		binary.BigEndian.PutUint64(r[8:], mix(key, 9))
 		r[36] = 200

@@ -35,20 +35,20 @@ func RunSpread(seed uint64, nodes, records int) Spread {
 	// A key first appears on its writer, so latency is measured from its first arrival.
 	began := make(map[replication.Key]time.Duration)
 	var took []time.Duration
-	w.arrived = func(k replication.Key) {
+	w.onNewKey = func(k replication.Key) {
 		if began[k] == 0 {
 			began[k] = w.now
 		}
 		took = append(took, w.now-began[k])
 	}
 	for _, h := range w.hosts {
-		h.store.arrived = w.arrived
+		h.store.onNewKey = w.onNewKey
 	}
 
 	// Let the sessions come up before the writes begin.
 	w.run(500 * time.Millisecond)
 	for i := range records {
-		w.after(w.between(0, 100*time.Millisecond), func() {
+		w.after(w.randomDuration(0, 100*time.Millisecond), func() {
 			w.nodes[w.rng.IntN(nodes)].write(makeRecord(uint64(i), epoch, uint32(epoch/1000)+3600), replication.Urgent)
 		})
 	}

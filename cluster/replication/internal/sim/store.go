@@ -11,14 +11,14 @@ import (
 
 // store is a map-based model of revocation.Table that implements replication.Store.
 type store struct {
-	records map[replication.Key]*dottedRecord
-	keys    []replication.Key // sorted
-	defs    map[uint64]bool
-	broken  rule
-	full    bool        // new keys are refused
-	trusted func() bool // reports whether the clock may validate record times; nil: never
-	arrived func(replication.Key)
-	merging func(*replication.Record) // sees each record that is about to be merged; may be nil
+	records      map[replication.Key]*dottedRecord
+	keys         []replication.Key // sorted
+	defs         map[uint64]bool
+	mutant       mutantName
+	full         bool        // new keys are refused
+	clockTrusted func() bool // reports whether the clock may validate record times; nil: never
+	onNewKey     func(replication.Key)
+	onMerge      func(*replication.Record) // sees each record that is about to be merged; may be nil
 }
 
 type dottedRecord struct {
@@ -26,8 +26,8 @@ type dottedRecord struct {
 	dot    replication.Dot
 }
 
-func newStore(broken rule) *store {
-	return &store{records: make(map[replication.Key]*dottedRecord), defs: make(map[uint64]bool), broken: broken}
+func newStore(broken mutantName) *store {
+	return &store{records: make(map[replication.Key]*dottedRecord), defs: make(map[uint64]bool), mutant: broken}
 }
 
 func compareKeys(a, b replication.Key) int {
@@ -41,7 +41,7 @@ func compareKeys(a, b replication.Key) int {
 }
 
 func deadline(r *replication.Record) uint32        { return parse(r).RetainUntil() }
-func definition(r *replication.Record) uint64      { return binary.BigEndian.Uint64(r[24:]) }
+func definitionID(r *replication.Record) uint64    { return binary.BigEndian.Uint64(r[24:]) }
 func expired(r *replication.Record, ms int64) bool { return int64(deadline(r)) < ms/1000 }
 
 func parse(r *replication.Record) revocation.Record {
@@ -61,7 +61,7 @@ func join(a, b *replication.Record) replication.Record {
 
 func (s *store) join(a, b *replication.Record) replication.Record {
 	j := join(a, b)
-	if s.broken == "min-for-max" {
+	if s.mutant == "min-for-max" {
 		x, y := parse(a), parse(b)
 		r := parse(&j)
 		r.Value = min(x.Value, y.Value)
@@ -81,14 +81,14 @@ func (*store) Ahead([]replication.Key) {}
 func (s *store) Merge(
 	r *replication.Record, d replication.Dot, now replication.Now, _ bool,
 ) (replication.Merged, error) {
-	if !s.defs[definition(r)] {
+	if !s.defs[definitionID(r)] {
 		return replication.Merged{}, replication.ErrDefinition
 	}
 	p, err := revocation.ParseRecord(r[:])
 	if err != nil {
 		return replication.Merged{}, err
 	}
-	if s.trusted != nil && s.trusted() && s.broken != "no-bounds" {
+	if s.clockTrusted != nil && s.clockTrusted() && s.mutant != "no-bounds" {
 		if err := p.Plausible(now.Wall); err != nil {
 			return replication.Merged{}, err
 		}
@@ -100,8 +100,8 @@ func (s *store) Merge(
 	if s.full && s.records[r.Key()] == nil {
 		return replication.Merged{}, errFull
 	}
-	if s.merging != nil {
-		s.merging(r)
+	if s.onMerge != nil {
+		s.onMerge(r)
 	}
 	return s.merge(r, d, now.Guarded), nil
 }
@@ -120,8 +120,8 @@ func (s *store) merge(r *replication.Record, d replication.Dot, guarded int64) r
 		s.records[key] = &dottedRecord{*r, d}
 		i, _ := slices.BinarySearchFunc(s.keys, key, compareKeys)
 		s.keys = slices.Insert(s.keys, i, key)
-		if s.arrived != nil {
-			s.arrived(key)
+		if s.onNewKey != nil {
+			s.onNewKey(key)
 		}
 		return replication.Merged{Changed: true, Unnamed: d == 0}
 	}
@@ -137,15 +137,15 @@ func (s *store) merge(r *replication.Record, d replication.Dot, guarded int64) r
 		*e = dottedRecord{*r, d}
 	default:
 		*e = dottedRecord{joined, 0}
-		if s.broken == "one-of-two-dots" {
+		if s.mutant == "one-of-two-dots" {
 			e.dot = d
 		}
 	}
 	return replication.Merged{Changed: true, Unnamed: e.dot == 0}
 }
 
-// rename gives the stored record the dot d, if it equals r.
-func (s *store) rename(r *replication.Record, d replication.Dot) {
+// setDot gives the stored record the dot d, if it equals r.
+func (s *store) setDot(r *replication.Record, d replication.Dot) {
 	if e := s.records[r.Key()]; e != nil && e.record == *r {
 		e.dot = d
 	}

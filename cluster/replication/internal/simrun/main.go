@@ -28,14 +28,14 @@ func main() {
 	debug.SetGCPercent(400) // the simulation makes much garbage, and the machine has enough memory for it
 	if *spread > 0 {
 		debug.SetGCPercent(1600) // a thousand nodes take half a gigabyte, and their garbage up to three
-		spreadOut(*seed, *spread)
+		measureSpread(*seed, *spread)
 		return
 	}
 
 	began := time.Now()
 	var total sim.Result
 	failed := 0
-	shown := began
+	lastReport := began
 	for s := *seed; s < *seed+*seeds; s++ {
 		r := sim.Run(sim.Seeded(s, o))
 		total.Add(&r)
@@ -46,8 +46,8 @@ func main() {
 				break
 			}
 		}
-		if *seeds > 1 && time.Since(shown) > 10*time.Second {
-			shown = time.Now()
+		if *seeds > 1 && time.Since(lastReport) > 10*time.Second {
+			lastReport = time.Now()
 			fmt.Printf("%d of %d seeds, %d failed, %v\n",
 				s-*seed+1, *seeds, failed, time.Since(began).Round(time.Second))
 		}
@@ -75,8 +75,9 @@ func main() {
 	}
 }
 
-// spreadOut measures propagation latency in a large cluster. It runs twice, to verify that the run is deterministic.
-func spreadOut(seed uint64, nodes int) {
+// measureSpread measures propagation latency in a large cluster. It runs twice, to verify that the run is
+// deterministic.
+func measureSpread(seed uint64, nodes int) {
 	var traces [2]uint64
 	for i := range traces {
 		began := time.Now()

@@ -14,7 +14,10 @@ type rogueTest struct {
 	fences   int   // how often a has abandoned its origins
 }
 
-const roguePeer = 9
+const (
+	roguePeer = 9 // id of the session with the rogue
+	rogueRef  = 5 // the index by which forged frames refer to an origin
+)
 
 func newRogueTest(t testing.TB, change func(c *Config)) *rogueTest {
 	x := &rogueTest{pair: newPair(t, func(side int, c *Config) {
@@ -95,6 +98,40 @@ func (w *writer) describeOrigin(ref uint64, id OriginID, node string, sealed uin
 	})
 }
 
+// ownOrigin describes an unsealed origin that the sender claims to be writing.
+func (w *writer) ownOrigin(ref uint64, id OriginID, node string) {
+	w.describeOrigin(ref, id, node, 0, 0, true)
+}
+
+// relayedOrigin describes an unsealed origin that the sender has only heard of.
+func (w *writer) relayedOrigin(ref uint64, id OriginID, node string) {
+	w.describeOrigin(ref, id, node, 0, 0, false)
+}
+
+// poseAsVoter says that the sender votes under the configuration with this hash. The honest nodes have hash 7.
+func (w *writer) poseAsVoter(hash uint64) {
+	w.beginFrame(frameVoters)
+	w.fixed64(hash)
+	w.flag(true)
+	w.uint(1) // configuration number
+	w.uint(0) // number of names
+	w.endFrame()
+}
+
+// claimFreshViews answers the first 20 probe ids, and says that the sender is current with both voters.
+func (w *writer) claimFreshViews() {
+	for id := range uint64(20) {
+		w.beginFrame(frameAnswer)
+		w.uint(id)
+		w.uint(1) // wall clock
+		w.uint(1) // expiry clock
+		w.uint(2) // number of voters
+		w.uint(1) // no staleness relative to a
+		w.uint(1) // no staleness relative to b
+		w.endFrame()
+	}
+}
+
 // hasKey reports whether node a stores a record with the key of testRecord(key, ...).
 func (x *rogueTest) hasKey(key uint64) bool {
 	r := testRecord(key, 0)
@@ -118,302 +155,408 @@ type rogueCase struct {
 // A node that lies about the origins and records of others cannot make an honest node store or claim false records.
 func TestRogueCannotSpeakForOthers(t *testing.T) {
 	runRogueCases(t, []rogueCase{
-		{name: "records of another node, unasked", do: func(x *rogueTest) {
-			x.rogueSends(func(w *writer) {
-				w.describeOrigin(5, x.honestOrigin(), "b", 0, 0, false)
-				w.recordsFrame(5, 3, forgedRecord)
-			})
-		}, want: "the record dropped and counted", ok: func(x *rogueTest) bool {
-			return !x.hasKey(1000) && x.replicas[0].Stats().Unasked == 1
-		}},
-		{name: "records of another node, as its own", do: func(x *rogueTest) {
-			x.rogueSends(func(w *writer) {
-				w.describeOrigin(5, x.honestOrigin(), "r", 0, 0, true)
-				w.recordsFrame(5, 3, forgedRecord)
-			})
-		}, want: "ErrProtocol", ok: endedWithProtocolError},
-		{name: "more of another node than it has written", do: func(x *rogueTest) {
-			x.rogueSends(func(w *writer) {
-				w.describeOrigin(5, x.honestOrigin(), "b", 0, 0, true)
-				w.vectorEntry(5, 500)
-			})
-			x.exchange(100 * time.Millisecond)
-			x.rogueSends(func(w *writer) { w.recordsFrame(5, 3, forgedRecord) })
-		}, want: "the record dropped and the claim refuted", ok: func(x *rogueTest) bool {
-			return !x.hasKey(1000) && x.replicas[0].Stats().Impostors > 0
-		}},
-		{name: "a log that begins above what was written", do: func(x *rogueTest) {
-			x.rogueSends(func(w *writer) {
-				w.describeOrigin(5, x.honestOrigin(), "b", 0, 0, false)
-				w.beginFrame(frameLogFloor)
-				w.fixed64(uint64(x.honestOrigin()))
-				w.uint(400)
-				w.endFrame()
-			})
-			x.exchange(100 * time.Millisecond)
-		}, want: "no scan", ok: func(x *rogueTest) bool { return x.replicas[0].Stats().Scans == 0 }},
-		{name: "claims a record, and ignores the pulls for it", do: func(x *rogueTest) {
-			x.step(0, Disconnected{1})
-			x.step(1, Disconnected{1})
-			x.write(1, testRecord(60, 1))
-			x.replicas[1].log.forget(x.replicas[1].ownOrigins[Urgent])
-			x.rogueSends(func(w *writer) {
-				w.describeOrigin(5, x.honestOrigin(), "b", 0, 0, false)
-				w.vectorEntry(5, 3)
-			})
-			x.step(0, Connected{Peer: 1, Name: "b"})
-			x.step(1, Connected{Peer: 1, Name: "a"})
-			x.exchange(10 * time.Second)
-		}, want: "the record fetched by one scan", ok: func(x *rogueTest) bool {
-			return x.hasKey(60) && x.replicas[0].Stats().Scans == 1
-		}},
-		{name: "a scan that nobody asked for", do: func(x *rogueTest) {
-			x.rogueSends(func(w *writer) {
-				w.describeOrigin(5, x.honestOrigin(), "b", 0, 0, false)
-				for id := range uint64(20) {
-					w.beginFrame(frameScanBegin)
-					w.uint(id)
-					w.flag(true)
-					w.uint(1)
-					w.uint(5)
+		{
+			name: "records of another node, unasked",
+			do: func(x *rogueTest) {
+				x.rogueSends(func(w *writer) {
+					w.relayedOrigin(rogueRef, x.honestOrigin(), "b")
+					w.recordsFrame(rogueRef, 3, forgedRecord)
+				})
+			},
+			want: "the record dropped and counted",
+			ok: func(x *rogueTest) bool {
+				return !x.hasKey(1000) && x.replicas[0].Stats().Unasked == 1
+			},
+		},
+		{
+			name: "records of another node, as its own",
+			do: func(x *rogueTest) {
+				x.rogueSends(func(w *writer) {
+					w.ownOrigin(rogueRef, x.honestOrigin(), "r")
+					w.recordsFrame(rogueRef, 3, forgedRecord)
+				})
+			},
+			want: "ErrProtocol",
+			ok:   endedWithProtocolError,
+		},
+		{
+			name: "more of another node than it has written",
+			do: func(x *rogueTest) {
+				x.rogueSends(func(w *writer) {
+					w.ownOrigin(rogueRef, x.honestOrigin(), "b")
+					w.vectorEntry(rogueRef, 500)
+				})
+				x.exchange(100 * time.Millisecond)
+				x.rogueSends(func(w *writer) { w.recordsFrame(rogueRef, 3, forgedRecord) })
+			},
+			want: "the record dropped and the claim refuted",
+			ok: func(x *rogueTest) bool {
+				return !x.hasKey(1000) && x.replicas[0].Stats().Impostors > 0
+			},
+		},
+		{
+			name: "a log that begins above what was written",
+			do: func(x *rogueTest) {
+				x.rogueSends(func(w *writer) {
+					w.relayedOrigin(rogueRef, x.honestOrigin(), "b")
+					w.beginFrame(frameLogFloor)
+					w.fixed64(uint64(x.honestOrigin()))
 					w.uint(400)
 					w.endFrame()
-					w.beginFrame(frameScanEnd)
-					w.uint(id)
-					w.endFrame()
-				}
-			})
-		}},
-		{name: "another node's origin is sealed and has expired", do: func(x *rogueTest) {
-			x.rogueSends(func(w *writer) { w.describeOrigin(5, x.honestOrigin(), "b", 2, 1, false) })
-			x.now.Guarded += 3 * forgetAfterSeconds * 1000
-			x.now.Mono += 2 * originSweepInterval
-			x.stepTarget(Tick{})
-		}, want: "the origin kept and unsealed", ok: func(x *rogueTest) bool {
-			return x.replicas[0].origins.byID[x.honestOrigin()] != nil &&
-				x.replicas[0].origins.byID[x.honestOrigin()].Sealed == 0
-		}},
-		{name: "one report of a clone of this node", do: func(x *rogueTest) {
-			x.rogueSends(func(w *writer) {
-				w.describeOrigin(5, x.replicas[0].ownOrigins[Urgent].ID, "a", 0, 0, false)
-				w.vectorEntry(5, 500)
-			})
-		}, want: "one fence", ok: func(x *rogueTest) bool { return x.fences == 1 }},
-		{name: "an origin attributed to the wrong node", do: func(x *rogueTest) {
-			x.rogueSends(func(w *writer) { w.describeOrigin(5, x.honestOrigin(), "c", 0, 0, true) })
-		}, want: "ErrProtocol", ok: endedWithProtocolError},
+				})
+				x.exchange(100 * time.Millisecond)
+			},
+			want: "no scan",
+			ok:   func(x *rogueTest) bool { return x.replicas[0].Stats().Scans == 0 },
+		},
+		{
+			name: "claims a record, and ignores the pulls for it",
+			do: func(x *rogueTest) {
+				x.step(0, Disconnected{1})
+				x.step(1, Disconnected{1})
+				x.write(1, testRecord(60, 1))
+				x.replicas[1].log.forget(x.replicas[1].ownOrigins[Urgent])
+				x.rogueSends(func(w *writer) {
+					w.relayedOrigin(rogueRef, x.honestOrigin(), "b")
+					w.vectorEntry(rogueRef, 3)
+				})
+				x.step(0, Connected{Peer: 1, Name: "b"})
+				x.step(1, Connected{Peer: 1, Name: "a"})
+				x.exchange(10 * time.Second)
+			},
+			want: "the record fetched by one scan",
+			ok: func(x *rogueTest) bool {
+				return x.hasKey(60) && x.replicas[0].Stats().Scans == 1
+			},
+		},
+		{
+			name: "a scan that nobody asked for",
+			do: func(x *rogueTest) {
+				x.rogueSends(func(w *writer) {
+					w.relayedOrigin(rogueRef, x.honestOrigin(), "b")
+					for id := range uint64(20) {
+						w.beginFrame(frameScanBegin)
+						w.uint(id)
+						w.flag(true)
+						w.uint(1)
+						w.uint(rogueRef)
+						w.uint(400)
+						w.endFrame()
+						w.beginFrame(frameScanEnd)
+						w.uint(id)
+						w.endFrame()
+					}
+				})
+			},
+		},
+		{
+			name: "another node's origin is sealed and has expired",
+			do: func(x *rogueTest) {
+				x.rogueSends(func(w *writer) { w.describeOrigin(rogueRef, x.honestOrigin(), "b", 2, 1, false) })
+				x.now.Guarded += 3 * forgetAfterSeconds * 1000
+				x.now.Mono += 2 * originSweepInterval
+				x.stepTarget(Tick{})
+			},
+			want: "the origin kept and unsealed",
+			ok: func(x *rogueTest) bool {
+				return x.replicas[0].origins.byID[x.honestOrigin()] != nil &&
+					x.replicas[0].origins.byID[x.honestOrigin()].Sealed == 0
+			},
+		},
+		{
+			name: "one report of a clone of this node",
+			do: func(x *rogueTest) {
+				x.rogueSends(func(w *writer) {
+					w.relayedOrigin(rogueRef, x.replicas[0].ownOrigins[Urgent].ID, "a")
+					w.vectorEntry(rogueRef, 500)
+				})
+			},
+			want: "one fence",
+			ok:   func(x *rogueTest) bool { return x.fences == 1 },
+		},
+		{
+			name: "an origin attributed to the wrong node",
+			do: func(x *rogueTest) {
+				x.rogueSends(func(w *writer) { w.ownOrigin(rogueRef, x.honestOrigin(), "c") })
+			},
+			want: "ErrProtocol",
+			ok:   endedWithProtocolError,
+		},
 	})
 }
 
 // A node that exceeds its quotas or misnumbers its own records is limited, and does not harm the honest nodes.
 func TestRogue(t *testing.T) {
 	runRogueCases(t, []rogueCase{
-		{name: "more origins than one node may have", do: func(x *rogueTest) {
-			for i := range uint64(maxNodeOrigins + 50) {
-				x.rogueSends(func(w *writer) { w.describeOrigin(1+i, OriginID(1000+2*i), "r", 0, 0, true) })
-			}
-		}, want: "the extra origins ignored", ok: func(x *rogueTest) bool {
-			return len(x.replicas[0].Origins()) <= maxNodeOrigins+2 && x.rogueErr == nil
-		}},
-		{name: "more records than one node may have", config: func(c *Config) {
-			c.NodeRecords = 10
-		}, do: func(x *rogueTest) {
-			x.rogueSends(func(w *writer) {
-				w.describeOrigin(5, 1000, "r", 0, 0, true)
-				for i := range uint64(30) {
-					w.recordsFrame(5, 1+i, testRecord(1000+i, 1))
+		{
+			name: "more origins than one node may have",
+			do: func(x *rogueTest) {
+				for i := range uint64(maxNodeOrigins + 50) {
+					x.rogueSends(func(w *writer) { w.ownOrigin(1+i, OriginID(1000+2*i), "r") })
 				}
-			})
-		}, want: "10 records merged and then ErrQuota", ok: func(x *rogueTest) bool {
-			v := x.replicas[0].origins.byID[1000].applied
-			return v == 10 && x.hasKey(1009) && !x.hasKey(1010) &&
-				errors.Is(x.replicas[0].Stats().LastRefused, ErrQuota)
-		}},
-		{name: "faster than one node may write", config: func(c *Config) { c.NodeRate = 1 }, do: func(x *rogueTest) {
-			x.rogueSends(func(w *writer) {
-				w.describeOrigin(5, 1000, "r", 0, 0, true)
-				for i := range uint64(30) {
-					w.recordsFrame(5, 1+i, testRecord(1000+i, 1))
-				}
-			})
-		}, want: "only the first burst merged", ok: func(x *rogueTest) bool {
-			return x.replicas[0].origins.byID[1000].applied == 1*rateBurstSeconds
-		}},
-		{name: "the same number with other content", do: func(x *rogueTest) {
-			x.rogueSends(func(w *writer) {
-				w.describeOrigin(5, 1000, "r", 0, 0, true)
-				w.recordsFrame(5, 1, testRecord(1000, 1))
-			})
-			x.rogueSends(func(w *writer) { w.recordsFrame(5, 1, testRecord(1001, 1)) })
-		}, want: "only the first record stored", ok: func(x *rogueTest) bool {
-			return x.hasKey(1000) && !x.hasKey(1001)
-		}},
-		{name: "a gap in the numbers", do: func(x *rogueTest) {
-			x.rogueSends(func(w *writer) {
-				w.describeOrigin(5, 1000, "r", 0, 0, true)
-				w.recordsFrame(5, 7, testRecord(1000, 1))
-			})
-		}, want: "the vector still at 0", ok: func(x *rogueTest) bool {
-			return x.replicas[0].origins.byID[1000].applied == 0
-		}},
+			},
+			want: "the extra origins ignored",
+			ok: func(x *rogueTest) bool {
+				return len(x.replicas[0].Origins()) <= maxNodeOrigins+2 && x.rogueErr == nil
+			},
+		},
+		{
+			name: "more records than one node may have",
+			config: func(c *Config) {
+				c.NodeRecords = 10
+			},
+			do: func(x *rogueTest) {
+				x.rogueSends(func(w *writer) {
+					w.ownOrigin(rogueRef, 1000, "r")
+					for i := range uint64(30) {
+						w.recordsFrame(rogueRef, 1+i, testRecord(1000+i, 1))
+					}
+				})
+			},
+			want: "10 records merged and then ErrQuota",
+			ok: func(x *rogueTest) bool {
+				v := x.replicas[0].origins.byID[1000].applied
+				return v == 10 && x.hasKey(1009) && !x.hasKey(1010) &&
+					errors.Is(x.replicas[0].Stats().LastRefused, ErrQuota)
+			},
+		},
+		{
+			name:   "faster than one node may write",
+			config: func(c *Config) { c.NodeRate = 1 },
+			do: func(x *rogueTest) {
+				x.rogueSends(func(w *writer) {
+					w.ownOrigin(rogueRef, 1000, "r")
+					for i := range uint64(30) {
+						w.recordsFrame(rogueRef, 1+i, testRecord(1000+i, 1))
+					}
+				})
+			},
+			want: "only the first burst merged",
+			ok: func(x *rogueTest) bool {
+				return x.replicas[0].origins.byID[1000].applied == 1*rateBurstSeconds
+			},
+		},
+		{
+			name: "the same number with other content",
+			do: func(x *rogueTest) {
+				x.rogueSends(func(w *writer) {
+					w.ownOrigin(rogueRef, 1000, "r")
+					w.recordsFrame(rogueRef, 1, testRecord(1000, 1))
+				})
+				x.rogueSends(func(w *writer) { w.recordsFrame(rogueRef, 1, testRecord(1001, 1)) })
+			},
+			want: "only the first record stored",
+			ok: func(x *rogueTest) bool {
+				return x.hasKey(1000) && !x.hasKey(1001)
+			},
+		},
+		{
+			name: "a gap in the numbers",
+			do: func(x *rogueTest) {
+				x.rogueSends(func(w *writer) {
+					w.ownOrigin(rogueRef, 1000, "r")
+					w.recordsFrame(rogueRef, 7, testRecord(1000, 1))
+				})
+			},
+			want: "the vector still at 0",
+			ok: func(x *rogueTest) bool {
+				return x.replicas[0].origins.byID[1000].applied == 0
+			},
+		},
 	})
 }
 
 // A node that poses as a voter can neither make a replica fresh nor acknowledge its writes.
 func TestRogueCannotPoseAsVoter(t *testing.T) {
 	runRogueCases(t, []rogueCase{
-		{name: "views of the voters", do: func(x *rogueTest) {
-			x.step(0, Disconnected{1})
-			x.step(1, Disconnected{1})
-			x.now.Mono += time.Hour
+		{
+			name: "views of the voters",
+			do: func(x *rogueTest) {
+				x.step(0, Disconnected{1})
+				x.step(1, Disconnected{1})
+				x.now.Mono += time.Hour
 
-			// With b gone for an hour, the rogue answers all probes, and says that it is current with both voters.
-			for range 3 {
-				x.stepTarget(Tick{})
+				// With b gone for an hour, the rogue answers all probes, and says that it is current with both voters.
+				for range 3 {
+					x.stepTarget(Tick{})
+					x.rogueSends(func(w *writer) {
+						w.poseAsVoter(7)
+						w.vectorEntry(0, 0)
+						w.claimFreshViews()
+					})
+					x.now.Mono += time.Second
+				}
+
+				if x.replicas[0].now.Mono-x.replicas[0].View("b") < time.Hour {
+					x.t.Errorf("View(b) is %v old, want at least an hour",
+						x.replicas[0].now.Mono-x.replicas[0].View("b"))
+				}
+				x.step(0, Connected{Peer: 1, Name: "b"})
+				x.step(1, Connected{Peer: 1, Name: "a"})
+			},
+		},
+		{
+			name: "acknowledgements",
+			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
-					w.beginFrame(frameVoters)
-					w.fixed64(7)
-					w.flag(true)
-					w.uint(1)
-					w.uint(0)
-					w.endFrame()
-					w.vectorEntry(0, 0)
-					for id := range uint64(20) {
-						w.beginFrame(frameAnswer)
-						w.uint(id)
-						w.uint(1)
-						w.uint(1)
-						w.uint(2)
-						w.uint(1)
-						w.uint(1)
-						w.endFrame()
-					}
+					w.poseAsVoter(8)
+					w.relayedOrigin(rogueRef, x.replicas[0].ownOrigins[Urgent].ID, "a")
+					w.vectorEntry(rogueRef, 2)
 				})
-				x.now.Mono += time.Second
-			}
-
-			if x.replicas[0].now.Mono-x.replicas[0].View("b") < time.Hour {
-				x.t.Errorf("View(b) is %v old, want at least an hour", x.replicas[0].now.Mono-x.replicas[0].View("b"))
-			}
-			x.step(0, Connected{Peer: 1, Name: "b"})
-			x.step(1, Connected{Peer: 1, Name: "a"})
-		}},
-		{name: "acknowledgements", do: func(x *rogueTest) {
-			x.rogueSends(func(w *writer) {
-				w.beginFrame(frameVoters)
-				w.fixed64(8)
-				w.flag(true)
-				w.uint(1)
-				w.uint(0)
-				w.endFrame()
-				w.describeOrigin(5, x.replicas[0].ownOrigins[Urgent].ID, "a", 0, 0, false)
-				w.vectorEntry(5, 2)
-			})
-		}, want: "an acknowledgement by b only", ok: func(x *rogueTest) bool {
-			c := x.replicas[0].Confirmed(x.originIndex[0], 2)
-			return len(c) == 1 && c[0] == "b" // the rogue has another voter configuration
-		}},
+			},
+			want: "an acknowledgement by b only",
+			ok: func(x *rogueTest) bool {
+				c := x.replicas[0].Confirmed(x.originIndex[0], 2)
+				return len(c) == 1 && c[0] == "b" // the rogue has another voter configuration
+			},
+		},
 	})
 }
 
 // A malformed message ends the session of its sender, and no other.
 func TestMalformedMessageEndsOnlyItsSession(t *testing.T) {
 	runRogueCases(t, []rogueCase{
-		{name: "a frame longer than its message", do: func(x *rogueTest) {
-			x.stepTarget(Received{roguePeer, []byte{byte(frameRecords), 0xff, 0xff, 0xff, 0x7f}})
-		}, want: "ErrProtocol", ok: endedWithProtocolError},
-		{name: "a count larger than its frame", do: func(x *rogueTest) {
-			x.rogueSends(func(w *writer) {
-				w.beginFrame(frameVoters)
-				w.fixed64(1)
-				w.flag(true)
-				w.uint(1)
-				w.uint(1 << 40)
-				w.endFrame()
-			})
-		}, want: "ErrProtocol", ok: endedWithProtocolError},
-		{name: "half a record", do: func(x *rogueTest) {
-			x.rogueSends(func(w *writer) {
-				w.describeOrigin(5, 1000, "r", 0, 0, true)
-				w.beginFrame(frameRecords)
-				w.uint(5)
-				w.uint(1)
-				w.bytes(1, 2, 3)
-				w.endFrame()
-			})
-		}, want: "ErrProtocol", ok: endedWithProtocolError},
-		{name: "numbers beyond the last", do: func(x *rogueTest) {
-			x.rogueSends(func(w *writer) {
-				w.describeOrigin(5, 1000, "r", 0, 0, true)
-				w.recordsFrame(5, MaxNumber, forgedRecord, forgedRecord)
-			})
-		}, want: "ErrProtocol", ok: endedWithProtocolError},
-		{name: "a message that is too long", do: func(x *rogueTest) {
-			x.stepTarget(Received{roguePeer, make([]byte, maxMessage+1)})
-		}, want: "ErrProtocol", ok: endedWithProtocolError},
+		{
+			name: "a frame longer than its message",
+			do: func(x *rogueTest) {
+				x.stepTarget(Received{roguePeer, []byte{byte(frameRecords), 0xff, 0xff, 0xff, 0x7f}})
+			},
+			want: "ErrProtocol",
+			ok:   endedWithProtocolError,
+		},
+		{
+			name: "a count larger than its frame",
+			do: func(x *rogueTest) {
+				x.rogueSends(func(w *writer) {
+					w.beginFrame(frameVoters)
+					w.fixed64(1)
+					w.flag(true)
+					w.uint(1)
+					w.uint(1 << 40)
+					w.endFrame()
+				})
+			},
+			want: "ErrProtocol",
+			ok:   endedWithProtocolError,
+		},
+		{
+			name: "half a record",
+			do: func(x *rogueTest) {
+				x.rogueSends(func(w *writer) {
+					w.ownOrigin(rogueRef, 1000, "r")
+					w.beginFrame(frameRecords)
+					w.uint(rogueRef)
+					w.uint(1)
+					w.bytes(1, 2, 3)
+					w.endFrame()
+				})
+			},
+			want: "ErrProtocol",
+			ok:   endedWithProtocolError,
+		},
+		{
+			name: "numbers beyond the last",
+			do: func(x *rogueTest) {
+				x.rogueSends(func(w *writer) {
+					w.ownOrigin(rogueRef, 1000, "r")
+					w.recordsFrame(rogueRef, MaxNumber, forgedRecord, forgedRecord)
+				})
+			},
+			want: "ErrProtocol",
+			ok:   endedWithProtocolError,
+		},
+		{
+			name: "a message that is too long",
+			do: func(x *rogueTest) {
+				x.stepTarget(Received{roguePeer, make([]byte, maxMessage+1)})
+			},
+			want: "ErrProtocol",
+			ok:   endedWithProtocolError,
+		},
 	})
 }
 
 // The honest nodes keep replicating while a rogue floods one of them with frames, or replays their messages.
 func TestRogueFloodIsContained(t *testing.T) {
 	runRogueCases(t, []rogueCase{
-		{name: "definitions without end", do: func(x *rogueTest) {
-			x.rogueSends(func(w *writer) {
-				for i := range uint64(definitionBurst + 10) {
-					w.beginFrame(frameDefine)
-					w.uint(i)
-					w.endFrame()
-				}
-			})
-		}, want: "ErrQuota", ok: func(x *rogueTest) bool { return errors.Is(x.rogueErr, ErrQuota) }},
-		{name: "control messages without end", do: func(x *rogueTest) {
-			x.rogueSends(func(w *writer) {
-				for range maxControls + 1 {
-					w.beginFrame(frameControl)
-					w.uint(1)
-					w.endFrame()
-				}
-			})
-		}, want: "ErrProtocol", ok: endedWithProtocolError},
-		{name: "probes and pulls without end", do: func(x *rogueTest) {
-			x.rogueSends(func(w *writer) {
-				for i := range uint64(20_000) {
-					w.beginFrame(frameProbe)
-					w.uint(i)
-					w.endFrame()
-					w.beginFrame(framePull)
-					w.uint(1)
-					w.uint(1)
-					w.endFrame()
-				}
-			})
-		}, want: "a reply within MaxMessage", ok: func(x *rogueTest) bool {
-			return len(x.replicas[0].Fill(x.now, roguePeer, nil)) < MaxMessage
-		}},
-		{name: "abandoned comparisons", do: func(x *rogueTest) {
-			for i := range uint64(50) {
+		{
+			name: "definitions without end",
+			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
-					w.beginFrame(frameCompare)
-					w.uint(i)
-					w.uint(0)
-					w.uint(0)
-					w.endFrame()
-					w.beginFrame(frameLeaf)
-					w.uint(i)
-					w.uint(1)
-					w.flag(true)
-					w.records(forgedRecord[:])
-					w.fixed64(uint64(MakeDot(5, 1)))
-					w.endFrame()
+					for i := range uint64(definitionBurst + 10) {
+						w.beginFrame(frameDefine)
+						w.uint(i)
+						w.endFrame()
+					}
 				})
-			}
-		}},
-		{name: "a replay of another session's message", do: func(x *rogueTest) {
-			x.write(1, testRecord(50, 1))
-			b := x.replicas[1].Fill(x.now, 1, nil)
-			x.stepTarget(Received{roguePeer, b})
-			x.step(0, Received{1, b})
-		}},
+			},
+			want: "ErrQuota",
+			ok:   func(x *rogueTest) bool { return errors.Is(x.rogueErr, ErrQuota) },
+		},
+		{
+			name: "control messages without end",
+			do: func(x *rogueTest) {
+				x.rogueSends(func(w *writer) {
+					for range maxControls + 1 {
+						w.beginFrame(frameControl)
+						w.uint(1)
+						w.endFrame()
+					}
+				})
+			},
+			want: "ErrProtocol",
+			ok:   endedWithProtocolError,
+		},
+		{
+			name: "probes and pulls without end",
+			do: func(x *rogueTest) {
+				x.rogueSends(func(w *writer) {
+					for i := range uint64(20_000) {
+						w.beginFrame(frameProbe)
+						w.uint(i)
+						w.endFrame()
+						w.beginFrame(framePull)
+						w.uint(1)
+						w.uint(1)
+						w.endFrame()
+					}
+				})
+			},
+			want: "a reply within MaxMessage",
+			ok: func(x *rogueTest) bool {
+				return len(x.replicas[0].Fill(x.now, roguePeer, nil)) < MaxMessage
+			},
+		},
+		{
+			name: "abandoned comparisons",
+			do: func(x *rogueTest) {
+				for i := range uint64(50) {
+					x.rogueSends(func(w *writer) {
+						w.beginFrame(frameCompare)
+						w.uint(i)
+						w.uint(0)
+						w.uint(0)
+						w.endFrame()
+						w.beginFrame(frameLeaf)
+						w.uint(i)
+						w.uint(1)
+						w.flag(true)
+						w.records(forgedRecord[:])
+						w.fixed64(uint64(MakeDot(rogueRef, 1)))
+						w.endFrame()
+					})
+				}
+			},
+		},
+		{
+			name: "a replay of another session's message",
+			do: func(x *rogueTest) {
+				x.write(1, testRecord(50, 1))
+				b := x.replicas[1].Fill(x.now, 1, nil)
+				x.stepTarget(Received{roguePeer, b})
+				x.step(0, Received{1, b})
+			},
+		},
 	})
 }
 
@@ -470,7 +613,7 @@ func countFences(t testing.TB, mutant string) int {
 
 		x.stepTarget(Disconnected{roguePeer})
 		x.connect()
-		x.rogueSends(func(w *writer) { w.describeOrigin(5, id.ID, "a", 0, 0, false); w.vectorEntry(5, 500) })
+		x.rogueSends(func(w *writer) { w.relayedOrigin(rogueRef, id.ID, "a"); w.vectorEntry(rogueRef, 500) })
 		x.now.Mono += 100 * time.Millisecond
 	}
 	return x.fences
@@ -490,8 +633,8 @@ func TestRogueDefences(t *testing.T) {
 var defences = map[string]func(x *rogueTest) bool{
 	"unasked": func(x *rogueTest) bool {
 		x.rogueSends(func(w *writer) {
-			w.describeOrigin(5, x.honestOrigin(), "b", 0, 0, false)
-			w.recordsFrame(5, 3, testRecord(1000, 9))
+			w.relayedOrigin(rogueRef, x.honestOrigin(), "b")
+			w.recordsFrame(rogueRef, 3, testRecord(1000, 9))
 		})
 		return x.replicas[0].origins.byID[x.honestOrigin()].applied == 2
 	},
@@ -500,29 +643,15 @@ var defences = map[string]func(x *rogueTest) bool{
 		x.now.Mono += time.Hour
 		x.stepTarget(Tick{})
 		x.rogueSends(func(w *writer) {
-			w.beginFrame(frameVoters)
-			w.fixed64(7)
-			w.flag(true)
-			w.uint(1)
-			w.uint(0)
-			w.endFrame()
-			for id := range uint64(20) {
-				w.beginFrame(frameAnswer)
-				w.uint(id)
-				w.uint(1)
-				w.uint(1)
-				w.uint(2)
-				w.uint(1)
-				w.uint(1)
-				w.endFrame()
-			}
+			w.poseAsVoter(7)
+			w.claimFreshViews()
 		})
 		return x.replicas[0].now.Mono-x.replicas[0].View("b") >= time.Hour
 	},
 	"hearsay": func(x *rogueTest) bool {
-		x.rogueSends(func(w *writer) { w.describeOrigin(5, x.honestOrigin(), "b", 0, 0, false); w.vectorEntry(5, 500) })
+		x.rogueSends(func(w *writer) { w.relayedOrigin(rogueRef, x.honestOrigin(), "b"); w.vectorEntry(rogueRef, 500) })
 		x.exchange(100 * time.Millisecond)
-		x.rogueSends(func(w *writer) { w.recordsFrame(5, 3, testRecord(1000, 9)) })
+		x.rogueSends(func(w *writer) { w.recordsFrame(rogueRef, 3, testRecord(1000, 9)) })
 		return x.replicas[0].origins.byID[x.honestOrigin()].applied == 2
 	},
 }
@@ -540,7 +669,7 @@ func TestFencedNodeDoesNotVote(t *testing.T) {
 func votesWhileFenced(t testing.TB, mutant string) bool {
 	x := newRogueTest(t, func(c *Config) { c.Mutant = disableRule(mutant) })
 	id := x.replicas[0].ownOrigins[Urgent].ID
-	x.rogueSends(func(w *writer) { w.describeOrigin(5, id, "a", 0, 0, false); w.vectorEntry(5, 500) })
+	x.rogueSends(func(w *writer) { w.relayedOrigin(rogueRef, id, "a"); w.vectorEntry(rogueRef, 500) })
 	index, err := x.replicas[0].NewOrigin(MakeOrigin(5000, Urgent))
 	if err != nil || x.fences != 1 {
 		t.Fatalf("NewOrigin() = %v after %d fences, want nil after 1", err, x.fences)
@@ -579,8 +708,8 @@ func TestEmptyScansOfRogueDoNotBlockCatchUp(t *testing.T) {
 				version: 1, name: names[peer], incarnation: Incarnation{byte(peer)}, boot: 1,
 				supportsKeys: true,
 			})
-			w.describeOrigin(5, id, "c", 0, 0, false)
-			w.vectorEntry(5, holds)
+			w.relayedOrigin(rogueRef, id, "c")
+			w.vectorEntry(rogueRef, holds)
 			w.logFloor(&origin{Origin: Origin{ID: id}, logFloor: holds})
 		})})
 	}
@@ -604,7 +733,7 @@ func TestEmptyScansOfRogueDoNotBlockCatchUp(t *testing.T) {
 						w.uint(0)
 					} else {
 						w.uint(1)
-						w.uint(5)
+						w.uint(rogueRef)
 						w.uint(holds)
 					}
 					w.endFrame()
@@ -646,9 +775,9 @@ func TestFalseExpiryDoesNotHideRecords(t *testing.T) {
 	}
 
 	// Node c writes a record and leaves. The rogue says that c's origin expired in 1970.
-	connectAndSend(1, "c", func(w *writer) { w.describeOrigin(5, 1000, "c", 0, 0, true); w.recordsFrame(5, 1, record) })
+	connectAndSend(1, "c", func(w *writer) { w.ownOrigin(rogueRef, 1000, "c"); w.recordsFrame(rogueRef, 1, record) })
 	a.Step(now, Disconnected{1})
-	connectAndSend(2, "r", func(w *writer) { w.describeOrigin(5, 1000, "c", 1, 1, false) })
+	connectAndSend(2, "r", func(w *writer) { w.describeOrigin(rogueRef, 1000, "c", 1, 1, false) })
 
 	// A new client follows node a for a second.
 	a.Step(now, Connected{Peer: 3, Client: true})

@@ -91,7 +91,8 @@ func (s *merkleTree) hashNextBatch(r *Replica) {
 			s.leaves[leafOf(rec.Key())] += r.cfg.Digest(rec)
 		}
 	})
-	s.cursor, s.done = next, !more
+	s.cursor = next
+	s.done = !more
 }
 
 // topLevel returns the hashes of the 256 tree nodes above the leaves.
@@ -226,7 +227,8 @@ func (r *Replica) lastEqual(p *peer) time.Duration {
 
 // receiveCompare starts building the Merkle tree for a peer's comparison. A node serves one comparison at a time.
 func (r *Replica) receiveCompare(p *peer, f *reader) {
-	id, horizon := f.uint(), uint32(f.uintUpTo(1<<32-1))
+	id := f.uint()
+	horizon := uint32(f.uintUpTo(1<<32 - 1))
 	tree := r.servedTree
 	switch {
 	case r.cfg.Client || r.cfg.AuditEvery < 0, horizon != r.expiryHorizon() && r.without("compare-horizon"):
@@ -244,7 +246,8 @@ func (r *Replica) receiveCompare(p *peer, f *reader) {
 	bounds := grow(tree.bounds[:0], uint32(len(r.origins.byIndex)-1))
 	clear(bounds)
 	for range f.count(9) {
-		origin, n := OriginID(f.fixed64()), f.uintUpTo(MaxNumber)
+		origin := OriginID(f.fixed64())
+		n := f.uintUpTo(MaxNumber)
 		if o := r.origins.byID[origin]; o != nil {
 			bounds[o.Index] = n
 			if n < MaxNumber {
@@ -256,9 +259,17 @@ func (r *Replica) receiveCompare(p *peer, f *reader) {
 		return
 	}
 
-	tree.id, tree.peer, tree.horizon, tree.bounds, tree.cursor, tree.done, tree.dirty, tree.startedAt, tree.lastMessageAt = id, p, horizon, bounds, Key{}, false, true,
-		r.now.Mono, r.now.Mono
-	r.servedTree, r.spareTree = tree, nil
+	tree.id = id
+	tree.peer = p
+	tree.horizon = horizon
+	tree.bounds = bounds
+	tree.cursor = Key{}
+	tree.done = false
+	tree.dirty = true
+	tree.startedAt = r.now.Mono
+	tree.lastMessageAt = r.now.Mono
+	r.servedTree = tree
+	r.spareTree = nil
 }
 
 // endServedComparison ends the comparison that a peer initiated. Its tree is kept for reuse, because it takes half a
@@ -279,7 +290,9 @@ func (r *Replica) sendHashes(p *peer, id uint64, node uint64, list []uint64) {
 // receiveHashes handles Merkle tree hashes from a peer: the top level if this replica initiated the comparison, or the
 // leaves under one tree node if the peer did.
 func (r *Replica) receiveHashes(p *peer, f *reader) {
-	id, node, list := f.uint(), f.uintUpTo(treeFanout), f.hashes()
+	id := f.uint()
+	node := f.uintUpTo(treeFanout)
+	list := f.hashes()
 	if f.err != nil {
 		return
 	}
@@ -287,7 +300,8 @@ func (r *Replica) receiveHashes(p *peer, f *reader) {
 	// Node 0 stands for the top level.
 	if node == 0 {
 		if a := r.comparison; a != nil && a.peer == p && a.id == id {
-			a.peerHashes, a.progressAt = list, r.now.Mono
+			a.peerHashes = list
+			a.progressAt = r.now.Mono
 		}
 		return
 	}
@@ -405,7 +419,9 @@ func (r *Replica) encodeLeaves(p *peer, first, last int, wanted func(leaf int) b
 
 // receiveLeaf merges the peer's records of a leaf that differs. The initiator of the comparison replies with its own.
 func (r *Replica) receiveLeaf(p *peer, f *reader) error {
-	id, leaf, answer := f.uint(), f.uintUpTo(treeLeaves-1), f.flag()
+	id := f.uint()
+	leaf := f.uintUpTo(treeLeaves - 1)
+	answer := f.flag()
 	b := f.take(len(f.b))
 	if f.err != nil || len(b)%(RecordSize+8) != 0 {
 		return fmt.Errorf("%w: leaf", ErrProtocol)

@@ -33,7 +33,13 @@ func (rs *clientRounds) resetTree(id uint64, horizon uint32, now time.Duration) 
 	}
 
 	s := rs.tree
-	s.id, s.horizon, s.bounds, s.cursor, s.done, s.dirty, s.startedAt = id, horizon, nil, Key{}, false, used, now
+	s.id = id
+	s.horizon = horizon
+	s.bounds = nil
+	s.cursor = Key{}
+	s.done = false
+	s.dirty = used
+	s.startedAt = now
 	return s
 }
 
@@ -47,7 +53,9 @@ type roundState struct {
 
 func (r *Replica) receiveWantRound(p *peer) {
 	if p.client && !r.cfg.Client {
-		p.round.subscribed, p.round.waiting, r.rounds.requested = true, true, true
+		p.round.subscribed = true
+		p.round.waiting = true
+		r.rounds.requested = true
 	}
 }
 
@@ -107,7 +115,9 @@ func (r *Replica) runRound() {
 // receiveBranch compares a client's leaf hashes under one Merkle tree node, and sends it the records of the leaves that
 // differ.
 func (r *Replica) receiveBranch(p *peer, f *reader) {
-	id, node, theirs := f.uint(), int(f.uintUpTo(treeFanout-1)), f.hashes()
+	id := f.uint()
+	node := int(f.uintUpTo(treeFanout - 1))
+	theirs := f.hashes()
 	s := r.rounds.tree
 	if f.err != nil || s == nil || !s.done || s.id != id || p.round.round != id || p.round.branches == maxBranches {
 		return
@@ -179,7 +189,8 @@ func (r *Replica) receiveRound(p *peer, f *reader) {
 	s := r.rounds.resetTree(f.uint(), uint32(f.uintUpTo(1<<32-1)), r.now.Mono)
 	s.peer = p
 	for range f.count(9) {
-		origin, n := OriginID(f.fixed64()), f.uintUpTo(MaxNumber)
+		origin := OriginID(f.fixed64())
+		n := f.uintUpTo(MaxNumber)
 		if o := r.origins.byID[origin]; o != nil {
 			s.bounds = raiseEntry(s.bounds, o.Index, n)
 		}
@@ -194,7 +205,8 @@ func (r *Replica) receiveRound(p *peer, f *reader) {
 // requestRepair sends the node a client's leaf hashes under the next tree node that differs.
 func (r *Replica) requestRepair(a *comparison) {
 	node := int(a.differingNodes[0])
-	a.differingNodes, a.progressAt = a.differingNodes[1:], r.now.Mono
+	a.differingNodes = a.differingNodes[1:]
+	a.progressAt = r.now.Mono
 	r.queueFrame(a.peer, frameBranch, func(w *writer) {
 		w.uint(a.id)
 		w.uint(uint64(node))

@@ -61,7 +61,8 @@ func (r *Replica) await(o *origin, number uint64, level Wait) {
 	a := &o.awaited
 	switch {
 	case level == WaitAll && number > a.all:
-		a.all, a.majority = number, max(a.majority, number)
+		a.all = number
+		a.majority = max(a.majority, number)
 		r.requestAllAcks(o, number)
 	case level == WaitMajority && number > a.majority:
 		a.majority = number
@@ -176,8 +177,8 @@ func (r *Replica) runWaits() {
 func (w *quorumWait) slowestVoter(unconfirmed []*peer, now time.Duration) (late *peer, at time.Duration) {
 	at = now // the result if every asked voter has acknowledged or disconnected
 	for _, p := range w.asked {
-		if due := max(w.askedAt, p.confirmedAt) + maxSyncDelay; slices.Contains(unconfirmed, p) &&
-			(late == nil || due < at) {
+		due := max(w.askedAt, p.confirmedAt) + maxSyncDelay
+		if slices.Contains(unconfirmed, p) && (late == nil || due < at) {
 			late, at = p, due
 		}
 	}
@@ -186,7 +187,8 @@ func (w *quorumWait) slowestVoter(unconfirmed []*peer, now time.Duration) (late 
 
 // receiveAwait handles a peer's request to fsync a record and acknowledge it without delay.
 func (r *Replica) receiveAwait(p *peer, f *reader) {
-	o, number := p.origin(r, f.uint()), f.uintUpTo(MaxNumber)
+	o := p.origin(r, f.uint())
+	number := f.uintUpTo(MaxNumber)
 	if o == nil || f.err != nil || p.client || r.cfg.Client {
 		return
 	}
@@ -230,6 +232,7 @@ func (r *Replica) runSync() {
 		r.out.Sync = true
 	}
 	if r.out.Sync {
-		r.syncToken, r.unsyncedRecords = r.journalToken, 0
+		r.syncToken = r.journalToken
+		r.unsyncedRecords = 0
 	}
 }

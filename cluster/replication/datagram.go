@@ -40,7 +40,8 @@ func ParseDatagram(b []byte) (*Datagram, error) {
 	in := reader{b: b}
 	in.take(ed25519.SignatureSize)
 	d := &Datagram{signed: b, node: in.string(maxName), serial: in.fixed64(), origin: OriginID(in.fixed64())}
-	d.first, d.final = in.uintUpTo(MaxNumber), in.flag()
+	d.first = in.uintUpTo(MaxNumber)
+	d.final = in.flag()
 	d.records = in.take(in.count(RecordSize) * RecordSize)
 	for range in.count(1) {
 		d.definitions = append(d.definitions, in.string(maxDefinition))

@@ -29,7 +29,7 @@
 // which is called a scan.
 //
 // By gossip. One lost packet stalls a stream until it is retransmitted. So a millisecond after the write, unless all
-// peers have reported the record, a also broadcasts it in a signed datagram, which other nodes relay. The datagram
+// peers have reported the record, node a also broadcasts it in a signed datagram, which other nodes relay. The datagram
 // repeats earlier records that some peer has not reported, and so makes up for lost datagrams. Node b verifies the
 // signature, and merges the record because it continues b's vector. Gossip only shortens the delay: it leaves out bulk
 // records, and a busy node gossips only what its sessions have failed to deliver.

@@ -103,8 +103,8 @@ func (r *Replica) journal(records []Record, dots []Dot, vector ...VectorEntry) {
 		return
 	case len(records)+len(vector) == 0:
 		return
-	case len(records) == 0 && len(r.pendingVectors) == 0 &&
-		r.without("vector-not-journaled"), r.without("durable-early"):
+	case len(records) == 0 && len(r.pendingVectors) == 0 && r.without("vector-not-journaled"),
+		r.without("durable-early"):
 		r.raiseDurable(vector)
 		if len(records) == 0 {
 			return
@@ -121,17 +121,19 @@ func (r *Replica) journal(records []Record, dots []Dot, vector ...VectorEntry) {
 	r.unsyncedRecords += len(records)
 	w := &r.out.Journal[n-1]
 	if w.Records == nil {
-		w.Records, w.Dots = records, dots
+		w.Records = records
+		w.Dots = dots
 	} else {
-		w.Records, w.Dots = append(w.Records, records...), append(w.Dots, dots...)
+		w.Records = append(w.Records, records...)
+		w.Dots = append(w.Dots, dots...)
 	}
 
 	for _, v := range vector {
 		if o := r.origins.get(v.Index); o != nil && o.awaited.local > o.durable {
 			r.out.Sync = true // a write is waiting for records of this origin
 		}
-		if i := slices.IndexFunc(w.Vector, func(e VectorEntry) bool { return e.Index == v.Index }); i >= 0 &&
-			len(vector) == 1 {
+		i := slices.IndexFunc(w.Vector, func(e VectorEntry) bool { return e.Index == v.Index })
+		if i >= 0 && len(vector) == 1 {
 			w.Vector[i].Number = max(w.Vector[i].Number, v.Number)
 		} else {
 			w.Vector = append(w.Vector, v)

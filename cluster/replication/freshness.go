@@ -91,7 +91,9 @@ func (r *Replica) encodeStaleness(name string) uint64 {
 
 // receiveAnswer records a peer's answer to a probe. updateView uses it once the peer's records have arrived.
 func (r *Replica) receiveAnswer(p *peer, f *reader) {
-	id, wall, guarded := f.uint(), f.uintUpTo(1<<62), f.uintUpTo(1<<62)
+	id := f.uint()
+	wall := f.uintUpTo(1 << 62)
+	guarded := f.uintUpTo(1 << 62)
 	n := f.count(1)
 	if n > maxVoters {
 		f.fail("too many ages")
@@ -104,7 +106,9 @@ func (r *Replica) receiveAnswer(p *peer, f *reader) {
 	for i := range ages {
 		ages[i] = f.uint()
 	}
-	records, counted := uint64(0), len(f.b) > 0 // older releases omit the record count
+	// Older releases omit the record count.
+	records := uint64(0)
+	counted := len(f.b) > 0
 	if counted {
 		records = f.uintUpTo(1 << 62)
 	}
@@ -116,7 +120,11 @@ func (r *Replica) receiveAnswer(p *peer, f *reader) {
 	}
 	q := &p.probes[i]
 	p.lastAnswerID = max(p.lastAnswerID, id)
-	q.answered, q.vector, q.votersHash, q.isVoter, q.ages = true, slices.Clone(p.applied), p.votersHash, p.isVoter, ages
+	q.answered = true
+	q.vector = slices.Clone(p.applied)
+	q.votersHash = p.votersHash
+	q.isVoter = p.isVoter
+	q.ages = ages
 	if r.without("view-at-answer") {
 		q.sentAt = r.now.Mono
 	}
@@ -129,10 +137,13 @@ func (r *Replica) receiveAnswer(p *peer, f *reader) {
 	if !p.hasRTT || p.rtt < p.minRTT {
 		p.minRTT = p.rtt
 	}
-	p.expiryClock, p.expiryClockAt = int64(guarded), r.now.Mono
-	p.records, p.hasRecordCount = records, counted
+	p.expiryClock = int64(guarded)
+	p.expiryClockAt = r.now.Mono
+	p.records = records
+	p.hasRecordCount = counted
 	if !p.hasRTT || p.rtt < time.Second {
-		p.hasRTT, p.clockOffset = true, int64(wall)-(r.now.Wall-p.rtt.Milliseconds()/2)
+		p.hasRTT = true
+		p.clockOffset = int64(wall) - (r.now.Wall - p.rtt.Milliseconds()/2)
 	}
 }
 
@@ -154,13 +165,16 @@ func (r *Replica) updateView(p *peer) {
 	if !r.caughtUp {
 		r.caughtUp = true
 		if slices.ContainsFunc(r.origins.byIndex, func(o *origin) bool { return o != nil && o.Partial }) {
-			r.searching, r.searchCursor = true, Key{} // find own records that no peer will pull: see needsDot
+			// Find own records that no peer will pull: see needsDot.
+			r.searching = true
+			r.searchCursor = Key{}
 		}
 	}
 
 	p.freshAsOf = q.sentAt
 	if p.caughtUpHash != q.votersHash && p.catchUpHash == 0 {
-		p.catchUpTo, p.catchUpHash = q.vector, q.votersHash
+		p.catchUpTo = q.vector
+		p.catchUpHash = q.votersHash
 	}
 
 	// The answer counts towards freshness only if both sides agree on the voters.
@@ -190,11 +204,13 @@ func (r *Replica) updateView(p *peer) {
 
 // receiveVoters notes the peer's voter configuration, which applies to all its later acknowledgements and answers.
 func (r *Replica) receiveVoters(p *peer, f *reader) {
-	hash, votes := f.fixed64(), f.flag()
+	hash := f.fixed64()
+	votes := f.flag()
 	if p.lastAnswerID > 0 && hash == r.voters.Hash && (hash != p.votersHash || votes != p.isVoter) {
 		p.probeAt = -time.Hour // probe again at once, because the peer's earlier answers did not count
 	}
-	p.votersHash, p.isVoter = hash, votes
+	p.votersHash = hash
+	p.isVoter = votes
 
 	v := Voters{Hash: p.votersHash, Number: f.uint()}
 	n := f.count(1)
@@ -203,7 +219,8 @@ func (r *Replica) receiveVoters(p *peer, f *reader) {
 		return
 	}
 
-	r.out.Acks, r.out.Views = true, true
+	r.out.Acks = true
+	r.out.Views = true
 	if !r.cfg.Client { // nodes agree on their voters among themselves
 		f.take(len(f.b))
 		return
@@ -246,12 +263,15 @@ func (r *Replica) setVoters(v Voters, votes bool) {
 		clear(r.views)
 		clear(r.reads.answered)
 		for _, p := range r.sortedPeers {
-			p.probes, p.probeAt = nil, -time.Hour
+			p.probes = nil
+			p.probeAt = -time.Hour
 		}
 	}
 
-	r.voters, r.isVoter = v, votes
-	r.out.Views, r.out.Acks = true, true
+	r.voters = v
+	r.isVoter = votes
+	r.out.Views = true
+	r.out.Acks = true
 	for _, p := range r.sortedPeers {
 		r.wake(p)
 	}
@@ -264,7 +284,8 @@ func (r *Replica) reportCaughtUp(p *peer) {
 		return
 	}
 	if p.catchUpHash != r.voters.Hash {
-		p.catchUpTo, p.catchUpHash = nil, 0
+		p.catchUpTo = nil
+		p.catchUpHash = 0
 		return
 	}
 
@@ -274,7 +295,9 @@ func (r *Replica) reportCaughtUp(p *peer) {
 		}
 	}
 
-	p.caughtUpHash, p.catchUpTo, p.catchUpHash = p.catchUpHash, nil, 0
+	p.caughtUpHash = p.catchUpHash
+	p.catchUpTo = nil
+	p.catchUpHash = 0
 	r.out.CaughtUp = append(r.out.CaughtUp, CaughtUp{p.name, p.incarnation, p.caughtUpHash})
 }
 
@@ -360,7 +383,8 @@ func (r *Replica) Confirmed(index uint32, number uint64) (names []string) {
 	}
 
 	for _, p := range r.sortedPeers {
-		votes, held := r.countsForQuorum(p), entryAt(p.durable, index)
+		votes := r.countsForQuorum(p)
+		held := entryAt(p.durable, index)
 		switch {
 		case r.without("non-voters"):
 			votes = p.votersHash == r.voters.Hash
@@ -436,15 +460,25 @@ type Lag struct {
 
 // LagBounds are the upper bounds of Lag.Buckets.
 var LagBounds = [...]time.Duration{
-	250 * time.Microsecond, 500 * time.Microsecond, time.Millisecond, 2500 * time.Microsecond, 5 * time.Millisecond,
-	10 * time.Millisecond, 25 * time.Millisecond,
-	50 * time.Millisecond, 100 * time.Millisecond, 250 * time.Millisecond, time.Second, 5 * time.Second,
+	250 * time.Microsecond,
+	500 * time.Microsecond,
+	time.Millisecond,
+	2500 * time.Microsecond,
+	5 * time.Millisecond,
+	10 * time.Millisecond,
+	25 * time.Millisecond,
+	50 * time.Millisecond,
+	100 * time.Millisecond,
+	250 * time.Millisecond,
+	time.Second,
+	5 * time.Second,
 	30 * time.Second,
 }
 
 // Quantile returns the upper bound of the bucket that contains quantile q, but at most the last of [LagBounds].
 func (l *Lag) Quantile(q float64) time.Duration {
-	rank, n := uint64(q*float64(l.Count)), uint64(0)
+	rank := uint64(q * float64(l.Count))
+	n := uint64(0)
 	for i, c := range l.Buckets {
 		n += c
 		if n > rank {
@@ -458,7 +492,8 @@ func (l *Lag) Quantile(q float64) time.Duration {
 // version vector, so there is at most one per peer and ProbeEvery.
 func (r *Replica) startLagSample(p *peer, o *origin) {
 	if p.gotHello && !p.client && p.sample.number == 0 && r.now.Mono >= p.sampleAt {
-		p.sample, p.sampleAt = lagSample{o.Index, o.applied, r.now.Mono}, r.now.Mono+r.cfg.ProbeEvery
+		p.sample = lagSample{o.Index, o.applied, r.now.Mono}
+		p.sampleAt = r.now.Mono + r.cfg.ProbeEvery
 		r.sendAwait(p, o, 0)
 	}
 }

@@ -93,14 +93,16 @@ func (r *Replica) announceSigner(p *peer) {
 
 // receiveSigner stores the key with which the peer signs its datagrams. Only the first key of a session counts.
 func (r *Replica) receiveSigner(p *peer, f *reader) {
-	key, serial := f.take(ed25519.PublicKeySize), f.uint()
+	key := f.take(ed25519.PublicKeySize)
+	serial := f.uint()
 	if f.err != nil || r.cfg.Signer == nil || p.signer != nil {
 		return
 	}
 
 	r.dropSigners(func(s *signer) bool { return s.node == p.name })
 	p.signer = &signer{node: p.name, key: slices.Clone(key), session: p.id, lastMessageAt: r.now.Mono, serial: serial}
-	r.signers, r.out.Signers = append(r.signers, p.signer), true
+	r.signers = append(r.signers, p.signer)
+	r.out.Signers = true
 }
 
 // signerExpired reports whether the datagrams of s are no longer accepted.
@@ -115,7 +117,7 @@ func (r *Replica) dropSigners(drop func(*signer) bool) {
 	r.out.Signers = r.out.Signers || len(r.signers) < n
 }
 
-// handleDatagram handles a verified datagram: it has it relayed if it is new, and merges its records if it can.
+// handleDatagram merges or buffers the records of a verified datagram, and asks the host to relay it if it is new.
 func (r *Replica) handleDatagram(d *Datagram) {
 	s := r.signerOf(d)
 	if s == nil || !s.key.Equal(d.signer) && !r.without("gossip-unsigned") {
@@ -124,7 +126,8 @@ func (r *Replica) handleDatagram(d *Datagram) {
 
 	// Relay a new datagram even if its records are already here, because another node may still lack them.
 	if d.serial > s.serial {
-		s.serial, r.out.Relay = d.serial, d
+		s.serial = d.serial
+		r.out.Relay = d
 		if r.origins.byID[d.origin] == nil {
 			_, _ = r.admitOrigin(Origin{ID: d.origin, Node: d.node}) // if this fails, d is dropped below
 		}
@@ -137,7 +140,7 @@ func (r *Replica) handleDatagram(d *Datagram) {
 		r.mergeBuffered(s, r.origins.byID[d.origin])
 	}
 
-	// Keep only the datagrams that are still needed, and of too many the newest.
+	// Keep only the datagrams that are still needed. If they are too many, drop the oldest.
 	s.buffered = slices.DeleteFunc(s.buffered, func(d *Datagram) bool { return !r.needsDatagram(d) })
 	s.buffered = slices.Delete(s.buffered, 0, max(0, len(s.buffered)-maxBufferedDatagrams))
 }

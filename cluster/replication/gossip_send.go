@@ -41,7 +41,9 @@ func (r *Replica) scheduleGossip(o *origin) {
 	}
 
 	if o != g.origin {
-		g.origin, g.prevRoundEnd, g.sentUpTo = o, 0, 0
+		g.origin = o
+		g.prevRoundEnd = 0
+		g.sentUpTo = 0
 	}
 	if g.nextRoundAt == 0 {
 		g.nextRoundAt = r.now.Mono + gossipDelay
@@ -57,7 +59,8 @@ func (r *Replica) scheduleGossip(o *origin) {
 
 // runGossip runs a round if one is due.
 func (r *Replica) runGossip() {
-	g, o := &r.gossip, r.gossip.origin
+	g := &r.gossip
+	o := r.gossip.origin
 	if g.nextRoundAt == 0 || r.now.Mono < g.nextRoundAt {
 		return
 	}
@@ -68,10 +71,13 @@ func (r *Replica) runGossip() {
 
 	// Records that all peers have reported need no gossip. A busy node sends a round only if some peer still lacks a
 	// record that already existed at the previous round.
-	prevEnd, confirmed := g.prevRoundEnd, r.confirmedByAll(o)
-	g.prevRoundEnd, g.sentUpTo = o.applied, max(g.sentUpTo, confirmed)
+	prevEnd := g.prevRoundEnd
+	confirmed := r.confirmedByAll(o)
+	g.prevRoundEnd = o.applied
+	g.sentUpTo = max(g.sentUpTo, confirmed)
 	if g.busy {
-		g.busy, g.nextRoundAt = false, r.now.Mono+busyDelay
+		g.busy = false
+		g.nextRoundAt = r.now.Mono + busyDelay
 		if g.sentUpTo >= prevEnd {
 			return
 		}
@@ -120,7 +126,8 @@ func (r *Replica) packDatagram(o *origin, floor, last uint64) *Datagram {
 		record := o.readLog(d.first-1, 1)
 		var definition []byte
 		if id := r.cfg.DefinitionID((*Record)(record)); !slices.Contains(defined, id) {
-			defined, definition = append(defined, id), r.store.Definition(id)
+			defined = append(defined, id)
+			definition = r.store.Definition(id)
 			room -= 2 + len(definition)
 		}
 		room -= RecordSize

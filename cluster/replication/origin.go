@@ -90,7 +90,8 @@ type originRegistry struct {
 
 func newRegistry() originRegistry {
 	return originRegistry{
-		byIndex: make([]*origin, 1), byID: make(map[OriginID]*origin),
+		byIndex:     make([]*origin, 1),
+		byID:        make(map[OriginID]*origin),
 		countByNode: make(map[string]int),
 	}
 }
@@ -110,7 +111,8 @@ func (r *originRegistry) add(o Origin) *origin {
 
 	if o.Index == 0 {
 		if n := len(r.free); n > 0 {
-			o.Index, r.free = r.free[n-1], r.free[:n-1]
+			o.Index = r.free[n-1]
+			r.free = r.free[:n-1]
 		} else {
 			o.Index = uint32(len(r.byIndex))
 		}
@@ -120,7 +122,8 @@ func (r *originRegistry) add(o Origin) *origin {
 	}
 
 	made := &origin{Origin: o}
-	r.byIndex[o.Index], r.byID[o.ID] = made, made
+	r.byIndex[o.Index] = made
+	r.byID[o.ID] = made
 	r.countByNode[o.Node]++
 	return made
 }
@@ -179,9 +182,11 @@ func (r *Replica) NewOrigin(id OriginID) (index uint32, err error) {
 	}
 
 	if before := r.ownOrigins[id.Lane()]; before != nil {
-		before.own, before.Sealed = false, before.applied
+		before.own = false
+		before.Sealed = before.applied
 	}
-	o.own, r.ownOrigins[id.Lane()] = true, o
+	o.own = true
+	r.ownOrigins[id.Lane()] = o
 	return o.Index, nil
 }
 
@@ -235,7 +240,8 @@ func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 		var err error
 		o, err = r.admitOrigin(in)
 		if o == nil {
-			p.localIndex[ref], p.tooManyOrigins = 0, true
+			p.localIndex[ref] = 0
+			p.tooManyOrigins = true
 			return err
 		}
 	} else if o.Node != string(node) {
@@ -245,9 +251,11 @@ func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 
 	// If the writer itself says that it is still writing the origin, that overrides what any other node says.
 	if live {
-		o.writerSession, o.claim = p.id, pendingClaim{}
+		o.writerSession = p.id
+		o.claim = pendingClaim{}
 		if o.Sealed > 0 && !o.Fenced { // another node said that the origin had ended, but its writer says not
-			o.Sealed, o.Expires = 0, 0
+			o.Sealed = 0
+			o.Expires = 0
 			r.out.Origins = append(r.out.Origins, o.Origin)
 		}
 		return nil
@@ -258,7 +266,8 @@ func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 		o.writerSession = 0
 	}
 	if (in.Sealed > o.Sealed || in.Expires > o.Expires) && !o.own && r.writerSession(o) == nil {
-		o.Sealed, o.Expires = max(o.Sealed, in.Sealed), max(o.Expires, in.Expires)
+		o.Sealed = max(o.Sealed, in.Sealed)
+		o.Expires = max(o.Expires, in.Expires)
 		r.out.Origins = append(r.out.Origins, o.Origin)
 	}
 	return nil
@@ -322,8 +331,8 @@ func (r *Replica) dropExpiredOrigins() {
 		}
 		whole := o.Sealed > 0 && o.applied >= o.Sealed
 		// An origin with missing records is kept, unless this node has lost them and they will never come.
-		if !whole && (o.Node != r.cfg.Name || !o.mayLackRecords() || !r.caughtUp && len(r.voters.Names) != 1 ||
-			o.lagging) {
+		if !whole &&
+			(o.Node != r.cfg.Name || !o.mayLackRecords() || !r.caughtUp && len(r.voters.Names) != 1 || o.lagging) {
 			continue
 		}
 

@@ -50,7 +50,8 @@ type peerPace struct {
 // once.
 func (r *Replica) markChangedNow(o *origin) {
 	r.markChanged(o)
-	r.pacing.releasedVersion, r.pacing.releaseAt = r.version, 0
+	r.pacing.releasedVersion = r.version
+	r.pacing.releaseAt = 0
 }
 
 // runPace releases batched version vector changes when they are due, and wakes the peers that are owed a vector.
@@ -61,7 +62,8 @@ func (r *Replica) runPace() {
 	case c.releaseAt == 0: // the jitter keeps the nodes from sending at the same moment
 		c.releaseAt = r.now.Mono + maxVectorDelay - time.Duration(r.cfg.Random()%uint64(maxVectorDelay/5))
 	case r.now.Mono >= c.releaseAt:
-		c.releasedVersion, c.releaseAt = r.version, 0
+		c.releasedVersion = r.version
+		c.releaseAt = 0
 	}
 
 	// Batched vectors are enough for this replica only while every member can push its records here.
@@ -134,7 +136,8 @@ func (r *Replica) owesPace(p *peer) bool {
 
 func (r *Replica) fillPace(w *writer, p *peer) {
 	if r.owesPace(p) {
-		p.pace.sent, p.pace.sentValue = true, r.pacing.acceptsBatched
+		p.pace.sent = true
+		p.pace.sentValue = r.pacing.acceptsBatched
 		w.beginFrame(framePace)
 		w.flag(r.pacing.acceptsBatched)
 		w.endFrame()
@@ -143,6 +146,7 @@ func (r *Replica) fillPace(w *writer, p *peer) {
 
 func (r *Replica) receivePace(p *peer, f *reader) {
 	if batched := f.flag(); f.err == nil && !p.client {
-		p.pace.supported, p.pace.acceptsBatched = true, batched
+		p.pace.supported = true
+		p.pace.acceptsBatched = batched
 	}
 }

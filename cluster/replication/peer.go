@@ -55,10 +55,11 @@ type peer struct {
 	confirmedAt   time.Duration // when the peer last acknowledged records that we waited for
 	slowUntil     time.Duration // until then other voters are asked first, because the peer was slow
 
-	// The hash of the peer's voter configuration and whether the peer votes, each beside our own value as last sent.
-	votersHash, sentHash uint64
-	isVoter, sentIsVoter bool
-	voters               Voters // the peer's full voter list; only a client stores it
+	votersHash  uint64 // hash of the peer's voter configuration
+	sentHash    uint64 // hash of our voter configuration, as last sent
+	isVoter     bool   // the peer votes under its configuration
+	sentIsVoter bool   // whether we vote, as last sent
+	voters      Voters // the peer's full voter list; only a client stores it
 
 	sentKeys     uint64 // Replica.keysVersion as last sent
 	supportsKeys bool   // the peer understands frameKeys
@@ -111,8 +112,13 @@ func (r *Replica) connect(e Connected) {
 
 	// The times lie in the past, so that the first version vector and the first probe are due at once.
 	p := &peer{
-		id: e.Peer, name: e.Name, authenticated: e.Name != "",
-		client: e.Client, sentDefinitions: make(map[uint64]bool), vectorSentAt: -time.Hour, probeAt: -time.Hour,
+		id:              e.Peer,
+		name:            e.Name,
+		authenticated:   e.Name != "",
+		client:          e.Client,
+		sentDefinitions: make(map[uint64]bool),
+		vectorSentAt:    -time.Hour,
+		probeAt:         -time.Hour,
 	}
 	r.peers[p.id] = p
 	i, _ := slices.BinarySearchFunc(r.sortedPeers, p.id, func(p *peer, id PeerID) int { return cmp.Compare(p.id, id) })

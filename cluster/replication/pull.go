@@ -16,7 +16,8 @@ func (r *Replica) noteAvailable(o *origin, number uint64) {
 	if number <= o.applied || o.lagging {
 		return
 	}
-	o.lagging, o.progressAt = true, r.now
+	o.lagging = true
+	o.progressAt = r.now
 	r.lagging = append(r.lagging, o)
 }
 
@@ -100,7 +101,10 @@ func (r *Replica) pullOrigin(o *origin) bool {
 
 	// Find a peer whose log has the missing records.
 	var best *peer
-	peerAhead, writerHasThem, scannable, candidates := false, false, false, uint64(0)
+	peerAhead := false
+	writerHasThem := false
+	scannable := false
+	candidates := uint64(0)
 	gap := uint64(0)
 	for _, p := range r.sortedPeers {
 		if !p.gotHello || p.client || entryAt(p.applied, o.Index) <= o.applied {
@@ -155,7 +159,9 @@ func (r *Replica) pullOrigin(o *origin) bool {
 	case best.queuedBytes() >= maxQueuedBytes:
 	default:
 		claim, _ := r.verifiedClaim(best, o)
-		o.pullPeer, o.askedAt, o.pullEnd = best.id, r.now, claim
+		o.pullPeer = best.id
+		o.askedAt = r.now
+		o.pullEnd = claim
 		best.pulled = grow(best.pulled, o.Index)
 		best.pulled[o.Index] = true
 		o.refused = false

@@ -17,9 +17,10 @@ const (
 	maxNodeOrigins   = MaxOrigins / 2 // most origins of one node
 	rateBurstSeconds = 10             // a burst may hold this many seconds' worth of NodeRate
 	// Rate limit for the definitions (record schemas) that a node sends. Each new session resends them in a burst.
-	definitionBurst, definitionRate = 4096, 100
-	recountEvery                    = 5 * time.Second
-	recountBudget                   = 20_000 // records examined in one step
+	definitionBurst = 4096
+	definitionRate  = 100
+	recountEvery    = 5 * time.Second
+	recountBudget   = 20_000 // records examined in one step
 	// A peer may make this node abandon its origins fenceBurst times in a row, and then once per fenceEvery.
 	fenceEvery = 10 * time.Second
 	fenceBurst = 3
@@ -52,7 +53,9 @@ type tokenBucket struct {
 // later calls.
 func (b *tokenBucket) take(n, burst, perSecond float64, now time.Duration) bool {
 	if !b.initialized {
-		b.initialized, b.tokens, b.refilledAt = true, burst, now
+		b.initialized = true
+		b.tokens = burst
+		b.refilledAt = now
 	}
 	b.tokens = min(burst, b.tokens+perSecond*(now-b.refilledAt).Seconds())
 	b.refilledAt = now
@@ -160,7 +163,8 @@ func (r *Replica) continueRecount() {
 		return
 	}
 
-	r.recounting, r.countedAt = nil, r.now.Mono
+	r.recounting = nil
+	r.countedAt = r.now.Mono
 	exact := make(map[string]int)
 	for i, n := range c.byOrigin {
 		if o := r.origins.get(uint32(i)); o != nil {
@@ -193,7 +197,8 @@ func (r *Replica) Nodes() []NodeStats {
 	for node, n := range r.origins.countByNode {
 		s := NodeStats{Name: node, Origins: n}
 		if m := r.usageByNode[node]; m != nil {
-			s.Records, s.Refused = max(0, m.records), m.refusals
+			s.Records = max(0, m.records)
+			s.Refused = m.refusals
 		}
 		list = append(list, s)
 	}
@@ -275,8 +280,8 @@ func (r *Replica) verifiedClaim(p *peer, o *origin) (number uint64, waits bool) 
 	if claim.peer != p.id {
 		// Only one peer's claim is verified at a time per origin. Another peer's pending claim gives way to this one
 		// only once its records have arrived or the writer has confirmed them.
-		if q := r.peers[claim.peer]; q != nil &&
-			(entryAt(q.applied, o.Index) > max(written, o.applied) || r.without("stale-doubts")) {
+		q := r.peers[claim.peer]
+		if q != nil && (entryAt(q.applied, o.Index) > max(written, o.applied) || r.without("stale-doubts")) {
 			return written, true
 		}
 		*claim = pendingClaim{peer: p.id, number: number, at: r.now.Mono}
@@ -286,7 +291,8 @@ func (r *Replica) verifiedClaim(p *peer, o *origin) (number uint64, waits bool) 
 	switch {
 	case claim.probe == 0 && written < claim.number: // the writer has not been probed yet
 		if r.now.Mono >= claim.at+claimCheckDelay {
-			claim.at, claim.probe = r.now.Mono, source.probeID+1
+			claim.at = r.now.Mono
+			claim.probe = source.probeID + 1
 			r.maybeProbe(source, 0)
 		}
 		return written, true

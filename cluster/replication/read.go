@@ -80,7 +80,8 @@ func (r *Replica) runReads() {
 
 func (r *Replica) endReads(upTo uint64) {
 	if upTo > r.reads.done {
-		r.reads.done, r.out.Reads = upTo, true
+		r.reads.done = upTo
+		r.out.Reads = true
 	}
 }
 
@@ -99,7 +100,8 @@ func (r *Replica) runClientRead(p *peer) {
 func (r *Replica) receiveWantRead(p *peer, f *reader) {
 	if theirs := f.uint(); f.err == nil && p.client && !r.cfg.Client {
 		r.reads.begun++
-		p.reads.clientRead, p.reads.localRead = theirs, r.reads.begun
+		p.reads.clientRead = theirs
+		p.reads.localRead = r.reads.begun
 	}
 }
 
@@ -120,11 +122,14 @@ func (r *Replica) fillRead(w *writer, p *peer) {
 
 // receiveRead notes on a client that its node has completed a quorum read, and which records the client must wait for.
 func (r *Replica) receiveRead(p *peer, f *reader) {
-	switch s, completed := &p.reads, f.uint(); {
+	s := &p.reads
+	completed := f.uint()
+	switch {
 	case f.err != nil || !r.cfg.Client || completed != s.requested:
 	case p.votersHash != r.voters.Hash: // the node used another voter configuration, so ask again
 		s.requested = 0
 	default:
-		s.completed, s.vector = completed, slices.Clone(p.applied)
+		s.completed = completed
+		s.vector = slices.Clone(p.applied)
 	}
 }

@@ -41,8 +41,7 @@ func (r *Replica) receiveFrame(p *peer, t frameType, f *reader) error {
 	if p.client && t < frameUnknown {
 		switch t {
 		case frameHello, frameOrigin, frameVector, framePull, frameScan, frameProbe, frameWindow, frameWantRound,
-			frameBranch,
-			frameWantRead:
+			frameBranch, frameWantRead:
 		default:
 			return fmt.Errorf("%w: frame %d from a client", ErrProtocol, t)
 		}
@@ -146,8 +145,12 @@ func (r *Replica) receiveHello(p *peer, f *reader) error {
 		return errSingleKeyPeer
 	}
 
-	p.supportsKeys, p.protocol = h.supportsKeys, h.version
-	p.gotHello, p.name, p.client, p.incarnation = true, h.name, h.client, h.incarnation
+	p.supportsKeys = h.supportsKeys
+	p.protocol = h.version
+	p.gotHello = true
+	p.name = h.name
+	p.client = h.client
+	p.incarnation = h.incarnation
 	r.announceSigner(p)
 	r.wake(p)
 	return nil
@@ -172,13 +175,16 @@ func (r *Replica) addDefinition(node string, definition []byte) error {
 // numbers acknowledge writes.
 func (r *Replica) receiveVector(p *peer, f *reader) error {
 	for range f.count(3) {
-		ref, applied, durable := f.uint(), f.uintUpTo(MaxNumber), f.uintUpTo(MaxNumber)
+		ref := f.uint()
+		applied := f.uintUpTo(MaxNumber)
+		durable := f.uintUpTo(MaxNumber)
 		o := p.origin(r, ref)
 		if o == nil || f.err != nil {
 			continue
 		}
 
-		p.applied, p.durable = grow(p.applied, o.Index), grow(p.durable, o.Index)
+		p.applied = grow(p.applied, o.Index)
+		p.durable = grow(p.durable, o.Index)
 		if applied > p.applied[o.Index] {
 			p.applied[o.Index] = applied
 			if !p.client {
@@ -313,9 +319,11 @@ func (r *Replica) mergeConsecutive(o *origin, first uint64, b []byte, from PeerI
 		if r.mustJournal(merged) {
 			if records == nil {
 				n := len(b) / RecordSize
-				records, dots = make([]Record, 0, n), make([]Dot, 0, n)
+				records = make([]Record, 0, n)
+				dots = make([]Dot, 0, n)
 			}
-			records, dots = append(records, *rec), append(dots, MakeDot(o.Index, number))
+			records = append(records, *rec)
+			dots = append(dots, MakeDot(o.Index, number))
 		}
 		if merged.Unnamed {
 			r.queueReissue(rec)
@@ -338,7 +346,8 @@ func (r *Replica) mergeConsecutive(o *origin, first uint64, b []byte, from PeerI
 			r.log.append(o, first, encoded[:(lastMerged+1-first)*RecordSize])
 		}
 		o.applied = lastMerged
-		o.progressAt, o.refused = r.now, o.refused && lastMerged < last
+		o.progressAt = r.now
+		o.refused = o.refused && lastMerged < last
 		switch {
 		case o.applied >= o.pullEnd:
 			o.pullPeer = 0
@@ -374,7 +383,8 @@ func (r *Replica) prefetch(b []byte, size int) {
 // noteRefusal notes that a record of o was rejected, by the store or by a quota, and schedules a retry. Until that
 // succeeds the version vector does not rise, and the replica grows stale.
 func (r *Replica) noteRefusal(o *origin, err error) {
-	o.refused, o.refusedAt = true, r.now
+	o.refused = true
+	o.refusedAt = r.now
 	r.stats.Refused++
 	r.stats.LastRefused = err
 	r.noteAvailable(o, o.applied+1)

@@ -40,7 +40,8 @@ func (r *Replica) runReissues() {
 			r.queueReissue(rec)
 			return len(r.reissueQueue) < maxReissueQueue/2
 		})
-		r.searchCursor, r.searching = next, more
+		r.searchCursor = next
+		r.searching = more
 		if !more {
 			r.searchCursor = Key{}
 		}
@@ -57,7 +58,8 @@ func (r *Replica) runReissues() {
 
 	if len(r.reissueQueue) == 0 {
 		if r.reissueOverflow {
-			r.reissueOverflow, r.searching = false, true
+			r.reissueOverflow = false
+			r.searching = true
 		}
 		return
 	}
@@ -107,7 +109,11 @@ func (r *Replica) fence(p *peer) error {
 	// forget the old vector.
 	for lane, o := range r.ownOrigins {
 		if o != nil {
-			o.Fenced, o.own, o.Sealed, o.applied, o.durable = true, false, max(1, o.applied), 0, 0
+			o.Fenced = true
+			o.own = false
+			o.Sealed = max(1, o.applied)
+			o.applied = 0
+			o.durable = 0
 			r.dropPendingEntries(o)
 			r.log.forget(o)
 			r.ownOrigins[lane] = nil
@@ -115,7 +121,9 @@ func (r *Replica) fence(p *peer) error {
 		}
 	}
 
-	r.searching, r.searchCursor, r.reissuingFenced = true, Key{}, !r.without("fenced-votes")
+	r.searching = true
+	r.searchCursor = Key{}
+	r.reissuingFenced = !r.without("fenced-votes")
 	r.cloneDetected = true
 	return nil
 }

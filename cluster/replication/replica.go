@@ -23,7 +23,7 @@ const (
 	maxQueuedBytes      = 384 << 10              // most bytes of small frames queued for one peer
 	maxOriginBytes      = 256 << 10              // most bytes of origin definitions in one message
 	maxScanNewOrigins   = 256                    // most new origins that the reply to a scan request may define
-	recordsPerFrame     = 1024                   // records in one frame
+	recordsPerFrame     = 1024                   // most records from the log in one frame
 	searchBudget        = 20_000                 // records examined per step when searching for any to reissue
 	scanBudget          = 100_000                // records examined for one message of a scan
 	scanTimeout         = 5 * time.Second        // time in which a scan must begin
@@ -91,13 +91,13 @@ type Replica struct {
 	severalKeys bool
 
 	voters         Voters
-	isVoter        bool                     // whether this replica is a voter
+	isVoter        bool
 	views          map[string]time.Duration // by node name: see [Replica.View]
 	reads          quorumReads
 	caughtUp       bool // this replica has caught up with some peer since it started
 	priorFreshness priorFreshness
 
-	// The state of anti-entropy.
+	// The state of anti-entropy, and the buffers that it shares with scans.
 	rounds       clientRounds
 	comparison   *comparison              // the comparison that this replica drives, or nil
 	equalAt      map[string]time.Duration // by peer name: when a comparison last found no difference
@@ -107,14 +107,14 @@ type Replica struct {
 	prefetchKeys [MaxRun]Key              // buffer for the argument of Store.Ahead
 	compareAt    time.Duration            // when the next comparison is due
 
-	inTick        bool                   // the event of this step is a Tick
-	cloneDetected bool                   // this step has found that another node writes under this node's name
-	originSweepAt time.Duration          // when to look for expired origins next
-	startedAt     time.Duration          // time of the first step: see WritePause
-	usageByNode   map[string]*quotaUsage // quota usage by node name
-	recounting    *recountState          // the recount in progress, or nil
-	countedAt     time.Duration          // when a recount last began or ended
-	usageCheckAt  time.Duration          // when recountEarly next checks the quota usage
+	inTick        bool          // the event of this step is a Tick
+	cloneDetected bool          // this step has found that another node writes under this node's name
+	originSweepAt time.Duration // when to look for expired origins next
+	startedAt     time.Duration // time of the first step: see WritePause
+	usageByNode   map[string]*quotaUsage
+	recounting    *recountState // the recount in progress, or nil
+	countedAt     time.Duration // when a recount last began or ended
+	usageCheckAt  time.Duration // when recountEarly next checks the quota usage
 	stats         Stats
 }
 
@@ -170,7 +170,9 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 	// Restore the version vector. All that it covers is on disk, and none of it is in the log.
 	for _, v := range vector {
 		if o := r.origins.get(v.Index); o != nil {
-			o.applied, o.durable, o.logFloor = v.Number, v.Number, v.Number
+			o.applied = v.Number
+			o.durable = v.Number
+			o.logFloor = v.Number
 			if o.Node == cfg.Name && !cfg.Client {
 				o.Sealed = max(o.Sealed, v.Number)
 			}
@@ -183,7 +185,8 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 // Step handles an event and returns requests to the host, valid until the next step. now.Mono must not decrease.
 func (r *Replica) Step(now Now, e Event) *Outputs {
 	r.out.reset()
-	r.now, r.startedAt = now, cmp.Or(r.startedAt, now.Mono)
+	r.now = now
+	r.startedAt = cmp.Or(r.startedAt, now.Mono)
 	_, r.inTick = e.(Tick)
 	r.dropSigners(r.signerExpired)
 
@@ -212,8 +215,8 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 	case SetKeys:
 		r.setKeys(e)
 	case SendControl:
-		if p := r.peers[e.Peer]; p != nil && p.queuedBytes()+len(e.Message) < maxQueuedBytes &&
-			len(e.Message) <= maxControl &&
+		p := r.peers[e.Peer]
+		if p != nil && p.queuedBytes()+len(e.Message) < maxQueuedBytes && len(e.Message) <= maxControl &&
 			p.queuedControls < maxControls {
 			p.queuedControls++
 			w := writer{b: p.sendQueue}
@@ -244,7 +247,8 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 
 // setKeys schedules the new fingerprint keys for all peers, and disconnects those that cannot handle them.
 func (r *Replica) setKeys(e SetKeys) {
-	r.keys, r.severalKeys = e.Keys, e.Several
+	r.keys = e.Keys
+	r.severalKeys = e.Several
 	r.keysVersion++
 
 	for _, p := range slices.Clone(r.sortedPeers) {
@@ -284,8 +288,8 @@ func (r *Replica) changedSince(version uint64) []uint32 {
 	list := r.changedBuf[:0]
 	if r.version-version < uint64(len(r.recentChanges)) {
 		for v := version + 1; v <= r.version; v++ {
-			if index := r.recentChanges[v%uint64(len(r.recentChanges))]; entryAt(r.entryVersions, index) == v &&
-				r.origins.get(index) != nil {
+			index := r.recentChanges[v%uint64(len(r.recentChanges))]
+			if entryAt(r.entryVersions, index) == v && r.origins.get(index) != nil {
 				list = append(list, index)
 			}
 		}

@@ -28,11 +28,13 @@ type scanPart struct {
 // releasePart takes the key range s away from the peer serving it, so that another can send the rest. What has arrived
 // is kept as a finished part with the first peer's version vector, which endScan must include in its minimum.
 func (r *Replica) releasePart(s *scanPart) {
-	s.peer.part, s.peer = nil, nil
+	s.peer.part = nil
+	s.peer = nil
 	if s.accepted && r.scan != nil {
 		r.scan.parts = append(r.scan.parts, &scanPart{done: true, vector: s.vector})
 	}
-	s.accepted, s.vector = false, nil
+	s.accepted = false
+	s.vector = nil
 }
 
 // startScan begins a scan. If much is missing, several peers send parts of it at the same time.
@@ -105,8 +107,12 @@ func (r *Replica) runScan() {
 
 		if p := r.pickScanServer(); p != nil {
 			p.probeID++ // the probe counter also supplies unique scan ids
-			part.peer, part.id, part.accepted, part.askedAt = p, p.probeID, false, r.now.Mono
-			p.part, p.scanRequestedAt = part, r.now.Mono
+			part.peer = p
+			part.id = p.probeID
+			part.accepted = false
+			part.askedAt = r.now.Mono
+			p.part = part
+			p.scanRequestedAt = r.now.Mono
 			p.vectorDue = true // send our version vector first, so that the server skips the records that we have
 			r.queueFrame(p, frameScan, func(w *writer) {
 				w.uint(part.id)
@@ -177,7 +183,8 @@ func (r *Replica) endScan() {
 		held = next
 	}
 
-	r.scan, r.scannedOnce = nil, true
+	r.scan = nil
+	r.scannedOnce = true
 	var raised []VectorEntry
 	for index := range uint32(len(r.origins.byIndex)) {
 		o := r.origins.get(index)
@@ -208,7 +215,8 @@ func (r *Replica) endScan() {
 // receiveScanBegin handles a peer's reply to a scan request. If the peer accepts, the reply has the version vector that
 // this replica may adopt when the scan is complete.
 func (r *Replica) receiveScanBegin(p *peer, f *reader) {
-	id, accepted := f.uint(), f.flag()
+	id := f.uint()
+	accepted := f.flag()
 	vector := []VectorEntry{}
 	listed := make(map[uint32]bool)
 	for range f.count(2) {
@@ -225,7 +233,8 @@ func (r *Replica) receiveScanBegin(p *peer, f *reader) {
 		return
 	}
 	if accepted {
-		p.scanReceived, p.scanAckSent = 0, 0
+		p.scanReceived = 0
+		p.scanAckSent = 0
 	}
 	if s == nil || s.id != id {
 		return // this replica has given up the scan
@@ -244,7 +253,8 @@ func (r *Replica) receiveScanBegin(p *peer, f *reader) {
 			vector = append(vector, VectorEntry{o.Index, o.applied})
 		}
 	}
-	s.accepted, s.vector = true, vector
+	s.accepted = true
+	s.vector = vector
 	if r.without("raise-at-begin") {
 		for _, v := range vector {
 			if o := r.origins.get(v.Index); v.Number > o.applied {
@@ -305,7 +315,8 @@ func (r *Replica) mergeEntries(p *peer, b []byte, changed func(*Record, Dot)) (l
 	var records []Record
 	var dots []Dot
 	if !r.cfg.Client {
-		records, dots = make([]Record, 0, len(b)/entrySize), make([]Dot, 0, len(b)/entrySize)
+		records = make([]Record, 0, len(b)/entrySize)
+		dots = make([]Dot, 0, len(b)/entrySize)
 	}
 	var usage *quotaUsage // quota of the node that wrote the previous record
 	var usageNode string
@@ -328,7 +339,8 @@ func (r *Replica) mergeEntries(p *peer, b []byte, changed func(*Record, Dot)) (l
 			node = r.origins.get(d.Index()).Node
 		}
 		if usage == nil || node != usageNode {
-			usage, usageNode = r.usageOf(node), node
+			usage = r.usageOf(node)
+			usageNode = node
 		}
 		var m Merged
 		refused := r.checkQuota(usage, node, p.name == node)
@@ -350,7 +362,8 @@ func (r *Replica) mergeEntries(p *peer, b []byte, changed func(*Record, Dot)) (l
 		case r.cfg.Client: // a client has no journal
 			r.out.Changed = append(r.out.Changed, *rec)
 		default:
-			records, dots = append(records, *rec), append(dots, d)
+			records = append(records, *rec)
+			dots = append(dots, d)
 		}
 		if m.Changed {
 			usage.records++
@@ -373,7 +386,9 @@ func (r *Replica) mergeEntries(p *peer, b []byte, changed func(*Record, Dot)) (l
 // receiveScanEnd marks the key range that the peer was sending as complete.
 func (r *Replica) receiveScanEnd(p *peer, f *reader) {
 	if s := p.part; s != nil && s.id == f.uint() && s.accepted {
-		s.done, s.peer, p.part = true, nil, nil
+		s.done = true
+		s.peer = nil
+		p.part = nil
 		if r.without("scan-vector-late") {
 			s.vector = nil
 			for i, n := range p.applied {

@@ -48,7 +48,9 @@ type scanBatch struct {
 
 // receiveScan accepts or refuses a peer's request for a scan. fillScan sends the records.
 func (r *Replica) receiveScan(p *peer, f *reader) {
-	id, from, to := f.uint(), f.key(), f.key()
+	id := f.uint()
+	from := f.key()
+	to := f.key()
 	if f.err != nil || r.cfg.Client {
 		return
 	}
@@ -104,8 +106,12 @@ func (r *Replica) admitScan(p *peer, s *servedScan) bool {
 // beginServing starts serving s, and returns the version vector entries that the peer will gain by the scan.
 func (r *Replica) beginServing(p *peer, s *servedScan) (vector []VectorEntry) {
 	r.servedScans++
-	p.scan, p.scanSent, p.scanAcked = s, 0, 0
-	s.peerVector, s.begin, s.early = slices.Clone(p.applied), s.from, r.store.Early(r.now)
+	p.scan = s
+	p.scanSent = 0
+	p.scanAcked = 0
+	s.peerVector = slices.Clone(p.applied)
+	s.begin = s.from
+	s.early = r.store.Early(r.now)
 
 	for _, o := range r.origins.byIndex {
 		if o == nil {
@@ -165,7 +171,9 @@ func (r *Replica) scheduleServedScans() {
 	for _, p := range r.sortedPeers {
 		if s := p.scan; s != nil && s.needsPermit && free > 0 {
 			free--
-			s.hasPermit, s.needsPermit, s.sentAt = true, false, r.now.Mono
+			s.hasPermit = true
+			s.needsPermit = false
+			s.sentAt = r.now.Mono
 			r.wake(p)
 		}
 	}
@@ -200,7 +208,8 @@ func (r *Replica) fillScan(w *writer, p *peer) {
 		return
 	}
 
-	s.scanCursor, s.sentAt = sent.next, r.now.Mono
+	s.scanCursor = sent.next
+	s.sentAt = r.now.Mono
 	p.scanSent += uint64(sent.records)
 	r.stats.ScanSent += uint64(sent.records)
 	if s.ended {
@@ -244,7 +253,8 @@ func (r *Replica) readBatch(it *scanIterator) (batch scanBatch, entries []byte) 
 	r.scratch = entries
 
 	// With early records the range is read twice: first for these, and then for all records.
-	batch.frame, batch.next = frameScanned, scanCursor{from: next, early: it.early, ended: !more || it.to.less(next)}
+	batch.frame = frameScanned
+	batch.next = scanCursor{from: next, early: it.early, ended: !more || it.to.less(next)}
 	if it.early != nil {
 		batch.frame = frameEarly
 		if batch.next.ended {

@@ -90,7 +90,9 @@ func (r *Replica) sharedScanFor(p *peer, s *servedScan) *sharedScan {
 	}
 	sh := &sharedScan{
 		scanIterator: scanIterator{scanCursor: scanCursor{early: r.store.Early(r.now)}, to: lastKey},
-		vector:       make(map[*origin]uint64), keysVersion: r.keysVersion, startedAt: r.now.Mono,
+		vector:       make(map[*origin]uint64),
+		keysVersion:  r.keysVersion,
+		startedAt:    r.now.Mono,
 	}
 	for _, o := range r.origins.byIndex {
 		if o != nil {
@@ -150,7 +152,8 @@ func (r *Replica) nextSharedBatch(s *servedScan) *cachedBatch {
 func (r *Replica) makeRoom(sh *sharedScan) bool {
 	for sh.bytes >= r.cfg.LogBytes {
 		// lead is the number of clients in the newer half of the cache, minus the number in the older half.
-		lead, needed := 0, false
+		lead := 0
+		needed := false
 		for _, p := range r.sortedPeers {
 			s := p.scan
 			if s == nil || s.shared != sh || s.nextBatch < sh.firstBatch {

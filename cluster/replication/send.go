@@ -49,7 +49,8 @@ func (r *Replica) Fill(now Now, id PeerID, b []byte) []byte {
 	}
 	if len(p.sendQueue) > 0 {
 		w.b = append(w.b, p.sendQueue...)
-		p.sendQueue, p.queuedControls = p.sendQueue[:0], 0
+		p.sendQueue = p.sendQueue[:0]
+		p.queuedControls = 0
 	}
 
 	// Records fill the rest of the message: urgent ones, then bulk ones, then those of a scan.
@@ -105,7 +106,8 @@ func (r *Replica) fillVoters(w *writer, p *peer) {
 		return
 	}
 
-	p.sentHash, p.sentIsVoter = r.voters.Hash, votes
+	p.sentHash = r.voters.Hash
+	p.sentIsVoter = votes
 	w.beginFrame(frameVoters)
 	w.fixed64(r.voters.Hash)
 	w.flag(votes)
@@ -152,8 +154,10 @@ func (r *Replica) fillVector(w *writer, p *peer) bool {
 		flush()
 	}
 
-	p.vectorSent, p.pace.unackedRecords = true, 0
-	p.sentVersion, p.vectorSentAt = r.version, r.now.Mono
+	p.vectorSent = true
+	p.pace.unackedRecords = 0
+	p.sentVersion = r.version
+	p.vectorSentAt = r.now.Mono
 	return true
 }
 

@@ -57,7 +57,9 @@ type PeerStats struct {
 // Stats returns the counters.
 func (r *Replica) Stats() Stats {
 	s := r.stats
-	s.Origins, s.LogBytes, s.Behind = len(r.origins.byID), r.log.bytes, len(r.lagging)
+	s.Origins = len(r.origins.byID)
+	s.LogBytes = r.log.bytes
+	s.Behind = len(r.lagging)
 
 	// A buffered datagram also shows that records are missing, even if no version vector has said so.
 	for _, from := range r.signers {
@@ -75,14 +77,23 @@ func (r *Replica) Peers() []PeerStats {
 	list := make([]PeerStats, 0, len(r.sortedPeers))
 	for _, p := range r.sortedPeers {
 		s := PeerStats{
-			ID: p.id, Name: p.name, Client: p.client, RTT: p.rtt,
-			Offset: time.Duration(p.clockOffset) * time.Millisecond,
-			Timed:  p.hasRTT,
-			View:   p.freshAsOf, Votes: p.isVoter, Guarded: p.expiryClock, GuardedAt: p.expiryClockAt,
+			ID:          p.id,
+			Name:        p.name,
+			Client:      p.client,
+			RTT:         p.rtt,
+			Offset:      time.Duration(p.clockOffset) * time.Millisecond,
+			Timed:       p.hasRTT,
+			View:        p.freshAsOf,
+			Votes:       p.isVoter,
+			Guarded:     p.expiryClock,
+			GuardedAt:   p.expiryClockAt,
 			Audit:       r.lastEqual(p),
 			Lag:         p.lag,
-			Incarnation: p.incarnation, Records: p.records, Counted: p.hasRecordCount,
+			Incarnation: p.incarnation,
+			Records:     p.records,
+			Counted:     p.hasRecordCount,
 		}
+
 		for i, o := range r.origins.byIndex {
 			if o == nil {
 				continue

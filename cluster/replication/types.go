@@ -383,8 +383,15 @@ type Outputs struct {
 // reset empties o for the next step. It reuses all slices except Gossip, which the host may retain.
 func (o *Outputs) reset() {
 	*o = Outputs{
-		Wake: o.Wake[:0], Journal: o.Journal[:0], Origins: o.Origins[:0], Dropped: o.Dropped[:0],
-		Reissue: o.Reissue[:0],
-		Control: o.Control[:0], Keys: o.Keys[:0], Close: o.Close[:0], Changed: o.Changed[:0], CaughtUp: o.CaughtUp[:0],
+		Wake:     o.Wake[:0],
+		Journal:  o.Journal[:0],
+		Origins:  o.Origins[:0],
+		Dropped:  o.Dropped[:0],
+		Reissue:  o.Reissue[:0],
+		Control:  o.Control[:0],
+		Keys:     o.Keys[:0],
+		Close:    o.Close[:0],
+		Changed:  o.Changed[:0],
+		CaughtUp: o.CaughtUp[:0],
 	}
 }

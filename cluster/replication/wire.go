@@ -259,7 +259,8 @@ func (r *reader) scannedRecords(b []byte) []byte {
 				copy(rec[i:i+8], r.take(8))
 			}
 		}
-		index, number := r.uintUpTo(1<<24-1), r.uintUpTo(MaxNumber)
+		index := r.uintUpTo(1<<24 - 1)
+		number := r.uintUpTo(MaxNumber)
 		b = appendDot(append(b, rec[:]...), MakeDot(uint32(index), number))
 	}
 	return b

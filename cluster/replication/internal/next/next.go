@@ -21,7 +21,8 @@ func Message(message []byte) []byte {
 	for first := true; len(message) > 0; first = false {
 		size, n := binary.Uvarint(message[1:])
 		end := 1 + n + int(size)
-		t, content := message[0], message[1+n:end]
+		t := message[0]
+		content := message[1+n : end]
 		message = message[end:]
 		more := []byte("more")
 		if notExtensible[t] {

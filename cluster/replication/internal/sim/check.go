@@ -22,7 +22,8 @@ func (h *host) checkLocal(wr *write) {
 // checkHolders verifies that a write that h acknowledges is on the disks of want voters.
 func (h *host) checkHolders(wr *write, want int) {
 	w := h.w
-	holders, why := 0, ""
+	holders := 0
+	why := ""
 	for _, name := range h.voters.Names {
 		if h := w.byName[name]; h.holdsContent(h.disk, &wr.record) ||
 			h.wipedDisk != nil && w.now < h.wipedAt+time.Second && h.holdsContent(h.wipedDisk, &wr.record) {
@@ -180,7 +181,12 @@ func (w *World) quiesce(limit time.Duration) {
 	clear(w.cut)
 	w.resumeDelivery()
 	for _, h := range w.hosts {
-		h.wallSkew, h.expirySkew, h.store.full, h.diskFailsUntil, h.diskHangsUntil, h.crashHook = 0, 0, false, 0, 0, nil
+		h.wallSkew = 0
+		h.expirySkew = 0
+		h.store.full = false
+		h.diskFailsUntil = 0
+		h.diskHangsUntil = 0
+		h.crashHook = nil
 		if !h.up {
 			h.start()
 		}
@@ -217,7 +223,8 @@ func (w *World) checkRetries(limit time.Duration) {
 		return
 	}
 
-	first, seen := len(w.writes), make(map[replication.Record]bool)
+	first := len(w.writes)
+	seen := make(map[replication.Record]bool)
 	for _, wr := range slices.Backward(w.writes[w.retried:]) {
 		r := wr.record
 		same := r // identifies duplicates; a block's timestamp is ignored, since a retry gets a new one
@@ -346,8 +353,8 @@ func (w *World) strandedKeys() map[replication.Key]bool {
 			if e.dot.Index() == 0 || e.dot.Number() <= applied[e.dot.Index()] {
 				continue
 			}
-			if name, _ := h.nodeOf(e.dot.Index()); name != h.name &&
-				(!isBlockOrUnblock(&e.record) || w.result.Wipes > 0) {
+			name, _ := h.nodeOf(e.dot.Index())
+			if name != h.name && (!isBlockOrUnblock(&e.record) || w.result.Wipes > 0) {
 				keys[k] = true
 			}
 		}

@@ -38,7 +38,8 @@ func (d *disk) apply(h *host, b *batch) {
 	}
 
 	for i := range b.records {
-		r, dot := &b.records[i], b.dots[i]
+		r := &b.records[i]
+		dot := b.dots[i]
 		d.records = append(d.records, dottedRecord{*r, dot})
 		d.byKey[r.Key()] = append(d.byKey[r.Key()], *r)
 		d.maxNumber[dot.Index()] = max(d.maxNumber[dot.Index()], dot.Number())
@@ -114,7 +115,8 @@ func (d *disk) downgrade(h *host) {
 // vector, and the latest record deadline of each origin.
 func (d *disk) restore(h *host) ([]replication.Origin, []replication.VectorEntry, map[uint32]uint32) {
 	now := h.now()
-	last, latest := make(map[uint32]uint64), make(map[uint32]uint32)
+	last := make(map[uint32]uint64)
+	latest := make(map[uint32]uint32)
 	// Simulate the deletion of old journal files, either a second or an hour after their records have expired.
 	gone := now.Guarded - []int64{1000, 3_600_000}[h.w.rng.IntN(2)]
 	d.records = slices.DeleteFunc(d.records, func(e dottedRecord) bool { return expired(&e.record, gone) })
@@ -148,7 +150,8 @@ func (d *disk) restore(h *host) ([]replication.Origin, []replication.VectorEntry
 			o.Sealed = max(o.Sealed, held[index])
 		}
 		if last[index] == 0 && (own || o.Sealed > 0 && held[index] >= o.Sealed) {
-			o.Sealed, o.Expires = max(1, held[index]), 1
+			o.Sealed = max(1, held[index])
+			o.Expires = 1
 			held[index] = o.Sealed
 		}
 		origins = append(origins, o)

@@ -30,7 +30,8 @@ func Run(o Options) Result {
 
 // Result returns what has happened so far.
 func (w *World) Result() Result {
-	w.result.Trace, w.result.Virtual = w.trace, w.now
+	w.result.Trace = w.trace
+	w.result.Virtual = w.now
 	return w.result
 }
 
@@ -88,7 +89,8 @@ func (w *World) randomWrite(h *host) {
 	}
 
 	// Values rise with time. Otherwise the stored records would soon make every new write redundant.
-	key, value := w.rng.Uint64N(w.keyCount), epoch+int64(w.now/(20*time.Millisecond))+int64(w.rng.IntN(50))
+	key := w.rng.Uint64N(w.keyCount)
+	value := epoch + int64(w.now/(20*time.Millisecond)) + int64(w.rng.IntN(50))
 	r := makeRecord(key, value, seconds)
 	if h.nextVersion {
 		r = nextVersionRecord(r, key)
@@ -100,7 +102,10 @@ func (w *World) randomWrite(h *host) {
 func (w *World) injectFaults(end time.Duration) {
 	pause := w.randomDuration(10*time.Millisecond, 80*time.Millisecond)
 	// Each run enables only some kinds of fault.
-	wipes, steps, disks, versions := w.chance(0.4), w.chance(0.3), w.chance(0.4), w.chance(0.4)
+	wipes := w.chance(0.4)
+	steps := w.chance(0.3)
+	disks := w.chance(0.4)
+	versions := w.chance(0.4)
 
 	var next func()
 	next = func() {
@@ -132,8 +137,8 @@ func (w *World) injectFaults(end time.Duration) {
 			}
 			w.partition(a, b, true, w.randomDuration(50*time.Millisecond, 800*time.Millisecond))
 		case k < 15: // crash, perhaps with the loss of the disk
-			w.crash(h, wipes && w.chance(0.4) &&
-				w.rogue == nil, w.randomDuration(time.Millisecond, 300*time.Millisecond))
+			w.crash(h, wipes && w.chance(0.4) && w.rogue == nil,
+				w.randomDuration(time.Millisecond, 300*time.Millisecond))
 			if versions && !h.up {
 				h.disk.downgrade(h)
 			}

@@ -19,7 +19,8 @@ func (h *host) newKey() ed25519.PrivateKey {
 // gossip delivers a datagram to each node up to three times with random delays, which simulates loss, relays and
 // replays. It ignores partitions and restarts. Some nodes get a forged copy first.
 func (h *host) gossip(d *replication.Datagram) {
-	w, signed := h.w, d.Sign(h.key)
+	w := h.w
+	signed := d.Sign(h.key)
 	for _, to := range w.nodes {
 		if w.chance(0.1) {
 			w.result.Forged++
@@ -35,7 +36,8 @@ func (h *host) gossip(d *replication.Datagram) {
 
 // forge flips a bit of a datagram of h, and may sign the result with the key of another node.
 func (h *host) forge(signed []byte) []byte {
-	w, b := h.w, slices.Clone(signed)
+	w := h.w
+	b := slices.Clone(signed)
 	b[w.rng.IntN(len(b))] ^= 1 << w.rng.IntN(8)
 	other := w.nodes[w.rng.IntN(len(w.nodes))]
 	if d, err := replication.ParseDatagram(b); err == nil && other != h && d.Node() == h.name && w.chance(0.5) {

@@ -84,7 +84,8 @@ func (h *host) now() replication.Now {
 // start boots the host from its disk.
 func (h *host) start() {
 	w := h.w
-	h.up, h.run = true, h.run+1
+	h.up = true
+	h.run = h.run + 1
 	h.monoBase = w.now - w.randomDuration(time.Second, time.Hour)
 
 	// Nothing in memory survives a restart.
@@ -92,12 +93,21 @@ func (h *host) start() {
 	h.store.onNewKey = w.onNewKey
 	h.store.clockTrusted = func() bool { return !h.client && h.wallSkew == 0 }
 	h.sessions = make(map[replication.PeerID]*session)
-	h.originIDs, h.dirtyOrigins, h.droppedOrigins = make(map[uint32]replication.OriginID),
-		make(map[uint32]replication.Origin),
-		make(map[uint32]bool)
-	h.lastDots, h.journal, h.waiters, h.caughtUpEvents, h.crashHook = [2]replication.Dot{}, journal{}, nil, nil, nil
-	h.verified, h.ackedChecked, h.tickAt, h.pausedUntil = make(map[replication.OriginID]uint64), 0, 0, 0
-	h.voters, h.isVoter, h.losses = replication.Voters{}, false, 0
+	h.originIDs = make(map[uint32]replication.OriginID)
+	h.dirtyOrigins = make(map[uint32]replication.Origin)
+	h.droppedOrigins = make(map[uint32]bool)
+	h.lastDots = [2]replication.Dot{}
+	h.journal = journal{}
+	h.waiters = nil
+	h.caughtUpEvents = nil
+	h.crashHook = nil
+	h.verified = make(map[replication.OriginID]uint64)
+	h.ackedChecked = 0
+	h.tickAt = 0
+	h.pausedUntil = 0
+	h.voters = replication.Voters{}
+	h.isVoter = false
+	h.losses = 0
 
 	cfg := replication.Config{
 		Name: h.name, Incarnation: h.incarnationID, Boot: h.rng.Uint64(), KeyID: 7, Client: h.client,
@@ -142,8 +152,7 @@ func (h *host) start() {
 		h.misbehave(h.run)
 	} else if !h.client && !w.large {
 		machine, err := voters.New(voters.Voter{Name: h.name, Incarnation: voters.Incarnation(h.incarnationID)},
-			h.disk.voters,
-			h.rng.Uint64())
+			h.disk.voters, h.rng.Uint64())
 		if err != nil {
 			w.failf("%s: voters: %v", h.name, err)
 			return
@@ -194,7 +203,8 @@ func (h *host) stop() {
 // wipe replaces the host's disk with an empty one.
 func (h *host) wipe() {
 	h.w.result.Wipes++
-	h.wipedDisk, h.wipedAt = h.disk, h.w.now
+	h.wipedDisk = h.disk
+	h.wipedAt = h.w.now
 	h.disk = newDisk()
 	h.wiped = true
 	if h.w.mutant != "incarnation-kept" {
@@ -263,7 +273,8 @@ func (h *host) step(e replication.Event) {
 	}
 	for _, c := range out.Control {
 		if h.votersMachine != nil {
-			name, message := c.Name, slices.Clone(c.Message)
+			name := c.Name
+			message := slices.Clone(c.Message)
 			h.later(time.Microsecond, func() { h.stepVoters(voters.Received{From: name, Data: message}) })
 		}
 	}
@@ -286,7 +297,10 @@ func (h *host) step(e replication.Event) {
 		h.voters = h.replica.Voters()
 	}
 
-	acks, views, closing := out.Acks, out.Views, slices.Clone(out.Close) // copied, because a nested step reuses out
+	// Copy the remaining outputs, because a nested step reuses out.
+	acks := out.Acks
+	views := out.Views
+	closing := slices.Clone(out.Close)
 	if acks || views {
 		h.ackWaiters()
 	}
@@ -420,7 +434,9 @@ func (h *host) applyVoters() {
 	for _, voter := range st.Config.Voters {
 		v.Names = append(v.Names, voter.Name)
 	}
-	h.voters, h.isVoter, h.losses = v, votes, st.Config.Losses
+	h.voters = v
+	h.isVoter = votes
+	h.losses = st.Config.Losses
 	if votes {
 		h.wiped = false
 	}

@@ -26,7 +26,8 @@ func (h *host) startBackfill() {
 	if !j.needsBackfill || j.backfill != nil || h.diskFails() {
 		return
 	}
-	j.backfill, j.deferredVector = &backfill{token: j.lastToken, vector: h.replica.Vector()}, make(map[uint32]uint64)
+	j.backfill = &backfill{token: j.lastToken, vector: h.replica.Vector()}
+	j.deferredVector = make(map[uint32]uint64)
 	h.backfillChunk(j.backfill)
 }
 
@@ -37,11 +38,13 @@ func (h *host) backfillChunk(m *backfill) {
 	next, more := h.store.Scan(m.from, 1000, h.now(), func(d replication.Dot) bool {
 		return d.Index() == 0 || int(d.Index()) >= len(durable) || d.Number() > durable[d.Index()]
 	}, func(r *replication.Record, d replication.Dot) bool {
-		b.records, b.dots = append(b.records, *r), append(b.dots, d)
+		b.records = append(b.records, *r)
+		b.dots = append(b.dots, d)
 		return len(b.records) < backfillRecords
 	})
 
-	m.from, m.last = next, !more
+	m.from = next
+	m.last = !more
 	if m.last {
 		b.vector = m.vector
 	}
@@ -62,7 +65,9 @@ func (h *host) continueBackfill(m *backfill) {
 	for _, index := range slices.Sorted(maps.Keys(j.deferredVector)) {
 		b.vector = append(b.vector, replication.VectorEntry{Index: index, Number: j.deferredVector[index]})
 	}
-	j.needsBackfill, j.backfill, j.deferredVector = false, nil, nil
+	j.needsBackfill = false
+	j.backfill = nil
+	j.deferredVector = nil
 	h.enqueue(b)
 	h.flush()
 	h.journaled(m.token)

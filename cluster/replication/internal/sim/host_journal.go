@@ -49,7 +49,8 @@ func (h *host) diskFails() bool { return h.journal.failure || h.journal.overdue 
 
 // persist queues records for the disk, unless a later backfill will write them.
 func (h *host) persist(w *replication.JournalWrite) {
-	j, token := &h.journal, w.Token
+	j := &h.journal
+	token := w.Token
 	j.lastToken = token
 	if h.w.large { // large runs use an ideal disk that only adds latency
 		h.later(h.w.fsyncLatency[0], func() { h.journaled(token) })
@@ -70,7 +71,8 @@ func (h *host) persist(w *replication.JournalWrite) {
 		for _, v := range b.vector {
 			j.deferredVector[v.Index] = max(j.deferredVector[v.Index], v.Number)
 		}
-		b.token, b.vector = 0, nil
+		b.token = 0
+		b.vector = nil
 	}
 	h.enqueue(b)
 }
@@ -92,20 +94,25 @@ func (h *host) flush() {
 
 // sync starts a group commit of all queued batches, if one is due.
 func (h *host) sync() {
-	w, j := h.w, &h.journal
+	w := h.w
+	j := &h.journal
 	if j.syncing || !j.syncDue {
 		return
 	}
-	j.syncing, j.syncDue = true, false
+	j.syncing = true
+	j.syncDue = false
 	for _, b := range j.queue {
 		h.addToCommit(b)
 	}
 
 	// The batches of one group commit fail together. The first of them may be on disk anyway.
 	n := len(j.queue)
-	failed, reached := !w.faultsOff && w.chance(0.005), min(n, w.rng.IntN(2*n))
+	failed := !w.faultsOff && w.chance(0.005)
+	reached := min(n, w.rng.IntN(2*n))
 	if h.failNextCommit {
-		failed, reached, h.failNextCommit = true, n, false
+		failed = true
+		reached = n
+		h.failNextCommit = false
 	}
 	d := w.randomDuration(w.fsyncLatency[0], w.fsyncLatency[1]) + h.fsyncDelay
 	if !w.faultsOff && w.chance(0.02) {
@@ -162,7 +169,8 @@ func (h *host) finishCommit(n int, ok bool, reached int) {
 		h.disk.apply(h, b)
 	}
 
-	j.failure, j.overdue = !ok, false
+	j.failure = !ok
+	j.overdue = false
 	if !ok {
 		h.requeue(group)
 		h.probeDisk()
@@ -206,7 +214,9 @@ func (h *host) batchDone(b *batch, ok bool) {
 	case b.originsOnly:
 	case !ok:
 		h.wakeWriters(j.lastToken, false)
-		j.needsBackfill, j.backfill = h.w.mutant != "vector-over-refused", nil // a running backfill must start over
+		// A running backfill must start over.
+		j.needsBackfill = h.w.mutant != "vector-over-refused"
+		j.backfill = nil
 		h.w.result.Refusals++
 	case b.backfill != nil:
 		if b.backfill == j.backfill {

@@ -90,7 +90,8 @@ func (h *host) apply(
 	if h.lastDots[lane] == 0 {
 		h.lastDots[lane] = replication.MakeDot(h.newOrigin(lane), 0)
 	}
-	dot, now := h.lastDots[lane], h.now()
+	dot := h.lastDots[lane]
+	now := h.now()
 	e := replication.Written{Index: dot.Index(), First: dot.Number() + 1, Records: records, Wait: wait}
 
 	full := h.store.full
@@ -107,7 +108,8 @@ func (h *host) apply(
 			h.store.setDot(r, dot)
 		}
 	}
-	h.store.full, h.lastDots[lane] = full, dot
+	h.store.full = full
+	h.lastDots[lane] = dot
 
 	h.step(e)
 	return dot
@@ -117,7 +119,8 @@ func (h *host) apply(
 func (h *host) newOrigin(lane replication.Lane) uint32 {
 	id := replication.MakeOrigin(h.rng.Uint64(), lane)
 	if h.clonedOrigins[lane] != 0 {
-		id, h.clonedOrigins[lane] = h.clonedOrigins[lane], 0
+		id = h.clonedOrigins[lane]
+		h.clonedOrigins[lane] = 0
 	} else if h.w.mutant == "reuse-epoch" {
 		id = replication.MakeOrigin(mix(99, h.id), lane)
 	}
@@ -137,7 +140,9 @@ func (h *host) newOrigin(lane replication.Lane) uint32 {
 // awaitDisk makes wr wait until the record need is durable on h. If the disk fails, wr is never acknowledged.
 func (h *host) awaitDisk(wr *write, need replication.Dot) {
 	j := &h.journal
-	wr.dot, wr.origin, wr.token = need, h.originIDs[need.Index()], j.lastToken
+	wr.dot = need
+	wr.origin = h.originIDs[need.Index()]
+	wr.token = j.lastToken
 	switch {
 	case j.lastDurable == j.lastToken, h.replica.Durable(need), h.w.mutant == "local-before-fsync":
 		h.ackLocal(wr)
@@ -182,7 +187,8 @@ func (h *host) tryAck(wr *write) bool {
 		return false
 	}
 
-	voting, confirmed := 0, h.replica.Confirmed(wr.dot.Index(), wr.dot.Number())
+	voting := 0
+	confirmed := h.replica.Confirmed(wr.dot.Index(), wr.dot.Number())
 	for _, name := range h.voters.Names {
 		switch {
 		case name == h.name && h.isVoter:
@@ -197,7 +203,8 @@ func (h *host) tryAck(wr *write) bool {
 	}
 
 	if !wr.ackedQuorum && voting >= h.voters.Majority() {
-		wr.ackedQuorum, wr.ackedAt = true, h.w.now
+		wr.ackedQuorum = true
+		wr.ackedAt = h.w.now
 		h.w.result.Quorum++
 		h.w.acked = append(h.w.acked, wr)
 		h.checkHolders(wr, h.voters.Majority())

@@ -31,7 +31,8 @@ func (w *World) addRogue() {
 	for _, n := range w.nodes {
 		l := &link{w: w, ends: [2]*host{n, h}}
 		w.links = append(w.links, l)
-		n.links, h.links = append(n.links, l), append(h.links, l)
+		n.links = append(n.links, l)
+		h.links = append(h.links, l)
 	}
 	w.rogue = h
 }
@@ -97,7 +98,9 @@ func (f *messageBuilder) origin(ref uint64, id replication.OriginID, sealed, exp
 
 // forgeMessage returns a random message of a kind that no honest node sends.
 func (h *host) forgeMessage(s *session) []byte {
-	w, g, rng := h.w, h.rogue, h.w.rng
+	w := h.w
+	g := h.rogue
+	rng := h.w.rng
 	f := &messageBuilder{}
 
 	// Pick an active origin of an honest node, and one of the rogue's own.

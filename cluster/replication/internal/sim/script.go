@@ -322,7 +322,8 @@ func (w *World) command(f []string) error {
 	case "pause":
 		h.pausedUntil = w.now + d
 	case "clock":
-		h.wallSkew, h.expirySkew = d.Milliseconds(), min(0, d.Milliseconds())
+		h.wallSkew = d.Milliseconds()
+		h.expirySkew = min(0, d.Milliseconds())
 	case "follow":
 		if n := w.byName[arg(2)]; n != nil && n.hasBitRot {
 			h.hasBitRot = true // the client copies the gap, and must be repaired by the end like its node

@@ -15,8 +15,9 @@ func Seeded(seed uint64, o Options) Options {
 	o.Seed = seed
 	o.Gossip = o.Gossip || seed%2 == 1 // half of the runs have no gossip, which could hide bugs of the sessions
 
-	nodes, clients, span := 3+rng.IntN(3)+rng.IntN(2)*rng.IntN(5), rng.IntN(3),
-		time.Duration(500+rng.IntN(2000))*time.Millisecond
+	nodes := 3 + rng.IntN(3) + rng.IntN(2)*rng.IntN(5)
+	clients := rng.IntN(3)
+	span := time.Duration(500+rng.IntN(2000)) * time.Millisecond
 	logBytes := []int{600, 2_000, 20_000, 1 << 20}[rng.IntN(4)]
 	window := []int{3, 50, 16384}[rng.IntN(3)]
 	piece := []int{1, 5, 4096}[rng.IntN(3)]
@@ -26,7 +27,8 @@ func Seeded(seed uint64, o Options) Options {
 		compareEvery = 200 * time.Millisecond
 	}
 	if seed%8 == 0 && !o.Rogue { // test a single node too, which has no peer to restore lost records
-		nodes, clients = 1, max(1, clients)
+		nodes = 1
+		clients = max(1, clients)
 	}
 
 	if o.Nodes == 0 {
@@ -41,7 +43,11 @@ func Seeded(seed uint64, o Options) Options {
 
 	earlier := o.Config
 	o.Config = func(c *replication.Config) {
-		c.LogBytes, c.Window, c.Scans, c.ScanPiece, c.AuditEvery = logBytes, window, scans, piece, compareEvery
+		c.LogBytes = logBytes
+		c.Window = window
+		c.Scans = scans
+		c.ScanPiece = piece
+		c.AuditEvery = compareEvery
 		if earlier != nil {
 			earlier(c)
 		}

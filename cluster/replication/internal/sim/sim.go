@@ -250,12 +250,19 @@ func New(o Options) *World {
 	}
 
 	w := &World{
-		opts: o, mutant: mutantName(o.Mutant), rng: rand.New(rand.NewPCG(o.Seed, 1)), byName: make(map[string]*host),
+		opts:          o,
+		mutant:        mutantName(o.Mutant),
+		rng:           rand.New(rand.NewPCG(o.Seed, 1)),
+		byName:        make(map[string]*host),
 		originRecords: make(map[replication.OriginID][]replication.Record),
-		durableBlocks: make(map[replication.Record]bool), forgotten: make(map[replication.OriginID]bool),
-		cut: make(map[[2]*host]bool), ambiguous: make(map[replication.OriginID]bool),
-		latency: [2]time.Duration{100 * time.Microsecond, 500 * time.Microsecond}, cutTimeout: 300 * time.Millisecond,
-		fsyncLatency: [2]time.Duration{100 * time.Microsecond, 3 * time.Millisecond}, faultsOff: true,
+		durableBlocks: make(map[replication.Record]bool),
+		forgotten:     make(map[replication.OriginID]bool),
+		cut:           make(map[[2]*host]bool),
+		ambiguous:     make(map[replication.OriginID]bool),
+		latency:       [2]time.Duration{100 * time.Microsecond, 500 * time.Microsecond},
+		cutTimeout:    300 * time.Millisecond,
+		fsyncLatency:  [2]time.Duration{100 * time.Microsecond, 3 * time.Millisecond},
+		faultsOff:     true,
 		bootstrapping: true,
 		large:         o.large || o.Nodes > voters.MaxVoters,
 	}
@@ -384,7 +391,8 @@ func (l *link) dial(after time.Duration) {
 
 // switchNode reconnects a client to a random node.
 func (l *link) switchNode() {
-	c, old := l.ends[0], l.ends[1]
+	c := l.ends[0]
+	old := l.ends[1]
 	next := l.w.nodes[l.w.rng.IntN(len(l.w.nodes))]
 	if l.conn != nil {
 		l.conn.close(true)
@@ -436,7 +444,8 @@ func (s *session) send(message []byte) {
 	w.result.Messages++
 	w.result.Bytes += uint64(len(message))
 
-	c, side := s.conn, 1-s.side
+	c := s.conn
+	side := 1 - s.side
 	t := max(w.now+w.randomDuration(w.latency[0], w.latency[1]), c.lastArrival[side]+1)
 	c.lastArrival[side] = t
 	c.queue[side] = append(c.queue[side], packet{t, message})
@@ -446,7 +455,8 @@ func (s *session) send(message []byte) {
 // deliverDue delivers the messages that have arrived at one end, in order. It holds them back while the link is cut or
 // the host is paused.
 func (c *conn) deliverDue(side int) {
-	w, s := c.link.w, c.ends[side]
+	w := c.link.w
+	s := c.ends[side]
 	for s.open && s.host.up && len(c.queue[side]) > 0 && c.queue[side][0].at <= w.now {
 		switch {
 		case w.isCut(s.remote, s.host):

@@ -59,7 +59,9 @@ func RunSpread(seed uint64, nodes, records int) Spread {
 	slices.Sort(took)
 	s.Copies = len(took)
 	if len(took) > 0 {
-		s.P50, s.P99, s.Max = took[len(took)/2], took[len(took)*99/100], took[len(took)-1]
+		s.P50 = took[len(took)/2]
+		s.P99 = took[len(took)*99/100]
+		s.Max = took[len(took)-1]
 	}
 	if len(took) < nodes*records {
 		w.failf("%d of %d copies are missing", nodes*records-len(took), nodes*records)

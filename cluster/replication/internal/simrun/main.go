@@ -21,8 +21,8 @@ func main() {
 	flag.DurationVar(&o.For, "for", 0, "virtual time of faults; 0: by the seed")
 	flag.StringVar(&o.Mutant, "mutant", "", "a rule to leave out")
 	flag.BoolVar(&o.Rogue, "rogue", false, "a host that everybody trusts sends what it likes")
-	spread := flag.Int("spread",
-		0, "copy 400 records through a cluster of that many nodes, with one link in ten dead, twice")
+	spread := flag.Int("spread", 0,
+		"copy 400 records through a cluster of that many nodes, with one link in ten dead, twice")
 	flag.Parse()
 
 	debug.SetGCPercent(400) // the simulation makes much garbage, and the machine has enough memory for it
@@ -56,8 +56,11 @@ func main() {
 		*seeds, *seed, failed, total.Virtual.Hours(), time.Since(began).Round(time.Millisecond), total)
 
 	r := history.Report{
-		Test: history.Simulation, Seed: *seed, Rounds: int(*seeds),
-		Seconds: int(total.Virtual.Seconds()), Counts: history.Counts{
+		Test:    history.Simulation,
+		Seed:    *seed,
+		Rounds:  int(*seeds),
+		Seconds: int(total.Virtual.Seconds()),
+		Counts: history.Counts{
 			Acknowledged: int64(total.Quorum), Checks: int64(total.Checked), Judged: int64(total.Checked),
 			Broken: map[history.Kind]int{history.Lost: failed},
 			Faults: map[string]int{

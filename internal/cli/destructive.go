@@ -36,6 +36,7 @@ func askFirst(c *cmdutil.Env, cmd *cobra.Command, warning string) {
 		if *yes || dryRun || cmd.Flags().Changed("confirm") || !c.AtTerminal() {
 			return run(cmd, args)
 		}
+
 		in := bufio.NewReader(io.LimitReader(c.Stdin, 256))
 		if err := c.Confirm(cmd.Context(), in, warning+"\nType yes to do it: ", "yes", "yes"); err != nil {
 			return err

@@ -62,6 +62,7 @@ func unknownCommand(root *cobra.Command, args []string) error {
 		args = args[1:]
 	}
 	cmd, args, _ := root.Find(args)
+
 	for i := 0; i < len(args) && cmd.HasSubCommands(); i++ {
 		word := args[i]
 		if !strings.HasPrefix(word, "-") {
@@ -89,6 +90,8 @@ func suggest(cmd *cobra.Command, word string) string {
 		}
 		return fmt.Sprintf("; did you mean 'revokd %s'?", g.command)
 	}
+
+	// Otherwise suggest commands with a similar spelling.
 	cmd.SuggestionsMinimumDistance = 2
 	near := cmd.SuggestionsFor(word)
 	for _, name := range near {

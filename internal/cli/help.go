@@ -56,6 +56,7 @@ func init() {
 	cobra.AddTemplateFunc("flagsHelp", flagsHelp)
 }
 
+// commandsHelp returns the list of subcommands for --help. Only the root's list has groups.
 func commandsHelp(cmd *cobra.Command) string {
 	var groups []group
 	if !cmd.HasParent() {
@@ -71,6 +72,7 @@ func commandsHelp(cmd *cobra.Command) string {
 	})
 }
 
+// flagsHelp returns the list of flags for --help. Only the agent's flags have groups.
 func flagsHelp(cmd *cobra.Command) string {
 	var groups []group
 	if slices.Contains([]string{"agent", "config print", "config validate"}, pathOf(cmd)) {

@@ -34,6 +34,7 @@ func Run(args []string, c *cmdutil.Env) int {
 			log.Flush()
 		}
 	}()
+
 	root := NewRoot(c)
 	args = expandJSON(root, versionFlagToCommand(root, restoreHyphens(args)))
 	root.SetArgs(args)
@@ -44,6 +45,7 @@ func Run(args []string, c *cmdutil.Env) int {
 	case unknown != nil:
 		err = unknown
 	}
+
 	c.JSONLog.Store(agentcmd.LogsJSON(c, cmd, args))
 	var code cmdutil.ExitCode
 	var usage *cmdutil.UsageError
@@ -78,6 +80,7 @@ func restoreHyphens(args []string) []string {
 func expandJSON(root *cobra.Command, args []string) []string {
 	isJSON := func(a string) bool { return a == "--json" || a == "--json=true" }
 	cmd, _, _ := root.Find(slices.DeleteFunc(slices.Clone(args), isJSON))
+
 	args = slices.Clone(args)
 	for i := 0; i < len(args) && args[i] != "--" && cmd.Flag("json") != nil; i++ {
 		if isJSON(args[i]) {
@@ -118,6 +121,7 @@ func interruptible(c *cmdutil.Env, stderr io.Writer) (ctx context.Context, stop 
 			cancel()
 		}
 	}()
+
 	return ctx, func() {
 		signal.Stop(signals)
 		close(signals)
@@ -150,6 +154,7 @@ found problems; 4 unknown.`,
 		Args:          cmdutil.NoArguments,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
+
 	root.SetOut(c.Stdout)
 	root.SetErr(c.Stderr)
 	root.SetIn(c.Stdin)
@@ -157,6 +162,7 @@ found problems; 4 unknown.`,
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
 	root.SetUsageTemplate(usageTemplate)
 	root.Flags().BoolP("version", "v", false, "print the version") // see versionFlagToCommand
+
 	root.AddCommand(slices.Concat(
 		agentcmd.Commands(c), tokencmd.Commands(c), clustercmd.Commands(c), datacmd.Commands(c), setupcmd.Commands(c),
 		democmd.Commands(c), doctorcmd.Commands(c),
@@ -169,6 +175,7 @@ found problems; 4 unknown.`,
 			cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 		}
 	}
+
 	for path, cmd := range commandsByPath(root) {
 		if warning := destructive[path]; warning != "" {
 			askFirst(c, cmd, warning)

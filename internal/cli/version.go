@@ -57,6 +57,7 @@ func versionCommand(c *cmdutil.Env) *cobra.Command {
 					Arch    string `json:"arch"`
 				}{c.Version, c.Commit, c.Date, runtime.Version(), runtime.GOOS, runtime.GOARCH})
 			}
+
 			text := fmt.Sprintf("revokd %s %s %s/%s\n", c.Version, runtime.Version(), runtime.GOOS, runtime.GOARCH)
 			if c.Commit != "" {
 				text += fmt.Sprintf("commit %s %s\n", c.Commit, c.Date)
@@ -64,6 +65,7 @@ func versionCommand(c *cmdutil.Env) *cobra.Command {
 			return c.Write([]byte(text))
 		},
 	}
+
 	c.AddOutputFlag(cmd)
 	return cmd
 }

@@ -102,6 +102,7 @@ func findCommand(name []byte) *Command {
 	return nil
 }
 
+// unsupported is a Redis command that revokd knows and refuses.
 type unsupported struct {
 	Command
 	why Error

@@ -23,6 +23,7 @@ type content struct {
 	lasting []byte // the serialized value without the expiry that some libraries embed
 }
 
+// contentOf decodes a value. It recognises the serialization format by the first bytes.
 func contentOf(value []byte) content {
 	in := content{lasting: value, wrapped: true}
 	var ok bool
@@ -42,6 +43,8 @@ func contentOf(value []byte) content {
 	default:
 		in.text, ok, in.wrapped = s, true, false
 	}
+
+	// Unquote a JSON string, and treat binary data like an object.
 	var quoted string
 	if strings.HasPrefix(in.text, `"`) && json.Unmarshal([]byte(in.text), &quoted) == nil {
 		in.text = quoted
@@ -51,6 +54,7 @@ func contentOf(value []byte) content {
 	return in
 }
 
+// isObject reports whether s begins like structured data: a JSON object or array, XML, or a Java object.
 func isObject(s string) bool {
 	s = strings.TrimLeft(s, " \t\r\n\ufeff")
 	return s != "" && strings.Contains("{[<", s[:1]) || strings.HasPrefix(s, "rO0AB") // Java serialization in base64
@@ -67,6 +71,7 @@ func fromKeyv(value []byte) (text string, lasting []byte, ok bool) {
 	return string(inner), slices.Concat([]byte(`{"value":`), inner, []byte("}")), len(members) == 1 && inner != nil
 }
 
+// javaStream is the magic number and version with which a serialized Java value begins.
 const javaStream = "\xac\xed\x00\x05"
 
 // fromJava decodes a serialized Java String, Long, Integer or Boolean. The last three have their value at the end of
@@ -86,14 +91,17 @@ func fromJava(s string) (text string, ok bool) {
 	return "", false
 }
 
+// bigEndian formats the bytes of an unsigned big-endian integer in decimal.
 func bigEndian(s string) string { return new(big.Int).SetBytes([]byte(s)).String() }
 
+// littleEndian formats the bytes of an unsigned little-endian integer in decimal.
 func littleEndian(s string) string {
 	b := []byte(s)
 	slices.Reverse(b)
 	return bigEndian(string(b))
 }
 
+// double formats the 8 bytes of a big-endian float64 in decimal.
 func double(s string) string {
 	return strconv.FormatFloat(math.Float64frombits(binary.BigEndian.Uint64([]byte(s))), 'f', -1, 64)
 }
@@ -117,17 +125,17 @@ func fromIgbinary(s string) (text string, ok bool) {
 		return "", false
 	}
 	switch kind, rest := s[0], s[1:]; {
-	case kind == 0x04, kind == 0x05:
+	case kind == 0x04, kind == 0x05: // false, true
 		return strconv.FormatBool(kind == 0x05), true
-	case (kind == 0x06 || kind == 0x08 || kind == 0x0a || kind == 0x20) && len(rest) <= 8:
+	case (kind == 0x06 || kind == 0x08 || kind == 0x0a || kind == 0x20) && len(rest) <= 8: // integers
 		return bigEndian(rest), true
-	case kind == 0x0c && len(rest) == 8:
+	case kind == 0x0c && len(rest) == 8: // a double
 		return double(rest), true
-	case kind == 0x0d:
+	case kind == 0x0d: // the empty string
 		return "", true
-	case kind == 0x11 && len(rest) >= 1:
+	case kind == 0x11 && len(rest) >= 1: // a string with a length of one byte
 		return rest[1:], true
-	case kind == 0x12 && len(rest) >= 2:
+	case kind == 0x12 && len(rest) >= 2: // a string with a length of two bytes
 		return rest[2:], true
 	}
 	return "", false
@@ -142,23 +150,25 @@ func fromPickle(s string) (text string, ok bool) {
 	if !ok || s == "" {
 		return "", false
 	}
+
 	switch kind, rest := s[0], s[1:]; {
-	case (kind == 0x88 || kind == 0x89) && rest == "":
+	case (kind == 0x88 || kind == 0x89) && rest == "": // NEWTRUE, NEWFALSE
 		return strconv.FormatBool(kind == 0x88), true
-	case kind == 'K' && len(rest) == 1, kind == 'M' && len(rest) == 2, kind == 'J' && len(rest) == 4:
+	case kind == 'K' && len(rest) == 1, kind == 'M' && len(rest) == 2, kind == 'J' && len(rest) == 4: // BININT
 		return littleEndian(rest), true
-	case kind == 0x8a && len(rest) > 1 && len(rest) == 1+int(rest[0]):
+	case kind == 0x8a && len(rest) > 1 && len(rest) == 1+int(rest[0]): // LONG1
 		return littleEndian(rest[1:]), true
-	case kind == 'G' && len(rest) == 8:
+	case kind == 'G' && len(rest) == 8: // BINFLOAT
 		return double(rest), true
-	case kind == 0x8c && len(rest) > 1 && len(rest) == 2+int(rest[0]):
+	case kind == 0x8c && len(rest) > 1 && len(rest) == 2+int(rest[0]): // SHORT_BINUNICODE, then MEMOIZE
 		return strings.CutSuffix(rest[1:], "\x94")
-	case kind == 'X' && len(rest) > 4 && littleEndian(rest[:4]) == strconv.Itoa(len(rest)-5):
+	case kind == 'X' && len(rest) > 4 && littleEndian(rest[:4]) == strconv.Itoa(len(rest)-5): // BINUNICODE
 		return strings.CutSuffix(rest[4:], "\x94")
 	}
 	return "", false
 }
 
+// The first bytes of Ruby's Marshal format, and of a cache entry of Rails up to 6.1, 7.0, and 7.1.
 const (
 	marshal   = "\x04\x08"
 	railsTo61 = marshal + "o: ActiveSupport::Cache::Entry"
@@ -204,6 +214,7 @@ func fromMarshal(s string) (text string, n int, ok bool) {
 		}
 		return "", 0, false
 	}
+
 	switch {
 	case strings.HasPrefix(s, "T"), strings.HasPrefix(s, "F"):
 		return strconv.FormatBool(s[0] == 'T'), 1, true
@@ -263,6 +274,7 @@ func timeOf(text string) (ms int64, ok bool) {
 		}
 		return 0, false
 	}
+
 	const day = "2006-01-02 15:04:05"
 	for _, layout := range []string{time.RFC3339, day + "Z07:00", day + " -0700", day + " UTC"} {
 		if at, err := time.Parse(layout, text); err == nil {
@@ -273,6 +285,7 @@ func timeOf(text string) (ms int64, ok bool) {
 	return 0, false
 }
 
+// decimal parses an unsigned decimal number of at most 40 characters, without an exponent.
 func decimal(text string) (n *big.Rat, ok bool) {
 	if len(text) > 40 || len(bytes.Trim([]byte(text), "0123456789.")) > 0 {
 		return nil, false

@@ -26,6 +26,7 @@ func (k *Keys) Entry(key, value []byte) (e Entry, err error) {
 	if !ok {
 		return e, KeyError(key)
 	}
+
 	stored := Pack(value, e.ID)
 	e.Attachment.Name, e.Attachment.Value = string(key), stored
 	in := contentOf(value)
@@ -46,6 +47,7 @@ func (k *Keys) Entry(key, value []byte) (e Entry, err error) {
 	case !in.object && isWord(in.text) && len(in.lasting) < 256:
 		e.Attachment.Usual = Pack(in.lasting, nil)
 	}
+
 	e.Attachment.Group, e.Wrapped = string(AppendGroup(nil, e.Prefix)), in.wrapped
 	return e, nil
 }

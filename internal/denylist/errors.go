@@ -19,8 +19,8 @@ func (e Error) Kind() string { return kinds[e] }
 // Kinds returns every label that [Error.Kind] can return, except the empty one.
 func Kinds() iter.Seq[string] { return maps.Values(kinds) }
 
-// The metric labels of errors that are no constants, with a text for those that may quote the client's arguments, and
-// so must not be logged.
+// Metric labels for errors whose text varies. Some of these errors quote the client's arguments and must not be logged,
+// so they have an Advice text to log instead.
 const (
 	KindNode        = "node"
 	KindCommand     = "command"
@@ -81,7 +81,7 @@ func WrongNumber(name string) Error {
 const errTracking Error = "ERR revokd does not support client-side caching: a client that has lost touch would go on " +
 	"accepting revoked tokens. Turn it off"
 
-// What a [Trial] says of commands that the node refuses in its reader or its write path, with words of their own.
+// The errors of a [Trial] for commands that a node refuses outside this package. The node words them differently.
 const (
 	refusedID        = "REFUSED the key has no usable id: "
 	errAhead   Error = "REFUSED a user's cutoff may be at most 5 s ahead: store the time of the logout"

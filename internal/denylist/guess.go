@@ -17,6 +17,8 @@ func Concerns(key, value []byte) bool {
 	if _, isTime := timeOf(in.text); isTime && !w.has(foreign) && hasUserTime(string(text)) {
 		return true
 	}
+
+	// A long id with a value such as "1" is typical of a denylist, even under an unknown prefix.
 	id := text[bytes.LastIndexAny(text, ":_")+1:]
 	return len(id) >= 16 && !w.has(keeps|foreign) && value != nil && !in.object && isWord(in.text)
 }
@@ -44,6 +46,8 @@ func Guess(key, value []byte) string {
 	if !w.has(foreign) && (isTime && w.has(user) || (isTime || value == nil) && namesTime) {
 		placeholder = forUser
 	}
+
+	// Replace each segment that may identify somebody by a star. The longest of them is taken for the id.
 	parts := strings.Split(string(text), ":")
 	id, longest := -1, 0
 	for i, part := range parts {
@@ -57,6 +61,7 @@ func Guess(key, value []byte) string {
 			id, longest = i, len(part)
 		}
 	}
+
 	switch words, _ := Purpose(key); {
 	case id < 0:
 		return ""

@@ -28,7 +28,8 @@ const (
 		"cache library may take for a miss: start the node with --redis-value and an entry that it reads"
 )
 
-// Harmless reports whether the hazard only keeps a token out that should be out, or has a remedy at the node.
+// Harmless reports whether the hazard only rejects a token that is revoked or expired anyway, or a node's flag fixes
+// it.
 func (h Hazard) Harmless() bool {
 	return h == shortened || h == otherTTL || h == expired || h == aliased || h == unreadable
 }

@@ -65,6 +65,7 @@ func (k *Keys) Find(key []byte) (name Name, ok bool) {
 	if !ok {
 		return Name{}, false
 	}
+
 	name.Prefix, name.ID = key[:len(key)-len(text)+from], text[from:to]
 	return name, true
 }
@@ -79,12 +80,16 @@ func (k *Keys) stated(text []byte) (from, to int, l *layout) {
 	return 0, 0, nil
 }
 
+// find returns the position of the id in a key without a JWT, and sets name.User and name.Neutral. A configured layout
+// takes precedence over the heuristics.
 func (k *Keys) find(text []byte, name *Name) (from, to int, ok bool) {
 	from, to, l := k.stated(text)
 	if l != nil {
 		name.User = l.names == forUser
 		return from, to, true
 	}
+
+	// A UUID is an id if it is the whole key, or if it follows words such as "blacklist".
 	from, to, ok = findUUID(text)
 	switch {
 	case ok && from == 0 && to == len(text):
@@ -97,6 +102,8 @@ func (k *Keys) find(text []byte, name *Name) (from, to int, ok bool) {
 		from, to, name.User = findUser(text)
 		return from, to, name.User
 	}
+
+	// Any other id is recognised only by the words around it.
 	from = afterWord(text)
 	if from > 0 {
 		return from, len(text), true
@@ -116,6 +123,7 @@ func (k *Keys) IsSet(key []byte) bool {
 			return true
 		}
 	}
+
 	w := scanWords(text)
 	return w.has(denies) && !w.has(other) && !w.loose
 }
@@ -162,6 +170,7 @@ func stripFraming(key []byte) []byte {
 	if len(key) >= len(java)+2 && string(key[:len(java)]) == java {
 		key = key[len(java)+2:]
 	}
+
 	if len(key) == 0 || key[0] != ':' {
 		return key
 	}
@@ -183,6 +192,7 @@ const maxLookalikes = 8
 // and contain an underscore. So findJWT looks for a valid JOSE header.
 func findJWT(text []byte) (from, to int, ok bool) {
 	for at, dot, tries := 0, -1, 0; tries < maxLookalikes && at < len(text); at++ {
+		// Keep dot at the next dot, where a header that begins here would end.
 		if dot < at {
 			next := bytes.IndexByte(text[at:], '.')
 			if next < 0 {
@@ -190,6 +200,7 @@ func findJWT(text []byte) (from, to int, ok bool) {
 			}
 			dot = at + next
 		}
+
 		e := bytes.IndexByte(text[at:dot], 'e')
 		if e < 0 {
 			at = dot
@@ -200,6 +211,8 @@ func findJWT(text []byte) (from, to int, ok bool) {
 		if text[at+1] != 'y' && text[at+1] != 'w' {
 			continue
 		}
+
+		// A JWT has exactly three parts, and its signature is not empty.
 		tries++
 		header := text[at:dot]
 		payload := base64End(text, dot+1)
@@ -222,6 +235,7 @@ func base64End(text []byte, at int) int {
 	return at
 }
 
+// isHeader reports whether text is a JOSE header: a JSON object with alg, in base64url.
 func isHeader(text []byte) bool {
 	b := make([]byte, base64.RawURLEncoding.DecodedLen(len(text)))
 	if _, err := base64.RawURLEncoding.Decode(b, text); err != nil {
@@ -260,10 +274,12 @@ func findUUID(text []byte) (from, to int, ok bool) {
 	return 0, 0, false
 }
 
+// isUUID reports whether text, which must have uuidLength bytes, is a UUID.
 func isUUID(text []byte) bool {
 	if text[8] != '-' || text[13] != '-' || text[18] != '-' || text[23] != '-' {
 		return false
 	}
+
 	digits := 0
 	for _, c := range text {
 		if isDigit(c) || 'a' <= c|0x20 && c|0x20 <= 'f' {
@@ -293,6 +309,8 @@ func afterWord(text []byte) int {
 		}
 		return 0
 	}
+
+	// Without a colon, the id begins at the first unknown word after those that say "revoked".
 	from := 0
 	for range maxSeparators + 1 {
 		word := text[from:]
@@ -312,6 +330,7 @@ func afterWord(text []byte) int {
 				return 0
 			}
 		}
+
 		if next < 0 {
 			return 0
 		}

@@ -26,6 +26,7 @@ type field struct {
 	open, id      bool
 }
 
+// parseLayout parses a value of --redis-key.
 func parseLayout(text string) (l layout, err error) {
 	ids := 0
 	l.names = forToken
@@ -34,6 +35,7 @@ func parseLayout(text string) (l layout, err error) {
 	} else if strings.Contains(text, forUser) {
 		l.names = forUser
 	}
+
 	for part := range strings.SplitSeq(text, ":") {
 		f := field{before: part}
 		if before, after, ok := strings.Cut(part, l.names); ok {
@@ -48,6 +50,7 @@ func parseLayout(text string) (l layout, err error) {
 		}
 		l.fields = append(l.fields, f)
 	}
+
 	if ids != 1 {
 		return l, errors.New("malformed: the layout of a key has {jti} or {user} once, in the place of the id, or ends " +
 			"with {set}. It may have a star between two colons, such as revoked:*:{jti}")
@@ -66,6 +69,7 @@ func (l *layout) match(key []byte) (from, to int, ok bool) {
 		if last := i == len(l.fields)-1; last != (end == len(key)) {
 			return 0, 0, false
 		}
+
 		part := key[at:end]
 		switch {
 		case !f.open:

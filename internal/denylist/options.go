@@ -11,8 +11,8 @@ import (
 
 // Now is the time by a node's two clocks, in Unix milliseconds. They differ after the wall clock has jumped.
 type Now struct {
-	Wall, Guarded int64
-	Ceiling       time.Duration // of the node's policy, which may raise [Longest]
+	Wall, Guarded int64         // the system clock, and jump-filtered time
+	Ceiling       time.Duration // the policy's limit on lifetimes; if it exceeds [Longest], it applies instead
 }
 
 // Options are the conditions and the expiry of SET, GETEX, EXPIRE and their variants.
@@ -78,6 +78,7 @@ func (c *Command) setOptions(args [][]byte, now Now) (o Options, err error) {
 			return o, ErrSyntax
 		}
 	}
+
 	if o.NX && o.XX || times > 1 {
 		return o, ErrSyntax
 	}
@@ -97,6 +98,7 @@ func optionOf(arg []byte) string {
 // expireUnits maps each variant of EXPIRE to the option of SET that has the same unit.
 var expireUnits = map[string]string{"EXPIRE": "EX", "PEXPIRE": "PX", "EXPIREAT": "EXAT", "PEXPIREAT": "PXAT"}
 
+// expireOptions parses the expiry and the conditions of EXPIRE and its variants.
 func (c *Command) expireOptions(args [][]byte, now Now) (o Options, err error) {
 	for _, a := range args[3:] {
 		switch optionOf(a) {
@@ -112,6 +114,7 @@ func (c *Command) expireOptions(args [][]byte, now Now) (o Options, err error) {
 			return o, Error("ERR Unsupported option " + string(a[:min(len(a), 128)]))
 		}
 	}
+
 	switch n, notInteger := strconv.ParseInt(string(args[2]), 10, 64); {
 	case o.NX && (o.XX || o.GT || o.LT):
 		err = Error("ERR NX and XX, GT or LT options at the same time are not compatible")
@@ -125,7 +128,7 @@ func (c *Command) expireOptions(args [][]byte, now Now) (o Options, err error) {
 	return o, err
 }
 
-// Longest caps the TTL of a revocation, in milliseconds. Some applications state ten years and mean for ever, and no
+// Longest caps the TTL of a revocation, in milliseconds. Some applications set a TTL of ten years to mean "forever". No
 // token that revokd accepts lives longer than this, unless [Now.Ceiling] is higher.
 const Longest = int64((revocation.MaxCeiling - time.Hour) / time.Millisecond)
 
@@ -135,6 +138,7 @@ func (c *Command) Deadline(text []byte, unit string, now Now) (ms int64, err err
 	if err != nil {
 		return 0, ErrInteger
 	}
+
 	scale := int64(1)
 	if unit[0] == 'E' {
 		scale = 1000

@@ -17,7 +17,7 @@ func IsProbe(args [][]byte) bool {
 		return true
 	case "GET":
 		return len(args) == 2 && string(args[1]) == tieBreaker
-	case "SUBSCRIBE": // to the news of a failover; the application may have configured a prefix for its channels
+	case "SUBSCRIBE": // failover notifications; the application may have configured a prefix for its channels
 		return len(args) == 2 &&
 			(bytes.HasSuffix(args[1], []byte("__Booksleeve_MasterChanged")) || string(args[1]) == "AzureRedisEvents")
 	}

@@ -13,7 +13,8 @@ import (
 )
 
 // Trial predicts what a node would do with the commands that a Redis gets. It parses them with the functions that the
-// node uses, and follows the keys in Redis to notice what the node would ignore. It is not safe for concurrent use.
+// node uses, and tracks the state of the keys in Redis to notice what the node would ignore. It is not safe for
+// concurrent use.
 type Trial struct {
 	keys *Keys
 	seed maphash.Seed
@@ -21,12 +22,12 @@ type Trial struct {
 	ids  map[uint64]int64   // by the hash of a token's id: until when the node has it, in Unix milliseconds
 }
 
-// heldKey is a key that Redis has got. The times are Unix milliseconds.
+// heldKey is the expiry of a key in Redis and, for a user's key, its highest cutoff. Both are Unix milliseconds.
 type heldKey struct{ until, cutoff int64 }
 
 const (
 	forever = 1<<63 - 1
-	// maxHeld bounds the memory of a Trial. An application treats its keys alike, so the latest ones stand for all.
+	// maxHeld bounds the keys that a Trial tracks. It then forgets them all: later keys show the same patterns.
 	maxHeld = 1 << 20
 	// slack is the difference in milliseconds up to which two expiries are the same. Applications round their TTLs.
 	slack = 2000
@@ -37,7 +38,7 @@ func NewTrial(k *Keys) *Trial {
 	return &Trial{k, maphash.MakeSeed(), map[uint64]heldKey{}, map[uint64]int64{}}
 }
 
-// Result is the prediction for one command. If Key and Err are nil, the command is about no data, as PING is.
+// Result is the prediction for one command. Key and Err are both nil for a command without keys, such as PING.
 type Result struct {
 	Key    []byte // the key that Err or Hazard is about, or else the first key
 	Err    error  // the node refuses the command; see [Problem]
@@ -48,7 +49,7 @@ type Result struct {
 	Tokens   []Token // the whole tokens in its keys
 }
 
-// Token has what a whole token says about itself. Nothing of it is verified.
+// Token is a whole JWT from a key, with some of its claims. It has not been verified.
 type Token struct {
 	Raw     string
 	Kind    TokenKind
@@ -63,6 +64,7 @@ type TokenKind struct {
 	minutes           int64 // the lifetime
 }
 
+// readToken decodes the JWT in name.ID without verifying it.
 func readToken(name *Name) Token {
 	var header struct{ Alg string }
 	var claims struct {
@@ -72,6 +74,7 @@ func readToken(name *Name) Token {
 	payload := jwtpart.Payload(string(name.ID))
 	_ = json.Unmarshal(payload, &claims) // what cannot be read stays unknown
 	_ = json.Unmarshal(jwtpart.Header(string(name.ID)), &header)
+
 	text := func(v any) string { s, _ := v.(string); return s }
 	t := Token{Raw: string(name.ID), jti: text(claims.Jti), expires: int64(claims.Exp * 1000)}
 	parsed, err := revocation.ParseClaims(payload)
@@ -102,6 +105,8 @@ func (t *Trial) Try(args [][]byte, now int64) (r Result) {
 	case !cmd.HasKeys():
 		return r
 	}
+
+	// Try each key of the command, and keep the first error.
 	r.Key = args[1]
 	o, err := cmd.Options(args, Now{Wall: now, Guarded: now})
 	s := step{Trial: t, Result: &r, cmd: cmd, Options: o, now: now}
@@ -130,6 +135,7 @@ func keyOfUnsupported(args [][]byte) []byte {
 	return args[1]
 }
 
+// tooLong returns errTooLong if the command exceeds one of the size limits.
 func tooLong(args [][]byte) error {
 	size := 0
 	for _, a := range args {
@@ -158,7 +164,7 @@ func (s *step) warn(h Hazard) {
 	}
 }
 
-// try follows a key. args begins with the key.
+// try predicts what the node does with s.key. args are the command's arguments from that key on.
 func (s *step) try(args [][]byte) error {
 	if s.cmd.onSet {
 		names, err := s.keys.Members(s.key, args[1:])
@@ -167,6 +173,7 @@ func (s *step) try(args [][]byte) error {
 		}
 		return err
 	}
+
 	name, found := s.keys.Find(s.key)
 	e := Entry{Name: name}
 	switch {
@@ -193,11 +200,13 @@ func (s *step) try(args [][]byte) error {
 	case name.Neutral && (s.cmd.Name == "DEL" || s.cmd.Name == "UNLINK"):
 		return ErrDelete
 	}
+
 	s.Neutral = s.Neutral || name.MaybeSession(nil)
 	return s.follow(&e, string(s.key))
 }
 
-// follow compares what Redis and the node do with the token or the user of e. place identifies it in Redis.
+// follow records the hazards of applying the command to e, and updates the tracked state. place is the Redis key,
+// followed by the member for a set.
 func (s *step) follow(e *Entry, place string) error {
 	s.Denylist = true
 	var tok Token
@@ -213,6 +222,8 @@ func (s *step) follow(e *Entry, place string) error {
 	} else if e.Cutoff > s.now+revocation.MaxAhead.Milliseconds() {
 		return errAhead
 	}
+
+	// Look for hazards in the command itself, or in what it reads.
 	at, idAt := maphash.String(s.seed, place), maphash.String(s.seed, strings.ToLower(id))
 	was := s.held[at]
 	exists, stores := was.until > s.now, s.cmd.valueOffset > 0 || s.cmd.Name == "SADD"
@@ -230,6 +241,8 @@ func (s *step) follow(e *Entry, place string) error {
 		(strings.HasSuffix(s.cmd.Name, "TTL") || strings.HasSuffix(s.cmd.Name, "EXPIRETIME")):
 		s.warn(otherTTL)
 	}
+
+	// Look for hazards in the change that it makes.
 	until, changes := s.expiry(was, exists, stores)
 	if !changes {
 		return nil
@@ -244,6 +257,8 @@ func (s *step) follow(e *Entry, place string) error {
 	case !e.User && !exists && s.ids[idAt] > s.now: // the other key then lasts as long as this one
 		s.warn(aliased)
 	}
+
+	// Track the key as Redis has it, and the id as the node has it.
 	if len(s.held) == maxHeld {
 		clear(s.held)
 		clear(s.ids)
@@ -267,6 +282,7 @@ func (s *step) expiry(was heldKey, exists, stores bool) (until int64, changes bo
 	case stores:
 		return cmp.Or(s.Until, forever), true
 	}
+
 	endless := was.until == forever
 	skips := s.NX && !endless || s.XX && endless || s.GT && s.Until <= was.until || s.LT && s.Until >= was.until
 	return s.Until, exists && s.Until != 0 && !skips

@@ -10,10 +10,11 @@ func findUser(text []byte) (from, to int, ok bool) {
 	if colon < 0 {
 		return userAfterWords(text)
 	}
+
 	before, last := scanWords(text[:colon]), scanWords(text[colon+1:])
 	switch {
 	case colon+1 == len(text) || before.has(foreign):
-	case last.unknown:
+	case last.unknown: // the id comes last, as in revoked_before:42
 		if before.namesUser() {
 			return colon + 1, len(text), true
 		}
@@ -22,6 +23,7 @@ func findUser(text []byte) (from, to int, ok bool) {
 			return colon + 1 + from, colon + 1 + to, ok
 		}
 	case !last.has(foreign) && (last.has(denies) || last.has(cutoff) && last.has(token)):
+		// The id is the last segment but one, as in user:42:revoked_at.
 		from = bytes.LastIndexByte(text[:colon], ':') + 1
 		id, ahead := text[from:colon], scanWords(text[:from])
 		certain := ahead.last&user != 0 || last.has(user|cutoff) && ahead.last&token == 0

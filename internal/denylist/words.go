@@ -55,6 +55,7 @@ func classOf(text []byte) class {
 	if len(text) > maxWord {
 		return 0
 	}
+
 	var buf [maxWord]byte
 	word := buf[:0]
 	for _, c := range text {
@@ -65,6 +66,7 @@ func classOf(text []byte) class {
 			return 0
 		}
 	}
+
 	if c := classOfWord(word); c != 0 {
 		return c
 	}
@@ -99,6 +101,7 @@ func scanWords(text []byte) (w words) {
 	if len(text) > maxPrefix {
 		return words{unknown: true}
 	}
+
 	unknown, colon := -1, false // unknown is the offset of the previous word if that was not recognised
 	for at := 0; at < len(text); {
 		c := text[at]
@@ -117,11 +120,14 @@ func scanWords(text []byte) (w words) {
 			at++
 			continue
 		}
+
 		end := at + 1
 		// CamelCase starts a new word.
 		for end < len(text) && isLetter(text[end]) && (text[end] >= 'a' || text[end-1] < 'a') {
 			end++
 		}
+
+		// Classify the word, together with the previous one if that was not recognised.
 		found := classOf(text[at:end])
 		if unknown >= 0 {
 			if both := classOf(text[unknown:end]); both != 0 { // such as black_list
@@ -130,6 +136,7 @@ func scanWords(text []byte) (w words) {
 				w.unknown = true
 			}
 		}
+
 		w.loose = w.loose || found == 0 && w.has(denies)
 		w.all |= found
 		w.last |= found
@@ -139,6 +146,7 @@ func scanWords(text []byte) (w words) {
 		}
 		at = end
 	}
+
 	w.unknown = w.unknown || unknown >= 0
 	return w
 }
@@ -152,6 +160,7 @@ func Purpose(key []byte) (words string, revoked bool) {
 	if classOf(text) != 0 {
 		return string(text), revoked
 	}
+
 	end := bytes.IndexByte(text, ':') + 1
 	if end == 0 {
 		end = bytes.IndexAny(text, "_-.") + 1

@@ -82,6 +82,7 @@ interface can come up later. Do the same with dnssrv+ on a machine with several 
 	}
 	cmd.SetHelpTemplate(agentHelp)
 	a := agentFlags(c, cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		// Keep running if the process that reads the log exits.
 		signal.Ignore(syscall.SIGPIPE)
@@ -91,20 +92,24 @@ interface can come up later. Do the same with dnssrv+ on a machine with several 
 		if err != nil {
 			return err
 		}
+
 		cfg.Stdout = formatOutput(c, a.format.Value, cfg.Logger)
 		say := func(lines int64) { cfg.Logger.Warn("log lines were lost, because nobody read them", "lines", lines) }
 		log.OnLost.Store(&say)
 		for _, name := range a.settings.Unknown {
 			cfg.Logger.Warn("unknown environment variable", "name", name)
 		}
+
 		if cfg.Supervisor, err = app.SupervisorFromEnv(c.Getenv, os.Getpid()); err != nil {
 			return err
 		}
+
 		reload := make(chan os.Signal, 1)
 		signal.Notify(reload, syscall.SIGHUP)
 		defer signal.Stop(reload)
 		cfg.Reload = reload
 		cfg.Reread = func() (edge.Rates, func(), error) { return a.reread(c) }
+
 		process.RelaxTimers()
 		return app.Agent(cmd.Context(), cfg)
 	}
@@ -121,10 +126,13 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 	}
 	a.cfg.Trace, a.cfg.Profiles = &a.trace, process.Profiles()
 	a.cfg.FitMemory, a.cfg.Edge.Process = process.FitMemory, process.Metrics()
+
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	cmdutil.FileVar(flags, &a.cfg.ConfigFile, "config", "",
 		"YAML file with values for these flags, by their names; flags and the environment win over it")
+
+	// The node itself, and the issuers of its tokens.
 	flags.BoolVar(&a.cfg.Dev, "dev", false,
 		"run a development node that needs no configuration. It signs tokens for any caller, so never use it in "+
 			"production")
@@ -142,6 +150,8 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 			"exits")
 	DomainFlags(flags, &a.cfg.Domain, &a.cfg.IssuersFile)
 	NoIssuerFlag(flags, &a.cfg.Domain)
+
+	// The cluster.
 	cmdutil.FileVar(flags, &a.cfg.ClusterSecretFile, "cluster-secret-file", "",
 		"file from \"revokd secret new\", the same on all nodes. It supplies TLS, all keys and the tokens of callers. "+
 			"The node then listens on all interfaces, and --join needs no ports")
@@ -182,6 +192,8 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 			"value rides out longer partitions, and accepts revoked tokens for longer (default 30s)")
 	cmdutil.DurationVar(flags, &a.cfg.Node.AckTimeout, "ack-timeout",
 		"how long a write waits for the confirmation of other nodes (default 5s)")
+
+	// TLS and access control.
 	cmdutil.FileVar(flags, &a.cfg.TLS.Cert, "tls-cert", "",
 		"file with the certificate of this node (\"revokd ca issue node\"), for TLS with other nodes and clients; a "+
 			"renewed one is used without a restart")
@@ -198,6 +210,8 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 	cmdutil.FileVar(flags, &a.cfg.CredentialsFile, "credentials", "",
 		"YAML file with the accepted bearer tokens (\"revokd credentials new\"), and with the issuers and tenants "+
 			"that each writer may revoke for")
+
+	// Limits on rates and storage.
 	flags.IntVar(&a.cfg.Edge.Rates.Writer, "writer-rate", edge.DefaultWriterRate,
 		"records per second that one writer may write on this node in single calls; further calls fail. The burst is "+
 			"one second's worth, and at least 1000. Admins, nodes and unauthenticated callers have no limit")
@@ -222,6 +236,8 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 	flags.Var((*cmdutil.SizeFlag)(&a.cfg.Node.Store.MaxBytes), "max-memory",
 		"largest amount of memory for records, such as 512MiB; a full node refuses writes, and checks continue "+
 			"(default 8GiB, or three quarters of the container's memory limit)")
+
+	// Shutdown, the other protocols, traces and profiles.
 	cmdutil.DurationVar(flags, &a.cfg.Edge.Linger, "shutdown-delay",
 		"how long the node still answers after SIGTERM, while it is not ready; give a load balancer enough time to "+
 			"notice")
@@ -232,6 +248,8 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 	flags.StringVar(&a.trace.Sample, "trace-sample", "",
 		"share of the writes to trace if the caller does not decide (default OTEL_TRACES_SAMPLER, else 0.01)")
 	flags.StringVar(&a.cfg.PprofAddr, "pprof-addr", "", "loopback address for runtime profiles (/debug/pprof/), which any local user can read (default: none)")
+
+	// The audit log.
 	cmdutil.FileVar(flags, &a.cfg.Audit.Dir, "audit-dir", "",
 		"directory for the audit log, which records who changed what. On a disk of its own, the log cannot fill that "+
 			"of the journal (default: audit in the data of the node)")
@@ -250,11 +268,14 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 		"size at which the audit log begins a new file, 64KiB to 1GiB (default 64MiB)")
 	cmdutil.DurationVar(flags, &a.cfg.Audit.FileAge, "audit-file-age", "age at which the audit log begins a new file (default 24h)")
 	flags.IntVar(&a.cfg.Audit.Files, "audit-files", 0, "number of files of the audit log that are kept (default 100)")
+
+	// The log.
 	flags.Var(&a.levels, "log-level", "lowest level to log: "+strings.Join(cmdutil.LevelNames, ", ")+
 		". Components can have their own, as in warn,cluster=debug. They are "+strings.Join(cmdutil.Subsystems, ", "))
 	cmdutil.Complete(cmd, "log-level", a.levels.Completions())
 	cmdutil.ChoiceVar(cmd, &a.format, "log-format",
 		"format of all output: \"text\", or \"json\" for one JSON object per line")
+
 	a.settings = cmdutil.NewSettings(flags)
 	return a
 }
@@ -296,6 +317,7 @@ func (a *agentSettings) config(cmd *cobra.Command, c *cmdutil.Env) (cfg app.Agen
 	if err := a.settings.Resolve(cmd, c.Environ); err != nil {
 		return cfg, err
 	}
+
 	cfg = a.cfg
 	if a.settings.Sources["api-addr"] == cmdutil.FromDefault {
 		cfg.APIAddr = "" // the default depends on --cluster-secret-file
@@ -305,6 +327,7 @@ func (a *agentSettings) config(cmd *cobra.Command, c *cmdutil.Env) (cfg app.Agen
 			return cfg, err
 		}
 	}
+
 	a.logs = cmdutil.NewLoggers(c.Stderr, a.format.Value == "json", a.levels)
 	cfg.Logger = a.logs.Root
 	return cfg, nil
@@ -316,6 +339,7 @@ var reloadable = []string{"log-level", "writer-rate", "bulk-rate", "issuer-rate"
 // reread implements [app.AgentConfig.Reread]: it resolves the original command line against the environment and the
 // current --config file. apply sets the new log levels, and warns of changed settings that need a restart.
 func (a *agentSettings) reread(c *cmdutil.Env) (rates edge.Rates, apply func(), err error) {
+	// Declare the flags anew, so that the running configuration stays untouched, and replay the command line.
 	again := &cobra.Command{}
 	next := agentFlags(c, again)
 	for _, f := range a.settings.Flags {
@@ -335,12 +359,14 @@ func (a *agentSettings) reread(c *cmdutil.Env) (rates edge.Rates, apply func(), 
 	if err := next.settings.Resolve(again, c.Environ); err != nil {
 		return rates, nil, err
 	}
+
 	var restart []string
 	for _, f := range a.settings.Flags {
 		if !slices.Contains(reloadable, f.Name) && f.Value.String() != again.Flag(f.Name).Value.String() {
 			restart = append(restart, f.Name)
 		}
 	}
+
 	return next.cfg.Edge.Rates, func() {
 		a.logs.Set(next.levels)
 		if len(restart) > 0 {

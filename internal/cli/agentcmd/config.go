@@ -46,6 +46,7 @@ is an error. Here an unknown variable that begins with REVOKD_ is an error too.`
 	}
 	agent := agentFlags(c, cmd)
 	c.AddOutputFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg, err := agent.config(cmd, c)
 		if err != nil {
@@ -54,6 +55,7 @@ is an error. Here an unknown variable that begins with REVOKD_ is an error too.`
 		if unknown := agent.settings.Unknown; len(unknown) > 0 {
 			return fmt.Errorf("%s: unknown: the agent has no flag with that name", strings.Join(unknown, ", "))
 		}
+
 		issuers, err := app.ValidateConfig(cfg)
 		if err != nil {
 			return err
@@ -73,10 +75,12 @@ func configPrintCommand(c *cmdutil.Env) *cobra.Command {
 	}
 	agent := agentFlags(c, cmd)
 	c.AddOutputFlag(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if _, err := agent.config(cmd, c); err != nil {
 			return err
 		}
+
 		type setting struct {
 			Name   string `json:"name"`
 			Value  any    `json:"value"`
@@ -87,12 +91,13 @@ func configPrintCommand(c *cmdutil.Env) *cobra.Command {
 			if f.Name == "config" {
 				continue
 			}
-			var value any = cmdutil.WithoutTokens(f.Value.String()) // a secret may be in the place of its file
+			var value any = cmdutil.WithoutTokens(f.Value.String()) // redacts a secret given instead of a path
 			if v, ok := f.Value.(pflag.SliceValue); ok {
 				value = v.GetSlice()
 			}
 			list = append(list, setting{f.Name, value, agent.settings.Sources[f.Name]})
 		}
+
 		return c.PrintValue(list, func(w io.Writer) {
 			rows := make([][]string, 0, len(list))
 			for _, s := range list {
@@ -119,6 +124,7 @@ func printValid(c *cmdutil.Env, issuers []string) error {
 			Issuers []string `json:"issuers,omitempty"`
 		}{true, issuers})
 	}
+
 	text := "valid\n"
 	if len(issuers) > 0 {
 		text = fmt.Sprintf("valid: issuers %s\n", cmdutil.IssuersText(issuers))
@@ -147,6 +153,7 @@ code is 1 if there is an error.`,
 			return printValid(c, issuers)
 		},
 	}
+
 	cmdutil.FileVar(cmd.Flags(), &issuersFile, "issuers", "", "JSON file of the issuers")
 	cmdutil.FileVar(cmd.Flags(), &keyFile, "key-file", "", "file with the fingerprint key")
 	c.AddOutputFlag(cmd)
@@ -161,6 +168,7 @@ func ReadLocalAgent(c *cmdutil.Env) cmdutil.LocalAgent {
 	if err := a.settings.Resolve(cmd, c.Environ); err != nil {
 		return cmdutil.LocalAgent{}
 	}
+
 	local := cmdutil.LocalAgent{APIAddr: a.cfg.APIAddr, TLS: cmdutil.TLSFiles(a.cfg.TLS), RedisKeys: a.cfg.Edge.Redis.Keys}
 	local.SecretFile = a.cfg.ClusterSecretFile
 	switch a.settings.Sources["api-addr"] {

@@ -31,10 +31,11 @@ func formatOutput(c *cmdutil.Env, format string, logger hclog.Logger) io.Writer 
 	return jsonBanner{cmdutil.NewLoggers(c.Stdout, true, cmdutil.LogLevels{}).Root}
 }
 
-// jsonBanner logs each write as one line. The rows of the banner's table are the fields. The message is its whole text,
-// in which scripts for earlier releases search for the address.
+// jsonBanner turns the start-up banner into one JSON log line, with a field for each row of the banner's table. The
+// message holds the whole text, because scripts written for earlier releases search it for the address.
 type jsonBanner struct{ out hclog.Logger }
 
+// bannerRow matches a row of the start-up banner's table, and captures its name and value.
 var bannerRow = regexp.MustCompile(`(?m)^  (\w+)  +(.+)$`)
 
 func (b jsonBanner) Write(text []byte) (int, error) {
@@ -53,11 +54,12 @@ func LogsJSON(c *cmdutil.Env, cmd *cobra.Command, args []string) bool {
 	if cmd.Flag("log-format") == nil || cmd.Parent() != cmd.Root() { // "config print" has the flag, but no log
 		return false
 	}
+
 	flags := pflag.FlagSet{ParseErrorsAllowlist: pflag.ParseErrorsAllowlist{UnknownFlags: true}, Usage: func() {}}
 	flags.SetInterspersed(true)
 	format := cmdutil.ChoiceFlag{Allowed: []string{"text", "json"}}
 	_ = format.Set(cmp.Or(c.Getenv("REVOKD_LOG_FORMAT"), cmd.Flag("log-format").Value.String()))
 	flags.Var(&format, "log-format", "")
-	_ = flags.Parse(args) // cmd has found any mistake already
+	_ = flags.Parse(args) // cmd has already reported any parse error
 	return format.Value == "json"
 }

@@ -50,6 +50,7 @@ func replicaCommand(
 	cfg.Version = c.Version
 	var path string
 	levels, format := cmdutil.LogLevels{Text: "info", Base: hclog.Info}, cmdutil.ChoiceFlag{Value: "text", Allowed: []string{"text", "json"}}
+
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	cmdutil.FileVar(flags, &path, "config", "", "YAML file with values for these flags, by their names; flags and the environment win over it")
@@ -70,10 +71,12 @@ func replicaCommand(
 	flags.Var(&levels, "log-level", "lowest level to log: "+strings.Join(cmdutil.LevelNames, ", "))
 	cmdutil.ChoiceVar(cmd, &format, "log-format", "format of all output: text, or one JSON object per line")
 	all := cmdutil.NewSettings(flags)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := all.Resolve(cmd, c.Environ); err != nil {
 			return err
 		}
+
 		signal.Ignore(syscall.SIGPIPE) // keep running if the process that reads the log exits
 		c.Stderr = cmdutil.NewLogWriter(c.Stderr)
 		cfg.Logger = cmdutil.NewLoggers(c.Stderr, format.Value == "json", levels).Root
@@ -81,12 +84,14 @@ func replicaCommand(
 		for _, name := range all.Unknown {
 			cfg.Logger.Warn("unknown environment variable", "name", name)
 		}
+
 		process.FitReplica()
 		cfg.Process = process.Metrics()
 		var err error
 		if cfg.Supervisor, err = app.SupervisorFromEnv(c.Getenv, os.Getpid()); err != nil {
 			return err
 		}
+
 		reload := make(chan os.Signal, 1)
 		signal.Notify(reload, syscall.SIGHUP)
 		defer signal.Stop(reload)
@@ -109,6 +114,7 @@ from the nodes, and warns if its own flags say otherwise.` + replicaHelp,
   revokd sidecar --jwt-secret-file secret.txt`,
 		Args: cmdutil.NoArguments,
 	}
+
 	more := func(flags *pflag.FlagSet) {
 		_ = flags.MarkHidden("insecure") // accepted only so that the error can recommend --app-network
 		flags.StringArrayVar((*[]string)(&cfg.Apps), "app-network", nil, "network whose applications may check and "+

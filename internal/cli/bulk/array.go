@@ -16,8 +16,8 @@ type array struct {
 	in      io.Reader
 	left    int // number of bytes that the current element may still take
 	decoder *json.Decoder
-	out     []byte
-	done    bool
+	out     []byte // the unread rest of the current line
+	done    bool   // the closing bracket has been read
 }
 
 // limited is the reader under the JSON decoder. It fails when the current element exceeds maxElement.
@@ -41,19 +41,23 @@ func (a *array) Read(p []byte) (int, error) {
 			return 0, err
 		}
 	}
+
 	n := copy(p, a.out)
 	a.out = a.out[n:]
 	return n, nil
 }
 
+// next stores the next element in a.out as one line, or sets a.done at the end of the array.
 func (a *array) next() error {
 	a.left = maxElement
 	if a.decoder == nil {
 		a.decoder = json.NewDecoder(limited{a})
-		if _, err := a.decoder.Token(); err != nil {
+		if _, err := a.decoder.Token(); err != nil { // the opening bracket
 			return notJSON(err)
 		}
 	}
+
+	// After the last element, only the closing bracket may follow.
 	if !a.decoder.More() {
 		if _, err := a.decoder.Token(); err != nil {
 			return notJSON(err)
@@ -64,6 +68,7 @@ func (a *array) next() error {
 		a.done = true
 		return nil
 	}
+
 	var element json.RawMessage
 	if err := a.decoder.Decode(&element); err != nil {
 		return notJSON(err)

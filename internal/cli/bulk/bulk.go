@@ -46,7 +46,7 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// maxIgnored limits the names that are kept, because each JSON object may have keys of its own.
+// maxIgnored limits how many names of ignored columns are reported. Each JSON object could add new ones.
 const maxIgnored = 100
 
 // Retry limit and exponential backoff for a chunk.
@@ -136,9 +136,9 @@ type run struct {
 	notes    []*revokdv1.CountedNote
 	ignored  []string // the columns that settled lines have ignored
 
-	confirmed   receipts
+	confirmed   receipts // of the chunks that enough nodes have confirmed
 	unconfirmed receipts // of the chunks that too few nodes are known to hold
-	shortfall   error    // the node's last error about that
+	shortfall   error    // the node's last error about missing confirmations
 }
 
 // sendAll sends and settles the chunks until the last one.
@@ -186,8 +186,8 @@ func (r *run) send(ctx context.Context, c chunk) (*revokdv1.RevokeStreamResponse
 		return nil, nil
 	}
 
-	// Too few confirmations stop no list. But the node should not wait in vain after each chunk: if a later one is
-	// confirmed, that usually covers these.
+	// Missing confirmations do not stop the list. Once a chunk is unconfirmed, full chunks ask only for a local ack, so
+	// that each does not wait for the ack timeout. The confirmation of a later chunk usually covers them.
 	const local = revokdv1.AckLevel_ACK_LEVEL_LOCAL
 	postponed := len(r.unconfirmed) > 0 && c.full()
 	if postponed {
@@ -222,6 +222,7 @@ func (r *run) send(ctx context.Context, c chunk) (*revokdv1.RevokeStreamResponse
 	}
 }
 
+// pause waits before a retry, with exponential backoff and jitter, or until ctx ends.
 func pause(ctx context.Context, attempt int) {
 	d := min(firstPause<<(attempt-1), maxPause)
 	select {
@@ -230,6 +231,7 @@ func pause(ctx context.Context, attempt int) {
 	}
 }
 
+// retriable reports whether sending the same chunk again may succeed.
 func retriable(err error) bool {
 	switch connect.CodeOf(err) {
 	case connect.CodeInvalidArgument, connect.CodeUnauthenticated, connect.CodePermissionDenied,

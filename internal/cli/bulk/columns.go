@@ -32,7 +32,7 @@ var keys = map[string]string{
 // cutoff is the key of the time beside a user, client or tenant. Only tokens that were issued before it are revoked.
 const cutoff = "issued_before"
 
-// cutoffNames are the column names that mean cutoff. Others, such as created_at, may be too early.
+// cutoffNames are the column names that are read as a cutoff. created_at is not one: it may predate the logout.
 var cutoffNames = []string{
 	"issuedbefore", "time", "timestamp", "loggedoutat", "logoutat", "logouttime", "revokedat", "passwordchangedat",
 }
@@ -51,6 +51,7 @@ var states = map[string]string{
 	"revokedat": dated, "revokedon": dated, "blacklistedat": dated, "blacklistedon": dated,
 }
 
+// nameSigns removes the characters that do not matter in a column name.
 var nameSigns = strings.NewReplacer(" ", "", "_", "", "-", "", `"`, "", "'", "", "\ufeff", "")
 
 // bareName normalizes a column name: lower case, without quotes, spaces, hyphens and underscores.
@@ -64,13 +65,13 @@ type columns struct {
 	tokenID int      // index of a token_id column that is used as the jti, or -1
 	// Indexes of the jti and token columns, or -1. Only one is sent, so each row's values must agree.
 	jti, token int
-	note       string
+	note       string // a warning for the user, or ""; see [Form.Note]
 }
 
 const wantJoin = "the jti, but token_id is the number of a row in another table. Join the tables, and export its jti. " +
 	"If the numbers are the ids of the tokens, call the column jti"
 
-// readColumns parses a header. as is the value of the --as flag, or empty. Errors name field as their place.
+// readColumns parses a header. as is the value of the --as flag, or empty. field is the Field of the returned errors.
 func readColumns(field string, names []string, as string) (*columns, error) {
 	bare := make([]string, len(names))
 	c := &columns{keys: make([]string, len(names))}
@@ -78,6 +79,8 @@ func readColumns(field string, names []string, as string) (*columns, error) {
 		bare[i] = bareName(name)
 		c.keys[i] = keys[bare[i]]
 	}
+
+	// token_id is taken for the jti, unless the table has a jti column too.
 	c.tokenID = slices.Index(bare, "tokenid")
 	if c.tokenID >= 0 && slices.Contains(bare, "jti") {
 		c.keys[c.tokenID], c.tokenID = ignored, -1
@@ -86,6 +89,7 @@ func readColumns(field string, names []string, as string) (*columns, error) {
 	if c.tokenID >= 0 && slices.Contains(bare, "blacklistedat") && slices.Contains(bare, "id") {
 		return nil, malformed(field, "header", wantJoin)
 	}
+
 	// Prefer the jti to the raw token, which the node would have to verify. A scope column needs the token, whose
 	// claims name the session or user to revoke.
 	c.jti, c.token = slices.Index(c.keys, "jti"), slices.Index(c.keys, "token")
@@ -95,14 +99,16 @@ func readColumns(field string, names []string, as string) (*columns, error) {
 	} else if hasToken {
 		one = "token"
 	}
+
+	// Decide what each column means, now that it is known whether a row names a single token.
 	for i, key := range c.keys {
 		switch {
 		case bare[i] == "" && i > 0:
 			c.keys[i] = unnamed
 		case one == "" && slices.Contains(cutoffNames, bare[i]) && !slices.Contains(c.keys, cutoff):
 			c.keys[i] = cutoff
-		// A row with a jti or token names one token, whatever else it says. Beside a user, an unknown column may be a
-		// condition. A cutoff or a threshold asks for more than one token.
+		// Beside a jti or token, an unknown column can be ignored, unless it is a cutoff or a threshold, which ask for
+		// more than one token. Beside a user it is rejected, because it may be a condition.
 		case key == "" && one != "" && bare[i] != bareName(cutoff) && bare[i] != "below":
 			c.keys[i], c.export = cmp.Or(states[bare[i]], ignored), true
 		case key == "" || key != ignored && slices.Contains(stated[:i], key):
@@ -121,6 +127,7 @@ func readColumns(field string, names []string, as string) (*columns, error) {
 			c.ignored = append(c.ignored, fieldName(strings.Trim(names[i], `" `)))
 		}
 	}
+
 	switch {
 	case slices.Contains(c.keys, flagged):
 		c.note = "rows that the table marks as not revoked are left out"
@@ -170,6 +177,8 @@ func (c *columns) object(cells []string) (*object, error) {
 			o.members = append(o.members, member{key: key, value: quote(cell)})
 		}
 	}
+
+	// Reject a row that could revoke the wrong tokens.
 	missing := func(limit string) error {
 		return &revocation.FieldError{Field: "line", Kind: "missing", ValueKind: "text", Limit: limit}
 	}
@@ -195,6 +204,7 @@ func differ(jti, token string) bool {
 	if jti == "" || token == "" || isNull(jti) || isNull(token) {
 		return false
 	}
+
 	var claims struct{ JTI string }
 	return json.Unmarshal(jwtpart.Payload(token), &claims) != nil || claims.JTI != jti
 }
@@ -204,6 +214,7 @@ func seconds(cell string) (string, error) {
 	if strings.Trim(cell, "0123456789.") == "" {
 		return cell, nil
 	}
+
 	at, err := textfile.Time(cell)
 	if errors.Is(err, textfile.ErrZone) {
 		// Databases often print no time zone. Assume the latest instant that the value can mean, which is safe: the
@@ -227,6 +238,7 @@ func exported(o *object, as string) (*object, error) {
 	if o.has("match") || !slices.ContainsFunc(o.members, func(m member) bool { return !own(m) }) {
 		return o, nil
 	}
+
 	names, cells := make([]string, len(o.members)), make([]string, len(o.members))
 	var nested []int
 	for i, m := range o.members {
@@ -247,10 +259,13 @@ func exported(o *object, as string) (*object, error) {
 			cells[i], nested = m.value, append(nested, i)
 		}
 	}
+
 	c, err := readColumns("line", names, as)
 	if err != nil || c.jti < 0 && c.token < 0 && !slices.Contains(c.keys, cutoff) {
 		return o, nil // o.request will reject the unknown key by name
 	}
+
+	// An object or array is acceptable only in a column whose value is not needed.
 	for _, i := range nested {
 		switch c.keys[i] {
 		case ignored, dated:

@@ -47,6 +47,7 @@ func Open(in io.Reader, plain Plain) (io.Reader, Form, error) {
 	if h.err != nil {
 		return nil, Form{}, h.err
 	}
+
 	switch first := strings.TrimSpace(line); {
 	case first == "" || first[0] == '{':
 		return h.in, Form{}, nil
@@ -55,6 +56,7 @@ func Open(in io.Reader, plain Plain) (io.Reader, Form, error) {
 	case !json.Valid([]byte(first)) && plain.As == "" && strings.HasPrefix(first, "ey") && strings.Count(first, ".") == 2:
 		return h.in, Form{plain: Plain{As: "token"}}, nil // the line looks like a JWT
 	}
+
 	f := Form{plain: plain}
 	if err := f.recognise(h, line); h.err != nil || err != nil {
 		return nil, Form{}, errors.Join(h.err, err)
@@ -81,6 +83,7 @@ func (f *Form) recognise(h *head, line string) error {
 	case cursor.MatchString(first) && nested.MatchString(h.next()):
 		return refuse(wantFlat)
 	}
+
 	names, err := f.tableHeader(h, line)
 	if err != nil {
 		return err
@@ -91,6 +94,7 @@ func (f *Form) recognise(h *head, line string) error {
 			f.skip = at
 		}
 	}
+
 	if len(names) > 1 || len(names) == 1 && f.plain.isHeader(names[0]) {
 		f.columns, err = readColumns("line 1", names, f.plain.As)
 		return err
@@ -115,6 +119,7 @@ func (f *Form) csvHeader(line string) (names []string, comma rune) {
 			}
 		}
 	}
+
 	// With --as user, a first line "user" may be a real id, so it is no header. No real id is "jti" or "token".
 	if f.plain.isHeader(line) && (line != f.plain.As || line == "jti" || line == "token") {
 		return []string{line}, ','
@@ -134,10 +139,12 @@ type head struct {
 // so that it does not block on interactive input.
 func (h *head) next() string {
 	for size := h.begin + 1; ; {
+		// Wait for size bytes, then take all that are buffered.
 		p, err := h.in.Peek(size)
 		if len(p) == size {
 			p, _ = h.in.Peek(h.in.Buffered())
 		}
+
 		for {
 			line, _, whole := bytes.Cut(p[h.begin:], []byte("\n"))
 			if !whole {
@@ -149,6 +156,7 @@ func (h *head) next() string {
 				return text
 			}
 		}
+
 		// JSON is recognised by its first byte, because an array can be one long line.
 		rest := p[h.begin:]
 		start := bytes.TrimLeft(rest, " \t\r")
@@ -161,6 +169,7 @@ func (h *head) next() string {
 			}
 			return ""
 		}
+
 		if err != nil {
 			h.err = err
 			return ""
@@ -186,6 +195,7 @@ func isRemark(line string) bool {
 	if line == "" {
 		return true
 	}
+
 	// A cheap pre-check, because the regexp is too slow to run on every line.
 	possible := strings.IndexByte("#/-(", line[0]) >= 0 || strings.HasSuffix(line, "sec)") ||
 		strings.HasPrefix(line, "Time: ")

@@ -41,22 +41,26 @@ func (o *object) request() (req *revokdv1.RevokeRequest, exp bool, err error) {
 	if err != nil {
 		return nil, false, err
 	}
+
 	if name, ok := o.unread(); ok {
 		return nil, false, &revocation.FieldError{Field: name, Kind: "not_allowed", ValueKind: "key", Limit: "unknown, or without effect in this line"}
 	}
 	return req, o.has("exp"), nil
 }
 
+// object is one line of a list as a JSON object. Rows of tables and bare ids are converted to it too.
 type object struct {
 	members []member
-	ignored []string // see columns
+	ignored []string // the quoted names of the columns that were left out
 }
 
+// member is a key of an object with its value.
 type member struct {
 	key, value string // key without its quotes, value as raw JSON
-	read       bool
+	read       bool   // the value has been used; see [object.unread]
 }
 
+// malformed returns the error for a field that has a value of this kind. limit says what is expected instead.
 func malformed(field, kind, limit string) error {
 	return &revocation.FieldError{Field: field, Kind: "malformed", ValueKind: kind, Limit: limit}
 }
@@ -75,6 +79,7 @@ func parseObject(line []byte) (*object, error) {
 	if s[0] != '{' {
 		return nil, malformed("line", "JSON", "one JSON object")
 	}
+
 	// The text is valid JSON, so the members are found by counting brackets outside strings. With json.Decoder
 	// the whole command takes almost twice the CPU time.
 	o := &object{members: make([]member, 0, 4)}
@@ -82,11 +87,13 @@ func parseObject(line []byte) (*object, error) {
 		if s[0] == ',' {
 			s = skipSpace(s[1:])
 		}
+
 		end := valueEnd(s)
 		key := s[1 : end-1]
 		s = skipSpace(s[end:])
 		s = skipSpace(s[1:]) // the colon
 		end = valueEnd(s)
+
 		if o.find(key) != nil {
 			return nil, &revocation.FieldError{Field: fieldName(key), Kind: "conflict", ValueKind: "key", Limit: "each key once"}
 		}
@@ -183,6 +190,7 @@ func (o *object) text(key string) (s string, ok bool, err error) {
 	case strings.IndexByte(raw, '\\') < 0:
 		return raw[1 : len(raw)-1], true, nil
 	}
+
 	if err := json.Unmarshal([]byte(raw), &s); err != nil {
 		return "", false, malformed(key, "string", "a string")
 	}
@@ -202,6 +210,7 @@ func (o *object) id(key string) (s string, ok bool, err error) {
 			return m.value, true, nil
 		}
 	}
+
 	s, ok, err = o.text(key)
 	if ok {
 		s, err = revocation.Clean(key, s)
@@ -209,6 +218,7 @@ func (o *object) id(key string) (s string, ok bool, err error) {
 	return s, ok, err
 }
 
+// kindOf returns the JSON type of a valid, non-empty JSON value.
 func kindOf(raw string) string {
 	switch raw[0] {
 	case '"':
@@ -225,12 +235,14 @@ func kindOf(raw string) string {
 	return "number"
 }
 
+// token fills req from a line that has a whole token.
 func (o *object) token(req *revokdv1.RevokeRequest) error {
 	token, _, err := o.id("token")
 	if err != nil {
 		return err
 	}
 	req.Target = &revokdv1.RevokeRequest_Token{Token: token}
+
 	scope, ok, err := o.text("scope")
 	if err != nil {
 		return err
@@ -245,6 +257,7 @@ func (o *object) token(req *revokdv1.RevokeRequest) error {
 	return o.reason(req)
 }
 
+// who fills req from a line that names a user, session, client or tenant.
 func (o *object) who(req *revokdv1.RevokeRequest) error {
 	who := &revokdv1.Who{}
 	for key, to := range map[string]*string{"user": &who.User, "session": &who.Session, "client": &who.Client, "tenant": &who.Tenant} {
@@ -253,6 +266,7 @@ func (o *object) who(req *revokdv1.RevokeRequest) error {
 			return err
 		}
 	}
+
 	iss, ok, err := o.id("iss")
 	if err != nil {
 		return err
@@ -261,8 +275,9 @@ func (o *object) who(req *revokdv1.RevokeRequest) error {
 		who.Issuer = &iss
 	}
 	req.Target = &revokdv1.RevokeRequest_Who{Who: who}
+
 	if raw, ok := o.take(cutoff); ok {
-		if who.Session != "" { // a cutoff would spare the tokens that the session has got since
+		if who.Session != "" { // a cutoff would leave the session's later tokens valid
 			return &revocation.FieldError{
 				Field: cutoff, Kind: "conflict", ValueKind: "key",
 				Limit: "no time beside a session, which ends as a whole",
@@ -275,14 +290,14 @@ func (o *object) who(req *revokdv1.RevokeRequest) error {
 	return o.reason(req)
 }
 
-// parseCutoff reads the time of a logout as logs and databases have it. It does not guess a time zone: too early a
-// cutoff would leave tokens valid, and too late a one would end later logins.
+// parseCutoff parses Unix seconds, Unix milliseconds, or a date with a time zone. It does not guess a missing zone: a
+// cutoff that is too early leaves tokens valid, and one that is too late ends later logins.
 func parseCutoff(raw string) (*timestamppb.Timestamp, error) {
 	text := raw
 	_ = json.Unmarshal([]byte(raw), &text) // unquotes a string, and leaves a number as it is
 	at, err := textfile.Time(text)
 	switch n, _ := strconv.ParseFloat(text, 64); {
-	case err != nil && strings.Trim(text, "0123456789.") != "": // also 1.76986E+09, which has lost digits
+	case err != nil && strings.Trim(text, "0123456789.") != "": // rejects 1.76986E+09 too: it has lost digits
 		return nil, malformed(cutoff, kindOf(raw), err.Error())
 	case n >= longAgo && n < 10*longAgo:
 		at = time.UnixMilli(int64(math.Ceil(n * 1000)))
@@ -294,6 +309,7 @@ func parseCutoff(raw string) (*timestamppb.Timestamp, error) {
 	return timestamppb.New(at), nil
 }
 
+// jti fills req from a line that has a token id.
 func (o *object) jti(req *revokdv1.RevokeRequest) error {
 	claims := make(map[string]string, 2)
 	for _, name := range [...]string{"jti", "iss"} {
@@ -306,6 +322,7 @@ func (o *object) jti(req *revokdv1.RevokeRequest) error {
 		}
 	}
 	req.Target = &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: claims}}
+
 	if raw, ok := o.take("exp"); ok {
 		var err error
 		if req.ExpiresAt, err = numericDate(raw); err != nil {
@@ -315,10 +332,10 @@ func (o *object) jti(req *revokdv1.RevokeRequest) error {
 	return o.reason(req)
 }
 
-// A duration given as exp by mistake would look long past and revoke nothing, so numbers below longAgo (2000-01-01) are
-// rejected. 11 to 20 days in milliseconds exceed longAgo, and are caught as multiples of dayMillis.
+// These detect a duration that was given as exp by mistake, which would lie in the past and revoke nothing. Most
+// durations are below longAgo. Those of 11 to 20 days in milliseconds are not, but are multiples of dayMillis.
 const (
-	longAgo   = 946_684_800
+	longAgo   = 946_684_800 // 2000-01-01 in Unix seconds
 	dayMillis = 86_400_000
 )
 
@@ -354,6 +371,7 @@ func inLine(item *revokdv1.ItemError) *revokdv1.ItemError {
 	return item
 }
 
+// match fills req from a line that has an object of claims.
 func (o *object) match(req *revokdv1.RevokeRequest) error {
 	raw, _ := o.take("match")
 	if kindOf(raw) != "object" {
@@ -367,6 +385,7 @@ func (o *object) match(req *revokdv1.RevokeRequest) error {
 		return &revocation.FieldError{Field: "match", Kind: "missing", ValueKind: "object", Limit: "at least one claim: a list cannot revoke everything"}
 	}
 	req.Target = &revokdv1.RevokeRequest_Match{Match: ProtoMatch(m)}
+
 	for _, field := range []struct {
 		key string
 		to  **timestamppb.Timestamp
@@ -379,6 +398,7 @@ func (o *object) match(req *revokdv1.RevokeRequest) error {
 			*field.to = timestamppb.New(at)
 		}
 	}
+
 	if raw, ok := o.take("below"); ok {
 		below, err := parseBelow(raw)
 		if err != nil {
@@ -416,6 +436,7 @@ func parseTime(field, raw string) (time.Time, error) {
 	return time.Time{}, malformed(field, kindOf(raw), limit)
 }
 
+// parseBelow parses a threshold, such as {"claim":"token_version","value":7}.
 func parseBelow(raw string) (*revokdv1.Below, error) {
 	const limit = `an object such as {"claim":"token_version","value":7}`
 	if kindOf(raw) != "object" {
@@ -425,6 +446,7 @@ func parseBelow(raw string) (*revokdv1.Below, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	claim, ok, err := o.text("claim")
 	if err != nil || !ok {
 		return nil, malformed("below", "object", limit)
@@ -440,6 +462,7 @@ func parseBelow(raw string) (*revokdv1.Below, error) {
 	return &revokdv1.Below{Claim: claim, Value: n}, nil
 }
 
+// reason sets the reason of req, if the line has one.
 func (o *object) reason(req *revokdv1.RevokeRequest) error {
 	s, ok, err := o.text("reason")
 	if err != nil || !ok {
@@ -475,6 +498,7 @@ func ProtoMatch(m revocation.Match) *revokdv1.Match {
 	return out
 }
 
+// put sets an entry of *m, which it allocates if necessary.
 func put[V any](m *map[string]V, name string, v V) {
 	if *m == nil {
 		*m = make(map[string]V)

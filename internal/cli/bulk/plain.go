@@ -52,6 +52,8 @@ const (
 // line extracts the id from one line of the list, and rejects a line that may hold anything else.
 func (p *Plain) line(text string) (string, error) {
 	text = strings.TrimSpace(text)
+
+	// Recognise the output of redis-cli. All its forms contain a space.
 	if strings.Contains(text, " ") {
 		if nested.MatchString(text) {
 			return "", malformed("line", "text", wantFlat)
@@ -67,9 +69,12 @@ func (p *Plain) line(text string) (string, error) {
 			return p.id(id)
 		}
 	}
+
 	if p.As == "token" {
 		return p.id(text) // no checks here: the node rejects anything that is not a token
 	}
+
+	// Within quotes, commas and spaces belong to the id.
 	if len(text) > 2 && text[0] == '"' && text[len(text)-1] == '"' {
 		text = text[1 : len(text)-1]
 		if strings.Contains(text, `"`) || strings.Contains(text, `\x`) {
@@ -77,6 +82,7 @@ func (p *Plain) line(text string) (string, error) {
 		}
 		return p.id(text)
 	}
+
 	if why := p.doubt(text); why != "" {
 		return "", malformed("line", "text", "one "+p.As+" on each line"+why)
 	}
@@ -138,6 +144,7 @@ var connections = []string{
 	"apple", "facebook", "github", "linkedin", "twitter", "windowslive",
 }
 
+// ofAuth0 reports whether id has the form of an Auth0 user id.
 func ofAuth0(id string) bool {
 	connection, _, ok := strings.Cut(id, "|")
 	return ok && slices.Contains(connections, connection)

@@ -27,18 +27,19 @@ type chunk struct {
 
 func (c *chunk) full() bool { return len(c.lines) >= maxChunkLines || c.bytes >= maxChunkBytes }
 
+// parsedLine is a line of the input, with either its request or its error.
 type parsedLine struct {
-	line, end int64
-	size      int
+	line, end int64 // the line number, and the input offset after the line
+	size      int   // in bytes, without the line ending
 	req       *revokdv1.RevokeRequest
-	exp       bool  // the line called its expiry "exp"; errors must use that name
-	err       error // why the line is not sent; req is then nil
-	ignored   []string
+	exp       bool     // the line called its expiry "exp"; errors must use that name
+	err       error    // why the line is not sent; req is then nil
+	ignored   []string // the quoted names of the columns that were left out
 }
 
 // readChunks parses the input into chunks, until it or ctx ends.
 func readChunks(ctx context.Context, cfg Config, out chan<- chunk) {
-	// A read may block, and must not hold back the lines before it.
+	// Read in another goroutine, so that a blocked read does not delay the lines that have already arrived.
 	lines, end := make(chan parsedLine, 64), make(chan error, 1)
 	go func() { end <- readLines(ctx, cfg, lines) }()
 
@@ -71,7 +72,7 @@ func readChunks(ctx context.Context, cfg Config, out chan<- chunk) {
 	}
 }
 
-// readLines sends the lines of the input to out, closes it, and returns why they have ended.
+// readLines sends the lines of the input to out, and closes it. It returns io.EOF, a read error or the error of ctx.
 func readLines(ctx context.Context, cfg Config, out chan<- parsedLine) error {
 	defer close(out)
 	in := newLineReader(cfg.Input, cfg.Form, cfg.Start)
@@ -87,13 +88,14 @@ func readLines(ctx context.Context, cfg Config, out chan<- parsedLine) error {
 	return ctx.Err()
 }
 
+// lineReader splits the input into lines and parses them.
 type lineReader struct {
 	decode func(line []byte) (*revokdv1.RevokeRequest, error) // may be nil
 
 	in   *bufio.Reader
 	rows rows
-	at   Progress
-	line []byte
+	at   Progress // only Offset and Line are kept up to date
+	line []byte   // the current line; the buffer is reused
 }
 
 func newLineReader(in io.Reader, form Form, at Progress) *lineReader {
@@ -107,12 +109,14 @@ func (l *lineReader) next(defaults *revokdv1.RevokeRequest) (parsedLine, error) 
 		if err != nil {
 			return parsedLine{}, err
 		}
+
 		l.at.Offset += size
 		l.at.Line++
 		e := parsedLine{line: l.at.Line, end: l.at.Offset, size: len(l.line)}
 		if isBlank(l.line) || e.line <= l.rows.skip {
 			continue
 		}
+
 		if l.decode != nil {
 			e.req, err = l.decode(l.line)
 		} else {
@@ -126,6 +130,7 @@ func (l *lineReader) next(defaults *revokdv1.RevokeRequest) (parsedLine, error) 
 				e.ignored = o.ignored
 			}
 		}
+
 		e.err = err
 		if err == nil {
 			if e.req.GetReason() == revokdv1.Reason_REASON_UNSPECIFIED {
@@ -156,6 +161,7 @@ func (l *lineReader) read() (size int64, err error) {
 		if room := MaxLine + 2 - len(l.line); room > 0 {
 			l.line = append(l.line, part[:min(room, len(part))]...)
 		}
+
 		switch {
 		case errors.Is(err, bufio.ErrBufferFull):
 			continue

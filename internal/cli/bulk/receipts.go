@@ -27,6 +27,7 @@ func (list receipts) without(r *revokdv1.Receipt) receipts {
 	return slices.DeleteFunc(list, func(old *revokdv1.Receipt) bool { return covers(r, old) })
 }
 
+// with adds r, unless a receipt in the list covers it, and drops the receipts that r covers.
 func (list receipts) with(r *revokdv1.Receipt) receipts {
 	if slices.ContainsFunc(list, func(old *revokdv1.Receipt) bool { return covers(old, r) }) {
 		return list
@@ -43,7 +44,7 @@ func (list receipts) merged() *revokdv1.Receipt {
 	}
 
 	if len(all.GetAfter()) > view.MaxAfter || slices.Contains(strings.Split(all.GetAfter(), ","), "") {
-		all.After = "" // as for any write with too many positions
+		all.After = "" // too long or incomplete, so it is left out
 	}
 	return all
 }

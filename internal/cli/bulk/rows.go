@@ -12,7 +12,7 @@ import (
 // rows converts the lines of a list to objects.
 type rows struct {
 	Form
-	line bytes.Buffer
+	line bytes.Buffer // the input of csv, refilled for each line
 	csv  *csv.Reader
 }
 
@@ -23,11 +23,14 @@ func (r *rows) object(line []byte) (*object, error) {
 	if len(line) > MaxLine || !utf8.Valid(line) {
 		return parseObject(line) // for its error message
 	}
+
 	isObject := len(line) > 0 && line[0] == '{'
 	mayHaveRules := r.table || r.columns == nil && r.plain.As != ""
 	if !isObject && !r.array && (isRemark(string(line)) || mayHaveRules && isRule(string(line))) {
 		return nil, nil
 	}
+
+	// A JSON object.
 	if r.plain.As == "" && r.columns == nil || r.array && isObject {
 		o, err := parseObject(line)
 		if err != nil {
@@ -35,6 +38,8 @@ func (r *rows) object(line []byte) (*object, error) {
 		}
 		return exported(o, r.plain.As)
 	}
+
+	// A bare id.
 	if r.columns == nil {
 		id, err := r.id(string(line))
 		if err != nil {
@@ -42,6 +47,8 @@ func (r *rows) object(line []byte) (*object, error) {
 		}
 		return &object{members: []member{{key: r.plain.As, value: quote(id)}}}, nil
 	}
+
+	// A row below a header.
 	cells, err := r.cells(string(line))
 	if err != nil {
 		return nil, err
@@ -90,6 +97,8 @@ func (r *rows) cells(line string) ([]string, error) {
 		}
 		return cells, nil
 	}
+
+	// In CSV without quotes, a trailing comment would become part of an id.
 	cells, err := r.split(line)
 	if err != nil || r.plain.Whole || strings.Contains(line, `"`) {
 		return cells, err
@@ -102,11 +111,13 @@ func (r *rows) cells(line string) ([]string, error) {
 	return cells, nil
 }
 
+// split parses one line of CSV. The next call reuses the returned slice.
 func (r *rows) split(line string) ([]string, error) {
 	if r.csv == nil {
 		r.csv = csv.NewReader(&r.line)
 		r.csv.Comma, r.csv.FieldsPerRecord, r.csv.ReuseRecord = r.comma, -1, true
 	}
+
 	r.line.Reset()
 	r.line.WriteString(line)
 	r.line.WriteByte('\n')

@@ -28,6 +28,7 @@ func cellsOf(row string) []string {
 	if framed && len(cells) > 2 {
 		cells = cells[1 : len(cells)-1]
 	}
+
 	for i := range cells {
 		cells[i] = strings.TrimSpace(cells[i])
 	}
@@ -44,6 +45,7 @@ func (f *Form) tableHeader(h *head, line string) (names []string, err error) {
 		if strings.IndexAny(strings.TrimSpace(line), bars) != 0 {
 			return nil, malformed("line 1", "text", wantTable)
 		}
+
 		// The first row is a header only if a horizontal line and more text follow it. Otherwise it is data, as in the
 		// output of mysql -N.
 		if !isRule(h.next()) || h.next() == "" {
@@ -55,11 +57,13 @@ func (f *Form) tableHeader(h *head, line string) (names []string, err error) {
 		f.skip = at
 		return cellsOf(line), nil
 	}
+
 	// Peek at the next line only if this one can be a header, so that an id typed on stdin is sent at once.
 	name := bareName(line)
 	if ofAuth0(line) || !strings.ContainsAny(line, bars+" ") && keys[name] == "" && !slices.Contains(otherHeaders, name) {
 		return nil, nil
 	}
+
 	rule := h.next()
 	if !isRule(rule) {
 		return nil, nil
@@ -70,6 +74,7 @@ func (f *Form) tableHeader(h *head, line string) (names []string, err error) {
 	if strings.Contains(strings.TrimSpace(rule), "- ") && !strings.ContainsAny(rule, bars) {
 		return nil, malformed("line 1", "text", "columns with more than blanks between them. Print the table as CSV")
 	}
+
 	f.table, f.skip = true, h.line
 	return cellsOf(line), nil
 }

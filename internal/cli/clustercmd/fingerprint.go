@@ -35,6 +35,7 @@ Dropping a key can fail in a cluster of over 17 nodes. A cluster can have 255 ke
 		Args:    cmdutil.NoArguments,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
+
 	list := &cobra.Command{
 		Use:   "list",
 		Short: "List the keys of a node by their ids",
@@ -46,6 +47,7 @@ shown.`,
 		Args: cmdutil.NoArguments,
 	}
 	fingerprintCall(c, list, func(string) *revokdv1.FingerprintKeysRequest { return &revokdv1.FingerprintKeysRequest{} })
+
 	add := &cobra.Command{
 		Use:   "add",
 		Short: "Give a new key to all nodes and clients",
@@ -58,6 +60,7 @@ upgrade all nodes and clients first.`,
 	fingerprintCall(c, add, func(string) *revokdv1.FingerprintKeysRequest {
 		return &revokdv1.FingerprintKeysRequest{Change: &revokdv1.FingerprintKeysRequest_Add{Add: true}}
 	})
+
 	use := &cobra.Command{
 		Use:     "use ID",
 		Short:   "Make new revocations with another key",
@@ -67,6 +70,7 @@ upgrade all nodes and clients first.`,
 	fingerprintCall(c, use, func(id string) *revokdv1.FingerprintKeysRequest {
 		return &revokdv1.FingerprintKeysRequest{Change: &revokdv1.FingerprintKeysRequest_Use{Use: id}}
 	})
+
 	drop := &cobra.Command{
 		Use:   "drop ID",
 		Short: "Remove a key without live revocations",
@@ -78,6 +82,7 @@ forget". The key of a block or unblock stays in use for 400 days.`,
 	fingerprintCall(c, drop, func(id string) *revokdv1.FingerprintKeysRequest {
 		return &revokdv1.FingerprintKeysRequest{Change: &revokdv1.FingerprintKeysRequest_Drop{Drop: id}}
 	})
+
 	cmd.AddCommand(list, add, use, drop)
 	return cmd
 }
@@ -92,11 +97,13 @@ func fingerprintCall(c *cmdutil.Env, cmd *cobra.Command, request func(id string)
 	if cmd.Use != "list" {
 		cmd.Flags().DurationVar(&limit, "wait", 10*time.Second, "how long to wait until all voters have the change, at most 1m")
 	}
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		svc, err := c.ClusterService()
 		if err != nil {
 			return err
 		}
+
 		req := request(strings.Join(args, ""))
 		if limit != 0 {
 			req.Timeout = durationpb.New(limit)
@@ -107,6 +114,7 @@ func fingerprintCall(c *cmdutil.Env, cmd *cobra.Command, request func(id string)
 		}
 		return c.Print(res, func(w io.Writer) { fingerprintText(w, res) })
 	}
+
 	c.AddClientFlags(cmd)
 	c.LongTimeout(cmd)
 }

@@ -41,6 +41,7 @@ no node is not listed: see its own log.`,
 			if err != nil {
 				return err
 			}
+
 			list := listFollowers(res)
 			err = c.PrintValue(list, list.text)
 			if err == nil && len(list.Missing) > 0 {
@@ -49,6 +50,7 @@ no node is not listed: see its own log.`,
 			return err
 		},
 	}
+
 	c.AddClientFlags(cmd)
 	return cmd
 }
@@ -59,6 +61,7 @@ type followerList struct {
 	Missing   []unlistedNode   `json:"missing,omitempty"`
 }
 
+// listedFollower is one replica in a followerList.
 type listedFollower struct {
 	Name       string   `json:"name"`
 	Version    string   `json:"version"`
@@ -68,7 +71,7 @@ type listedFollower struct {
 	Address    string   `json:"address"`
 	Credential string   `json:"credential,omitempty"`
 
-	view, connected *durationpb.Duration
+	view, connected *durationpb.Duration // View and Connected, for the text output
 }
 
 // unlistedNode is a node that did not list its replicas, because it is unreachable or runs an earlier release.
@@ -77,6 +80,7 @@ type unlistedNode struct {
 	Reason string `json:"reason"`
 }
 
+// listFollowers collects the replicas of all nodes, sorted by name.
 func listFollowers(res *revokdv1.NodesResponse) followerList {
 	list := followerList{Followers: []listedFollower{}}
 	for _, n := range res.GetNodes() {
@@ -86,6 +90,7 @@ func listFollowers(res *revokdv1.NodesResponse) followerList {
 			reason := fmt.Sprintf("it runs an earlier release, which only counts them: %d", count)
 			list.Missing = append(list.Missing, unlistedNode{n.GetName(), reason})
 		}
+
 		for _, f := range n.GetFollowers().GetList() {
 			one := listedFollower{
 				Name: f.GetName(), Version: cmp.Or(f.GetVersion(), "earlier"), Node: n.GetName(),
@@ -98,6 +103,7 @@ func listFollowers(res *revokdv1.NodesResponse) followerList {
 			list.Followers = append(list.Followers, one)
 		}
 	}
+
 	slices.SortStableFunc(list.Followers, func(a, b listedFollower) int { return cmp.Compare(a.Name, b.Name) })
 	return list
 }
@@ -109,6 +115,7 @@ func (l followerList) text(w io.Writer) {
 			f.Name, f.Version, cmdutil.PreciseText(f.view), f.Node, cmdutil.PreciseText(f.connected), f.Address, cmdutil.OrDash(f.Credential),
 		})
 	}
+
 	if len(l.Followers) > 0 {
 		cmdutil.Table(w, rows)
 	} else if len(l.Missing) == 0 {

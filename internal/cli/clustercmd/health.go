@@ -45,6 +45,7 @@ one at the address in REVOKD_API_ADDR or REVOKD_CONFIG, or else at 127.0.0.1:795
 			return reportReady(cmd.Context(), c, p)
 		},
 	}
+
 	c.AddClientFlags(cmd)
 	cmd.Flags().BoolVar(&live, "live", false, "only ask whether the process is alive, for a liveness probe")
 	return cmd
@@ -53,8 +54,8 @@ one at the address in REVOKD_API_ADDR or REVOKD_CONFIG, or else at 127.0.0.1:795
 // process is the node, sidecar or gateway that health asks.
 type process struct {
 	client  *http.Client
-	base    string
-	explain func(error) error
+	base    string            // its URL, without a path
+	explain func(error) error // adds advice to a connection error
 }
 
 // get requests a page once, without retries: a script that waits for a node polls.
@@ -65,11 +66,13 @@ func (p *process) get(ctx context.Context, c *cmdutil.Env, path string) (status 
 	if err != nil {
 		return 0, nil, err
 	}
+
 	res, err := p.client.Do(req)
 	if err != nil {
 		return 0, nil, p.explain(err)
 	}
 	defer res.Body.Close()
+
 	if body, err = io.ReadAll(io.LimitReader(res.Body, 64<<10)); err != nil {
 		return 0, nil, p.explain(err)
 	}
@@ -86,7 +89,7 @@ func findProcess(cmd *cobra.Command, c *cmdutil.Env) (*process, error) {
 	if addr, expected := sidecarAddr(cmd, c); addr != "" {
 		p := &process{client: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}, base: "http://" + addr}
 		p.explain = func(err error) error { return fmt.Errorf("the sidecar at %s does not answer: %w", addr, err) }
-		// A sidecar has the health checks of a node, but not its administration.
+		// Tell a sidecar from a node: only a node serves the administration API.
 		status, _, err := p.get(cmd.Context(), c, revokdv1connect.ClusterServiceMembersProcedure)
 		switch {
 		case errors.Is(err, context.DeadlineExceeded), expected && errors.Is(err, platform.ErrConnRefused):
@@ -95,28 +98,32 @@ func findProcess(cmd *cobra.Command, c *cmdutil.Env) (*process, error) {
 			return p, nil
 		}
 	}
+
 	client, base, err := c.HTTPClient()
 	return &process{client, base, c.ExplainFailure}, err
 }
 
 // sidecarAddr returns the address on this machine at which a sidecar with this environment would listen. It returns ""
-// if the user has named a node, or if the environment has no nodes to follow. expected is true if the environment sets
-// the address, so that silence there is a failure.
+// if the user has named a node, or if the environment has no nodes to follow. expected is true if the settings are
+// clearly those of a sidecar, so that a refused connection is a failure.
 func sidecarAddr(cmd *cobra.Command, c *cmdutil.Env) (addr string, expected bool) {
 	sidecar, _, err := cmd.Root().Find([]string{"sidecar"})
 	if err != nil || c.Addr != "" || c.Getenv("REVOKD_ADDR") != "" {
 		return "", false
 	}
 	s := cmdutil.NewSettings(sidecar.Flags())
-	if s.Resolve(sidecar, c.Environ) != nil { // such as the configuration file of a node
+	if s.Resolve(sidecar, c.Environ) != nil { // fails, for example, with a node's configuration file
 		return "", false
 	}
+
 	set := func(flag string) bool { return s.Sources[flag] != cmdutil.FromDefault }
 	host, port, err := net.SplitHostPort(sidecar.Flag("api-addr").Value.String())
 	follows := set("follow") || c.Getenv("REVOKD_URL") != "" || c.Getenv("REVOKD_URL_FILE") != ""
 	if err != nil || port == "0" || !follows {
 		return "", false
 	}
+
+	// A sidecar can listen only on an address of this machine.
 	ip, err := netip.ParseAddr(host)
 	switch {
 	case host == "" || ip.IsUnspecified():
@@ -127,6 +134,7 @@ func sidecarAddr(cmd *cobra.Command, c *cmdutil.Env) (addr string, expected bool
 	return net.JoinHostPort(host, port), set("follow") || set("api-addr") && !set("tls-cert")
 }
 
+// isLocal reports whether ip is an address of this machine.
 func isLocal(ip netip.Addr) bool {
 	own, _ := net.InterfaceAddrs() // after an error only loopback counts
 	return ip.IsLoopback() || slices.ContainsFunc(own, func(a net.Addr) bool {
@@ -135,6 +143,7 @@ func isLocal(ip netip.Addr) bool {
 	})
 }
 
+// reportAlive implements health --live.
 func reportAlive(ctx context.Context, c *cmdutil.Env, p *process) error {
 	status, _, err := p.get(ctx, c, "/healthz")
 	switch {
@@ -146,6 +155,7 @@ func reportAlive(ctx context.Context, c *cmdutil.Env, p *process) error {
 	return c.PrintValue(map[string]bool{"alive": true}, func(w io.Writer) { fmt.Fprintln(w, "alive") })
 }
 
+// reportReady prints whether p is ready, with its warnings. It returns exit code 1 if p is not ready.
 func reportReady(ctx context.Context, c *cmdutil.Env, p *process) error {
 	status, body, err := p.get(ctx, c, "/readyz")
 	var r health.Readiness
@@ -155,6 +165,7 @@ func reportReady(ctx context.Context, c *cmdutil.Env, p *process) error {
 	case json.Unmarshal(body, &r) != nil || r.Ready != (status == http.StatusOK):
 		return p.unexpected("/readyz", status)
 	}
+
 	r.Warnings = append(r.Warnings, c.Strays(ctx)...)
 	switch {
 	case c.Output == "json":
@@ -172,6 +183,7 @@ func reportReady(ctx context.Context, c *cmdutil.Env, p *process) error {
 			fmt.Fprintln(c.Stderr, "note:", cmdutil.OneLine(note))
 		}
 	}
+
 	if err == nil && !r.Ready {
 		err = cmdutil.ExitCode(cmdutil.ExitError)
 	}

@@ -43,6 +43,7 @@ its data directory. From then on it ignores --gossip-key-file.`,
 		Args: cmdutil.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
+
 	cmd.AddCommand(keysListCommand(c), keysInstallCommand(c), keysUseCommand(c), keysRemoveCommand(c), keysGenerateCommand(c), fingerprintCommand(c))
 	return cmd
 }
@@ -73,6 +74,7 @@ no node and stores nothing.`,
 			return c.Write([]byte(key + "\n"))
 		},
 	}
+
 	c.AddOutputFlag(cmd)
 	return cmd
 }
@@ -122,6 +124,7 @@ The key travels over the API, and is readable on the way unless the API has TLS.
 		Args: cmdutil.NoArguments,
 	}
 	cmd.Flags().StringVar(&text, "key", "", "16, 24 or 32 bytes in base64; @file reads them from a file, - from stdin (default: a new key)")
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		fresh := text == ""
 		key := newGossipKey()
@@ -135,11 +138,13 @@ The key travels over the API, and is readable on the way unless the API has TLS.
 		if n := len(raw); err != nil || n != 16 && n != 24 && n != 32 {
 			return cmdutil.Usagef("--key: malformed: want 16, 24 or 32 random bytes in base64, as from revokd keys generate")
 		}
+
 		id := cluster.KeyID(raw)
 		res, err := gossipKeys(c, cmd, &revokdv1.GossipKeysRequest{Change: &revokdv1.GossipKeysRequest_Install{Install: key}, Local: local})
 		if err != nil {
 			return err
 		}
+
 		out := installed{ID: id}
 		if fresh {
 			out.Key = key
@@ -158,6 +163,7 @@ The key travels over the API, and is readable on the way unless the API has TLS.
 		})
 		return cmp.Or(err, keysFailed(res))
 	}
+
 	localFlag(cmd, &local)
 	c.AddClientFlags(cmd)
 	c.LongTimeout(cmd)
@@ -176,6 +182,7 @@ func keysCall(c *cmdutil.Env, cmd *cobra.Command, change string, request func(id
 		cmd.Args = cmdutil.Arguments(1, 1, "the id of a key, as revokd keys list shows it")
 		cmd.ValidArgsFunction = completeKeys(c)
 	}
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		req := request(strings.Join(args, ""))
 		req.Local = local
@@ -186,11 +193,13 @@ func keysCall(c *cmdutil.Env, cmd *cobra.Command, change string, request func(id
 		err = c.Print(res, func(w io.Writer) { keysText(w, res) })
 		return cmp.Or(err, keysFailed(res))
 	}
+
 	localFlag(cmd, &local)
 	c.AddClientFlags(cmd)
 	c.LongTimeout(cmd)
 }
 
+// gossipKeys calls the GossipKeys RPC, and sorts the response by node name.
 func gossipKeys(c *cmdutil.Env, cmd *cobra.Command, req *revokdv1.GossipKeysRequest) (*revokdv1.GossipKeysResponse, error) {
 	svc, err := c.ClusterService()
 	if err != nil {
@@ -230,11 +239,13 @@ func completeKeys(c *cmdutil.Env) cobra.CompletionFunc {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
+
 		c.Timeout = completionTimeout
 		res, err := gossipKeys(c, cmd, &revokdv1.GossipKeysRequest{Local: true})
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
+
 		var ids []string
 		for _, n := range res.GetNodes() {
 			ids = append(ids, n.GetIds()...)

@@ -52,6 +52,7 @@ API port: gossip alone does not deliver everything.`,
 			return c.Print(res, func(w io.Writer) { membersText(w, res) })
 		},
 	}
+
 	c.AddClientFlags(cmd)
 	cmd.AddCommand(forgetCommand(c))
 	return cmd
@@ -86,6 +87,7 @@ empty data directory and the current gossip key.`,
 			})
 		},
 	}
+
 	c.AddClientFlags(cmd)
 	c.LongTimeout(cmd)
 	return cmd
@@ -115,6 +117,7 @@ func membersText(w io.Writer, m *revokdv1.MembersResponse) {
 			records = strconv.FormatUint(p.GetRecords(), 10)
 		}
 		row = append(row, connected, cmdutil.OrDash(p.GetVersion()), cmdutil.OrDash(p.GetEpoch()), records, cmdutil.PreciseText(p.GetRtt()), signText(p.GetClockOffset()))
+
 		if p.GetConnected() {
 			row = append(row, strconv.FormatUint(p.GetBehind(), 10), strconv.FormatUint(p.GetAhead(), 10))
 		} else {
@@ -129,6 +132,7 @@ func membersText(w io.Writer, m *revokdv1.MembersResponse) {
 		rows = append(rows, row)
 	}
 	cmdutil.Table(w, rows)
+
 	fmt.Fprintln(w)
 	fmt.Fprintln(w, votersLine(m.GetVoters()))
 	if p := m.GetVoters().GetPending(); p != "" {
@@ -186,6 +190,7 @@ func yesNo(b bool) string {
 	return "no"
 }
 
+// signText formats a duration with a plus sign if it is positive.
 func signText(m *durationpb.Duration) string {
 	if m.AsDuration() > 0 {
 		return "+" + cmdutil.PreciseText(m)
@@ -224,6 +229,7 @@ The nodes must have the same fingerprint key and a common gossip key. A new node
 			})
 		},
 	}
+
 	c.AddClientFlags(cmd)
 	return cmd
 }
@@ -241,10 +247,12 @@ voter, add another one first, then remove it from the voters.`,
   revokd leave --addr 10.0.0.3:7950`,
 		Args: cmdutil.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			// Fetch the members first, because the node stops after it has left.
 			before, err := fetchMembers(c, cmd)
 			if err != nil {
 				return err
 			}
+
 			svc, err := c.ClusterService()
 			if err != nil {
 				return err
@@ -253,6 +261,7 @@ voter, add another one first, then remove it from the voters.`,
 			if err != nil {
 				return err
 			}
+
 			return c.Print(res, func(w io.Writer) {
 				fmt.Fprintln(w, "left: the node has left the cluster and stops")
 				i := slices.IndexFunc(before.GetMembers(), func(m *revokdv1.Member) bool { return m.GetSelf() && m.GetVoter() })
@@ -264,6 +273,7 @@ voter, add another one first, then remove it from the voters.`,
 			})
 		},
 	}
+
 	c.AddClientFlags(cmd)
 	c.LongTimeout(cmd)
 	return cmd

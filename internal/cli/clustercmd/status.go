@@ -41,6 +41,7 @@ The first lines say whether the node works and what needs attention. Details fol
 			if err != nil {
 				return err
 			}
+
 			return c.Print(res, func(w io.Writer) {
 				// The status is worth showing without the members, which a node outside a cluster does not have.
 				members, _ := fetchMembers(c, cmd)
@@ -48,6 +49,7 @@ The first lines say whether the node works and what needs attention. Details fol
 			})
 		},
 	}
+
 	c.AddClientFlags(cmd)
 	return cmd
 }
@@ -75,6 +77,7 @@ func summaryRows(s *revokdv1.StatusResponse, cluster [][]string) [][]string {
 		{"memory", textfile.FormatSize(s.GetMemoryBytes())},
 		{"clock", s.GetClock()},
 	}, cluster...)
+
 	if n := s.GetBlocksEndingSoon(); n > 0 {
 		rows = append(rows, []string{"blocks", fmt.Sprintf("%d ending within 7 days", n)})
 	}
@@ -99,6 +102,7 @@ func usageText(n, limit int64) string {
 	return fmt.Sprintf("%d of %d", n, limit)
 }
 
+// detailRows returns the rows that follow the summary, except those about replication.
 func detailRows(s *revokdv1.StatusResponse) [][]string {
 	rows := slices.Concat([][]string{
 		{"version", s.GetVersion()},
@@ -112,6 +116,7 @@ func detailRows(s *revokdv1.StatusResponse) [][]string {
 		{"key id", keyText(s)},
 		{"issuers", cmdutil.IssuersText(s.GetIssuers())},
 	})
+
 	for _, line := range s.GetSigningKeys() {
 		rows = append(rows, []string{"signing keys", cmdutil.OneLine(line)})
 	}
@@ -134,6 +139,7 @@ func storeRows(s *revokdv1.StatusResponse) [][]string {
 	if store == nil {
 		return nil
 	}
+
 	next := "none"
 	if at := store.GetNextEviction(); at != nil {
 		next = "due"
@@ -141,6 +147,7 @@ func storeRows(s *revokdv1.StatusResponse) [][]string {
 			next = fmt.Sprintf("in %s, at %s", cmdutil.AgeText(left), cmdutil.FormatTime(at))
 		}
 	}
+
 	return [][]string{
 		{"bloom filter", fmt.Sprintf("%s, %.2f%% false positives",
 			textfile.FormatSize(store.GetFilterBytes()), 100*store.GetFilterFalsePositiveRate())},
@@ -154,6 +161,7 @@ func replicationRows(r *revokdv1.ReplicationStatus) (summary, details [][]string
 	if r.GetVotersNumber() == 0 && r.GetPeers() == 0 && r.GetClients() == 0 {
 		return nil, nil
 	}
+
 	voters := "none yet"
 	if r.GetVotersNumber() > 0 {
 		role := "this node is not one of them"
@@ -168,6 +176,7 @@ func replicationRows(r *revokdv1.ReplicationStatus) (summary, details [][]string
 		}
 		return "with " + with + " " + cmdutil.PreciseText(age) + " ago"
 	}
+
 	behind := "no"
 	if r.GetBehind() > 0 {
 		behind = "yes: other nodes have records that this one lacks"
@@ -181,6 +190,7 @@ func replicationRows(r *revokdv1.ReplicationStatus) (summary, details [][]string
 		first := cmdutil.Count(r.GetGossiped(), "record") + " arrived sooner by gossip than over TCP"
 		details = append(details, []string{"gossip", first})
 	}
+
 	return [][]string{
 		{"voters", voters},
 		{"connected", cmdutil.Count(r.GetPeers(), "node") + ", " + cmdutil.Count(r.GetClients(), "client replica")},

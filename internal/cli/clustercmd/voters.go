@@ -37,6 +37,7 @@ Keep three or five voters. With fewer than three, a write is by default acknowle
 		Example: `  revokd voters list --output json`,
 		Args:    cmdutil.NoArguments,
 	}
+
 	for _, cmd := range []*cobra.Command{cmd, list} {
 		cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 			res, err := fetchMembers(c, cmd)
@@ -60,6 +61,7 @@ func votersText(w io.Writer, m *revokdv1.MembersResponse) {
 	if v.GetNumber() == 0 {
 		return
 	}
+
 	fmt.Fprintln(w)
 	rows := [][]string{{"VOTER", "STATUS", "STATE", "STALENESS"}}
 	for _, name := range v.GetNames() {
@@ -140,7 +142,9 @@ logs the change.`,
 	})
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for a confirmation")
 	cmd.Args = cmdutil.Arguments(1, 64, "the names of nodes, as revokd members lists them")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		// Get all confirmations before the first change.
 		in := bufio.NewReader(io.LimitReader(c.Stdin, 256*int64(len(args))))
 		for _, name := range args {
 			if yes {
@@ -151,6 +155,7 @@ logs the change.`,
 				return err
 			}
 		}
+
 		for i := range args {
 			if err := send(cmd, args[i:i+1]); err != nil {
 				return err
@@ -179,10 +184,12 @@ func voterChange(c *cmdutil.Env, cmd *cobra.Command, request func(name string) *
 		if err != nil {
 			return err
 		}
+
 		after = res.GetVoters()
 		return c.Print(res, func(w io.Writer) { fmt.Fprintln(w, votersLine(after)) })
 	}
-	// Only the last list counts: accept-loss makes one change for each name.
+
+	// Warn once, about the final list of voters: accept-loss calls RunE once for each name.
 	cmd.PostRun = func(*cobra.Command, []string) {
 		if len(after.GetNames()) == 2 && c.Output != "json" {
 			fmt.Fprintln(c.Stderr, "warning: two voters acknowledge a write from one disk, "+
@@ -210,11 +217,13 @@ func completeMembers(c *cmdutil.Env) cobra.CompletionFunc {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
+
 		c.Timeout = completionTimeout
 		res, err := fetchMembers(c, cmd)
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
+
 		var names []string
 		for _, m := range res.GetMembers() {
 			names = append(names, m.GetName())

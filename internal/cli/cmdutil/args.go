@@ -57,7 +57,7 @@ func DiscreetFlagError(cmd *cobra.Command, err error) error {
 	if e, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		return Usagef("--%s: malformed value", e.GetFlag().Name)
 	}
-	if _, ok := errors.AsType[*pflag.ValueRequiredError](err); ok { // it names only flags that exist
+	if _, ok := errors.AsType[*pflag.ValueRequiredError](err); ok { // safe to print: it quotes only a flag's name
 		return FlagError(cmd, err)
 	}
 	if e, ok := errors.AsType[*pflag.NotExistError](err); ok && nearestFlag(cmd, e.GetSpecifiedName()) != "" {
@@ -66,9 +66,10 @@ func DiscreetFlagError(cmd *cobra.Command, err error) error {
 	return Usagef("unknown flag; a token that begins with - goes after --")
 }
 
-// claimFlags pairs the names of claims with the words for them. Some commands name a flag by one, some by the other.
+// claimFlags are pairs of synonyms. Some commands have --sub and others --user, so each is suggested for the other.
 var claimFlags = [][2]string{{"sub", "user"}, {"sid", "session"}, {"iss", "issuer"}}
 
+// nearestFlag returns the flag of cmd that the user probably meant by name, or "".
 func nearestFlag(cmd *cobra.Command, name string) string {
 	for _, pair := range claimFlags {
 		for i, word := range pair {
@@ -77,6 +78,7 @@ func nearestFlag(cmd *cobra.Command, name string) string {
 			}
 		}
 	}
+
 	return nearest(name, func(yield func(string) bool) {
 		more := true
 		cmd.Flags().VisitAll(func(f *pflag.Flag) { more = more && yield(f.Name) })
@@ -109,6 +111,7 @@ func editDistance(a, b string) int {
 	for j := range row {
 		row[j] = j
 	}
+
 	for i := range len(a) {
 		diagonal := row[0]
 		row[0] = i + 1

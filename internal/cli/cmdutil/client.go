@@ -57,6 +57,7 @@ func (c *Env) HTTPClient() (client *http.Client, base string, err error) {
 	if err != nil {
 		return nil, "", err
 	}
+
 	var cfg *tls.Config
 	if n.current().Scheme == "https" {
 		source, err := pki.Load(n.tls)
@@ -65,12 +66,14 @@ func (c *Env) HTTPClient() (client *http.Client, base string, err error) {
 		}
 		cfg = source.ClientConfig("")
 	}
+
 	token := n.token
 	if path := cmp.Or(c.tokenFile, c.Getenv("REVOKD_TOKEN_FILE")); path != "" {
 		if token, err = bearer.ReadFile(path); err != nil {
 			return nil, "", fmt.Errorf("--token-file: %w", err)
 		}
 	}
+
 	conn := transport.New(cfg, nil)
 	members := &transport.Members{Base: certDiagnoser{conn}, Addrs: n.addrs, Mono: clock.System().Mono}
 	n.begin(members, c.Timeout)
@@ -132,11 +135,13 @@ func Call[Req, Res any](ctx context.Context, c *Env, m Method[Req, Res], req *Re
 	if c.nodes.several() && isForOneNode(req) {
 		return nil, Usagef("--addr: missing: this changes one node, and the settings name several")
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	if !isReadOnly(req) {
 		ctx = transport.WithWrite(ctx)
 	}
+
 	arrived := false  // an attempt may have reached a node without a response coming back
 	begun := false    // an attempt may have been executed, so a write must not fail over
 	var lastErr error // last error before the timeout; more informative than the timeout itself
@@ -145,6 +150,8 @@ func Call[Req, Res any](ctx context.Context, c *Env, m Method[Req, Res], req *Re
 		if err == nil {
 			return res.Msg, nil
 		}
+
+		// Work out what this attempt may have done on the node.
 		stray := errors.Is(err, transport.ErrAlone)
 		begun = begun || !sendsElsewhere(err) && !notDialed(err) && !stray
 		if ctx.Err() == nil || lastErr == nil {
@@ -153,6 +160,7 @@ func Call[Req, Res any](ctx context.Context, c *Env, m Method[Req, Res], req *Re
 		err = lastErr
 		arrived = arrived || !connect.IsWireError(err) && !errors.Is(err, platform.ErrConnRefused) && !stray &&
 			(!noHandshake(err) || errors.As(err, new(*probableCause)))
+
 		// A connection that the server closes immediately can look like a cancellation. A retry finds the real cause.
 		ended := connect.CodeOf(err) == connect.CodeCanceled && ctx.Err() == nil
 		again := (connect.CodeOf(err) == connect.CodeUnavailable || ended) && attempt < len(retries) && !noHandshake(err)
@@ -166,6 +174,7 @@ func Call[Req, Res any](ctx context.Context, c *Env, m Method[Req, Res], req *Re
 			case <-ctx.Done():
 			}
 		}
+
 		if c.nodes.several() && !begun && notDialed(err) {
 			return nil, fmt.Errorf("nobody listens at any of the %d addresses: %s", len(c.nodes.urls), rootCause(err))
 		}
@@ -221,6 +230,7 @@ func (c *Env) ExplainFailure(err error) error {
 	if baseErr != nil {
 		return baseErr
 	}
+
 	var remote *connect.Error
 	switch {
 	case errors.As(err, &remote) && connect.IsWireError(err):

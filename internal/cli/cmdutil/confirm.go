@@ -28,6 +28,7 @@ func (c *Env) Confirm(ctx context.Context, in *bufio.Reader, prompt, answer, wha
 		line, err = in.ReadString('\n')
 		read <- err
 	}()
+
 	select {
 	case <-ctx.Done():
 		fmt.Fprintln(c.Stderr)

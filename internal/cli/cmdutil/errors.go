@@ -29,6 +29,7 @@ func (c *Env) PrintError(err error) {
 	receipt := wire.Detail[revokdv1.Receipt](err)
 	var short *UnderReplicatedError
 	errors.As(err, &short)
+
 	if c.Output != "json" {
 		open, ask := errors.AsType[*NeedsConfirmationError](err)
 		if ask {
@@ -42,6 +43,7 @@ func (c *Env) PrintError(err error) {
 			message = fmt.Sprintf("nothing was done, because this would %s\n%s To do it, repeat the command with --confirm %s",
 				why, ConfirmText(open.Asked, err), open.Asked.GetCode())
 		}
+
 		c.PrintFatal(c.Stderr, message)
 		if receipt != nil {
 			fmt.Fprintf(c.Stderr, "receipt: %s\n", ReceiptText(receipt))
@@ -51,6 +53,7 @@ func (c *Env) PrintError(err error) {
 		}
 		return
 	}
+
 	var out struct {
 		Error struct {
 			Code    string `json:"code,omitempty"`
@@ -66,6 +69,7 @@ func (c *Env) PrintError(err error) {
 			Confirmation json.RawMessage `json:"confirmation,omitempty"` // set if the write needs --confirm
 		} `json:"error"`
 	}
+
 	if open, ok := errors.AsType[*NeedsConfirmationError](err); ok {
 		if b, err := CompactJSON(open.Asked); err == nil {
 			out.Error.Confirmation = b
@@ -81,6 +85,7 @@ func (c *Env) PrintError(err error) {
 	}
 	out.Error.Code, out.Error.Message = code, message
 	out.Error.Kind, out.Error.Field, out.Error.Limit = detail.GetKind(), detail.GetField(), detail.GetLimit()
+
 	if b, err := json.Marshal(out); err == nil {
 		fmt.Fprintf(c.Stderr, "%s\n", b)
 	}
@@ -93,6 +98,7 @@ func Describe(err error) (code, message string, detail *revokdv1.ErrorDetail) {
 	if !errors.As(err, &remote) {
 		return "", OneLine(err.Error()), nil
 	}
+
 	detail = wire.Detail[revokdv1.ErrorDetail](err)
 	message = remote.Message()
 	if message == "" {

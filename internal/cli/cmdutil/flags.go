@@ -43,6 +43,7 @@ func (c *Env) ReadInput(flag, value string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("--%s: %w", flag, err)
 	}
+
 	s := strings.TrimSpace(string(b))
 	if s == "" {
 		return "", Usagef("--%s: empty", flag)
@@ -109,17 +110,20 @@ func (f *ListFlag) Replace(values []string) error {
 	return f.Set(strings.Join(values, ","))
 }
 
+// colon matches a colon with the white space around it.
 var colon = regexp.MustCompile(`\s*:\s*`)
 
 func (f *ListFlag) Set(s string) error {
 	if strings.Trim(s, ", ") == "" {
 		return errors.New("the value is empty")
 	}
+
 	separator := func(r rune) bool { return r == ',' }
 	if !f.Files { // in addresses, spaces around a colon are dropped and other spaces separate
 		s = colon.ReplaceAllString(textfile.Value(s), ":")
 		separator = func(r rune) bool { return r == ',' || r == ';' || unicode.IsSpace(r) }
 	}
+
 	for value := range strings.FieldsFuncSeq(s, separator) {
 		value = strings.TrimSpace(value)
 		if value == "" {
@@ -172,6 +176,7 @@ const (
 	maxMillis = 100_000_000_000_000
 )
 
+// parseInstant parses the value of a [TimeFlag]. If seconds is set, it accepts Unix seconds too.
 func parseInstant(s string, now time.Time, seconds bool) (time.Time, error) {
 	s = strings.TrimSpace(s)
 	if n, err := strconv.ParseInt(s, 10, 64); err == nil && s[0] != '+' && s[0] != '-' {
@@ -185,10 +190,13 @@ func parseInstant(s string, now time.Time, seconds bool) (time.Time, error) {
 		}
 		return time.UnixMilli(n), nil
 	}
+
 	// Fractional Unix seconds, as from time.time() in Python.
 	if f, err := strconv.ParseFloat(s, 64); err == nil && seconds && strings.Trim(s, "0123456789.") == "" && f < minMillis {
 		return time.UnixMilli(int64(f * 1000)), nil
 	}
+
+	// A time relative to now. U+2212 is the typographic minus sign.
 	if ago, ok := strings.CutSuffix(s, " ago"); ok {
 		s = "-" + ago
 	}
@@ -202,6 +210,8 @@ func parseInstant(s string, now time.Time, seconds bool) (time.Time, error) {
 	if s == "now" {
 		return now, nil
 	}
+
+	// A date.
 	t, err := textfile.Time(s)
 	if errors.Is(err, textfile.ErrZone) && len(s) > len(time.DateOnly) {
 		return time.Time{}, err
@@ -331,6 +341,7 @@ func (s *SizeFlag) Set(text string) error {
 			digits, shift = strings.TrimSpace(d), 10*(i+1)
 		}
 	}
+
 	n, err := strconv.ParseInt(digits, 10, 64)
 	if err != nil || n <= 0 || n > (1<<62)>>shift {
 		return fmt.Errorf("want bytes, with a unit such as 512MiB or 4GiB")

@@ -55,6 +55,7 @@ func (l *LogLevels) Set(text string) error {
 		}
 		next.bySubsystem[name] = hclog.LevelFromString(word)
 	}
+
 	if next.Base == hclog.NoLevel {
 		next.Base = hclog.Info
 	}
@@ -87,6 +88,7 @@ func (g *Loggers) sub(l hclog.Logger) hclog.Logger {
 	if !ok || len(l.ImpliedArgs()) > 0 {
 		return l
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if known := g.named[name]; known != nil {
@@ -99,6 +101,7 @@ func (g *Loggers) sub(l hclog.Logger) hclog.Logger {
 	return l
 }
 
+// level returns the level of a subsystem. g.mu must be held.
 func (g *Loggers) level(name string) hclog.Level {
 	if l, ok := g.levels.bySubsystem[name]; ok {
 		return l

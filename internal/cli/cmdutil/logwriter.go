@@ -17,8 +17,8 @@ const (
 type LogWriter struct {
 	out   io.Writer
 	lines chan logLine
-	stuck atomic.Bool // a write has timed out; until the reader recovers, writes do not wait
-	lost  atomic.Int64
+	stuck atomic.Bool  // a write has timed out; until the reader recovers, writes do not wait
+	lost  atomic.Int64 // lines dropped since OnLost was last called
 	// OnLost, if set, is called with the number of dropped lines after the next successful write.
 	OnLost atomic.Pointer[func(lines int64)]
 }
@@ -45,6 +45,7 @@ func (w *LogWriter) run() {
 			w.lost.Add(1)
 			continue
 		}
+
 		w.stuck.Store(false)
 		if say := w.OnLost.Load(); say != nil {
 			if n := w.lost.Swap(0); n > 0 {
@@ -62,12 +63,15 @@ func (w *LogWriter) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
+// send queues l, and reports false if it had to drop it.
 func (w *LogWriter) send(l logLine) bool {
 	select {
 	case w.lines <- l:
 		return true
 	default:
 	}
+
+	// The queue is full. Wait for room, unless an earlier wait has timed out.
 	if w.stuck.Load() {
 		return false
 	}

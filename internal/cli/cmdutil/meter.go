@@ -19,10 +19,10 @@ type Meter struct {
 	Unit     string // noun for the counted items, in the singular
 	size     int64  // offset at which the input ends; 0 if unknown
 	begun    time.Time
-	start    int64 // offset at which this run began
-	drawn    time.Time
-	tenth    int64
-	onScreen bool
+	start    int64     // offset at which this run began
+	drawn    time.Time // when the bar was last drawn
+	tenth    int64     // the last step of 10% that was printed, without a terminal
+	onScreen bool      // the bar is visible, so Clear must erase it
 }
 
 const (
@@ -30,7 +30,7 @@ const (
 	quiet     = time.Second            // without a terminal, shorter runs print nothing
 )
 
-// NewMeter returns a Meter for an input of the given size, of which an earlier run has already done start.
+// NewMeter returns a Meter for an input of the given size. start is the offset that an earlier run has reached.
 func NewMeter(w io.Writer, size, start int64, now time.Time) *Meter {
 	f, ok := w.(*os.File)
 	m := &Meter{w: w, terminal: ok && isatty.IsTerminal(f.Fd()), Unit: "line", size: size, begun: now, start: start}
@@ -69,6 +69,7 @@ func (m *Meter) line(offset, count int64, now time.Time) string {
 	if m.size == 0 || moved <= 0 || elapsed <= 0 {
 		return Count(count, m.Unit)
 	}
+
 	percent := offset * 100 / m.size
 	rate := float64(moved) / elapsed // offset units per second
 	eta := time.Duration(float64(m.size-offset) / rate * float64(time.Second))
@@ -77,6 +78,7 @@ func (m *Meter) line(offset, count int64, now time.Time) string {
 	if !m.terminal {
 		return s
 	}
+
 	const width = 30
 	done := int(percent * width / 100)
 	return "[" + strings.Repeat("=", done) + strings.Repeat(" ", width-done) + "] " + s

@@ -49,6 +49,7 @@ func (c *Env) findNodes() (*nodes, error) {
 	if err != nil {
 		return nil, &UsageError{Err: err}
 	}
+
 	n := &nodes{tls: c.TLSConfig(u)}
 	// As with certificates, a flag wins over the URL, and the URL over the other settings.
 	if c.secretFile != "" || c.SecretFile() != "" && (u == nil || u.TLS && u.Authorities == nil) {
@@ -56,6 +57,8 @@ func (c *Env) findNodes() (*nodes, error) {
 			return nil, err
 		}
 	}
+
+	// Take the addresses from the first source that has any.
 	addrs, source, scheme := []string{c.Addr}, "--addr", "http"
 	if u != nil {
 		scheme = u.Scheme()
@@ -81,20 +84,24 @@ func (c *Env) findNodes() (*nodes, error) {
 		}
 		n.urls = append(n.urls, base)
 	}
+
+	// Decide whether the bearer token of REVOKD_URL applies.
 	if first := n.urls[0]; u != nil {
 		// A stale REVOKD_ADDR would silently send revocations to another cluster.
 		if source == "REVOKD_ADDR" && (first.Scheme != scheme || !slices.Contains(u.Addrs, first.Host)) {
 			return nil, Usagef("REVOKD_ADDR: conflict: it names no node of %s: set only one of them", nodeurl.Variable)
 		}
-		// With a flag for a certificate send no token: the node would prefer it.
+		// If a flag supplies a certificate, send no token, because the node would use the token instead.
 		if first.Scheme == scheme && c.TLS.Cert == "" && c.secretFile == "" {
 			n.token = u.Token
 		}
 	}
+
 	c.nodes = n
 	return n, nil
 }
 
+// hasAuthority reports whether a CA is configured, as a file or by the cluster secret.
 func (n *nodes) hasAuthority() bool { return n.tls.CA != "" || n.tls.Derived != nil }
 
 // parseAddr turns a URL, host:port, host or port into a node's URL. scheme is the default scheme, and source names the
@@ -107,9 +114,10 @@ func (c *Env) parseAddr(addr, scheme, source string, hasAuthority bool) (*url.UR
 	if !strings.Contains(addr, "://") {
 		addr = scheme + "://" + addr
 	}
+
 	u, err := url.Parse(addr)
 	switch {
-	// As a host name, a token would be sent to the DNS resolver. A short match may be a real name.
+	// Reject a token, which as a host name would leak to the DNS resolver. A short match may be a real host name.
 	case strings.Contains(addr, "@"), len(typedToken.FindString(addr)) >= 40:
 		return nil, Usagef("%s: malformed: want a URL such as %s, or host:port. A URL with a token belongs in %s",
 			source, DefaultAddr, nodeurl.Variable)
@@ -194,7 +202,7 @@ const (
 	headStart     = 200 * time.Millisecond
 )
 
-// straySearch is short, because a silent address delays the health check by that long.
+// straySearch limits [Env.Strays]. It is short, because one node that does not answer delays "revokd health" that long.
 const straySearch = time.Second
 
 // begin picks the first node to call, if there are several and none has been picked yet.
@@ -212,8 +220,8 @@ func (c *Env) FailOver(ctx context.Context) {
 	}
 }
 
-// EachNode iterates over the URLs of the configured nodes, beginning with the one in use, and puts each in use. It may
-// be called after [Env.HTTPClient].
+// EachNode iterates over the URLs of the configured nodes, beginning with the current one. During each iteration, calls
+// go to that node. [Env.HTTPClient] must have been called.
 func (c *Env) EachNode(yield func(base string) bool) {
 	for range c.nodes.urls {
 		if !yield(strings.TrimSuffix(c.nodes.current().String(), "/")) {
@@ -233,6 +241,7 @@ func (n *nodes) choose(ctx context.Context, from int, timeout time.Duration) {
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	defer cancel()
+
 	type answer struct{ node, status int }
 	answers := make(chan answer, len(n.urls))
 	for asked, answered := 0, 0; answered < len(n.urls); {
@@ -245,6 +254,7 @@ func (n *nodes) choose(ctx context.Context, from int, timeout time.Duration) {
 			})
 			asked, next = asked+1, time.After(min(headStart, limit/time.Duration(2*len(n.urls))))
 		}
+
 		select {
 		case a := <-answers:
 			answered++
@@ -261,8 +271,8 @@ func (n *nodes) choose(ctx context.Context, from int, timeout time.Duration) {
 	}
 }
 
-// Strays returns a warning for each configured node that is alone, while others may form a cluster. It may be called
-// after [Env.HTTPClient].
+// Strays returns a warning for each configured node that runs outside any cluster, although several nodes are
+// configured. [Env.HTTPClient] must have been called.
 func (c *Env) Strays(ctx context.Context) []string {
 	n := c.nodes
 	if !n.several() {
@@ -270,6 +280,7 @@ func (c *Env) Strays(ctx context.Context) []string {
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(straySearch, c.Timeout))
 	defer cancel()
+
 	found := make([]string, len(n.urls))
 	var asking sync.WaitGroup
 	for i, node := range n.urls {
@@ -349,6 +360,7 @@ func (c *Env) ClusterURL(addrs []string) (*nodeurl.URL, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	scheme, nodes := n.urls[0].Scheme, n.urls
 	for _, addr := range addrs[min(1, len(addrs)):] {
 		node, err := c.parseAddr(addr, scheme, "--addr", n.hasAuthority())
@@ -357,6 +369,7 @@ func (c *Env) ClusterURL(addrs []string) (*nodeurl.URL, error) {
 		}
 		nodes = append(nodes, node)
 	}
+
 	u, hosts := &nodeurl.URL{TLS: scheme == "https"}, make([]string, len(nodes))
 	for i, node := range nodes {
 		hosts[i] = node.Host
@@ -367,6 +380,8 @@ func (c *Env) ClusterURL(addrs []string) (*nodeurl.URL, error) {
 	if err := u.SetAddrs(hosts); err != nil {
 		return nil, Usagef("--addr: %w", err)
 	}
+
+	// Collect the CA certificates: from REVOKD_URL or the CA file, and from the cluster secret.
 	u.Authorities = n.tls.CAText
 	if !u.TLS {
 		u.Authorities = nil

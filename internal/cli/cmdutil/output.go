@@ -85,9 +85,9 @@ func (c *Env) PrintValue(v any, text func(w io.Writer)) error {
 	return c.Write(out.Bytes())
 }
 
-// Protect prepares w, which is stdout or stderr, for a credential. If the shell has redirected it to a new or truncated
-// file, that gets mode 0600, unless somebody has limited it to another group, such as that of a service. A file with
-// content keeps its mode, because it may have readers that would be locked out.
+// Protect restricts w, which is stdout or stderr, before a credential is printed to it. If w is an empty file, it gets
+// mode 0600, unless it is already limited to another group, such as that of a service. A file with content keeps its
+// mode, because it may have readers that would be locked out.
 func (c *Env) Protect(w io.Writer) {
 	f, _ := w.(*os.File)
 	info, err := f.Stat() // fails for nil

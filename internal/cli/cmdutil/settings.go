@@ -86,6 +86,7 @@ func (s *Settings) FromEnv(environ []string) error {
 			}
 		}
 	}
+
 	for _, kv := range environ {
 		name, value, _ := strings.Cut(kv, "=")
 		value = textfile.Value(value)
@@ -109,6 +110,7 @@ func EnvName(flag string) string {
 	return EnvPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
+// repeated reports whether f may be given more than once.
 func repeated(f *pflag.Flag) bool {
 	_, ok := f.Value.(pflag.SliceValue)
 	return ok
@@ -117,6 +119,7 @@ func repeated(f *pflag.Flag) bool {
 // booleans are common words for true and false, including those of YAML 1.1.
 var booleans = map[string]string{"yes": "true", "on": "true", "no": "false", "off": "false"}
 
+// set gives values to f, and records their source.
 func (s *Settings) set(f *pflag.Flag, source string, values []string) error {
 	for _, v := range values {
 		if boolean, ok := booleans[strings.ToLower(v)]; ok && f.Value.Type() == "bool" {
@@ -130,6 +133,7 @@ func (s *Settings) set(f *pflag.Flag, source string, values []string) error {
 	return nil
 }
 
+// file applies the configuration file at path.
 func (s *Settings) file(cmd *cobra.Command, path string) error {
 	b, err := textfile.Read(path, maxConfigFile)
 	var file *os.PathError
@@ -139,6 +143,7 @@ func (s *Settings) file(cmd *cobra.Command, path string) error {
 	if err != nil {
 		return err
 	}
+
 	if err := s.read(cmd, path, b); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
@@ -163,7 +168,8 @@ func (s *Settings) read(cmd *cobra.Command, path string, b []byte) error {
 	if root.Kind != yaml.MappingNode {
 		return errors.New("malformed: want lines such as api-addr: 127.0.0.1:7950")
 	}
-	// The log's format comes first, because it also applies to the report of a mistake in an earlier line.
+
+	// Apply log-format first, so that an error in an earlier line is already reported in that format.
 	for pair := range slices.Chunk(root.Content, 2) {
 		if pair[0].Value == "log-format" && s.Sources["log-format"] == FromDefault {
 			_ = cmd.Flag("log-format").Value.Set(pair[1].Value) // the next loop reports a wrong value
@@ -181,6 +187,7 @@ func (s *Settings) read(cmd *cobra.Command, path string, b []byte) error {
 			s.OtherNodes = append(s.OtherNodes, more...)
 			continue
 		}
+
 		at := slices.IndexFunc(s.Flags, func(f *pflag.Flag) bool { return f.Name == key.Value && f.Name != "config" })
 		switch {
 		case at < 0:
@@ -189,6 +196,7 @@ func (s *Settings) read(cmd *cobra.Command, path string, b []byte) error {
 			return fmt.Errorf("line %d: %s: conflict: it is there twice", key.Line, key.Value)
 		}
 		seen[key.Value] = true
+
 		flag := s.Flags[at]
 		values, err := scalars(value, repeated(flag))
 		// Paths are relative to the configuration file.
@@ -205,6 +213,7 @@ func (s *Settings) read(cmd *cobra.Command, path string, b []byte) error {
 	return nil
 }
 
+// hint returns the end of the error message for an unknown key, with a similar key if there is one.
 func (s *Settings) hint(cmd *cobra.Command, key string) string {
 	near := nearestFlag(cmd, strings.ReplaceAll(strings.ToLower(key), "_", "-"))
 	if !slices.ContainsFunc(s.Flags, func(f *pflag.Flag) bool { return f.Name == near && near != "config" }) {
@@ -219,6 +228,7 @@ func scalars(n *yaml.Node, several bool) ([]string, error) {
 	if several && n.Kind == yaml.SequenceNode {
 		nodes = n.Content
 	}
+
 	var values []string
 	for _, n := range nodes {
 		if n.Kind != yaml.ScalarNode || n.Tag == "!!null" || n.Value == "" {

@@ -70,11 +70,13 @@ rewrite a chain, and this command needs --key-file.`,
   revokd audit verify copies/ --key-file audit.key --head 1042:5f2c...`,
 		ValidArgsFunction: cmdutil.CompleteFiles,
 	}
+
 	data := dataFlags(c, cmd)
 	var keyFiles []string
 	var head string
 	cmd.Flags().Var(&cmdutil.ListFlag{To: &keyFiles, Files: true}, "key-file", "file with a key of the chain; may be repeated")
 	cmd.Flags().StringVar(&head, "head", "", "number and hash of a line that must be in the files, such as 1042:5f2c...")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var d app.Data
 		var err error
@@ -91,6 +93,7 @@ rewrite a chain, and this command needs --key-file.`,
 			}
 			anchor = &h
 		}
+
 		files, err := d.AuditFiles(args)
 		if err != nil {
 			return err
@@ -99,6 +102,7 @@ rewrite a chain, and this command needs --key-file.`,
 		if err != nil {
 			return fmt.Errorf("--key-file: %w", err)
 		}
+
 		r, err := audit.Verify(cmd.Context(), files, keys, anchor)
 		if err != nil {
 			return err
@@ -111,6 +115,7 @@ rewrite a chain, and this command needs --key-file.`,
 		}
 		return nil
 	}
+
 	c.AddOutputFlag(cmd)
 	return cmd
 }
@@ -129,6 +134,7 @@ func auditText(w io.Writer, r *audit.Report) {
 		fmt.Fprintf(w, "lines   %d to %d, in %s, %s\nhead    %s\n",
 			r.First.N, r.Last.N, cmdutil.Count(r.Files, "file"), textfile.FormatSize(r.Bytes), r.Last)
 	}
+
 	switch {
 	case r.Break != nil:
 		fmt.Fprintf(w, "broken  %s\n", cmdutil.OneLine(r.Break.String()))

@@ -19,8 +19,8 @@ const keepTheKey = "A backup is useless without the fingerprint key, which it do
 // backupName is the time layout for the names of backups in a directory. The names sort by age.
 const backupName = "revokd-20060102T150405Z.backup"
 
-// staleName is that layout for a forced backup of a stale node. It does not match backupName, so such a file never
-// takes the place of a good one.
+// staleName replaces backupName for a forced backup of a stale node. Such a file does not match backupName, so --keep
+// and restore never prefer it to a good backup.
 const staleName = "revokd-20060102T150405Z.stale.backup"
 
 // backupResult is the output of backup and restore.
@@ -157,16 +157,20 @@ them.`,
 		Args:              cmdutil.Arguments(1, 2, "a file, and perhaps a directory"),
 		ValidArgsFunction: cmdutil.CompleteFiles,
 	}
+
 	data := dataFlags(c, cmd)
 	cmdutil.FileVar(cmd.Flags(), &keyFile, "key-file", "", "file with the fingerprint key: 16 random bytes as 32 hex digits")
 	c.AddSecretFlag(cmd, "file with the cluster secret, which contains the fingerprint key")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		d, err := data(args[1:])
 		if err != nil {
 			return err
 		}
 		d.KeyFile, d.SecretFile = keyFile, c.SecretFile()
-		// A node that uses another directory would start empty. With --key-file, scripts rely on the default.
+
+		// Guard against restoring into the default directory by mistake: a node that uses another one would start
+		// empty. With --key-file this is only a warning, because existing scripts rely on the default.
 		if !cmd.Flags().Changed("data-dir") && c.Getenv("REVOKD_DATA_DIR") == "" &&
 			d.Path == "" && d.NodeName != "" && !d.Exists() {
 			if keyFile == "" {
@@ -176,6 +180,7 @@ them.`,
 			fmt.Fprintf(c.Stderr, "warning: node %s has no directory in %s, the default. If it is started with "+
 				"--data-dir, restore with that too, or it will accept revoked tokens\n", d.NodeName, d.DataDir)
 		}
+
 		file := args[0]
 		if st, err := os.Stat(file); err == nil && st.IsDir() {
 			if file, err = newestBackup(c.Stderr, file); err != nil {
@@ -187,6 +192,7 @@ them.`,
 			return err
 		}
 		defer f.Close()
+
 		dir, info, err := d.Restore(cmd.Context(), f)
 		if err != nil {
 			return err
@@ -200,6 +206,7 @@ them.`,
 			}
 		})
 	}
+
 	c.AddOutputFlag(cmd)
 	return cmd
 }

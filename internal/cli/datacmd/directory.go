@@ -13,8 +13,8 @@ import (
 	"github.com/revokd/revokd/journal"
 )
 
-// This file chooses among the backups in a directory. The newest may be from an empty cluster that has replaced a lost
-// one, so age decides only among those of one cluster.
+// This file decides which backups in a directory to keep or restore. The newest may come from an empty cluster that has
+// replaced a lost one, so backups are compared by age only if they are from the same cluster.
 
 const expiredNote = "which may be from another cluster, but has no unexpired revocation"
 
@@ -29,7 +29,8 @@ func backupsIn(dir string) (files []string, err error) {
 	return files, err
 }
 
-// keepBackups removes the oldest backups beside latest, until n of its cluster are left.
+// keepBackups removes the oldest backups in the directory of latest, until n are left. Backups that another cluster
+// still needs are neither counted nor removed.
 func keepBackups(stderr io.Writer, latest string, n int) error {
 	files, listErr := backupsIn(filepath.Dir(latest))
 	cluster, err := lineage.Of(latest)
@@ -67,6 +68,7 @@ func newestBackup(stderr io.Writer, dir string) (string, error) {
 	if len(files) == 0 {
 		return "", fmt.Errorf("%s: no backup is there with a name such as %s", dir, backupName)
 	}
+
 	newest := files[len(files)-1]
 	cluster, err := lineage.Of(newest)
 	if err != nil {

@@ -22,10 +22,10 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// errUnavailable means that a node is stale or not ready. Another node may do.
+// errUnavailable means that a node is stale or not ready, so the backup should be tried on another node.
 var errUnavailable = errors.New("no backup")
 
-// backup is the download of a backup. The caller sets File, and Stale to force it.
+// backup is the state of one download. The caller sets File, and sets Stale to accept a backup from a stale node.
 type backup struct {
 	backupResult
 	c      *cmdutil.Env
@@ -99,8 +99,8 @@ func (b *backup) checkStaleness(ctx context.Context, base string) error {
 	return nil
 }
 
-// confirm tells the node that a good backup is on disk, for its metric. A failure does the backup no harm: a node of
-// 0.5 has no such metric, and any other raises its alert.
+// confirm tells the node that the backup is stored, so that it updates its backup metric. Errors are ignored: the
+// backup is good all the same, and a node of 0.5 has no such metric.
 func (b *backup) confirm(ctx context.Context, base string) {
 	if b.Stale {
 		return

@@ -43,11 +43,13 @@ func dataFlags(c *cmdutil.Env, cmd *cobra.Command) func(args []string) (app.Data
 	cmdutil.FileVar(cmd.Flags(), &d.DataDir, "data-dir", "",
 		"directory with the data of the nodes, in which each has a subdirectory "+cmdutil.DataDirHelp)
 	cmd.Flags().StringVar(&d.NodeName, "node-name", "", "name of the node (default: the only one that has data there)")
+
 	return func(args []string) (app.Data, error) {
 		both := cmdutil.Settings{Flags: []*pflag.Flag{cmd.Flag("data-dir"), cmd.Flag("node-name")}}
 		if err := both.FromEnv(c.Environ); err != nil { // ignores other REVOKD_ variables, which may be the agent's
 			return d, err
 		}
+
 		if len(args) > 0 {
 			for _, name := range []string{"data-dir", "node-name"} {
 				if cmd.Flags().Changed(name) {
@@ -60,6 +62,7 @@ func dataFlags(c *cmdutil.Env, cmd *cobra.Command) func(args []string) (app.Data
 			d.Path = args[0]
 			return d, nil
 		}
+
 		var err error
 		if d.DataDir == "" {
 			d.DataDir, err = cmdutil.DefaultDataDir(c.Getenv)
@@ -143,6 +146,7 @@ write was never acknowledged, and the next start removes them.`,
 		Args:              cmdutil.Arguments(0, 1, "a directory"),
 		ValidArgsFunction: cmdutil.CompleteFiles,
 	}
+
 	data := dataFlags(c, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return describeJournal(c, cmd, args, data, func(w io.Writer, r *node.JournalReport) {
@@ -150,6 +154,7 @@ write was never acknowledged, and the next start removes them.`,
 			if r.Unusable > 0 {
 				fmt.Fprintf(w, "lost  %s that can be read but not understood\n", cmdutil.Count(r.Unusable, "record"))
 			}
+
 			word := "whole"
 			if !r.Whole() {
 				word = "damaged"
@@ -161,6 +166,7 @@ write was never acknowledged, and the next start removes them.`,
 			}
 		})
 	}
+
 	c.AddOutputFlag(cmd)
 	return cmd
 }
@@ -175,6 +181,7 @@ func describeJournal(c *cmdutil.Env, cmd *cobra.Command, args []string, data fun
 	if err != nil {
 		return err
 	}
+
 	if err := c.PrintValue(reportOf(&r), func(w io.Writer) { text(w, &r) }); err != nil {
 		return err
 	}
@@ -199,6 +206,7 @@ counts twice until the older record is removed. The exit code is 1 if there is d
 		Args:              cmdutil.Arguments(0, 1, "a directory"),
 		ValidArgsFunction: cmdutil.CompleteFiles,
 	}
+
 	data := dataFlags(c, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return describeJournal(c, cmd, args, data, statText)
@@ -214,6 +222,7 @@ func statText(w io.Writer, r *node.JournalReport) {
 		}
 		return t.Format("2006-01-02T15:04:05.999Z07:00")
 	}
+
 	cmdutil.Table(w, [][]string{
 		{"journal", r.Dir},
 		{"key id", r.KeyID.String()},
@@ -247,6 +256,7 @@ node's vote until the node has caught up.`,
 		Args:              cmdutil.Arguments(0, 1, "a directory"),
 		ValidArgsFunction: cmdutil.CompleteFiles,
 	}
+
 	data := dataFlags(c, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		d, err := data(args)
@@ -257,6 +267,7 @@ node's vote until the node has caught up.`,
 		if err != nil {
 			return err
 		}
+
 		out := struct {
 			Dir         string   `json:"dir"`
 			Repaired    bool     `json:"repaired"`
@@ -266,6 +277,7 @@ node's vote until the node has caught up.`,
 			Quarantined []string `json:"quarantined"`
 			Damage      []damage `json:"damage"`
 		}{r.Dir, r.Repaired, r.Kept, r.Unusable, r.Incarnation, append([]string{}, r.Quarantined...), damageOf(r.Damage)}
+
 		return c.PrintValue(out, func(w io.Writer) {
 			if !out.Repaired {
 				fmt.Fprintf(w, "nothing to repair in %s: %s\n", r.Dir, cmdutil.Count(r.Kept, "record"))
@@ -281,6 +293,7 @@ node's vote until the node has caught up.`,
 			fmt.Fprintf(w, "repaired  kept %s, incarnation %s\n", cmdutil.Count(r.Kept, "record"), r.Incarnation)
 		})
 	}
+
 	c.AddOutputFlag(cmd)
 	return cmd
 }
@@ -298,12 +311,14 @@ exit code is 1.`,
 		Args:              cmdutil.Arguments(0, 1, "a directory"),
 		ValidArgsFunction: cmdutil.CompleteFiles,
 	}
+
 	data := dataFlags(c, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		d, err := data(args)
 		if err != nil {
 			return err
 		}
+
 		w := bufio.NewWriterSize(c.Stdout, 64<<10)
 		encode := json.NewEncoder(w)
 		r, err := d.Describe(cmd.Context(), time.Now(), func(rec node.JournalRecord) error {
@@ -315,6 +330,7 @@ exit code is 1.`,
 					ExpiresAt   time.Time  `json:"expiresAt"`
 				}{rec.Fingerprint, rec.Rule, timeOrNil(rec.Since), rec.ExpiresAt})
 			}
+
 			since := "-"
 			if !rec.Since.IsZero() {
 				since = rec.Since.Format(time.RFC3339)
@@ -328,12 +344,14 @@ exit code is 1.`,
 		if err != nil {
 			return err
 		}
+
 		damageText(c.Stderr, r.Damage)
 		if !r.Whole() {
 			return cmdutil.ExitCode(cmdutil.ExitError)
 		}
 		return nil
 	}
+
 	c.AddOutputFlag(cmd)
 	return cmd
 }

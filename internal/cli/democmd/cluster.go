@@ -55,6 +55,8 @@ func (d *demo) startNode(ctx context.Context, i int) error {
 	cfg.Trace, cfg.FitMemory, cfg.Edge.Process = new(process.TraceConfig), process.FitMemory, process.Metrics()
 	cfg.Node.Slack, cfg.Node.SweepEvery = margin, margin
 	cfg.Node.Clock, cfg.Node.AckTimeout = &d.clock, patience
+
+	// Replication streams to and from node 3 wait here while d.blocked is locked.
 	cfg.Stall = func(peer string) {
 		if i == 2 || peer == "node-3" {
 			d.blocked.RLock()
@@ -64,6 +66,8 @@ func (d *demo) startNode(ctx context.Context, i int) error {
 	if i > 0 {
 		cfg.Cluster.Gossip.Seeds = []string{d.nodes[0].addr}
 	}
+
+	// The node outlives ctx. Only its stop function ends it.
 	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	ended := make(chan struct{})
 	go func() {
@@ -79,6 +83,7 @@ func (d *demo) startNode(ctx context.Context, i int) error {
 		<-ended
 	}}
 	d.nodes[i] = n
+
 	select {
 	case n.addr = <-listening:
 	case <-ctx.Done():
@@ -133,6 +138,7 @@ func (n *node) revoke(ctx context.Context, jwt string) error {
 	if err != nil {
 		return err
 	}
+
 	verdict, err := n.check(ctx, jwt)
 	if err == nil && verdict != revoked {
 		return fmt.Errorf("%s answers %s for a token that it has revoked", n.name, verdict)
@@ -140,7 +146,7 @@ func (n *node) revoke(ctx context.Context, jwt string) error {
 	return err
 }
 
-// resend calls a write of the client again while it fails only because the nodes are slow.
+// resend retries write while it fails with an error that slow nodes can cause.
 func resend(ctx context.Context, write func() error) error {
 	var last error
 	err := poll(ctx, "a write", time.Second, patience, func() (bool, error) {

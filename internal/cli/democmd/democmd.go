@@ -1,8 +1,8 @@
 // Package democmd has the command demo: a tour of three nodes and an embedded client.
 //
-// The nodes are real ones, with their own ports and journals, but they run in the process of the command. So no
-// process can be left behind, and their shorter safety margin needs no flag that a real node could be given. They share
-// a [clock.Holder], so that nothing expires before it has been counted, however long the load takes.
+// The nodes are real ones, with their own ports and journals, but they run in the process of the command. That way no
+// process can be left behind, and the demo can shorten their expiry margin without a flag that would be unsafe in
+// production. They share a [clock.Holder], so that nothing expires before it has been counted.
 //
 // # Goroutines
 //
@@ -26,7 +26,7 @@ import (
 )
 
 const (
-	minRecords = 100_000 // memory is mapped in steps of 2 MiB, which would hide the size of fewer
+	minRecords = 100_000 // memory is mapped in steps of 2 MiB, so fewer would distort the bytes per entry
 	maxRecords = 10_000_000
 )
 
@@ -48,6 +48,7 @@ the end, also after Ctrl-C.`,
 			if records < minRecords || records > maxRecords {
 				return cmdutil.Usagef("--records: out of range: %d to %d", minRecords, maxRecords)
 			}
+
 			// A closed pipe or terminal must not kill the process before it has removed its directory.
 			signal.Ignore(syscall.SIGPIPE)
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
@@ -56,6 +57,7 @@ the end, also after Ctrl-C.`,
 			return d.run(ctx, keep)
 		},
 	}
+
 	cmd.Flags().IntVar(&records, "records", 200_000, "number of revocations to load, from 100000 to 10 million")
 	cmd.Flags().BoolVar(&keep, "keep", false, "leave the cluster up until Ctrl-C, and print the address of its console")
 	return []*cobra.Command{cmd}
@@ -70,9 +72,10 @@ type demo struct {
 
 	cluster
 	abort context.CancelCauseFunc // ends the run early: a node has failed, or nobody reads the output
-	peak  usage                   // of node 1 after the load
+	peak  usage                   // what node 1 holds after the load
 }
 
+// run runs the steps in order. If keep is set, the cluster then stays up until ctx ends.
 func (d *demo) run(ctx context.Context, keep bool) (err error) {
 	ctx, d.abort = context.WithCancelCause(ctx)
 	defer d.abort(nil)
@@ -104,6 +107,7 @@ func (d *demo) run(ctx context.Context, keep bool) (err error) {
 	if !keep {
 		return nil
 	}
+
 	d.printf(`
 The cluster runs until Ctrl-C. Console: http://%[2]s/console/cluster
   T=$(%[1]s dev token --addr %[2]s --sub alice)

@@ -18,7 +18,7 @@ import (
 
 const (
 	ttl        = 10 * time.Second // of the loaded revocations, from the start of the load
-	lookups    = 100_000          // different tokens that are timed, once each
+	lookups    = 100_000          // number of checks that are timed, each with another token
 	emptyBytes = 4 << 20          // a table keeps up to two mappings of 2 MiB when its entries are gone
 )
 
@@ -48,9 +48,11 @@ func (d *demo) revokeAll(ctx context.Context, expires time.Time) error {
 			}
 		}
 	}
+
 	bar := cmdutil.NewMeter(d.progress, int64(d.records), 0, time.Now())
-	bar.Unit, bar.TerminalOnly = "revocation", d.records < 1_000_000 // a load of seconds needs no lines in a log
+	bar.Unit, bar.TerminalOnly = "revocation", d.records < 1_000_000 // a short load logs no progress
 	defer bar.Clear()
+
 	return resend(ctx, func() error {
 		bulk, err := d.client.RevokeAll(ctx, items, func(b client.Bulk) {
 			bar.Update(done+b.Acknowledged, done+b.Acknowledged, time.Now())
@@ -63,11 +65,13 @@ func (d *demo) revokeAll(ctx context.Context, expires time.Time) error {
 	})
 }
 
+// load is the step that revokes d.records tokens, and reports memory use and lookup latency.
 func (d *demo) load(ctx context.Context) error {
-	// No TTL outlasts the load on every machine, so expiry waits until the entries are counted and timed.
+	// On a slow machine the load takes longer than the TTL, so stop expiry until the entries are counted and timed.
 	began := time.Now()
 	d.clock.Hold(began)
 	defer d.clock.Release()
+
 	s, err := d.nodes[0].status(ctx)
 	if err != nil {
 		return err
@@ -78,7 +82,7 @@ func (d *demo) load(ctx context.Context) error {
 	}
 	took := time.Since(began)
 
-	// The quorum may have been nodes 2 and 3.
+	// Nodes 2 and 3 are a quorum, so node 1 may not have all entries yet.
 	err = poll(ctx, "node 1 to hold all entries", 20*time.Millisecond, patience, func() (bool, error) {
 		s, err = d.nodes[0].status(ctx)
 		return s.GetRecords() >= want, err
@@ -86,9 +90,11 @@ func (d *demo) load(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	d.peak = usage{s.GetRecords(), s.GetMemoryBytes()}
 	d.report("fsynced on a quorum in %.1f s; the demo holds back expiry until step 7", took.Seconds())
 	d.report("node 1 holds %s: %d bytes per entry", d.peak, d.peak.bytes/d.peak.entries)
+
 	times, err := d.timeLookups(ctx)
 	if err != nil {
 		return err
@@ -100,7 +106,7 @@ func (d *demo) load(ctx context.Context) error {
 	return nil
 }
 
-// timeLookups returns the sorted latencies of checks of good tokens.
+// timeLookups checks tokens that are not revoked, and returns the sorted latencies.
 func (d *demo) timeLookups(ctx context.Context) ([]time.Duration, error) {
 	last, err := claimsOf(d.records-1, time.Now())
 	if err != nil {
@@ -109,6 +115,7 @@ func (d *demo) timeLookups(ctx context.Context) ([]time.Duration, error) {
 	if d.client.Check(last).Status != revocation.Revoked {
 		return nil, errors.New("the client does not reject the last token that was loaded")
 	}
+
 	runtime.GC() // so that the garbage of the load is not collected during the measurement
 	times := make([]time.Duration, lookups)
 	began := time.Now()
@@ -117,7 +124,7 @@ func (d *demo) timeLookups(ctx context.Context) ([]time.Duration, error) {
 		if err != nil {
 			return nil, err
 		}
-		// After a stall the client answers Unknown until it has heard from its node. That is not the lookup to time.
+		// After a stall the client answers Unknown until it hears from its node. Time only an Active answer.
 		err = await(ctx, "the client", active, func() (pb.Verdict, error) {
 			start := d.elapsed()
 			verdict := d.client.Check(claims)
@@ -128,17 +135,20 @@ func (d *demo) timeLookups(ctx context.Context) ([]time.Duration, error) {
 			return nil, err
 		}
 	}
+
 	slices.Sort(times)
 	return times, nil
 }
 
+// evict is the step that waits until node 1 has evicted the loaded entries and freed their memory.
 func (d *demo) evict(ctx context.Context) error {
 	d.report("TTL %.0f s plus a safety margin of %.0f s (real nodes: %.0f minutes)",
 		ttl.Seconds(), margin.Seconds(), revocation.DefaultSlack.Minutes())
 	line := cmdutil.NewMeter(d.progress, 0, 0, time.Now())
 	var now usage
 	var evicted int64
-	// The memory falls some sweeps after the count: it is unmapped only when no lookup can still be reading it.
+
+	// Memory use drops a few sweeps after the count, because memory is unmapped only when no lookup can be reading it.
 	err := poll(ctx, "the evictions", 100*time.Millisecond, ttl+patience, func() (bool, error) {
 		s, err := d.nodes[0].status(ctx)
 		now, evicted = usage{s.GetRecords(), s.GetMemoryBytes()}, int64(s.GetStore().GetEvicted())
@@ -151,6 +161,7 @@ func (d *demo) evict(ctx context.Context) error {
 		gone := min(evicted, d.peak.entries-now.entries) // during a sweep the two counts can differ
 		return gone >= int64(d.records) && now.bytes <= max(d.peak.bytes/2, emptyBytes), err
 	})
+
 	line.Clear()
 	if err != nil {
 		return fmt.Errorf("%w; node 1 holds %s", err, now)

@@ -20,15 +20,17 @@ const (
 	revoked = pb.Verdict_VERDICT_REVOKED
 )
 
-// verdicts translates the answers of the client.
+// verdicts maps the statuses of the client to the verdicts of the API.
 var verdicts = map[revocation.Status]pb.Verdict{revocation.Active: active, revocation.Revoked: revoked}
 
+// startCluster is the step that starts the nodes, waits until all of them vote, and connects the client.
 func (d *demo) startCluster(ctx context.Context) (err error) {
 	for i := range d.nodes {
 		if err := d.startNode(ctx, i); err != nil {
 			return err
 		}
 	}
+
 	for _, n := range d.nodes {
 		err := poll(ctx, n.name+" to vote", 20*time.Millisecond, patience, func() (bool, error) {
 			s, err := n.status(ctx)
@@ -40,6 +42,7 @@ func (d *demo) startCluster(ctx context.Context) (err error) {
 			return err
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	ctx = clientapi.WithHooks(ctx, clientapi.Hooks{Clock: &d.clock})
@@ -51,11 +54,12 @@ func (d *demo) startCluster(ctx context.Context) (err error) {
 	if err := d.client.Ready(ctx); err != nil {
 		return err
 	}
+
 	d.report("%s, %s and %s, all in this process", d.nodes[0].addr, d.nodes[1].addr, d.nodes[2].addr)
 	return nil
 }
 
-// await returns when a checker gives the wanted verdict. Revoked is final, so it fails at once in place of active.
+// await polls check until it returns want. An unwanted verdict of revoked fails at once, because it would never change.
 func await(ctx context.Context, who string, want pb.Verdict, check func() (pb.Verdict, error)) error {
 	what := fmt.Sprintf("%s to answer %s", who, want)
 	return poll(ctx, what, 50*time.Microsecond, patience, func() (bool, error) {
@@ -67,12 +71,13 @@ func await(ctx context.Context, who string, want pb.Verdict, check func() (pb.Ve
 	})
 }
 
-// awaitAll polls the three nodes and the client at once, and returns when each of them first gave the verdict.
+// awaitAll polls the three nodes and the client concurrently. It returns the times at which each first answered want.
 func (d *demo) awaitAll(ctx context.Context, jwt string, want pb.Verdict) (at [4]time.Duration, err error) {
 	claims, err := token.ParseUnverified(jwt) // an application has verified the signature before it asks
 	if err != nil {
 		return at, err
 	}
+
 	g, ctx := errgroup.WithContext(ctx)
 	watch := func(i int, who string, check func() (pb.Verdict, error)) {
 		g.Go(func() error {
@@ -81,6 +86,7 @@ func (d *demo) awaitAll(ctx context.Context, jwt string, want pb.Verdict) (at [4
 			return err
 		})
 	}
+
 	for i, n := range d.nodes {
 		watch(i, n.name, func() (pb.Verdict, error) { return n.check(ctx, jwt) })
 	}
@@ -99,12 +105,15 @@ func (d *demo) login(ctx context.Context, user string) (string, error) {
 	return jwt, err
 }
 
+// revokeToken is the step that measures how fast a revocation reaches the other nodes and the client.
 func (d *demo) revokeToken(ctx context.Context) error {
 	jwt, err := d.login(ctx, "alice")
 	if err != nil {
 		return err
 	}
 	d.report("alice's token %.12s... is accepted by all three nodes and the client", jwt)
+
+	// Poll during the write, because a node may reject the token before the write returns.
 	g, ctx := errgroup.WithContext(ctx)
 	began := d.elapsed()
 	g.Go(func() error { return d.nodes[0].revoke(ctx, jwt) })
@@ -116,11 +125,13 @@ func (d *demo) revokeToken(ctx context.Context) error {
 	if err := g.Wait(); err != nil {
 		return err
 	}
+
 	d.report("rejected after %s on node 2, %s on node 3, %s in the client",
 		millis(at[1]-began), millis(at[2]-began), millis(at[3]-began))
 	return nil
 }
 
+// logOutEverywhere is the step that revokes all tokens of a user, and shows that the next login works.
 func (d *demo) logOutEverywhere(ctx context.Context) (err error) {
 	var devices [3]string
 	for i := range devices {
@@ -128,6 +139,7 @@ func (d *demo) logOutEverywhere(ctx context.Context) (err error) {
 			return err
 		}
 	}
+
 	err = resend(ctx, func() error {
 		_, err := d.client.LogoutEverywhere(ctx, devices[0])
 		return err
@@ -135,6 +147,7 @@ func (d *demo) logOutEverywhere(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	for _, jwt := range devices {
 		if _, err := d.awaitAll(ctx, jwt, revoked); err != nil {
 			return err
@@ -147,6 +160,7 @@ func (d *demo) logOutEverywhere(ctx context.Context) (err error) {
 	return nil
 }
 
+// gossipAlone is the step that blocks the streams of node 3, and shows that gossip delivers a revocation.
 func (d *demo) gossipAlone(ctx context.Context) error {
 	jwt, err := d.login(ctx, "carol")
 	if err != nil {
@@ -157,6 +171,7 @@ func (d *demo) gossipAlone(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	d.blocked.Lock()
 	defer d.blocked.Unlock()
 	d.report("node 3's TCP streams are blocked, and node 1 revokes carol's token")
@@ -169,6 +184,8 @@ func (d *demo) gossipAlone(ctx context.Context) error {
 		return err
 	}
 	took := d.elapsed() - began
+
+	// Make sure that it was gossip that delivered it.
 	after, err := third.status(ctx)
 	if err != nil {
 		return err
@@ -180,16 +197,19 @@ func (d *demo) gossipAlone(ctx context.Context) error {
 	return nil
 }
 
+// catchUp is the step that revokes a token while node 3 is down, and restarts that node.
 func (d *demo) catchUp(ctx context.Context) error {
 	jwt, err := d.login(ctx, "dave")
 	if err != nil {
 		return err
 	}
+
 	d.nodes[2].stop()
 	if err := d.nodes[0].revoke(ctx, jwt); err != nil {
 		return err
 	}
 	d.report("node 3 is down; nodes 1 and 2 are a quorum and revoke dave's token")
+
 	began := d.elapsed()
 	if err := d.startNode(ctx, 2); err != nil {
 		return err

@@ -19,7 +19,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// These continue the command's help and examples.
+// appHelp and appExamples are the parts of the command's help that describe --url.
 const (
 	appHelp = `
 
@@ -50,14 +50,14 @@ For CI there is --json, with the lists problems, notes and notShown. Only proble
 )
 
 const (
-	// A URL must give this many answers in a row, because a load balancer may hide an instance that differs. The sum
-	// stays below the usual rate limits.
+	// How many times in a row a URL must accept a valid token, and refuse a revoked one. One answer is not enough,
+	// because a load balancer may hide an instance that differs. The sum stays below the usual rate limits.
 	acceptances, refusals = 10, 20
 
 	// clockSkew is how far the application's clock may be ahead before an expiry could pass for a revocation.
 	clockSkew = 30 * time.Second
 
-	// The node and the routes can both show these mistakes.
+	// Advice for mistakes that show both in the node's verdicts and in the responses of the routes.
 	fixTooMuch    = "log out only the session, or add --everywhere if the route is meant to end all"
 	fixEverywhere = "log out everywhere in that route, and pass tokens of one user"
 	fixSession    = "give all tokens of a login the same random sid, also when they are renewed"
@@ -84,7 +84,7 @@ type appTest struct {
 // A login has the tokens of one device.
 type login struct {
 	access, refresh string
-	scheme          *string // in Authorization; nil: the usual one
+	scheme          *string // what precedes the token in Authorization; nil means "Bearer "
 }
 
 // appReport is the result of an [appTest].
@@ -93,13 +93,13 @@ type appReport struct {
 	Steps      []step `json:"steps"`
 }
 
-// A step is the logout, or what a route or the node said to a token after it.
+// A step is a row of an appReport: the logout itself, or how a route or the node judged a token afterwards.
 type step struct {
 	Route  string `json:"route"`
 	Token  string `json:"token"`
 	Result string `json:"result"`
 	Status int    `json:"status,omitempty"`
-	Millis int64  `json:"ms,omitempty"` // how long the logout took, or from its end to the lasting refusal
+	Millis int64  `json:"ms,omitempty"` // duration of the logout, or the time from its end until the refusal
 }
 
 func (a *appTest) addFlags(cmd *cobra.Command) {
@@ -127,10 +127,11 @@ func (a *appTest) run(ctx context.Context, c *cmdutil.Env, r *report) (err error
 	case a.everywhere && len(access) == 1:
 		return cmdutil.Usagef("missing argument: the token of a second login, for --everywhere")
 	}
+
 	a.env, a.report, r.App = c, r, &appReport{Steps: []step{}}
 	a.first.access, a.others = access[0], access[1:]
 	for _, t := range r.Tokens {
-		if t.Refresh && t.Login <= 1 { // an opaque one has no login
+		if t.Refresh && t.Login <= 1 { // Login is 0 for an opaque refresh token
 			a.first.refresh = t.raw
 		}
 	}
@@ -138,14 +139,17 @@ func (a *appTest) run(ctx context.Context, c *cmdutil.Env, r *report) (err error
 	if err := a.parseRoutes(); err != nil {
 		return err
 	}
+
 	if a.node, err = c.RevocationService(); err != nil {
 		return err
 	}
-	// The test shows whether the application's logout ends the refresh token, which a dry run cannot.
+
+	// Drop the dry run's doubt about the refresh token if this test will show whether the logout ends it.
 	if a.logout != nil && (a.renewal != nil || a.first.refresh != "" && !r.opaqueRefresh() && !a.everywhere) {
 		tested := func(p problem) bool { return p.Kind == revocation.NoteNeedsRefreshToken }
 		r.Problems = slices.DeleteFunc(r.Problems, tested)
 	}
+
 	for _, stage := range []func(context.Context) error{a.checkExpiry, a.before, a.renew, a.logOut} {
 		if err == nil && !slices.ContainsFunc(r.Problems, stopsTest) {
 			err = stage(ctx)
@@ -154,7 +158,8 @@ func (a *appTest) run(ctx context.Context, c *cmdutil.Env, r *report) (err error
 	return cmp.Or(ctx.Err(), err)
 }
 
-// stopsTest reports whether a logout would prove nothing, or could hit real users as it does with a constant id.
+// stopsTest reports whether p rules out the test logout: it would prove nothing, or could revoke the tokens of real
+// users, for example if all tokens have the same id.
 func stopsTest(p problem) bool {
 	return !slices.Contains([]string{revocation.NoteNeedsRefreshToken, revocation.NoteMayMiss, "cut_short"}, p.Kind)
 }
@@ -169,10 +174,10 @@ func (a *appTest) checkExpiry(context.Context) error {
 	return nil
 }
 
-// before requires that each URL accepts all tokens, and no forged one.
+// before checks, before the logout, that each URL accepts the valid tokens and refuses a forged one.
 func (a *appTest) before(ctx context.Context) error {
 	for _, u := range a.urls {
-		a.tryForged(ctx, u) // first, so that the valid tokens show that its answer was no outage or rate limit
+		a.tryForged(ctx, u) // first: if valid tokens pass afterwards, this was no outage or rate limit
 		for _, access := range append(slices.Repeat([]string{a.latest.access}, acceptances), a.others...) {
 			if got := a.ask(ctx, u, login{access: access}); got.result != accepted {
 				a.report.add("not_accepted", fmt.Sprintf("%s gives a valid token %v before the logout", u.name, got),
@@ -184,7 +189,7 @@ func (a *appTest) before(ctx context.Context) error {
 	return nil
 }
 
-// tryForged learns how a route refuses a token.
+// tryForged sends a forged token, and records the response in u.forged as the way in which this route refuses.
 func (a *appTest) tryForged(ctx context.Context, u *route) {
 	u.forged = a.ask(ctx, u, login{access: forge(a.latest.access), refresh: forge(a.latest.refresh)})
 	if u.forged.result == accepted {
@@ -193,12 +198,14 @@ func (a *appTest) tryForged(ctx context.Context, u *route) {
 	}
 }
 
-// renew proves that the refresh route understands the request. That may spend the token, so it goes on with the
-// successor as a client would, and a second renewal proves that it has picked the right one.
+// renew checks that the refresh route works before the logout. A renewal may use up the refresh token, so renew
+// continues with the new one, as a client would. A second renewal proves that it has found the right one in the
+// response.
 func (a *appTest) renew(ctx context.Context) error {
 	if a.renewal == nil {
 		return nil
 	}
+
 	fmt.Fprintf(a.env.Stderr, "Renewing twice with %s, which may spend the token.\n", a.renewal.name)
 	a.tryForged(ctx, a.renewal)
 	for _, fix := range []string{
@@ -211,10 +218,12 @@ func (a *appTest) renew(ctx context.Context) error {
 			a.report.add("not_accepted", fmt.Sprintf("%s gives %v before the logout", a.renewal.name, got), fix)
 			return nil
 		}
+
 		a.latest.refresh = a.nextRefresh(got)
 		a.sibling = a.nextAccess(got)
 		if a.latest.refresh == "" || a.ask(ctx, a.urls[0], a.latest).result == refused {
-			a.latest.access, a.sibling = a.sibling, a.first.access // it renews itself, or a renewal ends it
+			// Switch to the new access token: it serves as the refresh token too, or the renewal ended the old one.
+			a.latest.access, a.sibling = a.sibling, a.first.access
 		}
 	}
 	return a.before(ctx) // a later refusal must come from the logout, not from these renewals
@@ -229,6 +238,7 @@ func (a *appTest) logOut(ctx context.Context) error {
 	through := cmp.Or(a.logout, &route{name: "revokd logout"})
 	fmt.Fprintf(a.env.Stderr, "Revoking %s with %s.\n", what, through.name)
 	a.report.App.LogoutSent = true
+
 	began, got := time.Now(), answer{}
 	if a.logout == nil {
 		_, err := cmdutil.Call(ctx, a.env, a.node.Logout, &revokdv1.LogoutRequest{
@@ -242,6 +252,7 @@ func (a *appTest) logOut(ctx context.Context) error {
 	} else {
 		got = a.ask(ctx, a.logout, a.latest)
 	}
+
 	if got.failure != "" || got.status >= http.StatusBadRequest {
 		a.report.add("logout_failed", fmt.Sprintf("%s gives %v", through.name, got),
 			"see the application's log; --logout-url takes 'METHOD URL BODY', and --header a CSRF token")
@@ -251,7 +262,7 @@ func (a *appTest) logOut(ctx context.Context) error {
 	return a.after(ctx, time.Now())
 }
 
-// after tests all routes after a logout that returned at the time out.
+// after tests the node and all routes after the logout. out is the time at which the logout returned.
 func (a *appTest) after(ctx context.Context, out time.Time) error {
 	// Each URL is asked once at first, so that its time does not include the repeated calls of the others.
 	answers := make([]answer, len(a.urls))
@@ -284,8 +295,9 @@ func (a *appTest) after(ctx context.Context, out time.Time) error {
 	return a.checkExpiry(ctx)
 }
 
-// awaitRefusal returns the first of enough refusals in a row, or another answer once the time is up. got is the latest
-// answer. The pauses grow, because each new attempt is a chance to miss an instance that accepts the token.
+// awaitRefusal calls u until it refuses l many times in a row, and returns the first of these responses. After the
+// timeout it returns the last response. got is the response that the caller already has. The pauses grow, because each
+// new series is a chance to miss an instance that accepts the token.
 func (a *appTest) awaitRefusal(ctx context.Context, u *route, l login, got answer, out time.Time) answer {
 	for {
 		first := got
@@ -295,6 +307,7 @@ func (a *appTest) awaitRefusal(ctx context.Context, u *route, l login, got answe
 		if got.result == refused {
 			return first
 		}
+
 		waited := time.Since(out)
 		if waited >= a.env.Timeout || ctx.Err() != nil {
 			return got
@@ -307,6 +320,7 @@ func (a *appTest) awaitRefusal(ctx context.Context, u *route, l login, got answe
 	}
 }
 
+// otherDevices checks that u still accepts the tokens of the other logins or, with --everywhere, refuses them.
 func (a *appTest) otherDevices(ctx context.Context, u *route, out time.Time) {
 	for _, access := range a.others {
 		got := a.ask(ctx, u, login{access: access})
@@ -323,17 +337,18 @@ func (a *appTest) otherDevices(ctx context.Context, u *route, out time.Time) {
 	}
 }
 
-// loggedOut names the access token that the logout gets.
+// loggedOut returns the report's name for the access token that is sent with the logout.
 func (a *appTest) loggedOut() string {
 	return choose(a.latest.access == a.first.access, "first token", "renewed token")
 }
 
-// sameLogin tries an access token of the login that the logout did not get. Without a session id nothing can revoke it.
-// Many applications live with that, because it expires soon, so [appTest.addNotShown] only adds a note.
+// sameLogin tries the login's other access token, which was not sent with the logout. Only a session id lets a logout
+// revoke it. Many applications have none and let it expire, so that case gets only a note from [appTest.addNotShown].
 func (a *appTest) sameLogin(ctx context.Context, out time.Time) {
-	if a.sibling == "" || a.sibling == a.latest.access || a.report.has("still_accepted") { // that explains it too
+	if a.sibling == "" || a.sibling == a.latest.access || a.report.has("still_accepted") { // would fail here too
 		return
 	}
+
 	u, l := a.urls[0], login{access: a.sibling}
 	got := a.ask(ctx, u, l)
 	if a.everywhere || a.report.Tokens[0].SessionClaim != "" {
@@ -343,12 +358,14 @@ func (a *appTest) sameLogin(ctx context.Context, out time.Time) {
 	a.record(u, "same login", got, 0)
 }
 
-// renewAfter requires that the refresh route refuses. It does not wait for that: one renewal revives the session, and
-// spends the token. It runs late and ends with the oldest token, because reuse detection would hide a failed logout.
+// renewAfter checks that the refresh route refuses after the logout. It does not retry, because one successful renewal
+// revives the session. The already used token is sent last: it may trigger the application's reuse detection, which
+// would end the session and hide a failed logout.
 func (a *appTest) renewAfter(ctx context.Context) {
-	if a.renewal == nil || a.logout == nil && a.report.opaqueRefresh() { // only the application's logout can end that
+	if a.renewal == nil || a.logout == nil && a.report.opaqueRefresh() { // the node cannot revoke an opaque token
 		return
 	}
+
 	var got answer
 	for _, l := range append(slices.Repeat([]login{a.latest}, refusals), a.first) {
 		got = a.ask(ctx, a.renewal, l)
@@ -360,7 +377,8 @@ func (a *appTest) renewAfter(ctx context.Context) {
 	a.record(a.renewal, "refresh token", got, 0)
 }
 
-// expect reports whether an answer has the wanted result. The opposite result is a problem of the given kind.
+// expect reports whether got has the wanted result. If not, it adds a problem of the given kind, or of the kind
+// "unproven" if the result is unclear.
 func (a *appTest) expect(want string, got answer, u *route, whom, kind, fix string) bool {
 	if got.result == unclear {
 		kind, fix = "unproven", "answer a revoked token with 401; after an outage or a rate limit, test a new login"
@@ -371,6 +389,7 @@ func (a *appTest) expect(want string, got answer, u *route, whom, kind, fix stri
 	return got.result == want
 }
 
+// record adds a row to the report. took is rounded up to milliseconds.
 func (a *appTest) record(u *route, whose string, got answer, took time.Duration) {
 	millis := (took + time.Millisecond - 1).Milliseconds()
 	a.report.App.Steps = append(a.report.App.Steps, step{u.name, whose, got.result, got.status, millis})
@@ -386,4 +405,5 @@ func (a *appReport) print(w io.Writer) {
 	cmdutil.Table(w, rows)
 }
 
+// withoutZeros removes a status or a duration that does not apply from a row's result.
 var withoutZeros = strings.NewReplacer(" (0)", "", " after 0 ms", "")

@@ -39,7 +39,7 @@ var (
 type route struct {
 	name              string // for the report: without password, query and body
 	method, url, body string
-	forged            answer // to a forged token
+	forged            answer // how the route answered a forged token
 }
 
 // What an answer says about a token.
@@ -47,10 +47,10 @@ const accepted, refused, unclear = "accepted", "refused", "unclear"
 
 // An answer is a response, or the lack of one. An application may echo tokens, so nothing that it wrote is printed.
 type answer struct {
-	result   string
+	result   string // accepted, refused or unclear
 	status   int
 	failure  string // why there is no status
-	location string // without the query
+	location string // the Location header, without its query
 	content  string // the cookies and the body of a renewal
 	at       time.Time
 }
@@ -72,12 +72,14 @@ func (a *appTest) parseRoutes() (err error) {
 		}
 		return nil
 	}
+
 	for _, text := range a.urlFlags {
 		a.urls = append(a.urls, parse("url", http.MethodGet, text))
 	}
 	a.logout = parse("logout-url", http.MethodPost, a.logoutFlag)
 	a.renewal = parse("refresh-url", http.MethodPost, a.refreshFlag)
 	a.cookies = append(a.cookies, "", "") // both names are optional
+
 	switch {
 	case slices.ContainsFunc(a.headers, func(h string) bool { return !headerSyntax.MatchString(h) }):
 		return cmdutil.Usagef(`--header: want "Name: value"`)
@@ -96,6 +98,7 @@ func (a *appTest) request(ctx context.Context, u *route, l login) (*http.Request
 	} else if u != a.logout {
 		l.refresh = "" // some applications would renew with it on any route
 	}
+
 	plain := strings.NewReplacer("{token}", l.access, "{refresh}", l.refresh)
 	escaped := strings.NewReplacer("{token}", url.QueryEscape(l.access), "{refresh}", url.QueryEscape(l.refresh))
 	body, contentType := escaped.Replace(u.body), "application/x-www-form-urlencoded"
@@ -106,6 +109,7 @@ func (a *appTest) request(ctx context.Context, u *route, l login) (*http.Request
 	if err != nil {
 		return nil, err
 	}
+
 	if body != "" {
 		req.Header.Set("Content-Type", contentType)
 	}
@@ -114,6 +118,8 @@ func (a *appTest) request(ctx context.Context, u *route, l login) (*http.Request
 		req.Header.Set(name, strings.TrimSpace(value))
 	}
 	req.Host = req.Header.Get("Host")
+
+	// Send the credential in a cookie or in Authorization, unless a placeholder has already placed it.
 	switch {
 	case strings.Contains(fmt.Sprint(u.url, u.body, a.headers), placeholder):
 	case cookie != "":
@@ -131,6 +137,7 @@ func (a *appTest) request(ctx context.Context, u *route, l login) (*http.Request
 func (a *appTest) ask(ctx context.Context, u *route, l login) answer {
 	ctx, cancel := context.WithTimeout(ctx, a.env.Timeout)
 	defer cancel()
+
 	var res *http.Response
 	req, err := a.request(ctx, u, l)
 	if err == nil {
@@ -141,12 +148,14 @@ func (a *appTest) ask(ctx context.Context, u *route, l login) answer {
 		return answer{result: unclear, failure: a.report.redact(failure), at: time.Now()}
 	}
 	defer res.Body.Close()
+
 	got := answer{result: unclear, status: res.StatusCode, at: time.Now()}
 	got.location, _, _ = strings.Cut(res.Header.Get("Location"), "?")
 	if u == a.renewal || u == a.logout { // closing early could cancel the handler
-		body, _ := io.ReadAll(io.LimitReader(res.Body, maxAnswer)) // a lost successor fails the next renewal
+		body, _ := io.ReadAll(io.LimitReader(res.Body, maxAnswer)) // after an error, the next renewal fails
 		got.content = strings.Join(append(res.Header["Set-Cookie"], strings.ReplaceAll(string(body), `\/`, "/")), ";")
 	}
+
 	switch s := got.status; {
 	case s/100 == 2:
 		got.result = accepted
@@ -158,7 +167,8 @@ func (a *appTest) ask(ctx context.Context, u *route, l login) answer {
 	return got
 }
 
-// printable returns the cause of a failed request. Other errors of net/http quote the URL or the response.
+// printable returns a cause of err that is safe to print. Most errors of net/http quote the URL or the response, which
+// may contain a token.
 func printable(ctx context.Context, err error) error {
 	if cause, ok := errors.AsType[*net.OpError](err); ok {
 		return cause
@@ -169,7 +179,8 @@ func printable(ctx context.Context, err error) error {
 	return cmp.Or(ctx.Err(), errors.New("malformed response"))
 }
 
-// nextRefresh returns the refresh token to use after a renewal. The longest candidate wins over a CSRF token.
+// nextRefresh returns the refresh token to use after a renewal. Of several candidates it takes the longest, because a
+// shorter one is probably a CSRF token.
 func (a *appTest) nextRefresh(got answer) (next string) {
 	for _, m := range namedToken.FindAllStringSubmatch(got.content, -1) {
 		named := m[1] == a.cookies[1] || strings.Contains(strings.ToLower(m[1]), "refresh")

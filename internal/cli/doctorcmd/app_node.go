@@ -10,7 +10,7 @@ import (
 
 // askNode compares the node's verdict on each token with what the logout should have done.
 func (a *appTest) askNode(ctx context.Context) error {
-	// The token that the logout got comes first, because a renewal may have replaced the given one.
+	// Check the token that was sent with the logout first. After a renewal it may not be among the given tokens.
 	for i, t := range append([]tokenReport{{raw: a.latest.access, Login: 1}}, a.report.Tokens...) {
 		if i > 0 && (t.Login == 0 || t.raw == a.latest.access) {
 			continue
@@ -27,7 +27,7 @@ func (a *appTest) askNode(ctx context.Context) error {
 			return fmt.Errorf("check after the logout: %s: %w", name, err)
 		case !revoked && res.GetVerdict() != revokdv1.Verdict_VERDICT_ACTIVE:
 			return fmt.Errorf("check after the logout: %s: the verdict is unknown: %s", name, res.GetUnknownCause())
-		case revoked == (t.Login == 1 || a.everywhere):
+		case revoked == (t.Login == 1 || a.everywhere): // as expected
 		case revoked:
 			a.report.add("revokes_too_much", name+", of another login, is revoked at the node after the logout",
 				fixTooMuch)
@@ -36,7 +36,7 @@ func (a *appTest) askNode(ctx context.Context) error {
 				"call revokd's logout in that route, do not hide its errors, and give the application these nodes")
 		case t.Login > 1:
 			a.report.add("survives", name+", of another login,"+active, fixEverywhere)
-		case a.renewal != nil: // the routes get this token too, and the application may have ended it in its database
+		case a.renewal != nil: // the application may have revoked it in its database, which the routes will show
 			a.report.Notes = append(a.report.Notes,
 				problem{Kind: "still_active", Message: name + active + ", so only the application can refuse it"})
 		default:

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// A spelling is another way to send the same token. If the application's verifier takes one that its revocation check
-// does not take for a token, the holder of a revoked token is logged in again.
+// A spelling is another encoding of the same token. If the application's verifier accepts a spelling that its
+// revocation check does not recognise, a revoked token works again.
 type spelling struct{ name, scheme, token string }
 
 // spellings returns the spellings of a JWT. The comments name verifiers that accept them.
@@ -33,18 +33,19 @@ func spellings(raw string) []spelling {
 
 var toStdAlphabet = strings.NewReplacer("-", "+", "_", "/")
 
-// trySpellings sends the revoked token in each spelling to a route that refuses it as it was issued.
+// trySpellings sends each spelling of the revoked token to u, which is known to refuse the original.
 func (a *appTest) trySpellings(ctx context.Context, u *route) {
 	names := map[string][]string{} // by result
 	forged := spellings(forge(a.latest.access))
 	for i, s := range spellings(a.latest.access) {
 		got := a.ask(ctx, u, login{access: s.token, scheme: &s.scheme})
 		if got.result == accepted {
-			// The route may serve a request whose token it cannot read as that of an anonymous visitor.
+			// The route may treat an unreadable token as an anonymous visitor. Then it accepts a forged one too.
 			control := a.ask(ctx, u, login{access: forged[i].token, scheme: &s.scheme})
 			got.result = choose(control.result == accepted, unclear, accepted)
 		} else if got.result == unclear && got.status != 0 {
-			// Many routes answer a malformed header with 400. An outage or a rate limit hits any spelling.
+			// Many routes answer a malformed header with 400. Count that as a refusal if the original token is still
+			// refused as usual, which rules out an outage or a rate limit.
 			control := a.ask(ctx, u, a.latest)
 			got.result = choose(control.result == refused, refused, unclear)
 		}

@@ -25,7 +25,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// exitProblems is the exit code for a test that ran and found problems. Like that of check, it means "no".
+// exitProblems is the exit code for a test that ran and found problems. It is the one that check uses for "revoked".
 const exitProblems = cmdutil.ExitCode(cmdutil.ExitRevoked)
 
 // Commands returns the command doctor.
@@ -53,17 +53,20 @@ Exit codes: 0 no problem; 1 the test could not run; 2 wrong usage; 3 problems we
 			if err := r.dryRun(cmd.Context(), c); err != nil {
 				return err
 			}
-			r.ignore(ignored) // not later: a problem stops the test of the application, which must not pass then
+			r.ignore(ignored) // before app.run, which skips its test while there are problems
+
 			if err := app.run(cmd.Context(), c, r); err != nil {
 				return err
 			}
 			app.addNotShown(r)
+
 			if err := c.PrintValue(r, r.print); err != nil || len(r.Problems) == 0 {
 				return err
 			}
 			return exitProblems
 		},
 	}
+
 	cmd.Flags().StringArrayVar(&tokens, "token", nil, "same as an argument; @file reads it from a file, - from stdin")
 	cmd.Flags().StringVar(&refresh, "refresh-token", "", "the refresh token of the first login; also @file or -")
 	cmd.Flags().StringSliceVar(&ignored, "ignore", nil, "kinds of problems of the dry run to accept as notes")
@@ -73,12 +76,13 @@ Exit codes: 0 no problem; 1 the test could not run; 2 wrong usage; 3 problems we
 	return []*cobra.Command{cmd}
 }
 
-// newReport reads the tokens.
+// newReport returns a report that has only the tokens of the command line.
 func newReport(c *cmdutil.Env, args []string, refresh string) (*report, error) {
 	args = slices.DeleteFunc(args, func(s string) bool { return strings.EqualFold(s, "Bearer") })
 	if len(args) == 0 {
 		return nil, cmdutil.Usagef("missing argument: a token")
 	}
+
 	r := &report{NotShown: []problem{}}
 	for _, arg := range args {
 		raw, err := c.ReadInput("token", arg)
@@ -93,6 +97,7 @@ func newReport(c *cmdutil.Env, args []string, refresh string) (*report, error) {
 		}
 		r.Tokens = append(r.Tokens, tokenReport{raw: raw})
 	}
+
 	if refresh == "" {
 		return r, nil
 	}
@@ -115,6 +120,8 @@ func (r *report) dryRun(ctx context.Context, c *cmdutil.Env) error {
 	if err != nil {
 		return err
 	}
+
+	// report has the JSON fields of the response, so copy them through JSON. The raw tokens are not among them.
 	b, err := cmdutil.CompactJSON(res)
 	if err != nil {
 		return err

@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// addNotShown adds to r what a run with these flags and tokens leaves open, so that "0 problems" promises no more than
-// was tested.
+// addNotShown lists in r what these flags and tokens could not test, so that "0 problems" is not taken for more.
 func (a *appTest) addNotShown(r *report) {
-	// An application may renew tokens where no test sees it, such as in the header of each response.
+	// Warn of a missing session id even if no renewal was seen: an application may renew tokens in any response. It
+	// does not matter if the logout has ended all logins.
 	endedAll := a.othersRefused > 0 && a.othersRefused == len(a.others)*len(a.refusing)
 	sessionless := func(t tokenReport) bool { return t.Login == 1 && !t.Refresh && t.SessionClaim == "" }
 	if !endedAll && slices.ContainsFunc(r.Tokens, sessionless) {

@@ -112,6 +112,7 @@ func (r *report) print(w io.Writer) {
 		head = append(head, fmt.Sprint("TOKEN ", i+1))
 	}
 	cmdutil.Table(w, rows)
+
 	rows = [][]string{nil, append(head, "NEXT LOGIN")}
 	for _, l := range r.Logouts {
 		row := []string{
@@ -129,6 +130,7 @@ func (r *report) print(w io.Writer) {
 	if r.App != nil && len(r.App.Steps) > 0 {
 		r.App.print(w)
 	}
+
 	fmt.Fprintln(w)
 	for _, n := range r.Notes {
 		fmt.Fprintf(w, "note %s: %s\n", n.Kind, cmdutil.OneLine(n.Message))
@@ -142,6 +144,7 @@ func (r *report) print(w io.Writer) {
 	}
 }
 
+// choose returns yes if cond is true, and otherwise no.
 func choose(cond bool, yes, no string) string {
 	if cond {
 		return yes

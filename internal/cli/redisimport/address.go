@@ -39,12 +39,14 @@ func parseAddress(text string) (*address, error) {
 	if err != nil || u.Fragment != "" || u.Host != "" && strings.Contains(u.Path, "@") {
 		return nil, fmt.Errorf("%w: want redis://[user:password@]host[:port][/database]; in a password, write / as %%2F, ? as %%3F, # as %%23 and %% as %%25", ErrAddress)
 	}
+
 	a := &address{network: "tcp", host: u.Hostname(), port: u.Port()}
 	a.password, _ = u.User.Password()
 	a.user = u.User.Username()
-	if a.password == "" {
+	if a.password == "" { // redis://secret@host has a password, not a user
 		a.user, a.password = "", a.user
 	}
+
 	query, secure := u.Query(), false
 	database := strings.Trim(u.Path, "/")
 	switch strings.ToLower(u.Scheme) {
@@ -56,6 +58,8 @@ func parseAddress(text string) (*address, error) {
 	default:
 		return nil, fmt.Errorf("%w: want an address that begins with redis://, rediss:// or unix://", ErrAddress)
 	}
+
+	// Query parameters override the path and the user info.
 	for _, name := range [...]string{"db", "virtual_host"} {
 		if v := query.Get(name); v != "" {
 			database = v
@@ -70,6 +74,7 @@ func parseAddress(text string) (*address, error) {
 			return nil, fmt.Errorf("%w: a database of Redis is a number, as in redis://127.0.0.1:6379/1", ErrAddress)
 		}
 	}
+
 	if a.network == "tcp" && a.host == "" {
 		a.host = "127.0.0.1"
 	}
@@ -89,6 +94,7 @@ func tlsConfig(query url.Values) (*tls.Config, error) {
 	case "none", "cert_none":
 		cfg.InsecureSkipVerify = true // requested by the user; hosted Redis with self-signed certificates needs it
 	}
+
 	if path := query.Get("ssl_ca_certs"); path != "" {
 		pem, err := textfile.ReadBytes(path, maxPEMFile)
 		if err != nil {
@@ -99,6 +105,7 @@ func tlsConfig(query url.Values) (*tls.Config, error) {
 			return nil, fmt.Errorf("ssl_ca_certs: %w: the file has no certificate", ErrAddress)
 		}
 	}
+
 	if path := query.Get("ssl_certfile"); path != "" {
 		key := query.Get("ssl_keyfile")
 		if key == "" {
@@ -115,7 +122,7 @@ func tlsConfig(query url.Values) (*tls.Config, error) {
 
 const maxPEMFile = 1 << 20 // bytes
 
-// loadKeyPair is [tls.LoadX509KeyPair] with a limit.
+// loadKeyPair is like [tls.LoadX509KeyPair], but limits the size of the files.
 func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	cert, certErr := textfile.ReadBytes(certFile, maxPEMFile)
 	key, keyErr := textfile.ReadBytes(keyFile, maxPEMFile)

@@ -16,7 +16,7 @@ import (
 
 // endings says how to read the expiry of keys from one Redis server.
 type endings struct {
-	command string
+	command string        // PEXPIRETIME or PTTL
 	ahead   time.Duration // for PEXPIRETIME: how far the node's clock is ahead of Redis's
 }
 
@@ -34,6 +34,8 @@ func (l *List) endings(c redis.Conn) (*endings, error) {
 	case err != nil:
 		return nil, err
 	}
+
+	// PEXPIRETIME returns times on the clock of Redis, so measure its offset.
 	now, err := redis.Int64s(c.Do("TIME"))
 	_, refused = errors.AsType[redis.Error](err)
 	switch {
@@ -44,6 +46,7 @@ func (l *List) endings(c redis.Conn) (*endings, error) {
 	case len(now) != 2:
 		return nil, fmt.Errorf("TIME: unexpected answer")
 	}
+
 	// Round the clock offset, so that varying latency does not change it between imports.
 	ahead := l.cfg.Now().Sub(time.Unix(now[0], now[1]*1000)).Round(time.Second)
 	return &endings{"PEXPIRETIME", ahead}, nil
@@ -69,6 +72,7 @@ func (l *List) until(ends *endings, answer int64) time.Time {
 			return end
 		}
 	}
+
 	// The key has no TTL, or a longer one than the node accepts.
 	if end := l.cfg.Lasting.Add(grain).Truncate(grain); !l.cfg.Lasting.IsZero() && end.Before(latest) {
 		return end

@@ -35,7 +35,7 @@ type Config struct {
 	Issuer   string         // iss for keys that hold an id and not a whole token; may be empty
 	Trial    bool           // for import --check: read all keys and fill Report.Findings
 
-	// Verify is for a trial. It returns why the node does not accept a whole token, or "". nil: there is no node.
+	// Verify returns why the node does not accept a whole token, or "". Only a trial uses it. It may be nil.
 	Verify func(token string) (refusal string)
 
 	Now     func() time.Time        // the clock of the node
@@ -88,14 +88,15 @@ type Report struct {
 type List struct {
 	cfg    Config
 	nodes  []*address
-	total  int64
+	total  int64 // number of keys, according to DBSIZE
 	report Report
 	seed   maphash.Seed
 	recent map[uint64]bool // hashes of recently imported ids, to detect duplicates
 
+	// These are used only with Config.Trial.
 	trial   *denylist.Trial
 	kinds   map[denylist.TokenKind]verified
-	denying map[string]bool   // the prefixes without a word such as "revoked" whose values have one
+	denying map[string]bool   // prefixes that do not say "revoked", but have a value that does
 	doubted map[Finding]int64 // counts monitored reads that may belong to a denylist; see [List.settle]
 }
 
@@ -117,11 +118,14 @@ func Open(ctx context.Context, cfg Config) (*List, error) {
 	if first.password == "" {
 		first.password = cfg.Password
 	}
+
 	l := newList(cfg, first)
 	err = l.with(ctx, first, func(c redis.Conn) error {
 		if _, err := c.Do("SCAN", 0, "COUNT", 1); err != nil {
 			return err
 		}
+
+		// Find out whether this is a cluster, and which masters it has.
 		shards, err := redis.Values(c.Do("CLUSTER", "SLOTS"))
 		if refusal, refused := errors.AsType[redis.Error](err); refused {
 			if !strings.HasPrefix(string(refusal), "NOPERM") {
@@ -140,6 +144,7 @@ func Open(ctx context.Context, cfg Config) (*List, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, node := range l.nodes {
 		err := l.with(ctx, node, func(c redis.Conn) error {
 			n, err := redis.Int64(c.Do("DBSIZE"))
@@ -166,6 +171,7 @@ func masters(asked *address, shards []any) ([]*address, error) {
 		if err != nil || len(master) < 2 {
 			return nil, fmt.Errorf("CLUSTER SLOTS: unexpected answer")
 		}
+
 		node := *asked
 		if host, _ := redis.String(master[0], nil); host != "" && host != "?" {
 			node.host = host
@@ -175,11 +181,13 @@ func masters(asked *address, shards []any) ([]*address, error) {
 			return nil, fmt.Errorf("CLUSTER SLOTS: unexpected answer")
 		}
 		node.network, node.port = "tcp", strconv.Itoa(port)
+
 		if !known[node.String()] {
 			known[node.String()] = true
 			nodes = append(nodes, &node)
 		}
 	}
+
 	if len(nodes) == 0 {
 		return []*address{asked}, nil
 	}
@@ -195,6 +203,7 @@ func (l *List) with(ctx context.Context, a *address, fn func(redis.Conn) error) 
 		stop()
 		c.Close() // nothing was written, so the error does not matter
 	}
+
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -245,6 +254,7 @@ func (l *List) Read(ctx context.Context, w io.Writer) error {
 			if err != nil {
 				return err
 			}
+
 			for cursor := "0"; ; {
 				answer, err := redis.Values(c.Do("SCAN", cursor, "COUNT", 1000))
 				if err != nil {
@@ -254,12 +264,14 @@ func (l *List) Read(ctx context.Context, w io.Writer) error {
 				if _, err := redis.Scan(answer, &cursor, &batch); err != nil {
 					return err
 				}
+
 				if err := l.take(c, ends, batch, out); err != nil {
 					return err
 				}
 				if err := out.Flush(); err != nil {
 					return err
 				}
+
 				if l.cfg.Scanned != nil {
 					l.cfg.Scanned(l.report.Keys, l.total)
 				}
@@ -275,6 +287,7 @@ func (l *List) Read(ctx context.Context, w io.Writer) error {
 	return nil
 }
 
+// skip counts a skipped key in the report, under its prefix.
 func (l *List) skip(key []byte, why Why) {
 	words, _ := denylist.Purpose(key)
 	kind := Kind{why, words}

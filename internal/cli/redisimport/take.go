@@ -43,6 +43,7 @@ func (l *List) take(c redis.Conn, ends *endings, batch [][]byte, out io.Writer) 
 	if err := c.Flush(); err != nil {
 		return err
 	}
+
 	others := map[string]int64{} // keys of other types than string, with their expiry replies
 	for _, key := range asked {
 		value, wrong := redis.Bytes(c.Receive())
@@ -58,6 +59,8 @@ func (l *List) take(c redis.Conn, ends *endings, batch [][]byte, out io.Writer) 
 			}
 		}
 	}
+
+	// These need further commands, so they must wait until all pipelined replies are read.
 	for key, end := range others {
 		if err := l.takeSet(c, []byte(key), l.until(ends, end), out); err != nil {
 			return err
@@ -77,18 +80,21 @@ const maxRecent = 1 << 20
 // skippedFor maps the error labels that [denylist.Problem] returns to reasons for skipping a key.
 var skippedFor = map[string]Why{"in_use": InUse, "session": Session, "time": NoTime}
 
+// takeString writes a line for a key of type string, or counts why it is skipped. In a trial it classifies the key
+// instead. end is the reply to ends.command.
 func (l *List) takeString(key, value []byte, ends *endings, end int64, out io.Writer) error {
-	const gone = -2
+	const gone = -2 // the reply of PTTL and PEXPIRETIME for a missing key
 	if l.cfg.Trial && end != gone {
 		set := [][]byte{[]byte("SET"), key, value}
 		if until := l.until(ends, end); !until.IsZero() {
-			// A key that expires during the scan is no deletion.
+			// Keep the TTL positive, so that a key that expires during the scan does not look like a deletion.
 			left := max(until.Sub(l.cfg.Now()), time.Second)
 			set = append(set, []byte("PX"), strconv.AppendInt(nil, left.Milliseconds(), 10))
 		}
 		l.try(set, true)
 		return nil
 	}
+
 	e, err := l.cfg.Keys.Entry(key, value)
 	switch kind, _ := denylist.Problem(err); {
 	case e.ID == nil:
@@ -101,12 +107,13 @@ func (l *List) takeString(key, value []byte, ends *endings, end int64, out io.Wr
 		if err != nil { // the value is too long: revoke the token anyway, without the value
 			l.report.TooLong++
 		}
+
 		if len(l.recent) == maxRecent {
 			clear(l.recent)
 		}
 		id := maphash.Bytes(l.seed, e.ID)
 		if l.recent[id] {
-			e.Attachment.Group = "" // a second key for this id stores its own value: only one per id can be shared
+			e.Attachment.Group = "" // only one key per id can share its value with a group
 		}
 		l.recent[id] = true
 		return l.write(out, &e, err == nil, l.until(ends, end))
@@ -125,6 +132,7 @@ func (l *List) takeSet(c redis.Conn, key []byte, until time.Time, out io.Writer)
 		if err == nil {
 			_, err = redis.Scan(answer, &cursor, &members)
 		}
+
 		for _, m := range members {
 			l.try([][]byte{[]byte("SADD"), key, m}, true)
 			if name, ok := denylist.Member(m); !ok || !utf8.Valid(name.ID) {
@@ -137,6 +145,8 @@ func (l *List) takeSet(c redis.Conn, key []byte, until time.Time, out io.Writer)
 			return err
 		}
 	}
+
+	// The key is not a denylist set. A trial classifies it by a command that writes its type.
 	l.skip(key, Grouped)
 	if !l.cfg.Trial {
 		return nil
@@ -177,6 +187,7 @@ func (l *List) write(out io.Writer, e *denylist.Entry, withValue bool, until tim
 	if withValue {
 		m.Attachment = connectapi.Attachment(&e.Attachment)
 	}
+
 	b, err := proto.Marshal(m)
 	if err == nil {
 		_, err = fmt.Fprintln(out, base64.StdEncoding.EncodeToString(b))

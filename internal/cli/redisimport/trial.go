@@ -22,7 +22,7 @@ type Outlook uint8
 // The outlooks, in the order in which they are shown.
 const (
 	Works      Outlook = iota
-	Differs            // accepted, and differs from Redis in a way that does no harm, or that a flag of the node cures
+	Differs            // accepted; differs from Redis harmlessly, or in a way that a flag of the node fixes
 	Unverified         // has whole tokens that may be signed with a second key; only a node can tell
 	NeedsFlag          // accepted once --redis-key gives the key layout
 	Fails              // looks like part of a denylist, but would be rejected or misread
@@ -36,7 +36,7 @@ type Finding struct {
 	Command string // name of the failing command; empty for keys
 	Advice  string // the suggested layout, or the reason for the failure
 
-	// What [List.settleAccepted] needs to know of a finding that seems to work.
+	// For [List.settleAccepted], which may still change the outlook of an accepted finding.
 	whole   bool // it has whole tokens
 	neutral bool // it may be about sessions
 }
@@ -61,11 +61,13 @@ func (l *List) tryScripted(args [][]byte) {
 	}
 }
 
+// count adds the prediction r for the command args to the findings.
 func (l *List) count(r denylist.Result, args [][]byte, isKey bool) {
 	key := r.Key
 	if key == nil && r.Err == nil {
 		return
 	}
+
 	value := denylist.Value(args)
 	var f Finding
 	f.Words, _ = denylist.Purpose(key)
@@ -83,15 +85,20 @@ func (l *List) count(r denylist.Result, args [][]byte, isKey bool) {
 	default:
 		f.Outlook, f.Advice = Fails, reason
 	}
+
+	// Name the command if it is the cause. An unknown command's name is client data, and is left out.
 	if !isKey && f.Advice != "" && f.Outlook != NeedsFlag && f.Advice != denylist.AdviceCommand {
 		f.Command = strings.ToUpper(string(args[0]))
 	}
+
+	// Bound the number of findings by dropping the prefix from further ones.
 	if _, known := l.report.Findings[f]; !known && len(l.report.Findings) >= maxKinds {
 		f.Words = ""
 		if f.Outlook == NeedsFlag {
 			f.Advice = "prefix:{jti}"
 		}
 	}
+
 	count := l.report.Findings[f]
 	if isKey {
 		count.Keys++
@@ -114,6 +121,7 @@ func (l *List) classify(f *Finding, r denylist.Result, hasValue bool) {
 	case r.Hazard != "":
 		f.Outlook, f.Advice = Differs, string(r.Hazard)
 	}
+
 	f.whole, f.neutral = len(r.Tokens) > 0, r.Neutral
 	if r.Neutral && hasValue && len(l.denying) < maxKinds {
 		l.denying[f.Words] = true
@@ -131,6 +139,7 @@ func (l *List) verify(tokens []denylist.Token) (refusal string) {
 		if !known && len(l.kinds) >= maxKinds {
 			continue
 		}
+
 		if k.asked < maxVerified && l.cfg.Verify != nil {
 			k.asked, k.refusal = k.asked+1, l.cfg.Verify(t.Raw)
 		}
@@ -139,18 +148,19 @@ func (l *List) verify(tokens []denylist.Token) (refusal string) {
 	return refusal
 }
 
-// verified counts the tokens of one kind that the node was asked about. Its last answer stands for further ones.
+// verified is what the node has said about tokens of one kind. After maxVerified calls, its last answer is reused.
 type verified struct {
 	asked   int
 	refusal string
 }
 
-// settleAccepted decides the findings that seemed to work, but depend on other keys and commands.
+// settleAccepted revises the accepted findings whose outlook can be known only after all keys and commands were seen.
 func (l *List) settleAccepted() {
 	several := len(l.kinds) > 1
 	for kind := range l.kinds {
 		several = several || kind.Refresh
 	}
+
 	settled := map[Finding]Count{}
 	for f, n := range l.report.Findings {
 		switch {
@@ -166,6 +176,7 @@ func (l *List) settleAccepted() {
 	l.report.Findings = settled
 }
 
+// deletes reports whether command is the name of a command that deletes keys.
 func deletes(command []byte) bool {
 	return strings.EqualFold(string(command), "DEL") || strings.EqualFold(string(command), "UNLINK")
 }
@@ -201,6 +212,8 @@ func (l *List) settle() {
 		}
 	}
 	l.doubted = nil
+
+	// If one pattern was guessed with both {jti} and {user}, merge the findings under {user}.
 	for f, count := range l.report.Findings {
 		ofUser := f
 		ofUser.Advice = strings.Replace(f.Advice, "{jti}", "{user}", 1)
@@ -217,14 +230,17 @@ func (l *List) Watch(ctx context.Context, d time.Duration, begun func()) error {
 	watching, stop := context.WithCancel(ctx)
 	defer stop()
 	g, watching := errgroup.WithContext(watching)
-	var mu sync.Mutex
+	var mu sync.Mutex // guards waiting and l
 	waiting := len(l.nodes)
+
 	for _, node := range l.nodes {
 		g.Go(func() error {
 			return l.with(watching, node, func(c redis.Conn) error {
 				if _, err := c.Do("MONITOR"); err != nil {
 					return err
 				}
+
+				// The duration begins when the last master is being monitored.
 				mu.Lock()
 				waiting--
 				if waiting == 0 {
@@ -232,6 +248,7 @@ func (l *List) Watch(ctx context.Context, d time.Duration, begun func()) error {
 					time.AfterFunc(d, stop)
 				}
 				mu.Unlock()
+
 				for {
 					line, err := redis.String(redis.ReceiveWithTimeout(c, 0))
 					if err != nil {
@@ -251,6 +268,7 @@ func (l *List) Watch(ctx context.Context, d time.Duration, begun func()) error {
 			})
 		})
 	}
+
 	if err := g.Wait(); !errors.Is(err, context.Canceled) {
 		return err
 	}
@@ -269,6 +287,7 @@ func parseMonitor(line string) (database int, args [][]byte) {
 	if err != nil || at < 0 {
 		return 0, nil
 	}
+
 	for line = line[at+1:]; strings.HasPrefix(line, " "); {
 		quoted, err := strconv.QuotedPrefix(line[1:])
 		if err != nil {

@@ -84,6 +84,7 @@ useless.`,
 			if err != nil {
 				return err
 			}
+
 			r := struct {
 				Cluster  string    `json:"cluster"`
 				Cert     string    `json:"cert"`
@@ -96,6 +97,7 @@ useless.`,
 			})
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringVar(&cluster, "cluster", "", "name of the cluster: lower-case letters, digits, dashes")
 	cmdutil.FileVar(cmd.Flags(), &out, "out", "ca", "directory for the files")
@@ -133,6 +135,7 @@ func (i *issuing) place(flags *pflag.FlagSet, dir, name string) {
 	}
 }
 
+// issue issues the certificate that r describes. It prints the files as flags of the example command use.
 func issue(c *cmdutil.Env, i *issuing, r pki.Request, use string) error {
 	authority, err := pki.Open(i.ca)
 	if errors.Is(err, os.ErrNotExist) {
@@ -141,11 +144,13 @@ func issue(c *cmdutil.Env, i *issuing, r pki.Request, use string) error {
 	if err != nil {
 		return fmt.Errorf("--ca: %w", err)
 	}
+
 	r.Lifetime = i.lifetime.Value
 	made, err := authority.Issue(i.out, r, i.force, time.Now())
 	if err != nil {
 		return caFailure(err)
 	}
+
 	out := struct {
 		Identity string    `json:"identity"`
 		Cert     string    `json:"cert"`
@@ -192,6 +197,7 @@ they use: pass each with --host. localhost and the loopback addresses are always
 			return issue(c, &i, pki.Request{Role: pki.RoleNode, Name: args[0], Hosts: hosts}, "agent --node-name "+args[0])
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringArrayVar(&hosts, "host", nil, "host name or address at which clients reach the node; may be repeated")
 	issueFlags(c, cmd, &i)
@@ -222,12 +228,14 @@ writer to issuers and tenants.`,
 			return issue(c, &i, pki.Request{Role: pki.Role(role), Name: args[0]}, "status")
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	addRoleFlag(cmd, &role, "what the client may do")
 	issueFlags(c, cmd, &i)
 	return cmd
 }
 
+// roleFlag is the value of --role.
 type roleFlag pki.Role
 
 func (f *roleFlag) String() string { return string(*f) }
@@ -279,6 +287,7 @@ file as well. The URL does not change, so applications need nothing.`,
 			if err != nil {
 				return fmt.Errorf("%w: want the directory that revokd setup has made, or --ca", err)
 			}
+
 			renewed, err := authority.Renew(dir, lifetime.Value, time.Now())
 			if err != nil {
 				return caFailure(err)
@@ -293,6 +302,7 @@ file as well. The URL does not change, so applications need nothing.`,
 			return printRenewed(c, renewed, token, authority.NotAfter())
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	cmdutil.FileVar(cmd.Flags(), &ca, "ca", "", "directory of the CA (default ca in DIR)")
 	cmd.Flags().Var(&lifetime, "lifetime", "how long the new certificates are valid (default: as long as the old ones)")
@@ -300,6 +310,7 @@ file as well. The URL does not change, so applications need nothing.`,
 	return cmd
 }
 
+// printRenewed prints the result of ca renew. It warns if the CA's expiry has shortened a certificate's lifetime.
 func printRenewed(c *cmdutil.Env, renewed []pki.Renewed, token []renewedToken, authorityEnds time.Time) error {
 	type row struct {
 		Identity string    `json:"identity"`
@@ -315,6 +326,7 @@ func printRenewed(c *cmdutil.Env, renewed []pki.Renewed, token []renewedToken, a
 		out.Certificates = append(out.Certificates, row{r.Identity.String(), r.Cert, r.NotAfter})
 		short = short || !r.NotAfter.Before(authorityEnds)
 	}
+
 	return c.PrintValue(out, func(w io.Writer) {
 		rows := make([][]string, 0, len(renewed))
 		for _, r := range out.Certificates {
@@ -359,6 +371,7 @@ func caShowCommand(c *cmdutil.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			now := time.Now()
 			out := struct {
 				Certificates []certificate `json:"certificates"`
@@ -366,6 +379,7 @@ func caShowCommand(c *cmdutil.Env) *cobra.Command {
 			for _, d := range found {
 				out.Certificates = append(out.Certificates, certificateOf(d, now))
 			}
+
 			return c.PrintValue(out, func(w io.Writer) {
 				for i, cert := range out.Certificates {
 					if i > 0 {
@@ -376,6 +390,7 @@ func caShowCommand(c *cmdutil.Env) *cobra.Command {
 			})
 		},
 	}
+
 	c.AddOutputFlag(cmd)
 	return cmd
 }
@@ -405,6 +420,7 @@ func certificateText(w io.Writer, cert certificate, now time.Time) {
 	case whose == "":
 		whose = "not from revokd"
 	}
+
 	rows := [][]string{
 		{"identity", whose},
 		{"subject", cert.Subject},

@@ -15,14 +15,14 @@ import (
 	"github.com/revokd/revokd/internal/shared/pki"
 )
 
-// Names in the volume that the nodes of docker-compose.yml share. They are a stored format.
+// Names in the volume that the nodes of docker-compose.yml share. Existing volumes have them, so they must not change.
 const (
 	composeSecret = "cluster.secret"
 	composeConfig = "agent.yaml"
 	composeKey    = "jwt.key"
 	composeToken  = "prometheus.token"
-	// formerNodes has a directory for each node if deploy/compose/certificates.yml has used the volume. It is only
-	// read, so that a cluster can go back to that file.
+	// formerNodes holds the nodes' files in a volume that deploy/compose/certificates.yml has used. It is never
+	// changed, so that a cluster can return to that setup.
 	formerNodes = "all/nodes"
 )
 
@@ -50,6 +50,7 @@ changes nothing. A new directory without a key gets a random secret for trials.`
 			if err != nil {
 				return err
 			}
+
 			report, err := volume(dir).writeTokenSettings(c)
 			if err != nil {
 				return explainPermission(err)
@@ -72,8 +73,9 @@ func explainPermission(err error) error {
 		"chmod 644 the original, and copy it again", err)
 }
 
-// writeCredentials creates the cluster secret unless it exists, and says which cluster this is. It derives the files
-// of Prometheus every time, because the secret may have been rotated.
+// writeCredentials creates the cluster secret unless it exists, and returns a text for the user that says which
+// happened. It rewrites the CA certificate and the token of Prometheus every time, because the secret may have been
+// rotated.
 func (v volume) writeCredentials() (cluster string, err error) {
 	cluster = "the existing one"
 	if !exists(v.path(composeSecret)) {
@@ -81,6 +83,7 @@ func (v volume) writeCredentials() (cluster string, err error) {
 			return "", err
 		}
 	}
+
 	secret, err := clustersecret.Read(v.path(composeSecret))
 	if err != nil {
 		return "", err
@@ -92,15 +95,18 @@ func (v volume) writeCredentials() (cluster string, err error) {
 	)
 }
 
+// createSecret writes a new cluster secret, and returns a text for the user. It keeps the fingerprint key of a cluster
+// that ran with certificates.
 func (v volume) createSecret() (cluster string, err error) {
 	var key [16]byte
-	cluster = "a new cluster secret" // the nodes may have data all the same: their volumes are not mounted here
+	cluster = "a new cluster secret" // not "a new cluster": the nodes' own volumes may have data
 	if exists(v.path(formerNodes)) {
 		cluster = "moved from certificates to a cluster secret: give applications the new REVOKD_URL"
 		if key, err = app.ReadKey(v.path(formerNodes, "n1", setupFingerprintKey)); err != nil {
 			return "", err
 		}
 	}
+
 	text := clustersecret.New(key)
 	// None of these can fail for a new file.
 	secret, _ := clustersecret.Parse([]byte(text))

@@ -58,6 +58,8 @@ func (v volume) writeTokenSettings(c *cmdutil.Env) (report string, err error) {
 		return "", fmt.Errorf("%s: %w", composeConfig, err)
 	}
 	before := s
+
+	// The signer comes from the environment, the stored settings or a former cluster. Otherwise make a trial key.
 	given, key, err := signerFromEnv(c)
 	if err != nil {
 		return "", err
@@ -76,6 +78,7 @@ func (v volume) writeTokenSettings(c *cmdutil.Env) (report string, err error) {
 	if err != nil {
 		return "", err
 	}
+
 	s.UserClaim = cmp.Or(c.Getenv("REVOKD_USER_CLAIM"), s.UserClaim)
 	s.SessionClaim = cmp.Or(c.Getenv("REVOKD_SESSION_CLAIM"), s.SessionClaim)
 	s.Lifetime = cmp.Or(c.Getenv("REVOKD_TOKEN_LIFETIME"), s.Lifetime)
@@ -83,6 +86,8 @@ func (v volume) writeTokenSettings(c *cmdutil.Env) (report string, err error) {
 	if s.Signer.Issuers != "" {
 		return report, err
 	}
+
+	// Describe the settings, and warn if the token lifetime may have changed.
 	report += fmt.Sprintf("\ntokens   user claim %s, session claim %s, lifetime %s",
 		cmp.Or(s.UserClaim, "by default"), cmp.Or(s.SessionClaim, "by default"), cmp.Or(s.Lifetime, "by default"))
 	switch {
@@ -96,7 +101,8 @@ func (v volume) writeTokenSettings(c *cmdutil.Env) (report string, err error) {
 
 // store validates and writes the settings, with key as the new JWT key unless it is empty, and describes the keys.
 func (v volume) store(s tokenSettings, key string) (keys string, err error) {
-	staged := v.path(composeKey + ".new") // running nodes reload the real file
+	// Validate a new key under another name, because running nodes reload the real file.
+	staged := v.path(composeKey + ".new")
 	if key != "" {
 		defer os.Remove(staged)
 		if err := atomicfile.Write(staged, []byte(key)); err != nil {
@@ -108,6 +114,7 @@ func (v volume) store(s tokenSettings, key string) (keys string, err error) {
 		err = explainPermission(err) // here, because the next line keeps only the text
 		return "", errors.New(asVariables.Replace(strings.ReplaceAll(err.Error(), staged+": ", "")))
 	}
+
 	if key != "" {
 		s.Signer.KeyFile = v.path(composeKey)
 		if err := atomicfile.Write(s.Signer.KeyFile, []byte(key)); err != nil {
@@ -143,6 +150,7 @@ func (s tokenSettings) validate() (keys string, err error) {
 	if err := lifetime.Set(cmp.Or(s.Lifetime, "0s")); err != nil {
 		return "", fmt.Errorf("--token-lifetime: %w", err)
 	}
+
 	issuers, err := validateIssuers(s.Signer.Issuers, d)
 	if slices.Equal(issuers, []string{devissuer.Name}) {
 		return "only those of the example issuer: set JWT_KEY for your own tokens", err
@@ -150,6 +158,7 @@ func (s tokenSettings) validate() (keys string, err error) {
 	if err != nil || d.SecretFiles == nil {
 		return "those of " + cmp.Or(d.Issuer, d.JWKSURL, s.Signer.Issuers), err
 	}
+
 	verifier, err := d.Verifier()
 	if err != nil {
 		return "", err
@@ -162,8 +171,8 @@ func (s tokenSettings) validate() (keys string, err error) {
 	return keys, err
 }
 
-// keyLocation matches a value that says where a key is. As an HMAC secret, anybody could guess it. Random base64 may
-// begin with a slash too, so that alone does not count.
+// keyLocation matches a path, URL or shell expression that was given instead of the key itself. Used as an HMAC secret,
+// it would be easy to guess. A leading slash alone does not match, because random base64 may have one.
 var keyLocation = regexp.MustCompile(`^(` + strings.Join([]string{
 	`(\.\.?|~|[A-Z]:|/[a-z]{3,}|/Users)[/\\][\pL\d_ ./\\-]+`,       // a path
 	`\w+://\S+|(?i:https?):?/\S+`,                                  // a URL, even a mistyped one
@@ -194,6 +203,7 @@ func signerFromEnv(c *cmdutil.Env) (s signer, key string, err error) {
 	return s, key, err
 }
 
+// onLoopback reports whether the host of a URL means the local machine.
 func onLoopback(rawURL string) bool {
 	u, err := url.Parse(strings.ToLower(rawURL))
 	if err != nil {

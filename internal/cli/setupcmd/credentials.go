@@ -79,6 +79,8 @@ The nodes and the CA are those that other commands would use, for example from R
 			if role == "" {
 				return cmdutil.Usagef("--role: missing: one of reader, subscriber, writer, admin")
 			}
+
+			// Each --issuer is short for a grant that has only iss.
 			var matches []revocation.Match
 			for _, iss := range issuers {
 				m, err := revocation.NewMatch(map[string]revocation.Value{"iss": revocation.String(iss)})
@@ -94,6 +96,7 @@ The nodes and the CA are those that other commands would use, for example from R
 				}
 				matches = append(matches, m)
 			}
+
 			life := expires.Value
 			if !expires.Given {
 				life = 90 * 24 * time.Hour
@@ -102,6 +105,7 @@ The nodes and the CA are those that other commands would use, for example from R
 			if life <= 0 {
 				return cmdutil.Usagef("--expires: out of range: more than 0")
 			}
+
 			token := bearer.New()
 			e, err := access.NewEntry(token, name, pki.Role(role), matches, rate, records, now.Add(life), now)
 			if err == nil && actions != 0 {
@@ -114,12 +118,14 @@ The nodes and the CA are those that other commands would use, for example from R
 			if err != nil {
 				return err
 			}
+
 			if !asURL {
 				if len(addrs) > 0 || c.TLS.CA != "" || cmd.Flags().Changed("cluster-secret-file") {
 					return cmdutil.Usagef("--addr, --tls-ca, --cluster-secret-file: conflict: only with --url")
 				}
 				return printToken(c, token, "", out, e, entry)
 			}
+
 			u, err := c.ClusterURL(addrs)
 			if err != nil {
 				return err
@@ -128,6 +134,7 @@ The nodes and the CA are those that other commands would use, for example from R
 			return printToken(c, "", u.Secret(), out, e, entry)
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringVar(&name, "name", "", "name of the caller, which also appears in the audit log")
 	addRoleFlag(cmd, &role, "what the caller may do")
@@ -164,6 +171,7 @@ func printToken(c *cmdutil.Env, token, url, out string, e *access.TokenEntry, en
 	} else {
 		c.Protect(c.Stderr)
 	}
+
 	r := struct {
 		Token   string          `json:"token,omitempty"`
 		URL     string          `json:"url,omitempty"`

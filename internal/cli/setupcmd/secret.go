@@ -36,7 +36,7 @@ Nodes take a changed file within 5 s. To lock a caller out, delete its line on e
 	return cmd
 }
 
-// printText prints text, which ends with a line break, or as JSON an object that has it in the named field.
+// printText prints text, which must end with a newline. With --output json it prints {field: text} instead.
 func printText(c *cmdutil.Env, field, text string) error {
 	if field != "ca" { // all else is a credential
 		c.Protect(c.Stdout)
@@ -44,7 +44,7 @@ func printText(c *cmdutil.Env, field, text string) error {
 	return c.PrintValue(map[string]string{field: strings.TrimSpace(text)}, func(w io.Writer) { fmt.Fprint(w, text) })
 }
 
-// printFromSecret completes a command that prints what text makes of the cluster secret.
+// printFromSecret sets up cmd to read the cluster secret and print the result of text. field is its key in JSON.
 func printFromSecret(
 	c *cmdutil.Env, cmd *cobra.Command, field string, text func(f *clustersecret.File, args []string) (string, error),
 ) *cobra.Command {
@@ -57,7 +57,8 @@ func printFromSecret(
 		if err != nil {
 			return err
 		}
-		// A line is appended to the file, whose last line an editor may have left open.
+
+		// The user appends the line to the file, which may lack its final newline.
 		if field == "line" && len(file) > 0 && file[len(file)-1] != '\n' {
 			out = "\n" + out
 		}
@@ -72,7 +73,7 @@ func withSecretFlags(c *cmdutil.Env, cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// readSecret returns the content and the text of the cluster secret file.
+// readSecret returns the cluster secret file, both parsed and as text.
 func readSecret(c *cmdutil.Env) (*clustersecret.File, []byte, error) {
 	if c.SecretFile() == "" {
 		return nil, nil, cmdutil.Usagef("--cluster-secret-file: missing (or set REVOKD_CLUSTER_SECRET_FILE)")
@@ -143,6 +144,7 @@ example in the console. For other limits, use --credentials beside the secret.`,
   revokd secret add prometheus --role reader --cluster-secret-file cluster.secret >>cluster.secret`,
 		Args: cmdutil.Arguments(1, 1, "the name of a caller"),
 	}
+
 	cmdutil.ChoiceVar(cmd, &role, "role", "what the caller may do")
 	return printFromSecret(c, cmd, "line", func(f *clustersecret.File, args []string) (string, error) {
 		return f.Add(clustersecret.Kind(role.Value), args[0])
@@ -205,6 +207,7 @@ base64url, several during a rotation. The URL has at most 32 KiB, and no other p
   revokd url shop --nodes a,b,c --cluster-secret-file cluster.secret >shop.url`,
 		Args: cmdutil.Arguments(0, 1, "the name of a caller"),
 	}
+
 	cmd.Flags().SortFlags = false
 	cmd.Flags().Var(&cmdutil.ListFlag{To: &nodes}, "nodes", "host or host:port of each node's API, with commas")
 	cmdutil.FileVar(cmd.Flags(), &c.TLS.CA, "tls-ca", "",
@@ -217,6 +220,7 @@ base64url, several during a rotation. The URL has at most 32 KiB, and no other p
 		if err := u.SetAddrs(nodes); err != nil {
 			return "", cmdutil.Usagef("--nodes: %w", err)
 		}
+
 		if c.TLS.CA != "" {
 			former, err := cmdutil.ReadAuthorities(c.TLS.CA)
 			if err != nil {
@@ -224,6 +228,7 @@ base64url, several during a rotation. The URL has at most 32 KiB, and no other p
 			}
 			u.Authorities = append(u.Authorities, former...)
 		}
+
 		u.Token, err = f.Token(u.Name)
 		return u.Secret() + "\n", err
 	})

@@ -30,7 +30,9 @@ that exists keeps its secret. If there are revocations already, use "revokd secr
 
 	cmd.RunE = func(*cobra.Command, []string) error {
 		_, _, err := readSecret(c)
-		_, notASecret := clustersecret.Parse([]byte(filepath.Base(c.SecretFile()))) // no file is named after one
+
+		// If the secret itself was given instead of a path, do not create a file with that name.
+		_, notASecret := clustersecret.Parse([]byte(filepath.Base(c.SecretFile())))
 		created, added := errors.Is(err, fs.ErrNotExist) && notASecret != nil, false
 		if created {
 			err = atomicfile.Create(c.SecretFile(), []byte(clustersecret.New([16]byte{})))
@@ -113,7 +115,7 @@ func editSecret(c *cmdutil.Env, edit clustersecret.Edit) (changed bool, err erro
 	return true, atomicfile.Write(path, []byte(after))
 }
 
-// printEdit says whether the file has changed, and what holds now.
+// printEdit prints whether the file has changed, followed by state, which describes the file as it is now.
 func printEdit(c *cmdutil.Env, changed bool, state string) error {
 	result := "unchanged"
 	if changed {

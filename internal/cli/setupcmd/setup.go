@@ -120,6 +120,7 @@ If OUT exists already, the command adds nodes to that cluster. They join it, and
 			if len(n.nodes) == 0 || len(n.nodes) > maxSetupNodes {
 				return cmdutil.Usagef("--node: out of range: 1 to %d nodes, each as NAME or NAME=HOST,HOST", maxSetupNodes)
 			}
+
 			there := exists(out)
 			switch {
 			case addApp && !ifMissing:
@@ -133,6 +134,7 @@ If OUT exists already, the command adds nodes to that cluster. They join it, and
 			case there && ifMissing:
 				return c.Write([]byte(out + " exists already: nothing was made\n"))
 			}
+
 			build := n.make
 			if there {
 				build = n.add
@@ -141,6 +143,7 @@ If OUT exists already, the command adds nodes to that cluster. They join it, and
 			if err != nil {
 				return caFailure(err)
 			}
+
 			if a, b := n.sameAddress(); a != "" {
 				fmt.Fprintf(c.Stderr, "note: %s and %s have the same address and ports, so only one of them can run. On one machine with Linux, give them 127.0.0.1, 127.0.0.2 and so on\n", a, b)
 			}
@@ -148,6 +151,7 @@ If OUT exists already, the command adds nodes to that cluster. They join it, and
 				fmt.Fprintf(c.Stderr, "note: an even number of voters does not help: %d survive the loss of %d, "+
 					"and so do %d. With %d the cluster survives the loss of %d\n", even, even/2-1, even-1, even+1, even/2)
 			}
+
 			r := struct {
 				Out     string   `json:"out"`
 				Cluster string   `json:"cluster"`
@@ -163,6 +167,7 @@ If OUT exists already, the command adds nodes to that cluster. They join it, and
 						filepath.Join(out, setupAdmin), filepath.Join(out, setupApp, setupURL))
 					fmt.Fprintf(w, "  keep   %s off the nodes\n", filepath.Join(out, setupCA, pki.AuthorityKey))
 				}
+
 				fmt.Fprintf(w, "\nCopy the directory of each node to its machine, and start the node there:\n\n  %s agent --config %s\n\n", cmdutil.ProgramName(), setupConfig)
 				if there {
 					fmt.Fprintf(w, "The new node joins the others. When it is ready, make it a voter:\n\n  %s voters add %s\n", cmdutil.ProgramName(), names[0])
@@ -175,6 +180,7 @@ If OUT exists already, the command adds nodes to that cluster. They join it, and
 			})
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringArrayVar(&n.nodes, "node", nil, "name and addresses of a node: NAME or NAME=HOST,HOST; may be repeated")
 	agentcmd.DomainFlags(cmd.Flags(), &n.domain, &n.issuers)
@@ -206,6 +212,7 @@ func (n *newCluster) make(out string, now time.Time) (names []string, err error)
 	if err != nil {
 		return nil, err
 	}
+
 	aside, err := stagingDir(out)
 	if err != nil {
 		return nil, err
@@ -215,6 +222,7 @@ func (n *newCluster) make(out string, now time.Time) (names []string, err error)
 	if err != nil {
 		return nil, err
 	}
+
 	template := nodeConfig{GossipKeyFile: setupGossipKey, KeyFile: setupFingerprintKey, Rest: settings}
 	var addrs, voters []string
 	for _, text := range n.nodes {
@@ -227,6 +235,7 @@ func (n *newCluster) make(out string, now time.Time) (names []string, err error)
 	if names, err = n.makeNodes(aside, authority, template, files, now); err != nil {
 		return nil, err
 	}
+
 	if err := writeApplication(aside, names, addrs, now); err != nil {
 		return nil, err
 	}
@@ -236,6 +245,7 @@ func (n *newCluster) make(out string, now time.Time) (names []string, err error)
 	if err := atomicfile.Create(filepath.Join(aside, setupAdmin, setupConfig), adminConfig(addrs)); err != nil {
 		return nil, err
 	}
+
 	return names, os.Rename(aside, out)
 }
 
@@ -263,6 +273,8 @@ func (n *newCluster) add(out string, now time.Time) (names []string, err error) 
 		return nil, fmt.Errorf("--out: %s exists already: nothing is overwritten. To add a node, use only --node and --out", out)
 	}
 	n.name = authority.Cluster()
+
+	// Take the configuration and the shared files from the first existing node.
 	paths, err := fs.Glob(os.DirFS(out), setupNodes+"/*/"+setupConfig)
 	if err != nil || len(paths) == 0 {
 		return nil, errors.Join(fmt.Errorf("--out: conflict: %s exists already, but no node in it has a %s", out, setupConfig), err)
@@ -277,17 +289,19 @@ func (n *newCluster) add(out string, now time.Time) (names []string, err error) 
 		return nil, fmt.Errorf("%s: %w", model, err)
 	}
 	template.FirstVoters = nil
-	delete(template.Rest, "bootstrap-expect") // what earlier releases wrote instead
+	delete(template.Rest, "bootstrap-expect") // earlier releases wrote this instead of first-voters
 	files, err := sharedWith(filepath.Dir(model), template.NodeName)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, text := range n.nodes {
 		name, _ := nameAndHosts(text)
 		if at := filepath.Join(out, setupNodes, name); exists(at) {
 			return nil, fmt.Errorf("--node %s: %s exists already: nothing is overwritten", name, at)
 		}
 	}
+
 	aside, err := stagingDir(filepath.Join(out, setupNodes)) // inside out, whose owner the files then get
 	if err != nil {
 		return nil, err
@@ -309,6 +323,7 @@ func exists(path string) bool {
 	return err == nil
 }
 
+// makeNodes writes a directory for each node below dir, with its certificate, its config.yaml and a copy of files.
 func (n *newCluster) makeNodes(dir string, authority *pki.Authority, template nodeConfig, files map[string][]byte, now time.Time) (names []string, err error) {
 	for _, text := range n.nodes {
 		name, hosts := nameAndHosts(text)
@@ -320,6 +335,7 @@ func (n *newCluster) makeNodes(dir string, authority *pki.Authority, template no
 		if err != nil {
 			return nil, fmt.Errorf("--node %s: %w", name, err)
 		}
+
 		own := maps.Clone(files)
 		own[setupConfig] = config
 		for file, content := range own {
@@ -366,6 +382,7 @@ func (c nodeConfig) of(name, host string) ([]byte, error) {
 	if _, err := netip.ParseAddr(host); err != nil {
 		c.APIAdvertise, c.APIAddr, c.GossipAddr = c.APIAddr, "0.0.0.0:"+setupAPIPort, "0.0.0.0:"+setupGossipPort
 	}
+
 	text, err := yaml.Marshal(c)
 	return append([]byte("# Settings of the node: revokd agent --config "+setupConfig+". Files are relative to this one.\n"), text...), err
 }
@@ -391,6 +408,8 @@ func (n *newCluster) shared() (files map[string][]byte, settings map[string]any,
 			return nil, nil, err
 		}
 	}
+
+	// Without issuer flags, configure an example issuer for trials.
 	if n.issuers == "" && reflect.DeepEqual(n.domain, app.DomainConfig{}) {
 		example, err := devissuer.New()
 		if err != nil {
@@ -400,6 +419,7 @@ func (n *newCluster) shared() (files map[string][]byte, settings map[string]any,
 		files[setupIssuers] = fmt.Appendf(nil, "{\"issuers\":[{\"issuer\":%q,\"keys_file\":%q}]}\n", example.TokenIssuer().Name, setupJWKS)
 		return files, map[string]any{"issuers": setupIssuers}, nil
 	}
+
 	if _, err := validateIssuers(n.issuers, n.domain); err != nil {
 		return nil, nil, err
 	}
@@ -412,6 +432,7 @@ func (n *newCluster) shared() (files map[string][]byte, settings map[string]any,
 		}
 		return nil
 	}
+
 	settings = map[string]any{}
 	if n.issuers != "" {
 		settings["issuers"] = setupIssuers
@@ -435,6 +456,8 @@ func (n *newCluster) shared() (files map[string][]byte, settings map[string]any,
 			return nil, nil, err
 		}
 	}
+
+	// Carry the other issuer flags over into config.yaml.
 	if len(secrets) > 0 {
 		settings["jwt-secret-file"] = secrets
 	}
@@ -473,6 +496,7 @@ func (n *newCluster) keepsName() error {
 	if err != nil || !exists(filepath.Join(filepath.Dir(path), "journal")) {
 		return err
 	}
+
 	former := filepath.Base(filepath.Dir(path))
 	for _, text := range n.nodes {
 		if name, _ := nameAndHosts(text); name == former {
@@ -482,7 +506,7 @@ func (n *newCluster) keepsName() error {
 	return fmt.Errorf("--key-file: conflict: the revocations of node %s are beside it. Use the same name in the cluster: --node %s=HOST", former, former)
 }
 
-// readCopied reads a file of keys or issuers that nodes get a copy of. None of them may have more than this limit.
+// readCopied reads a key file or an issuers file of at most 4 MiB. Errors omit a path that may be a secret.
 func readCopied(path string) ([]byte, error) {
 	b, err := textfile.ReadBytes(path, 4<<20)
 	return b, textfile.HideName(err)

@@ -32,6 +32,7 @@ func applicationFiles(authorityDir string, addrs []string, now time.Time) (url, 
 	if u.Authorities, err = textfile.Read(filepath.Join(authorityDir, pki.AuthorityCert), nodeurl.MaxBytes); err != nil {
 		return nil, nil, err
 	}
+
 	e, err := access.NewEntry(u.Token, u.Name, pki.RoleSubscriberWriter, nil, 0, 0, now.Add(applicationLifetime), now)
 	if err != nil {
 		return nil, nil, err
@@ -39,6 +40,7 @@ func applicationFiles(authorityDir string, addrs []string, now time.Time) (url, 
 	if err := e.Limit(admission.OfApplications, now); err != nil {
 		return nil, nil, err
 	}
+
 	entry, err := e.YAML()
 	const head = "# The same on every node. To add a token: revokd credentials new ... >>FILE\ntokens:\n"
 	return []byte(u.Secret() + "\n"), append([]byte(head), entry...), err
@@ -62,10 +64,13 @@ func (n *newCluster) addApplication(out string, now time.Time) error {
 		}
 		addrs, files = append(addrs, net.JoinHostPort(hosts[0], setupAPIPort)), append(files, file)
 	}
+
 	url, credentials, err := applicationFiles(filepath.Join(out, setupCA), addrs, now)
 	if err != nil {
 		return err
 	}
+
+	// While this directory exists, a repeated run may overwrite the credentials files.
 	if err := atomicfile.MkdirAll(aside); err != nil {
 		return err
 	}
@@ -86,6 +91,7 @@ func writeApplication(dir string, nodes, addrs []string, now time.Time) error {
 	if err != nil {
 		return err
 	}
+
 	for _, name := range nodes {
 		if err := atomicfile.Create(filepath.Join(dir, setupNodes, name, setupCredentials), credentials); err != nil {
 			return err
@@ -117,9 +123,11 @@ func renewApplication(dir string, lifetime time.Duration, now time.Time) (renewe
 	if err != nil {
 		return nil, err
 	}
-	// Nodes refuse a later expiry than access.MaxLifetime, by clocks that may be behind this one.
+
+	// Nodes refuse an expiry beyond access.MaxLifetime. Leave a day of margin, because their clocks may be behind.
 	lifetime = min(cmp.Or(lifetime, applicationLifetime), access.MaxLifetime-24*time.Hour)
 	until := now.Add(lifetime).UTC().Truncate(time.Second)
+
 	for _, name := range names {
 		path := filepath.Join(dir, filepath.FromSlash(name))
 		text, err := textfile.Read(path, access.MaxFile)

@@ -61,6 +61,7 @@ early at an error that would also affect the next call.`,
 			if err != nil {
 				return err
 			}
+
 			var out struct {
 				Workers int         `json:"workers"`
 				Check   benchResult `json:"check"`
@@ -73,12 +74,14 @@ early at an error that would also affect the next call.`,
 			if out.Revoke, err = runLoad(cmd.Context(), c, length.Value, workers, func(ctx context.Context, id string) error { return benchRevoke(ctx, c, svc, id) }); err != nil {
 				return err
 			}
+
 			if c.Output == "json" {
 				return c.PrintJSON(out)
 			}
 			return c.Write([]byte(benchText("check", out.Check) + benchText("revoke", out.Revoke)))
 		},
 	}
+
 	cmd.Flags().Var(&length, "time", "duration for each kind of call, at most 1m")
 	cmd.Flags().IntVar(&workers, "workers", 8, "number of concurrent calls, at most 64")
 	c.AddClientFlags(cmd)
@@ -111,6 +114,7 @@ func runLoad(ctx context.Context, c *cmdutil.Env, length time.Duration, workers 
 	if _, err := io.ReadFull(rand.Reader, run[:]); err != nil {
 		return r, err
 	}
+
 	var mu sync.Mutex // guards r, err and samples
 	var samples []time.Duration
 	var wg sync.WaitGroup
@@ -134,6 +138,7 @@ func runLoad(ctx context.Context, c *cmdutil.Env, length time.Duration, workers 
 					mine = append(mine, time.Since(start))
 				}
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
 			r.Calls += calls
@@ -145,12 +150,14 @@ func runLoad(ctx context.Context, c *cmdutil.Env, length time.Duration, workers 
 		})
 	}
 	wg.Wait()
+
 	switch {
 	case ctx.Err() != nil:
 		return r, ctx.Err()
 	case err != nil:
 		return r, err
 	}
+
 	slices.Sort(samples)
 	if n := len(samples); n > 0 {
 		r.P50, r.P99, r.Max = samples[n/2].Microseconds(), samples[n*99/100].Microseconds(), samples[n-1].Microseconds()

@@ -17,6 +17,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// blockKinds maps the values of --kind to kinds of rules.
 var blockKinds = map[string]revokdv1.RuleKind{
 	"": revokdv1.RuleKind_RULE_KIND_UNSPECIFIED, "block": revokdv1.RuleKind_RULE_KIND_BLOCK,
 	"key": revokdv1.RuleKind_RULE_KIND_DENY, "below": revokdv1.RuleKind_RULE_KIND_BELOW,
@@ -47,6 +48,7 @@ A writer sees the entries that have a name within its grants. An administrator s
 			} else if most < 1 {
 				return cmdutil.Usagef("--most: out of range: want at least 1")
 			}
+
 			list, err := listBlocks(cmd.Context(), c, &revokdv1.BlocksRequest{Kind: only}, most)
 			if err != nil {
 				return err
@@ -58,6 +60,7 @@ A writer sees the entries that have a name within its grants. An administrator s
 			return err
 		},
 	}
+
 	cmd.Flags().StringVar(&kind, "kind", "", "only entries of one kind: block, key or below")
 	cmd.Flags().IntVar(&most, "most", 1000, "stop after about this many entries")
 	c.AddClientFlags(cmd)
@@ -71,12 +74,14 @@ func listBlocks(ctx context.Context, c *cmdutil.Env, m *revokdv1.BlocksRequest, 
 	if err != nil {
 		return nil, err
 	}
+
 	all := new(revokdv1.BlocksResponse)
 	for m.Most = int32(min(most, 1000)); ; m.Before = all.GetNext() {
 		page, err := cmdutil.Call(ctx, c, svc.Blocks, m)
 		if err != nil {
 			return nil, err
 		}
+
 		all.Entries, all.Next = append(all.Entries, page.GetEntries()...), page.GetNext()
 		all.Stale, all.Unsearched = all.GetStale() || page.GetStale(), all.GetUnsearched() || page.GetUnsearched()
 		if len(page.GetSilent()) > 0 {
@@ -105,11 +110,13 @@ func blocksText(w io.Writer, list *revokdv1.BlocksResponse) {
 		})
 		uncertain = uncertain || e.GetUncertain()
 	}
+
 	if len(rows) > 1 {
 		cmdutil.Table(w, rows)
 	} else {
 		fmt.Fprintln(w, "no entries that this caller may see")
 	}
+
 	for _, n := range list.GetSilent() {
 		fmt.Fprintf(w, "the audit log of %s is missing: %s\n", n.GetName(), cmdutil.OneLine(n.GetError()))
 	}
@@ -153,6 +160,7 @@ Only an administrator withdraws, or lifts an entry without a name. A withdrawal 
 			if err := write.extendTimeout(c, cmd); err != nil {
 				return err
 			}
+
 			list, err := listBlocks(ctx, c, &revokdv1.BlocksRequest{Id: args[0]}, 1)
 			if err != nil {
 				return err
@@ -163,6 +171,7 @@ Only an administrator withdraws, or lifts an entry without a name. A withdrawal 
 			if err != nil {
 				return err
 			}
+
 			svc, err := c.RevocationService()
 			switch {
 			case err != nil:
@@ -178,6 +187,7 @@ Only an administrator withdraws, or lifts an entry without a name. A withdrawal 
 			return sendWrite(ctx, c, svc.Withdraw, req.GetWithdraw(), req.GetWithdraw().GetOptions())
 		},
 	}
+
 	cmd.Flags().StringVar(&remains, "remains", "", "for a threshold: the threshold that remains, or none")
 	write.add(cmd)
 	c.AddClientFlags(cmd)
@@ -200,6 +210,7 @@ func checkLifted(ctx context.Context, c *cmdutil.Env, e *revokdv1.BlockEntry) er
 
 // undoRequest returns the request that undoes an entry: an unblock for a block, and otherwise a withdrawal.
 func undoRequest(e *revokdv1.BlockEntry, remains string, write *writeFlags) (*revokdv1.RehearseRequest, error) {
+	// An entry whose claims are unknown is addressed by the ids of its records.
 	var records []string
 	if e.GetMatch() == nil {
 		records = e.GetRecords()
@@ -208,12 +219,14 @@ func undoRequest(e *revokdv1.BlockEntry, remains string, write *writeFlags) (*re
 	if (kind == revokdv1.RuleKind_RULE_KIND_BELOW) != (remains != "") {
 		return nil, cmdutil.Usagef("--remains: a threshold needs it, and no other entry takes it")
 	}
+
 	if kind == revokdv1.RuleKind_RULE_KIND_BLOCK {
 		return &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Unblock{Unblock: &revokdv1.UnblockRequest{
 			Match: e.GetMatch(), Records: records, Comment: write.comment, Options: write.options(),
 			Reason: cmp.Or(write.reasonValue(), revokdv1.Reason_REASON_REINSTATED),
 		}}}, nil
 	}
+
 	m := &revokdv1.WithdrawRequest{Match: e.GetMatch(), Records: records, Comment: write.comment, Options: write.options()}
 	if n, err := strconv.ParseInt(remains, 10, 64); err == nil {
 		m.Remains = &revokdv1.WithdrawRequest_Below{Below: &revokdv1.Below{Claim: claim, Value: n}}

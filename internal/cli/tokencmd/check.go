@@ -19,6 +19,7 @@ type checkFlags struct {
 	maxStaleness  cmdutil.DurationFlag
 }
 
+// addSubject adds --token and --claims, which rotate has too.
 func (f *checkFlags) addSubject(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.token, "token", "", "a signed token, which the node verifies; @file reads it from a file, - from stdin")
 	cmd.Flags().StringVar(&f.claims, "claims", "", "the claims of a token that you have verified, as JSON; @file reads them from a file, - from stdin")
@@ -39,6 +40,7 @@ func (f *checkFlags) request(c *cmdutil.Env, cmd *cobra.Command) (*revokdv1.Chec
 	if f.maxStaleness.Given {
 		req.MaxStaleness = durationpb.New(f.maxStaleness.Value)
 	}
+
 	switch flags := cmd.Flags(); {
 	case flags.Changed("token"):
 		token, err := readToken(c, "token", f.token)
@@ -84,12 +86,14 @@ revocation that it knows. With --freshness any, staleness is ignored.`,
 			if err != nil {
 				return err
 			}
+
 			if err := c.Print(res, func(w io.Writer) { fmt.Fprintln(w, verdictLine(res)) }); err != nil {
 				return err
 			}
 			return verdictExit(c, res)
 		},
 	}
+
 	f.add(cmd)
 	c.AddClientFlags(cmd)
 	return cmd
@@ -118,12 +122,14 @@ that has live records, the claims that it compares, and the result for this toke
 			if err != nil {
 				return err
 			}
+
 			if err := c.Print(res, func(w io.Writer) { explainText(w, res) }); err != nil {
 				return err
 			}
 			return verdictExit(c, res.GetVerdict())
 		},
 	}
+
 	f.add(cmd)
 	c.AddClientFlags(cmd)
 	return cmd
@@ -135,6 +141,7 @@ func explainText(w io.Writer, res *revokdv1.ExplainResponse) {
 		fmt.Fprintln(w, "nothing is revoked here: no kind of revocation has live records")
 		return
 	}
+
 	rows := [][]string{{"RULE", "RESULT", "FOUND"}}
 	for _, s := range res.GetSteps() {
 		rule := ruleText(&revokdv1.Rule{Kind: s.GetKind(), Claims: s.GetClaims()})
@@ -145,6 +152,7 @@ func explainText(w io.Writer, res *revokdv1.ExplainResponse) {
 		if s.Found != nil {
 			found = strings.TrimPrefix(ruleLine(s.Found), "rule ")
 		}
+
 		result, bearer := s.GetResult(), "token"
 		if s.GetActor() > 0 {
 			result += fmt.Sprintf(" through actor %d of act", s.GetActor())

@@ -57,6 +57,8 @@ func tokenCommand(c *cmdutil.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
+
+			// With a secret, sign the token here.
 			if secretFile != "" {
 				secret, err := c.ReadInput("jwt-secret-file", "@"+secretFile)
 				if errors.Is(err, fs.ErrNotExist) {
@@ -75,6 +77,8 @@ func tokenCommand(c *cmdutil.Env) *cobra.Command {
 				}
 				return c.Print(&revokdv1.MintTokenResponse{Token: signed}, func(w io.Writer) { fmt.Fprintln(w, signed) })
 			}
+
+			// Otherwise ask the node's development issuer.
 			client, base, err := c.HTTPClient()
 			if err != nil {
 				return err
@@ -94,6 +98,7 @@ func tokenCommand(c *cmdutil.Env) *cobra.Command {
 			return c.Print(res, func(w io.Writer) { fmt.Fprintln(w, res.GetToken()) })
 		},
 	}
+
 	cmdutil.FileVar(cmd.Flags(), &secretFile, "jwt-secret-file", "", "sign with the secret in this file, without a node")
 	cmd.Flags().StringVar(&sub, "sub", "", "subject")
 	cmd.Flags().StringVar(&sid, "sid", "", "session")
@@ -113,6 +118,7 @@ func parseClaims(list []string) (*structpb.Struct, error) {
 	if len(list) == 0 {
 		return nil, nil
 	}
+
 	out := &structpb.Struct{Fields: map[string]*structpb.Value{}}
 	for _, s := range list {
 		name, text, ok := strings.Cut(s, "=")
@@ -127,6 +133,7 @@ func parseClaims(list []string) (*structpb.Struct, error) {
 			out.Fields[name] = structpb.NewStringValue(text)
 			continue
 		}
+
 		var v structpb.Value
 		if err := json.Unmarshal([]byte(text), &v); err != nil {
 			return nil, cmdutil.Usagef("--claim: %s: malformed: want JSON after :=", name)

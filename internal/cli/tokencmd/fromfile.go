@@ -49,6 +49,7 @@ var fromFileFlags = map[string]bool{
 	"reason": true, "comment": true, "ack": true, "ack-timeout": true,
 }
 
+// revokeFile implements revoke --from-file.
 func revokeFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
 	if err := checkFileFlags(cmd, f); err != nil {
 		return err
@@ -62,10 +63,13 @@ func revokeFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
 		return err
 	}
 	defer src.close()
+
 	// Fail fast on a wrong address. bulk.Run would keep retrying it, as it does during an outage.
 	if _, err := cmdutil.Call(cmd.Context(), c, svc.Status, &revokdv1.StatusRequest{}); err != nil {
 		return err
 	}
+
+	// Detect the format from the first lines, then skip what an earlier run has done.
 	input, form, err := bulk.Open(src.in, bulk.Plain{As: f.bulk.as.Value, Prefix: f.bulk.prefix, Whole: f.bulk.whole})
 	if err == nil {
 		_, err = io.CopyN(io.Discard, input, src.start.Offset)
@@ -107,6 +111,8 @@ func revokeFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
 	for _, n := range notes {
 		fmt.Fprintf(c.Stderr, "%s %s (entries: %d)\n", noteLabel(n.GetNote()), n.GetNote().GetMessage(), n.GetItems())
 	}
+
+	// Missing confirmations leave nothing to resume: all lines are stored. They are reported after the summary.
 	unconfirmed := errors.Is(err, bulk.ErrUnconfirmed) && cmd.Context().Err() == nil
 	if err != nil && !unconfirmed {
 		return interrupted(cmd.Context(), c, src, done, err)
@@ -117,6 +123,7 @@ func revokeFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
 	if done.Revoked+done.Covered+done.AlreadyExpired+done.Refused == 0 {
 		return fmt.Errorf("%s: missing: the list is empty, and nothing was revoked", src.name)
 	}
+
 	if unconfirmed {
 		receipt = nil // printed with the error instead
 	}
@@ -142,6 +149,7 @@ func underReplicated(c *cmdutil.Env, err error) error {
 	return fmt.Errorf("%w: %s", bulk.ErrUnconfirmed, cause)
 }
 
+// checkFileFlags rejects flags that cannot be combined with --from-file, or with each other.
 func checkFileFlags(cmd *cobra.Command, f *revokeFlags) error {
 	var err error
 	cmd.Flags().Visit(func(flag *pflag.Flag) {
@@ -149,6 +157,7 @@ func checkFileFlags(cmd *cobra.Command, f *revokeFlags) error {
 			err = cmdutil.Usagef("--%s: conflict: with --from-file, put it into the lines", flag.Name)
 		}
 	})
+
 	if err == nil && f.bulk.as.Value == "" && (f.bulk.prefix != "" || f.bulk.whole) {
 		err = cmdutil.Usagef("--as: missing: --prefix and --whole-ids need it to know what the ids name")
 	}
@@ -168,6 +177,7 @@ func interrupted(ctx context.Context, c *cmdutil.Env, src *source, done bulk.Pro
 	default:
 		err = c.ExplainFailure(err)
 	}
+
 	if src.resume == "" {
 		return fmt.Errorf("%w; done: %s of stdin", err, cmdutil.Count(done.Line, "line"))
 	}
@@ -183,6 +193,7 @@ func printSummary(c *cmdutil.Env, p bulk.Progress, receipt *revokdv1.Receipt) er
 	if err != nil {
 		return err
 	}
+
 	out := struct {
 		Lines          int64           `json:"lines"`
 		Revoked        int64           `json:"revoked"`

@@ -16,11 +16,11 @@ const maxShown = 50
 // refusals reports rejected lines by number. It never shows their content, which may be a token.
 type refusals struct {
 	stderr io.Writer
-	name   string
+	name   string   // of the input
 	entry  string   // "line", or "entry" for a JSON array
 	file   *os.File // nil without --errors
 	before func()   // called before a line is written to stderr
-	shown  int
+	shown  int      // rejected lines so far; only the first maxShown are printed
 }
 
 func openRefusals(stderr io.Writer, name, entry, path string) (*refusals, error) {
@@ -46,6 +46,7 @@ func (r *refusals) add(x bulk.Refusal) error {
 	} else {
 		line.Code, line.Message = x.Item.GetCode(), cmdutil.WithDetail(x.Item.GetMessage(), x.Item.GetDetail())
 	}
+
 	if r.file != nil {
 		b, err := json.Marshal(line)
 		if err == nil {
@@ -55,6 +56,7 @@ func (r *refusals) add(x bulk.Refusal) error {
 			return fmt.Errorf("--errors: %w", err)
 		}
 	}
+
 	r.shown++
 	switch {
 	case r.shown <= maxShown:

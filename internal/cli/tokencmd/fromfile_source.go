@@ -21,12 +21,12 @@ import (
 type source struct {
 	name   string
 	in     io.Reader
-	file   *os.File // nil for stdin
-	size   int64    // 0 if unknown
-	resume string   // path of the resume file; empty if the source cannot be resumed
-	head   string   // SHA-256 of the first headBytes, to detect a changed file
-	start  bulk.Progress
-	saved  time.Time
+	file   *os.File      // nil for stdin
+	size   int64         // 0 if unknown
+	resume string        // path of the resume file; empty if the source cannot be resumed
+	head   string        // SHA-256 of the first headBytes, to detect a changed file
+	start  bulk.Progress // the progress of an earlier run
+	saved  time.Time     // when the last checkpoint was written
 }
 
 // resumeState is the content of the resume file.
@@ -47,6 +47,7 @@ func openSource(c *cmdutil.Env, f *bulkFlags) (*source, error) {
 	if f.file == "-" {
 		return &source{name: "stdin", in: textfile.NewReader(c.Stdin)}, nil
 	}
+
 	file, err := os.Open(f.file)
 	if err != nil {
 		return nil, fmt.Errorf("--from-file: %w", err)
@@ -58,12 +59,14 @@ func openSource(c *cmdutil.Env, f *bulkFlags) (*source, error) {
 	if err := s.open(f.restart); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
+
 	if s.start.Line > 0 {
 		fmt.Fprintf(c.Stderr, "revokd: continuing after line %d, according to %s (--restart begins anew)\n", s.start.Line, s.resume)
 	}
 	return s, nil
 }
 
+// open records the size and hash that identify the file, and loads its checkpoint unless restart is set.
 func (s *source) open(restart bool) error {
 	info, err := s.file.Stat()
 	switch {
@@ -73,6 +76,7 @@ func (s *source) open(restart bool) error {
 		s.resume = ""
 		return nil
 	}
+
 	s.size = info.Size()
 	head, err := io.ReadAll(io.LimitReader(s.file, headBytes))
 	if err != nil {
@@ -80,6 +84,7 @@ func (s *source) open(restart bool) error {
 	}
 	sum := sha256.Sum256(head)
 	s.head = hex.EncodeToString(sum[:])
+
 	if !restart {
 		if err := s.load(); err != nil {
 			return err
@@ -100,6 +105,7 @@ func (s *source) load() error {
 	if err != nil {
 		return fmt.Errorf("--resume-file: %w", err)
 	}
+
 	var state resumeState
 	dec := json.NewDecoder(bytes.NewReader(b))
 	dec.DisallowUnknownFields()
@@ -123,6 +129,7 @@ func (s *source) save(p bulk.Progress, now time.Time) error {
 	return s.write(p)
 }
 
+// write writes p to the resume file.
 func (s *source) write(p bulk.Progress) error {
 	b, err := json.Marshal(resumeState{Version: resumeVersion, Size: s.size, HeadSHA256: s.head, Progress: p})
 	if err != nil {
@@ -134,6 +141,7 @@ func (s *source) write(p bulk.Progress) error {
 	return nil
 }
 
+// remove deletes the resume file, if there is one.
 func (s *source) remove() error {
 	if s.resume == "" {
 		return nil

@@ -27,7 +27,7 @@ type importFlags struct {
 	keys   []string
 	issuer string
 	check  bool
-	verify bool // with check: the user has named a node
+	verify bool // with --check: --addr names a node that verifies whole tokens
 	watch  time.Duration
 }
 
@@ -78,6 +78,7 @@ With --check, the exit code is 0 if a denylist was found and all of it works or 
 			return runImport(cmd.Context(), c, f, args[0])
 		},
 	}
+
 	cmd.Flags().StringArrayVar(&f.keys, "redis-key", nil, "layout of keys that revokd does not recognise, such as app:{jti}; repeat the flag for others (default: those of the agent in the same environment)")
 	cmd.Flags().StringVar(&f.issuer, "issuer", "", "issuer of the tokens, if the node has several")
 	cmd.Flags().BoolVar(&f.check, "check", false, "write nothing, and say which keys and commands of the application will work")
@@ -88,6 +89,8 @@ With --check, the exit code is 0 if a denylist was found and all of it works or 
 	return cmd
 }
 
+// oneAddress is a [cobra.PositionalArgs] for the Redis address. Its errors quote no argument, which may hold a
+// password.
 func oneAddress(_ *cobra.Command, args []string) error {
 	switch len(args) {
 	case 0:
@@ -98,6 +101,7 @@ func oneAddress(_ *cobra.Command, args []string) error {
 	return cmdutil.Usagef("unexpected argument: want one address, such as redis://127.0.0.1:6379/0")
 }
 
+// runImport implements import. text is the address argument, which may be @file or -.
 func runImport(ctx context.Context, c *cmdutil.Env, f *importFlags, text string) error {
 	address, err := c.ReadInput("address", text)
 	if err != nil {
@@ -114,6 +118,7 @@ func runImport(ctx context.Context, c *cmdutil.Env, f *importFlags, text string)
 	if f.check {
 		return checkImport(ctx, c, source, f)
 	}
+
 	svc, err := c.RevocationService()
 	if err != nil {
 		return err
@@ -126,6 +131,7 @@ func runImport(ctx context.Context, c *cmdutil.Env, f *importFlags, text string)
 	if at := status.GetNow(); at != nil {
 		ahead = time.Until(at.AsTime())
 	}
+
 	var meter *cmdutil.Meter
 	source.Lasting, source.Now = defaultExpiry(ctx, c, svc, f.issuer), func() time.Time { return time.Now().Add(ahead) }
 	source.Scanned = func(keys, total int64) { meter.Update(keys, keys, time.Now()) }
@@ -150,6 +156,7 @@ func runImport(ctx context.Context, c *cmdutil.Env, f *importFlags, text string)
 	}
 	meter.Clear()
 	t.explain(c.Stderr)
+
 	unconfirmed := errors.Is(err, bulk.ErrUnconfirmed) && ctx.Err() == nil
 	if err != nil && !unconfirmed {
 		return fmt.Errorf("%w; %d taken over: run the same command again for the rest", importError(ctx, c, err), t.done.Revoked+t.done.Covered)
@@ -161,6 +168,7 @@ func runImport(ctx context.Context, c *cmdutil.Env, f *importFlags, text string)
 		}
 		return fmt.Errorf("no key of %d names a revoked token. If one does, say how, as in --redis-key 'app:{jti}'. Or state another database, as in redis://127.0.0.1:6379/1%s", list.Report().Keys, where)
 	}
+
 	if err := t.print(c, f.write.dryRun, unconfirmed); err != nil {
 		return err
 	}
@@ -226,6 +234,7 @@ type importRun struct {
 	refused map[string]int64 // number of rejected tokens, by error message
 }
 
+// run reads Redis in a goroutine and sends its revocations to the node. It returns when both have ended.
 func (t *importRun) run(ctx context.Context, cfg bulk.Config) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -236,6 +245,7 @@ func (t *importRun) run(ctx context.Context, cfg bulk.Config) error {
 		out.CloseWithError(err)
 		ended <- err
 	}()
+
 	cfg.Input, cfg.Decode = in, redisimport.Decode
 	cfg.Options.IdempotencyKey = "" // idempotency keys apply to unary calls, not to streams
 	cfg.Confirmed = func(r *revokdv1.Receipt) { t.receipt = r }
@@ -248,6 +258,7 @@ func (t *importRun) run(ctx context.Context, cfg bulk.Config) error {
 		t.refused[why]++ // messages contain no ids, so the map stays small
 		return nil
 	}
+
 	var err error
 	t.done, err = bulk.Run(ctx, cfg)
 	cancel()
@@ -280,6 +291,7 @@ func (t *importRun) explain(w io.Writer) {
 		slices.SortFunc(kinds, func(a, b redisimport.Kind) int {
 			return cmp.Or(cmp.Compare(skipped[b], skipped[a]), strings.Compare(a.Words, b.Words))
 		})
+
 		var all, shown int64
 		var examples []string
 		for _, k := range kinds {
@@ -292,6 +304,7 @@ func (t *importRun) explain(w io.Writer) {
 		if all == 0 {
 			continue
 		}
+
 		switch {
 		case shown == 0:
 			examples = []string{fmt.Sprint(all)}
@@ -300,6 +313,7 @@ func (t *importRun) explain(w io.Writer) {
 		}
 		fmt.Fprintf(w, "note: skipped %s: %s%s\n", y.keys, strings.Join(examples, ", "), y.advice)
 	}
+
 	if n := t.list.Report().TooLong; n > 0 {
 		fmt.Fprintf(w, "note: tokens were revoked without their values, which are longer than %d bytes (tokens: %d)\n", denylist.MaxValue, n)
 	}
@@ -311,6 +325,7 @@ func (t *importRun) explain(w io.Writer) {
 	}
 }
 
+// print writes the totals of the import to stdout.
 func (t *importRun) print(c *cmdutil.Env, dryRun, unconfirmed bool) error {
 	read := t.list.Report()
 	var shared json.RawMessage
@@ -320,6 +335,7 @@ func (t *importRun) print(c *cmdutil.Env, dryRun, unconfirmed bool) error {
 			return err
 		}
 	}
+
 	out := struct {
 		Keys           int64           `json:"keys"`
 		Found          int64           `json:"found"`
@@ -333,6 +349,7 @@ func (t *importRun) print(c *cmdutil.Env, dryRun, unconfirmed bool) error {
 	for _, n := range read.Skipped {
 		out.Skipped += n
 	}
+
 	return c.PrintValue(out, func(w io.Writer) {
 		if dryRun {
 			fmt.Fprintf(w, "%s: %d would be taken over, %d skipped; nothing was written\n", cmdutil.Count(out.Keys, "key"), out.Found, out.Skipped)

@@ -29,6 +29,7 @@ type trialLine struct {
 	Commands int64  `json:"commands"`
 }
 
+// outlooks has the JSON name of each [redisimport.Outlook].
 var outlooks = [...]string{"works", "differs", "unverified", "needs_flag", "fails", "other_data"}
 
 // checkImport implements import --check: it reports which keys and commands of an application would work if revokd
@@ -49,6 +50,7 @@ func checkImport(ctx context.Context, c *cmdutil.Env, cfg redisimport.Config, f 
 			return refusal
 		}
 	}
+
 	list, err := redisimport.Open(ctx, cfg)
 	if errors.Is(err, redisimport.ErrAddress) {
 		return &cmdutil.UsageError{Err: err}
@@ -70,6 +72,8 @@ func checkImport(ctx context.Context, c *cmdutil.Env, cfg redisimport.Config, f 
 	if unasked != nil {
 		return importError(ctx, c, unasked)
 	}
+
+	// Group the findings by outlook, the most frequent first.
 	report := list.Report()
 	found := slices.SortedFunc(maps.Keys(report.Findings), func(a, b redisimport.Finding) int {
 		x, y := report.Findings[a], report.Findings[b]
@@ -84,6 +88,7 @@ func checkImport(ctx context.Context, c *cmdutil.Env, cfg redisimport.Config, f 
 			trialLine{outlooks[f.Outlook], f.Words, f.Command, f.Advice, n.Keys, n.Commands},
 		)
 	}
+
 	ready := len(by[redisimport.Works])+len(by[redisimport.Differs]) > 0 &&
 		len(by[redisimport.Unverified])+len(by[redisimport.NeedsFlag])+len(by[redisimport.Fails]) == 0
 	out := struct {
@@ -126,12 +131,15 @@ func refusalOf(
 	return "", err
 }
 
+// printTrial prints the findings of import --check as text.
 func printTrial(w io.Writer, by [len(outlooks)][]trialLine) {
 	accepted := slices.Concat(by[:redisimport.NeedsFlag]...)
 	asked := slices.ContainsFunc(accepted, func(l trialLine) bool { return l.Commands > 0 })
 	if works := by[redisimport.Works]; len(works) > 0 {
 		fmt.Fprintln(w, "will work:", trialList(works))
 	}
+
+	// Findings with the same advice share a line.
 	for outlook, format := range [...]string{
 		redisimport.Differs:    "differs: %s: %s\n",
 		redisimport.Unverified: "cannot tell: %s: %s\n",
@@ -145,6 +153,7 @@ func printTrial(w io.Writer, by [len(outlooks)][]trialLine) {
 			fmt.Fprintf(w, format, trialList(same), cmdutil.OneLine(advice))
 		}
 	}
+
 	if len(by[redisimport.NeedsFlag]) > 0 {
 		fmt.Fprintln(w, "in a layout, {jti} is the id of a token and {user} that of a user: correct a wrong guess")
 	}
@@ -171,6 +180,7 @@ func trialList(lines []trialLine) string {
 		}
 		names = append(names, strings.TrimSpace(fmt.Sprintf("%s %s* (%s)", l.Command, l.Prefix, strings.Join(counts, ", "))))
 	}
+
 	if len(lines) > most {
 		names = append(names, fmt.Sprintf("%d more", len(lines)-most))
 	}

@@ -54,6 +54,7 @@ issuer whose clock is not behind the node's, and a user who is not blocked.`,
 			return sendWrite(cmd.Context(), c, svc.Logout, req, req.Options)
 		},
 	}
+
 	flags := cmd.Flags()
 	flags.StringVar(&f.token, "token", "",
 		"a signed token, which may have expired; @file reads it from a file, - from stdin")
@@ -88,6 +89,7 @@ func (f *logoutFlags) request(c *cmdutil.Env, cmd *cobra.Command) (req *revokdv1
 	); err != nil {
 		return nil, err
 	}
+
 	req = &revokdv1.LogoutRequest{
 		Reason: revokdv1.Reason(wire.LogoutReason(f.reason)), Comment: f.write.comment, Options: f.write.options(),
 	}
@@ -103,6 +105,7 @@ func (f *logoutFlags) request(c *cmdutil.Env, cmd *cobra.Command) (req *revokdv1
 			return nil, err
 		}
 	}
+
 	switch {
 	case byUser:
 		_, who, err := f.match.parse(cmd)
@@ -113,6 +116,7 @@ func (f *logoutFlags) request(c *cmdutil.Env, cmd *cobra.Command) (req *revokdv1
 	case !cmd.Flags().Changed("token"):
 		return nil, cmdutil.Usagef("nothing to log out: a token or --user is needed")
 	}
+
 	token, err := readToken(c, "token", f.token)
 	req.Target = &revokdv1.LogoutRequest_Token{Token: token}
 	return req, err

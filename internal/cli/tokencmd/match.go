@@ -76,6 +76,7 @@ func (f *matchFlags) parse(cmd *cobra.Command) (*revokdv1.Match, *revokdv1.Who, 
 	if err != nil {
 		return nil, nil, err
 	}
+
 	var who *revokdv1.Who
 	if f.names(cmd) {
 		if who, err = f.who(cmd); err != nil {
@@ -92,12 +93,14 @@ func (f *matchFlags) parse(cmd *cobra.Command) (*revokdv1.Match, *revokdv1.Who, 
 			delete(values, "iss")
 		}
 	}
+
 	switch {
 	case f.everything && (len(values) > 0 || who != nil):
 		return nil, nil, cmdutil.Usagef("--everything: conflict: it means every token and cannot be combined with claims")
 	case !f.everything && len(values) == 0 && who == nil:
 		return nil, nil, cmdutil.Usagef("no tokens named: use --user, --session, --match and so on, or --everything for every token")
 	}
+
 	m, err := revocation.NewMatch(values)
 	switch {
 	case err != nil:
@@ -110,10 +113,12 @@ func (f *matchFlags) parse(cmd *cobra.Command) (*revokdv1.Match, *revokdv1.Who, 
 	return nil, who, nil
 }
 
+// who returns the ids that roleFlags name.
 func (f *matchFlags) who(cmd *cobra.Command) (*revokdv1.Who, error) {
 	if err := cmdutil.Exclusive(cmd, "user", "subject"); err != nil {
 		return nil, err
 	}
+
 	who := &revokdv1.Who{}
 	for flag, to := range map[string]*string{"user": &who.User, "subject": &who.User, "session": &who.Session, "client": &who.Client, "tenant": &who.Tenant} {
 		if !cmd.Flags().Changed(flag) {
@@ -140,6 +145,7 @@ func isList(id string) bool {
 	return strings.Contains(id, ",") && strings.Trim(id, "0123456789, ") == ""
 }
 
+// values returns the claims of --match and of claimFlags, by name.
 func (f *matchFlags) values(cmd *cobra.Command) (map[string]revocation.Value, error) {
 	values := map[string]revocation.Value{}
 	put := func(flag, name string, v revocation.Value) error {
@@ -149,6 +155,7 @@ func (f *matchFlags) values(cmd *cobra.Command) (map[string]revocation.Value, er
 		values[name] = v
 		return nil
 	}
+
 	for _, text := range f.match {
 		m, err := revocation.ParseMatch(text)
 		if err != nil {
@@ -164,12 +171,13 @@ func (f *matchFlags) values(cmd *cobra.Command) (map[string]revocation.Value, er
 			}
 		}
 	}
+
 	for _, c := range claimFlags {
 		if !cmd.Flags().Changed(c.flag) {
 			continue
 		}
 		text := *f.claims[c.flag]
-		if c.claim != "iss" || text != "" {
+		if c.claim != "iss" || text != "" { // an empty --issuer selects tokens without iss
 			var err error
 			if text, err = revocation.Clean("--"+c.flag, text); err != nil {
 				return nil, &cmdutil.UsageError{Err: err}

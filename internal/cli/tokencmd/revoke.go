@@ -111,6 +111,7 @@ ignored.`,
 			if f.bulk.file != "" {
 				return revokeFile(c, cmd, f)
 			}
+
 			req, err := f.request(c, cmd)
 			if err != nil {
 				return err
@@ -119,6 +120,7 @@ ignored.`,
 			if err != nil {
 				return err
 			}
+
 			if f.write.dryRun {
 				write := &revokdv1.RehearseRequest_Revoke{Revoke: req}
 				return dryRun(cmd.Context(), c, svc, &revokdv1.RehearseRequest{Request: write})
@@ -126,6 +128,7 @@ ignored.`,
 			return sendWrite(cmd.Context(), c, svc.Revoke, req, req.Options)
 		},
 	}
+
 	cmd.Flags().StringVar(&f.token, "token", "", "a signed token, which the node verifies; @file reads it from a file, - from stdin")
 	cmdutil.ChoiceVar(cmd, &f.scope, "scope", "with --token: deny the token, its session, or all tokens of its subject (default token)")
 	f.match.add(cmd)
@@ -150,6 +153,7 @@ func (f *revokeFlags) request(c *cmdutil.Env, cmd *cobra.Command) (*revokdv1.Rev
 	if err := errors.Join(cmdutil.Exclusive(cmd, "keep-token", "keep-session", "keep-jti"), cmdutil.Exclusive(cmd, "below", "issued-before")); err != nil {
 		return nil, err
 	}
+
 	req := &revokdv1.RevokeRequest{
 		Reason: f.write.reasonValue(), Comment: f.write.comment, IssuedBefore: f.issuedBefore.Proto(), Options: f.write.options(),
 	}
@@ -165,6 +169,7 @@ func (f *revokeFlags) request(c *cmdutil.Env, cmd *cobra.Command) (*revokdv1.Rev
 			return nil, err
 		}
 	}
+
 	keeps, err := f.keeps(c, cmd)
 	if len(keeps) == 1 {
 		req.Keep = keeps[0] // the singular field, which earlier releases understand too
@@ -174,6 +179,7 @@ func (f *revokeFlags) request(c *cmdutil.Env, cmd *cobra.Command) (*revokdv1.Rev
 	return req, err
 }
 
+// target sets what req revokes: the token of --token, or the tokens that the match flags select.
 func (f *revokeFlags) target(c *cmdutil.Env, cmd *cobra.Command, req *revokdv1.RevokeRequest) error {
 	if !cmd.Flags().Changed("token") {
 		if f.scope.Value != "" {
@@ -189,6 +195,7 @@ func (f *revokeFlags) target(c *cmdutil.Env, cmd *cobra.Command, req *revokdv1.R
 		}
 		return err
 	}
+
 	if f.match.given(cmd) {
 		return cmdutil.Usagef("--token: conflict: either a token or claims")
 	}
@@ -263,6 +270,7 @@ after 400 days, or after the token lifetime if that is longer.`,
 			if err != nil {
 				return err
 			}
+
 			req := &revokdv1.BlockRequest{Match: m, Who: who, ExpiresAt: until, Reason: write.reasonValue(), Comment: write.comment, Options: write.options()}
 			if write.dryRun {
 				write := &revokdv1.RehearseRequest_Block{Block: req}
@@ -271,6 +279,7 @@ after 400 days, or after the token lifetime if that is longer.`,
 			return sendWrite(cmd.Context(), c, svc.Block, req, req.Options)
 		},
 	}
+
 	match.add(cmd)
 	expiry.add(cmd, "when the block expires (default: after 400 days, or a longer token lifetime)")
 	write.add(cmd)
@@ -301,6 +310,7 @@ reject new logins.`,
 			if err != nil {
 				return err
 			}
+
 			req := &revokdv1.UnblockRequest{Match: m, Who: who, Reason: write.reasonValue(), Comment: write.comment, Options: write.options()}
 			if write.dryRun {
 				write := &revokdv1.RehearseRequest_Unblock{Unblock: req}
@@ -309,6 +319,7 @@ reject new logins.`,
 			return sendWrite(cmd.Context(), c, svc.Unblock, req, req.Options)
 		},
 	}
+
 	match.add(cmd)
 	write.add(cmd)
 	c.AddClientFlags(cmd)

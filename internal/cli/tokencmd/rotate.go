@@ -34,6 +34,7 @@ answer.`,
 			if err != nil {
 				return err
 			}
+
 			req := &revokdv1.RotateRequest{Subject: &revokdv1.RotateRequest_Token{Token: asked.GetToken()}}
 			if cmd.Flags().Changed("claims") {
 				req.Subject = &revokdv1.RotateRequest_Payload{Payload: asked.GetPayload()}
@@ -41,6 +42,7 @@ answer.`,
 			if grace.Given {
 				req.Grace = durationpb.New(grace.Value)
 			}
+
 			svc, err := c.RevocationService()
 			if err != nil {
 				return err
@@ -49,12 +51,14 @@ answer.`,
 			if err != nil {
 				return err
 			}
+
 			if err := c.Print(res, func(w io.Writer) { fmt.Fprintln(w, rotationLine(res)) }); err != nil {
 				return err
 			}
 			return verdictExit(c, &revokdv1.CheckResponse{Verdict: rotationVerdicts[res.GetOutcome()], Hint: res.GetHint()})
 		},
 	}
+
 	subject.addSubject(cmd)
 	cmd.Flags().Var(&grace, "grace", "how long a spent token gets the same answer again: 1s to 5m (default 30s)")
 	c.AddClientFlags(cmd)

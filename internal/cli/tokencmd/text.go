@@ -65,6 +65,7 @@ func verdictLine(v *revokdv1.CheckResponse) string {
 	case v.GetVerdict() == revokdv1.Verdict_VERDICT_UNKNOWN && v.GetUnknownCause() != "":
 		s += "  cause " + v.GetUnknownCause()
 	}
+
 	switch age := v.GetAge().AsDuration(); {
 	case age == math.MaxInt64:
 		s += "  not synced with a quorum"
@@ -95,6 +96,7 @@ func writeText(w io.Writer, res *revokdv1.RevokeResponse) {
 		fmt.Fprintln(w, "already_expired  nothing stored: all tokens that this names have expired")
 		return
 	}
+
 	fmt.Fprint(w, cmdutil.EnumName(res.GetOutcome().String(), "OUTCOME_"))
 	if res.Rule != nil {
 		fmt.Fprint(w, "  ", ruleLine(res.Rule))
@@ -103,6 +105,7 @@ func writeText(w io.Writer, res *revokdv1.RevokeResponse) {
 		fmt.Fprint(w, "  ", cmdutil.ReceiptText(res.Receipt))
 	}
 	fmt.Fprintln(w)
+
 	needsIAT := func(n *revokdv1.Note) bool { return n.GetKind() == revocation.NoteNeedsIAT }
 	switch {
 	case res.UsableAfter == nil:
@@ -142,6 +145,7 @@ func dryRunText(w io.Writer, m *revokdv1.RehearseResponse) {
 			fmt.Fprintln(w, "claims  new: no live revocation has these names")
 		}
 	}
+
 	if m.GetChecks() == 0 {
 		fmt.Fprintln(w, "checks  none: this node has answered no checks in the last minutes")
 		return

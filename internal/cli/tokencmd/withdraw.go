@@ -53,6 +53,7 @@ The command is for administrators, and every node must run a release that has it
 			if err != nil {
 				return err
 			}
+
 			if claim, none := strings.CutSuffix(below, "=none"); none && claim != "" {
 				req.Remains = &revokdv1.WithdrawRequest_NoThreshold{NoThreshold: claim}
 			} else if cmd.Flags().Changed("below") {
@@ -63,6 +64,7 @@ The command is for administrators, and every node must run a release that has it
 				}
 				req.Remains = &revokdv1.WithdrawRequest_Below{Below: remains}
 			}
+
 			if err := write.extendTimeout(c, cmd); err != nil {
 				return err
 			}
@@ -70,6 +72,7 @@ The command is for administrators, and every node must run a release that has it
 			if err != nil {
 				return err
 			}
+
 			if write.dryRun {
 				withdrawal := &revokdv1.RehearseRequest_Withdraw{Withdraw: req}
 				return dryRun(cmd.Context(), c, svc, &revokdv1.RehearseRequest{Request: withdrawal})
@@ -77,6 +80,7 @@ The command is for administrators, and every node must run a release that has it
 			return sendWrite(cmd.Context(), c, svc.Withdraw, req, req.Options)
 		},
 	}
+
 	cmd.Flags().StringVar(&token, "token", "",
 		"a signed token of a new login that is rejected; @file reads it from a file, - from stdin")
 	match.add(cmd)

@@ -27,7 +27,7 @@ type writeFlags struct {
 	reason, ack cmdutil.ChoiceFlag
 	ackTimeout  cmdutil.DurationFlag
 	comment     string
-	key         string
+	key         string // --idempotency-key; options generates one if it is empty
 	confirm     string
 	dryRun      bool
 }
@@ -53,6 +53,7 @@ func (f *writeFlags) addShared(cmd *cobra.Command) {
 	f.addAck(cmd)
 }
 
+// addAck adds --ack, --ack-timeout and --comment.
 func (f *writeFlags) addAck(cmd *cobra.Command) {
 	f.ack.Allowed = enumNames(revokdv1.AckLevel_name, "ACK_LEVEL_")
 	cmdutil.ChoiceVar(cmd, &f.ack, "ack", "who must have stored the change before the command returns: local (the node), quorum (a majority of the voters) or all (default quorum with three or more voters)")
@@ -108,6 +109,7 @@ func (f *expiryFlags) add(cmd *cobra.Command, usage string) {
 	cmd.Flags().Var(&f.ttl, "ttl", "the same as a duration from now: 90s, 12h, 30d")
 }
 
+// proto returns the expiry, or nil if neither flag was given.
 func (f *expiryFlags) proto(cmd *cobra.Command) (*timestamppb.Timestamp, error) {
 	if err := cmdutil.Exclusive(cmd, "expires-at", "ttl"); err != nil {
 		return nil, err
@@ -149,6 +151,7 @@ func sendWrite[Req any](ctx context.Context, c *cmdutil.Env, m cmdutil.Method[Re
 		o.Confirmation = asked.GetCode()
 		res, err = cmdutil.Call(ctx, c, m, req)
 	}
+
 	if err != nil {
 		var lost *cmdutil.AmbiguousError
 		if errors.As(err, &lost) {
@@ -159,6 +162,7 @@ func sendWrite[Req any](ctx context.Context, c *cmdutil.Env, m cmdutil.Method[Re
 		}
 		return err
 	}
+
 	printNotes(c, res)
 	return c.Print(res, func(w io.Writer) { writeText(w, res) })
 }
@@ -170,6 +174,7 @@ func askConfirmation(c *cmdutil.Env, asked *revokdv1.Confirmation, err error) er
 	if !ok || !isatty.IsTerminal(in.Fd()) || c.Output == "json" {
 		return &cmdutil.NeedsConfirmationError{Err: err, Asked: asked}
 	}
+
 	fmt.Fprintf(c.Stderr, "%s\nType yes to do it: ", cmdutil.ConfirmText(asked, err))
 	line, readErr := bufio.NewReader(io.LimitReader(in, 64)).ReadString('\n')
 	if readErr != nil || strings.TrimSpace(line) != "yes" {

@@ -44,6 +44,6 @@ import (
 func Main(version, commit, date string) int {
 	c := &cmdutil.Env{Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Environ: os.Environ()}
 	info, _ := debug.ReadBuildInfo()
-	c.Version, c.Commit, c.Date = stamp(version, commit, date, info)
+	c.Version, c.Commit, c.Date = buildVersion(version, commit, date, info)
 	return Run(os.Args[1:], c)
 }

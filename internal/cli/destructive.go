@@ -9,10 +9,10 @@ import (
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 )
 
-// destructive maps the commands that stop a node, discard something, or re-admit rejected tokens to a warning, which
-// they show at a terminal before asking for confirmation. An empty warning means that the command asks by itself. These
-// commands are never suggested for a mistyped word.
-var destructive = map[string]string{
+// destructiveCommands maps the commands that stop a node, discard something, or re-admit rejected tokens to a warning,
+// which they show at a terminal before asking for confirmation. An empty warning means that the command asks by itself.
+// These commands are never suggested for a mistyped word.
+var destructiveCommands = map[string]string{
 	"leave":                 "The node leaves its cluster and stops.",
 	"unblock":               "Tokens that only this block rejects are accepted again.",
 	"blocks lift":           "Tokens that only this entry rejects are accepted again.",
@@ -27,8 +27,8 @@ var destructive = map[string]string{
 	"restore":               "Tokens that were revoked after the backup may be accepted again.",
 }
 
-// askFirst makes cmd ask for a confirmation if stdin is a terminal, and adds --yes.
-func askFirst(c *cmdutil.Env, cmd *cobra.Command, warning string) {
+// addConfirmation makes cmd ask for a confirmation if stdin is a terminal, and adds --yes.
+func addConfirmation(c *cmdutil.Env, cmd *cobra.Command, warning string) {
 	yes := cmd.Flags().Bool("yes", false, "do not ask before starting; without a terminal the command never asks")
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -10,9 +10,9 @@ import (
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 )
 
-// guesses maps command names that people know from other tools to the revokd command to suggest. They are not aliases,
-// because an alias would have to be supported forever.
-var guesses = []struct {
+// commandSuggestions maps command names that people know from other tools to the revokd command to suggest. They are
+// not aliases, because an alias would have to be supported forever.
+var commandSuggestions = []struct {
 	parent  string // the command after which the words are typed; empty: revokd itself
 	words   string
 	command string
@@ -55,9 +55,9 @@ var guesses = []struct {
 	{parent: "dev", words: "serve server start run up agent", advice: "did you mean 'revokd agent --dev'?"},
 }
 
-// unknownCommand returns a usage error if args name a command that does not exist. Cobra alone would blame the first
-// flag after it, or print the parent's help without a word.
-func unknownCommand(root *cobra.Command, args []string) error {
+// checkUnknownCommand returns a usage error if args name a command that does not exist. Cobra alone would blame the
+// first flag after it, or print the parent's help without a word.
+func checkUnknownCommand(root *cobra.Command, args []string) error {
 	if len(args) > 0 && args[0] == "help" {
 		args = args[1:]
 	}
@@ -80,8 +80,8 @@ func unknownCommand(root *cobra.Command, args []string) error {
 
 // suggest returns the hint for a word that is no subcommand of cmd, or "". It never names a destructive command.
 func suggest(cmd *cobra.Command, word string) string {
-	parent := pathOf(cmd)
-	for _, g := range guesses {
+	parent := commandPath(cmd)
+	for _, g := range commandSuggestions {
 		if g.parent != parent || !slices.Contains(strings.Fields(g.words), strings.ToLower(word)) {
 			continue
 		}
@@ -95,7 +95,7 @@ func suggest(cmd *cobra.Command, word string) string {
 	cmd.SuggestionsMinimumDistance = 2
 	near := cmd.SuggestionsFor(word)
 	for _, name := range near {
-		if _, ok := destructive[strings.TrimSpace(parent+" "+name)]; ok {
+		if _, ok := destructiveCommands[strings.TrimSpace(parent+" "+name)]; ok {
 			return "" // suggest nothing: the remaining matches may mean the opposite, such as block for unlock
 		}
 	}

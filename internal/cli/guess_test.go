@@ -43,7 +43,7 @@ func TestGuesses(t *testing.T) {
 
 func TestGuessesAreCurrent(t *testing.T) {
 	all := commandsByPath(NewRoot(new(cmdutil.Env)))
-	for _, g := range guesses {
+	for _, g := range commandSuggestions {
 		if all[g.parent] == nil || (g.command == "") == (g.advice == "") || all[g.command] == nil {
 			t.Errorf("%+v: want an existing parent, and either an existing command or advice", g)
 		}
@@ -58,10 +58,10 @@ func TestGuessesAreCurrent(t *testing.T) {
 func TestNoDestructiveSuggestion(t *testing.T) {
 	all := commandsByPath(NewRoot(new(cmdutil.Env)))
 	var words []string
-	for _, g := range guesses {
+	for _, g := range commandSuggestions {
 		words = append(words, strings.Fields(g.words)...)
 	}
-	for path := range destructive {
+	for path := range destructiveCommands {
 		name := all[path].Name()
 		words = append(words, name[:1], name[:3], name[1:], name+"x", strings.ToUpper(name))
 	}
@@ -69,7 +69,7 @@ func TestNoDestructiveSuggestion(t *testing.T) {
 		for _, word := range words {
 			hint := suggest(cmd, word)
 			named := strings.FieldsFunc(hint, func(r rune) bool { return strings.ContainsRune(" ';?", r) })
-			for path := range destructive {
+			for path := range destructiveCommands {
 				if slices.Contains(named, all[path].Name()) {
 					t.Errorf("revokd %s %s%s", parent, word, hint)
 				}
@@ -84,7 +84,7 @@ func TestDestructiveCommands(t *testing.T) {
 		followers gateway generate health import init install join list logout new next node powershell print renew
 		revoke rotate show sidecar stat status token url use validate verify version zsh begin switch`)
 	for path, cmd := range commandsByPath(NewRoot(new(cmdutil.Env))) {
-		_, listed := destructive[path]
+		_, listed := destructiveCommands[path]
 		if !cmd.HasSubCommands() && listed == slices.Contains(others, cmd.Name()) {
 			t.Errorf("revokd %s: list it either in destructive or in this test", path)
 		}
@@ -99,7 +99,7 @@ func TestHelpIsGrouped(t *testing.T) {
 	all[""].InitDefaultHelpCmd()
 	all["agent"].InitDefaultHelpFlag()
 	for table, c := range map[string]struct {
-		groups []group
+		groups []helpGroup
 		names  []string
 	}{
 		"commandGroups":   {commandGroups, commandNames(all[""])},

@@ -9,13 +9,13 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// A group is a section of --help. Groups, and the names in them, are listed with the most used first.
-type group struct {
+// A helpGroup is a section of --help. Groups, and the names in them, are listed with the most used first.
+type helpGroup struct {
 	title string
 	names string // separated by white space
 }
 
-var commandGroups = []group{
+var commandGroups = []helpGroup{
 	{"Get started", "demo agent dev doctor status"},
 	{"Revoke and check tokens", "logout revoke check explain block blocks unblock withdraw rotate import"},
 	{"Set up a cluster", "secret url setup config validate ca credentials keys"},
@@ -25,7 +25,7 @@ var commandGroups = []group{
 	{"About revokd", "version help completion"},
 }
 
-var agentFlagGroups = []group{
+var agentFlagGroups = []helpGroup{
 	{"Get started", "dev config api-addr data-dir node-name help"},
 	{"Token issuers", "jwt-secret-file issuer jwks-url issuers no-issuer token-lifetime user-claim session-claim"},
 	{"Cluster", `join cluster-secret-file first-voters bootstrap-expect key-file gossip-addr gossip-key-file
@@ -58,11 +58,11 @@ func init() {
 
 // commandsHelp returns the list of subcommands for --help. Only the root's list has groups.
 func commandsHelp(cmd *cobra.Command) string {
-	var groups []group
+	var groups []helpGroup
 	if !cmd.HasParent() {
 		groups = commandGroups
 	}
-	return sections(groups, "Available Commands", commandNames(cmd), func(names []string) string {
+	return formatGroups(groups, "Available Commands", commandNames(cmd), func(names []string) string {
 		var b strings.Builder
 		for _, name := range names {
 			sub, _, _ := cmd.Find([]string{name})
@@ -74,11 +74,11 @@ func commandsHelp(cmd *cobra.Command) string {
 
 // flagsHelp returns the list of flags for --help. Only the agent's flags have groups.
 func flagsHelp(cmd *cobra.Command) string {
-	var groups []group
-	if slices.Contains([]string{"agent", "config print", "config validate"}, pathOf(cmd)) {
+	var groups []helpGroup
+	if slices.Contains([]string{"agent", "config print", "config validate"}, commandPath(cmd)) {
 		groups = agentFlagGroups
 	}
-	return sections(groups, "Flags", flagNames(cmd), func(names []string) string {
+	return formatGroups(groups, "Flags", flagNames(cmd), func(names []string) string {
 		flags := &pflag.FlagSet{} // unsorted
 		for _, name := range names {
 			flags.AddFlag(cmd.Flag(name))
@@ -87,10 +87,10 @@ func flagsHelp(cmd *cobra.Command) string {
 	})
 }
 
-// sections formats names by group. Those that are in no group come last, under the title rest.
-func sections(groups []group, rest string, names []string, format func(names []string) string) string {
+// formatGroups formats names by group. Those that are in no group come last, under the title rest.
+func formatGroups(groups []helpGroup, rest string, names []string, format func(names []string) string) string {
 	var b strings.Builder
-	for _, g := range slices.Concat(groups, []group{{rest, strings.Join(names, " ")}}) {
+	for _, g := range slices.Concat(groups, []helpGroup{{rest, strings.Join(names, " ")}}) {
 		var members []string
 		for name := range strings.FieldsSeq(g.names) {
 			if i := slices.Index(names, name); i >= 0 {

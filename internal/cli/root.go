@@ -27,7 +27,7 @@ import (
 
 // Run executes the command line args and returns the exit code.
 func Run(args []string, c *cmdutil.Env) int {
-	ctx, stop := interruptible(c, c.Stderr)
+	ctx, stop := signalContext(c, c.Stderr)
 	defer stop()
 	defer func() {
 		if log, ok := c.Stderr.(*cmdutil.LogWriter); ok {
@@ -39,7 +39,7 @@ func Run(args []string, c *cmdutil.Env) int {
 	args = expandJSON(root, versionFlagToCommand(root, restoreHyphens(args)))
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
-	switch unknown := unknownCommand(root, args); {
+	switch unknown := checkUnknownCommand(root, args); {
 	case unknown != nil && err == nil: // cobra has printed the parent's help and reported no error
 		fmt.Fprintf(c.Stderr, "\nrevokd: %s\n", cmdutil.WithoutTokens(unknown.Error()))
 	case unknown != nil:
@@ -63,14 +63,14 @@ func Run(args []string, c *cmdutil.Env) int {
 	return cmdutil.ExitError
 }
 
-// dashed matches a flag whose leading hyphens have become an en dash or an em dash.
-var dashed = regexp.MustCompile(`^[–—]-?([a-z][a-z-]+(=.*)?)$`)
+// pastedFlag matches a flag whose leading hyphens have become an en dash or an em dash.
+var pastedFlag = regexp.MustCompile(`^[–—]-?([a-z][a-z-]+(=.*)?)$`)
 
 // restoreHyphens repairs flags that were pasted from a word processor or web page, which turn "--" into a dash.
 func restoreHyphens(args []string) []string {
 	args = slices.Clone(args)
 	for i, a := range args {
-		args[i] = dashed.ReplaceAllString(a, "--$1")
+		args[i] = pastedFlag.ReplaceAllString(a, "--$1")
 	}
 	return args
 }
@@ -105,8 +105,8 @@ func takesValue(cmd *cobra.Command, arg string) bool {
 	return f == nil || f.NoOptDefVal == ""
 }
 
-// interruptible returns a context that the first SIGINT or SIGTERM cancels. The second one ends the process at once.
-func interruptible(c *cmdutil.Env, stderr io.Writer) (ctx context.Context, stop func()) {
+// signalContext returns a context that the first SIGINT or SIGTERM cancels. The second one ends the process at once.
+func signalContext(c *cmdutil.Env, stderr io.Writer) (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
@@ -177,22 +177,22 @@ found problems; 4 unknown.`,
 	}
 
 	for path, cmd := range commandsByPath(root) {
-		if warning := destructive[path]; warning != "" {
-			askFirst(c, cmd, warning)
+		if warning := destructiveCommands[path]; warning != "" {
+			addConfirmation(c, cmd, warning)
 		}
 	}
 	return root
 }
 
-// pathOf returns the words that call cmd, such as "keys remove". The path of the root is empty.
-func pathOf(cmd *cobra.Command) string {
+// commandPath returns the words that call cmd, such as "keys remove". The path of the root is empty.
+func commandPath(cmd *cobra.Command) string {
 	_, path, _ := strings.Cut(cmd.CommandPath(), " ")
 	return path
 }
 
 // commandsByPath returns cmd and all commands below it.
 func commandsByPath(cmd *cobra.Command) map[string]*cobra.Command {
-	all := map[string]*cobra.Command{pathOf(cmd): cmd}
+	all := map[string]*cobra.Command{commandPath(cmd): cmd}
 	for _, sub := range cmd.Commands() {
 		maps.Copy(all, commandsByPath(sub))
 	}

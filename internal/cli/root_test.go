@@ -63,7 +63,7 @@ func TestStamp(t *testing.T) {
 		{[3]string{}, built("v0.0.0-20260102030405-abcdef012345"), [3]string{version.Module(), "", ""}},
 		{[3]string{"v2", "def", "then"}, built("v1.2.3", revision, at), [3]string{"v2", "def", "then"}},
 	} {
-		v, commit, date := stamp(c.linked[0], c.linked[1], c.linked[2], c.info)
+		v, commit, date := buildVersion(c.linked[0], c.linked[1], c.linked[2], c.info)
 		if got := [3]string{v, commit, date}; got != c.want {
 			t.Errorf("%v: %v, want %v", c.linked, got, c.want)
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/version"
 )
 
-// stamp fills in the values that the linker has not set, from the source's version and the VCS data in info.
-func stamp(linked, commit, date string, info *debug.BuildInfo) (v, c, d string) {
+// buildVersion fills in the values that the linker has not set, from the source's version and the VCS data in info.
+func buildVersion(linked, commit, date string, info *debug.BuildInfo) (v, c, d string) {
 	if info != nil {
 		for _, s := range info.Settings {
 			switch {
@@ -34,7 +34,7 @@ func versionFlagToCommand(root *cobra.Command, args []string) []string {
 	if i < 0 {
 		return args
 	}
-	if cmd, _, _ := root.Find(args); cmd != root || unknownCommand(root, args) != nil {
+	if cmd, _, _ := root.Find(args); cmd != root || checkUnknownCommand(root, args) != nil {
 		return args
 	}
 	return slices.Concat([]string{"version"}, args[:i], args[i+1:])

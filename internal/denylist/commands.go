@@ -102,22 +102,22 @@ func findCommand(name []byte) *Command {
 	return nil
 }
 
-// unsupported is a Redis command that revokd knows and refuses.
-type unsupported struct {
+// unsupportedCommand is a Redis command that revokd knows and refuses.
+type unsupportedCommand struct {
 	Command
-	why Error
+	err Error
 }
 
-// refused maps names in upper case to the unsupported commands.
-var refused = func() map[string]*unsupported {
-	m := map[string]*unsupported{}
+// unsupportedCommands maps names in upper case to the unsupported commands.
+var unsupportedCommands = func() map[string]*unsupportedCommand {
+	m := map[string]*unsupportedCommand{}
 	for why, names := range map[Error][2]string{ // names of commands that read, and of commands that write
-		errNames:   {"KEYS SCAN RANDOMKEY SMEMBERS SSCAN SCARD", ""},
+		errListing: {"KEYS SCAN RANDOMKEY SMEMBERS SSCAN SCARD", ""},
 		errUndo:    {"", "FLUSHDB FLUSHALL GETDEL RENAME RENAMENX MOVE"},
 		errHash:    {"HEXISTS HGET HGETALL HKEYS HLEN HMGET", "HDEL HINCRBY HMSET HSET HSETNX"},
 		errCounter: {"", "DECR DECRBY INCR INCRBY INCRBYFLOAT"},
 		errScript:  {"EVAL_RO EVALSHA_RO SCRIPT", "EVAL EVALSHA FCALL"},
-		errOther: {
+		errOtherData: {
 			"BITCOUNT LLEN LRANGE PSUBSCRIBE SUBSCRIBE XREAD ZCARD ZCOUNT ZRANGE ZRANGEBYSCORE ZSCAN ZSCORE",
 			"APPEND BITOP BLPOP BRPOP LPOP LPUSH LREM LTRIM MSETNX PFADD PUBLISH RPOP RPUSH SETBIT SETRANGE XADD " +
 				"ZADD ZREM ZREMRANGEBYSCORE",
@@ -125,7 +125,7 @@ var refused = func() map[string]*unsupported {
 	} {
 		for writes, list := range names {
 			for name := range strings.FieldsSeq(list) {
-				m[name] = &unsupported{Command{Name: name, Writes: writes == 1, keyStep: -1}, why}
+				m[name] = &unsupportedCommand{Command{Name: name, Writes: writes == 1, keyStep: -1}, why}
 			}
 		}
 	}
@@ -135,14 +135,14 @@ var refused = func() map[string]*unsupported {
 // Unsupported returns the error for a command that is not in [Commands]. If it is a Redis command that revokd knows,
 // Unsupported also returns its description, without the arity.
 func Unsupported(args [][]byte) (*Command, Error) {
-	u, ok := refused[strings.ToUpper(string(args[0]))]
+	u, ok := unsupportedCommands[strings.ToUpper(string(args[0]))]
 	switch {
 	case !ok:
 		return nil, unknownCommand(args)
 	case len(args) > 1 && isTagged(args[1]):
 		return &u.Command, errTagged
 	}
-	return &u.Command, u.why
+	return &u.Command, u.err
 }
 
 // unknownCommand returns the error that Redis gives for an unknown command.

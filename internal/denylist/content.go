@@ -13,35 +13,35 @@ import (
 	"unicode/utf8"
 )
 
-// content is a Redis value as the application passed it to its cache library, before serialization. revokd stores
+// decodedValue is a Redis value as the application passed it to its cache library, before serialization. revokd stores
 // values unchanged, and decodes them only to tell apart timestamps, constants such as "1", and session objects.
-type content struct {
-	text   string // the value, if it is a scalar: a number, a boolean or a string
-	object bool   // the value is not a scalar, or cannot be decoded
-	// wrapped is true if a cache library has serialized the value.
-	wrapped bool
-	lasting []byte // the serialized value without the expiry that some libraries embed
+type decodedValue struct {
+	text     string // the value, if it is a scalar: a number, a boolean or a string
+	isObject bool   // the value is not a scalar, or cannot be decoded
+	// serialized is true if a cache library has serialized the value.
+	serialized    bool
+	withoutExpiry []byte // the serialized value without the expiry that some libraries embed
 }
 
-// contentOf decodes a value. It recognises the serialization format by the first bytes.
-func contentOf(value []byte) content {
-	in := content{lasting: value, wrapped: true}
+// decodeValue decodes a value. It recognises the serialization format by the first bytes.
+func decodeValue(value []byte) decodedValue {
+	in := decodedValue{withoutExpiry: value, serialized: true}
 	var ok bool
 	switch s := string(value); {
-	case strings.HasPrefix(s, javaStream):
-		in.text, ok = fromJava(s[len(javaStream):])
+	case strings.HasPrefix(s, javaMagic):
+		in.text, ok = fromJava(s[len(javaMagic):])
 	case strings.HasPrefix(s, "\x00\x00\x00\x02"):
 		in.text, ok = fromIgbinary(s[4:])
 	case strings.HasPrefix(s, "\x80"):
 		in.text, ok = fromPickle(s)
-	case strings.HasPrefix(s, marshal), strings.HasPrefix(s, "\x00"):
-		in.text, in.lasting, ok = fromRails(s)
+	case strings.HasPrefix(s, marshalMagic), strings.HasPrefix(s, "\x00"):
+		in.text, in.withoutExpiry, ok = fromRails(s)
 	case len(s) > 3 && s[1] == ':' && strings.Contains("bidsaOCE", s[:1]) && strings.ContainsAny(s[len(s)-1:], ";}"):
 		in.text, ok = fromPHP(s)
 	case isObject(s):
-		in.text, in.lasting, ok = fromKeyv(value)
+		in.text, in.withoutExpiry, ok = fromKeyv(value)
 	default:
-		in.text, ok, in.wrapped = s, true, false
+		in.text, ok, in.serialized = s, true, false
 	}
 
 	// Unquote a JSON string, and treat binary data like an object.
@@ -50,7 +50,7 @@ func contentOf(value []byte) content {
 		in.text = quoted
 	}
 	binary := func(r rune) bool { return r < ' ' && r != '\t' && r != '\r' && r != '\n' }
-	in.object = !ok || isObject(in.text) || !utf8.ValidString(in.text) || strings.ContainsFunc(in.text, binary)
+	in.isObject = !ok || isObject(in.text) || !utf8.ValidString(in.text) || strings.ContainsFunc(in.text, binary)
 	return in
 }
 
@@ -61,7 +61,7 @@ func isObject(s string) bool {
 }
 
 // fromKeyv decodes the format of Keyv, the Node.js cache: {"value":...,"expires":...}.
-func fromKeyv(value []byte) (text string, lasting []byte, ok bool) {
+func fromKeyv(value []byte) (text string, withoutExpiry []byte, ok bool) {
 	var members map[string]json.RawMessage
 	if json.Unmarshal(value, &members) != nil {
 		return "", nil, false
@@ -71,8 +71,8 @@ func fromKeyv(value []byte) (text string, lasting []byte, ok bool) {
 	return string(inner), slices.Concat([]byte(`{"value":`), inner, []byte("}")), len(members) == 1 && inner != nil
 }
 
-// javaStream is the magic number and version with which a serialized Java value begins.
-const javaStream = "\xac\xed\x00\x05"
+// javaMagic is the magic number and version with which a serialized Java value begins.
+const javaMagic = "\xac\xed\x00\x05"
 
 // fromJava decodes a serialized Java String, Long, Integer or Boolean. The last three have their value at the end of
 // the stream.
@@ -82,27 +82,27 @@ func fromJava(s string) (text string, ok bool) {
 	case len(s) >= 3 && s[0] == 't':
 		return s[3:], true
 	case class("java.lang.Long"):
-		return bigEndian(s[len(s)-8:]), true
+		return formatBigEndian(s[len(s)-8:]), true
 	case class("java.lang.Integer"):
-		return bigEndian(s[len(s)-4:]), true
+		return formatBigEndian(s[len(s)-4:]), true
 	case class("java.lang.Boolean"):
 		return strconv.FormatBool(s[len(s)-1] != 0), true
 	}
 	return "", false
 }
 
-// bigEndian formats the bytes of an unsigned big-endian integer in decimal.
-func bigEndian(s string) string { return new(big.Int).SetBytes([]byte(s)).String() }
+// formatBigEndian formats the bytes of an unsigned big-endian integer in decimal.
+func formatBigEndian(s string) string { return new(big.Int).SetBytes([]byte(s)).String() }
 
-// littleEndian formats the bytes of an unsigned little-endian integer in decimal.
-func littleEndian(s string) string {
+// formatLittleEndian formats the bytes of an unsigned little-endian integer in decimal.
+func formatLittleEndian(s string) string {
 	b := []byte(s)
 	slices.Reverse(b)
-	return bigEndian(string(b))
+	return formatBigEndian(string(b))
 }
 
-// double formats the 8 bytes of a big-endian float64 in decimal.
-func double(s string) string {
+// formatDouble formats the 8 bytes of a big-endian float64 in decimal.
+func formatDouble(s string) string {
 	return strconv.FormatFloat(math.Float64frombits(binary.BigEndian.Uint64([]byte(s))), 'f', -1, 64)
 }
 
@@ -128,9 +128,9 @@ func fromIgbinary(s string) (text string, ok bool) {
 	case kind == 0x04, kind == 0x05: // false, true
 		return strconv.FormatBool(kind == 0x05), true
 	case (kind == 0x06 || kind == 0x08 || kind == 0x0a || kind == 0x20) && len(rest) <= 8: // integers
-		return bigEndian(rest), true
+		return formatBigEndian(rest), true
 	case kind == 0x0c && len(rest) == 8: // a double
-		return double(rest), true
+		return formatDouble(rest), true
 	case kind == 0x0d: // the empty string
 		return "", true
 	case kind == 0x11 && len(rest) >= 1: // a string with a length of one byte
@@ -155,14 +155,14 @@ func fromPickle(s string) (text string, ok bool) {
 	case (kind == 0x88 || kind == 0x89) && rest == "": // NEWTRUE, NEWFALSE
 		return strconv.FormatBool(kind == 0x88), true
 	case kind == 'K' && len(rest) == 1, kind == 'M' && len(rest) == 2, kind == 'J' && len(rest) == 4: // BININT
-		return littleEndian(rest), true
+		return formatLittleEndian(rest), true
 	case kind == 0x8a && len(rest) > 1 && len(rest) == 1+int(rest[0]): // LONG1
-		return littleEndian(rest[1:]), true
+		return formatLittleEndian(rest[1:]), true
 	case kind == 'G' && len(rest) == 8: // BINFLOAT
-		return double(rest), true
+		return formatDouble(rest), true
 	case kind == 0x8c && len(rest) > 1 && len(rest) == 2+int(rest[0]): // SHORT_BINUNICODE, then MEMOIZE
 		return strings.CutSuffix(rest[1:], "\x94")
-	case kind == 'X' && len(rest) > 4 && littleEndian(rest[:4]) == strconv.Itoa(len(rest)-5): // BINUNICODE
+	case kind == 'X' && len(rest) > 4 && formatLittleEndian(rest[:4]) == strconv.Itoa(len(rest)-5): // BINUNICODE
 		return strings.CutSuffix(rest[4:], "\x94")
 	}
 	return "", false
@@ -170,36 +170,36 @@ func fromPickle(s string) (text string, ok bool) {
 
 // The first bytes of Ruby's Marshal format, and of a cache entry of Rails up to 6.1, 7.0, and 7.1.
 const (
-	marshal   = "\x04\x08"
-	railsTo61 = marshal + "o: ActiveSupport::Cache::Entry"
-	rails70   = "\x00" + marshal + "["
-	rails71   = "\x00\x11" // followed by a type byte, the expiry as a double, and the length of the version
+	marshalMagic  = "\x04\x08"
+	rails61Prefix = marshalMagic + "o: ActiveSupport::Cache::Entry"
+	rails70Prefix = "\x00" + marshalMagic + "["
+	rails71Prefix = "\x00\x11" // followed by a type byte, the expiry as a double, and the length of the version
 )
 
 // fromRails decodes a Rails.cache entry in one of its three formats, or a scalar in Ruby's Marshal format.
-func fromRails(s string) (text string, lasting []byte, ok bool) {
-	const value, header71 = ":\x0b@value", len(rails71) + 1 + 8 + 4
+func fromRails(s string) (text string, withoutExpiry []byte, ok bool) {
+	const value, header71 = ":\x0b@value", len(rails71Prefix) + 1 + 8 + 4
 	switch {
-	case strings.HasPrefix(s, railsTo61) && strings.HasPrefix(s[min(len(railsTo61)+1, len(s)):], value):
-		rest := s[len(railsTo61)+1+len(value):]
+	case strings.HasPrefix(s, rails61Prefix) && strings.HasPrefix(s[min(len(rails61Prefix)+1, len(s)):], value):
+		rest := s[len(rails61Prefix)+1+len(value):]
 		text, n, ok := fromMarshal(rest)
 		const noEnd = ":\x0d@version0:\x10@created_atf\x060:\x10@expires_in0"
-		return text, []byte(railsTo61 + "\x09" + value + rest[:n] + noEnd), ok
-	case strings.HasPrefix(s, rails70) && len(s) > len(rails70):
-		rest := s[len(rails70)+1:]
+		return text, []byte(rails61Prefix + "\x09" + value + rest[:n] + noEnd), ok
+	case strings.HasPrefix(s, rails70Prefix) && len(s) > len(rails70Prefix):
+		rest := s[len(rails70Prefix)+1:]
 		text, n, ok := fromMarshal(rest)
-		return text, []byte(rails70 + "\x06" + rest[:n]), ok
-	case strings.HasPrefix(s, rails71) && len(s) >= header71 && s[header71-4:header71] == "\xff\xff\xff\xff":
+		return text, []byte(rails70Prefix + "\x06" + rest[:n]), ok
+	case strings.HasPrefix(s, rails71Prefix) && len(s) >= header71 && s[header71-4:header71] == "\xff\xff\xff\xff":
 		const noEnd = "\x00\x00\x00\x00\x00\x00\xf0\xbf" // the double -1, which means no expiry
-		kind, payload := s[len(rails71)], s[header71:]
-		lasting = []byte(s[:len(rails71)+1] + noEnd + s[header71-4:])
-		if kind == 1 && strings.HasPrefix(payload, marshal) {
-			text, _, ok = fromMarshal(payload[len(marshal):])
-			return text, lasting, ok
+		kind, payload := s[len(rails71Prefix)], s[header71:]
+		withoutExpiry = []byte(s[:len(rails71Prefix)+1] + noEnd + s[header71-4:])
+		if kind == 1 && strings.HasPrefix(payload, marshalMagic) {
+			text, _, ok = fromMarshal(payload[len(marshalMagic):])
+			return text, withoutExpiry, ok
 		}
-		return payload, lasting, 2 <= kind && kind <= 4 // a string in one of three encodings
-	case strings.HasPrefix(s, marshal):
-		text, _, ok = fromMarshal(s[len(marshal):])
+		return payload, withoutExpiry, 2 <= kind && kind <= 4 // a string in one of three encodings
+	case strings.HasPrefix(s, marshalMagic):
+		text, _, ok = fromMarshal(s[len(marshalMagic):])
 		return text, []byte(s), ok
 	}
 	return "", nil, false
@@ -208,7 +208,7 @@ func fromRails(s string) (text string, lasting []byte, ok bool) {
 // fromMarshal decodes the scalar in Ruby's Marshal format at the beginning of s, and returns its encoded length too.
 func fromMarshal(s string) (text string, n int, ok bool) {
 	counted := func(at, unit int) (string, int, bool) { // reads length-prefixed bytes
-		count, size := marshalInteger(s[min(at, len(s)):])
+		count, size := readMarshalInt(s[min(at, len(s)):])
 		if end := at + size + count*unit; size > 0 && count <= len(s) && end <= len(s) {
 			return s[at+size : end], end, true
 		}
@@ -219,11 +219,11 @@ func fromMarshal(s string) (text string, n int, ok bool) {
 	case strings.HasPrefix(s, "T"), strings.HasPrefix(s, "F"):
 		return strconv.FormatBool(s[0] == 'T'), 1, true
 	case strings.HasPrefix(s, "i"):
-		number, size := marshalInteger(s[1:])
+		number, size := readMarshalInt(s[1:])
 		return strconv.Itoa(number), 1 + size, size > 0
 	case strings.HasPrefix(s, "l+"):
 		text, n, ok = counted(2, 2)
-		return littleEndian(text), n, ok
+		return formatLittleEndian(text), n, ok
 	case strings.HasPrefix(s, "f"): // a float; Marshal writes one that ends in 0 with an exponent
 		text, n, ok = counted(1, 1)
 		number, err := strconv.ParseFloat(text, 64)
@@ -240,8 +240,8 @@ func fromMarshal(s string) (text string, n int, ok bool) {
 	return "", 0, false
 }
 
-// marshalInteger decodes the non-negative Marshal integer at the start of s. size is its length in bytes, or 0 if none.
-func marshalInteger(s string) (n, size int) {
+// readMarshalInt decodes the non-negative Marshal integer at the start of s. size is its length in bytes, or 0 if none.
+func readMarshalInt(s string) (n, size int) {
 	switch {
 	case s == "" || s[0] > 127:
 		return 0, 0
@@ -250,18 +250,18 @@ func marshalInteger(s string) (n, size int) {
 	case len(s) <= int(s[0]):
 		return 0, 0
 	}
-	n, _ = strconv.Atoi(littleEndian(s[1 : 1+s[0]])) // cannot fail: the number has at most four bytes
+	n, _ = strconv.Atoi(formatLittleEndian(s[1 : 1+s[0]])) // cannot fail: the number has at most four bytes
 	return n, 1 + int(s[0])
 }
 
 // Year2000 is the earliest accepted time, in Unix milliseconds. A smaller number is probably not in milliseconds.
 const Year2000 = 946_684_800_000
 
-// timeOf parses a time after the year 2000 into Unix milliseconds, rounded up. The magnitude of a number determines its
-// unit, from seconds to nanoseconds. A date must have a time zone.
-func timeOf(text string) (ms int64, ok bool) {
+// parseTime parses a time after the year 2000 into Unix milliseconds, rounded up. The magnitude of a number determines
+// its unit, from seconds to nanoseconds. A date must have a time zone.
+func parseTime(text string) (ms int64, ok bool) {
 	text = strings.TrimSpace(text)
-	if n, isNumber := decimal(text); isNumber {
+	if n, isNumber := parseDecimal(text); isNumber {
 		first, end := big.NewRat(Year2000, 1), big.NewRat(100*Year2000, 1)
 		for _, unit := range []*big.Rat{big.NewRat(1000, 1), big.NewRat(1, 1), big.NewRat(1, 1e3), big.NewRat(1, 1e6)} {
 			if at := new(big.Rat).Mul(n, unit); at.Cmp(first) >= 0 && at.Cmp(end) < 0 {
@@ -285,17 +285,17 @@ func timeOf(text string) (ms int64, ok bool) {
 	return 0, false
 }
 
-// decimal parses an unsigned decimal number of at most 40 characters, without an exponent.
-func decimal(text string) (n *big.Rat, ok bool) {
+// parseDecimal parses an unsigned decimal number of at most 40 characters, without an exponent.
+func parseDecimal(text string) (n *big.Rat, ok bool) {
 	if len(text) > 40 || len(bytes.Trim([]byte(text), "0123456789.")) > 0 {
 		return nil, false
 	}
 	return new(big.Rat).SetString(text)
 }
 
-// inUse reports whether a value says that its token is not revoked. Some applications store every token at login with
-// the value false, and set it to true at logout.
-func inUse(text string) bool {
+// meansActive reports whether a value says that its token is not revoked. Some applications store every token at login
+// with the value false, and set it to true at logout.
+func meansActive(text string) bool {
 	switch strings.ToLower(text) {
 	case "false", "0", "no", "valid", "active":
 		return true
@@ -303,11 +303,12 @@ func inUse(text string) bool {
 	return false
 }
 
-// isWord reports whether a value only means "revoked", as "1" and "true" do, and holds nothing specific to one token.
-func isWord(text string) bool {
+// meansRevoked reports whether a value only means "revoked", as "1" and "true" do, and holds nothing specific to one
+// token.
+func meansRevoked(text string) bool {
 	switch strings.ToLower(text) {
 	case "", "1", "true", "t", "yes", "y", "ok", "x":
 		return true
 	}
-	return classOf([]byte(text))&denies != 0
+	return classOf([]byte(text))&wordRevoked != 0
 }

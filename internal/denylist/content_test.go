@@ -46,12 +46,12 @@ var contents = map[string]string{
 	"\xac\xed\x00\x05t\x00\x02{}":    object,
 	"\xac\xed\x00\x05sr\x00\x04User": object,
 
-	railsTo61 + "\x09:\x0b@valueT" + railsEnd:                                        "true",
-	railsTo61 + "\x09:\x0b@valuel+\x07\x00\xf1\x53\x65" + railsEnd:                   "1700000000",
-	railsTo61 + "\x09:\x0b@valueI\"\x07ab\x06:\x06ET" + railsEnd:                     "ab",
-	railsTo61 + "\x09:\x0b@value{\x00" + railsEnd:                                    object,
-	rails70 + "\x07i\x06f\x0f1700000000":                                             "1",
-	rails71 + "\x01\x00\x00\x00\x40\xfc\x54\xd9\x41\xff\xff\xff\xff" + marshal + "T": "true",
+	rails61Prefix + "\x09:\x0b@valueT" + railsEnd:                                               "true",
+	rails61Prefix + "\x09:\x0b@valuel+\x07\x00\xf1\x53\x65" + railsEnd:                          "1700000000",
+	rails61Prefix + "\x09:\x0b@valueI\"\x07ab\x06:\x06ET" + railsEnd:                            "ab",
+	rails61Prefix + "\x09:\x0b@value{\x00" + railsEnd:                                           object,
+	rails70Prefix + "\x07i\x06f\x0f1700000000":                                                  "1",
+	rails71Prefix + "\x01\x00\x00\x00\x40\xfc\x54\xd9\x41\xff\xff\xff\xff" + marshalMagic + "T": "true",
 }
 
 // Rails 7.0 writes a zero byte, and what Marshal makes of the value, its end and its version. These are from Ruby.
@@ -64,8 +64,8 @@ func TestRails70(t *testing.T) {
 		{"\x07", "l+\x07\x00\xf1\x53\x65", end, "1700000000"},
 		{"\x07", "f\x111.70000001e9", end, "1700000010"},
 	} {
-		in := contentOf([]byte("\x00\x04\x08[" + test.count + test.value + test.rest))
-		if in.object || in.text != test.want || string(in.lasting) != "\x00\x04\x08[\x06"+test.value {
+		in := decodeValue([]byte("\x00\x04\x08[" + test.count + test.value + test.rest))
+		if in.isObject || in.text != test.want || string(in.withoutExpiry) != "\x00\x04\x08[\x06"+test.value {
 			t.Errorf("%q: %+v", test.value, in)
 		}
 	}
@@ -73,9 +73,9 @@ func TestRails70(t *testing.T) {
 
 func TestContent(t *testing.T) {
 	for value, want := range contents {
-		in := contentOf([]byte(value))
-		if in.object != (want == object) || !in.object && in.text != want {
-			t.Errorf("%q: %q, object: %t; want %q", value, in.text, in.object, want)
+		in := decodeValue([]byte(value))
+		if in.isObject != (want == object) || !in.isObject && in.text != want {
+			t.Errorf("%q: %q, object: %t; want %q", value, in.text, in.isObject, want)
 		}
 	}
 }
@@ -86,11 +86,11 @@ func FuzzContent(f *testing.F) {
 		f.Add([]byte(value))
 	}
 	f.Fuzz(func(t *testing.T, value []byte) {
-		in := contentOf(value)
-		if again := contentOf(in.lasting); !in.object && (again.object || again.text != in.text) {
+		in := decodeValue(value)
+		if again := decodeValue(in.withoutExpiry); !in.isObject && (again.isObject || again.text != in.text) {
 			t.Errorf("%q, and without its end %q", in.text, again.text)
 		}
-		timeOf(in.text)
+		parseTime(in.text)
 		id := value[len(value)/3 : len(value)/3*2]
 		if got := Unpack([]byte(Pack(value, id)), id); string(got) != string(value) {
 			t.Errorf("it is stored as %q", got)
@@ -102,8 +102,8 @@ func FuzzContent(f *testing.F) {
 func TestContentCutOff(t *testing.T) {
 	for value := range contents {
 		for n := range len(value) {
-			contentOf([]byte(value[:n]))
-			contentOf([]byte(value[:n] + "."))
+			decodeValue([]byte(value[:n]))
+			decodeValue([]byte(value[:n] + "."))
 		}
 	}
 }
@@ -116,7 +116,7 @@ func TestTimeOf(t *testing.T) {
 		"2023-11-14 22:13:20.5+00:00": at + 500, "2023-11-14 22:13:20 UTC": at, "2023-11-14 23:13:20 +0100": at,
 		"": 0, "1": 0, "true": 0, "-1700000000": 0, "170000000000": 0, "17e8": 0, "1.2.3": 0, "2023-11-14T22:13:20": 0,
 	} {
-		if got, ok := timeOf(text); ok != (want != 0) || ok && got != want {
+		if got, ok := parseTime(text); ok != (want != 0) || ok && got != want {
 			t.Errorf("%q: %d, %t", text, got, ok)
 		}
 	}

@@ -29,33 +29,33 @@ func (k *Keys) Entry(key, value []byte) (e Entry, err error) {
 
 	stored := Pack(value, e.ID)
 	e.Attachment.Name, e.Attachment.Value = string(key), stored
-	in := contentOf(value)
-	long := len(stored) > revocation.MaxAttachment || stored[0] == asWritten && len(value) > MaxValue
+	in := decodeValue(value)
+	long := len(stored) > revocation.MaxAttachment || stored[0] == storedVerbatim && len(value) > MaxValue
 	switch {
 	case e.User:
-		e.Cutoff, ok = timeOf(in.text)
-		if !ok || in.object || long {
+		e.Cutoff, ok = parseTime(in.text)
+		if !ok || in.isObject || long {
 			return e, errNoTime
 		}
 		return e, nil
-	case in.object && e.Neutral:
+	case in.isObject && e.Neutral:
 		return e, errSession
 	case long:
-		return e, errValue
-	case !in.object && inUse(in.text):
+		return e, errValueTooLong
+	case !in.isObject && meansActive(in.text):
 		return e, errInUse
-	case !in.object && isWord(in.text) && len(in.lasting) < 256:
-		e.Attachment.Usual = Pack(in.lasting, nil)
+	case !in.isObject && meansRevoked(in.text) && len(in.withoutExpiry) < 256:
+		e.Attachment.Usual = Pack(in.withoutExpiry, nil)
 	}
 
-	e.Attachment.Group, e.Wrapped = string(AppendGroup(nil, e.Prefix)), in.wrapped
+	e.Attachment.Group, e.Wrapped = string(AppendGroup(nil, e.Prefix)), in.serialized
 	return e, nil
 }
 
 // The first byte of a stored value.
 const (
-	asWritten = iota
-	withoutID // the key's id is cut out of the value, and the next two bytes hold its offset; see [Pack]
+	storedVerbatim  = iota
+	storedWithoutID // the key's id is cut out of the value, and the next two bytes hold its offset; see [Pack]
 )
 
 // Pack returns the stored form of a value. It cuts out a copy of the key's id, so that values which differ only in the
@@ -63,15 +63,15 @@ const (
 func Pack(value, id []byte) string {
 	const shortest = 8 // a shorter id could occur in the value by chance
 	if at := bytes.Index(value, id); len(id) >= shortest && at >= 0 && at <= MaxValue {
-		head := binary.BigEndian.AppendUint16([]byte{withoutID}, uint16(at))
+		head := binary.BigEndian.AppendUint16([]byte{storedWithoutID}, uint16(at))
 		return string(head) + string(value[:at]) + string(value[at+len(id):])
 	}
-	return string(rune(asWritten)) + string(value)
+	return string(rune(storedVerbatim)) + string(value)
 }
 
 // Unpack is the reverse of [Pack]. The result may share the memory of stored.
 func Unpack(stored, id []byte) []byte {
-	if len(stored) >= 3 && stored[0] == withoutID {
+	if len(stored) >= 3 && stored[0] == storedWithoutID {
 		rest := stored[3:]
 		at := min(int(binary.BigEndian.Uint16(stored[1:])), len(rest))
 		return bytes.Join([][]byte{rest[:at], id, rest[at:]}, nil)
@@ -97,19 +97,19 @@ func AppendGroup(group, prefix []byte) []byte {
 }
 
 // SaysActive reports whether a value says that its token is not revoked, as "false" and "active" do.
-func SaysActive(value []byte) bool { return inUse(contentOf(value).text) }
+func SaysActive(value []byte) bool { return meansActive(decodeValue(value).text) }
 
 // IsConstant reports whether a value only means "revoked", as "1" and "true" do, and holds nothing specific to a token.
 func IsConstant(value []byte) bool {
-	in := contentOf(value)
-	return !in.object && isWord(in.text)
+	in := decodeValue(value)
+	return !in.isObject && meansRevoked(in.text)
 }
 
 // PrefixValue turns the value of one key into a value for all keys with its prefix. ok is false if the value seems to
 // be the session of one user.
 func PrefixValue(prefix, value []byte) (shared []byte, ok bool) {
-	if in := contentOf(value); !in.object {
-		return in.lasting, true // the expiry of one entry must not apply to the others
+	if in := decodeValue(value); !in.isObject {
+		return in.withoutExpiry, true // the expiry of one entry must not apply to the others
 	}
-	return value, scanWords(stripFraming(prefix)).has(denies)
+	return value, scanWords(stripFraming(prefix)).has(wordRevoked)
 }

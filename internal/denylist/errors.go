@@ -14,10 +14,10 @@ type Error string
 func (e Error) Error() string { return string(e) }
 
 // Kind returns the error's label in the metric of refusals, or "" if the error is not one of this package's constants.
-func (e Error) Kind() string { return kinds[e] }
+func (e Error) Kind() string { return errorKinds[e] }
 
 // Kinds returns every label that [Error.Kind] can return, except the empty one.
-func Kinds() iter.Seq[string] { return maps.Values(kinds) }
+func Kinds() iter.Seq[string] { return maps.Values(errorKinds) }
 
 // Metric labels for errors whose text varies. Some of these errors quote the client's arguments and must not be logged,
 // so they have an Advice text to log instead.
@@ -30,41 +30,42 @@ const (
 		"or is part of a transaction that failed"
 )
 
-const onlyTokens = "REFUSED revokd keeps revoked tokens, "
+const onlyTokensPrefix = "REFUSED revokd keeps revoked tokens, "
 
-// ifRevocation suggests both forms of --redis-key: only the first refusal of a kind is logged, so it must fit any key.
-const ifRevocation = "If it is a revocation, state --redis-key '{jti}' for a key that is only the token or its id, " +
+// redisKeyAdvice suggests both forms of --redis-key: only the first refusal of a kind is logged, so it must fit any
+// key.
+const redisKeyAdvice = "If it is a revocation, state --redis-key '{jti}' for a key that is only the token or its id, " +
 	"or else 'prefix:{jti}'"
 
 // The errors for keys, values and commands that do not belong to a denylist. Each says what would help.
 const (
-	ErrNoToken Error = onlyTokens + "and this key does not name one. Other data belongs in Redis. If the key " +
+	ErrNoToken Error = onlyTokensPrefix + "and this key does not name one. Other data belongs in Redis. If the key " +
 		"does name a token or a user, start the node with its layout, such as --redis-key 'app:{jti}' or 'app:{user}'"
 	errTwoTokens Error = "REFUSED the key has more than one token: send a key for each"
-	errTagged    Error = onlyTokens + "and no tagged cache. Use the cache without tags. " +
+	errTagged    Error = onlyTokensPrefix + "and no tagged cache. Use the cache without tags. " +
 		"For Laravel's jwt-auth use the class RevokdStorage of docs/guide/http.md"
-	errValue Error = "REFUSED the value is too long: revokd keeps at most 4096 bytes for a key"
-	errInUse Error = "REFUSED the value says that the token is not revoked, and revokd keeps revoked tokens only: " +
-		"keep a list of tokens in use in Redis"
-	errSession Error = onlyTokens + "and this looks like a session: the value is an object, and the key does " +
-		"not say that it is denied. Sessions belong in Redis. " + ifRevocation
+	errValueTooLong Error = "REFUSED the value is too long: revokd keeps at most 4096 bytes for a key"
+	errInUse        Error = "REFUSED the value says that the token is not revoked, and revokd keeps revoked " +
+		"tokens only: keep a list of tokens in use in Redis"
+	errSession Error = onlyTokensPrefix + "and this looks like a session: the value is an object, and the key does " +
+		"not say that it is denied. Sessions belong in Redis. " + redisKeyAdvice
 	ErrDelete Error = "REFUSED a revocation cannot be taken back. If deleting this key is a logout, the key is a " +
-		"session and belongs in Redis. " + ifRevocation
+		"session and belongs in Redis. " + redisKeyAdvice
 	errNoTime Error = "REFUSED the key names a user, so its value must be the time of the logout: a Unix time, or " +
 		"RFC 3339. To ban a user, use revokd block. If the key names a token, state --redis-key 'prefix:{jti}'"
-	errNoSet Error = onlyTokens + "and the name of this set does not say that it has them. Other sets belong in " +
-		"Redis. If it does have them, state --redis-key 'name{set}'"
-	errMember Error = "REFUSED a member of the set must be one token or its id"
-	errNames  Error = "REFUSED revokd stores fingerprints and cannot list keys or members: " +
+	errNoSet Error = onlyTokensPrefix + "and the name of this set does not say that it has them. Other sets " +
+		"belong in Redis. If it does have them, state --redis-key 'name{set}'"
+	errMember  Error = "REFUSED a member of the set must be one token or its id"
+	errListing Error = "REFUSED revokd stores fingerprints and cannot list keys or members: " +
 		"ask for one token with EXISTS or SISMEMBER"
 	errUndo Error = "REFUSED a revocation cannot be taken back"
-	errHash Error = onlyTokens + "and no hashes. Use SET and EXISTS: in .NET with StackExchange.Redis in place of " +
-		"IDistributedCache, in Spring with StringRedisTemplate in place of @RedisHash"
-	errCounter Error = onlyTokens + "and no counters. In place of a version for each user, " +
+	errHash Error = onlyTokensPrefix + "and no hashes. Use SET and EXISTS: in .NET with StackExchange.Redis " +
+		"in place of IDistributedCache, in Spring with StringRedisTemplate in place of @RedisHash"
+	errCounter Error = onlyTokensPrefix + "and no counters. In place of a version for each user, " +
 		"use REVOKD.REVOKE USER id, or SET revoked_before:<id> to the time"
-	errScript Error = onlyTokens + "and runs no scripts. Use SET and EXISTS: in .NET with StackExchange.Redis " +
+	errScript Error = onlyTokensPrefix + "and runs no scripts. Use SET and EXISTS: in .NET with StackExchange.Redis " +
 		"in place of IDistributedCache"
-	errOther Error = onlyTokens + "and no other data: use Redis for this command"
+	errOtherData Error = onlyTokensPrefix + "and no other data: use Redis for this command"
 )
 
 // Error lines of Redis that clients recognise by their exact wording.
@@ -83,16 +84,17 @@ const errTracking Error = "ERR revokd does not support client-side caching: a cl
 
 // The errors of a [Trial] for commands that a node refuses outside this package. The node words them differently.
 const (
-	refusedID        = "REFUSED the key has no usable id: "
-	errAhead   Error = "REFUSED a user's cutoff may be at most 5 s ahead: store the time of the logout"
-	errTooLong Error = "REFUSED the command is too long: at most 72 KiB for an argument, 1 MiB and 10000 arguments"
+	badIDPrefix          = "REFUSED the key has no usable id: "
+	errCutoffAhead Error = "REFUSED a user's cutoff may be at most 5 s ahead: store the time of the logout"
+	errTooLong     Error = "REFUSED the command is too long: at most 72 KiB for an argument, 1 MiB and 10000 arguments"
 )
 
-// kinds maps each error to its label in the metric revokd_redis_refusals_total.
-var kinds = map[Error]string{
-	ErrNoToken: "key", errTwoTokens: "tokens", errTagged: "tags", errValue: "size", errInUse: "in_use",
+// errorKinds maps each error to its label in the metric revokd_redis_refusals_total.
+var errorKinds = map[Error]string{
+	ErrNoToken: "key", errTwoTokens: "tokens", errTagged: "tags", errValueTooLong: "size", errInUse: "in_use",
 	errSession: "session", ErrDelete: "deletion", errNoTime: "time", errNoSet: "set", errMember: "member",
-	errNames: "listing", errUndo: "undo", errHash: "hash", errCounter: "counter", errScript: "script", errOther: "data",
+	errListing: "listing", errUndo: "undo", errHash: "hash", errCounter: "counter", errScript: "script",
+	errOtherData: "data",
 }
 
 // Problem returns the metric label ([Error.Kind]) and the explanation of an error from [Keys.Entry] or [Trial.Try].
@@ -101,8 +103,8 @@ func Problem(err error) (kind, reason string) {
 	line, _ := errors.AsType[Error](err)
 	code, reason, _ := strings.Cut(string(line), " ")
 	switch {
-	case kinds[line] != "":
-		return kinds[line], reason
+	case errorKinds[line] != "":
+		return errorKinds[line], reason
 	case code == "REFUSED", line == errTracking:
 		return KindNode, reason
 	case strings.HasPrefix(reason, "unknown command"):

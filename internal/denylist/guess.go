@@ -10,17 +10,18 @@ import (
 // nil if it is not known.
 func Concerns(key, value []byte) bool {
 	text := stripFraming(key)
-	w, in := scanWords(text[:min(len(text), maxPrefix)]), contentOf(value)
-	if w.has(denies) || isTagged(key) && w.has(token) || bytes.Contains(bytes.ToLower(text), []byte("token_version")) {
+	w, in := scanWords(text[:min(len(text), maxPrefix)]), decodeValue(value)
+	if w.has(wordRevoked) || isTagged(key) && w.has(wordToken) ||
+		bytes.Contains(bytes.ToLower(text), []byte("token_version")) {
 		return true
 	}
-	if _, isTime := timeOf(in.text); isTime && !w.has(foreign) && hasUserTime(string(text)) {
+	if _, isTime := parseTime(in.text); isTime && !w.has(wordUnrelated) && hasUserTime(string(text)) {
 		return true
 	}
 
 	// A long id with a value such as "1" is typical of a denylist, even under an unknown prefix.
 	id := text[bytes.LastIndexAny(text, ":_")+1:]
-	return len(id) >= 16 && !w.has(keeps|foreign) && value != nil && !in.object && isWord(in.text)
+	return len(id) >= 16 && !w.has(wordActive|wordUnrelated) && value != nil && !in.isObject && meansRevoked(in.text)
 }
 
 // isUserTime recognises key segments, such as password_changed_at, that commonly hold the time before which a user's
@@ -39,12 +40,12 @@ func hasUserTime(key string) bool { return slices.ContainsFunc(strings.Split(key
 // longest segment not made of known words, and returns "" if there is none. The pattern is safe to print: it keeps only
 // known words and the first segment. value is the key's value, or nil if that is not known.
 func Guess(key, value []byte) string {
-	placeholder, text := forToken, stripFraming(key)
+	placeholder, text := tokenPlaceholder, stripFraming(key)
 	w := scanWords(text[:min(len(text), maxPrefix)])
-	_, isTime := timeOf(contentOf(value).text)
-	namesTime := w.has(cutoff|moment) || hasUserTime(string(text))
-	if !w.has(foreign) && (isTime && w.has(user) || (isTime || value == nil) && namesTime) {
-		placeholder = forUser
+	_, isTime := parseTime(decodeValue(value).text)
+	namesTime := w.has(wordCutoff|wordTime) || hasUserTime(string(text))
+	if !w.has(wordUnrelated) && (isTime && w.has(wordUser) || (isTime || value == nil) && namesTime) {
+		placeholder = userPlaceholder
 	}
 
 	// Replace each segment that may identify somebody by a star. The longest of them is taken for the id.
@@ -53,7 +54,7 @@ func Guess(key, value []byte) string {
 	for i, part := range parts {
 		name := i == 0 && len(parts) > 1 && len(part) <= 16 && part != "" && isLetter(part[0]) &&
 			!strings.ContainsAny(part, "@ *{}'")
-		if name || isUserTime(part) || !scanWords([]byte(part)).unknown {
+		if name || isUserTime(part) || !scanWords([]byte(part)).hasUnknown {
 			continue
 		}
 		parts[i] = "*"

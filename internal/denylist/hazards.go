@@ -8,34 +8,35 @@ type Hazard string
 const (
 	Sessions Hazard = "neither the key nor its value says that the token is revoked, so it may be a session. Never " +
 		"keep sessions in revokd: the key of a forged token exists, with a value such as 1, which would be user 1. " +
-		ifRevocation
+		redisKeyAdvice
 	SecondKey Hazard = "a token that the node cannot verify reads as revoked. If refresh tokens have a second secret " +
 		"or issuer, all of them do: add that to the file of --issuers, or use their jti in the key"
 	Deletion Hazard = "revokd ignores a deletion, and the key stays until it expires. If the application deletes the " +
 		"key of a user at the next login, compare the time in the key with iat instead"
 
-	unending Hazard = "revokd ignores PERSIST, so the key expires although the token may be alive: SET it again " +
-		"without a time"
-	userShortened Hazard = "revokd never shortens the TTL of a user's key: state it once, with SET and EX"
-	userLowered   Hazard = "revokd never lowers a user's cutoff, so the key keeps its later value"
-	shortened     Hazard = "the token stays revoked for longer than in Redis, because revokd never shortens a TTL, " +
-		"and keeps a whole token until its exp"
-	otherTTL Hazard = "the TTL is that of the token, or the longest token lifetime, and not that of the key in Redis"
-	expired  Hazard = "a token that has expired reads as revoked"
-	aliased  Hazard = "the id is revoked under another key, and in revokd all keys and sets with one id exist " +
+	persistIgnored Hazard = "revokd ignores PERSIST, so the key expires although the token may be alive: " +
+		"SET it again without a time"
+	userTTLShortened Hazard = "revokd never shortens the TTL of a user's key: state it once, with SET and EX"
+	cutoffLowered    Hazard = "revokd never lowers a user's cutoff, so the key keeps its later value"
+	ttlShortened     Hazard = "the token stays revoked for longer than in Redis, because revokd never " +
+		"shortens a TTL, and keeps a whole token until its exp"
+	ttlDiffers Hazard = "the TTL is that of the token, or the longest token lifetime, and not that of the " +
+		"key in Redis"
+	tokenExpired Hazard = "a token that has expired reads as revoked"
+	idAliased    Hazard = "the id is revoked under another key, and in revokd all keys and sets with one id exist " +
 		"together. If the ids are those of different tokens, make them unique"
-	unreadable Hazard = "a token that is revoked in another way, such as by support, gets the value 1, which the " +
-		"cache library may take for a miss: start the node with --redis-value and an entry that it reads"
+	valueUnreadable Hazard = "a token that is revoked in another way, such as by support, gets the value 1, " +
+		"which the cache library may take for a miss: start the node with --redis-value and an entry that it reads"
 )
 
 // Harmless reports whether the hazard only rejects a token that is revoked or expired anyway, or a node's flag fixes
 // it.
 func (h Hazard) Harmless() bool {
-	return h == shortened || h == otherTTL || h == expired || h == aliased || h == unreadable
+	return h == ttlShortened || h == ttlDiffers || h == tokenExpired || h == idAliased || h == valueUnreadable
 }
 
 // MaybeSession reports whether a key may be the session of a token that is in use, and not its revocation. value is
 // the key's value, or nil if that is not known.
 func (n *Name) MaybeSession(value []byte) bool {
-	return n.JWT && n.Neutral && classOf([]byte(contentOf(value).text))&denies == 0
+	return n.JWT && n.Neutral && classOf([]byte(decodeValue(value).text))&wordRevoked == 0
 }

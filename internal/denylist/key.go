@@ -12,7 +12,7 @@ import (
 // write, and accepts no others: sessions and caches are often kept in the same Redis. A Keys may be used concurrently.
 type Keys struct {
 	layouts, sets []layout
-	bare          bool // the pattern "{jti}" was configured: any key without a colon is a token id
+	acceptBareIDs bool // the pattern "{jti}" was configured: any key without a colon is a token id
 }
 
 // Name is the part of a key that names a token or a user. It shares the memory of the key.
@@ -30,15 +30,15 @@ func NewKeys(layouts ...string) (*Keys, error) {
 	k := &Keys{}
 	for _, text := range layouts {
 		text = strings.TrimSpace(text)
-		if text == forToken {
-			k.bare = true
+		if text == tokenPlaceholder {
+			k.acceptBareIDs = true
 			continue
 		}
 		l, err := parseLayout(string(stripFraming([]byte(text))))
 		if err != nil {
 			return nil, err
 		}
-		if l.names == forSet {
+		if l.placeholder == setPlaceholder {
 			k.sets = append(k.sets, l)
 		} else {
 			k.layouts = append(k.layouts, l)
@@ -55,12 +55,12 @@ func (k *Keys) Find(key []byte) (name Name, ok bool) {
 	name.JWT = isJWT
 	if isJWT {
 		w := scanWords(text[:from])
-		_, _, l := k.stated(text)
-		named := l != nil && l.names == forToken || k.bare && from == 0
-		name.Neutral = !named && !w.has(denies)
-		ok = (!name.Neutral || !w.has(other|keeps)) && !hasOtherJWT(text, from, to)
+		_, _, l := k.matchLayout(text)
+		named := l != nil && l.placeholder == tokenPlaceholder || k.acceptBareIDs && from == 0
+		name.Neutral = !named && !w.has(wordRevoked)
+		ok = (!name.Neutral || !w.has(wordNotToken|wordActive)) && !hasOtherJWT(text, from, to)
 	} else {
-		from, to, ok = k.find(text, &name)
+		from, to, ok = k.findID(text, &name)
 	}
 	if !ok {
 		return Name{}, false
@@ -70,8 +70,9 @@ func (k *Keys) Find(key []byte) (name Name, ok bool) {
 	return name, true
 }
 
-// stated returns the first configured layout that matches a key, and the position of the id. l is nil if none matches.
-func (k *Keys) stated(text []byte) (from, to int, l *layout) {
+// matchLayout returns the first configured layout that matches a key, and the position of the id. l is nil if none
+// matches.
+func (k *Keys) matchLayout(text []byte) (from, to int, l *layout) {
 	for i := range k.layouts {
 		if from, to, ok := k.layouts[i].match(text); ok {
 			return from, to, &k.layouts[i]
@@ -80,12 +81,12 @@ func (k *Keys) stated(text []byte) (from, to int, l *layout) {
 	return 0, 0, nil
 }
 
-// find returns the position of the id in a key without a JWT, and sets name.User and name.Neutral. A configured layout
-// takes precedence over the heuristics.
-func (k *Keys) find(text []byte, name *Name) (from, to int, ok bool) {
-	from, to, l := k.stated(text)
+// findID returns the position of the id in a key without a JWT, and sets name.User and name.Neutral. A configured
+// layout takes precedence over the heuristics.
+func (k *Keys) findID(text []byte, name *Name) (from, to int, ok bool) {
+	from, to, l := k.matchLayout(text)
 	if l != nil {
-		name.User = l.names == forUser
+		name.User = l.placeholder == userPlaceholder
 		return from, to, true
 	}
 
@@ -93,9 +94,9 @@ func (k *Keys) find(text []byte, name *Name) (from, to int, ok bool) {
 	from, to, ok = findUUID(text)
 	switch {
 	case ok && from == 0 && to == len(text):
-		name.Neutral = !k.bare
+		name.Neutral = !k.acceptBareIDs
 		return from, to, true
-	case ok && scanWords(text[:from]).names(true):
+	case ok && scanWords(text[:from]).namesToken(true):
 		if isLabel(text[to:]) {
 			return from, to, true
 		}
@@ -104,7 +105,7 @@ func (k *Keys) find(text []byte, name *Name) (from, to int, ok bool) {
 	}
 
 	// Any other id is recognised only by the words around it.
-	from = afterWord(text)
+	from = idAfterWords(text)
 	if from > 0 {
 		return from, len(text), true
 	}
@@ -112,7 +113,7 @@ func (k *Keys) find(text []byte, name *Name) (from, to int, ok bool) {
 	if name.User {
 		return from, to, true
 	}
-	return 0, len(text), k.bare && len(text) > 0 && bytes.IndexByte(text, ':') < 0
+	return 0, len(text), k.acceptBareIDs && len(text) > 0 && bytes.IndexByte(text, ':') < 0
 }
 
 // IsSet reports whether a key can be a set of revoked tokens, such as blacklisted_tokens.
@@ -125,13 +126,13 @@ func (k *Keys) IsSet(key []byte) bool {
 	}
 
 	w := scanWords(text)
-	return w.has(denies) && !w.has(other) && !w.loose
+	return w.has(wordRevoked) && !w.has(wordNotToken) && !w.unknownAfterRevoked
 }
 
 // Member returns the token that a member of a denylist set names: a JWT, or else a jti.
 func Member(member []byte) (name Name, ok bool) {
 	text := member
-	if bytes.HasPrefix(text, []byte(javaStream)) {
+	if bytes.HasPrefix(text, []byte(javaMagic)) {
 		text = stripFraming(text)
 	}
 	if from, to, isJWT := findJWT(text); isJWT {
@@ -184,14 +185,14 @@ func stripFraming(key []byte) []byte {
 	return key
 }
 
-// maxLookalikes bounds the work of findJWT: it tries at most this many places that begin like a JWT. Real keys hardly
-// ever have two.
-const maxLookalikes = 8
+// maxJWTCandidates bounds the work of findJWT: it tries at most this many places that begin like a JWT. Real keys
+// hardly ever have two.
+const maxJWTCandidates = 8
 
 // findJWT returns the position of the first JWT. Separators do not show where it begins, because a JWT can both follow
 // and contain an underscore. So findJWT looks for a valid JOSE header.
 func findJWT(text []byte) (from, to int, ok bool) {
-	for at, dot, tries := 0, -1, 0; tries < maxLookalikes && at < len(text); at++ {
+	for at, dot, tries := 0, -1, 0; tries < maxJWTCandidates && at < len(text); at++ {
 		// Keep dot at the next dot, where a header that begins here would end.
 		if dot < at {
 			next := bytes.IndexByte(text[at:], '.')
@@ -220,7 +221,7 @@ func findJWT(text []byte) (from, to int, ok bool) {
 			continue
 		}
 		end := base64End(text, payload+1)
-		if end > payload+1 && (end == len(text) || text[end] != '.') && isHeader(header) {
+		if end > payload+1 && (end == len(text) || text[end] != '.') && isJOSEHeader(header) {
 			return at, end, true
 		}
 	}
@@ -235,8 +236,8 @@ func base64End(text []byte, at int) int {
 	return at
 }
 
-// isHeader reports whether text is a JOSE header: a JSON object with alg, in base64url.
-func isHeader(text []byte) bool {
+// isJOSEHeader reports whether text is a JOSE header: a JSON object with alg, in base64url.
+func isJOSEHeader(text []byte) bool {
 	b := make([]byte, base64.RawURLEncoding.DecodedLen(len(text)))
 	if _, err := base64.RawURLEncoding.Decode(b, text); err != nil {
 		return false
@@ -250,7 +251,7 @@ func isHeader(text []byte) bool {
 func isLabel(text []byte) bool {
 	text = bytes.TrimFunc(text, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
 	c := classOf(text)
-	return len(text) == 0 || c&(token|denies) != 0 && c&other == 0
+	return len(text) == 0 || c&(wordToken|wordRevoked) != 0 && c&wordNotToken == 0
 }
 
 const uuidLength = 36
@@ -293,17 +294,18 @@ func isUUID(text []byte) bool {
 // laravel_database_laravel_cache_jwt_blacklist_7.
 const maxSeparators = 8
 
-// afterWord returns the offset of the id in keys such as blacklist:7 and revoked_token_7, or 0 if it finds none. It
+// idAfterWords returns the offset of the id in keys such as blacklist:7 and revoked_token_7, or 0 if it finds none. It
 // rejects keys like blacklist:abc:mobile, which need a --redis-key pattern: the unknown segment "abc" could be the id,
 // and "mobile" the same for many tokens.
-func afterWord(text []byte) int {
+func idAfterWords(text []byte) int {
 	if colon := bytes.LastIndexByte(text, ':'); colon >= 0 {
 		id, before := text[colon+1:], scanWords(text[:colon])
 		switch {
-		case len(id) > 0 && classOf(id) == 0 && before.names(false):
+		case len(id) > 0 && classOf(id) == 0 && before.namesToken(false):
 			return colon + 1
-		case !before.has(denies | other): // the prefix may just name the application, as laravel_cache: does
-			if from := afterWord(id); from > 0 {
+		// The prefix may just name the application, as laravel_cache: does.
+		case !before.has(wordRevoked | wordNotToken):
+			if from := idAfterWords(id); from > 0 {
 				return colon + 1 + from
 			}
 		}
@@ -318,15 +320,15 @@ func afterWord(text []byte) int {
 		if next >= 0 {
 			word = word[:next]
 		}
-		if from > 0 && scanWords(text[:from]).names(false) {
+		if from > 0 && scanWords(text[:from]).namesToken(false) {
 			c := classOf(word)
-			if len(word) < shortest && next >= 0 || bytes.ContainsFunc(word, unicode.IsUpper) {
+			if len(word) < minWordLen && next >= 0 || bytes.ContainsFunc(word, unicode.IsUpper) {
 				c = 0 // more likely part of an id than a word
 			}
 			switch {
 			case c == 0 && len(text) > from:
 				return from
-			case c&token == 0:
+			case c&wordToken == 0:
 				return 0
 			}
 		}

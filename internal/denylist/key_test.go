@@ -179,7 +179,7 @@ func BenchmarkFind(b *testing.B) {
 
 func TestInUse(t *testing.T) {
 	for value, want := range map[string]bool{"false": true, "False": true, "0": true, "active": true, "true": false, "1": false, "": false, "revoked": false, "00": false, "falsetto": false, "activex": false, "1700000000": false} {
-		if got := inUse(value); got != want {
+		if got := meansActive(value); got != want {
 			t.Errorf("%q: %v", value, got)
 		}
 	}

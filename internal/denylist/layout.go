@@ -8,47 +8,47 @@ import (
 
 // layout is a parsed key pattern, such as revoked:*:{jti}, with one field for each segment between colons.
 type layout struct {
-	fields []field
-	names  string // the pattern's placeholder: forToken, forUser or forSet
+	segments    []segment
+	placeholder string // the pattern's placeholder: tokenPlaceholder, userPlaceholder or setPlaceholder
 }
 
 // The placeholders of layouts. {set} matches no characters, and must come last.
 const (
-	forToken = "{jti}"
-	forUser  = "{user}"
-	forSet   = "{set}"
+	tokenPlaceholder = "{jti}"
+	userPlaceholder  = "{user}"
+	setPlaceholder   = "{set}"
 )
 
-// field is one segment of a layout. If open is false, it matches only the text f.before. Otherwise it matches f.before,
-// any non-empty text, and f.after. If id is true, that text is the id.
-type field struct {
-	before, after string
-	open, id      bool
+// segment is the part of a layout between two colons. If wildcard is false, it matches only prefix. Otherwise it
+// matches prefix, any non-empty text, and suffix. If isID is true, that text is the id.
+type segment struct {
+	prefix, suffix string
+	wildcard, isID bool
 }
 
 // parseLayout parses a value of --redis-key.
 func parseLayout(text string) (l layout, err error) {
 	ids := 0
-	l.names = forToken
-	if name, ok := strings.CutSuffix(text, forSet); ok && name != "" {
-		text, l.names, ids = name, forSet, 1
-	} else if strings.Contains(text, forUser) {
-		l.names = forUser
+	l.placeholder = tokenPlaceholder
+	if name, ok := strings.CutSuffix(text, setPlaceholder); ok && name != "" {
+		text, l.placeholder, ids = name, setPlaceholder, 1
+	} else if strings.Contains(text, userPlaceholder) {
+		l.placeholder = userPlaceholder
 	}
 
 	for part := range strings.SplitSeq(text, ":") {
-		f := field{before: part}
-		if before, after, ok := strings.Cut(part, l.names); ok {
-			f = field{before: before, after: after, open: true, id: true}
+		f := segment{prefix: part}
+		if before, after, ok := strings.Cut(part, l.placeholder); ok {
+			f = segment{prefix: before, suffix: after, wildcard: true, isID: true}
 			ids++
 		} else if before, after, ok := strings.Cut(part, "*"); ok {
-			f = field{before: before, after: after, open: true}
+			f = segment{prefix: before, suffix: after, wildcard: true}
 		}
-		if strings.ContainsAny(f.before+f.after, "*{}") {
+		if strings.ContainsAny(f.prefix+f.suffix, "*{}") {
 			ids = 0
 			break
 		}
-		l.fields = append(l.fields, f)
+		l.segments = append(l.segments, f)
 	}
 
 	if ids != 1 {
@@ -61,25 +61,26 @@ func parseLayout(text string) (l layout, err error) {
 // match reports whether a key has this layout, and returns the position of the id.
 func (l *layout) match(key []byte) (from, to int, ok bool) {
 	at := 0
-	for i, f := range l.fields {
+	for i, f := range l.segments {
 		end := len(key)
 		if colon := bytes.IndexByte(key[at:], ':'); colon >= 0 {
 			end = at + colon
 		}
-		if last := i == len(l.fields)-1; last != (end == len(key)) {
+		if last := i == len(l.segments)-1; last != (end == len(key)) {
 			return 0, 0, false
 		}
 
 		part := key[at:end]
 		switch {
-		case !f.open:
-			if string(part) != f.before {
+		case !f.wildcard:
+			if string(part) != f.prefix {
 				return 0, 0, false
 			}
-		case len(part) <= len(f.before)+len(f.after) || string(part[:len(f.before)]) != f.before || string(part[len(part)-len(f.after):]) != f.after:
+		case len(part) <= len(f.prefix)+len(f.suffix) || string(part[:len(f.prefix)]) != f.prefix ||
+			string(part[len(part)-len(f.suffix):]) != f.suffix:
 			return 0, 0, false
-		case f.id:
-			from, to = at+len(f.before), end-len(f.after)
+		case f.isID:
+			from, to = at+len(f.prefix), end-len(f.suffix)
 		}
 		at = end + 1
 	}

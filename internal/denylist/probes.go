@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// tieBreaker is the key that StackExchange.Redis reads at each connect, to choose among several primaries.
-const tieBreaker = "__Booksleeve_TieBreak"
+// tieBreakerKey is the key that StackExchange.Redis reads at each connect, to choose among several primaries.
+const tieBreakerKey = "__Booksleeve_TieBreak"
 
 // IsProbe reports whether client libraries and tools send this command by themselves, to learn what kind of server they
 // have. They work if it fails, and it is never about a token, so its refusal is no reason for an alarm.
@@ -16,7 +16,7 @@ func IsProbe(args [][]byte) bool {
 		"PUNSUBSCRIBE", "SUNSUBSCRIBE":
 		return true
 	case "GET":
-		return len(args) == 2 && string(args[1]) == tieBreaker
+		return len(args) == 2 && string(args[1]) == tieBreakerKey
 	case "SUBSCRIBE": // failover notifications; the application may have configured a prefix for its channels
 		return len(args) == 2 &&
 			(bytes.HasSuffix(args[1], []byte("__Booksleeve_MasterChanged")) || string(args[1]) == "AzureRedisEvents")

@@ -16,26 +16,27 @@ import (
 // node uses, and tracks the state of the keys in Redis to notice what the node would ignore. It is not safe for
 // concurrent use.
 type Trial struct {
-	keys *Keys
-	seed maphash.Seed
-	held map[uint64]heldKey // by the hash of the key, with the member for a set
-	ids  map[uint64]int64   // by the hash of a token's id: until when the node has it, in Unix milliseconds
+	keys         *Keys
+	seed         maphash.Seed
+	redisKeys    map[uint64]keyState // by the hash of the key, with the member for a set
+	revokedUntil map[uint64]int64    // by the hash of a token's id: until when the node has it, in Unix milliseconds
 }
 
-// heldKey is the expiry of a key in Redis and, for a user's key, its highest cutoff. Both are Unix milliseconds.
-type heldKey struct{ until, cutoff int64 }
+// keyState is the expiry of a key in Redis and, for a user's key, its highest cutoff. Both are Unix milliseconds.
+type keyState struct{ until, cutoff int64 }
 
 const (
 	forever = 1<<63 - 1
-	// maxHeld bounds the keys that a Trial tracks. It then forgets them all: later keys show the same patterns.
-	maxHeld = 1 << 20
-	// slack is the difference in milliseconds up to which two expiries are the same. Applications round their TTLs.
-	slack = 2000
+	// maxTrackedKeys bounds the keys that a Trial tracks. It then forgets them all: later keys show the same patterns.
+	maxTrackedKeys = 1 << 20
+	// expiryTolerance is the difference in milliseconds up to which two expiries are the same. Applications round their
+	// TTLs.
+	expiryTolerance = 2000
 )
 
 // NewTrial returns a Trial of an empty Redis.
 func NewTrial(k *Keys) *Trial {
-	return &Trial{k, maphash.MakeSeed(), map[uint64]heldKey{}, map[uint64]int64{}}
+	return &Trial{k, maphash.MakeSeed(), map[uint64]keyState{}, map[uint64]int64{}}
 }
 
 // Result is the prediction for one command. Key and Err are both nil for a command without keys, such as PING.
@@ -61,7 +62,7 @@ type Token struct {
 type TokenKind struct {
 	Refresh           bool
 	algorithm, issuer string
-	minutes           int64 // the lifetime
+	lifetimeMinutes   int64 // the lifetime
 }
 
 // readToken decodes the JWT in name.ID without verifying it.
@@ -81,7 +82,7 @@ func readToken(name *Name) Token {
 	refresh := err == nil && parsed.IsRefresh() || strings.Contains(strings.ToLower(string(name.Prefix)), "refresh")
 	t.Kind = TokenKind{refresh, header.Alg, text(claims.Iss), 0}
 	if claims.Iat > 0 && claims.Exp > 0 {
-		t.Kind.minutes = int64(claims.Exp-claims.Iat+30) / 60
+		t.Kind.lifetimeMinutes = int64(claims.Exp-claims.Iat+30) / 60
 	}
 	return t
 }
@@ -109,14 +110,14 @@ func (t *Trial) Try(args [][]byte, now int64) (r Result) {
 	// Try each key of the command, and keep the first error.
 	r.Key = args[1]
 	o, err := cmd.Options(args, Now{Wall: now, Guarded: now})
-	s := step{Trial: t, Result: &r, cmd: cmd, Options: o, now: now}
+	s := keyTrial{Trial: t, Result: &r, cmd: cmd, Options: o, now: now}
 	for at := 1; at == 1 || cmd.keyStep > 0 && at+cmd.valueOffset < len(args); at += max(cmd.keyStep, 1) {
 		s.key = args[at]
 		if err := s.try(args[at:]); err != nil && r.Err == nil {
 			r.Key, r.Err = s.key, err
 		}
 	}
-	r.Err = cmp.Or(r.Err, err, tooLong(args))
+	r.Err = cmp.Or(r.Err, err, checkSize(args))
 	return r
 }
 
@@ -135,8 +136,8 @@ func keyOfUnsupported(args [][]byte) []byte {
 	return args[1]
 }
 
-// tooLong returns errTooLong if the command exceeds one of the size limits.
-func tooLong(args [][]byte) error {
+// checkSize returns errTooLong if the command exceeds one of the size limits.
+func checkSize(args [][]byte) error {
 	size := 0
 	for _, a := range args {
 		size += len("$00000\r\n\r\n") + len(a)
@@ -147,8 +148,8 @@ func tooLong(args [][]byte) error {
 	return nil
 }
 
-// step is the trial of one key of a command.
-type step struct {
+// keyTrial is the trial of one key of a command.
+type keyTrial struct {
 	*Trial
 	*Result
 	Options
@@ -158,18 +159,18 @@ type step struct {
 }
 
 // warn records a hazard, unless the command has a worse one.
-func (s *step) warn(h Hazard) {
+func (s *keyTrial) warn(h Hazard) {
 	if s.Err == nil && (s.Hazard == "" || s.Hazard.Harmless() && !h.Harmless()) {
 		s.Key, s.Hazard = s.key, h
 	}
 }
 
 // try predicts what the node does with s.key. args are the command's arguments from that key on.
-func (s *step) try(args [][]byte) error {
+func (s *keyTrial) try(args [][]byte) error {
 	if s.cmd.onSet {
 		names, err := s.keys.Members(s.key, args[1:])
 		for i := range names {
-			err = cmp.Or(err, s.follow(&Entry{Name: names[i]}, string(s.key)+"\x00"+string(args[1+i])))
+			err = cmp.Or(err, s.simulate(&Entry{Name: names[i]}, string(s.key)+"\x00"+string(args[1+i])))
 		}
 		return err
 	}
@@ -182,7 +183,7 @@ func (s *step) try(args [][]byte) error {
 		if s.Delete {
 			s.warn(Deletion)
 		}
-		s.warn(otherTTL)
+		s.warn(ttlDiffers)
 		return nil
 	case !found:
 		return KeyError(s.key)
@@ -195,19 +196,19 @@ func (s *step) try(args [][]byte) error {
 		if name.MaybeSession(value) {
 			s.warn(Sessions)
 		} else if e.Wrapped && e.Attachment.Usual == "" {
-			s.warn(unreadable)
+			s.warn(valueUnreadable)
 		}
 	case name.Neutral && (s.cmd.Name == "DEL" || s.cmd.Name == "UNLINK"):
 		return ErrDelete
 	}
 
 	s.Neutral = s.Neutral || name.MaybeSession(nil)
-	return s.follow(&e, string(s.key))
+	return s.simulate(&e, string(s.key))
 }
 
-// follow records the hazards of applying the command to e, and updates the tracked state. place is the Redis key,
+// simulate records the hazards of applying the command to e, and updates the tracked state. place is the Redis key,
 // followed by the member for a set.
-func (s *step) follow(e *Entry, place string) error {
+func (s *keyTrial) simulate(e *Entry, place string) error {
 	s.Denylist = true
 	var tok Token
 	id, err := string(e.ID), error(nil)
@@ -218,28 +219,28 @@ func (s *step) follow(e *Entry, place string) error {
 		id, err = revocation.Clean("id", id)
 	}
 	if bad, ok := errors.AsType[*revocation.FieldError](err); ok {
-		return Error(refusedID + bad.Limit)
+		return Error(badIDPrefix + bad.Limit)
 	} else if e.Cutoff > s.now+revocation.MaxAhead.Milliseconds() {
-		return errAhead
+		return errCutoffAhead
 	}
 
 	// Look for hazards in the command itself, or in what it reads.
-	at, idAt := maphash.String(s.seed, place), maphash.String(s.seed, strings.ToLower(id))
-	was := s.held[at]
+	keyHash, idHash := maphash.String(s.seed, place), maphash.String(s.seed, strings.ToLower(id))
+	was := s.redisKeys[keyHash]
 	exists, stores := was.until > s.now, s.cmd.valueOffset > 0 || s.cmd.Name == "SADD"
 	reads := !s.cmd.Writes || !stores || s.NX || s.XX || s.Get
 	switch {
 	case s.Delete, s.Until != 0 && s.Until <= s.now:
 		s.warn(Deletion)
 	case s.Persist:
-		s.warn(unending)
+		s.warn(persistIgnored)
 	case tok.expires != 0 && tok.expires <= s.now:
-		s.warn(expired)
-	case reads && !exists && !e.User && s.ids[idAt] > s.now:
-		s.warn(aliased)
-	case exists && (e.JWT || was.until == forever || !e.User && s.ids[idAt] > was.until+slack) &&
+		s.warn(tokenExpired)
+	case reads && !exists && !e.User && s.revokedUntil[idHash] > s.now:
+		s.warn(idAliased)
+	case exists && (e.JWT || was.until == forever || !e.User && s.revokedUntil[idHash] > was.until+expiryTolerance) &&
 		(strings.HasSuffix(s.cmd.Name, "TTL") || strings.HasSuffix(s.cmd.Name, "EXPIRETIME")):
-		s.warn(otherTTL)
+		s.warn(ttlDiffers)
 	}
 
 	// Look for hazards in the change that it makes.
@@ -249,31 +250,31 @@ func (s *step) follow(e *Entry, place string) error {
 	}
 	switch {
 	case e.User && stores && e.Cutoff < was.cutoff:
-		s.warn(userLowered)
-	case e.User && exists && until < was.until-slack:
-		s.warn(userShortened)
-	case !e.User && until < max(tok.expires, s.ids[idAt])-slack:
-		s.warn(shortened)
-	case !e.User && !exists && s.ids[idAt] > s.now: // the other key then lasts as long as this one
-		s.warn(aliased)
+		s.warn(cutoffLowered)
+	case e.User && exists && until < was.until-expiryTolerance:
+		s.warn(userTTLShortened)
+	case !e.User && until < max(tok.expires, s.revokedUntil[idHash])-expiryTolerance:
+		s.warn(ttlShortened)
+	case !e.User && !exists && s.revokedUntil[idHash] > s.now: // the other key then lasts as long as this one
+		s.warn(idAliased)
 	}
 
 	// Track the key as Redis has it, and the id as the node has it.
-	if len(s.held) == maxHeld {
-		clear(s.held)
-		clear(s.ids)
+	if len(s.redisKeys) == maxTrackedKeys {
+		clear(s.redisKeys)
+		clear(s.revokedUntil)
 	}
-	s.held[at] = heldKey{until, max(was.cutoff, e.Cutoff)}
+	s.redisKeys[keyHash] = keyState{until, max(was.cutoff, e.Cutoff)}
 	if e.JWT {
-		s.ids[idAt] = max(s.ids[idAt], cmp.Or(tok.expires, forever))
+		s.revokedUntil[idHash] = max(s.revokedUntil[idHash], cmp.Or(tok.expires, forever))
 	} else if !e.User {
-		s.ids[idAt] = max(s.ids[idAt], until)
+		s.revokedUntil[idHash] = max(s.revokedUntil[idHash], until)
 	}
 	return nil
 }
 
 // expiry returns when the key expires in Redis after the command. changes is false if the command leaves it as it was.
-func (s *step) expiry(was heldKey, exists, stores bool) (until int64, changes bool) {
+func (s *keyTrial) expiry(was keyState, exists, stores bool) (until int64, changes bool) {
 	switch {
 	case stores && (s.NX && exists || s.XX && !exists):
 		return 0, false

@@ -13,20 +13,20 @@ func findUser(text []byte) (from, to int, ok bool) {
 
 	before, last := scanWords(text[:colon]), scanWords(text[colon+1:])
 	switch {
-	case colon+1 == len(text) || before.has(foreign):
-	case last.unknown: // the id comes last, as in revoked_before:42
+	case colon+1 == len(text) || before.has(wordUnrelated):
+	case last.hasUnknown: // the id comes last, as in revoked_before:42
 		if before.namesUser() {
 			return colon + 1, len(text), true
 		}
-		if !before.has(denies | other) { // the prefix may just name the application
+		if !before.has(wordRevoked | wordNotToken) { // the prefix may just name the application
 			from, to, ok = userAfterWords(text[colon+1:])
 			return colon + 1 + from, colon + 1 + to, ok
 		}
-	case !last.has(foreign) && (last.has(denies) || last.has(cutoff) && last.has(token)):
+	case !last.has(wordUnrelated) && (last.has(wordRevoked) || last.has(wordCutoff) && last.has(wordToken)):
 		// The id is the last segment but one, as in user:42:revoked_at.
 		from = bytes.LastIndexByte(text[:colon], ':') + 1
 		id, ahead := text[from:colon], scanWords(text[:from])
-		certain := ahead.last&user != 0 || last.has(user|cutoff) && ahead.last&token == 0
+		certain := ahead.last&wordUser != 0 || last.has(wordUser|wordCutoff) && ahead.last&wordToken == 0
 		return from, colon, certain && len(id) > 0 && classOf(id) == 0
 	}
 	return 0, 0, false
@@ -52,12 +52,13 @@ func userAfterWords(text []byte) (from, to int, ok bool) {
 }
 
 // namesUser reports whether the words, as in revoked_before:, imply that the id after them is a logged-out user's.
-func (w words) namesUser() bool {
+func (w prefixWords) namesUser() bool {
 	switch {
-	case w.has(foreign) || w.loose:
+	case w.has(wordUnrelated) || w.unknownAfterRevoked:
 		return false
-	case w.has(cutoff):
-		return w.last&(cutoff|user) != 0 && (w.has(denies) || w.has(token) && w.has(keeps)) // as in tokens_valid_after
+	case w.has(wordCutoff):
+		// As in tokens_valid_after.
+		return w.last&(wordCutoff|wordUser) != 0 && (w.has(wordRevoked) || w.has(wordToken) && w.has(wordActive))
 	}
-	return w.has(denies) && w.last&user != 0 && w.last&token == 0
+	return w.has(wordRevoked) && w.last&wordUser != 0 && w.last&wordToken == 0
 }

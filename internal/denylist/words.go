@@ -2,61 +2,61 @@ package denylist
 
 import "bytes"
 
-// class is a set of flags that says what a word in a key, such as "blacklist" or "user", implies about the id.
-type class uint8
+// wordClass is a set of flags that says what a word in a key, such as "blacklist" or "user", implies about the id.
+type wordClass uint8
 
 const (
-	denies  class = 1 << iota // the id is revoked
-	token                     // the id names a token
-	other                     // the id names something else, such as a user
-	keeps                     // the key belongs to an allowlist, a cache or a session store
-	user                      // refines other: the id names a user
-	cutoff                    // refines other: the value is a time, and older tokens are revoked
-	foreign                   // refines other: the word is about neither a user nor a time
-	moment                    // refines other: the value says when something happened
+	wordRevoked   wordClass = 1 << iota // the id is revoked
+	wordToken                           // the id names a token
+	wordNotToken                        // the id names something else, such as a user
+	wordActive                          // the key belongs to an allowlist, a cache or a session store
+	wordUser                            // refines wordNotToken: the id names a user
+	wordCutoff                          // refines wordNotToken: the value is a time, and older tokens are revoked
+	wordUnrelated                       // refines wordNotToken: the word is about neither a user nor a time
+	wordTime                            // refines wordNotToken: the value says when something happened
 )
 
 // classOfWord returns the class of a lower-case word, or 0 if the word is unknown.
-func classOfWord(word []byte) class {
+func classOfWord(word []byte) wordClass {
 	switch string(word) {
 	case "blacklist", "bl", "revoked", "denylist", "blocklist", "logout", "blacklisted", "blocklisted", "denylisted", "blacklists", "deny", "denied", "revoke", "revocation", "revocations",
 		"logouts", "loggedout", "signout", "signedout", "invalid", "invalidated":
-		return denies
+		return wordRevoked
 	case "token", "tokens", "jwt", "jwts", "jti", "jtis", "jid", "id", "ids", "access", "auth", "list", "set":
-		return token
+		return wordToken
 	case "refresh":
-		return token | keeps // without a word such as "revoked", it usually marks a list of valid tokens
+		return wordToken | wordActive // without a word such as "revoked", it usually marks a list of valid tokens
 	case "user", "users", "uid", "userid", "sub", "username", "account", "accounts", "member", "members":
-		return other | user
+		return wordNotToken | wordUser
 	case "before", "after", "since", "cutoff", "all", "everywhere":
-		return other | cutoff
+		return wordNotToken | wordCutoff
 	case "at", "time", "timestamp", "last", "updated":
-		return other | moment
+		return wordNotToken | wordTime
 	case "client", "clients", "tenant", "tenants", "device", "devices", "ip", "ips", "email", "emails",
 		"phone", "domain", "domains", "host", "url", "by", "count", "counter", "total", "size", "reason", "attempts", "version":
-		return other | foreign
+		return wordNotToken | wordUnrelated
 	case "session", "sessions", "sess", "sid":
-		return other | foreign | keeps
+		return wordNotToken | wordUnrelated | wordActive
 	case "cache", "cached", "whitelist", "whitelisted", "allowlist", "allowlisted", "allow", "allowed", "valid", "active", "login":
-		return keeps
+		return wordActive
 	}
 	return 0
 }
 
-// shortest is the minimum length of a word that is recognised inside a longer string. Shorter ones occur by chance.
-const shortest = 3
+// minWordLen is the minimum length of a word that is recognised inside a longer string. Shorter ones occur by chance.
+const minWordLen = 3
 
-// maxWord is the length of the longest string that classOf examines.
-const maxWord = 32
+// maxWordLen is the length of the longest string that classOf examines.
+const maxWordLen = 32
 
 // classOf returns the class of a string that is one known word or two, such as logged_out, ipBlacklist or
 // revokedtokens. It ignores case, underscores and hyphens. It returns 0 for any other string.
-func classOf(text []byte) class {
-	if len(text) > maxWord {
+func classOf(text []byte) wordClass {
+	if len(text) > maxWordLen {
 		return 0
 	}
 
-	var buf [maxWord]byte
+	var buf [maxWordLen]byte
 	word := buf[:0]
 	for _, c := range text {
 		switch {
@@ -70,7 +70,7 @@ func classOf(text []byte) class {
 	if c := classOfWord(word); c != 0 {
 		return c
 	}
-	for at := shortest; at <= len(word)-shortest; at++ {
+	for at := minWordLen; at <= len(word)-minWordLen; at++ {
 		if first, second := classOfWord(word[:at]), classOfWord(word[at:]); first != 0 && second != 0 {
 			return first | second
 		}
@@ -78,28 +78,28 @@ func classOf(text []byte) class {
 	return 0
 }
 
-// words summarizes the words in the part of a key that precedes the id.
-type words struct {
-	all, last class // the classes of all words, and of those in the last segment
-	loose     bool  // unrecognised text follows a word such as "blacklist" (class denies)
-	unknown   bool  // the prefix has something other than known words
+// prefixWords summarizes the words in the part of a key that precedes the id.
+type prefixWords struct {
+	all, last           wordClass // the classes of all words, and of those in the last segment
+	unknownAfterRevoked bool      // unrecognised text follows a word such as "blacklist" (wordRevoked)
+	hasUnknown          bool      // the prefix has something other than known words
 }
 
-func (w words) has(c class) bool { return w.all&c != 0 }
+func (w prefixWords) has(c wordClass) bool { return w.all&c != 0 }
 
-// names reports whether the words, as in blacklist:jti:, imply that the id after them is a revoked token's. certain
-// means that the id is recognisable by itself, as a UUID is, so unrecognised text may precede it.
-func (w words) names(certain bool) bool {
-	return w.has(denies) && w.last&other == 0 && !w.has(cutoff) && (certain || !w.loose)
+// namesToken reports whether the words, as in blacklist:jti:, imply that the id after them is a revoked token's.
+// certain means that the id is recognisable by itself, as a UUID is, so unrecognised text may precede it.
+func (w prefixWords) namesToken(certain bool) bool {
+	return w.has(wordRevoked) && w.last&wordNotToken == 0 && !w.has(wordCutoff) && (certain || !w.unknownAfterRevoked)
 }
 
 // maxPrefix is the length of the longest prefix that scanWords examines.
 const maxPrefix = 256
 
 // scanWords splits the prefix of a key into words and classifies them.
-func scanWords(text []byte) (w words) {
+func scanWords(text []byte) (w prefixWords) {
 	if len(text) > maxPrefix {
-		return words{unknown: true}
+		return prefixWords{hasUnknown: true}
 	}
 
 	unknown, colon := -1, false // unknown is the offset of the previous word if that was not recognised
@@ -115,7 +115,7 @@ func scanWords(text []byte) (w words) {
 		}
 		if !isLetter(c) {
 			if c != '_' && c != '-' && c != '.' {
-				w.loose, w.unknown = w.loose || w.has(denies), true
+				w.unknownAfterRevoked, w.hasUnknown = w.unknownAfterRevoked || w.has(wordRevoked), true
 			}
 			at++
 			continue
@@ -133,11 +133,11 @@ func scanWords(text []byte) (w words) {
 			if both := classOf(text[unknown:end]); both != 0 { // such as black_list
 				found = both
 			} else {
-				w.unknown = true
+				w.hasUnknown = true
 			}
 		}
 
-		w.loose = w.loose || found == 0 && w.has(denies)
+		w.unknownAfterRevoked = w.unknownAfterRevoked || found == 0 && w.has(wordRevoked)
 		w.all |= found
 		w.last |= found
 		unknown = -1
@@ -147,7 +147,7 @@ func scanWords(text []byte) (w words) {
 		at = end
 	}
 
-	w.unknown = w.unknown || unknown >= 0
+	w.hasUnknown = w.hasUnknown || unknown >= 0
 	return w
 }
 
@@ -156,7 +156,7 @@ func scanWords(text []byte) (w words) {
 // Find finds no token in it.
 func Purpose(key []byte) (words string, revoked bool) {
 	text := stripFraming(key)
-	revoked = scanWords(text[:min(len(text), maxPrefix)]).has(denies)
+	revoked = scanWords(text[:min(len(text), maxPrefix)]).has(wordRevoked)
 	if classOf(text) != 0 {
 		return string(text), revoked
 	}
@@ -166,7 +166,7 @@ func Purpose(key []byte) (words string, revoked bool) {
 		end = bytes.IndexAny(text, "_-.") + 1
 	}
 	for _, c := range text[:end] {
-		if !isLetter(c) && bytes.IndexByte([]byte(":_-.{}"), c) < 0 || end > maxWord {
+		if !isLetter(c) && bytes.IndexByte([]byte(":_-.{}"), c) < 0 || end > maxWordLen {
 			return "", revoked
 		}
 	}

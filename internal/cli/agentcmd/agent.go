@@ -81,7 +81,7 @@ interface can come up later. Do the same with dnssrv+ on a machine with several 
 		Args: cmdutil.NoArguments,
 	}
 	cmd.SetHelpTemplate(agentHelp)
-	a := agentFlags(c, cmd)
+	a := addAgentFlags(c, cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		// Keep running if the process that reads the log exits.
@@ -93,9 +93,11 @@ interface can come up later. Do the same with dnssrv+ on a machine with several 
 			return err
 		}
 
-		cfg.Stdout = formatOutput(c, a.format.Value, cfg.Logger)
-		say := func(lines int64) { cfg.Logger.Warn("log lines were lost, because nobody read them", "lines", lines) }
-		log.OnLost.Store(&say)
+		cfg.Stdout = applyLogFormat(c, a.format.Value, cfg.Logger)
+		warnLost := func(lines int64) {
+			cfg.Logger.Warn("log lines were lost, because nobody read them", "lines", lines)
+		}
+		log.OnLost.Store(&warnLost)
 		for _, name := range a.settings.Unknown {
 			cfg.Logger.Warn("unknown environment variable", "name", name)
 		}
@@ -116,9 +118,9 @@ interface can come up later. Do the same with dnssrv+ on a machine with several 
 	return cmd
 }
 
-// agentFlags declares the agent's flags on cmd. Each flag is bound directly to a field of [app.AgentConfig], so a new
-// flag needs only a line here. Its environment variable and its key in the --config file follow from its name.
-func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
+// addAgentFlags declares the agent's flags on cmd. Each flag is bound directly to a field of [app.AgentConfig], so a
+// new flag needs only a line here. Its environment variable and its key in the --config file follow from its name.
+func addAgentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 	a := &agentSettings{
 		cfg:    app.AgentConfig{Version: c.Version, Command: cmdutil.ProgramName()},
 		levels: cmdutil.LogLevels{Text: "info", Base: hclog.Info},
@@ -333,15 +335,15 @@ func (a *agentSettings) config(cmd *cobra.Command, c *cmdutil.Env) (cfg app.Agen
 	return cfg, nil
 }
 
-// reloadable are the settings in the file of --config that a reload can change.
-var reloadable = []string{"log-level", "writer-rate", "bulk-rate", "issuer-rate"}
+// reloadableSettings are the settings in the file of --config that a reload can change.
+var reloadableSettings = []string{"log-level", "writer-rate", "bulk-rate", "issuer-rate"}
 
 // reread implements [app.AgentConfig.Reread]: it resolves the original command line against the environment and the
 // current --config file. apply sets the new log levels, and warns of changed settings that need a restart.
 func (a *agentSettings) reread(c *cmdutil.Env) (rates edge.Rates, apply func(), err error) {
 	// Declare the flags anew, so that the running configuration stays untouched, and replay the command line.
-	again := &cobra.Command{}
-	next := agentFlags(c, again)
+	cmd := &cobra.Command{}
+	next := addAgentFlags(c, cmd)
 	for _, f := range a.settings.Flags {
 		if a.settings.Sources[f.Name] != cmdutil.FromFlag {
 			continue
@@ -351,18 +353,18 @@ func (a *agentSettings) reread(c *cmdutil.Env) (rates edge.Rates, apply func(), 
 			values = several.GetSlice()
 		}
 		for _, v := range values {
-			if err := again.Flags().Set(f.Name, v); err != nil {
+			if err := cmd.Flags().Set(f.Name, v); err != nil {
 				return rates, nil, fmt.Errorf("--%s: %w", f.Name, err)
 			}
 		}
 	}
-	if err := next.settings.Resolve(again, c.Environ); err != nil {
+	if err := next.settings.Resolve(cmd, c.Environ); err != nil {
 		return rates, nil, err
 	}
 
 	var restart []string
 	for _, f := range a.settings.Flags {
-		if !slices.Contains(reloadable, f.Name) && f.Value.String() != again.Flag(f.Name).Value.String() {
+		if !slices.Contains(reloadableSettings, f.Name) && f.Value.String() != cmd.Flag(f.Name).Value.String() {
 			restart = append(restart, f.Name)
 		}
 	}

@@ -44,7 +44,7 @@ is an error. Here an unknown variable that begins with REVOKD_ is an error too.`
 		Example: `  revokd config validate --config /etc/revokd/config.yaml`,
 		Args:    cmdutil.NoArguments,
 	}
-	agent := agentFlags(c, cmd)
+	agent := addAgentFlags(c, cmd)
 	c.AddOutputFlag(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -73,7 +73,7 @@ func configPrintCommand(c *cmdutil.Env) *cobra.Command {
   REVOKD_NODE_NAME=n7 revokd config print --output json`,
 		Args: cmdutil.NoArguments,
 	}
-	agent := agentFlags(c, cmd)
+	agent := addAgentFlags(c, cmd)
 	c.AddOutputFlag(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -164,7 +164,7 @@ code is 1 if there is an error.`,
 // user, count as missing.
 func ReadLocalAgent(c *cmdutil.Env) cmdutil.LocalAgent {
 	cmd := &cobra.Command{}
-	a := agentFlags(c, cmd)
+	a := addAgentFlags(c, cmd)
 	if err := a.settings.Resolve(cmd, c.Environ); err != nil {
 		return cmdutil.LocalAgent{}
 	}

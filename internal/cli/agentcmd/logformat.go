@@ -15,8 +15,9 @@ import (
 	"github.com/revokd/revokd/internal/process"
 )
 
-// formatOutput applies --log-format to what a server prints without its logger, and returns the writer for its banner.
-func formatOutput(c *cmdutil.Env, format string, logger hclog.Logger) io.Writer {
+// applyLogFormat applies --log-format to what a server prints without its logger, and returns the writer for its
+// banner.
+func applyLogFormat(c *cmdutil.Env, format string, logger hclog.Logger) io.Writer {
 	if format != "json" {
 		return c.Stdout
 	}

@@ -38,14 +38,17 @@ from the nodes, and reloads the issuers and the TLS files when they change.` + r
 		Example: `  revokd gateway --follow 10.0.0.1:7950 --tls-ca ca.crt --tls-cert web1.crt --tls-key web1.key --issuer https://id.example`,
 		Args:    cmdutil.NoArguments,
 	}
-	replicaCommand(c, cmd, cfg, func(*pflag.FlagSet) {}, func(ctx context.Context) error { return app.Gateway(ctx, *cfg) })
+	setUpReplicaCommand(c, cmd, cfg, func(*pflag.FlagSet) {}, func(ctx context.Context) error {
+		return app.Gateway(ctx, *cfg)
+	})
 	return cmd
 }
 
-// replicaCommand sets up cmd as a server with a replica: a gateway or a sidecar. more declares the command's own flags,
-// and run starts the server after cfg has been filled in.
-func replicaCommand(
-	c *cmdutil.Env, cmd *cobra.Command, cfg *app.GatewayConfig, more func(*pflag.FlagSet), run func(context.Context) error,
+// setUpReplicaCommand sets up cmd as a server with a replica: a gateway or a sidecar. addFlags declares the command's
+// own flags, and run starts the server after cfg has been filled in.
+func setUpReplicaCommand(
+	c *cmdutil.Env, cmd *cobra.Command, cfg *app.GatewayConfig, addFlags func(*pflag.FlagSet),
+	run func(context.Context) error,
 ) {
 	cfg.Version = c.Version
 	var path string
@@ -63,25 +66,25 @@ func replicaCommand(
 	flags.BoolVar(&cfg.Insecure, "insecure", false, "allow addresses beyond loopback; tokens then cross the network unencrypted")
 	flags.StringVar(&cfg.MetricsAddr, "metrics-addr", "", "second address to listen on, such as :7951, where anybody "+
 		"can read /metrics but nobody can check or revoke (default: none)")
-	more(flags)
+	addFlags(flags)
 	DomainFlags(flags, &cfg.Domain, &cfg.IssuersFile)
 	cfg.Gateway.Flags(flags)
 	cmdutil.DurationVar(flags, &cfg.Client.MaxStaleness, "max-staleness", "how long after the last contact with a quorum checks still get a verdict; then the answer is 503 (default 30s)")
 	cmdutil.DurationVar(flags, &cfg.ShutdownDelay, "shutdown-delay", "how long to answer after SIGTERM, while not ready")
 	flags.Var(&levels, "log-level", "lowest level to log: "+strings.Join(cmdutil.LevelNames, ", "))
 	cmdutil.ChoiceVar(cmd, &format, "log-format", "format of all output: text, or one JSON object per line")
-	all := cmdutil.NewSettings(flags)
+	settings := cmdutil.NewSettings(flags)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := all.Resolve(cmd, c.Environ); err != nil {
+		if err := settings.Resolve(cmd, c.Environ); err != nil {
 			return err
 		}
 
 		signal.Ignore(syscall.SIGPIPE) // keep running if the process that reads the log exits
 		c.Stderr = cmdutil.NewLogWriter(c.Stderr)
 		cfg.Logger = cmdutil.NewLoggers(c.Stderr, format.Value == "json", levels).Root
-		cfg.Stdout = formatOutput(c, format.Value, cfg.Logger)
-		for _, name := range all.Unknown {
+		cfg.Stdout = applyLogFormat(c, format.Value, cfg.Logger)
+		for _, name := range settings.Unknown {
 			cfg.Logger.Warn("unknown environment variable", "name", name)
 		}
 
@@ -115,13 +118,15 @@ from the nodes, and warns if its own flags say otherwise.` + replicaHelp,
 		Args: cmdutil.NoArguments,
 	}
 
-	more := func(flags *pflag.FlagSet) {
+	addFlags := func(flags *pflag.FlagSet) {
 		_ = flags.MarkHidden("insecure") // accepted only so that the error can recommend --app-network
 		flags.StringArrayVar((*[]string)(&cfg.Apps), "app-network", nil, "network whose applications may check and "+
 			"revoke, such as 10.0.0.0/8, or attached for the networks of this container; may be repeated. The API then "+
 			"listens on all interfaces")
 		cfg.Redis.Flags(flags)
 	}
-	replicaCommand(c, cmd, &cfg.GatewayConfig, more, func(ctx context.Context) error { return app.Sidecar(ctx, *cfg) })
+	setUpReplicaCommand(c, cmd, &cfg.GatewayConfig, addFlags, func(ctx context.Context) error {
+		return app.Sidecar(ctx, *cfg)
+	})
 	return cmd
 }

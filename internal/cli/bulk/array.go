@@ -11,29 +11,29 @@ import (
 // maxElement is the largest size of an array element, including the white space around it.
 const maxElement = 1 << 20
 
-// array converts the elements of a JSON array to lines. It holds one element at a time.
-type array struct {
-	in      io.Reader
-	left    int // number of bytes that the current element may still take
-	decoder *json.Decoder
-	out     []byte // the unread rest of the current line
-	done    bool   // the closing bracket has been read
+// arrayReader converts the elements of a JSON array to lines. It holds one element at a time.
+type arrayReader struct {
+	in        io.Reader
+	bytesLeft int // number of bytes that the current element may still take
+	decoder   *json.Decoder
+	pending   []byte // the unread rest of the current line
+	done      bool   // the closing bracket has been read
 }
 
-// limited is the reader under the JSON decoder. It fails when the current element exceeds maxElement.
-type limited struct{ *array }
+// elementLimitReader is the reader under the JSON decoder. It fails when the current element exceeds maxElement.
+type elementLimitReader struct{ *arrayReader }
 
-func (l limited) Read(p []byte) (int, error) {
-	if l.left <= 0 {
+func (l elementLimitReader) Read(p []byte) (int, error) {
+	if l.bytesLeft <= 0 {
 		return 0, fmt.Errorf("too large: an entry has at most %d bytes", maxElement)
 	}
-	n, err := l.in.Read(p[:min(len(p), l.left)])
-	l.left -= n
+	n, err := l.in.Read(p[:min(len(p), l.bytesLeft)])
+	l.bytesLeft -= n
 	return n, err
 }
 
-func (a *array) Read(p []byte) (int, error) {
-	for len(a.out) == 0 {
+func (a *arrayReader) Read(p []byte) (int, error) {
+	for len(a.pending) == 0 {
 		if a.done {
 			return 0, io.EOF
 		}
@@ -42,25 +42,25 @@ func (a *array) Read(p []byte) (int, error) {
 		}
 	}
 
-	n := copy(p, a.out)
-	a.out = a.out[n:]
+	n := copy(p, a.pending)
+	a.pending = a.pending[n:]
 	return n, nil
 }
 
 // next stores the next element in a.out as one line, or sets a.done at the end of the array.
-func (a *array) next() error {
-	a.left = maxElement
+func (a *arrayReader) next() error {
+	a.bytesLeft = maxElement
 	if a.decoder == nil {
-		a.decoder = json.NewDecoder(limited{a})
+		a.decoder = json.NewDecoder(elementLimitReader{a})
 		if _, err := a.decoder.Token(); err != nil { // the opening bracket
-			return notJSON(err)
+			return redactJSONError(err)
 		}
 	}
 
 	// After the last element, only the closing bracket may follow.
 	if !a.decoder.More() {
 		if _, err := a.decoder.Token(); err != nil {
-			return notJSON(err)
+			return redactJSONError(err)
 		}
 		if _, err := a.decoder.Token(); !errors.Is(err, io.EOF) {
 			return errors.New("malformed: there is more text after the array")
@@ -71,18 +71,18 @@ func (a *array) next() error {
 
 	var element json.RawMessage
 	if err := a.decoder.Decode(&element); err != nil {
-		return notJSON(err)
+		return redactJSONError(err)
 	}
 	var line bytes.Buffer
 	if err := json.Compact(&line, element); err != nil {
-		return notJSON(err)
+		return redactJSONError(err)
 	}
-	a.out = append(line.Bytes(), '\n')
+	a.pending = append(line.Bytes(), '\n')
 	return nil
 }
 
-// notJSON rewrites an error of encoding/json so that it does not quote the input, which may hold tokens.
-func notJSON(err error) error {
+// redactJSONError rewrites an error of encoding/json so that it does not quote the input, which may hold tokens.
+func redactJSONError(err error) error {
 	var syntax *json.SyntaxError
 	switch {
 	case errors.As(err, &syntax):

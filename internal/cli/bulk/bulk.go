@@ -46,14 +46,14 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// maxIgnored limits how many names of ignored columns are reported. Each JSON object could add new ones.
-const maxIgnored = 100
+// maxIgnoredColumns limits how many names of ignored columns are reported. Each JSON object could add new ones.
+const maxIgnoredColumns = 100
 
 // Retry limit and exponential backoff for a chunk.
 const (
-	maxAttempts = 8
-	firstPause  = 100 * time.Millisecond
-	maxPause    = 5 * time.Second
+	maxAttempts    = 8
+	initialBackoff = 100 * time.Millisecond
+	maxBackoff     = 5 * time.Second
 )
 
 // Progress counts the lines, from the start of the file, that are settled: acknowledged by the node or rejected.
@@ -98,10 +98,10 @@ type Config struct {
 	// Run calls these once, before it returns, if there is anything to tell. They may be nil.
 	Confirmed func(*revokdv1.Receipt)       // gets the receipt that covers all confirmed lines
 	Noted     func([]*revokdv1.CountedNote) // gets the node's warnings, one of each kind
-	Ignored   func(columns []string)        // gets the quoted names of the first maxIgnored columns that were ignored
+	Ignored   func(columns []string)        // gets the quoted names of ignored columns, up to maxIgnoredColumns
 
-	pause func(ctx context.Context, attempt int) // for tests; nil: backoff with jitter
-	delay time.Duration                          // for tests; 0: maxChunkDelay
+	pause      func(ctx context.Context, attempt int) // for tests; nil: backoff with jitter
+	chunkDelay time.Duration                          // for tests; 0: maxChunkDelay
 }
 
 // Run sends lines until the input ends, and returns the progress. If it stops early, the error says why, and the
@@ -112,7 +112,7 @@ func Run(ctx context.Context, cfg Config) (Progress, error) {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	r := &run{cfg: cfg, progress: cfg.Start}
+	r := &sender{cfg: cfg, progress: cfg.Start}
 	chunks := make(chan chunk)
 	go readChunks(ctx, cfg, chunks)
 
@@ -120,8 +120,8 @@ func Run(ctx context.Context, cfg Config) (Progress, error) {
 	if len(r.confirmed) > 0 && cfg.Confirmed != nil {
 		cfg.Confirmed(r.confirmed.merged())
 	}
-	if len(r.ignored) > 0 && cfg.Ignored != nil {
-		cfg.Ignored(r.ignored)
+	if len(r.ignoredColumns) > 0 && cfg.Ignored != nil {
+		cfg.Ignored(r.ignoredColumns)
 	}
 	if len(r.notes) > 0 && cfg.Noted != nil {
 		cfg.Noted(r.notes)
@@ -129,22 +129,22 @@ func Run(ctx context.Context, cfg Config) (Progress, error) {
 	return r.progress, err
 }
 
-// run is the state of one call of Run.
-type run struct {
-	cfg      Config
-	progress Progress
-	notes    []*revokdv1.CountedNote
-	ignored  []string // the columns that settled lines have ignored
+// sender is the state of one call of Run.
+type sender struct {
+	cfg            Config
+	progress       Progress
+	notes          []*revokdv1.CountedNote
+	ignoredColumns []string // the columns that settled lines have ignored
 
-	confirmed   receipts // of the chunks that enough nodes have confirmed
-	unconfirmed receipts // of the chunks that too few nodes are known to hold
-	shortfall   error    // the node's last error about missing confirmations
+	confirmed      receipts // of the chunks that enough nodes have confirmed
+	unconfirmed    receipts // of the chunks that too few nodes are known to hold
+	unconfirmedErr error    // the node's last error about missing confirmations
 }
 
 // sendAll sends and settles the chunks until the last one.
-func (r *run) sendAll(ctx context.Context, chunks <-chan chunk) error {
+func (r *sender) sendAll(ctx context.Context, chunks <-chan chunk) error {
 	var c chunk
-	for c.end == nil {
+	for c.readErr == nil {
 		select {
 		case c = <-chunks:
 		case <-ctx.Done():
@@ -162,17 +162,17 @@ func (r *run) sendAll(ctx context.Context, chunks <-chan chunk) error {
 		}
 	}
 
-	if !errors.Is(c.end, io.EOF) {
-		return fmt.Errorf("%w: %w", ErrInput, c.end)
+	if !errors.Is(c.readErr, io.EOF) {
+		return fmt.Errorf("%w: %w", ErrInput, c.readErr)
 	}
 	if len(r.unconfirmed) > 0 {
-		return fmt.Errorf("%w: %w", ErrUnconfirmed, r.shortfall)
+		return fmt.Errorf("%w: %w", ErrUnconfirmed, r.unconfirmedErr)
 	}
 	return nil
 }
 
 // send tries until a node has stored the valid lines of c, and returns its totals, or nil if there are no such lines.
-func (r *run) send(ctx context.Context, c chunk) (*revokdv1.RevokeStreamResponse, error) {
+func (r *sender) send(ctx context.Context, c chunk) (*revokdv1.RevokeStreamResponse, error) {
 	var numbers []int64
 	out := bulkstream.Chunk{Options: r.cfg.Options, Describe: func(e *revokdv1.IndexedError) error {
 		return fmt.Errorf("line %d: %s", numbers[e.GetIndex()], e.GetError().GetMessage())
@@ -209,7 +209,7 @@ func (r *run) send(ctx context.Context, c chunk) (*revokdv1.RevokeStreamResponse
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
 		case stored && (receipt != nil || attempt == maxAttempts):
-			r.unconfirmed, r.shortfall = r.unconfirmed.with(receipt), err
+			r.unconfirmed, r.unconfirmedErr = r.unconfirmed.with(receipt), err
 			return totals, nil
 		case !retriable(err) || attempt == maxAttempts:
 			return nil, err
@@ -224,7 +224,7 @@ func (r *run) send(ctx context.Context, c chunk) (*revokdv1.RevokeStreamResponse
 
 // pause waits before a retry, with exponential backoff and jitter, or until ctx ends.
 func pause(ctx context.Context, attempt int) {
-	d := min(firstPause<<(attempt-1), maxPause)
+	d := min(initialBackoff<<(attempt-1), maxBackoff)
 	select {
 	case <-time.After(d/2 + rand.N(d/2)):
 	case <-ctx.Done():
@@ -242,7 +242,7 @@ func retriable(err error) bool {
 }
 
 // settle adds the lines of a chunk to the progress, and reports those that were rejected.
-func (r *run) settle(lines []parsedLine, totals *revokdv1.RevokeStreamResponse) error {
+func (r *sender) settle(lines []parsedLine, totals *revokdv1.RevokeStreamResponse) error {
 	refused := map[int64]*revokdv1.ItemError{} // by index among the lines that were sent
 	for _, e := range totals.GetErrors() {
 		refused[e.GetIndex()] = e.GetError()
@@ -253,8 +253,8 @@ func (r *run) settle(lines []parsedLine, totals *revokdv1.RevokeStreamResponse) 
 		refusal := Refusal{Line: l.line, Err: l.err}
 		if l.req != nil {
 			refusal.Item = refused[sent]
-			if l.exp {
-				refusal.Item = inLine(refusal.Item)
+			if l.usesExpKey {
+				refusal.Item = renameExpiryField(refusal.Item)
 			}
 			sent++
 		}
@@ -267,15 +267,15 @@ func (r *run) settle(lines []parsedLine, totals *revokdv1.RevokeStreamResponse) 
 			}
 		}
 
-		for _, name := range l.ignored {
-			if len(r.ignored) < maxIgnored && !slices.Contains(r.ignored, name) {
-				r.ignored = append(r.ignored, name)
+		for _, name := range l.ignoredColumns {
+			if len(r.ignoredColumns) < maxIgnoredColumns && !slices.Contains(r.ignoredColumns, name) {
+				r.ignoredColumns = append(r.ignoredColumns, name)
 			}
 		}
-		r.progress.Line, r.progress.Offset = l.line, l.end
+		r.progress.Line, r.progress.Offset = l.line, l.endOffset
 	}
 
-	r.count(totals.GetNotes())
+	r.addNotes(totals.GetNotes())
 	r.progress.Revoked += totals.GetRevoked()
 	r.progress.Covered += totals.GetCovered()
 	r.progress.AlreadyExpired += totals.GetAlreadyExpired()
@@ -285,8 +285,8 @@ func (r *run) settle(lines []parsedLine, totals *revokdv1.RevokeStreamResponse) 
 	return r.cfg.Settled(r.progress)
 }
 
-// count adds the notes of a stream to those of the earlier streams.
-func (r *run) count(notes []*revokdv1.CountedNote) {
+// addNotes adds the notes of a stream to those of the earlier streams.
+func (r *sender) addNotes(notes []*revokdv1.CountedNote) {
 	for _, n := range notes {
 		same := func(o *revokdv1.CountedNote) bool { return o.GetNote().GetKind() == n.GetNote().GetKind() }
 		if i := slices.IndexFunc(r.notes, same); i >= 0 {

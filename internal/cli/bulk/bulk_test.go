@@ -297,7 +297,7 @@ func TestReconnect(t *testing.T) {
 	}}
 	client := n.client(t)
 	done, err := Run(t.Context(), Config{
-		Service: client, Input: bytes.NewReader(text), pause: noPause, delay: time.Hour,
+		Service: client, Input: bytes.NewReader(text), pause: noPause, chunkDelay: time.Hour,
 	})
 	if err != nil || done.Line != 2000 {
 		t.Fatalf("%+v, %v", done, err)
@@ -502,7 +502,7 @@ func TestReceiptCoversAllChunks(t *testing.T) {
 
 		after := ""
 		_, err := Run(t.Context(), Config{
-			Service: n.client(t), Input: bytes.NewReader(text), delay: time.Hour,
+			Service: n.client(t), Input: bytes.NewReader(text), chunkDelay: time.Hour,
 			Confirmed: func(r *revokdv1.Receipt) { after = r.GetAfter() },
 		})
 		if c.want == "" && !errors.Is(err, ErrUnconfirmed) || c.want != "" && (err != nil || after != c.want) {

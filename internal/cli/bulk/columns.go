@@ -15,8 +15,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// keys maps common column names, normalized by [bareName], to the JSON keys of a line.
-var keys = map[string]string{
+// keyByColumnName maps common column names, normalized by [normalizeName], to the JSON keys of a line.
+var keyByColumnName = map[string]string{
 	"user": "user", "userid": "user", "sub": "user", "subject": "user",
 	"session": "session", "sessionid": "session", "sid": "session",
 	"client": "client", "clientid": "client", "azp": "client",
@@ -29,8 +29,8 @@ var keys = map[string]string{
 	"reason": "reason", "scope": "scope",
 }
 
-// cutoff is the key of the time beside a user, client or tenant. Only tokens that were issued before it are revoked.
-const cutoff = "issued_before"
+// cutoffKey is the key of the time beside a user, client or tenant. Only tokens that were issued before it are revoked.
+const cutoffKey = "issued_before"
 
 // cutoffNames are the column names that are read as a cutoff. created_at is not one: it may predate the logout.
 var cutoffNames = []string{
@@ -39,110 +39,115 @@ var cutoffNames = []string{
 
 // Pseudo-keys for columns whose values are not sent to the node.
 const (
-	unnamed = "-"          // a column without a header, as spreadsheets export them; must be empty
-	ignored = "ignored"    // a column that does not identify the token
-	flagged = "revoked"    // a boolean; rows with false are skipped
-	dated   = "revoked_at" // the time of revocation; empty for a token that is not revoked
+	unnamedColumn     = "-"          // a column without a header, as spreadsheets export them; must be empty
+	ignoredColumn     = "ignored"    // a column that does not identify the token
+	revokedFlagColumn = "revoked"    // a boolean; rows with false are skipped
+	revokedAtColumn   = "revoked_at" // the time of revocation; empty for a token that is not revoked
 )
 
-// states lists the columns that say whether the token of a row is revoked. To ignore them would revoke tokens in use.
-var states = map[string]string{
-	"revoked": flagged, "isrevoked": flagged, "blacklisted": flagged, "isblacklisted": flagged,
-	"revokedat": dated, "revokedon": dated, "blacklistedat": dated, "blacklistedon": dated,
+// stateColumns lists the columns that say whether the token of a row is revoked. To ignore them would revoke tokens in
+// use.
+var stateColumns = map[string]string{
+	"revoked": revokedFlagColumn, "isrevoked": revokedFlagColumn, "blacklisted": revokedFlagColumn,
+	"isblacklisted": revokedFlagColumn,
+	"revokedat":     revokedAtColumn, "revokedon": revokedAtColumn, "blacklistedat": revokedAtColumn,
+	"blacklistedon": revokedAtColumn,
 }
 
-// nameSigns removes the characters that do not matter in a column name.
-var nameSigns = strings.NewReplacer(" ", "", "_", "", "-", "", `"`, "", "'", "", "\ufeff", "")
+// namePunctuation removes the characters that do not matter in a column name.
+var namePunctuation = strings.NewReplacer(" ", "", "_", "", "-", "", `"`, "", "'", "", "\ufeff", "")
 
-// bareName normalizes a column name: lower case, without quotes, spaces, hyphens and underscores.
-func bareName(name string) string { return strings.ToLower(nameSigns.Replace(strings.TrimSpace(name))) }
+// normalizeName normalizes a column name: lower case, without quotes, spaces, hyphens and underscores.
+func normalizeName(name string) string {
+	return strings.ToLower(namePunctuation.Replace(strings.TrimSpace(name)))
+}
 
 // columns is a parsed header: keys has the JSON key or pseudo-key of each column.
 type columns struct {
-	keys    []string
-	ignored []string // the quoted names of the ignored columns
-	export  bool     // has columns such as created_at, so it is a dump of an application's table
-	tokenID int      // index of a token_id column that is used as the jti, or -1
+	keys         []string
+	ignored      []string // the quoted names of the ignored columns
+	isTableDump  bool     // has columns such as created_at, so it is a dump of an application's table
+	tokenIDIndex int      // index of a token_id column that is used as the jti, or -1
 	// Indexes of the jti and token columns, or -1. Only one is sent, so each row's values must agree.
-	jti, token int
-	note       string // a warning for the user, or ""; see [Form.Note]
+	jtiIndex, tokenIndex int
+	note                 string // a warning for the user, or ""; see [Form.Note]
 }
 
-const wantJoin = "the jti, but token_id is the number of a row in another table. Join the tables, and export its jti. " +
-	"If the numbers are the ids of the tokens, call the column jti"
+const joinTablesAdvice = "the jti, but token_id is the number of a row in another table. Join the tables, " +
+	"and export its jti. If the numbers are the ids of the tokens, call the column jti"
 
-// readColumns parses a header. as is the value of the --as flag, or empty. field is the Field of the returned errors.
-func readColumns(field string, names []string, as string) (*columns, error) {
-	bare := make([]string, len(names))
+// parseHeader parses a header. as is the value of the --as flag, or empty. field is the Field of the returned errors.
+func parseHeader(field string, names []string, as string) (*columns, error) {
+	normalized := make([]string, len(names))
 	c := &columns{keys: make([]string, len(names))}
 	for i, name := range names {
-		bare[i] = bareName(name)
-		c.keys[i] = keys[bare[i]]
+		normalized[i] = normalizeName(name)
+		c.keys[i] = keyByColumnName[normalized[i]]
 	}
 
 	// token_id is taken for the jti, unless the table has a jti column too.
-	c.tokenID = slices.Index(bare, "tokenid")
-	if c.tokenID >= 0 && slices.Contains(bare, "jti") {
-		c.keys[c.tokenID], c.tokenID = ignored, -1
+	c.tokenIDIndex = slices.Index(normalized, "tokenid")
+	if c.tokenIDIndex >= 0 && slices.Contains(normalized, "jti") {
+		c.keys[c.tokenIDIndex], c.tokenIDIndex = ignoredColumn, -1
 	}
 	// Django SimpleJWT's blacklist table, where token_id is a foreign key.
-	if c.tokenID >= 0 && slices.Contains(bare, "blacklistedat") && slices.Contains(bare, "id") {
-		return nil, malformed(field, "header", wantJoin)
+	if c.tokenIDIndex >= 0 && slices.Contains(normalized, "blacklistedat") && slices.Contains(normalized, "id") {
+		return nil, malformed(field, "header", joinTablesAdvice)
 	}
 
 	// Prefer the jti to the raw token, which the node would have to verify. A scope column needs the token, whose
 	// claims name the session or user to revoke.
-	c.jti, c.token = slices.Index(c.keys, "jti"), slices.Index(c.keys, "token")
-	one, hasToken, stated := "", c.token >= 0, slices.Clone(c.keys)
-	if c.jti >= 0 && !(hasToken && (as == "token" || slices.Contains(c.keys, "scope"))) {
-		one = "jti"
+	c.jtiIndex, c.tokenIndex = slices.Index(c.keys, "jti"), slices.Index(c.keys, "token")
+	tokenKey, hasToken, headerKeys := "", c.tokenIndex >= 0, slices.Clone(c.keys)
+	if c.jtiIndex >= 0 && !(hasToken && (as == "token" || slices.Contains(c.keys, "scope"))) {
+		tokenKey = "jti"
 	} else if hasToken {
-		one = "token"
+		tokenKey = "token"
 	}
 
 	// Decide what each column means, now that it is known whether a row names a single token.
 	for i, key := range c.keys {
 		switch {
-		case bare[i] == "" && i > 0:
-			c.keys[i] = unnamed
-		case one == "" && slices.Contains(cutoffNames, bare[i]) && !slices.Contains(c.keys, cutoff):
-			c.keys[i] = cutoff
+		case normalized[i] == "" && i > 0:
+			c.keys[i] = unnamedColumn
+		case tokenKey == "" && slices.Contains(cutoffNames, normalized[i]) && !slices.Contains(c.keys, cutoffKey):
+			c.keys[i] = cutoffKey
 		// Beside a jti or token, an unknown column can be ignored, unless it is a cutoff or a threshold, which ask for
 		// more than one token. Beside a user it is rejected, because it may be a condition.
-		case key == "" && one != "" && bare[i] != bareName(cutoff) && bare[i] != "below":
-			c.keys[i], c.export = cmp.Or(states[bare[i]], ignored), true
-		case key == "" || key != ignored && slices.Contains(stated[:i], key):
+		case key == "" && tokenKey != "" && normalized[i] != normalizeName(cutoffKey) && normalized[i] != "below":
+			c.keys[i], c.isTableDump = cmp.Or(stateColumns[normalized[i]], ignoredColumn), true
+		case key == "" || key != ignoredColumn && slices.Contains(headerKeys[:i], key):
 			return nil, &revocation.FieldError{Field: field, Kind: "not_allowed", ValueKind: "header", Limit: fmt.Sprintf(
 				"column %d is unknown or occurs twice. Remove columns that do not say whose tokens are revoked. "+
 					"Known are user, session, client, tenant, jti, token, iss, exp, issued_before, scope and reason",
 				i+1)}
-		case one == "" || key == one:
+		case tokenKey == "" || key == tokenKey:
 		case key == as:
 			return nil, &revocation.FieldError{Field: field, Kind: "conflict", ValueKind: "header", Limit: fmt.Sprintf(
-				"with the column %s each row names one token, and not a %s. Remove that column, or --as", one, as)}
-		case slices.Contains(Roles, key), one == "token" && (key == "exp" || key == "iss"):
-			c.keys[i] = ignored // redundant, because the jti or token already identifies the token
+				"with the column %s each row names one token, and not a %s. Remove that column, or --as", tokenKey, as)}
+		case slices.Contains(Roles, key), tokenKey == "token" && (key == "exp" || key == "iss"):
+			c.keys[i] = ignoredColumn // redundant, because the jti or token already identifies the token
 		}
-		if c.keys[i] == ignored {
+		if c.keys[i] == ignoredColumn {
 			c.ignored = append(c.ignored, fieldName(strings.Trim(names[i], `" `)))
 		}
 	}
 
 	switch {
-	case slices.Contains(c.keys, flagged):
+	case slices.Contains(c.keys, revokedFlagColumn):
 		c.note = "rows that the table marks as not revoked are left out"
-	case one == "jti" && hasToken && c.export && !slices.Contains(c.keys, dated):
+	case tokenKey == "jti" && hasToken && c.isTableDump && !slices.Contains(c.keys, revokedAtColumn):
 		c.note = "every row is revoked. SimpleJWT has these columns in its table of all refresh tokens, revoked or not"
 	}
 	return c, nil
 }
 
-// object converts a row to a line's JSON object. It returns nil if the row is empty or marked as not revoked.
-func (c *columns) object(cells []string) (*object, error) {
-	o := &object{members: make([]member, 0, len(c.keys)), ignored: c.ignored}
-	blank, lacking, undated := true, false, false
+// rowToObject converts a row to a line's JSON object. It returns nil if the row is empty or marked as not revoked.
+func (c *columns) rowToObject(cells []string) (*object, error) {
+	o := &object{members: make([]member, 0, len(c.keys)), ignoredColumns: c.ignored}
+	blank, missingValue, undated := true, false, false
 	for i := range max(len(cells), len(c.keys)) {
-		cell, key := "", unnamed
+		cell, key := "", unnamedColumn
 		if i < len(cells) {
 			cell = strings.TrimSpace(cells[i])
 		}
@@ -152,27 +157,28 @@ func (c *columns) object(cells []string) (*object, error) {
 		blank = blank && cell == ""
 		switch {
 		case cell == "" || isNull(cell):
-			lacking = lacking || slices.Contains(Roles, key) || key == "iss" || key == flagged || key == cutoff
-			undated = undated || key == dated
-		case key == unnamed:
+			missingValue = missingValue || slices.Contains(Roles, key) || key == "iss" || key == revokedFlagColumn ||
+				key == cutoffKey
+			undated = undated || key == revokedAtColumn
+		case key == unnamedColumn:
 			return nil, malformed("line", "text", "no more values than the header has names")
-		case key == ignored, key == dated:
-		case key == flagged:
+		case key == ignoredColumn, key == revokedAtColumn:
+		case key == revokedFlagColumn:
 			if revoked, err := strconv.ParseBool(cell); err != nil {
-				return nil, malformed(flagged, "text", "true or false, or 1 or 0")
+				return nil, malformed(revokedFlagColumn, "text", "true or false, or 1 or 0")
 			} else if !revoked {
 				return nil, nil
 			}
 		case key == "exp":
-			exp, err := seconds(cell)
+			exp, err := expFromCell(cell)
 			if err != nil {
 				return nil, err
 			}
 			o.members = append(o.members, member{key: key, value: exp})
 		// Ignore an application's free-text reason.
-		case key == "reason" && c.export && reasonOf(cell) == revokdv1.Reason_REASON_UNSPECIFIED:
-		case i == c.tokenID && len(cell) <= 10 && strings.Trim(cell, "0123456789") == "":
-			return nil, malformed("line", "number", wantJoin)
+		case key == "reason" && c.isTableDump && reasonOf(cell) == revokdv1.Reason_REASON_UNSPECIFIED:
+		case i == c.tokenIDIndex && len(cell) <= 10 && strings.Trim(cell, "0123456789") == "":
+			return nil, malformed("line", "number", joinTablesAdvice)
 		default:
 			o.members = append(o.members, member{key: key, value: quote(cell)})
 		}
@@ -185,21 +191,22 @@ func (c *columns) object(cells []string) (*object, error) {
 	switch {
 	case blank:
 		return nil, nil
-	case lacking: // without the empty cell's condition, the row would revoke more tokens
+	case missingValue: // without the empty cell's condition, the row would revoke more tokens
 		return nil, missing("a value for each column of the header except exp, scope and reason")
-	case min(c.jti, c.token) >= 0 && max(c.jti, c.token) < len(cells) && differ(cells[c.jti], cells[c.token]):
+	case min(c.jtiIndex, c.tokenIndex) >= 0 && max(c.jtiIndex, c.tokenIndex) < len(cells) &&
+		jtiMismatch(cells[c.jtiIndex], cells[c.tokenIndex]):
 		return nil, &revocation.FieldError{
 			Field: "line", Kind: "conflict", ValueKind: "text",
 			Limit: "one token in each row, but this token does not have this jti. Export each of the two columns alone",
 		}
-	case undated && !slices.Contains(c.keys, flagged):
+	case undated && !slices.Contains(c.keys, revokedFlagColumn):
 		return nil, missing("the date of the revocation: this token may be in use. Export only revoked tokens")
 	}
 	return o, nil
 }
 
-// differ reports whether both cells have a value and the token's jti claim is not jti.
-func differ(jti, token string) bool {
+// jtiMismatch reports whether both cells have a value and the token's jti claim is not jti.
+func jtiMismatch(jti, token string) bool {
 	jti, token = strings.TrimSpace(jti), strings.TrimSpace(token)
 	if jti == "" || token == "" || isNull(jti) || isNull(token) {
 		return false
@@ -209,8 +216,8 @@ func differ(jti, token string) bool {
 	return json.Unmarshal(jwtpart.Payload(token), &claims) != nil || claims.JTI != jti
 }
 
-// seconds converts a cell with Unix seconds or a date to the value of exp.
-func seconds(cell string) (string, error) {
+// expFromCell converts a cell with Unix seconds or a date to the value of exp.
+func expFromCell(cell string) (string, error) {
 	if strings.Trim(cell, "0123456789.") == "" {
 		return cell, nil
 	}
@@ -231,10 +238,10 @@ func seconds(cell string) (string, error) {
 	return strconv.FormatFloat(float64(at.UnixMicro())/1e6, 'f', 6, 64), nil
 }
 
-// exported treats a JSON object with a database's column names as a table row, and converts it. Other objects are
-// returned unchanged.
-func exported(o *object, as string) (*object, error) {
-	own := func(m member) bool { return keys[m.key] == m.key || m.key == cutoff }
+// convertExportedRow treats a JSON object with a database's column names as a table row, and converts it. Other objects
+// are returned unchanged.
+func convertExportedRow(o *object, as string) (*object, error) {
+	own := func(m member) bool { return keyByColumnName[m.key] == m.key || m.key == cutoffKey }
 	if o.has("match") || !slices.ContainsFunc(o.members, func(m member) bool { return !own(m) }) {
 		return o, nil
 	}
@@ -243,11 +250,11 @@ func exported(o *object, as string) (*object, error) {
 	var nested []int
 	for i, m := range o.members {
 		names[i] = m.key
-		switch kindOf(m.value) {
+		switch jsonType(m.value) {
 		case "string":
 			if m.value != `""` {
 				var err error
-				if cells[i], _, err = (&object{members: []member{m}}).text(m.key); err != nil {
+				if cells[i], _, err = (&object{members: []member{m}}).takeString(m.key); err != nil {
 					return o, nil
 				}
 			}
@@ -260,20 +267,20 @@ func exported(o *object, as string) (*object, error) {
 		}
 	}
 
-	c, err := readColumns("line", names, as)
-	if err != nil || c.jti < 0 && c.token < 0 && !slices.Contains(c.keys, cutoff) {
+	c, err := parseHeader("line", names, as)
+	if err != nil || c.jtiIndex < 0 && c.tokenIndex < 0 && !slices.Contains(c.keys, cutoffKey) {
 		return o, nil // o.request will reject the unknown key by name
 	}
 
 	// An object or array is acceptable only in a column whose value is not needed.
 	for _, i := range nested {
 		switch c.keys[i] {
-		case ignored, dated:
+		case ignoredColumn, revokedAtColumn:
 		case "exp": // without it, the revocation lasts as long as tokens can live
-			c.keys[i], c.ignored = ignored, append(c.ignored, fieldName(names[i]))
+			c.keys[i], c.ignored = ignoredColumn, append(c.ignored, fieldName(names[i]))
 		default:
 			return o, nil
 		}
 	}
-	return c.object(cells)
+	return c.rowToObject(cells)
 }

@@ -15,12 +15,12 @@ import (
 
 // Form is the format of a list, as detected by [Open]. The zero Form is one JSON object per line.
 type Form struct {
-	plain   Plain
-	columns *columns // nil without a header
-	skip    int64    // the number of lines up to the end of the header
-	comma   rune     // the separator of columns in CSV
-	table   bool     // the list is an ASCII table from a database client
-	array   bool     // the list is a JSON array
+	plain       Plain
+	columns     *columns // nil without a header
+	headerLines int64    // the number of lines up to the end of the header
+	comma       rune     // the separator of columns in CSV
+	table       bool     // the list is an ASCII table from a database client
+	array       bool     // the list is a JSON array
 }
 
 // Entries returns the noun for positions in the list, for messages: "entry" in a JSON array, otherwise "line".
@@ -42,7 +42,7 @@ func (f *Form) Note() string {
 // Open recognises the form of a list and returns a reader for its lines, beginning with the first. Each element of a
 // JSON array becomes a line. Errors are *revocation.FieldError, or those of in.
 func Open(in io.Reader, plain Plain) (io.Reader, Form, error) {
-	h := &head{in: bufio.NewReaderSize(in, MaxLine+2)}
+	h := &linePeeker{in: bufio.NewReaderSize(in, MaxLine+2)}
 	line := h.next()
 	if h.err != nil {
 		return nil, Form{}, h.err
@@ -52,7 +52,7 @@ func Open(in io.Reader, plain Plain) (io.Reader, Form, error) {
 	case first == "" || first[0] == '{':
 		return h.in, Form{}, nil
 	case first[0] == '[':
-		return &array{in: textfile.JSONReader(h.in)}, Form{plain: plain, array: true}, nil
+		return &arrayReader{in: textfile.JSONReader(h.in)}, Form{plain: plain, array: true}, nil
 	case !json.Valid([]byte(first)) && plain.As == "" && strings.HasPrefix(first, "ey") && strings.Count(first, ".") == 2:
 		return h.in, Form{plain: Plain{As: "token"}}, nil // the line looks like a JWT
 	}
@@ -65,23 +65,23 @@ func Open(in io.Reader, plain Plain) (io.Reader, Form, error) {
 }
 
 var (
-	// vertical matches the start of a record in the vertical output of psql -x or mysql's \G.
-	vertical = regexp.MustCompile(`^(-\[ RECORD \d+ \]|\*+ \d+\. row \*+$)`)
-	// cursor matches the first line of a SCAN reply in redis-cli, which a nested list follows.
-	cursor = regexp.MustCompile(`^1\) "\d+"$`)
+	// verticalRecordStart matches the start of a record in the vertical output of psql -x or mysql's \G.
+	verticalRecordStart = regexp.MustCompile(`^(-\[ RECORD \d+ \]|\*+ \d+\. row \*+$)`)
+	// scanCursorLine matches the first line of a SCAN reply in redis-cli, which a nested list follows.
+	scanCursorLine = regexp.MustCompile(`^1\) "\d+"$`)
 )
 
 // recognise finds the form of a list that is not JSON. line is its first line.
-func (f *Form) recognise(h *head, line string) error {
+func (f *Form) recognise(h *linePeeker, line string) error {
 	first, at := strings.TrimSpace(line), h.line
 	refuse := func(limit string) error { return malformed("line 1", "text", limit) }
 	switch {
 	case strings.Contains(first, "\r"):
 		return refuse("lines that end as on Linux or Windows: these lines end with a carriage return only")
-	case vertical.MatchString(first):
+	case verticalRecordStart.MatchString(first):
 		return refuse(`a line for each row, but this list has one for each column. Print it without \x or \G`)
-	case cursor.MatchString(first) && nested.MatchString(h.next()):
-		return refuse(wantFlat)
+	case scanCursorLine.MatchString(first) && redisNestedElement.MatchString(h.next()):
+		return refuse(flatListAdvice)
 	}
 
 	names, err := f.tableHeader(h, line)
@@ -91,12 +91,12 @@ func (f *Form) recognise(h *head, line string) error {
 	if !f.table {
 		names, f.comma = f.csvHeader(first)
 		if names != nil {
-			f.skip = at
+			f.headerLines = at
 		}
 	}
 
 	if len(names) > 1 || len(names) == 1 && f.plain.isHeader(names[0]) {
-		f.columns, err = readColumns("line 1", names, f.plain.As)
+		f.columns, err = parseHeader("line 1", names, f.plain.As)
 		return err
 	}
 	if f.plain.As == "" {
@@ -108,13 +108,14 @@ func (f *Form) recognise(h *head, line string) error {
 
 // csvHeader returns the names in a line of CSV and their separator, or nil if the line is no header.
 func (f *Form) csvHeader(line string) (names []string, comma rune) {
-	if ofAuth0(line) {
+	if isAuth0ID(line) {
 		return nil, 0
 	}
 	for _, comma := range ",;\t|" {
 		names := strings.Split(line, string(comma))
 		for _, name := range names {
-			if len(names) > 1 && (keys[bareName(name)] != "" || slices.Contains(cutoffNames, bareName(name))) {
+			if len(names) > 1 &&
+				(keyByColumnName[normalizeName(name)] != "" || slices.Contains(cutoffNames, normalizeName(name))) {
 				return names, comma
 			}
 		}
@@ -127,18 +128,18 @@ func (f *Form) csvHeader(line string) (names []string, comma rune) {
 	return nil, 0
 }
 
-// head peeks at the first lines of a list without consuming them.
-type head struct {
-	in    *bufio.Reader
-	begin int   // offset of the next line in the buffer
-	line  int64 // number of the line that next returned last
-	err   error // read error
+// linePeeker peeks at the first lines of a list without consuming them.
+type linePeeker struct {
+	in     *bufio.Reader
+	offset int   // offset of the next line in the buffer
+	line   int64 // number of the line that next returned last
+	err    error // read error
 }
 
 // next returns the next line that is neither blank nor a comment, or "" at the end. It reads no further than that line,
 // so that it does not block on interactive input.
-func (h *head) next() string {
-	for size := h.begin + 1; ; {
+func (h *linePeeker) next() string {
+	for size := h.offset + 1; ; {
 		// Wait for size bytes, then take all that are buffered.
 		p, err := h.in.Peek(size)
 		if len(p) == size {
@@ -146,25 +147,26 @@ func (h *head) next() string {
 		}
 
 		for {
-			line, _, whole := bytes.Cut(p[h.begin:], []byte("\n"))
+			line, _, whole := bytes.Cut(p[h.offset:], []byte("\n"))
 			if !whole {
 				break
 			}
-			h.begin += len(line) + 1
+			h.offset += len(line) + 1
 			h.line++
-			if text := strings.TrimRight(textfile.TrimMark(string(line)), "\r"); !isRemark(text) && !isSeparator(text) {
+			if text := strings.TrimRight(textfile.TrimMark(string(line)), "\r"); !isIgnorableLine(text) &&
+				!isExcelSepLine(text) {
 				return text
 			}
 		}
 
 		// JSON is recognised by its first byte, because an array can be one long line.
-		rest := p[h.begin:]
+		rest := p[h.offset:]
 		start := bytes.TrimLeft(rest, " \t\r")
 		isJSON := len(start) > 0 && (start[0] == '{' || start[0] == '[')
 		if isJSON || errors.Is(err, io.EOF) || errors.Is(err, bufio.ErrBufferFull) {
-			h.begin = len(p)
+			h.offset = len(p)
 			h.line++
-			if text := textfile.TrimMark(string(rest)); !isRemark(text) {
+			if text := textfile.TrimMark(string(rest)); !isIgnorableLine(text) {
 				return text
 			}
 			return ""
@@ -178,19 +180,20 @@ func (h *head) next() string {
 	}
 }
 
-// isSeparator recognises the line sep=; that Excel writes above a header.
-func isSeparator(line string) bool {
+// isExcelSepLine recognises the line sep=; that Excel writes above a header.
+func isExcelSepLine(line string) bool {
 	line = strings.TrimSpace(line)
 	return len(line) == len("sep=;") && strings.EqualFold(line[:4], "sep=")
 }
 
-// remark matches comments, and status lines such as "(3 rows)" from redis-cli, psql, mysql and sqlcmd.
-var remark = regexp.MustCompile(`^(?:(?:#+|//|--)(?:$|\s+[^-\s])|\((?:\d+ rows?|empty (?:array|set|list or set))\)$|` +
+// commentOrStatusLine matches comments, and status lines such as "(3 rows)" from redis-cli, psql, mysql and sqlcmd.
+var commentOrStatusLine = regexp.MustCompile(`^(?:(?:#+|//|--)(?:$|\s+[^-\s])|` +
+	`\((?:\d+ rows?|empty (?:array|set|list or set))\)$|` +
 	`(?:\d+ rows? in|Empty) set \(.* sec\)$|\(\d+ rows? affected\)$|Time: \d[\d.,]* ms)`)
 
-// isRemark reports whether a line is blank or matches remark. A comment needs a space after its #, // or --, because
-// "#ann" may be an id.
-func isRemark(line string) bool {
+// isIgnorableLine reports whether a line is blank or matches commentOrStatusLine. A comment needs a space after its #,
+// // or --, because "#ann" may be an id.
+func isIgnorableLine(line string) bool {
 	line = strings.TrimSpace(line)
 	if line == "" {
 		return true
@@ -199,5 +202,5 @@ func isRemark(line string) bool {
 	// A cheap pre-check, because the regexp is too slow to run on every line.
 	possible := strings.IndexByte("#/-(", line[0]) >= 0 || strings.HasSuffix(line, "sec)") ||
 		strings.HasPrefix(line, "Time: ")
-	return possible && !strings.Contains(line, "\r") && remark.MatchString(line)
+	return possible && !strings.Contains(line, "\r") && commentOrStatusLine.MatchString(line)
 }

@@ -28,13 +28,13 @@ func (o *object) request() (req *revokdv1.RevokeRequest, exp bool, err error) {
 	req = &revokdv1.RevokeRequest{}
 	switch {
 	case o.has("token"):
-		err = o.token(req)
+		err = o.fillToken(req)
 	case o.has("match"):
-		err = o.match(req)
+		err = o.fillMatch(req)
 	case o.has("jti"):
-		err = o.jti(req)
+		err = o.fillJTI(req)
 	case o.has("user") || o.has("session") || o.has("client") || o.has("tenant"):
-		err = o.who(req)
+		err = o.fillWho(req)
 	default:
 		err = &revocation.FieldError{Field: "line", Kind: "missing", ValueKind: "object", Limit: "one of jti, match, token, user, session, client and tenant"}
 	}
@@ -42,7 +42,7 @@ func (o *object) request() (req *revokdv1.RevokeRequest, exp bool, err error) {
 		return nil, false, err
 	}
 
-	if name, ok := o.unread(); ok {
+	if name, ok := o.firstUnusedKey(); ok {
 		return nil, false, &revocation.FieldError{Field: name, Kind: "not_allowed", ValueKind: "key", Limit: "unknown, or without effect in this line"}
 	}
 	return req, o.has("exp"), nil
@@ -50,14 +50,14 @@ func (o *object) request() (req *revokdv1.RevokeRequest, exp bool, err error) {
 
 // object is one line of a list as a JSON object. Rows of tables and bare ids are converted to it too.
 type object struct {
-	members []member
-	ignored []string // the quoted names of the columns that were left out
+	members        []member
+	ignoredColumns []string // the quoted names of the columns that were left out
 }
 
 // member is a key of an object with its value.
 type member struct {
 	key, value string // key without its quotes, value as raw JSON
-	read       bool   // the value has been used; see [object.unread]
+	used       bool   // the value has been used; see [object.firstUnusedKey]
 }
 
 // malformed returns the error for a field that has a value of this kind. limit says what is expected instead.
@@ -163,28 +163,29 @@ func (o *object) take(key string) (value string, ok bool) {
 	if m == nil {
 		return "", false
 	}
-	m.read = true
+	m.used = true
 	return m.value, true
 }
 
-// unread returns the quoted key of the first member that has not been consumed, which is an unknown or misplaced key.
-func (o *object) unread() (field string, ok bool) {
+// firstUnusedKey returns the quoted key of the first member that has not been consumed, which is an unknown or
+// misplaced key.
+func (o *object) firstUnusedKey() (field string, ok bool) {
 	for _, m := range o.members {
-		if !m.read {
+		if !m.used {
 			return fieldName(m.key), true
 		}
 	}
 	return "", false
 }
 
-// text returns a string member. ok is false if it is missing.
-func (o *object) text(key string) (s string, ok bool, err error) {
+// takeString returns a string member. ok is false if it is missing.
+func (o *object) takeString(key string) (s string, ok bool, err error) {
 	raw, ok := o.take(key)
 	switch {
 	case !ok:
 		return "", false, nil
 	case raw[0] != '"':
-		return "", false, malformed(key, kindOf(raw), "a string")
+		return "", false, malformed(key, jsonType(raw), "a string")
 	case raw == `""`:
 		return "", false, &revocation.FieldError{Field: key, Kind: "missing", ValueKind: "string", Limit: "at least 1 byte"}
 	case strings.IndexByte(raw, '\\') < 0:
@@ -201,25 +202,25 @@ func (o *object) text(key string) (s string, ok bool, err error) {
 	return s, true, nil
 }
 
-// id returns a member that is an id, cleaned by [revocation.Clean]. The ids of users, sessions, clients and tenants can
-// be integers.
-func (o *object) id(key string) (s string, ok bool, err error) {
+// takeID returns a member that is an id, cleaned by [revocation.Clean]. The ids of users, sessions, clients and tenants
+// can be integers.
+func (o *object) takeID(key string) (s string, ok bool, err error) {
 	if m := o.find(key); m != nil && slices.Contains(Roles[:4], key) {
 		if n, err := strconv.ParseInt(m.value, 10, 64); err == nil && strconv.FormatInt(n, 10) == m.value {
-			m.read = true
+			m.used = true
 			return m.value, true, nil
 		}
 	}
 
-	s, ok, err = o.text(key)
+	s, ok, err = o.takeString(key)
 	if ok {
 		s, err = revocation.Clean(key, s)
 	}
 	return s, ok, err
 }
 
-// kindOf returns the JSON type of a valid, non-empty JSON value.
-func kindOf(raw string) string {
+// jsonType returns the JSON type of a valid, non-empty JSON value.
+func jsonType(raw string) string {
 	switch raw[0] {
 	case '"':
 		return "string"
@@ -235,15 +236,15 @@ func kindOf(raw string) string {
 	return "number"
 }
 
-// token fills req from a line that has a whole token.
-func (o *object) token(req *revokdv1.RevokeRequest) error {
-	token, _, err := o.id("token")
+// fillToken fills req from a line that has a whole token.
+func (o *object) fillToken(req *revokdv1.RevokeRequest) error {
+	token, _, err := o.takeID("token")
 	if err != nil {
 		return err
 	}
 	req.Target = &revokdv1.RevokeRequest_Token{Token: token}
 
-	scope, ok, err := o.text("scope")
+	scope, ok, err := o.takeString("scope")
 	if err != nil {
 		return err
 	}
@@ -254,20 +255,20 @@ func (o *object) token(req *revokdv1.RevokeRequest) error {
 		}
 		req.Scope = revokdv1.Scope(n)
 	}
-	return o.reason(req)
+	return o.fillReason(req)
 }
 
-// who fills req from a line that names a user, session, client or tenant.
-func (o *object) who(req *revokdv1.RevokeRequest) error {
+// fillWho fills req from a line that names a user, session, client or tenant.
+func (o *object) fillWho(req *revokdv1.RevokeRequest) error {
 	who := &revokdv1.Who{}
 	for key, to := range map[string]*string{"user": &who.User, "session": &who.Session, "client": &who.Client, "tenant": &who.Tenant} {
 		var err error
-		if *to, _, err = o.id(key); err != nil {
+		if *to, _, err = o.takeID(key); err != nil {
 			return err
 		}
 	}
 
-	iss, ok, err := o.id("iss")
+	iss, ok, err := o.takeID("iss")
 	if err != nil {
 		return err
 	}
@@ -276,10 +277,10 @@ func (o *object) who(req *revokdv1.RevokeRequest) error {
 	}
 	req.Target = &revokdv1.RevokeRequest_Who{Who: who}
 
-	if raw, ok := o.take(cutoff); ok {
+	if raw, ok := o.take(cutoffKey); ok {
 		if who.Session != "" { // a cutoff would leave the session's later tokens valid
 			return &revocation.FieldError{
-				Field: cutoff, Kind: "conflict", ValueKind: "key",
+				Field: cutoffKey, Kind: "conflict", ValueKind: "key",
 				Limit: "no time beside a session, which ends as a whole",
 			}
 		}
@@ -287,7 +288,7 @@ func (o *object) who(req *revokdv1.RevokeRequest) error {
 			return err
 		}
 	}
-	return o.reason(req)
+	return o.fillReason(req)
 }
 
 // parseCutoff parses Unix seconds, Unix milliseconds, or a date with a time zone. It does not guess a missing zone: a
@@ -298,22 +299,22 @@ func parseCutoff(raw string) (*timestamppb.Timestamp, error) {
 	at, err := textfile.Time(text)
 	switch n, _ := strconv.ParseFloat(text, 64); {
 	case err != nil && strings.Trim(text, "0123456789.") != "": // rejects 1.76986E+09 too: it has lost digits
-		return nil, malformed(cutoff, kindOf(raw), err.Error())
-	case n >= longAgo && n < 10*longAgo:
+		return nil, malformed(cutoffKey, jsonType(raw), err.Error())
+	case n >= year2000 && n < 10*year2000:
 		at = time.UnixMilli(int64(math.Ceil(n * 1000)))
-	case n >= 1000*longAgo && n < 10_000*longAgo:
+	case n >= 1000*year2000 && n < 10_000*year2000:
 		at = time.UnixMilli(int64(math.Ceil(n)))
 	case err != nil:
-		return nil, malformed(cutoff, kindOf(raw), "Unix seconds or milliseconds, or RFC 3339")
+		return nil, malformed(cutoffKey, jsonType(raw), "Unix seconds or milliseconds, or RFC 3339")
 	}
 	return timestamppb.New(at), nil
 }
 
-// jti fills req from a line that has a token id.
-func (o *object) jti(req *revokdv1.RevokeRequest) error {
+// fillJTI fills req from a line that has a token id.
+func (o *object) fillJTI(req *revokdv1.RevokeRequest) error {
 	claims := make(map[string]string, 2)
 	for _, name := range [...]string{"jti", "iss"} {
-		s, ok, err := o.id(name)
+		s, ok, err := o.takeID(name)
 		if err != nil {
 			return err
 		}
@@ -329,13 +330,13 @@ func (o *object) jti(req *revokdv1.RevokeRequest) error {
 			return err
 		}
 	}
-	return o.reason(req)
+	return o.fillReason(req)
 }
 
 // These detect a duration that was given as exp by mistake, which would lie in the past and revoke nothing. Most
-// durations are below longAgo. Those of 11 to 20 days in milliseconds are not, but are multiples of dayMillis.
+// durations are below year2000. Those of 11 to 20 days in milliseconds are not, but are multiples of dayMillis.
 const (
-	longAgo   = 946_684_800 // 2000-01-01 in Unix seconds
+	year2000  = 946_684_800 // 2000-01-01 in Unix seconds
 	dayMillis = 86_400_000
 )
 
@@ -344,13 +345,13 @@ func numericDate(raw string) (*timestamppb.Timestamp, error) {
 	const limit = "seconds since 1970 (RFC 7519 NumericDate)"
 	f, err := strconv.ParseFloat(raw, 64)
 	switch {
-	case err != nil || kindOf(raw) != "number":
-		return nil, malformed("exp", kindOf(raw), limit)
+	case err != nil || jsonType(raw) != "number":
+		return nil, malformed("exp", jsonType(raw), limit)
 	case f < 0:
 		return nil, &revocation.FieldError{Field: "exp", Kind: "out_of_range", ValueKind: "negative number", Limit: limit}
 	case f >= 100_000_000_000:
 		return nil, &revocation.FieldError{Field: "exp", Kind: "out_of_range", ValueKind: "milliseconds", Limit: limit + "; this looks like milliseconds"}
-	case f < longAgo, f <= 20*dayMillis && math.Mod(f, dayMillis) == 0:
+	case f < year2000, f <= 20*dayMillis && math.Mod(f, dayMillis) == 0:
 		return nil, &revocation.FieldError{
 			Field: "exp", Kind: "out_of_range", ValueKind: "number",
 			Limit: limit + "; this looks like a duration or a spreadsheet's day number, and would revoke nothing. " +
@@ -360,8 +361,8 @@ func numericDate(raw string) (*timestamppb.Timestamp, error) {
 	return timestamppb.New(time.UnixMilli(int64(math.Ceil(f * 1000)))), nil
 }
 
-// inLine renames the field expires_at in a node's error to exp, the name that the input line used.
-func inLine(item *revokdv1.ItemError) *revokdv1.ItemError {
+// renameExpiryField renames the field expires_at in a node's error to exp, the name that the input line used.
+func renameExpiryField(item *revokdv1.ItemError) *revokdv1.ItemError {
 	if item.GetDetail().GetField() != "expires_at" {
 		return item
 	}
@@ -371,11 +372,11 @@ func inLine(item *revokdv1.ItemError) *revokdv1.ItemError {
 	return item
 }
 
-// match fills req from a line that has an object of claims.
-func (o *object) match(req *revokdv1.RevokeRequest) error {
+// fillMatch fills req from a line that has an object of claims.
+func (o *object) fillMatch(req *revokdv1.RevokeRequest) error {
 	raw, _ := o.take("match")
-	if kindOf(raw) != "object" {
-		return malformed("match", kindOf(raw), "an object of claims")
+	if jsonType(raw) != "object" {
+		return malformed("match", jsonType(raw), "an object of claims")
 	}
 	var m revocation.Match
 	if err := m.UnmarshalJSON([]byte(raw)); err != nil {
@@ -406,14 +407,14 @@ func (o *object) match(req *revokdv1.RevokeRequest) error {
 		}
 		req.Below = below
 	}
-	return o.reason(req)
+	return o.fillReason(req)
 }
 
 // parseTime reads RFC 3339 or Unix milliseconds. It refuses a number that looks like another unit, because it would
 // mean 1970 or a far future.
 func parseTime(field, raw string) (time.Time, error) {
 	const limit = "RFC 3339, or Unix milliseconds"
-	switch kindOf(raw) {
+	switch jsonType(raw) {
 	case "string":
 		var s string
 		if json.Unmarshal([]byte(raw), &s) == nil {
@@ -433,21 +434,21 @@ func parseTime(field, raw string) (time.Time, error) {
 			return time.Time{}, &revocation.FieldError{Field: field, Kind: "out_of_range", ValueKind: "number", Limit: limit + " before the year 5138"}
 		}
 	}
-	return time.Time{}, malformed(field, kindOf(raw), limit)
+	return time.Time{}, malformed(field, jsonType(raw), limit)
 }
 
 // parseBelow parses a threshold, such as {"claim":"token_version","value":7}.
 func parseBelow(raw string) (*revokdv1.Below, error) {
 	const limit = `an object such as {"claim":"token_version","value":7}`
-	if kindOf(raw) != "object" {
-		return nil, malformed("below", kindOf(raw), limit)
+	if jsonType(raw) != "object" {
+		return nil, malformed("below", jsonType(raw), limit)
 	}
 	o, err := parseObject([]byte(raw))
 	if err != nil {
 		return nil, err
 	}
 
-	claim, ok, err := o.text("claim")
+	claim, ok, err := o.takeString("claim")
 	if err != nil || !ok {
 		return nil, malformed("below", "object", limit)
 	}
@@ -456,15 +457,15 @@ func parseBelow(raw string) (*revokdv1.Below, error) {
 		return nil, malformed("below", "object", limit)
 	}
 	n, err := strconv.ParseInt(value, 10, 64)
-	if _, more := o.unread(); err != nil || more {
+	if _, more := o.firstUnusedKey(); err != nil || more {
 		return nil, malformed("below", "object", limit)
 	}
 	return &revokdv1.Below{Claim: claim, Value: n}, nil
 }
 
-// reason sets the reason of req, if the line has one.
-func (o *object) reason(req *revokdv1.RevokeRequest) error {
-	s, ok, err := o.text("reason")
+// fillReason sets the reason of req, if the line has one.
+func (o *object) fillReason(req *revokdv1.RevokeRequest) error {
+	s, ok, err := o.takeString("reason")
 	if err != nil || !ok {
 		return err
 	}
@@ -475,11 +476,11 @@ func (o *object) reason(req *revokdv1.RevokeRequest) error {
 	return nil
 }
 
-var underscores = strings.NewReplacer("-", "_", " ", "_")
+var toSnakeCase = strings.NewReplacer("-", "_", " ", "_")
 
 // reasonOf returns the reason with this name, or REASON_UNSPECIFIED if there is none.
 func reasonOf(name string) revokdv1.Reason {
-	return revokdv1.Reason(revokdv1.Reason_value["REASON_"+strings.ToUpper(underscores.Replace(strings.TrimSpace(name)))])
+	return revokdv1.Reason(revokdv1.Reason_value["REASON_"+strings.ToUpper(toSnakeCase.Replace(strings.TrimSpace(name)))])
 }
 
 // ProtoMatch converts m to its protobuf message.

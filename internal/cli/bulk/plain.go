@@ -22,56 +22,59 @@ type Plain struct {
 
 // isHeader reports whether name is a known column name that agrees with p.As.
 func (p *Plain) isHeader(name string) bool {
-	key := keys[bareName(name)]
+	key := keyByColumnName[normalizeName(name)]
 	return key != "" && (p.As == "" || key == p.As)
 }
 
 var (
-	// numbered matches a list or set element as redis-cli prints it on a terminal: 1) "id".
-	numbered = regexp.MustCompile(`^\d+[)~] (".*")$`)
-	// nested matches an element of a nested list or of a map in the output of redis-cli.
-	nested = regexp.MustCompile(`^\s*\d+(?:[)~] +(?:\d+[)~#] |\()|# ")`)
-	// failure matches a Redis error, which redis-cli prints instead of the list.
-	failure = regexp.MustCompile(`^(?:\(error\)|ERR|WRONGTYPE|NOAUTH|NOPERM|WRONGPASS|MOVED|LOADING|BUSY) `)
-	// properName matches a person's name of two to four words, which is a plausible id despite its spaces.
-	properName = regexp.MustCompile(`^\pL[\pL\pM.'’-]*(?: \pL[\pL\pM.'’-]*){1,3}$`)
-	// uri matches ids such as urn:x, whose colon does not separate a key prefix.
-	uri = regexp.MustCompile(`^(?:urn:|did:|arn:|mailto:|[a-z]+://)`)
-	// listName matches the usual prefixes of denylist keys in Redis, such as "blacklist:".
-	listName = regexp.MustCompile(`(?i)^(?:(?:jwt|token)s?[_./-]?)?(?:(?:black|block|deny)list(?:ed)?|revoked)s?[:_./-]`)
+	// redisListElement matches a list or set element as redis-cli prints it on a terminal: 1) "id".
+	redisListElement = regexp.MustCompile(`^\d+[)~] (".*")$`)
+	// redisNestedElement matches an element of a nested list or of a map in the output of redis-cli.
+	redisNestedElement = regexp.MustCompile(`^\s*\d+(?:[)~] +(?:\d+[)~#] |\()|# ")`)
+	// redisErrorLine matches a Redis error, which redis-cli prints instead of the list.
+	redisErrorLine = regexp.MustCompile(`^(?:\(error\)|ERR|WRONGTYPE|NOAUTH|NOPERM|WRONGPASS|MOVED|LOADING|BUSY) `)
+	// personName matches a person's name of two to four words, which is a plausible id despite its spaces.
+	personName = regexp.MustCompile(`^\pL[\pL\pM.'’-]*(?: \pL[\pL\pM.'’-]*){1,3}$`)
+	// uriPrefix matches ids such as urn:x, whose colon does not separate a key prefix.
+	uriPrefix = regexp.MustCompile(`^(?:urn:|did:|arn:|mailto:|[a-z]+://)`)
+	// denylistPrefix matches the usual prefixes of denylist keys in Redis, such as "blacklist:".
+	denylistPrefix = regexp.MustCompile(
+		`(?i)^(?:(?:jwt|token)s?[_./-]?)?(?:(?:black|block|deny)list(?:ed)?|revoked)s?[:_./-]`)
 )
 
 // Fragments of error messages.
 const (
-	wantFlat = "one id on each line, but this answer of Redis has several parts. Use redis-cli --scan, SMEMBERS or HKEYS"
-	butKey   = ", but this looks like a key with a prefix. " +
+	flatListAdvice = "one id on each line, but this answer of Redis has several parts. Use redis-cli --scan, " +
+		"SMEMBERS or HKEYS"
+	keyPrefixAdvice = ", but this looks like a key with a prefix. " +
 		"Name all that stands before the id with --prefix, or add --whole-ids if it belongs to the id"
-	butComment = ", but # or // may begin a comment here. A comment needs a line of its own, and a blank after the sign"
+	commentAdvice = ", but # or // may begin a comment here. A comment needs a line of its own, and a blank " +
+		"after the sign"
 )
 
-// line extracts the id from one line of the list, and rejects a line that may hold anything else.
-func (p *Plain) line(text string) (string, error) {
+// parseLine extracts the id from one line of the list, and rejects a line that may hold anything else.
+func (p *Plain) parseLine(text string) (string, error) {
 	text = strings.TrimSpace(text)
 
 	// Recognise the output of redis-cli. All its forms contain a space.
 	if strings.Contains(text, " ") {
-		if nested.MatchString(text) {
-			return "", malformed("line", "text", wantFlat)
+		if redisNestedElement.MatchString(text) {
+			return "", malformed("line", "text", flatListAdvice)
 		}
-		if failure.MatchString(text) {
+		if redisErrorLine.MatchString(text) {
 			return "", malformed("line", "text", "an id, but this is an error of Redis")
 		}
-		if m := numbered.FindStringSubmatch(text); m != nil {
+		if m := redisListElement.FindStringSubmatch(text); m != nil {
 			id, err := strconv.Unquote(m[1]) // redis-cli's escapes are a subset of Go's
 			if err != nil || !utf8.ValidString(id) {
 				return "", malformed("line", "text", "one text in UTF-8 after the number. Use redis-cli --raw")
 			}
-			return p.id(id)
+			return p.stripPrefix(id)
 		}
 	}
 
 	if p.As == "token" {
-		return p.id(text) // no checks here: the node rejects anything that is not a token
+		return p.stripPrefix(text) // no checks here: the node rejects anything that is not a token
 	}
 
 	// Within quotes, commas and spaces belong to the id.
@@ -80,18 +83,18 @@ func (p *Plain) line(text string) (string, error) {
 		if strings.Contains(text, `"`) || strings.Contains(text, `\x`) {
 			return "", malformed("line", "text", "one "+p.As+" on each line, without escapes. Use redis-cli --raw, or JSON")
 		}
-		return p.id(text)
+		return p.stripPrefix(text)
 	}
 
-	if why := p.doubt(text); why != "" {
+	if why := p.whyAmbiguous(text); why != "" {
 		return "", malformed("line", "text", "one "+p.As+" on each line"+why)
 	}
-	return p.id(text)
+	return p.stripPrefix(text)
 }
 
-// doubt returns the reason, as the end of an error message, why an unquoted line may hold more than an id. It returns
-// "" if the line looks like a plain id.
-func (p *Plain) doubt(text string) string {
+// whyAmbiguous returns the reason, as the end of an error message, why an unquoted line may hold more than an id. It
+// returns "" if the line looks like a plain id.
+func (p *Plain) whyAmbiguous(text string) string {
 	const orWhole = ". If it belongs to the id, put quotes around the id or add --whole-ids"
 	switch {
 	case strings.ContainsAny(text, ",;\t"):
@@ -100,36 +103,36 @@ func (p *Plain) doubt(text string) string {
 		return ", but this is what a database prints for a missing value"
 	case p.Whole:
 	case mayHaveComment(text):
-		return butComment + orWhole
-	case strings.ContainsAny(text, bars) && !ofAuth0(text):
+		return commentAdvice + orWhole
+	case strings.ContainsAny(text, verticalBars) && !isAuth0ID(text):
 		return ", but | may separate columns here. A table must begin with its header" + orWhole
 	case strings.ContainsFunc(text, unicode.IsSpace) &&
-		(p.As == "jti" || p.As == "session" || !properName.MatchString(text)):
+		(p.As == "jti" || p.As == "session" || !personName.MatchString(text)):
 		return ", but a blank may separate other text from it here" + orWhole
 	}
 	return ""
 }
 
-// id strips p.Prefix from text. It rejects a result that still looks like a Redis key with a prefix.
-func (p *Plain) id(text string) (string, error) {
+// stripPrefix strips p.Prefix from text. It rejects a result that still looks like a Redis key with a prefix.
+func (p *Plain) stripPrefix(text string) (string, error) {
 	id, ok := strings.CutPrefix(text, p.Prefix)
 	switch {
 	case !ok:
 		return "", malformed("line", "text", "a key that begins with the text of --prefix")
 	case p.Whole || p.As == "token":
-	case strings.Contains(id, ":") && !uri.MatchString(id), namesList(p.As, id):
-		return "", malformed("line", "text", "one "+p.As+" on each line"+butKey)
+	case strings.Contains(id, ":") && !uriPrefix.MatchString(id), hasDenylistPrefix(p.As, id):
+		return "", malformed("line", "text", "one "+p.As+" on each line"+keyPrefixAdvice)
 	}
 	return id, nil
 }
 
-// namesList reports whether id starts with a denylist prefix such as "blacklist:". role is the kind of id.
-func namesList(role, id string) bool {
+// hasDenylistPrefix reports whether id starts with a denylist prefix such as "blacklist:". role is the kind of id.
+func hasDenylistPrefix(role, id string) bool {
 	if role == "jti" && (strings.HasPrefix(id, "bl_") || strings.HasPrefix(id, "bl:")) {
 		return true
 	}
-	// Every match of listName has an l or an r. UUIDs have neither, and so skip the slow regexp.
-	return strings.ContainsAny(id, "lLrR") && listName.MatchString(id)
+	// Every match of denylistPrefix has an l or an r. UUIDs have neither, and so skip the slow regexp.
+	return strings.ContainsAny(id, "lLrR") && denylistPrefix.MatchString(id)
 }
 
 // mayHaveComment reports whether a word of text starts with # or //.
@@ -138,16 +141,16 @@ func mayHaveComment(text string) bool {
 	return strings.Contains(text, " #") || strings.Contains(text, " //")
 }
 
-// connections are the prefixes of Auth0 user ids, as in auth0|123. The | in such an id is not a column separator.
-var connections = []string{
+// auth0Connections are the prefixes of Auth0 user ids, as in auth0|123. The | in such an id is not a column separator.
+var auth0Connections = []string{
 	"auth0", "email", "sms", "oauth2", "oidc", "samlp", "ad", "adfs", "waad", "okta", "google-oauth2", "google-apps",
 	"apple", "facebook", "github", "linkedin", "twitter", "windowslive",
 }
 
-// ofAuth0 reports whether id has the form of an Auth0 user id.
-func ofAuth0(id string) bool {
+// isAuth0ID reports whether id has the form of an Auth0 user id.
+func isAuth0ID(id string) bool {
 	connection, _, ok := strings.Cut(id, "|")
-	return ok && slices.Contains(connections, connection)
+	return ok && slices.Contains(auth0Connections, connection)
 }
 
 // isNull recognises a missing value as mysql and COPY print it.

@@ -79,7 +79,7 @@ func TestPrintedResumes(t *testing.T) {
 		if err != nil || e.req.GetMatch().GetClaims()["jti"] != want {
 			t.Fatalf("after line %d: %+v, %v", at.Line, e, err)
 		}
-		at = Progress{Offset: e.end, Line: e.line}
+		at = Progress{Offset: e.endOffset, Line: e.line}
 	}
 }
 
@@ -129,9 +129,9 @@ func TestExactOrRefused(t *testing.T) {
 		{"redis-cli with escapes", `"\xc3\xa4"`, user, want{"--raw"}},
 		{"nothing in Redis", "(empty array)\n", jti, nil},
 		{"errors of Redis", "NOAUTH Authentication required.\n(error) ERR x\n", user, want{"of Redis", "of Redis"}},
-		{"SCAN", "1) \"0\"\n2) 1) \"a1\"\n   2) \"a2\"\n", jti, want{"all: line 1: malformed (text): " + wantFlat}},
+		{"SCAN", "1) \"0\"\n2) 1) \"a1\"\n   2) \"a2\"\n", jti, want{"all: line 1: malformed (text): " + flatListAdvice}},
 		{"numbers in Redis", "1) \"7\"\n2) \"8\"\n", user, want{"{user:7}", "{user:8}"}},
-		{"HGETALL", `1# "a1" => "1"`, jti, want{wantFlat}},
+		{"HGETALL", `1# "a1" => "1"`, jti, want{flatListAdvice}},
 		{"one row without a header", "+-----+\n| ann |\n+-----+\n1 row in set (0.00 sec)\n", user, want{ann}},
 		{"timing", "ann\nTime: 0.4 ms\n(1 rows affected)\n", user, want{ann}},
 		{"no row", " jti \n-----\n(0 rows)\n", jti, nil},
@@ -140,7 +140,7 @@ func TestExactOrRefused(t *testing.T) {
 		}},
 		{"columns without a header", "+---+----+\n| 1 | a1 |\n+---+----+\n", jti, want{"all: "}},
 		{"rows without a header", "1|a1|access\n  1 | a1  | access\n", jti, want{"separate columns", "separate columns"}},
-		{"a prompt above a table", "mysql> select 1\n+----+\n| a1 |\n+----+\n", jti, want{wantTable}},
+		{"a prompt above a table", "mysql> select 1\n+----+\n| a1 |\n+----+\n", jti, want{tableOnlyAdvice}},
 		{"a statement above a table", "-----\nselect jti\n-----\n\n+----+\n| a1 |\n+----+\n", jti, want{"all: "}},
 		{"sqlite3 -column", "id  jti\n--  ---\n1   a1\n", jti, want{"as CSV"}},
 		{"psql -x", "-[ RECORD 1 ]\njti | a1\n", jti, want{`without \x`}},

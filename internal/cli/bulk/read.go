@@ -20,21 +20,21 @@ const (
 
 // chunk is a series of lines that are sent over one stream, and settled together.
 type chunk struct {
-	lines []parsedLine
-	bytes int
-	end   error // why no chunk follows: io.EOF, or the error of the input
+	lines   []parsedLine
+	bytes   int
+	readErr error // why no chunk follows: io.EOF, or the error of the input
 }
 
 func (c *chunk) full() bool { return len(c.lines) >= maxChunkLines || c.bytes >= maxChunkBytes }
 
 // parsedLine is a line of the input, with either its request or its error.
 type parsedLine struct {
-	line, end int64 // the line number, and the input offset after the line
-	size      int   // in bytes, without the line ending
-	req       *revokdv1.RevokeRequest
-	exp       bool     // the line called its expiry "exp"; errors must use that name
-	err       error    // why the line is not sent; req is then nil
-	ignored   []string // the quoted names of the columns that were left out
+	line, endOffset int64 // the line number, and the input offset after the line
+	size            int   // in bytes, without the line ending
+	req             *revokdv1.RevokeRequest
+	usesExpKey      bool     // the line called its expiry "exp"; errors must use that name
+	err             error    // why the line is not sent; req is then nil
+	ignoredColumns  []string // the quoted names of the columns that were left out
 }
 
 // readChunks parses the input into chunks, until it or ctx ends.
@@ -46,16 +46,16 @@ func readChunks(ctx context.Context, cfg Config, out chan<- chunk) {
 	for {
 		var c chunk
 		var due <-chan time.Time
-		for late := false; !late && !c.full() && c.end == nil; {
+		for late := false; !late && !c.full() && c.readErr == nil; {
 			select {
 			case l, ok := <-lines:
 				if !ok {
-					c.end = <-end
+					c.readErr = <-end
 					break
 				}
 				c.lines, c.bytes = append(c.lines, l), c.bytes+l.size
 				if due == nil {
-					due = time.After(cmp.Or(cfg.delay, maxChunkDelay))
+					due = time.After(cmp.Or(cfg.chunkDelay, maxChunkDelay))
 				}
 			case <-due:
 				late = true
@@ -66,7 +66,7 @@ func readChunks(ctx context.Context, cfg Config, out chan<- chunk) {
 		case out <- c:
 		case <-ctx.Done():
 		}
-		if c.end != nil {
+		if c.readErr != nil {
 			return
 		}
 	}
@@ -92,14 +92,14 @@ func readLines(ctx context.Context, cfg Config, out chan<- parsedLine) error {
 type lineReader struct {
 	decode func(line []byte) (*revokdv1.RevokeRequest, error) // may be nil
 
-	in   *bufio.Reader
-	rows rows
-	at   Progress // only Offset and Line are kept up to date
-	line []byte   // the current line; the buffer is reused
+	in       *bufio.Reader
+	parser   rowParser
+	position Progress // only Offset and Line are kept up to date
+	line     []byte   // the current line; the buffer is reused
 }
 
 func newLineReader(in io.Reader, form Form, at Progress) *lineReader {
-	return &lineReader{in: bufio.NewReaderSize(in, 64<<10), rows: rows{Form: form}, at: at}
+	return &lineReader{in: bufio.NewReaderSize(in, 64<<10), parser: rowParser{Form: form}, position: at}
 }
 
 // next returns the next line that is not empty, or io.EOF.
@@ -110,10 +110,10 @@ func (l *lineReader) next(defaults *revokdv1.RevokeRequest) (parsedLine, error) 
 			return parsedLine{}, err
 		}
 
-		l.at.Offset += size
-		l.at.Line++
-		e := parsedLine{line: l.at.Line, end: l.at.Offset, size: len(l.line)}
-		if isBlank(l.line) || e.line <= l.rows.skip {
+		l.position.Offset += size
+		l.position.Line++
+		e := parsedLine{line: l.position.Line, endOffset: l.position.Offset, size: len(l.line)}
+		if isBlank(l.line) || e.line <= l.parser.headerLines {
 			continue
 		}
 
@@ -121,13 +121,13 @@ func (l *lineReader) next(defaults *revokdv1.RevokeRequest) (parsedLine, error) 
 			e.req, err = l.decode(l.line)
 		} else {
 			var o *object
-			o, err = l.rows.object(l.line)
+			o, err = l.parser.parse(l.line)
 			if err == nil && o == nil {
 				continue // the line names no token
 			}
 			if err == nil {
-				e.req, e.exp, err = o.request()
-				e.ignored = o.ignored
+				e.req, e.usesExpKey, err = o.request()
+				e.ignoredColumns = o.ignoredColumns
 			}
 		}
 

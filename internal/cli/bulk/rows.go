@@ -9,16 +9,16 @@ import (
 	"unicode/utf8"
 )
 
-// rows converts the lines of a list to objects.
-type rows struct {
+// rowParser converts the lines of a list to objects.
+type rowParser struct {
 	Form
 	line bytes.Buffer // the input of csv, refilled for each line
 	csv  *csv.Reader
 }
 
-// object parses a line into a JSON object, whatever the list's format. It returns nil for a line to skip, such as a
+// parse parses a line into a JSON object, whatever the list's format. It returns nil for a line to skip, such as a
 // comment.
-func (r *rows) object(line []byte) (*object, error) {
+func (r *rowParser) parse(line []byte) (*object, error) {
 	line = bytes.TrimPrefix(line, []byte("\ufeff")) // a byte order mark, left by concatenating files
 	if len(line) > MaxLine || !utf8.Valid(line) {
 		return parseObject(line) // for its error message
@@ -26,7 +26,7 @@ func (r *rows) object(line []byte) (*object, error) {
 
 	isObject := len(line) > 0 && line[0] == '{'
 	mayHaveRules := r.table || r.columns == nil && r.plain.As != ""
-	if !isObject && !r.array && (isRemark(string(line)) || mayHaveRules && isRule(string(line))) {
+	if !isObject && !r.array && (isIgnorableLine(string(line)) || mayHaveRules && isHorizontalRule(string(line))) {
 		return nil, nil
 	}
 
@@ -36,12 +36,12 @@ func (r *rows) object(line []byte) (*object, error) {
 		if err != nil {
 			return nil, err
 		}
-		return exported(o, r.plain.As)
+		return convertExportedRow(o, r.plain.As)
 	}
 
 	// A bare id.
 	if r.columns == nil {
-		id, err := r.id(string(line))
+		id, err := r.parseID(string(line))
 		if err != nil {
 			return nil, err
 		}
@@ -56,42 +56,42 @@ func (r *rows) object(line []byte) (*object, error) {
 	// Unlike in a plain list, ids may contain colons here. A jti that starts like "blacklist:" is still rejected.
 	for i, key := range r.columns.keys[:min(len(cells), len(r.columns.keys))] {
 		if key == r.plain.As && r.plain.Prefix != "" {
-			cells[i], err = r.plain.id(strings.TrimSpace(cells[i]))
-		} else if key == "jti" && !r.plain.Whole && namesList(key, strings.TrimSpace(cells[i])) {
-			err = malformed("line", "text", "a jti"+butKey+". Both flags need --as jti")
+			cells[i], err = r.plain.stripPrefix(strings.TrimSpace(cells[i]))
+		} else if key == "jti" && !r.plain.Whole && hasDenylistPrefix(key, strings.TrimSpace(cells[i])) {
+			err = malformed("line", "text", "a jti"+keyPrefixAdvice+". Both flags need --as jti")
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
-	return r.columns.object(cells)
+	return r.columns.rowToObject(cells)
 }
 
-// id returns the id in a line of a list without names of columns.
-func (r *rows) id(line string) (string, error) {
+// parseID returns the id in a line of a list without names of columns.
+func (r *rowParser) parseID(line string) (string, error) {
 	switch {
 	case r.array && line[0] == '"':
-		id, _, err := (&object{members: []member{{key: r.plain.As, value: line}}}).text(r.plain.As)
+		id, _, err := (&object{members: []member{{key: r.plain.As, value: line}}}).takeString(r.plain.As)
 		if err != nil {
 			return "", err
 		}
-		return r.plain.id(id)
+		return r.plain.stripPrefix(id)
 	case r.array && line[0] == '[':
 		return "", malformed("line", "array", "one "+r.plain.As+" in each entry")
 	case r.table:
-		cells := cellsOf(line)
+		cells := splitTableRow(line)
 		if len(cells) != 1 {
 			return "", malformed("line", "text", "one column, as in the first row")
 		}
 		line = cells[0]
 	}
-	return r.plain.line(line)
+	return r.plain.parseLine(line)
 }
 
 // cells splits a line below a header.
-func (r *rows) cells(line string) ([]string, error) {
+func (r *rowParser) cells(line string) ([]string, error) {
 	if r.table {
-		cells := cellsOf(line)
+		cells := splitTableRow(line)
 		if len(cells) != len(r.columns.keys) {
 			return nil, malformed("line", "text", "as many values as the header has names, on one line")
 		}
@@ -99,20 +99,21 @@ func (r *rows) cells(line string) ([]string, error) {
 	}
 
 	// In CSV without quotes, a trailing comment would become part of an id.
-	cells, err := r.split(line)
+	cells, err := r.splitCSV(line)
 	if err != nil || r.plain.Whole || strings.Contains(line, `"`) {
 		return cells, err
 	}
 	for i, key := range r.columns.keys[:min(len(cells), len(r.columns.keys))] {
 		if (key == "iss" || key != "token" && slices.Contains(Roles, key)) && mayHaveComment(cells[i]) {
-			return nil, malformed("line", "text", "values only"+butComment+". If it belongs to the id, put quotes around it")
+			return nil, malformed("line", "text",
+				"values only"+commentAdvice+". If it belongs to the id, put quotes around it")
 		}
 	}
 	return cells, nil
 }
 
-// split parses one line of CSV. The next call reuses the returned slice.
-func (r *rows) split(line string) ([]string, error) {
+// splitCSV parses one line of CSV. The next call reuses the returned slice.
+func (r *rowParser) splitCSV(line string) ([]string, error) {
 	if r.csv == nil {
 		r.csv = csv.NewReader(&r.line)
 		r.csv.Comma, r.csv.FieldsPerRecord, r.csv.ReuseRecord = r.comma, -1, true

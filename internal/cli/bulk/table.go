@@ -7,19 +7,20 @@ import (
 
 // The characters with which mysql, psql and sqlite3 draw tables.
 const (
-	bars    = "|│"
-	strokes = "-─═"
-	joints  = "+┌┬┐├┼┤└┴┘╭╮╰╯╞╪╡"
+	verticalBars   = "|│"
+	horizontalBars = "-─═"
+	borderCorners  = "+┌┬┐├┼┤└┴┘╭╮╰╯╞╪╡"
 )
 
-// isRule recognises a horizontal line of a table.
-func isRule(line string) bool {
-	return strings.Trim(line, strokes+joints+bars+" :") == "" && strings.ContainsAny(line, strokes) && len(line) > 2
+// isHorizontalRule recognises a horizontal line of a table.
+func isHorizontalRule(line string) bool {
+	return strings.Trim(line, horizontalBars+borderCorners+verticalBars+" :") == "" &&
+		strings.ContainsAny(line, horizontalBars) && len(line) > 2
 }
 
-// cellsOf splits a table row into cells. Only a | with a space on each side separates cells, because ids may contain |
-// too.
-func cellsOf(row string) []string {
+// splitTableRow splits a table row into cells. Only a | with a space on each side separates cells, because ids may
+// contain | too.
+func splitTableRow(row string) []string {
 	// psql draws no outer border. A row of psql may begin with | (an empty first cell), so a border needs | at both
 	// ends.
 	text := strings.ReplaceAll(strings.TrimSpace(row), "│", "|")
@@ -35,49 +36,50 @@ func cellsOf(row string) []string {
 	return cells
 }
 
-const wantTable = "a table and nothing else. Remove what stands above it"
+const tableOnlyAdvice = "a table and nothing else. Remove what stands above it"
 
 // tableHeader finds out whether line begins a table, and returns the names of its columns if it has any.
-func (f *Form) tableHeader(h *head, line string) (names []string, err error) {
-	if isRule(line) { // the top of a frame
+func (f *Form) tableHeader(h *linePeeker, line string) (names []string, err error) {
+	if isHorizontalRule(line) { // the top of a frame
 		f.table, line = true, h.next()
 		at := h.line
-		if strings.IndexAny(strings.TrimSpace(line), bars) != 0 {
-			return nil, malformed("line 1", "text", wantTable)
+		if strings.IndexAny(strings.TrimSpace(line), verticalBars) != 0 {
+			return nil, malformed("line 1", "text", tableOnlyAdvice)
 		}
 
 		// The first row is a header only if a horizontal line and more text follow it. Otherwise it is data, as in the
 		// output of mysql -N.
-		if !isRule(h.next()) || h.next() == "" {
-			if len(cellsOf(line)) > 1 {
+		if !isHorizontalRule(h.next()) || h.next() == "" {
+			if len(splitTableRow(line)) > 1 {
 				return nil, malformed("line 1", "text", "a table with a header, or with one column")
 			}
 			return nil, nil
 		}
-		f.skip = at
-		return cellsOf(line), nil
+		f.headerLines = at
+		return splitTableRow(line), nil
 	}
 
 	// Peek at the next line only if this one can be a header, so that an id typed on stdin is sent at once.
-	name := bareName(line)
-	if ofAuth0(line) || !strings.ContainsAny(line, bars+" ") && keys[name] == "" && !slices.Contains(otherHeaders, name) {
+	name := normalizeName(line)
+	if isAuth0ID(line) || !strings.ContainsAny(line, verticalBars+" ") && keyByColumnName[name] == "" &&
+		!slices.Contains(genericHeaders, name) {
 		return nil, nil
 	}
 
 	rule := h.next()
-	if !isRule(rule) {
+	if !isHorizontalRule(rule) {
 		return nil, nil
 	}
-	if strings.IndexAny(rule, joints) == 0 { // the top of a frame, below a prompt or a title
-		return nil, malformed("line 1", "text", wantTable)
+	if strings.IndexAny(rule, borderCorners) == 0 { // the top of a frame, below a prompt or a title
+		return nil, malformed("line 1", "text", tableOnlyAdvice)
 	}
-	if strings.Contains(strings.TrimSpace(rule), "- ") && !strings.ContainsAny(rule, bars) {
+	if strings.Contains(strings.TrimSpace(rule), "- ") && !strings.ContainsAny(rule, verticalBars) {
 		return nil, malformed("line 1", "text", "columns with more than blanks between them. Print the table as CSV")
 	}
 
-	f.table, f.skip = true, h.line
-	return cellsOf(line), nil
+	f.table, f.headerLines = true, h.line
+	return splitTableRow(line), nil
 }
 
-// otherHeaders are common headers of a one-column table that do not tell the kind of id, so --as is needed.
-var otherHeaders = []string{"id", "key", "name", "username", "email", "value"}
+// genericHeaders are common headers of a one-column table that do not tell the kind of id, so --as is needed.
+var genericHeaders = []string{"id", "key", "name", "username", "email", "value"}

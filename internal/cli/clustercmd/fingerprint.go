@@ -46,7 +46,9 @@ shown.`,
   revokd keys fingerprint list --output json`,
 		Args: cmdutil.NoArguments,
 	}
-	fingerprintCall(c, list, func(string) *revokdv1.FingerprintKeysRequest { return &revokdv1.FingerprintKeysRequest{} })
+	setUpFingerprintCommand(c, list, func(string) *revokdv1.FingerprintKeysRequest {
+		return &revokdv1.FingerprintKeysRequest{}
+	})
 
 	add := &cobra.Command{
 		Use:   "add",
@@ -57,7 +59,7 @@ upgrade all nodes and clients first.`,
 		Example: `  revokd keys fingerprint add`,
 		Args:    cmdutil.NoArguments,
 	}
-	fingerprintCall(c, add, func(string) *revokdv1.FingerprintKeysRequest {
+	setUpFingerprintCommand(c, add, func(string) *revokdv1.FingerprintKeysRequest {
 		return &revokdv1.FingerprintKeysRequest{Change: &revokdv1.FingerprintKeysRequest_Add{Add: true}}
 	})
 
@@ -67,7 +69,7 @@ upgrade all nodes and clients first.`,
 		Long:    `Make new revocations with another key. Every voter, and every other connected node, must have it already.`,
 		Example: `  revokd keys fingerprint use 0f3a5c77d1e2b490`,
 	}
-	fingerprintCall(c, use, func(id string) *revokdv1.FingerprintKeysRequest {
+	setUpFingerprintCommand(c, use, func(id string) *revokdv1.FingerprintKeysRequest {
 		return &revokdv1.FingerprintKeysRequest{Change: &revokdv1.FingerprintKeysRequest_Use{Use: id}}
 	})
 
@@ -79,7 +81,7 @@ member does not answer. In that case start the member again, or give it up with 
 forget". The key of a block or unblock stays in use for 400 days.`,
 		Example: `  revokd keys fingerprint drop 9b1c0d2e3f405162`,
 	}
-	fingerprintCall(c, drop, func(id string) *revokdv1.FingerprintKeysRequest {
+	setUpFingerprintCommand(c, drop, func(id string) *revokdv1.FingerprintKeysRequest {
 		return &revokdv1.FingerprintKeysRequest{Change: &revokdv1.FingerprintKeysRequest_Drop{Drop: id}}
 	})
 
@@ -87,9 +89,11 @@ forget". The key of a block or unblock stays in use for 400 days.`,
 	return cmd
 }
 
-// fingerprintCall makes cmd call the FingerprintKeys RPC. request builds the request from the command's argument, a key
-// id, which is "" if the command takes none.
-func fingerprintCall(c *cmdutil.Env, cmd *cobra.Command, request func(id string) *revokdv1.FingerprintKeysRequest) {
+// setUpFingerprintCommand makes cmd call the FingerprintKeys RPC. request builds the request from the command's
+// argument, a key id, which is "" if the command takes none.
+func setUpFingerprintCommand(
+	c *cmdutil.Env, cmd *cobra.Command, request func(id string) *revokdv1.FingerprintKeysRequest,
+) {
 	if strings.HasSuffix(cmd.Use, " ID") {
 		cmd.Args = cmdutil.Arguments(1, 1, "the id of a key, as revokd keys fingerprint list shows it")
 	}

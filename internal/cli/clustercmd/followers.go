@@ -43,7 +43,7 @@ no node is not listed: see its own log.`,
 			}
 
 			list := listFollowers(res)
-			err = c.PrintValue(list, list.text)
+			err = c.PrintValue(list, list.printText)
 			if err == nil && len(list.Missing) > 0 {
 				err = cmdutil.ExitCode(cmdutil.ExitError)
 			}
@@ -71,7 +71,7 @@ type listedFollower struct {
 	Address    string   `json:"address"`
 	Credential string   `json:"credential,omitempty"`
 
-	view, connected *durationpb.Duration // View and Connected, for the text output
+	staleness, connected *durationpb.Duration // View and Connected, for the text output
 }
 
 // unlistedNode is a node that did not list its replicas, because it is unreachable or runs an earlier release.
@@ -95,10 +95,10 @@ func listFollowers(res *revokdv1.NodesResponse) followerList {
 			one := listedFollower{
 				Name: f.GetName(), Version: cmp.Or(f.GetVersion(), "earlier"), Node: n.GetName(),
 				Connected: f.GetConnected().AsDuration().Seconds(), Address: f.GetAddress(), Credential: f.GetCredential(),
-				view: f.GetViewAge(), connected: f.GetConnected(),
+				staleness: f.GetViewAge(), connected: f.GetConnected(),
 			}
-			if one.view != nil {
-				one.View = new(one.view.AsDuration().Seconds())
+			if one.staleness != nil {
+				one.View = new(one.staleness.AsDuration().Seconds())
 			}
 			list.Followers = append(list.Followers, one)
 		}
@@ -108,11 +108,12 @@ func listFollowers(res *revokdv1.NodesResponse) followerList {
 	return list
 }
 
-func (l followerList) text(w io.Writer) {
+func (l followerList) printText(w io.Writer) {
 	rows := [][]string{{"NAME", "VERSION", "STALENESS", "NODE", "CONNECTED", "ADDRESS", "CREDENTIAL"}}
 	for _, f := range l.Followers {
 		rows = append(rows, []string{
-			f.Name, f.Version, cmdutil.PreciseText(f.view), f.Node, cmdutil.PreciseText(f.connected), f.Address, cmdutil.OrDash(f.Credential),
+			f.Name, f.Version, cmdutil.PreciseText(f.staleness), f.Node, cmdutil.PreciseText(f.connected), f.Address,
+			cmdutil.OrDash(f.Credential),
 		})
 	}
 

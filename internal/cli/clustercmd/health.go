@@ -35,7 +35,7 @@ one at the address in REVOKD_API_ADDR or REVOKD_CONFIG, or else at 127.0.0.1:795
   until revokd health >/dev/null 2>&1; do sleep 0.1; done`,
 		Args: cmdutil.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			p, err := findProcess(cmd, c)
+			p, err := findHealthTarget(cmd, c)
 			if err != nil {
 				return err
 			}
@@ -51,44 +51,47 @@ one at the address in REVOKD_API_ADDR or REVOKD_CONFIG, or else at 127.0.0.1:795
 	return cmd
 }
 
-// process is the node, sidecar or gateway that health asks.
-type process struct {
-	client  *http.Client
-	base    string            // its URL, without a path
-	explain func(error) error // adds advice to a connection error
+// healthTarget is the node, sidecar or gateway that health asks.
+type healthTarget struct {
+	client       *http.Client
+	baseURL      string            // its URL, without a path
+	explainError func(error) error // adds advice to a connection error
 }
 
 // get requests a page once, without retries: a script that waits for a node polls.
-func (p *process) get(ctx context.Context, c *cmdutil.Env, path string) (status int, body []byte, err error) {
+func (p *healthTarget) get(ctx context.Context, c *cmdutil.Env, path string) (status int, body []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.base+path, nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.baseURL+path, nil)
 	if err != nil {
 		return 0, nil, err
 	}
 
 	res, err := p.client.Do(req)
 	if err != nil {
-		return 0, nil, p.explain(err)
+		return 0, nil, p.explainError(err)
 	}
 	defer res.Body.Close()
 
 	if body, err = io.ReadAll(io.LimitReader(res.Body, 64<<10)); err != nil {
-		return 0, nil, p.explain(err)
+		return 0, nil, p.explainError(err)
 	}
 	return res.StatusCode, body, nil
 }
 
-func (p *process) unexpected(path string, status int) error {
+func (p *healthTarget) unexpectedStatus(path string, status int) error {
 	return fmt.Errorf("%s%s: unexpected answer %d %s: is this a revokd node?",
-		p.base, path, status, http.StatusText(status))
+		p.baseURL, path, status, http.StatusText(status))
 }
 
-// findProcess returns the sidecar or gateway that runs in this environment, or else the node that commands call.
-func findProcess(cmd *cobra.Command, c *cmdutil.Env) (*process, error) {
+// findHealthTarget returns the sidecar or gateway that runs in this environment, or else the node that commands call.
+func findHealthTarget(cmd *cobra.Command, c *cmdutil.Env) (*healthTarget, error) {
 	if addr, expected := sidecarAddr(cmd, c); addr != "" {
-		p := &process{client: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}, base: "http://" + addr}
-		p.explain = func(err error) error { return fmt.Errorf("the sidecar at %s does not answer: %w", addr, err) }
+		p := &healthTarget{
+			client:  &http.Client{Transport: &http.Transport{DisableKeepAlives: true}},
+			baseURL: "http://" + addr,
+		}
+		p.explainError = func(err error) error { return fmt.Errorf("the sidecar at %s does not answer: %w", addr, err) }
 		// Tell a sidecar from a node: only a node serves the administration API.
 		status, _, err := p.get(cmd.Context(), c, revokdv1connect.ClusterServiceMembersProcedure)
 		switch {
@@ -100,7 +103,7 @@ func findProcess(cmd *cobra.Command, c *cmdutil.Env) (*process, error) {
 	}
 
 	client, base, err := c.HTTPClient()
-	return &process{client, base, c.ExplainFailure}, err
+	return &healthTarget{client, base, c.ExplainFailure}, err
 }
 
 // sidecarAddr returns the address on this machine at which a sidecar with this environment would listen. It returns ""
@@ -144,26 +147,26 @@ func isLocal(ip netip.Addr) bool {
 }
 
 // reportAlive implements health --live.
-func reportAlive(ctx context.Context, c *cmdutil.Env, p *process) error {
+func reportAlive(ctx context.Context, c *cmdutil.Env, p *healthTarget) error {
 	status, _, err := p.get(ctx, c, "/healthz")
 	switch {
 	case err != nil:
 		return err
 	case status != http.StatusOK:
-		return p.unexpected("/healthz", status)
+		return p.unexpectedStatus("/healthz", status)
 	}
 	return c.PrintValue(map[string]bool{"alive": true}, func(w io.Writer) { fmt.Fprintln(w, "alive") })
 }
 
 // reportReady prints whether p is ready, with its warnings. It returns exit code 1 if p is not ready.
-func reportReady(ctx context.Context, c *cmdutil.Env, p *process) error {
+func reportReady(ctx context.Context, c *cmdutil.Env, p *healthTarget) error {
 	status, body, err := p.get(ctx, c, "/readyz")
 	var r health.Readiness
 	switch {
 	case err != nil:
 		return err
 	case json.Unmarshal(body, &r) != nil || r.Ready != (status == http.StatusOK):
-		return p.unexpected("/readyz", status)
+		return p.unexpectedStatus("/readyz", status)
 	}
 
 	r.Warnings = append(r.Warnings, c.Strays(ctx)...)

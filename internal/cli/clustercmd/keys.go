@@ -90,12 +90,12 @@ loopback.`,
   revokd keys list --local --output json`,
 		Args: cmdutil.NoArguments,
 	}
-	keysCall(c, cmd, "", func(string) *revokdv1.GossipKeysRequest { return &revokdv1.GossipKeysRequest{} })
+	setUpKeysCommand(c, cmd, "", func(string) *revokdv1.GossipKeysRequest { return &revokdv1.GossipKeysRequest{} })
 	return cmd
 }
 
-// installed is the output of keys install.
-type installed struct {
+// installResult is the output of keys install.
+type installResult struct {
 	ID    string     `json:"id"`
 	Key   string     `json:"key,omitempty"`
 	Nodes []nodeKeys `json:"nodes"`
@@ -140,12 +140,13 @@ The key travels over the API, and is readable on the way unless the API has TLS.
 		}
 
 		id := cluster.KeyID(raw)
-		res, err := gossipKeys(c, cmd, &revokdv1.GossipKeysRequest{Change: &revokdv1.GossipKeysRequest_Install{Install: key}, Local: local})
+		res, err := callGossipKeys(c, cmd,
+			&revokdv1.GossipKeysRequest{Change: &revokdv1.GossipKeysRequest_Install{Install: key}, Local: local})
 		if err != nil {
 			return err
 		}
 
-		out := installed{ID: id}
+		out := installResult{ID: id}
 		if fresh {
 			out.Key = key
 			c.Protect(c.Stdout)
@@ -161,22 +162,24 @@ The key travels over the API, and is readable on the way unless the API has TLS.
 			fmt.Fprintln(w)
 			keysText(w, res)
 		})
-		return cmp.Or(err, keysFailed(res))
+		return cmp.Or(err, keysExitCode(res))
 	}
 
-	localFlag(cmd, &local)
+	addLocalFlag(cmd, &local)
 	c.AddClientFlags(cmd)
 	c.LongTimeout(cmd)
 	return cmd
 }
 
-func localFlag(cmd *cobra.Command, local *bool) {
+func addLocalFlag(cmd *cobra.Command, local *bool) {
 	cmd.Flags().BoolVar(local, "local", false, "only on the node that is asked")
 }
 
-// keysCall makes cmd call the GossipKeys RPC with the result of request. If change is not empty, the command takes a
-// key id as its argument and passes it to request.
-func keysCall(c *cmdutil.Env, cmd *cobra.Command, change string, request func(id string) *revokdv1.GossipKeysRequest) {
+// setUpKeysCommand makes cmd call the GossipKeys RPC with the result of request. If change is not empty, the command
+// takes a key id as its argument and passes it to request.
+func setUpKeysCommand(
+	c *cmdutil.Env, cmd *cobra.Command, change string, request func(id string) *revokdv1.GossipKeysRequest,
+) {
 	var local bool
 	if change != "" {
 		cmd.Args = cmdutil.Arguments(1, 1, "the id of a key, as revokd keys list shows it")
@@ -186,21 +189,23 @@ func keysCall(c *cmdutil.Env, cmd *cobra.Command, change string, request func(id
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		req := request(strings.Join(args, ""))
 		req.Local = local
-		res, err := gossipKeys(c, cmd, req)
+		res, err := callGossipKeys(c, cmd, req)
 		if err != nil {
 			return err
 		}
 		err = c.Print(res, func(w io.Writer) { keysText(w, res) })
-		return cmp.Or(err, keysFailed(res))
+		return cmp.Or(err, keysExitCode(res))
 	}
 
-	localFlag(cmd, &local)
+	addLocalFlag(cmd, &local)
 	c.AddClientFlags(cmd)
 	c.LongTimeout(cmd)
 }
 
-// gossipKeys calls the GossipKeys RPC, and sorts the response by node name.
-func gossipKeys(c *cmdutil.Env, cmd *cobra.Command, req *revokdv1.GossipKeysRequest) (*revokdv1.GossipKeysResponse, error) {
+// callGossipKeys calls the GossipKeys RPC, and sorts the response by node name.
+func callGossipKeys(
+	c *cmdutil.Env, cmd *cobra.Command, req *revokdv1.GossipKeysRequest,
+) (*revokdv1.GossipKeysResponse, error) {
 	svc, err := c.ClusterService()
 	if err != nil {
 		return nil, err
@@ -225,8 +230,8 @@ func keysText(w io.Writer, m *revokdv1.GossipKeysResponse) {
 	cmdutil.Table(w, rows)
 }
 
-// keysFailed returns exit code 1 if any node has reported an error, and otherwise nil.
-func keysFailed(m *revokdv1.GossipKeysResponse) error {
+// keysExitCode returns exit code 1 if any node has reported an error, and otherwise nil.
+func keysExitCode(m *revokdv1.GossipKeysResponse) error {
 	if slices.ContainsFunc(m.GetNodes(), func(n *revokdv1.GossipKeysResponse_NodeKeys) bool { return n.GetError() != "" }) {
 		return cmdutil.ExitCode(cmdutil.ExitError)
 	}
@@ -241,7 +246,7 @@ func completeKeys(c *cmdutil.Env) cobra.CompletionFunc {
 		}
 
 		c.Timeout = completionTimeout
-		res, err := gossipKeys(c, cmd, &revokdv1.GossipKeysRequest{Local: true})
+		res, err := callGossipKeys(c, cmd, &revokdv1.GossipKeysRequest{Local: true})
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
@@ -262,7 +267,7 @@ func keysUseCommand(c *cmdutil.Env) *cobra.Command {
 the key, because the others could not decrypt the gossip.`,
 		Example: `  revokd keys use 0f3a5c77d1e2b490`,
 	}
-	keysCall(c, cmd, "use", func(id string) *revokdv1.GossipKeysRequest {
+	setUpKeysCommand(c, cmd, "use", func(id string) *revokdv1.GossipKeysRequest {
 		return &revokdv1.GossipKeysRequest{Change: &revokdv1.GossipKeysRequest_Use{Use: id}}
 	})
 	return cmd
@@ -277,7 +282,7 @@ the nodes use another key first. Some nodes may have removed the key already.`,
 		Example: `  revokd keys use 0f3a5c77d1e2b490
   revokd keys remove 9b1c0d2e3f405162`,
 	}
-	keysCall(c, cmd, "remove", func(id string) *revokdv1.GossipKeysRequest {
+	setUpKeysCommand(c, cmd, "remove", func(id string) *revokdv1.GossipKeysRequest {
 		return &revokdv1.GossipKeysRequest{Change: &revokdv1.GossipKeysRequest_Remove{Remove: id}}
 	})
 	return cmd

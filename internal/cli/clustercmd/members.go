@@ -116,7 +116,8 @@ func membersText(w io.Writer, m *revokdv1.MembersResponse) {
 		if p.Records != nil {
 			records = strconv.FormatUint(p.GetRecords(), 10)
 		}
-		row = append(row, connected, cmdutil.OrDash(p.GetVersion()), cmdutil.OrDash(p.GetEpoch()), records, cmdutil.PreciseText(p.GetRtt()), signText(p.GetClockOffset()))
+		row = append(row, connected, cmdutil.OrDash(p.GetVersion()), cmdutil.OrDash(p.GetEpoch()), records,
+			cmdutil.PreciseText(p.GetRtt()), signedDurationText(p.GetClockOffset()))
 
 		if p.GetConnected() {
 			row = append(row, strconv.FormatUint(p.GetBehind(), 10), strconv.FormatUint(p.GetAhead(), 10))
@@ -190,8 +191,8 @@ func yesNo(b bool) string {
 	return "no"
 }
 
-// signText formats a duration with a plus sign if it is positive.
-func signText(m *durationpb.Duration) string {
+// signedDurationText formats a duration with a plus sign if it is positive.
+func signedDurationText(m *durationpb.Duration) string {
 	if m.AsDuration() > 0 {
 		return "+" + cmdutil.PreciseText(m)
 	}

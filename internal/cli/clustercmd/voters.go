@@ -88,7 +88,7 @@ Run it again to continue.`,
 		Example: `  revokd voters add n4
   revokd voters add n4 --timeout 10s --output json`,
 	}
-	voterChange(c, cmd, func(name string) *revokdv1.ChangeVotersRequest {
+	setUpVoterCommand(c, cmd, func(name string) *revokdv1.ChangeVotersRequest {
 		return &revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_Add{Add: name}}
 	})
 	return cmd
@@ -105,7 +105,7 @@ To replace a voter, also a dead one, add a voter first, then remove the old one.
 voters become two, which acknowledge a write from one disk and lose the quorum if either fails.`,
 		Example: `  revokd voters add n4 && revokd voters remove n1`,
 	}
-	voterChange(c, cmd, func(name string) *revokdv1.ChangeVotersRequest {
+	setUpVoterCommand(c, cmd, func(name string) *revokdv1.ChangeVotersRequest {
 		return &revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_Remove{Remove: name}}
 	})
 	return cmd
@@ -137,7 +137,7 @@ logs the change.`,
 		Example: `  revokd voters accept-loss n3
   revokd voters accept-loss n2 n3 --yes`,
 	}
-	send := voterChange(c, cmd, func(name string) *revokdv1.ChangeVotersRequest {
+	send := setUpVoterCommand(c, cmd, func(name string) *revokdv1.ChangeVotersRequest {
 		return &revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_AcceptLoss{AcceptLoss: name}}
 	})
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for a confirmation")
@@ -166,9 +166,11 @@ logs the change.`,
 	return cmd
 }
 
-// voterChange sets up cmd to send the ChangeVoters call that request builds. It returns cmd.RunE, so that a caller can
-// wrap it.
-func voterChange(c *cmdutil.Env, cmd *cobra.Command, request func(name string) *revokdv1.ChangeVotersRequest) func(cmd *cobra.Command, args []string) error {
+// setUpVoterCommand sets up cmd to send the ChangeVoters call that request builds. It returns cmd.RunE, so that a
+// caller can wrap it.
+func setUpVoterCommand(
+	c *cmdutil.Env, cmd *cobra.Command, request func(name string) *revokdv1.ChangeVotersRequest,
+) func(cmd *cobra.Command, args []string) error {
 	cmd.Args = cmdutil.Arguments(1, 1, "the name of one node, as revokd members lists it")
 	cmd.ValidArgsFunction = completeMembers(c)
 

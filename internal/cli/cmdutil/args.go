@@ -66,12 +66,12 @@ func DiscreetFlagError(cmd *cobra.Command, err error) error {
 	return Usagef("unknown flag; a token that begins with - goes after --")
 }
 
-// claimFlags are pairs of synonyms. Some commands have --sub and others --user, so each is suggested for the other.
-var claimFlags = [][2]string{{"sub", "user"}, {"sid", "session"}, {"iss", "issuer"}}
+// flagSynonyms are pairs of synonyms. Some commands have --sub and others --user, so each is suggested for the other.
+var flagSynonyms = [][2]string{{"sub", "user"}, {"sid", "session"}, {"iss", "issuer"}}
 
 // nearestFlag returns the flag of cmd that the user probably meant by name, or "".
 func nearestFlag(cmd *cobra.Command, name string) string {
-	for _, pair := range claimFlags {
+	for _, pair := range flagSynonyms {
 		for i, word := range pair {
 			if word == name && cmd.Flags().Lookup(pair[1-i]) != nil {
 				return pair[1-i]

@@ -76,10 +76,10 @@ func (c *Env) HTTPClient() (client *http.Client, base string, err error) {
 
 	conn := transport.New(cfg, nil)
 	members := &transport.Members{Base: certDiagnoser{conn}, Addrs: n.addrs, Mono: clock.System().Mono}
-	n.begin(members, c.Timeout)
+	n.pickFirst(members, c.Timeout)
 	base, err = c.BaseURL()
 	calls := &bearer.Transport{Base: &transport.Deadlines{Base: members}, Token: token}
-	return &http.Client{Transport: toNodeInUse{calls, n}}, base, err
+	return &http.Client{Transport: currentNodeTransport{calls, n}}, base, err
 }
 
 // probableCause is an error that was diagnosed by a separate probe after a call had failed. It does not prove that the
@@ -93,7 +93,7 @@ type certDiagnoser struct{ *transport.Transport }
 
 func (t certDiagnoser) RoundTrip(r *http.Request) (*http.Response, error) {
 	res, err := transport.MissingMethods{RoundTripper: t.Transport}.RoundTrip(r)
-	if err != nil && r.Context().Err() == nil && !noHandshake(err) {
+	if err != nil && r.Context().Err() == nil && !isHandshakeError(err) {
 		if refused := t.Refused(r.Context(), r.URL.Host, err); refused != nil {
 			return nil, &probableCause{refused}
 		}
@@ -119,8 +119,8 @@ func (c *Env) ClusterService() (revokdv1connect.ClusterServiceClient, error) {
 	return revokdv1connect.NewClusterServiceClient(client, base, connect.WithReadMaxBytes(MaxResponse)), nil
 }
 
-// retries is the backoff schedule of [Call].
-var retries = []time.Duration{50 * time.Millisecond, 200 * time.Millisecond, 800 * time.Millisecond}
+// retryDelays is the backoff schedule of [Call].
+var retryDelays = []time.Duration{50 * time.Millisecond, 200 * time.Millisecond, 800 * time.Millisecond}
 
 // Method is a unary method of a generated client.
 type Method[Req, Res any] func(context.Context, *connect.Request[Req]) (*connect.Response[Res], error)
@@ -132,7 +132,7 @@ func Call[Req, Res any](ctx context.Context, c *Env, m Method[Req, Res], req *Re
 	if c.Timeout <= 0 {
 		return nil, Usagef("--timeout: out of range: more than 0")
 	}
-	if c.nodes.several() && isForOneNode(req) {
+	if c.nodes.hasSeveral() && isForOneNode(req) {
 		return nil, Usagef("--addr: missing: this changes one node, and the settings name several")
 	}
 
@@ -142,9 +142,9 @@ func Call[Req, Res any](ctx context.Context, c *Env, m Method[Req, Res], req *Re
 		ctx = transport.WithWrite(ctx)
 	}
 
-	arrived := false  // an attempt may have reached a node without a response coming back
-	begun := false    // an attempt may have been executed, so a write must not fail over
-	var lastErr error // last error before the timeout; more informative than the timeout itself
+	responseLost := false  // an attempt may have reached a node without a response coming back
+	maybeExecuted := false // an attempt may have been executed, so a write must not fail over
+	var lastErr error      // last error before the timeout; more informative than the timeout itself
 	for attempt := 0; ; attempt++ {
 		res, err := m(ctx, connect.NewRequest(req))
 		if err == nil {
@@ -153,21 +153,23 @@ func Call[Req, Res any](ctx context.Context, c *Env, m Method[Req, Res], req *Re
 
 		// Work out what this attempt may have done on the node.
 		stray := errors.Is(err, transport.ErrAlone)
-		begun = begun || !sendsElsewhere(err) && !notDialed(err) && !stray
+		maybeExecuted = maybeExecuted || !allowsFailover(err) && !isDialError(err) && !stray
 		if ctx.Err() == nil || lastErr == nil {
 			lastErr = err
 		}
 		err = lastErr
-		arrived = arrived || !connect.IsWireError(err) && !errors.Is(err, platform.ErrConnRefused) && !stray &&
-			(!noHandshake(err) || errors.As(err, new(*probableCause)))
+		responseLost = responseLost ||
+			!connect.IsWireError(err) && !errors.Is(err, platform.ErrConnRefused) && !stray &&
+				(!isHandshakeError(err) || errors.As(err, new(*probableCause)))
 
 		// A connection that the server closes immediately can look like a cancellation. A retry finds the real cause.
-		ended := connect.CodeOf(err) == connect.CodeCanceled && ctx.Err() == nil
-		again := (connect.CodeOf(err) == connect.CodeUnavailable || ended) && attempt < len(retries) && !noHandshake(err)
-		if again {
+		closedEarly := connect.CodeOf(err) == connect.CodeCanceled && ctx.Err() == nil
+		retry := (connect.CodeOf(err) == connect.CodeUnavailable || closedEarly) && attempt < len(retryDelays) &&
+			!isHandshakeError(err)
+		if retry {
 			select {
-			case <-time.After(retries[attempt]):
-				if !begun || isReadOnly(req) {
+			case <-time.After(retryDelays[attempt]):
+				if !maybeExecuted || isReadOnly(req) {
 					c.FailOver(ctx)
 				}
 				continue
@@ -175,26 +177,26 @@ func Call[Req, Res any](ctx context.Context, c *Env, m Method[Req, Res], req *Re
 			}
 		}
 
-		if c.nodes.several() && !begun && notDialed(err) {
+		if c.nodes.hasSeveral() && !maybeExecuted && isDialError(err) {
 			return nil, fmt.Errorf("nobody listens at any of the %d addresses: %s", len(c.nodes.urls), rootCause(err))
 		}
 		err = c.ExplainFailure(err)
-		if arrived {
+		if responseLost {
 			err = &AmbiguousError{err}
 		}
 		return nil, err
 	}
 }
 
-// notDialed reports whether a call has failed before there was a connection.
-func notDialed(err error) bool {
+// isDialError reports whether a call has failed before there was a connection.
+func isDialError(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
 	return ok && op.Op == "dial"
 }
 
-// noHandshake reports whether the connection was rejected before the node read a request: the TLS handshake failed, or
-// the client would not send its bearer token in plaintext.
-func noHandshake(err error) bool {
+// isHandshakeError reports whether the connection was rejected before the node read a request: the TLS handshake
+// failed, or the client would not send its bearer token in plaintext.
+func isHandshakeError(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
 	return pki.IsRefusal(err) || errors.Is(err, bearer.ErrPlaintext) ||
 		ok && op.Op == "remote error" // a TLS alert
@@ -242,17 +244,17 @@ func (c *Env) ExplainFailure(err error) error {
 		return fmt.Errorf("%s: --token-file: not allowed: %w (--tls-ca)", base, bearer.ErrPlaintext)
 	case errors.Is(err, platform.ErrConnRefused):
 		return fmt.Errorf("nobody listens at %s: is `revokd agent` running there? (--addr or REVOKD_ADDR names the node)", base)
-	case noHandshake(err) && c.nodes.tls.Derived != nil && c.nodes.tls.Cert == "":
+	case isHandshakeError(err) && c.nodes.tls.Derived != nil && c.nodes.tls.Cert == "":
 		return fmt.Errorf("%s does not use the secret of --cluster-secret-file, or a clock is wrong: %s",
 			base, rootCause(err))
-	case noHandshake(err) && errors.As(err, new(*net.OpError)):
+	case isHandshakeError(err) && errors.As(err, new(*net.OpError)):
 		return fmt.Errorf("%s does not accept the certificate of --tls-cert: is it from the node's CA and cluster, and not expired? (%s)", base, rootCause(err))
-	case noHandshake(err) && c.nodes.tls.CAText != nil:
+	case isHandshakeError(err) && c.nodes.tls.CAText != nil:
 		return fmt.Errorf("%s is not accepted as a node of the cluster of REVOKD_URL, which may be out of date: %s",
 			base, rootCause(err))
-	case noHandshake(err):
+	case isHandshakeError(err):
 		return fmt.Errorf("%s is not accepted as a node of the cluster of --tls-ca: %s", base, rootCause(err))
-	case closed(err) && strings.HasPrefix(base, "http:"):
+	case isConnClosed(err) && strings.HasPrefix(base, "http:"):
 		return fmt.Errorf("%s closes the connection: does it want TLS? "+
 			"(--cluster-secret-file, or --tls-ca, --tls-cert, --tls-key) Or is this the gossip port? "+
 			"The API has another port, by default 7950", base)
@@ -270,9 +272,9 @@ func (c *Env) ExplainFailure(err error) error {
 	return fmt.Errorf("%s: %w", base, err)
 }
 
-// closed reports whether the server closed the connection. If that happens before the first response, net/http
+// isConnClosed reports whether the server closed the connection. If that happens before the first response, net/http
 // sometimes has no error value to compare, so the message is matched too.
-func closed(err error) bool {
+func isConnClosed(err error) bool {
 	return errors.Is(err, io.ErrUnexpectedEOF) ||
 		errors.Is(err, platform.ErrConnReset) || errors.Is(err, platform.ErrConnBroken) ||
 		strings.Contains(err.Error(), "http2: client conn could not be established")

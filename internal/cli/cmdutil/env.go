@@ -54,8 +54,8 @@ type Env struct {
 	// JSONLog says that the command is a server with --log-format json. The goroutine for signals reads it too.
 	JSONLog atomic.Bool
 
-	local *LocalAgent // cached by LocalAgent
-	nodes *nodes      // cached by findNodes
+	localAgent *LocalAgent // cached by LocalAgent
+	nodes      *nodes      // cached by findNodes
 }
 
 // LocalAgent is the part of an agent's settings that client commands use as defaults.
@@ -99,13 +99,13 @@ func (c *Env) RawEnv(name string) string {
 // LocalAgent returns the settings that an agent would have in this environment, from the REVOKD_ variables and the
 // file that REVOKD_CONFIG names.
 func (c *Env) LocalAgent() *LocalAgent {
-	if c.local == nil {
-		c.local = new(LocalAgent)
+	if c.localAgent == nil {
+		c.localAgent = new(LocalAgent)
 		if c.ReadLocalAgent != nil {
-			*c.local = c.ReadLocalAgent(c)
+			*c.localAgent = c.ReadLocalAgent(c)
 		}
 	}
-	return c.local
+	return c.localAgent
 }
 
 // ProgramName returns the command with which the user started this program, so that printed examples can be pasted.

@@ -27,8 +27,8 @@ func (c *Env) PrintFatal(w io.Writer, message string) {
 func (c *Env) PrintError(err error) {
 	code, message, detail := Describe(err)
 	receipt := wire.Detail[revokdv1.Receipt](err)
-	var short *UnderReplicatedError
-	errors.As(err, &short)
+	var underReplicated *UnderReplicatedError
+	errors.As(err, &underReplicated)
 
 	if c.Output != "json" {
 		open, ask := errors.AsType[*NeedsConfirmationError](err)
@@ -48,8 +48,9 @@ func (c *Env) PrintError(err error) {
 		if receipt != nil {
 			fmt.Fprintf(c.Stderr, "receipt: %s\n", ReceiptText(receipt))
 		}
-		if short != nil {
-			fmt.Fprintf(c.Stderr, "To wait for the others again, repeat the command with --idempotency-key %s.\n", short.Key)
+		if underReplicated != nil {
+			fmt.Fprintf(c.Stderr, "To wait for the others again, repeat the command with --idempotency-key %s.\n",
+				underReplicated.Key)
 		}
 		return
 	}
@@ -80,8 +81,8 @@ func (c *Env) PrintError(err error) {
 			out.Error.Receipt = b
 		}
 	}
-	if short != nil {
-		out.Error.IdempotencyKey = short.Key
+	if underReplicated != nil {
+		out.Error.IdempotencyKey = underReplicated.Key
 	}
 	out.Error.Code, out.Error.Message = code, message
 	out.Error.Kind, out.Error.Field, out.Error.Limit = detail.GetKind(), detail.GetField(), detail.GetLimit()
@@ -128,13 +129,13 @@ func OneLine(s string) string {
 	}, WithoutTokens(s))
 }
 
-// typedToken matches a JWT or a prefix of one, by the base64 of its JSON header, and revokd's bearer tokens and
+// tokenPattern matches a JWT or a prefix of one, by the base64 of its JSON header, and revokd's bearer tokens and
 // cluster secrets.
-var typedToken = regexp.MustCompile(`\bey[JAK0I][\w-]{6,}(\.[\w-]*)*|\brvk_[\w-]{6,}|\brvs1[\w-]{40,}`)
+var tokenPattern = regexp.MustCompile(`\bey[JAK0I][\w-]{6,}(\.[\w-]*)*|\brvk_[\w-]{6,}|\brvs1[\w-]{40,}`)
 
 // WithoutTokens redacts tokens. A token typed in the wrong place would otherwise be echoed in an error, which may end
 // up in a log.
-func WithoutTokens(message string) string { return typedToken.ReplaceAllString(message, "(a token)") }
+func WithoutTokens(message string) string { return tokenPattern.ReplaceAllString(message, "(a token)") }
 
 // ConfirmText describes the effect of a write that needs the user's confirmation. asked is the node's request for that
 // confirmation, and err is the error in which it arrived.

@@ -53,21 +53,21 @@ func (c *Env) ReadInput(flag, value string) (string, error) {
 
 // fileFlag is a flag for the path of a file or directory, which it normalizes with [textfile.Path].
 type fileFlag struct {
-	to  *string
-	dir string // base of a relative path; empty: the working directory
+	path *string
+	dir  string // base of a relative path; empty: the working directory
 }
 
 // FileVar adds a flag for the path of a file or directory. value is its default.
 func FileVar(flags *pflag.FlagSet, to *string, name, value, usage string) {
 	*to = value
-	flags.Var(&fileFlag{to: to}, name, usage)
+	flags.Var(&fileFlag{path: to}, name, usage)
 }
 
 func (f *fileFlag) String() string {
-	if f.to == nil { // pflag calls String on a zero value
+	if f.path == nil { // pflag calls String on a zero value
 		return ""
 	}
-	return *f.to
+	return *f.path
 }
 
 func (f *fileFlag) Type() string { return "file" }
@@ -77,7 +77,7 @@ func (f *fileFlag) relativeTo(dir string) { f.dir = dir }
 func (f *fileFlag) Set(s string) error {
 	path, err := textfile.Path(f.dir, s)
 	if err == nil {
-		*f.to = path
+		*f.path = path
 	}
 	return err
 }
@@ -110,8 +110,8 @@ func (f *ListFlag) Replace(values []string) error {
 	return f.Set(strings.Join(values, ","))
 }
 
-// colon matches a colon with the white space around it.
-var colon = regexp.MustCompile(`\s*:\s*`)
+// spacedColon matches a colon with the white space around it.
+var spacedColon = regexp.MustCompile(`\s*:\s*`)
 
 func (f *ListFlag) Set(s string) error {
 	if strings.Trim(s, ", ") == "" {
@@ -120,7 +120,7 @@ func (f *ListFlag) Set(s string) error {
 
 	separator := func(r rune) bool { return r == ',' }
 	if !f.Files { // in addresses, spaces around a colon are dropped and other spaces separate
-		s = colon.ReplaceAllString(textfile.Value(s), ":")
+		s = spacedColon.ReplaceAllString(textfile.Value(s), ":")
 		separator = func(r rune) bool { return r == ',' || r == ';' || unicode.IsSpace(r) }
 	}
 

@@ -32,16 +32,16 @@ func (l *LogLevels) Set(text string) error {
 	text = strings.ReplaceAll(strings.ToLower(text), "warning", "warn")
 	next := LogLevels{Text: text, bySubsystem: map[string]hclog.Level{}}
 	for part := range strings.SplitSeq(text, ",") {
-		name, word, of := strings.Cut(strings.TrimSpace(part), "=")
-		if !of {
+		name, word, hasName := strings.Cut(strings.TrimSpace(part), "=")
+		if !hasName {
 			name, word = "", name
 		}
 		switch {
 		case !slices.Contains(LevelNames, word):
 			return fmt.Errorf("%s: must be one of %s", part, strings.Join(LevelNames, ", "))
-		case !of && next.Base != hclog.NoLevel:
+		case !hasName && next.Base != hclog.NoLevel:
 			return fmt.Errorf("%s: conflict: there is already a level for everything", part)
-		case !of:
+		case !hasName:
 			next.Base = hclog.LevelFromString(word)
 			continue
 		case !slices.Contains(Subsystems, name):
@@ -67,23 +67,24 @@ func (l *LogLevels) Set(text string) error {
 type Loggers struct {
 	Root hclog.Logger
 
-	mu     sync.Mutex
-	levels LogLevels
-	named  map[string]hclog.Logger // by subsystem; guarded by mu, like levels
+	mu          sync.Mutex
+	levels      LogLevels
+	bySubsystem map[string]hclog.Logger // by subsystem; guarded by mu, like levels
 }
 
 // NewLoggers returns loggers that write text or JSON lines to out.
 func NewLoggers(out io.Writer, json bool, l LogLevels) *Loggers {
-	g := &Loggers{levels: l, named: map[string]hclog.Logger{}}
+	g := &Loggers{levels: l, bySubsystem: map[string]hclog.Logger{}}
 	g.Root = hclog.New(&hclog.LoggerOptions{
-		Name: "revokd", Output: out, Level: l.Base, JSONFormat: json, IndependentLevels: true, SubloggerHook: g.sub,
+		Name: "revokd", Output: out, Level: l.Base, JSONFormat: json, IndependentLevels: true,
+		SubloggerHook: g.subloggerHook,
 	})
 	return g
 }
 
-// sub is the hclog.SubloggerHook. It caches one logger per subsystem and always returns that one, so that Set can reach
-// every logger in use.
-func (g *Loggers) sub(l hclog.Logger) hclog.Logger {
+// subloggerHook is the hclog.SubloggerHook. It caches one logger per subsystem and always returns that one, so that Set
+// can reach every logger in use.
+func (g *Loggers) subloggerHook(l hclog.Logger) hclog.Logger {
 	_, name, ok := strings.Cut(l.Name(), ".")
 	if !ok || len(l.ImpliedArgs()) > 0 {
 		return l
@@ -91,12 +92,12 @@ func (g *Loggers) sub(l hclog.Logger) hclog.Logger {
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if known := g.named[name]; known != nil {
+	if known := g.bySubsystem[name]; known != nil {
 		return known
 	}
 	if slices.Contains(Subsystems, name) {
 		l.SetLevel(g.level(name))
-		g.named[name] = l
+		g.bySubsystem[name] = l
 	}
 	return l
 }
@@ -115,7 +116,7 @@ func (g *Loggers) Set(l LogLevels) {
 	defer g.mu.Unlock()
 	g.levels = l
 	g.Root.SetLevel(l.Base)
-	for name, logger := range g.named {
+	for name, logger := range g.bySubsystem {
 		logger.SetLevel(g.level(name))
 	}
 }

@@ -6,19 +6,20 @@ import (
 	"time"
 )
 
-// A LogWriter buffers logQueue lines. When the buffer is full, a write waits up to logTimeout and then drops its line.
+// A LogWriter buffers logQueueSize lines. When the buffer is full, a write waits up to logTimeout and then drops its
+// line.
 const (
-	logQueue   = 1024
-	logTimeout = time.Second
+	logQueueSize = 1024
+	logTimeout   = time.Second
 )
 
 // LogWriter is an asynchronous writer that drops lines instead of blocking, so that a stalled log reader cannot stall
 // the server.
 type LogWriter struct {
-	out   io.Writer
-	lines chan logLine
-	stuck atomic.Bool  // a write has timed out; until the reader recovers, writes do not wait
-	lost  atomic.Int64 // lines dropped since OnLost was last called
+	out       io.Writer
+	lines     chan logLine
+	stalled   atomic.Bool  // a write has timed out; until the reader recovers, writes do not wait
+	lostLines atomic.Int64 // lines dropped since OnLost was last called
 	// OnLost, if set, is called with the number of dropped lines after the next successful write.
 	OnLost atomic.Pointer[func(lines int64)]
 }
@@ -30,7 +31,7 @@ type logLine struct {
 
 // NewLogWriter returns a LogWriter for out. Its goroutine runs until the process ends.
 func NewLogWriter(out io.Writer) *LogWriter {
-	w := &LogWriter{out: out, lines: make(chan logLine, logQueue)}
+	w := &LogWriter{out: out, lines: make(chan logLine, logQueueSize)}
 	go w.run()
 	return w
 }
@@ -42,13 +43,13 @@ func (w *LogWriter) run() {
 			continue
 		}
 		if _, err := w.out.Write(l.text); err != nil {
-			w.lost.Add(1)
+			w.lostLines.Add(1)
 			continue
 		}
 
-		w.stuck.Store(false)
+		w.stalled.Store(false)
 		if say := w.OnLost.Load(); say != nil {
-			if n := w.lost.Swap(0); n > 0 {
+			if n := w.lostLines.Swap(0); n > 0 {
 				go (*say)(n) // in a goroutine, because it writes to this LogWriter
 			}
 		}
@@ -58,7 +59,7 @@ func (w *LogWriter) run() {
 // Write queues a line. It never fails.
 func (w *LogWriter) Write(text []byte) (int, error) {
 	if !w.send(logLine{text: append([]byte(nil), text...)}) {
-		w.lost.Add(1)
+		w.lostLines.Add(1)
 	}
 	return len(text), nil
 }
@@ -72,7 +73,7 @@ func (w *LogWriter) send(l logLine) bool {
 	}
 
 	// The queue is full. Wait for room, unless an earlier wait has timed out.
-	if w.stuck.Load() {
+	if w.stalled.Load() {
 		return false
 	}
 	timer := time.NewTimer(logTimeout)
@@ -81,7 +82,7 @@ func (w *LogWriter) send(l logLine) bool {
 	case w.lines <- l:
 		return true
 	case <-timer.C:
-		w.stuck.Store(true)
+		w.stalled.Store(true)
 		return false
 	}
 }

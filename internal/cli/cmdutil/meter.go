@@ -14,28 +14,31 @@ import (
 type Meter struct {
 	TerminalOnly bool // print no lines without a terminal
 
-	w        io.Writer
-	terminal bool
-	Unit     string // noun for the counted items, in the singular
-	size     int64  // offset at which the input ends; 0 if unknown
-	begun    time.Time
-	start    int64     // offset at which this run began
-	drawn    time.Time // when the bar was last drawn
-	tenth    int64     // the last step of 10% that was printed, without a terminal
-	onScreen bool      // the bar is visible, so Clear must erase it
+	w           io.Writer
+	terminal    bool
+	Unit        string // noun for the counted items, in the singular
+	size        int64  // offset at which the input ends; 0 if unknown
+	startTime   time.Time
+	startOffset int64     // offset at which this run began
+	lastDrawn   time.Time // when the bar was last drawn
+	lastDecile  int64     // the last step of 10% that was printed, without a terminal
+	onScreen    bool      // the bar is visible, so Clear must erase it
 }
 
 const (
-	drawEvery = 100 * time.Millisecond // redraw interval on a terminal
-	quiet     = time.Second            // without a terminal, shorter runs print nothing
+	redrawInterval = 100 * time.Millisecond // redraw interval on a terminal
+	quietPeriod    = time.Second            // without a terminal, shorter runs print nothing
 )
 
 // NewMeter returns a Meter for an input of the given size. start is the offset that an earlier run has reached.
 func NewMeter(w io.Writer, size, start int64, now time.Time) *Meter {
 	f, ok := w.(*os.File)
-	m := &Meter{w: w, terminal: ok && isatty.IsTerminal(f.Fd()), Unit: "line", size: size, begun: now, start: start}
+	m := &Meter{
+		w: w, terminal: ok && isatty.IsTerminal(f.Fd()), Unit: "line", size: size, startTime: now,
+		startOffset: start,
+	}
 	if size > 0 {
-		m.tenth = start * 10 / size
+		m.lastDecile = start * 10 / size
 	}
 	return m
 }
@@ -46,10 +49,11 @@ func (m *Meter) Update(offset, count int64, now time.Time) {
 		offset = min(offset, m.size)
 	}
 	switch {
-	case m.terminal && now.Sub(m.drawn) >= drawEvery:
+	case m.terminal && now.Sub(m.lastDrawn) >= redrawInterval:
 		m.Show(m.line(offset, count, now), now)
-	case !m.terminal && !m.TerminalOnly && m.size > 0 && now.Sub(m.begun) > quiet && offset*10/m.size > m.tenth:
-		m.tenth = offset * 10 / m.size
+	case !m.terminal && !m.TerminalOnly && m.size > 0 && now.Sub(m.startTime) > quietPeriod &&
+		offset*10/m.size > m.lastDecile:
+		m.lastDecile = offset * 10 / m.size
 		fmt.Fprintln(m.w, m.line(offset, count, now))
 	}
 }
@@ -57,15 +61,15 @@ func (m *Meter) Update(offset, count int64, now time.Time) {
 // Show replaces the bar by a line of text. Without a terminal it does nothing.
 func (m *Meter) Show(line string, now time.Time) {
 	if m.terminal {
-		m.drawn, m.onScreen = now, true
+		m.lastDrawn, m.onScreen = now, true
 		fmt.Fprintf(m.w, "\r%s\x1b[K", line)
 	}
 }
 
 // line returns the current text of the meter.
 func (m *Meter) line(offset, count int64, now time.Time) string {
-	elapsed := now.Sub(m.begun).Seconds()
-	moved := offset - m.start
+	elapsed := now.Sub(m.startTime).Seconds()
+	moved := offset - m.startOffset
 	if m.size == 0 || moved <= 0 || elapsed <= 0 {
 		return Count(count, m.Unit)
 	}

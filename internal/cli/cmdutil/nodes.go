@@ -34,9 +34,9 @@ type nodes struct {
 	token string     // from REVOKD_URL
 
 	mu sync.Mutex
-	// inUse is the index in urls of the current node. Guarded by mu.
-	inUse int
-	probe http.RoundTripper // for /readyz; sends no bearer token
+	// currentIndex is the index in urls of the current node. Guarded by mu.
+	currentIndex int
+	probe        http.RoundTripper // for /readyz; sends no bearer token
 }
 
 // findNodes returns the configured nodes, and caches them. The first source that is set wins: --addr or REVOKD_ADDR
@@ -62,7 +62,7 @@ func (c *Env) findNodes() (*nodes, error) {
 	addrs, source, scheme := []string{c.Addr}, "--addr", "http"
 	if u != nil {
 		scheme = u.Scheme()
-	} else if n.hasAuthority() {
+	} else if n.hasCA() {
 		scheme = "https"
 	}
 	switch {
@@ -78,7 +78,7 @@ func (c *Env) findNodes() (*nodes, error) {
 		}
 	}
 	for _, addr := range addrs {
-		base, err := c.parseAddr(addr, scheme, source, n.hasAuthority())
+		base, err := c.parseAddr(addr, scheme, source, n.hasCA())
 		if err != nil {
 			return nil, err
 		}
@@ -101,8 +101,8 @@ func (c *Env) findNodes() (*nodes, error) {
 	return n, nil
 }
 
-// hasAuthority reports whether a CA is configured, as a file or by the cluster secret.
-func (n *nodes) hasAuthority() bool { return n.tls.CA != "" || n.tls.Derived != nil }
+// hasCA reports whether a CA is configured, as a file or by the cluster secret.
+func (n *nodes) hasCA() bool { return n.tls.CA != "" || n.tls.Derived != nil }
 
 // parseAddr turns a URL, host:port, host or port into a node's URL. scheme is the default scheme, and source names the
 // flag or variable for error messages.
@@ -118,7 +118,7 @@ func (c *Env) parseAddr(addr, scheme, source string, hasAuthority bool) (*url.UR
 	u, err := url.Parse(addr)
 	switch {
 	// Reject a token, which as a host name would leak to the DNS resolver. A short match may be a real host name.
-	case strings.Contains(addr, "@"), len(typedToken.FindString(addr)) >= 40:
+	case strings.Contains(addr, "@"), len(tokenPattern.FindString(addr)) >= 40:
 		return nil, Usagef("%s: malformed: want a URL such as %s, or host:port. A URL with a token belongs in %s",
 			source, DefaultAddr, nodeurl.Variable)
 	case err != nil || u.Hostname() == "" || u.RawQuery != "" || u.Fragment != "" ||
@@ -182,7 +182,7 @@ func (c *Env) BaseURL() (string, error) {
 func (n *nodes) current() *url.URL {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.urls[n.inUse]
+	return n.urls[n.currentIndex]
 }
 
 func (n *nodes) addrs() (list []string) {
@@ -192,31 +192,32 @@ func (n *nodes) addrs() (list []string) {
 	return list
 }
 
-// several reports whether more than one node is configured. n may be nil.
-func (n *nodes) several() bool { return n != nil && len(n.urls) > 1 }
+// hasSeveral reports whether more than one node is configured. n may be nil.
+func (n *nodes) hasSeveral() bool { return n != nil && len(n.urls) > 1 }
 
-// The search for a ready node takes at most longestSearch. It hedges: if a node has not answered its probe within
-// headStart, the next node is probed too.
+// The search for a ready node takes at most maxProbeTime. It hedges: if a node has not answered its probe within
+// hedgeDelay, the next node is probed too.
 const (
-	longestSearch = 3 * time.Second
-	headStart     = 200 * time.Millisecond
+	maxProbeTime = 3 * time.Second
+	hedgeDelay   = 200 * time.Millisecond
 )
 
-// straySearch limits [Env.Strays]. It is short, because one node that does not answer delays "revokd health" that long.
-const straySearch = time.Second
+// strayProbeTimeout limits [Env.Strays]. It is short, because one node that does not answer delays "revokd health" that
+// long.
+const strayProbeTimeout = time.Second
 
-// begin picks the first node to call, if there are several and none has been picked yet.
-func (n *nodes) begin(probe http.RoundTripper, timeout time.Duration) {
-	if n.several() && n.probe == nil {
+// pickFirst picks the first node to call, if there are several and none has been picked yet.
+func (n *nodes) pickFirst(probe http.RoundTripper, timeout time.Duration) {
+	if n.hasSeveral() && n.probe == nil {
 		n.probe = probe
-		n.choose(context.Background(), 0, timeout)
+		n.pickReady(context.Background(), 0, timeout)
 	}
 }
 
 // FailOver picks a node again if there are several, probing the current one last.
 func (c *Env) FailOver(ctx context.Context) {
-	if n := c.nodes; n.several() {
-		n.choose(ctx, slices.Index(n.urls, n.current())+1, c.Timeout)
+	if n := c.nodes; n.hasSeveral() {
+		n.pickReady(ctx, slices.Index(n.urls, n.current())+1, c.Timeout)
 	}
 }
 
@@ -228,15 +229,15 @@ func (c *Env) EachNode(yield func(base string) bool) {
 			return
 		}
 		c.nodes.mu.Lock()
-		c.nodes.inUse = (c.nodes.inUse + 1) % len(c.nodes.urls)
+		c.nodes.currentIndex = (c.nodes.currentIndex + 1) % len(c.nodes.urls)
 		c.nodes.mu.Unlock()
 	}
 }
 
-// choose probes the nodes round-robin, starting at index from, and switches to the first that is ready. If none is, it
-// prefers one that responded, because that node can report what is wrong. It uses at most half of timeout.
-func (n *nodes) choose(ctx context.Context, from int, timeout time.Duration) {
-	limit := min(longestSearch, timeout/2)
+// pickReady probes the nodes round-robin, starting at index from, and switches to the first that is ready. If none is,
+// it prefers one that responded, because that node can report what is wrong. It uses at most half of timeout.
+func (n *nodes) pickReady(ctx context.Context, from int, timeout time.Duration) {
+	limit := min(maxProbeTime, timeout/2)
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	var asking sync.WaitGroup
 	defer asking.Wait()
@@ -252,7 +253,7 @@ func (n *nodes) choose(ctx context.Context, from int, timeout time.Duration) {
 				status, _ := n.readyStatus(ctx, n.urls[i]) // the call itself reports an error
 				answers <- answer{i, status}
 			})
-			asked, next = asked+1, time.After(min(headStart, limit/time.Duration(2*len(n.urls))))
+			asked, next = asked+1, time.After(min(hedgeDelay, limit/time.Duration(2*len(n.urls))))
 		}
 
 		select {
@@ -260,7 +261,7 @@ func (n *nodes) choose(ctx context.Context, from int, timeout time.Duration) {
 			answered++
 			if a.status == http.StatusOK || a.status == http.StatusServiceUnavailable {
 				n.mu.Lock()
-				n.inUse = a.node
+				n.currentIndex = a.node
 				n.mu.Unlock()
 			}
 			if a.status == http.StatusOK {
@@ -275,10 +276,10 @@ func (n *nodes) choose(ctx context.Context, from int, timeout time.Duration) {
 // configured. [Env.HTTPClient] must have been called.
 func (c *Env) Strays(ctx context.Context) []string {
 	n := c.nodes
-	if !n.several() {
+	if !n.hasSeveral() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, min(straySearch, c.Timeout))
+	ctx, cancel := context.WithTimeout(ctx, min(strayProbeTimeout, c.Timeout))
 	defer cancel()
 
 	found := make([]string, len(n.urls))
@@ -308,13 +309,13 @@ func (n *nodes) readyStatus(ctx context.Context, node *url.URL) (int, error) {
 	return res.StatusCode, nil
 }
 
-// toNodeInUse is a transport that sends each request to the node in use.
-type toNodeInUse struct {
+// currentNodeTransport is a transport that sends each request to the node in use.
+type currentNodeTransport struct {
 	base  http.RoundTripper
 	nodes *nodes
 }
 
-func (t toNodeInUse) RoundTrip(r *http.Request) (*http.Response, error) {
+func (t currentNodeTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if host := t.nodes.current().Host; host != r.URL.Host {
 		r = r.Clone(r.Context())
 		r.URL.Host, r.Host = host, host
@@ -323,7 +324,9 @@ func (t toNodeInUse) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // CloseIdleConnections forwards [http.Client.CloseIdleConnections] to the base transport.
-func (t toNodeInUse) CloseIdleConnections() { (&http.Client{Transport: t.base}).CloseIdleConnections() }
+func (t currentNodeTransport) CloseIdleConnections() {
+	(&http.Client{Transport: t.base}).CloseIdleConnections()
+}
 
 // isReadOnly reports whether a request has no side effects, so that it may be retried on any node.
 func isReadOnly(req any) bool {
@@ -335,9 +338,9 @@ func isReadOnly(req any) bool {
 	return false
 }
 
-// sendsElsewhere reports whether err is a node's response after which a write may go to another node: the request was
+// allowsFailover reports whether err is a node's response after which a write may go to another node: the request was
 // not executed, or the node's disk has failed, so that only another node can acknowledge it.
-func sendsElsewhere(err error) bool {
+func allowsFailover(err error) bool {
 	detail := wire.Detail[revokdv1.ErrorDetail](err)
 	kinds := []string{"not_ready", "clock", "keys_unavailable", "disk"}
 	return connect.IsWireError(err) && slices.Contains(kinds, detail.GetKind())
@@ -363,7 +366,7 @@ func (c *Env) ClusterURL(addrs []string) (*nodeurl.URL, error) {
 
 	scheme, nodes := n.urls[0].Scheme, n.urls
 	for _, addr := range addrs[min(1, len(addrs)):] {
-		node, err := c.parseAddr(addr, scheme, "--addr", n.hasAuthority())
+		node, err := c.parseAddr(addr, scheme, "--addr", n.hasCA())
 		if err != nil {
 			return nil, err
 		}

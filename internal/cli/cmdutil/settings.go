@@ -23,9 +23,9 @@ const (
 	maxConfigFile = 1 << 20
 )
 
-// notFlags are the REVOKD_ variables that belong to client commands and test builds, and so are not reported as
+// nonFlagVariables are the REVOKD_ variables that belong to client commands and test builds, and so are not reported as
 // unknown.
-var notFlags = []string{"REVOKD_ADDR", "REVOKD_FAULTS", nodeurl.Variable, nodeurl.FileVariable}
+var nonFlagVariables = []string{"REVOKD_ADDR", "REVOKD_FAULTS", nodeurl.Variable, nodeurl.FileVariable}
 
 // OtherNodesKey is the only key in a configuration file that is not a flag. It lists the nodes that client commands may
 // call besides api-addr.
@@ -62,7 +62,7 @@ func (s *Settings) Resolve(cmd *cobra.Command, environ []string) error {
 		return err
 	}
 	if path := cmd.Flag("config").Value.String(); path != "" {
-		if err := s.file(cmd, path); err != nil {
+		if err := s.loadFile(cmd, path); err != nil {
 			return fmt.Errorf("--config: %w", err)
 		}
 	}
@@ -92,7 +92,8 @@ func (s *Settings) FromEnv(environ []string) error {
 		value = textfile.Value(value)
 		f := byVariable[name]
 		switch {
-		case !strings.HasPrefix(name, EnvPrefix) || slices.Contains(notFlags, name) || value == "": // an empty variable counts as missing
+		// An empty variable counts as missing.
+		case !strings.HasPrefix(name, EnvPrefix) || slices.Contains(nonFlagVariables, name) || value == "":
 		case f == nil:
 			s.Unknown = append(s.Unknown, name)
 		case s.Sources[f.Name] != FromDefault:
@@ -110,19 +111,19 @@ func EnvName(flag string) string {
 	return EnvPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// repeated reports whether f may be given more than once.
-func repeated(f *pflag.Flag) bool {
+// isRepeatable reports whether f may be given more than once.
+func isRepeatable(f *pflag.Flag) bool {
 	_, ok := f.Value.(pflag.SliceValue)
 	return ok
 }
 
-// booleans are common words for true and false, including those of YAML 1.1.
-var booleans = map[string]string{"yes": "true", "on": "true", "no": "false", "off": "false"}
+// booleanWords are common words for true and false, including those of YAML 1.1.
+var booleanWords = map[string]string{"yes": "true", "on": "true", "no": "false", "off": "false"}
 
 // set gives values to f, and records their source.
 func (s *Settings) set(f *pflag.Flag, source string, values []string) error {
 	for _, v := range values {
-		if boolean, ok := booleans[strings.ToLower(v)]; ok && f.Value.Type() == "bool" {
+		if boolean, ok := booleanWords[strings.ToLower(v)]; ok && f.Value.Type() == "bool" {
 			v = boolean
 		}
 		if err := f.Value.Set(v); err != nil {
@@ -133,8 +134,8 @@ func (s *Settings) set(f *pflag.Flag, source string, values []string) error {
 	return nil
 }
 
-// file applies the configuration file at path.
-func (s *Settings) file(cmd *cobra.Command, path string) error {
+// loadFile applies the configuration file at path.
+func (s *Settings) loadFile(cmd *cobra.Command, path string) error {
 	b, err := textfile.Read(path, maxConfigFile)
 	var file *os.PathError
 	if errors.As(err, &file) {
@@ -191,14 +192,14 @@ func (s *Settings) read(cmd *cobra.Command, path string, b []byte) error {
 		at := slices.IndexFunc(s.Flags, func(f *pflag.Flag) bool { return f.Name == key.Value && f.Name != "config" })
 		switch {
 		case at < 0:
-			return fmt.Errorf("line %d: unknown key %q%s", key.Line, key.Value, s.hint(cmd, key.Value))
+			return fmt.Errorf("line %d: unknown key %q%s", key.Line, key.Value, s.unknownKeyHint(cmd, key.Value))
 		case seen[key.Value]:
 			return fmt.Errorf("line %d: %s: conflict: it is there twice", key.Line, key.Value)
 		}
 		seen[key.Value] = true
 
 		flag := s.Flags[at]
-		values, err := scalars(value, repeated(flag))
+		values, err := scalars(value, isRepeatable(flag))
 		// Paths are relative to the configuration file.
 		if in, ok := flag.Value.(interface{ relativeTo(dir string) }); ok {
 			in.relativeTo(filepath.Dir(path))
@@ -213,8 +214,8 @@ func (s *Settings) read(cmd *cobra.Command, path string, b []byte) error {
 	return nil
 }
 
-// hint returns the end of the error message for an unknown key, with a similar key if there is one.
-func (s *Settings) hint(cmd *cobra.Command, key string) string {
+// unknownKeyHint returns the end of the error message for an unknown key, with a similar key if there is one.
+func (s *Settings) unknownKeyHint(cmd *cobra.Command, key string) string {
 	near := nearestFlag(cmd, strings.ReplaceAll(strings.ToLower(key), "_", "-"))
 	if !slices.ContainsFunc(s.Flags, func(f *pflag.Flag) bool { return f.Name == near && near != "config" }) {
 		return "; the keys are the flags of revokd agent"

@@ -71,7 +71,7 @@ rewrite a chain, and this command needs --key-file.`,
 		ValidArgsFunction: cmdutil.CompleteFiles,
 	}
 
-	data := dataFlags(c, cmd)
+	data := addDataFlags(c, cmd)
 	var keyFiles []string
 	var head string
 	cmd.Flags().Var(&cmdutil.ListFlag{To: &keyFiles, Files: true}, "key-file", "file with a key of the chain; may be repeated")

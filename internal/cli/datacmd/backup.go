@@ -14,14 +14,15 @@ import (
 	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
-const keepTheKey = "A backup is useless without the fingerprint key, which it does not contain. Keep both, in different places. The command prints the path of the key on the node."
+const keepKeyHelp = "A backup is useless without the fingerprint key, which it does not contain. Keep both, in " +
+	"different places. The command prints the path of the key on the node."
 
-// backupName is the time layout for the names of backups in a directory. The names sort by age.
-const backupName = "revokd-20060102T150405Z.backup"
+// backupNameLayout is the time layout for the names of backups in a directory. The names sort by age.
+const backupNameLayout = "revokd-20060102T150405Z.backup"
 
-// staleName replaces backupName for a forced backup of a stale node. Such a file does not match backupName, so --keep
-// and restore never prefer it to a good backup.
-const staleName = "revokd-20060102T150405Z.stale.backup"
+// staleNameLayout replaces backupNameLayout for a forced backup of a stale node. Such a file does not match
+// backupNameLayout, so --keep and restore never prefer it to a good backup.
+const staleNameLayout = "revokd-20060102T150405Z.stale.backup"
 
 // backupResult is the output of backup and restore.
 type backupResult struct {
@@ -53,7 +54,7 @@ its name.
 Nodes that have lost all disks form another cluster. --keep neither counts nor removes a backup with
 unexpired revocations of another cluster, and warns of it. A restored cluster counts as the same.
 
-` + keepTheKey + ` The file contains no names.`,
+` + keepKeyHelp + ` The file contains no names.`,
 		Example: `  revokd backup /backup/n1-$(date +%F)
   revokd backup /backup --keep 7
   revokd backup n1.backup --addr http://127.0.0.1:7950 --output json`,
@@ -70,7 +71,7 @@ unexpired revocations of another cluster, and warns of it. A restored cluster co
 		// Check the destination before the download, which may be large.
 		switch st, err := os.Stat(file); {
 		case err == nil && st.IsDir():
-			dir, file = file, filepath.Join(file, time.Now().UTC().Format(backupName))
+			dir, file = file, filepath.Join(file, time.Now().UTC().Format(backupNameLayout))
 		case err == nil:
 			return fmt.Errorf("%s exists: a backup overwrites nothing", file)
 		}
@@ -88,11 +89,11 @@ unexpired revocations of another cluster, and warns of it. A restored cluster co
 			return err
 		}
 		defer client.CloseIdleConnections()
-		b := backup{c: c, client: client, backupResult: backupResult{File: file}}
+		b := backupDownload{c: c, client: client, backupResult: backupResult{File: file}}
 		err = b.save(cmd.Context())
 		if *force && errors.Is(err, errUnavailable) {
 			if dir != "" {
-				b.File = filepath.Join(dir, time.Now().UTC().Format(staleName))
+				b.File = filepath.Join(dir, time.Now().UTC().Format(staleNameLayout))
 			}
 			b.Stale = true
 			err = b.save(cmd.Context())
@@ -107,7 +108,7 @@ unexpired revocations of another cluster, and warns of it. A restored cluster co
 		if b.Stale {
 			fmt.Fprintf(c.Stderr, "warning: %s is from a stale node and may lack revocations\n", b.File)
 		} else if keep > 0 {
-			if err := keepBackups(c.Stderr, file, keep); err != nil {
+			if err := pruneBackups(c.Stderr, file, keep); err != nil {
 				return fmt.Errorf("%s is complete, but older backups could not be removed: %w", file, err)
 			}
 		}
@@ -158,7 +159,7 @@ them.`,
 		ValidArgsFunction: cmdutil.CompleteFiles,
 	}
 
-	data := dataFlags(c, cmd)
+	data := addDataFlags(c, cmd)
 	cmdutil.FileVar(cmd.Flags(), &keyFile, "key-file", "", "file with the fingerprint key: 16 random bytes as 32 hex digits")
 	c.AddSecretFlag(cmd, "file with the cluster secret, which contains the fingerprint key")
 

@@ -18,20 +18,20 @@ import (
 
 const expiredNote = "which may be from another cluster, but has no unexpired revocation"
 
-// backupsIn returns the files in dir whose names match backupName, oldest first.
+// backupsIn returns the files in dir whose names match backupNameLayout, oldest first.
 func backupsIn(dir string) (files []string, err error) {
 	entries, err := os.ReadDir(dir) // sorted by name, and so by age
 	for _, e := range entries {
-		if _, err := time.Parse(backupName, e.Name()); err == nil {
+		if _, err := time.Parse(backupNameLayout, e.Name()); err == nil {
 			files = append(files, filepath.Join(dir, e.Name()))
 		}
 	}
 	return files, err
 }
 
-// keepBackups removes the oldest backups in the directory of latest, until n are left. Backups that another cluster
+// pruneBackups removes the oldest backups in the directory of latest, until n are left. Backups that another cluster
 // still needs are neither counted nor removed.
-func keepBackups(stderr io.Writer, latest string, n int) error {
+func pruneBackups(stderr io.Writer, latest string, n int) error {
 	files, listErr := backupsIn(filepath.Dir(latest))
 	cluster, err := lineage.Of(latest)
 	if err := errors.Join(listErr, err); err != nil {
@@ -66,7 +66,7 @@ func newestBackup(stderr io.Writer, dir string) (string, error) {
 		return "", err
 	}
 	if len(files) == 0 {
-		return "", fmt.Errorf("%s: no backup is there with a name such as %s", dir, backupName)
+		return "", fmt.Errorf("%s: no backup is there with a name such as %s", dir, backupNameLayout)
 	}
 
 	newest := files[len(files)-1]

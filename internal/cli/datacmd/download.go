@@ -25,19 +25,20 @@ import (
 // errUnavailable means that a node is stale or not ready, so the backup should be tried on another node.
 var errUnavailable = errors.New("no backup")
 
-// backup is the state of one download. The caller sets File, and sets Stale to accept a backup from a stale node.
-type backup struct {
+// backupDownload is the state of one download. The caller sets File, and sets Stale to accept a backup from a stale
+// node.
+type backupDownload struct {
 	backupResult
 	c      *cmdutil.Env
 	client *http.Client
 }
 
 // save writes the backup of the node in use to b.File. If that node is unavailable, it tries all others.
-func (b *backup) save(ctx context.Context) (failures error) {
+func (b *backupDownload) save(ctx context.Context) (failures error) {
 	for base := range b.c.EachNode {
 		err := atomicfile.CreateFrom(b.File, func(w io.Writer) error { return b.fetch(ctx, base, w) })
 		if err == nil {
-			b.confirm(ctx, base)
+			b.reportStored(ctx, base)
 			return nil
 		}
 		failures = errors.Join(failures, err)
@@ -49,7 +50,7 @@ func (b *backup) save(ctx context.Context) (failures error) {
 }
 
 // fetch streams a backup from the node to w and verifies it on the way.
-func (b *backup) fetch(ctx context.Context, base string, w io.Writer) error {
+func (b *backupDownload) fetch(ctx context.Context, base string, w io.Writer) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	silence := fmt.Errorf("no answer from %s for %s (--timeout)", base, b.c.Timeout)
@@ -62,10 +63,10 @@ func (b *backup) fetch(ctx context.Context, base string, w io.Writer) error {
 	}
 	defer res.Body.Close()
 	if res.StatusCode == http.StatusServiceUnavailable {
-		return fmt.Errorf("%w from %w", errUnavailable, refusedBackup(base, res))
+		return fmt.Errorf("%w from %w", errUnavailable, backupResponseError(base, res))
 	}
 	if res.StatusCode != http.StatusOK {
-		return refusedBackup(base, res)
+		return backupResponseError(base, res)
 	}
 
 	// A node of 0.5 sends a backup however stale it is, and without this header.
@@ -85,7 +86,7 @@ func (b *backup) fetch(ctx context.Context, base string, w io.Writer) error {
 }
 
 // checkStaleness returns an error unless the node has heard from a quorum as recently as a healthy one.
-func (b *backup) checkStaleness(ctx context.Context, base string) error {
+func (b *backupDownload) checkStaleness(ctx context.Context, base string) error {
 	res, err := revokdv1connect.NewRevocationServiceClient(b.client, base).
 		Status(ctx, connect.NewRequest(&revokdv1.StatusRequest{}))
 	if err != nil {
@@ -99,9 +100,9 @@ func (b *backup) checkStaleness(ctx context.Context, base string) error {
 	return nil
 }
 
-// confirm tells the node that the backup is stored, so that it updates its backup metric. Errors are ignored: the
+// reportStored tells the node that the backup is stored, so that it updates its backup metric. Errors are ignored: the
 // backup is good all the same, and a node of 0.5 has no such metric.
-func (b *backup) confirm(ctx context.Context, base string) {
+func (b *backupDownload) reportStored(ctx context.Context, base string) {
 	if b.Stale {
 		return
 	}
@@ -112,7 +113,7 @@ func (b *backup) confirm(ctx context.Context, base string) {
 	}
 }
 
-func (b *backup) post(ctx context.Context, target string) (*http.Response, error) {
+func (b *backupDownload) post(ctx context.Context, target string) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, target, nil)
 	if err != nil {
 		return nil, err
@@ -123,18 +124,18 @@ func (b *backup) post(ctx context.Context, target string) (*http.Response, error
 // idleTimeoutReader resets timer after every read, so that the timer fires only if the download stalls.
 type idleTimeoutReader struct {
 	io.Reader
-	timer *time.Timer
-	after time.Duration
+	timer   *time.Timer
+	timeout time.Duration
 }
 
 func (r *idleTimeoutReader) Read(b []byte) (int, error) {
 	n, err := r.Reader.Read(b)
-	r.timer.Reset(r.after)
+	r.timer.Reset(r.timeout)
 	return n, err
 }
 
-// refusedBackup converts a response other than 200 to an error, with the node's message if there is one.
-func refusedBackup(base string, res *http.Response) error {
+// backupResponseError converts a response other than 200 to an error, with the node's message if there is one.
+func backupResponseError(base string, res *http.Response) error {
 	var refusal struct {
 		Code    string `json:"code"`
 		Message string `json:"message"`

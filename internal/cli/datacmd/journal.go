@@ -35,9 +35,9 @@ agent, or as an argument. If there is the data of only one node, you can leave i
 	return cmd
 }
 
-// dataFlags adds --data-dir and --node-name. The returned function locates the node's data from these flags, the
+// addDataFlags adds --data-dir and --node-name. The returned function locates the node's data from these flags, the
 // environment, or a directory in args.
-func dataFlags(c *cmdutil.Env, cmd *cobra.Command) func(args []string) (app.Data, error) {
+func addDataFlags(c *cmdutil.Env, cmd *cobra.Command) func(args []string) (app.Data, error) {
 	var d app.Data
 	cmd.Flags().SortFlags = false
 	cmdutil.FileVar(cmd.Flags(), &d.DataDir, "data-dir", "",
@@ -71,8 +71,8 @@ func dataFlags(c *cmdutil.Env, cmd *cobra.Command) func(args []string) (app.Data
 	}
 }
 
-// damage is a damaged part of a file, as JSON.
-type damage struct {
+// damageJSON is a damaged part of a file, as JSON.
+type damageJSON struct {
 	File    string `json:"file"`
 	Offset  int64  `json:"offset"`
 	Bytes   int64  `json:"bytes"`
@@ -80,29 +80,29 @@ type damage struct {
 	Reason  string `json:"reason"`
 }
 
-// report is the output of verify and stat.
-type report struct {
-	Dir         string     `json:"dir"`
-	Whole       bool       `json:"whole"`
-	KeyID       string     `json:"keyId"`
-	Incarnation string     `json:"incarnation"`
-	Files       int        `json:"files"`
-	Bytes       int64      `json:"bytes"`
-	Torn        int64      `json:"tornBytes"`
-	Records     int64      `json:"records"`
-	Live        int64      `json:"live"`
-	Expired     int64      `json:"expired"`
-	Unusable    int64      `json:"unusable"`
-	Shapes      int        `json:"shapes"`
-	Oldest      *time.Time `json:"oldest,omitempty"`
-	Newest      *time.Time `json:"newest,omitempty"`
-	Earliest    *time.Time `json:"expiresFirst,omitempty"`
-	Latest      *time.Time `json:"expiresLast,omitempty"`
-	Damage      []damage   `json:"damage"`
+// journalReport is the output of verify and stat.
+type journalReport struct {
+	Dir         string       `json:"dir"`
+	Whole       bool         `json:"whole"`
+	KeyID       string       `json:"keyId"`
+	Incarnation string       `json:"incarnation"`
+	Files       int          `json:"files"`
+	Bytes       int64        `json:"bytes"`
+	Torn        int64        `json:"tornBytes"`
+	Records     int64        `json:"records"`
+	Live        int64        `json:"live"`
+	Expired     int64        `json:"expired"`
+	Unusable    int64        `json:"unusable"`
+	Shapes      int          `json:"shapes"`
+	Oldest      *time.Time   `json:"oldest,omitempty"`
+	Newest      *time.Time   `json:"newest,omitempty"`
+	Earliest    *time.Time   `json:"expiresFirst,omitempty"`
+	Latest      *time.Time   `json:"expiresLast,omitempty"`
+	Damage      []damageJSON `json:"damage"`
 }
 
-func reportOf(r *node.JournalReport) report {
-	return report{
+func reportOf(r *node.JournalReport) journalReport {
+	return journalReport{
 		Dir: r.Dir, Whole: r.Whole(), KeyID: r.KeyID.String(), Incarnation: r.Incarnation, Files: r.Files, Bytes: r.Bytes, Torn: r.Torn,
 		Records: r.Records, Live: r.Live, Expired: r.Expired, Unusable: r.Unusable, Shapes: r.Shapes,
 		Oldest: timeOrNil(r.Oldest), Newest: timeOrNil(r.Newest), Earliest: timeOrNil(r.Earliest), Latest: timeOrNil(r.Latest), Damage: damageOf(r.Damage),
@@ -116,10 +116,10 @@ func timeOrNil(t time.Time) *time.Time {
 	return &t
 }
 
-func damageOf(list []node.Damage) []damage {
-	out := make([]damage, len(list))
+func damageOf(list []node.Damage) []damageJSON {
+	out := make([]damageJSON, len(list))
 	for i, d := range list {
-		out[i] = damage{d.File, d.Offset, d.Bytes, d.Records, d.Reason}
+		out[i] = damageJSON{d.File, d.Offset, d.Bytes, d.Records, d.Reason}
 	}
 	return out
 }
@@ -147,7 +147,7 @@ write was never acknowledged, and the next start removes them.`,
 		ValidArgsFunction: cmdutil.CompleteFiles,
 	}
 
-	data := dataFlags(c, cmd)
+	data := addDataFlags(c, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return describeJournal(c, cmd, args, data, func(w io.Writer, r *node.JournalReport) {
 			damageText(w, r.Damage)
@@ -207,7 +207,7 @@ counts twice until the older record is removed. The exit code is 1 if there is d
 		ValidArgsFunction: cmdutil.CompleteFiles,
 	}
 
-	data := dataFlags(c, cmd)
+	data := addDataFlags(c, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return describeJournal(c, cmd, args, data, statText)
 	}
@@ -257,7 +257,7 @@ node's vote until the node has caught up.`,
 		ValidArgsFunction: cmdutil.CompleteFiles,
 	}
 
-	data := dataFlags(c, cmd)
+	data := addDataFlags(c, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		d, err := data(args)
 		if err != nil {
@@ -269,13 +269,13 @@ node's vote until the node has caught up.`,
 		}
 
 		out := struct {
-			Dir         string   `json:"dir"`
-			Repaired    bool     `json:"repaired"`
-			Kept        int64    `json:"kept"`
-			Unusable    int64    `json:"unusable"`
-			Incarnation string   `json:"incarnation"`
-			Quarantined []string `json:"quarantined"`
-			Damage      []damage `json:"damage"`
+			Dir         string       `json:"dir"`
+			Repaired    bool         `json:"repaired"`
+			Kept        int64        `json:"kept"`
+			Unusable    int64        `json:"unusable"`
+			Incarnation string       `json:"incarnation"`
+			Quarantined []string     `json:"quarantined"`
+			Damage      []damageJSON `json:"damage"`
 		}{r.Dir, r.Repaired, r.Kept, r.Unusable, r.Incarnation, append([]string{}, r.Quarantined...), damageOf(r.Damage)}
 
 		return c.PrintValue(out, func(w io.Writer) {
@@ -312,7 +312,7 @@ exit code is 1.`,
 		ValidArgsFunction: cmdutil.CompleteFiles,
 	}
 
-	data := dataFlags(c, cmd)
+	data := addDataFlags(c, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		d, err := data(args)
 		if err != nil {

@@ -20,10 +20,10 @@ import (
 )
 
 const (
-	// margin is how long the demo's nodes keep an entry after its tokens have expired, and how often they sweep.
-	margin = time.Second
-	// patience limits each wait. A step takes a few seconds at most on an idle machine.
-	patience = time.Minute
+	// expiryMargin is how long the demo's nodes keep an entry after its tokens have expired, and how often they sweep.
+	expiryMargin = time.Second
+	// waitTimeout limits each wait. A step takes a few seconds at most on an idle machine.
+	waitTimeout = time.Minute
 )
 
 // cluster is everything that a demo has started.
@@ -33,7 +33,7 @@ type cluster struct {
 	nodes  [3]*node
 	client *client.Client
 
-	blocked sync.RWMutex // locked while the streams of node 3 are blocked
+	streamGate sync.RWMutex // locked while the streams of node 3 are blocked
 }
 
 // node is a running node, with clients of its API.
@@ -53,14 +53,14 @@ func (d *demo) startNode(ctx context.Context, i int) error {
 		Listening: func(addr string) { listening <- addr },
 	}
 	cfg.Trace, cfg.FitMemory, cfg.Edge.Process = new(process.TraceConfig), process.FitMemory, process.Metrics()
-	cfg.Node.Slack, cfg.Node.SweepEvery = margin, margin
-	cfg.Node.Clock, cfg.Node.AckTimeout = &d.clock, patience
+	cfg.Node.Slack, cfg.Node.SweepEvery = expiryMargin, expiryMargin
+	cfg.Node.Clock, cfg.Node.AckTimeout = &d.clock, waitTimeout
 
 	// Replication streams to and from node 3 wait here while d.blocked is locked.
 	cfg.Stall = func(peer string) {
 		if i == 2 || peer == "node-3" {
-			d.blocked.RLock()
-			defer d.blocked.RUnlock()
+			d.streamGate.RLock()
+			defer d.streamGate.RUnlock()
 		}
 	}
 	if i > 0 {
@@ -146,10 +146,10 @@ func (n *node) revoke(ctx context.Context, jwt string) error {
 	return err
 }
 
-// resend retries write while it fails with an error that slow nodes can cause.
-func resend(ctx context.Context, write func() error) error {
+// retryWrite retries write while it fails with an error that slow nodes can cause.
+func retryWrite(ctx context.Context, write func() error) error {
 	var last error
-	err := poll(ctx, "a write", time.Second, patience, func() (bool, error) {
+	err := poll(ctx, "a write", time.Second, waitTimeout, func() (bool, error) {
 		last = write()
 		return !errors.Is(last, client.ErrUnavailable) && !errors.Is(last, client.ErrNotConfirmed), nil
 	})

@@ -72,7 +72,7 @@ type demo struct {
 
 	cluster
 	abort context.CancelCauseFunc // ends the run early: a node has failed, or nobody reads the output
-	peak  usage                   // what node 1 holds after the load
+	peak  tableUsage              // what node 1 holds after the load
 }
 
 // run runs the steps in order. If keep is set, the cluster then stays up until ctx ends.
@@ -93,14 +93,14 @@ func (d *demo) run(ctx context.Context, keep bool) (err error) {
 		{"Start three nodes and an embedded Go client", d.startCluster},
 		{"Revoke a JWT on node 1, and every node rejects it", d.revokeToken},
 		{"Log out everywhere: one cutoff for all of a user's tokens", d.logOutEverywhere},
-		{"Streams fail, and gossip delivers", d.gossipAlone},
+		{"Streams fail, and gossip delivers", d.deliverByGossip},
 		{"A node goes down and catches up", d.catchUp},
-		{fmt.Sprintf("Load %s revocations", grouped(int64(d.records))), d.load},
+		{fmt.Sprintf("Load %s revocations", formatCount(int64(d.records))), d.load},
 		{"Entries are evicted when their tokens have expired", d.evict},
 	} {
 		d.printf("%d. %s", i+1, step.title)
 		if err := step.run(ctx); err != nil {
-			return failure(ctx, i+1, err)
+			return stepError(ctx, i+1, err)
 		}
 	}
 	d.printf("Done in %.0f s. Next: add logout to an application with docs/tutorial.md", time.Since(began).Seconds())
@@ -120,8 +120,8 @@ The cluster runs until Ctrl-C. Console: http://%[2]s/console/cluster
 	return nil
 }
 
-// failure describes a failed step. If ctx has ended, err is only a consequence of that.
-func failure(ctx context.Context, step int, err error) error {
+// stepError describes a failed step. If ctx has ended, err is only a consequence of that.
+func stepError(ctx context.Context, step int, err error) error {
 	cause := context.Cause(ctx)
 	if errors.Is(cause, context.Canceled) {
 		return errors.New("demo: interrupted")
@@ -142,13 +142,13 @@ func (d *demo) printf(format string, args ...any) {
 // report prints one line of a step's results.
 func (d *demo) report(format string, args ...any) { d.printf("   "+format, args...) }
 
-// grouped formats a count with commas between the thousands.
-func grouped(n int64) string {
+// formatCount formats a count with commas between the thousands.
+func formatCount(n int64) string {
 	if n < 1000 {
 		return fmt.Sprint(n)
 	}
-	return fmt.Sprintf("%s,%03d", grouped(n/1000), n%1000)
+	return fmt.Sprintf("%s,%03d", formatCount(n/1000), n%1000)
 }
 
-// millis formats a delay in milliseconds.
-func millis(d time.Duration) string { return fmt.Sprintf("%.1f ms", d.Seconds()*1000) }
+// formatMillis formats a delay in milliseconds.
+func formatMillis(d time.Duration) string { return fmt.Sprintf("%.1f ms", d.Seconds()*1000) }

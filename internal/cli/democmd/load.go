@@ -17,16 +17,16 @@ import (
 )
 
 const (
-	ttl        = 10 * time.Second // of the loaded revocations, from the start of the load
-	lookups    = 100_000          // number of checks that are timed, each with another token
-	emptyBytes = 4 << 20          // a table keeps up to two mappings of 2 MiB when its entries are gone
+	ttl             = 10 * time.Second // of the loaded revocations, from the start of the load
+	timedLookups    = 100_000          // number of checks that are timed, each with another token
+	emptyTableBytes = 4 << 20          // a table keeps up to two mappings of 2 MiB when its entries are gone
 )
 
-// usage is what a node's table holds.
-type usage struct{ entries, bytes int64 }
+// tableUsage is what a node's table holds.
+type tableUsage struct{ entries, bytes int64 }
 
-func (u usage) String() string {
-	return fmt.Sprintf("%s entries in %s", grouped(u.entries), textfile.FormatSize(u.bytes))
+func (u tableUsage) String() string {
+	return fmt.Sprintf("%s entries in %s", formatCount(u.entries), textfile.FormatSize(u.bytes))
 }
 
 func tokenID(i int) string { return fmt.Sprintf("00000000-0000-4000-8000-%012d", i) }
@@ -53,7 +53,7 @@ func (d *demo) revokeAll(ctx context.Context, expires time.Time) error {
 	bar.Unit, bar.TerminalOnly = "revocation", d.records < 1_000_000 // a short load logs no progress
 	defer bar.Clear()
 
-	return resend(ctx, func() error {
+	return retryWrite(ctx, func() error {
 		bulk, err := d.client.RevokeAll(ctx, items, func(b client.Bulk) {
 			bar.Update(done+b.Acknowledged, done+b.Acknowledged, time.Now())
 		})
@@ -83,7 +83,7 @@ func (d *demo) load(ctx context.Context) error {
 	took := time.Since(began)
 
 	// Nodes 2 and 3 are a quorum, so node 1 may not have all entries yet.
-	err = poll(ctx, "node 1 to hold all entries", 20*time.Millisecond, patience, func() (bool, error) {
+	err = poll(ctx, "node 1 to hold all entries", 20*time.Millisecond, waitTimeout, func() (bool, error) {
 		s, err = d.nodes[0].status(ctx)
 		return s.GetRecords() >= want, err
 	})
@@ -91,7 +91,7 @@ func (d *demo) load(ctx context.Context) error {
 		return err
 	}
 
-	d.peak = usage{s.GetRecords(), s.GetMemoryBytes()}
+	d.peak = tableUsage{s.GetRecords(), s.GetMemoryBytes()}
 	d.report("fsynced on a quorum in %.1f s; the demo holds back expiry until step 7", took.Seconds())
 	d.report("node 1 holds %s: %d bytes per entry", d.peak, d.peak.bytes/d.peak.entries)
 
@@ -117,7 +117,7 @@ func (d *demo) timeLookups(ctx context.Context) ([]time.Duration, error) {
 	}
 
 	runtime.GC() // so that the garbage of the load is not collected during the measurement
-	times := make([]time.Duration, lookups)
+	times := make([]time.Duration, timedLookups)
 	began := time.Now()
 	for i := range times {
 		claims, err := claimsOf(d.records+i, began)
@@ -125,11 +125,11 @@ func (d *demo) timeLookups(ctx context.Context) ([]time.Duration, error) {
 			return nil, err
 		}
 		// After a stall the client answers Unknown until it hears from its node. Time only an Active answer.
-		err = await(ctx, "the client", active, func() (pb.Verdict, error) {
+		err = awaitVerdict(ctx, "the client", active, func() (pb.Verdict, error) {
 			start := d.elapsed()
 			verdict := d.client.Check(claims)
 			times[i] = d.elapsed() - start
-			return verdicts[verdict.Status], nil
+			return verdictByStatus[verdict.Status], nil
 		})
 		if err != nil {
 			return nil, err
@@ -143,15 +143,15 @@ func (d *demo) timeLookups(ctx context.Context) ([]time.Duration, error) {
 // evict is the step that waits until node 1 has evicted the loaded entries and freed their memory.
 func (d *demo) evict(ctx context.Context) error {
 	d.report("TTL %.0f s plus a safety margin of %.0f s (real nodes: %.0f minutes)",
-		ttl.Seconds(), margin.Seconds(), revocation.DefaultSlack.Minutes())
+		ttl.Seconds(), expiryMargin.Seconds(), revocation.DefaultSlack.Minutes())
 	line := cmdutil.NewMeter(d.progress, 0, 0, time.Now())
-	var now usage
+	var now tableUsage
 	var evicted int64
 
 	// Memory use drops a few sweeps after the count, because memory is unmapped only when no lookup can be reading it.
-	err := poll(ctx, "the evictions", 100*time.Millisecond, ttl+patience, func() (bool, error) {
+	err := poll(ctx, "the evictions", 100*time.Millisecond, ttl+waitTimeout, func() (bool, error) {
 		s, err := d.nodes[0].status(ctx)
-		now, evicted = usage{s.GetRecords(), s.GetMemoryBytes()}, int64(s.GetStore().GetEvicted())
+		now, evicted = tableUsage{s.GetRecords(), s.GetMemoryBytes()}, int64(s.GetStore().GetEvicted())
 		wait := max(0, time.Until(s.GetStore().GetNextEviction().AsTime())).Round(time.Second)
 		if evicted == 0 {
 			line.Show(fmt.Sprintf("   node 1 holds %s, next eviction in %s", now, wait), time.Now())
@@ -159,13 +159,13 @@ func (d *demo) evict(ctx context.Context) error {
 			line.Show(fmt.Sprintf("   node 1 holds %s", now), time.Now())
 		}
 		gone := min(evicted, d.peak.entries-now.entries) // during a sweep the two counts can differ
-		return gone >= int64(d.records) && now.bytes <= max(d.peak.bytes/2, emptyBytes), err
+		return gone >= int64(d.records) && now.bytes <= max(d.peak.bytes/2, emptyTableBytes), err
 	})
 
 	line.Clear()
 	if err != nil {
 		return fmt.Errorf("%w; node 1 holds %s", err, now)
 	}
-	d.report("node 1 has evicted %s by itself, and holds %s", grouped(evicted), now)
+	d.report("node 1 has evicted %s by itself, and holds %s", formatCount(evicted), now)
 	return nil
 }

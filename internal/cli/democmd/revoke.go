@@ -20,8 +20,8 @@ const (
 	revoked = pb.Verdict_VERDICT_REVOKED
 )
 
-// verdicts maps the statuses of the client to the verdicts of the API.
-var verdicts = map[revocation.Status]pb.Verdict{revocation.Active: active, revocation.Revoked: revoked}
+// verdictByStatus maps the statuses of the client to the verdicts of the API.
+var verdictByStatus = map[revocation.Status]pb.Verdict{revocation.Active: active, revocation.Revoked: revoked}
 
 // startCluster is the step that starts the nodes, waits until all of them vote, and connects the client.
 func (d *demo) startCluster(ctx context.Context) (err error) {
@@ -32,7 +32,7 @@ func (d *demo) startCluster(ctx context.Context) (err error) {
 	}
 
 	for _, n := range d.nodes {
-		err := poll(ctx, n.name+" to vote", 20*time.Millisecond, patience, func() (bool, error) {
+		err := poll(ctx, n.name+" to vote", 20*time.Millisecond, waitTimeout, func() (bool, error) {
 			s, err := n.status(ctx)
 			r := s.GetReplication()
 			all := len(r.GetVoters()) == len(d.nodes) && int(r.GetPeers()) == len(d.nodes)-1
@@ -43,7 +43,7 @@ func (d *demo) startCluster(ctx context.Context) (err error) {
 		}
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	ctx = clientapi.WithHooks(ctx, clientapi.Hooks{Clock: &d.clock})
 	// The client follows node 2, so a revocation on node 1 has to travel two hops.
@@ -59,10 +59,11 @@ func (d *demo) startCluster(ctx context.Context) (err error) {
 	return nil
 }
 
-// await polls check until it returns want. An unwanted verdict of revoked fails at once, because it would never change.
-func await(ctx context.Context, who string, want pb.Verdict, check func() (pb.Verdict, error)) error {
+// awaitVerdict polls check until it returns want. An unwanted verdict of revoked fails at once, because it would never
+// change.
+func awaitVerdict(ctx context.Context, who string, want pb.Verdict, check func() (pb.Verdict, error)) error {
 	what := fmt.Sprintf("%s to answer %s", who, want)
-	return poll(ctx, what, 50*time.Microsecond, patience, func() (bool, error) {
+	return poll(ctx, what, 50*time.Microsecond, waitTimeout, func() (bool, error) {
 		got, err := check()
 		if got == revoked && want != revoked {
 			return false, fmt.Errorf("%s rejects a good token", who)
@@ -81,7 +82,7 @@ func (d *demo) awaitAll(ctx context.Context, jwt string, want pb.Verdict) (at [4
 	g, ctx := errgroup.WithContext(ctx)
 	watch := func(i int, who string, check func() (pb.Verdict, error)) {
 		g.Go(func() error {
-			err := await(ctx, who, want, check)
+			err := awaitVerdict(ctx, who, want, check)
 			at[i] = d.elapsed()
 			return err
 		})
@@ -90,7 +91,7 @@ func (d *demo) awaitAll(ctx context.Context, jwt string, want pb.Verdict) (at [4
 	for i, n := range d.nodes {
 		watch(i, n.name, func() (pb.Verdict, error) { return n.check(ctx, jwt) })
 	}
-	watch(3, "the client", func() (pb.Verdict, error) { return verdicts[d.client.Check(claims).Status], nil })
+	watch(3, "the client", func() (pb.Verdict, error) { return verdictByStatus[d.client.Check(claims).Status], nil })
 	err = g.Wait()
 	return at, err
 }
@@ -127,7 +128,7 @@ func (d *demo) revokeToken(ctx context.Context) error {
 	}
 
 	d.report("rejected after %s on node 2, %s on node 3, %s in the client",
-		millis(at[1]-began), millis(at[2]-began), millis(at[3]-began))
+		formatMillis(at[1]-began), formatMillis(at[2]-began), formatMillis(at[3]-began))
 	return nil
 }
 
@@ -140,7 +141,7 @@ func (d *demo) logOutEverywhere(ctx context.Context) (err error) {
 		}
 	}
 
-	err = resend(ctx, func() error {
+	err = retryWrite(ctx, func() error {
 		_, err := d.client.LogoutEverywhere(ctx, devices[0])
 		return err
 	})
@@ -160,8 +161,8 @@ func (d *demo) logOutEverywhere(ctx context.Context) (err error) {
 	return nil
 }
 
-// gossipAlone is the step that blocks the streams of node 3, and shows that gossip delivers a revocation.
-func (d *demo) gossipAlone(ctx context.Context) error {
+// deliverByGossip is the step that blocks the streams of node 3, and shows that gossip delivers a revocation.
+func (d *demo) deliverByGossip(ctx context.Context) error {
 	jwt, err := d.login(ctx, "carol")
 	if err != nil {
 		return err
@@ -172,14 +173,14 @@ func (d *demo) gossipAlone(ctx context.Context) error {
 		return err
 	}
 
-	d.blocked.Lock()
-	defer d.blocked.Unlock()
+	d.streamGate.Lock()
+	defer d.streamGate.Unlock()
 	d.report("node 3's TCP streams are blocked, and node 1 revokes carol's token")
 	began := d.elapsed()
 	if err := d.nodes[0].revoke(ctx, jwt); err != nil {
 		return err
 	}
-	err = await(ctx, third.name, revoked, func() (pb.Verdict, error) { return third.check(ctx, jwt) })
+	err = awaitVerdict(ctx, third.name, revoked, func() (pb.Verdict, error) { return third.check(ctx, jwt) })
 	if err != nil {
 		return err
 	}
@@ -193,7 +194,7 @@ func (d *demo) gossipAlone(ctx context.Context) error {
 	if after.GetReplication().GetGossiped() == before.GetReplication().GetGossiped() {
 		return errors.New("node 3 did not get the revocation by gossip")
 	}
-	d.report("node 3 gets it by gossip over UDP, and rejects the token after %s", millis(took))
+	d.report("node 3 gets it by gossip over UDP, and rejects the token after %s", formatMillis(took))
 	return nil
 }
 
@@ -214,7 +215,7 @@ func (d *demo) catchUp(ctx context.Context) error {
 	if err := d.startNode(ctx, 2); err != nil {
 		return err
 	}
-	err = await(ctx, "node 3", revoked, func() (pb.Verdict, error) {
+	err = awaitVerdict(ctx, "node 3", revoked, func() (pb.Verdict, error) {
 		got, err := d.nodes[2].check(ctx, jwt)
 		if got == active {
 			return got, errors.New("node 3 has accepted a revoked token")
@@ -224,6 +225,6 @@ func (d *demo) catchUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.report("node 3 restarts, never accepts the token, and rejects it after %s", millis(d.elapsed()-began))
+	d.report("node 3 restarts, never accepts the token, and rejects it after %s", formatMillis(d.elapsed()-began))
 	return nil
 }

@@ -52,15 +52,15 @@ For CI there is --json, with the lists problems, notes and notShown. Only proble
 const (
 	// How many times in a row a URL must accept a valid token, and refuse a revoked one. One answer is not enough,
 	// because a load balancer may hide an instance that differs. The sum stays below the usual rate limits.
-	acceptances, refusals = 10, 20
+	requiredAcceptances, requiredRefusals = 10, 20
 
 	// clockSkew is how far the application's clock may be ahead before an expiry could pass for a revocation.
 	clockSkew = 30 * time.Second
 
 	// Advice for mistakes that show both in the node's verdicts and in the responses of the routes.
-	fixTooMuch    = "log out only the session, or add --everywhere if the route is meant to end all"
-	fixEverywhere = "log out everywhere in that route, and pass tokens of one user"
-	fixSession    = "give all tokens of a login the same random sid, also when they are renewed"
+	fixRevokesTooMuch = "log out only the session, or add --everywhere if the route is meant to end all"
+	fixEverywhere     = "log out everywhere in that route, and pass tokens of one user"
+	fixSession        = "give all tokens of a login the same random sid, also when they are renewed"
 )
 
 // appTest tests a running application from outside.
@@ -73,11 +73,11 @@ type appTest struct {
 	report          *report
 	node            revokdv1connect.RevocationServiceClient
 	urls            []*route
-	refusing        []*route // the urls that refuse the revoked token
+	refusingURLs    []*route // the urls that refuse the revoked token
 	logout, renewal *route   // nil without their flags
 	first, latest   login    // the login that is logged out: as given, and after its renewals
-	sibling         string   // another access token of that login, if it was renewed
-	others          []string // the access tokens of other devices
+	siblingToken    string   // another access token of that login, if it was renewed
+	otherTokens     []string // the access tokens of other devices
 	othersRefused   int      // how often the urls have refused one of them after the logout
 }
 
@@ -116,7 +116,7 @@ func (a *appTest) addFlags(cmd *cobra.Command) {
 
 // run is called after the dry run. It sets r.App and adds problems. An error means that the test could not run.
 func (a *appTest) run(ctx context.Context, c *cmdutil.Env, r *report) (err error) {
-	access := r.raw(false)
+	access := r.rawTokens(false)
 	switch {
 	case len(a.urlFlags)+len(a.headers)+len(a.cookies) == 0 && a.logoutFlag+a.refreshFlag == "" && !a.everywhere:
 		return nil
@@ -129,7 +129,7 @@ func (a *appTest) run(ctx context.Context, c *cmdutil.Env, r *report) (err error
 	}
 
 	a.env, a.report, r.App = c, r, &appReport{Steps: []step{}}
-	a.first.access, a.others = access[0], access[1:]
+	a.first.access, a.otherTokens = access[0], access[1:]
 	for _, t := range r.Tokens {
 		if t.Refresh && t.Login <= 1 { // Login is 0 for an opaque refresh token
 			a.first.refresh = t.raw
@@ -145,12 +145,12 @@ func (a *appTest) run(ctx context.Context, c *cmdutil.Env, r *report) (err error
 	}
 
 	// Drop the dry run's doubt about the refresh token if this test will show whether the logout ends it.
-	if a.logout != nil && (a.renewal != nil || a.first.refresh != "" && !r.opaqueRefresh() && !a.everywhere) {
+	if a.logout != nil && (a.renewal != nil || a.first.refresh != "" && !r.hasOpaqueRefresh() && !a.everywhere) {
 		tested := func(p problem) bool { return p.Kind == revocation.NoteNeedsRefreshToken }
 		r.Problems = slices.DeleteFunc(r.Problems, tested)
 	}
 
-	for _, stage := range []func(context.Context) error{a.checkExpiry, a.before, a.renew, a.logOut} {
+	for _, stage := range []func(context.Context) error{a.checkExpiry, a.checkBeforeLogout, a.renew, a.logOut} {
 		if err == nil && !slices.ContainsFunc(r.Problems, stopsTest) {
 			err = stage(ctx)
 		}
@@ -168,19 +168,21 @@ func stopsTest(p problem) bool {
 func (a *appTest) checkExpiry(context.Context) error {
 	soon := func(t tokenReport) bool { return !t.EndsAt.IsZero() && time.Until(t.EndsAt) < clockSkew }
 	if slices.ContainsFunc(a.report.Tokens, soon) {
-		a.report.add("unproven", fmt.Sprintf("a token expires within %v, so its refusal proves nothing", clockSkew),
+		a.report.addProblem("unproven",
+			fmt.Sprintf("a token expires within %v, so its refusal proves nothing", clockSkew),
 			"pass new tokens, and for this test let them live a minute or more")
 	}
 	return nil
 }
 
-// before checks, before the logout, that each URL accepts the valid tokens and refuses a forged one.
-func (a *appTest) before(ctx context.Context) error {
+// checkBeforeLogout checks, before the logout, that each URL accepts the valid tokens and refuses a forged one.
+func (a *appTest) checkBeforeLogout(ctx context.Context) error {
 	for _, u := range a.urls {
 		a.tryForged(ctx, u) // first: if valid tokens pass afterwards, this was no outage or rate limit
-		for _, access := range append(slices.Repeat([]string{a.latest.access}, acceptances), a.others...) {
-			if got := a.ask(ctx, u, login{access: access}); got.result != accepted {
-				a.report.add("not_accepted", fmt.Sprintf("%s gives a valid token %v before the logout", u.name, got),
+		for _, access := range append(slices.Repeat([]string{a.latest.access}, requiredAcceptances), a.otherTokens...) {
+			if got := a.call(ctx, u, login{access: access}); got.result != accepted {
+				a.report.addProblem("not_accepted",
+					fmt.Sprintf("%s gives a valid token %v before the logout", u.name, got),
 					"check the URL and its method; if the token belongs elsewhere, add --cookie or --header")
 				break
 			}
@@ -191,9 +193,9 @@ func (a *appTest) before(ctx context.Context) error {
 
 // tryForged sends a forged token, and records the response in u.forged as the way in which this route refuses.
 func (a *appTest) tryForged(ctx context.Context, u *route) {
-	u.forged = a.ask(ctx, u, login{access: forge(a.latest.access), refresh: forge(a.latest.refresh)})
-	if u.forged.result == accepted {
-		a.report.add("unprotected", fmt.Sprintf("%s gives a forged token %v", u.name, u.forged),
+	u.forgedResponse = a.call(ctx, u, login{access: forge(a.latest.access), refresh: forge(a.latest.refresh)})
+	if u.forgedResponse.result == accepted {
+		a.report.addProblem("unprotected", fmt.Sprintf("%s gives a forged token %v", u.name, u.forgedResponse),
 			"verify the signature there, or name a route that needs a login and says so in its status")
 	}
 }
@@ -213,20 +215,20 @@ func (a *appTest) renew(ctx context.Context) error {
 			"The route must renew a token of any age",
 		`the first renewal worked: return the next token in a JSON field or cookie with "refresh" in its name`,
 	} {
-		got := a.ask(ctx, a.renewal, a.latest)
+		got := a.call(ctx, a.renewal, a.latest)
 		if got.result != accepted {
-			a.report.add("not_accepted", fmt.Sprintf("%s gives %v before the logout", a.renewal.name, got), fix)
+			a.report.addProblem("not_accepted", fmt.Sprintf("%s gives %v before the logout", a.renewal.name, got), fix)
 			return nil
 		}
 
 		a.latest.refresh = a.nextRefresh(got)
-		a.sibling = a.nextAccess(got)
-		if a.latest.refresh == "" || a.ask(ctx, a.urls[0], a.latest).result == refused {
+		a.siblingToken = a.nextAccess(got)
+		if a.latest.refresh == "" || a.call(ctx, a.urls[0], a.latest).result == refused {
 			// Switch to the new access token: it serves as the refresh token too, or the renewal ended the old one.
-			a.latest.access, a.sibling = a.sibling, a.first.access
+			a.latest.access, a.siblingToken = a.siblingToken, a.first.access
 		}
 	}
-	return a.before(ctx) // a later refusal must come from the logout, not from these renewals
+	return a.checkBeforeLogout(ctx) // a later refusal must come from the logout, not from these renewals
 }
 
 // logOut logs the first login out, and tests the effect.
@@ -239,57 +241,57 @@ func (a *appTest) logOut(ctx context.Context) error {
 	fmt.Fprintf(a.env.Stderr, "Revoking %s with %s.\n", what, through.name)
 	a.report.App.LogoutSent = true
 
-	began, got := time.Now(), answer{}
+	began, got := time.Now(), response{}
 	if a.logout == nil {
 		_, err := cmdutil.Call(ctx, a.env, a.node.Logout, &revokdv1.LogoutRequest{
 			Target: &revokdv1.LogoutRequest_Token{Token: a.latest.access}, Scope: scope,
-			RefreshToken: choose(a.report.opaqueRefresh(), "", a.latest.refresh), // the node would fail the call
+			RefreshToken: ifElse(a.report.hasOpaqueRefresh(), "", a.latest.refresh), // the node would fail the call
 			Comment:      "revokd doctor", Options: &revokdv1.WriteOptions{IdempotencyKey: rand.Text()},
 		})
 		if err != nil {
 			return fmt.Errorf("logout: %w", err)
 		}
 	} else {
-		got = a.ask(ctx, a.logout, a.latest)
+		got = a.call(ctx, a.logout, a.latest)
 	}
 
 	if got.failure != "" || got.status >= http.StatusBadRequest {
-		a.report.add("logout_failed", fmt.Sprintf("%s gives %v", through.name, got),
+		a.report.addProblem("logout_failed", fmt.Sprintf("%s gives %v", through.name, got),
 			"see the application's log; --logout-url takes 'METHOD URL BODY', and --header a CSRF token")
 		return nil
 	}
-	a.record(through, a.loggedOut(), answer{result: "logout", status: got.status}, time.Since(began))
-	return a.after(ctx, time.Now())
+	a.record(through, a.logoutTokenName(), response{result: "logout", status: got.status}, time.Since(began))
+	return a.checkAfterLogout(ctx, time.Now())
 }
 
-// after tests the node and all routes after the logout. out is the time at which the logout returned.
-func (a *appTest) after(ctx context.Context, out time.Time) error {
+// checkAfterLogout tests the node and all routes after the logout. logoutAt is the time at which the logout returned.
+func (a *appTest) checkAfterLogout(ctx context.Context, logoutAt time.Time) error {
 	// Each URL is asked once at first, so that its time does not include the repeated calls of the others.
-	answers := make([]answer, len(a.urls))
+	answers := make([]response, len(a.urls))
 	for i, u := range a.urls {
-		answers[i] = a.ask(ctx, u, a.latest)
+		answers[i] = a.call(ctx, u, a.latest)
 	}
 	for i, u := range a.urls {
-		answers[i] = a.awaitRefusal(ctx, u, a.latest, answers[i], out)
-		a.record(u, a.loggedOut(), answers[i], answers[i].at.Sub(out))
+		answers[i] = a.awaitRefusal(ctx, u, a.latest, answers[i], logoutAt)
+		a.record(u, a.logoutTokenName(), answers[i], answers[i].at.Sub(logoutAt))
 	}
 
 	// The node is asked before the refresh route, whose reuse detection could make up for a failed logout.
-	if err := a.askNode(ctx); err != nil || a.report.has("not_revoked") {
+	if err := a.checkNodeVerdicts(ctx); err != nil || a.report.hasProblem("not_revoked") {
 		return err
 	}
 
 	for i, u := range a.urls {
 		if a.expect(refused, answers[i], u, "the revoked token", "still_accepted",
 			"check tokens with revokd on this route, in every instance, against these nodes, and before any cache") {
-			a.refusing = append(a.refusing, u)
-			a.otherDevices(ctx, u, out)
+			a.refusingURLs = append(a.refusingURLs, u)
+			a.checkOtherDevices(ctx, u, logoutAt)
 		}
 	}
-	a.sameLogin(ctx, out)
-	a.renewAfter(ctx)
+	a.checkSiblingToken(ctx, logoutAt)
+	a.checkRenewalRefused(ctx)
 
-	for _, u := range a.refusing { // last, because a rate limit does the least harm here
+	for _, u := range a.refusingURLs { // last, because a rate limit does the least harm here
 		a.trySpellings(ctx, u)
 	}
 	return a.checkExpiry(ctx)
@@ -298,17 +300,17 @@ func (a *appTest) after(ctx context.Context, out time.Time) error {
 // awaitRefusal calls u until it refuses l many times in a row, and returns the first of these responses. After the
 // timeout it returns the last response. got is the response that the caller already has. The pauses grow, because each
 // new series is a chance to miss an instance that accepts the token.
-func (a *appTest) awaitRefusal(ctx context.Context, u *route, l login, got answer, out time.Time) answer {
+func (a *appTest) awaitRefusal(ctx context.Context, u *route, l login, got response, logoutAt time.Time) response {
 	for {
 		first := got
-		for n := 1; n < refusals && got.result == refused; n++ {
-			got = a.ask(ctx, u, l)
+		for n := 1; n < requiredRefusals && got.result == refused; n++ {
+			got = a.call(ctx, u, l)
 		}
 		if got.result == refused {
 			return first
 		}
 
-		waited := time.Since(out)
+		waited := time.Since(logoutAt)
 		if waited >= a.env.Timeout || ctx.Err() != nil {
 			return got
 		}
@@ -316,19 +318,19 @@ func (a *appTest) awaitRefusal(ctx context.Context, u *route, l login, got answe
 		case <-time.After(min(max(waited/2, 10*time.Millisecond), a.env.Timeout-waited)):
 		case <-ctx.Done():
 		}
-		got = a.ask(ctx, u, l)
+		got = a.call(ctx, u, l)
 	}
 }
 
-// otherDevices checks that u still accepts the tokens of the other logins or, with --everywhere, refuses them.
-func (a *appTest) otherDevices(ctx context.Context, u *route, out time.Time) {
-	for _, access := range a.others {
-		got := a.ask(ctx, u, login{access: access})
+// checkOtherDevices checks that u still accepts the tokens of the other logins or, with --everywhere, refuses them.
+func (a *appTest) checkOtherDevices(ctx context.Context, u *route, logoutAt time.Time) {
+	for _, access := range a.otherTokens {
+		got := a.call(ctx, u, login{access: access})
 		if a.everywhere {
-			got = a.awaitRefusal(ctx, u, login{access: access}, got, out)
+			got = a.awaitRefusal(ctx, u, login{access: access}, got, logoutAt)
 			a.expect(refused, got, u, "the other device", "other_device_accepted", fixEverywhere)
 		} else {
-			a.expect(accepted, got, u, "the other device", "other_device_refused", fixTooMuch)
+			a.expect(accepted, got, u, "the other device", "other_device_refused", fixRevokesTooMuch)
 		}
 		a.record(u, "other device", got, 0)
 		if got.result == refused {
@@ -337,38 +339,40 @@ func (a *appTest) otherDevices(ctx context.Context, u *route, out time.Time) {
 	}
 }
 
-// loggedOut returns the report's name for the access token that is sent with the logout.
-func (a *appTest) loggedOut() string {
-	return choose(a.latest.access == a.first.access, "first token", "renewed token")
+// logoutTokenName returns the report's name for the access token that is sent with the logout.
+func (a *appTest) logoutTokenName() string {
+	return ifElse(a.latest.access == a.first.access, "first token", "renewed token")
 }
 
-// sameLogin tries the login's other access token, which was not sent with the logout. Only a session id lets a logout
-// revoke it. Many applications have none and let it expire, so that case gets only a note from [appTest.addNotShown].
-func (a *appTest) sameLogin(ctx context.Context, out time.Time) {
-	if a.sibling == "" || a.sibling == a.latest.access || a.report.has("still_accepted") { // would fail here too
+// checkSiblingToken tries the login's other access token, which was not sent with the logout. Only a session id lets a
+// logout revoke it. Many applications have none and let it expire, so that case gets only a note from
+// [appTest.addNotShown].
+func (a *appTest) checkSiblingToken(ctx context.Context, logoutAt time.Time) {
+	// A route that still accepts the revoked token would accept this one for the same reason.
+	if a.siblingToken == "" || a.siblingToken == a.latest.access || a.report.hasProblem("still_accepted") {
 		return
 	}
 
-	u, l := a.urls[0], login{access: a.sibling}
-	got := a.ask(ctx, u, l)
+	u, l := a.urls[0], login{access: a.siblingToken}
+	got := a.call(ctx, u, l)
 	if a.everywhere || a.report.Tokens[0].SessionClaim != "" {
-		got = a.awaitRefusal(ctx, u, l, got, out)
+		got = a.awaitRefusal(ctx, u, l, got, logoutAt)
 		a.expect(refused, got, u, "another token of this login", "survives", fixSession)
 	}
 	a.record(u, "same login", got, 0)
 }
 
-// renewAfter checks that the refresh route refuses after the logout. It does not retry, because one successful renewal
-// revives the session. The already used token is sent last: it may trigger the application's reuse detection, which
-// would end the session and hide a failed logout.
-func (a *appTest) renewAfter(ctx context.Context) {
-	if a.renewal == nil || a.logout == nil && a.report.opaqueRefresh() { // the node cannot revoke an opaque token
+// checkRenewalRefused checks that the refresh route refuses after the logout. It does not retry, because one successful
+// renewal revives the session. The already used token is sent last: it may trigger the application's reuse detection,
+// which would end the session and hide a failed logout.
+func (a *appTest) checkRenewalRefused(ctx context.Context) {
+	if a.renewal == nil || a.logout == nil && a.report.hasOpaqueRefresh() { // the node cannot revoke an opaque token
 		return
 	}
 
-	var got answer
-	for _, l := range append(slices.Repeat([]login{a.latest}, refusals), a.first) {
-		got = a.ask(ctx, a.renewal, l)
+	var got response
+	for _, l := range append(slices.Repeat([]login{a.latest}, requiredRefusals), a.first) {
+		got = a.call(ctx, a.renewal, l)
 		if !a.expect(refused, got, a.renewal, "the refresh token", "refresh_accepted",
 			"call rotate or a fresh check there, and revoke the refresh token at logout or give both tokens one sid") {
 			break
@@ -379,18 +383,18 @@ func (a *appTest) renewAfter(ctx context.Context) {
 
 // expect reports whether got has the wanted result. If not, it adds a problem of the given kind, or of the kind
 // "unproven" if the result is unclear.
-func (a *appTest) expect(want string, got answer, u *route, whom, kind, fix string) bool {
+func (a *appTest) expect(want string, got response, u *route, whom, kind, fix string) bool {
 	if got.result == unclear {
 		kind, fix = "unproven", "answer a revoked token with 401; after an outage or a rate limit, test a new login"
 	}
 	if got.result != want {
-		a.report.add(kind, fmt.Sprintf("%s gives %s %v after the logout", u.name, whom, got), fix)
+		a.report.addProblem(kind, fmt.Sprintf("%s gives %s %v after the logout", u.name, whom, got), fix)
 	}
 	return got.result == want
 }
 
 // record adds a row to the report. took is rounded up to milliseconds.
-func (a *appTest) record(u *route, whose string, got answer, took time.Duration) {
+func (a *appTest) record(u *route, whose string, got response, took time.Duration) {
 	millis := (took + time.Millisecond - 1).Milliseconds()
 	a.report.App.Steps = append(a.report.App.Steps, step{u.name, whose, got.result, got.status, millis})
 }

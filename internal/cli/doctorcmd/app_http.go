@@ -18,15 +18,15 @@ import (
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 )
 
-// maxAnswer limits the header and the body of a response.
-const maxAnswer = 256 << 10
+// maxResponseBytes limits the header and the body of a response.
+const maxResponseBytes = 256 << 10
 
 // bearer precedes a token in Authorization.
 const bearer = "Bearer "
 
-// direct uses no proxy, and as a bare transport follows no redirect. Each request has a new connection, so that a load
-// balancer picks an instance again.
-var direct = &http.Transport{DisableKeepAlives: true, MaxResponseHeaderBytes: maxAnswer}
+// directTransport uses no proxy, and as a bare transport follows no redirect. Each request has a new connection, so
+// that a load balancer picks an instance again.
+var directTransport = &http.Transport{DisableKeepAlives: true, MaxResponseHeaderBytes: maxResponseBytes}
 
 var (
 	routeSyntax  = regexp.MustCompile(`(?s)^(?:([A-Z]+) +)?(https?://\S+)\s*(.*)$`)
@@ -39,14 +39,14 @@ var (
 type route struct {
 	name              string // for the report: without password, query and body
 	method, url, body string
-	forged            answer // how the route answered a forged token
+	forgedResponse    response // how the route answered a forged token
 }
 
 // What an answer says about a token.
 const accepted, refused, unclear = "accepted", "refused", "unclear"
 
-// An answer is a response, or the lack of one. An application may echo tokens, so nothing that it wrote is printed.
-type answer struct {
+// An response is a response, or the lack of one. An application may echo tokens, so nothing that it wrote is printed.
+type response struct {
 	result   string // accepted, refused or unclear
 	status   int
 	failure  string // why there is no status
@@ -55,7 +55,7 @@ type answer struct {
 	at       time.Time
 }
 
-func (a answer) String() string { return cmp.Or(a.failure, fmt.Sprint("status ", a.status)) }
+func (a response) String() string { return cmp.Or(a.failure, fmt.Sprint("status ", a.status)) }
 
 // parseRoutes validates the flags. Its errors quote no value, which may hold a token.
 func (a *appTest) parseRoutes() (err error) {
@@ -133,33 +133,33 @@ func (a *appTest) request(ctx context.Context, u *route, l login) (*http.Request
 	return req, nil
 }
 
-// ask calls a route once.
-func (a *appTest) ask(ctx context.Context, u *route, l login) answer {
+// call calls a route once.
+func (a *appTest) call(ctx context.Context, u *route, l login) response {
 	ctx, cancel := context.WithTimeout(ctx, a.env.Timeout)
 	defer cancel()
 
 	var res *http.Response
 	req, err := a.request(ctx, u, l)
 	if err == nil {
-		res, err = direct.RoundTrip(req)
+		res, err = directTransport.RoundTrip(req)
 	}
 	if err != nil {
-		failure := fmt.Sprintf("no answer (%v)", printable(ctx, err))
-		return answer{result: unclear, failure: a.report.redact(failure), at: time.Now()}
+		failure := fmt.Sprintf("no answer (%v)", printableCause(ctx, err))
+		return response{result: unclear, failure: a.report.redact(failure), at: time.Now()}
 	}
 	defer res.Body.Close()
 
-	got := answer{result: unclear, status: res.StatusCode, at: time.Now()}
+	got := response{result: unclear, status: res.StatusCode, at: time.Now()}
 	got.location, _, _ = strings.Cut(res.Header.Get("Location"), "?")
 	if u == a.renewal || u == a.logout { // closing early could cancel the handler
-		body, _ := io.ReadAll(io.LimitReader(res.Body, maxAnswer)) // after an error, the next renewal fails
+		body, _ := io.ReadAll(io.LimitReader(res.Body, maxResponseBytes)) // after an error, the next renewal fails
 		got.content = strings.Join(append(res.Header["Set-Cookie"], strings.ReplaceAll(string(body), `\/`, "/")), ";")
 	}
 
 	switch s := got.status; {
 	case s/100 == 2:
 		got.result = accepted
-	case s == u.forged.status && got.location == u.forged.location,
+	case s == u.forgedResponse.status && got.location == u.forgedResponse.location,
 		// HTTP itself defines these as refusals. Flask-JWT-Extended gives a forged token 422 and a revoked one 401.
 		s == http.StatusUnauthorized, s == http.StatusForbidden:
 		got.result = refused
@@ -167,9 +167,9 @@ func (a *appTest) ask(ctx context.Context, u *route, l login) answer {
 	return got
 }
 
-// printable returns a cause of err that is safe to print. Most errors of net/http quote the URL or the response, which
-// may contain a token.
-func printable(ctx context.Context, err error) error {
+// printableCause returns a cause of err that is safe to print. Most errors of net/http quote the URL or the response,
+// which may contain a token.
+func printableCause(ctx context.Context, err error) error {
 	if cause, ok := errors.AsType[*net.OpError](err); ok {
 		return cause
 	}
@@ -181,7 +181,7 @@ func printable(ctx context.Context, err error) error {
 
 // nextRefresh returns the refresh token to use after a renewal. Of several candidates it takes the longest, because a
 // shorter one is probably a CSRF token.
-func (a *appTest) nextRefresh(got answer) (next string) {
+func (a *appTest) nextRefresh(got response) (next string) {
 	for _, m := range namedToken.FindAllStringSubmatch(got.content, -1) {
 		named := m[1] == a.cookies[1] || strings.Contains(strings.ToLower(m[1]), "refresh")
 		if named && a.latest.refresh != "" && len(m[2]) > len(next) {
@@ -192,7 +192,7 @@ func (a *appTest) nextRefresh(got answer) (next string) {
 }
 
 // nextAccess returns the first JWT in a renewal that is not its refresh token.
-func (a *appTest) nextAccess(got answer) string {
+func (a *appTest) nextAccess(got response) string {
 	for _, m := range namedToken.FindAllStringSubmatch(got.content, -1) {
 		if strings.HasPrefix(m[2], "ey") && m[2] != a.latest.refresh {
 			return m[2]

@@ -8,14 +8,14 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// askNode compares the node's verdict on each token with what the logout should have done.
-func (a *appTest) askNode(ctx context.Context) error {
+// checkNodeVerdicts compares the node's verdict on each token with what the logout should have done.
+func (a *appTest) checkNodeVerdicts(ctx context.Context) error {
 	// Check the token that was sent with the logout first. After a renewal it may not be among the given tokens.
 	for i, t := range append([]tokenReport{{raw: a.latest.access, Login: 1}}, a.report.Tokens...) {
 		if i > 0 && (t.Login == 0 || t.raw == a.latest.access) {
 			continue
 		}
-		name := choose(i == 0, a.loggedOut(), fmt.Sprint("token ", i))
+		name := ifElse(i == 0, a.logoutTokenName(), fmt.Sprint("token ", i))
 		res, err := cmdutil.Call(ctx, a.env, a.node.Check, &revokdv1.CheckRequest{
 			Subject: &revokdv1.CheckRequest_Token{Token: t.raw}, Freshness: revokdv1.Freshness_FRESHNESS_NOW,
 		})
@@ -29,22 +29,22 @@ func (a *appTest) askNode(ctx context.Context) error {
 			return fmt.Errorf("check after the logout: %s: the verdict is unknown: %s", name, res.GetUnknownCause())
 		case revoked == (t.Login == 1 || a.everywhere): // as expected
 		case revoked:
-			a.report.add("revokes_too_much", name+", of another login, is revoked at the node after the logout",
-				fixTooMuch)
+			a.report.addProblem("revokes_too_much", name+", of another login, is revoked at the node after the logout",
+				fixRevokesTooMuch)
 		case i == 0:
-			a.report.add("not_revoked", "the token"+active,
+			a.report.addProblem("not_revoked", "the token"+active,
 				"call revokd's logout in that route, do not hide its errors, and give the application these nodes")
 		case t.Login > 1:
-			a.report.add("survives", name+", of another login,"+active, fixEverywhere)
+			a.report.addProblem("survives", name+", of another login,"+active, fixEverywhere)
 		case a.renewal != nil: // the application may have revoked it in its database, which the routes will show
 			a.report.Notes = append(a.report.Notes,
 				problem{Kind: "still_active", Message: name + active + ", so only the application can refuse it"})
 		default:
-			a.report.add("survives", name+", the refresh token,"+active,
+			a.report.addProblem("survives", name+", the refresh token,"+active,
 				"call revokd's logout in that route, and pass it the refresh token ({refresh} in --logout-url) or "+
 					"give both tokens one sid; if the application revokes it elsewhere, show that with --refresh-url")
 		}
-		a.record(&route{name: "revokd check"}, name, answer{result: choose(revoked, "revoked", "active")}, 0)
+		a.record(&route{name: "revokd check"}, name, response{result: ifElse(revoked, "revoked", "active")}, 0)
 	}
 	return nil
 }

@@ -38,16 +38,16 @@ func (a *appTest) trySpellings(ctx context.Context, u *route) {
 	names := map[string][]string{} // by result
 	forged := spellings(forge(a.latest.access))
 	for i, s := range spellings(a.latest.access) {
-		got := a.ask(ctx, u, login{access: s.token, scheme: &s.scheme})
+		got := a.call(ctx, u, login{access: s.token, scheme: &s.scheme})
 		if got.result == accepted {
 			// The route may treat an unreadable token as an anonymous visitor. Then it accepts a forged one too.
-			control := a.ask(ctx, u, login{access: forged[i].token, scheme: &s.scheme})
-			got.result = choose(control.result == accepted, unclear, accepted)
+			control := a.call(ctx, u, login{access: forged[i].token, scheme: &s.scheme})
+			got.result = ifElse(control.result == accepted, unclear, accepted)
 		} else if got.result == unclear && got.status != 0 {
 			// Many routes answer a malformed header with 400. Count that as a refusal if the original token is still
 			// refused as usual, which rules out an outage or a rate limit.
-			control := a.ask(ctx, u, a.latest)
-			got.result = choose(control.result == refused, refused, unclear)
+			control := a.call(ctx, u, a.latest)
+			got.result = ifElse(control.result == refused, refused, unclear)
 		}
 		names[got.result] = append(names[got.result], fmt.Sprintf("%s (%v)", s.name, got))
 	}
@@ -62,9 +62,9 @@ func (a *appTest) trySpellings(ctx context.Context, u *route) {
 	}
 	if names[accepted] != nil {
 		result = accepted
-		a.report.add("spelling_accepted",
+		a.report.addProblem("spelling_accepted",
 			u.name+" accepts the revoked token with "+strings.Join(names[accepted], ", "),
 			"check the very token or claims that the verifier has accepted, and refuse if the check fails")
 	}
-	a.record(u, "other spellings", answer{result: result}, 0)
+	a.record(u, "other spellings", response{result: result}, 0)
 }

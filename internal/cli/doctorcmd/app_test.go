@@ -104,7 +104,7 @@ func (s *shop) serve(t *testing.T, w http.ResponseWriter, r *http.Request) {
 	case "/always":
 		_, _ = fmt.Sscan(r.URL.RawQuery, &refusal)
 	case "/limited": // the valid tokens use the limit up
-		if s.connections > acceptances+1 {
+		if s.connections > requiredAcceptances+1 {
 			ok, refusal = false, http.StatusTooManyRequests
 		}
 	case "/lenient":
@@ -115,7 +115,7 @@ func (s *shop) serve(t *testing.T, w http.ResponseWriter, r *http.Request) {
 			ok, refusal = false, http.StatusBadRequest
 		}
 	case "/limited-later": // the limit is used up when the spellings begin
-		if s.sinceOut > refusals+1 {
+		if s.sinceOut > requiredRefusals+1 {
 			ok, refusal = false, http.StatusTooManyRequests
 		}
 	case "/visitors": // whoever has no bearer token is served as a visitor
@@ -375,7 +375,7 @@ func TestSpellings(t *testing.T) {
 	replace := func(pairs ...string) func(string) string {
 		return func(header string) string {
 			token, ok := strings.CutPrefix(header, "Bearer ")
-			return choose(ok, strings.NewReplacer(pairs...).Replace(token), "")
+			return ifElse(ok, strings.NewReplacer(pairs...).Replace(token), "")
 		}
 	}
 	after := func(prefix string) func(string) string {
@@ -471,7 +471,7 @@ func TestApplicationIsNotCalled(t *testing.T) {
 	if s.connections != 0 {
 		t.Errorf("%d connections", s.connections)
 	}
-	if direct.Proxy != nil { // no request could show it: Go never uses a proxy variable for loopback
+	if directTransport.Proxy != nil { // no request could show it: Go never uses a proxy variable for loopback
 		t.Error("tokens may go to a proxy")
 	}
 }

@@ -112,7 +112,7 @@ func (r *report) dryRun(ctx context.Context, c *cmdutil.Env) error {
 	if err != nil {
 		return err
 	}
-	req := &revokdv1.DiagnoseRequest{Tokens: r.raw(false), RefreshToken: strings.Join(r.raw(true), "")}
+	req := &revokdv1.DiagnoseRequest{Tokens: r.rawTokens(false), RefreshToken: strings.Join(r.rawTokens(true), "")}
 	res, err := cmdutil.Call(ctx, c, svc.Diagnose, req)
 	if errors.Is(err, cmdutil.ErrNoMethod) || connect.CodeOf(err) == connect.CodeUnimplemented {
 		return fmt.Errorf("doctor needs nodes and sidecars of release 0.5 or later: %w", err)

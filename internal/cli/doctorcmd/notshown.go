@@ -9,7 +9,7 @@ import (
 func (a *appTest) addNotShown(r *report) {
 	// Warn of a missing session id even if no renewal was seen: an application may renew tokens in any response. It
 	// does not matter if the logout has ended all logins.
-	endedAll := a.othersRefused > 0 && a.othersRefused == len(a.others)*len(a.refusing)
+	endedAll := a.othersRefused > 0 && a.othersRefused == len(a.otherTokens)*len(a.refusingURLs)
 	sessionless := func(t tokenReport) bool { return t.Login == 1 && !t.Refresh && t.SessionClaim == "" }
 	if !endedAll && slices.ContainsFunc(r.Tokens, sessionless) {
 		r.Notes = append(r.Notes, problem{
@@ -28,7 +28,7 @@ func (a *appTest) addNotShown(r *report) {
 	}{
 		{!app, "application", "that your application refuses a revoked token", "add --url"},
 		{
-			len(a.refusing) < len(a.urls), "application",
+			len(a.refusingURLs) < len(a.urls), "application",
 			"that your application's logout works: all or part of it is untested", "fix the problems first",
 		},
 		{app && a.logout == nil, "logout_route", "that your logout route revokes anything", "add --logout-url"},
@@ -41,21 +41,21 @@ func (a *appTest) addNotShown(r *report) {
 			"that a logout ends the refresh token", "if the first login has one, add --refresh-token",
 		},
 		{
-			r.opaqueRefresh() && (a.logout == nil || a.renewal == nil), "refresh_token",
+			r.hasOpaqueRefresh() && (a.logout == nil || a.renewal == nil), "refresh_token",
 			"that a logout ends the refresh token, which the node cannot check",
 			"run with --url, --logout-url and --refresh-url",
 		},
 		{
-			app && a.renewal == nil && !r.opaqueRefresh(), "renewal",
+			app && a.renewal == nil && !r.hasOpaqueRefresh(), "renewal",
 			"that a logout stops renewals", "add --refresh-url",
 		},
 		{app && !a.everywhere, "everywhere", "that your application can log out all devices", "add --everywhere"},
 		{
-			app && (a.everywhere || len(a.others) == 0), "outage",
+			app && (a.everywhere || len(a.otherTokens) == 0), "outage",
 			"that the routes still accept a valid token after the logout", "pass two tokens, without --everywhere",
 		},
 		{
-			len(a.refusing) > 0 && !strings.ContainsAny(signature, "-_"), "spellings",
+			len(a.refusingURLs) > 0 && !strings.ContainsAny(signature, "-_"), "spellings",
 			"that the routes refuse the other base64 alphabet, in which this signature is the same", "test a new login",
 		},
 	} {

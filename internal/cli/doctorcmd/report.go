@@ -55,16 +55,16 @@ type problem struct {
 	Fix     string `json:"fix,omitempty"`
 }
 
-func (r *report) add(kind, message, fix string) {
+func (r *report) addProblem(kind, message, fix string) {
 	r.Problems = append(r.Problems, problem{kind, message, fix})
 }
 
-func (r *report) has(kind string) bool {
+func (r *report) hasProblem(kind string) bool {
 	return slices.ContainsFunc(r.Problems, func(p problem) bool { return p.Kind == kind })
 }
 
-// opaqueRefresh reports whether the node cannot verify the refresh token, and so can neither revoke nor check it.
-func (r *report) opaqueRefresh() bool {
+// hasOpaqueRefresh reports whether the node cannot verify the refresh token, and so can neither revoke nor check it.
+func (r *report) hasOpaqueRefresh() bool {
 	return slices.ContainsFunc(r.Tokens, func(t tokenReport) bool { return t.Refresh && t.Key == "" })
 }
 
@@ -77,8 +77,9 @@ func (r *report) redact(text string) string {
 	return cmdutil.WithoutTokens(text)
 }
 
-// raw returns the refresh tokens, or the access tokens. The first of each belongs to the login that is logged out.
-func (r *report) raw(refresh bool) (tokens []string) {
+// rawTokens returns the refresh tokens, or the access tokens. The first of each belongs to the login that is logged
+// out.
+func (r *report) rawTokens(refresh bool) (tokens []string) {
 	for _, t := range r.Tokens {
 		if t.Refresh == refresh {
 			tokens = append(tokens, t.raw)
@@ -103,11 +104,11 @@ func (r *report) print(w io.Writer) {
 	head := []string{"DRY RUN OF A LOGOUT", "MATCHES"}
 	for i, t := range r.Tokens {
 		rows = append(rows, []string{
-			fmt.Sprint(i+1, choose(t.Refresh, " refresh", " access")), choose(t.Login > 0, fmt.Sprint(t.Login), "-"),
+			fmt.Sprint(i+1, ifElse(t.Refresh, " refresh", " access")), ifElse(t.Login > 0, fmt.Sprint(t.Login), "-"),
 			cmp.Or(cmdutil.OneLine(t.Key), "no key"), cmdutil.OrDash(t.UserClaim),
-			cmdutil.OrDash(t.SessionClaim) + choose(t.SessionRepeats, " (repeats)", ""),
-			cmdutil.OrDash(t.IDClaim) + choose(t.IDRepeats, " (repeats)", ""),
-			choose(t.EndsAt.IsZero(), choose(t.Endless, "never", "-"), t.EndsAt.Format(time.RFC3339)),
+			cmdutil.OrDash(t.SessionClaim) + ifElse(t.SessionRepeats, " (repeats)", ""),
+			cmdutil.OrDash(t.IDClaim) + ifElse(t.IDRepeats, " (repeats)", ""),
+			ifElse(t.EndsAt.IsZero(), ifElse(t.Endless, "never", "-"), t.EndsAt.Format(time.RFC3339)),
 		})
 		head = append(head, fmt.Sprint("TOKEN ", i+1))
 	}
@@ -116,13 +117,13 @@ func (r *report) print(w io.Writer) {
 	rows = [][]string{nil, append(head, "NEXT LOGIN")}
 	for _, l := range r.Logouts {
 		row := []string{
-			strings.ReplaceAll(l.Name, "_", " ") + choose(l.Fails, " (fails)", ""),
+			strings.ReplaceAll(l.Name, "_", " ") + ifElse(l.Fails, " (fails)", ""),
 			cmdutil.OrDash(strings.Join(l.Claims, ", ")),
 		}
 		for i, t := range r.Tokens {
-			row = append(row, choose(slices.Contains(l.Revokes, i+1), "revoked", choose(t.Login > 0, "active", "-")))
+			row = append(row, ifElse(slices.Contains(l.Revokes, i+1), "revoked", ifElse(t.Login > 0, "active", "-")))
 		}
-		rows = append(rows, append(row, choose(l.LocksOut, "revoked", "active")))
+		rows = append(rows, append(row, ifElse(l.LocksOut, "revoked", "active")))
 	}
 	if len(r.Logouts) > 0 {
 		cmdutil.Table(w, rows)
@@ -144,8 +145,8 @@ func (r *report) print(w io.Writer) {
 	}
 }
 
-// choose returns yes if cond is true, and otherwise no.
-func choose(cond bool, yes, no string) string {
+// ifElse returns yes if cond is true, and otherwise no.
+func ifElse(cond bool, yes, no string) string {
 	if cond {
 		return yes
 	}

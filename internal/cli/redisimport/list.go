@@ -86,25 +86,26 @@ type Report struct {
 
 // List reads the keys of one Redis server, or of all masters of a cluster.
 type List struct {
-	cfg    Config
-	nodes  []*address
-	total  int64 // number of keys, according to DBSIZE
-	report Report
-	seed   maphash.Seed
-	recent map[uint64]bool // hashes of recently imported ids, to detect duplicates
+	cfg       Config
+	nodes     []*address
+	totalKeys int64 // number of keys, according to DBSIZE
+	report    Report
+	seed      maphash.Seed
+	recentIDs map[uint64]bool // hashes of recently imported ids, to detect duplicates
 
 	// These are used only with Config.Trial.
-	trial   *denylist.Trial
-	kinds   map[denylist.TokenKind]verified
-	denying map[string]bool   // prefixes that do not say "revoked", but have a value that does
-	doubted map[Finding]int64 // counts monitored reads that may belong to a denylist; see [List.settle]
+	trial           *denylist.Trial
+	tokenKinds      map[denylist.TokenKind]verifyResult
+	revokedPrefixes map[string]bool   // prefixes that do not say "revoked", but have a value that does
+	ambiguousReads  map[Finding]int64 // counts monitored reads that may belong to a denylist; see [List.finishFindings]
 }
 
 func newList(cfg Config, first *address) *List {
 	return &List{
 		cfg: cfg, nodes: []*address{first}, report: Report{Skipped: map[Kind]int64{}, Findings: map[Finding]Count{}},
-		seed: maphash.MakeSeed(), recent: map[uint64]bool{},
-		trial: denylist.NewTrial(cfg.Keys), kinds: map[denylist.TokenKind]verified{}, denying: map[string]bool{},
+		seed: maphash.MakeSeed(), recentIDs: map[uint64]bool{},
+		trial: denylist.NewTrial(cfg.Keys), tokenKinds: map[denylist.TokenKind]verifyResult{},
+		revokedPrefixes: map[string]bool{},
 	}
 }
 
@@ -120,7 +121,7 @@ func Open(ctx context.Context, cfg Config) (*List, error) {
 	}
 
 	l := newList(cfg, first)
-	err = l.with(ctx, first, func(c redis.Conn) error {
+	err = l.withConn(ctx, first, func(c redis.Conn) error {
 		if _, err := c.Do("SCAN", 0, "COUNT", 1); err != nil {
 			return err
 		}
@@ -146,9 +147,9 @@ func Open(ctx context.Context, cfg Config) (*List, error) {
 	}
 
 	for _, node := range l.nodes {
-		err := l.with(ctx, node, func(c redis.Conn) error {
+		err := l.withConn(ctx, node, func(c redis.Conn) error {
 			n, err := redis.Int64(c.Do("DBSIZE"))
-			l.total += n
+			l.totalKeys += n
 			return err
 		})
 		if err != nil {
@@ -194,8 +195,8 @@ func masters(asked *address, shards []any) ([]*address, error) {
 	return nodes, nil
 }
 
-// with dials a and calls fn with the connection, which is closed when fn returns or ctx ends.
-func (l *List) with(ctx context.Context, a *address, fn func(redis.Conn) error) error {
+// withConn dials a and calls fn with the connection, which is closed when fn returns or ctx ends.
+func (l *List) withConn(ctx context.Context, a *address, fn func(redis.Conn) error) error {
 	c, err := redis.DialContext(ctx, a.network, a.String(), a.options()...)
 	if err == nil {
 		stop := context.AfterFunc(ctx, func() { c.Close() })
@@ -218,7 +219,7 @@ func (l *List) with(ctx context.Context, a *address, fn func(redis.Conn) error) 
 
 // Databases returns the numbers of the other databases that have keys, or none if the Redis does not tell.
 func (l *List) Databases(ctx context.Context) (numbers []string) {
-	_ = l.with(ctx, l.nodes[0], func(c redis.Conn) error { // best effort: the result only improves an error message
+	_ = l.withConn(ctx, l.nodes[0], func(c redis.Conn) error { // best effort: the result only improves an error message
 		text, err := redis.String(c.Do("INFO", "keyspace"))
 		numbers = otherDatabases(text, l.nodes[0].database)
 		return err
@@ -237,11 +238,11 @@ func otherDatabases(info string, own int) (numbers []string) {
 }
 
 // Size returns the number of keys.
-func (l *List) Size() int64 { return l.total }
+func (l *List) Size() int64 { return l.totalKeys }
 
 // Report returns what was read. Call it when Read and Watch have returned.
 func (l *List) Report() *Report {
-	l.settle()
+	l.finishFindings()
 	return &l.report
 }
 
@@ -249,8 +250,8 @@ func (l *List) Report() *Report {
 func (l *List) Read(ctx context.Context, w io.Writer) error {
 	out := bufio.NewWriter(w)
 	for _, node := range l.nodes {
-		err := l.with(ctx, node, func(c redis.Conn) error {
-			ends, err := l.endings(c)
+		err := l.withConn(ctx, node, func(c redis.Conn) error {
+			query, err := l.chooseExpiryQuery(c)
 			if err != nil {
 				return err
 			}
@@ -265,7 +266,7 @@ func (l *List) Read(ctx context.Context, w io.Writer) error {
 					return err
 				}
 
-				if err := l.take(c, ends, batch, out); err != nil {
+				if err := l.importPage(c, query, batch, out); err != nil {
 					return err
 				}
 				if err := out.Flush(); err != nil {
@@ -273,7 +274,7 @@ func (l *List) Read(ctx context.Context, w io.Writer) error {
 				}
 
 				if l.cfg.Scanned != nil {
-					l.cfg.Scanned(l.report.Keys, l.total)
+					l.cfg.Scanned(l.report.Keys, l.totalKeys)
 				}
 				if cursor == "0" {
 					return nil

@@ -36,33 +36,33 @@ type Finding struct {
 	Command string // name of the failing command; empty for keys
 	Advice  string // the suggested layout, or the reason for the failure
 
-	// For [List.settleAccepted], which may still change the outlook of an accepted finding.
-	whole   bool // it has whole tokens
-	neutral bool // it may be about sessions
+	// For [List.reclassifyAccepted], which may still change the outlook of an accepted finding.
+	hasWholeTokens bool // it has whole tokens
+	maybeSession   bool // it may be about sessions
 }
 
 // Count is the number of keys and commands in a [Finding].
 type Count struct{ Keys, Commands int64 }
 
-// try classifies a command and counts it in the findings. If isKey is set, args is a synthetic write that stands for an
-// existing key.
-func (l *List) try(args [][]byte, isKey bool) {
+// tryCommand classifies a command and counts it in the findings. If isKey is set, args is a synthetic write that stands
+// for an existing key.
+func (l *List) tryCommand(args [][]byte, isKey bool) {
 	if l.cfg.Trial {
-		l.count(l.trial.Try(args, l.cfg.Now().UnixMilli()), args, isKey)
+		l.addFinding(l.trial.Try(args, l.cfg.Now().UnixMilli()), args, isKey)
 	}
 }
 
-// tryScripted is try for a command that a script has sent. revokd runs no scripts, so it never works.
+// tryScripted is tryCommand for a command that a script has sent. revokd runs no scripts, so it never works.
 func (l *List) tryScripted(args [][]byte) {
 	if r := l.trial.Try(args, l.cfg.Now().UnixMilli()); r.Denylist {
 		eval := [][]byte{[]byte("EVAL")}
 		_, r.Err = denylist.Unsupported(eval)
-		l.count(r, eval, false)
+		l.addFinding(r, eval, false)
 	}
 }
 
-// count adds the prediction r for the command args to the findings.
-func (l *List) count(r denylist.Result, args [][]byte, isKey bool) {
+// addFinding adds the prediction r for the command args to the findings.
+func (l *List) addFinding(r denylist.Result, args [][]byte, isKey bool) {
 	key := r.Key
 	if key == nil && r.Err == nil {
 		return
@@ -77,8 +77,8 @@ func (l *List) count(r denylist.Result, args [][]byte, isKey bool) {
 		l.classify(&f, r, value != nil)
 	case !r.Denylist && !denylist.Concerns(key, value) && kind != "session" && kind != "deletion" && kind != "tags":
 		f.Outlook = Foreign
-		if kind == "key" && value == nil && !isKey && !deletes(args[0]) {
-			l.doubt(Finding{Outlook: NeedsFlag, Words: f.Words, Advice: denylist.Guess(key, nil)})
+		if kind == "key" && value == nil && !isKey && !isDelete(args[0]) {
+			l.recordAmbiguousRead(Finding{Outlook: NeedsFlag, Words: f.Words, Advice: denylist.Guess(key, nil)})
 		}
 	case kind == "key" && denylist.Guess(key, value) != "" && (!r.Denylist || denylist.Concerns(key, value)):
 		f.Outlook, f.Advice = NeedsFlag, denylist.Guess(key, value)
@@ -122,9 +122,9 @@ func (l *List) classify(f *Finding, r denylist.Result, hasValue bool) {
 		f.Outlook, f.Advice = Differs, string(r.Hazard)
 	}
 
-	f.whole, f.neutral = len(r.Tokens) > 0, r.Neutral
-	if r.Neutral && hasValue && len(l.denying) < maxKinds {
-		l.denying[f.Words] = true
+	f.hasWholeTokens, f.maybeSession = len(r.Tokens) > 0, r.Neutral
+	if r.Neutral && hasValue && len(l.revokedPrefixes) < maxKinds {
+		l.revokedPrefixes[f.Words] = true
 	}
 }
 
@@ -135,68 +135,70 @@ const maxVerified = 100
 func (l *List) verify(tokens []denylist.Token) (refusal string) {
 	for _, t := range tokens {
 		l.report.Tokens = true
-		k, known := l.kinds[t.Kind]
-		if !known && len(l.kinds) >= maxKinds {
+		k, known := l.tokenKinds[t.Kind]
+		if !known && len(l.tokenKinds) >= maxKinds {
 			continue
 		}
 
-		if k.asked < maxVerified && l.cfg.Verify != nil {
-			k.asked, k.refusal = k.asked+1, l.cfg.Verify(t.Raw)
+		if k.calls < maxVerified && l.cfg.Verify != nil {
+			k.calls, k.refusal = k.calls+1, l.cfg.Verify(t.Raw)
 		}
-		l.kinds[t.Kind], refusal = k, cmp.Or(refusal, k.refusal)
+		l.tokenKinds[t.Kind], refusal = k, cmp.Or(refusal, k.refusal)
 	}
 	return refusal
 }
 
-// verified is what the node has said about tokens of one kind. After maxVerified calls, its last answer is reused.
-type verified struct {
-	asked   int
+// verifyResult is what the node has said about tokens of one kind. After maxVerified calls, its last answer is reused.
+type verifyResult struct {
+	calls   int
 	refusal string
 }
 
-// settleAccepted revises the accepted findings whose outlook can be known only after all keys and commands were seen.
-func (l *List) settleAccepted() {
-	several := len(l.kinds) > 1
-	for kind := range l.kinds {
+// reclassifyAccepted revises the accepted findings whose outlook can be known only after all keys and commands were
+// seen.
+func (l *List) reclassifyAccepted() {
+	several := len(l.tokenKinds) > 1
+	for kind := range l.tokenKinds {
 		several = several || kind.Refresh
 	}
 
 	settled := map[Finding]Count{}
 	for f, n := range l.report.Findings {
 		switch {
-		case f.neutral && !l.denying[f.Words]:
+		case f.maybeSession && !l.revokedPrefixes[f.Words]:
 			f.Outlook, f.Command, f.Advice = Fails, "", string(denylist.Sessions)
-		case f.whole && several && l.cfg.Verify == nil:
+		case f.hasWholeTokens && several && l.cfg.Verify == nil:
 			f.Outlook, f.Command = Unverified, ""
 			f.Advice = "there are refresh tokens, or tokens of several kinds, and " + string(denylist.SecondKey)
 		}
-		f.whole, f.neutral = false, false
+		f.hasWholeTokens, f.maybeSession = false, false
 		settled[f] = Count{settled[f].Keys + n.Keys, settled[f].Commands + n.Commands}
 	}
 	l.report.Findings = settled
 }
 
-// deletes reports whether command is the name of a command that deletes keys.
-func deletes(command []byte) bool {
+// isDelete reports whether command is the name of a command that deletes keys.
+func isDelete(command []byte) bool {
 	return strings.EqualFold(string(command), "DEL") || strings.EqualFold(string(command), "UNLINK")
 }
 
-// doubt records a read that looks unrelated ([Foreign]), but would work with the key pattern in f; see [List.settle].
-func (l *List) doubt(f Finding) {
-	if l.doubted == nil {
-		l.doubted = map[Finding]int64{}
+// recordAmbiguousRead records a read that looks unrelated ([Foreign]), but would work with the key pattern in f; see
+// [List.finishFindings].
+func (l *List) recordAmbiguousRead(f Finding) {
+	if l.ambiguousReads == nil {
+		l.ambiguousReads = map[Finding]int64{}
 	}
-	if l.doubted[f] > 0 || len(l.doubted) < maxKinds {
-		l.doubted[f]++
+	if l.ambiguousReads[f] > 0 || len(l.ambiguousReads) < maxKinds {
+		l.ambiguousReads[f]++
 	}
 }
 
-// settle reclassifies the reads that doubt has recorded. A read carries no value, so only the writes to the same prefix
-// show whether the keys are a denylist, and whether they name tokens or users.
-func (l *List) settle() {
-	l.settleAccepted()
+// finishFindings reclassifies the reads that recordAmbiguousRead has recorded. A read carries no value, so only the
+// writes to the same prefix show whether the keys are a denylist, and whether they name tokens or users.
+func (l *List) finishFindings() {
+	l.reclassifyAccepted()
 	found := l.report.Findings
-	for f, n := range l.doubted {
+	for f, n := range l.ambiguousReads {
 		other := Finding{Outlook: Foreign, Words: f.Words}
 		if found[f] == (Count{}) {
 			f.Advice = strings.Replace(f.Advice, "{jti}", "{user}", 1)
@@ -211,7 +213,7 @@ func (l *List) settle() {
 			delete(found, other)
 		}
 	}
-	l.doubted = nil
+	l.ambiguousReads = nil
 
 	// If one pattern was guessed with both {jti} and {user}, merge the findings under {user}.
 	for f, count := range l.report.Findings {
@@ -235,7 +237,7 @@ func (l *List) Watch(ctx context.Context, d time.Duration, begun func()) error {
 
 	for _, node := range l.nodes {
 		g.Go(func() error {
-			return l.with(watching, node, func(c redis.Conn) error {
+			return l.withConn(watching, node, func(c redis.Conn) error {
 				if _, err := c.Do("MONITOR"); err != nil {
 					return err
 				}
@@ -257,10 +259,10 @@ func (l *List) Watch(ctx context.Context, d time.Duration, begun func()) error {
 					if database, args := parseMonitor(line); database == node.database && len(args) > 0 {
 						mu.Lock()
 						l.report.Commands++
-						if scripted.MatchString(line) {
+						if scriptedCommand.MatchString(line) {
 							l.tryScripted(args)
 						} else {
-							l.try(args, false)
+							l.tryCommand(args, false)
 						}
 						mu.Unlock()
 					}
@@ -275,8 +277,8 @@ func (l *List) Watch(ctx context.Context, d time.Duration, begun func()) error {
 	return context.Cause(ctx)
 }
 
-// scripted matches a line of MONITOR whose command comes from a script, not from a client.
-var scripted = regexp.MustCompile(`^\S+ \[\d+ lua\]`)
+// scriptedCommand matches a line of MONITOR whose command comes from a script, not from a client.
+var scriptedCommand = regexp.MustCompile(`^\S+ \[\d+ lua\]`)
 
 // parseMonitor reads a line such as: 1339518083.107412 [0 127.0.0.1:60866] "get" "a"
 func parseMonitor(line string) (database int, args [][]byte) {

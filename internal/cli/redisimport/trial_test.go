@@ -32,7 +32,7 @@ func TestOneLayoutForAKey(t *testing.T) {
 	} {
 		l := newTrial(nil)
 		for command := range strings.SplitSeq(commands, ",") {
-			l.try(bytes.Fields([]byte(command)), false)
+			l.tryCommand(bytes.Fields([]byte(command)), false)
 		}
 		found := l.Report().Findings
 		for f, n := range found {
@@ -52,8 +52,8 @@ func TestOtherDataStays(t *testing.T) {
 		"GET app:cart:7", "SET min_iat:tenant:7 1700000000", "SET password_changed:7 mailed", "SET seen:7 1700000000",
 	} {
 		l := newTrial(nil)
-		l.try(bytes.Fields([]byte("SET app:9f86d081884c7d65 revoked")), false)
-		l.try(bytes.Fields([]byte(command)), false)
+		l.tryCommand(bytes.Fields([]byte("SET app:9f86d081884c7d65 revoked")), false)
+		l.tryCommand(bytes.Fields([]byte(command)), false)
 		words, _ := denylist.Purpose(bytes.Fields([]byte(command))[1])
 		if found := l.Report().Findings; found[Finding{Outlook: Foreign, Words: words}].Commands != 1 {
 			t.Errorf("%s: %v", command, found)
@@ -123,7 +123,7 @@ func TestOutlooks(t *testing.T) {
 			if command, scripted := strings.CutPrefix(command, "script "); scripted {
 				l.tryScripted(bytes.Fields([]byte(command)))
 			} else {
-				l.try(bytes.Fields([]byte(command)), false)
+				l.tryCommand(bytes.Fields([]byte(command)), false)
 			}
 		}
 		found := slices.Collect(maps.Keys(l.Report().Findings))

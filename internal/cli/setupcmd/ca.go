@@ -47,8 +47,8 @@ and finally remove the old CA from the joined files.`,
 	return cmd
 }
 
-// caFailure adds advice to errors of package pki.
-func caFailure(err error) error {
+// explainPKIError adds advice to errors of package pki.
+func explainPKIError(err error) error {
 	switch {
 	case errors.Is(err, pki.ErrInvalid):
 		return &cmdutil.UsageError{Err: err}
@@ -77,7 +77,7 @@ useless.`,
 				return cmdutil.Usagef("--cluster: missing: the name of the cluster, such as prod")
 			}
 			if _, err := pki.Create(out, cluster, lifetime.Value, force, time.Now()); err != nil {
-				return caFailure(err)
+				return explainPKIError(err)
 			}
 			cert := filepath.Join(out, pki.AuthorityCert)
 			d, err := pki.Describe(cert)
@@ -107,14 +107,14 @@ useless.`,
 	return cmd
 }
 
-// issuing holds the flags that "ca issue node" and "ca issue client" share.
-type issuing struct {
+// issueOptions holds the flags that "ca issue node" and "ca issue client" share.
+type issueOptions struct {
 	ca, out  string
 	force    bool
 	lifetime cmdutil.DurationFlag
 }
 
-func issueFlags(c *cmdutil.Env, cmd *cobra.Command, i *issuing) {
+func addIssueFlags(c *cmdutil.Env, cmd *cobra.Command, i *issueOptions) {
 	cmdutil.FileVar(cmd.Flags(), &i.ca, "ca", "ca", "directory of the CA; the one that revokd setup has made is found without this flag")
 	cmdutil.FileVar(cmd.Flags(), &i.out, "out", ".", "directory for the files; after revokd setup the default is a place beside the others")
 	cmd.Flags().Var(&i.lifetime, "lifetime", "how long the certificate is valid (default 365d)")
@@ -122,21 +122,21 @@ func issueFlags(c *cmdutil.Env, cmd *cobra.Command, i *issuing) {
 	c.AddOutputFlag(cmd)
 }
 
-// place makes --ca and --out default to the directory that "revokd setup" made, if that exists and ./ca does not. The
-// new certificate then lands in its subdirectory dir/name, where "ca renew" finds it.
-func (i *issuing) place(flags *pflag.FlagSet, dir, name string) {
-	made := filepath.Join(setupOut, setupCA)
+// defaultToSetupDir makes --ca and --out default to the directory that "revokd setup" made, if that exists and ./ca
+// does not. The new certificate then lands in its subdirectory dir/name, where "ca renew" finds it.
+func (i *issueOptions) defaultToSetupDir(flags *pflag.FlagSet, dir, name string) {
+	made := filepath.Join(defaultOut, caDir)
 	if flags.Changed("ca") || exists(i.ca) || !exists(filepath.Join(made, pki.AuthorityCert)) {
 		return
 	}
 	i.ca = made
 	if !flags.Changed("out") {
-		i.out = filepath.Join(setupOut, dir, name)
+		i.out = filepath.Join(defaultOut, dir, name)
 	}
 }
 
-// issue issues the certificate that r describes. It prints the files as flags of the example command use.
-func issue(c *cmdutil.Env, i *issuing, r pki.Request, use string) error {
+// issueCertificate issues the certificate that r describes. It prints the files as flags of the example command use.
+func issueCertificate(c *cmdutil.Env, i *issueOptions, r pki.Request, use string) error {
 	authority, err := pki.Open(i.ca)
 	if errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("--ca: %w: make the CA first: revokd ca init", err)
@@ -148,7 +148,7 @@ func issue(c *cmdutil.Env, i *issuing, r pki.Request, use string) error {
 	r.Lifetime = i.lifetime.Value
 	made, err := authority.Issue(i.out, r, i.force, time.Now())
 	if err != nil {
-		return caFailure(err)
+		return explainPKIError(err)
 	}
 
 	out := struct {
@@ -180,7 +180,7 @@ files are not overwritten without --force.`,
 }
 
 func issueNodeCommand(c *cmdutil.Env) *cobra.Command {
-	var i issuing
+	var i issueOptions
 	var hosts []string
 	cmd := &cobra.Command{
 		Use:   "node NAME",
@@ -193,19 +193,20 @@ they use: pass each with --host. localhost and the loopback addresses are always
   revokd ca issue node n1 --ca /secure/ca --out n1 --lifetime 90d`,
 		Args: cmdutil.Arguments(1, 1, "the name of a node"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			i.place(cmd.Flags(), setupNodes, args[0])
-			return issue(c, &i, pki.Request{Role: pki.RoleNode, Name: args[0], Hosts: hosts}, "agent --node-name "+args[0])
+			i.defaultToSetupDir(cmd.Flags(), nodesDir, args[0])
+			return issueCertificate(c, &i, pki.Request{Role: pki.RoleNode, Name: args[0], Hosts: hosts},
+				"agent --node-name "+args[0])
 		},
 	}
 
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringArrayVar(&hosts, "host", nil, "host name or address at which clients reach the node; may be repeated")
-	issueFlags(c, cmd, &i)
+	addIssueFlags(c, cmd, &i)
 	return cmd
 }
 
 func issueClientCommand(c *cmdutil.Env) *cobra.Command {
-	var i issuing
+	var i issueOptions
 	var role roleFlag
 	cmd := &cobra.Command{
 		Use:   "client NAME",
@@ -224,14 +225,14 @@ writer to issuers and tenants.`,
 			if role == "" {
 				return cmdutil.Usagef("--role: missing: one of reader, subscriber, writer, admin")
 			}
-			i.place(cmd.Flags(), setupClients, args[0])
-			return issue(c, &i, pki.Request{Role: pki.Role(role), Name: args[0]}, "status")
+			i.defaultToSetupDir(cmd.Flags(), clientsDir, args[0])
+			return issueCertificate(c, &i, pki.Request{Role: pki.Role(role), Name: args[0]}, "status")
 		},
 	}
 
 	cmd.Flags().SortFlags = false
 	addRoleFlag(cmd, &role, "what the client may do")
-	issueFlags(c, cmd, &i)
+	addIssueFlags(c, cmd, &i)
 	return cmd
 }
 
@@ -277,11 +278,11 @@ file as well. The URL does not change, so applications need nothing.`,
 			dir := "."
 			if len(args) > 0 {
 				dir = args[0]
-			} else if _, err := os.Stat(filepath.Join(setupOut, setupCA, pki.AuthorityCert)); err == nil {
-				dir = setupOut
+			} else if _, err := os.Stat(filepath.Join(defaultOut, caDir, pki.AuthorityCert)); err == nil {
+				dir = defaultOut
 			}
 			if ca == "" {
-				ca = filepath.Join(dir, setupCA)
+				ca = filepath.Join(dir, caDir)
 			}
 			authority, err := pki.Open(ca)
 			if err != nil {
@@ -290,7 +291,7 @@ file as well. The URL does not change, so applications need nothing.`,
 
 			renewed, err := authority.Renew(dir, lifetime.Value, time.Now())
 			if err != nil {
-				return caFailure(err)
+				return explainPKIError(err)
 			}
 			if len(renewed) == 0 {
 				return fmt.Errorf("%s: missing: no certificate of cluster %s has the CA certificate of --ca in a %s beside it", dir, authority.Cluster(), pki.AuthorityCert)
@@ -321,10 +322,10 @@ func printRenewed(c *cmdutil.Env, renewed []pki.Renewed, token []renewedToken, a
 		Certificates []row          `json:"certificates"`
 		Tokens       []renewedToken `json:"tokens,omitempty"`
 	}{Tokens: token}
-	short := false
+	limitedByCA := false
 	for _, r := range renewed {
 		out.Certificates = append(out.Certificates, row{r.Identity.String(), r.Cert, r.NotAfter})
-		short = short || !r.NotAfter.Before(authorityEnds)
+		limitedByCA = limitedByCA || !r.NotAfter.Before(authorityEnds)
 	}
 
 	return c.PrintValue(out, func(w io.Writer) {
@@ -333,11 +334,11 @@ func printRenewed(c *cmdutil.Env, renewed []pki.Renewed, token []renewedToken, a
 			rows = append(rows, []string{r.Identity, "until " + r.NotAfter.Format(time.RFC3339), r.Cert})
 		}
 		for _, t := range token {
-			rows = append(rows, []string{"token of " + setupURL, "until " + t.Expires.Format(time.RFC3339), t.File})
+			rows = append(rows, []string{"token of " + urlFile, "until " + t.Expires.Format(time.RFC3339), t.File})
 		}
 		cmdutil.Table(w, rows)
 		fmt.Fprintln(w, "\nCopy each over the old one. The keys are the same, and nothing needs a restart.")
-		if short {
+		if limitedByCA {
 			fmt.Fprintf(w, "The CA expires %s, and so do all certificates. Replace it before that (%s ca --help).\n", authorityEnds.Format(time.RFC3339), cmdutil.ProgramName())
 		}
 	})

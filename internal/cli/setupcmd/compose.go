@@ -21,9 +21,9 @@ const (
 	composeConfig = "agent.yaml"
 	composeKey    = "jwt.key"
 	composeToken  = "prometheus.token"
-	// formerNodes holds the nodes' files in a volume that deploy/compose/certificates.yml has used. It is never
+	// legacyNodesDir holds the nodes' files in a volume that deploy/compose/certificates.yml has used. It is never
 	// changed, so that a cluster can return to that setup.
-	formerNodes = "all/nodes"
+	legacyNodesDir = "all/nodes"
 )
 
 // volume is the directory that the nodes of docker-compose.yml share.
@@ -100,9 +100,9 @@ func (v volume) writeCredentials() (cluster string, err error) {
 func (v volume) createSecret() (cluster string, err error) {
 	var key [16]byte
 	cluster = "a new cluster secret" // not "a new cluster": the nodes' own volumes may have data
-	if exists(v.path(formerNodes)) {
+	if exists(v.path(legacyNodesDir)) {
 		cluster = "moved from certificates to a cluster secret: give applications the new REVOKD_URL"
-		if key, err = app.ReadKey(v.path(formerNodes, "n1", setupFingerprintKey)); err != nil {
+		if key, err = app.ReadKey(v.path(legacyNodesDir, "n1", fingerprintKeyFile)); err != nil {
 			return "", err
 		}
 	}

@@ -26,7 +26,7 @@ import (
 // trialPrefix marks a generated JWT secret, so that every start can say that it is still in use.
 const trialPrefix = "revokd-trial-"
 
-const raisedLifetime = "If the lifetime has grown, tokens issued until an hour from now may still expire by the " +
+const raisedLifetimeNote = "If the lifetime has grown, tokens issued until an hour from now may still expire by the " +
 	"former one, and their users have to log in again"
 
 // tokenSettings is the configuration file of the nodes of docker-compose.yml.
@@ -70,8 +70,8 @@ func (v volume) writeTokenSettings(c *cmdutil.Env) (report string, err error) {
 	case given != signer{} || key != "":
 		s.Signer = given
 	case s.Signer != signer{}:
-	case exists(v.path(formerNodes)):
-		s.Signer.Issuers, err = v.formerIssuers()
+	case exists(v.path(legacyNodesDir)):
+		s.Signer.Issuers, err = v.legacyIssuers()
 	default:
 		key = trialPrefix + rand.Text() + rand.Text()
 	}
@@ -91,10 +91,10 @@ func (v volume) writeTokenSettings(c *cmdutil.Env) (report string, err error) {
 	report += fmt.Sprintf("\ntokens   user claim %s, session claim %s, lifetime %s",
 		cmp.Or(s.UserClaim, "by default"), cmp.Or(s.SessionClaim, "by default"), cmp.Or(s.Lifetime, "by default"))
 	switch {
-	case before.Signer.Issuers != "", text == nil && exists(v.path(formerNodes)):
-		report += "\nnote     this replaces the issuers file, with its webhooks and lifetimes. " + raisedLifetime
+	case before.Signer.Issuers != "", text == nil && exists(v.path(legacyNodesDir)):
+		report += "\nnote     this replaces the issuers file, with its webhooks and lifetimes. " + raisedLifetimeNote
 	case text != nil && before.Lifetime != s.Lifetime:
-		report += "\nnote     " + raisedLifetime
+		report += "\nnote     " + raisedLifetimeNote
 	}
 	return report, err
 }
@@ -112,7 +112,7 @@ func (v volume) store(s tokenSettings, key string) (keys string, err error) {
 	}
 	if keys, err = s.validate(); err != nil {
 		err = explainPermission(err) // here, because the next line keeps only the text
-		return "", errors.New(asVariables.Replace(strings.ReplaceAll(err.Error(), staged+": ", "")))
+		return "", errors.New(flagsToVariables.Replace(strings.ReplaceAll(err.Error(), staged+": ", "")))
 	}
 
 	if key != "" {
@@ -131,8 +131,8 @@ func (v volume) store(s tokenSettings, key string) (keys string, err error) {
 	return keys, err
 }
 
-// asVariables turns the flags in an agent's messages into what a user of docker-compose.yml sets.
-var asVariables = strings.NewReplacer(
+// flagsToVariables turns the flags in an agent's messages into what a user of docker-compose.yml sets.
+var flagsToVariables = strings.NewReplacer(
 	"--jwt-secret-file", "JWT_KEY", "--issuers", "REVOKD_ISSUERS", "--issuer", "JWT_ISSUER",
 	"--jwks-url", "JWT_JWKS_URL", "--user-claim", "REVOKD_USER_CLAIM", "--session-claim", "REVOKD_SESSION_CLAIM",
 	"--token-lifetime", "REVOKD_TOKEN_LIFETIME",
@@ -164,7 +164,7 @@ func (s tokenSettings) validate() (keys string, err error) {
 		return "", err
 	}
 	keys = strings.Join(verifier.KeyKinds(), ", ")
-	key, err := readCopied(s.Signer.KeyFile)
+	key, err := readSharedFile(s.Signer.KeyFile)
 	if bytes.HasPrefix(key, []byte(trialPrefix)) {
 		keys += ", generated for trials: set JWT_KEY for your own tokens"
 	}
@@ -194,7 +194,7 @@ func signerFromEnv(c *cmdutil.Env) (s signer, key string, err error) {
 	case s.Issuers != "" && !(filepath.IsAbs(s.Issuers) && exists(s.Issuers)):
 		err = errors.New("REVOKD_ISSUERS: missing: want the absolute path of a file in the containers, " +
 			"such as /secrets/issuers.json")
-	case onLoopback(cmp.Or(s.Issuer, s.JWKSURL)):
+	case isLoopbackURL(cmp.Or(s.Issuer, s.JWKSURL)):
 		err = fmt.Errorf("%s: not allowed: in a container, this address is the container itself. For a provider on "+
 			"this machine, set only JWT_JWKS_URL: its jwks_uri, with host.docker.internal as the host", set[0])
 	case c.Getenv("JWT_KEY") != "":
@@ -203,8 +203,8 @@ func signerFromEnv(c *cmdutil.Env) (s signer, key string, err error) {
 	return s, key, err
 }
 
-// onLoopback reports whether the host of a URL means the local machine.
-func onLoopback(rawURL string) bool {
+// isLoopbackURL reports whether the host of a URL means the local machine.
+func isLoopbackURL(rawURL string) bool {
 	u, err := url.Parse(strings.ToLower(rawURL))
 	if err != nil {
 		return false
@@ -213,12 +213,12 @@ func onLoopback(rawURL string) bool {
 	return ip.IsLoopback() || ip.IsUnspecified() || strings.HasSuffix("."+u.Hostname(), ".localhost")
 }
 
-// formerIssuers returns the issuers file of a cluster that ran with certificates, where each node had its own copy.
-func (v volume) formerIssuers() (string, error) {
-	path := v.path(formerNodes, "n1", setupIssuers)
+// legacyIssuers returns the issuers file of a cluster that ran with certificates, where each node had its own copy.
+func (v volume) legacyIssuers() (string, error) {
+	path := v.path(legacyNodesDir, "n1", issuersFile)
 	first, err := os.ReadFile(path)
 	for _, node := range []string{"n2", "n3"} {
-		other, _ := os.ReadFile(v.path(formerNodes, node, setupIssuers)) // an unreadable file differs
+		other, _ := os.ReadFile(v.path(legacyNodesDir, node, issuersFile)) // an unreadable file differs
 		if err == nil && !bytes.Equal(first, other) {
 			err = fmt.Errorf("%s: conflict: it differs from the file of %s", path, node)
 		}

@@ -34,26 +34,26 @@ import (
 
 // Names of the files that setup makes for each node, beside its certificate.
 const (
-	setupConfig         = "config.yaml"
-	setupGossipKey      = "gossip.key"
-	setupFingerprintKey = "fingerprint.key"
-	setupIssuers        = "issuers.json"
-	setupCredentials    = "credentials.yaml"
-	setupJWKS           = "jwks.json"
+	configFile         = "config.yaml"
+	gossipKeyFile      = "gossip.key"
+	fingerprintKeyFile = "fingerprint.key"
+	issuersFile        = "issuers.json"
+	credentialsFile    = "credentials.yaml"
+	jwksFile           = "jwks.json"
 )
 
 // Names of the directories that setup makes.
 const (
-	setupOut     = "cluster"
-	setupCA      = "ca"
-	setupNodes   = "nodes"
-	setupAdmin   = "admin"
-	setupApp     = "app"     // also the name of the applications' credential
-	setupClients = "clients" // certificates from ca issue
+	defaultOut = "cluster"
+	caDir      = "ca"
+	nodesDir   = "nodes"
+	adminDir   = "admin"
+	appName    = "app"     // also the name of the applications' credential
+	clientsDir = "clients" // certificates from ca issue
 )
 
-// setupURL is the file in the setupApp directory that holds the applications' REVOKD_URL.
-const setupURL = "revokd.url"
+// urlFile is the file in the appName directory that holds the applications' REVOKD_URL.
+const urlFile = "revokd.url"
 
 const maxSetupNodes = 64
 
@@ -63,8 +63,8 @@ const (
 	setupGossipPort = "7956"
 )
 
-// newCluster is the cluster that the flags of setup describe.
-type newCluster struct {
+// clusterSpec is the cluster that the flags of setup describe.
+type clusterSpec struct {
 	name             string
 	nodes            []string // NAME or NAME=HOST,HOST
 	issuers, keyFile string
@@ -89,7 +89,7 @@ type nodeConfig struct {
 }
 
 func setupCommand(c *cmdutil.Env) *cobra.Command {
-	var n newCluster
+	var n clusterSpec
 	var out string
 	var ifMissing, addApp bool
 	cmd := &cobra.Command{
@@ -121,33 +121,33 @@ If OUT exists already, the command adds nodes to that cluster. They join it, and
 				return cmdutil.Usagef("--node: out of range: 1 to %d nodes, each as NAME or NAME=HOST,HOST", maxSetupNodes)
 			}
 
-			there := exists(out)
+			outExists := exists(out)
 			switch {
 			case addApp && !ifMissing:
 				return cmdutil.Usagef("--add-app: conflict: it needs --if-missing")
-			case there && addApp && !exists(filepath.Join(out, setupApp)):
+			case outExists && addApp && !exists(filepath.Join(out, appName)):
 				if err := n.addApplication(out, time.Now()); err != nil {
-					return caFailure(err)
+					return explainPKIError(err)
 				}
 				return c.Write(fmt.Appendf(nil, "%s was added: start each node with --credentials and the %s in its directory\n",
-					filepath.Join(out, setupApp, setupURL), setupCredentials))
-			case there && ifMissing:
+					filepath.Join(out, appName, urlFile), credentialsFile))
+			case outExists && ifMissing:
 				return c.Write([]byte(out + " exists already: nothing was made\n"))
 			}
 
-			build := n.make
-			if there {
-				build = n.add
+			build := n.create
+			if outExists {
+				build = n.addNodes
 			}
 			names, err := build(out, time.Now())
 			if err != nil {
-				return caFailure(err)
+				return explainPKIError(err)
 			}
 
-			if a, b := n.sameAddress(); a != "" {
+			if a, b := n.findDuplicateAddress(); a != "" {
 				fmt.Fprintf(c.Stderr, "note: %s and %s have the same address and ports, so only one of them can run. On one machine with Linux, give them 127.0.0.1, 127.0.0.2 and so on\n", a, b)
 			}
-			if even := len(names); !there && even%2 == 0 {
+			if even := len(names); !outExists && even%2 == 0 {
 				fmt.Fprintf(c.Stderr, "note: an even number of voters does not help: %d survive the loss of %d, "+
 					"and so do %d. With %d the cluster survives the loss of %d\n", even, even/2-1, even-1, even+1, even/2)
 			}
@@ -160,23 +160,25 @@ If OUT exists already, the command adds nodes to that cluster. They join it, and
 			return c.PrintValue(r, func(w io.Writer) {
 				fmt.Fprintf(w, "cluster %s in %s\n", n.name, out)
 				for _, name := range names {
-					fmt.Fprintf(w, "  node   %s  %s\n", name, filepath.Join(out, setupNodes, name))
+					fmt.Fprintf(w, "  node   %s  %s\n", name, filepath.Join(out, nodesDir, name))
 				}
-				if !there {
+				if !outExists {
 					fmt.Fprintf(w, "  admin  %s\n  app    %s\n",
-						filepath.Join(out, setupAdmin), filepath.Join(out, setupApp, setupURL))
-					fmt.Fprintf(w, "  keep   %s off the nodes\n", filepath.Join(out, setupCA, pki.AuthorityKey))
+						filepath.Join(out, adminDir), filepath.Join(out, appName, urlFile))
+					fmt.Fprintf(w, "  keep   %s off the nodes\n", filepath.Join(out, caDir, pki.AuthorityKey))
 				}
 
-				fmt.Fprintf(w, "\nCopy the directory of each node to its machine, and start the node there:\n\n  %s agent --config %s\n\n", cmdutil.ProgramName(), setupConfig)
-				if there {
+				fmt.Fprintf(w, "\nCopy the directory of each node to its machine, and start the node there:\n\n  %s "+
+					"agent --config %s\n\n", cmdutil.ProgramName(), configFile)
+				if outExists {
 					fmt.Fprintf(w, "The new node joins the others. When it is ready, make it a voter:\n\n  %s voters add %s\n", cmdutil.ProgramName(), names[0])
 					fmt.Fprintf(w, "\nKeep the number of voters odd. Add its address to REVOKD_URL, and to %s in REVOKD_CONFIG.\n",
 						cmdutil.OtherNodesKey)
 					return
 				}
-				fmt.Fprintf(w, "Give applications the content of %s as REVOKD_URL. It is a secret.\n\n", setupURL)
-				fmt.Fprintf(w, "To use commands with this cluster as an admin:\n\n  export REVOKD_CONFIG=%s\n", filepath.Join(out, setupAdmin, setupConfig))
+				fmt.Fprintf(w, "Give applications the content of %s as REVOKD_URL. It is a secret.\n\n", urlFile)
+				fmt.Fprintf(w, "To use commands with this cluster as an admin:\n\n  export REVOKD_CONFIG=%s\n",
+					filepath.Join(out, adminDir, configFile))
 			})
 		},
 	}
@@ -187,7 +189,7 @@ If OUT exists already, the command adds nodes to that cluster. They join it, and
 	agentcmd.NoIssuerFlag(cmd.Flags(), &n.domain)
 	cmdutil.FileVar(cmd.Flags(), &n.keyFile, "key-file", "", "file with the fingerprint key of an existing single node (default: a new key)")
 	cmd.Flags().StringVar(&n.name, "cluster", "", "name of the cluster in its certificates: lower-case letters, digits, dashes (default revokd)")
-	cmdutil.FileVar(cmd.Flags(), &out, "out", setupOut, "directory for the files")
+	cmdutil.FileVar(cmd.Flags(), &out, "out", defaultOut, "directory for the files")
 	cmd.Flags().BoolVar(&ifMissing, "if-missing", false, "succeed without a change if the directory exists")
 	cmd.Flags().BoolVar(&addApp, "add-app", false,
 		"with --if-missing: add OUT/app and the credentials of the nodes, if an earlier release has made the directory")
@@ -199,31 +201,31 @@ If OUT exists already, the command adds nodes to that cluster. They join it, and
 // stagingDir returns the path of a temporary directory next to out, after removing any leftover. Files are written
 // there and renamed into place at the end, so that an interrupted run leaves no half-written cluster.
 func stagingDir(out string) (string, error) {
-	aside := strings.TrimSuffix(out, string(filepath.Separator)) + ".tmp"
-	return aside, os.RemoveAll(aside)
+	dir := strings.TrimSuffix(out, string(filepath.Separator)) + ".tmp"
+	return dir, os.RemoveAll(dir)
 }
 
-// make generates the files of a new cluster in out, and returns the names of its nodes.
-func (n *newCluster) make(out string, now time.Time) (names []string, err error) {
+// create generates the files of a new cluster in out, and returns the names of its nodes.
+func (n *clusterSpec) create(out string, now time.Time) (names []string, err error) {
 	if n.name == "" {
 		n.name = "revokd"
 	}
-	files, settings, err := n.shared()
+	files, settings, err := n.sharedFiles()
 	if err != nil {
 		return nil, err
 	}
 
-	aside, err := stagingDir(out)
+	staging, err := stagingDir(out)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(aside)) }()
-	authority, err := pki.Create(filepath.Join(aside, setupCA), n.name, pki.AuthorityLifetime, false, now)
+	defer func() { err = errors.Join(err, os.RemoveAll(staging)) }()
+	authority, err := pki.Create(filepath.Join(staging, caDir), n.name, pki.AuthorityLifetime, false, now)
 	if err != nil {
 		return nil, err
 	}
 
-	template := nodeConfig{GossipKeyFile: setupGossipKey, KeyFile: setupFingerprintKey, Rest: settings}
+	template := nodeConfig{GossipKeyFile: gossipKeyFile, KeyFile: fingerprintKeyFile, Rest: settings}
 	var addrs, voters []string
 	for _, text := range n.nodes {
 		name, hosts := nameAndHosts(text)
@@ -231,22 +233,23 @@ func (n *newCluster) make(out string, now time.Time) (names []string, err error)
 		template.Join = append(template.Join, net.JoinHostPort(hosts[0], setupGossipPort))
 		addrs = append(addrs, net.JoinHostPort(hosts[0], setupAPIPort))
 	}
-	template.FirstVoters, template.Credentials = voters, setupCredentials
-	if names, err = n.makeNodes(aside, authority, template, files, now); err != nil {
+	template.FirstVoters, template.Credentials = voters, credentialsFile
+	if names, err = n.makeNodes(staging, authority, template, files, now); err != nil {
 		return nil, err
 	}
 
-	if err := writeApplication(aside, names, addrs, now); err != nil {
+	if err := writeApplication(staging, names, addrs, now); err != nil {
 		return nil, err
 	}
-	if _, err := authority.Issue(filepath.Join(aside, setupAdmin), pki.Request{Role: pki.RoleAdmin, Name: "admin"}, false, now); err != nil {
+	if _, err := authority.Issue(filepath.Join(staging, adminDir), pki.Request{Role: pki.RoleAdmin, Name: "admin"},
+		false, now); err != nil {
 		return nil, err
 	}
-	if err := atomicfile.Create(filepath.Join(aside, setupAdmin, setupConfig), adminConfig(addrs)); err != nil {
+	if err := atomicfile.Create(filepath.Join(staging, adminDir, configFile), adminConfig(addrs)); err != nil {
 		return nil, err
 	}
 
-	return names, os.Rename(aside, out)
+	return names, os.Rename(staging, out)
 }
 
 // adminConfig returns the settings with which commands find the nodes and act as an admin.
@@ -262,10 +265,10 @@ func adminConfig(addrs []string) []byte {
 	return text
 }
 
-// add generates the files of additional nodes, modeled on an existing node in out. The new nodes join the cluster
+// addNodes generates the files of additional nodes, modeled on an existing node in out. The new nodes join the cluster
 // instead of bootstrapping it.
-func (n *newCluster) add(out string, now time.Time) (names []string, err error) {
-	authority, err := pki.Open(filepath.Join(out, setupCA))
+func (n *clusterSpec) addNodes(out string, now time.Time) (names []string, err error) {
+	authority, err := pki.Open(filepath.Join(out, caDir))
 	if err != nil {
 		return nil, fmt.Errorf("--out: %s exists already, and no node can be added to it: %w", out, err)
 	}
@@ -275,9 +278,10 @@ func (n *newCluster) add(out string, now time.Time) (names []string, err error) 
 	n.name = authority.Cluster()
 
 	// Take the configuration and the shared files from the first existing node.
-	paths, err := fs.Glob(os.DirFS(out), setupNodes+"/*/"+setupConfig)
+	paths, err := fs.Glob(os.DirFS(out), nodesDir+"/*/"+configFile)
 	if err != nil || len(paths) == 0 {
-		return nil, errors.Join(fmt.Errorf("--out: conflict: %s exists already, but no node in it has a %s", out, setupConfig), err)
+		return nil, errors.Join(fmt.Errorf("--out: conflict: %s exists already, but no node in it has a %s", out,
+			configFile), err)
 	}
 	model := filepath.Join(out, filepath.FromSlash(paths[0]))
 	text, err := os.ReadFile(model)
@@ -290,28 +294,28 @@ func (n *newCluster) add(out string, now time.Time) (names []string, err error) 
 	}
 	template.FirstVoters = nil
 	delete(template.Rest, "bootstrap-expect") // earlier releases wrote this instead of first-voters
-	files, err := sharedWith(filepath.Dir(model), template.NodeName)
+	files, err := readNodeSharedFiles(filepath.Dir(model), template.NodeName)
 	if err != nil {
 		return nil, err
 	}
 
 	for _, text := range n.nodes {
 		name, _ := nameAndHosts(text)
-		if at := filepath.Join(out, setupNodes, name); exists(at) {
+		if at := filepath.Join(out, nodesDir, name); exists(at) {
 			return nil, fmt.Errorf("--node %s: %s exists already: nothing is overwritten", name, at)
 		}
 	}
 
-	aside, err := stagingDir(filepath.Join(out, setupNodes)) // inside out, whose owner the files then get
+	staging, err := stagingDir(filepath.Join(out, nodesDir)) // inside out, whose owner the files then get
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(aside)) }()
-	if names, err = n.makeNodes(aside, authority, template, files, now); err != nil {
+	defer func() { err = errors.Join(err, os.RemoveAll(staging)) }()
+	if names, err = n.makeNodes(staging, authority, template, files, now); err != nil {
 		return nil, err
 	}
 	for _, name := range names {
-		if err := os.Rename(filepath.Join(aside, setupNodes, name), filepath.Join(out, setupNodes, name)); err != nil {
+		if err := os.Rename(filepath.Join(staging, nodesDir, name), filepath.Join(out, nodesDir, name)); err != nil {
 			return nil, err
 		}
 	}
@@ -324,20 +328,22 @@ func exists(path string) bool {
 }
 
 // makeNodes writes a directory for each node below dir, with its certificate, its config.yaml and a copy of files.
-func (n *newCluster) makeNodes(dir string, authority *pki.Authority, template nodeConfig, files map[string][]byte, now time.Time) (names []string, err error) {
+func (n *clusterSpec) makeNodes(
+	dir string, authority *pki.Authority, template nodeConfig, files map[string][]byte, now time.Time,
+) (names []string, err error) {
 	for _, text := range n.nodes {
 		name, hosts := nameAndHosts(text)
-		at := filepath.Join(dir, setupNodes, name)
+		at := filepath.Join(dir, nodesDir, name)
 		if _, err := authority.Issue(at, pki.Request{Role: pki.RoleNode, Name: name, Hosts: append([]string{name}, hosts...)}, false, now); err != nil {
 			return nil, fmt.Errorf("--node %s: %w", name, err)
 		}
-		config, err := template.of(name, hosts[0])
+		config, err := template.forNode(name, hosts[0])
 		if err != nil {
 			return nil, fmt.Errorf("--node %s: %w", name, err)
 		}
 
 		own := maps.Clone(files)
-		own[setupConfig] = config
+		own[configFile] = config
 		for file, content := range own {
 			path := filepath.Join(at, filepath.FromSlash(file))
 			if err := atomicfile.MkdirAll(filepath.Dir(path)); err != nil {
@@ -361,8 +367,8 @@ func nameAndHosts(text string) (name string, hosts []string) {
 	return name, strings.Split(list, ",")
 }
 
-// sameAddress returns the names of two nodes that have the same address, or empty strings if there are none.
-func (n *newCluster) sameAddress() (a, b string) {
+// findDuplicateAddress returns the names of two nodes that have the same address, or empty strings if there are none.
+func (n *clusterSpec) findDuplicateAddress() (a, b string) {
 	at := map[string]string{}
 	for _, text := range n.nodes {
 		name, hosts := nameAndHosts(text)
@@ -374,8 +380,8 @@ func (n *newCluster) sameAddress() (a, b string) {
 	return "", ""
 }
 
-// of returns the config.yaml of one node, with c as the template.
-func (c nodeConfig) of(name, host string) ([]byte, error) {
+// forNode returns the config.yaml of one node, with c as the template.
+func (c nodeConfig) forNode(name, host string) ([]byte, error) {
 	c.NodeName, c.TLSCert, c.TLSKey, c.TLSCA = name, name+".crt", name+".key", pki.AuthorityCert
 	c.APIAddr, c.APIAdvertise, c.GossipAddr = net.JoinHostPort(host, setupAPIPort), "", net.JoinHostPort(host, setupGossipPort)
 	// A host name may resolve differently on the node itself, so bind to all interfaces.
@@ -384,27 +390,27 @@ func (c nodeConfig) of(name, host string) ([]byte, error) {
 	}
 
 	text, err := yaml.Marshal(c)
-	return append([]byte("# Settings of the node: revokd agent --config "+setupConfig+". Files are relative to this one.\n"), text...), err
+	return append([]byte("# Settings of the node: revokd agent --config "+configFile+". Files are relative to this one.\n"), text...), err
 }
 
-// shared returns the files that every node gets a copy of, by name, and the issuer settings for config.yaml.
-func (n *newCluster) shared() (files map[string][]byte, settings map[string]any, err error) {
+// sharedFiles returns the files that every node gets a copy of, by name, and the issuer settings for config.yaml.
+func (n *clusterSpec) sharedFiles() (files map[string][]byte, settings map[string]any, err error) {
 	var gossip [32]byte
 	var fingerprint [16]byte
 	rand.Read(gossip[:])
 	rand.Read(fingerprint[:])
 	files = map[string][]byte{
-		setupGossipKey:      []byte(base64.StdEncoding.EncodeToString(gossip[:]) + "\n"),
-		setupFingerprintKey: []byte(hex.EncodeToString(fingerprint[:]) + "\n"),
+		gossipKeyFile:      []byte(base64.StdEncoding.EncodeToString(gossip[:]) + "\n"),
+		fingerprintKeyFile: []byte(hex.EncodeToString(fingerprint[:]) + "\n"),
 	}
 	if n.keyFile != "" {
 		if _, err := app.Validate("", n.keyFile); err != nil {
 			return nil, nil, err
 		}
-		if files[setupFingerprintKey], err = readCopied(n.keyFile); err != nil {
+		if files[fingerprintKeyFile], err = readSharedFile(n.keyFile); err != nil {
 			return nil, nil, fmt.Errorf("--key-file: %w", err)
 		}
-		if err := n.keepsName(); err != nil {
+		if err := n.checkNodeNameKept(); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -415,19 +421,20 @@ func (n *newCluster) shared() (files map[string][]byte, settings map[string]any,
 		if err != nil {
 			return nil, nil, err
 		}
-		files[setupJWKS] = example.JWKS()
-		files[setupIssuers] = fmt.Appendf(nil, "{\"issuers\":[{\"issuer\":%q,\"keys_file\":%q}]}\n", example.TokenIssuer().Name, setupJWKS)
-		return files, map[string]any{"issuers": setupIssuers}, nil
+		files[jwksFile] = example.JWKS()
+		files[issuersFile] = fmt.Appendf(nil, "{\"issuers\":[{\"issuer\":%q,\"keys_file\":%q}]}\n",
+			example.TokenIssuer().Name, jwksFile)
+		return files, map[string]any{"issuers": issuersFile}, nil
 	}
 
 	if _, err := validateIssuers(n.issuers, n.domain); err != nil {
 		return nil, nil, err
 	}
-	copied := func(flag, from, as string) error {
-		if files[as] != nil || as == setupConfig || as == setupCredentials {
+	copyFile := func(flag, from, as string) error {
+		if files[as] != nil || as == configFile || as == credentialsFile {
 			return fmt.Errorf("--%s: %s: conflict: another file of the node has that name: rename it", flag, as)
 		}
-		if files[as], err = readCopied(from); err != nil {
+		if files[as], err = readSharedFile(from); err != nil {
 			return fmt.Errorf("--%s: %w", flag, err)
 		}
 		return nil
@@ -435,8 +442,8 @@ func (n *newCluster) shared() (files map[string][]byte, settings map[string]any,
 
 	settings = map[string]any{}
 	if n.issuers != "" {
-		settings["issuers"] = setupIssuers
-		if err := copied("issuers", n.issuers, setupIssuers); err != nil {
+		settings["issuers"] = issuersFile
+		if err := copyFile("issuers", n.issuers, issuersFile); err != nil {
 			return nil, nil, err
 		}
 		names, err := app.FilesOfIssuers(n.issuers)
@@ -444,7 +451,7 @@ func (n *newCluster) shared() (files map[string][]byte, settings map[string]any,
 			return nil, nil, err
 		}
 		for _, name := range names {
-			if err := copied("issuers", filepath.Join(filepath.Dir(n.issuers), name), name); err != nil {
+			if err := copyFile("issuers", filepath.Join(filepath.Dir(n.issuers), name), name); err != nil {
 				return nil, nil, err
 			}
 		}
@@ -452,7 +459,7 @@ func (n *newCluster) shared() (files map[string][]byte, settings map[string]any,
 	var secrets []string
 	for _, path := range n.domain.SecretFiles {
 		secrets = append(secrets, filepath.Base(path))
-		if err := copied("jwt-secret-file", path, filepath.Base(path)); err != nil {
+		if err := copyFile("jwt-secret-file", path, filepath.Base(path)); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -489,9 +496,10 @@ func validateIssuers(file string, domain app.DomainConfig) ([]string, error) {
 	return app.ValidateConfig(single)
 }
 
-// keepsName returns an error if --key-file lies in the data directory of an existing node whose name is not among the
-// --node flags. Data is stored by node name, so under a new name that node would start without its revocations.
-func (n *newCluster) keepsName() error {
+// checkNodeNameKept returns an error if --key-file lies in the data directory of an existing node whose name is not
+// among the --node flags. Data is stored by node name, so under a new name that node would start without its
+// revocations.
+func (n *clusterSpec) checkNodeNameKept() error {
 	path, err := filepath.Abs(n.keyFile)
 	if err != nil || !exists(filepath.Join(filepath.Dir(path), "journal")) {
 		return err
@@ -506,20 +514,22 @@ func (n *newCluster) keepsName() error {
 	return fmt.Errorf("--key-file: conflict: the revocations of node %s are beside it. Use the same name in the cluster: --node %s=HOST", former, former)
 }
 
-// readCopied reads a key file or an issuers file of at most 4 MiB. Errors omit a path that may be a secret.
-func readCopied(path string) ([]byte, error) {
+// readSharedFile reads a key file or an issuers file of at most 4 MiB. Errors omit a path that may be a secret.
+func readSharedFile(path string) ([]byte, error) {
 	b, err := textfile.ReadBytes(path, 4<<20)
 	return b, textfile.HideName(err)
 }
 
-// sharedWith reads the files in a node's directory that a new node needs too: all but its TLS files and config.yaml.
-func sharedWith(dir, name string) (map[string][]byte, error) {
+// readNodeSharedFiles reads the files in a node's directory that a new node needs too: all but its TLS files and
+// config.yaml.
+func readNodeSharedFiles(dir, name string) (map[string][]byte, error) {
 	files := map[string][]byte{}
 	err := fs.WalkDir(os.DirFS(dir), ".", func(path string, e fs.DirEntry, err error) error {
-		if err != nil || e.IsDir() || slices.Contains([]string{name + ".crt", name + ".key", pki.AuthorityCert, setupConfig}, path) {
+		if err != nil || e.IsDir() ||
+			slices.Contains([]string{name + ".crt", name + ".key", pki.AuthorityCert, configFile}, path) {
 			return err
 		}
-		files[path], err = readCopied(filepath.Join(dir, filepath.FromSlash(path)))
+		files[path], err = readSharedFile(filepath.Join(dir, filepath.FromSlash(path)))
 		return err
 	})
 	return files, err

@@ -25,7 +25,7 @@ const applicationLifetime = 365 * 24 * time.Hour
 
 // applicationFiles returns the REVOKD_URL for a new cluster's applications, and a credentials file for its token.
 func applicationFiles(authorityDir string, addrs []string, now time.Time) (url, credentials []byte, err error) {
-	u := nodeurl.URL{TLS: true, Name: setupApp, Token: bearer.New()}
+	u := nodeurl.URL{TLS: true, Name: appName, Token: bearer.New()}
 	if err := u.SetAddrs(addrs); err != nil {
 		return nil, nil, cmdutil.Usagef("--node: %w", err)
 	}
@@ -48,30 +48,30 @@ func applicationFiles(authorityDir string, addrs []string, now time.Time) (url, 
 
 // addApplication adds the applications' URL, and the nodes' credentials files that accept it, to a directory from an
 // earlier release of setup. The URL is written last, so that an interrupted run can be repeated.
-func (n *newCluster) addApplication(out string, now time.Time) error {
-	app := filepath.Join(out, setupApp)
-	aside := app + ".tmp"
+func (n *clusterSpec) addApplication(out string, now time.Time) error {
+	app := filepath.Join(out, appName)
+	staging := app + ".tmp"
 	var addrs, files []string
 	for _, text := range n.nodes {
 		name, hosts := nameAndHosts(text)
-		dir := filepath.Join(out, setupNodes, name)
-		file := filepath.Join(dir, setupCredentials)
+		dir := filepath.Join(out, nodesDir, name)
+		file := filepath.Join(dir, credentialsFile)
 		switch {
 		case !exists(dir):
 			return fmt.Errorf("--add-app: --node %s: missing: there is no %s", name, dir)
-		case exists(file) && !exists(aside):
+		case exists(file) && !exists(staging):
 			return fmt.Errorf("--add-app: conflict: %s exists already: add an entry with revokd credentials new --url", file)
 		}
 		addrs, files = append(addrs, net.JoinHostPort(hosts[0], setupAPIPort)), append(files, file)
 	}
 
-	url, credentials, err := applicationFiles(filepath.Join(out, setupCA), addrs, now)
+	url, credentials, err := applicationFiles(filepath.Join(out, caDir), addrs, now)
 	if err != nil {
 		return err
 	}
 
 	// While this directory exists, a repeated run may overwrite the credentials files.
-	if err := atomicfile.MkdirAll(aside); err != nil {
+	if err := atomicfile.MkdirAll(staging); err != nil {
 		return err
 	}
 	for _, file := range files {
@@ -79,28 +79,28 @@ func (n *newCluster) addApplication(out string, now time.Time) error {
 			return err
 		}
 	}
-	if err := atomicfile.Write(filepath.Join(aside, setupURL), url); err != nil {
+	if err := atomicfile.Write(filepath.Join(staging, urlFile), url); err != nil {
 		return err
 	}
-	return os.Rename(aside, app)
+	return os.Rename(staging, app)
 }
 
 // writeApplication writes the URL for applications, and gives each node the credentials that accept it.
 func writeApplication(dir string, nodes, addrs []string, now time.Time) error {
-	url, credentials, err := applicationFiles(filepath.Join(dir, setupCA), addrs, now)
+	url, credentials, err := applicationFiles(filepath.Join(dir, caDir), addrs, now)
 	if err != nil {
 		return err
 	}
 
 	for _, name := range nodes {
-		if err := atomicfile.Create(filepath.Join(dir, setupNodes, name, setupCredentials), credentials); err != nil {
+		if err := atomicfile.Create(filepath.Join(dir, nodesDir, name, credentialsFile), credentials); err != nil {
 			return err
 		}
 	}
-	if err := atomicfile.Mkdir(filepath.Join(dir, setupApp)); err != nil {
+	if err := atomicfile.Mkdir(filepath.Join(dir, appName)); err != nil {
 		return err
 	}
-	return atomicfile.Create(filepath.Join(dir, setupApp, setupURL), url)
+	return atomicfile.Create(filepath.Join(dir, appName, urlFile), url)
 }
 
 // renewedToken is a credentials file in which the applications' token has a new expiry.
@@ -112,14 +112,14 @@ type renewedToken struct {
 // renewApplication extends the token of the applications' URL in the credentials file of each node in dir. A lifetime
 // of 0 means a year. It skips files without the token, from which an operator has removed it.
 func renewApplication(dir string, lifetime time.Duration, now time.Time) (renewed []renewedToken, err error) {
-	u, err := nodeurl.ReadFile(filepath.Join(dir, setupApp, setupURL))
+	u, err := nodeurl.ReadFile(filepath.Join(dir, appName, urlFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	names, err := fs.Glob(os.DirFS(dir), setupNodes+"/*/"+setupCredentials)
+	names, err := fs.Glob(os.DirFS(dir), nodesDir+"/*/"+credentialsFile)
 	if err != nil {
 		return nil, err
 	}

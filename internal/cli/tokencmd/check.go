@@ -72,7 +72,7 @@ revocation that it knows. With --freshness any, staleness is ignored.`,
   revokd check --claims '{"iss":"https://id.example","sub":"alice","iat":1767225600,"exp":1767229200}'
   revokd check --token "$T" --freshness all --max-staleness 2s
   revokd check --token "$T" --output json`,
-		Args: oneToken,
+		Args: tokenArg,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			req, err := f.request(c, cmd)
 			if err != nil {
@@ -108,7 +108,7 @@ func explainCommand(c *cmdutil.Env) *cobra.Command {
 that has live records, the claims that it compares, and the result for this token.`,
 		Example: `  revokd explain "$T"
   revokd explain --claims @claims.json --output json`,
-		Args: oneToken,
+		Args: tokenArg,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			req, err := f.request(c, cmd)
 			if err != nil {

@@ -33,7 +33,7 @@ func devCommand(c *cmdutil.Env) *cobra.Command {
 	return cmd
 }
 
-const needsSecret = "A trial token needs the HMAC secret of the nodes. " +
+const needsSecretAdvice = "A trial token needs the HMAC secret of the nodes. " +
 	"If they have a public key or an issuer instead, log in at your application and use that token"
 
 func tokenCommand(c *cmdutil.Env) *cobra.Command {
@@ -62,7 +62,7 @@ func tokenCommand(c *cmdutil.Env) *cobra.Command {
 			if secretFile != "" {
 				secret, err := c.ReadInput("jwt-secret-file", "@"+secretFile)
 				if errors.Is(err, fs.ErrNotExist) {
-					return fmt.Errorf("%w. %s", err, needsSecret)
+					return fmt.Errorf("%w. %s", err, needsSecretAdvice)
 				}
 				if err != nil {
 					return err
@@ -70,7 +70,7 @@ func tokenCommand(c *cmdutil.Env) *cobra.Command {
 				p := devissuer.Params{Sub: sub, Sid: sid, TTL: ttl.Value, IssuedAt: iat.At, Alg: algorithms[alg.Value], Claims: extra.AsMap()}
 				signed, err := devissuer.MintWith([]byte(secret), p, time.Now())
 				if field, ok := errors.AsType[*revocation.FieldError](err); ok && field.Field == "secret" {
-					return fmt.Errorf("%w. %s", err, needsSecret)
+					return fmt.Errorf("%w. %s", err, needsSecretAdvice)
 				}
 				if err != nil {
 					return err

@@ -20,10 +20,10 @@ import (
 
 // bulkFlags are the flags of revoke --from-file.
 type bulkFlags struct {
-	file, errors, resume string
-	as                   cmdutil.ChoiceFlag
-	prefix               string
-	restart, whole       bool
+	file, errorsFile, resumeFile string
+	as                           cmdutil.ChoiceFlag
+	prefix                       string
+	restart, wholeIDs            bool
 }
 
 func (f *bulkFlags) add(cmd *cobra.Command) {
@@ -33,9 +33,11 @@ func (f *bulkFlags) add(cmd *cobra.Command) {
 	f.as.Allowed = bulk.Roles
 	cmdutil.ChoiceVar(cmd, &f.as, "as", "with --from-file: what each line of a plain list names")
 	cmd.Flags().StringVar(&f.prefix, "prefix", "", "with --as: the lines are keys, and this prefix precedes each id")
-	cmd.Flags().BoolVar(&f.whole, "whole-ids", false, "with --as: colons, blanks, | and # belong to the ids")
-	cmdutil.FileVar(cmd.Flags(), &f.errors, "errors", "", "with --from-file: append a JSON object for each refused line to this file")
-	cmdutil.FileVar(cmd.Flags(), &f.resume, "resume-file", "", "with --from-file: file for the progress (default: the name of the list + "+resumeSuffix+")")
+	cmd.Flags().BoolVar(&f.wholeIDs, "whole-ids", false, "with --as: colons, blanks, | and # belong to the ids")
+	cmdutil.FileVar(cmd.Flags(), &f.errorsFile, "errors", "",
+		"with --from-file: append a JSON object for each refused line to this file")
+	cmdutil.FileVar(cmd.Flags(), &f.resumeFile, "resume-file", "",
+		"with --from-file: file for the progress (default: the name of the list + "+resumeSuffix+")")
 	cmd.Flags().BoolVar(&f.restart, "restart", false, "with --from-file: begin again, although an earlier run has left a resume file")
 }
 
@@ -70,7 +72,8 @@ func revokeFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
 	}
 
 	// Detect the format from the first lines, then skip what an earlier run has done.
-	input, form, err := bulk.Open(src.in, bulk.Plain{As: f.bulk.as.Value, Prefix: f.bulk.prefix, Whole: f.bulk.whole})
+	input, form, err := bulk.Open(src.in,
+		bulk.Plain{As: f.bulk.as.Value, Prefix: f.bulk.prefix, Whole: f.bulk.wholeIDs})
 	if err == nil {
 		_, err = io.CopyN(io.Discard, input, src.start.Offset)
 	}
@@ -80,14 +83,14 @@ func revokeFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
 	if note := form.Note(); note != "" {
 		fmt.Fprintf(c.Stderr, "note: %s\n", note)
 	}
-	refusals, err := openRefusals(c.Stderr, src.name, form.Entries(), f.bulk.errors)
+	refusals, err := openRefusals(c.Stderr, src.name, form.Entries(), f.bulk.errorsFile)
 	if err != nil {
 		return err
 	}
 	defer refusals.close()
 
 	meter := cmdutil.NewMeter(c.Stderr, src.size, src.start.Offset, time.Now())
-	refusals.before = meter.Clear
+	refusals.beforePrint = meter.Clear
 	options := f.write.options()
 	options.IdempotencyKey = "" // idempotency keys apply to unary calls, not to streams
 	var receipt *revokdv1.Receipt
@@ -104,7 +107,7 @@ func revokeFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
 		Settled: func(p bulk.Progress) error {
 			now := time.Now()
 			meter.Update(p.Offset, p.Line, now)
-			return src.save(p, now)
+			return src.maybeCheckpoint(p, now)
 		},
 	})
 	meter.Clear()
@@ -115,9 +118,9 @@ func revokeFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
 	// Missing confirmations leave nothing to resume: all lines are stored. They are reported after the summary.
 	unconfirmed := errors.Is(err, bulk.ErrUnconfirmed) && cmd.Context().Err() == nil
 	if err != nil && !unconfirmed {
-		return interrupted(cmd.Context(), c, src, done, err)
+		return checkpointAfterError(cmd.Context(), c, src, done, err)
 	}
-	if err := errors.Join(refusals.close(), src.remove()); err != nil {
+	if err := errors.Join(refusals.close(), src.removeCheckpoint()); err != nil {
 		return err
 	}
 	if done.Revoked+done.Covered+done.AlreadyExpired+done.Refused == 0 {
@@ -131,7 +134,7 @@ func revokeFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
 		return err
 	}
 	if unconfirmed {
-		return underReplicated(c, err)
+		return underReplicatedError(c, err)
 	}
 	if done.Refused > 0 {
 		return cmdutil.ExitCode(cmdutil.ExitError)
@@ -139,9 +142,9 @@ func revokeFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
 	return nil
 }
 
-// underReplicated returns the error of a bulk write that too few nodes have confirmed. If the node sent no receipt, it
-// adds the connection error as the cause.
-func underReplicated(c *cmdutil.Env, err error) error {
+// underReplicatedError returns the error of a bulk write that too few nodes have confirmed. If the node sent no
+// receipt, it adds the connection error as the cause.
+func underReplicatedError(c *cmdutil.Env, err error) error {
 	if wire.Detail[revokdv1.Receipt](err) != nil {
 		return err
 	}
@@ -158,17 +161,18 @@ func checkFileFlags(cmd *cobra.Command, f *revokeFlags) error {
 		}
 	})
 
-	if err == nil && f.bulk.as.Value == "" && (f.bulk.prefix != "" || f.bulk.whole) {
+	if err == nil && f.bulk.as.Value == "" && (f.bulk.prefix != "" || f.bulk.wholeIDs) {
 		err = cmdutil.Usagef("--as: missing: --prefix and --whole-ids need it to know what the ids name")
 	}
-	if err == nil && f.bulk.file == "-" && (f.bulk.resume != "" || f.bulk.restart) {
+	if err == nil && f.bulk.file == "-" && (f.bulk.resumeFile != "" || f.bulk.restart) {
 		err = cmdutil.Usagef("--from-file: conflict: stdin cannot be resumed: use a file")
 	}
 	return err
 }
 
-// interrupted saves a checkpoint after a run has stopped early, and returns an error that tells the user how to resume.
-func interrupted(ctx context.Context, c *cmdutil.Env, src *source, done bulk.Progress, err error) error {
+// checkpointAfterError saves a checkpoint after a run has stopped early, and returns an error that tells the user how
+// to resume.
+func checkpointAfterError(ctx context.Context, c *cmdutil.Env, src *listSource, done bulk.Progress, err error) error {
 	switch {
 	case ctx.Err() != nil:
 		err = errors.New("interrupted")
@@ -178,10 +182,10 @@ func interrupted(ctx context.Context, c *cmdutil.Env, src *source, done bulk.Pro
 		err = c.ExplainFailure(err)
 	}
 
-	if src.resume == "" {
+	if src.resumePath == "" {
 		return fmt.Errorf("%w; done: %s of stdin", err, cmdutil.Count(done.Line, "line"))
 	}
-	if saveErr := src.write(done); saveErr != nil {
+	if saveErr := src.writeCheckpoint(done); saveErr != nil {
 		return errors.Join(err, saveErr)
 	}
 	return fmt.Errorf("%w; done: %s; run the same command again to continue", err, cmdutil.Count(done.Line, "line"))
@@ -189,7 +193,7 @@ func interrupted(ctx context.Context, c *cmdutil.Env, src *source, done bulk.Pro
 
 // printSummary prints the counts of revoked, covered, expired and rejected lines and, in a cluster, the receipt.
 func printSummary(c *cmdutil.Env, p bulk.Progress, receipt *revokdv1.Receipt) error {
-	shared, err := clusterReceiptJSON(receipt)
+	receiptJSON, err := clusterReceiptJSON(receipt)
 	if err != nil {
 		return err
 	}
@@ -201,10 +205,10 @@ func printSummary(c *cmdutil.Env, p bulk.Progress, receipt *revokdv1.Receipt) er
 		AlreadyExpired int64           `json:"already_expired"`
 		Refused        int64           `json:"refused"`
 		Receipt        json.RawMessage `json:"receipt,omitempty"`
-	}{p.Line, p.Revoked, p.Covered, p.AlreadyExpired, p.Refused, shared}
+	}{p.Line, p.Revoked, p.Covered, p.AlreadyExpired, p.Refused, receiptJSON}
 	return c.PrintValue(out, func(w io.Writer) {
 		fmt.Fprintf(w, "%s: %d revoked, %d covered, %d already expired, %d refused\n", cmdutil.Count(p.Line, "line"), p.Revoked, p.Covered, p.AlreadyExpired, p.Refused)
-		if shared != nil {
+		if receiptJSON != nil {
 			fmt.Fprintln(w, cmdutil.ReceiptText(receipt))
 		}
 	})

@@ -10,21 +10,21 @@ import (
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 )
 
-// maxShown is the number of refused lines that are printed. The file of --errors has all of them.
-const maxShown = 50
+// maxShownRefusals is the number of refused lines that are printed. The file of --errors has all of them.
+const maxShownRefusals = 50
 
-// refusals reports rejected lines by number. It never shows their content, which may be a token.
-type refusals struct {
-	stderr io.Writer
-	name   string   // of the input
-	entry  string   // "line", or "entry" for a JSON array
-	file   *os.File // nil without --errors
-	before func()   // called before a line is written to stderr
-	shown  int      // rejected lines so far; only the first maxShown are printed
+// refusalReporter reports rejected lines by number. It never shows their content, which may be a token.
+type refusalReporter struct {
+	stderr      io.Writer
+	name        string   // of the input
+	entryNoun   string   // "line", or "entry" for a JSON array
+	file        *os.File // nil without --errors
+	beforePrint func()   // called before a line is written to stderr
+	count       int      // rejected lines so far; only the first maxShownRefusals are printed
 }
 
-func openRefusals(stderr io.Writer, name, entry, path string) (*refusals, error) {
-	r := &refusals{stderr: stderr, name: name, entry: entry}
+func openRefusals(stderr io.Writer, name, entry, path string) (*refusalReporter, error) {
+	r := &refusalReporter{stderr: stderr, name: name, entryNoun: entry}
 	if path == "" {
 		return r, nil
 	}
@@ -35,7 +35,7 @@ func openRefusals(stderr io.Writer, name, entry, path string) (*refusals, error)
 	return r, nil
 }
 
-func (r *refusals) add(x bulk.Refusal) error {
+func (r *refusalReporter) add(x bulk.Refusal) error {
 	line := struct {
 		Line    int64  `json:"line"`
 		Code    string `json:"code"`
@@ -57,23 +57,23 @@ func (r *refusals) add(x bulk.Refusal) error {
 		}
 	}
 
-	r.shown++
+	r.count++
 	switch {
-	case r.shown <= maxShown:
-		r.before()
-		if r.entry == "line" {
+	case r.count <= maxShownRefusals:
+		r.beforePrint()
+		if r.entryNoun == "line" {
 			fmt.Fprintf(r.stderr, "%s:%d: %s\n", r.name, x.Line, line.Message)
 		} else {
-			fmt.Fprintf(r.stderr, "%s: %s %d: %s\n", r.name, r.entry, x.Line, line.Message)
+			fmt.Fprintf(r.stderr, "%s: %s %d: %s\n", r.name, r.entryNoun, x.Line, line.Message)
 		}
-	case r.shown == maxShown+1:
-		r.before()
+	case r.count == maxShownRefusals+1:
+		r.beforePrint()
 		fmt.Fprintf(r.stderr, "%s: more lines are refused; --errors FILE lists all of them\n", r.name)
 	}
 	return nil
 }
 
-func (r *refusals) close() error {
+func (r *refusalReporter) close() error {
 	if r.file == nil {
 		return nil
 	}

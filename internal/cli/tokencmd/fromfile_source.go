@@ -17,16 +17,16 @@ import (
 	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
-// source is the input of revoke --from-file, with the checkpoint from which an interrupted run resumes.
-type source struct {
-	name   string
-	in     io.Reader
-	file   *os.File      // nil for stdin
-	size   int64         // 0 if unknown
-	resume string        // path of the resume file; empty if the source cannot be resumed
-	head   string        // SHA-256 of the first headBytes, to detect a changed file
-	start  bulk.Progress // the progress of an earlier run
-	saved  time.Time     // when the last checkpoint was written
+// listSource is the input of revoke --from-file, with the checkpoint from which an interrupted run resumes.
+type listSource struct {
+	name       string
+	in         io.Reader
+	file       *os.File      // nil for stdin
+	size       int64         // 0 if unknown
+	resumePath string        // path of the resume file; empty if the source cannot be resumed
+	headHash   string        // SHA-256 of the first headBytes, to detect a changed file
+	start      bulk.Progress // the progress of an earlier run
+	savedAt    time.Time     // when the last checkpoint was written
 }
 
 // resumeState is the content of the resume file.
@@ -38,42 +38,43 @@ type resumeState struct {
 }
 
 const (
-	resumeVersion = 1
-	headBytes     = 64 << 10
-	saveEvery     = 200 * time.Millisecond
+	resumeVersion      = 1
+	headBytes          = 64 << 10
+	checkpointInterval = 200 * time.Millisecond
 )
 
-func openSource(c *cmdutil.Env, f *bulkFlags) (*source, error) {
+func openSource(c *cmdutil.Env, f *bulkFlags) (*listSource, error) {
 	if f.file == "-" {
-		return &source{name: "stdin", in: textfile.NewReader(c.Stdin)}, nil
+		return &listSource{name: "stdin", in: textfile.NewReader(c.Stdin)}, nil
 	}
 
 	file, err := os.Open(f.file)
 	if err != nil {
 		return nil, fmt.Errorf("--from-file: %w", err)
 	}
-	s := &source{name: f.file, in: textfile.NewReader(file), file: file, resume: f.resume}
-	if s.resume == "" {
-		s.resume = f.file + resumeSuffix
+	s := &listSource{name: f.file, in: textfile.NewReader(file), file: file, resumePath: f.resumeFile}
+	if s.resumePath == "" {
+		s.resumePath = f.file + resumeSuffix
 	}
 	if err := s.open(f.restart); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
 
 	if s.start.Line > 0 {
-		fmt.Fprintf(c.Stderr, "revokd: continuing after line %d, according to %s (--restart begins anew)\n", s.start.Line, s.resume)
+		fmt.Fprintf(c.Stderr, "revokd: continuing after line %d, according to %s (--restart begins anew)\n",
+			s.start.Line, s.resumePath)
 	}
 	return s, nil
 }
 
 // open records the size and hash that identify the file, and loads its checkpoint unless restart is set.
-func (s *source) open(restart bool) error {
+func (s *listSource) open(restart bool) error {
 	info, err := s.file.Stat()
 	switch {
 	case err != nil:
 		return fmt.Errorf("--from-file: %w", err)
 	case !info.Mode().IsRegular(): // a pipe can be read only once
-		s.resume = ""
+		s.resumePath = ""
 		return nil
 	}
 
@@ -83,10 +84,10 @@ func (s *source) open(restart bool) error {
 		return fmt.Errorf("--from-file: %w", err)
 	}
 	sum := sha256.Sum256(head)
-	s.head = hex.EncodeToString(sum[:])
+	s.headHash = hex.EncodeToString(sum[:])
 
 	if !restart {
-		if err := s.load(); err != nil {
+		if err := s.loadCheckpoint(); err != nil {
 			return err
 		}
 	}
@@ -96,9 +97,9 @@ func (s *source) open(restart bool) error {
 	return nil
 }
 
-// load reads the resume file of an earlier run, if it exists.
-func (s *source) load() error {
-	b, err := os.ReadFile(s.resume)
+// loadCheckpoint reads the resume file of an earlier run, if it exists.
+func (s *listSource) loadCheckpoint() error {
+	b, err := os.ReadFile(s.resumePath)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
@@ -111,48 +112,49 @@ func (s *source) load() error {
 	dec.DisallowUnknownFields()
 	switch err := dec.Decode(&state); {
 	case err != nil || state.Version != resumeVersion || state.Offset < 0 || state.Offset > s.size || state.Line < 0:
-		return fmt.Errorf("%s: malformed: not a resume file of this version; --restart begins anew", s.resume)
-	case state.Size != s.size || state.HeadSHA256 != s.head:
-		return fmt.Errorf("%s: conflict: it belongs to another version of %s; --restart begins anew", s.resume, s.name)
+		return fmt.Errorf("%s: malformed: not a resume file of this version; --restart begins anew", s.resumePath)
+	case state.Size != s.size || state.HeadSHA256 != s.headHash:
+		return fmt.Errorf("%s: conflict: it belongs to another version of %s; --restart begins anew", s.resumePath,
+			s.name)
 	}
 	s.start = state.Progress
 	return nil
 }
 
-// save writes a checkpoint, at most once per saveEvery. After a crash the lines since the last checkpoint are sent
-// again, which is safe.
-func (s *source) save(p bulk.Progress, now time.Time) error {
-	if s.resume == "" || now.Sub(s.saved) < saveEvery {
+// maybeCheckpoint writes a checkpoint, at most once per checkpointInterval. After a crash the lines since the last
+// checkpoint are sent again, which is safe.
+func (s *listSource) maybeCheckpoint(p bulk.Progress, now time.Time) error {
+	if s.resumePath == "" || now.Sub(s.savedAt) < checkpointInterval {
 		return nil
 	}
-	s.saved = now
-	return s.write(p)
+	s.savedAt = now
+	return s.writeCheckpoint(p)
 }
 
-// write writes p to the resume file.
-func (s *source) write(p bulk.Progress) error {
-	b, err := json.Marshal(resumeState{Version: resumeVersion, Size: s.size, HeadSHA256: s.head, Progress: p})
+// writeCheckpoint writes p to the resume file.
+func (s *listSource) writeCheckpoint(p bulk.Progress) error {
+	b, err := json.Marshal(resumeState{Version: resumeVersion, Size: s.size, HeadSHA256: s.headHash, Progress: p})
 	if err != nil {
 		return err
 	}
-	if err := atomicfile.Write(s.resume, append(b, '\n')); err != nil {
+	if err := atomicfile.Write(s.resumePath, append(b, '\n')); err != nil {
 		return fmt.Errorf("--resume-file: %w", err)
 	}
 	return nil
 }
 
-// remove deletes the resume file, if there is one.
-func (s *source) remove() error {
-	if s.resume == "" {
+// removeCheckpoint deletes the resume file, if there is one.
+func (s *listSource) removeCheckpoint() error {
+	if s.resumePath == "" {
 		return nil
 	}
-	if err := os.Remove(s.resume); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := os.Remove(s.resumePath); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("--resume-file: %w", err)
 	}
 	return nil
 }
 
-func (s *source) close() {
+func (s *listSource) close() {
 	if s.file != nil {
 		s.file.Close() // opened read-only, so the error does not matter
 	}

@@ -66,7 +66,7 @@ With --check, the exit code is 0 if a denylist was found and all of it works or 
 
   # keys that only this application writes like that
   revokd import redis://127.0.0.1 --redis-key 'app:{jti}'`,
-		Args: oneAddress,
+		Args: addressArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := f.write.extendTimeout(c, cmd); err != nil {
 				return err
@@ -89,9 +89,9 @@ With --check, the exit code is 0 if a denylist was found and all of it works or 
 	return cmd
 }
 
-// oneAddress is a [cobra.PositionalArgs] for the Redis address. Its errors quote no argument, which may hold a
+// addressArg is a [cobra.PositionalArgs] for the Redis address. Its errors quote no argument, which may hold a
 // password.
-func oneAddress(_ *cobra.Command, args []string) error {
+func addressArg(_ *cobra.Command, args []string) error {
 	switch len(args) {
 	case 0:
 		return cmdutil.Usagef("missing: the address of the Redis, such as redis://127.0.0.1:6379/0")
@@ -155,11 +155,12 @@ func runImport(ctx context.Context, c *cmdutil.Env, f *importFlags, text string)
 		})
 	}
 	meter.Clear()
-	t.explain(c.Stderr)
+	t.printNotes(c.Stderr)
 
 	unconfirmed := errors.Is(err, bulk.ErrUnconfirmed) && ctx.Err() == nil
 	if err != nil && !unconfirmed {
-		return fmt.Errorf("%w; %d taken over: run the same command again for the rest", importError(ctx, c, err), t.done.Revoked+t.done.Covered)
+		return fmt.Errorf("%w; %d taken over: run the same command again for the rest", importError(ctx, c, err),
+			t.progress.Revoked+t.progress.Covered)
 	}
 	if list.Report().Found+list.Report().Ended == 0 {
 		where := ""
@@ -174,8 +175,8 @@ func runImport(ctx context.Context, c *cmdutil.Env, f *importFlags, text string)
 	}
 	switch {
 	case unconfirmed:
-		return underReplicated(c, err)
-	case t.done.Refused > 0:
+		return underReplicatedError(c, err)
+	case t.progress.Refused > 0:
 		return cmdutil.ExitCode(cmdutil.ExitError)
 	}
 	return nil
@@ -227,11 +228,11 @@ func withRedisAdvice(err error) error {
 
 // importRun pipes the revocations from Redis to a node and collects the results.
 type importRun struct {
-	list    *redisimport.List
-	done    bulk.Progress
-	receipt *revokdv1.Receipt
-	notes   []*revokdv1.CountedNote
-	refused map[string]int64 // number of rejected tokens, by error message
+	list     *redisimport.List
+	progress bulk.Progress
+	receipt  *revokdv1.Receipt
+	notes    []*revokdv1.CountedNote
+	refused  map[string]int64 // number of rejected tokens, by error message
 }
 
 // run reads Redis in a goroutine and sends its revocations to the node. It returns when both have ended.
@@ -260,7 +261,7 @@ func (t *importRun) run(ctx context.Context, cfg bulk.Config) error {
 	}
 
 	var err error
-	t.done, err = bulk.Run(ctx, cfg)
+	t.progress, err = bulk.Run(ctx, cfg)
 	cancel()
 	in.Close() // unblocks list.Read if it is writing to the pipe
 	if read := <-ended; errors.Is(err, bulk.ErrInput) {
@@ -282,8 +283,8 @@ var skipReasons = []struct {
 	{redisimport.Other, "keys that name no revoked token", ""},
 }
 
-// explain summarizes the skipped keys by prefix, and prints the node's rejections and notes.
-func (t *importRun) explain(w io.Writer) {
+// printNotes summarizes the skipped keys by prefix, and prints the node's rejections and notes.
+func (t *importRun) printNotes(w io.Writer) {
 	const most = 5
 	skipped := t.list.Report().Skipped
 	for _, y := range skipReasons {
@@ -328,10 +329,10 @@ func (t *importRun) explain(w io.Writer) {
 // print writes the totals of the import to stdout.
 func (t *importRun) print(c *cmdutil.Env, dryRun, unconfirmed bool) error {
 	read := t.list.Report()
-	var shared json.RawMessage
+	var receiptJSON json.RawMessage
 	if !unconfirmed {
 		var err error
-		if shared, err = clusterReceiptJSON(t.receipt); err != nil {
+		if receiptJSON, err = clusterReceiptJSON(t.receipt); err != nil {
 			return err
 		}
 	}
@@ -345,7 +346,10 @@ func (t *importRun) print(c *cmdutil.Env, dryRun, unconfirmed bool) error {
 		AlreadyExpired int64           `json:"already_expired"`
 		Refused        int64           `json:"refused"`
 		Receipt        json.RawMessage `json:"receipt,omitempty"`
-	}{read.Keys, read.Found, 0, t.done.Revoked, t.done.Covered, t.done.AlreadyExpired + read.Ended, t.done.Refused, shared}
+	}{
+		read.Keys, read.Found, 0, t.progress.Revoked, t.progress.Covered, t.progress.AlreadyExpired + read.Ended,
+		t.progress.Refused, receiptJSON,
+	}
 	for _, n := range read.Skipped {
 		out.Skipped += n
 	}
@@ -356,7 +360,7 @@ func (t *importRun) print(c *cmdutil.Env, dryRun, unconfirmed bool) error {
 			return
 		}
 		fmt.Fprintf(w, "%s: %d revoked, %d covered, %d already expired, %d refused, %d skipped\n", cmdutil.Count(out.Keys, "key"), out.Revoked, out.Covered, out.AlreadyExpired, out.Refused, out.Skipped)
-		if shared != nil {
+		if receiptJSON != nil {
 			fmt.Fprintln(w, cmdutil.ReceiptText(t.receipt))
 		}
 	})

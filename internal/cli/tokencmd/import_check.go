@@ -19,8 +19,8 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// trialLine is one finding in the output of import --check.
-type trialLine struct {
+// findingLine is one finding in the output of import --check.
+type findingLine struct {
 	Outlook  string `json:"outlook"`
 	Prefix   string `json:"prefix"`
 	Command  string `json:"command,omitempty"`
@@ -29,23 +29,23 @@ type trialLine struct {
 	Commands int64  `json:"commands"`
 }
 
-// outlooks has the JSON name of each [redisimport.Outlook].
-var outlooks = [...]string{"works", "differs", "unverified", "needs_flag", "fails", "other_data"}
+// outlookNames has the JSON name of each [redisimport.Outlook].
+var outlookNames = [...]string{"works", "differs", "unverified", "needs_flag", "fails", "other_data"}
 
 // checkImport implements import --check: it reports which keys and commands of an application would work if revokd
 // replaced its Redis. It needs no node, but with --addr it has one verify whole tokens.
 func checkImport(ctx context.Context, c *cmdutil.Env, cfg redisimport.Config, f *importFlags) error {
 	cfg.Trial, cfg.Now = true, time.Now
 	watch := f.watch
-	var unasked error // why the node could not be asked
+	var nodeErr error // why the node could not be asked
 	if f.verify {
 		svc, err := c.RevocationService()
 		if err != nil {
 			return err
 		}
 		cfg.Verify = func(token string) (refusal string) {
-			if unasked == nil {
-				refusal, unasked = refusalOf(ctx, c, svc, token)
+			if nodeErr == nil {
+				refusal, nodeErr = tokenRefusal(ctx, c, svc, token)
 			}
 			return refusal
 		}
@@ -69,8 +69,8 @@ func checkImport(ctx context.Context, c *cmdutil.Env, cfg redisimport.Config, f 
 			return importError(ctx, c, fmt.Errorf("%w (without the right to send MONITOR, state --watch 0)", err))
 		}
 	}
-	if unasked != nil {
-		return importError(ctx, c, unasked)
+	if nodeErr != nil {
+		return importError(ctx, c, nodeErr)
 	}
 
 	// Group the findings by outlook, the most frequent first.
@@ -80,26 +80,26 @@ func checkImport(ctx context.Context, c *cmdutil.Env, cfg redisimport.Config, f 
 		return cmp.Or(cmp.Compare(a.Outlook, b.Outlook), cmp.Compare(y.Keys+y.Commands, x.Keys+x.Commands),
 			strings.Compare(a.Words+a.Command+a.Advice, b.Words+b.Command+b.Advice))
 	})
-	var by [len(outlooks)][]trialLine
+	var by [len(outlookNames)][]findingLine
 	for _, f := range found {
 		n := report.Findings[f]
 		by[f.Outlook] = append(
 			by[f.Outlook],
-			trialLine{outlooks[f.Outlook], f.Words, f.Command, f.Advice, n.Keys, n.Commands},
+			findingLine{outlookNames[f.Outlook], f.Words, f.Command, f.Advice, n.Keys, n.Commands},
 		)
 	}
 
 	ready := len(by[redisimport.Works])+len(by[redisimport.Differs]) > 0 &&
 		len(by[redisimport.Unverified])+len(by[redisimport.NeedsFlag])+len(by[redisimport.Fails]) == 0
 	out := struct {
-		Ready    bool        `json:"ready"`
-		Keys     int64       `json:"keys"`
-		Commands int64       `json:"commands"`
-		Findings []trialLine `json:"findings"`
-	}{ready, report.Keys, report.Commands, append([]trialLine{}, slices.Concat(by[:]...)...)}
+		Ready    bool          `json:"ready"`
+		Keys     int64         `json:"keys"`
+		Commands int64         `json:"commands"`
+		Findings []findingLine `json:"findings"`
+	}{ready, report.Keys, report.Commands, append([]findingLine{}, slices.Concat(by[:]...)...)}
 	err = c.PrintValue(out, func(w io.Writer) {
 		fmt.Fprintf(w, "%s and %s were read; nothing was written\n", cmdutil.Count(out.Keys, "key"), cmdutil.Count(out.Commands, "command"))
-		printTrial(w, by)
+		printFindings(w, by)
 		if report.Tokens && !f.verify {
 			fmt.Fprintln(w, "no token was verified: one with a second secret would read as revoked. "+
 				"Start a node and add --addr to find out")
@@ -111,8 +111,8 @@ func checkImport(ctx context.Context, c *cmdutil.Env, cfg redisimport.Config, f 
 	return err
 }
 
-// refusalOf returns why a node would not check a token against its revocations, or "".
-func refusalOf(
+// tokenRefusal returns why a node would not check a token against its revocations, or "".
+func tokenRefusal(
 	ctx context.Context, c *cmdutil.Env, svc revokdv1connect.RevocationServiceClient, token string,
 ) (string, error) {
 	req := &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: token}}
@@ -131,12 +131,12 @@ func refusalOf(
 	return "", err
 }
 
-// printTrial prints the findings of import --check as text.
-func printTrial(w io.Writer, by [len(outlooks)][]trialLine) {
+// printFindings prints the findings of import --check as text.
+func printFindings(w io.Writer, by [len(outlookNames)][]findingLine) {
 	accepted := slices.Concat(by[:redisimport.NeedsFlag]...)
-	asked := slices.ContainsFunc(accepted, func(l trialLine) bool { return l.Commands > 0 })
+	asked := slices.ContainsFunc(accepted, func(l findingLine) bool { return l.Commands > 0 })
 	if works := by[redisimport.Works]; len(works) > 0 {
-		fmt.Fprintln(w, "will work:", trialList(works))
+		fmt.Fprintln(w, "will work:", findingsText(works))
 	}
 
 	// Findings with the same advice share a line.
@@ -148,9 +148,9 @@ func printTrial(w io.Writer, by [len(outlooks)][]trialLine) {
 	} {
 		for rest := by[outlook]; format != "" && len(rest) > 0; {
 			advice := rest[0].Advice
-			same := slices.DeleteFunc(slices.Clone(rest), func(l trialLine) bool { return l.Advice != advice })
-			rest = slices.DeleteFunc(slices.Clone(rest), func(l trialLine) bool { return l.Advice == advice })
-			fmt.Fprintf(w, format, trialList(same), cmdutil.OneLine(advice))
+			same := slices.DeleteFunc(slices.Clone(rest), func(l findingLine) bool { return l.Advice != advice })
+			rest = slices.DeleteFunc(slices.Clone(rest), func(l findingLine) bool { return l.Advice == advice })
+			fmt.Fprintf(w, format, findingsText(same), cmdutil.OneLine(advice))
 		}
 	}
 
@@ -159,15 +159,15 @@ func printTrial(w io.Writer, by [len(outlooks)][]trialLine) {
 	}
 	if other := by[redisimport.Foreign]; len(other) > 0 {
 		fmt.Fprintf(w, "stays in Redis: %s: give the denylist a client of its own. If one of these is the denylist, "+
-			"state its layout, as in --redis-key 'app:{jti}' or 'app:{user}'\n", trialList(other))
+			"state its layout, as in --redis-key 'app:{jti}' or 'app:{user}'\n", findingsText(other))
 	}
 	if !asked {
 		fmt.Fprintln(w, "not seen: a command for a denylist that works. Check again while the application is in use")
 	}
 }
 
-// trialList formats up to five findings, and counts the rest.
-func trialList(lines []trialLine) string {
+// findingsText formats up to five findings, and counts the rest.
+func findingsText(lines []findingLine) string {
 	const most = 5
 	var names []string
 	for _, l := range lines[:min(len(lines), most)] {

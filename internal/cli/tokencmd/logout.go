@@ -38,7 +38,7 @@ issuer whose clock is not behind the node's, and a user who is not blocked.`,
   revokd logout "$T" --everywhere --reason password-changed
   revokd logout "$T" --other-devices --refresh-token "$REFRESH"
   revokd logout --user 42`,
-		Args: oneToken,
+		Args: tokenArg,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := f.write.extendTimeout(c, cmd); err != nil {
 				return err
@@ -77,7 +77,7 @@ issuer whose clock is not behind the node's, and a user who is not blocked.`,
 		"reason for the audit log; an unknown one does not stop the logout: "+
 			strings.Join(enumNames(revokdv1.Reason_name, "REASON_"), ", "))
 	f.write.addAck(cmd)
-	f.write.addRepeats(cmd)
+	f.write.addRetryFlags(cmd)
 	c.AddClientFlags(cmd)
 	return cmd
 }

@@ -48,7 +48,8 @@ func (f *matchFlags) add(cmd *cobra.Command) {
 	for _, c := range claimFlags {
 		f.claims[c.flag] = onceVar(cmd.Flags(), c.flag, c.usage)
 	}
-	cmd.Flags().Lookup("issuer").Value.(*once).replaces = true // lets a script override the --issuer in a shell alias
+	// Let a script override the --issuer in a shell alias.
+	cmd.Flags().Lookup("issuer").Value.(*onceFlag).overridable = true
 	cmd.Flags().StringArrayVar(&f.match, "match", nil,
 		`claims that a token must have: name=string, name:=7 or name:=true, separated by commas (\, is a comma in a value); may be repeated`)
 	cmd.Flags().BoolVar(&f.everything, "everything", false, "all tokens; no claims may be given")
@@ -61,11 +62,11 @@ func (f *matchFlags) given(cmd *cobra.Command) bool {
 			return true
 		}
 	}
-	return f.names(cmd) || cmd.Flags().Changed("match") || f.everything
+	return f.hasRoleFlag(cmd) || cmd.Flags().Changed("match") || f.everything
 }
 
-// names reports whether one of roleFlags was used.
-func (f *matchFlags) names(cmd *cobra.Command) bool {
+// hasRoleFlag reports whether one of roleFlags was used.
+func (f *matchFlags) hasRoleFlag(cmd *cobra.Command) bool {
 	return slices.ContainsFunc(roleFlags, func(r struct{ flag, claim, usage string }) bool { return cmd.Flags().Changed(r.flag) })
 }
 
@@ -78,7 +79,7 @@ func (f *matchFlags) parse(cmd *cobra.Command) (*revokdv1.Match, *revokdv1.Who, 
 	}
 
 	var who *revokdv1.Who
-	if f.names(cmd) {
+	if f.hasRoleFlag(cmd) {
 		if who, err = f.who(cmd); err != nil {
 			return nil, nil, err
 		}
@@ -190,8 +191,8 @@ func (f *matchFlags) values(cmd *cobra.Command) (map[string]revocation.Value, er
 	return values, nil
 }
 
-// oneToken is a [cobra.PositionalArgs] that treats a positional argument as the value of --token.
-func oneToken(cmd *cobra.Command, args []string) error {
+// tokenArg is a [cobra.PositionalArgs] that treats a positional argument as the value of --token.
+func tokenArg(cmd *cobra.Command, args []string) error {
 	text := strings.Join(args, " ") // "Bearer" and the token are two arguments
 	switch token := text; {
 	case len(args) == 0:
@@ -213,8 +214,8 @@ func oneToken(cmd *cobra.Command, args []string) error {
 	return cmd.Flags().Set("token", text)
 }
 
-// namedByFlag is a [cobra.PositionalArgs] that rejects a bare id and suggests a flag such as --user.
-func namedByFlag(_ *cobra.Command, args []string) error {
+// rejectBareID is a [cobra.PositionalArgs] that rejects a bare id and suggests a flag such as --user.
+func rejectBareID(_ *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
@@ -235,28 +236,28 @@ func readToken(c *cmdutil.Env, flag, value string) (string, error) {
 	return token, err
 }
 
-// once is a string flag that rejects a second, different value. pflag would silently keep only the last, and the first
-// user or token would not be revoked.
-type once struct {
-	to       string
-	given    bool
-	replaces bool // a later value replaces an earlier one
+// onceFlag is a string flag that rejects a second, different value. pflag would silently keep only the last, and the
+// first user or token would not be revoked.
+type onceFlag struct {
+	value       string
+	given       bool
+	overridable bool // a later value replaces an earlier one
 }
 
 func onceVar(flags *pflag.FlagSet, name, usage string) *string {
-	f := &once{}
+	f := &onceFlag{}
 	flags.Var(f, name, usage)
-	return &f.to
+	return &f.value
 }
 
-func (f *once) String() string { return f.to }
+func (f *onceFlag) String() string { return f.value }
 
-func (f *once) Type() string { return "string" }
+func (f *onceFlag) Type() string { return "string" }
 
-func (f *once) Set(s string) error {
-	if f.given && s != f.to && !f.replaces {
+func (f *onceFlag) Set(s string) error {
+	if f.given && s != f.value && !f.overridable {
 		return errors.New("the flag is given twice, and one call takes one value: for several, use revoke --from-file")
 	}
-	f.to, f.given = s, true
+	f.value, f.given = s, true
 	return nil
 }

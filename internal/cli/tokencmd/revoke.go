@@ -103,7 +103,7 @@ ignored.`,
   # many: CSV with a header, JSON, or one on each line; resumed after an interruption
   revokd revoke --from-file ids.ndjson
   revokd revoke --from-file users.txt --as user`,
-		Args: oneToken,
+		Args: tokenArg,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := f.write.extendTimeout(c, cmd); err != nil {
 				return err
@@ -157,7 +157,7 @@ func (f *revokeFlags) request(c *cmdutil.Env, cmd *cobra.Command) (*revokdv1.Rev
 	req := &revokdv1.RevokeRequest{
 		Reason: f.write.reasonValue(), Comment: f.write.comment, IssuedBefore: f.issuedBefore.Proto(), Options: f.write.options(),
 	}
-	if err := f.target(c, cmd, req); err != nil {
+	if err := f.setTarget(c, cmd, req); err != nil {
 		return nil, err
 	}
 	var err error
@@ -170,7 +170,7 @@ func (f *revokeFlags) request(c *cmdutil.Env, cmd *cobra.Command) (*revokdv1.Rev
 		}
 	}
 
-	keeps, err := f.keeps(c, cmd)
+	keeps, err := f.exemptions(c, cmd)
 	if len(keeps) == 1 {
 		req.Keep = keeps[0] // the singular field, which earlier releases understand too
 	} else {
@@ -179,8 +179,8 @@ func (f *revokeFlags) request(c *cmdutil.Env, cmd *cobra.Command) (*revokdv1.Rev
 	return req, err
 }
 
-// target sets what req revokes: the token of --token, or the tokens that the match flags select.
-func (f *revokeFlags) target(c *cmdutil.Env, cmd *cobra.Command, req *revokdv1.RevokeRequest) error {
+// setTarget sets what req revokes: the token of --token, or the tokens that the match flags select.
+func (f *revokeFlags) setTarget(c *cmdutil.Env, cmd *cobra.Command, req *revokdv1.RevokeRequest) error {
 	if !cmd.Flags().Changed("token") {
 		if f.scope.Value != "" {
 			return cmdutil.Usagef("--scope: only with --token")
@@ -214,8 +214,8 @@ func parseBelow(s string) (*revokdv1.Below, error) {
 	return &revokdv1.Below{Claim: claim, Value: n}, nil
 }
 
-// keeps returns the exemptions: the sessions or tokens that the revocation must not affect.
-func (f *revokeFlags) keeps(c *cmdutil.Env, cmd *cobra.Command) ([]*revokdv1.Keep, error) {
+// exemptions returns the exemptions: the sessions or tokens that the revocation must not affect.
+func (f *revokeFlags) exemptions(c *cmdutil.Env, cmd *cobra.Command) ([]*revokdv1.Keep, error) {
 	switch flags := cmd.Flags(); {
 	case flags.Changed("keep-token"):
 		var keeps []*revokdv1.Keep
@@ -253,7 +253,7 @@ for a suspended user, or for a client application that must not come back. By de
 after 400 days, or after the token lifetime if that is longer.`,
 		Example: `  revokd block --user mallory --reason user-suspended
   revokd block --issuer https://id.example --client web --ttl 30d`,
-		Args: namedByFlag,
+		Args: rejectBareID,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			m, who, err := match.parse(cmd)
 			if err != nil {
@@ -297,7 +297,7 @@ func unblockCommand(c *cmdutil.Env) *cobra.Command {
 lifted. After a revocation, issue a new token. "revokd withdraw" takes back other rules that
 reject new logins.`,
 		Example: `  revokd unblock --user mallory --reason reinstated`,
-		Args:    namedByFlag,
+		Args:    rejectBareID,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			m, who, err := match.parse(cmd)
 			if err != nil {

@@ -25,7 +25,7 @@ node cannot check it. It is 1 if the token has expired or does not verify, or if
 answer.`,
 		Example: `  revokd rotate "$R"
   revokd rotate --token @refresh.jwt --grace 10s --output json`,
-		Args: oneToken,
+		Args: tokenArg,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if !cmd.Flags().Changed("token") && !cmd.Flags().Changed("claims") {
 				return cmdutil.Usagef("nothing to rotate: --token or --claims is needed")

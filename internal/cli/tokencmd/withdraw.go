@@ -38,7 +38,7 @@ The command is for administrators, and every node must run a release that has it
   revokd withdraw --issuer https://id.example --kid k1
   revokd withdraw --user 1 --below token_version=7    # 7000 was typed; tokens below 7 stay revoked
   revokd withdraw --user 1 --below token_verison=none # no token has this claim`,
-		Args: oneToken,
+		Args: tokenArg,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			req := &revokdv1.WithdrawRequest{Comment: write.comment, Options: write.options()}
 			var err error

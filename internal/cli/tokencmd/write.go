@@ -24,26 +24,28 @@ import (
 
 // writeFlags are the flags that all commands that write have in common.
 type writeFlags struct {
-	reason, ack cmdutil.ChoiceFlag
-	ackTimeout  cmdutil.DurationFlag
-	comment     string
-	key         string // --idempotency-key; options generates one if it is empty
-	confirm     string
-	dryRun      bool
+	reason, ack    cmdutil.ChoiceFlag
+	ackTimeout     cmdutil.DurationFlag
+	comment        string
+	idempotencyKey string // --idempotency-key; options generates one if it is empty
+	confirm        string
+	dryRun         bool
 }
 
 func (f *writeFlags) add(cmd *cobra.Command) {
 	f.addShared(cmd)
-	f.addRepeats(cmd)
+	f.addRetryFlags(cmd)
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "write nothing, and print what the command would do and which checks of the last minutes it would have refused")
 }
 
-// addRepeats adds --confirm and --idempotency-key, the flags for repeating an earlier call.
-func (f *writeFlags) addRepeats(cmd *cobra.Command) {
+// addRetryFlags adds --confirm and --idempotency-key, the flags for repeating an earlier call.
+func (f *writeFlags) addRetryFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.confirm, "confirm", "",
 		"code that confirms a command that would deny every token, every token of an issuer, "+
 			"or later logins too; the first call prints it")
-	cmd.Flags().StringVar(&f.key, "idempotency-key", "", "repeat an earlier call with the same key and get its answer. Use fixed times, because --ttl and other relative times would make it a different call (default: a new key)")
+	cmd.Flags().StringVar(&f.idempotencyKey, "idempotency-key", "", "repeat an earlier call with the same key and "+
+		"get its answer. Use fixed times, because --ttl and other relative times would make it a different call "+
+		"(default: a new key)")
 }
 
 // addShared adds the subset of the flags that also applies to bulk imports.
@@ -68,12 +70,12 @@ func (f *writeFlags) reasonValue() revokdv1.Reason {
 // options returns the options of a write. All attempts have the same idempotency key, so a retry does not move a
 // cutoff.
 func (f *writeFlags) options() *revokdv1.WriteOptions {
-	if f.key == "" {
-		f.key = rand.Text()
+	if f.idempotencyKey == "" {
+		f.idempotencyKey = rand.Text()
 	}
 	o := &revokdv1.WriteOptions{
 		Ack:            revokdv1.AckLevel(revokdv1.AckLevel_value["ACK_LEVEL_"+strings.ToUpper(f.ack.Value)]),
-		IdempotencyKey: f.key, Confirmation: f.confirm,
+		IdempotencyKey: f.idempotencyKey, Confirmation: f.confirm,
 	}
 	if f.ackTimeout.Given {
 		o.AckTimeout = durationpb.New(f.ackTimeout.Value)

@@ -21,8 +21,8 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// take fetches the values and expiries of one SCAN page in a pipeline, and writes a line for each revocation.
-func (l *List) take(c redis.Conn, ends *endings, batch [][]byte, out io.Writer) error {
+// importPage fetches the values and expiries of one SCAN page in a pipeline, and writes a line for each revocation.
+func (l *List) importPage(c redis.Conn, query *expiryQuery, batch [][]byte, out io.Writer) error {
 	l.report.Keys += int64(len(batch))
 	asked := batch[:0]
 	for _, key := range batch {
@@ -35,7 +35,7 @@ func (l *List) take(c redis.Conn, ends *endings, batch [][]byte, out io.Writer) 
 		asked = append(asked, key)
 		// GETRANGE bounds the read, and fails for keys that are not strings. The range allows for a value that contains
 		// its key, plus a few bytes to detect an oversized value.
-		err := errors.Join(c.Send("GETRANGE", key, 0, denylist.MaxValue+len(key)+8), c.Send(ends.command, key))
+		err := errors.Join(c.Send("GETRANGE", key, 0, denylist.MaxValue+len(key)+8), c.Send(query.command, key))
 		if err != nil {
 			return err
 		}
@@ -46,15 +46,15 @@ func (l *List) take(c redis.Conn, ends *endings, batch [][]byte, out io.Writer) 
 
 	others := map[string]int64{} // keys of other types than string, with their expiry replies
 	for _, key := range asked {
-		value, wrong := redis.Bytes(c.Receive())
+		value, valueErr := redis.Bytes(c.Receive())
 		end, err := redis.Int64(c.Receive())
 		switch {
-		case isWrongType(wrong) && err == nil:
+		case isWrongType(valueErr) && err == nil:
 			others[string(key)] = end
-		case wrong != nil || err != nil:
-			return errors.Join(wrong, err)
+		case valueErr != nil || err != nil:
+			return errors.Join(valueErr, err)
 		default:
-			if err := l.takeString(key, value, ends, end, out); err != nil {
+			if err := l.importString(key, value, query, end, out); err != nil {
 				return err
 			}
 		}
@@ -62,7 +62,7 @@ func (l *List) take(c redis.Conn, ends *endings, batch [][]byte, out io.Writer) 
 
 	// These need further commands, so they must wait until all pipelined replies are read.
 	for key, end := range others {
-		if err := l.takeSet(c, []byte(key), l.until(ends, end), out); err != nil {
+		if err := l.importSet(c, []byte(key), l.expiryOf(query, end), out); err != nil {
 			return err
 		}
 	}
@@ -74,24 +74,24 @@ func isWrongType(err error) bool {
 	return refused && strings.HasPrefix(string(refusal), "WRONGTYPE")
 }
 
-// maxRecent caps List.recent. A duplicate id matters only within one write batch on the node, which is far smaller.
+// maxRecent caps List.recentIDs. A duplicate id matters only within one write batch on the node, which is far smaller.
 const maxRecent = 1 << 20
 
-// skippedFor maps the error labels that [denylist.Problem] returns to reasons for skipping a key.
-var skippedFor = map[string]Why{"in_use": InUse, "session": Session, "time": NoTime}
+// skipReasonByLabel maps the error labels that [denylist.Problem] returns to reasons for skipping a key.
+var skipReasonByLabel = map[string]Why{"in_use": InUse, "session": Session, "time": NoTime}
 
-// takeString writes a line for a key of type string, or counts why it is skipped. In a trial it classifies the key
-// instead. end is the reply to ends.command.
-func (l *List) takeString(key, value []byte, ends *endings, end int64, out io.Writer) error {
+// importString writes a line for a key of type string, or counts why it is skipped. In a trial it classifies the key
+// instead. expiryReply is the reply to query.command.
+func (l *List) importString(key, value []byte, query *expiryQuery, expiryReply int64, out io.Writer) error {
 	const gone = -2 // the reply of PTTL and PEXPIRETIME for a missing key
-	if l.cfg.Trial && end != gone {
+	if l.cfg.Trial && expiryReply != gone {
 		set := [][]byte{[]byte("SET"), key, value}
-		if until := l.until(ends, end); !until.IsZero() {
+		if until := l.expiryOf(query, expiryReply); !until.IsZero() {
 			// Keep the TTL positive, so that a key that expires during the scan does not look like a deletion.
 			left := max(until.Sub(l.cfg.Now()), time.Second)
 			set = append(set, []byte("PX"), strconv.AppendInt(nil, left.Milliseconds(), 10))
 		}
-		l.try(set, true)
+		l.tryCommand(set, true)
 		return nil
 	}
 
@@ -99,30 +99,30 @@ func (l *List) takeString(key, value []byte, ends *endings, end int64, out io.Wr
 	switch kind, _ := denylist.Problem(err); {
 	case e.ID == nil:
 		l.skip(key, Unclear)
-	case end == gone:
+	case expiryReply == gone:
 		l.report.Ended++
-	case skippedFor[kind] != Other:
-		l.skip(key, skippedFor[kind])
+	case skipReasonByLabel[kind] != Other:
+		l.skip(key, skipReasonByLabel[kind])
 	default:
 		if err != nil { // the value is too long: revoke the token anyway, without the value
 			l.report.TooLong++
 		}
 
-		if len(l.recent) == maxRecent {
-			clear(l.recent)
+		if len(l.recentIDs) == maxRecent {
+			clear(l.recentIDs)
 		}
 		id := maphash.Bytes(l.seed, e.ID)
-		if l.recent[id] {
+		if l.recentIDs[id] {
 			e.Attachment.Group = "" // only one key per id can share its value with a group
 		}
-		l.recent[id] = true
-		return l.write(out, &e, err == nil, l.until(ends, end))
+		l.recentIDs[id] = true
+		return l.write(out, &e, err == nil, l.expiryOf(query, expiryReply))
 	}
 	return nil
 }
 
-// takeSet writes a line for each member of a set that is a denylist.
-func (l *List) takeSet(c redis.Conn, key []byte, until time.Time, out io.Writer) error {
+// importSet writes a line for each member of a set that is a denylist.
+func (l *List) importSet(c redis.Conn, key []byte, until time.Time, out io.Writer) error {
 	for cursor := "0"; l.cfg.Keys.IsSet(key); {
 		answer, err := redis.Values(c.Do("SSCAN", key, cursor, "COUNT", 1000))
 		if isWrongType(err) {
@@ -134,7 +134,7 @@ func (l *List) takeSet(c redis.Conn, key []byte, until time.Time, out io.Writer)
 		}
 
 		for _, m := range members {
-			l.try([][]byte{[]byte("SADD"), key, m}, true)
+			l.tryCommand([][]byte{[]byte("SADD"), key, m}, true)
 			if name, ok := denylist.Member(m); !ok || !utf8.Valid(name.ID) {
 				l.skip(key, Unclear)
 			} else if err == nil {
@@ -153,7 +153,7 @@ func (l *List) takeSet(c redis.Conn, key []byte, until time.Time, out io.Writer)
 	}
 	kind, err := redis.String(c.Do("TYPE", key))
 	if command := map[string]string{"set": "SADD", "hash": "HSET"}; kind != "none" && err == nil {
-		l.try([][]byte{[]byte(cmp.Or(command[kind], "ZADD")), key, nil}, true)
+		l.tryCommand([][]byte{[]byte(cmp.Or(command[kind], "ZADD")), key, nil}, true)
 	}
 	return err
 }

@@ -9,11 +9,11 @@ import (
 func TestUntil(t *testing.T) {
 	first := time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
 	lifetime := 24 * time.Hour
-	at := func(now time.Time, e endings, answer int64) time.Time {
+	at := func(now time.Time, e expiryQuery, answer int64) time.Time {
 		l := List{cfg: Config{Now: func() time.Time { return now }, Lasting: now.Add(lifetime)}}
-		return l.until(&e, answer)
+		return l.expiryOf(&e, answer)
 	}
-	exact, left := endings{command: "PEXPIRETIME", ahead: 2 * time.Second}, endings{command: "PTTL"}
+	exact, left := expiryQuery{command: "PEXPIRETIME", clockOffset: 2 * time.Second}, expiryQuery{command: "PTTL"}
 	end := first.Add(time.Hour)
 	if got := at(first, exact, end.UnixMilli()); !got.Equal(end.Add(2 * time.Second)) {
 		t.Errorf("a key that ends at %v: %v by the clock of the node", end, got)
@@ -30,7 +30,7 @@ func TestUntil(t *testing.T) {
 		"beyond any time, Redis 6": func(now time.Time) time.Time { return at(now, left, 1<<63-1) },
 	} {
 		got, next := of(first), of(first.Add(time.Hour))
-		if got.Before(first.Add(time.Hour+lifetime)) || got.After(first.Add(longest)) || !got.Equal(next) {
+		if got.Before(first.Add(time.Hour+lifetime)) || got.After(first.Add(maxTTL)) || !got.Equal(next) {
 			t.Errorf("a key that ends %s: %v, and an hour later %v", name, got, next)
 		}
 	}

@@ -1,0 +1,84 @@
+package redisimport
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/gomodule/redigo/redis"
+
+	"github.com/revokd/revokd/revocation"
+)
+
+// A repeated import should compute the same expiry for each key. With a later expiry, the node would count the
+// revocation as new, not as one that it already has.
+
+// expiryQuery says how to read the expiry of keys from one Redis server.
+type expiryQuery struct {
+	command     string        // PEXPIRETIME or PTTL
+	clockOffset time.Duration // for PEXPIRETIME: how far the node's clock is ahead of Redis's
+}
+
+// chooseExpiryQuery picks PEXPIRETIME (Redis 7 and later) or falls back to PTTL. PTTL is relative, so latency can make
+// a key's expiry differ by a second between imports.
+func (l *List) chooseExpiryQuery(c redis.Conn) (*expiryQuery, error) {
+	byTTL := &expiryQuery{command: "PTTL"}
+	_, err := c.Do("PEXPIRETIME", "")
+	refusal, refused := errors.AsType[redis.Error](err)
+	switch {
+	// The command exists, but another shard owns the probe key.
+	case refused && strings.HasPrefix(string(refusal), "MOVED"):
+	case refused:
+		return byTTL, nil
+	case err != nil:
+		return nil, err
+	}
+
+	// PEXPIRETIME returns times on the clock of Redis, so measure its offset.
+	now, err := redis.Int64s(c.Do("TIME"))
+	_, refused = errors.AsType[redis.Error](err)
+	switch {
+	case refused:
+		return byTTL, nil
+	case err != nil:
+		return nil, err
+	case len(now) != 2:
+		return nil, fmt.Errorf("TIME: unexpected answer")
+	}
+
+	// Round the clock offset, so that varying latency does not change it between imports.
+	ahead := l.cfg.Now().Sub(time.Unix(now[0], now[1]*1000)).Round(time.Second)
+	return &expiryQuery{"PEXPIRETIME", ahead}, nil
+}
+
+const (
+	// maxTTL is the largest TTL to send, just under the node's limit.
+	maxTTL = revocation.MaxCeiling - time.Hour
+	// expiryRounding is the unit to which the default expiry is rounded up, so that repeated imports compute the same
+	// one.
+	expiryRounding = 7 * 24 * time.Hour
+)
+
+// expiryOf converts Redis's reply to query.command into an expiry on the node's clock, or the zero time for the
+// default.
+func (l *List) expiryOf(query *expiryQuery, reply int64) time.Time {
+	now := l.cfg.Now()
+	latest := now.Add(maxTTL)
+	if reply >= 0 {
+		end := time.UnixMilli(reply).Add(query.clockOffset)
+		if query.command == "PTTL" {
+			end = now.Add(min(time.Duration(reply), maxTTL/time.Millisecond) * time.Millisecond)
+		}
+		if end.Before(latest) {
+			return end
+		}
+	}
+
+	// The key has no TTL, or a longer one than the node accepts.
+	if end := l.cfg.Lasting.Add(expiryRounding).Truncate(expiryRounding); !l.cfg.Lasting.IsZero() &&
+		end.Before(latest) {
+		return end
+	}
+	return time.Time{}
+}

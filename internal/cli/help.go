@@ -94,7 +94,8 @@ func formatGroups(groups []helpGroup, rest string, names []string, format func(n
 		var members []string
 		for name := range strings.FieldsSeq(g.names) {
 			if i := slices.Index(names, name); i >= 0 {
-				members, names = append(members, name), slices.Delete(names, i, i+1)
+				members = append(members, name)
+				names = slices.Delete(names, i, i+1)
 			}
 		}
 		if len(members) > 0 {

@@ -41,7 +41,9 @@ func decodeValue(value []byte) decodedValue {
 	case isObject(s):
 		in.text, in.withoutExpiry, ok = fromKeyv(value)
 	default:
-		in.text, ok, in.serialized = s, true, false
+		in.text = s
+		ok = true
+		in.serialized = false
 	}
 
 	// Unquote a JSON string, and treat binary data like an object.

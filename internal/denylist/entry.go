@@ -28,7 +28,8 @@ func (k *Keys) Entry(key, value []byte) (e Entry, err error) {
 	}
 
 	stored := Pack(value, e.ID)
-	e.Attachment.Name, e.Attachment.Value = string(key), stored
+	e.Attachment.Name = string(key)
+	e.Attachment.Value = stored
 	in := decodeValue(value)
 	long := len(stored) > revocation.MaxAttachment || stored[0] == storedVerbatim && len(value) > MaxValue
 	switch {
@@ -48,7 +49,8 @@ func (k *Keys) Entry(key, value []byte) (e Entry, err error) {
 		e.Attachment.Usual = Pack(in.withoutExpiry, nil)
 	}
 
-	e.Attachment.Group, e.Wrapped = string(AppendGroup(nil, e.Prefix)), in.serialized
+	e.Attachment.Group = string(AppendGroup(nil, e.Prefix))
+	e.Wrapped = in.serialized
 	return e, nil
 }
 
@@ -83,14 +85,17 @@ func Unpack(stored, id []byte) []byte {
 // name is the prefix without the segments that contain digits, such as user ids or dates, which vary within a denylist.
 func AppendGroup(group, prefix []byte) []byte {
 	group = append(group, ':') // never empty, which would mean "no group"
-	begun, digits := len(group), false
+	begun := len(group)
+	digits := false
 	for _, c := range stripFraming(prefix) {
-		group, digits = append(group, c), digits || isDigit(c)
+		group = append(group, c)
+		digits = digits || isDigit(c)
 		if c == ':' {
 			if digits {
 				group = group[:begun]
 			}
-			begun, digits = len(group), false
+			begun = len(group)
+			digits = false
 		}
 	}
 	return group

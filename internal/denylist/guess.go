@@ -10,7 +10,8 @@ import (
 // nil if it is not known.
 func Concerns(key, value []byte) bool {
 	text := stripFraming(key)
-	w, in := scanWords(text[:min(len(text), maxPrefix)]), decodeValue(value)
+	w := scanWords(text[:min(len(text), maxPrefix)])
+	in := decodeValue(value)
 	if w.has(wordRevoked) || isTagged(key) && w.has(wordToken) ||
 		bytes.Contains(bytes.ToLower(text), []byte("token_version")) {
 		return true
@@ -40,7 +41,8 @@ func hasUserTime(key string) bool { return slices.ContainsFunc(strings.Split(key
 // longest segment not made of known words, and returns "" if there is none. The pattern is safe to print: it keeps only
 // known words and the first segment. value is the key's value, or nil if that is not known.
 func Guess(key, value []byte) string {
-	placeholder, text := tokenPlaceholder, stripFraming(key)
+	placeholder := tokenPlaceholder
+	text := stripFraming(key)
 	w := scanWords(text[:min(len(text), maxPrefix)])
 	_, isTime := parseTime(decodeValue(value).text)
 	namesTime := w.has(wordCutoff|wordTime) || hasUserTime(string(text))

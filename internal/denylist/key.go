@@ -66,7 +66,8 @@ func (k *Keys) Find(key []byte) (name Name, ok bool) {
 		return Name{}, false
 	}
 
-	name.Prefix, name.ID = key[:len(key)-len(text)+from], text[from:to]
+	name.Prefix = key[:len(key)-len(text)+from]
+	name.ID = text[from:to]
 	return name, true
 }
 
@@ -192,7 +193,9 @@ const maxJWTCandidates = 8
 // findJWT returns the position of the first JWT. Separators do not show where it begins, because a JWT can both follow
 // and contain an underscore. So findJWT looks for a valid JOSE header.
 func findJWT(text []byte) (from, to int, ok bool) {
-	for at, dot, tries := 0, -1, 0; tries < maxJWTCandidates && at < len(text); at++ {
+	dot := -1
+	tries := 0
+	for at := 0; tries < maxJWTCandidates && at < len(text); at++ {
 		// Keep dot at the next dot, where a header that begins here would end.
 		if dot < at {
 			next := bytes.IndexByte(text[at:], '.')
@@ -299,7 +302,8 @@ const maxSeparators = 8
 // and "mobile" the same for many tokens.
 func idAfterWords(text []byte) int {
 	if colon := bytes.LastIndexByte(text, ':'); colon >= 0 {
-		id, before := text[colon+1:], scanWords(text[:colon])
+		id := text[colon+1:]
+		before := scanWords(text[:colon])
 		switch {
 		case len(id) > 0 && classOf(id) == 0 && before.namesToken(false):
 			return colon + 1

@@ -31,7 +31,9 @@ func parseLayout(text string) (l layout, err error) {
 	ids := 0
 	l.placeholder = tokenPlaceholder
 	if name, ok := strings.CutSuffix(text, setPlaceholder); ok && name != "" {
-		text, l.placeholder, ids = name, setPlaceholder, 1
+		text = name
+		l.placeholder = setPlaceholder
+		ids = 1
 	} else if strings.Contains(text, userPlaceholder) {
 		l.placeholder = userPlaceholder
 	}

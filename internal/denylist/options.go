@@ -55,7 +55,8 @@ func (c *Command) Options(args [][]byte, now Now) (o Options, err error) {
 
 // setOptions parses the options of SET and GETEX. With a malformed expiry it returns the other options too.
 func (c *Command) setOptions(args [][]byte, now Now) (o Options, err error) {
-	set, times := c.Name == "SET", 0
+	set := c.Name == "SET"
+	times := 0
 	for i := 0; i < len(args); i++ {
 		switch option := optionOf(args[i]); {
 		case set && option == "NX":

@@ -211,10 +211,12 @@ func (s *keyTrial) try(args [][]byte) error {
 func (s *keyTrial) simulate(e *Entry, place string) error {
 	s.Denylist = true
 	var tok Token
-	id, err := string(e.ID), error(nil)
+	id := string(e.ID)
+	var err error
 	if e.JWT {
 		tok = readToken(&e.Name)
-		s.Tokens, id = append(s.Tokens, tok), cmp.Or(tok.jti, id)
+		s.Tokens = append(s.Tokens, tok)
+		id = cmp.Or(tok.jti, id)
 	} else {
 		id, err = revocation.Clean("id", id)
 	}
@@ -225,9 +227,11 @@ func (s *keyTrial) simulate(e *Entry, place string) error {
 	}
 
 	// Look for hazards in the command itself, or in what it reads.
-	keyHash, idHash := maphash.String(s.seed, place), maphash.String(s.seed, strings.ToLower(id))
+	keyHash := maphash.String(s.seed, place)
+	idHash := maphash.String(s.seed, strings.ToLower(id))
 	was := s.redisKeys[keyHash]
-	exists, stores := was.until > s.now, s.cmd.valueOffset > 0 || s.cmd.Name == "SADD"
+	exists := was.until > s.now
+	stores := s.cmd.valueOffset > 0 || s.cmd.Name == "SADD"
 	reads := !s.cmd.Writes || !stores || s.NX || s.XX || s.Get
 	switch {
 	case s.Delete, s.Until != 0 && s.Until <= s.now:

@@ -25,7 +25,8 @@ func findUser(text []byte) (from, to int, ok bool) {
 	case !last.has(wordUnrelated) && (last.has(wordRevoked) || last.has(wordCutoff) && last.has(wordToken)):
 		// The id is the last segment but one, as in user:42:revoked_at.
 		from = bytes.LastIndexByte(text[:colon], ':') + 1
-		id, ahead := text[from:colon], scanWords(text[:from])
+		id := text[from:colon]
+		ahead := scanWords(text[:from])
 		certain := ahead.last&wordUser != 0 || last.has(wordUser|wordCutoff) && ahead.last&wordToken == 0
 		return from, colon, certain && len(id) > 0 && classOf(id) == 0
 	}
@@ -57,7 +58,7 @@ func (w prefixWords) namesUser() bool {
 	case w.has(wordUnrelated) || w.unknownAfterRevoked:
 		return false
 	case w.has(wordCutoff):
-		// As in tokens_valid_after.
+		// Such as revoked_before or tokens_valid_after.
 		return w.last&(wordCutoff|wordUser) != 0 && (w.has(wordRevoked) || w.has(wordToken) && w.has(wordActive))
 	}
 	return w.has(wordRevoked) && w.last&wordUser != 0 && w.last&wordToken == 0

@@ -102,7 +102,8 @@ func scanWords(text []byte) (w prefixWords) {
 		return prefixWords{hasUnknown: true}
 	}
 
-	unknown, colon := -1, false // unknown is the offset of the previous word if that was not recognised
+	unknown := -1 // the offset of the previous word if that was not recognised
+	colon := false
 	for at := 0; at < len(text); {
 		c := text[at]
 		if c == ':' {
@@ -111,11 +112,13 @@ func scanWords(text []byte) (w prefixWords) {
 			continue
 		}
 		if colon {
-			w.last, colon = 0, false
+			w.last = 0
+			colon = false
 		}
 		if !isLetter(c) {
 			if c != '_' && c != '-' && c != '.' {
-				w.unknownAfterRevoked, w.hasUnknown = w.unknownAfterRevoked || w.has(wordRevoked), true
+				w.unknownAfterRevoked = w.unknownAfterRevoked || w.has(wordRevoked)
+				w.hasUnknown = true
 			}
 			at++
 			continue

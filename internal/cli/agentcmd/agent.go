@@ -126,8 +126,10 @@ func addAgentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 		levels: cmdutil.LogLevels{Text: "info", Base: hclog.Info},
 		format: cmdutil.ChoiceFlag{Value: "text", Allowed: []string{"text", "json"}},
 	}
-	a.cfg.Trace, a.cfg.Profiles = &a.trace, process.Profiles()
-	a.cfg.FitMemory, a.cfg.Edge.Process = process.FitMemory, process.Metrics()
+	a.cfg.Trace = &a.trace
+	a.cfg.Profiles = process.Profiles()
+	a.cfg.FitMemory = process.FitMemory
+	a.cfg.Edge.Process = process.Metrics()
 
 	flags := cmd.Flags()
 	flags.SortFlags = false

@@ -52,7 +52,8 @@ func setUpReplicaCommand(
 ) {
 	cfg.Version = c.Version
 	var path string
-	levels, format := cmdutil.LogLevels{Text: "info", Base: hclog.Info}, cmdutil.ChoiceFlag{Value: "text", Allowed: []string{"text", "json"}}
+	levels := cmdutil.LogLevels{Text: "info", Base: hclog.Info}
+	format := cmdutil.ChoiceFlag{Value: "text", Allowed: []string{"text", "json"}}
 
 	flags := cmd.Flags()
 	flags.SortFlags = false

@@ -179,7 +179,8 @@ func (r *sender) send(ctx context.Context, c chunk) (*revokdv1.RevokeStreamRespo
 	}}
 	for _, l := range c.lines {
 		if l.req != nil {
-			out.Items, numbers = append(out.Items, l.req), append(numbers, l.line)
+			out.Items = append(out.Items, l.req)
+			numbers = append(numbers, l.line)
 		}
 	}
 	if len(out.Items) == 0 {
@@ -203,13 +204,15 @@ func (r *sender) send(ctx context.Context, c chunk) (*revokdv1.RevokeStreamRespo
 			if receipt != nil && postponed {
 				r.unconfirmed = r.unconfirmed.with(receipt)
 			} else if receipt != nil {
-				r.confirmed, r.unconfirmed = r.confirmed.with(receipt), r.unconfirmed.without(receipt)
+				r.confirmed = r.confirmed.with(receipt)
+				r.unconfirmed = r.unconfirmed.without(receipt)
 			}
 			return totals, nil
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
 		case stored && (receipt != nil || attempt == maxAttempts):
-			r.unconfirmed, r.unconfirmedErr = r.unconfirmed.with(receipt), err
+			r.unconfirmed = r.unconfirmed.with(receipt)
+			r.unconfirmedErr = err
 			return totals, nil
 		case !retriable(err) || attempt == maxAttempts:
 			return nil, err

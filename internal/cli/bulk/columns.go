@@ -48,9 +48,13 @@ const (
 // stateColumns lists the columns that say whether the token of a row is revoked. To ignore them would revoke tokens in
 // use.
 var stateColumns = map[string]string{
-	"revoked": revokedFlagColumn, "isrevoked": revokedFlagColumn, "blacklisted": revokedFlagColumn,
+	"revoked":       revokedFlagColumn,
+	"isrevoked":     revokedFlagColumn,
+	"blacklisted":   revokedFlagColumn,
 	"isblacklisted": revokedFlagColumn,
-	"revokedat":     revokedAtColumn, "revokedon": revokedAtColumn, "blacklistedat": revokedAtColumn,
+	"revokedat":     revokedAtColumn,
+	"revokedon":     revokedAtColumn,
+	"blacklistedat": revokedAtColumn,
 	"blacklistedon": revokedAtColumn,
 }
 
@@ -88,7 +92,8 @@ func parseHeader(field string, names []string, as string) (*columns, error) {
 	// token_id is taken for the jti, unless the table has a jti column too.
 	c.tokenIDIndex = slices.Index(normalized, "tokenid")
 	if c.tokenIDIndex >= 0 && slices.Contains(normalized, "jti") {
-		c.keys[c.tokenIDIndex], c.tokenIDIndex = ignoredColumn, -1
+		c.keys[c.tokenIDIndex] = ignoredColumn
+		c.tokenIDIndex = -1
 	}
 	// Django SimpleJWT's blacklist table, where token_id is a foreign key.
 	if c.tokenIDIndex >= 0 && slices.Contains(normalized, "blacklistedat") && slices.Contains(normalized, "id") {
@@ -98,7 +103,9 @@ func parseHeader(field string, names []string, as string) (*columns, error) {
 	// Prefer the jti to the raw token, which the node would have to verify. A scope column needs the token, whose
 	// claims name the session or user to revoke.
 	c.jtiIndex, c.tokenIndex = slices.Index(c.keys, "jti"), slices.Index(c.keys, "token")
-	tokenKey, hasToken, headerKeys := "", c.tokenIndex >= 0, slices.Clone(c.keys)
+	tokenKey := ""
+	hasToken := c.tokenIndex >= 0
+	headerKeys := slices.Clone(c.keys)
 	if c.jtiIndex >= 0 && !(hasToken && (as == "token" || slices.Contains(c.keys, "scope"))) {
 		tokenKey = "jti"
 	} else if hasToken {
@@ -115,7 +122,8 @@ func parseHeader(field string, names []string, as string) (*columns, error) {
 		// Beside a jti or token, an unknown column can be ignored, unless it is a cutoff or a threshold, which ask for
 		// more than one token. Beside a user it is rejected, because it may be a condition.
 		case key == "" && tokenKey != "" && normalized[i] != normalizeName(cutoffKey) && normalized[i] != "below":
-			c.keys[i], c.isTableDump = cmp.Or(stateColumns[normalized[i]], ignoredColumn), true
+			c.keys[i] = cmp.Or(stateColumns[normalized[i]], ignoredColumn)
+			c.isTableDump = true
 		case key == "" || key != ignoredColumn && slices.Contains(headerKeys[:i], key):
 			return nil, &revocation.FieldError{Field: field, Kind: "not_allowed", ValueKind: "header", Limit: fmt.Sprintf(
 				"column %d is unknown or occurs twice. Remove columns that do not say whose tokens are revoked. "+
@@ -145,7 +153,9 @@ func parseHeader(field string, names []string, as string) (*columns, error) {
 // rowToObject converts a row to a line's JSON object. It returns nil if the row is empty or marked as not revoked.
 func (c *columns) rowToObject(cells []string) (*object, error) {
 	o := &object{members: make([]member, 0, len(c.keys)), ignoredColumns: c.ignored}
-	blank, missingValue, undated := true, false, false
+	blank := true
+	missingValue := false
+	undated := false
 	for i := range max(len(cells), len(c.keys)) {
 		cell, key := "", unnamedColumn
 		if i < len(cells) {
@@ -263,7 +273,8 @@ func convertExportedRow(o *object, as string) (*object, error) {
 		case "null":
 			cells[i] = "NULL"
 		default: // an object or array, such as MongoDB's {"$oid": ...}
-			cells[i], nested = m.value, append(nested, i)
+			cells[i] = m.value
+			nested = append(nested, i)
 		}
 	}
 
@@ -277,7 +288,8 @@ func convertExportedRow(o *object, as string) (*object, error) {
 		switch c.keys[i] {
 		case ignoredColumn, revokedAtColumn:
 		case "exp": // without it, the revocation lasts as long as tokens can live
-			c.keys[i], c.ignored = ignoredColumn, append(c.ignored, fieldName(names[i]))
+			c.keys[i] = ignoredColumn
+			c.ignored = append(c.ignored, fieldName(names[i]))
 		default:
 			return o, nil
 		}

@@ -73,7 +73,8 @@ var (
 
 // recognise finds the form of a list that is not JSON. line is its first line.
 func (f *Form) recognise(h *linePeeker, line string) error {
-	first, at := strings.TrimSpace(line), h.line
+	first := strings.TrimSpace(line)
+	at := h.line
 	refuse := func(limit string) error { return malformed("line 1", "text", limit) }
 	switch {
 	case strings.Contains(first, "\r"):
@@ -139,7 +140,8 @@ type linePeeker struct {
 // next returns the next line that is neither blank nor a comment, or "" at the end. It reads no further than that line,
 // so that it does not block on interactive input.
 func (h *linePeeker) next() string {
-	for size := h.offset + 1; ; {
+	size := h.offset + 1
+	for {
 		// Wait for size bytes, then take all that are buffered.
 		p, err := h.in.Peek(size)
 		if len(p) == size {
@@ -153,8 +155,8 @@ func (h *linePeeker) next() string {
 			}
 			h.offset += len(line) + 1
 			h.line++
-			if text := strings.TrimRight(textfile.TrimMark(string(line)), "\r"); !isIgnorableLine(text) &&
-				!isExcelSepLine(text) {
+			text := strings.TrimRight(textfile.TrimMark(string(line)), "\r")
+			if !isIgnorableLine(text) && !isExcelSepLine(text) {
 				return text
 			}
 		}

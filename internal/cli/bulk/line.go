@@ -112,7 +112,8 @@ func skipSpace(s string) string {
 
 // valueEnd returns the end of the JSON value at the start of s. The value must be valid.
 func valueEnd(s string) int {
-	depth, inString := 0, false
+	depth := 0
+	inString := false
 	for i := 0; i < len(s); i++ {
 		switch c := s[i]; {
 		case inString && c == '\\':
@@ -480,7 +481,8 @@ var toSnakeCase = strings.NewReplacer("-", "_", " ", "_")
 
 // reasonOf returns the reason with this name, or REASON_UNSPECIFIED if there is none.
 func reasonOf(name string) revokdv1.Reason {
-	return revokdv1.Reason(revokdv1.Reason_value["REASON_"+strings.ToUpper(toSnakeCase.Replace(strings.TrimSpace(name)))])
+	return revokdv1.Reason(
+		revokdv1.Reason_value["REASON_"+strings.ToUpper(toSnakeCase.Replace(strings.TrimSpace(name)))])
 }
 
 // ProtoMatch converts m to its protobuf message.

@@ -40,20 +40,23 @@ type parsedLine struct {
 // readChunks parses the input into chunks, until it or ctx ends.
 func readChunks(ctx context.Context, cfg Config, out chan<- chunk) {
 	// Read in another goroutine, so that a blocked read does not delay the lines that have already arrived.
-	lines, end := make(chan parsedLine, 64), make(chan error, 1)
+	lines := make(chan parsedLine, 64)
+	end := make(chan error, 1)
 	go func() { end <- readLines(ctx, cfg, lines) }()
 
 	for {
 		var c chunk
 		var due <-chan time.Time
-		for late := false; !late && !c.full() && c.readErr == nil; {
+		late := false
+		for !late && !c.full() && c.readErr == nil {
 			select {
 			case l, ok := <-lines:
 				if !ok {
 					c.readErr = <-end
 					break
 				}
-				c.lines, c.bytes = append(c.lines, l), c.bytes+l.size
+				c.lines = append(c.lines, l)
+				c.bytes += l.size
 				if due == nil {
 					due = time.After(cmp.Or(cfg.chunkDelay, maxChunkDelay))
 				}

@@ -116,7 +116,9 @@ func (r *rowParser) cells(line string) ([]string, error) {
 func (r *rowParser) splitCSV(line string) ([]string, error) {
 	if r.csv == nil {
 		r.csv = csv.NewReader(&r.line)
-		r.csv.Comma, r.csv.FieldsPerRecord, r.csv.ReuseRecord = r.comma, -1, true
+		r.csv.Comma = r.comma
+		r.csv.FieldsPerRecord = -1
+		r.csv.ReuseRecord = true
 	}
 
 	r.line.Reset()

@@ -41,7 +41,8 @@ const tableOnlyAdvice = "a table and nothing else. Remove what stands above it"
 // tableHeader finds out whether line begins a table, and returns the names of its columns if it has any.
 func (f *Form) tableHeader(h *linePeeker, line string) (names []string, err error) {
 	if isHorizontalRule(line) { // the top of a frame
-		f.table, line = true, h.next()
+		f.table = true
+		line = h.next()
 		at := h.line
 		if strings.IndexAny(strings.TrimSpace(line), verticalBars) != 0 {
 			return nil, malformed("line 1", "text", tableOnlyAdvice)
@@ -77,7 +78,8 @@ func (f *Form) tableHeader(h *linePeeker, line string) (names []string, err erro
 		return nil, malformed("line 1", "text", "columns with more than blanks between them. Print the table as CSV")
 	}
 
-	f.table, f.headerLines = true, h.line
+	f.table = true
+	f.headerLines = h.line
 	return splitTableRow(line), nil
 }
 

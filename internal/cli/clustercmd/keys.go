@@ -223,7 +223,8 @@ func keysText(w io.Writer, m *revokdv1.GossipKeysResponse) {
 	for _, n := range m.GetNodes() {
 		row := []string{n.GetNode(), "-", "-", cmdutil.OrDash(cmdutil.OneLine(n.GetError()))}
 		if ids := n.GetIds(); len(ids) > 0 {
-			row[1], row[2] = ids[0], cmdutil.OrDash(strings.Join(ids[1:], ", "))
+			row[1] = ids[0]
+			row[2] = cmdutil.OrDash(strings.Join(ids[1:], ", "))
 		}
 		rows = append(rows, row)
 	}

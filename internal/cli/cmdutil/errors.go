@@ -84,8 +84,11 @@ func (c *Env) PrintError(err error) {
 	if underReplicated != nil {
 		out.Error.IdempotencyKey = underReplicated.Key
 	}
-	out.Error.Code, out.Error.Message = code, message
-	out.Error.Kind, out.Error.Field, out.Error.Limit = detail.GetKind(), detail.GetField(), detail.GetLimit()
+	out.Error.Code = code
+	out.Error.Message = message
+	out.Error.Kind = detail.GetKind()
+	out.Error.Field = detail.GetField()
+	out.Error.Limit = detail.GetLimit()
 
 	if b, err := json.Marshal(out); err == nil {
 		fmt.Fprintf(c.Stderr, "%s\n", b)

@@ -157,7 +157,8 @@ func (f *TimeFlag) Set(s string) error {
 	if err != nil {
 		return err
 	}
-	f.text, f.At = s, at
+	f.text = s
+	f.At = at
 	return nil
 }
 
@@ -264,7 +265,8 @@ func (f *DurationFlag) Set(s string) error {
 	if err != nil {
 		return err
 	}
-	f.Value, f.Given = d, true
+	f.Value = d
+	f.Given = true
 	if f.To != nil {
 		*f.To = d
 	}
@@ -335,7 +337,8 @@ func (s *SizeFlag) String() string {
 func (s *SizeFlag) Type() string { return "size" }
 
 func (s *SizeFlag) Set(text string) error {
-	digits, shift := strings.ToLower(strings.TrimSpace(text)), 0
+	digits := strings.ToLower(strings.TrimSpace(text))
+	shift := 0
 	for i, unit := range []string{"ki", "mi", "gi", "ti"} { // binary suffixes, as in Kubernetes
 		if d, ok := strings.CutSuffix(strings.TrimSuffix(digits, "b"), unit); ok {
 			digits, shift = strings.TrimSpace(d), 10*(i+1)

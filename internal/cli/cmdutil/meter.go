@@ -61,7 +61,8 @@ func (m *Meter) Update(offset, count int64, now time.Time) {
 // Show replaces the bar by a line of text. Without a terminal it does nothing.
 func (m *Meter) Show(line string, now time.Time) {
 	if m.terminal {
-		m.lastDrawn, m.onScreen = now, true
+		m.lastDrawn = now
+		m.onScreen = true
 		fmt.Fprintf(m.w, "\r%s\x1b[K", line)
 	}
 }

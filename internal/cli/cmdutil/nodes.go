@@ -59,7 +59,9 @@ func (c *Env) findNodes() (*nodes, error) {
 	}
 
 	// Take the addresses from the first source that has any.
-	addrs, source, scheme := []string{c.Addr}, "--addr", "http"
+	addrs := []string{c.Addr}
+	source := "--addr"
+	scheme := "http"
 	if u != nil {
 		scheme = u.Scheme()
 	} else if n.hasCA() {
@@ -72,7 +74,8 @@ func (c *Env) findNodes() (*nodes, error) {
 	case u != nil:
 		addrs, source = u.Addrs, nodeurl.Variable
 	default:
-		addrs, source = append([]string{c.localAddr()}, c.LocalAgent().OtherNodes...), "REVOKD_CONFIG"
+		addrs = append([]string{c.localAddr()}, c.LocalAgent().OtherNodes...)
+		source = "REVOKD_CONFIG"
 		if n.tls.Derived != nil {
 			addrs[0] = strings.TrimPrefix(addrs[0], "http://") // the default address has TLS then
 		}
@@ -163,7 +166,9 @@ func (c *Env) TLSConfig(u *nodeurl.URL) pki.Config {
 	}
 	if u == nil || u.Authorities == nil {
 		here := c.LocalAgent().TLS
-		cfg.CA, cfg.Cert, cfg.Key = cmp.Or(cfg.CA, here.CA), cmp.Or(cfg.Cert, here.Cert), cmp.Or(cfg.Key, here.Key)
+		cfg.CA = cmp.Or(cfg.CA, here.CA)
+		cfg.Cert = cmp.Or(cfg.Cert, here.Cert)
+		cfg.Key = cmp.Or(cfg.Key, here.Key)
 	} else if cfg.CA == "" {
 		cfg.CA, cfg.CAText = nodeurl.Variable, u.Authorities
 	}
@@ -245,7 +250,8 @@ func (n *nodes) pickReady(ctx context.Context, from int, timeout time.Duration) 
 
 	type answer struct{ node, status int }
 	answers := make(chan answer, len(n.urls))
-	for asked, answered := 0, 0; answered < len(n.urls); {
+	asked, answered := 0, 0
+	for answered < len(n.urls) {
 		var next <-chan time.Time
 		if asked < len(n.urls) {
 			i := (from + asked) % len(n.urls)
@@ -253,7 +259,8 @@ func (n *nodes) pickReady(ctx context.Context, from int, timeout time.Duration) 
 				status, _ := n.readyStatus(ctx, n.urls[i]) // the call itself reports an error
 				answers <- answer{i, status}
 			})
-			asked, next = asked+1, time.After(min(hedgeDelay, limit/time.Duration(2*len(n.urls))))
+			asked++
+			next = time.After(min(hedgeDelay, limit/time.Duration(2*len(n.urls))))
 		}
 
 		select {
@@ -364,7 +371,8 @@ func (c *Env) ClusterURL(addrs []string) (*nodeurl.URL, error) {
 		return nil, err
 	}
 
-	scheme, nodes := n.urls[0].Scheme, n.urls
+	scheme := n.urls[0].Scheme
+	nodes := n.urls
 	for _, addr := range addrs[min(1, len(addrs)):] {
 		node, err := c.parseAddr(addr, scheme, "--addr", n.hasCA())
 		if err != nil {
@@ -373,7 +381,8 @@ func (c *Env) ClusterURL(addrs []string) (*nodeurl.URL, error) {
 		nodes = append(nodes, node)
 	}
 
-	u, hosts := &nodeurl.URL{TLS: scheme == "https"}, make([]string, len(nodes))
+	u := &nodeurl.URL{TLS: scheme == "https"}
+	hosts := make([]string, len(nodes))
 	for i, node := range nodes {
 		hosts[i] = node.Host
 		if node.Scheme != scheme || len(node.Path) > 1 {

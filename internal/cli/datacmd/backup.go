@@ -67,7 +67,8 @@ unexpired revocations of another cluster, and warns of it. A restored cluster co
 	force := cmd.Flags().Bool("force", false, "if all nodes are stale, back up one of them anyway")
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		file, dir := args[0], ""
+		file := args[0]
+		dir := ""
 		// Check the destination before the download, which may be large.
 		switch st, err := os.Stat(file); {
 		case err == nil && st.IsDir():
@@ -168,7 +169,8 @@ them.`,
 		if err != nil {
 			return err
 		}
-		d.KeyFile, d.SecretFile = keyFile, c.SecretFile()
+		d.KeyFile = keyFile
+		d.SecretFile = c.SecretFile()
 
 		// Guard against restoring into the default directory by mistake: a node that uses another one would start
 		// empty. With --key-file this is only a warning, because existing scripts rely on the default.

@@ -80,7 +80,10 @@ func (b *backupDownload) fetch(ctx context.Context, base string, w io.Writer) er
 	if err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
-	b.Records, b.Shapes, b.Bytes, b.KeyID = info.Records, info.Shapes, info.Bytes, info.KeyID.String()
+	b.Records = info.Records
+	b.Shapes = info.Shapes
+	b.Bytes = info.Bytes
+	b.KeyID = info.KeyID.String()
 	b.KeyFile, _ = url.PathUnescape(res.Header.Get("Revokd-Key-File"))
 	return nil
 }

@@ -52,9 +52,13 @@ func (d *demo) startNode(ctx context.Context, i int) error {
 		Version: d.version, Dev: true, NodeName: fmt.Sprintf("node-%d", i+1), DataDir: d.dir, APIAddr: "127.0.0.1:0",
 		Listening: func(addr string) { listening <- addr },
 	}
-	cfg.Trace, cfg.FitMemory, cfg.Edge.Process = new(process.TraceConfig), process.FitMemory, process.Metrics()
-	cfg.Node.Slack, cfg.Node.SweepEvery = expiryMargin, expiryMargin
-	cfg.Node.Clock, cfg.Node.AckTimeout = &d.clock, waitTimeout
+	cfg.Trace = new(process.TraceConfig)
+	cfg.FitMemory = process.FitMemory
+	cfg.Edge.Process = process.Metrics()
+	cfg.Node.Slack = expiryMargin
+	cfg.Node.SweepEvery = expiryMargin
+	cfg.Node.Clock = &d.clock
+	cfg.Node.AckTimeout = waitTimeout
 
 	// Replication streams to and from node 3 wait here while d.blocked is locked.
 	cfg.Stall = func(peer string) {

@@ -50,7 +50,8 @@ func (d *demo) revokeAll(ctx context.Context, expires time.Time) error {
 	}
 
 	bar := cmdutil.NewMeter(d.progress, int64(d.records), 0, time.Now())
-	bar.Unit, bar.TerminalOnly = "revocation", d.records < 1_000_000 // a short load logs no progress
+	bar.Unit = "revocation"
+	bar.TerminalOnly = d.records < 1_000_000 // a short load logs no progress
 	defer bar.Clear()
 
 	return retryWrite(ctx, func() error {
@@ -151,7 +152,8 @@ func (d *demo) evict(ctx context.Context) error {
 	// Memory use drops a few sweeps after the count, because memory is unmapped only when no lookup can be reading it.
 	err := poll(ctx, "the evictions", 100*time.Millisecond, ttl+waitTimeout, func() (bool, error) {
 		s, err := d.nodes[0].status(ctx)
-		now, evicted = tableUsage{s.GetRecords(), s.GetMemoryBytes()}, int64(s.GetStore().GetEvicted())
+		now = tableUsage{s.GetRecords(), s.GetMemoryBytes()}
+		evicted = int64(s.GetStore().GetEvicted())
 		wait := max(0, time.Until(s.GetStore().GetNextEviction().AsTime())).Round(time.Second)
 		if evicted == 0 {
 			line.Show(fmt.Sprintf("   node 1 holds %s, next eviction in %s", now, wait), time.Now())

@@ -128,7 +128,9 @@ func (a *appTest) run(ctx context.Context, c *cmdutil.Env, r *report) (err error
 		return cmdutil.Usagef("missing argument: the token of a second login, for --everywhere")
 	}
 
-	a.env, a.report, r.App = c, r, &appReport{Steps: []step{}}
+	a.env = c
+	a.report = r
+	r.App = &appReport{Steps: []step{}}
 	a.first.access, a.otherTokens = access[0], access[1:]
 	for _, t := range r.Tokens {
 		if t.Refresh && t.Login <= 1 { // Login is 0 for an opaque refresh token
@@ -233,15 +235,18 @@ func (a *appTest) renew(ctx context.Context) error {
 
 // logOut logs the first login out, and tests the effect.
 func (a *appTest) logOut(ctx context.Context) error {
-	what, scope := "the first token's login", revokdv1.LogoutScope_LOGOUT_SCOPE_UNSPECIFIED
+	what := "the first token's login"
+	scope := revokdv1.LogoutScope_LOGOUT_SCOPE_UNSPECIFIED
 	if a.everywhere {
-		what, scope = "all tokens of the first token's user", revokdv1.LogoutScope_LOGOUT_SCOPE_EVERYWHERE
+		what = "all tokens of the first token's user"
+		scope = revokdv1.LogoutScope_LOGOUT_SCOPE_EVERYWHERE
 	}
 	through := cmp.Or(a.logout, &route{name: "revokd logout"})
 	fmt.Fprintf(a.env.Stderr, "Revoking %s with %s.\n", what, through.name)
 	a.report.App.LogoutSent = true
 
-	began, got := time.Now(), response{}
+	began := time.Now()
+	var got response
 	if a.logout == nil {
 		_, err := cmdutil.Call(ctx, a.env, a.node.Logout, &revokdv1.LogoutRequest{
 			Target: &revokdv1.LogoutRequest_Token{Token: a.latest.access}, Scope: scope,
@@ -353,7 +358,8 @@ func (a *appTest) checkSiblingToken(ctx context.Context, logoutAt time.Time) {
 		return
 	}
 
-	u, l := a.urls[0], login{access: a.siblingToken}
+	u := a.urls[0]
+	l := login{access: a.siblingToken}
 	got := a.call(ctx, u, l)
 	if a.everywhere || a.report.Tokens[0].SessionClaim != "" {
 		got = a.awaitRefusal(ctx, u, l, got, logoutAt)

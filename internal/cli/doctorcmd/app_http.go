@@ -92,9 +92,13 @@ func (a *appTest) parseRoutes() (err error) {
 // request puts the tokens where the flags say, and by default into Authorization.
 func (a *appTest) request(ctx context.Context, u *route, l login) (*http.Request, error) {
 	// The refresh route gets no access token by default: refusing that would hide an unchecked refresh token.
-	credential, placeholder, cookie := l.access, "{token}", a.cookies[0]
+	credential := l.access
+	placeholder := "{token}"
+	cookie := a.cookies[0]
 	if u == a.renewal && l.refresh != "" {
-		credential, placeholder, cookie = l.refresh, "{refresh}", cmp.Or(a.cookies[1], cookie)
+		credential = l.refresh
+		placeholder = "{refresh}"
+		cookie = cmp.Or(a.cookies[1], cookie)
 	} else if u != a.logout {
 		l.refresh = "" // some applications would renew with it on any route
 	}

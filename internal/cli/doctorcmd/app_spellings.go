@@ -12,7 +12,8 @@ type spelling struct{ name, scheme, token string }
 
 // spellings returns the spellings of a JWT. The comments name verifiers that accept them.
 func spellings(raw string) []spelling {
-	cut, last := strings.LastIndexByte(raw, '.')+1, len(raw)-1
+	cut := strings.LastIndexByte(raw, '.') + 1
+	last := len(raw) - 1
 	signed, signature := raw[:cut], raw[cut:]
 	return []spelling{
 		{"a blank after the first dot", bearer, strings.Replace(raw, ".", ". ", 1)},      // jjwt 0.11

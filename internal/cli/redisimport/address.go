@@ -47,14 +47,18 @@ func parseAddress(text string) (*address, error) {
 		a.user, a.password = "", a.user
 	}
 
-	query, secure := u.Query(), false
+	query := u.Query()
+	secure := false
 	database := strings.Trim(u.Path, "/")
 	switch strings.ToLower(u.Scheme) {
 	case "redis", "valkey":
 	case "rediss", "valkeys":
 		secure = true
 	case "unix", "redis+unix", "redis+socket":
-		a.network, a.host, a.port, database = "unix", u.Host+u.Path, "", ""
+		a.network = "unix"
+		a.host = u.Host + u.Path
+		a.port = ""
+		database = ""
 	default:
 		return nil, fmt.Errorf("%w: want an address that begins with redis://, rediss:// or unix://", ErrAddress)
 	}

@@ -76,8 +76,8 @@ func (l *List) expiryOf(query *expiryQuery, reply int64) time.Time {
 	}
 
 	// The key has no TTL, or a longer one than the node accepts.
-	if end := l.cfg.Lasting.Add(expiryRounding).Truncate(expiryRounding); !l.cfg.Lasting.IsZero() &&
-		end.Before(latest) {
+	end := l.cfg.Lasting.Add(expiryRounding).Truncate(expiryRounding)
+	if !l.cfg.Lasting.IsZero() && end.Before(latest) {
 		return end
 	}
 	return time.Time{}

@@ -123,7 +123,8 @@ func (l *List) importString(key, value []byte, query *expiryQuery, expiryReply i
 
 // importSet writes a line for each member of a set that is a denylist.
 func (l *List) importSet(c redis.Conn, key []byte, until time.Time, out io.Writer) error {
-	for cursor := "0"; l.cfg.Keys.IsSet(key); {
+	cursor := "0"
+	for l.cfg.Keys.IsSet(key) {
 		answer, err := redis.Values(c.Do("SSCAN", key, cursor, "COUNT", 1000))
 		if isWrongType(err) {
 			break
@@ -170,7 +171,8 @@ func (l *List) write(out io.Writer, e *denylist.Entry, withValue bool, until tim
 		if l.cfg.Issuer != "" {
 			who.Issuer = &l.cfg.Issuer
 		}
-		m.Target, m.IssuedBefore = &pb.RevokeRequest_Who{Who: who}, timestamppb.New(time.UnixMilli(e.Cutoff))
+		m.Target = &pb.RevokeRequest_Who{Who: who}
+		m.IssuedBefore = timestamppb.New(time.UnixMilli(e.Cutoff))
 		if !until.IsZero() {
 			e.Attachment.Until = until.UnixMilli()
 		}

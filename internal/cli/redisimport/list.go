@@ -181,7 +181,8 @@ func masters(asked *address, shards []any) ([]*address, error) {
 		if err != nil {
 			return nil, fmt.Errorf("CLUSTER SLOTS: unexpected answer")
 		}
-		node.network, node.port = "tcp", strconv.Itoa(port)
+		node.network = "tcp"
+		node.port = strconv.Itoa(port)
 
 		if !known[node.String()] {
 			known[node.String()] = true
@@ -256,7 +257,8 @@ func (l *List) Read(ctx context.Context, w io.Writer) error {
 				return err
 			}
 
-			for cursor := "0"; ; {
+			cursor := "0"
+			for {
 				answer, err := redis.Values(c.Do("SCAN", cursor, "COUNT", 1000))
 				if err != nil {
 					return err

@@ -122,7 +122,8 @@ func (l *List) classify(f *Finding, r denylist.Result, hasValue bool) {
 		f.Outlook, f.Advice = Differs, string(r.Hazard)
 	}
 
-	f.hasWholeTokens, f.maybeSession = len(r.Tokens) > 0, r.Neutral
+	f.hasWholeTokens = len(r.Tokens) > 0
+	f.maybeSession = r.Neutral
 	if r.Neutral && hasValue && len(l.revokedPrefixes) < maxKinds {
 		l.revokedPrefixes[f.Words] = true
 	}
@@ -141,9 +142,11 @@ func (l *List) verify(tokens []denylist.Token) (refusal string) {
 		}
 
 		if k.calls < maxVerified && l.cfg.Verify != nil {
-			k.calls, k.refusal = k.calls+1, l.cfg.Verify(t.Raw)
+			k.calls++
+			k.refusal = l.cfg.Verify(t.Raw)
 		}
-		l.tokenKinds[t.Kind], refusal = k, cmp.Or(refusal, k.refusal)
+		l.tokenKinds[t.Kind] = k
+		refusal = cmp.Or(refusal, k.refusal)
 	}
 	return refusal
 }
@@ -166,12 +169,16 @@ func (l *List) reclassifyAccepted() {
 	for f, n := range l.report.Findings {
 		switch {
 		case f.maybeSession && !l.revokedPrefixes[f.Words]:
-			f.Outlook, f.Command, f.Advice = Fails, "", string(denylist.Sessions)
+			f.Outlook = Fails
+			f.Command = ""
+			f.Advice = string(denylist.Sessions)
 		case f.hasWholeTokens && several && l.cfg.Verify == nil:
-			f.Outlook, f.Command = Unverified, ""
+			f.Outlook = Unverified
+			f.Command = ""
 			f.Advice = "there are refresh tokens, or tokens of several kinds, and " + string(denylist.SecondKey)
 		}
-		f.hasWholeTokens, f.maybeSession = false, false
+		f.hasWholeTokens = false
+		f.maybeSession = false
 		settled[f] = Count{settled[f].Keys + n.Keys, settled[f].Commands + n.Commands}
 	}
 	l.report.Findings = settled
@@ -290,13 +297,15 @@ func parseMonitor(line string) (database int, args [][]byte) {
 		return 0, nil
 	}
 
-	for line = line[at+1:]; strings.HasPrefix(line, " "); {
+	line = line[at+1:]
+	for strings.HasPrefix(line, " ") {
 		quoted, err := strconv.QuotedPrefix(line[1:])
 		if err != nil {
 			return 0, nil
 		}
 		arg, _ := strconv.Unquote(quoted) // QuotedPrefix has checked it
-		args, line = append(args, []byte(arg)), line[1+len(quoted):]
+		args = append(args, []byte(arg))
+		line = line[1+len(quoted):]
 	}
 	return database, args
 }

@@ -130,7 +130,8 @@ The nodes and the CA are those that other commands would use, for example from R
 			if err != nil {
 				return err
 			}
-			u.Name, u.Token = name, token
+			u.Name = name
+			u.Token = token
 			return printToken(c, "", u.Secret(), out, e, entry)
 		},
 	}

@@ -33,7 +33,8 @@ that exists keeps its secret. If there are revocations already, use "revokd secr
 
 		// If the secret itself was given instead of a path, do not create a file with that name.
 		_, notASecret := clustersecret.Parse([]byte(filepath.Base(c.SecretFile())))
-		created, added := errors.Is(err, fs.ErrNotExist) && notASecret != nil, false
+		created := errors.Is(err, fs.ErrNotExist) && notASecret != nil
+		added := false
 		if created {
 			err = atomicfile.Create(c.SecretFile(), []byte(clustersecret.New([16]byte{})))
 		}

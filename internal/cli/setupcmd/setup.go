@@ -233,7 +233,8 @@ func (n *clusterSpec) create(out string, now time.Time) (names []string, err err
 		template.Join = append(template.Join, net.JoinHostPort(hosts[0], setupGossipPort))
 		addrs = append(addrs, net.JoinHostPort(hosts[0], setupAPIPort))
 	}
-	template.FirstVoters, template.Credentials = voters, credentialsFile
+	template.FirstVoters = voters
+	template.Credentials = credentialsFile
 	if names, err = n.makeNodes(staging, authority, template, files, now); err != nil {
 		return nil, err
 	}
@@ -382,15 +383,23 @@ func (n *clusterSpec) findDuplicateAddress() (a, b string) {
 
 // forNode returns the config.yaml of one node, with c as the template.
 func (c nodeConfig) forNode(name, host string) ([]byte, error) {
-	c.NodeName, c.TLSCert, c.TLSKey, c.TLSCA = name, name+".crt", name+".key", pki.AuthorityCert
-	c.APIAddr, c.APIAdvertise, c.GossipAddr = net.JoinHostPort(host, setupAPIPort), "", net.JoinHostPort(host, setupGossipPort)
+	c.NodeName = name
+	c.TLSCert = name + ".crt"
+	c.TLSKey = name + ".key"
+	c.TLSCA = pki.AuthorityCert
+	c.APIAddr = net.JoinHostPort(host, setupAPIPort)
+	c.APIAdvertise = ""
+	c.GossipAddr = net.JoinHostPort(host, setupGossipPort)
 	// A host name may resolve differently on the node itself, so bind to all interfaces.
 	if _, err := netip.ParseAddr(host); err != nil {
-		c.APIAdvertise, c.APIAddr, c.GossipAddr = c.APIAddr, "0.0.0.0:"+setupAPIPort, "0.0.0.0:"+setupGossipPort
+		c.APIAdvertise = c.APIAddr
+		c.APIAddr = "0.0.0.0:" + setupAPIPort
+		c.GossipAddr = "0.0.0.0:" + setupGossipPort
 	}
 
 	text, err := yaml.Marshal(c)
-	return append([]byte("# Settings of the node: revokd agent --config "+configFile+". Files are relative to this one.\n"), text...), err
+	return append([]byte("# Settings of the node: revokd agent --config "+configFile+
+		". Files are relative to this one.\n"), text...), err
 }
 
 // sharedFiles returns the files that every node gets a copy of, by name, and the issuer settings for config.yaml.

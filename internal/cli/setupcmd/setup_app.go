@@ -62,7 +62,8 @@ func (n *clusterSpec) addApplication(out string, now time.Time) error {
 		case exists(file) && !exists(staging):
 			return fmt.Errorf("--add-app: conflict: %s exists already: add an entry with revokd credentials new --url", file)
 		}
-		addrs, files = append(addrs, net.JoinHostPort(hosts[0], setupAPIPort)), append(files, file)
+		addrs = append(addrs, net.JoinHostPort(hosts[0], setupAPIPort))
+		files = append(files, file)
 	}
 
 	url, credentials, err := applicationFiles(filepath.Join(out, caDir), addrs, now)

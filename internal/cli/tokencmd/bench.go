@@ -122,7 +122,9 @@ func runLoad(ctx context.Context, c *cmdutil.Env, length time.Duration, workers 
 	for worker := range workers {
 		wg.Go(func() {
 			var mine []time.Duration
-			calls, failed, inRow := 0, 0, 0
+			calls := 0
+			failed := 0
+			inRow := 0
 			var last error
 			for i := 0; ctx.Err() == nil && time.Since(began) < length && inRow < 100 && (last == nil || calls > 0); i++ {
 				start := time.Now()
@@ -160,7 +162,9 @@ func runLoad(ctx context.Context, c *cmdutil.Env, length time.Duration, workers 
 
 	slices.Sort(samples)
 	if n := len(samples); n > 0 {
-		r.P50, r.P99, r.Max = samples[n/2].Microseconds(), samples[n*99/100].Microseconds(), samples[n-1].Microseconds()
+		r.P50 = samples[n/2].Microseconds()
+		r.P99 = samples[n*99/100].Microseconds()
+		r.Max = samples[n-1].Microseconds()
 	}
 	r.PerSecond = float64(r.Calls) / time.Since(began).Seconds()
 	return r, nil

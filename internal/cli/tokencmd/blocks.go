@@ -76,27 +76,33 @@ func listBlocks(ctx context.Context, c *cmdutil.Env, m *revokdv1.BlocksRequest, 
 	}
 
 	all := new(revokdv1.BlocksResponse)
-	for m.Most = int32(min(most, 1000)); ; m.Before = all.GetNext() {
+	m.Most = int32(min(most, 1000))
+	for {
 		page, err := cmdutil.Call(ctx, c, svc.Blocks, m)
 		if err != nil {
 			return nil, err
 		}
 
-		all.Entries, all.Next = append(all.Entries, page.GetEntries()...), page.GetNext()
-		all.Stale, all.Unsearched = all.GetStale() || page.GetStale(), all.GetUnsearched() || page.GetUnsearched()
+		all.Entries = append(all.Entries, page.GetEntries()...)
+		all.Next = page.GetNext()
+		all.Stale = all.GetStale() || page.GetStale()
+		all.Unsearched = all.GetUnsearched() || page.GetUnsearched()
 		if len(page.GetSilent()) > 0 {
 			all.Silent = page.GetSilent()
 		}
 		if all.GetNext() == "" || len(all.GetEntries()) >= most {
 			return all, nil
 		}
+		m.Before = all.GetNext()
 	}
 }
 
 func blocksText(w io.Writer, list *revokdv1.BlocksResponse) {
-	rows, uncertain := [][]string{{"ID", "RULE", "NAME", "SINCE", "UNTIL", "AUTHOR", "COMMENT"}}, false
+	rows := [][]string{{"ID", "RULE", "NAME", "SINCE", "UNTIL", "AUTHOR", "COMMENT"}}
+	uncertain := false
 	for _, e := range list.GetEntries() {
-		name, since := "", "-"
+		name := ""
+		since := "-"
 		if m, err := wire.Match(e.GetMatch()); err == nil {
 			b, _ := m.MarshalJSON() // the values of a match can always be encoded
 			name = string(b)
@@ -215,7 +221,8 @@ func undoRequest(e *revokdv1.BlockEntry, remains string, write *writeFlags) (*re
 	if e.GetMatch() == nil {
 		records = e.GetRecords()
 	}
-	kind, claim := e.GetRule().GetKind(), e.GetRule().GetCompared()
+	kind := e.GetRule().GetKind()
+	claim := e.GetRule().GetCompared()
 	if (kind == revokdv1.RuleKind_RULE_KIND_BELOW) != (remains != "") {
 		return nil, cmdutil.Usagef("--remains: a threshold needs it, and no other entry takes it")
 	}

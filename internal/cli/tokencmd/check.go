@@ -153,7 +153,8 @@ func explainText(w io.Writer, res *revokdv1.ExplainResponse) {
 			found = strings.TrimPrefix(ruleLine(s.Found), "rule ")
 		}
 
-		result, bearer := s.GetResult(), "token"
+		result := s.GetResult()
+		bearer := "token"
 		if s.GetActor() > 0 {
 			result += fmt.Sprintf(" through actor %d of act", s.GetActor())
 			bearer = "actor"

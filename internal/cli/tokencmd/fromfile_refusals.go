@@ -44,7 +44,8 @@ func (r *refusalReporter) add(x bulk.Refusal) error {
 	if x.Err != nil {
 		line.Message = cmdutil.OneLine(x.Err.Error())
 	} else {
-		line.Code, line.Message = x.Item.GetCode(), cmdutil.WithDetail(x.Item.GetMessage(), x.Item.GetDetail())
+		line.Code = x.Item.GetCode()
+		line.Message = cmdutil.WithDetail(x.Item.GetMessage(), x.Item.GetDetail())
 	}
 
 	if r.file != nil {

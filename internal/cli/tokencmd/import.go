@@ -133,7 +133,8 @@ func runImport(ctx context.Context, c *cmdutil.Env, f *importFlags, text string)
 	}
 
 	var meter *cmdutil.Meter
-	source.Lasting, source.Now = defaultExpiry(ctx, c, svc, f.issuer), func() time.Time { return time.Now().Add(ahead) }
+	source.Lasting = defaultExpiry(ctx, c, svc, f.issuer)
+	source.Now = func() time.Time { return time.Now().Add(ahead) }
 	source.Scanned = func(keys, total int64) { meter.Update(keys, keys, time.Now()) }
 	list, err := redisimport.Open(ctx, source)
 	if errors.Is(err, redisimport.ErrAddress) {
@@ -247,7 +248,8 @@ func (t *importRun) run(ctx context.Context, cfg bulk.Config) error {
 		ended <- err
 	}()
 
-	cfg.Input, cfg.Decode = in, redisimport.Decode
+	cfg.Input = in
+	cfg.Decode = redisimport.Decode
 	cfg.Options.IdempotencyKey = "" // idempotency keys apply to unary calls, not to streams
 	cfg.Confirmed = func(r *revokdv1.Receipt) { t.receipt = r }
 	cfg.Noted = func(of []*revokdv1.CountedNote) { t.notes = of }

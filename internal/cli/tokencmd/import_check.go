@@ -35,7 +35,8 @@ var outlookNames = [...]string{"works", "differs", "unverified", "needs_flag", "
 // checkImport implements import --check: it reports which keys and commands of an application would work if revokd
 // replaced its Redis. It needs no node, but with --addr it has one verify whole tokens.
 func checkImport(ctx context.Context, c *cmdutil.Env, cfg redisimport.Config, f *importFlags) error {
-	cfg.Trial, cfg.Now = true, time.Now
+	cfg.Trial = true
+	cfg.Now = time.Now
 	watch := f.watch
 	var nodeErr error // why the node could not be asked
 	if f.verify {
@@ -146,7 +147,8 @@ func printFindings(w io.Writer, by [len(outlookNames)][]findingLine) {
 		redisimport.NeedsFlag:  "needs a flag: %s: --redis-key '%s', if that is the place of the id\n",
 		redisimport.Fails:      "will not work: %s: %s\n",
 	} {
-		for rest := by[outlook]; format != "" && len(rest) > 0; {
+		rest := by[outlook]
+		for format != "" && len(rest) > 0 {
 			advice := rest[0].Advice
 			same := slices.DeleteFunc(slices.Clone(rest), func(l findingLine) bool { return l.Advice != advice })
 			rest = slices.DeleteFunc(slices.Clone(rest), func(l findingLine) bool { return l.Advice == advice })

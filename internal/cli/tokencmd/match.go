@@ -41,7 +41,8 @@ var roleFlags = []struct{ flag, claim, usage string }{
 }
 
 func (f *matchFlags) add(cmd *cobra.Command) {
-	f.claims, f.roles = map[string]*string{}, map[string]*string{}
+	f.claims = map[string]*string{}
+	f.roles = map[string]*string{}
 	for _, r := range roleFlags {
 		f.roles[r.flag] = onceVar(cmd.Flags(), r.flag, r.usage)
 	}
@@ -258,6 +259,7 @@ func (f *onceFlag) Set(s string) error {
 	if f.given && s != f.value && !f.overridable {
 		return errors.New("the flag is given twice, and one call takes one value: for several, use revoke --from-file")
 	}
-	f.value, f.given = s, true
+	f.value = s
+	f.given = true
 	return nil
 }

@@ -24,39 +24,42 @@ type composeVolume struct {
 
 func (v composeVolume) path(name string) string { return filepath.Join(v.dir, name) }
 
-func (v composeVolume) must(args ...string) string {
+// mustRun runs a command that must succeed, and returns its stdout.
+func (v composeVolume) mustRun(args ...string) string {
 	v.Helper()
-	code, out, errs := command(nil, args...)
+	code, out, errs := runCommand(nil, args...)
 	if code != cmdutil.ExitOK {
-		v.Fatalf("%s: %s", args, errs)
+		v.Fatalf("revokd %q: exit code %d, want 0: %s", args, code, errs)
 	}
 	return out
 }
 
-// setup expects success, and a configuration that a node accepts.
-func (v composeVolume) setup(want string, env ...string) {
+// wantSetup runs "setup compose" with env. It must succeed, print want, and write a configuration that a node accepts.
+func (v composeVolume) wantSetup(want string, env ...string) {
 	v.Helper()
-	code, out, errs := command(env, "setup", "compose", v.dir)
+	code, out, errs := runCommand(env, "setup", "compose", v.dir)
 	if code != cmdutil.ExitOK || !strings.Contains(out, want) {
-		v.Fatalf("%q: %s%s; want %s", env, out, errs, want)
+		v.Fatalf("setup compose with %q: exit code %d, %s%s; want 0 and %q", env, code, out, errs, want)
 	}
-	v.must("config", "validate", "--config", v.path("agent.yaml"), "--data-dir", v.path("data"), "--node-name", "n1")
+	v.mustRun("config", "validate", "--config", v.path("agent.yaml"), "--data-dir", v.path("data"), "--node-name", "n1")
 }
 
-// refuse expects an error that changes no file.
-func (v composeVolume) refuse(want string, env ...string) {
+// wantRefusal runs "setup compose" with env. It must fail with want, change no file, and print neither the secret
+// hunter2 nor the name of the staged key file.
+func (v composeVolume) wantRefusal(want string, env ...string) {
 	v.Helper()
 	before := v.files()
-	code, _, errs := command(env, "setup", "compose", v.dir)
+	code, _, errs := runCommand(env, "setup", "compose", v.dir)
 	if code != cmdutil.ExitError || !strings.Contains(errs, want) ||
 		strings.Contains(errs, "hunter2") || strings.Contains(errs, ".new") {
-		v.Errorf("%q: exit code %d: %s; want %s", env, code, errs, want)
+		v.Errorf("setup compose with %q: exit code %d, %s; want 1 and %q", env, code, errs, want)
 	}
 	if !maps.Equal(before, v.files()) {
-		v.Errorf("%q changed the files", env)
+		v.Errorf("the failed setup compose with %q changed the files, want no change", env)
 	}
 }
 
+// files returns the content of the volume's files, by name.
 func (v composeVolume) files() map[string]string {
 	entries, err := os.ReadDir(v.dir)
 	if err != nil {
@@ -76,144 +79,172 @@ func (v composeVolume) write(name, text string) {
 	}
 }
 
-func (v composeVolume) hasNoTrialToken() {
+// wantNoTrialToken checks that "dev token" cannot sign with the volume's key, and says what to do instead.
+func (v composeVolume) wantNoTrialToken() {
 	v.Helper()
-	code, _, errs := command(nil, "dev", "token", "--sub", "alice", "--jwt-secret-file", v.path("jwt.key"))
+	code, _, errs := runCommand(nil, "dev", "token", "--sub", "alice", "--jwt-secret-file", v.path("jwt.key"))
 	if code != cmdutil.ExitError || !strings.Contains(errs, "log in at your application") {
-		v.Errorf("a trial token: exit code %d: %s", code, errs)
+		v.Errorf("dev token: exit code %d, %s; want 1 and the advice to log in", code, errs)
 	}
 }
 
+// Each new volume gets its own secrets, and a second run leaves them unchanged.
 func TestComposeGeneratesSecretsOnce(t *testing.T) {
 	a, b := composeVolume{t, t.TempDir()}, composeVolume{t, t.TempDir()}
-	a.setup("cluster  a new cluster secret\n")
-	b.setup("generated for trials", "JWT_KEY=", "JWT_ISSUER=")
+	a.wantSetup("cluster  a new cluster secret\n")
+	b.wantSetup("generated for trials", "JWT_KEY=", "JWT_ISSUER=")
 	first := a.files()
 	for name, text := range b.files() {
 		if text == first[name] {
-			t.Errorf("two clusters have the same %s", name)
+			t.Errorf("two volumes have the same %s, want different ones", name)
 		}
 	}
-	a.setup("the existing one\nkeys     1 HMAC secret, generated for trials", `JWT_KEY=""`)
+
+	a.wantSetup("the existing one\nkeys     1 HMAC secret, generated for trials", `JWT_KEY=""`)
 	if !maps.Equal(first, a.files()) {
-		t.Error("a second start changed the files")
+		t.Error("a second setup compose changed the files, want no change")
 	}
 }
 
-func TestComposeRemembers(t *testing.T) {
+// A setting whose variable is not set keeps its stored value, and so does a line that an operator has added.
+func TestComposeKeepsUnsetSettings(t *testing.T) {
 	v := composeVolume{t, t.TempDir()}
 	const rest = "user-claim: uid\nsession-claim: /s/id\ntoken-lifetime: 7d\nlog-level: debug\n"
-	v.setup("HMAC", "REVOKD_USER_CLAIM=uid", "REVOKD_SESSION_CLAIM=/s/id", "REVOKD_TOKEN_LIFETIME=7d")
+	v.wantSetup("HMAC", "REVOKD_USER_CLAIM=uid", "REVOKD_SESSION_CLAIM=/s/id", "REVOKD_TOKEN_LIFETIME=7d")
 	v.write("agent.yaml", v.files()["agent.yaml"]+"log-level: debug\n")
+
+	// Change the signer, then run without any variable. Both runs keep the other settings.
 	for _, c := range []struct{ env, want string }{
 		{"JWT_ISSUER=https://id.example", "those of https://id.example\n"},
 		{"JWT_KEY=" + composePublicKey, "1 Ed25519 public key\n"},
 		{"JWT_JWKS_URL='http://host.docker.internal:1/keys'\r", "those of http://host.docker.internal:1/keys\n"},
 		{"JWT_KEY=" + strings.ReplaceAll(composePublicKey, "\n", `\n`), "1 Ed25519 public key\n"},
 	} {
-		v.setup(c.want, c.env)
-		v.setup(c.want)
-		v.hasNoTrialToken()
+		v.wantSetup(c.want, c.env)
+		v.wantSetup(c.want)
+		v.wantNoTrialToken()
 		if got := v.files()["agent.yaml"]; !strings.HasSuffix(got, rest) {
-			t.Errorf("after %s: %s", c.env, got)
+			t.Errorf("agent.yaml after %s = %q, want it to end with %q", c.env, got, rest)
 		}
 	}
-	v.setup("user claim uid, session claim /s/id, lifetime 0\nnote     If the lifetime", "REVOKD_TOKEN_LIFETIME=0")
+
+	// A changed lifetime is reported with a note.
+	v.wantSetup("user claim uid, session claim /s/id, lifetime 0\nnote     If the lifetime", "REVOKD_TOKEN_LIFETIME=0")
+
+	// An issuers file replaces the claim names, and conflicts with a new one.
 	v.write("mine.json", `{"issuers":[{"issuer":"https://id.example","discovery":true}]}`)
-	v.setup("mine.json", "REVOKD_ISSUERS="+v.path("mine.json"))
-	v.refuse("REVOKD_USER_CLAIM, REVOKD_ISSUERS: conflict", "REVOKD_USER_CLAIM=uid")
+	v.wantSetup("mine.json", "REVOKD_ISSUERS="+v.path("mine.json"))
+	v.wantRefusal("REVOKD_USER_CLAIM, REVOKD_ISSUERS: conflict", "REVOKD_USER_CLAIM=uid")
 }
 
-func TestComposeTakesSecrets(t *testing.T) {
+// JWT_KEY is stored byte for byte, even if it has quotes or spaces, or resembles a path.
+func TestComposeStoresSecretVerbatim(t *testing.T) {
 	v := composeVolume{t, t.TempDir()}
 	secrets := []string{
 		"jwt-secret-key", `"quoted"`, " a b ", "django-insecure-$(a#b)/c.d", "$ecret", "sëcret", "my.jwt.secret",
 		"K3Y=hunter2", "#hunter2",
 	}
+
+	// Random base64 that begins with a slash is not taken for a path.
 	random := rand.NewChaCha8([32]byte{})
 	for range 10 {
 		var b [32]byte
 		random.Read(b[:])
 		secrets = append(secrets, "/"+base64.StdEncoding.EncodeToString(b[:])[1:])
 	}
+
 	for _, secret := range secrets {
-		v.setup("1 HMAC secret\n", "JWT_KEY="+secret)
+		v.wantSetup("1 HMAC secret\n", "JWT_KEY="+secret)
 		if got := v.files()["jwt.key"]; got != secret {
-			t.Errorf("%q is stored as %q", secret, got)
+			t.Errorf("jwt.key = %q, want %q", got, secret)
 		}
 	}
 }
 
-func TestComposeRefuses(t *testing.T) {
+// An invalid variable is explained and changes no file, whether the volume is new, in use, or has certificates.
+func TestComposeRejectsInvalidSettings(t *testing.T) {
 	fresh, used := composeVolume{t, t.TempDir()}, composeVolume{t, t.TempDir()}
-	used.setup("HMAC", "JWT_KEY=the good one")
+	used.wantSetup("HMAC", "JWT_KEY=the good one")
 	former := composeVolume{t, t.TempDir()}
-	former.must("setup", "--node=n1", "--node=n2", "--node=n3", "--out", former.path("all"))
+	former.mustRun("setup", "--node=n1", "--node=n2", "--node=n3", "--out", former.path("all"))
+
 	for _, v := range []composeVolume{fresh, used, former} {
 		for _, location := range []string{
 			"./hunter2.txt", "./secret.txt\r", `"./keys/public.PEM"`, "../secret", "~/secret", "/run/secrets/jwt",
 			"/Users/Zoë B/key", `C:\keys\jwt`, `.\secret`, "https://id.example", "https//id.example",
 			"file:///key", "$(cat secret)", "`cat secret`", "${SECRET}", "$JWT_SECRET",
 		} {
-			v.refuse("JWT_KEY: malformed: want the key itself", "JWT_KEY="+location)
+			v.wantRefusal("JWT_KEY: malformed: want the key itself", "JWT_KEY="+location)
 		}
 		for _, host := range []string{"LocalHost:8080", "127.0.0.1", "[::1]:1", "0.0.0.0", "id.localhost"} {
-			v.refuse("set only JWT_JWKS_URL", "JWT_ISSUER=http://"+host+"/realms/a")
-			v.refuse("host.docker.internal", "JWT_JWKS_URL=http://"+host+"/keys")
+			v.wantRefusal("set only JWT_JWKS_URL", "JWT_ISSUER=http://"+host+"/realms/a")
+			v.wantRefusal("host.docker.internal", "JWT_JWKS_URL=http://"+host+"/keys")
 		}
-		v.refuse("without its END line", "JWT_KEY="+composePublicKey[:60])
-		v.refuse("JWT_KEY, JWT_ISSUER: conflict", "JWT_KEY=hunter2", "JWT_ISSUER=https://id.example")
-		v.refuse("JWT_ISSUER: issuer: malformed", "JWT_ISSUER=id.example")
-		v.refuse("Use JWT_ISSUER", "JWT_JWKS_URL=https://www.googleapis.com/oauth2/v3/certs")
-		v.refuse("REVOKD_TOKEN_LIFETIME: want a duration", "JWT_KEY=hunter2", "REVOKD_TOKEN_LIFETIME=3600")
-		v.refuse("REVOKD_USER_CLAIM: not allowed", "JWT_KEY=hunter2", "REVOKD_USER_CLAIM=iss")
-		v.refuse("a file in the containers", "REVOKD_ISSUERS="+v.path("missing.json"))
+		v.wantRefusal("without its END line", "JWT_KEY="+composePublicKey[:60])
+		v.wantRefusal("JWT_KEY, JWT_ISSUER: conflict", "JWT_KEY=hunter2", "JWT_ISSUER=https://id.example")
+		v.wantRefusal("JWT_ISSUER: issuer: malformed", "JWT_ISSUER=id.example")
+		v.wantRefusal("Use JWT_ISSUER", "JWT_JWKS_URL=https://www.googleapis.com/oauth2/v3/certs")
+		v.wantRefusal("REVOKD_TOKEN_LIFETIME: want a duration", "JWT_KEY=hunter2", "REVOKD_TOKEN_LIFETIME=3600")
+		v.wantRefusal("REVOKD_USER_CLAIM: not allowed", "JWT_KEY=hunter2", "REVOKD_USER_CLAIM=iss")
+		v.wantRefusal("a file in the containers", "REVOKD_ISSUERS="+v.path("missing.json"))
 	}
+
 	used.write("agent.yaml", "[")
-	used.refuse("agent.yaml")
+	used.wantRefusal("agent.yaml")
 }
 
-func TestComposeFollowsTheClusterSecret(t *testing.T) {
+// Each run derives the token and the CA file of Prometheus from the current cluster secret.
+func TestComposeUpdatesPrometheusCredentials(t *testing.T) {
 	v := composeVolume{t, t.TempDir()}
-	v.setup("new")
+	v.wantSetup("new")
+
+	// During a rotation, Prometheus gets the new token and both CAs.
 	flag := "--cluster-secret-file=" + v.path("cluster.secret")
-	v.write("cluster.secret", v.files()["cluster.secret"]+v.must("secret", "next", flag))
-	v.setup("existing")
-	if got := v.files(); got["prometheus.token"]+"\n" != v.must("secret", "token", "prometheus", flag) ||
+	v.write("cluster.secret", v.files()["cluster.secret"]+v.mustRun("secret", "next", flag))
+	v.wantSetup("existing")
+	if got := v.files(); got["prometheus.token"]+"\n" != v.mustRun("secret", "token", "prometheus", flag) ||
 		strings.Count(got["ca.crt"], "BEGIN") != 2 {
-		t.Error("Prometheus has the files from before the rotation")
+		t.Error("Prometheus has the files from before the rotation, want the new token and two CAs")
 	}
+
+	// Once its line is removed from the secret, it gets no token.
 	v.write("cluster.secret", strings.Replace(v.files()["cluster.secret"], "reader prometheus", "# ", 1))
-	v.setup("existing")
+	v.wantSetup("existing")
 	if v.files()["prometheus.token"] != "" {
-		t.Error("a caller that was locked out has a token")
+		t.Error("prometheus.token has a token after its line was removed, want an empty file")
 	}
 }
 
-func TestComposeAfterCertificates(t *testing.T) {
+// A volume that was set up with certificates moves to a cluster secret, and keeps its fingerprint key and issuers.
+func TestComposeMigratesFromCertificates(t *testing.T) {
 	v := composeVolume{t, t.TempDir()}
 	v.write("old.key", "01000000000000000000000000000000")
 	former := []string{"setup", "--node=n1", "--node=n2", "--node=n3", "--key-file", v.path("old.key"), "--out"}
-	v.must(append(former, v.path("all"))...)
+	v.mustRun(append(former, v.path("all"))...)
+
+	// The move is refused while the nodes' issuers files differ.
 	const issuers = `{"issuers":[{"issuer":"https://id.example","discovery":true}]}`
 	for _, node := range []string{"n3", "n2"} {
 		v.write("all/nodes/"+node+"/issuers.json", issuers)
-		v.refuse("differs from the file of " + node)
+		v.wantRefusal("differs from the file of " + node)
 	}
-	v.write("all/nodes/n1/issuers.json", issuers)
-	v.setup("new REVOKD_URL\nkeys     those of " + v.path("all/nodes/n1/issuers.json"))
-	v.hasNoTrialToken()
-	if secret, err := clustersecret.Read(v.path("cluster.secret")); err != nil || secret.Key() != [16]byte{1} {
-		t.Errorf("the fingerprint key is lost: %v", err)
-	}
-	v.setup("this replaces the issuers file", "JWT_KEY=mine")
 
+	// Once they agree, the cluster keeps its issuers and its fingerprint key.
+	v.write("all/nodes/n1/issuers.json", issuers)
+	v.wantSetup("new REVOKD_URL\nkeys     those of " + v.path("all/nodes/n1/issuers.json"))
+	v.wantNoTrialToken()
+	if secret, err := clustersecret.Read(v.path("cluster.secret")); err != nil || secret.Key() != [16]byte{1} {
+		t.Errorf("Read(cluster.secret) = error %v or another fingerprint key, want that of old.key", err)
+	}
+	v.wantSetup("this replaces the issuers file", "JWT_KEY=mine")
+
+	// A cluster with the example issuer is told how to set its own key.
 	v = composeVolume{t, t.TempDir()}
-	v.must(append(former, v.path("all"))...)
-	v.setup("example issuer: set JWT_KEY")
+	v.mustRun(append(former, v.path("all"))...)
+	v.wantSetup("example issuer: set JWT_KEY")
 
 	// A cluster without an issuers file must not get a trial secret in place of its own key.
 	v = composeVolume{t, t.TempDir()}
-	v.must(append(former, v.path("all"), "--issuer=https://id.example")...)
-	v.refuse("set JWT_KEY, JWT_ISSUER or JWT_JWKS_URL")
+	v.mustRun(append(former, v.path("all"), "--issuer=https://id.example")...)
+	v.wantRefusal("set JWT_KEY, JWT_ISSUER or JWT_JWKS_URL")
 }

@@ -31,6 +31,7 @@ func earlierNode(t *testing.T, cfg pki.Config, caller *atomic.Value) (addr strin
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		name := bearer.FromHeader(r.Header.Get("Authorization"))
 		if id, err := pki.PeerIdentity(*r.TLS); err == nil && name == "" {
@@ -42,22 +43,24 @@ func earlierNode(t *testing.T, cfg pki.Config, caller *atomic.Value) (addr strin
 		refused.AddDetail(detail)
 		_ = connect.NewErrorWriter().Write(w, r, refused)
 	}))
+
 	s.TLS, s.EnableHTTP2 = source.ServerConfig(), true
 	s.StartTLS()
 	t.Cleanup(s.Close)
 	return s.Listener.Addr().String()
 }
 
-// Every command that calls a node reaches it with each kind of credential, given by flags alone. It also tells a method
-// that the node lacks from a wrong role.
-func TestConnectionFlags(t *testing.T) {
+// Every command that calls a node presents each kind of credential that flags can give. If an older node lacks the
+// method, the error does not blame the caller's role.
+func TestEveryCommandSendsItsCredential(t *testing.T) {
 	t.Parallel()
 	const jwt = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4ifQ.c2lnbmF0dXJl"
-	redis, stop, err := (&oldRedis{password: "secret", keys: []oldKey{{"blacklist:" + jwt, "1", "60000"}}}).start()
+	redis, stop, err := (&fakeRedis{password: "secret", keys: []redisKey{{"blacklist:" + jwt, "1", "60000"}}}).start()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer stop()
+
 	dir, token := t.TempDir(), bearer.New()
 	words := strings.NewReplacer("DIR/", dir+string(filepath.Separator), "JWT", jwt, "REDIS", "redis://:secret@"+redis)
 	run := func(line string) (code int, stdout, stderr string) {
@@ -65,13 +68,15 @@ func TestConnectionFlags(t *testing.T) {
 		for i := range args {
 			args[i] = words.Replace(args[i])
 		}
-		return command(nil, args...)
+		return runCommand(nil, args...)
 	}
 	write := func(name, text string) {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
+
+	// Make the credentials: a bearer token, a cluster secret and certificates.
 	write("token", token)
 	write("list", `{"user":"ann"}`)
 	_, text, _ := run("secret new")
@@ -81,13 +86,15 @@ func TestConnectionFlags(t *testing.T) {
 		"ca issue client ops --role admin --ca DIR/ca --out DIR/",
 	} {
 		if code, _, stderr := run(line); code != cmdutil.ExitOK {
-			t.Fatalf("%s: %s", line, stderr)
+			t.Fatalf("revokd %s: exit code %d, want 0: %s", line, code, stderr)
 		}
 	}
 	secret, err := clustersecret.Read(filepath.Join(dir, "secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	// Start two nodes that record who calls: one with the secret, and one with the CA.
 	var caller atomic.Value
 	withSecret := earlierNode(t, pki.Config{Derived: secret.Authorities(), Self: func() pki.Request {
 		return pki.Request{Role: pki.RoleNode, Name: "n1", Hosts: []string{"127.0.0.1"}, Lifetime: time.Hour}
@@ -101,6 +108,7 @@ func TestConnectionFlags(t *testing.T) {
 		token:   "--addr " + withCA + " --tls-ca DIR/ca/ca.crt --token-file DIR/token",
 	}
 
+	// Run each command that has --addr with each credential.
 	arguments := map[string][]string{ // of the commands that need any, one for each mode
 		"backup": {"DIR/backup"}, "block": {"--user ann"}, "unblock": {"--user ann"},
 		"doctor":      {"JWT"},
@@ -113,7 +121,7 @@ func TestConnectionFlags(t *testing.T) {
 		"keys fingerprint use": {"1"}, "keys fingerprint drop": {"1"},
 		"voters add": {"n2"}, "voters remove": {"n2"}, "voters accept-loss": {"n2 --yes"},
 	}
-	noCalls := []string{"backup", "health"} // they get pages
+	noCalls := []string{"backup", "health"} // they use plain HTTP, not RPC methods
 	for path, cmd := range commandsByPath(NewRoot(&cmdutil.Env{})) {
 		if cmd.Flags().Lookup("addr") == nil || path == "credentials new" {
 			continue
@@ -126,9 +134,10 @@ func TestConnectionFlags(t *testing.T) {
 				caller.Store("")
 				_, _, stderr := run(path + " " + args + " " + flags + " --timeout 20s --json")
 				if caller.Load() != want {
-					t.Errorf("%s %s %s: the node has not seen the credential: %s", path, args, flags, stderr)
+					t.Errorf("revokd %s %s %s: the node saw %q, want %q: %s",
+						path, args, flags, caller.Load(), want, stderr)
 				} else if strings.Contains(stderr, "role") && !slices.Contains(noCalls, path) {
-					t.Errorf("%s %s: %s", path, args, stderr)
+					t.Errorf("revokd %s %s printed %q, want it not to blame the role", path, args, stderr)
 				}
 			}
 		}
@@ -138,6 +147,6 @@ func TestConnectionFlags(t *testing.T) {
 	code, _, stderr := run("credentials new --name shop --role writer --url --out DIR/url " + flagsOf["admin"])
 	if u, err := nodeurl.ReadFile(filepath.Join(dir, "url")); code != cmdutil.ExitOK || err != nil ||
 		u.Authorities == nil {
-		t.Errorf("credentials new: %v, %s", err, stderr)
+		t.Errorf("credentials new: exit code %d, %v, %s; want 0 and a URL with the CA", code, err, stderr)
 	}
 }

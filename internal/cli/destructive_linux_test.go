@@ -25,6 +25,7 @@ func terminal(t *testing.T, input string) *os.File {
 			t.Fatal(err)
 		}
 	}
+
 	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	check(err)
 	t.Cleanup(func() { keyboard.Close() })
@@ -39,7 +40,9 @@ func terminal(t *testing.T, input string) *os.File {
 	return tty
 }
 
-func TestAsksAtTerminal(t *testing.T) {
+// At a terminal, a destructive command runs only after "yes" or with --yes. In a script it does not ask.
+func TestDestructiveCommandsAskAtTerminal(t *testing.T) {
+	// The node refuses every call, so a command that is carried out exits with 1.
 	var calls atomic.Int64
 	node := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		calls.Add(1)
@@ -49,6 +52,7 @@ func TestAsksAtTerminal(t *testing.T) {
 	node.Config.Protocols.SetUnencryptedHTTP2(true)
 	node.Start()
 	defer node.Close()
+
 	home := t.TempDir()
 	type result struct {
 		code   int
@@ -62,16 +66,20 @@ func TestAsksAtTerminal(t *testing.T) {
 		code := Run(strings.Fields(line), &cmdutil.Env{Stdin: stdin, Stdout: io.Discard, Stderr: &errs, Environ: env})
 		return result{code, errs.String(), calls.Load() > 0}
 	}
+
 	const prompt, id = "Type yes to do it: ", " 9b1c0d2e3f405162"
 	for _, line := range []string{
 		"leave", "leave --json", "unblock --user 1 --idempotency-key k",
 		"blocks lift" + id + id[1:], "members forget n1", "voters remove n1",
 		"keys remove" + id, "keys fingerprint drop" + id, "journal repair", "restore " + home,
 	} {
+		// Without a terminal, the command runs unasked.
 		script := run(line, strings.NewReader("no\n"))
 		if script.code != cmdutil.ExitError || strings.Contains(script.stderr, prompt) {
-			t.Errorf("revokd %s without a terminal: %+v", line, script)
+			t.Errorf("revokd %s without a terminal = %+v, want exit code 1 and no prompt", line, script)
 		}
+
+		// At a terminal it does the same with --yes, or after the answer "yes".
 		if got := run(line+" --yes", terminal(t, "no\n")); got != script {
 			t.Errorf("revokd %s --yes: %+v, want %+v", line, got, script)
 		}
@@ -80,23 +88,28 @@ func TestAsksAtTerminal(t *testing.T) {
 		if got != script {
 			t.Errorf("revokd %s, confirmed: %+v, want %+v", line, got, script)
 		}
+
+		// Any other answer stops it.
 		got = run(line, terminal(t, "\n"))
 		if got.code != cmdutil.ExitError || got.called || !strings.Contains(got.stderr, "not confirmed") {
-			t.Errorf("revokd %s, declined: %+v", line, got)
+			t.Errorf("revokd %s, declined = %+v, want exit code 1, no call and \"not confirmed\"", line, got)
 		}
 	}
+
+	// Ctrl-D declines, and a dry run needs no confirmation.
 	if got := run("leave", terminal(t, "\x04")); got.code == cmdutil.ExitOK || got.called {
-		t.Errorf("Ctrl-D: %+v", got)
+		t.Errorf("revokd leave with Ctrl-D = %+v, want a failure and no call", got)
 	}
 	if got := run("unblock --user 1 --dry-run", terminal(t, "no\n")); !got.called {
-		t.Errorf("--dry-run: %+v", got)
+		t.Errorf("revokd unblock --dry-run = %+v, want a call to the node", got)
 	}
 
+	// Ctrl-C ends the wait for an answer.
 	ctx, interrupt := context.WithCancel(t.Context())
 	interrupt()
 	root := NewRoot(&cmdutil.Env{Stdin: terminal(t, ""), Stdout: io.Discard, Stderr: io.Discard})
 	root.SetArgs([]string{"leave", "--addr", node.URL})
 	if err := root.ExecuteContext(ctx); err == nil || !strings.Contains(err.Error(), "not confirmed") {
-		t.Errorf("Ctrl-C: %v", err)
+		t.Errorf("revokd leave with Ctrl-C = %v, want \"not confirmed\"", err)
 	}
 }

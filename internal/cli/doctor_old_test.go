@@ -9,6 +9,7 @@ import (
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 )
 
+// If the node lacks the Diagnose method, doctor names the release that it needs.
 func TestDoctorWithEarlierNode(t *testing.T) {
 	t.Parallel()
 	node := httptest.NewUnstartedServer(http.NotFoundHandler())
@@ -16,9 +17,10 @@ func TestDoctorWithEarlierNode(t *testing.T) {
 	node.Config.Protocols.SetUnencryptedHTTP2(true)
 	node.Start()
 	defer node.Close()
+
 	var out strings.Builder
 	code := Run([]string{"doctor", "a.b.c", "--addr", node.URL}, &cmdutil.Env{Stdout: &out, Stderr: &out})
 	if code != cmdutil.ExitError || !strings.Contains(out.String(), "release 0.5") {
-		t.Errorf("exit code %d: %s", code, &out)
+		t.Errorf("revokd doctor: exit code %d, %s; want 1 and \"release 0.5\"", code, &out)
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// mixedCluster has a node of today, a silent one, and one of an earlier release.
+// mixedCluster reports three nodes: a current one, an unreachable one, and one of an earlier release.
 type mixedCluster struct {
 	revokdv1connect.UnimplementedClusterServiceHandler
 }
@@ -52,8 +52,8 @@ func serveCluster(t *testing.T) string {
 	return s.URL
 }
 
-// A list that lacks the followers of a node says so, also with its exit code.
-func TestFollowersOfMixedCluster(t *testing.T) {
+// If some nodes cannot list their replicas, followers prints the rest, names those nodes, and exits with 1.
+func TestFollowersReportsIncompleteList(t *testing.T) {
 	addr := serveCluster(t)
 	for format, parts := range map[string][]string{
 		"text": {
@@ -68,7 +68,7 @@ func TestFollowersOfMixedCluster(t *testing.T) {
 		code, out, _ := runLine("followers", "--addr", addr, "--output", format)
 		for _, part := range parts {
 			if code != cmdutil.ExitError || !strings.Contains(strings.Join(strings.Fields(out), " "), part) {
-				t.Errorf("exit code %d, want %q in\n%s", code, part, out)
+				t.Errorf("revokd followers: exit code %d, want 1 and %q in\n%s", code, part, out)
 			}
 		}
 	}
@@ -78,6 +78,7 @@ func TestFollowersOfMixedCluster(t *testing.T) {
 func TestHealthWarns(t *testing.T) {
 	code, stdout, stderr := runLine("health", "--addr", serveCluster(t))
 	if code != cmdutil.ExitOK || stdout != "ready\n" || stderr != "warning: one voter\n" {
-		t.Errorf("exit code %d, %q, %q", code, stdout, stderr)
+		t.Errorf("revokd health: exit code %d, stdout %q, stderr %q; want 0, ready and the warning",
+			code, stdout, stderr)
 	}
 }

@@ -26,14 +26,14 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// fakeNode acknowledges what it is sent; after some items it calls a function and acknowledges nothing more.
+// fakeNode acknowledges streamed revocations. If stopAfter is set, it calls onStop and hangs once it has that many.
 type fakeNode struct {
 	revokdv1connect.UnimplementedRevocationServiceHandler
 
-	mu    sync.Mutex
-	items map[string]bool
-	stop  int
-	then  func()
+	mu        sync.Mutex
+	items     map[string]bool
+	stopAfter int
+	onStop    func()
 }
 
 func (n *fakeNode) Status(context.Context, *connect.Request[revokdv1.StatusRequest]) (*connect.Response[revokdv1.StatusResponse], error) {
@@ -50,16 +50,18 @@ func (n *fakeNode) RevokeStream(ctx context.Context, s *connect.BidiStream[revok
 		if err != nil {
 			return err
 		}
+
 		n.mu.Lock()
 		for _, item := range in.GetItems() {
 			n.items[item.GetMatch().GetClaims()["jti"]] = true
 			out.Acknowledged++
 			out.Revoked++
 		}
-		stopped := n.stop > 0 && len(n.items) >= n.stop
+		stopped := n.stopAfter > 0 && len(n.items) >= n.stopAfter
 		n.mu.Unlock()
+
 		if stopped {
-			n.then()
+			n.onStop()
 			<-ctx.Done()
 			return ctx.Err()
 		}
@@ -83,15 +85,16 @@ func (n *fakeNode) start(t *testing.T) (url string) {
 	return srv.URL
 }
 
+// runLine runs a command line in this process, with an empty environment.
 func runLine(args ...string) (code int, stdout, stderr string) {
 	var out, errOut bytes.Buffer
 	code = Run(args, &cmdutil.Env{Stdin: strings.NewReader(""), Stdout: &out, Stderr: &errOut})
 	return code, out.String(), errOut.String()
 }
 
-// TestRevokeFileInterrupted: SIGINT in the middle of 20 000 lines leaves a resume file and says how to go on; the same command
-// then does the rest, and nothing is left behind.
-func TestRevokeFileInterrupted(t *testing.T) {
+// SIGINT during revoke --from-file leaves a resume file. The same command then sends the rest, and removes that file.
+func TestRevokeFileResumesAfterInterrupt(t *testing.T) {
+	// Write a list with one malformed line before the interruption, and one after it.
 	const lines = 20_000
 	dir := t.TempDir()
 	path := filepath.Join(dir, "ids.ndjson")
@@ -106,7 +109,9 @@ func TestRevokeFileInterrupted(t *testing.T) {
 	if err := os.WriteFile(path, text.Bytes(), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n := &fakeNode{stop: 12_000, then: func() {
+
+	// The node interrupts this process after 12 000 revocations.
+	n := &fakeNode{stopAfter: 12_000, onStop: func() {
 		if err := syscall.Kill(os.Getpid(), syscall.SIGINT); err != nil {
 			t.Error(err)
 		}
@@ -114,9 +119,11 @@ func TestRevokeFileInterrupted(t *testing.T) {
 	url := n.start(t)
 	command := []string{"revoke", "--addr", url, "--from-file", path, "--errors", filepath.Join(dir, "refused")}
 
+	// The first run saves its progress.
 	code, stdout, stderr := runLine(command...)
 	if code != cmdutil.ExitError || stdout != "" || !strings.Contains(stderr, "revokd: interrupted; ") || !strings.Contains(stderr, "run the same command again") {
-		t.Fatalf("exit code %d, stdout %q, stderr %q", code, stdout, stderr)
+		t.Fatalf("first run: exit code %d, stdout %q, stderr %q; want 1 and the advice to run it again",
+			code, stdout, stderr)
 	}
 	b, err := os.ReadFile(path + ".revokd-progress")
 	if err != nil {
@@ -124,32 +131,35 @@ func TestRevokeFileInterrupted(t *testing.T) {
 	}
 	var state bulk.Progress
 	if err := json.Unmarshal(b, &state); err != nil || state.Line < 5000 || state.Line > 12_002 || state.Refused != 1 {
-		t.Fatalf("%s, %v", b, err)
+		t.Fatalf("resume file = %s, %v; want a line from 5000 to 12002, and 1 refused", b, err)
 	}
 	if got := bytes.Count(text.Bytes()[:state.Offset], []byte("\n")); got != int(state.Line) {
-		t.Errorf("offset %d is behind line %d, not %d", state.Offset, got, state.Line)
+		t.Errorf("the saved offset %d is the end of line %d, want line %d", state.Offset, got, state.Line)
 	}
 
+	// The second run continues there, and reports the totals of both.
 	n.mu.Lock()
-	n.stop = 0
+	n.stopAfter = 0
 	n.mu.Unlock()
 	code, stdout, stderr = runLine(command...)
 	if code != cmdutil.ExitError || !strings.HasPrefix(stdout, "20000 lines: 19998 revoked, 0 covered, 0 already expired, 2 refused") {
-		t.Errorf("exit code %d, stdout %q, stderr %q", code, stdout, stderr)
+		t.Errorf("second run: exit code %d, stdout %q, stderr %q; want 1, 19998 revoked and 2 refused",
+			code, stdout, stderr)
 	}
 	if !strings.Contains(stderr, fmt.Sprintf("continuing after line %d,", state.Line)) || !strings.Contains(stderr, ":15001: line: malformed") {
-		t.Errorf("stderr %q", stderr)
+		t.Errorf("second run: stderr %q, want it to continue after line %d and refuse line 15001", stderr, state.Line)
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if len(n.items) != lines-2 {
-		t.Errorf("%d of %d arrived", len(n.items), lines-2)
+		t.Errorf("the node has %d revocations, want %d", len(n.items), lines-2)
 	}
 	refused, err := os.ReadFile(filepath.Join(dir, "refused"))
 	if err != nil || strings.Count(string(refused), "\n") != 2 {
-		t.Errorf("refused %q, %v", refused, err)
+		t.Errorf("the file of --errors = %q, %v; want 2 lines", refused, err)
 	}
 	if _, err := os.Stat(path + ".revokd-progress"); !os.IsNotExist(err) {
-		t.Errorf("the resume file is still there: %v", err)
+		t.Errorf("Stat(resume file) = %v, want it removed", err)
 	}
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 )
 
-func TestGuesses(t *testing.T) {
+// An unknown command or flag is a usage error that suggests what the user probably meant.
+func TestUnknownWordsGetSuggestions(t *testing.T) {
 	for line, want := range map[string]string{
 		"serve":                    `"serve"; did you mean 'revokd agent'?`,
 		"Start --dev":              `"Start"; did you mean 'revokd agent'?`,
@@ -27,21 +28,24 @@ func TestGuesses(t *testing.T) {
 		"dev token --user 1":       `unknown flag: --user; did you mean --sub?`,
 		"journal --json":           `unknown flag: --json`,
 	} {
-		code, out, errs := command(nil, strings.Fields(line)...)
+		code, out, errs := runCommand(nil, strings.Fields(line)...)
 		first, _, _ := strings.Cut(errs, "\n")
 		if code != cmdutil.ExitUsage || out != "" || !strings.HasSuffix(first, want) {
 			t.Errorf("revokd %s: exit code %d, %s%s; want %s", line, code, out, errs, want)
 		}
 	}
+
+	// A request for help succeeds, and has the suggestion too.
 	for _, line := range []string{"help serve", "serve --help"} {
-		code, _, errs := command(nil, strings.Fields(line)...)
+		code, _, errs := runCommand(nil, strings.Fields(line)...)
 		if code != cmdutil.ExitOK || !strings.Contains(errs, "'revokd agent'") {
-			t.Errorf("revokd %s: exit code %d, %s", line, code, errs)
+			t.Errorf("revokd %s: exit code %d, %s; want 0 and 'revokd agent'", line, code, errs)
 		}
 	}
 }
 
-func TestGuessesAreCurrent(t *testing.T) {
+// Each entry of commandSuggestions refers to commands that exist, and none of its words is a command itself.
+func TestSuggestionsNameExistingCommands(t *testing.T) {
 	all := commandsByPath(NewRoot(new(cmdutil.Env)))
 	for _, g := range commandSuggestions {
 		if all[g.parent] == nil || (g.command == "") == (g.advice == "") || all[g.command] == nil {
@@ -49,14 +53,17 @@ func TestGuessesAreCurrent(t *testing.T) {
 		}
 		for word := range strings.FieldsSeq(g.words) {
 			if all[strings.TrimSpace(g.parent+" "+word)] != nil {
-				t.Errorf("%q is a command now: remove it from guesses", word)
+				t.Errorf("%q is a command now: remove it from commandSuggestions", word)
 			}
 		}
 	}
 }
 
+// No mistyped word, after any command, gets a destructive command as its suggestion.
 func TestNoDestructiveSuggestion(t *testing.T) {
 	all := commandsByPath(NewRoot(new(cmdutil.Env)))
+
+	// Try all words that have a suggestion, and typos of each destructive command.
 	var words []string
 	for _, g := range commandSuggestions {
 		words = append(words, strings.Fields(g.words)...)
@@ -65,36 +72,39 @@ func TestNoDestructiveSuggestion(t *testing.T) {
 		name := all[path].Name()
 		words = append(words, name[:1], name[:3], name[1:], name+"x", strings.ToUpper(name))
 	}
+
 	for parent, cmd := range all {
 		for _, word := range words {
 			hint := suggest(cmd, word)
 			named := strings.FieldsFunc(hint, func(r rune) bool { return strings.ContainsRune(" ';?", r) })
 			for path := range destructiveCommands {
 				if slices.Contains(named, all[path].Name()) {
-					t.Errorf("revokd %s %s%s", parent, word, hint)
+					t.Errorf("suggest(%q, %q) = %q, want no destructive command", parent, word, hint)
 				}
 			}
 		}
 	}
 }
 
-// TestDestructiveCommands makes the author of a new command decide whether it is destructive.
-func TestDestructiveCommands(t *testing.T) {
+// Each command is listed either as destructive or in this test, so the author of a new one must decide. A destructive
+// command has a flag that confirms it.
+func TestEveryCommandIsClassifiedAsDestructiveOrNot(t *testing.T) {
 	others := strings.Fields(`add agent backup bash bench block ca check client compose demo doctor dump explain fish
 		followers gateway generate health import init install join list logout new next node powershell print renew
 		revoke rotate show sidecar stat status token url use validate verify version zsh begin switch`)
 	for path, cmd := range commandsByPath(NewRoot(new(cmdutil.Env))) {
 		_, listed := destructiveCommands[path]
 		if !cmd.HasSubCommands() && listed == slices.Contains(others, cmd.Name()) {
-			t.Errorf("revokd %s: list it either in destructive or in this test", path)
+			t.Errorf("revokd %s: list it either in destructiveCommands or in this test", path)
 		}
 		if listed && cmd.Flag("yes") == nil && cmd.Flag("confirm") == nil {
-			t.Errorf("revokd %s cannot be confirmed by a flag", path)
+			t.Errorf("revokd %s has neither --yes nor --confirm, want one of them", path)
 		}
 	}
 }
 
-func TestHelpIsGrouped(t *testing.T) {
+// Each top-level command and each flag of agent is in exactly one group of the help.
+func TestHelpGroupsAreComplete(t *testing.T) {
 	all := commandsByPath(NewRoot(new(cmdutil.Env)))
 	all[""].InitDefaultHelpCmd()
 	all["agent"].InitDefaultHelpFlag()
@@ -120,6 +130,10 @@ func TestHelpIsGrouped(t *testing.T) {
 			t.Errorf("%s: %q do not exist, or are listed twice", table, listed)
 		}
 	}
+}
+
+// The help of revokd and of agent has titled groups. That of other commands has cobra's usual lists.
+func TestHelpPrintsGroups(t *testing.T) {
 	for line, want := range map[string]string{
 		"--help":       "\n\nGet started:\n  demo ",
 		"agent --help": "\n\nGet started:\n      --dev ",
@@ -128,13 +142,14 @@ func TestHelpIsGrouped(t *testing.T) {
 		"keys --help":  "\n\nAvailable Commands:\n  fingerprint ",
 		"check --help": "\n\nFlags:\n",
 	} {
-		code, out, errs := command(nil, strings.Fields(line)...)
+		code, out, errs := runCommand(nil, strings.Fields(line)...)
 		if code != cmdutil.ExitOK || errs != "" || !strings.Contains(out, want) {
 			t.Errorf("revokd %s: exit code %d, %s%s; want %q", line, code, out, errs, want)
 		}
 	}
 }
 
+// --version is short for the command version, and --json for --output json, wherever they stand.
 func TestVersionAndJSONFlags(t *testing.T) {
 	for line, same := range map[string]string{
 		"--version":            "version",
@@ -145,23 +160,35 @@ func TestVersionAndJSONFlags(t *testing.T) {
 		"version --json=false": "version",
 		"config --json print":  "config print --output json",
 	} {
-		_, want, _ := command(nil, strings.Fields(same)...)
-		code, out, errs := command(nil, strings.Fields(line)...)
+		_, want, _ := runCommand(nil, strings.Fields(same)...)
+		code, out, errs := runCommand(nil, strings.Fields(line)...)
 		if code != cmdutil.ExitOK || out != want || out == "" {
 			t.Errorf("revokd %s: exit code %d, %s%s; want %s", line, code, out, errs, want)
 		}
 	}
-	_, _, errs := command([]string{"REVOKD_ADDR=127.0.0.1:1"}, "revoke", "--from-file", "missing", "--json")
+}
+
+// revoke --from-file, which rejects most flags, accepts --json.
+func TestJSONFlagWorksWithFromFile(t *testing.T) {
+	_, _, errs := runCommand([]string{"REVOKD_ADDR=127.0.0.1:1"}, "revoke", "--from-file", "missing", "--json")
 	if !strings.HasPrefix(errs, `{"error":`) {
-		t.Errorf("--from-file with --json: %s", errs)
+		t.Errorf("revoke --from-file missing --json printed %q, want an error in JSON", errs)
 	}
-	_, out, _ := command(nil, "config", "print", "--user-claim", "--json")
+}
+
+// The text --json is left alone where it is the value of another flag.
+func TestJSONAsFlagValueIsKept(t *testing.T) {
+	_, out, _ := runCommand(nil, "config", "print", "--user-claim", "--json")
 	if !strings.Contains(out, " --json ") {
-		t.Errorf("--json as the value of a flag: %s", out)
+		t.Errorf("config print --user-claim --json printed %s, want the value --json", out)
 	}
+}
+
+// A command has --json exactly if it has --output.
+func TestOutputFlagComesWithJSONFlag(t *testing.T) {
 	for path, cmd := range commandsByPath(NewRoot(new(cmdutil.Env))) {
 		if (cmd.Flag("output") == nil) != (cmd.Flag("json") == nil) {
-			t.Errorf("revokd %s has only one of --output and --json", path)
+			t.Errorf("revokd %s has only one of --output and --json, want both or neither", path)
 		}
 	}
 }

@@ -26,6 +26,7 @@ func healthServer(t *testing.T, node bool) (addr string) {
 		mux.HandleFunc("POST "+revokdv1connect.ClusterServiceMembersProcedure,
 			func(http.ResponseWriter, *http.Request) {})
 	}
+
 	s := httptest.NewUnstartedServer(mux)
 	s.Config.Protocols = new(http.Protocols)
 	s.Config.Protocols.SetHTTP1(true)
@@ -35,13 +36,17 @@ func healthServer(t *testing.T, node bool) (addr string) {
 	return s.Listener.Addr().String()
 }
 
-func TestHealthBesideSidecar(t *testing.T) {
+// In the environment of a sidecar, health reports on the sidecar and not on its nodes, unless --addr is given. Here the
+// nodes are ready and the sidecar is not.
+func TestHealthPrefersLocalSidecar(t *testing.T) {
 	t.Parallel()
 	node, otherNode, sidecar := healthServer(t, true), healthServer(t, true), healthServer(t, false)
 	config := filepath.Join(t.TempDir(), "sidecar.yaml")
 	if err := os.WriteFile(config, fmt.Appendf(nil, "follow: %s\napi-addr: %s\n", node, sidecar), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
+	// The variables in env are separated by newlines. Each case completes url with the local API address.
 	url := "REVOKD_URL=http://" + node + "\nREVOKD_API_ADDR="
 	for _, c := range []struct {
 		env, args string
@@ -58,9 +63,10 @@ func TestHealthBesideSidecar(t *testing.T) {
 		{url + "127.0.0.1:1", "", 1, "the sidecar at"},
 		{url + "127.0.0.1:1", "--live", 1, "the sidecar at"},
 	} {
-		code, out := commandWith(strings.Split(c.env, "\n"), append([]string{"health"}, strings.Fields(c.args)...)...)
+		code, out := runCombined(strings.Split(c.env, "\n"), append([]string{"health"}, strings.Fields(c.args)...)...)
 		if code != c.code || !strings.Contains(out, c.says) {
-			t.Errorf("%q health %s: exit code %d: %s", c.env, c.args, code, out)
+			t.Errorf("revokd health %s with %q: exit code %d, %s; want %d and %q",
+				c.args, c.env, code, out, c.code, c.says)
 		}
 	}
 }

@@ -14,24 +14,24 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// oldRedis is as much of a Redis as import asks.
-type oldRedis struct {
+// fakeRedis is a Redis server with only the commands that import sends.
+type fakeRedis struct {
 	password string
 	begun    time.Time
-	keys     []oldKey
+	keys     []redisKey
 	cluster  []string // addresses of the masters
 	closesAt string   // the beginning of a command that ends the connection; may be empty
 }
 
-type oldKey struct {
+type redisKey struct {
 	name, value string
 	ttl         string // milliseconds; empty: none
 }
 
-// pageSize makes several pages of a few keys.
+// pageSize is the number of keys in a SCAN reply. It is small, so that a few keys need several pages.
 const pageSize = 3
 
-func (r *oldRedis) start() (addr string, stop func(), err error) {
+func (r *fakeRedis) start() (addr string, stop func(), err error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", nil, err
@@ -54,7 +54,7 @@ func (r *oldRedis) start() (addr string, stop func(), err error) {
 	return l.Addr().String(), func() { l.Close() }, nil
 }
 
-func (r *oldRedis) serve(conn net.Conn) error {
+func (r *fakeRedis) serve(conn net.Conn) error {
 	in := bufio.NewReader(conn)
 	known := r.password == ""
 	for {
@@ -74,9 +74,11 @@ func (r *oldRedis) serve(conn net.Conn) error {
 			}
 			args[i] = string(b[:size])
 		}
+
 		if r.closesAt != "" && strings.HasPrefix(strings.Join(args, " "), r.closesAt) {
 			return nil
 		}
+
 		answer := "-NOAUTH Authentication required.\r\n"
 		if args[0] == "AUTH" {
 			known = args[len(args)-1] == r.password
@@ -92,7 +94,8 @@ func (r *oldRedis) serve(conn net.Conn) error {
 	}
 }
 
-func (r *oldRedis) answer(args []string) string {
+// answer returns the reply to a command, in the Redis protocol.
+func (r *fakeRedis) answer(args []string) string {
 	bulk := func(s string) string { return fmt.Sprintf("$%d\r\n%s\r\n", len(s), s) }
 	switch args[0] {
 	case "MONITOR":
@@ -126,7 +129,9 @@ func (r *oldRedis) answer(args []string) string {
 		}
 		return out
 	}
-	i := slices.IndexFunc(r.keys, func(k oldKey) bool { return k.name == args[1] })
+
+	// The other commands are about one key. A value such as "(set)x" or "(hash)" stands for a key of that type.
+	i := slices.IndexFunc(r.keys, func(k redisKey) bool { return k.name == args[1] })
 	if i < 0 {
 		return ":-2\r\n"
 	}
@@ -145,7 +150,7 @@ func (r *oldRedis) answer(args []string) string {
 		left, err := strconv.ParseInt(k.ttl, 10, 64)
 		switch {
 		case err != nil:
-			return ":" + k.ttl + "\r\n" // no answer of a Redis
+			return ":" + k.ttl + "\r\n" // a malformed reply
 		case left > 0:
 			left += r.begun.UnixMilli()
 		}
@@ -154,12 +159,13 @@ func (r *oldRedis) answer(args []string) string {
 	return "-ERR unknown command\r\n"
 }
 
-// cmdRedis starts a Redis with some keys, each as name=value or name=value=milliseconds, and sets a variable to its address. Its password is secret.
+// cmdRedis, as in "redis NAME key=value[=milliseconds]...", starts a fake Redis with these keys and the password
+// "secret". It sets the variable NAME to its address.
 func cmdRedis(ts *testscript.TestScript, _ bool, args []string) {
-	r := &oldRedis{password: "secret"}
+	r := &fakeRedis{password: "secret"}
 	for _, arg := range args[1:] {
 		parts := append(strings.Split(arg, "="), "", "")
-		r.keys = append(r.keys, oldKey{parts[0], parts[1], parts[2]})
+		r.keys = append(r.keys, redisKey{parts[0], parts[1], parts[2]})
 	}
 	addr, stop, err := r.start()
 	ts.Check(err)

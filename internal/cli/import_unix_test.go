@@ -10,16 +10,17 @@ import (
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 )
 
-// The keys of a cluster are on all of its masters.
-func TestImportCluster(t *testing.T) {
+// Given one master of a Redis Cluster, import reads the keys of all masters.
+func TestImportReadsAllMasters(t *testing.T) {
 	n := &fakeNode{}
 	url := n.start(t)
+
 	var addrs []string
-	shards := make([]*oldRedis, 2)
+	shards := make([]*fakeRedis, 2)
 	for i := range shards {
-		shards[i] = &oldRedis{}
+		shards[i] = &fakeRedis{}
 		for k := range 1000 {
-			shards[i].keys = append(shards[i].keys, oldKey{fmt.Sprintf("blacklist:%d-%d", i, k), "1", "60000"})
+			shards[i].keys = append(shards[i].keys, redisKey{fmt.Sprintf("blacklist:%d-%d", i, k), "1", "60000"})
 		}
 		addr, stop, err := shards[i].start()
 		if err != nil {
@@ -31,17 +32,24 @@ func TestImportCluster(t *testing.T) {
 	for _, s := range shards {
 		s.cluster = addrs
 	}
+
 	code, stdout, stderr := runLine("import", addrs[1], "--addr", url)
 	if code != cmdutil.ExitOK || stdout != "2000 keys: 2000 revoked, 0 covered, 0 already expired, 0 refused, 0 skipped\n" || len(n.items) != 2000 {
-		t.Errorf("exit code %d, %d revocations; %s%s", code, len(n.items), stdout, stderr)
+		t.Errorf("revokd import: exit code %d, %d revocations, %s%s; want 0 and 2000",
+			code, len(n.items), stdout, stderr)
 	}
 }
 
-// A Redis that goes away does not look like one that has been read.
-func TestImportInterrupted(t *testing.T) {
-	keys := []oldKey{{"blacklist:1", "1", ""}, {"blacklist:2", "1", ""}, {"blacklist:3", "1", ""}, {"blacklist:4", "1", ""}}
-	for name, r := range map[string]*oldRedis{
-		"a wrong answer":        {keys: []oldKey{{"blacklist:1", "1", ""}, {"blacklist:2", "1", "x"}}},
+// If Redis closes the connection or sends a malformed reply, import fails instead of reporting a complete list.
+func TestImportFailsIfRedisBreaksOff(t *testing.T) {
+	keys := []redisKey{
+		{"blacklist:1", "1", ""},
+		{"blacklist:2", "1", ""},
+		{"blacklist:3", "1", ""},
+		{"blacklist:4", "1", ""},
+	}
+	for name, r := range map[string]*fakeRedis{
+		"a wrong answer":        {keys: []redisKey{{"blacklist:1", "1", ""}, {"blacklist:2", "1", "x"}}},
 		"closed between pages":  {keys: keys, closesAt: "SCAN 3"},
 		"closed within a page":  {keys: keys, closesAt: "PEXPIRETIME blacklist:4"},
 		"closed before any key": {keys: keys, closesAt: "SCAN 0 COUNT 1000"},
@@ -53,9 +61,11 @@ func TestImportInterrupted(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer stop()
+
 			code, stdout, stderr := runLine("import", addr, "--addr", url)
 			if code != cmdutil.ExitError || stdout != "" || !strings.Contains(stderr, "redis at "+addr) || !strings.Contains(stderr, "run the same command again") {
-				t.Errorf("exit code %d; %s%s", code, stdout, stderr)
+				t.Errorf("revokd import: exit code %d, %s%s; want 1, the address and the advice to repeat it",
+					code, stdout, stderr)
 			}
 		})
 	}

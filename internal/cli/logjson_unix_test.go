@@ -16,7 +16,7 @@ import (
 	"github.com/revokd/revokd/internal/testkit/agentproc"
 )
 
-// With JSON logs a server prints only JSON, from its banner to its last words after a second signal.
+// With JSON logs a server prints only JSON, from its banner to the fatal message after a second signal.
 func TestServersPrintOnlyJSON(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ command, env, want string }{
@@ -33,25 +33,28 @@ func TestServersPrintOnlyJSON(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(dir, "secret"), secret, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+
+			ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 			defer cancel()
 			const flags = " --api-addr 127.0.0.1:0 --jwt-secret-file secret --shutdown-delay 20s"
 			p, err := agentproc.Start(ctx, agentproc.Config{
 				Args: strings.Fields("revokd " + c.command + flags), Dir: dir, Unready: true,
-				Env: append(strings.Fields(c.env), "REVOKD_LOG_FORMAT=json", "HOME="+dir, anyGossipPort, noNap),
+				Env: append(strings.Fields(c.env), "REVOKD_LOG_FORMAT=json", "HOME="+dir, anyGossipPort,
+					noRaceExitSleep),
 			})
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer p.Kill()
 
-			// Any answer shows that it serves, and so will delay its shutdown.
+			// Wait until the server answers. The first signal then starts the shutdown delay, and the second ends it.
 			Run([]string{"health", "--addr", p.URL}, &cmdutil.Env{Stdout: io.Discard, Stderr: io.Discard})
 			for _, s := range []os.Signal{syscall.SIGTERM, syscall.SIGINT} {
 				if err := p.Signal(s); err != nil {
 					t.Fatal(err)
 				}
 			}
+
 			code, err := p.Wait(ctx)
 			out := p.Stdout() + p.Stderr()
 			if code != 1 || err != nil || !strings.Contains(out, "second signal") || !strings.Contains(out, c.want) {

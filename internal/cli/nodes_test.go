@@ -20,16 +20,17 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// standInNode counts the writes that reach it, and has one fault.
-type standInNode struct {
+// faultyNode counts the writes that reach it. Its fault is "down", "frozen", "starting", the kind of error with which
+// it refuses writes, or "" for a healthy node.
+type faultyNode struct {
 	revokdv1connect.UnimplementedRevocationServiceHandler
 	fault  string
 	addr   string
 	writes atomic.Int32
 }
 
-func newStandInNode(t *testing.T, fault string) *standInNode {
-	n, mux := &standInNode{fault: fault}, http.NewServeMux()
+func newFaultyNode(t *testing.T, fault string) *faultyNode {
+	n, mux := &faultyNode{fault: fault}, http.NewServeMux()
 	mux.Handle(revokdv1connect.NewRevocationServiceHandler(n))
 	mux.HandleFunc("/readyz", func(w http.ResponseWriter, r *http.Request) {
 		switch fault {
@@ -39,6 +40,7 @@ func newStandInNode(t *testing.T, fault string) *standInNode {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 	})
+
 	if fault == "down" {
 		n.addr = "127.0.0.1:1"
 		return n
@@ -52,7 +54,7 @@ func newStandInNode(t *testing.T, fault string) *standInNode {
 	return n
 }
 
-func (n *standInNode) Block(
+func (n *faultyNode) Block(
 	context.Context, *connect.Request[revokdv1.BlockRequest],
 ) (*connect.Response[revokdv1.RevokeResponse], error) {
 	n.writes.Add(1)
@@ -66,39 +68,44 @@ func (n *standInNode) Block(
 	return nil, refused
 }
 
-func commandWith(env []string, args ...string) (code int, output string) {
+// runCombined runs a command line in this process with env, and returns stdout and stderr combined.
+func runCombined(env []string, args ...string) (code int, output string) {
 	var out bytes.Buffer
 	return Run(args, &cmdutil.Env{Stdin: strings.NewReader(""), Stdout: &out, Stderr: &out, Environ: env}), out.String()
 }
 
-// A write goes to a node that is ready, and to another one only if the first has surely not carried it out, or if
-// its disk has failed.
-func TestCommandsUseEveryNode(t *testing.T) {
+// A write goes to the second node if the first is not ready, has surely not executed it, or has a failed disk.
+func TestWriteFailsOverToHealthyNode(t *testing.T) {
 	for _, fault := range []string{"down", "frozen", "starting", "not_ready", "clock", "disk"} {
-		bad, good := newStandInNode(t, fault), newStandInNode(t, "")
-		code, out := commandWith([]string{"REVOKD_URL=http://" + bad.addr + "," + good.addr}, "block", "--user", "1")
+		bad, good := newFaultyNode(t, fault), newFaultyNode(t, "")
+		code, out := runCombined([]string{"REVOKD_URL=http://" + bad.addr + "," + good.addr}, "block", "--user", "1")
 		if code != cmdutil.ExitOK || good.writes.Load() != 1 {
-			t.Errorf("the first node is %s: exit code %d, %d writes: %s", fault, code, good.writes.Load(), out)
+			t.Errorf("revokd block, first node %s: exit code %d, %d writes on the second; want 0 and 1: %s",
+				fault, code, good.writes.Load(), out)
 		}
 	}
 }
 
+// After an error that leaves open whether the write was executed, all retries go to the same node.
 func TestCommandsDoNotRepeatAWriteElsewhere(t *testing.T) {
 	t.Parallel() // it waits for the retries
-	a, b := newStandInNode(t, "audit"), newStandInNode(t, "audit")
-	code, out := commandWith([]string{"REVOKD_URL=http://" + a.addr + "," + b.addr}, "block", "--user", "1")
+	a, b := newFaultyNode(t, "audit"), newFaultyNode(t, "audit")
+	code, out := runCombined([]string{"REVOKD_URL=http://" + a.addr + "," + b.addr}, "block", "--user", "1")
 	if one, other := a.writes.Load(), b.writes.Load(); code != cmdutil.ExitError || min(one, other) != 0 || one+other < 2 {
-		t.Errorf("exit code %d, %d and %d writes: %s", code, one, other, out)
+		t.Errorf("revokd block: exit code %d, %d and %d writes; want 1, and retries on one node only: %s",
+			code, one, other, out)
 	}
 }
 
+// Both the admin's config.yaml and the applications' URL from "revokd setup" name all nodes.
 func TestCommandsUseEveryNodeOfSetup(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "cluster")
-	code, out := commandWith(nil, "setup", "--out", dir, "--node", "a=127.0.0.1", "--node", "b=::1", "--node", "c")
+	code, out := runCombined(nil, "setup", "--out", dir, "--node", "a=127.0.0.1", "--node", "b=::1", "--node", "c")
 	url, err := os.ReadFile(filepath.Join(dir, "app", "revokd.url"))
 	if code != cmdutil.ExitOK || err != nil || strings.Contains(out, "rvk_") {
-		t.Fatal(out, err)
+		t.Fatalf("revokd setup: exit code %d, %s, %v; want 0, revokd.url, and no token in the output", code, out, err)
 	}
+
 	config := filepath.Join(dir, "admin", "config.yaml")
 	for _, env := range []string{"REVOKD_CONFIG=" + config, "REVOKD_URL=" + string(url)} {
 		u, err := (&cmdutil.Env{Environ: []string{env}, ReadLocalAgent: agentcmd.ReadLocalAgent}).ClusterURL(nil)
@@ -110,25 +117,28 @@ func TestCommandsUseEveryNodeOfSetup(t *testing.T) {
 			got += u.Scheme() + "://" + addr + " "
 		}
 		if got != "https://127.0.0.1:7950 https://[::1]:7950 https://c:7950 " {
-			t.Errorf("%.13s: %s", env, got)
+			t.Errorf("ClusterURL() with %.13s has %s, want all three nodes with https", env, got)
 		}
 	}
 }
 
-func TestCommandsForOneNode(t *testing.T) {
-	a, b := newStandInNode(t, ""), newStandInNode(t, "")
+// With several nodes in REVOKD_URL, a command that changes only one node needs --addr, and --addr picks the node.
+func TestAddrSelectsOneOfSeveralNodes(t *testing.T) {
+	a, b := newFaultyNode(t, ""), newFaultyNode(t, "")
 	env := []string{"REVOKD_URL=http://" + a.addr + "," + b.addr}
-	code, out := commandWith(env, "keys", "use", "0123abcd", "--local")
+	code, out := runCombined(env, "keys", "use", "0123abcd", "--local")
 	if code != cmdutil.ExitUsage || !strings.Contains(out, "--addr: missing") {
-		t.Errorf("exit code %d: %s", code, out)
+		t.Errorf("revokd keys use --local: exit code %d, %s; want 2 and \"--addr: missing\"", code, out)
 	}
-	if code, out := commandWith(env, "block", "--user", "1", "--addr", b.addr); code != cmdutil.ExitOK || b.writes.Load() != 1 {
-		t.Errorf("exit code %d: %s", code, out)
+
+	if code, out := runCombined(env, "block", "--user", "1", "--addr", b.addr); code != cmdutil.ExitOK ||
+		b.writes.Load() != 1 {
+		t.Errorf("revokd block --addr: exit code %d, %d writes there; want 0 and 1: %s", code, b.writes.Load(), out)
 	}
 }
 
-// A command finds the node whose environment it shares.
-func TestNodeHere(t *testing.T) {
+// A command takes its default address and CA from the agent's settings in its environment, if these can be read.
+func TestCommandsDefaultToLocalAgent(t *testing.T) {
 	dir := t.TempDir()
 	put := func(name, text string) string {
 		t.Helper()
@@ -140,6 +150,7 @@ func TestNodeHere(t *testing.T) {
 	}
 	config := put("config.yaml", "api-addr: 10.0.0.1:7000\ntls-ca: ca.crt\ntls-cert: n1.crt\ntls-key: n1.key\n")
 	ca := filepath.Join(dir, "ca.crt")
+
 	for _, x := range []struct{ env, addr, want, ca string }{
 		{"", "", cmdutil.DefaultAddr, ""},
 		{"REVOKD_CONFIG=" + config, "", "https://10.0.0.1:7000", ca},
@@ -153,7 +164,8 @@ func TestNodeHere(t *testing.T) {
 	} {
 		c := &cmdutil.Env{Environ: []string{x.env}, Addr: x.addr, ReadLocalAgent: agentcmd.ReadLocalAgent}
 		if got, err := c.BaseURL(); got != x.want || err != nil || c.TLSConfig(nil).CA != x.ca {
-			t.Errorf("%s, --addr %q: %s, %s, %v; want %s, %s", x.env, x.addr, got, c.TLSConfig(nil).CA, err, x.want, x.ca)
+			t.Errorf("BaseURL() with %s, --addr %q = %s, CA %s, %v; want %s, CA %s",
+				x.env, x.addr, got, c.TLSConfig(nil).CA, err, x.want, x.ca)
 		}
 	}
 }

@@ -34,16 +34,18 @@ func redirect(t *testing.T, command, content string, env ...string) (path string
 	code := Run(strings.Fields(command), c)
 	info, err := f.Stat()
 	if code != cmdutil.ExitOK || err != nil {
-		t.Fatalf("revokd %s: exit code %d, %v: %s", command, code, err, &rest)
+		t.Fatalf("revokd %s: exit code %d, %v; want 0: %s", command, code, err, &rest)
 	}
 	return path, info.Mode(), rest.String()
 }
 
-func TestRedirectedCredentials(t *testing.T) {
+// If a command prints a credential into an empty file, it makes that file private.
+func TestRedirectedCredentialsGetMode0600(t *testing.T) {
 	secret, _, _ := redirect(t, "secret new", "")
 	env := "REVOKD_CLUSTER_SECRET_FILE=" + secret
 	key, _, _ := redirect(t, "keys generate", "")
-	t.Chdir(filepath.Dir(key))
+	t.Chdir(filepath.Dir(key)) // the file "out" there serves as the JWT secret
+
 	const credentials = "credentials new --name a --role reader"
 	for command, want := range map[string]os.FileMode{
 		"secret new": 0o600, "secret next": 0o600, "secret token app": 0o600, "secret token app --json": 0o600,
@@ -56,6 +58,7 @@ func TestRedirectedCredentials(t *testing.T) {
 		}
 	}
 
+	// A file that already has content keeps its mode, with a warning.
 	_, mode, stderr := redirect(t, "url --nodes a", "REVOKD_URL=", env)
 	if mode != 0o644 || !strings.Contains(stderr, "all users may read") {
 		t.Errorf("revokd url >>file: mode %v, stderr %q; want the same mode and a warning", mode, stderr)

@@ -10,11 +10,12 @@ import (
 	"github.com/revokd/revokd/internal/shared/version"
 )
 
-// TestTypedToken: a token that was typed in the wrong place is not in the message, which may end in a log.
-func TestTypedToken(t *testing.T) {
+// A token that was typed in the wrong place does not appear in the error, which may end up in a log.
+func TestMisplacedTokenIsNotEchoed(t *testing.T) {
 	const token = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4ifQ.c2lnbmF0dXJl"
 	const ours = "rvk_0123456789abcdefghijklmnopqrstuvwxyz"
 	t.Setenv("HOME", t.TempDir())
+
 	for _, secret := range []string{token, "Bearer " + token, token[:len(token)-1], token + " ", ours} {
 		for _, line := range []string{
 			"TOKEN", "status TOKEN", "agent TOKEN", "block TOKEN", "keys use TOKEN x", "revoke --TOKEN", "revoke -TOKEN", "revoke --reason TOKEN", "revoke --ttl TOKEN", "revoke --below TOKEN",
@@ -25,36 +26,39 @@ func TestTypedToken(t *testing.T) {
 			for i := range args {
 				args[i] = strings.ReplaceAll(args[i], "TOKEN", secret)
 			}
-			code, out, errs := command([]string{"REVOKD_ADDR=127.0.0.1:1"}, append(args, "--timeout=10ms")...)
+
+			code, out, errs := runCommand([]string{"REVOKD_ADDR=127.0.0.1:1"}, append(args, "--timeout=10ms")...)
 			if code == cmdutil.ExitOK || errs == "" {
-				t.Errorf("%s: %d %s", line, code, out)
+				t.Errorf("revokd %s: exit code %d, %s; want a failure with a message", line, code, out)
 			}
 			for _, part := range []string{token[:12], token[21:30], ours[4:12]} {
 				if strings.Contains(out+errs, part) {
-					t.Errorf("%s: %s%s", line, out, errs)
+					t.Errorf("revokd %s printed %s%s, want no part of the token", line, out, errs)
 				}
 			}
 		}
 	}
 }
 
-// In an image without certificate authorities the program has some: they can be set once, and are.
-func TestRoots(t *testing.T) {
+// The program has fallback root CAs for systems without any. SetFallbackRoots shows that, because a second call panics.
+func TestFallbackRootsAreLinked(t *testing.T) {
 	defer func() {
 		if recover() == nil {
-			t.Error("no authorities are there when the system has none")
+			t.Error("SetFallbackRoots succeeded, want a panic because the program has already set them")
 		}
 	}()
 	x509.SetFallbackRoots(x509.NewCertPool())
 }
 
-func TestStamp(t *testing.T) {
+// Values from the linker win. Without them the version comes from the source, and commit and date from the VCS data.
+func TestBuildVersionPrefersLinkerValues(t *testing.T) {
 	built := func(module string, settings ...debug.BuildSetting) *debug.BuildInfo {
 		return &debug.BuildInfo{Main: debug.Module{Version: module}, Settings: settings}
 	}
 	revision, at := debug.BuildSetting{Key: "vcs.revision", Value: "abc"}, debug.BuildSetting{Key: "vcs.time", Value: "2026-01-02T03:04:05Z"}
+
 	for _, c := range []struct {
-		linked [3]string
+		linked [3]string // version, commit and date
 		info   *debug.BuildInfo
 		want   [3]string
 	}{
@@ -65,7 +69,7 @@ func TestStamp(t *testing.T) {
 	} {
 		v, commit, date := buildVersion(c.linked[0], c.linked[1], c.linked[2], c.info)
 		if got := [3]string{v, commit, date}; got != c.want {
-			t.Errorf("%v: %v, want %v", c.linked, got, c.want)
+			t.Errorf("buildVersion(%q) = %q, want %q", c.linked, got, c.want)
 		}
 	}
 }

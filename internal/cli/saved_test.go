@@ -12,33 +12,35 @@ import (
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 )
 
-// savedAs are the ways in which editors save a text.
+// savedAs has the encodings and line endings with which editors save a text. "mark" is a byte order mark.
 var savedAs = map[string]func(string) []byte{
-	"plain":                 func(s string) []byte { return []byte(s) },
-	"mark":                  func(s string) []byte { return []byte("\uFEFF" + s) },
-	"Windows":               func(s string) []byte { return []byte("\uFEFF" + strings.ReplaceAll(s, "\n", "\r\n")) },
-	"no line end":           func(s string) []byte { return []byte(strings.TrimSpace(s)) },
-	"UTF-16, little-endian": func(s string) []byte { return in16(binary.LittleEndian, "\uFEFF"+strings.ReplaceAll(s, "\n", "\r\n")) },
-	"UTF-16, big-endian":    func(s string) []byte { return in16(binary.BigEndian, "\uFEFF"+s) },
-	"UTF-16 without a mark": func(s string) []byte { return in16(binary.LittleEndian, s) },
+	"plain":       func(s string) []byte { return []byte(s) },
+	"mark":        func(s string) []byte { return []byte("\uFEFF" + s) },
+	"Windows":     func(s string) []byte { return []byte("\uFEFF" + strings.ReplaceAll(s, "\n", "\r\n")) },
+	"no line end": func(s string) []byte { return []byte(strings.TrimSpace(s)) },
+	"UTF-16, little-endian": func(s string) []byte {
+		return encodeUTF16(binary.LittleEndian, "\uFEFF"+strings.ReplaceAll(s, "\n", "\r\n"))
+	},
+	"UTF-16, big-endian":    func(s string) []byte { return encodeUTF16(binary.BigEndian, "\uFEFF"+s) },
+	"UTF-16 without a mark": func(s string) []byte { return encodeUTF16(binary.LittleEndian, s) },
 }
 
-func in16(order binary.AppendByteOrder, text string) (b []byte) {
+func encodeUTF16(order binary.AppendByteOrder, text string) (b []byte) {
 	for _, u := range utf16.Encode([]rune(text)) {
 		b = order.AppendUint16(b, u)
 	}
 	return b
 }
 
-// command runs a command line without a node.
-func command(environ []string, args ...string) (code int, stdout, stderr string) {
+// runCommand runs a command line in this process, with environ and a fixed HOME.
+func runCommand(environ []string, args ...string) (code int, stdout, stderr string) {
 	var out, errs bytes.Buffer
 	code = Run(args, &cmdutil.Env{Stdin: strings.NewReader(""), Stdout: &out, Stderr: &errs, Environ: append(environ, "HOME=/home/user")})
 	return code, out.String(), errs.String()
 }
 
-// files writes files into a directory and returns it.
-func files(t *testing.T, save func(string) []byte, texts map[string]string) string {
+// writeFiles writes files into a directory and returns it.
+func writeFiles(t *testing.T, save func(string) []byte, texts map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
 	for name, text := range texts {
@@ -58,97 +60,108 @@ var agentTexts = map[string]string{
 	"credentials.yaml": "certificates:\n  - name: till\n    grants: [{tenant_id: 0042}]\n",
 }
 
-// TestSavedFiles: every file of an agent is read however it was saved.
-func TestSavedFiles(t *testing.T) {
+// An agent's files may be in UTF-8 or UTF-16, with or without a byte order mark, and with any usual line ending.
+func TestAgentFilesAreReadInAnyEncoding(t *testing.T) {
 	for name, save := range savedAs {
 		t.Run(name, func(t *testing.T) {
-			dir := files(t, save, agentTexts)
-			// Without TLS a node of a cluster takes no credentials, so they are looked at by themselves.
+			dir := writeFiles(t, save, agentTexts)
+			// Validate the credentials without config.yaml: it joins a cluster, where they would need TLS.
 			lone := []string{"--config", "", "--issuers", filepath.Join(dir, "issuers.json"), "--key-file", filepath.Join(dir, "fingerprint.key"), "--credentials", filepath.Join(dir, "credentials.yaml")}
-			if code, out, errs := command(nil, append([]string{"config", "validate"}, lone...)...); code != 0 || !strings.Contains(out, "https://id.example/Zoë") {
-				t.Errorf("%d %s%s", code, out, errs)
+			if code, out, errs := runCommand(nil, append([]string{"config", "validate"}, lone...)...); code != 0 ||
+				!strings.Contains(out, "https://id.example/Zoë") {
+				t.Errorf("config validate with flags: exit code %d, %s%s; want 0 and the issuer", code, out, errs)
 			}
+
 			path := filepath.Join(dir, "config.yaml")
-			code, out, errs := command(nil, "config", "print", "--config", path)
+			code, out, errs := runCommand(nil, "config", "print", "--config", path)
 			if code != 0 || !strings.Contains(out, "127.0.0.1:7001,127.0.0.1:7002") {
-				t.Errorf("%d %s%s", code, out, errs)
+				t.Errorf("config print: exit code %d, %s%s; want 0 and both addresses of join", code, out, errs)
 			}
-			code, out, errs = command(nil, "config", "validate", "--config", path, "--credentials", "")
+
+			code, out, errs = runCommand(nil, "config", "validate", "--config", path, "--credentials", "")
 			if code != 0 {
-				t.Errorf("%d %s%s", code, out, errs)
+				t.Errorf("config validate --config: exit code %d, %s%s; want 0", code, out, errs)
 			}
 		})
 	}
 }
 
-// TestLegacyCodePage: a file that is not UTF-8 is refused by name, and says how it is saved.
-func TestLegacyCodePage(t *testing.T) {
+// A file in Windows-1252 is rejected with an error that names the file, its encoding and the expected one.
+func TestLegacyCodePageIsRejected(t *testing.T) {
 	texts := map[string]string{"fingerprint.key": agentTexts["fingerprint.key"], "issuers.json": strings.Replace(agentTexts["issuers.json"], "ë", "\xeb", 1)}
-	dir := files(t, savedAs["plain"], texts)
-	code, _, errs := command(nil, "validate", "--issuers", filepath.Join(dir, "issuers.json"))
+	dir := writeFiles(t, savedAs["plain"], texts)
+	code, _, errs := runCommand(nil, "validate", "--issuers", filepath.Join(dir, "issuers.json"))
 	if code != cmdutil.ExitError || !strings.Contains(errs, "issuers.json: malformed") || !strings.Contains(errs, "Windows-1252") || !strings.Contains(errs, "UTF-8") {
-		t.Errorf("%d %s", code, errs)
+		t.Errorf("revokd validate: exit code %d, %s; want 1, the file's name and both encodings", code, errs)
 	}
 }
 
-// TestEditedJSON: a comment or a comma too many does no harm, and what does is named with its line.
-func TestEditedJSON(t *testing.T) {
-	dir := files(t, savedAs["plain"], map[string]string{
+// Comments and trailing commas in JSON files are accepted. Typographic quotes are reported with their line.
+func TestHandEditedJSON(t *testing.T) {
+	dir := writeFiles(t, savedAs["plain"], map[string]string{
 		"issuers.json": "{\"issuers\": [\n  // the shop\n  {\"issuer\": \"https://id.example\", \"keys_file\": \"jwks.json\", \"algorithms\": [\"HS256\"],},\n]}\n",
 		"jwks.json":    strings.Replace(agentTexts["jwks.json"], "}]", "},]", 1),
 		"quotes.json":  "{\n“issuers”: []}",
 	})
-	code, out, errs := command(nil, "validate", "--issuers", filepath.Join(dir, "issuers.json"))
+
+	code, out, errs := runCommand(nil, "validate", "--issuers", filepath.Join(dir, "issuers.json"))
 	if code != cmdutil.ExitOK || !strings.Contains(out, "https://id.example") {
-		t.Errorf("%d %s%s", code, out, errs)
+		t.Errorf("validate issuers.json: exit code %d, %s%s; want 0 and the issuer", code, out, errs)
 	}
-	code, _, errs = command(nil, "validate", "--issuers", filepath.Join(dir, "quotes.json"))
+
+	code, _, errs = runCommand(nil, "validate", "--issuers", filepath.Join(dir, "quotes.json"))
 	if code != cmdutil.ExitError || !strings.Contains(errs, "malformed: line 2: typographic quotes") {
-		t.Errorf("%d %s", code, errs)
+		t.Errorf("validate quotes.json: exit code %d, %s; want 1 and typographic quotes in line 2", code, errs)
 	}
 }
 
-// TestVariables: a file of variables may leave blanks, carriage returns and quotes in them.
-func TestVariables(t *testing.T) {
+// Spaces, carriage returns and quotes, which env files leave around values, are removed. A list of only separators is
+// an error.
+func TestVariablesAreTrimmed(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("HOME", home)
-	code, out, errs := command([]string{
+	code, out, errs := runCommand([]string{
 		"REVOKD_JOIN=127.0.0.1:7001, 127.0.0.1:7002 ,\r", `REVOKD_NODE_NAME="n1"`, "REVOKD_KEY_FILE='~/keys/a.key'\r", "REVOKD_API_ADDR= 127.0.0.1:7000 ", "REVOKD_MAX_MEMORY=\r",
 	}, "config", "print")
 	if code != 0 {
-		t.Fatalf("%d %s", code, errs)
+		t.Fatalf("config print: exit code %d, want 0: %s", code, errs)
 	}
+
 	for _, want := range []string{"join 127.0.0.1:7001,127.0.0.1:7002 REVOKD_JOIN", "node-name n1 ", "key-file " + home + "/keys/a.key ", "api-addr 127.0.0.1:7000 ", "max-memory - default"} {
 		if !strings.Contains(strings.Join(strings.Fields(out), " "), want) {
-			t.Errorf("no %q in:\n%s", want, out)
+			t.Errorf("config print printed:\n%swant %q", out, want)
 		}
 	}
-	code, _, errs = command(nil, "config", "print", "--join", " , ")
+
+	code, _, errs = runCommand(nil, "config", "print", "--join", " , ")
 	if code != cmdutil.ExitUsage {
-		t.Errorf("a list of nothing: %d %s", code, errs)
+		t.Errorf("config print with an empty --join: exit code %d, want 2: %s", code, errs)
 	}
 }
 
-// TestSettingsAsTyped: quotes that a manifest leaves, blanks, and what YAML and people have for
-// true, seconds and lists mean what they say.
-func TestSettingsAsTyped(t *testing.T) {
-	dir := files(t, savedAs["plain"], map[string]string{"config.yaml": "insecure: yes\nstart-alone: off\nmax-staleness: 45 seconds\njoin: \"127.0.0.1:7001 127.0.0.1 :7002;127.0.0.1: 7003\"\nlog-level: WARNING\n", "a b.txt": "super-secret"})
-	code, out, errs := command(nil, "config", "print", "--config", filepath.Join(dir, "config.yaml"), `--api-addr="127.0.0.1:7000"`, "--key-file='"+filepath.Join(dir, "a b.txt")+"'", "--shutdown-delay", "PT5S")
+// Settings accept leftover quotes and spaces, and the common spellings of booleans, durations, lists and log levels.
+func TestSettingsAcceptCommonSpellings(t *testing.T) {
+	dir := writeFiles(t, savedAs["plain"], map[string]string{"config.yaml": "insecure: yes\nstart-alone: " +
+		"off\nmax-staleness: 45 seconds\njoin: \"127.0.0.1:7001 127.0.0.1 :7002;127.0.0.1: " +
+		"7003\"\nlog-level: WARNING\n", "a b.txt": "super-secret"})
+	code, out, errs := runCommand(nil, "config", "print", "--config", filepath.Join(dir, "config.yaml"),
+		`--api-addr="127.0.0.1:7000"`, "--key-file='"+filepath.Join(dir, "a b.txt")+"'", "--shutdown-delay", "PT5S")
 	if code != cmdutil.ExitOK {
-		t.Fatalf("%d %s", code, errs)
+		t.Fatalf("config print: exit code %d, want 0: %s", code, errs)
 	}
+
 	for _, want := range []string{
 		"insecure true ", "start-alone false ", "log-level warn", "max-staleness 45s ", "join 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003 ", "api-addr 127.0.0.1:7000 ", "key-file " + filepath.Join(dir, "a b.txt"), "shutdown-delay 5s ",
 	} {
 		if !strings.Contains(strings.Join(strings.Fields(out), " "), want) {
-			t.Errorf("no %q in:\n%s", want, out)
+			t.Errorf("config print printed:\n%swant %q", out, want)
 		}
 	}
 }
 
-// TestValidateIsStrict: what the agent refuses at its start, config validate refuses with the same words.
-func TestValidateIsStrict(t *testing.T) {
-	dir := files(t, savedAs["plain"], agentTexts)
+// Settings that stop the agent from starting fail config validate too, with the same message.
+func TestValidateRejectsWhatAgentRejects(t *testing.T) {
+	dir := writeFiles(t, savedAs["plain"], agentTexts)
 	always := []string{"--issuers", filepath.Join(dir, "issuers.json"), "--key-file", filepath.Join(dir, "fingerprint.key"), "--node-name", "n1", "--data-dir", filepath.Join(dir, "data"), "--api-addr", "127.0.0.1:0"}
 	for says, flags := range map[string][]string{
 		"--api-addr 0.0.0.0:0: not allowed": {"--api-addr", "0.0.0.0:0"},
@@ -162,15 +175,17 @@ func TestValidateIsStrict(t *testing.T) {
 		"node-name":                         {"--node-name", "a/b"},
 		"--audit-dir":                       {"--audit-file-size", "1"},
 	} {
-		code, _, validated := command(nil, append(append([]string{"config", "validate"}, always...), flags...)...)
+		code, _, validated := runCommand(nil, append(append([]string{"config", "validate"}, always...), flags...)...)
 		if code == cmdutil.ExitOK {
-			t.Errorf("%q: valid", flags)
+			t.Errorf("config validate %q succeeded, want an error", flags)
 			continue
 		}
-		started, _, agent := command(nil, append(append([]string{"agent"}, always...), flags...)...)
+
+		started, _, agent := runCommand(nil, append(append([]string{"agent"}, always...), flags...)...)
 		message := func(s string) string { _, s, _ = strings.Cut(s, "revokd: "); return strings.SplitN(s, "\n", 2)[0] }
 		if code == cmdutil.ExitOK || started == cmdutil.ExitOK || message(validated) != message(agent) || !strings.Contains(validated, says) {
-			t.Errorf("%q: validate says %d %s the agent %d %s", flags, code, validated, started, agent)
+			t.Errorf("%q: config validate = %d, %s; agent = %d, %s; want the same error, with %q",
+				flags, code, validated, started, agent, says)
 		}
 	}
 }

@@ -32,6 +32,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/testkit/agentproc"
 	"github.com/revokd/revokd/internal/testkit/sweep"
+	"github.com/revokd/revokd/internal/testkit/wait"
 )
 
 // TestMain installs this test binary as revokd in PATH. The binary links the whole program, so a change to the program
@@ -45,21 +46,22 @@ func TestMain(m *testing.M) {
 	testscript.Main(m, map[string]func(){"revokd": func() { os.Exit(Main("", "", "")) }})
 }
 
-// patience bounds every wait of these tests.
-const patience = 20 * time.Second
+// waitTimeout bounds every wait of these tests.
+const waitTimeout = 20 * time.Second
 
-// noNap is in the environment of the programs that are run: they are this test binary, and under the race detector each would sleep for a second as it ends.
-var noNap = "GORACE=" + strings.TrimSpace("atexit_sleep_ms=0 "+os.Getenv("GORACE"))
+// noRaceExitSleep stops child processes, which are this test binary, from sleeping for a second at exit under the race
+// detector.
+var noRaceExitSleep = "GORACE=" + strings.TrimSpace("atexit_sleep_ms=0 "+os.Getenv("GORACE"))
 
-// TestScript runs the program as people do. Besides the commands of testscript the scripts have
+// TestScript runs the command line scenarios in testdata/script. Besides the commands of testscript, they can use:
 //
 //	agent [flags]           starts an agent with --dev and a free port; sets REVOKD_ADDR; see seedIdentity
 //	terminate, crash        ends it with SIGTERM and expects exit code 0; ends it with SIGKILL
-//	hangup                  sends it SIGHUP and waits until it has said what became of that
+//	hangup                  sends it SIGHUP and waits until it has logged the result
 //	ended                   waits until the agent has ended by itself, with exit code 0
 //	log regexp...           the agent's log has it (or not, with !)
-//	exits N program [args]  runs a program and expects that exit code; see inProcess
-//	confirm [flags]         revokes what has to be confirmed
+//	exits N program [args]  runs a program and expects that exit code; see canRunInProcess
+//	confirm [flags]         runs revoke, and repeats it with the confirmation code
 //	token NAME [flags]      sets a variable to a token of revokd dev token
 //	login NAME [flags]      the same, again and again until the token is active: a user who logs in anew
 //	claim NAME token name   sets a variable to a member of the token's header or payload
@@ -85,10 +87,10 @@ func TestScript(t *testing.T) {
 				env.Setenv("ALWAYS_EXEC", "1")
 				env.Setenv("OWN_IDENTITY", "1")
 			}
-			env.Vars = append(env.Vars, noNap)
+			env.Vars = append(env.Vars, noRaceExitSleep)
 			env.Setenv("ISS", "https://dev.revokd.test")
 			env.Setenv("SOON", strconv.FormatInt(time.Now().Add(time.Hour).Unix(), 10)) // an exp
-			env.Values[current{}] = &scriptAgent{}
+			env.Values[agentKey{}] = &scriptAgent{}
 			return os.Mkdir(home, 0o700)
 		},
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
@@ -101,34 +103,37 @@ func TestScript(t *testing.T) {
 	})
 }
 
-// anyGossipPort is in the environment of agents: of several that start at once only one can have the default port.
+// anyGossipPort gives each agent a free gossip port, so that several can run at once.
 const anyGossipPort = "REVOKD_GOSSIP_ADDR=127.0.0.1:0"
 
-// current is the key of a script's agent.
-type current struct{}
+// agentKey is the key under which a script's environment stores its scriptAgent.
+type agentKey struct{}
 
 type scriptAgent struct{ process *agentproc.Process }
 
-func agentOf(ts *testscript.TestScript) *scriptAgent { return ts.Value(current{}).(*scriptAgent) }
+func agentOf(ts *testscript.TestScript) *scriptAgent { return ts.Value(agentKey{}).(*scriptAgent) }
 
 func cmdAgent(ts *testscript.TestScript, _ bool, args []string) {
 	a := agentOf(ts)
 	if a.process != nil {
 		ts.Fatalf("an agent is running")
 	}
+
 	program, err := exec.LookPath("revokd")
 	ts.Check(err)
 	elsewhere := slices.Contains(args, "--data-dir") || slices.Contains(args, "--node-name")
 	if !elsewhere && ts.Getenv("REVOKD_DATA_DIR")+ts.Getenv("OWN_IDENTITY") == "" {
 		ts.Check(seedIdentity(ts.Getenv("HOME")))
 	}
+
 	env := []string{anyGossipPort}
 	for _, name := range []string{"PATH", "HOME", "TMPDIR", "REVOKD_DATA_DIR", "REVOKD_LOG_LEVEL", "REVOKD_LOG_FORMAT", "REVOKD_NONSENSE", "GORACE"} {
 		if v := ts.Getenv(name); v != "" {
 			env = append(env, name+"="+v)
 		}
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	var client *http.Client
 	if i := slices.Index(args, "--tls-ca"); i >= 0 {
@@ -136,6 +141,7 @@ func cmdAgent(ts *testscript.TestScript, _ bool, args []string) {
 		ts.Check(err)
 		client = &http.Client{Transport: &http.Transport{TLSClientConfig: source.ClientConfig("")}}
 	}
+
 	a.process, err = agentproc.Start(ctx, agentproc.Config{
 		HTTP: client,
 		Args: append([]string{program, "agent", "--dev", "--api-addr", "127.0.0.1:0"}, args...), Env: env, Dir: ts.MkAbs("."),
@@ -148,6 +154,7 @@ func cmdAgent(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Check(err)
 }
 
+// take returns the running agent, and clears it so that the script can start another.
 func (a *scriptAgent) take(ts *testscript.TestScript) *agentproc.Process {
 	p := a.process
 	if p == nil {
@@ -168,25 +175,34 @@ func cmdHangup(ts *testscript.TestScript, _ bool, _ []string) {
 	if p == nil {
 		ts.Fatalf("no agent is running")
 	}
+
 	said := func() int { return strings.Count(p.Stderr(), "reloaded") }
 	before := said()
 	ts.Check(p.Signal(syscall.SIGHUP))
-	for deadline := time.Now().Add(patience); said() == before; time.Sleep(time.Millisecond) { // between polls: the log comes through a pipe
-		if time.Now().After(deadline) {
-			ts.Fatalf("nothing came of SIGHUP; log:\n%s", p.Stderr())
-		}
+	if !eventually(func() bool { return said() != before }) {
+		ts.Fatalf("the agent has logged no reload after SIGHUP, want one; log:\n%s", p.Stderr())
 	}
+}
+
+// eventually reports whether ok becomes true within waitTimeout. Scripts have no testing.TB for wait.For.
+func eventually(ok func() bool) bool {
+	return wait.Poll(waitTimeout, time.Millisecond, func() error {
+		if !ok() {
+			return errors.New("not yet")
+		}
+		return nil
+	}) == nil
 }
 
 func cmdEnded(ts *testscript.TestScript, _ bool, _ []string) { awaitEnd(ts, agentOf(ts).take(ts)) }
 
 func awaitEnd(ts *testscript.TestScript, p *agentproc.Process) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	code, err := p.Wait(ctx)
 	ts.Check(err)
 	if code != cmdutil.ExitOK {
-		ts.Fatalf("the agent ended with exit code %d; stderr:\n%s", code, p.Stderr())
+		ts.Fatalf("the agent ended with exit code %d, want 0; stderr:\n%s", code, p.Stderr())
 	}
 	_, err = io.WriteString(ts.Stderr(), p.Stderr())
 	ts.Check(err)
@@ -200,10 +216,8 @@ func cmdLog(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Fatalf("no agent is running")
 	}
 	for _, text := range args {
-		if !neg { // a pipe is between what it has said and us
-			for deadline := time.Now().Add(patience); !strings.Contains(p.Stderr(), text) && time.Now().Before(deadline); {
-				time.Sleep(time.Millisecond) // between polls
-			}
+		if !neg { // the log arrives through a pipe, so it may lag
+			eventually(func() bool { return strings.Contains(p.Stderr(), text) })
 		}
 		if strings.Contains(p.Stderr(), text) == neg {
 			ts.Fatalf("%q in the log: %v, want %v; log:\n%s", text, neg, !neg, p.Stderr())
@@ -211,14 +225,15 @@ func cmdLog(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-func runFor(ts *testscript.TestScript, args ...string) int {
+// execForCode runs a program as a child process, and returns its exit code.
+func execForCode(ts *testscript.TestScript, args ...string) int {
 	err := ts.Exec(args[0], args[1:]...)
 	var exit *exec.ExitError
 	switch {
 	case err == nil:
 		return 0
 	case !errors.As(err, &exit):
-		ts.Fatalf("%v", err)
+		ts.Fatalf("exec %q = %v, want an exit code", args, err)
 	}
 	return exit.ExitCode()
 }
@@ -230,16 +245,16 @@ var (
 	fileArgument  = regexp.MustCompile(`^(-$|@|--tls-|--[a-z-]*file|--errors|accept-loss$)`)
 )
 
-// inProcess reports whether a command line can be run by inside. Starting a process costs 30 ms of CPU, ten times as
-// much as a typical command. The full sweep starts a process for every "exits".
-func inProcess(ts *testscript.TestScript, args []string) bool {
+// canRunInProcess reports whether runInProcess can run a command line. Starting a process costs 30 ms of CPU, ten times
+// as much as a typical command. The full sweep starts a process for every "exits".
+func canRunInProcess(ts *testscript.TestScript, args []string) bool {
 	return len(args) > 1 && args[0] == "revokd" && clientCommand.MatchString(args[1]) &&
 		!slices.ContainsFunc(args, fileArgument.MatchString) && ts.Getenv("REVOKD_CONFIG")+ts.Getenv("ALWAYS_EXEC") == ""
 }
 
-// inside runs a command line in this process, with the script's variables for clients. It has no stdin, and relative
-// paths in args would not be resolved against the script's directory.
-func inside(ts *testscript.TestScript, args ...string) (code int, stdout string) {
+// runInProcess runs a command line in this process, with the script's variables for clients. It has no stdin, and
+// relative paths in args would not be resolved against the script's directory.
+func runInProcess(ts *testscript.TestScript, args ...string) (code int, stdout string) {
 	var environ []string
 	for _, name := range []string{"HOME", "REVOKD_ADDR", "REVOKD_TLS_CA", "REVOKD_TLS_CERT", "REVOKD_TLS_KEY", "REVOKD_TOKEN_FILE", "REVOKD_URL_FILE"} {
 		v := ts.Getenv(name)
@@ -248,6 +263,7 @@ func inside(ts *testscript.TestScript, args ...string) (code int, stdout string)
 		}
 		environ = append(environ, name+"="+v)
 	}
+
 	var out, errs bytes.Buffer
 	code = Run(args, &cmdutil.Env{Stdin: strings.NewReader(""), Stdout: &out, Stderr: &errs, Environ: environ})
 	fmt.Fprint(ts.Stdout(), out.String())
@@ -259,10 +275,10 @@ func cmdExits(ts *testscript.TestScript, _ bool, args []string) {
 	want, err := strconv.Atoi(args[0])
 	ts.Check(err)
 	var code int
-	if inProcess(ts, args[1:]) {
-		code, _ = inside(ts, args[2:]...)
+	if canRunInProcess(ts, args[1:]) {
+		code, _ = runInProcess(ts, args[2:]...)
 	} else {
-		code = runFor(ts, args[1:]...)
+		code = execForCode(ts, args[1:]...)
 	}
 	if code != want {
 		ts.Fatalf("exit code %d, want %d", code, want)
@@ -270,9 +286,9 @@ func cmdExits(ts *testscript.TestScript, _ bool, args []string) {
 }
 
 func mint(ts *testscript.TestScript, args []string) string {
-	code, token := inside(ts, append([]string{"dev", "token"}, args...)...)
+	code, token := runInProcess(ts, append([]string{"dev", "token"}, args...)...)
 	if code != cmdutil.ExitOK {
-		ts.Fatalf("exit code %d of revokd dev token", code)
+		ts.Fatalf("revokd dev token: exit code %d, want 0", code)
 	}
 	return strings.TrimSpace(token)
 }
@@ -282,15 +298,18 @@ func cmdToken(ts *testscript.TestScript, _ bool, args []string) {
 }
 
 func cmdLogin(ts *testscript.TestScript, _ bool, args []string) {
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
+	ts.Check(wait.Poll(waitTimeout, 0, func() error {
 		token := mint(ts, args[1:])
-		if code, _ := inside(ts, "check", "--token", token); code == cmdutil.ExitOK {
+		code, _ := runInProcess(ts, "check", "--token", token)
+		if code == cmdutil.ExitOK {
 			ts.Setenv(args[0], token)
-			return
+			return nil
 		}
-		time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) // a token of the next second can be active
-	}
-	ts.Fatalf("no new token is active within %s", patience)
+
+		// iat has whole seconds, so only a token of the next second can get another verdict.
+		time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second)))
+		return fmt.Errorf("revokd check of a new token: exit code %d, want 0 within %s", code, waitTimeout)
+	}))
 }
 
 func cmdClaim(ts *testscript.TestScript, _ bool, args []string) {
@@ -310,7 +329,7 @@ func cmdClaim(ts *testscript.TestScript, _ bool, args []string) {
 func cmdVerdict(want int) func(ts *testscript.TestScript, neg bool, args []string) {
 	return func(ts *testscript.TestScript, _ bool, args []string) {
 		for _, token := range args {
-			if code, _ := inside(ts, "check", "--token", token); code != want {
+			if code, _ := runInProcess(ts, "check", "--token", token); code != want {
 				ts.Fatalf("exit code %d of check, want %d", code, want)
 			}
 		}
@@ -322,13 +341,14 @@ func cmdHTTP(ts *testscript.TestScript, _ bool, args []string) {
 	if len(args) > 2 {
 		body = args[2]
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, args[0], ts.Getenv("REVOKD_ADDR")+args[1], strings.NewReader(body))
 	ts.Check(err)
 	if body != "" {
 		req.Header.Set("Content-Type", "application/json")
 	}
+
 	res, err := http.DefaultClient.Do(req)
 	ts.Check(err)
 	defer res.Body.Close()
@@ -358,6 +378,8 @@ func cmdDamage(ts *testscript.TestScript, _ bool, args []string) {
 	}
 	b, err := os.ReadFile(names[0])
 	ts.Check(err)
+
+	// Find the journal's frames by their magic number.
 	const header = 32
 	frames := []int{}
 	for at := 0; ; {
@@ -368,25 +390,26 @@ func cmdDamage(ts *testscript.TestScript, _ bool, args []string) {
 		frames = append(frames, at+next)
 		at += next + 1
 	}
+
 	if n < 0 {
 		n += len(frames)
 	}
 	if n < 0 || n >= len(frames) {
-		ts.Fatalf("there are %d frames", len(frames))
+		ts.Fatalf("%s has %d frames, want one with the index %s", names[0], len(frames), args[1])
 	}
 	b[frames[n]+header] ^= 1
 	ts.Check(os.WriteFile(names[0], b, 0o600))
 }
 
-// cmdConfirm is a revoke that is asked about: the second call has the code that the first one was answered with.
+// cmdConfirm runs a revoke that needs confirmation, and repeats it with the code that the first call has printed.
 func cmdConfirm(ts *testscript.TestScript, _ bool, args []string) {
 	args = append([]string{"revoke"}, args...)
 	if err := ts.Exec("revokd", args...); err == nil {
-		ts.Fatalf("nothing was asked")
+		ts.Fatalf("revokd %q succeeded, want it to ask for a confirmation", args)
 	}
 	_, code, ok := strings.Cut(ts.ReadFile("stderr"), "--confirm ")
 	if !ok {
-		ts.Fatalf("no code in %s", ts.ReadFile("stderr"))
+		ts.Fatalf("revokd revoke printed %s, want a code for --confirm", ts.ReadFile("stderr"))
 	}
 	ts.Check(ts.Exec("revokd", append(args, "--confirm", strings.TrimSpace(code))...))
 }

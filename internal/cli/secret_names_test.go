@@ -10,7 +10,7 @@ import (
 	"github.com/revokd/revokd/client"
 )
 
-// No error repeats a secret that stands in place of its file's name, whatever it looks like.
+// If a secret is given where the path of its file is expected, no error prints it, whatever it looks like.
 func TestSecretInPlaceOfItsFile(t *testing.T) {
 	dir := t.TempDir()
 	save := func(name, text string) {
@@ -25,6 +25,7 @@ func TestSecretInPlaceOfItsFile(t *testing.T) {
 		"hunter2", "/hunter2/hunter2+==", "~hunter2", "hunter2.txt", strings.Repeat("hunter2", 700),
 		"-----BEGIN PRIVATE KEY-----\nhunter2\n-----END PRIVATE KEY-----",
 	} {
+		// Put the secret into the files that name other files.
 		quoted := strconv.Quote(secret)
 		save("config.yaml", "jwt-secret-file: "+quoted)
 		for _, field := range []string{"secret_file", "keys_file"} {
@@ -34,6 +35,7 @@ func TestSecretInPlaceOfItsFile(t *testing.T) {
 		save("webhook", realm+`"webhook":{"provider":"clerk","secret_file":`+quoted+`}}]}`)
 		save("keycloak", realm+`"keycloak":{"client_id":"a","secret_file":`+quoted+`}}]}`)
 
+		// In these command lines, $ stands for the secret.
 		for _, line := range []string{
 			agent + "--jwt-secret-file=$",
 			agent + "--config DIR/config.yaml",
@@ -68,7 +70,7 @@ func TestSecretInPlaceOfItsFile(t *testing.T) {
 			if strings.HasPrefix(line, "REVOKD_") {
 				env, args = args[:1], args[1:]
 			}
-			_, out := commandWith(env, args...)
+			_, out := runCombined(env, args...)
 			if strings.Contains(out, "hunter2") || !strings.Contains(out, "cannot read the file") {
 				t.Errorf("revokd %s with %.20q = %.300q, want the cause without the secret", line, secret, out)
 			}

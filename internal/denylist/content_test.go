@@ -12,7 +12,8 @@ const (
 	object   = "(object)"
 )
 
-var contents = map[string]string{
+// serializedValues maps serialized values to the scalars in them, or to the constant object.
+var serializedValues = map[string]string{
 	"":                                     "",
 	"1":                                    "1",
 	"true":                                 "true",
@@ -54,8 +55,9 @@ var contents = map[string]string{
 	rails71Prefix + "\x01\x00\x00\x00\x40\xfc\x54\xd9\x41\xff\xff\xff\xff" + marshalMagic + "T": "true",
 }
 
-// Rails 7.0 writes a zero byte, and what Marshal makes of the value, its end and its version. These are from Ruby.
-func TestRails70(t *testing.T) {
+// A cache entry of Rails 7.0 is a zero byte and a marshaled array of value, expiry and version. decodeValue finds the
+// value, and drops the rest from withoutExpiry. Ruby has generated these samples.
+func TestDecodeRails70Entry(t *testing.T) {
 	const revoked, end = "I\"\x0crevoked\x06:\x06ET", "f\x111700000060.5"
 	for _, test := range []struct{ count, value, rest, want string }{
 		{"\x07", "T", end, "true"},
@@ -66,41 +68,44 @@ func TestRails70(t *testing.T) {
 	} {
 		in := decodeValue([]byte("\x00\x04\x08[" + test.count + test.value + test.rest))
 		if in.isObject || in.text != test.want || string(in.withoutExpiry) != "\x00\x04\x08[\x06"+test.value {
-			t.Errorf("%q: %+v", test.value, in)
+			t.Errorf("decodeValue with %q = %+v, want the scalar %q, and no expiry or version",
+				test.value, in, test.want)
 		}
 	}
 }
 
-func TestContent(t *testing.T) {
-	for value, want := range contents {
+// decodeValue finds the scalar in the formats of Node.js, PHP, Python, Java and Rails, and marks all else as an object.
+func TestDecodeValue(t *testing.T) {
+	for value, want := range serializedValues {
 		in := decodeValue([]byte(value))
 		if in.isObject != (want == object) || !in.isObject && in.text != want {
-			t.Errorf("%q: %q, object: %t; want %q", value, in.text, in.isObject, want)
+			t.Errorf("decodeValue(%q) = %q, object: %t; want %q", value, in.text, in.isObject, want)
 		}
 	}
 }
 
-// FuzzContent: a value without its end has the same content, and every value is stored whole.
+// Removing the expiry from a value does not change its scalar, and Unpack reverses Pack.
 func FuzzContent(f *testing.F) {
-	for value := range contents {
+	for value := range serializedValues {
 		f.Add([]byte(value))
 	}
 	f.Fuzz(func(t *testing.T, value []byte) {
 		in := decodeValue(value)
 		if again := decodeValue(in.withoutExpiry); !in.isObject && (again.isObject || again.text != in.text) {
-			t.Errorf("%q, and without its end %q", in.text, again.text)
+			t.Errorf("decodeValue(withoutExpiry) = %+v, want the scalar %q", again, in.text)
 		}
-		parseTime(in.text)
+		parseTime(in.text) // must not panic
+
 		id := value[len(value)/3 : len(value)/3*2]
 		if got := Unpack([]byte(Pack(value, id)), id); string(got) != string(value) {
-			t.Errorf("it is stored as %q", got)
+			t.Errorf("Unpack(Pack(%q)) = %q, want the same value", value, got)
 		}
 	})
 }
 
-// A value that is cut off anywhere is read without a panic.
-func TestContentCutOff(t *testing.T) {
-	for value := range contents {
+// A value that is truncated anywhere is decoded without a panic.
+func TestDecodeTruncatedValue(t *testing.T) {
+	for value := range serializedValues {
 		for n := range len(value) {
 			decodeValue([]byte(value[:n]))
 			decodeValue([]byte(value[:n] + "."))
@@ -108,7 +113,8 @@ func TestContentCutOff(t *testing.T) {
 	}
 }
 
-func TestTimeOf(t *testing.T) {
+// parseTime accepts Unix times from seconds to nanoseconds, and dates with a zone. In the table, 0 means rejected.
+func TestParseTime(t *testing.T) {
 	const at = 1_700_000_000_000
 	for text, want := range map[string]int64{
 		"1700000000": at, "1700000000000": at, "1700000000000000": at, "1700000000000000000": at, " 1700000000\n": at,
@@ -117,11 +123,12 @@ func TestTimeOf(t *testing.T) {
 		"": 0, "1": 0, "true": 0, "-1700000000": 0, "170000000000": 0, "17e8": 0, "1.2.3": 0, "2023-11-14T22:13:20": 0,
 	} {
 		if got, ok := parseTime(text); ok != (want != 0) || ok && got != want {
-			t.Errorf("%q: %d, %t", text, got, ok)
+			t.Errorf("parseTime(%q) = %d, %t; want %d, %t", text, got, ok, want, want != 0)
 		}
 	}
 }
 
+// Find returns the user id in the usual keys for a user's logout time. In each form, % stands for the id.
 func TestFindUser(t *testing.T) {
 	for _, id := range []string{"42", uuid, "ann@example.com", "auth0|5f7c"} {
 		for _, form := range []string{
@@ -132,10 +139,14 @@ func TestFindUser(t *testing.T) {
 		} {
 			key := strings.Replace(form, "%", id, 1)
 			if got, ok := new(Keys).Find([]byte(key)); !ok || !got.User || string(got.ID) != id {
-				t.Errorf("%q: %q, user: %t", key, got.ID, got.User)
+				t.Errorf("Find(%q) = %q, user: %t; want the user %q", key, got.ID, got.User, id)
 			}
 		}
 	}
+}
+
+// Find does not take other data about a user, or an ambiguous key, for a logout.
+func TestFindRejectsAmbiguousUserKeys(t *testing.T) {
 	for _, key := range []string{
 		"user:42", "user:42:last_login", "user:42:logout_count", "user:42:version", "revoked_before", "revoked_before:",
 		"revoked_before:tenant:7", "revoked_before:acme:" + uuid, "tenant:7:revoked_before:42", "revoked_at:" + uuid,
@@ -143,12 +154,13 @@ func TestFindUser(t *testing.T) {
 		"revoked:session:7", "blacklist:ip:7", "revoked_before:token:" + uuid, "user:42:logout_7", "user:42:blacklist:a:b",
 	} {
 		if got, ok := new(Keys).Find([]byte(key)); ok {
-			t.Errorf("%q: %q, user: %t", key, got.ID, got.User)
+			t.Errorf("Find(%q) = %q, user: %t; want nothing", key, got.ID, got.User)
 		}
 	}
 }
 
-func TestTry(t *testing.T) {
+// Try accepts the commands of a denylist, and gives each other command its kind of error. "" means accepted.
+func TestTryPredictsRefusals(t *testing.T) {
 	for command, want := range map[string]string{
 		"PING": "", "SETEX bl:1 60 true": "", "MSET bl:1 1 bl:2 false": "in_use", "EXISTS bl:1 app:2": "key",
 		"SADD blacklist a": "", "EXPIRE blacklist 60": "", "SADD cart a": "set", "KEYS *": "listing", "FOO": "command",
@@ -160,26 +172,31 @@ func TestTry(t *testing.T) {
 		}
 		err := NewTrial(new(Keys)).Try(args, Year2000).Err
 		if kind, _ := Problem(err); (err == nil) != (want == "") || err != nil && kind != want {
-			t.Errorf("%s: %v", command, err)
+			t.Errorf("Try(%q) = %v, want the kind of error %q", command, err, want)
 		}
 	}
+}
+
+// Guess proposes a layout that NewKeys accepts, or "" if the key has no id.
+func TestGuessProposesValidLayout(t *testing.T) {
 	for key, want := range map[string]string{
 		"app7:" + uuid: "app7:{jti}", "blacklist:9f86d081884c7d65:ann": "blacklist:{jti}:*", "out_" + uuid: "out_{jti}",
 		"app:token:" + uuid + ":revoked": "app:token:{jti}:revoked", "blacklist:count": "",
 	} {
 		got := Guess([]byte(key), nil)
 		if k, err := NewKeys(got); got != want || want != "" && (err != nil || k.layouts == nil) {
-			t.Errorf("%s: %q", key, got)
+			t.Errorf("Guess(%q) = %q, and NewKeys of it = %v; want %q", key, got, err, want)
 		}
 	}
 }
 
-// The errors about sessions name the layout that helps for a key without a prefix.
+// If a key without a usual prefix is refused as a session, the error suggests the layout {jti}, which makes it work.
 func TestAdviceForABareKey(t *testing.T) {
 	stated, err := NewKeys("{jti}")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, command := range []string{"SET " + jwt + ` {"a":1}`, "SET " + uuid + ` {"a":1}`, "DEL " + jwt} {
 		var args [][]byte
 		for arg := range strings.FieldsSeq(command) {
@@ -187,10 +204,10 @@ func TestAdviceForABareKey(t *testing.T) {
 		}
 		err := NewTrial(new(Keys)).Try(args, Year2000).Err
 		if err == nil || !strings.Contains(err.Error(), "--redis-key '{jti}'") {
-			t.Errorf("%s: %v", command, err)
+			t.Errorf("Try(%q) = %v, want an error that suggests --redis-key '{jti}'", command, err)
 		}
 		if err := NewTrial(stated).Try(args, Year2000).Err; err != nil {
-			t.Errorf("%s, with the layout: %v", command, err)
+			t.Errorf("Try(%q) with that layout = %v, want nil", command, err)
 		}
 	}
 }

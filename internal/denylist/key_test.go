@@ -10,19 +10,20 @@ import (
 )
 
 const (
-	uuid   = "3f2504e0-4f89-41d3-9a0c-0305e82c3301"
-	second = "6BA7B810-9DAD-11D1-80B4-00C04FD430C8"
+	uuid      = "3f2504e0-4f89-41d3-9a0c-0305e82c3301"
+	otherUUID = "6BA7B810-9DAD-11D1-80B4-00C04FD430C8"
 )
 
-var jwt = part(`{"alg":"HS256","typ":"JWT"}`) + "." + part(`{"jti":"7"}`) + ".c2ln_bmF0dXJl"
+var jwt = jwtPart(`{"alg":"HS256","typ":"JWT"}`) + "." + jwtPart(`{"jti":"7"}`) + ".c2ln_bmF0dXJl"
 
-func part(json string) string { return base64.RawURLEncoding.EncodeToString([]byte(json)) }
+func jwtPart(json string) string { return base64.RawURLEncoding.EncodeToString([]byte(json)) }
 
-func TestFind(t *testing.T) {
+// Without any layout, Find returns the token id or the JWT in the keys that applications usually write.
+func TestFindTokenInUsualKeys(t *testing.T) {
 	for key, want := range map[string]string{
 		// Bare ids
-		uuid: uuid, ":1:" + uuid: uuid, second: second, jwt: jwt,
-		// Behind a word
+		uuid: uuid, ":1:" + uuid: uuid, otherUUID: otherUUID, jwt: jwt,
+		// After a word such as "blacklist"
 		"blacklist:" + uuid: uuid, "blacklist:abc": "abc", "bl:7": "7", "bl_7": "7", "bl_" + uuid: uuid, "BL:7": "7", ":1:blacklist:7": "7", "app:v1:revoked:x_y-z": "x_y-z",
 		"revoked_abc": "abc", "revoked-abc": "abc", "logout_" + uuid: uuid, "logout_token_abc": "abc", "jwt_blacklist_abc": "abc", "blacklist_V1StGXR8_Z5jdHi6B-myT": "V1StGXR8_Z5jdHi6B-myT",
 		"jwt:blacklist:abc": "abc", "blacklist_refresh_abc": "abc", "bl_at-abc": "at-abc", "bl_SUB_abc": "SUB_abc", "blacklist:jti:abc": "abc", "blacklist:jid:abc": "abc", "token_blacklist:abc": "abc", "tokenBlacklist:abc": "abc", "tokenblacklist:abc": "abc",
@@ -30,8 +31,9 @@ func TestFind(t *testing.T) {
 		"logged_out:abc": "abc", "loggedOut:abc": "abc", "revoked:refresh:abc": "abc", "auth.blacklist:abc": "abc", "{app}:blacklist:abc": "abc", "user:42:blacklist:abc": "abc",
 		"blacklist:" + strings.Repeat("ab", 32):            strings.Repeat("ab", 32),
 		"laravel_database_laravel_cache_jwt_blacklist_abc": "abc", "laravel_database_laravel_cache:jwt_blacklist_abc": "abc", "app:bl_7": "7",
-		// A UUID needs no known place
-		"blacklist:user:42:" + uuid: uuid, "blacklist:" + second + ":" + uuid: uuid, "blacklist:" + uuid + ":access": uuid, "bl:prod:" + uuid: uuid,
+		// A UUID is recognised among unknown segments too
+		"blacklist:user:42:" + uuid: uuid, "blacklist:" + otherUUID + ":" + uuid: uuid,
+		"blacklist:" + uuid + ":access": uuid, "bl:prod:" + uuid: uuid,
 		"blacklist:{" + uuid + "}": uuid, "blacklist:" + uuid + "_refresh_token": uuid, "blacklist:" + uuid + ":revoked": uuid, uuid + ":blacklist:abc": "abc",
 		// Keycloak
 		"blacklist:onrtac:" + uuid: "onrtac:" + uuid, "trltcc:" + uuid: "trltcc:" + uuid, "blacklist:tokens:" + uuid: uuid,
@@ -43,13 +45,13 @@ func TestFind(t *testing.T) {
 	} {
 		got, ok := new(Keys).Find([]byte(key))
 		if !ok || string(got.ID) != want || got.JWT != (want == jwt) {
-			t.Errorf("%q: found %q (JWT: %v, %v), want %q", key, got.ID, got.JWT, ok, want)
+			t.Errorf("Find(%q) = %q (JWT: %v), %v; want %q", key, got.ID, got.JWT, ok, want)
 		}
 	}
 }
 
-// What is no revocation of a token must never become one.
-func TestFindNothing(t *testing.T) {
+// Find returns no token for sessions, caches, counters and ambiguous keys, which must never become revocations.
+func TestFindIgnoresOtherKeys(t *testing.T) {
 	for _, key := range []string{
 		"", ":", ":1:", "a", "7", "abc", "app:abc", "session:" + uuid, "sess:abc", "spring:session:sessions:" + uuid, "cache:" + uuid, "cart:" + uuid, ":1:django.contrib.sessions.cached_dbabc",
 		"user:42", "user:" + uuid, "jwt:abc", "token:" + uuid, "refresh_token:" + uuid, "ratelimit:logout", "laravel_cache:abc", "key:000000000001",
@@ -64,12 +66,13 @@ func TestFindNothing(t *testing.T) {
 		"session:" + jwt, "cache:token:" + jwt, "whitelist:" + jwt, "refresh_token:" + jwt, "user:42:" + jwt, "userSession_" + jwt,
 	} {
 		if got, ok := new(Keys).Find([]byte(key)); ok && !got.User {
-			t.Errorf("%q: found %q", key, got.ID)
+			t.Errorf("Find(%q) = %q, want no token", key, got.ID)
 		}
 	}
 }
 
-func TestLayouts(t *testing.T) {
+// A --redis-key layout says where the id is, and the usual keys still work beside it. An empty want means no match.
+func TestFindWithLayouts(t *testing.T) {
 	for _, test := range []struct{ layouts, key, want string }{
 		{"app:{jti}", "app:abc", "abc"},
 		{"app:{jti}", ":1:app:abc", "abc"},
@@ -87,7 +90,7 @@ func TestLayouts(t *testing.T) {
 		{"revoked:{jti}:*", "revoked:abc:mobile", "abc"},
 		{"revoked:{jti}:m*", "revoked:abc:mobile", "abc"},
 		{"revoked:{jti}:m*", "revoked:abc:web", ""},
-		{"revoked:{jti}", "revoked:at-" + uuid, "at-" + uuid}, // what is said counts more than what is guessed
+		{"revoked:{jti}", "revoked:at-" + uuid, "at-" + uuid}, // a layout overrides the heuristics
 		{"{jti}", "abc", "abc"},
 		{"{jti}", ":1:abc", "abc"},
 		{"{jti}", "session:abc", ""},
@@ -96,36 +99,40 @@ func TestLayouts(t *testing.T) {
 	} {
 		k, err := NewKeys(strings.Fields(test.layouts)...)
 		if err != nil {
-			t.Errorf("%s: %v", test.layouts, err)
+			t.Errorf("NewKeys(%q) = %v, want no error", test.layouts, err)
 			continue
 		}
 		if got, ok := k.Find([]byte(test.key)); ok != (test.want != "") || string(got.ID) != test.want {
-			t.Errorf("%s: %q: found %q (%v), want %q", test.layouts, test.key, got.ID, ok, test.want)
-		}
-	}
-	for _, layout := range []string{"", "app:", "app:*", "app:{id}", "app:{jti}:{jti}", "app:{jti}{jti}", "app:{jti}*", "app:*{jti}", "app:**:{jti}", "app:{JTI}", "*"} {
-		if _, err := NewKeys(layout); err == nil || !strings.Contains(err.Error(), "{jti}") {
-			t.Errorf("%q: error %v", layout, err)
+			t.Errorf("Find(%q) with the layouts %q = %q, %v; want %q", test.key, test.layouts, got.ID, ok, test.want)
 		}
 	}
 }
 
-// Whatever the id is, reading and writing a denylist cut its keys alike, and the prefix is that of the key.
-func TestFindProperties(t *testing.T) {
+// A layout needs exactly one known placeholder, and at most one star or placeholder in a segment.
+func TestNewKeysRejectsMalformedLayouts(t *testing.T) {
+	for _, layout := range []string{"", "app:", "app:*", "app:{id}", "app:{jti}:{jti}", "app:{jti}{jti}", "app:{jti}*", "app:*{jti}", "app:**:{jti}", "app:{JTI}", "*"} {
+		if _, err := NewKeys(layout); err == nil || !strings.Contains(err.Error(), "{jti}") {
+			t.Errorf("NewKeys(%q) = %v, want an error that explains {jti}", layout, err)
+		}
+	}
+}
+
+// For a usual prefix and a random id, Find returns exactly these two. If a JWT follows, it returns the JWT.
+func TestFindSplitsPrefixAndID(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		prefix := rapid.SampledFrom([]string{"blacklist:", "bl_", "revoked:", "logout_", ":1:blacklist:", "jwt:denylist:", "token_blacklist:jti:"}).Draw(t, "prefix")
 		id := rapid.StringMatching(`[0-9][0-9A-Za-z_-]{0,40}|[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}`).Draw(t, "id")
 		got, ok := new(Keys).Find([]byte(prefix + id))
 		if !ok || string(got.ID) != id || string(got.Prefix) != prefix || got.JWT {
-			t.Fatalf("found %q behind %q (%v)", got.ID, got.Prefix, ok)
+			t.Fatalf("Find(%q) = %q after %q, %v; want %q after %q", prefix+id, got.ID, got.Prefix, ok, id, prefix)
 		}
 		if got, ok := new(Keys).Find([]byte(prefix + id + ":" + jwt)); !ok || !got.JWT || string(got.ID) != jwt {
-			t.Fatalf("found %q instead of the JWT (%v)", got.ID, ok)
+			t.Fatalf("Find with a JWT appended = %q, %v; want the JWT", got.ID, ok)
 		}
 	})
 }
 
-// FuzzKey: what is found is a part of the key, and a key is read in a time that its length limits.
+// The prefix and the id that Find returns are the beginning of the key, and a JWT has three parts.
 func FuzzKey(f *testing.F) {
 	for _, s := range []string{uuid, "blacklist:abc", "bl_7", "app:abc", ":1:x", jwt, "logout_" + jwt, "\xac\xed\x00\x05t\x00\x01a", "onrtac:" + uuid, "a_b_c_d_e", "ey.ew.e"} {
 		f.Add([]byte(s))
@@ -134,6 +141,7 @@ func FuzzKey(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	f.Fuzz(func(t *testing.T, key []byte) {
 		for _, keys := range []*Keys{{}, k} {
 			got, ok := keys.Find(key)
@@ -141,15 +149,17 @@ func FuzzKey(f *testing.F) {
 				continue
 			}
 			if len(got.ID) == 0 || !bytes.HasPrefix(key, got.Prefix) || !bytes.HasPrefix(key[len(got.Prefix):], got.ID) {
-				t.Fatalf("found %q behind %q", got.ID, got.Prefix)
+				t.Fatalf("Find(%q) = %q after %q, want a prefix and a non-empty id from the key",
+					key, got.ID, got.Prefix)
 			}
 			if got.JWT && bytes.Count(got.ID, []byte(".")) != 2 {
-				t.Fatalf("%q is no JWT", got.ID)
+				t.Fatalf("Find(%q) = the JWT %q, want three parts", key, got.ID)
 			}
 		}
 	})
 }
 
+// Find does not allocate for a key without a JWT.
 func TestFindAllocatesNothing(t *testing.T) {
 	k, err := NewKeys("app:{jti}", "a:*:b{jti}c")
 	if err != nil {
@@ -158,7 +168,7 @@ func TestFindAllocatesNothing(t *testing.T) {
 	for _, text := range []string{uuid, "blacklist:" + uuid, "jwt_blacklist_abc", "tokenblacklist:abc", "app:abc", "session:abc"} {
 		key := []byte(text)
 		if n := testing.AllocsPerRun(100, func() { k.Find(key) }); n > 0 {
-			t.Errorf("%s: %v allocations", text, n)
+			t.Errorf("Find(%q) allocates %v times, want 0", text, n)
 		}
 	}
 }
@@ -170,21 +180,23 @@ func BenchmarkFind(b *testing.B) {
 			key, k := []byte(text), new(Keys)
 			for b.Loop() {
 				if _, ok := k.Find(key); !ok {
-					b.Fatal("not found")
+					b.Fatalf("Find(%q) found nothing, want an id", key)
 				}
 			}
 		})
 	}
 }
 
-func TestInUse(t *testing.T) {
+// Only whole values such as "false" and "active", in any case, say that a token is not revoked.
+func TestMeansActive(t *testing.T) {
 	for value, want := range map[string]bool{"false": true, "False": true, "0": true, "active": true, "true": false, "1": false, "": false, "revoked": false, "00": false, "falsetto": false, "activex": false, "1700000000": false} {
 		if got := meansActive(value); got != want {
-			t.Errorf("%q: %v", value, got)
+			t.Errorf("meansActive(%q) = %v, want %v", value, got, want)
 		}
 	}
 }
 
+// Purpose returns the leading words of a key, and nothing that looks like an id or an address.
 func TestPurpose(t *testing.T) {
 	for key, want := range map[string]string{
 		"session:ann": "session:", "spring:session:sessions:7": "spring:", "laravel_cache:7": "laravel_cache:", ":1:cart:7": "cart:", "{app}:x": "{app}:", "sess_ann": "sess_",
@@ -193,7 +205,7 @@ func TestPurpose(t *testing.T) {
 	} {
 		words, revoked := Purpose([]byte(key))
 		if words != want || revoked != (strings.Contains(key, "blacklist") || strings.Contains(key, "revoked")) {
-			t.Errorf("%q: %q, %v; want %q", key, words, revoked, want)
+			t.Errorf("Purpose(%q) = %q, %v; want %q, and true only for a denylist", key, words, revoked, want)
 		}
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// fakeNode is a handler of the generated interface that keeps what it was sent.
+// fakeNode implements RevokeStream. It records the jtis that it receives, and fails as its fields say.
 type fakeNode struct {
 	revokdv1connect.UnimplementedRevocationServiceHandler
 
@@ -31,11 +31,11 @@ type fakeNode struct {
 
 	// fail is called before each message of a stream; an error ends the stream.
 	fail func(stream, message int) error
-	// end is what streams end with once everything has been acknowledged; nil: the receipt.
-	end error
+	// finalErr, if set, is returned instead of the receipt after all items have been acknowledged.
+	finalErr error
 	// confirm, if set, makes the receipt of a stream, and the error that follows it.
 	confirm func(stream int) (*revokdv1.Receipt, error)
-	// refuse judges an item.
+	// refuse, if set, returns the error for an item, or nil to accept it.
 	refuse func(jti string) *revokdv1.ItemError
 }
 
@@ -44,12 +44,13 @@ func (n *fakeNode) RevokeStream(_ context.Context, s *connect.BidiStream[revokdv
 	n.streams++
 	stream := n.streams
 	n.mu.Unlock()
+
 	var out revokdv1.RevokeStreamResponse
 	for message := 0; ; message++ {
 		in, err := s.Receive()
 		if errors.Is(err, io.EOF) {
-			if n.end != nil {
-				return n.end
+			if n.finalErr != nil {
+				return n.finalErr
 			}
 			out.Errors = nil
 			if n.confirm != nil {
@@ -62,20 +63,22 @@ func (n *fakeNode) RevokeStream(_ context.Context, s *connect.BidiStream[revokdv
 		if err != nil {
 			return err
 		}
+
 		if n.fail != nil {
 			if err := n.fail(stream, message); err != nil {
 				return err
 			}
 		}
 		out.Errors = nil
-		n.take(in, &out)
+		n.store(in, &out)
 		if err := s.Send(&out); err != nil {
 			return err
 		}
 	}
 }
 
-func (n *fakeNode) take(in *revokdv1.RevokeStreamRequest, out *revokdv1.RevokeStreamResponse) {
+// store stores the items of one message, and adds them to the totals in out.
+func (n *fakeNode) store(in *revokdv1.RevokeStreamRequest, out *revokdv1.RevokeStreamResponse) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if in.GetOptions() != nil {
@@ -84,6 +87,7 @@ func (n *fakeNode) take(in *revokdv1.RevokeStreamRequest, out *revokdv1.RevokeSt
 	if len(out.GetNotes()) == 0 {
 		out.Notes = []*revokdv1.CountedNote{{Note: &revokdv1.Note{Kind: "no_token_seen"}}}
 	}
+
 	for _, item := range in.GetItems() {
 		out.Notes[0].Items++
 		jti := item.GetMatch().GetClaims()["jti"]
@@ -105,6 +109,7 @@ func (n *fakeNode) take(in *revokdv1.RevokeStreamRequest, out *revokdv1.RevokeSt
 	}
 }
 
+// client starts a server for n, and returns a client of it.
 func (n *fakeNode) client(t *testing.T) revokdv1connect.RevocationServiceClient {
 	t.Helper()
 	n.jtis = map[string]int{}
@@ -114,6 +119,7 @@ func (n *fakeNode) client(t *testing.T) revokdv1connect.RevocationServiceClient 
 	srv.Config.Protocols = new(http.Protocols)
 	srv.Config.Protocols.SetUnencryptedHTTP2(true)
 	srv.Start()
+
 	transport := &http.Transport{Protocols: srv.Config.Protocols}
 	t.Cleanup(func() {
 		transport.CloseIdleConnections()
@@ -124,8 +130,9 @@ func (n *fakeNode) client(t *testing.T) revokdv1connect.RevocationServiceClient 
 
 func noPause(context.Context, int) {}
 
-// file makes lines with ids; every hundredth is malformed. It returns the ids and the numbers of the bad lines.
-func file(n int) (text []byte, ids []string, bad []int64) {
+// makeList returns a list of n lines, of which every hundredth is malformed, with its ids and the numbers of the bad
+// lines.
+func makeList(n int) (text []byte, ids []string, bad []int64) {
 	var b bytes.Buffer
 	for i := 1; i <= n; i++ {
 		if i%100 == 0 {
@@ -140,7 +147,8 @@ func file(n int) (text []byte, ids []string, bad []int64) {
 	return b.Bytes(), ids, bad
 }
 
-func (n *fakeNode) missing(ids []string) int {
+// countMissing returns how many of the ids n has not stored.
+func (n *fakeNode) countMissing(ids []string) int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	missing := 0
@@ -152,8 +160,9 @@ func (n *fakeNode) missing(ids []string) int {
 	return missing
 }
 
-func TestRunWithBadLines(t *testing.T) {
-	text, ids, bad := file(20_000)
+// Lines that the parser or the node rejects are reported in order, and all other lines are revoked.
+func TestRunContinuesAfterRejectedLines(t *testing.T) {
+	text, ids, bad := makeList(20_000)
 	n := &fakeNode{refuse: func(jti string) *revokdv1.ItemError {
 		if strings.HasSuffix(jti, "7777") {
 			return &revokdv1.ItemError{Code: "invalid_argument", Message: "refused by the node"}
@@ -161,6 +170,7 @@ func TestRunWithBadLines(t *testing.T) {
 		return nil
 	}}
 	client := n.client(t)
+
 	var refused []int64
 	last := Progress{}
 	done, err := Run(t.Context(), Config{
@@ -169,7 +179,7 @@ func TestRunWithBadLines(t *testing.T) {
 		Refused: func(r Refusal) error { refused = append(refused, r.Line); return nil },
 		Settled: func(p Progress) error {
 			if p.Line < last.Line || p.Offset < last.Offset {
-				t.Errorf("progress went back from %+v to %+v", last, p)
+				t.Errorf("Settled got %+v after %+v, want no step back", p, last)
 			}
 			last = p
 			return nil
@@ -178,24 +188,25 @@ func TestRunWithBadLines(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := slices.Sorted(slices.Values(append(slices.Clone(bad), 7777, 17777)))
 	if !slices.Equal(refused, want) {
 		t.Errorf("refused %d lines, want %d in order", len(refused), len(want))
 	}
-	if missing := n.missing(ids); missing != 2 {
+	if missing := n.countMissing(ids); missing != 2 {
 		t.Errorf("%d ids did not arrive, want the 2 that were refused", missing)
 	}
 	wantDone := Progress{Offset: int64(len(text)), Line: 20_000, Revoked: int64(20_000 - len(want)), Refused: int64(len(want))}
 	if done != wantDone {
-		t.Errorf("progress %+v, want %+v", done, wantDone)
+		t.Errorf("Run = %+v, want %+v", done, wantDone)
 	}
 	if n.options.GetAck() != revokdv1.AckLevel_ACK_LEVEL_LOCAL {
-		t.Error("the options did not arrive")
+		t.Errorf("the node got the ack level %v, want local", n.options.GetAck())
 	}
 }
 
-// Each note and each ignored column is told once, however many lines and streams there are.
-func TestRunTellsOnce(t *testing.T) {
+// Each note and each ignored column is reported once, however many lines and retries there are.
+func TestRunReportsNotesOnce(t *testing.T) {
 	text := strings.Repeat(`{"jti":"a","ip":"x"}`+"\n"+`{"jti":"b","userId":7,"ip":"x"}`+"\n", 1000)
 	n := &fakeNode{fail: func(stream, message int) error {
 		if stream == 1 && message == 1 {
@@ -203,6 +214,7 @@ func TestRunTellsOnce(t *testing.T) {
 		}
 		return nil
 	}}
+
 	var told []string
 	_, err := Run(t.Context(), Config{
 		Service: n.client(t), Input: strings.NewReader(text), pause: noPause,
@@ -218,11 +230,13 @@ func TestRunTellsOnce(t *testing.T) {
 	}
 }
 
-// TestResume interrupts a run, takes its progress and goes on from there: nothing is lost and no line is reported twice.
-func TestResume(t *testing.T) {
-	text, ids, bad := file(20_000)
+// A run that resumes from the progress of an interrupted one loses no line, and reports no line twice.
+func TestRunResumesFromProgress(t *testing.T) {
+	text, ids, bad := makeList(20_000)
 	n := &fakeNode{}
 	client := n.client(t)
+
+	// Cancel the first run once it is past line 7000.
 	ctx, cancel := context.WithCancel(t.Context())
 	var refused []int64
 	cfg := Config{
@@ -237,29 +251,31 @@ func TestResume(t *testing.T) {
 	}
 	first, err := Run(ctx, cfg)
 	if !errors.Is(err, context.Canceled) || first.Line <= 7000 || first.Line >= 20_000 {
-		t.Fatalf("interrupted at %+v with %v", first, err)
+		t.Fatalf("first Run = %+v, %v; want context.Canceled between lines 7000 and 20000", first, err)
 	}
 	if bytes.Count(text[:first.Offset], []byte("\n")) != int(first.Line) {
-		t.Fatalf("offset %d is not the end of line %d", first.Offset, first.Line)
+		t.Fatalf("first Run: offset = %d, want the end of line %d", first.Offset, first.Line)
 	}
+
+	// Resume from its progress.
 	cfg.Input, cfg.Start = bytes.NewReader(text[first.Offset:]), first
 	done, err := Run(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if missing := n.missing(ids); missing != 0 {
-		t.Errorf("%d ids did not arrive", missing)
+	if missing := n.countMissing(ids); missing != 0 {
+		t.Errorf("the node lacks %d ids after both runs, want 0", missing)
 	}
 	if !slices.Equal(refused, bad) {
 		t.Errorf("refused lines %v, want %v", refused, bad)
 	}
 	if done.Line != 20_000 || done.Revoked+done.Covered+done.Refused != 20_000 {
-		t.Errorf("progress %+v", done)
+		t.Errorf("second Run = %+v, want 20000 lines, each counted once", done)
 	}
 }
 
-// TestCancelWhileIdle: Run returns when its context ends although neither the input nor the node says anything.
-func TestCancelWhileIdle(t *testing.T) {
+// Run returns when its context ends, even while both the input and the node are blocked.
+func TestRunReturnsOnCancelWhileBlocked(t *testing.T) {
 	heard, release, settled := make(chan struct{}), make(chan struct{}), make(chan struct{}, 1)
 	n := &fakeNode{fail: func(stream, _ int) error {
 		if stream > 1 {
@@ -270,6 +286,7 @@ func TestCancelWhileIdle(t *testing.T) {
 	}}
 	client := n.client(t)
 	t.Cleanup(func() { close(release) })
+
 	ctx, cancel := context.WithCancel(t.Context())
 	in, out := io.Pipe()
 	result := make(chan error, 1)
@@ -277,45 +294,49 @@ func TestCancelWhileIdle(t *testing.T) {
 		_, err := Run(ctx, Config{Service: client, Input: in, Settled: func(Progress) error { settled <- struct{}{}; return nil }})
 		result <- err
 	}()
+
+	// The first line is settled. The node never answers the second, and the input stays open.
 	fmt.Fprintln(out, `{"jti":"a"}`)
 	<-settled
 	fmt.Fprintln(out, `{"jti":"b"}`)
 	<-heard
 	cancel()
 	if err := <-result; !errors.Is(err, context.Canceled) {
-		t.Error(err)
+		t.Errorf("Run = %v, want context.Canceled", err)
 	}
 }
 
-func TestReconnect(t *testing.T) {
-	text, ids, _ := file(2000)
+// If four streams break halfway, Run delivers all lines over a fifth.
+func TestRunRetriesBrokenStreams(t *testing.T) {
+	text, ids, _ := makeList(2000)
 	n := &fakeNode{fail: func(stream, message int) error {
 		if stream <= 4 && message == 1 {
 			return connect.NewError(connect.CodeUnavailable, errors.New("going away"))
 		}
 		return nil
 	}}
+
 	client := n.client(t)
 	done, err := Run(t.Context(), Config{
 		Service: client, Input: bytes.NewReader(text), pause: noPause, chunkDelay: time.Hour,
 	})
 	if err != nil || done.Line != 2000 {
-		t.Fatalf("%+v, %v", done, err)
+		t.Fatalf("Run = %+v, %v; want 2000 lines and no error", done, err)
 	}
-	if missing := n.missing(ids); missing != 0 || n.streams != 5 {
-		t.Errorf("%d ids did not arrive over %d streams, want 5", missing, n.streams)
+	if missing := n.countMissing(ids); missing != 0 || n.streams != 5 {
+		t.Errorf("the node lacks %d ids after %d streams, want 0 after 5", missing, n.streams)
 	}
 }
 
-// TestUnconfirmed: lines that the node holds are not taken for lines that as many nodes hold as was asked for.
-func TestUnconfirmed(t *testing.T) {
-	text, _, _ := file(50)
+// If the node stores all lines but sends no receipt, Run returns ErrUnconfirmed, unless the ack level is local.
+func TestRunReportsMissingConfirmation(t *testing.T) {
+	text, _, _ := makeList(50)
 	short := connect.NewError(connect.CodeDeadlineExceeded, errors.New("fewer than asked for"))
 	for _, tc := range []struct {
 		name string
-		end  error
+		end  error // the node's error after it has stored all lines
 		ack  revokdv1.AckLevel
-		want bool
+		want bool // Run returns ErrUnconfirmed
 	}{
 		{"the default", short, revokdv1.AckLevel_ACK_LEVEL_UNSPECIFIED, true},
 		{"quorum", short, revokdv1.AckLevel_ACK_LEVEL_QUORUM, true},
@@ -324,28 +345,29 @@ func TestUnconfirmed(t *testing.T) {
 		{"confirmed", nil, revokdv1.AckLevel_ACK_LEVEL_QUORUM, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			n := &fakeNode{end: tc.end}
+			n := &fakeNode{finalErr: tc.end}
 			var receipt *revokdv1.Receipt
 			done, err := Run(t.Context(), Config{
 				Service: n.client(t), Input: bytes.NewReader(text), Options: &revokdv1.WriteOptions{Ack: tc.ack}, pause: noPause,
 				Confirmed: func(r *revokdv1.Receipt) { receipt = r },
 			})
+
 			if errors.Is(err, ErrUnconfirmed) != tc.want || (err == nil) == tc.want {
-				t.Errorf("error %v, want ErrUnconfirmed: %v", err, tc.want)
+				t.Errorf("Run = %v, want ErrUnconfirmed: %v", err, tc.want)
 			}
 			if tc.want && connect.CodeOf(err) != connect.CodeOf(tc.end) {
-				t.Errorf("error %v does not tell the node's %v", err, tc.end)
+				t.Errorf("Run = %v, want the code of the node's error %v", err, tc.end)
 			}
 			if done.Line != 50 || (receipt == nil) != (tc.end != nil) {
-				t.Errorf("%+v, receipt %v", done, receipt)
+				t.Errorf("Run = %+v with receipt %v; want 50 lines, and a receipt: %v", done, receipt, tc.end == nil)
 			}
 		})
 	}
 }
 
-// TestGivesUp: without progress the attempts are bounded, and what could be said of the reason is.
-func TestGivesUp(t *testing.T) {
-	text, _, _ := file(50)
+// Run gives up after maxAttempts, or at once if a retry cannot help, and returns the node's reason.
+func TestRunGivesUpWithCause(t *testing.T) {
+	text, _, _ := makeList(50)
 	for _, tc := range []struct {
 		name    string
 		node    *fakeNode
@@ -364,21 +386,23 @@ func TestGivesUp(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			n := tc.node
 			client := n.client(t)
+
 			done, err := Run(t.Context(), Config{Service: client, Input: bytes.NewReader(text), pause: noPause})
 			if err == nil || !strings.Contains(err.Error(), tc.want) {
-				t.Errorf("error %v, want %q", err, tc.want)
+				t.Errorf("Run = %v, want an error with %q", err, tc.want)
 			}
 			if n.streams != tc.streams {
-				t.Errorf("%d streams, want %d", n.streams, tc.streams)
+				t.Errorf("Run opened %d streams, want %d", n.streams, tc.streams)
 			}
 			if done.Line >= 20 {
-				t.Errorf("progress %+v covers a line that was not carried out", done)
+				t.Errorf("Run = %+v, want it to stop before line 20, which was not stored", done)
 			}
 		})
 	}
 }
 
-func TestOddInputs(t *testing.T) {
+// The progress is exact for blank, malformed and overlong lines, and for any line ending.
+func TestRunCountsUnusualLines(t *testing.T) {
 	line := `{"jti":"a"}`
 	for _, tc := range []struct {
 		name, text string
@@ -396,7 +420,7 @@ func TestOddInputs(t *testing.T) {
 			n := &fakeNode{}
 			done, err := Run(t.Context(), Config{Service: n.client(t), Input: strings.NewReader(tc.text), pause: noPause})
 			if err != nil || done != tc.want {
-				t.Errorf("%+v, %v; want %+v", done, err, tc.want)
+				t.Errorf("Run = %+v, %v; want %+v", done, err, tc.want)
 			}
 		})
 	}
@@ -413,16 +437,18 @@ func (r brokenReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func TestReadError(t *testing.T) {
+// After a read error, Run still sends the lines before it, and returns the error.
+func TestRunReturnsReadError(t *testing.T) {
 	n := &fakeNode{}
 	done, err := Run(t.Context(), Config{Service: n.client(t), Input: brokenReader{strings.NewReader("{\"jti\":\"a\"}\n")}, pause: noPause})
 	if err == nil || !strings.Contains(err.Error(), "input/output error") || done.Revoked != 1 {
-		t.Errorf("%+v, %v", done, err)
+		t.Errorf("Run = %+v, %v; want 1 revoked and the read error", done, err)
 	}
 }
 
+// An error from the Refused or Settled callback ends Run with that error.
 func TestCallbackErrorStops(t *testing.T) {
-	text, _, _ := file(500)
+	text, _, _ := makeList(500)
 	full := errors.New("disk full")
 	n := &fakeNode{}
 	client := n.client(t)
@@ -432,13 +458,13 @@ func TestCallbackErrorStops(t *testing.T) {
 	} {
 		cfg.Service, cfg.Input, cfg.pause = client, bytes.NewReader(text), noPause
 		if _, err := Run(t.Context(), cfg); !errors.Is(err, full) {
-			t.Errorf("error %v, want %v", err, full)
+			t.Errorf("Run = %v, want %v", err, full)
 		}
 	}
 }
 
-// TestSlowInput: lines are sent as they come, not when a message is full.
-func TestSlowInput(t *testing.T) {
+// Lines from a slow input are sent without waiting for a full chunk.
+func TestRunSendsSlowInputPromptly(t *testing.T) {
 	n := &fakeNode{}
 	client := n.client(t)
 	in, out := io.Pipe()
@@ -448,22 +474,24 @@ func TestSlowInput(t *testing.T) {
 		_, err := Run(t.Context(), Config{Service: client, Input: in, Settled: func(p Progress) error { settled <- p; return nil }})
 		result <- err
 	}()
+
 	for i := range 3 {
 		fmt.Fprintf(out, "{\"jti\":\"%d\"}\n", i)
 		if p := <-settled; p.Revoked != int64(i+1) {
-			t.Errorf("after line %d: %+v", i+1, p)
+			t.Errorf("progress after line %d = %+v, want %[1]d revoked", i+1, p)
 		}
 	}
+
 	out.Close()
 	if err := <-result; err != nil {
-		t.Error(err)
+		t.Errorf("Run = %v, want nil", err)
 	}
 }
 
 // A node that dies before its peers have confirmed may take the lines with it, so the next node gets all of them.
 func TestFailOverRepeatsUnconfirmedLines(t *testing.T) {
-	text, ids, _ := file(50)
-	dying, next := &fakeNode{end: connect.NewError(connect.CodeUnavailable, errors.New("gone"))}, new(fakeNode)
+	text, ids, _ := makeList(50)
+	dying, next := &fakeNode{finalErr: connect.NewError(connect.CodeUnavailable, errors.New("gone"))}, new(fakeNode)
 	inUse := &struct {
 		revokdv1connect.RevocationServiceClient
 	}{dying.client(t)}
@@ -472,14 +500,14 @@ func TestFailOverRepeatsUnconfirmedLines(t *testing.T) {
 		Service: inUse, Input: bytes.NewReader(text), pause: noPause,
 		FailOver: func(context.Context) { inUse.RevocationServiceClient = next.client(t) },
 	})
-	if missing := next.missing(ids); err != nil || missing != 0 {
+	if missing := next.countMissing(ids); err != nil || missing != 0 {
 		t.Errorf("Run = %v, and the next node lacks %d ids; want nil and 0", err, missing)
 	}
 }
 
 // A list counts as confirmed only if each chunk is, by its own receipt or by a later one for the same origin.
 func TestReceiptCoversAllChunks(t *testing.T) {
-	text, ids, _ := file(2*maxChunkLines + 1)
+	text, ids, _ := makeList(2*maxChunkLines + 1)
 	for _, c := range []struct {
 		name    string
 		origins [3]uint64 // of each chunk
@@ -508,7 +536,7 @@ func TestReceiptCoversAllChunks(t *testing.T) {
 		if c.want == "" && !errors.Is(err, ErrUnconfirmed) || c.want != "" && (err != nil || after != c.want) {
 			t.Errorf("%s: Run = %v with the token %q, want %q", c.name, err, after, c.want)
 		}
-		if missing := n.missing(ids); missing != 0 {
+		if missing := n.countMissing(ids); missing != 0 {
 			t.Errorf("%s: %d ids have not arrived, want 0", c.name, missing)
 		}
 	}

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-func TestTimeBesideUser(t *testing.T) {
+// A time beside a user or tenant becomes the cutoff. A time whose zone, unit or meaning is unclear is rejected.
+func TestTimeColumnBecomesCutoff(t *testing.T) {
 	const noon = "{who:{user:a},issuedBefore:2026-01-31T12:00:00Z}"
 	for text, want := range map[string]string{
 		`{"user":"a","issued_before":"2026-01-31T12:00:00Z"}`:        noon,
@@ -21,6 +22,7 @@ func TestTimeBesideUser(t *testing.T) {
 		" user_id | password_changed_at\n---+---\n a | 1769860800\n": noon,
 		`{"tenant":"t","issued_before":1769860800}`: "{who:{tenant:t}," +
 			"issuedBefore:2026-01-31T12:00:00Z}",
+
 		"user,time\na,2026-01-31 12:00:00":                          "with the time zone",
 		"user,time\na,2026-01-31":                                   "with the time zone",
 		"user,time\na,2026-01-31 12:00:00 CET":                      "issued_before: malformed",
@@ -41,12 +43,12 @@ func TestTimeBesideUser(t *testing.T) {
 		"jti,user,revoked_at\nj,a,2026-01-31 12:00:00":              "{match:{claims:{jti:j}}}",
 		`{"user":"a","time":1769860800,"issued_before":1769860800}`: `"time": not_allowed`,
 	} {
-		list, err := entries(strings.NewReader(text), Plain{})
+		list, err := parseList(strings.NewReader(text), Plain{})
 		if err != nil {
 			list = append(list, err.Error())
 		}
 		if len(list) != 1 || !strings.Contains(list[0], want) {
-			t.Errorf("%q gives %q, want %q", text, list, want)
+			t.Errorf("parseList(%q) = %q, want one entry with %q", text, list, want)
 		}
 	}
 }

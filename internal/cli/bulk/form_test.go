@@ -17,12 +17,14 @@ import (
 
 const jwt = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4ifQ.c2lnbmF0dXJl"
 
-// entries reads a list and returns what each line is, or why it is refused.
-func entries(in io.Reader, plain Plain) (list []string, err error) {
+// parseList parses a list. For each entry it returns the line number, followed by the error, the raw token, or the
+// request as JSON without quotes and spaces.
+func parseList(in io.Reader, plain Plain) (list []string, err error) {
 	lines, form, err := Open(in, plain)
 	if err != nil {
 		return nil, err
 	}
+
 	reader := newLineReader(lines, form, Progress{})
 	for {
 		e, err := reader.next(&revokdv1.RevokeRequest{})
@@ -32,6 +34,7 @@ func entries(in io.Reader, plain Plain) (list []string, err error) {
 		if err != nil {
 			return list, err
 		}
+
 		text := e.req.GetToken()
 		if e.err != nil {
 			text = e.err.Error()
@@ -46,10 +49,11 @@ func entries(in io.Reader, plain Plain) (list []string, err error) {
 	}
 }
 
-func TestForms(t *testing.T) {
+// Open recognises JSON lines, JSON arrays, CSV and plain lists, also if the input arrives byte by byte.
+func TestOpenDetectsFormat(t *testing.T) {
 	for _, c := range []struct {
 		name, text, as string
-		want           []string // a part of each
+		want           []string // a prefix of each result of parseList
 	}{
 		{"JSON lines", "{\"user\":\"a\"}\n\n{\"user\":\"b\"}", "", []string{"1 {who:{user:a}}", "3 {who:{user:b}}"}},
 		{"JSON lines that were put together", "{\"user\":\"a\"}\n\ufeff{\"user\":\"b\"}", "", []string{"1 {who:{user:a}}", "2 {who:{user:b}}"}},
@@ -88,18 +92,19 @@ func TestForms(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			for _, in := range []io.Reader{strings.NewReader(c.text), iotest.OneByteReader(strings.NewReader(c.text))} {
-				got, err := entries(in, Plain{As: c.as})
+				got, err := parseList(in, Plain{As: c.as})
 				if err != nil || !slices.EqualFunc(got, c.want, strings.HasPrefix) {
-					t.Errorf("%q, %v; want %q", got, err, c.want)
+					t.Errorf("parseList(%q) = %q, %v; want %q", c.text, got, err, c.want)
 				}
 			}
 		})
 	}
 }
 
-func TestFormsRefused(t *testing.T) {
+// A list whose format is unclear or broken fails as a whole, with an error that quotes none of its values.
+func TestUnusableListIsRejected(t *testing.T) {
 	for _, c := range []struct{ name, text, says string }{
-		{"ids of nobody knows what", "a1\na2\n", "--as"},
+		{"bare ids without --as", "a1\na2\n", "--as"},
 		{"carriage returns", "user\ra\rb\r", "carriage return"},
 		{"title", "Users that left;;\nuser;reason;\n", "Remove a title above the header"},
 		{"unknown column", "user,device\na,b\n", "column 2 is unknown"},
@@ -110,22 +115,22 @@ func TestFormsRefused(t *testing.T) {
 		{"array with an element without end", `["` + strings.Repeat("a", maxElement), "too large"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			_, err := entries(strings.NewReader(c.text), Plain{})
+			_, err := parseList(strings.NewReader(c.text), Plain{})
 			if err == nil || !strings.Contains(err.Error(), c.says) || strings.Contains(err.Error(), "secret") {
-				t.Errorf("%v; want %q", err, c.says)
+				t.Errorf("parseList(%.60q) = %v, want an error with %q that quotes no value", c.text, err, c.says)
 			}
 		})
 	}
 }
 
-// endless is a list without an end.
-type endless struct {
+// endlessReader is a reader that repeats line forever, and counts the bytes read.
+type endlessReader struct {
 	line string
 	at   int
 	read int
 }
 
-func (e *endless) Read(p []byte) (int, error) {
+func (e *endlessReader) Read(p []byte) (int, error) {
 	for i := range p {
 		p[i] = e.line[e.at]
 		e.at = (e.at + 1) % len(e.line)
@@ -134,25 +139,29 @@ func (e *endless) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// A list is read as it comes: the first entries are there while the rest is not.
-func TestFormsStream(t *testing.T) {
+// JSON arrays, CSV and JSON lines are parsed as they arrive, with little read ahead.
+func TestListsAreStreamed(t *testing.T) {
 	for _, c := range []struct{ head, line string }{{"[", `{"user":"a"},`}, {"user\n", "a\n"}, {"", `{"user":"a"}` + "\n"}} {
-		in := &endless{line: c.line}
+		in := &endlessReader{line: c.line}
 		lines, form, err := Open(io.MultiReader(strings.NewReader(c.head), in), Plain{})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		reader := newLineReader(lines, form, Progress{})
 		for range 1000 {
 			if e, err := reader.next(&revokdv1.RevokeRequest{}); err != nil || e.err != nil {
-				t.Fatalf("%s: %v, %v", c.line, err, e.err)
+				t.Fatalf("next() in a list of %q = line error %v, error %v; want neither", c.line, e.err, err)
 			}
 		}
 		if in.read > 1<<20 {
-			t.Errorf("%s: %d bytes were read for 1000 entries", c.line, in.read)
+			t.Errorf("1000 entries of %q have read %d bytes, want at most 1 MiB", c.line, in.read)
 		}
 	}
-	// What is typed is taken line by line.
+}
+
+// A line that is typed on stdin is parsed before the next one arrives.
+func TestFirstLineNeedsNoSecond(t *testing.T) {
 	r, w := io.Pipe()
 	defer w.Close()
 	go func() { _, _ = io.WriteString(w, "a\n") }()
@@ -163,12 +172,13 @@ func TestFormsStream(t *testing.T) {
 			done <- e
 		}
 	}()
+
 	select {
 	case e := <-done:
 		if e.req.GetWho().GetUser() != "a" {
-			t.Errorf("%v", e)
+			t.Errorf("next() = %+v, want the user a", e)
 		}
 	case <-time.After(10 * time.Second):
-		t.Error("the first line waits for the second one")
+		t.Errorf("next() has not returned after 10 s, want the first line at once")
 	}
 }

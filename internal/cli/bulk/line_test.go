@@ -21,6 +21,7 @@ func parseLine(line []byte) (req *revokdv1.RevokeRequest, exp bool, err error) {
 	return o.request()
 }
 
+// Each form of a JSON line becomes the expected request.
 func TestParseLine(t *testing.T) {
 	for line, want := range map[string]string{
 		`{"jti":"a"}`: `{"match":{"claims":{"jti":"a"}}}`,
@@ -42,19 +43,21 @@ func TestParseLine(t *testing.T) {
 	} {
 		got, _, err := parseLine([]byte(line))
 		if err != nil {
-			t.Errorf("%s: %v", line, err)
+			t.Errorf("parseLine(%s) = %v, want no error", line, err)
 			continue
 		}
+
 		var wanted revokdv1.RevokeRequest
 		if err := protojson.Unmarshal([]byte(want), &wanted); err != nil {
 			t.Fatal(err)
 		}
 		if !proto.Equal(got, &wanted) {
-			t.Errorf("%s: got %v, want %v", line, got, &wanted)
+			t.Errorf("parseLine(%s) = %v, want %v", line, got, &wanted)
 		}
 	}
 }
 
+// An invalid line gets a short error that names the field and the mistake.
 func TestParseLineRefuses(t *testing.T) {
 	for line, want := range map[string]string{
 		`x`:                         "line: malformed",
@@ -111,16 +114,16 @@ func TestParseLineRefuses(t *testing.T) {
 	} {
 		_, _, err := parseLine([]byte(line))
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%.60s: error %v, want %q", line, err, want)
+			t.Errorf("parseLine(%.60s) = %v, want an error with %q", line, err, want)
 		}
 		if err != nil && len(err.Error()) > 300 {
-			t.Errorf("%.60s: error of %d bytes", line, len(err.Error()))
+			t.Errorf("parseLine(%.60s): the error has %d bytes, want at most 300", line, len(err.Error()))
 		}
 	}
 }
 
-// FuzzParseLine: no input panics or makes the parser allocate much more than the line holds, what is accepted has exactly one
-// target with at least one claim, and what is refused says why without a value.
+// No line makes the parser panic or allocate out of proportion. An accepted line has a target, and a rejected one gets
+// a short validation error.
 func FuzzParseLine(f *testing.F) {
 	for _, s := range []string{
 		`{"jti":"a","iss":"i","exp":1767225600}`, `{"match":{"sub":"s"},"below":{"claim":"v","value":7}}`, `{"token":"t","scope":"session"}`,
@@ -128,28 +131,31 @@ func FuzzParseLine(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
+
 	f.Fuzz(func(t *testing.T, line []byte) {
 		var req *revokdv1.RevokeRequest
 		var err error
-		alloctest.AtMost(t, 100*min(len(line), MaxLine)+64<<10, func() { req, _, err = parseLine(line) }) // a claim of six bytes is one of 48 in a map
+		// The factor is large because a claim of 6 bytes takes 48 in a map.
+		alloctest.AtMost(t, 100*min(len(line), MaxLine)+64<<10, func() { req, _, err = parseLine(line) })
 		if err != nil {
 			if !errors.Is(err, revocation.ErrInvalid) && !errors.Is(err, revocation.ErrDuplicateClaim) {
-				t.Fatalf("error of another kind: %v", err)
+				t.Fatalf("parseLine = %v, want ErrInvalid or ErrDuplicateClaim", err)
 			}
 			if len(err.Error()) > 400 {
-				t.Fatalf("error of %d bytes", len(err.Error()))
+				t.Fatalf("parseLine: the error has %d bytes, want at most 400", len(err.Error()))
 			}
 			return
 		}
+
 		if len(line) > MaxLine {
-			t.Fatal("accepted a line that is too long")
+			t.Fatalf("parseLine accepted %d bytes, want an error above %d", len(line), MaxLine)
 		}
 		m := req.GetMatch()
 		if who := req.GetWho(); req.GetToken() == "" && who.GetUser()+who.GetSession()+who.GetClient()+who.GetTenant() == "" && len(m.GetClaims())+len(m.GetIntegers())+len(m.GetBooleans()) == 0 {
-			t.Fatal("accepted a line without a target: it would revoke everything")
+			t.Fatalf("parseLine = %v, want a target: this would revoke everything", req)
 		}
 		if proto.Size(req) > 4*len(line)+256 {
-			t.Fatalf("%d bytes made a request of %d", len(line), proto.Size(req))
+			t.Fatalf("parseLine of %d bytes = %d bytes, want at most %d", len(line), proto.Size(req), 4*len(line)+256)
 		}
 	})
 }

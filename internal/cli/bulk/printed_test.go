@@ -21,9 +21,9 @@ func testdata(t *testing.T, name string) string {
 	return string(b)
 }
 
-// meant returns the entries of a list without their numbers. The list is read at once and byte by byte, and also with
-// the line ends of Windows.
-func meant(t *testing.T, text string, plain Plain) []string {
+// parseAllVariants is like parseList without the line numbers. An error for the whole list begins with "all: ". It
+// checks that the result is the same byte by byte, with CRLF, and without the final newline.
+func parseAllVariants(t *testing.T, text string, plain Plain) []string {
 	t.Helper()
 	var first []string
 	windows := strings.ReplaceAll(strings.ReplaceAll(text, "\r\n", "\n"), "\n", "\r\n")
@@ -31,7 +31,7 @@ func meant(t *testing.T, text string, plain Plain) []string {
 		strings.NewReader(text), iotest.OneByteReader(strings.NewReader(text)), strings.NewReader(windows),
 		strings.NewReader(strings.TrimRight(text, "\r\n")),
 	} {
-		list, err := entries(in, plain)
+		list, err := parseList(in, plain)
 		for n := range list {
 			_, list[n], _ = strings.Cut(list[n], " ")
 		}
@@ -41,53 +41,62 @@ func meant(t *testing.T, text string, plain Plain) []string {
 		if i == 0 {
 			first = list
 		} else if !slices.Equal(list, first) {
-			t.Errorf("reader %d: %q, but at first %q", i, list, first)
+			t.Errorf("parseList of variant %d = %q, want %q as for the original", i, list, first)
 		}
 	}
 	return first
 }
 
-// printed.txt has what redis-cli 7, sqlite3 3.40, psql 15 and mariadb 10.11 have printed for the ids a1 and a2.
-func TestPrinted(t *testing.T) {
-	text, title := testdata(t, "printed.txt"), regexp.MustCompile(`(?m)^-- (.*) --\n`)
-	lists, want := title.Split(text, -1)[1:], []string{"{match:{claims:{jti:a1}}}", "{match:{claims:{jti:a2}}}"}
+// The output of database clients works as a list. printed.txt has what redis-cli 7, sqlite3 3.40, psql 15 and mariadb
+// 10.11 have printed for the ids a1 and a2.
+func TestOutputOfDatabaseClientsIsParsed(t *testing.T) {
+	text := testdata(t, "printed.txt")
+	title := regexp.MustCompile(`(?m)^-- (.*) --\n`)
+	lists := title.Split(text, -1)[1:]
+	want := []string{"{match:{claims:{jti:a1}}}", "{match:{claims:{jti:a2}}}"}
 	if len(lists) < 30 {
-		t.Fatalf("%d lists", len(lists))
+		t.Fatalf("printed.txt has %d lists, want at least 30", len(lists))
 	}
+
 	for i, name := range title.FindAllStringSubmatch(text, -1) {
 		t.Run(name[1], func(t *testing.T) {
-			if got := meant(t, lists[i], Plain{As: "jti"}); !slices.Equal(got, want) {
-				t.Errorf("%q", got)
+			if got := parseAllVariants(t, lists[i], Plain{As: "jti"}); !slices.Equal(got, want) {
+				t.Errorf("entries with --as jti = %q, want %q", got, want)
 			}
-			if got := meant(t, lists[i], Plain{}); strings.Contains(name[1], "*") && !slices.Equal(got, want) {
-				t.Errorf("without --as: %q", got)
+
+			// A star in the title marks a list whose header makes --as unnecessary.
+			if got := parseAllVariants(t, lists[i], Plain{}); strings.Contains(name[1], "*") &&
+				!slices.Equal(got, want) {
+				t.Errorf("entries without --as = %q, want %q", got, want)
 			}
 		})
 	}
 }
 
-// A list that is continued after any line gives the remaining entries.
-func TestPrintedResumes(t *testing.T) {
+// A reader that starts at the saved position in a printed table returns the next row.
+func TestTableResumesAfterAnyRow(t *testing.T) {
 	const text = "# old\n+-----+\n| jti |\n+-----+\n| a1  |\n| a2  |\n+-----+\n"
 	_, form, err := Open(strings.NewReader(text), Plain{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var at Progress
 	for _, want := range []string{"a1", "a2"} {
 		e, err := newLineReader(strings.NewReader(text[at.Offset:]), form, at).next(&revokdv1.RevokeRequest{})
 		if err != nil || e.req.GetMatch().GetClaims()["jti"] != want {
-			t.Fatalf("after line %d: %+v, %v", at.Line, e, err)
+			t.Fatalf("next() after line %d = %+v, %v; want the jti %s", at.Line, e, err, want)
 		}
 		at = Progress{Offset: e.endOffset, Line: e.line}
 	}
 }
 
-func TestExactOrRefused(t *testing.T) {
+// A line either yields exactly the intended id or is rejected with advice. A misread id would silently revoke nothing.
+func TestAmbiguousLinesAreRejected(t *testing.T) {
 	const (
-		a1, a2, ann = "{jti:a1}}}", "{jti:a2}}}", "{user:ann}}"
-		key, note   = "a key with a prefix", "may begin a comment"
-		ofA1        = "eyJhbGciOiJIUzI1NiJ9.eyJqdGkiOiJhMSJ9.c2ln"
+		a1, a2, ann = "{jti:a1}}}", "{jti:a2}}}", "{user:ann}}"    // the ends of accepted entries
+		key, note   = "a key with a prefix", "may begin a comment" // parts of errors
+		ofA1        = "eyJhbGciOiJIUzI1NiJ9.eyJqdGkiOiJhMSJ9.c2ln" // a JWT with the jti a1
 	)
 	jti, user := Plain{As: "jti"}, Plain{As: "user"}
 	type want = []string // a part of each entry; "all" begins the refusal of the whole list
@@ -183,14 +192,15 @@ func TestExactOrRefused(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got := meant(t, c.text, c.plain); !slices.EqualFunc(got, c.want, strings.Contains) {
-				t.Errorf("%q, want %q", got, c.want)
+			if got := parseAllVariants(t, c.text, c.plain); !slices.EqualFunc(got, c.want, strings.Contains) {
+				t.Errorf("entries of %q = %q, want %q", c.text, got, c.want)
 			}
 		})
 	}
 }
 
-func TestNotes(t *testing.T) {
+// A header that suggests a table with unrevoked tokens gets a note on which rows are revoked. Others get none.
+func TestFormNoteSaysWhichRowsAreRevoked(t *testing.T) {
 	for header, want := range map[string]string{
 		"id,token,created_at,expires_at,user_id,jti": "every row is revoked",
 		"jti,revoked":                "left out",
@@ -199,7 +209,7 @@ func TestNotes(t *testing.T) {
 	} {
 		_, form, err := Open(strings.NewReader(header), Plain{})
 		if err != nil || !strings.Contains(form.Note(), want) || want == "" && form.Note() != "" {
-			t.Errorf("%s: %q, %v", header, form.Note(), err)
+			t.Errorf("Open(%q) = note %q, %v; want a note with %q", header, form.Note(), err, want)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
+// Both status and members name a node that is down or unreachable, and say if the quorum is lost.
 func TestUnreachableNodesAreNamed(t *testing.T) {
 	for _, c := range []struct {
 		name      string
@@ -52,7 +53,7 @@ func TestUnreachableNodesAreNamed(t *testing.T) {
 			}
 		}
 		if row := `(?m)^n2 +` + c.status + ` +` + c.state + ` `; !regexp.MustCompile(row).MatchString(table.String()) {
-			t.Errorf("%s: members has no row %s:\n%s", c.name, row, &table)
+			t.Errorf("%s: membersText printed:\n%swant a row %s", c.name, &table, row)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 )
 
+// A time flag accepts dates with a zone, Unix milliseconds and relative times, and explains what is wrong with others.
 func TestParseInstant(t *testing.T) {
 	now := time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 	for s, want := range map[string]string{
@@ -20,9 +21,10 @@ func TestParseInstant(t *testing.T) {
 		"2026-01-31 12:00 UTC":          "2026-01-31T12:00:00Z",
 	} {
 		if got, err := parseInstant(s, now, false); err != nil || got.UTC().Format(time.RFC3339Nano) != want {
-			t.Errorf("%s: %v, %v; want %s", s, got, err, want)
+			t.Errorf("parseInstant(%q) = %v, %v; want %s", s, got, err, want)
 		}
 	}
+
 	for s, want := range map[string]string{
 		"":                 "want RFC 3339",
 		"1767225600":       "looks like seconds",
@@ -34,16 +36,20 @@ func TestParseInstant(t *testing.T) {
 		"2026-01-31T12:00": "time zone",
 	} {
 		if _, err := parseInstant(s, now, false); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", s, err, want)
+			t.Errorf("parseInstant(%q) = %v, want an error with %q", s, err, want)
 		}
 	}
 }
 
+// A size is a positive number of bytes, with an optional binary unit.
 func TestSizeFlag(t *testing.T) {
-	for s, want := range map[string]int64{"1": 1, "512MiB": 512 << 20, "4GiB": 4 << 30, "1TiB": 1 << 40, "": 0, "0": 0, "-1": 0, "4GB": 0, "9999999999TiB": 0} {
+	for s, want := range map[string]int64{
+		"1": 1, "512MiB": 512 << 20, "4GiB": 4 << 30, "1TiB": 1 << 40,
+		"": 0, "0": 0, "-1": 0, "4GB": 0, "9999999999TiB": 0, // 0 stands for an error
+	} {
 		var f SizeFlag
 		if err := f.Set(s); (err == nil) != (want > 0) || int64(f) != want {
-			t.Errorf("%q: %d, %v; want %d", s, f, err, want)
+			t.Errorf("Set(%q) = %v with the value %d, want %d", s, err, f, want)
 		}
 	}
 }

@@ -14,7 +14,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-func TestLevels(t *testing.T) {
+// --log-level takes a base level and levels for subsystems. An invalid value is explained and changes nothing.
+func TestLogLevelsSet(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{"debug", "debug"},
 		{"info,cluster=debug,journal=trace", "info cluster=debug journal=trace"},
@@ -32,25 +33,26 @@ func TestLevels(t *testing.T) {
 		l := LogLevels{Text: "before", Base: hclog.Error}
 		if err := l.Set(c.text); err != nil {
 			if got := "error: " + err.Error(); got != c.want {
-				t.Errorf("%q: %s, want %s", c.text, got, c.want)
+				t.Errorf("Set(%q) = %s, want %s", c.text, got, c.want)
 			}
 			if l.Text != "before" || l.Base != hclog.Error {
-				t.Errorf("%q changed the levels to %+v", c.text, l)
+				t.Errorf("the failed Set(%q) left %+v, want no change", c.text, l)
 			}
 			continue
 		}
+
 		got := l.Base.String()
 		for _, name := range slices.Sorted(maps.Keys(l.bySubsystem)) {
 			got += " " + name + "=" + l.bySubsystem[name].String()
 		}
 		if got != c.want || l.String() != c.text {
-			t.Errorf("%q: %s, want %s", c.text, got, c.want)
+			t.Errorf("after Set(%q): levels %s, text %q; want %s and the same text", c.text, got, l.String(), c.want)
 		}
 	}
 }
 
-// Levels hold for loggers that exist already, and however often one is derived.
-func TestLogs(t *testing.T) {
+// New levels apply both to existing sub-loggers and to those that are derived later.
+func TestSetChangesExistingLoggers(t *testing.T) {
 	var out bytes.Buffer
 	at := func(text string) (l LogLevels) {
 		t.Helper()
@@ -61,6 +63,8 @@ func TestLogs(t *testing.T) {
 	}
 	g := NewLoggers(&out, false, at("info,journal=trace"))
 	journal, node := g.Root.Named("journal"), g.Root.Named("node")
+
+	// lines logs one word with each kind of logger, and returns the words that were written.
 	lines := func() string {
 		out.Reset()
 		g.Root.Info("root")
@@ -74,18 +78,19 @@ func TestLogs(t *testing.T) {
 		}
 		return strings.Join(said, " ")
 	}
+
 	for _, c := range []struct{ set, want string }{
 		{"info,journal=trace", "root journal"}, {"error,node=debug", "node again"}, {"debug", "root node again with"},
 	} {
 		g.Set(at(c.set))
 		if got := lines(); got != c.want {
-			t.Errorf("at %s: %q, want %q", c.set, got, c.want)
+			t.Errorf("after Set(%q), the log has %q, want %q", c.set, got, c.want)
 		}
 	}
 }
 
-// Whoever names a logger anew must say so here, or its level could not be set.
-func TestSubsystems(t *testing.T) {
+// Subsystems lists exactly the sub-loggers in the source. --log-level could not set the level of a missing one.
+func TestSubsystemsListsAllLoggers(t *testing.T) {
 	named := regexp.MustCompile(`\.Logger\.Named\("([a-z]+)"\)`)
 	found := map[string]bool{}
 	root := filepath.Join("..", "..", "..")
@@ -104,7 +109,8 @@ func TestSubsystems(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if got := slices.Sorted(maps.Keys(found)); !slices.Equal(got, Subsystems) {
-		t.Errorf("the parts that log are %q, Subsystems has %q", got, Subsystems)
+		t.Errorf("Subsystems = %q, want the names in the source, %q", Subsystems, got)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
+// --addr may be a URL, host:port, a host or a port. Anything else is an error, shown as "" in the table.
 func TestBaseURL(t *testing.T) {
 	for addr, want := range map[string]string{
 		"":                       DefaultAddr,
@@ -32,30 +33,40 @@ func TestBaseURL(t *testing.T) {
 		c := &Env{Addr: addr}
 		got, err := c.BaseURL()
 		if got != want || (err == nil) != (want != "") {
-			t.Errorf("%q: %q, %v; want %q", addr, got, err, want)
+			t.Errorf("BaseURL() with --addr %q = %q, %v; want %q", addr, got, err, want)
 		}
 	}
+}
+
+// With --tls-ca the default scheme is https, and an http URL is an error.
+func TestBaseURLWithTLS(t *testing.T) {
 	for addr, want := range map[string]string{"": "https://127.0.0.1:7950", "h:1": "https://h:1", "https://h": "https://h:7950", "http://h": ""} {
 		c := &Env{Addr: addr, TLS: TLSFiles{CA: "ca.crt"}}
 		if addr == "" {
 			c.Environ = []string{"REVOKD_ADDR=127.0.0.1"}
 		}
 		if got, err := c.BaseURL(); got != want || (err == nil) != (want != "") {
-			t.Errorf("with TLS %q: %q, %v; want %q", addr, got, err, want)
+			t.Errorf("BaseURL() with --addr %q = %q, %v; want %q", addr, got, err, want)
 		}
-	}
-	c := &Env{Environ: []string{"REVOKD_ADDR=h:2"}}
-	if got, err := c.BaseURL(); err != nil || got != "http://h:2" {
-		t.Errorf("%q, %v", got, err)
-	}
-	c = &Env{Environ: c.Environ, Addr: "h:3"}
-	if got, err := c.BaseURL(); err != nil || got != "http://h:3" {
-		t.Errorf("the flag does not win: %q, %v", got, err)
 	}
 }
 
+// REVOKD_ADDR names the node unless --addr is given.
+func TestAddrFlagOverridesVariable(t *testing.T) {
+	c := &Env{Environ: []string{"REVOKD_ADDR=h:2"}}
+	if got, err := c.BaseURL(); err != nil || got != "http://h:2" {
+		t.Errorf("BaseURL() with REVOKD_ADDR = %q, %v; want http://h:2", got, err)
+	}
+
+	c = &Env{Environ: c.Environ, Addr: "h:3"}
+	if got, err := c.BaseURL(); err != nil || got != "http://h:3" {
+		t.Errorf("BaseURL() with --addr too = %q, %v; want http://h:3", got, err)
+	}
+}
+
+// A leave request changes only the node that gets it, so it must not go to an arbitrary node of a list.
 func TestLeaveIsForOneNode(t *testing.T) {
 	if !isForOneNode(&revokdv1.LeaveRequest{}) {
-		t.Error("any node could be told to leave")
+		t.Error("isForOneNode(LeaveRequest) = false, want true")
 	}
 }

@@ -30,7 +30,8 @@ func someFlags(t testing.TB) (*cobra.Command, *Settings) {
 	return cmd, s
 }
 
-// FuzzConfig: a configuration file is refused or sets flags, the same each time, each from a line of it.
+// A configuration file is either rejected, or sets the same flags on each read. Other flags keep their defaults, and
+// paths become absolute.
 func FuzzConfig(f *testing.F) {
 	for _, seed := range []string{
 		"", "# nothing\n", "dev: true\ndata-dir: d\njoin: [a, b]\nmax-staleness: 5s\nwriter-rate: 7\ndurability: memory\nlog-level: info,cluster=debug\n",
@@ -38,11 +39,13 @@ func FuzzConfig(f *testing.F) {
 	} {
 		f.Add([]byte(seed))
 	}
+
 	const path = "/etc/revokd/config.yaml"
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var s *Settings
 		var err error
-		// A node of YAML, of one letter, is a value of 160 bytes; and a key that is unknown is compared with those that are known.
+		// The factor is large because a YAML node of one letter takes 160 bytes, and an unknown key is compared with
+		// all known ones.
 		alloctest.AtMost(t, 1000*min(len(b), maxConfigFile)+256<<10, func() {
 			var cmd *cobra.Command
 			cmd, s = someFlags(t)
@@ -51,19 +54,20 @@ func FuzzConfig(f *testing.F) {
 		if err != nil {
 			return
 		}
+
 		cmd, again := someFlags(t)
 		if err := again.read(cmd, path, b); err != nil {
 			t.Fatal(err)
 		}
 		for i, flag := range s.Flags {
 			if got := again.Flags[i].Value.String(); got != flag.Value.String() {
-				t.Fatalf("%s is %q and then %q", flag.Name, flag.Value, got)
+				t.Fatalf("second read: %s = %q, want %q as in the first", flag.Name, got, flag.Value)
 			}
 			if s.Sources[flag.Name] == FromDefault && flag.Value.String() != flag.DefValue {
-				t.Fatalf("%s is %q by itself", flag.Name, flag.Value)
+				t.Fatalf("%s = %q without a source, want the default %q", flag.Name, flag.Value, flag.DefValue)
 			}
 			if flag.Name == "data-dir" && s.Sources[flag.Name] != FromDefault && !filepath.IsAbs(flag.Value.String()) {
-				t.Fatalf("data in %q, wherever that is", flag.Value)
+				t.Fatalf("data-dir = %q, want an absolute path", flag.Value)
 			}
 		}
 	})

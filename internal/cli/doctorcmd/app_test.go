@@ -24,52 +24,54 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// shop is an application with its node. A reused refresh token ends the session. TestDoctor in test/interop has real
-// applications and nodes.
-type shop struct {
+// fakeApp is a fake application and its node in one server. One user is logged in on a laptop and a phone. A reused
+// refresh token ends the session. TestDoctor in test/interop uses real applications and nodes.
+type fakeApp struct {
 	revokdv1connect.UnimplementedRevocationServiceHandler
 
-	mu            sync.Mutex
-	laptop, phone string
-	ends          time.Time // of the laptop's token
-	generation    int       // of the valid refresh token
-	out, allOut   bool      // the laptop, or both devices, are logged out
-	renewed       string    // an access token from renewals, which no logout reaches
-	sessionClaim  string
-	opaque        bool                // the node cannot verify refresh tokens
-	missed        string              // a token that stays active at the node
-	excess        string              // a token that the node revokes with the laptop's
-	lenient       func(string) string // how /lenient reads Authorization, if the check has not found a token there
-	connections   int
-	sinceOut      int // requests
+	mu                      sync.Mutex
+	laptop, phone           string
+	expires                 time.Time // of the laptop's token
+	generation              int       // of the valid refresh token
+	loggedOut, allLoggedOut bool      // the laptop, or both devices, are logged out
+	renewed                 string    // an access token from renewals, which no logout reaches
+	sessionClaim            string
+	opaque                  bool   // the node cannot verify refresh tokens
+	missed                  string // a token that stays active at the node
+	excess                  string // a token that the node revokes with the laptop's
+	// How /lenient reads Authorization, if the check has not found a token there.
+	lenient     func(string) string
+	connections int
+	sinceLogout int // requests since the logout
 }
 
-func (s *shop) refreshToken() string { return fmt.Sprintf("canary+%d/opaque", s.generation) }
+func (s *fakeApp) refreshToken() string { return fmt.Sprintf("canary+%d/opaque", s.generation) }
 
-func (s *shop) Logout(
+func (s *fakeApp) Logout(
 	_ context.Context, req *connect.Request[revokdv1.LogoutRequest],
 ) (*connect.Response[revokdv1.RevokeResponse], error) {
 	if s.opaque && req.Msg.GetRefreshToken() != "" {
 		return nil, connect.NewError(connect.CodeInvalidArgument, errors.New("malformed refresh token"))
 	}
-	s.out, s.allOut = true, req.Msg.GetScope() == revokdv1.LogoutScope_LOGOUT_SCOPE_EVERYWHERE
+	s.loggedOut, s.allLoggedOut = true, req.Msg.GetScope() == revokdv1.LogoutScope_LOGOUT_SCOPE_EVERYWHERE
 	return connect.NewResponse(&revokdv1.RevokeResponse{}), nil
 }
 
-func (s *shop) Check(
+func (s *fakeApp) Check(
 	_ context.Context, req *connect.Request[revokdv1.CheckRequest],
 ) (*connect.Response[revokdv1.CheckResponse], error) {
 	token := req.Msg.GetToken()
 	if s.opaque && strings.HasSuffix(token, "/opaque") {
 		return nil, connect.NewError(connect.CodeInvalidArgument, errors.New("malformed token"))
 	}
-	if s.out && token != s.missed && (token != s.phone || s.allOut || token == s.excess) {
+	if s.loggedOut && token != s.missed && (token != s.phone || s.allLoggedOut || token == s.excess) {
 		return connect.NewResponse(&revokdv1.CheckResponse{Verdict: revokdv1.Verdict_VERDICT_REVOKED}), nil
 	}
 	return connect.NewResponse(&revokdv1.CheckResponse{Verdict: revokdv1.Verdict_VERDICT_ACTIVE}), nil
 }
 
-func (s *shop) serve(t *testing.T, w http.ResponseWriter, r *http.Request) {
+// serve answers the application's routes. /me, /logout and /refresh are correct, and each other one has a quirk.
+func (s *fakeApp) serve(t *testing.T, w http.ResponseWriter, r *http.Request) {
 	token, refresh := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "), r.PostFormValue("r")
 	path, inCookies := strings.CutPrefix(r.URL.Path, "/cookie")
 	if inCookies {
@@ -79,29 +81,30 @@ func (s *shop) serve(t *testing.T, w http.ResponseWriter, r *http.Request) {
 		}
 		token, refresh = token+jar["at"], jar["rt"]
 	}
-	if s.out {
-		s.sinceOut++
+	if s.loggedOut {
+		s.sinceLogout++
 	}
+
 	signed := token == s.laptop || token == s.phone
-	ok, refusal := token == s.laptop && !s.out || token == s.phone && !s.allOut, http.StatusUnauthorized
+	ok, refusal := token == s.laptop && !s.loggedOut || token == s.phone && !s.allLoggedOut, http.StatusUnauthorized
 	switch path {
 	case "/me":
 		ok = ok || token != "" && token == s.renewed
-	case "/public", "/idle":
+	case "/public", "/idle": // succeed for anybody, and do nothing
 		ok = true
-	case "/unchecked":
+	case "/unchecked": // verifies the signature, but ignores revocations
 		ok = signed
-	case "/balanced":
+	case "/balanced": // one instance in seven ignores revocations
 		ok = ok || signed && s.connections%7 == 0
-	case "/lagging":
-		ok = ok || signed && s.sinceOut < 3
-	case "/outage":
-		ok = ok && !s.out
-	case "/status":
-		if s.out {
+	case "/lagging": // learns of the logout late
+		ok = ok || signed && s.sinceLogout < 3
+	case "/outage": // refuses everybody after the logout
+		ok = ok && !s.loggedOut
+	case "/status": // refuses with the status in the query, but only after the logout
+		if s.loggedOut {
 			_, _ = fmt.Sscan(r.URL.RawQuery, &refusal)
 		}
-	case "/always":
+	case "/always": // always refuses with the status in the query
 		_, _ = fmt.Sscan(r.URL.RawQuery, &refusal)
 	case "/limited": // the valid tokens use the limit up
 		if s.connections > requiredAcceptances+1 {
@@ -115,19 +118,19 @@ func (s *shop) serve(t *testing.T, w http.ResponseWriter, r *http.Request) {
 			ok, refusal = false, http.StatusBadRequest
 		}
 	case "/limited-later": // the limit is used up when the spellings begin
-		if s.sinceOut > requiredRefusals+1 {
+		if s.sinceLogout > requiredRefusals+1 {
 			ok, refusal = false, http.StatusTooManyRequests
 		}
 	case "/visitors": // whoever has no bearer token is served as a visitor
 		ok = ok || !strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ")
-	case "/page", "/moved":
+	case "/page", "/moved": // refuse with a redirect; that of /moved changes after the logout
 		refusal = http.StatusFound
 		w.Header().Set("Location", "/login?token="+token)
-		if path == "/moved" && s.out {
+		if path == "/moved" && s.loggedOut {
 			w.Header().Set("Location", "/maintenance/"+token)
 		}
 	case "/garbled":
-		if s.out {
+		if s.loggedOut {
 			conn, _, _ := http.NewResponseController(w).Hijack()
 			fmt.Fprintf(conn, "%s\r\n\r\n", token)
 			_ = conn.Close()
@@ -150,11 +153,11 @@ func (s *shop) serve(t *testing.T, w http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
 	case "/logout":
 		ok = ok && r.Method == http.MethodPut && r.Header.Get("X-Csrf") == "1" && refresh == s.refreshToken()
-		s.out = ok
+		s.loggedOut = ok
 	case "/refresh", "/refresh-unchecked", "/refresh-hidden":
-		ok, refusal = refresh == s.refreshToken() && (!s.out || path != "/refresh"), http.StatusBadRequest
+		ok, refusal = refresh == s.refreshToken() && (!s.loggedOut || path != "/refresh"), http.StatusBadRequest
 		if !ok {
-			s.out = s.out || strings.HasSuffix(refresh, "/opaque")
+			s.loggedOut = s.loggedOut || strings.HasSuffix(refresh, "/opaque")
 			break
 		}
 		s.generation++
@@ -167,16 +170,18 @@ func (s *shop) serve(t *testing.T, w http.ResponseWriter, r *http.Request) {
 	default:
 		ok = false
 		if !strings.HasPrefix(path, "/in-path/") {
-			t.Errorf("a request for %s", path)
+			t.Errorf("the doctor requested %s, want only the given routes", path)
 		}
 	}
+
 	if !ok {
 		http.Error(w, token+refresh, refusal)
 	}
 }
 
-// examine runs the test of the application. args are separated by "|", and @ is the shop's URL.
-func (s *shop) examine(t *testing.T, args string, found ...problem) (*report, error) {
+// runDoctor runs the doctor's test against s. args are its flags, separated by "|", with @ for the server's URL. found
+// are the problems of the dry run. All tokens contain "canary", which must not appear in the output.
+func (s *fakeApp) runDoctor(t *testing.T, args string, found ...problem) (*report, error) {
 	nodePath, node := revokdv1connect.NewRevocationServiceHandler(s)
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
@@ -206,9 +211,10 @@ func (s *shop) examine(t *testing.T, args string, found ...problem) (*report, er
 	if err := cmd.ParseFlags(strings.Split(strings.ReplaceAll(args, "@", server.URL), "|")); err != nil {
 		t.Fatal(err)
 	}
+
 	r := &report{
 		Tokens: []tokenReport{
-			{raw: s.laptop, Key: "key", Login: 1, EndsAt: s.ends, SessionClaim: s.sessionClaim},
+			{raw: s.laptop, Key: "key", Login: 1, EndsAt: s.expires, SessionClaim: s.sessionClaim},
 			{raw: s.phone, Key: "key", Login: 2},
 			{raw: s.refreshToken(), Key: "key", Login: 1, Refresh: true},
 		},
@@ -217,33 +223,38 @@ func (s *shop) examine(t *testing.T, args string, found ...problem) (*report, er
 	if s.opaque {
 		r.Tokens[2].Key, r.Tokens[2].Login = "", 0
 	}
+
 	env := &cmdutil.Env{Stdout: io.Discard, Stderr: &out, Addr: server.URL, Timeout: 3 * time.Second}
 	err := a.run(t.Context(), env, r)
 	if r.App != nil && r.App.LogoutSent != strings.Contains(out.String(), "Revoking") {
-		t.Errorf("logout sent: %v, but it announced %q", r.App.LogoutSent, &out)
+		t.Errorf("LogoutSent = %v, stderr = %q; want \"Revoking\" exactly if it was sent", r.App.LogoutSent, &out)
 	}
+
 	a.addNotShown(r)
 	r.print(&out)
 	fmt.Fprint(&out, json.NewEncoder(&out).Encode(r), err)
 	if strings.Contains(out.String(), "canary") {
-		t.Errorf("the output has a token: %s", &out)
+		t.Errorf("the doctor printed %s, want no token", &out)
 	}
 	return r, err
 }
 
-func newShop() *shop {
-	return &shop{laptop: "laptop.canary.a-signature_of_a_test0A", phone: "phone.canary.signature"}
+func newFakeApp() *fakeApp {
+	return &fakeApp{laptop: "laptop.canary.a-signature_of_a_test0A", phone: "phone.canary.signature"}
 }
 
-func TestApplication(t *testing.T) {
+// The doctor reports exactly the problems that an application's routes have, and logs out only if the test can go on.
+func TestDoctorFindsApplicationProblems(t *testing.T) {
 	t.Parallel()
 	const logout = "|--header=X-Csrf: 1|--logout-url=PUT @"
 	var all sync.WaitGroup // the cases wait for --timeout, so -parallel must not limit them
 	defer all.Wait()
 	for _, c := range []struct {
-		args, kinds string
-		out         bool
+		args  string // follows --url=; see runDoctor for | and @, and serve for the routes
+		kinds string // the expected problems
+		out   bool   // the user ends up logged out
 	}{
+		// Applications that work.
 		{"@/me?t=canary|--url=POST @/lagging {}|--url=@/page|--url=@/status?403", "", true},
 		{"@/lagging", "", true},
 		{"@/always?400|--url=@/always?404|--url=@/always?422|--url=@/always?500", "", true},
@@ -252,6 +263,7 @@ func TestApplication(t *testing.T) {
 		{"@/me|--refresh-url=@/refresh r={refresh}" + logout + "/logout r={refresh}", "", true},
 		{"@/cookie/me|--cookie=at,rt|--refresh-url=@/cookie/refresh" + logout + "/cookie/logout", "", true},
 
+		// Problems that show before or during the logout.
 		{"@/me|--url=@/public", "unprotected", false},
 		{"@/always?200", "unprotected", false},
 		{"@/limited", "not_accepted", false},
@@ -267,6 +279,7 @@ func TestApplication(t *testing.T) {
 		{"@/me|--logout-url=@/idle", "not_revoked survives", false},
 		{"@/me|--logout-url=@/idle|--refresh-url=@/refresh r={refresh}", "not_revoked", false},
 
+		// Problems that show after the logout.
 		{"@/unchecked|--url=@/me", "still_accepted", true},
 		{"@/me|--url=@/balanced", "still_accepted", true},
 		{"@/me|--refresh-url=@/refresh-unchecked r={refresh}", "refresh_accepted", true},
@@ -282,17 +295,18 @@ func TestApplication(t *testing.T) {
 	} {
 		all.Go(func() {
 			t.Run(c.args, func(t *testing.T) {
-				s := newShop()
-				r, err := s.examine(t, "--url="+c.args)
-				if err != nil || kinds(r.Problems) != c.kinds || s.out != c.out {
-					t.Errorf("%v, logged out %v, error %v; want %q, %v", r.Problems, s.out, err, c.kinds, c.out)
+				s := newFakeApp()
+				r, err := s.runDoctor(t, "--url="+c.args)
+				if err != nil || kinds(r.Problems) != c.kinds || s.loggedOut != c.out {
+					t.Errorf("doctor: problems %v, logged out %v, error %v; want %q, %v",
+						r.Problems, s.loggedOut, err, c.kinds, c.out)
 				}
 			})
 		})
 	}
 }
 
-// The flags for the shop's own routes.
+// The flags for the application's own routes.
 const (
 	withRenewal = "|--refresh-url=@/refresh r={refresh}"
 	withLogout  = "|--header=X-Csrf: 1|--logout-url=PUT @/logout r={refresh}"
@@ -307,10 +321,15 @@ func kinds(problems []problem) string {
 	return strings.Join(all, " ")
 }
 
+// After the logout, the doctor reports a token that the node has missed or has revoked by mistake.
 func TestNodeIsAskedAboutEveryToken(t *testing.T) {
 	t.Parallel()
-	refresh, phone := newShop().refreshToken(), newShop().phone
-	for _, c := range []struct{ args, missed, excess, problems, notes string }{
+	refresh, phone := newFakeApp().refreshToken(), newFakeApp().phone
+	for _, c := range []struct {
+		args            string
+		missed, excess  string // the token that the node fails to revoke, or revokes by mistake
+		problems, notes string // the expected kinds
+	}{
 		{missed: refresh, problems: "survives"},
 		{args: withLogout, missed: refresh, problems: "survives"},
 		{args: "|--everywhere", missed: refresh, problems: "survives"},
@@ -318,21 +337,22 @@ func TestNodeIsAskedAboutEveryToken(t *testing.T) {
 		{args: "|--everywhere", missed: phone, problems: "survives"},
 		{excess: phone, problems: "revokes_too_much"},
 	} {
-		s := newShop()
+		s := newFakeApp()
 		s.missed, s.excess, s.sessionClaim = c.missed, c.excess, "sid"
-		r, err := s.examine(t, "--url=@/me"+c.args)
+		r, err := s.runDoctor(t, "--url=@/me"+c.args)
 		if err != nil || kinds(r.Problems) != c.problems || kinds(r.Notes) != c.notes {
-			t.Errorf("doctor with %+v: problems %v, notes %v, error %v", c, r.Problems, r.Notes, err)
+			t.Errorf("doctor: problems %v, notes %v, error %v; want %+v", r.Problems, r.Notes, err, c)
 		}
 	}
 }
 
-func TestNotShown(t *testing.T) {
+// The report lists what the given flags and tokens have left untested.
+func TestReportListsWhatWasNotTested(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		args           string
-		opaque         bool
-		problems, want string
+		opaque         bool   // the node cannot verify the refresh token
+		problems, want string // the expected kinds in Problems and in NotShown
 	}{
 		{"", false, "", "application"},
 		{"--url=@/me", false, "", "logout_route renewal everywhere"},
@@ -353,25 +373,28 @@ func TestNotShown(t *testing.T) {
 			"refresh_accepted", "everywhere",
 		},
 	} {
-		s := newShop()
+		s := newFakeApp()
 		s.opaque = c.opaque
-		r, err := s.examine(t, c.args)
+		r, err := s.runDoctor(t, c.args)
 		if err != nil || kinds(r.Problems) != c.problems || kinds(r.NotShown) != c.want {
-			t.Errorf("doctor with %+v: problems %v, not shown %v, error %v", c, r.Problems, r.NotShown, err)
+			t.Errorf("doctor: problems %v, not shown %v, error %v; want %+v", r.Problems, r.NotShown, err, c)
 		}
 	}
 
-	s := newShop()
+	// A signature without - and _ is the same in both base64 alphabets, so that spelling stays untested.
+	s := newFakeApp()
 	s.laptop = "laptop.canary.signature"
-	r, err := s.examine(t, "--url=@/me"+withLogout+withRenewal)
+	r, err := s.runDoctor(t, "--url=@/me"+withLogout+withRenewal)
 	if want := "everywhere spellings"; err != nil || kinds(r.NotShown) != want {
 		t.Errorf("doctor with a signature without - and _: not shown %v, error %v; want %s", r.NotShown, err, want)
 	}
 }
 
-// Each application here has one leniency, which the doctor must name.
-func TestSpellings(t *testing.T) {
+// If a route accepts the revoked token in one other spelling, the doctor names exactly that spelling.
+func TestDoctorNamesAcceptedSpelling(t *testing.T) {
 	t.Parallel()
+
+	// These return sloppy parsers of Authorization. One repairs the token, the other accepts another prefix.
 	replace := func(pairs ...string) func(string) string {
 		return func(header string) string {
 			token, ok := strings.CutPrefix(header, "Bearer ")
@@ -381,6 +404,7 @@ func TestSpellings(t *testing.T) {
 	after := func(prefix string) func(string) string {
 		return func(header string) string { return strings.TrimPrefix("^"+header, "^"+prefix) }
 	}
+
 	for want, lenient := range map[string]func(string) string{
 		"a blank after the first dot":           replace(". canary", ".canary"),
 		"a blank after the second dot":          replace("canary. ", "canary."),
@@ -394,9 +418,9 @@ func TestSpellings(t *testing.T) {
 		"two blanks after the scheme":           after("Bearer  "),
 		"no scheme":                             after(""),
 	} {
-		s := newShop()
+		s := newFakeApp()
 		s.lenient = lenient
-		r, err := s.examine(t, "--url=@/me|--url=@/lenient")
+		r, err := s.runDoctor(t, "--url=@/me|--url=@/lenient")
 		want = "/lenient accepts the revoked token with " + want + " (status 200)"
 		if err != nil || kinds(r.Problems) != "spelling_accepted" || !strings.HasSuffix(r.Problems[0].Message, want) {
 			t.Errorf("doctor: problems %v, error %v; want spelling_accepted: %s", r.Problems, err, want)
@@ -404,7 +428,7 @@ func TestSpellings(t *testing.T) {
 	}
 }
 
-// A lenient decoder must get the same signature, whatever its length and its last character.
+// The base64 spellings differ from the token but decode to the same signature, whatever its length and last byte.
 func TestSpellingsKeepSignature(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{32, 64, 256} {
@@ -429,49 +453,61 @@ func TestSpellingsKeepSignature(t *testing.T) {
 	}
 }
 
+// A renewed access token that survives the logout is a problem if tokens have a session id, and otherwise a note.
 func TestRenewedTokenSurvives(t *testing.T) {
 	t.Parallel()
 	for claim, want := range map[string]string{"": "[] [{no_session", "sid": "[{survives"} {
-		s := newShop()
+		s := newFakeApp()
 		s.renewed, s.sessionClaim = "eyJ.canary.signature", claim
-		r, err := s.examine(t, "--url=@/me|--refresh-url=@/refresh r={refresh}")
+		r, err := s.runDoctor(t, "--url=@/me|--refresh-url=@/refresh r={refresh}")
 		if got := fmt.Sprint(r.Problems, r.Notes); err != nil || !strings.HasPrefix(got, want) {
-			t.Errorf("session claim %q: %s, %v", claim, got, err)
+			t.Errorf("doctor with session claim %q: problems and notes %s, %v; want the prefix %s",
+				claim, got, err, want)
 		}
 	}
 }
 
-func TestApplicationDespiteHarmlessProblem(t *testing.T) {
+// The dry run's problem needs_refresh_token stays in the report, but the application is tested all the same.
+func TestHarmlessProblemDoesNotStopLogout(t *testing.T) {
 	t.Parallel()
-	s := newShop()
-	r, err := s.examine(t, "--url=@/me", problem{Kind: "needs_refresh_token"})
-	if err != nil || len(r.Problems) != 1 || !s.out {
-		t.Errorf("%v, logged out %v, error %v", r.Problems, s.out, err)
+	s := newFakeApp()
+	r, err := s.runDoctor(t, "--url=@/me", problem{Kind: "needs_refresh_token"})
+	if err != nil || len(r.Problems) != 1 || !s.loggedOut {
+		t.Errorf("doctor: problems %v, logged out %v, error %v; want one problem and a logout", r.Problems, s.loggedOut,
+			err)
 	}
 }
 
+// The doctor sends no request after a usage error, after a problem of the dry run, or with a token about to expire.
 func TestApplicationIsNotCalled(t *testing.T) {
 	t.Parallel()
-	s := newShop()
+	s := newFakeApp()
 	for _, args := range []string{
 		"--logout-url=@/logout", "--everywhere", "--url=", "--url=canary", "--url=http:///me", "--url=@/%zcanary",
 		"--url=@/me|--refresh-url=/canary", "--url=@/me|--header=canary",
 	} {
-		if _, err := s.examine(t, args); !errors.As(err, new(*cmdutil.UsageError)) {
-			t.Errorf("%s: %v, want a usage error", args, err)
+		if _, err := s.runDoctor(t, args); !errors.As(err, new(*cmdutil.UsageError)) {
+			t.Errorf("doctor %s = %v, want a usage error", args, err)
 		}
 	}
-	if r, err := s.examine(t, "--url=@/me", problem{Kind: "of the dry run"}); err != nil || len(r.Problems) != 1 {
-		t.Errorf("after a problem: %v, %v", r.Problems, err)
+
+	if r, err := s.runDoctor(t, "--url=@/me", problem{Kind: "of the dry run"}); err != nil || len(r.Problems) != 1 {
+		t.Errorf("doctor after a problem of the dry run = %v, %v; want only that problem", r.Problems, err)
 	}
-	s.ends = time.Now().Add(20 * time.Second)
-	if r, err := s.examine(t, "--url=@/me"); err != nil || len(r.Problems) != 1 || r.Problems[0].Kind != "unproven" {
-		t.Errorf("a token that is about to expire: %v, %v", r.Problems, err)
+
+	s.expires = time.Now().Add(20 * time.Second)
+	if r, err := s.runDoctor(t, "--url=@/me"); err != nil || len(r.Problems) != 1 || r.Problems[0].Kind != "unproven" {
+		t.Errorf("doctor with a token that is about to expire = %v, %v; want unproven", r.Problems, err)
 	}
+
 	if s.connections != 0 {
-		t.Errorf("%d connections", s.connections)
+		t.Errorf("the application got %d connections, want 0", s.connections)
 	}
-	if directTransport.Proxy != nil { // no request could show it: Go never uses a proxy variable for loopback
-		t.Error("tokens may go to a proxy")
+}
+
+// Tokens are never sent through a proxy. No request could show that here, because Go uses no proxy for loopback.
+func TestRequestsUseNoProxy(t *testing.T) {
+	if directTransport.Proxy != nil {
+		t.Error("directTransport.Proxy is set, want nil")
 	}
 }

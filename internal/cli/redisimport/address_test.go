@@ -11,23 +11,26 @@ import (
 	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
-func TestLargeTLSFiles(t *testing.T) {
+// A CA, certificate or key file above maxPEMFile is an error.
+func TestOversizedTLSFilesAreRejected(t *testing.T) {
 	dir := t.TempDir()
 	small, large := filepath.Join(dir, "small"), filepath.Join(dir, "large")
 	err := errors.Join(os.WriteFile(small, nil, 0o600), os.WriteFile(large, make([]byte, maxPEMFile+1), 0o600))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, query := range []url.Values{
 		{"ssl_ca_certs": {large}}, {"ssl_certfile": {large}}, {"ssl_certfile": {small}, "ssl_keyfile": {large}},
 	} {
 		if _, err := parseAddress("rediss://h?" + query.Encode()); !errors.Is(err, textfile.ErrTooLarge) {
-			t.Errorf("%v: %v", query, err)
+			t.Errorf("parseAddress with %v = %v, want ErrTooLarge", query, err)
 		}
 	}
 }
 
-func TestAddress(t *testing.T) {
+// parseAddress accepts the URL forms of common Redis clients, and fills in the default host and port.
+func TestParseAddress(t *testing.T) {
 	for text, want := range map[string]address{
 		"redis://":                       {network: "tcp", host: "127.0.0.1", port: "6379"},
 		"127.0.0.1:7000":                 {network: "tcp", host: "127.0.0.1", port: "7000"},
@@ -43,25 +46,35 @@ func TestAddress(t *testing.T) {
 		"redis+socket:///run/redis.sock": {network: "unix", host: "/run/redis.sock"},
 	} {
 		if got, err := parseAddress(text); err != nil || *got != want {
-			t.Errorf("%s: %+v, %v; want %+v", text, got, err, want)
+			t.Errorf("parseAddress(%q) = %+v, %v; want %+v", text, got, err, want)
 		}
 	}
+}
+
+// rediss:// turns on TLS, and verifies the server's certificate unless ssl_cert_reqs is none.
+func TestParseAddressWithTLS(t *testing.T) {
 	a, err := parseAddress("rediss://h:1?ssl_cert_reqs=none")
 	if err != nil || a.tls == nil || !a.tls.InsecureSkipVerify {
-		t.Errorf("%+v, %v", a, err)
+		t.Errorf("parseAddress with ssl_cert_reqs=none = %+v, %v; want TLS without verification", a, err)
 	}
+
 	a, err = parseAddress("rediss://h:1")
 	if err != nil || a.tls == nil || a.tls.InsecureSkipVerify {
-		t.Errorf("%+v, %v", a, err)
+		t.Errorf("parseAddress(rediss://h:1) = %+v, %v; want TLS with verification", a, err)
 	}
-	_, err = parseAddress("redis://:p@x/y@h/1")
+}
+
+// The error for a malformed address says what is wrong, and never quotes the password.
+func TestParseAddressErrorsHidePassword(t *testing.T) {
+	_, err := parseAddress("redis://:p@x/y@h/1")
 	if err == nil || !strings.Contains(err.Error(), "write / as %2F") {
-		t.Errorf("a password with a slash: %v", err)
+		t.Errorf("parseAddress with a slash in the password = %v, want the advice to escape it", err)
 	}
+
 	for _, text := range []string{"http://:secret@h", "redis://:secret/x@h", "redis://:secret#x@h", "redis://:se@x/secret@h", "redis://h/secret", "redis://:se%cret@h", "rediss://:secret@h?ssl_ca_certs=none.pem", "rediss://:secret@h?ssl_certfile=none.pem"} {
 		_, err := parseAddress(text)
 		if err == nil || strings.Contains(err.Error(), "secret") || !errors.Is(err, ErrAddress) && !strings.Contains(err.Error(), "none.pem") {
-			t.Errorf("%s: error %v", text, err)
+			t.Errorf("parseAddress(%q) = %v, want ErrAddress or the missing file, without the password", text, err)
 		}
 	}
 }

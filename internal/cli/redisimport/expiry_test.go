@@ -5,39 +5,53 @@ import (
 	"time"
 )
 
-// Revocations end when their keys do, and two imports find the same end.
-func TestUntil(t *testing.T) {
+// A revocation expires when its key does, and a repeated import computes the same expiry.
+func TestExpiryFollowsKey(t *testing.T) {
 	first := time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
 	lifetime := 24 * time.Hour
-	at := func(now time.Time, e expiryQuery, answer int64) time.Time {
+	expiry := func(now time.Time, e expiryQuery, answer int64) time.Time {
 		l := List{cfg: Config{Now: func() time.Time { return now }, Lasting: now.Add(lifetime)}}
 		return l.expiryOf(&e, answer)
 	}
-	exact, left := expiryQuery{command: "PEXPIRETIME", clockOffset: 2 * time.Second}, expiryQuery{command: "PTTL"}
+	absolute, relative := expiryQuery{command: "PEXPIRETIME", clockOffset: 2 * time.Second},
+		expiryQuery{command: "PTTL"}
+
+	// A key's own expiry is converted to the node's clock.
 	end := first.Add(time.Hour)
-	if got := at(first, exact, end.UnixMilli()); !got.Equal(end.Add(2 * time.Second)) {
-		t.Errorf("a key that ends at %v: %v by the clock of the node", end, got)
+	if got := expiry(first, absolute, end.UnixMilli()); !got.Equal(end.Add(2 * time.Second)) {
+		t.Errorf("expiryOf(PEXPIRETIME %v) = %v, want 2 s later", end, got)
 	}
-	if got := at(first, left, time.Hour.Milliseconds()); !got.Equal(end) {
-		t.Errorf("a key that ends in an hour: %v", got)
+	if got := expiry(first, relative, time.Hour.Milliseconds()); !got.Equal(end) {
+		t.Errorf("expiryOf(PTTL of an hour) = %v, want %v", got, end)
 	}
-	const ever = 100 * 365 * 24 * time.Hour
-	for name, of := range map[string]func(time.Time) time.Time{
-		"without an end":           func(now time.Time) time.Time { return at(now, exact, -1) },
-		"without an end, Redis 6":  func(now time.Time) time.Time { return at(now, left, -1) },
-		"in a hundred years":       func(now time.Time) time.Time { return at(now, exact, first.Add(ever).UnixMilli()) },
-		"in 100 years, Redis 6":    func(now time.Time) time.Time { return at(now, left, ever.Milliseconds()) },
-		"beyond any time, Redis 6": func(now time.Time) time.Time { return at(now, left, 1<<63-1) },
+
+	// A key without a usable expiry outlasts the token lifetime, and gets the same expiry an hour later.
+	const century = 100 * 365 * 24 * time.Hour
+	for name, importAt := range map[string]func(time.Time) time.Time{
+		"without an end":          func(now time.Time) time.Time { return expiry(now, absolute, -1) },
+		"without an end, Redis 6": func(now time.Time) time.Time { return expiry(now, relative, -1) },
+		"in a hundred years": func(now time.Time) time.Time {
+			return expiry(now, absolute,
+				first.Add(century).UnixMilli())
+		},
+		"in 100 years, Redis 6": func(now time.Time) time.Time {
+			return expiry(now, relative,
+				century.Milliseconds())
+		},
+		"beyond any time, Redis 6": func(now time.Time) time.Time { return expiry(now, relative, 1<<63-1) },
 	} {
-		got, next := of(first), of(first.Add(time.Hour))
+		got, next := importAt(first), importAt(first.Add(time.Hour))
 		if got.Before(first.Add(time.Hour+lifetime)) || got.After(first.Add(maxTTL)) || !got.Equal(next) {
-			t.Errorf("a key that ends %s: %v, and an hour later %v", name, got, next)
+			t.Errorf("%s: expiryOf = %v, and an hour later %v; want one time between the lifetime and maxTTL",
+				name, got, next)
 		}
 	}
+
+	// If that rounded expiry would exceed maxTTL, the choice is left to the node.
 	lifetime = 399 * 24 * time.Hour
-	for _, answer := range []int64{-1, first.Add(ever).UnixMilli()} {
-		if got := at(first, exact, answer); !got.IsZero() { // the node keeps it for as long as tokens live
-			t.Errorf("tokens live for %v, and the revocation of one ends at %v", lifetime, got)
+	for _, answer := range []int64{-1, first.Add(century).UnixMilli()} {
+		if got := expiry(first, absolute, answer); !got.IsZero() {
+			t.Errorf("expiryOf(%d) with a token lifetime of %v = %v, want the zero time", answer, lifetime, got)
 		}
 	}
 }

@@ -12,8 +12,9 @@ import (
 	"github.com/revokd/revokd/internal/denylist"
 )
 
-// Reads have no value, and come before and after a write. All get one layout, because a node takes the first that fits.
-func TestOneLayoutForAKey(t *testing.T) {
+// The reads and writes of a key get one suggested layout, although a read has no value to guess from. Two layouts would
+// not work, because a node uses the first that matches.
+func TestReadsAndWritesGetOneLayout(t *testing.T) {
 	const id = "0b9f6c1e-7a52-4c0d-9e33-5d1f2a8b7c64"
 	for commands, want := range map[string]string{
 		"GET last_logout:42":                                            "last_logout:{user}",
@@ -34,40 +35,43 @@ func TestOneLayoutForAKey(t *testing.T) {
 		for command := range strings.SplitSeq(commands, ",") {
 			l.tryCommand(bytes.Fields([]byte(command)), false)
 		}
+
 		found := l.Report().Findings
 		for f, n := range found {
 			if f.Outlook != NeedsFlag || f.Advice != want || int(n.Commands) != 1+strings.Count(commands, ",") {
-				t.Errorf("%s: %v, want %s", commands, found, want)
+				t.Errorf("findings for %q = %v, want NeedsFlag with %s for all commands", commands, found, want)
 			}
 		}
 		if len(found) != 1 {
-			t.Errorf("%s: %d findings", commands, len(found))
+			t.Errorf("%q gives %d findings, want 1", commands, len(found))
 		}
 	}
 }
 
-// Other data stays in Redis, also beside a denylist with the same prefix.
-func TestOtherDataStays(t *testing.T) {
+// A command for unrelated data gets the outlook Foreign, even if a denylist has the same prefix.
+func TestUnrelatedDataIsForeign(t *testing.T) {
 	for _, command := range []string{
 		"GET app:cart:7", "SET min_iat:tenant:7 1700000000", "SET password_changed:7 mailed", "SET seen:7 1700000000",
 	} {
 		l := newTrial(nil)
 		l.tryCommand(bytes.Fields([]byte("SET app:9f86d081884c7d65 revoked")), false)
 		l.tryCommand(bytes.Fields([]byte(command)), false)
+
 		words, _ := denylist.Purpose(bytes.Fields([]byte(command))[1])
 		if found := l.Report().Findings; found[Finding{Outlook: Foreign, Words: words}].Commands != 1 {
-			t.Errorf("%s: %v", command, found)
+			t.Errorf("findings for %q = %v, want one Foreign command under %q", command, found, words)
 		}
 	}
 }
 
+// newTrial returns a List for import --check that has no Redis, and a fixed clock.
 func newTrial(verify func(string) string) *List {
 	now := func() time.Time { return time.Unix(1_800_000_000, 0) }
 	return newList(Config{Keys: new(denylist.Keys), Trial: true, Now: now, Verify: verify}, nil)
 }
 
-// "Will work" is not said of what the node would refuse, ignore or misread.
-func TestOutlooks(t *testing.T) {
+// Commands get the outlook Works only if the node would not refuse, ignore or misread any of them. Others get advice.
+func TestOutlookOfCommands(t *testing.T) {
 	jwt := func(claims, signature string) string {
 		return "eyJhbGciOiJIUzI1NiJ9." + base64.RawURLEncoding.EncodeToString([]byte(claims)) + "." + signature
 	}
@@ -82,9 +86,10 @@ func TestOutlooks(t *testing.T) {
 		}
 		return ""
 	}
+
 	for _, c := range []struct {
-		commands string
-		verify   func(string) string
+		commands string              // separated by commas
+		verify   func(string) string // nil: there is no node
 		worst    Outlook
 		advice   string
 	}{
@@ -126,19 +131,21 @@ func TestOutlooks(t *testing.T) {
 				l.tryCommand(bytes.Fields([]byte(command)), false)
 			}
 		}
+
 		found := slices.Collect(maps.Keys(l.Report().Findings))
 		worst := slices.MaxFunc(found, func(a, b Finding) int { return int(a.Outlook) - int(b.Outlook) })
 		if worst.Outlook != c.worst || !strings.Contains(worst.Advice, c.advice) {
-			t.Errorf("%s: %+v", c.commands, found)
+			t.Errorf("findings for %q = %+v, want the worst outlook %d with %q", c.commands, found, c.worst, c.advice)
 		}
 	}
 }
 
+// otherDatabases lists the databases in a reply to INFO keyspace, except the one in use.
 func TestOtherDatabases(t *testing.T) {
 	const info = "# Keyspace\r\ndb0:keys=1\r\ndb1:keys=2\r\ndb10:keys=3\r\n"
 	for own, want := range map[int]string{0: "1 10", 1: "0 10", 2: "0 1 10"} {
 		if got := strings.Join(otherDatabases(info, own), " "); got != want {
-			t.Errorf("in database %d: %q, want %q", own, got, want)
+			t.Errorf("otherDatabases(info, %d) = %q, want %q", own, got, want)
 		}
 	}
 }

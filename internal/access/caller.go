@@ -30,11 +30,11 @@ type Caller struct {
 	// certificate, whose expiry the TLS handshake checks.
 	Expires time.Time
 
-	cluster string // from the certificate
+	cluster string // the cluster name in the certificate, if there is one
 	without string // for a caller without a credential: "network" if Name is an address, or "issuer"
-	token   string // the first hex digits of the token's hash
-	hash    string // the whole hash
-	derived bool   // the token is from the cluster secret
+	token   string // the first 8 hex digits of the bearer token's SHA-256, for logs; empty without a token
+	hash    string // the whole SHA-256 of the bearer token, as raw bytes
+	derived bool   // the token is derived from the cluster secret
 }
 
 func (c *Caller) expired(now time.Time) bool { return !c.Expires.IsZero() && !now.Before(c.Expires) }
@@ -100,6 +100,7 @@ func (c *Caller) GrantedIssuer() (iss revocation.Value, ok bool) {
 	if c == nil {
 		return iss, false
 	}
+
 	for i, grant := range c.Grants {
 		v, named := grant.Get("iss")
 		if !named || i > 0 && v != iss {

@@ -35,7 +35,7 @@ const (
 	maxRecords  = 1_000_000_000
 )
 
-// ErrFile: the file cannot be used. The message says where and why.
+// ErrFile means that a credentials file cannot be used. The message says where and why.
 var ErrFile = errors.New("malformed")
 
 // Credentials is the content of a credentials file: bearer tokens by their hashes, and the limits of writers by name.
@@ -43,10 +43,11 @@ var ErrFile = errors.New("malformed")
 type Credentials struct {
 	tokens       []token
 	certificates map[string]limits // by name, and by name in lower case
-	issuers      []string          // of all grants
+	issuers      []string          // the iss of every grant in the file
 	hasSecret    bool              // see [Credentials.WithSecret]
 }
 
+// token is a valid entry of a bearer token: its hash, and the caller that it authenticates.
 type token struct {
 	hash   [sha256.Size]byte
 	caller Caller
@@ -60,6 +61,7 @@ type limits struct {
 	Rate    int       `yaml:"rate,omitempty"`
 	Records int       `yaml:"records,omitempty"`
 
+	// The parsed forms of Grants and Actions.
 	grants  []revocation.Match
 	actions admission.Actions
 }
@@ -73,12 +75,14 @@ func (c *Claims) UnmarshalYAML(n *yaml.Node) error {
 	if err := n.Decode(&nodes); err != nil {
 		return err
 	}
+
 	*c = make(Claims, len(nodes))
 	for name, value := range nodes {
 		var plain any
 		if err := value.Decode(&plain); err != nil {
 			return err
 		}
+
 		for value.Kind == yaml.AliasNode {
 			value = *value.Alias
 		}
@@ -120,6 +124,7 @@ func Parse(b []byte, now time.Time) (*Credentials, error) {
 	if len(in.Tokens) > MaxEntries || len(in.Certificates) > MaxEntries {
 		return nil, fmt.Errorf("%w: at most %d tokens and %d certificates", ErrFile, MaxEntries, MaxEntries)
 	}
+
 	s := &Credentials{certificates: map[string]limits{}}
 	live := map[string]int{}
 	for i := range in.Tokens {
@@ -138,6 +143,7 @@ func Parse(b []byte, now time.Time) (*Credentials, error) {
 		}
 		s.tokens, s.issuers = append(s.tokens, t), appendIssuers(s.issuers, t.caller.Grants)
 	}
+
 	for i, e := range in.Certificates {
 		err := e.check()
 		if _, twice := s.certificates[e.Name]; err == nil && twice {
@@ -148,7 +154,9 @@ func Parse(b []byte, now time.Time) (*Credentials, error) {
 		}
 		s.certificates[e.Name], s.issuers = e, appendIssuers(s.issuers, e.grants)
 	}
-	for _, e := range in.Certificates { // a certificate must not escape its limits by the case of its name
+
+	// Also index the entries in lower case, so that a certificate cannot escape its limits by the case of its name.
+	for _, e := range in.Certificates {
 		if _, taken := s.certificates[strings.ToLower(e.Name)]; !taken {
 			s.certificates[strings.ToLower(e.Name)] = e
 		}
@@ -192,11 +200,13 @@ func (s *Credentials) Token(text string, now time.Time) (c Caller, ok bool) {
 	if s == nil || !bearer.Valid(text) {
 		return c, false
 	}
+
 	hash := sha256.Sum256([]byte(text))
 	at := -1
 	for i := range s.tokens {
 		at = subtle.ConstantTimeSelect(subtle.ConstantTimeCompare(hash[:], s.tokens[i].hash[:]), i, at)
 	}
+
 	if at < 0 || s.tokens[at].caller.expired(now) {
 		return c, false
 	}
@@ -226,6 +236,7 @@ func (s *Credentials) DropsLimits(before *Credentials) bool {
 			return true
 		}
 	}
+
 	return slices.ContainsFunc(before.tokens, func(old token) bool {
 		return slices.ContainsFunc(s.tokens, func(t token) bool {
 			was, is := &old.caller, &t.caller
@@ -260,6 +271,7 @@ func decode(b []byte, to *file) error {
 	if len(b) > MaxFile {
 		return fmt.Errorf("too large: at most %d bytes", MaxFile)
 	}
+
 	decoder := yaml.NewDecoder(bytes.NewReader(b))
 	decoder.KnownFields(true)
 	err := decoder.Decode(to)
@@ -272,6 +284,8 @@ func decode(b []byte, to *file) error {
 		}
 		return nil
 	}
+
+	// Take only the line number and the expected type from the library's error.
 	if m := unknownKey.FindStringSubmatch(err.Error()); m != nil {
 		return fmt.Errorf("line %s: unknown key", m[1])
 	}
@@ -293,6 +307,7 @@ func decode(b []byte, to *file) error {
 	return errors.New("want YAML or JSON")
 }
 
+// whole describes the top level of a credentials file, for errors.
 const whole = "tokens: and certificates:, each a list of entries"
 
 var (
@@ -302,6 +317,7 @@ var (
 	validName  = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 )
 
+// token validates the entry and converts it.
 func (e *TokenEntry) token(now time.Time) (t token, err error) {
 	role, roleErr := pki.ParseRole(strings.ToLower(strings.ReplaceAll(e.Role, " ", "")))
 	b, hexErr := hex.DecodeString(e.SHA256)
@@ -323,6 +339,7 @@ func (e *TokenEntry) token(now time.Time) (t token, err error) {
 	case expires.Sub(now) > MaxLifetime:
 		return t, fmt.Errorf("expires: out of range: at most %d days from now", int(MaxLifetime/(24*time.Hour)))
 	}
+
 	t.caller = Caller{
 		Caller: admission.Caller{Name: e.Name, Grants: e.grants, Actions: e.actions, Rate: e.Rate, Records: e.Records},
 		Role:   role, Expires: expires, token: hex.EncodeToString(t.hash[:4]), hash: string(t.hash[:]),
@@ -330,6 +347,7 @@ func (e *TokenEntry) token(now time.Time) (t token, err error) {
 	return t, nil
 }
 
+// check validates the limits, and sets e.grants and e.actions.
 func (e *limits) check() error {
 	switch {
 	case !validName.MatchString(e.Name):
@@ -344,6 +362,7 @@ func (e *limits) check() error {
 	case len(e.Grants) > MaxGrants:
 		return fmt.Errorf("grants: too large: at most %d", MaxGrants)
 	}
+
 	for i, claims := range e.Grants {
 		m, err := grant(claims)
 		if err != nil {
@@ -359,8 +378,9 @@ func (e *limits) readActions() (err error) {
 	if e.Actions.IsZero() {
 		return nil
 	}
+
 	var names []string
-	if e.Actions.Decode(&names) != nil { // it is no list
+	if e.Actions.Decode(&names) != nil { // not a list, so try a single string
 		names = make([]string, 1)
 		_ = e.Actions.Decode(&names[0]) // after an error the name is empty, which is refused
 	}
@@ -370,10 +390,12 @@ func (e *limits) readActions() (err error) {
 	return nil
 }
 
+// grant converts the claims of one grant to a match.
 func grant(claims Claims) (revocation.Match, error) {
 	if len(claims) == 0 {
 		return revocation.Match{}, errors.New("malformed: want claims such as iss: https://id.example")
 	}
+
 	values := make(map[string]revocation.Value, len(claims))
 	for name, value := range claims {
 		switch v := value.(type) {
@@ -407,6 +429,7 @@ func NewEntry(
 		}
 		e.Grants = append(e.Grants, claims)
 	}
+
 	check := *e
 	if _, err := check.token(now); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrFile, err)
@@ -421,6 +444,7 @@ func (e *TokenEntry) Limit(to admission.Actions, now time.Time) error {
 	}
 	e.Actions.Style = yaml.FlowStyle
 	e.actions = to
+
 	check := *e
 	if _, err := check.token(now); err != nil {
 		return fmt.Errorf("%w: %w", ErrFile, err)
@@ -431,6 +455,7 @@ func (e *TokenEntry) Limit(to admission.Actions, now time.Time) error {
 // ActionNames returns the actions to which a new entry is limited.
 func (e *TokenEntry) ActionNames() []string { return e.actions.Names() }
 
+// plain returns v as a string, an int or a bool.
 func plain(v revocation.Value) any {
 	if text, ok := v.AsString(); ok {
 		return text

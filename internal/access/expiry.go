@@ -23,6 +23,7 @@ type endings struct {
 	seen map[pki.Identity]ending
 }
 
+// ending holds when a credential expires, and when it was last used.
 type ending struct{ end, seen time.Time }
 
 // saw records that a credential which expires at end was used now.
@@ -31,6 +32,7 @@ func (e *endings) saw(id pki.Identity, end, now time.Time) {
 		return
 	}
 	id.Cluster = "" // bearer tokens have no cluster, and the metrics are labeled only by name and role
+
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if _, known := e.seen[id]; !known && len(e.seen) >= maxEndings {
@@ -53,6 +55,7 @@ func (g *Guard) EndingCertificates() map[pki.Identity]time.Time {
 	e, now := &g.endings, g.cfg.Now()
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	list := map[pki.Identity]time.Time{}
 	for id, c := range e.seen {
 		if now.Sub(c.seen) > seenLately {
@@ -68,6 +71,8 @@ func (g *Guard) EndingCertificates() map[pki.Identity]time.Time {
 // leaves out an unused token that has a successor with the same name.
 func (g *Guard) Ending() map[pki.Identity]time.Time {
 	list, now := g.EndingCertificates(), g.cfg.Now()
+
+	// For each name, find the token that expires last.
 	last := map[string]*Caller{}
 	if known := g.Credentials(); known != nil {
 		for i := range known.tokens {
@@ -77,6 +82,7 @@ func (g *Guard) Ending() map[pki.Identity]time.Time {
 			}
 		}
 	}
+
 	for _, c := range last {
 		id := pki.Identity{Role: c.Role, Name: c.Name}
 		if _, used := list[id]; !used && !c.expired(now) && c.Expires.Sub(now) <= EndsSoon {

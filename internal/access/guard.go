@@ -34,7 +34,7 @@ var (
 	AdminsAndNodes = []pki.Role{pki.RoleAdmin, pki.RoleNode} // a node forwards an admin's request to the other nodes
 )
 
-// Config of a [Guard]. Without TLS and credentials every caller may do everything.
+// Config configures a [Guard]. Without TLS and credentials every caller may do everything.
 type Config struct {
 	TLS         bool         // all connections have TLS
 	Credentials *Credentials // nil: no tokens are accepted
@@ -52,9 +52,9 @@ type Config struct {
 type Guard struct {
 	cfg         Config
 	credentials atomic.Pointer[Credentials]
-	failures    admission.Buckets[string] // by address
+	failures    admission.Buckets[string] // rate-limits wrong tokens, by the sender's IP address
 	wrongTokens atomic.Uint64
-	lockedOut   health.Streak
+	lockedOut   health.Streak // recent refusals of credentials; see [Guard.Conditions]
 	endings     endings
 }
 
@@ -138,13 +138,16 @@ func (g *Guard) Authorize(s Sender, roles []pki.Role) (*Caller, error) {
 	case g.Open():
 		return nil, nil
 	}
+
+	// Count a refused token here and not in Identify, which also runs for public routes, where anybody may send one.
 	caller, err := g.Identify(s)
-	if err != nil && s.HasSecret { // not in Identify, which visitors reach through open routes
+	if err != nil && s.HasSecret {
 		g.LockedOut(s.host())
 	}
 	if err != nil || caller.Has(roles) {
 		return caller, err
 	}
+
 	err = fmt.Errorf("%w: %w", refusal.ErrRole, refusal.Bad("", "not_allowed", "role", rolesText(roles)))
 	if caller.ByToken() {
 		err = refusal.InField("authorization", err)
@@ -169,11 +172,12 @@ func (g *Guard) Identify(s Sender) (*Caller, error) {
 	case !s.Certified():
 		return nil, refusal.ErrNoCredential
 	}
+
 	id, err := pki.PeerIdentity(*s.TLS)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", refusal.ErrNoCredential, err)
 	}
-	if !known.isDerived(id) { // those renew themselves
+	if !known.isDerived(id) { // certificates of the cluster secret renew themselves, so they need no warning
 		g.endings.saw(id, s.TLS.PeerCertificates[0].NotAfter, g.cfg.Now())
 	}
 	c := known.Certificate(id)
@@ -203,6 +207,7 @@ func (g *Guard) byToken(s Sender, known *Credentials) (*Caller, error) {
 		g.endings.saw(pki.Identity{Role: c.Role, Name: c.Name}, c.Expires, g.cfg.Now())
 		return &c, nil
 	}
+
 	g.wrongTokens.Add(1)
 	if _, ok := g.failures.Take(s.host(), FailuresPerMinute/60., FailuresPerMinute, 1, g.cfg.Now()); !ok {
 		return nil, refusal.ErrFailures
@@ -210,10 +215,10 @@ func (g *Guard) byToken(s Sender, known *Credentials) (*Caller, error) {
 	return nil, refusal.ErrNoCredential
 }
 
-// LockedOut counts a caller at host whose credential is not in force.
+// LockedOut records that a caller at host was refused because its credential is not accepted.
 func (g *Guard) LockedOut(host string) { g.lockedOut.Add(host, g.cfg.Now()) }
 
-// minLockedOut is more refusals than a person causes with a typo.
+// minLockedOut is the number of refusals at which they are reported. A person who mistypes a token causes fewer.
 const minLockedOut = 10
 
 // Conditions is a [health.Source] for callers that keep being refused.
@@ -234,7 +239,7 @@ func (g *Guard) Ended(c *Caller) bool {
 // Trusted returns the set that holds the connections and the long calls of authenticated callers.
 func (g *Guard) Trusted() *trust.Set { return g.cfg.Trusted }
 
-// SetCredentials replaces the credentials for new requests. [trust.Set.Recheck] applies them to what is open.
+// SetCredentials replaces the credentials for new requests. [trust.Set.Recheck] applies them to running calls.
 func (g *Guard) SetCredentials(known *Credentials) {
 	g.credentials.Store(known)
 	g.endings.reset() // a token may have been renewed
@@ -256,6 +261,7 @@ func (g *Guard) StreamContext(ctx context.Context, caller *Caller) (_ context.Co
 	if caller == nil {
 		return ctx, stopTimer
 	}
+
 	if !caller.Expires.IsZero() {
 		ctx, stopTimer = context.WithTimeoutCause(ctx, caller.Expires.Sub(g.cfg.Now()), refusal.ErrNoCredential)
 	}
@@ -266,6 +272,7 @@ func (g *Guard) StreamContext(ctx context.Context, caller *Caller) (_ context.Co
 	}
 }
 
+// while returns a context that is canceled when trusted reports false, now or at a [trust.Set.Recheck].
 func (g *Guard) while(ctx context.Context, trusted func() bool) (_ context.Context, done func()) {
 	ctx, end := context.WithCancelCause(ctx)
 	g.Trusted().Add(ctx, trusted, func() { end(refusal.ErrNoCredential) })

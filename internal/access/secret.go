@@ -16,10 +16,12 @@ func (s *Credentials) WithSecret(secret *clustersecret.File) *Credentials {
 	if secret == nil {
 		return s
 	}
+
 	all := &Credentials{hasSecret: true}
 	if s != nil {
 		all.tokens, all.certificates, all.issuers = slices.Clone(s.tokens), s.certificates, s.issuers
 	}
+
 	for _, t := range secret.Tokens() {
 		hash := sha256.Sum256([]byte(t.Text))
 		c := Caller{Role: t.Role, token: hex.EncodeToString(hash[:4]), hash: string(hash[:]), derived: true}
@@ -32,8 +34,8 @@ func (s *Credentials) WithSecret(secret *clustersecret.File) *Credentials {
 // HasSecret reports whether s includes the callers of a cluster secret. s may be nil.
 func (s *Credentials) HasSecret() bool { return s != nil && s.hasSecret }
 
-// derivedActions returns the limit for a token or certificate of the cluster secret. Its only writers besides admins
-// are applications.
+// derivedActions returns the actions that a token or certificate of the cluster secret is limited to. Such a credential
+// with the role writer always belongs to an application.
 func derivedActions(role pki.Role) admission.Actions {
 	if role.Has(pki.RoleWriter) {
 		return admission.OfApplications

@@ -50,7 +50,7 @@ const (
 
 // seal computes the hashes of a chain. It is not safe for concurrent use.
 type seal struct {
-	name, id string
+	name, id string // the name of the algorithm, and the [Key.ID] if there is a key
 	h        hash.Hash
 }
 
@@ -124,6 +124,8 @@ func parse(b []byte) (l line, ok bool) {
 	if len(b) > maxLine || len(b) < len(lineStart)+tailBytes || !bytes.HasPrefix(b, []byte(lineStart)) || !bytes.HasSuffix(b, []byte(lineEnd)) {
 		return l, false
 	}
+
+	// The hash is the last member, and has a fixed size.
 	l.content = b[:len(b)-tailBytes]
 	tail := b[len(l.content):]
 	if !bytes.HasPrefix(tail, []byte(hashMember)) {
@@ -133,6 +135,8 @@ func parse(b []byte) (l line, ok bool) {
 	if _, err := hex.Decode(l.hash[:], digest); err != nil || !bytes.Equal(digest, bytes.ToLower(digest)) {
 		return l, false
 	}
+
+	// The line number comes first, without leading zeros, and then the kind of the event.
 	rest := l.content[len(lineStart):]
 	i := 0
 	for i < len(rest) && i < 20 && rest[i] >= '0' && rest[i] <= '9' {

@@ -71,12 +71,14 @@ func (e *Event) appendContent(b []byte) []byte {
 	b = append(b, `,"time":"`...)
 	b = appendTime(b, e.Time)
 	b = append(b, '"')
+
 	b = member(b, "method", e.Method)
 	b = member(b, "request", e.Request)
 	b = number(b, "item", uint64(max(0, e.Item)))
 	b = member(b, "who", e.Who)
 	b = member(b, "role", e.Role)
 	b = member(b, "from", e.From)
+
 	b = member(b, "target", e.Target)
 	if e.Match != [16]byte{} {
 		b = append(b, `,"match":"`...)
@@ -101,6 +103,7 @@ func (e *Event) appendContent(b []byte) []byte {
 	b = member(b, "name", e.Name)
 	b = member(b, "reason", e.Reason)
 	b = member(b, "comment", e.Comment)
+
 	b = member(b, "outcome", e.Outcome)
 	b = member(b, "error", e.Error)
 	b = member(b, "field", e.Field)
@@ -122,6 +125,7 @@ func appendTime(b []byte, t time.Time) []byte {
 	return append(b, 'Z')
 }
 
+// member appends a comma and a JSON member with a string value, unless the value is empty.
 func member(b []byte, name, value string) []byte {
 	if value == "" {
 		return b
@@ -130,6 +134,7 @@ func member(b []byte, name, value string) []byte {
 	return appendString(b, value)
 }
 
+// number appends a comma and a JSON member with the value n, unless n is 0.
 func number(b []byte, name string, n uint64) []byte {
 	if n == 0 {
 		return b
@@ -138,6 +143,7 @@ func number(b []byte, name string, n uint64) []byte {
 	return strconv.AppendUint(b, n, 10)
 }
 
+// list appends a comma and a JSON member with an array of strings, unless the array is empty.
 func list(b []byte, name string, values []string) []byte {
 	if len(values) == 0 {
 		return b
@@ -158,14 +164,16 @@ func appendString(b []byte, s string) []byte {
 	if len(s) > maxField {
 		s = s[:maxField]
 	}
+
 	b = append(b, '"')
-	plain := 0
+	plain := 0 // s[plain:i] needs no escapes, and is not appended yet
 	for i := 0; i < len(s); {
 		c := s[i]
 		if c >= ' ' && c < 0x7f && c != '"' && c != '\\' {
 			i++
 			continue
 		}
+
 		r, size := rune(c), 1
 		if c >= utf8.RuneSelf {
 			r, size = utf8.DecodeRuneInString(s[i:])
@@ -174,6 +182,7 @@ func appendString(b []byte, s string) []byte {
 				continue
 			}
 		}
+
 		b = append(b, s[plain:i]...)
 		switch {
 		case r == '"' || r == '\\':
@@ -214,12 +223,14 @@ func (c *chain) begin(now time.Time, node string, t torn) []byte {
 	return t.append(b)
 }
 
+// content returns the content of a "torn" line, which describes t.
 func (t torn) content(now time.Time) []byte {
 	b := append([]byte(nil), `,"event":"torn","time":"`...)
 	b = appendTime(b, now)
 	return t.append(append(b, '"'))
 }
 
+// append appends the JSON members that describe t, unless t is empty.
 func (t torn) append(b []byte) []byte {
 	if t.bytes == 0 {
 		return b

@@ -64,6 +64,7 @@ func (l *Log) resume() error {
 		_ = l.file.Close() // the error does not matter: the last file is opened again below
 		l.file = nil
 	}
+
 	names, err := l.names()
 	if err != nil {
 		return err
@@ -72,6 +73,7 @@ func (l *Log) resume() error {
 	if len(names) == 0 {
 		return l.create(names, torn{})
 	}
+
 	name := names[len(names)-1]
 	f, err := l.cfg.FS.Open(l.path(name), true)
 	if err != nil {
@@ -107,14 +109,19 @@ func (l *Log) resumeIn(f journal.File, names []string, end fileEnd) error {
 		}
 	}
 	l.chain.n, l.chain.sum = head.n, head.hash
+
 	if end.torn.bytes > 0 && !l.torn {
 		l.torn = true
 		l.log.Warn("the audit log ends with an incomplete line, which stays; the next line describes it", "file", names[len(names)-1], "bytes", end.torn.bytes)
 	}
+
+	// A file without a valid line still needs its "begin" line.
 	now := l.cfg.Clock.Now()
 	if end.last.n == 0 {
 		return l.take(f, end, now, l.chain.begin(now, l.cfg.Node, end.torn))
 	}
+
+	// The "begin" line names the key for the whole file, so another key needs another file.
 	first, err := readFirst(f)
 	if err != nil {
 		return err
@@ -122,6 +129,7 @@ func (l *Log) resumeIn(f journal.File, names []string, end fileEnd) error {
 	if l.renew || first.Seal != l.chain.seal.name || first.Key != l.chain.seal.id {
 		return errors.Join(l.create(names, end.torn), f.Close())
 	}
+
 	var content []byte
 	if end.torn.bytes > 0 {
 		content = end.torn.content(now)
@@ -150,6 +158,7 @@ func (l *Log) take(f journal.File, end fileEnd, began time.Time, content []byte)
 		}
 		end.size += int64(len(b))
 	}
+
 	l.chain, l.renew = next, false
 	l.head.Store(&Head{next.n, next.sum})
 	l.file = &file{File: f, size: end.size, began: began}
@@ -168,6 +177,7 @@ func (l *Log) create(names []string, t torn) error {
 	if err := l.take(f, fileEnd{}, now, l.chain.begin(now, l.cfg.Node, t)); err != nil {
 		return errors.Join(err, f.Close())
 	}
+
 	names = append(names, name)
 	for len(names) > l.cfg.Files {
 		if err := l.cfg.FS.Remove(l.path(names[0])); err != nil {
@@ -182,11 +192,12 @@ func (l *Log) create(names []string, t torn) error {
 
 func (l *Log) path(name string) string { return l.cfg.Dir + "/" + name }
 
-// due reports whether the log must rotate, by size or by age, before a write whose size in bytes is more.
+// due reports whether the log must rotate, by size or by age, before it writes the given number of bytes.
 func (l *Log) due(more int64) bool {
 	return l.file.size+more > l.cfg.FileBytes || l.cfg.Clock.Now().Sub(l.file.began) >= l.cfg.FileAge
 }
 
+// rotate fsyncs and closes the current file, and starts the next one.
 func (l *Log) rotate() error {
 	l.syncing.Lock()
 	defer l.syncing.Unlock()
@@ -200,6 +211,7 @@ func (l *Log) rotate() error {
 	if err != nil {
 		return err
 	}
+
 	names, err := l.names()
 	if err != nil {
 		return err
@@ -211,6 +223,7 @@ func (l *Log) rotate() error {
 	return nil
 }
 
+// fileEnd describes how an existing file ends.
 type fileEnd struct {
 	size int64
 	last line // the last complete line; n is 0 if there is none
@@ -224,6 +237,7 @@ func readEnd(f journal.File) (end fileEnd, err error) {
 	if err != nil || end.size == 0 {
 		return end, err
 	}
+
 	for n := int64(64 << 10); ; n *= 4 {
 		n = min(n, end.size)
 		b := make([]byte, n)
@@ -231,6 +245,8 @@ func readEnd(f journal.File) (end fileEnd, err error) {
 			return end, err
 		}
 		end.open = b[n-1] != '\n'
+
+		// Try the lines of this suffix from the last to the first.
 		rest := b
 		for {
 			cut := bytes.LastIndexByte(rest, '\n')
@@ -251,6 +267,7 @@ func readEnd(f journal.File) (end fileEnd, err error) {
 				break
 			}
 		}
+
 		if n == end.size {
 			end.torn = tear(b, end.open)
 			return end, nil

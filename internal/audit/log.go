@@ -43,7 +43,7 @@ const (
 	maxFileAge       = 366 * 24 * time.Hour
 
 	queueBytes = 8 << 20     // queue size above which Append blocks (backpressure)
-	usualLine  = 320         // bytes
+	usualLine  = 320         // typical size of a line in bytes, for sizing buffers
 	keepBytes  = 1 << 20     // largest buffer that is reused
 	syncEvery  = time.Second // interval between fsyncs, and between retries after a failure
 	headEvery  = 3600        // the last line's number and hash are logged once in this many intervals
@@ -84,6 +84,7 @@ func (c *Config) Validate() error {
 	if c.Logger == nil {
 		c.Logger = hclog.NewNullLogger()
 	}
+
 	switch {
 	case c.Dir == "":
 		return fmt.Errorf("%w: audit directory: missing", ErrInvalid)
@@ -101,15 +102,15 @@ func (c *Config) Validate() error {
 type Log struct {
 	cfg  Config
 	log  hclog.Logger
-	lock io.Closer
+	lock io.Closer // the lock on the directory
 
-	mu     sync.Mutex
-	queue  *group
-	spare  *group // the last group written, whose buffers are reused
+	mu     sync.Mutex // guards queue, spare and closed
+	queue  *group     // the lines for the next write; never nil
+	spare  *group     // the last group written, whose buffers are reused
 	closed bool
 	kick   chan struct{} // signals that the queue has lines
 
-	stall  *stall.Detector       // watches the writer
+	stall  *stall.Detector       // detects that a disk operation of the writer goroutine hangs
 	failed atomic.Pointer[error] // nil if the last write succeeded
 	lines  atomic.Uint64
 	lost   atomic.Uint64 // lines that could not be written
@@ -124,10 +125,10 @@ type Log struct {
 	renew    bool   // an fsync has failed, so the log must start a new file
 	retry    bool   // after a failure: a second has passed, so writing may be tried again
 	torn     bool   // a warning about a torn line has been logged since the last complete one
-	out      []byte
+	out      []byte // the buffer for a write, reused
 	syncing  sync.Mutex
-	unsynced atomic.Bool
-	unsure   chan error // fsync errors, from the syncer to the writer
+	unsynced atomic.Bool // lines were written since the last fsync
+	unsure   chan error  // fsync errors, from the syncer to the writer
 }
 
 // group is a batch of lines that share one write (group commit).
@@ -146,8 +147,10 @@ func Open(cfg Config) (*Log, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+
 	l := &Log{cfg: cfg, log: cfg.Logger.Named("audit"), queue: newGroup(), kick: make(chan struct{}, 1), unsure: make(chan error, 1)}
 	l.chain.seal, l.stall = newSeal(cfg.Key), stall.New(l.stalled)
+
 	if err := cfg.FS.Mkdir(cfg.Dir); err != nil && !exists(err) {
 		return nil, fmt.Errorf("audit: %w", err)
 	}
@@ -156,6 +159,7 @@ func Open(cfg Config) (*Log, error) {
 		return nil, fmt.Errorf("audit: %w", err)
 	}
 	l.lock = lock
+
 	if err := l.resume(); err != nil {
 		return nil, errors.Join(fmt.Errorf("audit: %w", err), lock.Close())
 	}
@@ -177,9 +181,11 @@ func (l *Log) AppendEach(ctx context.Context, n int, line func(i int, e *Event))
 	if n == 0 {
 		return nil
 	}
+
 	b := buffers.Get().(*group)
 	defer buffers.Put(b)
 	b.contents, b.ends = slices.Grow(b.contents[:0], min(n*usualLine, keepBytes)), slices.Grow(b.ends[:0], n)
+
 	now := l.cfg.Clock.Now()
 	for i := range n {
 		b.event = Event{}
@@ -191,6 +197,7 @@ func (l *Log) AppendEach(ctx context.Context, n int, line func(i int, e *Event))
 		b.ends = append(b.ends, len(b.contents))
 	}
 	b.event = Event{}
+
 	err := l.enqueue(ctx, b)
 	if cap(b.contents) > keepBytes {
 		b.contents = nil
@@ -203,6 +210,7 @@ var buffers = sync.Pool{New: func() any { return new(group) }}
 
 // enqueue adds lines to the queue and waits until they are written.
 func (l *Log) enqueue(ctx context.Context, b *group) error {
+	// Wait for room in the queue.
 	overdue := l.stall.Overdue()
 	l.mu.Lock()
 	for !l.closed && len(l.queue.contents) > queueBytes {
@@ -224,6 +232,7 @@ func (l *Log) enqueue(ctx context.Context, b *group) error {
 		l.lost.Add(uint64(len(b.ends)))
 		return ErrClosed
 	}
+
 	g := l.queue
 	g.contents, g.ends = slices.Grow(g.contents, len(b.contents)), slices.Grow(g.ends, len(b.ends))
 	for _, end := range b.ends {
@@ -231,6 +240,8 @@ func (l *Log) enqueue(ctx context.Context, b *group) error {
 	}
 	g.contents = append(g.contents, b.contents...)
 	l.mu.Unlock()
+
+	// Wake the writer, and wait until it has written the group.
 	select {
 	case l.kick <- struct{}{}:
 	default:
@@ -302,9 +313,11 @@ func (l *Log) Close() error {
 	return l.close()
 }
 
+// write is the writer goroutine. It writes queued lines, retries after failures, and rotates files by age.
 func (l *Log) write(ctx context.Context) {
 	t := time.NewTicker(syncEvery)
 	defer t.Stop()
+
 	for seconds := 1; ; {
 		select {
 		case <-l.kick:
@@ -345,16 +358,20 @@ func (l *Log) flush() {
 		l.mu.Unlock()
 		return
 	}
+
 	l.queue = newGroup()
 	if s := l.spare; s != nil {
 		l.queue.contents, l.queue.ends, l.spare = s.contents[:0], s.ends[:0], nil
 	}
 	l.mu.Unlock()
+
 	if err := l.append(g); err != nil {
 		l.lost.Add(uint64(len(g.ends)))
 		g.err = err
 	}
 	close(g.done)
+
+	// Reuse the buffers, unless a large batch has inflated them.
 	if cap(g.contents) <= keepBytes {
 		l.mu.Lock()
 		l.spare = g
@@ -365,6 +382,7 @@ func (l *Log) flush() {
 	}
 }
 
+// append writes the lines of g in a single write. After a failure it first reopens the file, at most once a second.
 func (l *Log) append(g *group) error {
 	if failed := l.Failed(); failed != nil {
 		if !l.retry {
@@ -380,6 +398,8 @@ func (l *Log) append(g *group) error {
 			return l.fail(err)
 		}
 	}
+
+	// Hash the lines on a copy of the chain, which may advance only if the write succeeds.
 	next, lost := l.chain, l.lost.Load()
 	b := slices.Grow(l.out[:0], len(g.contents)+len(g.ends)*(tailBytes+16))
 	if lost > l.reported {
@@ -396,6 +416,7 @@ func (l *Log) append(g *group) error {
 		l.recovered()
 		return nil
 	}
+
 	if _, err := l.file.WriteAt(b, l.file.size); err != nil {
 		return l.fail(err)
 	}
@@ -426,6 +447,7 @@ func (l *Log) stalled(hangs bool) {
 	}
 }
 
+// recovered marks the log as writable, and logs that if it had failed.
 func (l *Log) recovered() {
 	l.torn = false
 	if l.failed.Swap(nil) != nil {
@@ -450,6 +472,7 @@ func (l *Log) sync(stop <-chan struct{}) {
 			return
 		case <-t.C:
 		}
+
 		l.syncing.Lock()
 		var err error
 		if l.file != nil && l.unsynced.Swap(false) {

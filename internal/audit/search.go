@@ -88,6 +88,7 @@ func (l *Log) Search(ctx context.Context, q Query) (Found, error) {
 		return Found{}, fmt.Errorf("audit: %w", err)
 	}
 	slices.Reverse(names)
+
 	s := newSearch(q)
 	for _, name := range names {
 		number, err := strconv.ParseUint(strings.TrimSuffix(strings.TrimPrefix(name, filePrefix), fileSuffix), 10, 64)
@@ -143,6 +144,7 @@ func (s *search) file(ctx context.Context, l *Log, name string, number uint64) e
 		return err
 	}
 	defer f.Close()
+
 	end, err := f.Size()
 	if err != nil {
 		return err
@@ -150,6 +152,8 @@ func (s *search) file(ctx context.Context, l *Log, name string, number uint64) e
 	if s.Before.File == number {
 		end = min(end, s.Before.Offset)
 	}
+
+	// The time of the first line tells whether the file can be skipped.
 	if s.until != "" {
 		head := make([]byte, min(end, 1024))
 		if _, err := f.ReadAt(head, 0); err != nil && !errors.Is(err, io.EOF) {
@@ -160,6 +164,7 @@ func (s *search) file(ctx context.Context, l *Log, name string, number uint64) e
 			return nil // the whole file is newer
 		}
 	}
+
 	return backwards(f, end, func(line []byte, at int64) (more bool, err error) {
 		s.left -= int64(len(line)) + 1
 		if s.left < 0 {
@@ -171,11 +176,13 @@ func (s *search) file(ctx context.Context, l *Log, name string, number uint64) e
 	})
 }
 
+// line adds the line b to the result if it matches the query. It sets s.done if the search is over.
 func (s *search) line(b []byte, at Mark) {
 	l, ok := parse(b)
 	if !ok {
 		return
 	}
+
 	when := timeText(l.content)
 	if s.early != "" && when < s.early {
 		s.done = true
@@ -188,12 +195,14 @@ func (s *search) line(b []byte, at Mark) {
 	if s.found.Back.IsZero() || t.Before(s.found.Back) {
 		s.found.Back = t
 	}
+
 	if when < s.from || s.until != "" && when >= s.until || string(l.event) == "begin" || string(l.event) == "torn" || !s.maybe(l.content) {
 		return
 	}
 	if !s.fits(l.content) {
 		return
 	}
+
 	if len(s.found.Entries) == s.Most {
 		s.found.Next, s.done = Mark{at.File, at.Offset + int64(len(b)) + 1}, true
 		return
@@ -272,6 +281,7 @@ func backwards(f io.ReaderAt, end int64, fn func(line []byte, at int64) (more bo
 			b = b[:bytes.LastIndexByte(b, '\n')+1]
 			first = len(b) == 0
 		}
+
 		for len(b) > 0 {
 			start := bytes.LastIndexByte(b[:len(b)-1], '\n') + 1
 			if start == 0 && at > 0 {

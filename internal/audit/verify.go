@@ -122,6 +122,7 @@ func Verify(ctx context.Context, files []string, keys []Key, anchor *Head) (Repo
 	return v.report, nil
 }
 
+// verifier is the state of a call of [Verify].
 type verifier struct {
 	report Report
 	seals  map[string]*seal // hashers by key id; "" is plain SHA-256
@@ -153,14 +154,17 @@ func newVerifier(keys []Key, anchor *Head) *verifier {
 	return v
 }
 
+// breaks reports that the line with this number in file breaks the chain.
 func (v *verifier) breaks(file string, number int, format string, args ...any) {
 	v.report.Break = &Place{file, number, fmt.Sprintf(format, args...)}
 }
 
+// read verifies the lines of one file. last says that it is the newest file, which may still be empty.
 func (v *verifier) read(ctx context.Context, name string, r io.Reader, last bool) error {
 	v.report.Files++
 	lines := v.lines
 	lines.r.Reset(r)
+
 	first := true // no valid line of the file was found yet
 	for number := 1; ; number++ {
 		if number%4096 == 0 && ctx.Err() != nil {
@@ -177,6 +181,7 @@ func (v *verifier) read(ctx context.Context, name string, r io.Reader, last bool
 		if whole {
 			v.report.Bytes++
 		}
+
 		l, ok := parse(b)
 		if !ok || !whole {
 			v.notALine(name, number, b, whole)
@@ -188,12 +193,14 @@ func (v *verifier) read(ctx context.Context, name string, r io.Reader, last bool
 		}
 		first = false
 	}
+
 	if first && !last && v.junk == nil {
 		v.breaks(name, 1, "the file is empty")
 	}
 	return nil
 }
 
+// notALine adds b to the current run of malformed lines. whole says that a newline followed b.
 func (v *verifier) notALine(name string, number int, b []byte, whole bool) {
 	if v.junk == nil {
 		v.junk = &junk{at: Place{name, number, ""}, h: sha256.New()}
@@ -210,12 +217,14 @@ func (v *verifier) notALine(name string, number int, b []byte, whole bool) {
 	}
 }
 
+// close adds a newline to the run's size and hash.
 func (j *junk) close() {
 	j.h.Write([]byte{'\n'})
 	j.bytes++
 	j.open = false
 }
 
+// line verifies a well-formed line and adds it to the report. first says that it is the first such line of its file.
 func (v *verifier) line(name string, number int, l *line, first bool) {
 	var s special
 	event := string(l.event)
@@ -232,6 +241,7 @@ func (v *verifier) line(name string, number int, l *line, first bool) {
 			return
 		}
 	}
+
 	if event == "begin" && !v.begin(name, number, l, &s, first) {
 		return
 	}
@@ -242,6 +252,8 @@ func (v *verifier) line(name string, number int, l *line, first bool) {
 	if !v.explained(name, number, &s) {
 		return
 	}
+
+	// The number and the hash must continue the chain.
 	switch {
 	case l.n > v.chain.n+1:
 		v.breaks(name, number, "lines are missing before this one: its number is %d, and that of the line before %d", l.n, v.chain.n)
@@ -256,6 +268,7 @@ func (v *verifier) line(name string, number int, l *line, first bool) {
 		return
 	}
 	v.chain.n = l.n
+
 	head := Head{l.n, l.hash}
 	if v.report.Lines == 0 {
 		v.report.First = head
@@ -291,6 +304,7 @@ func (v *verifier) begin(name string, number int, l *line, s *special, first boo
 		v.breaks(name, number, "format %d: this program reads format 1", s.Format)
 		return false
 	}
+
 	sl := v.seals[s.Key]
 	switch {
 	case s.Seal != plainSeal && s.Seal != keyedSeal || s.Seal == plainSeal && s.Key != "":
@@ -300,6 +314,7 @@ func (v *verifier) begin(name string, number int, l *line, s *special, first boo
 		v.breaks(name, number, "the line was sealed with the key %s, which is missing here", cutText(s.Key))
 		return false
 	}
+
 	var prev [32]byte
 	if b, err := hex.DecodeString(s.Prev); err != nil || copy(prev[:], b) != len(prev) || len(b) != len(prev) {
 		v.breaks(name, number, "the line does not say what the last line before it was")
@@ -329,6 +344,7 @@ func (v *verifier) explained(name string, number int, s *special) bool {
 		}
 		return true
 	}
+
 	if j.open {
 		j.close()
 	}
@@ -336,6 +352,7 @@ func (v *verifier) explained(name string, number int, s *special) bool {
 		v.breaks(j.at.File, j.at.Line, "this is not a line of an audit log, and no later line describes it")
 		return false
 	}
+
 	j.at.Reason = fmt.Sprintf("%d bytes are left from lines that a crash or a full disk has interrupted. They were never acknowledged", j.bytes)
 	if len(v.report.Torn) < maxTold {
 		v.report.Torn = append(v.report.Torn, j.at)

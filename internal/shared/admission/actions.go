@@ -9,7 +9,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// ErrAction: the caller is limited to other actions. The error also has a [*revocation.FieldError] that names them.
+// ErrAction means that the caller is limited to other actions. It may come with a [*revocation.FieldError] that names
+// them.
 var ErrAction = errors.New("the caller is limited to other actions")
 
 // Actions is a set of the kinds of writes that a caller may make. The empty set allows all of them.
@@ -75,6 +76,7 @@ func (a Actions) allow(p *revocation.Policy, r *revocation.Request) error {
 	if a == 0 {
 		return nil
 	}
+
 	var needs Actions
 	switch r.Action {
 	case revocation.Revoke:
@@ -92,6 +94,7 @@ func (a Actions) allow(p *revocation.Policy, r *revocation.Request) error {
 	if a.Has(needs) {
 		return nil
 	}
+
 	limit := "the credential has the actions " + strings.Join(a.Names(), ", ") + ", and lacks " +
 		strings.Join((needs&^a).Names(), ", ")
 	if needs&^a&Wide != 0 {

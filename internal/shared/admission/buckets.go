@@ -15,7 +15,7 @@ const MaxBuckets = 4096
 type Buckets[K comparable] struct {
 	mu      sync.Mutex
 	buckets map[K]*rate.Limiter
-	others  *rate.Limiter
+	others  *rate.Limiter // shared by the keys for which buckets has no room
 }
 
 // Take takes n tokens from the bucket of a key, or none. In the second case wait is the time until n are available.
@@ -47,10 +47,12 @@ func (r *Buckets[K]) GiveBack(key K, n int, now time.Time) {
 	}
 }
 
+// bucket returns the bucket of a key, and creates it if necessary. r.mu must be held.
 func (r *Buckets[K]) bucket(key K, perSecond rate.Limit, burst int, now time.Time) *rate.Limiter {
 	if b := r.buckets[key]; b != nil {
 		return b
 	}
+
 	if len(r.buckets) >= MaxBuckets {
 		for k, b := range r.buckets {
 			if b.TokensAt(now) >= float64(b.Burst()) {
@@ -58,6 +60,7 @@ func (r *Buckets[K]) bucket(key K, perSecond rate.Limit, burst int, now time.Tim
 			}
 		}
 	}
+
 	b := rate.NewLimiter(perSecond, burst)
 	switch {
 	case len(r.buckets) < MaxBuckets:

@@ -15,8 +15,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// ErrConfirm: the request denies every token, or every token of an issuer, so it must be repeated with the confirmation
-// code in the [*ConfirmError].
+// ErrConfirm means that the request denies every token, or every token of an issuer. It must be repeated with the
+// confirmation code in the [*ConfirmError].
 var ErrConfirm = errors.New("to be confirmed")
 
 // ConfirmTime is how long a confirmation code is valid.
@@ -62,6 +62,7 @@ func (c *codes) code(caller string, r *revocation.Request, ends int64) (string, 
 	if err != nil {
 		return "", fmt.Errorf("encode the request: %w", err)
 	}
+
 	b := binary.BigEndian.AppendUint64(nil, uint64(ends))
 	h := hmac.New(sha256.New, c.key[:])
 	h.Write(b)
@@ -111,6 +112,8 @@ func (g *Gate) ask(id string, r *revocation.Request, asked *ConfirmError) (err e
 	if asked.Code, err = g.codes.code(id, r, asked.Ends.UnixMilli()); err != nil {
 		return err
 	}
+
+	// List all known issuers or, if the request names one, that issuer and its other names.
 	iss, one := r.Match.Get("iss")
 	text, _ := iss.AsString()
 	policy := g.cfg.Table.Policy()
@@ -136,6 +139,7 @@ func effectOf(r *revocation.Request) string {
 	} else if len(r.Match.Names()) > 0 {
 		tokens = "every token of the issuer"
 	}
+
 	switch {
 	case r.Action == revocation.Block:
 		return tokens + ", old or new, until it is unblocked"
@@ -147,7 +151,7 @@ func effectOf(r *revocation.Request) string {
 	return tokens + " issued before now"
 }
 
-// ErrWithdrawal: withdrawing a rule needs a confirmation code. The [*ConfirmError] contains it.
+// ErrWithdrawal means that withdrawing a rule needs a confirmation code. The [*ConfirmError] contains it.
 var ErrWithdrawal = errors.New("the withdrawal is to be confirmed")
 
 // ConfirmWithdrawal returns a [*ConfirmError] unless code confirms the withdrawal of a rule. effect describes the rule

@@ -17,10 +17,10 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// ErrGrant: the match is outside the caller's grants.
+// ErrGrant means that the match is outside the caller's grants.
 var ErrGrant = errors.New("the caller is limited to other matches")
 
-// Config of a [Gate].
+// Config configures a [Gate].
 type Config struct {
 	Table *revocation.Table
 	Key   revocation.Key   // the cluster's original key for hashing claims; it never changes
@@ -61,6 +61,7 @@ func (g *Gate) Enter(ctx context.Context, by *Caller, requests []revocation.Requ
 	if by == nil || !by.Remote {
 		return nil, nil
 	}
+
 	for i := range requests {
 		err := by.allowed(g.cfg.Table.Policy(), &requests[i])
 		if err == nil && requests[i].Action != revocation.Withdraw { // see ConfirmWithdrawal
@@ -73,6 +74,7 @@ func (g *Gate) Enter(ctx context.Context, by *Caller, requests []revocation.Requ
 			refused[i] = err
 		}
 	}
+
 	if by.Admin || by.Idle {
 		return refused, nil
 	}
@@ -96,6 +98,7 @@ func (c *Caller) allowed(p *revocation.Policy, r *revocation.Request) error {
 	if err := c.Actions.allow(p, r); err != nil {
 		return err
 	}
+
 	if !c.Granted(r.Match) {
 		return c.outside()
 	}
@@ -116,8 +119,8 @@ type Ticket struct {
 	gate      *Gate
 	by        *Caller
 	rehearsal bool
-	records   int
-	charges   []charge
+	records   int      // this ticket's share of Gate.pending
+	charges   []charge // quota charges, which are refunded if the write fails
 	// paid maps each record of this call to the (rounded) expiry time up to which its quota is already charged.
 	paid map[revocation.Fingerprint]uint32
 }
@@ -143,6 +146,8 @@ func (t *Ticket) Admit(plan *revocation.Plan, records []revocation.Record, now i
 	if err != nil {
 		return err
 	}
+
+	// Register the shapes. If one is refused, undo the charges and the earlier shapes.
 	for i := range records {
 		shape, by := plan.Revocations[i].Shape, t.by.definer()
 		if t.rehearsal {
@@ -163,6 +168,7 @@ func (t *Ticket) Admit(plan *revocation.Plan, records []revocation.Record, now i
 	if t.rehearsal {
 		return nil
 	}
+
 	t.keep(charges, records, now)
 	t.records += len(records)
 	g.pending.Add(int64(len(records)))
@@ -191,9 +197,11 @@ func (g *Gate) Full() error {
 	return g.room(g.cfg.Records, ofUser)
 }
 
-// room returns an error if the table has reached limit, so that records are refused before they reach the disk. It may
-// refuse a little early, because some pending records will only replace existing ones. The last write may exceed limit,
-// so that a full node is full for writes of any size. Peers enforce OwnRecords exactly, so all more records must fit.
+// room returns an error if a write of n records must be refused, so that this happens before they reach the disk.
+//
+// It refuses once the table has reached limit, or a little earlier, because some pending records will only replace
+// existing ones. The last write may exceed limit, so that a full node is full for writes of any size. OwnRecords is
+// never exceeded, because peers enforce it exactly.
 func (g *Gate) room(limit, more int) error {
 	records, _ := g.cfg.Table.Size()
 	switch c, pending := &g.cfg, g.Pending(); {

@@ -6,8 +6,8 @@ import (
 )
 
 var (
-	// ErrLate refuses a write whose caller may have turned to another node. Its cutoff would come after the logout has
-	// succeeded there, and end the user's next login.
+	// ErrLate refuses a write that arrives so late that its caller may have repeated it on another node. The user may
+	// have logged in again since then, and a new cutoff would revoke that login.
 	ErrLate = errors.New("the write comes after its deadline")
 	// ErrPending marks an error after which the write may still take effect.
 	ErrPending = errors.New("the write goes on")

@@ -13,8 +13,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// ErrQuota: the number of live records has reached a quota. The [*QuotaError] says which. Nothing was written. Retry
-// when some records have expired.
+// ErrQuota means that the number of live records has reached a quota. The [*QuotaError] says which. Nothing was
+// written. Retry when some records have expired.
 var ErrQuota = errors.New("quota of live records")
 
 // QuotaError describes the quota that has refused a request. It matches [ErrQuota] and contains no values.
@@ -48,10 +48,11 @@ type quotas struct {
 // account has the counters for one issuer or grant, which is known only by a keyed hash. Quotas beyond MaxAccounts
 // share the account with the zero fingerprint.
 type account struct {
-	total   int
-	buckets map[uint32]counted // by the second at which they expire
+	total   int                // the sum over all buckets
+	buckets map[uint32]counted // by the Unix second at which they expire
 }
 
+// counted is the number of records in one expiry bucket.
 type counted struct {
 	n      int
 	onDisk bool // whether the bucket may have been saved to disk
@@ -85,6 +86,7 @@ func (q *quotas) take(wanted []charge, now uint32, rehearsal bool) error {
 	if len(wanted) == 0 {
 		return nil
 	}
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for i := range wanted {
@@ -97,6 +99,7 @@ func (q *quotas) take(wanted []charge, now uint32, rehearsal bool) error {
 			q.undo(wanted[:i])
 			return &c.quota
 		}
+
 		b := a.buckets[c.until]
 		b.n++
 		a.buckets[c.until] = b
@@ -134,6 +137,7 @@ func (q *quotas) giveBack(charges []charge) {
 	q.undo(charges)
 }
 
+// undo takes charges off their accounts. q.mu must be held.
 func (q *quotas) undo(charges []charge) {
 	for _, c := range charges {
 		a := q.accounts[c.account]
@@ -144,6 +148,7 @@ func (q *quotas) undo(charges []charge) {
 		if !ok {
 			continue // the bucket has expired
 		}
+
 		a.total--
 		b.n--
 		if b.n > 0 {
@@ -157,6 +162,7 @@ func (q *quotas) undo(charges []charge) {
 	}
 }
 
+// drop deletes a bucket of account a, and queues its deletion from disk. It leaves a.total alone. q.mu must be held.
 func (q *quotas) drop(f revocation.Fingerprint, a *account, until uint32) {
 	if a.buckets[until].onDisk {
 		q.gone = append(q.gone, charge{account: f, until: until})
@@ -178,6 +184,7 @@ func (q *quotas) sweep(now uint32) {
 	}
 }
 
+// expire removes the expired buckets of account a. q.mu must be held.
 func (q *quotas) expire(f revocation.Fingerprint, a *account, now uint32) {
 	for until, b := range a.buckets {
 		if until < now {
@@ -202,6 +209,7 @@ func (t *Ticket) Save(put func(key string, value []byte)) {
 func (q *quotas) save(charges []charge, put func(key string, value []byte)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	done := make(map[string]bool)
 	for _, c := range charges {
 		a, key := q.accounts[c.account], c.key()
@@ -255,6 +263,7 @@ func (q *quotas) restore(key string, value []byte) error {
 	if err != nil || timeErr != nil || len(f) != 16 || size <= 0 || size != len(value) || n > 1<<40 {
 		return errors.New("the journal has a malformed quota")
 	}
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	of := revocation.Fingerprint{Hi: binary.BigEndian.Uint64(f), Lo: binary.BigEndian.Uint64(f[8:])}
@@ -281,6 +290,8 @@ func (t *Ticket) charge(plan *revocation.Plan, records []revocation.Record, now 
 	if !t.by.bound() || g.cfg.IssuerRecords == 0 && t.by.Records == 0 {
 		return nil, nil
 	}
+
+	// Collect the expiry bucket of each record that has to be charged.
 	var until []uint32
 	var part uint32 // latest expiry of an auxiliary record; these cost one charge, only if nothing else is charged
 	for i, r := range records {
@@ -299,6 +310,7 @@ func (t *Ticket) charge(plan *revocation.Plan, records []revocation.Record, now 
 	if len(until) == 0 && part != 0 {
 		until = append(until, part)
 	}
+
 	charges := g.charges(t.by, plan.Main().Match, until, classIssuer, classGrant)
 	if err := g.quotas.take(charges, uint32(now/1000), t.rehearsal); err != nil || t.rehearsal {
 		return nil, err
@@ -338,6 +350,7 @@ func (g *Gate) charges(by *Caller, m revocation.Match, until []uint32, ofIssuer,
 			list = append(list, charge{account, u, QuotaError{names, class == ofGrant, limit}})
 		}
 	}
+
 	iss, ok := m.Get("iss")
 	if !ok && g.cfg.Table.Policy().Together { // all tokens belong to one issuer
 		iss, ok = revocation.String(""), true
@@ -347,6 +360,7 @@ func (g *Gate) charges(by *Caller, m revocation.Match, until []uint32, ofIssuer,
 			quota(issuer, ofIssuer, g.cfg.IssuerRecords)
 		}
 	}
+
 	for i, grant := range by.Grants {
 		twice := slices.ContainsFunc(by.Grants[:i], func(o revocation.Match) bool { return o.Contains(grant) && grant.Contains(o) })
 		if by.Records > 0 && m.Contains(grant) && !twice {

@@ -12,8 +12,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// ErrRate: a writer, or all writers of an issuer together, exceed the number of records per second. The [*RateError]
-// says which of the two.
+// ErrRate means that a writer, or all writers of an issuer together, exceed the number of records per second. The
+// [*RateError] says which of the two.
 var ErrRate = errors.New("more than may be written in a second")
 
 // RateError says how long to wait before the same call can succeed. It matches [ErrRate].
@@ -42,7 +42,8 @@ type limiters struct {
 	issuers Buckets[uint64] // by a hash of the issuer, so that no name is stored
 	seed    maphash.Seed
 
-	rotators, rotations Buckets[string] // refresh token rotations: rotators per caller, rotations for the whole node
+	// The buckets for rotations of refresh tokens.
+	rotators, rotations Buckets[string]
 }
 
 type writerKey struct {
@@ -68,6 +69,7 @@ func (g *Gate) charge(ctx context.Context, by *Caller, requests []revocation.Req
 	if err := spend(ctx, g, by, &g.limiters.writers, writer, own, all); err != nil {
 		return err
 	}
+
 	issuers := map[uint64]int{}
 	for i := range requests {
 		iss, ok := requests[i].Match.Get("iss")
@@ -76,6 +78,8 @@ func (g *Gate) charge(ctx context.Context, by *Caller, requests []revocation.Req
 			issuers[maphash.Comparable(g.limiters.seed, iss)]++
 		}
 	}
+
+	// Charge each issuer. If one is over its limit, refund all that this call has been charged.
 	paid := make(map[uint64]int, len(issuers))
 	for issuer, n := range issuers {
 		if err := spend(ctx, g, by, &g.limiters.issuers, issuer, rates.Issuer, n); err != nil {
@@ -99,6 +103,7 @@ func spend[K comparable](ctx context.Context, g *Gate, by *Caller, from *Buckets
 	if perSecond == 0 || n == 0 {
 		return nil
 	}
+
 	for {
 		wait, ok := from.Take(key, rate.Limit(perSecond), max(perSecond, minBurst), n, g.cfg.Now())
 		if ok {

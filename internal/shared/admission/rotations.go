@@ -12,7 +12,7 @@ import (
 // Rotations of refresh tokens have rate limits and quotas of their own, and leave a part of the memory free. So they
 // can never crowd out a logout.
 
-// ErrRotations: a node, or one credential, rotates more tokens in a second than it may.
+// ErrRotations means that a node, or one credential, rotates more tokens in a second than it may.
 var ErrRotations = errors.New("more rotations than are allowed in a second")
 
 // EnterRotations charges n refresh token rotations to the node's rate limit, and to the caller's if it has one.
@@ -20,6 +20,7 @@ func (g *Gate) EnterRotations(by *Caller, n int) error {
 	if by == nil || !by.Remote {
 		return nil
 	}
+
 	take := func(from *Buckets[string], key string, perSecond int) bool {
 		_, ok := from.Take(key, rate.Limit(perSecond), max(perSecond, minBurst), n, g.cfg.Now())
 		return ok
@@ -43,6 +44,7 @@ func (c *Caller) MayRotate(p *revocation.Policy, end *revocation.Request, verifi
 	if err := c.allowed(p, end); err != nil || verified || len(c.Grants) == 0 {
 		return err
 	}
+
 	// The record of a session's current refresh token is keyed without the tenant. With unverified claims, a caller
 	// limited to one tenant could advance it for another tenant's session. So require a grant for the whole issuer.
 	for _, g := range c.Grants {
@@ -84,10 +86,12 @@ func (t *Ticket) AdmitMark(
 			}
 		}
 	}
+
 	if _, err := g.cfg.Table.Define(rev.Shape, r.RetainUntil(), now, revocation.Unbound); err != nil {
 		g.quotas.giveBack(charges)
 		return err
 	}
+
 	t.charges = append(t.charges, charges...)
 	if first {
 		t.records++

@@ -17,12 +17,12 @@ import (
 	"syscall"
 )
 
-// Write replaces the content of a file, or creates it. Root lets the group go on reading it, but not others.
+// Write replaces the content of a file, or creates it. If root replaces a file, the group keeps its read permission.
 func Write(path string, content []byte) error {
 	return place(path, whole(content), os.Rename, 0o040)
 }
 
-// WritePublic is Write for content that is no secret. Root lets all go on reading it who could before.
+// WritePublic is Write for content that is not secret. If root replaces a file, all read permissions are kept.
 func WritePublic(path string, content []byte) error {
 	return place(path, whole(content), os.Rename, 0o044)
 }
@@ -45,6 +45,7 @@ func whole(content []byte) func(io.Writer) error {
 	}
 }
 
+// place fills a temporary file with write, and calls put to give it the name path. For keep, see [inherit].
 func place(path string, write func(io.Writer) error, put func(from, to string) error, keep os.FileMode) (err error) {
 	dir := filepath.Dir(path)
 	f, err := os.CreateTemp(dir, "."+filepath.Base(path)+".*.tmp") // mode 0600
@@ -57,6 +58,7 @@ func place(path string, write func(io.Writer) error, put func(from, to string) e
 			err = errors.Join(err, rmErr)
 		}
 	}()
+
 	if err := write(f); err != nil {
 		f.Close()
 		return err
@@ -65,6 +67,7 @@ func place(path string, write func(io.Writer) error, put func(from, to string) e
 	if err = errors.Join(f.Sync(), f.Close()); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
+
 	if err := put(f.Name(), path); err != nil {
 		return err
 	}

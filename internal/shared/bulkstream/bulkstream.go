@@ -1,7 +1,7 @@
 // Package bulkstream sends a chunk of a bulk load to a node, for the Go client and the commands.
 //
-// A node waits for its peers only at the end of a stream. So each chunk has its own, and a caller that turns to another
-// node must send the whole chunk again.
+// A node waits for its peers to confirm the writes only at the end of a stream. So each chunk has its own stream, and a
+// caller that fails over to another node must send the whole chunk again.
 //
 // # Goroutines
 //
@@ -38,7 +38,7 @@ type Chunk struct {
 type stream = connect.BidiStreamForClient[revokdv1.RevokeStreamRequest, revokdv1.RevokeStreamResponse]
 
 // Send sends the chunk over one stream, and calls alive for each response. The result has the node's last totals, and
-// all items that it has refused for good. After an error it says how far the node came, and may be nil.
+// all items that it has refused permanently. After an error it has the totals so far, and may be nil.
 func Send(
 	ctx context.Context, service revokdv1connect.RevocationServiceClient, c Chunk, alive func(),
 ) (*revokdv1.RevokeStreamResponse, error) {
@@ -51,6 +51,7 @@ func Send(
 	if err != nil {
 		cancel() // stop the sender, which would otherwise go on sending
 	}
+
 	writeErr := <-sent
 	cancel()
 	_ = s.CloseResponse()

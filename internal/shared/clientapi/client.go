@@ -37,8 +37,8 @@ type Freshness struct {
 type Nodes interface {
 	// Write calls nodes until one succeeds, or returns a Connect error that a retry on another node cannot fix.
 	Write(ctx context.Context, call Call) Outcome
-	// Logout is Write for the method Logout, whose answer comes late on purpose. If a node lacks the method and no
-	// other succeeds, the error matches [ErrNoLogout].
+	// Logout is Write for the method Logout, which answers only once a new login would be accepted. If a node lacks the
+	// method and no other succeeds, the error matches [ErrNoLogout].
 	Logout(ctx context.Context, call Call) Outcome
 	// Read is Write with one attempt for each node.
 	Read(ctx context.Context, call Call) Outcome

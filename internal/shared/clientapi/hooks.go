@@ -9,7 +9,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/clock"
 )
 
-// Hooks are what revokd's own packages change in a client, and applications must not be able to change.
+// Hooks are options of a client that only revokd's own packages may set.
 type Hooks struct {
 	Clock     clock.Clock
 	Transport func(http.RoundTripper) http.RoundTripper // wraps the calls to nodes; may be nil
@@ -17,7 +17,7 @@ type Hooks struct {
 	Opened    func(client any)                          // gets the *client.Client that Open returns; may be nil
 
 	FirstSyncWait time.Duration // how long checks wait after Open, if that is longer than the default
-	NoStandIn     bool          // checks ask no node during the first sync, because nothing is served until its end
+	NoStandIn     bool          // do not ask a node for verdicts during the first sync; for programs that wait for it
 }
 
 type hooksKey struct{}

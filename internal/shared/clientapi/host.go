@@ -8,7 +8,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Host is a client as a verifier with a cache of tokens needs it.
+// Host is the part of a client that a verifier with a cache of tokens uses.
 type Host interface {
 	// Summarize and Clears are documented on node.Node, which has the same methods.
 	Summarize(c *revocation.Claims, s revocation.Summary) revocation.Summary
@@ -23,7 +23,7 @@ type Host interface {
 	Logger() hclog.Logger
 	// AdviceLogger is Logger, or slog.Default if the client has no log. It is for what a developer must not miss.
 	AdviceLogger() hclog.Logger
-	// AddProvider says that an issuer, which may be a pattern, is an identity provider. That changes only advice.
+	// AddProvider marks an issuer, which may be a pattern, as an identity provider. It affects hints, but no verdicts.
 	AddProvider(issuer string)
 	// Go calls run in a goroutine. Closing the client cancels its context and waits for it. The error is
 	// client.ErrClosed.

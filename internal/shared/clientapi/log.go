@@ -2,7 +2,8 @@ package clientapi
 
 import "github.com/hashicorp/go-hclog"
 
-// ErrorsAsAdvice is [Host.Logger], which by default is off, with its errors going to [Host.AdviceLogger].
+// ErrorsAsAdvice is a logger that sends errors to [Host.AdviceLogger], and all other lines to [Host.Logger]. Errors are
+// thus seen even if the client's log is off, as it is by default.
 type ErrorsAsAdvice struct {
 	hclog.Logger
 	Advice hclog.Logger

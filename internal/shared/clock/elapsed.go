@@ -19,10 +19,11 @@ type Elapsed struct {
 	until atomic.Int64 // monotonic time at which the wall clock is read again
 
 	// The cached result of Recent, and the CPU's cycle counter when it was computed.
-	shown   atomic.Int64
-	read    atomic.Uint64
-	skew    atomic.Int64 // a result of machine.glance from before both clocks were last compared
-	machine machine      // clock, if that is the system clock
+	shown atomic.Int64
+	read  atomic.Uint64
+
+	skew    atomic.Int64 // the skew that the system clock reported just before both clocks were last compared
+	machine machine      // the same as clock if that is the system clock, and otherwise nil
 
 	mu   sync.Mutex
 	high time.Duration // wall-minus-monotonic offset that is already accounted for; guarded by mu
@@ -30,8 +31,8 @@ type Elapsed struct {
 
 // machine is what the system clock offers beyond [Clock].
 type machine interface {
-	// glance makes no system call. It returns Mono without the suspends that nobody has noticed yet, and the offset of
-	// the wall clock from a clock that stops during them.
+	// glance reads the clocks without a system call. mono is like Mono, but may lack the latest suspends. skew is the
+	// wall clock minus the Go runtime's monotonic clock, so it grows with each suspend.
 	glance() (mono, skew time.Duration)
 	// noticeSuspends makes glance and Mono include all suspends so far.
 	noticeSuspends()
@@ -98,6 +99,7 @@ func (e *Elapsed) Recent() time.Duration {
 	if now-e.read.Load() < fewCycles {
 		return time.Duration(e.shown.Load())
 	}
+
 	mono := e.glance()
 	// Only ever raise the cached value, so that a caller preempted since its read does not publish an old time.
 	for shown := e.shown.Load(); shown < int64(mono) && !e.shown.CompareAndSwap(shown, int64(mono)); shown = e.shown.Load() {
@@ -106,14 +108,15 @@ func (e *Elapsed) Recent() time.Duration {
 	return mono
 }
 
-// glance is Mono without its system call and its lock, which a caller pays each time if it comes once a millisecond. A
-// suspend or a pause moves the wall clock alone, so there is none to account for while the skew stays the same.
+// glance is like Mono, but usually avoids the system call and the lock that Mono needs once a millisecond. A suspend or
+// a pause advances only the wall clock, so as long as the skew is unchanged, none has happened.
 func (e *Elapsed) glance() time.Duration {
-	known := time.Duration(e.skew.Load()) // first, so that the offsets below include what it stands for
+	known := time.Duration(e.skew.Load()) // load it first, so that the offsets read below are at least as new
 	mono, skew := e.machine.glance()
 	if (skew - known).Abs() < lookEvery {
 		return mono + time.Duration(e.extra.Load())
 	}
+
 	e.machine.noticeSuspends()
 	mono = e.compare()
 	e.skew.Store(int64(skew))

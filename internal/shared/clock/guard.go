@@ -8,7 +8,8 @@ import (
 
 // GuardConfig configures a [Guard]. Zero fields mean the defaults.
 type GuardConfig struct {
-	// Step is the largest wall clock step, relative to the monotonic clock, that guarded time follows. Default 5 s.
+	// Step is the largest step of the wall clock, relative to the monotonic clock, that the jump-filtered clock
+	// follows. Default 5 s.
 	Step time.Duration
 	// Drift is the rate per hour at which the budget for following forward steps refills, up to Step. Default Step.
 	Drift time.Duration
@@ -18,8 +19,8 @@ type GuardConfig struct {
 	// Grace applies if the wall clock differs from HighWater at startup. It is how long the wall clock must then run
 	// without a jump before the Guard accepts it. Default 10 min.
 	Grace time.Duration
-	// HighWater is the last guarded time that an earlier run wrote to disk, from a reading that was not Unconfirmed. It
-	// is zero if there is none.
+	// HighWater is the last jump-filtered time that an earlier run wrote to disk, from a reading that was not
+	// Unconfirmed. It is zero if there is none.
 	HighWater time.Time
 }
 
@@ -30,7 +31,7 @@ const Jump = 60 * time.Second
 // Earliest is a time before the first release of revokd. A wall clock that shows an earlier time has not been set.
 var Earliest = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// Guard computes guarded time, by which records expire: the wall clock with forward jumps filtered out. It follows the
+// Guard is the jump-filtered clock, by which records expire: the wall clock without its forward jumps. It follows the
 // wall clock within limits, and otherwise advances with the monotonic clock:
 //
 //   - It does not follow a jump forward, because records would expire too early. If the jump was a correction, records
@@ -46,7 +47,8 @@ var Earliest = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 //   - It is at most Step ahead of the median clock of the cluster, if that is known. A clock that gains a little every
 //     hour would otherwise make records expire too early, and only other machines can reveal that.
 //
-// These rules give an upper limit. When the monotonic clock has advanced by t since the start, guarded time is at most
+// These rules give an upper limit. When the monotonic clock has advanced by t since the start, jump-filtered time is at
+// most
 //
 //	start + t + Step + Drift * t/1h        (start: the first reading of the wall clock)
 //
@@ -60,11 +62,11 @@ type Guard struct {
 	cfg   GuardConfig
 	clock Clock
 
-	mu        sync.Mutex
-	line      time.Time     // expected wall time at mono; an upper bound for guarded time
+	mu        sync.Mutex    // guards the fields below
+	line      time.Time     // expected wall time at mono; an upper bound for jump-filtered time
 	mono      time.Duration // monotonic clock at the last reading
-	budget    time.Duration // how far line may still follow the wall clock forward
-	anchor    time.Duration // wall clock minus line at the last jump; new jumps are measured from it
+	budget    time.Duration // how far the expected time may still follow the wall clock forward
+	anchor    time.Duration // wall minus expected time at the last jump; new jumps are measured from it
 	since     time.Duration // mono at the last jump, or at the start
 	jumped    bool          // whether there has been a jump
 	ahead     time.Duration // how far the wall clock is ahead of the median of other machines
@@ -73,11 +75,11 @@ type Guard struct {
 
 // Reading is the result of [Guard.Read]: the time by which records expire, and the state of the wall clock.
 type Reading struct {
-	// Guarded is the wall clock with forward jumps filtered out. It is never after Wall, so it follows a jump back.
+	// Guarded is the jump-filtered time. It is never after Wall, so it follows a jump back.
 	Guarded time.Time
 	Wall    time.Time
 	// Offset is how far the wall clock is ahead of the time expected from its earlier readings and the monotonic clock.
-	// It is 0 while guarded time follows the wall clock.
+	// It is 0 while the jump-filtered clock follows the wall clock.
 	Offset time.Duration
 	// Unconfirmed is true during the grace period, if at the start the wall clock differed from HighWater or was not
 	// set.
@@ -124,9 +126,12 @@ func NewGuard(clock Clock, cfg GuardConfig) *Guard {
 	if cfg.Grace == 0 {
 		cfg.Grace = 10 * time.Minute
 	}
+
 	g := &Guard{cfg: cfg, clock: clock, budget: cfg.Step}
 	wall, mono := g.readClocks()
 	g.line, g.mono, g.since = wall, mono, mono
+
+	// If the wall clock is not set, or disagrees with the time on disk, the grace period begins.
 	g.unsettled = wall.Before(Earliest)
 	if !cfg.HighWater.IsZero() {
 		if gap := wall.Sub(cfg.HighWater); gap > cfg.Step || gap < -cfg.Step {
@@ -166,11 +171,14 @@ func (g *Guard) Ahead(by time.Duration) {
 func (g *Guard) Read() Reading {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
+	// Advance the expected time by the monotonic clock, and refill the budget.
 	wall, mono := g.readClocks()
 	elapsed := mono - g.mono
 	g.line, g.mono = g.line.Add(elapsed), mono
 	g.budget = min(g.cfg.Step, g.budget+time.Duration(float64(elapsed)*float64(g.cfg.Drift)/float64(time.Hour)))
 
+	// Note a jump, and decide whether to follow the wall clock.
 	offset := wall.Sub(g.line)
 	if offset > g.anchor+Jump || offset < g.anchor-Jump {
 		g.anchor, g.since, g.jumped = offset, mono, true
@@ -188,6 +196,8 @@ func (g *Guard) Read() Reading {
 		g.budget = min(g.cfg.Step, g.budget-follow)
 		offset = 0
 	}
+
+	// The result is the expected time, capped by the wall clock and by the cluster's median clock plus Step.
 	r := Reading{Guarded: g.line, Wall: wall, Offset: offset, Unconfirmed: g.unsettled}
 	if wall.Before(g.line) {
 		r.Guarded = wall

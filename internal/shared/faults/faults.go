@@ -1,20 +1,17 @@
 // Package faults lets a test make a real process misbehave: step its wall clock or fail its disk.
 //
-// Without the build tag faults, [Value] is a constant that the compiler folds away: a
-// release binary holds neither the faults nor a way to ask for them. With the tag it follows the control
-// file named by the environment variable REVOKD_FAULTS; without the variable nothing is faulty. The file
-// has one name=value on each line:
+// Without the build tag faults, [Value] returns a constant, so a release binary contains neither the faults nor a way
+// to enable them. With the tag, Value reads the control file that the environment variable REVOKD_FAULTS names. Without
+// the variable there are no faults. The file has one name=value on each line:
 //
 //	clock=-1h30m
 //	disk=ENOSPC
 //
-// It is looked at again when Value is called, at most every 10 ms, so a running process
-// follows it. Replace it by renaming another file over it: a file read while it is being written may be
-// half of itself.
+// Value reads the file again at most every 10 ms, so a test can change the faults of a running process. Replace the
+// file by a rename, or the process may read it half-written.
 //
-// A test whose fault is silently not there proves nothing. So everything unexpected is a panic under the
-// tag, at the start or when it is first seen: a file that cannot be read, a name that is not in the list
-// below, a value that does not parse, and a call that asks for a name not in the list.
+// A test proves nothing if its fault is silently ignored. So with the tag, the package panics if the file cannot be
+// read, if it has an unknown name or an invalid value, or if Value is called with an unknown name.
 //
 // Value may be called concurrently.
 package faults
@@ -31,13 +28,13 @@ import (
 // Env is the environment variable with the path of the control file.
 const Env = "REVOKD_FAULTS"
 
-// MaxFile is the size of a control file in bytes.
+// MaxFile is the maximum size of a control file in bytes.
 const MaxFile = 4096
 
-// names are the values that can be set, each with its test.
+// names maps the name of each fault to the function that validates its value.
 var names = map[string]func(string) error{
 	"clock": validClock, // how far the wall clock is shifted, a duration: +30h, -1h30m
-	"disk":  validDisk,  // what the journal's files fail with, one of disks
+	"disk":  validDisk,  // how the journal's files fail, such as ENOSPC
 	// the lifetime of the certificates that a node issues itself, a duration; it is read at the start
 	"certificate": func(text string) error { _, err := time.ParseDuration(text); return err },
 }
@@ -59,11 +56,12 @@ type Settings struct {
 // ErrSettings is what every error of [Parse] matches.
 var ErrSettings = errors.New("invalid fault settings")
 
-// Parse reads a control file. Empty lines are allowed; a name may stand only once.
+// Parse parses a control file. Empty lines are allowed, and each name may occur only once.
 func Parse(b []byte) (Settings, error) {
 	if len(b) > MaxFile {
 		return Settings{}, fmt.Errorf("%w: longer than %d bytes", ErrSettings, MaxFile)
 	}
+
 	s := Settings{values: map[string]string{}}
 	number := 0
 	for line := range strings.SplitSeq(string(b), "\n") {
@@ -71,6 +69,7 @@ func Parse(b []byte) (Settings, error) {
 		if line == "" {
 			continue
 		}
+
 		name, value, ok := strings.Cut(line, "=")
 		if !ok {
 			return Settings{}, fmt.Errorf("%w: line %d: not name=value", ErrSettings, number)
@@ -90,7 +89,7 @@ func Parse(b []byte) (Settings, error) {
 	return s, nil
 }
 
-// String is the control file with these settings.
+// String returns the settings in the format of a control file.
 func (s Settings) String() string {
 	var b strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(s.values)) {

@@ -2,5 +2,5 @@
 
 package faults
 
-// Value returns what the control file sets name to, empty if it does not.
+// Value always returns "", because this build has no faults.
 func Value(string) string { return "" }

@@ -12,13 +12,13 @@ import (
 	"time"
 )
 
-// every is how long a reading of the control file is good.
+// every is how long the content of the control file is cached.
 const every = 10 * time.Millisecond
 
 // active is the control file of this process.
 var active = open(os.Getenv(Env))
 
-// Value returns what the control file sets name to, empty if it does not.
+// Value returns the value of name in the control file, or "" if it is not set.
 func Value(name string) string {
 	if _, known := names[name]; !known {
 		panic(fmt.Sprintf("faults: no value is called %q", name))
@@ -26,14 +26,14 @@ func Value(name string) string {
 	return active.get().values[name]
 }
 
-// control follows one control file.
+// control caches the settings in a control file.
 type control struct {
-	path     string // empty: none
+	path     string // empty if there is no control file
 	settings atomic.Pointer[Settings]
-	read     atomic.Int64 // when the file was last read, nanoseconds
+	read     atomic.Int64 // when the file was last read, in Unix nanoseconds
 
-	mu  sync.Mutex // held to read the file
-	raw []byte     // as last read
+	mu  sync.Mutex // held while the file is read; guards raw
+	raw []byte     // the content at the last read
 }
 
 // open reads the file at path and panics if it is not a control file.
@@ -52,7 +52,8 @@ func (c *control) get() *Settings {
 	if c.path == "" {
 		return c.settings.Load()
 	}
-	// A reading from the future is none: the clock was set back, or a test has virtual time.
+
+	// A negative age also counts as stale: the clock was set back, or a test runs in virtual time.
 	if age := time.Since(time.Unix(0, c.read.Load())); (age < 0 || age >= every) && c.mu.TryLock() {
 		defer c.mu.Unlock()
 		c.load()
@@ -60,7 +61,7 @@ func (c *control) get() *Settings {
 	return c.settings.Load()
 }
 
-// load reads the file; mu is held.
+// load reads the file, and parses it if it has changed. c.mu must be held.
 func (c *control) load() {
 	raw, err := readFile(c.path)
 	if err != nil {

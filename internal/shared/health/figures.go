@@ -2,8 +2,8 @@ package health
 
 import "time"
 
-// Figures are the values of a node's status that have thresholds. The console also judges those of a node before 0.7,
-// which sends no conditions.
+// Figures are the values of a node's status that have thresholds. The console also uses them to derive the conditions
+// of a node before release 0.7, which does not report any itself.
 type Figures struct {
 	Clock                 string        // "ok", or what is wrong with it
 	Staleness             time.Duration // relative to a quorum; 0 before the first contact

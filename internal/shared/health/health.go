@@ -16,7 +16,7 @@ import (
 // Severity says how soon a person must act. The alert rules use the same labels.
 type Severity string
 
-// The severities. What a visitor of an application can cause on a healthy node is at most Info.
+// The severities. A condition that any visitor of an application can trigger on a healthy node must be Info.
 const (
 	Page   Severity = "page"   // now
 	Ticket Severity = "ticket" // on the next working day
@@ -29,24 +29,26 @@ type Kind struct {
 	Severity Severity
 	Message  string // a format for [Kind.New]
 	Remedy   string // Markdown; NAMES stands for [Condition.Names]
-	Alert    string // the rule that watches it; empty: the general rule of its severity
+	Alert    string // the Prometheus alert that fires for it; empty: the general alert for its severity
 
 	Unready bool // the process is not ready
 	Writes  bool // with Unready: only writes fail, and checks still get fresh verdicts
 	Warns   bool // it is among the warnings of /readyz, although its severity is Info
-	Outside bool // a node cannot know it of itself; the console and Prometheus see it
+	Outside bool // only the console and Prometheus can detect it, and not the node itself
 
-	// Meaning explains a reason for not being ready whose remedy is too long for one line. Example is a part of its
-	// message, by which the manual lists it.
+	// Meaning is set for a cause of unreadiness whose remedy is too long for one line, and explains that cause. Example
+	// is an excerpt of the message, under which the manual lists it.
 	Meaning, Example string
 
-	Level   hclog.Level // of its log line; default Warn. Off: its package logs it, because that also runs in clients
-	Passing bool        // it is usual during a start or a reconnection, and is logged only if it lasts
+	// Level is the level of the condition's log line, by default Warn. It is Off if the package that detects the
+	// condition logs it itself, because that package also runs in clients.
+	Level   hclog.Level
+	Passing bool // the condition is normal during a start or a reconnection, and is logged only if it lasts
 
-	Note  string // the kind of its note in the status; default Name
-	Cause string // its label in revokd_logouts_failing, if it has one
+	Note  string // the kind of the note that reports the condition in the status; default Name
+	Cause string // the condition's label in the metric revokd_logouts_failing, if it has one
 
-	rank int // the place in the table
+	rank int // the index in Kinds
 }
 
 // Named returns the kind with this name, or nil.
@@ -57,11 +59,11 @@ type Condition struct {
 	*Kind
 	Public  string   // the message for anybody, because /readyz needs no credential
 	Detail  string   // replaces Public in the status and the log; may name issuers, files and settings
-	Subject string   // tells it from others of its kind, and stays the same while it lasts
+	Subject string   // distinguishes conditions of the same kind; must not change while the condition lasts
 	Names   []string // fill in the remedy: hosts, nodes, or the settings that help
 }
 
-// New returns a condition of this kind. Anybody can read args.
+// New returns a condition of this kind. args become part of the public message, so they must not be confidential.
 func (k *Kind) New(args ...any) Condition {
 	return Condition{Kind: k, Public: fmt.Sprintf(k.Message, args...)}
 }
@@ -72,7 +74,7 @@ func (c Condition) About(subject, format string, args ...any) Condition {
 	return c
 }
 
-// Detailed sets a detail that stays the same while the condition lasts, and so is its subject too.
+// Detailed sets both the detail and the subject to text, which must not change while the condition lasts.
 func (c Condition) Detailed(text string) Condition { return c.About(text, "%s", text) }
 
 // For sets the names that the remedy applies to.
@@ -81,7 +83,8 @@ func (c Condition) For(names ...string) Condition {
 	return c
 }
 
-// Because appends the messages of causes to that of c, with sep between them. The kind that is first in the table wins.
+// Because appends the messages of causes to that of c, with sep between them. Of the kinds of c and the causes, the
+// result has the one that comes first in [Kinds].
 func (c Condition) Because(causes List, sep string) Condition {
 	var messages []string
 	for _, cause := range causes {

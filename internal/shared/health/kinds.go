@@ -8,13 +8,14 @@ var Kinds []*Kind
 
 var byName = map[string]*Kind{}
 
+// define adds k to [Kinds].
 func define(k Kind) *Kind {
 	k.rank = len(Kinds)
 	Kinds, byName[k.Name] = append(Kinds, &k), &k
 	return &k
 }
 
-// waiting defines a reason why checks cannot accept tokens.
+// waiting defines a reason why the process is not ready, so that checks cannot accept tokens.
 func waiting(k Kind) *Kind {
 	k.Severity, k.Alert, k.Unready, k.Passing = Page, "RevokdNotReady", true, true
 	return define(k)
@@ -33,7 +34,7 @@ const LogoutsFail = "logouts fail: "
 
 const crashLoopAdvice = "upgrade any node of release 0.5, and see Crash loops in docs/operations/monitor.md"
 
-// The machine.
+// Conditions of the machine: its disk, clock and address.
 var (
 	JournalLost = define(Kind{
 		Name: "journal_lost", Severity: Page, Note: "start", Level: hclog.Error,
@@ -125,7 +126,7 @@ var (
 	})
 )
 
-// The keys of issuers. A visitor can send any token, so none of these pages by itself.
+// Conditions of the issuers' signing keys. Anybody can send a bad token, so those that tokens trigger never page.
 var (
 	KeysUnavailable = define(Kind{
 		Name: "keys_unavailable", Severity: Ticket, Note: "keys", Level: hclog.Off,
@@ -166,8 +167,8 @@ var (
 	})
 )
 
-// Why a node is not ready. NoStream stands above those whose remedy is accept-loss, because a node that gossips is
-// not lost.
+// Reasons why a node is not ready. NoStream takes precedence over those whose remedy is accept-loss, because a peer
+// that still gossips is not lost.
 var (
 	UnusedData = waiting(Kind{
 		Name: "unused_data",
@@ -288,7 +289,7 @@ var (
 	})
 )
 
-// The cluster. One that grows has one voter and then two, so those are logged quietly.
+// Conditions of the cluster. OneVoter and TwoVoters are logged at level Info, because a growing cluster passes both.
 var (
 	ManyRestarts = define(Kind{
 		Name: "many_restarts", Severity: Ticket, Alert: "RevokdManyRestarts", Note: "lifetime",
@@ -376,7 +377,7 @@ var (
 	})
 )
 
-// Limits.
+// Conditions of a node that is close to a limit.
 var (
 	NearlyFull = define(Kind{
 		Name: "nearly_full", Severity: Page, Alert: "RevokdFull",
@@ -395,7 +396,7 @@ var (
 	})
 )
 
-// Logouts and tokens. Where the remedy depends on the case, the source gives it as NAMES.
+// Conditions of logouts and tokens. Where the remedy varies, the [Source] supplies it in place of NAMES.
 var (
 	LogoutsFull  = failing("full", "the %s", "an admin can still block users")
 	LogoutsClock = failing("clock",

@@ -26,9 +26,9 @@ func Gather(sources ...Source) (l List) {
 
 const (
 	pollEvery    = time.Second
-	startupGrace = 10 * time.Second // a normal start is faster
-	passingGrace = 3 * time.Second  // and so is a reconnection
-	remindEvery  = 24 * time.Hour   // logs are rotated
+	startupGrace = 10 * time.Second // a Passing condition is not logged this soon after the start
+	passingGrace = 3 * time.Second  // a Passing condition is logged only once it has lasted this long
+	remindEvery  = 24 * time.Hour   // a lasting condition is logged again, because old logs get deleted
 )
 
 // Tracker lists the conditions of a process. The zero value has none, and is ready for concurrent use.
@@ -36,18 +36,18 @@ type Tracker struct {
 	// Log gets each condition when it begins, once a day while it lasts, and when it ends. It may be nil.
 	Log hclog.Logger
 
-	polls atomic.Int64 // the clock of the log
+	polls atomic.Int64 // the number of intervals that Run has waited; serves as the clock for logging
 
-	mu      sync.Mutex
+	mu      sync.Mutex // guards the fields below
 	sources []Source
-	logged  map[key]logState // of the conditions in force
+	logged  map[key]logState // has an entry for each current condition
 }
 
 type key struct{ kind, subject string }
 
 type logState struct {
-	due   time.Duration // for the next line
-	begun bool          // there has been a line
+	due   time.Duration // when to log the condition next, counted from the start of Run
+	begun bool          // the condition has been logged, so its end must be logged too
 }
 
 // Watch adds sources.
@@ -86,7 +86,7 @@ func (t *Tracker) List() List {
 	return list
 }
 
-// Run keeps the log up to date while nobody asks. It returns nil when ctx ends.
+// Run calls List every second, so that changes are logged even without health checks. It returns nil when ctx ends.
 func (t *Tracker) Run(ctx context.Context) error {
 	for {
 		t.List()

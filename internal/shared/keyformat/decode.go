@@ -34,6 +34,7 @@ func unwrap(b []byte) []byte {
 	if json.Unmarshal(b, &realm) == nil && realm.PublicKey != "" {
 		return []byte(realm.PublicKey)
 	}
+
 	text := string(b)
 	for _, clean := range []string{toASCII.Replace(text), textfile.Value(text)} {
 		if clean != text {
@@ -44,6 +45,7 @@ func unwrap(b []byte) []byte {
 		_, data, _ := strings.Cut(text, ",")
 		return []byte(data)
 	}
+
 	if plain, err := url.PathUnescape(text); err == nil && plain != text {
 		return []byte(plain)
 	}
@@ -76,17 +78,20 @@ func embedded(b []byte) (all [][]byte) {
 	for n := 0; n < 4 && len(digits)-n >= minDigits; n++ {
 		all = append(all, DecodeBase64(digits[n:][:(len(digits)-n)&^3]))
 	}
+
 	digits = only(b, hexDigits, "0x")
 	for n := 0; n < 2 && len(digits)-n >= minDigits; n++ {
 		plain, _ := hex.AppendDecode(nil, digits[n:]) // an odd last digit is the only possible error
 		all = append(all, plain)
 	}
+
 	if bytes.Contains(b, []byte(`\x`)) {
 		all = append(all, escape.ReplaceAllFunc(b, func(e []byte) []byte {
 			c, _, _, _ := strconv.UnquoteChar(string(e), 0) // the pattern admits only valid escapes
 			return []byte{byte(c)}
 		}))
 	}
+
 	var list []byte
 	for number := range bytes.FieldsFuncSeq(b, func(r rune) bool { return r != '-' && !unicode.IsDigit(r) }) {
 		n, _ := strconv.Atoi(string(number)) // Java prints bytes with a sign

@@ -44,7 +44,7 @@ func Classify(b []byte) Value {
 	for n := 0; n <= maxLayers && len(b) > 0; n++ {
 		v := recognize(b)
 		if v.Format == PEM && v.Public == "" && bytes.Contains(b, []byte("PRIVATE KEY-----")) {
-			return v // it has the markers of its public key, but some applications use its text as their secret
+			return v // a private key contains its public key, but is secret, and some applications use it for HMAC
 		}
 		public = cmp.Or(v.Public, public, findPublic(b, maxDepth-n))
 		if v.Format != None {
@@ -63,7 +63,7 @@ func CheckSecret(b []byte) error {
 	return nil
 }
 
-// recognize returns the format of b without decoding it. It sets Public if the format alone tells.
+// recognize returns the format of b without removing any encoding. It sets Public if that needs no deeper search.
 func recognize(b []byte) Value {
 	has := func(s string) bool { return bytes.Contains(b, []byte(s)) }
 	if has("-----BEGIN ") {
@@ -75,6 +75,7 @@ func recognize(b []byte) Value {
 		}
 		return Value{DER, b, ""}
 	}
+
 	var members map[string]json.RawMessage
 	switch {
 	case b[0] == '[' && has(`"kty"`):

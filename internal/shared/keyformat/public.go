@@ -51,7 +51,8 @@ func findPublic(b []byte, depth int) string {
 			return "a public key as a bare point of a curve"
 		}
 	}
-	b = bytes.ReplaceAll(b, []byte{0}, nil) // for UTF-16
+
+	b = bytes.ReplaceAll(b, []byte{0}, nil) // turns ASCII text in UTF-16 into plain ASCII
 	for _, m := range markers {
 		if slices.ContainsFunc(m.texts, func(text string) bool { return bytes.Contains(b, []byte(text)) }) {
 			return m.what
@@ -60,6 +61,7 @@ func findPublic(b []byte, depth int) string {
 	if looseJWK.Match(b) {
 		return inJWK
 	}
+
 	if depth <= 0 || len(b) < minDigits {
 		return ""
 	}

@@ -4,8 +4,8 @@
 // cluster is known by the random ids in a backup's metadata, and two backups that share one are related:
 //
 //   - The origins of records. Every node has them, also after a restore, until their records have expired.
-//   - The incarnations of the voters, which relate the nodes of a cluster without records.
-//   - The id of the journal, which does that for a single node. A restore keeps it.
+//   - The incarnations of the voters, which identify a cluster that has no records.
+//   - The id of the journal, which identifies a single node that has no records. A restore keeps it.
 //
 // Releases before 0.7 store the first two as well, and the nodes need not agree on anything.
 package lineage
@@ -35,7 +35,7 @@ type Cluster struct {
 	ids   map[string]bool
 }
 
-// Relation says what another backup is to a [Cluster].
+// Relation says whether another backup belongs to a [Cluster].
 type Relation int
 
 // The relations.
@@ -67,7 +67,7 @@ func (c Cluster) addIDs(m journal.Meta) {
 	case len(m.Value) >= 8 && (m.Key == IDKey || strings.HasPrefix(m.Key, OriginPrefix)):
 		c.ids[string(m.Value[:8])] = true
 	case m.Key == VotersKey:
-		// Under a name that no node has, the state opens like a restored one.
+		// With a name that no node has, Open treats the state as restored, and lists its voters in Status.Before.
 		if machine, err := voters.Open(voters.Voter{Name: "?"}, m.Value, nil, 0); err == nil {
 			for _, v := range machine.Status().Before.Voters {
 				c.ids[string(v.Incarnation[:])] = true
@@ -88,6 +88,7 @@ func (c Cluster) Compare(path string, now time.Time) (Relation, error) {
 		}
 	}
 
+	// No id is shared. Look for a live record, which proves that the backup is from another cluster.
 	relation, entrySize := Expired, 0
 	err = read(path, journal.BackupReader{
 		Begin: func(info journal.BackupInfo, _ []journal.Meta) error {

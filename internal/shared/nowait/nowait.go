@@ -15,6 +15,6 @@ func With(ctx context.Context) context.Context { return context.WithValue(ctx, k
 // In reports whether ctx has the mark.
 func In(ctx context.Context) bool { return ctx.Value(key{}) != nil }
 
-// ErrRefetchPending comes with token.ErrKeysUnavailable if the provider works, and the call has only not waited for the
-// next fetch. Any visitor can cause it with a made-up key id.
+// ErrRefetchPending accompanies token.ErrKeysUnavailable if the provider is healthy, and the call has merely declined
+// to wait for the next fetch. Anybody can cause it by sending a token with a made-up key id.
 var ErrRefetchPending = errors.New("the set lacks the key of the token, and is fetched again soon")

@@ -77,6 +77,7 @@ func Create(dir, cluster string, lifetime time.Duration, force bool, now time.Ti
 	if lifetime < 0 {
 		return nil, fmt.Errorf("lifetime: %w: more than 0", ErrInvalid)
 	}
+
 	a := &Authority{cluster: cluster}
 	certFile, keyFile := filepath.Join(dir, AuthorityCert), filepath.Join(dir, AuthorityKey)
 	err := makePair(certFile, keyFile, force, func(key *ecdsa.PrivateKey) ([]byte, error) {
@@ -110,11 +111,13 @@ func Open(dir string) (*Authority, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", certFile, err)
 	}
+
 	keyFile := filepath.Join(dir, AuthorityKey)
 	key, err := readKey(keyFile)
 	if err != nil {
 		return nil, err
 	}
+
 	a := &Authority{cert: certs[0], pem: b, key: key}
 	if len(a.cert.Subject.Organization) == 1 {
 		a.cluster = a.cert.Subject.Organization[0]
@@ -154,6 +157,7 @@ func (a *Authority) Issue(dir string, r Request, force bool, now time.Time) (Iss
 	if err != nil {
 		return Issued{}, err
 	}
+
 	out := Issued{
 		Identity: Identity{a.cluster, r.Role, r.Name}, NotAfter: t.NotAfter.UTC().Truncate(time.Second),
 		Cert: filepath.Join(dir, r.Name+".crt"), Key: filepath.Join(dir, r.Name+".key"), Root: filepath.Join(dir, AuthorityCert),
@@ -161,6 +165,7 @@ func (a *Authority) Issue(dir string, r Request, force bool, now time.Time) (Iss
 	if err := atomicfile.MkdirAll(dir); err != nil {
 		return Issued{}, err
 	}
+
 	// Write the CA certificate first, so that no new certificate is left behind if dir has another CA's.
 	if err := a.putRoot(out.Root, force); err != nil {
 		return Issued{}, err
@@ -194,6 +199,8 @@ func (a *Authority) Renew(dir string, lifetime time.Duration, now time.Time) ([]
 	if !now.Before(a.cert.NotAfter) {
 		return nil, fmt.Errorf("CA: %w: it expired %s", ErrInvalid, a.cert.NotAfter.UTC().Format(time.RFC3339))
 	}
+
+	// Sign all certificates before writing any, so that a bad one leaves all files unchanged.
 	var list []Renewed
 	var contents [][]byte
 	for _, pattern := range renewable {
@@ -212,6 +219,7 @@ func (a *Authority) Renew(dir string, lifetime time.Duration, now time.Time) ([]
 			}
 		}
 	}
+
 	for i, r := range list {
 		if err := atomicfile.WritePublic(r.Cert, contents[i]); err != nil {
 			return nil, err
@@ -230,6 +238,7 @@ func (a *Authority) renew(r *Renewed, lifetime time.Duration, now time.Time) ([]
 	if err != nil {
 		return nil, nil
 	}
+
 	old := certs[0]
 	r.Identity, err = identityOf(old)
 	if err != nil || r.Identity.Cluster != a.cluster {
@@ -242,6 +251,7 @@ func (a *Authority) renew(r *Renewed, lifetime time.Duration, now time.Time) ([]
 			return nil, nil
 		}
 	}
+
 	if lifetime == 0 {
 		lifetime = old.NotAfter.Sub(old.NotBefore) - backdated
 	}
@@ -281,6 +291,7 @@ func ValidHost(host string) bool {
 	return len(host) <= 253 && validHost.MatchString(host)
 }
 
+// template validates r, and returns the unsigned certificate for it.
 func (a *Authority) template(r Request, now time.Time) (*x509.Certificate, error) {
 	id := Identity{a.cluster, r.Role, r.Name}
 	if err := id.validate(); err != nil {
@@ -296,6 +307,7 @@ func (a *Authority) template(r Request, now time.Time) (*x509.Certificate, error
 	case ends.After(a.cert.NotAfter):
 		return nil, fmt.Errorf("lifetime: %w: must not exceed that of the CA, which expires %s", ErrInvalid, a.cert.NotAfter.UTC().Format(time.RFC3339))
 	}
+
 	serial, err := serialNumber()
 	if err != nil {
 		return nil, err
@@ -316,6 +328,8 @@ func (a *Authority) template(r Request, now time.Time) (*x509.Certificate, error
 		}
 		return t, nil
 	}
+
+	// A node is also a server, and ordinary TLS clients check its host names.
 	t.ExtKeyUsage = append(t.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	t.DNSNames = []string{"localhost"}
 	t.IPAddresses = []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}
@@ -347,6 +361,7 @@ func makePair(certFile, keyFile string, force bool, certify func(*ecdsa.PrivateK
 	} else if _, err := os.Lstat(certFile); err == nil {
 		return fmt.Errorf("%s: %w", certFile, os.ErrExist)
 	}
+
 	key, err := readKey(keyFile)
 	fresh := force || errors.Is(err, os.ErrNotExist)
 	if fresh {
@@ -359,6 +374,8 @@ func makePair(certFile, keyFile string, force bool, certify func(*ecdsa.PrivateK
 	if err != nil {
 		return err
 	}
+
+	// Write the key first: a repeated call can reuse a key without a certificate.
 	if fresh {
 		der, err := x509.MarshalPKCS8PrivateKey(key)
 		if err != nil {
@@ -371,6 +388,7 @@ func makePair(certFile, keyFile string, force bool, certify func(*ecdsa.PrivateK
 	return putCert(certFile, cert)
 }
 
+// sign signs the template t for the public key, and returns the certificate both parsed and in PEM.
 func sign(t, parent *x509.Certificate, key crypto.PublicKey, by *ecdsa.PrivateKey) (*x509.Certificate, []byte, error) {
 	der, err := x509.CreateCertificate(rand.Reader, t, parent, key, by)
 	if err != nil {

@@ -19,8 +19,8 @@ import (
 // need not tell clusters apart.
 const DerivedCluster = "cluster-secret"
 
-// selfBackdated replaces backdated for self-issued certificates. They are often brand new, and a node whose clock is
-// hours behind must still reach the others to find that out.
+// selfBackdated is how far NotBefore is set in the past in self-issued certificates. They are often brand new, and a
+// node whose clock is hours behind must still reach the others to learn that its clock is wrong.
 const selfBackdated = 7 * 24 * time.Hour
 
 // Derive returns the CA that has this key. Its certificate depends on nothing else, so all owners of the key get the
@@ -39,6 +39,7 @@ func Derive(key *ecdsa.PrivateKey) (*Authority, error) {
 		NotAfter:  time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC),
 		IsCA:      true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
 	}
+
 	// Without a source of randomness, ECDSA signs deterministically (RFC 6979).
 	der, err := x509.CreateCertificate(nil, t, t, key.Public(), key)
 	if err != nil {
@@ -63,6 +64,7 @@ func (a *Authority) issueSelf(r Request, now time.Time) (tls.Certificate, error)
 		return tls.Certificate{}, err
 	}
 	t.NotBefore = now.Add(-selfBackdated)
+
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return tls.Certificate{}, err
@@ -92,12 +94,14 @@ func (s *Source) renewed() *material {
 	if m := s.current.Load(); !m.renewalDue(s.cfg.Clock.Now()) {
 		return m
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m := s.current.Load()
 	if !m.renewalDue(s.cfg.Clock.Now()) { // another connection was faster
 		return m
 	}
+
 	next, err := s.parse(m.files, m.derived)
 	if err != nil {
 		s.cfg.Logger.Error("the TLS certificate cannot be renewed; the former one stays in use", "error", err)

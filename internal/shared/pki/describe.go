@@ -29,6 +29,7 @@ func Describe(path string) ([]Description, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
+
 	out := make([]Description, 0, len(certs))
 	for _, c := range certs {
 		d := Description{

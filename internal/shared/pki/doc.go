@@ -6,7 +6,7 @@
 //	source, err := pki.Load(pki.Config{CA: issued.Root, Cert: issued.Cert, Key: issued.Key, Clock: clock.System()})
 //	config := source.ClientConfig("n2") // accepts only node n2 of the same cluster
 //
-// # What it knows
+// # Identities
 //
 // An [Identity] is a cluster, a role and a name. A certificate contains it as a URI, such as revokd://prod/node/n1.
 // Nodes call each other by address and check this identity, not a DNS name. The names and addresses in a node's
@@ -14,7 +14,7 @@
 // [Source] of TLS configurations from them. With a cluster secret there are no files: [Derive] makes the CA from a key,
 // and the Source issues and renews its own certificate.
 //
-// # What it promises
+// # Guarantees
 //
 //   - Only TLS 1.3 is used. Sessions are not resumed, so certificates are checked for every connection.
 //   - A certificate is accepted only if a trusted CA has issued it, if it is valid now and allowed for its use, and if

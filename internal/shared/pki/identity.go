@@ -109,6 +109,7 @@ func identityOf(c *x509.Certificate) (Identity, error) {
 	if len(found) != 1 {
 		return Identity{}, fmt.Errorf("%w: it has %d URIs of %s, want one", ErrNoIdentity, len(found), scheme)
 	}
+
 	role, name, _ := strings.Cut(strings.TrimPrefix(found[0].Path, "/"), "/")
 	id := Identity{Cluster: found[0].Host, Role: Role(role), Name: name}
 	// The comparison excludes all other parts of a URI: user, port, query and escapes.

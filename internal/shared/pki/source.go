@@ -67,6 +67,7 @@ func Load(cfg Config) (*Source, error) {
 	case (cfg.Cert == "") != (cfg.Key == ""):
 		return nil, fmt.Errorf("certificate and key: %w: both or none", ErrInvalid)
 	}
+
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
 	}
@@ -94,6 +95,7 @@ func (s *Source) Reload() error {
 		s.current.Store(m)
 	}
 	s.mu.Unlock()
+
 	if m == nil || old == nil {
 		return err
 	}
@@ -125,10 +127,12 @@ func (s *Source) read() (*material, error) {
 		}
 		files[i] = b
 	}
+
 	old := s.current.Load()
 	if old != nil && old.sameFiles(files) {
 		return nil, nil
 	}
+
 	derived := s.cfg.Derived
 	if old != nil {
 		derived = old.derived
@@ -147,11 +151,14 @@ func (m *material) sameFiles(files [3][]byte) bool {
 	return slices.EqualFunc(m.files[:], files[:], bytes.Equal)
 }
 
+// parse validates the contents of the CA, certificate and key files, and builds the TLS material from them and the
+// derived CAs.
 func (s *Source) parse(files [3][]byte, derived []*Authority) (*material, error) {
 	m := &material{files: files, derived: derived, roots: x509.NewCertPool()}
 	for _, a := range derived {
 		m.trust(a.cert)
 	}
+
 	var authorities, chain []*x509.Certificate
 	var pair tls.Certificate
 	var err error
@@ -167,6 +174,8 @@ func (s *Source) parse(files [3][]byte, derived []*Authority) (*material, error)
 		}
 		m.trust(c)
 	}
+
+	// Our own certificate is from the files, or is issued by the first derived CA. A client may have none.
 	name := s.cfg.Cert
 	switch {
 	case s.cfg.Cert != "":
@@ -189,6 +198,8 @@ func (s *Source) parse(files [3][]byte, derived []*Authority) (*material, error)
 	if m.id, err = identityOf(chain[0]); err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
+
+	// A node with a cluster secret must be able to tell the certificates of other CAs by their cluster name.
 	for _, c := range authorities {
 		if cluster := m.clusterOf(c); len(derived) > 0 && m.id.Role == RoleNode && !m.isDerived(c) &&
 			(cluster == "" || cluster == DerivedCluster) {
@@ -196,6 +207,8 @@ func (s *Source) parse(files [3][]byte, derived []*Authority) (*material, error)
 				"as its only organization (O)", s.cfg.CA, ErrFile)
 		}
 	}
+
+	// Verify our certificate as the other side will.
 	uses := []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	if m.id.Role == RoleNode {
 		uses = append(uses, x509.ExtKeyUsageServerAuth)
@@ -207,6 +220,7 @@ func (s *Source) parse(files [3][]byte, derived []*Authority) (*material, error)
 		}
 		m.end = firstEnd(verified[0])
 	}
+
 	m.server = s.config()
 	m.server.NextProtos = httpProtocols
 	m.server.Certificates = []tls.Certificate{pair}
@@ -278,8 +292,9 @@ func (m *material) acceptClient(cs tls.ConnectionState) error {
 	if err != nil {
 		return err
 	}
+
 	for _, chain := range cs.VerifiedChains {
-		// A CA is its key: its certificate may have been renewed.
+		// Compare CAs by their public keys, because a CA's certificate may have been renewed.
 		key := chain[len(chain)-1].RawSubjectPublicKeyInfo
 		for _, root := range m.trusted {
 			if bytes.Equal(root.RawSubjectPublicKeyInfo, key) {
@@ -336,17 +351,21 @@ func (s *Source) ClientConfig(node string) *tls.Config {
 	return c
 }
 
+// acceptNode verifies that a server is a node of our cluster, and has the name node unless that is empty.
 func (m *material) acceptNode(cs tls.ConnectionState, node string, now time.Time) error {
 	if len(cs.PeerCertificates) == 0 {
 		return fmt.Errorf("%w: there is no certificate", ErrNoIdentity)
 	}
-	if leaf := cs.PeerCertificates[0]; cs.HandshakeComplete { // an open connection outlives its certificate
+
+	// When an open connection is checked again, the expiry of its certificate must not end it.
+	if leaf := cs.PeerCertificates[0]; cs.HandshakeComplete {
 		now = time.Unix(min(max(now.Unix(), leaf.NotBefore.Unix()), leaf.NotAfter.Unix()), 0)
 	}
 	chains, err := m.verify(cs.PeerCertificates, x509.ExtKeyUsageServerAuth, now)
 	if err != nil {
 		return err
 	}
+
 	id, err := PeerIdentity(cs)
 	switch {
 	case err != nil:

@@ -48,8 +48,8 @@ func (d Difference) Text(there string) string {
 
 // field is a field of [revocation.Settings] that an operator can set.
 type field struct {
-	key, flag string // in the issuers file, and without one
-	role      bool
+	key, flag string                            // its name in the issuers file, and its command-line flag if it has one
+	role      bool                              // see [Difference.Role]
 	standard  string                            // the value if get returns ""
 	get       func(*revocation.Settings) string // "" if the field is not set
 }
@@ -102,11 +102,13 @@ func Compare(ours, theirs Set) (list []Difference) {
 		a, b := ours.Digests[digest], theirs.Digests[digest]
 		return a != "" && b != "" && a != b
 	}
+
 	given, a, b := &ours.Policy, ours.Policy, theirs.Policy
 	_, _ = a.Validate(), b.Validate() // only for the defaults and the canonical claim names
 	others := a.Together != b.Together || !slices.Equal(a.IssuerNames(), b.IssuerNames()) || differs(issuersDigest)
-	// If flags stand on one side and the issuers differ, it is not known which tokens the flags were for. One issuer on
-	// each side is taken to be the same, because a wrong guess the other way would let logouts miss.
+
+	// If one side is configured by flags and the issuers differ, it is unknown which tokens the flags were meant for.
+	// With at most one issuer on each side, assume the same tokens: the opposite mistake would let logouts miss tokens.
 	sameTokens := !others || !a.Together && !b.Together || len(a.IssuerNames()) <= 1 && len(b.IssuerNames()) <= 1
 
 	for _, name := range common(&a, &b) {
@@ -126,6 +128,7 @@ func Compare(ours, theirs Set) (list []Difference) {
 			}
 		}
 	}
+
 	if others { // every digest covers the names of the issuers, so all of them differ
 		return append(list, Difference{Setting: issuers})
 	}

@@ -16,8 +16,8 @@ var ErrOverdue = errors.New("a write or fsync has hung for 5 s")
 
 // Detector watches the operations of one goroutine. Any goroutine may call Overdue and Stalled.
 //
-// It counts the firings of a timer instead of reading a clock. A process that was frozen during an operation then loses
-// one second at most, and does not blame its disk when it resumes.
+// It counts the firings of a timer instead of reading a clock. If the process is frozen during an operation, the pause
+// counts as at most one second, and is not mistaken for a hanging disk.
 type Detector struct {
 	changed func(stalled bool)
 
@@ -58,6 +58,7 @@ func (d *Detector) Do(op func()) {
 	}
 }
 
+// tick counts down one second of the running operation.
 func (d *Detector) tick() {
 	d.mu.Lock()
 	late := d.left == 1

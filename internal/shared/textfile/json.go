@@ -45,6 +45,7 @@ func (r *jsonReader) Read(p []byte) (int, error) {
 			r.strip.flush()
 		}
 	}
+
 	n := copy(p, r.strip.out[r.read:])
 	r.read += n
 	if n == 0 && len(p) > 0 {
@@ -62,6 +63,7 @@ type stripper struct {
 	slashed bool   // held ends with a slash
 }
 
+// add processes the next byte of the input.
 func (s *stripper) add(c byte) {
 	switch {
 	case s.within == '"':
@@ -93,6 +95,8 @@ func (s *stripper) add(c byte) {
 			return
 		}
 	}
+
+	// c is outside strings and comments. A slash or a comma is held back until later bytes show what it means.
 	switch c {
 	case '/':
 		s.held, s.slashed = append(s.held, c), true
@@ -113,6 +117,7 @@ func (s *stripper) add(c byte) {
 	}
 }
 
+// blank outputs the white space c, after any bytes that are held back.
 func (s *stripper) blank(c byte) {
 	if len(s.held) > 0 {
 		s.held = append(s.held, c)

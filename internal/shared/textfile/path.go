@@ -27,6 +27,7 @@ func Path(dir, name string) (string, error) {
 		}
 		return name
 	}
+
 	if _, err := os.Lstat(place(name)); err != nil {
 		name = Value(name)
 	}
@@ -37,6 +38,8 @@ func Path(dir, name string) (string, error) {
 	if _, err := os.Lstat(plain); err == nil {
 		return plain, nil
 	}
+
+	// Expand ~ or ~user.
 	whose, rest, _ := strings.Cut(filepath.ToSlash(name), "/")
 	home, err := os.UserHomeDir()
 	if whose != "~" {
@@ -46,7 +49,7 @@ func Path(dir, name string) (string, error) {
 			home = u.HomeDir
 		}
 	}
-	if err != nil && whose == name && name != "~" { // a shell leaves it alone too, and it may be a secret
+	if err != nil && whose == name && name != "~" { // keep it as a shell would; an error might quote a secret
 		return plain, nil
 	}
 	if err != nil {

@@ -15,9 +15,9 @@ func ReadSecret(path string, limit int64) ([]byte, error) {
 	return b, HideName(err)
 }
 
-// HideName removes the name from an error of the file system, unless a file of that name exists. People give a secret
-// in place of its file's name, and nothing else tells the two apart. The directories that exist stay. The result still
-// matches errors such as [fs.ErrNotExist].
+// HideName removes the file name from an error of the file system, unless that file exists. A name that does not exist
+// may be the secret itself, passed by mistake. The error still names the directories that exist, and still matches
+// errors such as [fs.ErrNotExist].
 func HideName(err error) error {
 	failed, ok := errors.AsType[*fs.PathError](err)
 	if !ok || exists(failed.Path) {

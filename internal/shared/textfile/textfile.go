@@ -88,6 +88,8 @@ func Check(b []byte) error {
 	if utf8.Valid(b) {
 		return nil
 	}
+
+	// Find the first invalid byte, to report its line.
 	i := 0
 	for i < len(b) {
 		r, size := utf8.DecodeRune(b[i:])
@@ -143,6 +145,7 @@ func (r *reader) Read(p []byte) (int, error) {
 	if r.order == nil {
 		return r.in.Read(p)
 	}
+
 	for len(r.out) == 0 && len(p) > 0 {
 		if err := r.decode(); err != nil {
 			return 0, err
@@ -164,6 +167,7 @@ func (r *reader) begin() error {
 			return fmt.Errorf("%w: %s", ErrNotText, s.is)
 		}
 	}
+
 	skip := 0
 	switch {
 	case bytes.HasPrefix(head, []byte(mark)):
@@ -194,6 +198,7 @@ func (r *reader) decode() error {
 	if err != nil {
 		return err
 	}
+
 	r.buf = r.buf[:0]
 	for i := 0; i < len(b); i += 2 {
 		c := rune(r.order.Uint16(b[i:]))
@@ -210,6 +215,7 @@ func (r *reader) decode() error {
 		}
 		r.buf = utf8.AppendRune(r.buf, c)
 	}
+
 	r.out = r.buf
 	_, err = r.in.Discard(len(b))
 	return err

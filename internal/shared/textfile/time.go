@@ -11,7 +11,7 @@ import (
 var (
 	errDuration = errors.New("want a duration such as 90s, 15m, 12h or 30d")
 	errTime     = errors.New("want a time such as 2026-01-31T12:00:00Z")
-	// ErrZone: a time without a time zone.
+	// ErrZone means that a time lacks its time zone.
 	ErrZone = errors.New("want RFC 3339 with the time zone: 2026-01-31T12:00:00Z for UTC, or +01:00 in the place of the Z")
 )
 
@@ -38,11 +38,14 @@ func Duration(s string) (time.Duration, error) {
 	if d, err := time.ParseDuration(s); err == nil {
 		return d, nil
 	}
+
 	rest, negative := strings.CutPrefix(s, "-")
 	rest = strings.TrimSpace(strings.TrimPrefix(rest, "+"))
 	if m := iso.FindStringSubmatch(rest); m != nil {
 		rest = strings.ToLower(m[1] + m[2])
 	}
+
+	// Add up the terms, each a number with a unit.
 	var sum time.Duration
 	if rest == "" {
 		return 0, errDuration
@@ -80,6 +83,8 @@ func Time(s string) (time.Time, error) {
 			return t, nil
 		}
 	}
+
+	// Normalize the separator and the zone, and try the variants of RFC 3339.
 	day, clock := s, ""
 	if n := len(time.DateOnly); len(s) > n && strings.ContainsRune("Tt ", rune(s[n])) {
 		day, clock = s[:n], strings.ToUpper(s[n+1:])
@@ -95,6 +100,8 @@ func Time(s string) (time.Time, error) {
 			return t, nil
 		}
 	}
+
+	// Give a more helpful error if the zone is what is missing.
 	for _, layout := range []string{"15:04:05", "15:04", ""} {
 		if _, err := time.Parse(time.DateOnly+" "+layout, day+" "+clock); err == nil {
 			return time.Time{}, ErrZone

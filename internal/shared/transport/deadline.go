@@ -32,7 +32,7 @@ const (
 var errLate = errors.New("the node is too slow: it keeps refusing the write as late")
 
 // Deadlines is a transport that gives writes a deadline. Packet loss or a frozen node can delay a request until its
-// caller has succeeded elsewhere. Its cutoff would then end the user's next login.
+// caller has succeeded on another node. A logout that is carried out that late would revoke the user's next login.
 //
 // The deadline is in the node's time, so the caller's wall clock does not matter. A node reports its time when it
 // refuses a write as late, and the write is then sent again.
@@ -44,7 +44,8 @@ type Deadlines struct {
 	clocks sync.Map // a nodeClock for each host
 }
 
-// nodeClock is a node's time, and when that arrived. The node has read it earlier, so deadlines err on the early side.
+// nodeClock is a time that a node has reported, and the local time at which the report arrived. The report is a little
+// old by then, so deadlines that are computed from it are early rather than late.
 type nodeClock struct {
 	ms      int64
 	arrived time.Time

@@ -39,14 +39,14 @@ type Members struct {
 	Addrs func() []string
 	Mono  func() time.Duration
 
-	clustered atomic.Bool
-	accepted  atomic.Pointer[singleNode] // the latest; nil if there has been none
+	clustered atomic.Bool                // some address has led to a cluster; never reset
+	accepted  atomic.Pointer[singleNode] // the single node that was accepted last; nil if there has been none
 }
 
-// singleNode is a single node that may be used for a time.
+// singleNode is a node without a cluster that may be used for a limited time.
 type singleNode struct {
-	addrs []string
-	until time.Duration
+	addrs []string      // the addresses that lead to the node
+	until time.Duration // by Members.Mono
 }
 
 // RoundTrip implements [http.RoundTripper].
@@ -55,6 +55,7 @@ func (m *Members) RoundTrip(r *http.Request) (*http.Response, error) {
 	if len(addrs) < 2 || !m.clustered.Load() && m.acceptsAlone(r, addrs) {
 		return m.Base.RoundTrip(r)
 	}
+
 	res, err := m.expectCluster(r.Clone(r.Context()))
 	if err != nil || res.Header[HeaderAlone] == nil {
 		return res, err
@@ -67,7 +68,7 @@ func (m *Members) RoundTrip(r *http.Request) (*http.Response, error) {
 // UsesAlone reports whether requests have gone to a single node, and no cluster has been seen yet.
 func (m *Members) UsesAlone() bool { return m.accepted.Load() != nil && !m.clustered.Load() }
 
-// expectCluster sends a request, which it changes, so that a single node refuses it.
+// expectCluster adds [HeaderCluster] to r, so that a single node refuses it, and sends it.
 func (m *Members) expectCluster(r *http.Request) (*http.Response, error) {
 	r.Header.Set(HeaderCluster, "1")
 	res, err := m.Base.RoundTrip(r)
@@ -78,15 +79,17 @@ func (m *Members) expectCluster(r *http.Request) (*http.Response, error) {
 }
 
 // acceptsAlone reports whether r is for a single node, and each other address leads to that node too or has no server.
-// A silent address may be a node beyond a partition.
+// An address that times out does not count as having no server, because a node may be there behind a partition.
 func (m *Members) acceptsAlone(r *http.Request, addrs []string) bool {
 	if n := m.accepted.Load(); n != nil && m.Mono() < n.until {
 		return slices.Contains(n.addrs, r.URL.Host)
 	}
-	own, _ := m.probe(r, r.URL.Host) // r will report an error too
+
+	own, _ := m.probe(r, r.URL.Host) // ignore the error: sending r will run into it again
 	if own == "" {
 		return false
 	}
+
 	n := &singleNode{addrs: []string{r.URL.Host}}
 	for _, addr := range addrs {
 		switch run, err := m.probe(r, addr); {

@@ -14,7 +14,7 @@ import (
 const (
 	// hedgeEvery is how often an unanswered dial is repeated. The kernel repeats a lost SYN only after a second.
 	hedgeEvery = 200 * time.Millisecond
-	// hedgeTimeout limits the sockets of one dial. A longer round trip is left to the first attempt.
+	// hedgeTimeout ends a repeated attempt, which limits the open sockets. Only the first attempt waits longer.
 	hedgeTimeout = time.Second
 )
 
@@ -49,6 +49,8 @@ func hedge(
 ) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
+	// The first connection wins and cancels the other attempts. Later ones are closed.
 	won := make(chan net.Conn, 1)
 	offer := func(c net.Conn) {
 		if c == nil {
@@ -61,6 +63,7 @@ func hedge(
 			_ = c.Close() // nothing has been sent
 		}
 	}
+
 	var attempts sync.WaitGroup
 	attempts.Go(func() {
 		for {
@@ -72,6 +75,7 @@ func hedge(
 			}
 		}
 	})
+
 	c, err := first(ctx)
 	offer(c)
 	cancel()

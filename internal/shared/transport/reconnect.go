@@ -17,6 +17,7 @@ func (t *Transport) Reconnect() {
 		return
 	}
 	time.AfterFunc(reconnectEvery, func() { t.reconnected.Store(false) })
+
 	t.pool.Swap(t.Clone()).CloseIdleConnections()
 	t.mu.Lock()
 	children := slices.Collect(maps.Keys(t.children))

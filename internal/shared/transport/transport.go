@@ -51,20 +51,20 @@ type Transport struct {
 	// Trusted holds the TLS connections. It may be replaced by a shared set before the first request.
 	Trusted *trust.Set
 
-	pool   atomic.Pointer[http.Transport] // for new calls: the above, or a clone of it after [Transport.Reconnect]
+	pool   atomic.Pointer[http.Transport] // serves new calls: the embedded Transport, or a clone after Reconnect
 	config *tls.Config                    // nil without TLS; net/http sets TLSClientConfig even then
 	dial   func(ctx context.Context, network, addr string) (net.Conn, error)
 
-	reconnected atomic.Bool        // within the last reconnectEvery
+	reconnected atomic.Bool        // Reconnect has run within the last reconnectEvery
 	endDials    context.CancelFunc // cancels all dials, which net/http lets outlive their requests
 
-	mu      sync.Mutex
+	mu      sync.Mutex // guards the fields below
 	open    map[*conn]struct{}
 	dialing map[chan struct{}]struct{} // a channel is closed when its dial has ended
 	closed  bool
 
-	children map[*upgraded]struct{} // all that may have connections
-	upgraded map[string]*upgraded   // by host, the latest whose stream is open
+	children map[*upgraded]struct{} // all upgrades that may still have open connections
+	upgraded map[string]*upgraded   // for each host, the latest upgrade, while its stream is open
 }
 
 // New returns a transport that identifies itself with cfg, or uses no TLS if cfg is nil. It notices a dead connection
@@ -73,10 +73,12 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 	if dial == nil {
 		dial = (&net.Dialer{Timeout: dialTimeout}).DialContext
 	}
+
 	dials, endDials := context.WithCancel(context.Background())
 	t := &Transport{Trusted: new(trust.Set), config: cfg, dial: dial, open: map[*conn]struct{}{}, endDials: endDials}
 	t.dialing = map[chan struct{}]struct{}{}
 	t.children, t.upgraded = map[*upgraded]struct{}{}, map[string]*upgraded{}
+
 	// cfg is cloned, because http.Transport adds to its NextProtos and callers may share it.
 	t.Transport = &http.Transport{
 		Protocols: new(http.Protocols), TLSClientConfig: cfg.Clone(), IdleConnTimeout: idleTimeout,
@@ -86,6 +88,7 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 				return nil, net.ErrClosed
 			}
 			defer end()
+
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
 			defer context.AfterFunc(dials, cancel)()
@@ -100,6 +103,7 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 		},
 		HTTP2: &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 3 * time.Second, MaxReadFrameSize: frameBytes},
 	}
+
 	if cfg != nil {
 		t.DialTLSContext = t.dialTLS
 	}
@@ -165,7 +169,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return t.pool.Load().RoundTrip(r)
 }
 
-// CloseIdleConnections closes the unused connections, except those beside an upgraded stream.
+// CloseIdleConnections closes the unused connections, except the HTTP/1.1 ones that belong to an upgraded stream.
 func (t *Transport) CloseIdleConnections() { t.pool.Load().CloseIdleConnections() }
 
 // Refused finds out whether a call to the server at addr (host:port) has failed because the server refuses our
@@ -183,6 +187,7 @@ func (t *Transport) Refused(ctx context.Context, addr string, failure error) err
 	case op != nil && op.Op == "remote error":
 		return op
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	c, err := t.dialTLS(ctx, "tcp", addr)
@@ -201,17 +206,20 @@ func (t *Transport) Refused(ctx context.Context, addr string, failure error) err
 func (t *Transport) Close() error {
 	t.endDials()
 	t.CloseIdleConnections() // ends them in an orderly way if possible
+
 	t.mu.Lock()
 	t.closed = true
 	open, dialing := slices.Collect(maps.Keys(t.open)), slices.Collect(maps.Keys(t.dialing))
 	children := slices.Collect(maps.Keys(t.children))
 	t.mu.Unlock()
+
 	for _, u := range children {
 		u.release()
 	}
 	for _, c := range open {
 		_ = c.Close() // the connection is not used any more, so errors do not matter
 	}
+
 	// Wait for the dials, because one may succeed despite being canceled. Limit the wait: a dialer may ignore its
 	// context.
 	limit := time.After(dialTimeout)
@@ -242,6 +250,7 @@ func (t *Transport) beginDial() (end func(), ok bool) {
 	}, true
 }
 
+// add registers a new connection, so that Close can end it.
 func (t *Transport) add(c net.Conn) (net.Conn, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -279,8 +288,8 @@ const headBytes = 5
 // the message. The writer sends the message right after the prefix, so this does not block for long.
 type envelopes struct {
 	io.ReadCloser
-	left   uint32 // bytes of the current message that were not read yet
-	forget func() bool
+	left   uint32      // bytes of the current message that were not read yet
+	forget func() bool // cancels the closing of the body at the end of the request's context
 }
 
 func (e *envelopes) Close() error {
@@ -301,6 +310,7 @@ func (e *envelopes) Read(p []byte) (n int, err error) {
 			return n, nil
 		}
 	}
+
 	m, err := e.ReadCloser.Read(p[n:][:min(len(p)-n, int(e.left))])
 	e.left -= uint32(m)
 	return n + m, err

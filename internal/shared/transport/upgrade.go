@@ -35,7 +35,7 @@ type upgraded struct {
 	parent *Transport
 	host   string
 	http1  *Transport
-	calls  chan struct{} // a semaphore
+	calls  chan struct{} // a semaphore that limits the concurrent calls to http1Calls
 	once   sync.Once
 }
 
@@ -51,6 +51,7 @@ func (t *Transport) upgrade(r *http.Request) (*http.Response, error) {
 		u.release()
 		return nil, net.ErrClosed
 	}
+
 	res, err := u.askUpgrade(r)
 	if err != nil {
 		u.release()
@@ -63,6 +64,7 @@ func (t *Transport) upgrade(r *http.Request) (*http.Response, error) {
 		u.release()
 		return res, nil
 	}
+
 	u.ReadWriteCloser, res.Body = conn, u
 	t.mu.Lock()
 	t.upgraded[u.host] = u
@@ -100,6 +102,7 @@ func (t *Transport) newHTTP1() *Transport {
 		}
 		return c, nil
 	})
+
 	h.Trusted, h.Protocols = t.Trusted, new(http.Protocols)
 	h.Protocols.SetHTTP1(true)
 	if h.TLSClientConfig != nil {

@@ -1,8 +1,8 @@
 // Package trust ends the connections and calls whose CA, cluster secret or bearer token has been removed.
 //
-// A handshake checks a certificate once, and a stream is authorized once. So whatever outlives its check is added to a
-// [Set] together with that check, and [Set.Recheck] repeats all of them. It does not matter what was removed, or which
-// side has dialed.
+// A handshake checks a certificate only once, and a stream is authorized only once. So each connection or long call is
+// added to a [Set] together with its check, and [Set.Recheck] repeats all checks. That works for every kind of
+// credential, and for both incoming and outgoing connections.
 package trust
 
 import (
@@ -53,7 +53,7 @@ func (s *Set) Handshake(ctx context.Context, cfg *tls.Config, end func()) *tls.C
 	return own
 }
 
-// Recheck ends all that is no longer trusted, waits until it has ended, and returns how many checks have failed.
+// Recheck ends the connections and calls that are no longer trusted, waits for their end, and returns their number.
 func (s *Set) Recheck() int {
 	var ending []*entry
 	for key := range s.open.Range {

@@ -71,7 +71,7 @@ func NewAfter(first revocation.Key) *After {
 }
 
 // Text returns the consistency token for a list of positions, or "" if there are none or too many. now is in Unix
-// milliseconds, from the clock that ignores forward jumps ([clock.Guard]).
+// milliseconds, from the jump-filtered clock ([clock.Guard]).
 func (a *After) Text(list []Position, now int64) string {
 	if len(list) == 0 || len(list) > maxPositions {
 		return ""
@@ -137,6 +137,7 @@ func (a *After) read(list []Position, text string, now int64) []Position {
 	if err != nil || len(b) < 4 || now/1000-int64(binary.BigEndian.Uint32(b)) > int64(AfterLife/time.Second) {
 		return list
 	}
+
 	for b = b[4:]; len(b) > 8; {
 		number, n := binary.Uvarint(b[8:])
 		if n <= 0 {

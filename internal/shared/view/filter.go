@@ -24,15 +24,15 @@ const (
 	filterHashes = 11
 	filterRoom   = 1 << 16 // minimum size in bits
 
-	maxDescription = 8 << 20
-	scanPiece      = 20_000
+	maxDescription = 8 << 20 // limit for the JSON header, in bytes
+	scanPiece      = 20_000  // how much of the table is scanned between two checks for cancellation
 
 	// smallFilterBytes is the size up to which a filter is built and sent in no time, even over a slow link.
 	smallFilterBytes = 16 << 10
 )
 
-// Brief takes the place of the greatest age in the request of a starting client, which cannot wait for a large filter.
-// It gets the [Outline] of such a filter.
+// Brief is a special value for the maximum age in a request for a filter. A starting client sends it because it cannot
+// wait for a large filter, and gets only the [Outline] if the filter is large.
 const Brief time.Duration = -1
 
 // Filtered is a Bloom filter of all live records of a replica, plus the state that a client needs to resume replication
@@ -53,7 +53,7 @@ type FilteredOrigin struct {
 }
 
 // Filter builds a Bloom filter of the live records in table. The caller must read origins and vector (the version
-// vector) before the call, so that the filter has every record that they claim. guarded is now, in Unix milliseconds.
+// vector) before the call, so that the filter has every record that they claim. The time is in Unix milliseconds.
 func Filter(ctx context.Context, table *revocation.Table, keyID uint64, origins []replication.Origin, vector []replication.VectorEntry, guarded int64) (*Filtered, error) {
 	filter, err := bloom.FromSize(bitsFor(table), filterHashes)
 	if err != nil {
@@ -149,6 +149,7 @@ func (f *Filtered) WriteTo(w io.Writer) (int64, error) {
 		b, _ := l.Shape.AppendBinary(nil)
 		d.Live = append(d.Live, describedLive{b, uint8(l.Class), l.Key, l.Until, l.MarkedFrom})
 	}
+
 	text, err := json.Marshal(d)
 	if err != nil {
 		return 0, err
@@ -156,6 +157,7 @@ func (f *Filtered) WriteTo(w io.Writer) (int64, error) {
 	if len(text) > maxDescription {
 		return 0, fmt.Errorf("%w: the description has %d bytes, limit %d", ErrFilter, len(text), maxDescription)
 	}
+
 	n, err := w.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(text))), text...))
 	if err != nil || f.Filter == nil {
 		return int64(n), err
@@ -207,6 +209,7 @@ func readOutline(in io.Reader) (*Filtered, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read filter: %w", err)
 	}
+
 	var d described
 	if err := json.Unmarshal(text, &d); err != nil || len(text) != int(n) {
 		return nil, fmt.Errorf("%w: malformed description", ErrFilter)
@@ -214,6 +217,7 @@ func readOutline(in io.Reader) (*Filtered, error) {
 	if d.Version != filteredVersion || len(d.Origins) > replication.MaxOrigins {
 		return nil, fmt.Errorf("%w: version %d with %d origins, limit %d", ErrFilter, d.Version, len(d.Origins), replication.MaxOrigins)
 	}
+
 	f := &Filtered{KeyID: d.KeyID, Guarded: d.Guarded}
 	if len(d.Keys) > 2 {
 		return nil, fmt.Errorf("%w: %d keys", ErrFilter, len(d.Keys))

@@ -12,26 +12,29 @@ import (
 
 // Times of [LateTokens], in milliseconds.
 const (
-	// lateAfter is how long after a logout, beyond the issuer's skew, a token may be dated without a fault: a renewal
-	// may have been in flight, and clocks differ.
+	// lateAfter is how long after a logout, beyond the issuer's skew, a token may be issued without being reported: a
+	// renewal may have been in flight, and clocks differ.
 	lateAfter = int64(10 * time.Second / time.Millisecond)
-	lateEvery = int64(time.Minute / time.Millisecond)      // between two log lines
-	lateShown = int64(10 * time.Minute / time.Millisecond) // no event says that the cause is gone
+	// lateEvery is the minimum time between two warnings.
+	lateEvery = int64(time.Minute / time.Millisecond)
+	// lateShown is how long the health condition lasts after a warning. Nothing signals that the issuer was fixed.
+	lateShown = int64(10 * time.Minute / time.Millisecond)
 )
 
-// LateTokens reports tokens that were issued after the deny of their session or jti. A careful issuer has none. The
-// methods may be called concurrently.
+// LateTokens reports tokens that were issued after their session or jti was revoked, which a correct issuer never does.
+// The methods may be called concurrently.
 type LateTokens struct {
 	// FromProvider reports whether an issuer is an identity provider.
 	FromProvider func(issuer string) bool
 
-	logged atomic.Int64                // Unix milliseconds
-	kind   atomic.Pointer[health.Kind] // what was logged then
+	logged atomic.Int64                // the time of the last warning, in Unix milliseconds
+	kind   atomic.Pointer[health.Kind] // the condition that it reported
 }
 
 type warner interface{ Warn(msg string, args ...any) }
 
-// Note takes a real token, and the rule that has revoked it. now is in Unix milliseconds.
+// Note logs a warning, at most once a minute, if the token c was issued well after the rule that revokes it by its id.
+// c must be from a real token. now is in Unix milliseconds.
 func (l *LateTokens) Note(log warner, p *revocation.Policy, c *revocation.Claims, by revocation.Rule, now int64) {
 	issued, dated := p.IssuedAt(c)
 	last := l.logged.Load()
@@ -52,12 +55,12 @@ func (l *LateTokens) Note(log warner, p *revocation.Policy, c *revocation.Claims
 	log.Warn(kind.Message, "hint", strings.ReplaceAll(kind.Remedy, "`", ""), "condition", kind.Name)
 }
 
-// ProviderSession reports whether the deny of an id, which has revoked a token, is for an identity provider's session.
+// ProviderSession reports whether deny, the rule that has revoked c by an id, names a session of an identity provider.
 func (l *LateTokens) ProviderSession(c *revocation.Claims, deny revocation.Rule) bool {
 	return !slices.Contains(deny.Shape.Names, "jti") && l.FromProvider(c.Issuer())
 }
 
-// AddRecent adds a condition to the list if there has been such a token recently.
+// AddRecent adds a condition to the list if Note has warned of a late token recently.
 func (l *LateTokens) AddRecent(list *health.List, now int64) {
 	if kind := l.kind.Load(); kind != nil && now < l.logged.Load()+lateShown {
 		list.Add(kind.New())

@@ -63,6 +63,7 @@ func (s *Store) Merge(rec *replication.Record, d replication.Dot, now replicatio
 			return replication.Merged{}, err
 		}
 	}
+
 	delta, err := s.Table.Merge(r, uint64(d), now.Guarded, false)
 	if errors.Is(err, revocation.ErrUnknownShape) {
 		err = fmt.Errorf("%w: %w", replication.ErrDefinition, err)

@@ -40,6 +40,7 @@ func (a *After) Check(
 	// Test the positions before the lookup, so that the table has at least these writes when check reads it.
 	held = readable && r.Holds(needs)
 	v = check()
+
 	// A stale replica has lost contact with the voters, so it would wait for the writes in vain.
 	if !held && readable && mayChange(&v) && v.Cause != revocation.CauseStale && a.wait(ctx, r, needs) {
 		held, v = true, check()

@@ -20,6 +20,7 @@ func Match(m *pb.Match) (none revocation.Match, err error) {
 	if n > revocation.MaxMatchClaims {
 		return none, refuse("match", "too_large", "object", "at most 4 claims")
 	}
+
 	values := make(map[string]revocation.Value, n)
 	for name, text := range m.GetClaims() {
 		if values[name], err = Claim(name, text); err != nil {
@@ -35,6 +36,7 @@ func Match(m *pb.Match) (none revocation.Match, err error) {
 	if len(values) < n {
 		return none, refuse("match", "conflict", "", "each claim once")
 	}
+
 	match, err := revocation.NewMatch(values)
 	if iss, ok := match.Get("iss"); ok && iss.Kind() != revocation.KindString {
 		return none, refuse("match.iss", "malformed", iss.Kind().String(), "a string; empty for tokens without iss")
@@ -83,6 +85,7 @@ func (r Roles) Who() (who revocation.Who, err error) {
 	}
 	who.User, who.Session = id("who.user", r.User), id("who.session", r.Session)
 	who.Client, who.Tenant = id("who.client", r.Client), id("who.tenant", r.Tenant)
+
 	if r.Issuer == nil || err != nil {
 		return who, err
 	}

@@ -90,9 +90,9 @@ type Transport struct {
 	// Read returns the token in File. Nil: [ReadFile].
 	Read func(path string) (string, error)
 
-	mu   sync.Mutex
-	held string
-	read time.Duration
+	mu   sync.Mutex    // guards the fields below
+	held string        // the last valid token in File
+	read time.Duration // when File was last read, by Mono
 }
 
 // RoundTrip implements [http.RoundTripper]. Errors match [ErrPlaintext] or [ErrMalformed], or are those of the file or
@@ -129,6 +129,7 @@ func (t *Transport) token() (string, error) {
 	if t.File == "" {
 		return t.Token, nil
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if now := t.Mono(); t.held == "" || now-t.read >= rereadEvery {

@@ -43,6 +43,7 @@ func Dial(
 	maps.Copy(r.Header, header)
 	r.Header.Set("Connection", "Upgrade")
 	r.Header.Set("Upgrade", Protocol)
+
 	res, err := client.Do(r)
 	if err != nil {
 		if op, _ := errors.AsType[*net.OpError](err); ctx.Err() != nil || op != nil && op.Op == "dial" {
@@ -50,6 +51,7 @@ func Dial(
 		}
 		return DialGRPC(ctx, client, baseURL, header) // a proxy may speak only HTTP/2
 	}
+
 	conn, upgraded := res.Body.(io.ReadWriteCloser)
 	if !upgraded || res.Header.Get("Upgrade") != Protocol {
 		_ = res.Body.Close() // if this is a refusal, gRPC gets it too, with its details

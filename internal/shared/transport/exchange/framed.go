@@ -56,6 +56,7 @@ func (f *Framed) send(kind byte, m proto.Message) error {
 	if f.failed != nil {
 		return f.failed
 	}
+
 	frame, err := proto.MarshalOptions{}.MarshalAppend(append(f.buffer[:0], kind, 0, 0, 0, 0), m)
 	if err != nil {
 		return err
@@ -78,6 +79,7 @@ func (f *Framed) Receive() (*pb.ExchangeMessage, error) {
 	if kind > kindEnd || size > maxMessage {
 		return nil, fmt.Errorf("%w: a frame of kind %d with %d bytes", replication.ErrProtocol, kind, size)
 	}
+
 	payload, err := f.read(int(size))
 	if err != nil {
 		return nil, err

@@ -99,11 +99,13 @@ func Parse(text string) (*URL, error) {
 	if strings.ContainsAny(text, " \t\r\n") {
 		return nil, errors.New("malformed: want one line without blanks; it may have been wrapped when it was copied")
 	}
+
 	scheme, rest, _ := strings.Cut(text, "://")
 	u := &URL{TLS: strings.EqualFold(scheme, "https")}
 	if !u.TLS && !strings.EqualFold(scheme, "http") {
 		return nil, errors.New("malformed: must begin with http:// or https://, as in http://127.0.0.1:7950")
 	}
+
 	rest, query, hasQuery := strings.Cut(rest, "?")
 	if user, hosts, ok := strings.Cut(rest, "@"); ok {
 		if err := u.readUser(user); err != nil {
@@ -122,6 +124,7 @@ func Parse(text string) (*URL, error) {
 	return u, nil
 }
 
+// readUser parses the part before the @, which is NAME:TOKEN or only TOKEN.
 func (u *URL) readUser(text string) (err error) {
 	name, token, named := strings.Cut(text, ":")
 	if !named {
@@ -142,6 +145,7 @@ func (u *URL) SetAddrs(list []string) error {
 	if len(list) == 0 || len(list) > MaxAddrs {
 		return fmt.Errorf("out of range: 1 to %d addresses", MaxAddrs)
 	}
+
 	u.Addrs = nil
 	for i, addr := range list {
 		host, port, err := net.SplitHostPort(addr)
@@ -155,6 +159,7 @@ func (u *URL) SetAddrs(list []string) error {
 		if err != nil || noPort != nil || n == 0 || (notIP != nil || ip.Zone() != "") && !named {
 			return fmt.Errorf("address %d: malformed: want host:port or [IPv6]:port, without a scheme or a path", i+1)
 		}
+
 		addr = net.JoinHostPort(host, strconv.FormatUint(n, 10))
 		if !slices.Contains(u.Addrs, addr) {
 			u.Addrs = append(u.Addrs, addr)
@@ -173,6 +178,7 @@ func (u *URL) readQuery(query string) error {
 	case !u.TLS:
 		return errors.New("conflict: http has no TLS, so it takes no ca")
 	}
+
 	for text := range strings.SplitSeq(list, ",") {
 		der, err := base64.RawURLEncoding.DecodeString(strings.TrimRight(text, "="))
 		if err != nil || !isAuthority(der) {
@@ -210,6 +216,7 @@ func (u URL) Secret() string {
 		text += u.Name + ":" + url.QueryEscape(u.Token) + "@"
 	}
 	text += strings.Join(u.Addrs, ",")
+
 	before := "?ca="
 	for block, rest := pem.Decode(u.Authorities); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type == "CERTIFICATE" {

@@ -102,6 +102,7 @@ func (c *conn) Serve(turn func(io.Reader) Progress) {
 	// With TCP_INQ each read reports whether more data is queued. Linux before 4.18 rejects the option, and then a
 	// second read has to find that out.
 	_ = c.raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_TCP, unix.TCP_INQ, 1) })
+
 	r := &c.turn
 	ready := func(fd uintptr) (done bool) {
 		r.fd = fd
@@ -131,6 +132,7 @@ func (r *turnReader) Read(p []byte) (int, error) {
 	data.SetLen(len(p))
 	msg := unix.Msghdr{Iov: &data, Iovlen: 1, Control: (*byte)(unsafe.Pointer(&queue))}
 	msg.SetControllen(int(unsafe.Sizeof(queue)))
+
 	n, _, errno := syscall.RawSyscall(unix.SYS_RECVMSG, r.fd, uintptr(unsafe.Pointer(&msg)), 0)
 	raceAcquire(r.fd)
 	r.empty, r.drained = errno == unix.EAGAIN, queue.Type == unix.TCP_CM_INQ && queue.bytes == 0

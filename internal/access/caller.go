@@ -30,17 +30,17 @@ type Caller struct {
 	// certificate, whose expiry the TLS handshake checks.
 	Expires time.Time
 
-	cluster string // the cluster name in the certificate, if there is one
-	without string // for a caller without a credential: "network" if Name is an address, or "issuer"
-	token   string // the first 8 hex digits of the bearer token's SHA-256, for logs; empty without a token
-	hash    string // the whole SHA-256 of the bearer token, as raw bytes
-	derived bool   // the token is derived from the cluster secret
+	cluster       string // the cluster name in the certificate, if there is one
+	anonymousKind string // for a caller without a credential: "network" if Name is an address, or "issuer"
+	tokenID       string // the first 8 hex digits of the bearer token's SHA-256, for logs; empty without a token
+	tokenHash     string // the whole SHA-256 of the bearer token, as raw bytes
+	derived       bool   // the token is derived from the cluster secret
 }
 
 func (c *Caller) expired(now time.Time) bool { return !c.Expires.IsZero() && !now.Before(c.Expires) }
 
-// remote returns c with the fields set that package admission needs for a caller from the network.
-func (c Caller) remote() Caller {
+// asRemote returns c with the fields set that package admission needs for a caller from the network.
+func (c Caller) asRemote() Caller {
 	c.Remote, c.Admin, c.ID = true, c.Role == pki.RoleAdmin || c.Role == pki.RoleNode, c.String()
 	return c
 }
@@ -53,13 +53,13 @@ func Application(address string) *Caller { return withoutCredential("network", a
 func Issuer(name string) *Caller { return withoutCredential("issuer", name) }
 
 func withoutCredential(kind, name string) *Caller {
-	c := Caller{Caller: admission.Caller{Name: name}, Role: pki.RoleWriter, without: kind}.remote()
+	c := Caller{Caller: admission.Caller{Name: name}, Role: pki.RoleWriter, anonymousKind: kind}.asRemote()
 	return &c
 }
 
 // Provider returns c.String() if c is an identity provider (see [Issuer]), and otherwise "". c may be nil.
 func (c *Caller) Provider() string {
-	if c == nil || c.without != "issuer" {
+	if c == nil || c.anonymousKind != "issuer" {
 		return ""
 	}
 	return c.String()
@@ -67,22 +67,22 @@ func (c *Caller) Provider() string {
 
 // Unnamed reports whether the caller is known only by its address or as an identity provider, and not by a credential.
 // The caller may be nil.
-func (c *Caller) Unnamed() bool { return c != nil && c.without != "" }
+func (c *Caller) Unnamed() bool { return c != nil && c.anonymousKind != "" }
 
 // ByToken reports whether c has authenticated with a bearer token.
-func (c *Caller) ByToken() bool { return c.token != "" }
+func (c *Caller) ByToken() bool { return c.tokenID != "" }
 
 // SameCredential reports whether two callers on one connection have shown the same token, or none.
-func (c *Caller) SameCredential(o *Caller) bool { return c.hash == o.hash }
+func (c *Caller) SameCredential(o *Caller) bool { return c.tokenHash == o.tokenHash }
 
 // String returns the name of the caller for logs: the URI from the certificate, network:ADDRESS, issuer:NAME, or
 // token:NAME/ID. The id is the beginning of the token's hash.
 func (c *Caller) String() string {
 	if c.ByToken() {
-		return "token:" + c.Name + "/" + c.token
+		return "token:" + c.Name + "/" + c.tokenID
 	}
-	if c.without != "" {
-		return c.without + ":" + c.Name
+	if c.anonymousKind != "" {
+		return c.anonymousKind + ":" + c.Name
 	}
 	return pki.Identity{Cluster: c.cluster, Role: c.Role, Name: c.Name}.String()
 }

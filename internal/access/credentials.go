@@ -25,14 +25,14 @@ import (
 
 // Limits of a credentials file.
 const (
-	MaxFile     = 1 << 20
-	MaxEntries  = 1000
-	MaxGrants   = 16
-	MaxLifetime = 400 * 24 * time.Hour // from the time when the file is read
-	maxLive     = 2                    // valid tokens with the same name: the old one and the new one
-	minRate     = 50                   // records per second; any slower, a full stream message would time out
-	maxRate     = 1_000_000
-	maxRecords  = 1_000_000_000
+	MaxFile          = 1 << 20
+	MaxEntries       = 1000
+	MaxGrants        = 16
+	MaxLifetime      = 400 * 24 * time.Hour // from the time when the file is read
+	maxTokensPerName = 2                    // valid tokens with the same name: the old one and the new one
+	minRate          = 50                   // records per second; any slower, a full stream message would time out
+	maxRate          = 1_000_000
+	maxRecords       = 1_000_000_000
 )
 
 // ErrFile means that a credentials file cannot be used. The message says where and why.
@@ -101,8 +101,8 @@ func (c *Claims) UnmarshalYAML(n *yaml.Node) error {
 	return nil
 }
 
-// file is the content of the file. It has only the hashes of tokens, because files are easily copied.
-type file struct {
+// credentialsFile is the content of the file. It has only the hashes of tokens, because files are easily copied.
+type credentialsFile struct {
 	Tokens       []TokenEntry `yaml:"tokens"`
 	Certificates []limits     `yaml:"certificates"`
 }
@@ -117,7 +117,7 @@ type TokenEntry struct {
 
 // Parse parses a credentials file in YAML or JSON. Expired tokens are not an error. Errors match [ErrFile].
 func Parse(b []byte, now time.Time) (*Credentials, error) {
-	var in file
+	var in credentialsFile
 	if err := decode(b, &in); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrFile, err)
 	}
@@ -128,14 +128,14 @@ func Parse(b []byte, now time.Time) (*Credentials, error) {
 	s := &Credentials{certificates: map[string]limits{}}
 	live := map[string]int{}
 	for i := range in.Tokens {
-		t, err := in.Tokens[i].token(now)
+		t, err := in.Tokens[i].toToken(now)
 		if err == nil && slices.ContainsFunc(s.tokens, func(other token) bool { return other.hash == t.hash }) {
 			err = errors.New("sha256: conflict: the token occurs twice")
 		}
 		if err == nil && now.Before(t.caller.Expires) {
 			live[t.caller.Name]++
-			if live[t.caller.Name] > maxLive {
-				err = fmt.Errorf("name: conflict: more than %d valid tokens have this name", maxLive)
+			if live[t.caller.Name] > maxTokensPerName {
+				err = fmt.Errorf("name: conflict: more than %d valid tokens have this name", maxTokensPerName)
 			}
 		}
 		if err != nil {
@@ -145,7 +145,7 @@ func Parse(b []byte, now time.Time) (*Credentials, error) {
 	}
 
 	for i, e := range in.Certificates {
-		err := e.check()
+		err := e.validate()
 		if _, twice := s.certificates[e.Name]; err == nil && twice {
 			err = errors.New("name: conflict: the name occurs twice")
 		}
@@ -226,7 +226,7 @@ func (s *Credentials) Certificate(id pki.Identity) Caller {
 		}
 		c.Grants, c.Actions, c.Rate, c.Records = e.grants, e.actions, e.Rate, e.Records
 	}
-	return c.remote()
+	return c.asRemote()
 }
 
 // DropsLimits reports whether a token or certificate that has grants or actions in before has none in s.
@@ -254,7 +254,7 @@ func (s *Credentials) Has(c *Caller) bool {
 
 // Still reports whether a caller that was authenticated earlier has the same rights under these credentials.
 func (s *Credentials) Still(c *Caller, now time.Time) bool {
-	if c.without == "network" {
+	if c.anonymousKind == "network" {
 		return s == nil
 	}
 	if !c.ByToken() {
@@ -267,7 +267,7 @@ func (s *Credentials) Still(c *Caller, now time.Time) bool {
 
 // decode reads one YAML document. It replaces the YAML library's errors, because they quote values, and a value may be
 // a misplaced secret token.
-func decode(b []byte, to *file) error {
+func decode(b []byte, to *credentialsFile) error {
 	if len(b) > MaxFile {
 		return fmt.Errorf("too large: at most %d bytes", MaxFile)
 	}
@@ -290,7 +290,7 @@ func decode(b []byte, to *file) error {
 		return fmt.Errorf("line %s: unknown key", m[1])
 	}
 	if m := wrongType.FindStringSubmatch(err.Error()); m != nil {
-		want := whole
+		want := wantTopLevel
 		switch m[2] {
 		case "string":
 			want = "a string"
@@ -302,13 +302,13 @@ func decode(b []byte, to *file) error {
 		return fmt.Errorf("line %s: want %s", m[1], want)
 	}
 	if m := lineNumber.FindStringSubmatch(err.Error()); m != nil {
-		return fmt.Errorf("line %s: not valid YAML, perhaps because of a tab or a missing quote: want %s", m[1], whole)
+		return fmt.Errorf("line %s: not valid YAML, perhaps because of a tab or a missing quote: want %s", m[1], wantTopLevel)
 	}
 	return errors.New("want YAML or JSON")
 }
 
-// whole describes the top level of a credentials file, for errors.
-const whole = "tokens: and certificates:, each a list of entries"
+// wantTopLevel describes the top level of a credentials file, for errors.
+const wantTopLevel = "tokens: and certificates:, each a list of entries"
 
 var (
 	unknownKey = regexp.MustCompile(`line (\d+): field .* not found`)
@@ -317,12 +317,12 @@ var (
 	validName  = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 )
 
-// token validates the entry and converts it.
-func (e *TokenEntry) token(now time.Time) (t token, err error) {
+// toToken validates the entry and converts it.
+func (e *TokenEntry) toToken(now time.Time) (t token, err error) {
 	role, roleErr := pki.ParseRole(strings.ToLower(strings.ReplaceAll(e.Role, " ", "")))
 	b, hexErr := hex.DecodeString(e.SHA256)
 	expires, timeErr := textfile.Time(e.Expires)
-	switch err := e.check(); {
+	switch err := e.validate(); {
 	case err != nil:
 		return t, err
 	case hexErr != nil || copy(t.hash[:], b) != len(t.hash) || len(b) != len(t.hash):
@@ -342,13 +342,13 @@ func (e *TokenEntry) token(now time.Time) (t token, err error) {
 
 	t.caller = Caller{
 		Caller: admission.Caller{Name: e.Name, Grants: e.grants, Actions: e.actions, Rate: e.Rate, Records: e.Records},
-		Role:   role, Expires: expires, token: hex.EncodeToString(t.hash[:4]), hash: string(t.hash[:]),
-	}.remote()
+		Role:   role, Expires: expires, tokenID: hex.EncodeToString(t.hash[:4]), tokenHash: string(t.hash[:]),
+	}.asRemote()
 	return t, nil
 }
 
-// check validates the limits, and sets e.grants and e.actions.
-func (e *limits) check() error {
+// validate validates the limits, and sets e.grants and e.actions.
+func (e *limits) validate() error {
 	switch {
 	case !validName.MatchString(e.Name):
 		return errors.New("name: malformed: 1 to 64 letters, digits, dots, dashes and underscores, " +
@@ -364,7 +364,7 @@ func (e *limits) check() error {
 	}
 
 	for i, claims := range e.Grants {
-		m, err := grant(claims)
+		m, err := parseGrant(claims)
 		if err != nil {
 			return fmt.Errorf("grants[%d]: %w", i, err)
 		}
@@ -390,8 +390,8 @@ func (e *limits) readActions() (err error) {
 	return nil
 }
 
-// grant converts the claims of one grant to a match.
-func grant(claims Claims) (revocation.Match, error) {
+// parseGrant converts the claims of one grant to a match.
+func parseGrant(claims Claims) (revocation.Match, error) {
 	if len(claims) == 0 {
 		return revocation.Match{}, errors.New("malformed: want claims such as iss: https://id.example")
 	}
@@ -425,13 +425,13 @@ func NewEntry(
 		claims := Claims{}
 		for _, n := range g.Names() {
 			v, _ := g.Get(n)
-			claims[n] = plain(v)
+			claims[n] = yamlValue(v)
 		}
 		e.Grants = append(e.Grants, claims)
 	}
 
 	check := *e
-	if _, err := check.token(now); err != nil {
+	if _, err := check.toToken(now); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrFile, err)
 	}
 	return e, nil
@@ -446,7 +446,7 @@ func (e *TokenEntry) Limit(to admission.Actions, now time.Time) error {
 	e.actions = to
 
 	check := *e
-	if _, err := check.token(now); err != nil {
+	if _, err := check.toToken(now); err != nil {
 		return fmt.Errorf("%w: %w", ErrFile, err)
 	}
 	return nil
@@ -455,8 +455,8 @@ func (e *TokenEntry) Limit(to admission.Actions, now time.Time) error {
 // ActionNames returns the actions to which a new entry is limited.
 func (e *TokenEntry) ActionNames() []string { return e.actions.Names() }
 
-// plain returns v as a string, an int or a bool.
-func plain(v revocation.Value) any {
+// yamlValue returns v as a string, an int or a bool.
+func yamlValue(v revocation.Value) any {
 	if text, ok := v.AsString(); ok {
 		return text
 	}

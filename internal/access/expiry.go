@@ -10,24 +10,24 @@ import (
 // EndsSoon is how long before the expiry of a certificate or token the warnings begin.
 const EndsSoon = 30 * 24 * time.Hour
 
-// The metrics show client credentials that expire within EndsSoon, if the client has called within seenLately.
+// The metrics show client credentials that expire within EndsSoon, if the client has called within recentUseWindow.
 const (
-	seenLately = time.Hour
-	maxEndings = 64
+	recentUseWindow = time.Hour
+	maxExpiring     = 64
 )
 
-// endings tracks the client certificates and tokens that expire soon. An entry is dropped once its credential has not
-// been used for seenLately.
-type endings struct {
-	mu   sync.Mutex
-	seen map[pki.Identity]ending
+// expiryTracker tracks the client certificates and tokens that expire soon. An entry is dropped once its credential has
+// not been used for recentUseWindow.
+type expiryTracker struct {
+	mu         sync.Mutex
+	byIdentity map[pki.Identity]expiringCredential
 }
 
-// ending holds when a credential expires, and when it was last used.
-type ending struct{ end, seen time.Time }
+// expiringCredential holds when a credential expires, and when it was last used.
+type expiringCredential struct{ expires, lastUsed time.Time }
 
-// saw records that a credential which expires at end was used now.
-func (e *endings) saw(id pki.Identity, end, now time.Time) {
+// recordUse records that a credential which expires at end was used now.
+func (e *expiryTracker) recordUse(id pki.Identity, end, now time.Time) {
 	if id.Role == pki.RoleNode || end.IsZero() || end.Sub(now) > EndsSoon {
 		return
 	}
@@ -35,34 +35,34 @@ func (e *endings) saw(id pki.Identity, end, now time.Time) {
 
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if _, known := e.seen[id]; !known && len(e.seen) >= maxEndings {
+	if _, known := e.byIdentity[id]; !known && len(e.byIdentity) >= maxExpiring {
 		return
 	}
-	if e.seen == nil {
-		e.seen = map[pki.Identity]ending{}
+	if e.byIdentity == nil {
+		e.byIdentity = map[pki.Identity]expiringCredential{}
 	}
-	e.seen[id] = ending{end, now}
+	e.byIdentity[id] = expiringCredential{end, now}
 }
 
-func (e *endings) reset() {
+func (e *expiryTracker) reset() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	clear(e.seen)
+	clear(e.byIdentity)
 }
 
 // EndingCertificates returns the expiry times of the recently used client certificates and tokens that expire soon.
 func (g *Guard) EndingCertificates() map[pki.Identity]time.Time {
-	e, now := &g.endings, g.cfg.Now()
+	e, now := &g.expiring, g.cfg.Now()
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
 	list := map[pki.Identity]time.Time{}
-	for id, c := range e.seen {
-		if now.Sub(c.seen) > seenLately {
-			delete(e.seen, id)
+	for id, c := range e.byIdentity {
+		if now.Sub(c.lastUsed) > recentUseWindow {
+			delete(e.byIdentity, id)
 			continue
 		}
-		list[id] = c.end
+		list[id] = c.expires
 	}
 	return list
 }

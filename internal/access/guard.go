@@ -55,7 +55,7 @@ type Guard struct {
 	failures    admission.Buckets[string] // rate-limits wrong tokens, by the sender's IP address
 	wrongTokens atomic.Uint64
 	lockedOut   health.Streak // recent refusals of credentials; see [Guard.Conditions]
-	endings     endings
+	expiring    expiryTracker
 }
 
 // NewGuard returns a Guard. It starts no goroutine.
@@ -168,7 +168,7 @@ func (g *Guard) Identify(s Sender) (*Caller, error) {
 	known := g.Credentials()
 	switch {
 	case known != nil && s.HasSecret:
-		return g.byToken(s, known)
+		return g.identifyByToken(s, known)
 	case !s.Certified():
 		return nil, refusal.ErrNoCredential
 	}
@@ -178,7 +178,7 @@ func (g *Guard) Identify(s Sender) (*Caller, error) {
 		return nil, fmt.Errorf("%w: %w", refusal.ErrNoCredential, err)
 	}
 	if !known.isDerived(id) { // certificates of the cluster secret renew themselves, so they need no warning
-		g.endings.saw(id, s.TLS.PeerCertificates[0].NotAfter, g.cfg.Now())
+		g.expiring.recordUse(id, s.TLS.PeerCertificates[0].NotAfter, g.cfg.Now())
 	}
 	c := known.Certificate(id)
 	return &c, nil
@@ -196,15 +196,15 @@ func (g *Guard) IdentifyAny(s Sender) (c *Caller, stranger bool, err error) {
 // FailuresPerMinute is the number of wrong tokens that one address may send in a minute.
 const FailuresPerMinute = 10
 
-// byToken authenticates a bearer token. It gives the same error for wrong, expired and missing tokens, and a rate limit
-// error after too many failures from one address. A valid token from that address is still accepted: innocent clients
-// may share the address, and a token of 128 bits cannot be guessed even without a limit.
-func (g *Guard) byToken(s Sender, known *Credentials) (*Caller, error) {
+// identifyByToken authenticates a bearer token. It gives the same error for wrong, expired and missing tokens, and a
+// rate limit error after too many failures from one address. A valid token from that address is still accepted:
+// innocent clients may share the address, and a token of 128 bits cannot be guessed even without a limit.
+func (g *Guard) identifyByToken(s Sender, known *Credentials) (*Caller, error) {
 	if s.TLS == nil && s.Zone != Apps && !bearer.Loopback(s.host()) {
 		return nil, refusal.ErrPlaintext
 	}
 	if c, ok := known.Token(s.Secret, g.cfg.Now()); ok {
-		g.endings.saw(pki.Identity{Role: c.Role, Name: c.Name}, c.Expires, g.cfg.Now())
+		g.expiring.recordUse(pki.Identity{Role: c.Role, Name: c.Name}, c.Expires, g.cfg.Now())
 		return &c, nil
 	}
 
@@ -242,7 +242,7 @@ func (g *Guard) Trusted() *trust.Set { return g.cfg.Trusted }
 // SetCredentials replaces the credentials for new requests. [trust.Set.Recheck] applies them to running calls.
 func (g *Guard) SetCredentials(known *Credentials) {
 	g.credentials.Store(known)
-	g.endings.reset() // a token may have been renewed
+	g.expiring.reset() // a token may have been renewed
 }
 
 // CallContext returns a context that is canceled when the caller's token is removed. The call must call done at its
@@ -251,7 +251,7 @@ func (g *Guard) CallContext(ctx context.Context, caller *Caller) (_ context.Cont
 	if caller == nil {
 		return ctx, func() {}
 	}
-	return g.while(ctx, func() bool { return g.Credentials().Has(caller) })
+	return g.contextWhileTrusted(ctx, func() bool { return g.Credentials().Has(caller) })
 }
 
 // StreamContext is like CallContext, but the context is also canceled when the token expires or the caller's rights
@@ -265,15 +265,15 @@ func (g *Guard) StreamContext(ctx context.Context, caller *Caller) (_ context.Co
 	if !caller.Expires.IsZero() {
 		ctx, stopTimer = context.WithTimeoutCause(ctx, caller.Expires.Sub(g.cfg.Now()), refusal.ErrNoCredential)
 	}
-	ctx, end := g.while(ctx, func() bool { return g.Credentials().Still(caller, g.cfg.Now()) })
+	ctx, end := g.contextWhileTrusted(ctx, func() bool { return g.Credentials().Still(caller, g.cfg.Now()) })
 	return ctx, func() {
 		end()
 		stopTimer()
 	}
 }
 
-// while returns a context that is canceled when trusted reports false, now or at a [trust.Set.Recheck].
-func (g *Guard) while(ctx context.Context, trusted func() bool) (_ context.Context, done func()) {
+// contextWhileTrusted returns a context that is canceled when trusted reports false, now or at a [trust.Set.Recheck].
+func (g *Guard) contextWhileTrusted(ctx context.Context, trusted func() bool) (_ context.Context, done func()) {
 	ctx, end := context.WithCancelCause(ctx)
 	g.Trusted().Add(ctx, trusted, func() { end(refusal.ErrNoCredential) })
 	return ctx, func() { end(nil) }

@@ -24,9 +24,9 @@ func (s *Credentials) WithSecret(secret *clustersecret.File) *Credentials {
 
 	for _, t := range secret.Tokens() {
 		hash := sha256.Sum256([]byte(t.Text))
-		c := Caller{Role: t.Role, token: hex.EncodeToString(hash[:4]), hash: string(hash[:]), derived: true}
+		c := Caller{Role: t.Role, tokenID: hex.EncodeToString(hash[:4]), tokenHash: string(hash[:]), derived: true}
 		c.Name, c.Actions = t.Name, derivedActions(t.Role)
-		all.tokens = append(all.tokens, token{hash, c.remote()})
+		all.tokens = append(all.tokens, token{hash, c.asRemote()})
 	}
 	return all
 }

@@ -44,25 +44,25 @@ func (k Key) GoString() string { return k.String() }
 
 // The names of the two hash algorithms, as written in a file's "begin" line.
 const (
-	plainSeal = "sha256"
-	keyedSeal = "hmac-sha256"
+	plainAlgorithm = "sha256"
+	keyedAlgorithm = "hmac-sha256"
 )
 
-// seal computes the hashes of a chain. It is not safe for concurrent use.
-type seal struct {
-	name, id string // the name of the algorithm, and the [Key.ID] if there is a key
-	h        hash.Hash
+// lineHasher computes the hashes of a chain. It is not safe for concurrent use.
+type lineHasher struct {
+	algorithm, keyID string // the name of the algorithm, and the [Key.ID] if there is a key
+	h                hash.Hash
 }
 
-func newSeal(k Key) *seal {
+func newLineHasher(k Key) *lineHasher {
 	if k.secret == "" {
-		return &seal{name: plainSeal, h: sha256.New()}
+		return &lineHasher{algorithm: plainAlgorithm, h: sha256.New()}
 	}
-	return &seal{name: keyedSeal, id: k.ID(), h: hmac.New(sha256.New, []byte(k.secret))}
+	return &lineHasher{algorithm: keyedAlgorithm, keyID: k.ID(), h: hmac.New(sha256.New, []byte(k.secret))}
 }
 
 // hash advances the chain by one line: it replaces *sum, the previous line's hash, by the hash of *sum and content.
-func (s *seal) hash(sum *[32]byte, content []byte) {
+func (s *lineHasher) hash(sum *[32]byte, content []byte) {
 	s.h.Reset()
 	s.h.Write(sum[:])
 	s.h.Write(content)
@@ -71,9 +71,9 @@ func (s *seal) hash(sum *[32]byte, content []byte) {
 
 // chain is the state of a chain: the number and the hash of its last line.
 type chain struct {
-	n    uint64
-	sum  [32]byte
-	seal *seal
+	n      uint64
+	sum    [32]byte
+	hasher *lineHasher
 }
 
 // Head identifies a line by its number and its hash. An operator who stores a Head elsewhere can later verify that the
@@ -119,8 +119,8 @@ type line struct {
 	event   []byte // the value of the "event" member
 }
 
-// parse splits a line, given without its newline. ok is false if the line is malformed.
-func parse(b []byte) (l line, ok bool) {
+// parseLine splits a line, given without its newline. ok is false if the line is malformed.
+func parseLine(b []byte) (l line, ok bool) {
 	if len(b) > maxLine || len(b) < len(lineStart)+tailBytes || !bytes.HasPrefix(b, []byte(lineStart)) || !bytes.HasSuffix(b, []byte(lineEnd)) {
 		return l, false
 	}

@@ -72,45 +72,45 @@ func (e *Event) appendContent(b []byte) []byte {
 	b = appendTime(b, e.Time)
 	b = append(b, '"')
 
-	b = member(b, "method", e.Method)
-	b = member(b, "request", e.Request)
-	b = number(b, "item", uint64(max(0, e.Item)))
-	b = member(b, "who", e.Who)
-	b = member(b, "role", e.Role)
-	b = member(b, "from", e.From)
+	b = appendStringMember(b, "method", e.Method)
+	b = appendStringMember(b, "request", e.Request)
+	b = appendNumberMember(b, "item", uint64(max(0, e.Item)))
+	b = appendStringMember(b, "who", e.Who)
+	b = appendStringMember(b, "role", e.Role)
+	b = appendStringMember(b, "from", e.From)
 
-	b = member(b, "target", e.Target)
+	b = appendStringMember(b, "target", e.Target)
 	if e.Match != [16]byte{} {
 		b = append(b, `,"match":"`...)
 		b = hex.AppendEncode(b, e.Match[:])
 		b = append(b, '"')
 	}
-	b = list(b, "also", e.Also)
-	b = list(b, "about", e.About)
-	b = list(b, "claims", e.Claims)
+	b = appendListMember(b, "also", e.Also)
+	b = appendListMember(b, "about", e.About)
+	b = appendListMember(b, "claims", e.Claims)
 	if len(e.Values) > 0 {
 		b = append(b, `,"values":`...)
 		b = append(b, e.Values...)
 	}
-	b = member(b, "rule", e.Rule)
-	b = member(b, "compared", e.Compared)
+	b = appendStringMember(b, "rule", e.Rule)
+	b = appendStringMember(b, "compared", e.Compared)
 	if e.Expires > 0 {
 		b = append(b, `,"expires":"`...)
 		b = time.Unix(e.Expires, 0).UTC().AppendFormat(b, time.RFC3339)
 		b = append(b, '"')
 	}
-	b = member(b, "change", e.Change)
-	b = member(b, "name", e.Name)
-	b = member(b, "reason", e.Reason)
-	b = member(b, "comment", e.Comment)
+	b = appendStringMember(b, "change", e.Change)
+	b = appendStringMember(b, "name", e.Name)
+	b = appendStringMember(b, "reason", e.Reason)
+	b = appendStringMember(b, "comment", e.Comment)
 
-	b = member(b, "outcome", e.Outcome)
-	b = member(b, "error", e.Error)
-	b = member(b, "field", e.Field)
-	b = member(b, "durability", e.Durability)
-	b = member(b, "ack", e.Ack)
-	b = list(b, "confirmed", e.Confirmed)
-	return number(b, "count", e.Count)
+	b = appendStringMember(b, "outcome", e.Outcome)
+	b = appendStringMember(b, "error", e.Error)
+	b = appendStringMember(b, "field", e.Field)
+	b = appendStringMember(b, "durability", e.Durability)
+	b = appendStringMember(b, "ack", e.Ack)
+	b = appendListMember(b, "confirmed", e.Confirmed)
+	return appendNumberMember(b, "count", e.Count)
 }
 
 const timeFormat = "2006-01-02T15:04:05.000000Z"
@@ -125,8 +125,8 @@ func appendTime(b []byte, t time.Time) []byte {
 	return append(b, 'Z')
 }
 
-// member appends a comma and a JSON member with a string value, unless the value is empty.
-func member(b []byte, name, value string) []byte {
+// appendStringMember appends a comma and a JSON member with a string value, unless the value is empty.
+func appendStringMember(b []byte, name, value string) []byte {
 	if value == "" {
 		return b
 	}
@@ -134,8 +134,8 @@ func member(b []byte, name, value string) []byte {
 	return appendString(b, value)
 }
 
-// number appends a comma and a JSON member with the value n, unless n is 0.
-func number(b []byte, name string, n uint64) []byte {
+// appendNumberMember appends a comma and a JSON member with the value n, unless n is 0.
+func appendNumberMember(b []byte, name string, n uint64) []byte {
 	if n == 0 {
 		return b
 	}
@@ -143,8 +143,8 @@ func number(b []byte, name string, n uint64) []byte {
 	return strconv.AppendUint(b, n, 10)
 }
 
-// list appends a comma and a JSON member with an array of strings, unless the array is empty.
-func list(b []byte, name string, values []string) []byte {
+// appendListMember appends a comma and a JSON member with an array of strings, unless the array is empty.
+func appendListMember(b []byte, name string, values []string) []byte {
 	if len(values) == 0 {
 		return b
 	}
@@ -188,7 +188,7 @@ func appendString(b []byte, s string) []byte {
 		case r == '"' || r == '\\':
 			b = append(b, '\\', byte(r))
 		default:
-			b = append(b, '\\', 'u', digits[r>>12&15], digits[r>>8&15], digits[r>>4&15], digits[r&15])
+			b = append(b, '\\', 'u', hexDigits[r>>12&15], hexDigits[r>>8&15], hexDigits[r>>4&15], hexDigits[r&15])
 		}
 		i += size
 		plain = i
@@ -196,51 +196,52 @@ func appendString(b []byte, s string) []byte {
 	return append(append(b, s[plain:]...), '"')
 }
 
-const digits = "0123456789abcdef"
+const hexDigits = "0123456789abcdef"
 
-// sealed appends a complete line (number, content and hash) to b, and advances the chain.
-func (c *chain) sealed(b, content []byte) []byte {
+// appendLine appends a complete line (number, content and hash) to b, and advances the chain.
+func (c *chain) appendLine(b, content []byte) []byte {
 	start := len(b)
 	b = append(b, `{"n":`...)
 	b = strconv.AppendUint(b, c.n+1, 10)
 	b = append(b, content...)
-	c.seal.hash(&c.sum, b[start:])
+	c.hasher.hash(&c.sum, b[start:])
 	c.n++
 	b = append(b, hashMember...)
 	b = hex.AppendEncode(b, c.sum[:])
 	return append(b, '"', '}', '\n')
 }
 
-// begin returns the content of a file's first line. t describes the remains of an interrupted write before it, if any.
-func (c *chain) begin(now time.Time, node string, t torn) []byte {
+// beginContent returns the content of a file's first line. t describes the remains of an interrupted write before it,
+// if any.
+func (c *chain) beginContent(now time.Time, node string, t tornWrite) []byte {
 	b := append([]byte(nil), `,"event":"begin","time":"`...)
 	b = appendTime(b, now)
 	b = append(b, `","format":1`...)
-	b = member(b, "node", node)
-	b = member(b, "prev", hex.EncodeToString(c.sum[:]))
-	b = member(b, "seal", c.seal.name)
-	b = member(b, "key", c.seal.id)
-	return t.append(b)
+	b = appendStringMember(b, "node", node)
+	b = appendStringMember(b, "prev", hex.EncodeToString(c.sum[:]))
+	b = appendStringMember(b, "seal", c.hasher.algorithm)
+	b = appendStringMember(b, "key", c.hasher.keyID)
+	return t.appendMembers(b)
 }
 
 // content returns the content of a "torn" line, which describes t.
-func (t torn) content(now time.Time) []byte {
+func (t tornWrite) content(now time.Time) []byte {
 	b := append([]byte(nil), `,"event":"torn","time":"`...)
 	b = appendTime(b, now)
-	return t.append(append(b, '"'))
+	return t.appendMembers(append(b, '"'))
 }
 
-// append appends the JSON members that describe t, unless t is empty.
-func (t torn) append(b []byte) []byte {
+// appendMembers appends the JSON members that describe t, unless t is empty.
+func (t tornWrite) appendMembers(b []byte) []byte {
 	if t.bytes == 0 {
 		return b
 	}
-	b = number(b, "torn", uint64(t.bytes))
-	return member(b, "torn_sha256", hex.EncodeToString(t.sum[:]))
+	b = appendNumberMember(b, "torn", uint64(t.bytes))
+	return appendStringMember(b, "torn_sha256", hex.EncodeToString(t.sum[:]))
 }
 
-// torn describes the remains of an interrupted write, including the newline that terminates them.
-type torn struct {
+// tornWrite describes the remains of an interrupted write, including the newline that terminates them.
+type tornWrite struct {
 	bytes int64
 	sum   [32]byte
 }

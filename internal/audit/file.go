@@ -29,7 +29,7 @@ const (
 
 func fileName(n uint64) string { return fmt.Sprintf("%s%016d%s", filePrefix, n, fileSuffix) }
 
-func isFile(name string) bool {
+func isAuditFile(name string) bool {
 	number, ok := strings.CutPrefix(name, filePrefix)
 	number, ok2 := strings.CutSuffix(number, fileSuffix)
 	return ok && ok2 && len(number) >= 16 && strings.Trim(number, "0123456789") == ""
@@ -43,35 +43,35 @@ func byNumber(a, b string) int {
 	return strings.Compare(a, b)
 }
 
-func exists(err error) bool { return errors.Is(err, fs.ErrExist) }
+func isExistError(err error) bool { return errors.Is(err, fs.ErrExist) }
 
-// names returns the names of the audit files, oldest first.
-func (l *Log) names() ([]string, error) {
+// fileNames returns the names of the audit files, oldest first.
+func (l *Log) fileNames() ([]string, error) {
 	all, err := l.cfg.FS.ReadDir(l.cfg.Dir)
 	if err != nil {
 		return nil, err
 	}
-	all = slices.DeleteFunc(all, func(name string) bool { return !isFile(name) })
+	all = slices.DeleteFunc(all, func(name string) bool { return !isAuditFile(name) })
 	slices.SortFunc(all, byNumber)
 	return all, nil
 }
 
 // resume finds the end of the chain and opens the last file for appending. It is called by Open, and after a failure.
 func (l *Log) resume() error {
-	l.syncing.Lock()
-	defer l.syncing.Unlock()
+	l.fileMu.Lock()
+	defer l.fileMu.Unlock()
 	if l.file != nil {
 		_ = l.file.Close() // the error does not matter: the last file is opened again below
 		l.file = nil
 	}
 
-	names, err := l.names()
+	names, err := l.fileNames()
 	if err != nil {
 		return err
 	}
 	l.files.Store(int64(len(names)))
 	if len(names) == 0 {
-		return l.create(names, torn{})
+		return l.createFile(names, tornWrite{})
 	}
 
 	name := names[len(names)-1]
@@ -110,47 +110,47 @@ func (l *Log) resumeIn(f journal.File, names []string, end fileEnd) error {
 	}
 	l.chain.n, l.chain.sum = head.n, head.hash
 
-	if end.torn.bytes > 0 && !l.torn {
-		l.torn = true
+	if end.torn.bytes > 0 && !l.tornLogged {
+		l.tornLogged = true
 		l.log.Warn("the audit log ends with an incomplete line, which stays; the next line describes it", "file", names[len(names)-1], "bytes", end.torn.bytes)
 	}
 
 	// A file without a valid line still needs its "begin" line.
 	now := l.cfg.Clock.Now()
 	if end.last.n == 0 {
-		return l.take(f, end, now, l.chain.begin(now, l.cfg.Node, end.torn))
+		return l.useFile(f, end, now, l.chain.beginContent(now, l.cfg.Node, end.torn))
 	}
 
 	// The "begin" line names the key for the whole file, so another key needs another file.
-	first, err := readFirst(f)
+	first, err := readBeginLine(f)
 	if err != nil {
 		return err
 	}
-	if l.renew || first.Seal != l.chain.seal.name || first.Key != l.chain.seal.id {
-		return errors.Join(l.create(names, end.torn), f.Close())
+	if l.needsNewFile || first.Seal != l.chain.hasher.algorithm || first.Key != l.chain.hasher.keyID {
+		return errors.Join(l.createFile(names, end.torn), f.Close())
 	}
 
 	var content []byte
 	if end.torn.bytes > 0 {
 		content = end.torn.content(now)
 	}
-	return l.take(f, end, first.Time, content)
+	return l.useFile(f, end, first.Time, content)
 }
 
-// take makes f the current file. If content is not nil, take first appends it to f as a line and fsyncs f.
-func (l *Log) take(f journal.File, end fileEnd, began time.Time, content []byte) error {
+// useFile makes f the current file. If content is not nil, it first appends it to f as a line and fsyncs f.
+func (l *Log) useFile(f journal.File, end fileEnd, began time.Time, content []byte) error {
 	next := l.chain
 	if content != nil {
 		var b []byte
-		if end.open {
+		if end.unterminated {
 			b = append(b, '\n')
 		}
-		b = next.sealed(b, content)
+		b = next.appendLine(b, content)
 		if _, err := f.WriteAt(b, end.size); err != nil {
 			return err
 		}
 		if err := f.Sync(); err != nil {
-			l.renew = true
+			l.needsNewFile = true
 			return err
 		}
 		if err := l.cfg.FS.SyncDir(l.cfg.Dir); err != nil {
@@ -159,22 +159,22 @@ func (l *Log) take(f journal.File, end fileEnd, began time.Time, content []byte)
 		end.size += int64(len(b))
 	}
 
-	l.chain, l.renew = next, false
+	l.chain, l.needsNewFile = next, false
 	l.head.Store(&Head{next.n, next.sum})
 	l.file = &file{File: f, size: end.size, began: began}
 	return nil
 }
 
-// create starts a new file after the existing ones in names, and removes the oldest beyond Config.Files. The new file's
-// first line describes t, the torn bytes at the end of the previous file.
-func (l *Log) create(names []string, t torn) error {
+// createFile starts a new file after the existing ones in names, and removes the oldest beyond Config.Files. The new
+// file's first line describes t, the torn bytes at the end of the previous file.
+func (l *Log) createFile(names []string, t tornWrite) error {
 	name := fileName(l.chain.n + 1)
 	f, err := l.cfg.FS.Create(l.path(name))
 	if err != nil {
 		return err
 	}
 	now := l.cfg.Clock.Now()
-	if err := l.take(f, fileEnd{}, now, l.chain.begin(now, l.cfg.Node, t)); err != nil {
+	if err := l.useFile(f, fileEnd{}, now, l.chain.beginContent(now, l.cfg.Node, t)); err != nil {
 		return errors.Join(err, f.Close())
 	}
 
@@ -192,18 +192,18 @@ func (l *Log) create(names []string, t torn) error {
 
 func (l *Log) path(name string) string { return l.cfg.Dir + "/" + name }
 
-// due reports whether the log must rotate, by size or by age, before it writes the given number of bytes.
-func (l *Log) due(more int64) bool {
+// rotationDue reports whether the log must rotate, by size or by age, before it writes the given number of bytes.
+func (l *Log) rotationDue(more int64) bool {
 	return l.file.size+more > l.cfg.FileBytes || l.cfg.Clock.Now().Sub(l.file.began) >= l.cfg.FileAge
 }
 
 // rotate fsyncs and closes the current file, and starts the next one.
 func (l *Log) rotate() error {
-	l.syncing.Lock()
-	defer l.syncing.Unlock()
+	l.fileMu.Lock()
+	defer l.fileMu.Unlock()
 	l.unsynced.Store(false)
 	if err := l.file.Sync(); err != nil {
-		l.renew = true
+		l.needsNewFile = true
 		return err
 	}
 	err := l.file.Close()
@@ -212,23 +212,23 @@ func (l *Log) rotate() error {
 		return err
 	}
 
-	names, err := l.names()
+	names, err := l.fileNames()
 	if err != nil {
 		return err
 	}
-	if err := l.create(names, torn{}); err != nil {
+	if err := l.createFile(names, tornWrite{}); err != nil {
 		return err
 	}
-	l.tellHead("the audit log continues in a new file")
+	l.logHead("the audit log continues in a new file")
 	return nil
 }
 
 // fileEnd describes how an existing file ends.
 type fileEnd struct {
-	size int64
-	last line // the last complete line; n is 0 if there is none
-	torn torn // the bytes after last
-	open bool // the last byte is not a newline
+	size         int64
+	last         line      // the last complete line; n is 0 if there is none
+	torn         tornWrite // the bytes after last
+	unterminated bool      // the last byte is not a newline
 }
 
 // readEnd finds the last complete line of f, by reading ever larger suffixes of the file.
@@ -244,7 +244,7 @@ func readEnd(f journal.File) (end fileEnd, err error) {
 		if _, err := f.ReadAt(b, end.size-n); err != nil && !errors.Is(err, io.EOF) {
 			return end, err
 		}
-		end.open = b[n-1] != '\n'
+		end.unterminated = b[n-1] != '\n'
 
 		// Try the lines of this suffix from the last to the first.
 		rest := b
@@ -257,9 +257,9 @@ func readEnd(f journal.File) (end fileEnd, err error) {
 			if start == 0 && n < end.size {
 				break // the line starts before this suffix
 			}
-			if l, ok := parse(rest[start:cut]); ok {
+			if l, ok := parseLine(rest[start:cut]); ok {
 				l.content, l.event = nil, nil
-				end.last, end.torn = l, tear(b[cut+1:], end.open)
+				end.last, end.torn = l, newTornWrite(b[cut+1:], end.unterminated)
 				return end, nil
 			}
 			rest = rest[:start]
@@ -269,21 +269,21 @@ func readEnd(f journal.File) (end fileEnd, err error) {
 		}
 
 		if n == end.size {
-			end.torn = tear(b, end.open)
+			end.torn = newTornWrite(b, end.unterminated)
 			return end, nil
 		}
 	}
 }
 
-// tear returns the size and hash of b, the remains of an interrupted write. If open is set, b does not end in a
+// newTornWrite returns the size and hash of b, the remains of an interrupted write. If open is set, b does not end in a
 // newline, and both include the newline that the writer will add.
-func tear(b []byte, open bool) torn {
+func newTornWrite(b []byte, open bool) tornWrite {
 	if len(b) == 0 {
-		return torn{}
+		return tornWrite{}
 	}
 	h := sha256.New()
 	h.Write(b)
-	t := torn{bytes: int64(len(b))}
+	t := tornWrite{bytes: int64(len(b))}
 	if open {
 		h.Write([]byte{'\n'})
 		t.bytes++
@@ -292,8 +292,8 @@ func tear(b []byte, open bool) torn {
 	return t
 }
 
-// special holds the JSON members of the lines that the log writes about itself: "begin", "torn" and "lost".
-type special struct {
+// controlLine holds the JSON members of the lines that the log writes about itself: "begin", "torn" and "lost".
+type controlLine struct {
 	Time   time.Time `json:"time"`
 	Format int       `json:"format"`
 	Node   string    `json:"node"`
@@ -305,23 +305,23 @@ type special struct {
 	Sum    string    `json:"torn_sha256"`
 }
 
-func (l *line) special() (s special, err error) {
+func (l *line) decodeControl() (s controlLine, err error) {
 	return s, json.Unmarshal(append(slices.Clone(l.content), '}'), &s)
 }
 
-// readFirst returns the first line of a file, which must have one.
-func readFirst(f journal.File) (special, error) {
-	r := newLines(io.NewSectionReader(f, 0, 1<<62))
+// readBeginLine returns the first line of a file, which must have one.
+func readBeginLine(f journal.File) (controlLine, error) {
+	r := newLineReader(io.NewSectionReader(f, 0, 1<<62))
 	for {
 		b, whole, err := r.next()
 		if err != nil {
-			return special{}, err
+			return controlLine{}, err
 		}
-		if l, ok := parse(b); ok && whole {
+		if l, ok := parseLine(b); ok && whole {
 			if string(l.event) != "begin" {
-				return special{}, fmt.Errorf("the first line of the last file is not a begin line: move the files away to begin a new chain")
+				return controlLine{}, fmt.Errorf("the first line of the last file is not a begin line: move the files away to begin a new chain")
 			}
-			return l.special()
+			return l.decodeControl()
 		}
 	}
 }

@@ -42,11 +42,11 @@ const (
 	minFileAge       = time.Minute
 	maxFileAge       = 366 * 24 * time.Hour
 
-	queueBytes = 8 << 20     // queue size above which Append blocks (backpressure)
-	usualLine  = 320         // typical size of a line in bytes, for sizing buffers
-	keepBytes  = 1 << 20     // largest buffer that is reused
-	syncEvery  = time.Second // interval between fsyncs, and between retries after a failure
-	headEvery  = 3600        // the last line's number and hash are logged once in this many intervals
+	queueBytes       = 8 << 20     // queue size above which Append blocks (backpressure)
+	typicalLineBytes = 320         // typical size of a line in bytes, for sizing buffers
+	maxReusedBytes   = 1 << 20     // largest buffer that is reused
+	syncEvery        = time.Second // interval between fsyncs, and between retries after a failure
+	logHeadEvery     = 3600        // the last line's number and hash are logged once in this many intervals
 )
 
 // Config configures a [Log]. Zero fields mean the defaults.
@@ -100,15 +100,15 @@ func (c *Config) Validate() error {
 
 // Log is an audit log. See the package comment.
 type Log struct {
-	cfg  Config
-	log  hclog.Logger
-	lock io.Closer // the lock on the directory
+	cfg     Config
+	log     hclog.Logger
+	dirLock io.Closer // the lock on the directory
 
-	mu     sync.Mutex // guards queue, spare and closed
-	queue  *group     // the lines for the next write; never nil
-	spare  *group     // the last group written, whose buffers are reused
-	closed bool
-	kick   chan struct{} // signals that the queue has lines
+	mu         sync.Mutex // guards queue, spare and closed
+	queue      *group     // the lines for the next write; never nil
+	spare      *group     // the last group written, whose buffers are reused
+	closed     bool
+	wakeWriter chan struct{} // signals that the queue has lines
 
 	stall  *stall.Detector       // detects that a disk operation of the writer goroutine hangs
 	failed atomic.Pointer[error] // nil if the last write succeeded
@@ -117,18 +117,18 @@ type Log struct {
 	head   atomic.Pointer[Head]
 	files  atomic.Int64
 
-	// The writer goroutine owns the fields from chain to out. Other goroutines may read file while they hold syncing,
+	// The writer goroutine owns the fields from chain to out. Other goroutines may read file while they hold fileMu,
 	// which guards its replacement.
-	chain    chain
-	file     *file
-	reported uint64 // number of lost lines that a "lost" line has already reported
-	renew    bool   // an fsync has failed, so the log must start a new file
-	retry    bool   // after a failure: a second has passed, so writing may be tried again
-	torn     bool   // a warning about a torn line has been logged since the last complete one
-	out      []byte // the buffer for a write, reused
-	syncing  sync.Mutex
-	unsynced atomic.Bool // lines were written since the last fsync
-	unsure   chan error  // fsync errors, from the syncer to the writer
+	chain        chain
+	file         *file
+	lostReported uint64 // number of lost lines that a "lost" line has already reported
+	needsNewFile bool   // an fsync has failed, so the log must start a new file
+	mayRetry     bool   // after a failure: a second has passed, so writing may be tried again
+	tornLogged   bool   // a warning about a torn line has been logged since the last complete one
+	out          []byte // the buffer for a write, reused
+	fileMu       sync.Mutex
+	unsynced     atomic.Bool // lines were written since the last fsync
+	syncErrors   chan error  // fsync errors, from the syncer to the writer
 }
 
 // group is a batch of lines that share one write (group commit).
@@ -148,22 +148,22 @@ func Open(cfg Config) (*Log, error) {
 		return nil, err
 	}
 
-	l := &Log{cfg: cfg, log: cfg.Logger.Named("audit"), queue: newGroup(), kick: make(chan struct{}, 1), unsure: make(chan error, 1)}
-	l.chain.seal, l.stall = newSeal(cfg.Key), stall.New(l.stalled)
+	l := &Log{cfg: cfg, log: cfg.Logger.Named("audit"), queue: newGroup(), wakeWriter: make(chan struct{}, 1), syncErrors: make(chan error, 1)}
+	l.chain.hasher, l.stall = newLineHasher(cfg.Key), stall.New(l.logStall)
 
-	if err := cfg.FS.Mkdir(cfg.Dir); err != nil && !exists(err) {
+	if err := cfg.FS.Mkdir(cfg.Dir); err != nil && !isExistError(err) {
 		return nil, fmt.Errorf("audit: %w", err)
 	}
 	lock, err := cfg.FS.Lock(cfg.Dir+"/lock", true)
 	if err != nil {
 		return nil, fmt.Errorf("audit: %w", err)
 	}
-	l.lock = lock
+	l.dirLock = lock
 
 	if err := l.resume(); err != nil {
 		return nil, errors.Join(fmt.Errorf("audit: %w", err), lock.Close())
 	}
-	l.tellHead("the audit log begins")
+	l.logHead("the audit log begins")
 	return l, nil
 }
 
@@ -184,7 +184,7 @@ func (l *Log) AppendEach(ctx context.Context, n int, line func(i int, e *Event))
 
 	b := buffers.Get().(*group)
 	defer buffers.Put(b)
-	b.contents, b.ends = slices.Grow(b.contents[:0], min(n*usualLine, keepBytes)), slices.Grow(b.ends[:0], n)
+	b.contents, b.ends = slices.Grow(b.contents[:0], min(n*typicalLineBytes, maxReusedBytes)), slices.Grow(b.ends[:0], n)
 
 	now := l.cfg.Clock.Now()
 	for i := range n {
@@ -199,7 +199,7 @@ func (l *Log) AppendEach(ctx context.Context, n int, line func(i int, e *Event))
 	b.event = Event{}
 
 	err := l.enqueue(ctx, b)
-	if cap(b.contents) > keepBytes {
+	if cap(b.contents) > maxReusedBytes {
 		b.contents = nil
 	}
 	return err
@@ -243,7 +243,7 @@ func (l *Log) enqueue(ctx context.Context, b *group) error {
 
 	// Wake the writer, and wait until it has written the group.
 	select {
-	case l.kick <- struct{}{}:
+	case l.wakeWriter <- struct{}{}:
 	default:
 	}
 	select {
@@ -296,10 +296,10 @@ func (l *Log) Run(ctx context.Context) error {
 	stop := make(chan struct{})
 	var g errgroup.Group
 	g.Go(func() error {
-		l.sync(stop)
+		l.runSyncer(stop)
 		return nil
 	})
-	l.write(ctx)
+	l.runWriter(ctx)
 	close(stop)
 	_ = g.Wait() // always nil
 	return l.close()
@@ -313,23 +313,23 @@ func (l *Log) Close() error {
 	return l.close()
 }
 
-// write is the writer goroutine. It writes queued lines, retries after failures, and rotates files by age.
-func (l *Log) write(ctx context.Context) {
+// runWriter is the writer goroutine. It writes queued lines, retries after failures, and rotates files by age.
+func (l *Log) runWriter(ctx context.Context) {
 	t := time.NewTicker(syncEvery)
 	defer t.Stop()
 
 	for seconds := 1; ; {
 		select {
-		case <-l.kick:
+		case <-l.wakeWriter:
 			runtime.Gosched() // yield, so that callers about to append share this write
 			l.stall.Do(l.flush)
-		case err := <-l.unsure:
-			l.renew = true
+		case err := <-l.syncErrors:
+			l.needsNewFile = true
 			l.fail(err)
 		case <-t.C:
-			l.retry = true
+			l.mayRetry = true
 			l.stall.Do(l.flush)
-			if l.file != nil && l.Failed() == nil && l.due(0) {
+			if l.file != nil && l.Failed() == nil && l.rotationDue(0) {
 				l.stall.Do(func() {
 					if err := l.rotate(); err != nil {
 						l.fail(err)
@@ -337,8 +337,8 @@ func (l *Log) write(ctx context.Context) {
 				})
 			}
 			seconds++
-			if seconds%headEvery == 0 {
-				l.tellHead("head of the audit log")
+			if seconds%logHeadEvery == 0 {
+				l.logHead("head of the audit log")
 			}
 		case <-ctx.Done():
 			l.mu.Lock()
@@ -354,7 +354,7 @@ func (l *Log) write(ctx context.Context) {
 func (l *Log) flush() {
 	l.mu.Lock()
 	g := l.queue
-	if len(g.ends) == 0 && l.Failed() == nil && l.reported == l.lost.Load() {
+	if len(g.ends) == 0 && l.Failed() == nil && l.lostReported == l.lost.Load() {
 		l.mu.Unlock()
 		return
 	}
@@ -365,35 +365,35 @@ func (l *Log) flush() {
 	}
 	l.mu.Unlock()
 
-	if err := l.append(g); err != nil {
+	if err := l.writeGroup(g); err != nil {
 		l.lost.Add(uint64(len(g.ends)))
 		g.err = err
 	}
 	close(g.done)
 
 	// Reuse the buffers, unless a large batch has inflated them.
-	if cap(g.contents) <= keepBytes {
+	if cap(g.contents) <= maxReusedBytes {
 		l.mu.Lock()
 		l.spare = g
 		l.mu.Unlock()
 	}
-	if cap(l.out) > keepBytes {
+	if cap(l.out) > maxReusedBytes {
 		l.out = nil
 	}
 }
 
-// append writes the lines of g in a single write. After a failure it first reopens the file, at most once a second.
-func (l *Log) append(g *group) error {
+// writeGroup writes the lines of g in a single write. After a failure it first reopens the file, at most once a second.
+func (l *Log) writeGroup(g *group) error {
 	if failed := l.Failed(); failed != nil {
-		if !l.retry {
+		if !l.mayRetry {
 			return failed
 		}
-		l.retry = false
+		l.mayRetry = false
 		if err := l.resume(); err != nil {
 			return l.fail(err)
 		}
 	}
-	if l.due(int64(len(g.contents) + len(g.ends)*tailBytes)) {
+	if l.rotationDue(int64(len(g.contents) + len(g.ends)*tailBytes)) {
 		if err := l.rotate(); err != nil {
 			return l.fail(err)
 		}
@@ -402,18 +402,18 @@ func (l *Log) append(g *group) error {
 	// Hash the lines on a copy of the chain, which may advance only if the write succeeds.
 	next, lost := l.chain, l.lost.Load()
 	b := slices.Grow(l.out[:0], len(g.contents)+len(g.ends)*(tailBytes+16))
-	if lost > l.reported {
-		e := Event{Kind: "lost", Time: l.cfg.Clock.Now(), Count: lost - l.reported}
-		b = next.sealed(b, e.appendContent(nil))
+	if lost > l.lostReported {
+		e := Event{Kind: "lost", Time: l.cfg.Clock.Now(), Count: lost - l.lostReported}
+		b = next.appendLine(b, e.appendContent(nil))
 	}
 	from := 0
 	for _, end := range g.ends {
-		b = next.sealed(b, g.contents[from:end])
+		b = next.appendLine(b, g.contents[from:end])
 		from = end
 	}
 	l.out = b
 	if len(b) == 0 {
-		l.recovered()
+		l.markRecovered()
 		return nil
 	}
 
@@ -422,10 +422,10 @@ func (l *Log) append(g *group) error {
 	}
 	l.file.size += int64(len(b))
 	l.lines.Add(next.n - l.chain.n)
-	l.chain, l.reported = next, lost
+	l.chain, l.lostReported = next, lost
 	l.unsynced.Store(true)
 	l.head.Store(&Head{next.n, next.sum})
-	l.recovered()
+	l.markRecovered()
 	return nil
 }
 
@@ -438,8 +438,8 @@ func (l *Log) fail(err error) error {
 	return err
 }
 
-// stalled logs the start or the end of a hang.
-func (l *Log) stalled(hangs bool) {
+// logStall logs the start or the end of a hang.
+func (l *Log) logStall(hangs bool) {
 	if hangs {
 		l.log.Error("the audit log cannot be written", "error", errOverdue)
 	} else {
@@ -447,23 +447,23 @@ func (l *Log) stalled(hangs bool) {
 	}
 }
 
-// recovered marks the log as writable, and logs that if it had failed.
-func (l *Log) recovered() {
-	l.torn = false
+// markRecovered marks the log as writable, and logs that if it had failed.
+func (l *Log) markRecovered() {
+	l.tornLogged = false
 	if l.failed.Swap(nil) != nil {
 		l.log.Warn("the audit log can be written again", "lost", l.lost.Load())
 	}
 }
 
-func (l *Log) tellHead(what string) {
+func (l *Log) logHead(what string) {
 	if h := l.head.Load(); h != nil {
 		l.log.Info(what, "head", h.String())
 	}
 }
 
-// sync is the syncer goroutine. It fsyncs the current file once a second if lines were written, so that Append does not
-// have to wait for an fsync.
-func (l *Log) sync(stop <-chan struct{}) {
+// runSyncer is the syncer goroutine. It fsyncs the current file once a second if lines were written, so that Append
+// does not have to wait for an fsync.
+func (l *Log) runSyncer(stop <-chan struct{}) {
 	t := time.NewTicker(syncEvery)
 	defer t.Stop()
 	for {
@@ -473,15 +473,15 @@ func (l *Log) sync(stop <-chan struct{}) {
 		case <-t.C:
 		}
 
-		l.syncing.Lock()
+		l.fileMu.Lock()
 		var err error
 		if l.file != nil && l.unsynced.Swap(false) {
 			err = l.file.Sync()
 		}
-		l.syncing.Unlock()
+		l.fileMu.Unlock()
 		if err != nil {
 			select {
-			case l.unsure <- err:
+			case l.syncErrors <- err:
 			case <-stop:
 				return
 			}
@@ -490,16 +490,16 @@ func (l *Log) sync(stop <-chan struct{}) {
 }
 
 func (l *Log) close() error {
-	l.syncing.Lock()
-	defer l.syncing.Unlock()
+	l.fileMu.Lock()
+	defer l.fileMu.Unlock()
 	var err error
 	if l.file != nil {
 		err = errors.Join(l.file.Sync(), l.file.Close())
 		l.file = nil
-		l.tellHead("the audit log ends")
+		l.logHead("the audit log ends")
 	}
 	if err != nil {
 		err = fmt.Errorf("audit: %w", err)
 	}
-	return errors.Join(err, l.lock.Close())
+	return errors.Join(err, l.dirLock.Close())
 }

@@ -95,19 +95,19 @@ func verify(t testing.TB, dir string, keys []Key, anchor *Head) Report {
 func verifyFS(t testing.TB, m *memFS) Report {
 	t.Helper()
 	v := newVerifier(nil, nil)
-	names, err := (&Log{cfg: Config{FS: m, Dir: "d"}}).names()
+	names, err := (&Log{cfg: Config{FS: m, Dir: "d"}}).fileNames()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, name := range names {
-		if err := v.read(t.Context(), name, bytes.NewReader(m.files["d/"+name].data), i == len(names)-1); err != nil {
+		if err := v.verifyFile(t.Context(), name, bytes.NewReader(m.files["d/"+name].data), i == len(names)-1); err != nil {
 			t.Fatal(err)
 		}
 		if v.report.Break != nil {
 			return v.report
 		}
 	}
-	v.end()
+	v.verifyEnd()
 	return v.report
 }
 

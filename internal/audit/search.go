@@ -17,12 +17,12 @@ import (
 
 // Limits of [Log.Search].
 const (
-	MaxFound    = 1000      // lines in one result
-	searchBytes = 64 << 20  // bytes that one call reads
-	searchPart  = 256 << 10 // bytes that are read at once
-	// disorder bounds how far timestamps can be out of order in a file. A line gets its timestamp before it is queued,
-	// so a line that waits for room in the queue can be written after newer ones.
-	disorder = time.Minute
+	MaxFound         = 1000      // lines in one result
+	searchBytes      = 64 << 20  // bytes that one call reads
+	searchChunkBytes = 256 << 10 // bytes that are read at once
+	// maxTimeDisorder bounds how far timestamps can be out of order in a file. A line gets its timestamp before it is
+	// queued, so a line that waits for room in the queue can be written after newer ones.
+	maxTimeDisorder = time.Minute
 )
 
 // Query selects lines for [Log.Search]. Empty fields select every line.
@@ -83,7 +83,7 @@ func ParseMark(text string) (m Mark, err error) {
 // and skips "begin" and "torn" lines. It does not verify the chain; see [Verify]. Errors come from ctx and from the
 // file system.
 func (l *Log) Search(ctx context.Context, q Query) (Found, error) {
-	names, err := l.names()
+	names, err := l.fileNames()
 	if err != nil {
 		return Found{}, fmt.Errorf("audit: %w", err)
 	}
@@ -95,7 +95,7 @@ func (l *Log) Search(ctx context.Context, q Query) (Found, error) {
 		if err != nil || !q.Before.IsZero() && number > q.Before.File {
 			continue
 		}
-		if err := s.file(ctx, l, name, number); err != nil {
+		if err := s.scanFile(ctx, l, name, number); err != nil {
 			return Found{}, fmt.Errorf("audit: %w", err)
 		}
 		if s.done {
@@ -109,21 +109,21 @@ func (l *Log) Search(ctx context.Context, q Query) (Found, error) {
 type search struct {
 	Query
 	from, until string // in timeFormat, which sorts as a string
-	early       string // lines before this time end the search
+	stopBefore  string // lines before this time end the search
 	matches     map[string]bool
 	found       Found
-	left        int64 // bytes that may still be read
+	bytesLeft   int64 // bytes that may still be read
 	done        bool
 }
 
 func newSearch(q Query) *search {
-	s := &search{Query: q, left: searchBytes, matches: map[string]bool{}}
+	s := &search{Query: q, bytesLeft: searchBytes, matches: map[string]bool{}}
 	if s.Most <= 0 || s.Most > MaxFound {
 		s.Most = MaxFound
 	}
 	s.Who = strings.ToLower(s.Who)
 	if !q.From.IsZero() {
-		s.from, s.early = q.From.UTC().Format(timeFormat), q.From.Add(-disorder).UTC().Format(timeFormat)
+		s.from, s.stopBefore = q.From.UTC().Format(timeFormat), q.From.Add(-maxTimeDisorder).UTC().Format(timeFormat)
 	}
 	if !q.Until.IsZero() {
 		s.until = q.Until.UTC().Format(timeFormat)
@@ -134,8 +134,8 @@ func newSearch(q Query) *search {
 	return s
 }
 
-// file searches one file, from the end or from Query.Before.
-func (s *search) file(ctx context.Context, l *Log, name string, number uint64) error {
+// scanFile searches one file, from the end or from Query.Before.
+func (s *search) scanFile(ctx context.Context, l *Log, name string, number uint64) error {
 	f, err := l.cfg.FS.Open(l.path(name), false)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // it was removed in the meantime
@@ -159,32 +159,32 @@ func (s *search) file(ctx context.Context, l *Log, name string, number uint64) e
 		if _, err := f.ReadAt(head, 0); err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
-		s.left -= int64(len(head))
+		s.bytesLeft -= int64(len(head))
 		if timeText(head) >= s.until {
 			return nil // the whole file is newer
 		}
 	}
 
-	return backwards(f, end, func(line []byte, at int64) (more bool, err error) {
-		s.left -= int64(len(line)) + 1
-		if s.left < 0 {
+	return eachLineBackwards(f, end, func(line []byte, at int64) (more bool, err error) {
+		s.bytesLeft -= int64(len(line)) + 1
+		if s.bytesLeft < 0 {
 			s.done, s.found.Next = true, Mark{number, at + int64(len(line)) + 1}
 			return false, nil
 		}
-		s.line(line, Mark{number, at})
+		s.scanLine(line, Mark{number, at})
 		return !s.done, ctx.Err()
 	})
 }
 
-// line adds the line b to the result if it matches the query. It sets s.done if the search is over.
-func (s *search) line(b []byte, at Mark) {
-	l, ok := parse(b)
+// scanLine adds the line b to the result if it matches the query. It sets s.done if the search is over.
+func (s *search) scanLine(b []byte, at Mark) {
+	l, ok := parseLine(b)
 	if !ok {
 		return
 	}
 
 	when := timeText(l.content)
-	if s.early != "" && when < s.early {
+	if s.stopBefore != "" && when < s.stopBefore {
 		s.done = true
 		return
 	}
@@ -196,10 +196,10 @@ func (s *search) line(b []byte, at Mark) {
 		s.found.Back = t
 	}
 
-	if when < s.from || s.until != "" && when >= s.until || string(l.event) == "begin" || string(l.event) == "torn" || !s.maybe(l.content) {
+	if when < s.from || s.until != "" && when >= s.until || string(l.event) == "begin" || string(l.event) == "torn" || !s.mayMatch(l.content) {
 		return
 	}
-	if !s.fits(l.content) {
+	if !s.matchesExactly(l.content) {
 		return
 	}
 
@@ -210,24 +210,24 @@ func (s *search) line(b []byte, at Mark) {
 	s.found.Entries = append(s.found.Entries, Entry{Time: t, At: at, Line: string(b)})
 }
 
-// maybe is a prefilter that rejects most non-matching lines without decoding JSON, which is slow. Quotes inside strings
-// are escaped, so searching for a quoted key cannot match inside a value. It can match a key of the nested "values"
-// object if the line has no such top-level key; fits, the exact check, then rejects the line.
-func (s *search) maybe(content []byte) bool {
+// mayMatch is a prefilter that rejects most non-matching lines without decoding JSON, which is slow. Quotes inside
+// strings are escaped, so searching for a quoted key cannot match inside a value. It can match a key of the nested
+// "values" object if the line has no such top-level key; matchesExactly then rejects the line.
+func (s *search) mayMatch(content []byte) bool {
 	first := func(member string) []byte {
 		_, rest, _ := bytes.Cut(content, []byte(`,"`+member+`":"`))
 		text, _, _ := bytes.Cut(rest, []byte{'"'})
 		return text
 	}
-	if s.Who != "" && !s.inName(first("who")) ||
-		len(s.matches) > 0 && !s.matches[string(first("match"))] && !s.about(content) {
+	if s.Who != "" && !s.mayMatchCaller(first("who")) ||
+		len(s.matches) > 0 && !s.matches[string(first("match"))] && !s.matchesAbout(content) {
 		return false
 	}
 	return len(s.Outcomes) == 0 || slices.ContainsFunc(s.Outcomes, func(o string) bool { return bytes.Contains(content, []byte(`,"outcome":"`+o+`"`)) })
 }
 
-// about reports whether the line's "about" array contains one of the hashes in Query.Matches.
-func (s *search) about(content []byte) bool {
+// matchesAbout reports whether the line's "about" array contains one of the hashes in Query.Matches.
+func (s *search) matchesAbout(content []byte) bool {
 	_, rest, _ := bytes.Cut(content, []byte(`,"about":["`))
 	list, _, _ := bytes.Cut(rest, []byte(`"]`))
 	for id := range bytes.SplitSeq(list, []byte(`","`)) {
@@ -238,13 +238,13 @@ func (s *search) about(content []byte) bool {
 	return false
 }
 
-// inName reports whether a caller's name, still JSON-escaped, may contain Query.Who.
-func (s *search) inName(written []byte) bool {
+// mayMatchCaller reports whether a caller's name, still JSON-escaped, may contain Query.Who.
+func (s *search) mayMatchCaller(written []byte) bool {
 	return bytes.IndexByte(written, '\\') >= 0 || bytes.Contains(bytes.ToLower(written), []byte(s.Who))
 }
 
-// fits decodes a line and reports whether it matches the query's caller, outcomes and fingerprints.
-func (s *search) fits(content []byte) bool {
+// matchesExactly decodes a line and reports whether it matches the query's caller, outcomes and fingerprints.
+func (s *search) matchesExactly(content []byte) bool {
 	var l struct {
 		Who, Outcome, Match string
 		About               []string
@@ -265,13 +265,13 @@ func timeText(content []byte) string {
 	return string(rest[:len(timeFormat)])
 }
 
-// backwards calls fn for each line that ends before the offset end, last line first, until fn returns false. at is the
-// line's offset. An incomplete last line is skipped: it is still being written, or was torn by a crash.
-func backwards(f io.ReaderAt, end int64, fn func(line []byte, at int64) (more bool, err error)) error {
+// eachLineBackwards calls fn for each line that ends before the offset end, last line first, until fn returns false. at
+// is the line's offset. An incomplete last line is skipped: it is still being written, or was torn by a crash.
+func eachLineBackwards(f io.ReaderAt, end int64, fn func(line []byte, at int64) (more bool, err error)) error {
 	var b []byte // bytes from offset at that were read but not yet passed to fn
 	at, first := end, true
 	for at > 0 {
-		n := min(at, searchPart)
+		n := min(at, searchChunkBytes)
 		part := make([]byte, n, n+int64(len(b)))
 		if _, err := f.ReadAt(part, at-n); err != nil && !errors.Is(err, io.EOF) {
 			return err

@@ -155,7 +155,7 @@ func TestSearchBesideDamage(t *testing.T) {
 	l := run(t, Config{Dir: dir})
 	defer l.end(t)
 	l.lines(t, 0, 3)
-	for _, junk := range []string{`{"n":5,"event":"write","ti`, "\n", strings.Repeat("x", 3*maxLine) + "\n", "\n\n", strings.Repeat("y", 3*searchPart)} {
+	for _, junk := range []string{`{"n":5,"event":"write","ti`, "\n", strings.Repeat("x", 3*maxLine) + "\n", "\n\n", strings.Repeat("y", 3*searchChunkBytes)} {
 		f, err := os.OpenFile(filepath.Join(dir, fileName(1)), os.O_APPEND|os.O_WRONLY, 0)
 		if err != nil {
 			t.Fatal(err)

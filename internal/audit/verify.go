@@ -69,8 +69,8 @@ type Place struct {
 
 func (p Place) String() string { return fmt.Sprintf("%s:%d: %s", p.File, p.Line, p.Reason) }
 
-// maxTold is the maximum length of Report.Torn and Report.Nodes.
-const maxTold = 1000
+// maxReported is the maximum length of Report.Torn and Report.Nodes.
+const maxReported = 1000
 
 // Files returns the audit files in paths (files or directories), oldest first. If none, the error matches [ErrInvalid].
 func Files(paths []string) ([]string, error) {
@@ -89,7 +89,7 @@ func Files(paths []string) ([]string, error) {
 			return nil, err
 		}
 		for _, e := range entries {
-			if isFile(e.Name()) {
+			if isAuditFile(e.Name()) {
 				files = append(files, filepath.Join(p, e.Name()))
 			}
 		}
@@ -112,55 +112,55 @@ func Verify(ctx context.Context, files []string, keys []Key, anchor *Head) (Repo
 		if err != nil {
 			return v.report, err
 		}
-		err = v.read(ctx, name, f, i == len(files)-1)
+		err = v.verifyFile(ctx, name, f, i == len(files)-1)
 		f.Close()
 		if err != nil || v.report.Break != nil {
 			return v.report, err
 		}
 	}
-	v.end()
+	v.verifyEnd()
 	return v.report, nil
 }
 
 // verifier is the state of a call of [Verify].
 type verifier struct {
-	report Report
-	seals  map[string]*seal // hashers by key id; "" is plain SHA-256
-	anchor *Head
-	met    bool // whether the anchor was found
+	report      Report
+	hashers     map[string]*lineHasher // hashers by key id; "" is plain SHA-256
+	anchor      *Head
+	anchorFound bool // whether the anchor was found
 
-	lines *lines // reader of the current file, with a buffer for the longest line
-	chain chain
-	junk  *junk // malformed bytes since the last valid line; nil if none
+	lines     *lineReader // reader of the current file, with a buffer for the longest line
+	chain     chain
+	malformed *malformedRun // malformed bytes since the last valid line; nil if none
 }
 
-// junk is a run of malformed lines. It breaks the chain unless the next valid line states its size and SHA-256.
-type junk struct {
-	at    Place  // the first malformed line
-	in    string // the file of the last malformed line
-	bytes int64
-	h     hash.Hash
-	open  bool // the run does not end with a newline
-	lines int
+// malformedRun is a run of malformed lines. It breaks the chain unless the next valid line states its size and SHA-256.
+type malformedRun struct {
+	start        Place  // the first malformed line
+	lastFile     string // the file of the last malformed line
+	bytes        int64
+	h            hash.Hash
+	unterminated bool // the run does not end with a newline
+	lines        int
 }
 
 func newVerifier(keys []Key, anchor *Head) *verifier {
-	v := &verifier{seals: map[string]*seal{"": newSeal(Key{})}, anchor: anchor, lines: newLines(nil)}
+	v := &verifier{hashers: map[string]*lineHasher{"": newLineHasher(Key{})}, anchor: anchor, lines: newLineReader(nil)}
 	for _, k := range keys {
 		if k.secret != "" {
-			v.seals[k.ID()] = newSeal(k)
+			v.hashers[k.ID()] = newLineHasher(k)
 		}
 	}
 	return v
 }
 
-// breaks reports that the line with this number in file breaks the chain.
-func (v *verifier) breaks(file string, number int, format string, args ...any) {
+// reportBreak reports that the line with this number in file breaks the chain.
+func (v *verifier) reportBreak(file string, number int, format string, args ...any) {
 	v.report.Break = &Place{file, number, fmt.Sprintf(format, args...)}
 }
 
-// read verifies the lines of one file. last says that it is the newest file, which may still be empty.
-func (v *verifier) read(ctx context.Context, name string, r io.Reader, last bool) error {
+// verifyFile verifies the lines of one file. last says that it is the newest file, which may still be empty.
+func (v *verifier) verifyFile(ctx context.Context, name string, r io.Reader, last bool) error {
 	v.report.Files++
 	lines := v.lines
 	lines.r.Reset(r)
@@ -182,89 +182,90 @@ func (v *verifier) read(ctx context.Context, name string, r io.Reader, last bool
 			v.report.Bytes++
 		}
 
-		l, ok := parse(b)
+		l, ok := parseLine(b)
 		if !ok || !whole {
-			v.notALine(name, number, b, whole)
+			v.addMalformed(name, number, b, whole)
 			continue
 		}
-		v.line(name, number, &l, first)
+		v.verifyLine(name, number, &l, first)
 		if v.report.Break != nil {
 			return nil
 		}
 		first = false
 	}
 
-	if first && !last && v.junk == nil {
-		v.breaks(name, 1, "the file is empty")
+	if first && !last && v.malformed == nil {
+		v.reportBreak(name, 1, "the file is empty")
 	}
 	return nil
 }
 
-// notALine adds b to the current run of malformed lines. whole says that a newline followed b.
-func (v *verifier) notALine(name string, number int, b []byte, whole bool) {
-	if v.junk == nil {
-		v.junk = &junk{at: Place{name, number, ""}, h: sha256.New()}
-	} else if v.junk.open && v.junk.in != name {
-		v.junk.close()
+// addMalformed adds b to the current run of malformed lines. whole says that a newline followed b.
+func (v *verifier) addMalformed(name string, number int, b []byte, whole bool) {
+	if v.malformed == nil {
+		v.malformed = &malformedRun{start: Place{name, number, ""}, h: sha256.New()}
+	} else if v.malformed.unterminated && v.malformed.lastFile != name {
+		v.malformed.addNewline()
 	}
-	v.junk.in = name
-	v.junk.h.Write(b)
-	v.junk.bytes += int64(len(b))
-	v.junk.lines++
-	v.junk.open = !whole
+	v.malformed.lastFile = name
+	v.malformed.h.Write(b)
+	v.malformed.bytes += int64(len(b))
+	v.malformed.lines++
+	v.malformed.unterminated = !whole
 	if whole {
-		v.junk.close()
+		v.malformed.addNewline()
 	}
 }
 
-// close adds a newline to the run's size and hash.
-func (j *junk) close() {
+// addNewline adds a newline to the run's size and hash.
+func (j *malformedRun) addNewline() {
 	j.h.Write([]byte{'\n'})
 	j.bytes++
-	j.open = false
+	j.unterminated = false
 }
 
-// line verifies a well-formed line and adds it to the report. first says that it is the first such line of its file.
-func (v *verifier) line(name string, number int, l *line, first bool) {
-	var s special
+// verifyLine verifies a well-formed line and adds it to the report. first says that it is the first such line of its
+// file.
+func (v *verifier) verifyLine(name string, number int, l *line, first bool) {
+	var s controlLine
 	event := string(l.event)
 	switch event {
 	case "begin", "torn", "lost":
 		var err error
-		if s, err = l.special(); err != nil {
-			v.breaks(name, number, "the line is not valid JSON")
+		if s, err = l.decodeControl(); err != nil {
+			v.reportBreak(name, number, "the line is not valid JSON")
 			return
 		}
 	default:
 		if first {
-			v.breaks(name, number, "the file does not begin with a begin line: earlier lines were removed")
+			v.reportBreak(name, number, "the file does not begin with a begin line: earlier lines were removed")
 			return
 		}
 	}
 
-	if event == "begin" && !v.begin(name, number, l, &s, first) {
+	if event == "begin" && !v.verifyBegin(name, number, l, &s, first) {
 		return
 	}
-	if v.chain.seal == nil {
-		v.breaks(name, number, "the file does not begin with a begin line: earlier lines were removed")
+	if v.chain.hasher == nil {
+		v.reportBreak(name, number, "the file does not begin with a begin line: earlier lines were removed")
 		return
 	}
-	if !v.explained(name, number, &s) {
+	if !v.verifyTorn(name, number, &s) {
 		return
 	}
 
 	// The number and the hash must continue the chain.
 	switch {
 	case l.n > v.chain.n+1:
-		v.breaks(name, number, "lines are missing before this one: its number is %d, and that of the line before %d", l.n, v.chain.n)
+		v.reportBreak(name, number, "lines are missing before this one: its number is %d, and that of the line before %d", l.n, v.chain.n)
 		return
 	case l.n <= v.chain.n:
-		v.breaks(name, number, "the number of this line is %d, and that of the line before %d: it was moved or inserted", l.n, v.chain.n)
+		v.reportBreak(name, number, "the number of this line is %d, and that of the line before %d: it was moved or inserted", l.n, v.chain.n)
 		return
 	}
-	v.chain.seal.hash(&v.chain.sum, l.content)
+	v.chain.hasher.hash(&v.chain.sum, l.content)
 	if v.chain.sum != l.hash {
-		v.breaks(name, number, "the hash does not fit: this line was changed, or the line before and its hash")
+		v.reportBreak(name, number, "the hash does not fit: this line was changed, or the line before and its hash")
 		return
 	}
 	v.chain.n = l.n
@@ -276,7 +277,7 @@ func (v *verifier) line(name string, number int, l *line, first bool) {
 	v.report.Last = head
 	v.report.Lines++
 	if v.anchor != nil && *v.anchor == head {
-		v.met = true
+		v.anchorFound = true
 	}
 	if event == "lost" {
 		v.report.Lost += s.Count
@@ -285,7 +286,7 @@ func (v *verifier) line(name string, number int, l *line, first bool) {
 		if v.report.From.IsZero() {
 			v.report.From = s.Time
 		}
-		if !slices.Contains(v.report.Nodes, s.Node) && len(v.report.Nodes) < maxTold {
+		if !slices.Contains(v.report.Nodes, s.Node) && len(v.report.Nodes) < maxReported {
 			v.report.Nodes = append(v.report.Nodes, s.Node)
 		}
 	}
@@ -294,82 +295,82 @@ func (v *verifier) line(name string, number int, l *line, first bool) {
 	}
 }
 
-// begin checks the first line of a file against the chain before it.
-func (v *verifier) begin(name string, number int, l *line, s *special, first bool) bool {
+// verifyBegin checks the first line of a file against the chain before it.
+func (v *verifier) verifyBegin(name string, number int, l *line, s *controlLine, first bool) bool {
 	if !first {
-		v.breaks(name, number, "a begin line is in the middle of a file: files were joined, or lines were removed")
+		v.reportBreak(name, number, "a begin line is in the middle of a file: files were joined, or lines were removed")
 		return false
 	}
 	if s.Format != 1 {
-		v.breaks(name, number, "format %d: this program reads format 1", s.Format)
+		v.reportBreak(name, number, "format %d: this program reads format 1", s.Format)
 		return false
 	}
 
-	sl := v.seals[s.Key]
+	sl := v.hashers[s.Key]
 	switch {
-	case s.Seal != plainSeal && s.Seal != keyedSeal || s.Seal == plainSeal && s.Key != "":
-		v.breaks(name, number, "the line has a kind of hash that this program does not know")
+	case s.Seal != plainAlgorithm && s.Seal != keyedAlgorithm || s.Seal == plainAlgorithm && s.Key != "":
+		v.reportBreak(name, number, "the line has a kind of hash that this program does not know")
 		return false
-	case sl == nil || s.Seal == keyedSeal && s.Key == "":
-		v.breaks(name, number, "the line was sealed with the key %s, which is missing here", cutText(s.Key))
+	case sl == nil || s.Seal == keyedAlgorithm && s.Key == "":
+		v.reportBreak(name, number, "the line was sealed with the key %s, which is missing here", truncateKeyID(s.Key))
 		return false
 	}
 
 	var prev [32]byte
 	if b, err := hex.DecodeString(s.Prev); err != nil || copy(prev[:], b) != len(prev) || len(b) != len(prev) {
-		v.breaks(name, number, "the line does not say what the last line before it was")
+		v.reportBreak(name, number, "the line does not say what the last line before it was")
 		return false
 	}
-	if v.chain.seal == nil { // this is the oldest file, so its "prev" has to be trusted
+	if v.chain.hasher == nil { // this is the oldest file, so its "prev" has to be trusted
 		v.chain.n, v.chain.sum = l.n-1, prev
 	} else if l.n == v.chain.n+1 && prev != v.chain.sum {
-		v.breaks(name, number, "the file before has another end than when this file was begun")
+		v.reportBreak(name, number, "the file before has another end than when this file was begun")
 		return false
 	}
-	v.chain.seal = sl
+	v.chain.hasher = sl
 	return true
 }
 
-func cutText(s string) string { return s[:min(len(s), 64)] }
+func truncateKeyID(s string) string { return s[:min(len(s), 64)] }
 
-// explained reports whether the line s accounts for exactly the malformed bytes before it, by size and SHA-256. If not,
-// it records a break.
-func (v *verifier) explained(name string, number int, s *special) bool {
-	j := v.junk
-	v.junk = nil
+// verifyTorn reports whether the line s accounts for exactly the malformed bytes before it, by size and SHA-256. If
+// not, it records a break.
+func (v *verifier) verifyTorn(name string, number int, s *controlLine) bool {
+	j := v.malformed
+	v.malformed = nil
 	if j == nil {
 		if s.Torn != 0 {
-			v.breaks(name, number, "the line describes torn bytes that are not before it")
+			v.reportBreak(name, number, "the line describes torn bytes that are not before it")
 			return false
 		}
 		return true
 	}
 
-	if j.open {
-		j.close()
+	if j.unterminated {
+		j.addNewline()
 	}
 	if s.Torn != j.bytes || s.Sum != hex.EncodeToString(j.h.Sum(nil)) {
-		v.breaks(j.at.File, j.at.Line, "this is not a line of an audit log, and no later line describes it")
+		v.reportBreak(j.start.File, j.start.Line, "this is not a line of an audit log, and no later line describes it")
 		return false
 	}
 
-	j.at.Reason = fmt.Sprintf("%d bytes are left from lines that a crash or a full disk has interrupted. They were never acknowledged", j.bytes)
-	if len(v.report.Torn) < maxTold {
-		v.report.Torn = append(v.report.Torn, j.at)
+	j.start.Reason = fmt.Sprintf("%d bytes are left from lines that a crash or a full disk has interrupted. They were never acknowledged", j.bytes)
+	if len(v.report.Torn) < maxReported {
+		v.report.Torn = append(v.report.Torn, j.start)
 	}
 	return true
 }
 
-// end checks the bytes after the last line.
-func (v *verifier) end() {
-	if j := v.junk; j != nil {
-		if j.lines > 1 || !j.open {
-			v.breaks(j.at.File, j.at.Line, "this is not a line of an audit log")
+// verifyEnd checks the bytes after the last line.
+func (v *verifier) verifyEnd() {
+	if j := v.malformed; j != nil {
+		if j.lines > 1 || !j.unterminated {
+			v.reportBreak(j.start.File, j.start.Line, "this is not a line of an audit log")
 			return
 		}
 		v.report.Open = j.bytes
 	}
-	if v.anchor != nil && !v.met {
+	if v.anchor != nil && !v.anchorFound {
 		v.report.Missing = v.anchor
 	}
 }
@@ -384,13 +385,13 @@ func lineTime(content []byte) (time.Time, bool) {
 	return t, err == nil
 }
 
-// lines reads lines of up to maxLine bytes. It returns longer lines in pieces that are marked as incomplete.
-type lines struct{ r *bufio.Reader }
+// lineReader reads lines of up to maxLine bytes. It returns longer lines in pieces that are marked as incomplete.
+type lineReader struct{ r *bufio.Reader }
 
-func newLines(r io.Reader) *lines { return &lines{bufio.NewReaderSize(r, maxLine+1)} }
+func newLineReader(r io.Reader) *lineReader { return &lineReader{bufio.NewReaderSize(r, maxLine+1)} }
 
 // next returns a line without its newline. whole is false if there was none. b is valid until the next call.
-func (l *lines) next() (b []byte, whole bool, err error) {
+func (l *lineReader) next() (b []byte, whole bool, err error) {
 	b, err = l.r.ReadSlice('\n')
 	switch {
 	case err == nil:

@@ -45,14 +45,14 @@ func check(t testing.TB, names []string, files [][]byte) Report {
 func checkWith(t testing.TB, v *verifier, names []string, files [][]byte) Report {
 	t.Helper()
 	for i, b := range files {
-		if err := v.read(t.Context(), names[i], bytes.NewReader(b), i == len(files)-1); err != nil {
+		if err := v.verifyFile(t.Context(), names[i], bytes.NewReader(b), i == len(files)-1); err != nil {
 			t.Fatal(err)
 		}
 		if v.report.Break != nil {
 			return v.report
 		}
 	}
-	v.end()
+	v.verifyEnd()
 	return v.report
 }
 
@@ -62,7 +62,7 @@ func TestEveryByte(t *testing.T) {
 	if r := check(t, names, files); !r.Whole() || r.Open != 0 || r.Lines != 7 {
 		t.Fatalf("%+v", r)
 	}
-	lines := newLines(nil) // one buffer for all: to clear a megabyte takes longer than to verify two small files
+	lines := newLineReader(nil) // one buffer for all: to clear a megabyte takes longer than to verify two small files
 	for i := range files {
 		for at := range files[i] {
 			for what, changed := range map[string][]byte{
@@ -75,7 +75,7 @@ func TestEveryByte(t *testing.T) {
 				}
 				all := slices.Clone(files)
 				all[i] = changed
-				r := checkWith(t, &verifier{seals: map[string]*seal{"": newSeal(Key{})}, lines: lines}, names, all)
+				r := checkWith(t, &verifier{hashers: map[string]*lineHasher{"": newLineHasher(Key{})}, lines: lines}, names, all)
 				// The end of the last line is the exception: that looks like a write under way, and is reported as one.
 				if r.Whole() && !(i == 1 && r.Open > 0 && at >= len(changed)-1) {
 					t.Fatalf("byte %d of file %d %s: %+v", at, i, what, r)
@@ -92,11 +92,11 @@ func TestTampering(t *testing.T) {
 	first, second = first[:len(first)-1], second[:len(second)-1]
 	join := func(a, b [][]byte) [][]byte { return [][]byte{bytes.Join(a, nil), bytes.Join(b, nil)} }
 	reseal := func(c chain, content string) []byte {
-		c.seal = newSeal(Key{})
-		return c.sealed(nil, []byte(content))
+		c.hasher = newLineHasher(Key{})
+		return c.appendLine(nil, []byte(content))
 	}
 	at := func(b []byte) (c chain) {
-		l, ok := parse(bytes.TrimSuffix(b, []byte("\n")))
+		l, ok := parseLine(bytes.TrimSuffix(b, []byte("\n")))
 		if !ok {
 			t.Fatalf("%s", b)
 		}
@@ -143,11 +143,11 @@ func TestTampering(t *testing.T) {
 	head := check(t, names, files).Last
 	v := newVerifier(nil, &head)
 	for i, b := range join(first, second[:2]) {
-		if err := v.read(t.Context(), names[i], bytes.NewReader(b), i == 1); err != nil {
+		if err := v.verifyFile(t.Context(), names[i], bytes.NewReader(b), i == 1); err != nil {
 			t.Fatal(err)
 		}
 	}
-	v.end()
+	v.verifyEnd()
 	if v.report.Missing == nil {
 		t.Errorf("%+v", v.report)
 	}
@@ -201,7 +201,7 @@ func FuzzVerifyAudit(f *testing.F) {
 		lines := 0
 		for _, text := range [][]byte{a, b} {
 			for _, line := range bytes.Split(text, []byte("\n")) {
-				if _, ok := parse(line); ok {
+				if _, ok := parseLine(line); ok {
 					lines++
 				}
 			}

@@ -13,9 +13,9 @@ const MaxBuckets = 4096
 // Buckets has a token bucket for each key. At [MaxBuckets] it drops the buckets that have refilled, which loses
 // nothing. If none has, new keys share one bucket. It may be used concurrently, and the zero Buckets is ready for use.
 type Buckets[K comparable] struct {
-	mu      sync.Mutex
-	buckets map[K]*rate.Limiter
-	others  *rate.Limiter // shared by the keys for which buckets has no room
+	mu       sync.Mutex
+	buckets  map[K]*rate.Limiter
+	overflow *rate.Limiter // shared by the keys for which buckets has no room
 }
 
 // Take takes n tokens from the bucket of a key, or none. In the second case wait is the time until n are available.
@@ -40,7 +40,7 @@ func (r *Buckets[K]) GiveBack(key K, n int, now time.Time) {
 	defer r.mu.Unlock()
 	b := r.buckets[key]
 	if b == nil {
-		b = r.others
+		b = r.overflow
 	}
 	if b != nil { // nil: the bucket refilled and was dropped
 		b.AllowN(now, -n)
@@ -68,10 +68,10 @@ func (r *Buckets[K]) bucket(key K, perSecond rate.Limit, burst int, now time.Tim
 			r.buckets = map[K]*rate.Limiter{}
 		}
 		r.buckets[key] = b
-	case r.others == nil:
-		r.others = b
+	case r.overflow == nil:
+		r.overflow = b
 	default:
-		return r.others
+		return r.overflow
 	}
 	return b
 }

@@ -38,12 +38,12 @@ type Caller struct {
 	Idle bool
 }
 
-// bound reports whether limits apply to the caller. The nil Caller has none.
-func (c *Caller) bound() bool { return c != nil && !c.Admin }
+// isLimited reports whether limits apply to the caller. The nil Caller has none.
+func (c *Caller) isLimited() bool { return c != nil && !c.Admin }
 
 // definer returns the identity by which the table limits how many shapes (sets of claim names) each writer adds.
 func (c *Caller) definer() revocation.Definer {
-	if !c.bound() {
+	if !c.isLimited() {
 		return revocation.Admin
 	}
 	return revocation.DefinerOf(c.Name)

@@ -36,20 +36,20 @@ type ConfirmError struct {
 func (e *ConfirmError) Error() string { return e.Unwrap().Error() }
 func (e *ConfirmError) Unwrap() error { return cmp.Or(e.Refusal, ErrConfirm) }
 
-// codes makes and checks confirmation codes. A code consists of its expiry and an HMAC of that expiry, the caller and
-// the request. So nothing needs to be stored, and every node of the cluster accepts the codes of the others. Until it
-// expires, a code confirms any number of equal requests. The HMAC key is derived from Config.Key, which never changes,
-// so codes survive a rotation of the cluster's keys.
-type codes struct{ key [sha256.Size]byte }
+// codeSigner makes and checks confirmation codes. A code consists of its expiry and an HMAC of that expiry, the caller
+// and the request. So nothing needs to be stored, and every node of the cluster accepts the codes of the others. Until
+// it expires, a code confirms any number of equal requests. The HMAC key is derived from Config.Key, which never
+// changes, so codes survive a rotation of the cluster's keys.
+type codeSigner struct{ key [sha256.Size]byte }
 
 const (
-	codeEnds = 8  // bytes for the expiry in Unix milliseconds
-	codeHash = 12 // bytes of the hash
+	codeExpiryBytes = 8  // bytes for the expiry in Unix milliseconds
+	codeMACBytes    = 12 // bytes of the hash
 )
 
-var codeText = base32.StdEncoding.WithPadding(base32.NoPadding)
+var codeEncoding = base32.StdEncoding.WithPadding(base32.NoPadding)
 
-func newCodes(first revocation.Key) (c codes) {
+func newCodeSigner(first revocation.Key) (c codeSigner) {
 	h := hmac.New(sha256.New, first[:])
 	h.Write([]byte("revokd confirmation"))
 	h.Sum(c.key[:0])
@@ -57,7 +57,7 @@ func newCodes(first revocation.Key) (c codes) {
 }
 
 // code returns the confirmation code for a caller and a request. It expires at ends, in Unix milliseconds.
-func (c *codes) code(caller string, r *revocation.Request, ends int64) (string, error) {
+func (c *codeSigner) code(caller string, r *revocation.Request, ends int64) (string, error) {
 	content, err := json.Marshal(r)
 	if err != nil {
 		return "", fmt.Errorf("encode the request: %w", err)
@@ -69,13 +69,13 @@ func (c *codes) code(caller string, r *revocation.Request, ends int64) (string, 
 	h.Write(binary.BigEndian.AppendUint64(nil, uint64(len(caller))))
 	h.Write([]byte(caller))
 	h.Write(content)
-	return codeText.EncodeToString(append(b, h.Sum(nil)[:codeHash]...)), nil
+	return codeEncoding.EncodeToString(append(b, h.Sum(nil)[:codeMACBytes]...)), nil
 }
 
 // confirms reports whether a code belongs to the caller and the request and is still valid.
-func (c *codes) confirms(code, caller string, r *revocation.Request, now int64) bool {
-	b, err := codeText.DecodeString(code)
-	if err != nil || len(b) != codeEnds+codeHash {
+func (c *codeSigner) confirms(code, caller string, r *revocation.Request, now int64) bool {
+	b, err := codeEncoding.DecodeString(code)
+	if err != nil || len(b) != codeExpiryBytes+codeMACBytes {
 		return false
 	}
 	ends := int64(binary.BigEndian.Uint64(b))
@@ -83,14 +83,14 @@ func (c *codes) confirms(code, caller string, r *revocation.Request, now int64) 
 	return err == nil && hmac.Equal([]byte(want), []byte(code)) && now < ends
 }
 
-// confirmed refuses a request that denies every token, or every token of an issuer, unless code is a valid confirmation
-// code for it. A typing error must not log out everybody.
-func (g *Gate) confirmed(by *Caller, r *revocation.Request, code string) error {
-	if narrow(r) || r.Reported || r.Action == revocation.Unblock ||
+// checkConfirmation refuses a request that denies every token, or every token of an issuer, unless code is a valid
+// confirmation code for it. A typing error must not log out everybody.
+func (g *Gate) checkConfirmation(by *Caller, r *revocation.Request, code string) error {
+	if narrowerThanIssuer(r) || r.Reported || r.Action == revocation.Unblock ||
 		g.confirms(code, by.ID, r) || g.confirms(code, lockoutID(by), r) {
 		return nil
 	}
-	return g.ask(by.ID, r, &ConfirmError{Effect: effectOf(r)})
+	return g.askConfirmation(by.ID, r, &ConfirmError{Effect: effectOf(r)})
 }
 
 // lockoutID returns the caller id of the codes with which nodes of release 0.5 ask to confirm a lockout. The caller may
@@ -106,8 +106,8 @@ func (g *Gate) confirms(code, id string, r *revocation.Request) bool {
 	return g.codes.confirms(code, id, r, g.cfg.Now().UnixMilli())
 }
 
-// ask fills in the code, the expiry and the issuers of a ConfirmError, and returns it.
-func (g *Gate) ask(id string, r *revocation.Request, asked *ConfirmError) (err error) {
+// askConfirmation fills in the code, the expiry and the issuers of a ConfirmError, and returns it.
+func (g *Gate) askConfirmation(id string, r *revocation.Request, asked *ConfirmError) (err error) {
 	asked.Ends = g.cfg.Now().Add(ConfirmTime).Truncate(time.Millisecond)
 	if asked.Code, err = g.codes.code(id, r, asked.Ends.UnixMilli()); err != nil {
 		return err
@@ -126,15 +126,15 @@ func (g *Gate) ask(id string, r *revocation.Request, asked *ConfirmError) (err e
 	return asked
 }
 
-// narrow reports whether r matches on any claim other than iss.
-func narrow(r *revocation.Request) bool {
+// narrowerThanIssuer reports whether r matches on any claim other than iss.
+func narrowerThanIssuer(r *revocation.Request) bool {
 	return slices.ContainsFunc(r.Match.Names(), func(name string) bool { return name != "iss" })
 }
 
 // effectOf describes what a request would deny. The text contains no values of the match.
 func effectOf(r *revocation.Request) string {
 	tokens := "every token of every issuer"
-	if narrow(r) {
+	if narrowerThanIssuer(r) {
 		tokens = "every matching token"
 	} else if len(r.Match.Names()) > 0 {
 		tokens = "every token of the issuer"
@@ -157,12 +157,12 @@ var ErrWithdrawal = errors.New("the withdrawal is to be confirmed")
 // ConfirmWithdrawal returns a [*ConfirmError] unless code confirms the withdrawal of a rule. effect describes the rule
 // to the caller. The code covers that text too, so it stops working if the rule changes after the caller has read it.
 func (t *Ticket) ConfirmWithdrawal(r *revocation.Request, effect, code string) error {
-	if t.rehearsal || t.by == nil || !t.by.Remote {
+	if t.dryRun || t.by == nil || !t.by.Remote {
 		return nil
 	}
 	id := "withdraw\x00" + t.by.ID + "\x00" + effect
 	if t.gate.confirms(code, id, r) {
 		return nil
 	}
-	return t.gate.ask(id, r, &ConfirmError{Effect: effect, Refusal: ErrWithdrawal})
+	return t.gate.askConfirmation(id, r, &ConfirmError{Effect: effect, Refusal: ErrWithdrawal})
 }

@@ -41,14 +41,14 @@ type Config struct {
 type Gate struct {
 	cfg      Config
 	pending  atomic.Int64 // records that are admitted but may not be in the table yet
-	codes    codes
+	codes    codeSigner
 	limiters limiters
 	quotas   *quotas
 }
 
 // New returns the gate of a node. It has no rates until [Gate.SetRates] is called.
 func New(cfg Config) *Gate {
-	g := &Gate{cfg: cfg, codes: newCodes(cfg.Key), quotas: newQuotas()}
+	g := &Gate{cfg: cfg, codes: newCodeSigner(cfg.Key), quotas: newQuotas()}
 	g.limiters.seed = maphash.MakeSeed()
 	g.SetRates(Rates{})
 	return g
@@ -63,9 +63,9 @@ func (g *Gate) Enter(ctx context.Context, by *Caller, requests []revocation.Requ
 	}
 
 	for i := range requests {
-		err := by.allowed(g.cfg.Table.Policy(), &requests[i])
+		err := by.authorize(g.cfg.Table.Policy(), &requests[i])
 		if err == nil && requests[i].Action != revocation.Withdraw { // see ConfirmWithdrawal
-			err = g.confirmed(by, &requests[i], code)
+			err = g.checkConfirmation(by, &requests[i], code)
 		}
 		if err != nil {
 			if refused == nil {
@@ -78,7 +78,7 @@ func (g *Gate) Enter(ctx context.Context, by *Caller, requests []revocation.Requ
 	if by.Admin || by.Idle {
 		return refused, nil
 	}
-	return refused, g.charge(ctx, by, requests, refused)
+	return refused, g.chargeRates(ctx, by, requests, refused)
 }
 
 // Rehearse is [Gate.Enter] for a dry run. It is not charged to a rate limit and needs no confirmation.
@@ -86,12 +86,12 @@ func (g *Gate) Rehearse(by *Caller, r *revocation.Request) error {
 	if by == nil || !by.Remote {
 		return nil
 	}
-	return by.allowed(g.cfg.Table.Policy(), r)
+	return by.authorize(g.cfg.Table.Policy(), r)
 }
 
-// allowed checks a request against the caller's Actions and Grants. The sessions that r.Keep exempts need no check,
+// authorize checks a request against the caller's Actions and Grants. The sessions that r.Keep exempts need no check,
 // because they only make the request revoke less.
-func (c *Caller) allowed(p *revocation.Policy, r *revocation.Request) error {
+func (c *Caller) authorize(p *revocation.Policy, r *revocation.Request) error {
 	if (r.Action == revocation.Withdraw || len(r.Records) > 0) && !c.Admin {
 		return ErrAction
 	}
@@ -100,14 +100,14 @@ func (c *Caller) allowed(p *revocation.Policy, r *revocation.Request) error {
 	}
 
 	if !c.Granted(r.Match) {
-		return c.outside()
+		return c.grantError()
 	}
 	if _, one := r.Match.Get(revocation.TokenSHA256); one {
 		return nil // r.Also only names the same token in other ways
 	}
 	for _, m := range r.Also {
 		if !c.Granted(m) {
-			return c.outside()
+			return c.grantError()
 		}
 	}
 	return nil
@@ -116,18 +116,18 @@ func (c *Caller) allowed(p *revocation.Policy, r *revocation.Request) error {
 // Ticket holds the memory and quota reserved for one call. The zero Ticket is for writes without limits. A Ticket
 // belongs to one goroutine at a time.
 type Ticket struct {
-	gate      *Gate
-	by        *Caller
-	rehearsal bool
-	records   int      // this ticket's share of Gate.pending
-	charges   []charge // quota charges, which are refunded if the write fails
-	// paid maps each record of this call to the (rounded) expiry time up to which its quota is already charged.
-	paid map[revocation.Fingerprint]uint32
+	gate    *Gate
+	by      *Caller
+	dryRun  bool
+	records int      // this ticket's share of Gate.pending
+	charges []charge // quota charges, which are refunded if the write fails
+	// chargedUntil maps each record of this call to the (rounded) expiry time up to which its quota is already charged.
+	chargedUntil map[revocation.Fingerprint]uint32
 }
 
 // Ticket returns an empty ticket. The ticket of a rehearsal (a dry run) checks the limits without reserving anything.
 func (g *Gate) Ticket(by *Caller, rehearsal bool) Ticket {
-	return Ticket{gate: g, by: by, rehearsal: rehearsal}
+	return Ticket{gate: g, by: by, dryRun: rehearsal}
 }
 
 // Admit reserves memory and quota for the records of a plan, and registers their shapes (sets of claim names) in the
@@ -136,13 +136,13 @@ func (g *Gate) Ticket(by *Caller, rehearsal bool) Ticket {
 func (t *Ticket) Admit(plan *revocation.Plan, records []revocation.Record, now int64) error {
 	g := t.gate
 	limit := g.cfg.Records
-	if !t.by.bound() && records[len(records)-1].Stamped() { // an admin's block or unblock
+	if !t.by.isLimited() && records[len(records)-1].Stamped() { // an admin's block or unblock
 		limit += g.cfg.Reserve
 	}
-	if err := g.room(limit, len(records)); err != nil {
+	if err := g.checkCapacity(limit, len(records)); err != nil {
 		return err
 	}
-	charges, err := t.charge(plan, records, now)
+	charges, err := t.chargeQuotas(plan, records, now)
 	if err != nil {
 		return err
 	}
@@ -150,14 +150,14 @@ func (t *Ticket) Admit(plan *revocation.Plan, records []revocation.Record, now i
 	// Register the shapes. If one is refused, undo the charges and the earlier shapes.
 	for i := range records {
 		shape, by := plan.Revocations[i].Shape, t.by.definer()
-		if t.rehearsal {
+		if t.dryRun {
 			_, err = g.cfg.Table.Admits(shape, now, by)
 		} else {
 			_, err = g.cfg.Table.Define(shape, records[i].RetainUntil(), now, by)
 		}
 		if err != nil {
-			g.quotas.giveBack(charges)
-			if !t.rehearsal {
+			g.quotas.refund(charges)
+			if !t.dryRun {
 				for _, r := range plan.Revocations[:i] {
 					g.cfg.Table.Withdraw(r.Shape, now)
 				}
@@ -165,11 +165,11 @@ func (t *Ticket) Admit(plan *revocation.Plan, records []revocation.Record, now i
 			return err
 		}
 	}
-	if t.rehearsal {
+	if t.dryRun {
 		return nil
 	}
 
-	t.keep(charges, records, now)
+	t.recordCharges(charges, records, now)
 	t.records += len(records)
 	g.pending.Add(int64(len(records)))
 	return nil
@@ -183,7 +183,7 @@ func (t *Ticket) Close(failed bool) {
 	}
 	t.gate.pending.Add(-int64(t.records))
 	if failed {
-		t.gate.quotas.giveBack(t.charges)
+		t.gate.quotas.refund(t.charges)
 	}
 	t.records, t.charges = 0, nil
 }
@@ -193,21 +193,22 @@ func (g *Gate) Pending() int { return int(g.pending.Load()) }
 
 // Full returns the error that a logout would get for lack of room, or nil. The error names the setting that helps.
 func (g *Gate) Full() error {
-	const ofUser = 2 // the records of a user's logout
-	return g.room(g.cfg.Records, ofUser)
+	const recordsPerLogout = 2 // the records of a user's logout
+	return g.checkCapacity(g.cfg.Records, recordsPerLogout)
 }
 
-// room returns an error if a write of n records must be refused, so that this happens before they reach the disk.
+// checkCapacity returns an error if a write of n records must be refused, so that this happens before they reach the
+// disk.
 //
 // It refuses once the table has reached limit, or a little earlier, because some pending records will only replace
 // existing ones. The last write may exceed limit, so that a full node is full for writes of any size. OwnRecords is
 // never exceeded, because peers enforce it exactly.
-func (g *Gate) room(limit, more int) error {
+func (g *Gate) checkCapacity(limit, n int) error {
 	records, _ := g.cfg.Table.Size()
 	switch c, pending := &g.cfg, g.Pending(); {
 	case records+pending >= limit:
 		return fmt.Errorf("%w: raise --max-memory, and --max-records if it is set", revocation.ErrFull)
-	case c.OwnRecords < limit && c.Own()+pending+more > c.OwnRecords:
+	case c.OwnRecords < limit && c.Own()+pending+n > c.OwnRecords:
 		return fmt.Errorf("%w for the writes of this node: raise --max-node-records on all nodes", revocation.ErrFull)
 	}
 	return nil

@@ -11,9 +11,9 @@ import (
 // maxNamedGrants is the number of grants that a refusal names.
 const maxNamedGrants = 8
 
-// outside returns the error for a match that none of the caller's Grants allows. The error lists those grants, which
+// grantError returns the error for a match that none of the caller's Grants allows. The error lists those grants, which
 // reveals nothing about other callers.
-func (c *Caller) outside() error {
+func (c *Caller) grantError() error {
 	var names []string
 	for _, g := range c.Grants[:min(len(c.Grants), maxNamedGrants)] {
 		var claims []string

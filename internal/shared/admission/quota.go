@@ -33,8 +33,8 @@ func (e *QuotaError) Unwrap() error { return ErrQuota }
 // MaxAccounts is the number of quotas that are counted separately. Further ones share a counter until there is room.
 const MaxAccounts = 1024
 
-// leastBucket is the smallest width of an expiry bucket, in seconds.
-const leastBucket = 64
+// minBucketSeconds is the smallest width of an expiry bucket, in seconds.
+const minBucketSeconds = 64
 
 // quotas counts the records that writers have written on this node and that may still be live. Each quota has an
 // account, which counts records in buckets by expiry time. Expiry times are rounded up, so no record stops counting too
@@ -42,18 +42,18 @@ const leastBucket = 64
 type quotas struct {
 	mu       sync.Mutex
 	accounts map[revocation.Fingerprint]*account
-	gone     []charge // expired buckets that Forget has yet to delete from disk
+	toDelete []charge // expired buckets that Forget has yet to delete from disk
 }
 
 // account has the counters for one issuer or grant, which is known only by a keyed hash. Quotas beyond MaxAccounts
 // share the account with the zero fingerprint.
 type account struct {
-	total   int                // the sum over all buckets
-	buckets map[uint32]counted // by the Unix second at which they expire
+	total   int                    // the sum over all buckets
+	buckets map[uint32]bucketCount // by the Unix second at which they expire
 }
 
-// counted is the number of records in one expiry bucket.
-type counted struct {
+// bucketCount is the number of records in one expiry bucket.
+type bucketCount struct {
 	n      int
 	onDisk bool // whether the bucket may have been saved to disk
 }
@@ -67,10 +67,10 @@ type charge struct {
 
 func newQuotas() *quotas { return &quotas{accounts: make(map[revocation.Fingerprint]*account)} }
 
-// bucket rounds an expiry time up to a multiple of 64 s, or of a larger power of two that is at most an eighth of the
-// remaining time. A later expiry never gets an earlier bucket.
-func bucket(deadline, now uint32) uint32 {
-	width := uint32(leastBucket)
+// expiryBucket rounds an expiry time up to a multiple of 64 s, or of a larger power of two that is at most an eighth of
+// the remaining time. A later expiry never gets an earlier bucket.
+func expiryBucket(deadline, now uint32) uint32 {
+	width := uint32(minBucketSeconds)
 	for left := max(deadline, now) - now; width*2 <= left/8; {
 		width *= 2
 	}
@@ -91,7 +91,7 @@ func (q *quotas) take(wanted []charge, now uint32, rehearsal bool) error {
 	defer q.mu.Unlock()
 	for i := range wanted {
 		c := &wanted[i]
-		a := q.at(c)
+		a := q.accountFor(c)
 		if a.total >= c.quota.Limit {
 			q.expire(c.account, a, now)
 		}
@@ -111,8 +111,9 @@ func (q *quotas) take(wanted []charge, now uint32, rehearsal bool) error {
 	return nil
 }
 
-// at returns the account of a charge. If there is no room for a new account, it changes the charge to the shared one.
-func (q *quotas) at(c *charge) *account {
+// accountFor returns the account of a charge. If there is no room for a new account, it changes the charge to the
+// shared one.
+func (q *quotas) accountFor(c *charge) *account {
 	if a := q.accounts[c.account]; a != nil {
 		return a
 	}
@@ -122,13 +123,13 @@ func (q *quotas) at(c *charge) *account {
 			return a
 		}
 	}
-	a := &account{buckets: make(map[uint32]counted)}
+	a := &account{buckets: make(map[uint32]bucketCount)}
 	q.accounts[c.account] = a
 	return a
 }
 
-// giveBack undoes the charges of a write that has failed.
-func (q *quotas) giveBack(charges []charge) {
+// refund undoes the charges of a write that has failed.
+func (q *quotas) refund(charges []charge) {
 	if len(charges) == 0 {
 		return
 	}
@@ -155,17 +156,18 @@ func (q *quotas) undo(charges []charge) {
 			a.buckets[c.until] = b
 			continue
 		}
-		q.drop(c.account, a, c.until)
+		q.dropBucket(c.account, a, c.until)
 		if len(a.buckets) == 0 {
 			delete(q.accounts, c.account) // a failed write must not occupy an account
 		}
 	}
 }
 
-// drop deletes a bucket of account a, and queues its deletion from disk. It leaves a.total alone. q.mu must be held.
-func (q *quotas) drop(f revocation.Fingerprint, a *account, until uint32) {
+// dropBucket deletes a bucket of account a, and queues its deletion from disk. It leaves a.total alone. q.mu must be
+// held.
+func (q *quotas) dropBucket(f revocation.Fingerprint, a *account, until uint32) {
 	if a.buckets[until].onDisk {
-		q.gone = append(q.gone, charge{account: f, until: until})
+		q.toDelete = append(q.toDelete, charge{account: f, until: until})
 	}
 	delete(a.buckets, until)
 }
@@ -189,7 +191,7 @@ func (q *quotas) expire(f revocation.Fingerprint, a *account, now uint32) {
 	for until, b := range a.buckets {
 		if until < now {
 			a.total -= b.n
-			q.drop(f, a, until)
+			q.dropBucket(f, a, until)
 		}
 	}
 }
@@ -225,8 +227,9 @@ func (q *quotas) save(charges []charge, put func(key string, value []byte)) {
 	}
 }
 
-// maxForgotten limits the quota counters that one call of Forget deletes, so that the deletions fit in a journal batch.
-const maxForgotten = 10_000
+// maxDeletesPerBatch limits the quota counters that one call of Forget deletes, so that the deletions fit in a journal
+// batch.
+const maxDeletesPerBatch = 10_000
 
 // Forget deletes expired quota counters from disk by calling put with a nil value. If a deletion fails, the counter
 // stays on disk until the next start.
@@ -235,8 +238,8 @@ func (g *Gate) Forget(put func(key string, value []byte)) { g.quotas.forget(put)
 func (q *quotas) forget(put func(key string, value []byte)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	later := q.gone[min(len(q.gone), maxForgotten):]
-	for _, c := range q.gone[:len(q.gone)-len(later)] {
+	later := q.toDelete[min(len(q.toDelete), maxDeletesPerBatch):]
+	for _, c := range q.toDelete[:len(q.toDelete)-len(later)] {
 		if a := q.accounts[c.account]; a != nil {
 			if _, again := a.buckets[c.until]; again { // it is in use again, and may be on disk again
 				later = append(later, c)
@@ -245,7 +248,7 @@ func (q *quotas) forget(put func(key string, value []byte)) {
 		}
 		put(c.key(), nil)
 	}
-	q.gone = slices.Clone(later)
+	q.toDelete = slices.Clone(later)
 }
 
 func (c *charge) key() string {
@@ -269,10 +272,10 @@ func (q *quotas) restore(key string, value []byte) error {
 	of := revocation.Fingerprint{Hi: binary.BigEndian.Uint64(f), Lo: binary.BigEndian.Uint64(f[8:])}
 	a := q.accounts[of] // MaxAccounts does not apply: the account had its own counter before
 	if a == nil {
-		a = &account{buckets: make(map[uint32]counted)}
+		a = &account{buckets: make(map[uint32]bucketCount)}
 		q.accounts[of] = a
 	}
-	a.buckets[uint32(second)] = counted{int(n), true}
+	a.buckets[uint32(second)] = bucketCount{int(n), true}
 	a.total += int(n)
 	return nil
 }
@@ -283,11 +286,11 @@ const (
 	classGrant  = revocation.ClassBlock
 )
 
-// charge charges the records of a plan to the caller's quotas, and returns the charges. A dry run charges nothing. A
-// record that the table already holds up to the same expiry bucket costs nothing.
-func (t *Ticket) charge(plan *revocation.Plan, records []revocation.Record, now int64) ([]charge, error) {
+// chargeQuotas charges the records of a plan to the caller's quotas, and returns the charges. A dry run charges
+// nothing. A record that the table already holds up to the same expiry bucket costs nothing.
+func (t *Ticket) chargeQuotas(plan *revocation.Plan, records []revocation.Record, now int64) ([]charge, error) {
 	g := t.gate
-	if !t.by.bound() || g.cfg.IssuerRecords == 0 && t.by.Records == 0 {
+	if !t.by.isLimited() || g.cfg.IssuerRecords == 0 && t.by.Records == 0 {
 		return nil, nil
 	}
 
@@ -295,7 +298,7 @@ func (t *Ticket) charge(plan *revocation.Plan, records []revocation.Record, now 
 	var until []uint32
 	var part uint32 // latest expiry of an auxiliary record; these cost one charge, only if nothing else is charged
 	for i, r := range records {
-		paid := t.paid[r.Fingerprint]
+		paid := t.chargedUntil[r.Fingerprint]
 		if held, _, _ := g.cfg.Table.Covering(plan.Revocations[i], r, now); held.Class != 0 {
 			paid = max(paid, g.bucketOf(&held, now))
 		}
@@ -311,36 +314,36 @@ func (t *Ticket) charge(plan *revocation.Plan, records []revocation.Record, now 
 		until = append(until, part)
 	}
 
-	charges := g.charges(t.by, plan.Main().Match, until, classIssuer, classGrant)
-	if err := g.quotas.take(charges, uint32(now/1000), t.rehearsal); err != nil || t.rehearsal {
+	charges := g.quotaCharges(t.by, plan.Main().Match, until, classIssuer, classGrant)
+	if err := g.quotas.take(charges, uint32(now/1000), t.dryRun); err != nil || t.dryRun {
 		return nil, err
 	}
 	return charges, nil
 }
 
-// keep adds charges to the ticket and notes the records as paid for. A repeat of one of them later in the same call
-// then costs nothing, although the table may not have it yet.
-func (t *Ticket) keep(charges []charge, records []revocation.Record, now int64) {
+// recordCharges adds charges to the ticket and notes the records as paid for. A repeat of one of them later in the same
+// call then costs nothing, although the table may not have it yet.
+func (t *Ticket) recordCharges(charges []charge, records []revocation.Record, now int64) {
 	if len(charges) == 0 {
 		return
 	}
 	t.charges = append(t.charges, charges...)
-	if t.paid == nil {
-		t.paid = make(map[revocation.Fingerprint]uint32)
+	if t.chargedUntil == nil {
+		t.chargedUntil = make(map[revocation.Fingerprint]uint32)
 	}
 	for i := range records {
 		f := records[i].Fingerprint
-		t.paid[f] = max(t.paid[f], t.gate.bucketOf(&records[i], now))
+		t.chargedUntil[f] = max(t.chargedUntil[f], t.gate.bucketOf(&records[i], now))
 	}
 }
 
 func (g *Gate) bucketOf(r *revocation.Record, now int64) uint32 {
-	return bucket(g.cfg.Deadline(r.RetainUntil()), uint32(now/1000))
+	return expiryBucket(g.cfg.Deadline(r.RetainUntil()), uint32(now/1000))
 }
 
-// charges returns one charge for each expiry time in until and each quota that applies to m. ofIssuer and ofGrant are
-// hashed into the account ids, so that revocations and refresh token rotations are counted separately.
-func (g *Gate) charges(by *Caller, m revocation.Match, until []uint32, ofIssuer, ofGrant revocation.Class) (list []charge) {
+// quotaCharges returns one charge for each expiry time in until and each quota that applies to m. ofIssuer and ofGrant
+// are hashed into the account ids, so that revocations and refresh token rotations are counted separately.
+func (g *Gate) quotaCharges(by *Caller, m revocation.Match, until []uint32, ofIssuer, ofGrant revocation.Class) (list []charge) {
 	quota := func(what revocation.Match, class revocation.Class, limit int) {
 		// The account id hashes the claims with the cluster's original key, so it survives key rotation. The class
 		// tells an issuer's quota from that of a grant with the same claims.

@@ -15,8 +15,8 @@ func TestBucket(t *testing.T) {
 	seen, before := map[uint32]bool{}, uint32(0)
 	for left := uint32(0); left < 401*24*3600; left += 1 + left/1000 {
 		deadline := now + left
-		b := bucket(deadline, now)
-		if b < deadline || b-deadline >= max(leastBucket, left/8+1) || b < before {
+		b := expiryBucket(deadline, now)
+		if b < deadline || b-deadline >= max(minBucketSeconds, left/8+1) || b < before {
 			t.Fatalf("%d s: %d after %d", left, b-now, before)
 		}
 		seen[b], before = true, b
@@ -24,10 +24,10 @@ func TestBucket(t *testing.T) {
 	if len(seen) > 160 {
 		t.Errorf("%d buckets", len(seen))
 	}
-	if b := bucket(now-5, now); b < now-5 || b > now+leastBucket {
+	if b := expiryBucket(now-5, now); b < now-5 || b > now+minBucketSeconds {
 		t.Errorf("over already: %d", b)
 	}
-	if b := bucket(^uint32(0)-1, now); b != ^uint32(0) {
+	if b := expiryBucket(^uint32(0)-1, now); b != ^uint32(0) {
 		t.Errorf("at the end of time: %d", b)
 	}
 }
@@ -87,12 +87,12 @@ func TestQuotasAreTwo(t *testing.T) {
 	iss := match(t, "iss=i")
 	w := &Caller{Name: "w", Records: 2, Grants: []revocation.Match{iss}}
 	for range 2 {
-		if err := g.quotas.take(g.charges(w, iss, []uint32{1}, classIssuer, classGrant), 0, false); err != nil {
+		if err := g.quotas.take(g.quotaCharges(w, iss, []uint32{1}, classIssuer, classGrant), 0, false); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for i, grant := range []bool{false, true} {
-		q, ok := errors.AsType[*QuotaError](g.quotas.take(g.charges(w, iss, []uint32{1}, classIssuer, classGrant)[i:], 0, true))
+		q, ok := errors.AsType[*QuotaError](g.quotas.take(g.quotaCharges(w, iss, []uint32{1}, classIssuer, classGrant)[i:], 0, true))
 		if !ok || q.Grant != grant {
 			t.Errorf("%+v", q)
 		}
@@ -116,7 +116,7 @@ func TestQuotaOnDisk(t *testing.T) {
 		}
 	}
 	q := newQuotas()
-	if err := q.restore(good.key(), []byte{5}); err != nil || q.accounts[good.account].total != 5 || q.accounts[good.account].buckets[77] != (counted{5, true}) {
+	if err := q.restore(good.key(), []byte{5}); err != nil || q.accounts[good.account].total != 5 || q.accounts[good.account].buckets[77] != (bucketCount{5, true}) {
 		t.Errorf("%v, %+v", err, q.accounts)
 	}
 	// One batch has a bucket once, and none that is over.
@@ -142,7 +142,7 @@ func TestQuotaOnDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	q.save(one, b.put)
-	q.giveBack(one)
+	q.refund(one)
 	if err := q.take(one, 0, false); err != nil {
 		t.Fatal(err)
 	}
@@ -150,21 +150,21 @@ func TestQuotaOnDisk(t *testing.T) {
 	if len(*b) != 1 {
 		t.Errorf("it counts again: %+v", *b)
 	}
-	q.giveBack(one)
+	q.refund(one)
 	q.forget(b.put)
-	if len(*b) != 2 || (*b)[1].value != nil || len(q.gone) != 0 {
+	if len(*b) != 2 || (*b)[1].value != nil || len(q.toDelete) != 0 {
 		t.Errorf("%+v", *b)
 	}
-	if err := q.take(one, 0, true); err != nil || len(q.gone) != 0 || len(q.accounts) != 0 { // else rehearsals would take the places of those who write
+	if err := q.take(one, 0, true); err != nil || len(q.toDelete) != 0 || len(q.accounts) != 0 { // else rehearsals would take the places of those who write
 		t.Errorf("a rehearsal leaves %+v, %v", q.accounts, err)
 	}
 	// So many at once.
-	for i := range maxForgotten + 1 {
-		q.gone = append(q.gone, charge{account: good.account, until: uint32(i)})
+	for i := range maxDeletesPerBatch + 1 {
+		q.toDelete = append(q.toDelete, charge{account: good.account, until: uint32(i)})
 	}
 	b = new(meta)
 	q.forget(b.put)
-	if len(*b) != maxForgotten || len(q.gone) != 1 {
-		t.Errorf("%d at once, %d are left", len(*b), len(q.gone))
+	if len(*b) != maxDeletesPerBatch || len(q.toDelete) != 1 {
+		t.Errorf("%d at once, %d are left", len(*b), len(q.toDelete))
 	}
 }

@@ -43,7 +43,7 @@ type limiters struct {
 	seed    maphash.Seed
 
 	// The buckets for rotations of refresh tokens.
-	rotators, rotations Buckets[string]
+	callerRotations, nodeRotations Buckets[string]
 }
 
 type writerKey struct {
@@ -54,9 +54,9 @@ type writerKey struct {
 // SetRates changes the rates. Earlier writes still count.
 func (g *Gate) SetRates(r Rates) { g.limiters.rates.Store(&r) }
 
-// charge charges the requests of a call to the rates of their writer and their issuers. After an error nothing has been
-// charged.
-func (g *Gate) charge(ctx context.Context, by *Caller, requests []revocation.Request, refused map[int]error) error {
+// chargeRates charges the requests of a call to the rates of their writer and their issuers. After an error nothing has
+// been charged.
+func (g *Gate) chargeRates(ctx context.Context, by *Caller, requests []revocation.Request, refused map[int]error) error {
 	rates := g.limiters.rates.Load()
 	own := rates.Writer
 	if by.Stream {
@@ -66,7 +66,7 @@ func (g *Gate) charge(ctx context.Context, by *Caller, requests []revocation.Req
 		own = by.Rate
 	}
 	writer, all := writerKey{by.Name, by.Stream}, len(requests)-len(refused)
-	if err := spend(ctx, g, by, &g.limiters.writers, writer, own, all); err != nil {
+	if err := takeTokens(ctx, g, by, &g.limiters.writers, writer, own, all); err != nil {
 		return err
 	}
 
@@ -82,7 +82,7 @@ func (g *Gate) charge(ctx context.Context, by *Caller, requests []revocation.Req
 	// Charge each issuer. If one is over its limit, refund all that this call has been charged.
 	paid := make(map[uint64]int, len(issuers))
 	for issuer, n := range issuers {
-		if err := spend(ctx, g, by, &g.limiters.issuers, issuer, rates.Issuer, n); err != nil {
+		if err := takeTokens(ctx, g, by, &g.limiters.issuers, issuer, rates.Issuer, n); err != nil {
 			g.limiters.writers.GiveBack(writer, all, g.cfg.Now())
 			for issuer, n := range paid {
 				g.limiters.issuers.GiveBack(issuer, n, g.cfg.Now())
@@ -97,9 +97,9 @@ func (g *Gate) charge(ctx context.Context, by *Caller, requests []revocation.Req
 	return nil
 }
 
-// spend takes n tokens from a token bucket. A stream waits until they are available, which gives its sender
+// takeTokens takes n tokens from a token bucket. A stream waits until they are available, which gives its sender
 // backpressure. Other callers get a [*RateError].
-func spend[K comparable](ctx context.Context, g *Gate, by *Caller, from *Buckets[K], key K, perSecond, n int) error {
+func takeTokens[K comparable](ctx context.Context, g *Gate, by *Caller, from *Buckets[K], key K, perSecond, n int) error {
 	if perSecond == 0 || n == 0 {
 		return nil
 	}

@@ -25,13 +25,13 @@ func (g *Gate) EnterRotations(by *Caller, n int) error {
 		_, ok := from.Take(key, rate.Limit(perSecond), max(perSecond, minBurst), n, g.cfg.Now())
 		return ok
 	}
-	own := by.bound() && by.Rate > 0
-	if own && !take(&g.limiters.rotators, by.Name, by.Rate) {
+	own := by.isLimited() && by.Rate > 0
+	if own && !take(&g.limiters.callerRotations, by.Name, by.Rate) {
 		return ErrRotations
 	}
-	if g.cfg.Rotations > 0 && !take(&g.limiters.rotations, "", g.cfg.Rotations) {
+	if g.cfg.Rotations > 0 && !take(&g.limiters.nodeRotations, "", g.cfg.Rotations) {
 		if own {
-			g.limiters.rotators.GiveBack(by.Name, n, g.cfg.Now())
+			g.limiters.callerRotations.GiveBack(by.Name, n, g.cfg.Now())
 		}
 		return ErrRotations
 	}
@@ -41,7 +41,7 @@ func (g *Gate) EnterRotations(by *Caller, n int) error {
 // MayRotate returns an error unless the caller may rotate a refresh token. That takes the right to write end, the
 // request that would revoke the token's session. verified says that the node has verified the token's signature.
 func (c *Caller) MayRotate(p *revocation.Policy, end *revocation.Request, verified bool) error {
-	if err := c.allowed(p, end); err != nil || verified || len(c.Grants) == 0 {
+	if err := c.authorize(p, end); err != nil || verified || len(c.Grants) == 0 {
 		return err
 	}
 
@@ -72,15 +72,15 @@ func (t *Ticket) AdmitMark(
 	g := t.gate
 	var charges []charge
 	if first {
-		if err := g.roomForMark(); err != nil {
+		if err := g.checkCapacityForMark(); err != nil {
 			return err
 		}
-		if t.by.bound() && (g.cfg.IssuerRecords > 0 || t.by.Records > 0) {
+		if t.by.isLimited() && (g.cfg.IssuerRecords > 0 || t.by.Records > 0) {
 			m, err := t.by.Narrow(rev.Match, c.Find)
 			if err != nil {
 				return err
 			}
-			charges = g.charges(t.by, m, []uint32{g.bucketOf(&r, now)}, classIssuerMarks, classGrantMarks)
+			charges = g.quotaCharges(t.by, m, []uint32{g.bucketOf(&r, now)}, classIssuerMarks, classGrantMarks)
 			if err := g.quotas.take(charges, uint32(now/1000), false); err != nil {
 				return err
 			}
@@ -88,7 +88,7 @@ func (t *Ticket) AdmitMark(
 	}
 
 	if _, err := g.cfg.Table.Define(rev.Shape, r.RetainUntil(), now, revocation.Unbound); err != nil {
-		g.quotas.giveBack(charges)
+		g.quotas.refund(charges)
 		return err
 	}
 
@@ -100,8 +100,9 @@ func (t *Ticket) AdmitMark(
 	return nil
 }
 
-// roomForMark refuses a new rotation record once the table is 90% full. The last tenth is reserved for revocations.
-func (g *Gate) roomForMark() error {
+// checkCapacityForMark refuses a new rotation record once the table is 90% full. The last tenth is reserved for
+// revocations.
+func (g *Gate) checkCapacityForMark() error {
 	records, _ := g.cfg.Table.Size()
 	c, pending := &g.cfg, g.Pending()
 	if records+pending >= c.Records-c.Records/10 ||

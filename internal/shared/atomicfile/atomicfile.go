@@ -19,34 +19,34 @@ import (
 
 // Write replaces the content of a file, or creates it. If root replaces a file, the group keeps its read permission.
 func Write(path string, content []byte) error {
-	return place(path, whole(content), os.Rename, 0o040)
+	return writeAtomically(path, writeBytes(content), os.Rename, 0o040)
 }
 
 // WritePublic is Write for content that is not secret. If root replaces a file, all read permissions are kept.
 func WritePublic(path string, content []byte) error {
-	return place(path, whole(content), os.Rename, 0o044)
+	return writeAtomically(path, writeBytes(content), os.Rename, 0o044)
 }
 
 // Create is Write for a file that must not exist: the error then matches [os.ErrExist] and the file is as it was.
 func Create(path string, content []byte) error {
-	return place(path, whole(content), os.Link, 0)
+	return writeAtomically(path, writeBytes(content), os.Link, 0)
 }
 
 // CreateFrom is Create for content that is too large for memory. The error of write is returned as it is; then there is
 // no file.
 func CreateFrom(path string, write func(io.Writer) error) error {
-	return place(path, write, os.Link, 0)
+	return writeAtomically(path, write, os.Link, 0)
 }
 
-func whole(content []byte) func(io.Writer) error {
+func writeBytes(content []byte) func(io.Writer) error {
 	return func(w io.Writer) error {
 		_, err := w.Write(content)
 		return err
 	}
 }
 
-// place fills a temporary file with write, and calls put to give it the name path. For keep, see [inherit].
-func place(path string, write func(io.Writer) error, put func(from, to string) error, keep os.FileMode) (err error) {
+// writeAtomically fills a temporary file with write, and calls put to give it the name path. For keep, see [inherit].
+func writeAtomically(path string, write func(io.Writer) error, put func(from, to string) error, keep os.FileMode) (err error) {
 	dir := filepath.Dir(path)
 	f, err := os.CreateTemp(dir, "."+filepath.Base(path)+".*.tmp") // mode 0600
 	if err != nil {

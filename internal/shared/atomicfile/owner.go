@@ -17,9 +17,9 @@ func Inherit(f *os.File) { inherit(f, "", 0) }
 // regular file, f takes its owner and group instead, and those of its permissions that are in keep.
 //
 // The directory's owner may have planted symbolic links, and may rename files at any time. So inherit never takes the
-// owner from a link, changes only the open file, and first checks that this file is in the directory that it has opened.
-// It does nothing in a world-writable directory such as /tmp, whose owner need not be the file's intended user. If chown
-// fails, as on NFS, root remains the owner.
+// owner from a link, changes only the open file, and first checks that this file is in the directory that it has
+// opened. It does nothing in a world-writable directory such as /tmp, whose owner need not be the file's intended user.
+// If chown fails, as on NFS, root remains the owner.
 func inherit(f *os.File, old string, keep fs.FileMode) {
 	if os.Geteuid() != 0 {
 		return

@@ -7,13 +7,13 @@ func Mark(err, sentinel error) error {
 	if err == nil {
 		return nil
 	}
-	return &marked{err, sentinel}
+	return &markedError{err, sentinel}
 }
 
-type marked struct {
+type markedError struct {
 	error
 	sentinel error
 }
 
-func (m *marked) Is(target error) bool { return errors.Is(m.sentinel, target) }
-func (m *marked) Unwrap() error        { return m.error }
+func (m *markedError) Is(target error) bool { return errors.Is(m.sentinel, target) }
+func (m *markedError) Unwrap() error        { return m.error }

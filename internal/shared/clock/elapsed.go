@@ -14,44 +14,44 @@ import (
 // If the wall clock steps back by up to a second, Elapsed may miss that much of a later pause. The zero Elapsed is not
 // usable; see [NewElapsed]. It is safe for concurrent use.
 type Elapsed struct {
-	clock Clock
-	extra atomic.Int64 // nanoseconds that the monotonic clock has missed; never decreases
-	until atomic.Int64 // monotonic time at which the wall clock is read again
+	clock       Clock
+	missed      atomic.Int64 // nanoseconds that the monotonic clock has missed; never decreases
+	nextCompare atomic.Int64 // monotonic time at which the wall clock is read again
 
 	// The cached result of Recent, and the CPU's cycle counter when it was computed.
-	shown atomic.Int64
-	read  atomic.Uint64
+	cached         atomic.Int64
+	cachedAtCycles atomic.Uint64
 
-	skew    atomic.Int64 // the skew that the system clock reported just before both clocks were last compared
-	machine machine      // the same as clock if that is the system clock, and otherwise nil
+	skew   atomic.Int64 // the skew that the system clock reported just before both clocks were last compared
+	system systemClock  // the same as clock if that is the system clock, and otherwise nil
 
-	mu   sync.Mutex
-	high time.Duration // wall-minus-monotonic offset that is already accounted for; guarded by mu
+	mu          sync.Mutex
+	knownOffset time.Duration // wall-minus-monotonic offset that is already accounted for; guarded by mu
 }
 
-// machine is what the system clock offers beyond [Clock].
-type machine interface {
-	// glance reads the clocks without a system call. mono is like Mono, but may lack the latest suspends. skew is the
+// systemClock is what the system clock offers beyond [Clock].
+type systemClock interface {
+	// readFast reads the clocks without a system call. mono is like Mono, but may lack the latest suspends. skew is the
 	// wall clock minus the Go runtime's monotonic clock, so it grows with each suspend.
-	glance() (mono, skew time.Duration)
-	// noticeSuspends makes glance and Mono include all suspends so far.
+	readFast() (mono, skew time.Duration)
+	// noticeSuspends makes readFast and Mono include all suspends so far.
 	noticeSuspends()
 }
 
 const (
-	lookEvery  = time.Millisecond // interval between wall clock reads; preemption can cause as much error
-	setBack    = time.Second      // smaller steps back are ignored: they may be a delay between two reads
-	mostExtra  = 100 * 365 * 24 * time.Hour
-	oldestWall = -mostExtra // lower clamp for a wall clock that shows nonsense
+	compareEvery = time.Millisecond // interval between wall clock reads; preemption can cause as much error
+	minStepBack  = time.Second      // smaller steps back are ignored: they may be a delay between two reads
+	maxMissed    = 100 * 365 * 24 * time.Hour
+	oldestWall   = -maxMissed // lower clamp for a wall clock that shows nonsense
 )
 
 // NewElapsed returns an Elapsed that reads c.
 func NewElapsed(c Clock) *Elapsed {
 	e := &Elapsed{clock: c}
-	e.machine, _ = c.(machine)
-	e.high, _ = e.readClocks()
-	e.shown.Store(int64(e.Mono()))
-	e.read.Store(cycles())
+	e.system, _ = c.(systemClock)
+	e.knownOffset, _ = e.readClocks()
+	e.cached.Store(int64(e.Mono()))
+	e.cachedAtCycles.Store(cycles())
 	return e
 }
 
@@ -60,65 +60,65 @@ func NewElapsed(c Clock) *Elapsed {
 func (e *Elapsed) readClocks() (ahead, mono time.Duration) {
 	wall := e.clock.Now().Sub(Earliest.Round(0))
 	mono = e.clock.Mono()
-	return min(max(wall, oldestWall), mostExtra) - mono, mono
+	return min(max(wall, oldestWall), maxMissed) - mono, mono
 }
 
 // Mono returns the time since some moment in the past. It never goes back.
 func (e *Elapsed) Mono() time.Duration {
 	mono := e.clock.Mono()
-	if int64(mono) < e.until.Load() {
-		return mono + time.Duration(e.extra.Load())
+	if int64(mono) < e.nextCompare.Load() {
+		return mono + time.Duration(e.missed.Load())
 	}
-	return e.compare()
+	return e.compareClocks()
 }
 
-// compare adds to e.extra what the wall clock has gained on the monotonic one, and returns the result of Mono.
-func (e *Elapsed) compare() time.Duration {
+// compareClocks adds to e.missed what the wall clock has gained on the monotonic one, and returns the result of Mono.
+func (e *Elapsed) compareClocks() time.Duration {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	ahead, now := e.readClocks()
-	e.until.Store(int64(now + lookEvery))
-	switch more := ahead - e.high; {
+	e.nextCompare.Store(int64(now + compareEvery))
+	switch more := ahead - e.knownOffset; {
 	case more > 0:
-		extra := e.extra.Load()
-		e.extra.Store(extra + min(int64(more), int64(mostExtra)-extra))
-		e.high = ahead
-	case more < -setBack:
-		e.high = ahead
+		extra := e.missed.Load()
+		e.missed.Store(extra + min(int64(more), int64(maxMissed)-extra))
+		e.knownOffset = ahead
+	case more < -minStepBack:
+		e.knownOffset = ahead
 	}
-	return now + time.Duration(e.extra.Load())
+	return now + time.Duration(e.missed.Load())
 }
 
 // Recent is like [Elapsed.Mono], but may return a value cached up to a millisecond ago, by the CPU's cycle counter.
 // Reading a clock costs as much as the rest of a token check; reading the counter costs a fraction of that.
 func (e *Elapsed) Recent() time.Duration {
-	if e.machine == nil {
+	if e.system == nil {
 		return e.Mono()
 	}
 	now := cycles()
-	if now-e.read.Load() < fewCycles {
-		return time.Duration(e.shown.Load())
+	if now-e.cachedAtCycles.Load() < fewCycles {
+		return time.Duration(e.cached.Load())
 	}
 
-	mono := e.glance()
+	mono := e.fastMono()
 	// Only ever raise the cached value, so that a caller preempted since its read does not publish an old time.
-	for shown := e.shown.Load(); shown < int64(mono) && !e.shown.CompareAndSwap(shown, int64(mono)); shown = e.shown.Load() {
+	for shown := e.cached.Load(); shown < int64(mono) && !e.cached.CompareAndSwap(shown, int64(mono)); shown = e.cached.Load() {
 	}
-	e.read.Store(now)
+	e.cachedAtCycles.Store(now)
 	return mono
 }
 
-// glance is like Mono, but usually avoids the system call and the lock that Mono needs once a millisecond. A suspend or
-// a pause advances only the wall clock, so as long as the skew is unchanged, none has happened.
-func (e *Elapsed) glance() time.Duration {
+// fastMono is like Mono, but usually avoids the system call and the lock that Mono needs once a millisecond. A suspend
+// or a pause advances only the wall clock, so as long as the skew is unchanged, none has happened.
+func (e *Elapsed) fastMono() time.Duration {
 	known := time.Duration(e.skew.Load()) // load it first, so that the offsets read below are at least as new
-	mono, skew := e.machine.glance()
-	if (skew - known).Abs() < lookEvery {
-		return mono + time.Duration(e.extra.Load())
+	mono, skew := e.system.readFast()
+	if (skew - known).Abs() < compareEvery {
+		return mono + time.Duration(e.missed.Load())
 	}
 
-	e.machine.noticeSuspends()
-	mono = e.compare()
+	e.system.noticeSuspends()
+	mono = e.compareClocks()
 	e.skew.Store(int64(skew))
 	return mono
 }

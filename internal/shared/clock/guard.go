@@ -62,15 +62,15 @@ type Guard struct {
 	cfg   GuardConfig
 	clock Clock
 
-	mu        sync.Mutex    // guards the fields below
-	line      time.Time     // expected wall time at mono; an upper bound for jump-filtered time
-	mono      time.Duration // monotonic clock at the last reading
-	budget    time.Duration // how far the expected time may still follow the wall clock forward
-	anchor    time.Duration // wall minus expected time at the last jump; new jumps are measured from it
-	since     time.Duration // mono at the last jump, or at the start
-	jumped    bool          // whether there has been a jump
-	ahead     time.Duration // how far the wall clock is ahead of the median of other machines
-	unsettled bool          // the wall clock was not accepted at the start, and still is not
+	mu           sync.Mutex    // guards the fields below
+	expected     time.Time     // expected wall time at mono; an upper bound for jump-filtered time
+	mono         time.Duration // monotonic clock at the last reading
+	budget       time.Duration // how far the expected time may still follow the wall clock forward
+	jumpOffset   time.Duration // wall minus expected time at the last jump; new jumps are measured from it
+	stableSince  time.Duration // mono at the last jump, or at the start
+	jumped       bool          // whether there has been a jump
+	aheadOfPeers time.Duration // how far the wall clock is ahead of the median of other machines
+	unconfirmed  bool          // the wall clock was not accepted at the start, and still is not
 }
 
 // Reading is the result of [Guard.Read]: the time by which records expire, and the state of the wall clock.
@@ -89,17 +89,17 @@ type Reading struct {
 	Trusted bool
 }
 
-// ordinaryStop is the longest downtime expected of a restart or an upgrade. If the wall clock at startup is further
+// maxUsualDowntime is the longest downtime expected of a restart or an upgrade. If the wall clock at startup is further
 // ahead of the last time saved on disk, it may be wrong.
-const ordinaryStop = 15 * time.Minute
+const maxUsualDowntime = 15 * time.Minute
 
-// String describes what is wrong with the clock, or returns "ok". A short downtime (ordinaryStop) is not a problem.
+// String describes what is wrong with the clock, or returns "ok". A short downtime (maxUsualDowntime) is not a problem.
 func (r Reading) String() string {
 	offset := r.Offset.Round(time.Millisecond)
 	switch {
 	case r.Wall.Before(Earliest):
 		return "not set: shows " + r.Wall.UTC().Format(time.RFC3339) + "; nothing expires"
-	case r.Unconfirmed && r.Offset >= 0 && r.Offset < ordinaryStop:
+	case r.Unconfirmed && r.Offset >= 0 && r.Offset < maxUsualDowntime:
 	case r.Unconfirmed && r.Offset >= 0:
 		return fmt.Sprintf("unconfirmed since the start: %s ahead of the last time on disk; nothing expires by it before the grace period has passed", offset)
 	case r.Unconfirmed:
@@ -129,13 +129,13 @@ func NewGuard(clock Clock, cfg GuardConfig) *Guard {
 
 	g := &Guard{cfg: cfg, clock: clock, budget: cfg.Step}
 	wall, mono := g.readClocks()
-	g.line, g.mono, g.since = wall, mono, mono
+	g.expected, g.mono, g.stableSince = wall, mono, mono
 
 	// If the wall clock is not set, or disagrees with the time on disk, the grace period begins.
-	g.unsettled = wall.Before(Earliest)
+	g.unconfirmed = wall.Before(Earliest)
 	if !cfg.HighWater.IsZero() {
 		if gap := wall.Sub(cfg.HighWater); gap > cfg.Step || gap < -cfg.Step {
-			g.line, g.anchor, g.unsettled = cfg.HighWater.Round(0), gap, true
+			g.expected, g.jumpOffset, g.unconfirmed = cfg.HighWater.Round(0), gap, true
 		}
 	}
 	return g
@@ -154,8 +154,8 @@ func (g *Guard) readClocks() (wall time.Time, mono time.Duration) {
 func (g *Guard) Confirm() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if wall, mono := g.readClocks(); g.unsettled && !g.jumped && !wall.Before(Earliest) {
-		g.line, g.mono, g.anchor, g.unsettled = wall, mono, 0, false
+	if wall, mono := g.readClocks(); g.unconfirmed && !g.jumped && !wall.Before(Earliest) {
+		g.expected, g.mono, g.jumpOffset, g.unconfirmed = wall, mono, 0, false
 	}
 }
 
@@ -164,7 +164,7 @@ func (g *Guard) Confirm() {
 func (g *Guard) Ahead(by time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.ahead = by
+	g.aheadOfPeers = by
 }
 
 // Read takes a reading of the clocks. Frequent calls find a jump sooner. One call per second is enough.
@@ -175,37 +175,37 @@ func (g *Guard) Read() Reading {
 	// Advance the expected time by the monotonic clock, and refill the budget.
 	wall, mono := g.readClocks()
 	elapsed := mono - g.mono
-	g.line, g.mono = g.line.Add(elapsed), mono
+	g.expected, g.mono = g.expected.Add(elapsed), mono
 	g.budget = min(g.cfg.Step, g.budget+time.Duration(float64(elapsed)*float64(g.cfg.Drift)/float64(time.Hour)))
 
 	// Note a jump, and decide whether to follow the wall clock.
-	offset := wall.Sub(g.line)
-	if offset > g.anchor+Jump || offset < g.anchor-Jump {
-		g.anchor, g.since, g.jumped = offset, mono, true
+	offset := wall.Sub(g.expected)
+	if offset > g.jumpOffset+Jump || offset < g.jumpOffset-Jump {
+		g.jumpOffset, g.stableSince, g.jumped = offset, mono, true
 	}
 	switch {
-	case g.unsettled:
-		if mono-g.since >= g.cfg.Grace && !wall.Before(Earliest) {
-			g.line, g.anchor, g.unsettled = wall, 0, false
+	case g.unconfirmed:
+		if mono-g.stableSince >= g.cfg.Grace && !wall.Before(Earliest) {
+			g.expected, g.jumpOffset, g.unconfirmed = wall, 0, false
 			offset = 0
 		}
 	case offset >= -g.cfg.Step && offset <= g.cfg.Step:
 		// Follow a step back completely, and a step forward within the budget.
 		follow := min(offset, g.budget)
-		g.line = g.line.Add(follow)
+		g.expected = g.expected.Add(follow)
 		g.budget = min(g.cfg.Step, g.budget-follow)
 		offset = 0
 	}
 
 	// The result is the expected time, capped by the wall clock and by the cluster's median clock plus Step.
-	r := Reading{Guarded: g.line, Wall: wall, Offset: offset, Unconfirmed: g.unsettled}
-	if wall.Before(g.line) {
+	r := Reading{Guarded: g.expected, Wall: wall, Offset: offset, Unconfirmed: g.unconfirmed}
+	if wall.Before(g.expected) {
 		r.Guarded = wall
 	}
-	if most := wall.Add(g.cfg.Step - g.ahead); g.ahead > g.cfg.Step && most.Before(r.Guarded) {
+	if most := wall.Add(g.cfg.Step - g.aheadOfPeers); g.aheadOfPeers > g.cfg.Step && most.Before(r.Guarded) {
 		r.Guarded = most
 	}
 	r.Guarded = ExpiryTime(g.clock, r.Guarded)
-	r.Trusted = (!g.jumped || mono-g.since >= g.cfg.Distrust) && !wall.Before(Earliest)
+	r.Trusted = (!g.jumped || mono-g.stableSince >= g.cfg.Distrust) && !wall.Before(Earliest)
 	return r
 }

@@ -10,19 +10,19 @@ import (
 // staleness go on as usual. The zero Holder holds nothing. It is safe for concurrent use.
 type Holder struct {
 	system
-	at atomic.Pointer[time.Time]
+	heldAt atomic.Pointer[time.Time]
 }
 
 // Hold keeps the time by which records expire from passing at, until Release.
-func (h *Holder) Hold(at time.Time) { h.at.Store(new(at.Round(0))) }
+func (h *Holder) Hold(at time.Time) { h.heldAt.Store(new(at.Round(0))) }
 
 // Release lets expiry catch up.
-func (h *Holder) Release() { h.at.Store(nil) }
+func (h *Holder) Release() { h.heldAt.Store(nil) }
 
 // ExpiryTime returns t, or the earlier time at which c is held, if c is a [Holder].
 func ExpiryTime(c Clock, t time.Time) time.Time {
 	if h, ok := c.(*Holder); ok {
-		if at := h.at.Load(); at != nil && at.Before(t) {
+		if at := h.heldAt.Load(); at != nil && at.Before(t) {
 			return *at
 		}
 	}

@@ -21,7 +21,7 @@ func TestHolder(t *testing.T) {
 	if r := g.Read(); r.Guarded.After(r.Wall) {
 		t.Errorf("a hold in the future has advanced guarded time to %v", r.Guarded)
 	}
-	if (NewElapsed(&h).machine == nil) != (NewElapsed(system{}).machine == nil) {
+	if (NewElapsed(&h).system == nil) != (NewElapsed(system{}).system == nil) {
 		t.Error("checks read a Holder in another way than the system clock, so the demo would time other code")
 	}
 }

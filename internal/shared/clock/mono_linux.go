@@ -11,9 +11,9 @@ type system struct{}
 
 func (system) Now() time.Time { return time.Now() }
 
-// suspendEvery is how often Mono checks whether the machine was suspended. Checking more often would gain nothing,
+// suspendCheckEvery is how often Mono checks whether the machine was suspended. Checking more often would gain nothing,
 // because preemption can delay a caller by as much between reading the clock and using the result.
-const suspendEvery = time.Millisecond
+const suspendCheckEvery = time.Millisecond
 
 // suspended caches the offset of CLOCK_BOOTTIME from the Go runtime's monotonic clock, which stops while the machine is
 // suspended. The offset never decreases.
@@ -27,22 +27,22 @@ var suspended struct {
 func (system) Mono() time.Duration {
 	now := int64(time.Since(started))
 	if now >= suspended.until.Load() {
-		suspended.until.Store(now + int64(suspendEvery))
-		now = lookSuspended()
+		suspended.until.Store(now + int64(suspendCheckEvery))
+		now = updateSuspendOffset()
 	}
 	return time.Duration(now + suspended.offset.Load())
 }
 
-func (system) glance() (mono, skew time.Duration) {
+func (system) readFast() (mono, skew time.Duration) {
 	now := time.Now()
 	run := now.Sub(started)
 	return run + time.Duration(suspended.offset.Load()), time.Duration(now.UnixNano()) - run
 }
 
-func (system) noticeSuspends() { lookSuspended() }
+func (system) noticeSuspends() { updateSuspendOffset() }
 
-// lookSuspended updates the offset and returns the time of the runtime's clock.
-func lookSuspended() (now int64) {
+// updateSuspendOffset updates the offset and returns the time of the runtime's clock.
+func updateSuspendOffset() (now int64) {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
 		return int64(time.Since(started))
@@ -59,4 +59,4 @@ func lookSuspended() (now int64) {
 
 var started = time.Now()
 
-func init() { lookSuspended() }
+func init() { updateSuspendOffset() }

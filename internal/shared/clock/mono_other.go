@@ -10,7 +10,7 @@ func (system) Now() time.Time { return time.Now() }
 
 func (system) Mono() time.Duration { return time.Since(started) }
 
-func (system) glance() (mono, skew time.Duration) {
+func (system) readFast() (mono, skew time.Duration) {
 	now := time.Now()
 	mono = now.Sub(started)
 	return mono, time.Duration(now.UnixNano()) - mono

@@ -8,16 +8,16 @@ import (
 // hooked is a clock of the system whose monotonic hand is a function.
 type hooked struct{ mono func() time.Duration }
 
-func (h *hooked) noticeSuspends()                    {}
-func (h *hooked) glance() (mono, skew time.Duration) { return h.mono(), 0 }
-func (h *hooked) Now() time.Time                     { return Earliest }
-func (h *hooked) Mono() time.Duration                { return h.mono() }
+func (h *hooked) noticeSuspends()                      {}
+func (h *hooked) readFast() (mono, skew time.Duration) { return h.mono(), 0 }
+func (h *hooked) Now() time.Time                       { return Earliest }
+func (h *hooked) Mono() time.Duration                  { return h.mono() }
 
 // Somebody who is stopped while he reads the clock does not put back what others are shown.
 func TestRecentOfStopped(t *testing.T) {
 	h := &hooked{mono: func() time.Duration { return time.Second }}
 	e := NewElapsed(h)
-	expire := func() { e.read.Store(cycles() - 2*fewCycles) }
+	expire := func() { e.cachedAtCycles.Store(cycles() - 2*fewCycles) }
 	expire()
 	h.mono = func() time.Duration {
 		h.mono = func() time.Duration { return time.Minute }
@@ -25,12 +25,12 @@ func TestRecentOfStopped(t *testing.T) {
 		return time.Second // as it was before the other one asked
 	}
 	e.Recent()
-	if shown := time.Duration(e.shown.Load()); shown < time.Minute {
+	if shown := time.Duration(e.cached.Load()); shown < time.Minute {
 		t.Errorf("%s is shown after a minute", shown)
 	}
 }
 
-var _ machine = system{}
+var _ systemClock = system{}
 
 // sleeper is a machine that learns of a suspend only when it is asked to.
 type sleeper struct {
@@ -38,17 +38,17 @@ type sleeper struct {
 	systemCalls               int
 }
 
-func (s *sleeper) Now() time.Time                     { return Earliest.Add(s.run + s.skew) }
-func (s *sleeper) Mono() time.Duration                { return s.run + s.noticed }
-func (s *sleeper) glance() (mono, skew time.Duration) { return s.Mono(), s.skew }
-func (s *sleeper) noticeSuspends()                    { s.noticed, s.systemCalls = s.slept, s.systemCalls+1 }
+func (s *sleeper) Now() time.Time                       { return Earliest.Add(s.run + s.skew) }
+func (s *sleeper) Mono() time.Duration                  { return s.run + s.noticed }
+func (s *sleeper) readFast() (mono, skew time.Duration) { return s.Mono(), s.skew }
+func (s *sleeper) noticeSuspends()                      { s.noticed, s.systemCalls = s.slept, s.systemCalls+1 }
 
 // The first reading after a suspend or a pause includes it, and the others make no system call.
 func TestRecentAfterSuspend(t *testing.T) {
 	s := &sleeper{skew: time.Hour}
 	e := NewElapsed(s)
 	recent := func() time.Duration {
-		e.read.Store(cycles() - 2*fewCycles)
+		e.cachedAtCycles.Store(cycles() - 2*fewCycles)
 		return e.Recent()
 	}
 	for _, tt := range []struct {

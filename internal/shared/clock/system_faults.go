@@ -16,8 +16,8 @@ type shifted struct{ system }
 
 func (s shifted) Now() time.Time { return s.system.Now().Add(shift()) }
 
-func (s shifted) glance() (mono, skew time.Duration) {
-	mono, skew = s.system.glance()
+func (s shifted) readFast() (mono, skew time.Duration) {
+	mono, skew = s.system.readFast()
 	return mono, skew + shift()
 }
 

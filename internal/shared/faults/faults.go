@@ -31,16 +31,16 @@ const Env = "REVOKD_FAULTS"
 // MaxFile is the maximum size of a control file in bytes.
 const MaxFile = 4096
 
-// names maps the name of each fault to the function that validates its value.
-var names = map[string]func(string) error{
+// validators maps the name of each fault to the function that validates its value.
+var validators = map[string]func(string) error{
 	"clock": validClock, // how far the wall clock is shifted, a duration: +30h, -1h30m
 	"disk":  validDisk,  // how the journal's files fail, such as ENOSPC
 	// the lifetime of the certificates that a node issues itself, a duration; it is read at the start
 	"certificate": func(text string) error { _, err := time.ParseDuration(text); return err },
 }
 
-// disks are the ways in which a disk can fail.
-var disks = map[string]string{
+// diskFailures are the ways in which a disk can fail.
+var diskFailures = map[string]string{
 	"ENOSPC":     "writes fail: no space",
 	"EIO-write":  "writes fail: input/output error",
 	"EIO-fsync":  "fsync fails",
@@ -74,7 +74,7 @@ func Parse(b []byte) (Settings, error) {
 		if !ok {
 			return Settings{}, fmt.Errorf("%w: line %d: not name=value", ErrSettings, number)
 		}
-		valid, known := names[name]
+		valid, known := validators[name]
 		if !known {
 			return Settings{}, fmt.Errorf("%w: line %d: unknown name %q", ErrSettings, number, name)
 		}
@@ -104,7 +104,7 @@ func validClock(value string) error {
 }
 
 func validDisk(value string) error {
-	if _, known := disks[value]; !known {
+	if _, known := diskFailures[value]; !known {
 		return fmt.Errorf("unknown failure %q", value)
 	}
 	return nil

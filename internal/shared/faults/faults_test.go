@@ -74,7 +74,7 @@ func FuzzParse(f *testing.F) {
 			t.Fatalf("accepted %d bytes", len(b))
 		}
 		for name := range s.values {
-			if names[name] == nil {
+			if validators[name] == nil {
 				t.Fatalf("accepted the name %q", name)
 			}
 		}

@@ -12,15 +12,15 @@ import (
 	"time"
 )
 
-// every is how long the content of the control file is cached.
-const every = 10 * time.Millisecond
+// rereadEvery is how long the content of the control file is cached.
+const rereadEvery = 10 * time.Millisecond
 
 // active is the control file of this process.
 var active = open(os.Getenv(Env))
 
 // Value returns the value of name in the control file, or "" if it is not set.
 func Value(name string) string {
-	if _, known := names[name]; !known {
+	if _, known := validators[name]; !known {
 		panic(fmt.Sprintf("faults: no value is called %q", name))
 	}
 	return active.get().values[name]
@@ -30,7 +30,7 @@ func Value(name string) string {
 type control struct {
 	path     string // empty if there is no control file
 	settings atomic.Pointer[Settings]
-	read     atomic.Int64 // when the file was last read, in Unix nanoseconds
+	readAt   atomic.Int64 // when the file was last read, in Unix nanoseconds
 
 	mu  sync.Mutex // held while the file is read; guards raw
 	raw []byte     // the content at the last read
@@ -54,7 +54,7 @@ func (c *control) get() *Settings {
 	}
 
 	// A negative age also counts as stale: the clock was set back, or a test runs in virtual time.
-	if age := time.Since(time.Unix(0, c.read.Load())); (age < 0 || age >= every) && c.mu.TryLock() {
+	if age := time.Since(time.Unix(0, c.readAt.Load())); (age < 0 || age >= rereadEvery) && c.mu.TryLock() {
 		defer c.mu.Unlock()
 		c.load()
 	}
@@ -67,7 +67,7 @@ func (c *control) load() {
 	if err != nil {
 		panic(fmt.Sprintf("faults: the control file of %s: %v", Env, err))
 	}
-	if c.read.Load() == 0 || !bytes.Equal(raw, c.raw) {
+	if c.readAt.Load() == 0 || !bytes.Equal(raw, c.raw) {
 		s, err := Parse(raw)
 		if err != nil {
 			panic(fmt.Sprintf("faults: the control file of %s: %v", Env, err))
@@ -75,7 +75,7 @@ func (c *control) load() {
 		c.raw = raw
 		c.settings.Store(&s)
 	}
-	c.read.Store(time.Now().UnixNano())
+	c.readAt.Store(time.Now().UnixNano())
 }
 
 func readFile(path string) ([]byte, error) {

@@ -15,14 +15,14 @@ func define(k Kind) *Kind {
 	return &k
 }
 
-// waiting defines a reason why the process is not ready, so that checks cannot accept tokens.
-func waiting(k Kind) *Kind {
+// defineNotReady defines a reason why the process is not ready, so that checks cannot accept tokens.
+func defineNotReady(k Kind) *Kind {
 	k.Severity, k.Alert, k.Unready, k.Passing = Page, "RevokdNotReady", true, true
 	return define(k)
 }
 
-// failing defines a cause that makes logouts fail on a node that may be ready.
-func failing(cause, message, remedy string) *Kind {
+// defineLogoutFailure defines a cause that makes logouts fail on a node that may be ready.
+func defineLogoutFailure(cause, message, remedy string) *Kind {
 	return define(Kind{
 		Name: "logouts_" + cause, Severity: Page, Alert: "RevokdLogoutsFailing", Note: "logouts_failing", Cause: cause,
 		Message: LogoutsFail + message, Remedy: remedy, Passing: cause == "quorum" || cause == "clock",
@@ -160,7 +160,7 @@ var (
 			"affects user 1 of each",
 		Remedy: "use a file with `--issuers` to keep them apart",
 	})
-	NoKeys = waiting(Kind{
+	NoKeys = defineNotReady(Kind{
 		Name:    "no_keys",
 		Message: "no issuer has keys yet, so no token can be verified",
 		Remedy:  "the log says why",
@@ -170,7 +170,7 @@ var (
 // Reasons why a node is not ready. NoStream takes precedence over those whose remedy is accept-loss, because a peer
 // that still gossips is not lost.
 var (
-	UnusedData = waiting(Kind{
+	UnusedData = defineNotReady(Kind{
 		Name: "unused_data",
 		Message: "this node forms no new cluster beside the data of %[1]s: restart it with --node-name %[1]s. To " +
 			"give those revocations up, move that directory out of --data-dir and restart",
@@ -179,7 +179,7 @@ var (
 		Remedy: "`systemctl restart revokd`, with `--node-name NAMES`. If that node shares the data directory, " +
 			"start it",
 	})
-	NoStream = waiting(Kind{
+	NoStream = defineNotReady(Kind{
 		Name:    "no_stream",
 		Message: "no stream to %s at %s: %s",
 		Example: "no stream to n2 at",
@@ -187,21 +187,21 @@ var (
 		Remedy: "`systemctl restart revokd` there, with the right `--api-advertise`. Also check the firewall and " +
 			"TLS",
 	})
-	DataLost = waiting(Kind{
+	DataLost = defineNotReady(Kind{
 		Name:    "data_lost",
 		Message: "%s has lost the data that it voted with",
 		Example: "n2 has lost the data that it voted with",
 		Meaning: "This node comes from a cluster that was lost, and the others have formed a new one",
 		Remedy:  "`revokd voters accept-loss NAMES`. It then joins them, and they receive its revocations",
 	})
-	Restored = waiting(Kind{
+	Restored = defineNotReady(Kind{
 		Name:    "restored",
 		Message: "no voters yet: %s",
 		Example: "a majority of the voters that are known: n1, n2, n3",
 		Meaning: "This node was restored or repaired, and the others are unreachable",
 		Remedy:  "Start them. If they are permanently lost: `revokd voters accept-loss NAMES`",
 	})
-	NoQuorum = waiting(Kind{
+	NoQuorum = defineNotReady(Kind{
 		Name:    "no_quorum",
 		Message: "no view of a majority of the voters: ",
 		Example: "no view of a majority of the voters: n2 is dead, n3 is dead",
@@ -209,14 +209,14 @@ var (
 		Remedy: "Start them. If they are permanently lost: `revokd voters accept-loss NAMES`. Revocations that " +
 			"only they had are lost",
 	})
-	NewNodeClaimNames = waiting(Kind{
+	NewNodeClaimNames = defineNotReady(Kind{
 		Name:    "new_node_claim_names",
 		Message: "%s",
 		Example: "this new node has other claim names than the voters",
 		Meaning: "The node was started without the `--user-claim` of the others, or with another claim name",
 		Remedy:  "`systemctl restart revokd`, with the claim names that `revokd status` shows for the voters",
 	})
-	ClaimNames = waiting(Kind{
+	ClaimNames = defineNotReady(Kind{
 		Name:    "claim_names",
 		Message: "no voters yet: the nodes have different claim names: %s",
 		Example: "the nodes have different claim names",
@@ -224,7 +224,7 @@ var (
 			"revoke nobody on some",
 		Remedy: "`systemctl restart revokd`, with the same claim names on all nodes",
 	})
-	FirstVoterMissing = waiting(Kind{
+	FirstVoterMissing = defineNotReady(Kind{
 		Name:    "first_voter_missing",
 		Message: "%s",
 		Example: "all first voters are needed, and these are missing: n3",
@@ -232,7 +232,7 @@ var (
 			"only copy of the revocations",
 		Remedy: "`systemctl restart revokd` there, or correct `--first-voters`",
 	})
-	NoFirstVoters = waiting(Kind{
+	NoFirstVoters = defineNotReady(Kind{
 		Name: "no_first_voters",
 		Message: "no voters yet, and this node was not told to form the first list: the nodes of a new cluster " +
 			"need --first-voters with their names",
@@ -240,7 +240,7 @@ var (
 		Meaning: "A new cluster was started without `--first-voters`",
 		Remedy:  "`systemctl restart revokd`, with `--first-voters` on all of its nodes",
 	})
-	OldAddress = waiting(Kind{
+	OldAddress = defineNotReady(Kind{
 		Name: "old_address",
 		Message: "the members know %s at %s, where nobody answers: this node waits until they have given that " +
 			"address up",
@@ -248,14 +248,14 @@ var (
 		Meaning: "The node has moved, or was cloned while the original is partitioned",
 		Remedy:  "nothing: it continues once the old address is declared dead, within 30 s",
 	})
-	FingerprintKey = waiting(Kind{
+	FingerprintKey = defineNotReady(Kind{
 		Name:    "fingerprint_key",
 		Message: "%s",
 		Example: "with another fingerprint key",
 		Meaning: "`--key-file` belongs to another cluster",
 		Remedy:  "`systemctl restart revokd`, with a copy of their key and an empty data directory",
 	})
-	GossipKey = waiting(Kind{
+	GossipKey = defineNotReady(Kind{
 		Name:    "gossip_key",
 		Message: "%s does not accept the gossip key of this node (revokd keys list)",
 		Example: "does not accept the gossip key of this node",
@@ -263,21 +263,21 @@ var (
 		Remedy: "`systemctl restart revokd`, with a copy of their `--gossip-key-file`, or of a node's " +
 			"`gossip.keys` if keys were rotated",
 	})
-	APIAddress = waiting(Kind{
+	APIAddress = defineNotReady(Kind{
 		Name:    "api_address",
 		Message: "%s is an API address: --join needs the --gossip-addr of that node",
 		Example: "is an API address",
 		Meaning: "`--join` names the API port instead of the gossip port",
 		Remedy:  "`revokd join NAMES:7956`, and correct `--join`",
 	})
-	NoGossip = waiting(Kind{
+	NoGossip = defineNotReady(Kind{
 		Name:    "no_gossip",
 		Message: "nobody gossips at %s",
 		Example: "nobody gossips at 10.0.0.1",
 		Meaning: "That node is down, or `--join` names another port than its `--gossip-addr`",
 		Remedy:  "`revokd join NAMES:7956`, and correct `--join`",
 	})
-	NotReady = waiting(Kind{
+	NotReady = defineNotReady(Kind{
 		Name:    "not_ready",
 		Message: "%s",
 		Meaning: "The process is replaying its journal, waiting for a peer, or catching up",
@@ -398,13 +398,13 @@ var (
 
 // Conditions of logouts and tokens. Where the remedy varies, the [Source] supplies it in place of NAMES.
 var (
-	LogoutsFull  = failing("full", "the %s", "an admin can still block users")
-	LogoutsClock = failing("clock",
+	LogoutsFull  = defineLogoutFailure("full", "the %s", "an admin can still block users")
+	LogoutsClock = defineLogoutFailure("clock",
 		"the wall clock has jumped, or has not agreed with those of the other nodes", "check NTP")
-	LogoutsQuorum  = failing("quorum", "there is no quorum", "NAMES")
-	LogoutsClaims  = failing("claims", "some nodes log out by the wrong claim", "give all the same NAMES")
-	LogoutsLimit   = failing("limit", "the last write was refused with %s", "NAMES")
-	LogoutsRefused = failing("refused", "the last logouts were refused with %s", "NAMES")
+	LogoutsQuorum  = defineLogoutFailure("quorum", "there is no quorum", "NAMES")
+	LogoutsClaims  = defineLogoutFailure("claims", "some nodes log out by the wrong claim", "give all the same NAMES")
+	LogoutsLimit   = defineLogoutFailure("limit", "the last write was refused with %s", "NAMES")
+	LogoutsRefused = defineLogoutFailure("refused", "the last logouts were refused with %s", "NAMES")
 
 	ForeignTokens = define(Kind{
 		Name: "foreign_tokens", Severity: Info, Level: hclog.Info,

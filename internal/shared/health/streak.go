@@ -13,9 +13,9 @@ const streakTTL = 10 * time.Minute
 type Streak struct{ state atomic.Pointer[streakState] }
 
 type streakState struct {
-	count int
-	what  string // describes the last refusal
-	at    time.Time
+	count       int
+	description string // describes the last refusal
+	at          time.Time
 }
 
 // Add counts a refusal. Concurrent ones may count as one.
@@ -34,7 +34,7 @@ func (s *Streak) End() {
 // Get returns the length of the streak, and what Add was given last.
 func (s *Streak) Get(now time.Time) (count int, what string) {
 	if last := s.state.Load(); last != nil && now.Sub(last.at) < streakTTL {
-		return last.count, last.what
+		return last.count, last.description
 	}
 	return 0, ""
 }

@@ -40,14 +40,14 @@ type Tracker struct {
 
 	mu      sync.Mutex // guards the fields below
 	sources []Source
-	logged  map[key]logState // has an entry for each current condition
+	logged  map[conditionKey]logState // has an entry for each current condition
 }
 
-type key struct{ kind, subject string }
+type conditionKey struct{ kind, subject string }
 
 type logState struct {
-	due   time.Duration // when to log the condition next, counted from the start of Run
-	begun bool          // the condition has been logged, so its end must be logged too
+	due       time.Duration // when to log the condition next, counted from the start of Run
+	announced bool          // the condition has been logged, so its end must be logged too
 }
 
 // Watch adds sources.
@@ -64,22 +64,22 @@ func (t *Tracker) List() List {
 	list, before := Gather(t.sources...), t.logged
 	log, now := cmp.Or(t.Log, hclog.NewNullLogger()), time.Duration(t.polls.Load())*pollEvery
 
-	t.logged = map[key]logState{}
+	t.logged = map[conditionKey]logState{}
 	for _, c := range list {
-		k := key{c.Name, c.Subject}
+		k := conditionKey{c.Name, c.Subject}
 		s, known := before[k]
 		if !known && c.Passing {
 			s.due = max(now+passingGrace, startupGrace)
 		}
 		if now >= s.due {
-			s = logState{due: now + remindEvery, begun: true}
+			s = logState{due: now + remindEvery, announced: true}
 			c.Log(log, cmp.Or(c.Level, hclog.Warn))
 		}
 		t.logged[k] = s
 	}
 
 	for k, s := range before {
-		if _, lasts := t.logged[k]; !lasts && s.begun {
+		if _, lasts := t.logged[k]; !lasts && s.announced {
 			log.Info("a condition has ended", "condition", k.kind, "subject", k.subject)
 		}
 	}

@@ -70,23 +70,23 @@ const (
 	minDigits    = 24 // fewer cannot hold even the header of a key
 )
 
-// embedded decodes the base64 and the hex anywhere in b, without knowing where they begin: it drops all other
+// decodeEmbedded decodes the base64 and the hex anywhere in b, without knowing where they begin: it drops all other
 // characters, and decodes the rest at each alignment. One of the results has the embedded bytes, amid garbage.
 // It also decodes bytes as programs print them, with \x escapes or as a list of numbers.
-func embedded(b []byte) (all [][]byte) {
-	digits := only(b, base64Digits, `\n`, `\r`)
+func decodeEmbedded(b []byte) (all [][]byte) {
+	digits := keepAlphabet(b, base64Digits, `\n`, `\r`)
 	for n := 0; n < 4 && len(digits)-n >= minDigits; n++ {
 		all = append(all, DecodeBase64(digits[n:][:(len(digits)-n)&^3]))
 	}
 
-	digits = only(b, hexDigits, "0x")
+	digits = keepAlphabet(b, hexDigits, "0x")
 	for n := 0; n < 2 && len(digits)-n >= minDigits; n++ {
 		plain, _ := hex.AppendDecode(nil, digits[n:]) // an odd last digit is the only possible error
 		all = append(all, plain)
 	}
 
 	if bytes.Contains(b, []byte(`\x`)) {
-		all = append(all, escape.ReplaceAllFunc(b, func(e []byte) []byte {
+		all = append(all, escapePattern.ReplaceAllFunc(b, func(e []byte) []byte {
 			c, _, _, _ := strconv.UnquoteChar(string(e), 0) // the pattern admits only valid escapes
 			return []byte{byte(c)}
 		}))
@@ -100,10 +100,10 @@ func embedded(b []byte) (all [][]byte) {
 	return append(all, list)
 }
 
-var escape = regexp.MustCompile(`\\(x[[:xdigit:]]{2}|[abfnrtv\\])`)
+var escapePattern = regexp.MustCompile(`\\(x[[:xdigit:]]{2}|[abfnrtv\\])`)
 
-// only returns the bytes of b that are in alphabet and not part of an escape.
-func only(b []byte, alphabet string, escapes ...string) []byte {
+// keepAlphabet returns the bytes of b that are in alphabet and not part of an escape.
+func keepAlphabet(b []byte, alphabet string, escapes ...string) []byte {
 	for _, e := range escapes {
 		b = bytes.ReplaceAll(b, []byte(e), nil)
 	}

@@ -71,7 +71,7 @@ func recognize(b []byte) Value {
 	}
 	if ParseDER(b) != nil {
 		if _, err := x509.ParsePKCS1PublicKey(b); err == nil { // the one public format without an OID
-			return Value{DER, b, inDER}
+			return Value{DER, b, publicInDER}
 		}
 		return Value{DER, b, ""}
 	}
@@ -79,12 +79,12 @@ func recognize(b []byte) Value {
 	var members map[string]json.RawMessage
 	switch {
 	case b[0] == '[' && has(`"kty"`):
-		return Value{JWKSet, fmt.Appendf(nil, `{"keys":%s}`, b), inJWK}
+		return Value{JWKSet, fmt.Appendf(nil, `{"keys":%s}`, b), publicInJWK}
 	case b[0] != '{':
 	case json.Unmarshal(b, &members) != nil && has(`"keys"`), members["keys"] != nil:
-		return Value{JWKSet, b, inJWK}
+		return Value{JWKSet, b, publicInJWK}
 	case members["kty"] != nil:
-		return Value{JWKSet, fmt.Appendf(nil, `{"keys":[%s]}`, b), inJWK}
+		return Value{JWKSet, fmt.Appendf(nil, `{"keys":[%s]}`, b), publicInJWK}
 	}
 	return Value{}
 }

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	inDER = "a public key in DER"
-	inJWK = "a public key or another JWK"
+	publicInDER = "a public key in DER"
+	publicInJWK = "a public key or another JWK"
 
 	// maxDepth limits the nested encodings of a key inside a document. Each level can multiply the work by five.
 	maxDepth = 3
@@ -31,8 +31,8 @@ var markers = []struct {
 	{"a public key as a blob of Windows", []string{"\x06\x02\xa4RSA1", "\x06\x02\x24RSA1"}},
 	{"a public key of Standard Webhooks or PASETO", []string{"whpk_", "k2.public.", "k3.public.", "k4.public."}},
 	{"a discovery document, with the URL of the public keys", []string{`"jwks_uri"`}},
-	{inJWK, []string{`"kty"`, `"AQAB"`, `'AQAB'`}},
-	{inDER, []string{
+	{publicInJWK, []string{`"kty"`, `"AQAB"`, `'AQAB'`}},
+	{publicInDER, []string{
 		"\x2a\x86\x48\x86\xf7\x0d\x01", // the OIDs of RSA and PKCS
 		"\x06\x07\x2a\x86\x48\xce",     // of ECDSA and DSA
 		"\x30\x05\x06\x03\x2b\x65",     // of Ed25519 and Ed448
@@ -59,13 +59,13 @@ func findPublic(b []byte, depth int) string {
 		}
 	}
 	if looseJWK.Match(b) {
-		return inJWK
+		return publicInJWK
 	}
 
 	if depth <= 0 || len(b) < minDigits {
 		return ""
 	}
-	for _, inner := range embedded(b) {
+	for _, inner := range decodeEmbedded(b) {
 		if what := findPublic(inner, depth-1); what != "" {
 			return what
 		}

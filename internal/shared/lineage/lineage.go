@@ -52,7 +52,7 @@ var errStop = errors.New("enough")
 // Of returns the cluster of a backup file. It reads only the beginning.
 func Of(path string) (Cluster, error) {
 	c := Cluster{ids: map[string]bool{}}
-	err := read(path, journal.BackupReader{Begin: func(info journal.BackupInfo, meta []journal.Meta) error {
+	err := readBackup(path, journal.BackupReader{Begin: func(info journal.BackupInfo, meta []journal.Meta) error {
 		c.keyID = info.KeyID
 		for _, m := range meta {
 			c.addIDs(m)
@@ -90,7 +90,7 @@ func (c Cluster) Compare(path string, now time.Time) (Relation, error) {
 
 	// No id is shared. Look for a live record, which proves that the backup is from another cluster.
 	relation, entrySize := Expired, 0
-	err = read(path, journal.BackupReader{
+	err = readBackup(path, journal.BackupReader{
 		Begin: func(info journal.BackupInfo, _ []journal.Meta) error {
 			entrySize = info.RecordSize
 			return nil
@@ -108,7 +108,7 @@ func (c Cluster) Compare(path string, now time.Time) (Relation, error) {
 	return relation, err
 }
 
-func read(path string, to journal.BackupReader) error {
+func readBackup(path string, to journal.BackupReader) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err

@@ -32,8 +32,8 @@ const (
 	CertificateLifetime = 365 * 24 * time.Hour
 )
 
-// backdated is how far NotBefore is set in the past, for machines with slow clocks.
-const backdated = time.Hour
+// backdateBy is how far NotBefore is set in the past, for machines with slow clocks.
+const backdateBy = time.Hour
 
 // Names of the CA's files.
 const (
@@ -80,14 +80,14 @@ func Create(dir, cluster string, lifetime time.Duration, force bool, now time.Ti
 
 	a := &Authority{cluster: cluster}
 	certFile, keyFile := filepath.Join(dir, AuthorityCert), filepath.Join(dir, AuthorityKey)
-	err := makePair(certFile, keyFile, force, func(key *ecdsa.PrivateKey) ([]byte, error) {
+	err := writeKeyPair(certFile, keyFile, force, func(key *ecdsa.PrivateKey) ([]byte, error) {
 		serial, err := serialNumber()
 		if err != nil {
 			return nil, err
 		}
 		t := &x509.Certificate{
 			SerialNumber: serial, Subject: pkix.Name{Organization: []string{cluster}, CommonName: "revokd CA"},
-			NotBefore: now.Add(-backdated), NotAfter: now.Add(lifetime),
+			NotBefore: now.Add(-backdateBy), NotAfter: now.Add(lifetime),
 			IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
 		}
 		a.key = key
@@ -167,10 +167,10 @@ func (a *Authority) Issue(dir string, r Request, force bool, now time.Time) (Iss
 	}
 
 	// Write the CA certificate first, so that no new certificate is left behind if dir has another CA's.
-	if err := a.putRoot(out.Root, force); err != nil {
+	if err := a.writeCACert(out.Root, force); err != nil {
 		return Issued{}, err
 	}
-	err = makePair(out.Cert, out.Key, force, func(key *ecdsa.PrivateKey) ([]byte, error) {
+	err = writeKeyPair(out.Cert, out.Key, force, func(key *ecdsa.PrivateKey) ([]byte, error) {
 		_, b, err := sign(t, a.cert, key.Public(), a.key)
 		return b, err
 	})
@@ -187,9 +187,9 @@ type Renewed struct {
 	Cert     string // path
 }
 
-// renewable lists the globs where Renew looks for certificates: in the directory itself, and in the subdirectories that
-// the command "revokd setup" creates.
-var renewable = []string{"*.crt", "*/*.crt", "*/*/*.crt"}
+// renewGlobs lists the globs where Renew looks for certificates: in the directory itself, and in the subdirectories
+// that the command "revokd setup" creates.
+var renewGlobs = []string{"*.crt", "*/*.crt", "*/*/*.crt"}
 
 // Renew renews the certificates of all nodes and clients of the cluster in a directory. Each keeps its name, role,
 // hosts and key, so only the certificate has to be copied to its owner. Certificates from another CA are renewed if the
@@ -203,7 +203,7 @@ func (a *Authority) Renew(dir string, lifetime time.Duration, now time.Time) ([]
 	// Sign all certificates before writing any, so that a bad one leaves all files unchanged.
 	var list []Renewed
 	var contents [][]byte
-	for _, pattern := range renewable {
+	for _, pattern := range renewGlobs {
 		names, err := fs.Glob(os.DirFS(dir), pattern)
 		if err != nil {
 			return nil, err
@@ -246,14 +246,14 @@ func (a *Authority) renew(r *Renewed, lifetime time.Duration, now time.Time) ([]
 	}
 	if old.CheckSignatureFrom(a.cert) != nil {
 		// Another CA signed the certificate. Renew it only if its owner already trusts this CA.
-		believed, err := readFile(filepath.Join(filepath.Dir(r.Cert), AuthorityCert))
-		if err != nil || !bytes.Contains(believed, bytes.TrimSpace(a.pem)) {
+		trustedCAs, err := readFile(filepath.Join(filepath.Dir(r.Cert), AuthorityCert))
+		if err != nil || !bytes.Contains(trustedCAs, bytes.TrimSpace(a.pem)) {
 			return nil, nil
 		}
 	}
 
 	if lifetime == 0 {
-		lifetime = old.NotAfter.Sub(old.NotBefore) - backdated
+		lifetime = old.NotAfter.Sub(old.NotBefore) - backdateBy
 	}
 	t, err := a.template(Request{Role: r.Identity.Role, Name: r.Identity.Name, Lifetime: min(lifetime, a.cert.NotAfter.Sub(now))}, now)
 	if err != nil {
@@ -265,8 +265,8 @@ func (a *Authority) renew(r *Renewed, lifetime time.Duration, now time.Time) ([]
 	return b, err
 }
 
-// putRoot writes the CA certificate to path, unless the file already contains it.
-func (a *Authority) putRoot(path string, force bool) error {
+// writeCACert writes the CA certificate to path, unless the file already contains it.
+func (a *Authority) writeCACert(path string, force bool) error {
 	b, err := readFile(path)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
@@ -318,7 +318,7 @@ func (a *Authority) template(r Request, now time.Time) (*x509.Certificate, error
 	}
 	t := &x509.Certificate{
 		SerialNumber: serial, Subject: pkix.Name{Organization: []string{a.cluster}, CommonName: r.Name},
-		NotBefore: now.Add(-backdated), NotAfter: ends, URIs: []*url.URL{uri},
+		NotBefore: now.Add(-backdateBy), NotAfter: ends, URIs: []*url.URL{uri},
 		BasicConstraintsValid: true, KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}
@@ -349,9 +349,10 @@ func (a *Authority) template(r Request, now time.Time) (*x509.Certificate, error
 	return t, nil
 }
 
-// makePair writes a key and its certificate. While it replaces a pair, the two files do not match for a moment. That is
-// harmless: a [Source] that reloads them meanwhile keeps the former pair, and an interrupted call can be repeated.
-func makePair(certFile, keyFile string, force bool, certify func(*ecdsa.PrivateKey) ([]byte, error)) error {
+// writeKeyPair writes a key and its certificate. While it replaces a pair, the two files do not match for a moment.
+// That is harmless: a [Source] that reloads them meanwhile keeps the former pair, and an interrupted call can be
+// repeated.
+func writeKeyPair(certFile, keyFile string, force bool, certify func(*ecdsa.PrivateKey) ([]byte, error)) error {
 	if err := atomicfile.MkdirAll(filepath.Dir(certFile)); err != nil {
 		return err
 	}

@@ -19,9 +19,9 @@ import (
 // need not tell clusters apart.
 const DerivedCluster = "cluster-secret"
 
-// selfBackdated is how far NotBefore is set in the past in self-issued certificates. They are often brand new, and a
-// node whose clock is hours behind must still reach the others to learn that its clock is wrong.
-const selfBackdated = 7 * 24 * time.Hour
+// selfIssuedBackdateBy is how far NotBefore is set in the past in self-issued certificates. They are often brand new,
+// and a node whose clock is hours behind must still reach the others to learn that its clock is wrong.
+const selfIssuedBackdateBy = 7 * 24 * time.Hour
 
 // Derive returns the CA that has this key. Its certificate depends on nothing else, so all owners of the key get the
 // same bytes without talking to each other. The certificate never expires (RFC 5280, section 4.1.2.5).
@@ -63,7 +63,7 @@ func (a *Authority) issueSelf(r Request, now time.Time) (tls.Certificate, error)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	t.NotBefore = now.Add(-selfBackdated)
+	t.NotBefore = now.Add(-selfIssuedBackdateBy)
 
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -88,9 +88,9 @@ func (s *Source) SetDerived(list []*Authority) error {
 	return nil
 }
 
-// renewed returns the material for a new connection. It first replaces a self-issued certificate that has spent a third
-// of its life. No timer is involved, so this also holds after a suspend or a step of the clock.
-func (s *Source) renewed() *material {
+// renewIfDue returns the material for a new connection. It first replaces a self-issued certificate that has spent a
+// third of its life. No timer is involved, so this also holds after a suspend or a step of the clock.
+func (s *Source) renewIfDue() *tlsMaterial {
 	if m := s.current.Load(); !m.renewalDue(s.cfg.Clock.Now()) {
 		return m
 	}
@@ -111,7 +111,7 @@ func (s *Source) renewed() *material {
 	return next
 }
 
-func (m *material) renewalDue(now time.Time) bool {
+func (m *tlsMaterial) renewalDue(now time.Time) bool {
 	age := now.Sub(m.issued)
-	return !m.issued.IsZero() && (age < 0 || age >= m.end.Sub(m.issued)/3)
+	return !m.issued.IsZero() && (age < 0 || age >= m.notAfter.Sub(m.issued)/3)
 }

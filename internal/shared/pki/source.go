@@ -41,20 +41,20 @@ type Config struct {
 type Source struct {
 	cfg     Config
 	mu      sync.Mutex // held while the files are read
-	current atomic.Pointer[material]
+	current atomic.Pointer[tlsMaterial]
 }
 
-// material is one consistent, parsed version of the files.
-type material struct {
-	files   [3][]byte // CA, Cert and Key as read
-	derived []*Authority
-	trusted []*x509.Certificate // the CAs of the file, and the derived ones
-	roots   *x509.CertPool
-	cert    *tls.Certificate // may be nil
-	id      Identity
-	server  *tls.Config
-	issued  time.Time // when we issued our own certificate; zero if it is from a file
-	end     time.Time // the earliest NotAfter in our certificate's chain
+// tlsMaterial is one consistent, parsed version of the files.
+type tlsMaterial struct {
+	files    [3][]byte // CA, Cert and Key as read
+	derived  []*Authority
+	trusted  []*x509.Certificate // the CAs of the file, and the derived ones
+	roots    *x509.CertPool
+	cert     *tls.Certificate // may be nil
+	id       Identity
+	server   *tls.Config
+	issued   time.Time // when we issued our own certificate; zero if it is from a file
+	notAfter time.Time // the earliest NotAfter in our certificate's chain
 }
 
 // Load reads the files and checks them like [Source.Reload]. It starts no goroutine.
@@ -82,7 +82,7 @@ func Load(cfg Config) (*Source, error) {
 func (s *Source) Identity() Identity { return s.current.Load().id }
 
 // NotAfter returns the earliest expiry in our certificate's chain. It is zero without a certificate.
-func (s *Source) NotAfter() time.Time { return s.renewed().end }
+func (s *Source) NotAfter() time.Time { return s.renewIfDue().notAfter }
 
 // Reload reads the files again and uses all of them or none. The error says why they were refused. Our certificate must
 // match the key, be issued by a trusted CA, be valid now, and have the same identity as before. Existing connections
@@ -99,7 +99,7 @@ func (s *Source) Reload() error {
 	if m == nil || old == nil {
 		return err
 	}
-	s.cfg.Logger.Info("new TLS files are in use", "not_after", m.end.UTC().Format(time.RFC3339))
+	s.cfg.Logger.Info("new TLS files are in use", "not_after", m.notAfter.UTC().Format(time.RFC3339))
 	return nil
 }
 
@@ -112,7 +112,7 @@ func (s *Source) Check() error {
 }
 
 // read returns the content of the files, or nil if it has not changed.
-func (s *Source) read() (*material, error) {
+func (s *Source) read() (*tlsMaterial, error) {
 	files := [3][]byte{s.cfg.CAText}
 	for i, path := range []string{s.cfg.CA, s.cfg.Cert, s.cfg.Key} {
 		if path == "" || files[i] != nil {
@@ -147,16 +147,16 @@ func (s *Source) read() (*material, error) {
 	return m, nil
 }
 
-func (m *material) sameFiles(files [3][]byte) bool {
+func (m *tlsMaterial) sameFiles(files [3][]byte) bool {
 	return slices.EqualFunc(m.files[:], files[:], bytes.Equal)
 }
 
 // parse validates the contents of the CA, certificate and key files, and builds the TLS material from them and the
 // derived CAs.
-func (s *Source) parse(files [3][]byte, derived []*Authority) (*material, error) {
-	m := &material{files: files, derived: derived, roots: x509.NewCertPool()}
+func (s *Source) parse(files [3][]byte, derived []*Authority) (*tlsMaterial, error) {
+	m := &tlsMaterial{files: files, derived: derived, roots: x509.NewCertPool()}
 	for _, a := range derived {
-		m.trust(a.cert)
+		m.addRoot(a.cert)
 	}
 
 	var authorities, chain []*x509.Certificate
@@ -172,7 +172,7 @@ func (s *Source) parse(files [3][]byte, derived []*Authority) (*material, error)
 		if !c.BasicConstraintsValid || !c.IsCA {
 			return nil, fmt.Errorf("%s: %w: the file has a certificate that is not a CA certificate", s.cfg.CA, ErrFile)
 		}
-		m.trust(c)
+		m.addRoot(c)
 	}
 
 	// Our own certificate is from the files, or is issued by the first derived CA. A client may have none.
@@ -218,10 +218,10 @@ func (s *Source) parse(files [3][]byte, derived []*Authority) (*material, error)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
-		m.end = firstEnd(verified[0])
+		m.notAfter = earliestExpiry(verified[0])
 	}
 
-	m.server = s.config()
+	m.server = s.baseConfig()
 	m.server.NextProtos = httpProtocols
 	m.server.Certificates = []tls.Certificate{pair}
 	m.server.ClientAuth = tls.VerifyClientCertIfGiven
@@ -230,12 +230,12 @@ func (s *Source) parse(files [3][]byte, derived []*Authority) (*material, error)
 	return m, nil
 }
 
-func (m *material) trust(root *x509.Certificate) {
+func (m *tlsMaterial) addRoot(root *x509.Certificate) {
 	m.trusted = append(m.trusted, root)
 	m.roots.AddCert(root)
 }
 
-func firstEnd(chain []*x509.Certificate) time.Time {
+func earliestExpiry(chain []*x509.Certificate) time.Time {
 	end := chain[0].NotAfter
 	for _, c := range chain[1:] {
 		if c.NotAfter.Before(end) {
@@ -246,13 +246,13 @@ func firstEnd(chain []*x509.Certificate) time.Time {
 }
 
 // verify checks that the first certificate in a list chains to a trusted CA.
-func (m *material) verify(list []*x509.Certificate, use x509.ExtKeyUsage, now time.Time) ([][]*x509.Certificate, error) {
-	between := x509.NewCertPool()
+func (m *tlsMaterial) verify(list []*x509.Certificate, use x509.ExtKeyUsage, now time.Time) ([][]*x509.Certificate, error) {
+	intermediates := x509.NewCertPool()
 	for _, c := range list[1:] {
-		between.AddCert(c)
+		intermediates.AddCert(c)
 	}
 	chains, err := list[0].Verify(x509.VerifyOptions{
-		Roots: m.roots, Intermediates: between, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{use},
+		Roots: m.roots, Intermediates: intermediates, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{use},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUntrusted, err)
@@ -263,18 +263,18 @@ func (m *material) verify(list []*x509.Certificate, use x509.ExtKeyUsage, now ti
 // httpProtocols are the protocols that a server offers. The transport of a client adds its own.
 var httpProtocols = []string{"h2", "http/1.1"}
 
-// config returns the settings that servers and clients share.
-func (s *Source) config() *tls.Config {
+// baseConfig returns the settings that servers and clients share.
+func (s *Source) baseConfig() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS13, Time: s.cfg.Clock.Now, SessionTicketsDisabled: true}
 }
 
 // ServerConfig returns the TLS configuration of an HTTP server, and requires a certificate. Client certificates are
 // optional, but one from outside our cluster fails the handshake. New connections use the latest reloaded files.
 func (s *Source) ServerConfig() *tls.Config {
-	c := s.config()
+	c := s.baseConfig()
 	c.NextProtos = httpProtocols
 	c.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		m := s.renewed()
+		m := s.renewIfDue()
 		if m.server == nil {
 			return nil, fmt.Errorf("certificate: %w: a server needs one", ErrInvalid)
 		}
@@ -284,7 +284,7 @@ func (s *Source) ServerConfig() *tls.Config {
 }
 
 // acceptClient checks the identity in a certificate whose chain has been verified, perhaps with earlier material.
-func (m *material) acceptClient(cs tls.ConnectionState) error {
+func (m *tlsMaterial) acceptClient(cs tls.ConnectionState) error {
 	if len(cs.PeerCertificates) == 0 {
 		return nil
 	}
@@ -306,7 +306,7 @@ func (m *material) acceptClient(cs tls.ConnectionState) error {
 }
 
 // acceptCluster checks that an identity which root vouches for is of our cluster.
-func (m *material) acceptCluster(id Identity, root *x509.Certificate) error {
+func (m *tlsMaterial) acceptCluster(id Identity, root *x509.Certificate) error {
 	if want := m.clusterOf(root); want != "" && id.Cluster != want {
 		return fmt.Errorf("%w: of cluster %s, want %s", ErrWrongPeer, id.Cluster, want)
 	}
@@ -315,7 +315,7 @@ func (m *material) acceptCluster(id Identity, root *x509.Certificate) error {
 
 // clusterOf returns the name that our cluster has in the certificates of a trusted CA. A CA from a file may also serve
 // other clusters. The result is empty if we cannot know the name, which parse allows only for clients.
-func (m *material) clusterOf(root *x509.Certificate) string {
+func (m *tlsMaterial) clusterOf(root *x509.Certificate) string {
 	switch names := root.Subject.Organization; {
 	case m.isDerived(root):
 		return DerivedCluster
@@ -327,7 +327,7 @@ func (m *material) clusterOf(root *x509.Certificate) string {
 	return ""
 }
 
-func (m *material) isDerived(root *x509.Certificate) bool {
+func (m *tlsMaterial) isDerived(root *x509.Certificate) bool {
 	return slices.ContainsFunc(m.derived, func(a *Authority) bool { return a.cert.Equal(root) })
 }
 
@@ -335,9 +335,9 @@ func (m *material) isDerived(root *x509.Certificate) bool {
 // uses the latest reloaded files, and sends our certificate if there is one. The node is recognised by the identity in
 // its certificate, so its address does not matter.
 func (s *Source) ClientConfig(node string) *tls.Config {
-	c := s.config()
+	c := s.baseConfig()
 	c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		if m := s.renewed(); m.cert != nil {
+		if m := s.renewIfDue(); m.cert != nil {
 			return m.cert, nil
 		}
 		return new(tls.Certificate), nil
@@ -352,7 +352,7 @@ func (s *Source) ClientConfig(node string) *tls.Config {
 }
 
 // acceptNode verifies that a server is a node of our cluster, and has the name node unless that is empty.
-func (m *material) acceptNode(cs tls.ConnectionState, node string, now time.Time) error {
+func (m *tlsMaterial) acceptNode(cs tls.ConnectionState, node string, now time.Time) error {
 	if len(cs.PeerCertificates) == 0 {
 		return fmt.Errorf("%w: there is no certificate", ErrNoIdentity)
 	}

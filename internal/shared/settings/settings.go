@@ -48,13 +48,13 @@ func (d Difference) Text(there string) string {
 
 // field is a field of [revocation.Settings] that an operator can set.
 type field struct {
-	key, flag string                            // its name in the issuers file, and its command-line flag if it has one
-	role      bool                              // see [Difference.Role]
-	standard  string                            // the value if get returns ""
-	get       func(*revocation.Settings) string // "" if the field is not set
+	key, flag    string                            // its name in the issuers file, and its command-line flag if it has one
+	role         bool                              // see [Difference.Role]
+	defaultValue string                            // the value if get returns ""
+	get          func(*revocation.Settings) string // "" if the field is not set
 }
 
-func duration(d time.Duration) string {
+func formatDuration(d time.Duration) string {
 	if d == 0 {
 		return ""
 	}
@@ -68,31 +68,31 @@ var fields = []field{
 	{"tenant_claim", "", true, "tenant_id", func(s *revocation.Settings) string { return s.TenantClaim }},
 	{"actor_claim", "", false, "unset", func(s *revocation.Settings) string { return s.ActorClaim }},
 	{"user_pool", "", false, "unset", func(s *revocation.Settings) string { return s.UserPool }},
-	{lifetime, "--token-lifetime", false, "", func(s *revocation.Settings) string {
-		return duration(s.MaxTokenLifetime)
+	{lifetimeKey, "--token-lifetime", false, "", func(s *revocation.Settings) string {
+		return formatDuration(s.MaxTokenLifetime)
 	}},
 	{"lifetime_without_iat", "--token-lifetime", false, "unset", func(s *revocation.Settings) string {
-		return duration(s.LifetimeWithoutIAT)
+		return formatDuration(s.LifetimeWithoutIAT)
 	}},
 	{"max_session_lifetime", "--token-lifetime", false, "", func(s *revocation.Settings) string {
-		return duration(s.MaxSessionLifetime)
+		return formatDuration(s.MaxSessionLifetime)
 	}},
-	{"skew", "", false, "0s", func(s *revocation.Settings) string { return duration(s.Skew) }},
+	{"skew", "", false, "0s", func(s *revocation.Settings) string { return formatDuration(s.Skew) }},
 }
 
-const lifetime = "max_token_lifetime"
+const lifetimeKey = "max_token_lifetime"
 
 // unset reports whether f has its default in s, which is not validated yet.
 func (f *field) unset(s *revocation.Settings) bool {
-	return f.get(s) == "" || f.key == lifetime && s.Omitted
+	return f.get(s) == "" || f.key == lifetimeKey && s.Omitted
 }
 
 // The names of two digests, and what operators call these settings.
 const (
 	issuersDigest, keysDigest = "issuers", "keys"
 
-	issuers = "the issuers (--issuer, --issuers)"
-	keys    = "the JWT keys (--jwt-secret-file, --jwks-url, --issuers)"
+	issuersSetting = "the issuers (--issuer, --issuers)"
+	keysSetting    = "the JWT keys (--jwt-secret-file, --jwks-url, --issuers)"
 )
 
 // Compare returns the differences between two valid sets. [Difference.Unset] needs our policy as it was before
@@ -105,18 +105,18 @@ func Compare(ours, theirs Set) (list []Difference) {
 
 	given, a, b := &ours.Policy, ours.Policy, theirs.Policy
 	_, _ = a.Validate(), b.Validate() // only for the defaults and the canonical claim names
-	others := a.Together != b.Together || !slices.Equal(a.IssuerNames(), b.IssuerNames()) || differs(issuersDigest)
+	issuersDiffer := a.Together != b.Together || !slices.Equal(a.IssuerNames(), b.IssuerNames()) || differs(issuersDigest)
 
 	// If one side is configured by flags and the issuers differ, it is unknown which tokens the flags were meant for.
 	// With at most one issuer on each side, assume the same tokens: the opposite mistake would let logouts miss tokens.
-	sameTokens := !others || !a.Together && !b.Together || len(a.IssuerNames()) <= 1 && len(b.IssuerNames()) <= 1
+	sameTokens := !issuersDiffer || !a.Together && !b.Together || len(a.IssuerNames()) <= 1 && len(b.IssuerNames()) <= 1
 
-	for _, name := range common(&a, &b) {
+	for _, name := range commonIssuers(&a, &b) {
 		set, x, y := given.Settings(name), a.Settings(name), b.Settings(name)
 		for _, f := range fields {
 			d := Difference{
 				Setting: f.key, Issuer: name,
-				Ours: cmp.Or(f.get(&x), f.standard), Theirs: cmp.Or(f.get(&y), f.standard),
+				Ours: cmp.Or(f.get(&x), f.defaultValue), Theirs: cmp.Or(f.get(&y), f.defaultValue),
 				Role: f.role && sameTokens, Unset: f.unset(&set),
 			}
 			if a.Together {
@@ -129,14 +129,14 @@ func Compare(ours, theirs Set) (list []Difference) {
 		}
 	}
 
-	if others { // every digest covers the names of the issuers, so all of them differ
-		return append(list, Difference{Setting: issuers})
+	if issuersDiffer { // every digest covers the names of the issuers, so all of them differ
+		return append(list, Difference{Setting: issuersSetting})
 	}
 	for _, digest := range slices.Sorted(maps.Keys(ours.Digests)) {
 		switch {
 		case !differs(digest):
 		case digest == keysDigest:
-			list = append(list, Difference{Setting: keys})
+			list = append(list, Difference{Setting: keysSetting})
 		default:
 			list = append(list, Difference{Setting: digest + " in --issuers"})
 		}
@@ -144,8 +144,9 @@ func Compare(ours, theirs Set) (list []Difference) {
 	return list
 }
 
-// common returns the issuers whose tokens both policies describe. A policy from flags describes those of any issuer.
-func common(a, b *revocation.Policy) []string {
+// commonIssuers returns the issuers whose tokens both policies describe. A policy from flags describes those of any
+// issuer.
+func commonIssuers(a, b *revocation.Policy) []string {
 	switch {
 	case a.Together && b.Together:
 		return []string{""}

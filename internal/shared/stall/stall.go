@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// limit is the number of seconds after which an operation is overdue. A busy disk stays well below it, and a caller
-// that allows ten seconds still has time for another node.
-const limit = 5
+// limitSeconds is the number of seconds after which an operation is overdue. A busy disk stays well below it, and a
+// caller that allows ten seconds still has time for another node.
+const limitSeconds = 5
 
 // ErrOverdue describes an operation that has exceeded the limit.
 var ErrOverdue = errors.New("a write or fsync has hung for 5 s")
@@ -19,24 +19,24 @@ var ErrOverdue = errors.New("a write or fsync has hung for 5 s")
 // It counts the firings of a timer instead of reading a clock. If the process is frozen during an operation, the pause
 // counts as at most one second, and is not mistaken for a hanging disk.
 type Detector struct {
-	changed func(stalled bool)
+	onChange func(stalled bool)
 
-	mu      sync.Mutex
-	timer   *time.Timer
-	left    int           // seconds until the operation is overdue; 0 if there is none, or if it is overdue
-	overdue chan struct{} // closed while the operation is overdue
+	mu          sync.Mutex
+	timer       *time.Timer
+	secondsLeft int           // seconds until the operation is overdue; 0 if there is none, or if it is overdue
+	overdue     chan struct{} // closed while the operation is overdue
 }
 
 // New returns a Detector that calls changed when an operation becomes overdue, and when that operation ends. It holds
 // no lock then, because a log may hang on the same disk.
 func New(changed func(stalled bool)) *Detector {
-	return &Detector{changed: changed, overdue: make(chan struct{})}
+	return &Detector{onChange: changed, overdue: make(chan struct{})}
 }
 
 // Do runs op and watches it. Calls must not overlap.
 func (d *Detector) Do(op func()) {
 	d.mu.Lock()
-	d.left = limit
+	d.secondsLeft = limitSeconds
 	if d.timer == nil {
 		d.timer = time.AfterFunc(time.Second, d.tick)
 	}
@@ -47,30 +47,30 @@ func (d *Detector) Do(op func()) {
 
 	d.mu.Lock()
 	d.timer.Stop()
-	late := d.left == 0
+	late := d.secondsLeft == 0
 	if late {
 		d.overdue = make(chan struct{})
 	}
-	d.left = 0
+	d.secondsLeft = 0
 	d.mu.Unlock()
 	if late {
-		d.changed(false)
+		d.onChange(false)
 	}
 }
 
 // tick counts down one second of the running operation.
 func (d *Detector) tick() {
 	d.mu.Lock()
-	late := d.left == 1
-	d.left = max(d.left-1, 0)
+	late := d.secondsLeft == 1
+	d.secondsLeft = max(d.secondsLeft-1, 0)
 	if late {
 		close(d.overdue)
-	} else if d.left > 0 {
+	} else if d.secondsLeft > 0 {
 		d.timer.Reset(time.Second)
 	}
 	d.mu.Unlock()
 	if late {
-		d.changed(true)
+		d.onChange(true)
 	}
 }
 

@@ -56,11 +56,11 @@ func (r *jsonReader) Read(p []byte) (int, error) {
 
 // stripper is the state machine behind [JSON]. It takes its input byte by byte.
 type stripper struct {
-	out     []byte
-	held    []byte // pending output: a comma and the spaces after it, or a slash that may begin a comment
-	within  byte   // '"' in a string, '/' in a line comment, '*' in a block comment, otherwise 0
-	last    byte   // the previous byte, within a comment or string
-	slashed bool   // held ends with a slash
+	out        []byte
+	pending    []byte // pending output: a comma and the spaces after it, or a slash that may begin a comment
+	within     byte   // '"' in a string, '/' in a line comment, '*' in a block comment, otherwise 0
+	last       byte   // the previous byte, within a comment or string
+	afterSlash bool   // pending ends with a slash
 }
 
 // add processes the next byte of the input.
@@ -84,13 +84,13 @@ func (s *stripper) add(c byte) {
 		if c != '\n' && c != '\r' {
 			c = ' '
 		}
-		s.blank(c)
+		s.addSpace(c)
 		return
-	case s.slashed:
-		s.slashed = false
+	case s.afterSlash:
+		s.afterSlash = false
 		if c == '/' || c == '*' {
-			s.held[len(s.held)-1] = ' '
-			s.blank(' ')
+			s.pending[len(s.pending)-1] = ' '
+			s.addSpace(' ')
 			s.within, s.last = c, 0
 			return
 		}
@@ -99,15 +99,15 @@ func (s *stripper) add(c byte) {
 	// c is outside strings and comments. A slash or a comma is held back until later bytes show what it means.
 	switch c {
 	case '/':
-		s.held, s.slashed = append(s.held, c), true
+		s.pending, s.afterSlash = append(s.pending, c), true
 	case ' ', '\t', '\r', '\n':
-		s.blank(c)
+		s.addSpace(c)
 	case ',':
 		s.flush()
-		s.held = append(s.held, c)
+		s.pending = append(s.pending, c)
 	default:
-		if (c == ']' || c == '}') && len(s.held) > 0 && s.held[0] == ',' {
-			s.held[0] = ' '
+		if (c == ']' || c == '}') && len(s.pending) > 0 && s.pending[0] == ',' {
+			s.pending[0] = ' '
 		}
 		s.flush()
 		s.out = append(s.out, c)
@@ -117,18 +117,18 @@ func (s *stripper) add(c byte) {
 	}
 }
 
-// blank outputs the white space c, after any bytes that are held back.
-func (s *stripper) blank(c byte) {
-	if len(s.held) > 0 {
-		s.held = append(s.held, c)
+// addSpace outputs the white space c, after any bytes that are held back.
+func (s *stripper) addSpace(c byte) {
+	if len(s.pending) > 0 {
+		s.pending = append(s.pending, c)
 	} else {
 		s.out = append(s.out, c)
 	}
 }
 
 func (s *stripper) flush() {
-	s.out = append(s.out, s.held...)
-	s.held = s.held[:0]
+	s.out = append(s.out, s.pending...)
+	s.pending = s.pending[:0]
 }
 
 // JSONError adds the line number in b to an error from encoding/json. It also gives clearer messages for empty input

@@ -21,17 +21,17 @@ func Value(s string) string {
 // directory, because a shell does not do that in files, in variables or after "=". If a file exists under the literal
 // name, that file is used.
 func Path(dir, name string) (string, error) {
-	place := func(name string) string {
+	resolve := func(name string) string {
 		if dir != "" && !filepath.IsAbs(name) {
 			return filepath.Join(dir, name)
 		}
 		return name
 	}
 
-	if _, err := os.Lstat(place(name)); err != nil {
+	if _, err := os.Lstat(resolve(name)); err != nil {
 		name = Value(name)
 	}
-	plain := place(name)
+	plain := resolve(name)
 	if !strings.HasPrefix(name, "~") {
 		return plain, nil
 	}
@@ -40,20 +40,20 @@ func Path(dir, name string) (string, error) {
 	}
 
 	// Expand ~ or ~user.
-	whose, rest, _ := strings.Cut(filepath.ToSlash(name), "/")
+	tildePrefix, rest, _ := strings.Cut(filepath.ToSlash(name), "/")
 	home, err := os.UserHomeDir()
-	if whose != "~" {
+	if tildePrefix != "~" {
 		var u *user.User
-		u, err = user.Lookup(whose[1:])
+		u, err = user.Lookup(tildePrefix[1:])
 		if err == nil {
 			home = u.HomeDir
 		}
 	}
-	if err != nil && whose == name && name != "~" { // keep it as a shell would; an error might quote a secret
+	if err != nil && tildePrefix == name && name != "~" { // keep it as a shell would; an error might quote a secret
 		return plain, nil
 	}
 	if err != nil {
-		return "", fmt.Errorf("malformed: whose home directory %s is, is not known: write the whole path", whose)
+		return "", fmt.Errorf("malformed: whose home directory %s is, is not known: write the whole path", tildePrefix)
 	}
 	return filepath.Join(home, filepath.FromSlash(rest)), nil
 }

@@ -118,7 +118,7 @@ var signatures = []struct{ begin, is string }{
 	{"\x00\x00\xfe\xff", "it is UTF-32: save it again with the encoding UTF-8"},
 }
 
-const mark = "\uFEFF" // the byte-order mark, in UTF-8 EF BB BF
+const byteOrderMark = "\uFEFF" // the byte-order mark, in UTF-8 EF BB BF
 
 // NewReader returns a reader that decodes r to UTF-8, without a byte-order mark. Input that starts like UTF-8 is passed
 // through without validation: see [Check]. Errors match [ErrNotText] or are those of r.
@@ -127,20 +127,20 @@ func NewReader(r io.Reader) io.Reader {
 }
 
 type reader struct {
-	in    *bufio.Reader
-	began bool
-	order binary.ByteOrder // of UTF-16; nil: the text is UTF-8
-	high  rune             // a pending high surrogate, or 0
-	buf   []byte
-	out   []byte // the part of buf that has not been read
+	in            *bufio.Reader
+	detected      bool
+	order         binary.ByteOrder // of UTF-16; nil: the text is UTF-8
+	highSurrogate rune             // a pending high surrogate, or 0
+	buf           []byte
+	out           []byte // the part of buf that has not been read
 }
 
 func (r *reader) Read(p []byte) (int, error) {
-	if !r.began {
-		if err := r.begin(); err != nil {
+	if !r.detected {
+		if err := r.detectEncoding(); err != nil {
 			return 0, err
 		}
-		r.began = true
+		r.detected = true
 	}
 	if r.order == nil {
 		return r.in.Read(p)
@@ -156,8 +156,8 @@ func (r *reader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// begin detects the encoding from the first bytes, and skips a byte-order mark.
-func (r *reader) begin() error {
+// detectEncoding detects the encoding from the first bytes, and skips a byte-order mark.
+func (r *reader) detectEncoding() error {
 	head, err := r.in.Peek(8)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
@@ -170,8 +170,8 @@ func (r *reader) begin() error {
 
 	skip := 0
 	switch {
-	case bytes.HasPrefix(head, []byte(mark)):
-		skip = len(mark)
+	case bytes.HasPrefix(head, []byte(byteOrderMark)):
+		skip = len(byteOrderMark)
 	case bytes.HasPrefix(head, []byte("\xff\xfe")):
 		skip, r.order = 2, binary.LittleEndian
 	case bytes.HasPrefix(head, []byte("\xfe\xff")):
@@ -189,7 +189,7 @@ func (r *reader) begin() error {
 // decode converts the buffered UTF-16 input to UTF-8 in r.out.
 func (r *reader) decode() error {
 	if b, err := r.in.Peek(2); err != nil {
-		if errors.Is(err, io.EOF) && (len(b) == 1 || r.high != 0) {
+		if errors.Is(err, io.EOF) && (len(b) == 1 || r.highSurrogate != 0) {
 			err = fmt.Errorf("%w: it is UTF-16 and ends within a character", ErrNotText)
 		}
 		return err
@@ -203,14 +203,14 @@ func (r *reader) decode() error {
 	for i := 0; i < len(b); i += 2 {
 		c := rune(r.order.Uint16(b[i:]))
 		switch {
-		case r.high != 0:
-			c = utf16.DecodeRune(r.high, c)
+		case r.highSurrogate != 0:
+			c = utf16.DecodeRune(r.highSurrogate, c)
 			if c == utf8.RuneError {
 				return fmt.Errorf("%w: it is UTF-16 with half a character in it", ErrNotText)
 			}
-			r.high = 0
+			r.highSurrogate = 0
 		case utf16.IsSurrogate(c):
-			r.high = c
+			r.highSurrogate = c
 			continue
 		}
 		r.buf = utf8.AppendRune(r.buf, c)
@@ -222,4 +222,4 @@ func (r *reader) decode() error {
 }
 
 // TrimMark removes a leading byte-order mark from a line. Concatenating files leaves such marks in the middle.
-func TrimMark(line string) string { return strings.TrimPrefix(line, mark) }
+func TrimMark(line string) string { return strings.TrimPrefix(line, byteOrderMark) }

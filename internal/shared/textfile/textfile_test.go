@@ -27,8 +27,8 @@ func TestRead(t *testing.T) {
 	for name, saved := range map[string]string{
 		"UTF-8":                   text,
 		"UTF-8 with a mark":       "\xef\xbb\xbf" + text,
-		"UTF-16LE with a mark":    in16(binary.LittleEndian, mark+text),
-		"UTF-16BE with a mark":    in16(binary.BigEndian, mark+text),
+		"UTF-16LE with a mark":    in16(binary.LittleEndian, byteOrderMark+text),
+		"UTF-16BE with a mark":    in16(binary.BigEndian, byteOrderMark+text),
 		"UTF-16LE without a mark": in16(binary.LittleEndian, text),
 		"UTF-16BE without a mark": in16(binary.BigEndian, text),
 	} {

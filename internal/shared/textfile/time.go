@@ -27,21 +27,21 @@ var units = map[string]time.Duration{
 }
 
 var (
-	part = regexp.MustCompile(`^(\d{1,9}(?:\.\d{1,9})?)\s*([A-Za-z]+)\s*`)
-	// iso matches ISO 8601 durations without months and years, whose lengths vary.
-	iso = regexp.MustCompile(`^P((?:\d+W)?(?:\d+D)?)(?:T((?:\d+H)?(?:\d+M)?(?:\d+(?:\.\d+)?S)?))?$`)
+	durationTerm = regexp.MustCompile(`^(\d{1,9}(?:\.\d{1,9})?)\s*([A-Za-z]+)\s*`)
+	// isoDuration matches ISO 8601 durations without months and years, whose lengths vary.
+	isoDuration = regexp.MustCompile(`^P((?:\d+W)?(?:\d+D)?)(?:T((?:\d+H)?(?:\d+M)?(?:\d+(?:\.\d+)?S)?))?$`)
 )
 
 // Duration parses a duration in Go's syntax extended by days and weeks, or in forms such as 7 days, 1h 30min and P7D.
 func Duration(s string) (time.Duration, error) {
-	s = bare(s)
+	s = normalize(s)
 	if d, err := time.ParseDuration(s); err == nil {
 		return d, nil
 	}
 
 	rest, negative := strings.CutPrefix(s, "-")
 	rest = strings.TrimSpace(strings.TrimPrefix(rest, "+"))
-	if m := iso.FindStringSubmatch(rest); m != nil {
+	if m := isoDuration.FindStringSubmatch(rest); m != nil {
 		rest = strings.ToLower(m[1] + m[2])
 	}
 
@@ -51,7 +51,7 @@ func Duration(s string) (time.Duration, error) {
 		return 0, errDuration
 	}
 	for rest != "" {
-		m := part.FindStringSubmatch(rest)
+		m := durationTerm.FindStringSubmatch(rest)
 		if m == nil || m[2] == "M" { // "M" is ambiguous: minutes or months
 			return 0, errDuration
 		}
@@ -72,7 +72,7 @@ func Duration(s string) (time.Duration, error) {
 // Time parses a time in RFC 3339, or as programs and databases write it: with a space in place of the T, without
 // seconds, or as in an HTTP header. A time without a time zone is refused as ambiguous.
 func Time(s string) (time.Time, error) {
-	s = bare(s)
+	s = normalize(s)
 	if t, err := time.Parse(time.RFC3339Nano, s); err == nil {
 		return t, nil
 	}
@@ -110,8 +110,8 @@ func Time(s string) (time.Time, error) {
 	return time.Time{}, errTime
 }
 
-// bare is [Value], and also replaces a leading Unicode minus or en dash with "-".
-func bare(s string) string {
+// normalize is [Value], and also replaces a leading Unicode minus or en dash with "-".
+func normalize(s string) string {
 	s = Value(s)
 	for _, dash := range []string{"\u2212", "\u2013"} {
 		if rest, ok := strings.CutPrefix(s, dash); ok {

@@ -22,8 +22,8 @@ const (
 	// WriteWindow is how long a write may take to begin, unless its node has proved slower.
 	WriteWindow = time.Second
 
-	// offsetLife is how long a node's time is extrapolated. Clocks drift by a few milliseconds in that time.
-	offsetLife = time.Minute
+	// nodeClockTTL is how long a node's time is extrapolated. Clocks drift by a few milliseconds in that time.
+	nodeClockTTL = time.Minute
 	// maxSends limits the requests for one attempt: one to learn the time, one to find that the node is slow, and one
 	// with a longer window.
 	maxSends = 3
@@ -96,7 +96,7 @@ func (d *Deadlines) request(r *http.Request, body io.ReadCloser, window time.Dur
 
 	var deadline int64
 	stored, _ := d.clocks.Load(r.URL.Host)
-	if c, ok := stored.(nodeClock); ok && time.Since(c.arrived) < offsetLife {
+	if c, ok := stored.(nodeClock); ok && time.Since(c.arrived) < nodeClockTTL {
 		deadline = c.ms + (time.Since(c.arrived) + window).Milliseconds()
 	} else if d.Hedged {
 		r.Header.Set(HeaderHedged, "1")

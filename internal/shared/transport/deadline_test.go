@@ -54,7 +54,7 @@ func TestDeadlines(t *testing.T) {
 			{name: "the next one knows it", idle: 30 * s, offset: -time.Hour, sends: 1, left: s},
 			{name: "the caller gives up early", offset: -time.Hour, timeout: s / 4, sends: 1, left: s / 4},
 			{name: "the node's clock jumps ahead", offset: time.Hour, sends: 2, left: s},
-			{name: "an old reading is not used", idle: offsetLife, sends: 2, left: s},
+			{name: "an old reading is not used", idle: nodeClockTTL, sends: 2, left: s},
 			{name: "the node is slow", delay: 3 * s, sends: 2, left: 6 * s},
 		} {
 			time.Sleep(c.idle)

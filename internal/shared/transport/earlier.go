@@ -6,9 +6,9 @@ import (
 	"net/http"
 )
 
-// noRole is in the error with which a node of releases 0.1 to 0.4 refuses a method that it lacks, if it has TLS or
-// credentials. For a method that it has, it names the roles that may call it.
-var noRole = []byte(`"limit":"no role"`)
+// noRoleMarker is in the error with which a node of releases 0.1 to 0.4 refuses a method that it lacks, if it has TLS
+// or credentials. For a method that it has, it names the roles that may call it.
+var noRoleMarker = []byte(`"limit":"no role"`)
 
 // MissingMethods is a transport that reports a method that a node lacks as 404, as Connect expects, also if a node of
 // an earlier release has answered 403.
@@ -26,7 +26,7 @@ func (t MissingMethods) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if bytes.Contains(body, noRole) {
+	if bytes.Contains(body, noRoleMarker) {
 		res.StatusCode, res.Status, res.ContentLength, body = http.StatusNotFound, "404 Not Found", 0, nil
 	}
 	res.Body = io.NopCloser(bytes.NewReader(body))

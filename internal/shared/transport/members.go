@@ -39,8 +39,8 @@ type Members struct {
 	Addrs func() []string
 	Mono  func() time.Duration
 
-	clustered atomic.Bool                // some address has led to a cluster; never reset
-	accepted  atomic.Pointer[singleNode] // the single node that was accepted last; nil if there has been none
+	sawCluster atomic.Bool                // some address has led to a cluster; never reset
+	accepted   atomic.Pointer[singleNode] // the single node that was accepted last; nil if there has been none
 }
 
 // singleNode is a node without a cluster that may be used for a limited time.
@@ -52,7 +52,7 @@ type singleNode struct {
 // RoundTrip implements [http.RoundTripper].
 func (m *Members) RoundTrip(r *http.Request) (*http.Response, error) {
 	addrs := m.Addrs()
-	if len(addrs) < 2 || !m.clustered.Load() && m.acceptsAlone(r, addrs) {
+	if len(addrs) < 2 || !m.sawCluster.Load() && m.acceptsSingleNode(r, addrs) {
 		return m.Base.RoundTrip(r)
 	}
 
@@ -66,21 +66,21 @@ func (m *Members) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // UsesAlone reports whether requests have gone to a single node, and no cluster has been seen yet.
-func (m *Members) UsesAlone() bool { return m.accepted.Load() != nil && !m.clustered.Load() }
+func (m *Members) UsesAlone() bool { return m.accepted.Load() != nil && !m.sawCluster.Load() }
 
 // expectCluster adds [HeaderCluster] to r, so that a single node refuses it, and sends it.
 func (m *Members) expectCluster(r *http.Request) (*http.Response, error) {
 	r.Header.Set(HeaderCluster, "1")
 	res, err := m.Base.RoundTrip(r)
 	if err == nil && res.StatusCode == http.StatusOK {
-		m.clustered.Store(true)
+		m.sawCluster.Store(true)
 	}
 	return res, err
 }
 
-// acceptsAlone reports whether r is for a single node, and each other address leads to that node too or has no server.
-// An address that times out does not count as having no server, because a node may be there behind a partition.
-func (m *Members) acceptsAlone(r *http.Request, addrs []string) bool {
+// acceptsSingleNode reports whether r is for a single node, and each other address leads to that node too or has no
+// server. An address that times out does not count as having no server, because a node may be there behind a partition.
+func (m *Members) acceptsSingleNode(r *http.Request, addrs []string) bool {
 	if n := m.accepted.Load(); n != nil && m.Mono() < n.until {
 		return slices.Contains(n.addrs, r.URL.Host)
 	}

@@ -20,7 +20,7 @@ func (t *Transport) Reconnect() {
 
 	t.pool.Swap(t.Clone()).CloseIdleConnections()
 	t.mu.Lock()
-	children := slices.Collect(maps.Keys(t.children))
+	children := slices.Collect(maps.Keys(t.upgrades))
 	t.mu.Unlock()
 	for _, u := range children {
 		u.http1.CloseIdleConnections()

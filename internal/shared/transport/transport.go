@@ -36,9 +36,9 @@ const (
 	// idleTimeout is how long an unused connection is kept. It is shorter than the server's idle timeout, so that no
 	// call uses a connection that the server is closing.
 	idleTimeout = 90 * time.Second
-	// frameBytes is the largest accepted frame. It has room for most messages of replication, which the default of 16
-	// KiB would split.
-	frameBytes = 256 << 10
+	// maxFrameBytes is the largest accepted frame. It has room for most messages of replication, which the default of
+	// 16 KiB would split.
+	maxFrameBytes = 256 << 10
 )
 
 // errHandshakeTimeout does not match [context.DeadlineExceeded], which would say that the request may have arrived.
@@ -56,15 +56,15 @@ type Transport struct {
 	dial   func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	reconnected atomic.Bool        // Reconnect has run within the last reconnectEvery
-	endDials    context.CancelFunc // cancels all dials, which net/http lets outlive their requests
+	cancelDials context.CancelFunc // cancels all dials, which net/http lets outlive their requests
 
 	mu      sync.Mutex // guards the fields below
-	open    map[*conn]struct{}
+	open    map[*trackedConn]struct{}
 	dialing map[chan struct{}]struct{} // a channel is closed when its dial has ended
 	closed  bool
 
-	children map[*upgraded]struct{} // all upgrades that may still have open connections
-	upgraded map[string]*upgraded   // for each host, the latest upgrade, while its stream is open
+	upgrades      map[*upgradedConn]struct{} // all upgrades that may still have open connections
+	upgradeByHost map[string]*upgradedConn   // for each host, the latest upgrade, while its stream is open
 }
 
 // New returns a transport that identifies itself with cfg, or uses no TLS if cfg is nil. It notices a dead connection
@@ -75,9 +75,9 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 	}
 
 	dials, endDials := context.WithCancel(context.Background())
-	t := &Transport{Trusted: new(trust.Set), config: cfg, dial: dial, open: map[*conn]struct{}{}, endDials: endDials}
+	t := &Transport{Trusted: new(trust.Set), config: cfg, dial: dial, open: map[*trackedConn]struct{}{}, cancelDials: endDials}
 	t.dialing = map[chan struct{}]struct{}{}
-	t.children, t.upgraded = map[*upgraded]struct{}{}, map[string]*upgraded{}
+	t.upgrades, t.upgradeByHost = map[*upgradedConn]struct{}{}, map[string]*upgradedConn{}
 
 	// cfg is cloned, because http.Transport adds to its NextProtos and callers may share it.
 	t.Transport = &http.Transport{
@@ -95,13 +95,13 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 			c, err := dial(ctx, network, addr)
 			switch {
 			case err == nil:
-				return t.add(c)
+				return t.track(c)
 			case dials.Err() != nil:
 				return nil, net.ErrClosed
 			}
 			return nil, err
 		},
-		HTTP2: &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 3 * time.Second, MaxReadFrameSize: frameBytes},
+		HTTP2: &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 3 * time.Second, MaxReadFrameSize: maxFrameBytes},
 	}
 
 	if cfg != nil {
@@ -121,7 +121,7 @@ func (t *Transport) dialTLS(ctx context.Context, network, addr string) (net.Conn
 		return nil, err
 	}
 	end := func() { _ = raw.Close() } // without the close_notify of TLS, which may block
-	cfg := t.Trusted.Handshake(raw.(*conn).life, t.TLSClientConfig, end)
+	cfg := t.Trusted.Handshake(raw.(*trackedConn).ctx, t.TLSClientConfig, end)
 	if cfg.ServerName == "" {
 		cfg.ServerName, _, _ = net.SplitHostPort(addr)
 	}
@@ -161,9 +161,9 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		return t.unary(r)
 	case r.Body != nil && r.ContentLength < 0: // a stream
 		r = r.WithContext(r.Context()) // a copy, because the caller's request must not change
-		e := &envelopes{ReadCloser: r.Body}
+		e := &envelopeReader{ReadCloser: r.Body}
 		// net/http notices the end of the context only at the next read or write, so a silent stream would continue.
-		e.forget = context.AfterFunc(r.Context(), func() { _ = e.ReadCloser.Close() })
+		e.stopAfterFunc = context.AfterFunc(r.Context(), func() { _ = e.ReadCloser.Close() })
 		r.Body = e
 	}
 	return t.pool.Load().RoundTrip(r)
@@ -204,13 +204,13 @@ func (t *Transport) Refused(ctx context.Context, addr string, failure error) err
 
 // Close ends all connections, including those in use or being dialed, and prevents new ones.
 func (t *Transport) Close() error {
-	t.endDials()
+	t.cancelDials()
 	t.CloseIdleConnections() // ends them in an orderly way if possible
 
 	t.mu.Lock()
 	t.closed = true
 	open, dialing := slices.Collect(maps.Keys(t.open)), slices.Collect(maps.Keys(t.dialing))
-	children := slices.Collect(maps.Keys(t.children))
+	children := slices.Collect(maps.Keys(t.upgrades))
 	t.mu.Unlock()
 
 	for _, u := range children {
@@ -250,59 +250,59 @@ func (t *Transport) beginDial() (end func(), ok bool) {
 	}, true
 }
 
-// add registers a new connection, so that Close can end it.
-func (t *Transport) add(c net.Conn) (net.Conn, error) {
+// track registers a new connection, so that Close can end it.
+func (t *Transport) track(c net.Conn) (net.Conn, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
 		_ = c.Close() // nothing has been sent
 		return nil, net.ErrClosed
 	}
-	held := &conn{Conn: c, of: t}
-	held.life, held.end = context.WithCancel(context.Background())
+	held := &trackedConn{Conn: c, owner: t}
+	held.ctx, held.cancel = context.WithCancel(context.Background())
 	t.open[held] = struct{}{}
 	return held, nil
 }
 
-// conn is a connection that its Transport tracks until it is closed.
-type conn struct {
+// trackedConn is a connection that its Transport tracks until it is closed.
+type trackedConn struct {
 	net.Conn
-	of   *Transport
-	life context.Context // ends when the connection is closed
-	end  context.CancelFunc
+	owner  *Transport
+	ctx    context.Context // ends when the connection is closed
+	cancel context.CancelFunc
 }
 
-func (c *conn) Close() error {
+func (c *trackedConn) Close() error {
 	err := c.Conn.Close() // first, so that Transport.Close misses no connection that is still open
-	c.end()
-	c.of.mu.Lock()
-	delete(c.of.open, c)
-	c.of.mu.Unlock()
+	c.cancel()
+	c.owner.mu.Lock()
+	delete(c.owner.open, c)
+	c.owner.mu.Unlock()
 	return err
 }
 
-// headBytes is the size of the prefix of each message: 1 byte of flags and 4 of length.
-const headBytes = 5
+// prefixBytes is the size of the prefix of each message: 1 byte of flags and 4 of length.
+const prefixBytes = 5
 
-// envelopes wraps the body of a Connect stream, so that one Read returns a message's prefix together with the start of
-// the message. The writer sends the message right after the prefix, so this does not block for long.
-type envelopes struct {
+// envelopeReader wraps the body of a Connect stream, so that one Read returns a message's prefix together with the
+// start of the message. The writer sends the message right after the prefix, so this does not block for long.
+type envelopeReader struct {
 	io.ReadCloser
-	left   uint32      // bytes of the current message that were not read yet
-	forget func() bool // cancels the closing of the body at the end of the request's context
+	left          uint32      // bytes of the current message that were not read yet
+	stopAfterFunc func() bool // cancels the closing of the body at the end of the request's context
 }
 
-func (e *envelopes) Close() error {
-	e.forget()
+func (e *envelopeReader) Close() error {
+	e.stopAfterFunc()
 	return e.ReadCloser.Close()
 }
 
-func (e *envelopes) Read(p []byte) (n int, err error) {
+func (e *envelopeReader) Read(p []byte) (n int, err error) {
 	if e.left == 0 {
-		if len(p) <= headBytes {
+		if len(p) <= prefixBytes {
 			return 0, io.ErrShortBuffer
 		}
-		if n, err = io.ReadFull(e.ReadCloser, p[:headBytes]); err != nil {
+		if n, err = io.ReadFull(e.ReadCloser, p[:prefixBytes]); err != nil {
 			return n, err
 		}
 		e.left = binary.BigEndian.Uint32(p[1:])

@@ -41,7 +41,7 @@ func head(n int) []byte { return binary.BigEndian.AppendUint32([]byte{0}, uint32
 func TestMessagesAreRead(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		sizes := rapid.SliceOf(rapid.IntRange(0, 40)).Draw(t, "sizes")
-		buffer := make([]byte, rapid.IntRange(headBytes+1, 64).Draw(t, "buffer"))
+		buffer := make([]byte, rapid.IntRange(prefixBytes+1, 64).Draw(t, "buffer"))
 		var in written
 		var want []byte
 		begins := map[int]bool{} // offsets at which a message follows
@@ -55,7 +55,7 @@ func TestMessagesAreRead(t *testing.T) {
 			}
 			want = append(want, message...)
 		}
-		e := &envelopes{ReadCloser: &in}
+		e := &envelopeReader{ReadCloser: &in}
 		var got []byte
 		for {
 			n, err := e.Read(buffer)
@@ -74,11 +74,11 @@ func TestMessagesAreRead(t *testing.T) {
 			t.Fatalf("read %x, want %x", got, want)
 		}
 	})
-	e := &envelopes{ReadCloser: &written{parts: [][]byte{head(1)[:3]}}}
+	e := &envelopeReader{ReadCloser: &written{parts: [][]byte{head(1)[:3]}}}
 	if _, err := e.Read(make([]byte, 100)); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("half a head: %v", err)
 	}
-	if _, err := e.Read(make([]byte, headBytes)); !errors.Is(err, io.ErrShortBuffer) {
+	if _, err := e.Read(make([]byte, prefixBytes)); !errors.Is(err, io.ErrShortBuffer) {
 		t.Errorf("a buffer without room: %v", err)
 	}
 }
@@ -105,7 +105,7 @@ func TestOneWriteForAMessage(t *testing.T) {
 			return
 		}
 		_ = http.NewResponseController(w).Flush()
-		b := make([]byte, headBytes+message)
+		b := make([]byte, prefixBytes+message)
 		for {
 			n, err := io.ReadFull(r.Body, b)
 			if err != nil {
@@ -152,7 +152,7 @@ func TestOneWriteForAMessage(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if n := <-took; n != headBytes+message {
+		if n := <-took; n != prefixBytes+message {
 			t.Fatalf("%d bytes", n)
 		}
 	}

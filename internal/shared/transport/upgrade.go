@@ -29,8 +29,8 @@ const (
 	http1Buffer = 16 << 10
 )
 
-// upgraded is a connection that has switched protocols, and the HTTP/1.1 connections that depend on it.
-type upgraded struct {
+// upgradedConn is a connection that has switched protocols, and the HTTP/1.1 connections that depend on it.
+type upgradedConn struct {
 	io.ReadWriteCloser
 	parent *Transport
 	host   string
@@ -42,10 +42,10 @@ type upgraded struct {
 // upgrade sends a request with an Upgrade header. If the server accepts, the body of the response is the connection.
 // Any other response has no body.
 func (t *Transport) upgrade(r *http.Request) (*http.Response, error) {
-	u := &upgraded{parent: t, host: r.URL.Host, http1: t.newHTTP1(), calls: make(chan struct{}, http1Calls)}
+	u := &upgradedConn{parent: t, host: r.URL.Host, http1: t.newHTTP1(), calls: make(chan struct{}, http1Calls)}
 	t.mu.Lock()
 	closed := t.closed
-	t.children[u] = struct{}{}
+	t.upgrades[u] = struct{}{}
 	t.mu.Unlock()
 	if closed {
 		u.release()
@@ -67,7 +67,7 @@ func (t *Transport) upgrade(r *http.Request) (*http.Response, error) {
 
 	u.ReadWriteCloser, res.Body = conn, u
 	t.mu.Lock()
-	t.upgraded[u.host] = u
+	t.upgradeByHost[u.host] = u
 	t.mu.Unlock()
 	return res, nil
 }
@@ -75,7 +75,7 @@ func (t *Transport) upgrade(r *http.Request) (*http.Response, error) {
 // askUpgrade sends r, which has no body, first without its Upgrade header. A proxy that speaks HTTP/2 to the node
 // cannot forward an upgrade, and Caddy counts that as a failure of the node. So the header follows only if the node
 // says that it was reached over HTTP/1.1: with 426, or up to release 0.4 with 505.
-func (u *upgraded) askUpgrade(r *http.Request) (*http.Response, error) {
+func (u *upgradedConn) askUpgrade(r *http.Request) (*http.Response, error) {
 	plain := r.Clone(r.Context())
 	plain.Header.Del("Connection")
 	plain.Header.Del("Upgrade")
@@ -129,7 +129,7 @@ func (w *serialWriter) Write(p []byte) (int, error) {
 // unary sends a unary Connect call, over HTTP/1.1 if it can.
 func (t *Transport) unary(r *http.Request) (*http.Response, error) {
 	t.mu.Lock()
-	u := t.upgraded[r.URL.Host]
+	u := t.upgradeByHost[r.URL.Host]
 	t.mu.Unlock()
 	if u != nil {
 		select {
@@ -144,7 +144,7 @@ func (t *Transport) unary(r *http.Request) (*http.Response, error) {
 
 // call sends r over HTTP/1.1. net/http writes the header apart from the body, and so wakes the node twice, unless the
 // body is one of the standard library's readers in memory.
-func (u *upgraded) call(r *http.Request) (*http.Response, error) {
+func (u *upgradedConn) call(r *http.Request) (*http.Response, error) {
 	if r.ContentLength > 0 && r.ContentLength < http1Buffer {
 		body := make([]byte, r.ContentLength)
 		_, err := io.ReadFull(r.Body, body)
@@ -158,12 +158,12 @@ func (u *upgraded) call(r *http.Request) (*http.Response, error) {
 }
 
 // Close ends the stream now, and the running calls after http1Grace.
-func (u *upgraded) Close() error {
+func (u *upgradedConn) Close() error {
 	u.once.Do(func() {
 		t := u.parent
 		t.mu.Lock()
-		if t.upgraded[u.host] == u {
-			delete(t.upgraded, u.host)
+		if t.upgradeByHost[u.host] == u {
+			delete(t.upgradeByHost, u.host)
 		}
 		t.mu.Unlock()
 		u.http1.CloseIdleConnections()
@@ -173,9 +173,9 @@ func (u *upgraded) Close() error {
 }
 
 // release closes all connections of u.
-func (u *upgraded) release() {
+func (u *upgradedConn) release() {
 	_ = u.http1.Close() // never fails
 	u.parent.mu.Lock()
 	defer u.parent.mu.Unlock()
-	delete(u.parent.children, u)
+	delete(u.parent.upgrades, u)
 }

@@ -36,8 +36,8 @@ const (
 	// MaxWaiting is how many checks may wait at the same time. Further ones are answered at once.
 	MaxWaiting = 1024
 
-	maxPositions = 64 // per consistency token
-	minToken     = 32 // bytes; every token of version 1 is longer
+	maxPositions  = 64 // per consistency token
+	minTokenBytes = 32 // bytes; every token of version 1 is longer
 )
 
 // After encodes and decodes the consistency tokens of the header Revokd-After. A token names the positions of a write,
@@ -92,7 +92,7 @@ func (a *After) Read(values []string, now int64) (list []Position, ok bool) {
 		return nil, false
 	}
 	for text := range SplitAfter(values) {
-		list = a.read(list, text, now)
+		list = a.mergeToken(list, text, now)
 	}
 	return list, true
 }
@@ -115,7 +115,7 @@ func SplitAfter(values []string) iter.Seq[string] {
 		for _, v := range values {
 			for text := range strings.SplitSeq(v, ",") {
 				text = strings.Trim(text, " \t\"")
-				if len(text) >= minToken && !yield(text) {
+				if len(text) >= minTokenBytes && !yield(text) {
 					return
 				}
 			}
@@ -123,8 +123,8 @@ func SplitAfter(values []string) iter.Seq[string] {
 	}
 }
 
-// read merges the positions of one consistency token into list, keeping the highest Number for each Origin.
-func (a *After) read(list []Position, text string, now int64) []Position {
+// mergeToken merges the positions of one consistency token into list, keeping the highest Number for each Origin.
+func (a *After) mergeToken(list []Position, text string, now int64) []Position {
 	text, ok := strings.CutPrefix(text, afterVersion)
 	if !ok {
 		return list

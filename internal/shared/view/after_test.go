@@ -26,7 +26,7 @@ func TestAfterRoundTrip(t *testing.T) {
 			want = append(want, Position{replication.MakeOrigin(uint64(i+1)<<32, replication.Urgent), number})
 		}
 		text := a.Text(want, afterNow)
-		if len(text) > MaxAfter || len(text) < minToken {
+		if len(text) > MaxAfter || len(text) < minTokenBytes {
 			t.Fatalf("a text of %d bytes", len(text))
 		}
 		if got, ok := a.Read([]string{text}, afterNow); !ok || !slices.Equal(got, want) {

@@ -20,12 +20,12 @@ var ErrFilter = errors.New("no usable filter of records")
 
 // The Bloom filter has 16 bits per record and 11 hash functions, for a false-positive rate of 1 in 2000.
 const (
-	filterBits   = 16
-	filterHashes = 11
-	filterRoom   = 1 << 16 // minimum size in bits
+	bitsPerRecord = 16
+	filterHashes  = 11
+	minFilterBits = 1 << 16 // minimum size in bits
 
-	maxDescription = 8 << 20 // limit for the JSON header, in bytes
-	scanPiece      = 20_000  // how much of the table is scanned between two checks for cancellation
+	maxHeaderBytes = 8 << 20 // limit for the JSON header, in bytes
+	scanBatch      = 20_000  // how much of the table is scanned between two checks for cancellation
 
 	// smallFilterBytes is the size up to which a filter is built and sent in no time, even over a slow link.
 	smallFilterBytes = 16 << 10
@@ -53,25 +53,26 @@ type FilteredOrigin struct {
 }
 
 // Filter builds a Bloom filter of the live records in table. The caller must read origins and vector (the version
-// vector) before the call, so that the filter has every record that they claim. The time is in Unix milliseconds.
-func Filter(ctx context.Context, table *revocation.Table, keyID uint64, origins []replication.Origin, vector []replication.VectorEntry, guarded int64) (*Filtered, error) {
+// vector) before the call, so that the filter has every record that they claim. now is jump-filtered time in Unix
+// milliseconds.
+func Filter(ctx context.Context, table *revocation.Table, keyID uint64, origins []replication.Origin, vector []replication.VectorEntry, now int64) (*Filtered, error) {
 	filter, err := bloom.FromSize(bitsFor(table), filterHashes)
 	if err != nil {
 		return nil, err
 	}
-	filter.SetLabel(keyID, guarded)
+	filter.SetLabel(keyID, now)
 
 	var from revocation.Fingerprint
 	for more := true; more; {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		from, more = table.Each(from, scanPiece, guarded, func(r revocation.Record, _ uint64) {
+		from, more = table.Each(from, scanBatch, now, func(r revocation.Record, _ uint64) {
 			filter.Add(r.Fingerprint.Hi, r.Fingerprint.Lo)
 		})
 	}
 
-	f := Outline(table, keyID, origins, vector, guarded) // after the scan, so that it has every scanned record's class
+	f := Outline(table, keyID, origins, vector, now) // after the scan, so that it has every scanned record's class
 	f.Filter = filter
 	return f, nil
 }
@@ -80,9 +81,9 @@ func Filter(ctx context.Context, table *revocation.Table, keyID uint64, origins 
 // records exist, and the client has to look up each of a token's fingerprints on a node.
 func Outline(
 	table *revocation.Table, keyID uint64, origins []replication.Origin, vector []replication.VectorEntry,
-	guarded int64,
+	now int64,
 ) *Filtered {
-	f := &Filtered{KeyID: keyID, Guarded: guarded, Keys: table.Ring().Keys(), Live: table.LiveClasses(guarded)}
+	f := &Filtered{KeyID: keyID, Guarded: now, Keys: table.Ring().Keys(), Live: table.LiveClasses(now)}
 	numbers := make(map[uint32]uint64, len(vector))
 	for _, v := range vector {
 		numbers[v.Index] = v.Number
@@ -96,23 +97,23 @@ func Outline(
 // bitsFor returns the size of a Bloom filter for the records in table.
 func bitsFor(table *revocation.Table) uint64 {
 	records, _ := table.Size()
-	return (max(uint64(records+records/16)*filterBits, filterRoom) + 63) &^ 63
+	return (max(uint64(records+records/16)*bitsPerRecord, minFilterBits) + 63) &^ 63
 }
 
 // HasLargeFilter reports whether the filter of table is too large for a request with [Brief].
 func HasLargeFilter(table *revocation.Table) bool { return bitsFor(table) > 8*smallFilterBytes }
 
-// described is the JSON header that precedes the Bloom filter. Numbers that can exceed 53 bits are strings.
-type described struct {
+// filterHeader is the JSON header that precedes the Bloom filter. Numbers that can exceed 53 bits are strings.
+type filterHeader struct {
 	Version int               `json:"version"`
 	KeyID   uint64            `json:"key_id,string"`
-	Keys    []describedKey    `json:"keys,omitempty"`
+	Keys    []headerKey       `json:"keys,omitempty"`
 	Guarded int64             `json:"guarded_ms"`
-	Origins []describedOrigin `json:"origins"`
-	Live    []describedLive   `json:"live"`
+	Origins []headerOrigin    `json:"origins"`
+	Live    []headerLiveClass `json:"live"`
 }
 
-type describedOrigin struct {
+type headerOrigin struct {
 	ID      uint64 `json:"id,string"`
 	Node    string `json:"node"`
 	Sealed  uint64 `json:"sealed,omitempty"`
@@ -120,12 +121,12 @@ type describedOrigin struct {
 	Number  uint64 `json:"number"`
 }
 
-type describedKey struct {
+type headerKey struct {
 	ID     uint64 `json:"id,string"`
 	Number uint8  `json:"number"`
 }
 
-type describedLive struct {
+type headerLiveClass struct {
 	Shape      []byte `json:"shape"` // the encoded shape (claim names)
 	Class      uint8  `json:"class"`
 	Key        uint8  `json:"key,omitempty"` // number of the fingerprint key
@@ -138,24 +139,24 @@ const filteredVersion = 1
 // WriteTo writes the length of a JSON document (four bytes, big-endian), the document, and the filter in its envelope.
 // An [Outline] ends after the document.
 func (f *Filtered) WriteTo(w io.Writer) (int64, error) {
-	d := described{Version: filteredVersion, KeyID: f.KeyID, Guarded: f.Guarded}
+	d := filterHeader{Version: filteredVersion, KeyID: f.KeyID, Guarded: f.Guarded}
 	for _, k := range f.Keys {
-		d.Keys = append(d.Keys, describedKey{uint64(k.ID), k.Number})
+		d.Keys = append(d.Keys, headerKey{uint64(k.ID), k.Number})
 	}
 	for _, o := range f.Origins {
-		d.Origins = append(d.Origins, describedOrigin{uint64(o.ID), o.Node, o.Sealed, o.Expires, o.Number})
+		d.Origins = append(d.Origins, headerOrigin{uint64(o.ID), o.Node, o.Sealed, o.Expires, o.Number})
 	}
 	for _, l := range f.Live {
 		b, _ := l.Shape.AppendBinary(nil)
-		d.Live = append(d.Live, describedLive{b, uint8(l.Class), l.Key, l.Until, l.MarkedFrom})
+		d.Live = append(d.Live, headerLiveClass{b, uint8(l.Class), l.Key, l.Until, l.MarkedFrom})
 	}
 
 	text, err := json.Marshal(d)
 	if err != nil {
 		return 0, err
 	}
-	if len(text) > maxDescription {
-		return 0, fmt.Errorf("%w: the description has %d bytes, limit %d", ErrFilter, len(text), maxDescription)
+	if len(text) > maxHeaderBytes {
+		return 0, fmt.Errorf("%w: the description has %d bytes, limit %d", ErrFilter, len(text), maxHeaderBytes)
 	}
 
 	n, err := w.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(text))), text...))
@@ -202,15 +203,15 @@ func readOutline(in io.Reader) (*Filtered, error) {
 		return nil, fmt.Errorf("read filter: %w", err)
 	}
 	n := binary.BigEndian.Uint32(size[:])
-	if n > maxDescription {
-		return nil, fmt.Errorf("%w: the description has %d bytes, limit %d", ErrFilter, n, maxDescription)
+	if n > maxHeaderBytes {
+		return nil, fmt.Errorf("%w: the description has %d bytes, limit %d", ErrFilter, n, maxHeaderBytes)
 	}
 	text, err := io.ReadAll(io.LimitReader(in, int64(n)))
 	if err != nil {
 		return nil, fmt.Errorf("read filter: %w", err)
 	}
 
-	var d described
+	var d filterHeader
 	if err := json.Unmarshal(text, &d); err != nil || len(text) != int(n) {
 		return nil, fmt.Errorf("%w: malformed description", ErrFilter)
 	}

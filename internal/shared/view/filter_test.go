@@ -106,7 +106,7 @@ func TestReadBrief(t *testing.T) {
 		whole, unread bool
 	}{
 		"an outline":     {0, false, false},
-		"a small filter": {filterRoom, true, false},
+		"a small filter": {minFilterBits, true, false},
 		"a large filter": {1 << 20, false, true},
 	} {
 		f := Outline(filled(t), 42, nil, nil, now)

@@ -12,13 +12,14 @@ import (
 
 // Times of [LateTokens], in milliseconds.
 const (
-	// lateAfter is how long after a logout, beyond the issuer's skew, a token may be issued without being reported: a
-	// renewal may have been in flight, and clocks differ.
-	lateAfter = int64(10 * time.Second / time.Millisecond)
-	// lateEvery is the minimum time between two warnings.
-	lateEvery = int64(time.Minute / time.Millisecond)
-	// lateShown is how long the health condition lasts after a warning. Nothing signals that the issuer was fixed.
-	lateShown = int64(10 * time.Minute / time.Millisecond)
+	// lateTolerance is how long after a logout, beyond the issuer's skew, a token may be issued without being reported:
+	// a renewal may have been in flight, and clocks differ.
+	lateTolerance = int64(10 * time.Second / time.Millisecond)
+	// lateWarnEvery is the minimum time between two warnings.
+	lateWarnEvery = int64(time.Minute / time.Millisecond)
+	// lateConditionTTL is how long the health condition lasts after a warning. Nothing signals that the issuer was
+	// fixed.
+	lateConditionTTL = int64(10 * time.Minute / time.Millisecond)
 )
 
 // LateTokens reports tokens that were issued after their session or jti was revoked, which a correct issuer never does.
@@ -27,8 +28,8 @@ type LateTokens struct {
 	// FromProvider reports whether an issuer is an identity provider.
 	FromProvider func(issuer string) bool
 
-	logged atomic.Int64                // the time of the last warning, in Unix milliseconds
-	kind   atomic.Pointer[health.Kind] // the condition that it reported
+	warnedAt atomic.Int64                // the time of the last warning, in Unix milliseconds
+	kind     atomic.Pointer[health.Kind] // the condition that it reported
 }
 
 type warner interface{ Warn(msg string, args ...any) }
@@ -37,13 +38,13 @@ type warner interface{ Warn(msg string, args ...any) }
 // c must be from a real token. now is in Unix milliseconds.
 func (l *LateTokens) Note(log warner, p *revocation.Policy, c *revocation.Claims, by revocation.Rule, now int64) {
 	issued, dated := p.IssuedAt(c)
-	last := l.logged.Load()
-	if !dated || issued <= by.Value || last <= now && now < last+lateEvery || !by.DeniesID() ||
-		issued <= by.Value+lateAfter+p.Settings(c.Issuer()).Skew.Milliseconds() {
+	last := l.warnedAt.Load()
+	if !dated || issued <= by.Value || last <= now && now < last+lateWarnEvery || !by.DeniesID() ||
+		issued <= by.Value+lateTolerance+p.Settings(c.Issuer()).Skew.Milliseconds() {
 		return
 	}
 
-	if !l.logged.CompareAndSwap(last, now) {
+	if !l.warnedAt.CompareAndSwap(last, now) {
 		return
 	}
 
@@ -62,7 +63,7 @@ func (l *LateTokens) ProviderSession(c *revocation.Claims, deny revocation.Rule)
 
 // AddRecent adds a condition to the list if Note has warned of a late token recently.
 func (l *LateTokens) AddRecent(list *health.List, now int64) {
-	if kind := l.kind.Load(); kind != nil && now < l.logged.Load()+lateShown {
+	if kind := l.kind.Load(); kind != nil && now < l.warnedAt.Load()+lateConditionTTL {
 		list.Add(kind.New())
 	}
 }

@@ -42,9 +42,9 @@ func RetainUntil(rec *replication.Record) uint32 {
 	}.RetainUntil()
 }
 
-// relayed is how much further in the future a record's times may be if it comes from a node other than its writer. The
-// relaying node accepted the record by its own clock, which may be a little ahead of this node's.
-const relayed = 10 * time.Minute
+// relayTolerance is how much further in the future a record's times may be if it comes from a node other than its
+// writer. The relaying node accepted the record by its own clock, which may be a little ahead of this node's.
+const relayTolerance = 10 * time.Minute
 
 // Merge validates a record and merges it into the table. If the clock is trusted, it also rejects times too far in the
 // future. That check only loosens as time passes, so a node with a correct clock never rejects a record that another
@@ -57,7 +57,7 @@ func (s *Store) Merge(rec *replication.Record, d replication.Dot, now replicatio
 	if s.Trusted != nil && s.Trusted() {
 		wall := now.Wall
 		if !direct {
-			wall += relayed.Milliseconds()
+			wall += relayTolerance.Milliseconds()
 		}
 		if err := r.Plausible(wall); err != nil {
 			return replication.Merged{}, err

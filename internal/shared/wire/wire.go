@@ -14,11 +14,11 @@ import (
 // Match converts the claims of a message. Errors are *revocation.FieldError.
 func Match(m *pb.Match) (none revocation.Match, err error) {
 	if m == nil {
-		return none, refuse("match", "missing", "", "claims; an empty match is every token")
+		return none, fieldError("match", "missing", "", "claims; an empty match is every token")
 	}
 	n := len(m.GetClaims()) + len(m.GetIntegers()) + len(m.GetBooleans())
 	if n > revocation.MaxMatchClaims {
-		return none, refuse("match", "too_large", "object", "at most 4 claims")
+		return none, fieldError("match", "too_large", "object", "at most 4 claims")
 	}
 
 	values := make(map[string]revocation.Value, n)
@@ -34,12 +34,12 @@ func Match(m *pb.Match) (none revocation.Match, err error) {
 		values[name] = revocation.Bool(v)
 	}
 	if len(values) < n {
-		return none, refuse("match", "conflict", "", "each claim once")
+		return none, fieldError("match", "conflict", "", "each claim once")
 	}
 
 	match, err := revocation.NewMatch(values)
 	if iss, ok := match.Get("iss"); ok && iss.Kind() != revocation.KindString {
-		return none, refuse("match.iss", "malformed", iss.Kind().String(), "a string; empty for tokens without iss")
+		return none, fieldError("match.iss", "malformed", iss.Kind().String(), "a string; empty for tokens without iss")
 	}
 	return match, err
 }
@@ -107,7 +107,7 @@ func LogoutReason(name string) revocation.Reason {
 	return reason
 }
 
-func refuse(field, kind, valueKind, limit string) error {
+func fieldError(field, kind, valueKind, limit string) error {
 	return &revocation.FieldError{Field: field, Kind: kind, ValueKind: valueKind, Limit: limit}
 }
 

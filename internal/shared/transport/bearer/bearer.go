@@ -90,9 +90,9 @@ type Transport struct {
 	// Read returns the token in File. Nil: [ReadFile].
 	Read func(path string) (string, error)
 
-	mu   sync.Mutex    // guards the fields below
-	held string        // the last valid token in File
-	read time.Duration // when File was last read, by Mono
+	mu     sync.Mutex    // guards the fields below
+	cached string        // the last valid token in File
+	readAt time.Duration // when File was last read, by Mono
 }
 
 // RoundTrip implements [http.RoundTripper]. Errors match [ErrPlaintext] or [ErrMalformed], or are those of the file or
@@ -132,21 +132,21 @@ func (t *Transport) token() (string, error) {
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if now := t.Mono(); t.held == "" || now-t.read >= rereadEvery {
+	if now := t.Mono(); t.cached == "" || now-t.readAt >= rereadEvery {
 		read := t.Read
 		if read == nil {
 			read = ReadFile
 		}
 		token, err := read(t.File)
-		if err != nil && t.held == "" {
+		if err != nil && t.cached == "" {
 			return "", err
 		}
 		if err == nil {
-			t.held = token
+			t.cached = token
 		}
-		t.read = now
+		t.readAt = now
 	}
-	return t.held, nil
+	return t.cached, nil
 }
 
 // Loopback reports whether a host, without a port, is this machine. It does not ask the resolver.

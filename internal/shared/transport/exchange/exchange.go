@@ -58,7 +58,7 @@ func Dial(
 		return DialGRPC(ctx, client, baseURL, header)
 	}
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
-	return accepted(NewFramed(conn))
+	return awaitAccept(NewFramed(conn))
 }
 
 // DialGRPC is [Dial] without the upgrade. The stream shares an HTTP/2 connection with the client's other calls.
@@ -71,11 +71,11 @@ func DialGRPC(
 	if err := stream.Send(nil); err != nil { // sends the headers
 		return nil, nil, err
 	}
-	return accepted(stream)
+	return awaitAccept(stream)
 }
 
-// accepted waits for the message without frames by which a node accepts a stream.
-func accepted(s Stream) (Stream, *pb.ExchangeMessage, error) {
+// awaitAccept waits for the message without frames by which a node accepts a stream.
+func awaitAccept(s Stream) (Stream, *pb.ExchangeMessage, error) {
 	first, err := s.Receive()
 	if err != nil {
 		return nil, nil, err

@@ -18,23 +18,23 @@ import (
 const (
 	kindMessage = 0 // an ExchangeMessage
 	kindEnd     = 1 // an ItemError: why the node ends the stream
-	headBytes   = 5
-	// keptBytes is the size of the buffers that a stream keeps between messages. A node has thousands of streams.
-	keptBytes = 4 << 10
+	headerBytes = 5
+	// idleBufferBytes is the size of the buffers that a stream keeps between messages. A node has thousands of streams.
+	idleBufferBytes = 4 << 10
 )
 
 // Framed is a [Stream] over an upgraded connection.
 type Framed struct {
 	in *bufio.Reader
 
-	out    io.Writer
-	buffer []byte
-	failed error // sticky: after a partial write, the next frame would be read as the rest of this one
+	out      io.Writer
+	buffer   []byte
+	writeErr error // sticky: after a partial write, the next frame would be read as the rest of this one
 }
 
 // NewFramed returns a stream over conn. The caller closes conn.
 func NewFramed(conn io.ReadWriter) *Framed {
-	return &Framed{in: bufio.NewReaderSize(conn, keptBytes), out: conn}
+	return &Framed{in: bufio.NewReaderSize(conn, idleBufferBytes), out: conn}
 }
 
 // Send sends m in one write.
@@ -53,25 +53,25 @@ func (f *Framed) End(reason *connect.Error) error {
 }
 
 func (f *Framed) send(kind byte, m proto.Message) error {
-	if f.failed != nil {
-		return f.failed
+	if f.writeErr != nil {
+		return f.writeErr
 	}
 
 	frame, err := proto.MarshalOptions{}.MarshalAppend(append(f.buffer[:0], kind, 0, 0, 0, 0), m)
 	if err != nil {
 		return err
 	}
-	if cap(frame) <= keptBytes {
+	if cap(frame) <= idleBufferBytes {
 		f.buffer = frame
 	}
-	binary.BigEndian.PutUint32(frame[1:], uint32(len(frame)-headBytes))
-	_, f.failed = f.out.Write(frame)
-	return f.failed
+	binary.BigEndian.PutUint32(frame[1:], uint32(len(frame)-headerBytes))
+	_, f.writeErr = f.out.Write(frame)
+	return f.writeErr
 }
 
 // Receive returns the next message. A malformed frame gives an error that matches [replication.ErrProtocol].
 func (f *Framed) Receive() (*pb.ExchangeMessage, error) {
-	var head [headBytes]byte
+	var head [headerBytes]byte
 	if _, err := io.ReadFull(f.in, head[:]); err != nil {
 		return nil, err
 	}
@@ -85,7 +85,7 @@ func (f *Framed) Receive() (*pb.ExchangeMessage, error) {
 		return nil, err
 	}
 	if kind == kindEnd {
-		return nil, endOf(payload)
+		return nil, decodeEndFrame(payload)
 	}
 	m := new(pb.ExchangeMessage)
 	if proto.Unmarshal(payload, m) != nil {
@@ -98,7 +98,7 @@ func (f *Framed) Receive() (*pb.ExchangeMessage, error) {
 func (f *Framed) read(size int) ([]byte, error) {
 	var b []byte
 	for have := 0; have < size; have = len(b) {
-		b = append(b, make([]byte, min(size-have, max(3*have, keptBytes)))...)
+		b = append(b, make([]byte, min(size-have, max(3*have, idleBufferBytes)))...)
 		if _, err := io.ReadFull(f.in, b[have:]); err != nil {
 			return nil, err
 		}
@@ -108,8 +108,8 @@ func (f *Framed) read(size int) ([]byte, error) {
 
 var errMalformed = fmt.Errorf("%w: a frame is not valid Protobuf", replication.ErrProtocol)
 
-// endOf is the inverse of [Framed.End].
-func endOf(payload []byte) error {
+// decodeEndFrame is the inverse of [Framed.End].
+func decodeEndFrame(payload []byte) error {
 	var m pb.ItemError
 	if proto.Unmarshal(payload, &m) != nil {
 		return errMalformed

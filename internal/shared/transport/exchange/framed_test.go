@@ -24,7 +24,7 @@ func TestMessages(t *testing.T) {
 	var wire bytes.Buffer
 	f := NewFramed(duplex{iotest.HalfReader(&wire), &wire})
 	sent := []*pb.ExchangeMessage{{}, {ViewAgeMs: new(int64(-1))}}
-	for _, size := range []int{1, keptBytes - 3, keptBytes, 5 * keptBytes, replication.MaxMessage, 2} {
+	for _, size := range []int{1, idleBufferBytes - 3, idleBufferBytes, 5 * idleBufferBytes, replication.MaxMessage, 2} {
 		sent = append(sent, &pb.ExchangeMessage{Frames: bytes.Repeat([]byte{byte(size % 251)}, size)})
 	}
 	for _, m := range sent {

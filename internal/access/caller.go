@@ -41,7 +41,9 @@ func (c *Caller) expired(now time.Time) bool { return !c.Expires.IsZero() && !no
 
 // asRemote returns c with the fields set that package admission needs for a caller from the network.
 func (c Caller) asRemote() Caller {
-	c.Remote, c.Admin, c.ID = true, c.Role == pki.RoleAdmin || c.Role == pki.RoleNode, c.String()
+	c.Remote = true
+	c.Admin = c.Role == pki.RoleAdmin || c.Role == pki.RoleNode
+	c.ID = c.String()
 	return c
 }
 
@@ -106,7 +108,8 @@ func (c *Caller) GrantedIssuer() (iss revocation.Value, ok bool) {
 		if !named || i > 0 && v != iss {
 			return revocation.Value{}, false
 		}
-		iss, ok = v, true
+		iss = v
+		ok = true
 	}
 	return iss, ok
 }

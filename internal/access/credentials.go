@@ -141,7 +141,8 @@ func Parse(b []byte, now time.Time) (*Credentials, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%w: tokens[%d]: %w", ErrFile, i, err)
 		}
-		s.tokens, s.issuers = append(s.tokens, t), appendIssuers(s.issuers, t.caller.Grants)
+		s.tokens = append(s.tokens, t)
+		s.issuers = appendIssuers(s.issuers, t.caller.Grants)
 	}
 
 	for i, e := range in.Certificates {
@@ -152,7 +153,8 @@ func Parse(b []byte, now time.Time) (*Credentials, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%w: certificates[%d]: %w", ErrFile, i, err)
 		}
-		s.certificates[e.Name], s.issuers = e, appendIssuers(s.issuers, e.grants)
+		s.certificates[e.Name] = e
+		s.issuers = appendIssuers(s.issuers, e.grants)
 	}
 
 	// Also index the entries in lower case, so that a certificate cannot escape its limits by the case of its name.
@@ -224,7 +226,10 @@ func (s *Credentials) Certificate(id pki.Identity) Caller {
 		if !exact {
 			e = s.certificates[strings.ToLower(id.Name)]
 		}
-		c.Grants, c.Actions, c.Rate, c.Records = e.grants, e.actions, e.Rate, e.Records
+		c.Grants = e.grants
+		c.Actions = e.actions
+		c.Rate = e.Rate
+		c.Records = e.Records
 	}
 	return c.asRemote()
 }
@@ -420,7 +425,8 @@ func NewEntry(
 ) (*TokenEntry, error) {
 	hash := sha256.Sum256([]byte(text))
 	e := &TokenEntry{limits: limits{Name: name, Rate: rate, Records: records}, SHA256: hex.EncodeToString(hash[:])}
-	e.Role, e.Expires = strings.ReplaceAll(string(role), "+", ","), expires.UTC().Format(time.RFC3339)
+	e.Role = strings.ReplaceAll(string(role), "+", ",")
+	e.Expires = expires.UTC().Format(time.RFC3339)
 	for _, g := range grants {
 		claims := Claims{}
 		for _, n := range g.Names() {

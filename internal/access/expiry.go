@@ -52,7 +52,8 @@ func (e *expiryTracker) reset() {
 
 // EndingCertificates returns the expiry times of the recently used client certificates and tokens that expire soon.
 func (g *Guard) EndingCertificates() map[pki.Identity]time.Time {
-	e, now := &g.expiring, g.cfg.Now()
+	e := &g.expiring
+	now := g.cfg.Now()
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
@@ -70,7 +71,8 @@ func (g *Guard) EndingCertificates() map[pki.Identity]time.Time {
 // Ending is like [Guard.EndingCertificates], and adds the tokens that expire soon whether or not they are in use. It
 // leaves out an unused token that has a successor with the same name.
 func (g *Guard) Ending() map[pki.Identity]time.Time {
-	list, now := g.EndingCertificates(), g.cfg.Now()
+	list := g.EndingCertificates()
+	now := g.cfg.Now()
 
 	// For each name, find the token that expires last.
 	last := map[string]*Caller{}

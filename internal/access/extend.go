@@ -34,7 +34,8 @@ func Extend(text []byte, token string, until, now time.Time) ([]byte, error) {
 		}
 
 		// Replace the value in the text. One with a YAML anchor is left alone, because other entries may share it.
-		old, lines := e.Expires, slices.Collect(strings.Lines(string(text)))
+		old := e.Expires
+		lines := slices.Collect(strings.Lines(string(text)))
 		if i := old.Line - 1; old.Kind == yaml.ScalarNode && old.Anchor == "" && i < len(lines) {
 			line := []rune(lines[i])
 			at := min(old.Column-1, len(line))

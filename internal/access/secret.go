@@ -19,13 +19,16 @@ func (s *Credentials) WithSecret(secret *clustersecret.File) *Credentials {
 
 	all := &Credentials{hasSecret: true}
 	if s != nil {
-		all.tokens, all.certificates, all.issuers = slices.Clone(s.tokens), s.certificates, s.issuers
+		all.tokens = slices.Clone(s.tokens)
+		all.certificates = s.certificates
+		all.issuers = s.issuers
 	}
 
 	for _, t := range secret.Tokens() {
 		hash := sha256.Sum256([]byte(t.Text))
 		c := Caller{Role: t.Role, tokenID: hex.EncodeToString(hash[:4]), tokenHash: string(hash[:]), derived: true}
-		c.Name, c.Actions = t.Name, derivedActions(t.Role)
+		c.Name = t.Name
+		c.Actions = derivedActions(t.Role)
 		all.tokens = append(all.tokens, token{hash, c.asRemote()})
 	}
 	return all

@@ -151,6 +151,7 @@ func parseLine(b []byte) (l line, ok bool) {
 	if !ok || end < 0 {
 		return l, false
 	}
-	l.n, l.event = n, rest[:end]
+	l.n = n
+	l.event = rest[:end]
 	return l, true
 }

@@ -159,7 +159,8 @@ func (l *Log) useFile(f journal.File, end fileEnd, began time.Time, content []by
 		end.size += int64(len(b))
 	}
 
-	l.chain, l.needsNewFile = next, false
+	l.chain = next
+	l.needsNewFile = false
 	l.head.Store(&Head{next.n, next.sum})
 	l.file = &file{File: f, size: end.size, began: began}
 	return nil
@@ -258,8 +259,10 @@ func readEnd(f journal.File) (end fileEnd, err error) {
 				break // the line starts before this suffix
 			}
 			if l, ok := parseLine(rest[start:cut]); ok {
-				l.content, l.event = nil, nil
-				end.last, end.torn = l, newTornWrite(b[cut+1:], end.unterminated)
+				l.content = nil
+				l.event = nil
+				end.last = l
+				end.torn = newTornWrite(b[cut+1:], end.unterminated)
 				return end, nil
 			}
 			rest = rest[:start]

@@ -149,7 +149,8 @@ func Open(cfg Config) (*Log, error) {
 	}
 
 	l := &Log{cfg: cfg, log: cfg.Logger.Named("audit"), queue: newGroup(), wakeWriter: make(chan struct{}, 1), syncErrors: make(chan error, 1)}
-	l.chain.hasher, l.stall = newLineHasher(cfg.Key), stall.New(l.logStall)
+	l.chain.hasher = newLineHasher(cfg.Key)
+	l.stall = stall.New(l.logStall)
 
 	if err := cfg.FS.Mkdir(cfg.Dir); err != nil && !isExistError(err) {
 		return nil, fmt.Errorf("audit: %w", err)
@@ -184,7 +185,8 @@ func (l *Log) AppendEach(ctx context.Context, n int, line func(i int, e *Event))
 
 	b := buffers.Get().(*group)
 	defer buffers.Put(b)
-	b.contents, b.ends = slices.Grow(b.contents[:0], min(n*typicalLineBytes, maxReusedBytes)), slices.Grow(b.ends[:0], n)
+	b.contents = slices.Grow(b.contents[:0], min(n*typicalLineBytes, maxReusedBytes))
+	b.ends = slices.Grow(b.ends[:0], n)
 
 	now := l.cfg.Clock.Now()
 	for i := range n {
@@ -234,7 +236,8 @@ func (l *Log) enqueue(ctx context.Context, b *group) error {
 	}
 
 	g := l.queue
-	g.contents, g.ends = slices.Grow(g.contents, len(b.contents)), slices.Grow(g.ends, len(b.ends))
+	g.contents = slices.Grow(g.contents, len(b.contents))
+	g.ends = slices.Grow(g.ends, len(b.ends))
 	for _, end := range b.ends {
 		g.ends = append(g.ends, len(g.contents)+end)
 	}
@@ -318,7 +321,8 @@ func (l *Log) runWriter(ctx context.Context) {
 	t := time.NewTicker(syncEvery)
 	defer t.Stop()
 
-	for seconds := 1; ; {
+	seconds := 1
+	for {
 		select {
 		case <-l.wakeWriter:
 			runtime.Gosched() // yield, so that callers about to append share this write
@@ -361,7 +365,9 @@ func (l *Log) flush() {
 
 	l.queue = newGroup()
 	if s := l.spare; s != nil {
-		l.queue.contents, l.queue.ends, l.spare = s.contents[:0], s.ends[:0], nil
+		l.queue.contents = s.contents[:0]
+		l.queue.ends = s.ends[:0]
+		l.spare = nil
 	}
 	l.mu.Unlock()
 
@@ -400,7 +406,8 @@ func (l *Log) writeGroup(g *group) error {
 	}
 
 	// Hash the lines on a copy of the chain, which may advance only if the write succeeds.
-	next, lost := l.chain, l.lost.Load()
+	next := l.chain
+	lost := l.lost.Load()
 	b := slices.Grow(l.out[:0], len(g.contents)+len(g.ends)*(tailBytes+16))
 	if lost > l.lostReported {
 		e := Event{Kind: "lost", Time: l.cfg.Clock.Now(), Count: lost - l.lostReported}
@@ -422,7 +429,8 @@ func (l *Log) writeGroup(g *group) error {
 	}
 	l.file.size += int64(len(b))
 	l.lines.Add(next.n - l.chain.n)
-	l.chain, l.lostReported = next, lost
+	l.chain = next
+	l.lostReported = lost
 	l.unsynced.Store(true)
 	l.head.Store(&Head{next.n, next.sum})
 	l.markRecovered()

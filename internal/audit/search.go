@@ -123,7 +123,8 @@ func newSearch(q Query) *search {
 	}
 	s.Who = strings.ToLower(s.Who)
 	if !q.From.IsZero() {
-		s.from, s.stopBefore = q.From.UTC().Format(timeFormat), q.From.Add(-maxTimeDisorder).UTC().Format(timeFormat)
+		s.from = q.From.UTC().Format(timeFormat)
+		s.stopBefore = q.From.Add(-maxTimeDisorder).UTC().Format(timeFormat)
 	}
 	if !q.Until.IsZero() {
 		s.until = q.Until.UTC().Format(timeFormat)
@@ -168,7 +169,8 @@ func (s *search) scanFile(ctx context.Context, l *Log, name string, number uint6
 	return eachLineBackwards(f, end, func(line []byte, at int64) (more bool, err error) {
 		s.bytesLeft -= int64(len(line)) + 1
 		if s.bytesLeft < 0 {
-			s.done, s.found.Next = true, Mark{number, at + int64(len(line)) + 1}
+			s.done = true
+			s.found.Next = Mark{number, at + int64(len(line)) + 1}
 			return false, nil
 		}
 		s.scanLine(line, Mark{number, at})
@@ -204,7 +206,8 @@ func (s *search) scanLine(b []byte, at Mark) {
 	}
 
 	if len(s.found.Entries) == s.Most {
-		s.found.Next, s.done = Mark{at.File, at.Offset + int64(len(b)) + 1}, true
+		s.found.Next = Mark{at.File, at.Offset + int64(len(b)) + 1}
+		s.done = true
 		return
 	}
 	s.found.Entries = append(s.found.Entries, Entry{Time: t, At: at, Line: string(b)})
@@ -269,14 +272,16 @@ func timeText(content []byte) string {
 // is the line's offset. An incomplete last line is skipped: it is still being written, or was torn by a crash.
 func eachLineBackwards(f io.ReaderAt, end int64, fn func(line []byte, at int64) (more bool, err error)) error {
 	var b []byte // bytes from offset at that were read but not yet passed to fn
-	at, first := end, true
+	at := end
+	first := true
 	for at > 0 {
 		n := min(at, searchChunkBytes)
 		part := make([]byte, n, n+int64(len(b)))
 		if _, err := f.ReadAt(part, at-n); err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
-		b, at = append(part, b...), at-n
+		b = append(part, b...)
+		at = at - n
 		if first {
 			b = b[:bytes.LastIndexByte(b, '\n')+1]
 			first = len(b) == 0

@@ -149,7 +149,8 @@ func (t *Ticket) Admit(plan *revocation.Plan, records []revocation.Record, now i
 
 	// Register the shapes. If one is refused, undo the charges and the earlier shapes.
 	for i := range records {
-		shape, by := plan.Revocations[i].Shape, t.by.definer()
+		shape := plan.Revocations[i].Shape
+		by := t.by.definer()
 		if t.dryRun {
 			_, err = g.cfg.Table.Admits(shape, now, by)
 		} else {
@@ -185,7 +186,8 @@ func (t *Ticket) Close(failed bool) {
 	if failed {
 		t.gate.quotas.refund(t.charges)
 	}
-	t.records, t.charges = 0, nil
+	t.records = 0
+	t.charges = nil
 }
 
 // Pending returns the number of admitted records that are not in the table yet.
@@ -205,7 +207,9 @@ func (g *Gate) Full() error {
 // never exceeded, because peers enforce it exactly.
 func (g *Gate) checkCapacity(limit, n int) error {
 	records, _ := g.cfg.Table.Size()
-	switch c, pending := &g.cfg, g.Pending(); {
+	c := &g.cfg
+	pending := g.Pending()
+	switch {
 	case records+pending >= limit:
 		return fmt.Errorf("%w: raise --max-memory, and --max-records if it is set", revocation.ErrFull)
 	case c.OwnRecords < limit && c.Own()+pending+n > c.OwnRecords:

@@ -71,7 +71,8 @@ func newQuotas() *quotas { return &quotas{accounts: make(map[revocation.Fingerpr
 // the remaining time. A later expiry never gets an earlier bucket.
 func expiryBucket(deadline, now uint32) uint32 {
 	width := uint32(minBucketSeconds)
-	for left := max(deadline, now) - now; width*2 <= left/8; {
+	left := max(deadline, now) - now
+	for width*2 <= left/8 {
 		width *= 2
 	}
 	if up := (uint64(deadline) + uint64(width) - 1) / uint64(width) * uint64(width); up <= uint64(^uint32(0)) {
@@ -214,7 +215,8 @@ func (q *quotas) save(charges []charge, put func(key string, value []byte)) {
 
 	done := make(map[string]bool)
 	for _, c := range charges {
-		a, key := q.accounts[c.account], c.key()
+		a := q.accounts[c.account]
+		key := c.key()
 		if a == nil || done[key] {
 			continue
 		}
@@ -302,7 +304,9 @@ func (t *Ticket) chargeQuotas(plan *revocation.Plan, records []revocation.Record
 		if held, _, _ := g.cfg.Table.Covering(plan.Revocations[i], r, now); held.Class != 0 {
 			paid = max(paid, g.bucketOf(&held, now))
 		}
-		switch in, rev := g.bucketOf(&r, now), &plan.Revocations[i]; {
+		in := g.bucketOf(&r, now)
+		rev := &plan.Revocations[i]
+		switch {
 		case paid >= in, rev.Incidental():
 		case rev.IsPart() && !rev.HoldsValue():
 			part = max(part, in)
@@ -356,7 +360,8 @@ func (g *Gate) quotaCharges(by *Caller, m revocation.Match, until []uint32, ofIs
 
 	iss, ok := m.Get("iss")
 	if !ok && g.cfg.Table.Policy().Together { // all tokens belong to one issuer
-		iss, ok = revocation.String(""), true
+		iss = revocation.String("")
+		ok = true
 	}
 	if ok && g.cfg.IssuerRecords > 0 {
 		if issuer, err := revocation.NewMatch(map[string]revocation.Value{"iss": iss}); err == nil {

@@ -65,7 +65,8 @@ func (g *Gate) chargeRates(ctx context.Context, by *Caller, requests []revocatio
 	if by.Rate > 0 {
 		own = by.Rate
 	}
-	writer, all := writerKey{by.Name, by.Stream}, len(requests)-len(refused)
+	writer := writerKey{by.Name, by.Stream}
+	all := len(requests) - len(refused)
 	if err := takeTokens(ctx, g, by, &g.limiters.writers, writer, own, all); err != nil {
 		return err
 	}

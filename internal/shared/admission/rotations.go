@@ -104,7 +104,8 @@ func (t *Ticket) AdmitMark(
 // revocations.
 func (g *Gate) checkCapacityForMark() error {
 	records, _ := g.cfg.Table.Size()
-	c, pending := &g.cfg, g.Pending()
+	c := &g.cfg
+	pending := g.Pending()
 	if records+pending >= c.Records-c.Records/10 ||
 		c.OwnRecords < c.Records && c.Own()+pending >= c.OwnRecords-c.OwnRecords/10 {
 		return fmt.Errorf("%w: %d records, and the rest is for revocations", revocation.ErrFull, records)

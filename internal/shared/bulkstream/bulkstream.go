@@ -65,7 +65,9 @@ func Send(
 func (c Chunk) write(s *stream) error {
 	defer s.CloseRequest() // also after an error, or read would wait for ever
 
-	for items, options := c.Items, c.Options; len(items) > 0; options = nil {
+	items := c.Items
+	options := c.Options
+	for len(items) > 0 {
 		n, size := 0, 0
 		for n < len(items) && n < maxMessageItems && size < maxMessageBytes {
 			size += proto.Size(items[n])
@@ -80,6 +82,7 @@ func (c Chunk) write(s *stream) error {
 			return err
 		}
 		items = items[n:]
+		options = nil
 	}
 	return nil
 }

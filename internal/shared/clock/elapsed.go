@@ -102,7 +102,9 @@ func (e *Elapsed) Recent() time.Duration {
 
 	mono := e.fastMono()
 	// Only ever raise the cached value, so that a caller preempted since its read does not publish an old time.
-	for shown := e.cached.Load(); shown < int64(mono) && !e.cached.CompareAndSwap(shown, int64(mono)); shown = e.cached.Load() {
+	cached := e.cached.Load()
+	for cached < int64(mono) && !e.cached.CompareAndSwap(cached, int64(mono)) {
+		cached = e.cached.Load()
 	}
 	e.cachedAtCycles.Store(now)
 	return mono

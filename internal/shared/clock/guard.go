@@ -129,13 +129,17 @@ func NewGuard(clock Clock, cfg GuardConfig) *Guard {
 
 	g := &Guard{cfg: cfg, clock: clock, budget: cfg.Step}
 	wall, mono := g.readClocks()
-	g.expected, g.mono, g.stableSince = wall, mono, mono
+	g.expected = wall
+	g.mono = mono
+	g.stableSince = mono
 
 	// If the wall clock is not set, or disagrees with the time on disk, the grace period begins.
 	g.unconfirmed = wall.Before(Earliest)
 	if !cfg.HighWater.IsZero() {
 		if gap := wall.Sub(cfg.HighWater); gap > cfg.Step || gap < -cfg.Step {
-			g.expected, g.jumpOffset, g.unconfirmed = cfg.HighWater.Round(0), gap, true
+			g.expected = cfg.HighWater.Round(0)
+			g.jumpOffset = gap
+			g.unconfirmed = true
 		}
 	}
 	return g
@@ -155,7 +159,10 @@ func (g *Guard) Confirm() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if wall, mono := g.readClocks(); g.unconfirmed && !g.jumped && !wall.Before(Earliest) {
-		g.expected, g.mono, g.jumpOffset, g.unconfirmed = wall, mono, 0, false
+		g.expected = wall
+		g.mono = mono
+		g.jumpOffset = 0
+		g.unconfirmed = false
 	}
 }
 
@@ -175,18 +182,23 @@ func (g *Guard) Read() Reading {
 	// Advance the expected time by the monotonic clock, and refill the budget.
 	wall, mono := g.readClocks()
 	elapsed := mono - g.mono
-	g.expected, g.mono = g.expected.Add(elapsed), mono
+	g.expected = g.expected.Add(elapsed)
+	g.mono = mono
 	g.budget = min(g.cfg.Step, g.budget+time.Duration(float64(elapsed)*float64(g.cfg.Drift)/float64(time.Hour)))
 
 	// Note a jump, and decide whether to follow the wall clock.
 	offset := wall.Sub(g.expected)
 	if offset > g.jumpOffset+Jump || offset < g.jumpOffset-Jump {
-		g.jumpOffset, g.stableSince, g.jumped = offset, mono, true
+		g.jumpOffset = offset
+		g.stableSince = mono
+		g.jumped = true
 	}
 	switch {
 	case g.unconfirmed:
 		if mono-g.stableSince >= g.cfg.Grace && !wall.Before(Earliest) {
-			g.expected, g.jumpOffset, g.unconfirmed = wall, 0, false
+			g.expected = wall
+			g.jumpOffset = 0
+			g.unconfirmed = false
 			offset = 0
 		}
 	case offset >= -g.cfg.Step && offset <= g.cfg.Step:

@@ -70,7 +70,8 @@ func (k *Kind) New(args ...any) Condition {
 
 // About sets the subject and the detail.
 func (c Condition) About(subject, format string, args ...any) Condition {
-	c.Subject, c.Detail = subject, fmt.Sprintf(format, args...)
+	c.Subject = subject
+	c.Detail = fmt.Sprintf(format, args...)
 	return c
 }
 
@@ -89,7 +90,8 @@ func (c Condition) Because(causes List, sep string) Condition {
 	var messages []string
 	for _, cause := range causes {
 		if cause.rank < c.rank {
-			c.Kind, c.Names = cause.Kind, cause.Names
+			c.Kind = cause.Kind
+			c.Names = cause.Names
 		} else if cause.Kind == c.Kind {
 			c.Names = slices.Compact(slices.Concat(c.Names, cause.Names))
 		}

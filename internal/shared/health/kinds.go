@@ -11,13 +11,17 @@ var byName = map[string]*Kind{}
 // define adds k to [Kinds].
 func define(k Kind) *Kind {
 	k.rank = len(Kinds)
-	Kinds, byName[k.Name] = append(Kinds, &k), &k
+	Kinds = append(Kinds, &k)
+	byName[k.Name] = &k
 	return &k
 }
 
 // defineNotReady defines a reason why the process is not ready, so that checks cannot accept tokens.
 func defineNotReady(k Kind) *Kind {
-	k.Severity, k.Alert, k.Unready, k.Passing = Page, "RevokdNotReady", true, true
+	k.Severity = Page
+	k.Alert = "RevokdNotReady"
+	k.Unready = true
+	k.Passing = true
 	return define(k)
 }
 

@@ -61,8 +61,10 @@ func (t *Tracker) Watch(sources ...Source) {
 func (t *Tracker) List() List {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	list, before := Gather(t.sources...), t.logged
-	log, now := cmp.Or(t.Log, hclog.NewNullLogger()), time.Duration(t.polls.Load())*pollEvery
+	list := Gather(t.sources...)
+	before := t.logged
+	log := cmp.Or(t.Log, hclog.NewNullLogger())
+	now := time.Duration(t.polls.Load()) * pollEvery
 
 	t.logged = map[conditionKey]logState{}
 	for _, c := range list {

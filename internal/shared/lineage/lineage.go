@@ -89,7 +89,8 @@ func (c Cluster) Compare(path string, now time.Time) (Relation, error) {
 	}
 
 	// No id is shared. Look for a live record, which proves that the backup is from another cluster.
-	relation, entrySize := Expired, 0
+	relation := Expired
+	entrySize := 0
 	err = readBackup(path, journal.BackupReader{
 		Begin: func(info journal.BackupInfo, _ []journal.Meta) error {
 			entrySize = info.RecordSize

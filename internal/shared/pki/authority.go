@@ -215,7 +215,8 @@ func (a *Authority) Renew(dir string, lifetime time.Duration, now time.Time) ([]
 				return nil, fmt.Errorf("%s: %w", r.Cert, err)
 			}
 			if content != nil {
-				list, contents = append(list, r), append(contents, content)
+				list = append(list, r)
+				contents = append(contents, content)
 			}
 		}
 	}

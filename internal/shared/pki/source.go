@@ -186,7 +186,8 @@ func (s *Source) parse(files [3][]byte, derived []*Authority) (*tlsMaterial, err
 			return nil, fmt.Errorf("%s and %s: %w: %w", name, s.cfg.Key, ErrFile, err)
 		}
 	case len(derived) > 0:
-		name, m.issued = "own certificate", s.cfg.Clock.Now().Round(0) // certificates expire by the wall clock
+		name = "own certificate"
+		m.issued = s.cfg.Clock.Now().Round(0) // certificates expire by the wall clock
 		if pair, err = derived[0].issueSelf(s.cfg.Self(), m.issued); err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}

@@ -103,7 +103,9 @@ func Compare(ours, theirs Set) (list []Difference) {
 		return a != "" && b != "" && a != b
 	}
 
-	given, a, b := &ours.Policy, ours.Policy, theirs.Policy
+	given := &ours.Policy
+	a := ours.Policy
+	b := theirs.Policy
 	_, _ = a.Validate(), b.Validate() // only for the defaults and the canonical claim names
 	issuersDiffer := a.Together != b.Together || !slices.Equal(a.IssuerNames(), b.IssuerNames()) || differs(issuersDigest)
 
@@ -112,7 +114,9 @@ func Compare(ours, theirs Set) (list []Difference) {
 	sameTokens := !issuersDiffer || !a.Together && !b.Together || len(a.IssuerNames()) <= 1 && len(b.IssuerNames()) <= 1
 
 	for _, name := range commonIssuers(&a, &b) {
-		set, x, y := given.Settings(name), a.Settings(name), b.Settings(name)
+		set := given.Settings(name)
+		x := a.Settings(name)
+		y := b.Settings(name)
 		for _, f := range fields {
 			d := Difference{
 				Setting: f.key, Issuer: name,
@@ -120,7 +124,8 @@ func Compare(ours, theirs Set) (list []Difference) {
 				Role: f.role && sameTokens, Unset: f.unset(&set),
 			}
 			if a.Together {
-				d.Setting, d.Issuer = cmp.Or(f.flag, f.key), ""
+				d.Setting = cmp.Or(f.flag, f.key)
+				d.Issuer = ""
 			}
 			same := func(o Difference) bool { return o.Setting == d.Setting && o.Issuer == d.Issuer }
 			if d.Ours != d.Theirs && !slices.ContainsFunc(list, same) {

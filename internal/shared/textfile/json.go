@@ -33,7 +33,8 @@ type jsonReader struct {
 
 func (r *jsonReader) Read(p []byte) (int, error) {
 	for r.read == len(r.strip.out) && r.err == nil {
-		r.strip.out, r.read = r.strip.out[:0], 0
+		r.strip.out = r.strip.out[:0]
+		r.read = 0
 		for len(r.strip.out) < len(p) && r.err == nil {
 			var c byte
 			c, r.err = r.in.ReadByte()
@@ -91,7 +92,8 @@ func (s *stripper) add(c byte) {
 		if c == '/' || c == '*' {
 			s.pending[len(s.pending)-1] = ' '
 			s.addSpace(' ')
-			s.within, s.last = c, 0
+			s.within = c
+			s.last = 0
 			return
 		}
 	}
@@ -99,7 +101,8 @@ func (s *stripper) add(c byte) {
 	// c is outside strings and comments. A slash or a comma is held back until later bytes show what it means.
 	switch c {
 	case '/':
-		s.pending, s.afterSlash = append(s.pending, c), true
+		s.pending = append(s.pending, c)
+		s.afterSlash = true
 	case ' ', '\t', '\r', '\n':
 		s.addSpace(c)
 	case ',':
@@ -112,7 +115,8 @@ func (s *stripper) add(c byte) {
 		s.flush()
 		s.out = append(s.out, c)
 		if c == '"' {
-			s.within, s.last = c, 0
+			s.within = c
+			s.last = 0
 		}
 	}
 }

@@ -62,7 +62,8 @@ func (d *Deadlines) RoundTrip(r *http.Request) (*http.Response, error) {
 		return d.Base.RoundTrip(r)
 	}
 
-	body, window := r.Body, WriteWindow
+	body := r.Body
+	window := WriteWindow
 	for sends := 1; ; sends++ {
 		sent := time.Now()
 		res, err := d.Base.RoundTrip(d.request(r, body, window))

@@ -27,7 +27,10 @@ func (t MissingMethods) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	if bytes.Contains(body, noRoleMarker) {
-		res.StatusCode, res.Status, res.ContentLength, body = http.StatusNotFound, "404 Not Found", 0, nil
+		res.StatusCode = http.StatusNotFound
+		res.Status = "404 Not Found"
+		res.ContentLength = 0
+		body = nil
 	}
 	res.Body = io.NopCloser(bytes.NewReader(body))
 	return res, nil

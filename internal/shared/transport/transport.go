@@ -77,7 +77,8 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 	dials, endDials := context.WithCancel(context.Background())
 	t := &Transport{Trusted: new(trust.Set), config: cfg, dial: dial, open: map[*trackedConn]struct{}{}, cancelDials: endDials}
 	t.dialing = map[chan struct{}]struct{}{}
-	t.upgrades, t.upgradeByHost = map[*upgradedConn]struct{}{}, map[string]*upgradedConn{}
+	t.upgrades = map[*upgradedConn]struct{}{}
+	t.upgradeByHost = map[string]*upgradedConn{}
 
 	// cfg is cloned, because http.Transport adds to its NextProtos and callers may share it.
 	t.Transport = &http.Transport{
@@ -209,7 +210,8 @@ func (t *Transport) Close() error {
 
 	t.mu.Lock()
 	t.closed = true
-	open, dialing := slices.Collect(maps.Keys(t.open)), slices.Collect(maps.Keys(t.dialing))
+	open := slices.Collect(maps.Keys(t.open))
+	dialing := slices.Collect(maps.Keys(t.dialing))
 	children := slices.Collect(maps.Keys(t.upgrades))
 	t.mu.Unlock()
 

@@ -65,7 +65,8 @@ func (t *Transport) upgrade(r *http.Request) (*http.Response, error) {
 		return res, nil
 	}
 
-	u.ReadWriteCloser, res.Body = conn, u
+	u.ReadWriteCloser = conn
+	res.Body = u
 	t.mu.Lock()
 	t.upgradeByHost[u.host] = u
 	t.mu.Unlock()
@@ -103,12 +104,15 @@ func (t *Transport) newHTTP1() *Transport {
 		return c, nil
 	})
 
-	h.Trusted, h.Protocols = t.Trusted, new(http.Protocols)
+	h.Trusted = t.Trusted
+	h.Protocols = new(http.Protocols)
 	h.Protocols.SetHTTP1(true)
 	if h.TLSClientConfig != nil {
 		h.TLSClientConfig.NextProtos = []string{"http/1.1"}
 	}
-	h.MaxConnsPerHost, h.MaxIdleConnsPerHost, h.ResponseHeaderTimeout = http1Calls, http1Calls, http1Timeout
+	h.MaxConnsPerHost = http1Calls
+	h.MaxIdleConnsPerHost = http1Calls
+	h.ResponseHeaderTimeout = http1Timeout
 	h.WriteBufferSize = http1Buffer
 	return h
 }

@@ -138,7 +138,8 @@ func (a *After) mergeToken(list []Position, text string, now int64) []Position {
 		return list
 	}
 
-	for b = b[4:]; len(b) > 8; {
+	b = b[4:]
+	for len(b) > 8 {
 		number, n := binary.Uvarint(b[8:])
 		if n <= 0 {
 			break

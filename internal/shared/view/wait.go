@@ -43,7 +43,8 @@ func (a *After) Check(
 
 	// A stale replica has lost contact with the voters, so it would wait for the writes in vain.
 	if !held && readable && mayChange(&v) && v.Cause != revocation.CauseStale && a.wait(ctx, r, needs) {
-		held, v = true, check()
+		held = true
+		v = check()
 	}
 	if !held {
 		Lacking(&v, readable)

@@ -83,8 +83,10 @@ func (r Roles) Who() (who revocation.Who, err error) {
 		}
 		return v
 	}
-	who.User, who.Session = id("who.user", r.User), id("who.session", r.Session)
-	who.Client, who.Tenant = id("who.client", r.Client), id("who.tenant", r.Tenant)
+	who.User = id("who.user", r.User)
+	who.Session = id("who.session", r.Session)
+	who.Client = id("who.client", r.Client)
+	who.Tenant = id("who.tenant", r.Tenant)
 
 	if r.Issuer == nil || err != nil {
 		return who, err

@@ -75,7 +75,8 @@ func (f *Framed) Receive() (*pb.ExchangeMessage, error) {
 	if _, err := io.ReadFull(f.in, head[:]); err != nil {
 		return nil, err
 	}
-	kind, size := head[0], binary.BigEndian.Uint32(head[1:])
+	kind := head[0]
+	size := binary.BigEndian.Uint32(head[1:])
 	if kind > kindEnd || size > maxMessage {
 		return nil, fmt.Errorf("%w: a frame of kind %d with %d bytes", replication.ErrProtocol, kind, size)
 	}

@@ -57,7 +57,8 @@ func FromEnv(getenv func(string) string) (u *URL, err error) {
 	case text != "":
 		u, err = Parse(text)
 	case strings.Contains(path, "://"):
-		source, err = FileVariable, errors.New("malformed: want the name of a file; the URL itself belongs in "+Variable)
+		source = FileVariable
+		err = errors.New("malformed: want the name of a file; the URL itself belongs in " + Variable)
 	case path != "":
 		path, err = textfile.Path("", path)
 		if err == nil {
@@ -220,7 +221,8 @@ func (u URL) Secret() string {
 	before := "?ca="
 	for block, rest := pem.Decode(u.Authorities); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type == "CERTIFICATE" {
-			text, before = text+before+base64.RawURLEncoding.EncodeToString(block.Bytes), ","
+			text += before + base64.RawURLEncoding.EncodeToString(block.Bytes)
+			before = ","
 		}
 	}
 	return text

@@ -88,11 +88,13 @@ func (c *conn) Write(p []byte) (written int, err error) {
 
 func (c *conn) TryWrite(p []byte) (rest []byte) {
 	t := &c.write
-	t.p, t.noWait = p, true
+	t.p = p
+	t.noWait = true
 	if c.raw.Write(t.try) == nil && t.errno == 0 {
 		p = p[t.n:]
 	}
-	t.p, t.noWait = nil, false
+	t.p = nil
+	t.noWait = false
 	return p
 }
 
@@ -135,7 +137,8 @@ func (r *turnReader) Read(p []byte) (int, error) {
 
 	n, _, errno := syscall.RawSyscall(unix.SYS_RECVMSG, r.fd, uintptr(unsafe.Pointer(&msg)), 0)
 	raceAcquire(r.fd)
-	r.empty, r.drained = errno == unix.EAGAIN, queue.Type == unix.TCP_CM_INQ && queue.bytes == 0
+	r.empty = errno == unix.EAGAIN
+	r.drained = queue.Type == unix.TCP_CM_INQ && queue.bytes == 0
 	switch {
 	case errno == unix.EAGAIN, errno == unix.EINTR:
 		return 0, nil

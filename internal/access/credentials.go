@@ -307,7 +307,8 @@ func decode(b []byte, to *credentialsFile) error {
 		return fmt.Errorf("line %s: want %s", m[1], want)
 	}
 	if m := lineNumber.FindStringSubmatch(err.Error()); m != nil {
-		return fmt.Errorf("line %s: not valid YAML, perhaps because of a tab or a missing quote: want %s", m[1], wantTopLevel)
+		return fmt.Errorf("line %s: not valid YAML, perhaps because of a tab or a missing quote: want %s",
+			m[1], wantTopLevel)
 	}
 	return errors.New("want YAML or JSON")
 }

@@ -121,7 +121,8 @@ type line struct {
 
 // parseLine splits a line, given without its newline. ok is false if the line is malformed.
 func parseLine(b []byte) (l line, ok bool) {
-	if len(b) > maxLine || len(b) < len(lineStart)+tailBytes || !bytes.HasPrefix(b, []byte(lineStart)) || !bytes.HasSuffix(b, []byte(lineEnd)) {
+	if len(b) > maxLine || len(b) < len(lineStart)+tailBytes || !bytes.HasPrefix(b, []byte(lineStart)) ||
+		!bytes.HasSuffix(b, []byte(lineEnd)) {
 		return l, false
 	}
 

@@ -105,14 +105,16 @@ func (l *Log) resumeIn(f journal.File, names []string, end fileEnd) error {
 		}
 		head = other.last
 		if head.n == 0 {
-			return fmt.Errorf("%s: neither this file nor the next has a line: move both away to begin a new chain", names[len(names)-2])
+			return fmt.Errorf("%s: neither this file nor the next has a line: move both away to begin a new chain",
+				names[len(names)-2])
 		}
 	}
 	l.chain.n, l.chain.sum = head.n, head.hash
 
 	if end.torn.bytes > 0 && !l.tornLogged {
 		l.tornLogged = true
-		l.log.Warn("the audit log ends with an incomplete line, which stays; the next line describes it", "file", names[len(names)-1], "bytes", end.torn.bytes)
+		l.log.Warn("the audit log ends with an incomplete line, which stays; the next line describes it",
+			"file", names[len(names)-1], "bytes", end.torn.bytes)
 	}
 
 	// A file without a valid line still needs its "begin" line.
@@ -322,7 +324,8 @@ func readBeginLine(f journal.File) (controlLine, error) {
 		}
 		if l, ok := parseLine(b); ok && whole {
 			if string(l.event) != "begin" {
-				return controlLine{}, fmt.Errorf("the first line of the last file is not a begin line: move the files away to begin a new chain")
+				return controlLine{}, fmt.Errorf("the first line of the last file is not a begin line: " +
+					"move the files away to begin a new chain")
 			}
 			return l.decodeControl()
 		}

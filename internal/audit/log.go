@@ -148,7 +148,10 @@ func Open(cfg Config) (*Log, error) {
 		return nil, err
 	}
 
-	l := &Log{cfg: cfg, log: cfg.Logger.Named("audit"), queue: newGroup(), wakeWriter: make(chan struct{}, 1), syncErrors: make(chan error, 1)}
+	l := &Log{
+		cfg: cfg, log: cfg.Logger.Named("audit"), queue: newGroup(), wakeWriter: make(chan struct{}, 1),
+		syncErrors: make(chan error, 1),
+	}
 	l.chain.hasher = newLineHasher(cfg.Key)
 	l.stall = stall.New(l.logStall)
 
@@ -291,7 +294,10 @@ func (l *Log) Stats() Stats {
 	l.mu.Lock()
 	waiting := len(l.queue.contents)
 	l.mu.Unlock()
-	return Stats{Lines: l.lines.Load(), Lost: l.lost.Load(), Failed: l.Failed() != nil, Files: int(l.files.Load()), QueueBytes: waiting, Head: *l.head.Load()}
+	return Stats{
+		Lines: l.lines.Load(), Lost: l.lost.Load(), Failed: l.Failed() != nil, Files: int(l.files.Load()),
+		QueueBytes: waiting, Head: *l.head.Load(),
+	}
 }
 
 // Run writes queued lines until ctx ends. Then it writes the rest and closes the files. It must be called once.

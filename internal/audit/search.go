@@ -74,7 +74,8 @@ func ParseMark(text string) (m Mark, err error) {
 	m.File, err = strconv.ParseUint(file, 10, 64)
 	m.Offset, err2 = strconv.ParseInt(offset, 10, 64)
 	if err != nil || err2 != nil || m.File == 0 || m.Offset < 0 {
-		return Mark{}, fmt.Errorf("%w: a position in the audit log must be two numbers with a dash between them", ErrInvalid)
+		return Mark{}, fmt.Errorf("%w: a position in the audit log must be two numbers with a dash between them",
+			ErrInvalid)
 	}
 	return m, nil
 }
@@ -198,7 +199,8 @@ func (s *search) scanLine(b []byte, at Mark) {
 		s.found.Back = t
 	}
 
-	if when < s.from || s.until != "" && when >= s.until || string(l.event) == "begin" || string(l.event) == "torn" || !s.mayMatch(l.content) {
+	if when < s.from || s.until != "" && when >= s.until || string(l.event) == "begin" || string(l.event) == "torn" ||
+		!s.mayMatch(l.content) {
 		return
 	}
 	if !s.matchesExactly(l.content) {
@@ -226,7 +228,9 @@ func (s *search) mayMatch(content []byte) bool {
 		len(s.matches) > 0 && !s.matches[string(first("match"))] && !s.matchesAbout(content) {
 		return false
 	}
-	return len(s.Outcomes) == 0 || slices.ContainsFunc(s.Outcomes, func(o string) bool { return bytes.Contains(content, []byte(`,"outcome":"`+o+`"`)) })
+	return len(s.Outcomes) == 0 || slices.ContainsFunc(s.Outcomes, func(o string) bool {
+		return bytes.Contains(content, []byte(`,"outcome":"`+o+`"`))
+	})
 }
 
 // matchesAbout reports whether the line's "about" array contains one of the hashes in Query.Matches.

@@ -257,10 +257,12 @@ func (v *verifier) verifyLine(name string, number int, l *line, first bool) {
 	// The number and the hash must continue the chain.
 	switch {
 	case l.n > v.chain.n+1:
-		v.reportBreak(name, number, "lines are missing before this one: its number is %d, and that of the line before %d", l.n, v.chain.n)
+		v.reportBreak(name, number,
+			"lines are missing before this one: its number is %d, and that of the line before %d", l.n, v.chain.n)
 		return
 	case l.n <= v.chain.n:
-		v.reportBreak(name, number, "the number of this line is %d, and that of the line before %d: it was moved or inserted", l.n, v.chain.n)
+		v.reportBreak(name, number,
+			"the number of this line is %d, and that of the line before %d: it was moved or inserted", l.n, v.chain.n)
 		return
 	}
 	v.chain.hasher.hash(&v.chain.sum, l.content)
@@ -354,7 +356,8 @@ func (v *verifier) verifyTorn(name string, number int, s *controlLine) bool {
 		return false
 	}
 
-	j.start.Reason = fmt.Sprintf("%d bytes are left from lines that a crash or a full disk has interrupted. They were never acknowledged", j.bytes)
+	j.start.Reason = fmt.Sprintf("%d bytes are left from lines that a crash or a full disk has interrupted. "+
+		"They were never acknowledged", j.bytes)
 	if len(v.report.Torn) < maxReported {
 		v.report.Torn = append(v.report.Torn, j.start)
 	}

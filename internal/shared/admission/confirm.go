@@ -144,7 +144,8 @@ func effectOf(r *revocation.Request) string {
 	case r.Action == revocation.Block:
 		return tokens + ", old or new, until it is unblocked"
 	case r.Below != nil:
-		return fmt.Sprintf("%s whose claim %s is below %d, missing or not an integer", tokens, r.Below.Claim, r.Below.Value)
+		return fmt.Sprintf("%s whose claim %s is below %d, missing or not an integer",
+			tokens, r.Below.Claim, r.Below.Value)
 	case r.IssuedBefore != 0:
 		return tokens + " issued before " + time.UnixMilli(r.IssuedBefore).UTC().Format(time.RFC3339Nano)
 	}

@@ -57,7 +57,9 @@ func New(cfg Config) *Gate {
 // Enter checks the requests of a call against the caller's rights and rate limits. refused has the errors of single
 // requests by index, and is nil if all are allowed. err refuses the whole call because of a rate limit, or is the error
 // of ctx. code is the caller's confirmation code, if there is one.
-func (g *Gate) Enter(ctx context.Context, by *Caller, requests []revocation.Request, code string) (refused map[int]error, err error) {
+func (g *Gate) Enter(
+	ctx context.Context, by *Caller, requests []revocation.Request, code string,
+) (refused map[int]error, err error) {
 	if by == nil || !by.Remote {
 		return nil, nil
 	}

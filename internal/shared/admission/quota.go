@@ -347,12 +347,16 @@ func (g *Gate) bucketOf(r *revocation.Record, now int64) uint32 {
 
 // quotaCharges returns one charge for each expiry time in until and each quota that applies to m. ofIssuer and ofGrant
 // are hashed into the account ids, so that revocations and refresh token rotations are counted separately.
-func (g *Gate) quotaCharges(by *Caller, m revocation.Match, until []uint32, ofIssuer, ofGrant revocation.Class) (list []charge) {
+func (g *Gate) quotaCharges(
+	by *Caller, m revocation.Match, until []uint32, ofIssuer, ofGrant revocation.Class,
+) (list []charge) {
 	quota := func(what revocation.Match, class revocation.Class, limit int) {
 		// The account id hashes the claims with the cluster's original key, so it survives key rotation. The class
 		// tells an issuer's quota from that of a grant with the same claims.
 		names := what.Names()
-		account := g.cfg.Key.Record(revocation.Revocation{Match: what, Shape: revocation.Shape{Names: names}, Class: class}).Fingerprint
+		account := g.cfg.Key.Record(revocation.Revocation{
+			Match: what, Shape: revocation.Shape{Names: names}, Class: class,
+		}).Fingerprint
 		for _, u := range until {
 			list = append(list, charge{account, u, QuotaError{names, class == ofGrant, limit}})
 		}
@@ -370,7 +374,9 @@ func (g *Gate) quotaCharges(by *Caller, m revocation.Match, until []uint32, ofIs
 	}
 
 	for i, grant := range by.Grants {
-		twice := slices.ContainsFunc(by.Grants[:i], func(o revocation.Match) bool { return o.Contains(grant) && grant.Contains(o) })
+		twice := slices.ContainsFunc(by.Grants[:i], func(o revocation.Match) bool {
+			return o.Contains(grant) && grant.Contains(o)
+		})
 		if by.Records > 0 && m.Contains(grant) && !twice {
 			quota(grant, ofGrant, by.Records)
 		}

@@ -56,7 +56,9 @@ func (g *Gate) SetRates(r Rates) { g.limiters.rates.Store(&r) }
 
 // chargeRates charges the requests of a call to the rates of their writer and their issuers. After an error nothing has
 // been charged.
-func (g *Gate) chargeRates(ctx context.Context, by *Caller, requests []revocation.Request, refused map[int]error) error {
+func (g *Gate) chargeRates(
+	ctx context.Context, by *Caller, requests []revocation.Request, refused map[int]error,
+) error {
 	rates := g.limiters.rates.Load()
 	own := rates.Writer
 	if by.Stream {
@@ -100,7 +102,9 @@ func (g *Gate) chargeRates(ctx context.Context, by *Caller, requests []revocatio
 
 // takeTokens takes n tokens from a token bucket. A stream waits until they are available, which gives its sender
 // backpressure. Other callers get a [*RateError].
-func takeTokens[K comparable](ctx context.Context, g *Gate, by *Caller, from *Buckets[K], key K, perSecond, n int) error {
+func takeTokens[K comparable](
+	ctx context.Context, g *Gate, by *Caller, from *Buckets[K], key K, perSecond, n int,
+) error {
 	if perSecond == 0 || n == 0 {
 		return nil
 	}

@@ -53,7 +53,8 @@ func (c *Caller) MayRotate(p *revocation.Policy, end *revocation.Request, verifi
 		}
 	}
 	return fmt.Errorf("%w: %w", ErrGrant, &revocation.FieldError{
-		Field: "token", Kind: "not_allowed", Limit: "a caller that is limited to a part of an issuer must send the token",
+		Field: "token", Kind: "not_allowed",
+		Limit: "a caller that is limited to a part of an issuer must send the token",
 	})
 }
 

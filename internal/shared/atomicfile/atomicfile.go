@@ -46,7 +46,9 @@ func writeBytes(content []byte) func(io.Writer) error {
 }
 
 // writeAtomically fills a temporary file with write, and calls put to give it the name path. For keep, see [inherit].
-func writeAtomically(path string, write func(io.Writer) error, put func(from, to string) error, keep os.FileMode) (err error) {
+func writeAtomically(
+	path string, write func(io.Writer) error, put func(from, to string) error, keep os.FileMode,
+) (err error) {
 	dir := filepath.Dir(path)
 	f, err := os.CreateTemp(dir, "."+filepath.Base(path)+".*.tmp") // mode 0600
 	if err != nil {

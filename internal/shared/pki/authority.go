@@ -160,7 +160,8 @@ func (a *Authority) Issue(dir string, r Request, force bool, now time.Time) (Iss
 
 	out := Issued{
 		Identity: Identity{a.cluster, r.Role, r.Name}, NotAfter: t.NotAfter.UTC().Truncate(time.Second),
-		Cert: filepath.Join(dir, r.Name+".crt"), Key: filepath.Join(dir, r.Name+".key"), Root: filepath.Join(dir, AuthorityCert),
+		Cert: filepath.Join(dir, r.Name+".crt"), Key: filepath.Join(dir, r.Name+".key"),
+		Root: filepath.Join(dir, AuthorityCert),
 	}
 	if err := atomicfile.MkdirAll(dir); err != nil {
 		return Issued{}, err
@@ -256,7 +257,9 @@ func (a *Authority) renew(r *Renewed, lifetime time.Duration, now time.Time) ([]
 	if lifetime == 0 {
 		lifetime = old.NotAfter.Sub(old.NotBefore) - backdateBy
 	}
-	t, err := a.template(Request{Role: r.Identity.Role, Name: r.Identity.Name, Lifetime: min(lifetime, a.cert.NotAfter.Sub(now))}, now)
+	t, err := a.template(Request{
+		Role: r.Identity.Role, Name: r.Identity.Name, Lifetime: min(lifetime, a.cert.NotAfter.Sub(now)),
+	}, now)
 	if err != nil {
 		return nil, err
 	}
@@ -306,7 +309,8 @@ func (a *Authority) template(r Request, now time.Time) (*x509.Certificate, error
 	case r.Lifetime < 0:
 		return nil, fmt.Errorf("lifetime: %w: more than 0", ErrInvalid)
 	case ends.After(a.cert.NotAfter):
-		return nil, fmt.Errorf("lifetime: %w: must not exceed that of the CA, which expires %s", ErrInvalid, a.cert.NotAfter.UTC().Format(time.RFC3339))
+		return nil, fmt.Errorf("lifetime: %w: must not exceed that of the CA, which expires %s",
+			ErrInvalid, a.cert.NotAfter.UTC().Format(time.RFC3339))
 	}
 
 	serial, err := serialNumber()
@@ -337,7 +341,8 @@ func (a *Authority) template(r Request, now time.Time) (*x509.Certificate, error
 	for _, h := range r.Hosts {
 		if ip, err := netip.ParseAddr(h); err == nil {
 			if !ValidHost(h) {
-				return nil, fmt.Errorf("hosts: %w: must be an address without a zone, and not that of all interfaces", ErrInvalid)
+				return nil, fmt.Errorf("hosts: %w: must be an address without a zone, and not that of all interfaces",
+					ErrInvalid)
 			}
 			t.IPAddresses = append(t.IPAddresses, net.IP(ip.Unmap().AsSlice()))
 			continue
@@ -444,7 +449,8 @@ func parseCerts(b []byte) ([]*x509.Certificate, error) {
 			break
 		}
 		if block.Type != pemCert {
-			return nil, fmt.Errorf("%w: the file has a %s, want only certificates", ErrFile, strings.ToLower(block.Type))
+			return nil, fmt.Errorf("%w: the file has a %s, want only certificates",
+				ErrFile, strings.ToLower(block.Type))
 		}
 		c, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {

@@ -33,8 +33,10 @@ func Describe(path string) ([]Description, error) {
 	out := make([]Description, 0, len(certs))
 	for _, c := range certs {
 		d := Description{
-			Authority: c.IsCA, Subject: c.Subject.String(), Issuer: c.Issuer.String(), Serial: fmt.Sprintf("%x", c.SerialNumber),
-			NotBefore: c.NotBefore.UTC(), NotAfter: c.NotAfter.UTC(), Hosts: append([]string{}, c.DNSNames...), Fingerprint: sha256.Sum256(c.Raw),
+			Authority: c.IsCA, Subject: c.Subject.String(), Issuer: c.Issuer.String(),
+			Serial:    fmt.Sprintf("%x", c.SerialNumber),
+			NotBefore: c.NotBefore.UTC(), NotAfter: c.NotAfter.UTC(), Hosts: append([]string{}, c.DNSNames...),
+			Fingerprint: sha256.Sum256(c.Raw),
 		}
 		for _, ip := range c.IPAddresses {
 			d.Hosts = append(d.Hosts, ip.String())

@@ -43,7 +43,8 @@ func ParseRole(text string) (Role, error) {
 		r = RoleSubscriberWriter
 	}
 	if !slices.Contains(ClientRoles(), r) {
-		return "", fmt.Errorf("role: %w: must be one of reader, subscriber, writer, admin, or subscriber,writer", ErrInvalid)
+		return "", fmt.Errorf("role: %w: must be one of reader, subscriber, writer, admin, or subscriber,writer",
+			ErrInvalid)
 	}
 	return r, nil
 }

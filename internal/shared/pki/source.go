@@ -142,7 +142,8 @@ func (s *Source) read() (*tlsMaterial, error) {
 		return nil, err
 	}
 	if old != nil && old.id != m.id {
-		return nil, fmt.Errorf("%s: %w: the identity has changed from %s to %s, which needs a restart", s.cfg.Cert, ErrWrongPeer, old.id, m.id)
+		return nil, fmt.Errorf("%s: %w: the identity has changed from %s to %s, which needs a restart",
+			s.cfg.Cert, ErrWrongPeer, old.id, m.id)
 	}
 	return m, nil
 }
@@ -247,7 +248,9 @@ func earliestExpiry(chain []*x509.Certificate) time.Time {
 }
 
 // verify checks that the first certificate in a list chains to a trusted CA.
-func (m *tlsMaterial) verify(list []*x509.Certificate, use x509.ExtKeyUsage, now time.Time) ([][]*x509.Certificate, error) {
+func (m *tlsMaterial) verify(
+	list []*x509.Certificate, use x509.ExtKeyUsage, now time.Time,
+) ([][]*x509.Certificate, error) {
 	intermediates := x509.NewCertPool()
 	for _, c := range list[1:] {
 		intermediates.AddCert(c)

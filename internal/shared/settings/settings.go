@@ -48,7 +48,7 @@ func (d Difference) Text(there string) string {
 
 // field is a field of [revocation.Settings] that an operator can set.
 type field struct {
-	key, flag    string                            // its name in the issuers file, and its command-line flag if it has one
+	key, flag    string                            // its name in the issuers file, and its flag if it has one
 	role         bool                              // see [Difference.Role]
 	defaultValue string                            // the value if get returns ""
 	get          func(*revocation.Settings) string // "" if the field is not set
@@ -107,7 +107,8 @@ func Compare(ours, theirs Set) (list []Difference) {
 	a := ours.Policy
 	b := theirs.Policy
 	_, _ = a.Validate(), b.Validate() // only for the defaults and the canonical claim names
-	issuersDiffer := a.Together != b.Together || !slices.Equal(a.IssuerNames(), b.IssuerNames()) || differs(issuersDigest)
+	issuersDiffer := a.Together != b.Together || !slices.Equal(a.IssuerNames(), b.IssuerNames()) ||
+		differs(issuersDigest)
 
 	// If one side is configured by flags and the issuers differ, it is unknown which tokens the flags were meant for.
 	// With at most one issuer on each side, assume the same tokens: the opposite mistake would let logouts miss tokens.

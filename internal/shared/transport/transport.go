@@ -75,7 +75,9 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 	}
 
 	dials, endDials := context.WithCancel(context.Background())
-	t := &Transport{Trusted: new(trust.Set), config: cfg, dial: dial, open: map[*trackedConn]struct{}{}, cancelDials: endDials}
+	t := &Transport{
+		Trusted: new(trust.Set), config: cfg, dial: dial, open: map[*trackedConn]struct{}{}, cancelDials: endDials,
+	}
 	t.dialing = map[chan struct{}]struct{}{}
 	t.upgrades = map[*upgradedConn]struct{}{}
 	t.upgradeByHost = map[string]*upgradedConn{}
@@ -102,7 +104,9 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 			}
 			return nil, err
 		},
-		HTTP2: &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 3 * time.Second, MaxReadFrameSize: maxFrameBytes},
+		HTTP2: &http.HTTP2Config{
+			SendPingTimeout: 5 * time.Second, PingTimeout: 3 * time.Second, MaxReadFrameSize: maxFrameBytes,
+		},
 	}
 
 	if cfg != nil {

@@ -55,7 +55,10 @@ type FilteredOrigin struct {
 // Filter builds a Bloom filter of the live records in table. The caller must read origins and vector (the version
 // vector) before the call, so that the filter has every record that they claim. now is jump-filtered time in Unix
 // milliseconds.
-func Filter(ctx context.Context, table *revocation.Table, keyID uint64, origins []replication.Origin, vector []replication.VectorEntry, now int64) (*Filtered, error) {
+func Filter(
+	ctx context.Context, table *revocation.Table, keyID uint64, origins []replication.Origin,
+	vector []replication.VectorEntry, now int64,
+) (*Filtered, error) {
 	filter, err := bloom.FromSize(bitsFor(table), filterHashes)
 	if err != nil {
 		return nil, err
@@ -216,7 +219,8 @@ func readOutline(in io.Reader) (*Filtered, error) {
 		return nil, fmt.Errorf("%w: malformed description", ErrFilter)
 	}
 	if d.Version != filteredVersion || len(d.Origins) > replication.MaxOrigins {
-		return nil, fmt.Errorf("%w: version %d with %d origins, limit %d", ErrFilter, d.Version, len(d.Origins), replication.MaxOrigins)
+		return nil, fmt.Errorf("%w: version %d with %d origins, limit %d",
+			ErrFilter, d.Version, len(d.Origins), replication.MaxOrigins)
 	}
 
 	f := &Filtered{KeyID: d.KeyID, Guarded: d.Guarded}

@@ -37,7 +37,8 @@ func Encode(r revocation.Record) (out replication.Record) {
 // RetainUntil returns [revocation.Record.RetainUntil] of an encoded record.
 func RetainUntil(rec *replication.Record) uint32 {
 	return revocation.Record{
-		Value: int64(binary.BigEndian.Uint64(rec[16:])), ExpiresAt: binary.BigEndian.Uint32(rec[32:]), Class: revocation.Class(rec[36]),
+		Value: int64(binary.BigEndian.Uint64(rec[16:])), ExpiresAt: binary.BigEndian.Uint32(rec[32:]),
+		Class: revocation.Class(rec[36]),
 		Flags: binary.BigEndian.Uint16(rec[38:]),
 	}.RetainUntil()
 }
@@ -49,7 +50,9 @@ const relayTolerance = 10 * time.Minute
 // Merge validates a record and merges it into the table. If the clock is trusted, it also rejects times too far in the
 // future. That check only loosens as time passes, so a node with a correct clock never rejects a record that another
 // node rightly accepted.
-func (s *Store) Merge(rec *replication.Record, d replication.Dot, now replication.Now, direct bool) (replication.Merged, error) {
+func (s *Store) Merge(
+	rec *replication.Record, d replication.Dot, now replication.Now, direct bool,
+) (replication.Merged, error) {
 	r, err := revocation.ParseRecord(rec[:])
 	if err != nil {
 		return replication.Merged{}, err
@@ -92,7 +95,10 @@ func (s *Store) Held(rec *replication.Record, now replication.Now) (replication.
 }
 
 // Scan returns live records in key order.
-func (s *Store) Scan(from replication.Key, budget int, now replication.Now, keep func(replication.Dot) bool, fn func(*replication.Record, replication.Dot) bool) (replication.Key, bool) {
+func (s *Store) Scan(
+	from replication.Key, budget int, now replication.Now, keep func(replication.Dot) bool,
+	fn func(*replication.Record, replication.Dot) bool,
+) (replication.Key, bool) {
 	var rec replication.Record // reused for all records, because fn does not retain it
 	next, more := s.Table.Select(revocation.Fingerprint(from), budget, now.Guarded,
 		func(dot uint64) bool { return keep(replication.Dot(dot)) },
@@ -104,12 +110,15 @@ func (s *Store) Scan(from replication.Key, budget int, now replication.Now, keep
 }
 
 // Each returns live records in any order.
-func (s *Store) Each(from replication.Key, budget int, now replication.Now, fn func(*replication.Record, replication.Dot)) (replication.Key, bool) {
+func (s *Store) Each(
+	from replication.Key, budget int, now replication.Now, fn func(*replication.Record, replication.Dot),
+) (replication.Key, bool) {
 	var rec replication.Record
-	next, more := s.Table.Each(revocation.Fingerprint(from), budget, now.Guarded, func(r revocation.Record, dot uint64) {
-		rec = Encode(r)
-		fn(&rec, replication.Dot(dot))
-	})
+	next, more := s.Table.Each(revocation.Fingerprint(from), budget, now.Guarded,
+		func(r revocation.Record, dot uint64) {
+			rec = Encode(r)
+			fn(&rec, replication.Dot(dot))
+		})
 	return replication.Key(next), more
 }
 

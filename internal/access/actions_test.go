@@ -8,8 +8,9 @@ import (
 	"github.com/revokd/revokd/internal/shared/pki"
 )
 
-// A field that was meant as a limit never gives all rights.
-func TestActionsInAFile(t *testing.T) {
+// The field actions limits a caller. An empty or malformed value is refused, because reading it as absent would give
+// all rights.
+func TestParseActionsField(t *testing.T) {
 	const refused = admission.Actions(255)
 	for text, want := range map[string]admission.Actions{
 		"":                                  0,
@@ -26,14 +27,17 @@ func TestActionsInAFile(t *testing.T) {
 		set, err := Parse([]byte("certificates:\n  - name: shop\n    "+text+"\n"), noon)
 		if want == refused {
 			if err == nil || !strings.Contains(err.Error(), "actions: ") {
-				t.Errorf("%q: %v", text, err)
+				t.Errorf("Parse(%q) = %v, want an error about actions", text, err)
 			}
 			continue
 		}
+
+		// A caller that was authenticated without limits keeps its rights only if the file sets none.
 		shop := pki.Identity{Cluster: "c", Role: pki.RoleWriter, Name: "shop"}
 		got, unlimited := set.Certificate(shop), (*Credentials)(nil).Certificate(shop)
 		if err != nil || got.Actions != want || set.Still(&unlimited, noon) != (want == 0) {
-			t.Errorf("%q: %v, %v", text, got.Actions, err)
+			t.Errorf("Parse(%q) = %v, with actions %v and Still(unlimited) = %t; want nil, %v and %t",
+				text, err, got.Actions, set.Still(&unlimited, noon), want, want == 0)
 		}
 	}
 }

@@ -23,7 +23,7 @@ func hashOf(token string) string {
 	return hex.EncodeToString(h[:])
 }
 
-func match(t testing.TB, text string) revocation.Match {
+func mustMatch(t testing.TB, text string) revocation.Match {
 	t.Helper()
 	m, err := revocation.ParseMatch(text)
 	if err != nil {
@@ -33,11 +33,19 @@ func match(t testing.TB, text string) revocation.Match {
 }
 
 const (
-	first  = "aaaaaaaaaaaaaaaaaaaaaa"
-	second = "bbbbbbbbbbbbbbbbbbbbbb"
+	firstToken  = "aaaaaaaaaaaaaaaaaaaaaa"
+	secondToken = "bbbbbbbbbbbbbbbbbbbbbb"
 )
 
-func TestTokens(t *testing.T) {
+// The certificates of two writers. Only shop is listed in sampleCredentials.
+var (
+	shopID     = pki.Identity{Cluster: "prod", Role: pki.RoleWriter, Name: "shop"}
+	unlistedID = pki.Identity{Cluster: "prod", Role: pki.RoleWriter, Name: "other"}
+)
+
+// sampleCredentials returns credentials with two tokens and one certificate, and the caller of the first token.
+func sampleCredentials(t *testing.T) (*Credentials, Caller) {
+	t.Helper()
 	s, err := Parse(fmt.Appendf(nil, `
 tokens:
   - name: login
@@ -49,113 +57,169 @@ tokens:
   - {name: login, sha256: %s, role: reader, expires: "2026-11-02T12:00:01Z"}
 certificates:
   - {name: shop, grants: [{iss: https://a.example}]}
-`, hashOf(first), hashOf(second)), noon)
+`, hashOf(firstToken), hashOf(secondToken)), noon)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, ok := s.Token(first, noon)
-	if !ok || c.Name != "login" || c.Role != pki.RoleSubscriberWriter || c.Rate != 50 || len(c.Grants) != 2 || c.String() != "token:login/"+hashOf(first)[:8] || !c.ByToken() {
-		t.Errorf("%+v, %v", c, ok)
+	c, ok := s.Token(firstToken, noon)
+	if !ok {
+		t.Fatal("Token(first token) found no caller, want login")
+	}
+	return s, c
+}
+
+// A token authenticates the caller of its entry until it expires, and no similar text does.
+func TestTokenLookup(t *testing.T) {
+	s, c := sampleCredentials(t)
+	if c.Name != "login" || c.Role != pki.RoleSubscriberWriter || c.Rate != 50 || len(c.Grants) != 2 ||
+		c.String() != "token:login/"+hashOf(firstToken)[:8] || !c.ByToken() {
+		t.Errorf("Token(first token) = %+v, want login as subscriber+writer with rate 50 and 2 grants", c)
 	}
 	if s.Tokens(noon) != 2 || s.Tokens(noon.Add(time.Second)) != 1 {
-		t.Error("wrong number of tokens in force")
+		t.Errorf("Tokens() = %d, and %d a second later; want 2 and 1", s.Tokens(noon), s.Tokens(noon.Add(time.Second)))
 	}
-	// The second one ends at the instant that the file says, not after it.
+
+	// The second token is invalid from the very instant of its expiry.
 	for at, want := range map[time.Duration]bool{0: true, time.Second - 1: true, time.Second: false, time.Hour: false} {
-		if _, ok := s.Token(second, noon.Add(at)); ok != want {
-			t.Errorf("after %s: %v", at, ok)
+		if _, ok := s.Token(secondToken, noon.Add(at)); ok != want {
+			t.Errorf("Token(second token) after %s: ok = %t, want %t", at, ok, want)
 		}
 	}
-	for _, unknown := range []string{"", first + "a", first[1:], strings.ToUpper(first), hashOf(first), strings.Repeat("a", 257)} {
+
+	for _, unknown := range []string{
+		"", firstToken + "a", firstToken[1:], strings.ToUpper(firstToken), hashOf(firstToken), strings.Repeat("a", 257),
+	} {
 		if _, ok := s.Token(unknown, noon); ok {
-			t.Errorf("%q was found", unknown)
+			t.Errorf("Token(%q) found a caller, want none", unknown)
 		}
 	}
+}
+
+// A match is granted only if it has all claims of one grant, with the same values and types. tenant:=7 is a number.
+func TestGrantsOfToken(t *testing.T) {
+	_, c := sampleCredentials(t)
 	for text, want := range map[string]bool{
 		"iss=https://a.example":                                 true,
 		"iss=https://a.example,sub=x":                           true,
 		"iss=https://b.example,sub=x":                           false,
 		"iss=https://b.example,tenant:=7,vip:=true":             true,
 		"iss=https://b.example,tenant:=7,vip:=true,sub=x":       true,
-		"iss=https://b.example,tenant=7,vip:=true":              false, // text
+		"iss=https://b.example,tenant=7,vip:=true":              false, // a string, but the grant has a number
 		"iss=https://A.example":                                 false,
 		"sub=https://a.example":                                 false,
 		"iss=https://b.example,tenant:=7,vip:=false,sub=jessie": false,
 	} {
-		if c.Granted(match(t, text)) != want {
-			t.Errorf("%s: not %v", text, want)
+		if c.Granted(mustMatch(t, text)) != want {
+			t.Errorf("Granted(%s) = %t, want %t", text, !want, want)
 		}
 	}
 	if c.Granted(revocation.Match{}) {
-		t.Error("no claim at all was granted")
+		t.Error("Granted(empty match) = true, want false")
 	}
-	// What a token says of itself makes its match one that is granted, or nothing does.
+}
+
+// Narrow adds the claims of a grant to a match of iss and jti, but only if the token's claims are within that grant.
+func TestNarrowAddsClaimsOfGrant(t *testing.T) {
+	_, c := sampleCredentials(t)
 	lookup := func(text string) func(string) revocation.Value {
-		m := match(t, text)
+		m := mustMatch(t, text)
 		return func(name string) revocation.Value { v, _ := m.Get(name); return v }
 	}
+
 	for claims, want := range map[string]string{
 		"iss=https://a.example,jti=x":                      "iss=https://a.example,jti=x",
 		"iss=https://b.example,tenant:=7,vip:=true,jti=x":  "iss=https://b.example,tenant:=7,vip:=true,jti=x",
 		"iss=https://b.example,tenant:=7,vip:=false,jti=x": "iss=https://b.example,jti=x",
 		"iss=https://b.example,tenant=8,vip:=true,jti=x":   "iss=https://b.example,jti=x",
-		// A write for the number 7 is one for the text too.
+		// The string "7" in a token counts as the grant's number 7.
 		"iss=https://b.example,tenant=7,vip:=true,jti=x": "iss=https://b.example,tenant:=7,vip:=true,jti=x",
 	} {
-		iss, _ := match(t, claims).Get("iss")
+		iss, _ := mustMatch(t, claims).Get("iss")
 		m, err := revocation.NewMatch(map[string]revocation.Value{"iss": iss, "jti": revocation.String("x")})
 		if err != nil {
 			t.Fatal(err)
 		}
 		m, err = c.Narrow(m, lookup(claims))
-		if err != nil || !m.Contains(match(t, want)) || !match(t, want).Contains(m) {
-			t.Errorf("%s: %v, %v", claims, m, err)
+		if err != nil || !m.Contains(mustMatch(t, want)) || !mustMatch(t, want).Contains(m) {
+			t.Errorf("Narrow for a token with %s = %v, %v; want %s", claims, m, err, want)
 		}
 	}
+}
 
-	shop := pki.Identity{Cluster: "prod", Role: pki.RoleWriter, Name: "shop"}
-	limited := s.Certificate(shop)
-	if limited.Granted(match(t, "iss=https://c.example")) || !limited.Granted(match(t, "iss=https://a.example,sub=x")) || limited.String() != "revokd://prod/writer/shop" || limited.ByToken() {
-		t.Errorf("%+v", limited)
+// A certificate has the grants that the file lists for its name. Nodes and unlisted names have no limits.
+func TestGrantsOfCertificate(t *testing.T) {
+	s, _ := sampleCredentials(t)
+	limited := s.Certificate(shopID)
+	if limited.Granted(mustMatch(t, "iss=https://c.example")) ||
+		!limited.Granted(mustMatch(t, "iss=https://a.example,sub=x")) ||
+		limited.String() != "revokd://prod/writer/shop" || limited.ByToken() {
+		t.Errorf("Certificate(shop) = %+v, want revokd://prod/writer/shop, limited to a.example", limited)
 	}
-	other := s.Certificate(pki.Identity{Cluster: "prod", Role: pki.RoleWriter, Name: "other"})
+
+	other := s.Certificate(unlistedID)
 	node := s.Certificate(pki.Identity{Cluster: "prod", Role: pki.RoleNode, Name: "shop"})
 	if !other.Granted(revocation.Match{}) || !node.Granted(revocation.Match{}) {
-		t.Error("a name that is not in the file, or a node, is limited")
+		t.Errorf("Certificate() has grants %v for an unlisted name and %v for a node, want none",
+			other.Grants, node.Grants)
 	}
+}
 
-	// Who has lost something is not the same any more.
-	if !s.Still(&c, noon) || !s.Still(&limited, noon) || !s.Still(&other, noon) {
-		t.Error("not the same by the same file")
-	}
-	more := c
-	more.Records++
-	if s.Still(&more, noon) {
-		t.Error("the same with another quota")
-	}
-	less, err := Parse(fmt.Appendf(nil, "tokens: [{name: login, sha256: %s, role: 'subscriber,writer', grants: [{iss: https://a.example}], rate: 50, expires: 2026-12-01T00:00:00Z}]", hashOf(first)), noon)
+// Still is true only while a caller's credential is valid and has exactly the same rights.
+func TestStillNeedsSameRights(t *testing.T) {
+	same, login := sampleCredentials(t)
+	shop, unlisted := same.Certificate(shopID), same.Certificate(unlistedID)
+	otherQuota := login
+	otherQuota.Records++
+
+	// In the changed file, login has lost a grant and shop its entry.
+	changed, err := Parse([]byte("tokens: [{name: login, sha256: "+hashOf(firstToken)+", role: 'subscriber,writer', "+
+		"grants: [{iss: https://a.example}], rate: 50, expires: 2026-12-01T00:00:00Z}]"), noon)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if less.Still(&c, noon) || less.Still(&limited, noon) || !less.Still(&other, noon) || (*Credentials)(nil).Still(&c, noon) || s.Still(&c, c.Expires) {
-		t.Error("the same by another file, without one, or after the end")
+
+	for name, tt := range map[string]struct {
+		file   *Credentials
+		caller Caller
+		now    time.Time
+		want   bool
+	}{
+		"token, same file":                   {same, login, noon, true},
+		"listed certificate, same file":      {same, shop, noon, true},
+		"unlisted certificate, same file":    {same, unlisted, noon, true},
+		"token with another quota":           {same, otherQuota, noon, false},
+		"token, changed file":                {changed, login, noon, false},
+		"listed certificate, changed file":   {changed, shop, noon, false},
+		"unlisted certificate, changed file": {changed, unlisted, noon, true},
+		"token, no file":                     {nil, login, noon, false},
+		"expired token":                      {same, login, login.Expires, false},
+	} {
+		if got := tt.file.Still(&tt.caller, tt.now); got != tt.want {
+			t.Errorf("Still(%s) = %t, want %t", name, got, tt.want)
+		}
 	}
 }
 
-func TestNilSet(t *testing.T) {
+// Without a credentials file, no token is accepted and no certificate is limited.
+func TestNilCredentialsHaveNoTokensOrLimits(t *testing.T) {
 	var s *Credentials
-	if _, ok := s.Token(first, noon); ok || s.Tokens(noon) != 0 {
-		t.Error("no file, and a token")
+	if _, ok := s.Token(firstToken, noon); ok || s.Tokens(noon) != 0 {
+		t.Errorf("Token() ok = %t and Tokens() = %d, want false and 0", ok, s.Tokens(noon))
 	}
-	if c := s.Certificate(pki.Identity{Cluster: "prod", Role: pki.RoleWriter, Name: "w"}); !c.Granted(revocation.Match{}) {
-		t.Error("no file, and a limit")
+	if c := s.Certificate(pki.Identity{
+		Cluster: "prod", Role: pki.RoleWriter, Name: "w",
+	}); !c.Granted(revocation.Match{}) {
+		t.Errorf("Certificate() has grants %v, want none", c.Grants)
 	}
 }
 
-// What is refused says where and why, and quotes neither a token nor a hash.
-func TestRefused(t *testing.T) {
+// The error for an invalid file says where and why, and quotes neither a token nor a hash.
+func TestParseRefusesInvalidFiles(t *testing.T) {
+	// entry returns a valid token entry with changes of the form field=value.
 	entry := func(changes ...string) string {
-		fields := map[string]string{"name": "login", "sha256": hashOf(first), "role": "writer", "expires": "2026-12-01T00:00:00Z"}
+		fields := map[string]string{
+			"name": "login", "sha256": hashOf(firstToken), "role": "writer", "expires": "2026-12-01T00:00:00Z",
+		}
 		for _, c := range changes {
 			name, value, _ := strings.Cut(c, "=")
 			fields[name] = value
@@ -167,98 +231,120 @@ func TestRefused(t *testing.T) {
 		slices.Sort(parts)
 		return "{" + strings.Join(parts, ", ") + "}"
 	}
-	one := func(change string) string { return "tokens: [" + entry(change) + "]" }
+	fileWith := func(change string) string { return "tokens: [" + entry(change) + "]" }
 	third := entry("sha256=" + hashOf("cccccccccccccccccccccc"))
+	threeTokens := "tokens: [" + entry() + "," + entry("sha256="+hashOf(secondToken)) + "," + third + "]"
 	grants := strings.TrimSuffix(strings.Repeat("{iss: a}, ", MaxGrants+1), ", ")
+
 	for text, want := range map[string]string{
-		one("grant=[{iss: a}]"):                        "line 1: unknown key",
-		"bearer: []":                                   "line 1: unknown key",
-		"tokens: " + first:                             "line 1: want tokens:",
-		"tokens: [" + first + "]":                      "line 1: want tokens:",
-		"{":                                            "want tokens:",
-		"tokens:\n- name: a\n\trole: writer":           "line 2: not valid YAML, perhaps because of a tab",
-		"tokens:\n- name: a\n  role: [writer]":         "line 3: want a string",
-		"tokens:\n- name: a\n  rate: 100/s":            "line 3: want a number",
-		"tokens:\n- name: a\n  grants: {iss: a}":       "line 3: want a list such as",
-		"tokens: []\n---\ntokens: []":                  "a single document",
-		one("name="):                                   "tokens[0]: name: malformed",
-		one("name=../x"):                               "tokens[0]: name: malformed",
-		one("sha256=" + first):                         "tokens[0]: sha256: malformed",
-		one("sha256=" + hashOf(first)[2:]):             "tokens[0]: sha256: malformed",
-		one("role=node"):                               "tokens[0]: role: invalid",
-		one("role="):                                   "tokens[0]: role: invalid",
-		one("role='admin,writer'"):                     "tokens[0]: role: invalid",
-		one("expires="):                                "tokens[0]: expires: malformed or missing",
-		one("expires=soon"):                            "tokens[0]: expires: malformed or missing",
-		one("expires=2027-12-08T12:00:00Z"):            "at most 400 days",
-		one("rate=-1"):                                 "tokens[0]: rate: out of range",
-		one("rate=49"):                                 "tokens[0]: rate: out of range",
-		one("rate=1000001"):                            "tokens[0]: rate: out of range",
-		one("records=-1"):                              "tokens[0]: records: out of range",
-		one("records=1000000001"):                      "tokens[0]: records: out of range",
-		one("records=1"):                               "tokens[0]: records: conflict",
-		"certificates: [{name: a, records: 1}]":        "certificates[0]: records: conflict",
-		one("grants=[" + grants + "]"):                 "at most 16",
-		one("grants=[{}]"):                             "tokens[0]: grants[0]: malformed",
-		one("grants=[{iss: 1.5}]"):                     "a value must be a string",
-		one("grants=[{iss: 2026-01-01}]"):              "a value must be a string",
-		one("grants=[{iss: [a]}]"):                     "a value must be a string",
-		one("grants=[{a: 1, b: 1, c: 1, d: 1, e: 1}]"): "grants[0]",
-		"tokens: [{name: root, sha256: " + hashOf(first) + ", role: admin, grants: [{iss: a}], expires: 2026-12-01T00:00:00Z}]": "grants: conflict",
-		"tokens: [" + entry() + "," + entry() + "]":                                       "sha256: conflict",
-		"tokens: [" + entry() + "," + entry("sha256="+hashOf(second)) + "," + third + "]": "more than 2 valid tokens have this name",
-		"certificates: [{name: a}, {name: a}]":                                            "certificates[1]: name: conflict",
-		"certificates: [{name: a, role: writer}]":                                         "line 1: unknown key",
-		"tokens: [{name: a, name: b}]":                                                    "line 1",
-		"tokens: [" + strings.Repeat("{},", MaxEntries+1) + "]":                           "at most 1000 tokens",
-		strings.Repeat("#", MaxFile+1):                                                    "too large",
+		fileWith("grant=[{iss: a}]"):                        "line 1: unknown key",
+		"bearer: []":                                        "line 1: unknown key",
+		"tokens: " + firstToken:                             "line 1: want tokens:",
+		"tokens: [" + firstToken + "]":                      "line 1: want tokens:",
+		"{":                                                 "want tokens:",
+		"tokens:\n- name: a\n\trole: writer":                "line 2: not valid YAML, perhaps because of a tab",
+		"tokens:\n- name: a\n  role: [writer]":              "line 3: want a string",
+		"tokens:\n- name: a\n  rate: 100/s":                 "line 3: want a number",
+		"tokens:\n- name: a\n  grants: {iss: a}":            "line 3: want a list such as",
+		"tokens: []\n---\ntokens: []":                       "a single document",
+		fileWith("name="):                                   "tokens[0]: name: malformed",
+		fileWith("name=../x"):                               "tokens[0]: name: malformed",
+		fileWith("sha256=" + firstToken):                    "tokens[0]: sha256: malformed",
+		fileWith("sha256=" + hashOf(firstToken)[2:]):        "tokens[0]: sha256: malformed",
+		fileWith("role=node"):                               "tokens[0]: role: invalid",
+		fileWith("role="):                                   "tokens[0]: role: invalid",
+		fileWith("role='admin,writer'"):                     "tokens[0]: role: invalid",
+		fileWith("expires="):                                "tokens[0]: expires: malformed or missing",
+		fileWith("expires=soon"):                            "tokens[0]: expires: malformed or missing",
+		fileWith("expires=2027-12-08T12:00:00Z"):            "at most 400 days",
+		fileWith("rate=-1"):                                 "tokens[0]: rate: out of range",
+		fileWith("rate=49"):                                 "tokens[0]: rate: out of range",
+		fileWith("rate=1000001"):                            "tokens[0]: rate: out of range",
+		fileWith("records=-1"):                              "tokens[0]: records: out of range",
+		fileWith("records=1000000001"):                      "tokens[0]: records: out of range",
+		fileWith("records=1"):                               "tokens[0]: records: conflict",
+		"certificates: [{name: a, records: 1}]":             "certificates[0]: records: conflict",
+		fileWith("grants=[" + grants + "]"):                 "at most 16",
+		fileWith("grants=[{}]"):                             "tokens[0]: grants[0]: malformed",
+		fileWith("grants=[{iss: 1.5}]"):                     "a value must be a string",
+		fileWith("grants=[{iss: 2026-01-01}]"):              "a value must be a string",
+		fileWith("grants=[{iss: [a]}]"):                     "a value must be a string",
+		fileWith("grants=[{a: 1, b: 1, c: 1, d: 1, e: 1}]"): "grants[0]",
+
+		"tokens: [" + entry("name=root", "role=admin", "grants=[{iss: a}]") + "]": "grants: conflict",
+		"tokens: [" + entry() + "," + entry() + "]":                               "sha256: conflict",
+
+		threeTokens:                                             "more than 2 valid tokens have this name",
+		"certificates: [{name: a}, {name: a}]":                  "certificates[1]: name: conflict",
+		"certificates: [{name: a, role: writer}]":               "line 1: unknown key",
+		"tokens: [{name: a, name: b}]":                          "line 1",
+		"tokens: [" + strings.Repeat("{},", MaxEntries+1) + "]": "at most 1000 tokens",
+		strings.Repeat("#", MaxFile+1):                          "too large",
 	} {
 		s, err := Parse([]byte(text), noon)
 		if s != nil || !errors.Is(err, ErrFile) || !strings.Contains(err.Error(), want) {
-			t.Errorf("%.80s: %v, want %s", text, err, want)
-		} else if strings.Contains(err.Error(), first[:5]) || strings.Contains(err.Error(), hashOf(first)[:5]) {
-			t.Errorf("%.80s: quoted in %v", text, err)
+			t.Errorf("Parse(%.80q) = %v, want ErrFile with %q", text, err, want)
+		} else if strings.Contains(err.Error(), firstToken[:5]) ||
+			strings.Contains(err.Error(), hashOf(firstToken)[:5]) {
+			t.Errorf("Parse(%.80q) = %v, want an error without the token or its hash", text, err)
 		}
 	}
-	// At the limits it is taken: a lifetime of 400 days, two tokens in force beside any number that have ended, an empty file.
+
+	// Files exactly at the limits are valid: a lifetime of 400 days, two valid tokens beside an expired one, and so on.
 	for _, text := range []string{
-		one("expires=2027-12-07T12:00:00Z"),
-		"tokens: [" + entry() + "," + entry("sha256="+hashOf(second)) + "," + entry("expires=2026-11-02T12:00:00Z", "sha256="+hashOf("cccccccccccccccccccccc")) + "]",
+		fileWith("expires=2027-12-07T12:00:00Z"),
+		"tokens: [" + entry() + "," + entry("sha256="+hashOf(secondToken)) + "," + entry("expires=2026-11-02T12:00:00Z",
+			"sha256="+hashOf("cccccccccccccccccccccc")) + "]",
 		"", "{}", "tokens: []",
-		one("rate=1000000"),
+		fileWith("rate=1000000"),
 		"certificates: [{name: a, records: 1000000000, grants: [{iss: a}]}]",
-		one("grants=[" + strings.TrimSuffix(grants, ", {iss: a}") + "]"),
+		fileWith("grants=[" + strings.TrimSuffix(grants, ", {iss: a}") + "]"),
 	} {
 		if _, err := Parse([]byte(text), noon); err != nil {
-			t.Errorf("%.200s: %v", text, err)
+			t.Errorf("Parse(%.200q) = %v, want no error", text, err)
 		}
 	}
 }
 
-// An id that has no quotes is what stands there, and not what YAML makes of it.
-func TestIDs(t *testing.T) {
+// An unquoted id in a grant is kept as written, even if YAML would read it as an octal number or a float. In the table,
+// = marks a string and := a number or boolean.
+func TestUnquotedIDsKeepTheirSpelling(t *testing.T) {
 	for written, want := range map[string]string{
-		"0042": "tenant=0042", "0089": "tenant=0089", "0x10": "tenant=0x10", "1_000": "tenant=1_000", "+49": "tenant=+49", "00000000000000000000000000000001": "tenant=00000000000000000000000000000001",
-		"123456789012345678901234567890": "tenant=123456789012345678901234567890", "42": "tenant:=42", "-7": "tenant:=-7", "0": "tenant:=0", `"42"`: "tenant=42",
-		"true": "tenant:=true", "yes": "tenant=yes", "acme": "tenant=acme",
+		"0042":                             "tenant=0042",
+		"0089":                             "tenant=0089",
+		"0x10":                             "tenant=0x10",
+		"1_000":                            "tenant=1_000",
+		"+49":                              "tenant=+49",
+		"00000000000000000000000000000001": "tenant=00000000000000000000000000000001",
+		"123456789012345678901234567890":   "tenant=123456789012345678901234567890",
+		"42":                               "tenant:=42",
+		"-7":                               "tenant:=-7",
+		"0":                                "tenant:=0",
+		`"42"`:                             "tenant=42",
+		"true":                             "tenant:=true",
+		"yes":                              "tenant=yes",
+		"acme":                             "tenant=acme",
 	} {
 		for _, value := range []string{written, "&id " + written} {
-			text := "tokens: [{name: till, sha256: " + hashOf(first) + ", role: writer, grants: [{tenant: " + value + "}], expires: 2026-12-01T00:00:00Z}]"
+			text := "tokens: [{name: till, sha256: " + hashOf(firstToken) +
+				", role: writer, grants: [{tenant: " + value + "}], expires: 2026-12-01T00:00:00Z}]"
 			s, err := Parse([]byte(text), noon)
 			if err != nil {
-				t.Errorf("%s: %v", written, err)
+				t.Errorf("Parse with tenant %s = %v, want no error", value, err)
 				continue
 			}
-			if c, ok := s.Token(first, noon); !ok || !c.Granted(match(t, want)) {
-				t.Errorf("%s: not %s", written, want)
+			if c, ok := s.Token(firstToken, noon); !ok || !c.Granted(mustMatch(t, want)) {
+				t.Errorf("tenant %s: Token() has grants %v, ok = %t; want %s", value, c.Grants, ok, want)
 			}
 		}
 	}
 }
 
-// What NewEntry makes is what Parse reads.
-func TestNewEntry(t *testing.T) {
-	grants := []revocation.Match{match(t, "iss=https://a.example"), match(t, "iss=https://b.example,tenant:=7,vip:=true")}
+// Parse reads an entry from NewEntry back with all its fields. The entry does not contain the token.
+func TestNewEntryRoundTrip(t *testing.T) {
+	grants := []revocation.Match{
+		mustMatch(t, "iss=https://a.example"), mustMatch(t, "iss=https://b.example,tenant:=7,vip:=true"),
+	}
 	text := bearer.New()
 	e, err := NewEntry(text, "login", pki.RoleSubscriberWriter, grants, 50, 9000, noon.Add(time.Hour), noon)
 	if err != nil {
@@ -268,39 +354,48 @@ func TestNewEntry(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s, err := Parse(append([]byte("tokens:\n"), b...), noon)
 	if err != nil {
-		t.Fatalf("%v:\n%s", err, b)
+		t.Fatalf("Parse() = %v, want no error for:\n%s", err, b)
 	}
 	c, ok := s.Token(text, noon)
-	if !ok || c.Role != pki.RoleSubscriberWriter || !c.Granted(grants[0]) || !c.Granted(grants[1]) || c.Granted(match(t, "iss=https://b.example")) || c.Rate != 50 || c.Records != 9000 || !c.Expires.Equal(noon.Add(time.Hour)) {
-		t.Errorf("%+v:\n%s", c, b)
+	if !ok || c.Role != pki.RoleSubscriberWriter || !c.Granted(grants[0]) || !c.Granted(grants[1]) ||
+		c.Granted(mustMatch(t, "iss=https://b.example")) || c.Rate != 50 || c.Records != 9000 ||
+		!c.Expires.Equal(noon.Add(time.Hour)) {
+		t.Errorf("Token() = %+v, %t; want the caller of this entry:\n%s", c, ok, b)
 	}
 	if strings.Contains(string(b), text) {
-		t.Error("the token is in its entry")
+		t.Errorf("YAML() = %s, want it without the token", b)
 	}
-	for _, e := range []error{
-		errorOf(NewEntry(text, "", pki.RoleReader, nil, 0, 0, noon.Add(time.Hour), noon)),
-		errorOf(NewEntry(text, "a", pki.RoleNode, nil, 0, 0, noon.Add(time.Hour), noon)),
-		errorOf(NewEntry(text, "a", pki.RoleReader, nil, 0, 0, noon.Add(MaxLifetime+time.Second), noon)),
+
+	// NewEntry refuses what Parse would refuse.
+	tooLate := noon.Add(MaxLifetime + time.Second)
+	for name, e := range map[string]error{
+		"no name":             errorOf(NewEntry(text, "", pki.RoleReader, nil, 0, 0, noon.Add(time.Hour), noon)),
+		"role node":           errorOf(NewEntry(text, "a", pki.RoleNode, nil, 0, 0, noon.Add(time.Hour), noon)),
+		"too long a lifetime": errorOf(NewEntry(text, "a", pki.RoleReader, nil, 0, 0, tooLate, noon)),
 	} {
 		if !errors.Is(e, ErrFile) {
-			t.Errorf("%v", e)
+			t.Errorf("NewEntry(%s) = %v, want ErrFile", name, e)
 		}
 	}
 }
 
 func errorOf(_ *TokenEntry, err error) error { return err }
 
+// FuzzParse checks that Parse returns either credentials or ErrFile, with bounded memory.
 func FuzzParse(f *testing.F) {
-	f.Add([]byte("tokens: [{name: a, sha256: " + hashOf(first) + ", role: writer, grants: [{iss: a}], expires: 2026-12-01T00:00:00Z}]\ncertificates: [{name: b}]"))
+	f.Add([]byte("tokens: [{name: a, sha256: " + hashOf(firstToken) +
+		", role: writer, grants: [{iss: a}], expires: 2026-12-01T00:00:00Z}]\ncertificates: [{name: b}]"))
 	f.Add([]byte(`{"tokens":[{"name":"a","sha256":"00","role":"admin","expires":"2026-12-01T00:00:00Z"}]}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var s *Credentials
 		var err error
-		alloctest.AtMost(t, 1000*len(b)+256<<10, func() { s, err = Parse(b, noon) }) // YAML: a bracket within brackets takes 770 bytes
+		// The YAML library allocates 770 bytes for each nested bracket.
+		alloctest.AtMost(t, 1000*len(b)+256<<10, func() { s, err = Parse(b, noon) })
 		if (s == nil) == (err == nil) || err != nil && !errors.Is(err, ErrFile) {
-			t.Fatalf("%v, %v", s, err)
+			t.Fatalf("Parse() = %v, %v; want either credentials or ErrFile", s, err)
 		}
 	})
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
 )
 
-// The token that setup makes ends after a year. That must not come without a warning.
-func TestEndOfATokenIsShown(t *testing.T) {
+// EndingCertificates lists a token that is in use once its expiry is less than EndsSoon away, and not earlier.
+func TestTokenInUseIsReportedBeforeItExpires(t *testing.T) {
 	text, now := bearer.New(), noon
 	file := "tokens: [{name: app, role: writer, expires: 2027-01-01T00:00:00Z, sha256: " + hashOf(text) + "}]"
 	set, err := Parse([]byte(file), now)
@@ -19,23 +19,29 @@ func TestEndOfATokenIsShown(t *testing.T) {
 		t.Fatal(err)
 	}
 	g := NewGuard(Config{Credentials: set, Now: func() time.Time { return now }})
+
+	// The token has 60 days left at its first use, and just under 30 at the second.
 	for _, soon := range []bool{false, true} {
 		c, err := g.Identify(Sender{Addr: "127.0.0.1:1", Secret: text, HasSecret: true})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if end := g.EndingCertificates()[pki.Identity{Role: pki.RoleWriter, Name: "app"}]; end.Equal(c.Expires) != soon {
-			t.Errorf("at %s: %s", now, end)
+		if end := g.EndingCertificates()[pki.Identity{
+			Role: pki.RoleWriter, Name: "app",
+		}]; end.Equal(c.Expires) != soon {
+			t.Errorf("EndingCertificates() at %s has the expiry %s; want the token listed: %t", now, end, soon)
 		}
 		now = now.Add(EndsSoon)
 	}
 }
 
 // Extend changes the expiry of one token, and no other byte.
-func TestExtend(t *testing.T) {
+func TestExtendChangesOnlyTheExpiry(t *testing.T) {
 	const token, old, renewed = "aaaaaaaaaaaaaaaaaaaaaaaa", "2026-11-02T12:00:00Z", "2027-06-01T00:00:00Z"
 	until, _ := time.Parse(time.RFC3339, renewed)
 	ours, theirs := hashOf(token), hashOf("bbbbbbbbbbbbbbbbbbbbbbbb")
+
+	// In these files, @ stands for the expiry of our token.
 	for _, form := range []string{
 		"# mine\r\ntokens:\r\n- name: a\r\n  sha256: " + ours + "\r\n  role: reader\r\n  expires: @ # soon\r\n",
 		`{"tokens":[{"name":"b","sha256":"` + theirs + `","role":"reader","grants":[{"iss":"ü"}],"expires":"` + old +
@@ -43,15 +49,17 @@ func TestExtend(t *testing.T) {
 	} {
 		got, err := Extend([]byte(strings.Replace(form, "@", old, 1)), token, until, noon)
 		if want := strings.Replace(form, "@", renewed, 1); string(got) != want || err != nil {
-			t.Errorf("got %q, %v; want %q", got, err, want)
+			t.Errorf("Extend() = %q, %v; want %q", got, err, want)
 		}
 	}
+
 	other := "tokens:\n- {name: b, sha256: " + theirs + ", role: reader, expires: &end " + old + "}\n"
 	if got, err := Extend([]byte(other), token, until, noon); got != nil || err != nil {
-		t.Errorf("a file without the token: %q, %v", got, err)
+		t.Errorf("Extend(file without the token) = %q, %v; want nil, nil", got, err)
 	}
+
 	shared := other + "- {name: a, sha256: " + ours + ", role: reader, expires: *end}\n"
 	if _, err := Extend([]byte(shared), token, until, noon); !errors.Is(err, ErrFile) {
-		t.Errorf("an expiry that two tokens share: %v", err)
+		t.Errorf("Extend(file in which two tokens share the expiry) = %v, want ErrFile", err)
 	}
 }

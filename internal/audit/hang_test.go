@@ -35,28 +35,28 @@ func (f hangingFile) WriteAt(b []byte, at int64) (int, error) {
 	return f.File.WriteAt(b, at)
 }
 
-// A log whose disk hangs counts as failed, lets nobody wait, and writes the lines when the disk answers.
-func TestDiskHangs(t *testing.T) {
+// While the disk hangs, Append fails instead of blocking. The lines are still written when the disk answers.
+func TestHangingDiskFailsAppendButLosesNoLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := &hangingFS{FS: newMemFS(), thawed: make(chan struct{})}
-		l := run(t, Config{Dir: "audit", FS: fs, Clock: clocktest.New(start)})
-		defer l.end(t)
+		l := openAndRun(t, Config{Dir: "audit", FS: fs, Clock: clocktest.New(start)})
+		defer l.shutDown(t)
 		before := l.Stats().Lines
 
 		fs.hangs.Store(true)
 		for i := range 3 {
 			if err := l.Append(t.Context(), event(i)); !errors.Is(err, ErrFailed) || !l.Stats().Failed {
-				t.Errorf("line %d: %v, %+v", i, err, l.Stats())
+				t.Errorf("Append(line %d) = %v with stats %+v, want ErrFailed and Failed", i, err, l.Stats())
 			}
 		}
 
 		close(fs.thawed)
-		time.Sleep(time.Second) // virtual time
+		time.Sleep(time.Second) // virtual time, in which the writer catches up
 		if err := l.Append(t.Context(), event(3)); err != nil {
-			t.Error(err)
+			t.Errorf("Append after the hang = %v, want nil", err)
 		}
 		if s := l.Stats(); s.Failed || s.Lost != 0 || s.Lines != before+4 {
-			t.Errorf("afterwards: %+v", s)
+			t.Errorf("Stats() after the hang = %+v, want %d lines, none lost and no failure", s, before+4)
 		}
 	})
 }

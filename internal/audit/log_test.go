@@ -29,47 +29,50 @@ func TestMain(m *testing.M) { os.Exit(leaktest.Run(m)) }
 
 var start = time.Date(2026, 1, 2, 3, 4, 5, 6000, time.UTC)
 
+// event returns a typical event that is dated i seconds after start.
 func event(i int) Event {
 	return Event{
-		Kind: "write", Time: start.Add(time.Duration(i) * time.Second), Method: "Revoke", Request: fmt.Sprintf("%016x", i), Who: "login", Role: "writer", From: "10.0.0.7:1234",
-		Target: "match", Match: [16]byte(bytes.Repeat([]byte{15}, 16)), Claims: []string{"iss", "jti"}, Rule: "deny", Reason: "logout", Comment: "ticket \"7\"\n\u2028",
+		Kind: "write", Time: start.Add(time.Duration(i) * time.Second), Method: "Revoke",
+		Request: fmt.Sprintf("%016x", i), Who: "login", Role: "writer", From: "10.0.0.7:1234",
+		Target: "match", Match: [16]byte(bytes.Repeat([]byte{15}, 16)), Claims: []string{"iss", "jti"}, Rule: "deny",
+		Reason: "logout", Comment: "ticket \"7\"\n\u2028",
 		Outcome: "revoked", Durability: "disk", Ack: "local", Confirmed: []string{"n1"}, Expires: start.Unix(),
 	}
 }
 
-// running is a Log that runs.
-type running struct {
+// runningLog is a Log whose Run method runs in a goroutine.
+type runningLog struct {
 	*Log
 	stop context.CancelFunc
 	done chan error
 }
 
-func run(t testing.TB, cfg Config) *running {
+func openAndRun(t testing.TB, cfg Config) *runningLog {
 	t.Helper()
 	l, err := Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return begin(l)
+	return runLog(l)
 }
 
-func begin(l *Log) *running {
+func runLog(l *Log) *runningLog {
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &running{Log: l, stop: cancel, done: make(chan error, 1)}
+	r := &runningLog{Log: l, stop: cancel, done: make(chan error, 1)}
 	go func() { r.done <- l.Run(ctx) }()
 	return r
 }
 
-func (r *running) end(t testing.TB) {
+func (r *runningLog) shutDown(t testing.TB) {
 	t.Helper()
 	r.stop()
 	if err := <-r.done; err != nil {
-		t.Error(err)
+		t.Errorf("Run() = %v, want nil", err)
 	}
 }
 
-// lines appends the lines from one number to another, one by one.
-func (r *running) lines(t testing.TB, from, to int) {
+// appendEvents appends event(from) to event(to-1), one call each.
+func (r *runningLog) appendEvents(t testing.TB, from, to int) {
 	t.Helper()
 	for i := from; i < to; i++ {
 		if err := r.Append(context.Background(), event(i)); err != nil {
@@ -78,7 +81,7 @@ func (r *running) lines(t testing.TB, from, to int) {
 	}
 }
 
-func verify(t testing.TB, dir string, keys []Key, anchor *Head) Report {
+func verifyDir(t testing.TB, dir string, keys []Key, anchor *Head) Report {
 	t.Helper()
 	files, err := Files([]string{dir})
 	if err != nil {
@@ -91,7 +94,7 @@ func verify(t testing.TB, dir string, keys []Key, anchor *Head) Report {
 	return r
 }
 
-// verifyFS verifies what is in a memFS.
+// verifyFS is Verify for the directory "d" of a memFS.
 func verifyFS(t testing.TB, m *memFS) Report {
 	t.Helper()
 	v := newVerifier(nil, nil)
@@ -100,7 +103,8 @@ func verifyFS(t testing.TB, m *memFS) Report {
 		t.Fatal(err)
 	}
 	for i, name := range names {
-		if err := v.verifyFile(t.Context(), name, bytes.NewReader(m.files["d/"+name].data), i == len(names)-1); err != nil {
+		if err := v.verifyFile(t.Context(), name, bytes.NewReader(m.files["d/"+name].data),
+			i == len(names)-1); err != nil {
 			t.Fatal(err)
 		}
 		if v.report.Break != nil {
@@ -111,114 +115,133 @@ func verifyFS(t testing.TB, m *memFS) Report {
 	return v.report
 }
 
-// The lines are JSON, one object each, and say what they were given.
-func TestLines(t *testing.T) {
+// Each event becomes one line of JSON with all its fields. Special characters are escaped, and long lists are
+// truncated.
+func TestAppendWritesJSONLines(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "audit")
-	l := run(t, Config{Dir: dir, Node: "n1"})
+	l := openAndRun(t, Config{Dir: dir, Node: "n1"})
 	e := event(1)
 	e.Values = []byte(`{"iss":"i"}`)
 	e.Item, e.Count = 3, 4
-	if err := l.Append(t.Context(), e, Event{Kind: "write", Time: start, Comment: "\x00\xff\u0085é\U0001f600" + strings.Repeat("a", 2*maxField), Claims: slices.Repeat([]string{"x"}, 100)}); err != nil {
+	if err := l.Append(t.Context(), e,
+		Event{
+			Kind: "write", Time: start, Comment: "\x00\xff\u0085é\U0001f600" + strings.Repeat("a", 2*maxField),
+			Claims: slices.Repeat([]string{"x"}, 100),
+		}); err != nil {
 		t.Fatal(err)
 	}
-	l.end(t)
+	l.shutDown(t)
+
+	// The file is private, and has a begin line and the two events.
 	path := filepath.Join(dir, "audit-0000000000000001.jsonl")
 	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if info, err := os.Stat(path); err != nil || !modetest.Has(info, 0o600) {
-		t.Errorf("%v, %v", info.Mode(), err)
+		t.Errorf("Stat(audit file) = %v, %v; want mode 0600", info.Mode(), err)
 	}
 	var got []map[string]any
 	for text := range strings.Lines(string(text)) {
 		var m map[string]any
 		if err := json.Unmarshal([]byte(text), &m); err != nil {
-			t.Fatalf("%s: %v", text, err)
+			t.Fatalf("Unmarshal(%s) = %v, want valid JSON", text, err)
 		}
 		got = append(got, m)
 	}
 	if len(got) != 3 {
-		t.Fatalf("%d lines", len(got))
+		t.Fatalf("the file has %d lines, want 3", len(got))
 	}
+
 	want := map[string]any{
-		"n": 2.0, "event": "write", "time": "2026-01-02T03:04:06.000006Z", "method": "Revoke", "request": "0000000000000001", "item": 3.0, "who": "login", "role": "writer",
-		"from": "10.0.0.7:1234", "target": "match", "match": strings.Repeat("0f", 16), "claims": []any{"iss", "jti"}, "values": map[string]any{"iss": "i"}, "rule": "deny",
-		"reason": "logout", "comment": "ticket \"7\"\n\u2028", "outcome": "revoked", "durability": "disk", "ack": "local", "confirmed": []any{"n1"}, "expires": "2026-01-02T03:04:05Z",
+		"n": 2.0, "event": "write", "time": "2026-01-02T03:04:06.000006Z", "method": "Revoke",
+		"request": "0000000000000001", "item": 3.0, "who": "login", "role": "writer",
+		"from": "10.0.0.7:1234", "target": "match", "match": strings.Repeat("0f", 16), "claims": []any{"iss", "jti"},
+		"values": map[string]any{"iss": "i"}, "rule": "deny",
+		"reason": "logout", "comment": "ticket \"7\"\n\u2028", "outcome": "revoked", "durability": "disk",
+		"ack": "local", "confirmed": []any{"n1"}, "expires": "2026-01-02T03:04:05Z",
 		"count": 4.0, "hash": got[1]["hash"],
 	}
 	if fmt.Sprint(got[1]) != fmt.Sprint(want) {
-		t.Errorf("%v\nwant %v", got[1], want)
+		t.Errorf("line 2 = %v\nwant %v", got[1], want)
 	}
-	if c := got[2]["comment"].(string); !strings.HasPrefix(c, "\x00\ufffd\u0085é\U0001f600aaa") || len(got[2]["claims"].([]any)) != maxList {
-		t.Errorf("%.40q", c)
+	if c := got[2]["comment"].(string); !strings.HasPrefix(c, "\x00\ufffd\u0085é\U0001f600aaa") ||
+		len(got[2]["claims"].([]any)) != maxList {
+		t.Errorf("line 3 has comment %.40q and claims %v, want U+FFFD for the invalid byte and %d claims",
+			c, got[2]["claims"], maxList)
 	}
-	if r := verify(t, dir, nil, nil); !r.Whole() || r.Lines != 3 || r.Last.N != 3 || fmt.Sprint(r.Nodes) != "[n1]" {
-		t.Errorf("%+v", r)
+
+	if r := verifyDir(t, dir, nil, nil); !r.Whole() || r.Lines != 3 || r.Last.N != 3 || fmt.Sprint(r.Nodes) != "[n1]" {
+		t.Errorf("Verify() = %+v, want an intact chain of 3 lines from n1", r)
 	}
 }
 
-// The chain goes on across restarts and files, whoever writes at the same time.
-func TestChainGoesOn(t *testing.T) {
+// The hash chain stays intact across restarts and rotations, with concurrent writers.
+func TestChainContinuesAcrossRestartsAndFiles(t *testing.T) {
 	dir := t.TempDir()
 	var heads []Head
 	for range 3 {
-		l := run(t, Config{Dir: dir, FileBytes: MinFileBytes})
+		l := openAndRun(t, Config{Dir: dir, FileBytes: MinFileBytes})
 		var wg sync.WaitGroup
 		for w := range 8 {
-			wg.Go(func() { l.lines(t, w*50, w*50+50) })
+			wg.Go(func() { l.appendEvents(t, w*50, w*50+50) })
 		}
 		wg.Wait()
 		heads = append(heads, l.Stats().Head)
-		l.end(t)
+		l.shutDown(t)
 	}
+
+	// There are 3*8*50 events, and a begin line in each file.
 	files, err := Files([]string{dir})
 	if err != nil || len(files) < 5 {
-		t.Fatalf("%d files, %v", len(files), err)
+		t.Fatalf("Files() = %d files, %v; want at least 5", len(files), err)
 	}
-	r := verify(t, dir, nil, &heads[0])
+	r := verifyDir(t, dir, nil, &heads[0])
 	if !r.Whole() || r.Lines != 1200+uint64(len(files)) || r.Last != heads[2] || r.First.N != 1 {
-		t.Errorf("%+v", r)
+		t.Errorf("Verify() = %+v, want an intact chain of %d lines that ends at %v", r, 1200+len(files), heads[2])
 	}
-	// A head that is not among them.
+
+	// An anchor that is not in the chain is reported.
 	other := heads[1]
 	other.Hash[0]++
-	if r := verify(t, dir, nil, &other); r.Whole() || r.Missing == nil {
-		t.Errorf("%+v", r)
+	if r := verifyDir(t, dir, nil, &other); r.Whole() || r.Missing == nil {
+		t.Errorf("Verify(wrong anchor) = %+v, want Missing", r)
 	}
-	// A part of the chain can be checked without the rest, and together in any order of arguments.
+
+	// Some files can be verified without the others, and may be named in any order.
 	if r, err := Verify(t.Context(), files[2:4], nil, nil); err != nil || !r.Whole() || r.First.N < 100 {
-		t.Errorf("%+v, %v", r, err)
+		t.Errorf("Verify(third and fourth file) = %+v, %v; want an intact chain from line 100 or later", r, err)
 	}
 	if again, err := Files([]string{files[3], files[1], dir}); err != nil || !slices.Equal(again, files) {
-		t.Errorf("%v, %v", again, err)
+		t.Errorf("Files(two files and their directory) = %v, %v; want %v", again, err, files)
 	}
 }
 
-// Only so many files are kept, and so old.
-func TestRotation(t *testing.T) {
+// A new file begins after FileAge, and only the newest Config.Files are kept.
+func TestRotationByAgeKeepsNewestFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMemFS()
 		clk := clocktest.New(start)
-		l := run(t, Config{Dir: "d", FS: m, Clock: clk, FileAge: time.Hour, Files: 2})
+		l := openAndRun(t, Config{Dir: "d", FS: m, Clock: clk, FileAge: time.Hour, Files: 2})
 		for i := range 4 {
-			l.lines(t, i, i+1)
+			l.appendEvents(t, i, i+1)
 			clk.Advance(time.Hour)
-			time.Sleep(2 * time.Second) // of the bubble: the log looks at its clock once a second
+			time.Sleep(2 * time.Second) // virtual time: the log checks the file's age once a second
 		}
+
 		st := l.Stats()
-		l.end(t)
+		l.shutDown(t)
 		if st.Files != 2 || len(m.files) != 2 {
-			t.Errorf("%+v, %d files", st, len(m.files))
+			t.Errorf("Stats().Files = %d with %d files on disk, want 2 and 2", st.Files, len(m.files))
 		}
 		if r := verifyFS(t, m); !r.Whole() || r.First.N != 7 {
-			t.Errorf("%+v", r)
+			t.Errorf("Verify() = %+v, want an intact chain from line 7, where the fourth file begins", r)
 		}
 	})
 }
 
-// Limits of the configuration.
-func TestConfig(t *testing.T) {
+// Open needs a directory, and refuses sizes, ages and numbers of files that are out of range.
+func TestOpenRefusesInvalidConfig(t *testing.T) {
 	for _, c := range []Config{
 		{},
 		{Dir: "d", FileBytes: MinFileBytes - 1},
@@ -229,27 +252,32 @@ func TestConfig(t *testing.T) {
 		{Dir: "d", Files: MaxFiles + 1},
 	} {
 		if _, err := Open(c); !errors.Is(err, ErrInvalid) {
-			t.Errorf("%+v: %v", c, err)
+			t.Errorf("Open(%+v) = %v, want ErrInvalid", c, err)
 		}
 	}
+}
+
+// A directory has only one open Log, and a closed Log takes no lines.
+func TestOpenLocksAndCloseEndsTheLog(t *testing.T) {
 	dir := t.TempDir()
 	l, err := Open(Config{Dir: dir})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Open(Config{Dir: dir}); !errors.Is(err, journal.ErrLocked) {
-		t.Error(err)
+		t.Errorf("second Open() = %v, want ErrLocked", err)
 	}
+
 	if err := l.Close(); err != nil {
-		t.Error(err)
+		t.Errorf("Close() = %v, want nil", err)
 	}
 	if err := l.Append(t.Context(), event(1)); !errors.Is(err, ErrClosed) {
-		t.Error(err)
+		t.Errorf("Append after Close = %v, want ErrClosed", err)
 	}
 }
 
-// With a key the chain cannot be made by others, nor be checked without it; another key begins another file.
-func TestKey(t *testing.T) {
+// Each change of the key starts a new file, and Verify needs every key that the chain has used.
+func TestKeyedChainNeedsAllItsKeys(t *testing.T) {
 	key := func(c string) Key {
 		k, err := ParseKey(strings.Repeat(c, 32) + "\n")
 		if err != nil {
@@ -258,44 +286,56 @@ func TestKey(t *testing.T) {
 		return k
 	}
 	a, b := key("0a"), key("0b")
+
 	dir := t.TempDir()
 	for i, k := range []Key{{}, a, a, b} {
-		l := run(t, Config{Dir: dir, Key: k})
-		l.lines(t, i, i+1)
-		l.end(t)
+		l := openAndRun(t, Config{Dir: dir, Key: k})
+		l.appendEvents(t, i, i+1)
+		l.shutDown(t)
 	}
-	if r := verify(t, dir, []Key{a, b}, nil); !r.Whole() || r.Files != 3 || r.Lines != 7 {
-		t.Errorf("%+v", r)
+
+	if r := verifyDir(t, dir, []Key{a, b}, nil); !r.Whole() || r.Files != 3 || r.Lines != 7 {
+		t.Errorf("Verify(both keys) = %+v, want an intact chain of 3 files and 7 lines", r)
 	}
 	for _, keys := range [][]Key{nil, {a}, {b}} {
-		if r := verify(t, dir, keys, nil); r.Whole() || !strings.Contains(r.Break.Reason, "which is missing here") {
-			t.Errorf("%+v", r)
+		if r := verifyDir(t, dir, keys, nil); r.Whole() || !strings.Contains(r.Break.Reason, "which is missing here") {
+			t.Errorf("Verify(keys %v) = %+v, want a break because of a missing key", keys, r)
 		}
 	}
-	for _, text := range []string{"", "0a", strings.Repeat("0", 62), strings.Repeat("zz", 32), strings.Repeat("0a", 2000)} {
+
+	// A key must be hex of a sensible length.
+	for _, text := range []string{
+		"", "0a", strings.Repeat("0", 62), strings.Repeat("zz", 32), strings.Repeat("0a", 2000),
+	} {
 		if _, err := ParseKey(text); !errors.Is(err, ErrInvalid) {
-			t.Errorf("%.10q: %v", text, err)
+			t.Errorf("ParseKey(%.10q) = %v, want ErrInvalid", text, err)
 		}
 	}
-	if s := fmt.Sprintf("%v %+v %#v %s", a, a, a, a); strings.Contains(s, "\n\n") || strings.Contains(s, strings.Repeat("\x0a", 4)) {
-		t.Errorf("%q", s)
+
+	// Printing a key does not reveal it. Key a consists of newlines (0x0a).
+	if s := fmt.Sprintf("%v %+v %#v %s", a, a, a, a); strings.Contains(s, "\n\n") ||
+		strings.Contains(s, strings.Repeat("\x0a", 4)) {
+		t.Errorf("a formatted Key = %q, want it without the secret", s)
 	}
 }
 
-// What was appended before a crash at any operation, whatever of it arrived, is there after the next start, and the chain is whole.
-func TestCrash(t *testing.T) {
+// After a crash at any disk operation, the log opens again and its chain is intact. Unless the power has failed too, it
+// has every acknowledged line.
+func TestChainSurvivesCrashAtAnyOperation(t *testing.T) {
 	t.Parallel()
-	history := func(m *memFS) (acked int) {
-		defer func() { m.mu.Lock(); m.off = true; m.mu.Unlock() }()
+
+	// The workload appends 25 batches of 7 events, and returns how many were acknowledged before the crash.
+	workload := func(m *memFS) (acked int) {
+		defer func() { m.mu.Lock(); m.crashed = true; m.mu.Unlock() }()
 		l, err := Open(Config{Dir: "d", FS: m, FileBytes: MinFileBytes, Files: 3, Clock: clocktest.New(start)})
 		if err != nil {
 			return 0
 		}
-		r := begin(l)
+		r := runLog(l)
 		defer func() { r.stop(); <-r.done }()
 		for i := range 25 {
 			e := event(i)
-			e.Comment = strings.Repeat("c", 1000) // so that files end
+			e.Comment = strings.Repeat("c", 1000) // large enough to cause rotations
 			var es []Event
 			for range 7 {
 				es = append(es, e)
@@ -307,110 +347,128 @@ func TestCrash(t *testing.T) {
 		}
 		return acked
 	}
+
+	// Count the disk operations of a run without a crash.
 	whole := newMemFS()
-	whole.left = -1
-	if n := history(whole); n != 175 {
-		t.Fatalf("%d lines", n)
+	whole.opsUntilCrash = -1
+	if n := workload(whole); n != 175 {
+		t.Fatalf("without a crash %d lines were acknowledged, want 175", n)
 	}
 	ops := whole.ops
 	if ops < 25 {
-		t.Fatalf("only %d operations", ops)
+		t.Fatalf("the workload made %d disk operations, want at least 25", ops)
 	}
-	torns := 0
+
+	// Crash at each operation, with none, half or all of its write done, with and without a power failure.
+	tornLines := 0
 	for at := 1; at <= ops; at++ {
 		for part := range 3 {
-			for i, power := range []bool{false, true} {
+			for i, powerLoss := range []bool{false, true} {
 				if !sweep.Full(t) && at%6 != 2*part+i { // the sample has one of the six kinds of crash at each operation
 					continue
 				}
 				m := newMemFS()
-				m.left, m.part = at, part
-				acked := history(m)
-				m = m.reboot(power)
+				m.opsUntilCrash, m.writtenHalves = at, part
+				acked := workload(m)
+				m = m.reboot(powerLoss)
+
+				// Restart twice: the second start reads what the first has written about the crash.
 				for again := range 2 {
-					l, err := Open(Config{Dir: "d", FS: m, FileBytes: MinFileBytes, Files: 3, Clock: clocktest.New(start)})
+					l, err := Open(Config{
+						Dir: "d", FS: m, FileBytes: MinFileBytes, Files: 3, Clock: clocktest.New(start),
+					})
 					if err != nil {
-						t.Fatalf("crash at %d, part %d, power %t: %v", at, part, power, err)
+						t.Fatalf("crash at %d, part %d, power %t: Open() = %v, want nil", at, part, powerLoss, err)
 					}
 					n := l.Stats().Head.N
-					r := begin(l)
-					r.lines(t, 0, 1)
-					r.end(t)
+					r := runLog(l)
+					r.appendEvents(t, 0, 1)
+					r.shutDown(t)
 					report := verifyFS(t, m)
 					if !report.Whole() || report.Open != 0 {
-						t.Fatalf("crash at %d, part %d, power %t: %+v", at, part, power, report.Break)
+						t.Fatalf("crash at %d, part %d, power %t: Verify() = %+v, want an intact chain",
+							at, part, powerLoss, report)
 					}
-					if again == 0 && !power && n < uint64(acked) {
-						t.Fatalf("crash at %d: %d lines of %d", at, n, acked)
+					if again == 0 && !powerLoss && n < uint64(acked) {
+						t.Fatalf("crash at %d: the log has %d lines, want at least %d", at, n, acked)
 					}
-					torns += len(report.Torn)
+					tornLines += len(report.Torn)
 				}
 			}
 		}
 	}
-	if torns == 0 {
-		t.Error("no crash tore a line: the test shows nothing")
+	if tornLines == 0 {
+		t.Error("no crash left a torn line, want at least one for the test to be meaningful")
 	}
 }
 
-// A full disk fails the lines, and when there is room again the chain goes on and says what is missing.
-func TestFullDisk(t *testing.T) {
+// Append fails on a full disk. When there is room again, the chain continues and states how many lines were lost.
+func TestFullDiskLosesLinesAndRecordsTheirNumber(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMemFS()
 		var log bytes.Buffer
-		l := run(t, Config{Dir: "d", FS: m, Clock: clocktest.New(start), Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
-		l.lines(t, 0, 3)
-		m.set(func() { m.full = 100 })
+		l := openAndRun(t,
+			Config{Dir: "d", FS: m, Clock: clocktest.New(start), Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
+		l.appendEvents(t, 0, 3)
+
+		// The disk fills up in the middle of a line.
+		m.withLock(func() { m.freeBytes = 100 })
 		for range 2 {
-			if err := l.Append(t.Context(), event(4), event(5)); !errors.Is(err, ErrFailed) || !errors.Is(err, syscall.ENOSPC) {
-				t.Fatal(err)
+			if err := l.Append(t.Context(), event(4), event(5)); !errors.Is(err, ErrFailed) ||
+				!errors.Is(err, syscall.ENOSPC) {
+				t.Fatalf("Append on a full disk = %v, want ErrFailed and ENOSPC", err)
 			}
 		}
 		if st := l.Stats(); !st.Failed || st.Lost != 4 || !errors.Is(l.Failed(), ErrFailed) {
-			t.Errorf("%+v", st)
+			t.Errorf("Stats() = %+v and Failed() = %v, want 4 lost lines and ErrFailed", st, l.Failed())
 		}
-		time.Sleep(time.Minute) // of the bubble: it tries once a second
-		m.set(func() { m.full = -1 })
-		time.Sleep(2 * time.Second) // of the bubble: past the next attempt
+
+		time.Sleep(time.Minute) // virtual time, in which the log retries once a second
+		m.withLock(func() { m.freeBytes = -1 })
+		time.Sleep(2 * time.Second) // past the next retry
 		if err := l.Failed(); err != nil {
-			t.Error(err)
+			t.Errorf("Failed() with room on the disk = %v, want nil", err)
 		}
-		l.lines(t, 6, 8)
-		l.end(t)
+		l.appendEvents(t, 6, 8)
+		l.shutDown(t)
+
+		// The file has a begin line, three events, a torn line, a lost line and two events.
 		r := verifyFS(t, m)
 		if !r.Whole() || r.Lost != 4 || len(r.Torn) != 1 || r.Lines != 1+3+1+1+2 {
-			t.Errorf("%+v", r)
+			t.Errorf("Verify() = %+v, want an intact chain of 8 lines, with 4 lost and 1 torn", r)
 		}
 		if n := bytes.Count(log.Bytes(), []byte("\n")); n > 5 {
-			t.Errorf("the cause is buried under %d lines:\n%s", n, &log)
+			t.Errorf("the logger got %d lines, want at most 5 and not one for each retry:\n%s", n, &log)
 		}
 	})
 }
 
-// After a sync that failed the file is not written any more: the chain goes on in another.
-func TestFailedSync(t *testing.T) {
+// After a failed fsync the file is not written again, and the chain continues in a new one.
+func TestFailedSyncStartsNewFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMemFS()
-		l := run(t, Config{Dir: "d", FS: m, Clock: clocktest.New(start)})
-		l.lines(t, 0, 3)
-		m.set(func() { m.sync = syscall.EIO })
-		time.Sleep(1500 * time.Millisecond) // of the bubble: past the sync, and before the next attempt
-		time.Sleep(2 * time.Second)         // of the bubble: past that attempt, which begins another file
-		l.lines(t, 3, 5)
-		l.end(t)
+		l := openAndRun(t, Config{Dir: "d", FS: m, Clock: clocktest.New(start)})
+		l.appendEvents(t, 0, 3)
+
+		m.withLock(func() { m.syncErr = syscall.EIO })
+		time.Sleep(1500 * time.Millisecond) // virtual time: past the failing fsync
+		time.Sleep(2 * time.Second)         // past the retry, which starts a new file
+		l.appendEvents(t, 3, 5)
+		l.shutDown(t)
+
 		if r := verifyFS(t, m); !r.Whole() || r.Files != 2 || r.Lines != 2+5 {
-			t.Errorf("%+v", r)
+			t.Errorf("Verify() = %+v, want an intact chain of 2 files, with 2 begin lines and 5 events", r)
 		}
 	})
 }
 
-func (m *memFS) set(fn func()) {
+func (m *memFS) withLock(fn func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	fn()
 }
 
-// The queue is bounded: who comes when it is full waits for his turn, or for the end of his context.
+// Append does not add to a full queue. If its context ends before there is room, its lines are counted as lost.
 func TestQueueIsBounded(t *testing.T) {
 	t.Parallel()
 	m := newMemFS()
@@ -418,6 +476,8 @@ func TestQueueIsBounded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	// The writer is not running yet, so 20 batches of over 1 MB overflow the queue.
 	big := event(1)
 	big.Comment = strings.Repeat("c", maxField)
 	many := slices.Repeat([]Event{big}, 1000)
@@ -425,39 +485,50 @@ func TestQueueIsBounded(t *testing.T) {
 	cancel()
 	for range 20 {
 		if err := l.Append(gone, many...); !errors.Is(err, context.Canceled) {
-			t.Fatal(err)
+			t.Fatalf("Append with a canceled context = %v, want context.Canceled", err)
 		}
 	}
 	st := l.Stats()
 	if st.QueueBytes > queueBytes+2<<20 || st.Lost == 0 {
-		t.Errorf("%+v", st)
+		t.Errorf("Stats() = %+v, want lost lines and at most %d queued bytes", st, queueBytes+2<<20)
 	}
-	r := begin(l)
+
+	// Each of the 21 000 events ends up written or lost. The two other lines are "begin" and "lost".
+	r := runLog(l)
 	if err := r.Append(t.Context(), many...); err != nil {
-		t.Error(err)
+		t.Errorf("Append with a running writer = %v, want nil", err)
 	}
-	r.end(t)
+	r.shutDown(t)
 	if report := verifyFS(t, m); !report.Whole() || report.Lost != st.Lost || report.Lines+st.Lost != 21_000+2 {
-		t.Errorf("%+v, lost %d", report, st.Lost)
+		t.Errorf("Verify() = %+v, want an intact chain of %d lines with %d lost", report, 21_002-st.Lost, st.Lost)
 	}
 }
 
-// The log names the head, for whoever keeps it elsewhere, and nothing of the lines.
+// The logger gets the head of the chain in a form that ParseHead reads, and nothing from the events.
 func TestHeadIsLogged(t *testing.T) {
 	var out bytes.Buffer
-	l := run(t, Config{Dir: "d", FS: newMemFS(), Logger: hclog.New(&hclog.LoggerOptions{Output: &out, Level: hclog.Trace})})
-	l.lines(t, 0, 2)
+	l := openAndRun(t,
+		Config{Dir: "d", FS: newMemFS(), Logger: hclog.New(&hclog.LoggerOptions{Output: &out, Level: hclog.Trace})})
+	l.appendEvents(t, 0, 2)
 	head := l.Stats().Head
-	l.end(t)
+	l.shutDown(t)
+
 	if !strings.Contains(out.String(), head.String()) || strings.Contains(out.String(), "login") {
-		t.Error(out.String())
+		t.Errorf("the logger got %q, want the head %s and no caller name", out.String(), head)
 	}
 	if again, err := ParseHead(head.String()); err != nil || again != head {
-		t.Errorf("%v, %v", again, err)
+		t.Errorf("ParseHead(%q) = %v, %v; want the same head", head, again, err)
 	}
-	for _, text := range []string{"", "1", "1:", "0:" + strings.Repeat("00", 32), "x:" + strings.Repeat("00", 32), "1:" + strings.Repeat("00", 33)} {
+}
+
+// A head needs a positive line number and a hash of 32 bytes.
+func TestParseHeadRefusesMalformedText(t *testing.T) {
+	for _, text := range []string{
+		"", "1", "1:", "0:" + strings.Repeat("00", 32), "x:" + strings.Repeat("00", 32),
+		"1:" + strings.Repeat("00", 33),
+	} {
 		if _, err := ParseHead(text); !errors.Is(err, ErrInvalid) {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("ParseHead(%q) = %v, want ErrInvalid", text, err)
 		}
 	}
 }

@@ -13,44 +13,44 @@ import (
 
 var errCrashed = errors.New("the machine is off")
 
-// memFS is a file system that ends at a chosen operation that changes something, or refuses writes, and can then lose what was not synced.
+// memFS is a file system in memory. It can crash at a chosen operation, run out of space, and lose unsynced data.
 type memFS struct {
-	mu    sync.Mutex
-	files map[string]*memFile
-	left  int // operations until the end; negative: no end
-	part  int // of 2: how much of the last write arrives
-	off   bool
-	full  int   // bytes that still fit; negative: any
-	sync  error // of the next Sync
-	ops   int
+	mu            sync.Mutex
+	files         map[string]*memFile
+	opsUntilCrash int // modifying operations until the crash; negative: no crash
+	writtenHalves int // how many halves of the interrupted write reach the file: 0, 1 or 2
+	crashed       bool
+	freeBytes     int   // negative: unlimited
+	syncErr       error // returned by the next Sync
+	ops           int   // modifying operations so far
 }
 
 type memFile struct {
-	fs     *memFS
-	data   []byte
-	synced []byte
-	named  bool // the directory was synced with it
+	fs          *memFS
+	data        []byte
+	synced      []byte
+	entrySynced bool // the file's directory entry was synced
 }
 
-func newMemFS() *memFS { return &memFS{files: map[string]*memFile{}, left: -1, full: -1} }
+func newMemFS() *memFS { return &memFS{files: map[string]*memFile{}, opsUntilCrash: -1, freeBytes: -1} }
 
-// step counts an operation; last is set at the one within which the machine ends.
+// step counts a modifying operation. last is true if the crash happens during this one.
 func (m *memFS) step() (last bool, err error) {
-	if m.off {
+	if m.crashed {
 		return false, errCrashed
 	}
 	m.ops++
-	if m.left > 0 {
-		m.left--
+	if m.opsUntilCrash > 0 {
+		m.opsUntilCrash--
 	}
-	if m.left == 0 {
-		m.off = true
+	if m.opsUntilCrash == 0 {
+		m.crashed = true
 		return true, nil
 	}
 	return false, nil
 }
 
-// reboot returns what a next process finds: everything that was written, or with power set only what was synced.
+// reboot returns the files after a restart: all that was written or, after a power failure, only what was synced.
 func (m *memFS) reboot(power bool) *memFS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -58,12 +58,14 @@ func (m *memFS) reboot(power bool) *memFS {
 	for name, f := range m.files {
 		data := f.data
 		if power {
-			if !f.named {
+			if !f.entrySynced {
 				continue
 			}
 			data = f.synced
 		}
-		next.files[name] = &memFile{fs: next, data: append([]byte(nil), data...), synced: append([]byte(nil), data...), named: true}
+		next.files[name] = &memFile{
+			fs: next, data: append([]byte(nil), data...), synced: append([]byte(nil), data...), entrySynced: true,
+		}
 	}
 	return next
 }
@@ -85,7 +87,7 @@ func (m *memFS) Create(name string) (journal.File, error) {
 func (m *memFS) Open(name string, _ bool) (journal.File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if f := m.files[name]; f != nil && !m.off {
+	if f := m.files[name]; f != nil && !m.crashed {
 		return f, nil
 	}
 	return nil, fs.ErrNotExist
@@ -94,7 +96,7 @@ func (m *memFS) Open(name string, _ bool) (journal.File, error) {
 func (m *memFS) ReadDir(dir string) ([]string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.off {
+	if m.crashed {
 		return nil, errCrashed
 	}
 	var names []string
@@ -125,7 +127,7 @@ func (m *memFS) SyncDir(string) error {
 		return err
 	}
 	for _, f := range m.files {
-		f.named = true
+		f.entrySynced = true
 	}
 	return nil
 }
@@ -157,14 +159,14 @@ func (f *memFile) WriteAt(b []byte, off int64) (int, error) {
 	}
 	n := len(b)
 	if last {
-		n = n * f.fs.part / 2
+		n = n * f.fs.writtenHalves / 2
 		err = errCrashed
 	}
-	if f.fs.full >= 0 && n > f.fs.full {
-		n, err = f.fs.full, syscall.ENOSPC
+	if f.fs.freeBytes >= 0 && n > f.fs.freeBytes {
+		n, err = f.fs.freeBytes, syscall.ENOSPC
 	}
-	if f.fs.full >= 0 {
-		f.fs.full -= n
+	if f.fs.freeBytes >= 0 {
+		f.fs.freeBytes -= n
 	}
 	if grow := int(off) + n - len(f.data); grow > 0 {
 		f.data = append(f.data, make([]byte, grow)...)
@@ -179,8 +181,8 @@ func (f *memFile) Sync() error {
 	if _, err := f.fs.step(); err != nil {
 		return err
 	}
-	if err := f.fs.sync; err != nil {
-		f.fs.sync = nil
+	if err := f.fs.syncErr; err != nil {
+		f.fs.syncErr = nil
 		return err
 	}
 	f.synced = append([]byte(nil), f.data...)

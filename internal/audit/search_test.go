@@ -13,8 +13,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 )
 
-// searched returns the numbers of events that a query finds, page after page.
-func searched(t testing.TB, l *Log, q Query) (list []int) {
+// searchAll follows all pages of a query, and returns i for each event(i) that it finds.
+func searchAll(t testing.TB, l *Log, q Query) (list []int) {
 	t.Helper()
 	for pages := 0; ; pages++ {
 		found, err := l.Search(t.Context(), q)
@@ -29,12 +29,12 @@ func searched(t testing.TB, l *Log, q Query) (list []int) {
 		}
 		q.Before, err = ParseMark(found.Next.String())
 		if err != nil || pages > 1000 {
-			t.Fatal(pages, err)
+			t.Fatalf("ParseMark(Next) = %v after %d pages, want no error and at most 1000 pages", err, pages)
 		}
 	}
 }
 
-// countdown returns the numbers from below to, the greatest first, that keep accepts.
+// countdown returns the numbers from to-1 down to from for which keep is true.
 func countdown(from, to int, keep func(i int) bool) (list []int) {
 	for i := to - 1; i >= from; i-- {
 		if keep(i) {
@@ -44,11 +44,14 @@ func countdown(from, to int, keep func(i int) bool) (list []int) {
 	return list
 }
 
-func TestSearch(t *testing.T) {
+// Search returns exactly the matching lines of all files, newest first, whatever the page size.
+func TestSearchFiltersAndPages(t *testing.T) {
 	clock := clocktest.New(start)
 	dir := t.TempDir()
-	l := run(t, Config{Dir: dir, Node: "n1", Clock: clock, FileAge: time.Minute})
-	defer l.end(t)
+	l := openAndRun(t, Config{Dir: dir, Node: "n1", Clock: clock, FileAge: time.Minute})
+	defer l.shutDown(t)
+
+	// Event i has caller i%3, outcome i%2 and fingerprint i%5. Its comment imitates JSON members, which must not match.
 	const all = 500
 	for i := range all {
 		e := event(i)
@@ -62,32 +65,42 @@ func TestSearch(t *testing.T) {
 		clock.Advance(time.Second)
 	}
 	if n := l.Stats().Files; n < 5 {
-		t.Fatalf("%d files", n)
+		t.Fatalf("Stats().Files = %d, want at least 5", n)
 	}
+
 	at := func(i int) time.Time { return start.Add(time.Duration(i) * time.Second) }
 	match := func(i byte) [16]byte { m := event(0).Match; m[0] = i; return m }
 	for name, c := range map[string]struct {
 		Query
 		keep func(i int) bool
 	}{
-		"everything":    {Query{}, func(int) bool { return true }},
-		"small pages":   {Query{Most: 7}, func(int) bool { return true }},
-		"a caller":      {Query{Who: "LOGIN", Most: 50}, func(i int) bool { return i%3 == 1 }},
-		"nobody":        {Query{Who: "ann"}, func(int) bool { return false }},
-		"an outcome":    {Query{Outcomes: []string{"refused", "failed"}}, func(i int) bool { return i%2 == 1 }},
-		"a fingerprint": {Query{Matches: [][16]byte{match(3), match(77)}, Most: 10}, func(i int) bool { return i%5 == 3 }},
-		"times":         {Query{From: at(100), Until: at(200), Most: 30}, func(i int) bool { return i >= 100 && i < 200 }},
-		"until":         {Query{Until: at(3)}, func(i int) bool { return i < 3 }},
-		"from":          {Query{From: at(490)}, func(i int) bool { return i >= 490 }},
+		"everything":  {Query{}, func(int) bool { return true }},
+		"small pages": {Query{Most: 7}, func(int) bool { return true }},
+		"a caller":    {Query{Who: "LOGIN", Most: 50}, func(i int) bool { return i%3 == 1 }},
+		"nobody":      {Query{Who: "ann"}, func(int) bool { return false }},
+		"an outcome":  {Query{Outcomes: []string{"refused", "failed"}}, func(i int) bool { return i%2 == 1 }},
+		"a fingerprint": {Query{Matches: [][16]byte{match(3), match(77)}, Most: 10}, func(i int) bool {
+			return i%5 == 3
+		}},
+		"times": {Query{From: at(100), Until: at(200), Most: 30}, func(i int) bool {
+			return i >= 100 && i < 200
+		}},
+		"until": {Query{Until: at(3)}, func(i int) bool { return i < 3 }},
+		"from":  {Query{From: at(490)}, func(i int) bool { return i >= 490 }},
 		"all together": {
-			Query{From: at(50), Until: at(400), Who: "shop", Outcomes: []string{"revoked"}, Matches: [][16]byte{match(0)}, Most: 2},
+			Query{
+				From: at(50), Until: at(400), Who: "shop", Outcomes: []string{"revoked"}, Matches: [][16]byte{match(0)},
+				Most: 2,
+			},
 			func(i int) bool { return i >= 50 && i < 400 && i%30 == 0 },
 		},
 	} {
-		if got, want := searched(t, l.Log, c.Query), countdown(0, all, c.keep); !slices.Equal(got, want) {
-			t.Errorf("%s: %v, want %v", name, got, want)
+		if got, want := searchAll(t, l.Log, c.Query), countdown(0, all, c.keep); !slices.Equal(got, want) {
+			t.Errorf("Search(%s) = %v, want %v", name, got, want)
 		}
 	}
+
+	// An entry has the line's text and position, from which a search can continue.
 	found, err := l.Search(t.Context(), Query{Most: 2})
 	if err != nil {
 		t.Fatal(err)
@@ -98,34 +111,38 @@ func TestSearch(t *testing.T) {
 	}
 	lines := strings.Split(strings.TrimSuffix(string(text), "\n"), "\n")
 	for i, e := range found.Entries {
-		if want := lines[len(lines)-1-i]; e.Line != want || !e.Time.Equal(at(all-1-i)) || !strings.HasPrefix(string(text[e.At.Offset:]), want) {
-			t.Errorf("%+v, want %s", e, want)
+		if want := lines[len(lines)-1-i]; e.Line != want || !e.Time.Equal(at(all-1-i)) ||
+			!strings.HasPrefix(string(text[e.At.Offset:]), want) {
+			t.Errorf("entry %d = %+v, want the text, time and offset of %s", i, e, want)
 		}
 	}
-	if again, err := l.Search(t.Context(), Query{Most: 1, Before: found.Entries[0].At}); err != nil || again.Entries[0] != found.Entries[1] {
-		t.Errorf("%+v, %v", again, err)
+	if again, err := l.Search(t.Context(), Query{Most: 1, Before: found.Entries[0].At}); err != nil ||
+		again.Entries[0] != found.Entries[1] {
+		t.Errorf("Search(before the newest entry) = %+v, %v; want %+v", again, err, found.Entries[1])
 	}
+
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := l.Search(canceled, Query{}); !errors.Is(err, context.Canceled) {
-		t.Error(err)
+		t.Errorf("Search with a canceled context = %v, want context.Canceled", err)
 	}
 }
 
-// A search goes on where it was while lines are added, and files are removed.
+// Paging neither skips nor repeats a line while new lines are added and old files are removed.
 func TestSearchWhileWritten(t *testing.T) {
 	clock := clocktest.New(start)
-	l := run(t, Config{Dir: t.TempDir(), Clock: clock, FileAge: time.Minute, Files: 4})
-	defer l.end(t)
+	l := openAndRun(t, Config{Dir: t.TempDir(), Clock: clock, FileAge: time.Minute, Files: 4})
+	defer l.shutDown(t)
 	next := 0
 	write := func(n int) {
 		for range n {
-			l.lines(t, next, next+1)
+			l.appendEvents(t, next, next+1)
 			next++
 			clock.Advance(time.Second)
 		}
 	}
 	write(150)
+
 	q, last := Query{Most: 20}, 150
 	for {
 		found, err := l.Search(t.Context(), q)
@@ -134,7 +151,7 @@ func TestSearchWhileWritten(t *testing.T) {
 		}
 		for _, e := range found.Entries {
 			if i := int(e.Time.Sub(start) / time.Second); i != last-1 {
-				t.Fatalf("%d after %d", i, last)
+				t.Fatalf("Search returned event %d after %d, want %d", i, last, last-1)
 			}
 			last--
 		}
@@ -144,18 +161,23 @@ func TestSearchWhileWritten(t *testing.T) {
 		q.Before = found.Next
 		write(15)
 	}
+
 	if last == 0 || last > 100 {
-		t.Errorf("the search ended at %d: no file was removed, or too early", last)
+		t.Errorf("the search ended at event %d, want 1 to 100, because the oldest file was removed meanwhile", last)
 	}
 }
 
-// What is not a line does not hide the lines around it.
-func TestSearchBesideDamage(t *testing.T) {
+// Torn, empty and over-long lines at the end of a file do not hide the valid lines before them.
+func TestSearchSkipsMalformedBytes(t *testing.T) {
 	dir := t.TempDir()
-	l := run(t, Config{Dir: dir})
-	defer l.end(t)
-	l.lines(t, 0, 3)
-	for _, junk := range []string{`{"n":5,"event":"write","ti`, "\n", strings.Repeat("x", 3*maxLine) + "\n", "\n\n", strings.Repeat("y", 3*searchChunkBytes)} {
+	l := openAndRun(t, Config{Dir: dir})
+	defer l.shutDown(t)
+	l.appendEvents(t, 0, 3)
+
+	for _, junk := range []string{
+		`{"n":5,"event":"write","ti`, "\n", strings.Repeat("x", 3*maxLine) + "\n", "\n\n",
+		strings.Repeat("y", 3*searchChunkBytes),
+	} {
 		f, err := os.OpenFile(filepath.Join(dir, fileName(1)), os.O_APPEND|os.O_WRONLY, 0)
 		if err != nil {
 			t.Fatal(err)
@@ -166,24 +188,30 @@ func TestSearchBesideDamage(t *testing.T) {
 		if err := f.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if got := searched(t, l.Log, Query{}); !slices.Equal(got, []int{2, 1, 0}) {
-			t.Errorf("%.30q: %v", junk, got)
+
+		if got := searchAll(t, l.Log, Query{}); !slices.Equal(got, []int{2, 1, 0}) {
+			t.Errorf("Search after appending %.30q = %v, want [2 1 0]", junk, got)
 		}
 	}
 }
 
+// ParseMark accepts the empty string and the output of Mark.String, and refuses malformed text with ErrInvalid.
 func TestParseMark(t *testing.T) {
-	for text, ok := range map[string]bool{"": true, "1-0": true, "17-4096": true, "1": false, "-1": false, "0-5": false, "1--5": false, "a-b": false, "1-2-3": false, "99999999999999999999-1": false} {
-		if m, err := ParseMark(text); (err == nil) != ok || err != nil && !errors.Is(err, ErrInvalid) || ok && text != "" && m.String() != text {
-			t.Errorf("%q: %v, %v", text, m, err)
+	for text, ok := range map[string]bool{
+		"": true, "1-0": true, "17-4096": true, "1": false, "-1": false, "0-5": false, "1--5": false, "a-b": false,
+		"1-2-3": false, "99999999999999999999-1": false,
+	} {
+		if m, err := ParseMark(text); (err == nil) != ok || err != nil && !errors.Is(err, ErrInvalid) ||
+			ok && text != "" && m.String() != text {
+			t.Errorf("ParseMark(%q) = %v, %v; want valid: %t", text, m, err, ok)
 		}
 	}
 }
 
-// A search that finds nothing reads the most.
+// BenchmarkSearch measures the worst case, a search that finds nothing and so reads every line.
 func BenchmarkSearch(b *testing.B) {
-	l := run(b, Config{Dir: b.TempDir()})
-	defer l.end(b)
+	l := openAndRun(b, Config{Dir: b.TempDir()})
+	defer l.shutDown(b)
 	events := make([]Event, 1000)
 	for i := range events {
 		events[i] = event(i)
@@ -196,7 +224,7 @@ func BenchmarkSearch(b *testing.B) {
 	b.SetBytes(l.file.size)
 	for b.Loop() {
 		if found, err := l.Search(b.Context(), Query{Who: "nobody"}); err != nil || len(found.Entries) > 0 {
-			b.Fatal(found, err)
+			b.Fatalf("Search() = %+v, %v; want no entries", found, err)
 		}
 	}
 }

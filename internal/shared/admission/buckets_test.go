@@ -5,40 +5,48 @@ import (
 	"time"
 )
 
-// Buckets are told apart up to a limit; one that is full goes to make room, and when none is, new keys share one.
-func TestRates(t *testing.T) {
+// Buckets tracks at most MaxBuckets keys. Further keys share one bucket, until refilled buckets can be dropped.
+func TestBucketsAreLimitedInNumber(t *testing.T) {
+	// Each bucket gains 1 token a second and holds 2. Empty as many buckets as there is room for.
 	var r Buckets[int]
 	for k := range MaxBuckets {
 		if _, ok := r.Take(k, 1, 2, 2, noon); !ok {
-			t.Fatal(k)
+			t.Fatalf("Take(key %d) was refused, want ok", k)
 		}
 	}
+
+	// Two more keys share a bucket.
 	if _, ok := r.Take(-1, 1, 2, 2, noon); !ok {
-		t.Error("the first beyond the limit")
+		t.Error("Take(first key beyond the limit) was refused, want ok")
 	}
 	if wait, ok := r.Take(-2, 1, 2, 1, noon); ok || wait != time.Second {
-		t.Errorf("the second shares its bucket: %v, %v", wait, ok)
+		t.Errorf("Take(second key beyond the limit) = %v, %t; want 1s, false", wait, ok)
 	}
 	if len(r.buckets) != MaxBuckets {
-		t.Errorf("%d buckets", len(r.buckets))
+		t.Errorf("there are %d buckets, want %d", len(r.buckets), MaxBuckets)
 	}
+
+	// The bucket of key 0 refills over time.
 	if wait, ok := r.Take(0, 1, 2, 1, noon.Add(time.Second/2)); ok || wait != time.Second/2 {
-		t.Errorf("%v, %v", wait, ok)
+		t.Errorf("Take(1 token) after 0.5s = %v, %t; want 500ms, false", wait, ok)
 	}
 	if _, ok := r.Take(0, 1, 2, 1, noon.Add(2*time.Second)); !ok {
-		t.Error("after two seconds there are two")
+		t.Error("Take(1 token) after 2s was refused, want ok")
 	}
 	if wait, ok := r.Take(0, 1, 2, 2, noon.Add(2*time.Second)); ok || wait != time.Second {
-		t.Errorf("%v, %v", wait, ok)
+		t.Errorf("Take(2 more tokens) = %v, %t; want 1s, false", wait, ok)
 	}
-	if _, ok := r.Take(-3, 1, 2, 2, noon.Add(2*time.Second)); !ok || len(r.buckets) != 2 { // and 0, of which some is taken
-		t.Errorf("%v, %d buckets", ok, len(r.buckets))
+
+	// All other buckets are full again, so a new key drops them.
+	if _, ok := r.Take(-3, 1, 2, 2, noon.Add(2*time.Second)); !ok || len(r.buckets) != 2 {
+		t.Errorf("Take(new key) = %t with %d buckets, want true with 2", ok, len(r.buckets))
 	}
-	// The limits are those of the last use.
+
+	// A higher rate applies from the call that passes it.
 	if _, ok := r.Take(-3, 10, 20, 11, noon.Add(3*time.Second)); ok {
-		t.Error("more than there is")
+		t.Error("Take(11 tokens) succeeded as the rate was raised, want a refusal")
 	}
 	if _, ok := r.Take(-3, 10, 20, 11, noon.Add(4*time.Second)); !ok {
-		t.Error("a higher limit changes nothing")
+		t.Error("Take(11 tokens) was refused a second after the rate was raised to 10, want ok")
 	}
 }

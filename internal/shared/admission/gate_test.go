@@ -23,11 +23,13 @@ func match(t testing.TB, text string) revocation.Match {
 	return m
 }
 
-// testGate returns a gate with an empty table, in front of which it is always noon unless the configuration says otherwise.
+// testGate returns a gate with an empty table. By default its clock stands still at noon.
 func testGate(t testing.TB, c Config) *Gate {
 	t.Helper()
 	c.Key = revocation.Key{1}
-	table, err := revocation.NewTable(revocation.TableConfig{Key: c.Key, Store: ttlstore.Config{Heap: true, MaxItems: 1000}})
+	table, err := revocation.NewTable(revocation.TableConfig{
+		Key: c.Key, Store: ttlstore.Config{Heap: true, MaxItems: 1000},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +44,7 @@ func testGate(t testing.TB, c Config) *Gate {
 	return New(c)
 }
 
-// enter returns why a caller may not make one request; nil if he may.
+// enter calls Gate.Enter with one request, and returns the error of that request.
 func enter(t testing.TB, g *Gate, by *Caller, r revocation.Request, code string) error {
 	t.Helper()
 	refused, err := g.Enter(t.Context(), by, []revocation.Request{r}, code)
@@ -52,45 +54,63 @@ func enter(t testing.TB, g *Gate, by *Caller, r revocation.Request, code string)
 	return refused[0]
 }
 
-// Grants bind remote callers, in the match and in what means the same elsewhere. What names one token by its text needs the grant once.
-func TestGrants(t *testing.T) {
+// A remote caller needs a grant for a request's Match and for each of Also. If the request names one token by its hash,
+// a grant for Match is enough.
+func TestGrantsLimitRemoteCallers(t *testing.T) {
 	g := testGate(t, Config{})
 	acme, other := match(t, "iss=i,tenant_id=acme,sub=a"), match(t, "iss=i,org=acme,sub=a")
 	text := match(t, "iss=i,tenant_id=acme,token.sha256="+strings.Repeat("a", 64))
 	grants := []revocation.Match{match(t, "iss=i,tenant_id=acme")}
+
 	for name, c := range map[string]struct {
 		by   *Caller
 		r    revocation.Request
 		want error
 	}{
-		"within":                {&Caller{Remote: true, Grants: grants}, revocation.Request{Match: acme}, nil},
-		"outside":               {&Caller{Remote: true, Grants: grants}, revocation.Request{Match: other}, ErrGrant},
-		"partly outside":        {&Caller{Remote: true, Grants: grants}, revocation.Request{Match: acme, Also: []revocation.Match{other}}, ErrGrant},
-		"one token":             {&Caller{Remote: true, Grants: grants}, revocation.Request{Match: text, Also: []revocation.Match{other}}, nil},
-		"no grants":             {&Caller{Remote: true}, revocation.Request{Match: other}, nil},
-		"the program itself":    {&Caller{Grants: grants}, revocation.Request{Match: other}, nil},
-		"nobody in particular":  {nil, revocation.Request{Match: other}, nil},
-		"everything, by itself": {nil, revocation.Request{}, nil},
+		"within":  {&Caller{Remote: true, Grants: grants}, revocation.Request{Match: acme}, nil},
+		"outside": {&Caller{Remote: true, Grants: grants}, revocation.Request{Match: other}, ErrGrant},
+		"partly outside": {
+			&Caller{Remote: true, Grants: grants},
+			revocation.Request{Match: acme, Also: []revocation.Match{other}},
+			ErrGrant,
+		},
+		"one token": {
+			&Caller{Remote: true, Grants: grants},
+			revocation.Request{Match: text, Also: []revocation.Match{other}},
+			nil,
+		},
+		"no grants":              {&Caller{Remote: true}, revocation.Request{Match: other}, nil},
+		"local caller":           {&Caller{Grants: grants}, revocation.Request{Match: other}, nil},
+		"nil caller":             {nil, revocation.Request{Match: other}, nil},
+		"nil caller, all tokens": {nil, revocation.Request{}, nil},
 	} {
 		if err := enter(t, g, c.by, c.r, ""); !errors.Is(err, c.want) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Enter() = %v, want %v", name, err, c.want)
 		}
 		if err := g.Rehearse(c.by, &c.r); !errors.Is(err, c.want) {
-			t.Errorf("%s, rehearsed: %v", name, err)
+			t.Errorf("%s: Rehearse() = %v, want %v", name, err, c.want)
 		}
 	}
 }
 
-// A code is good for its caller and its request, on every node of the cluster, as often as it comes, until it ends.
-func TestCodes(t *testing.T) {
+// A confirmation code is valid only for its caller and request. It works on every node, any number of times, until it
+// expires.
+func TestConfirmationCodeIsBoundToCallerAndRequest(t *testing.T) {
 	now := noon
-	a, b := testGate(t, Config{Now: func() time.Time { return now }}), testGate(t, Config{Now: func() time.Time { return now }})
-	admin, toor := &Caller{ID: "root", Remote: true, Admin: true}, &Caller{ID: "toor", Remote: true, Admin: true}
-	all, block, issuer := revocation.Request{}, revocation.Request{Action: revocation.Block}, revocation.Request{Match: match(t, "iss=i")}
+	cfg := Config{Now: func() time.Time { return now }}
+	a, b := testGate(t, cfg), testGate(t, cfg)
+	admin := &Caller{ID: "root", Remote: true, Admin: true}
+	otherAdmin := &Caller{ID: "toor", Remote: true, Admin: true}
+	all := revocation.Request{}
+	block := revocation.Request{Action: revocation.Block}
+	issuer := revocation.Request{Match: match(t, "iss=i")}
+
+	// Get a code from gate a by asking to revoke all tokens.
 	asked, ok := errors.AsType[*ConfirmError](enter(t, a, admin, all, ""))
 	if !ok || !asked.Ends.Equal(noon.Add(ConfirmTime)) || strings.Contains(asked.Error(), asked.Code) {
-		t.Fatalf("%+v", asked)
+		t.Fatalf("Enter(revoke all) = %#v, want a ConfirmError that lasts ConfirmTime and hides its code", asked)
 	}
+
 	for name, c := range map[string]struct {
 		by   *Caller
 		r    revocation.Request
@@ -98,7 +118,7 @@ func TestCodes(t *testing.T) {
 		want error
 	}{
 		"the same":       {admin, all, asked.Code, nil},
-		"another caller": {toor, all, asked.Code, ErrConfirm},
+		"another caller": {otherAdmin, all, asked.Code, ErrConfirm},
 		"a block":        {admin, block, asked.Code, ErrConfirm},
 		"another match":  {admin, issuer, asked.Code, ErrConfirm},
 		"another code":   {admin, all, "A" + asked.Code[1:len(asked.Code)-1] + "A", ErrConfirm},
@@ -110,22 +130,23 @@ func TestCodes(t *testing.T) {
 	} {
 		for _, g := range []*Gate{a, b, a} {
 			if err := enter(t, g, c.by, c.r, c.code); !errors.Is(err, c.want) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: Enter() = %v, want %v", name, err, c.want)
 			}
 		}
 	}
+
 	now = noon.Add(ConfirmTime - time.Millisecond)
 	if err := enter(t, b, admin, all, asked.Code); err != nil {
-		t.Errorf("in the last moment: %v", err)
+		t.Errorf("Enter just before the code expires = %v, want nil", err)
 	}
 	now = noon.Add(ConfirmTime)
 	if err := enter(t, b, admin, all, asked.Code); !errors.Is(err, ErrConfirm) {
-		t.Errorf("too late: %v", err)
+		t.Errorf("Enter with an expired code = %v, want ErrConfirm", err)
 	}
 }
 
-// What is refused costs no rate. A stream waits for its rate, and no longer than its context.
-func TestPace(t *testing.T) {
+// A writer may use up its burst, and is then told how long to wait. A stream waits instead, until its context ends.
+func TestWriterRateLimit(t *testing.T) {
 	g := testGate(t, Config{})
 	g.SetRates(Rates{Writer: 1, Stream: 1, Issuer: 1_000_000})
 	w := &Caller{Name: "w", Remote: true, Grants: []revocation.Match{match(t, "iss=i")}}
@@ -135,32 +156,39 @@ func TestPace(t *testing.T) {
 		}
 		return list
 	}
+
+	// Refused requests are not charged, so the whole burst is left afterwards.
 	if refused, err := g.Enter(t.Context(), w, requests("j", minBurst), ""); err != nil || len(refused) != minBurst {
-		t.Errorf("outside of the grant: %d, %v", len(refused), err)
+		t.Errorf("Enter(outside the grant) = %d refused, %v; want %d, nil", len(refused), err, minBurst)
 	}
 	if _, err := g.Enter(t.Context(), w, requests("i", minBurst), ""); err != nil {
-		t.Errorf("as many as may come at once: %v", err)
+		t.Errorf("Enter(a whole burst) = %v, want nil", err)
 	}
 	_, err := g.Enter(t.Context(), w, requests("i", 2), "")
-	if limit, ok := errors.AsType[*RateError](err); !ok || !errors.Is(err, ErrRate) || limit.Issuer || limit.Wait != 2*time.Second {
-		t.Errorf("two more: %v", err)
+	if limit, ok := errors.AsType[*RateError](err); !ok || !errors.Is(err, ErrRate) || limit.Issuer ||
+		limit.Wait != 2*time.Second {
+		t.Errorf("Enter(2 beyond the burst) = %#v, want the writer's RateError with a wait of 2s", err)
 	}
+
+	// The same writer has a separate bucket for streams.
 	stream := *w
 	stream.Stream = true
 	if _, err := g.Enter(t.Context(), &stream, requests("i", minBurst), ""); err != nil {
-		t.Errorf("a stream has its own: %v", err)
+		t.Errorf("Enter(stream, a whole burst) = %v, want nil", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := g.Enter(ctx, &stream, requests("i", 1), ""); !errors.Is(err, context.Canceled) {
-		t.Errorf("a stream that waits: %v", err)
+		t.Errorf("Enter(canceled stream, beyond the burst) = %v, want context.Canceled", err)
 	}
 }
 
-// A call that is refused because of one rate costs nothing at the others.
-func TestPaceOfRefused(t *testing.T) {
+// A call that exceeds the rate of one issuer is charged neither to its writer nor to its other issuers.
+func TestRateLimitedCallIsRefunded(t *testing.T) {
 	g := testGate(t, Config{})
 	g.SetRates(Rates{Writer: 1, Issuer: 1})
+
+	// call sends half a burst of requests for each issuer.
 	call := func(name string, issuers ...string) error {
 		var list []revocation.Request
 		for _, iss := range issuers {
@@ -171,21 +199,23 @@ func TestPaceOfRefused(t *testing.T) {
 		_, err := g.Enter(t.Context(), &Caller{Name: name, Remote: true}, list, "")
 		return err
 	}
+
+	// Writer v uses up the burst of the issuer "full".
 	if err := call("v", "full", "full"); err != nil {
 		t.Fatal(err)
 	}
 	for range 10 { // issuers are charged in any order
 		if limit, ok := errors.AsType[*RateError](call("w", "full", "free")); !ok || !limit.Issuer {
-			t.Fatalf("%+v, not the rate of an issuer", limit)
+			t.Fatalf("Enter(exhausted issuer) = %#v, want an issuer's RateError", limit)
 		}
 	}
 	if err := call("w", "free", "free"); err != nil {
-		t.Errorf("after refused calls: %v", err)
+		t.Errorf("Enter(a whole burst) after refused calls = %v, want nil", err)
 	}
 }
 
-// A ticket holds room until it is closed, whatever became of the write; after a failure its quota is free again. A rehearsal takes nothing.
-func TestTicket(t *testing.T) {
+// A ticket reserves memory until it is closed. Its quota stays charged, unless the write has failed.
+func TestTicketReservesMemoryAndQuota(t *testing.T) {
 	g := testGate(t, Config{Records: 2, OwnRecords: 2, IssuerRecords: 2})
 	now := noon.UnixMilli()
 	admit := func(ticket *Ticket, jti string) error {
@@ -196,23 +226,29 @@ func TestTicket(t *testing.T) {
 		return ticket.Admit(&plan, []revocation.Record{g.cfg.Table.Record(plan.Main())}, now)
 	}
 	w := &Caller{Name: "w"}
+
+	// A dry run reserves nothing, so it can exceed the limit of 2 records.
 	rehearsal := g.Ticket(w, true)
 	for range 3 {
 		if err := admit(&rehearsal, "a"); err != nil {
-			t.Fatal(err)
+			t.Fatalf("Admit in a dry run = %v, want nil", err)
 		}
 	}
+
+	// Two pending records fill the memory. After a successful write they still use up the quota.
 	first, second := g.Ticket(w, false), g.Ticket(w, false)
 	if err := errors.Join(admit(&first, "a"), admit(&first, "b")); err != nil {
 		t.Fatal(err)
 	}
 	if err := admit(&second, "c"); !errors.Is(err, revocation.ErrFull) {
-		t.Errorf("while they are pending: %v", err)
+		t.Errorf("Admit with 2 pending records = %v, want ErrFull", err)
 	}
 	first.Close(false)
 	if err := admit(&second, "c"); !errors.Is(err, ErrQuota) || g.Pending() != 0 {
-		t.Errorf("%d pending, %v", g.Pending(), err)
+		t.Errorf("Admit after a successful write = %v with %d pending, want ErrQuota with 0", err, g.Pending())
 	}
+
+	// A failed write refunds its quota.
 	g = testGate(t, Config{IssuerRecords: 1})
 	first, second = g.Ticket(w, false), g.Ticket(w, false)
 	if err := admit(&first, "a"); err != nil {
@@ -220,12 +256,13 @@ func TestTicket(t *testing.T) {
 	}
 	first.Close(true)
 	if err := admit(&second, "b"); err != nil {
-		t.Errorf("after a write that failed: %v", err)
+		t.Errorf("Admit after a failed write = %v, want nil", err)
 	}
 }
 
-// A rehearsal that is refused for its shape gives nothing back, because it has taken nothing: else writers could rehearse their quota away.
-func TestRehearsalOfShapes(t *testing.T) {
+// A dry run that is refused for its shape gets no refund, because it was not charged. Otherwise writers could gain
+// quota with dry runs.
+func TestRefusedDryRunRefundsNoQuota(t *testing.T) {
 	g := testGate(t, Config{IssuerRecords: revocation.WriterShapes})
 	now, w := noon.UnixMilli(), &Caller{Name: "w"}
 	admit := func(claim string, rehearsal bool) error {
@@ -236,17 +273,22 @@ func TestRehearsalOfShapes(t *testing.T) {
 		ticket := g.Ticket(w, rehearsal)
 		return ticket.Admit(&plan, []revocation.Record{g.cfg.Table.Record(plan.Main())}, now)
 	}
+
+	// Use up both the writer's shapes and the quota.
 	for i := range revocation.WriterShapes {
 		if err := admit(fmt.Sprintf("c%d", i), false); err != nil {
 			t.Fatal(err)
 		}
 	}
+
+	// Raise the quota for a moment, so that the dry run gets as far as the shape.
 	g.cfg.IssuerRecords++
 	if err := admit("new", true); !errors.Is(err, revocation.ErrShapes) {
-		t.Fatal(err)
+		t.Fatalf("Admit(dry run with one shape too many) = %v, want ErrShapes", err)
 	}
 	g.cfg.IssuerRecords--
+
 	if err := admit("c0", false); !errors.Is(err, ErrQuota) {
-		t.Errorf("one more than the quota: %v", err)
+		t.Errorf("Admit(one record beyond the quota) = %v, want ErrQuota", err)
 	}
 }

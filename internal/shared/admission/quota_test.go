@@ -9,80 +9,87 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// A bucket is never before its deadline, at most an eighth of what is left behind it, or a minute, and later deadlines do not have earlier ones.
-func TestBucket(t *testing.T) {
+// expiryBucket rounds a deadline up by at most 64 s or an eighth of the remaining time, keeps the order of deadlines,
+// and yields few distinct values.
+func TestExpiryBucketRoundsUp(t *testing.T) {
 	const now = 1_800_000_000
 	seen, before := map[uint32]bool{}, uint32(0)
 	for left := uint32(0); left < 401*24*3600; left += 1 + left/1000 {
 		deadline := now + left
 		b := expiryBucket(deadline, now)
 		if b < deadline || b-deadline >= max(minBucketSeconds, left/8+1) || b < before {
-			t.Fatalf("%d s: %d after %d", left, b-now, before)
+			t.Fatalf("expiryBucket(now+%d) = %d, want slightly above %d and at least %d", left, b, deadline, before)
 		}
 		seen[b], before = true, b
 	}
 	if len(seen) > 160 {
-		t.Errorf("%d buckets", len(seen))
+		t.Errorf("401 days have %d buckets, want at most 160", len(seen))
 	}
+
 	if b := expiryBucket(now-5, now); b < now-5 || b > now+minBucketSeconds {
-		t.Errorf("over already: %d", b)
+		t.Errorf("expiryBucket(now-5) = %d, want %d to %d", b, now-5, now+minBucketSeconds)
 	}
 	if b := expiryBucket(^uint32(0)-1, now); b != ^uint32(0) {
-		t.Errorf("at the end of time: %d", b)
+		t.Errorf("expiryBucket(MaxUint32-1) = %d, want MaxUint32", b)
 	}
 }
 
-// So many quotas are told apart; beyond it they share one count, until some are over.
-func TestManyQuotas(t *testing.T) {
+// Quotas beyond MaxAccounts share one account, until others have expired.
+func TestQuotasBeyondMaxAccountsShareOne(t *testing.T) {
 	q := newQuotas()
-	of := func(i int, until uint32) []charge {
+	chargeTo := func(i int, until uint32) []charge {
 		return []charge{{revocation.Fingerprint{Hi: uint64(i + 1)}, until, QuotaError{Limit: 1}}}
 	}
+
+	// Fill all accounts with one record each, which is their limit. The records expire at second 100.
 	for i := range MaxAccounts {
-		if err := q.take(of(i, 100), 0, false); err != nil {
-			t.Fatal(i, err)
+		if err := q.take(chargeTo(i, 100), 0, false); err != nil {
+			t.Fatalf("take(account %d) = %v, want nil", i, err)
 		}
 	}
-	if err := q.take(of(-10, 200), 0, false); err != nil {
-		t.Errorf("the first beyond the limit: %v", err)
+
+	if err := q.take(chargeTo(-10, 200), 0, false); err != nil {
+		t.Errorf("take(first account beyond the limit) = %v, want nil", err)
 	}
-	shared := of(-11, 200)
+	shared := chargeTo(-11, 200)
 	if err := q.take(shared, 0, false); !errors.Is(err, ErrQuota) {
-		t.Errorf("the second shares its count: %v", err)
+		t.Errorf("take(second account beyond the limit) = %v, want ErrQuota", err)
 	}
-	if err := q.take(of(0, 100), 0, false); !errors.Is(err, ErrQuota) {
-		t.Errorf("one of the first: %v", err)
+	if err := q.take(chargeTo(0, 100), 0, false); !errors.Is(err, ErrQuota) {
+		t.Errorf("take(account 0 again) = %v, want ErrQuota", err)
 	}
 	if len(q.accounts) != MaxAccounts+1 {
-		t.Errorf("%d accounts", len(q.accounts))
+		t.Errorf("there are %d accounts, want %d with the shared one", len(q.accounts), MaxAccounts+1)
 	}
-	if err := q.take(of(0, 300), 101, false); err != nil { // a second after the last of the first
-		t.Errorf("over, before anything was swept: %v", err)
+
+	// At second 101 the first records no longer count, and a sweep frees their accounts.
+	if err := q.take(chargeTo(0, 300), 101, false); err != nil {
+		t.Errorf("take(account 0) after its record has expired = %v, want nil", err)
 	}
 	q.sweep(101)
 	if len(q.accounts) != 2 {
-		t.Errorf("%d accounts are left", len(q.accounts))
+		t.Errorf("sweep left %d accounts, want 2", len(q.accounts))
 	}
-	if err := q.take(of(-11, 200), 101, false); err != nil {
-		t.Errorf("there is room again: %v", err)
+	if err := q.take(chargeTo(-11, 200), 101, false); err != nil {
+		t.Errorf("take(new account) after the sweep = %v, want nil", err)
 	}
 }
 
-// meta is what a batch brings to the disk.
-type meta []struct {
+// journalWrites collects the keys and values that would be written to the journal. A nil value is a deletion.
+type journalWrites []struct {
 	key   string
 	value []byte
 }
 
-func (m *meta) put(key string, value []byte) {
+func (m *journalWrites) put(key string, value []byte) {
 	*m = append(*m, struct {
 		key   string
 		value []byte
 	}{key, value})
 }
 
-// The quota of an issuer and that of a grant of this issuer are two: one record is one in each.
-func TestQuotasAreTwo(t *testing.T) {
+// An issuer and a grant for exactly that issuer have separate accounts, and a record counts once in each.
+func TestIssuerAndGrantHaveSeparateQuotas(t *testing.T) {
 	g := testGate(t, Config{IssuerRecords: 2})
 	iss := match(t, "iss=i")
 	w := &Caller{Name: "w", Records: 2, Grants: []revocation.Match{iss}}
@@ -91,16 +98,19 @@ func TestQuotasAreTwo(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
+	// Both are full now. The issuer's charge comes first in the list, and then the grant's.
 	for i, grant := range []bool{false, true} {
-		q, ok := errors.AsType[*QuotaError](g.quotas.take(g.quotaCharges(w, iss, []uint32{1}, classIssuer, classGrant)[i:], 0, true))
+		charges := g.quotaCharges(w, iss, []uint32{1}, classIssuer, classGrant)
+		q, ok := errors.AsType[*QuotaError](g.quotas.take(charges[i:], 0, true))
 		if !ok || q.Grant != grant {
-			t.Errorf("%+v", q)
+			t.Errorf("take(charges[%d:]) = %#v, want a QuotaError with Grant = %t", i, q, grant)
 		}
 	}
 }
 
-// What is no count is not taken for one.
-func TestQuotaOnDisk(t *testing.T) {
+// A quota counter in the journal with a malformed key or value is an error.
+func TestRestoreRefusesMalformedCounters(t *testing.T) {
 	good := charge{revocation.Fingerprint{Hi: 1, Lo: 2}, 77, QuotaError{}}
 	for _, bad := range []struct{ key, value string }{
 		{QuotaKey, "\x01"},
@@ -112,31 +122,41 @@ func TestQuotaOnDisk(t *testing.T) {
 		{strings.Replace(good.key(), "/4d", "/1ffffffff", 1), "\x01"},
 	} {
 		if err := newQuotas().restore(bad.key, []byte(bad.value)); err == nil {
-			t.Errorf("%q = %q", bad.key, bad.value)
+			t.Errorf("restore(%q, %q) succeeded, want an error", bad.key, bad.value)
 		}
 	}
+}
+
+// A quota counter is restored from the journal, saved when it changes, and deleted when it has expired or was refunded.
+func TestQuotaCountersAreSavedAndDeleted(t *testing.T) {
+	good := charge{revocation.Fingerprint{Hi: 1, Lo: 2}, 77, QuotaError{}} // expires at second 77
 	q := newQuotas()
-	if err := q.restore(good.key(), []byte{5}); err != nil || q.accounts[good.account].total != 5 || q.accounts[good.account].buckets[77] != (bucketCount{5, true}) {
-		t.Errorf("%v, %+v", err, q.accounts)
+	if err := q.restore(good.key(), []byte{5}); err != nil || q.accounts[good.account].total != 5 ||
+		q.accounts[good.account].buckets[77] != (bucketCount{5, true}) {
+		t.Errorf("restore() = %v with account %+v, want 5 records in bucket 77", err, q.accounts[good.account])
 	}
-	// One batch has a bucket once, and none that is over.
+
+	// Two charges to one bucket are saved in one write.
 	good.quota.Limit = 10
-	b := new(meta)
+	b := new(journalWrites)
 	if err := q.take([]charge{good, good}, 0, false); err != nil {
 		t.Fatal(err)
 	}
 	q.save([]charge{good, good}, b.put)
 	if len(*b) != 1 || !slices.Equal((*b)[0].value, []byte{7}) {
-		t.Errorf("%+v", *b)
+		t.Errorf("save wrote %+v, want one counter of 7", *b)
 	}
+
+	// An expired bucket is deleted, and not saved again.
 	q.sweep(78)
 	q.save([]charge{good}, b.put)
 	q.forget(b.put)
 	if len(*b) != 2 || (*b)[1].key != good.key() || (*b)[1].value != nil {
-		t.Errorf("%+v", *b)
+		t.Errorf("the writes after the expiry are %+v, want the former one and a deletion", *b)
 	}
-	// What was given back leaves the disk too, unless it counts again; a rehearsal never comes there.
-	b = new(meta)
+
+	// A refunded bucket is deleted too, but not while it is in use again.
+	b = new(journalWrites)
 	one := []charge{good}
 	if err := errors.Join(q.take(one, 0, false), q.take(one, 0, true)); err != nil {
 		t.Fatal(err)
@@ -148,23 +168,27 @@ func TestQuotaOnDisk(t *testing.T) {
 	}
 	q.forget(b.put)
 	if len(*b) != 1 {
-		t.Errorf("it counts again: %+v", *b)
+		t.Errorf("the writes for a bucket that is in use again are %+v, want no deletion", *b)
 	}
 	q.refund(one)
 	q.forget(b.put)
 	if len(*b) != 2 || (*b)[1].value != nil || len(q.toDelete) != 0 {
-		t.Errorf("%+v", *b)
+		t.Errorf("the writes after the refund are %+v with %d queued, want a save, a deletion and 0",
+			*b, len(q.toDelete))
 	}
-	if err := q.take(one, 0, true); err != nil || len(q.toDelete) != 0 || len(q.accounts) != 0 { // else rehearsals would take the places of those who write
-		t.Errorf("a rehearsal leaves %+v, %v", q.accounts, err)
+
+	// A dry run must not occupy an account that a real write may need.
+	if err := q.take(one, 0, true); err != nil || len(q.toDelete) != 0 || len(q.accounts) != 0 {
+		t.Errorf("take(dry run) = %v, leaving accounts %v and deletions %v; want nothing", err, q.accounts, q.toDelete)
 	}
-	// So many at once.
+
+	// One call deletes no more counters than fit in a batch.
 	for i := range maxDeletesPerBatch + 1 {
 		q.toDelete = append(q.toDelete, charge{account: good.account, until: uint32(i)})
 	}
-	b = new(meta)
+	b = new(journalWrites)
 	q.forget(b.put)
 	if len(*b) != maxDeletesPerBatch || len(q.toDelete) != 1 {
-		t.Errorf("%d at once, %d are left", len(*b), len(q.toDelete))
+		t.Errorf("forget deleted %d counters and left %d, want %d and 1", len(*b), len(q.toDelete), maxDeletesPerBatch)
 	}
 }

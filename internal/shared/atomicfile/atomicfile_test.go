@@ -12,37 +12,42 @@ import (
 	"github.com/revokd/revokd/internal/testkit/modetest"
 )
 
-func TestWriteAndCreate(t *testing.T) {
+// Write replaces an existing file, and Create refuses to. Both use mode 0600 and leave no temporary file.
+func TestWriteReplacesAndCreateDoesNot(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "state")
-	has := func(want string) {
+	wantContent := func(want string) {
 		t.Helper()
 		b, err := os.ReadFile(path)
 		if err != nil || string(b) != want {
-			t.Errorf("%q, %v; want %q", b, err, want)
+			t.Errorf("ReadFile() = %q, %v; want %q", b, err, want)
 		}
 		info, err := os.Stat(path)
 		if err != nil || !modetest.Has(info, 0o600) {
-			t.Errorf("%v, %v; want mode 0600", info.Mode(), err)
+			t.Errorf("Stat() = %v, %v; want mode 0600", info.Mode(), err)
 		}
 		if entries, err := os.ReadDir(dir); err != nil || len(entries) != 1 {
-			t.Errorf("left behind: %v, %v", entries, err)
+			t.Errorf("ReadDir() = %v, %v; want one file", entries, err)
 		}
 	}
+
 	if err := atomicfile.Create(path, []byte("one")); err != nil {
 		t.Fatal(err)
 	}
-	has("one")
+	wantContent("one")
+
 	if err := atomicfile.Create(path, []byte("two")); !errors.Is(err, os.ErrExist) {
-		t.Errorf("error %v, want %v", err, os.ErrExist)
+		t.Errorf("Create(existing file) = %v, want ErrExist", err)
 	}
-	has("one")
+	wantContent("one")
+
 	if err := atomicfile.Write(path, []byte("three")); err != nil {
 		t.Fatal(err)
 	}
-	has("three")
+	wantContent("three")
+
 	if err := atomicfile.Write(filepath.Join(dir, "none", "state"), nil); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("error %v, want %v", err, os.ErrNotExist)
+		t.Errorf("Write(file in a missing directory) = %v, want ErrNotExist", err)
 	}
 }
 
@@ -61,7 +66,8 @@ func Example() {
 	// Output: {"line":7} <nil>
 }
 
-func TestCreateFrom(t *testing.T) {
+// CreateFrom leaves no file if the content cannot be written, and never replaces an existing file.
+func TestCreateFromIsAllOrNothing(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "f")
 	failed := errors.New("failed")
@@ -72,11 +78,12 @@ func TestCreateFrom(t *testing.T) {
 		return failed
 	})
 	if !errors.Is(err, failed) {
-		t.Errorf("%v", err)
+		t.Errorf("CreateFrom(failing writer) = %v, want the writer's error", err)
 	}
 	if entries, err := os.ReadDir(dir); err != nil || len(entries) != 0 {
-		t.Errorf("left behind: %v, %v", entries, err)
+		t.Errorf("ReadDir after the failure = %v, %v; want no files", entries, err)
 	}
+
 	write := func(text string) error {
 		return atomicfile.CreateFrom(path, func(w io.Writer) error {
 			_, err := io.WriteString(w, text)
@@ -87,9 +94,9 @@ func TestCreateFrom(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := write("second"); !errors.Is(err, os.ErrExist) {
-		t.Errorf("%v", err)
+		t.Errorf("CreateFrom(existing file) = %v, want ErrExist", err)
 	}
 	if b, err := os.ReadFile(path); err != nil || string(b) != "first" {
-		t.Errorf("%q, %v", b, err)
+		t.Errorf("ReadFile() = %q, %v; want \"first\"", b, err)
 	}
 }

@@ -2,9 +2,9 @@ package atomicfile
 
 import "testing"
 
-// Directories without fsync, as on squashfs, autofs and here, are no reason to fail.
+// SyncDir succeeds on a file system that cannot fsync a directory, such as squashfs, autofs or procfs.
 func TestSyncDirWithoutFsync(t *testing.T) {
 	if err := SyncDir("/proc/self"); err != nil {
-		t.Error(err)
+		t.Errorf("SyncDir(/proc/self) = %v, want nil", err)
 	}
 }

@@ -16,218 +16,231 @@ const day = 24 * time.Hour
 
 var noon = time.Date(2026, 11, 24, 12, 0, 0, 0, time.UTC)
 
-// truth is a guard on a clock that was right at the start, with the time that has really passed.
-type truth struct {
+// simulation is a Guard on a fake clock, together with the true time, which jumps of the wall clock do not affect.
+type simulation struct {
 	*clocktest.Fake
-	guard *clock.Guard
-	now   time.Time
+	guard    *clock.Guard
+	trueTime time.Time
 }
 
-func start(cfg clock.GuardConfig) *truth {
+func newSimulation(cfg clock.GuardConfig) *simulation {
 	f := clocktest.New(noon)
-	return &truth{Fake: f, guard: clock.NewGuard(f, cfg), now: noon}
+	return &simulation{Fake: f, guard: clock.NewGuard(f, cfg), trueTime: noon}
 }
 
-// pass lets d pass in steps, with a reading after each, and calls check with it.
-func (tr *truth) pass(d, step time.Duration, check func(clock.Reading)) {
+// pass advances time by d in steps, and calls check with a reading after each step.
+func (sim *simulation) pass(d, step time.Duration, check func(clock.Reading)) {
 	for ; d > 0; d -= step {
-		tr.Advance(min(d, step))
-		tr.now = tr.now.Add(min(d, step))
-		check(tr.guard.Read())
+		sim.Advance(min(d, step))
+		sim.trueTime = sim.trueTime.Add(min(d, step))
+		check(sim.guard.Read())
 	}
 }
 
-func wantGuarded(t *testing.T, r clock.Reading, want time.Time) {
+func wantFilteredTime(t *testing.T, r clock.Reading, want time.Time) {
 	t.Helper()
 	if !r.Guarded.Equal(want) {
-		t.Fatalf("guarded time is %s off; clock: %s", r.Guarded.Sub(want), r)
+		t.Fatalf("Read().Guarded = %s, want %s; clock: %s", r.Guarded, want, r)
 	}
 }
 
 func wantOK(t *testing.T, r clock.Reading) {
 	t.Helper()
 	if r.String() != "ok" || !r.Trusted || r.Unconfirmed || r.Offset != 0 {
-		t.Fatalf("clock: %s, %+v", r, r)
+		t.Fatalf("Read() = %#v (%s), want a trusted, confirmed clock without an offset", r, r)
 	}
 }
 
-func TestSteady(t *testing.T) {
-	tr := start(clock.GuardConfig{})
-	wantOK(t, tr.guard.Read())
-	tr.pass(2*day, time.Second, func(r clock.Reading) {
-		wantGuarded(t, r, tr.now)
+// Without jumps, the jump-filtered clock equals the wall clock.
+func TestGuardFollowsSteadyClock(t *testing.T) {
+	sim := newSimulation(clock.GuardConfig{})
+	wantOK(t, sim.guard.Read())
+	sim.pass(2*day, time.Second, func(r clock.Reading) {
+		wantFilteredTime(t, r, sim.trueTime)
 		wantOK(t, r)
 	})
 }
 
-// A machine that sleeps: much time passes between two readings, on both clocks.
-func TestSuspend(t *testing.T) {
-	tr := start(clock.GuardConfig{})
-	tr.pass(100*day, 10*day, func(r clock.Reading) {
-		wantGuarded(t, r, tr.now)
+// A long time between two readings is no jump if both clocks have advanced, as on a suspended machine.
+func TestSuspendIsNoJump(t *testing.T) {
+	sim := newSimulation(clock.GuardConfig{})
+	sim.pass(100*day, 10*day, func(r clock.Reading) {
+		wantFilteredTime(t, r, sim.trueTime)
 		wantOK(t, r)
 	})
 }
 
-// NTP steps the clock of a node, and steps it back: lookups must not miss live records, and inserts
-// must not overwrite them.
+// When the wall clock jumps and later returns, the jump-filtered clock is never ahead of the true time, so no record
+// expires early. The wall clock is distrusted for a minute after each jump.
 func TestJumpAndReturn(t *testing.T) {
-	for _, by := range []time.Duration{2 * time.Hour, time.Hour, -time.Hour, 30 * day, -30 * day, 61 * time.Second, -61 * time.Second} {
+	for _, by := range []time.Duration{
+		2 * time.Hour, time.Hour, -time.Hour, 30 * day, -30 * day, 61 * time.Second, -61 * time.Second,
+	} {
 		t.Run(by.String(), func(t *testing.T) {
-			tr := start(clock.GuardConfig{})
-			tr.pass(time.Hour, time.Second, func(clock.Reading) {})
+			sim := newSimulation(clock.GuardConfig{})
+			sim.pass(time.Hour, time.Second, func(clock.Reading) {})
 
-			tr.Jump(by)
-			jumped := tr.now
-			tr.pass(3*time.Hour, time.Second, func(r clock.Reading) {
-				want := tr.now // a jump forward is not followed
+			sim.Jump(by)
+			jumped := sim.trueTime
+			sim.pass(3*time.Hour, time.Second, func(r clock.Reading) {
+				want := sim.trueTime // a jump forward is not followed
 				if by < 0 {
 					want = r.Wall // a jump back is
 				}
-				wantGuarded(t, r, want)
+				wantFilteredTime(t, r, want)
 				if r.Offset != by || r.Unconfirmed {
-					t.Fatalf("offset %s, want %s", r.Offset, by)
+					t.Fatalf("Read() has Offset %s and Unconfirmed %t, want %s and false", r.Offset, r.Unconfirmed, by)
 				}
-				if word := map[bool]string{true: "jumped forward", false: "jumped back"}[by > 0]; !strings.HasPrefix(r.String(), word) {
-					t.Fatalf("clock: %s", r)
+				if word := map[bool]string{
+					true: "jumped forward", false: "jumped back",
+				}[by > 0]; !strings.HasPrefix(r.String(), word) {
+					t.Fatalf("Read().String() = %q, want the prefix %q", r, word)
 				}
-				// The first reading, a second after the jump, has seen it.
-				if since := tr.now.Sub(jumped) - time.Second; r.Trusted != (since >= time.Minute) {
-					t.Fatalf("trusted: %v, %s after the jump was seen", r.Trusted, since)
+				// The minute of distrust begins at the first reading, a second after the jump.
+				if since := sim.trueTime.Sub(jumped) - time.Second; r.Trusted != (since >= time.Minute) {
+					t.Fatalf("Read().Trusted = %t at %s after the jump, want true only from 1m on", r.Trusted, since)
 				}
 			})
 
-			tr.Jump(-by)
-			r := tr.guard.Read()
-			wantGuarded(t, r, tr.now)
+			sim.Jump(-by)
+			r := sim.guard.Read()
+			wantFilteredTime(t, r, sim.trueTime)
 			if r.Trusted {
-				t.Error("trusted at once after the way back")
+				t.Error("Read().Trusted = true right after the return, want false")
 			}
-			tr.pass(time.Minute, time.Second, func(got clock.Reading) { r = got })
-			wantGuarded(t, r, tr.now)
+			sim.pass(time.Minute, time.Second, func(got clock.Reading) { r = got })
+			wantFilteredTime(t, r, sim.trueTime)
 			wantOK(t, r)
 		})
 	}
 }
 
-// A step beyond what is followed but below what makes cutoffs wrong.
-func TestSmallJump(t *testing.T) {
-	tr := start(clock.GuardConfig{})
-	tr.Jump(6 * time.Second)
-	tr.pass(day, time.Minute, func(r clock.Reading) {
-		wantGuarded(t, r, tr.now)
+// A step above GuardConfig.Step and below Jump is not followed, but the wall clock stays trusted.
+func TestSmallJumpIsFilteredButTrusted(t *testing.T) {
+	sim := newSimulation(clock.GuardConfig{})
+	sim.Jump(6 * time.Second)
+	sim.pass(day, time.Minute, func(r clock.Reading) {
+		wantFilteredTime(t, r, sim.trueTime)
 		if !r.Trusted || r.Offset != 6*time.Second {
-			t.Fatalf("clock: %s, %+v", r, r)
+			t.Fatalf("Read() has Trusted %t and Offset %s, want true and 6s", r.Trusted, r.Offset)
 		}
 	})
 }
 
-// A small step soon after a jump must not end the distrust of the jump.
-func TestDistrustStays(t *testing.T) {
-	tr := start(clock.GuardConfig{})
-	tr.Jump(2 * time.Hour)
-	tr.guard.Read()
-	tr.pass(10*time.Second, time.Second, func(clock.Reading) {})
-	tr.Jump(6 * time.Second)
-	tr.pass(49*time.Second, time.Second, func(r clock.Reading) {
+// After a jump the wall clock is distrusted for exactly a minute, even if a small step follows.
+func TestSmallStepDoesNotEndDistrust(t *testing.T) {
+	sim := newSimulation(clock.GuardConfig{})
+	sim.Jump(2 * time.Hour)
+	sim.guard.Read()
+	sim.pass(10*time.Second, time.Second, func(clock.Reading) {})
+
+	sim.Jump(6 * time.Second)
+	sim.pass(49*time.Second, time.Second, func(r clock.Reading) {
 		if r.Trusted {
-			t.Fatalf("trusted %s after a jump", tr.now.Sub(noon))
+			t.Fatalf("Read().Trusted = true at %s after the jump, want false", sim.trueTime.Sub(noon))
 		}
 	})
-	tr.pass(time.Second, time.Second, func(r clock.Reading) {
+	sim.pass(time.Second, time.Second, func(r clock.Reading) {
 		if !r.Trusted {
-			t.Error("not trusted a minute after the jump")
+			t.Error("Read().Trusted = false a minute after the jump, want true")
 		}
 	})
 }
 
-// A jump in several steps is a jump.
-func TestJumpInSteps(t *testing.T) {
+// The wall clock is distrusted once several steps add up to more than Jump, which is 60 s.
+func TestStepsAddUpToAJump(t *testing.T) {
 	for _, by := range []time.Duration{20 * time.Second, -20 * time.Second} {
-		tr := start(clock.GuardConfig{})
+		sim := newSimulation(clock.GuardConfig{})
 		for i := range 4 {
-			tr.Jump(by)
-			tr.pass(time.Second, 100*time.Millisecond, func(r clock.Reading) {
+			sim.Jump(by)
+			sim.pass(time.Second, 100*time.Millisecond, func(r clock.Reading) {
 				if want := i < 3; r.Trusted != want {
-					t.Fatalf("trusted: %v after %d steps of %s", r.Trusted, i+1, by)
+					t.Fatalf("Read().Trusted = %t after %d steps of %s, want %t", r.Trusted, i+1, by, want)
 				}
 			})
 		}
 	}
 }
 
+// The jump-filtered clock follows a wall clock that drifts by less than the default of 5 s an hour.
 func TestDriftIsFollowed(t *testing.T) {
 	for _, perHour := range []time.Duration{4 * time.Second, time.Second, -4 * time.Second} {
-		tr := start(clock.GuardConfig{})
-		tr.pass(10*day, time.Minute, func(r clock.Reading) {
-			wantGuarded(t, r, r.Wall)
+		sim := newSimulation(clock.GuardConfig{})
+		sim.pass(10*day, time.Minute, func(r clock.Reading) {
+			wantFilteredTime(t, r, r.Wall)
 			wantOK(t, r)
-			tr.Jump(perHour / 60)
+			sim.Jump(perHour / 60)
 		})
 	}
 }
 
-// The same clock among others: they say that it is ahead, and it forgets nothing early, however long it goes on.
+// If other machines report that a drifting wall clock is ahead, the jump-filtered clock gains only about Step, however
+// long the drift lasts.
 func TestDriftIsBoundedByOthers(t *testing.T) {
-	tr := start(clock.GuardConfig{})
-	tr.pass(10*day, time.Minute, func(r clock.Reading) {
-		if gain := r.Guarded.Sub(tr.now); gain > 6*time.Second {
-			t.Fatalf("%s ahead after %s", gain, tr.now.Sub(noon))
+	sim := newSimulation(clock.GuardConfig{})
+	sim.pass(10*day, time.Minute, func(r clock.Reading) {
+		if gain := r.Guarded.Sub(sim.trueTime); gain > 6*time.Second {
+			t.Fatalf("Read().Guarded is %s ahead after %s, want at most 6s", gain, sim.trueTime.Sub(noon))
 		}
-		tr.Jump(4 * time.Second / 60)
-		tr.guard.Ahead(r.Wall.Sub(tr.now))
+		sim.Jump(4 * time.Second / 60)
+		sim.guard.Ahead(r.Wall.Sub(sim.trueTime))
 	})
-	tr.guard.Ahead(0) // set right
-	tr.Jump(tr.now.Sub(tr.Now()))
-	tr.pass(time.Minute, time.Second, func(r clock.Reading) { wantGuarded(t, r, tr.now) })
+
+	// The wall clock is corrected.
+	sim.guard.Ahead(0)
+	sim.Jump(sim.trueTime.Sub(sim.Now()))
+	sim.pass(time.Minute, time.Second, func(r clock.Reading) { wantFilteredTime(t, r, sim.trueTime) })
 }
 
-// What a jump back gave up may be taken again only as far as time has really passed.
-func TestForwardAfterBack(t *testing.T) {
-	tr := start(clock.GuardConfig{})
-	tr.Jump(-time.Hour)
-	tr.pass(time.Hour, time.Second, func(r clock.Reading) { wantGuarded(t, r, r.Wall) })
-	tr.Jump(3 * time.Hour)
-	tr.pass(time.Hour, time.Second, func(r clock.Reading) { wantGuarded(t, r, tr.now) })
+// After a jump back, a forward jump is followed only as far as the true time.
+func TestForwardJumpAfterJumpBackStopsAtTrueTime(t *testing.T) {
+	sim := newSimulation(clock.GuardConfig{})
+	sim.Jump(-time.Hour)
+	sim.pass(time.Hour, time.Second, func(r clock.Reading) { wantFilteredTime(t, r, r.Wall) })
+	sim.Jump(3 * time.Hour)
+	sim.pass(time.Hour, time.Second, func(r clock.Reading) { wantFilteredTime(t, r, sim.trueTime) })
 }
 
-// Somebody who steps the clock by little each minute gains no more than the budget.
-func TestManySmallSteps(t *testing.T) {
+// A small forward step in every minute advances the jump-filtered clock by at most 5 s, plus 5 s an hour.
+func TestSmallStepsGainOnlyTheBudget(t *testing.T) {
 	for _, by := range []time.Duration{4 * time.Second, 100 * time.Millisecond, time.Second} {
-		tr := start(clock.GuardConfig{})
+		sim := newSimulation(clock.GuardConfig{})
 		for range 48 * 60 {
-			tr.Jump(by)
-			tr.pass(time.Minute, time.Second, func(r clock.Reading) {
-				hours := tr.now.Sub(noon).Hours()
-				if gain, allowed := r.Guarded.Sub(tr.now), time.Duration((5+5*hours)*float64(time.Second)); gain > allowed {
-					t.Fatalf("steps of %s gained %s in %.2f h, allowed %s", by, gain, hours, allowed)
+			sim.Jump(by)
+			sim.pass(time.Minute, time.Second, func(r clock.Reading) {
+				hours := sim.trueTime.Sub(noon).Hours()
+				if gain, allowed := r.Guarded.Sub(sim.trueTime),
+					time.Duration((5+5*hours)*float64(time.Second)); gain > allowed {
+					t.Fatalf("with steps of %s, Read().Guarded gained %s in %.2f h, want at most %s",
+						by, gain, hours, allowed)
 				}
 			})
 		}
 	}
 }
 
-// Jitter between the two readings, many times a second, uses up nothing and leaves no lag behind.
-func TestJitter(t *testing.T) {
-	tr := start(clock.GuardConfig{})
+// A wall clock that keeps stepping back and forth is followed every time, because steps back refill the budget.
+func TestJitterUsesNoBudget(t *testing.T) {
+	sim := newSimulation(clock.GuardConfig{})
 	for range 10000 {
-		tr.Jump(-3 * time.Second)
-		tr.pass(10*time.Microsecond, 10*time.Microsecond, func(r clock.Reading) { wantGuarded(t, r, r.Wall) })
-		tr.Jump(3 * time.Second)
-		tr.pass(10*time.Microsecond, 10*time.Microsecond, func(r clock.Reading) {
-			wantGuarded(t, r, tr.now)
+		sim.Jump(-3 * time.Second)
+		sim.pass(10*time.Microsecond, 10*time.Microsecond, func(r clock.Reading) { wantFilteredTime(t, r, r.Wall) })
+		sim.Jump(3 * time.Second)
+		sim.pass(10*time.Microsecond, 10*time.Microsecond, func(r clock.Reading) {
+			wantFilteredTime(t, r, sim.trueTime)
 			wantOK(t, r)
 		})
 	}
 }
 
-func TestRestart(t *testing.T) {
-	grace := clock.GuardConfig{}
+// If the wall clock differs from the time on disk at a start, the jump-filtered clock continues from the earlier of the
+// two. It accepts the wall clock after the grace period of ten minutes.
+func TestRestartContinuesFromHighWater(t *testing.T) {
 	for _, test := range []struct {
 		name   string
-		disk   time.Duration // the high water, before the true time
-		wall   time.Duration // the wall clock, against the true time
-		behind bool          // of the high water
+		disk   time.Duration // how far HighWater is before the true time
+		wall   time.Duration // how far the wall clock is ahead of the true time
+		behind bool          // the wall clock is before HighWater
 	}{
 		{name: "after an hour", disk: time.Hour},
 		{name: "after half a year", disk: 180 * day},
@@ -238,111 +251,121 @@ func TestRestart(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			f := clocktest.New(noon.Add(test.wall))
 			high := noon.Add(-test.disk)
-			cfg := grace
-			cfg.HighWater = high
-			tr := &truth{Fake: f, guard: clock.NewGuard(f, cfg), now: noon}
+			cfg := clock.GuardConfig{HighWater: high}
+			sim := &simulation{Fake: f, guard: clock.NewGuard(f, cfg), trueTime: noon}
+
 			var last clock.Reading
-			tr.pass(10*time.Minute-time.Second, time.Second, func(r clock.Reading) {
-				line := high.Add(tr.now.Sub(noon))
+			sim.pass(10*time.Minute-time.Second, time.Second, func(r clock.Reading) {
+				want := high.Add(sim.trueTime.Sub(noon))
 				if test.behind {
-					line = r.Wall
+					want = r.Wall
 				}
-				wantGuarded(t, r, line)
+				wantFilteredTime(t, r, want)
 				if !r.Unconfirmed || !strings.HasPrefix(r.String(), "unconfirmed") || (r.Offset < 0) != test.behind {
-					t.Fatalf("clock: %s, %+v", r, r)
+					t.Fatalf("Read() = %q with Offset %s, want unconfirmed, and behind: %t", r, r.Offset, test.behind)
 				}
 				if !r.Trusted {
-					t.Fatal("there was no jump")
+					t.Fatal("Read().Trusted = false without a jump, want true")
 				}
 				last = r
 			})
-			tr.pass(time.Second, time.Second, func(r clock.Reading) { last = r })
-			wantGuarded(t, last, last.Wall)
+
+			// The grace period ends.
+			sim.pass(time.Second, time.Second, func(r clock.Reading) { last = r })
+			wantFilteredTime(t, last, last.Wall)
 			wantOK(t, last)
 		})
 	}
 }
 
+// A wall clock within Step of the time on disk needs no grace period.
 func TestRestartWithRightClock(t *testing.T) {
 	for _, gap := range []time.Duration{0, 3 * time.Second, -3 * time.Second} {
-		tr := start(clock.GuardConfig{HighWater: noon.Add(gap)})
-		r := tr.guard.Read()
-		wantGuarded(t, r, tr.now)
+		sim := newSimulation(clock.GuardConfig{HighWater: noon.Add(gap)})
+		r := sim.guard.Read()
+		wantFilteredTime(t, r, sim.trueTime)
 		wantOK(t, r)
 	}
 }
 
-// A machine whose battery is empty boots in 1970; NTP sets the clock after ten minutes and more.
-func TestRestartIn1970(t *testing.T) {
+// A machine that boots in 1970 never accepts that time. The grace period begins when its clock is set.
+func TestUnsetClockIsNeverAccepted(t *testing.T) {
 	for _, high := range []time.Time{{}, noon.Add(-time.Hour)} {
 		f := clocktest.New(time.Unix(40, 0))
-		tr := &truth{Fake: f, guard: clock.NewGuard(f, clock.GuardConfig{HighWater: high}), now: noon}
-		tr.pass(20*time.Minute, time.Second, func(r clock.Reading) {
-			wantGuarded(t, r, r.Wall)
+		sim := &simulation{Fake: f, guard: clock.NewGuard(f, clock.GuardConfig{HighWater: high}), trueTime: noon}
+		sim.pass(20*time.Minute, time.Second, func(r clock.Reading) {
+			wantFilteredTime(t, r, r.Wall)
 			if r.Trusted || !r.Unconfirmed || !strings.HasPrefix(r.String(), "not set: shows 1970-01-01T00:") {
-				t.Fatalf("clock: %s, %+v", r, r)
+				t.Fatalf("Read() = %#v (%s), want an untrusted, unconfirmed clock that is not set", r, r)
 			}
 		})
-		f.Set(tr.now)
-		set := tr.guard.Read()
-		tr.pass(10*time.Minute-time.Second, time.Second, func(r clock.Reading) {
-			if !r.Unconfirmed || r.Guarded.After(tr.now.Add(-time.Hour)) {
-				t.Fatalf("believed %s after it was set: %s", tr.now.Sub(set.Wall), r)
+
+		// NTP sets the clock.
+		f.Set(sim.trueTime)
+		set := sim.guard.Read()
+		sim.pass(10*time.Minute-time.Second, time.Second, func(r clock.Reading) {
+			if !r.Unconfirmed || r.Guarded.After(sim.trueTime.Add(-time.Hour)) {
+				t.Fatalf("Read() = %#v at %s after the clock was set, want it still unconfirmed",
+					r, sim.trueTime.Sub(set.Wall))
 			}
 		})
-		tr.pass(time.Second, time.Second, func(r clock.Reading) {
-			wantGuarded(t, r, tr.now)
+		sim.pass(time.Second, time.Second, func(r clock.Reading) {
+			wantFilteredTime(t, r, sim.trueTime)
 			wantOK(t, r)
 		})
 	}
 }
 
-// Each jump starts the grace period anew.
-func TestGraceStartsAnew(t *testing.T) {
-	tr := start(clock.GuardConfig{HighWater: noon.Add(-time.Hour)})
-	tr.pass(9*time.Minute, time.Second, func(clock.Reading) {})
-	tr.Jump(30 * day)
-	tr.guard.Read()
-	tr.pass(10*time.Minute-time.Second, time.Second, func(r clock.Reading) {
-		wantGuarded(t, r, tr.now.Add(-time.Hour))
+// A jump during the grace period starts the ten minutes again.
+func TestJumpRestartsGracePeriod(t *testing.T) {
+	sim := newSimulation(clock.GuardConfig{HighWater: noon.Add(-time.Hour)})
+	sim.pass(9*time.Minute, time.Second, func(clock.Reading) {})
+	sim.Jump(30 * day)
+	sim.guard.Read()
+	sim.pass(10*time.Minute-time.Second, time.Second, func(r clock.Reading) {
+		wantFilteredTime(t, r, sim.trueTime.Add(-time.Hour))
 		if !r.Unconfirmed {
-			t.Fatal("a jump was believed")
+			t.Fatal("Read().Unconfirmed = false within ten minutes of the jump, want true")
 		}
 	})
 }
 
-// Whatever the wall clock does, nothing expires earlier than the doc comment of Guard says.
-func TestBound(t *testing.T) {
+// Whatever the wall clock does, the jump-filtered clock stays within the limit that the comment of Guard states.
+func TestGuardKeepsItsUpperBound(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		step := time.Duration(rapid.Int64Range(1, int64(20*time.Second)).Draw(t, "step"))
 		drift := time.Duration(rapid.Int64Range(1, int64(20*time.Second)).Draw(t, "drift"))
 		f := clocktest.New(noon)
 		g := clock.NewGuard(f, clock.GuardConfig{Step: step, Drift: drift})
+
 		var passed time.Duration
 		small := rapid.Int64Range(-2*int64(step), 2*int64(step))
 		large := rapid.Int64Range(-int64(40*day), int64(40*day))
 		for range rapid.IntRange(1, 100).Draw(t, "readings") {
 			f.Jump(time.Duration(rapid.OneOf(small, small, rapid.Just(int64(0)), large).Draw(t, "jump")))
-			d := time.Duration(rapid.OneOf(rapid.Int64Range(0, int64(time.Second)), rapid.Int64Range(0, int64(2*time.Hour))).Draw(t, "pass"))
+			d := time.Duration(rapid.OneOf(rapid.Int64Range(0, int64(time.Second)),
+				rapid.Int64Range(0, int64(2*time.Hour))).Draw(t, "pass"))
 			f.Advance(d)
 			passed += d
+
 			r := g.Read()
 			bound := noon.Add(passed + step + time.Duration(float64(drift)*passed.Hours()) + time.Microsecond) // for rounding
 			if r.Guarded.After(bound) {
-				t.Fatalf("guarded time is %s beyond its bound after %s: %s", r.Guarded.Sub(bound), passed, r)
+				t.Fatalf("Read().Guarded = %s after %s, want at most %s; clock: %s", r.Guarded, passed, bound, r)
 			}
 			if r.Guarded.After(r.Wall) {
-				t.Fatalf("guarded time is %s ahead of the wall clock", r.Guarded.Sub(r.Wall))
+				t.Fatalf("Read().Guarded = %s, want at most the wall clock's %s", r.Guarded, r.Wall)
 			}
 			if r.Unconfirmed {
-				t.Fatal("unconfirmed without a high water")
+				t.Fatal("Read().Unconfirmed = true without HighWater, want false")
 			}
 		}
 	})
 }
 
-// From the same start, with a high water: until the grace period is over the bound holds from the high water.
-func TestBoundAfterRestart(t *testing.T) {
+// During the grace period, the jump-filtered clock is at most HighWater plus the time since the start. No jump shortens
+// that period.
+func TestGuardKeepsItsUpperBoundAfterRestart(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		high := noon.Add(-time.Duration(rapid.Int64Range(-int64(40*day), int64(40*day)).Draw(t, "high water")))
 		f := clocktest.New(noon)
@@ -353,18 +376,20 @@ func TestBoundAfterRestart(t *testing.T) {
 			d := time.Duration(rapid.Int64Range(0, int64(3*time.Minute)).Draw(t, "pass"))
 			f.Advance(d)
 			passed += d
+
 			r := g.Read()
 			if bound := high.Add(passed); r.Unconfirmed && r.Guarded.After(bound) {
-				t.Fatalf("guarded time is %s beyond its bound after %s: %s", r.Guarded.Sub(bound), passed, r)
+				t.Fatalf("Read().Guarded = %s after %s, want at most %s; clock: %s", r.Guarded, passed, bound, r)
 			}
 			if passed < 10*time.Minute && !r.Unconfirmed && noon.Sub(high).Abs() > 5*time.Second {
-				t.Fatalf("confirmed after %s", passed)
+				t.Fatalf("Read().Unconfirmed = false after %s, want true for ten minutes", passed)
 			}
 		}
 	})
 }
 
-func TestConcurrently(t *testing.T) {
+// Concurrent readings of an advancing clock neither gain nor lose time.
+func TestGuardConcurrentReads(t *testing.T) {
 	f := clocktest.New(noon)
 	g := clock.NewGuard(f, clock.GuardConfig{})
 	var wg sync.WaitGroup
@@ -372,46 +397,52 @@ func TestConcurrently(t *testing.T) {
 		wg.Go(func() {
 			for range 2000 {
 				if r := g.Read(); r.Guarded.After(r.Wall) {
-					t.Errorf("guarded time is ahead of the wall clock: %s", r)
+					t.Errorf("Read().Guarded = %s, want at most the wall clock's %s", r.Guarded, r.Wall)
 				}
 			}
 		})
 	}
+
 	for range 2000 {
 		f.Advance(time.Millisecond)
 	}
 	wg.Wait()
-	wantGuarded(t, g.Read(), noon.Add(2*time.Second))
+	wantFilteredTime(t, g.Read(), noon.Add(2*time.Second))
 }
 
-// Other machines can confirm the clock at a start, not a jump while running.
-func TestConfirm(t *testing.T) {
+// Other machines can confirm the wall clock after a start, but cannot make the Guard follow a later jump.
+func TestConfirmEndsGracePeriodButAcceptsNoJump(t *testing.T) {
 	day := 24 * time.Hour
 	start := clock.Earliest.Add(100 * day)
 	clk := clocktest.New(start.Add(10 * day)) // switched off for ten days
 	g := clock.NewGuard(clk, clock.GuardConfig{HighWater: start})
 	if r := g.Read(); !r.Unconfirmed || r.Guarded.Sub(start) > time.Minute {
-		t.Fatalf("%+v", r)
+		t.Fatalf("Read() after the start = %#v, want unconfirmed at %s", r, start)
 	}
+
 	g.Confirm()
 	if r := g.Read(); r.Unconfirmed || !r.Guarded.Equal(clk.Now()) {
-		t.Fatalf("confirmed: %+v", r)
+		t.Fatalf("Read() after Confirm = %#v, want confirmed at %s", r, clk.Now())
 	}
+
 	clk.Jump(2 * time.Hour)
 	g.Read()
 	g.Confirm()
 	if r := g.Read(); r.Guarded.After(clk.Now().Add(-2*time.Hour + time.Minute)) {
-		t.Fatalf("a jump was confirmed: %+v", r)
+		t.Fatalf("Read().Guarded after a jump and Confirm = %s, want 2h before %s", r.Guarded, r.Wall)
 	}
 }
 
-// A clock needs no attention after an ordinary stop. It does if it is behind, or so far ahead that it may be wrong.
-func TestOrdinaryStop(t *testing.T) {
-	for gap, want := range map[time.Duration]bool{0: true, 8 * time.Second: true, 10 * time.Minute: true, time.Hour: false, -time.Hour: false} {
+// After a short downtime the clock is described as "ok". It is not if it is behind the time on disk, or far ahead of
+// it.
+func TestShortDowntimeIsReportedAsOK(t *testing.T) {
+	for gap, want := range map[time.Duration]bool{
+		0: true, 8 * time.Second: true, 10 * time.Minute: true, time.Hour: false, -time.Hour: false,
+	} {
 		c := clocktest.New(noon)
 		r := clock.NewGuard(c, clock.GuardConfig{HighWater: noon.Add(-gap)}).Read()
 		if text := r.String(); (text == "ok") != want {
-			t.Errorf("%s after the last time on disk: %s", gap, text)
+			t.Errorf("Read().String() at %s after the time on disk = %q, want ok: %t", gap, text, want)
 		}
 	}
 }

@@ -5,23 +5,28 @@ import (
 	"time"
 )
 
-func TestHolder(t *testing.T) {
+// A Holder keeps the jump-filtered clock in the past until Release, and can never advance it.
+func TestHolderOnlyDelaysExpiry(t *testing.T) {
 	var h Holder
 	g := NewGuard(&h, GuardConfig{})
 	past := h.Now().Add(-time.Hour)
 	h.Hold(past)
 	if r := g.Read(); !r.Guarded.Equal(past) || !r.Trusted {
-		t.Errorf("held at %v: guarded time %v, trusted %v", past, r.Guarded, r.Trusted)
+		t.Errorf("Read() during a hold has Guarded %v and Trusted %t, want %v and true", r.Guarded, r.Trusted, past)
 	}
+
 	h.Release()
 	if r := g.Read(); !r.Guarded.After(past) {
-		t.Errorf("released: guarded time is still %v", r.Guarded)
+		t.Errorf("Read().Guarded after Release = %v, want after %v", r.Guarded, past)
 	}
+
 	h.Hold(h.Now().Add(time.Hour))
 	if r := g.Read(); r.Guarded.After(r.Wall) {
-		t.Errorf("a hold in the future has advanced guarded time to %v", r.Guarded)
+		t.Errorf("Read().Guarded with a hold in the future = %v, want at most %v", r.Guarded, r.Wall)
 	}
+
+	// The demo times checks with a Holder, so they must run the same code as with the system clock.
 	if (NewElapsed(&h).system == nil) != (NewElapsed(system{}).system == nil) {
-		t.Error("checks read a Holder in another way than the system clock, so the demo would time other code")
+		t.Error("NewElapsed treats a Holder differently from the system clock, want the same fast path")
 	}
 }

@@ -3,23 +3,25 @@
 package clock_test
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"testing"
 	"time"
 
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/faults"
+	"github.com/revokd/revokd/internal/testkit/wait"
 )
 
-// The control file is read when a process starts, so the test runs itself as another process.
-func TestShift(t *testing.T) {
+// The fault "clock" shifts the wall clock. The control file is chosen when a process starts, so TestShiftedProcess
+// checks that in a child process.
+func TestClockFaultShiftsWallClock(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "faults")
 	control(t, path, "clock=+30h\n")
 	if out, err := process(path, "^TestShiftedProcess$").CombinedOutput(); err != nil {
-		t.Fatalf("%v:\n%s", err, out)
+		t.Fatalf("TestShiftedProcess in a child process = %v, want success:\n%s", err, out)
 	}
 }
 
@@ -30,7 +32,7 @@ func process(path, tests string) *exec.Cmd {
 	return cmd
 }
 
-// TestShiftedProcess is what TestShift runs; without a control file there is no shift.
+// The system's wall clock follows each change of the control file. Without one, it is not shifted.
 func TestShiftedProcess(t *testing.T) {
 	c := clock.System()
 	path := os.Getenv(faults.Env)
@@ -38,17 +40,20 @@ func TestShiftedProcess(t *testing.T) {
 		wantShift(t, c, 0)
 		return
 	}
+
 	wantShift(t, c, 30*time.Hour)
 	g := clock.NewGuard(c, clock.GuardConfig{})
 	control(t, path, "clock=32h\n")
 	wantShift(t, c, 32*time.Hour)
 	if r := g.Read(); r.Trusted || r.Offset.Round(time.Hour) != 2*time.Hour {
-		t.Errorf("clock: %s, %+v", r, r)
+		t.Errorf("Read() has Trusted %t and Offset %s, want false and 2h", r.Trusted, r.Offset)
 	}
+
 	control(t, path, "clock=-1h30m\n")
 	wantShift(t, c, -90*time.Minute)
 }
 
+// control replaces the control file atomically.
 func control(t *testing.T, path, content string) {
 	t.Helper()
 	if err := os.WriteFile(path+".new", []byte(content), 0o600); err != nil {
@@ -59,15 +64,13 @@ func control(t *testing.T, path, content string) {
 	}
 }
 
-// wantShift polls: the file is looked at every few milliseconds.
+// wantShift waits until c is ahead of the real time by want. The control file is cached for a few milliseconds.
 func wantShift(t *testing.T, c clock.Clock, want time.Duration) {
 	t.Helper()
-	var got time.Duration
-	for deadline := time.Now().Add(10 * time.Second); time.Now().Before(deadline); runtime.Gosched() {
-		got = time.Until(c.Now()).Round(time.Minute)
-		if got == want {
-			return
+	wait.ForSuccess(t, 10*time.Second, "the wall clock is shifted", func() error {
+		if got := time.Until(c.Now()).Round(time.Minute); got != want {
+			return fmt.Errorf("Now() is shifted by %s, want %s", got, want)
 		}
-	}
-	t.Fatalf("the wall clock is shifted by %s, want %s", got, want)
+		return nil
+	})
 }

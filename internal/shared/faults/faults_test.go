@@ -8,26 +8,29 @@ import (
 	"github.com/revokd/revokd/internal/testkit/alloctest"
 )
 
+// Parse reads one fault from each line and skips empty lines. String writes the faults back.
 func TestParse(t *testing.T) {
 	s, err := Parse([]byte("\nclock=-1h30m\n\ndisk=ENOSPC"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if s.values["clock"] != "-1h30m" || s.values["disk"] != "ENOSPC" {
-		t.Errorf("values: %v", s.values)
+		t.Errorf("Parse() = %v, want clock -1h30m and disk ENOSPC", s.values)
 	}
 	if got, want := s.String(), "clock=-1h30m\ndisk=ENOSPC\n"; got != want {
-		t.Errorf("String: %q, want %q", got, want)
+		t.Errorf("String() = %q, want %q", got, want)
 	}
 }
 
-func TestParseNothing(t *testing.T) {
+// An empty control file is valid, and sets no faults.
+func TestParseEmptyFile(t *testing.T) {
 	s, err := Parse(nil)
 	if err != nil || len(s.values) != 0 || s.String() != "" {
-		t.Errorf("an empty file: %v, %v", s, err)
+		t.Errorf("Parse(nil) = %q, %v; want no faults and no error", s, err)
 	}
 }
 
+// An invalid control file gives no settings, and an error that says what is wrong.
 func TestParseRejects(t *testing.T) {
 	for file, want := range map[string]string{
 		"clock":                            "line 1: not name=value",
@@ -45,14 +48,15 @@ func TestParseRejects(t *testing.T) {
 	} {
 		s, err := Parse([]byte(file))
 		if !errors.Is(err, ErrSettings) || !strings.Contains(err.Error(), want) {
-			t.Errorf("%.40q: error %v, want %q", file, err, want)
+			t.Errorf("Parse(%.40q) = %v, want ErrSettings with %q", file, err, want)
 		}
 		if s.values != nil {
-			t.Errorf("%.40q: settings beside an error: %v", file, s)
+			t.Errorf("Parse(%.40q) = %q, want no settings", file, s)
 		}
 	}
 }
 
+// FuzzParse checks that Parse either fails with ErrSettings, or returns known faults that survive a round trip.
 func FuzzParse(f *testing.F) {
 	f.Add([]byte(""))
 	f.Add([]byte("clock=+30h\ndisk=EIO-fsync\n"))
@@ -63,24 +67,25 @@ func FuzzParse(f *testing.F) {
 		alloctest.AtMost(t, 80*min(len(b), MaxFile)+64<<10, func() { s, err = Parse(b) })
 		if err != nil {
 			if !errors.Is(err, ErrSettings) {
-				t.Fatalf("error without its sentinel: %v", err)
+				t.Fatalf("Parse() = %v, want ErrSettings", err)
 			}
 			if s.values != nil {
-				t.Fatalf("settings beside an error: %v", s)
+				t.Fatalf("Parse() = %q with an error, want no settings", s)
 			}
 			return
 		}
+
 		if len(b) > MaxFile {
-			t.Fatalf("accepted %d bytes", len(b))
+			t.Fatalf("Parse accepted %d bytes, want at most %d", len(b), MaxFile)
 		}
 		for name := range s.values {
 			if validators[name] == nil {
-				t.Fatalf("accepted the name %q", name)
+				t.Fatalf("Parse accepted the unknown name %q, want an error", name)
 			}
 		}
 		again, err := Parse([]byte(s.String()))
 		if err != nil || again.String() != s.String() {
-			t.Fatalf("%q does not read back: %v, %v", s, again, err)
+			t.Fatalf("Parse(%q) = %q, %v; want the same settings", s, again, err)
 		}
 	})
 }

@@ -3,12 +3,14 @@
 package faults
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
-	"runtime"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/revokd/revokd/internal/testkit/wait"
 )
 
 // use makes path the control file of this process until the test ends.
@@ -18,7 +20,7 @@ func use(t *testing.T, path string) {
 	t.Cleanup(func() { active = before })
 }
 
-// write replaces the file at path as tests that drive a process must.
+// write replaces the file at path atomically, so that it is never read half-written.
 func write(t *testing.T, path, content string) {
 	t.Helper()
 	if err := os.WriteFile(path+".new", []byte(content), 0o600); err != nil {
@@ -29,15 +31,17 @@ func write(t *testing.T, path, content string) {
 	}
 }
 
-// eventually polls: the file is read again only after every.
+// eventually waits until ok is true, because the control file is cached. Any goroutine may call it.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(10 * time.Second); !ok(); {
-		if time.Now().After(deadline) {
-			t.Error(what)
-			return
+	err := wait.Poll(10*time.Second, time.Millisecond, func() error {
+		if !ok() {
+			return errors.New(what)
 		}
-		runtime.Gosched()
+		return nil
+	})
+	if err != nil {
+		t.Errorf("timed out after 10s: %v", err)
 	}
 }
 
@@ -45,41 +49,47 @@ func panics(t *testing.T, what string, f func()) {
 	t.Helper()
 	defer func() {
 		if recover() == nil {
-			t.Errorf("no panic: %s", what)
+			t.Errorf("%s: the call returned, want a panic", what)
 		}
 	}()
 	f()
 }
 
-func TestFollowsTheFile(t *testing.T) {
+// A running process sees faults being added to, changed in and removed from the control file.
+func TestValueFollowsControlFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "faults")
 	write(t, path, "clock=1h\n")
 	use(t, path)
 	if Value("clock") != "1h" || Value("disk") != "" {
-		t.Errorf("at the start: %q", active.get())
+		t.Errorf("the settings at the start are %q, want only clock=1h", active.get())
 	}
+
 	write(t, path, "clock=2h\ndisk=ENOSPC\n")
 	eventually(t, "the new file is not seen", func() bool { return Value("clock") == "2h" })
 	if Value("disk") != "ENOSPC" {
-		t.Errorf("after the change: %q", active.get())
+		t.Errorf("Value(disk) after the change = %q, want ENOSPC", Value("disk"))
 	}
+
 	write(t, path, "")
 	eventually(t, "the faults do not end", func() bool { return Value("disk") == "" })
 }
 
-func TestWithoutFile(t *testing.T) {
+// The build tag alone causes no faults.
+func TestNoFaultsWithoutControlFile(t *testing.T) {
 	use(t, "")
 	if Value("clock") != "" || Value("disk") != "" {
-		t.Error("faults without a control file")
+		t.Errorf("Value(clock) = %q and Value(disk) = %q, want both empty", Value("clock"), Value("disk"))
 	}
 }
 
-func TestLoud(t *testing.T) {
+// A missing or invalid control file and an unknown name panic, so that no test runs without its fault unnoticed.
+func TestMistakesPanic(t *testing.T) {
 	dir := t.TempDir()
 	panics(t, "no file", func() { open(filepath.Join(dir, "none")) })
 	path := filepath.Join(dir, "faults")
 	write(t, path, "clok=1h\n")
 	panics(t, "unknown name", func() { open(path) })
+
 	write(t, path, "clock=1h\n")
 	use(t, path)
 	panics(t, "a call with an unknown value", func() { Value("clok") })
@@ -89,14 +99,17 @@ func TestLoud(t *testing.T) {
 	})
 }
 
-func TestConcurrently(t *testing.T) {
+// All goroutines that call Value see a change of the control file.
+func TestConcurrentCallersSeeNewFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "faults")
 	write(t, path, "clock=1h\ndisk=ENOSPC\n")
 	use(t, path)
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
-			eventually(t, "the new file is not seen", func() bool { return Value("clock") == "2h" && Value("disk") == "" })
+			eventually(t, "the new file is not seen", func() bool {
+				return Value("clock") == "2h" && Value("disk") == ""
+			})
 		})
 	}
 	write(t, path, "clock=2h\n")

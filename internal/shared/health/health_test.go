@@ -13,17 +13,20 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
+// Each kind has a unique name, a message and a severity, and a remedy unless it is only Info.
 func TestKindsAreComplete(t *testing.T) {
 	for _, k := range Kinds {
 		if Named(k.Name) != k || !regexp.MustCompile(`^[a-z_]+$`).MatchString(k.Name) {
-			t.Errorf("the name %q is malformed or used twice", k.Name)
+			t.Errorf("the name %q is malformed or used twice, want a unique name of a-z and _", k.Name)
 		}
 		if k.Message == "" || k.Severity == "" || k.Remedy == "" && k.Severity != Info {
-			t.Errorf("%s lacks a message, a severity or a remedy", k.Name)
+			t.Errorf("%s has message %q, severity %q and remedy %q, want all set",
+				k.Name, k.Message, k.Severity, k.Remedy)
 		}
 	}
 }
 
+// Because takes the kind that comes first in Kinds, the names of all causes of that kind, and every message.
 func TestMostSpecificKindWins(t *testing.T) {
 	causes := List{DataLost.New("n2").For("n2"), NotReady.New("b"), DataLost.New("n3").For("n3"), NoGossip.New("h")}
 	got := NoQuorum.New().Because(causes, ", ")
@@ -32,8 +35,8 @@ func TestMostSpecificKindWins(t *testing.T) {
 	}
 }
 
-// Anybody can read the readiness, so it has each message once, and no detail.
-func TestReadiness(t *testing.T) {
+// Anybody can read /readyz, so it has no details, and conditions that differ only in them appear once.
+func TestReadinessHidesDetails(t *testing.T) {
 	differ := SettingsDiffer.New("--skew")
 	got := List{differ.Detailed("canary 1"), differ.Detailed("canary 2"), Stopping.New(), AllIssuers.New()}.Readiness()
 	want := Readiness{
@@ -46,7 +49,8 @@ func TestReadiness(t *testing.T) {
 	}
 }
 
-func TestLog(t *testing.T) {
+// A Tracker logs a condition when it begins, once a day, and when it ends. It skips a Passing condition that ends soon.
+func TestTrackerLogsChanges(t *testing.T) {
 	for name, c := range map[string]struct {
 		source func(l *List, at time.Duration)
 		runs   time.Duration
@@ -95,6 +99,7 @@ func TestLog(t *testing.T) {
 	}
 }
 
+// A streak lasts for streakTTL from its last refusal.
 func TestStreakEndsAfterAPause(t *testing.T) {
 	var s Streak
 	now := time.Now()

@@ -2,7 +2,8 @@ package jwtpart
 
 import "testing"
 
-func TestParts(t *testing.T) {
+// Header and Payload decode their part with or without padding, and return nothing if it is missing or damaged.
+func TestHeaderAndPayload(t *testing.T) {
 	for name, c := range map[string]struct{ token, header, payload string }{
 		"signed":          {"e30.eyJhIjoxfQ.c2ln", `{}`, `{"a":1}`},
 		"padded":          {"e30=.eyJhIjoxfQ==.c2ln", `{}`, `{"a":1}`},
@@ -13,7 +14,7 @@ func TestParts(t *testing.T) {
 	} {
 		header, payload := Header(c.token), Payload(c.token)
 		if string(header) != c.header || string(payload) != c.payload {
-			t.Errorf("%s: got %q and %q, want %q and %q", name, header, payload, c.header, c.payload)
+			t.Errorf("%s: Header() = %q and Payload() = %q, want %q and %q", name, header, payload, c.header, c.payload)
 		}
 	}
 }

@@ -10,8 +10,9 @@ import (
 	"testing"
 )
 
-// The tests of package token have the public keys. These are about the other mistake, which stops a good node.
-func TestSecretsAreNoKeys(t *testing.T) {
+// Classify takes neither odd nor random secrets for keys, which would keep a node from starting. Package token tests
+// that it recognizes public keys.
+func TestSecretsAreNotMistakenForKeys(t *testing.T) {
 	secrets := []string{
 		"", " ", `"`, "null", "12345678", "{super-secret}", `["a"]`, `"quoted"`, "data:", "100%", "public key",
 		"django-insecure-=k$ty(%41)!", `{"secret":"0123456789abcdef0123456789abcdef"}`,
@@ -24,9 +25,10 @@ func TestSecretsAreNoKeys(t *testing.T) {
 		secrets = append(secrets, string(b), hex.EncodeToString(b), base32.StdEncoding.EncodeToString(b),
 			base64.StdEncoding.EncodeToString(b), "base64:"+base64.RawURLEncoding.EncodeToString(b))
 	}
+
 	for _, secret := range secrets {
 		if v := Classify([]byte(secret)); v.Format != None || v.Public != "" {
-			t.Errorf("%q: format %d, %q", secret, v.Format, v.Public)
+			t.Errorf("Classify(%q) has Format %d and Public %q, want neither", secret, v.Format, v.Public)
 		}
 	}
 }
@@ -41,10 +43,10 @@ func FuzzClassify(f *testing.F) {
 	f.Fuzz(func(t *testing.T, before, after string) {
 		b := []byte(before + ed25519 + after)
 		if CheckSecret(b) == nil && !bytes.Contains(Classify(b).Content, []byte("PRIVATE KEY")) {
-			t.Error("accepted as a secret")
+			t.Errorf("CheckSecret(%q) = nil, want an error", b)
 		}
 		if string(b) != before+ed25519+after {
-			t.Error("the input has changed")
+			t.Errorf("CheckSecret changed its input to %q, want it unchanged", b)
 		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/shared/lineage"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
@@ -22,11 +23,10 @@ func backUp(t *testing.T, dir string, key byte, users ...string) string {
 		t.Fatalf("New: %v", err)
 	}
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+	defer stop()
 	ended := make(chan error)
 	go func() { ended <- n.Run(ctx) }()
-	for len(n.Ready()) > 0 && ctx.Err() == nil {
-		time.Sleep(time.Millisecond) // between polls
-	}
+	wait.For(t, time.Minute, "the node is ready", func() bool { return len(n.Ready()) == 0 })
 
 	for _, user := range users {
 		match, _ := revocation.ParseMatch("iss=i,sub=" + user)
@@ -47,7 +47,7 @@ func backUp(t *testing.T, dir string, key byte, users ...string) string {
 }
 
 // A single node stays the same cluster over restarts, with or without records, and becomes another with a new disk.
-func TestCompare(t *testing.T) {
+func TestCompareTellsClustersApart(t *testing.T) {
 	dir := t.TempDir()
 	idle, busy := backUp(t, dir, 1), backUp(t, dir, 1, "ann")
 	empty := backUp(t, t.TempDir(), 1)

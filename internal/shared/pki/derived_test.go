@@ -13,7 +13,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 )
 
-func derived(t *testing.T) *Authority {
+func newDerivedCA(t *testing.T) *Authority {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -40,26 +40,30 @@ func selfIssued(t *testing.T, cfg Config, now *clocktest.Fake, list ...*Authorit
 	return s
 }
 
-// Who accepts whom, at each step of a change of the secret and of a move from certificates.
-func TestDerivedTrust(t *testing.T) {
-	dir, now, old, next := t.TempDir(), clocktest.New(noon), derived(t), derived(t)
-	prod := authority(t, dir, "prod")
+// A cluster moves from certificate files to a cluster secret, and then to the next secret. Nodes at neighbouring stages
+// connect, so each step can be rolled out one node at a time.
+func TestTrustDuringSecretRotation(t *testing.T) {
+	dir, now, old, next := t.TempDir(), clocktest.New(noon), newDerivedCA(t), newDerivedCA(t)
+	prod := createCA(t, dir, "prod")
 	files := issue(t, prod, dir, Request{Role: RoleNode, Name: "n1"})
 	stages := []*Source{
-		source(t, files, now),
-		selfIssued(t, Config{CA: files.Root, Cert: files.Cert, Key: files.Key}, now, old),
-		selfIssued(t, Config{CA: files.Root}, now, old),
-		selfIssued(t, Config{}, now, old),
-		selfIssued(t, Config{}, now, old, next),
-		selfIssued(t, Config{}, now, next, old),
-		selfIssued(t, Config{}, now, next),
+		0: loadSource(t, files, now),
+		1: selfIssued(t, Config{CA: files.Root, Cert: files.Cert, Key: files.Key}, now, old),
+		2: selfIssued(t, Config{CA: files.Root}, now, old),
+		3: selfIssued(t, Config{}, now, old),
+		4: selfIssued(t, Config{}, now, old, next),
+		5: selfIssued(t, Config{}, now, next, old),
+		6: selfIssued(t, Config{}, now, next),
 	}
+
 	for i, server := range stages {
 		for j, client := range stages {
 			l := connect(t, server.ServerConfig(), client.ClientConfig("n1"))
-			want := max(i-j, j-i) <= 1 || i+j == 6 && max(i, j) == 4 // the third and the fifth both use the old secret
+			// Stages 2 and 4 connect too, because both have a certificate of the old secret.
+			want := max(i-j, j-i) <= 1 || min(i, j) == 2 && max(i, j) == 4
 			if got := l.serverErr == nil && l.clientErr == nil; got != want {
-				t.Errorf("stage %d calls stage %d: %v, %v", j, i, l.serverErr, l.clientErr)
+				t.Errorf("stage %d dials stage %d: errors %v and %v, want success: %t",
+					j, i, l.serverErr, l.clientErr, want)
 			}
 		}
 	}
@@ -71,21 +75,22 @@ func TestDerivedTrust(t *testing.T) {
 	}{
 		{prod, "revokd://staging/node/n1"}, {prod, "revokd://cluster-secret/node/n1"}, {old, "revokd://prod/node/n1"},
 	} {
-		cert := made(t, c.by.cert, c.by.key, func(template *x509.Certificate) { template.URIs = uris(t, c.uri) })
+		cert := customCert(t, c.by.cert, c.by.key, func(template *x509.Certificate) { template.URIs = uris(t, c.uri) })
 		other := &tls.Config{Certificates: []tls.Certificate{cert}, InsecureSkipVerify: true}
 		for _, s := range stages[1:3] {
 			if l := connect(t, s.ServerConfig(), other); !errors.Is(l.serverErr, ErrWrongPeer) {
-				t.Errorf("the client %s: %v", c.uri, l.serverErr)
+				t.Errorf("handshake with the client %s = %v, want ErrWrongPeer", c.uri, l.serverErr)
 			}
 			if l := connect(t, other, s.ClientConfig("")); !errors.Is(l.clientErr, ErrWrongPeer) {
-				t.Errorf("the server %s: %v", c.uri, l.clientErr)
+				t.Errorf("handshake with the server %s = %v, want ErrWrongPeer", c.uri, l.clientErr)
 			}
 		}
 	}
 }
 
-func TestSelfRenewal(t *testing.T) {
-	now, a := clocktest.New(noon), derived(t)
+// A self-issued certificate of 90 days is replaced after 30 days, and when the clock is set back to before its issue.
+func TestSelfIssuedCertificateIsRenewed(t *testing.T) {
+	now, a := clocktest.New(noon), newDerivedCA(t)
 	s, last := selfIssued(t, Config{}, now, a), ""
 	for _, step := range []struct {
 		days int
@@ -93,15 +98,18 @@ func TestSelfRenewal(t *testing.T) {
 	}{{0, true}, {29, false}, {30, true}, {59, false}, {400, true}, {10, true}, {11, false}} {
 		at := noon.Add(time.Duration(step.days) * day)
 		now.Set(at)
+
 		// An ordinary client, which verifies the host name.
 		client := &tls.Config{RootCAs: rootsOf(t, a), ServerName: "localhost", Time: now.Now}
 		l := connect(t, s.ServerConfig(), client)
 		if l.clientErr != nil {
-			t.Fatalf("day %d: %v", step.days, l.clientErr)
+			t.Fatalf("day %d: handshake = %v, want nil", step.days, l.clientErr)
 		}
+
 		key := string(l.atClient.PeerCertificates[0].RawSubjectPublicKeyInfo)
 		if (key != last) != step.new || s.NotAfter().Sub(at) < 60*day {
-			t.Errorf("day %d: new key %t, valid until %s", step.days, key != last, s.NotAfter())
+			t.Errorf("day %d: new key %t and NotAfter() = %s, want %t and 60 days left",
+				step.days, key != last, s.NotAfter(), step.new)
 		}
 		last = key
 	}

@@ -55,7 +55,8 @@ func Example() {
 		}
 		fmt.Println(pki.PeerIdentity(server.ConnectionState()))
 	}()
-	// By address: the name n1 is in the certificate's identity.
+
+	// Dial by address. The name n1 is checked against the identity in the certificate.
 	raw, err := net.Dial("tcp", ln.Addr().String())
 	if err != nil {
 		panic(err)

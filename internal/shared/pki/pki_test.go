@@ -34,7 +34,7 @@ func TestMain(m *testing.M) { os.Exit(leaktest.Run(m)) }
 
 var noon = time.Date(2026, 11, 25, 12, 0, 0, 0, time.UTC)
 
-func authority(t testing.TB, dir, cluster string) *Authority {
+func createCA(t testing.TB, dir, cluster string) *Authority {
 	t.Helper()
 	a, err := Create(dir, cluster, 0, false, noon)
 	if err != nil {
@@ -52,7 +52,7 @@ func issue(t testing.TB, a *Authority, dir string, r Request) Issued {
 	return out
 }
 
-func source(t testing.TB, i Issued, now *clocktest.Fake) *Source {
+func loadSource(t testing.TB, i Issued, now *clocktest.Fake) *Source {
 	t.Helper()
 	s, err := Load(Config{CA: i.Root, Cert: i.Cert, Key: i.Key, Clock: now})
 	if err != nil {
@@ -61,18 +61,24 @@ func source(t testing.TB, i Issued, now *clocktest.Fake) *Source {
 	return s
 }
 
-// made signs a certificate that Issue would not make, and returns what tls.Config wants.
-func made(t testing.TB, parent *x509.Certificate, by *ecdsa.PrivateKey, change func(*x509.Certificate)) tls.Certificate {
+// customCert signs a certificate for node n1 of the cluster prod, after change has modified its template. With a nil
+// parent it is self-signed.
+func customCert(
+	t testing.TB, parent *x509.Certificate, by *ecdsa.PrivateKey, change func(*x509.Certificate),
+) tls.Certificate {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "n1"}, NotBefore: noon.Add(-time.Hour), NotAfter: noon.Add(time.Hour),
-		URIs: uris(t, "revokd://prod/node/n1"), KeyUsage: x509.KeyUsageDigitalSignature, BasicConstraintsValid: true,
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "n1"}, NotBefore: noon.Add(-time.Hour),
+		NotAfter: noon.Add(time.Hour),
+		URIs:     uris(t, "revokd://prod/node/n1"),
+		KeyUsage: x509.KeyUsageDigitalSignature, BasicConstraintsValid: true,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
 	}
+
 	change(c)
 	if parent == nil {
 		parent, by = c, key
@@ -96,20 +102,21 @@ func uris(t testing.TB, list ...string) (out []*url.URL) {
 	return out
 }
 
-// link is a connection as both sides see it.
-type link struct {
+// handshakeResult has the errors and the connection states of both sides.
+type handshakeResult struct {
 	serverErr, clientErr error
 	atServer, atClient   tls.ConnectionState
 }
 
-// connect makes a connection on a loopback address.
-func connect(t testing.TB, server, client *tls.Config) (l link) {
+// connect makes a TLS connection over loopback, and closes it again.
+func connect(t testing.TB, server, client *tls.Config) (l handshakeResult) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer ln.Close()
+
 	var served sync.WaitGroup
 	served.Go(func() {
 		raw, err := ln.Accept()
@@ -126,6 +133,7 @@ func connect(t testing.TB, server, client *tls.Config) (l link) {
 			_, l.serverErr = c.Write([]byte("x"))
 		}
 	})
+
 	raw, err := net.Dial("tcp", ln.Addr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -145,27 +153,58 @@ func connect(t testing.TB, server, client *tls.Config) (l link) {
 
 func nameOf(role Role) string { return strings.ReplaceAll(string(role), "+", "-") }
 
+// ParseRole accepts the roles of clients, and of combinations only subscriber with writer. In the table, "" means
+// ErrInvalid.
 func TestParseRole(t *testing.T) {
 	for text, want := range map[string]Role{
-		"reader": RoleReader, "writer": RoleWriter, "subscriber,writer": RoleSubscriberWriter, "writer,subscriber": RoleSubscriberWriter, "subscriber+writer": RoleSubscriberWriter,
-		"admin": RoleAdmin, "node": "", "": "", "writer,writer": "", "admin,writer": "", "reader,writer": "", "subscriber,writer,reader": "", ",writer": "",
+		"reader":                   RoleReader,
+		"writer":                   RoleWriter,
+		"subscriber,writer":        RoleSubscriberWriter,
+		"writer,subscriber":        RoleSubscriberWriter,
+		"subscriber+writer":        RoleSubscriberWriter,
+		"admin":                    RoleAdmin,
+		"node":                     "",
+		"":                         "",
+		"writer,writer":            "",
+		"admin,writer":             "",
+		"reader,writer":            "",
+		"subscriber,writer,reader": "",
+		",writer":                  "",
 	} {
 		r, err := ParseRole(text)
 		if r != want || (want == "") != errors.Is(err, ErrInvalid) {
-			t.Errorf("%q: %q, %v", text, r, err)
+			t.Errorf("ParseRole(%q) = %q, %v; want %q", text, r, err, want)
 		}
-	}
-	if !RoleSubscriberWriter.Has(RoleWriter) || !RoleSubscriberWriter.Has(RoleSubscriber) || RoleSubscriberWriter.Has(RoleAdmin) || RoleSubscriberWriter.Has(RoleReader) ||
-		RoleWriter.Has(RoleSubscriberWriter) || RoleAdmin.Has(RoleWriter) || !RoleAdmin.Has(RoleAdmin) {
-		t.Error("a role has another one than it should")
 	}
 }
 
-func TestPeersKnowEachOther(t *testing.T) {
+// A role includes only itself, except that subscriber+writer also includes its two parts.
+func TestRoleHas(t *testing.T) {
+	for _, tt := range []struct {
+		role, other Role
+		want        bool
+	}{
+		{RoleSubscriberWriter, RoleWriter, true},
+		{RoleSubscriberWriter, RoleSubscriber, true},
+		{RoleSubscriberWriter, RoleAdmin, false},
+		{RoleSubscriberWriter, RoleReader, false},
+		{RoleWriter, RoleSubscriberWriter, false},
+		{RoleAdmin, RoleWriter, false},
+		{RoleAdmin, RoleAdmin, true},
+	} {
+		if got := tt.role.Has(tt.other); got != tt.want {
+			t.Errorf("%s.Has(%s) = %t, want %t", tt.role, tt.other, got, tt.want)
+		}
+	}
+}
+
+// After a handshake, each side knows the identity in the other's certificate.
+func TestHandshakeIdentifiesBothSides(t *testing.T) {
 	dir, now := t.TempDir(), clocktest.New(noon)
-	a := authority(t, dir, "prod")
-	n1 := source(t, issue(t, a, dir, Request{Role: RoleNode, Name: "n1"}), now)
-	n2 := source(t, issue(t, a, dir, Request{Role: RoleNode, Name: "n2", Hosts: []string{"n2.example", "192.0.2.2"}}), now)
+	a := createCA(t, dir, "prod")
+	n1 := loadSource(t, issue(t, a, dir, Request{Role: RoleNode, Name: "n1"}), now)
+	n2 := loadSource(t,
+		issue(t, a, dir, Request{Role: RoleNode, Name: "n2", Hosts: []string{"n2.example", "192.0.2.2"}}), now)
 	for _, role := range ClientRoles() {
 		issue(t, a, dir, Request{Role: role, Name: nameOf(role)})
 	}
@@ -173,48 +212,64 @@ func TestPeersKnowEachOther(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	// A node dials any node, or one by name.
 	for _, node := range []string{"", "n2"} {
 		l := connect(t, n2.ServerConfig(), n1.ClientConfig(node))
 		if l.serverErr != nil || l.clientErr != nil {
-			t.Fatalf("node %q: %v, %v", node, l.serverErr, l.clientErr)
+			t.Fatalf("handshake with ClientConfig(%q): errors %v and %v, want none", node, l.serverErr, l.clientErr)
 		}
 		if id, err := PeerIdentity(l.atServer); err != nil || id != (Identity{"prod", RoleNode, "n1"}) {
-			t.Errorf("the server sees %v, %v", id, err)
+			t.Errorf("PeerIdentity at the server = %v, %v; want node n1", id, err)
 		}
 		if id, err := PeerIdentity(l.atClient); err != nil || id != n2.Identity() {
-			t.Errorf("the client sees %v, %v", id, err)
+			t.Errorf("PeerIdentity at the client = %v, %v; want node n2", id, err)
 		}
 		if l.atServer.Version != tls.VersionTLS13 || len(l.atServer.VerifiedChains) == 0 {
-			t.Errorf("version %x, %d chains", l.atServer.Version, len(l.atServer.VerifiedChains))
+			t.Errorf("the server has version %x and %d verified chains, want TLS 1.3 and a chain",
+				l.atServer.Version, len(l.atServer.VerifiedChains))
 		}
 	}
+
+	// Clients of every role can connect.
 	for _, role := range ClientRoles() {
-		s, err := Load(Config{CA: filepath.Join(dir, AuthorityCert), Cert: filepath.Join(dir, nameOf(role)+".crt"), Key: filepath.Join(dir, nameOf(role)+".key"), Clock: now})
+		s, err := Load(Config{
+			CA: filepath.Join(dir, AuthorityCert), Cert: filepath.Join(dir, nameOf(role)+".crt"),
+			Key: filepath.Join(dir, nameOf(role)+".key"), Clock: now,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		l := connect(t, n2.ServerConfig(), s.ClientConfig(""))
-		if id, err := PeerIdentity(l.atServer); l.serverErr != nil || l.clientErr != nil || err != nil || id.Role != role {
-			t.Errorf("%s: %v, %v, %v, %v", role, l.serverErr, l.clientErr, id, err)
+		if id, err := PeerIdentity(l.atServer); l.serverErr != nil || l.clientErr != nil || err != nil ||
+			id.Role != role {
+			t.Errorf("handshake errors %v and %v, PeerIdentity() = %v, %v; want the role %s",
+				l.serverErr, l.clientErr, id, err, role)
 		}
 	}
-	// Without a certificate the connection stands, and is nobody's.
+
+	// A client without a certificate can connect, but has no identity.
 	l := connect(t, n2.ServerConfig(), bare.ClientConfig(""))
 	if _, err := PeerIdentity(l.atServer); l.serverErr != nil || l.clientErr != nil || !errors.Is(err, ErrNoIdentity) {
-		t.Errorf("%v, %v, %v", l.serverErr, l.clientErr, err)
+		t.Errorf("handshake errors %v and %v, PeerIdentity() = %v; want only ErrNoIdentity",
+			l.serverErr, l.clientErr, err)
 	}
 	if bare.Identity() != (Identity{}) || !bare.NotAfter().IsZero() {
-		t.Errorf("%v, %v", bare.Identity(), bare.NotAfter())
+		t.Errorf("without a certificate Identity() = %v and NotAfter() = %v, want zero",
+			bare.Identity(), bare.NotAfter())
 	}
-	// A client that is not revokd verifies names and addresses.
+
+	// An ordinary TLS client can verify the node's names and addresses.
 	for _, name := range []string{"n2.example", "192.0.2.2", "localhost", "127.0.0.1"} {
-		if l := connect(t, n2.ServerConfig(), &tls.Config{RootCAs: rootsOf(t, a), ServerName: name, Time: now.Now}); l.clientErr != nil {
-			t.Errorf("%s: %v", name, l.clientErr)
+		client := &tls.Config{RootCAs: rootsOf(t, a), ServerName: name, Time: now.Now}
+		if l := connect(t, n2.ServerConfig(), client); l.clientErr != nil {
+			t.Errorf("handshake with ServerName %s = %v, want nil", name, l.clientErr)
 		}
 	}
-	// No server without a certificate.
+
+	// A server needs a certificate.
 	if l := connect(t, bare.ServerConfig(), n1.ClientConfig("")); !errors.Is(l.serverErr, ErrInvalid) {
-		t.Errorf("%v", l.serverErr)
+		t.Errorf("handshake of a server without a certificate = %v, want ErrInvalid", l.serverErr)
 	}
 }
 
@@ -225,104 +280,127 @@ func rootsOf(t testing.TB, a *Authority) *x509.CertPool {
 	return p
 }
 
-// What a node that dials refuses, and a node that is dialled.
-func TestPeersRefused(t *testing.T) {
+// A node refuses an untrusted certificate or a wrong identity, both from a server that it dials and from a client.
+func TestHandshakeRefusesBadCertificates(t *testing.T) {
 	dir, now := t.TempDir(), clocktest.New(noon)
-	a := authority(t, dir, "prod")
-	other := authority(t, t.TempDir(), "prod") // the same name is no proof
-	n1 := source(t, issue(t, a, dir, Request{Role: RoleNode, Name: "n1"}), now)
-	intermediate := made(t, a.cert, a.key, func(c *x509.Certificate) {
+	a := createCA(t, dir, "prod")
+	other := createCA(t, t.TempDir(), "prod") // another CA with the same cluster name
+	n1 := loadSource(t, issue(t, a, dir, Request{Role: RoleNode, Name: "n1"}), now)
+
+	// Our CA allows no intermediate CAs. Make one anyway, and a certificate from it.
+	intermediate := customCert(t, a.cert, a.key, func(c *x509.Certificate) {
 		c.IsCA, c.KeyUsage, c.URIs = true, x509.KeyUsageCertSign, nil
 	})
-	below, err := x509.ParseCertificate(intermediate.Certificate[0])
+	intermediateCA, err := x509.ParseCertificate(intermediate.Certificate[0])
 	if err != nil {
 		t.Fatal(err)
 	}
-	fromBelow := made(t, below, intermediate.PrivateKey.(*ecdsa.PrivateKey), func(*x509.Certificate) {})
-	fromBelow.Certificate = append(fromBelow.Certificate, intermediate.Certificate[0])
-	sign := func(change func(*x509.Certificate)) tls.Certificate { return made(t, a.cert, a.key, change) }
+	fromIntermediate := customCert(t, intermediateCA, intermediate.PrivateKey.(*ecdsa.PrivateKey),
+		func(*x509.Certificate) {})
+	fromIntermediate.Certificate = append(fromIntermediate.Certificate, intermediate.Certificate[0])
+
+	sign := func(change func(*x509.Certificate)) tls.Certificate { return customCert(t, a.cert, a.key, change) }
+	withURIs := func(list ...string) tls.Certificate {
+		return sign(func(c *x509.Certificate) { c.URIs = uris(t, list...) })
+	}
 	for name, c := range map[string]struct {
-		cert             tls.Certificate
-		asServer, asPeer error // what n1 says when it dials such a server, and when such a client dials it; nil: welcome
+		cert               tls.Certificate
+		asServer, asClient error // n1's error if a server shows cert, and if a client does
 	}{
-		"good":              {sign(func(*x509.Certificate) {}), nil, nil},
-		"expired":           {sign(func(c *x509.Certificate) { c.NotAfter = noon.Add(-time.Second) }), ErrUntrusted, errAny},
-		"not yet valid":     {sign(func(c *x509.Certificate) { c.NotBefore = noon.Add(time.Second) }), ErrUntrusted, errAny},
-		"another authority": {made(t, other.cert, other.key, func(*x509.Certificate) {}), ErrUntrusted, errAny},
-		"self-signed":       {made(t, nil, nil, func(*x509.Certificate) {}), ErrUntrusted, errAny},
-		"self-signed authority": {made(t, nil, nil, func(c *x509.Certificate) {
+		"good": {sign(func(*x509.Certificate) {}), nil, nil},
+		"expired": {sign(func(c *x509.Certificate) {
+			c.NotAfter = noon.Add(-time.Second)
+		}), ErrUntrusted, errAny},
+		"not yet valid": {sign(func(c *x509.Certificate) {
+			c.NotBefore = noon.Add(time.Second)
+		}), ErrUntrusted, errAny},
+		"another authority": {customCert(t, other.cert, other.key, func(*x509.Certificate) {}), ErrUntrusted, errAny},
+		"self-signed":       {customCert(t, nil, nil, func(*x509.Certificate) {}), ErrUntrusted, errAny},
+		"self-signed authority": {customCert(t, nil, nil, func(c *x509.Certificate) {
 			c.IsCA, c.KeyUsage = true, x509.KeyUsageCertSign|x509.KeyUsageDigitalSignature
 		}), ErrUntrusted, errAny},
-		"from an authority below ours": {fromBelow, ErrUntrusted, errAny},
-		"another cluster":              {sign(func(c *x509.Certificate) { c.URIs = uris(t, "revokd://test/node/n1") }), ErrWrongPeer, ErrWrongPeer},
-		"another node":                 {sign(func(c *x509.Certificate) { c.URIs = uris(t, "revokd://prod/node/n2") }), ErrWrongPeer, nil},
-		"writer":                       {sign(func(c *x509.Certificate) { c.URIs = uris(t, "revokd://prod/writer/n1") }), ErrWrongPeer, nil},
-		"unknown role":                 {sign(func(c *x509.Certificate) { c.URIs = uris(t, "revokd://prod/root/n1") }), ErrNoIdentity, ErrNoIdentity},
-		"no role":                      {sign(func(c *x509.Certificate) { c.URIs = uris(t, "revokd://prod//n1") }), ErrNoIdentity, ErrNoIdentity},
-		"no identity":                  {sign(func(c *x509.Certificate) { c.URIs = uris(t, "spiffe://prod/node/n1") }), ErrNoIdentity, ErrNoIdentity},
-		"names only":                   {sign(func(c *x509.Certificate) { c.URIs, c.DNSNames = nil, []string{"n1"} }), ErrNoIdentity, ErrNoIdentity},
-		"two identities": {sign(func(c *x509.Certificate) {
-			c.URIs = uris(t, "revokd://prod/node/n1", "revokd://prod/admin/n1")
+		"from an authority below ours": {fromIntermediate, ErrUntrusted, errAny},
+		"another cluster":              {withURIs("revokd://test/node/n1"), ErrWrongPeer, ErrWrongPeer},
+		"another node":                 {withURIs("revokd://prod/node/n2"), ErrWrongPeer, nil},
+		"writer":                       {withURIs("revokd://prod/writer/n1"), ErrWrongPeer, nil},
+		"unknown role":                 {withURIs("revokd://prod/root/n1"), ErrNoIdentity, ErrNoIdentity},
+		"no role":                      {withURIs("revokd://prod//n1"), ErrNoIdentity, ErrNoIdentity},
+		"no identity":                  {withURIs("spiffe://prod/node/n1"), ErrNoIdentity, ErrNoIdentity},
+		"names only": {sign(func(c *x509.Certificate) {
+			c.URIs, c.DNSNames = nil, []string{"n1"}
 		}), ErrNoIdentity, ErrNoIdentity},
-		"one of revokd and another": {sign(func(c *x509.Certificate) {
-			c.URIs = uris(t, "spiffe://prod/n1", "revokd://prod/node/n1")
-		}), nil, nil},
+		"two identities": {
+			withURIs("revokd://prod/node/n1", "revokd://prod/admin/n1"), ErrNoIdentity, ErrNoIdentity,
+		},
+		"one of revokd and another": {withURIs("spiffe://prod/n1", "revokd://prod/node/n1"), nil, nil},
+
 		"for clients only": {sign(func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[:1] }), ErrUntrusted, nil},
 		"for servers only": {sign(func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[1:] }), nil, errAny},
 	} {
 		server := &tls.Config{Certificates: []tls.Certificate{c.cert}}
-		if l := connect(t, server, n1.ClientConfig("n1")); !is(l.clientErr, c.asServer) {
-			t.Errorf("%s: dialled: %v, want %v", name, l.clientErr, c.asServer)
+		if l := connect(t, server, n1.ClientConfig("n1")); !matchesError(l.clientErr, c.asServer) {
+			t.Errorf("%s: handshake with such a server = %v, want %v", name, l.clientErr, c.asServer)
 		}
-		client := &tls.Config{InsecureSkipVerify: true, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &c.cert, nil }}
+
+		client := &tls.Config{
+			InsecureSkipVerify:   true,
+			GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &c.cert, nil },
+		}
 		l := connect(t, n1.ServerConfig(), client)
-		if !is(l.serverErr, c.asPeer) || (l.clientErr == nil) != (c.asPeer == nil) {
-			t.Errorf("%s: dials: %v, want %v; it sees %v", name, l.serverErr, c.asPeer, l.clientErr)
+		if !matchesError(l.serverErr, c.asClient) || (l.clientErr == nil) != (c.asClient == nil) {
+			t.Errorf("%s: handshake with such a client = %v, want %v; the client got %v",
+				name, l.serverErr, c.asClient, l.clientErr)
 		}
 	}
 }
 
-// errAny is an error that the library makes.
+// errAny stands for any error, where crypto/tls refuses a certificate before our own checks run.
 var errAny = errors.New("any")
 
-func is(err, want error) bool {
+func matchesError(err, want error) bool {
 	if want == errAny {
 		return err != nil
 	}
 	return errors.Is(err, want)
 }
 
+// Neither a server nor a client accepts TLS 1.2.
 func TestOnlyTLS13(t *testing.T) {
 	dir, now := t.TempDir(), clocktest.New(noon)
-	n := source(t, issue(t, authority(t, dir, "prod"), dir, Request{Role: RoleNode, Name: "n1"}), now)
+	n := loadSource(t, issue(t, createCA(t, dir, "prod"), dir, Request{Role: RoleNode, Name: "n1"}), now)
 	old := func(c *tls.Config) *tls.Config {
 		c.MinVersion, c.MaxVersion = 0, tls.VersionTLS12
 		return c
 	}
-	if l := connect(t, n.ServerConfig(), old(n.ClientConfig(""))); l.clientErr == nil || !strings.Contains(l.clientErr.Error(), "protocol version") {
-		t.Errorf("a client with TLS 1.2: %v", l.clientErr)
+
+	l := connect(t, n.ServerConfig(), old(n.ClientConfig("")))
+	if l.clientErr == nil || !strings.Contains(l.clientErr.Error(), "protocol version") {
+		t.Errorf("handshake of a TLS 1.2 client = %v, want an error about the protocol version", l.clientErr)
 	}
+
 	pair := *n.current.Load().cert
-	if l := connect(t, old(&tls.Config{Certificates: []tls.Certificate{pair}}), n.ClientConfig("")); l.clientErr == nil || !strings.Contains(l.clientErr.Error(), "protocol version") {
-		t.Errorf("a server with TLS 1.2: %v", l.clientErr)
+	l = connect(t, old(&tls.Config{Certificates: []tls.Certificate{pair}}), n.ClientConfig(""))
+	if l.clientErr == nil || !strings.Contains(l.clientErr.Error(), "protocol version") {
+		t.Errorf("handshake with a TLS 1.2 server = %v, want an error about the protocol version", l.clientErr)
 	}
 }
 
-// A session that could be resumed would outlive its certificate.
+// TLS sessions are never resumed, because a resumed session could outlive its certificate.
 func TestNoResumption(t *testing.T) {
 	dir, now := t.TempDir(), clocktest.New(noon)
-	n := source(t, issue(t, authority(t, dir, "prod"), dir, Request{Role: RoleNode, Name: "n1"}), now)
+	n := loadSource(t, issue(t, createCA(t, dir, "prod"), dir, Request{Role: RoleNode, Name: "n1"}), now)
 	c := n.ClientConfig("")
 	c.ClientSessionCache = tls.NewLRUClientSessionCache(4)
 	c.ServerName = "n1"
 	for range 3 {
 		if l := connect(t, n.ServerConfig(), c); l.clientErr != nil || l.atServer.DidResume {
-			t.Fatalf("%v, resumed %v", l.clientErr, l.atServer.DidResume)
+			t.Fatalf("handshake = %v with DidResume %t, want nil and false", l.clientErr, l.atServer.DidResume)
 		}
 	}
 }
 
-func TestIdentities(t *testing.T) {
+// Only a URI of exactly the form revokd://cluster/role/name is an identity. In the table, {} means an error.
+func TestIdentityURIMustBeCanonical(t *testing.T) {
 	for uri, want := range map[string]Identity{
 		"revokd://prod/node/n1":         {"prod", RoleNode, "n1"},
 		"revokd://p-1/writer/Login.App": {"p-1", RoleWriter, "Login.App"},
@@ -343,67 +421,82 @@ func TestIdentities(t *testing.T) {
 	} {
 		id, err := identityOf(&x509.Certificate{URIs: uris(t, uri)})
 		if id != want || (err == nil) != (want != Identity{}) {
-			t.Errorf("%s: %v, %v", uri, id, err)
+			t.Errorf("identityOf(%s) = %#v, %v; want %#v", uri, id, err, want)
 		}
 		if err == nil && id.String() != uri {
-			t.Errorf("%s becomes %s", uri, id)
+			t.Errorf("String() = %s, want %s", id, uri)
 		}
 	}
 }
 
-func TestAuthority(t *testing.T) {
+// The certificates of a CA, its nodes and its clients have the right uses, hosts and lifetimes, and are in private
+// files.
+func TestCreateAndIssueWriteExpectedCertificates(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "ca")
-	a := authority(t, dir, "prod")
-	// Critical, so that nobody who ignores them takes the certificate for more than it is.
+	a := createCA(t, dir, "prod")
+
+	// The CA's constraints are critical, so that no verifier may ignore them.
 	for _, oid := range []asn1.ObjectIdentifier{{2, 5, 29, 19}, {2, 5, 29, 15}} { // basic constraints, key usage
 		found := false
 		for _, e := range a.cert.Extensions {
 			found = found || e.Id.Equal(oid) && e.Critical
 		}
 		if !found {
-			t.Errorf("%v is not there or not critical", oid)
+			t.Errorf("the CA's extension %v is missing or not critical, want critical", oid)
 		}
 	}
 	if key, ok := a.cert.PublicKey.(*ecdsa.PublicKey); !ok || key.Curve != elliptic.P256() {
-		t.Errorf("key %T", a.cert.PublicKey)
+		t.Errorf("the CA's key is a %T, want ECDSA with P-256", a.cert.PublicKey)
 	}
 	if !a.cert.IsCA || a.cert.MaxPathLen != 0 || !a.cert.NotAfter.Equal(noon.Add(AuthorityLifetime)) {
-		t.Errorf("%v %d %v", a.cert.IsCA, a.cert.MaxPathLen, a.cert.NotAfter)
+		t.Errorf("the CA has IsCA %t, MaxPathLen %d and NotAfter %v, want true, 0 and ten years",
+			a.cert.IsCA, a.cert.MaxPathLen, a.cert.NotAfter)
 	}
 	again, err := Open(dir)
 	if err != nil || again.Cluster() != "prod" || !again.cert.Equal(a.cert) {
-		t.Fatalf("%v, %v", again, err)
+		t.Fatalf("Open() = %v, %v; want the CA that was created", again, err)
 	}
+
+	// Nodes are servers and clients, with normalized hosts and random serial numbers.
 	serials := map[string]bool{}
 	for _, name := range []string{"n1", "n2", "n3"} {
-		out := issue(t, again, dir, Request{Role: RoleNode, Name: name, Hosts: []string{"N.Example", "*.n.example", "2001:db8::1", "::ffff:192.0.2.1"}})
+		hosts := []string{"N.Example", "*.n.example", "2001:db8::1", "::ffff:192.0.2.1"}
+		out := issue(t, again, dir, Request{Role: RoleNode, Name: name, Hosts: hosts})
 		d, err := Describe(out.Cert)
 		if err != nil || len(d) != 1 {
-			t.Fatalf("%v, %v", d, err)
+			t.Fatalf("Describe(%s) = %v, %v; want one certificate", name, d, err)
 		}
-		if got := strings.Join(d[0].Hosts, " "); got != "localhost n.example *.n.example 127.0.0.1 ::1 2001:db8::1 192.0.2.1" {
-			t.Errorf("hosts %s", got)
+		const wantHosts = "localhost n.example *.n.example 127.0.0.1 ::1 2001:db8::1 192.0.2.1"
+		if got := strings.Join(d[0].Hosts, " "); got != wantHosts {
+			t.Errorf("Describe(%s) has the hosts %q, want %q", name, got, wantHosts)
 		}
-		if !d[0].Server || !d[0].Client || d[0].Authority || *d[0].Identity != out.Identity || !d[0].NotAfter.Equal(noon.Add(CertificateLifetime)) {
-			t.Errorf("%+v", d[0])
+		if !d[0].Server || !d[0].Client || d[0].Authority || *d[0].Identity != out.Identity ||
+			!d[0].NotAfter.Equal(noon.Add(CertificateLifetime)) {
+			t.Errorf("Describe(%s) = %+v, want a server and client certificate of %v for a year",
+				name, d[0], out.Identity)
 		}
-		if n, ok := new(big.Int).SetString(d[0].Serial, 16); !ok || n.BitLen() > 129 || n.BitLen() < 64 || serials[d[0].Serial] {
-			t.Errorf("serial number %s", d[0].Serial)
+		if n, ok := new(big.Int).SetString(d[0].Serial, 16); !ok || n.BitLen() > 129 || n.BitLen() < 64 ||
+			serials[d[0].Serial] {
+			t.Errorf("Describe(%s) has the serial number %s, want a unique one of 64 to 129 bits", name, d[0].Serial)
 		}
 		serials[d[0].Serial] = true
 	}
+
+	// A client cannot act as a server, and gets a copy of the CA certificate.
 	out := issue(t, again, filepath.Join(dir, "clients"), Request{Role: RoleWriter, Name: "login", Lifetime: time.Hour})
 	d, err := Describe(out.Cert)
 	if err != nil || d[0].Server || !d[0].Client || len(d[0].Hosts) != 0 || !d[0].NotAfter.Equal(noon.Add(time.Hour)) {
-		t.Errorf("%+v, %v", d, err)
+		t.Errorf("Describe(client) = %+v, %v; want a client certificate without hosts for an hour", d, err)
 	}
 	root, err := Describe(out.Root)
 	if err != nil || !root[0].Authority || root[0].Identity != nil {
-		t.Errorf("%+v, %v", root, err)
+		t.Errorf("Describe(CA) = %+v, %v; want a CA without an identity", root, err)
 	}
 	if _, err := Describe(out.Key); !errors.Is(err, ErrFile) {
-		t.Errorf("a key is described: %v", err)
+		t.Errorf("Describe(key file) = %v, want ErrFile", err)
 	}
+
+	// Only the owner can read the files and directories.
 	err = filepath.WalkDir(dir, func(path string, e os.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -414,26 +507,30 @@ func TestAuthority(t *testing.T) {
 			want = 0o700
 		}
 		if err == nil && !modetest.Has(info, want) {
-			t.Errorf("%s has mode %v", path, info.Mode())
+			t.Errorf("%s has mode %v, want %v", path, info.Mode(), want)
 		}
 		return err
 	})
 	if err != nil {
-		t.Error(err)
+		t.Errorf("WalkDir() = %v, want nil", err)
 	}
 }
 
-func TestRenew(t *testing.T) {
+// Renew replaces the certificates of its own CA in a directory tree, and keeps their keys, hosts and lifetimes.
+func TestRenewKeepsKeysHostsAndLifetimes(t *testing.T) {
 	dir := t.TempDir()
-	a, other := authority(t, filepath.Join(dir, "ca"), "prod"), authority(t, filepath.Join(t.TempDir(), "ca"), "prod")
-	node := issue(t, a, filepath.Join(dir, "nodes", "n1"), Request{Role: RoleNode, Name: "n1", Hosts: []string{"n.example"}})
+	a, other := createCA(t, filepath.Join(dir, "ca"), "prod"), createCA(t, filepath.Join(t.TempDir(), "ca"), "prod")
+	node := issue(t, a, filepath.Join(dir, "nodes", "n1"),
+		Request{Role: RoleNode, Name: "n1", Hosts: []string{"n.example"}})
 	client := issue(t, a, dir, Request{Role: RoleWriter, Name: "login", Lifetime: 24 * time.Hour})
 	theirs := issue(t, other, filepath.Join(dir, "theirs"), Request{Role: RoleNode, Name: "n1"})
 	if err := os.WriteFile(filepath.Join(dir, "notes.crt"), []byte("hello"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	before, foreign := read(t, node.Cert), read(t, theirs.Cert)
-	ends := func(now time.Time, list []Renewed, err error) string {
+	before, foreign := readText(t, node.Cert), readText(t, theirs.Cert)
+
+	// lifetimes lists the name and the remaining lifetime of each renewed certificate.
+	lifetimes := func(now time.Time, list []Renewed, err error) string {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
@@ -441,52 +538,62 @@ func TestRenew(t *testing.T) {
 		var out []string
 		for _, r := range list {
 			out = append(out, r.Identity.Name+" "+r.NotAfter.Sub(now).String())
-			// It belongs to the key that is there, and to the authority.
-			source(t, Issued{Cert: r.Cert, Key: strings.TrimSuffix(r.Cert, ".crt") + ".key", Root: filepath.Join(filepath.Dir(r.Cert), AuthorityCert)}, clocktest.New(now))
+			// Loading fails unless the certificate matches the existing key and the CA.
+			loadSource(t,
+				Issued{
+					Cert: r.Cert, Key: strings.TrimSuffix(r.Cert, ".crt") + ".key",
+					Root: filepath.Join(filepath.Dir(r.Cert), AuthorityCert),
+				}, clocktest.New(now))
 		}
 		return strings.Join(out, ", ")
 	}
+
 	later := noon.Add(300 * 24 * time.Hour)
 	list, err := a.Renew(dir, 0, later)
-	if got := ends(later, list, err); got != "login 24h0m0s, n1 8760h0m0s" {
-		t.Error(got)
+	if got := lifetimes(later, list, err); got != "login 24h0m0s, n1 8760h0m0s" {
+		t.Errorf("Renew() = %q, want login for 24h and n1 for 8760h", got)
 	}
-	if d, err := Describe(node.Cert); err != nil || strings.Join(d[0].Hosts, " ") != "localhost n.example 127.0.0.1 ::1" || read(t, node.Cert) == before {
-		t.Errorf("%+v, %v", d, err)
+	if d, err := Describe(node.Cert); err != nil ||
+		strings.Join(d[0].Hosts, " ") != "localhost n.example 127.0.0.1 ::1" || readText(t, node.Cert) == before {
+		t.Errorf("Describe(n1) = %+v, %v; want a new certificate with the same hosts", d, err)
 	}
-	if read(t, theirs.Cert) != foreign {
-		t.Error("a certificate of another authority was replaced")
+	if readText(t, theirs.Cert) != foreign {
+		t.Error("Renew replaced a certificate of another CA, want it unchanged")
 	}
-	// When the authority is to be replaced, certificates end with it.
+
+	// No certificate outlives the CA.
 	later = a.NotAfter().Add(-time.Hour)
 	list, err = a.Renew(dir, 0, later)
-	if got := ends(later, list, err); got != "login 1h0m0s, n1 1h0m0s" {
-		t.Error(got)
+	if got := lifetimes(later, list, err); got != "login 1h0m0s, n1 1h0m0s" {
+		t.Errorf("Renew an hour before the CA expires = %q, want login and n1 for 1h", got)
 	}
 	if list, err := a.Renew(dir, 0, a.NotAfter()); !errors.Is(err, ErrInvalid) {
-		t.Errorf("an authority that has ended: %v, %v", list, err)
+		t.Errorf("Renew with an expired CA = %v, %v; want ErrInvalid", list, err)
 	}
-	// Another one signs for those who believe it.
+
+	// Another CA takes over a certificate whose ca.crt contains that CA too.
 	if err := os.WriteFile(client.Root, append(append([]byte{}, a.pem...), other.pem...), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	list, err = other.Renew(dir, time.Hour, noon)
-	if got := ends(noon, list, err); got != "login 1h0m0s, n1 1h0m0s" || list[1].Cert != theirs.Cert {
-		t.Errorf("%s: %v", got, list)
+	if got := lifetimes(noon, list, err); got != "login 1h0m0s, n1 1h0m0s" || list[1].Cert != theirs.Cert {
+		t.Errorf("Renew by the other CA = %q (%v), want login and its own n1 for 1h", got, list)
 	}
 }
 
-func TestArguments(t *testing.T) {
+// Invalid names, roles, lifetimes and hosts give ErrInvalid, and Issue then writes no file.
+func TestCreateAndIssueRefuseInvalidArguments(t *testing.T) {
 	dir := t.TempDir()
 	for _, cluster := range []string{"", "Prod", "a.b", "-a", "a-", "a b", strings.Repeat("a", 64)} {
 		if _, err := Create(dir, cluster, 0, false, noon); !errors.Is(err, ErrInvalid) {
-			t.Errorf("cluster %q: %v", cluster, err)
+			t.Errorf("Create(cluster %q) = %v, want ErrInvalid", cluster, err)
 		}
 	}
 	if _, err := Create(dir, "prod", -1, false, noon); !errors.Is(err, ErrInvalid) {
-		t.Errorf("%v", err)
+		t.Errorf("Create(negative lifetime) = %v, want ErrInvalid", err)
 	}
-	a := authority(t, dir, "prod")
+
+	a := createCA(t, dir, "prod")
 	out := t.TempDir()
 	for name, r := range map[string]Request{
 		"no name":             {Role: RoleNode},
@@ -505,15 +612,15 @@ func TestArguments(t *testing.T) {
 		"star in the middle":  {Role: RoleNode, Name: "n1", Hosts: []string{"a.*.b"}},
 	} {
 		if _, err := a.Issue(out, r, true, noon); !errors.Is(err, ErrInvalid) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("Issue(%s) = %v, want ErrInvalid", name, err)
 		}
 	}
 	if left, err := os.ReadDir(out); err != nil || len(left) != 0 {
-		t.Errorf("left behind: %v, %v", left, err)
+		t.Errorf("ReadDir after the refused calls = %v, %v; want no files", left, err)
 	}
 }
 
-func read(t testing.TB, path string) string {
+func readText(t testing.TB, path string) string {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -522,33 +629,35 @@ func read(t testing.TB, path string) string {
 	return string(b)
 }
 
+// Create and Issue replace existing files only with force.
 func TestNothingIsOverwritten(t *testing.T) {
 	dir := t.TempDir()
-	a := authority(t, dir, "prod")
+	a := createCA(t, dir, "prod")
 	n1 := issue(t, a, dir, Request{Role: RoleNode, Name: "n1"})
 	all := []string{n1.Root, filepath.Join(dir, AuthorityKey), n1.Cert, n1.Key}
 	contents := func() (out [4]string) {
 		for i, path := range all {
-			out[i] = read(t, path)
+			out[i] = readText(t, path)
 		}
 		return out
 	}
+
 	before := contents()
 	if _, err := Create(dir, "prod", 0, false, noon); !errors.Is(err, os.ErrExist) {
-		t.Errorf("%v", err)
+		t.Errorf("Create over an existing CA = %v, want ErrExist", err)
 	}
 	if _, err := a.Issue(dir, Request{Role: RoleReader, Name: "n1"}, false, noon); !errors.Is(err, os.ErrExist) {
-		t.Errorf("%v", err)
+		t.Errorf("Issue over an existing certificate = %v, want ErrExist", err)
 	}
-	other := authority(t, t.TempDir(), "prod")
+	other := createCA(t, t.TempDir(), "prod")
 	if _, err := other.Issue(dir, Request{Role: RoleNode, Name: "n2"}, false, noon); !errors.Is(err, os.ErrExist) {
-		t.Errorf("%v", err)
+		t.Errorf("Issue into the directory of another CA = %v, want ErrExist", err)
 	}
 	if contents() != before {
-		t.Error("a file has changed")
+		t.Error("the refused calls changed a file, want all unchanged")
 	}
 	if _, err := os.Stat(filepath.Join(dir, "n2.crt")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a refused call left something behind: %v", err)
+		t.Errorf("Stat(n2.crt) after the refused Issue = %v, want ErrNotExist", err)
 	}
 
 	// With force a certificate is renewed, with a new key.
@@ -557,102 +666,107 @@ func TestNothingIsOverwritten(t *testing.T) {
 	}
 	after := contents()
 	if after[0] != before[0] || after[1] != before[1] || after[2] == before[2] || after[3] == before[3] {
-		t.Error("the wrong files have changed")
+		t.Error("Issue with force changed the wrong files, want a new n1.crt and n1.key, and the same CA files")
 	}
-	source(t, n1, clocktest.New(noon)) // the pair belongs together
+	loadSource(t, n1, clocktest.New(noon)) // fails unless the new certificate matches the new key
 
-	// What an interrupted call leaves is finished by the next.
+	// An interrupted call leaves a key without a certificate. The next call reuses that key.
 	if err := os.Remove(n1.Cert); err != nil {
 		t.Fatal(err)
 	}
 	issue(t, a, dir, Request{Role: RoleNode, Name: "n1"})
-	if read(t, n1.Key) != after[3] {
-		t.Error("the key was replaced")
+	if readText(t, n1.Key) != after[3] {
+		t.Error("Issue replaced a key without a certificate, want it reused")
 	}
 	if err := os.Remove(n1.Root); err != nil {
 		t.Fatal(err)
 	}
 	if a, err := Create(dir, "prod", 0, false, noon); err != nil {
-		t.Error(err)
+		t.Errorf("Create with only ca.key present = %v, want nil", err)
 	} else {
 		issue(t, a, t.TempDir(), Request{Role: RoleNode, Name: "n1"})
 	}
 
-	// A key that is none is no reason to overwrite it.
+	// A key file with unknown content is not overwritten either.
 	stray := filepath.Join(dir, "n3.key")
 	if err := os.WriteFile(stray, []byte("mine"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := a.Issue(dir, Request{Role: RoleNode, Name: "n3"}, false, noon); err == nil || read(t, stray) != "mine" {
-		t.Errorf("%v", err)
+	if _, err := a.Issue(dir, Request{Role: RoleNode, Name: "n3"}, false, noon); err == nil ||
+		readText(t, stray) != "mine" {
+		t.Errorf("Issue over a malformed key file = %v, want an error and the file unchanged", err)
 	}
 
 	// A bundle that has our authority among others is left alone.
-	bundle := read(t, filepath.Join(dir, AuthorityCert)) + string(other.pem)
+	bundle := readText(t, filepath.Join(dir, AuthorityCert)) + string(other.pem)
 	to := t.TempDir()
 	if err := os.WriteFile(filepath.Join(to, AuthorityCert), []byte(bundle), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	issue(t, other, to, Request{Role: RoleNode, Name: "n1"})
-	if read(t, filepath.Join(to, AuthorityCert)) != bundle {
-		t.Error("the bundle was replaced")
+	if readText(t, filepath.Join(to, AuthorityCert)) != bundle {
+		t.Error("Issue replaced a bundle that contains its CA, want it unchanged")
 	}
 }
 
-func TestOpenRefuses(t *testing.T) {
+// Open needs a CA certificate and its key. Its errors never quote the key.
+func TestOpenRefusesUnusableFiles(t *testing.T) {
 	dir := t.TempDir()
 	if _, err := Open(dir); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("%v", err)
+		t.Errorf("Open(empty directory) = %v, want ErrNotExist", err)
 	}
-	a := authority(t, dir, "prod")
+
+	a := createCA(t, dir, "prod")
 	n1 := issue(t, a, dir, Request{Role: RoleNode, Name: "n1"})
-	for name, files := range map[string][2]string{
-		"another key":      {a.Cluster(), read(t, n1.Key)},
-		"not an authority": {read(t, n1.Cert), read(t, n1.Key)},
-		"no certificate":   {"hello", read(t, n1.Key)},
-		"key as cert":      {read(t, n1.Key), read(t, n1.Key)},
+	for name, files := range map[string][2]string{ // the contents of ca.crt and ca.key
+		"another key":      {string(a.pem), readText(t, n1.Key)},
+		"not an authority": {readText(t, n1.Cert), readText(t, n1.Key)},
+		"no certificate":   {"hello", readText(t, n1.Key)},
+		"key as cert":      {readText(t, n1.Key), readText(t, n1.Key)},
 		"no key":           {string(a.pem), "hello"},
-		"too large":        {strings.Repeat("a", maxFile+1), read(t, n1.Key)},
+		"too large":        {strings.Repeat("a", maxFile+1), readText(t, n1.Key)},
 	} {
-		if name == "another key" {
-			files[0] = string(a.pem)
-		}
 		bad := t.TempDir()
 		for i, file := range []string{AuthorityCert, AuthorityKey} {
 			if err := os.WriteFile(filepath.Join(bad, file), []byte(files[i]), 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		_, err := Open(bad)
 		if !errors.Is(err, ErrFile) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("Open(%s) = %v, want ErrFile", name, err)
 		}
-		if err != nil && strings.Contains(err.Error(), "MIG") {
-			t.Errorf("%s: the error quotes a key", name)
+		if err != nil && strings.Contains(err.Error(), "MIG") { // how a P-256 key begins in PEM
+			t.Errorf("Open(%s) = %v, want an error without the key", name, err)
 		}
 	}
 }
 
-// Files that cannot be used leave those from before in force, all of them.
-func TestReload(t *testing.T) {
+// Reload keeps all former files if a new one is unusable. Usable files apply to the next connection.
+func TestReloadUsesAllNewFilesOrNone(t *testing.T) {
 	dir, now := t.TempDir(), clocktest.New(noon)
-	a := authority(t, dir, "prod")
+	a := createCA(t, dir, "prod")
 	out := issue(t, a, dir, Request{Role: RoleNode, Name: "n1"})
 	n2 := issue(t, a, dir, Request{Role: RoleNode, Name: "n2"})
-	other := authority(t, t.TempDir(), "prod")
-	stranger := issue(t, other, t.TempDir(), Request{Role: RoleNode, Name: "n1"})
-	s := source(t, out, now)
-	peer := source(t, n2, now)
+	other := createCA(t, t.TempDir(), "prod")
+	foreignFiles := issue(t, other, t.TempDir(), Request{Role: RoleNode, Name: "n1"})
+	s := loadSource(t, out, now)
+	peer := loadSource(t, n2, now)
+
+	// serial connects to s, and returns the serial number of the certificate that it shows.
 	serial := func() string {
 		t.Helper()
 		l := connect(t, s.ServerConfig(), peer.ClientConfig("n1"))
 		if l.clientErr != nil {
-			t.Fatalf("the old files are no longer in force: %v", l.clientErr)
+			t.Fatalf("handshake = %v, want the former files to keep working", l.clientErr)
 		}
 		return l.atClient.PeerCertificates[0].SerialNumber.String()
 	}
 	first := serial()
-	good := [3]string{read(t, out.Root), read(t, out.Cert), read(t, out.Key)}
+
+	// Each set of files has the CA, the certificate and the key.
+	good := [3]string{readText(t, out.Root), readText(t, out.Cert), readText(t, out.Key)}
 	put := func(files [3]string) {
 		t.Helper()
 		for i, path := range []string{out.Root, out.Cert, out.Key} {
@@ -661,46 +775,51 @@ func TestReload(t *testing.T) {
 			}
 		}
 	}
-	expired := made(t, a.cert, a.key, func(c *x509.Certificate) { c.NotAfter = noon.Add(-time.Second) })
+
+	expired := customCert(t, a.cert, a.key, func(c *x509.Certificate) { c.NotAfter = noon.Add(-time.Second) })
 	leaf := string(pem.EncodeToMemory(&pem.Block{Type: pemCert, Bytes: expired.Certificate[0]}))
 	key, err := x509.MarshalPKCS8PrivateKey(expired.PrivateKey)
 	if err != nil {
 		t.Fatal(err)
 	}
 	expiredKey := string(pem.EncodeToMemory(&pem.Block{Type: pemKey, Bytes: key}))
+
 	for name, c := range map[string]struct {
 		files [3]string
 		want  error
 	}{
-		"another key":                 {[3]string{good[0], good[1], read(t, n2.Key)}, ErrFile},
-		"half a certificate":          {[3]string{good[0], good[1][:len(good[1])/2], good[2]}, ErrFile},
-		"empty":                       {[3]string{good[0], "", good[2]}, ErrFile},
-		"another node":                {[3]string{good[0], read(t, n2.Cert), read(t, n2.Key)}, ErrWrongPeer},
-		"another authority":           {[3]string{string(other.pem), good[1], good[2]}, ErrUntrusted},
-		"of another authority":        {[3]string{good[0], read(t, stranger.Cert), read(t, stranger.Key)}, ErrUntrusted},
+		"another key":        {[3]string{good[0], good[1], readText(t, n2.Key)}, ErrFile},
+		"half a certificate": {[3]string{good[0], good[1][:len(good[1])/2], good[2]}, ErrFile},
+		"empty":              {[3]string{good[0], "", good[2]}, ErrFile},
+		"another node":       {[3]string{good[0], readText(t, n2.Cert), readText(t, n2.Key)}, ErrWrongPeer},
+		"another authority":  {[3]string{string(other.pem), good[1], good[2]}, ErrUntrusted},
+		"of another authority": {[3]string{
+			good[0], readText(t, foreignFiles.Cert), readText(t, foreignFiles.Key),
+		}, ErrUntrusted},
 		"expired":                     {[3]string{good[0], leaf, expiredKey}, ErrUntrusted},
 		"a node as an authority":      {[3]string{good[1], good[1], good[2]}, ErrFile},
 		"a key among the authorities": {[3]string{good[0] + good[2], good[1], good[2]}, ErrFile},
 	} {
 		put(c.files)
 		if err := s.Reload(); !errors.Is(err, c.want) {
-			t.Errorf("%s: %v, want %v", name, err, c.want)
+			t.Errorf("%s: Reload() = %v, want %v", name, err, c.want)
 		}
 		if serial() != first {
-			t.Errorf("%s: the certificate has changed", name)
+			t.Errorf("%s: the server shows certificate %s, want the former %s", name, serial(), first)
 		}
 		if _, err := Load(s.cfg); c.want != ErrWrongPeer && !errors.Is(err, c.want) {
-			t.Errorf("%s: loaded: %v", name, err)
+			t.Errorf("%s: Load() = %v, want %v", name, err, c.want)
 		}
 	}
+
 	if err := os.Remove(out.Key); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Reload(); !errors.Is(err, os.ErrNotExist) || serial() != first {
-		t.Errorf("%v", err)
+		t.Errorf("Reload without the key file = %v with certificate %s, want ErrNotExist and %s", err, serial(), first)
 	}
 
-	// A renewed certificate is shown in new connections, of a configuration that was made before.
+	// A renewed certificate is used even by a TLS configuration from before the reload.
 	put(good)
 	server := s.ServerConfig()
 	if _, err := a.Issue(dir, Request{Role: RoleNode, Name: "n1"}, true, noon); err != nil {
@@ -709,15 +828,16 @@ func TestReload(t *testing.T) {
 	if err := s.Reload(); err != nil {
 		t.Fatal(err)
 	}
-	if l := connect(t, server, peer.ClientConfig("n1")); l.clientErr != nil || l.atClient.PeerCertificates[0].SerialNumber.String() == first {
-		t.Errorf("%v, or the certificate is the old one", l.clientErr)
+	if l := connect(t, server, peer.ClientConfig("n1")); l.clientErr != nil ||
+		l.atClient.PeerCertificates[0].SerialNumber.String() == first {
+		t.Errorf("handshake after the renewal = %v, want success with a new certificate", l.clientErr)
 	}
 
-	// A second authority is believed beside the first, by servers and clients.
-	strange := source(t, stranger, now)
-	dial := strange.ClientConfig("n1")
+	// Nodes of two CAs connect once both trust both CAs.
+	foreignNode := loadSource(t, foreignFiles, now)
+	dial := foreignNode.ClientConfig("n1")
 	if l := connect(t, server, dial); l.serverErr == nil {
-		t.Error("a stranger is welcome")
+		t.Error("the handshake with a node of another CA succeeded, want an error")
 	}
 	if err := os.WriteFile(out.Root, []byte(good[0]+string(other.pem)), 0o600); err != nil {
 		t.Fatal(err)
@@ -725,29 +845,30 @@ func TestReload(t *testing.T) {
 	if err := s.Reload(); err != nil {
 		t.Fatal(err)
 	}
-	if l := connect(t, strange.ServerConfig(), s.ClientConfig("n1")); l.clientErr == nil || l.serverErr == nil {
-		t.Error("the stranger believes in our authority")
+	if l := connect(t, foreignNode.ServerConfig(), s.ClientConfig("n1")); l.clientErr == nil || l.serverErr == nil {
+		t.Errorf("handshake while only one side trusts both CAs: errors %v and %v, want both", l.serverErr, l.clientErr)
 	}
-	if err := os.WriteFile(stranger.Root, []byte(good[0]+string(other.pem)), 0o600); err != nil {
+	if err := os.WriteFile(foreignFiles.Root, []byte(good[0]+string(other.pem)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := strange.Reload(); err != nil {
+	if err := foreignNode.Reload(); err != nil {
 		t.Fatal(err)
 	}
 	if l := connect(t, server, dial); l.clientErr != nil || l.serverErr != nil {
-		t.Errorf("%v, %v", l.serverErr, l.clientErr)
+		t.Errorf("handshake while both sides trust both CAs: errors %v and %v, want none", l.serverErr, l.clientErr)
 	}
 
-	// Certificates end by the clock, with nothing reloaded.
+	// A certificate expires without any reload.
 	now.Advance(CertificateLifetime + time.Second)
 	if l := connect(t, server, peer.ClientConfig("n1")); !errors.Is(l.clientErr, ErrUntrusted) {
-		t.Errorf("an expired certificate: %v", l.clientErr)
+		t.Errorf("handshake with an expired certificate = %v, want ErrUntrusted", l.clientErr)
 	}
 }
 
-func TestConfigIsChecked(t *testing.T) {
+// Load needs a clock and a CA, and a certificate and a key only together.
+func TestLoadRefusesIncompleteConfig(t *testing.T) {
 	dir, now := t.TempDir(), clocktest.New(noon)
-	out := issue(t, authority(t, dir, "prod"), dir, Request{Role: RoleNode, Name: "n1"})
+	out := issue(t, createCA(t, dir, "prod"), dir, Request{Role: RoleNode, Name: "n1"})
 	for name, c := range map[string]Config{
 		"no clock":       {CA: out.Root},
 		"no authority":   {Cert: out.Cert, Key: out.Key, Clock: now},
@@ -755,15 +876,15 @@ func TestConfigIsChecked(t *testing.T) {
 		"no certificate": {CA: out.Root, Key: out.Key, Clock: now},
 	} {
 		if _, err := Load(c); !errors.Is(err, ErrInvalid) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("Load(%s) = %v, want ErrInvalid", name, err)
 		}
 	}
 }
 
-// Reload says once that it has taken new files.
-func TestReloadLogs(t *testing.T) {
+// Reload logs one line for changed files, none for unchanged ones, and never a key.
+func TestReloadLogsNewFilesOnce(t *testing.T) {
 	dir, now, log := t.TempDir(), clocktest.New(noon), new(bytes.Buffer)
-	a := authority(t, dir, "prod")
+	a := createCA(t, dir, "prod")
 	out := issue(t, a, dir, Request{Role: RoleNode, Name: "n1"})
 	s, err := Load(Config{
 		CA: out.Root, Cert: out.Cert, Key: out.Key, Clock: now, Logger: hclog.New(&hclog.LoggerOptions{Output: log}),
@@ -771,23 +892,29 @@ func TestReloadLogs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	now.Advance(CertificateLifetime - 10*24*time.Hour)
 	old := s.NotAfter()
 	if _, err := a.Issue(dir, Request{Role: RoleNode, Name: "n1"}, true, now.Now()); err != nil {
 		t.Fatal(err)
 	}
 	if err := errors.Join(s.Reload(), s.Reload()); err != nil || !s.NotAfter().After(old) {
-		t.Errorf("the new certificate is not taken: %v", err)
+		t.Errorf("Reload() = %v with NotAfter() = %v, want nil and later than %v", err, s.NotAfter(), old)
 	}
+
+	// A P-256 key in PEM begins with MIG.
 	text := log.String()
 	if strings.Count(text, "new TLS files") != 1 || strings.Contains(text, "BEGIN") || strings.Contains(text, "MIG") {
-		t.Errorf("want one line, without a key:\n%s", text)
+		t.Errorf("Reload logged %q, want one line about new TLS files, without a key", text)
 	}
 }
 
-// FuzzIdentity: a URI is an identity only in the one way in which it is written.
+// FuzzIdentity checks that each identity has only one accepted URI.
 func FuzzIdentity(f *testing.F) {
-	for _, uri := range []string{"revokd://prod/node/n1", "revokd://p-1/subscriber+writer/Login.App", "revokd://u@prod/node/n1", "revokd://prod/node/n%31", "revokd:prod/node/n1", "https://prod/node/n1", "revokd://prod/node/n1?"} {
+	for _, uri := range []string{
+		"revokd://prod/node/n1", "revokd://p-1/subscriber+writer/Login.App", "revokd://u@prod/node/n1",
+		"revokd://prod/node/n%31", "revokd:prod/node/n1", "https://prod/node/n1", "revokd://prod/node/n1?",
+	} {
 		f.Add(uri)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
@@ -796,19 +923,22 @@ func FuzzIdentity(f *testing.F) {
 			return // x509 refuses it
 		}
 		var id Identity
-		alloctest.AtMost(t, 40*len(text)+64<<10, func() { id, err = identityOf(&x509.Certificate{URIs: []*url.URL{u}}) })
+		alloctest.AtMost(t, 40*len(text)+64<<10, func() {
+			id, err = identityOf(&x509.Certificate{URIs: []*url.URL{u}})
+		})
 		switch {
 		case err != nil && (!errors.Is(err, ErrNoIdentity) || id != Identity{}):
-			t.Fatalf("%+v, %v", id, err)
+			t.Fatalf("identityOf(%q) = %#v, %v; want the zero Identity and ErrNoIdentity", text, id, err)
 		case err == nil && (id.String() != u.String() || id.validate() != nil):
-			t.Fatalf("%q is taken for %s", text, id)
+			t.Fatalf("identityOf(%q) = %s, want a valid identity with the same URI", text, id)
 		}
 	})
 }
 
-// FuzzCertificates: a file of certificates, or one as its bytes, is refused or has at least one, with at most one identity.
+// FuzzCertificates checks that parseCerts returns either certificates or ErrFile, and identityOf either a valid
+// identity or ErrNoIdentity. If bare is set, the input is DER.
 func FuzzCertificates(f *testing.F) {
-	der := made(f, nil, nil, func(*x509.Certificate) {}).Certificate[0]
+	der := customCert(f, nil, nil, func(*x509.Certificate) {}).Certificate[0]
 	file := pem.EncodeToMemory(&pem.Block{Type: pemCert, Bytes: der})
 	f.Add(der, true)
 	f.Add(der[:len(der)-1], true)
@@ -823,11 +953,12 @@ func FuzzCertificates(f *testing.F) {
 		var err error
 		alloctest.AtMost(t, 100*len(b)+64<<10, func() { certs, err = parseCerts(b) })
 		if (len(certs) == 0) == (err == nil) || err != nil && !errors.Is(err, ErrFile) {
-			t.Fatalf("%d certificates, %v", len(certs), err)
+			t.Fatalf("parseCerts() = %d certificates, %v; want either some or ErrFile", len(certs), err)
 		}
 		for _, c := range certs {
-			if id, err := identityOf(c); (err == nil) != (id.validate() == nil) || err != nil && !errors.Is(err, ErrNoIdentity) {
-				t.Fatalf("%+v, %v", id, err)
+			if id, err := identityOf(c); (err == nil) != (id.validate() == nil) ||
+				err != nil && !errors.Is(err, ErrNoIdentity) {
+				t.Fatalf("identityOf() = %#v, %v; want either a valid identity or ErrNoIdentity", id, err)
 			}
 		}
 	})

@@ -9,8 +9,8 @@ import (
 )
 
 // An open connection fails a repeated verification, on either side, exactly if its CA has been removed.
-func TestVerifyAgain(t *testing.T) {
-	old, next := derived(t), derived(t)
+func TestOpenConnectionFailsOnceItsCAIsRemoved(t *testing.T) {
+	old, next := newDerivedCA(t), newDerivedCA(t)
 	for name, c := range map[string]struct {
 		left []*Authority
 		want error
@@ -36,14 +36,15 @@ func TestVerifyAgain(t *testing.T) {
 			// The server chose its configuration before the change, as in a handshake that was in progress.
 			anyServer := &tls.Config{InsecureSkipVerify: true, Certificates: server.Certificates}
 			if err := connect(t, server, anyServer).serverErr; !errors.Is(err, c.want) {
-				t.Errorf("a handshake that began earlier: %v", err)
+				t.Errorf("a handshake that began before the change = %v, want %v", err, c.want)
 			}
+
 			for _, when := range []string{"at once", "after the expiry"} {
 				if err := server.VerifyConnection(l.atServer); !errors.Is(err, c.want) {
-					t.Errorf("the server, %s: %v", when, err)
+					t.Errorf("the server's VerifyConnection %s = %v, want %v", when, err, c.want)
 				}
 				if err := client.VerifyConnection(l.atClient); !errors.Is(err, c.want) {
-					t.Errorf("the client, %s: %v", when, err)
+					t.Errorf("the client's VerifyConnection %s = %v, want %v", when, err, c.want)
 				}
 				now.Advance(100 * day)
 			}

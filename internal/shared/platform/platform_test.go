@@ -8,6 +8,7 @@ import (
 	"testing"
 )
 
+// The error constants match what the sockets of this system really return.
 func TestSocketErrors(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -15,15 +16,17 @@ func TestSocketErrors(t *testing.T) {
 	}
 	addr := ln.Addr().String()
 	if _, err := net.Listen("tcp", addr); !errors.Is(err, ErrAddrInUse) {
-		t.Errorf("listen on a busy port: %v", err)
+		t.Errorf("Listen(busy port) = %v, want ErrAddrInUse", err)
 	}
+
 	ln.Close()
 	if _, err := net.Dial("tcp", addr); !errors.Is(err, ErrConnRefused) {
-		t.Errorf("dial a closed port: %v", err)
+		t.Errorf("Dial(closed port) = %v, want ErrConnRefused", err)
 	}
 }
 
-func TestPrivateFile(t *testing.T) {
+// A file that was created with mode 0600 counts as private, also on Windows, where it shows 0666.
+func TestPrivateFileIsNotOpenToOthers(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "key")
 	if err := os.WriteFile(name, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -33,6 +36,6 @@ func TestPrivateFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if OpenToOthers(info.Mode()) {
-		t.Errorf("a private file with mode %v counts as open to others", info.Mode())
+		t.Errorf("OpenToOthers(%v) = true, want false", info.Mode())
 	}
 }

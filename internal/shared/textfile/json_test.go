@@ -8,7 +8,8 @@ import (
 	"testing/iotest"
 )
 
-func TestJSON(t *testing.T) {
+// JSON and JSONReader replace comments and trailing commas with spaces, and leave strings and other mistakes alone.
+func TestJSONBlanksCommentsAndTrailingCommas(t *testing.T) {
 	for text, want := range map[string]string{
 		`{"a":[1,2,],}`: `{"a":[1,2 ] }`,
 		"[1,\r\n]":      "[1 \r\n]",
@@ -21,17 +22,18 @@ func TestJSON(t *testing.T) {
 		`[1, `:                                    `[1, `,
 	} {
 		if got := string(JSON([]byte(text))); got != want {
-			t.Errorf("%q: %q, want %q", text, got, want)
+			t.Errorf("JSON(%q) = %q, want %q", text, got, want)
 		}
 		for _, r := range []io.Reader{strings.NewReader(text), iotest.OneByteReader(strings.NewReader(text))} {
 			if got, err := io.ReadAll(iotest.OneByteReader(JSONReader(r))); err != nil || string(got) != want {
-				t.Errorf("in pieces %q: %q, %v; want %q", text, got, err, want)
+				t.Errorf("JSONReader(%q), read byte by byte = %q, %v; want %q", text, got, err, want)
 			}
 		}
 	}
 }
 
-func TestJSONError(t *testing.T) {
+// JSONError adds the line number to an error, and points out typographic quotes.
+func TestJSONErrorNamesTheLine(t *testing.T) {
 	for text, want := range map[string]string{
 		"{\n“a”: 1}":          "line 2: typographic quotes",
 		"{\n\"a\": „b“}":      "line 2: typographic quotes",
@@ -40,8 +42,9 @@ func TestJSONError(t *testing.T) {
 		"{\"a\":":             "unexpected end",
 	} {
 		var to struct{ A string }
-		if err := JSONError([]byte(text), json.Unmarshal([]byte(text), &to)); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v, want %q", text, err, want)
+		if err := JSONError([]byte(text), json.Unmarshal([]byte(text), &to)); err == nil ||
+			!strings.Contains(err.Error(), want) {
+			t.Errorf("JSONError(%q) = %v, want an error with %q", text, err, want)
 		}
 	}
 }

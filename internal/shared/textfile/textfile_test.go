@@ -13,8 +13,8 @@ import (
 	"unicode/utf16"
 )
 
-// in16 returns a text in UTF-16.
-func in16(order binary.AppendByteOrder, text string) string {
+// encodeUTF16 returns a text in UTF-16.
+func encodeUTF16(order binary.AppendByteOrder, text string) string {
 	var b []byte
 	for _, u := range utf16.Encode([]rune(text)) {
 		b = order.AppendUint16(b, u)
@@ -22,15 +22,16 @@ func in16(order binary.AppendByteOrder, text string) string {
 	return string(b)
 }
 
-func TestRead(t *testing.T) {
+// Read and NewReader return the same UTF-8 for every supported encoding, with or without a byte-order mark.
+func TestReadDecodesUTF8AndUTF16(t *testing.T) {
 	const text = "user: 0042\r\nname: Zoë 👩 王\n"
 	for name, saved := range map[string]string{
 		"UTF-8":                   text,
 		"UTF-8 with a mark":       "\xef\xbb\xbf" + text,
-		"UTF-16LE with a mark":    in16(binary.LittleEndian, byteOrderMark+text),
-		"UTF-16BE with a mark":    in16(binary.BigEndian, byteOrderMark+text),
-		"UTF-16LE without a mark": in16(binary.LittleEndian, text),
-		"UTF-16BE without a mark": in16(binary.BigEndian, text),
+		"UTF-16LE with a mark":    encodeUTF16(binary.LittleEndian, byteOrderMark+text),
+		"UTF-16BE with a mark":    encodeUTF16(binary.BigEndian, byteOrderMark+text),
+		"UTF-16LE without a mark": encodeUTF16(binary.LittleEndian, text),
+		"UTF-16BE without a mark": encodeUTF16(binary.BigEndian, text),
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "file")
@@ -38,24 +39,27 @@ func TestRead(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got, err := Read(path, 100); err != nil || string(got) != text {
-				t.Errorf("Read: %q, %v", got, err)
+				t.Errorf("Read() = %q, %v; want %q", got, err, text)
 			}
-			if got, err := io.ReadAll(NewReader(iotest.OneByteReader(strings.NewReader(saved)))); err != nil || string(got) != text {
-				t.Errorf("byte by byte: %q, %v", got, err)
+			if got, err := io.ReadAll(NewReader(iotest.OneByteReader(strings.NewReader(saved)))); err != nil ||
+				string(got) != text {
+				t.Errorf("NewReader, read byte by byte = %q, %v; want %q", got, err, text)
 			}
 		})
 	}
 }
 
+// UTF-16 is decoded correctly if it is longer than the buffer, whose end may split a surrogate pair.
 func TestLongUTF16(t *testing.T) {
 	text := strings.Repeat("a👩", 100_000)
-	got, err := io.ReadAll(NewReader(strings.NewReader(in16(binary.BigEndian, text))))
+	got, err := io.ReadAll(NewReader(strings.NewReader(encodeUTF16(binary.BigEndian, text))))
 	if err != nil || string(got) != text {
-		t.Errorf("%d bytes, %v; want %d", len(got), err, len(text))
+		t.Errorf("NewReader returned %d bytes, %v; want the original %d", len(got), err, len(text))
 	}
 }
 
-func TestRefused(t *testing.T) {
+// Other encodings and binary formats give ErrNotText, with a message that says what the file is.
+func TestReadAllNamesUnsupportedFormats(t *testing.T) {
 	for name, c := range map[string]struct{ saved, says string }{
 		"Windows-1252":          {"a\nb\nZo\xeb,1\n", "line 3 seems to be in Windows-1252"},
 		"Windows-1251":          {"\xcf\xe5\xf2\xf0", "legacy code page"},
@@ -73,47 +77,52 @@ func TestRefused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			_, err := ReadAll(strings.NewReader(c.saved), 100)
 			if !errors.Is(err, ErrNotText) || !strings.Contains(err.Error(), c.says) {
-				t.Errorf("%v; want %q", err, c.says)
+				t.Errorf("ReadAll(%q) = %v, want ErrNotText with %q", c.saved, err, c.says)
 			}
 		})
 	}
 }
 
-func TestLimit(t *testing.T) {
+// ReadAll accepts from 0 to limit bytes, and refuses one more.
+func TestReadAllEnforcesLimit(t *testing.T) {
 	if b, err := ReadAll(strings.NewReader("12345"), 5); err != nil || !bytes.Equal(b, []byte("12345")) {
-		t.Errorf("%q, %v", b, err)
+		t.Errorf("ReadAll(5 bytes, limit 5) = %q, %v; want 12345", b, err)
 	}
-	if _, err := ReadAll(strings.NewReader("123456"), 5); !errors.Is(err, ErrTooLarge) || !strings.Contains(err.Error(), "at most 5 bytes") {
-		t.Errorf("%v", err)
+	if _, err := ReadAll(strings.NewReader("123456"), 5); !errors.Is(err, ErrTooLarge) ||
+		!strings.Contains(err.Error(), "at most 5 bytes") {
+		t.Errorf("ReadAll(6 bytes, limit 5) = %v, want ErrTooLarge with the limit", err)
 	}
 	if b, err := ReadAll(strings.NewReader(""), 5); err != nil || len(b) != 0 {
-		t.Errorf("empty: %q, %v", b, err)
+		t.Errorf("ReadAll(empty input) = %q, %v; want nothing", b, err)
 	}
 }
 
-func TestPath(t *testing.T) {
+// Path resolves a name against a directory. It expands a leading ~, unless a file has that literal name.
+func TestPathResolvesRelativeNamesAndTilde(t *testing.T) {
 	home, dir := t.TempDir(), t.TempDir()
 	t.Setenv("HOME", home)
 	t.Setenv("USERPROFILE", home)
 	if err := os.MkdirAll(filepath.Join(dir, "~", "old"), 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	for name, want := range map[string]string{
 		"a.key":                         filepath.Join(dir, "a.key"),
 		filepath.Join(home, "a.key"):    filepath.Join(home, "a.key"),
-		"~":                             filepath.Join(dir, "~"), // it is there
+		"~":                             filepath.Join(dir, "~"), // exists under its literal name
 		"~/old":                         filepath.Join(dir, "~", "old"),
 		"~/keys/a.key":                  filepath.Join(home, "keys", "a.key"),
 		filepath.Join("keys", "~", "a"): filepath.Join(dir, "keys", "~", "a"),
 	} {
 		if got, err := Path(dir, name); err != nil || got != want {
-			t.Errorf("%s: %s, %v; want %s", name, got, err, want)
+			t.Errorf("Path(dir, %q) = %q, %v; want %q", name, got, err, want)
 		}
 	}
+
 	if got, err := Path(dir, "~nobody-of-that-name/a.key"); err == nil {
-		t.Errorf("a home directory of nobody: %s", got)
+		t.Errorf("Path(home of an unknown user) = %q, want an error", got)
 	}
 	if got, err := Path("", "~/a.key"); err != nil || got != filepath.Join(home, "a.key") {
-		t.Errorf("%s, %v", got, err)
+		t.Errorf("Path(\"\", ~/a.key) = %q, %v; want a.key in %s", got, err, home)
 	}
 }

@@ -14,19 +14,21 @@ import (
 
 // timedNode applies deadlines as a node does.
 type timedNode struct {
-	offset, delay time.Duration // of its clock; of a request on its way
-	old           bool          // it is of release 0.5
+	offset time.Duration // how far the node's clock is ahead
+	delay  time.Duration // how long a request takes to arrive
+	old    bool          // the node ignores deadlines, like release 0.5
 
-	sends  int
-	hedged bool          // of the last request
+	sends  int           // the number of requests so far
+	hedged bool          // the last request had HeaderHedged
 	left   time.Duration // from sending the last request until its deadline
 }
 
 func (n *timedNode) RoundTrip(r *http.Request) (*http.Response, error) {
 	deadline, err := strconv.ParseInt(r.Header.Get(HeaderDeadline), 10, 64)
-	n.sends, n.hedged = n.sends+1, r.Header[HeaderHedged] != nil
+	n.sends++
+	n.hedged = r.Header[HeaderHedged] != nil
 	n.left = time.UnixMilli(deadline).Sub(time.Now().Add(n.offset))
-	time.Sleep(n.delay)
+	time.Sleep(n.delay) // the request's way, in virtual time
 
 	res := &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, Body: r.Body}
 	if now := time.Now().Add(n.offset).UnixMilli(); err == nil && !n.old && now > deadline {
@@ -36,15 +38,17 @@ func (n *timedNode) RoundTrip(r *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-func TestDeadlines(t *testing.T) {
+// A write gets a deadline by its node's clock. If the node refuses it as late, the transport learns the node's time and
+// sends the write again.
+func TestDeadlinesUseTheNodesClock(t *testing.T) {
 	const s = time.Second
 	type step struct {
 		name          string
-		idle          time.Duration
-		offset, delay time.Duration
-		timeout       time.Duration
-		sends         int
-		left          time.Duration
+		idle          time.Duration // the pause before the write
+		offset, delay time.Duration // see timedNode
+		timeout       time.Duration // of the caller; 0: none
+		sends         int           // the expected number of requests
+		left          time.Duration // the expected time until the last request's deadline
 	}
 	synctest.Test(t, func(t *testing.T) {
 		n := new(timedNode)
@@ -57,7 +61,7 @@ func TestDeadlines(t *testing.T) {
 			{name: "an old reading is not used", idle: nodeClockTTL, sends: 2, left: s},
 			{name: "the node is slow", delay: 3 * s, sends: 2, left: 6 * s},
 		} {
-			time.Sleep(c.idle)
+			time.Sleep(c.idle) // virtual time, in which the node's last report ages
 			*n = timedNode{offset: c.offset, delay: c.delay}
 			ctx := WithWrite(t.Context())
 			if c.timeout > 0 {
@@ -66,23 +70,26 @@ func TestDeadlines(t *testing.T) {
 				defer cancel()
 			}
 			if err := echo(ctx, d); err != nil || n.sends != c.sends || n.left != c.left || n.hedged {
-				t.Errorf("%s: %v, %+v", c.name, err, n)
+				t.Errorf("%s: RoundTrip() = %v with node %+v, want nil, %d sends, %s left and not hedged",
+					c.name, err, n, c.sends, c.left)
 			}
 		}
 
 		*n = timedNode{old: true}
 		if err := echo(WithWrite(t.Context()), &Deadlines{Base: n, Hedged: true}); err != nil || !n.hedged {
-			t.Errorf("a node of 0.5: %v, %+v", err, n)
+			t.Errorf("write to a node of 0.5 = %v with hedged %t, want nil and true", err, n.hedged)
 		}
+
 		*n = timedNode{}
 		if err := echo(t.Context(), &Deadlines{Base: n}); err != nil || n.sends != 1 {
-			t.Errorf("a read: %v, %+v", err, n)
+			t.Errorf("read = %v after %d sends, want nil after 1", err, n.sends)
 		}
+
 		*n = timedNode{delay: s}
 		hurried, cancel := context.WithTimeout(WithWrite(t.Context()), s/2)
 		defer cancel()
 		if err := echo(hurried, d); !errors.Is(err, errLate) || n.sends != maxSends {
-			t.Errorf("a write that is always late: %v, %+v", err, n)
+			t.Errorf("write that is always late = %v after %d sends, want errLate after %d", err, n.sends, maxSends)
 		}
 	})
 }

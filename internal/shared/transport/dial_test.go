@@ -7,9 +7,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
+// Close cancels a dial in progress, so that its request fails.
 func TestCloseEndsDials(t *testing.T) {
 	began, ended := make(chan struct{}), make(chan error)
 	tr := New(nil, func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -21,56 +23,67 @@ func TestCloseEndsDials(t *testing.T) {
 		_, err := (&http.Client{Transport: tr}).Get("http://127.0.0.1:1")
 		ended <- err
 	}()
+
 	<-began
 	if err := tr.Close(); err != nil {
-		t.Error(err)
+		t.Errorf("Close() = %v, want nil", err)
 	}
 	if err := <-ended; err == nil {
-		t.Error("the call has succeeded")
+		t.Error("Get during Close succeeded, want an error")
 	}
 }
 
-// slowToClose is a connection whose Close, like that of a proxy, takes a moment.
+// slowToClose is a connection whose Close, like that of a proxy, takes a moment. Use it in a synctest bubble.
 type slowToClose struct {
 	net.Conn
-	closing chan struct{} // closed when Close begins
-	once    sync.Once
-	closed  atomic.Bool
+	closing atomic.Bool
+	closed  chan struct{}
 }
 
+// Close returns when the connection is closed, also if another call has begun to close it.
 func (c *slowToClose) Close() error {
-	c.once.Do(func() {
-		close(c.closing)
-		time.Sleep(20 * time.Millisecond) // a Transport.Close that does not wait returns meanwhile
-		c.closed.Store(true)
-	})
+	if !c.closing.Swap(true) {
+		// Virtual time advances only when all goroutines are blocked, so a Transport.Close that does not wait for the
+		// connection always returns before this timer fires.
+		time.AfterFunc(20*time.Millisecond, func() { close(c.closed) })
+	}
+	<-c.closed
 	return nil
 }
 
+// Close returns only when all connections are closed, including one that another goroutine is closing.
 func TestCloseWaitsForConnectionsThatOthersClose(t *testing.T) {
-	for _, name := range []string{"the dial succeeds as it is ended", "its user closes the connection"} {
+	for name, lateDial := range map[string]bool{
+		"the dial succeeds as it is ended": true,
+		"its user closes the connection":   false,
+	} {
 		t.Run(name, func(t *testing.T) {
-			late := name == "the dial succeeds as it is ended"
-			c, began := &slowToClose{closing: make(chan struct{})}, make(chan struct{})
-			tr := New(nil, func(ctx context.Context, _, _ string) (net.Conn, error) {
-				if late {
-					close(began)
-					<-ctx.Done()
+			synctest.Test(t, func(t *testing.T) {
+				c := &slowToClose{closed: make(chan struct{})}
+				tr := New(nil, func(ctx context.Context, _, _ string) (net.Conn, error) {
+					if lateDial {
+						<-ctx.Done()
+					}
+					return c, nil
+				})
+				var user sync.WaitGroup
+				defer user.Wait()
+				user.Go(func() {
+					if conn, err := tr.DialContext(t.Context(), "tcp", "node:1"); err == nil {
+						_ = conn.Close()
+					}
+				})
+				synctest.Wait() // the user is now blocked in the dial, or in conn.Close
+
+				if err := tr.Close(); err != nil {
+					t.Errorf("Close() = %v, want nil", err)
 				}
-				return c, nil
+				select {
+				case <-c.closed:
+				default:
+					t.Error("Close returned while the connection was open, want it to wait")
+				}
 			})
-			go func() {
-				if held, err := tr.DialContext(t.Context(), "tcp", "node:1"); err == nil {
-					_ = held.Close()
-				}
-			}()
-			select {
-			case <-began:
-			case <-c.closing:
-			}
-			if err := tr.Close(); err != nil || !c.closed.Load() {
-				t.Errorf("after Close the connection is closed: %t (%v)", c.closed.Load(), err)
-			}
 		})
 	}
 }

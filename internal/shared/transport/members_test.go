@@ -13,13 +13,14 @@ import (
 	"github.com/revokd/revokd/internal/shared/platform"
 )
 
-// hosts maps an address to what is there: "member", "alone RUN", or the name of a failure.
-type hosts struct {
+// fakeHosts is a transport with simulated servers. Each address has a "member" of a cluster, a single node ("alone ID",
+// where ID names its process), or one of the failures in RoundTrip.
+type fakeHosts struct {
 	at     map[string]string
 	served []string // the addresses that have carried out a POST
 }
 
-func (h *hosts) RoundTrip(r *http.Request) (*http.Response, error) {
+func (h *fakeHosts) RoundTrip(r *http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
 	what, run, _ := strings.Cut(h.at[r.URL.Host], " ")
 	switch {
@@ -42,8 +43,8 @@ func (h *hosts) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// uses reports whether a call through m is carried out at a.
-func (h *hosts) uses(t *testing.T, m *Members) bool {
+// uses sends a call through m to the address "a", and reports whether it was carried out.
+func (h *fakeHosts) uses(t *testing.T, m *Members) bool {
 	t.Helper()
 	h.served = nil
 	res, err := m.RoundTrip(httptest.NewRequest(http.MethodPost, "https://a/call", nil))
@@ -51,11 +52,12 @@ func (h *hosts) uses(t *testing.T, m *Members) bool {
 		_ = res.Body.Close()
 	}
 	if (err == nil) != (len(h.served) == 1) || err != nil && !errors.Is(err, ErrAlone) {
-		t.Fatalf("served by %v: %v", h.served, err)
+		t.Fatalf("RoundTrip() = %v and was served by %v, want either one server or ErrAlone", err, h.served)
 	}
 	return err == nil
 }
 
+// A single node at address a is used only if b and c lead to the same process, or certainly have no server.
 func TestMembersUseASingleNodeOnlyIfThereIsNoOther(t *testing.T) {
 	for _, test := range []struct {
 		a, b, c string
@@ -71,32 +73,36 @@ func TestMembersUseASingleNodeOnlyIfThereIsNoOther(t *testing.T) {
 		{"alone 1", "refuses", "no-resolver", false},
 		{"alone 1", "alone 2", "refuses", false},
 	} {
-		h := &hosts{at: map[string]string{"a": test.a, "b": test.b, "c": test.c}}
+		h := &fakeHosts{at: map[string]string{"a": test.a, "b": test.b, "c": test.c}}
 		m := &Members{Base: h, Mono: func() time.Duration { return 0 }}
 		m.Addrs = func() []string { return []string{"a", "b", "c"} }
 		if got := h.uses(t, m); got != test.want {
-			t.Errorf("%+v: used %v", test, got)
+			t.Errorf("%+v: a was used: %t, want %t", test, got, test.want)
 		}
+
 		m.Addrs = func() []string { return []string{"a"} }
 		if !h.uses(t, m) {
-			t.Errorf("%+v: the only address is not used", test)
+			t.Errorf("%+v: a was refused as the only address, want it used", test)
 		}
 	}
 }
 
+// Once an address has led to a cluster, a single node is never used again, even while that cluster is down.
 func TestMembersRememberACluster(t *testing.T) {
-	h, now := &hosts{at: map[string]string{"a": "alone 1", "b": "refuses"}}, time.Duration(0)
+	h, now := &fakeHosts{at: map[string]string{"a": "alone 1", "b": "refuses"}}, time.Duration(0)
 	addrs := func() []string { return []string{"a", "b"} }
 	m := &Members{Base: h, Addrs: addrs, Mono: func() time.Duration { return now }}
 	if !h.uses(t, m) || !m.UsesAlone() {
-		t.Fatal("the first node is not used")
+		t.Fatal("before any cluster: the call was refused or UsesAlone() = false, want the single node used")
 	}
+
 	h.at["b"], now = "member", now+AloneFor
 	if h.uses(t, m) || m.UsesAlone() {
-		t.Fatal("the single node is used beside a cluster")
+		t.Fatal("beside a cluster: the call was served or UsesAlone() = true, want ErrAlone")
 	}
+
 	h.at["b"], now = "refuses", now+time.Hour
 	if h.uses(t, m) {
-		t.Fatal("the single node is used while the cluster is down")
+		t.Fatal("while the cluster is down: the call was served, want ErrAlone")
 	}
 }

@@ -11,18 +11,20 @@ import (
 	"time"
 )
 
-// counted is a connection that only keeps a count of the open ones.
-type counted struct {
+// openCountConn is a connection that only keeps a count of the open ones.
+type openCountConn struct {
 	net.Conn
 	open *atomic.Int32
 }
 
-func (c counted) Close() error {
+func (c openCountConn) Close() error {
 	c.open.Add(-1)
 	return nil
 }
 
-func TestHedge(t *testing.T) {
+// hedge starts another dial every 200 ms until one connects or the first fails, and leaves no attempt or spare
+// connection behind.
+func TestHedgeRepeatsUnansweredDials(t *testing.T) {
 	const ms, never = time.Millisecond, time.Hour
 	refused := errors.New("refused")
 	for _, tt := range []struct {
@@ -63,34 +65,36 @@ func TestHedge(t *testing.T) {
 						return nil, err
 					}
 					open.Add(1)
-					return counted{open: &open}, nil
+					return openCountConn{open: &open}, nil
 				}
+
 				c, err := hedge(t.Context(), dial, func(ctx context.Context) net.Conn {
 					c, _ := dial(ctx)
 					return c
 				})
 				took := time.Since(began)
 				if !errors.Is(err, tt.err) || took != tt.took || attempts.Load() != tt.attempts {
-					t.Errorf("%v after %s and %d attempts, want %v after %s and %d",
+					t.Errorf("hedge() = %v after %s and %d attempts, want %v after %s and %d",
 						err, took, attempts.Load(), tt.err, tt.took, tt.attempts)
 				}
+
 				if err == nil {
 					_ = c.Close()
 				}
 				if running.Load() != 0 || open.Load() != 0 {
-					t.Errorf("%d attempts and %d connections are left", running.Load(), open.Load())
+					t.Errorf("hedge left %d attempts and %d connections, want none", running.Load(), open.Load())
 				}
 			})
 		})
 	}
 }
 
-// Callers recognize a failed dial by its net.OpError, and then try no other protocol.
+// A canceled DialPeer returns a net.OpError for "dial", by which callers know not to try another protocol.
 func TestDialPeerCanceled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, err := DialPeer(ctx, "tcp", "127.0.0.1:0")
 	if op, ok := errors.AsType[*net.OpError](err); !ok || op.Op != "dial" || !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v, want a canceled dial", err)
+		t.Errorf("DialPeer() = %v, want a dial error that matches context.Canceled", err)
 	}
 }

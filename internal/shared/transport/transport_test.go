@@ -19,10 +19,10 @@ import (
 	"pgregory.net/rapid"
 )
 
-// written hands out one write for each read, as a pipe does.
-type written struct{ parts [][]byte }
+// partsReader returns at most one of its parts for each Read, as a pipe does with writes.
+type partsReader struct{ parts [][]byte }
 
-func (w *written) Read(p []byte) (int, error) {
+func (w *partsReader) Read(p []byte) (int, error) {
 	if len(w.parts) == 0 {
 		return 0, io.EOF
 	}
@@ -33,35 +33,37 @@ func (w *written) Read(p []byte) (int, error) {
 	}
 	return n, nil
 }
-func (*written) Close() error { return nil }
+func (*partsReader) Close() error { return nil }
 
-func head(n int) []byte { return binary.BigEndian.AppendUint32([]byte{0}, uint32(n)) }
+func messagePrefix(n int) []byte { return binary.BigEndian.AppendUint32([]byte{0}, uint32(n)) }
 
-// What is read is what was written, and no read ends between what stands before a message and the message.
-func TestMessagesAreRead(t *testing.T) {
+// An envelopeReader passes all bytes on unchanged, and no Read ends between a message's prefix and its first byte.
+func TestEnvelopeReaderJoinsPrefixAndMessage(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		sizes := rapid.SliceOf(rapid.IntRange(0, 40)).Draw(t, "sizes")
 		buffer := make([]byte, rapid.IntRange(prefixBytes+1, 64).Draw(t, "buffer"))
-		var in written
+
+		var in partsReader
 		var want []byte
 		begins := map[int]bool{} // offsets at which a message follows
 		for _, n := range sizes {
 			message := bytes.Repeat([]byte{byte(n)}, n)
-			want = append(want, head(n)...)
-			in.parts = append(in.parts, head(n))
+			want = append(want, messagePrefix(n)...)
+			in.parts = append(in.parts, messagePrefix(n))
 			if n > 0 {
 				begins[len(want)] = true
 				in.parts = append(in.parts, message)
 			}
 			want = append(want, message...)
 		}
+
 		e := &envelopeReader{ReadCloser: &in}
 		var got []byte
 		for {
 			n, err := e.Read(buffer)
 			got = append(got, buffer[:n]...)
 			if begins[len(got)] {
-				t.Fatalf("a read ends before the message at %d", len(got))
+				t.Fatalf("Read ended right after the prefix at offset %d, want the start of the message too", len(got))
 			}
 			if errors.Is(err, io.EOF) {
 				break
@@ -74,28 +76,22 @@ func TestMessagesAreRead(t *testing.T) {
 			t.Fatalf("read %x, want %x", got, want)
 		}
 	})
-	e := &envelopeReader{ReadCloser: &written{parts: [][]byte{head(1)[:3]}}}
+}
+
+// An envelopeReader reports a truncated prefix, and a buffer that has room only for a prefix.
+func TestEnvelopeReaderErrors(t *testing.T) {
+	e := &envelopeReader{ReadCloser: &partsReader{parts: [][]byte{messagePrefix(1)[:3]}}}
 	if _, err := e.Read(make([]byte, 100)); !errors.Is(err, io.ErrUnexpectedEOF) {
-		t.Errorf("half a head: %v", err)
+		t.Errorf("Read(truncated prefix) = %v, want ErrUnexpectedEOF", err)
 	}
 	if _, err := e.Read(make([]byte, prefixBytes)); !errors.Is(err, io.ErrShortBuffer) {
-		t.Errorf("a buffer without room: %v", err)
+		t.Errorf("Read(buffer of the size of a prefix) = %v, want ErrShortBuffer", err)
 	}
 }
 
-// counting counts writes.
-type counting struct {
-	net.Conn
-	writes *atomic.Int64
-}
-
-func (c counting) Write(b []byte) (int, error) {
-	c.writes.Add(1)
-	return c.Conn.Write(b)
-}
-
-// A message of a stream leaves in one write, and a call with a body of known length is left alone.
+// Each message of a stream takes one write to the socket, although its prefix is written separately to the body.
 func TestOneWriteForAMessage(t *testing.T) {
+	// The server echoes a body of known length. For a stream, it reports each message that it has read.
 	const message = 30_000
 	took := make(chan int)
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -118,21 +114,26 @@ func TestOneWriteForAMessage(t *testing.T) {
 	s.Config.Protocols.SetUnencryptedHTTP2(true)
 	s.Start()
 	defer s.Close()
-	var writes atomic.Int64
+
+	var writes atomic.Int32
 	c := http.Client{Transport: New(nil, func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
-		return counting{conn, &writes}, err
+		return countingConn{conn, &writes}, err
 	})}
 	defer c.CloseIdleConnections()
+
+	// A body of known length has no prefixes, and must pass unchanged.
 	body := bytes.NewReader([]byte("hello"))
 	res, err := c.Post(s.URL, "text/plain", body)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if b, _ := io.ReadAll(res.Body); string(b) != "hello" {
-		t.Errorf("%q", b)
+		t.Errorf("Post(hello) was echoed as %q, want hello", b)
 	}
 	_ = res.Body.Close()
+
+	// Open a stream, and write prefixes and messages separately, as Connect does.
 	in, out := io.Pipe()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, s.URL, in)
 	if err != nil {
@@ -147,35 +148,37 @@ func TestOneWriteForAMessage(t *testing.T) {
 	before := writes.Load()
 	const count = 20
 	for range count {
-		for _, part := range [][]byte{head(message), make([]byte, message)} {
+		for _, part := range [][]byte{messagePrefix(message), make([]byte, message)} {
 			if _, err := out.Write(part); err != nil {
 				t.Fatal(err)
 			}
 		}
 		if n := <-took; n != prefixBytes+message {
-			t.Fatalf("%d bytes", n)
+			t.Fatalf("the server read %d bytes, want %d", n, prefixBytes+message)
 		}
 	}
-	// Others acknowledge what the server says.
+
+	// Allow some extra writes for the control frames of HTTP/2.
 	if n := writes.Load() - before; n > count*3/2 {
-		t.Errorf("%d writes for %d messages", n, count)
+		t.Errorf("%d messages took %d writes, want at most %d", count, n, count*3/2)
 	}
 	_ = out.Close()
 	if req.Body != in {
-		t.Error("the caller's request was changed")
+		t.Error("RoundTrip replaced the body of the caller's request, want it unchanged")
 	}
 }
 
-// A stream ends with its context, though nothing is said on it in either direction.
+// Canceling the context ends a stream even if neither side is sending.
 func TestStreamEndsWithContext(t *testing.T) {
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_ = http.NewResponseController(w).Flush() // the client would say that it was not
+		_ = http.NewResponseController(w).Flush() // the client notices a failure
 		<-r.Context().Done()
 	}))
 	s.Config.Protocols = new(http.Protocols)
 	s.Config.Protocols.SetUnencryptedHTTP2(true)
 	s.Start()
 	defer s.Close()
+
 	tr := New(nil, nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -191,6 +194,7 @@ func TestStreamEndsWithContext(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
+
 	ended := make(chan error, 1)
 	go func() {
 		_, err := res.Body.Read(make([]byte, 1))
@@ -200,59 +204,76 @@ func TestStreamEndsWithContext(t *testing.T) {
 	select {
 	case err := <-ended:
 		if err == nil {
-			t.Error("it was read")
+			t.Error("Read on the canceled stream succeeded, want an error")
 		}
 	case <-time.After(10 * time.Second):
-		t.Error("it goes on")
+		t.Error("Read still blocks 10s after the cancellation, want an error")
 	}
+
 	if err := tr.Close(); err != nil {
-		t.Error(err)
+		t.Errorf("Close() = %v, want nil", err)
 	}
 	if _, err := (&http.Client{Transport: tr}).Get(s.URL); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("after Close: %v", err)
+		t.Errorf("Get after Close = %v, want ErrClosed", err)
 	}
 }
 
-func TestRefused(t *testing.T) {
+// Refused returns the TLS alert if the server rejects our certificate, and nil for every other cause of a failure.
+func TestRefusedReportsOnlyRejectedCertificates(t *testing.T) {
 	server := httptest.NewUnstartedServer(http.NotFoundHandler())
 	server.EnableHTTP2 = true
 	server.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert, MinVersion: tls.VersionTLS13}
-	server.Config.ErrorLog = log.New(io.Discard, "", 0) // of the handshakes that it refuses
+	server.Config.ErrorLog = log.New(io.Discard, "", 0) // failed handshakes are expected
 	server.StartTLS()
 	defer server.Close()
 	addr := server.Listener.Addr().String()
-	asked := func(addr string, cfg *tls.Config) error {
+	probe := func(addr string, cfg *tls.Config) error {
 		tr := New(cfg, nil)
 		defer tr.Close()
 		return tr.Refused(t.Context(), addr, io.EOF)
 	}
 
-	stranger := server.Client().Transport.(*http.Transport).TLSClientConfig
-	if err := asked(addr, stranger); err == nil || !strings.Contains(err.Error(), "certificate required") {
-		t.Errorf("without a certificate: %v", err)
-	} else if again := New(stranger, nil).Refused(t.Context(), "", err); !errors.Is(again, err) {
-		t.Errorf("what says so itself: %v", again)
+	noCert := server.Client().Transport.(*http.Transport).TLSClientConfig
+	if err := probe(addr, noCert); err == nil || !strings.Contains(err.Error(), "certificate required") {
+		t.Errorf("Refused without a certificate = %v, want \"certificate required\"", err)
+	} else if again := New(noCert, nil).Refused(t.Context(), "", err); !errors.Is(again, err) {
+		t.Errorf("Refused(a TLS alert) = %v, want the same alert", again)
 	}
+
+	// In all remaining cases, the call has not failed because of our certificate.
 	for _, other := range []error{&net.OpError{Op: "dial", Err: io.EOF}, context.DeadlineExceeded} {
-		if err := New(stranger, nil).Refused(t.Context(), addr, other); err != nil {
-			t.Errorf("asked after %v: %v", other, err)
+		if err := New(noCert, nil).Refused(t.Context(), addr, other); err != nil {
+			t.Errorf("Refused(%v) = %v, want nil", other, err)
 		}
 	}
-	known := stranger.Clone()
-	known.Certificates = server.TLS.Certificates // any will do
-	if err := asked(addr, known); err != nil {
-		t.Errorf("with one: %v", err)
+
+	withCert := noCert.Clone()
+	withCert.Certificates = server.TLS.Certificates // any will do
+	withH2 := withCert.Clone()
+	withH2.NextProtos = []string{"h2"} // as after a first call; the server then answers at once with its SETTINGS
+	if err := probe(addr, withH2); err != nil {
+		t.Errorf("Refused with an accepted certificate = %v, want nil", err)
 	}
+
+	// Without HTTP/2 the server waits for a request, so Refused returns only when its context ends.
+	http1 := New(withCert, nil)
+	defer http1.Close()
+	brief, cancelBrief := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	defer cancelBrief()
+	if err := http1.Refused(brief, addr, io.EOF); err != nil {
+		t.Errorf("Refused with an accepted certificate over HTTP/1.1 = %v, want nil", err)
+	}
+
 	plain := New(nil, nil)
 	defer plain.Close()
 	if res, err := (&http.Client{Transport: plain}).Get("http://" + addr); err == nil {
 		res.Body.Close()
 	}
 	if err := plain.Refused(t.Context(), addr, io.EOF); err != nil {
-		t.Errorf("without TLS: %v", err)
+		t.Errorf("Refused without TLS = %v, want nil", err)
 	}
-	if err := asked(addr, &tls.Config{MinVersion: tls.VersionTLS13}); err != nil {
-		t.Errorf("it is we who refuse: %v", err)
+	if err := probe(addr, &tls.Config{MinVersion: tls.VersionTLS13}); err != nil {
+		t.Errorf("Refused when we distrust the server = %v, want nil", err)
 	}
 
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
@@ -261,13 +282,13 @@ func TestRefused(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
-	tr := New(known, nil)
+	tr := New(withCert, nil)
 	defer tr.Close()
 	if err := tr.Refused(ctx, silent.Addr().String(), io.EOF); err != nil {
-		t.Errorf("nobody answers: %v", err)
+		t.Errorf("Refused(silent server) = %v, want nil", err)
 	}
 	silent.Close()
-	if err := asked(silent.Addr().String(), known); err != nil {
-		t.Errorf("nobody is there: %v", err)
+	if err := probe(silent.Addr().String(), withCert); err != nil {
+		t.Errorf("Refused(closed port) = %v, want nil", err)
 	}
 }

@@ -10,18 +10,21 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
-// upgradable is a server that echoes after an upgrade. A call answers with its protocol, at /slow once it may go on.
-type upgradable struct {
+// upgradeServer is a test server and its client. At /upgrade it switches protocols and echoes. Elsewhere it answers
+// with the request's HTTP version; at /slow it first signals arrived and waits for goOn.
+type upgradeServer struct {
 	*testing.T
 	url           string
 	client        *http.Client
 	arrived, goOn chan struct{}
 }
 
-func newUpgradable(t *testing.T) *upgradable {
-	u := &upgradable{T: t, arrived: make(chan struct{}), goOn: make(chan struct{})}
+func newUpgradeServer(t *testing.T) *upgradeServer {
+	u := &upgradeServer{T: t, arrived: make(chan struct{}), goOn: make(chan struct{})}
 	s := httptest.NewUnstartedServer(u)
 	s.Config.Protocols = new(http.Protocols)
 	s.Config.Protocols.SetHTTP1(true)
@@ -37,7 +40,7 @@ func newUpgradable(t *testing.T) *upgradable {
 	return u
 }
 
-func (u *upgradable) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (u *upgradeServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch r.URL.Path {
 	case "/upgrade":
 		if r.Header["Upgrade"] == nil {
@@ -60,7 +63,7 @@ func (u *upgradable) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.WriteString(w, r.Proto)
 }
 
-func (u *upgradable) upgrade(path string) io.ReadCloser {
+func (u *upgradeServer) upgrade(path string) io.ReadCloser {
 	r, _ := http.NewRequest(http.MethodPost, u.url+path, nil)
 	r.Header.Set("Connection", "Upgrade")
 	r.Header.Set("Upgrade", "echo")
@@ -72,7 +75,7 @@ func (u *upgradable) upgrade(path string) io.ReadCloser {
 }
 
 // call returns the protocol of a unary call, or "failed".
-func (u *upgradable) call(path string) string {
+func (u *upgradeServer) call(path string) string {
 	res, err := u.client.Post(u.url+path, "application/proto", strings.NewReader("x"))
 	if err != nil {
 		return "failed"
@@ -82,31 +85,38 @@ func (u *upgradable) call(path string) string {
 	return string(proto)
 }
 
-func (u *upgradable) slowCall() <-chan string {
+// slowCall starts a call that the server holds, and returns a channel for its result.
+func (u *upgradeServer) slowCall() <-chan string {
 	done := make(chan string, 1)
 	go func() { done <- u.call("/slow") }()
 	<-u.arrived
 	return done
 }
 
+// Unary calls use HTTP/1.1 only while an upgraded stream to their host is open, and only up to http1Calls at a time.
 func TestCallsUseHTTP1BesideAStream(t *testing.T) {
-	u := newUpgradable(t)
+	u := newUpgradeServer(t)
 	want := func(when, got, want string) {
 		t.Helper()
 		if got != want {
-			t.Errorf("%s: %s, want %s", when, got, want)
+			t.Errorf("%s: the call used %s, want %s", when, got, want)
 		}
 	}
+
 	_ = u.upgrade("/declines").Close()
 	want("after a declined upgrade", u.call("/"), "HTTP/2.0")
+
+	// Closing an older stream does not affect the newer one.
 	former, stream := u.upgrade("/upgrade"), u.upgrade("/upgrade")
 	_ = former.Close()
 	want("beside a stream", u.call("/"), "HTTP/1.1")
+
 	var running []<-chan string
 	for range http1Calls {
 		running = append(running, u.slowCall())
 	}
 	want("beyond the limit", u.call("/"), "HTTP/2.0")
+
 	_ = stream.Close()
 	for range running {
 		u.goOn <- struct{}{}
@@ -117,6 +127,7 @@ func TestCallsUseHTTP1BesideAStream(t *testing.T) {
 	want("after the stream", u.call("/"), "HTTP/2.0")
 }
 
+// countingConn counts the calls of Write.
 type countingConn struct {
 	net.Conn
 	writes *atomic.Int32
@@ -127,8 +138,9 @@ func (c countingConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
+// A unary call over HTTP/1.1 sends its header and body in a single write.
 func TestCallTakesOneWrite(t *testing.T) {
-	u := newUpgradable(t)
+	u := newUpgradeServer(t)
 	var writes atomic.Int32
 	u.client.Transport.(*Transport).dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		c, err := new(net.Dialer).DialContext(ctx, network, addr)
@@ -148,29 +160,68 @@ func TestCallTakesOneWrite(t *testing.T) {
 		}
 		_ = res.Body.Close()
 		if n := writes.Load(); n != 1 {
-			t.Errorf("%d bytes take %d writes", size, n)
+			t.Errorf("a call with %d bytes took %d writes, want 1", size, n)
 		}
 	}
 }
 
-// A frozen node ends the stream by its silence, and must not hold a call for ever.
-func TestCallEndsAfterItsStream(t *testing.T) {
-	t.Parallel()
-	u := newUpgradable(t)
-	stream := u.upgrade("/upgrade")
-	done := u.slowCall()
-	_ = stream.Close()
-	if got := <-done; got != "failed" {
-		t.Fatal(got)
+// pipeListener is a listener in memory, which lets a server run in virtual time.
+type pipeListener chan net.Conn
+
+func (l pipeListener) Accept() (net.Conn, error) {
+	if c, ok := <-l; ok {
+		return c, nil
 	}
+	return nil, net.ErrClosed
 }
 
+func (l pipeListener) Close() error {
+	close(l)
+	return nil
+}
+
+func (l pipeListener) Addr() net.Addr { return new(net.TCPAddr) }
+
+func (l pipeListener) dial(context.Context, string, string) (net.Conn, error) {
+	client, server := net.Pipe()
+	l <- server
+	return client, nil
+}
+
+// An unanswered call over HTTP/1.1 fails http1Grace after its stream has ended, so a frozen node cannot hold it.
+func TestCallEndsAfterItsStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ln := make(pipeListener)
+		tr := New(nil, ln.dial)
+		defer tr.Close()
+		u := &upgradeServer{
+			T: t, url: "http://node", client: &http.Client{Transport: tr},
+			arrived: make(chan struct{}), goOn: make(chan struct{}),
+		}
+		defer close(u.goOn)
+		server := &http.Server{Handler: u}
+		go func() { _ = server.Serve(ln) }()
+		defer server.Close()
+
+		stream := u.upgrade("/upgrade")
+		done := u.slowCall()
+		_ = stream.Close()
+		closedAt := time.Now()
+
+		got := <-done
+		if took := time.Since(closedAt); got != "failed" || took != http1Grace {
+			t.Errorf("the call returned %q after %s, want a failure after %s", got, took, http1Grace)
+		}
+	})
+}
+
+// Transport.Close also ends an upgraded stream and the HTTP/1.1 calls that depend on it.
 func TestCloseEndsStreamsAndTheirCalls(t *testing.T) {
-	u := newUpgradable(t)
+	u := newUpgradeServer(t)
 	stream := u.upgrade("/upgrade")
 	done := u.slowCall()
 	_ = u.client.Transport.(*Transport).Close()
 	if _, err := stream.Read(make([]byte, 1)); err == nil || <-done != "failed" {
-		t.Fatal("a connection is still open")
+		t.Fatalf("after Close, Read on the stream = %v; want both it and the running call to fail", err)
 	}
 }

@@ -9,7 +9,9 @@ import (
 	"time"
 )
 
-func TestRecheck(t *testing.T) {
+// Recheck ends the open entries that are no longer trusted, and waits for them. Add ends one that is untrusted from the
+// start.
+func TestRecheckEndsOnlyUntrustedEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Set
 		valid := map[string]bool{"kept": true, "removed": true, "closed": true}
@@ -18,19 +20,21 @@ func TestRecheck(t *testing.T) {
 			s.Add(ctx, func() bool { return valid[name] }, func() { time.AfterFunc(time.Second, cancel) })
 			return ctx, cancel
 		}
+
 		kept, _ := add("kept")
 		removed, _ := add("removed")
 		late, _ := add("removed before it was added")
 		_, closeIt := add("closed")
 		closeIt()
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // virtual time: an entry takes a second to end
 		if late.Err() == nil {
-			t.Error("what was added after the removal is open")
+			t.Error("Add left an untrusted entry open, want it ended")
 		}
 
 		valid["removed"], valid["closed"] = false, false
 		if n := s.Recheck(); n != 1 || removed.Err() == nil || kept.Err() != nil {
-			t.Errorf("%d ended; removed: %v, kept: %v", n, removed.Err(), kept.Err())
+			t.Errorf("Recheck() = %d, with removed: %v and kept: %v; want 1, canceled and nil",
+				n, removed.Err(), kept.Err())
 		}
 	})
 }
@@ -48,6 +52,6 @@ func TestRemovalDuringHandshake(t *testing.T) {
 		return nil
 	}}, cancel)
 	if err := cfg.VerifyConnection(tls.ConnectionState{}); err != nil || ctx.Err() == nil {
-		t.Errorf("verified: %v, ended: %v", err, ctx.Err())
+		t.Errorf("VerifyConnection() = %v with the connection's context %v, want nil and canceled", err, ctx.Err())
 	}
 }

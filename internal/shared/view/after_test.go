@@ -17,6 +17,7 @@ const afterNow = int64(1_700_000_000_000)
 
 var afterKey = revocation.Key{1, 2, 3}
 
+// Read returns the positions that Text has encoded. There is no token for none or too many.
 func TestAfterRoundTrip(t *testing.T) {
 	a := NewAfter(afterKey)
 	rapid.Check(t, func(t *rapid.T) {
@@ -27,27 +28,32 @@ func TestAfterRoundTrip(t *testing.T) {
 		}
 		text := a.Text(want, afterNow)
 		if len(text) > MaxAfter || len(text) < minTokenBytes {
-			t.Fatalf("a text of %d bytes", len(text))
+			t.Fatalf("Text() has %d bytes, want %d to %d", len(text), minTokenBytes, MaxAfter)
 		}
 		if got, ok := a.Read([]string{text}, afterNow); !ok || !slices.Equal(got, want) {
-			t.Fatalf("%v %t, want %v", got, ok, want)
+			t.Fatalf("Read(Text()) = %v, %t; want %v, true", got, ok, want)
 		}
 	})
+
 	if text := a.Text(make([]Position, maxPositions+1), afterNow); text != "" {
-		t.Errorf("too many positions have the text %s", text)
+		t.Errorf("Text(too many positions) = %q, want none", text)
 	}
 	if text := a.Text(nil, afterNow); text != "" {
-		t.Errorf("nothing has the text %s", text)
+		t.Errorf("Text(nil) = %q, want none", text)
 	}
 }
 
-func TestAfterRead(t *testing.T) {
+// Read merges the positions of all valid consistency tokens, and ignores damaged, foreign and expired ones.
+func TestAfterReadMergesValidTokens(t *testing.T) {
 	a := NewAfter(afterKey)
 	first, second := Position{16, 7}, Position{18, 1 << 30}
-	one, two, later := a.Text([]Position{first}, afterNow), a.Text([]Position{second}, afterNow), a.Text([]Position{{16, 9}}, afterNow)
+	one := a.Text([]Position{first}, afterNow)
+	two := a.Text([]Position{second}, afterNow)
+	later := a.Text([]Position{{16, 9}}, afterNow)
 	if again := a.Text([]Position{first}, afterNow); again == one {
-		t.Error("equal writes have equal texts: a stranger could compare them")
+		t.Errorf("Text returned %q twice, want different tokens so that outsiders cannot compare them", one)
 	}
+
 	changed := []byte(one)
 	changed[20] ^= 1
 	for _, test := range []struct {
@@ -60,17 +66,23 @@ func TestAfterRead(t *testing.T) {
 		{name: "one", values: []string{one}, want: []Position{first}},
 		{name: "two headers", values: []string{one, two}, want: []Position{first, second}},
 		{name: "joined by a proxy", values: []string{one + ", " + two}, want: []Position{first, second}},
-		{name: "joined, with quotes and blanks", values: []string{` "` + one + `" ,,` + two + "\t,"}, want: []Position{first, second}},
+		{
+			name: "joined, with quotes and blanks", values: []string{` "` + one + `" ,,` + two + "\t,"},
+			want: []Position{first, second},
+		},
 		{name: "the later number of an origin", values: []string{later, one}, want: []Position{{16, 9}}},
 		{name: "the same twice", values: []string{one, one}, want: []Position{first}},
-		{name: "beside what is none", values: []string{"hello", one, strings.Repeat("x", 60)}, want: []Position{first}},
+		{name: "among junk", values: []string{"hello", one, strings.Repeat("x", 60)}, want: []Position{first}},
 		{name: "changed", values: []string{string(changed)}},
 		{name: "cut", values: []string{one[:len(one)-1]}},
 		{name: "of another cluster", values: []string{NewAfter(revocation.Key{9}).Text([]Position{first}, afterNow)}},
 		{name: "of a later version", values: []string{"2" + one[1:], two}, want: []Position{second}},
 		{name: "an hour old", values: []string{one}, now: afterNow + AfterLife.Milliseconds(), want: []Position{first}},
 		{name: "older", values: []string{one}, now: afterNow + (AfterLife + time.Second).Milliseconds()},
-		{name: "by a clock that is ahead", values: []string{one}, now: afterNow - 48*time.Hour.Milliseconds(), want: []Position{first}},
+		{
+			name: "by a clock that is ahead", values: []string{one}, now: afterNow - 48*time.Hour.Milliseconds(),
+			want: []Position{first},
+		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			now := test.now
@@ -78,26 +90,28 @@ func TestAfterRead(t *testing.T) {
 				now = afterNow
 			}
 			if got, ok := a.Read(test.values, now); !ok || !slices.Equal(got, test.want) {
-				t.Errorf("%v %t, want %v", got, ok, test.want)
+				t.Errorf("Read(%q) = %v, %t; want %v, true", test.values, got, ok, test.want)
 			}
 		})
 	}
+
+	// The tokens may have MaxAfter bytes in total. Items that are too short to be tokens do not count.
 	var many []string
 	for range MaxAfter/len(one) + 1 {
 		many = append(many, one)
 	}
 	if _, ok := a.Read(many, afterNow); ok {
-		t.Error("more than the limit is read")
+		t.Error("Read(too many headers) is ok, want a refusal")
 	}
 	if _, ok := a.Read([]string{strings.Join(many, ",")}, afterNow); ok {
-		t.Error("more than the limit is read, in one header")
+		t.Error("Read(too many tokens in one header) is ok, want a refusal")
 	}
 	if _, ok := a.Read([]string{strings.Repeat("a,", 1<<20)}, afterNow); !ok {
-		t.Error("commas count as texts")
+		t.Error("Read(many short items) was refused, want ok")
 	}
 }
 
-// A text tells nobody who lacks the key how many revocations there are.
+// A consistency token is encrypted, so its positions do not reveal how much is revoked.
 func TestAfterIsOpaque(t *testing.T) {
 	a := NewAfter(afterKey)
 	position := Position{0x1122334455667788, 42}
@@ -106,10 +120,11 @@ func TestAfterIsOpaque(t *testing.T) {
 		t.Fatal(err)
 	}
 	if strings.Contains(string(sealed), "\x11\x22\x33\x44") {
-		t.Errorf("the origin is in the text: %x", sealed)
+		t.Errorf("Text() decodes to %x, want the origin 1122334455667788 not to appear", sealed)
 	}
 }
 
+// FuzzAfter checks that no modified token yields a position that the genuine tokens lack.
 func FuzzAfter(f *testing.F) {
 	a := NewAfter(afterKey)
 	f.Add(a.Text([]Position{{16, 7}}, afterNow))
@@ -119,11 +134,11 @@ func FuzzAfter(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		list, ok := a.Read([]string{text}, afterNow)
 		if !ok && len(text) <= MaxAfter {
-			t.Fatal("a short value is not read")
+			t.Fatalf("Read(%d bytes) was refused, want ok up to %d", len(text), MaxAfter)
 		}
-		for _, p := range list { // nobody can make a text without the key
+		for _, p := range list {
 			if !slices.Contains(genuine, p) {
-				t.Fatalf("%v", p)
+				t.Fatalf("Read(%q) has the position %v, want only %v", text, p, genuine)
 			}
 		}
 	})
@@ -132,7 +147,10 @@ func FuzzAfter(f *testing.F) {
 func BenchmarkAfterRead(b *testing.B) {
 	a := NewAfter(afterKey)
 	text := a.Text([]Position{{16, 7}}, afterNow)
-	for name, value := range map[string]string{"genuine": text, "wrong": text[:10] + "A" + text[11:] + "", "long": strings.Repeat("1"+strings.Repeat("a", 50)+",", 40)} {
+	for name, value := range map[string]string{
+		"genuine": text, "wrong": text[:10] + "A" + text[11:] + "",
+		"long": strings.Repeat("1"+strings.Repeat("a", 50)+",", 40),
+	} {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {

@@ -16,13 +16,15 @@ import (
 
 const now = int64(1_800_000_000_000)
 
-func filled(t *testing.T) *revocation.Table {
+// filledTable returns a table in which two tokens and one user are revoked.
+func filledTable(t *testing.T) *revocation.Table {
 	t.Helper()
 	key := revocation.Key{1}
 	table, err := revocation.NewTable(revocation.TableConfig{Key: key, Store: ttlstore.Config{Heap: true}})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, text := range []string{"iss=a,jti=1", "iss=a,jti=2", "iss=a,sub=u"} {
 		m, err := revocation.ParseMatch(text)
 		if err != nil {
@@ -43,59 +45,64 @@ func filled(t *testing.T) *revocation.Table {
 	return table
 }
 
+// A filter has every record of its table, and ReadFiltered reads back what WriteTo has written.
 func TestFilteredRoundTrip(t *testing.T) {
-	table := filled(t)
-	origins := []replication.Origin{{Index: 3, ID: 1 << 62, Node: "n1"}, {Index: 7, ID: 9, Node: "n2", Sealed: 5, Expires: 17}}
+	table := filledTable(t)
+	origins := []replication.Origin{
+		{Index: 3, ID: 1 << 62, Node: "n1"}, {Index: 7, ID: 9, Node: "n2", Sealed: 5, Expires: 17},
+	}
 	f, err := Filter(t.Context(), table, 42, origins, []replication.VectorEntry{{Index: 3, Number: 1 << 39}}, now)
 	if err != nil {
 		t.Fatal(err)
 	}
 	table.Range(revocation.Fingerprint{}, now, func(r revocation.Record, _ uint64) bool {
 		if !f.Filter.Has(r.Fingerprint.Hi, r.Fingerprint.Lo) {
-			t.Errorf("%s is not in the filter", r.Class)
+			t.Errorf("Filter.Has(record of class %s) = false, want true", r.Class)
 		}
 		return true
 	})
+
 	var b bytes.Buffer
 	if n, err := f.WriteTo(&b); err != nil || n != int64(b.Len()) {
-		t.Fatal(n, err)
+		t.Fatalf("WriteTo() = %d, %v; want %d, nil", n, err, b.Len())
 	}
 	got, err := ReadFiltered(bytes.NewReader(b.Bytes()), 1<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got.KeyID != 42 || got.Guarded != now || !reflect.DeepEqual(got.Live, f.Live) || len(got.Live) != 2 || got.Filter.Meta() != f.Filter.Meta() {
-		t.Errorf("%+v", got)
+	if got.KeyID != 42 || got.Guarded != now || !reflect.DeepEqual(got.Live, f.Live) || len(got.Live) != 2 ||
+		got.Filter.Meta() != f.Filter.Meta() {
+		t.Errorf("ReadFiltered() = %+v, want %+v with 2 live classes", got, f)
 	}
 	if len(got.Keys) != 1 || got.Keys[0].ID != (revocation.Key{1}).ID() || got.Keys[0].Number != 0 {
-		t.Errorf("%+v", got.Keys)
+		t.Errorf("ReadFiltered().Keys = %+v, want only the table's key, with number 0", got.Keys)
 	}
-	for i, o := range got.Origins { // indices are the reader's own
+	for i, o := range got.Origins { // the reader numbers the origins anew, from 1
 		want := f.Origins[i]
 		want.Index = uint32(i + 1)
 		if o != want {
-			t.Errorf("%+v, want %+v", o, want)
+			t.Errorf("ReadFiltered().Origins[%d] = %+v, want %+v", i, o, want)
 		}
 	}
 	if got.Origins[0].Number != 1<<39 || got.Origins[1].Number != 0 {
-		t.Errorf("%+v", got.Origins)
+		t.Errorf("ReadFiltered().Origins = %+v, want the numbers 1<<39 and 0", got.Origins)
 	}
 
-	// What is cut off, damaged or too large is no filter.
+	// Truncated, oversized and unknown encodings are refused.
 	for n := range b.Len() {
 		if _, err := ReadFiltered(bytes.NewReader(b.Bytes()[:n]), 1<<20); err == nil {
-			t.Fatalf("%d bytes of %d are taken for a filter", n, b.Len())
+			t.Fatalf("ReadFiltered(first %d of %d bytes) succeeded, want an error", n, b.Len())
 		}
 	}
 	if _, err := ReadFiltered(bytes.NewReader(b.Bytes()), 100); !errors.Is(err, bloom.ErrTooLarge) {
-		t.Errorf("%v", err)
+		t.Errorf("ReadFiltered(limit 100) = %v, want ErrTooLarge", err)
 	}
 	if _, err := ReadFiltered(bytes.NewReader([]byte{255, 255, 255, 255}), 1<<20); !errors.Is(err, ErrFilter) {
-		t.Errorf("%v", err)
+		t.Errorf("ReadFiltered(header of 4 GiB) = %v, want ErrFilter", err)
 	}
 	damaged := bytes.Replace(b.Bytes(), []byte(`"version":1`), []byte(`"version":2`), 1)
 	if _, err := ReadFiltered(bytes.NewReader(damaged), 1<<20); !errors.Is(err, ErrFilter) {
-		t.Errorf("%v", err)
+		t.Errorf("ReadFiltered(version 2) = %v, want ErrFilter", err)
 	}
 }
 
@@ -109,7 +116,7 @@ func TestReadBrief(t *testing.T) {
 		"a small filter": {minFilterBits, true, false},
 		"a large filter": {1 << 20, false, true},
 	} {
-		f := Outline(filled(t), 42, nil, nil, now)
+		f := Outline(filledTable(t), 42, nil, nil, now)
 		if tt.bits > 0 {
 			f.Filter, _ = bloom.FromSize(tt.bits, filterHashes)
 			f.Filter.SetLabel(42, now)
@@ -128,14 +135,16 @@ func TestReadBrief(t *testing.T) {
 	}
 }
 
+// Filter stops scanning the table when its context is canceled.
 func TestFilterCanceled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := Filter(ctx, filled(t), 1, nil, nil, now); !errors.Is(err, context.Canceled) {
-		t.Errorf("%v", err)
+	if _, err := Filter(ctx, filledTable(t), 1, nil, nil, now); !errors.Is(err, context.Canceled) {
+		t.Errorf("Filter() = %v, want context.Canceled", err)
 	}
 }
 
+// FuzzReadFiltered checks that reading takes bounded memory, and that an accepted filter can be written again.
 func FuzzReadFiltered(f *testing.F) {
 	f.Add([]byte{0, 0, 0, 2, '{', '}'})
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -11,6 +11,7 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
+// ParseKeys reads the output of Append and ignores bytes after it. It refuses truncated input and other versions.
 func TestKeysRoundTrip(t *testing.T) {
 	ring, err := revocation.NewRing(revocation.Key{1}).Add(revocation.Key{2})
 	if err != nil {
@@ -19,27 +20,32 @@ func TestKeysRoundTrip(t *testing.T) {
 	want := Keys{ring, 1 << 31}
 	b := want.Append([]byte("x"))[1:]
 	if got, err := ParseKeys(append(slices.Clone(b), "of a later version"...)); err != nil || got != want {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("ParseKeys(with trailing bytes) = %+v, %v; want %+v", got, err, want)
 	}
+
 	for n := range b {
 		if _, err := ParseKeys(b[:n]); !errors.Is(err, revocation.ErrKey) {
-			t.Errorf("%d bytes of %d: %v", n, len(b), err)
+			t.Errorf("ParseKeys(first %d of %d bytes) = %v, want ErrKey", n, len(b), err)
 		}
 	}
+
 	b[0]++
 	if _, err := ParseKeys(b); !errors.Is(err, revocation.ErrKey) {
-		t.Errorf("%v", err)
+		t.Errorf("ParseKeys(another version) = %v, want ErrKey", err)
 	}
 }
 
-// What is told is until when there may be records of the key that is not in use.
-func TestKeysOf(t *testing.T) {
+// KeysOf says until when a table has records of its non-primary key. That is 0 while there is only one key.
+func TestKeysOfReportsRecordsOfFormerKey(t *testing.T) {
 	key, next := revocation.Key{1}, revocation.Key{2}
-	table := filled(t)
+	table := filledTable(t)
 	live := table.LiveUntil(0)
 	if got := KeysOf(table); got.LiveUntil != 0 || live == 0 {
-		t.Errorf("%+v, live until %d", got, live)
+		t.Errorf("with one key, KeysOf().LiveUntil = %d and table.LiveUntil(0) = %d, want 0 and a time",
+			got.LiveUntil, live)
 	}
+
+	// Make the next key the primary one.
 	ring, err := revocation.NewRing(key).Add(next)
 	if err == nil {
 		ring, err = ring.Use(next.ID())
@@ -48,23 +54,25 @@ func TestKeysOf(t *testing.T) {
 		err = table.SetRing(ring, now)
 	}
 	if got := KeysOf(table); err != nil || got != (Keys{ring, live}) {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("KeysOf after the rotation = %+v, %v; want the new ring and LiveUntil %d", got, err, live)
 	}
 
-	// A filter names the keys and has both kinds of records.
+	// A filter names both keys.
 	f, err := Filter(t.Context(), table, 42, nil, nil, now)
 	if err != nil || !slices.Equal(f.Keys, ring.Keys()) {
-		t.Errorf("%+v, %v", f, err)
+		t.Errorf("Filter() = %+v, %v; want the keys %v", f, err, ring.Keys())
 	}
+
 	empty, err := revocation.NewTable(revocation.TableConfig{Key: key, Store: ttlstore.Config{Heap: true}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if got := KeysOf(empty); got.LiveUntil != 0 || !got.Ring.Single() {
-		t.Errorf("%+v", got)
+		t.Errorf("KeysOf(empty table) = %+v, want a single key and LiveUntil 0", got)
 	}
 }
 
+// FuzzParseKeys checks that ParseKeys either fails with ErrKey, or returns keys that encode to the same bytes.
 func FuzzParseKeys(f *testing.F) {
 	b := Keys{revocation.NewRing(revocation.Key{1}), 5}.Append(nil)
 	f.Add(b)
@@ -76,9 +84,9 @@ func FuzzParseKeys(f *testing.F) {
 		alloctest.AtMost(t, 64<<10, func() { k, err = ParseKeys(b) })
 		switch {
 		case err != nil && (!errors.Is(err, revocation.ErrKey) || k != Keys{}):
-			t.Fatalf("%+v, %v", k, err)
+			t.Fatalf("ParseKeys(%x) = %+v, %v; want zero Keys and ErrKey", b, k, err)
 		case err == nil && !bytes.HasPrefix(b, k.Append(nil)):
-			t.Fatalf("%x becomes %x", b, k.Append(nil))
+			t.Fatalf("ParseKeys(%x).Append() = %x, want a prefix of the input", b, k.Append(nil))
 		}
 	})
 }

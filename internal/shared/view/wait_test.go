@@ -23,7 +23,9 @@ func (r lateReplica) Reach(ctx context.Context, needs []Position) bool {
 	return r.Holds(needs)
 }
 
-func TestAfterCheck(t *testing.T) {
+// Check waits for the writes that a consistency token names, if they could change the verdict. If they do not arrive in
+// time, the verdict is Unknown with CauseAfter.
+func TestAfterCheckWaitsForMissingWrites(t *testing.T) {
 	type verdict = revocation.Verdict
 	by := func(class revocation.Class, names ...string) verdict {
 		rule := revocation.Rule{Class: class, Shape: &revocation.Shape{Names: names}}
@@ -43,21 +45,22 @@ func TestAfterCheck(t *testing.T) {
 		notReady = verdict{Cause: revocation.CauseNotReady}
 		missing  = verdict{Cause: revocation.CauseAfter}
 	)
+
 	const soon, never = 100 * time.Millisecond, time.Hour
 	for _, test := range []struct {
 		name              string
-		arrives, deadline time.Duration
-		unreadable        bool
-		before, after     verdict // of the table, without and with the writes
+		arrives, deadline time.Duration // when the writes arrive, and when the caller gives up
+		unreadable        bool          // the header was too long
+		before, after     verdict       // the table's verdict without and with the writes
 		want              verdict
 		held              bool
 		waits             time.Duration
 	}{
 		{name: "held", after: active, want: active, held: true},
-		{name: "held in an old view", after: stale, want: stale, held: true},
+		{name: "held, but stale", after: stale, want: stale, held: true},
 		{name: "on its way", arrives: soon, before: active, after: revoked, want: revoked, held: true, waits: soon},
 		{name: "missing", arrives: never, before: active, want: missing, waits: AfterWait},
-		{name: "in a hurry", arrives: never, deadline: soon, before: active, want: missing, waits: soon / 2},
+		{name: "short deadline", arrives: never, deadline: soon, before: active, want: missing, waits: soon / 2},
 		{name: "revoked anyway", arrives: never, before: revoked, want: revoked},
 		{name: "revoked by its hash", arrives: never, before: hashed, want: hashed},
 		{name: "expired anyway", arrives: never, before: expired, want: expired},
@@ -69,7 +72,7 @@ func TestAfterCheck(t *testing.T) {
 		{name: "still cut off", arrives: soon, before: cut, after: cut, want: cut, held: true, waits: soon},
 		{name: "perhaps unblocked", arrives: never, before: blocked, want: missing, waits: AfterWait},
 		{name: "blocked and unreadable", unreadable: true, after: blocked, want: blocked},
-		{name: "missing in an old view", arrives: never, before: stale, want: missing},
+		{name: "missing and stale", arrives: never, before: stale, want: missing},
 		{name: "not ready", arrives: never, before: notReady, want: notReady},
 		{name: "unreadable", unreadable: true, after: active, want: missing},
 	} {
@@ -81,6 +84,7 @@ func TestAfterCheck(t *testing.T) {
 					ctx, cancel = context.WithTimeout(ctx, test.deadline)
 					defer cancel()
 				}
+
 				r := lateReplica{began.Add(test.arrives)}
 				v, held := NewAfter(afterKey).Check(ctx, r, []Position{{16, 1}}, !test.unreadable, func() verdict {
 					if r.Holds(nil) {
@@ -89,7 +93,8 @@ func TestAfterCheck(t *testing.T) {
 					return test.before
 				})
 				if v.Status != test.want.Status || v.Cause != test.want.Cause || held != test.held {
-					t.Errorf("%s %s, held %t", v.Status, v.Cause, held)
+					t.Errorf("Check() = %s %s, held %t; want %s %s, held %t",
+						v.Status, v.Cause, held, test.want.Status, test.want.Cause, test.held)
 				}
 				if took := time.Since(began); took != test.waits {
 					t.Errorf("the check took %v, want %v", took, test.waits)
@@ -100,7 +105,7 @@ func TestAfterCheck(t *testing.T) {
 }
 
 // Only MaxWaiting checks wait. The others are answered at once, until there is room again.
-func TestManyWait(t *testing.T) {
+func TestWaitingChecksAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, needs := NewAfter(afterKey), []Position{{16, 1}}
 		for range 2 {
@@ -110,13 +115,13 @@ func TestManyWait(t *testing.T) {
 			for range MaxWaiting {
 				waiting.Go(func() {
 					if !a.wait(t.Context(), r, needs) {
-						t.Error("a check within the limit did not wait")
+						t.Error("wait() within the limit = false, want true")
 					}
 				})
 			}
 			synctest.Wait()
 			if a.wait(t.Context(), r, needs) || time.Since(began) > 0 {
-				t.Error("a check beyond the limit waited")
+				t.Errorf("wait() beyond the limit succeeded or blocked (%s), want false at once", time.Since(began))
 			}
 			waiting.Wait()
 		}

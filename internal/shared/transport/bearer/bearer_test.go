@@ -12,71 +12,91 @@ import (
 	"time"
 )
 
-func TestFormat(t *testing.T) {
+// A new token is the prefix and 256 random bits in base64.
+func TestNewMakesDistinctValidTokens(t *testing.T) {
 	a, b := New(), New()
 	if a == b || !Valid(a) || !strings.HasPrefix(a, "rvk_") || len(a) != 4+43 {
-		t.Errorf("%q, %q", a, b)
+		t.Errorf("New() = %q and %q, want distinct valid tokens of rvk_ and 43 characters", a, b)
 	}
+}
+
+// A token has MinBytes to MaxBytes characters, without spaces or non-ASCII letters.
+func TestValidChecksLengthAndAlphabet(t *testing.T) {
 	for text, want := range map[string]bool{
 		"": false, strings.Repeat("a", MinBytes-1): false, strings.Repeat("a", MinBytes): true,
 		strings.Repeat("a", MaxBytes): true, strings.Repeat("a", MaxBytes+1): false,
-		strings.Repeat("a", 30) + " ": false, strings.Repeat("a", 30) + "\n": false, strings.Repeat("ä", 30): false, strings.Repeat("a", 30) + "-._~+/=": true,
+		strings.Repeat("a", 30) + " ": false, strings.Repeat("a", 30) + "\n": false, strings.Repeat("ä", 30): false,
+		strings.Repeat("a", 30) + "-._~+/=": true,
 	} {
 		if Valid(text) != want {
-			t.Errorf("%q: not %v", text, want)
-		}
-	}
-	for header, want := range map[string]string{
-		"Bearer " + a: a, "bearer " + a: a, "Basic " + a: "", a: "", "Bearer": "", "": "", "Bearer  " + a: "", "Bearer " + a + " ": "", "Bearer x": "",
-	} {
-		if got := FromHeader(header); got != want {
-			t.Errorf("%q: %q", header, got)
+			t.Errorf("Valid(%q) = %t, want %t", text, !want, want)
 		}
 	}
 }
 
-type seen struct{ header string }
+// FromHeader accepts only the scheme Bearer in any case, one space and a valid token.
+func TestFromHeaderNeedsBearerScheme(t *testing.T) {
+	a := New()
+	for header, want := range map[string]string{
+		"Bearer " + a: a, "bearer " + a: a, "Basic " + a: "", a: "", "Bearer": "", "": "", "Bearer  " + a: "",
+		"Bearer " + a + " ": "", "Bearer x": "",
+	} {
+		if got := FromHeader(header); got != want {
+			t.Errorf("FromHeader(%q) = %q, want %q", header, got, want)
+		}
+	}
+}
 
-func (s *seen) RoundTrip(r *http.Request) (*http.Response, error) {
+// headerRecorder is a transport that sends nothing, and keeps the Authorization header of the last request.
+type headerRecorder struct{ header string }
+
+func (s *headerRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
 	s.header = r.Header.Get("Authorization")
 	return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody, Request: r}, nil
 }
 
-// A token goes over TLS, or nowhere but to this machine.
-func TestWhereTo(t *testing.T) {
+// A request that would carry the token in plain text to another machine fails with ErrPlaintext.
+func TestTokenIsSentOnlyOverTLSOrLoopback(t *testing.T) {
 	token := New()
 	for url, want := range map[string]bool{
-		"https://10.0.0.1:7950/": true, "http://127.0.0.1:7950/": true, "http://[::1]:7950/": true, "http://localhost/": true,
-		"http://10.0.0.1:7950/": false, "http://localhost.example/": false, "http://0.0.0.0/": false, "http://[::ffff:10.0.0.1]/": false,
+		"https://10.0.0.1:7950/": true, "http://127.0.0.1:7950/": true, "http://[::1]:7950/": true,
+		"http://localhost/":     true,
+		"http://10.0.0.1:7950/": false, "http://localhost.example/": false, "http://0.0.0.0/": false,
+		"http://[::ffff:10.0.0.1]/": false,
 	} {
-		base := &seen{}
+		base := &headerRecorder{}
 		tr := &Transport{Base: base, Token: token}
 		r := httptest.NewRequest(http.MethodPost, url, strings.NewReader("x"))
 		res, err := tr.RoundTrip(r)
 		if err == nil {
 			res.Body.Close()
 		}
-		if (err == nil) != want || err != nil && !errors.Is(err, ErrPlaintext) || (base.header == "Bearer "+token) != want {
-			t.Errorf("%s: %q, %v", url, base.header, err)
+		if (err == nil) != want || err != nil && !errors.Is(err, ErrPlaintext) ||
+			(base.header == "Bearer "+token) != want {
+			t.Errorf("RoundTrip(%s) = %v with header %q, want the token sent: %t", url, err, base.header, want)
 		}
 		if r.Header.Get("Authorization") != "" {
-			t.Error("the caller's request was changed")
+			t.Errorf("RoundTrip(%s) added a header to the caller's request, want it unchanged", url)
 		}
 	}
-	base := &seen{}
+
+	// Without a token, any address is allowed.
+	base := &headerRecorder{}
 	res, err := (&Transport{Base: base}).RoundTrip(httptest.NewRequest(http.MethodGet, "http://10.0.0.1/", nil))
 	if err != nil || base.header != "" {
-		t.Errorf("%q, %v", base.header, err)
+		t.Errorf("RoundTrip without a token = %v with header %q, want neither", err, base.header)
 	}
 	res.Body.Close()
 }
 
-// A file that is replaced is taken within five seconds; one that cannot be used in between changes nothing.
-func TestRotation(t *testing.T) {
+// A Transport picks up a new token from its file after five seconds, and keeps the former one if the file is unusable.
+func TestTransportRereadsTokenFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "token")
-	base, now := &seen{}, time.Duration(0)
+	base, now := &headerRecorder{}, time.Duration(0)
 	tr := &Transport{Base: base, File: path, Mono: func() time.Duration { return now }}
-	shown := func() string {
+
+	// send makes a request, and returns the token that it carried or else the text of the error.
+	send := func() string {
 		t.Helper()
 		res, err := tr.RoundTrip(httptest.NewRequest(http.MethodGet, "https://n1/", nil))
 		if err != nil {
@@ -91,29 +111,34 @@ func TestRotation(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := shown(); !strings.Contains(got, syscall.ENOENT.Error()) {
-		t.Error(got)
+
+	// Requests fail until the file has had a valid token.
+	if got := send(); !strings.Contains(got, syscall.ENOENT.Error()) {
+		t.Errorf("request without the file = %q, want ENOENT", got)
 	}
 	put("short")
-	if got := shown(); !strings.Contains(got, "malformed") || strings.Contains(got, "short") {
-		t.Error(got)
+	if got := send(); !strings.Contains(got, "malformed") || strings.Contains(got, "short") {
+		t.Errorf("request with a short token = %q, want \"malformed\" without the token", got)
 	}
+
 	a, b := New(), New()
 	put(a + "\n")
-	if got := shown(); got != a {
-		t.Error(got)
+	if got := send(); got != a {
+		t.Errorf("request with a valid file = %q, want %q", got, a)
 	}
+
 	put(b)
-	if got := shown(); got != a {
-		t.Errorf("it was read again at once: %s", got)
+	if got := send(); got != a {
+		t.Errorf("request right after the change = %q, want the former %q", got, a)
 	}
 	now += rereadEvery
-	if got := shown(); got != b {
-		t.Error(got)
+	if got := send(); got != b {
+		t.Errorf("request five seconds after the change = %q, want %q", got, b)
 	}
+
 	put("")
 	now += rereadEvery
-	if got := shown(); got != b {
-		t.Error(got)
+	if got := send(); got != b {
+		t.Errorf("request after the file was emptied = %q, want the former %q", got, b)
 	}
 }

@@ -20,11 +20,14 @@ type duplex struct {
 	io.Writer
 }
 
-func TestMessages(t *testing.T) {
+// Messages of all sizes arrive intact and in order, even if reads return only a part of them.
+func TestFramedRoundTrip(t *testing.T) {
 	var wire bytes.Buffer
 	f := NewFramed(duplex{iotest.HalfReader(&wire), &wire})
 	sent := []*pb.ExchangeMessage{{}, {ViewAgeMs: new(int64(-1))}}
-	for _, size := range []int{1, idleBufferBytes - 3, idleBufferBytes, 5 * idleBufferBytes, replication.MaxMessage, 2} {
+	for _, size := range []int{
+		1, idleBufferBytes - 3, idleBufferBytes, 5 * idleBufferBytes, replication.MaxMessage, 2,
+	} {
 		sent = append(sent, &pb.ExchangeMessage{Frames: bytes.Repeat([]byte{byte(size % 251)}, size)})
 	}
 	for _, m := range sent {
@@ -32,18 +35,20 @@ func TestMessages(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for i, want := range sent {
 		if got, err := f.Receive(); err != nil || !proto.Equal(got, want) {
-			t.Fatalf("message %d has %d bytes, want %d: %v", i, len(got.GetFrames()), len(want.GetFrames()), err)
+			t.Fatalf("Receive() of message %d = %d bytes, %v; want the %d that were sent",
+				i, len(got.GetFrames()), err, len(want.GetFrames()))
 		}
 	}
 	if _, err := f.Receive(); err != io.EOF {
-		t.Fatalf("after the last message: %v", err)
+		t.Fatalf("Receive after the last message = %v, want EOF", err)
 	}
 }
 
-// Neighbouring releases must agree on these bytes.
-func TestFormat(t *testing.T) {
+// The bytes of a message frame and an end frame never change, because nodes of different releases exchange them.
+func TestFrameFormatIsStable(t *testing.T) {
 	var wire bytes.Buffer
 	f := NewFramed(&wire)
 	if err := errors.Join(
@@ -52,13 +57,15 @@ func TestFormat(t *testing.T) {
 	); err != nil {
 		t.Fatal(err)
 	}
+
 	want := "\x00\x00\x00\x00\x04\x0a\x02ab" + "\x01\x00\x00\x00\x0c\x0a\x07aborted\x12\x01x"
 	if wire.String() != want {
-		t.Fatalf("got %q, want %q", wire.String(), want)
+		t.Fatalf("Send and End wrote %q, want %q", wire.String(), want)
 	}
 }
 
-func TestEnd(t *testing.T) {
+// The error that is passed to End comes out of Receive with its code, message and detail.
+func TestEndDeliversErrorWithDetail(t *testing.T) {
 	reason := connect.NewError(connect.CodeUnauthenticated, errors.New("the credential was removed"))
 	detail, err := connect.NewErrorDetail(&pb.ErrorDetail{Kind: "no_credential"})
 	if err != nil {
@@ -69,11 +76,12 @@ func TestEnd(t *testing.T) {
 	if err := f.End(reason); err != nil {
 		t.Fatal(err)
 	}
+
 	_, err = f.Receive()
 	got, _ := errors.AsType[*connect.Error](err)
 	if !connect.IsWireError(err) || err.Error() != reason.Error() ||
 		!bytes.Equal(got.Details()[0].Bytes(), detail.Bytes()) {
-		t.Fatalf("got %v", err)
+		t.Fatalf("Receive() = %v, want the wire error %v with its detail", err, reason)
 	}
 }
 
@@ -88,17 +96,17 @@ func (w *shortWriter) Write(p []byte) (int, error) {
 	return n, io.ErrShortWrite
 }
 
-// The last frame must not become the rest of a message that was cut off.
+// After a partial write nothing more is sent, because the receiver would read it as the rest of the truncated message.
 func TestNothingAfterPartialWrite(t *testing.T) {
 	f := NewFramed(new(shortWriter))
 	if f.Send(&pb.ExchangeMessage{Frames: make([]byte, 20)}) == nil {
-		t.Fatal("the write has not failed")
+		t.Fatal("Send with a short write succeeded, want an error")
 	}
 	if f.End(connect.NewError(connect.CodeUnavailable, errors.New("the node is stopping"))) == nil {
-		t.Error("End has written")
+		t.Error("End after a short write succeeded, want an error")
 	}
 	if m, err := f.Receive(); !errors.Is(err, io.ErrUnexpectedEOF) {
-		t.Fatalf("received %v, %v", m, err)
+		t.Fatalf("Receive() = %v, %v; want ErrUnexpectedEOF", m, err)
 	}
 }
 
@@ -109,15 +117,16 @@ var malformed = map[string]string{
 	"end not Protobuf": "\x01\x00\x00\x00\x01\x0a",
 }
 
-func TestMalformed(t *testing.T) {
+// A frame with a bad kind, length or payload is a protocol error.
+func TestReceiveRefusesMalformedFrames(t *testing.T) {
 	for name, wire := range malformed {
 		if _, err := NewFramed(bytes.NewBufferString(wire)).Receive(); !errors.Is(err, replication.ErrProtocol) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("Receive(%s) = %v, want ErrProtocol", name, err)
 		}
 	}
 }
 
-// FuzzFrames: any bytes end in an error, and cost memory only as they arrive.
+// FuzzFrames checks that Receive allocates in proportion to the bytes that arrive, whatever length they announce.
 func FuzzFrames(f *testing.F) {
 	for _, wire := range malformed {
 		f.Add([]byte(wire))

@@ -13,6 +13,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/pki"
 )
 
+// token contains the word "canary", which the tests look for to detect a leak.
 const token = "rvk_canary-0123456789abcdef"
 
 func authority(t *testing.T) []byte {
@@ -28,31 +29,36 @@ func authority(t *testing.T) []byte {
 	return b
 }
 
-func TestRoundTrip(t *testing.T) {
+// Parse reads back what Secret returns. The token appears neither in a printed URL nor in an error.
+func TestSecretRoundTripsWithoutLeakingToken(t *testing.T) {
 	want := URL{
 		TLS: true, Addrs: []string{"10.0.0.1:7950", "[::1]:1", "n3.example:443"}, Name: "shop", Token: token + "+/=",
 		Authorities: append(authority(t), authority(t)...),
 	}
 	text := want.Secret()
 	if got, err := Parse(text); err != nil || !reflect.DeepEqual(*got, want) {
-		t.Errorf("%v, %v", got, err)
+		t.Errorf("Parse(Secret()) = %v, %v; want %v with its token and CAs", got, err, want)
 	}
 	if strings.ContainsAny(text, "&;$#'\" ") {
-		t.Error("the URL needs quotes in a file of variables")
+		t.Errorf("Secret() = %q, want no character that needs quotes in an env file", text)
 	}
 	if shown := fmt.Sprintf("%v %+v %#v %s", want, &want, want, &want); strings.Contains(shown, "canary") {
-		t.Errorf("printed: %s", shown)
+		t.Errorf("the formatted URL = %q, want it without the token", shown)
 	}
-	// A URL that was cut off is refused, unless the cut leaves a shorter list. No cut makes a host of the token.
+
+	// A truncated URL is refused, or is valid with fewer parts. The token never becomes a host name.
 	for n := range len(text) {
 		u, err := Parse(text[:n])
-		if err == nil && (strings.Contains(u.String(), "canary") || !bytes.HasPrefix(want.Authorities, u.Authorities)) ||
+		if err == nil &&
+			(strings.Contains(u.String(), "canary") || !bytes.HasPrefix(want.Authorities, u.Authorities)) ||
 			err != nil && strings.Contains(err.Error(), "canary") {
-			t.Errorf("%d bytes: %v, %v", n, u, err)
+			t.Errorf("Parse(first %d bytes) = %v, %v; want no token in either, and no damaged CA", n, u, err)
 		}
 	}
 }
 
+// Parse normalizes a valid URL, and explains an invalid one without quoting it. The table has the normalized URL or a
+// part of the error.
 func TestParse(t *testing.T) {
 	for text, want := range map[string]string{
 		"http://127.0.0.1:7950":                    "http://127.0.0.1:7950",
@@ -77,16 +83,18 @@ func TestParse(t *testing.T) {
 		u, err := Parse(text)
 		if err == nil && u.Secret() != want ||
 			err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "canary")) {
-			t.Errorf("%.40q: %v, %v; want %s", text, u, err, want)
+			t.Errorf("Parse(%.40q) = %v, %v; want %q", text, u, err, want)
 		}
 	}
 }
 
+// FromEnv takes the URL from one of the two variables, and refuses both at once. Its errors never contain the token.
 func TestFromEnv(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "revokd.url")
 	if err := os.WriteFile(path, []byte("\ufeffhttp://file\r\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []struct{ url, file, want string }{
 		{"", "", "<nil> <nil>"},
 		{"http://text", "", "http://text:7950 <nil>"},
@@ -98,7 +106,7 @@ func TestFromEnv(t *testing.T) {
 		env := map[string]string{Variable: c.url, FileVariable: c.file}
 		got := fmt.Sprintln(FromEnv(func(name string) string { return env[name] }))
 		if !strings.Contains(got, c.want) || strings.Contains(got, "canary") {
-			t.Errorf("%q, %q: %s", c.url, c.file, got)
+			t.Errorf("FromEnv(URL %q, file %q) = %q, want %q and no token", c.url, c.file, got, c.want)
 		}
 	}
 }

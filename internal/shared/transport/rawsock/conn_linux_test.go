@@ -34,7 +34,7 @@ func pair(t *testing.T) (*net.TCPConn, Conn) {
 	return client.(*net.TCPConn), New(accepted)
 }
 
-// readFull fills p in turns. It returns os.ErrDeadlineExceeded if the turns end before that.
+// readFull fills p through c.Serve. It returns os.ErrDeadlineExceeded if Serve stops by itself before p is full.
 func readFull(c Conn, p []byte) (n int, err error) {
 	err = os.ErrDeadlineExceeded
 	c.Serve(func(r io.Reader) Progress {
@@ -49,8 +49,8 @@ func readFull(c Conn, p []byte) (n int, err error) {
 	return n, err
 }
 
-// Serve and Write behave as a net.Conn does: they wait, transfer everything, and report deadlines and the end.
-func TestDirect(t *testing.T) {
+// Serve and Write wait for the socket, transfer all bytes, and report deadlines and a closed connection.
+func TestServeAndWriteBehaveLikeNetConn(t *testing.T) {
 	client, c := pair(t)
 	large := bytes.Repeat([]byte("0123456789abcdef"), 1<<20) // more than the buffers of the system hold
 	sent := make(chan error, 1)
@@ -63,64 +63,69 @@ func TestDirect(t *testing.T) {
 	}()
 	got := make([]byte, len(large))
 	if _, err := io.ReadFull(client, got); err != nil || !bytes.Equal(got, large) {
-		t.Fatalf("what was written does not arrive: %v", err)
+		t.Fatalf("reading the output of Write = %v, equal: %t; want nil and true", err, bytes.Equal(got, large))
 	}
 	if err := <-sent; err != nil {
 		t.Fatal(err)
 	}
 
+	// The same in the other direction.
 	go func() { _, err := client.Write(large); sent <- err }()
 	clear(got)
 	if _, err := readFull(c, got); err != nil || !bytes.Equal(got, large) {
-		t.Fatalf("what was sent is not read: %v", err)
+		t.Fatalf("reading through Serve = %v, equal: %t; want nil and true", err, bytes.Equal(got, large))
 	}
 	if err := <-sent; err != nil {
 		t.Fatal(err)
 	}
 
 	if n, err := readFull(c, nil); n != 0 || err != nil {
-		t.Errorf("read nothing: %d, %v", n, err)
+		t.Errorf("readFull(empty buffer) = %d, %v; want 0, nil", n, err)
 	}
 	if err := c.SetReadDeadline(time.Unix(1, 0)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := readFull(c, got); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("after the deadline: %v", err)
+		t.Errorf("readFull after the deadline = %v, want ErrDeadlineExceeded", err)
 	}
 	if err := c.SetReadDeadline(time.Time{}); err != nil {
 		t.Fatal(err)
 	}
+
+	// The peer closes the connection, and then we do.
 	if err := client.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if n, err := readFull(c, got); n != 0 || !errors.Is(err, io.EOF) {
-		t.Errorf("at the end: %d, %v", n, err)
+		t.Errorf("readFull after the peer has closed = %d, %v; want 0, EOF", n, err)
 	}
-	for err := error(nil); err == nil; { // the first writes may still be taken
+	for err := error(nil); err == nil; { // Write must fail eventually, but the kernel may accept the first bytes
 		_, err = c.Write(got[:1])
 	}
 	if err := c.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.Write(got[:1]); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("after the end: %v", err)
+		t.Errorf("Write after Close = %v, want ErrClosed", err)
 	}
 }
 
-func TestRead(t *testing.T) {
+// Read returns the peer's data and then EOF, and fails after its deadline.
+func TestReadReportsDataEOFAndDeadline(t *testing.T) {
 	client, c := pair(t)
 	go func() {
 		_, _ = io.WriteString(client, "hello") // the comparison below notices a failure
 		client.Close()
 	}()
 	if got, err := io.ReadAll(c); err != nil || string(got) != "hello" {
-		t.Errorf("read %q, %v", got, err)
+		t.Errorf("ReadAll() = %q, %v; want hello", got, err)
 	}
+
 	if err := c.SetReadDeadline(time.Unix(1, 0)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("after the deadline: %v", err)
+		t.Errorf("Read after the deadline = %v, want ErrDeadlineExceeded", err)
 	}
 }
 
@@ -133,26 +138,29 @@ func TestTryWrite(t *testing.T) {
 	for ; len(rest) == 0; chunks++ {
 		rest = c.TryWrite(chunk)
 	}
+
 	go func() {
 		_, _ = c.Write(rest) // the comparison below notices a failure
 		c.Close()
 	}()
 	if got, err := io.ReadAll(client); err != nil || !bytes.Equal(got, bytes.Repeat(chunk, chunks)) {
-		t.Errorf("%d of %d bytes, %v", len(got), chunks*len(chunk), err)
+		t.Errorf("the peer read %d bytes, %v; want the %d that were written", len(got), err, chunks*len(chunk))
 	}
 }
 
+// None of the ways to read and write allocates.
 func TestNoAllocations(t *testing.T) {
 	client, c := pair(t)
 	b := make([]byte, 1)
 	check := func(name string, f func()) {
 		if n := testing.AllocsPerRun(100, f); n > 0 {
-			t.Errorf("%s: %v allocations", name, n)
+			t.Errorf("%s allocates %v times, want 0", name, n)
 		}
 	}
 	if _, err := client.Write(make([]byte, 1000)); err != nil {
 		t.Fatal(err)
 	}
+
 	check("Read", func() { _, _ = c.Read(b) })
 	check("Write", func() { _, _ = c.Write(b) })
 	check("TryWrite", func() { c.TryWrite(b) })

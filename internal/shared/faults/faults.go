@@ -31,8 +31,8 @@ const Env = "REVOKD_FAULTS"
 // MaxFile is the maximum size of a control file in bytes.
 const MaxFile = 4096
 
-// validators maps the name of each fault to the function that validates its value.
-var validators = map[string]func(string) error{
+// names maps the name of each fault to the function that validates its value.
+var names = map[string]func(string) error{
 	"clock": validClock, // how far the wall clock is shifted, a duration: +30h, -1h30m
 	"disk":  validDisk,  // how the journal's files fail, such as ENOSPC
 	// the lifetime of the certificates that a node issues itself, a duration; it is read at the start
@@ -74,7 +74,7 @@ func Parse(b []byte) (Settings, error) {
 		if !ok {
 			return Settings{}, fmt.Errorf("%w: line %d: not name=value", ErrSettings, number)
 		}
-		valid, known := validators[name]
+		valid, known := names[name]
 		if !known {
 			return Settings{}, fmt.Errorf("%w: line %d: unknown name %q", ErrSettings, number, name)
 		}

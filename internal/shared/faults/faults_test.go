@@ -79,7 +79,7 @@ func FuzzParse(f *testing.F) {
 			t.Fatalf("Parse accepted %d bytes, want at most %d", len(b), MaxFile)
 		}
 		for name := range s.values {
-			if validators[name] == nil {
+			if names[name] == nil {
 				t.Fatalf("Parse accepted the unknown name %q, want an error", name)
 			}
 		}

@@ -20,7 +20,7 @@ var active = open(os.Getenv(Env))
 
 // Value returns the value of name in the control file, or "" if it is not set.
 func Value(name string) string {
-	if _, known := validators[name]; !known {
+	if _, known := names[name]; !known {
 		panic(fmt.Sprintf("faults: no value is called %q", name))
 	}
 	return active.get().values[name]

@@ -20,8 +20,8 @@ import (
 const (
 	apiPort       = "7950"
 	gossipPort    = "7956"
-	locateTimeout = 3 * time.Second
-	probeTimeout  = time.Second // of peerURL
+	locateTimeout = 3 * time.Second // for resolving all names of --join
+	probeTimeout  = time.Second     // for the test connection that peerURL makes
 )
 
 // secretDefaults fills in the addresses that may be left out with a cluster secret, and lets --join name the first
@@ -33,6 +33,8 @@ func (c *AgentConfig) secretDefaults() {
 	if c.APIAddr == "" {
 		c.APIAddr = ":" + apiPort
 	}
+
+	// Give each seed a port. An SRV record supplies its own.
 	seeds := slices.Clone(c.Cluster.Gossip.Seeds)
 	for i, seed := range seeds {
 		if _, _, err := net.SplitHostPort(seed); err != nil && !strings.HasPrefix(seed, "dnssrv+") {
@@ -42,8 +44,8 @@ func (c *AgentConfig) secretDefaults() {
 	c.Cluster.Gossip.Seeds, c.Cluster.SeedsVote = seeds, true
 }
 
-// completeAdvertised gives the advertised gossip address the default port if it has none. For that of the API, see
-// [peerURL].
+// completeAdvertised adds the default port to the advertised gossip address if it has none, and validates it. The
+// advertised API address is left as it is; see [peerURL].
 func (c *AgentConfig) completeAdvertised() error {
 	g := &c.Cluster.Gossip
 	g.Advertise = withoutIPv4Brackets(withPort(g.Advertise, gossipPort))
@@ -83,18 +85,22 @@ func (a *agent) locate(ctx context.Context, found netip.Addr, resolve lookup) er
 	if !a.cfg.hasSecret() || !c.enabled() || err != nil {
 		return err
 	}
+
 	if g.Bind == "" {
 		g.Bind = net.JoinHostPort(api.Addr().String(), gossipPort)
 		if api.Addr().IsUnspecified() {
 			g.Bind = "0.0.0.0:" + gossipPort
 		}
 	}
+
 	if api.Addr().IsLoopback() && c.APIAddr == "" {
 		if seeds, _ := resolveSeeds(ctx, g.Seeds, resolve); slices.ContainsFunc(seeds, isRemote) {
 			return errors.New("--api-addr: conflict: the nodes of --join cannot reach a loopback address. " +
 				"Leave the flag out: with a cluster secret the API has TLS, and listens on all interfaces")
 		}
 	}
+
+	// Find the gossip address to advertise.
 	own, err := netip.ParseAddrPort(withoutIPv4Brackets(g.Bind))
 	if err != nil {
 		return nil // package cluster reports it
@@ -112,6 +118,8 @@ func (a *agent) locate(ctx context.Context, found netip.Addr, resolve lookup) er
 			g.Advertise = own.String()
 		}
 	}
+
+	// An API on all interfaces is advertised at the same IP address as gossip.
 	if c.APIAddr == "" && api.Addr().IsUnspecified() && own.IsValid() {
 		c.APIAddr = net.JoinHostPort(own.Addr().String(), strconv.Itoa(int(api.Port())))
 	}
@@ -130,14 +138,15 @@ func withoutIPv4Brackets(addr string) string {
 
 func isRemote(ip netip.Addr) bool { return !ip.IsLoopback() }
 
-// ownAddr returns this machine's address among the seeds, or else the one from which it reaches them. Loopback counts
-// only if the whole cluster is on it, because many systems resolve their own host name to 127.0.1.1. The result is
-// invalid if the seeds do not tell.
+// ownAddr returns this machine's address among the seeds, or else the one from which it reaches them. own lists the
+// machine's addresses, and complete says that every seed was resolved. The result is loopback only if all seeds are,
+// because many systems resolve their own host name to 127.0.1.1. It is the zero Addr if no seed is reachable.
 func ownAddr(seeds []netip.Addr, complete bool, own []netip.Addr, route func(netip.Addr) netip.Addr) netip.Addr {
 	remote := slices.DeleteFunc(slices.Clone(seeds), netip.Addr.IsLoopback)
 	if complete && len(seeds) > 0 && len(remote) == 0 {
 		return netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	}
+
 	if i := slices.IndexFunc(remote, func(ip netip.Addr) bool { return slices.Contains(own, ip) }); i >= 0 {
 		return remote[i]
 	}
@@ -159,7 +168,7 @@ func routeSource(to netip.Addr) netip.Addr {
 	return c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
 }
 
-// seedHost returns the host of a --join entry, or "" if only an SRV record knows it.
+// seedHost returns the host of a --join entry. It returns "" for an entry without a port, such as an SRV lookup.
 func seedHost(seed string) string {
 	host, _, _ := net.SplitHostPort(strings.TrimPrefix(seed, "dns+"))
 	return host
@@ -169,22 +178,24 @@ func seedHost(seed string) string {
 func resolveSeeds(ctx context.Context, seeds []string, resolve lookup) (ips []netip.Addr, complete bool) {
 	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
 	defer cancel()
+
 	found := make([][]netip.Addr, len(seeds))
 	var wg sync.WaitGroup
 	for i, seed := range seeds {
 		if host := seedHost(seed); host != "" {
-			// A name may appear only when its machine is up. Gossip keeps trying it.
+			// Ignore errors: a name may resolve only once its machine is up, and gossip keeps trying it.
 			wg.Go(func() { found[i], _, _ = addresses(ctx, net.JoinHostPort(host, gossipPort), resolve) })
 		}
 	}
 	wg.Wait()
+
 	for _, ip := range slices.Concat(found...) {
 		ips = append(ips, ip.Unmap())
 	}
 	return ips, !slices.ContainsFunc(found, func(ips []netip.Addr) bool { return len(ips) == 0 })
 }
 
-// interfaceAddrs returns the IP addresses of this machine, or none if the system does not tell them.
+// interfaceAddrs returns the IP addresses of this machine, or nil if they cannot be listed.
 func interfaceAddrs() (ips []netip.Addr) {
 	addrs, _ := net.InterfaceAddrs()
 	for _, a := range addrs {
@@ -199,7 +210,7 @@ func interfaceAddrs() (ips []netip.Addr) {
 const maxInterfaceHosts = 32
 
 // certificateHosts returns the names and addresses for a self-issued certificate: all by which a client may know this
-// node. Every owner of the secret could issue any of them, so a needless one gives nothing away.
+// node. An unnecessary entry is harmless, because anyone with the secret could issue a certificate for any host.
 func (c *AgentConfig) certificateHosts() []string {
 	machine, _ := os.Hostname()
 	hosts := append([]string{c.NodeName, machine}, c.TLSHosts...)
@@ -207,10 +218,12 @@ func (c *AgentConfig) certificateHosts() []string {
 	for _, addr := range append([]string{c.APIAddr, c.Cluster.APIAddr, g.Advertise}, g.Seeds...) {
 		hosts = append(hosts, strings.TrimSuffix(seedHost(addr), "."))
 	}
+
 	own := slices.DeleteFunc(interfaceAddrs(), func(ip netip.Addr) bool { return !ip.IsGlobalUnicast() })
 	for _, ip := range own[:min(len(own), maxInterfaceHosts)] {
 		hosts = append(hosts, ip.String())
 	}
+
 	slices.Sort(hosts)
 	return slices.DeleteFunc(slices.Compact(hosts), func(host string) bool { return !pki.ValidHost(host) })
 }

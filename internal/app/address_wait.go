@@ -14,13 +14,13 @@ import (
 
 const (
 	nameRetry = time.Second
-	// namePatience is how long a node waits for the names of --join although it could tell its address without them.
-	// After a power cut, the interface that it should use may be as late as they are. It is shorter than the time
-	// after which a liveness probe of Kubernetes restarts a pod by default.
+	// namePatience is how long a node waits for the names of --join to resolve before it guesses its own address. After
+	// a power cut, the right interface may come up as late as DNS does. The wait is short enough that the default
+	// liveness probe of Kubernetes does not restart the pod.
 	namePatience = 15 * time.Second
 )
 
-// network is what a node asks about the machine and its surroundings.
+// network holds the DNS, interface and route lookups of [agent.awaitAddr], so that tests can replace them.
 type network struct {
 	resolve lookup
 	addrs   func() []netip.Addr
@@ -40,20 +40,23 @@ func (c *AgentConfig) mustFindAddr() bool {
 }
 
 // awaitAddr returns the address to advertise. Gossip keeps it until the next start, so a wrong guess would leave the
-// node cut off: awaitAddr waits until it is known. One name of --join that resolves is enough, so a machine that is
-// gone holds up nobody. The result is invalid if ctx has ended, or if the machine has no address and there is no name
-// to wait for.
+// node cut off, and awaitAddr waits for the names of --join first. One name that resolves is enough, so a machine that
+// is gone does not delay the start. The result is the zero Addr if ctx has ended, or if the machine has no address and
+// there is no name to wait for.
 func (a *agent) awaitAddr(ctx context.Context, n network) netip.Addr {
 	join, log := a.cfg.Cluster.Gossip.Seeds, a.cfg.Logger
 	named := slices.ContainsFunc(join, func(seed string) bool { return seedHost(seed) != "" })
+
 	for began, warned := clock.System().Now(), false; ; warned = true {
 		seeds, complete := resolveSeeds(ctx, join, n.resolve)
 		own := slices.DeleteFunc(n.addrs(), func(ip netip.Addr) bool { return !ip.IsGlobalUnicast() })
 		if ip := ownAddr(seeds, complete, own, n.route); ip.IsValid() {
 			return ip
 		}
-		// DNS may be down for long, and Kubernetes may publish a pod's name only once it is ready. The first
-		// node of a cluster may start before any other machine exists.
+
+		// The names may not resolve for a long time: DNS may be down, Kubernetes may publish a pod's name only once it
+		// is ready, or the other machines may not exist yet. So guess from the peers of the last run, or else from the
+		// machine's interfaces.
 		ip := ownAddr(a.formerPeers(), true, own, n.route)
 		if !ip.IsValid() && len(own) > 0 && (!named || a.cfg.Cluster.BootstrapExpect == 1 || isSole(own)) {
 			ip = own[0]
@@ -62,6 +65,7 @@ func (a *agent) awaitAddr(ctx context.Context, n network) netip.Addr {
 			log.Info("--join does not tell this node's address, so it takes the likely one", "address", ip.String())
 			return ip
 		}
+
 		if !warned {
 			log.Warn(awaitingNames, "join", strings.Join(join, ","))
 			a.notify("STATUS=" + awaitingNames)

@@ -21,11 +21,12 @@ type addressWatch struct {
 // run compares the advertised address with those of the machine until ctx ends.
 func (w *addressWatch) run(ctx context.Context, advertised netip.Addr, own func() []netip.Addr) {
 	if !slices.Contains(own(), advertised) {
-		return // behind NAT the machine never has the address, so its interfaces tell nothing
+		return // the machine is behind NAT, so the address is never on one of its interfaces
 	}
+
 	for sleep(ctx, addressEvery) {
 		switch ips := own(); {
-		case len(ips) == 0: // the system does not tell
+		case len(ips) == 0: // the interfaces could not be listed; keep the last result
 		case slices.Contains(ips, advertised):
 			w.lost.Store(nil)
 		default:

@@ -94,11 +94,11 @@ type AgentConfig struct {
 	// While a cluster moves to it, TLS and Cluster.GossipKeyFile may be set too.
 	ClusterSecretFile string
 	TLSHosts          []string // further host names for the certificate that the node issues itself from the secret
-	// Impatient makes a node wait for the names of its seeds only if nothing else tells its address. A service may have
-	// to be up before its name is published.
+	// Impatient makes a node guess its own address at once, if it can, instead of waiting for the names of its seeds to
+	// resolve. Some platforms publish a service's name only after it has started.
 	Impatient bool
-	// ClientTLS, unless nil, is called before Listening with the TLS configuration for a client in this process. It has
-	// a certificate that follows the secret, and that all nodes limit like an application. It needs ClusterSecretFile.
+	// ClientTLS, unless nil, is called before Listening with the TLS configuration for a client in this process. The
+	// certificate has an application's role, and is reissued when the secret changes. It needs ClusterSecretFile.
 	ClientTLS func(*tls.Config)
 
 	TLS TLSConfig
@@ -113,7 +113,7 @@ type AgentConfig struct {
 	Audit   AuditConfig
 	Edge    edge.Config
 
-	// These concern the whole process, so commands set them, from package process. Each may be nil.
+	// These affect the whole process, so only commands set them, using package process. Each may be nil.
 	Trace     Tracing
 	FitMemory func(maxBytes int64, log hclog.Logger) int64 // adjusts Node.Store.MaxBytes
 	Profiles  http.Handler
@@ -151,6 +151,7 @@ var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 
 var errBadName = errors.New("--node-name: malformed: 1 to 64 letters, digits, dots, dashes and underscores, the first a letter or digit")
 
+// validate fills in the defaults, including the node's name, and returns the first error in the settings.
 func (c *AgentConfig) validate() error {
 	c.secretDefaults()
 	if c.APIAddr == "" {
@@ -165,6 +166,7 @@ func (c *AgentConfig) validate() error {
 	if c.Stdout == nil {
 		c.Stdout = io.Discard
 	}
+
 	if err := cmp.Or(c.nameVoters(), c.completeAdvertised()); err != nil {
 		return err
 	}
@@ -209,14 +211,15 @@ func (c *AgentConfig) validate() error {
 			ownKeyFile + " in its directory. " +
 			"--cluster-secret-file replaces this key and TLS with one file (revokd secret new)")
 	}
+
 	return c.name()
 }
 
 // agent is a node with its listeners, token verifier, audit log and other components.
 type agent struct {
 	cfg      AgentConfig
-	dir      string // the node's data directory
-	dev      *devissuer.Issuer
+	dir      string            // the node's data directory
+	dev      *devissuer.Issuer // nil without --dev
 	node     *node.Node
 	audit    *audit.Log
 	verifier *token.Verifier
@@ -227,18 +230,18 @@ type agent struct {
 	profiles *profiles    // may be nil
 	address  addressWatch
 
-	journalLost bool                     // see [agent.lostJournal]
-	nearNames   atomic.Pointer[[]string] // see [agent.findNearNames]
+	journalLost bool                     // the node started empty although it has run before
+	nearNames   atomic.Pointer[[]string] // warnings about names that differ only in case or spaces
 
 	seeds          []string                   // for a joining dev node: gossip address of the node it joins
 	identityAnswer *revokdv1.IdentityResponse // template for the responses of tellIdentity
 	left           chan struct{}              // closed when the node was told to leave its cluster
 
 	files            *reloader
-	callers          callers  // owned by files once the node runs
-	formerGossipKeys [][]byte // of a cluster that moves to a cluster secret
+	callers          callers  // once the node runs, only the reloader's goroutine uses it
+	formerGossipKeys [][]byte // the keys that the cluster used before it had a cluster secret
 
-	trusted   trust.Set   // the connections in both directions, and the long calls
+	trusted   trust.Set   // the connections and long calls to end if their CA or credential is removed
 	tls       *pki.Source // nil without TLS
 	clientTLS *pki.Source // for AgentConfig.ClientTLS; may be nil
 	peersMu   sync.Mutex
@@ -253,6 +256,7 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 			err = fmt.Errorf("%w (the agent runs as user %d, group %d)", err, os.Getuid(), os.Getgid())
 		}
 	}()
+
 	anyName := cfg.NodeName == "" && cfg.Dev && len(cfg.Cluster.Gossip.Seeds) > 0
 	if err := cfg.validate(); err != nil {
 		return err
@@ -266,6 +270,7 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 	}
 	a := &agent{cfg: cfg, dir: filepath.Join(cfg.DataDir, cfg.NodeName), left: make(chan struct{})}
 	a.files = a.newReloader()
+
 	// Check everything that can be checked before the first write, so that a failed start leaves no files behind.
 	if err := a.readSecret(&a.callers); err != nil {
 		return err
@@ -279,8 +284,11 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 	if err := a.readCredentials(&a.callers); err != nil {
 		return err
 	}
+
+	// Open the ports. Wait for the node's own address first, so that callers are refused meanwhile and try another
+	// node.
 	var own netip.Addr
-	if cfg.mustFindAddr() { // before listening, so that callers are refused meanwhile and try another node
+	if cfg.mustFindAddr() {
 		own = a.awaitAddr(ctx, network{net.DefaultResolver.LookupNetIP, interfaceAddrs, routeSource})
 		if ctx.Err() != nil {
 			return nil
@@ -295,6 +303,7 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 		return err
 	}
 	defer a.closePeers()
+
 	if err := a.listenRedis(ctx); err != nil {
 		return err
 	}
@@ -308,6 +317,8 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 		}
 		defer a.profiles.listener.Close()
 	}
+
+	// Build the node and its protocols.
 	if cfg.Trace != nil {
 		tracer, end, err := cfg.Trace.Start(ctx, cfg.NodeName, cfg.Version, cfg.Logger.Named("trace"))
 		if err != nil {
@@ -320,6 +331,8 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, a.node.Close()) }()
+
+	// Tell the operator, and a program that embeds the node, that it has started.
 	if cfg.Node.Durability == node.DurabilityMemory {
 		cfg.Logger.Warn("revocations are lost when this process exits, because of --durability=memory")
 	}
@@ -334,15 +347,19 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 	if cfg.Listening != nil {
 		cfg.Listening(a.apiAddr)
 	}
+
 	return a.withAdvice(a.run(ctx))
 }
 
+// nodeConfig completes the node's settings. members is nil for a single node.
 func (a *agent) nodeConfig(key revocation.Key, members *node.ClusterConfig) node.Config {
 	c := a.cfg.Node
 	c.Name, c.Version, c.Logger = a.cfg.NodeName, a.cfg.Version, a.cfg.Logger
 	c.Dir, c.RingFile = filepath.Join(a.dir, journalDir), filepath.Join(a.dir, ringFile)
 	c.Key, c.Policy, c.Cluster = key, a.cfg.Domain.policy(a.verifier), members
-	if !a.cfg.Dev || a.cfg.IssuersFile != "" || len(a.cfg.Domain.given()) > 0 { // plain --dev takes no claim names
+
+	// Nodes compare digests of their issuer settings. A node with only --dev has no settings to compare.
+	if !a.cfg.Dev || a.cfg.IssuersFile != "" || len(a.cfg.Domain.given()) > 0 {
 		c.Digests = a.verifier.Digests
 	}
 	if members != nil {
@@ -355,7 +372,7 @@ func (a *agent) nodeConfig(key revocation.Key, members *node.ClusterConfig) node
 func (a *agent) conditions(l *health.List) {
 	l.AddIf(a.journalLost, health.JournalLost.New())
 	l.AddIf(a.cfg.Edge.Insecure, health.Insecure.New())
-	// With a cluster secret, a replacement needs nothing else to look like a member.
+	// Clients that have the cluster secret would take a node that was started without --join for a member.
 	l.AddIf(a.cfg.hasSecret() && a.node.Alone(), health.Alone.New())
 	a.expiryConditions(l, clock.System().Now())
 }
@@ -363,6 +380,8 @@ func (a *agent) conditions(l *health.List) {
 // beyond reports whether the API may listen on non-loopback addresses.
 func (a *agent) beyond() bool { return a.tls != nil || a.cfg.Edge.Insecure || len(a.cfg.Apps) > 0 }
 
+// assemble creates the verifier, the node, the audit log and the protocols, but runs none of them. If it succeeds, the
+// caller must close the node.
 func (a *agent) assemble(ctx context.Context) (err error) {
 	if a.cfg.FitMemory != nil { // first, because the verifier's cache depends on it
 		a.cfg.Node.Store.MaxBytes = a.cfg.FitMemory(a.cfg.Node.Store.MaxBytes, a.cfg.Logger)
@@ -370,6 +389,8 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	if a.verifier, err = a.issuers(); err != nil { // fail on bad issuers before anything is written
 		return err
 	}
+
+	// Look for signs of an earlier run before this one creates its directory and keys.
 	a.journalLost = a.lostJournal()
 	if err := atomicfile.MkdirAll(a.dir); err != nil {
 		return fmt.Errorf("--data-dir: %w", err)
@@ -383,6 +404,7 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 			return err
 		}
 	}
+
 	members, err := a.clusterConfig()
 	if err != nil {
 		return err
@@ -393,6 +415,8 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	if err := a.openAudit(); err != nil {
 		return errors.Join(err, a.node.Close())
 	}
+
+	// Put the protocols in front of the node.
 	c := a.cfg.Edge
 	c.Node, c.Verifier, c.Dev, c.Audit = a.node, a.verifier, a.dev, a.audit
 	if a.beyond() || a.cfg.KeyFile != "" { // else the node cannot be mistaken for a member
@@ -433,6 +457,7 @@ func (a *agent) identity(ctx context.Context) (key revocation.Key, err error) {
 		a.identityAnswer = &revokdv1.IdentityResponse{KeyId: key.ID().String(), FingerprintKey: key[:]}
 		return key, nil
 	}
+
 	var join func() (*identity, error)
 	if addrs := a.cfg.Cluster.Gossip.Seeds; len(addrs) > 0 {
 		answer, err := a.devJoin(ctx, addrs)
@@ -442,10 +467,13 @@ func (a *agent) identity(ctx context.Context) (key revocation.Key, err error) {
 		a.seeds = []string{answer.GetGossipAddr()}
 		join = func() (*identity, error) { return joinedIdentity(answer) }
 	}
+
 	id, err := devIdentity(a.dir, join)
 	if err != nil {
 		return key, fmt.Errorf("--data-dir: %w", err)
 	}
+
+	// An identity that an earlier run has stored must be that of the cluster which the node joins now.
 	if join != nil {
 		theirs, err := join()
 		if err != nil {
@@ -455,11 +483,13 @@ func (a *agent) identity(ctx context.Context) (key revocation.Key, err error) {
 			return key, fmt.Errorf("--join: conflict: %s belongs to another cluster: use another --node-name or --data-dir, or remove it", a.dir)
 		}
 	}
+
 	a.dev = id.issuer
 	a.identityAnswer = &revokdv1.IdentityResponse{KeyId: id.key.ID().String(), FingerprintKey: id.key[:], DevIssuer: id.issuer.Marshal()}
 	return id.key, nil
 }
 
+// keyFile returns the path of the file that holds the fingerprint key.
 func (a *agent) keyFile() string {
 	path := filepath.Join(a.dir, ownKeyFile)
 	switch {
@@ -470,6 +500,7 @@ func (a *agent) keyFile() string {
 	case a.cfg.KeyFile != "":
 		path = a.cfg.KeyFile
 	}
+
 	if abs, err := filepath.Abs(path); err == nil {
 		path = abs
 	}
@@ -490,6 +521,7 @@ func (a *agent) tellIdentity() *revokdv1.IdentityResponse {
 // run runs the components until ctx ends or one fails. The listeners stop first, because the requests that they are
 // draining still need the node.
 func (a *agent) run(ctx context.Context) error {
+	// The background components ignore ctx. They stop when the API has stopped, or when one of them fails.
 	below, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	g, below := errgroup.WithContext(below)
@@ -501,6 +533,7 @@ func (a *agent) run(ctx context.Context) error {
 	if a.profiles != nil {
 		g.Go(func() error { return a.profiles.serve(below) })
 	}
+
 	g.Go(func() error {
 		loaded := func() []any { return []any{"issuers", len(a.verifier.Keys()), "tls", a.tls != nil} }
 		a.files.run(below, a.cfg.Reload, loaded)
@@ -509,6 +542,8 @@ func (a *agent) run(ctx context.Context) error {
 	if a.cfg.Dev && len(a.seeds) == 0 {
 		g.Go(func() error { a.adviseReset(below, a.node); return nil })
 	}
+
+	// Keep systemd informed, and tell it and the other nodes as soon as shutdown begins.
 	g.Go(func() error {
 		supervise(below, a.cfg.Supervisor.watchdog, a.node, a.notify)
 		return nil
@@ -524,6 +559,8 @@ func (a *agent) run(ctx context.Context) error {
 		}
 		return nil
 	})
+
+	// Serve until ctx ends, a component fails, or the node leaves its cluster.
 	serving, stopServing := context.WithCancel(ctx)
 	defer stopServing()
 	defer context.AfterFunc(below, stopServing)() // if the node fails, the API ends too
@@ -539,6 +576,7 @@ func (a *agent) run(ctx context.Context) error {
 		}
 		return nil
 	})
+
 	err := g.Wait()
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
 		return nil

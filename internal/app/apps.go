@@ -26,6 +26,7 @@ func (n AppNetworks) parse() (prefixes []netip.Prefix, attached bool, err error)
 			attached = true
 			continue
 		}
+
 		p, err := netip.ParsePrefix(text)
 		if err != nil || p.Addr().Is4In6() {
 			ip, ipErr := netip.ParseAddr(text)
@@ -34,6 +35,7 @@ func (n AppNetworks) parse() (prefixes []netip.Prefix, attached bool, err error)
 			}
 			p = netip.PrefixFrom(ip.Unmap(), ip.Unmap().BitLen())
 		}
+
 		if p.Bits() == 0 {
 			return nil, false, fmt.Errorf("--app-network %s: not allowed: this includes all addresses, and anybody who calls from one could revoke every token: name your network", text)
 		}
@@ -46,6 +48,7 @@ func (c *AgentConfig) validateApps() error {
 	if len(c.Apps) == 0 {
 		return nil
 	}
+
 	switch {
 	case c.Dev:
 		return errors.New("--app-network: conflict: a node with --dev is for this machine only. To start one for your application, use --jwt-secret-file")
@@ -57,6 +60,7 @@ func (c *AgentConfig) validateApps() error {
 	case c.Cluster.enabled():
 		return errors.New("--app-network: conflict: the nodes of a cluster need TLS: use --tls-cert, --tls-key and --tls-ca, and give applications a bearer token (--credentials)")
 	}
+
 	if c.APIAddr == DefaultAPIAddr { // loopback is unreachable from those networks: listen on all interfaces
 		c.APIAddr = strings.TrimPrefix(DefaultAPIAddr, "127.0.0.1")
 	}
@@ -105,12 +109,13 @@ func attachedTo() (networks []netip.Prefix) {
 func (a *agent) logApps() {
 	if len(a.cfg.Apps) == 0 {
 		at, _ := a.listener.Addr().(*net.TCPAddr)
-		allowed := !a.cfg.Dev && !a.cfg.Cluster.enabled() && !a.cfg.hasSecret() // each conflicts with the flag
+		allowed := !a.cfg.Dev && !a.cfg.Cluster.enabled() && !a.cfg.hasSecret() // each conflicts with --app-network
 		if allowed && at != nil && at.IP.IsLoopback() && inContainer() {
 			a.cfg.Logger.Info("only this container can reach the API; with --app-network attached, applications in other containers can check and revoke")
 		}
 		return
 	}
+
 	prefixes, attached, _ := a.cfg.Apps.parse()
 	if attached {
 		prefixes = append(prefixes, attachedTo()...)

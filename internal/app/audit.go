@@ -30,6 +30,7 @@ func (c *AuditConfig) config(dir string) (audit.Config, error) {
 	if err := cfg.Validate(); err != nil {
 		return cfg, fmt.Errorf("--audit-dir, --audit-file-size, --audit-file-age, --audit-files: %w", err)
 	}
+
 	if c.KeyFile != "" {
 		keys, err := AuditKeys([]string{c.KeyFile})
 		if err != nil {
@@ -64,6 +65,7 @@ func (a *agent) openAudit() error {
 	if err := atomicfile.MkdirAll(filepath.Dir(cfg.Dir)); err != nil {
 		return fmt.Errorf("--audit-dir: %w", err)
 	}
+
 	cfg.Node, cfg.Logger = a.cfg.NodeName, a.cfg.Logger
 	if a.audit, err = audit.Open(cfg); err != nil {
 		return fmt.Errorf("--audit-dir: %w", err)

@@ -15,6 +15,7 @@ import (
 func (a *agent) banner(out io.Writer) {
 	w := new(bytes.Buffer)
 	defer func() { _, _ = w.WriteTo(out) }()
+
 	scheme := "http://"
 	if a.tls != nil {
 		scheme = "https://"
@@ -23,6 +24,7 @@ func (a *agent) banner(out io.Writer) {
 	if a.cfg.Node.Durability == node.DurabilityMemory {
 		durability = "in memory only, and lost when this process exits"
 	}
+
 	fmt.Fprintf(w, "revokd %s, node %s\n  API          %s\n  console      %s/console\n",
 		a.cfg.Version, a.cfg.NodeName, scheme+a.listener.Addr().String(), scheme+a.localAddr())
 	if a.redis != nil {
@@ -32,6 +34,7 @@ func (a *agent) banner(out io.Writer) {
 	if a.cfg.hasSecret() && !a.cfg.Cluster.enabled() {
 		fmt.Fprintf(w, "  cluster      none: %s\n", health.Alone.New().Line(health.Alone.Message))
 	}
+
 	flag := a.flags()
 	if !a.cfg.Dev {
 		fmt.Fprintf(w, "\n  %s status%s\n", a.cfg.Command, flag)

@@ -18,9 +18,11 @@ type callers struct {
 	secret      *clustersecret.File // nil without the flag
 	credentials *access.Credentials // nil without the flag
 
+	// The contents of the files, with which a reload detects that nothing has changed.
 	secretText, credentialsText []byte
 }
 
+// all returns the credentials of the file together with those derived from the cluster secret.
 func (c *callers) all() *access.Credentials { return c.credentials.WithSecret(c.secret) }
 
 // readSecret reads the cluster secret into c, if there is one. After an error c is unchanged.
@@ -29,6 +31,7 @@ func (a *agent) readSecret(c *callers) error {
 	if path == "" || c.secret != nil && isPipe(path) {
 		return nil
 	}
+
 	text, err := clustersecret.ReadText(path)
 	if err != nil {
 		return fmt.Errorf("--cluster-secret-file: %w", err)
@@ -36,6 +39,7 @@ func (a *agent) readSecret(c *callers) error {
 	if c.secret != nil && bytes.Equal(text, c.secretText) {
 		return nil
 	}
+
 	secret, err := clustersecret.Parse(text)
 	if err == nil && c.secret != nil && secret.Key() != c.secret.Key() {
 		err = errors.New("conflict: the secret is of another cluster: to change the secret, use revokd secret next")
@@ -53,6 +57,7 @@ func (a *agent) readCredentials(c *callers) error {
 	if path == "" || c.credentials != nil && isPipe(path) {
 		return nil
 	}
+
 	text, err := textfile.ReadSecret(path, access.MaxFile)
 	if err != nil {
 		return fmt.Errorf("--credentials: %w", err)
@@ -60,6 +65,7 @@ func (a *agent) readCredentials(c *callers) error {
 	if c.credentials != nil && bytes.Equal(text, c.credentialsText) {
 		return nil
 	}
+
 	known, err := access.Parse(text, clock.System().Now())
 	if err != nil {
 		return fmt.Errorf("--credentials: %s: %w", path, err)
@@ -68,7 +74,7 @@ func (a *agent) readCredentials(c *callers) error {
 	return nil
 }
 
-// setCallers puts new callers in force.
+// setCallers applies a new cluster secret and new credentials to the running node.
 func (a *agent) setCallers(next callers) error {
 	changed := next.secret != a.callers.secret
 	if changed {
@@ -76,6 +82,7 @@ func (a *agent) setCallers(next callers) error {
 			return fmt.Errorf("--cluster-secret-file: %w", err)
 		}
 	}
+
 	a.edge.Guard.SetCredentials(next.all())
 	a.callers = next
 	a.lockOut()
@@ -102,8 +109,8 @@ func (a *agent) setSecret(secret *clustersecret.File) error {
 	return a.tls.SetDerived(secret.Authorities())
 }
 
-// lockOut follows each change of the CAs, the cluster secret or the credentials. It ends all that depends on something
-// which has been removed.
+// lockOut ends the connections and calls whose CA or credential has been removed. It must be called after each change
+// of the CAs, the cluster secret or the credentials.
 func (a *agent) lockOut() {
 	if n := a.trusted.Recheck(); n > 0 {
 		a.cfg.Logger.Info("ended the connections and calls whose CA or credential has changed", "count", n)
@@ -111,25 +118,30 @@ func (a *agent) lockOut() {
 	a.node.Reauthenticate()
 }
 
+// loadSecret is the [fileGroup.load] of --cluster-secret-file.
 func (a *agent) loadSecret(bool) (change, error) {
 	next := a.callers
 	err := a.readSecret(&next)
 	return func(context.Context) error { return a.setCallers(next) }, err
 }
 
+// loadCredentials is the [fileGroup.load] of --credentials.
 func (a *agent) loadCredentials(signaled bool) (change, error) {
 	next := a.callers
 	if err := a.readCredentials(&next); err != nil {
 		return nil, err
 	}
-	// A program that writes the file may stall or fail halfway, and what is missing then may be a caller's limits.
+
+	// A half-written file may be valid and lack a caller's limits. So remove limits only on the operator's SIGHUP.
 	if old := a.callers.credentials; !signaled && next.credentials != old &&
 		(len(bytes.TrimSpace(next.credentialsText)) == 0 || next.credentials.DropsLimits(old)) {
 		return nil, errors.New("--credentials: the file is empty or lifts the limits of a caller, " +
 			"so it may be incomplete: send SIGHUP to use it")
 	}
+
 	return func(context.Context) error {
-		next.secret, next.secretText = a.callers.secret, a.callers.secretText // the same signal may have changed it
+		// Keep the current secret, which the same reload may have replaced since next was copied.
+		next.secret, next.secretText = a.callers.secret, a.callers.secretText
 		return a.setCallers(next)
 	}, nil
 }

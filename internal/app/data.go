@@ -33,6 +33,7 @@ type Data struct {
 	SecretFile string
 }
 
+// dir returns the node's directory, which need not exist.
 func (d Data) dir() (string, error) {
 	switch {
 	case d.Path != "":
@@ -48,6 +49,8 @@ func (d Data) dir() (string, error) {
 		}
 		return filepath.Join(d.DataDir, d.NodeName), nil
 	}
+
+	// No node was named, so there must be exactly one.
 	names, err := d.nodes()
 	if err != nil {
 		return "", err
@@ -90,6 +93,7 @@ func (d Data) journal() (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	if d.Path == "" {
 		names, err := d.nodes()
 		if err != nil {
@@ -137,6 +141,7 @@ func (d Data) Restore(ctx context.Context, backup io.Reader) (dir string, info n
 	if err != nil {
 		return "", info, err
 	}
+
 	where := filepath.Join(dir, ringFile)
 	dir = filepath.Join(dir, journalDir)
 	info, err = node.RestoreJournal(ctx, dir, ring, backup)
@@ -149,6 +154,7 @@ func (d Data) Restore(ctx context.Context, backup io.Reader) (dir string, info n
 	return dir, info, err
 }
 
+// key returns the fingerprint key for restoring the node in dir.
 func (d Data) key(dir string) (revocation.Key, error) {
 	if d.KeyFile != "" {
 		key, err := ReadKey(d.KeyFile)
@@ -164,6 +170,8 @@ func (d Data) key(dir string) (revocation.Key, error) {
 		}
 		return secret.Key(), nil
 	}
+
+	// No flag names a key. Look for one that a single node or a dev node has generated.
 	if key, err := ReadKey(filepath.Join(dir, ownKeyFile)); !errors.Is(err, os.ErrNotExist) {
 		return key, err
 	}
@@ -207,6 +215,7 @@ func (a *agent) withAdvice(err error) error {
 			"remove %s instead",
 			err, a.cfg.Command, shellWord(a.dir))
 	}
+
 	var damage *journal.DamageError
 	if !errors.As(err, &damage) && !errors.Is(err, revocation.ErrUnknownShape) && !errors.Is(err, revocation.ErrRecord) {
 		return err

@@ -21,6 +21,7 @@ type startingNode interface {
 func (a *agent) adviseReset(ctx context.Context, n startingNode) {
 	tick := time.NewTicker(250 * time.Millisecond) // gives peers that are up time to connect before the first check
 	defer tick.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -30,6 +31,7 @@ func (a *agent) adviseReset(ctx context.Context, n startingNode) {
 		if len(n.Ready()) == 0 {
 			return
 		}
+
 		others := slices.DeleteFunc(slices.Clone(n.Status().Voters), func(s string) bool { return s == a.cfg.NodeName })
 		if len(others) > 0 && n.Replayed() {
 			a.cfg.Logger.Warn("this development node waits for its former cluster: start the other nodes again, "+

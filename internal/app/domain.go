@@ -25,7 +25,8 @@ type DomainConfig struct {
 	// NoIssuer means that the node verifies no tokens and only checks claims that callers have verified.
 	NoIssuer bool
 	// TokenLifetime is the longest lifetime of a token. If it is zero, tokens with an iat claim are assumed to live at
-	// most 90 days, and nothing is assumed about the others. A longer lifetime of the node's data or cluster stays.
+	// most 90 days, and nothing is assumed about the others. But if the node's journal or its cluster already has a
+	// longer lifetime, that one is kept.
 	TokenLifetime time.Duration
 	// UserClaim and SessionClaim are the claims that identify user and session. Empty: sub, sid or common equivalents.
 	UserClaim, SessionClaim string
@@ -33,6 +34,7 @@ type DomainConfig struct {
 
 const defaultTokenLifetime = 90 * 24 * time.Hour
 
+// given returns the names of the flags that are set and say who signs the tokens.
 func (d *DomainConfig) given() []string {
 	var flags []string
 	if len(d.SecretFiles) > 0 || d.Secret != nil || d.PublicKey != nil {
@@ -78,11 +80,14 @@ func (d *DomainConfig) validate(issuersFile string, dev bool) error {
 	case d.TokenLifetime != 0 && (d.TokenLifetime < time.Second || d.TokenLifetime > revocation.Unlimited):
 		return errors.New("--token-lifetime: out of range: 1s to 49y, or unlimited")
 	}
+
 	for _, c := range [][2]string{{"user", d.UserClaim}, {"session", d.SessionClaim}} {
 		if err := validClaim(c[0], c[1], len(given) > 0, issuersFile); err != nil {
 			return err
 		}
 	}
+
+	// Refuse URLs that stand for all customers of a provider.
 	if d.JWKSURL != "" {
 		if u, err := url.Parse(d.JWKSURL); err == nil && slices.Contains(sharedKeys, strings.ToLower(u.Hostname())) {
 			return errors.New("--jwks-url: not allowed: the provider uses these keys for all its customers, so other customers' tokens would be accepted. " +
@@ -130,7 +135,8 @@ func (d *DomainConfig) Verifier() (*token.Verifier, error) {
 	return token.NewVerifier(token.Config{Issuers: []token.Issuer{issuer}, Together: true})
 }
 
-// policy returns the policy of v, a verifier for d or an issuers file, and marks the lifetimes that are not stated.
+// policy returns the policy of v, which was built from d or from an issuers file. It sets Omitted wherever the operator
+// has not stated a token lifetime.
 func (d *DomainConfig) policy(v *token.Verifier) revocation.Policy {
 	p := v.Policy()
 	p.Default.Omitted = p.Together && d.TokenLifetime == 0
@@ -149,9 +155,10 @@ func (d *DomainConfig) issuer() (i token.Issuer, ok bool) {
 	switch {
 	case lifetime == 0:
 		lifetime = defaultTokenLifetime
-	case lifetime%revocation.Year == 0: // too vague to date a token by
+	case lifetime%revocation.Year == 0: // whole years are a rough bound, so exp does not tell when a token was issued
 		withoutIAT = 0
 	}
+
 	name := strings.TrimSuffix(d.Issuer, "/.well-known/openid-configuration") // users often paste the discovery URL
 	return token.Issuer{
 		Name: name, Discovery: d.Issuer != "", JWKSURL: d.JWKSURL, SecretFiles: d.SecretFiles, NoKeys: d.NoIssuer,

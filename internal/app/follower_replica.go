@@ -11,7 +11,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// A gateway or sidecar checks as a node does. It has no replica until a node has answered, and no token is Active then.
+// A follower implements [service.Replica] by delegating to its current replica. It has none until a node has answered,
+// and reports no token as Active until then.
 var _ service.Replica = (*follower)(nil)
 
 var notReady = revocation.Verdict{Cause: revocation.CauseNotReady}

@@ -19,14 +19,15 @@ func (f *follower) Policy() *revocation.Policy {
 	return f.own.Load()
 }
 
-// userClaim returns the claim that the user header of a gateway is filled from: the follower's own, or else the nodes'.
+// userClaim returns the claim from which a gateway fills its user header. The follower's own setting takes precedence
+// over that of the nodes. known is false if the follower has no setting and has not reached a node yet.
 func (f *follower) userClaim(issuer string) (claim string, known bool) {
 	own, connected := f.own.Load().Settings(issuer).UserClaim, f.replica.Load() != nil
 	return cmp.Or(own, f.Policy().Settings(issuer).UserClaim), connected || own != ""
 }
 
-// differences returns the claim names and lifetimes that the follower was given and the nodes do not have. Logouts and
-// verdicts follow the nodes, so the operator must learn of them.
+// differences returns the follower's claim names and lifetimes that differ from those of the nodes. Logouts and
+// verdicts use the nodes' settings, so the operator is warned that these are ignored.
 func (f *follower) differences() []settings.Difference {
 	own, theirs := f.cfg.Domain.policy(f.verifier), *f.Policy()
 	if list := f.verifier.Issuers(); own.Together && len(list) == 1 {

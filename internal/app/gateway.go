@@ -67,6 +67,7 @@ func (c *GatewayConfig) validate() error {
 	if c.Stdout == nil {
 		c.Stdout = io.Discard
 	}
+
 	switch {
 	case len(c.Client.Addrs) == 0 && !nodeurl.IsSet():
 		return errors.New("--follow: missing: the address of a node, host:port, to replicate from; or REVOKD_URL")
@@ -87,7 +88,7 @@ type follower struct {
 	files    *reloader
 	tls      *pki.Source // nil without TLS files
 	verifier *token.Verifier
-	own      atomic.Pointer[revocation.Policy] // of verifier
+	own      atomic.Pointer[revocation.Policy] // the policy of verifier, which may differ from the nodes'
 	health   health.Tracker
 }
 
@@ -95,13 +96,16 @@ type follower struct {
 func newFollower(cfg GatewayConfig) (f *follower, err error) {
 	f = &follower{cfg: cfg, health: health.Tracker{Log: cfg.Logger}}
 	f.cfg.Client.Logger = cfg.Logger
+	// Nothing needs to follow a TLS reload here, because the client rechecks its own connections.
 	f.files = newReloader(cfg.Logger,
 		issuerFiles(&cfg.Domain, cfg.IssuersFile, f.loadIssuers),
-		tlsFiles(cfg.TLS, func() *pki.Source { return f.tls }, func() {})) // the client watches its connections
+		tlsFiles(cfg.TLS, func() *pki.Source { return f.tls }, func() {}))
+
 	if f.verifier, err = newVerifier(&cfg.Domain, cfg.IssuersFile, "", cfg.Logger); err != nil {
 		return nil, err
 	}
 	f.setPolicy(f.verifier)
+
 	if c := cfg.TLS; c.enabled() {
 		f.tls, err = pki.Load(pki.Config{
 			CA: c.CA, Cert: c.Cert, Key: c.Key, Clock: clock.System(), Logger: cfg.Logger.Named("tls"),
@@ -111,6 +115,7 @@ func newFollower(cfg GatewayConfig) (f *follower, err error) {
 		}
 		f.cfg.Client.TLS = f.tls.ClientConfig("")
 	}
+
 	f.health.Watch(f.replicaConditions, f.settingsConditions, f.files.conditions)
 	return f, nil
 }
@@ -125,6 +130,7 @@ func Gateway(ctx context.Context, cfg GatewayConfig) error {
 	if err != nil {
 		return err
 	}
+
 	s, err := server.New(server.Config{
 		Guard: access.NewGuard(access.Config{Now: clock.System().Now}), Health: &f.health,
 		Hosts: []string{"*"}, Linger: cfg.ShutdownDelay, Logger: cfg.Logger.Named("api"),
@@ -135,6 +141,7 @@ func Gateway(ctx context.Context, cfg GatewayConfig) error {
 	checker := service.NewChecker(f, f.verifier, cfg.Logger.Named("gateway"))
 	checker.UserClaim = f.userClaim
 	f.health.Watch(s.Conditions, checker.Conditions)
+
 	fronts := []server.Front{gateway.New(cfg.Gateway, checker)}
 	// Register "/" so that a proxy that sends its auth subrequests there by mistake gets 421.
 	root := server.Route{Path: "/", Open: server.Anybody, Handler: http.NotFound}
@@ -142,6 +149,7 @@ func Gateway(ctx context.Context, cfg GatewayConfig) error {
 	if err := cmp.Or(err, s.Add(root)); err != nil {
 		return err
 	}
+
 	listener, err := listen(ctx, apiFlag, cfg.APIAddr, false, cfg.Insecure, net.DefaultResolver.LookupNetIP)
 	if err != nil {
 		return err
@@ -155,6 +163,9 @@ func Gateway(ctx context.Context, cfg GatewayConfig) error {
 // date, and serves the metrics of s on MetricsAddr.
 func (f *follower) run(ctx context.Context, s *server.Server, banner string, serve func(context.Context) error) error {
 	cfg := &f.cfg
+
+	// The background work stops only after serve has returned, because draining requests still need the replica. If
+	// it fails, serving stops too.
 	below, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	g, below := errgroup.WithContext(below)
@@ -239,7 +250,7 @@ func (f *follower) status() metrics.Replica {
 func (f *follower) loadIssuers(bool) (change, error) {
 	next, err := newVerifier(&f.cfg.Domain, f.cfg.IssuersFile, "", f.cfg.Logger)
 	return func(context.Context) error {
-		f.setPolicy(next) // before Replace empties the cache of tokens, which holds their users
+		f.setPolicy(next) // first, or the token cache that Replace empties could refill using the old user claim
 		f.verifier.Replace(next)
 		return nil
 	}, err
@@ -265,6 +276,7 @@ func (f *follower) follow(ctx context.Context) error {
 	}
 	f.replica.Store(replica)
 	defer func() { _ = f.replica.Load().Close() }() // Close only frees memory, and the process is exiting
+
 	look := time.NewTicker(lookEvery)
 	defer look.Stop()
 	for alone := 0; ; {
@@ -273,6 +285,7 @@ func (f *follower) follow(ctx context.Context) error {
 			return nil
 		case <-look.C:
 		}
+
 		// Replace the replica only if the fingerprint key has changed, not for other errors: it may hold revocations
 		// that the nodes have lost, which a fresh replica would not get.
 		alone++
@@ -282,6 +295,7 @@ func (f *follower) follow(ctx context.Context) error {
 		if alone < renewAfter {
 			continue
 		}
+
 		alone = 0
 		if next := f.renew(ctx); next != nil {
 			f.replica.Store(next)

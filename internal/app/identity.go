@@ -39,6 +39,7 @@ type identity struct {
 	issuer *devissuer.Issuer
 }
 
+// storedIdentity is the JSON schema of identityFile.
 type storedIdentity struct {
 	Version        int             `json:"version"`
 	FingerprintKey string          `json:"fingerprint_key"` // hex
@@ -53,6 +54,7 @@ func devIdentity(dir string, join func() (*identity, error)) (*identity, error) 
 	if !errors.Is(err, os.ErrNotExist) {
 		return id, err
 	}
+
 	if hasJournal(dir) {
 		return nil, fmt.Errorf("%s is missing but there is a journal: restore it, or remove %s to start again without the revocations", path, dir)
 	}
@@ -63,6 +65,7 @@ func devIdentity(dir string, join func() (*identity, error)) (*identity, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	if err := id.store(path); err != nil && !errors.Is(err, os.ErrExist) { // another process may have made it first
 		return nil, err
 	}
@@ -84,10 +87,12 @@ func ownKey(dir string) (revocation.Key, error) {
 	if !errors.Is(err, os.ErrNotExist) {
 		return key, err
 	}
+
 	if hasJournal(dir) {
 		return key, fmt.Errorf("--key-file: missing: %s has a journal, which is useless without its fingerprint key. Use --key-file as before, "+
 			"or restore the key to %s, or remove %[1]s to start again without the revocations", dir, path)
 	}
+
 	rand.Read(key[:])
 	err = atomicfile.Create(path, []byte(hex.EncodeToString(key[:])+"\n"))
 	if err != nil && !errors.Is(err, os.ErrExist) { // another process may have made it first
@@ -101,6 +106,7 @@ func loadIdentity(path string) (*identity, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var stored storedIdentity
 	if err := strictJSON(b, &stored); err != nil {
 		return nil, fmt.Errorf("%s: malformed: %w", path, err)
@@ -108,6 +114,7 @@ func loadIdentity(path string) (*identity, error) {
 	if stored.Version != identityVersion {
 		return nil, fmt.Errorf("%s: version %d: this program reads version %d", path, stored.Version, identityVersion)
 	}
+
 	id := &identity{}
 	if id.key, err = parseKey(stored.FingerprintKey); err != nil {
 		return nil, fmt.Errorf("%s: fingerprint_key: %w", path, err)

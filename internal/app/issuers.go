@@ -115,7 +115,7 @@ func readIssuers(path string) ([]token.Issuer, error) {
 	return parseIssuers(b, path)
 }
 
-// digestsOf fetches the keyed digests of another node's issuers and keys. An earlier release has none.
+// digestsOf fetches the keyed digests of another node's issuers and keys. Nodes of older releases return none.
 func (a *agent) digestsOf(ctx context.Context, name, addr string) (map[string]string, error) {
 	peer := a.peer(cluster.Member{Name: name, Meta: cluster.Meta{APIAddr: addr}})
 	res, err := peer.Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{}))
@@ -136,6 +136,7 @@ func FilesOfIssuers(path string) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--issuers: %w", err)
 	}
+
 	var names []string
 	for _, file := range namedFiles(list) {
 		name, err := filepath.Rel(filepath.Dir(path), file)
@@ -174,12 +175,14 @@ func parseIssuers(b []byte, path string) ([]token.Issuer, error) {
 	if len(file.Issuers) == 0 {
 		return nil, fmt.Errorf(`%s: missing: at least one issuer, as in {"issuers":[{"issuer":"https://id.example","discovery":true}]}`, path)
 	}
+
 	relative := func(name string) string {
 		if name == "" || filepath.IsAbs(name) {
 			return name
 		}
 		return filepath.Join(filepath.Dir(path), name)
 	}
+
 	out := make([]token.Issuer, 0, len(file.Issuers))
 	for n, e := range file.Issuers {
 		if e.Issuer == nil {
@@ -188,6 +191,8 @@ func parseIssuers(b []byte, path string) ([]token.Issuer, error) {
 		if e.Logout != "" && e.Logout != "session" && e.Logout != "user" {
 			return nil, fmt.Errorf(`%s: entry %d: logout: out of range: "session" or "user"`, path, n+1)
 		}
+
+		// Resolve the file names, and convert the entry.
 		for n, name := range e.SecretFile {
 			e.SecretFile[n] = relative(name)
 		}

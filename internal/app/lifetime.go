@@ -22,9 +22,10 @@ func (l *Lifetime) Set(s string) error {
 	word := strings.ToLower(strings.Trim(s, " \t\r\n\"'"))
 	d, err := textfile.Duration(s)
 	if m := years.FindStringSubmatch(word); m != nil {
-		n, _ := strconv.Atoi(m[1]) // two digits
+		n, _ := strconv.Atoi(m[1]) // cannot fail: the pattern matches only one or two digits
 		d, err = time.Duration(n)*revocation.Year, nil
 	}
+
 	switch {
 	case word == "unlimited":
 		d = revocation.Unlimited

@@ -32,11 +32,13 @@ func listen(ctx context.Context, flag, addr string, dev, beyond bool, resolve lo
 	if err != nil {
 		return nil, err
 	}
+
 	// Listen on the IP address that was checked, not on the name, which could resolve differently a second time.
 	where := at.String()
 	if at.Addr() == netip.IPv6Unspecified() { // an empty host also works on machines without IPv6
 		where = net.JoinHostPort("", strconv.Itoa(int(at.Port())))
 	}
+
 	var lc net.ListenConfig
 	ln, err := lc.Listen(ctx, "tcp", where)
 	if dev && errors.Is(err, platform.ErrAddrInUse) {
@@ -72,6 +74,7 @@ func addresses(ctx context.Context, addr string, resolve lookup) (ips []netip.Ad
 	if err != nil {
 		return nil, 0, errors.New("malformed: the port must be a number up to 65535; 0 takes a free port")
 	}
+
 	if host == "" {
 		return []netip.Addr{netip.IPv6Unspecified()}, uint16(n), nil
 	}
@@ -101,6 +104,7 @@ func loopback(ctx context.Context, addr string, resolve lookup) (netip.AddrPort,
 	if err != nil {
 		return netip.AddrPort{}, err
 	}
+
 	for _, ip := range ips {
 		ip = ip.Unmap()
 		switch {
@@ -116,6 +120,7 @@ func loopback(ctx context.Context, addr string, resolve lookup) (netip.AddrPort,
 // errBeyond means that a listen address is reachable from other machines although only loopback is allowed.
 var errBeyond = errors.New("not allowed")
 
+// refused returns errBeyond with advice for the operator. what describes the address.
 func refused(what string) error {
 	return fmt.Errorf("%w: this means %s. Without TLS, or with --dev, anybody who reached it could revoke every token. "+
 		"Use --cluster-secret-file (revokd secret new makes the file) or a loopback address "+

@@ -19,9 +19,9 @@ import (
 // The default is the host name, which changes when a container is recreated. A node that started empty for that reason
 // would accept revoked tokens. So a node without --node-name adopts the name of the existing data, and a node without
 // data refuses to start next to another node's abandoned data. Neither applies to a node that joins an existing
-// cluster, because it gets the revocations from its peers. But with a cluster secret a single node becomes a member by
-// --join alone, and no peer has its revocations. If the cluster turns out not to exist, see
-// [node.ClusterConfig.Siblings].
+// cluster, because it gets the revocations from its peers; if that cluster turns out not to exist, see
+// [node.ClusterConfig.Siblings]. The exception is a node with a cluster secret: it may be a former single node that was
+// merely given --join, and then no peer has its revocations.
 func (c *AgentConfig) name() error {
 	named := c.NodeName != ""
 	switch {
@@ -36,6 +36,8 @@ func (c *AgentConfig) name() error {
 		}
 		c.NodeName = host
 	}
+
+	// Keep that name if the node needs no local data, or already has a journal under the name.
 	joins := len(c.Cluster.Gossip.Seeds) > 0
 	if c.Dev || joins && c.Cluster.BootstrapExpect == 0 && !c.hasSecret() ||
 		c.Node.Durability == node.DurabilityMemory {
@@ -44,6 +46,8 @@ func (c *AgentConfig) name() error {
 	if own, _, err := journal.InUse(filepath.Join(c.DataDir, c.NodeName, journalDir)); own || err != nil {
 		return c.checkHost(named) // an error here is reported later, when the journal is opened
 	}
+
+	// The node would start empty. Look for data that it may have written under another name.
 	left, err := abandoned(c.DataDir)
 	if joins { // in a new cluster, consider only the data of a single node that is becoming a member
 		left = slices.DeleteFunc(left, func(d nodeData) bool { return !c.ranAlone(d.name) })
@@ -58,6 +62,7 @@ func (c *AgentConfig) name() error {
 		c.NodeName = left[0].name
 		return nil
 	}
+
 	var names []string
 	for _, d := range left {
 		names = append(names, fmt.Sprintf("%s (last written %s)", d.name, d.written.UTC().Format(time.RFC3339)))
@@ -79,13 +84,15 @@ func (c *AgentConfig) siblings() map[string]string {
 }
 
 // ranAlone reports whether --key-file holds the key that the named node generated while it ran as a single node. With a
-// cluster secret, any data of a single node counts: if the secret lacks its key, the start then fails and says so.
+// cluster secret, it reports true for any former single node. If the secret has a different fingerprint key than that
+// node, a later step refuses to start.
 func (c *AgentConfig) ranAlone(name string) bool {
 	theirs, err := ReadKey(filepath.Join(c.DataDir, name, ownKeyFile))
 	if c.hasSecret() {
 		_, noPeers := os.Stat(filepath.Join(c.DataDir, name, peersFile))
 		return err == nil || noPeers != nil
 	}
+
 	if err != nil || c.KeyFile == "" {
 		return false
 	}
@@ -101,6 +108,7 @@ func (c *AgentConfig) checkHost(named bool) error {
 	return nil
 }
 
+// nodeData describes the directory of a node that is not running.
 type nodeData struct {
 	name    string
 	written time.Time
@@ -116,6 +124,7 @@ func abandoned(dataDir string) ([]nodeData, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var found []nodeData
 	for _, e := range entries {
 		dir := filepath.Join(dataDir, e.Name())
@@ -134,6 +143,7 @@ func abandoned(dataDir string) ([]nodeData, error) {
 		}
 		found = append(found, nodeData{e.Name(), lastWritten(dir)})
 	}
+
 	slices.SortFunc(found, func(a, b nodeData) int { return b.written.Compare(a.written) })
 	return found, nil
 }

@@ -8,9 +8,11 @@ import (
 	"github.com/revokd/revokd/internal/shared/settings"
 )
 
-// findNearNames notes the names that the operator has typed in two places, and that differ only in case or spaces.
-// They stay different names: issuers are part of stored fingerprints, node names are directories, and joining two pools
-// could log out strangers or make the issuers invalid. It runs at the start, and after each reload.
+// findNearNames records a warning for configured names that differ only in case or spaces, which is probably a typo.
+// It runs at the start, and after each reload.
+//
+// Such names cannot simply be treated as equal: issuers are part of stored fingerprints, node names are directories,
+// and merging two user pools could log out the wrong users or make the issuer settings invalid.
 func (a *agent) findNearNames() {
 	var pools, issuers []string
 	for _, i := range a.verifier.Issuers() {
@@ -25,7 +27,8 @@ func (a *agent) findNearNames() {
 	)))
 }
 
-// near describes each of the names that differs from an earlier one only in case or spaces.
+// near returns a warning for each name that differs from another only in case or spaces. where says which settings
+// the names come from, and effect what the difference leads to.
 func near(names []string, where, effect string) (list []string) {
 	first := map[string]string{}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {

@@ -68,9 +68,11 @@ func (a *agent) clusterConfig() (*node.ClusterConfig, error) {
 	if !a.cfg.Cluster.enabled() && !a.cfg.Dev {
 		return nil, nil
 	}
+
 	c := a.cfg.Cluster.ClusterConfig
 	c.Dial, c.Policy, c.Share, c.AutoVoters = a.dial, a.policyOf, a.share, a.cfg.Dev
 	c.Siblings = a.cfg.siblings()
+
 	g := &c.Gossip
 	g.KeyFile, g.PeersFile = filepath.Join(a.dir, gossipKeysFile), filepath.Join(a.dir, peersFile)
 	if a.cfg.Dev {
@@ -81,6 +83,7 @@ func (a *agent) clusterConfig() (*node.ClusterConfig, error) {
 		}
 	}
 	g.Bind = withoutIPv4Brackets(cmp.Or(g.Bind, DefaultGossipAddr))
+
 	if path := a.cfg.Cluster.GossipKeyFile; path != "" {
 		var err error
 		if g.Keys, err = readGossipKeys(path); err != nil {
@@ -92,6 +95,7 @@ func (a *agent) clusterConfig() (*node.ClusterConfig, error) {
 			return nil, err
 		}
 	}
+
 	if c.APIAddr == "" {
 		c.APIAddr = a.apiAddr
 		if at, err := netip.ParseAddrPort(c.APIAddr); err == nil && at.Addr().IsUnspecified() {
@@ -129,6 +133,7 @@ func readGossipKeys(path string) ([][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var keys [][]byte
 	for line := range strings.Lines(string(b)) {
 		line = strings.TrimSpace(line)
@@ -141,6 +146,7 @@ func readGossipKeys(path string) ([][]byte, error) {
 		}
 		keys = append(keys, key)
 	}
+
 	if len(keys) == 0 {
 		return nil, errors.New("missing: the file has no key")
 	}
@@ -150,6 +156,7 @@ func readGossipKeys(path string) ([][]byte, error) {
 // dial opens a replication stream to another node.
 func (a *agent) dial(ctx context.Context, name, addr string) (node.Stream, error) {
 	client, scheme := a.peerTransport(name)
+
 	// ctx bounds only the dial. The stream must outlive it.
 	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, cancel)
@@ -159,6 +166,7 @@ func (a *agent) dial(ctx context.Context, name, addr string) (node.Stream, error
 		cancel()
 		return nil, fmt.Errorf("dial node %s: %w", name, errors.Join(err, ctx.Err()))
 	}
+
 	return &dialed{stream: stream, cancel: cancel, stall: func() {
 		if a.cfg.Stall != nil {
 			a.cfg.Stall(name)
@@ -170,7 +178,7 @@ func (a *agent) dial(ctx context.Context, name, addr string) (node.Stream, error
 type dialed struct {
 	stream exchange.Stream
 	cancel context.CancelFunc
-	stall  func()
+	stall  func() // calls AgentConfig.Stall, if that is set
 }
 
 func (d *dialed) Send(message []byte) error {
@@ -227,6 +235,7 @@ var (
 func awaitIdentity(ctx context.Context, service revokdv1connect.ClusterServiceClient) (*revokdv1.IdentityResponse, error) {
 	t := time.NewTicker(50 * time.Millisecond)
 	defer t.Stop()
+
 	for {
 		res, err := service.Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{}))
 		if err != nil {
@@ -238,6 +247,7 @@ func awaitIdentity(ctx context.Context, service revokdv1connect.ClusterServiceCl
 		if res.Msg.GetGossipAddr() != "" {
 			return res.Msg, nil
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil, errNoGossip
@@ -254,6 +264,7 @@ func (a *agent) devJoin(ctx context.Context, addrs []string) (*revokdv1.Identity
 		if _, err := loopback(ctx, addr, net.DefaultResolver.LookupNetIP); err != nil {
 			return nil, fmt.Errorf("--join %s: %w", addr, err)
 		}
+
 		client, scheme := a.peerTransport("")
 		service := revokdv1connect.NewClusterServiceClient(client, scheme+"://"+addr)
 		callCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -262,6 +273,7 @@ func (a *agent) devJoin(ctx context.Context, addrs []string) (*revokdv1.Identity
 		if err == nil {
 			return answer, nil
 		}
+
 		if errors.Is(err, errNotDev) {
 			errs = errors.Join(errs, fmt.Errorf("--join %s: %w", addr, err))
 			continue

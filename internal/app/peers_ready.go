@@ -9,11 +9,11 @@ import (
 	"github.com/revokd/revokd/cluster"
 )
 
-// peersReadyTimeout is below that of the readiness probe, which waits for the answer.
+// peersReadyTimeout limits peerReady. It is shorter than the timeout of the readiness probe that waits for the result.
 const peersReadyTimeout = time.Second
 
-// peerReady reports whether another node passes /readyz. It asks now: if nodes fail together and go by what they heard
-// earlier, each leaves its callers to the others.
+// peerReady reports whether another node passes /readyz. It caches nothing: with old answers, nodes that fail at the
+// same time would each think the others ready, and all drop out of the load balancer.
 func (a *agent) peerReady(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, peersReadyTimeout)
 	defer cancel()

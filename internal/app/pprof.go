@@ -48,6 +48,7 @@ func listenProfiles(
 	if err != nil {
 		return nil, fmt.Errorf("--pprof-addr %s: %w", addr, err)
 	}
+
 	log.Warn("any local user can read profiles of this process", "address", "http://"+ln.Addr().String()+"/debug/pprof/")
 	return &profiles{ln, &http.Server{
 		Handler: h, ReadHeaderTimeout: profilesTimeout, ReadTimeout: profilesTimeout,

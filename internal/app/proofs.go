@@ -12,19 +12,21 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// Applications stay with one node, so the others may see only visitors' tokens. And a sidecar has no disk. Both would
-// blame their keys, so they ask the nodes whether the same keys have verified a token there. A node also asks with each
-// poll of the settings.
+// A process warns about signing keys that have never verified a token, because they may be misconfigured. That can be a
+// false alarm: applications stick to one node, so the others may see only invalid tokens, and a sidecar forgets at each
+// restart what it has verified. So a process asks the nodes for proof, that is, whether the same keys have verified a
+// token there. A node also asks whenever it fetches a peer's settings.
 
 const (
-	askEvery   = 5 * time.Second // while a condition blames the keys
+	askEvery   = 5 * time.Second // the pause after asking all nodes
 	askTimeout = 2 * time.Second
 )
 
+// nodeClients returns a client for each node that can be asked.
 type nodeClients func(context.Context) []revokdv1connect.ClusterServiceClient
 
-// learnProofs asks the nodes whenever a condition blames the keys, until ctx ends. If pending is set, it also asks as
-// soon as the process is ready.
+// learnProofs asks the nodes for proofs whenever a health condition suggests wrong signing keys, until ctx ends. If
+// pending is set, it also asks once as soon as the process is ready.
 func learnProofs(ctx context.Context, v *token.Verifier, t *health.Tracker, nodes nodeClients, pending bool) error {
 	for sleep(ctx, time.Second) {
 		list := t.List()
@@ -42,7 +44,8 @@ func learnProofs(ctx context.Context, v *token.Verifier, t *health.Tracker, node
 	return nil
 }
 
-// askForProofs asks one node. One that fails, or is of 0.6, proves nothing.
+// askForProofs asks one node which of v's unverified keys have verified a token there. An error counts as none, and so
+// does the answer of a 0.6 node.
 func askForProofs(ctx context.Context, v *token.Verifier, node revokdv1connect.ClusterServiceClient) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()

@@ -33,6 +33,7 @@ func (a *agent) newReloader() *reloader {
 	)
 }
 
+// unchanged is the [change] that does nothing.
 func unchanged(context.Context) error { return nil }
 
 // issuerFiles returns the group of the --issuers file and the files that it or the flags name.
@@ -49,8 +50,8 @@ func issuerFiles(d *DomainConfig, issuersFile string, load func(bool) (change, e
 	}}
 }
 
-// tlsFiles returns the group of the TLS files. source returns what was loaded from them, and reloaded is called
-// once that has been reloaded.
+// tlsFiles returns the group of the TLS files. source returns the pki.Source that reads them, and reloaded is called
+// after each reload.
 func tlsFiles(c TLSConfig, source func() *pki.Source, reloaded func()) *fileGroup {
 	const flags = "--tls-cert, --tls-key, --tls-ca"
 	return &fileGroup{flag: flags, paths: paths(c.Cert, c.Key, c.CA), load: func(bool) (change, error) {
@@ -89,6 +90,7 @@ func (a *agent) loadSettings(signaled bool) (change, error) {
 	if info, err := os.Stat(a.cfg.ConfigFile); err == nil && info.Size() == 0 && !signaled {
 		return nil, errors.New("--config: the file is empty, so it may be incomplete: send SIGHUP to use it")
 	}
+
 	rates, apply, err := a.cfg.Reread()
 	return func(context.Context) error {
 		rates.Apply(a.node)
@@ -104,6 +106,7 @@ func (a *agent) issuers() (*token.Verifier, error) {
 	if a.dev != nil {
 		dev = append(dev, a.dev.TokenIssuer())
 	}
+
 	v, err := newVerifier(&a.cfg.Domain, a.cfg.IssuersFile, filepath.Join(a.dir, issuerDir), a.cfg.Logger, dev...)
 	if err != nil {
 		return nil, err
@@ -114,9 +117,11 @@ func (a *agent) issuers() (*token.Verifier, error) {
 	return v, nil
 }
 
-// issuerDir, in the node's directory, has the last public keys of the issuers and the position in their events.
+// issuerDir, in the node's directory, caches the issuers' public keys and records how far their events have been read.
 const issuerDir = "issuers"
 
+// newVerifier builds a verifier for the issuer in d, or else those in issuersFile, plus more. Fetched keys are cached
+// in keyDir, unless that is empty.
 func newVerifier(
 	d *DomainConfig, issuersFile, keyDir string, log hclog.Logger, more ...token.Issuer,
 ) (*token.Verifier, error) {
@@ -131,6 +136,7 @@ func newVerifier(
 		}
 	}
 	cfg.Issuers = append(cfg.Issuers, more...)
+
 	v, err := token.NewVerifier(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", flag, err)

@@ -22,19 +22,19 @@ const (
 	// retryPolls is the number of polls after which refused files are tried again although they have not changed: the
 	// cause may be a full disk, or a certificate that is not valid yet.
 	retryPolls = 30
-	// maxPolledFile is more than any of the files may have.
+	// maxPolledFile is the size in bytes above which a poll does not read a file. No valid file is that large.
 	maxPolledFile = 4 << 20
 )
 
-// change puts files in force that have been read and checked.
+// change applies files that have been read and validated to the running server.
 type change func(context.Context) error
 
 // fileGroup is a set of files that only make sense together, such as a certificate and its key.
 type fileGroup struct {
 	flag  string          // names the group in messages
 	paths func() []string // empty ones are ignored
-	// load reads and checks the files, and changes nothing. signaled says that an operator has asked for it, and so
-	// vouches that they are complete.
+	// load reads and validates the files, but applies nothing. signaled is true after SIGHUP, when the files can be
+	// assumed to be completely written.
 	load func(signaled bool) (change, error)
 
 	seen, tried string                 // digests of the files at the last poll, and at the last load
@@ -58,11 +58,11 @@ func (g *fileGroup) digest() string {
 	return string(sums)
 }
 
-// reloader keeps a server in step with its files.
+// reloader applies changes of a server's configuration files while it runs.
 type reloader struct {
 	log    hclog.Logger
 	groups []*fileGroup
-	polls  int
+	polls  int // number of polls so far
 }
 
 // newReloader must be called before the server first reads the files, so that it misses no change.
@@ -97,12 +97,14 @@ func (r *reloader) run(ctx context.Context, signals <-chan os.Signal, loaded fun
 func (r *reloader) poll(ctx context.Context) {
 	r.polls++
 	for _, g := range r.groups {
+		// Skip files that are still changing, and those that were already tried unless a retry is due.
 		before := g.seen
 		g.seen = g.digest()
 		retry := g.refused.Load() != nil && r.polls%retryPolls == 0
 		if g.seen != before || g.seen == g.tried && !retry {
 			continue
 		}
+
 		apply, err := g.load(false)
 		if g.digest() != g.seen { // load may have read half of the next version
 			continue
@@ -113,6 +115,7 @@ func (r *reloader) poll(ctx context.Context) {
 		if errors.Is(err, node.ErrNotReady) || ctx.Err() != nil { // the node is starting or stopping
 			continue
 		}
+
 		g.tried = g.seen
 		if err == nil {
 			g.refused.Store(nil)
@@ -132,6 +135,7 @@ func (r *reloader) reloadAll(ctx context.Context) (err error) {
 			return err
 		}
 	}
+
 	for i, g := range r.groups {
 		if err := changes[i](ctx); err != nil {
 			return err

@@ -27,6 +27,7 @@ func (c *AgentConfig) validateSecret() error {
 	case c.ClientTLS != nil && !c.hasSecret():
 		return errors.New("--cluster-secret-file: missing: a client in the same process needs it")
 	}
+
 	for _, host := range c.TLSHosts {
 		if !pki.ValidHost(host) {
 			return fmt.Errorf("--tls-host %s: malformed: want a host name or an IP address, without a port", host)
@@ -42,6 +43,7 @@ func (a *agent) secretKey() (revocation.Key, error) {
 	if path == "" {
 		flag, path = "--data-dir", filepath.Join(a.dir, ownKeyFile)
 	}
+
 	former, err := ReadKey(path)
 	switch {
 	case a.cfg.KeyFile == "" && (errors.Is(err, os.ErrNotExist) || !hasJournal(a.dir)):
@@ -56,8 +58,8 @@ func (a *agent) secretKey() (revocation.Key, error) {
 	return key, nil
 }
 
-// gossipKeys returns the gossip keys of a node with a cluster secret. While a cluster moves from certificates to the
-// secret, its former keys stay in use as long as its certificates do, and are then only accepted.
+// gossipKeys returns the gossip keys of a node with a cluster secret. The first key encrypts, and all decrypt. While a
+// cluster migrates from certificates to the secret, its former keys come first until --tls-cert is removed.
 func (a *agent) gossipKeys(secret *clustersecret.File) [][]byte {
 	if a.cfg.TLS.Cert != "" {
 		return slices.Concat(a.formerGossipKeys, secret.GossipKeys())

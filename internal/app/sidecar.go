@@ -29,6 +29,7 @@ func (c *SidecarConfig) validate() error {
 	if err := errors.Join(c.GatewayConfig.validate(), c.Redis.Validate(), err); err != nil {
 		return err
 	}
+
 	// Applications on --app-network cannot reach the default loopback address, so listen on all interfaces.
 	if len(c.Apps) > 0 && c.APIAddr == DefaultAPIAddr {
 		c.APIAddr = strings.TrimPrefix(DefaultAPIAddr, "127.0.0.1")
@@ -52,6 +53,7 @@ func Sidecar(ctx context.Context, cfg SidecarConfig) error {
 	if err := cfg.validate(); err != nil {
 		return err
 	}
+
 	f, err := newFollower(cfg.GatewayConfig)
 	if err != nil {
 		return err
@@ -65,12 +67,14 @@ func Sidecar(ctx context.Context, cfg SidecarConfig) error {
 	if err != nil {
 		return err
 	}
+
 	api, err := cfg.listen(ctx, apiFlag, cfg.APIAddr)
 	if err != nil {
 		return err
 	}
 	defer api.Close()
 	banner := fmt.Sprintf("revokd %s, a sidecar\n  API          http://%s\n", cfg.Version, api.Addr())
+
 	var clients net.Listener
 	if cfg.Redis.Addr != "" {
 		if clients, err = cfg.listen(ctx, redisFlag, cfg.Redis.Addr); err != nil {
@@ -79,6 +83,7 @@ func Sidecar(ctx context.Context, cfg SidecarConfig) error {
 		defer clients.Close()
 		banner += fmt.Sprintf("  Redis        %s\n", clients.Addr())
 	}
+
 	if len(cfg.Apps) > 0 {
 		cfg.Logger.Info("applications on these networks may check and revoke without TLS", "networks", cfg.Apps)
 	}

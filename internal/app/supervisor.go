@@ -28,6 +28,8 @@ func SupervisorFromEnv(getenv func(string) string, pid int) (Supervisor, error) 
 	if s.socket[0] != '/' && s.socket[0] != '@' { // @ is the abstract namespace, as in package net
 		return Supervisor{}, errors.New("NOTIFY_SOCKET: malformed: want an absolute path, or @ and a name")
 	}
+
+	// The watchdog applies only if it is enabled, and not meant for another process.
 	usec := getenv("WATCHDOG_USEC")
 	if other := getenv("WATCHDOG_PID"); usec == "" || other != "" && other != strconv.Itoa(pid) {
 		return s, nil
@@ -87,6 +89,7 @@ func supervise(ctx context.Context, watchdog time.Duration, node pulse, notify f
 	}
 	t := time.NewTicker(interval)
 	defer t.Stop()
+
 	started, said, last, still := false, "", int64(0), time.Duration(0)
 	for {
 		select {
@@ -94,6 +97,7 @@ func supervise(ctx context.Context, watchdog time.Duration, node pulse, notify f
 			return
 		case <-t.C:
 		}
+
 		var lines []string
 		status := "ready"
 		if waiting := node.Ready(); len(waiting) > 0 {
@@ -106,6 +110,8 @@ func supervise(ctx context.Context, watchdog time.Duration, node pulse, notify f
 		if !started && replayed {
 			lines = append(lines, "READY=1")
 		}
+
+		// Withhold the ping if the node's clock has stalled, so that systemd restarts the process.
 		if now := node.Now(); now != last {
 			last, still = now, 0
 		} else {
@@ -114,6 +120,8 @@ func supervise(ctx context.Context, watchdog time.Duration, node pulse, notify f
 		if watchdog > 0 && still < aliveEvery {
 			lines = append(lines, "WATCHDOG=1")
 		}
+
+		// Record the state only once it is sent, so that a failed notification is repeated.
 		if len(lines) == 0 {
 			continue
 		}

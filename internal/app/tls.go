@@ -36,6 +36,7 @@ func (a *agent) loadTLS() error {
 	if !a.cfg.hasTLS() {
 		return nil
 	}
+
 	cfg := pki.Config{CA: c.CA, Cert: c.Cert, Key: c.Key, Clock: clock.System(), Logger: a.cfg.Logger.Named("tls")}
 	if a.callers.secret != nil {
 		cfg.Derived, cfg.Self = a.callers.secret.Authorities(), a.selfRequest(pki.RoleNode)
@@ -51,6 +52,7 @@ func (a *agent) loadTLS() error {
 	if err != nil {
 		return fmt.Errorf("--tls-cert, --tls-key, --tls-ca: %w", err)
 	}
+
 	switch id := source.Identity(); {
 	case id.Role != pki.RoleNode:
 		return fmt.Errorf("--tls-cert: not allowed: the certificate is for a %s, and a node needs its own (revokd ca issue node %s)", id.Role, a.cfg.NodeName)
@@ -65,7 +67,7 @@ func (a *agent) loadTLS() error {
 // expiry alert. A shorter one would gain nothing, because the CA's key is on the same machine.
 const nodeCertificateLifetime = 90 * 24 * time.Hour
 
-// selfRequest returns the function for [pki.Config.Self].
+// selfRequest returns the function for [pki.Config.Self], which describes the certificate that the node issues itself.
 func (a *agent) selfRequest(role pki.Role) func() pki.Request {
 	cfg, lifetime := a.cfg, nodeCertificateLifetime
 	if short, err := time.ParseDuration(faults.Value("certificate")); err == nil {
@@ -98,13 +100,15 @@ func (a *agent) peerTransport(name string) (client *http.Client, scheme string) 
 	if a.tls != nil {
 		scheme = "https"
 	} else {
-		name = ""
+		name = "" // without TLS, all nodes share one client
 	}
+
 	a.peersMu.Lock()
 	defer a.peersMu.Unlock()
 	if c := a.peers[name]; c != nil {
 		return c, scheme
 	}
+
 	var cfg *tls.Config
 	if a.tls != nil {
 		cfg = a.tls.ClientConfig(name)
@@ -127,6 +131,7 @@ func (a *agent) flags() string {
 		}
 		return " --addr http://" + addr
 	}
+
 	c := a.cfg.TLS
 	if c.Cert == "" {
 		return fmt.Sprintf(" --addr https://%s --cluster-secret-file %s", addr, shellWord(a.cfg.ClusterSecretFile))

@@ -21,6 +21,8 @@ func ValidateConfig(cfg AgentConfig) (issuers []string, err error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+
+	// Read every file even after an error, so that the operator sees all problems at once.
 	a := &agent{cfg: cfg}
 	issuers, err = Validate(cfg.IssuersFile, cfg.KeyFile)
 	a.dir = filepath.Join(cfg.DataDir, cfg.NodeName)
@@ -44,6 +46,7 @@ func ValidateConfig(cfg AgentConfig) (issuers []string, err error) {
 	}
 	_, err = cfg.Audit.config(a.dir)
 	err = errors.Join(append(problems, err)...)
+
 	if err == nil {
 		err = a.rehearse(context.Background())
 	}
@@ -54,6 +57,8 @@ func ValidateConfig(cfg AgentConfig) (issuers []string, err error) {
 // is in memory and never runs, and host names are not resolved.
 func (a *agent) rehearse(ctx context.Context) error {
 	a.cfg.Logger = hclog.NewNullLogger()
+
+	// Check the addresses as if every host name resolved to loopback.
 	unasked := func(context.Context, string, string) ([]netip.Addr, error) {
 		return []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1})}, nil
 	}
@@ -66,6 +71,7 @@ func (a *agent) rehearse(ctx context.Context) error {
 			return err
 		}
 	}
+
 	// A real start would replace port 0 with a free port.
 	a.apiAddr = netip.AddrPortFrom(at.Addr(), max(at.Port(), 1)).String()
 	if err := a.locate(ctx, netip.AddrFrom4([4]byte{127, 0, 0, 1}), unasked); err != nil {
@@ -76,6 +82,7 @@ func (a *agent) rehearse(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if a.verifier, err = a.issuers(); err != nil {
 		return err
 	}
@@ -101,6 +108,7 @@ func Validate(issuersFile, keyFile string) (issuers []string, err error) {
 			problems = append(problems, fmt.Errorf("--key-file: %w", err))
 		}
 	}
+
 	if issuersFile != "" {
 		list, err := readIssuers(issuersFile)
 		var v *token.Verifier

@@ -9,12 +9,13 @@ import (
 	"github.com/revokd/revokd/cluster/voters"
 )
 
-// fewestSeedVoters is the length from which --join can name the first voters. A shorter list usually names only some
-// nodes of a cluster that exists.
+// fewestSeedVoters is the minimum number of --join entries that are taken as the first voters. A shorter list usually
+// names only some nodes of an existing cluster.
 const fewestSeedVoters = 3
 
-// nameVoters checks --first-voters, decides whether that flag, --join or nothing names the first voters, and sets
-// BootstrapExpect to their number. --join can name them only if the caller has set SeedsVote.
+// nameVoters decides which nodes are the first voters of a new cluster, and sets BootstrapExpect to their number. They
+// come from --first-voters, which it validates, or else from --join if the caller has set SeedsVote. If neither names
+// them, BootstrapExpect is unchanged.
 func (c *AgentConfig) nameVoters() error {
 	k := &c.Cluster
 	names, seeds := k.FirstVoters, k.Gossip.Seeds
@@ -28,13 +29,14 @@ func (c *AgentConfig) nameVoters() error {
 	case len(slices.Compact(slices.Sorted(slices.Values(names)))) != len(names):
 		return errors.New("--first-voters: conflict: a name occurs twice")
 	case len(names) > 1 && k.BootstrapExpect == 1:
-		k.FirstVoters = nil // the operator goes on with this node alone, as after a restore
+		k.FirstVoters = nil // --bootstrap-expect 1 overrides the list, for example after a restore
 	case len(names) > 0 && k.BootstrapExpect != 0 && k.BootstrapExpect != len(names):
 		return fmt.Errorf("--bootstrap-expect, --first-voters: conflict: the number is %d, and %d nodes are named. "+
 			"Remove --bootstrap-expect", k.BootstrapExpect, len(names))
 	case len(names) > 0:
 		k.BootstrapExpect = len(names)
 	}
+
 	k.SeedsVote = k.SeedsVote && !c.Dev && len(names) == 0 && len(seeds) >= fewestSeedVoters &&
 		!slices.ContainsFunc(seeds, IsLookup) && (k.BootstrapExpect == 0 || k.BootstrapExpect == len(seeds))
 	if k.SeedsVote {

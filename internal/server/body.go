@@ -26,19 +26,21 @@ const MaxForm = 64 << 10
 type Body struct {
 	io.ReadCloser
 	server      *Server
-	limit, read int64
-	exempt      int64 // a body below this size is read even if the budget is used up
-	failed      error
+	limit, read int64 // in bytes
+	exempt      int64 // a body below this size is read even if Limits.Total is used up
+	failed      error // once set, every Read returns it
 
 	fresh atomic.Int64 // bytes read since the last call of Take
 	mu    sync.Mutex
-	held  int64 // bytes counted in server.pending
+	held  int64 // bytes counted in server.pending; guarded by mu
 }
 
 func (b *Body) Read(p []byte) (int, error) {
 	if b.failed != nil {
 		return 0, b.failed
 	}
+
+	// Read up to one byte beyond the limit, to detect a body that exceeds it.
 	n, err := b.ReadCloser.Read(p[:min(int64(len(p)), b.limit-b.read+1)])
 	b.read += int64(n)
 	b.hold(int64(n))
@@ -54,11 +56,12 @@ func (b *Body) Read(p []byte) (int, error) {
 	default:
 		err = refusal.ErrBody
 	}
+
 	b.failed = b.server.Error(err, "", "")
 	return n, b.failed
 }
 
-// hold notes that n bytes of the budget belong to this body.
+// hold records that this body accounts for n more bytes of server.pending. The caller adds them there.
 func (b *Body) hold(n int64) {
 	b.fresh.Add(n)
 	b.mu.Lock()
@@ -142,6 +145,7 @@ func SendFile(w http.ResponseWriter, r *http.Request, write func(io.Writer) erro
 	_ = req.Control.SetReadDeadline(time.Time{}) // an expired read deadline would abort a long download
 	// Making the file may take seconds before the first byte. Each write sets its own deadline.
 	_ = req.Control.SetWriteDeadline(time.Now().Add(s.Limits.Read + s.Limits.Deadline))
+
 	switch coded := req.Done(write(file)); {
 	case coded != nil && file.begun:
 		panic(http.ErrAbortHandler)
@@ -163,10 +167,12 @@ func (d *download) Write(p []byte) (int, error) {
 		return 0, refusal.ErrStopping
 	default:
 	}
+
 	if !d.begun {
 		d.begun = true
 		d.w.Header().Set("Content-Type", "application/octet-stream")
 	}
+
 	err := d.Control.SetWriteDeadline(time.Now().Add(d.server.Limits.Read))
 	n := 0
 	if err == nil {

@@ -11,10 +11,10 @@ type deadline struct {
 	context.Context // the parent
 	at              time.Time
 
-	mu     sync.Mutex
+	mu     sync.Mutex      // guards the fields below
 	timed  context.Context // nil until Done is called
 	cancel context.CancelFunc
-	ended  bool
+	ended  bool // the cancel function of WithTimeout has been called
 }
 
 func (d *deadline) Deadline() (time.Time, bool) {
@@ -30,7 +30,7 @@ func (d *deadline) Done() <-chan struct{} {
 	return d.start().Done()
 }
 
-// start returns the context with the timer; mu is held.
+// start returns the context with the timer, and creates it on first use. d.mu must be held.
 func (d *deadline) start() context.Context {
 	if d.timed == nil {
 		d.timed, d.cancel = context.WithDeadline(d.Context, d.at)

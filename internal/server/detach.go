@@ -5,18 +5,19 @@ import (
 	"time"
 )
 
-// watchAfter is when a detached call begins to watch its connection, if that is on the fast path. Most writes end
-// sooner, and save the goroutine and the reads of [hangup].
+// watchAfter is how long a detached call on the fast path runs before it starts watching for a disconnect. Most writes
+// end sooner, and so avoid the goroutine and the reads of [hangup].
 const watchAfter = 20 * time.Millisecond
 
-// detached is the context of a call that outlives its caller. It has the values of the request, and ends when the
-// server's time for draining does.
+// detached is the context of a call that continues after its caller disconnects. It has the values of the request, but
+// is canceled only at shutdown, when [Config.Drain] has passed.
 type detached struct {
 	context.Context
 	request context.Context
 }
 
-// Value asks the server's context first, so that package context takes that for the parent.
+// Value asks the server's context first. Package context finds a parent's cancellation through Value, and must find
+// that of the server rather than that of the request.
 func (d detached) Value(key any) any {
 	if v := d.Context.Value(key); v != nil {
 		return v

@@ -11,13 +11,13 @@ import (
 // net/http accepts the connections that are handed back.
 type fastConns struct {
 	addr    net.Addr
-	back    chan net.Conn
+	back    chan net.Conn // from handBack to Accept
 	closed  chan struct{}
 	closing atomic.Bool // set, under mu, when the channel above is closed
 
 	mu      sync.Mutex
-	all     map[*fastConn]struct{}
-	running sync.WaitGroup
+	all     map[*fastConn]struct{} // guarded by mu
+	running sync.WaitGroup         // counts the entries of all
 }
 
 func newFastConns(addr net.Addr) *fastConns {
@@ -82,6 +82,7 @@ func (l *fastConns) Close() error {
 // drain waits for the running requests, and interrupts them when ctx ends. It reports whether it had to interrupt any.
 func (l *fastConns) drain(ctx context.Context) (interrupted bool) {
 	_ = l.Close()
+
 	var some atomic.Bool
 	defer context.AfterFunc(ctx, func() {
 		l.mu.Lock()
@@ -92,6 +93,7 @@ func (l *fastConns) drain(ctx context.Context) (interrupted bool) {
 			c.hangup.cancel()
 		}
 	})()
+
 	l.running.Wait()
 	return some.Load()
 }

@@ -16,8 +16,8 @@ type hangup struct {
 	cancel context.CancelFunc
 	stream net.Conn
 
-	mu      sync.Mutex
-	serving bool
+	mu      sync.Mutex  // guards the fields below
+	serving bool        // a handler is running
 	read    chan []byte // receives the byte that watch has read, if any; nil while watch is not running
 }
 

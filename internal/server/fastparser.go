@@ -48,6 +48,8 @@ func (h *headParser) read(b []byte, r *http.Request) (size int, is parseResult) 
 	if (h.first == "" || h.first != string(line)) && !h.readFirst(string(line)) {
 		return 0, unusual
 	}
+
+	// Read the header lines up to the empty one. Parse only those that differ from the previous request.
 	count := 0
 	for ; ; count++ {
 		line, rest, is = cutLine(rest)
@@ -64,6 +66,7 @@ func (h *headParser) read(b []byte, r *http.Request) (size int, is parseResult) 
 			return 0, unusual
 		}
 	}
+
 	clear(h.fields[count:]) // or lines cached from earlier requests would accumulate
 	if !h.fill(r, h.fields[:count]) {
 		return 0, unusual
@@ -71,6 +74,7 @@ func (h *headParser) read(b []byte, r *http.Request) (size int, is parseResult) 
 	return len(b) - len(rest), whole
 }
 
+// cutLine splits b after its first line, which must end in CRLF. line does not include the CRLF.
 func cutLine(b []byte) (line, rest []byte, is parseResult) {
 	switch end := bytes.IndexByte(b, '\n'); {
 	case end < 0:
@@ -82,6 +86,7 @@ func cutLine(b []byte) (line, rest []byte, is parseResult) {
 	}
 }
 
+// readFirst parses and caches a request line. It reports whether the fast path supports it.
 func (h *headParser) readFirst(line string) bool {
 	method, target, _ := strings.Cut(line, " ")
 	target, version := strings.CutSuffix(target, " HTTP/1.1")
@@ -95,17 +100,21 @@ func (h *headParser) readFirst(line string) bool {
 	return true
 }
 
+// read parses a header line into f. It reports whether the fast path supports it.
 func (f *field) read(line string) bool {
 	name, value, found := strings.Cut(line, ":")
 	if !found || name == "" || !inName.has(name) || !inValue.has(value) {
 		return false
 	}
+
 	value = strings.Trim(value, " ")
 	if !strings.EqualFold(name, f.name) {
 		name = http.CanonicalHeaderKey(name)
 	} else {
 		name = f.name
 	}
+
+	// Leave a request to net/http if that would reject one of its headers or treat it specially.
 	switch name {
 	case "Transfer-Encoding", "Te", "Trailer", "Expect", "Pragma":
 		return false
@@ -118,6 +127,7 @@ func (f *field) read(line string) bool {
 			return false
 		}
 	}
+
 	*f = field{line, name, []string{value}}
 	return true
 }
@@ -130,6 +140,7 @@ func (h *headParser) fill(r *http.Request, fields []field) bool {
 	}
 	clear(h.header)
 	r.Method, r.RequestURI, r.URL, r.Header, r.ContentLength = h.method, h.target, &h.url, h.header, 0
+
 	hosts, lengths := 0, 0
 	for i := range fields {
 		f := &fields[i]

@@ -33,8 +33,8 @@ type fastConn struct {
 	server *Server
 	all    *fastConns
 	own    *conn
-	stream net.Conn // what requests are read from: own itself, or a TLS connection over it
-	state  atomic.Int32
+	stream net.Conn     // what requests are read from: own itself, or a TLS connection over it
+	state  atomic.Int32 // what shutdown must do with the connection; see the constants below
 	hangup hangup
 
 	in     []byte // received bytes that are not processed yet
@@ -68,6 +68,7 @@ func (s *Server) takeOver(w http.ResponseWriter, r *http.Request) {
 	if !persistent || own == nil || !own.authenticated.Load() || !s.suitsFastPath(r) {
 		return
 	}
+
 	// Only a response with Content-Length is complete before its handler returns.
 	if h := w.Header(); h["Content-Length"] == nil || h["Connection"] != nil || r.Header["Expect"] != nil {
 		return
@@ -76,10 +77,14 @@ func (s *Server) takeOver(w http.ResponseWriter, r *http.Request) {
 		own.pause--
 		return
 	}
+
+	// The request must be fully read and the response sent before the connection changes hands.
 	control := http.NewResponseController(w)
 	if n, err := r.Body.Read(make([]byte, 1)); n > 0 || err != io.EOF || control.Flush() != nil {
 		return
 	}
+
+	// Register the connection before hijacking it, so that shutdown cannot miss it.
 	own.tls = r.TLS
 	c := &fastConn{server: s, all: s.fastConns.Load(), own: own, room: make([]byte, 4<<10)}
 	c.hangup.Context, c.hangup.cancel = context.WithCancel(context.WithoutCancel(r.Context()))
@@ -94,6 +99,7 @@ func (s *Server) takeOver(w http.ResponseWriter, r *http.Request) {
 			_ = own.Close()
 		}
 	}()
+
 	stream, buffered, err := control.Hijack()
 	if err != nil {
 		return
@@ -103,6 +109,7 @@ func (s *Server) takeOver(w http.ResponseWriter, r *http.Request) {
 	if raw := rawsock.New(own.Conn); raw != nil {
 		own.socket = raw
 	}
+
 	if c.keep(early, r) {
 		own.socket = own.Conn
 		back = c.all.handBack(&handedBack{Conn: c.stream, left: c.in, own: own})
@@ -145,6 +152,8 @@ func (c *fastConn) keep(early []byte, first *http.Request) (handBack bool) {
 	c.request = (&http.Request{
 		Proto: first.Proto, ProtoMajor: 1, ProtoMinor: 1, RemoteAddr: first.RemoteAddr, TLS: first.TLS, Body: &c.body,
 	}).WithContext(&c.hangup)
+
+	// The backoff stays set only if the connection is handed back before a request has been served here.
 	c.own.pause = fastPathBackoff
 	for c.answered(first.Method, time.Now()); ; c.own.pause = 0 {
 		for c.skipBlanks(); len(c.in) == 0; c.skipBlanks() {
@@ -170,6 +179,7 @@ func (c *fastConn) answered(method string, now time.Time) {
 	if method == http.MethodPost {
 		c.blanks = 4 // as in net/http: old clients end a body with a line break
 	}
+
 	// Setting deadlines for each request would cost too much. Renew them once per slack, and extend them by as much.
 	l := &c.server.Limits
 	if slack := l.slack(); now.Sub(c.renewed) > slack {
@@ -179,6 +189,7 @@ func (c *fastConn) answered(method string, now time.Time) {
 	}
 }
 
+// skipBlanks drops the line breaks that may precede a request.
 func (c *fastConn) skipBlanks() {
 	for ; c.blanks > 0 && len(c.in) > 0 && (c.in[0] == '\r' || c.in[0] == '\n'); c.blanks-- {
 		c.in = c.in[1:]
@@ -214,6 +225,8 @@ func (c *fastConn) next() bool {
 			c.renewed = time.Time{}
 			_ = c.stream.SetReadDeadline(time.Now().Add(c.server.Limits.slack())) // on failure the read fails too
 		}
+
+		// The request is incomplete. Move it to the start of the buffer, and read more.
 		if len(c.in) >= len(c.room) {
 			c.room = make([]byte, maxFastRequest)
 		}
@@ -235,6 +248,7 @@ func (c *fastConn) serve() bool {
 	if early, watched := c.hangup.end(); watched {
 		c.in, c.renewed = append(slices.Clip(c.in), early...), time.Time{}
 	}
+
 	c.answer.WriteHeader(http.StatusOK) // unless the handler has done so
 	now, last := time.Now(), c.all.closing.Load() || c.answer.closes
 	c.answered(c.request.Method, now)

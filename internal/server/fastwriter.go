@@ -26,13 +26,14 @@ func (a *fastWriter) WriteHeader(status int) {
 	if len(a.head) > 0 {
 		return
 	}
+
 	b := strconv.AppendInt(append(a.head, "HTTP/1.1 "...), int64(status), 10)
 	b = append(append(append(b, ' '), cmp.Or(http.StatusText(status), "status")...), "\r\n"...)
 	for name, values := range a.header {
 		a.typed = a.typed || name == "Content-Type"
 		a.closes = a.closes || name == "Connection"
 		if name == "Content-Length" || name == "Connection" {
-			continue
+			continue // finish writes these
 		}
 		for _, v := range values {
 			if strings.IndexByte(v, '\n') >= 0 || strings.IndexByte(v, '\r') >= 0 {
@@ -58,6 +59,7 @@ func (a *fastWriter) finish(now time.Time, last bool) []byte {
 	if now.Unix() != a.second {
 		a.date, a.second = now.UTC().AppendFormat(a.date[:0], http.TimeFormat), now.Unix()
 	}
+
 	b := append(append(a.head, "Date: "...), a.date...)
 	if !a.typed && len(a.body) > 0 {
 		b = append(append(b, "\r\nContent-Type: "...), http.DetectContentType(a.body)...)
@@ -67,6 +69,7 @@ func (a *fastWriter) finish(now time.Time, last bool) []byte {
 	}
 	b = strconv.AppendInt(append(b, "\r\nContent-Length: "...), int64(len(a.body)), 10)
 	b = append(append(b, "\r\n\r\n"...), a.body...)
+
 	clear(a.header)
 	a.head, a.body, a.typed = b[:0], a.body[:0], false
 	if cap(b) > maxFastRequest { // an idle connection must not keep a large buffer

@@ -34,7 +34,7 @@ type Request struct {
 	route    *Route
 	response http.Header
 	began    time.Time
-	caller   context.Context // ends when the caller of a detached call has left; nil for other calls
+	caller   context.Context // in a detached call, ends when the caller disconnects; otherwise nil
 }
 
 type requestKey struct{}
@@ -52,6 +52,8 @@ var noSniff, noStore = []string{"nosniff"}, []string{"no-store"}
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer s.recovered(w, r.URL.Path)
 	closeIfShed(w, r)
+
+	// Requests of proxies and identity providers have rules of their own.
 	route, sender := s.route(r.URL.Path), access.Sender{Addr: r.RemoteAddr, Zone: zoneOf(r.Context()), TLS: r.TLS}
 	if sender.Zone != access.Outside {
 		if route.Open == Proxy || route.Open == Signed {
@@ -66,12 +68,14 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
+
 	if headerBytes(r) > MaxHeaderBytes {
 		http.Error(w, "the headers are too long", http.StatusRequestHeaderFieldsTooLarge)
 		return
 	}
 	h := w.Header()
 	h["X-Content-Type-Options"], h["Cache-Control"] = noSniff, noStore
+
 	req := s.newRequest(w, r, route, sender)
 	if err := s.admit(r, req); err != nil {
 		req.Refuse(r.Context(), err)
@@ -81,6 +85,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if s.refuseAlone(w, r) {
 		return
 	}
+
 	switch {
 	case route.Method != "" && r.Method != route.Method && (r.Method != "HEAD" || route.Method != "GET"):
 		req.RefuseMethod(r.Context(), w, route.Method)
@@ -92,8 +97,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// callForProxy runs the handler of a [Proxy] route. An ordinary question is never refused for the load of other
-// requests, because some proxies let a request pass after an error.
+// callForProxy runs the handler of a [Proxy] route. A body of ordinary size is exempt from [Limits.Total], because some
+// proxies let a request pass if its auth subrequest fails.
 func (s *Server) callForProxy(w http.ResponseWriter, r *http.Request, route *Route) {
 	if route.MaxBody > 0 {
 		body := &Body{
@@ -116,6 +121,7 @@ func (s *Server) newRequest(w http.ResponseWriter, r *http.Request, route *Route
 		Header: r.Header, Control: http.NewResponseController(w), server: s, route: route, began: time.Now(),
 		response: w.Header(),
 	}
+
 	if route.Audit != "" {
 		req.ID, req.Trace = audit.NewRequestID(), r.Header.Get("Traceparent")
 		w.Header().Set(HeaderRequestID, req.ID)
@@ -145,6 +151,7 @@ func (s *Server) admit(r *http.Request, req *Request) (err error) {
 	if err := s.screen(r, zone); err != nil {
 		return err
 	}
+
 	switch {
 	case open == SignIn && zone != access.Usual:
 		return refusal.ErrNotForApps
@@ -183,6 +190,7 @@ func (s *Server) screen(r *http.Request, zone access.Zone) error {
 		}
 		return nil
 	}
+
 	// From an application network (access.Apps) the node may be reached by any name, so there is no list of hosts. But
 	// browsers send Origin with every POST, and a GET that uses DNS rebinding has a host name with a dot.
 	name := hostName(r.Host)
@@ -204,13 +212,17 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, req *Request) {
 		return
 	}
 
+	// A revocation continues if its caller disconnects, unless the caller has also sent it to another node.
 	route := req.route
 	detach := route.Revokes && r.Header[transport.HeaderHedged] == nil && s.detached.Take()
 	if detach {
 		defer s.detached.Free()
 		req.caller, ctx = ctx, detached{s.halted, ctx}
+		// On the fast path, it takes a call of Done to start watching for the disconnect.
 		defer time.AfterFunc(watchAfter, func() { req.caller.Done() }).Stop()
 	}
+
+	// Choose the deadline and the body limit.
 	limit := int64(route.MaxBody)
 	var done func()
 	switch {
@@ -235,10 +247,13 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, req *Request) {
 		req.Body.ReadCloser, req.Body.server, req.Body.limit, r.Body = r.Body, s, limit, &req.Body
 		defer req.Body.Release(math.MaxInt64)
 	}
+
 	if !isCall(route.Path) || route.Stream {
 		route.Handler(w, r)
 		return
 	}
+
+	// For a unary RPC, refusals of the body are audited here, because the method is never called.
 	if r.ContentLength > limit {
 		req.Refuse(ctx, req.Body.tooLarge())
 		s.refuse(w, r, req.Body.tooLarge())

@@ -29,9 +29,9 @@ func healthz(w http.ResponseWriter, _ *http.Request) {
 	fmt.Fprintln(w, "ok")
 }
 
-// readyz with ?fallback=true is for a load balancer that has no fallback of its own. A node at which only writes fail
-// then stays ready, unless another can take its callers. That is a parameter and not a route, so that the same probe
-// works with earlier releases, which ignore it.
+// readyz answers the readiness probe. With ?fallback=true, a node that can still check but not write stays ready unless
+// another node is ready. That is for load balancers that send no traffic at all when every node is unready. It is a
+// parameter rather than a route so that the same probe works with earlier releases, which ignore it.
 func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	conditions := s.Health.List()
 	ofChecks := conditions.Where(func(c health.Condition) bool { return !c.Writes })
@@ -47,18 +47,19 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	JSON(w, status, answer)
 }
 
-// browserAlert is certificate_unknown, which Chromium sends on each visit to the console even with an exception.
+// browserAlert is the TLS alert certificate_unknown. Chromium sends it on each visit to the console, even after the
+// user has accepted the certificate, so it does not mean that a client is locked out.
 const browserAlert tls.AlertError = 46
 
-// countFailedHandshake counts a connection on which one side has not trusted the other's certificate. An application
-// with a URL from before a rotation gets no further, and so never shows its token.
+// countFailedHandshake counts a client as locked out if either side has rejected the other's certificate. That is the
+// only trace of an application whose REVOKD_URL predates a rotation of the secret, since it never gets to send a token.
 func (s *Server) countFailedHandshake(c net.Conn, state http.ConnState) {
 	secure, ok := c.(*tls.Conn)
 	if !ok || state != http.StateClosed {
 		return
 	}
 
-	err := secure.Handshake() // returns the result of the first one
+	err := secure.Handshake() // the handshake is over, so this only returns its result
 	_, ours := errors.AsType[*tls.CertificateVerificationError](err)
 	theirs, _ := errors.AsType[*net.OpError](err)
 	if ours || theirs != nil && theirs.Op == "remote error" && theirs.Err.Error() != browserAlert.Error() {

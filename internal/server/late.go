@@ -40,7 +40,8 @@ func (s *Server) withDeadline(ctx context.Context, w http.ResponseWriter, r *htt
 		return admission.WithLate(ctx, late), true
 	}
 
-	// This is how callers learn the time, so it is neither counted nor audited. An unread body can end a connection.
+	// Clients learn the server's time from this refusal, so it is neither counted nor audited. Read the body first,
+	// because net/http may close a connection with an unread one.
 	_, _ = io.CopyN(io.Discard, r.Body, int64(s.Limits.Batch)) // it ends with io.EOF, or the caller has gone
 	s.refuse(w, r, connectError(refusal.Of(admission.ErrLate), admission.ErrLate))
 	return nil, false

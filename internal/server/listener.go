@@ -26,9 +26,9 @@ type listener struct {
 	net.Listener
 	server *Server
 
-	mu      sync.Mutex
-	open    int
-	waiting list.List // unauthenticated connections, oldest first
+	mu      sync.Mutex // guards the fields below
+	open    int        // number of connections, authenticated or not
+	waiting list.List  // unauthenticated connections, oldest first
 	// networks has the same connections as waiting, by client network.
 	networks map[netip.Prefix]*list.List
 }
@@ -51,6 +51,7 @@ func (s *Server) Open(ctx context.Context, c net.Conn) (context.Context, net.Con
 		}
 		return ctx, c, sender, nil
 	}
+
 	secure := tls.Server(c, s.secure)
 	handshake, cancel := context.WithTimeout(ctx, s.Limits.Headers)
 	defer cancel()
@@ -78,12 +79,12 @@ type conn struct {
 	net.Conn
 	listener *listener
 	from     netip.Prefix
-	shed     chan struct{}   // see [Shed]
+	shed     chan struct{}   // closed when the client should reconnect; see [Shed]
 	life     context.Context // ends when the connection is closed
 	end      context.CancelFunc
 
 	authenticated atomic.Bool // atomic, so that the client's requests need no lock
-	retired       atomic.Bool // see [conn.retire]
+	retired       atomic.Bool // its credential or CA was removed; see [conn.retire]
 	// callers has what [MarkCaller] has recorded. Requests read it without a lock; listener.mu is held to replace it.
 	callers atomic.Pointer[[]*access.Caller]
 
@@ -93,7 +94,7 @@ type conn struct {
 	tls    *tls.ConnectionState // saved by the fast path, because net/http cannot see it after a hand-back
 
 	// Guarded by listener.mu:
-	gone     bool
+	gone     bool          // no longer counted in listener.open
 	all, own *list.Element // elements of listener.waiting and listener.networks; nil once authenticated
 }
 
@@ -102,6 +103,7 @@ func (l *listener) admit(raw net.Conn) *conn {
 	c := &conn{Conn: raw, socket: raw, listener: l, from: network(raw.RemoteAddr()), shed: *l.server.shed.Load()}
 	c.life, c.end = context.WithCancel(context.Background())
 	c.callers.Store(new([]*access.Caller))
+
 	l.mu.Lock()
 	var evicted *conn
 	if limits := &l.server.Limits; l.open >= limits.Connections || l.waiting.Len() >= limits.Untrusted {
@@ -113,6 +115,8 @@ func (l *listener) admit(raw net.Conn) *conn {
 		}
 		l.leave(evicted)
 	}
+
+	// Every connection starts as unauthenticated.
 	l.open++
 	own := l.networks[c.from]
 	if own == nil {
@@ -122,6 +126,7 @@ func (l *listener) admit(raw net.Conn) *conn {
 	c.all, c.own = l.waiting.PushBack(c), own.PushBack(c)
 	l.server.stats.open.Add(1)
 	l.mu.Unlock()
+
 	if evicted != nil {
 		l.server.stats.evicted.Add(1)
 		_ = evicted.Conn.Close() // its handler notices that and closes it again

@@ -59,6 +59,7 @@ func connectError(r refusal.Refusal, err error) *connect.Error {
 	code := connect.CodeInternal
 	_ = code.UnmarshalText([]byte(r.Code)) // refusal codes have the names of Connect's codes
 	coded := connect.NewError(code, &publicError{r.Message, err})
+
 	details := []proto.Message{Detail(r)}
 	if more, ok := errors.AsType[*withDetail](err); ok {
 		details = append(details, more.detail)
@@ -71,6 +72,7 @@ func connectError(r refusal.Refusal, err error) *connect.Error {
 			coded.AddDetail(detail)
 		}
 	}
+
 	if r.RetryAfter > 0 {
 		coded.Meta().Set("Retry-After", strconv.Itoa(r.RetryAfter))
 	}
@@ -101,7 +103,8 @@ type withDetail struct {
 
 func (e *withDetail) Unwrap() error { return e.error }
 
-// HeaderBadInput tells a sidecar of [refusal.Refusal.BadInput], in the protocols whose errors have no kinds.
+// HeaderBadInput marks an error response as the caller's fault; see [refusal.Refusal.BadInput]. A sidecar needs it for
+// the endpoints that are not RPCs, whose errors have no ErrorDetail.
 const HeaderBadInput = "Revokd-Bad-Input"
 
 // Done records the result and the latency of a call in the metrics. It returns the error for the caller, or nil.
@@ -119,6 +122,7 @@ func (r *Request) Done(err error) (coded *connect.Error) {
 			r.response.Set("Connection", "close")
 		}
 	}
+
 	s.stats.calls.WithLabelValues(path, code).Inc()
 	s.stats.seconds.WithLabelValues(path, code).Observe(took.Seconds())
 	if s.Logger.IsTrace() {
@@ -139,6 +143,7 @@ func (s *Server) refuse(w http.ResponseWriter, r *http.Request, err error) {
 	if retry := coded.Meta().Get("Retry-After"); retry != "" {
 		w.Header().Set("Retry-After", retry)
 	}
+
 	if isCall(r.URL.Path) && s.refuser.IsSupported(r) {
 		_ = s.refuser.Write(w, r, coded) // fails only if the client has gone
 		return

@@ -9,7 +9,8 @@ import (
 	"github.com/revokd/revokd/internal/access"
 )
 
-// A connection is in the guard's [trust.Set] for its client certificate, and for the credentials that it has used.
+// This file closes a connection when the CA of its client certificate, or every credential that it has used, is
+// removed. To that end it registers the connection in the guard's [trust.Set].
 
 // retireGrace is how long a connection stays open after its credential was removed. In a rotation, a client may have a
 // new certificate and still use a connection that it opened with the old one. Closing that at once would fail requests.
@@ -21,7 +22,8 @@ func (c *conn) retire() {
 	time.AfterFunc(retireGrace, func() { _ = c.Close() }) // its handler notices that and closes it again
 }
 
-// tlsConfig returns s.TLS, or nil, with handshakes that add their connections to the guard's set.
+// tlsConfig returns a copy of s.TLS that registers each connection in the guard's [trust.Set] during the handshake. It
+// returns nil without TLS.
 func (s *Server) tlsConfig() *tls.Config {
 	if s.TLS == nil {
 		return nil
@@ -61,8 +63,8 @@ func MarkCaller(ctx context.Context, caller *access.Caller) {
 
 func (c *conn) knownCallers() []*access.Caller { return *c.callers.Load() }
 
-// hasCredential reports whether one of the connection's credentials is left. Tokens belong to single requests, and the
-// connection may be a proxy's, or that of a client which has switched to a new token.
+// hasCredential reports whether any credential that the connection has used is still configured. One is enough, because
+// a proxy sends the tokens of many callers over one connection, and a client may have switched to a new token.
 func (c *conn) hasCredential() bool {
 	return slices.ContainsFunc(c.knownCallers(), c.listener.server.Guard.Credentials().Has)
 }

@@ -34,8 +34,8 @@ type Route struct {
 	// Detached lets a call continue when the client disconnects. Many identity providers send a logout only once, and
 	// wait only a few seconds.
 	Detached bool
-	// Revokes is Detached for a method of the API, which keeps its usual deadline. At most [Limits.Connections] such
-	// calls are detached at once. A failure that the caller has not waited for is logged.
+	// Revokes is like Detached, for an RPC that revokes tokens, but the call keeps its usual deadline. At most
+	// [Limits.Connections] such calls are detached at once. If one fails after its caller has left, that is logged.
 	Revokes bool
 	// Audit is the route's name in the audit log. It is set if the route changes anything, and the server then also
 	// audits the requests that it refuses itself.

@@ -32,6 +32,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	}
 	failed := make(chan error, 1)
 	accept := s.newListener(ln)
+
 	// A second Serve accepts the connections that the fast path hands back. net/http configures HTTP/2 in its first
 	// Serve, which must be the one for the port, so the second one starts from BaseContext, which is called after that.
 	var second sync.WaitGroup
@@ -43,6 +44,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		}
 		return context.Background()
 	}
+
 	go func() {
 		if s.TLS != nil {
 			failed <- srv.ServeTLS(accept, "", "")
@@ -51,20 +53,24 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		failed <- srv.Serve(accept)
 	}()
 	s.Logger.Info("listening", "address", ln.Addr().String(), "tls", s.TLS != nil)
+
 	var err error
 	select {
 	case err = <-failed:
 		close(s.stopping)
 		s.halt()
 	case <-ctx.Done():
+		// Report "not ready", but keep serving until load balancers have noticed.
 		close(s.stopping)
 		linger := time.NewTimer(s.Linger)
 		defer linger.Stop()
 		select {
 		case <-linger.C:
 		case err := <-failed:
-			failed <- err
+			failed <- err // put it back for the receive below
 		}
+
+		// Stop accepting requests, and let the running ones finish.
 		drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.Drain)
 		defer cancel()
 		context.AfterFunc(drain, s.halt) // Shutdown does not wait for a call whose HTTP/2 connection has ended
@@ -74,11 +80,15 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		}
 		<-failed
 	}
+
+	// Close the remaining connections. With a canceled context, drain interrupts those on the fast path at once.
 	err = errors.Join(err, srv.Close())
 	over, end := context.WithCancel(ctx)
 	end()
 	fast.drain(over)
 	second.Wait()
+
+	// Refuse further handlers, and wait for the running ones.
 	s.mu.Lock()
 	s.ended = true
 	s.mu.Unlock()
@@ -94,6 +104,8 @@ func (s *Server) counted(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler)
 	}
 	defer s.running.Done()
+
+	// net/http does not know that a connection from the fast path has TLS.
 	if own, ok := r.Context().Value(connKey{}).(*conn); ok && r.TLS == nil {
 		r.TLS = own.tls
 	}

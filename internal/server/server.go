@@ -105,6 +105,7 @@ const (
 	envelopeBytes = 5 // the length prefix of a gRPC message
 )
 
+// validate fills in the defaults, and rejects negative limits.
 func (c *Config) validate() error {
 	c.Health = cmp.Or(c.Health, new(health.Tracker))
 	l, negative := &c.Limits, false
@@ -119,6 +120,7 @@ func (c *Config) validate() error {
 		*v, negative = cmp.Or(*v, seconds*time.Second), negative || *v < 0
 	}
 	l.Total = cmp.Or(l.Total, 64<<20)
+
 	if negative || l.Total < 0 {
 		return fmt.Errorf("server: limits: %w: not negative", revocation.ErrInvalid)
 	}
@@ -134,14 +136,14 @@ type Server struct {
 	interceptor Interceptor                   // may be nil
 	fastConns   atomic.Pointer[fastConns]     // set by Serve
 	shed        atomic.Pointer[chan struct{}] // for new connections; see [Server.Shed]
-	run         string                        // identifies this process
+	run         string                        // random; identifies this run of the process
 	refuser     *connect.ErrorWriter
 	stats       stats
 	secure      *tls.Config  // see [Server.tlsConfig]
 	pending     atomic.Int64 // bytes of all requests in progress
 
-	detached Slots           // for the calls of routes with Revokes
-	halted   context.Context // ends those calls, when Drain has passed
+	detached Slots           // limits the number of detached calls; see [Route.Revokes]
+	halted   context.Context // the parent of detached calls; canceled when Drain has passed
 	halt     context.CancelFunc
 
 	stopping chan struct{} // closed when the context of Serve has ended
@@ -155,6 +157,7 @@ func New(cfg Config) (*Server, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+
 	s := &Server{Config: cfg, routes: map[string]*Route{}, refuser: connect.NewErrorWriter()}
 	s.stopping, s.run = make(chan struct{}), rand.Text()[:8]
 	s.shed.Store(new(make(chan struct{})))
@@ -162,6 +165,7 @@ func New(cfg Config) (*Server, error) {
 	s.halted, s.halt = context.WithCancel(context.Background())
 	s.stats.init()
 	s.secure = s.tlsConfig()
+
 	return s, s.Add(
 		Route{Path: "/healthz", Method: http.MethodGet, Open: Anybody, Handler: healthz},
 		Route{Path: "/readyz", Method: http.MethodGet, Open: Anybody, Handler: s.readyz},

@@ -13,8 +13,8 @@ import (
 // must not be called concurrently.
 func (s *Server) Shed() { close(*s.shed.Swap(new(make(chan struct{})))) }
 
-// Shed returns a channel that [Server.Shed] closes if the connection of ctx was open then. A caller's stream or long
-// poll should end with it.
+// Shed returns a channel that is closed when [Server.Shed] asks the connection of ctx to reconnect. A stream or long
+// poll should end then.
 func Shed(ctx context.Context) <-chan struct{} {
 	if c, ok := ctx.Value(connKey{}).(*conn); ok {
 		return c.shed
@@ -43,6 +43,6 @@ func closeIfShed(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// FailOpen keeps the connection of a caller that accepts verdicts of any staleness. If all nodes lag, its load balancer
-// would have no node for a new connection.
+// FailOpen keeps a shed connection open after this request. It is for callers that accept verdicts of any staleness: if
+// all nodes lag, their load balancer would have no node for a new connection.
 func FailOpen(ctx context.Context) { RequestOf(ctx).response.Del("Connection") }

@@ -19,6 +19,7 @@ func (m *stats) init() {
 	m.seconds = meter.NewHistogramVec(api+"request_seconds", "Latency, from the decoded request to the answer.",
 		[]float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 10, 30},
 		"method", "code")
+
 	m.open = meter.NewGauge(api+"connections", "Open connections.")
 	m.dropped = meter.NewCounter(api+"connections_refused_total", "Connections closed because there were too many.")
 	m.evicted = meter.NewCounter(api+"connections_evicted_total", "Unauthenticated connections closed to make room.")

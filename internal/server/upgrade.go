@@ -31,6 +31,7 @@ func Upgrade(ctx context.Context, protocol string) (net.Conn, error) {
 	if raw := rawsock.New(own.Conn); raw != nil {
 		own.socket = raw
 	}
+
 	_ = c.SetDeadline(time.Now().Add(r.server.Limits.Read)) // on failure the write fails too
 	if buffered.Reader.Buffered() > 0 {
 		err = errors.New("data before the answer to an upgrade")
@@ -42,6 +43,7 @@ func Upgrade(ctx context.Context, protocol string) (net.Conn, error) {
 		_ = c.Close()
 		return nil, err
 	}
+
 	_ = c.SetDeadline(time.Time{})
 	return c, nil
 }

@@ -15,7 +15,8 @@ const (
 	ValuesOfMany = 100_000 // for a batch: 100 for each of its at most 1000 items
 	MaxNesting   = 128
 
-	// FewValues is how many values a request may have without [Body.Reserve]. They take no more than its connection.
+	// FewValues is how many values a request may have without [Body.Reserve]. So few take no more memory than the
+	// connection itself.
 	FewValues = 256
 	// valueBytes is about the memory of one decoded value.
 	valueBytes = 128
@@ -57,6 +58,7 @@ func (b *Body) Reserve(values int) error {
 	if values <= FewValues {
 		return nil
 	}
+
 	n := int64(values) * valueBytes
 	// Take nothing unless all fits. Otherwise requests that arrive together would refuse each other.
 	for {
@@ -89,6 +91,7 @@ func (b *Body) Text(size int64) ([]byte, error) {
 	return text, b.admit(max(CountJSON(text), bytes.Count(text, []byte("&"))), ValuesOfMany)
 }
 
+// admit reserves memory for a number of values, or returns [ErrValues] if there are more than most.
 func (b *Body) admit(values, most int) error {
 	if values > most {
 		return ErrValues

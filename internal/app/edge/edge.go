@@ -110,7 +110,7 @@ type Edge struct {
 	checker *service.Checker
 	writer  *service.Writer
 	logouts *provider.Front
-	lagging func() bool
+	lagging func() bool // while it returns true, callers are asked to reconnect
 }
 
 // New returns an Edge. It starts no goroutine.
@@ -118,6 +118,7 @@ func New(cfg Config) (_ *Edge, err error) {
 	if cfg.Node == nil || cfg.Verifier == nil {
 		return nil, fmt.Errorf("edge: %w: a node and a verifier are required", revocation.ErrInvalid)
 	}
+
 	cfg.Clock, cfg.Logger = cmp.Or(cfg.Clock, clock.System()), cmp.Or(cfg.Logger, hclog.NewNullLogger())
 	cfg.Version = cmp.Or(cfg.Version, cfg.Node.Status().Version)
 	if cfg.Now == nil {
@@ -126,6 +127,7 @@ func New(cfg Config) (_ *Edge, err error) {
 	if cfg.Insecure {
 		cfg.Hosts = []string{"*"}
 	}
+
 	cfg.Rates.Apply(cfg.Node)
 	e := &Edge{lagging: cfg.Node.Lagging}
 	rules := access.Config{TLS: cfg.TLS != nil, Credentials: cfg.Credentials, Apps: cfg.Apps, Now: cfg.Now}
@@ -139,6 +141,7 @@ func New(cfg Config) (_ *Edge, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	e.checker = service.NewChecker(service.NewNodeReplica(cfg.Node, cfg.Clock), cfg.Verifier,
 		cfg.Logger.Named("gateway"))
 	e.writer = service.NewWriter(e.checker, service.WriterConfig{
@@ -157,6 +160,7 @@ func (e *Edge) addFronts(cfg *Config) error {
 	e.Recent = meter.Group{s.Metrics(), c, proxies, cfg.Process}
 	providers.StateDir = cfg.IssuerDir
 	e.Peer, e.logouts = peer.New(s, n), providers
+
 	e.Admin = admin.New(admin.Config{
 		Agent: cfg.Agent, Server: s, Checker: c, Writer: w, Node: n, Verifier: cfg.Verifier, Audit: cfg.Audit,
 		Dev: cfg.Dev != nil, Recent: e.Recent, ProviderLogouts: providers.Summary,
@@ -165,6 +169,7 @@ func (e *Edge) addFronts(cfg *Config) error {
 		Node: n.Status().Name, Version: cfg.Version, Server: s, Checker: c, Writer: w,
 		Secret: n.Secret("revokd console"), Now: cfg.Now,
 	})
+
 	var noRedis error
 	e.Redis, noRedis = redis.New(redis.Config{
 		Settings: cfg.Redis, Server: s, Checker: c, Writer: w, Now: time.Now, Logger: cfg.Logger.Named("redis"),
@@ -179,6 +184,7 @@ func (e *Edge) addFronts(cfg *Config) error {
 	if err = errors.Join(err, noRedis); err != nil {
 		return err
 	}
+
 	s.Health.Watch(s.Conditions, c.Conditions, w.Conditions, providers.Conditions, e.Redis.Conditions)
 	e.Scraped, err = Mount(s, cfg.Version, []server.Front{
 		rpc.New(s, c, w, cfg.Dev),
@@ -216,12 +222,16 @@ func (e *Edge) Serve(ctx context.Context, ln net.Listener) error {
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer stop()
+
 	running.Go(func() { e.Admin.Run(background) })
 	running.Go(func() { shedWhile(background, e.lagging, e.Shed) })
 	running.Go(func() { e.Redis.Migrate(background) })
 	running.Go(func() { e.logouts.Run(background, func() bool { return len(e.WaitingFor()) == 0 }) })
-	counting, sumUp := context.WithCancel(context.WithoutCancel(ctx)) // outlives ctx, to count requests during shutdown
+
+	// The audit summaries outlive ctx, so that they include the requests during shutdown.
+	counting, sumUp := context.WithCancel(context.WithoutCancel(ctx))
 	defer sumUp()
 	running.Go(func() { e.writer.RunAuditSummaries(counting) })
+
 	return e.Server.Serve(ctx, ln)
 }

@@ -11,7 +11,7 @@ import (
 // Limits of a [NewMetricsServer], which asks for no credential.
 const (
 	maxScrapers = 100         // open connections
-	scrapeDrain = time.Second // it stops after the API, which may have used most of Docker's 10 s
+	scrapeDrain = time.Second // short, because the API drains first and Docker allows only 10 s for both
 )
 
 // NewMetricsServer returns a server that shows the /metrics of a sidecar's or gateway's API to anybody. It has no

@@ -7,16 +7,17 @@ import (
 
 const (
 	lagEvery = 100 * time.Millisecond
-	// A caller comes back until its load balancer has noticed, and for as long as all nodes lag. So the pause between
-	// two rounds of shedding is half of the time for which the node has lagged, within these limits.
+	// A shed caller reconnects to this node until its load balancer notices the lag, and for as long as all nodes lag.
+	// So shedding backs off: the pause between two rounds is half the duration of the lag so far, within these limits.
 	minShedPause = time.Second
 	maxShedPause = 30 * time.Second
 )
 
-// shedWhile calls shed in rounds whenever lagging returns true, until ctx ends.
+// shedWhile calls shed repeatedly, with growing pauses, while lagging returns true. It returns when ctx ends.
 func shedWhile(ctx context.Context, lagging func() bool, shed func()) {
 	tick := time.NewTicker(lagEvery)
 	defer tick.Stop()
+
 	var lagged time.Duration
 	for rested := minShedPause; ; rested += lagEvery {
 		select {
@@ -24,6 +25,7 @@ func shedWhile(ctx context.Context, lagging func() bool, shed func()) {
 			return
 		case <-tick.C:
 		}
+
 		if !lagging() {
 			lagged = 0
 			continue

@@ -68,8 +68,10 @@ func NewSidecar(cfg SidecarConfig) (*Sidecar, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	e.Server, e.relay = s, relay.New(s, cfg.Nodes, now)
 	c.OnSample, c.UserClaim = e.relay.Sample, cfg.UserClaim
+
 	e.Redis, err = redis.New(redis.Config{
 		Settings: cfg.Redis, Server: s, Checker: c, Writer: e.relay, AnyPassword: true, Now: now,
 		Logger: log.Named("redis"), Info: func() redis.Info {
@@ -83,6 +85,7 @@ func NewSidecar(cfg SidecarConfig) (*Sidecar, error) {
 		return nil, err
 	}
 	s.Health.Watch(s.Conditions, c.Conditions, e.relay.Conditions, e.Redis.Conditions)
+
 	// This is every protocol of a sidecar. None gets a service.Writer, so e.relay must forward all writes to a node.
 	_, err = Mount(s, cfg.Version, []server.Front{
 		e.relay,
@@ -95,6 +98,7 @@ func NewSidecar(cfg SidecarConfig) (*Sidecar, error) {
 	return e, err
 }
 
+// routes is a [server.Front] that consists of a fixed list of routes.
 type routes []server.Route
 
 func (r routes) Routes() []server.Route { return r }

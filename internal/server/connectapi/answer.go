@@ -44,6 +44,7 @@ func rule(r revocation.Rule) *pb.Rule {
 	if r.Shape != nil {
 		m.Claims, m.Compared = r.Shape.Names, r.Shape.Compared
 	}
+
 	switch since, known := r.Since(); {
 	case r.Class == revocation.ClassBelow:
 		m.Below = r.Value
@@ -59,6 +60,7 @@ func rule(r revocation.Rule) *pb.Rule {
 func Explanation(c *service.Checker, e *service.Explanation) *pb.ExplainResponse {
 	m := &pb.ExplainResponse{Verdict: Verdict(c, &e.CheckResult)}
 	m.Verdict.Hint = cmp.Or(c.LockoutAdvice(e), m.Verdict.Hint)
+
 	for _, s := range e.Steps {
 		step := &pb.ExplainResponse_Step{
 			Kind: ruleKinds[s.Class], Result: s.Result, ComparedClaim: s.ComparedClaim, Actor: int32(s.Actor),
@@ -126,7 +128,7 @@ func Durability(d node.Durability) pb.Durability {
 	return pb.Durability_DURABILITY_DISK
 }
 
-// Written reports whether r is a real receipt. A call that reached no write returns the zero Receipt.
+// Written reports whether r is the receipt of a write, and not the zero Receipt of a call that ended before writing.
 func Written(r *service.Receipt) bool { return r.Ack != node.AckDefault }
 
 // Receipt converts a receipt to its protobuf message.

@@ -34,6 +34,7 @@ func quickCheck(b []byte, m *pb.CheckRequest) bool {
 	if !ok || !r.Done() {
 		return false
 	}
+
 	m.Reset()
 	m.Subject, m.KeyId = read.Subject, read.KeyId
 	return true
@@ -46,8 +47,11 @@ func quickActive(m *pb.CheckResponse) ([]byte, bool) {
 		m.GetHint() != "" || !age.IsValid() || age.GetSeconds() < 0 || age.GetNanos() < 0 {
 		return nil, false
 	}
+
 	b := append(make([]byte, 0, 64), `{"verdict":"VERDICT_ACTIVE","age":"`...)
 	b = strconv.AppendInt(b, age.GetSeconds(), 10)
+
+	// Like protojson, write a fraction of 3, 6 or 9 digits.
 	if nanos := int64(age.GetNanos()); nanos > 0 {
 		point := len(b)
 		b = strconv.AppendInt(b, 1e9+nanos, 10) // adding 1e9 pads with zeros; the leading 1 then becomes the '.'

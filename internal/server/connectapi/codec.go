@@ -27,8 +27,8 @@ import (
 // Unmarshal never returns an error, because Connect would then respond before any interceptor runs, without an
 // ErrorDetail. Instead it empties the message and stores the error in an unknown field, where [Decoded] finds it.
 //
-// A codec does not know its request, and so cannot reserve memory. It therefore leaves a message with many values
-// undecoded, in the same unknown field, for [finish].
+// A codec does not know its request, and so cannot reserve memory. It therefore stores a message with many values
+// undecoded in the same unknown field. [finish] reserves the memory and decodes it.
 type jsonCodec struct{ name string }
 
 func (c jsonCodec) Name() string { return c.name }
@@ -40,6 +40,7 @@ func (jsonCodec) Marshal(m any) ([]byte, error) {
 			return b, nil
 		}
 	}
+
 	b, err := protojson.Marshal(m.(proto.Message))
 	if err != nil {
 		return nil, err
@@ -60,6 +61,7 @@ func (jsonCodec) Unmarshal(b []byte, m any) error {
 	return nil
 }
 
+// decodeJSON decodes b into msg, or stores the error in msg. It accepts the variants described in rewrite.go.
 func decodeJSON(b []byte, msg proto.Message) {
 	if _, ok := msg.(*pb.LogoutRequest); ok {
 		b = reasonAsNumber(b)
@@ -106,8 +108,8 @@ func decodeProto(b []byte, msg proto.Message) {
 	}
 }
 
-// postpone reports whether a message has too many values to be decoded now. It then marks msg: as refused, or with b
-// for [finish].
+// postpone reports whether the message b has too many values to be decoded now. If so, it stores an error in msg if b
+// exceeds the limit, and otherwise b itself, for [finish] to decode.
 func postpone(msg proto.Message, b []byte, values int, format uint64) bool {
 	switch {
 	case values > maxValues(msg):
@@ -137,10 +139,12 @@ func finish(r *server.Request, m any) error {
 	default:
 		return nil
 	}
+
 	values, size := binary.Uvarint(b[n:])
 	if err := r.Body.Reserve(int(values)); err != nil {
 		return err
 	}
+
 	proto.Reset(msg)
 	if format == laterJSON {
 		decodeJSON(b[n+size:], msg)
@@ -189,8 +193,8 @@ type protoScan struct {
 // strayField is a field that is not in the schema.
 type strayField struct {
 	number protowire.Number
-	of     protoreflect.MessageDescriptor // nil: there is no such field
-	forged bool                           // the sender has used markNumber, which only a codec may
+	of     protoreflect.MessageDescriptor // the message that has the field; nil if all fields are known
+	forged bool                           // the sender has used markNumber, which is reserved for the codecs
 }
 
 // count subtracts the number of values in b from p.left. It stops at the first malformed field.
@@ -205,8 +209,11 @@ func (p *protoScan) count(b []byte, d protoreflect.MessageDescriptor, nesting in
 		if n < 0 {
 			return
 		}
+
 		value := b[:n]
 		b = b[n:]
+
+		// Protobuf treats a field of the wrong wire type as unknown, unless it is a packed list.
 		f := d.Fields().ByNumber(number)
 		if f == nil || kind != wireType(f) && !(f.IsList() && kind == protowire.BytesType) {
 			p.unknown = strayField{number, d, p.unknown.forged || number == markNumber}
@@ -218,6 +225,8 @@ func (p *protoScan) count(b []byte, d protoreflect.MessageDescriptor, nesting in
 			}
 			continue
 		}
+
+		// The field is a nested message.
 		if nesting == 0 {
 			p.left = -1
 			return
@@ -245,27 +254,31 @@ func wireType(f protoreflect.FieldDescriptor) protowire.Type {
 // flaw describes a decoding error and its position, without quoting the message.
 type flaw struct {
 	what, line, column uint64
-	where              string // the field or the expected value, in words from the schema only
+	where              string // the field or the expected value; never text from the request
 }
 
+// The kinds of content that the field markNumber can have.
 const (
 	notProto uint64 = iota
 	notJSON
 	unknownMember
 	tooManyValues
 	unknownField
-	laterJSON // no flaw: see postpone
+	laterJSON // this and the next are not errors; see postpone
 	laterProto
 )
 
+// position matches the line and column in an error of protojson.
 var position = regexp.MustCompile(`\(line (\d+):(\d+)\)`)
 
+// flawOf describes err, which protojson has returned for b, a message of type d.
 func flawOf(err error, b []byte, d protoreflect.MessageDescriptor) flaw {
 	text := err.Error()
 	f := flaw{what: notJSON}
 	if strings.Contains(text, ": unknown field \"") {
 		f.what = unknownMember
 	}
+
 	if at := position.FindStringSubmatch(text); at != nil {
 		f.line, _ = strconv.ParseUint(at[1], 10, 32)
 		f.column, _ = strconv.ParseUint(at[2], 10, 32)
@@ -276,6 +289,7 @@ func flawOf(err error, b []byte, d protoreflect.MessageDescriptor) flaw {
 		}
 		return f
 	}
+
 	// protojson reports no position for truncated input or invalid UTF-8, so ask encoding/json.
 	var syntax *json.SyntaxError
 	if errors.As(json.Unmarshal(b, new(json.RawMessage)), &syntax) {
@@ -304,6 +318,7 @@ func (f flaw) String() string {
 	default:
 		s = "the message in the binary format of Protobuf expected"
 	}
+
 	if f.line > 0 {
 		s += fmt.Sprintf(" at line %d, column %d", f.line, f.column)
 	}
@@ -347,6 +362,8 @@ func Decoded(m any) error {
 	if b == nil {
 		return nil
 	}
+
+	// The field holds the kind, the line and the column as varints, and then the text.
 	var parts [3]uint64
 	for i := range parts {
 		v, n := binary.Uvarint(b)

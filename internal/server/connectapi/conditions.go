@@ -7,8 +7,8 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// AddCondition adds c to a status, and also to the older field that clients before 0.7 read. prefix begins the message
-// of a condition that is not the node's own, and which therefore says nothing about its readiness.
+// AddCondition adds c to a status, and also to the older fields that clients before 0.7 read. prefix is put before the
+// message. A nonempty prefix means that the condition is not the node's own, so it does not affect m.Ready.
 func AddCondition(m *pb.StatusResponse, c health.Condition, prefix string) {
 	message := prefix + c.Private()
 	m.Conditions = append(m.Conditions, &pb.Condition{

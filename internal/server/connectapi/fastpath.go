@@ -24,12 +24,14 @@ func FastPath[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn
 			general(w, r)
 			return
 		}
+
 		ctx, h := r.Context(), w.Header()
 		if timeout > 0 {
 			var done func()
 			ctx, done = server.WithTimeout(ctx, timeout)
 			defer done()
 		}
+
 		h["Content-Type"], h["Accept-Encoding"] = r.Header["Content-Type"], noCompression
 		answer, err := call(ctx, s, r.ContentLength, h, fn)
 		if err != nil {
@@ -61,6 +63,7 @@ func plainCall(r *http.Request) (timeout time.Duration, ok bool) {
 		h["Content-Encoding"] != nil || version != nil && version[0] != "1" {
 		return 0, false
 	}
+
 	text := h["Connect-Timeout-Ms"]
 	if text == nil {
 		return 0, true
@@ -76,11 +79,13 @@ func call[Q, A any](ctx context.Context, s *server.Server, size int64, h http.He
 	if server.IsProto(r.Header) {
 		codec = protoCodec{}
 	}
+
 	text, err := r.Body.All(size)
 	if err != nil {
 		return nil, err
 	}
 	_ = codec.Unmarshal(text, question) // errors are stored in the message; see Decoded
+
 	var answer *A
 	err = interceptor{s}.unary(r, question, func() (err error) {
 		err = ctx.Err()
@@ -92,6 +97,7 @@ func call[Q, A any](ctx context.Context, s *server.Server, size int64, h http.He
 	if err != nil {
 		return nil, err
 	}
+
 	text, err = codec.Marshal(answer)
 	if err != nil {
 		return nil, connect.NewError(connect.CodeInternal, err)

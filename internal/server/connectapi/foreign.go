@@ -27,6 +27,7 @@ func (c foreignCodec) Unmarshal(b []byte, m any) error {
 	} else {
 		values, decode = server.CountJSON(b), protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal
 	}
+
 	switch {
 	case values > server.ValuesOfOne:
 		return server.ErrValues

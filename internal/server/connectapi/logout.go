@@ -8,7 +8,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// LogoutOf converts the request for a logout. An invalid one sets Err.
+// LogoutOf converts a logout request from protobuf. If m is invalid, the result has Err set.
 func LogoutOf(m *pb.LogoutRequest) service.LogoutRequest {
 	l := service.LogoutRequest{
 		Token: m.GetToken(), RefreshToken: m.GetRefreshToken(), Reason: wire.UnknownReason, Comment: m.GetComment(),
@@ -17,6 +17,7 @@ func LogoutOf(m *pb.LogoutRequest) service.LogoutRequest {
 	if _, ok := pb.Reason_name[int32(m.GetReason())]; ok {
 		l.Reason = revocation.Reason(m.GetReason())
 	}
+
 	switch m.GetTarget().(type) {
 	case *pb.LogoutRequest_Who:
 		who, err := wire.Who(m.GetWho())
@@ -24,6 +25,7 @@ func LogoutOf(m *pb.LogoutRequest) service.LogoutRequest {
 	case nil:
 		l.Err = refusal.Bad("token", "missing", "", "a token, or who")
 	}
+
 	switch m.GetScope() {
 	case pb.LogoutScope_LOGOUT_SCOPE_UNSPECIFIED, pb.LogoutScope_LOGOUT_SCOPE_SESSION:
 	case pb.LogoutScope_LOGOUT_SCOPE_EVERYWHERE:

@@ -14,11 +14,12 @@ type Undoing interface {
 	GetRecords() []string
 }
 
-// Undone returns a write order for the rule that m names, either by claims or by the fingerprints of its records.
+// Undone returns a write request for the rule that m names, either by claims or by the fingerprints of its records.
 func Undone(m Undoing) (o service.WriteRequest) {
 	if len(m.GetRecords()) == 0 {
 		return Named(m.GetMatch(), m.GetWho())
 	}
+
 	o.Target = service.ByRecords
 	if m.GetMatch() != nil || m.GetWho() != nil {
 		o.Err = refusal.Bad("records", "conflict", "", "one of match, who and records")

@@ -23,8 +23,7 @@ const (
 	maxMaxStaleness = time.Hour
 )
 
-// Named returns a write order that targets the tokens selected by either m or w. An invalid request sets the order's
-// Err.
+// Named returns a write request for the tokens that either m or w selects. If they are invalid, the result has Err set.
 func Named(m *pb.Match, w *pb.Who) (o service.WriteRequest) {
 	switch {
 	case m != nil && w != nil:
@@ -36,6 +35,8 @@ func Named(m *pb.Match, w *pb.Who) (o service.WriteRequest) {
 		o.Target = service.ByMatch
 		o.Match, o.Err = wire.Match(m)
 	}
+
+	// An invalid request has no match, so keep the names of its claims for the audit log.
 	if o.Err != nil {
 		o.ClaimNames = slices.AppendSeq(slices.Collect(maps.Keys(m.GetClaims())), maps.Keys(m.GetIntegers()))
 		o.ClaimNames = slices.AppendSeq(o.ClaimNames, maps.Keys(m.GetBooleans()))
@@ -59,6 +60,7 @@ func Freshness(m *pb.CheckRequest) (f service.Freshness, err error) {
 		return f, refusal.Bad("freshness", "out_of_range", "integer",
 			"FRESHNESS_ANY, FRESHNESS_QUORUM, FRESHNESS_ALL or FRESHNESS_NOW")
 	}
+
 	f.MaxStaleness, err = Duration("max_staleness", m.GetMaxStaleness(), maxMaxStaleness)
 	return f, err
 }

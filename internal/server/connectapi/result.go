@@ -15,6 +15,7 @@ func ResultOf(m *pb.RevokeResponse) (r service.Result) {
 	}
 	r.Rule.ExpiresAt = uint32(m.GetRule().GetExpiresAt().GetSeconds())
 	r.UsableAfter = m.GetUsableAfter().AsTime().UnixMilli()
+
 	var notes []revocation.Note
 	for _, n := range m.GetNotes() {
 		notes = append(notes, revocation.Note{Kind: n.GetKind(), Message: n.GetMessage()})

@@ -22,6 +22,7 @@ func reasonAsNumber(b []byte) []byte {
 	if open, _ := decoder.Token(); open != json.Delim('{') {
 		return b
 	}
+
 	for decoder.More() {
 		var value json.RawMessage
 		key, err := decoder.Token()
@@ -56,12 +57,14 @@ func rewriteWho(b []byte) []byte {
 	if !bytes.Contains(b, []byte(`"who"`)) {
 		return nil
 	}
+
 	decoder := json.NewDecoder(bytes.NewReader(b))
 	decoder.UseNumber()
 	var message any
 	if decoder.Decode(&message) != nil || decoder.More() || !eachWho(message, rewriteIDs) {
 		return nil
 	}
+
 	out, err := json.Marshal(message)
 	if err != nil {
 		return nil
@@ -97,6 +100,7 @@ func rewriteIDs(who map[string]any) (changed bool) {
 			who[name], changed = n.String(), true
 		}
 	}
+
 	// Protobuf cannot tell an empty user from none, so the write would hit the whole tenant or client. Use a space
 	// instead: it survives decoding and forwarding, and the node then refuses only this item, for its empty id.
 	empty := func(name string) bool { return who[name] == nil || who[name] == "" }

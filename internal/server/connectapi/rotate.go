@@ -33,9 +33,11 @@ func RotationOf(m *pb.RotateResponse) (r service.Rotation) {
 			r.Turn = service.Turn(ours)
 		}
 	}
+
 	next := m.GetNext()
 	r.Next.Session, r.Next.Generation, r.Next.AuthTime = next.GetSid(), next.GetGen(), next.GetAuthTime()
 	r.Verdict.Rule.Reason, r.Hint = revocation.Reason(m.GetRule().GetReason()), m.GetHint()
+
 	for cause := revocation.CauseNotReady; cause.String() != ""; cause++ {
 		if cause.String() == m.GetUnknownCause() {
 			r.Verdict.Cause = cause

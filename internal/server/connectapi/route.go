@@ -35,6 +35,7 @@ func Unary[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Me
 		setAfter(answer.Header(), m)
 		return answer, nil
 	}
+
 	handler := connect.NewUnaryHandler(procedure, unary, Options(s)...)
 	return server.Route{
 		Path: procedure, Roles: roles, MaxBody: s.Limits.Message, Revokes: Revokes[procedure],
@@ -42,7 +43,8 @@ func Unary[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Me
 	}
 }
 
-// Revokes has the methods whose failure leaves tokens valid. A stream is not among them: its caller resumes it.
+// Revokes is the set of methods that revoke tokens, and so continue after their caller disconnects; see
+// [server.Route.Revokes]. RevokeStream is not among them, because its caller resumes it.
 var Revokes = map[string]bool{
 	rpc.RevocationServiceLogoutProcedure: true, rpc.RevocationServiceRevokeProcedure: true,
 	rpc.RevocationServiceBlockProcedure: true, rpc.RevocationServiceRevokeBatchProcedure: true,
@@ -105,6 +107,7 @@ func (i interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 func (i interceptor) unary(r *server.Request, message any, method func() error) (err error) {
 	r.Decoded()
 	defer func() { err = i.end(r, err, recover()) }()
+
 	r.Err = finish(r, message)
 	if r.Err == nil {
 		r.Err = Decoded(message)

@@ -16,6 +16,8 @@ func wanted(b []byte, d protoreflect.MessageDescriptor, line, column int) string
 	if !ok || len(keys) == 0 {
 		return ""
 	}
+
+	// Follow the keys through the schema to the field.
 	var names []string
 	var f protoreflect.FieldDescriptor
 	for _, key := range keys {
@@ -32,6 +34,7 @@ func wanted(b []byte, d protoreflect.MessageDescriptor, line, column int) string
 		}
 		d = f.Message()
 	}
+
 	want := typeText(f)
 	if f.IsMap() {
 		want = "an object, and each value in it " + typeText(f.MapValue())
@@ -52,6 +55,8 @@ func members(b []byte, d protoreflect.MessageDescriptor, line, column int) strin
 	if !ok {
 		return ""
 	}
+
+	// The last key is the unknown member. The others lead to the message that should contain it.
 	for _, key := range keys[:max(0, len(keys)-1)] {
 		f := d.Fields().ByJSONName(key)
 		if f == nil {
@@ -62,6 +67,7 @@ func members(b []byte, d protoreflect.MessageDescriptor, line, column int) strin
 		}
 		d = f.Message()
 	}
+
 	var names []string
 	for i := range d.Fields().Len() {
 		names = append(names, d.Fields().Get(i).JSONName())
@@ -69,6 +75,7 @@ func members(b []byte, d protoreflect.MessageDescriptor, line, column int) strin
 	return strings.Join(names, ", ")
 }
 
+// typeText describes the JSON value that a field takes, for an error message.
 func typeText(f protoreflect.FieldDescriptor) string {
 	switch f.Kind() {
 	case protoreflect.StringKind:
@@ -113,10 +120,11 @@ func offsetOf(b []byte, line, column int) int {
 // memberAt returns the keys that lead to the value at an offset. ok is false if there is no value.
 func memberAt(b []byte, at int) (keys []string, ok bool) {
 	type open struct {
-		object, value bool // value: the next token is a value
+		object, value bool // whether this is an object, and if so whether its next token is a member's value
 	}
 	var stack []open
 	decoder := json.NewDecoder(bytes.NewReader(b))
+
 	for {
 		token, err := decoder.Token()
 		if err != nil {
@@ -124,6 +132,8 @@ func memberAt(b []byte, at int) (keys []string, ok bool) {
 		}
 		top := len(stack) - 1
 		here := decoder.InputOffset() > int64(at)
+
+		// A key extends the path.
 		if key, isText := token.(string); isText && top >= 0 && stack[top].object && !stack[top].value {
 			if here {
 				return nil, false
@@ -135,6 +145,8 @@ func memberAt(b []byte, at int) (keys []string, ok bool) {
 		if here {
 			return keys, true
 		}
+
+		// The token lies before the offset. Keep track of the nesting.
 		switch token {
 		case json.Delim('{'), json.Delim('['):
 			stack = append(stack, open{object: token == json.Delim('{')})

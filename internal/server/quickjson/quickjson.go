@@ -44,12 +44,14 @@ func (r *Reader) take(c byte) bool {
 	return true
 }
 
+// need consumes c, or fails if something else comes next.
 func (r *Reader) need(c byte) {
 	if !r.take(c) {
 		r.fail()
 	}
 }
 
+// list reads comma-separated items between two brackets.
 func (r *Reader) list(opening, closing byte, item func()) {
 	r.need(opening)
 	if r.failed || r.take(closing) {
@@ -136,6 +138,7 @@ func (r *Reader) Natural() (n int64) {
 	for ; digits < len(r.rest) && '0' <= r.rest[digits] && r.rest[digits] <= '9'; digits++ {
 		n = 10*n + int64(r.rest[digits]-'0')
 	}
+
 	if digits == 0 || digits > 18 || digits > 1 && r.rest[0] == '0' {
 		r.fail()
 		return 0

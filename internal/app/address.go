@@ -18,15 +18,15 @@ import (
 // With a cluster secret all machines run the same command, so each node finds out its own addresses.
 
 const (
-	apiPort       = "7950"
-	gossipPort    = "7956"
-	locateTimeout = 3 * time.Second // for resolving all names of --join
-	probeTimeout  = time.Second     // for the test connection that peerURL makes
+	apiPort        = "7950"
+	gossipPort     = "7956"
+	resolveTimeout = 3 * time.Second // for resolving all names of --join
+	probeTimeout   = time.Second     // for the test connection that peerURL makes
 )
 
-// secretDefaults fills in the addresses that may be left out with a cluster secret, and lets --join name the first
+// setSecretDefaults fills in the addresses that may be left out with a cluster secret, and lets --join name the first
 // voters.
-func (c *AgentConfig) secretDefaults() {
+func (c *AgentConfig) setSecretDefaults() {
 	if !c.hasSecret() {
 		return
 	}
@@ -77,9 +77,9 @@ func withPort(addr, port string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// locate completes the addresses at which other nodes reach this one. Gossip listens where the API does. If that is all
-// interfaces, the node advertises found, the result of [agent.awaitAddr].
-func (a *agent) locate(ctx context.Context, found netip.Addr, resolve lookup) error {
+// completeAddrs completes the addresses at which other nodes reach this one. Gossip listens where the API does. If that
+// is all interfaces, the node advertises found, the result of [agent.awaitAddr].
+func (a *agent) completeAddrs(ctx context.Context, found netip.Addr, resolve resolveFunc) error {
 	c, g := &a.cfg.Cluster, &a.cfg.Cluster.Gossip
 	api, err := netip.ParseAddrPort(a.apiAddr)
 	if !a.cfg.hasSecret() || !c.enabled() || err != nil {
@@ -101,27 +101,27 @@ func (a *agent) locate(ctx context.Context, found netip.Addr, resolve lookup) er
 	}
 
 	// Find the gossip address to advertise.
-	own, err := netip.ParseAddrPort(withoutIPv4Brackets(g.Bind))
+	gossipAddr, err := netip.ParseAddrPort(withoutIPv4Brackets(g.Bind))
 	if err != nil {
 		return nil // package cluster reports it
 	}
 	switch {
 	case g.Advertise != "":
-		own, _ = netip.ParseAddrPort(g.Advertise) // package cluster reports a malformed one
-	case own.Addr().IsUnspecified():
+		gossipAddr, _ = netip.ParseAddrPort(g.Advertise) // package cluster reports a malformed one
+	case gossipAddr.Addr().IsUnspecified():
 		ip := api.Addr()
 		if ip.IsUnspecified() {
 			ip = found
 		}
-		own = netip.AddrPortFrom(ip, own.Port())
-		if own.IsValid() && own.Port() != 0 {
-			g.Advertise = own.String()
+		gossipAddr = netip.AddrPortFrom(ip, gossipAddr.Port())
+		if gossipAddr.IsValid() && gossipAddr.Port() != 0 {
+			g.Advertise = gossipAddr.String()
 		}
 	}
 
 	// An API on all interfaces is advertised at the same IP address as gossip.
-	if c.APIAddr == "" && api.Addr().IsUnspecified() && own.IsValid() {
-		c.APIAddr = net.JoinHostPort(own.Addr().String(), strconv.Itoa(int(api.Port())))
+	if c.APIAddr == "" && api.Addr().IsUnspecified() && gossipAddr.IsValid() {
+		c.APIAddr = net.JoinHostPort(gossipAddr.Addr().String(), strconv.Itoa(int(api.Port())))
 	}
 	return nil
 }
@@ -175,8 +175,8 @@ func seedHost(seed string) string {
 }
 
 // resolveSeeds returns the IP addresses of the --join entries, and whether each entry has one.
-func resolveSeeds(ctx context.Context, seeds []string, resolve lookup) (ips []netip.Addr, complete bool) {
-	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
+func resolveSeeds(ctx context.Context, seeds []string, resolve resolveFunc) (ips []netip.Addr, complete bool) {
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 
 	found := make([][]netip.Addr, len(seeds))
@@ -184,7 +184,7 @@ func resolveSeeds(ctx context.Context, seeds []string, resolve lookup) (ips []ne
 	for i, seed := range seeds {
 		if host := seedHost(seed); host != "" {
 			// Ignore errors: a name may resolve only once its machine is up, and gossip keeps trying it.
-			wg.Go(func() { found[i], _, _ = addresses(ctx, net.JoinHostPort(host, gossipPort), resolve) })
+			wg.Go(func() { found[i], _, _ = resolveHostPort(ctx, net.JoinHostPort(host, gossipPort), resolve) })
 		}
 	}
 	wg.Wait()

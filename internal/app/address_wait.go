@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	nameRetry = time.Second
-	// namePatience is how long a node waits for the names of --join to resolve before it guesses its own address. After
+	dnsRetryInterval = time.Second
+	// maxDNSWait is how long a node waits for the names of --join to resolve before it guesses its own address. After
 	// a power cut, the right interface may come up as late as DNS does. The wait is short enough that the default
 	// liveness probe of Kubernetes does not restart the pod.
-	namePatience = 15 * time.Second
+	maxDNSWait = 15 * time.Second
 )
 
 // network holds the DNS, interface and route lookups of [agent.awaitAddr], so that tests can replace them.
 type network struct {
-	resolve lookup
+	resolve resolveFunc
 	addrs   func() []netip.Addr
 	route   func(to netip.Addr) netip.Addr
 }
@@ -58,29 +58,29 @@ func (a *agent) awaitAddr(ctx context.Context, n network) netip.Addr {
 		// is ready, or the other machines may not exist yet. So guess from the peers of the last run, or else from the
 		// machine's interfaces.
 		ip := ownAddr(a.formerPeers(), true, own, n.route)
-		if !ip.IsValid() && len(own) > 0 && (!named || a.cfg.Cluster.BootstrapExpect == 1 || isSole(own)) {
+		if !ip.IsValid() && len(own) > 0 && (!named || a.cfg.Cluster.BootstrapExpect == 1 || isAloneInFamily(own)) {
 			ip = own[0]
 		}
-		if !named || ip.IsValid() && (a.cfg.Impatient || clock.System().Now().Sub(began) >= namePatience) {
+		if !named || ip.IsValid() && (a.cfg.Impatient || clock.System().Now().Sub(began) >= maxDNSWait) {
 			log.Info("--join does not tell this node's address, so it takes the likely one", "address", ip.String())
 			return ip
 		}
 
 		if !warned {
-			log.Warn(awaitingNames, "join", strings.Join(join, ","))
-			a.notify("STATUS=" + awaitingNames)
+			log.Warn(waitingForDNSMessage, "join", strings.Join(join, ","))
+			a.notify("STATUS=" + waitingForDNSMessage)
 		}
-		if !sleep(ctx, nameRetry) {
+		if !sleep(ctx, dnsRetryInterval) {
 			return netip.Addr{}
 		}
 	}
 }
 
-const awaitingNames = "waiting until a name of --join resolves to an address with a route, which tells this node its " +
-	"own address. With --gossip-addr IP:PORT it starts at once"
+const waitingForDNSMessage = "waiting until a name of --join resolves to an address with a route, " +
+	"which tells this node its own address. With --gossip-addr IP:PORT it starts at once"
 
-// isSole reports whether the first address is the only one of its family.
-func isSole(ips []netip.Addr) bool {
+// isAloneInFamily reports whether the first address is the only one of its family.
+func isAloneInFamily(ips []netip.Addr) bool {
 	return !slices.ContainsFunc(ips[1:], func(ip netip.Addr) bool { return ip.Is4() == ips[0].Is4() })
 }
 

@@ -69,11 +69,11 @@ func TestAwaitAddr(t *testing.T) {
 			join: "127.0.1.1 m2", before: state{"", both}, after: state{"m2", both},
 			change: time.Minute, want: own, took: time.Minute,
 		},
-		"DNS stays down":     {peers: peers, before: state{"", both}, want: own, took: namePatience},
-		"a pod":              {before: state{"", own + " fd00::1"}, want: own, took: namePatience},
+		"DNS stays down":     {peers: peers, before: state{"", both}, want: own, took: maxDNSWait},
+		"a pod":              {before: state{"", own + " fd00::1"}, want: own, took: maxDNSWait},
 		"embedded in a pod":  {impatient: true, before: state{"", own}, want: own},
 		"embedded, no guess": {impatient: true, before: state{"", both}, took: stopped},
-		"a first node alone": {expect: 1, before: state{"", both}, want: other, took: namePatience},
+		"a first node alone": {expect: 1, before: state{"", both}, want: other, took: maxDNSWait},
 		"no guess":           {before: state{"", both}, took: stopped},
 		"nothing to resolve": {join: "dnssrv+x", before: state{"", both}, want: other},
 		"nor an address":     {join: "dnssrv+x"},
@@ -93,7 +93,7 @@ func TestAwaitAddr(t *testing.T) {
 				}}
 				a.cfg.Cluster.Gossip.Seeds = strings.Fields(cmp.Or(c.join, "m1 m2 m3"))
 				a.cfg.Cluster.BootstrapExpect = c.expect
-				a.cfg.secretDefaults()
+				a.cfg.setSecretDefaults()
 				save(t, filepath.Join(a.dir, peersFile), c.peers)
 				ctx, cancel := context.WithTimeout(t.Context(), stopped)
 				defer cancel()
@@ -116,7 +116,7 @@ func TestAwaitAddr(t *testing.T) {
 				if want, _ := netip.ParseAddr(c.want); got != want || time.Since(began) != c.took {
 					t.Errorf("got %s after %s, want %s after %s", got, time.Since(began), want, c.took)
 				}
-				if n := strings.Count(logged.String(), awaitingNames); n != int(min(c.took, 1)) {
+				if n := strings.Count(logged.String(), waitingForDNSMessage); n != int(min(c.took, 1)) {
 					t.Errorf("the log says %d times that it waits:\n%s", n, logged)
 				}
 			})

@@ -10,12 +10,12 @@ import (
 	"github.com/revokd/revokd/internal/shared/health"
 )
 
-const addressEvery = 5 * time.Second
+const addressPollInterval = 5 * time.Second
 
 // addressWatch notices when the machine loses the address that gossip advertises, as a container may when it is
 // reconnected to its network. Streams can follow a host name, but memberlist keeps its address until a restart.
 type addressWatch struct {
-	lost atomic.Pointer[netip.Addr] // nil unless the address is missing
+	lostAddr atomic.Pointer[netip.Addr] // nil unless the address is missing
 }
 
 // run compares the advertised address with those of the machine until ctx ends.
@@ -24,19 +24,19 @@ func (w *addressWatch) run(ctx context.Context, advertised netip.Addr, own func(
 		return // the machine is behind NAT, so the address is never on one of its interfaces
 	}
 
-	for sleep(ctx, addressEvery) {
+	for sleep(ctx, addressPollInterval) {
 		switch ips := own(); {
 		case len(ips) == 0: // the interfaces could not be listed; keep the last result
 		case slices.Contains(ips, advertised):
-			w.lost.Store(nil)
+			w.lostAddr.Store(nil)
 		default:
-			w.lost.Store(&advertised)
+			w.lostAddr.Store(&advertised)
 		}
 	}
 }
 
 func (w *addressWatch) conditions(l *health.List) {
-	if ip := w.lost.Load(); ip != nil {
+	if ip := w.lostAddr.Load(); ip != nil {
 		l.Add(health.AddressLost.New().About("", "%s (%s)", health.AddressLost.Message, ip))
 	}
 }

@@ -153,7 +153,7 @@ var errBadName = errors.New("--node-name: malformed: 1 to 64 letters, digits, do
 
 // validate fills in the defaults, including the node's name, and returns the first error in the settings.
 func (c *AgentConfig) validate() error {
-	c.secretDefaults()
+	c.setSecretDefaults()
 	if c.APIAddr == "" {
 		c.APIAddr = DefaultAPIAddr
 	}
@@ -167,7 +167,7 @@ func (c *AgentConfig) validate() error {
 		c.Stdout = io.Discard
 	}
 
-	if err := cmp.Or(c.nameVoters(), c.completeAdvertised()); err != nil {
+	if err := cmp.Or(c.chooseFirstVoters(), c.completeAdvertised()); err != nil {
 		return err
 	}
 	switch {
@@ -212,7 +212,7 @@ func (c *AgentConfig) validate() error {
 			"--cluster-secret-file replaces this key and TLS with one file (revokd secret new)")
 	}
 
-	return c.name()
+	return c.chooseNodeName()
 }
 
 // agent is a node with its listeners, token verifier, audit log and other components.
@@ -227,19 +227,19 @@ type agent struct {
 	listener net.Listener
 	apiAddr  string       // address of the API
 	redis    net.Listener // may be nil
-	profiles *profiles    // may be nil
+	pprof    *pprofServer // may be nil
 	address  addressWatch
 
-	journalLost bool                     // the node started empty although it has run before
-	nearNames   atomic.Pointer[[]string] // warnings about names that differ only in case or spaces
+	journalLost  bool                     // the node started empty although it has run before
+	nameWarnings atomic.Pointer[[]string] // warnings about names that differ only in case or spaces
 
-	seeds          []string                   // for a joining dev node: gossip address of the node it joins
-	identityAnswer *revokdv1.IdentityResponse // template for the responses of tellIdentity
-	left           chan struct{}              // closed when the node was told to leave its cluster
+	seeds            []string                   // for a joining dev node: gossip address of the node it joins
+	identityTemplate *revokdv1.IdentityResponse // template for the responses of identityResponse
+	leftCluster      chan struct{}              // closed when the node was told to leave its cluster
 
-	files            *reloader
-	callers          callers  // once the node runs, only the reloader's goroutine uses it
-	formerGossipKeys [][]byte // the keys that the cluster used before it had a cluster secret
+	reloader         *reloader
+	auth             authFiles // once the node runs, only the reloader's goroutine uses it
+	formerGossipKeys [][]byte  // the keys that the cluster used before it had a cluster secret
 
 	trusted   trust.Set   // the connections and long calls to end if their CA or credential is removed
 	tls       *pki.Source // nil without TLS
@@ -257,22 +257,22 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 		}
 	}()
 
-	anyName := cfg.NodeName == "" && cfg.Dev && len(cfg.Cluster.Gossip.Seeds) > 0
+	needsDevName := cfg.NodeName == "" && cfg.Dev && len(cfg.Cluster.Gossip.Seeds) > 0
 	if err := cfg.validate(); err != nil {
 		return err
 	}
-	if anyName {
+	if needsDevName {
 		var lock io.Closer
 		if cfg.NodeName, lock, err = claimDevName(cfg.DataDir); err != nil {
 			return err
 		}
 		defer lock.Close()
 	}
-	a := &agent{cfg: cfg, dir: filepath.Join(cfg.DataDir, cfg.NodeName), left: make(chan struct{})}
-	a.files = a.newReloader()
+	a := &agent{cfg: cfg, dir: filepath.Join(cfg.DataDir, cfg.NodeName), leftCluster: make(chan struct{})}
+	a.reloader = a.newReloader()
 
 	// Check everything that can be checked before the first write, so that a failed start leaves no files behind.
-	if err := a.readSecret(&a.callers); err != nil {
+	if err := a.readSecret(&a.auth); err != nil {
 		return err
 	}
 	if err := a.loadTLS(); err != nil {
@@ -281,7 +281,7 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 	if _, err := cfg.Audit.config(a.dir); err != nil {
 		return err
 	}
-	if err := a.readCredentials(&a.callers); err != nil {
+	if err := a.readCredentials(&a.auth); err != nil {
 		return err
 	}
 
@@ -294,12 +294,13 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 			return nil
 		}
 	}
-	if a.listener, err = listen(ctx, apiFlag, cfg.APIAddr, cfg.Dev, a.beyond(), net.DefaultResolver.LookupNetIP); err != nil {
+	a.listener, err = listen(ctx, apiFlag, cfg.APIAddr, cfg.Dev, a.allowsRemote(), net.DefaultResolver.LookupNetIP)
+	if err != nil {
 		return err
 	}
 	defer a.listener.Close()
 	a.apiAddr = a.listener.Addr().String()
-	if err := a.locate(ctx, own, net.DefaultResolver.LookupNetIP); err != nil {
+	if err := a.completeAddrs(ctx, own, net.DefaultResolver.LookupNetIP); err != nil {
 		return err
 	}
 	defer a.closePeers()
@@ -311,11 +312,11 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 		defer a.redis.Close()
 	}
 	if cfg.PprofAddr != "" {
-		a.profiles, err = listenProfiles(ctx, cfg.PprofAddr, cfg.Profiles, net.DefaultResolver.LookupNetIP, cfg.Logger)
+		a.pprof, err = listenProfiles(ctx, cfg.PprofAddr, cfg.Profiles, net.DefaultResolver.LookupNetIP, cfg.Logger)
 		if err != nil {
 			return err
 		}
-		defer a.profiles.listener.Close()
+		defer a.pprof.listener.Close()
 	}
 
 	// Build the node and its protocols.
@@ -337,7 +338,7 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 		cfg.Logger.Warn("revocations are lost when this process exits, because of --durability=memory")
 	}
 	a.logApps()
-	a.banner(cfg.Stdout)
+	a.printBanner(cfg.Stdout)
 	if cfg.ClientTLS != nil {
 		cfg.ClientTLS(a.clientTLS.ClientConfig(""))
 	}
@@ -359,11 +360,11 @@ func (a *agent) nodeConfig(key revocation.Key, members *node.ClusterConfig) node
 	c.Key, c.Policy, c.Cluster = key, a.cfg.Domain.policy(a.verifier), members
 
 	// Nodes compare digests of their issuer settings. A node with only --dev has no settings to compare.
-	if !a.cfg.Dev || a.cfg.IssuersFile != "" || len(a.cfg.Domain.given()) > 0 {
+	if !a.cfg.Dev || a.cfg.IssuersFile != "" || len(a.cfg.Domain.issuerFlags()) > 0 {
 		c.Digests = a.verifier.Digests
 	}
 	if members != nil {
-		members.Digests = a.digestsOf
+		members.Digests = a.fetchDigests
 	}
 	return c
 }
@@ -377,8 +378,10 @@ func (a *agent) conditions(l *health.List) {
 	a.expiryConditions(l, clock.System().Now())
 }
 
-// beyond reports whether the API may listen on non-loopback addresses.
-func (a *agent) beyond() bool { return a.tls != nil || a.cfg.Edge.Insecure || len(a.cfg.Apps) > 0 }
+// allowsRemote reports whether the API may listen on non-loopback addresses.
+func (a *agent) allowsRemote() bool {
+	return a.tls != nil || a.cfg.Edge.Insecure || len(a.cfg.Apps) > 0
+}
 
 // assemble creates the verifier, the node, the audit log and the protocols, but runs none of them. If it succeeds, the
 // caller must close the node.
@@ -386,7 +389,7 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	if a.cfg.FitMemory != nil { // first, because the verifier's cache depends on it
 		a.cfg.Node.Store.MaxBytes = a.cfg.FitMemory(a.cfg.Node.Store.MaxBytes, a.cfg.Logger)
 	}
-	if a.verifier, err = a.issuers(); err != nil { // fail on bad issuers before anything is written
+	if a.verifier, err = a.buildVerifier(); err != nil { // fail on bad issuers before anything is written
 		return err
 	}
 
@@ -395,12 +398,12 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	if err := atomicfile.MkdirAll(a.dir); err != nil {
 		return fmt.Errorf("--data-dir: %w", err)
 	}
-	key, err := a.identity(ctx)
+	key, err := a.setUpIdentity(ctx)
 	if err != nil {
 		return err
 	}
 	if a.dev != nil { // rebuild the verifier, now with the dev issuer
-		if a.verifier, err = a.issuers(); err != nil {
+		if a.verifier, err = a.buildVerifier(); err != nil {
 			return err
 		}
 	}
@@ -419,14 +422,16 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	// Put the protocols in front of the node.
 	c := a.cfg.Edge
 	c.Node, c.Verifier, c.Dev, c.Audit = a.node, a.verifier, a.dev, a.audit
-	if a.beyond() || a.cfg.KeyFile != "" { // else the node cannot be mistaken for a member
+	if a.allowsRemote() || a.cfg.KeyFile != "" { // else the node cannot be mistaken for a member
 		c.Alone = a.node.Alone
 	}
 	c.Version, c.Logger = a.cfg.Version, a.cfg.Logger
-	c.RedisValues, c.Apps, c.Credentials = filepath.Join(a.dir, redisValuesFile), a.cfg.Apps.contain(), a.callers.all()
+	c.RedisValues, c.Apps, c.Credentials = filepath.Join(a.dir, redisValuesFile), a.cfg.Apps.matcher(),
+		a.auth.allCredentials()
 	c.IssuerDir, c.LastBackupFile = filepath.Join(a.dir, issuerDir), filepath.Join(a.dir, lastBackupFile)
 	c.Trusted, c.PeerReady = &a.trusted, a.peerReady
-	c.KeyFile, c.Identity, c.Peer, c.Leave = a.keyFile(), a.tellIdentity, a.peer, sync.OnceFunc(func() { close(a.left) })
+	c.KeyFile, c.Identity, c.Peer, c.Leave = a.keyFile(), a.identityResponse, a.peerClient,
+		sync.OnceFunc(func() { close(a.leftCluster) })
 	if a.tls != nil {
 		c.TLS, c.CertificateEnds = a.tls.ServerConfig(), a.tls.NotAfter
 	}
@@ -435,26 +440,26 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 		return errors.Join(err, a.audit.Close(), a.node.Close())
 	}
 
-	a.findNearNames()
-	a.node.Health().Watch(a.conditions, a.nameConditions, a.files.conditions, a.address.conditions)
+	a.updateNameWarnings()
+	a.node.Health().Watch(a.conditions, a.nameConditions, a.reloader.conditions, a.address.conditions)
 	return nil
 }
 
-// identity loads or creates the fingerprint key, with which claims are hashed. For a dev node it also sets up the
+// setUpIdentity loads or creates the fingerprint key, with which claims are hashed. For a dev node it also sets up the
 // built-in token issuer. A dev node with --join gets both from the node that it joins.
-func (a *agent) identity(ctx context.Context) (key revocation.Key, err error) {
+func (a *agent) setUpIdentity(ctx context.Context) (key revocation.Key, err error) {
 	if !a.cfg.Dev {
 		if a.cfg.hasSecret() {
 			key, err = a.secretKey()
 		} else if a.cfg.KeyFile == "" {
-			key, err = ownKey(a.dir)
+			key, err = loadOrCreateKey(a.dir)
 		} else if key, err = ReadKey(a.cfg.KeyFile); err != nil {
 			err = fmt.Errorf("--key-file: %w", err)
 		}
 		if err != nil {
 			return key, err
 		}
-		a.identityAnswer = &revokdv1.IdentityResponse{KeyId: key.ID().String(), FingerprintKey: key[:]}
+		a.identityTemplate = &revokdv1.IdentityResponse{KeyId: key.ID().String(), FingerprintKey: key[:]}
 		return key, nil
 	}
 
@@ -485,7 +490,10 @@ func (a *agent) identity(ctx context.Context) (key revocation.Key, err error) {
 	}
 
 	a.dev = id.issuer
-	a.identityAnswer = &revokdv1.IdentityResponse{KeyId: id.key.ID().String(), FingerprintKey: id.key[:], DevIssuer: id.issuer.Marshal()}
+	a.identityTemplate = &revokdv1.IdentityResponse{
+		KeyId: id.key.ID().String(), FingerprintKey: id.key[:],
+		DevIssuer: id.issuer.Marshal(),
+	}
 	return id.key, nil
 }
 
@@ -507,9 +515,9 @@ func (a *agent) keyFile() string {
 	return path
 }
 
-// tellIdentity returns the response of the Identity RPC, with the current gossip address.
-func (a *agent) tellIdentity() *revokdv1.IdentityResponse {
-	answer := proto.Clone(a.identityAnswer).(*revokdv1.IdentityResponse)
+// identityResponse returns the response of the Identity RPC, with the current gossip address.
+func (a *agent) identityResponse() *revokdv1.IdentityResponse {
+	answer := proto.Clone(a.identityTemplate).(*revokdv1.IdentityResponse)
 	if g := a.node.Gossip(); g != nil {
 		if at := g.Local().Addr; at.IsValid() { // the address is unknown until gossip has begun
 			answer.GossipAddr = at.String()
@@ -522,30 +530,30 @@ func (a *agent) tellIdentity() *revokdv1.IdentityResponse {
 // draining still need the node.
 func (a *agent) run(ctx context.Context) error {
 	// The background components ignore ctx. They stop when the API has stopped, or when one of them fails.
-	below, stop := context.WithCancel(context.WithoutCancel(ctx))
+	background, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
-	g, below := errgroup.WithContext(below)
-	g.Go(func() error { return a.node.Run(below) })
-	g.Go(func() error { return a.verifier.Run(below) })
-	g.Go(func() error { return learnProofs(below, a.verifier, a.node.Health(), a.livePeers, false) })
-	g.Go(func() error { return a.audit.Run(below) })
-	g.Go(func() error { a.watchAddress(below); return nil })
-	if a.profiles != nil {
-		g.Go(func() error { return a.profiles.serve(below) })
+	g, background := errgroup.WithContext(background)
+	g.Go(func() error { return a.node.Run(background) })
+	g.Go(func() error { return a.verifier.Run(background) })
+	g.Go(func() error { return pollVerifiedKeys(background, a.verifier, a.node.Health(), a.livePeers, false) })
+	g.Go(func() error { return a.audit.Run(background) })
+	g.Go(func() error { a.watchAddress(background); return nil })
+	if a.pprof != nil {
+		g.Go(func() error { return a.pprof.serve(background) })
 	}
 
 	g.Go(func() error {
 		loaded := func() []any { return []any{"issuers", len(a.verifier.Keys()), "tls", a.tls != nil} }
-		a.files.run(below, a.cfg.Reload, loaded)
+		a.reloader.run(background, a.cfg.Reload, loaded)
 		return nil
 	})
 	if a.cfg.Dev && len(a.seeds) == 0 {
-		g.Go(func() error { a.adviseReset(below, a.node); return nil })
+		g.Go(func() error { a.adviseReset(background, a.node); return nil })
 	}
 
 	// Keep systemd informed, and tell it and the other nodes as soon as shutdown begins.
 	g.Go(func() error {
-		supervise(below, a.cfg.Supervisor.watchdog, a.node, a.notify)
+		supervise(background, a.cfg.Supervisor.watchdog, a.node, a.notify)
 		return nil
 	})
 	g.Go(func() error {
@@ -555,7 +563,7 @@ func (a *agent) run(ctx context.Context) error {
 			if g := a.node.Gossip(); g != nil {
 				g.AnnounceLeaving() // the API keeps serving for --shutdown-delay
 			}
-		case <-below.Done():
+		case <-background.Done():
 		}
 		return nil
 	})
@@ -563,16 +571,16 @@ func (a *agent) run(ctx context.Context) error {
 	// Serve until ctx ends, a component fails, or the node leaves its cluster.
 	serving, stopServing := context.WithCancel(ctx)
 	defer stopServing()
-	defer context.AfterFunc(below, stopServing)() // if the node fails, the API ends too
+	defer context.AfterFunc(background, stopServing)() // if the node fails, the API ends too
 	g.Go(func() error {
 		defer stop()
 		return a.serve(serving)
 	})
 	g.Go(func() error {
 		select {
-		case <-a.left: // the node has left the cluster
+		case <-a.leftCluster: // the node has left the cluster
 			stopServing()
-		case <-below.Done():
+		case <-background.Done():
 		}
 		return nil
 	})

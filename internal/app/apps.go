@@ -68,9 +68,9 @@ func (c *AgentConfig) validateApps() error {
 	return err
 }
 
-// contain returns the predicate for [access.Config.Apps], which reports whether a connection comes from one of the
+// matcher returns the predicate for [access.Config.Apps], which reports whether a connection comes from one of the
 // networks in n. It returns nil if n is empty.
-func (n AppNetworks) contain() func(local, remote netip.Addr) bool {
+func (n AppNetworks) matcher() func(local, remote netip.Addr) bool {
 	prefixes, attached, err := n.parse()
 	if err != nil || len(n) == 0 {
 		return nil
@@ -78,7 +78,10 @@ func (n AppNetworks) contain() func(local, remote netip.Addr) bool {
 	return func(local, remote netip.Addr) bool {
 		in := func(p netip.Prefix) bool { return p.Contains(remote) }
 		// Look up the attached networks every time, because a running container can join and leave networks.
-		return slices.ContainsFunc(prefixes, in) || attached && slices.ContainsFunc(attachedTo(), func(p netip.Prefix) bool { return p.Contains(local) && p.Contains(remote) })
+		return slices.ContainsFunc(prefixes, in) ||
+			attached && slices.ContainsFunc(attachedPrefixes(), func(p netip.Prefix) bool {
+				return p.Contains(local) && p.Contains(remote)
+			})
 	}
 }
 
@@ -92,8 +95,8 @@ func inContainer() bool {
 	return false
 }
 
-// attachedTo returns the networks in which this machine has an address.
-func attachedTo() (networks []netip.Prefix) {
+// attachedPrefixes returns the networks in which this machine has an address.
+func attachedPrefixes() (networks []netip.Prefix) {
 	addrs, _ := net.InterfaceAddrs() // on error the list is empty, which denies access
 	for _, a := range addrs {
 		p, err := netip.ParsePrefix(a.String())
@@ -118,7 +121,7 @@ func (a *agent) logApps() {
 
 	prefixes, attached, _ := a.cfg.Apps.parse()
 	if attached {
-		prefixes = append(prefixes, attachedTo()...)
+		prefixes = append(prefixes, attachedPrefixes()...)
 	}
 	a.cfg.Logger.Info("applications on these networks may check and revoke without TLS",
 		"networks", fmt.Sprint(prefixes), "credentials", a.cfg.CredentialsFile != "")

@@ -7,7 +7,7 @@ import (
 )
 
 func TestAppNetworks(t *testing.T) {
-	in := AppNetworks{"10.1.2.3/8", " 192.168.7.9 ", "fd00::/8"}.contain()
+	in := AppNetworks{"10.1.2.3/8", " 192.168.7.9 ", "fd00::/8"}.matcher()
 	for addr, want := range map[string]bool{
 		"10.200.0.1": true, "11.0.0.1": false, "192.168.7.9": true, "192.168.7.8": false, "fd12::1": true, "2001:db8::1": false, "203.0.113.9": false,
 	} {
@@ -15,8 +15,8 @@ func TestAppNetworks(t *testing.T) {
 			t.Errorf("%s: %v", addr, got)
 		}
 	}
-	for _, p := range attachedTo() { // of the machine that runs this
-		in := AppNetworks{attachedNetworks}.contain()
+	for _, p := range attachedPrefixes() { // of the machine that runs this
+		in := AppNetworks{attachedNetworks}.matcher()
 		if !in(p.Addr().Next(), p.Addr()) {
 			t.Errorf("%s is not attached", p)
 		}
@@ -24,7 +24,7 @@ func TestAppNetworks(t *testing.T) {
 			t.Errorf("a stranger is let into %s", p)
 		}
 	}
-	if (AppNetworks{}).contain() != nil {
+	if (AppNetworks{}).matcher() != nil {
 		t.Error("without networks somebody is asked about")
 	}
 }

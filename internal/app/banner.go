@@ -10,9 +10,10 @@ import (
 	"github.com/revokd/revokd/node"
 )
 
-// banner prints the node's addresses and commands to try. It uses a single write, so that log lines cannot interleave
-// with it. With --log-format json, out turns that write into one object, whose fields are named after the rows.
-func (a *agent) banner(out io.Writer) {
+// printBanner prints the node's addresses and commands to try. It uses a single write, so that log lines cannot
+// interleave with it. With --log-format json, out turns that write into one object, whose fields are named after the
+// rows.
+func (a *agent) printBanner(out io.Writer) {
 	w := new(bytes.Buffer)
 	defer func() { _, _ = w.WriteTo(out) }()
 
@@ -30,12 +31,12 @@ func (a *agent) banner(out io.Writer) {
 	if a.redis != nil {
 		fmt.Fprintf(w, "  Redis        %s\n", a.redis.Addr())
 	}
-	fmt.Fprintf(w, "  revocations  %s\n%s", durability, keyLines(a.verifier))
+	fmt.Fprintf(w, "  revocations  %s\n%s", durability, bannerKeyLines(a.verifier))
 	if a.cfg.hasSecret() && !a.cfg.Cluster.enabled() {
 		fmt.Fprintf(w, "  cluster      none: %s\n", health.Alone.New().Line(health.Alone.Message))
 	}
 
-	flag := a.flags()
+	flag := a.clientFlags()
 	if !a.cfg.Dev {
 		fmt.Fprintf(w, "\n  %s status%s\n", a.cfg.Command, flag)
 		return

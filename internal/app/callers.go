@@ -13,8 +13,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
-// callers is the content of the two files that say who may call: --cluster-secret-file and --credentials.
-type callers struct {
+// authFiles is the content of the two files that say who may call: --cluster-secret-file and --credentials.
+type authFiles struct {
 	secret      *clustersecret.File // nil without the flag
 	credentials *access.Credentials // nil without the flag
 
@@ -22,11 +22,11 @@ type callers struct {
 	secretText, credentialsText []byte
 }
 
-// all returns the credentials of the file together with those derived from the cluster secret.
-func (c *callers) all() *access.Credentials { return c.credentials.WithSecret(c.secret) }
+// allCredentials returns the credentials of the file together with those derived from the cluster secret.
+func (c *authFiles) allCredentials() *access.Credentials { return c.credentials.WithSecret(c.secret) }
 
 // readSecret reads the cluster secret into c, if there is one. After an error c is unchanged.
-func (a *agent) readSecret(c *callers) error {
+func (a *agent) readSecret(c *authFiles) error {
 	path := a.cfg.ClusterSecretFile
 	if path == "" || c.secret != nil && isPipe(path) {
 		return nil
@@ -52,7 +52,7 @@ func (a *agent) readSecret(c *callers) error {
 }
 
 // readCredentials reads the credentials file into c, if there is one. After an error c is unchanged.
-func (a *agent) readCredentials(c *callers) error {
+func (a *agent) readCredentials(c *authFiles) error {
 	path := a.cfg.CredentialsFile
 	if path == "" || c.credentials != nil && isPipe(path) {
 		return nil
@@ -74,19 +74,19 @@ func (a *agent) readCredentials(c *callers) error {
 	return nil
 }
 
-// setCallers applies a new cluster secret and new credentials to the running node.
-func (a *agent) setCallers(next callers) error {
-	changed := next.secret != a.callers.secret
+// applyAuthFiles applies a new cluster secret and new credentials to the running node.
+func (a *agent) applyAuthFiles(next authFiles) error {
+	changed := next.secret != a.auth.secret
 	if changed {
 		if err := a.setSecret(next.secret); err != nil {
 			return fmt.Errorf("--cluster-secret-file: %w", err)
 		}
 	}
 
-	a.edge.Guard.SetCredentials(next.all())
-	a.callers = next
-	a.lockOut()
-	a.findNearNames()
+	a.edge.Guard.SetCredentials(next.allCredentials())
+	a.auth = next
+	a.disconnectUntrusted()
+	a.updateNameWarnings()
 
 	if changed {
 		a.cfg.Logger.Info("a changed cluster secret file is in use", "secrets", len(next.secret.Authorities()))
@@ -109,9 +109,9 @@ func (a *agent) setSecret(secret *clustersecret.File) error {
 	return a.tls.SetDerived(secret.Authorities())
 }
 
-// lockOut ends the connections and calls whose CA or credential has been removed. It must be called after each change
-// of the CAs, the cluster secret or the credentials.
-func (a *agent) lockOut() {
+// disconnectUntrusted ends the connections and calls whose CA or credential has been removed. It must be called after
+// each change of the CAs, the cluster secret or the credentials.
+func (a *agent) disconnectUntrusted() {
 	if n := a.trusted.Recheck(); n > 0 {
 		a.cfg.Logger.Info("ended the connections and calls whose CA or credential has changed", "count", n)
 	}
@@ -119,21 +119,21 @@ func (a *agent) lockOut() {
 }
 
 // loadSecret is the [fileGroup.load] of --cluster-secret-file.
-func (a *agent) loadSecret(bool) (change, error) {
-	next := a.callers
+func (a *agent) loadSecret(bool) (applyFunc, error) {
+	next := a.auth
 	err := a.readSecret(&next)
-	return func(context.Context) error { return a.setCallers(next) }, err
+	return func(context.Context) error { return a.applyAuthFiles(next) }, err
 }
 
 // loadCredentials is the [fileGroup.load] of --credentials.
-func (a *agent) loadCredentials(signaled bool) (change, error) {
-	next := a.callers
+func (a *agent) loadCredentials(signaled bool) (applyFunc, error) {
+	next := a.auth
 	if err := a.readCredentials(&next); err != nil {
 		return nil, err
 	}
 
 	// A half-written file may be valid and lack a caller's limits. So remove limits only on the operator's SIGHUP.
-	if old := a.callers.credentials; !signaled && next.credentials != old &&
+	if old := a.auth.credentials; !signaled && next.credentials != old &&
 		(len(bytes.TrimSpace(next.credentialsText)) == 0 || next.credentials.DropsLimits(old)) {
 		return nil, errors.New("--credentials: the file is empty or lifts the limits of a caller, " +
 			"so it may be incomplete: send SIGHUP to use it")
@@ -141,8 +141,8 @@ func (a *agent) loadCredentials(signaled bool) (change, error) {
 
 	return func(context.Context) error {
 		// Keep the current secret, which the same reload may have replaced since next was copied.
-		next.secret, next.secretText = a.callers.secret, a.callers.secretText
-		return a.setCallers(next)
+		next.secret, next.secretText = a.auth.secret, a.auth.secretText
+		return a.applyAuthFiles(next)
 	}, nil
 }
 

@@ -213,14 +213,14 @@ func (a *agent) withAdvice(err error) error {
 		return fmt.Errorf("--cluster-secret-file: %w. Use the secret of this node's cluster, or make one that keeps "+
 			"the node's fingerprint key: %s secret new --key-file FILE. If the node has never been ready, "+
 			"remove %s instead",
-			err, a.cfg.Command, shellWord(a.dir))
+			err, a.cfg.Command, shellQuote(a.dir))
 	}
 
 	var damage *journal.DamageError
 	if !errors.As(err, &damage) && !errors.Is(err, revocation.ErrUnknownShape) && !errors.Is(err, revocation.ErrRecord) {
 		return err
 	}
-	where := "--data-dir " + shellWord(a.cfg.DataDir) + " --node-name " + a.cfg.NodeName
+	where := "--data-dir " + shellQuote(a.cfg.DataDir) + " --node-name " + a.cfg.NodeName
 	return fmt.Errorf("%w. The node does not start, because tokens whose revocations are lost would be active. Two ways out: "+
 		"`%[2]s journal verify %[3]s` lists what is lost, so that you can restore the files or a backup (`%[2]s restore`); "+
 		"`%[2]s journal repair %[3]s` keeps the readable records and reports the others, and the node starts without those", err, a.cfg.Command, where)

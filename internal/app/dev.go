@@ -37,7 +37,7 @@ func (a *agent) adviseReset(ctx context.Context, n startingNode) {
 			a.cfg.Logger.Warn("this development node waits for its former cluster: start the other nodes again, "+
 				"or reset it: stop it and delete its directory, which discards all its revocations",
 				"others", strings.Join(others, ","),
-				"start", a.cfg.Command+" agent --dev --join "+a.apiAddr, "reset", "rm -r "+shellWord(a.dir))
+				"start", a.cfg.Command+" agent --dev --join "+a.apiAddr, "reset", "rm -r "+shellQuote(a.dir))
 			return
 		}
 	}

@@ -119,7 +119,7 @@ func restartAfterCluster(t *testing.T) {
 	}
 
 	addr, log, _ = start()
-	want := `others=dev-2 start="revokd agent --dev --join ` + addr + `" reset="rm -r ` + shellWord(dir) + `"`
+	want := `others=dev-2 start="revokd agent --dev --join ` + addr + `" reset="rm -r ` + shellQuote(dir) + `"`
 	eventually(t, "the node says how to reset it", func() bool { return strings.Contains(log.String(), want) })
 	if ready(addr) {
 		t.Error("the node is ready without its peers")

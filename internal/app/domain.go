@@ -34,8 +34,8 @@ type DomainConfig struct {
 
 const defaultTokenLifetime = 90 * 24 * time.Hour
 
-// given returns the names of the flags that are set and say who signs the tokens.
-func (d *DomainConfig) given() []string {
+// issuerFlags returns the names of the flags that are set and say who signs the tokens.
+func (d *DomainConfig) issuerFlags() []string {
 	var flags []string
 	if len(d.SecretFiles) > 0 || d.Secret != nil || d.PublicKey != nil {
 		flags = append(flags, "--jwt-secret-file")
@@ -52,15 +52,15 @@ func (d *DomainConfig) given() []string {
 	return flags
 }
 
-// sharedKeys are JWKS hosts whose keys sign the tokens of all the provider's customers, so that a valid signature alone
-// proves nothing.
-var sharedKeys = []string{
+// sharedKeyHosts are JWKS hosts whose keys sign the tokens of all the provider's customers, so that a valid signature
+// alone proves nothing.
+var sharedKeyHosts = []string{
 	"login.microsoftonline.com", "sts.windows.net", "login.windows.net", "login.microsoftonline.us", "login.partner.microsoftonline.cn",
 	"www.googleapis.com",
 }
 
 func (d *DomainConfig) validate(issuersFile string, dev bool) error {
-	given := d.given()
+	given := d.issuerFlags()
 	switch {
 	case d.NoIssuer && (len(given) > 1 || issuersFile != "" || dev):
 		return errors.New("--no-issuer: conflict: another flag says who signs the tokens. " +
@@ -82,28 +82,30 @@ func (d *DomainConfig) validate(issuersFile string, dev bool) error {
 	}
 
 	for _, c := range [][2]string{{"user", d.UserClaim}, {"session", d.SessionClaim}} {
-		if err := validClaim(c[0], c[1], len(given) > 0, issuersFile); err != nil {
+		if err := validateClaimFlag(c[0], c[1], len(given) > 0, issuersFile); err != nil {
 			return err
 		}
 	}
 
 	// Refuse URLs that stand for all customers of a provider.
 	if d.JWKSURL != "" {
-		if u, err := url.Parse(d.JWKSURL); err == nil && slices.Contains(sharedKeys, strings.ToLower(u.Hostname())) {
+		if u, err := url.Parse(d.JWKSURL); err == nil &&
+			slices.Contains(sharedKeyHosts, strings.ToLower(u.Hostname())) {
 			return errors.New("--jwks-url: not allowed: the provider uses these keys for all its customers, so other customers' tokens would be accepted. " +
 				"Use --issuer with the URL of your tenant or project, which is the iss of your tokens")
 		}
 	}
-	if u, err := url.Parse(d.Issuer); err == nil && u.Hostname() == "login.microsoftonline.com" && manyTenants.MatchString(u.Path) {
+	if u, err := url.Parse(d.Issuer); err == nil && u.Hostname() == "login.microsoftonline.com" &&
+		multiTenantPath.MatchString(u.Path) {
 		return errors.New("--issuer: not allowed: this URL stands for all tenants, whose tokens have a different iss. Put the id of your tenant into it. For several tenants use " +
 			`--issuers with a file that has "issuer": "https://login.microsoftonline.com/*/v2.0"`)
 	}
 	return nil
 }
 
-// validClaim validates name as the value of --user-claim or --session-claim; role is "user" or "session". domain
+// validateClaimFlag validates name as the value of --user-claim or --session-claim; role is "user" or "session". domain
 // reports whether an issuer is configured by flags.
-func validClaim(role, name string, domain bool, issuersFile string) error {
+func validateClaimFlag(role, name string, domain bool, issuersFile string) error {
 	flag := "--" + role + "-claim"
 	_, err := revocation.CanonicalName(name)
 	switch {
@@ -123,8 +125,8 @@ func validClaim(role, name string, domain bool, issuersFile string) error {
 	return nil
 }
 
-// manyTenants matches paths of Microsoft Entra that stand for several tenants.
-var manyTenants = regexp.MustCompile(`^/(common|organizations|consumers)(/|$)`)
+// multiTenantPath matches paths of Microsoft Entra that stand for several tenants.
+var multiTenantPath = regexp.MustCompile(`^/(common|organizations|consumers)(/|$)`)
 
 // Verifier returns the token verifier of a node that has only these settings.
 func (d *DomainConfig) Verifier() (*token.Verifier, error) {
@@ -165,5 +167,5 @@ func (d *DomainConfig) issuer() (i token.Issuer, ok bool) {
 		Secret: d.Secret, PublicKey: d.PublicKey,
 		MaxTokenLifetime: lifetime, LifetimeWithoutIAT: withoutIAT,
 		UserClaim: d.UserClaim, SessionClaim: d.SessionClaim,
-	}, len(d.given()) > 0
+	}, len(d.issuerFlags()) > 0
 }

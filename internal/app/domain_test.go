@@ -115,7 +115,7 @@ func TestDiscoveryDocumentIsIssuer(t *testing.T) {
 // has records under another.
 func TestOwnKey(t *testing.T) {
 	dir := t.TempDir()
-	first, err := ownKey(dir)
+	first, err := loadOrCreateKey(dir)
 	if err != nil || first == (revocation.Key{}) {
 		t.Fatalf("%v, %v", first, err)
 	}
@@ -126,7 +126,7 @@ func TestOwnKey(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(dir, journalDir, "x"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if again, err := ownKey(dir); err != nil || again != first {
+	if again, err := loadOrCreateKey(dir); err != nil || again != first {
 		t.Errorf("again: %v", err)
 	}
 	if forRestore, err := (Data{}).key(dir); err != nil || forRestore != first {
@@ -135,7 +135,7 @@ func TestOwnKey(t *testing.T) {
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ownKey(dir); err == nil || !strings.Contains(err.Error(), path) {
+	if _, err := loadOrCreateKey(dir); err == nil || !strings.Contains(err.Error(), path) {
 		t.Errorf("a journal without its key: %v", err)
 	}
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {

@@ -16,19 +16,19 @@ func (f *follower) Policy() *revocation.Policy {
 	if replica := f.replica.Load(); replica != nil {
 		return client.Inside(replica).Policy()
 	}
-	return f.own.Load()
+	return f.localPolicy.Load()
 }
 
 // userClaim returns the claim from which a gateway fills its user header. The follower's own setting takes precedence
 // over that of the nodes. known is false if the follower has no setting and has not reached a node yet.
 func (f *follower) userClaim(issuer string) (claim string, known bool) {
-	own, connected := f.own.Load().Settings(issuer).UserClaim, f.replica.Load() != nil
+	own, connected := f.localPolicy.Load().Settings(issuer).UserClaim, f.replica.Load() != nil
 	return cmp.Or(own, f.Policy().Settings(issuer).UserClaim), connected || own != ""
 }
 
-// differences returns the follower's claim names and lifetimes that differ from those of the nodes. Logouts and
+// ignoredSettings returns the follower's claim names and lifetimes that differ from those of the nodes. Logouts and
 // verdicts use the nodes' settings, so the operator is warned that these are ignored.
-func (f *follower) differences() []settings.Difference {
+func (f *follower) ignoredSettings() []settings.Difference {
 	own, theirs := f.cfg.Domain.policy(f.verifier), *f.Policy()
 	if list := f.verifier.Issuers(); own.Together && len(list) == 1 {
 		if name, known := theirs.KnownIssuer(list[0].Name); known { // the nodes' other issuers do not matter here
@@ -40,7 +40,7 @@ func (f *follower) differences() []settings.Difference {
 }
 
 func (f *follower) settingsConditions(l *health.List) {
-	list := f.differences()
+	list := f.ignoredSettings()
 	ignored := health.SettingsIgnored.New(settings.Names(list))
 	for _, d := range list {
 		l.Add(ignored.Detailed(d.Text("on the nodes")))

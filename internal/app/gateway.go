@@ -83,13 +83,13 @@ func (c *GatewayConfig) validate() error {
 
 // follower holds the replica and the token verifier of a gateway or sidecar.
 type follower struct {
-	cfg      GatewayConfig
-	replica  atomic.Pointer[client.Client] // nil until a node has answered
-	files    *reloader
-	tls      *pki.Source // nil without TLS files
-	verifier *token.Verifier
-	own      atomic.Pointer[revocation.Policy] // the policy of verifier, which may differ from the nodes'
-	health   health.Tracker
+	cfg         GatewayConfig
+	replica     atomic.Pointer[client.Client] // nil until a node has answered
+	reloader    *reloader
+	tls         *pki.Source // nil without TLS files
+	verifier    *token.Verifier
+	localPolicy atomic.Pointer[revocation.Policy] // the policy of verifier, which may differ from the nodes'
+	health      health.Tracker
 }
 
 // newFollower loads the issuers and TLS files. The replica is opened later, by follow.
@@ -97,7 +97,7 @@ func newFollower(cfg GatewayConfig) (f *follower, err error) {
 	f = &follower{cfg: cfg, health: health.Tracker{Log: cfg.Logger}}
 	f.cfg.Client.Logger = cfg.Logger
 	// Nothing needs to follow a TLS reload here, because the client rechecks its own connections.
-	f.files = newReloader(cfg.Logger,
+	f.reloader = newReloader(cfg.Logger,
 		issuerFiles(&cfg.Domain, cfg.IssuersFile, f.loadIssuers),
 		tlsFiles(cfg.TLS, func() *pki.Source { return f.tls }, func() {}))
 
@@ -116,7 +116,7 @@ func newFollower(cfg GatewayConfig) (f *follower, err error) {
 		f.cfg.Client.TLS = f.tls.ClientConfig("")
 	}
 
-	f.health.Watch(f.replicaConditions, f.settingsConditions, f.files.conditions)
+	f.health.Watch(f.replicaConditions, f.settingsConditions, f.reloader.conditions)
 	return f, nil
 }
 
@@ -166,15 +166,15 @@ func (f *follower) run(ctx context.Context, s *server.Server, banner string, ser
 
 	// The background work stops only after serve has returned, because draining requests still need the replica. If
 	// it fails, serving stops too.
-	below, stop := context.WithCancel(context.WithoutCancel(ctx))
+	background, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
-	g, below := errgroup.WithContext(below)
+	g, background := errgroup.WithContext(background)
 	serving, stopServing := context.WithCancel(ctx)
 	defer stopServing()
-	defer context.AfterFunc(below, stopServing)()
+	defer context.AfterFunc(background, stopServing)()
 
 	if cfg.MetricsAddr != "" {
-		scraped, err := edge.NewMetricsServer(s)
+		metricsServer, err := edge.NewMetricsServer(s)
 		if err != nil {
 			return err
 		}
@@ -183,20 +183,22 @@ func (f *follower) run(ctx context.Context, s *server.Server, banner string, ser
 			return err
 		}
 		banner += fmt.Sprintf("  metrics      http://%s/metrics\n", ln.Addr())
-		g.Go(func() error { return scraped.Serve(below, ln) })
+		g.Go(func() error { return metricsServer.Serve(background, ln) })
 	}
-	fmt.Fprint(cfg.Stdout, banner, keyLines(f.verifier))
+	fmt.Fprint(cfg.Stdout, banner, bannerKeyLines(f.verifier))
 
-	g.Go(func() error { return f.follow(below) })
-	g.Go(func() error { return f.verifier.Run(below) })
-	g.Go(func() error { return learnProofs(below, f.verifier, &f.health, f.allNodes, true) })
-	g.Go(func() error { return f.health.Run(below) })
+	g.Go(func() error { return f.follow(background) })
+	g.Go(func() error { return f.verifier.Run(background) })
+	g.Go(func() error { return pollVerifiedKeys(background, f.verifier, &f.health, f.allNodes, true) })
+	g.Go(func() error { return f.health.Run(background) })
 	g.Go(func() error {
-		f.files.run(below, cfg.Reload, func() []any { return []any{"issuers", len(f.verifier.Keys())} })
+		f.reloader.run(background, cfg.Reload, func() []any { return []any{"issuers", len(f.verifier.Keys())} })
 		return nil
 	})
 	g.Go(func() error {
-		supervise(below, cfg.Supervisor.watchdog, followerPulse{s, f}, func(lines ...string) bool { return cfg.Supervisor.tryNotify(cfg.Logger, lines...) })
+		supervise(background, cfg.Supervisor.watchdog, supervisedFollower{s, f}, func(lines ...string) bool {
+			return cfg.Supervisor.tryNotify(cfg.Logger, lines...)
+		})
 		return nil
 	})
 	g.Go(func() error {
@@ -206,14 +208,14 @@ func (f *follower) run(ctx context.Context, s *server.Server, banner string, ser
 	return g.Wait()
 }
 
-// followerPulse reports the state of a gateway or sidecar to systemd. Neither has a journal to replay.
-type followerPulse struct {
+// supervisedFollower reports the state of a gateway or sidecar to systemd. Neither has a journal to replay.
+type supervisedFollower struct {
 	server *server.Server
 	*follower
 }
 
-func (followerPulse) Replayed() bool    { return true }
-func (p followerPulse) Ready() []string { return p.server.WaitingFor() }
+func (supervisedFollower) Replayed() bool    { return true }
+func (p supervisedFollower) Ready() []string { return p.server.WaitingFor() }
 
 // replicaConditions reports why checks yield Unknown, or soon will.
 func (f *follower) replicaConditions(l *health.List) {
@@ -235,7 +237,7 @@ func (f *follower) replicaConditions(l *health.List) {
 func (f *follower) setPolicy(v *token.Verifier) {
 	p := v.Policy()
 	_ = p.Validate() // fills in the defaults; token.NewVerifier has rejected an invalid policy
-	f.own.Store(&p)
+	f.localPolicy.Store(&p)
 }
 
 func (f *follower) status() metrics.Replica {
@@ -247,7 +249,7 @@ func (f *follower) status() metrics.Replica {
 	return metrics.Replica{Records: st.Records, Bytes: st.Bytes, QuorumAge: st.QuorumAge, AllAge: st.AllAge}
 }
 
-func (f *follower) loadIssuers(bool) (change, error) {
+func (f *follower) loadIssuers(bool) (applyFunc, error) {
 	next, err := newVerifier(&f.cfg.Domain, f.cfg.IssuersFile, "", f.cfg.Logger)
 	return func(context.Context) error {
 		f.setPolicy(next) // first, or the token cache that Replace empties could refill using the old user claim
@@ -258,9 +260,9 @@ func (f *follower) loadIssuers(bool) (change, error) {
 
 // Timing for replacing a replica after the cluster's fingerprint key has changed.
 const (
-	lookEvery  = 10 * time.Second
-	renewAfter = 3 // consecutive polls that must report the changed key
-	renewTime  = time.Minute
+	keyPollInterval   = 10 * time.Second
+	pollsBeforeReopen = 3 // consecutive polls that must report the changed key
+	reopenTimeout     = time.Minute
 )
 
 // follow opens the replica and owns it until ctx ends. If the nodes keep rejecting it because the cluster has a new
@@ -277,27 +279,27 @@ func (f *follower) follow(ctx context.Context) error {
 	f.replica.Store(replica)
 	defer func() { _ = f.replica.Load().Close() }() // Close only frees memory, and the process is exiting
 
-	look := time.NewTicker(lookEvery)
-	defer look.Stop()
-	for alone := 0; ; {
+	ticker := time.NewTicker(keyPollInterval)
+	defer ticker.Stop()
+	for keyChangedPolls := 0; ; {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-look.C:
+		case <-ticker.C:
 		}
 
 		// Replace the replica only if the fingerprint key has changed, not for other errors: it may hold revocations
 		// that the nodes have lost, which a fresh replica would not get.
-		alone++
+		keyChangedPolls++
 		if !errors.Is(replica.Status().LastError, client.ErrKeyChanged) {
-			alone = 0
+			keyChangedPolls = 0
 		}
-		if alone < renewAfter {
+		if keyChangedPolls < pollsBeforeReopen {
 			continue
 		}
 
-		alone = 0
-		if next := f.renew(ctx); next != nil {
+		keyChangedPolls = 0
+		if next := f.reopenReplica(ctx); next != nil {
 			f.replica.Store(next)
 			_ = replica.Close() // Close only frees memory
 			replica = next
@@ -305,9 +307,10 @@ func (f *follower) follow(ctx context.Context) error {
 	}
 }
 
-// renew opens a new replica and waits until it has caught up. It returns nil if that fails or exceeds renewTime.
-func (f *follower) renew(ctx context.Context) *client.Client {
-	ctx, cancel := context.WithTimeout(ctx, renewTime)
+// reopenReplica opens a new replica and waits until it has caught up. It returns nil if that fails or exceeds
+// reopenTimeout.
+func (f *follower) reopenReplica(ctx context.Context) *client.Client {
+	ctx, cancel := context.WithTimeout(ctx, reopenTimeout)
 	defer cancel()
 	next, err := client.Open(ctx, f.cfg.Client)
 	if err != nil {

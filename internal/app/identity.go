@@ -28,8 +28,8 @@ const (
 )
 
 const (
-	identityVersion = 1
-	maxIdentity     = 1 << 20
+	identityVersion  = 1
+	maxIdentityBytes = 1 << 20
 )
 
 // identity is what a dev node generates at its first start: the fingerprint key, without which its journal is useless,
@@ -79,9 +79,9 @@ func hasJournal(dir string) bool {
 	return err == nil && len(entries) > 0 || err != nil && !errors.Is(err, os.ErrNotExist)
 }
 
-// ownKey loads the fingerprint key of a single node without --key-file. It generates the key if dir has neither a key
-// nor a journal.
-func ownKey(dir string) (revocation.Key, error) {
+// loadOrCreateKey loads the fingerprint key of a single node without --key-file. It generates the key if dir has
+// neither a key nor a journal.
+func loadOrCreateKey(dir string) (revocation.Key, error) {
 	path := filepath.Join(dir, ownKeyFile)
 	key, err := ReadKey(path)
 	if !errors.Is(err, os.ErrNotExist) {
@@ -102,7 +102,7 @@ func ownKey(dir string) (revocation.Key, error) {
 }
 
 func loadIdentity(path string) (*identity, error) {
-	b, err := textfile.Read(path, maxIdentity)
+	b, err := textfile.Read(path, maxIdentityBytes)
 	if err != nil {
 		return nil, err
 	}

@@ -115,14 +115,14 @@ func readIssuers(path string) ([]token.Issuer, error) {
 	return parseIssuers(b, path)
 }
 
-// digestsOf fetches the keyed digests of another node's issuers and keys. Nodes of older releases return none.
-func (a *agent) digestsOf(ctx context.Context, name, addr string) (map[string]string, error) {
-	peer := a.peer(cluster.Member{Name: name, Meta: cluster.Meta{APIAddr: addr}})
+// fetchDigests fetches the keyed digests of another node's issuers and keys. Nodes of older releases return none.
+func (a *agent) fetchDigests(ctx context.Context, name, addr string) (map[string]string, error) {
+	peer := a.peerClient(cluster.Member{Name: name, Meta: cluster.Meta{APIAddr: addr}})
 	res, err := peer.Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{}))
 	if err != nil {
 		return nil, err
 	}
-	askForProofs(ctx, a.verifier, peer) // while the connection is open anyway
+	fetchVerifiedKeys(ctx, a.verifier, peer) // while the connection is open anyway
 	return res.Msg.GetDigests(), nil
 }
 
@@ -138,7 +138,7 @@ func FilesOfIssuers(path string) ([]string, error) {
 	}
 
 	var names []string
-	for _, file := range namedFiles(list) {
+	for _, file := range referencedFiles(list) {
 		name, err := filepath.Rel(filepath.Dir(path), file)
 		if file != "" && err == nil && filepath.IsLocal(name) && !slices.Contains(names, name) {
 			names = append(names, name)
@@ -147,8 +147,8 @@ func FilesOfIssuers(path string) ([]string, error) {
 	return names, nil
 }
 
-// namedFiles returns the paths of the issuers' keys and secrets. Some may be empty.
-func namedFiles(list []token.Issuer) (files []string) {
+// referencedFiles returns the paths of the issuers' keys and secrets. Some may be empty.
+func referencedFiles(list []token.Issuer) (files []string) {
 	for _, i := range list {
 		files = append(append(files, i.KeysFile), i.SecretFiles...)
 		if i.Webhook != nil {

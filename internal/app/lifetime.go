@@ -12,7 +12,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-var years = regexp.MustCompile(`^p?(\d{1,2})\s*y(?:ears?|rs?)?$`)
+var yearsPattern = regexp.MustCompile(`^p?(\d{1,2})\s*y(?:ears?|rs?)?$`)
 
 // Lifetime is a token lifetime as a flag or a field of the issuers file: a duration, years, or "unlimited".
 type Lifetime time.Duration
@@ -21,7 +21,7 @@ type Lifetime time.Duration
 func (l *Lifetime) Set(s string) error {
 	word := strings.ToLower(strings.Trim(s, " \t\r\n\"'"))
 	d, err := textfile.Duration(s)
-	if m := years.FindStringSubmatch(word); m != nil {
+	if m := yearsPattern.FindStringSubmatch(word); m != nil {
 		n, _ := strconv.Atoi(m[1]) // cannot fail: the pattern matches only one or two digits
 		d, err = time.Duration(n)*revocation.Year, nil
 	}

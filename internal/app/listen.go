@@ -21,14 +21,14 @@ const (
 	metricsFlag = "--metrics-addr"
 )
 
-// lookup resolves a name, as [net.Resolver.LookupNetIP] does.
-type lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
+// resolveFunc resolves a name, as [net.Resolver.LookupNetIP] does.
+type resolveFunc func(ctx context.Context, network, host string) ([]netip.Addr, error)
 
-// listen listens on addr, the value of flag. It rejects a non-loopback address unless beyond is set (TLS, --insecure or
-// --app-network), because anybody who reached the port could revoke every token. A dev node is always limited to
-// loopback, and falls back to a free port if its port is taken.
-func listen(ctx context.Context, flag, addr string, dev, beyond bool, resolve lookup) (net.Listener, error) {
-	at, err := serverAddress(ctx, flag, addr, dev, beyond, resolve)
+// listen listens on addr, the value of flag. It rejects a non-loopback address unless allowRemote is set (TLS,
+// --insecure or --app-network), because anybody who reached the port could revoke every token. A dev node is always
+// limited to loopback, and falls back to a free port if its port is taken.
+func listen(ctx context.Context, flag, addr string, dev, allowRemote bool, resolve resolveFunc) (net.Listener, error) {
+	at, err := serverAddress(ctx, flag, addr, dev, allowRemote, resolve)
 	if err != nil {
 		return nil, err
 	}
@@ -50,11 +50,14 @@ func listen(ctx context.Context, flag, addr string, dev, beyond bool, resolve lo
 	return ln, nil
 }
 
-// serverAddress resolves addr, the value of flag. It must be a loopback address unless beyond is set and dev is not.
-func serverAddress(ctx context.Context, flag, addr string, dev, beyond bool, resolve lookup) (netip.AddrPort, error) {
-	check := loopback
-	if beyond && !dev {
-		check = anywhere
+// serverAddress resolves addr, the value of flag. It must be a loopback address unless allowRemote is set and dev is
+// not.
+func serverAddress(
+	ctx context.Context, flag, addr string, dev, allowRemote bool, resolve resolveFunc,
+) (netip.AddrPort, error) {
+	check := resolveLoopback
+	if allowRemote && !dev {
+		check = resolveAny
 	}
 	at, err := check(ctx, addr, resolve)
 	if err != nil {
@@ -63,8 +66,8 @@ func serverAddress(ctx context.Context, flag, addr string, dev, beyond bool, res
 	return at, nil
 }
 
-// addresses resolves host:port to at least one IP address and the port. An empty host means all interfaces.
-func addresses(ctx context.Context, addr string, resolve lookup) (ips []netip.Addr, port uint16, err error) {
+// resolveHostPort resolves host:port to at least one IP address and the port. An empty host means all interfaces.
+func resolveHostPort(ctx context.Context, addr string, resolve resolveFunc) (ips []netip.Addr, port uint16, err error) {
 	host, text, err := net.SplitHostPort(addr)
 	if err != nil {
 		return nil, 0, errors.New("malformed: want host:port, such as " + DefaultAPIAddr)
@@ -89,18 +92,19 @@ func addresses(ctx context.Context, addr string, resolve lookup) (ips []netip.Ad
 	return ips, uint16(n), nil
 }
 
-// anywhere resolves host:port without restrictions. If the host has several addresses, it returns the first.
-func anywhere(ctx context.Context, addr string, resolve lookup) (netip.AddrPort, error) {
-	ips, port, err := addresses(ctx, addr, resolve)
+// resolveAny resolves host:port without restrictions. If the host has several addresses, it returns the first.
+func resolveAny(ctx context.Context, addr string, resolve resolveFunc) (netip.AddrPort, error) {
+	ips, port, err := resolveHostPort(ctx, addr, resolve)
 	if err != nil {
 		return netip.AddrPort{}, err
 	}
 	return netip.AddrPortFrom(ips[0].Unmap(), port), nil
 }
 
-// loopback resolves host:port, and fails with errBeyond unless all of the host's addresses are loopback addresses.
-func loopback(ctx context.Context, addr string, resolve lookup) (netip.AddrPort, error) {
-	ips, port, err := addresses(ctx, addr, resolve)
+// resolveLoopback resolves host:port, and fails with errNotLoopback unless all of the host's addresses are loopback
+// addresses.
+func resolveLoopback(ctx context.Context, addr string, resolve resolveFunc) (netip.AddrPort, error) {
+	ips, port, err := resolveHostPort(ctx, addr, resolve)
 	if err != nil {
 		return netip.AddrPort{}, err
 	}
@@ -109,24 +113,24 @@ func loopback(ctx context.Context, addr string, resolve lookup) (netip.AddrPort,
 		ip = ip.Unmap()
 		switch {
 		case ip.IsUnspecified():
-			return netip.AddrPort{}, refused("all interfaces")
+			return netip.AddrPort{}, notLoopbackError("all interfaces")
 		case !ip.IsLoopback():
-			return netip.AddrPort{}, refused(ip.String())
+			return netip.AddrPort{}, notLoopbackError(ip.String())
 		}
 	}
 	return netip.AddrPortFrom(ips[0].Unmap(), port), nil
 }
 
-// errBeyond means that a listen address is reachable from other machines although only loopback is allowed.
-var errBeyond = errors.New("not allowed")
+// errNotLoopback means that a listen address is reachable from other machines although only loopback is allowed.
+var errNotLoopback = errors.New("not allowed")
 
-// refused returns errBeyond with advice for the operator. what describes the address.
-func refused(what string) error {
+// notLoopbackError returns errNotLoopback with advice for the operator. what describes the address.
+func notLoopbackError(what string) error {
 	return fmt.Errorf("%w: this means %s. Without TLS, or with --dev, anybody who reached it could revoke every token. "+
 		"Use --cluster-secret-file (revokd secret new makes the file) or a loopback address "+
 		"(127.0.0.1, ::1, localhost). Use --tls-cert, --tls-key and --tls-ca for certificates of your own. "+
 		"--insecure allows it without TLS, and "+
-		"--app-network allows applications on a private network to check and revoke", errBeyond, what)
+		"--app-network allows applications on a private network to check and revoke", errNotLoopback, what)
 }
 
 // redisValuesFile is where earlier releases kept the values of Redis keys. It is read only to migrate them.
@@ -135,7 +139,7 @@ const redisValuesFile = "redis-values.json"
 // listenRedis listens on --redis-addr, if it is set. The same addresses are allowed as for the API.
 func (a *agent) listenRedis(ctx context.Context) (err error) {
 	if addr := a.cfg.Edge.Redis.Addr; addr != "" {
-		a.redis, err = listen(ctx, redisFlag, addr, a.cfg.Dev, a.beyond(), net.DefaultResolver.LookupNetIP)
+		a.redis, err = listen(ctx, redisFlag, addr, a.cfg.Dev, a.allowsRemote(), net.DefaultResolver.LookupNetIP)
 	}
 	return err
 }

@@ -37,7 +37,7 @@ func TestLoopback(t *testing.T) {
 		"[::1]:7950":              "[::1]:7950",
 		"[::ffff:127.0.0.1]:7950": "127.0.0.1:7950",
 	} {
-		got, err := loopback(t.Context(), addr, resolver)
+		got, err := resolveLoopback(t.Context(), addr, resolver)
 		if err != nil || got.String() != want {
 			t.Errorf("%s: %s, %v; want %s", addr, got, err, want)
 		}
@@ -64,7 +64,7 @@ func TestLoopback(t *testing.T) {
 		"0x7f000001:7950":           "does not resolve",
 		"0:7950":                    "does not resolve",
 	} {
-		got, err := loopback(t.Context(), addr, resolver)
+		got, err := resolveLoopback(t.Context(), addr, resolver)
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %s, %v; want %q", addr, got, err, want)
 		}
@@ -93,13 +93,13 @@ func TestAnywhere(t *testing.T) {
 		"192.168.1.7:0":    "192.168.1.7:0",
 		"lan.example:7950": "192.168.1.7:7950",
 	} {
-		got, err := anywhere(t.Context(), addr, resolver)
+		got, err := resolveAny(t.Context(), addr, resolver)
 		if err != nil || got.String() != want {
 			t.Errorf("%s: %s, %v; want %s", addr, got, err, want)
 		}
 	}
 	for _, addr := range []string{"127.0.0.1", "127.0.0.1:http", "empty.example:1", "nowhere.example:1"} {
-		if got, err := anywhere(t.Context(), addr, resolver); err == nil {
+		if got, err := resolveAny(t.Context(), addr, resolver); err == nil {
 			t.Errorf("%s: %s", addr, got)
 		}
 	}

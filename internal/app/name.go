@@ -14,7 +14,7 @@ import (
 	"github.com/revokd/revokd/node"
 )
 
-// name chooses the node's name, which is also the name of its data directory.
+// chooseNodeName chooses the node's name, which is also the name of its data directory.
 //
 // The default is the host name, which changes when a container is recreated. A node that started empty for that reason
 // would accept revoked tokens. So a node without --node-name adopts the name of the existing data, and a node without
@@ -22,7 +22,7 @@ import (
 // cluster, because it gets the revocations from its peers; if that cluster turns out not to exist, see
 // [node.ClusterConfig.Siblings]. The exception is a node with a cluster secret: it may be a former single node that was
 // merely given --join, and then no peer has its revocations.
-func (c *AgentConfig) name() error {
+func (c *AgentConfig) chooseNodeName() error {
 	named := c.NodeName != ""
 	switch {
 	case named && !validName.MatchString(c.NodeName):
@@ -41,38 +41,39 @@ func (c *AgentConfig) name() error {
 	joins := len(c.Cluster.Gossip.Seeds) > 0
 	if c.Dev || joins && c.Cluster.BootstrapExpect == 0 && !c.hasSecret() ||
 		c.Node.Durability == node.DurabilityMemory {
-		return c.checkHost(named)
+		return c.validateDefaultName(named)
 	}
 	if own, _, err := journal.InUse(filepath.Join(c.DataDir, c.NodeName, journalDir)); own || err != nil {
-		return c.checkHost(named) // an error here is reported later, when the journal is opened
+		return c.validateDefaultName(named) // an error here is reported later, when the journal is opened
 	}
 
 	// The node would start empty. Look for data that it may have written under another name.
-	left, err := abandoned(c.DataDir)
+	stopped, err := stoppedNodes(c.DataDir)
 	if joins { // in a new cluster, consider only the data of a single node that is becoming a member
-		left = slices.DeleteFunc(left, func(d nodeData) bool { return !c.ranAlone(d.name) })
+		stopped = slices.DeleteFunc(stopped, func(d nodeData) bool { return !c.ranAlone(d.name) })
 	}
 	switch {
 	case err != nil:
 		return fmt.Errorf("--data-dir: %w", err)
-	case len(left) == 0:
-		return c.checkHost(named)
-	case len(left) == 1 && !named:
-		c.Logger.Info("the node uses the name of the existing data", "name", left[0].name, "host", c.NodeName)
-		c.NodeName = left[0].name
+	case len(stopped) == 0:
+		return c.validateDefaultName(named)
+	case len(stopped) == 1 && !named:
+		c.Logger.Info("the node uses the name of the existing data", "name", stopped[0].name, "host", c.NodeName)
+		c.NodeName = stopped[0].name
 		return nil
 	}
 
 	var names []string
-	for _, d := range left {
+	for _, d := range stopped {
 		names = append(names, fmt.Sprintf("%s (last written %s)", d.name, d.written.UTC().Format(time.RFC3339)))
 	}
 	return fmt.Errorf("--node-name: conflict: node %s has no data in %s, but there is data of %s. If the node started empty, revoked tokens would be active. "+
-		"Use --node-name %s to continue with that data, or another --data-dir to start without it", c.NodeName, c.DataDir, strings.Join(names, ", "), left[0].name)
+		"Use --node-name %s to continue with that data, or another --data-dir to start without it", c.NodeName,
+		c.DataDir, strings.Join(names, ", "), stopped[0].name)
 }
 
-// siblings returns the journals of the other nodes in the data directory, by name. A dev node ignores them.
-func (c *AgentConfig) siblings() map[string]string {
+// siblingJournals returns the journals of the other nodes in the data directory, by name. A dev node ignores them.
+func (c *AgentConfig) siblingJournals() map[string]string {
 	journals := map[string]string{}
 	names, _ := Data{DataDir: c.DataDir}.nodes() // a new machine has no directory yet
 	for _, name := range names {
@@ -100,8 +101,8 @@ func (c *AgentConfig) ranAlone(name string) bool {
 	return err == nil && key == theirs
 }
 
-// checkHost returns an error if the node's name defaulted to the host name (named is false) and is not valid.
-func (c *AgentConfig) checkHost(named bool) error {
+// validateDefaultName returns an error if the node's name defaulted to the host name (named is false) and is not valid.
+func (c *AgentConfig) validateDefaultName(named bool) error {
 	if !named && !validName.MatchString(c.NodeName) {
 		return fmt.Errorf("--node-name: missing, and the host name %q cannot be the name of a node", c.NodeName)
 	}
@@ -114,9 +115,9 @@ type nodeData struct {
 	written time.Time
 }
 
-// abandoned returns the nodes that have data in a directory but do not run, the most recently written first. It skips
-// dev nodes, whose data is useless to others.
-func abandoned(dataDir string) ([]nodeData, error) {
+// stoppedNodes returns the nodes that have data in a directory but do not run, the most recently written first. It
+// skips dev nodes, whose data is useless to others.
+func stoppedNodes(dataDir string) ([]nodeData, error) {
 	entries, err := os.ReadDir(dataDir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil

@@ -80,7 +80,7 @@ func TestNameOfTheData(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(c.cfg.DataDir, "gossip.key"), nil, 0o600); err != nil { // people keep other things there
 				t.Fatal(err)
 			}
-			err := c.cfg.name()
+			err := c.cfg.chooseNodeName()
 			if c.wantErrs == "" {
 				if err != nil || c.cfg.NodeName != c.want {
 					t.Errorf("%q, %v; want %s", c.cfg.NodeName, err, c.want)

@@ -34,9 +34,9 @@ func TestNearNames(t *testing.T) {
 		guard.SetCredentials(must(access.Parse(file, time.Now())))
 		a := &agent{cfg: AgentConfig{NodeName: "n1"}}
 		a.cfg.Cluster.FirstVoters, a.verifier = []string{c.voter}, c.settings.verifier(t)
-		a.files, a.edge = a.newReloader(), &edge.Edge{Server: must(server.New(server.Config{Guard: guard}))}
+		a.reloader, a.edge = a.newReloader(), &edge.Edge{Server: must(server.New(server.Config{Guard: guard}))}
 
-		a.findNearNames()
+		a.updateNameWarnings()
 		if notes := notesOf(a.nameConditions); !strings.Contains(notes, c.want) || (notes == "") != (c.want == "") {
 			t.Errorf("%+v: the status says %q, want %q", c, notes, c.want)
 		}

@@ -70,8 +70,8 @@ func (a *agent) clusterConfig() (*node.ClusterConfig, error) {
 	}
 
 	c := a.cfg.Cluster.ClusterConfig
-	c.Dial, c.Policy, c.Share, c.AutoVoters = a.dial, a.policyOf, a.share, a.cfg.Dev
-	c.Siblings = a.cfg.siblings()
+	c.Dial, c.Policy, c.Share, c.AutoVoters = a.dial, a.fetchPolicy, a.exchangeReports, a.cfg.Dev
+	c.Siblings = a.cfg.siblingJournals()
 
 	g := &c.Gossip
 	g.KeyFile, g.PeersFile = filepath.Join(a.dir, gossipKeysFile), filepath.Join(a.dir, peersFile)
@@ -167,26 +167,26 @@ func (a *agent) dial(ctx context.Context, name, addr string) (node.Stream, error
 		return nil, fmt.Errorf("dial node %s: %w", name, errors.Join(err, ctx.Err()))
 	}
 
-	return &dialed{stream: stream, cancel: cancel, stall: func() {
+	return &clientStream{stream: stream, cancel: cancel, stall: func() {
 		if a.cfg.Stall != nil {
 			a.cfg.Stall(name)
 		}
 	}}, nil
 }
 
-// dialed is the client side of a replication stream. It implements [node.Stream].
-type dialed struct {
+// clientStream is the client side of a replication stream. It implements [node.Stream].
+type clientStream struct {
 	stream exchange.Stream
 	cancel context.CancelFunc
 	stall  func() // calls AgentConfig.Stall, if that is set
 }
 
-func (d *dialed) Send(message []byte) error {
+func (d *clientStream) Send(message []byte) error {
 	d.stall()
 	return d.stream.Send(&revokdv1.ExchangeMessage{Frames: message})
 }
 
-func (d *dialed) Receive() ([]byte, error) {
+func (d *clientStream) Receive() ([]byte, error) {
 	m, err := d.stream.Receive()
 	if err != nil {
 		return nil, err
@@ -196,26 +196,28 @@ func (d *dialed) Receive() ([]byte, error) {
 }
 
 // Close ends both directions without waiting.
-func (d *dialed) Close() { d.cancel() }
+func (d *clientStream) Close() { d.cancel() }
 
-// peer returns a client for the cluster API of another member.
-func (a *agent) peer(m cluster.Member) revokdv1connect.ClusterServiceClient {
+// peerClient returns a client for the cluster API of another member.
+func (a *agent) peerClient(m cluster.Member) revokdv1connect.ClusterServiceClient {
 	client, scheme := a.peerTransport(m.Name)
 	client = &http.Client{Transport: transport.MissingMethods{RoundTripper: client.Transport}}
 	return revokdv1connect.NewClusterServiceClient(client, peerURL(scheme, m.Meta.APIAddr, apiPort))
 }
 
-// policyOf fetches another node's policy: its token lifetimes and other issuer settings.
-func (a *agent) policyOf(ctx context.Context, name, addr string) (revocation.Policy, error) {
-	res, err := a.peer(cluster.Member{Name: name, Meta: cluster.Meta{APIAddr: addr}}).Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{}))
+// fetchPolicy fetches another node's policy: its token lifetimes and other issuer settings.
+func (a *agent) fetchPolicy(ctx context.Context, name, addr string) (revocation.Policy, error) {
+	res, err := a.peerClient(cluster.Member{Name: name, Meta: cluster.Meta{APIAddr: addr}}).
+		Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{}))
 	if err != nil {
 		return revocation.Policy{}, err
 	}
 	return revocation.ParsePolicy(res.Msg.GetPolicy())
 }
 
-// share sends another node our summary of the claim names and formats seen in tokens, and returns that node's summary.
-func (a *agent) share(ctx context.Context, name, addr string, ours node.Report) (node.Report, error) {
+// exchangeReports sends another node our summary of the claim names and formats seen in tokens, and returns that node's
+// summary.
+func (a *agent) exchangeReports(ctx context.Context, name, addr string, ours node.Report) (node.Report, error) {
 	client, scheme := a.peerTransport(name)
 	m := &revokdv1.ReportRequest{Seen: ours.Seen, Hearsay: ours.Hearsay, Mutual: true}
 	res, err := revokdv1connect.NewReplicationServiceClient(client, scheme+"://"+addr).
@@ -261,7 +263,7 @@ func (a *agent) devJoin(ctx context.Context, addrs []string) (*revokdv1.Identity
 	var errs error
 	for _, addr := range addrs {
 		addr = strings.TrimPrefix(strings.TrimPrefix(addr, "http://"), "https://")
-		if _, err := loopback(ctx, addr, net.DefaultResolver.LookupNetIP); err != nil {
+		if _, err := resolveLoopback(ctx, addr, net.DefaultResolver.LookupNetIP); err != nil {
 			return nil, fmt.Errorf("--join %s: %w", addr, err)
 		}
 

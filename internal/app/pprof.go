@@ -14,22 +14,24 @@ import (
 
 // Limits of the pprof server.
 const (
-	maxProfile      = 2 * time.Minute // for making and sending one profile
-	profilesTimeout = 5 * time.Second // for receiving a request
+	pprofWriteTimeout = 2 * time.Minute // for making and sending one profile
+	pprofReadTimeout  = 5 * time.Second // for receiving a request
 )
 
-// profiles is the pprof server. Profiles contain no revocation data, but any local user can request them without
+// pprofServer is the pprof server. Profiles contain no revocation data, but any local user can request them without
 // credentials, and they cost CPU time. The server therefore has its own loopback address and is off by default.
-type profiles struct {
+type pprofServer struct {
 	listener net.Listener
 	server   *http.Server
 }
 
 // profilesAddress resolves --pprof-addr, which must be a loopback address even if the node has TLS.
-func profilesAddress(ctx context.Context, addr string, resolve lookup) (netip.AddrPort, error) {
-	at, err := loopback(ctx, addr, resolve)
-	if errors.Is(err, errBeyond) {
-		return at, fmt.Errorf("--pprof-addr %s: %w: profiles need no credentials, so the address must be on loopback (127.0.0.1, ::1, localhost). From another machine use ssh -L", addr, errBeyond)
+func profilesAddress(ctx context.Context, addr string, resolve resolveFunc) (netip.AddrPort, error) {
+	at, err := resolveLoopback(ctx, addr, resolve)
+	if errors.Is(err, errNotLoopback) {
+		return at, fmt.Errorf("--pprof-addr %s: %w: profiles need no credentials, "+
+			"so the address must be on loopback (127.0.0.1, ::1, localhost). From another machine use ssh -L", addr,
+			errNotLoopback)
 	}
 	if err != nil {
 		return at, fmt.Errorf("--pprof-addr %s: %w", addr, err)
@@ -38,8 +40,8 @@ func profilesAddress(ctx context.Context, addr string, resolve lookup) (netip.Ad
 }
 
 func listenProfiles(
-	ctx context.Context, addr string, h http.Handler, resolve lookup, log hclog.Logger,
-) (*profiles, error) {
+	ctx context.Context, addr string, h http.Handler, resolve resolveFunc, log hclog.Logger,
+) (*pprofServer, error) {
 	at, err := profilesAddress(ctx, addr, resolve)
 	if err != nil {
 		return nil, err
@@ -50,15 +52,15 @@ func listenProfiles(
 	}
 
 	log.Warn("any local user can read profiles of this process", "address", "http://"+ln.Addr().String()+"/debug/pprof/")
-	return &profiles{ln, &http.Server{
-		Handler: h, ReadHeaderTimeout: profilesTimeout, ReadTimeout: profilesTimeout,
-		WriteTimeout: maxProfile, IdleTimeout: profilesTimeout,
+	return &pprofServer{ln, &http.Server{
+		Handler: h, ReadHeaderTimeout: pprofReadTimeout, ReadTimeout: pprofReadTimeout,
+		WriteTimeout: pprofWriteTimeout, IdleTimeout: pprofReadTimeout,
 		MaxHeaderBytes: 4 << 10, ErrorLog: log.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
 	}}, nil
 }
 
 // serve answers until ctx ends. It interrupts a profile that is being made.
-func (p *profiles) serve(ctx context.Context) error {
+func (p *pprofServer) serve(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() { _ = p.server.Close() })()
 	if err := p.server.Serve(p.listener); !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("profiles: %w", err)

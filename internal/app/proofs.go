@@ -18,16 +18,18 @@ import (
 // token there. A node also asks whenever it fetches a peer's settings.
 
 const (
-	askEvery   = 5 * time.Second // the pause after asking all nodes
-	askTimeout = 2 * time.Second
+	proofPollInterval = 5 * time.Second // the pause after asking all nodes
+	proofTimeout      = 2 * time.Second
 )
 
 // nodeClients returns a client for each node that can be asked.
 type nodeClients func(context.Context) []revokdv1connect.ClusterServiceClient
 
-// learnProofs asks the nodes for proofs whenever a health condition suggests wrong signing keys, until ctx ends. If
-// pending is set, it also asks once as soon as the process is ready.
-func learnProofs(ctx context.Context, v *token.Verifier, t *health.Tracker, nodes nodeClients, pending bool) error {
+// pollVerifiedKeys asks the nodes for proofs whenever a health condition suggests wrong signing keys, until ctx ends.
+// If pending is set, it also asks once as soon as the process is ready.
+func pollVerifiedKeys(
+	ctx context.Context, v *token.Verifier, t *health.Tracker, nodes nodeClients, pending bool,
+) error {
 	for sleep(ctx, time.Second) {
 		list := t.List()
 		inDoubt := len(list.Of(health.WrongKeys, health.UnusedKeys, health.LogoutsRefused)) > 0
@@ -36,18 +38,18 @@ func learnProofs(ctx context.Context, v *token.Verifier, t *health.Tracker, node
 		}
 
 		for _, node := range nodes(ctx) {
-			askForProofs(ctx, v, node)
+			fetchVerifiedKeys(ctx, v, node)
 		}
 		pending = false
-		sleep(ctx, askEvery)
+		sleep(ctx, proofPollInterval)
 	}
 	return nil
 }
 
-// askForProofs asks one node which of v's unverified keys have verified a token there. An error counts as none, and so
-// does the answer of a 0.6 node.
-func askForProofs(ctx context.Context, v *token.Verifier, node revokdv1connect.ClusterServiceClient) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+// fetchVerifiedKeys asks one node which of v's unverified keys have verified a token there. An error counts as none,
+// and so does the answer of a 0.6 node.
+func fetchVerifiedKeys(ctx context.Context, v *token.Verifier, node revokdv1connect.ClusterServiceClient) {
+	ctx, cancel := context.WithTimeout(ctx, proofTimeout)
 	defer cancel()
 	v.LearnVerified(func(ids []string) []string {
 		res, err := node.Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{Unverified: ids}))
@@ -61,7 +63,7 @@ func askForProofs(ctx context.Context, v *token.Verifier, node revokdv1connect.C
 // livePeers returns a client for each other node that is alive.
 func (a *agent) livePeers(context.Context) (list []revokdv1connect.ClusterServiceClient) {
 	for _, m := range a.liveMembers() {
-		list = append(list, a.peer(m))
+		list = append(list, a.peerClient(m))
 	}
 	return list
 }

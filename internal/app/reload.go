@@ -26,27 +26,27 @@ func (a *agent) newReloader() *reloader {
 	c := &a.cfg
 	return newReloader(c.Logger,
 		issuerFiles(&c.Domain, c.IssuersFile, a.loadIssuers),
-		&fileGroup{flag: "--config", paths: paths(c.ConfigFile), load: a.loadSettings},
-		&fileGroup{flag: "--cluster-secret-file", paths: paths(c.ClusterSecretFile), load: a.loadSecret},
-		&fileGroup{flag: "--credentials", paths: paths(c.CredentialsFile), load: a.loadCredentials},
-		tlsFiles(c.TLS, func() *pki.Source { return a.tls }, a.lockOut),
+		&fileGroup{flag: "--config", paths: fixedPaths(c.ConfigFile), load: a.loadSettings},
+		&fileGroup{flag: "--cluster-secret-file", paths: fixedPaths(c.ClusterSecretFile), load: a.loadSecret},
+		&fileGroup{flag: "--credentials", paths: fixedPaths(c.CredentialsFile), load: a.loadCredentials},
+		tlsFiles(c.TLS, func() *pki.Source { return a.tls }, a.disconnectUntrusted),
 	)
 }
 
-// unchanged is the [change] that does nothing.
-func unchanged(context.Context) error { return nil }
+// applyNothing is the [applyFunc] that does nothing.
+func applyNothing(context.Context) error { return nil }
 
 // issuerFiles returns the group of the --issuers file and the files that it or the flags name.
-func issuerFiles(d *DomainConfig, issuersFile string, load func(bool) (change, error)) *fileGroup {
+func issuerFiles(d *DomainConfig, issuersFile string, load func(bool) (applyFunc, error)) *fileGroup {
 	if issuersFile == "" {
-		return &fileGroup{flag: "--jwt-secret-file", paths: paths(d.SecretFiles...), load: load}
+		return &fileGroup{flag: "--jwt-secret-file", paths: fixedPaths(d.SecretFiles...), load: load}
 	}
 	return &fileGroup{flag: "--issuers", load: load, paths: func() []string {
 		var list []token.Issuer
 		if !isPipe(issuersFile) {
 			list, _ = readIssuers(issuersFile) // load reports the error
 		}
-		return append(namedFiles(list), issuersFile)
+		return append(referencedFiles(list), issuersFile)
 	}}
 }
 
@@ -54,9 +54,9 @@ func issuerFiles(d *DomainConfig, issuersFile string, load func(bool) (change, e
 // after each reload.
 func tlsFiles(c TLSConfig, source func() *pki.Source, reloaded func()) *fileGroup {
 	const flags = "--tls-cert, --tls-key, --tls-ca"
-	return &fileGroup{flag: flags, paths: paths(c.Cert, c.Key, c.CA), load: func(bool) (change, error) {
+	return &fileGroup{flag: flags, paths: fixedPaths(c.Cert, c.Key, c.CA), load: func(bool) (applyFunc, error) {
 		if !c.enabled() {
-			return unchanged, nil
+			return applyNothing, nil
 		}
 		if err := source().Check(); err != nil {
 			return nil, fmt.Errorf("%s: %w", flags, err)
@@ -68,8 +68,8 @@ func tlsFiles(c TLSConfig, source func() *pki.Source, reloaded func()) *fileGrou
 	}}
 }
 
-func (a *agent) loadIssuers(bool) (change, error) {
-	next, err := a.issuers()
+func (a *agent) loadIssuers(bool) (applyFunc, error) {
+	next, err := a.buildVerifier()
 	return func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, policyTimeout)
 		defer cancel()
@@ -77,15 +77,15 @@ func (a *agent) loadIssuers(bool) (change, error) {
 			return fmt.Errorf("the settings of the issuers: %w", err)
 		}
 		a.verifier.Replace(next)
-		a.findNearNames()
+		a.updateNameWarnings()
 		return nil
 	}, err
 }
 
 // loadSettings reads the --config file, of which only the rates and the log levels can change.
-func (a *agent) loadSettings(signaled bool) (change, error) {
+func (a *agent) loadSettings(signaled bool) (applyFunc, error) {
 	if a.cfg.Reread == nil {
-		return unchanged, nil
+		return applyNothing, nil
 	}
 	if info, err := os.Stat(a.cfg.ConfigFile); err == nil && info.Size() == 0 && !signaled {
 		return nil, errors.New("--config: the file is empty, so it may be incomplete: send SIGHUP to use it")
@@ -99,9 +99,9 @@ func (a *agent) loadSettings(signaled bool) (change, error) {
 	}, cmp.Or(err, rates.Validate())
 }
 
-// issuers builds a verifier for the issuer from the flags or those in the --issuers file, plus the dev issuer if there
-// is one.
-func (a *agent) issuers() (*token.Verifier, error) {
+// buildVerifier builds a verifier for the issuer from the flags or those in the --issuers file, plus the dev issuer if
+// there is one.
+func (a *agent) buildVerifier() (*token.Verifier, error) {
 	var dev []token.Issuer
 	if a.dev != nil {
 		dev = append(dev, a.dev.TokenIssuer())
@@ -128,7 +128,7 @@ func newVerifier(
 	cfg := token.Config{Logger: log, Remember: tokenCacheBytes(), KeyDir: keyDir}
 	flag := "--issuers"
 	if domain, ok := d.issuer(); ok {
-		cfg.Issuers, cfg.Together, flag = []token.Issuer{domain}, true, d.given()[0]
+		cfg.Issuers, cfg.Together, flag = []token.Issuer{domain}, true, d.issuerFlags()[0]
 	} else if issuersFile != "" {
 		var err error
 		if cfg.Issuers, err = readIssuers(issuersFile); err != nil {
@@ -144,8 +144,8 @@ func newVerifier(
 	return v, nil
 }
 
-// keyLines returns the lines of a start-up message that name the kinds of the signing keys.
-func keyLines(v *token.Verifier) string {
+// bannerKeyLines returns the lines of a start-up message that name the kinds of the signing keys.
+func bannerKeyLines(v *token.Verifier) string {
 	var lines strings.Builder
 	for _, kinds := range v.KeyKinds() {
 		fmt.Fprintf(&lines, "  keys         %s\n", kinds)

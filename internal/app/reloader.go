@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// pollEvery is the interval at which files are compared. A change counts once two polls in a row have seen it,
-	// because scp and editors write in place, and half of a file may be valid.
-	pollEvery = 2 * time.Second
+	// filePollInterval is the interval at which files are compared. A change counts once two polls in a row have seen
+	// it, because scp and editors write in place, and half of a file may be valid.
+	filePollInterval = 2 * time.Second
 	// retryPolls is the number of polls after which refused files are tried again although they have not changed: the
 	// cause may be a full disk, or a certificate that is not valid yet.
 	retryPolls = 30
@@ -26,8 +26,8 @@ const (
 	maxPolledFile = 4 << 20
 )
 
-// change applies files that have been read and validated to the running server.
-type change func(context.Context) error
+// applyFunc applies files that have been read and validated to the running server.
+type applyFunc func(context.Context) error
 
 // fileGroup is a set of files that only make sense together, such as a certificate and its key.
 type fileGroup struct {
@@ -35,13 +35,13 @@ type fileGroup struct {
 	paths func() []string // empty ones are ignored
 	// load reads and validates the files, but applies nothing. signaled is true after SIGHUP, when the files can be
 	// assumed to be completely written.
-	load func(signaled bool) (change, error)
+	load func(signaled bool) (applyFunc, error)
 
-	seen, tried string                 // digests of the files at the last poll, and at the last load
-	refused     atomic.Pointer[string] // why the last load failed; nil if it did not
+	polledDigest, triedDigest string                 // digests of the files at the last poll, and at the last load
+	lastError                 atomic.Pointer[string] // why the last load failed; nil if it did not
 }
 
-func paths(list ...string) func() []string { return func() []string { return list } }
+func fixedPaths(list ...string) func() []string { return func() []string { return list } }
 
 // digest identifies the content of the files. Size and mtime would miss a change of the same length whose time was
 // preserved. Pipes are left out, because they can be read only once.
@@ -68,7 +68,7 @@ type reloader struct {
 // newReloader must be called before the server first reads the files, so that it misses no change.
 func newReloader(log hclog.Logger, groups ...*fileGroup) *reloader {
 	for _, g := range groups {
-		g.tried = g.digest()
+		g.triedDigest = g.digest()
 	}
 	return &reloader{log: log, groups: groups}
 }
@@ -80,7 +80,7 @@ func (r *reloader) run(ctx context.Context, signals <-chan os.Signal, loaded fun
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(pollEvery):
+		case <-time.After(filePollInterval):
 			r.poll(ctx)
 		case <-signals:
 			if err := r.reloadAll(ctx); err != nil {
@@ -98,15 +98,15 @@ func (r *reloader) poll(ctx context.Context) {
 	r.polls++
 	for _, g := range r.groups {
 		// Skip files that are still changing, and those that were already tried unless a retry is due.
-		before := g.seen
-		g.seen = g.digest()
-		retry := g.refused.Load() != nil && r.polls%retryPolls == 0
-		if g.seen != before || g.seen == g.tried && !retry {
+		before := g.polledDigest
+		g.polledDigest = g.digest()
+		retry := g.lastError.Load() != nil && r.polls%retryPolls == 0
+		if g.polledDigest != before || g.polledDigest == g.triedDigest && !retry {
 			continue
 		}
 
 		apply, err := g.load(false)
-		if g.digest() != g.seen { // load may have read half of the next version
+		if g.digest() != g.polledDigest { // load may have read half of the next version
 			continue
 		}
 		if err == nil {
@@ -116,21 +116,21 @@ func (r *reloader) poll(ctx context.Context) {
 			continue
 		}
 
-		g.tried = g.seen
+		g.triedDigest = g.polledDigest
 		if err == nil {
-			g.refused.Store(nil)
+			g.lastError.Store(nil)
 			r.log.Info("changed files are in use", "flag", g.flag)
 			continue
 		}
-		g.refused.Store(new(err.Error()))
+		g.lastError.Store(new(err.Error()))
 	}
 }
 
 // reloadAll applies all groups, changed or not, or none if one cannot be loaded.
 func (r *reloader) reloadAll(ctx context.Context) (err error) {
-	changes := make([]change, len(r.groups))
+	changes := make([]applyFunc, len(r.groups))
 	for i, g := range r.groups {
-		g.seen = g.digest()
+		g.polledDigest = g.digest()
 		if changes[i], err = g.load(true); err != nil {
 			return err
 		}
@@ -140,8 +140,8 @@ func (r *reloader) reloadAll(ctx context.Context) (err error) {
 		if err := changes[i](ctx); err != nil {
 			return err
 		}
-		g.tried = g.seen
-		g.refused.Store(nil)
+		g.triedDigest = g.polledDigest
+		g.lastError.Store(nil)
 	}
 	return nil
 }
@@ -149,7 +149,7 @@ func (r *reloader) reloadAll(ctx context.Context) (err error) {
 // conditions reports the groups that were refused.
 func (r *reloader) conditions(l *health.List) {
 	for _, g := range r.groups {
-		if why := g.refused.Load(); why != nil {
+		if why := g.lastError.Load(); why != nil {
 			l.Add(health.FileRefused.New(g.flag).
 				About(*why, "a changed file cannot be used, so its former content stays in use: %s", *why))
 		}

@@ -33,8 +33,8 @@ type watched struct {
 
 func watch(t *testing.T, flag string) *watched {
 	w := &watched{path: save(t, filepath.Join(t.TempDir(), "file"), "one"), during: func() {}}
-	w.flag, w.paths = flag, paths(w.path, "")
-	w.load = func(bool) (change, error) {
+	w.flag, w.paths = flag, fixedPaths(w.path, "")
+	w.load = func(bool) (applyFunc, error) {
 		w.during()
 		text, err := os.ReadFile(w.path)
 		if strings.HasPrefix(string(text), "bad") {
@@ -214,7 +214,7 @@ func TestEveryFileIsWatched(t *testing.T) {
 		for name := range strings.FieldsSeq(names) {
 			r := (&agent{cfg: cfg}).newReloader()
 			save(t, filepath.Join(dir, name), "two")
-			if !slices.ContainsFunc(r.groups, func(g *fileGroup) bool { return g.digest() != g.tried }) {
+			if !slices.ContainsFunc(r.groups, func(g *fileGroup) bool { return g.digest() != g.triedDigest }) {
 				t.Errorf("a change of %s goes unnoticed", name)
 			}
 		}
@@ -231,16 +231,16 @@ func TestFollowerReloadsTLS(t *testing.T) {
 	first := presented()
 	replace := func(path, from string) {
 		save(t, path, string(must(os.ReadFile(from))))
-		f.files.poll(t.Context())
-		f.files.poll(t.Context())
+		f.reloader.poll(t.Context())
+		f.reloader.poll(t.Context())
 	}
 	replace(files.CA, next.CA)
 	replace(files.Cert, next.Cert)
-	if !presented().Equal(first) || len(health.Gather(f.files.conditions).Lines()) != 1 {
-		t.Errorf("without its key: want the first certificate and a warning, got %q", notesOf(f.files.conditions))
+	if !presented().Equal(first) || len(health.Gather(f.reloader.conditions).Lines()) != 1 {
+		t.Errorf("without its key: want the first certificate and a warning, got %q", notesOf(f.reloader.conditions))
 	}
 	replace(files.Key, next.Key)
-	if presented().Equal(first) || len(health.Gather(f.files.conditions).Lines()) != 0 {
-		t.Errorf("with its key: want the new certificate and no warning, got %q", notesOf(f.files.conditions))
+	if presented().Equal(first) || len(health.Gather(f.reloader.conditions).Lines()) != 0 {
+		t.Errorf("with its key: want the new certificate and no warning, got %q", notesOf(f.reloader.conditions))
 	}
 }

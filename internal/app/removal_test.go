@@ -327,7 +327,7 @@ func TestRemovalClosesDialed(t *testing.T) {
 		})
 		addr := strings.TrimPrefix(r.url, "https://")
 		call = func() error {
-			_, err := a.policyOf(t.Context(), name, addr)
+			_, err := a.fetchPolicy(t.Context(), name, addr)
 			return err
 		}
 		eventually(t, name+" answers", func() bool { return call() == nil })
@@ -339,7 +339,7 @@ func TestRemovalClosesDialed(t *testing.T) {
 	callKept, streamKept := dial(next, "n3")
 
 	save(t, trusted, next.text())
-	group := tlsFiles(a.cfg.TLS, func() *pki.Source { return a.tls }, a.lockOut)
+	group := tlsFiles(a.cfg.TLS, func() *pki.Source { return a.tls }, a.disconnectUntrusted)
 	if err := newReloader(a.cfg.Logger, group).reloadAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -38,7 +38,7 @@ func (c *AgentConfig) validateSecret() error {
 
 // secretKey returns the fingerprint key in the cluster secret. It must be the one that the node has used so far.
 func (a *agent) secretKey() (revocation.Key, error) {
-	key := revocation.Key(a.callers.secret.Key())
+	key := revocation.Key(a.auth.secret.Key())
 	flag, path := "--key-file", a.cfg.KeyFile
 	if path == "" {
 		flag, path = "--data-dir", filepath.Join(a.dir, ownKeyFile)
@@ -53,7 +53,7 @@ func (a *agent) secretKey() (revocation.Key, error) {
 	case former != key:
 		return key, fmt.Errorf("--cluster-secret-file: conflict: the node's revocations are stored under another "+
 			"fingerprint key. Make a secret that keeps it, and give that to all nodes: %s secret new --key-file %s",
-			a.cfg.Command, shellWord(path))
+			a.cfg.Command, shellQuote(path))
 	}
 	return key, nil
 }
@@ -79,6 +79,6 @@ func (a *agent) useSecretForGossip(g *cluster.Config) error {
 			return fmt.Errorf("%s: %w", g.KeyFile, err)
 		}
 	}
-	g.Keys, g.FixedKeys = a.gossipKeys(a.callers.secret), true
+	g.Keys, g.FixedKeys = a.gossipKeys(a.auth.secret), true
 	return nil
 }

@@ -189,7 +189,7 @@ func TestSecretKeepsData(t *testing.T) {
 		key        [16]byte
 	}{
 		{"", "", key},
-		{"", "secret new --key-file " + shellWord(keyFile), [16]byte{}},
+		{"", "secret new --key-file " + shellQuote(keyFile), [16]byte{}},
 		{"n1", "Use --node-name former-host", key},
 	} {
 		cfg := alone
@@ -220,7 +220,7 @@ func TestAdviceForAnotherSecret(t *testing.T) {
 	if err := start(); err != nil {
 		t.Fatal(err)
 	}
-	want := "If the node has never been ready, remove " + shellWord(filepath.Join(cfg.DataDir, "b"))
+	want := "If the node has never been ready, remove " + shellQuote(filepath.Join(cfg.DataDir, "b"))
 	if err := start(); !strings.Contains(fmt.Sprint(err), want) {
 		t.Errorf("got %v, want %q", err, want)
 	}
@@ -291,8 +291,8 @@ func TestRereadAndExpiry(t *testing.T) {
 		NodeName: "n1", CredentialsFile: path, TLS: certificates(t, "prod", "n1")["n1"],
 		Logger: hclog.New(&hclog.LoggerOptions{Output: logged}),
 	}}
-	a.files, a.node, a.verifier = a.newReloader(), idleNode(t), withSecret(DomainConfig{}).verifier(t)
-	if err := errors.Join(a.loadTLS(), a.readCredentials(&a.callers)); err != nil {
+	a.reloader, a.node, a.verifier = a.newReloader(), idleNode(t), withSecret(DomainConfig{}).verifier(t)
+	if err := errors.Join(a.loadTLS(), a.readCredentials(&a.auth)); err != nil {
 		t.Fatal(err)
 	}
 	a.edge = &edge.Edge{Server: must(server.New(server.Config{Guard: access.NewGuard(access.Config{Now: time.Now})}))}
@@ -319,9 +319,9 @@ func TestRereadAndExpiry(t *testing.T) {
 		{"tokens:\n" + entry("a", "shop", 90), "access_file:", 0},
 	} {
 		save(t, path, c.file)
-		a.files.poll(t.Context())
-		a.files.poll(t.Context())
-		notes := notesOf(a.conditions, a.files.conditions)
+		a.reloader.poll(t.Context())
+		a.reloader.poll(t.Context())
+		notes := notesOf(a.conditions, a.reloader.conditions)
 		got := a.edge.Guard.Credentials().Tokens(now)
 		if got != c.tokens || (notes == "") != (c.note == "") || !strings.HasPrefix(notes, c.note) {
 			t.Errorf("%s: %d tokens, notes %q", c.file, got, notes)

@@ -40,9 +40,10 @@ func (c *SidecarConfig) validate() error {
 // listen listens on addr, the value of flag. An address beyond loopback requires --app-network.
 func (c *SidecarConfig) listen(ctx context.Context, flag, addr string) (net.Listener, error) {
 	ln, err := listen(ctx, flag, addr, false, len(c.Apps) > 0, net.DefaultResolver.LookupNetIP)
-	if errors.Is(err, errBeyond) {
+	if errors.Is(err, errNotLoopback) {
 		err = fmt.Errorf("%s %s: %w: anybody who reached this address could write with the credential of the sidecar. "+
-			"Use a loopback address, or name the network of your applications with --app-network", flag, addr, errBeyond)
+			"Use a loopback address, or name the network of your applications with --app-network", flag, addr,
+			errNotLoopback)
 	}
 	return ln, err
 }
@@ -60,7 +61,7 @@ func Sidecar(ctx context.Context, cfg SidecarConfig) error {
 	}
 	e, err := edge.NewSidecar(edge.SidecarConfig{
 		Replica: f, Nodes: f.nodes, Health: &f.health, Status: f.status, Verifier: f.verifier,
-		Gateway: cfg.Gateway, Redis: cfg.Redis, Apps: cfg.Apps.contain(),
+		Gateway: cfg.Gateway, Redis: cfg.Redis, Apps: cfg.Apps.matcher(),
 		Linger: cfg.ShutdownDelay, Version: cfg.Version, Logger: cfg.Logger, Process: cfg.Process,
 		UserClaim: f.userClaim,
 	})
@@ -75,13 +76,13 @@ func Sidecar(ctx context.Context, cfg SidecarConfig) error {
 	defer api.Close()
 	banner := fmt.Sprintf("revokd %s, a sidecar\n  API          http://%s\n", cfg.Version, api.Addr())
 
-	var clients net.Listener
+	var redisListener net.Listener
 	if cfg.Redis.Addr != "" {
-		if clients, err = cfg.listen(ctx, redisFlag, cfg.Redis.Addr); err != nil {
+		if redisListener, err = cfg.listen(ctx, redisFlag, cfg.Redis.Addr); err != nil {
 			return err
 		}
-		defer clients.Close()
-		banner += fmt.Sprintf("  Redis        %s\n", clients.Addr())
+		defer redisListener.Close()
+		banner += fmt.Sprintf("  Redis        %s\n", redisListener.Addr())
 	}
 
 	if len(cfg.Apps) > 0 {
@@ -90,8 +91,8 @@ func Sidecar(ctx context.Context, cfg SidecarConfig) error {
 	return f.run(ctx, e.Server, banner, func(ctx context.Context) error {
 		g, ctx := errgroup.WithContext(ctx)
 		g.Go(func() error { return e.Serve(ctx, api) })
-		if clients != nil {
-			g.Go(func() error { return e.Redis.Serve(ctx, clients) })
+		if redisListener != nil {
+			g.Go(func() error { return e.Redis.Serve(ctx, redisListener) })
 		}
 		return g.Wait()
 	})

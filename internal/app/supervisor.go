@@ -68,21 +68,21 @@ func (a *agent) notify(lines ...string) bool {
 	return a.cfg.Supervisor.tryNotify(a.cfg.Logger, lines...)
 }
 
-// pulse is the state of a server that supervise reports to systemd.
-type pulse interface {
+// supervisedServer is the state of a server that supervise reports to systemd.
+type supervisedServer interface {
 	Ready() []string // reasons why the server is not ready; empty if it is
 	Replayed() bool
 	Now() int64 // advances while the node is alive
 }
 
-// aliveEvery is how long pulse.Now may stand still before the watchdog pings stop. A healthy node advances it ten times
-// a second.
-const aliveEvery = 2 * time.Second
+// maxClockStall is how long a server's clock may stand still before the watchdog pings stop. A healthy node advances it
+// ten times a second.
+const maxClockStall = 2 * time.Second
 
 // supervise reports to systemd until ctx ends. It sends READY=1 once the journal is replayed, without waiting for
 // readiness, which depends on other nodes. It keeps STATUS up to date, and pings the watchdog as long as the node's
 // clock advances and calls into the node return.
-func supervise(ctx context.Context, watchdog time.Duration, node pulse, notify func(...string) bool) {
+func supervise(ctx context.Context, watchdog time.Duration, node supervisedServer, notify func(...string) bool) {
 	interval := time.Second
 	if watchdog > 0 {
 		interval = min(interval, watchdog/3)
@@ -90,7 +90,7 @@ func supervise(ctx context.Context, watchdog time.Duration, node pulse, notify f
 	t := time.NewTicker(interval)
 	defer t.Stop()
 
-	started, said, last, still := false, "", int64(0), time.Duration(0)
+	sentReady, sentStatus, lastNow, stalledFor := false, "", int64(0), time.Duration(0)
 	for {
 		select {
 		case <-ctx.Done():
@@ -103,21 +103,21 @@ func supervise(ctx context.Context, watchdog time.Duration, node pulse, notify f
 		if waiting := node.Ready(); len(waiting) > 0 {
 			status = strings.ReplaceAll(strings.Join(waiting, "; "), "\n", " ")
 		}
-		if status != said {
+		if status != sentStatus {
 			lines = append(lines, "STATUS="+status)
 		}
 		replayed := node.Replayed()
-		if !started && replayed {
+		if !sentReady && replayed {
 			lines = append(lines, "READY=1")
 		}
 
 		// Withhold the ping if the node's clock has stalled, so that systemd restarts the process.
-		if now := node.Now(); now != last {
-			last, still = now, 0
+		if now := node.Now(); now != lastNow {
+			lastNow, stalledFor = now, 0
 		} else {
-			still += interval
+			stalledFor += interval
 		}
-		if watchdog > 0 && still < aliveEvery {
+		if watchdog > 0 && stalledFor < maxClockStall {
 			lines = append(lines, "WATCHDOG=1")
 		}
 
@@ -126,7 +126,7 @@ func supervise(ctx context.Context, watchdog time.Duration, node pulse, notify f
 			continue
 		}
 		if notify(lines...) {
-			said, started = status, started || replayed
+			sentStatus, sentReady = status, sentReady || replayed
 		}
 	}
 }

@@ -22,8 +22,8 @@ func (c TLSConfig) enabled() bool { return c != TLSConfig{} }
 
 func (c *AgentConfig) validateTLS() error {
 	t := c.TLS
-	onlyAccepts := c.hasSecret() && t == TLSConfig{CA: t.CA}
-	if t.enabled() && !onlyAccepts && (t.Cert == "" || t.Key == "" || t.CA == "") {
+	onlyCA := c.hasSecret() && t == TLSConfig{CA: t.CA}
+	if t.enabled() && !onlyCA && (t.Cert == "" || t.Key == "" || t.CA == "") {
 		return errors.New("--tls-cert, --tls-key, --tls-ca: missing: all of them or none (revokd ca issue makes the files)")
 	}
 	return nil
@@ -38,12 +38,12 @@ func (a *agent) loadTLS() error {
 	}
 
 	cfg := pki.Config{CA: c.CA, Cert: c.Cert, Key: c.Key, Clock: clock.System(), Logger: a.cfg.Logger.Named("tls")}
-	if a.callers.secret != nil {
-		cfg.Derived, cfg.Self = a.callers.secret.Authorities(), a.selfRequest(pki.RoleNode)
+	if a.auth.secret != nil {
+		cfg.Derived, cfg.Self = a.auth.secret.Authorities(), a.certificateRequest(pki.RoleNode)
 	}
 	source, err := pki.Load(cfg)
 	if err == nil && a.cfg.ClientTLS != nil {
-		cfg.Cert, cfg.Key, cfg.Self = "", "", a.selfRequest(pki.RoleSubscriberWriter)
+		cfg.Cert, cfg.Key, cfg.Self = "", "", a.certificateRequest(pki.RoleSubscriberWriter)
 		a.clientTLS, err = pki.Load(cfg)
 	}
 	if err != nil && !c.enabled() {
@@ -67,8 +67,9 @@ func (a *agent) loadTLS() error {
 // expiry alert. A shorter one would gain nothing, because the CA's key is on the same machine.
 const nodeCertificateLifetime = 90 * 24 * time.Hour
 
-// selfRequest returns the function for [pki.Config.Self], which describes the certificate that the node issues itself.
-func (a *agent) selfRequest(role pki.Role) func() pki.Request {
+// certificateRequest returns the function for [pki.Config.Self], which describes the certificate that the node issues
+// itself.
+func (a *agent) certificateRequest(role pki.Role) func() pki.Request {
 	cfg, lifetime := a.cfg, nodeCertificateLifetime
 	if short, err := time.ParseDuration(faults.Value("certificate")); err == nil {
 		lifetime = short
@@ -122,8 +123,8 @@ func (a *agent) peerTransport(name string) (client *http.Client, scheme string) 
 	return a.peers[name], scheme
 }
 
-// flags returns the --addr and TLS flags that the commands in the banner need to reach this node.
-func (a *agent) flags() string {
+// clientFlags returns the --addr and TLS flags that the commands in the banner need to reach this node.
+func (a *agent) clientFlags() string {
 	addr := a.localAddr()
 	if a.tls == nil {
 		if addr == DefaultAPIAddr {
@@ -134,14 +135,14 @@ func (a *agent) flags() string {
 
 	c := a.cfg.TLS
 	if c.Cert == "" {
-		return fmt.Sprintf(" --addr https://%s --cluster-secret-file %s", addr, shellWord(a.cfg.ClusterSecretFile))
+		return fmt.Sprintf(" --addr https://%s --cluster-secret-file %s", addr, shellQuote(a.cfg.ClusterSecretFile))
 	}
 	return fmt.Sprintf(" --addr https://%s --tls-ca %s --tls-cert %s --tls-key %s",
-		addr, shellWord(c.CA), shellWord(c.Cert), shellWord(c.Key))
+		addr, shellQuote(c.CA), shellQuote(c.Cert), shellQuote(c.Key))
 }
 
-// shellWord quotes a word for a shell, if necessary.
-func shellWord(s string) string {
+// shellQuote quotes a word for a shell, if necessary.
+func shellQuote(s string) string {
 	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:,+@%="
 	if s != "" && strings.Trim(s, plain) == "" {
 		return s

@@ -270,7 +270,7 @@ func TestPrintedFlags(t *testing.T) {
 	for _, c := range []struct {
 		word, want string
 	}{{"n1.crt", "n1.crt"}, {"a b", "'a b'"}, {"it's", `'it'\''s'`}, {"", "''"}, {"$x", "'$x'"}} {
-		if got := shellWord(c.word); got != c.want {
+		if got := shellQuote(c.word); got != c.want {
 			t.Errorf("%q: %s, want %s", c.word, got, c.want)
 		}
 	}

@@ -26,17 +26,17 @@ func ValidateConfig(cfg AgentConfig) (issuers []string, err error) {
 	a := &agent{cfg: cfg}
 	issuers, err = Validate(cfg.IssuersFile, cfg.KeyFile)
 	a.dir = filepath.Join(cfg.DataDir, cfg.NodeName)
-	noSecret := a.readSecret(&a.callers)
-	problems := []error{err, noSecret, a.readCredentials(&a.callers)}
-	if noSecret == nil {
+	secretErr := a.readSecret(&a.auth)
+	problems := []error{err, secretErr, a.readCredentials(&a.auth)}
+	if secretErr == nil {
 		problems = append(problems, a.loadTLS())
 	}
-	if a.callers.secret != nil {
+	if a.auth.secret != nil {
 		_, err := a.secretKey()
 		problems = append(problems, err)
 	}
 	if cfg.IssuersFile == "" {
-		_, err := a.issuers()
+		_, err := a.buildVerifier()
 		problems = append(problems, err)
 	}
 	if path := cfg.Cluster.GossipKeyFile; path != "" {
@@ -48,42 +48,42 @@ func ValidateConfig(cfg AgentConfig) (issuers []string, err error) {
 	err = errors.Join(append(problems, err)...)
 
 	if err == nil {
-		err = a.rehearse(context.Background())
+		err = a.dryRun(context.Background())
 	}
 	return issuers, err
 }
 
-// rehearse builds a node from the settings and discards it, to find the errors that a real start would report. The node
+// dryRun builds a node from the settings and discards it, to find the errors that a real start would report. The node
 // is in memory and never runs, and host names are not resolved.
-func (a *agent) rehearse(ctx context.Context) error {
+func (a *agent) dryRun(ctx context.Context) error {
 	a.cfg.Logger = hclog.NewNullLogger()
 
 	// Check the addresses as if every host name resolved to loopback.
-	unasked := func(context.Context, string, string) ([]netip.Addr, error) {
+	fakeResolve := func(context.Context, string, string) ([]netip.Addr, error) {
 		return []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1})}, nil
 	}
-	at, err := serverAddress(ctx, apiFlag, a.cfg.APIAddr, a.cfg.Dev, a.beyond(), unasked)
+	at, err := serverAddress(ctx, apiFlag, a.cfg.APIAddr, a.cfg.Dev, a.allowsRemote(), fakeResolve)
 	if err != nil {
 		return err
 	}
 	if addr := a.cfg.Edge.Redis.Addr; addr != "" {
-		if _, err := serverAddress(ctx, redisFlag, addr, a.cfg.Dev, a.beyond(), unasked); err != nil {
+		if _, err := serverAddress(ctx, redisFlag, addr, a.cfg.Dev, a.allowsRemote(), fakeResolve); err != nil {
 			return err
 		}
 	}
 
 	// A real start would replace port 0 with a free port.
 	a.apiAddr = netip.AddrPortFrom(at.Addr(), max(at.Port(), 1)).String()
-	if err := a.locate(ctx, netip.AddrFrom4([4]byte{127, 0, 0, 1}), unasked); err != nil {
+	if err := a.completeAddrs(ctx, netip.AddrFrom4([4]byte{127, 0, 0, 1}), fakeResolve); err != nil {
 		return err
 	}
 	if addr := a.cfg.PprofAddr; addr != "" {
-		if _, err := profilesAddress(ctx, addr, unasked); err != nil {
+		if _, err := profilesAddress(ctx, addr, fakeResolve); err != nil {
 			return err
 		}
 	}
 
-	if a.verifier, err = a.issuers(); err != nil {
+	if a.verifier, err = a.buildVerifier(); err != nil {
 		return err
 	}
 	members, err := a.clusterConfig()

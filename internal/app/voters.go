@@ -9,14 +9,14 @@ import (
 	"github.com/revokd/revokd/cluster/voters"
 )
 
-// fewestSeedVoters is the minimum number of --join entries that are taken as the first voters. A shorter list usually
+// minSeedVoters is the minimum number of --join entries that are taken as the first voters. A shorter list usually
 // names only some nodes of an existing cluster.
-const fewestSeedVoters = 3
+const minSeedVoters = 3
 
-// nameVoters decides which nodes are the first voters of a new cluster, and sets BootstrapExpect to their number. They
-// come from --first-voters, which it validates, or else from --join if the caller has set SeedsVote. If neither names
-// them, BootstrapExpect is unchanged.
-func (c *AgentConfig) nameVoters() error {
+// chooseFirstVoters decides which nodes are the first voters of a new cluster, and sets BootstrapExpect to their
+// number. They come from --first-voters, which it validates, or else from --join if the caller has set SeedsVote. If
+// neither names them, BootstrapExpect is unchanged.
+func (c *AgentConfig) chooseFirstVoters() error {
 	k := &c.Cluster
 	names, seeds := k.FirstVoters, k.Gossip.Seeds
 	switch {
@@ -37,7 +37,7 @@ func (c *AgentConfig) nameVoters() error {
 		k.BootstrapExpect = len(names)
 	}
 
-	k.SeedsVote = k.SeedsVote && !c.Dev && len(names) == 0 && len(seeds) >= fewestSeedVoters &&
+	k.SeedsVote = k.SeedsVote && !c.Dev && len(names) == 0 && len(seeds) >= minSeedVoters &&
 		!slices.ContainsFunc(seeds, IsLookup) && (k.BootstrapExpect == 0 || k.BootstrapExpect == len(seeds))
 	if k.SeedsVote {
 		k.BootstrapExpect = len(seeds)

@@ -34,7 +34,7 @@ func TestNameVoters(t *testing.T) {
 		k := &cfg.Cluster
 		k.FirstVoters, k.Gossip.Seeds = strings.Fields(c.names), strings.Fields(c.join)
 		k.BootstrapExpect, k.SeedsVote = c.expect, c.secret
-		err := cfg.nameVoters()
+		err := cfg.chooseFirstVoters()
 		got := fmt.Sprint(k.BootstrapExpect, k.FirstVoters, k.SeedsVote)
 		if err != nil {
 			got = err.Error()

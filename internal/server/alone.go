@@ -13,9 +13,9 @@ func (s *Server) refuseAlone(w http.ResponseWriter, r *http.Request) bool {
 	if r.Header[transport.HeaderCluster] == nil || s.Alone == nil || !s.Alone() {
 		return false
 	}
-	w.Header().Set(transport.HeaderAlone, s.run)
+	w.Header().Set(transport.HeaderAlone, s.runID)
 	text := fmt.Sprintf("this node is alone, and not of the cluster at the caller's other addresses: "+
-		"restart it with --join, or give the caller only its address (run %s)", s.run)
+		"restart it with --join, or give the caller only its address (run %s)", s.runID)
 	http.Error(w, text, http.StatusMisdirectedRequest)
 	return true
 }

@@ -27,28 +27,28 @@ type Body struct {
 	io.ReadCloser
 	server      *Server
 	limit, read int64 // in bytes
-	exempt      int64 // a body below this size is read even if Limits.Total is used up
-	failed      error // once set, every Read returns it
+	exemptBytes int64 // a body below this size is read even if Limits.Total is used up
+	err         error // once set, every Read returns it
 
-	fresh atomic.Int64 // bytes read since the last call of Take
-	mu    sync.Mutex
-	held  int64 // bytes counted in server.pending; guarded by mu
+	bytesSinceTake atomic.Int64 // bytes read since the last call of Take
+	mu             sync.Mutex
+	reservedBytes  int64 // bytes counted in server.pending; guarded by mu
 }
 
 func (b *Body) Read(p []byte) (int, error) {
-	if b.failed != nil {
-		return 0, b.failed
+	if b.err != nil {
+		return 0, b.err
 	}
 
 	// Read up to one byte beyond the limit, to detect a body that exceeds it.
 	n, err := b.ReadCloser.Read(p[:min(int64(len(p)), b.limit-b.read+1)])
 	b.read += int64(n)
-	b.hold(int64(n))
-	switch total := b.server.pending.Add(int64(n)); {
+	b.addReserved(int64(n))
+	switch total := b.server.pendingBytes.Add(int64(n)); {
 	case b.read > b.limit:
-		n, err = 0, b.tooLarge()
-	case total > b.server.Limits.Total && b.read >= b.exempt:
-		n, err = 0, b.overload()
+		n, err = 0, b.tooLargeError()
+	case total > b.server.Limits.Total && b.read >= b.exemptBytes:
+		n, err = 0, b.overloadError()
 	case err == nil || errors.Is(err, io.EOF):
 		return n, err
 	case errors.Is(err, os.ErrDeadlineExceeded):
@@ -57,38 +57,38 @@ func (b *Body) Read(p []byte) (int, error) {
 		err = refusal.ErrBody
 	}
 
-	b.failed = b.server.Error(err, "", "")
-	return n, b.failed
+	b.err = b.server.Error(err, "", "")
+	return n, b.err
 }
 
-// hold records that this body accounts for n more bytes of server.pending. The caller adds them there.
-func (b *Body) hold(n int64) {
-	b.fresh.Add(n)
+// addReserved records that this body accounts for n more bytes of server.pending. The caller adds them there.
+func (b *Body) addReserved(n int64) {
+	b.bytesSinceTake.Add(n)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.held += n
+	b.reservedBytes += n
 }
 
-func (b *Body) overload() error {
+func (b *Body) overloadError() error {
 	limit := fmt.Sprintf("%d bytes for all requests together", b.server.Limits.Total)
 	return refusal.Verbose(refusal.Because(refusal.ErrOverload, limit))
 }
 
-func (b *Body) tooLarge() error {
+func (b *Body) tooLargeError() error {
 	limit := fmt.Sprintf("at most %d bytes", b.limit)
 	return refusal.Verbose(fmt.Errorf("%w: %w", refusal.ErrTooLarge, refusal.Bad("body", "too_large", "", limit)))
 }
 
 // Take returns the number of bytes that were read since the last call.
-func (b *Body) Take() int64 { return b.fresh.Swap(0) }
+func (b *Body) Take() int64 { return b.bytesSinceTake.Swap(0) }
 
 // Release returns at most n of the bytes read so far to [Limits.Total], the memory budget that all requests share.
 func (b *Body) Release(n int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	n = min(n, b.held)
-	b.held -= n
-	b.server.pending.Add(-n)
+	n = min(n, b.reservedBytes)
+	b.reservedBytes -= n
+	b.server.pendingBytes.Add(-n)
 }
 
 // All reads the whole body. size is the request's Content-Length, or -1.
@@ -150,7 +150,7 @@ func SendFile(w http.ResponseWriter, r *http.Request, write func(io.Writer) erro
 	case coded != nil && file.begun:
 		panic(http.ErrAbortHandler)
 	case coded != nil:
-		_ = s.refuser.Write(w, r, coded) // fails only if the client has gone
+		_ = s.errorWriter.Write(w, r, coded) // fails only if the client has gone
 	}
 }
 

@@ -6,45 +6,46 @@ import (
 	"time"
 )
 
-// deadline is a context with a lazy timeout. Most checks never block, so the timer is only created when Done is called.
-type deadline struct {
+// lazyTimeoutContext is a context with a lazy timeout. Most checks never block, so the timer is only created when Done
+// is called.
+type lazyTimeoutContext struct {
 	context.Context // the parent
 	at              time.Time
 
-	mu     sync.Mutex      // guards the fields below
-	timed  context.Context // nil until Done is called
-	cancel context.CancelFunc
-	ended  bool // the cancel function of WithTimeout has been called
+	mu       sync.Mutex      // guards the fields below
+	timerCtx context.Context // nil until Done is called
+	cancel   context.CancelFunc
+	ended    bool // the cancel function of WithTimeout has been called
 }
 
-func (d *deadline) Deadline() (time.Time, bool) {
+func (d *lazyTimeoutContext) Deadline() (time.Time, bool) {
 	if at, ok := d.Context.Deadline(); ok && at.Before(d.at) {
 		return at, true
 	}
 	return d.at, true
 }
 
-func (d *deadline) Done() <-chan struct{} {
+func (d *lazyTimeoutContext) Done() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.start().Done()
 }
 
 // start returns the context with the timer, and creates it on first use. d.mu must be held.
-func (d *deadline) start() context.Context {
-	if d.timed == nil {
-		d.timed, d.cancel = context.WithDeadline(d.Context, d.at)
+func (d *lazyTimeoutContext) start() context.Context {
+	if d.timerCtx == nil {
+		d.timerCtx, d.cancel = context.WithDeadline(d.Context, d.at)
 		if d.ended {
 			d.cancel()
 		}
 	}
-	return d.timed
+	return d.timerCtx
 }
 
-func (d *deadline) Err() error {
+func (d *lazyTimeoutContext) Err() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.timed == nil && !d.ended && d.Context.Err() == nil && time.Until(d.at) > 0 {
+	if d.timerCtx == nil && !d.ended && d.Context.Err() == nil && time.Until(d.at) > 0 {
 		return nil
 	}
 	return d.start().Err()
@@ -52,9 +53,9 @@ func (d *deadline) Err() error {
 
 // Value delegates to the timed context once it exists. Package context then finds its cancelCtx, and needs no goroutine
 // for each child context.
-func (d *deadline) Value(key any) any {
+func (d *lazyTimeoutContext) Value(key any) any {
 	d.mu.Lock()
-	from := d.timed
+	from := d.timerCtx
 	d.mu.Unlock()
 	if from == nil {
 		from = d.Context
@@ -62,7 +63,7 @@ func (d *deadline) Value(key any) any {
 	return from.Value(key)
 }
 
-func (d *deadline) end() {
+func (d *lazyTimeoutContext) end() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.ended = true
@@ -73,6 +74,6 @@ func (d *deadline) end() {
 
 // WithTimeout is like [context.WithTimeout], but cheaper for calls that seldom block: it creates its timer lazily.
 func WithTimeout(ctx context.Context, limit time.Duration) (context.Context, func()) {
-	d := &deadline{Context: ctx, at: time.Now().Add(limit)}
+	d := &lazyTimeoutContext{Context: ctx, at: time.Now().Add(limit)}
 	return d, d.end
 }

@@ -45,7 +45,7 @@ func TestDetachedCalls(t *testing.T) {
 	for i, header := range []http.Header{{transport.HeaderHedged: {"1"}}, {}, {}} {
 		r := httptest.NewRequestWithContext(gone, http.MethodPost, "http://localhost/out", nil)
 		r.Header, r.RemoteAddr = header, "127.0.0.1:1"
-		go s.counted(httptest.NewRecorder(), r)
+		go s.rootHandler(httptest.NewRecorder(), r)
 		if got := <-alive; got != (i == 1) {
 			t.Errorf("call %d goes on: %v", i, got)
 		}
@@ -71,7 +71,7 @@ func TestDetachedCallWatchesLate(t *testing.T) {
 		}
 		var lasts time.Duration
 		handler := func(_ http.ResponseWriter, r *http.Request) {
-			time.Sleep(lasts) // the call must be shorter or longer than watchAfter
+			time.Sleep(lasts) // the call must be shorter or longer than disconnectWatchDelay
 			_ = RequestOf(r.Context()).Done(context.DeadlineExceeded)
 		}
 		err = s.Add(Route{Path: "/out", Roles: access.Writers, MaxBody: 1, Revokes: true, Handler: handler})
@@ -79,8 +79,8 @@ func TestDetachedCallWatchesLate(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		for _, lasts = range []time.Duration{watchAfter / 2, 2 * watchAfter} {
-			h := new(hangup)
+		for _, lasts = range []time.Duration{disconnectWatchDelay / 2, 2 * disconnectWatchDelay} {
+			h := new(disconnectContext)
 			h.Context, h.cancel = context.WithCancel(t.Context())
 			h.stream = hungUp{}
 			r := httptest.NewRequestWithContext(h, http.MethodPost, "http://localhost/out", nil)
@@ -89,7 +89,7 @@ func TestDetachedCallWatchesLate(t *testing.T) {
 			s.ServeHTTP(httptest.NewRecorder(), r)
 			_, watched := h.end()
 			logged := strings.Contains(log.String(), "after its caller left")
-			if want := lasts > watchAfter; watched != want || logged != want {
+			if want := lasts > disconnectWatchDelay; watched != want || logged != want {
 				t.Errorf("a call of %v: watched %v, logged %v", lasts, watched, logged)
 			}
 		}

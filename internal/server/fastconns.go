@@ -10,18 +10,21 @@ import (
 // fastConns tracks the connections on the fast path, which net/http no longer knows. It is also the listener from which
 // net/http accepts the connections that are handed back.
 type fastConns struct {
-	addr    net.Addr
-	back    chan net.Conn // from handBack to Accept
-	closed  chan struct{}
-	closing atomic.Bool // set, under mu, when the channel above is closed
+	addr     net.Addr
+	returned chan net.Conn // from handBack to Accept
+	closed   chan struct{}
+	closing  atomic.Bool // set, under mu, when the channel above is closed
 
 	mu      sync.Mutex
-	all     map[*fastConn]struct{} // guarded by mu
-	running sync.WaitGroup         // counts the entries of all
+	conns   map[*fastConn]struct{} // guarded by mu
+	running sync.WaitGroup         // counts the entries of conns
 }
 
 func newFastConns(addr net.Addr) *fastConns {
-	return &fastConns{addr: addr, back: make(chan net.Conn), closed: make(chan struct{}), all: map[*fastConn]struct{}{}}
+	return &fastConns{
+		addr: addr, returned: make(chan net.Conn), closed: make(chan struct{}),
+		conns: map[*fastConn]struct{}{},
+	}
 }
 
 // add registers a connection, unless the server is shutting down. If it returns true, the caller must call remove.
@@ -31,7 +34,7 @@ func (l *fastConns) add(c *fastConn) bool {
 	if l.closing.Load() {
 		return false
 	}
-	l.all[c] = struct{}{}
+	l.conns[c] = struct{}{}
 	l.running.Add(1)
 	return true
 }
@@ -39,14 +42,14 @@ func (l *fastConns) add(c *fastConn) bool {
 func (l *fastConns) remove(c *fastConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.all, c)
+	delete(l.conns, c)
 	l.running.Done()
 }
 
 // handBack passes a connection to net/http. It returns false if the server is shutting down.
 func (l *fastConns) handBack(c net.Conn) bool {
 	select {
-	case l.back <- c:
+	case l.returned <- c:
 		return true
 	case <-l.closed:
 		return false
@@ -57,7 +60,7 @@ func (l *fastConns) Addr() net.Addr { return l.addr }
 
 func (l *fastConns) Accept() (net.Conn, error) {
 	select {
-	case c := <-l.back:
+	case c := <-l.returned:
 		return c, nil
 	case <-l.closed:
 		return nil, net.ErrClosed
@@ -71,8 +74,8 @@ func (l *fastConns) Close() error {
 	if !l.closing.Swap(true) {
 		close(l.closed)
 	}
-	for c := range l.all {
-		if c.state.CompareAndSwap(idle, dismissed) {
+	for c := range l.conns {
+		if c.state.CompareAndSwap(connIdle, connClosing) {
 			_ = c.stream.SetReadDeadline(longAgo) // wakes the connection's goroutine, which closes it
 		}
 	}
@@ -87,10 +90,10 @@ func (l *fastConns) drain(ctx context.Context) (interrupted bool) {
 	defer context.AfterFunc(ctx, func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		for c := range l.all {
+		for c := range l.conns {
 			some.Store(true)
-			_ = c.own.Close() // the connection's goroutine then fails and exits
-			c.hangup.cancel()
+			_ = c.accepted.Close() // the connection's goroutine then fails and exits
+			c.ctx.cancel()
 		}
 	})()
 
@@ -98,24 +101,24 @@ func (l *fastConns) drain(ctx context.Context) (interrupted bool) {
 	return some.Load()
 }
 
-// handedBack is a connection that the fast path has returned to net/http.
-type handedBack struct {
+// returnedConn is a connection that the fast path has returned to net/http.
+type returnedConn struct {
 	net.Conn
-	own  *conn
-	left []byte // bytes that the fast path has received and net/http has not read yet
+	accepted *conn
+	unread   []byte // bytes that the fast path has received and net/http has not read yet
 }
 
-func (r *handedBack) Read(p []byte) (int, error) {
-	if len(r.left) == 0 {
+func (r *returnedConn) Read(p []byte) (int, error) {
+	if len(r.unread) == 0 {
 		return r.Conn.Read(p)
 	}
-	n := copy(p, r.left)
-	r.left = r.left[n:]
+	n := copy(p, r.unread)
+	r.unread = r.unread[n:]
 	return n, nil
 }
 
 // CloseWrite forwards to the TLS connection, so that net/http closes it in the same way as one that was never hijacked.
-func (r *handedBack) CloseWrite() error {
+func (r *returnedConn) CloseWrite() error {
 	if c, ok := r.Conn.(interface{ CloseWrite() error }); ok {
 		return c.CloseWrite()
 	}

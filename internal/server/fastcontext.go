@@ -9,34 +9,34 @@ import (
 	"time"
 )
 
-// hangup is the context of the requests on a fast-path connection. It is canceled when the client disconnects.
-// Detecting that needs a goroutine that reads, which starts only when a handler calls Done, as few do.
-type hangup struct {
+// disconnectContext is the context of the requests on a fast-path connection. It is canceled when the client
+// disconnects. Detecting that needs a goroutine that reads, which starts only when a handler calls Done, as few do.
+type disconnectContext struct {
 	context.Context
 	cancel context.CancelFunc
 	stream net.Conn
 
-	mu      sync.Mutex  // guards the fields below
-	serving bool        // a handler is running
-	read    chan []byte // receives the byte that watch has read, if any; nil while watch is not running
+	mu        sync.Mutex  // guards the fields below
+	serving   bool        // a handler is running
+	readAhead chan []byte // receives the byte that watch has read, if any; nil while watch is not running
 }
 
 // longAgo is a deadline that ends a read at once.
 var longAgo = time.Unix(1, 0)
 
-func (h *hangup) Done() <-chan struct{} {
+func (h *disconnectContext) Done() <-chan struct{} {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.serving && h.read == nil {
-		h.read = make(chan []byte, 1)
+	if h.serving && h.readAhead == nil {
+		h.readAhead = make(chan []byte, 1)
 		_ = h.stream.SetReadDeadline(time.Time{}) // on failure the read fails too
-		go h.watch(h.read)
+		go h.watch(h.readAhead)
 	}
 	return h.Context.Done()
 }
 
 // watch cancels the context if the client disconnects. As in net/http, it stops at the first byte of the next request.
-func (h *hangup) watch(read chan<- []byte) {
+func (h *disconnectContext) watch(read chan<- []byte) {
 	b := make([]byte, 1)
 	n, err := h.stream.Read(b)
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -45,7 +45,7 @@ func (h *hangup) watch(read chan<- []byte) {
 	read <- b[:n]
 }
 
-func (h *hangup) begin() {
+func (h *disconnectContext) begin() {
 	h.mu.Lock()
 	h.serving = true
 	h.mu.Unlock()
@@ -53,10 +53,10 @@ func (h *hangup) begin() {
 
 // end is called after the handler has returned, and stops watch. If watch was running, the caller must set a new read
 // deadline, and early may hold the first byte of the next request.
-func (h *hangup) end() (early []byte, watched bool) {
+func (h *disconnectContext) end() (early []byte, watched bool) {
 	h.mu.Lock()
-	read := h.read
-	h.serving, h.read = false, nil
+	read := h.readAhead
+	h.serving, h.readAhead = false, nil
 	h.mu.Unlock()
 	if read == nil {
 		return nil, false

@@ -11,9 +11,9 @@ import (
 type parseResult uint8
 
 const (
-	whole   parseResult = iota
-	partial             // more bytes are needed
-	unusual             // the request must be left to net/http
+	parseComplete    parseResult = iota
+	parseIncomplete              // more bytes are needed
+	parseUnsupported             // the request must be left to net/http
 )
 
 // headParser parses the request heads (request line and headers) on one connection. It accepts only the plainest form
@@ -22,16 +22,16 @@ const (
 // A client repeats most lines in every request, so the parser caches them. A repeated line is neither validated nor
 // copied again.
 type headParser struct {
-	first  string // the last request line parsed; method, target and url come from it
-	method string
-	target string
-	url    url.URL
+	requestLine string // the last request line parsed; method, target and url come from it
+	method      string
+	target      string
+	url         url.URL
 
-	fields []field // the header lines of the previous request, by position
+	fields []headerField // the header lines of the previous request, by position
 	header http.Header
 }
 
-type field struct {
+type headerField struct {
 	line, name string
 	value      []string // has one element; shared between requests, so handlers must not change it
 }
@@ -40,70 +40,70 @@ type field struct {
 const maxFields = 64
 
 // read parses the head at the start of b into r, and returns its size in bytes. r is valid until the next call.
-func (h *headParser) read(b []byte, r *http.Request) (size int, is parseResult) {
-	line, rest, is := cutLine(b)
-	if is != whole {
-		return 0, is
+func (h *headParser) read(b []byte, r *http.Request) (size int, result parseResult) {
+	line, rest, result := cutLine(b)
+	if result != parseComplete {
+		return 0, result
 	}
-	if (h.first == "" || h.first != string(line)) && !h.readFirst(string(line)) {
-		return 0, unusual
+	if (h.requestLine == "" || h.requestLine != string(line)) && !h.parseRequestLine(string(line)) {
+		return 0, parseUnsupported
 	}
 
 	// Read the header lines up to the empty one. Parse only those that differ from the previous request.
 	count := 0
 	for ; ; count++ {
-		line, rest, is = cutLine(rest)
-		if is != whole {
-			return 0, is
+		line, rest, result = cutLine(rest)
+		if result != parseComplete {
+			return 0, result
 		}
 		if len(line) == 0 {
 			break
 		}
 		if count == len(h.fields) {
-			h.fields = append(h.fields, field{})
+			h.fields = append(h.fields, headerField{})
 		}
 		if f := &h.fields[count]; count == maxFields || f.line != string(line) && !f.read(string(line)) {
-			return 0, unusual
+			return 0, parseUnsupported
 		}
 	}
 
 	clear(h.fields[count:]) // or lines cached from earlier requests would accumulate
 	if !h.fill(r, h.fields[:count]) {
-		return 0, unusual
+		return 0, parseUnsupported
 	}
-	return len(b) - len(rest), whole
+	return len(b) - len(rest), parseComplete
 }
 
 // cutLine splits b after its first line, which must end in CRLF. line does not include the CRLF.
-func cutLine(b []byte) (line, rest []byte, is parseResult) {
+func cutLine(b []byte) (line, rest []byte, result parseResult) {
 	switch end := bytes.IndexByte(b, '\n'); {
 	case end < 0:
-		return nil, nil, partial
+		return nil, nil, parseIncomplete
 	case end == 0 || b[end-1] != '\r':
-		return nil, nil, unusual
+		return nil, nil, parseUnsupported
 	default:
-		return b[:end-1], b[end+1:], whole
+		return b[:end-1], b[end+1:], parseComplete
 	}
 }
 
-// readFirst parses and caches a request line. It reports whether the fast path supports it.
-func (h *headParser) readFirst(line string) bool {
+// parseRequestLine parses and caches a request line. It reports whether the fast path supports it.
+func (h *headParser) parseRequestLine(line string) bool {
 	method, target, _ := strings.Cut(line, " ")
 	target, version := strings.CutSuffix(target, " HTTP/1.1")
 	path, query, asks := strings.Cut(target, "?")
 	if method != http.MethodGet && method != http.MethodPost || !version || !strings.HasPrefix(path, "/") ||
-		!inPath.has(path) || !inQuery.has(query) {
+		!pathChars.containsAll(path) || !queryChars.containsAll(query) {
 		return false
 	}
-	h.first, h.method, h.target = line, method, target
+	h.requestLine, h.method, h.target = line, method, target
 	h.url = url.URL{Path: path, RawQuery: query, ForceQuery: asks && query == ""}
 	return true
 }
 
 // read parses a header line into f. It reports whether the fast path supports it.
-func (f *field) read(line string) bool {
+func (f *headerField) read(line string) bool {
 	name, value, found := strings.Cut(line, ":")
-	if !found || name == "" || !inName.has(name) || !inValue.has(value) {
+	if !found || name == "" || !headerNameChars.containsAll(name) || !headerValueChars.containsAll(value) {
 		return false
 	}
 
@@ -119,7 +119,7 @@ func (f *field) read(line string) bool {
 	case "Transfer-Encoding", "Te", "Trailer", "Expect", "Pragma":
 		return false
 	case "Host":
-		if !inHost.has(value) {
+		if !hostChars.containsAll(value) {
 			return false
 		}
 	case "Connection": // Java's client offers an HTTP/2 upgrade in every request; net/http ignores it too
@@ -128,13 +128,13 @@ func (f *field) read(line string) bool {
 		}
 	}
 
-	*f = field{line, name, []string{value}}
+	*f = headerField{line, name, []string{value}}
 	return true
 }
 
 // fill sets the fields of r as net/http would. It returns false if Host is missing or repeated, or if Content-Length is
 // repeated or invalid.
-func (h *headParser) fill(r *http.Request, fields []field) bool {
+func (h *headParser) fill(r *http.Request, fields []headerField) bool {
 	if h.header == nil {
 		h.header = http.Header{}
 	}
@@ -168,15 +168,15 @@ func (h *headParser) fill(r *http.Request, fields []field) bool {
 type charset [256]bool
 
 var (
-	inName  = lettersAnd("-_")
-	inHost  = lettersAnd("-_.:[]")
-	inPath  = lettersAnd("-_/&=.,~+:@")
-	inQuery = lettersAnd("-_/&=.,~+:@?%")
-	inValue = lettersAnd(" !\"#$%&'()*+,-./:;<=>?@[\\]^_`{|}~")
+	headerNameChars  = alphanumericAnd("-_")
+	hostChars        = alphanumericAnd("-_.:[]")
+	pathChars        = alphanumericAnd("-_/&=.,~+:@")
+	queryChars       = alphanumericAnd("-_/&=.,~+:@?%")
+	headerValueChars = alphanumericAnd(" !\"#$%&'()*+,-./:;<=>?@[\\]^_`{|}~")
 )
 
-// lettersAnd returns the set of the ASCII letters and digits, and of the bytes in more.
-func lettersAnd(more string) *charset {
+// alphanumericAnd returns the set of the ASCII letters and digits, and of the bytes in more.
+func alphanumericAnd(more string) *charset {
 	var s charset
 	for c := range byte(128) {
 		s[c] = 'a' <= c|0x20 && c|0x20 <= 'z' || '0' <= c && c <= '9' || strings.IndexByte(more, c) >= 0
@@ -184,7 +184,7 @@ func lettersAnd(more string) *charset {
 	return &s
 }
 
-func (s *charset) has(text string) bool {
+func (s *charset) containsAll(text string) bool {
 	for i := range len(text) {
 		if !s[text[i]] {
 			return false

@@ -33,17 +33,17 @@ func TestUnusualHeads(t *testing.T) {
 	const plain = getLine + hostLine + "A: b\r\n\r\n"
 	var h headParser
 	for _, text := range unusualHeads {
-		if size, is := h.read([]byte(plain), new(http.Request)); is != whole || size != len(plain) {
+		if size, is := h.read([]byte(plain), new(http.Request)); is != parseComplete || size != len(plain) {
 			t.Fatalf("the plainest head: %d, %d bytes", is, size)
 		}
 		for range 2 { // a refused line is not remembered
-			if _, is := h.read([]byte(text), new(http.Request)); is != unusual {
+			if _, is := h.read([]byte(text), new(http.Request)); is != parseUnsupported {
 				t.Errorf("%q: %d", text, is)
 			}
 		}
 	}
 	for n := range len(plain) {
-		if _, is := h.read([]byte(plain[:n]), new(http.Request)); is != partial {
+		if _, is := h.read([]byte(plain[:n]), new(http.Request)); is != parseIncomplete {
 			t.Errorf("%q: %d", plain[:n], is)
 		}
 	}
@@ -60,7 +60,7 @@ func FuzzHead(f *testing.F) {
 		h, got := new(headParser), new(http.Request)
 		for _, b := range [][]byte{one, two, one} {
 			size, is := h.read(b, got)
-			if is != whole {
+			if is != parseComplete {
 				continue
 			}
 			rest := bufio.NewReaderSize(bytes.NewReader(b), len(b)+16)

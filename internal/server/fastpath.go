@@ -30,42 +30,42 @@ const (
 
 // fastConn is a connection on the fast path.
 type fastConn struct {
-	server *Server
-	all    *fastConns
-	own    *conn
-	stream net.Conn     // what requests are read from: own itself, or a TLS connection over it
-	state  atomic.Int32 // what shutdown must do with the connection; see the constants below
-	hangup hangup
+	server   *Server
+	registry *fastConns
+	accepted *conn
+	stream   net.Conn     // what requests are read from: accepted itself, or a TLS connection over it
+	state    atomic.Int32 // what shutdown must do with the connection; see the constants below
+	ctx      disconnectContext
 
-	in     []byte // received bytes that are not processed yet
-	room   []byte // the read buffer, which c.in points into
-	blanks int    // how many CR and LF may still come before the next request
-	// renewed is when the deadlines were last set. Zero forces setting them again.
-	renewed time.Time
+	unread        []byte // received bytes that are not processed yet
+	buf           []byte // the read buffer, which unread points into
+	skippableCRLF int    // how many CR and LF may still come before the next request
+	// deadlinesSetAt is when the deadlines were last set. Zero forces setting them again.
+	deadlinesSetAt time.Time
 
-	parser  headParser
-	request *http.Request
-	body    fastBody
-	answer  fastWriter
+	parser   headParser
+	request  *http.Request
+	body     fastBody
+	response fastWriter
 }
 
 // The states of a fastConn. Shutdown closes an idle connection, and waits for a busy one.
 const (
-	busy int32 = iota
-	idle
-	dismissed
+	connBusy int32 = iota
+	connIdle
+	connClosing
 )
 
 type fastBody struct{ bytes.Reader }
 
 func (*fastBody) Close() error { return nil }
 
-// takeOver moves the connection of a request that net/http has just answered to the fast path, if it qualifies, and
-// serves it there.
-func (s *Server) takeOver(w http.ResponseWriter, r *http.Request) {
-	own, _ := r.Context().Value(connKey{}).(*conn)
+// switchToFastPath moves the connection of a request that net/http has just answered to the fast path, if it qualifies,
+// and serves it there.
+func (s *Server) switchToFastPath(w http.ResponseWriter, r *http.Request) {
+	accepted, _ := r.Context().Value(connKey{}).(*conn)
 	persistent := r.ProtoMajor == 1 && r.ProtoMinor == 1 && !r.Close
-	if !persistent || own == nil || !own.authenticated.Load() || !s.suitsFastPath(r) {
+	if !persistent || accepted == nil || !accepted.authenticated.Load() || !s.suitsFastPath(r) {
 		return
 	}
 
@@ -73,8 +73,8 @@ func (s *Server) takeOver(w http.ResponseWriter, r *http.Request) {
 	if h := w.Header(); h["Content-Length"] == nil || h["Connection"] != nil || r.Header["Expect"] != nil {
 		return
 	}
-	if own.pause > 0 {
-		own.pause--
+	if accepted.backoffRequests > 0 {
+		accepted.backoffRequests--
 		return
 	}
 
@@ -85,18 +85,18 @@ func (s *Server) takeOver(w http.ResponseWriter, r *http.Request) {
 	}
 
 	// Register the connection before hijacking it, so that shutdown cannot miss it.
-	own.tls = r.TLS
-	c := &fastConn{server: s, all: s.fastConns.Load(), own: own, room: make([]byte, 4<<10)}
-	c.hangup.Context, c.hangup.cancel = context.WithCancel(context.WithoutCancel(r.Context()))
-	defer c.hangup.cancel()
-	if !c.all.add(c) {
+	accepted.tls = r.TLS
+	c := &fastConn{server: s, registry: s.fastConns.Load(), accepted: accepted, buf: make([]byte, 4<<10)}
+	c.ctx.Context, c.ctx.cancel = context.WithCancel(context.WithoutCancel(r.Context()))
+	defer c.ctx.cancel()
+	if !c.registry.add(c) {
 		return
 	}
-	defer c.all.remove(c)
-	back := false
+	defer c.registry.remove(c)
+	handedBack := false
 	defer func() {
-		if !back { // also after a panic
-			_ = own.Close()
+		if !handedBack { // also after a panic
+			_ = accepted.Close()
 		}
 	}()
 
@@ -106,13 +106,13 @@ func (s *Server) takeOver(w http.ResponseWriter, r *http.Request) {
 	}
 	early, _ := buffered.Peek(buffered.Reader.Buffered())
 	c.stream = stream
-	if raw := rawsock.New(own.Conn); raw != nil {
-		own.socket = raw
+	if raw := rawsock.New(accepted.Conn); raw != nil {
+		accepted.socket = raw
 	}
 
-	if c.keep(early, r) {
-		own.socket = own.Conn
-		back = c.all.handBack(&handedBack{Conn: c.stream, left: c.in, own: own})
+	if c.serveLoop(early, r) {
+		accepted.socket = accepted.Conn
+		handedBack = c.registry.handBack(&returnedConn{Conn: c.stream, unread: c.unread, accepted: accepted})
 	} else {
 		_ = c.stream.Close() // sends the close_notify of TLS
 	}
@@ -141,117 +141,120 @@ func IsProto(h http.Header) bool {
 	return len(kind) == 1 && kind[0] == "application/proto"
 }
 
-// keep serves the connection's requests after first, which net/http has answered. early holds the bytes that net/http
-// had read ahead. keep reports whether the connection must be handed back to net/http; otherwise it must be closed.
-func (c *fastConn) keep(early []byte, first *http.Request) (handBack bool) {
-	c.in = append(c.room[:0], early...)
-	if r, ok := c.stream.(*handedBack); ok {
-		c.stream, c.in = r.Conn, append(c.in, r.left...)
+// serveLoop serves the connection's requests after first, which net/http has answered. early holds the bytes that
+// net/http had read ahead. It reports whether the connection must be handed back to net/http; otherwise it must be
+// closed.
+func (c *fastConn) serveLoop(early []byte, first *http.Request) (handBack bool) {
+	c.unread = append(c.buf[:0], early...)
+	if r, ok := c.stream.(*returnedConn); ok {
+		c.stream, c.unread = r.Conn, append(c.unread, r.unread...)
 	}
-	c.hangup.stream, c.answer.header = c.stream, http.Header{}
+	c.ctx.stream, c.response.header = c.stream, http.Header{}
 	c.request = (&http.Request{
 		Proto: first.Proto, ProtoMajor: 1, ProtoMinor: 1, RemoteAddr: first.RemoteAddr, TLS: first.TLS, Body: &c.body,
-	}).WithContext(&c.hangup)
+	}).WithContext(&c.ctx)
 
 	// The backoff stays set only if the connection is handed back before a request has been served here.
-	c.own.pause = fastPathBackoff
-	for c.answered(first.Method, time.Now()); ; c.own.pause = 0 {
-		for c.skipBlanks(); len(c.in) == 0; c.skipBlanks() {
-			if !c.await() {
+	c.accepted.backoffRequests = fastPathBackoff
+	for c.prepareNextRequest(first.Method, time.Now()); ; c.accepted.backoffRequests = 0 {
+		for c.skipCRLF(); len(c.unread) == 0; c.skipCRLF() {
+			if !c.awaitRequest() {
 				return false
 			}
 		}
-		if !c.next() {
+		if !c.readRequest() {
 			return true
 		}
-		if !c.serve() {
+		if !c.serveRequest() {
 			return false
 		}
 	}
 }
 
-// slack is how late a timeout may fire on the fast path.
-func (l Limits) slack() time.Duration { return min(l.Headers, l.Read, l.Idle) / 16 }
+// timeoutSlack is how late a timeout may fire on the fast path.
+func (l Limits) timeoutSlack() time.Duration { return min(l.Headers, l.Read, l.Idle) / 16 }
 
-// answered prepares the connection for its next request.
-func (c *fastConn) answered(method string, now time.Time) {
-	c.blanks = 0
+// prepareNextRequest prepares the connection for its next request.
+func (c *fastConn) prepareNextRequest(method string, now time.Time) {
+	c.skippableCRLF = 0
 	if method == http.MethodPost {
-		c.blanks = 4 // as in net/http: old clients end a body with a line break
+		c.skippableCRLF = 4 // as in net/http: old clients end a body with a line break
 	}
 
 	// Setting deadlines for each request would cost too much. Renew them once per slack, and extend them by as much.
 	l := &c.server.Limits
-	if slack := l.slack(); now.Sub(c.renewed) > slack {
-		c.renewed = now
+	if slack := l.timeoutSlack(); now.Sub(c.deadlinesSetAt) > slack {
+		c.deadlinesSetAt = now
 		_ = c.stream.SetReadDeadline(now.Add(l.Idle + slack)) // the next read or write reports an error
 		_ = c.stream.SetWriteDeadline(now.Add(l.Read + l.Deadline + slack))
 	}
 }
 
-// skipBlanks drops the line breaks that may precede a request.
-func (c *fastConn) skipBlanks() {
-	for ; c.blanks > 0 && len(c.in) > 0 && (c.in[0] == '\r' || c.in[0] == '\n'); c.blanks-- {
-		c.in = c.in[1:]
+// skipCRLF drops the line breaks that may precede a request.
+func (c *fastConn) skipCRLF() {
+	for ; c.skippableCRLF > 0 && len(c.unread) > 0 && (c.unread[0] == '\r' || c.unread[0] == '\n'); c.skippableCRLF-- {
+		c.unread = c.unread[1:]
 	}
 }
 
-// await waits for the first bytes of a request. It returns false if the connection or the server ends first.
-func (c *fastConn) await() bool {
-	c.state.Store(idle)
-	if c.all.closing.Load() {
+// awaitRequest waits for the first bytes of a request. It returns false if the connection or the server ends first.
+func (c *fastConn) awaitRequest() bool {
+	c.state.Store(connIdle)
+	if c.registry.closing.Load() {
 		return false
 	}
-	n, _ := c.stream.Read(c.room) // an error that comes with data is reported again by the next read
-	c.in = c.room[:n]
-	return c.state.CompareAndSwap(idle, busy) && n > 0
+	n, _ := c.stream.Read(c.buf) // an error that comes with data is reported again by the next read
+	c.unread = c.buf[:n]
+	return c.state.CompareAndSwap(connIdle, connBusy) && n > 0
 }
 
-// next reads the next request. It reports false, and consumes nothing of the request, if net/http must read it.
-func (c *fastConn) next() bool {
+// readRequest reads the next request. It reports false, and consumes nothing of the request, if net/http must read it.
+func (c *fastConn) readRequest() bool {
 	for waits := false; ; waits = true {
-		head, is := c.parser.read(c.in, c.request)
+		head, result := c.parser.read(c.unread, c.request)
 		size := head + int(min(c.request.ContentLength, maxFastRequest))
 		switch {
-		case is == unusual, is == whole && (size > maxFastRequest || !c.server.suitsFastPath(c.request)):
+		case result == parseUnsupported, result == parseComplete &&
+			(size > maxFastRequest || !c.server.suitsFastPath(c.request)):
 			return false
-		case is == whole && size <= len(c.in):
-			c.body.Reset(c.in[head:size])
-			c.in = c.in[size:]
+		case result == parseComplete && size <= len(c.unread):
+			c.body.Reset(c.unread[head:size])
+			c.unread = c.unread[size:]
 			return true
-		case len(c.in) >= maxFastRequest:
+		case len(c.unread) >= maxFastRequest:
 			return false
 		case !waits: // headers and body often arrive separately, so wait briefly; net/http handles slow clients
-			c.renewed = time.Time{}
-			_ = c.stream.SetReadDeadline(time.Now().Add(c.server.Limits.slack())) // on failure the read fails too
+			c.deadlinesSetAt = time.Time{}
+			// On failure the read fails too.
+			_ = c.stream.SetReadDeadline(time.Now().Add(c.server.Limits.timeoutSlack()))
 		}
 
 		// The request is incomplete. Move it to the start of the buffer, and read more.
-		if len(c.in) >= len(c.room) {
-			c.room = make([]byte, maxFastRequest)
+		if len(c.unread) >= len(c.buf) {
+			c.buf = make([]byte, maxFastRequest)
 		}
-		have := copy(c.room, c.in)
-		n, _ := c.stream.Read(c.room[have:]) // after the hand-back, net/http gets the same error
-		c.in = c.room[:have+n]
+		have := copy(c.buf, c.unread)
+		n, _ := c.stream.Read(c.buf[have:]) // after the hand-back, net/http gets the same error
+		c.unread = c.buf[:have+n]
 		if n == 0 {
 			return false
 		}
 	}
 }
 
-// serve answers the request that next has read, and reports whether the connection stays open.
-func (c *fastConn) serve() bool {
+// serveRequest answers the request that readRequest has read, and reports whether the connection stays open.
+func (c *fastConn) serveRequest() bool {
 	s := c.server
 	s.stats.fastRequests.Inc()
-	c.hangup.begin()
-	s.ServeHTTP(&c.answer, c.request)
-	if early, watched := c.hangup.end(); watched {
-		c.in, c.renewed = append(slices.Clip(c.in), early...), time.Time{}
+	c.ctx.begin()
+	s.ServeHTTP(&c.response, c.request)
+	if early, watched := c.ctx.end(); watched {
+		c.unread, c.deadlinesSetAt = append(slices.Clip(c.unread), early...), time.Time{}
 	}
 
-	c.answer.WriteHeader(http.StatusOK) // unless the handler has done so
-	now, last := time.Now(), c.all.closing.Load() || c.answer.closes
-	c.answered(c.request.Method, now)
-	_, err := c.stream.Write(c.answer.finish(now, last))
+	c.response.WriteHeader(http.StatusOK) // unless the handler has done so
+	now, last := time.Now(), c.registry.closing.Load() || c.response.closeAfterReply
+	c.prepareNextRequest(c.request.Method, now)
+	_, err := c.stream.Write(c.response.finish(now, last))
 	return err == nil && !last
 }

@@ -10,14 +10,14 @@ import (
 
 // fastWriter is the [http.ResponseWriter] of the fast path. It buffers a response, so that one write can send it.
 type fastWriter struct {
-	header     http.Header
-	head, body []byte // head is empty until the status is set
-	typed      bool   // the handler has set a content type
-	closes     bool   // the handler has set "Connection: close"
+	header          http.Header
+	head, body      []byte // head is empty until the status is set
+	hasContentType  bool   // the handler has set a content type
+	closeAfterReply bool   // the handler has set "Connection: close"
 
 	// The Date header is formatted once a second.
-	date   []byte
-	second int64 // Unix time of date
+	date     []byte
+	dateUnix int64 // Unix time of date
 }
 
 func (a *fastWriter) Header() http.Header { return a.header }
@@ -30,8 +30,8 @@ func (a *fastWriter) WriteHeader(status int) {
 	b := strconv.AppendInt(append(a.head, "HTTP/1.1 "...), int64(status), 10)
 	b = append(append(append(b, ' '), cmp.Or(http.StatusText(status), "status")...), "\r\n"...)
 	for name, values := range a.header {
-		a.typed = a.typed || name == "Content-Type"
-		a.closes = a.closes || name == "Connection"
+		a.hasContentType = a.hasContentType || name == "Content-Type"
+		a.closeAfterReply = a.closeAfterReply || name == "Connection"
 		if name == "Content-Length" || name == "Connection" {
 			continue // finish writes these
 		}
@@ -56,12 +56,12 @@ func (a *fastWriter) Write(p []byte) (int, error) {
 // finish returns the complete response, which is valid until the next one begins, and resets the writer. last adds
 // "Connection: close".
 func (a *fastWriter) finish(now time.Time, last bool) []byte {
-	if now.Unix() != a.second {
-		a.date, a.second = now.UTC().AppendFormat(a.date[:0], http.TimeFormat), now.Unix()
+	if now.Unix() != a.dateUnix {
+		a.date, a.dateUnix = now.UTC().AppendFormat(a.date[:0], http.TimeFormat), now.Unix()
 	}
 
 	b := append(append(a.head, "Date: "...), a.date...)
-	if !a.typed && len(a.body) > 0 {
+	if !a.hasContentType && len(a.body) > 0 {
 		b = append(append(b, "\r\nContent-Type: "...), http.DetectContentType(a.body)...)
 	}
 	if last {
@@ -71,7 +71,7 @@ func (a *fastWriter) finish(now time.Time, last bool) []byte {
 	b = append(append(b, "\r\n\r\n"...), a.body...)
 
 	clear(a.header)
-	a.head, a.body, a.typed = b[:0], a.body[:0], false
+	a.head, a.body, a.hasContentType = b[:0], a.body[:0], false
 	if cap(b) > maxFastRequest { // an idle connection must not keep a large buffer
 		a.head, a.body = nil, nil
 	}

@@ -30,11 +30,11 @@ type Request struct {
 	Body    Body
 	Control *http.ResponseController
 
-	server   *Server
-	route    *Route
-	response http.Header
-	began    time.Time
-	caller   context.Context // in a detached call, ends when the caller disconnects; otherwise nil
+	server         *Server
+	route          *Route
+	responseHeader http.Header
+	began          time.Time
+	callerCtx      context.Context // in a detached call, ends when the caller disconnects; otherwise nil
 }
 
 type requestKey struct{}
@@ -50,7 +50,7 @@ var noSniff, noStore = []string{"nosniff"}, []string{"no-store"}
 
 // ServeHTTP applies the rules for all requests, and calls the handler of the route.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	defer s.recovered(w, r.URL.Path)
+	defer s.recoverPanic(w, r.URL.Path)
 	closeIfShed(w, r)
 
 	// Requests of proxies and identity providers have rules of their own.
@@ -89,11 +89,11 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case route.Method != "" && r.Method != route.Method && (r.Method != "HEAD" || route.Method != "GET"):
 		req.RefuseMethod(r.Context(), w, route.Method)
-	case isCall(r.URL.Path) && untyped(r):
+	case isRPCPath(r.URL.Path) && lacksContentType(r):
 		req.Refuse(r.Context(), refusal.Bad("content-type", "malformed", "", ""))
 		http.Error(w, "JSON needs a header: -H 'content-type: application/json'", http.StatusUnsupportedMediaType)
 	default:
-		s.call(w, r, req)
+		s.runHandler(w, r, req)
 	}
 }
 
@@ -102,7 +102,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (s *Server) callForProxy(w http.ResponseWriter, r *http.Request, route *Route) {
 	if route.MaxBody > 0 {
 		body := &Body{
-			ReadCloser: r.Body, server: s, limit: int64(route.MaxBody + envelopeBytes), exempt: 2 * MaxProxyHeaders,
+			ReadCloser: r.Body, server: s, limit: int64(route.MaxBody + envelopeBytes),
+			exemptBytes: 2 * MaxProxyHeaders,
 		}
 		defer body.Release(math.MaxInt64)
 		r = r.WithContext(r.Context()) // a copy, because a handler must not change its request
@@ -119,13 +120,13 @@ func (s *Server) newRequest(w http.ResponseWriter, r *http.Request, route *Route
 	req := &Request{
 		Call: access.Call{From: r.RemoteAddr, Method: route.Audit}, Sender: WithSecret(sender, header),
 		Header: r.Header, Control: http.NewResponseController(w), server: s, route: route, began: time.Now(),
-		response: w.Header(),
+		responseHeader: w.Header(),
 	}
 
 	if route.Audit != "" {
 		req.ID, req.Trace = audit.NewRequestID(), r.Header.Get("Traceparent")
 		w.Header().Set(HeaderRequestID, req.ID)
-		if isCall(route.Path) {
+		if isRPCPath(route.Path) {
 			req.Service, _, _ = strings.Cut(route.Path[1:], "/")
 		}
 	}
@@ -148,7 +149,7 @@ func (s *Server) admit(r *http.Request, req *Request) (err error) {
 	if open == Signed && zone != access.Outside {
 		return nil
 	}
-	if err := s.screen(r, zone); err != nil {
+	if err := s.checkHostAndOrigin(r, zone); err != nil {
 		return err
 	}
 
@@ -178,9 +179,9 @@ func markTrusted(ctx context.Context, s access.Sender) {
 
 var crossOrigin http.CrossOriginProtection
 
-// screen refuses requests from web pages: cross-site requests and DNS rebinding. With TLS every Host is accepted,
-// because the browser checks it against the certificate.
-func (s *Server) screen(r *http.Request, zone access.Zone) error {
+// checkHostAndOrigin refuses requests from web pages: cross-site requests and DNS rebinding. With TLS every Host is
+// accepted, because the browser checks it against the certificate.
+func (s *Server) checkHostAndOrigin(r *http.Request, zone access.Zone) error {
 	if zone == access.Usual {
 		if s.TLS == nil && r.Host != "" && !s.ownsHost(r.Host) { // browsers always send it; health checks may not
 			return refusal.ErrHost
@@ -205,21 +206,21 @@ func (s *Server) screen(r *http.Request, zone access.Zone) error {
 	return nil
 }
 
-// call runs the handler within the limits of its route.
-func (s *Server) call(w http.ResponseWriter, r *http.Request, req *Request) {
+// runHandler runs the handler within the limits of its route.
+func (s *Server) runHandler(w http.ResponseWriter, r *http.Request, req *Request) {
 	ctx, inTime := s.withDeadline(context.WithValue(r.Context(), requestKey{}, req), w, r)
 	if !inTime {
 		return
 	}
 
-	// A revocation continues if its caller disconnects, unless the caller has also sent it to another node.
+	// A revocation continues if its caller disconnects, unless the caller has opted out with HeaderHedged.
 	route := req.route
-	detach := route.Revokes && r.Header[transport.HeaderHedged] == nil && s.detached.Take()
+	detach := route.Revokes && r.Header[transport.HeaderHedged] == nil && s.detachedSlots.Take()
 	if detach {
-		defer s.detached.Free()
-		req.caller, ctx = ctx, detached{s.halted, ctx}
+		defer s.detachedSlots.Free()
+		req.callerCtx, ctx = ctx, detachedContext{s.detachedCtx, ctx}
 		// On the fast path, it takes a call of Done to start watching for the disconnect.
-		defer time.AfterFunc(watchAfter, func() { req.caller.Done() }).Stop()
+		defer time.AfterFunc(disconnectWatchDelay, func() { req.callerCtx.Done() }).Stop()
 	}
 
 	// Choose the deadline and the body limit.
@@ -248,20 +249,20 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, req *Request) {
 		defer req.Body.Release(math.MaxInt64)
 	}
 
-	if !isCall(route.Path) || route.Stream {
+	if !isRPCPath(route.Path) || route.Stream {
 		route.Handler(w, r)
 		return
 	}
 
 	// For a unary RPC, refusals of the body are audited here, because the method is never called.
 	if r.ContentLength > limit {
-		req.Refuse(ctx, req.Body.tooLarge())
-		s.refuse(w, r, req.Body.tooLarge())
+		req.Refuse(ctx, req.Body.tooLargeError())
+		s.refuse(w, r, req.Body.tooLargeError())
 		return
 	}
 	route.Handler(w, r)
-	if req.Body.failed != nil { // Connect has answered without calling the method
-		req.Refuse(ctx, req.Body.failed)
+	if req.Body.err != nil { // Connect has answered without calling the method
+		req.Refuse(ctx, req.Body.err)
 	}
 }
 
@@ -289,14 +290,14 @@ func headerBytes(r *http.Request) int {
 	return size
 }
 
-// isCall reports whether a path is that of an RPC method.
-func isCall(path string) bool {
+// isRPCPath reports whether a path is that of an RPC method.
+func isRPCPath(path string) bool {
 	return strings.HasPrefix(path, "/revokd.v1.") || strings.HasPrefix(path, "/grpc.")
 }
 
-// untyped reports whether a POST has a body with no content type, or with one that curl or an HTML form sends by
-// default.
-func untyped(r *http.Request) bool {
+// lacksContentType reports whether a POST has a body with no content type, or with one that curl or an HTML form sends
+// by default.
+func lacksContentType(r *http.Request) bool {
 	kind, _, _ := strings.Cut(r.Header.Get("Content-Type"), ";")
 	switch kind {
 	case "", "text/plain", "application/x-www-form-urlencoded", "multipart/form-data":

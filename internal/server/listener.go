@@ -26,15 +26,15 @@ type listener struct {
 	net.Listener
 	server *Server
 
-	mu      sync.Mutex // guards the fields below
-	open    int        // number of connections, authenticated or not
-	waiting list.List  // unauthenticated connections, oldest first
-	// networks has the same connections as waiting, by client network.
-	networks map[netip.Prefix]*list.List
+	mu              sync.Mutex // guards the fields below
+	open            int        // number of connections, authenticated or not
+	unauthenticated list.List  // unauthenticated connections, oldest first
+	// byNetwork has the same connections as unauthenticated, by client network.
+	byNetwork map[netip.Prefix]*list.List
 }
 
 func (s *Server) newListener(ln net.Listener) *listener {
-	return &listener{Listener: ln, server: s, networks: map[netip.Prefix]*list.List{}}
+	return &listener{Listener: ln, server: s, byNetwork: map[netip.Prefix]*list.List{}}
 }
 
 // Limit applies the connection limits to the listener of another protocol. Pass its connections to [Server.Open].
@@ -52,7 +52,7 @@ func (s *Server) Open(ctx context.Context, c net.Conn) (context.Context, net.Con
 		return ctx, c, sender, nil
 	}
 
-	secure := tls.Server(c, s.secure)
+	secure := tls.Server(c, s.serverTLS)
 	handshake, cancel := context.WithTimeout(ctx, s.Limits.Headers)
 	defer cancel()
 	err := secure.HandshakeContext(handshake)
@@ -78,10 +78,10 @@ func (l *listener) Accept() (net.Conn, error) {
 type conn struct {
 	net.Conn
 	listener *listener
-	from     netip.Prefix
+	network  netip.Prefix
 	shed     chan struct{}   // closed when the client should reconnect; see [Shed]
-	life     context.Context // ends when the connection is closed
-	end      context.CancelFunc
+	ctx      context.Context // ends when the connection is closed
+	cancel   context.CancelFunc
 
 	authenticated atomic.Bool // atomic, so that the client's requests need no lock
 	retired       atomic.Bool // its credential or CA was removed; see [conn.retire]
@@ -89,41 +89,44 @@ type conn struct {
 	callers atomic.Pointer[[]*access.Caller]
 
 	// Only the goroutine that serves HTTP/1 changes these:
-	socket io.ReadWriter        // Conn, or a rawsock.Conn over it while the fast path has the connection
-	pause  int                  // requests to leave to net/http before the fast path tries again
-	tls    *tls.ConnectionState // saved by the fast path, because net/http cannot see it after a hand-back
+	socket          io.ReadWriter        // Conn, or a rawsock.Conn over it while the fast path has the connection
+	backoffRequests int                  // requests to leave to net/http before the fast path tries again
+	tls             *tls.ConnectionState // saved by the fast path, because net/http cannot see it after a hand-back
 
 	// Guarded by listener.mu:
-	gone     bool          // no longer counted in listener.open
-	all, own *list.Element // elements of listener.waiting and listener.networks; nil once authenticated
+	unregistered          bool          // no longer counted in listener.open
+	listElem, networkElem *list.Element // in listener.unauthenticated and listener.byNetwork; nil once authenticated
 }
 
 // admit registers a new connection, and evicts another one if necessary. It returns nil if there is no room.
 func (l *listener) admit(raw net.Conn) *conn {
-	c := &conn{Conn: raw, socket: raw, listener: l, from: network(raw.RemoteAddr()), shed: *l.server.shed.Load()}
-	c.life, c.end = context.WithCancel(context.Background())
+	c := &conn{
+		Conn: raw, socket: raw, listener: l, network: clientNetwork(raw.RemoteAddr()),
+		shed: *l.server.shed.Load(),
+	}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.callers.Store(new([]*access.Caller))
 
 	l.mu.Lock()
 	var evicted *conn
-	if limits := &l.server.Limits; l.open >= limits.Connections || l.waiting.Len() >= limits.Untrusted {
-		evicted = l.victim(c.from)
+	if limits := &l.server.Limits; l.open >= limits.Connections || l.unauthenticated.Len() >= limits.Untrusted {
+		evicted = l.evictionCandidate(c.network)
 		if evicted == nil {
 			l.mu.Unlock()
 			l.server.stats.dropped.Add(1)
 			return nil
 		}
-		l.leave(evicted)
+		l.unregister(evicted)
 	}
 
 	// Every connection starts as unauthenticated.
 	l.open++
-	own := l.networks[c.from]
-	if own == nil {
-		own = list.New()
-		l.networks[c.from] = own
+	sameNetwork := l.byNetwork[c.network]
+	if sameNetwork == nil {
+		sameNetwork = list.New()
+		l.byNetwork[c.network] = sameNetwork
 	}
-	c.all, c.own = l.waiting.PushBack(c), own.PushBack(c)
+	c.listElem, c.networkElem = l.unauthenticated.PushBack(c), sameNetwork.PushBack(c)
 	l.server.stats.open.Add(1)
 	l.mu.Unlock()
 
@@ -134,13 +137,14 @@ func (l *listener) admit(raw net.Conn) *conn {
 	return c
 }
 
-// victim returns the connection to evict to make room for a new one from the given network, or nil; mu is held.
-func (l *listener) victim(from netip.Prefix) *conn {
-	crowd := l.networks[from]
-	if crowd == nil || crowd.Len() <= l.server.Limits.Share() {
-		crowd = &l.waiting
+// evictionCandidate returns the connection to evict to make room for a new one from the given network, or nil; mu is
+// held.
+func (l *listener) evictionCandidate(from netip.Prefix) *conn {
+	candidates := l.byNetwork[from]
+	if candidates == nil || candidates.Len() <= l.server.Limits.Share() {
+		candidates = &l.unauthenticated
 	}
-	if oldest := crowd.Front(); oldest != nil {
+	if oldest := candidates.Front(); oldest != nil {
 		return oldest.Value.(*conn)
 	}
 	return nil
@@ -149,11 +153,11 @@ func (l *listener) victim(from netip.Prefix) *conn {
 // unauthenticatedGrace is how long unauthenticated connections may stay open during shutdown.
 const unauthenticatedGrace = 500 * time.Millisecond
 
-// dismiss closes all unauthenticated connections, so that shutdown does not wait for them.
-func (l *listener) dismiss() {
+// closeUnauthenticated closes all unauthenticated connections, so that shutdown does not wait for them.
+func (l *listener) closeUnauthenticated() {
 	l.mu.Lock()
 	var all []*conn
-	for e := l.waiting.Front(); e != nil; e = e.Next() {
+	for e := l.unauthenticated.Front(); e != nil; e = e.Next() {
 		all = append(all, e.Value.(*conn))
 	}
 	l.mu.Unlock()
@@ -162,29 +166,29 @@ func (l *listener) dismiss() {
 	}
 }
 
-// leave removes a conn from all counters and lists. It is idempotent; mu is held.
-func (l *listener) leave(c *conn) {
-	if c.gone {
+// unregister removes a conn from all counters and lists. It is idempotent; mu is held.
+func (l *listener) unregister(c *conn) {
+	if c.unregistered {
 		return
 	}
-	c.gone = true
+	c.unregistered = true
 	l.open--
 	l.server.stats.open.Add(-1)
-	l.unlist(c)
+	l.removeUnauthenticated(c)
 }
 
-// unlist removes a conn from the lists of unauthenticated connections; mu is held.
-func (l *listener) unlist(c *conn) {
-	if c.all == nil {
+// removeUnauthenticated removes a conn from the lists of unauthenticated connections; mu is held.
+func (l *listener) removeUnauthenticated(c *conn) {
+	if c.listElem == nil {
 		return
 	}
-	l.waiting.Remove(c.all)
-	own := l.networks[c.from]
-	own.Remove(c.own)
-	if own.Len() == 0 {
-		delete(l.networks, c.from)
+	l.unauthenticated.Remove(c.listElem)
+	sameNetwork := l.byNetwork[c.network]
+	sameNetwork.Remove(c.networkElem)
+	if sameNetwork.Len() == 0 {
+		delete(l.byNetwork, c.network)
 	}
-	c.all, c.own = nil, nil
+	c.listElem, c.networkElem = nil, nil
 }
 
 func (c *conn) Read(p []byte) (int, error)  { return c.socket.Read(p) }
@@ -192,14 +196,14 @@ func (c *conn) Write(p []byte) (int, error) { return c.socket.Write(p) }
 
 func (c *conn) Close() error {
 	c.listener.mu.Lock()
-	c.listener.leave(c)
+	c.listener.unregister(c)
 	c.listener.mu.Unlock()
-	defer c.end()
+	defer c.cancel()
 	return c.Conn.Close()
 }
 
-// network returns the range of addresses that one sender can use: a single address in IPv4, and a /64 in IPv6.
-func network(a net.Addr) netip.Prefix {
+// clientNetwork returns the range of addresses that one sender can use: a single address in IPv4, and a /64 in IPv6.
+func clientNetwork(a net.Addr) netip.Prefix {
 	ip := access.AddrOf(a.String())
 	p, _ := ip.Prefix(min(64, ip.BitLen())) // the zero Prefix if a is not an IP address
 	return p
@@ -215,8 +219,8 @@ func (s *Server) ConnContext(ctx context.Context, c net.Conn) context.Context {
 	switch outer := c.(type) {
 	case *tls.Conn:
 		c = outer.NetConn()
-	case *handedBack:
-		c = outer.own
+	case *returnedConn:
+		c = outer.accepted
 	}
 	return context.WithValue(context.WithValue(ctx, zoneKey{}, s.Guard.Zone(c)), connKey{}, c)
 }
@@ -246,5 +250,5 @@ func (c *conn) markAuthenticated() {
 	}
 	c.listener.mu.Lock()
 	defer c.listener.mu.Unlock()
-	c.listener.unlist(c)
+	c.listener.removeUnauthenticated(c)
 }

@@ -150,15 +150,17 @@ func TestListenerHolds(t *testing.T) {
 				}
 			}
 			waiting := 0
-			for _, l := range d.networks {
+			for _, l := range d.byNetwork {
 				if l.Len() == 0 {
 					t.Fatal("a network without connections is kept")
 				}
 				waiting += l.Len()
 			}
-			if strangers > min(d.server.Limits.Untrusted, connections) || strangers != d.waiting.Len() || strangers != waiting || len(here) > connections ||
+			if strangers > min(d.server.Limits.Untrusted, connections) || strangers != d.unauthenticated.Len() ||
+				strangers != waiting || len(here) > connections ||
 				len(here) != d.open || d.open != valueOf(m.open) {
-				t.Fatalf("%d here, %d strangers; counted %d, %d, %d", len(here), strangers, d.open, d.waiting.Len(), waiting)
+				t.Fatalf("%d here, %d strangers; counted %d, %d, %d",
+					len(here), strangers, d.open, d.unauthenticated.Len(), waiting)
 			}
 		}
 	})

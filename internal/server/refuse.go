@@ -113,18 +113,18 @@ func (r *Request) Done(err error) (coded *connect.Error) {
 	if err != nil {
 		coded = s.Error(err, path, r.ID)
 		code = coded.Code().String()
-		r.logUnheard(code)
-		if r.route.Audit != "" && !isCall(path) && refusal.Of(err).BadInput() {
-			r.response.Set(HeaderBadInput, "1")
+		r.logIfCallerGone(code)
+		if r.route.Audit != "" && !isRPCPath(path) && refusal.Of(err).BadInput() {
+			r.responseHeader.Set(HeaderBadInput, "1")
 		}
 		// Behind a load balancer, a retry reaches another node only on a new connection.
 		if r.route.Audit != "" && wire.NodeTakesNoWrites(coded) {
-			r.response.Set("Connection", "close")
+			r.responseHeader.Set("Connection", "close")
 		}
 	}
 
 	s.stats.calls.WithLabelValues(path, code).Inc()
-	s.stats.seconds.WithLabelValues(path, code).Observe(took.Seconds())
+	s.stats.latency.WithLabelValues(path, code).Observe(took.Seconds())
 	if s.Logger.IsTrace() {
 		s.Logger.Trace("call", "method", path, "code", code, "took", took.String())
 	}
@@ -144,8 +144,8 @@ func (s *Server) refuse(w http.ResponseWriter, r *http.Request, err error) {
 		w.Header().Set("Retry-After", retry)
 	}
 
-	if isCall(r.URL.Path) && s.refuser.IsSupported(r) {
-		_ = s.refuser.Write(w, r, coded) // fails only if the client has gone
+	if isRPCPath(r.URL.Path) && s.errorWriter.IsSupported(r) {
+		_ = s.errorWriter.Write(w, r, coded) // fails only if the client has gone
 		return
 	}
 	status := map[connect.Code]int{
@@ -157,8 +157,8 @@ func (s *Server) refuse(w http.ResponseWriter, r *http.Request, err error) {
 	http.Error(w, coded.Message(), cmp.Or(status, http.StatusBadRequest))
 }
 
-// recovered answers a request after a panic in its handler. It must be deferred.
-func (s *Server) recovered(w http.ResponseWriter, path string) {
+// recoverPanic answers a request after a panic in its handler. It must be deferred.
+func (s *Server) recoverPanic(w http.ResponseWriter, path string) {
 	if p := recover(); p != nil {
 		s.Panicked(path, p)
 		http.Error(w, refusal.Of(refusal.ErrPanic).Message, http.StatusInternalServerError)

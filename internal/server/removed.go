@@ -35,7 +35,7 @@ func (s *Server) tlsConfig() *tls.Config {
 			return nil, err
 		}
 		c := hello.Conn.(*conn)
-		return s.Guard.Trusted().Handshake(c.life, current, c.retire), nil
+		return s.Guard.Trusted().Handshake(c.ctx, current, c.retire), nil
 	}
 	return cfg
 }
@@ -57,7 +57,7 @@ func MarkCaller(ctx context.Context, caller *access.Caller) {
 	c.callers.Store(new(append(slices.Clip(before), caller)))
 	c.listener.mu.Unlock()
 	if before == nil {
-		c.listener.server.Guard.Trusted().Add(c.life, c.hasCredential, c.retire)
+		c.listener.server.Guard.Trusted().Add(c.ctx, c.hasCredential, c.retire)
 	}
 }
 

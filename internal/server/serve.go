@@ -21,36 +21,37 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	protocols.SetHTTP2(true)
 	protocols.SetUnencryptedHTTP2(s.TLS == nil)
 	srv := &http.Server{
-		Handler: http.HandlerFunc(s.counted), ConnContext: s.ConnContext, Protocols: protocols, TLSConfig: s.secure,
+		Handler: http.HandlerFunc(s.rootHandler), ConnContext: s.ConnContext, Protocols: protocols,
+		TLSConfig:         s.serverTLS,
 		ReadHeaderTimeout: l.Headers, ReadTimeout: l.Read, WriteTimeout: l.Read + l.Deadline, IdleTimeout: l.Idle,
 		MaxHeaderBytes: MaxProxyHeaders, ConnState: s.countFailedHandshake,
 		HTTP2: &http.HTTP2Config{
-			MaxReceiveBufferPerConnection: http2Window, MaxReceiveBufferPerStream: http2Stream,
+			MaxReceiveBufferPerConnection: http2ConnWindow, MaxReceiveBufferPerStream: http2StreamWindow,
 			MaxConcurrentStreams: HTTP2Streams, SendPingTimeout: l.Idle, PingTimeout: l.Read, WriteByteTimeout: l.Read,
 		},
 		ErrorLog: s.Logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
 	}
 	failed := make(chan error, 1)
-	accept := s.newListener(ln)
+	limited := s.newListener(ln)
 
 	// A second Serve accepts the connections that the fast path hands back. net/http configures HTTP/2 in its first
 	// Serve, which must be the one for the port, so the second one starts from BaseContext, which is called after that.
-	var second sync.WaitGroup
+	var secondServe sync.WaitGroup
 	fast := newFastConns(ln.Addr())
 	s.fastConns.Store(fast)
 	srv.BaseContext = func(from net.Listener) context.Context {
 		if from != fast {
-			second.Go(func() { _ = srv.Serve(fast) }) // it fails only when the server ends
+			secondServe.Go(func() { _ = srv.Serve(fast) }) // it fails only when the server ends
 		}
 		return context.Background()
 	}
 
 	go func() {
 		if s.TLS != nil {
-			failed <- srv.ServeTLS(accept, "", "")
+			failed <- srv.ServeTLS(limited, "", "")
 			return
 		}
-		failed <- srv.Serve(accept)
+		failed <- srv.Serve(limited)
 	}()
 	s.Logger.Info("listening", "address", ln.Addr().String(), "tls", s.TLS != nil)
 
@@ -58,7 +59,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	select {
 	case err = <-failed:
 		close(s.stopping)
-		s.halt()
+		s.cancelDetached()
 	case <-ctx.Done():
 		// Report "not ready", but keep serving until load balancers have noticed.
 		close(s.stopping)
@@ -73,8 +74,9 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		// Stop accepting requests, and let the running ones finish.
 		drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.Drain)
 		defer cancel()
-		context.AfterFunc(drain, s.halt) // Shutdown does not wait for a call whose HTTP/2 connection has ended
-		defer time.AfterFunc(unauthenticatedGrace, accept.dismiss).Stop()
+		// Shutdown does not wait for a call whose HTTP/2 connection has ended.
+		context.AfterFunc(drain, s.cancelDetached)
+		defer time.AfterFunc(unauthenticatedGrace, limited.closeUnauthenticated).Stop()
 		if late := srv.Shutdown(drain) != nil; fast.drain(drain) || late {
 			s.Logger.Warn("some calls were interrupted at the end", "drain", s.Drain.String())
 		}
@@ -83,10 +85,10 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 
 	// Close the remaining connections. With a canceled context, drain interrupts those on the fast path at once.
 	err = errors.Join(err, srv.Close())
-	over, end := context.WithCancel(ctx)
+	canceled, end := context.WithCancel(ctx)
 	end()
-	fast.drain(over)
-	second.Wait()
+	fast.drain(canceled)
+	secondServe.Wait()
 
 	// Refuse further handlers, and wait for the running ones.
 	s.mu.Lock()
@@ -97,10 +99,10 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	return err
 }
 
-// counted is the root handler. It counts running handlers so that Serve can wait for them, including HTTP/2 handlers
-// whose connections Shutdown has closed.
-func (s *Server) counted(w http.ResponseWriter, r *http.Request) {
-	if !s.begin() {
+// rootHandler handles every request that net/http reads. It counts running handlers so that Serve can wait for them,
+// including HTTP/2 handlers whose connections Shutdown has closed.
+func (s *Server) rootHandler(w http.ResponseWriter, r *http.Request) {
+	if !s.beginHandler() {
 		panic(http.ErrAbortHandler)
 	}
 	defer s.running.Done()
@@ -110,11 +112,11 @@ func (s *Server) counted(w http.ResponseWriter, r *http.Request) {
 		r.TLS = own.tls
 	}
 	s.ServeHTTP(w, r)
-	s.takeOver(w, r)
+	s.switchToFastPath(w, r)
 }
 
-// begin adds a handler to s.running. It returns false, and adds none, if the server has ended.
-func (s *Server) begin() bool {
+// beginHandler adds a handler to s.running. It returns false, and adds none, if the server has ended.
+func (s *Server) beginHandler() bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if s.ended {

@@ -98,11 +98,11 @@ const (
 	MaxHeaderBytes  = 16 << 10
 	MaxProxyHeaders = 64 << 10 // proxies forward all cookies
 	HTTP2Streams    = 250      // concurrent streams on one connection
-	http2Window     = 512 << 10
-	// http2Stream is the flow-control window of one stream. It is smaller than the connection's, so that a stalled
-	// stream does not block the others, and large enough for a message from another node.
-	http2Stream   = 256 << 10
-	envelopeBytes = 5 // the length prefix of a gRPC message
+	http2ConnWindow = 512 << 10
+	// http2StreamWindow is the flow-control window of one stream. It is smaller than the connection's, so that a
+	// stalled stream does not block the others, and large enough for a message from another node.
+	http2StreamWindow = 256 << 10
+	envelopeBytes     = 5 // the length prefix of a gRPC message
 )
 
 // validate fills in the defaults, and rejects negative limits.
@@ -131,20 +131,20 @@ func (c *Config) validate() error {
 type Server struct {
 	Config // with the defaults filled in; not to be changed
 
-	routes      map[string]*Route
-	subtrees    []*Route
-	interceptor Interceptor                   // may be nil
-	fastConns   atomic.Pointer[fastConns]     // set by Serve
-	shed        atomic.Pointer[chan struct{}] // for new connections; see [Server.Shed]
-	run         string                        // random; identifies this run of the process
-	refuser     *connect.ErrorWriter
-	stats       stats
-	secure      *tls.Config  // see [Server.tlsConfig]
-	pending     atomic.Int64 // bytes of all requests in progress
+	routes       map[string]*Route
+	subtrees     []*Route
+	interceptor  Interceptor                   // may be nil
+	fastConns    atomic.Pointer[fastConns]     // set by Serve
+	shed         atomic.Pointer[chan struct{}] // for new connections; see [Server.Shed]
+	runID        string                        // random; identifies this run of the process
+	errorWriter  *connect.ErrorWriter
+	stats        stats
+	serverTLS    *tls.Config  // see [Server.tlsConfig]
+	pendingBytes atomic.Int64 // bytes of all requests in progress
 
-	detached Slots           // limits the number of detached calls; see [Route.Revokes]
-	halted   context.Context // the parent of detached calls; canceled when Drain has passed
-	halt     context.CancelFunc
+	detachedSlots  Slots           // limits the number of detached calls; see [Route.Revokes]
+	detachedCtx    context.Context // the parent of detached calls; canceled when Drain has passed
+	cancelDetached context.CancelFunc
 
 	stopping chan struct{} // closed when the context of Serve has ended
 	mu       sync.RWMutex  // guards ended; held for reading during running.Add
@@ -158,13 +158,13 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 
-	s := &Server{Config: cfg, routes: map[string]*Route{}, refuser: connect.NewErrorWriter()}
-	s.stopping, s.run = make(chan struct{}), rand.Text()[:8]
+	s := &Server{Config: cfg, routes: map[string]*Route{}, errorWriter: connect.NewErrorWriter()}
+	s.stopping, s.runID = make(chan struct{}), rand.Text()[:8]
 	s.shed.Store(new(make(chan struct{})))
-	s.detached = make(Slots, cfg.Limits.Connections)
-	s.halted, s.halt = context.WithCancel(context.Background())
+	s.detachedSlots = make(Slots, cfg.Limits.Connections)
+	s.detachedCtx, s.cancelDetached = context.WithCancel(context.Background())
 	s.stats.init()
-	s.secure = s.tlsConfig()
+	s.serverTLS = s.tlsConfig()
 
 	return s, s.Add(
 		Route{Path: "/healthz", Method: http.MethodGet, Open: Anybody, Handler: healthz},

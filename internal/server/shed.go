@@ -45,4 +45,4 @@ func closeIfShed(w http.ResponseWriter, r *http.Request) {
 
 // FailOpen keeps a shed connection open after this request. It is for callers that accept verdicts of any staleness: if
 // all nodes lag, their load balancer would have no node for a new connection.
-func FailOpen(ctx context.Context) { RequestOf(ctx).response.Del("Connection") }
+func FailOpen(ctx context.Context) { RequestOf(ctx).responseHeader.Del("Connection") }

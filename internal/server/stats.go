@@ -4,7 +4,7 @@ import "github.com/revokd/revokd/internal/meter"
 
 type stats struct {
 	calls, refusals          *meter.CounterVec
-	seconds                  *meter.HistogramVec
+	latency                  *meter.HistogramVec
 	open                     *meter.Gauge
 	dropped, evicted, panics *meter.Counter
 	fastRequests             *meter.Counter
@@ -16,7 +16,7 @@ func (m *stats) init() {
 		"Calls that were answered. For provider and OAuth endpoints, the method is the path.", "method", "code")
 	m.refusals = meter.NewCounterVec(api+"refused_total",
 		"Refused requests and batch items. The method is empty if the refusal came before routing.", "kind", "method")
-	m.seconds = meter.NewHistogramVec(api+"request_seconds", "Latency, from the decoded request to the answer.",
+	m.latency = meter.NewHistogramVec(api+"request_seconds", "Latency, from the decoded request to the answer.",
 		[]float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 10, 30},
 		"method", "code")
 
@@ -31,8 +31,8 @@ func (m *stats) init() {
 func (s *Server) Metrics() meter.Collector {
 	m := &s.stats
 	return meter.Group{
-		m.calls, m.refusals, m.seconds, m.open, m.dropped, m.evicted, m.panics, m.fastRequests,
+		m.calls, m.refusals, m.latency, m.open, m.dropped, m.evicted, m.panics, m.fastRequests,
 		meter.NewGaugeFunc("revokd_api_pending_bytes", "Bytes of requests in progress.",
-			func() float64 { return float64(s.pending.Load()) }),
+			func() float64 { return float64(s.pendingBytes.Load()) }),
 	}
 }

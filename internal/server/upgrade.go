@@ -50,11 +50,11 @@ func Upgrade(ctx context.Context, protocol string) (net.Conn, error) {
 
 type upgradedConn struct {
 	net.Conn
-	own  *conn
-	body *Body
+	accepted *conn
+	body     *Body
 }
 
 func (c upgradedConn) Read(p []byte) (int, error) { return c.body.Read(p) }
 
 // Close skips the close_notify of TLS, which would wait for seconds if the peer does not read.
-func (c upgradedConn) Close() error { return c.own.Close() }
+func (c upgradedConn) Close() error { return c.accepted.Close() }

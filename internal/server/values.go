@@ -62,12 +62,12 @@ func (b *Body) Reserve(values int) error {
 	n := int64(values) * valueBytes
 	// Take nothing unless all fits. Otherwise requests that arrive together would refuse each other.
 	for {
-		total := b.server.pending.Load()
+		total := b.server.pendingBytes.Load()
 		if total+n > b.server.Limits.Total {
-			return b.overload()
+			return b.overloadError()
 		}
-		if b.server.pending.CompareAndSwap(total, total+n) {
-			b.hold(n)
+		if b.server.pendingBytes.CompareAndSwap(total, total+n) {
+			b.addReserved(n)
 			return nil
 		}
 	}
@@ -79,7 +79,7 @@ func (b *Body) JSON(size int64, most int) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return text, b.admit(CountJSON(text), most)
+	return text, b.reserveAtMost(CountJSON(text), most)
 }
 
 // Text is [Body.All] for a body that will be decoded as a form or as JSON, such as a list of events.
@@ -88,11 +88,11 @@ func (b *Body) Text(size int64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return text, b.admit(max(CountJSON(text), bytes.Count(text, []byte("&"))), ValuesOfMany)
+	return text, b.reserveAtMost(max(CountJSON(text), bytes.Count(text, []byte("&"))), ValuesOfMany)
 }
 
-// admit reserves memory for a number of values, or returns [ErrValues] if there are more than most.
-func (b *Body) admit(values, most int) error {
+// reserveAtMost reserves memory for a number of values, or returns [ErrValues] if there are more than most.
+func (b *Body) reserveAtMost(values, most int) error {
 	if values > most {
 		return ErrValues
 	}

@@ -107,10 +107,10 @@ type Edge struct {
 	Recent  meter.Collector // the metrics from which Admin samples its history of recent load
 	Scraped meter.Collector // all that /metrics shows
 
-	checker *service.Checker
-	writer  *service.Writer
-	logouts *provider.Front
-	lagging func() bool // while it returns true, callers are asked to reconnect
+	checker   *service.Checker
+	writer    *service.Writer
+	providers *provider.Front
+	lagging   func() bool // while it returns true, callers are asked to reconnect
 }
 
 // New returns an Edge. It starts no goroutine.
@@ -159,7 +159,7 @@ func (e *Edge) addFronts(cfg *Config) error {
 	proxies, providers := gateway.New(cfg.Gateway, c), provider.New(c, w, cfg.Now, s.Logger)
 	e.Recent = meter.Group{s.Metrics(), c, proxies, cfg.Process}
 	providers.StateDir = cfg.IssuerDir
-	e.Peer, e.logouts = peer.New(s, n), providers
+	e.Peer, e.providers = peer.New(s, n), providers
 
 	e.Admin = admin.New(admin.Config{
 		Agent: cfg.Agent, Server: s, Checker: c, Writer: w, Node: n, Verifier: cfg.Verifier, Audit: cfg.Audit,
@@ -170,8 +170,8 @@ func (e *Edge) addFronts(cfg *Config) error {
 		Secret: n.Secret("revokd console"), Now: cfg.Now,
 	})
 
-	var noRedis error
-	e.Redis, noRedis = redis.New(redis.Config{
+	var redisErr error
+	e.Redis, redisErr = redis.New(redis.Config{
 		Settings: cfg.Redis, Server: s, Checker: c, Writer: w, Now: time.Now, Logger: cfg.Logger.Named("redis"),
 		ValuesFile: cfg.RedisValues, Secret: n.Secret("redis values"), DeniesEnd: n.DeniesEnd, Info: func() redis.Info {
 			st := n.Status()
@@ -181,7 +181,7 @@ func (e *Edge) addFronts(cfg *Config) error {
 			}
 		},
 	})
-	if err = errors.Join(err, noRedis); err != nil {
+	if err = errors.Join(err, redisErr); err != nil {
 		return err
 	}
 
@@ -226,12 +226,12 @@ func (e *Edge) Serve(ctx context.Context, ln net.Listener) error {
 	running.Go(func() { e.Admin.Run(background) })
 	running.Go(func() { shedWhile(background, e.lagging, e.Shed) })
 	running.Go(func() { e.Redis.Migrate(background) })
-	running.Go(func() { e.logouts.Run(background, func() bool { return len(e.WaitingFor()) == 0 }) })
+	running.Go(func() { e.providers.Run(background, func() bool { return len(e.WaitingFor()) == 0 }) })
 
 	// The audit summaries outlive ctx, so that they include the requests during shutdown.
-	counting, sumUp := context.WithCancel(context.WithoutCancel(ctx))
-	defer sumUp()
-	running.Go(func() { e.writer.RunAuditSummaries(counting) })
+	auditCtx, stopAudit := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopAudit()
+	running.Go(func() { e.writer.RunAuditSummaries(auditCtx) })
 
 	return e.Server.Serve(ctx, ln)
 }

@@ -10,8 +10,8 @@ import (
 
 // Limits of a [NewMetricsServer], which asks for no credential.
 const (
-	maxScrapers = 100         // open connections
-	scrapeDrain = time.Second // short, because the API drains first and Docker allows only 10 s for both
+	maxScrapers         = 100         // open connections
+	metricsDrainTimeout = time.Second // short, because the API drains first and Docker allows only 10 s for both
 )
 
 // NewMetricsServer returns a server that shows the /metrics of a sidecar's or gateway's API to anybody. It has no
@@ -19,7 +19,7 @@ const (
 func NewMetricsServer(api *server.Server) (*server.Server, error) {
 	s, err := server.New(server.Config{
 		Guard: access.NewGuard(access.Config{Now: time.Now}), Health: api.Health, Hosts: []string{"*"},
-		Limits: server.Limits{Connections: maxScrapers}, Drain: scrapeDrain, Logger: api.Logger,
+		Limits: server.Limits{Connections: maxScrapers}, Drain: metricsDrainTimeout, Logger: api.Logger,
 	})
 	if err != nil {
 		return nil, err

@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	lagEvery = 100 * time.Millisecond
+	lagPollInterval = 100 * time.Millisecond
 	// A shed caller reconnects to this node until its load balancer notices the lag, and for as long as all nodes lag.
 	// So shedding backs off: the pause between two rounds is half the duration of the lag so far, within these limits.
 	minShedPause = time.Second
@@ -15,11 +15,11 @@ const (
 
 // shedWhile calls shed repeatedly, with growing pauses, while lagging returns true. It returns when ctx ends.
 func shedWhile(ctx context.Context, lagging func() bool, shed func()) {
-	tick := time.NewTicker(lagEvery)
+	tick := time.NewTicker(lagPollInterval)
 	defer tick.Stop()
 
 	var lagged time.Duration
-	for rested := minShedPause; ; rested += lagEvery {
+	for sinceShed := minShedPause; ; sinceShed += lagPollInterval {
 		select {
 		case <-ctx.Done():
 			return
@@ -30,10 +30,10 @@ func shedWhile(ctx context.Context, lagging func() bool, shed func()) {
 			lagged = 0
 			continue
 		}
-		if rested >= min(max((lagged-rested)/2, minShedPause), maxShedPause) {
+		if sinceShed >= min(max((lagged-sinceShed)/2, minShedPause), maxShedPause) {
 			shed()
-			rested = 0
+			sinceShed = 0
 		}
-		lagged += lagEvery
+		lagged += lagPollInterval
 	}
 }

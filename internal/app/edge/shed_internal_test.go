@@ -30,11 +30,11 @@ func TestShedRounds(t *testing.T) {
 		n, _ := slices.BinarySearch(rounds, d)
 		return n
 	}
-	if rounds[0] != lagEvery || before(5*time.Second) != 5 || before(time.Minute) > 11 ||
+	if rounds[0] != lagPollInterval || before(5*time.Second) != 5 || before(time.Minute) > 11 ||
 		len(rounds)-before(5*time.Minute) != 10 {
 		t.Errorf("a lagging node sheds at %v", rounds)
 	}
-	flapping := roundsOf(t, time.Minute, func(at time.Duration) bool { return at/lagEvery%2 == 0 })
+	flapping := roundsOf(t, time.Minute, func(at time.Duration) bool { return at/lagPollInterval%2 == 0 })
 	if len(flapping) > 60 {
 		t.Errorf("a node that flaps sheds %d times a minute", len(flapping))
 	}

@@ -89,11 +89,11 @@ func NewSidecar(cfg SidecarConfig) (*Sidecar, error) {
 	// This is every protocol of a sidecar. None gets a service.Writer, so e.relay must forward all writes to a node.
 	_, err = Mount(s, cfg.Version, []server.Front{
 		e.relay,
-		e.checks(rpc.New(s, c, nil, nil)),
+		e.localRoutes(rpc.New(s, c, nil, nil)),
 		gateway.New(cfg.Gateway, c),
 		library.New(s, c),
-		e.passWrites(oauth.New(s.Guard, c, nil), true),
-		e.passWrites(provider.New(c, nil, now, s.Logger), false),
+		e.forwardWrites(oauth.New(s.Guard, c, nil), true),
+		e.forwardWrites(provider.New(c, nil, now, s.Logger), false),
 	}, c, e.Redis, metrics.Follower(cfg.Status), cfg.Process)
 	return e, err
 }
@@ -103,16 +103,16 @@ type routes []server.Route
 
 func (r routes) Routes() []server.Route { return r }
 
-// checks returns the routes of f that the sidecar answers itself: read-only ones that e.relay does not serve.
-func (e *Sidecar) checks(f server.Front) routes {
+// localRoutes returns the routes of f that the sidecar answers itself: read-only ones that e.relay does not serve.
+func (e *Sidecar) localRoutes(f server.Front) routes {
 	passed := e.relay.Routes()
 	return slices.DeleteFunc(f.Routes(), func(r server.Route) bool {
 		return r.Audit != "" || slices.ContainsFunc(passed, func(p server.Route) bool { return p.Path == r.Path })
 	})
 }
 
-// passWrites returns the routes of f, with those that write forwarded to the nodes; see [relay.Front.Pass].
-func (e *Sidecar) passWrites(f server.Front, credential bool) routes {
+// forwardWrites returns the routes of f, with those that write forwarded to the nodes; see [relay.Front.Pass].
+func (e *Sidecar) forwardWrites(f server.Front, credential bool) routes {
 	list := f.Routes()
 	for i, r := range list {
 		if r.Audit != "" {

@@ -16,7 +16,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-func at(ms int64) *timestamppb.Timestamp { return timestamppb.New(time.UnixMilli(ms)) }
+func timestamp(ms int64) *timestamppb.Timestamp { return timestamppb.New(time.UnixMilli(ms)) }
 
 // Verdict converts a successful check to its response. An expired token becomes VERDICT_UNKNOWN with the cause
 // "expired".
@@ -40,7 +40,10 @@ var ruleKinds = map[revocation.Class]pb.RuleKind{
 }
 
 func rule(r revocation.Rule) *pb.Rule {
-	m := &pb.Rule{Kind: ruleKinds[r.Class], Reason: pb.Reason(r.Reason), ExpiresAt: at(int64(r.ExpiresAt) * 1000)}
+	m := &pb.Rule{
+		Kind: ruleKinds[r.Class], Reason: pb.Reason(r.Reason),
+		ExpiresAt: timestamp(int64(r.ExpiresAt) * 1000),
+	}
 	if r.Shape != nil {
 		m.Claims, m.Compared = r.Shape.Names, r.Shape.Compared
 	}
@@ -49,9 +52,9 @@ func rule(r revocation.Rule) *pb.Rule {
 	case r.Class == revocation.ClassBelow:
 		m.Below = r.Value
 	case r.Class == revocation.ClassIssuedBefore || r.Class == revocation.ClassKeep:
-		m.IssuedBefore = at(since)
+		m.IssuedBefore = timestamp(since)
 	case known:
-		m.Since = at(since)
+		m.Since = timestamp(since)
 	}
 	return m
 }
@@ -98,7 +101,7 @@ func Result(r *service.Result) *pb.RevokeResponse {
 		m.Rule = rule(r.Rule)
 	}
 	if r.UsableAfter != 0 {
-		m.UsableAfter = at(r.UsableAfter)
+		m.UsableAfter = timestamp(r.UsableAfter)
 	}
 	for _, n := range r.Notes() {
 		m.Notes = append(m.Notes, &pb.Note{Kind: n.Kind, Message: n.Message})
@@ -115,7 +118,7 @@ func Rehearsal(r node.Rehearsal) *pb.RehearseResponse {
 		AlreadyRefused: int64(r.Checks.Already), Unclear: int64(r.Checks.Unclear),
 	}
 	if r.Checks.Checks > 0 {
-		m.ChecksSince = at(r.Checks.Since)
+		m.ChecksSince = timestamp(r.Checks.Since)
 	}
 	return m
 }

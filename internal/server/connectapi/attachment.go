@@ -26,7 +26,7 @@ func Attachment(a *revocation.Attachment) *pb.Attachment {
 		Name: []byte(a.Name), Value: []byte(a.Value), Group: []byte(a.Group), Usual: []byte(a.Usual), Extend: a.Extend,
 	}
 	if a.Until != 0 {
-		m.Until = at(a.Until)
+		m.Until = timestamp(a.Until)
 	}
 	return m
 }

@@ -13,8 +13,8 @@ import (
 
 var checkMembers = []string{"token", "payload", "keyId", "key_id"}
 
-// quickCheck decodes a CheckRequest that has only a token or a payload, and perhaps a key id.
-func quickCheck(b []byte, m *pb.CheckRequest) bool {
+// fastDecodeCheck decodes a CheckRequest that has only a token or a payload, and perhaps a key id.
+func fastDecodeCheck(b []byte, m *pb.CheckRequest) bool {
 	var read pb.CheckRequest
 	r, ok := quickjson.New(b), true
 	r.Object(checkMembers, func(name string) {
@@ -40,8 +40,8 @@ func quickCheck(b []byte, m *pb.CheckRequest) bool {
 	return true
 }
 
-// quickActive encodes the response for an active token.
-func quickActive(m *pb.CheckResponse) ([]byte, bool) {
+// fastEncodeActive encodes the response for an active token.
+func fastEncodeActive(m *pb.CheckResponse) ([]byte, bool) {
 	age := m.GetAge()
 	if m.GetVerdict() != pb.Verdict_VERDICT_ACTIVE || m.GetRule() != nil || m.GetUnknownCause() != "" ||
 		m.GetHint() != "" || !age.IsValid() || age.GetSeconds() < 0 || age.GetNanos() < 0 {

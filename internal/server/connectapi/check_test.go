@@ -12,7 +12,7 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// checkTexts says which texts quickCheck reads itself.
+// checkTexts says which texts fastDecodeCheck reads itself.
 var checkTexts = map[string]bool{
 	`{}`: true, `{"token":""}`: true, " {\r\n\t\"token\" : \"a.b\\\"\\\\\" }\n": true, `{"payload":""}`: true,
 	`{"payload":"e30=", "keyId":"k"}`: true, `{"key_id":"","payload":"+/+/"}`: true,
@@ -26,7 +26,7 @@ var checkTexts = map[string]bool{
 
 func TestQuickCheck(t *testing.T) {
 	for text, want := range checkTexts {
-		if quickCheck([]byte(text), new(pb.CheckRequest)) != want {
+		if fastDecodeCheck([]byte(text), new(pb.CheckRequest)) != want {
 			t.Errorf("%s: want %v", text, want)
 		}
 	}
@@ -35,14 +35,14 @@ func TestQuickCheck(t *testing.T) {
 	}
 }
 
-// FuzzCheckJSON: protojson reads the same from each text that quickCheck reads.
+// FuzzCheckJSON: protojson reads the same from each text that fastDecodeCheck reads.
 func FuzzCheckJSON(f *testing.F) {
 	for text := range checkTexts {
 		f.Add([]byte(text))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		got, want := new(pb.CheckRequest), new(pb.CheckRequest)
-		if quickCheck(b, got) {
+		if fastDecodeCheck(b, got) {
 			if err := protojson.Unmarshal(b, want); err != nil {
 				t.Fatal(err)
 			}
@@ -62,7 +62,7 @@ func TestQuickActive(t *testing.T) {
 			if err := json.Compact(&want, []byte(protojson.Format(m))); err != nil {
 				t.Fatal(err)
 			}
-			if got, _ := quickActive(m); string(got) != want.String() {
+			if got, _ := fastEncodeActive(m); string(got) != want.String() {
 				t.Errorf("%s, protojson: %s", got, &want)
 			}
 		}
@@ -78,7 +78,7 @@ func TestQuickActive(t *testing.T) {
 		{Verdict: active, Age: age, UnknownCause: "a"},
 		{Verdict: active, Age: age, Rule: new(pb.Rule)},
 	} {
-		if got, ok := quickActive(m); ok {
+		if got, ok := fastEncodeActive(m); ok {
 			t.Errorf("%v: %s", m, got)
 		}
 	}

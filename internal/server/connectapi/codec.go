@@ -28,7 +28,7 @@ import (
 // ErrorDetail. Instead it empties the message and stores the error in an unknown field, where [Decoded] finds it.
 //
 // A codec does not know its request, and so cannot reserve memory. It therefore stores a message with many values
-// undecoded in the same unknown field. [finish] reserves the memory and decodes it.
+// undecoded in the same unknown field. [finishDecoding] reserves the memory and decodes it.
 type jsonCodec struct{ name string }
 
 func (c jsonCodec) Name() string { return c.name }
@@ -36,7 +36,7 @@ func (c jsonCodec) Name() string { return c.name }
 // Marshal writes compact JSON. protojson deliberately adds whitespace that varies between builds.
 func (jsonCodec) Marshal(m any) ([]byte, error) {
 	if check, ok := m.(*pb.CheckResponse); ok {
-		if b, ok := quickActive(check); ok {
+		if b, ok := fastEncodeActive(check); ok {
 			return b, nil
 		}
 	}
@@ -51,11 +51,11 @@ func (jsonCodec) Marshal(m any) ([]byte, error) {
 }
 
 func (jsonCodec) Unmarshal(b []byte, m any) error {
-	if check, ok := m.(*pb.CheckRequest); ok && quickCheck(b, check) {
+	if check, ok := m.(*pb.CheckRequest); ok && fastDecodeCheck(b, check) {
 		return nil
 	}
 	msg := m.(proto.Message)
-	if !postpone(msg, b, server.CountJSON(b), laterJSON) {
+	if !postponeDecoding(msg, b, server.CountJSON(b), postponedJSON) {
 		decodeJSON(b, msg)
 	}
 	return nil
@@ -73,7 +73,7 @@ func decodeJSON(b []byte, msg proto.Message) {
 		}
 	}
 	if err != nil {
-		mark(msg, flawOf(err, b, msg.ProtoReflect().Descriptor()))
+		storeFailure(msg, describeJSONError(err, b, msg.ProtoReflect().Descriptor()))
 	}
 }
 
@@ -90,13 +90,16 @@ func (protoCodec) MarshalAppend(b []byte, m any) ([]byte, error) {
 func (protoCodec) Unmarshal(b []byte, m any) error {
 	msg := m.(proto.Message)
 	values, unknown := countProto(b, msg)
-	refused := unknown.of != nil && strict(msg) && values <= maxValues(msg)
+	refused := unknown.message != nil && rejectsUnknownFields(msg) && values <= maxValues(msg)
 	switch {
 	case unknown.forged, refused && values <= server.FewValues && proto.Unmarshal(b, msg) != nil:
-		mark(msg, flaw{what: notProto})
+		storeFailure(msg, decodeFailure{kind: notProto})
 	case refused:
-		mark(msg, flaw{what: unknownField, where: fmt.Sprintf("field %d of %s", unknown.number, unknown.of.Name())})
-	case !postpone(msg, b, values, laterProto):
+		storeFailure(msg, decodeFailure{
+			kind:   unknownField,
+			detail: fmt.Sprintf("field %d of %s", unknown.number, unknown.message.Name()),
+		})
+	case !postponeDecoding(msg, b, values, postponedProto):
 		decodeProto(b, msg)
 	}
 	return nil
@@ -104,20 +107,20 @@ func (protoCodec) Unmarshal(b []byte, m any) error {
 
 func decodeProto(b []byte, msg proto.Message) {
 	if proto.Unmarshal(b, msg) != nil {
-		mark(msg, flaw{what: notProto})
+		storeFailure(msg, decodeFailure{kind: notProto})
 	}
 }
 
-// postpone reports whether the message b has too many values to be decoded now. If so, it stores an error in msg if b
-// exceeds the limit, and otherwise b itself, for [finish] to decode.
-func postpone(msg proto.Message, b []byte, values int, format uint64) bool {
+// postponeDecoding reports whether the message b has too many values to be decoded now. If so, it stores an error in
+// msg if b exceeds the limit, and otherwise b itself, for [finishDecoding] to decode.
+func postponeDecoding(msg proto.Message, b []byte, values int, format uint64) bool {
 	switch {
 	case values > maxValues(msg):
-		mark(msg, flaw{what: tooManyValues})
+		storeFailure(msg, decodeFailure{kind: tooManyValues})
 	case values > server.FewValues:
 		proto.Reset(msg)
 		head := binary.AppendUvarint(binary.AppendUvarint(nil, format), uint64(values))
-		tag := protowire.AppendTag(nil, markNumber, protowire.BytesType)
+		tag := protowire.AppendTag(nil, codecFieldNumber, protowire.BytesType)
 		field := protowire.AppendVarint(tag, uint64(len(head)+len(b)))
 		msg.ProtoReflect().SetUnknown(slices.Concat(field, head, b))
 	default:
@@ -126,14 +129,14 @@ func postpone(msg proto.Message, b []byte, values int, format uint64) bool {
 	return true
 }
 
-// finish decodes a message that a codec has postponed, within the memory that all requests share. It returns an
+// finishDecoding decodes a message that a codec has postponed, within the memory that all requests share. It returns an
 // error for a message that exceeds a limit. The interceptor calls it for every message.
-func finish(r *server.Request, m any) error {
+func finishDecoding(r *server.Request, m any) error {
 	msg, _ := m.(proto.Message)
-	b := marked(msg)
+	b := codecField(msg)
 	format, n := binary.Uvarint(b)
 	switch format {
-	case laterJSON, laterProto:
+	case postponedJSON, postponedProto:
 	case tooManyValues:
 		return server.ErrValues
 	default:
@@ -146,7 +149,7 @@ func finish(r *server.Request, m any) error {
 	}
 
 	proto.Reset(msg)
-	if format == laterJSON {
+	if format == postponedJSON {
 		decodeJSON(b[n+size:], msg)
 	} else {
 		decodeProto(b[n+size:], msg)
@@ -154,10 +157,10 @@ func finish(r *server.Request, m any) error {
 	return nil
 }
 
-// strict reports whether unknown fields in m are an error. They are in writes and checks, because an ignored field
-// could change the meaning. Nodes and replicas ignore each other's unknown fields, so that two releases can run in one
-// cluster.
-func strict(m proto.Message) bool {
+// rejectsUnknownFields reports whether unknown fields in m are an error. They are in writes and checks, because an
+// ignored field could change the meaning. Nodes and replicas ignore each other's unknown fields, so that two releases
+// can run in one cluster.
+func rejectsUnknownFields(m proto.Message) bool {
 	switch m.(type) {
 	case *pb.RevokeRequest, *pb.RevokeBatchRequest, *pb.RevokeStreamRequest, *pb.BlockRequest, *pb.UnblockRequest,
 		*pb.RehearseRequest, *pb.RotateRequest, *pb.RotateBatchRequest, *pb.CheckRequest, *pb.CheckBatchRequest,
@@ -178,28 +181,28 @@ func maxValues(m proto.Message) int {
 
 // countProto returns the number of nested messages and elements of lists in b, the binary form of m. It stops counting
 // beyond the limit for m.
-func countProto(b []byte, m proto.Message) (values int, unknown strayField) {
-	p := protoScan{left: maxValues(m)}
+func countProto(b []byte, m proto.Message) (values int, unknown unknownFieldInfo) {
+	p := protoScan{remaining: maxValues(m)}
 	p.count(b, m.ProtoReflect().Descriptor(), server.MaxNesting)
-	return maxValues(m) - p.left, p.unknown
+	return maxValues(m) - p.remaining, p.unknown
 }
 
 // protoScan is the result of scanning a message in the binary format.
 type protoScan struct {
-	left    int // values that are still allowed; negative if there are too many
-	unknown strayField
+	remaining int // values that are still allowed; negative if there are too many
+	unknown   unknownFieldInfo
 }
 
-// strayField is a field that is not in the schema.
-type strayField struct {
-	number protowire.Number
-	of     protoreflect.MessageDescriptor // the message that has the field; nil if all fields are known
-	forged bool                           // the sender has used markNumber, which is reserved for the codecs
+// unknownFieldInfo is a field that is not in the schema.
+type unknownFieldInfo struct {
+	number  protowire.Number
+	message protoreflect.MessageDescriptor // the message that has the field; nil if all fields are known
+	forged  bool                           // the sender has used codecFieldNumber, which is reserved for the codecs
 }
 
 // count subtracts the number of values in b from p.left. It stops at the first malformed field.
 func (p *protoScan) count(b []byte, d protoreflect.MessageDescriptor, nesting int) {
-	for len(b) > 0 && p.left >= 0 {
+	for len(b) > 0 && p.remaining >= 0 {
 		number, kind, n := protowire.ConsumeTag(b)
 		if n < 0 {
 			return
@@ -216,23 +219,23 @@ func (p *protoScan) count(b []byte, d protoreflect.MessageDescriptor, nesting in
 		// Protobuf treats a field of the wrong wire type as unknown, unless it is a packed list.
 		f := d.Fields().ByNumber(number)
 		if f == nil || kind != wireType(f) && !(f.IsList() && kind == protowire.BytesType) {
-			p.unknown = strayField{number, d, p.unknown.forged || number == markNumber}
+			p.unknown = unknownFieldInfo{number, d, p.unknown.forged || number == codecFieldNumber}
 			continue
 		}
 		if f.Message() == nil {
 			if f.IsList() {
-				p.left--
+				p.remaining--
 			}
 			continue
 		}
 
 		// The field is a nested message.
 		if nesting == 0 {
-			p.left = -1
+			p.remaining = -1
 			return
 		}
 		inner, _ := protowire.ConsumeBytes(value)
-		p.left--
+		p.remaining--
 		p.count(inner, f.Message(), nesting-1)
 	}
 }
@@ -251,41 +254,41 @@ func wireType(f protoreflect.FieldDescriptor) protowire.Type {
 	return protowire.VarintType
 }
 
-// flaw describes a decoding error and its position, without quoting the message.
-type flaw struct {
-	what, line, column uint64
-	where              string // the field or the expected value; never text from the request
+// decodeFailure describes a decoding error and its position, without quoting the message.
+type decodeFailure struct {
+	kind, line, column uint64
+	detail             string // the field or the expected value; never text from the request
 }
 
-// The kinds of content that the field markNumber can have.
+// The kinds of content that the field codecFieldNumber can have.
 const (
 	notProto uint64 = iota
 	notJSON
 	unknownMember
 	tooManyValues
 	unknownField
-	laterJSON // this and the next are not errors; see postpone
-	laterProto
+	postponedJSON // this and the next are not errors; see postponeDecoding
+	postponedProto
 )
 
-// position matches the line and column in an error of protojson.
-var position = regexp.MustCompile(`\(line (\d+):(\d+)\)`)
+// lineColumnPattern matches the line and column in an error of protojson.
+var lineColumnPattern = regexp.MustCompile(`\(line (\d+):(\d+)\)`)
 
-// flawOf describes err, which protojson has returned for b, a message of type d.
-func flawOf(err error, b []byte, d protoreflect.MessageDescriptor) flaw {
+// describeJSONError describes err, which protojson has returned for b, a message of type d.
+func describeJSONError(err error, b []byte, d protoreflect.MessageDescriptor) decodeFailure {
 	text := err.Error()
-	f := flaw{what: notJSON}
+	f := decodeFailure{kind: notJSON}
 	if strings.Contains(text, ": unknown field \"") {
-		f.what = unknownMember
+		f.kind = unknownMember
 	}
 
-	if at := position.FindStringSubmatch(text); at != nil {
+	if at := lineColumnPattern.FindStringSubmatch(text); at != nil {
 		f.line, _ = strconv.ParseUint(at[1], 10, 32)
 		f.column, _ = strconv.ParseUint(at[2], 10, 32)
-		if f.what == notJSON {
-			f.where = wanted(b, d, int(f.line), int(f.column))
+		if f.kind == notJSON {
+			f.detail = describeExpectedValue(b, d, int(f.line), int(f.column))
 		} else {
-			f.where = members(b, d, int(f.line), int(f.column))
+			f.detail = validFieldNames(b, d, int(f.line), int(f.column))
 		}
 		return f
 	}
@@ -303,18 +306,18 @@ func flawOf(err error, b []byte, d protoreflect.MessageDescriptor) flaw {
 	return f
 }
 
-func (f flaw) String() string {
+func (f decodeFailure) String() string {
 	var s string
-	switch f.what {
+	switch f.kind {
 	case notJSON:
 		s = "valid JSON of the message expected"
-		if f.where != "" {
-			s += ": " + f.where
+		if f.detail != "" {
+			s += ": " + f.detail
 		}
 	case unknownMember:
 		s = "the message has no such member"
 	case unknownField:
-		s = f.where + " is unknown to this node, which may be older than the client, and its meaning would be lost"
+		s = f.detail + " is unknown to this node, which may be older than the client, and its meaning would be lost"
 	default:
 		s = "the message in the binary format of Protobuf expected"
 	}
@@ -322,43 +325,43 @@ func (f flaw) String() string {
 	if f.line > 0 {
 		s += fmt.Sprintf(" at line %d, column %d", f.line, f.column)
 	}
-	if f.what == unknownMember && f.where != "" {
-		s += "; it has " + f.where
+	if f.kind == unknownMember && f.detail != "" {
+		s += "; it has " + f.detail
 	}
 	return s
 }
 
-// markNumber is the number of the unknown field that carries a decoding error. It is the largest valid field number,
-// which none of our messages uses.
-const markNumber = protowire.Number(1<<29 - 1)
+// codecFieldNumber is the number of the unknown field that carries a decoding error. It is the largest valid field
+// number, which none of our messages uses.
+const codecFieldNumber = protowire.Number(1<<29 - 1)
 
-// mark empties m and stores f in it, as the unknown field markNumber.
-func mark(m proto.Message, f flaw) {
+// storeFailure empties m and stores f in it, as the unknown field codecFieldNumber.
+func storeFailure(m proto.Message, f decodeFailure) {
 	proto.Reset(m)
-	b := protowire.AppendTag(nil, markNumber, protowire.BytesType)
-	numbers := binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(nil, f.what), f.line), f.column)
-	m.ProtoReflect().SetUnknown(protowire.AppendBytes(b, append(numbers, f.where...)))
+	b := protowire.AppendTag(nil, codecFieldNumber, protowire.BytesType)
+	numbers := binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(nil, f.kind), f.line), f.column)
+	m.ProtoReflect().SetUnknown(protowire.AppendBytes(b, append(numbers, f.detail...)))
 }
 
-// marked returns the content of the field markNumber, or nil. msg may be nil.
-func marked(msg proto.Message) []byte {
+// codecField returns the content of the field codecFieldNumber, or nil. msg may be nil.
+func codecField(msg proto.Message) []byte {
 	if msg == nil {
 		return nil
 	}
 	unknown := msg.ProtoReflect().GetUnknown()
 	number, kind, n := protowire.ConsumeTag(unknown)
-	if n < 0 || number != markNumber || kind != protowire.BytesType {
+	if n < 0 || number != codecFieldNumber || kind != protowire.BytesType {
 		return nil
 	}
 	b, _ := protowire.ConsumeBytes(unknown[n:])
 	return b
 }
 
-// Decoded returns the decoding error that a codec has stored in m, or nil. A client that sends the field markNumber
-// itself gets an error too.
+// Decoded returns the decoding error that a codec has stored in m, or nil. A client that sends the field
+// codecFieldNumber itself gets an error too.
 func Decoded(m any) error {
 	msg, _ := m.(proto.Message)
-	b := marked(msg)
+	b := codecField(msg)
 	if b == nil {
 		return nil
 	}
@@ -372,5 +375,5 @@ func Decoded(m any) error {
 		}
 		parts[i], b = v, b[n:]
 	}
-	return refusal.Bad("body", "malformed", "", flaw{parts[0], parts[1], parts[2], string(b)}.String())
+	return refusal.Bad("body", "malformed", "", decodeFailure{parts[0], parts[1], parts[2], string(b)}.String())
 }

@@ -16,12 +16,12 @@ import (
 // FastPath is [Unary] for a hot method. A plain call in JSON or Protobuf bypasses Connect, and may take the server's
 // HTTP/1.1 fast path.
 func FastPath[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Method[Q, A]) server.Route {
-	route, refuser := Unary(s, procedure, roles, fn), connect.NewErrorWriter()
-	general := route.Handler
+	route, errorWriter := Unary(s, procedure, roles, fn), connect.NewErrorWriter()
+	connectHandler := route.Handler
 	route.FastPathMethod, route.Handler = http.MethodPost, func(w http.ResponseWriter, r *http.Request) {
 		timeout, ok := plainCall(r)
 		if !ok {
-			general(w, r)
+			connectHandler(w, r)
 			return
 		}
 
@@ -33,9 +33,9 @@ func FastPath[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn
 		}
 
 		h["Content-Type"], h["Accept-Encoding"] = r.Header["Content-Type"], noCompression
-		answer, err := call(ctx, s, r.ContentLength, h, fn)
+		answer, err := callMethod(ctx, s, r.ContentLength, h, fn)
 		if err != nil {
-			_ = refuser.Write(w, r, err) // fails only if the caller has gone
+			_ = errorWriter.Write(w, r, err) // fails only if the caller has gone
 			return
 		}
 		h["Content-Length"] = []string{strconv.Itoa(len(answer))}
@@ -72,9 +72,11 @@ func plainCall(r *http.Request) (timeout time.Duration, ok bool) {
 	return time.Duration(ms) * time.Millisecond, err == nil && ms > 0 && len(text[0]) <= 10
 }
 
-// call decodes a request of size bytes, calls fn, and returns the encoded answer, whose headers it adds to h.
-func call[Q, A any](ctx context.Context, s *server.Server, size int64, h http.Header, fn Method[Q, A]) ([]byte, error) {
-	r, question := server.RequestOf(ctx), new(Q)
+// callMethod decodes a request of size bytes, calls fn, and returns the encoded answer, whose headers it adds to h.
+func callMethod[Q, A any](
+	ctx context.Context, s *server.Server, size int64, h http.Header, fn Method[Q, A],
+) ([]byte, error) {
+	r, request := server.RequestOf(ctx), new(Q)
 	var codec connect.Codec = jsonCodec{}
 	if server.IsProto(r.Header) {
 		codec = protoCodec{}
@@ -84,13 +86,13 @@ func call[Q, A any](ctx context.Context, s *server.Server, size int64, h http.He
 	if err != nil {
 		return nil, err
 	}
-	_ = codec.Unmarshal(text, question) // errors are stored in the message; see Decoded
+	_ = codec.Unmarshal(text, request) // errors are stored in the message; see Decoded
 
 	var answer *A
-	err = interceptor{s}.unary(r, question, func() (err error) {
+	err = interceptor{s}.unary(r, request, func() (err error) {
 		err = ctx.Err()
 		if err == nil {
-			answer, err = fn(ctx, r, question)
+			answer, err = fn(ctx, r, request)
 		}
 		return err
 	})

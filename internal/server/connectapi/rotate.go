@@ -6,7 +6,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-var turns = [...]pb.Rotation{
+var rotationOutcomes = [...]pb.Rotation{
 	service.TurnUnknown: pb.Rotation_ROTATION_UNKNOWN, service.TurnRotated: pb.Rotation_ROTATION_ROTATED,
 	service.TurnRepeated: pb.Rotation_ROTATION_REPEATED, service.TurnReused: pb.Rotation_ROTATION_REUSED,
 	service.TurnRevoked: pb.Rotation_ROTATION_REVOKED,
@@ -14,7 +14,7 @@ var turns = [...]pb.Rotation{
 
 // Rotation converts the result of a refresh token rotation to its protobuf response. r.Err must be nil.
 func Rotation(r *service.Rotation) *pb.RotateResponse {
-	m := &pb.RotateResponse{Outcome: turns[r.Turn]}
+	m := &pb.RotateResponse{Outcome: rotationOutcomes[r.Turn]}
 	switch r.Turn {
 	case service.TurnRotated, service.TurnRepeated:
 		m.Next = &pb.Next{Sid: r.Next.Session, Gen: r.Next.Generation, AuthTime: r.Next.AuthTime}
@@ -28,7 +28,7 @@ func Rotation(r *service.Rotation) *pb.RotateResponse {
 
 // RotationOf is the reverse of [Rotation]. Of the rule it keeps only the reason.
 func RotationOf(m *pb.RotateResponse) (r service.Rotation) {
-	for ours, theirs := range turns {
+	for ours, theirs := range rotationOutcomes {
 		if theirs == m.GetOutcome() {
 			r.Turn = service.Turn(ours)
 		}

@@ -108,7 +108,7 @@ func (i interceptor) unary(r *server.Request, message any, method func() error) 
 	r.Decoded()
 	defer func() { err = i.end(r, err, recover()) }()
 
-	r.Err = finish(r, message)
+	r.Err = finishDecoding(r, message)
 	if r.Err == nil {
 		r.Err = Decoded(message)
 	}
@@ -126,21 +126,21 @@ func (i interceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) con
 			}
 			err = i.end(server.RequestOf(ctx), err, recover())
 		}()
-		return next(ctx, finishing{conn, server.RequestOf(ctx)})
+		return next(ctx, decodingStream{conn, server.RequestOf(ctx)})
 	}
 }
 
-// finishing is a stream that decodes the messages which a codec has postponed.
-type finishing struct {
+// decodingStream is a stream that decodes the messages which a codec has postponed.
+type decodingStream struct {
 	connect.StreamingHandlerConn
 	request *server.Request
 }
 
-func (f finishing) Receive(m any) error {
+func (f decodingStream) Receive(m any) error {
 	if err := f.StreamingHandlerConn.Receive(m); err != nil {
 		return err
 	}
-	return finish(f.request, m)
+	return finishDecoding(f.request, m)
 }
 
 func (interceptor) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {

@@ -9,10 +9,10 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// wanted describes the required value for a JSON member with the wrong type, such as "token must be a text in quotes".
-// It returns "" if the position is not that of a value in the schema.
-func wanted(b []byte, d protoreflect.MessageDescriptor, line, column int) string {
-	keys, ok := memberAt(b, offsetOf(b, line, column))
+// describeExpectedValue describes the required value for a JSON member with the wrong type, such as "token must be a
+// text in quotes". It returns "" if the position is not that of a value in the schema.
+func describeExpectedValue(b []byte, d protoreflect.MessageDescriptor, line, column int) string {
+	keys, ok := keyPathAt(b, offsetOf(b, line, column))
 	if !ok || len(keys) == 0 {
 		return ""
 	}
@@ -44,14 +44,14 @@ func wanted(b []byte, d protoreflect.MessageDescriptor, line, column int) string
 	return strings.Join(names, ".") + " must be " + want
 }
 
-// members lists the valid field names of the object in which an unknown JSON member stands at this position.
-func members(b []byte, d protoreflect.MessageDescriptor, line, column int) string {
+// validFieldNames lists the valid field names of the object in which an unknown JSON member stands at this position.
+func validFieldNames(b []byte, d protoreflect.MessageDescriptor, line, column int) string {
 	at := offsetOf(b, line, column)
 	colon := bytes.IndexByte(b[at:], ':')
 	if colon < 0 {
 		return ""
 	}
-	keys, ok := memberAt(b, at+colon+1)
+	keys, ok := keyPathAt(b, at+colon+1)
 	if !ok {
 		return ""
 	}
@@ -117,8 +117,8 @@ func offsetOf(b []byte, line, column int) int {
 	return at
 }
 
-// memberAt returns the keys that lead to the value at an offset. ok is false if there is no value.
-func memberAt(b []byte, at int) (keys []string, ok bool) {
+// keyPathAt returns the keys that lead to the value at an offset. ok is false if there is no value.
+func keyPathAt(b []byte, at int) (keys []string, ok bool) {
 	type open struct {
 		object, value bool // whether this is an object, and if so whether its next token is a member's value
 	}

@@ -22,21 +22,21 @@ func New(text []byte) Reader { return Reader{rest: text} }
 
 // Done reports whether the whole input was read without a failure.
 func (r *Reader) Done() bool {
-	r.skipBlanks()
+	r.skipSpace()
 	return !r.failed && len(r.rest) == 0
 }
 
 func (r *Reader) fail() { r.rest, r.failed = nil, true }
 
-func (r *Reader) skipBlanks() {
+func (r *Reader) skipSpace() {
 	for len(r.rest) > 0 && (r.rest[0] == ' ' || r.rest[0] == '\n' || r.rest[0] == '\r' || r.rest[0] == '\t') {
 		r.rest = r.rest[1:]
 	}
 }
 
-// take skips white space, consumes c if it comes next, and reports whether it did.
-func (r *Reader) take(c byte) bool {
-	r.skipBlanks()
+// accept skips white space, consumes c if it comes next, and reports whether it did.
+func (r *Reader) accept(c byte) bool {
+	r.skipSpace()
 	if len(r.rest) == 0 || r.rest[0] != c {
 		return false
 	}
@@ -44,23 +44,23 @@ func (r *Reader) take(c byte) bool {
 	return true
 }
 
-// need consumes c, or fails if something else comes next.
-func (r *Reader) need(c byte) {
-	if !r.take(c) {
+// expect consumes c, or fails if something else comes next.
+func (r *Reader) expect(c byte) {
+	if !r.accept(c) {
 		r.fail()
 	}
 }
 
 // list reads comma-separated items between two brackets.
 func (r *Reader) list(opening, closing byte, item func()) {
-	r.need(opening)
-	if r.failed || r.take(closing) {
+	r.expect(opening)
+	if r.failed || r.accept(closing) {
 		return
 	}
-	for item(); r.take(','); {
+	for item(); r.accept(','); {
 		item()
 	}
-	r.need(closing)
+	r.expect(closing)
 }
 
 // Array reads an array. item must read one value.
@@ -73,7 +73,7 @@ func (r *Reader) Object(names []string, member func(name string)) {
 	r.list('{', '}', func() {
 		name := r.Bytes()
 		i := slices.IndexFunc(names, func(known string) bool { return known == string(name) })
-		r.need(':')
+		r.expect(':')
 		if r.failed || i < 0 || seen&(1<<i) != 0 {
 			r.fail()
 			return
@@ -88,11 +88,11 @@ func (r *Reader) Text() string { return string(r.Bytes()) }
 
 // Bytes reads a string. The result may alias the input.
 func (r *Reader) Bytes() []byte {
-	r.need('"')
+	r.expect('"')
 	b, escaped := r.rest, false
 	for i := 0; i < len(b); i++ {
 		switch c := b[i]; {
-		case plain[c]:
+		case needsNoEscape[c]:
 		case c == '"' && escaped:
 			r.rest = b[i+1:]
 			return unescape(b[:i])
@@ -110,8 +110,8 @@ func (r *Reader) Bytes() []byte {
 	return nil
 }
 
-// plain is the set of bytes that need no escape in a string.
-var plain = func() (set [256]bool) {
+// needsNoEscape is the set of bytes that need no escape in a string.
+var needsNoEscape = func() (set [256]bool) {
 	for c := ' '; c <= '~'; c++ {
 		set[c] = c != '"' && c != '\\'
 	}
@@ -133,7 +133,7 @@ func unescape(b []byte) []byte {
 // Natural reads a non-negative integer of at most 18 digits, which fits an int64. It leaves a fraction or an exponent
 // unread, so the next read fails on it.
 func (r *Reader) Natural() (n int64) {
-	r.skipBlanks()
+	r.skipSpace()
 	digits := 0
 	for ; digits < len(r.rest) && '0' <= r.rest[digits] && r.rest[digits] <= '9'; digits++ {
 		n = 10*n + int64(r.rest[digits]-'0')

@@ -41,7 +41,8 @@ func (c *AgentConfig) setSecretDefaults() {
 			seeds[i] = net.JoinHostPort(strings.Trim(seed, "[]"), gossipPort)
 		}
 	}
-	c.Cluster.Gossip.Seeds, c.Cluster.SeedsVote = seeds, true
+	c.Cluster.Gossip.Seeds = seeds
+	c.Cluster.SeedsVote = true
 }
 
 // completeAdvertised adds the default port to the advertised gossip address if it has none, and validates it. The
@@ -80,7 +81,8 @@ func withPort(addr, port string) string {
 // completeAddrs completes the addresses at which other nodes reach this one. Gossip listens where the API does. If that
 // is all interfaces, the node advertises found, the result of [agent.awaitAddr].
 func (a *agent) completeAddrs(ctx context.Context, found netip.Addr, resolve resolveFunc) error {
-	c, g := &a.cfg.Cluster, &a.cfg.Cluster.Gossip
+	c := &a.cfg.Cluster
+	g := &a.cfg.Cluster.Gossip
 	api, err := netip.ParseAddrPort(a.apiAddr)
 	if !a.cfg.hasSecret() || !c.enabled() || err != nil {
 		return err

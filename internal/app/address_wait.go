@@ -44,10 +44,13 @@ func (c *AgentConfig) mustFindAddr() bool {
 // is gone does not delay the start. The result is the zero Addr if ctx has ended, or if the machine has no address and
 // there is no name to wait for.
 func (a *agent) awaitAddr(ctx context.Context, n network) netip.Addr {
-	join, log := a.cfg.Cluster.Gossip.Seeds, a.cfg.Logger
+	join := a.cfg.Cluster.Gossip.Seeds
+	log := a.cfg.Logger
 	named := slices.ContainsFunc(join, func(seed string) bool { return seedHost(seed) != "" })
 
-	for began, warned := clock.System().Now(), false; ; warned = true {
+	began := clock.System().Now()
+	warned := false
+	for {
 		seeds, complete := resolveSeeds(ctx, join, n.resolve)
 		own := slices.DeleteFunc(n.addrs(), func(ip netip.Addr) bool { return !ip.IsGlobalUnicast() })
 		if ip := ownAddr(seeds, complete, own, n.route); ip.IsValid() {
@@ -69,6 +72,7 @@ func (a *agent) awaitAddr(ctx context.Context, n network) netip.Addr {
 		if !warned {
 			log.Warn(waitingForDNSMessage, "join", strings.Join(join, ","))
 			a.notify("STATUS=" + waitingForDNSMessage)
+			warned = true
 		}
 		if !sleep(ctx, dnsRetryInterval) {
 			return netip.Addr{}

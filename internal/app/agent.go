@@ -355,9 +355,14 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 // nodeConfig completes the node's settings. members is nil for a single node.
 func (a *agent) nodeConfig(key revocation.Key, members *node.ClusterConfig) node.Config {
 	c := a.cfg.Node
-	c.Name, c.Version, c.Logger = a.cfg.NodeName, a.cfg.Version, a.cfg.Logger
-	c.Dir, c.RingFile = filepath.Join(a.dir, journalDir), filepath.Join(a.dir, ringFile)
-	c.Key, c.Policy, c.Cluster = key, a.cfg.Domain.policy(a.verifier), members
+	c.Name = a.cfg.NodeName
+	c.Version = a.cfg.Version
+	c.Logger = a.cfg.Logger
+	c.Dir = filepath.Join(a.dir, journalDir)
+	c.RingFile = filepath.Join(a.dir, ringFile)
+	c.Key = key
+	c.Policy = a.cfg.Domain.policy(a.verifier)
+	c.Cluster = members
 
 	// Nodes compare digests of their issuer settings. A node with only --dev has no settings to compare.
 	if !a.cfg.Dev || a.cfg.IssuersFile != "" || len(a.cfg.Domain.issuerFlags()) > 0 {
@@ -421,20 +426,33 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 
 	// Put the protocols in front of the node.
 	c := a.cfg.Edge
-	c.Node, c.Verifier, c.Dev, c.Audit = a.node, a.verifier, a.dev, a.audit
+	c.Node = a.node
+	c.Verifier = a.verifier
+	c.Dev = a.dev
+	c.Audit = a.audit
 	if a.allowsRemote() || a.cfg.KeyFile != "" { // else the node cannot be mistaken for a member
 		c.Alone = a.node.Alone
 	}
-	c.Version, c.Logger = a.cfg.Version, a.cfg.Logger
-	c.RedisValues, c.Apps, c.Credentials = filepath.Join(a.dir, redisValuesFile), a.cfg.Apps.matcher(),
-		a.auth.allCredentials()
-	c.IssuerDir, c.LastBackupFile = filepath.Join(a.dir, issuerDir), filepath.Join(a.dir, lastBackupFile)
-	c.Trusted, c.PeerReady = &a.trusted, a.peerReady
-	c.KeyFile, c.Identity, c.Peer, c.Leave = a.keyFile(), a.identityResponse, a.peerClient,
-		sync.OnceFunc(func() { close(a.leftCluster) })
+	c.Version = a.cfg.Version
+	c.Logger = a.cfg.Logger
+
+	c.RedisValues = filepath.Join(a.dir, redisValuesFile)
+	c.Apps = a.cfg.Apps.matcher()
+	c.Credentials = a.auth.allCredentials()
+	c.IssuerDir = filepath.Join(a.dir, issuerDir)
+	c.LastBackupFile = filepath.Join(a.dir, lastBackupFile)
+
+	c.Trusted = &a.trusted
+	c.PeerReady = a.peerReady
+	c.KeyFile = a.keyFile()
+	c.Identity = a.identityResponse
+	c.Peer = a.peerClient
+	c.Leave = sync.OnceFunc(func() { close(a.leftCluster) })
 	if a.tls != nil {
-		c.TLS, c.CertificateEnds = a.tls.ServerConfig(), a.tls.NotAfter
+		c.TLS = a.tls.ServerConfig()
+		c.CertificateEnds = a.tls.NotAfter
 	}
+
 	a.edge, err = edge.New(c)
 	if err != nil {
 		return errors.Join(err, a.audit.Close(), a.node.Close())

@@ -66,7 +66,8 @@ func (a *agent) openAudit() error {
 		return fmt.Errorf("--audit-dir: %w", err)
 	}
 
-	cfg.Node, cfg.Logger = a.cfg.NodeName, a.cfg.Logger
+	cfg.Node = a.cfg.NodeName
+	cfg.Logger = a.cfg.Logger
 	if a.audit, err = audit.Open(cfg); err != nil {
 		return fmt.Errorf("--audit-dir: %w", err)
 	}

@@ -153,7 +153,8 @@ func (d *DomainConfig) policy(v *token.Verifier) revocation.Policy {
 
 // issuer converts d for the token verifier. ok is false if no flag configures an issuer.
 func (d *DomainConfig) issuer() (i token.Issuer, ok bool) {
-	lifetime, withoutIAT := d.TokenLifetime, d.TokenLifetime
+	lifetime := d.TokenLifetime
+	withoutIAT := d.TokenLifetime
 	switch {
 	case lifetime == 0:
 		lifetime = defaultTokenLifetime

@@ -22,14 +22,16 @@ func (f *follower) Policy() *revocation.Policy {
 // userClaim returns the claim from which a gateway fills its user header. The follower's own setting takes precedence
 // over that of the nodes. known is false if the follower has no setting and has not reached a node yet.
 func (f *follower) userClaim(issuer string) (claim string, known bool) {
-	own, connected := f.localPolicy.Load().Settings(issuer).UserClaim, f.replica.Load() != nil
+	own := f.localPolicy.Load().Settings(issuer).UserClaim
+	connected := f.replica.Load() != nil
 	return cmp.Or(own, f.Policy().Settings(issuer).UserClaim), connected || own != ""
 }
 
 // ignoredSettings returns the follower's claim names and lifetimes that differ from those of the nodes. Logouts and
 // verdicts use the nodes' settings, so the operator is warned that these are ignored.
 func (f *follower) ignoredSettings() []settings.Difference {
-	own, theirs := f.cfg.Domain.policy(f.verifier), *f.Policy()
+	own := f.cfg.Domain.policy(f.verifier)
+	theirs := *f.Policy()
 	if list := f.verifier.Issuers(); own.Together && len(list) == 1 {
 		if name, known := theirs.KnownIssuer(list[0].Name); known { // the nodes' other issuers do not matter here
 			theirs = revocation.Policy{Together: true, Default: theirs.Settings(name)}

@@ -281,7 +281,8 @@ func (f *follower) follow(ctx context.Context) error {
 
 	ticker := time.NewTicker(keyPollInterval)
 	defer ticker.Stop()
-	for keyChangedPolls := 0; ; {
+	keyChangedPolls := 0
+	for {
 		select {
 		case <-ctx.Done():
 			return nil

@@ -16,7 +16,8 @@ import (
 func (a *agent) updateNameWarnings() {
 	var pools, issuers []string
 	for _, i := range a.verifier.Issuers() {
-		pools, issuers = append(pools, i.UserPool), append(issuers, i.Name)
+		pools = append(pools, i.UserPool)
+		issuers = append(issuers, i.Name)
 	}
 	a.nameWarnings.Store(new(slices.Concat(
 		similarNameWarnings(pools, "user_pool", "a logout for an issuer of one does not apply to those of the other"),

@@ -70,11 +70,15 @@ func (a *agent) clusterConfig() (*node.ClusterConfig, error) {
 	}
 
 	c := a.cfg.Cluster.ClusterConfig
-	c.Dial, c.Policy, c.Share, c.AutoVoters = a.dial, a.fetchPolicy, a.exchangeReports, a.cfg.Dev
+	c.Dial = a.dial
+	c.Policy = a.fetchPolicy
+	c.Share = a.exchangeReports
+	c.AutoVoters = a.cfg.Dev
 	c.Siblings = a.cfg.siblingJournals()
 
 	g := &c.Gossip
-	g.KeyFile, g.PeersFile = filepath.Join(a.dir, gossipKeysFile), filepath.Join(a.dir, peersFile)
+	g.KeyFile = filepath.Join(a.dir, gossipKeysFile)
+	g.PeersFile = filepath.Join(a.dir, peersFile)
 	if a.cfg.Dev {
 		g.Bind = cmp.Or(g.Bind, "127.0.0.1:0") // any port: a joining node asks the API for the gossip address
 		g.Seeds = a.seeds

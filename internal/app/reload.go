@@ -128,7 +128,9 @@ func newVerifier(
 	cfg := token.Config{Logger: log, Remember: tokenCacheBytes(), KeyDir: keyDir}
 	flag := "--issuers"
 	if domain, ok := d.issuer(); ok {
-		cfg.Issuers, cfg.Together, flag = []token.Issuer{domain}, true, d.issuerFlags()[0]
+		cfg.Issuers = []token.Issuer{domain}
+		cfg.Together = true
+		flag = d.issuerFlags()[0]
 	} else if issuersFile != "" {
 		var err error
 		if cfg.Issuers, err = readIssuers(issuersFile); err != nil {

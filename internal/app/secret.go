@@ -79,6 +79,7 @@ func (a *agent) useSecretForGossip(g *cluster.Config) error {
 			return fmt.Errorf("%s: %w", g.KeyFile, err)
 		}
 	}
-	g.Keys, g.FixedKeys = a.gossipKeys(a.auth.secret), true
+	g.Keys = a.gossipKeys(a.auth.secret)
+	g.FixedKeys = true
 	return nil
 }

@@ -90,7 +90,10 @@ func supervise(ctx context.Context, watchdog time.Duration, node supervisedServe
 	t := time.NewTicker(interval)
 	defer t.Stop()
 
-	sentReady, sentStatus, lastNow, stalledFor := false, "", int64(0), time.Duration(0)
+	sentReady := false
+	sentStatus := ""
+	lastNow := int64(0)
+	stalledFor := time.Duration(0)
 	for {
 		select {
 		case <-ctx.Done():
@@ -113,7 +116,8 @@ func supervise(ctx context.Context, watchdog time.Duration, node supervisedServe
 
 		// Withhold the ping if the node's clock has stalled, so that systemd restarts the process.
 		if now := node.Now(); now != lastNow {
-			lastNow, stalledFor = now, 0
+			lastNow = now
+			stalledFor = 0
 		} else {
 			stalledFor += interval
 		}
@@ -126,7 +130,8 @@ func supervise(ctx context.Context, watchdog time.Duration, node supervisedServe
 			continue
 		}
 		if notify(lines...) {
-			sentStatus, sentReady = status, sentReady || replayed
+			sentStatus = status
+			sentReady = sentReady || replayed
 		}
 	}
 }

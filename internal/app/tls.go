@@ -39,11 +39,14 @@ func (a *agent) loadTLS() error {
 
 	cfg := pki.Config{CA: c.CA, Cert: c.Cert, Key: c.Key, Clock: clock.System(), Logger: a.cfg.Logger.Named("tls")}
 	if a.auth.secret != nil {
-		cfg.Derived, cfg.Self = a.auth.secret.Authorities(), a.certificateRequest(pki.RoleNode)
+		cfg.Derived = a.auth.secret.Authorities()
+		cfg.Self = a.certificateRequest(pki.RoleNode)
 	}
 	source, err := pki.Load(cfg)
 	if err == nil && a.cfg.ClientTLS != nil {
-		cfg.Cert, cfg.Key, cfg.Self = "", "", a.certificateRequest(pki.RoleSubscriberWriter)
+		cfg.Cert = ""
+		cfg.Key = ""
+		cfg.Self = a.certificateRequest(pki.RoleSubscriberWriter)
 		a.clientTLS, err = pki.Load(cfg)
 	}
 	if err != nil && !c.enabled() {
@@ -70,7 +73,8 @@ const nodeCertificateLifetime = 90 * 24 * time.Hour
 // certificateRequest returns the function for [pki.Config.Self], which describes the certificate that the node issues
 // itself.
 func (a *agent) certificateRequest(role pki.Role) func() pki.Request {
-	cfg, lifetime := a.cfg, nodeCertificateLifetime
+	cfg := a.cfg
+	lifetime := nodeCertificateLifetime
 	if short, err := time.ParseDuration(faults.Value("certificate")); err == nil {
 		lifetime = short
 	}

@@ -91,7 +91,9 @@ func (a *agent) dryRun(ctx context.Context) error {
 		return err
 	}
 	cfg := a.nodeConfig(revocation.Key{1}, members)
-	cfg.Durability, cfg.Dir, cfg.RingFile = node.DurabilityMemory, "", ""
+	cfg.Durability = node.DurabilityMemory
+	cfg.Dir = ""
+	cfg.RingFile = ""
 	n, err := node.New(cfg)
 	if err != nil {
 		return fmt.Errorf("node %s: %w", a.cfg.NodeName, a.withAdvice(err))

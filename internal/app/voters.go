@@ -18,7 +18,8 @@ const minSeedVoters = 3
 // neither names them, BootstrapExpect is unchanged.
 func (c *AgentConfig) chooseFirstVoters() error {
 	k := &c.Cluster
-	names, seeds := k.FirstVoters, k.Gossip.Seeds
+	names := k.FirstVoters
+	seeds := k.Gossip.Seeds
 	switch {
 	case len(names) > 0 && c.Dev:
 		return errors.New("--first-voters: conflict: nodes with --dev become voters by themselves")

@@ -32,7 +32,7 @@ type Body struct {
 
 	bytesSinceTake atomic.Int64 // bytes read since the last call of Take
 	mu             sync.Mutex
-	reservedBytes  int64 // bytes counted in server.pending; guarded by mu
+	reservedBytes  int64 // bytes counted in server.pendingBytes; guarded by mu
 }
 
 func (b *Body) Read(p []byte) (int, error) {
@@ -61,7 +61,7 @@ func (b *Body) Read(p []byte) (int, error) {
 	return n, b.err
 }
 
-// addReserved records that this body accounts for n more bytes of server.pending. The caller adds them there.
+// addReserved records that this body accounts for n more bytes of server.pendingBytes. The caller adds them there.
 func (b *Body) addReserved(n int64) {
 	b.bytesSinceTake.Add(n)
 	b.mu.Lock()
@@ -141,7 +141,8 @@ func OnlyValue(form url.Values, field string) (string, error) {
 // so the file should end in a checksum by which the client detects that.
 func SendFile(w http.ResponseWriter, r *http.Request, write func(io.Writer) error) {
 	req := RequestOf(r.Context())
-	s, file := req.server, &download{Request: req, w: w}
+	s := req.server
+	file := &download{Request: req, w: w}
 	_ = req.Control.SetReadDeadline(time.Time{}) // an expired read deadline would abort a long download
 	// Making the file may take seconds before the first byte. Each write sets its own deadline.
 	_ = req.Control.SetWriteDeadline(time.Now().Add(s.Limits.Read + s.Limits.Deadline))

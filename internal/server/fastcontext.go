@@ -56,7 +56,8 @@ func (h *disconnectContext) begin() {
 func (h *disconnectContext) end() (early []byte, watched bool) {
 	h.mu.Lock()
 	read := h.readAhead
-	h.serving, h.readAhead = false, nil
+	h.serving = false
+	h.readAhead = nil
 	h.mu.Unlock()
 	if read == nil {
 		return nil, false

@@ -95,7 +95,9 @@ func (h *headParser) parseRequestLine(line string) bool {
 		!pathChars.containsAll(path) || !queryChars.containsAll(query) {
 		return false
 	}
-	h.requestLine, h.method, h.target = line, method, target
+	h.requestLine = line
+	h.method = method
+	h.target = target
 	h.url = url.URL{Path: path, RawQuery: query, ForceQuery: asks && query == ""}
 	return true
 }
@@ -139,21 +141,27 @@ func (h *headParser) fill(r *http.Request, fields []headerField) bool {
 		h.header = http.Header{}
 	}
 	clear(h.header)
-	r.Method, r.RequestURI, r.URL, r.Header, r.ContentLength = h.method, h.target, &h.url, h.header, 0
+	r.Method = h.method
+	r.RequestURI = h.target
+	r.URL = &h.url
+	r.Header = h.header
+	r.ContentLength = 0
 
 	hosts, lengths := 0, 0
 	for i := range fields {
 		f := &fields[i]
 		switch f.name {
 		case "Host":
-			r.Host, hosts = f.value[0], hosts+1
+			r.Host = f.value[0]
+			hosts++
 			continue
 		case "Content-Length":
 			n, err := strconv.ParseUint(f.value[0], 10, 31)
 			if err != nil {
 				return false
 			}
-			r.ContentLength, lengths = int64(n), lengths+1
+			r.ContentLength = int64(n)
+			lengths++
 		}
 		if earlier := h.header[f.name]; earlier != nil {
 			h.header[f.name] = append(earlier[:len(earlier):len(earlier)], f.value...)

@@ -147,27 +147,34 @@ func IsProto(h http.Header) bool {
 func (c *fastConn) serveLoop(early []byte, first *http.Request) (handBack bool) {
 	c.unread = append(c.buf[:0], early...)
 	if r, ok := c.stream.(*returnedConn); ok {
-		c.stream, c.unread = r.Conn, append(c.unread, r.unread...)
+		c.stream = r.Conn
+		c.unread = append(c.unread, r.unread...)
 	}
-	c.ctx.stream, c.response.header = c.stream, http.Header{}
+	c.ctx.stream = c.stream
+	c.response.header = http.Header{}
 	c.request = (&http.Request{
 		Proto: first.Proto, ProtoMajor: 1, ProtoMinor: 1, RemoteAddr: first.RemoteAddr, TLS: first.TLS, Body: &c.body,
 	}).WithContext(&c.ctx)
 
 	// The backoff stays set only if the connection is handed back before a request has been served here.
 	c.accepted.backoffRequests = fastPathBackoff
-	for c.prepareNextRequest(first.Method, time.Now()); ; c.accepted.backoffRequests = 0 {
-		for c.skipCRLF(); len(c.unread) == 0; c.skipCRLF() {
+	c.prepareNextRequest(first.Method, time.Now())
+	for {
+		c.skipCRLF()
+		for len(c.unread) == 0 {
 			if !c.awaitRequest() {
 				return false
 			}
+			c.skipCRLF()
 		}
+
 		if !c.readRequest() {
 			return true
 		}
 		if !c.serveRequest() {
 			return false
 		}
+		c.accepted.backoffRequests = 0
 	}
 }
 
@@ -249,11 +256,13 @@ func (c *fastConn) serveRequest() bool {
 	c.ctx.begin()
 	s.ServeHTTP(&c.response, c.request)
 	if early, watched := c.ctx.end(); watched {
-		c.unread, c.deadlinesSetAt = append(slices.Clip(c.unread), early...), time.Time{}
+		c.unread = append(slices.Clip(c.unread), early...)
+		c.deadlinesSetAt = time.Time{}
 	}
 
 	c.response.WriteHeader(http.StatusOK) // unless the handler has done so
-	now, last := time.Now(), c.registry.closing.Load() || c.response.closeAfterReply
+	now := time.Now()
+	last := c.registry.closing.Load() || c.response.closeAfterReply
 	c.prepareNextRequest(c.request.Method, now)
 	_, err := c.stream.Write(c.response.finish(now, last))
 	return err == nil && !last

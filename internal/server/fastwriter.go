@@ -57,7 +57,8 @@ func (a *fastWriter) Write(p []byte) (int, error) {
 // "Connection: close".
 func (a *fastWriter) finish(now time.Time, last bool) []byte {
 	if now.Unix() != a.dateUnix {
-		a.date, a.dateUnix = now.UTC().AppendFormat(a.date[:0], http.TimeFormat), now.Unix()
+		a.date = now.UTC().AppendFormat(a.date[:0], http.TimeFormat)
+		a.dateUnix = now.Unix()
 	}
 
 	b := append(append(a.head, "Date: "...), a.date...)
@@ -71,7 +72,9 @@ func (a *fastWriter) finish(now time.Time, last bool) []byte {
 	b = append(append(b, "\r\n\r\n"...), a.body...)
 
 	clear(a.header)
-	a.head, a.body, a.hasContentType = b[:0], a.body[:0], false
+	a.head = b[:0]
+	a.body = a.body[:0]
+	a.hasContentType = false
 	if cap(b) > maxFastRequest { // an idle connection must not keep a large buffer
 		a.head, a.body = nil, nil
 	}

@@ -54,7 +54,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	closeIfShed(w, r)
 
 	// Requests of proxies and identity providers have rules of their own.
-	route, sender := s.route(r.URL.Path), access.Sender{Addr: r.RemoteAddr, Zone: zoneOf(r.Context()), TLS: r.TLS}
+	route := s.route(r.URL.Path)
+	sender := access.Sender{Addr: r.RemoteAddr, Zone: zoneOf(r.Context()), TLS: r.TLS}
 	if sender.Zone != access.Outside {
 		if route.Open == Proxy || route.Open == Signed {
 			// Marking protects the connection from eviction. Defer it, so that a client must first finish a request.
@@ -74,7 +75,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	h := w.Header()
-	h["X-Content-Type-Options"], h["Cache-Control"] = noSniff, noStore
+	h["X-Content-Type-Options"] = noSniff
+	h["Cache-Control"] = noStore
 
 	req := s.newRequest(w, r, route, sender)
 	if err := s.admit(r, req); err != nil {
@@ -124,7 +126,8 @@ func (s *Server) newRequest(w http.ResponseWriter, r *http.Request, route *Route
 	}
 
 	if route.Audit != "" {
-		req.ID, req.Trace = audit.NewRequestID(), r.Header.Get("Traceparent")
+		req.ID = audit.NewRequestID()
+		req.Trace = r.Header.Get("Traceparent")
 		w.Header().Set(HeaderRequestID, req.ID)
 		if isRPCPath(route.Path) {
 			req.Service, _, _ = strings.Cut(route.Path[1:], "/")
@@ -136,7 +139,8 @@ func (s *Server) newRequest(w http.ResponseWriter, r *http.Request, route *Route
 // WithSecret returns s with the bearer token from its Authorization headers. More than one header counts as an invalid
 // token.
 func WithSecret(s access.Sender, authorization []string) access.Sender {
-	s.Secret, s.HasSecret = "", authorization != nil
+	s.Secret = ""
+	s.HasSecret = authorization != nil
 	if len(authorization) == 1 {
 		s.Secret = bearer.FromHeader(authorization[0])
 	}
@@ -145,7 +149,8 @@ func WithSecret(s access.Sender, authorization []string) access.Sender {
 
 // admit returns an error if a request may not reach its handler. For a route with roles it also sets req.Caller.
 func (s *Server) admit(r *http.Request, req *Request) (err error) {
-	open, zone := req.route.Open, req.Sender.Zone
+	open := req.route.Open
+	zone := req.Sender.Zone
 	if open == Signed && zone != access.Outside {
 		return nil
 	}
@@ -218,7 +223,8 @@ func (s *Server) runHandler(w http.ResponseWriter, r *http.Request, req *Request
 	detach := route.Revokes && r.Header[transport.HeaderHedged] == nil && s.detachedSlots.Take()
 	if detach {
 		defer s.detachedSlots.Free()
-		req.callerCtx, ctx = ctx, detachedContext{s.detachedCtx, ctx}
+		req.callerCtx = ctx
+		ctx = detachedContext{s.detachedCtx, ctx}
 		// On the fast path, it takes a call of Done to start watching for the disconnect.
 		defer time.AfterFunc(disconnectWatchDelay, func() { req.callerCtx.Done() }).Stop()
 	}
@@ -245,7 +251,10 @@ func (s *Server) runHandler(w http.ResponseWriter, r *http.Request, req *Request
 	defer done()
 	r = r.WithContext(ctx)
 	if limit > 0 {
-		req.Body.ReadCloser, req.Body.server, req.Body.limit, r.Body = r.Body, s, limit, &req.Body
+		req.Body.ReadCloser = r.Body
+		req.Body.server = s
+		req.Body.limit = limit
+		r.Body = &req.Body
 		defer req.Body.Release(math.MaxInt64)
 	}
 

@@ -40,7 +40,8 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 		conditions = ofChecks
 	}
 
-	answer, status := conditions.Readiness(), http.StatusOK
+	answer := conditions.Readiness()
+	status := http.StatusOK
 	if !answer.Ready {
 		status = http.StatusServiceUnavailable
 	}

@@ -126,7 +126,8 @@ func (l *listener) admit(raw net.Conn) *conn {
 		sameNetwork = list.New()
 		l.byNetwork[c.network] = sameNetwork
 	}
-	c.listElem, c.networkElem = l.unauthenticated.PushBack(c), sameNetwork.PushBack(c)
+	c.listElem = l.unauthenticated.PushBack(c)
+	c.networkElem = sameNetwork.PushBack(c)
 	l.server.stats.open.Add(1)
 	l.mu.Unlock()
 

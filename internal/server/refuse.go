@@ -109,7 +109,10 @@ const HeaderBadInput = "Revokd-Bad-Input"
 
 // Done records the result and the latency of a call in the metrics. It returns the error for the caller, or nil.
 func (r *Request) Done(err error) (coded *connect.Error) {
-	s, path, code, took := r.server, r.route.Path, string(refusal.OK), time.Since(r.began)
+	s := r.server
+	path := r.route.Path
+	code := string(refusal.OK)
+	took := time.Since(r.began)
 	if err != nil {
 		coded = s.Error(err, path, r.ID)
 		code = coded.Code().String()

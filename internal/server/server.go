@@ -108,16 +108,19 @@ const (
 // validate fills in the defaults, and rejects negative limits.
 func (c *Config) validate() error {
 	c.Health = cmp.Or(c.Health, new(health.Tracker))
-	l, negative := &c.Limits, false
+	l := &c.Limits
+	negative := false
 	for v, usual := range map[*int]int{
 		&l.Connections: 10_000, &l.Untrusted: 1000, &l.Streams: 64, &l.Message: 1 << 20, &l.Batch: 8 << 20,
 	} {
-		*v, negative = cmp.Or(*v, usual), negative || *v < 0
+		negative = negative || *v < 0
+		*v = cmp.Or(*v, usual)
 	}
 	for v, seconds := range map[*time.Duration]time.Duration{
 		&l.Headers: 10, &l.Read: 15, &l.Deadline: 30, &l.Idle: 120, &c.Drain: 6, &c.Linger: 0,
 	} {
-		*v, negative = cmp.Or(*v, seconds*time.Second), negative || *v < 0
+		negative = negative || *v < 0
+		*v = cmp.Or(*v, seconds*time.Second)
 	}
 	l.Total = cmp.Or(l.Total, 64<<20)
 
@@ -159,7 +162,8 @@ func New(cfg Config) (*Server, error) {
 	}
 
 	s := &Server{Config: cfg, routes: map[string]*Route{}, errorWriter: connect.NewErrorWriter()}
-	s.stopping, s.runID = make(chan struct{}), rand.Text()[:8]
+	s.stopping = make(chan struct{})
+	s.runID = rand.Text()[:8]
 	s.shed.Store(new(make(chan struct{})))
 	s.detachedSlots = make(Slots, cfg.Limits.Connections)
 	s.detachedCtx, s.cancelDetached = context.WithCancel(context.Background())

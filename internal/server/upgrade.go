@@ -21,7 +21,8 @@ func WantsUpgrade(r *http.Request, protocol string) bool {
 // deadlines. What is read from it counts as the request's [Body]. One goroutine may read while another one writes. The
 // handler must close the connection, and must end when the server stops.
 func Upgrade(ctx context.Context, protocol string) (net.Conn, error) {
-	r, own := RequestOf(ctx), ctx.Value(connKey{}).(*conn)
+	r := RequestOf(ctx)
+	own := ctx.Value(connKey{}).(*conn)
 	stream, buffered, err := r.Control.Hijack()
 	if err != nil {
 		return nil, err

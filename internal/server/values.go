@@ -29,7 +29,8 @@ var ErrValues = refusal.Bad("body", "too_large", "",
 // CountJSON returns the number of objects, arrays and values after a comma, or [math.MaxInt] if they are nested too
 // deeply. b need not be valid.
 func CountJSON(b []byte) (n int) {
-	depth, quoted := 0, false
+	depth := 0
+	quoted := false
 	for i := 0; i < len(b); i++ {
 		switch c := b[i]; {
 		case quoted && c == '\\':

@@ -119,7 +119,8 @@ func New(cfg Config) (_ *Edge, err error) {
 		return nil, fmt.Errorf("edge: %w: a node and a verifier are required", revocation.ErrInvalid)
 	}
 
-	cfg.Clock, cfg.Logger = cmp.Or(cfg.Clock, clock.System()), cmp.Or(cfg.Logger, hclog.NewNullLogger())
+	cfg.Clock = cmp.Or(cfg.Clock, clock.System())
+	cfg.Logger = cmp.Or(cfg.Logger, hclog.NewNullLogger())
 	cfg.Version = cmp.Or(cfg.Version, cfg.Node.Status().Version)
 	if cfg.Now == nil {
 		cfg.Now = time.Now
@@ -131,7 +132,8 @@ func New(cfg Config) (_ *Edge, err error) {
 	cfg.Rates.Apply(cfg.Node)
 	e := &Edge{lagging: cfg.Node.Lagging}
 	rules := access.Config{TLS: cfg.TLS != nil, Credentials: cfg.Credentials, Apps: cfg.Apps, Now: cfg.Now}
-	rules.AppActions, rules.Trusted = cfg.AppActions, cfg.Trusted
+	rules.AppActions = cfg.AppActions
+	rules.Trusted = cfg.Trusted
 	e.Server, err = server.New(server.Config{
 		Guard: access.NewGuard(rules), TLS: cfg.TLS, Hosts: cfg.Hosts, Limits: cfg.Limits,
 		Linger: cfg.Linger, Drain: cfg.Drain, Logger: cfg.Logger.Named("api"),
@@ -155,11 +157,16 @@ func New(cfg Config) (_ *Edge, err error) {
 
 // addFronts creates every protocol and mounts it on the server. A new protocol is added here.
 func (e *Edge) addFronts(cfg *Config) error {
-	s, c, w, n := e.Server, e.checker, e.writer, cfg.Node
-	proxies, providers := gateway.New(cfg.Gateway, c), provider.New(c, w, cfg.Now, s.Logger)
+	s := e.Server
+	c := e.checker
+	w := e.writer
+	n := cfg.Node
+	proxies := gateway.New(cfg.Gateway, c)
+	providers := provider.New(c, w, cfg.Now, s.Logger)
 	e.Recent = meter.Group{s.Metrics(), c, proxies, cfg.Process}
 	providers.StateDir = cfg.IssuerDir
-	e.Peer, e.providers = peer.New(s, n), providers
+	e.Peer = peer.New(s, n)
+	e.providers = providers
 
 	e.Admin = admin.New(admin.Config{
 		Agent: cfg.Agent, Server: s, Checker: c, Writer: w, Node: n, Verifier: cfg.Verifier, Audit: cfg.Audit,

@@ -58,9 +58,11 @@ type Sidecar struct {
 
 // NewSidecar returns a Sidecar. It starts no goroutine.
 func NewSidecar(cfg SidecarConfig) (*Sidecar, error) {
-	log, now := cmp.Or(cfg.Logger, hclog.NewNullLogger()), time.Now
+	log := cmp.Or(cfg.Logger, hclog.NewNullLogger())
+	now := time.Now
 	began := now()
-	e, c := new(Sidecar), service.NewChecker(cfg.Replica, cfg.Verifier, log.Named("gateway"))
+	e := new(Sidecar)
+	c := service.NewChecker(cfg.Replica, cfg.Verifier, log.Named("gateway"))
 	s, err := server.New(server.Config{
 		Guard:  access.NewGuard(access.Config{Apps: cfg.Apps, Now: now}),
 		Health: cfg.Health, Linger: cfg.Linger, Logger: log.Named("api"),
@@ -69,8 +71,10 @@ func NewSidecar(cfg SidecarConfig) (*Sidecar, error) {
 		return nil, err
 	}
 
-	e.Server, e.relay = s, relay.New(s, cfg.Nodes, now)
-	c.OnSample, c.UserClaim = e.relay.Sample, cfg.UserClaim
+	e.Server = s
+	e.relay = relay.New(s, cfg.Nodes, now)
+	c.OnSample = e.relay.Sample
+	c.UserClaim = cfg.UserClaim
 
 	e.Redis, err = redis.New(redis.Config{
 		Settings: cfg.Redis, Server: s, Checker: c, Writer: e.relay, AnyPassword: true, Now: now,

@@ -26,9 +26,12 @@ func Verdict(c *service.Checker, a *service.CheckResult) *pb.CheckResponse {
 	case service.Active:
 		m.Verdict = pb.Verdict_VERDICT_ACTIVE
 	case service.Revoked:
-		m.Verdict, m.Rule = pb.Verdict_VERDICT_REVOKED, rule(a.Verdict.Rule)
+		m.Verdict = pb.Verdict_VERDICT_REVOKED
+		m.Rule = rule(a.Verdict.Rule)
 	default:
-		m.Verdict, m.UnknownCause, m.Hint = pb.Verdict_VERDICT_UNKNOWN, a.Verdict.Cause.String(), c.Hint(a)
+		m.Verdict = pb.Verdict_VERDICT_UNKNOWN
+		m.UnknownCause = a.Verdict.Cause.String()
+		m.Hint = c.Hint(a)
 	}
 	return m
 }
@@ -45,7 +48,8 @@ func rule(r revocation.Rule) *pb.Rule {
 		ExpiresAt: timestamp(int64(r.ExpiresAt) * 1000),
 	}
 	if r.Shape != nil {
-		m.Claims, m.Compared = r.Shape.Names, r.Shape.Compared
+		m.Claims = r.Shape.Names
+		m.Compared = r.Shape.Compared
 	}
 
 	switch since, known := r.Since(); {
@@ -72,7 +76,8 @@ func Explanation(c *service.Checker, e *service.Explanation) *pb.ExplainResponse
 			step.Result = stepresult.SkippedMissingClaim
 		}
 		if s.Shape != nil {
-			step.Claims, step.Compared = s.Shape.Names, s.Shape.Compared
+			step.Claims = s.Shape.Names
+			step.Compared = s.Shape.Compared
 		}
 		if s.Found != nil {
 			step.Found = rule(*s.Found)

@@ -16,7 +16,8 @@ var checkMembers = []string{"token", "payload", "keyId", "key_id"}
 // fastDecodeCheck decodes a CheckRequest that has only a token or a payload, and perhaps a key id.
 func fastDecodeCheck(b []byte, m *pb.CheckRequest) bool {
 	var read pb.CheckRequest
-	r, ok := quickjson.New(b), true
+	r := quickjson.New(b)
+	ok := true
 	r.Object(checkMembers, func(name string) {
 		switch name {
 		case "token":
@@ -36,7 +37,8 @@ func fastDecodeCheck(b []byte, m *pb.CheckRequest) bool {
 	}
 
 	m.Reset()
-	m.Subject, m.KeyId = read.Subject, read.KeyId
+	m.Subject = read.Subject
+	m.KeyId = read.KeyId
 	return true
 }
 
@@ -55,7 +57,8 @@ func fastEncodeActive(m *pb.CheckResponse) ([]byte, bool) {
 	if nanos := int64(age.GetNanos()); nanos > 0 {
 		point := len(b)
 		b = strconv.AppendInt(b, 1e9+nanos, 10) // adding 1e9 pads with zeros; the leading 1 then becomes the '.'
-		for b[point] = '.'; string(b[len(b)-3:]) == "000"; {
+		b[point] = '.'
+		for string(b[len(b)-3:]) == "000" {
 			b = b[:len(b)-3]
 		}
 	}

@@ -200,7 +200,7 @@ type unknownFieldInfo struct {
 	forged  bool                           // the sender has used codecFieldNumber, which is reserved for the codecs
 }
 
-// count subtracts the number of values in b from p.left. It stops at the first malformed field.
+// count subtracts the number of values in b from p.remaining. It stops at the first malformed field.
 func (p *protoScan) count(b []byte, d protoreflect.MessageDescriptor, nesting int) {
 	for len(b) > 0 && p.remaining >= 0 {
 		number, kind, n := protowire.ConsumeTag(b)
@@ -373,7 +373,8 @@ func Decoded(m any) error {
 		if n <= 0 {
 			break
 		}
-		parts[i], b = v, b[n:]
+		parts[i] = v
+		b = b[n:]
 	}
 	return refusal.Bad("body", "malformed", "", decodeFailure{parts[0], parts[1], parts[2], string(b)}.String())
 }

@@ -24,5 +24,6 @@ func AddCondition(m *pb.StatusResponse, c health.Condition, prefix string) {
 		reason.Code = c.Name
 	}
 	m.Ready = false
-	m.WaitingFor, m.NotReadyReasons = append(m.WaitingFor, reason.Message), append(m.NotReadyReasons, reason)
+	m.WaitingFor = append(m.WaitingFor, reason.Message)
+	m.NotReadyReasons = append(m.NotReadyReasons, reason)
 }

@@ -16,23 +16,27 @@ import (
 // FastPath is [Unary] for a hot method. A plain call in JSON or Protobuf bypasses Connect, and may take the server's
 // HTTP/1.1 fast path.
 func FastPath[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Method[Q, A]) server.Route {
-	route, errorWriter := Unary(s, procedure, roles, fn), connect.NewErrorWriter()
+	route := Unary(s, procedure, roles, fn)
+	errorWriter := connect.NewErrorWriter()
 	connectHandler := route.Handler
-	route.FastPathMethod, route.Handler = http.MethodPost, func(w http.ResponseWriter, r *http.Request) {
+	route.FastPathMethod = http.MethodPost
+	route.Handler = func(w http.ResponseWriter, r *http.Request) {
 		timeout, ok := plainCall(r)
 		if !ok {
 			connectHandler(w, r)
 			return
 		}
 
-		ctx, h := r.Context(), w.Header()
+		ctx := r.Context()
+		h := w.Header()
 		if timeout > 0 {
 			var done func()
 			ctx, done = server.WithTimeout(ctx, timeout)
 			defer done()
 		}
 
-		h["Content-Type"], h["Accept-Encoding"] = r.Header["Content-Type"], noCompression
+		h["Content-Type"] = r.Header["Content-Type"]
+		h["Accept-Encoding"] = noCompression
 		answer, err := callMethod(ctx, s, r.ContentLength, h, fn)
 		if err != nil {
 			_ = errorWriter.Write(w, r, err) // fails only if the caller has gone
@@ -76,7 +80,8 @@ func plainCall(r *http.Request) (timeout time.Duration, ok bool) {
 func callMethod[Q, A any](
 	ctx context.Context, s *server.Server, size int64, h http.Header, fn Method[Q, A],
 ) ([]byte, error) {
-	r, request := server.RequestOf(ctx), new(Q)
+	r := server.RequestOf(ctx)
+	request := new(Q)
 	var codec connect.Codec = jsonCodec{}
 	if server.IsProto(r.Header) {
 		codec = protoCodec{}

@@ -21,11 +21,14 @@ func ForeignCodecs() connect.HandlerOption {
 type foreignCodec struct{ connect.Codec }
 
 func (c foreignCodec) Unmarshal(b []byte, m any) error {
-	msg, values, decode := m.(proto.Message), 0, proto.Unmarshal
+	msg := m.(proto.Message)
+	values := 0
+	decode := proto.Unmarshal
 	if c.Name() == "proto" {
 		values, _ = countProto(b, msg)
 	} else {
-		values, decode = server.CountJSON(b), protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal
+		values = server.CountJSON(b)
+		decode = protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal
 	}
 
 	switch {

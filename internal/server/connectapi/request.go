@@ -30,7 +30,9 @@ func Named(m *pb.Match, w *pb.Who) (o service.WriteRequest) {
 		o.Err = refusal.Bad("who", "conflict", "", "either a match or who")
 	case w != nil:
 		who, err := wire.Who(w)
-		o.Target, o.Who, o.Err = service.ByWho, &who, err
+		o.Target = service.ByWho
+		o.Who = &who
+		o.Err = err
 	default:
 		o.Target = service.ByMatch
 		o.Match, o.Err = wire.Match(m)
@@ -73,7 +75,9 @@ var acks = map[pb.AckLevel]node.Ack{
 // WriteOptions converts the options of a write.
 func WriteOptions(m *pb.WriteOptions) (o service.Options, err error) {
 	ack, known := acks[m.GetAck()]
-	o.Ack, o.Confirmation, o.IdempotencyKey = ack, m.GetConfirmation(), m.GetIdempotencyKey()
+	o.Ack = ack
+	o.Confirmation = m.GetConfirmation()
+	o.IdempotencyKey = m.GetIdempotencyKey()
 	switch {
 	case !known:
 		err = refusal.Bad("options.ack", "out_of_range", "integer",

@@ -32,7 +32,8 @@ func reasonAsNumber(b []byte) []byte {
 		var name string
 		if key == "reason" && json.Unmarshal(value, &name) == nil {
 			// Padding keeps the positions in later error messages right.
-			number, end := strconv.AppendInt(nil, int64(wire.LogoutReason(name)), 10), int(decoder.InputOffset())
+			number := strconv.AppendInt(nil, int64(wire.LogoutReason(name)), 10)
+			end := int(decoder.InputOffset())
 			padding := bytes.Repeat([]byte(" "), max(0, len(value)-len(number)))
 			return slices.Concat(b[:end-len(value)], number, padding, b[end:])
 		}
@@ -97,7 +98,8 @@ func rewriteIDs(who map[string]any) (changed bool) {
 	for _, name := range []string{"user", "session", "client", "tenant"} {
 		n, _ := who[name].(json.Number)
 		if _, err := n.Int64(); err == nil {
-			who[name], changed = n.String(), true
+			who[name] = n.String()
+			changed = true
 		}
 	}
 
@@ -105,7 +107,8 @@ func rewriteIDs(who map[string]any) (changed bool) {
 	// instead: it survives decoding and forwarding, and the node then refuses only this item, for its empty id.
 	empty := func(name string) bool { return who[name] == nil || who[name] == "" }
 	if _, stated := who["user"]; stated && empty("user") && empty("session") {
-		who["user"], changed = " ", true
+		who["user"] = " "
+		changed = true
 	}
 	return changed
 }

@@ -21,7 +21,8 @@ func Rotation(r *service.Rotation) *pb.RotateResponse {
 	case service.TurnReused, service.TurnRevoked:
 		m.Rule = rule(r.Verdict.Rule)
 	default:
-		m.UnknownCause, m.Hint = r.Verdict.Cause.String(), r.Hint
+		m.UnknownCause = r.Verdict.Cause.String()
+		m.Hint = r.Hint
 	}
 	return m
 }
@@ -35,8 +36,11 @@ func RotationOf(m *pb.RotateResponse) (r service.Rotation) {
 	}
 
 	next := m.GetNext()
-	r.Next.Session, r.Next.Generation, r.Next.AuthTime = next.GetSid(), next.GetGen(), next.GetAuthTime()
-	r.Verdict.Rule.Reason, r.Hint = revocation.Reason(m.GetRule().GetReason()), m.GetHint()
+	r.Next.Session = next.GetSid()
+	r.Next.Generation = next.GetGen()
+	r.Next.AuthTime = next.GetAuthTime()
+	r.Verdict.Rule.Reason = revocation.Reason(m.GetRule().GetReason())
+	r.Hint = m.GetHint()
 
 	for cause := revocation.CauseNotReady; cause.String() != ""; cause++ {
 		if cause.String() == m.GetUnknownCause() {

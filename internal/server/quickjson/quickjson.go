@@ -26,7 +26,10 @@ func (r *Reader) Done() bool {
 	return !r.failed && len(r.rest) == 0
 }
 
-func (r *Reader) fail() { r.rest, r.failed = nil, true }
+func (r *Reader) fail() {
+	r.rest = nil
+	r.failed = true
+}
 
 func (r *Reader) skipSpace() {
 	for len(r.rest) > 0 && (r.rest[0] == ' ' || r.rest[0] == '\n' || r.rest[0] == '\r' || r.rest[0] == '\t') {
@@ -57,7 +60,9 @@ func (r *Reader) list(opening, closing byte, item func()) {
 	if r.failed || r.accept(closing) {
 		return
 	}
-	for item(); r.accept(','); {
+
+	item()
+	for r.accept(',') {
 		item()
 	}
 	r.expect(closing)
@@ -89,7 +94,8 @@ func (r *Reader) Text() string { return string(r.Bytes()) }
 // Bytes reads a string. The result may alias the input.
 func (r *Reader) Bytes() []byte {
 	r.expect('"')
-	b, escaped := r.rest, false
+	b := r.rest
+	escaped := false
 	for i := 0; i < len(b); i++ {
 		switch c := b[i]; {
 		case needsNoEscape[c]:
@@ -100,7 +106,8 @@ func (r *Reader) Bytes() []byte {
 			r.rest = b[i+1:]
 			return b[:i]
 		case c == '\\' && i+1 < len(b) && (b[i+1] == '"' || b[i+1] == '\\'):
-			i, escaped = i+1, true
+			i++
+			escaped = true
 		default:
 			r.fail()
 			return nil
@@ -126,7 +133,8 @@ func unescape(b []byte) []byte {
 		if !found {
 			return out
 		}
-		out, b = append(out, after[0]), after[1:]
+		out = append(out, after[0])
+		b = after[1:]
 	}
 }
 

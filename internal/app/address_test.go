@@ -6,6 +6,7 @@ import (
 	"testing"
 )
 
+// --gossip-advertise gets the default port if it has none, and must be an IP address.
 func TestAdvertisedGossipPort(t *testing.T) {
 	for given, want := range map[string]string{
 		"":                "",
@@ -32,7 +33,8 @@ func TestAdvertisedGossipPort(t *testing.T) {
 	}
 }
 
-// An advertised host has the default port if the node listens there. If not, it has 443 as in 0.5.
+// An advertised API host without a port gets the default port if the node listens there. Otherwise its URL has no port,
+// which means 443, as in 0.5.
 func TestAdvertisedAPIPort(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/testkit/logtest"
 )
 
 func parseIPs(text string) (list []netip.Addr) {
@@ -21,24 +23,25 @@ func parseIPs(text string) (list []netip.Addr) {
 	return list
 }
 
-// The cluster is on 10.77.0.0/24. Machine m1 may have another interface, with the default route.
+// awaitAddr waits for the names of --join to tell the node its address, and guesses only if it has a good hint. In all
+// cases the node is m1, the cluster is on 10.77.0.0/24, and m1 may have a second interface with the default route.
 func TestAwaitAddr(t *testing.T) {
 	t.Parallel()
 	const (
 		own, other = "10.77.0.1", "10.1.0.15"
 		both       = other + " " + own
 		peers      = "10.77.0.2:7956 m2\n10.77.0.3:7956 m3\n"
-		stopped    = time.Hour + time.Second/2
+		stopped    = time.Hour + time.Second/2 // when the test cancels a call that still waits
 	)
-	type state struct{ names, addrs string }
+	type state struct{ names, addrs string } // the names that resolve, and the machine's addresses
 	for name, c := range map[string]struct {
 		join, peers   string // default join: m1 m2 m3
 		before, after state
 		change        time.Duration // from before to after; 0: never
 		impatient     bool
-		expect        int
-		want          string
-		took          time.Duration
+		expect        int           // --bootstrap-expect
+		want          string        // empty: no address
+		took          time.Duration // how long awaitAddr must wait
 	}{
 		"all names":         {before: state{"m1 m2 m3", both}, want: own},
 		"only its own name": {before: state{"m1", both}, want: own},
@@ -80,13 +83,14 @@ func TestAwaitAddr(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				began, logged := time.Now(), new(lockedBuffer)
+				began, logged := time.Now(), new(logtest.Buffer)
 				now := func() state {
 					if c.change > 0 && time.Since(began) >= c.change {
 						return c.after
 					}
 					return c.before
 				}
+
 				a := &agent{dir: t.TempDir(), cfg: AgentConfig{
 					ClusterSecretFile: "secret", Impatient: c.impatient,
 					Logger: hclog.New(&hclog.LoggerOptions{Output: logged}),
@@ -94,7 +98,8 @@ func TestAwaitAddr(t *testing.T) {
 				a.cfg.Cluster.Gossip.Seeds = strings.Fields(cmp.Or(c.join, "m1 m2 m3"))
 				a.cfg.Cluster.BootstrapExpect = c.expect
 				a.cfg.setSecretDefaults()
-				save(t, filepath.Join(a.dir, peersFile), c.peers)
+				writeFile(t, filepath.Join(a.dir, peersFile), c.peers)
+
 				ctx, cancel := context.WithTimeout(t.Context(), stopped)
 				defer cancel()
 				got := a.awaitAddr(ctx, network{
@@ -113,17 +118,19 @@ func TestAwaitAddr(t *testing.T) {
 						return ip
 					},
 				})
+
 				if want, _ := netip.ParseAddr(c.want); got != want || time.Since(began) != c.took {
-					t.Errorf("got %s after %s, want %s after %s", got, time.Since(began), want, c.took)
+					t.Errorf("awaitAddr() = %s after %s, want %s after %s", got, time.Since(began), want, c.took)
 				}
 				if n := strings.Count(logged.String(), waitingForDNSMessage); n != int(min(c.took, 1)) {
-					t.Errorf("the log says %d times that it waits:\n%s", n, logged)
+					t.Errorf("the log has %d warnings about the wait, want %d:\n%s", n, min(c.took, 1), logged)
 				}
 			})
 		})
 	}
 }
 
+// A node must find its own address only if no flag names one.
 func TestMustFindAddr(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -139,9 +146,11 @@ func TestMustFindAddr(t *testing.T) {
 	} {
 		cfg := AgentConfig{ClusterSecretFile: "secret", APIAddr: c.api}
 		g := &cfg.Cluster.Gossip
-		g.Seeds, g.Bind, g.Advertise = []string{"m1:7956"}, c.bind, c.advertise
+		g.Seeds = []string{"m1:7956"}
+		g.Bind = c.bind
+		g.Advertise = c.advertise
 		if got := cfg.mustFindAddr(); got != c.want {
-			t.Errorf("%+v: got %v", c, got)
+			t.Errorf("mustFindAddr() with %+v = %v, want %v", c, got, c.want)
 		}
 	}
 }

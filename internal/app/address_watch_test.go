@@ -11,11 +11,13 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/shared/health"
-	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/testkit/logtest"
 )
 
+// While the machine has lost its advertised address the status has a note, and the log gets one warning.
 func TestAddressWatch(t *testing.T) {
-	advertised, other := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")
+	advertised := netip.MustParseAddr("192.0.2.1")
+	other := netip.MustParseAddr("192.0.2.2")
 	for _, tt := range []struct {
 		name            string
 		own             [][]netip.Addr // the machine's addresses, minute by minute
@@ -31,7 +33,7 @@ func TestAddressWatch(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var (
 					w      addressWatch
-					logged apitest.Buffer
+					logged logtest.Buffer
 					minute atomic.Int32
 				)
 				log := hclog.New(&hclog.LoggerOptions{Output: &logged})
@@ -39,14 +41,17 @@ func TestAddressWatch(t *testing.T) {
 				tracker.Watch(w.conditions)
 				go tracker.Run(t.Context())
 				go w.run(t.Context(), advertised, func() []netip.Addr { return tt.own[minute.Load()] })
+
 				for i := range tt.own {
 					minute.Store(int32(i))
 					time.Sleep(time.Minute) // virtual time
 				}
+
 				notes := strings.Count(notesOf(w.conditions), "gossip_address: ")
 				warnings := strings.Count(logged.String(), health.AddressLost.Message)
 				if notes != tt.notes || warnings != tt.warnings {
-					t.Errorf("%d notes and %d warnings, want %d and %d", notes, warnings, tt.notes, tt.warnings)
+					t.Errorf("the status has %d notes and the log %d warnings, want %d and %d",
+						notes, warnings, tt.notes, tt.warnings)
 				}
 			})
 		})

@@ -6,34 +6,42 @@ import (
 	"testing"
 )
 
-func TestAppNetworks(t *testing.T) {
+// --app-network admits exactly the callers from the listed networks and addresses.
+func TestAppNetworksMatchCallers(t *testing.T) {
 	in := AppNetworks{"10.1.2.3/8", " 192.168.7.9 ", "fd00::/8"}.matcher()
 	for addr, want := range map[string]bool{
-		"10.200.0.1": true, "11.0.0.1": false, "192.168.7.9": true, "192.168.7.8": false, "fd12::1": true, "2001:db8::1": false, "203.0.113.9": false,
+		"10.200.0.1": true, "11.0.0.1": false, "192.168.7.9": true, "192.168.7.8": false, "fd12::1": true,
+		"2001:db8::1": false, "203.0.113.9": false,
 	} {
 		if got := in(netip.MustParseAddr("10.1.2.3"), netip.MustParseAddr(addr)); got != want {
-			t.Errorf("%s: %v", addr, got)
+			t.Errorf("matcher() for a caller from %s = %v, want %v", addr, got, want)
 		}
 	}
-	for _, p := range attachedPrefixes() { // of the machine that runs this
+
+	// "attached" stands for the networks of the machine that runs this test.
+	for _, p := range attachedPrefixes() {
 		in := AppNetworks{attachedNetworks}.matcher()
 		if !in(p.Addr().Next(), p.Addr()) {
-			t.Errorf("%s is not attached", p)
+			t.Errorf("matcher() refuses a caller from the attached network %s, want it admitted", p)
 		}
 		if in(p.Addr(), netip.MustParseAddr("203.0.113.9")) {
-			t.Errorf("a stranger is let into %s", p)
+			t.Errorf("matcher() admits 203.0.113.9 on the interface of %s, want it refused", p)
 		}
 	}
+
 	if (AppNetworks{}).matcher() != nil {
-		t.Error("without networks somebody is asked about")
+		t.Error("matcher() without networks returns a function, want nil")
 	}
 }
 
-func TestAppNetworksRefused(t *testing.T) {
+// A valid --app-network makes the API listen on all interfaces. Malformed networks and conflicting flags are refused.
+func TestValidateApps(t *testing.T) {
 	base := AgentConfig{APIAddr: DefaultAPIAddr, Apps: AppNetworks{"attached"}}
 	if err := base.validateApps(); err != nil || base.APIAddr != ":7950" {
-		t.Errorf("%q, %v", base.APIAddr, err)
+		t.Errorf("validateApps() sets APIAddr to %q and returns %v, want all interfaces and no error",
+			base.APIAddr, err)
 	}
+
 	for want, change := range map[string]func(*AgentConfig){
 		"--dev is for this machine":   func(c *AgentConfig) { c.Dev = true },
 		"without TLS":                 func(c *AgentConfig) { c.TLS = TLSConfig{"a", "b", "c"} },
@@ -49,7 +57,7 @@ func TestAppNetworksRefused(t *testing.T) {
 		c := base
 		change(&c)
 		if err := c.validateApps(); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v: want %q", err, want)
+			t.Errorf("validateApps() = %v, want an error with %q", err, want)
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// --user-claim and --session-claim decide what a write by role names.
+// A write that names a user and a session matches the claims of --user-claim and --session-claim.
 func TestClaimFlags(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "secret.txt")
 	if err := os.WriteFile(file, []byte("super-secret\n"), 0o600); err != nil {
@@ -25,10 +25,11 @@ func TestClaimFlags(t *testing.T) {
 	if err := policy.Validate(); err != nil {
 		t.Fatal(err)
 	}
+
 	place, err := policy.Find(revocation.Who{User: revocation.Int(42), Session: revocation.String("f")})
 	user, _ := place.Match.Get("userId")
 	session, _ := place.Match.Get("family")
 	if err != nil || user != revocation.Int(42) || session != revocation.String("f") {
-		t.Errorf("the match has %v: %v", place.Match.Names(), err)
+		t.Errorf("Find() matches the claims %v with error %v, want userId=42 and family=f", place.Match.Names(), err)
 	}
 }

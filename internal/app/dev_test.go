@@ -14,63 +14,69 @@ import (
 	"connectrpc.com/connect"
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/internal/testkit/sweep"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-type fakeStart struct {
+// fakeStartingNode is a startingNode with a fixed state.
+type fakeStartingNode struct {
 	waiting, voters []string
 	replayed        bool
 }
 
-func (f fakeStart) Ready() []string     { return f.waiting }
-func (f fakeStart) Replayed() bool      { return f.replayed }
-func (f fakeStart) Status() node.Status { return node.Status{Voters: f.voters} }
+func (f fakeStartingNode) Ready() []string     { return f.waiting }
+func (f fakeStartingNode) Replayed() bool      { return f.replayed }
+func (f fakeStartingNode) Status() node.Status { return node.Status{Voters: f.voters} }
 
-// A dev node whose peers are gone may lack their revocations, so it stays unready. It must say how to go on.
+// A restarted dev node whose peers are gone may lack their revocations, so it stays unready. It logs once how to
+// restart the peers or reset the node.
 func TestDevNodeOfFormerCluster(t *testing.T) {
 	t.Parallel()
 	const advice = `others="dev-2,dev-3" start="revokd agent --dev --join 127.0.0.1:1" reset="rm -r '/my data/dev'"`
 	waiting, three := []string{"something"}, []string{"dev", "dev-2", "dev-3"}
 	for name, c := range map[string]struct {
-		node  fakeStart
+		node  fakeStartingNode
 		lines int
 	}{
-		"peers are gone":      {fakeStart{waiting, three, true}, 1},
-		"peers are there":     {fakeStart{nil, three, true}, 0},
-		"reading the journal": {fakeStart{waiting, three, false}, 0},
-		"single node":         {fakeStart{waiting, three[:1], true}, 0},
+		"peers are gone":      {fakeStartingNode{waiting, three, true}, 1},
+		"peers are there":     {fakeStartingNode{nil, three, true}, 0},
+		"reading the journal": {fakeStartingNode{waiting, three, false}, 0},
+		"single node":         {fakeStartingNode{waiting, three[:1], true}, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			log := new(output)
+			log := new(logtest.Buffer)
 			a := &agent{dir: "/my data/dev", apiAddr: "127.0.0.1:1"}
 			a.cfg = AgentConfig{NodeName: "dev", Command: "revokd"}
 			a.cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: log})
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
+
 			a.adviseReset(ctx, c.node)
 			if s := log.String(); strings.Count(s, "\n") != c.lines || strings.Count(s, advice) != c.lines {
 				t.Errorf("%s: want %d lines of advice, got %q", name, c.lines, s)
 			}
 		})
 	}
+
 	if sweep.Full(t) { // forming and stopping a cluster takes seconds
 		restartAfterCluster(t)
 	}
 }
 
+// restartAfterCluster tests the same advice with real nodes.
 func restartAfterCluster(t *testing.T) {
 	data := t.TempDir()
 	dir := filepath.Join(data, "dev")
-	start := func(seeds ...string) (addr string, log *output, stop func()) {
-		log = new(output)
+	start := func(seeds ...string) (addr string, log *logtest.Buffer, stop func()) {
+		log = new(logtest.Buffer)
 		listening, done := make(chan string, 1), make(chan error, 1)
 		ctx, cancel := context.WithCancel(context.Background())
 		go func() {
 			done <- Agent(ctx, AgentConfig{
-				Dev: true, DataDir: data, APIAddr: "127.0.0.1:0", Cluster: gossip(seeds...),
+				Dev: true, DataDir: data, APIAddr: "127.0.0.1:0", Cluster: joinConfig(seeds...),
 				Logger:    hclog.New(&hclog.LoggerOptions{Output: log}),
 				Listening: func(addr string) { listening <- addr },
 			})
@@ -98,6 +104,7 @@ func restartAfterCluster(t *testing.T) {
 		res.Body.Close()
 		return res.StatusCode == http.StatusOK
 	}
+
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -105,6 +112,7 @@ func restartAfterCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// Form a cluster of two nodes, and stop it.
 	addr, log, stop := start()
 	_, _, stop2 := start(addr)
 	cluster := revokdv1connect.NewClusterServiceClient(http.DefaultClient, "http://"+addr)
@@ -115,13 +123,14 @@ func restartAfterCluster(t *testing.T) {
 	stop2()
 	stop()
 	if strings.Contains(log.String(), "reset") {
-		t.Errorf("advice for a healthy node:\n%s", log)
+		t.Errorf("a healthy node logs advice to reset it, want none:\n%s", log)
 	}
 
+	// Restart only the first node.
 	addr, log, _ = start()
 	want := `others=dev-2 start="revokd agent --dev --join ` + addr + `" reset="rm -r ` + shellQuote(dir) + `"`
 	eventually(t, "the node says how to reset it", func() bool { return strings.Contains(log.String(), want) })
 	if ready(addr) {
-		t.Error("the node is ready without its peers")
+		t.Error("/readyz succeeds without the node's peers, want it to fail")
 	}
 }

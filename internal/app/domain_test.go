@@ -20,16 +20,27 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// One flag starts a node that knows the tokens of an application as its framework issues them.
-func TestOneFlag(t *testing.T) {
+// With only --jwt-secret-file, a node checks and revokes tokens with any iss or none.
+func TestSecretFileIsEnough(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "secret.txt")
 	if err := os.WriteFile(file, []byte("super-secret\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	r := run(t, AgentConfig{NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), Domain: DomainConfig{SecretFiles: []string{file}}})
+	r := startAgent(t, AgentConfig{
+		NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(),
+		Domain: DomainConfig{SecretFiles: []string{file}},
+	})
 	service := revokdv1connect.NewRevocationServiceClient(http.DefaultClient, r.url)
-	for n, more := range []jwt.MapClaims{{}, {"iss": "https://shop.example/api/login"}, {"iss": "https://shop.example/api/refresh"}} {
-		claims := jwt.MapClaims{"sub": "1", "jti": fmt.Sprint(n), "iat": time.Now().Unix() - 60, "exp": time.Now().Add(30 * 24 * time.Hour).Unix()}
+
+	for n, more := range []jwt.MapClaims{
+		{},
+		{"iss": "https://shop.example/api/login"},
+		{"iss": "https://shop.example/api/refresh"},
+	} {
+		claims := jwt.MapClaims{
+			"sub": "1", "jti": fmt.Sprint(n), "iat": time.Now().Unix() - 60,
+			"exp": time.Now().Add(30 * 24 * time.Hour).Unix(),
+		}
 		for name, v := range more {
 			claims[name] = v
 		}
@@ -38,38 +49,42 @@ func TestOneFlag(t *testing.T) {
 			t.Fatal(err)
 		}
 		verdict := func() revokdv1.Verdict {
-			res, err := service.Check(t.Context(), connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: raw}}))
+			res, err := service.Check(t.Context(),
+				connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: raw}}))
 			if err != nil {
 				t.Log(err) // while it starts
 				return 0
 			}
 			return res.Msg.GetVerdict()
 		}
+
 		eventually(t, "the token is active", func() bool { return verdict() == revokdv1.Verdict_VERDICT_ACTIVE })
 		if _, err := service.Revoke(t.Context(), connect.NewRequest(&revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Token{Token: raw}})); err != nil {
 			t.Fatal(err)
 		}
 		if got := verdict(); got != revokdv1.Verdict_VERDICT_REVOKED {
-			t.Errorf("%v: %s", more, got)
+			t.Errorf("Check of a revoked token with the claims %v = %s, want VERDICT_REVOKED", more, got)
 		}
 	}
+
+	// The node's only complaint is that the test's secret is short.
 	res, err := service.Status(t.Context(), connect.NewRequest(&revokdv1.StatusRequest{}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if notes := res.Msg.GetNotes(); len(notes) != 1 || notes[0].GetKind() != "short_secret" {
-		t.Errorf("notes: %v", notes)
+		t.Errorf("Status has the notes %v, want only short_secret", notes)
 	}
 }
 
-// Flags that contradict each other are refused with the way out.
+// Issuer flags that conflict or are unsafe are refused, with an error that says what to do.
 func TestDomainConflicts(t *testing.T) {
 	const file = "issuers.json"
 	for _, c := range []struct {
 		domain  DomainConfig
 		issuers string
 		dev     bool
-		want    string
+		want    string // part of the error; empty: valid
 	}{
 		{DomainConfig{SecretFiles: []string{"a", "b"}}, "", false, ""},
 		{DomainConfig{Issuer: "https://id.example", TokenLifetime: time.Hour}, "", false, ""},
@@ -88,74 +103,99 @@ func TestDomainConflicts(t *testing.T) {
 		{DomainConfig{}, "", true, ""},
 		{DomainConfig{}, "", false, "--jwt-secret-file, --issuer, --jwks-url or --issuers: missing"},
 		{DomainConfig{SecretFiles: []string{"a"}}, file, false, "Add an entry to it"},
-		{DomainConfig{SecretFiles: []string{"a"}, Issuer: "https://id.example"}, "", false, "use a file with --issuers"},
+		{
+			DomainConfig{SecretFiles: []string{"a"}, Issuer: "https://id.example"},
+			"", false,
+			"use a file with --issuers",
+		},
 		{DomainConfig{TokenLifetime: time.Hour}, file, false, "max_token_lifetime"},
 		{DomainConfig{TokenLifetime: time.Hour}, "", true, "it needs --jwt-secret-file"},
 		{DomainConfig{Issuer: "https://id.example", TokenLifetime: 51 * year}, "", false, "out of range"},
-		{DomainConfig{JWKSURL: "https://login.microsoftonline.com/common/discovery/v2.0/keys"}, "", false, "Use --issuer"},
-		{DomainConfig{Issuer: "https://login.microsoftonline.com/common/v2.0"}, "", false, "Put the id of your tenant into it"},
-		{DomainConfig{Issuer: "https://login.microsoftonline.com/9188040d-6c67-4c5b-b112-36a304b66dad/v2.0"}, "", false, ""},
+		{
+			DomainConfig{JWKSURL: "https://login.microsoftonline.com/common/discovery/v2.0/keys"},
+			"", false,
+			"Use --issuer",
+		},
+		{
+			DomainConfig{Issuer: "https://login.microsoftonline.com/common/v2.0"},
+			"", false,
+			"Put the id of your tenant into it",
+		},
+		{
+			DomainConfig{Issuer: "https://login.microsoftonline.com/9188040d-6c67-4c5b-b112-36a304b66dad/v2.0"},
+			"", false,
+			"",
+		},
 		{DomainConfig{JWKSURL: "https://www.googleapis.com/service_accounts/v1/jwk/securetoken@system.gserviceaccount.com"}, "", false, "Use --issuer"},
 	} {
 		err := c.domain.validate(c.issuers, c.dev)
 		if err == nil != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%+v, issuers %q: %v, want %q", c.domain, c.issuers, err, c.want)
+			t.Errorf("validate() of %+v with --issuers %q = %v, want %q", c.domain, c.issuers, err, c.want)
 		}
 	}
 }
 
-func TestDiscoveryDocumentIsIssuer(t *testing.T) {
+// --issuer may be the URL of the discovery document instead of the issuer itself.
+func TestIssuerFlagAcceptsDiscoveryURL(t *testing.T) {
 	d := DomainConfig{Issuer: "https://id.example/realms/a/.well-known/openid-configuration"}
 	if i, ok := d.issuer(); !ok || i.Name != "https://id.example/realms/a" || !i.Discovery {
-		t.Errorf("%+v", i)
+		t.Errorf("issuer() = %+v, want https://id.example/realms/a with discovery", i)
 	}
 }
 
-// A node alone makes its fingerprint key once, for its user only, and never beside a journal that
-// has records under another.
-func TestOwnKey(t *testing.T) {
+// A single node generates its fingerprint key once, in a file that only its user can read. It never replaces the lost
+// key of an existing journal.
+func TestLoadOrCreateKey(t *testing.T) {
 	dir := t.TempDir()
 	first, err := loadOrCreateKey(dir)
 	if err != nil || first == (revocation.Key{}) {
-		t.Fatalf("%v, %v", first, err)
+		t.Fatalf("loadOrCreateKey() = %v, %v, want a new key", first, err)
 	}
 	path := filepath.Join(dir, ownKeyFile)
 	if info, err := os.Stat(path); err != nil || !modetest.Has(info, 0o600) {
-		t.Errorf("%v, %v", info, err)
+		t.Errorf("Stat of the key file = %v, %v, want mode 0600", info, err)
 	}
+
+	// Later starts and a restore use the same key.
 	if err := os.MkdirAll(filepath.Join(dir, journalDir, "x"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	if again, err := loadOrCreateKey(dir); err != nil || again != first {
-		t.Errorf("again: %v", err)
+		t.Errorf("the second loadOrCreateKey() = %v, %v, want the first key", again, err)
 	}
 	if forRestore, err := (Data{}).key(dir); err != nil || forRestore != first {
-		t.Errorf("for restore: %v", err)
+		t.Errorf("Data.key() = %v, %v, want the first key", forRestore, err)
 	}
+
+	// The key is lost, but the journal is still there.
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := loadOrCreateKey(dir); err == nil || !strings.Contains(err.Error(), path) {
-		t.Errorf("a journal without its key: %v", err)
+		t.Errorf("loadOrCreateKey() with a journal but no key = %v, want an error that names the key file", err)
 	}
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("a new key: %v", err)
+		t.Errorf("Stat of the key file = %v, want it to stay missing", err)
 	}
 }
 
-// A node with --dev says at once why it cannot join one without.
-func TestDevJoinsDev(t *testing.T) {
+// A node with --dev refuses to join a node without --dev, and says why.
+func TestDevNodeJoinsOnlyDevNodes(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "secret.txt")
 	if err := os.WriteFile(file, []byte("super-secret\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	r := run(t, AgentConfig{NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), Domain: DomainConfig{SecretFiles: []string{file}}})
+	r := startAgent(t, AgentConfig{
+		NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(),
+		Domain: DomainConfig{SecretFiles: []string{file}},
+	})
+
 	err := Agent(t.Context(), AgentConfig{
 		Dev: true, NodeName: "n2", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(),
-		Cluster: gossip(r.url),
+		Cluster: joinConfig(r.url),
 	})
 	if !errors.Is(err, errNotDev) {
-		t.Errorf("it joins a node without --dev: %v", err)
+		t.Errorf("Agent() = %v, want errNotDev", err)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -16,7 +17,8 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-func TestDevIdentitySurvives(t *testing.T) {
+// A dev node stores its keys in one private file, and gets the same keys at its next start.
+func TestDevIdentitySurvivesRestart(t *testing.T) {
 	dir := t.TempDir()
 	first, err := devIdentity(dir, nil)
 	if err != nil {
@@ -27,31 +29,34 @@ func TestDevIdentitySurvives(t *testing.T) {
 		t.Fatal(err)
 	}
 	if first.key != second.key || first.key == (revocation.Key{}) {
-		t.Error("the fingerprint key is another, or none")
+		t.Error("the second devIdentity() has another fingerprint key or none, want that of the first")
 	}
 	if string(first.issuer.JWKS()) != string(second.issuer.JWKS()) {
-		t.Error("the issuer's keys are others")
+		t.Error("the second devIdentity() has other issuer keys, want those of the first")
 	}
+
 	info, err := os.Stat(filepath.Join(dir, identityFile))
 	if err != nil || !modetest.Has(info, 0o600) {
-		t.Errorf("mode %v, %v; want 0600", info.Mode(), err)
+		t.Errorf("the identity file has the mode %v (%v), want 0600", info.Mode(), err)
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil || len(entries) != 1 {
-		t.Errorf("left behind: %v, %v", entries, err)
+		t.Errorf("ReadDir() = %v, %v, want only the identity file", entries, err)
 	}
+
 	// Another node has other keys.
 	other, err := devIdentity(t.TempDir(), nil)
 	if err != nil || other.key == first.key {
-		t.Errorf("two nodes made the same key (%v)", err)
+		t.Errorf("devIdentity() in another directory returns the same key or fails (%v), want a new key", err)
 	}
+
 	if _, err := second.issuer.Mint(devissuer.Params{Sub: "alice"}, time.Now()); err != nil {
-		t.Error(err)
+		t.Errorf("Mint() with the loaded issuer = %v, want no error", err)
 	}
 }
 
-// TestDevIdentityOnce: processes that start together agree on one identity.
-func TestDevIdentityOnce(t *testing.T) {
+// Processes that start together in one directory agree on one identity.
+func TestDevIdentityConcurrentStarts(t *testing.T) {
 	dir := t.TempDir()
 	keys := make([]revocation.Key, 8)
 	var wg sync.WaitGroup
@@ -69,14 +74,17 @@ func TestDevIdentityOnce(t *testing.T) {
 		})
 	}
 	wg.Wait()
+
 	for _, k := range keys {
 		if k != keys[0] {
-			t.Fatal("they have different keys")
+			t.Fatalf("devIdentity() returned the keys %v, want them all equal", keys)
 		}
 	}
 }
 
-func TestDevIdentityRefuses(t *testing.T) {
+// A damaged identity file is an error, and so is a missing one if there is a journal.
+func TestDevIdentityRefusesBadFiles(t *testing.T) {
+	// good returns a directory with a valid identity file, and the file's content.
 	good := func(t *testing.T) (dir string, stored map[string]any) {
 		t.Helper()
 		dir = t.TempDir()
@@ -92,6 +100,7 @@ func TestDevIdentityRefuses(t *testing.T) {
 		}
 		return dir, stored
 	}
+
 	for name, tc := range map[string]struct {
 		change func(map[string]any)
 		want   string
@@ -99,8 +108,11 @@ func TestDevIdentityRefuses(t *testing.T) {
 		"other version": {func(m map[string]any) { m["version"] = 2 }, "version 2"},
 		"unknown key":   {func(m map[string]any) { m["more"] = 1 }, "malformed"},
 		"short key":     {func(m map[string]any) { m["fingerprint_key"] = "00" }, "fingerprint_key: malformed"},
-		"zero key":      {func(m map[string]any) { m["fingerprint_key"] = strings.Repeat("0", 32) }, "fingerprint_key: out of range"},
-		"no issuer":     {func(m map[string]any) { m["issuer"] = nil }, "issuer"},
+		"zero key": {
+			func(m map[string]any) { m["fingerprint_key"] = strings.Repeat("0", 32) },
+			"fingerprint_key: out of range",
+		},
+		"no issuer": {func(m map[string]any) { m["issuer"] = nil }, "issuer"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, stored := good(t)
@@ -112,29 +124,33 @@ func TestDevIdentityRefuses(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(dir, identityFile), b, 0o600); err != nil {
 				t.Fatal(err)
 			}
+
 			_, err = devIdentity(dir, nil)
 			if err == nil || !strings.Contains(err.Error(), tc.want) {
-				t.Errorf("%v, want %q", err, tc.want)
+				t.Errorf("devIdentity() = %v, want an error with %q", err, tc.want)
 			}
-			if key := stored["fingerprint_key"].(string); err != nil && len(key) == 32 && strings.Contains(err.Error(), key) {
-				t.Error("the error quotes the key")
+			if key := stored["fingerprint_key"].(string); err != nil && len(key) == 32 &&
+				strings.Contains(err.Error(), key) {
+				t.Error("the error of devIdentity() quotes the key, want it kept secret")
 			}
 		})
 	}
+
 	t.Run("journal without identity", func(t *testing.T) {
 		dir := t.TempDir()
 		if err := os.MkdirAll(filepath.Join(dir, journalDir, "x"), 0o700); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := devIdentity(dir, nil); err == nil || !strings.Contains(err.Error(), "there is a journal") {
-			t.Errorf("%v", err)
+			t.Errorf("devIdentity() = %v, want an error that mentions the journal", err)
 		}
 		if _, err := os.Stat(filepath.Join(dir, identityFile)); !os.IsNotExist(err) {
-			t.Errorf("a new identity was made: %v", err)
+			t.Errorf("Stat of the identity file = %v, want it to stay missing", err)
 		}
 	})
 }
 
+// A key file must have exactly 32 hex digits, which are not all zero.
 func TestReadKey(t *testing.T) {
 	dir := t.TempDir()
 	for text, want := range map[string]string{
@@ -151,16 +167,18 @@ func TestReadKey(t *testing.T) {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		key, err := ReadKey(path)
 		switch {
 		case want == "" && (err != nil || key[1] != 1):
-			t.Errorf("%q: %v, %v", text, key, err)
+			t.Errorf("ReadKey() of %q = %v, %v, want that key", text, key, err)
 		case want != "" && (err == nil || !strings.Contains(err.Error(), want)):
-			t.Errorf("%.40q: %v, want %q", text, err, want)
+			t.Errorf("ReadKey() of %.40q = %v, want an error with %q", text, err, want)
 		}
 	}
 }
 
+// readIssuers parses durations, resolves file names relative to the issuers file, and explains what is malformed.
 func TestReadIssuers(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "issuers.json")
@@ -175,10 +193,15 @@ func TestReadIssuers(t *testing.T) {
 		}
 		return out, err
 	}
-	got, err := read(`{"issuers":[{"issuer":"https://a.example","keys_file":"k.json","max_token_lifetime":"15m","skew":"2s"},{"issuer":"b","keys_file":"/k"}]}`)
-	if err != nil || len(got) != 2 || got[0] != "https://a.example "+filepath.Join(dir, "k.json")+" 15m0s 2s" || got[1] != "b /k 0s 0s" {
-		t.Errorf("%q, %v", got, err)
+
+	got, err := read(`{"issuers":[` +
+		`{"issuer":"https://a.example","keys_file":"k.json","max_token_lifetime":"15m","skew":"2s"},` +
+		`{"issuer":"b","keys_file":"/k"}]}`)
+	want := []string{"https://a.example " + filepath.Join(dir, "k.json") + " 15m0s 2s", "b /k 0s 0s"}
+	if err != nil || !slices.Equal(got, want) {
+		t.Errorf("readIssuers() = %q, %v, want %q", got, err, want)
 	}
+
 	for text, want := range map[string]string{
 		``:                           "malformed",
 		`{}`:                         "at least one issuer",
@@ -189,27 +212,30 @@ func TestReadIssuers(t *testing.T) {
 		`{"issuers":[{"skew":"5"}]}`: `a duration must be written as "30s"`,
 	} {
 		if _, err := read(text); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", text, err, want)
+			t.Errorf("readIssuers() of %s = %v, want an error with %q", text, err, want)
 		}
 	}
 }
 
+// For any input, parseIssuers uses bounded memory, and returns either an error or issuers with absolute key paths.
 func FuzzIssuers(f *testing.F) {
 	for _, seed := range []string{
 		`{"issuers":[{"issuer":"https://a.example","keys_file":"k.json","max_token_lifetime":"15m","skew":"2s","algorithms":["EdDSA"]},{"issuer":"b","discovery":true}]}`, ``, `{}`, `{"issuers":[{}]} {}`, `{"issuers":[{"skew":5}]}`, `{"issuers":[null,{}]}`,
 	} {
 		f.Add([]byte(seed))
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var issuers []token.Issuer
 		var err error
-		alloctest.AtMost(t, 500*len(b)+256<<10, func() { issuers, err = parseIssuers(b, "/etc/revokd/issuers.json") }) // an issuer of three bytes is one of 200, twice
+		// Three bytes of input can become an issuer of 200 bytes, which is then copied.
+		alloctest.AtMost(t, 500*len(b)+256<<10, func() { issuers, err = parseIssuers(b, "/etc/revokd/issuers.json") })
 		if (len(issuers) == 0) == (err == nil) {
-			t.Fatalf("%d issuers, %v", len(issuers), err)
+			t.Fatalf("parseIssuers() = %d issuers, %v, want either issuers or an error", len(issuers), err)
 		}
 		for _, i := range issuers {
 			if i.KeysFile != "" && !filepath.IsAbs(i.KeysFile) {
-				t.Fatalf("keys in %q, wherever that is", i.KeysFile)
+				t.Fatalf("parseIssuers() returns the KeysFile %q, want an absolute path", i.KeysFile)
 			}
 		}
 	})

@@ -10,8 +10,9 @@ import (
 	"testing"
 )
 
-// Each issuers file in the guide for providers is valid. It is not valid without its secrets, and a copy has them.
-func TestIssuersOfProviders(t *testing.T) {
+// Each issuers file in the docs about identity providers is valid once the secret files that it names exist, and
+// FilesOfIssuers lists exactly those.
+func TestDocumentedIssuersFiles(t *testing.T) {
 	guide, err := os.ReadFile("../../docs/guide/identity-providers.md")
 	if err != nil {
 		t.Fatal(err)
@@ -24,8 +25,9 @@ func TestIssuersOfProviders(t *testing.T) {
 
 	files := regexp.MustCompile("```json\n(\\{\"issuers\"[^`]*)```").FindAllSubmatch(guide, -1)
 	if len(files) < 7 {
-		t.Fatalf("the guide has %d files", len(files))
+		t.Fatalf("the docs have %d issuers files, want at least 7", len(files))
 	}
+
 	for _, file := range files {
 		dir := t.TempDir()
 		write := func(name, text string) string {
@@ -35,16 +37,19 @@ func TestIssuersOfProviders(t *testing.T) {
 			return filepath.Join(dir, name)
 		}
 		path := write("issuers.json", string(file[1]))
+
+		// Create the secret files one by one. Validate must fail as long as one is missing.
 		secrets := regexp.MustCompile(`\w+\.txt`).FindAllString(string(file[1]), -1)
 		for _, name := range secrets {
 			_, err := Validate(path, "")
 			if !strings.Contains(fmt.Sprint(err), ".secret_file: cannot read the file in "+dir) {
-				t.Errorf("without %s: %v", name, err)
+				t.Errorf("Validate() without %s = %v, want an error about its secret_file", name, err)
 			}
 			write(name, strings.Repeat("s", 32)+"\r\n")
 		}
+
 		if got, err := FilesOfIssuers(path); err != nil || !slices.Equal(got, secrets) {
-			t.Errorf("%s: %q, %v", file[1], got, err)
+			t.Errorf("FilesOfIssuers() of %s = %q, %v, want %q", file[1], got, err, secrets)
 		}
 	}
 }

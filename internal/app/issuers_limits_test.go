@@ -10,17 +10,18 @@ import (
 	"testing"
 )
 
+// The token cache gets a third of the heap limit, but at most 64 MiB.
 func TestTokenCacheFollowsTheHeap(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
 	for heap, want := range map[int64]int64{math.MaxInt64: 64 << 20, 192 << 20: 64 << 20, 48 << 20: 16 << 20} {
 		debug.SetMemoryLimit(heap)
 		if got := tokenCacheBytes(); got != want || debug.SetMemoryLimit(-1) != heap {
-			t.Errorf("a heap of %d: a cache of %d, want %d", heap, got, want)
+			t.Errorf("tokenCacheBytes() with a heap limit of %d = %d, want %d and the limit unchanged", heap, got, want)
 		}
 	}
 }
 
-// What the nodes could not store or write for does not pass the validation.
+// Validate enforces the limits on the number of issuers, the size of their settings, and the issuers in one user pool.
 func TestValidateManyIssuers(t *testing.T) {
 	for _, c := range []struct {
 		count            int
@@ -45,7 +46,7 @@ func TestValidateManyIssuers(t *testing.T) {
 
 		_, err := Validate(file, "")
 		if (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
-			t.Errorf("%d issuers: %v, want %q", c.count, err, c.want)
+			t.Errorf("Validate() of %d issuers = %v, want %q", c.count, err, c.want)
 		}
 	}
 }

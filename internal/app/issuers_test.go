@@ -7,12 +7,13 @@ import (
 	"testing"
 )
 
-// The page about the file has a row for each field, and no other.
-func TestIssuersPage(t *testing.T) {
+// The table about the issuers file in docs/guide/tokens.md has a row for each field, and no other.
+func TestIssuerFieldsAreDocumented(t *testing.T) {
 	page, err := os.ReadFile("../../docs/guide/tokens.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, section, _ := strings.Cut(string(page), "\n## The issuers file\n")
 	var rows []string
 	for line := range strings.Lines(section) {
@@ -21,17 +22,19 @@ func TestIssuersPage(t *testing.T) {
 			rows = append(rows, name)
 		}
 	}
+
 	if got, want := strings.Join(rows, "\n"), strings.Join(issuerFields(), "\n"); got != want {
-		t.Errorf("rows:\n%s\n\nfields:\n%s", got, want)
+		t.Errorf("tokens.md has the rows:\n%s\n\nwant:\n%s", got, want)
 	}
 }
 
-// What people write is read, or the message says how to write it.
-func TestIssuersAsWritten(t *testing.T) {
+// Validate accepts the usual ways to write an issuers file. For a mistake, its error names the field or the fix.
+func TestValidateIssuersFile(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "s"), []byte("secret\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	path := filepath.Join(dir, "issuers.json")
 	for text, want := range map[string]string{
 		`{"issuers":[{"issuer":"","secret_file":"s","max_token_lifetime":"7d","lifetime_without_iat":"30m"}]}`:     "",
@@ -53,7 +56,7 @@ func TestIssuersAsWritten(t *testing.T) {
 		}
 		_, err := Validate(path, "")
 		if err == nil != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", text, err, want)
+			t.Errorf("Validate() of %s = %v, want %q", text, err, want)
 		}
 	}
 }

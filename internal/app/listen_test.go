@@ -14,8 +14,8 @@ import (
 	"github.com/revokd/revokd/internal/server"
 )
 
-// resolver answers for a few names; no test asks a real one.
-func resolver(_ context.Context, _, host string) ([]netip.Addr, error) {
+// fakeResolver resolves a few fixed names, so that no test needs DNS.
+func fakeResolver(_ context.Context, _, host string) ([]netip.Addr, error) {
 	switch host {
 	case "localhost":
 		return []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("::1")}, nil
@@ -29,7 +29,8 @@ func resolver(_ context.Context, _, host string) ([]netip.Addr, error) {
 	return nil, errors.New("no such host")
 }
 
-func TestLoopback(t *testing.T) {
+// resolveLoopback accepts a host only if all its addresses are loopback addresses.
+func TestResolveLoopback(t *testing.T) {
 	for addr, want := range map[string]string{
 		"127.0.0.1:7950":          "127.0.0.1:7950",
 		"127.8.9.10:1":            "127.8.9.10:1",
@@ -37,11 +38,12 @@ func TestLoopback(t *testing.T) {
 		"[::1]:7950":              "[::1]:7950",
 		"[::ffff:127.0.0.1]:7950": "127.0.0.1:7950",
 	} {
-		got, err := resolveLoopback(t.Context(), addr, resolver)
+		got, err := resolveLoopback(t.Context(), addr, fakeResolver)
 		if err != nil || got.String() != want {
-			t.Errorf("%s: %s, %v; want %s", addr, got, err, want)
+			t.Errorf("resolveLoopback(%q) = %s, %v, want %s", addr, got, err, want)
 		}
 	}
+
 	for addr, want := range map[string]string{
 		"0.0.0.0:7950":              "all interfaces",
 		":7950":                     "all interfaces",
@@ -64,28 +66,29 @@ func TestLoopback(t *testing.T) {
 		"0x7f000001:7950":           "does not resolve",
 		"0:7950":                    "does not resolve",
 	} {
-		got, err := resolveLoopback(t.Context(), addr, resolver)
+		got, err := resolveLoopback(t.Context(), addr, fakeResolver)
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %s, %v; want %q", addr, got, err, want)
+			t.Errorf("resolveLoopback(%q) = %s, %v, want an error with %q", addr, got, err, want)
 		}
 	}
 }
 
+// Listening on all interfaces is refused without TLS. A dev node is refused even if remote callers are allowed.
 func TestListenRefusesNonLoopback(t *testing.T) {
 	for _, dev := range []bool{false, true} {
-		ln, err := listen(t.Context(), apiFlag, "0.0.0.0:0", dev, dev, resolver)
+		ln, err := listen(t.Context(), apiFlag, "0.0.0.0:0", dev, dev, fakeResolver)
 		if err == nil {
 			ln.Close()
-			t.Fatal("it listens on all interfaces")
+			t.Fatalf("listen(0.0.0.0:0) with dev=%v succeeds, want an error", dev)
 		}
 		if !strings.Contains(err.Error(), "Use --tls-cert, --tls-key and --tls-ca") {
-			t.Errorf("the error does not say why: %v", err)
+			t.Errorf("listen(0.0.0.0:0) = %v, want advice about the TLS flags", err)
 		}
 	}
 }
 
-// With TLS any address will do.
-func TestAnywhere(t *testing.T) {
+// If remote callers are allowed, as with TLS, a node may listen on any well-formed address.
+func TestResolveAny(t *testing.T) {
 	for addr, want := range map[string]string{
 		"127.0.0.1:7950":   "127.0.0.1:7950",
 		"0.0.0.0:7950":     "0.0.0.0:7950",
@@ -93,47 +96,52 @@ func TestAnywhere(t *testing.T) {
 		"192.168.1.7:0":    "192.168.1.7:0",
 		"lan.example:7950": "192.168.1.7:7950",
 	} {
-		got, err := resolveAny(t.Context(), addr, resolver)
+		got, err := resolveAny(t.Context(), addr, fakeResolver)
 		if err != nil || got.String() != want {
-			t.Errorf("%s: %s, %v; want %s", addr, got, err, want)
+			t.Errorf("resolveAny(%q) = %s, %v, want %s", addr, got, err, want)
 		}
 	}
+
 	for _, addr := range []string{"127.0.0.1", "127.0.0.1:http", "empty.example:1", "nowhere.example:1"} {
-		if got, err := resolveAny(t.Context(), addr, resolver); err == nil {
-			t.Errorf("%s: %s", addr, got)
+		if got, err := resolveAny(t.Context(), addr, fakeResolver); err == nil {
+			t.Errorf("resolveAny(%q) = %s, want an error", addr, got)
 		}
 	}
-	ln, err := listen(t.Context(), apiFlag, "0.0.0.0:0", false, true, resolver)
+
+	ln, err := listen(t.Context(), apiFlag, "0.0.0.0:0", false, true, fakeResolver)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("listen(0.0.0.0:0) = %v, want no error", err)
 	}
 	ln.Close()
 }
 
-func TestTakenPort(t *testing.T) {
+// A port that is in use is an error, except for a dev node, which takes a free port instead.
+func TestListenOnTakenPort(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer taken.Close()
 	addr := taken.Addr().String()
-	if ln, err := listen(t.Context(), apiFlag, addr, false, false, resolver); err == nil {
+
+	if ln, err := listen(t.Context(), apiFlag, addr, false, false, fakeResolver); err == nil {
 		ln.Close()
-		t.Error("a taken port was replaced without --dev")
+		t.Error("listen() on a taken port succeeds without --dev, want an error")
 	}
-	ln, err := listen(t.Context(), apiFlag, addr, true, false, resolver)
+
+	ln, err := listen(t.Context(), apiFlag, addr, true, false, fakeResolver)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer ln.Close()
 	got := ln.Addr().(*net.TCPAddr)
 	if got.String() == addr || !got.IP.IsLoopback() {
-		t.Errorf("listens on %s", got)
+		t.Errorf("listen() with --dev listens on %s, want another port on loopback", got)
 	}
 }
 
-// A node that listens beyond loopback without TLS says so.
-func TestInsecureIsSaid(t *testing.T) {
+// --insecure shows up as a health condition, and conflicts with --dev and with TLS.
+func TestInsecureFlag(t *testing.T) {
 	a := &agent{cfg: AgentConfig{Edge: edge.Config{Insecure: true}}, verifier: withSecret(DomainConfig{}).verifier(t)}
 	a.edge = &edge.Edge{Server: must(server.New(server.Config{Guard: access.NewGuard(access.Config{Now: time.Now})}))}
 	if got := notesOf(a.conditions); !strings.Contains(got, "insecure: anybody who reaches the API") {
@@ -142,10 +150,13 @@ func TestInsecureIsSaid(t *testing.T) {
 
 	for name, cfg := range map[string]AgentConfig{
 		"dev": {Dev: true, DataDir: "d", Edge: edge.Config{Insecure: true}},
-		"TLS": {DataDir: "d", NodeName: "n", KeyFile: "k", IssuersFile: "i", Edge: edge.Config{Insecure: true}, TLS: TLSConfig{"a", "b", "c"}},
+		"TLS": {
+			DataDir: "d", NodeName: "n", KeyFile: "k", IssuersFile: "i", Edge: edge.Config{Insecure: true},
+			TLS: TLSConfig{"a", "b", "c"},
+		},
 	} {
 		if err := cfg.validate(); err == nil || !strings.Contains(err.Error(), "--insecure: conflict") {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("validate() of --insecure with %s = %v, want a conflict", name, err)
 		}
 	}
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// A node without an issuer judges claims, and refuses every token.
+// A node with --no-issuer checks claims that the caller has verified, and refuses every raw token.
 func TestNoIssuer(t *testing.T) {
-	r := run(t, AgentConfig{
+	r := startAgent(t, AgentConfig{
 		NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), Domain: DomainConfig{NoIssuer: true},
 	})
 	service := revokdv1connect.NewRevocationServiceClient(http.DefaultClient, r.url)
@@ -31,6 +31,7 @@ func TestNoIssuer(t *testing.T) {
 		}
 		return res.Msg.GetVerdict()
 	}
+
 	eventually(t, "the claims are active", func() bool { return verdict("ann") == revokdv1.Verdict_VERDICT_ACTIVE })
 	ann := &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Who{Who: &revokdv1.Who{User: "ann"}}}
 	if _, err := service.Revoke(t.Context(), connect.NewRequest(ann)); err != nil {
@@ -38,8 +39,9 @@ func TestNoIssuer(t *testing.T) {
 	}
 	if ann, bob := verdict("ann"), verdict("bob"); ann != revokdv1.Verdict_VERDICT_REVOKED ||
 		bob != revokdv1.Verdict_VERDICT_ACTIVE {
-		t.Errorf("ann is %s, and bob is %s", ann, bob)
+		t.Errorf("after revoking ann, Check = %s for ann and %s for bob, want revoked and active", ann, bob)
 	}
+
 	for _, claims := range []jwt.MapClaims{{}, {"iss": ""}, {"iss": "https://id.example"}} {
 		claims["sub"], claims["exp"] = "bob", now+300
 		raw, err := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString([]byte("secret"))
@@ -49,11 +51,13 @@ func TestNoIssuer(t *testing.T) {
 		check := &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: raw}}
 		_, err = service.Check(t.Context(), connect.NewRequest(check))
 		if connect.CodeOf(err) != connect.CodeInvalidArgument {
-			t.Errorf("%v: %v", claims, err)
+			t.Errorf("Check of a token with %v = %v, want invalid_argument", claims, err)
 		}
 	}
+
+	// The refused tokens cause no warning.
 	status, err := service.Status(t.Context(), connect.NewRequest(&revokdv1.StatusRequest{}))
 	if err != nil || len(status.Msg.GetNotes()) > 0 {
-		t.Errorf("%v, %v", status, err)
+		t.Errorf("Status() = %v, %v, want no notes", status, err)
 	}
 }

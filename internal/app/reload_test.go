@@ -1,13 +1,11 @@
 package app
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -16,31 +14,15 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/app/edge"
+	"github.com/revokd/revokd/internal/testkit/logtest"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-type lockedBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *lockedBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(p)
-}
-
-func (l *lockedBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
-}
-
-// SIGHUP takes the issuers and the files of TLS, and none of them if one cannot be used.
-func TestReload(t *testing.T) {
+// SIGHUP reloads the issuers, the settings and the TLS files, or none of them if one is invalid.
+func TestReloadIsAllOrNothing(t *testing.T) {
 	t.Parallel()
-	files := certificates(t, "prod", "n1")["n1"]
+	files := issueCertificates(t, "prod", "n1")["n1"]
 	dir := t.TempDir()
 	put := func(path, text string) {
 		t.Helper()
@@ -62,11 +44,13 @@ func TestReload(t *testing.T) {
 		}
 		put(filepath.Join(dir, "issuers.json"), `{"issuers":[`+strings.Join(list, ",")+`]}`)
 	}
+
+	// Start a node with one issuer.
 	issuers("https://a.example")
 	signals := make(chan os.Signal)
-	logged := new(lockedBuffer)
+	logged := new(logtest.Buffer)
 	var applied atomic.Int32 // counts only signals, because there is no ConfigFile to poll
-	r := run(t, AgentConfig{
+	r := startAgent(t, AgentConfig{
 		NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), TLS: files,
 		KeyFile: filepath.Join(dir, "key"), IssuersFile: filepath.Join(dir, "issuers.json"),
 		Reread: func() (edge.Rates, func(), error) { return edge.Rates{}, func() { applied.Add(1) }, nil },
@@ -82,15 +66,18 @@ func TestReload(t *testing.T) {
 		return res.Msg.GetIssuers()
 	}
 	eventually(t, "the journal is read", func() bool { return slices.Equal(known(), []string{"https://a.example"}) })
+
+	// reload sends SIGHUP until the log has a new line with want.
 	reload := func(want string) {
 		t.Helper()
 		before := strings.Count(logged.String(), want)
-		eventually(t, want, func() bool { // one that comes while the journal is read is refused
+		eventually(t, want, func() bool { // a node that is still reading its journal refuses to reload
 			signals <- syscall.SIGHUP
 			return strings.Count(logged.String(), want) > before
 		})
 	}
 
+	// A broken certificate fails the reload, although the new issuers file is valid.
 	issuers("https://a.example", "https://b.example")
 	certificate, err := os.ReadFile(files.Cert)
 	if err != nil {
@@ -99,16 +86,21 @@ func TestReload(t *testing.T) {
 	put(files.Cert, "half a certificate")
 	reload("nothing was reloaded")
 	if applied.Load() != 0 {
-		t.Error("half of a reload")
+		t.Error("a failed reload has applied the settings, want nothing applied")
 	}
+
+	// With the certificate repaired, everything is applied.
 	put(files.Cert, string(certificate))
 	reload("reloaded: issuers=2 tls=true")
 	if got := known(); !slices.Equal(got, []string{"https://a.example", "https://b.example"}) || applied.Load() == 0 {
-		t.Errorf("issuers: %q; the settings were applied %d times", got, applied.Load())
+		t.Errorf("the reload gives the issuers %q and applies the settings %d times, want a and b, and at least 1",
+			got, applied.Load())
 	}
+
+	// An issuer without keys is invalid, so the former issuers stay.
 	put(filepath.Join(dir, "issuers.json"), `{"issuers":[{"issuer":"https://c.example"}]}`)
 	reload("nothing was reloaded")
 	if got := known(); len(got) != 2 {
-		t.Errorf("issuers after a bad file: %q", got)
+		t.Errorf("after a failed reload the issuers are %q, want the former two", got)
 	}
 }

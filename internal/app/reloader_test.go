@@ -19,42 +19,50 @@ import (
 
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/shared/health"
+	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/node"
 )
 
-// watched is a file under a reloader. Its content is invalid if it starts with "bad".
-type watched struct {
+// watchedFile is a file under a reloader. Its content is invalid if it starts with "bad".
+type watchedFile struct {
 	fileGroup
-	path    string
-	applied []string
-	refuse  error  // the result of applying it
-	during  func() // runs while it is loaded
+	path     string
+	applied  []string
+	applyErr error  // the result of applying it
+	onLoad   func() // runs while it is loaded
 }
 
-func watch(t *testing.T, flag string) *watched {
-	w := &watched{path: save(t, filepath.Join(t.TempDir(), "file"), "one"), during: func() {}}
+func newWatchedFile(t *testing.T, flag string) *watchedFile {
+	w := &watchedFile{path: writeFile(t, filepath.Join(t.TempDir(), "file"), "one"), onLoad: func() {}}
 	w.flag, w.paths = flag, fixedPaths(w.path, "")
 	w.load = func(bool) (applyFunc, error) {
-		w.during()
+		w.onLoad()
 		text, err := os.ReadFile(w.path)
 		if strings.HasPrefix(string(text), "bad") {
 			err = errors.New(string(text))
 		}
 		return func(context.Context) error {
-			if w.refuse == nil {
+			if w.applyErr == nil {
 				w.applied = append(w.applied, string(text))
 			}
-			return w.refuse
+			return w.applyErr
 		}, err
 	}
 	return w
 }
 
+// The reloader applies a changed file once it is stable, and warns as long as a file is refused. A poll treats each
+// group of files separately, but a signal applies all or none.
 func TestReloader(t *testing.T) {
 	t.Parallel()
-	a, b, logged := watch(t, "--a"), watch(t, "--b"), new(lockedBuffer)
+	a := newWatchedFile(t, "--a")
+	b := newWatchedFile(t, "--b")
+	logged := new(logtest.Buffer)
 	r := newReloader(hclog.New(&hclog.LoggerOptions{Output: logged}), &a.fileGroup, &b.fileGroup)
-	subjects := map[string]bool{} // each gets one line in the log
+	subjects := map[string]bool{} // the distinct errors so far, each of which would be logged once
+
+	// step polls, and then checks the contents applied since the last step, the number of current warnings, and the
+	// number of distinct errors since the start.
 	step := func(what string, polls int, applied string, warnings, errorLines int) {
 		t.Helper()
 		for range polls {
@@ -63,90 +71,100 @@ func TestReloader(t *testing.T) {
 				subjects[c.Public+c.Subject] = true
 			}
 		}
-		got, lines := strings.Join(slices.Concat(a.applied, b.applied), " "), len(subjects)
+		got := strings.Join(slices.Concat(a.applied, b.applied), " ")
+		lines := len(subjects)
 		if got != applied || len(health.Gather(r.conditions).Lines()) != warnings || lines != errorLines {
-			t.Fatalf("%s: applied %q, warnings %q, log:\n%s", what, got, health.Gather(r.conditions).Lines(), logged)
+			t.Fatalf("%s: applied %q with the warnings %q and %d errors so far, want %q, %d and %d; log:\n%s",
+				what, got, health.Gather(r.conditions).Lines(), lines, applied, warnings, errorLines, logged)
 		}
 		a.applied, b.applied = nil, nil
 	}
 	step("no change", 2*retryPolls, "", 0, 0)
 
+	// A change is detected by content.
 	written := must(os.Stat(a.path)).ModTime()
-	if err := os.Chtimes(save(t, a.path, "two"), written, written); err != nil {
+	if err := os.Chtimes(writeFile(t, a.path, "two"), written, written); err != nil {
 		t.Fatal(err)
 	}
 	step("same size and mtime", 5, "two", 0, 0)
 
+	// A file that is still being written is not applied.
 	for _, half := range []string{"", "th"} {
-		save(t, a.path, half)
+		writeFile(t, a.path, half)
 		step("half written", 1, "", 0, 0)
 	}
-	save(t, a.path, "three")
+	writeFile(t, a.path, "three")
 	step("complete", 2, "three", 0, 0)
 
-	save(t, a.path, "four")
-	a.during = func() { save(t, a.path, "fi") }
+	writeFile(t, a.path, "four")
+	a.onLoad = func() { writeFile(t, a.path, "fi") }
 	step("written while it is loaded", 2, "", 0, 0)
-	a.during = func() {}
+	a.onLoad = func() {}
 
-	save(t, a.path, "bad")
-	save(t, b.path, "five")
+	// An invalid file causes a warning until it is repaired.
+	writeFile(t, a.path, "bad")
+	writeFile(t, b.path, "five")
 	step("a broken file beside a good one", 2*retryPolls, "five", 1, 1)
 	if err := os.Remove(a.path); err != nil {
 		t.Fatal(err)
 	}
 	step("missing", 2*retryPolls, "", 1, 2)
-	save(t, a.path, "three")
+	writeFile(t, a.path, "three")
 	step("restored", 2, "three", 0, 2)
 
-	save(t, a.path, "six")
-	a.refuse = node.ErrNotReady
+	// A valid file that the node cannot apply is tried again.
+	writeFile(t, a.path, "six")
+	a.applyErr = node.ErrNotReady
 	step("the journal is being read", 3, "", 0, 2)
-	a.refuse = errors.New("the disk is full")
+	a.applyErr = errors.New("the disk is full")
 	step("cannot be applied", 1, "", 1, 3)
-	a.refuse = nil
+	a.applyErr = nil
 	step("tried again", retryPolls, "six", 0, 3)
 
-	save(t, a.path, "seven")
-	save(t, b.path, "bad")
+	// A signal reloads all groups together.
+	writeFile(t, a.path, "seven")
+	writeFile(t, b.path, "bad")
 	if r.reloadAll(t.Context()) == nil {
-		t.Error("a signal accepts a broken file")
+		t.Error("reloadAll() with a broken file = nil, want an error")
 	}
 	step("a signal applies all or none", 0, "", 0, 3)
 	step("polls go on after it", 2, "seven", 1, 4)
-	save(t, b.path, "eight")
+	writeFile(t, b.path, "eight")
 	if err := r.reloadAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	step("polls do not repeat a signal's work", 3, "seven eight", 0, 4)
 }
 
-// A truncated configuration file is valid, and would reset the rates.
+// An empty --config file is loaded only on SIGHUP. It is valid, but may be half written, and would reset the rates.
 func TestEmptyConfigNeedsSignal(t *testing.T) {
 	t.Parallel()
-	a := &agent{cfg: AgentConfig{ConfigFile: save(t, filepath.Join(t.TempDir(), "config.yaml"), "")}}
+	a := &agent{cfg: AgentConfig{ConfigFile: writeFile(t, filepath.Join(t.TempDir(), "config.yaml"), "")}}
 	a.cfg.Reread = func() (edge.Rates, func(), error) { return edge.Rates{}, nil, nil }
 	for _, signaled := range []bool{false, true} {
 		if _, err := a.loadSettings(signaled); (err == nil) != signaled {
-			t.Errorf("signaled %v: %v", signaled, err)
+			t.Errorf("loadSettings(signaled=%v) = %v, want an error only without the signal", signaled, err)
 		}
 	}
 }
 
-// Nodes, gateways and sidecars follow a Kubernetes Secret, whose link ..data the kubelet swaps.
+// Nodes, gateways and sidecars reload their issuers from a Kubernetes Secret volume, which the kubelet updates by
+// replacing the symbolic link ..data.
 func TestIssuersFollowSecretVolume(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS == "windows" {
 		t.Skip("symbolic links need a privilege")
 	}
+
+	// Lay out the volume as the kubelet does.
 	dir := t.TempDir()
 	keys := map[string]string{"old": oneSecret, "new": strings.ToUpper(oneSecret)}
 	publish := func(issuers string) {
 		t.Helper()
 		version := must(os.MkdirTemp(dir, ".."))
-		save(t, filepath.Join(version, "issuers.json"), issuers)
+		writeFile(t, filepath.Join(version, "issuers.json"), issuers)
 		for name, key := range keys {
-			save(t, filepath.Join(version, name), key)
+			writeFile(t, filepath.Join(version, name), key)
 		}
 		next := filepath.Join(dir, "..data_tmp")
 		if err := errors.Join(os.Symlink(version, next), os.Rename(next, filepath.Join(dir, "..data"))); err != nil {
@@ -159,12 +177,14 @@ func TestIssuersFollowSecretVolume(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	file := filepath.Join(dir, "issuers.json")
-	n := run(t, AgentConfig{NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), IssuersFile: file})
+	n := startAgent(t, AgentConfig{NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), IssuersFile: file})
 	urls := map[string]string{"node": n.url}
 	for kind := range followers {
 		urls[kind], _ = runFollower(t, kind, n.url, GatewayConfig{IssuersFile: file})
 	}
+
 	claims := jwt.MapClaims{"sub": "ann", "iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix()}
 	get := func(url, key string) (int, string) {
 		req := must(http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil))
@@ -176,6 +196,7 @@ func TestIssuersFollowSecretVolume(t *testing.T) {
 		defer res.Body.Close()
 		return res.StatusCode, string(must(io.ReadAll(res.Body)))
 	}
+	// expect waits until every server accepts tokens signed with one key, and rejects those signed with the other.
 	expect := func(what, accepted, rejected string, warns bool) {
 		t.Helper()
 		for kind, url := range urls {
@@ -188,6 +209,7 @@ func TestIssuersFollowSecretVolume(t *testing.T) {
 			})
 		}
 	}
+
 	expect("the first file", "old", "new", false)
 	publish(`{"issuers":[{"issuer":"","secret_file":"missing"}]}`)
 	expect("a broken file keeps the old key, and warns", "old", "new", true)
@@ -195,14 +217,15 @@ func TestIssuersFollowSecretVolume(t *testing.T) {
 	expect("the removed key is rejected", "new", "old", false)
 }
 
-// Each file that a server is given belongs to a group, and so does each file that the issuers file names.
+// The reloader notices a change of each file that a flag or the issuers file names.
 func TestEveryFileIsWatched(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	file := func(name string) string { return save(t, filepath.Join(dir, name), "one") }
-	issuers := save(t, filepath.Join(dir, "issuers.json"), `{"issuers":[
+	file := func(name string) string { return writeFile(t, filepath.Join(dir, name), "one") }
+	issuers := writeFile(t, filepath.Join(dir, "issuers.json"), `{"issuers":[
 		{"issuer":"a","keys_file":"keys","webhook":{"secret_file":"webhook"}},
 		{"issuer":"b","secret_file":["s1","s2"],"keycloak":{"secret_file":"keycloak"}}]}`)
+
 	for names, cfg := range map[string]AgentConfig{
 		"keys webhook s1 s2 keycloak issuers.json": {IssuersFile: issuers},
 		"jwt config secret credentials cert key ca": {
@@ -213,9 +236,9 @@ func TestEveryFileIsWatched(t *testing.T) {
 	} {
 		for name := range strings.FieldsSeq(names) {
 			r := (&agent{cfg: cfg}).newReloader()
-			save(t, filepath.Join(dir, name), "two")
+			writeFile(t, filepath.Join(dir, name), "two")
 			if !slices.ContainsFunc(r.groups, func(g *fileGroup) bool { return g.digest() != g.triedDigest }) {
-				t.Errorf("a change of %s goes unnoticed", name)
+				t.Errorf("no group's digest changes with the file %s, want one to", name)
 			}
 		}
 	}
@@ -224,21 +247,24 @@ func TestEveryFileIsWatched(t *testing.T) {
 // A gateway or sidecar presents a new certificate once its key has arrived too.
 func TestFollowerReloadsTLS(t *testing.T) {
 	t.Parallel()
-	files, next := certificates(t, "prod", "n1")["n1"], certificates(t, "prod", "n1")["n1"]
+	files := issueCertificates(t, "prod", "n1")["n1"]
+	next := issueCertificates(t, "prod", "n1")["n1"]
 	anyIssuer := DomainConfig{NoIssuer: true}
 	f := must(newFollower(GatewayConfig{TLS: files, Domain: anyIssuer, Logger: hclog.NewNullLogger()}))
 	presented := func() *x509.Certificate { return must(f.cfg.Client.TLS.GetClientCertificate(nil)).Leaf }
 	first := presented()
 	replace := func(path, from string) {
-		save(t, path, string(must(os.ReadFile(from))))
+		writeFile(t, path, string(must(os.ReadFile(from))))
 		f.reloader.poll(t.Context())
 		f.reloader.poll(t.Context())
 	}
+
 	replace(files.CA, next.CA)
 	replace(files.Cert, next.Cert)
 	if !presented().Equal(first) || len(health.Gather(f.reloader.conditions).Lines()) != 1 {
 		t.Errorf("without its key: want the first certificate and a warning, got %q", notesOf(f.reloader.conditions))
 	}
+
 	replace(files.Key, next.Key)
 	if presented().Equal(first) || len(health.Gather(f.reloader.conditions).Lines()) != 0 {
 		t.Errorf("with its key: want the new certificate and no warning, got %q", notesOf(f.reloader.conditions))

@@ -30,33 +30,35 @@ import (
 	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/internal/shared/transport/exchange"
+	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
 
-// tap opens connections, and counts those that the server closes.
-type tap struct {
-	t        *testing.T
-	byServer atomic.Int32
+// closeCounter opens connections, and counts those that the server closes.
+type closeCounter struct {
+	t              *testing.T
+	closedByServer atomic.Int32
 }
 
-func (p *tap) dial(_ context.Context, network, addr string) (net.Conn, error) {
+// dial connects through a relay, which sees the server close the connection whatever the client does.
+func (p *closeCounter) dial(_ context.Context, network, addr string) (net.Conn, error) {
 	server, err := net.Dial(network, addr)
 	if err != nil {
 		return nil, err
 	}
 	p.t.Cleanup(func() { server.Close() })
 	near, far := net.Pipe()
-	go io.Copy(server, far)             // the client's end of a connection is not passed on
-	received := make(chan []byte, 1000) // so that the end is seen although the client does not read
+	go io.Copy(server, far)             // does not pass on the client's Close
+	received := make(chan []byte, 1000) // buffered, so that a close is seen even if the client does not read
 	go func() {
 		defer close(received)
 		for {
 			b := make([]byte, 4096)
 			n, err := server.Read(b)
 			if err != nil {
-				p.byServer.Add(1)
+				p.closedByServer.Add(1)
 				return
 			}
 			received <- b[:n]
@@ -71,37 +73,37 @@ func (p *tap) dial(_ context.Context, network, addr string) (net.Conn, error) {
 	return near, nil
 }
 
-// visitor is a caller of a node, with connections of its own.
-type visitor struct {
-	*tap
+// testCaller is a caller of a node, with connections of its own.
+type testCaller struct {
+	*closeCounter
 	tls        *tls.Config
 	token      string
 	api, redis string
 }
 
-func (v visitor) http(rt http.RoundTripper) *http.Client {
+func (v testCaller) http(rt http.RoundTripper) *http.Client {
 	if v.token == "" {
 		return &http.Client{Transport: rt}
 	}
 	return &http.Client{Transport: &bearer.Transport{Base: rt, Token: v.token}}
 }
 
-func (v visitor) plain(h2 bool) *http.Client {
+func (v testCaller) ordinaryClient(h2 bool) *http.Client {
 	return v.http(&http.Transport{
 		TLSClientConfig: v.tls.Clone(), DialContext: v.dial, ForceAttemptHTTP2: h2,
 		HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: 16}, // a response that is not read stays unfinished
 	})
 }
 
-func (v visitor) post(c *http.Client, path, body string) io.Reader {
+func (v testCaller) post(c *http.Client, path, body string) io.Reader {
 	res := must(c.Post("https://"+v.api+path, "application/json", strings.NewReader(body)))
 	if res.StatusCode != http.StatusOK {
-		v.t.Fatalf("%s: %s %s", path, res.Status, must(io.ReadAll(res.Body)))
+		v.t.Fatalf("POST %s = %s %s, want 200", path, res.Status, must(io.ReadAll(res.Body)))
 	}
 	return res.Body
 }
 
-func (v visitor) stream(upgraded bool) {
+func (v testCaller) openStream(upgraded bool) {
 	dial := exchange.DialGRPC
 	if upgraded {
 		dial = exchange.Dial
@@ -111,30 +113,30 @@ func (v visitor) stream(upgraded bool) {
 	if err != nil {
 		v.t.Fatal(err)
 	}
-	go func() { // a node ends a silent session
+	go func() { // keep sending, because a node ends an idle session
 		for s.Send(new(revokdv1.ExchangeMessage)) == nil {
-			time.Sleep(100 * time.Millisecond)
+			time.Sleep(100 * time.Millisecond) // the interval between keepalives
 		}
 	}()
 }
 
 // connectionKinds open one connection each, and leave it open.
-var connectionKinds = map[string]func(visitor){
-	"HTTP/1.1": func(v visitor) {
-		must(io.ReadAll(v.post(v.plain(false), "/revokd.v1.RevocationService/Status", "{}")))
+var connectionKinds = map[string]func(testCaller){
+	"HTTP/1.1": func(v testCaller) {
+		must(io.ReadAll(v.post(v.ordinaryClient(false), "/revokd.v1.RevocationService/Status", "{}")))
 	},
-	"fast path": func(v visitor) {
-		c := v.plain(false)
+	"fast path": func(v testCaller) {
+		c := v.ordinaryClient(false)
 		for range 3 {
 			must(io.ReadAll(v.post(c, "/v1/sync", "{}")))
 		}
 	},
-	"HTTP/2":          func(v visitor) { must(io.ReadAll(v.post(v.plain(true), "/v1/sync", "{}"))) },
-	"gRPC stream":     func(v visitor) { v.stream(false) },
-	"upgraded stream": func(v visitor) { v.stream(true) },
-	"backup":          func(v visitor) { v.post(v.plain(true), "/backup", "") },
-	"long poll": func(v visitor) {
-		c := v.plain(false)
+	"HTTP/2":          func(v testCaller) { must(io.ReadAll(v.post(v.ordinaryClient(true), "/v1/sync", "{}"))) },
+	"gRPC stream":     func(v testCaller) { v.openStream(false) },
+	"upgraded stream": func(v testCaller) { v.openStream(true) },
+	"backup":          func(v testCaller) { v.post(v.ordinaryClient(true), "/backup", "") },
+	"long poll": func(v testCaller) {
+		c := v.ordinaryClient(false)
 		var at struct {
 			Run      string `json:"run"`
 			Position int    `json:"position"`
@@ -145,17 +147,18 @@ var connectionKinds = map[string]func(visitor){
 		body := strings.NewReader(string(must(json.Marshal(at))))
 		go c.Do(must(http.NewRequestWithContext(v.t.Context(), "POST", "https://"+v.api+"/v1/sync", body)))
 	},
-	"Redis": func(v visitor) {
-		c, command := tls.Client(must(v.dial(v.t.Context(), "tcp", v.redis)), v.tls), "EXISTS a"
+	"Redis": func(v testCaller) {
+		c := tls.Client(must(v.dial(v.t.Context(), "tcp", v.redis)), v.tls)
+		command := "EXISTS a"
 		if v.token != "" {
 			command = "AUTH " + v.token
 		}
 		fmt.Fprint(c, command+"\r\n")
 		if answer := must(bufio.NewReader(c).ReadString('\n')); strings.HasPrefix(answer, "-NOAUTH") {
-			v.t.Fatal(answer)
+			v.t.Fatalf("Redis answers %q, want the caller to be authenticated", answer)
 		}
 	},
-	"unused": func(v visitor) {
+	"unused": func(v testCaller) {
 		if err := tls.Client(must(v.dial(v.t.Context(), "tcp", v.api)), v.tls).Handshake(); err != nil {
 			v.t.Fatal(err)
 		}
@@ -183,25 +186,29 @@ func (ca testCA) text() string {
 	return string(must(os.ReadFile(filepath.Join(ca.dir, pki.AuthorityCert))))
 }
 
-func load(c TLSConfig) *pki.Source {
+func mustLoadTLS(c TLSConfig) *pki.Source {
 	return must(pki.Load(pki.Config{CA: c.CA, Cert: c.Cert, Key: c.Key, Clock: clock.System()}))
 }
 
-// removal is a node's configuration, and the text that takes a credential out of one of its files.
+// removal describes how a credential is removed from a node.
 type removal struct {
 	cfg        AgentConfig
-	path, text string
-	gone, kept visitor
+	path, text string     // the file to change, and its new content
+	gone, kept testCaller // a caller with the removed credential, and one with another
 }
 
+// removals returns a case for each kind of credential that can be removed.
 func removals(t *testing.T) map[string]removal {
-	file := func(text string) string { return save(t, filepath.Join(t.TempDir(), "file"), text) }
+	file := func(text string) string { return writeFile(t, filepath.Join(t.TempDir(), "file"), text) }
 	oldCA, nextCA := newCA(t), newCA(t)
-	both, trusted := file(oldCA.text()+nextCA.text()), file(oldCA.text()+nextCA.text())
-	byCA := func(ca testCA) visitor {
-		return visitor{tls: load(ca.issue(pki.RoleAdmin, "ann", both)).ClientConfig("")}
+	both := file(oldCA.text() + nextCA.text())
+	trusted := file(oldCA.text() + nextCA.text())
+	byCA := func(ca testCA) testCaller {
+		return testCaller{tls: mustLoadTLS(ca.issue(pki.RoleAdmin, "ann", both)).ClientConfig("")}
 	}
-	byToken := func(token string) visitor { return visitor{tls: &tls.Config{InsecureSkipVerify: true}, token: token} }
+	byToken := func(token string) testCaller {
+		return testCaller{tls: &tls.Config{InsecureSkipVerify: true}, token: token}
+	}
 
 	entry := func(token string) string {
 		now := time.Now()
@@ -209,20 +216,21 @@ func removals(t *testing.T) map[string]removal {
 		return string(must(e.YAML()))
 	}
 	a, b := strings.Repeat("a", 30), strings.Repeat("b", 30)
-	credentials, own := file("tokens:\n"+entry(a)+entry(b)), nextCA.issue(pki.RoleNode, "n1", trusted)
+	credentials := file("tokens:\n" + entry(a) + entry(b))
+	own := nextCA.issue(pki.RoleNode, "n1", trusted)
 
 	parse := func(text string) *clustersecret.File { return must(clustersecret.Parse([]byte(text))) }
 	old, _, _ := strings.Cut(clustersecret.New([16]byte{}), "app ")
 	next := must(parse(old).Next())
 	const ann, bob = "admin ann a\n", "admin bob b\n"
-	bySecret := func(secrets string) visitor {
-		return visitor{tls: must(pki.Load(pki.Config{
+	bySecret := func(secrets string) testCaller {
+		return testCaller{tls: must(pki.Load(pki.Config{
 			Derived: parse(secrets).Authorities(), Clock: clock.System(),
 			Self: func() pki.Request { return pki.Request{Role: pki.RoleAdmin, Name: "ann", Lifetime: time.Hour} },
 		})).ClientConfig("")}
 	}
-	byLine := func(secret, name string) visitor { return byToken(must(parse(secret + ann + bob).Token(name))) }
-	ofSecret := func(text string, gone, kept visitor) removal {
+	byLine := func(secret, name string) testCaller { return byToken(must(parse(secret + ann + bob).Token(name))) }
+	ofSecret := func(text string, gone, kept testCaller) removal {
 		path := file(next + old + ann + bob)
 		return removal{AgentConfig{ClusterSecretFile: path}, path, text, gone, kept}
 	}
@@ -239,16 +247,24 @@ func removals(t *testing.T) map[string]removal {
 	}
 }
 
-// Each kind of removal closes each kind of accepted connection that depends on it, and no other.
+// Removing a CA, a token or a cluster secret closes the incoming connections that have used it, in every protocol. All
+// other connections stay open.
 func TestRemovalClosesAccepted(t *testing.T) {
 	t.Parallel()
 	for name, r := range removals(t) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cfg, signals, out := r.cfg, make(chan os.Signal), new(output)
-			cfg.NodeName, cfg.APIAddr, cfg.DataDir, cfg.Domain.NoIssuer = "n1", "127.0.0.1:0", t.TempDir(), true
-			cfg.Reload, cfg.Stdout, cfg.Logger = signals, out, hclog.New(&hclog.LoggerOptions{Output: out})
-			cfg.Edge.Redis.Addr, cfg.Edge.Limits.Headers, cfg.Edge.Drain = "127.0.0.1:0", time.Minute, time.Millisecond
+			cfg, signals, out := r.cfg, make(chan os.Signal), new(logtest.Buffer)
+			cfg.NodeName = "n1"
+			cfg.APIAddr = "127.0.0.1:0"
+			cfg.DataDir = t.TempDir()
+			cfg.Domain.NoIssuer = true
+			cfg.Reload = signals
+			cfg.Stdout = out
+			cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: out})
+			cfg.Edge.Redis.Addr = "127.0.0.1:0"
+			cfg.Edge.Limits.Headers = time.Minute
+			cfg.Edge.Drain = time.Millisecond
 			listening, done := make(chan string, 1), make(chan error, 1)
 			cfg.Listening = func(addr string) { listening <- addr }
 			go func() {
@@ -257,40 +273,42 @@ func TestRemovalClosesAccepted(t *testing.T) {
 			}()
 			api, ok := <-listening
 			if !ok {
-				t.Fatal(<-done)
+				t.Fatalf("Agent() = %v, want it to listen", <-done)
 			}
 			t.Cleanup(func() { <-done })
 			redis := regexp.MustCompile(`Redis +(\S+)`).FindStringSubmatch(out.String())[1]
 			eventually(t, "the node is ready", func() bool { return strings.Contains(out.String(), "ready: ") })
 
-			open := func(v visitor) map[string]*tap {
-				taps := map[string]*tap{}
+			// Both callers open one connection of each kind.
+			open := func(v testCaller) map[string]*closeCounter {
+				taps := map[string]*closeCounter{}
 				for kind, connect := range connectionKinds {
 					if kind == "unused" && v.token != "" { // it has shown no token yet
 						continue
 					}
-					v.tap, v.api, v.redis = &tap{t: t}, api, redis
+					v.closeCounter, v.api, v.redis = &closeCounter{t: t}, api, redis
 					connect(v)
-					taps[kind] = v.tap
+					taps[kind] = v.closeCounter
 				}
 				return taps
 			}
 			gone, kept := open(r.gone), open(r.kept)
 			for kind, p := range gone {
-				if p.byServer.Load() > 0 {
-					t.Errorf("%s: closed before the removal", kind)
+				if p.closedByServer.Load() > 0 {
+					t.Errorf("the %s connection is closed before the removal, want it open", kind)
 				}
 			}
 
-			save(t, r.path, r.text)
+			// Remove the credential of one caller.
+			writeFile(t, r.path, r.text)
 			signals <- syscall.SIGHUP
 			eventually(t, "the node has reloaded", func() bool { return strings.Contains(out.String(), "reloaded: ") })
 			for kind, p := range gone {
-				eventually(t, kind+" is closed", func() bool { return p.byServer.Load() > 0 })
+				eventually(t, kind+" is closed", func() bool { return p.closedByServer.Load() > 0 })
 			}
 			for kind, p := range kept {
-				if p.byServer.Load() > 0 {
-					t.Errorf("%s: closed, although its credential is left", kind)
+				if p.closedByServer.Load() > 0 {
+					t.Errorf("the %s connection of the remaining credential is closed, want it open", kind)
 				}
 			}
 		})
@@ -308,8 +326,8 @@ func idleNode(t *testing.T) *node.Node {
 func TestRemovalClosesDialed(t *testing.T) {
 	t.Parallel()
 	old, next := newCA(t), newCA(t)
-	both := save(t, filepath.Join(t.TempDir(), "ca"), old.text()+next.text())
-	trusted := save(t, filepath.Join(t.TempDir(), "ca"), old.text()+next.text())
+	both := writeFile(t, filepath.Join(t.TempDir(), "ca"), old.text()+next.text())
+	trusted := writeFile(t, filepath.Join(t.TempDir(), "ca"), old.text()+next.text())
 	a := &agent{cfg: AgentConfig{
 		NodeName: "n1", TLS: next.issue(pki.RoleNode, "n1", trusted), Logger: hclog.NewNullLogger(),
 	}}
@@ -319,9 +337,9 @@ func TestRemovalClosesDialed(t *testing.T) {
 	}
 	defer a.closePeers()
 
-	// dial returns a call on a pooled connection, and a stream.
+	// dial starts a peer. It returns a function that calls the peer on a pooled connection, and a stream to it.
 	dial := func(ca testCA, name string) (call func() error, stream node.Stream) {
-		r := run(t, AgentConfig{
+		r := startAgent(t, AgentConfig{
 			Dev: true, NodeName: name, APIAddr: "127.0.0.1:0", DataDir: t.TempDir(),
 			TLS: ca.issue(pki.RoleNode, name, both),
 		})
@@ -338,20 +356,22 @@ func TestRemovalClosesDialed(t *testing.T) {
 	callGone, streamGone := dial(old, "n2")
 	callKept, streamKept := dial(next, "n3")
 
-	save(t, trusted, next.text())
+	// Stop trusting the old CA.
+	writeFile(t, trusted, next.text())
 	group := tlsFiles(a.cfg.TLS, func() *pki.Source { return a.tls }, a.disconnectUntrusted)
 	if err := newReloader(a.cfg.Logger, group).reloadAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if callGone() == nil || streamGone.Send(nil) == nil {
-		t.Error("the node of the removed CA is still reached")
+		t.Error("a call or stream to the node of the removed CA succeeds, want both to fail")
 	}
 	if err := errors.Join(callKept(), streamKept.Send(nil)); err != nil {
-		t.Errorf("the other node: %v", err)
+		t.Errorf("call and stream to the node of the remaining CA = %v, want no error", err)
 	}
 }
 
-// Whoever holds a replica leaves a node whose CA was removed from its file, although that node still accepts it.
+// A gateway, sidecar or Go client disconnects from a node once it no longer trusts that node's CA, even though the node
+// still accepts it.
 func TestRemovalClosesReplicas(t *testing.T) {
 	t.Parallel()
 	kinds := map[string]func(context.Context, GatewayConfig) error{
@@ -369,12 +389,14 @@ func TestRemovalClosesReplicas(t *testing.T) {
 	for kind, follow := range kinds {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
+
+			// The node's certificate is from the old CA.
 			old, next := newCA(t), newCA(t)
-			both := save(t, filepath.Join(t.TempDir(), "ca"), old.text()+next.text())
-			trusted := save(t, filepath.Join(t.TempDir(), "ca"), old.text()+next.text())
-			domain := DomainConfig{SecretFiles: []string{save(t, filepath.Join(t.TempDir(), "jwt"), oneSecret)}}
+			both := writeFile(t, filepath.Join(t.TempDir(), "ca"), old.text()+next.text())
+			trusted := writeFile(t, filepath.Join(t.TempDir(), "ca"), old.text()+next.text())
+			domain := DomainConfig{SecretFiles: []string{writeFile(t, filepath.Join(t.TempDir(), "jwt"), oneSecret)}}
 			own := old.issue(pki.RoleNode, "n1", both)
-			r := run(t, AgentConfig{
+			r := startAgent(t, AgentConfig{
 				NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), TLS: own, Domain: domain,
 			})
 			probe := r.client(own)
@@ -384,6 +406,7 @@ func TestRemovalClosesReplicas(t *testing.T) {
 				return strings.Contains(string(must(io.ReadAll(res.Body))), `replication_sessions{kind="client"} 1`)
 			}
 
+			// The replica trusts both CAs at first, and then only the new one.
 			signals, done := make(chan os.Signal, 1), make(chan error, 1)
 			cfg := GatewayConfig{
 				APIAddr: "127.0.0.1:0", TLS: next.issue(pki.RoleSubscriberWriter, "shop", trusted), Domain: domain,
@@ -398,7 +421,7 @@ func TestRemovalClosesReplicas(t *testing.T) {
 			})
 			eventually(t, "it follows", follows)
 
-			save(t, trusted, next.text())
+			writeFile(t, trusted, next.text())
 			signals <- syscall.SIGHUP
 			eventually(t, "it has left", func() bool { return !follows() })
 		})

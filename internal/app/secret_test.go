@@ -26,6 +26,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/testkit/logtest"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -37,7 +38,8 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func save(t *testing.T, path, text string) string {
+// writeFile writes text to a file, and returns its path.
+func writeFile(t *testing.T, path, text string) string {
 	t.Helper()
 	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600)); err != nil {
 		t.Fatal(err)
@@ -45,26 +47,28 @@ func save(t *testing.T, path, text string) string {
 	return path
 }
 
-// Removing a secret or a caller closes exactly the connections that rest on it.
+// Removing a secret or a caller from the cluster secret file closes exactly the connections that depend on it.
 func TestRemovalClosesConnections(t *testing.T) {
 	t.Parallel()
+
+	// Start a node in the middle of a rotation: it has two secrets, and the callers shop and blog.
 	parse := func(text string) *clustersecret.File { return must(clustersecret.Parse([]byte(text))) }
 	old, _, _ := strings.Cut(clustersecret.New([16]byte{}), "app ")
 	next := must(parse(old).Next())
 	const callers = "app shop a\napp blog b\n"
-	path := save(t, filepath.Join(t.TempDir(), "secret"), old+next+callers)
-	signals, logged := make(chan os.Signal), new(lockedBuffer)
+	path := writeFile(t, filepath.Join(t.TempDir(), "secret"), old+next+callers)
+	signals, logged := make(chan os.Signal), new(logtest.Buffer)
 	cfg := AgentConfig{
 		NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), ClusterSecretFile: path, Reload: signals,
 		Domain: DomainConfig{NoIssuer: true}, Logger: hclog.New(&hclog.LoggerOptions{Output: logged}),
 	}
 	told := make(chan *tls.Config, 1)
 	cfg.ClientTLS = func(c *tls.Config) { told <- c }
-	r := run(t, cfg)
+	r := startAgent(t, cfg)
 	own := <-told
 	change := func(text string) {
 		t.Helper()
-		save(t, path, text)
+		writeFile(t, path, text)
 		before := strings.Count(logged.String(), "secret file is in use")
 		eventually(t, "the file is in use", func() bool {
 			signals <- syscall.SIGHUP
@@ -102,11 +106,13 @@ func TestRemovalClosesConnections(t *testing.T) {
 			return res.StatusCode
 		}
 	}
+
+	// Open a connection for each combination of credentials.
 	conns := []struct {
 		name   string
 		tls    *tls.Config
 		tokens []string // used before the changes; the last one also afterwards
-		want   [2]int   // after blog is removed, and after the old secret is
+		want   [2]int   // the status after removing blog, and after removing the old secret; 0: closed
 		ask    func(string) int
 	}{
 		{name: "old admin", tls: admin(old + next), tokens: []string{""}, want: [2]int{200, 0}},
@@ -126,16 +132,19 @@ func TestRemovalClosesConnections(t *testing.T) {
 		c.ask = dial(c.tls)
 		for _, token := range c.tokens {
 			if got := c.ask(token); got != 200 {
-				t.Fatalf("%s: status %d", c.name, got)
+				t.Fatalf("%s: status %d before any removal, want 200", c.name, got)
 			}
 		}
 	}
 	unused := dial(admin(old + next))
-	// A gateway's question has no roles, so nothing authorizes it.
+
+	// A gateway check needs no role, so only the handshake ties this connection to the old secret.
 	gateway := must(tls.Dial("tcp", strings.TrimPrefix(r.url, "https://"), admin(old+next)))
 	defer gateway.Close()
 	fmt.Fprint(gateway, "GET /gateway/check HTTP/1.1\r\nHost: n1\r\n\r\n")
 	must(gateway.Read(make([]byte, 1)))
+
+	// First remove the caller blog, and then the old secret.
 	for step, text := range []string{next + old + "app shop a\n", next + "app shop a\n"} {
 		change(text)
 		for _, c := range conns {
@@ -145,11 +154,11 @@ func TestRemovalClosesConnections(t *testing.T) {
 		}
 	}
 	if got := unused(""); got != 0 {
-		t.Errorf("a connection that was opened before the removal, and used after it: status %d", got)
+		t.Errorf("the first request on a connection opened with the old secret gets %d, want it closed", got)
 	}
 	_ = gateway.SetDeadline(time.Now().Add(30 * time.Second)) // an error means that it is closed
 	if _, err := io.ReadAll(gateway); errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Error("the connection of a gateway with the old secret is still open")
+		t.Error("the connection of a gateway with the old secret is open, want it closed")
 	}
 
 	// The client in the node's process has followed the change, and is limited like an application.
@@ -163,16 +172,19 @@ func TestRemovalClosesConnections(t *testing.T) {
 	}
 	eventually(t, "it logs a user out", func() bool { return revoke(&revokdv1.Who{User: "ann"}) == nil })
 	if err := revoke(&revokdv1.Who{Tenant: "acme"}); connect.CodeOf(err) != connect.CodePermissionDenied {
-		t.Errorf("the revocation of a tenant: %v", err)
+		t.Errorf("Revoke of a tenant = %v, want permission_denied", err)
 	}
 	if strings.Contains(logged.String(), "about to expire") {
-		t.Errorf("self-issued certificates cause a warning:\n%s", logged)
+		t.Errorf("the log warns about self-issued certificates, want no warning:\n%s", logged)
 	}
 }
 
-// A node never starts empty beside the data of a single node, or with a secret that cannot read that data.
+// A single node that joins a cluster with a secret keeps its data. It is refused if it would start empty under another
+// name, or if the secret has another fingerprint key.
 func TestSecretKeepsData(t *testing.T) {
 	t.Parallel()
+
+	// Run a single node, which generates its key.
 	dir := t.TempDir()
 	alone := AgentConfig{
 		NodeName: "former-host", APIAddr: "127.0.0.1:0", DataDir: dir, Domain: DomainConfig{NoIssuer: true},
@@ -184,49 +196,54 @@ func TestSecretKeepsData(t *testing.T) {
 	}
 	keyFile := filepath.Join(dir, "former-host", ownKeyFile)
 	key := must(ReadKey(keyFile))
+
 	for _, c := range []struct {
-		name, want string
-		key        [16]byte
+		name, want string   // --node-name, and part of the error
+		key        [16]byte // the fingerprint key in the secret; zero: a random one
 	}{
 		{"", "", key},
 		{"", "secret new --key-file " + shellQuote(keyFile), [16]byte{}},
 		{"n1", "Use --node-name former-host", key},
 	} {
 		cfg := alone
-		cfg.NodeName, cfg.Cluster = c.name, gossip("127.0.0.1:1")
-		cfg.ClusterSecretFile = save(t, filepath.Join(t.TempDir(), "secret"), clustersecret.New(c.key))
+		cfg.NodeName, cfg.Cluster = c.name, joinConfig("127.0.0.1:1")
+		cfg.ClusterSecretFile = writeFile(t, filepath.Join(t.TempDir(), "secret"), clustersecret.New(c.key))
 		if _, err := ValidateConfig(cfg); (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
-			t.Errorf("node %q: got %v, want %q", c.name, err, c.want)
+			t.Errorf("ValidateConfig() with the name %q = %v, want %q", c.name, err, c.want)
 		}
 		if err := cfg.validate(); err == nil && cfg.NodeName != "former-host" {
-			t.Errorf("the node calls itself %s", cfg.NodeName)
+			t.Errorf("validate() chooses the name %s, want former-host", cfg.NodeName)
 		}
 	}
 }
 
-// The new nodes of a growing cluster may have run with a secret that the single node then refused.
+// A node that is restarted with a different cluster secret fails, and says that its directory may be removed if it was
+// never ready. That happens to new nodes if the first secret lacked the key of the single node that they join.
 func TestAdviceForAnotherSecret(t *testing.T) {
 	t.Parallel()
 	cfg := AgentConfig{
 		NodeName: "b", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), Domain: DomainConfig{NoIssuer: true},
 	}
+	// start runs the node briefly, each time with a new secret.
 	start := func() error {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		cfg.Listening = func(string) { cancel() }
-		cfg.ClusterSecretFile = save(t, filepath.Join(t.TempDir(), "secret"), clustersecret.New([16]byte{}))
+		cfg.ClusterSecretFile = writeFile(t, filepath.Join(t.TempDir(), "secret"), clustersecret.New([16]byte{}))
 		return Agent(ctx, cfg)
 	}
 	if err := start(); err != nil {
 		t.Fatal(err)
 	}
+
 	want := "If the node has never been ready, remove " + shellQuote(filepath.Join(cfg.DataDir, "b"))
 	if err := start(); !strings.Contains(fmt.Sprint(err), want) {
-		t.Errorf("got %v, want %q", err, want)
+		t.Errorf("Agent() with another secret = %v, want an error with %q", err, want)
 	}
 }
 
-// A single node that starts empty beside the files of an earlier run says so, as after a restore to another directory.
+// A single node warns if its journal is missing but other files of an earlier run are there. The cases run in order, on
+// one directory.
 func TestLostJournal(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -245,8 +262,11 @@ func TestLostJournal(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		ctx, cancel := context.WithCancel(t.Context())
-		logged, addr, done := new(lockedBuffer), make(chan string, 1), make(chan error, 1)
+		logged := new(logtest.Buffer)
+		addr := make(chan string, 1)
+		done := make(chan error, 1)
 		go func() {
 			defer close(addr)
 			done <- Agent(ctx, AgentConfig{
@@ -254,6 +274,7 @@ func TestLostJournal(t *testing.T) {
 				Logger: hclog.New(&hclog.LoggerOptions{Output: logged}), Listening: func(at string) { addr <- at },
 			})
 		}()
+
 		if at, ok := <-addr; ok {
 			res := must(http.Get("http://" + at + "/readyz"))
 			ready := string(must(io.ReadAll(res.Body)))
@@ -262,36 +283,44 @@ func TestLostJournal(t *testing.T) {
 			status := must(service.Status(ctx, connect.NewRequest(&revokdv1.StatusRequest{}))).Msg.String()
 			for where, text := range map[string]string{"readiness": ready, "status": status, "log": logged.String()} {
 				if strings.Contains(text, "the journal was missing") != c.warns {
-					t.Errorf("%s: the %s has: %s", c.name, where, text)
+					t.Errorf("%s: the %s is %s, want a warning about the journal: %v", c.name, where, text, c.warns)
 				}
 			}
 		}
+
 		cancel()
 		if err := <-done; err != nil {
-			t.Fatalf("%s: %v", c.name, err)
+			t.Fatalf("%s: Agent() = %v, want nil", c.name, err)
 		}
 	}
 }
 
-// Other nodes may serve Redis, so the values of an earlier release move into the records of a node that does not.
+// A node migrates the Redis values file of an earlier release even without --redis-addr, because other nodes may serve
+// Redis.
 func TestRedisValuesMoveWithoutRedis(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	file := save(t, filepath.Join(dir, "n1", redisValuesFile), `[{"Prefix":"Ymw6","Value":"dHJ1ZQ=="}]`)
-	run(t, AgentConfig{NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: dir, Domain: DomainConfig{NoIssuer: true}})
+	file := writeFile(t, filepath.Join(dir, "n1", redisValuesFile), `[{"Prefix":"Ymw6","Value":"dHJ1ZQ=="}]`)
+	startAgent(t, AgentConfig{
+		NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: dir,
+		Domain: DomainConfig{NoIssuer: true},
+	})
 	eventually(t, "the file is gone", func() bool { _, err := os.Stat(file); return err != nil })
 }
 
-// The credentials follow their file, and the status and the log say what is wrong with it or expires soon.
+// The node rereads its credentials file. The status has a note if the file was refused, or if a token or the node's
+// certificate expires within 30 days.
 func TestRereadAndExpiry(t *testing.T) {
 	t.Parallel()
-	logged, now := new(lockedBuffer), time.Now()
-	path := save(t, filepath.Join(t.TempDir(), "credentials"), "")
+	logged, now := new(logtest.Buffer), time.Now()
+	path := writeFile(t, filepath.Join(t.TempDir(), "credentials"), "")
 	a := &agent{cfg: AgentConfig{
-		NodeName: "n1", CredentialsFile: path, TLS: certificates(t, "prod", "n1")["n1"],
+		NodeName: "n1", CredentialsFile: path, TLS: issueCertificates(t, "prod", "n1")["n1"],
 		Logger: hclog.New(&hclog.LoggerOptions{Output: logged}),
 	}}
-	a.reloader, a.node, a.verifier = a.newReloader(), idleNode(t), withSecret(DomainConfig{}).verifier(t)
+	a.reloader = a.newReloader()
+	a.node = idleNode(t)
+	a.verifier = withSecret(DomainConfig{}).verifier(t)
 	if err := errors.Join(a.loadTLS(), a.readCredentials(&a.auth)); err != nil {
 		t.Fatal(err)
 	}
@@ -301,6 +330,8 @@ func TestRereadAndExpiry(t *testing.T) {
 		e := must(access.NewEntry(strings.Repeat(token, 30), name, pki.RoleReader, nil, 0, 0, end, now))
 		return string(must(e.YAML()))
 	}
+
+	// Each case replaces the file of the previous one. A refused file leaves the former tokens valid.
 	for _, c := range []struct {
 		file, note string
 		tokens     int
@@ -318,26 +349,30 @@ func TestRereadAndExpiry(t *testing.T) {
 		{"certificates:\n- name: till\n", "access_file:", 0},
 		{"tokens:\n" + entry("a", "shop", 90), "access_file:", 0},
 	} {
-		save(t, path, c.file)
+		writeFile(t, path, c.file)
 		a.reloader.poll(t.Context())
 		a.reloader.poll(t.Context())
 		notes := notesOf(a.conditions, a.reloader.conditions)
 		got := a.edge.Guard.Credentials().Tokens(now)
 		if got != c.tokens || (notes == "") != (c.note == "") || !strings.HasPrefix(notes, c.note) {
-			t.Errorf("%s: %d tokens, notes %q", c.file, got, notes)
+			t.Errorf("after loading %q: %d tokens and the notes %q, want %d and %q",
+				c.file, got, notes, c.tokens, c.note)
 		}
 	}
 
+	// The node's certificate is valid for a year.
 	for days, want := range map[time.Duration]string{
 		334: "", 336: "expires in 28 days", 337: "expires in 27 days", 364: "within 24 hours", 366: "has expired",
 	} {
 		got := notesOf(func(l *health.List) { a.expiryConditions(l, now.Add(days*24*time.Hour+time.Hour)) })
 		if !strings.Contains(got, want) || (got == "") != (want == "") {
-			t.Errorf("after %d days: got %s, want %s", days, got, want)
+			t.Errorf("expiryConditions() after %d days = %q, want %q", days, got, want)
 		}
 	}
 }
 
+// ownAddr prefers the machine's address among the seeds, and then the source address of the route to them. It returns
+// loopback only if all seeds are known to be there.
 func TestOwnAddr(t *testing.T) {
 	t.Parallel()
 	route := func(netip.Addr) netip.Addr { return netip.MustParseAddr("10.0.0.9") }
@@ -353,22 +388,24 @@ func TestOwnAddr(t *testing.T) {
 	} {
 		got := ownAddr(parseIPs(c.seeds), c.complete, parseIPs("127.0.0.1 172.17.0.1 10.0.0.9 10.0.0.1"), route)
 		if got.String() != c.want {
-			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
+			t.Errorf("%s: ownAddr() = %s, want %s", c.name, got, c.want)
 		}
 	}
 }
 
+// In a cluster, a missing journal counts as lost only if the node has no peers from which to get the revocations.
 func TestLostJournalInCluster(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, auditDir), 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	for voters, want := range map[int]bool{1: true, 3: false} {
 		a := &agent{dir: dir}
 		a.cfg.Cluster.BootstrapExpect = voters
 		if got := a.lostJournal(); got != want {
-			t.Errorf("--bootstrap-expect %d: %v", voters, got)
+			t.Errorf("lostJournal() with --bootstrap-expect %d = %v, want %v", voters, got, want)
 		}
 	}
 }

@@ -29,8 +29,9 @@ func withSecret(d DomainConfig) tokenSettings {
 	return tokenSettings{DomainConfig: d, secrets: []string{oneSecret}}
 }
 
-// entry returns an issuers file with the issuer a, whose entry has more fields.
-func entry(fields string) tokenSettings {
+// issuerEntry returns the settings of an issuers file with the issuer "a". fields is JSON that is appended to its
+// entry.
+func issuerEntry(fields string) tokenSettings {
 	return tokenSettings{entries: `{"issuer":"a","jwks_url":"https://a.example/keys"` + fields + `}`}
 }
 
@@ -57,16 +58,18 @@ func (s tokenSettings) verifier(t *testing.T) *token.Verifier {
 	return v
 }
 
+// Comparing the token settings of two nodes names the flags that differ, and ignores equivalent spellings.
 func TestCompareSettings(t *testing.T) {
 	t.Parallel()
 	const keys, issuers = "the JWT keys (--jwt-secret-file, --jwks-url, --issuers)", "the issuers (--issuer, --issuers)"
 	secrets := func(texts ...string) tokenSettings { return tokenSettings{secrets: texts} }
 	flags := func(d DomainConfig) tokenSettings { return tokenSettings{DomainConfig: d} }
-	plain, b := withSecret(DomainConfig{}), `,{"issuer":"b","jwks_url":"https://b.example/keys"}`
+	plain := withSecret(DomainConfig{})
+	b := `,{"issuer":"b","jwks_url":"https://b.example/keys"}`
 	for _, c := range []struct {
 		ours, theirs tokenSettings
-		want         string
-		digest       bool // only digests show it, so an earlier release raises no alarm
+		want         string // the names of the differences
+		digest       bool   // the difference shows only in the digests
 	}{
 		{ours: plain, theirs: plain},
 		{ours: plain, theirs: withSecret(DomainConfig{UserClaim: "sub", SessionClaim: "sid"})},
@@ -76,7 +79,10 @@ func TestCompareSettings(t *testing.T) {
 			ours:   flags(DomainConfig{Issuer: "https://a.example"}),
 			theirs: flags(DomainConfig{Issuer: "https://a.example/"}),
 		},
-		{ours: entry(`,"audiences":["x","y"]`), theirs: entry(`,"audiences":["y","x"],"max_token_lifetime":"1d"`)},
+		{
+			ours:   issuerEntry(`,"audiences":["x","y"]`),
+			theirs: issuerEntry(`,"audiences":["y","x"],"max_token_lifetime":"1d"`),
+		},
 
 		{plain, withSecret(DomainConfig{UserClaim: "account"}), "--user-claim", false},
 		{plain, withSecret(DomainConfig{SessionClaim: "family"}), "--session-claim", false},
@@ -92,14 +98,18 @@ func TestCompareSettings(t *testing.T) {
 			flags(DomainConfig{Issuer: "https://b.example"}), issuers, true,
 		},
 		{plain, flags(DomainConfig{NoIssuer: true}), issuers, true},
-		{entry(""), tokenSettings{entries: entry("").entries + b}, issuers, false},
+		{issuerEntry(""), tokenSettings{entries: issuerEntry("").entries + b}, issuers, false},
 		{
-			entry(""), entry(`,"client_claim":"c","tenant_claim":"t","actor_claim":"x"`),
+			issuerEntry(""), issuerEntry(`,"client_claim":"c","tenant_claim":"t","actor_claim":"x"`),
 			"client_claim, tenant_claim, actor_claim", false,
 		},
-		{entry(""), entry(`,"max_token_lifetime":"2h","skew":"1s"`), "max_token_lifetime, skew", false},
-		{entry(""), entry(`,"user_pool":"shop"`), "user_pool", false},
-		{entry(""), entry(`,"audiences":"x","leeway":"1s"`), "audiences in --issuers, leeway in --issuers", true},
+		{issuerEntry(""), issuerEntry(`,"max_token_lifetime":"2h","skew":"1s"`), "max_token_lifetime, skew", false},
+		{issuerEntry(""), issuerEntry(`,"user_pool":"shop"`), "user_pool", false},
+		{
+			issuerEntry(""), issuerEntry(`,"audiences":"x","leeway":"1s"`),
+			"audiences in --issuers, leeway in --issuers",
+			true,
+		},
 	} {
 		set := func(s tokenSettings) settings.Set {
 			v := s.verifier(t)
@@ -108,33 +118,37 @@ func TestCompareSettings(t *testing.T) {
 		ours, theirs := set(c.ours), set(c.theirs)
 		if got, back := settings.Compare(ours, theirs), settings.Compare(theirs, ours); settings.Names(got) != c.want ||
 			settings.Names(back) != c.want {
-			t.Errorf("%+v: %+v, and the other way round %+v", c, got, back)
+			t.Errorf("Compare() of %+v = %+v, and reversed %+v, want %q", c, got, back, c.want)
 		}
+
+		// A node of an earlier release sends no digests, which must not count as a difference.
 		theirs.Digests = nil
 		if got := settings.Compare(ours, theirs); (len(got) == 0) != (c.digest || c.want == "") {
-			t.Errorf("%+v, beside an earlier release: %+v", c, got)
+			t.Errorf("Compare() of %+v without their digests = %+v, want only differences of the policy", c, got)
 		}
 	}
 }
 
-// Digests are a stored format, and say nothing without their key. The vector was computed with Python's hmac.
+// The digest of a setting never changes, because nodes store it, and it depends on the key. The vector was computed
+// with Python's hmac.
 func TestDigestVector(t *testing.T) {
 	t.Parallel()
-	v := entry(`,"audiences":["y","x"]`).verifier(t)
+	v := issuerEntry(`,"audiences":["y","x"]`).verifier(t)
 	const want = "751add5e49ab722d6b15974aa2653f17"
-	got, other := v.Digests([]byte("key"))["audiences"], v.Digests([]byte("other"))["audiences"]
+	got := v.Digests([]byte("key"))["audiences"]
+	other := v.Digests([]byte("other"))["audiences"]
 	if got != want || other == want {
-		t.Errorf("%s, and with another key %s", got, other)
+		t.Errorf("Digests() = %s, and %s with another key, want %s only for the first", got, other, want)
 	}
 }
 
-// runOn starts a single node on a directory, calls do once it is ready, and stops it. It returns the start's error.
-// A node without guard is one of an earlier release, which stores no digests.
-func runOn(t *testing.T, dir string, s tokenSettings, guard bool, do func(*node.Node)) error {
+// runNodeIn starts a single node on a directory, calls do once it is ready, and stops it. It returns the start's error.
+// If withDigests is false, the node stores no digests, like an earlier release.
+func runNodeIn(t *testing.T, dir string, s tokenSettings, withDigests bool, do func(*node.Node)) error {
 	t.Helper()
 	v := s.verifier(t)
 	cfg := node.Config{Name: "n1", Dir: dir, Key: revocation.Key{1}, Policy: s.policy(v)}
-	if guard {
+	if withDigests {
 		cfg.Digests = v.Digests
 	}
 	n, err := node.New(cfg)
@@ -142,6 +156,7 @@ func runOn(t *testing.T, dir string, s tokenSettings, guard bool, do func(*node.
 		t.Fatal(err)
 	}
 	defer n.Close()
+
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	ended := make(chan error, 1)
@@ -153,6 +168,7 @@ func runOn(t *testing.T, dir string, s tokenSettings, guard bool, do func(*node.
 		case <-time.After(time.Millisecond):
 		}
 	}
+
 	do(n)
 	cancel()
 	return <-ended
@@ -169,15 +185,19 @@ func revokeSomething(t *testing.T, n *node.Node) {
 	}
 }
 
-func TestSettingsOfTheData(t *testing.T) {
+// A restarted node compares its token settings with those of its data. It refuses to start if a claim name was dropped
+// although it has revocations, and warns of other changes that matter.
+func TestRestartWithChangedSettings(t *testing.T) {
 	t.Parallel()
-	plain, account := withSecret(DomainConfig{}), withSecret(DomainConfig{UserClaim: "account"})
-	several := entry(`,"user_claim":"account"},{"issuer":"b","jwks_url":"https://b.example/keys"`)
+	plain := withSecret(DomainConfig{})
+	account := withSecret(DomainConfig{UserClaim: "account"})
+	several := issuerEntry(`,"user_claim":"account"},{"issuer":"b","jwks_url":"https://b.example/keys"`)
 	for _, c := range []struct {
 		name           string
 		before, after  tokenSettings
-		earlier, blank bool // an earlier release wrote the data; nothing was revoked
-		refusal, warns string
+		earlier        bool   // an earlier release wrote the data
+		blank          bool   // the first run revokes nothing
+		refusal, warns string // parts of the second run's error and warnings; empty: none
 	}{
 		{name: "same", before: account, after: account},
 		{name: "upgrade", before: account, after: account, earlier: true},
@@ -187,30 +207,33 @@ func TestSettingsOfTheData(t *testing.T) {
 			name: "session", before: withSecret(DomainConfig{SessionClaim: "f"}), after: plain,
 			refusal: "--session-claim",
 		},
-		{name: "file", before: entry(`,"tenant_claim":"t"`), after: entry(""), refusal: "tenant_claim of a"},
+		{
+			name: "file", before: issuerEntry(`,"tenant_claim":"t"`), after: issuerEntry(""),
+			refusal: "tenant_claim of a",
+		},
 		{name: "dropped without data", before: account, after: plain, blank: true, warns: "--user-claim"},
 		{name: "set without data", before: plain, after: account, blank: true},
 		{name: "set", before: plain, after: account, warns: "--user-claim"},
 		{name: "on purpose", before: account, after: withSecret(DomainConfig{UserClaim: "sub"}), warns: "--user-claim"},
 		{name: "default dropped", before: withSecret(DomainConfig{UserClaim: "sub"}), after: plain},
-		{name: "moved to a file", before: account, after: entry(""), refusal: "user_claim of a"},
+		{name: "moved to a file", before: account, after: issuerEntry(""), refusal: "user_claim of a"},
 		{name: "one of several", before: account, after: several, warns: "user_claim"},
 		{
 			name: "lifetime", before: withSecret(DomainConfig{TokenLifetime: time.Hour}), after: plain,
 			warns: "--token-lifetime",
 		},
 		{name: "longer lifetime", before: withSecret(DomainConfig{TokenLifetime: 200 * 24 * time.Hour}), after: plain},
-		{name: "longer lifetime in a file", before: entry(`,"max_token_lifetime":"10y"`), after: entry("")},
+		{name: "longer lifetime in a file", before: issuerEntry(`,"max_token_lifetime":"10y"`), after: issuerEntry("")},
 		{
-			name: "default lifetime stated", before: entry(`,"max_token_lifetime":"7d"`),
-			after: entry(`,"max_token_lifetime":"24h"`), warns: "max_token_lifetime",
+			name: "default lifetime stated", before: issuerEntry(`,"max_token_lifetime":"7d"`),
+			after: issuerEntry(`,"max_token_lifetime":"24h"`), warns: "max_token_lifetime",
 		},
 		{name: "key", before: plain, after: tokenSettings{secrets: []string{otherSecret}}, warns: "--jwt-secret-file"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			err := runOn(t, dir, c.before, !c.earlier, func(n *node.Node) {
+			err := runNodeIn(t, dir, c.before, !c.earlier, func(n *node.Node) {
 				if !c.blank {
 					revokeSomething(t, n)
 				}
@@ -218,15 +241,19 @@ func TestSettingsOfTheData(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
+			// Restart with the changed settings.
 			var warnings string
 			read := func(n *node.Node) { warnings = strings.Join(n.Warnings(), "; ") }
-			err = runOn(t, dir, c.after, true, read)
+			err = runNodeIn(t, dir, c.after, true, read)
 			if (err != nil) != (c.refusal != "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
-				t.Fatalf("the start: %v", err)
+				t.Fatalf("the restart returns %v, want %q", err, c.refusal)
 			}
 			if (warnings != "") != (c.warns != "") || !strings.Contains(warnings, c.warns) {
-				t.Errorf("warnings: %q", warnings)
+				t.Errorf("Warnings() = %q, want %q", warnings, c.warns)
 			}
+
+			// In two cases, a third start shows which settings are stored now.
 			kept := c.after
 			switch {
 			case c.name == "dropped": // a refused start has changed nothing
@@ -234,23 +261,24 @@ func TestSettingsOfTheData(t *testing.T) {
 			case c.name != "key": // the new settings are stored; one case shows that
 				return
 			}
-			if err := runOn(t, dir, kept, true, read); err != nil || warnings != "" {
-				t.Errorf("the next start: %v, %q", err, warnings)
+			if err := runNodeIn(t, dir, kept, true, read); err != nil || warnings != "" {
+				t.Errorf("the third start returns %v with the warnings %q, want neither", err, warnings)
 			}
 		})
 	}
 }
 
+// A running node with revocations refuses settings that drop a claim name, unless they state the default explicitly.
 func TestReloadKeepsClaimNames(t *testing.T) {
 	t.Parallel()
-	err := runOn(t, t.TempDir(), entry(`,"session_claim":"f"`), true, func(n *node.Node) {
+	err := runNodeIn(t, t.TempDir(), issuerEntry(`,"session_claim":"f"`), true, func(n *node.Node) {
 		revokeSomething(t, n)
-		err := n.SetPolicy(t.Context(), entry("").verifier(t).Policy())
+		err := n.SetPolicy(t.Context(), issuerEntry("").verifier(t).Policy())
 		if err == nil || !strings.Contains(err.Error(), "session_claim") {
-			t.Errorf("without the claim: %v", err)
+			t.Errorf("SetPolicy() without session_claim = %v, want an error that names it", err)
 		}
-		if err := n.SetPolicy(t.Context(), entry(`,"session_claim":"sid"`).verifier(t).Policy()); err != nil {
-			t.Errorf("with the default spelled out: %v", err)
+		if err := n.SetPolicy(t.Context(), issuerEntry(`,"session_claim":"sid"`).verifier(t).Policy()); err != nil {
+			t.Errorf("SetPolicy() with session_claim sid = %v, want no error", err)
 		}
 	})
 	if err != nil {

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
+
+	"github.com/revokd/revokd/internal/testkit/logtest"
 )
 
 // followers are the servers that hold only a replica.
@@ -25,12 +27,15 @@ var followers = map[string]func(context.Context, GatewayConfig) error{
 // runFollower runs one of followers until the test ends, and returns its URL and its answer of /readyz.
 func runFollower(t *testing.T, kind, node string, cfg GatewayConfig) (url, readiness string) {
 	t.Helper()
-	out, ok := cfg.Stdout.(*output)
+	out, ok := cfg.Stdout.(*logtest.Buffer)
 	if !ok {
-		out = new(output)
+		out = new(logtest.Buffer)
 	}
-	cfg.APIAddr, cfg.Stdout, cfg.Gateway.UserHeader = "127.0.0.1:0", out, "X-User"
+	cfg.APIAddr = "127.0.0.1:0"
+	cfg.Stdout = out
+	cfg.Gateway.UserHeader = "X-User"
 	cfg.Client.Addrs = []string{strings.TrimPrefix(node, "http://")}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- followers[kind](ctx, cfg) }()
@@ -41,6 +46,7 @@ func runFollower(t *testing.T, kind, node string, cfg GatewayConfig) (url, readi
 			t.Error(err)
 		}
 	})
+
 	eventually(t, "the "+kind+" is ready", func() bool {
 		m := printedURL.FindStringSubmatch(out.String())
 		if m == nil {
@@ -58,6 +64,8 @@ func runFollower(t *testing.T, kind, node string, cfg GatewayConfig) (url, readi
 	return url, readiness
 }
 
+// A gateway or sidecar takes the token lifetime from its nodes, and also the user claim unless it has its own. It warns
+// if its flags differ from the nodes' settings.
 func TestFollowersTakeSettingsFromNodes(t *testing.T) {
 	t.Parallel()
 	secret := []string{filepath.Join(t.TempDir(), "secret")}
@@ -65,10 +73,12 @@ func TestFollowersTakeSettingsFromNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	const long = 200 * 24 * time.Hour // more than the default
-	node := run(t, AgentConfig{
+	node := startAgent(t, AgentConfig{
 		NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(),
 		Domain: DomainConfig{SecretFiles: secret, UserClaim: "account", TokenLifetime: long},
 	})
+
+	// This token is valid only with the node's long lifetime.
 	issued := time.Now().Add(-long / 2)
 	raw, err := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{
 		"sub": "login", "account": "7", "nick": "ann", "iat": issued.Unix(), "exp": issued.Add(long).Unix(),
@@ -76,6 +86,7 @@ func TestFollowersTakeSettingsFromNodes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []struct {
 		flags       DomainConfig
 		user, warns string
@@ -89,8 +100,9 @@ func TestFollowersTakeSettingsFromNodes(t *testing.T) {
 				c.flags.SecretFiles = secret
 				url, readiness := runFollower(t, kind, node.url, GatewayConfig{Domain: c.flags})
 				if strings.Contains(readiness, "warnings") != (c.warns != "") || !strings.Contains(readiness, c.warns) {
-					t.Errorf("readiness: %s", readiness)
+					t.Errorf("GET /readyz = %s, want the warnings %q", readiness, c.warns)
 				}
+
 				for range 2 { // the second answer comes from the cache
 					req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, url+"/gateway/check", nil)
 					req.Header.Set("Authorization", "Bearer "+raw)
@@ -100,7 +112,7 @@ func TestFollowersTakeSettingsFromNodes(t *testing.T) {
 					}
 					res.Body.Close()
 					if user := res.Header.Get("X-User"); res.StatusCode != http.StatusOK || user != c.user {
-						t.Errorf("%s, user %q", res.Status, user)
+						t.Errorf("GET /gateway/check = %s with X-User %q, want 200 with %q", res.Status, user, c.user)
 					}
 				}
 			})
@@ -108,17 +120,18 @@ func TestFollowersTakeSettingsFromNodes(t *testing.T) {
 	}
 }
 
-// A gateway and a sidecar answer a proxy as their node does, also for a cached token.
+// A gateway and a sidecar treat the Revokd-After header of a check as their node does, also for a cached token.
 func TestFollowersAnswerAsTheirNode(t *testing.T) {
 	t.Parallel()
 	domain := DomainConfig{Secret: []byte(oneSecret)}
-	node := run(t, AgentConfig{NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), Domain: domain})
+	node := startAgent(t, AgentConfig{NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), Domain: domain})
 	urls := map[string]string{"node": node.url}
 	for kind := range followers {
 		urls[kind], _ = runFollower(t, kind, node.url, GatewayConfig{Domain: domain})
 	}
 	claims := jwt.MapClaims{"sub": "ann", "iat": time.Now().Unix(), "exp": time.Now().Unix() + 600}
 	raw := must(jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString([]byte(oneSecret)))
+
 	foreign, tooLong := strings.Repeat("1", 60), strings.Repeat("1", 3000)
 	for _, c := range []struct {
 		name, mode, after string
@@ -140,7 +153,8 @@ func TestFollowersAnswerAsTheirNode(t *testing.T) {
 			res := must(http.DefaultClient.Do(req))
 			res.Body.Close()
 			if cause := res.Header.Get("X-Revokd-Cause"); res.StatusCode != c.status || cause != c.cause {
-				t.Errorf("%s, %s: got %d %q, want %d %q", c.name, kind, res.StatusCode, cause, c.status, c.cause)
+				t.Errorf("%s: the %s answers %d with the cause %q, want %d with %q",
+					c.name, kind, res.StatusCode, cause, c.status, c.cause)
 			}
 		}
 	}

@@ -17,29 +17,30 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// patient is a node whose state a test sets.
-type patient struct {
+// fakeSupervised is a node whose state a test sets.
+type fakeSupervised struct {
 	waiting  []string
 	replayed atomic.Bool
 	stopped  atomic.Bool
 	clock    int64
 }
 
-func (p *patient) Ready() []string { return p.waiting }
-func (p *patient) Replayed() bool  { return p.replayed.Load() }
-func (p *patient) Now() int64 {
+func (p *fakeSupervised) Ready() []string { return p.waiting }
+func (p *fakeSupervised) Replayed() bool  { return p.replayed.Load() }
+func (p *fakeSupervised) Now() int64 {
 	if !p.stopped.Load() {
 		p.clock++
 	}
 	return p.clock
 }
 
-// A start ends when the journal has been read, though no other node has been met; a node whose clock stands says no longer that it is alive.
+// supervise sends READY=1 once the journal is replayed, even if the node still waits for peers. It pings the watchdog
+// only while the node's clock advances.
 func TestSupervise(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		node := &patient{waiting: []string{"no other node\nhas been met"}}
+		node := &fakeSupervised{waiting: []string{"no other node\nhas been met"}}
 		var refuse atomic.Bool
 		refuse.Store(true)
 		heard := make(chan string, 200)
@@ -56,8 +57,10 @@ func TestSupervise(t *testing.T) {
 				return true
 			})
 		}()
+
+		// pass lets time pass, and returns the lines sent meanwhile.
 		pass := func(d time.Duration) []string {
-			time.Sleep(d) // virtual: that many beats of the watchdog, one a second
+			time.Sleep(d) // virtual time; supervise reports once a second
 			synctest.Wait()
 			var said []string
 			for len(heard) > 0 {
@@ -65,29 +68,36 @@ func TestSupervise(t *testing.T) {
 			}
 			return said
 		}
+
+		// The first notification fails, so the status must be sent again.
 		pass(time.Second)
 		refuse.Store(false)
 		if got := pass(time.Second); !slices.Equal(got, []string{"STATUS=no other node has been met", "WATCHDOG=1"}) {
-			t.Errorf("before the journal is read: %q", got)
+			t.Errorf("before the replay, supervise sends %q, want the status and one ping", got)
 		}
+
 		node.replayed.Store(true)
 		if got := pass(2 * time.Second); !slices.Equal(got, []string{"READY=1", "WATCHDOG=1", "WATCHDOG=1"}) {
-			t.Errorf("then: %q", got)
+			t.Errorf("after the replay, supervise sends %q, want READY=1 and two pings", got)
 		}
+
 		node.stopped.Store(true)
 		pass(2 * time.Second)
 		if got := pass(time.Minute); len(got) > 0 {
-			t.Errorf("its clock stands: %q", got)
+			t.Errorf("while the clock is stopped, supervise sends %q, want nothing", got)
 		}
+
 		node.stopped.Store(false)
 		if got := pass(time.Second); !slices.Contains(got, "WATCHDOG=1") {
-			t.Errorf("its clock goes on: %q", got)
+			t.Errorf("once the clock advances again, supervise sends %q, want a ping", got)
 		}
+
 		cancel()
 		<-done
 	})
 }
 
+// SupervisorFromEnv validates systemd's variables, and ignores a watchdog that is meant for another process.
 func TestSupervisorFromEnv(t *testing.T) {
 	for _, c := range []struct {
 		socket, usec, pid string
@@ -95,7 +105,7 @@ func TestSupervisorFromEnv(t *testing.T) {
 		err               string
 	}{
 		{},
-		{usec: "5000000"}, // nobody to tell
+		{usec: "5000000"}, // no socket, so no watchdog
 		{socket: "/run/notify", want: Supervisor{socket: "/run/notify"}},
 		{socket: "@name", usec: "5000000", want: Supervisor{socket: "@name", watchdog: 5 * time.Second}},
 		{socket: "/n", usec: "5000000", pid: "7", want: Supervisor{socket: "/n", watchdog: 5 * time.Second}},
@@ -108,18 +118,19 @@ func TestSupervisorFromEnv(t *testing.T) {
 		env := map[string]string{"NOTIFY_SOCKET": c.socket, "WATCHDOG_USEC": c.usec, "WATCHDOG_PID": c.pid}
 		got, err := SupervisorFromEnv(func(name string) string { return env[name] }, 7)
 		if got != c.want || (err == nil) != (c.err == "") || err != nil && !strings.HasPrefix(err.Error(), c.err) {
-			t.Errorf("%+v: %+v, %v", c, got, err)
+			t.Errorf("SupervisorFromEnv(%v, 7) = %+v, %v, want %+v, %q", env, got, err, c.want, c.err)
 		}
 	}
 }
 
-// A node that is told to end says that it is leaving, for as long as its front goes on, and then good-bye: the others do not have to find out.
-func TestGoodBye(t *testing.T) {
+// A stopping node tells its peers that it is leaving while its API still serves, and then that it has left. So they
+// need not detect a failure.
+func TestStoppingNodeAnnouncesLeaving(t *testing.T) {
 	t.Parallel()
-	start := func(name string, delay time.Duration, join ...string) *running {
-		return run(t, AgentConfig{
+	start := func(name string, delay time.Duration, join ...string) *runningAgent {
+		return startAgent(t, AgentConfig{
 			Dev: true, NodeName: name, APIAddr: "127.0.0.1:0", DataDir: t.TempDir(),
-			Cluster: gossip(join...), Edge: edge.Config{Linger: delay},
+			Cluster: joinConfig(join...), Edge: edge.Config{Linger: delay},
 		})
 	}
 	n1 := start("n1", 0)
@@ -137,11 +148,12 @@ func TestGoodBye(t *testing.T) {
 		}
 	}
 	eventually(t, "n2 is there", n2Is("alive", "ready"))
-	n2.end()
+
+	n2.stop()
 	eventually(t, "n2 is leaving", n2Is("alive", "leaving"))
 	res, err := http.Get(n2.url + "/healthz")
 	if err != nil {
-		t.Fatalf("it was said when the front had ended: %v", err)
+		t.Fatalf("GET /healthz of the leaving node = %v, want it still served", err)
 	}
 	res.Body.Close()
 	eventually(t, "n2 has left", n2Is("left", "leaving"))

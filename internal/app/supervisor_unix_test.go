@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// A real agent tells a real socket that it has started, that it lives, and that it ends.
+// An agent sends READY, WATCHDOG and STOPPING to systemd's notification socket.
 func TestAgentTellsItsSupervisor(t *testing.T) {
 	// The path of a socket has at most 103 bytes on macOS, and that of a temporary directory can be longer.
 	t.Chdir(t.TempDir())
@@ -20,8 +20,9 @@ func TestAgentTellsItsSupervisor(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer socket.Close()
-	r := run(t, AgentConfig{
-		Dev: true, NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), Cluster: gossip(),
+
+	r := startAgent(t, AgentConfig{
+		Dev: true, NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), Cluster: joinConfig(),
 		Supervisor: Supervisor{socket: path, watchdog: 300 * time.Millisecond},
 	})
 	hear := func(want string) {
@@ -33,15 +34,16 @@ func TestAgentTellsItsSupervisor(t *testing.T) {
 		for {
 			n, err := socket.Read(b)
 			if err != nil {
-				t.Fatalf("%s: %v", want, err)
+				t.Fatalf("reading the socket: %v, want the line %s", err, want)
 			}
 			if slices.Contains(strings.Split(string(b[:n]), "\n"), want) {
 				return
 			}
 		}
 	}
+
 	hear("READY=1")
 	hear("WATCHDOG=1")
-	r.end()
+	r.stop()
 	hear("STOPPING=1")
 }

@@ -21,13 +21,15 @@ import (
 
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/testkit/logtest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// certificates makes an authority and the certificates of nodes.
-func certificates(t *testing.T, cluster string, nodes ...string) map[string]TLSConfig {
+// issueCertificates makes an authority and the certificates of nodes.
+func issueCertificates(t *testing.T, cluster string, nodes ...string) map[string]TLSConfig {
 	t.Helper()
 	dir := t.TempDir()
 	ca, err := pki.Create(filepath.Join(dir, "ca"), cluster, 0, false, time.Now())
@@ -45,35 +47,18 @@ func certificates(t *testing.T, cluster string, nodes ...string) map[string]TLSC
 	return out
 }
 
-// running is an agent in this process.
-type running struct {
+// runningAgent is an agent in this process.
+type runningAgent struct {
 	*testing.T
 	url  string
-	end  context.CancelFunc
+	stop context.CancelFunc
 	done chan error
-}
-
-type output struct {
-	mu sync.Mutex
-	b  strings.Builder
-}
-
-func (o *output) Write(p []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.b.Write(p)
-}
-
-func (o *output) String() string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.b.String()
 }
 
 var printedURL = regexp.MustCompile(`(?m)^  API +(https?://\S+)$`)
 
-// gossip returns the settings of a node that gossips on a free port and joins the seeds.
-func gossip(seeds ...string) (c ClusterConfig) {
+// joinConfig returns the settings of a node that gossips on a free port and joins the seeds.
+func joinConfig(seeds ...string) (c ClusterConfig) {
 	c.Gossip.Bind, c.Gossip.Seeds = "127.0.0.1:0", seeds
 	return c
 }
@@ -81,8 +66,8 @@ func gossip(seeds ...string) (c ClusterConfig) {
 // sharedIdentity is generated once for all tests, because its RSA key takes a tenth of a second or more.
 var sharedIdentity = sync.OnceValues(makeIdentity)
 
-// run starts an agent that keeps its revocations in memory. A dev node that joins no other gets sharedIdentity.
-func run(t *testing.T, cfg AgentConfig) *running {
+// startAgent starts an agent that keeps its revocations in memory. A dev node that joins no other gets sharedIdentity.
+func startAgent(t *testing.T, cfg AgentConfig) *runningAgent {
 	t.Helper()
 	if cfg.Dev && len(cfg.Cluster.Gossip.Seeds) == 0 {
 		dir := filepath.Join(cfg.DataDir, cmp.Or(cfg.NodeName, "dev"))
@@ -93,22 +78,24 @@ func run(t *testing.T, cfg AgentConfig) *running {
 			t.Fatal(err)
 		}
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
-	out := new(output)
+	out := new(logtest.Buffer)
 	cfg.Stdout, cfg.Node.Durability = out, node.DurabilityMemory
-	r := &running{T: t, end: cancel, done: make(chan error, 1)}
+	r := &runningAgent{T: t, stop: cancel, done: make(chan error, 1)}
 	go func() { r.done <- Agent(ctx, cfg) }()
 	t.Cleanup(func() {
 		cancel()
 		if err := <-r.done; err != nil {
-			t.Errorf("%s: %v", cfg.NodeName, err)
+			t.Errorf("Agent() of %s = %v, want nil", cfg.NodeName, err)
 		}
 	})
+
 	eventually(t, "it says where it listens", func() bool {
 		select {
 		case err := <-r.done:
 			r.done <- nil
-			t.Fatalf("%s: %v", cfg.NodeName, err)
+			t.Fatalf("Agent() of %s returned %v, want it to keep running", cfg.NodeName, err)
 		default:
 		}
 		m := printedURL.FindStringSubmatch(out.String())
@@ -120,17 +107,22 @@ func run(t *testing.T, cfg AgentConfig) *running {
 	return r
 }
 
+// eventually waits until ok returns true. It polls less often than wait.For, because most conditions make a request.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !ok(); time.Sleep(5 * time.Millisecond) { // between polls
-		if time.Now().After(deadline) {
-			t.Fatalf("never came true: %s", what)
+	err := wait.Poll(30*time.Second, 5*time.Millisecond, func() error {
+		if !ok() {
+			return fmt.Errorf("timed out waiting until %s", what)
 		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 
-// client calls an agent with the certificate of a node.
-func (r *running) client(c TLSConfig) *http.Client {
+// client returns an HTTP client that presents the certificate in c.
+func (r *runningAgent) client(c TLSConfig) *http.Client {
 	r.Helper()
 	source, err := pki.Load(pki.Config{CA: c.CA, Cert: c.Cert, Key: c.Key, Clock: clock.System()})
 	if err != nil {
@@ -141,26 +133,29 @@ func (r *running) client(c TLSConfig) *http.Client {
 	return &http.Client{Transport: tr, Timeout: 20 * time.Second}
 }
 
-// Two nodes find each other and replicate over TLS, and one goes by the limits of the other, too; one whose certificate is of another authority
-// stays outside.
+// Two nodes with certificates of one CA exchange their revocations and token lifetimes over TLS. A node with a
+// certificate of another CA cannot join.
 func TestNodesReplicateOverTLS(t *testing.T) {
 	t.Parallel()
-	files := certificates(t, "prod", "n1", "n2")
+	files := issueCertificates(t, "prod", "n1", "n2")
 	lifetimes := map[string]string{"n1": "24h", "n2": "8d"}
-	start := func(name string, c TLSConfig, join ...string) *running {
+	start := func(name string, c TLSConfig, join ...string) *runningAgent {
 		issuers := filepath.Join(t.TempDir(), "issuers.json")
-		entry := fmt.Sprintf(`{"issuers":[{"issuer":"x","secret_file":"secret","max_token_lifetime":%q}]}`, lifetimes[name])
-		if err := errors.Join(os.WriteFile(issuers, []byte(entry), 0o600), os.WriteFile(filepath.Join(filepath.Dir(issuers), "secret"), []byte("s"), 0o600)); err != nil {
+		entry := fmt.Sprintf(`{"issuers":[{"issuer":"x","secret_file":"secret","max_token_lifetime":%q}]}`,
+			lifetimes[name])
+		if err := errors.Join(os.WriteFile(issuers, []byte(entry), 0o600),
+			os.WriteFile(filepath.Join(filepath.Dir(issuers), "secret"), []byte("s"), 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		return run(t, AgentConfig{
+		return startAgent(t, AgentConfig{
 			IssuersFile: issuers, Dev: true, NodeName: name, APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), TLS: c,
-			Cluster: gossip(join...),
+			Cluster: joinConfig(join...),
 		})
 	}
+
 	n1 := start("n1", files["n1"])
 	if !strings.HasPrefix(n1.url, "https://") {
-		t.Fatal(n1.url)
+		t.Fatalf("the banner has the URL %s, want https", n1.url)
 	}
 	c1 := revokdv1connect.NewRevocationServiceClient(n1.client(files["n1"]), n1.url)
 	ready := func(c revokdv1connect.RevocationServiceClient) func() bool {
@@ -177,32 +172,37 @@ func TestNodesReplicateOverTLS(t *testing.T) {
 		}
 	}
 	revoke("s0")
+
+	// n2 joins, and learns that n1 has a shorter token lifetime than its own.
 	n2 := start("n2", files["n2"], n1.url)
 	c2 := revokdv1connect.NewRevocationServiceClient(n2.client(files["n1"]), n2.url)
 	eventually(t, "n2 is ready", ready(c2))
-	week := fmt.Appendf(nil, `{"iss":"x","iat":%d,"exp":%d}`, time.Now().Add(-25*time.Hour).Unix(), time.Now().Add(5*24*time.Hour).Unix())
+	week := fmt.Appendf(nil, `{"iss":"x","iat":%d,"exp":%d}`, time.Now().Add(-25*time.Hour).Unix(),
+		time.Now().Add(5*24*time.Hour).Unix())
 	if res, err := c2.Check(t.Context(), connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Payload{Payload: week}})); err != nil || res.Msg.GetUnknownCause() != "expired" {
-		t.Errorf("a token that lives longer than n1 keeps cutoffs: %v %v", res, err)
+		t.Errorf("Check at n2 of a token older than n1's lifetime = %v, %v, want the cause expired", res, err)
 	}
+
+	// A write at n1 reaches n2.
 	revoke("s1")
 	eventually(t, "n2 knows", func() bool {
 		res, err := c2.Check(t.Context(), connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Payload{Payload: []byte(`{"iss":"https://dev.revokd.test","sid":"s1"}`)}}))
 		return err == nil && res.Msg.GetVerdict() == revokdv1.Verdict_VERDICT_REVOKED
 	})
 
-	stranger := certificates(t, "prod", "n3")["n3"]
+	stranger := issueCertificates(t, "prod", "n3")["n3"]
 	err := Agent(t.Context(), AgentConfig{
 		Dev: true, NodeName: "n3", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), TLS: stranger,
-		Cluster: gossip(n1.url),
+		Cluster: joinConfig(n1.url),
 	})
 	if err == nil || !strings.Contains(err.Error(), "--join") {
-		t.Errorf("a stranger joins: %v", err)
+		t.Errorf("Agent() with a certificate of another CA = %v, want an error about --join", err)
 	}
 }
 
-// The files are looked at before anything is written.
+// An agent with wrong TLS files fails before it creates its data directory.
 func TestTLSFilesAreChecked(t *testing.T) {
-	files := certificates(t, "prod", "n1", "n2")
+	files := issueCertificates(t, "prod", "n1", "n2")
 	for name, c := range map[string]struct {
 		tls  TLSConfig
 		want string
@@ -212,27 +212,34 @@ func TestTLSFilesAreChecked(t *testing.T) {
 		"missing file": {TLSConfig{Cert: "none", Key: "none", CA: files["n1"].CA}, "no such file"},
 	} {
 		dir := filepath.Join(t.TempDir(), "data")
-		err := Agent(t.Context(), AgentConfig{Dev: true, NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: dir, TLS: c.tls})
+		err := Agent(t.Context(),
+			AgentConfig{Dev: true, NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: dir, TLS: c.tls})
 		if err == nil || !strings.Contains(err.Error(), "--tls-cert") || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Agent() = %v, want an error about --tls-cert with %q", name, err, c.want)
 		}
 		if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("%s: something was written: %v", name, err)
+			t.Errorf("%s: Stat of the data directory = %v, want it not to exist", name, err)
 		}
 	}
 }
 
-// Another node is called by its name, so that nobody takes its place, and each connection pool is one node's.
+// There is one HTTP client for each peer, and it accepts only that peer's certificate. The client for the empty name
+// accepts any node.
 func TestPeerTransport(t *testing.T) {
-	files := certificates(t, "prod", "n1", "n2", "n3")
+	files := issueCertificates(t, "prod", "n1", "n2", "n3")
 	a := &agent{cfg: AgentConfig{NodeName: "n1", TLS: files["n1"]}}
-	if err := a.cfg.validate(); err == nil {
-		t.Fatal("no data directory")
+	if err := a.cfg.validate(); err == nil { // called for the defaults that it fills in
+		t.Fatal("validate() without a data directory = nil, want an error")
 	}
 	if err := a.loadTLS(); err != nil {
 		t.Fatal(err)
 	}
-	n2, err := pki.Load(pki.Config{CA: files["n2"].CA, Cert: files["n2"].Cert, Key: files["n2"].Key, Clock: clock.System()})
+
+	// Start a server with the certificate of n2.
+	n2, err := pki.Load(pki.Config{
+		CA: files["n2"].CA, Cert: files["n2"].Cert, Key: files["n2"].Key,
+		Clock: clock.System(),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -240,24 +247,28 @@ func TestPeerTransport(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	srv := &http.Server{TLSConfig: n2.ServerConfig(), ErrorLog: log.New(io.Discard, "", 0), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		id, err := pki.PeerIdentity(*r.TLS)
-		fmt.Fprintf(w, "%s %v", id.Name, err)
-	})}
+	srv := &http.Server{
+		TLSConfig: n2.ServerConfig(), ErrorLog: log.New(io.Discard, "", 0),
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			id, err := pki.PeerIdentity(*r.TLS)
+			fmt.Fprintf(w, "%s %v", id.Name, err)
+		}),
+	}
 	served := make(chan error, 1)
 	go func() { served <- srv.ServeTLS(ln, "", "") }()
 	defer func() {
 		srv.Close()
 		<-served
 	}()
-	for name, welcome := range map[string]bool{"n2": true, "n3": false, "": true} {
+
+	for name, wantOK := range map[string]bool{"n2": true, "n3": false, "": true} {
 		client, scheme := a.peerTransport(name)
 		if again, _ := a.peerTransport(name); again != client || scheme != "https" {
-			t.Errorf("%q: another client, or %s", name, scheme)
+			t.Errorf("peerTransport(%q) = %p, %s, want the former client %p and https", name, again, scheme, client)
 		}
 		res, err := client.Get("https://" + ln.Addr().String())
-		if (err == nil) != welcome || !welcome && !errors.Is(err, pki.ErrWrongPeer) {
-			t.Errorf("%q: %v", name, err)
+		if (err == nil) != wantOK || !wantOK && !errors.Is(err, pki.ErrWrongPeer) {
+			t.Errorf("GET with the client for %q = %v, want success: %v, or else ErrWrongPeer", name, err, wantOK)
 		}
 		if err == nil {
 			res.Body.Close()
@@ -266,12 +277,13 @@ func TestPeerTransport(t *testing.T) {
 	}
 }
 
-func TestPrintedFlags(t *testing.T) {
+// shellQuote quotes only the words that a shell would change.
+func TestShellQuote(t *testing.T) {
 	for _, c := range []struct {
 		word, want string
 	}{{"n1.crt", "n1.crt"}, {"a b", "'a b'"}, {"it's", `'it'\''s'`}, {"", "''"}, {"$x", "'$x'"}} {
 		if got := shellQuote(c.word); got != c.want {
-			t.Errorf("%q: %s, want %s", c.word, got, c.want)
+			t.Errorf("shellQuote(%q) = %s, want %s", c.word, got, c.want)
 		}
 	}
 }

@@ -6,12 +6,13 @@ import (
 	"testing"
 )
 
-func TestNameVoters(t *testing.T) {
+// The first voters come from --first-voters or, with a cluster secret, from a --join list of at least three addresses.
+func TestChooseFirstVoters(t *testing.T) {
 	for _, c := range []struct {
-		names, join string
-		expect      int
+		names, join string // --first-voters and --join
+		expect      int    // --bootstrap-expect
 		secret, dev bool
-		want        string // number, names, and whether --join names them; or the error
+		want        string // BootstrapExpect, FirstVoters and SeedsVote, or the start of the error
 	}{
 		{names: "a b c", want: "3 [a b c] false"},
 		{names: "a b c", expect: 3, want: "3 [a b c] false"},
@@ -23,7 +24,7 @@ func TestNameVoters(t *testing.T) {
 		{join: "a:1 b:1 c:1", secret: true, expect: 1, want: "1 [] false"},
 		{join: "a:1 b:1", secret: true, want: "0 [] false"},
 		{join: "a:1 b:1 dns+c:1", secret: true, want: "0 [] false"},
-		{join: "a:1 b:1 c:1", want: "0 [] false"}, // such a node has always only joined
+		{join: "a:1 b:1 c:1", want: "0 [] false"}, // without a secret, --join names no voters
 		{join: "a:1 b:1 c:1", expect: 3, want: "3 [] false"},
 		{names: "a b c", expect: 2, want: "--bootstrap-expect, --first-voters: conflict"},
 		{names: "a b a", want: "--first-voters: conflict: a name occurs twice"},
@@ -32,15 +33,17 @@ func TestNameVoters(t *testing.T) {
 	} {
 		cfg := AgentConfig{Dev: c.dev}
 		k := &cfg.Cluster
-		k.FirstVoters, k.Gossip.Seeds = strings.Fields(c.names), strings.Fields(c.join)
+		k.FirstVoters = strings.Fields(c.names)
+		k.Gossip.Seeds = strings.Fields(c.join)
 		k.BootstrapExpect, k.SeedsVote = c.expect, c.secret
+
 		err := cfg.chooseFirstVoters()
 		got := fmt.Sprint(k.BootstrapExpect, k.FirstVoters, k.SeedsVote)
 		if err != nil {
 			got = err.Error()
 		}
 		if !strings.HasPrefix(got, c.want) {
-			t.Errorf("%+v: %s", c, got)
+			t.Errorf("chooseFirstVoters() with %+v gives %q, want %q", c, got, c.want)
 		}
 	}
 }

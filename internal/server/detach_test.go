@@ -18,7 +18,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/transport"
 )
 
-// A revoking call outlives its caller, but not the drain. A hedged one, and one over the limit, end with the caller.
+// A call that revokes continues after its caller disconnects, until shutdown cancels it. A hedged call, and one beyond
+// the limit of detached calls, end with their caller.
 func TestDetachedCalls(t *testing.T) {
 	t.Parallel()
 	var log bytes.Buffer
@@ -40,6 +41,9 @@ func TestDetachedCalls(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	// Make three calls whose caller has already gone. The first is hedged, the second takes the only slot for detached
+	// calls, and the third finds none.
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
 	for i, header := range []http.Header{{transport.HeaderHedged: {"1"}}, {}, {}} {
@@ -47,19 +51,22 @@ func TestDetachedCalls(t *testing.T) {
 		r.Header, r.RemoteAddr = header, "127.0.0.1:1"
 		go s.rootHandler(httptest.NewRecorder(), r)
 		if got := <-alive; got != (i == 1) {
-			t.Errorf("call %d goes on: %v", i, got)
+			t.Errorf("call %d continues without its caller: %v, want %v", i, got, i == 1)
 		}
 	}
+
+	// With a canceled context, Serve shuts down at once and ends the detached call.
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Serve(gone, ln); err != nil || strings.Count(log.String(), "after its caller left") != 1 {
-		t.Errorf("%v, and the log is\n%s", err, &log)
+		t.Errorf("Serve() = %v, want nil and one warning about the detached call in the log:\n%s", err, &log)
 	}
 }
 
-// On the fast path only a call that lasts watches its connection, which is enough to log its failure.
+// On the fast path, a detached call watches for a disconnect only after disconnectWatchDelay. If it fails later than
+// that and its caller has gone, the failure is logged.
 func TestDetachedCallWatchesLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
@@ -82,7 +89,7 @@ func TestDetachedCallWatchesLate(t *testing.T) {
 		for _, lasts = range []time.Duration{disconnectWatchDelay / 2, 2 * disconnectWatchDelay} {
 			h := new(disconnectContext)
 			h.Context, h.cancel = context.WithCancel(t.Context())
-			h.stream = hungUp{}
+			h.stream = closedConn{}
 			r := httptest.NewRequestWithContext(h, http.MethodPost, "http://localhost/out", nil)
 			r.RemoteAddr = "127.0.0.1:1"
 			h.begin()
@@ -90,14 +97,14 @@ func TestDetachedCallWatchesLate(t *testing.T) {
 			_, watched := h.end()
 			logged := strings.Contains(log.String(), "after its caller left")
 			if want := lasts > disconnectWatchDelay; watched != want || logged != want {
-				t.Errorf("a call of %v: watched %v, logged %v", lasts, watched, logged)
+				t.Errorf("a call of %v: watched = %v, logged = %v, want both %v", lasts, watched, logged, want)
 			}
 		}
 	})
 }
 
-// hungUp is a connection that its client has closed.
-type hungUp struct{ net.Conn }
+// closedConn is a connection that its client has closed.
+type closedConn struct{ net.Conn }
 
-func (hungUp) Read([]byte) (int, error)        { return 0, io.EOF }
-func (hungUp) SetReadDeadline(time.Time) error { return nil }
+func (closedConn) Read([]byte) (int, error)        { return 0, io.EOF }
+func (closedConn) SetReadDeadline(time.Time) error { return nil }

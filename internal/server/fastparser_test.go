@@ -10,7 +10,7 @@ import (
 
 const getLine, hostLine = "GET /get HTTP/1.1\r\n", "Host: localhost\r\n"
 
-// unusualHeads are left to net/http.
+// unusualHeads are request heads that the fast path must leave to net/http.
 var unusualHeads = func() (list []string) {
 	for _, first := range []string{
 		"", "HEAD /get HTTP/1.1", "get /get HTTP/1.1", "GET /get HTTP/1.0", "GET  /get HTTP/1.1", "GET /%67et HTTP/1.1",
@@ -29,33 +29,36 @@ var unusualHeads = func() (list []string) {
 	return append(list, getLine+"\r\n", getLine+"Host: a b\r\n\r\n", getLine+hostLine+"\n")
 }()
 
-func TestUnusualHeads(t *testing.T) {
+// The parser reports each unusual head as unsupported, whatever it has cached, and a truncated one as incomplete.
+func TestHeadParserResults(t *testing.T) {
 	const plain = getLine + hostLine + "A: b\r\n\r\n"
 	var h headParser
 	for _, text := range unusualHeads {
 		if size, is := h.read([]byte(plain), new(http.Request)); is != parseComplete || size != len(plain) {
-			t.Fatalf("the plainest head: %d, %d bytes", is, size)
+			t.Fatalf("read(%q) = %d, %d, want %d, parseComplete", plain, size, is, len(plain))
 		}
-		for range 2 { // a refused line is not remembered
+		for range 2 { // twice, to show that a refused line is not cached as valid
 			if _, is := h.read([]byte(text), new(http.Request)); is != parseUnsupported {
-				t.Errorf("%q: %d", text, is)
+				t.Errorf("read(%q) = %d, want parseUnsupported", text, is)
 			}
 		}
 	}
+
 	for n := range len(plain) {
 		if _, is := h.read([]byte(plain[:n]), new(http.Request)); is != parseIncomplete {
-			t.Errorf("%q: %d", plain[:n], is)
+			t.Errorf("read(%q) = %d, want parseIncomplete", plain[:n], is)
 		}
 	}
 }
 
-// FuzzHead: net/http reads the same from each head that is understood, whichever head came before it.
+// Whenever headParser accepts a head, net/http parses it to the same request, whichever head the parser saw before.
 func FuzzHead(f *testing.F) {
 	const usual = "POST /a?b=%20 HTTP/1.1\r\nhost: [::1]:1\r\nx_a-b:  c \r\nX_A-B:\r\nContent-Length: 02\r\n\r\n{}"
 	f.Add([]byte(getLine+hostLine+"Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\n\r\n"), []byte(usual))
 	for _, text := range unusualHeads {
 		f.Add([]byte(usual), []byte(text))
 	}
+
 	f.Fuzz(func(t *testing.T, one, two []byte) {
 		h, got := new(headParser), new(http.Request)
 		for _, b := range [][]byte{one, two, one} {
@@ -63,10 +66,11 @@ func FuzzHead(f *testing.F) {
 			if is != parseComplete {
 				continue
 			}
+
 			rest := bufio.NewReaderSize(bytes.NewReader(b), len(b)+16)
 			want, err := http.ReadRequest(rest)
 			if err != nil {
-				t.Fatalf("net/http refuses %q: %v", b, err)
+				t.Fatalf("http.ReadRequest(%q) = %v, want success as with headParser", b, err)
 			}
 			parts := func(r *http.Request) []any {
 				return []any{
@@ -75,7 +79,7 @@ func FuzzHead(f *testing.F) {
 				}
 			}
 			if !reflect.DeepEqual(parts(got), parts(want)) || size != len(b)-rest.Buffered() {
-				t.Fatalf("%q: %v, %d bytes; net/http: %v", b, parts(got), size, parts(want))
+				t.Fatalf("read(%q) = %v in %d bytes, want %v as from net/http", b, parts(got), size, parts(want))
 			}
 		}
 	})

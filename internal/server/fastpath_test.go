@@ -19,9 +19,9 @@ import (
 	"github.com/revokd/revokd/internal/access"
 )
 
-// echo is a server whose answers say what it has read. A request with the header Wait waits for its context or for
-// release.
-type echo struct {
+// echoServer is a server whose responses describe the request. A request with the header Wait signals on waits, and
+// then blocks until its context ends or release is closed.
+type echoServer struct {
 	*Server
 	addr           string
 	stop           func() error
@@ -29,20 +29,23 @@ type echo struct {
 	ended          chan error // the error of the context of each request that has waited
 }
 
-func startEcho(t testing.TB, lean bool, cfg Config) *echo {
-	cfg.Guard, cfg.Logger = access.NewGuard(access.Config{}), hclog.NewNullLogger()
+func startEcho(t testing.TB, fast bool, cfg Config) *echoServer {
+	cfg.Guard = access.NewGuard(access.Config{})
+	cfg.Logger = hclog.NewNullLogger()
 	s, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	e := &echo{Server: s, waits: make(chan struct{}, 1), release: make(chan struct{}), ended: make(chan error, 1)}
+
+	e := &echoServer{Server: s, waits: make(chan struct{}, 1), release: make(chan struct{}), ended: make(chan error, 1)}
 	for path, method := range map[string]string{"/get": http.MethodGet, "/post": http.MethodPost, "/other": ""} {
 		route := Route{Path: path, Roles: access.Readers, MaxBody: 30_000, Handler: e.answer}
-		if lean {
+		if fast {
 			route.FastPathMethod = method
 		}
 		err = errors.Join(err, s.Add(route))
 	}
+
 	ln, err2 := net.Listen("tcp", "127.0.0.1:0")
 	if err = errors.Join(err, err2); err != nil {
 		t.Fatal(err)
@@ -50,7 +53,8 @@ func startEcho(t testing.TB, lean bool, cfg Config) *echo {
 	ctx, cancel := context.WithCancel(context.Background())
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(ctx, ln) }()
-	e.addr, e.stop = ln.Addr().String(), sync.OnceValue(func() error { cancel(); return <-served })
+	e.addr = ln.Addr().String()
+	e.stop = sync.OnceValue(func() error { cancel(); return <-served })
 	t.Cleanup(func() {
 		if err := e.stop(); err != nil {
 			t.Error(err)
@@ -59,7 +63,7 @@ func startEcho(t testing.TB, lean bool, cfg Config) *echo {
 	return e
 }
 
-func (e *echo) answer(w http.ResponseWriter, r *http.Request) {
+func (e *echoServer) answer(w http.ResponseWriter, r *http.Request) {
 	body, err := RequestOf(r.Context()).Body.All(r.ContentLength)
 	if r.Header["Panic"] != nil {
 		panic("as the test wishes")
@@ -73,40 +77,41 @@ func (e *echo) answer(w http.ResponseWriter, r *http.Request) {
 		}
 		e.ended <- r.Context().Err()
 	}
+
 	text := fmt.Sprintf("%s %s %s %q %q %v", r.Method, r.Host, r.URL, r.Header, body, err)
 	w.Header().Set("Content-Length", strconv.Itoa(len(text)))
 	_, _ = io.WriteString(w, text)
 }
 
-func (e *echo) leanRequests() int {
+func (e *echoServer) fastRequests() int {
 	return valueOf(e.stats.fastRequests)
 }
 
-type caller struct {
+type rawClient struct {
 	*net.TCPConn
 	in *bufio.Reader
 }
 
 // dial returns a connection that has had its first answer, so that the fast path has the next request.
-func (e *echo) dial(t testing.TB) caller {
+func (e *echoServer) dial(t testing.TB) rawClient {
 	raw, err := net.Dial("tcp", e.addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = raw.Close() })
 	_ = raw.SetDeadline(time.Now().Add(time.Minute))
-	c := caller{raw.(*net.TCPConn), bufio.NewReader(raw)}
+	c := rawClient{raw.(*net.TCPConn), bufio.NewReader(raw)}
 	c.send(get)
-	if !strings.HasPrefix(c.next(), "200") {
-		t.Fatal("no first answer")
+	if !strings.HasPrefix(c.nextResponse(), "200") {
+		t.Fatal("the first request fails, want 200")
 	}
 	return c
 }
 
-func (c caller) send(text string) { _, _ = io.WriteString(c, text) } // the answers show a failure
+func (c rawClient) send(text string) { _, _ = io.WriteString(c, text) } // a failure shows as a missing response
 
-// next describes the next answer. It returns "" at the end of the connection.
-func (c caller) next() string {
+// nextResponse describes the next answer. It returns "" at the end of the connection.
+func (c rawClient) nextResponse() string {
 	res, err := http.ReadResponse(c.in, nil)
 	if err != nil {
 		return ""
@@ -120,14 +125,14 @@ func (c caller) next() string {
 }
 
 // converse sends pieces of text, and returns all answers.
-func (e *echo) converse(t testing.TB, pieces ...string) (all string) {
+func (e *echoServer) converse(t testing.TB, pieces ...string) (all string) {
 	c := e.dial(t)
 	defer c.Close()
 	for _, piece := range pieces {
 		c.send(piece)
 	}
 	_ = c.CloseWrite()
-	for answer := c.next(); answer != ""; answer = c.next() {
+	for answer := c.nextResponse(); answer != ""; answer = c.nextResponse() {
 		all += answer
 	}
 	return all
@@ -142,7 +147,7 @@ func post(headers, body string) string {
 	return fmt.Sprintf("%s%sContent-Length: %d\r\n\r\n%s", postHead, headers, len(body), body)
 }
 
-// conversations says how many of the requests in a text take the fast path.
+// conversations maps pipelined requests to how many of them must take the fast path.
 var conversations = map[string]int{
 	get + post("", "{}") + get: 3,
 	post("", get) + get:        2,
@@ -163,106 +168,123 @@ var conversations = map[string]int{
 	get + getLine + hostLine + "Content-Length: 2\r\n\r\nab" + get + get:                       2,
 }
 
-// Both paths give the same answers, however the requests are cut.
-func TestLeanConversations(t *testing.T) {
+// The fast path gives the same responses as net/http, whether the requests arrive at once or byte by byte.
+func TestFastPathConversations(t *testing.T) {
 	t.Parallel()
-	lean, plain := startEcho(t, true, Config{}), startEcho(t, false, Config{})
+	fast := startEcho(t, true, Config{})
+	plain := startEcho(t, false, Config{})
+
 	for text, count := range conversations {
-		want, before := plain.converse(t, text), lean.leanRequests()
-		if got := lean.converse(t, text); got != want || want == "" || lean.leanRequests()-before != count {
-			t.Errorf("%q: %d lean requests\n%s\nnet/http:\n%s", text, lean.leanRequests()-before, got, want)
+		want, before := plain.converse(t, text), fast.fastRequests()
+		if got := fast.converse(t, text); got != want || want == "" || fast.fastRequests()-before != count {
+			t.Errorf("%q: %d requests took the fast path, want %d; responses:\n%s\nwant:\n%s",
+				text, fast.fastRequests()-before, count, got, want)
 		}
+
 		if strings.Contains(text, "close") || strings.Contains(text, get+"\r\n") {
 			continue // a server that closes before it has read everything resets the connection
 		}
-		if got := lean.converse(t, strings.Split(text, "")...); got != want {
-			t.Errorf("%q byte by byte:\n%s\nnet/http:\n%s", text, got, want)
+		if got := fast.converse(t, strings.Split(text, "")...); got != want {
+			t.Errorf("responses to %q, sent byte by byte:\n%s\nwant:\n%s", text, got, want)
 		}
 	}
-	var sizes string // around the size of each buffer
+
+	var sizes string // requests around the size of each buffer
 	for _, size := range []int{4000, 4096, 9000, maxFastRequest - 100, maxFastRequest, 20_000} {
 		sizes += get + get + post("", strings.Repeat("a", size))
 	}
 	sizes += strings.Repeat(post("", "1"), 300)
-	if got, want := lean.converse(t, sizes), plain.converse(t, sizes); got != want {
-		t.Errorf("long requests: %d bytes of answers, net/http: %d", len(got), len(want))
+	if got, want := fast.converse(t, sizes), plain.converse(t, sizes); got != want {
+		t.Errorf("the responses to long requests (%d bytes) differ, want those of net/http (%d bytes)",
+			len(got), len(want))
 	}
 }
 
-// FuzzLean: both paths give the same answers to any bytes.
-func FuzzLean(f *testing.F) {
+// The fast path and net/http give the same responses to any bytes.
+func FuzzFastPath(f *testing.F) {
 	for text := range conversations {
 		f.Add(text)
 	}
 	for _, text := range unusualHeads {
 		f.Add(text)
 	}
-	lean, plain := startEcho(f, true, Config{}), startEcho(f, false, Config{})
+
+	fast := startEcho(f, true, Config{})
+	plain := startEcho(f, false, Config{})
 	f.Fuzz(func(t *testing.T, text string) {
-		// One read must take all, or a server that closes resets the connection. A connection that is handed back may
-		// begin HTTP/2, as a new one may. Only the handlers of these tests are ready to answer.
+		// Skip inputs that cannot be compared. A server that closes before it has read a long input resets the
+		// connection. A connection that is handed back may begin HTTP/2, like a new one. The header Wait would block,
+		// and /readyz is not an echo handler.
 		lower := strings.ToLower(text)
 		if len(text) > 3000 || strings.Contains(text, "PRI *") || strings.Contains(lower, "wait:") ||
 			strings.Contains(text, "/readyz") {
 			return
 		}
-		if got, want := lean.converse(t, text+get), plain.converse(t, text+get); got != want {
-			t.Fatalf("%s\nnet/http:\n%s", got, want)
+
+		if got, want := fast.converse(t, text+get), plain.converse(t, text+get); got != want {
+			t.Fatalf("responses to %q:\n%s\nwant those of net/http:\n%s", text, got, want)
 		}
 	})
 }
 
-// A request that waits ends for the same reasons on both paths.
-func TestLeanWaits(t *testing.T) {
+// The context of a blocked request ends for the same reasons on the fast path as with net/http.
+func TestFastPathCancellation(t *testing.T) {
 	waiting := post("Wait: yes\r\n", "1")
-	for _, lean := range []bool{false, true} {
-		scene := func(name string, cfg Config, want error, act func(*testing.T, *echo, caller)) {
-			t.Run(fmt.Sprint(name, ", lean ", lean), func(t *testing.T) {
-				e := startEcho(t, lean, cfg)
+	for _, fast := range []bool{false, true} {
+		// scene sends a request that blocks, calls act, and checks the error of the request's context.
+		scene := func(name string, cfg Config, want error, act func(*testing.T, *echoServer, rawClient)) {
+			t.Run(fmt.Sprint(name, ", fast path ", fast), func(t *testing.T) {
+				e := startEcho(t, fast, cfg)
 				c := e.dial(t)
 				c.send(waiting)
 				<-e.waits
 				act(t, e, c)
-				if !errors.Is(<-e.ended, want) || lean != (e.leanRequests() > 0) {
-					t.Errorf("not ended by %v, or %d lean requests", want, e.leanRequests())
+				if err := <-e.ended; !errors.Is(err, want) || fast != (e.fastRequests() > 0) {
+					t.Errorf("ctx.Err() = %v with %d requests on the fast path, want %v and fast path: %v",
+						err, e.fastRequests(), want, fast)
 				}
 			})
 		}
-		answers := func(t *testing.T, c caller, starts ...string) {
+
+		// answers checks how the next responses start. "" stands for the end of the connection.
+		answers := func(t *testing.T, c rawClient, starts ...string) {
 			t.Helper()
 			for _, want := range starts {
-				if got := c.next(); !strings.HasPrefix(got, want) || want == "" && got != "" {
-					t.Errorf("%q, want %q", got, want)
+				if got := c.nextResponse(); !strings.HasPrefix(got, want) || want == "" && got != "" {
+					t.Errorf("the next response is %q, want %q", got, want)
 				}
 			}
 		}
-		scene("the caller hangs up", Config{}, context.Canceled, func(_ *testing.T, _ *echo, c caller) { _ = c.Close() })
-		scene("a further request", Config{}, nil, func(t *testing.T, e *echo, c caller) {
+
+		scene("the caller hangs up", Config{}, context.Canceled,
+			func(_ *testing.T, _ *echoServer, c rawClient) { _ = c.Close() })
+		scene("a further request", Config{}, nil, func(t *testing.T, e *echoServer, c rawClient) {
 			c.send(get)
 			close(e.release)
 			answers(t, c, "200 close=false", "200 close=false")
 		})
 		short := Config{Limits: Limits{Deadline: time.Millisecond}}
-		scene("the deadline", short, context.DeadlineExceeded, func(t *testing.T, _ *echo, c caller) {
+		scene("the deadline", short, context.DeadlineExceeded, func(t *testing.T, _ *echoServer, c rawClient) {
 			c.send(get)
 			answers(t, c, "200", "200")
 		})
-		scene("the server ends", Config{Drain: time.Minute}, nil, func(t *testing.T, e *echo, c caller) {
+		scene("the server ends", Config{Drain: time.Minute}, nil, func(t *testing.T, e *echoServer, c rawClient) {
 			unused := e.dial(t)
 			go func() { _ = e.stop() }() // the cleanup has the error
 			answers(t, unused, "")
 			close(e.release)
 			answers(t, c, "200 close=true", "")
 		})
-		scene("the drain ends", Config{Drain: time.Millisecond}, context.Canceled, func(t *testing.T, e *echo, c caller) {
-			_ = e.stop() // the cleanup has the error
-			answers(t, c, "")
-		})
+		scene("the drain ends", Config{Drain: time.Millisecond}, context.Canceled,
+			func(t *testing.T, e *echoServer, c rawClient) {
+				_ = e.stop() // the cleanup has the error
+				answers(t, c, "")
+			})
 	}
 }
 
-// The limits of time hold on a connection that the fast path has.
-func TestLeanTimeouts(t *testing.T) {
+// A connection on the fast path is closed if it stays idle, or stalls in its headers or its body.
+func TestFastPathTimeouts(t *testing.T) {
 	t.Parallel()
 	const short = time.Second
 	checks := map[string]func(*testing.T){} // run after all connections are set up, so that their timeouts overlap
@@ -278,10 +300,11 @@ func TestLeanTimeouts(t *testing.T) {
 		c.send(x.text)
 		checks[name] = func(t *testing.T) {
 			if rest, err := io.ReadAll(c.in); err != nil || !strings.Contains(string(rest), x.want) {
-				t.Errorf("%q, %v", rest, err)
+				t.Errorf("ReadAll() = %q, %v, want %q and a closed connection", rest, err, x.want)
 			}
 		}
 	}
+
 	for name, check := range checks {
 		t.Run(name, check)
 	}

@@ -11,156 +11,176 @@ import (
 	"github.com/revokd/revokd/internal/meter"
 )
 
-// visitor is a connection of which only the address matters.
-type visitor struct {
+// fakeConn is a connection that only has a remote address and counts the calls of Close.
+type fakeConn struct {
 	net.Conn
 	from   string
 	closed int
 }
 
-func (v *visitor) RemoteAddr() net.Addr { return address(v.from) }
-func (v *visitor) Close() error         { v.closed++; return nil }
+func (v *fakeConn) RemoteAddr() net.Addr { return fakeAddr(v.from) }
+func (v *fakeConn) Close() error         { v.closed++; return nil }
 
-type address string
+type fakeAddr string
 
-func (a address) Network() string { return "tcp" }
-func (a address) String() string  { return string(a) }
+func (a fakeAddr) Network() string { return "tcp" }
+func (a fakeAddr) String() string  { return string(a) }
 
-// come lets a connection in from an address, or returns nil.
-func come(d *listener, from string) (*conn, *visitor) {
-	v := &visitor{from: from}
-	return d.admit(v), v
+// admitFrom offers the listener a connection from an address. The first result is nil if it is refused.
+func admitFrom(l *listener, from string) (*conn, *fakeConn) {
+	v := &fakeConn{from: from}
+	return l.admit(v), v
 }
 
-func newTestListener(connections, strangers int) (*listener, *stats) {
-	s := &Server{Config: Config{Limits: Limits{Connections: connections, Untrusted: strangers}}}
+func newTestListener(connections, unauthenticated int) (*listener, *stats) {
+	s := &Server{Config: Config{Limits: Limits{Connections: connections, Untrusted: unauthenticated}}}
 	s.shed.Store(new(make(chan struct{})))
 	s.stats.init()
 	return s.newListener(nil), &s.stats
 }
 
-// Who comes when all places of strangers are taken gets one: of his own network if that has more than its share, else the oldest.
+// At the limit of unauthenticated connections, a new one evicts the oldest of its own network if that network exceeds
+// its share, and otherwise the oldest of all.
 func TestListener(t *testing.T) {
-	d, m := newTestListener(100, 20) // a share is 2
-	var few, many []*visitor
+	l, m := newTestListener(100, 20) // the share of a network is 2
+
+	// Reach the limit with 2 connections from one network and 18 from another.
+	var few, many []*fakeConn
 	for i := range 2 {
-		_, v := come(d, fmt.Sprintf("[2001:db8::%d]:1", i+1))
+		_, v := admitFrom(l, fmt.Sprintf("[2001:db8::%d]:1", i+1))
 		few = append(few, v)
 	}
 	for i := range 18 {
-		_, v := come(d, fmt.Sprintf("192.0.2.1:%d", i+1))
+		_, v := admitFrom(l, fmt.Sprintf("192.0.2.1:%d", i+1))
 		many = append(many, v)
 	}
-	for i := range 40 { // a flood
-		if g, v := come(d, fmt.Sprintf("192.0.2.1:%d", i+100)); g == nil {
-			t.Fatal("turned away")
+
+	// A flood from the second network evicts only its own connections.
+	for i := range 40 {
+		if c, v := admitFrom(l, fmt.Sprintf("192.0.2.1:%d", i+100)); c == nil {
+			t.Fatal("admit() = nil during the flood, want a connection")
 		} else {
 			many = append(many, v)
 		}
 	}
 	for i, v := range many {
 		if want := map[bool]int{true: 1}[i < 40]; v.closed != want {
-			t.Errorf("%d of the flood: closed %d times, want %d", i, v.closed, want)
+			t.Errorf("connection %d of the flooding network was closed %d times, want %d", i, v.closed, want)
 		}
 	}
 	if few[0].closed+few[1].closed != 0 {
-		t.Error("who floods has driven out another network")
+		t.Error("the flood has evicted a connection of the other network, want both open")
 	}
-	_, third := come(d, "[2001:db8::3]:1")
+
+	// The first network is within its share, so its next connection evicts the oldest of all.
+	_, third := admitFrom(l, "[2001:db8::3]:1")
 	if few[0].closed != 1 || few[1].closed != 0 || third.closed != 0 {
-		t.Error("the oldest of all makes place for a network within its share")
+		t.Errorf("the first network's connections were closed %d, %d and %d times, want 1, 0 and 0",
+			few[0].closed, few[1].closed, third.closed)
 	}
 	if valueOf(m.evicted) != 41 || valueOf(m.dropped) != 0 || valueOf(m.open) != 20 {
-		t.Errorf("evicted %d, dropped %d, open %d", valueOf(m.evicted), valueOf(m.dropped), valueOf(m.open))
+		t.Errorf("the metrics have %d evicted, %d dropped and %d open, want 41, 0 and 20",
+			valueOf(m.evicted), valueOf(m.dropped), valueOf(m.open))
 	}
 }
 
-// Who is known stays. When only such are left nobody else comes in.
+// Authenticated connections are never evicted. If they take all the room, a new connection is refused.
 func TestListenerFull(t *testing.T) {
-	d, m := newTestListener(3, 2)
-	var all []*visitor
+	l, m := newTestListener(3, 2)
+	var all []*fakeConn
 	for i := range 3 {
-		g, v := come(d, fmt.Sprintf("192.0.2.1:%d", i+1))
-		g.markAuthenticated()
+		c, v := admitFrom(l, fmt.Sprintf("192.0.2.1:%d", i+1))
+		c.markAuthenticated()
 		all = append(all, v)
 	}
-	if g, v := come(d, "192.0.2.2:1"); g != nil || v.closed != 0 { // Accept closes it
-		t.Error("one too many came in")
+
+	if c, v := admitFrom(l, "192.0.2.2:1"); c != nil || v.closed != 0 { // Accept closes it
+		t.Error("admit() beyond the limit accepts or closes the connection, want only nil returned")
 	}
 	for i, v := range all {
 		if v.closed != 0 {
-			t.Errorf("%d was known and is closed", i)
+			t.Errorf("authenticated connection %d is closed, want it open", i)
 		}
 	}
 	if valueOf(m.dropped) != 1 || valueOf(m.evicted) != 0 || valueOf(m.open) != 3 {
-		t.Errorf("dropped %d, evicted %d, open %d", valueOf(m.dropped), valueOf(m.evicted), valueOf(m.open))
+		t.Errorf("the metrics have %d dropped, %d evicted and %d open, want 1, 0 and 3",
+			valueOf(m.dropped), valueOf(m.evicted), valueOf(m.open))
 	}
-	// At the limit of all connections a stranger makes place too.
-	d, _ = newTestListener(2, 2)
-	g, v := come(d, "192.0.2.1:1")
-	g.markAuthenticated()
-	_, stranger := come(d, "192.0.2.2:1")
-	if g, _ := come(d, "192.0.2.3:1"); g == nil || stranger.closed != 1 || v.closed != 0 {
-		t.Error("the place of a stranger was not given away")
+
+	// If one of the connections is unauthenticated, it is evicted to make room.
+	l, _ = newTestListener(2, 2)
+	c, v := admitFrom(l, "192.0.2.1:1")
+	c.markAuthenticated()
+	_, stranger := admitFrom(l, "192.0.2.2:1")
+	if c, _ := admitFrom(l, "192.0.2.3:1"); c == nil || stranger.closed != 1 || v.closed != 0 {
+		t.Errorf("admit() = %p and closed %d unauthenticated and %d authenticated, want a connection, 1 and 0",
+			c, stranger.closed, v.closed)
 	}
 }
 
-// Whatever happens: no more than the limits, nobody who is known goes, each is counted once, and nothing is kept of who has gone.
-func TestListenerHolds(t *testing.T) {
+// In any sequence of connecting, authenticating and closing, the listener stays within its limits, evicts no
+// authenticated connection, and keeps its counters and lists exact.
+func TestListenerInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		connections := rapid.IntRange(1, 12).Draw(t, "connections")
-		d, m := newTestListener(connections, rapid.IntRange(1, 12).Draw(t, "strangers"))
-		here, isKnown := map[*conn]*visitor{}, map[*conn]bool{}
-		var came []*conn
-		drawn := func() *conn {
-			came = slices.DeleteFunc(came, func(g *conn) bool { return here[g] == nil })
-			if len(came) == 0 {
+		l, m := newTestListener(connections, rapid.IntRange(1, 12).Draw(t, "strangers"))
+		open, authenticated := map[*conn]*fakeConn{}, map[*conn]bool{}
+		var admitted []*conn
+		drawConn := func() *conn {
+			admitted = slices.DeleteFunc(admitted, func(c *conn) bool { return open[c] == nil })
+			if len(admitted) == 0 {
 				return nil
 			}
-			return rapid.SampledFrom(came).Draw(t, "guest")
+			return rapid.SampledFrom(admitted).Draw(t, "guest")
 		}
+
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
 			switch rapid.IntRange(0, 3).Draw(t, "what") {
-			case 0, 1:
-				if g, v := come(d, fmt.Sprintf("192.0.2.%d:1", rapid.IntRange(1, 3).Draw(t, "from"))); g != nil {
-					here[g] = v
-					came = append(came, g)
+			case 0, 1: // connect
+				if c, v := admitFrom(l, fmt.Sprintf("192.0.2.%d:1", rapid.IntRange(1, 3).Draw(t, "from"))); c != nil {
+					open[c] = v
+					admitted = append(admitted, c)
 				}
-			case 2:
-				if g := drawn(); g != nil {
-					g.markAuthenticated()
-					isKnown[g] = true
+			case 2: // authenticate
+				if c := drawConn(); c != nil {
+					c.markAuthenticated()
+					authenticated[c] = true
 				}
-			case 3:
-				if g := drawn(); g != nil {
-					_, _ = g.Close(), g.Close()
-					delete(here, g)
+			case 3: // close twice, which must count once
+				if c := drawConn(); c != nil {
+					_, _ = c.Close(), c.Close()
+					delete(open, c)
 				}
 			}
-			strangers := 0
-			for g, v := range here {
+
+			// Remove the evicted connections from the model.
+			unauthenticated := 0
+			for c, v := range open {
 				switch {
-				case v.closed == 0 && !isKnown[g]:
-					strangers++
-				case v.closed > 0 && isKnown[g]:
-					t.Fatal("one that was known is closed")
+				case v.closed == 0 && !authenticated[c]:
+					unauthenticated++
+				case v.closed > 0 && authenticated[c]:
+					t.Fatal("an authenticated connection was evicted, want it open")
 				case v.closed > 0:
-					_ = g.Close() // as who serves it does
-					delete(here, g)
+					_ = c.Close() // as its handler would
+					delete(open, c)
 				}
 			}
+
+			// Compare the listener with the model.
 			waiting := 0
-			for _, l := range d.byNetwork {
-				if l.Len() == 0 {
-					t.Fatal("a network without connections is kept")
+			for _, conns := range l.byNetwork {
+				if conns.Len() == 0 {
+					t.Fatal("byNetwork has an empty list, want it deleted")
 				}
-				waiting += l.Len()
+				waiting += conns.Len()
 			}
-			if strangers > min(d.server.Limits.Untrusted, connections) || strangers != d.unauthenticated.Len() ||
-				strangers != waiting || len(here) > connections ||
-				len(here) != d.open || d.open != valueOf(m.open) {
-				t.Fatalf("%d here, %d strangers; counted %d, %d, %d",
-					len(here), strangers, d.open, d.unauthenticated.Len(), waiting)
+			if unauthenticated > min(l.server.Limits.Untrusted, connections) ||
+				unauthenticated != l.unauthenticated.Len() ||
+				unauthenticated != waiting || len(open) > connections ||
+				len(open) != l.open || l.open != valueOf(m.open) {
+				t.Fatalf("want %d open and %d unauthenticated, within the limits; got %d, %d and %d by network",
+					len(open), unauthenticated, l.open, l.unauthenticated.Len(), waiting)
 			}
 		}
 	})

@@ -39,6 +39,8 @@ func TestRemovalOnSharedConnection(t *testing.T) {
 		check(err)
 		return known
 	}
+
+	// Start a server with two tokens, and a download that lasts until it is canceled.
 	gone, kept := strings.Repeat("a", 30), strings.Repeat("b", 30)
 	guard := access.NewGuard(access.Config{Credentials: credentials(time.Hour, gone, kept), Now: time.Now})
 	s, err := New(Config{Guard: guard, Logger: hclog.NewNullLogger()})
@@ -68,9 +70,10 @@ func TestRemovalOnSharedConnection(t *testing.T) {
 
 	guard.SetCredentials(credentials(2*time.Hour, kept)) // a renewed token is not removed
 	if n := guard.Trusted().Recheck(); n != 1 {
-		t.Fatalf("%d have ended, want one", n)
+		t.Fatalf("Recheck() = %d, want 1", n)
 	}
 	if _, err := io.ReadAll(body); err != nil || other.Err() != nil {
-		t.Errorf("the removed caller's download: %v; the other: %v", err, other.Err())
+		t.Errorf("the removed caller's download ends with %v and the other's ctx.Err() = %v, want both nil",
+			err, other.Err())
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/revokd/revokd/internal/refusal"
 )
 
-// open returns a server whose callers need no credential.
-func open(t *testing.T) *Server {
+// newOpenServer returns a server whose callers need no credential.
+func newOpenServer(t *testing.T) *Server {
 	t.Helper()
 	s, err := New(Config{Guard: access.NewGuard(access.Config{}), Logger: hclog.NewNullLogger()})
 	if err != nil {
@@ -21,24 +21,24 @@ func open(t *testing.T) *Server {
 	return s
 }
 
-// A route must say who may call it, once.
-func TestAddRefuses(t *testing.T) {
+// A route needs a path of its own, and exactly one of Roles and Open.
+func TestAddRefusesInvalidRoutes(t *testing.T) {
 	for name, r := range map[string]Route{
 		"neither roles nor a reason": {Path: "/a"},
 		"both":                       {Path: "/a", Roles: access.Admins, Open: Anybody},
 		"a path that is taken":       {Path: "/healthz", Open: Anybody},
 	} {
-		if err := open(t).Add(r); err == nil || !strings.Contains(err.Error(), r.Path) {
-			t.Errorf("%s: %v", name, err)
+		if err := newOpenServer(t).Add(r); err == nil || !strings.Contains(err.Error(), r.Path) {
+			t.Errorf("Add() of a route with %s = %v, want an error that names the path", name, err)
 		}
 	}
 }
 
-// A backup or a filter ends with the server.
-func TestDownloadStops(t *testing.T) {
-	s := open(t)
+// A download, such as a backup, fails once the server is stopping.
+func TestDownloadStopsAtShutdown(t *testing.T) {
+	s := newOpenServer(t)
 	close(s.stopping)
 	if _, err := (&download{Request: &Request{server: s}}).Write([]byte{1}); !errors.Is(err, refusal.ErrStopping) {
-		t.Error(err)
+		t.Errorf("Write() = %v, want ErrStopping", err)
 	}
 }

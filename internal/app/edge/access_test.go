@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -18,7 +19,7 @@ import (
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
-// statusOf asks for a path and returns the code of the answer and its text.
+// statusOf sends a request, and returns the status and the body of the response.
 func statusOf(s *apitest.TLSFixture, method, path string) (int, string) {
 	s.Helper()
 	var body io.Reader = http.NoBody
@@ -33,6 +34,7 @@ func statusOf(s *apitest.TLSFixture, method, path string) (int, string) {
 	if s.Bearer != "" {
 		req.Header.Set("Authorization", "Bearer "+s.Bearer)
 	}
+
 	res, err := s.HTTP.Do(req)
 	if err != nil {
 		s.Fatal(err)
@@ -45,26 +47,31 @@ func statusOf(s *apitest.TLSFixture, method, path string) (int, string) {
 	return res.StatusCode, string(b)
 }
 
-// The metrics name the clients whose certificates end within 30 days, for as long as they call.
+// The metrics list each client whose certificate expires within 30 days, until an hour after its last call.
 func TestClientCertificatesEnding(t *testing.T) {
 	t.Parallel()
-	var later atomic.Int64 // than noon
+	var later atomic.Int64 // the time since Noon
 	s := apitest.StartTLS(t, func(c *apitest.Setup) {
 		c.API.Now = func() time.Time { return apitest.Noon.Add(time.Duration(later.Load())) }
 	})
+
+	// shown fetches the metrics as the named client, and returns the clients that they list.
 	shown := func(as string) string {
 		t.Helper()
 		s.As(s.Source(t, pki.RoleReader, as).ClientConfig("n1"))
 		code, text := statusOf(s, http.MethodGet, "/metrics")
 		if code != http.StatusOK {
-			t.Fatalf("%d: %s", code, text)
+			t.Fatalf("GET /metrics = %d %s, want 200", code, text)
 		}
 		var names []string
-		for _, m := range regexp.MustCompile(`revokd_client_certificate_end_timestamp_seconds\{client="(\w+)",role="reader"\}`).FindAllStringSubmatch(text, -1) {
+		const series = `revokd_client_certificate_end_timestamp_seconds\{client="(\w+)",role="reader"\}`
+		for _, m := range regexp.MustCompile(series).FindAllStringSubmatch(text, -1) {
 			names = append(names, m[1])
 		}
 		return strings.Join(names, " ")
 	}
+
+	// The certificates are valid for a year.
 	for _, x := range []struct {
 		later    time.Duration
 		as, want string
@@ -76,13 +83,13 @@ func TestClientCertificatesEnding(t *testing.T) {
 	} {
 		later.Store(int64(x.later))
 		if got := shown(x.as); got != x.want {
-			t.Errorf("after %s: %q, want %q", x.later, got, x.want)
+			t.Errorf("after %s the metrics list %q, want %q", x.later, got, x.want)
 		}
 	}
 }
 
-// Clients that are not revokd verify the name, and may speak HTTP/1.1. Any Host will do. Without TLS nothing is answered.
-func TestTLSFromOutside(t *testing.T) {
+// A node with TLS serves an ordinary HTTP/1.1 client that trusts its CA, with any Host header. It refuses plain HTTP.
+func TestTLSWithOrdinaryClient(t *testing.T) {
 	t.Parallel()
 	s := apitest.StartTLS(t)
 	pem, err := os.ReadFile(filepath.Join(s.Dir, pki.AuthorityCert))
@@ -91,11 +98,12 @@ func TestTLSFromOutside(t *testing.T) {
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(pem) {
-		t.Fatal("no authority")
+		t.Fatal("AppendCertsFromPEM() of the CA file = false, want true")
 	}
 	tr := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, Time: s.CertClock.Now}}
 	defer tr.CloseIdleConnections()
 	s.HTTP = &http.Client{Transport: tr, Timeout: 20 * time.Second}
+
 	req, err := http.NewRequest(http.MethodGet, s.URL+"/", http.NoBody)
 	if err != nil {
 		t.Fatal(err)
@@ -108,34 +116,42 @@ func TestTLSFromOutside(t *testing.T) {
 	defer res.Body.Close()
 	b, err := io.ReadAll(res.Body)
 	if err != nil || res.StatusCode != http.StatusOK || res.ProtoMajor != 1 || !bytes.Contains(b, []byte("https://revokd.internal:7950/revokd.v1")) {
-		t.Errorf("%d, HTTP/%d, %v: %s", res.StatusCode, res.ProtoMajor, err, b)
+		t.Errorf("GET / = %d over HTTP/%d (%v), want 200 over HTTP/1 with the request's host in: %s",
+			res.StatusCode, res.ProtoMajor, err, b)
 	}
+
 	plain, err := http.Get(strings.Replace(s.URL, "https://", "http://", 1) + "/healthz")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer plain.Body.Close()
 	if plain.StatusCode != http.StatusBadRequest {
-		t.Errorf("HTTP without TLS: %d", plain.StatusCode)
+		t.Errorf("GET /healthz without TLS = %d, want 400", plain.StatusCode)
 	}
 	http.DefaultClient.CloseIdleConnections()
 }
 
-// A match that concerns every issuer is for admins, and the audit log says who wrote.
-func TestWhatTheCallerMay(t *testing.T) {
+// On a node with several issuers, only an admin may write a match without iss. The audit log names the caller of each
+// attempt.
+func TestOnlyAdminsWriteForAllIssuers(t *testing.T) {
 	t.Parallel()
 	s := apitest.StartTLS(t, func(c *apitest.Setup) { c.API.Dev, c.Others = nil, []string{"https://other.example"} })
-	for role, want := range map[pki.Role]string{pki.RoleAdmin: "ok", pki.RoleWriter: "permission_denied", pki.RoleNode: "permission_denied"} {
+	for role, want := range map[pki.Role]string{
+		pki.RoleAdmin: "ok", pki.RoleWriter: "permission_denied",
+		pki.RoleNode: "permission_denied",
+	} {
 		s.As(s.Source(t, role, "b-"+string(role)).ClientConfig("n1"))
 		for method, body := range map[string]string{
 			"Revoke": `{"match":{"claims":{"sub":"canary"}}}`, "Block": `{"match":{"claims":{"sub":"canary"}}}`,
 		} {
 			if r := s.Post(method, body); r.Code != want {
-				t.Errorf("%s as %s: %+v", method, role, r)
+				t.Errorf("%s as %s = %+v, want %s", method, role, r, want)
 			}
 		}
-		if caller := `"who":"revokd://prod/` + string(role) + `/b-` + string(role) + `","role":"` + string(role) + `","from":"127.0.0.1:`; strings.Count(s.AuditText(), caller) != 2 {
-			t.Errorf("not twice in the audit: %s", caller)
+
+		caller := fmt.Sprintf(`"who":"revokd://prod/%[1]s/b-%[1]s","role":"%[1]s","from":"127.0.0.1:`, role)
+		if n := strings.Count(s.AuditText(), caller); n != 2 {
+			t.Errorf("the audit log has %s %d times, want 2", caller, n)
 		}
 	}
 }

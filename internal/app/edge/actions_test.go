@@ -13,7 +13,9 @@ import (
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
-func TestActions(t *testing.T) {
+// A credential with a list of actions may make a write only if it has every action that the write needs. One without a
+// list may make all writes.
+func TestActionsLimitWrites(t *testing.T) {
 	t.Parallel()
 	match := func(claims string) string { return `{"match":{"claims":{` + claims + `}}}` }
 	const ann = `{"who":{"user":"canary-ann"}}`
@@ -33,6 +35,7 @@ func TestActions(t *testing.T) {
 		{"Block", `{"who":{"tenant":"canary"}}`, "block wide"},
 		{"Unblock", `{"who":{"tenant":"canary"}}`, "unblock wide"},
 	}
+
 	for _, has := range []string{"", "logout, block, unblock", "logout", "block, wide"} {
 		entry := ""
 		if has != "" {
@@ -40,73 +43,84 @@ func TestActions(t *testing.T) {
 		}
 		f := apitest.LimitedTo(t, entry)
 		f.UseToken(apitest.TokenOf("writer"))
+
 		for _, c := range calls {
 			allowed := true
 			for need := range strings.FieldsSeq(c.needs) {
 				allowed = allowed && (has == "" || strings.Contains(" "+has, " "+need))
 			}
+
 			r := f.Post(c.method, c.body)
 			if allowed && r.Code != "ok" && r.Confirm == "" ||
 				!allowed && (r.Code != "permission_denied" || r.Detail.GetKind() != "action" ||
 					!strings.Contains(r.Detail.GetLimit(), "lacks")) {
-				t.Errorf("with [%s], %s %s: %s %v", has, c.method, c.body, r.Code, r.Detail)
+				t.Errorf("with the actions [%s], %s %s = %s %v, want allowed: %v",
+					has, c.method, c.body, r.Code, r.Detail, allowed)
 			}
 		}
 	}
 }
 
-// The limit holds for lists and rehearsals, for clients of Redis and of OAuth, and in the console.
+// A credential without the action logout cannot revoke through OAuth, Redis, the console, a dry run or a batch.
 func TestActionsOnEveryFront(t *testing.T) {
 	t.Parallel()
 	f := apitest.LimitedTo(t, ", actions: [unblock]")
 	raw := f.Mint(devissuer.Params{Sub: "canary-ann"})
+
 	w := f.ServeFrom("POST", apitest.LocalAddr, "localhost", oauth.RevokePath, "token="+raw,
 		"Content-Type", apitest.FormType, "Authorization", apitest.BasicAuth("app", apitest.TokenOf("writer")))
 	if w.Code != 400 || !strings.Contains(w.Body.String(), "unauthorized_client") {
-		t.Errorf("OAuth: %d %s", w.Code, w.Body)
+		t.Errorf("OAuth revocation = %d %s, want 400 unauthorized_client", w.Code, w.Body)
 	}
+
 	redis := apitest.DialRedis(t, f.ServeRedis())
 	redis.Do("AUTH", apitest.TokenOf("writer"))
 	for _, command := range []string{"SETEX blacklist:canary-1 60 1", "REVOKD.REVOKE USER canary-ann"} {
 		if got := redis.Do(strings.Fields(command)...); !strings.Contains(got, "NOPERM") {
-			t.Errorf("%s: %s", command, got)
+			t.Errorf("%s = %s, want NOPERM", command, got)
 		}
 	}
+
 	p := f.Person()
 	p.Visit("/sign-in", "token", apitest.TokenOf("writer"))
 	p.Says(p.Visit("/act", "kind", "user", "text", "canary-ann", "act", "all"))(403, "lacks logout")
+
 	f.UseToken(apitest.TokenOf("writer"))
 	const item = `{"who":{"user":"canary-ann"}}`
 	if r := f.Post("Rehearse", `{"revoke":`+item+`}`); r.Detail.GetKind() != "action" {
-		t.Errorf("a rehearsal: %+v", r)
+		t.Errorf("Rehearse = %+v, want the refusal action", r)
 	}
 	if r := f.Post("RevokeBatch", `{"items":[`+item+`]}`); !strings.Contains(r.Field("results.0"), "action") {
-		t.Errorf("a list: %+v", r)
+		t.Errorf("RevokeBatch = %+v, want the refusal action", r)
 	}
+
 	if got := f.Post("Check", `{"token":"`+raw+`"}`).Field("verdict"); got != "VERDICT_ACTIVE" {
-		t.Errorf("the token is %s", got)
+		t.Errorf("Check after the refused writes = %s, want VERDICT_ACTIVE", got)
 	}
 }
 
+// A caller without a credential on an application network gets the actions of --app-actions.
 func TestActionsOfANetwork(t *testing.T) {
 	t.Parallel()
 	guard := access.NewGuard(access.Config{AppActions: admission.OfApplications, Now: time.Now})
 	c, err := guard.Authorize(access.Sender{Addr: "10.0.0.2:1", Zone: access.Apps}, access.Writers)
 	if err != nil || c.Actions != admission.OfApplications {
-		t.Errorf("%+v, %v", c, err)
+		t.Errorf("Authorize() = %+v, %v, want the actions %v", c, err, admission.OfApplications)
 	}
 }
 
+// The credentials file can also limit the actions of a client certificate.
 func TestActionsOfACertificate(t *testing.T) {
 	t.Parallel()
 	s := apitest.StartTLS(t, func(c *apitest.Setup) {
 		c.API.Credentials = apitest.ParseCredentials(t, "certificates: [{name: shop, actions: logout}]")
 	})
 	s.As(s.Source(t, pki.RoleWriter, "shop").ClientConfig("n1"))
+
 	if r := s.Post("Revoke", `{"who":{"user":"canary-ann"}}`); r.Code != "ok" {
-		t.Errorf("a logout: %+v", r)
+		t.Errorf("Revoke = %+v, want ok", r)
 	}
 	if r := s.Post("Block", `{"who":{"user":"canary-ann"}}`); r.Detail.GetKind() != "action" {
-		t.Errorf("a block: %+v", r)
+		t.Errorf("Block = %+v, want the refusal action", r)
 	}
 }

@@ -11,14 +11,15 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// Applications on the network check and revoke, whatever name the network has for the node. They
-// can do nothing else, and no other address can do that.
-func TestApplications(t *testing.T) {
+// Callers on an application network may check and revoke, under any host name, but get neither keys nor administration.
+// Web pages and callers from other networks are refused.
+func TestAppNetworkAccess(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, apitest.OnNetwork)
 	token := f.Mint(devissuer.Params{Sub: "canary"})
 	body := `{"token":"` + token + `"}`
 	const metrics = "/metrics"
+
 	for _, c := range []struct {
 		of, method, from, host, path, body string
 		header                             []string
@@ -54,23 +55,27 @@ func TestApplications(t *testing.T) {
 	} {
 		w := f.ServeFrom(c.method, c.from, c.host, c.path, c.body, c.header...)
 		if w.Code != c.status || !strings.Contains(w.Body.String(), c.says) {
-			t.Errorf("%s: %d %s", c.of, w.Code, w.Body)
+			t.Errorf("%s: %s %s = %d %s, want %d with %q", c.of, c.method, c.path, w.Code, w.Body, c.status, c.says)
 		}
 	}
+
 	if audits := f.AuditText(); !strings.Contains(audits, `"who":"network:172.18.0.3"`) {
-		t.Errorf("the audit does not say where it came from: %s", audits)
+		t.Errorf("the audit log is %s, want the caller network:172.18.0.3", audits)
 	}
 }
 
-// With credentials an application shows a token, and its role does not open more than the network does.
-func TestApplicationsWithCredentials(t *testing.T) {
+// If the node has credentials, a caller on an application network needs a token. Even an admin's token gives no access
+// to keys or backups from there.
+func TestAppNetworkWithCredentials(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, apitest.OnNetwork, func(c *apitest.Setup) {
 		c.API.Now = func() time.Time { return apitest.Noon }
 		const entry = ", expires: 2026-12-01T00:00:00Z}"
-		c.API.Credentials = apitest.ParseCredentials(t, "tokens: [{name: a, sha256: $READER, role: reader"+entry+", {name: b, sha256: $WRITER, role: writer"+entry+", {name: c, sha256: $ADMIN, role: admin"+entry+"]")
+		c.API.Credentials = apitest.ParseCredentials(t, "tokens: [{name: a, sha256: $READER, role: reader"+entry+
+			", {name: b, sha256: $WRITER, role: writer"+entry+", {name: c, sha256: $ADMIN, role: admin"+entry+"]")
 	})
 	body := `{"token":"` + f.Mint(devissuer.Params{Sub: "canary"}) + `"}`
+
 	for _, c := range []struct {
 		role, path, body string
 		status           int
@@ -88,7 +93,7 @@ func TestApplicationsWithCredentials(t *testing.T) {
 			header = []string{"Authorization", "Bearer " + apitest.TokenOf(c.role)}
 		}
 		if w := f.ServeFrom(http.MethodPost, apitest.ContainerAddr, "revokd:7950", c.path, c.body, header...); w.Code != c.status {
-			t.Errorf("%q at %s: %d %s, want %d", c.role, c.path, w.Code, w.Body, c.status)
+			t.Errorf("role %q: POST %s = %d %s, want %d", c.role, c.path, w.Code, w.Body, c.status)
 		}
 	}
 }

@@ -16,7 +16,8 @@ import (
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
-// Every condition is in every view while it lasts, and its detail only in those that need a credential.
+// While a health condition holds, /readyz, /metrics, the console and Status all show it. /readyz needs no credential,
+// so it omits the detail. The log records its start and its end.
 func TestEveryViewShowsEveryCondition(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -60,6 +61,7 @@ func TestEveryViewShowsEveryCondition(t *testing.T) {
 
 func lockedOut(f *apitest.Fixture) bool { return len(f.Node.Health().List().Of(health.LockedOut)) > 0 }
 
+// The node reports locked_out after ten calls with an unknown token, until ten minutes after the last one.
 func TestLockedOutByToken(t *testing.T) {
 	t.Parallel()
 	var minutes atomic.Int64
@@ -68,14 +70,14 @@ func TestLockedOutByToken(t *testing.T) {
 		c.API.Now = func() time.Time { return apitest.Noon.Add(time.Duration(minutes.Load()) * time.Minute) }
 	})
 
-	// A browser may add the user's own token to every request.
+	// These do not count, because a browser may add the user's own token to every request.
 	for range 20 {
 		f.SendForm("/oauth2/revoke", url.Values{"token": {"junk"}}, "Authorization", "Bearer junk")
 	}
 
 	for calls := range 12 {
 		if got := lockedOut(f); got != (calls >= 10) {
-			t.Errorf("after %d refused calls, locked_out is %t", calls, got)
+			t.Errorf("after %d refused calls, locked_out is %t, want %t", calls, got, !got)
 		}
 		for _, name := range []string{"removed", "reader"} { // another application that works changes nothing
 			f.UseToken(apitest.TokenOf(name))
@@ -89,7 +91,8 @@ func TestLockedOutByToken(t *testing.T) {
 	}
 }
 
-// After a rotation of the cluster secret, an application with its former URL fails in the handshake.
+// Failed TLS handshakes make the node report locked_out. That is how an application fails if its URL predates a
+// rotation of the cluster secret.
 func TestLockedOutByCA(t *testing.T) {
 	t.Parallel()
 	f := apitest.StartTLS(t)
@@ -97,7 +100,7 @@ func TestLockedOutByCA(t *testing.T) {
 		c, err := tls.Dial("tcp", strings.TrimPrefix(f.URL, "https://"), &tls.Config{RootCAs: x509.NewCertPool()})
 		if err == nil {
 			c.Close()
-			t.Fatal("the handshake succeeds without a CA")
+			t.Fatal("tls.Dial() without a trusted CA succeeds, want an error")
 		}
 		return lockedOut(f.Fixture)
 	})

@@ -18,18 +18,26 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// A writer is held to what he is granted by every method that writes, whether he shows a certificate or a token.
-func TestGrants(t *testing.T) {
+// A writer with a grant for one tenant can write only within that tenant, by any method, whether it authenticates with
+// a certificate or a token.
+func TestGrantsLimitWrites(t *testing.T) {
 	t.Parallel()
 	const grants = "grants: [{iss: https://dev.revokd.test, tenant_id: acme}]"
 	s := apitest.StartTLS(t, func(c *apitest.Setup) {
-		c.API.Dev, c.API.Now = nil, func() time.Time { return apitest.Noon }
-		c.API.Credentials = apitest.ParseCredentials(t, "tokens: [{name: till, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z, "+grants+"}]\ncertificates: [{name: shop, "+grants+"}]")
+		c.API.Dev = nil
+		c.API.Now = func() time.Time { return apitest.Noon }
+		c.API.Credentials = apitest.ParseCredentials(t,
+			"tokens: [{name: till, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z, "+grants+"}]\n"+
+				"certificates: [{name: shop, "+grants+"}]")
 	})
 	shop := s.Source(t, pki.RoleWriter, "shop").ClientConfig("n1")
 	inside := s.Mint(devissuer.Params{Sub: "canary-a", Sid: "canary-s", Claims: map[string]any{"tenant_id": "acme"}})
 	elsewhere := s.Mint(devissuer.Params{Sub: "canary-c", Sid: "canary-u", Claims: map[string]any{"org_id": "acme"}})
-	outside := s.Mint(devissuer.Params{Sub: "canary-b", Sid: "canary-t", Claims: map[string]any{"tenant_id": "canary-other"}})
+	outside := s.Mint(devissuer.Params{
+		Sub: "canary-b", Sid: "canary-t",
+		Claims: map[string]any{"tenant_id": "canary-other"},
+	})
+
 	m := func(claims string) string { return `{"match":{"claims":{` + claims + `}}}` }
 	const iss, tenant, sub = `"iss":"https://dev.revokd.test"`, `"tenant_id":"acme"`, `"sub":"canary-x"`
 	rows := []struct{ method, body, want string }{
@@ -45,17 +53,25 @@ func TestGrants(t *testing.T) {
 		{"Block", m(iss + "," + sub), "grant"},
 		{"Unblock", m(iss + "," + tenant + "," + sub), "ok"},
 		{"Unblock", m(iss + "," + sub), "grant"},
-		// A token says itself of which tenant it is, by whichever claim; the match gets that.
+		// For a raw token, the tenant comes from the token, under any of the usual claim names.
 		{"Revoke", `{"token":"` + elsewhere + `"}`, "ok"},
 		{"Revoke", `{"token":"` + inside + `","scope":"SCOPE_SUBJECT"}`, "ok"},
 		{"Revoke", `{"token":"` + inside + `"}`, "ok"},
 		{"Revoke", `{"token":"` + outside + `"}`, "grant"},
 		{"Revoke", `{"token":"` + outside + `","scope":"SCOPE_SESSION"}`, "grant"},
-		// What is kept is within what is revoked.
-		{"Revoke", `{"match":{"claims":{` + iss + "," + tenant + `,"sub":"canary-y"}},"keep":{"session":"canary-z"}}`, "ok"},
-		{"Revoke", `{"match":{"claims":{` + iss + "," + tenant + `,"sub":"canary-y"}},"keep":{"jti":"canary-z"}}`, "ok"},
+		// An exemption only narrows a revocation, so it needs no grant of its own.
+		{
+			"Revoke",
+			`{"match":{"claims":{` + iss + "," + tenant + `,"sub":"canary-y"}},"keep":{"session":"canary-z"}}`,
+			"ok",
+		},
+		{
+			"Revoke", `{"match":{"claims":{` + iss + "," + tenant + `,"sub":"canary-y"}},"keep":{"jti":"canary-z"}}`,
+			"ok",
+		},
 		{"Revoke", `{"match":{"claims":{` + iss + "," + tenant + `,"sub":"canary-y"}},"keep":{"token":"` + outside + `"}}`, "ok"},
 	}
+
 	for who, as := range map[string]func(){
 		"revokd://prod/writer/shop": func() { s.As(shop) },
 		"token:till/": func() {
@@ -67,120 +83,144 @@ func TestGrants(t *testing.T) {
 		for _, row := range rows {
 			before := strings.Count(s.AuditText(), `"who":"`+who)
 			r := s.Post(row.method, row.body)
-			if got := r.Detail.GetKind(); row.want == "ok" && r.Code != "ok" || row.want != "ok" && (r.Code != "permission_denied" || got != row.want) {
-				t.Errorf("%s: %s %s: %+v, want %s", who, row.method, row.body, r, row.want)
+			if got := r.Detail.GetKind(); row.want == "ok" && r.Code != "ok" ||
+				row.want != "ok" && (r.Code != "permission_denied" || got != row.want) {
+				t.Errorf("as %s: %s %s = %+v, want %s", who, row.method, row.body, r, row.want)
 			}
 			if strings.Count(s.AuditText(), `"who":"`+who) != before+1 {
-				t.Errorf("%s: %s is not in the audit once", who, row.method)
+				t.Errorf("as %s: %s adds no audit line or several, want one", who, row.method)
 			}
 		}
-		// In a batch and in a stream the others go on.
+
+		// In a batch or a stream, only the item outside the grant is refused.
 		items := []*revokdv1.RevokeRequest{
 			{Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": "https://dev.revokd.test", "tenant_id": "acme", "sub": "canary-q" + who[:5]}}}},
 			{Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": "https://dev.revokd.test", "sub": "canary-q"}}}},
 		}
-		batch, err := s.Client().RevokeBatch(t.Context(), connect.NewRequest(&revokdv1.RevokeBatchRequest{Items: items}))
-		if err != nil || batch.Msg.GetResults()[0].GetError() != nil || batch.Msg.GetResults()[1].GetError().GetDetail().GetKind() != "grant" {
-			t.Errorf("%s: a batch: %v, %v", who, batch, err)
+		batch, err := s.Client().RevokeBatch(t.Context(),
+			connect.NewRequest(&revokdv1.RevokeBatchRequest{Items: items}))
+		if err != nil || batch.Msg.GetResults()[0].GetError() != nil ||
+			batch.Msg.GetResults()[1].GetError().GetDetail().GetKind() != "grant" {
+			t.Errorf("as %s: RevokeBatch = %v, %v, want only the second item refused, with grant", who, batch, err)
 		}
 		stream := s.Client().RevokeStream(t.Context())
-		if err := errors.Join(stream.Send(&revokdv1.RevokeStreamRequest{Items: items}), stream.CloseRequest()); err != nil {
+		if err := errors.Join(stream.Send(&revokdv1.RevokeStreamRequest{Items: items}),
+			stream.CloseRequest()); err != nil {
 			t.Error(err)
 		}
 		answer, err := stream.Receive()
-		if err != nil || answer.GetRefused() != 1 || answer.GetCovered() != 1 || answer.GetErrors()[0].GetError().GetDetail().GetKind() != "grant" {
-			t.Errorf("%s: a stream: %v, %v", who, answer, err)
+		if err != nil || answer.GetRefused() != 1 || answer.GetCovered() != 1 ||
+			answer.GetErrors()[0].GetError().GetDetail().GetKind() != "grant" {
+			t.Errorf("as %s: RevokeStream = %v, %v, want one item covered and one refused, with grant",
+				who, answer, err)
 		}
 		if err := stream.CloseResponse(); err != nil {
 			t.Error(err)
 		}
 	}
-	// A match that is granted is one that revokes.
+
+	// The permitted writes have taken effect.
 	s.As(shop)
-	if r := s.Post("Check", `{"token":"`+inside+`"}`); r.Code != "ok" || r.Message.(*revokdv1.CheckResponse).GetVerdict() != revokdv1.Verdict_VERDICT_REVOKED {
-		t.Errorf("%+v", r)
+	if r := s.Post("Check", `{"token":"`+inside+`"}`); r.Code != "ok" ||
+		r.Message.(*revokdv1.CheckResponse).GetVerdict() != revokdv1.Verdict_VERDICT_REVOKED {
+		t.Errorf("Check of the tenant's token = %+v, want VERDICT_REVOKED", r)
 	}
 }
 
-// Two tokens of a name are good at once; one that is taken out, or ends, is not, and neither are the streams that it opened.
-func TestRotation(t *testing.T) {
+// A caller may have two bearer tokens at once. When one is removed or expires, it is refused and its open streams end.
+func TestBearerTokenRotation(t *testing.T) {
 	t.Parallel()
 	now := apitest.Noon
+	// Here "writer" and "reader" only select two test tokens. Both entries have the same name and role.
 	entry := func(role, expires string) string {
 		return "{name: login, sha256: $" + strings.ToUpper(role) + ", role: 'subscriber,writer', expires: '" + expires + "'}"
 	}
 	const late = "2026-12-01T00:00:00Z"
 	both := apitest.ParseCredentials(t, "tokens: ["+entry("writer", late)+","+entry("reader", late)+"]")
-	s := apitest.StartTLS(t, func(c *apitest.Setup) { c.API.Credentials, c.API.Now = both, func() time.Time { return now } })
+	s := apitest.StartTLS(t, func(c *apitest.Setup) {
+		c.API.Credentials, c.API.Now = both,
+			func() time.Time { return now }
+	})
 	s.As(s.Source(t, pki.RoleReader, "bare").ClientConfig("n1"))
 	code := func(token string) string {
 		s.UseToken(apitest.TokenOf(token))
 		return s.Post("Status", "{}").Code
 	}
-	open := func(token string) *connect.BidiStreamForClient[revokdv1.RevokeStreamRequest, revokdv1.RevokeStreamResponse] {
+	open := func(token string) *connect.BidiStreamForClient[revokdv1.RevokeStreamRequest,
+		revokdv1.RevokeStreamResponse] {
 		s.UseToken(apitest.TokenOf(token))
 		stream := s.Client().RevokeStream(t.Context())
 		err := stream.Send(&revokdv1.RevokeStreamRequest{Items: []*revokdv1.RevokeRequest{{
 			Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": "https://dev.revokd.test", "sid": "canary"}}},
 		}}})
 		if _, received := stream.Receive(); err != nil || received != nil {
-			t.Fatal(err, received)
+			t.Fatalf("RevokeStream: Send() = %v, Receive() = %v, want no errors", err, received)
 		}
 		return stream
 	}
+
 	if code("writer") != "ok" || code("reader") != "ok" {
-		t.Error("two tokens, and not both are good")
+		t.Error("Status fails with one of the two tokens, want both accepted")
 	}
+
+	// Remove one token while both have a stream open.
 	old, fresh := open("writer"), open("reader")
 	s.Server.Guard.SetCredentials(apitest.ParseCredentials(t, "tokens: ["+entry("reader", late)+"]"))
 	s.Server.Guard.Trusted().Recheck()
 	if _, err := old.Receive(); connect.CodeOf(err) != connect.CodeUnauthenticated {
-		t.Errorf("the stream of a token that was taken out: %v", err)
+		t.Errorf("Receive() on the removed token's stream = %v, want unauthenticated", err)
 	}
 	if code("writer") != "unauthenticated" || code("reader") != "ok" {
-		t.Error("after one was taken out")
+		t.Errorf("Status = %s with the removed token and %s with the other, want unauthenticated and ok",
+			code("writer"), code("reader"))
 	}
-	// The stream of the other one goes on.
+	// The other token's stream still works.
 	if err := fresh.CloseRequest(); err != nil {
 		t.Error(err)
 	}
 	if _, err := fresh.Receive(); err != nil {
-		t.Errorf("the stream of the token that stayed: %v", err)
+		t.Errorf("Receive() on the remaining token's stream = %v, want no error", err)
 	}
 	_ = fresh.CloseResponse()
 	_ = old.CloseResponse()
-	// A token ends at the instant that the file says, and so do the streams that are open.
+
+	// Let the remaining token expire.
 	s.Server.Guard.SetCredentials(apitest.ParseCredentials(t, "tokens: ["+entry("reader", "2026-11-02T12:00:01Z")+"]"))
 	ending := open("reader") // half a second is left
 	if _, err := ending.Receive(); connect.CodeOf(err) != connect.CodeUnauthenticated {
-		t.Errorf("the stream of a token that has ended: %v", err)
+		t.Errorf("Receive() on the expired token's stream = %v, want unauthenticated", err)
 	}
 	_ = ending.CloseResponse()
 	now = apitest.Noon.Add(time.Second / 2)
 	if code("reader") != "unauthenticated" {
-		t.Error("a token that has ended")
+		t.Errorf("Status with the expired token = %s, want unauthenticated", code("reader"))
 	}
+
+	// Without a credentials file, the client certificate authenticates the caller.
 	s.Server.Guard.SetCredentials(nil)
 	if code("reader") != "ok" {
-		t.Error("without a file the certificate counts")
+		t.Errorf("Status without a credentials file = %s, want ok", code("reader"))
 	}
+
 	for _, role := range pki.ClientRoles() {
 		if strings.Contains(s.Logs.String(), apitest.TokenOf(string(role))) {
-			t.Errorf("the log holds the token of a %s", role)
+			t.Errorf("the log has the token of a %s, want no tokens there", role)
 		}
 	}
 }
 
-// Ten tokens a minute that are not in force are answered alike, the eleventh is told that it is too many; one that is good is good all the same, and
-// so are other addresses.
-func TestFailuresOfAnAddress(t *testing.T) {
+// An address gets the same 401 for ten wrong tokens a minute, and 429 for further ones. Valid tokens and other
+// addresses are not affected.
+func TestFailedAuthenticationsAreLimited(t *testing.T) {
 	t.Parallel()
 	now := apitest.Noon
 	f := apitest.Start(t, func(c *apitest.Setup) {
-		c.API.Credentials, c.API.Now = apitest.Tokens(t), func() time.Time { return now }
+		c.API.Credentials = apitest.Tokens(t)
+		c.API.Now = func() time.Time { return now }
 	})
 	ask := func(addr, header string) (int, http.Header, string) {
-		r := httptest.NewRequest(http.MethodPost, "http://localhost"+revokdv1connect.RevocationServiceStatusProcedure, strings.NewReader("{}"))
+		r := httptest.NewRequest(http.MethodPost, "http://localhost"+revokdv1connect.RevocationServiceStatusProcedure,
+			strings.NewReader("{}"))
 		r.RemoteAddr = addr
 		r.Header.Set("Content-Type", "application/json")
 		if header != "" {
@@ -190,62 +230,82 @@ func TestFailuresOfAnAddress(t *testing.T) {
 		f.Server.ServeHTTP(w, r)
 		return w.Code, w.Header(), w.Body.String()
 	}
+
+	// Use up the attempts of address a.
 	const a, b = "127.0.0.1:1", "127.0.0.2:1"
-	_, _, uniform := ask(b, "") // not even tried
-	wrong := []string{"Bearer " + apitest.TokenOf("nobody"), "Bearer x", "Basic dXNlcjpwYXNz", "Bearer", "bearer " + strings.Repeat("a", 4000)}
+	_, _, uniform := ask(b, "") // the response without any token
+	wrong := []string{
+		"Bearer " + apitest.TokenOf("nobody"), "Bearer x", "Basic dXNlcjpwYXNz", "Bearer",
+		"bearer " + strings.Repeat("a", 4000),
+	}
 	for i := range access.FailuresPerMinute {
 		code, header, text := ask(a, wrong[i%len(wrong)])
-		if code != http.StatusUnauthorized || text != uniform || header.Get("WWW-Authenticate") != `Bearer realm="revokd"` {
-			t.Errorf("attempt %d: %d %s, want %s", i+1, code, text, uniform)
+		if code != http.StatusUnauthorized || text != uniform ||
+			header.Get("WWW-Authenticate") != `Bearer realm="revokd"` {
+			t.Errorf("wrong token %d gets %d %s, want 401 with WWW-Authenticate and %s", i+1, code, text, uniform)
 		}
 	}
-	if code, header, text := ask(a, wrong[0]); code != http.StatusTooManyRequests || header.Get("Retry-After") == "" || !strings.Contains(text, `"kind":"attempts"`) {
-		t.Errorf("the eleventh: %d %v %s", code, header, text)
+	if code, header, text := ask(a, wrong[0]); code != http.StatusTooManyRequests || header.Get("Retry-After") == "" ||
+		!strings.Contains(text, `"kind":"attempts"`) {
+		t.Errorf("the eleventh wrong token gets %d %v %s, want 429 attempts with Retry-After", code, header, text)
 	}
+
 	if code, _, text := ask(a, "Bearer "+apitest.TokenOf("reader")); code != http.StatusOK {
-		t.Errorf("a good one after that: %d %s", code, text)
+		t.Errorf("a valid token from the same address gets %d %s, want 200", code, text)
 	}
 	if code, _, _ := ask(b, wrong[0]); code != http.StatusUnauthorized {
-		t.Errorf("another address: %d", code)
+		t.Errorf("a wrong token from another address gets %d, want 401", code)
 	}
 	if code, _, _ := ask(a, ""); code != http.StatusUnauthorized {
-		t.Errorf("without a token: %d", code)
+		t.Errorf("a request without a token gets %d, want 401", code)
 	}
+
+	// The address gets a new attempt after six seconds.
 	now = now.Add(6*time.Second - time.Millisecond)
 	if code, _, _ := ask(a, wrong[0]); code != http.StatusTooManyRequests {
-		t.Errorf("a moment too early: %d", code)
+		t.Errorf("a wrong token after 5.999 s gets %d, want 429", code)
 	}
 	now = now.Add(time.Millisecond)
 	if code, _, _ := ask(a, wrong[0]); code != http.StatusUnauthorized {
-		t.Errorf("six seconds later: %d", code)
+		t.Errorf("a wrong token after 6 s gets %d, want 401", code)
 	}
-	// Where others could read it not even a good token is taken.
-	for addr, want := range map[string]int{"10.0.0.1:1": http.StatusForbidden, "[::1]:1": http.StatusOK, "[::ffff:10.0.0.1]:1": http.StatusForbidden, "nonsense": http.StatusForbidden} {
-		if code, _, text := ask(addr, "Bearer "+apitest.TokenOf("reader")); code != want || want != http.StatusOK && !strings.Contains(text, `"kind":"plaintext"`) {
-			t.Errorf("from %s: %d %s", addr, code, text)
+
+	// Without TLS, even a valid token is accepted only from loopback.
+	for addr, want := range map[string]int{
+		"10.0.0.1:1": http.StatusForbidden, "[::1]:1": http.StatusOK,
+		"[::ffff:10.0.0.1]:1": http.StatusForbidden, "nonsense": http.StatusForbidden,
+	} {
+		if code, _, text := ask(addr, "Bearer "+apitest.TokenOf("reader")); code != want ||
+			want != http.StatusOK && !strings.Contains(text, `"kind":"plaintext"`) {
+			t.Errorf("a valid token from %s gets %d %s, want %d", addr, code, text, want)
 		}
 	}
 }
 
-// A writer who says who he is may write so much in a second, in calls; all writers of an issuer together so much; a stream waits. An admin is not held.
-func TestBudgets(t *testing.T) {
+// Each writer has a rate limit, and all writers of an issuer share another. Admins have none.
+func TestWriteRateLimits(t *testing.T) {
 	t.Parallel()
 	s := apitest.StartTLS(t, func(c *apitest.Setup) {
-		c.API.Rates.Writer, c.API.Rates.Bulk, c.API.Rates.Issuer = 1000, 100_000, 2500
+		c.API.Rates.Writer = 1000
+		c.API.Rates.Bulk = 100_000
+		c.API.Rates.Issuer = 2500
 		c.API.Credentials = apitest.ParseCredentials(t, "certificates: [{name: slow, rate: 50}]")
 	})
 	items := func(n int, iss string) *connect.Request[revokdv1.RevokeBatchRequest] {
 		m := &revokdv1.RevokeBatchRequest{}
 		for i := range n {
-			m.Items = append(m.Items, &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{
-				Claims: map[string]string{"iss": iss, "sid": "canary"}, Integers: map[string]int64{"n": int64(i % 8)},
-			}}})
+			m.Items = append(m.Items,
+				&revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{
+					Claims:   map[string]string{"iss": iss, "sid": "canary"},
+					Integers: map[string]int64{"n": int64(i % 8)},
+				}}})
 		}
 		return connect.NewRequest(m)
 	}
 	const a, b = "https://dev.revokd.test", "https://other.example"
 	as := func(role pki.Role, name string) { s.As(s.Source(t, role, name).ClientConfig("n1")) }
-	// write returns the field of the refusal, and when to come again.
+
+	// write sends n items. It returns "ok", or the field that names the exceeded limit and the Retry-After.
 	write := func(n int, iss string) (field, retry string) {
 		t.Helper()
 		_, err := s.Client().RevokeBatch(t.Context(), items(n, iss))
@@ -254,22 +314,26 @@ func TestBudgets(t *testing.T) {
 		}
 		r := s.ConnectError(err)
 		if r.Code != "resource_exhausted" || r.Detail.GetKind() != "rate" {
-			t.Fatalf("%+v", r)
+			t.Fatalf("RevokeBatch = %+v, want ok or the refusal rate", r)
 		}
 		return r.Detail.GetField(), r.Retry
 	}
 	want := func(what string, n int, iss, field, retry string) {
 		t.Helper()
 		if f, after := write(n, iss); f != field || after != retry {
-			t.Errorf("%s: %s after %s, want %s after %s", what, f, after, field, retry)
+			t.Errorf("%s: RevokeBatch = %s with Retry-After %q, want %s with %q", what, f, after, field, retry)
 		}
 	}
+
+	// One writer may write 1000 records a second.
 	as(pki.RoleWriter, "w1")
 	want("as many as may come in a second", 1000, a, "ok", "")
 	want("one more", 1, a, "writer", "1")
 	s.Clock.Advance(time.Second / 2)
 	want("half a second later, too many", 501, a, "writer", "1")
 	want("half a second later", 500, a, "ok", "")
+
+	// Several writers together reach the issuer's limit of 2500.
 	as(pki.RoleWriter, "w2")
 	want("another writer", 1000, a, "ok", "")
 	as(pki.RoleWriter, "w3")
@@ -278,40 +342,49 @@ func TestBudgets(t *testing.T) {
 	want("more than all of an issuer", 1000, a, "match.iss", "1")
 	as(pki.RoleWriter, "w5")
 	want("another issuer", 1000, b, "ok", "")
+
+	// A credential may set a lower rate, which still allows one full batch.
 	as(pki.RoleWriter, "slow")
 	want("at once a whole message", 1000, b, "ok", "")
-	want("a rate of its own", 100, b, "writer", "3") // 2 s, rounded up to more
+	want("a rate of its own", 100, b, "writer", "3") // a wait of 2 s is reported as 3
+
 	as(pki.RoleAdmin, "root")
 	for range 4 {
 		want("an admin", 1000, a, "ok", "")
 	}
 }
 
-// What a writer with grants has revoked is never active for a question by ids.
-func TestGrantsAndQuestionsByIDs(t *testing.T) {
+// A writer with a grant stores its revocations with the tenant. A Redis check by id that names no tenant must not
+// report them as active: it fails instead.
+func TestGrantsAndChecksByID(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) {
-		c.API.Dev, c.API.Now = nil, func() time.Time { return apitest.Noon }
-		c.API.Credentials = apitest.ParseCredentials(t, "tokens: [{name: app, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z, "+
-			"grants: [{iss: '"+devissuer.Name+"', tenant_id: canary-acme}]}]")
+		c.API.Dev = nil
+		c.API.Now = func() time.Time { return apitest.Noon }
+		c.API.Credentials = apitest.ParseCredentials(t,
+			"tokens: [{name: app, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z, "+
+				"grants: [{iss: '"+devissuer.Name+"', tenant_id: canary-acme}]}]")
 	})
 	f.UseToken(apitest.TokenOf("writer"))
 	raw := f.MintJSON(`{"sub":"canary-ann","claims":{"jti":"canary-1","tenant_id":"canary-acme"}}`)
 	f.Post("Revoke", `{"token":"`+raw+`"}`)
 	f.Post("Block", `{"who":{"user":"canary-bob","tenant":"canary-acme"}}`)
+
 	redis := apitest.DialRedis(t, f.ServeRedis())
 	redis.Do("AUTH", apitest.TokenOf("writer"))
 	says := func(command, want string) {
 		t.Helper()
 		if got := redis.Do(strings.Fields(command)...); !strings.Contains(got, want) {
-			t.Errorf("%s: %q, want %q", command, got, want)
+			t.Errorf("Redis command %s = %q, want %q", command, got, want)
 		}
 	}
+
 	says("EXISTS blacklist:canary-1", "cannot judge: text")
 	says("EXISTS blacklist:canary-2", "0")
 	says("REVOKD.CHECK USER canary-bob", "text")
 	says("REVOKD.CHECK USER canary-bob TENANT canary-zeta", "active")
 	says("REVOKD.CHECK ID x USER canary-bob SESSION s CLIENT c TENANT canary-acme ISSUER "+devissuer.Name, "revoked")
+
 	f.Post("Unblock", `{"who":{"user":"canary-bob","tenant":"canary-acme"}}`)
 	says("REVOKD.CHECK USER canary-bob", "active")
 }

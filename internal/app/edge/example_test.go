@@ -15,7 +15,7 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// A node for development with its API on a free port: revoke a session by claims, then check a token of it.
+// This example serves a development node on a free port, revokes a session, and checks the claims of two sessions.
 func Example() {
 	dev, err := devissuer.New()
 	if err != nil {
@@ -25,11 +25,15 @@ func Example() {
 	if err != nil {
 		panic(err)
 	}
-	n, err := node.New(node.Config{Name: "n1", Durability: node.DurabilityMemory, Key: revocation.Key{1}, Policy: verifier.Policy()})
+	n, err := node.New(node.Config{
+		Name: "n1", Durability: node.DurabilityMemory, Key: revocation.Key{1},
+		Policy: verifier.Policy(),
+	})
 	if err != nil {
 		panic(err)
 	}
 	defer n.Close()
+
 	server, err := edge.New(edge.Config{Node: n, Verifier: verifier, Dev: dev})
 	if err != nil {
 		panic(err)
@@ -56,8 +60,9 @@ func Example() {
 		}
 		fmt.Println(res.StatusCode, method, strings.Contains(string(answer), "_REVOKED"))
 	}
-	for len(n.Ready()) > 0 { // a moment, without a journal
+	for len(n.Ready()) > 0 { // a node without a journal is ready almost at once
 	}
+
 	call("Revoke", `{"match":{"claims":{"iss":"https://idp.example","sid":"s1"}}}`)
 	call("Check", `{"claims":{"iss":"https://idp.example","sid":"s1","iat":1793620000,"exp":1793623600}}`)
 	call("Check", `{"claims":{"iss":"https://idp.example","sid":"s2"}}`)

@@ -10,7 +10,8 @@ import (
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
-// wantFailing wants one cause to be shown with its remedy, or none if remedy is empty.
+// wantFailing checks that /readyz and /metrics report failing logouts with this cause and remedy. If remedy is empty,
+// it checks that they report none.
 func wantFailing(f *apitest.Fixture, cause, remedy string) {
 	f.Helper()
 	_, health := f.Get("/readyz")
@@ -18,29 +19,38 @@ func wantFailing(f *apitest.Fixture, cause, remedy string) {
 	failing := remedy != ""
 	if strings.Contains(health, "logouts fail") != failing || !strings.Contains(health, remedy) ||
 		strings.Contains(page, `revokd_logouts_failing{cause="`+cause+`"} 1`) != failing {
-		f.Errorf("want %s with %q, and the readiness is %s", cause, remedy, health)
+		f.Errorf("/readyz = %s, want it and /metrics to show the cause %s and the remedy %q: %v",
+			health, cause, remedy, failing)
 	}
 	f.NoSecrets("the readiness", health)
 }
 
+// The node reports failing logouts from when a quota refuses a write until a write succeeds again.
 func TestHealthShowsAnExhaustedQuota(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) {
-		c.API.Dev, c.API.Credentials, c.API.Now = nil, apitest.Tokens(t), func() time.Time { return apitest.Noon }
+		c.API.Dev = nil
+		c.API.Credentials = apitest.Tokens(t)
+		c.API.Now = func() time.Time { return apitest.Noon }
 		c.Node.IssuerRecords = 1
 	})
 	revoke := func(role string) apitest.Reply {
 		f.UseToken(apitest.TokenOf(role))
 		return f.Post("Revoke", `{"token":"`+f.Mint(devissuer.Params{Sub: "canary"})+`"}`)
 	}
-	revoke("writer")
+
+	revoke("writer") // uses up the quota
 	wantFailing(f, "limit", "")
-	revoke("writer")
+
+	revoke("writer") // is refused
 	wantFailing(f, "limit", "--issuer-records")
-	revoke("admin")
+
+	revoke("admin") // has no quota
 	wantFailing(f, "limit", "")
 }
 
+// After five logouts with a bad signature, the node reports that its key may be wrong. It stops doing so for good once
+// the key has verified a token.
 func TestHealthShowsRefusedLogouts(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -52,20 +62,23 @@ func TestHealthShowsRefusedLogouts(t *testing.T) {
 	good := f.Mint(devissuer.Params{Sub: "canary"})
 	other := f.Mint(devissuer.Params{Sub: "canary-other"})
 	forged := good[:strings.LastIndexByte(good, '.')] + other[strings.LastIndexByte(other, '.'):]
-	logOut(10, "") // no setting would help these
+
+	logOut(10, "") // malformed tokens do not count, because no key would help
 	logOut(10, "canary")
 	logOut(4, forged)
 	wantFailing(f, "refused", "")
+
 	logOut(1, forged)
 	wantFailing(f, "refused", "--jwt-secret-file")
 	_, status := f.Send(http.MethodPost, "/revokd.v1.RevocationService/Status", "application/json", "{}")
 	if !strings.Contains(status, `"logouts_failing"`) {
-		t.Errorf("the status has no note: %s", status)
+		t.Errorf("Status = %s, want the note logouts_failing", status)
 	}
+
 	logOut(1, good)
 	wantFailing(f, "refused", "")
 
-	// The key has verified a token now, so these are a visitor's.
+	// The key is now known to be right, so further bad signatures are the callers' fault.
 	logOut(25, forged)
 	wantFailing(f, "refused", "")
 	if _, page := f.Get("/readyz"); strings.Contains(page, "warnings") || !strings.Contains(page, "foreign_tokens") {

@@ -14,7 +14,7 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// The ways in which something is told to the node by those who know nothing of its API: the highest two bits of a step.
+// The protocols by which a step of FuzzFronts can reach the node, in the top two bits of its op.
 const (
 	byAPI = iota
 	byLogoutToken
@@ -22,30 +22,34 @@ const (
 	bySignal
 )
 
-// tell carries out a step if an application or an identity provider says it.
-func (p *frontProgram) tell(op, arg byte) (done bool) {
+// stepByProvider carries out a step through OAuth or an identity provider's protocol. It returns false if the step is
+// for the API instead.
+func (p *frontProgram) stepByProvider(op, arg byte) (done bool) {
 	way, now := op>>6, p.now()
 	second := now / 1000 * 1000 // what providers write as iat
 	switch what := op & 7; {
 	case way == byAPI:
 		return false
-	case what == 1 && len(p.tokens) > 0:
+	case what == opRevokeToken && len(p.tokens) > 0:
 		k := p.tokens[int(arg>>1)%len(p.tokens)]
-		p.send(oauth.RevokePath, "", url.Values{"token": {apitest.Sign(p.T, string(k.payload()))}}.Encode(), http.StatusOK)
+		p.send(oauth.RevokePath, "", url.Values{"token": {apitest.Sign(p.T, string(k.payload()))}}.Encode(),
+			http.StatusOK)
 		p.model.deny("jti", k.jti, k.exp, now)
-	case what == 2 && way == byLogoutToken:
+	case what == opRevokeSession && way == byLogoutToken:
 		p.logoutToken("sid", p.sid(arg))
 		p.model.cutOff(p.sid(arg), second+999, "")
-	case what == 2:
-		p.signal("caep/event-type/session-revoked", `{"format":"complex","session":{"format":"opaque","id":"`+p.sid(arg)+`"}}`)
+	case what == opRevokeSession:
+		p.signal("caep/event-type/session-revoked",
+			`{"format":"complex","session":{"format":"opaque","id":"`+p.sid(arg)+`"}}`)
 		p.model.cutOff(p.sid(arg), second+999, "")
-	case what == 3:
+	case what == opRevokeUser:
 		user := fmt.Sprintf(`{"format":"iss_sub","iss":%q,"sub":%q}`, frontIssuer, p.sub(arg))
 		switch way {
 		case byLogoutToken:
 			p.logoutToken("sub", p.sub(arg))
 		case byUniversalLogout:
-			p.send(provider.UniversalPath, p.report("global-token-revocation+jwt", `"aud":"`+frontAddress+`"`), `{"sub_id":`+user+`}`, http.StatusNoContent)
+			p.send(provider.UniversalPath, p.providerToken("global-token-revocation+jwt", `"aud":"`+frontAddress+`"`),
+				`{"sub_id":`+user+`}`, http.StatusNoContent)
 		case bySignal:
 			p.signal("risc/event-type/sessions-revoked", user)
 		}
@@ -56,29 +60,35 @@ func (p *frontProgram) tell(op, arg byte) (done bool) {
 	return true
 }
 
-// report returns a token in which a provider says something.
-func (p *frontProgram) report(typ, claims string) string {
-	return apitest.Sign(p.T, fmt.Sprintf(`{"header":{"typ":%q},"iss":%q,"iat":%d,"exp":null,%s}`, typ, frontIssuer, p.now()/1000, claims))
+// providerToken returns a signed token of the identity provider, with this typ and further claims.
+func (p *frontProgram) providerToken(typ, claims string) string {
+	return apitest.Sign(p.T, fmt.Sprintf(`{"header":{"typ":%q},"iss":%q,"iat":%d,"exp":null,%s}`, typ, frontIssuer,
+		p.now()/1000, claims))
 }
 
 func (p *frontProgram) logoutToken(claim, value string) {
-	token := p.report("logout+jwt", fmt.Sprintf(`%q:%q,"events":{"http://schemas.openid.net/event/backchannel-logout":{}}`, claim, value))
+	token := p.providerToken("logout+jwt",
+		fmt.Sprintf(`%q:%q,"events":{"http://schemas.openid.net/event/backchannel-logout":{}}`, claim, value))
 	p.send(provider.BackchannelPath, "", url.Values{"logout_token": {token}}.Encode(), http.StatusOK)
 }
 
 func (p *frontProgram) signal(event, subject string) {
-	p.send(provider.SignalsPath, "", p.report("secevent+jwt", fmt.Sprintf(`"sub_id":%s,"events":{"https://schemas.openid.net/secevent/%s":{}}`, subject, event)), http.StatusAccepted)
+	p.send(provider.SignalsPath, "",
+		p.providerToken("secevent+jwt",
+			fmt.Sprintf(`"sub_id":%s,"events":{"https://schemas.openid.net/secevent/%s":{}}`, subject, event)),
+		http.StatusAccepted)
 }
 
-// introspect asks about a token as a resource server does: it lets in whom the answer calls active.
+// introspect checks that OAuth introspection reports a token as active exactly if the model does.
 func (p *frontProgram) introspect(k frontToken) {
-	answer := p.send(oauth.IntrospectPath, "", url.Values{"token": {apitest.Sign(p.T, string(k.payload()))}}.Encode(), http.StatusOK)
+	answer := p.send(oauth.IntrospectPath, "", url.Values{"token": {apitest.Sign(p.T, string(k.payload()))}}.Encode(),
+		http.StatusOK)
 	var said struct{ Active *bool }
 	if err := json.Unmarshal([]byte(answer), &said); err != nil || said.Active == nil {
-		p.Fatalf("%s: %v", answer, err)
+		p.Fatalf("introspection = %s (%v), want JSON with the member active", answer, err)
 	}
 	if want := k.exp > p.now() && p.model.verdict(k, p.now()) == revokdv1.Verdict_VERDICT_ACTIVE; *said.Active != want {
-		p.Fatalf("a resource server is told %s, want %v", answer, want)
+		p.Fatalf("introspection = %s, want active: %v", answer, want)
 	}
 }
 
@@ -92,7 +102,7 @@ func (p *frontProgram) send(path, bearer, body string, status int) string {
 	w := httptest.NewRecorder()
 	p.server.ServeHTTP(w, r)
 	if w.Code != status {
-		p.Fatalf("%s: %d %s, want %d", path, w.Code, w.Body, status)
+		p.Fatalf("POST %s = %d %s, want %d", path, w.Code, w.Body, status)
 	}
 	return w.Body.String()
 }

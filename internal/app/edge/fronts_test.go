@@ -30,7 +30,7 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
-// The small world of the programs: lives are short, so that things end within one.
+// Settings of FuzzFronts. Lifetimes are short, so that tokens and rules expire within one program.
 const (
 	frontIssuer   = "https://id.example"
 	frontAddress  = "https://shop.example/global-token-revocation"
@@ -38,25 +38,39 @@ const (
 	frontSession  = 2 * time.Hour
 	maxFrontSteps = 20
 	maxFrontToken = 6
-	// renewFronts is after how many programs the node is a new one: what they blocked stays for 400 days of its time.
-	renewFronts = 1000
+	// programsPerNode is the number of programs after which the node is replaced, because blocks pile up for 400 days.
+	programsPerNode = 1000
 )
 
-// frontTimes are the steps of time: a moment, the border of a second, what ends in between, and the slack.
-var frontTimes = []time.Duration{
-	time.Millisecond, 499 * time.Millisecond, time.Second, 30 * time.Second, time.Minute, revocation.DefaultSlack, 10 * time.Minute, 31 * time.Minute, time.Hour, 2 * time.Hour,
+// The operations of a program, in the low three bits of a step's op.
+const (
+	opIssueToken = iota
+	opRevokeToken
+	opRevokeSession
+	opRevokeUser
+	opBlock
+	opUnblock
+	opAdvanceTime
+	opCheckAll
+)
+
+// timeSteps are the durations by which a step can advance the clock. They aim at the edges of seconds, lifetimes and
+// the slack.
+var timeSteps = []time.Duration{
+	time.Millisecond, 499 * time.Millisecond, time.Second, 30 * time.Second, time.Minute, revocation.DefaultSlack,
+	10 * time.Minute, 31 * time.Minute, time.Hour, 2 * time.Hour,
 }
 
-// front is a way to call a node.
-type front struct {
+// rpcClient is a client for one of the RPC protocols.
+type rpcClient struct {
 	name   string
 	client revokdv1connect.RevocationServiceClient
 }
 
-// direct calls a handler as if over HTTP/2, which gRPC insists on.
-type direct struct{ handle http.HandlerFunc }
+// handlerTransport calls a handler as if over HTTP/2, which gRPC insists on.
+type handlerTransport struct{ handle http.HandlerFunc }
 
-func (d direct) RoundTrip(r *http.Request) (*http.Response, error) {
+func (d handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	r.Proto, r.ProtoMajor, r.ProtoMinor = "HTTP/2.0", 2, 0
 	w := httptest.NewRecorder()
@@ -64,47 +78,63 @@ func (d direct) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// fronts is a node in memory with the ways to call it.
-type fronts struct {
+// frontsFixture is a node in memory, with a client for each RPC protocol.
+type frontsFixture struct {
 	node   *node.Node
 	server *edge.Edge
 	clock  *clocktest.Fake
-	list   []front
+	list   []rpcClient
 	stop   func() error
 }
 
-func newFronts(t testing.TB) *fronts {
+func newFronts(t testing.TB) *frontsFixture {
 	t.Helper()
 	secret := filepath.Join(t.TempDir(), "secret.txt")
 	if err := os.WriteFile(secret, []byte(apitest.AppSecret), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	issuer := token.Issuer{Name: frontIssuer, SecretFiles: []string{secret}, MaxTokenLifetime: frontLifetime, MaxSessionLifetime: frontSession, LogoutAddress: frontAddress}
+	issuer := token.Issuer{
+		Name: frontIssuer, SecretFiles: []string{secret}, MaxTokenLifetime: frontLifetime,
+		MaxSessionLifetime: frontSession, LogoutAddress: frontAddress,
+	}
 	verifier, err := token.NewVerifier(token.Config{Issuers: []token.Issuer{issuer}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &fronts{clock: clocktest.New(apitest.Noon)}
+
+	f := &frontsFixture{clock: clocktest.New(apitest.Noon)}
 	f.node, err = node.New(node.Config{
-		Name: "n1", Durability: node.DurabilityMemory, Key: revocation.Key{1}, Clock: f.clock, Policy: verifier.Policy(), Store: ttlstore.Config{Heap: true, MaxItems: 100_000},
+		Name: "n1", Durability: node.DurabilityMemory, Key: revocation.Key{1}, Clock: f.clock,
+		Policy: verifier.Policy(), Store: ttlstore.Config{Heap: true, MaxItems: 100_000},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.server, err = edge.New(edge.Config{Node: f.node, Verifier: verifier, Now: f.clock.Now, Clock: f.clock, Rates: edge.Rates{Writer: 1e9, Issuer: 1e9}})
+	f.server, err = edge.New(edge.Config{
+		Node: f.node, Verifier: verifier, Now: f.clock.Now, Clock: f.clock,
+		Rates: edge.Rates{Writer: 1e9, Issuer: 1e9},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	ran := make(chan error, 1)
 	go func() { ran <- f.node.Run(ctx) }()
 	apitest.Eventually(t, "the node is ready", func() bool { return len(f.node.Ready()) == 0 })
-	caller := &http.Client{Transport: direct{f.server.ServeHTTP}}
+
+	caller := &http.Client{Transport: handlerTransport{f.server.ServeHTTP}}
 	for _, by := range []struct {
 		name    string
 		options []connect.ClientOption
-	}{{"connect", nil}, {"json", []connect.ClientOption{connect.WithProtoJSON()}}, {"grpc", []connect.ClientOption{connect.WithGRPC()}}, {"grpc-web", []connect.ClientOption{connect.WithGRPCWeb()}}} {
-		f.list = append(f.list, front{by.name, revokdv1connect.NewRevocationServiceClient(caller, "http://localhost", by.options...)})
+	}{
+		{"connect", nil},
+		{"json", []connect.ClientOption{connect.WithProtoJSON()}},
+		{"grpc", []connect.ClientOption{connect.WithGRPC()}},
+		{"grpc-web", []connect.ClientOption{connect.WithGRPCWeb()}},
+	} {
+		f.list = append(f.list,
+			rpcClient{by.name, revokdv1connect.NewRevocationServiceClient(caller, "http://localhost", by.options...)})
 	}
 	f.stop = func() error {
 		cancel()
@@ -113,15 +143,15 @@ func newFronts(t testing.TB) *fronts {
 	return f
 }
 
-// advance lets time pass: a rehearsal reads the clocks, else the node does it ten times a second.
-func (f *fronts) advance(t *testing.T, d time.Duration, any revocation.Match) {
+// advance moves the clock. It then makes a dry run, so that the node reads the new time at once.
+func (f *frontsFixture) advance(t *testing.T, d time.Duration, any revocation.Match) {
 	t.Helper()
 	f.clock.Advance(d)
 	if _, err := f.node.Rehearse(revocation.Request{Action: revocation.Unblock, Match: any}, nil); err != nil {
 		t.Fatal(err)
 	}
 	if got, want := f.node.Now(), f.clock.Now().UnixMilli(); got != want {
-		t.Fatalf("the node is at %d, the clock at %d", got, want)
+		t.Fatalf("Node.Now() = %d, want %d", got, want)
 	}
 }
 
@@ -136,31 +166,34 @@ func (k frontToken) request(payload bool) *revokdv1.CheckRequest {
 		return &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Payload{Payload: k.payload()}}
 	}
 	return &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Claims{Claims: &structpb.Struct{Fields: map[string]*structpb.Value{
-		"iss": structpb.NewStringValue(frontIssuer), "jti": structpb.NewStringValue(k.jti), "sub": structpb.NewStringValue(k.sub), "sid": structpb.NewStringValue(k.sid),
+		"iss": structpb.NewStringValue(frontIssuer), "jti": structpb.NewStringValue(k.jti),
+		"sub": structpb.NewStringValue(k.sub), "sid": structpb.NewStringValue(k.sid),
 		"iat": structpb.NewNumberValue(float64(k.iat) / 1000), "exp": structpb.NewNumberValue(float64(k.exp) / 1000),
 	}}}}
 }
 
 func (k frontToken) payload() []byte {
-	return fmt.Appendf(nil, `{"iss":%q,"jti":%q,"sub":%q,"sid":%q,"iat":%d.%03d,"exp":%d.%03d}`, frontIssuer, k.jti, k.sub, k.sid, k.iat/1000, k.iat%1000, k.exp/1000, k.exp%1000)
+	return fmt.Appendf(nil, `{"iss":%q,"jti":%q,"sub":%q,"sid":%q,"iat":%d.%03d,"exp":%d.%03d}`, frontIssuer, k.jti,
+		k.sub, k.sid, k.iat/1000, k.iat%1000, k.exp/1000, k.exp%1000)
 }
 
-// frontRule is something in force until a second: what has a time says since when, in milliseconds.
+// frontRule is a rule in the model.
 type frontRule struct {
-	at, until int64
-	lifted    bool
-	keeps     string // the session that a cutoff spares
+	at     int64  // the cutoff, in Unix milliseconds
+	until  int64  // the expiry, in Unix seconds
+	lifted bool   // the rule is an unblock
+	keeps  string // the session that a cutoff spares
 }
 
-// frontModel is a list of what was revoked: what DESIGN says about it, by names and without fingerprints, records or joins.
+// frontModel is the reference model: plain lists of what was revoked, without fingerprints, records or merging.
 type frontModel struct {
 	denied  map[[2]string][]frontRule // by claim and value
 	cutoffs map[string][]frontRule    // by sub, or by sid for the logouts of providers
 	blocks  map[string]frontRule      // the latest, or what lifted it, by sub
 }
 
-// kept: what has ended is of interest until no verifier takes a token that it concerns.
-func (r frontRule) kept(now int64) bool {
+// isStored reports whether the node still stores r, which it does until the slack after its expiry has passed.
+func (r frontRule) isStored(now int64) bool {
 	return r.until != 0 && r.until+int64(revocation.DefaultSlack/time.Second) >= now/1000
 }
 
@@ -170,18 +203,18 @@ func (m *frontModel) deny(claim, value string, until, now int64) bool {
 		return false
 	}
 	key := [2]string{claim, value}
-	m.denied[key] = append(m.denied[key], frontRule{until: seconds(until)})
+	m.denied[key] = append(m.denied[key], frontRule{until: ceilSeconds(until)})
 	return true
 }
 
 func (m *frontModel) cutOff(sub string, at int64, keeps string) {
-	until := seconds(at + frontLifetime.Milliseconds())
+	until := ceilSeconds(at + frontLifetime.Milliseconds())
 	m.cutoffs[sub] = append(m.cutoffs[sub], frontRule{at: at, until: until, keeps: keeps})
 }
 
 func (m *frontModel) denies(claim, value string, now int64) bool {
 	for _, r := range m.denied[[2]string{claim, value}] {
-		if r.kept(now) {
+		if r.isStored(now) {
 			return true
 		}
 	}
@@ -196,7 +229,7 @@ func (m *frontModel) revokes(k frontToken, now int64) bool {
 		return true
 	}
 	return slices.ContainsFunc(slices.Concat(m.cutoffs[k.sub], m.cutoffs[k.sid]), func(r frontRule) bool {
-		return r.kept(now) && k.iat < r.at && r.keeps != k.sid
+		return r.isStored(now) && k.iat < r.at && r.keeps != k.sid
 	})
 }
 
@@ -204,20 +237,20 @@ func (m *frontModel) verdict(k frontToken, now int64) revokdv1.Verdict {
 	switch {
 	case m.revokes(k, now):
 		return revokdv1.Verdict_VERDICT_REVOKED
-	case k.exp+revocation.DefaultSlack.Milliseconds() < now: // what was known of it may be gone
+	case k.exp+revocation.DefaultSlack.Milliseconds() < now: // its revocations may have been dropped
 		return revokdv1.Verdict_VERDICT_UNKNOWN
 	}
 	return revokdv1.Verdict_VERDICT_ACTIVE
 }
 
-// frontProgram is a program in execution. What it names is its own: a node has had others before.
+// frontProgram is a running program. Its users, sessions and tokens start with id, because programs share a node.
 type frontProgram struct {
 	*testing.T
-	*fronts
+	*frontsFixture
 	id     string
 	model  frontModel
 	tokens []frontToken
-	seen   map[string]bool // what all programs came to
+	seen   map[string]bool // the outcomes that any program has reached
 }
 
 func (p *frontProgram) now() int64 { return p.clock.Now().UnixMilli() }
@@ -229,30 +262,35 @@ func matchOfFront(claim, value string) *revokdv1.Match {
 	return &revokdv1.Match{Claims: map[string]string{"iss": frontIssuer, claim: value}}
 }
 
-func seconds(ms int64) int64 { return (ms + 999) / 1000 }
+func ceilSeconds(ms int64) int64 { return (ms + 999) / 1000 }
 
-// step carries out two bytes: what, by which front and whether in a batch; and about whom, until when. The model must agree afterwards.
+// step carries out one step, and then compares the node with the model. From its lowest bit, op has three bits for the
+// operation, two for the RPC protocol, one for batching, and two for a provider's protocol. arg selects the user,
+// session, token or duration.
 func (p *frontProgram) step(op, arg byte) {
-	if !p.tell(op, arg) {
-		p.call(op, arg)
+	if !p.stepByProvider(op, arg) {
+		p.stepByAPI(op, arg)
 	}
 	for i, k := range p.tokens {
-		if got, want := p.direct(k), p.model.verdict(k, p.now()); got.GetVerdict() != want {
-			p.Fatalf("token %d: the node says %v, the model %s", i, got, want)
+		if got, want := p.nodeVerdict(k), p.model.verdict(k, p.now()); got.GetVerdict() != want {
+			p.Fatalf("Node.Check() of token %d = %v, want %s as in the model", i, got, want)
 		}
 	}
 }
 
-// call is a step by the API, or of time.
-func (p *frontProgram) call(op, arg byte) {
+// stepByAPI carries out a step that calls the API, issues a token or advances the clock.
+func (p *frontProgram) stepByAPI(op, arg byte) {
 	by, batch := p.list[op>>3&3], op>>5&1 == 1
 	now := p.now()
 	switch op & 7 {
-	case 0:
+	case opIssueToken:
 		if len(p.tokens) == maxFrontToken {
 			return
 		}
-		k := frontToken{jti: fmt.Sprintf("%s-%d", p.id, len(p.tokens)), sub: p.sub(arg), sid: p.sid(arg), iat: now / 1000 * 1000}
+		k := frontToken{
+			jti: fmt.Sprintf("%s-%d", p.id, len(p.tokens)), sub: p.sub(arg), sid: p.sid(arg),
+			iat: now / 1000 * 1000,
+		}
 		if arg>>2&1 == 1 {
 			k.iat = now // some issuers have milliseconds
 		}
@@ -261,7 +299,7 @@ func (p *frontProgram) call(op, arg byte) {
 			k.exp = k.iat + time.Minute.Milliseconds()
 		}
 		p.tokens = append(p.tokens, k)
-	case 1:
+	case opRevokeToken:
 		if len(p.tokens) == 0 {
 			return
 		}
@@ -270,50 +308,55 @@ func (p *frontProgram) call(op, arg byte) {
 			ends = k.exp
 		}
 		p.deny(by, batch, "jti", k.jti, ends, now+frontLifetime.Milliseconds())
-	case 2:
+	case opRevokeSession:
 		ends := int64(0)
 		if arg&1 == 1 {
 			ends = now + time.Minute.Milliseconds()
 		}
 		p.deny(by, batch, "sid", p.sid(arg), ends, now+frontSession.Milliseconds())
-	case 3:
+	case opRevokeUser:
 		p.cutoff(by, batch, p.sub(arg), p.sid(arg), arg>>2&1 == 1)
-	case 4:
-		m, until := &revokdv1.BlockRequest{Match: matchOfFront("sub", p.sub(arg))}, now+revocation.MaxCeiling.Milliseconds()
+	case opBlock:
+		m := &revokdv1.BlockRequest{Match: matchOfFront("sub", p.sub(arg))}
+		until := now + revocation.MaxCeiling.Milliseconds()
 		if arg>>2&1 == 1 {
 			until = now + time.Minute.Milliseconds()
 			m.ExpiresAt = apitest.Timestamp(until)
 		}
 		_, err := by.client.Block(p.Context(), connect.NewRequest(m))
-		p.done(by, "block", err, false)
-		p.model.blocks[p.sub(arg)] = frontRule{until: seconds(until)}
-	case 5:
-		_, err := by.client.Unblock(p.Context(), connect.NewRequest(&revokdv1.UnblockRequest{Match: matchOfFront("sub", p.sub(arg))}))
-		p.done(by, "unblock", err, false)
+		p.checkErr(by, "block", err, false)
+		p.model.blocks[p.sub(arg)] = frontRule{until: ceilSeconds(until)}
+	case opUnblock:
+		_, err := by.client.Unblock(p.Context(),
+			connect.NewRequest(&revokdv1.UnblockRequest{Match: matchOfFront("sub", p.sub(arg))}))
+		p.checkErr(by, "unblock", err, false)
 		p.model.blocks[p.sub(arg)] = frontRule{lifted: true}
-	case 6:
+	case opAdvanceTime:
 		any, err := revocation.ParseMatch("iss=" + frontIssuer + ",sub=" + p.sub(arg))
 		if err != nil {
 			p.Fatal(err)
 		}
-		p.advance(p.T, frontTimes[int(arg)%len(frontTimes)], any)
-	case 7:
-		p.ask()
+		p.advance(p.T, timeSteps[int(arg)%len(timeSteps)], any)
+	case opCheckAll:
+		p.checkAll()
 	}
 }
 
-// direct asks the node itself.
-func (p *frontProgram) direct(k frontToken) *revokdv1.CheckResponse {
+// nodeVerdict asks the node itself.
+func (p *frontProgram) nodeVerdict(k frontToken) *revokdv1.CheckResponse {
 	c, err := revocation.ParseClaims(k.payload())
 	if err != nil {
 		p.Fatal(err)
 	}
 	v := p.node.Check(c)
-	status := map[revocation.Status]service.Status{revocation.Active: service.Active, revocation.Revoked: service.Revoked}
+	status := map[revocation.Status]service.Status{
+		revocation.Active:  service.Active,
+		revocation.Revoked: service.Revoked,
+	}
 	return connectapi.Verdict(p.server.Checker(), &service.CheckResult{Status: status[v.Status], Verdict: v})
 }
 
-func (p *frontProgram) done(by front, what string, err error, refused bool) {
+func (p *frontProgram) checkErr(by rpcClient, what string, err error, refused bool) {
 	p.Helper()
 	if (err != nil) != refused {
 		p.Fatalf("%s by %s: %v, want an error: %v", what, by.name, err, refused)
@@ -321,7 +364,7 @@ func (p *frontProgram) done(by front, what string, err error, refused bool) {
 }
 
 // revoke sends a request alone or in a batch of one, which is decoded in another way.
-func (p *frontProgram) revoke(by front, batch bool, m *revokdv1.RevokeRequest) (revokdv1.Outcome, error) {
+func (p *frontProgram) revoke(by rpcClient, batch bool, m *revokdv1.RevokeRequest) (revokdv1.Outcome, error) {
 	if !batch {
 		res, err := by.client.Revoke(p.Context(), connect.NewRequest(m))
 		if err != nil {
@@ -329,7 +372,8 @@ func (p *frontProgram) revoke(by front, batch bool, m *revokdv1.RevokeRequest) (
 		}
 		return res.Msg.GetOutcome(), nil
 	}
-	res, err := by.client.RevokeBatch(p.Context(), connect.NewRequest(&revokdv1.RevokeBatchRequest{Items: []*revokdv1.RevokeRequest{m}}))
+	res, err := by.client.RevokeBatch(p.Context(),
+		connect.NewRequest(&revokdv1.RevokeBatchRequest{Items: []*revokdv1.RevokeRequest{m}}))
 	if err != nil {
 		return 0, err
 	}
@@ -341,31 +385,32 @@ func (p *frontProgram) revoke(by front, batch bool, m *revokdv1.RevokeRequest) (
 }
 
 // deny denies a token or a session, until a stated time or else until natural, in Unix milliseconds.
-func (p *frontProgram) deny(by front, batch bool, claim, value string, stated, natural int64) {
+func (p *frontProgram) deny(by rpcClient, batch bool, claim, value string, stated, natural int64) {
 	m := &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: matchOfFront(claim, value)}}
 	until := natural
 	if stated != 0 {
 		until, m.ExpiresAt = stated, apitest.Timestamp(stated)
 	}
 	outcome, err := p.revoke(by, batch, m)
-	p.done(by, claim, err, false)
+	p.checkErr(by, claim, err, false)
 	past := !p.model.deny(claim, value, until, p.now())
 	if got := outcome == revokdv1.Outcome_OUTCOME_ALREADY_EXPIRED; got != past {
-		p.Fatalf("%s by %s: %s, until %d at %d", claim, by.name, outcome, until, p.now())
+		p.Fatalf("Revoke of a %s by %s until %d, at %d = %s, want already expired: %v",
+			claim, by.name, until, p.now(), outcome, past)
 	}
 	if past {
 		p.seen["already expired"] = true
 	}
 }
 
-// cutoff logs a subject out, but for one session if it is to be kept. A session that is denied cannot be.
-func (p *frontProgram) cutoff(by front, batch bool, sub, sid string, keep bool) {
+// cutoff logs a user out. If keep is set it exempts the session sid, which has no effect if that session is revoked.
+func (p *frontProgram) cutoff(by rpcClient, batch bool, sub, sid string, keep bool) {
 	m := &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: matchOfFront("sub", sub)}}
 	if keep {
 		m.Keep = &revokdv1.Keep{Kept: &revokdv1.Keep_Session{Session: sid}}
 	}
 	_, err := p.revoke(by, batch, m)
-	p.done(by, "cutoff", err, false)
+	p.checkErr(by, "cutoff", err, false)
 	if keep && p.model.denies("sid", sid, p.now()) {
 		p.seen["keep ignored"], keep = true, false
 	}
@@ -375,8 +420,8 @@ func (p *frontProgram) cutoff(by front, batch bool, sub, sid string, keep bool) 
 	p.model.cutOff(sub, p.now(), sid)
 }
 
-// ask asks every front about every token: all must say what the node says, to the last field, in whichever form the token comes.
-func (p *frontProgram) ask() {
+// checkAll checks every token through every protocol. Each response must equal the node's own verdict in all fields.
+func (p *frontProgram) checkAll() {
 	if len(p.tokens) == 0 {
 		return
 	}
@@ -386,19 +431,20 @@ func (p *frontProgram) ask() {
 			m.Items = append(m.Items, k.request((i+j)%2 == 0))
 		}
 		res, err := by.client.CheckBatch(p.Context(), connect.NewRequest(m))
-		p.done(by, "check", err, false)
+		p.checkErr(by, "check", err, false)
 		for j, k := range p.tokens {
-			got, want := res.Msg.GetResults()[j], p.direct(k)
+			got, want := res.Msg.GetResults()[j], p.nodeVerdict(k)
 			if got.GetError() != nil || !proto.Equal(got.GetResponse(), want) {
-				p.Fatalf("token %d: %s says %v, the node %v", j, by.name, got, want)
+				p.Fatalf("CheckBatch of token %d by %s = %v, want %v", j, by.name, got, want)
 			}
 			p.seen[want.GetVerdict().String()] = true
 		}
-		// Alone, it is the same.
+
+		// A single check gives the same response as the batch.
 		one, err := by.client.Check(p.Context(), connect.NewRequest(m.GetItems()[0]))
-		p.done(by, "check", err, false)
+		p.checkErr(by, "check", err, false)
 		if !proto.Equal(one.Msg, res.Msg.GetResults()[0].GetResponse()) {
-			p.Fatalf("%s says %v, and in a batch %v", by.name, one.Msg, res.Msg.GetResults()[0])
+			p.Fatalf("Check by %s = %v, want %v as in the batch", by.name, one.Msg, res.Msg.GetResults()[0])
 		}
 	}
 	for _, k := range p.tokens {
@@ -406,16 +452,16 @@ func (p *frontProgram) ask() {
 	}
 }
 
-// FuzzFronts: bytes are a short program of revocations, each sent by one of the fronts, an application or an identity provider, and of time. Whatever it is, all fronts and the node itself
-// give one verdict, which is that of a plain list of what was revoked.
+// All protocols give the same verdicts as the node and as a simple model. The input is a short program that issues
+// tokens, revokes them and advances the clock, with two bytes for each step; see [frontProgram.step].
 func FuzzFronts(f *testing.F) {
 	for _, program := range []string{
 		"\x00\x00\x01\x00\x07\x00",                         // a token is revoked
-		"\x00\x00\x00\x03\x0b\x00\x06\x02\x00\x00\x07\x00", // a cutoff, and a token of afterwards
-		"\x00\x00\x00\x02\x00\x01\x33\x06\x07\x00",         // but for one session, in a batch
-		"\x00\x00\x02\x00\x1b\x04\x07\x00",                 // which is denied
-		"\x00\x00\x14\x00\x07\x00\x1d\x00\x07\x00",         // blocked and not
-		"\x00\x00\x0c\x04\x06\x04\x06\x02\x07\x00",         // until the block ends
+		"\x00\x00\x00\x03\x0b\x00\x06\x02\x00\x00\x07\x00", // a cutoff, and a token issued after it
+		"\x00\x00\x00\x02\x00\x01\x33\x06\x07\x00",         // a cutoff that exempts a session, in a batch
+		"\x00\x00\x02\x00\x1b\x04\x07\x00",                 // the exempted session is already revoked
+		"\x00\x00\x14\x00\x07\x00\x1d\x00\x07\x00",         // a block and an unblock
+		"\x00\x00\x0c\x04\x06\x04\x06\x02\x07\x00",         // a block expires
 		"\x00\x08\x06\x09\x07\x00",                         // long expired
 		"\x00\x08\x01\x01\x06\x04\x06\x05\x29\x01\x06\x00\x29\x01\x07\x00",
 		"\x00\x00\x0b\x04\x06\x00\x2b\x00\x07\x00\x06\x08\x06\x05\x06\x02\x07\x00",
@@ -427,31 +473,33 @@ func FuzzFronts(f *testing.F) {
 	} {
 		f.Add([]byte(program))
 	}
+
 	w := newFronts(f)
 	programs, seen := 0, map[string]bool{}
 	f.Cleanup(func() {
-		// The seeds have all of it; what a worker of the fuzzer is given, or a single input, need not.
+		// The seeds together must reach all five outcomes. A fuzzing worker or a single input need not.
 		if flag.Lookup("test.fuzz").Value.String() == "" && programs > 5 && len(seen) != 5 {
-			f.Errorf("%d programs came to %v only", programs, seen)
+			f.Errorf("%d programs reached the outcomes %v, want 5", programs, seen)
 		}
 		if err := w.stop(); err != nil {
 			f.Error(err)
 		}
 	})
+
 	f.Fuzz(func(t *testing.T, program []byte) {
 		programs++
-		if programs%renewFronts == 0 {
+		if programs%programsPerNode == 0 {
 			if err := w.stop(); err != nil {
 				t.Error(err)
 			}
 			w = newFronts(t)
 		}
-		p := &frontProgram{T: t, fronts: w, id: fmt.Sprint(programs), seen: seen, model: frontModel{
+		p := &frontProgram{T: t, frontsFixture: w, id: fmt.Sprint(programs), seen: seen, model: frontModel{
 			denied: map[[2]string][]frontRule{}, cutoffs: map[string][]frontRule{}, blocks: map[string]frontRule{},
 		}}
 		for i := 0; i+1 < min(len(program), 2*maxFrontSteps); i += 2 {
 			p.step(program[i], program[i+1])
 		}
-		p.ask()
+		p.checkAll()
 	})
 }

@@ -21,14 +21,19 @@ import (
 
 var (
 	fuzzMethods = []string{"Revoke", "RevokeBatch", "Block", "Unblock", "Check", "CheckBatch", "Explain", "Status"}
-	fuzzTypes   = []string{"application/json", "application/proto", "application/grpc-web+proto", "application/grpc-web+json"}
+	fuzzTypes   = []string{
+		"application/json", "application/proto", "application/grpc-web+proto",
+		"application/grpc-web+json",
+	}
 )
 
-// FuzzCalls sends any body to any method: the answer is a good one or a refusal, never a 500, and what it
-// costs is bounded by what was sent.
+// Whatever body a method gets, it succeeds or refuses without an internal error, and its allocations are bounded by the
+// size of the body.
 func FuzzCalls(f *testing.F) {
 	fx := apitest.Start(f)
 	token := fx.Mint(devissuer.Params{Sub: "alice", Sid: "s1"})
+
+	// The seeds are the requests of the test scripts, and some binary and large ones.
 	scripts, err := os.ReadFile("testdata/requests.txt")
 	if err != nil {
 		f.Fatal(err)
@@ -48,35 +53,44 @@ func FuzzCalls(f *testing.F) {
 	f.Add(byte(4), byte(2), append([]byte{0, 0, 0, 0, byte(len(binary))}, binary...))
 	f.Add(byte(4), byte(0), []byte(`{"claims":{"a":[`+strings.Repeat(`0,`, 3000)+`0]}}`))
 	f.Add(byte(1), byte(0), []byte(`{"items":[`+strings.Repeat(`{},`, 999)+`{}]}`))
+
 	seen, calls := map[bool]bool{}, 0
 	f.Cleanup(func() {
-		// The seeds have both. What a worker of the fuzzer is given may have one only, or be a single input.
+		// The seeds together must get a success and a refusal. A fuzzing worker or a single input need not.
 		if flag.Lookup("test.fuzz").Value.String() == "" && calls > 10 && len(seen) < 2 {
-			f.Errorf("outcomes seen in %d calls: %v", calls, seen)
+			f.Errorf("%d calls had the outcomes %v, want both success and refusal", calls, seen)
 		}
 	})
+
 	f.Fuzz(func(t *testing.T, method, typ byte, body []byte) {
 		calls++
-		name, content := fuzzMethods[int(method)%len(fuzzMethods)], fuzzTypes[int(typ)%len(fuzzTypes)]
-		r := httptest.NewRequest(http.MethodPost, "http://localhost/"+revokdv1connect.RevocationServiceName+"/"+name, bytes.NewReader(body))
+		name := fuzzMethods[int(method)%len(fuzzMethods)]
+		content := fuzzTypes[int(typ)%len(fuzzTypes)]
+		r := httptest.NewRequest(http.MethodPost, "http://localhost/"+revokdv1connect.RevocationServiceName+"/"+name,
+			bytes.NewReader(body))
 		r.Header.Set("Content-Type", content)
 		w := httptest.NewRecorder()
 		w.Body.Grow(1 << 20) // so that the recorder's allocations do not count
 		spent := alloctest.Bytes(func() { fx.Server.ServeHTTP(w, r) })
-		// A Struct is the worst: two bytes of it become a value of a hundred. And a thousand items have a thousand errors, and a line of the audit each. A call is made
-		// once, so there is room for what the node does beside it.
+
+		// In a Struct, two bytes can decode to a hundred. The constant covers a batch with 1000 errors and audit lines,
+		// and what the node allocates in the background.
 		if spent > 5<<20+64<<10+uint64(len(body))*100 {
-			t.Errorf("%s: %d bytes allocated for %d", name, spent, len(body))
+			t.Errorf("%s allocates %d bytes for a body of %d, want at most 5 MiB plus 100 times the body",
+				name, spent, len(body))
 		}
+
 		answer, err := io.ReadAll(w.Result().Body)
 		if err != nil {
 			t.Fatal(err)
 		}
 		web := strings.HasPrefix(content, "application/grpc-web")
 		switch {
-		case w.Code >= 500 || bytes.Contains(answer, []byte("grpc-status: 13")) || bytes.Contains(answer, []byte("grpc-status: 2\r")):
-			if !web || !bytes.Contains(answer, []byte("envelope")) && !bytes.Contains(answer, []byte("protocol error")) {
-				t.Errorf("%s: %d %q for %q", name, w.Code, answer, body)
+		case w.Code >= 500 || bytes.Contains(answer, []byte("grpc-status: 13")) ||
+			bytes.Contains(answer, []byte("grpc-status: 2\r")):
+			if !web || !bytes.Contains(answer, []byte("envelope")) &&
+				!bytes.Contains(answer, []byte("protocol error")) {
+				t.Errorf("%s = %d %q for %q, want no internal error", name, w.Code, answer, body)
 			}
 		case w.Code == http.StatusOK && !web:
 			seen[true] = true

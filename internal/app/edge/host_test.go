@@ -7,13 +7,14 @@ import (
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
-// HAProxy's "option httpchk GET /readyz" sends HTTP/1.0 without Host, which no browser does.
+// A request without Host passes the check against DNS rebinding. HAProxy's health check sends none, but browsers always
+// do.
 func TestHealthCheckWithoutHost(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	for host, want := range map[string]int{"": http.StatusOK, "rebound.example": http.StatusForbidden} {
 		if w := f.ServeFrom(http.MethodGet, apitest.LocalAddr, host, "/readyz", ""); w.Code != want {
-			t.Errorf("Host %q: %d, want %d", host, w.Code, want)
+			t.Errorf("GET /readyz with Host %q = %d, want %d", host, w.Code, want)
 		}
 	}
 }

@@ -18,11 +18,11 @@ import (
 	"github.com/revokd/revokd/node"
 )
 
-const lateUser = `{"who":{"user":"canary"}}`
+const userWriteBody = `{"who":{"user":"canary"}}`
 
-func records(f *apitest.Fixture) int { return f.Node.Status().Table.Items }
+func recordCount(f *apitest.Fixture) int { return f.Node.Status().Table.Items }
 
-// A library takes the node's time from its checks.
+// /v1/sync reports the clock with which the node compares Revokd-Deadline, so that a library can compute deadlines.
 func TestSyncReportsTimeOfDeadlines(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -31,11 +31,11 @@ func TestSyncReportsTimeOfDeadlines(t *testing.T) {
 		Time int64 `json:"time_ms"`
 	}
 	if err := json.Unmarshal([]byte(body), &answer); err != nil {
-		t.Fatalf("/v1/sync: %v: %s", err, body)
+		t.Fatalf("decoding the response of /v1/sync: %v, want JSON: %s", err, body)
 	}
 
 	for ms, want := range map[int64]int{-1: http.StatusConflict, time.Hour.Milliseconds(): http.StatusOK} {
-		res, body := f.Send("POST", "/revokd.v1.RevocationService/Revoke", "application/json", lateUser,
+		res, body := f.Send("POST", "/revokd.v1.RevocationService/Revoke", "application/json", userWriteBody,
 			transport.HeaderDeadline, fmt.Sprint(answer.Time+ms))
 		if res.StatusCode != want {
 			t.Errorf("Revoke by time_ms%+d: status %d, want %d: %s", ms, res.StatusCode, want, body)
@@ -49,30 +49,34 @@ func TestLateWrite(t *testing.T) {
 	for _, method := range []string{"Revoke", "Block", "Unblock"} {
 		f := apitest.Start(t)
 		send := func(deadline string) (*http.Response, string) {
-			return f.Send("POST", "/revokd.v1.RevocationService/"+method, "application/json", lateUser,
+			return f.Send("POST", "/revokd.v1.RevocationService/"+method, "application/json", userWriteBody,
 				transport.HeaderDeadline, deadline)
 		}
 
 		res, body := send("0")
 		now, err := strconv.ParseInt(res.Header.Get(transport.HeaderTime), 10, 64)
 		if res.StatusCode != http.StatusConflict || !strings.Contains(body, `"late"`) || err != nil || res.Close {
-			t.Fatalf("%s: %+v: %s", method, res, body)
+			t.Fatalf("%s after its deadline = %+v %s, want 409 late with the node's time, on an open connection",
+				method, res, body)
 		}
 		if res, body := send("soon"); res.StatusCode != http.StatusBadRequest || !strings.Contains(body, "Deadline") {
-			t.Errorf("%s with a malformed deadline: %d: %s", method, res.StatusCode, body)
+			t.Errorf("%s with a malformed deadline = %d %s, want 400 that names the header",
+				method, res.StatusCode, body)
 		}
-		if lines, _ := f.AuditLines(); records(f) != 0 || len(lines) != 0 {
-			t.Errorf("%s: %d records, and the audit log has %q", method, records(f), lines)
+		if lines, _ := f.AuditLines(); recordCount(f) != 0 || len(lines) != 0 {
+			t.Errorf("the refused %s leaves %d records and the audit lines %q, want none",
+				method, recordCount(f), lines)
 		}
 
 		res, body = send(fmt.Sprint(now + time.Hour.Milliseconds()))
-		if res.StatusCode != http.StatusOK || res.Header[transport.HeaderTime] != nil || records(f) == 0 {
-			t.Errorf("%s in time: %+v: %s", method, res, body)
+		if res.StatusCode != http.StatusOK || res.Header[transport.HeaderTime] != nil || recordCount(f) == 0 {
+			t.Errorf("%s before its deadline = %+v %s, want 200 without the node's time, and a record",
+				method, res, body)
 		}
 	}
 }
 
-// The deadline holds until the write begins, not only until its headers have arrived.
+// A write is refused if its headers arrive before its deadline, but its body after it.
 func TestLateBody(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -85,16 +89,16 @@ func TestLateBody(t *testing.T) {
 	deadline := time.Now().Add(time.Second)
 	fmt.Fprintf(c, "POST /revokd.v1.RevocationService/Revoke HTTP/1.1\r\nHost: localhost\r\n"+
 		"Content-Type: application/json\r\nRevokd-Deadline: %d\r\nContent-Length: %d\r\n\r\n",
-		deadline.UnixMilli(), len(lateUser))
-	time.Sleep(time.Until(deadline) + 10*time.Millisecond) // the body is lost for so long
-	fmt.Fprint(c, lateUser)
+		deadline.UnixMilli(), len(userWriteBody))
+	time.Sleep(time.Until(deadline) + 10*time.Millisecond) // hold the body back until the deadline has passed
+	fmt.Fprint(c, userWriteBody)
 
 	res, err := http.ReadResponse(bufio.NewReader(c), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if res.StatusCode != http.StatusConflict || res.Header[transport.HeaderTime] == nil || records(f) != 0 {
-		t.Errorf("%+v, %d records", res, records(f))
+	if res.StatusCode != http.StatusConflict || res.Header[transport.HeaderTime] == nil || recordCount(f) != 0 {
+		t.Errorf("Revoke = %+v and leaves %d records, want 409 with the node's time, and none", res, recordCount(f))
 	}
 }
 
@@ -130,15 +134,18 @@ func TestAuditOfInterruptedWrite(t *testing.T) {
 	t.Parallel()
 	disk := gatedFS{journal.OS(), new(sync.RWMutex)}
 	f := apitest.Start(t, func(c *apitest.Setup) {
-		c.Node.Durability, c.Node.Dir, c.Node.FS = node.DurabilityDisk, t.TempDir(), disk
+		c.Node.Durability = node.DurabilityDisk
+		c.Node.Dir = t.TempDir()
+		c.Node.FS = disk
 	})
 
 	disk.gate.Lock()
-	f.Send("POST", "/revokd.v1.RevocationService/Revoke", "application/json", lateUser, "Connect-Timeout-Ms", "1000")
+	f.Send("POST", "/revokd.v1.RevocationService/Revoke", "application/json", userWriteBody, "Connect-Timeout-Ms",
+		"1000")
 	disk.gate.Unlock()
 
-	apitest.Eventually(t, "the write is in force", func() bool { return records(f) > 0 })
+	apitest.Eventually(t, "the write is in force", func() bool { return recordCount(f) > 0 })
 	if lines := f.AuditOf("write"); len(lines) != 1 || lines[0]["outcome"] != "unconfirmed" {
-		t.Errorf("the audit log has %v", lines)
+		t.Errorf("the audit log has %v, want one unconfirmed write", lines)
 	}
 }

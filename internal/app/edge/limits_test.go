@@ -37,9 +37,9 @@ import (
 // limit is a row of docs/operations/limits.md.
 type limit struct {
 	what      string
-	has, want string // the value in the code, and the one that users count on
-	more      string // follows the value
-	test      string // package and name of the test that holds the limit at its edge
+	has, want string // the value in the code, and the published one
+	more      string // text after the value in the table
+	test      string // package and name of the test for this limit
 }
 
 func limitsOfNode(l server.Limits) []limit {
@@ -55,7 +55,7 @@ func limitsOfNode(l server.Limits) []limit {
 		},
 		{
 			"concurrent calls on a connection", count(server.HTTP2Streams), "250", "",
-			"internal/app/edge TestStreamsOfAConnection",
+			"internal/app/edge TestHTTP2StreamLimit",
 		},
 		{"bulk loads", count(l.Streams), "64", "", "internal/front/rpc TestStreamLimit"},
 		{"headers", size(server.MaxHeaderBytes), "16 KiB", "", "internal/app/edge TestHeaderLimit"},
@@ -65,7 +65,7 @@ func limitsOfNode(l server.Limits) []limit {
 		},
 		{"request body", size(l.Message), "1 MiB", "", "internal/app/edge/edgetest TestSizes"},
 		{"batch or stream message", size(l.Batch), "8 MiB", "", "internal/app/edge/edgetest TestSizes"},
-		{"all requests in flight", size(l.Total), "64 MiB", "", "internal/app/edge TestTotal"},
+		{"all requests in flight", size(l.Total), "64 MiB", "", "internal/app/edge TestTotalBodyLimit"},
 		{"items in a message", count(service.MaxWrites), "1000", "", "internal/front/rpc TestBatchLimit"},
 		{"values in a request", count(server.ValuesOfOne), "4096", "", "internal/front/rpc TestParts"},
 		{"values in a batch", count(server.ValuesOfMany), "100 000", "", "internal/front/rpc TestParts"},
@@ -81,7 +81,7 @@ func limitsOfNode(l server.Limits) []limit {
 			"revocation TestRevocationMatchesActorsInAct",
 		},
 		{"claim value", size(revocation.MaxValueBytes), "512 bytes", "", "revocation TestParseMatch"},
-		{"live claim sets", count(revocation.MaxLiveShapes), "64", "", "internal/app/edge TestShapes"},
+		{"live claim sets", count(revocation.MaxLiveShapes), "64", "", "internal/app/edge TestShapeLimit"},
 		{
 			"of these, introduced by one writer", count(revocation.WriterShapes), "16", "",
 			"internal/app/edge TestShapesOfWriters",
@@ -92,28 +92,31 @@ func limitsOfNode(l server.Limits) []limit {
 		},
 		{"comment", size(service.MaxCommentBytes), "256 bytes", "", "internal/app/edge/edgetest TestScripts"},
 		{"idempotency key", size(connectapi.MaxKey), "64 bytes", "", "internal/app/edge/edgetest TestScripts"},
-		{"timeout for headers and the TLS handshake", span(l.Headers), "10 s", "", "internal/app/edge TestSilence"},
+		{
+			"timeout for headers and the TLS handshake", span(l.Headers), "10 s", "",
+			"internal/app/edge TestHeaderTimeout",
+		},
 		{
 			"timeout for reading a request or a stream's response", span(l.Read), "15 s", "",
 			"internal/app/edge TestSlowBody",
 		},
-		{"call timeout", span(l.Deadline), "30 s", "", "internal/app/edge TestDeadline"},
+		{"call timeout", span(l.Deadline), "30 s", "", "internal/app/edge TestCallDeadline"},
 		{"idle timeout of connections and streams", span(l.Idle), "2 min", "", "internal/front/rpc TestStreamIdle"},
 		{
 			"failed authentications from one address", count(access.FailuresPerMinute), "10", " a minute",
-			"internal/app/edge TestFailuresOfAnAddress",
+			"internal/app/edge TestFailedAuthenticationsAreLimited",
 		},
 		{
 			"a writer's records, in calls", count(edge.DefaultWriterRate), "1000",
-			" a second (`--writer-rate`, or `rate:` of a credential)", "internal/app/edge TestBudgets",
+			" a second (`--writer-rate`, or `rate:` of a credential)", "internal/app/edge TestWriteRateLimits",
 		},
 		{
 			"a writer's records, in bulk loads", count(edge.DefaultBulkRate), "50 000",
-			" a second (`--bulk-rate`, or that `rate:`)", "internal/app/edge TestBudgets",
+			" a second (`--bulk-rate`, or that `rate:`)", "internal/app/edge TestWriteRateLimits",
 		},
 		{
 			"an issuer's records", count(edge.DefaultIssuerRate), "50 000", " a second (`--issuer-rate`)",
-			"internal/app/edge TestBudgets",
+			"internal/app/edge TestWriteRateLimits",
 		},
 		{
 			"quota of an issuer", count(new(node.Config).IssuerRecords), "none", " (`--issuer-records`)",
@@ -146,7 +149,8 @@ func limitsOfNode(l server.Limits) []limit {
 	}
 }
 
-// The manual has the limits of the code, none has changed, and a test holds each limit of a node at its edge.
+// The limits in the code have their published values, docs/operations/limits.md lists them, and each limit of a node
+// names a test that exists.
 func TestPublishedLimits(t *testing.T) {
 	t.Parallel()
 	tables := reference.Tables{}
@@ -163,24 +167,25 @@ func TestPublishedLimits(t *testing.T) {
 		tables.Add("Limits of fields", name, fmt.Sprintf(format, values...))
 	}
 	const request = "internal/server/connectapi/request.go"
-	earliest := time.UnixMilli(unexported(t, "revocation/plan.go", "earliestPlausibleTime")).UTC()
+	earliest := time.UnixMilli(constantInSource(t, "revocation/plan.go", "earliestPlausibleTime")).UTC()
 	field("match", "%d claims; names of %s without control characters; strings of %s",
 		revocation.MaxMatchClaims, size(revocation.MaxNameBytes), size(revocation.MaxValueBytes))
-	field("idempotency key", "remembered for %s", span(unexported(t, "node/write_idempotency.go", "idempotencyTTL")))
+	field("idempotency key", "remembered for %s",
+		span(constantInSource(t, "node/write_idempotency.go", "idempotencyTTL")))
 	field("`issuedBefore`", "from the year %d to %s ahead of the node's clock",
 		earliest.Year(), span(revocation.MaxAhead))
 	field("`expiresAt`", "at most %s ahead (%d years with a "+
 		"[long lifetime](../guide/unusual-tokens.md#tokens-that-never-expire)), "+
 		"and not before the token's `exp` or a cutoff's natural expiry",
 		span(revocation.MaxCeiling), revocation.Unlimited/revocation.Year)
-	field("`ackTimeout`", "above 0, at most %s", span(unexported(t, request, "maxAckTimeout")))
-	field("`maxStaleness`", "%s", span(unexported(t, request, "maxMaxStaleness")))
+	field("`ackTimeout`", "above 0, at most %s", span(constantInSource(t, request, "maxAckTimeout")))
+	field("`maxStaleness`", "%s", span(constantInSource(t, request, "maxMaxStaleness")))
 
 	tables.Want(t, "../../../docs/operations/limits.md", *update, "What", "Limit")
 }
 
-// unexported evaluates a constant in a file's source. Exporting it from a public package would freeze it.
-func unexported(t *testing.T, file, name string) int64 {
+// constantInSource evaluates a constant in a file's source. Exporting it from a public package would freeze it.
+func constantInSource(t *testing.T, file, name string) int64 {
 	t.Helper()
 	source, err := os.ReadFile("../../../" + file)
 	m := regexp.MustCompile(`\b` + name + ` += (.*)`).FindSubmatch(source)
@@ -226,8 +231,9 @@ func inLargestUnit(n int64, names map[int64]string) string {
 	return fmt.Sprint(n/largest, " ", names[largest])
 }
 
-// One connection carries 250 calls at once and no more; the others go on.
-func TestStreamsOfAConnection(t *testing.T) {
+// The server announces and enforces a limit of 250 concurrent calls on one HTTP/2 connection. Other connections are not
+// affected.
+func TestHTTP2StreamLimit(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c := dialAPI(f)
@@ -238,28 +244,41 @@ func TestStreamsOfAConnection(t *testing.T) {
 	if err := errors.Join(framer.WriteSettings(), framer.WriteSettingsAck()); err != nil {
 		t.Fatal(err)
 	}
+
+	// Open one stream more than the limit.
 	block := func() []byte {
 		var b bytes.Buffer
 		e := hpack.NewEncoder(&b)
 		e.SetMaxDynamicTableSize(0)
-		for _, h := range [][2]string{{":method", "POST"}, {":scheme", "http"}, {":authority", "localhost"}, {":path", apitest.CheckPath}, {"content-type", "application/json"}} {
+		for _, h := range [][2]string{
+			{":method", "POST"},
+			{":scheme", "http"},
+			{":authority", "localhost"},
+			{":path", apitest.CheckPath},
+			{"content-type", "application/json"},
+		} {
 			if err := e.WriteField(hpack.HeaderField{Name: h[0], Value: h[1]}); err != nil {
 				t.Fatal(err)
 			}
 		}
 		return b.Bytes()
 	}
-	for i := range uint32(server.HTTP2Streams + 1) { // none of which ends
-		if err := framer.WriteHeaders(http2.HeadersFrameParam{StreamID: 2*i + 1, BlockFragment: block(), EndHeaders: true}); err != nil {
+	for i := range uint32(server.HTTP2Streams + 1) { // no body follows, so the calls stay open
+		if err := framer.WriteHeaders(http2.HeadersFrameParam{
+			StreamID: 2*i + 1, BlockFragment: block(),
+			EndHeaders: true,
+		}); err != nil {
 			t.Fatal(err)
 		}
 	}
+
+	// Read up to the first reset, which must be for the last stream.
 	const last = 2*server.HTTP2Streams + 1
 	told := uint32(0)
 	for {
 		frame, err := framer.ReadFrame()
 		if err != nil {
-			t.Fatalf("the connection ended: %v", err)
+			t.Fatalf("ReadFrame() = %v, want a reset of the last stream", err)
 		}
 		switch frame := frame.(type) {
 		case *http2.SettingsFrame:
@@ -269,24 +288,27 @@ func TestStreamsOfAConnection(t *testing.T) {
 			continue
 		case *http2.RSTStreamFrame:
 			if frame.StreamID != last || told != server.HTTP2Streams {
-				t.Errorf("call %d was refused; the server says it takes %d", frame.StreamID/2+1, told)
+				t.Errorf("call %d was refused and the announced limit is %d, want 251 and 250",
+					frame.StreamID/2+1, told)
 			}
 		default:
 			continue
 		}
 		break
 	}
+
 	if res, _ := f.Get("/healthz"); res.StatusCode != http.StatusOK {
-		t.Errorf("another connection: %d", res.StatusCode)
+		t.Errorf("GET /healthz on another connection = %d, want 200", res.StatusCode)
 	}
 }
 
-// Who connects and says nothing, or half of it, is cut off: before the handshake, in it, and in the headers.
-func TestSilence(t *testing.T) {
+// The server closes a connection that stalls before or during the TLS handshake or the request headers.
+func TestHeaderTimeout(t *testing.T) {
 	t.Parallel()
 	soon := func(c *apitest.Setup) { c.API.Limits.Headers = time.Second }
 	plain, secure := apitest.Start(t, soon), apitest.StartTLS(t, soon)
-	conns := map[string]net.Conn{} // all at once: each has to wait for the limit
+
+	conns := map[string]net.Conn{} // opened first, so that their timeouts overlap
 	for name, c := range map[string]struct {
 		at   *apitest.Fixture
 		says string
@@ -320,23 +342,24 @@ func TestSilence(t *testing.T) {
 		}
 		conns[name] = conn
 	}
+
 	for name, conn := range conns {
 		_, err := io.Copy(io.Discard, conn)
 		var timeout net.Error
 		if errors.As(err, &timeout) && timeout.Timeout() {
-			t.Errorf("%s: it is still connected", name)
+			t.Errorf("%s: the connection is still open after 25 s, want it closed", name)
 		}
 	}
 }
 
-// A call ends by its deadline, whatever the caller asks for.
-func TestDeadline(t *testing.T) {
+// A call ends at Limits.Deadline, even if the caller asks for a longer timeout.
+func TestCallDeadline(t *testing.T) {
 	t.Parallel()
 	wait := func(w http.ResponseWriter, r *http.Request) {
 		select {
 		case <-r.Context().Done():
 			w.WriteHeader(http.StatusGatewayTimeout)
-		case <-time.After(10 * time.Second): // far more than it has
+		case <-time.After(10 * time.Second): // far beyond the deadline
 		}
 	}
 	f := apitest.Start(t, func(c *apitest.Setup) {
@@ -345,12 +368,13 @@ func TestDeadline(t *testing.T) {
 			return []server.Route{{Path: "/revokd.v1.Test/Wait", Roles: access.Readers, MaxBody: 1, Handler: wait}}
 		}
 	})
+
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, f.URL+"/revokd.v1.Test/Wait", http.NoBody)
 	if err != nil {
 		t.Fatal(err)
 	}
 	req.Header.Set("Connect-Timeout-Ms", "60000")
 	if res, _ := f.Do(req); res.StatusCode != http.StatusGatewayTimeout {
-		t.Errorf("%d", res.StatusCode)
+		t.Errorf("POST to a handler that blocks = %d, want 504", res.StatusCode)
 	}
 }

@@ -20,70 +20,71 @@ import (
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
-// Groups of roles in the matrix. This is the second place, beside the routes, that says who may do what, so that neither changes unseen.
+// Groups of callers in the matrix. "nobody" sends no credential, and "stranger" an unknown token.
 const (
-	anyone    = "nobody stranger reader subscriber writer admin node subscriber+writer"
-	asks      = "reader subscriber writer admin node subscriber+writer"
-	writes    = "writer admin node subscriber+writer"
-	follows   = "subscriber admin node subscriber+writer"
-	adminOnly = "admin"
-	noOne     = ""
+	anyone      = "nobody stranger reader subscriber writer admin node subscriber+writer"
+	readers     = "reader subscriber writer admin node subscriber+writer"
+	writers     = "writer admin node subscriber+writer"
+	subscribers = "subscriber admin node subscriber+writer"
+	adminOnly   = "admin"
+	noOne       = ""
 )
 
-// matrix has a row for each method of the API, and the pages.
+// matrix says who may call each method and page. It deliberately repeats the roles of the routes, so that they cannot
+// change by accident.
 var matrix = map[string]string{
-	"POST /revokd.v1.RevocationService/Check":        asks,
-	"POST /revokd.v1.RevocationService/CheckBatch":   asks,
-	"POST /revokd.v1.RevocationService/Explain":      asks,
-	"POST /revokd.v1.RevocationService/Status":       asks,
-	"POST /revokd.v1.RevocationService/Revoke":       writes,
-	"POST /revokd.v1.RevocationService/RevokeBatch":  writes,
-	"POST /revokd.v1.RevocationService/RevokeStream": writes,
-	"POST /revokd.v1.RevocationService/Block":        writes,
-	"POST /revokd.v1.RevocationService/Unblock":      writes,
+	"POST /revokd.v1.RevocationService/Check":        readers,
+	"POST /revokd.v1.RevocationService/CheckBatch":   readers,
+	"POST /revokd.v1.RevocationService/Explain":      readers,
+	"POST /revokd.v1.RevocationService/Status":       readers,
+	"POST /revokd.v1.RevocationService/Revoke":       writers,
+	"POST /revokd.v1.RevocationService/RevokeBatch":  writers,
+	"POST /revokd.v1.RevocationService/RevokeStream": writers,
+	"POST /revokd.v1.RevocationService/Block":        writers,
+	"POST /revokd.v1.RevocationService/Unblock":      writers,
 	"POST /revokd.v1.RevocationService/Withdraw":     adminOnly,
-	"POST /revokd.v1.RevocationService/Logout":       writes,
-	"POST /revokd.v1.RevocationService/Rotate":       writes,
-	"POST /revokd.v1.RevocationService/RotateBatch":  writes,
-	"POST /revokd.v1.RevocationService/Rehearse":     writes,
-	"POST /revokd.v1.RevocationService/Diagnose":     writes,
-	"POST /revokd.v1.ReplicationService/Exchange":    follows,
-	"POST /revokd.v1.ReplicationService/Lookup":      follows,
-	"POST /revokd.v1.ReplicationService/Report":      follows,
-	"POST /revokd.v1.ClusterService/Members":         asks,
-	"POST /revokd.v1.ClusterService/Nodes":           asks,
-	"POST /revokd.v1.ClusterService/Load":            asks,
-	"POST /revokd.v1.ClusterService/Blocks":          writes,
+	"POST /revokd.v1.RevocationService/Logout":       writers,
+	"POST /revokd.v1.RevocationService/Rotate":       writers,
+	"POST /revokd.v1.RevocationService/RotateBatch":  writers,
+	"POST /revokd.v1.RevocationService/Rehearse":     writers,
+	"POST /revokd.v1.RevocationService/Diagnose":     writers,
+	"POST /revokd.v1.ReplicationService/Exchange":    subscribers,
+	"POST /revokd.v1.ReplicationService/Lookup":      subscribers,
+	"POST /revokd.v1.ReplicationService/Report":      subscribers,
+	"POST /revokd.v1.ClusterService/Members":         readers,
+	"POST /revokd.v1.ClusterService/Nodes":           readers,
+	"POST /revokd.v1.ClusterService/Load":            readers,
+	"POST /revokd.v1.ClusterService/Blocks":          writers,
 	"POST /revokd.v1.ClusterService/Audit":           "admin node",
-	"POST /revokd.v1.ClusterService/Identity":        follows,
+	"POST /revokd.v1.ClusterService/Identity":        subscribers,
 	"POST /revokd.v1.ClusterService/Join":            adminOnly,
 	"POST /revokd.v1.ClusterService/Leave":           adminOnly,
 	"POST /revokd.v1.ClusterService/ChangeVoters":    adminOnly,
 	"POST /revokd.v1.ClusterService/Forget":          "admin node",
 	"POST /revokd.v1.ClusterService/GossipKeys":      "admin node",
 	"POST /revokd.v1.ClusterService/FingerprintKeys": adminOnly,
-	"POST /revokd.v1.DevService/MintToken":           asks,
+	"POST /revokd.v1.DevService/MintToken":           readers,
 
 	"POST /grpc.health.v1.Health/Check":                                   anyone,
 	"POST /grpc.health.v1.Health/Watch":                                   anyone,
 	"POST /grpc.health.v1.Health/List":                                    noOne, // not served
-	"POST /grpc.reflection.v1.ServerReflection/ServerReflectionInfo":      asks,
-	"POST /grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": asks,
+	"POST /grpc.reflection.v1.ServerReflection/ServerReflectionInfo":      readers,
+	"POST /grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": readers,
 
 	"GET /":                      anyone,
 	"GET /healthz":               anyone,
 	"GET /readyz":                anyone,
 	"GET /.well-known/jwks.json": anyone,
-	"GET /metrics":               asks,
-	"GET /filter":                follows,
+	"GET /metrics":               readers,
+	"GET /filter":                subscribers,
 	"POST /backup":               adminOnly,
 	"POST /backup/stored":        adminOnly,
-	"POST /oauth2/introspect":    asks,
-	"POST /v1/sync":              asks,
+	"POST /oauth2/introspect":    readers,
+	"POST /v1/sync":              readers,
 	"GET /console/style.css":     anyone,
-	"GET /console/":              asks,
+	"GET /console/":              readers,
 
-	// What does not exist, or is written otherwise.
+	// Unknown paths, and misspellings of known ones.
 	"POST /revokd.v1.RevocationService/Nonsense": noOne,
 	"POST /revokd.v1.revocationservice/check":    noOne,
 	"POST /revokd.v1.RevocationService/":         noOne,
@@ -97,19 +98,20 @@ var matrix = map[string]string{
 	"GET /favicon.ico":                           noOne,
 }
 
-// Whoever adds a method or a page is reminded to say who may call it.
+// Every RPC method in the schema has a row in the access matrix, and a route unless its row allows no one.
 func TestEveryMethodHasARow(t *testing.T) {
 	t.Parallel()
 	routes := apitest.Start(t).Server.Routes()
 	check := func(method, path string) {
 		if _, ok := matrix[method+" "+path]; !ok {
-			t.Errorf("%s %s has no row in the matrix", method, path)
+			t.Errorf("%s %s has no row in the matrix, want one", method, path)
 		}
 		routed := slices.ContainsFunc(routes, func(r server.Route) bool { return r.Path == path })
 		if !routed && matrix[method+" "+path] != noOne {
-			t.Errorf("%s has no route", path)
+			t.Errorf("%s has no route, want one", path)
 		}
 	}
+
 	n := 0
 	for _, file := range []protoreflect.FullName{"revokd.v1", "grpc.health.v1"} {
 		protoregistry.GlobalFiles.RangeFilesByPackage(file, func(f protoreflect.FileDescriptor) bool {
@@ -124,28 +126,30 @@ func TestEveryMethodHasARow(t *testing.T) {
 		})
 	}
 	if n < 18 {
-		t.Errorf("%d methods in the descriptors", n)
+		t.Errorf("the descriptors have %d methods, want at least 18", n)
 	}
 }
 
-// Every route stands in a file with its roles and limits, so that none changes unseen.
+// The routes, with their roles and limits, match the golden file testdata/routes and have rows in the access matrix.
 func TestRoutes(t *testing.T) {
 	t.Parallel()
 	var got strings.Builder
 	for _, r := range apitest.Start(t).Server.Routes() {
 		fmt.Fprintf(&got, "%s %s subtree=%t roles=%v open=%s body=%d stream=%t audit=%s\n",
 			cmp.Or(r.Method, "*"), r.Path, r.Subtree, r.Roles, r.Open, r.MaxBody, r.Stream, r.Audit)
-		if _, ok := matrix[cmp.Or(r.Method, http.MethodPost)+" "+r.Path]; !ok && (r.Open == "" || r.Open == server.Anybody) {
-			t.Errorf("%s has no row in the matrix", r.Path)
+		if _, ok := matrix[cmp.Or(r.Method, http.MethodPost)+" "+r.Path]; !ok &&
+			(r.Open == "" || r.Open == server.Anybody) {
+			t.Errorf("%s has no row in the matrix, want one", r.Path)
 		}
 	}
+
 	if want, err := os.ReadFile("testdata/routes"); err != nil || string(want) != got.String() {
-		t.Errorf("testdata/routes differs (%v). The routes are:\n%s", err, &got)
+		t.Errorf("Routes() differs from testdata/routes (%v), want them equal. The routes are:\n%s", err, &got)
 	}
 }
 
-// TestMatrix: every method and page, by every role, with a certificate, with a token and with neither, with and without TLS.
-func TestMatrix(t *testing.T) {
+// Each method and page admits exactly the callers in the access matrix, with certificates, with tokens or with neither.
+func TestAccessMatrix(t *testing.T) {
 	t.Parallel()
 	set := apitest.Tokens(t)
 	withTokens := func(c *apitest.Setup) { c.API.Credentials = set }
@@ -154,34 +158,37 @@ func TestMatrix(t *testing.T) {
 	for _, role := range pki.ClientRoles() {
 		callers = append(callers, string(role))
 	}
-	bare := func(s *apitest.TLSFixture) *tls.Config {
+	withoutCertificate := func(s *apitest.TLSFixture) *tls.Config {
 		src, err := pki.Load(pki.Config{CA: filepath.Join(s.Dir, pki.AuthorityCert), Clock: s.CertClock})
 		if err != nil {
 			t.Fatal(err)
 		}
 		return src.ClientConfig("")
 	}
+
+	// try requests every row of the matrix as who, and checks whether it is refused.
 	try := func(t *testing.T, s *apitest.TLSFixture, who, token string, allowed func(roles []string) bool) {
 		t.Helper()
 		s.Bearer = token
 		for row, roles := range matrix {
 			method, path, _ := strings.Cut(row, " ")
 			code, text := statusOf(s, method, path)
-			unknown := code == http.StatusUnauthorized || code == http.StatusTooManyRequests && strings.Contains(text, "unknown or expired")
+			unknown := code == http.StatusUnauthorized ||
+				code == http.StatusTooManyRequests && strings.Contains(text, "unknown or expired")
 			refused := unknown || code == http.StatusForbidden && strings.Contains(text, "role may not do this")
 			want := allowed(strings.Fields(roles))
 			if roles == noOne && who != "nobody" && who != "stranger" && who != "anybody" {
-				// By this a client tells a method that the node lacks from one that its role may not call.
+				// The 404 tells a client that the node lacks a method, rather than that its role may not call it.
 				if code != http.StatusNotFound {
 					t.Errorf("%s as %s: %d %s, want 404", row, who, code, text)
 				}
 				continue
 			}
 			if refused == want {
-				t.Errorf("%s as %s: %d %s, allowed %v", row, who, code, text, want)
+				t.Errorf("%s as %s = %d %s, want allowed: %v", row, who, code, text, want)
 			}
 			if stranger := who == "nobody" || who == "stranger"; refused && unknown != stranger {
-				t.Errorf("%s as %s: %d %s", row, who, code, text)
+				t.Errorf("%s as %s = %d %s, want 403 exactly if the caller is authenticated", row, who, code, text)
 			}
 		}
 	}
@@ -195,20 +202,21 @@ func TestMatrix(t *testing.T) {
 			s.As(s.Source(t, pki.Role(who), "a-"+strings.ReplaceAll(who, "+", "-")).ClientConfig("n1"))
 			try(t, s, who, "", has(who))
 		}
-		s.As(bare(s))
+		s.As(withoutCertificate(s))
 		try(t, s, "nobody", "", has("nobody"))
-		// Without a file of credentials no token is one.
+		// Without a credentials file, no token is valid.
 		try(t, s, "stranger", apitest.TokenOf("admin"), has("stranger"))
 	})
 	t.Run("tokens over TLS", func(t *testing.T) {
 		s := apitest.StartTLS(t, withTokens, clockNoon)
-		s.As(bare(s))
+		s.As(withoutCertificate(s))
 		for _, who := range callers {
 			try(t, s, who, apitest.TokenOf(who), has(who))
 		}
 		try(t, s, "nobody", "", has("nobody"))
 		try(t, s, "stranger", apitest.TokenOf("nobody"), has("stranger"))
-		// A wrong token is not made good by a certificate, and a good one may less than the certificate beside it.
+
+		// A token takes precedence over a certificate, even if it is wrong or has fewer rights.
 		s.As(s.Source(t, pki.RoleAdmin, "root").ClientConfig("n1"))
 		try(t, s, "stranger", apitest.TokenOf("nobody"), has("stranger"))
 		try(t, s, "reader", apitest.TokenOf("reader"), has("reader"))
@@ -222,7 +230,7 @@ func TestMatrix(t *testing.T) {
 		try(t, s, "nobody", "", has("nobody"))
 		try(t, s, "stranger", apitest.TokenOf("nobody"), has("stranger"))
 	})
-	t.Run("open", func(t *testing.T) { // on loopback, without anything
+	t.Run("open", func(t *testing.T) { // on loopback, without TLS or credentials
 		s := &apitest.TLSFixture{Fixture: apitest.Start(t, clockNoon)}
 		try(t, s, "anybody", "", func([]string) bool { return true })
 	})

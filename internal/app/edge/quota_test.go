@@ -27,18 +27,22 @@ func matchItems(claims map[string]string, names ...string) (items []*revokdv1.Re
 	return items
 }
 
-// Those who write for a tenant, and for an issuer, may have so many live revocations, with certificates and with tokens, by every method. Beyond it a
-// refusal says which limit it was, is counted and in the audit; what is there already, checks and admins go on.
+// A grant and an issuer each have a quota of live revocations, which applies to every write method. A refusal names the
+// quota, and is counted and audited. Repeated writes, checks and admins are not limited.
 func TestQuotas(t *testing.T) {
 	t.Parallel()
 	const grant = "grants: [{iss: https://dev.revokd.test, tenant_id: canary-acme}], records: 4"
 	s := apitest.StartTLS(t, func(c *apitest.Setup) {
 		c.API.Now = func() time.Time { return apitest.Noon }
 		c.Node.IssuerRecords = 6
-		c.API.Credentials = apitest.ParseCredentials(t, "tokens: [{name: till, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z, "+grant+"}]\ncertificates: [{name: shop, "+grant+"}]")
+		c.API.Credentials = apitest.ParseCredentials(t,
+			"tokens: [{name: till, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z, "+grant+"}]\n"+
+				"certificates: [{name: shop, "+grant+"}]")
 	})
 	const iss = `"iss":"https://dev.revokd.test"`
-	shop, free, root := s.Source(t, pki.RoleWriter, "shop").ClientConfig("n1"), s.Source(t, pki.RoleWriter, "free").ClientConfig("n1"), s.Source(t, pki.RoleAdmin, "root").ClientConfig("n1")
+	shop := s.Source(t, pki.RoleWriter, "shop").ClientConfig("n1")
+	free := s.Source(t, pki.RoleWriter, "free").ClientConfig("n1")
+	root := s.Source(t, pki.RoleAdmin, "root").ClientConfig("n1")
 	bare := s.Source(t, pki.RoleReader, "bare").ClientConfig("n1")
 	till := func() { s.As(bare); s.UseToken(apitest.TokenOf("writer")) }
 	acme := func(jti string) string {
@@ -48,16 +52,20 @@ func TestQuotas(t *testing.T) {
 	ok := func(what string, r apitest.Reply) {
 		t.Helper()
 		if r.Code != "ok" {
-			t.Errorf("%s: %+v", what, r)
+			t.Errorf("%s: the write returns %+v, want ok", what, r)
 		}
 	}
 	refused := func(what string, r apitest.Reply, field, limit string) {
 		t.Helper()
-		if d := r.Detail; r.Code != "resource_exhausted" || d.GetKind() != "quota" || d.GetField() != field || d.GetLimit() != limit || r.Retry != "30" {
-			t.Errorf("%s: %+v", what, r)
+		if d := r.Detail; r.Code != "resource_exhausted" || d.GetKind() != "quota" || d.GetField() != field ||
+			d.GetLimit() != limit || r.Retry != "30" {
+			t.Errorf("%s: the write returns %+v, want the refusal quota for %s: %s", what, r, field, limit)
 		}
 	}
-	const ofGrant, ofIssuer = "at most 4 live revocations for one {iss,tenant_id}: records of the credential", "at most 6 live revocations for one {iss}: --issuer-records"
+	const ofGrant = "at most 4 live revocations for one {iss,tenant_id}: records of the credential"
+	const ofIssuer = "at most 6 live revocations for one {iss}: --issuer-records"
+
+	// The certificate shop and the token till have the same grant, and so share its quota of 4.
 	s.As(shop)
 	ok("the first", s.Post("Revoke", acme("a")))
 	ok("the second", s.Post("Block", `{"match":{"claims":{`+iss+`,"tenant_id":"canary-acme","sub":"canary-b"}}}`))
@@ -66,33 +74,41 @@ func TestQuotas(t *testing.T) {
 	ok("the third, with a token", s.Post("Revoke", acme("c")))
 	ok("the fourth", s.Post("Revoke", acme("d")))
 	refused("the fifth", s.Post("Revoke", acme("e")), "match", ofGrant)
-	refused("a block", s.Post("Block", `{"match":{"claims":{`+iss+`,"tenant_id":"canary-acme","sub":"canary-f"}}}`), "match", ofGrant)
+	refused("a block", s.Post("Block", `{"match":{"claims":{`+iss+`,"tenant_id":"canary-acme","sub":"canary-f"}}}`),
+		"match", ofGrant)
 	ok("what is there", s.Post("Revoke", acme("a")))
 	s.As(shop)
 	refused("the fifth, with a certificate", s.Post("Revoke", acme("e")), "match", ofGrant)
-	if r := s.ConnectError(apitest.ErrorOf(s.Client(connect.WithGRPC()).Revoke(t.Context(), connect.NewRequest(matchItems(map[string]string{"iss": "https://dev.revokd.test", "tenant_id": "canary-acme"}, "canary-e")[0])))); r.Detail.GetKind() != "quota" || r.Code != "resource_exhausted" {
-		t.Errorf("gRPC: %+v", r)
+
+	// The quota also applies to gRPC and to a dry run.
+	fifth := matchItems(map[string]string{"iss": "https://dev.revokd.test", "tenant_id": "canary-acme"}, "canary-e")[0]
+	r := s.ConnectError(apitest.ErrorOf(s.Client(connect.WithGRPC()).Revoke(t.Context(), connect.NewRequest(fifth))))
+	if r.Detail.GetKind() != "quota" || r.Code != "resource_exhausted" {
+		t.Errorf("Revoke over gRPC = %+v, want the refusal quota", r)
 	}
-	if _, err := s.Client().Rehearse(t.Context(), connect.NewRequest(&revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Revoke{
-		Revoke: matchItems(map[string]string{"iss": "https://dev.revokd.test", "tenant_id": "canary-acme"}, "canary-e")[0],
-	}})); connect.CodeOf(err) != connect.CodeResourceExhausted {
-		t.Errorf("a rehearsal: %v", err)
+	dryRun := &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Revoke{Revoke: fifth}}
+	_, err := s.Client().Rehearse(t.Context(), connect.NewRequest(dryRun))
+	if connect.CodeOf(err) != connect.CodeResourceExhausted {
+		t.Errorf("Rehearse = %v, want resource_exhausted", err)
 	}
 
+	// A writer without a grant uses up the issuer's quota of 6.
 	s.As(free)
 	ok("the fifth of the issuer", s.Post("Revoke", other("a")))
 	items := matchItems(map[string]string{"iss": "https://dev.revokd.test"}, "canary-a", "canary-b", "canary-c")
 	batch, err := s.Client().RevokeBatch(t.Context(), connect.NewRequest(&revokdv1.RevokeBatchRequest{Items: items}))
-	if err != nil || batch.Msg.GetResults()[1].GetResponse() == nil || batch.Msg.GetResults()[2].GetError().GetDetail().GetLimit() != ofIssuer {
-		t.Errorf("a batch: %v, %v", batch, err)
+	if err != nil || batch.Msg.GetResults()[1].GetResponse() == nil ||
+		batch.Msg.GetResults()[2].GetError().GetDetail().GetLimit() != ofIssuer {
+		t.Errorf("RevokeBatch = %v, %v, want the second item stored and the third over the issuer's quota", batch, err)
 	}
 	stream := s.Client().RevokeStream(t.Context())
 	if err := errors.Join(stream.Send(&revokdv1.RevokeStreamRequest{Items: items}), stream.CloseRequest()); err != nil {
 		t.Error(err)
 	}
 	answer, err := stream.Receive()
-	if err != nil || answer.GetCovered() != 2 || answer.GetRefused() != 1 || answer.GetErrors()[0].GetError().GetDetail().GetKind() != "quota" {
-		t.Errorf("a stream: %v, %v", answer, err)
+	if err != nil || answer.GetCovered() != 2 || answer.GetRefused() != 1 ||
+		answer.GetErrors()[0].GetError().GetDetail().GetKind() != "quota" {
+		t.Errorf("RevokeStream = %v, %v, want two items covered and one over the quota", answer, err)
 	}
 	if err := stream.CloseResponse(); err != nil {
 		t.Error(err)
@@ -100,22 +116,25 @@ func TestQuotas(t *testing.T) {
 	refused("beyond the issuer's", s.Post("Revoke", other("c")), "match.iss", ofIssuer)
 	ok("another issuer", s.Post("Revoke", `{"match":{"claims":{"iss":"https://other.example","jti":"canary-a"}}}`))
 	if r := s.Post("CheckBatch", `{"items":[{"claims":{`+iss+`,"jti":"canary-b","iat":1793620000,"exp":1793630000}}]}`); r.Field("results.0.response.verdict") != "VERDICT_REVOKED" {
-		t.Errorf("a check: %s", r.Field("results.0"))
+		t.Errorf("CheckBatch = %s, want VERDICT_REVOKED", r.Field("results.0"))
 	}
 
 	s.As(root)
 	for i := range 10 {
 		ok("an admin", s.Post("Revoke", acme(fmt.Sprint("root", i))))
 	}
-	if _, text := s.Get("/metrics"); !strings.Contains(text, `revokd_api_refused_total{kind="quota",method="/revokd.v1.RevocationService/Revoke"} 4`) {
-		t.Error("the refusals are not counted")
+
+	if _, text := s.Get("/metrics"); !strings.Contains(text,
+		`revokd_api_refused_total{kind="quota",method="/revokd.v1.RevocationService/Revoke"} 4`) {
+		t.Error("/metrics has another count of quota refusals for Revoke, want 4")
 	}
 	if n := strings.Count(s.AuditText(), `"outcome":"refused","error":"quota"`); n != 8 {
-		t.Errorf("%d refusals in the audit", n)
+		t.Errorf("the audit log has %d quota refusals, want 8", n)
 	}
 }
 
-// A writer has a share of the live combinations of claim names, and all writers together leave some to admins.
+// One writer may introduce only 16 of the 64 live shapes (combinations of claim names), and the last 8 are reserved for
+// admins.
 func TestShapesOfWriters(t *testing.T) {
 	t.Parallel()
 	s := apitest.StartTLS(t)
@@ -123,31 +142,38 @@ func TestShapesOfWriters(t *testing.T) {
 		return fmt.Sprintf(`{"match":{"claims":{"iss":"https://dev.revokd.test","claim%d":"canary"}}}`, i)
 	}
 	next := 0
-	must := func(count int, role pki.Role, name string) {
+	// must writes count new shapes as the given caller.
+	addShapes := func(count int, role pki.Role, name string) {
 		t.Helper()
 		s.As(s.Source(t, role, name).ClientConfig("n1"))
 		for range count {
 			if r := s.Post("Revoke", shape(next)); r.Code != "ok" {
-				t.Fatalf("shape %d, of %s: %+v", next, name, r)
+				t.Fatalf("Revoke with shape %d as %s = %+v, want ok", next, name, r)
 			}
 			next++
 		}
 	}
 	refused := func(limit string) {
 		t.Helper()
-		if r := s.Post("Revoke", shape(next)); r.Code != "resource_exhausted" || r.Detail.GetKind() != "shapes" || !strings.HasPrefix(r.Detail.GetLimit(), limit) {
-			t.Errorf("%+v", r)
+		if r := s.Post("Revoke", shape(next)); r.Code != "resource_exhausted" || r.Detail.GetKind() != "shapes" ||
+			!strings.HasPrefix(r.Detail.GetLimit(), limit) {
+			t.Errorf("Revoke with a further shape = %+v, want the refusal shapes: %s", r, limit)
 		}
 	}
-	must(revocation.WriterShapes, pki.RoleWriter, "w1")
+
+	addShapes(revocation.WriterShapes, pki.RoleWriter, "w1")
 	refused("at most 16 combinations")
-	must(revocation.WriterShapes, pki.RoleWriter, "w2")
+
+	// A writer at its limit may still use a shape that is live.
+	addShapes(revocation.WriterShapes, pki.RoleWriter, "w2")
 	if r := s.Post("Revoke", strings.Replace(shape(0), "canary", "canary2", 1)); r.Code != "ok" {
-		t.Errorf("one that is live: %+v", r)
+		t.Errorf("Revoke with a live shape = %+v, want ok", r)
 	}
-	must(revocation.WriterShapes, pki.RoleWriter, "w3")
-	must(revocation.MaxLiveShapes-revocation.AdminShapes-3*revocation.WriterShapes, pki.RoleWriter, "w4")
+
+	// Use up the shapes of all writers, and then those of admins.
+	addShapes(revocation.WriterShapes, pki.RoleWriter, "w3")
+	addShapes(revocation.MaxLiveShapes-revocation.AdminShapes-3*revocation.WriterShapes, pki.RoleWriter, "w4")
 	refused("at most 64 combinations of claim names with live records, 8 of them for admins")
-	must(revocation.AdminShapes, pki.RoleAdmin, "root")
+	addShapes(revocation.AdminShapes, pki.RoleAdmin, "root")
 	refused("at most 64 combinations")
 }

@@ -11,13 +11,15 @@ import (
 	"github.com/revokd/revokd/node"
 )
 
-// A node that gives verdicts and takes no writes passes the probe of Kubernetes, unless another node is ready.
+// A node that can check but not write passes /readyz?fallback=true, unless another node is ready.
 func TestReadyAsFallback(t *testing.T) {
 	t.Parallel()
 	disk := &apitest.FaultyFS{FS: journal.OS()}
 	var peerReady atomic.Bool
 	full := apitest.Start(t, func(c *apitest.Setup) {
-		c.Node.Durability, c.Node.Dir, c.Node.FS = node.DurabilityDisk, t.TempDir(), disk
+		c.Node.Durability = node.DurabilityDisk
+		c.Node.Dir = t.TempDir()
+		c.Node.FS = disk
 		c.API.PeerReady = func(context.Context) bool { return peerReady.Load() }
 	})
 	disk.On.Store(true)
@@ -44,6 +46,6 @@ func TestReadyAsFallback(t *testing.T) {
 
 	peerReady.Store(true)
 	if res, body := full.Get("/readyz?fallback=true"); res.StatusCode != http.StatusServiceUnavailable {
-		t.Errorf("with a full disk beside a ready node, the probe gets %d %s", res.StatusCode, body)
+		t.Errorf("GET /readyz?fallback=true with a full disk and a ready peer = %d %s, want 503", res.StatusCode, body)
 	}
 }

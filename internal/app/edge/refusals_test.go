@@ -25,22 +25,22 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// row is one of testdata/refusals, and so of a table in docs/api/refusals.md.
-type row struct {
+// refusalRow is an entry of testdata/refusals, from which a row of docs/api/refusals.md is generated.
+type refusalRow struct {
 	section, kind, answer, text string
-	lines                       []string // what produces it
+	lines                       []string // the script that provokes the refusal
 }
 
 var (
-	rowLine   = regexp.MustCompile("^\\| `([a-z_]+)` \\| ([^|]+) \\| ([^|]+) \\|$")
-	tokenLine = regexp.MustCompile(`^([A-Z]) = (mint|sign) (.*)$`)
-	testLine  = regexp.MustCompile(`^([a-z/0-9]+) (Test\w+|[a-z]+[A-Z]\w+) ?(.*)$`)
-	callLine  = regexp.MustCompile(`^(first )?([a-z]+ )?([\w/]+) (\{.*\})$`)
-	secondsIn = regexp.MustCompile(`\$([+-]\d+[hms])`)
+	rowLine      = regexp.MustCompile("^\\| `([a-z_]+)` \\| ([^|]+) \\| ([^|]+) \\|$")
+	tokenLine    = regexp.MustCompile(`^([A-Z]) = (mint|sign) (.*)$`)
+	testLine     = regexp.MustCompile(`^([a-z/0-9]+) (Test\w+|[a-z]+[A-Z]\w+) ?(.*)$`)
+	callLine     = regexp.MustCompile(`^(first )?([a-z]+ )?([\w/]+) (\{.*\})$`)
+	relativeTime = regexp.MustCompile(`\$([+-]\d+[hms])`)
 )
 
 // refusals returns the rows of testdata/refusals.
-func refusals(t *testing.T) (rows []row) {
+func refusals(t *testing.T) (rows []refusalRow) {
 	text, err := os.ReadFile("testdata/refusals")
 	if err != nil {
 		t.Fatal(err)
@@ -51,7 +51,7 @@ func refusals(t *testing.T) (rows []row) {
 		if title, ok := strings.CutPrefix(line, "## "); ok {
 			section = title
 		} else if m := rowLine.FindStringSubmatch(line); m != nil {
-			rows = append(rows, row{section: section, kind: m[1], answer: m[2], text: m[3]})
+			rows = append(rows, refusalRow{section: section, kind: m[1], answer: m[2], text: m[3]})
 		} else if line != "" && line[0] != '#' {
 			if rows == nil || line[0] == '|' {
 				t.Fatalf("testdata/refusals has %q, want | `kind` | answer | cause |", line)
@@ -73,19 +73,19 @@ func TestRefusalsInTheManual(t *testing.T) {
 	tables.Want(t, "../../../docs/api/refusals.md", *update, "Kind", "Answer", "Cause")
 }
 
-// TestRefusals produces each row of testdata/refusals.
+// Each refusal in testdata/refusals really occurs: its script provokes it, or cites a test that mentions it.
 func TestRefusals(t *testing.T) {
 	t.Parallel()
 	for _, r := range refusals(t) {
 		t.Run(r.section+" "+r.kind, func(t *testing.T) {
 			t.Parallel()
 			tokens := map[string]string{"LONG": strings.Repeat("a", 64<<10+1)}
-			p := &producer{T: t, row: r, nodes: map[string]*apitest.Fixture{}, tokens: tokens}
+			p := &scriptRunner{T: t, row: r, nodes: map[string]*apitest.Fixture{}, tokens: tokens}
 			for _, line := range r.lines {
-				p.play(line)
+				p.runLine(line)
 			}
 			if !p.done {
-				t.Errorf("nothing produces %q", r.text)
+				t.Errorf("the row %q has no request and cites no test, want one of them", r.text)
 			}
 		})
 	}
@@ -97,8 +97,9 @@ func TestEveryRefusalHasARow(t *testing.T) {
 	rows := refusals(t)
 	want := func(kind, answer string) {
 		t.Helper()
-		if !slices.ContainsFunc(rows, func(r row) bool { return r.kind == kind && strings.HasPrefix(r.answer, answer) }) {
-			t.Errorf("testdata/refusals has no row for %s, %s", kind, answer)
+		if !slices.ContainsFunc(rows,
+			func(r refusalRow) bool { return r.kind == kind && strings.HasPrefix(r.answer, answer) }) {
+			t.Errorf("testdata/refusals has no row for %s, %s, want one", kind, answer)
 		}
 	}
 	for _, o := range refusal.All() {
@@ -107,6 +108,8 @@ func TestEveryRefusalHasARow(t *testing.T) {
 	for cause := revocation.CauseNotReady; cause.String() != ""; cause++ {
 		want(cause.String(), "unknown")
 	}
+
+	// The other kinds are not listed anywhere, so search the source for them.
 	for _, source := range []struct{ files, kind, answer string }{
 		{"../../../revocation/*.go", `FieldError\{.*? Kind: "(\w+)"`, "`invalid_argument`"},
 		{"../../*/*.go", `\bBad\([^,]+, "(\w+)"`, "`invalid_argument`"},
@@ -130,21 +133,22 @@ func TestEveryRefusalHasARow(t *testing.T) {
 			}
 		}
 		if found == 0 {
-			t.Errorf("nothing in %s is like %s", source.files, source.kind)
+			t.Errorf("%s has no match for %s, want at least one", source.files, source.kind)
 		}
 	}
 }
 
-// producer makes what a row is about.
-type producer struct {
+// scriptRunner runs the script of a row.
+type scriptRunner struct {
 	*testing.T
-	row    row
+	row    refusalRow
 	nodes  map[string]*apitest.Fixture
 	tokens map[string]string
-	done   bool
+	done   bool // a line has provoked the refusal, or cited a test
 }
 
-func (p *producer) play(line string) {
+// runLine runs one line of a script, which cites a test, defines a token or sends a request.
+func (p *scriptRunner) runLine(line string) {
 	p.Helper()
 	if m := testLine.FindStringSubmatch(line); m != nil {
 		word := m[3]
@@ -152,12 +156,14 @@ func (p *producer) play(line string) {
 			word = p.row.kind
 		}
 		if !strings.Contains(sourceOf(p.T, m[1], m[2]), word) {
-			p.Errorf("%s does not have %q", line, word)
+			p.Errorf("the source of %s lacks %q, want it mentioned", line, word)
 		}
 		p.done = true
 		return
 	}
-	line = secondsIn.ReplaceAllStringFunc(line, func(s string) string {
+
+	// Replace relative times, such as $+1h.
+	line = relativeTime.ReplaceAllStringFunc(line, func(s string) string {
 		d, err := time.ParseDuration(s[1:])
 		if err != nil {
 			p.Fatal(err)
@@ -172,6 +178,8 @@ func (p *producer) play(line string) {
 		}
 		return
 	}
+
+	// The line is a request. One that starts with "first" only prepares the node, and must succeed.
 	m := callLine.FindStringSubmatch(line)
 	if m == nil {
 		p.Fatalf("%s is neither a token, a test nor a request", line)
@@ -185,10 +193,11 @@ func (p *producer) play(line string) {
 	r := p.node(strings.TrimSpace(m[2])).Post(m[3], m[4])
 	if m[1] != "" {
 		if r.Code != "ok" {
-			p.Errorf("%s: %s %s", line, r.Code, r.Text)
+			p.Errorf("%s = %s %s, want ok", line, r.Code, r.Text)
 		}
 		return
 	}
+
 	p.done = true
 	answer, kinds := r.Code, []string{r.Detail.GetKind()}
 	switch m := r.Message.(type) {
@@ -204,16 +213,17 @@ func (p *producer) play(line string) {
 		answer, kinds = "unknown", []string{m.GetUnknownCause()}
 	case *revokdv1.RevokeBatchResponse:
 		refused := m.GetResults()[0].GetError()
-		answer, kinds = fmt.Sprintf("`%s` (400)", refused.GetCode()), []string{refused.GetDetail().GetKind()}
+		answer = fmt.Sprintf("`%s` (400)", refused.GetCode())
+		kinds = []string{refused.GetDetail().GetKind()}
 	case nil:
 		answer = fmt.Sprintf("`%s` (%d)", r.Code, r.Status)
 	}
 	if answer != p.row.answer || !slices.Contains(kinds, p.row.kind) {
-		p.Errorf("%s: %s %q %s", line, answer, kinds, r.Text)
+		p.Errorf("request %s = %s %q %s, want %s %q", line, answer, kinds, r.Text, p.row.answer, p.row.kind)
 	}
 	for _, token := range p.tokens {
 		if strings.Contains(r.Text, token) {
-			p.Errorf("%s: the token is in the answer", line)
+			p.Errorf("the response to %s quotes the token, want it kept secret", line)
 		}
 	}
 }
@@ -235,22 +245,26 @@ func sourceOf(t *testing.T, dir, name string) string {
 			return string(m[1])
 		}
 	}
-	t.Errorf("%s has no %s", dir, name)
+	t.Errorf("package %s has no test %s, want the cited test to exist", dir, name)
 	return ""
 }
 
-// node returns one of the nodes that testdata/refusals names. The usual one is for development, and
-// knows the application besides.
-func (p *producer) node(name string) *apitest.Fixture {
+// node returns the node that testdata/refusals calls name, and starts it on first use. The node "" is a dev node that
+// also accepts the test application's tokens.
+func (p *scriptRunner) node(name string) *apitest.Fixture {
 	p.Helper()
 	if f := p.nodes[name]; f != nil {
 		return f
 	}
+
 	secret := filepath.Join(p.TempDir(), "secret.txt")
 	if err := os.WriteFile(secret, []byte(apitest.AppSecret), 0o600); err != nil {
 		p.Fatal(err)
 	}
-	app := token.Issuer{Name: apitest.AppIssuer, SecretFiles: []string{secret}, Algorithms: []string{"HS256"}, Types: []string{"JWT"}, Audiences: []string{"shop"}}
+	app := token.Issuer{
+		Name: apitest.AppIssuer, SecretFiles: []string{secret}, Algorithms: []string{"HS256"},
+		Types: []string{"JWT"}, Audiences: []string{"shop"},
+	}
 	disk := &apitest.FaultyFS{FS: journal.OS()}
 	f := apitest.Start(p, func(c *apitest.Setup) {
 		switch name {
@@ -272,7 +286,9 @@ func (p *producer) node(name string) *apitest.Fixture {
 		case "locked":
 			c.API.Credentials = apitest.Tokens(p)
 		case "full", "broken":
-			c.Node.Durability, c.Node.Dir, c.Node.FS = node.DurabilityDisk, p.TempDir(), disk
+			c.Node.Durability = node.DurabilityDisk
+			c.Node.Dir = p.TempDir()
+			c.Node.FS = disk
 			if name == "broken" {
 				disk.Err = syscall.EIO
 			}
@@ -282,6 +298,7 @@ func (p *producer) node(name string) *apitest.Fixture {
 		}
 	})
 	p.nodes[name] = f
+
 	if name == "silent" {
 		ctx, stop := context.WithCancel(context.Background())
 		ended := make(chan error, 1)

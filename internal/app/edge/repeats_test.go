@@ -31,7 +31,8 @@ func summariesOf(f *apitest.Fixture) (lines []string) {
 	return lines
 }
 
-// On every route without a credential, a request that changes nothing has no line of its own. It is in a sum.
+// On the routes that need no credential, a request that changes nothing gets no audit line of its own. It is counted in
+// a summary line instead.
 func TestRepeatsAreSummedUp(t *testing.T) {
 	t.Parallel()
 	const address, proxy = "https://shop.example/global-token-revocation", "203.0.113.9"
@@ -40,8 +41,12 @@ func TestRepeatsAreSummedUp(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := apitest.Start(t, func(c *apitest.Setup) {
-		c.Tokens.Issuers = []token.Issuer{{Name: apitest.AppIssuer, SecretFiles: []string{secret}, LogoutAddress: address}}
+		c.Tokens.Issuers = []token.Issuer{{
+			Name: apitest.AppIssuer, SecretFiles: []string{secret},
+			LogoutAddress: address,
+		}}
 	})
+
 	old := apitest.Noon.Add(-365 * 24 * time.Hour)
 	event := func(kind string) string {
 		return apitest.Sign(t, fmt.Sprintf(`{"header":{"typ":"secevent+jwt"},"exp":null,"iat":%d,`+
@@ -49,7 +54,8 @@ func TestRepeatsAreSummedUp(t *testing.T) {
 			apitest.Noon.Unix(), kind))
 	}
 	okta := "Bearer " + apitest.Sign(t, fmt.Sprintf(
-		`{"header":{"typ":"global-token-revocation+jwt"},"sub":"client","aud":%q,"iat":%d}`, address, apitest.Noon.Unix()))
+		`{"header":{"typ":"global-token-revocation+jwt"},"sub":"client","aud":%q,"iat":%d}`, address,
+		apitest.Noon.Unix()))
 	session := f.Mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-9", IssuedAt: old})
 	requests := []struct {
 		path, body, authorization string
@@ -64,6 +70,8 @@ func TestRepeatsAreSummedUp(t *testing.T) {
 		{provider.SignalsPath, event("risc/event-type/account-enabled"), "", 202},
 		{provider.UniversalPath, `{"sub_id":{"format":"opaque","id":"canary-3"}}`, okta, 204},
 	}
+
+	// Send each request three times. Five of them change something, and only the first time.
 	for range 3 {
 		for i, r := range requests {
 			header := []string{"Content-Type", apitest.FormType}
@@ -71,15 +79,18 @@ func TestRepeatsAreSummedUp(t *testing.T) {
 				header = append(header, "Authorization", r.authorization)
 			}
 			if w := f.ServeFrom("POST", proxy+":443", "shop.example", r.path, r.body, header...); w.Code != r.status {
-				t.Fatalf("request %d: %d %s", i, w.Code, w.Body)
+				t.Fatalf("request %d: POST %s = %d %s, want %d", i, r.path, w.Code, w.Body, r.status)
 			}
 		}
-		f.Advance(2 * time.Second) // a deadline that counts from now moves
+		f.Advance(2 * time.Second) // a repeat must count as one even if its expiry would now be later
 	}
+
 	if lines := f.AuditOf("write", "access"); len(lines) != 5 {
-		t.Errorf("%d lines, want one for each of the 5 changes: %v", len(lines), lines)
+		t.Errorf("the audit log has %d lines, want one for each of the 5 changes: %v", len(lines), lines)
 	}
-	dev, app := " issuer:"+devissuer.Name+" "+proxy, " issuer:"+apitest.AppIssuer+" "+proxy
+
+	dev := " issuer:" + devissuer.Name + " " + proxy
+	app := " issuer:" + apitest.AppIssuer + " " + proxy
 	want := []string{
 		provider.UniversalPath + app + " covered 2",
 		provider.BackchannelPath + dev + " covered 2",
@@ -94,41 +105,49 @@ func TestRepeatsAreSummedUp(t *testing.T) {
 	}
 }
 
-// All requests come through one proxy, and the clock stands still. Repeats leave the rates and the quota to others.
+// Requests that change nothing use up neither rate limits nor quotas, so they cannot block real logouts from the same
+// address. The clock stands still, so the limits never refill.
 func TestRepeatsUseNoRate(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) {
-		c.API.Rates, c.Node.IssuerRecords = edge.Rates{Writer: 50, Bulk: 50, Issuer: 50}, 4
+		c.API.Rates = edge.Rates{Writer: 50, Bulk: 50, Issuer: 50}
+		c.Node.IssuerRecords = 4
 	})
 	send := func(path, field, raw string) {
 		t.Helper()
 		if res, text := f.SendForm(path, url.Values{field: {raw}}); res.StatusCode != 200 {
-			t.Fatalf("%s: %s %s", path, res.Status, text)
+			t.Fatalf("POST %s = %s %s, want 200", path, res.Status, text)
 		}
 	}
+
 	expired := f.Mint(devissuer.Params{Sub: "canary-ann", IssuedAt: apitest.Noon.Add(-3 * time.Hour)})
 	live := f.Mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-0"})
 	logout := f.LogoutToken(devissuer.Params{Sid: "canary-1"})
-	for range 350 { // together more than may come at once
+	for range 350 { // 1050 requests, which is more than the allowed burst
 		send(oauth.RevokePath, "token", expired)
 		send(oauth.RevokePath, "token", live)
 		send(provider.BackchannelPath, "logout_token", logout)
 	}
-	bob, eve := f.Mint(devissuer.Params{Sub: "canary-bob"}), f.Mint(devissuer.Params{Sub: "canary-eve", Sid: "canary-2"})
+
+	bob := f.Mint(devissuer.Params{Sub: "canary-bob"})
+	eve := f.Mint(devissuer.Params{Sub: "canary-eve", Sid: "canary-2"})
 	send(oauth.RevokePath, "token", bob)
 	send(provider.BackchannelPath, "logout_token", f.LogoutToken(devissuer.Params{Sid: "canary-2"}))
 	for _, raw := range []string{bob, eve} {
 		if got := f.Post("Check", `{"token":"`+raw+`"}`).Field("verdict"); got != "VERDICT_REVOKED" {
-			t.Errorf("after the repeats a logout leaves %s", got)
+			t.Errorf("Check after a real logout = %s, want VERDICT_REVOKED", got)
 		}
 	}
 }
 
-// Malformed requests do not take the lines of refused credentials, and each refusal is in a line or in a count.
+// A flood of malformed requests cannot crowd refused credentials out of the audit log. Every refusal has a line or is
+// counted in a summary.
 func TestRefusedCredentialsKeepTheirLine(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) {
-		c.API.Dev, c.API.Credentials, c.API.Now = nil, apitest.Tokens(t), func() time.Time { return apitest.Noon }
+		c.API.Dev = nil
+		c.API.Credentials = apitest.Tokens(t)
+		c.API.Now = func() time.Time { return apitest.Noon }
 	})
 	const malformed = 150
 	flood := func() {
@@ -136,11 +155,15 @@ func TestRefusedCredentialsKeepTheirLine(t *testing.T) {
 			f.SendForm(provider.BackchannelPath, nil)
 		}
 	}
+
 	flood()
-	f.ServeFrom("POST", apitest.LocalAddr, "localhost", oauth.RevokePath, "client_secret=wrong", "Content-Type", apitest.FormType)
-	f.ServeFrom("POST", apitest.LocalAddr, "localhost", "/console/sign-in", "token=wrong", "Content-Type", apitest.FormType)
+	f.ServeFrom("POST", apitest.LocalAddr, "localhost", oauth.RevokePath, "client_secret=wrong", "Content-Type",
+		apitest.FormType)
+	f.ServeFrom("POST", apitest.LocalAddr, "localhost", "/console/sign-in", "token=wrong", "Content-Type",
+		apitest.FormType)
 	flood()
-	summariesOf(f)
+	summariesOf(f) // stops the server, which writes the summaries
+
 	var all float64
 	var methods []any
 	for _, l := range f.AuditOf("access") {
@@ -151,22 +174,25 @@ func TestRefusedCredentialsKeepTheirLine(t *testing.T) {
 		}
 	}
 	if all != 2*malformed+2 || !slices.Equal(methods, []any{oauth.RevokePath, "sign-in"}) {
-		t.Errorf("%v refusals, and lines for the credentials at %v", all, methods)
+		t.Errorf("the audit log has %v refusals and wrong credentials at %v, want %d, and OAuth and sign-in",
+			all, methods, 2*malformed+2)
 	}
 }
 
-// A node that cannot write does not give each repeat a line either.
+// A node that is not ready limits the audit lines for refused anonymous writes to 100, plus 10 a second.
 func TestRepeatsAtANodeThatIsNotReady(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.NoRun = true })
 	form := url.Values{"token": {f.Mint(devissuer.Params{Sub: "canary-ann"})}}
+
 	began := time.Now()
 	for range 300 {
 		if res, _ := f.SendForm(oauth.RevokePath, form); res.StatusCode != 503 {
-			t.Fatal(res.Status)
+			t.Fatalf("OAuth revocation = %s, want 503", res.Status)
 		}
 	}
+
 	if got, most := len(f.AuditOf("write")), 100+int(10*time.Since(began).Seconds()); got == 0 || got > most {
-		t.Errorf("%d lines, want 1 to %d", got, most)
+		t.Errorf("the audit log has %d lines, want 1 to %d", got, most)
 	}
 }

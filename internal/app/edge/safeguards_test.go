@@ -26,6 +26,7 @@ func voidNotes(r apitest.Reply) (text string) {
 	return text
 }
 
+// A write that can match none of the tokens which the node has seen succeeds, but gets a "void" note that says why.
 func TestVoidWrites(t *testing.T) {
 	t.Parallel()
 	who := func(ids string) string { return `{"who":{"issuer":"` + apitest.AppIssuer + `",` + ids + `}}` }
@@ -33,9 +34,11 @@ func TestVoidWrites(t *testing.T) {
 		return fmt.Sprintf(`{"match":{"claims":{"iss":%q,"header.kid":%q}}}`, iss, kid)
 	}
 	for _, c := range []struct {
-		userClaim, token, method, body string
-		void                           string // a part of the note; empty: there is none
-		revoked                        bool
+		userClaim    string // the issuer's user_claim
+		token        string // the claims of a token that is checked before and after the write; empty: none
+		method, body string // the write
+		void         string // a part of the note; empty: there is none
+		revoked      bool   // whether the write revokes the token
 	}{
 		{method: "Revoke", body: who(`"user":"7"`)}, // no token yet
 		{token: `{"sub":"8"}`, method: "Revoke", body: who(`"user":"7"`)},
@@ -80,26 +83,29 @@ func TestVoidWrites(t *testing.T) {
 				return f.Post("Check", `{"token":"`+apitest.Sign(t, c.token)+`"}`).Field("verdict")
 			}
 			if c.token != "" && check() != "VERDICT_ACTIVE" {
-				t.Fatal("the token does not pass to begin with")
+				t.Fatalf("Check before the write = %s, want VERDICT_ACTIVE", check())
 			}
+
 			r := f.Post(c.method, c.body)
 			if got := voidNotes(r); r.Code != "ok" || (got == "") != (c.void == "") || !strings.Contains(got, c.void) {
-				t.Errorf("%s %s, %q, want %q", r.Code, r.Text, got, c.void)
+				t.Errorf("%s = %s %s with the void notes %q, want ok with %q", c.method, r.Code, r.Text, got, c.void)
 			}
 			if c.token != "" && (check() == "VERDICT_REVOKED") != c.revoked {
-				t.Errorf("%s, want revoked: %v", check(), c.revoked)
+				t.Errorf("Check after the write = %s, want revoked: %v", check(), c.revoked)
 			}
 		})
 	}
 }
 
-// A limited credential cannot have the logouts of others called a lockout, or void. Its own are judged by its report.
+// Replicas report which claims their tokens have, and the node uses that to flag a logout as void or as a lockout. The
+// report of a limited credential has that effect only on its own logouts. Other writers just get a note.
 func TestReportsOfLimitedCredentials(t *testing.T) {
 	t.Parallel()
 	const entry = "{name: %s, sha256: $%s, role: %s, expires: 2026-12-01T00:00:00Z%s}"
 	for _, c := range []struct {
-		limits, reporter, writer string
-		binding                  bool
+		limits           string // of the subscriber+writer credential
+		reporter, writer string // the roles that send the report and the logout
+		binding          bool   // the report must flag the logout
 	}{
 		{"", "subscriber+writer", "writer", true},
 		{"", "admin", "writer", true},
@@ -115,36 +121,48 @@ func TestReportsOfLimitedCredentials(t *testing.T) {
 				list = append(list, fmt.Sprintf(entry,
 					strings.ReplaceAll(role, "+", "-"), strings.ToUpper(role), role, limits))
 			}
-			s.API.Dev, s.API.Now = nil, func() time.Time { return apitest.Noon }
+			s.API.Dev = nil
+			s.API.Now = func() time.Time { return apitest.Noon }
 			s.API.Credentials = apitest.ParseCredentials(t, "tokens: ["+strings.Join(list, ",")+"]")
 		})
+
+		// logout sends a report about the issuer's tokens, and then logs a user out.
 		logout := func(tokens string) apitest.Reply {
 			f.UseToken(apitest.TokenOf(c.reporter))
 			seen := base64.StdEncoding.EncodeToString(fmt.Appendf(nil, `{%q:%s}`, devissuer.Name, tokens))
 			res, text := f.Send("POST", "/revokd.v1.ReplicationService/Report",
 				"application/json", `{"seen":"`+seen+`"}`)
 			if res.StatusCode != 200 {
-				t.Fatal(text)
+				t.Fatalf("Report = %s %s, want 200", res.Status, text)
 			}
 			f.UseToken(apitest.TokenOf(c.writer))
 			return f.Post("Revoke", `{"who":{"user":"7"}}`)
 		}
+
+		// The report says that no token names a user.
 		r := logout(`{"Complete":true}`)
 		kinds := []string{r.Field("notes.0.kind"), r.Field("notes.1.kind")}
 		if (voidNotes(r) != "") != c.binding || !slices.Contains(kinds, "claim_not_seen") {
-			t.Errorf("%+v, no user: %s %s %v", c, r.Code, r.Text, r.Message)
+			t.Errorf("%+v: Revoke = %s %s %v, want claim_not_seen, and a void note exactly if binding",
+				c, r.Code, r.Text, r.Message)
 		}
+
+		// The report says that tokens have no iat, so a cutoff would also reject the next login.
 		r = logout(`{"Names":["sub"],"Undated":3600000000000}`)
 		kinds = []string{r.Field("notes.0.kind"), r.Field("notes.1.kind")}
 		if r.Code != "ok" || !slices.Contains(kinds, "needs_iat") || (r.Field("usableAfter") == "") != c.binding {
-			t.Errorf("%+v, no iat: %s %s %v", c, r.Code, r.Text, r.Message)
+			t.Errorf("%+v: Revoke = %s %s %v, want ok with needs_iat, and usableAfter unless binding",
+				c, r.Code, r.Text, r.Message)
 		}
 	}
 }
 
+// The console warns before and after a write that matches no token.
 func TestConsoleWarnsOfVoidWrites(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
+
+	// The only token that the node has seen names its user in an unknown claim.
 	f.Post("Check", `{"token":"`+apitest.Sign(t, `{"ID":"42"}`)+`"}`)
 	p := f.Person()
 	page := p.LookUpUser("issuer", apitest.AppIssuer)
@@ -152,6 +170,7 @@ func TestConsoleWarnsOfVoidWrites(t *testing.T) {
 	p.Reads(p.Press(page, "Log out all devices"), "Log out all devices?", "This would refuse no token", "names a user")
 	p.Reads(p.Perform(page, "Log out all devices"), "Stored, but it matches no token", "names a user")
 
+	// The issuer has no key with this id.
 	_, page = p.Visit("/", "kind", "key", "text", "k9", "issuer", devissuer.Name)
 	p.Reads(page, "Active", "The key set has no key with this id")
 	p.Reads(p.Perform(page, "Revoke the key"), "Stored, but it matches no token", "The key set has no key with this id")

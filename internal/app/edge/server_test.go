@@ -26,6 +26,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// The node serves its pages with headers that forbid caching and sniffing, and answers 404 for other paths.
 func TestPages(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -38,57 +39,63 @@ func TestPages(t *testing.T) {
 	} {
 		res, body := f.Get(path)
 		if res.StatusCode != http.StatusOK || !strings.Contains(body, want) {
-			t.Errorf("%s: %d %.200s", path, res.StatusCode, body)
+			t.Errorf("GET %s = %d %.200s, want 200 with %q", path, res.StatusCode, body, want)
 		}
 		if res.Header.Get("Cache-Control") != "no-store" || res.Header.Get("X-Content-Type-Options") != "nosniff" {
-			t.Errorf("%s: headers %v", path, res.Header)
+			t.Errorf("GET %s has the headers %v, want no-store and nosniff", path, res.Header)
 		}
 	}
+
 	for _, path := range []string{"/x", "/revokd.v1.RevocationService/Nothing", "/healthz/", "/debug/pprof/"} {
 		if res, _ := f.Get(path); res.StatusCode != http.StatusNotFound {
-			t.Errorf("%s: %d", path, res.StatusCode)
+			t.Errorf("GET %s = %d, want 404", path, res.StatusCode)
 		}
 	}
 }
 
-// Without the dev issuer nothing signs tokens, and a match without an issuer is refused if there are several.
+// A node without --dev has no routes for minting tokens. If it has several issuers, it refuses a match without iss.
 func TestWithoutDev(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Dev, c.Others = nil, []string{"https://other.example"} })
 	for _, path := range []string{"/.well-known/jwks.json", revokdv1connect.DevServiceMintTokenProcedure} {
 		if res, _ := f.Get(path); res.StatusCode != http.StatusNotFound {
-			t.Errorf("%s: %d", path, res.StatusCode)
+			t.Errorf("GET %s = %d, want 404", path, res.StatusCode)
 		}
 	}
 	if _, body := f.Get("/"); strings.Contains(body, "development") {
-		t.Error("the page speaks of a development node")
+		t.Error("GET / mentions a development node, want no mention")
 	}
+
 	for method, body := range map[string]string{
 		"Revoke": `{"match":{"claims":{"sub":"canary"}}}`, "Block": `{"match":{}}`, "Unblock": `{"match":{}}`,
 	} {
 		if r := f.Post(method, body); r.Code != "permission_denied" || r.Detail.GetField() != "match.iss" {
-			t.Errorf("%s: %s %v", method, r.Code, r.Detail)
+			t.Errorf("%s without iss = %s %v, want permission_denied for match.iss", method, r.Code, r.Detail)
 		}
 	}
+
 	if r := f.Post("Status", `{}`); r.Field("dev") != "" {
-		t.Error("the status says dev")
+		t.Error("Status has dev set, want it unset")
 	}
 }
 
+// With AnyIssuer, a match needs no iss.
 func TestAnyIssuer(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Dev, c.API.AnyIssuer = nil, true })
 	if r := f.Post("Revoke", `{"match":{"claims":{"sub":"canary"}}}`); r.Code != "ok" {
-		t.Errorf("%s %v", r.Code, r.Detail)
+		t.Errorf("Revoke without iss = %s %v, want ok", r.Code, r.Detail)
 	}
 }
 
-// Web pages can make a browser send requests here, and can point a name of theirs at this machine.
-func TestBrowsers(t *testing.T) {
+// A web page cannot use the node, either by a cross-site request or by pointing its own host name at this machine (DNS
+// rebinding).
+func TestRequestsOfWebPagesAreRefused(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Hosts = []string{"Revokd.Internal"} })
 	token := f.Mint(devissuer.Params{Sub: "canary"})
 	port := f.URL[strings.LastIndex(f.URL, ":"):]
+
 	for _, c := range []struct {
 		name, host string
 		header     map[string]string
@@ -108,15 +115,26 @@ func TestBrowsers(t *testing.T) {
 		{"not loopback", "10.0.0.1" + port, nil, 403, "host"},
 		{"same origin", "", map[string]string{"Sec-Fetch-Site": "same-origin", "Origin": f.URL}, 200, ""},
 		{"typed in", "", map[string]string{"Sec-Fetch-Site": "none"}, 200, ""},
-		{"cross site", "", map[string]string{"Sec-Fetch-Site": "cross-site", "Origin": "https://evil.example"}, 403, "cross_site"},
-		{"another port", "", map[string]string{"Sec-Fetch-Site": "same-site", "Origin": "http://127.0.0.1:3000"}, 403, "cross_site"},
+		{
+			"cross site", "",
+			map[string]string{"Sec-Fetch-Site": "cross-site", "Origin": "https://evil.example"},
+			403,
+			"cross_site",
+		},
+		{
+			"another port", "",
+			map[string]string{"Sec-Fetch-Site": "same-site", "Origin": "http://127.0.0.1:3000"},
+			403,
+			"cross_site",
+		},
 		{"old browser", "", map[string]string{"Origin": "https://evil.example"}, 403, "cross_site"},
 		{"sandbox", "", map[string]string{"Origin": "null"}, 403, "cross_site"},
 		{"old browser, same origin", "", map[string]string{"Origin": f.URL}, 200, ""},
 		{"form", "", map[string]string{"Content-Type": "text/plain"}, 415, ""},
 		{"form", "", map[string]string{"Content-Type": "application/x-www-form-urlencoded"}, 415, ""},
 	} {
-		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, f.URL+apitest.CheckPath, strings.NewReader(`{"token":"`+token+`"}`))
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, f.URL+apitest.CheckPath,
+			strings.NewReader(`{"token":"`+token+`"}`))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -125,34 +143,40 @@ func TestBrowsers(t *testing.T) {
 			r.Header.Set(name, v)
 		}
 		r.Host = c.host
+
 		res, body := f.Do(r)
 		if res.StatusCode != c.status || c.kind != "" && !strings.Contains(body, `"kind":"`+c.kind+`"`) {
-			t.Errorf("%s: %d %s", c.name, res.StatusCode, body)
+			t.Errorf("%s: Check = %d %s, want %d %s", c.name, res.StatusCode, body, c.status, c.kind)
 		}
 		if res.Header.Get("Access-Control-Allow-Origin") != "" {
-			t.Errorf("%s: pages may read the answer", c.name)
+			t.Errorf("%s: the response has Access-Control-Allow-Origin, want none", c.name)
 		}
 	}
+
+	// RPCs accept only POST.
 	for _, method := range []string{http.MethodGet, http.MethodPut, http.MethodOptions} {
-		r, err := http.NewRequestWithContext(t.Context(), method, f.URL+apitest.CheckPath+"?encoding=json&message=%7B%7D", nil)
+		r, err := http.NewRequestWithContext(t.Context(), method,
+			f.URL+apitest.CheckPath+"?encoding=json&message=%7B%7D", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if res, _ := f.Do(r); res.StatusCode != http.StatusMethodNotAllowed {
-			t.Errorf("%s: %d", method, res.StatusCode)
+			t.Errorf("Check with %s = %d, want 405", method, res.StatusCode)
 		}
 	}
-	// Pages, too, are for our own names only.
+
+	// The Host is also checked for pages.
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, f.URL+"/metrics", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	r.Host = "evil.example"
 	if res, _ := f.Do(r); res.StatusCode != http.StatusForbidden {
-		t.Errorf("metrics: %d", res.StatusCode)
+		t.Errorf("GET /metrics with a foreign Host = %d, want 403", res.StatusCode)
 	}
 }
 
+// With "*" in Hosts, any Host header is accepted.
 func TestAnyHost(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Hosts = []string{"*"} })
@@ -162,14 +186,16 @@ func TestAnyHost(t *testing.T) {
 	}
 	r.Host = "node-1.example"
 	if res, _ := f.Do(r); res.StatusCode != http.StatusOK {
-		t.Errorf("%d", res.StatusCode)
+		t.Errorf("GET /healthz with a foreign Host = %d, want 200", res.StatusCode)
 	}
 }
 
-// All requests together have a limit as well.
-func TestTotal(t *testing.T) {
+// A request is refused as busy if the bodies of all requests in progress would exceed Limits.Total.
+func TestTotalBodyLimit(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Limits.Total = 100_000 })
+
+	// An unfinished request holds 90 % of the limit.
 	r, w := io.Pipe()
 	slow, err := http.NewRequestWithContext(t.Context(), http.MethodPost, f.URL+apitest.CheckPath, r)
 	if err != nil {
@@ -190,32 +216,41 @@ func TestTotal(t *testing.T) {
 		t.Fatal(err)
 	}
 	apitest.Eventually(t, "the bytes are counted", func() bool { return f.Gauge("pending_bytes") > 90_000 })
-	if r := f.Post("Check", `{"claims":{}`+strings.Repeat(" ", 20_000)+`}`); r.Code != "resource_exhausted" || r.Detail.GetKind() != "busy" || r.Retry != "1" {
-		t.Errorf("%s %v %q", r.Code, r.Detail, r.Retry)
+
+	if r := f.Post("Check", `{"claims":{}`+strings.Repeat(" ", 20_000)+`}`); r.Code != "resource_exhausted" ||
+		r.Detail.GetKind() != "busy" || r.Retry != "1" {
+		t.Errorf("a second Check = %s %v with Retry-After %q, want the refusal busy with 1", r.Code, r.Detail, r.Retry)
 	}
+
+	// The first request still succeeds, and releases its bytes.
 	if _, err := io.WriteString(w, `}`); err != nil {
 		t.Fatal(err)
 	}
 	_ = w.Close()
 	if got := <-answered; got != http.StatusOK {
-		t.Errorf("status %d", got)
+		t.Errorf("the first Check = %d, want 200", got)
 	}
 	apitest.Eventually(t, "the bytes are given back", func() bool { return f.Gauge("pending_bytes") == 0 })
 }
 
-// A body that does not arrive is not waited for, and does not occupy a place.
+// A request whose body stalls gets 504 after Limits.Read, and releases its bytes.
 func TestSlowBody(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Limits.Read = 200 * time.Millisecond })
 	c := dialAPI(f)
-	fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 100\r\n\r\n{\"tok", apitest.CheckPath)
+	fmt.Fprint(c, unfinishedCheck)
+
 	b, _ := io.ReadAll(c)
 	if !strings.Contains(string(b), "deadline_exceeded") || !strings.Contains(string(b), "504") {
-		t.Errorf("%s", b)
+		t.Errorf("the response is %s, want 504 deadline_exceeded", b)
 	}
 	f.NoSecrets("the answer", string(b))
 	apitest.Eventually(t, "the bytes are given back", func() bool { return f.Gauge("pending_bytes") == 0 })
 }
+
+// unfinishedCheck is a request that lacks most of its body.
+const unfinishedCheck = "POST " + apitest.CheckPath + " HTTP/1.1\r\nHost: localhost\r\n" +
+	"Content-Type: application/json\r\nContent-Length: 100\r\n\r\n{\"tok"
 
 func dialAPI(f *apitest.Fixture) net.Conn {
 	f.Helper()
@@ -230,8 +265,8 @@ func dialAPI(f *apitest.Fixture) net.Conn {
 	return c
 }
 
-// Whatever comes to the port, the server goes on.
-func TestGarbage(t *testing.T) {
+// The server closes connections that send random bytes, broken HTTP or other protocols, and keeps serving.
+func TestServerSurvivesGarbage(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	rnd := rand.New(rand.NewPCG(1, 2))
@@ -251,36 +286,43 @@ func TestGarbage(t *testing.T) {
 		[]byte("POST " + apitest.CheckPath + " HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/grpc\r\nTransfer-Encoding: chunked\r\n\r\nfffffffff\r\n"),
 		[]byte("*1\r\n$4\r\nPING\r\n"), []byte("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"),
 	}
+
 	for i, b := range send {
 		c := dialAPI(f)
 		_, _ = c.Write(b)
 		_ = c.(*net.TCPConn).CloseWrite()
 		if _, err := io.Copy(io.Discard, c); err != nil && strings.Contains(err.Error(), "timeout") {
-			t.Errorf("%d: the connection stays open", i)
+			t.Errorf("input %d: the connection stays open, want it closed", i)
 		}
 		_ = c.Close()
 	}
+
 	if res, _ := f.Get("/healthz"); res.StatusCode != http.StatusOK {
-		t.Errorf("status %d", res.StatusCode)
+		t.Errorf("GET /healthz afterwards = %d, want 200", res.StatusCode)
 	}
 	apitest.Eventually(t, "connections are counted out", func() bool { return f.Gauge("connections") <= 1 })
 }
 
+// A request with more than 16 KiB of headers gets 431.
 func TestHeaderLimit(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	for n, want := range map[int]string{14 << 10: " 200 ", 21 << 10: " 431 "} {
 		c := dialAPI(f)
-		fmt.Fprintf(c, "GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nX: %s\r\n\r\n", strings.Repeat("a", n))
+		fmt.Fprintf(c, "GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nX: %s\r\n\r\n",
+			strings.Repeat("a", n))
 		if b, _ := io.ReadAll(c); !strings.Contains(string(b), want) {
-			t.Errorf("%d bytes: %s", n, b)
+			t.Errorf("GET with a header of %d bytes = %s, want the status %q", n, b, want)
 		}
 	}
 }
 
+// A connection beyond Limits.Connections is closed. Once another one ends, there is room again.
 func TestConnectionLimit(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Limits.Connections = 2 })
+
+	// Each connection makes a request, so that it counts as authenticated and cannot be evicted.
 	a, b := dialAPI(f), dialAPI(f)
 	for _, c := range []net.Conn{a, b} {
 		fmt.Fprintf(c, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n")
@@ -288,26 +330,31 @@ func TestConnectionLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	c := dialAPI(f)
 	if _, err := c.Read(make([]byte, 1)); err == nil || strings.Contains(err.Error(), "timeout") {
-		t.Errorf("a third connection: %v", err)
+		t.Errorf("Read() on a third connection = %v, want it closed", err)
 	}
+
 	_ = a.Close()
 	apitest.Eventually(t, "a place is free", func() bool { return f.Gauge("connections") == 1 })
 	if res, _ := f.Get("/metrics"); res.StatusCode != http.StatusOK {
-		t.Error("no metrics")
+		t.Errorf("GET /metrics on a new connection = %d, want 200", res.StatusCode)
 	}
 }
 
-// A panic ends its call, in the log stands where and not what.
-func TestPanic(t *testing.T) {
+// A panic in a page, a unary call or a stream becomes an internal error, and is counted. The log has its stack but not
+// its value "canary", which the fixture's cleanup looks for.
+func TestHandlerPanic(t *testing.T) {
 	t.Parallel()
 	const path, streamPath = "/revokd.v1.Test/Panic", "/revokd.v1.Test/PanicStream"
 	page := func(http.ResponseWriter, *http.Request) { panic("canary") }
 	unary := func(context.Context, *server.Request, *revokdv1.StatusRequest) (*revokdv1.StatusResponse, error) {
 		panic(fmt.Errorf("canary"))
 	}
-	stream := func(_ context.Context, st *connect.BidiStream[revokdv1.RevokeStreamRequest, revokdv1.RevokeStreamResponse]) error {
+	stream := func(_ context.Context,
+		st *connect.BidiStream[revokdv1.RevokeStreamRequest, revokdv1.RevokeStreamResponse],
+	) error {
 		m, err := st.Receive()
 		if err != nil {
 			return err
@@ -318,40 +365,50 @@ func TestPanic(t *testing.T) {
 		c.Routes = func(s *server.Server) []server.Route {
 			return []server.Route{
 				{Path: "/panic", Open: server.Anybody, Handler: page},
-				connectapi.Unary(s, path, access.Readers, unary), connectapi.Stream(s, streamPath, access.Readers, stream),
+				connectapi.Unary(s, path, access.Readers, unary),
+				connectapi.Stream(s, streamPath, access.Readers, stream),
 			}
 		}
 	})
+
 	if res, body := f.Get("/panic"); res.StatusCode != http.StatusInternalServerError || body != "internal error\n" {
-		t.Errorf("%d %s", res.StatusCode, body)
+		t.Errorf("GET /panic = %d %s, want 500 internal error", res.StatusCode, body)
 	}
+
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, f.URL+path, strings.NewReader("{}"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	r.Header.Set("Content-Type", "application/json")
-	if res, body := f.Do(r); res.StatusCode != http.StatusInternalServerError || !strings.Contains(body, `"message":"internal error"`) {
-		t.Errorf("%d %s", res.StatusCode, body)
+	if res, body := f.Do(r); res.StatusCode != http.StatusInternalServerError ||
+		!strings.Contains(body, `"message":"internal error"`) {
+		t.Errorf("the unary call = %d %s, want 500 internal error", res.StatusCode, body)
 	}
-	st := connect.NewClient[revokdv1.RevokeStreamRequest, revokdv1.RevokeStreamResponse](f.H2C(), f.URL+streamPath).CallBidiStream(t.Context())
+
+	st := connect.NewClient[revokdv1.RevokeStreamRequest, revokdv1.RevokeStreamResponse](f.H2C(),
+		f.URL+streamPath).CallBidiStream(t.Context())
 	if err := st.Send(&revokdv1.RevokeStreamRequest{Items: []*revokdv1.RevokeRequest{{Target: &revokdv1.RevokeRequest_Token{Token: "canary"}}}}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := st.Receive(); connect.CodeOf(err) != connect.CodeInternal || strings.Contains(err.Error(), apitest.Canary) {
-		t.Errorf("a stream: %v", err)
+	if _, err := st.Receive(); connect.CodeOf(err) != connect.CodeInternal ||
+		strings.Contains(err.Error(), apitest.Canary) {
+		t.Errorf("Receive() = %v, want an internal error without the panic's value", err)
 	}
 	_ = st.CloseRequest() // it has ended
+
 	if n := int(f.Gauge("panics_total")); n != 3 {
-		t.Errorf("%d panics counted", n)
+		t.Errorf("panics_total = %d, want 3", n)
 	}
 	if log := f.Logs.String(); strings.Count(log, "handler panicked") != 3 || !strings.Contains(log, "server_test.go") {
-		t.Errorf("log %s", log)
+		t.Errorf("the log is %s, want 3 panics with their stacks", log)
 	}
 }
 
-// Serve lets calls end and refuses new ones.
+// At shutdown the server refuses new connections, but lets a running call finish.
 func TestDrain(t *testing.T) {
 	f := apitest.Start(t)
+
+	// Begin a call, and hold back the end of its body.
 	r, w := io.Pipe()
 	slow, err := http.NewRequestWithContext(t.Context(), http.MethodPost, f.URL+apitest.CheckPath, r)
 	if err != nil {
@@ -376,6 +433,7 @@ func TestDrain(t *testing.T) {
 		t.Fatal(err)
 	}
 	apitest.Eventually(t, "the call has begun", func() bool { return f.Gauge("pending_bytes") > 0 })
+
 	stopped := make(chan error, 1)
 	go func() { stopped <- f.Stop() }()
 	apitest.Eventually(t, "nothing is accepted any more", func() bool {
@@ -386,53 +444,58 @@ func TestDrain(t *testing.T) {
 		return err != nil
 	})
 	if len(f.Server.WaitingFor()) == 0 {
-		t.Error("still ready")
+		t.Error("WaitingFor() is empty during shutdown, want the server not ready")
 	}
+
+	// Finish the call.
 	if _, err := io.WriteString(w, `}`); err != nil {
 		t.Fatal(err)
 	}
 	_ = w.Close()
 	if a := <-answered; a.err != nil || a.status != http.StatusOK {
-		t.Errorf("%+v", a)
+		t.Errorf("Check during shutdown = %+v, want 200", a)
 	}
 	if err := <-stopped; err != nil {
-		t.Error(err)
+		t.Errorf("Stop() = %v, want nil", err)
 	}
 }
 
-// Before it stops accepting, it says for a while that it will: whoever sends callers here looks at /readyz.
+// During Linger a stopping server still accepts connections but fails /readyz, so that load balancers can notice.
 func TestLinger(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Linger = 3 * time.Second })
 	stopped := make(chan error, 1)
 	go func() { stopped <- f.Stop() }()
+
 	apitest.Eventually(t, "a new connection is told that the node is not ready", func() bool {
 		res, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get(f.URL + "/readyz")
 		if err != nil {
-			t.Fatalf("it accepts no more: %v", err)
+			t.Fatalf("GET /readyz during Linger = %v, want a response", err)
 		}
 		return res.Body.Close() == nil && res.StatusCode == http.StatusServiceUnavailable
 	})
 	if err := <-stopped; err != nil {
-		t.Error(err)
+		t.Errorf("Stop() = %v, want nil", err)
 	}
 }
 
-// After the time for that it cuts off.
-func TestDrainEnds(t *testing.T) {
+// Shutdown interrupts a call that is still running after Drain, and logs that.
+func TestDrainTimeout(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Drain = 50 * time.Millisecond })
 	c := dialAPI(f)
-	fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 100\r\n\r\n{\"tok", apitest.CheckPath)
+	fmt.Fprint(c, unfinishedCheck)
 	apitest.Eventually(t, "the call has begun", func() bool { return f.Gauge("pending_bytes") > 0 })
+
 	if err := f.Stop(); err != nil {
-		t.Error(err)
+		t.Errorf("Stop() = %v, want nil", err)
 	}
 	if !strings.Contains(f.Logs.String(), "interrupted at the end") {
-		t.Error("the log does not say so")
+		t.Errorf("the log is %s, want a warning about interrupted calls", f.Logs.String())
 	}
 }
 
+// Serve returns an error if its listener fails.
 func TestServeFails(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -444,13 +507,15 @@ func TestServeFails(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_ = ln.Close()
 	if err := s.Serve(t.Context(), ln); err == nil {
-		t.Error("no error")
+		t.Error("Serve() on a closed listener = nil, want an error")
 	}
 }
 
-func TestConfig(t *testing.T) {
+// New requires a node and a verifier, and refuses negative limits.
+func TestNewRefusesInvalidConfig(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	good := edge.Config{Node: f.Node, Verifier: f.Config.Verifier}
@@ -461,15 +526,19 @@ func TestConfig(t *testing.T) {
 		c := good
 		change(&c)
 		if _, err := edge.New(c); err == nil || !strings.Contains(err.Error(), name) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("New() with invalid %s = %v, want an error that names it", name, err)
 		}
 	}
 }
 
-// The limits of the node below, each with its code.
-func TestFull(t *testing.T) {
+// A node whose table is full refuses further writes, and still answers checks.
+func TestFullNodeRefusesWrites(t *testing.T) {
 	t.Parallel()
-	f := apitest.Start(t, func(c *apitest.Setup) { c.Node.Store.MaxItems, c.Node.Store.Reserve, c.Node.Store.Shards = 200, 100, 1 })
+	f := apitest.Start(t, func(c *apitest.Setup) {
+		c.Node.Store.MaxItems, c.Node.Store.Reserve,
+			c.Node.Store.Shards = 200, 100, 1
+	})
+
 	var last apitest.Reply
 	for i := range 300 {
 		last = f.Post("Revoke", fmt.Sprintf(`{"match":{"claims":{"iss":"i","jti":"canary-%d"}}}`, i))
@@ -478,42 +547,45 @@ func TestFull(t *testing.T) {
 		}
 	}
 	if last.Code != "resource_exhausted" || last.Detail.GetKind() != "full" || last.Retry == "" {
-		t.Errorf("%s %v", last.Code, last.Detail)
+		t.Errorf("the last Revoke = %s %v, want the refusal full with Retry-After", last.Code, last.Detail)
 	}
+
 	if r := f.Post("Check", `{"claims":{"iss":"i","jti":"canary-0","iat":1793620000,"exp":1793623600}}`); r.Field("verdict") != "VERDICT_REVOKED" {
-		t.Errorf("a check of a full node: %v", r)
+		t.Errorf("Check at the full node = %v, want VERDICT_REVOKED", r)
 	}
 }
 
-func TestShapes(t *testing.T) {
+// A node accepts MaxLiveShapes combinations of claim names, and refuses the next.
+func TestShapeLimit(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	var last apitest.Reply
 	for i := range revocation.MaxLiveShapes + 1 {
 		last = f.Post("Revoke", fmt.Sprintf(`{"match":{"claims":{"iss":"i","claim%d":"canary"}}}`, i))
 		if (last.Code == "ok") != (i < revocation.MaxLiveShapes) {
-			t.Fatalf("%d: %s %v", i, last.Code, last.Detail)
+			t.Fatalf("Revoke with shape %d = %s %v, want ok exactly below MaxLiveShapes", i, last.Code, last.Detail)
 		}
 	}
 	if last.Code != "resource_exhausted" || last.Detail.GetKind() != "shapes" {
-		t.Errorf("%s %v", last.Code, last.Detail)
+		t.Errorf("Revoke beyond the limit = %s %v, want the refusal shapes", last.Code, last.Detail)
 	}
 }
 
-// What nobody foresaw is logged once, with an id that the caller gets instead of the text.
-func TestUnexpected(t *testing.T) {
+// An unexpected error is logged once. The caller gets the id of the log line instead of the error's text.
+func TestUnexpectedErrorIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	err := f.Server.Error(errors.New("a surprise"), "/m", "")
 	id := err.Meta().Get(server.HeaderRequestID)
 	if err.Code() != connect.CodeInternal || err.Message() != "internal error" || len(id) != 16 {
-		t.Errorf("%v %q", err, id)
+		t.Errorf("Error() = %v with the id %q, want an internal error with an id of 16 characters", err, id)
 	}
 	if log := f.Logs.String(); strings.Count(log, "a surprise") != 1 || strings.Count(log, id) != 1 {
-		t.Errorf("log %s", log)
+		t.Errorf("the log is %s, want the error and its id once", log)
 	}
+
 	// Passing it on changes nothing.
 	if f.Server.Error(err, "/m", "") != err || strings.Count(f.Logs.String(), "a surprise") != 1 {
-		t.Error("logged twice")
+		t.Error("Error() of its own result wraps or logs it again, want it returned unchanged")
 	}
 }

@@ -21,10 +21,13 @@ func roundsOf(t *testing.T, length time.Duration, lags func(time.Duration) bool)
 	return rounds
 }
 
-func TestShedRounds(t *testing.T) {
+// A node sheds its callers only while it lags: at once, then every second, and finally every 30 s. A lag that comes and
+// goes causes at most one round a second.
+func TestShedBacksOff(t *testing.T) {
 	if rounds := roundsOf(t, time.Minute, func(time.Duration) bool { return false }); rounds != nil {
-		t.Errorf("a healthy node sheds at %v", rounds)
+		t.Errorf("a healthy node sheds at %v, want never", rounds)
 	}
+
 	rounds := roundsOf(t, 10*time.Minute, func(time.Duration) bool { return true })
 	before := func(d time.Duration) int {
 		n, _ := slices.BinarySearch(rounds, d)
@@ -32,10 +35,12 @@ func TestShedRounds(t *testing.T) {
 	}
 	if rounds[0] != lagPollInterval || before(5*time.Second) != 5 || before(time.Minute) > 11 ||
 		len(rounds)-before(5*time.Minute) != 10 {
-		t.Errorf("a lagging node sheds at %v", rounds)
+		t.Errorf("a lagging node sheds at %v, want at once, 5 times in 5 s, "+
+			"at most 11 in 1 min, and 10 in the last 5 min", rounds)
 	}
+
 	flapping := roundsOf(t, time.Minute, func(at time.Duration) bool { return at/lagPollInterval%2 == 0 })
 	if len(flapping) > 60 {
-		t.Errorf("a node that flaps sheds %d times a minute", len(flapping))
+		t.Errorf("a node that flaps sheds %d times a minute, want at most 60", len(flapping))
 	}
 }

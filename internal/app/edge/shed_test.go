@@ -25,6 +25,7 @@ func connOf(f *apitest.Fixture, c *http.Client, path, body string) (used net.Con
 	r, _ := http.NewRequestWithContext(ctx, http.MethodPost, f.URL+path, strings.NewReader(body))
 	r.Header.Set("Content-Type", "application/json")
 	r.Header["Idempotency-Key"] = nil // net/http may then repeat a request on a connection that was closed while idle
+
 	res, err := c.Do(r)
 	if err != nil {
 		f.Fatal(err)
@@ -32,18 +33,19 @@ func connOf(f *apitest.Fixture, c *http.Client, path, body string) (used net.Con
 	defer res.Body.Close()
 	b, err := io.ReadAll(res.Body)
 	if err != nil || res.StatusCode != http.StatusOK {
-		f.Fatalf("%s: %s: %v", res.Status, b, err)
+		f.Fatalf("POST %s = %s %s, %v, want 200", path, res.Status, b, err)
 	}
 	return used, string(b)
 }
 
+// After Shed, a caller moves to a new connection and then keeps that. A caller that accepts any staleness stays.
 func TestShedMovesCallers(t *testing.T) {
 	t.Parallel()
 	const claims, anyAge = `"claims":{"jti":"a"}`, `,"freshness":"FRESHNESS_ANY"`
 	for _, test := range []struct {
 		name, path, body string
 		http2            bool
-		// stays is how many further calls may use the connection.
+		// stays is how many of the 5 calls after Shed may use the old connection. If it is 5, all must.
 		stays int
 	}{
 		{"fast path", checkPath, claims, false, 1},
@@ -66,8 +68,9 @@ func TestShedMovesCallers(t *testing.T) {
 			}
 			first := call()
 			if call() != first {
-				t.Fatal("a healthy node does not keep the connection")
+				t.Fatal("two calls before Shed use two connections, want one")
 			}
+
 			f.Server.Shed()
 			stayed := 0
 			for range 5 {
@@ -76,16 +79,17 @@ func TestShedMovesCallers(t *testing.T) {
 				}
 			}
 			if stayed > test.stays || test.stays == 5 && stayed < 5 {
-				t.Errorf("%d of 5 calls have stayed, want %d", stayed, test.stays)
+				t.Errorf("%d of 5 calls after Shed use the old connection, want %d", stayed, test.stays)
 			}
 			if next := call(); call() != next {
-				t.Error("the new connection is not kept")
+				t.Error("two later calls use two connections, want one")
 			}
 		})
 	}
 }
 
-// A request may be on its way when the node sheds, so a connection ends only after a response that announces that.
+// Shed does not close an idle connection, because a request may be on its way. The next response has "Connection:
+// close", and only then does the connection end.
 func TestShedAnswersIdleConnections(t *testing.T) {
 	t.Parallel()
 	for name, path := range map[string]string{
@@ -100,6 +104,7 @@ func TestShedAnswersIdleConnections(t *testing.T) {
 					t.Fatal(err)
 				}
 				in := bufio.NewReader(c)
+
 				for _, last := range []bool{false, false, true} {
 					if last {
 						f.Server.Shed()
@@ -108,12 +113,14 @@ func TestShedAnswersIdleConnections(t *testing.T) {
 						"Content-Type: application/json\r\nContent-Length: 2\r\n\r\n{}", path)
 					res, err := http.ReadResponse(in, nil)
 					if err != nil || res.StatusCode != http.StatusOK || res.Close != last {
-						t.Fatalf("round %d, shed %v: %+v, %v", round, last, res, err)
+						t.Fatalf("round %d, shed %v: response %+v, %v, want 200 that closes only after Shed",
+							round, last, res, err)
 					}
 					_, _ = io.Copy(io.Discard, res.Body)
 				}
+
 				if _, err := in.ReadByte(); err != io.EOF {
-					t.Fatalf("after the last response: %v", err)
+					t.Fatalf("ReadByte() after the last response = %v, want EOF", err)
 				}
 				c.Close()
 			}
@@ -121,12 +128,15 @@ func TestShedAnswersIdleConnections(t *testing.T) {
 	}
 }
 
+// Shed makes a waiting long poll return at once.
 func TestShedEndsLongPolls(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	_, text := connOf(f, f.HTTP, "/v1/sync", "{}")
 	_, run, _ := strings.Cut(text, `"run":`)
 	run, _, _ = strings.Cut(run, ",")
+
+	// The client times out before the poll would end by itself.
 	impatient := &http.Client{Transport: f.HTTP.Transport, Timeout: 9 * time.Second}
 	ended := make(chan struct{})
 	go func() {
@@ -134,18 +144,20 @@ func TestShedEndsLongPolls(t *testing.T) {
 		body := strings.NewReader(`{"wait_ms":10000,"run":` + run + "}")
 		res, err := impatient.Post(f.URL+"/v1/sync", "application/json", body)
 		if err != nil || res.Body.Close() != nil || res.StatusCode != http.StatusOK {
-			t.Errorf("%+v: %v", res, err)
+			t.Errorf("the long poll = %+v, %v, want 200", res, err)
 		}
 	}()
 	apitest.Eventually(t, "the call waits", func() bool {
 		_, page := f.Get("/metrics")
 		return strings.Contains(page, "\nrevokd_sync_waiting 1\n")
 	})
+
 	f.Server.Shed()
 	<-ended
 }
 
-// A Redis client is sent on only after an error, because some fail a command on a closed connection.
+// A shed Redis connection is closed only after an error reply, because some clients fail a command if they find their
+// connection closed.
 func TestShedRedis(t *testing.T) {
 	t.Parallel()
 	healthy := apitest.Start(t, apitest.SingleKey)
@@ -154,9 +166,11 @@ func TestShedRedis(t *testing.T) {
 	healthy.Server.Shed()
 	for range 2 {
 		if got := c.Do("EXISTS", "revoked:a"); got != "0" {
-			t.Fatalf("with a verdict: %s", got)
+			t.Fatalf("EXISTS at a healthy node after Shed = %s, want 0", got)
 		}
 	}
+
+	// A node that is not ready replies with an error.
 	lonely := apitest.Start(t, apitest.SingleKey, func(c *apitest.Setup) {
 		c.NoRun, c.Node.Cluster = true, &node.ClusterConfig{}
 	})
@@ -164,6 +178,6 @@ func TestShedRedis(t *testing.T) {
 	c.Do("PING")
 	lonely.Server.Shed()
 	if got := c.Do("EXISTS", "revoked:a"); !strings.Contains(got, "LOADING") || c.Answer() != "closed" {
-		t.Fatalf("without a verdict: %s, and the connection stays", got)
+		t.Fatalf("EXISTS at an unready node after Shed = %s, want LOADING and a closed connection", got)
 	}
 }

@@ -33,15 +33,26 @@ var update = flag.Bool("update", false, "write the generated tables of the manua
 func TestMetricsAreDocumented(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) {
-		c.Paired, c.Node.SweepEvery, c.Gateway = true, 10*time.Millisecond, &gateway.Settings{}
+		c.Paired = true
+		c.Node.SweepEvery = 10 * time.Millisecond
+		c.Gateway = &gateway.Settings{}
 		c.API.CertificateEnds = func() time.Time { return time.Unix(1_800_000_000, 0) }
 	})
-	login := &x509.Certificate{NotAfter: time.Now(), URIs: []*url.URL{{Scheme: "revokd", Host: "prod", Path: "/writer/login"}}}
+
+	// Some metrics appear only after an event. Cause those: a client certificate that expires, a write and checks.
+	login := &x509.Certificate{
+		NotAfter: time.Now(),
+		URIs:     []*url.URL{{Scheme: "revokd", Host: "prod", Path: "/writer/login"}},
+	}
 	chain := []*x509.Certificate{login}
-	sender := access.Sender{TLS: &tls.ConnectionState{PeerCertificates: chain, VerifiedChains: [][]*x509.Certificate{chain}}}
+	sender := access.Sender{TLS: &tls.ConnectionState{
+		PeerCertificates: chain,
+		VerifiedChains:   [][]*x509.Certificate{chain},
+	}}
 	if _, err := f.Server.Guard.Identify(sender); err != nil {
 		t.Fatal(err)
 	}
+
 	// The lag is sampled only for writes that follow the handshake.
 	apitest.Eventually(t, "the other node has answered", func() bool {
 		f.Clock.Advance(5 * time.Millisecond)
@@ -58,23 +69,28 @@ func TestMetricsAreDocumented(t *testing.T) {
 		return strings.Contains(text, `revokd_peer_lag_seconds_count{peer="n2"} 1`) &&
 			strings.Contains(text, `revokd_records_by_rule{claims="iss,jti",rule="deny"} 1`)
 	})
+
 	_, text := f.Get("/metrics")
 	for _, want := range []string{
-		`revokd_peer_view_age_seconds{peer="n2"} `, `revokd_peer_audit_age_seconds{peer="n2"} `, `revokd_peer_lag_seconds_bucket{peer="n2",le="+Inf"} 1`,
-		`revokd_replication_sessions{kind="node"} 1`, `revokd_replication_sessions{kind="client"} 0`, `revokd_view_age_seconds{freshness="quorum"} 0`,
+		`revokd_peer_view_age_seconds{peer="n2"} `, `revokd_peer_audit_age_seconds{peer="n2"} `,
+		`revokd_peer_lag_seconds_bucket{peer="n2",le="+Inf"} 1`,
+		`revokd_replication_sessions{kind="node"} 1`, `revokd_replication_sessions{kind="client"} 0`,
+		`revokd_view_age_seconds{freshness="quorum"} 0`,
 		"revokd_voters 1", "revokd_votes 1", `revokd_gossip_members{status="alive"} 1`,
 		`revokd_replication_records_sent_total{by="log"} 1`,
-		`revokd_checks_total{cause="",verdict="revoked"} 1`, `revokd_writes_total{outcome="revoked"} 1`, "revokd_records 1",
+		`revokd_checks_total{cause="",verdict="revoked"} 1`, `revokd_writes_total{outcome="revoked"} 1`,
+		"revokd_records 1",
 		`revokd_api_requests_total{code="ok",method="/revokd.v1.RevocationService/Check"} 1`,
 		`revokd_api_requests_total{code="invalid_argument",method="/revokd.v1.RevocationService/Check"} 1`,
 		`revokd_api_refused_total{kind="malformed",method="/revokd.v1.RevocationService/Check"} 1`, "revokd_live_shapes 1", "revokd_certificate_end_timestamp_seconds 1.8e+09", `revokd_durability_info{durability="memory"} 1`,
 		"go_goroutines ", "process_open_fds ",
 	} {
 		if !strings.Contains(text, want) {
-			t.Errorf("no %s", want)
+			t.Errorf("/metrics lacks a line, want %s", want)
 		}
 	}
 
+	// Add the metrics of a journal and of a sidecar, and compare all with the manual.
 	onDisk := apitest.Start(t, apitest.OnDisk(t.TempDir()))
 	sidecar := relay.New(f.Server.Server, nil, time.Now)
 	tables := reference.Tables{}
@@ -122,34 +138,46 @@ func labelsOf(family *dto.MetricFamily) string {
 	return strings.Join(labels, ", ")
 }
 
-// metricOf says which metric shows a field of the owners' Stats. A new field needs its row here, and so its metric, or a reason for none.
+// metricOf maps each field of the Stats structs to the metric that shows it.
 var metricOf = map[string]string{
-	"WriteStats.Revoked": "revokd_writes_total", "WriteStats.Covered": "revokd_writes_total", "WriteStats.AlreadyExpired": "revokd_writes_total",
-	"WriteStats.Withdrawn": "revokd_writes_total",
-	"WriteStats.Unblocked": "revokd_writes_total", "WriteStats.Refused": "revokd_writes_total", "WriteStats.Failed": "revokd_writes_total",
+	"WriteStats.Revoked": "revokd_writes_total", "WriteStats.Covered": "revokd_writes_total",
+	"WriteStats.AlreadyExpired": "revokd_writes_total",
+	"WriteStats.Withdrawn":      "revokd_writes_total",
+	"WriteStats.Unblocked":      "revokd_writes_total", "WriteStats.Refused": "revokd_writes_total",
+	"WriteStats.Failed":     "revokd_writes_total",
 	"TableStats.LiveShapes": "revokd_live_shapes",
-	"Stats.Items":           "revokd_records", "Stats.Limit": "revokd_records_limit", "Stats.Bytes": "revokd_memory_bytes",
+	"Stats.Items":           "revokd_records", "Stats.Limit": "revokd_records_limit",
+	"Stats.Bytes":      "revokd_memory_bytes",
 	"Stats.BytesLimit": "revokd_memory_limit_bytes", "Stats.Expired": "revokd_expired_total",
 
-	"journal.Bytes": "revokd_journal_bytes", "journal.Segments": "revokd_journal_files", "journal.ExpiryFiles": "revokd_journal_files",
-	"journal.MetaBytes": "revokd_journal_metadata_bytes", "journal.Cut": "revokd_journal_cut_bytes", "journal.Commits": "revokd_journal_commit_seconds_count",
-	"journal.Batches": "revokd_journal_batches_total", "journal.Records": "revokd_journal_records_total", "journal.Written": "revokd_journal_written_bytes_total",
-	"journal.Busy": "revokd_journal_busy_total", "journal.Failures": "revokd_journal_failures_total", "journal.Failed": "revokd_journal_failed",
-	"journal.Latched": "revokd_journal_latched", "journal.QueueBatches": "revokd_journal_queue_batches", "journal.QueueBytes": "revokd_journal_queue_bytes",
-	"journal.Commit": "revokd_journal_commit_seconds_bucket", "journal.Partitioned": "revokd_journal_expiry_total", "journal.Kept": "revokd_journal_expiry_total",
+	"journal.Bytes": "revokd_journal_bytes", "journal.Segments": "revokd_journal_files",
+	"journal.ExpiryFiles": "revokd_journal_files",
+	"journal.MetaBytes":   "revokd_journal_metadata_bytes", "journal.Cut": "revokd_journal_cut_bytes",
+	"journal.Commits": "revokd_journal_commit_seconds_count",
+	"journal.Batches": "revokd_journal_batches_total", "journal.Records": "revokd_journal_records_total",
+	"journal.Written": "revokd_journal_written_bytes_total",
+	"journal.Busy":    "revokd_journal_busy_total", "journal.Failures": "revokd_journal_failures_total",
+	"journal.Failed":  "revokd_journal_failed",
+	"journal.Latched": "revokd_journal_latched", "journal.QueueBatches": "revokd_journal_queue_batches",
+	"journal.QueueBytes": "revokd_journal_queue_bytes",
+	"journal.Commit":     "revokd_journal_commit_seconds_bucket", "journal.Partitioned": "revokd_journal_expiry_total",
+	"journal.Kept":      "revokd_journal_expiry_total",
 	"journal.Compacted": "revokd_journal_expiry_total", "journal.Released": "revokd_journal_expiry_total",
 }
 
+// noMetric gives the reason for each field that has no metric.
 var noMetric = map[string]string{
 	"TableStats.Stats":  "its fields are",
 	"TableStats.Shapes": "shapes without records are no load, and the live ones are shown",
 	"Stats.LookupBytes": "a part of Bytes that only benchmarks ask for", "Stats.Shards": "a constant",
 	"Stats.Sweeps": "how the store works, nothing to act on", "Stats.Rebuilds": "the same", "Stats.Grows": "the same",
-	"journal.Files": "a sum of two that are shown", "journal.LastError": "it is in the log and, while it lasts, in the status",
+	"journal.Files":     "a sum of two that are shown",
+	"journal.LastError": "it is in the log and, while it lasts, in the status",
 	"Stats.MinDeadline": "for people, in the status: nothing to alert on",
 	"Stats.FilterBits":  "the same", "Stats.Saturation": "the same",
 }
 
+// Each field of the node's, the table's and the journal's Stats is shown in /metrics, or is listed in noMetric.
 func TestStatsAreShown(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, apitest.OnDisk(t.TempDir()))
@@ -162,8 +190,14 @@ func TestStatsAreShown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	seen := map[string]bool{}
-	for _, v := range []any{node.WriteStats{}, revocation.TableStats{}, revocation.TableStats{}.Stats, journal.Stats{}} {
+	for _, v := range []any{
+		node.WriteStats{},
+		revocation.TableStats{},
+		revocation.TableStats{}.Stats,
+		journal.Stats{},
+	} {
 		typ := reflect.TypeOf(v)
 		owner := typ.Name()
 		if typ == reflect.TypeFor[journal.Stats]() {
@@ -174,16 +208,17 @@ func TestStatsAreShown(t *testing.T) {
 			seen[name] = true
 			switch metric := metricOf[name]; {
 			case metric == "" && noMetric[name] == "":
-				t.Errorf("%s is shown by no metric", name)
+				t.Errorf("%s has no metric, want an entry in metricOf or noMetric", name)
 			case metric != "" && !strings.Contains(string(b), "\n"+metric):
-				t.Errorf("%s: there is no metric %s", name, metric)
+				t.Errorf("/metrics does not show %s, want the metric %s", name, metric)
 			}
 		}
 	}
+
 	for _, rows := range []map[string]string{metricOf, noMetric} {
 		for name := range rows {
 			if !seen[name] {
-				t.Errorf("%s is in the table and no field", name)
+				t.Errorf("%s is not a field, want it removed from metricOf and noMetric", name)
 			}
 		}
 	}

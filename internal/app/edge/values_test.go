@@ -38,7 +38,8 @@ func tinyBodies(path string, n int) []tinyValues {
 	if d, _ := protoregistry.GlobalFiles.FindDescriptorByName(name); path == gateway.EnvoyPath {
 		input = new(envoy.CheckRequest).ProtoReflect().Descriptor()
 	} else if m, ok := d.(protoreflect.MethodDescriptor); ok {
-		input, stream = m.Input(), m.IsStreamingClient() || m.IsStreamingServer()
+		input = m.Input()
+		stream = m.IsStreamingClient() || m.IsStreamingServer()
 	} else if strings.HasPrefix(path, "/grpc.") { // their descriptors are registered under other names
 		stream = !strings.HasSuffix(path, "/Check")
 	} else if path != "/v1/sync" {
@@ -48,6 +49,7 @@ func tinyBodies(path string, n int) []tinyValues {
 		}
 		return append(all, form)
 	}
+
 	for name, body := range tinyLists(input, n, 4) {
 		all = append(all, tinyValues{name, "application/proto", body})
 	}
@@ -83,8 +85,8 @@ type recorder struct{ *httptest.ResponseRecorder }
 func (recorder) SetReadDeadline(time.Time) error  { return nil }
 func (recorder) SetWriteDeadline(time.Time) error { return nil }
 
-// Every route that reads a body counts its values before it decodes them. It refuses too many, and a number that is
-// allowed if the memory of all requests has no room for it. Neither takes more than a few copies of the body.
+// Every route that reads a body counts its values before it decodes them. It refuses a body with too many values, and
+// one whose decoded values would exceed Limits.Total. Either refusal allocates only a few times the body's size.
 //
 // The test is not parallel, because it measures the allocations of the process.
 func TestValuesOfEveryRoute(t *testing.T) {
@@ -94,9 +96,11 @@ func TestValuesOfEveryRoute(t *testing.T) {
 	}
 	const total = 400_000 // more than each body, and less than 4000 decoded values
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Limits.Total = total })
+
 	reading := 0
 	for line := range strings.Lines(string(routes)) {
-		method, path := strings.Fields(line)[0], strings.Replace(strings.Fields(line)[1], "/console", "/console/", 1)
+		method := strings.Fields(line)[0]
+		path := strings.Replace(strings.Fields(line)[1], "/console", "/console/", 1)
 		tooMany := server.ValuesOfMany + 10
 		if strings.Contains(line, " body=1048576 ") { // takes no batch
 			tooMany = 5 * server.ValuesOfOne
@@ -106,7 +110,9 @@ func TestValuesOfEveryRoute(t *testing.T) {
 				body := bytes.NewReader(b.body)
 				verb := strings.Replace(method, "*", http.MethodPost, 1)
 				r := httptest.NewRequestWithContext(t.Context(), verb, path, body)
-				r.Host, r.RemoteAddr, r.ProtoMajor = "localhost", apitest.LocalAddr, 2
+				r.Host = "localhost"
+				r.RemoteAddr = apitest.LocalAddr
+				r.ProtoMajor = 2
 				r.Header.Set("Content-Type", b.kind)
 				var before, after runtime.MemStats
 				w := recorder{httptest.NewRecorder()}
@@ -114,10 +120,14 @@ func TestValuesOfEveryRoute(t *testing.T) {
 				f.Server.ServeHTTP(w, r)
 				runtime.ReadMemStats(&after)
 				what := fmt.Sprintf("%s, %s with %d values", path, b.name, n)
+
 				// Growing buffers take about 4 times the body without a sync.Pool. Decoding takes 50 and more.
 				if took := after.TotalAlloc - before.TotalAlloc; took > uint64(12*len(b.body)+2<<20) {
-					t.Errorf("%s: %d bytes take %d", what, len(b.body), took)
+					t.Errorf("%s: a body of %d bytes allocates %d, want at most 2 MiB plus 12 times its size",
+						what, len(b.body), took)
 				}
+
+				// If the route has read the body, its refusal must name the limit.
 				limit := "at most "
 				switch {
 				case body.Len() == len(b.body),
@@ -128,12 +138,13 @@ func TestValuesOfEveryRoute(t *testing.T) {
 				}
 				reading++
 				if !strings.Contains(w.Body.String(), limit) {
-					t.Errorf("%s: the answer does not name the limit: %d %.300q", what, w.Code, w.Body)
+					t.Errorf("request to %s = %d %.300q, want the limit %q", what, w.Code, w.Body, limit)
 				}
 			}
 		}
 	}
+
 	if pending := f.Gauge("pending_bytes"); pending != 0 || reading < 100 {
-		t.Errorf("%v bytes are still counted, after %d requests that were read", pending, reading)
+		t.Errorf("pending_bytes = %v after %d bodies were read, want 0 after at least 100", pending, reading)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// checkTexts says which texts fastDecodeCheck reads itself.
+// checkTexts maps JSON requests to whether fastDecodeCheck decodes them.
 var checkTexts = map[string]bool{
 	`{}`: true, `{"token":""}`: true, " {\r\n\t\"token\" : \"a.b\\\"\\\\\" }\n": true, `{"payload":""}`: true,
 	`{"payload":"e30=", "keyId":"k"}`: true, `{"key_id":"","payload":"+/+/"}`: true,
@@ -24,18 +24,20 @@ var checkTexts = map[string]bool{
 	`{"payload":"e3\n0="}`: false, `{"token":"a\"}`: false, "\ufeff{}": false, `{"token":1}`: false, `[]`: false,
 }
 
-func TestQuickCheck(t *testing.T) {
+// fastDecodeCheck decodes only plain requests, and leaves all others to protojson.
+func TestFastDecodeCheck(t *testing.T) {
 	for text, want := range checkTexts {
 		if fastDecodeCheck([]byte(text), new(pb.CheckRequest)) != want {
-			t.Errorf("%s: want %v", text, want)
+			t.Errorf("fastDecodeCheck(%q) = %v, want %v", text, !want, want)
 		}
 	}
+
 	if n := new(pb.CheckResponse).ProtoReflect().Descriptor().Fields().Len(); n != 5 {
-		t.Errorf("the answer has %d fields: quickActive must know each", n)
+		t.Errorf("CheckResponse has %d fields, want the 5 that fastEncodeActive knows", n)
 	}
 }
 
-// FuzzCheckJSON: protojson reads the same from each text that fastDecodeCheck reads.
+// Whenever fastDecodeCheck decodes a request, protojson decodes it to the same message.
 func FuzzCheckJSON(f *testing.F) {
 	for text := range checkTexts {
 		f.Add([]byte(text))
@@ -44,16 +46,17 @@ func FuzzCheckJSON(f *testing.F) {
 		got, want := new(pb.CheckRequest), new(pb.CheckRequest)
 		if fastDecodeCheck(b, got) {
 			if err := protojson.Unmarshal(b, want); err != nil {
-				t.Fatal(err)
+				t.Fatalf("protojson.Unmarshal(%q) = %v, want success as with fastDecodeCheck", b, err)
 			}
 		}
 		if !proto.Equal(got, want) {
-			t.Fatalf("%v, protojson: %v", got, want)
+			t.Fatalf("fastDecodeCheck(%q) gives %v, want %v", b, got, want)
 		}
 	})
 }
 
-func TestQuickActive(t *testing.T) {
+// fastEncodeActive encodes a plain active verdict exactly as protojson does, and declines all other responses.
+func TestFastEncodeActive(t *testing.T) {
 	for _, seconds := range []int64{0, 1, 1000, 315_576_000_000} {
 		for _, nanos := range []int32{0, 1, 10, 1000, 1001, 120_000, 1_000_000, 100_000_000, 999_999_999} {
 			age := &durationpb.Duration{Seconds: seconds, Nanos: nanos}
@@ -63,10 +66,11 @@ func TestQuickActive(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got, _ := fastEncodeActive(m); string(got) != want.String() {
-				t.Errorf("%s, protojson: %s", got, &want)
+				t.Errorf("fastEncodeActive(%v) = %s, want %s", m, got, &want)
 			}
 		}
 	}
+
 	active, age := pb.Verdict_VERDICT_ACTIVE, durationpb.New(0)
 	for _, m := range []*pb.CheckResponse{
 		{Age: age},
@@ -79,7 +83,7 @@ func TestQuickActive(t *testing.T) {
 		{Verdict: active, Age: age, Rule: new(pb.Rule)},
 	} {
 		if got, ok := fastEncodeActive(m); ok {
-			t.Errorf("%v: %s", m, got)
+			t.Errorf("fastEncodeActive(%v) = %s, want it declined", m, got)
 		}
 	}
 }

@@ -15,15 +15,18 @@ import (
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
-// BenchmarkLean has a caller that costs next to nothing, so that a profile shows the node.
-func BenchmarkLean(b *testing.B) {
+// BenchmarkFastPath measures checks on the fast path. Its client writes raw bytes, so that a profile shows mostly the
+// node.
+func BenchmarkFastPath(b *testing.B) {
 	f := apitest.Start(b, func(c *apitest.Setup) { c.API.Logger, c.Tokens.Remember = hclog.NewNullLogger(), 1<<20 })
 	token := f.Mint(devissuer.Params{Sub: "ann"})
 	payload, _ := base64.RawURLEncoding.DecodeString(strings.Split(token, ".")[1])
+
 	for name, request := range map[string]string{
-		"token":   posted(apitest.RevocationPath+"Check", "", `{"token":"`+token+`"}`),
-		"payload": posted(apitest.RevocationPath+"Check", "", `{"payload":"`+base64.StdEncoding.EncodeToString(payload)+`"}`),
-		"sync":    posted(library.Path, "", `{"run":"a","position":0`+apitest.SyncTokens(token)+`}`),
+		"token": rawPost(apitest.RevocationPath+"Check", "", `{"token":"`+token+`"}`),
+		"payload": rawPost(apitest.RevocationPath+"Check", "",
+			`{"payload":"`+base64.StdEncoding.EncodeToString(payload)+`"}`),
+		"sync":    rawPost(library.Path, "", `{"run":"a","position":0`+apitest.SyncTokens(token)+`}`),
 		"gateway": "GET " + gateway.CheckPath + " HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer " + token + "\r\n\r\n",
 	} {
 		b.Run(name, func(b *testing.B) {
@@ -32,12 +35,13 @@ func BenchmarkLean(b *testing.B) {
 				b.Fatal(err)
 			}
 			defer c.Close()
+
 			out, in := []byte(request), make([]byte, 4096)
 			b.ReportAllocs()
 			for b.Loop() {
 				_, _ = c.Write(out) // the read fails too
 				if n, err := c.Read(in); err != nil || !bytes.HasPrefix(in, []byte("HTTP/1.1 200")) {
-					b.Fatalf("%s: %v", in[:n], err)
+					b.Fatalf("Read() = %s, %v, want status 200", in[:n], err)
 				}
 			}
 		})

@@ -26,14 +26,14 @@ import (
 // nodeTime differs between any two responses, as Date does.
 var nodeTime = regexp.MustCompile(`"time_ms":\d{13}`)
 
-// posted returns a request with JSON. Each of the further headers ends with CRLF.
-func posted(path, headers, body string) string {
+// rawPost returns the text of a POST request with a JSON body. Each line of headers must end with CRLF.
+func rawPost(path, headers, body string) string {
 	const form = "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n" +
 		"%sContent-Length: %d\r\n\r\n%s"
 	return fmt.Sprintf(form, path, headers, len(body), body)
 }
 
-func asked(path, headers string) string {
+func rawGet(path, headers string) string {
 	return "GET " + path + " HTTP/1.1\r\nHost: localhost\r\n" + headers + "\r\n"
 }
 
@@ -43,7 +43,7 @@ func counters(c meter.Collector) map[string]float64 {
 	for _, family := range meter.Gather(c) {
 		name := family.GetName()
 		for _, m := range family.GetMetric() {
-			if strings.HasPrefix(name, "revokd_") && name != "revokd_gateway_answer_seconds" { // that one has samples
+			if strings.HasPrefix(name, "revokd_") && name != "revokd_gateway_answer_seconds" { // that one is sampled
 				timed := float64(m.GetHistogram().GetSampleCount())
 				all[fmt.Sprint(name, m.GetLabel())] = m.GetCounter().GetValue() + timed
 			}
@@ -52,36 +52,47 @@ func counters(c meter.Collector) map[string]float64 {
 	return all
 }
 
-// A request gets the same answer and is counted the same by the lean path, and by net/http with Connect.
-func TestLeanIsTheSame(t *testing.T) {
+// A request gets the same response and changes the same metrics on the fast path as through net/http and Connect.
+func TestFastPathIsTheSame(t *testing.T) {
 	t.Parallel()
 	const reader = "tokens: [{name: shop, sha256: $READER, role: reader, expires: 2026-12-01T00:00:00Z}]"
 	limits := func(c *apitest.Setup) {
-		c.API.Limits.Message, c.API.Now = 3000, func() time.Time { return apitest.Noon }
+		c.API.Limits.Message = 3000
+		c.API.Now = func() time.Time { return apitest.Noon }
 		c.Gateway = &gateway.Settings{Cookie: "session", UserHeader: "X-User", Origins: "https://app.example"}
 	}
+
 	t.Run("plain", func(t *testing.T) {
 		f := apitest.Start(t, limits)
-		compareLean(f, t, "", func(addr string) (net.Conn, error) { return net.Dial("tcp", addr) })
+		compareFastPath(f, t, "", func(addr string) (net.Conn, error) { return net.Dial("tcp", addr) })
 	})
+
 	for name, shown := range map[string]string{"certificate": "", "token": apitest.TokenOf("reader")} {
 		t.Run(name, func(t *testing.T) {
-			s := apitest.StartTLS(t, limits, func(c *apitest.Setup) { c.API.Credentials = apitest.ParseCredentials(t, reader) })
+			s := apitest.StartTLS(t, limits,
+				func(c *apitest.Setup) { c.API.Credentials = apitest.ParseCredentials(t, reader) })
 			cfg := s.Source(t, pki.RoleWriter, "till").ClientConfig("n1")
 			s.As(cfg.Clone())
 			cfg.NextProtos = []string{"http/1.1"}
 			if shown != "" {
-				cfg.Certificates, cfg.GetClientCertificate, shown = nil, nil, "Authorization: Bearer "+shown+"\r\n"
+				cfg.Certificates = nil
+				cfg.GetClientCertificate = nil
+				shown = "Authorization: Bearer " + shown + "\r\n"
 			}
-			compareLean(s.Fixture, t, shown, func(addr string) (net.Conn, error) { return tls.Dial("tcp", addr, cfg) })
+			compareFastPath(s.Fixture, t, shown,
+				func(addr string) (net.Conn, error) { return tls.Dial("tcp", addr, cfg) })
 		})
 	}
 }
 
-func compareLean(f *apitest.Fixture, t *testing.T, credential string, dial func(addr string) (net.Conn, error)) {
-	const check, leanCount = apitest.RevocationPath + "Check", "revokd_api_lean_requests_total[]"
-	good, dead := f.Mint(devissuer.Params{Sub: "canary-a"}), f.Mint(devissuer.Params{Sub: "canary-b"})
+// compareFastPath sends many requests over both paths, and compares the results. credential is a header line, or empty.
+func compareFastPath(f *apitest.Fixture, t *testing.T, credential string, dial func(addr string) (net.Conn, error)) {
+	const check, fastCount = apitest.RevocationPath + "Check", "revokd_api_lean_requests_total[]"
+	good := f.Mint(devissuer.Params{Sub: "canary-a"})
+	dead := f.Mint(devissuer.Params{Sub: "canary-b"})
 	f.LogOut(t, dead)
+
+	// Check valid, revoked and malformed tokens in each protocol.
 	var requests []string
 	for _, token := range []string{good, dead, good[:len(good)-4], "a.YQ.b"} {
 		payload, _ := base64.RawURLEncoding.DecodeString(strings.Split(token, ".")[1])
@@ -89,17 +100,22 @@ func compareLean(f *apitest.Fixture, t *testing.T, credential string, dial func(
 			`{"token":"` + token + `"}`, `{"payload":"` + base64.StdEncoding.EncodeToString(payload) + `","keyId":"k"}`,
 			`{"claims":` + string(payload) + `}`, `{"token":"` + token + `","freshness":"FRESHNESS_QUORUM"}`,
 		} {
-			requests = append(requests, posted(check, credential, body))
+			requests = append(requests, rawPost(check, credential, body))
 		}
-		requests = append(requests, posted(library.Path, credential, `{"run":"a"`+apitest.SyncTokens(token)+`}`),
-			asked(gateway.CheckPath+"/orders?a=b", "Authorization: Bearer "+token+"\r\n"),
-			asked(gateway.RequirePath, "Cookie: a=b\r\ncookie: session="+token+"\r\nOrigin: https://app.example\r\n"),
-			asked(gateway.OpenPath+"?token="+token, ""))
+		requests = append(requests, rawPost(library.Path, credential, `{"run":"a"`+apitest.SyncTokens(token)+`}`),
+			rawGet(gateway.CheckPath+"/orders?a=b", "Authorization: Bearer "+token+"\r\n"),
+			rawGet(gateway.RequirePath, "Cookie: a=b\r\ncookie: session="+token+"\r\nOrigin: https://app.example\r\n"),
+			rawGet(gateway.OpenPath+"?token="+token, ""))
 	}
-	usual := map[string]string{check: `{"token":"` + good + `"}`, library.Path: `{"run":""` + apitest.SyncTokens(good) + `}`}
+
+	// Add bad bodies and unusual headers.
+	usual := map[string]string{
+		check:        `{"token":"` + good + `"}`,
+		library.Path: `{"run":""` + apitest.SyncTokens(good) + `}`,
+	}
 	for path, body := range usual {
 		for _, wrong := range []string{`{}`, `{`, `{"tokn":1}`, `{"wait_ms":99999}`, body + strings.Repeat(" ", 3000)} {
-			requests = append(requests, posted(path, credential, wrong))
+			requests = append(requests, rawPost(path, credential, wrong))
 		}
 		for _, header := range []string{
 			"Connect-Timeout-Ms: 60000", "Connect-Timeout-Ms: 0", "Connect-Timeout-Ms: x",
@@ -107,11 +123,11 @@ func compareLean(f *apitest.Fixture, t *testing.T, credential string, dial func(
 			"Connect-Protocol-Version: 2", "Accept-Encoding: gzip", "Content-Encoding: gzip", "Revokd-After: nonsense",
 			"Origin: https://other.example", "Authorization: Bearer wrong",
 		} {
-			requests = append(requests, posted(path, header+"\r\n"+credential, body))
+			requests = append(requests, rawPost(path, header+"\r\n"+credential, body))
 		}
-		requests = append(requests, posted(path, "", body),
-			strings.Replace(posted(path, credential, body), "localhost", "other.example", 1),
-			strings.Replace(posted(path, credential, body), "/json", "/json; charset=utf-8", 1))
+		requests = append(requests, rawPost(path, "", body),
+			strings.Replace(rawPost(path, credential, body), "localhost", "other.example", 1),
+			strings.Replace(rawPost(path, credential, body), "/json", "/json; charset=utf-8", 1))
 	}
 
 	// None of these writes changes anything, so that both paths can give the same answer.
@@ -125,12 +141,14 @@ func compareLean(f *apitest.Fixture, t *testing.T, credential string, dial func(
 			bodies = append(bodies, message(good), message(dead))
 		}
 		for _, body := range bodies {
-			requests = append(requests, strings.Replace(posted(path, credential, body), "/json", "/proto", 1))
+			requests = append(requests, strings.Replace(rawPost(path, credential, body), "/json", "/proto", 1))
 		}
-		requests = append(requests, posted(path, credential, `{"tokn":1}`))
+		requests = append(requests, rawPost(path, credential, `{"tokn":1}`))
 	}
 
 	_, addr, _ := strings.Cut(f.URL, "://")
+	// connect returns a function that sends a request on one connection, and returns the response and the increase of
+	// each counter.
 	connect := func() func(request string) (string, map[string]float64) {
 		c, err := dial(addr)
 		if err != nil {
@@ -143,7 +161,7 @@ func compareLean(f *apitest.Fixture, t *testing.T, credential string, dial func(
 			_, _ = io.WriteString(c, request) // the read fails too
 			res, err := http.ReadResponse(in, nil)
 			if err != nil {
-				t.Fatalf("%.200q: %v", request, err)
+				t.Fatalf("ReadResponse() for %.200q = %v, want a response", request, err)
 			}
 			defer res.Body.Close()
 			body, err := io.ReadAll(res.Body)
@@ -162,30 +180,35 @@ func compareLean(f *apitest.Fixture, t *testing.T, credential string, dial func(
 			return fmt.Sprintln(res.Status, res.Header, string(body), err), risen
 		}
 	}
-	lean, general := connect(), connect()
-	warm := posted(check, credential, `{"token":"`+good+`"}`)
-	if answer, _ := lean(warm); !strings.Contains(answer, "VERDICT_ACTIVE") {
-		t.Fatal(answer)
+
+	// The first request moves a connection to the fast path.
+	fast, general := connect(), connect()
+	warm := rawPost(check, credential, `{"token":"`+good+`"}`)
+	if answer, _ := fast(warm); !strings.Contains(answer, "VERDICT_ACTIVE") {
+		t.Fatalf("the first Check = %s, want VERDICT_ACTIVE", answer)
 	}
 	for _, request := range requests {
-		got, counted := lean(request)
-		// These headers mean nothing here. The first one needs net/http, and the second one Connect.
+		got, counted := fast(request)
+		// These headers do not change the response, but TE forces net/http, and Content-Encoding forces Connect.
 		other := strings.Replace(request, "\r\n", "\r\nTE: trailers\r\n", 1)
 		if !strings.Contains(other, "Content-Encoding") {
 			other = strings.Replace(other, "\r\n", "\r\nContent-Encoding: identity\r\n", 1)
 		}
 		want, wanted := general(other)
-		wanted[leanCount]++
+		wanted[fastCount]++
 		if got != want || !maps.Equal(counted, wanted) {
-			t.Errorf("%.200q:\n%s%v\nnet/http and Connect:\n%s%v", request, got, counted, want, wanted)
+			t.Errorf("%.200q on the fast path:\n%s%v\nwant as with net/http and Connect:\n%s%v",
+				request, got, counted, want, wanted)
 		}
 	}
-	// net/http knows the caller of a connection that it gets back, and the lean path takes it again.
+
+	// Explain hands the connection back to net/http, which must still know its caller. After one more check there, the
+	// connection returns to the fast path.
 	explain := strings.Replace(warm, "/Check", "/Explain", 1)
 	for i, request := range []string{explain, warm, warm} {
-		answer, counted := lean(request)
-		if !strings.Contains(answer, "VERDICT_ACTIVE") || counted[leanCount] != float64(i/2) {
-			t.Errorf("step %d: %s%v", i, answer, counted)
+		answer, counted := fast(request)
+		if !strings.Contains(answer, "VERDICT_ACTIVE") || counted[fastCount] != float64(i/2) {
+			t.Errorf("request %d = %s%v, want VERDICT_ACTIVE and %d on the fast path", i, answer, counted, i/2)
 		}
 	}
 }

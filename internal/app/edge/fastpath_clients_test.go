@@ -14,12 +14,16 @@ import (
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
-// The usual clients get right answers, and reach the lean path unless they send chunks or wait for 100 Continue.
-func TestLeanClients(t *testing.T) {
+// Common HTTP clients get the right verdicts. They reach the fast path unless they send chunks or wait for 100
+// Continue.
+func TestFastPathClients(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
-	good, dead := f.Mint(devissuer.Params{Sub: "canary-a"}), f.Mint(devissuer.Params{Sub: "canary-b"})
+	good := f.Mint(devissuer.Params{Sub: "canary-a"})
+	dead := f.Mint(devissuer.Params{Sub: "canary-b"})
 	f.LogOut(t, dead)
+
+	// Each client checks the active and the revoked token in turn. want has the first letters of the verdicts.
 	const calls = 8
 	var checks, syncs, want []string
 	for range calls / 2 {
@@ -27,6 +31,7 @@ func TestLeanClients(t *testing.T) {
 		syncs = append(syncs, `{"run":""`+apitest.SyncTokens(good)+`}`, `{"run":""`+apitest.SyncTokens(dead)+`}`)
 		want = append(want, "a", "r")
 	}
+
 	type command func(url string, bodies []string) []string
 	script := func(words ...string) command {
 		return func(url string, bodies []string) []string { return slices.Concat(words, []string{url}, bodies) }
@@ -40,11 +45,12 @@ func TestLeanClients(t *testing.T) {
 			return words[:len(words)-1]
 		}
 	}
+
 	verdict := regexp.MustCompile(`"verdict":"(?:VERDICT_)?(\w)`)
 	const dir = "testdata/clients/"
 	for name, c := range map[string]struct {
 		command
-		lean bool
+		fast bool
 	}{
 		"curl":             {curl(), true},
 		"curl with Expect": {curl("-H", "Expect: 100-continue"), false},
@@ -55,18 +61,21 @@ func TestLeanClients(t *testing.T) {
 		"Java":             {script("java", dir+"Post.java"), true},
 	} {
 		for path, bodies := range map[string][]string{apitest.RevocationPath + "Check": checks, library.Path: syncs} {
-			before, words := f.Gauge("lean_requests_total"), c.command(f.URL+path, bodies)
+			before := f.Gauge("lean_requests_total")
+			words := c.command(f.URL+path, bodies)
 			cmd := exec.CommandContext(t.Context(), words[0], words[1:]...)
 			cmd.Env = append(os.Environ(), "no_proxy=*", "NO_PROXY=*")
 			out, err := cmd.CombinedOutput()
+
 			var got []string
 			for _, m := range verdict.FindAllSubmatch(out, -1) {
 				got = append(got, string(m[1][0]|0x20))
 			}
-			lean := f.Gauge("lean_requests_total") - before
-			t.Logf("%s, %s: %v of %d calls were lean", name, path, lean, calls)
-			if err != nil || !slices.Equal(got, want) || c.lean != (lean > 0) {
-				t.Errorf("%s, %s: %v, %v lean calls: %s", name, path, err, lean, out)
+			fast := f.Gauge("lean_requests_total") - before
+			t.Logf("%s, %s: %v of %d calls took the fast path", name, path, fast, calls)
+			if err != nil || !slices.Equal(got, want) || c.fast != (fast > 0) {
+				t.Errorf("%s, %s: verdicts %q, error %v, %v calls on the fast path, want %q and fast path: %v\n%s",
+					name, path, got, err, fast, want, c.fast, out)
 			}
 		}
 	}

@@ -36,8 +36,8 @@ const longestBlock = 399
 
 // act describes an action that the console offers, such as logging a user out or blocking one.
 type act struct {
-	Name, Text, Effect string
-	Reason             revokdv1.Reason // the default reason
+	Name, Text, Effect string          // an action name such as actBlock, the button's label, and what the action does
+	Reason             revokdv1.Reason // the revocation reason that the form preselects
 	Advice             string          // selects a section of the template "advice"
 }
 
@@ -70,6 +70,7 @@ func describe(s *subject, name string) (a act, ok bool) {
 	if name != actBlock && (s.Kind == aToken || s.Kind == aUser || s.Kind == aSession) {
 		a.Advice = "device"
 	}
+
 	switch {
 	case s.Undo != nil:
 		a = s.Undo.act()
@@ -121,6 +122,7 @@ type offer struct {
 	First, Last, Day string // the earliest, latest and preset last day of a block
 }
 
+// offer returns the actions that apply to a lookup result and that the person may perform, or nil if there are none.
 func (v *request) offer(f *finding) *offer {
 	s, o := &subject{Kind: f.Kind}, new(offer)
 	add := func(name string, fits bool) {
@@ -128,6 +130,7 @@ func (v *request) offer(f *finding) *offer {
 			o.Acts = append(o.Acts, a)
 		}
 	}
+
 	user := f.Token == nil || f.Token.User != ""
 	add(actToken, f.State != stateExpired)
 	add(actSession, f.Token == nil || f.Token.Session != "")
@@ -141,6 +144,7 @@ func (v *request) offer(f *finding) *offer {
 		o.Block = &a
 		o.First, o.Last, o.Day = v.day(0), v.day(longestBlock), cmp.Or(v.typed("until"), v.day(7))
 	}
+
 	if len(o.Acts) == 0 && o.Block == nil {
 		return nil
 	}
@@ -162,16 +166,16 @@ type plan struct {
 	Subject string // the subject, encrypted for a hidden form field
 	Kind    string // the kind of subject, such as aUser
 	Whom    template.HTML
-	Stays   *facts // the token that is exempt from the logout
-	Listed  bool   // the person came from the page Blocks
-	Until   string // the last day of a block, as typed
-	Offset  string // the time zone of Until; see [request.offset]
-	Remains string // the minimum version that remains after a withdrawal, as typed
-	Ends    time.Time
+	Stays   *facts    // the token that is exempt from the logout
+	Listed  bool      // the person came from the Blocks page
+	Until   string    // the last day of a block, as typed
+	Offset  string    // the time zone of Until; see [request.offset]
+	Remains string    // the minimum version that remains after a withdrawal, as typed
+	Ends    time.Time // when the new block expires
 	Longer  time.Time // the expiry of an existing block that outlasts Ends; zero if none
-	Wide    bool
-	Nothing string // why the action would change nothing; empty if it has an effect
-	Later   string // a sentence saying that a new login will work; may be empty
+	Wide    bool      // the action affects many users, so the person must tick a checkbox
+	Nothing string    // why the action would change nothing; empty if it has an effect
+	Later   string    // a sentence saying that a new login will work; may be empty
 	Notes   []string
 	Void    []string // why the action would match no token
 	Checks  *revokdv1.RehearseResponse
@@ -179,9 +183,10 @@ type plan struct {
 	Reasons []reason
 	Comment string
 	Once    string                 // the idempotency key of the write
-	Confirm *revokdv1.Confirmation // the API asks for a second confirmation
+	Confirm *revokdv1.Confirmation // set if the API asks for a second confirmation
 }
 
+// reason is an option in the preview page's list of revocation reasons.
 type reason struct {
 	Number int32
 	Text   string
@@ -202,6 +207,7 @@ func (v *request) act() error {
 			return v.back(s, err)
 		}
 	}
+
 	a, ok := describe(&s, v.form.Get("act"))
 	if !ok {
 		return userError("There is no such act.")
@@ -213,10 +219,13 @@ func (v *request) act() error {
 	if n, err := strconv.ParseInt(v.form.Get("reason"), 10, 32); err == nil {
 		p.Reason = revokdv1.Reason(n)
 	}
+
 	m, err := v.apiRequest(&s, p)
 	if err != nil {
 		return v.back(s, err)
 	}
+
+	// Only the preview page's form has an idempotency key.
 	if p.Once != "" {
 		return v.carryOut(&s, m, p)
 	}
@@ -242,6 +251,8 @@ func (v *request) apiRequest(s *subject, p *plan) (_ *revokdv1.RehearseRequest, 
 	if s.Undo != nil {
 		return v.undoRequest(s.Undo, p)
 	}
+
+	// Name the tokens to revoke: by the token itself, by ids, or by claim values.
 	m, who := &revokdv1.RevokeRequest{Reason: p.Reason, Comment: p.Comment}, s.who()
 	var match *revokdv1.Match
 	switch {
@@ -265,6 +276,7 @@ func (v *request) apiRequest(s *subject, p *plan) (_ *revokdv1.RehearseRequest, 
 		}
 		m.Target = &revokdv1.RevokeRequest_Match{Match: match}
 	}
+
 	switch p.Name {
 	case actBlock:
 		day, err := time.Parse(time.DateOnly, p.Until)
@@ -292,6 +304,7 @@ func (v *request) ownerOf(raw string, p *plan) (*revokdv1.Match, *revokdv1.Who, 
 	if err != nil {
 		return nil, nil, userError("This is no token.")
 	}
+
 	m, err := v.cfg.Checker.Policy().User(claims)
 	if err == nil && v.credential != nil {
 		m, err = v.credential.Narrow(m, claims.Find)
@@ -300,6 +313,7 @@ func (v *request) ownerOf(raw string, p *plan) (*revokdv1.Match, *revokdv1.Who, 
 	if err != nil {
 		return nil, nil, nil // the API refuses the actions that need a user
 	}
+
 	p.Whom = v.subjectOf(m).Whom()
 	match, who := v.target(m)
 	return match, who, nil
@@ -317,6 +331,7 @@ func (v *request) kept(s *subject) (*facts, error) {
 		return nil, fieldError{"keep", advice}
 	}
 	s.Keep = raw
+
 	f, err := v.look(subject{Kind: aToken, Text: raw})
 	switch {
 	case err != nil:
@@ -339,6 +354,7 @@ func (v *request) rehearse(s *subject, m *revokdv1.RehearseRequest, p *plan) err
 	if err != nil {
 		return v.back(*s, err)
 	}
+
 	p.Subject, p.Checks, p.Notes = v.sealed("subject", *s), res.Msg, notesIn(res.Msg.GetResult())
 	p.Later, p.Void = signsIn(res.Msg.GetResult()), voidIn(res.Msg.GetResult())
 	if p.Name == actBlock {
@@ -347,6 +363,7 @@ func (v *request) rehearse(s *subject, m *revokdv1.RehearseRequest, p *plan) err
 	if res.Msg.GetChecks() > 0 {
 		p.Since = res.Msg.GetChecksSince().AsTime()
 	}
+
 	switch res.Msg.GetResult().GetOutcome() {
 	case revokdv1.Outcome_OUTCOME_COVERED:
 		p.Nothing = "An earlier revocation already refuses these tokens, for at least as long."
@@ -356,12 +373,14 @@ func (v *request) rehearse(s *subject, m *revokdv1.RehearseRequest, p *plan) err
 	return v.showPlan(p)
 }
 
+// showPlan shows the preview page. Its form carries an idempotency key, so submitting it twice writes only once.
 func (v *request) showPlan(p *plan) error {
 	p.Comment = v.typed("comment")
 	v.advise(p.Notes, p.Void)
 	if p.Once == "" {
 		p.Once = rand.Text()
 	}
+
 	for n := int32(1); revokdv1.Reason_name[n] != ""; n++ {
 		p.Reasons = append(p.Reasons, reason{n, reasonText(revokdv1.Reason(n)), n == int32(p.Reason)})
 	}
@@ -384,9 +403,11 @@ func voidIn(r *revokdv1.RevokeResponse) (notes []string) {
 func notesIn(r *revokdv1.RevokeResponse) (notes []string) {
 	void := slices.ContainsFunc(r.GetNotes(), isVoid)
 	for _, n := range r.GetNotes() {
-		if isVoid(n) || void && n.GetKind() == revocation.NoteClaimNotSeen { // a "matches no token" note says more
+		// NoteClaimNotSeen is redundant beside a note that the write matches no token.
+		if isVoid(n) || void && n.GetKind() == revocation.NoteClaimNotSeen {
 			continue
 		}
+
 		text := sentence(n.GetMessage())
 		if n.GetKind() == revocation.NoteKeyIDNeeded && r.GetOutcome() != revokdv1.Outcome_OUTCOME_WITHDRAWN {
 			text = "Tell the developers: an application that does not send the whole token to revokd must now send " +
@@ -403,6 +424,7 @@ func (v *request) longerBlock(s *subject, ends time.Time) (longest time.Time) {
 	if err != nil {
 		return longest
 	}
+
 	for _, r := range f.Rules {
 		if r.undo != nil && r.undo.act().Name == actUnblock && v.subjectOf(*r.undo.Match).Kind == blocked(s) &&
 			r.Until.After(ends) && r.Until.After(longest) {
@@ -418,11 +440,11 @@ type done struct {
 	Act       act
 	Whom      template.HTML
 	Ends      time.Time // when the block expires, if the action is a block
-	Problem   string    // the write is in force here, but too few nodes have confirmed it
+	Problem   string    // the error, if the write is stored on this node but too few others have confirmed it
 	Notes     []string
 	Void      []string // why the write matches no token
 	Changed   bool
-	Holders   *holders // nil: nothing was written
+	Holders   *holders // the nodes that have the write; nil if nothing was written
 	Now       *finding // the result of a lookup after the action
 	Unchecked string   // why Now is nil
 }
@@ -435,9 +457,13 @@ func (v *request) carryOut(s *subject, m *revokdv1.RehearseRequest, p *plan) err
 		p.refusal = v.refuse(fieldError{"sure", advice})
 		return v.showPlan(p)
 	}
+
 	res, err := v.write(m, &revokdv1.WriteOptions{IdempotencyKey: p.Once, Confirmation: v.form.Get("confirmation")})
 	d := &done{Act: p.act, Whom: p.Whom, Ends: p.Ends, Notes: notesIn(res), Void: voidIn(res)}
 	v.advise(d.Notes, d.Void)
+
+	// An error with a receipt means that the write is stored, but not confirmed. Any other API error leads back to the
+	// preview page, which shows it or asks for a second confirmation.
 	if refused, ok := errors.AsType[*connect.Error](err); ok {
 		p.Confirm = wire.Detail[revokdv1.Confirmation](refused)
 		receipt := wire.Detail[revokdv1.Receipt](refused)
@@ -456,6 +482,7 @@ func (v *request) carryOut(s *subject, m *revokdv1.RehearseRequest, p *plan) err
 	if err != nil {
 		return err
 	}
+
 	v.lookAgain(s, d)
 	switch res.GetOutcome() {
 	case revokdv1.Outcome_OUTCOME_COVERED:
@@ -470,6 +497,7 @@ func (v *request) carryOut(s *subject, m *revokdv1.RehearseRequest, p *plan) err
 	if len(d.Void) > 0 {
 		d.Text = "Stored, but it matches no token"
 	}
+
 	if len(res.GetReceipt().GetConfirmed()) > 0 {
 		held := holdersOf(res.GetReceipt())
 		d.Holders = &held
@@ -483,6 +511,7 @@ func (v *request) lookAgain(s *subject, d *done) {
 	if d.Act.Name == actOthers {
 		asked = subject{Kind: aToken, Text: s.Keep}
 	}
+
 	now, err := v.look(asked)
 	d.Now = now
 	if err != nil {
@@ -506,7 +535,7 @@ func achieved(name string, now *finding) string {
 	return cmp.Or(map[string]string{actBlock: "Blocked", actKey: "The key is revoked"}[name], "Logged out")
 }
 
-// write executes the request that m wraps. Closing the tab cancels no revocation.
+// write executes the request that m wraps. A logout or a block completes even if the browser disconnects.
 func (v *request) write(m *revokdv1.RehearseRequest, o *revokdv1.WriteOptions) (*revokdv1.RevokeResponse, error) {
 	ctx, api := v.r.Context(), v.revocations()
 	var res *connect.Response[revokdv1.RevokeResponse]

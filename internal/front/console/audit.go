@@ -13,7 +13,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// historyRow is an audit log entry, put into words for the page History.
+// historyRow is an audit log entry, put into words for the History page.
 type historyRow struct {
 	At              time.Time
 	Node, Who, From string
@@ -26,7 +26,7 @@ type historyRow struct {
 	FirstStep       bool      // the node asked for a confirmation, which the audit log records as a refusal
 }
 
-// refusalWords explains the usual kinds of refusals.
+// refusalWords maps the common error kinds in the audit log to their explanations.
 var refusalWords = map[string]string{
 	"confirm":     "a second confirmation was asked for",
 	"withdrawal":  "a second confirmation was asked for",
@@ -47,6 +47,7 @@ func (v *request) historyRowOf(m *revokdv1.AuditLine) historyRow {
 		d.What, d.Outcome, d.Class = "This line cannot be read: revokd audit verify says why", "unknown", "doubt"
 		return d
 	}
+
 	d.Who, d.From, d.Comment, d.Asked = callerName(l.Who), l.From, l.Comment, l.Event == "rehearsal"
 	d.Reason = strings.ReplaceAll(l.Reason, "-", " ")
 	d.What, d.Error = describeLine(&l), cmp.Or(refusalWords[l.Error], strings.ReplaceAll(l.Error, "_", " "))
@@ -57,6 +58,7 @@ func (v *request) historyRowOf(m *revokdv1.AuditLine) historyRow {
 	if l.Rule == "block" {
 		d.Expires = l.Expires
 	}
+
 	d.Outcome, d.Class = strings.ReplaceAll(l.Outcome, "_", " "), "good"
 	switch l.Outcome {
 	case "revoked", "unblocked", "withdrawn":
@@ -97,6 +99,7 @@ func describeLine(l *audit.Line) string {
 			"Withdraw": "take a rule back", "Rehearse": "ask what an act would do", Path + "/act": "act in the console",
 		}[l.Method], "call "+l.Method)
 	}
+
 	done, wanted, rest := verbOf(l)
 	switch {
 	case l.Event == "rehearsal":
@@ -110,10 +113,11 @@ func describeLine(l *audit.Line) string {
 // verbOf returns the entry's verb in the past tense and in the infinitive, and the rest of the sentence.
 func verbOf(l *audit.Line) (done, wanted, rest string) {
 	whom := " " + somebody(l.Claims)
-	// An entry without these fields is of a request that was refused before parsing, so its target is unknown.
+	// These fields are empty if the request was refused before it was parsed. Its target is then unknown.
 	if len(l.Claims) == 0 && l.Expires.IsZero() && l.Error != "confirm" {
 		whom = " tokens"
 	}
+
 	switch {
 	case l.Event == "cluster":
 		change := strings.TrimSpace(l.Method + " " + strings.ReplaceAll(l.Change, "_", " ") + " " + l.Name)
@@ -158,6 +162,7 @@ func somebody(claims []string) string {
 	others = slices.DeleteFunc(slices.Clone(claims), func(c string) bool {
 		return c == "iss" || slices.Contains(others, c)
 	})
+
 	switch {
 	case len(others) > 0:
 		return cmp.Or(strings.Join(known, " of "), "tokens") + " by " + list(others)

@@ -15,7 +15,7 @@ import (
 
 const blocksPath = "/blocks"
 
-// blockKinds are the filters of the page Blocks.
+// blockKinds are the filters of the Blocks page.
 var blockKinds = []struct {
 	Key, Text string
 	kind      revokdv1.RuleKind
@@ -26,7 +26,7 @@ var blockKinds = []struct {
 	{"below", "Minimum versions", revokdv1.RuleKind_RULE_KIND_BELOW},
 }
 
-// blocksPage is the data of the page Blocks.
+// blocksPage is the data of the Blocks page.
 type blocksPage struct {
 	refusal
 	Kinds      any
@@ -36,11 +36,11 @@ type blocksPage struct {
 	Stale      bool
 	Unsearched bool
 	Admin      bool
-	Unnamed    bool   // the claim values of some entry are not recorded
-	Older      string // address of the next page
+	Unnamed    bool   // at least one rule is listed without its claim values, because they were not recorded
+	Older      string // URL of the next page
 }
 
-// entry is a row of the page Blocks.
+// entry is a row of the Blocks page.
 type entry struct {
 	What, Reason    string
 	Whom            template.HTML
@@ -55,7 +55,7 @@ type entry struct {
 // blocks lists the rules that also reject new logins: blocks, revoked signing keys and minimum versions.
 func (v *request) blocks() error { return v.blocksWith(nil) }
 
-// blocksWith is blocks with the error of a failed attempt to remove an entry. problem may be nil.
+// blocksWith shows the Blocks page. problem, if not nil, is the error from an attempt to undo one of its rules.
 func (v *request) blocksWith(problem error) error {
 	query := v.r.URL.Query()
 	p := blocksPage{refusal: v.refuse(problem), Kinds: blockKinds, Admin: v.caller.Admin}
@@ -65,7 +65,9 @@ func (v *request) blocksWith(problem error) error {
 			p.Kind, m.Kind = k.Key, k.kind
 		}
 	}
-	for began := v.cfg.Now(); ; { // skip result pages with nothing that this person may see
+
+	// The API may return a page with no rule that this person may see. Read on until there is one, or time runs out.
+	for began := v.cfg.Now(); ; {
 		res, err := v.cluster().Blocks(v.r.Context(), connect.NewRequest(m))
 		if err != nil {
 			return err
@@ -79,6 +81,7 @@ func (v *request) blocksWith(problem error) error {
 			break
 		}
 	}
+
 	if m.GetBefore() != "" {
 		p.Older = Path + blocksPath + "?" + url.Values{"kind": {p.Kind}, "before": {m.GetBefore()}}.Encode()
 	}
@@ -107,6 +110,7 @@ func (v *request) entryOf(m *revokdv1.BlockEntry) entry {
 	if r.GetReason() != revokdv1.Reason_REASON_UNSPECIFIED {
 		e.Reason = reasonText(r.GetReason())
 	}
+
 	s := subject{Kind: anEntry}
 	if match, err := wire.Match(m.GetMatch()); err == nil {
 		s = v.subjectOf(match)

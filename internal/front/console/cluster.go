@@ -17,14 +17,14 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// clusterPage is the data of the page Cluster.
+// clusterPage is the data of the Cluster page.
 type clusterPage struct {
 	Problems []problem
 	Notes    []clusterNote
 	Rows     []clusterRow
 	Stores   []storeRow
 	Alone    bool
-	Agent    bool   // the person does not operate nodes, and gets no commands or flags
+	Agent    bool   // the person is a support agent, so advice about commands and flags is hidden
 	Majority string // a sentence on how many voters must be up
 	Every    int    // refresh interval in seconds
 }
@@ -35,21 +35,24 @@ type clusterNote struct {
 	Message string
 }
 
-// clusterRow describes a node in words.
+// clusterRow is a row in the table of nodes, formatted for display.
 type clusterRow struct {
 	Name, State, Class, Gossip                 string
 	Self                                       bool
 	View, Lacks, Lag, Records, Version, Expiry string
 }
 
-// nodes shows the page Cluster: the problems first, then all nodes.
+// nodes shows the Cluster page: the problems first, then all nodes.
 func (v *request) nodes() error {
 	c, err := v.states()
 	if err != nil {
 		return err
 	}
 	p := c.page()
-	if v.caller.Writes && !v.caller.Admin { // a support agent; a reader may be an operator who is on call
+
+	// Hide operators' details from support agents, who may write but are not administrators. A person who may only
+	// read still gets them, because that may be an operator on call.
+	if v.caller.Writes && !v.caller.Admin {
 		p.Agent, p.Notes = true, nil
 	}
 	return v.show("cluster", p)
@@ -61,9 +64,9 @@ const askEvery = 3 * time.Second
 // peerCache caches the status of the other nodes. All visitors share it, so the load on those nodes does not grow with
 // the number of open pages.
 type peerCache struct {
-	mu    sync.Mutex
-	asked time.Time
-	nodes []*revokdv1.NodeStatus // read only
+	mu    sync.Mutex             // guards the fields below, and is held during a fetch
+	asked time.Time              // when nodes was fetched
+	nodes []*revokdv1.NodeStatus // shared between requests, so it must not be modified
 }
 
 // get returns the status of the other nodes. Concurrent callers wait for a single request, which the API limits to a
@@ -71,16 +74,19 @@ type peerCache struct {
 func (o *peerCache) get(v *request, followers bool) ([]*revokdv1.NodeStatus, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	now := v.cfg.Now()
 	if age := now.Sub(o.asked); age >= 0 && age < askEvery {
 		return o.nodes, nil
 	}
+
 	// The result is shared, so this visitor's disconnect must not cancel the request.
 	req := connect.NewRequest(&revokdv1.NodesRequest{Followers: followers})
 	res, err := v.cluster().Nodes(context.WithoutCancel(v.r.Context()), req)
 	if err != nil {
 		return nil, err
 	}
+
 	o.asked, o.nodes = now, slices.DeleteFunc(res.Msg.GetNodes(), func(n *revokdv1.NodeStatus) bool { return n.GetName() == v.cfg.Node })
 	return o.nodes, nil
 }
@@ -93,6 +99,7 @@ func (v *request) allNodes(followers bool) (*revokdv1.NodesResponse, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	shared := &v.others
 	if followers {
 		shared = &v.followed
@@ -108,14 +115,16 @@ func (v *request) states() (*states, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	members, err := v.cluster().Members(v.r.Context(), connect.NewRequest(&revokdv1.MembersRequest{}))
 	var refused *connect.Error
-	if errors.As(err, &refused) && refused.Code() == connect.CodeFailedPrecondition { // a node without a cluster
+	if errors.As(err, &refused) && refused.Code() == connect.CodeFailedPrecondition { // this node is standalone
 		members, err = connect.NewResponse(&revokdv1.MembersResponse{}), nil
 	}
 	if err != nil {
 		return nil, err
 	}
+
 	return newStates(nodes, members.Msg, v.cfg.Node, v.cfg.Now()), nil
 }
 
@@ -128,6 +137,8 @@ func newStates(nodes *revokdv1.NodesResponse, members *revokdv1.MembersResponse,
 		})
 		c.newest = max(c.newest, n.GetStatus().GetReplication().GetVotersNumber())
 	}
+
+	// A member without a status is listed too, unless it has left the cluster and no longer votes.
 	for _, p := range members.GetMembers() {
 		i := slices.IndexFunc(c.machines, func(m *nodeState) bool { return m.Name == p.GetName() })
 		if i < 0 {
@@ -142,6 +153,7 @@ func newStates(nodes *revokdv1.NodesResponse, members *revokdv1.MembersResponse,
 			c.machines[i].Error = "it has left the cluster, and still votes"
 		}
 	}
+
 	slices.SortFunc(c.machines, func(a, b *nodeState) int { return strings.Compare(a.Name, b.Name) })
 	return c
 }
@@ -154,9 +166,11 @@ func (c *states) page() clusterPage {
 			voters++
 		}
 		p.Rows = append(p.Rows, c.row(m))
-		if m.Status.GetStore() != nil { // nil if the node is down or of an earlier release
+		if m.Status.GetStore() != nil { // nil if the node is down or runs an earlier release
 			p.Stores = append(p.Stores, storeRowOf(m.Status))
 		}
+
+		// Show each note once, with all nodes that report it. Skip those that are already shown as a problem.
 		for _, n := range m.Status.GetNotes() {
 			repeats := func(o problem) bool { return strings.HasPrefix(n.GetMessage(), o.Public) }
 			if slices.ContainsFunc(p.Problems, repeats) {
@@ -170,6 +184,7 @@ func (c *states) page() clusterPage {
 			p.Notes[i].Nodes = append(p.Notes[i].Nodes, m.Name)
 		}
 	}
+
 	if voters == 2 {
 		p.Majority = "Two nodes vote. They acknowledge a write from one disk, and lose the quorum if either fails."
 	} else if spare := (voters - 1) / 2; voters > 2 {
@@ -185,6 +200,7 @@ func (c *states) row(m *nodeState) clusterRow {
 		r.State, r.Class = "does not answer", "bad"
 		return r
 	}
+
 	if !m.Status.GetReady() {
 		r.State, r.Class = "not ready", "bad"
 	}
@@ -213,6 +229,7 @@ func span(d time.Duration) string {
 		}
 		return strings.TrimSuffix(strconv.FormatFloat(x, 'f', digits, 64), ".0") + " " + unit
 	}
+
 	switch {
 	case d < time.Millisecond:
 		return number(float64(d)/1e3, "µs")

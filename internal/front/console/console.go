@@ -41,10 +41,10 @@ import (
 	"github.com/revokd/revokd/internal/service"
 )
 
-// Path is the address of the first page.
+// Path is the URL path of the console's home page.
 const Path = "/console"
 
-// Config of a [Console]. All fields are required.
+// Config configures a [Console]. All fields are required.
 type Config struct {
 	Node, Version string
 	Server        *server.Server // serves the console's in-process API calls like those from the network
@@ -58,15 +58,15 @@ type Config struct {
 type Caller struct {
 	Name, Role string
 	Writes     bool // may revoke
-	Audits     bool // may read the audit
+	Audits     bool // may read the audit log
 	Admin      bool // may withdraw rules, and lift blocks whose claim values are not recorded
 }
 
 // Console answers requests for pages. See the package comment.
 type Console struct {
 	cfg       Config
-	seal      cipher.AEAD
-	cookie    string // name of the session cookie
+	seal      cipher.AEAD // encrypts cookies, hidden form fields and search URLs
+	cookie    string      // name of the session cookie
 	pages     map[string]*page
 	menu      []*page
 	templates map[string]*template.Template
@@ -77,9 +77,10 @@ type Console struct {
 
 // page describes a URL of the console and its handlers: see [Console.table].
 type page struct {
-	path string // below Path
+	path string // URL path, relative to Path
 	menu string // text in the navigation; empty for a page that is not listed
-	// audit and blocks show the page in the navigation only to people who may read the audit log, or may see blocks.
+	// If audit or blocks is set, the navigation lists the page only for people who may read the audit log, or who may
+	// make or lift blocks, respectively.
 	audit, blocks bool
 	// outage marks a page that has no data about users. It is therefore shown even while the node is too stale to know
 	// whether the visitor's session was revoked by a sign-out.
@@ -111,6 +112,7 @@ func New(cfg Config) (*Console, error) {
 	if c.seal, err = newSeal(cfg.Secret); err != nil {
 		return nil, err
 	}
+
 	for _, p := range c.table() {
 		c.pages[p.path] = p
 		if p.menu != "" {
@@ -137,6 +139,7 @@ func (c *Console) serve(w http.ResponseWriter, r *http.Request) {
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("Cross-Origin-Opener-Policy", "same-origin")
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+
 	path := strings.TrimPrefix(r.URL.Path, Path)
 	if a, ok := c.assets[path]; ok {
 		a.serve(w, r)
@@ -146,6 +149,7 @@ func (c *Console) serve(w http.ResponseWriter, r *http.Request) {
 		http.Redirect(w, r, Path+"/", http.StatusSeeOther)
 		return
 	}
+
 	v := &request{Console: c, w: w, r: r, page: c.pages[path]}
 	v.answer()
 }

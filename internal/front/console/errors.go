@@ -49,6 +49,7 @@ func (v *request) refuse(err error) (r refusal) {
 	if err == nil {
 		return r
 	}
+
 	r.Problem, v.status = words(err)
 	r.Problem = v.advice(r.Problem)
 	if v.status == http.StatusInternalServerError {
@@ -57,6 +58,7 @@ func (v *request) refuse(err error) (r refusal) {
 	if kindIn(err) == "grant" {
 		r.Problem = "Nothing was done. " + v.onlyFor()
 	}
+
 	if field, ok := errors.AsType[fieldError](err); ok {
 		r.Field = field.field
 	} else {
@@ -74,7 +76,7 @@ func kindIn(err error) string { return wire.Detail[revokdv1.ErrorDetail](err).Ge
 // fail shows an error on a page of its own.
 func (v *request) fail(err error) {
 	text := v.refuse(err).Problem
-	if v.show("error", text) != nil { // the template is at fault
+	if v.show("error", text) != nil { // the error page cannot be rendered, so fall back to plain text
 		http.Error(v.w, text, http.StatusInternalServerError)
 	}
 }
@@ -106,6 +108,7 @@ func words(err error) (text string, status int) {
 	case !errors.As(err, &refused):
 		return "The node could not make this page.", http.StatusInternalServerError
 	}
+
 	message, why := refused.Message(), wire.Detail[revokdv1.ErrorDetail](refused)
 	// Rewrite a message that starts with "field: kind" as "field: limit", because the kind is meant for programs.
 	if why.GetLimit() != "" && strings.HasPrefix(message, why.GetField()+": "+why.GetKind()) {
@@ -115,6 +118,7 @@ func words(err error) (text string, status int) {
 	if limit := why.GetLimit(); !strings.Contains(text, limit) {
 		text = strings.TrimSuffix(text, ".") + " (" + limit + ")."
 	}
+
 	switch refused.Code() {
 	case connect.CodeUnauthenticated:
 		status = http.StatusUnauthorized

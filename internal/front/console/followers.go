@@ -10,10 +10,10 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// maxFollowerRows limits the page, which is fetched again every few seconds.
+// maxFollowerRows limits the rows of the Replicas page, which the browser reloads every few seconds.
 const maxFollowerRows = 500
 
-// followersPage is the data of the page Followers, which lists the replicas that follow each node.
+// followersPage is the data of the Replicas page, which lists the replicas that follow each node.
 type followersPage struct {
 	Rows    []followerRow
 	More    int      // number of followers omitted because of maxFollowerRows
@@ -21,7 +21,7 @@ type followersPage struct {
 	Every   int      // refresh interval in seconds
 }
 
-// followerRow describes a follower in words.
+// followerRow is a row in the table of replicas, formatted for display.
 type followerRow struct {
 	Name, Version, View, Node, Connected, Address, Credential string
 
@@ -51,6 +51,7 @@ func newFollowersPage(nodes *revokdv1.NodesResponse) followersPage {
 			}
 			p.Missing = append(p.Missing, fmt.Sprintf("The replicas of %s are missing: %s.", n.GetName(), why))
 		}
+
 		for _, f := range n.GetFollowers().GetList() {
 			r := followerRow{
 				Name: f.GetName(), Version: cmp.Or(f.GetVersion(), "earlier"), View: "-", Node: n.GetName(),
@@ -65,6 +66,8 @@ func newFollowersPage(nodes *revokdv1.NodesResponse) followersPage {
 			p.Rows = append(p.Rows, r)
 		}
 	}
+
+	// Put the stalest replicas first, so that they survive the limit on rows.
 	slices.SortStableFunc(p.Rows, func(a, b followerRow) int {
 		return cmp.Or(cmp.Compare(b.lateness, a.lateness), cmp.Compare(a.Name, b.Name))
 	})

@@ -32,21 +32,21 @@ type finding struct {
 	refusal   // why the last action failed, if it did
 	State     string
 	Kind      string
-	Whom      template.HTML // empty for a token
-	Later     bool          // a rule refuses new logins too
+	Whom      template.HTML // describes the id that was looked up; empty if a token was
+	Later     bool          // one of the rules also rejects new logins
 	Questions []question
 	Told      string // the claim values that the person has supplied so far, in words
-	Token     *facts // nil for an id
+	Token     *facts // the claims of the token that was looked up; nil if an id was
 	Why       string
 	Hint      string
 	Doubts    []string          // why the id matches no token, or may match none
 	Void      bool              // the id matches no token
-	Rules     []rule            // in force
-	Idle      []rule            // found, but without effect on this token
+	Rules     []rule            // the matching rules that are in force
+	Idle      []rule            // the matching rules that have no effect on this token
 	Subject   string            // the subject, encrypted for a hidden form field
 	Offer     *offer            // nil if the person may not act
-	Outside   string            // why a writer may not act
-	known     map[string]string // see subject.Known
+	Outside   string            // explains that the subject is outside the scope of the person's credential, if it is
+	known     map[string]string // the claim values that the person has supplied; see subject.Known
 }
 
 // Title is the heading for the state.
@@ -89,6 +89,7 @@ func (v *request) find(s subject, problem error) error {
 	if err != nil {
 		return v.retype(s, err)
 	}
+
 	f.refusal = v.refuse(problem)
 	if v.caller.Writes && !v.reaches(s) {
 		f.Outside = v.onlyFor()
@@ -114,6 +115,8 @@ func (v *request) look(s subject) (f *finding, err error) {
 			f.Why = "No token is known to have this id, so a logout or a block of it refuses nobody."
 		}
 	}
+
+	// Add an undo button to each rule that can be undone from here.
 	for i := range f.Rules {
 		if r := &f.Rules[i]; r.undo != nil {
 			r.Whom = v.subjectOf(*r.undo.Match).Whom()
@@ -122,13 +125,14 @@ func (v *request) look(s subject) (f *finding, err error) {
 			r.Instead = "The page Blocks can take this back."
 		}
 	}
+
 	f.Hint = v.advice(f.Hint)
 	v.advise(f.Doubts)
 	return f, err
 }
 
-// doubts returns the node's warnings about the id of a subject. Without them, a mistyped id would look like that of a
-// user whom nothing refuses.
+// doubts returns the node's warnings that the subject's id may match no token. Without them, a mistyped id would look
+// like a user who is not revoked. void is true if the id is known to match none.
 func (v *request) doubts(s subject) (texts []string, void bool) {
 	var place revocation.Place
 	var err error
@@ -145,9 +149,10 @@ func (v *request) doubts(s subject) (texts []string, void bool) {
 		}
 		place.Match, err = revocation.NewMatch(values)
 	}
-	if err != nil || len(place.Match.Names()) == 0 { // the lookup reports what is malformed
+	if err != nil || len(place.Match.Names()) == 0 { // a malformed id is reported by the lookup itself
 		return nil, false
 	}
+
 	for _, note := range v.cfg.Checker.NoMatchNotes(place) {
 		texts, void = append(texts, sentence(note.Message)), void || note.Void()
 	}
@@ -161,11 +166,13 @@ func (v *request) findToken(f *finding, s subject) error {
 	if err != nil && !late {
 		return err
 	}
+
 	claims, err := token.ParseUnverified(s.Text) // the node has verified it
 	if err != nil {
 		return err
 	}
 	f.Token = v.factsOf(claims)
+
 	// The cause "expired" means that the token is older than the maximum lifetime, whatever its exp.
 	if late || res.Msg.GetVerdict().GetUnknownCause() == "expired" {
 		f.State, f.Why = stateExpired, "No application accepts this token any more, whether it was revoked or not."
@@ -189,6 +196,7 @@ func (v *request) factsOf(claims *revocation.Claims) *facts {
 			*to = admission.Text(value)
 		}
 	}
+
 	if ms, ok := claims.IssuedAt(); ok {
 		f.Issued = time.UnixMilli(ms)
 	}
@@ -217,7 +225,7 @@ type explained struct {
 	*revokdv1.ExplainResponse
 	claims *revocation.Claims
 	roles  map[string]string
-	issuer string // the token's issuer; empty if only one is possible
+	issuer string // the issuer to name on the page; empty if the lookup covers only one
 }
 
 // findWho looks up a subject that is given by an id. If the subject names no issuer, it asks for each known issuer.
@@ -230,6 +238,7 @@ func (v *request) findWho(f *finding, s subject) error {
 			issuers = append(issuers, &name)
 		}
 	}
+
 	var answers []explained
 	for _, issuer := range issuers {
 		found, err := v.about(s, issuer)
@@ -243,6 +252,7 @@ func (v *request) findWho(f *finding, s subject) error {
 		}
 		answers = append(answers, found...)
 	}
+
 	f.judge(answers...)
 	if f.State == stateRevoked || f.State == stateUnknown {
 		return nil
@@ -251,6 +261,9 @@ func (v *request) findWho(f *finding, s subject) error {
 		return fieldError{"issuer", "This node cannot look at all issuers, because it does not know them by name. " +
 			"Name the issuer that is meant."}
 	}
+
+	// No rule certainly rejects the id. Find out what could still reject a new login: a rule on claims that the lookup
+	// did not have, or a cutoff if the issuer's tokens have no iat.
 	v.askUnseen(f, answers)
 	var next revocation.Outlook
 	for _, a := range answers {
@@ -292,6 +305,7 @@ func (f *finding) judge(answers ...explained) {
 			f.Why = cmp.Or(causes[verdict.GetUnknownCause()], "The node cannot check it.")
 		}
 	}
+
 	slices.SortStableFunc(f.Rules, func(a, b rule) int { return a.rank - b.rank })
 	switch {
 	case f.State == stateRevoked || f.State == stateUnknown:
@@ -308,11 +322,12 @@ func (f *finding) judge(answers ...explained) {
 // Cutoffs (rules that revoke tokens issued before some time) do not count.
 func (f *finding) collect(a explained) (refused bool) {
 	for _, step := range a.GetSteps() {
-		// In a lookup by id, skip the noKeyID record: it remains after a key revocation is withdrawn, so it proves
-		// nothing. askUnseen finds the keys that are still revoked.
+		// The record on noKeyID stays after a key's revocation is withdrawn, so a lookup by id ignores it.
+		// [request.askUnseen] deals with the keys that are still revoked.
 		if step.GetFound() == nil || f.Token == nil && slices.Contains(step.GetFound().GetClaims(), noKeyID) {
 			continue
 		}
+
 		r, revokes := ruleOf(step, a, f.Token != nil), step.GetResult() == stepresult.Revokes
 		_, answered := f.known[step.GetCompared()]
 		switch {
@@ -326,6 +341,7 @@ func (f *finding) collect(a explained) (refused bool) {
 				f.Later, r.rank = true, -2
 			}
 		}
+
 		list := &f.Idle
 		if r.InForce {
 			list = &f.Rules
@@ -338,7 +354,7 @@ func (f *finding) collect(a explained) (refused bool) {
 }
 
 // conclude sets the final state for an id that no rule certainly rejects. fresh says whether the node's replica is up
-// to date, which a "revoked" verdict does not prove. next says whether a new login passes the cutoffs.
+// to date. next predicts whether the token of a new login would pass the cutoffs.
 func (f *finding) conclude(fresh bool, next revocation.Outlook) {
 	switch {
 	case !fresh:

@@ -20,7 +20,7 @@ type filter struct {
 	Caller                  string
 	Outcome                 string // a key of outcomes
 	Kind, Name              string // the kind of id (user, session, client or tenant), and the id
-	Before                  string // see [revokdv1.AuditRequest]
+	Before                  string // the paging cursor; see [revokdv1.AuditRequest]
 }
 
 // outcomes are the choices of the search form, each with the outcomes in the audit log that it selects.
@@ -39,7 +39,7 @@ var whose = []struct{ Key, Text string }{
 	{aUser, "a user"}, {aSession, "a session"}, {aClient, "a client"}, {aTenant, "a tenant"},
 }
 
-// historyPage is the data of the page History.
+// historyPage is the data of the History page.
 type historyPage struct {
 	refusal
 	filter
@@ -48,7 +48,7 @@ type historyPage struct {
 	Searched bool // the filter is not empty
 	Deeds    []historyRow
 	Silent   []*revokdv1.NodeStatus
-	Older    string    // address of the next page
+	Older    string    // URL of the next page
 	Back     time.Time // how far back an unfinished search has read; zero if it has filled the page
 }
 
@@ -71,6 +71,8 @@ func (v *request) history() error {
 	if err != nil {
 		return err
 	}
+
+	// Read on until there is a row to show, the log ends, or time runs out.
 	var res *connect.Response[revokdv1.AuditResponse]
 	for began := v.cfg.Now(); ; query.Before = res.Msg.GetNext() {
 		if res, err = v.cluster().Audit(v.r.Context(), connect.NewRequest(query)); err != nil {
@@ -92,6 +94,7 @@ func (v *request) history() error {
 			break
 		}
 	}
+
 	p.Silent = res.Msg.GetSilent()
 	if next := res.Msg.GetNext(); next != "" {
 		older := p.filter
@@ -104,7 +107,7 @@ func (v *request) history() error {
 	return v.show("history", p)
 }
 
-// search redirects to the page History with the form's filter in the URL.
+// search redirects to the History page with the form's filter in the URL.
 func (v *request) search() error {
 	f, err := v.filter()
 	if err != nil {
@@ -112,7 +115,8 @@ func (v *request) search() error {
 		p.filter = filter{From: v.typed("from"), Until: v.typed("until"), Caller: v.typed("caller"), Outcome: v.typed("outcome"), Kind: v.typed("kind"), Name: v.typed("name")}
 		return v.show("history", p)
 	}
-	// #found skips the form, which fills a phone's screen.
+
+	// The fragment scrolls past the search form, which would fill a phone's screen.
 	http.Redirect(v.w, v.r, v.addressOf(f)+"#found", http.StatusSeeOther)
 	return nil
 }
@@ -125,6 +129,7 @@ func (v *request) filter() (f filter, err error) {
 	if _, err = f.request(); err != nil {
 		return f, err
 	}
+
 	if text("caller") != "" { // cleanID keeps a pasted token out of the URL
 		if f.Caller, err = cleanID("caller", "caller", text("caller")); err != nil {
 			return f, err
@@ -168,6 +173,7 @@ func (f *filter) request() (*revokdv1.AuditRequest, error) {
 	if m.From != nil && m.Until != nil && !m.GetFrom().AsTime().Before(m.GetUntil().AsTime()) {
 		return nil, fieldError{"until", "Until: this time must be later than the one under From."}
 	}
+
 	for _, o := range outcomes {
 		if o.Key == f.Outcome {
 			m.Outcomes = o.Means

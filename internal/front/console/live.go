@@ -12,11 +12,11 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// livePage is the data of the page Live.
+// livePage is the data of the Live page.
 type livePage struct {
 	Node  string
 	Nodes []string  // the reachable nodes, if the cluster has several
-	Plots []plot    // none in the first seconds after a start
+	Plots []plot    // empty in the first seconds after the node has started
 	Away  string    // why the node's data is missing; empty if it has answered
 	Since time.Time // when the node went down; zero if that is not known
 }
@@ -25,7 +25,7 @@ type livePage struct {
 func (v *request) live() error {
 	p := livePage{Node: v.r.URL.Query().Get("node")}
 	members, err := v.cluster().Members(v.r.Context(), connect.NewRequest(&revokdv1.MembersRequest{}))
-	if err != nil { // a node without a cluster
+	if err != nil { // a standalone node has no member list
 		members = connect.NewResponse(&revokdv1.MembersResponse{})
 	}
 	var asked *revokdv1.Member
@@ -40,6 +40,7 @@ func (v *request) live() error {
 	if len(members.Msg.GetMembers()) < 2 {
 		p.Nodes = nil
 	}
+
 	res, err := v.cluster().Load(v.r.Context(), connect.NewRequest(&revokdv1.LoadRequest{Node: p.Node}))
 	switch code := connect.CodeOf(err); {
 	case err == nil:
@@ -54,6 +55,7 @@ func (v *request) live() error {
 	default:
 		p.Away, p.Since = "Node "+p.Node+" has been unreachable", asked.GetSince().AsTime()
 	}
+
 	if p.Away != "" {
 		p.Nodes = slices.DeleteFunc(p.Nodes, func(name string) bool { return name == p.Node })
 	}
@@ -66,6 +68,7 @@ func plots(samples []*revokdv1.LoadSample) []plot {
 	if len(samples) == 0 {
 		return nil
 	}
+
 	now := samples[len(samples)-1].GetUntil().AsTime()
 	of := func(name string, value func(*revokdv1.LoadSample) float64) series {
 		s := series{name: name}
@@ -94,6 +97,7 @@ func plots(samples []*revokdv1.LoadSample) []plot {
 	}
 	seconds := func(v float64) string { return span(time.Duration(v * float64(time.Second))) }
 	percent := func(v float64) string { return short(v) + " %" }
+
 	return []plot{
 		newPlot("checks", "Checks a second", now, short, of("checks", rate((*revokdv1.LoadSample).GetChecks))),
 		newPlot("refused", "Refused and unknown checks", now, percent,
@@ -110,7 +114,7 @@ func plots(samples []*revokdv1.LoadSample) []plot {
 	}
 }
 
-// short writes a number with about three digits.
+// short formats a number with about three significant digits, such as "12.3 k".
 func short(v float64) string {
 	switch {
 	case v == 0:

@@ -23,7 +23,7 @@ const (
 	aClient   = "client"
 	aTenant   = "tenant"
 	aKey      = "signing key"
-	anEntry   = "entry" // an entry on the page Blocks whose claim values are not recorded
+	anEntry   = "entry" // an entry on the Blocks page whose claim values are not recorded
 	everybody = "everybody"
 )
 
@@ -32,7 +32,7 @@ const (
 type subject struct {
 	Kind   string
 	Text   string           // the token or the id
-	Issuer *string          // nil: not named
+	Issuer *string          // nil if no issuer was given; "" for tokens without iss
 	Tenant string           // if set, limits the user, session or client id to this tenant
 	More   revocation.Match // further claims that the tokens must have
 	// Known has the claim values that the person gave in answer to a lookup's questions; "" means that the tokens lack
@@ -43,7 +43,7 @@ type subject struct {
 	Listed bool   // the person has come from the list of blocks
 }
 
-// noIssuer is what people choose for tokens without iss.
+// noIssuer is the value of a form's issuer field that selects tokens without an iss claim.
 const noIssuer = "(none)"
 
 // subject returns the subject of a form: from its encrypted hidden field if there is one, or else from what was typed.
@@ -54,6 +54,7 @@ func (v *request) subject() (s subject, err error) {
 		}
 		return s, nil
 	}
+
 	s.Kind = v.form.Get("kind")
 	if s.Kind == "key" {
 		s.Kind = aKey
@@ -61,6 +62,7 @@ func (v *request) subject() (s subject, err error) {
 	if raw, ok := tokenIn(v.form.Get("text")); ok && s.Kind != everybody && s.Kind != aKey {
 		return subject{Kind: aToken, Text: raw}, nil // a token needs no kind and no issuer
 	}
+
 	switch issuer := strings.TrimSpace(v.form.Get("issuer")); {
 	case issuer == noIssuer:
 		s.Issuer = new(string)
@@ -69,6 +71,7 @@ func (v *request) subject() (s subject, err error) {
 	case issuer != "":
 		s.Issuer = &issuer
 	}
+
 	switch s.Kind {
 	case everybody:
 		return v.narrow(s)
@@ -103,6 +106,7 @@ func cleanID(field, kind, text string) (id string, err error) {
 		}
 		return "", fieldError{field, "This is no id of a " + kind + ": " + refused.Limit + "."}
 	}
+
 	if strings.HasPrefix(id, credential) {
 		return "", fieldError{field, "This is no id of a " + kind + ", but a credential of revokd. Keep it secret."}
 	}
@@ -139,7 +143,7 @@ func (s *subject) who() *revokdv1.Who {
 	return w
 }
 
-// search is the form for a look-up.
+// search is the data of the page with the lookup form.
 type search struct {
 	refusal
 	Text    string // the id that was typed
@@ -149,13 +153,14 @@ type search struct {
 	Open    string // which extra form to expand: "all" (log out everybody), "key" (revoke a key) or none
 	Grants  []subject
 	Wide    bool // the person may log out all users of an issuer
-	Several bool // the issuer may have to be named
-	// What must be named beside an id: to look it up, or to act on it.
+	Several bool // the node may have several issuers, so the form has a field for one
+	// NeedsTenant and NeedsIssuer say whether a lookup by id requires these fields. ActsNeedIssuer says whether an
+	// action requires the issuer.
 	NeedsTenant, NeedsIssuer, ActsNeedIssuer bool
 
-	AllIssuers bool     // an act without an issuer applies to every issuer
+	AllIssuers bool     // an action without an issuer applies to every issuer
 	Issuers    []string // the configured issuers whose names have no wildcard
-	Empty      bool     // nothing is revoked
+	Empty      bool     // the node has no revocations
 	Dev        bool
 	Host       string // this node's address for sample commands; empty if it is the default
 	Writes     bool
@@ -163,12 +168,13 @@ type search struct {
 
 func (v *request) lookup() error { return v.searchAgain(nil) }
 
-// searchAgain shows the form with the problem of the last attempt.
+// searchAgain shows the lookup form. problem, if not nil, is the error of the previous attempt.
 func (v *request) searchAgain(problem error) error {
 	res, err := v.revocations().Status(v.r.Context(), connect.NewRequest(&revokdv1.StatusRequest{}))
 	if err != nil {
 		return err
 	}
+
 	data := search{
 		refusal: v.refuse(problem), Kind: cmp.Or(v.form.Get("kind"), aUser),
 		Text: v.typed("text"), Issuer: v.typed("issuer"),
@@ -181,6 +187,7 @@ func (v *request) searchAgain(problem error) error {
 	if v.r.Host != "127.0.0.1:7950" { // the default of --addr
 		data.Host = v.r.Host
 	}
+
 	if policy := v.cfg.Checker.Policy(); !policy.Together {
 		names := policy.IssuerNames()
 		data.Several = len(names) != 1 || slices.ContainsFunc(names, isPattern)
@@ -193,6 +200,8 @@ func (v *request) searchAgain(problem error) error {
 			data.Issuers = append(data.Issuers, cmp.Or(name, noIssuer))
 		}
 	}
+
+	// If the request came from one of the extra forms, expand that form again.
 	data.Open = map[string]string{everybody: "all", aKey: "key", "key": "key"}[data.Kind]
 	if data.Open != "" {
 		data.Kind = aUser

@@ -29,7 +29,7 @@ type plot struct {
 	Span      string // the time between the left and the right edge
 }
 
-// plotLine is one line of a plot. Path has the format of SVG.
+// plotLine is one line of a plot. Path is SVG path data.
 type plotLine struct {
 	Name, Class, Path string
 	Last, Most        string // the value of the latest period, and the highest; empty if there is none
@@ -44,6 +44,7 @@ type series struct {
 
 // newPlot draws the series with now at the right edge. text formats a value with its unit.
 func newPlot(id, title string, now time.Time, text func(float64) string, all ...series) plot {
+	// Scale the axes to the highest value and the oldest sample.
 	top, past := 0.0, shortestPlot
 	for _, s := range all {
 		for _, v := range s.values {
@@ -57,6 +58,7 @@ func newPlot(id, title string, now time.Time, text func(float64) string, all ...
 	}
 	edge := roundUp(top)
 	p := plot{ID: id, Title: title, Top: text(edge), Span: span(past)}
+
 	for i, s := range all {
 		line := plotLine{Name: s.name, Class: fmt.Sprintf("line-%d", i+1)}
 		var path strings.Builder
@@ -67,6 +69,7 @@ func newPlot(id, title string, now time.Time, text func(float64) string, all ...
 				pen, line.Last = 'M', ""
 				continue
 			}
+
 			y := plotHeight * (1 - v/edge)
 			if pen == 'M' { // start a little to the left, so that an isolated value is visible
 				fmt.Fprintf(&path, "M%.1f %.1f", max(x-plotStroke, 0), y)

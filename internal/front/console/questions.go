@@ -17,7 +17,7 @@ import (
 // question asks the person for the value of a claim on which the verdict depends.
 type question struct {
 	Claim string
-	Label string // how the page calls the claim, such as "tenant" or "claim org"
+	Label string // the claim's name on the page, such as "tenant" or "claim org"
 }
 
 func labelOf(claim string, roles map[string]string) string {
@@ -73,6 +73,7 @@ func (v *request) answers(s *subject) (err error) {
 				return err
 			}
 		}
+
 		if s.Known == nil {
 			s.Known = map[string]string{}
 		}
@@ -82,7 +83,7 @@ func (v *request) answers(s *subject) (err error) {
 }
 
 // mayNotBeText reports whether an answer may be a boolean or an array, so that looking it up as a string could miss a
-// rule. Numbers are safe, because a write covers both their forms.
+// rule. Numbers are safe, because a revocation matches both 1 and "1".
 func mayNotBeText(answer string) bool {
 	return strings.EqualFold(answer, "true") || strings.EqualFold(answer, "false") || strings.ContainsAny(answer, "[,")
 }
@@ -94,6 +95,7 @@ func (s *subject) claims() ([]revocation.Match, error) {
 	if s.Kind == aKey {
 		known[revocation.HeaderKID] = s.Text
 	}
+
 	for claim, text := range known {
 		if text == "" {
 			continue
@@ -142,11 +144,13 @@ func (f *finding) askNarrowed(in explained) {
 	}
 }
 
-// askUnseen asks for the missing claims of the rules in force that the lookup had to skip.
+// askUnseen asks the person for the claims that a rule in force needs, and that the lookup did not have.
 func (v *request) askUnseen(f *finding, answers []explained) {
 	name := func(claims []string, compared string, block bool) string {
 		return strings.Join(claims, "\x00") + "\x01" + compared + map[bool]string{true: "\x01"}[block]
 	}
+
+	// Prepare a question for each step that the node skipped because a claim was missing.
 	skipped := map[string]func(){}
 	for _, a := range answers {
 		for _, step := range a.GetSteps() {
@@ -154,11 +158,14 @@ func (v *request) askUnseen(f *finding, answers []explained) {
 			if step.GetResult() != stepresult.SkippedMissingClaim || len(claims) == 0 {
 				continue
 			}
-			// The block of one user in one tenant, say, is no reason to doubt the other users.
+
+			// Do not ask if no rule of this step can match the known claims. For example, the block of one user in one
+			// tenant does not make the tenant matter for other users.
 			class, known := classes[step.GetKind()]
 			if known && v.cfg.Checker.RulesOut(a.claims, step.GetClaims(), class) {
 				continue
 			}
+
 			ask := func() {
 				for _, claim := range claims {
 					f.ask(claim, a.roles)
@@ -167,8 +174,8 @@ func (v *request) askUnseen(f *finding, answers []explained) {
 			kind := step.GetKind()
 			if kind != revokdv1.RuleKind_RULE_KIND_ISSUED_BEFORE {
 				skipped[name(step.GetClaims(), step.GetCompared(), kind == revokdv1.RuleKind_RULE_KIND_BLOCK)] = ask
-				// A cutoff matters for a session, which has old tokens, but not for a new login.
 			} else if f.Kind == aSession {
+				// A cutoff cannot reject a new login, but it can reject the older tokens of a session.
 				ask()
 			}
 		}
@@ -176,6 +183,7 @@ func (v *request) askUnseen(f *finding, answers []explained) {
 	if len(skipped) == 0 {
 		return
 	}
+
 	// Ask only if a rule with these claims still exists. A skipped step does not prove that: the node remembers a
 	// combination of claim names after its rules are gone, for 400 days in the case of a lifted block.
 	v.cfg.Checker.EachStanding(func(s revocation.Standing) bool {

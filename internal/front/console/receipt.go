@@ -42,6 +42,7 @@ func positionsIn(text string) (all []*revokdv1.Position, ok bool) {
 	if len(parts) > maxPositions {
 		return nil, false
 	}
+
 	for _, part := range parts {
 		origin, number, _ := strings.Cut(part, ".")
 		id, err := strconv.ParseUint(origin, 16, 64)
@@ -61,6 +62,7 @@ func (v *request) receipt() error {
 		v.status = http.StatusNotFound
 		return v.show("error", "There is no such receipt.")
 	}
+
 	held, err := v.confirmed(positions)
 	if err != nil {
 		return err

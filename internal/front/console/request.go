@@ -31,8 +31,8 @@ type request struct {
 
 	page       *page // nil if the URL names no page
 	caller     Caller
-	credential *access.Caller // nil if callers need none
-	known      bool           // caller is valid
+	credential *access.Caller // nil if the node requires no credentials
+	known      bool           // the visitor is authenticated, and caller is set
 	// session is true if r carries the token from a session cookie. Otherwise the person has a client certificate, or
 	// needs no credential.
 	session  bool
@@ -43,6 +43,7 @@ type request struct {
 
 // answer authenticates the visitor and runs the page's handler.
 func (v *request) answer() {
+	// Only the sign-in form may be submitted without authentication.
 	limit := int64(maxForm)
 	if v.page != nil && v.page.path == signInPath && v.r.Method == http.MethodPost {
 		limit = maxSignIn
@@ -53,6 +54,7 @@ func (v *request) answer() {
 		v.askToSignIn(refusal{Problem: why})
 		return
 	}
+
 	var err error
 	switch {
 	case v.page == nil:
@@ -100,7 +102,7 @@ func (v *request) home() error {
 type frame struct {
 	Menu          []item
 	Caller        Caller
-	Known, Leaves bool // somebody is signed in, and can sign out
+	Known, Leaves bool // whether the visitor is authenticated, and whether there is a session to sign out of
 	Node, Version string
 	Style, Script string
 	Data          any
@@ -111,7 +113,7 @@ type item struct {
 	Here       bool
 }
 
-// show answers with a page. The name is that of its file.
+// show renders the template pages/NAME.html with data as the response.
 func (v *request) show(name string, data any) error {
 	f := frame{
 		Caller: v.caller, Known: v.known, Leaves: v.session, Node: v.cfg.Node, Version: v.cfg.Version, Data: data,
@@ -127,6 +129,7 @@ func (v *request) show(name string, data any) error {
 			f.Menu = append(f.Menu, item{Path: Path + p.path, Text: p.menu, Here: here})
 		}
 	}
+
 	var b bytes.Buffer
 	if err := v.templates[name].Execute(&b, f); err != nil {
 		return err
@@ -159,6 +162,7 @@ func (i localClient) Do(r *http.Request) (*http.Response, error) {
 	if credential, ok := from.Header["Authorization"]; ok {
 		r.Header["Authorization"] = credential
 	}
+
 	a := recorder{header: http.Header{}, status: http.StatusOK}
 	i.request.cfg.Server.ServeHTTP(&a, r)
 	return a.response(r), nil

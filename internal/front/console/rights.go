@@ -18,7 +18,7 @@ func (v *request) may(needs admission.Actions) bool {
 	return v.caller.Writes && (v.credential == nil || v.credential.Actions.Has(needs))
 }
 
-// mayDo reports whether the person's credential has the actions that an act on s needs.
+// mayDo reports whether the person's credential permits the named action on s.
 func (v *request) mayDo(name string, s *subject) bool {
 	needs := admission.Logout
 	if name == actBlock {
@@ -41,6 +41,7 @@ func (v *request) reaches(s subject) bool {
 			return ok
 		})
 	}
+
 	claims, err := token.ParseUnverified(s.Text)
 	if err != nil {
 		return false
@@ -64,7 +65,8 @@ func (v *request) onlyFor() string {
 	return "You can act only for " + strings.Join(yours, ", and for ") + "."
 }
 
-// needs reports whether the person's grants leave a field, tenant or issuer, open in the id s, so it must be named.
+// needs reports whether the person must fill in a field, "tenant" or "issuer", to look up s. That is so if the
+// credential has grants for several tenants or issuers.
 func (v *request) needs(field string, s subject) bool {
 	_, err := v.narrow(s)
 	missing, _ := errors.AsType[fieldError](err)
@@ -77,13 +79,14 @@ var (
 	lastClause = regexp.MustCompile(`(?s)^(.+)(?:[:;] | \()`)
 )
 
-// advice returns a message of the node for the person. Only an administrator can change a node's settings, so others
-// get it up to the first clause about a flag.
+// advice adapts a message of the node to the person who reads it. Only an administrator can change a node's settings,
+// so for others the message is cut off before the first clause that mentions one.
 func (v *request) advice(text string) string {
-	text = strings.ReplaceAll(text, " as --kid", " here") // the console has a field for it
+	text = strings.ReplaceAll(text, " as --kid", " here") // the console has a form field in place of this CLI flag
 	if v.caller.Admin || !setting.MatchString(text) {
 		return text
 	}
+
 	var kept strings.Builder
 	for _, one := range sentences.FindAllString(text, -1) {
 		at := setting.FindStringIndex(one)
@@ -94,7 +97,7 @@ func (v *request) advice(text string) string {
 		if head := lastClause.FindStringSubmatch(one[:at[0]+1]); head != nil {
 			kept.WriteString(head[1] + ". ")
 		}
-		break // what follows explains the setting
+		break // the remaining sentences are about the setting too
 	}
 	return kept.String() + "An administrator can help."
 }

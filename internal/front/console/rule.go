@@ -15,7 +15,7 @@ import (
 // noKeyID is the pseudo-claim of the record that applies key revocations to checks that come without a key id.
 const noKeyID = "token.nokid"
 
-// rule is a revocation in words.
+// rule describes a revocation for display in a lookup result.
 type rule struct {
 	Text         template.HTML
 	InForce      bool
@@ -91,6 +91,8 @@ func ruleOf(step *revokdv1.ExplainResponse_Step, in explained, token bool) rule 
 		held := holdersOf(step.GetHeld())
 		r.Held = &held
 	}
+
+	// Build the sentence: first whose tokens the rule matches, then what it does to them.
 	who := bearers(found.GetClaims(), in.roles)
 	if in.issuer != "" && who != "" && slices.Contains(found.GetClaims(), "iss") {
 		who += " from " + in.issuer
@@ -130,9 +132,12 @@ func ruleOf(step *revokdv1.ExplainResponse_Step, in explained, token bool) rule 
 	if slices.Contains(found.GetClaims(), noKeyID) {
 		r.Text = "A key of the issuer was revoked. Tokens that it has signed are refused."
 	}
+
 	if r.InForce && step.GetResult() == stepresult.Revokes {
 		r.undo = undoOf(step, in.claims)
 	}
+
+	// If the rule has no effect, say why.
 	switch step.GetResult() {
 	case stepresult.NotBelow:
 		if token || r.Ends {

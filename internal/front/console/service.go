@@ -15,7 +15,7 @@ import (
 // audited maps the paths of the forms that sign in or write to their method names in the audit log.
 var audited = map[string]string{Path + signInPath: "sign-in", Path + "/act": Path + "/act"}
 
-// person authenticates the request. The message of its error may be shown.
+// person authenticates the request's credential and returns its owner. The error is safe to show to the visitor.
 func (v *request) person() (Caller, error) {
 	ctx, s := v.r.Context(), v.cfg.Server
 	var caller *access.Caller
@@ -32,6 +32,7 @@ func (v *request) person() (Caller, error) {
 			return Caller{}, s.Error(err, Path, "")
 		}
 	}
+
 	server.MarkCaller(ctx, caller)
 	person := Caller{Writes: caller.Has(access.Writers), Audits: caller.Has(access.AdminsAndNodes)}
 	person.Admin, v.credential = caller.Has(access.Admins), caller
@@ -73,10 +74,12 @@ func (v *request) about(s subject, issuer *string) (answers []explained, err err
 	if err != nil {
 		return nil, err
 	}
+
 	found, err := v.cfg.Checker.Explain(v.r.Context(), service.CheckRequest{IDs: ids, ExtraClaims: with})
 	if err != nil {
 		return nil, v.cfg.Server.Error(err, Path, "")
 	}
+
 	for i := range found {
 		claims := found[i].Claims()
 		answers = append(answers, explained{

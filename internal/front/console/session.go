@@ -31,7 +31,7 @@ const (
 type session struct {
 	ID          string // random; signing out revokes this id on all nodes
 	Token       string
-	Outage      string // the node, if it was stale at sign-in; it accepts the session even while stale
+	Outage      string // the name of the node, if it was stale at sign-in; that node accepts the session while stale
 	Began, Used int64  // Unix seconds
 }
 
@@ -55,6 +55,7 @@ func (c *Console) sealed(purpose string, value any) string {
 	return encoding.EncodeToString(c.seal.Seal(nil, nil, b, []byte(purpose)))
 }
 
+// opened decrypts a result of [Console.sealed] into value, and reports whether that has succeeded.
 func (c *Console) opened(purpose, text string, value any) bool {
 	b, err := encoding.DecodeString(text)
 	if err != nil {
@@ -81,6 +82,8 @@ func (v *request) identify() (why string, ok bool) {
 			v.forget()
 			return "", false
 		}
+
+		// A stale node may have missed the sign-out of this session.
 		if v.page != nil && !v.page.outage && s.Outage != v.cfg.Node && !v.cfg.Checker.Fresh() {
 			return "Nothing was done. This node is not ready or is partitioned, so it cannot tell who has signed out. " +
 				"Sign in again, or use another node.", false
@@ -88,14 +91,16 @@ func (v *request) identify() (why string, ok bool) {
 		v.sealedIn = s
 		v.present(s.Token)
 	}
+
 	var err error
 	if v.caller, err = v.person(); err != nil {
-		if v.session { // the credential was removed
+		if v.session { // the session's token is no longer accepted
 			v.forget()
 		}
 		return "", false
 	}
 	v.known = true
+
 	// A page's automatic refreshes do not keep the session alive.
 	if mode := v.r.Header.Get("Sec-Fetch-Mode"); v.session && now-s.Used >= int64(renewEach/time.Second) && (mode == "" || mode == "navigate") {
 		s.Used = now
@@ -131,6 +136,7 @@ func (v *request) askToSignIn(problem refusal) {
 	if v.r.Method == http.MethodGet && v.r.Header.Get("Sec-Fetch-Site") == "cross-site" {
 		v.w.Header().Set("Refresh", "0")
 	}
+
 	v.status = http.StatusUnauthorized
 	data := struct {
 		refusal
@@ -140,12 +146,15 @@ func (v *request) askToSignIn(problem refusal) {
 		refusal: problem, Encrypted: v.r.TLS != nil, To: "/",
 		Tokens: v.cfg.Server.Guard.Credentials() != nil, Secret: v.cfg.Server.Guard.Credentials().HasSecret(),
 	}
+
+	// Remember which page to return to after the sign-in.
 	if v.page != nil && v.r.Method == http.MethodGet && v.page.path != signInPath && v.page.path != signOutPath {
 		data.To = v.page.path
 	}
 	if to := v.form.Get("to"); v.pages[to] != nil {
 		data.To = to
 	}
+
 	if err := v.show("sign-in", data); err != nil {
 		v.fail(err)
 	}
@@ -158,6 +167,7 @@ func (v *request) signIn() error {
 		v.askToSignIn(refusal{"Paste your token.", "token"})
 		return nil
 	}
+
 	v.present(token)
 	if _, err := v.person(); err != nil {
 		v.session = false
@@ -165,12 +175,14 @@ func (v *request) signIn() error {
 		v.askToSignIn(refusal{text, "token"})
 		return nil
 	}
+
 	now := v.cfg.Now().Unix()
 	s := session{ID: rand.Text(), Token: token, Began: now, Used: now}
 	if !v.cfg.Checker.Fresh() {
 		s.Outage = v.cfg.Node
 	}
 	v.remember(s)
+
 	to := "/"
 	if p := v.pages[v.form.Get("to")]; p != nil && p.menu != "" {
 		to = p.path
@@ -186,6 +198,7 @@ func (v *request) signOut() error {
 		problem = v.revokeSession()
 	}
 	v.forget()
+
 	if problem != "" {
 		v.caller, v.known = Caller{}, false
 		v.askToSignIn(refusal{Problem: problem})

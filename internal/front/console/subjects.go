@@ -27,6 +27,8 @@ func (v *request) subjectOf(m revocation.Match) subject {
 		s.Issuer = new(admission.Text(iss))
 		delete(rest, "iss")
 	}
+
+	// The first id found, in this order, becomes the subject. A tenant narrows it, and all other claims go to s.More.
 	for _, role := range []string{aUser, aSession, aClient, aTenant, aKey} {
 		claim := v.claimOf(role, s.Issuer)
 		value, ok := rest[claim]
@@ -42,6 +44,7 @@ func (v *request) subjectOf(m revocation.Match) subject {
 		}
 		delete(rest, claim)
 	}
+
 	s.More, _ = revocation.NewMatch(rest) // a subset of a valid match is valid
 	return s
 }
@@ -80,6 +83,7 @@ func (s subject) words() string {
 	return s.name(func(before, id string) string { return before + " " + id })
 }
 
+// name describes the subject. It calls id to format each value together with the words before it.
 func (s subject) name(id func(before, id string) string) string {
 	text := id(s.Kind, s.Text)
 	if s.Kind == everybody {
@@ -120,6 +124,8 @@ func (v *request) within(s subject, grant revocation.Match) (_ subject, ok bool)
 		s.Issuer = new(admission.Text(iss))
 		delete(rest, "iss")
 	}
+
+	// If the grant names the subject's own id or its tenant, that value fills an empty field and must equal a set one.
 	for claim, value := range rest {
 		id := &s.Text
 		if claim != v.claimOf(s.Kind, s.Issuer) {
@@ -134,6 +140,7 @@ func (v *request) within(s subject, grant revocation.Match) (_ subject, ok bool)
 		}
 		delete(rest, claim)
 	}
+
 	s.More, _ = revocation.NewMatch(rest) // a subset of a valid match is valid
 	return s, true
 }
@@ -144,6 +151,7 @@ func (v *request) narrow(s subject) (subject, error) {
 	if v.credential == nil || !v.caller.Writes {
 		return s, nil
 	}
+
 	var fits []subject
 	for _, grant := range v.credential.Grants {
 		if one, ok := v.within(s, grant); ok && one.words() == s.words() {
@@ -152,6 +160,8 @@ func (v *request) narrow(s subject) (subject, error) {
 			fits = append(fits, one)
 		}
 	}
+
+	// If the fitting grants differ in tenant or issuer, the person has to choose.
 	var tenants, issuers []string
 	for _, one := range fits {
 		tenants, issuers = append(tenants, one.Tenant), append(issuers, *cmp.Or(one.Issuer, new(string)))

@@ -26,7 +26,7 @@ type nodeState struct {
 	Error  string // why it has not answered
 }
 
-// silent describes a node that does not answer.
+// silent returns the health condition for a node that does not answer.
 func (m *nodeState) silent() health.Condition {
 	why := cmp.Or(m.Error, "this node has not met it since the start")
 	if m.onlyGossips() {
@@ -39,13 +39,14 @@ func (m *nodeState) silent() health.Condition {
 	return c
 }
 
-// onlyGossips reports whether the node is a voter that does not answer, although gossip has not given it up.
+// onlyGossips reports whether the node is a voter whose API does not answer, although gossip lists it as alive or
+// suspect.
 func (m *nodeState) onlyGossips() bool {
 	status := m.Member.GetStatus()
 	return m.Status == nil && m.Member.GetVoter() && (status == "alive" || status == "suspect")
 }
 
-// conditions returns what the node reports.
+// conditions returns the health conditions that the node reports about itself.
 func (m *nodeState) conditions() (l health.List) {
 	s := m.Status
 	for _, c := range s.GetConditions() {
@@ -57,7 +58,8 @@ func (m *nodeState) conditions() (l health.List) {
 		return l
 	}
 
-	// The node is healthy, or of a release before 0.7.
+	// The node is either healthy, or runs a release before 0.7, which reports no conditions. Derive them from the rest
+	// of its status.
 	coded := map[string]*revokdv1.NotReadyReason{}
 	for _, r := range s.GetNotReadyReasons() {
 		coded[r.GetMessage()] = r
@@ -66,6 +68,7 @@ func (m *nodeState) conditions() (l health.List) {
 		kind := cmp.Or(health.Named(coded[why].GetCode()), health.NotReady)
 		l.Add(health.Condition{Kind: kind, Public: why, Names: coded[why].GetNames()})
 	}
+
 	f := health.Figures{
 		Clock: s.GetClock(), Records: int(s.GetRecords()), RecordsLimit: int(s.GetRecordsLimit()),
 		Shapes: int(s.GetLiveShapes()), ShapesLimit: int(s.GetLiveShapesLimit()),
@@ -95,7 +98,8 @@ func (p problem) What() string {
 	return list(p.Nodes) + ": " + p.Public
 }
 
-// outside returns what only a look at all nodes shows, and the kinds of the nodes' own conditions that it replaces.
+// outside returns the conditions that follow from comparing all nodes, such as a lost quorum. replaced lists the
+// kinds of per-node conditions that they make redundant.
 func (c *states) outside() (l health.List, replaced []*health.Kind) {
 	lost := c.lost()
 	if lost != nil {
@@ -109,7 +113,8 @@ func (c *states) outside() (l health.List, replaced []*health.Kind) {
 	}
 
 	for _, m := range c.machines {
-		// The advice for a single voter needs a quorum. A node that has left on purpose counts only while it votes.
+		// Report a node that does not answer, unless it is already named in the lost quorum, or has left the cluster
+		// and no longer votes.
 		gone := !m.Member.GetVoter() && m.Member.GetStatus() == "left"
 		l.AddIf(m.Status == nil && !gone && !slices.Contains(lost, m.Name), m.silent())
 		l.AddIf(m.Status != nil && m.Status.GetReplication().GetVotersNumber() < c.newest,
@@ -118,7 +123,7 @@ func (c *states) outside() (l health.List, replaced []*health.Kind) {
 	return l, replaced
 }
 
-// problems returns what is wrong in the cluster, causes first.
+// problems returns what is wrong in the cluster, with causes sorted before their symptoms.
 func (c *states) problems() (found []problem) {
 	outside, replaced := c.outside()
 	for _, condition := range outside {
@@ -137,6 +142,7 @@ func (c *states) problems() (found []problem) {
 			}
 		}
 	}
+
 	slices.SortStableFunc(found, func(a, b problem) int { return health.Compare(a.Condition, b.Condition) })
 	return found
 }

@@ -45,6 +45,7 @@ func (c *Console) readFiles() error {
 		hash := hex.EncodeToString(sum[:6])
 		c.assets["/"+name] = asset{address: Path + "/" + name + "?" + hash, kind: kind, hash: hash, content: content}
 	}
+
 	names, err := files.ReadDir("pages")
 	if err != nil {
 		return err
@@ -67,11 +68,11 @@ func (c *Console) readFiles() error {
 // functions returns the functions that templates can call.
 func (c *Console) functions() template.FuncMap {
 	return template.FuncMap{
-		// In UTC; script.js converts it to local time.
+		// The time is rendered in UTC, and script.js converts it to local time.
 		"when":     when,
 		"ago":      func(t time.Time) string { return distance(t, c.cfg.Now()) }, // relative to now
 		"markdown": markdown,
-		"list":     list, // a, b and c
+		"list":     list,
 	}
 }
 
@@ -91,6 +92,7 @@ func distance(t, now time.Time) string {
 	if d < 0 {
 		d, format = -d, "in %s"
 	}
+
 	for _, unit := range []struct {
 		length time.Duration
 		name   string
@@ -105,7 +107,7 @@ func distance(t, now time.Time) string {
 	return "just now"
 }
 
-// list joins names: a, b and c.
+// list joins names as in "a, b and c".
 func list(names []string) string {
 	if n := len(names); n > 1 {
 		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]

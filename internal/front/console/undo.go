@@ -15,8 +15,8 @@ import (
 type undo struct {
 	Kind     revokdv1.RuleKind
 	Match    *revocation.Match // nil if the rule's claim values are not recorded
-	Records  []string          // the fingerprints of its records, from the page Blocks
-	Of       string            // whose rule it is, without ids: "a user"
+	Records  []string          // the fingerprints of its records, from the Blocks page
+	Of       string            // whose tokens the rule matches, without ids, such as "a user"
 	Compared string
 	Below    int64
 }
@@ -36,6 +36,7 @@ func undoOf(step *revokdv1.ExplainResponse_Step, claims *revocation.Claims) *und
 	if !refusesLogins(found) || step.GetActor() > 0 || claims == nil {
 		return nil
 	}
+
 	values := map[string]revocation.Value{}
 	for _, name := range found.GetClaims() {
 		values[name] = claims.Find(name)
@@ -63,7 +64,7 @@ func refusesLogins(r *revokdv1.Rule) bool {
 	return revocation.Rule{Class: classes[r.GetKind()], Shape: shape}.Stands()
 }
 
-// act returns the act that takes the rule back.
+// act returns the action that undoes the rule.
 func (u *undo) act() act {
 	switch u.Kind {
 	case revokdv1.RuleKind_RULE_KIND_BLOCK:
@@ -92,6 +93,7 @@ func (v *request) button(s subject, u *undo) (b *button, instead string) {
 		!v.may(admission.Unblock), !v.may(admission.Wide) && !v.cfg.Checker.Policy().Single(*u.Match):
 		return nil, "An administrator can take this back."
 	}
+
 	s.Undo = u
 	return &button{v.sealed("subject", s), a.Name, a.Text, u.Compared}, ""
 }
@@ -117,8 +119,8 @@ func (v *request) onlyBlock(s *subject) error {
 	return nil
 }
 
-// undoRequest builds the request that undoes a rule. It prefers claim values to record fingerprints: with the values,
-// the node also removes the auxiliary records for checks that have only some of the claims.
+// undoRequest builds the request that undoes a rule. It names the rule by its claim values if they are known, and
+// otherwise by its records' fingerprints. Given the values, the node also removes the rule's auxiliary records.
 func (v *request) undoRequest(u *undo, p *plan) (*revokdv1.RehearseRequest, error) {
 	var match *revokdv1.Match
 	var who *revokdv1.Who
@@ -128,6 +130,7 @@ func (v *request) undoRequest(u *undo, p *plan) (*revokdv1.RehearseRequest, erro
 		match, who = v.target(*u.Match)
 		records, p.Whom = nil, v.subjectOf(*u.Match).Whom()
 	}
+
 	p.Wide = false
 	if p.Name == actUnblock { // a withdrawal needs no checkbox, because the API asks for a confirmation
 		p.Wide = !strings.HasPrefix(u.Of, "a user")
@@ -137,6 +140,8 @@ func (v *request) undoRequest(u *undo, p *plan) (*revokdv1.RehearseRequest, erro
 		m := &revokdv1.UnblockRequest{Match: match, Who: who, Records: records, Reason: p.Reason, Comment: p.Comment}
 		return &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Unblock{Unblock: m}}, nil
 	}
+
+	// To withdraw a minimum version, the person must say which lower minimum, if any, replaces it.
 	m := &revokdv1.WithdrawRequest{Match: match, Who: who, Records: records, Comment: p.Comment}
 	p.Remains = strings.ToLower(strings.TrimSpace(v.form.Get("remains")))
 	switch n, err := strconv.ParseInt(p.Remains, 10, 64); {
@@ -159,6 +164,7 @@ func (v *request) undone(u *undo, now *finding) string {
 		f, err := revocation.ParseFingerprint(id)
 		return err == nil && v.cfg.Checker.IsStanding(f)
 	}
+
 	text := cmp.Or(map[revokdv1.RuleKind]string{
 		revokdv1.RuleKind_RULE_KIND_BLOCK: "The block is lifted",
 		revokdv1.RuleKind_RULE_KIND_BELOW: "The minimum is taken back",

@@ -10,7 +10,7 @@ import (
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
-// History has the words of the page Blocks, and a request for a confirmation is no refusal there.
+// History has the words of the Blocks page, and a request for a confirmation is no refusal there.
 func TestConsoleHistoryWords(t *testing.T) {
 	t.Parallel()
 	d := startDesk(t, acmeGrant)

@@ -25,7 +25,7 @@ const Path = "/v1/sync"
 const (
 	MaxTokens  = 100
 	MaxWait    = 10 * time.Second
-	MaxWaiting = 4096 // concurrent long polls; further ones return at once and are told to pause
+	MaxWaiting = 4096 // concurrent long polls; further ones return at once and tell the client to pause
 )
 
 // Front serves /v1/sync. It is also the collector of its metrics.
@@ -63,15 +63,19 @@ func (f *Front) sync(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	q.after = append(q.after, r.Header[server.HeaderAfter]...)
+
+	// A request is a long poll only if it asks for no verdict and awaits no write.
 	var pause time.Duration
 	if q.wait > 0 && len(q.tokens) == 0 && len(q.after) == 0 {
 		pause = f.wait(ctx, q)
 	}
+
 	req.Decoded() // start the latency metric here, to exclude the long poll
 	s := f.checker.Sync(ctx, q.from, q.after, q.tokens)
 	f.count(q, &s)
 	answer := f.encode(&s, pause)
 	req.Done(nil)
+
 	h := w.Header()
 	h["Content-Type"], h["Content-Length"] = typeJSON, []string{strconv.Itoa(len(answer))}
 	_, _ = w.Write(answer) // fails only if the caller has disconnected
@@ -88,11 +92,14 @@ func (f *Front) wait(ctx context.Context, q *question) time.Duration {
 		return longestPause
 	}
 	defer f.waiting.Free()
+
 	over := time.NewTimer(q.wait)
 	defer over.Stop()
-	// Not derived from ctx, which the fast path reuses for the next request.
+	// End the wait if the caller's credential ends. This context is not derived from ctx, because the fast path reuses
+	// ctx for the next request.
 	allowed, done := f.server.Guard.CallContext(context.Background(), server.RequestOf(ctx).Caller)
 	defer done()
+
 	select {
 	case <-next:
 		return f.pace.pause(time.Now())
@@ -106,6 +113,7 @@ func (f *Front) wait(ctx context.Context, q *question) time.Duration {
 	return 0
 }
 
+// count updates the metrics for one response.
 func (f *Front) count(q *question, s *service.SyncResult) {
 	if len(s.ChangedSlots) > 0 && s.ChangedSlots[0] == revocation.Everything && q.from.FeedID != "" {
 		if q.from.FeedID == s.FeedID {
@@ -114,6 +122,7 @@ func (f *Front) count(q *question, s *service.SyncResult) {
 			f.otherRun.Inc()
 		}
 	}
+
 	for i := range s.Results {
 		if s.Results[i].Lease.For > 0 {
 			f.leased.Inc()

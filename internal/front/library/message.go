@@ -20,6 +20,7 @@ import (
 // because the caller has verified the token, and a new login would not help.
 const causeMalformed = "malformed"
 
+// question is a decoded and validated request.
 type question struct {
 	from   service.Cursor
 	wait   time.Duration
@@ -36,6 +37,7 @@ var (
 	errToken  = refusal.Bad("tokens", "malformed", "object", "either signed, or payload with an optional key_id")
 )
 
+// message is the JSON body of a request.
 type message struct {
 	Run      string    `json:"run"`
 	Position uint64    `json:"position"`
@@ -44,6 +46,7 @@ type message struct {
 	Tokens   []vouched `json:"tokens"`
 }
 
+// vouched is a token whose signature the application has verified. It has either Signed or Payload.
 type vouched struct {
 	Signed  string  `json:"signed"`
 	Payload string  `json:"payload"`
@@ -56,6 +59,7 @@ func read(body *server.Body, size int64) (*question, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	m, ok := decodeQuickly(text)
 	if !ok {
 		m, ok = decode(text)
@@ -68,6 +72,7 @@ func read(body *server.Body, size int64) (*question, error) {
 	case len(m.Tokens) > MaxTokens:
 		return nil, errTokens
 	}
+
 	q := &question{
 		from: service.Cursor{FeedID: m.Run, Position: m.Position}, wait: time.Duration(m.Wait) * time.Millisecond,
 		after: m.After, tokens: make([]service.VerifiedToken, len(m.Tokens)),
@@ -148,6 +153,7 @@ func (f *Front) encode(s *service.SyncResult, pause time.Duration) []byte {
 	if s.HasPeers {
 		b = append(b, `,"cluster":true`...)
 	}
+
 	b = append(b, `,"features":[],"answers":[`...)
 	for i := range s.Results {
 		if i > 0 {
@@ -163,12 +169,13 @@ func (f *Front) appendAnswer(b []byte, a *service.LeasedResult) []byte {
 	if status == service.Invalid {
 		status, cause, hint = service.Unknown, causeMalformed, refusal.Of(a.Err).Message
 	}
+
 	b = append(append(append(b, `{"verdict":"`...), status.String()...), '"')
 	if cause != "" {
 		b = append(append(append(b, `,"cause":"`...), cause...), '"')
 	}
 	if hint != "" {
-		quoted, _ := json.Marshal(hint) // a string cannot fail
+		quoted, _ := json.Marshal(hint) // encoding a string cannot fail
 		b = append(append(b, `,"hint":`...), quoted...)
 	}
 	b = strconv.AppendInt(append(b, `,"keep_ms":`...), a.Lease.For.Milliseconds(), 10)

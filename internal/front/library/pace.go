@@ -6,19 +6,19 @@ import (
 )
 
 // Every new write ends the long polls of all clients, and each of them polls again. To avoid a thundering herd,
-// clients are told to pause, so that their polls arrive one turn (an interval) apart. Pauses delay revocations, so a
-// burst of up to freeTurns polls is not paused.
+// clients are told to pause, so that their polls arrive pollSpacing apart. Pauses delay revocations, so a burst of up
+// to freeTurns polls is not paused.
 const (
 	turn          = 400 * time.Microsecond
 	freeTurns     = 128
-	longestPause  = 500 * time.Millisecond // with two 1 s polls, fits the 2.5 s that a library trusts its cache
+	longestPause  = 500 * time.Millisecond // this plus two polls of 1 s is the 2.5 s that a library trusts its cache
 	stoppingPause = 100 * time.Millisecond
 )
 
 // pace is a leaky bucket that spaces out the clients' polls.
 type pace struct {
 	mu   sync.Mutex
-	next time.Time
+	next time.Time // the next free time for a poll; guarded by mu
 }
 
 // pause reserves the next free time for a poll, and returns how long the client must wait for it.

@@ -23,6 +23,7 @@ func (f *Front) introspect(w http.ResponseWriter, r *http.Request) {
 		refuse(w, refusal.Of(err), "invalid_request")
 		return
 	}
+
 	a := f.checker.Check(r.Context(), q)
 	req.Done(a.Err)
 	switch a.Status {
@@ -45,6 +46,7 @@ func describe(t *token.Token) map[string]any {
 	if json.Unmarshal([]byte(t.Payload), &claims) != nil { // cannot fail: the verifier has parsed it
 		return answer
 	}
+
 	for _, name := range echoed {
 		if v, ok := claims[name]; ok {
 			answer[name] = v
@@ -59,8 +61,10 @@ func describe(t *token.Token) map[string]any {
 			break
 		}
 	}
+
 	var bound struct{ JKT string }
-	if json.Unmarshal(claims["cnf"], &bound) == nil && bound.JKT != "" { // RFC 9449, section 6.2
+	// A token that is bound to a key's thumbprint has the type DPoP (RFC 9449, section 6.2).
+	if json.Unmarshal(claims["cnf"], &bound) == nil && bound.JKT != "" {
 		answer["token_type"] = "DPoP"
 	}
 	if t.Claims.IsRefresh() { // only access tokens have a type (RFC 6749, section 7.1)

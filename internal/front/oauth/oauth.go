@@ -53,7 +53,9 @@ func authorization(r *http.Request) []string {
 	case password == "":
 		return nil
 	}
-	if plain, err := url.PathUnescape(password); err == nil { // URL-encoded (RFC 6749, 2.3.1); a + is kept
+
+	// The password is URL-encoded (RFC 6749, section 2.3.1). PathUnescape leaves a literal + intact.
+	if plain, err := url.PathUnescape(password); err == nil {
 		password = plain
 	}
 	return []string{"Bearer " + password}
@@ -63,6 +65,7 @@ func authorization(r *http.Request) []string {
 // credential may revoke only what that credential allows. Revoking a refresh token revokes its whole session.
 func (f *Front) revoke(w http.ResponseWriter, r *http.Request) {
 	h, req := w.Header(), server.RequestOf(r.Context())
+
 	// Browser applications revoke their own tokens, so CORS allows every origin. That is safe without cookies.
 	h.Set("Access-Control-Allow-Origin", "*")
 	h.Set("Access-Control-Allow-Methods", http.MethodPost)
@@ -77,6 +80,8 @@ func (f *Front) revoke(w http.ResponseWriter, r *http.Request) {
 		req.RefuseMethod(r.Context(), w, http.MethodPost)
 		return
 	}
+
+	// Identify the client. Its secret may be in the form instead of a header.
 	form, unreadable := req.Body.Form()
 	sender := req.Sender
 	if secret := form.Get("client_secret"); secret != "" && !sender.HasSecret && !sender.Certified() {
@@ -90,6 +95,7 @@ func (f *Front) revoke(w http.ResponseWriter, r *http.Request) {
 		server.JSON(w, http.StatusUnauthorized, map[string]any{"error": "invalid_client"})
 		return
 	}
+
 	raw, err := server.OnlyValue(form, "token")
 	hinted := form.Get("token_type_hint") == "refresh_token"
 	receipt, err := f.writer.RevokeToken(r.Context(), req.Call, raw, hinted, cmp.Or(unreadable, err))
@@ -103,6 +109,8 @@ func (f *Front) revoke(w http.ResponseWriter, r *http.Request) {
 	server.MarkAuthenticated(r.Context())
 }
 
+// refuseRevocation responds to a revocation that has failed. refresh says whether the token seems to be a refresh
+// token.
 func refuseRevocation(w http.ResponseWriter, r refusal.Refusal, refresh bool) {
 	switch {
 	case r.Kind == "grant", r.Kind == "action":

@@ -51,6 +51,7 @@ func LogoutToken(t *token.Report, p *revocation.Policy, now int64) (l service.Pr
 	case !isID(t.Claims.Lookup("jti")):
 		return l, refusal.Bad("jti", "missing", "", "")
 	}
+
 	issued, err := inForce(claims, now)
 	switch session := t.Claims.Lookup(revocation.DefaultSessionClaim); {
 	case err != nil:

@@ -22,25 +22,27 @@ const (
 // fields are saved across restarts. They serve only to detect lost events: after a start, the whole backlog is read.
 type feed struct {
 	Read      int64 `json:"read"`      // when the list was last read, in Unix milliseconds
-	Newest    int64 `json:"newest"`    // the time of its first event then; 0 if it was empty
-	Retention int64 `json:"retention"` // how many milliseconds Keycloak keeps an event; 0: not known, or for ever
+	Newest    int64 `json:"newest"`    // the time of the newest event at that read; 0 if the list was empty
+	Retention int64 `json:"retention"` // how many milliseconds Keycloak keeps an event; 0 if unknown or unlimited
 
 	following bool             // the last poll of this process has succeeded
-	since     int64            // all earlier events have been returned; on Keycloak's clock
-	seen      map[string]int64 // the times of the returned events from since on, by id
-	// A deep read goes back to since, and so finds late events behind known ones. deepAt is when the last one was made,
-	// and deepNewest the time of the newest event then.
+	since     int64            // events before this time, on Keycloak's clock, need not be read again
+	seen      map[string]int64 // maps the key of each recently returned event to its time
+	// An ordinary read stops at a page that ends in a known event. A deep read pages all the way back to since, to find
+	// events that Keycloak saved late. deepAt is the time of the last deep read, and deepNewest that of its newest event.
 	deepAt, deepNewest int64
 }
 
-// read returns the events from oldest on that it has not returned before, newest first. query ends in ? or &. lost is
-// true if Keycloak may have deleted events that were never read.
+// read returns the events that it has not returned before, newest first, back to the time oldest. query is the URL
+// path, and must end in ? or &. lost is true if Keycloak may have deleted events that were never read.
 func (f *feed) read(
 	ctx context.Context, api *adminAPI, query string, oldest, now int64,
 ) (events []*realmEvent, lost bool, err error) {
 	resumed := !f.following || now-f.Read > settle.Milliseconds()
 	f.since = max(f.since, oldest)
 	deep, found := elapsed(f.deepAt, now), map[string]int64{}
+
+	// Page backwards in time, until the list ends or the rest of it is known.
 	var newest, last int64 // the times of the first and the last event that were looked at
 	atEnd := false
 	for first, size := 0, firstPage; ; first, size = first+size-pageOverlap, laterPage {
@@ -48,6 +50,7 @@ func (f *feed) read(
 		if err := api.get(ctx, fmt.Sprintf("%sfirst=%d&max=%d", query, first, size), &page); err != nil {
 			return nil, false, err
 		}
+
 		known := false
 		for _, e := range page {
 			if e == nil {
@@ -65,6 +68,8 @@ func (f *feed) read(
 			break
 		}
 	}
+
+	// Remember the new events. After a deep read, move since forward and forget the events before it.
 	if f.seen == nil {
 		f.seen = map[string]int64{}
 	}
@@ -76,15 +81,17 @@ func (f *feed) read(
 		maps.DeleteFunc(f.seen, func(_ string, at int64) bool { return at < f.since })
 	}
 
-	// Keycloak deletes the oldest events first. So nothing is lost while the newest one of the last read is there.
+	// Keycloak deletes the oldest events first. So no unread event is lost as long as the list still has the newest
+	// event of the previous read.
 	gone := f.Newest != 0 && atEnd && (last == 0 || last > max(f.Newest, oldest))
 	lost = resumed && (gone || f.Newest == 0 && f.Read != 0 && f.Retention > 0 && now-f.Read > f.Retention)
 	switch {
-	case gone && !resumed: // the API does not tell how long admin events are kept
+	case gone && !resumed: // estimate the retention, which the API does not report for admin events
 		f.Retention = max(now-f.Newest, 1)
 	case last != 0 && now-last > 2*f.Retention:
 		f.Retention = 0
 	}
+
 	f.Read, f.Newest, f.following = now, newest, true
 	return events, lost, nil
 }

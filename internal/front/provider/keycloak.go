@@ -38,6 +38,7 @@ func action(t *token.Report, p *revocation.Policy, now int64) (l service.Provide
 		a.Action != "LOGOUT" && a.Action != "PUSH_NOT_BEFORE" {
 		return l, refusal.Bad("action", "malformed", "", "LOGOUT or PUSH_NOT_BEFORE, as Keycloak sends them")
 	}
+
 	if notBefore, set := instant(a.NotBefore); set {
 		place, err := p.Find(revocation.Who{Client: revocation.String(a.Resource), Issuer: issuerValue(p, t.Issuer)})
 		if err != nil {
@@ -45,6 +46,7 @@ func action(t *token.Report, p *revocation.Policy, now int64) (l service.Provide
 		}
 		l = endUntil(service.ScopeDefault, min(notBefore, ends), now, place.Match)
 	}
+
 	for _, id := range a.KeycloakSessionIDs {
 		one, err := endSession(p, revocation.String(id), ends-actionLifetime.Milliseconds(), now, t.Issuer)
 		if err != nil {

@@ -24,9 +24,9 @@ const (
 // adminAPI calls the admin API of one realm as its service account.
 type adminAPI struct {
 	account      token.Keycloak
-	server, name string
+	server, name string // Keycloak's base URL, and the realm's path below it, such as /realms/shop
 	client       *http.Client
-	bearer       string
+	bearer       string // the service account's access token; empty if a login is needed
 }
 
 func newAdminAPI(i *token.Issuer) *adminAPI {
@@ -47,6 +47,7 @@ func (a *adminAPI) get(ctx context.Context, path string, answer any) error {
 	if a.bearer != "" && a.call(ctx, "/admin"+a.name+path, nil, answer) == nil {
 		return nil
 	}
+
 	a.bearer = ""
 	secret, err := readSecret(a.account.SecretFile)
 	if err != nil {
@@ -62,6 +63,7 @@ func (a *adminAPI) get(ctx context.Context, path string, answer any) error {
 	if err := a.call(ctx, a.name+"/protocol/openid-connect/token", form, &granted); err != nil {
 		return fmt.Errorf("the login of the service account has failed: %w", err)
 	}
+
 	a.bearer = granted.Token
 	if err := a.call(ctx, "/admin"+a.name+path, nil, answer); err != nil {
 		a.bearer = ""
@@ -81,6 +83,7 @@ func (a *adminAPI) call(ctx context.Context, path string, form url.Values, answe
 		return err
 	}
 	req.Header.Set(header, value)
+
 	res, err := a.client.Do(req)
 	if err != nil {
 		return err
@@ -89,6 +92,7 @@ func (a *adminAPI) call(ctx context.Context, path string, form url.Values, answe
 	if res.StatusCode != http.StatusOK {
 		return statusError(res.StatusCode)
 	}
+
 	b, err := io.ReadAll(io.LimitReader(res.Body, maxAnswer))
 	if err == nil && json.Unmarshal(b, answer) != nil { // the decoder's error could quote user data
 		err = errors.New("the answer is not the JSON of Keycloak, or is larger than 32 MiB")

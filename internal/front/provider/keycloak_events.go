@@ -17,21 +17,21 @@ type realmEvent struct {
 	ID   string
 	Time int64 // Unix milliseconds on Keycloak's clock
 
-	// An admin event.
+	// Fields of an admin event.
 	OperationType, ResourceType string
 	ResourcePath                string // relative to the realm, such as users/ID
 	Representation              representation
 
-	// A user event.
+	// Fields of a user event.
 	Type, ClientID, UserID, SessionID, Error string
 	Details                                  eventDetails
 
-	// What earlier events say about an admin event: see [realm.remember].
+	// [realm.remember] fills in these fields of an admin event from earlier events.
 	client, formerClient string // the client's name, and the one it had before if the event renames it
 	created              int64  // when the user was created, if that was recently
 
-	begun bool // see [errBegun]
-	waits int  // see [errEarly]
+	begun bool // the targets that need no lookup of logins were already sent for revocation; see [errBegun]
+	waits int  // how often the event was postponed with [errEarly]
 }
 
 type eventDetails struct {
@@ -54,10 +54,10 @@ type representation struct {
 	ClientID, Username, Name                    string
 	ProviderType                                string
 	Config                                      struct{ Enabled []string }
-	RealmRoles                                  []string // of a group
+	RealmRoles                                  []string // the roles, if the resource is a group
 
 	saved       bool // the event has a representation
-	offlineRole bool // it is, lists or has a role that grants offline tokens
+	offlineRole bool // the request names a role that grants offline tokens
 }
 
 // UnmarshalJSON reads the string in which Keycloak embeds the request.
@@ -66,10 +66,12 @@ func (r *representation) UnmarshalJSON(b []byte) error {
 	if err := json.Unmarshal(b, &text); err != nil {
 		return err
 	}
-	// Each resource has a form of its own, so a value of another type is no error.
+
+	// The request is an object for most resources, and a list for role mappings. Try both, and ignore the mismatch.
 	type fields representation
 	var roles []struct{ Name string }
 	_, _ = json.Unmarshal([]byte(text), (*fields)(r)), json.Unmarshal([]byte(text), &roles)
+
 	names := append([]string{r.Name}, r.RealmRoles...)
 	for _, role := range roles {
 		names = append(names, role.Name)
@@ -83,7 +85,7 @@ func (r *representation) UnmarshalJSON(b []byte) error {
 
 func isFalse(b *bool) bool { return b != nil && !*b }
 
-// resourceID finds the ids in a path. That of a federated user and the name of a client may contain slashes.
+// resourceID extracts the ids from a resource path. A federated user's id and a client's name may contain slashes.
 var resourceID = regexp.MustCompile(`^(users|sessions|clients|components|organizations|groups|realms|` +
 	`identity-provider/instances|ui-ext/role-mapping-delete/\w+)/(f:.+?|[^/]+)` +
 	`(/logout|/reset-password|/role-mappings/realm|` +
@@ -102,11 +104,11 @@ func (e *realmEvent) route() (route, id, inner string) {
 	return e.OperationType + " " + e.ResourceType + " " + path, id, inner
 }
 
-// harmlessPath finds the admin events about a user that are known to end no token.
+// harmlessPath matches the paths of those admin events about a user that are known to invalidate no token.
 var harmlessPath = regexp.MustCompile(`^users/.+/((credentials|federated-identity|vc)/.+|` +
 	`(execute-actions|reset-password|send-verify)-email/?)$`)
 
-// The errors for events after which Keycloak may reject tokens, and that do not say which.
+// These errors report an event that may invalidate tokens in Keycloak, but does not say which ones.
 var (
 	errWhichClient = refusal.Bad("client", "missing", "",
 		"an admin event of Keycloak has changed a client without naming it: "+
@@ -125,7 +127,7 @@ var (
 			"if it had earlier ones, set Not before of the realm")
 )
 
-// targets returns the tokens that an event ends. It may return both targets and an error.
+// targets returns the tokens that an event invalidates. It may return both targets and an error.
 //
 // All are cutoffs, also for a disabled user or client: Keycloak issues no new tokens meanwhile, and nothing has to be
 // undone when it is enabled again.
@@ -133,12 +135,14 @@ func (r *realm) targets(ctx context.Context, e *realmEvent) ([]target, error) {
 	if e.Type != "" {
 		return r.userTargets(ctx, e)
 	}
+
 	route, id, inner := e.route()
 	sent, user := &e.Representation, []target{{until: e.Time, user: id}}
-	// The id of a federated user and the name of a client may end in a slash, so a trailing one has two readings.
+	// A federated user's id may end in a slash. A trailing slash may thus belong to the id or not: revoke both ids.
 	if strings.HasPrefix(id, "f:") && strings.HasSuffix(e.ResourcePath, id+"/") {
 		user = append(user, target{until: e.Time, user: id + "/"})
 	}
+
 	switch route {
 	case "DELETE USER_SESSION sessions/*":
 		return []target{{until: e.Time, session: id}}, nil
@@ -158,7 +162,7 @@ func (r *realm) targets(ctx context.Context, e *realmEvent) ([]target, error) {
 			list = append(list, target{until: e.Time, user: id, client: inner + "/"})
 		}
 		return list, nil
-	case "DELETE ORGANIZATION_MEMBERSHIP organizations/*/members/*": // this deletes a managed member
+	case "DELETE ORGANIZATION_MEMBERSHIP organizations/*/members/*": // deletes the user if the organization manages it
 		return []target{{until: e.Time, user: inner}}, nil
 	case "UPDATE REALM users/*": // a partial import has replaced the user, and the event has only the new id
 		if sent.Username != "" {
@@ -203,17 +207,20 @@ var grantTypes = []string{
 }
 
 // offlineTargets is [realm.targets] for the events that may take offline_access away. Keycloak then rejects the access
-// tokens of offline sessions. Roles and groups inherit, so an event can show that it does this, but not the opposite.
+// tokens of offline sessions. An event may do so without naming that role, because other roles and groups can include
+// it.
 func (r *realm) offlineTargets(ctx context.Context, e *realmEvent) ([]target, error) {
 	route, id, _ := e.route()
-	someOf := func(query string) ([]target, error) { // a session may be older than all saved logins
+	// The saved logins may not reach back to the oldest session, so this always returns an error too.
+	someOf := func(query string) ([]target, error) {
 		list, err := r.offlineSessions(ctx, e, query)
 		return list, cmp.Or(err, error(errWhichOffline))
 	}
+
 	switch route {
 	case "DELETE REALM_ROLE_MAPPING users/*/role-mappings/realm", "DELETE GROUP_MEMBERSHIP users/*/groups/*",
 		"DELETE CLIENT_ROLE_MAPPING users/*/role-mappings/clients/*",
-		"DELETE REALM_ROLE_MAPPING ui-ext/role-mapping-delete/users/*", // the admin console, which may name no role
+		"DELETE REALM_ROLE_MAPPING ui-ext/role-mapping-delete/users/*", // from the admin console; may name no role
 		"DELETE CLIENT_ROLE_MAPPING ui-ext/role-mapping-delete/users/*":
 		if sent := &e.Representation; sent.saved && !sent.offlineRole {
 			return r.offlineSessions(ctx, e, "user="+url.QueryEscape(id))
@@ -229,15 +236,16 @@ func (r *realm) offlineTargets(ctx context.Context, e *realmEvent) ([]target, er
 			return nil, err
 		}
 		return someOf("client=" + url.QueryEscape(name))
-	case "DELETE REALM_ROLE ui-ext/role-mapping-delete/roles/*", // perhaps from the default role
+	case "DELETE REALM_ROLE ui-ext/role-mapping-delete/roles/*", // this may take offline_access from the default role
 		"DELETE CLIENT_ROLE ui-ext/role-mapping-delete/roles/*":
 		return someOf("")
 	case "UPDATE REALM groups/*", "UPDATE REALM realms/*": // a partial import has replaced a group or a role
 		return nil, r.doubtOffline(ctx, e)
 	}
+
 	switch {
 	case e.OperationType != "DELETE", !slices.Contains(grantTypes, e.ResourceType),
-		strings.HasPrefix(e.ResourcePath, "default-"): // a default only for new users or clients
+		strings.HasPrefix(e.ResourcePath, "default-"): // a changed default affects only new users or clients
 		return nil, nil
 	case e.Representation.offlineRole:
 		return someOf("")
@@ -245,8 +253,8 @@ func (r *realm) offlineTargets(ctx context.Context, e *realmEvent) ([]target, er
 	return nil, r.doubtOffline(ctx, e)
 }
 
-// doubtOffline is for everyday events that hardly ever end a token, and could end any offline one. A revocation would
-// interrupt all offline sessions each time, so the operator is told instead, if the realm uses them.
+// doubtOffline handles a routine event that could invalidate any offline token, but hardly ever does. Revoking would
+// interrupt all offline sessions each time. So it only returns an error for the operator, if the realm has any.
 func (r *realm) doubtOffline(ctx context.Context, e *realmEvent) error {
 	list, err := r.offlineSessions(ctx, e, "")
 	if len(list) > 0 {
@@ -255,8 +263,10 @@ func (r *realm) doubtOffline(ctx context.Context, e *realmEvent) error {
 	return err
 }
 
+// realmTargets is [realm.targets] for an update of the realm's settings.
 func (r *realm) realmTargets(ctx context.Context, e *realmEvent) (list []target, err error) {
-	if isFalse(e.Representation.RememberMe) { // USER_SESSION_DELETED follows for each, but minutes later
+	// Switching "Remember me" off ends the sessions that used it. Keycloak reports each of them, but only minutes later.
+	if isFalse(e.Representation.RememberMe) {
 		list, err = r.sessions(ctx, e, func(login *eventDetails) bool { return login.RememberMe == "true" })
 	}
 	if until := e.cutoff(); until != 0 {
@@ -265,7 +275,7 @@ func (r *realm) realmTargets(ctx context.Context, e *realmEvent) (list []target,
 	return list, err
 }
 
-// cutoff returns the time up to which an update of a realm or a client ends its tokens, or 0.
+// cutoff returns the issue time up to which an update of a realm or a client invalidates its tokens, or 0 for none.
 func (e *realmEvent) cutoff() int64 {
 	if isFalse(e.Representation.Enabled) {
 		return e.Time
@@ -274,6 +284,7 @@ func (e *realmEvent) cutoff() int64 {
 	return min(notBefore, e.Time)
 }
 
+// clientTargets is [realm.targets] for an update or a deletion of the client with this id.
 func (r *realm) clientTargets(ctx context.Context, e *realmEvent, id string) (list []target, err error) {
 	until, noAccount := e.cutoff(), isFalse(e.Representation.ServiceAccountsEnabled)
 	if e.OperationType == "DELETE" || e.ResourceType == "REALM" {
@@ -285,6 +296,7 @@ func (r *realm) clientTargets(ctx context.Context, e *realmEvent, id string) (li
 	if until == 0 && !noAccount {
 		return list, nil
 	}
+
 	name, err := r.clientName(ctx, e, id, errWhichClient)
 	if err != nil {
 		return list, err
@@ -292,6 +304,7 @@ func (r *realm) clientTargets(ctx context.Context, e *realmEvent, id string) (li
 	if until != 0 {
 		list = append(list, target{until: until, client: name})
 	}
+
 	if !noAccount {
 		return list, nil
 	}
@@ -311,12 +324,13 @@ var (
 	recentTypes = []string{"USER_DISABLED_BY_PERMANENT_LOCKOUT", sessionDeleted}
 )
 
-// sessionDeleted came with Keycloak 26.5.
+// sessionDeleted is the user event for a removed session. Keycloak has it since version 26.5.
 const sessionDeleted = "USER_SESSION_DELETED"
 
+// userTargets is [realm.targets] for a user event.
 func (r *realm) userTargets(ctx context.Context, e *realmEvent) (list []target, err error) {
 	add := func(t target) {
-		if t != (target{}) { // an event that names nobody must not end the whole realm
+		if t != (target{}) { // an empty target would revoke all tokens of the realm
 			t.until = e.Time
 			list = append(list, t)
 		}
@@ -331,6 +345,7 @@ func (r *realm) userTargets(ctx context.Context, e *realmEvent) (list []target, 
 			add(t)
 		}
 	}
+
 	switch d := &e.Details; e.Type {
 	case "LOGOUT":
 		if r.issuer.LogoutUser && e.UserID != "" {
@@ -341,13 +356,13 @@ func (r *realm) userTargets(ctx context.Context, e *realmEvent) (list []target, 
 		add(target{session: e.SessionID})
 	case "DELETE_ACCOUNT", "USER_DISABLED_BY_PERMANENT_LOCKOUT":
 		add(target{user: e.UserID})
-	case "CLIENT_UPDATE", "CLIENT_DELETE": // by client registration; an update does not say whether it disables
+	case "CLIENT_UPDATE", "CLIENT_DELETE": // from the client registration API; any update may have disabled the client
 		add(target{client: e.ClientID})
 	case "REVOKE_GRANT":
 		switch {
 		case d.RefreshTokenID != "":
 			atClient(login, d.RevokedClient)
-		case d.RevokedClient != "": // a consent
+		case d.RevokedClient != "": // the user has withdrawn the consent for a client
 			atClient(target{user: e.UserID}, d.RevokedClient)
 		default:
 			add(target{jti: d.TokenID})

@@ -10,15 +10,16 @@ import (
 	"time"
 )
 
-// Some events do not say which tokens they end. The saved logins then tell, as far as they reach back.
+// Some events do not say which tokens they invalidate. This file finds that out from the login events that Keycloak
+// still has, the "saved logins".
 
-// lookupTypes end no tokens. They are read only to understand another event.
+// lookupTypes are the types of user events that revoke nothing, and are read only to interpret another event.
 var lookupTypes = []string{"LOGIN", "CODE_TO_TOKEN", "CLIENT_LOGIN"}
 
 // maxLookup is the most events that one lookup reads.
 const maxLookup = 1000
 
-// errLookup makes an event wait for the next poll.
+// errLookup means that a query to Keycloak has failed. The event that needed it is retried in the next poll.
 var errLookup = errors.New("an event needs a lookup that Keycloak has not answered")
 
 // lookup returns the latest user events that fit a query, newest first.
@@ -62,12 +63,13 @@ func (r *realm) signsUp(ctx context.Context, e *realmEvent, user string) bool {
 		s.EventsExpiration > 0 && r.now-e.created >= s.EventsExpiration*1000 {
 		return false // a login might be missing from the events
 	}
+
 	all, err := r.lookup(ctx, "user="+url.QueryEscape(user))
 	return err == nil && len(all) < maxLookup &&
 		!slices.ContainsFunc(all, func(earlier realmEvent) bool { return earlier.precedes(e) })
 }
 
-// sessions returns the sessions that began before the event with a login that has certain details.
+// sessions returns the sessions that began before the event, with a login for whose details fits returns true.
 func (r *realm) sessions(ctx context.Context, e *realmEvent, fits func(*eventDetails) bool) ([]target, error) {
 	logins, err := r.latest(ctx, "LOGIN")
 	var list []target
@@ -79,8 +81,8 @@ func (r *realm) sessions(ctx context.Context, e *realmEvent, fits func(*eventDet
 	return list, err
 }
 
-// offlineSessions returns the offline sessions that began before the event: those that a query of user events finds or,
-// without one, those of the realm. Each is limited to its client, because other clients share its id.
+// offlineSessions returns the offline sessions that began before the event. query filters the user events to search;
+// if it is empty, the whole realm is searched. Each target names its client, because clients can share a session id.
 func (r *realm) offlineSessions(ctx context.Context, e *realmEvent, query string) (list []target, err error) {
 	var logins []realmEvent
 	if query == "" {
@@ -88,6 +90,7 @@ func (r *realm) offlineSessions(ctx context.Context, e *realmEvent, query string
 	} else {
 		logins, err = r.lookup(ctx, query)
 	}
+
 	for _, l := range logins {
 		t := target{until: e.Time, session: l.SessionID, client: l.ClientID}
 		if l.precedes(e) && l.SessionID != "" && l.Details.RefreshTokenType == "Offline" && !slices.Contains(list, t) {
@@ -97,23 +100,26 @@ func (r *realm) offlineSessions(ctx context.Context, e *realmEvent, query string
 	return list, err
 }
 
-// serviceAccount returns the tokens of a client's former service account. Only its logins tell the id of its user.
+// serviceAccount returns the tokens of a client's removed service account. The account's user id is taken from its
+// saved logins, because the event does not have it.
 func (r *realm) serviceAccount(ctx context.Context, e *realmEvent, client string) ([]target, error) {
 	logins, err := r.lookup(ctx, "type=CLIENT_LOGIN&client="+url.QueryEscape(client))
 	for _, l := range logins {
-		if l.precedes(e) && l.UserID != "" { // a later login is that of a new account
+		if l.precedes(e) && l.UserID != "" { // a login after the event belongs to a new service account
 			return []target{{until: e.Time, user: l.UserID}}, nil
 		}
 	}
+
+	// The login may lie beyond the limit of the lookup. To be safe, revoke all tokens of the client.
 	if len(logins) >= maxLookup {
 		return []target{{until: e.Time, client: client}}, nil
 	}
 	return nil, err
 }
 
-// reusedCode returns the tokens that Keycloak ends after an invalid authorization code: those of the session and the
-// client that the code was made for. Keycloak copies the session from the code into the event, so it counts only if it
-// has got tokens. Otherwise anybody could fill the table with made-up sessions.
+// reusedCode returns the tokens that Keycloak invalidates when an authorization code is reused: those of the code's
+// session and client. The event's session id comes from the unverified code, so it counts only if tokens were issued
+// for that session. Otherwise anybody could fill the store with revocations of made-up sessions.
 func (r *realm) reusedCode(ctx context.Context, e *realmEvent) (list []target, err error) {
 	exchanges, err := r.latest(ctx, "CODE_TO_TOKEN")
 	for _, x := range exchanges {
@@ -124,13 +130,13 @@ func (r *realm) reusedCode(ctx context.Context, e *realmEvent) (list []target, e
 		if x.ClientID == e.ClientID {
 			return []target{t}, nil
 		}
-		list = append(list, t) // the event names only the client that has presented the code
+		list = append(list, t) // the code may belong to this client, although another one has presented it
 	}
 	return list, err
 }
 
-// clientName returns the name that the tokens of a client have. Without one, the error is errLookup if the next poll
-// may find it, and otherwise unknown.
+// clientName returns the name that tokens use for the client with this internal id. If the name is not known, it
+// returns errLookup if a retry may help, and otherwise the error in the parameter unknown.
 func (r *realm) clientName(ctx context.Context, e *realmEvent, id string, unknown error) (string, error) {
 	if cmp.Or(e.client, r.Clients[id]) == "" {
 		r.listClients(ctx)

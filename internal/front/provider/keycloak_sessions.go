@@ -12,8 +12,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// An event names a user by Keycloak's id, and has milliseconds. A token may have another sub or none, and has whole
-// seconds. What both have in common is the session, so this file resolves an event to the user's sessions.
+// An event names a user by Keycloak's id, and its time has milliseconds. But a token may have a different sub or none,
+// and its iat has whole seconds. Only session ids match exactly, so this file resolves an event to the user's sessions.
 
 // sessionTypes are the user events with which a client joins or leaves a session. Failed logins are not among them, so
 // a stranger cannot push a user's logins out of a lookup.
@@ -23,17 +23,19 @@ var sessionTypes = []string{
 }
 
 const (
-	// saveDelay is how many milliseconds Keycloak may take from dating a token to saving its login.
+	// saveDelay is how many milliseconds may pass between a token's issue time and that of its login event.
 	saveDelay = 500
-	// maxWaits is how many polls an event may wait for the logins of its second, whatever the clocks say.
+	// maxWaits limits how often an event is postponed with errEarly, in case Keycloak's clock is ahead.
 	maxWaits = 3
 )
 
 // The errors that postpone an event.
 var (
-	// errBegun puts its lookup behind the other events of the round, which may be hundreds of disabled users.
+	// errBegun moves an event that needs a lookup to the end of the round, so that the lookup does not delay the other
+	// events' revocations.
 	errBegun = errors.New("only the tokens that the event names are revoked so far")
-	// errEarly makes it wait until its second is over, because an exemption cannot be added to a cutoff afterwards.
+	// errEarly postpones an event until the second in which it happened is over. A login later in that second must be
+	// exempt from the cutoff, and an exemption cannot be added afterwards.
 	errEarly = errors.New("more logins may follow in the second of the event")
 )
 
@@ -41,6 +43,8 @@ var (
 // an error.
 func (r *realm) resolve(ctx context.Context, e *realmEvent) (list []target, err error) {
 	named, err := r.targets(ctx, e)
+
+	// Lookups are slow. On the first pass, only revoke what is certain without them.
 	if !e.begun && slices.ContainsFunc(named, e.needsLogins) {
 		for _, t := range named {
 			list = append(list, e.certain(t))
@@ -63,12 +67,14 @@ func (r *realm) resolve(ctx context.Context, e *realmEvent) (list []target, err 
 	return list, err
 }
 
-// needsLogins reports whether a target of the event is a user, or a client that has revoked its refresh token.
+// needsLogins reports whether resolving t needs the user's saved logins. It does if t is a user, or a client whose
+// grant the event has revoked.
 func (e *realmEvent) needsLogins(t target) bool {
 	return t.user != "" || t.client != "" && t.client == e.Details.RevokedClient && e.UserID != ""
 }
 
-// certain returns the part of a target that ends whatever the saved logins say.
+// certain returns the part of t that can be revoked without reading the saved logins. If the user can log in again,
+// that excludes the event's own second, in which a new token may have been issued.
 func (e *realmEvent) certain(t target) target {
 	if t.user != "" && e.allowsLogin() {
 		t.until = t.until/1000*1000 - 1
@@ -76,12 +82,13 @@ func (e *realmEvent) certain(t target) target {
 	return t
 }
 
-// resolveUser ends the sessions of a user that began before the event, and spares those that began after it. The
-// cutoff for the user stays, for logins that Keycloak has not saved.
+// resolveUser returns targets for the user's sessions that began before the event, and a cutoff for the user that
+// exempts later sessions. The cutoff covers the logins that Keycloak has not saved.
 func (r *realm) resolveUser(ctx context.Context, e *realmEvent, user target) ([]target, error) {
-	lastLogin := e.Time/1000*1000 + 1000 + saveDelay // later ones have no token from the second of the event
+	// A login that is saved after lastLogin cannot have a token that was issued in the event's second.
+	lastLogin := e.Time/1000*1000 + 1000 + saveDelay
 	if e.allowsLogin() && r.now < lastLogin && e.waits < maxWaits && !r.failing {
-		if e.waits == 0 { // only the cutoff for the user has to wait
+		if e.waits == 0 { // the earlier sessions can be revoked at once
 			sessions, _, _ := r.userSessions(ctx, e, user.user, e.Time)
 			ended, _ := e.divide(sessions, user.client)
 			r.revokeAhead(ended)
@@ -100,13 +107,15 @@ func (r *realm) resolveUser(ctx context.Context, e *realmEvent, user target) ([]
 		return append([]target{user}, ended...), err
 	}
 
-	// A session only seems new if its first login is no longer saved. So earlier seconds get a cutoff that spares none.
+	// An old session looks new if Keycloak no longer has its first login. In case such a session is exempted, add a
+	// cutoff without exemptions for the seconds before the event.
 	earlier := e.certain(user)
 	copy(user.spared[:], spared)
 	return append([]target{earlier, user}, ended...), nil
 }
 
-// divide returns the sessions that the event ends, at one client or at all, and the ids of those that it spares.
+// divide splits sessions into targets for those that the event ends, and the ids of those that stay valid. If client
+// is not empty, the event concerns only that client.
 func (e *realmEvent) divide(sessions []*session, client string) (ended []target, spared []string) {
 	for _, s := range sessions {
 		switch {
@@ -127,7 +136,8 @@ func (e *realmEvent) allowsLogin() bool {
 		e.ResourceType == "GROUP_MEMBERSHIP" || slices.Contains(grantTypes, e.ResourceType)
 }
 
-// resolveGrant adds what ends with the refresh token that a client has revoked.
+// resolveGrant returns grant, the target of a client's revoked refresh token, and the tokens of other clients that
+// Keycloak invalidates with it.
 func (r *realm) resolveGrant(ctx context.Context, e *realmEvent, grant target) ([]target, error) {
 	sessions, _, err := r.userSessions(ctx, e, e.UserID, e.Time)
 	if at := slices.IndexFunc(sessions, func(s *session) bool { return s.id == grant.session }); at >= 0 {
@@ -147,6 +157,7 @@ func (r *realm) userSessions(
 	types := slices.DeleteFunc(slices.Clone(sessionTypes), r.settings.lacks)
 	events, err := r.lookup(ctx, url.Values{"user": {user}, "type": types}.Encode())
 
+	// Replay the user's events, oldest first, to rebuild the state of each session.
 	byID := map[string]*session{}
 	for _, saved := range slices.Backward(events) {
 		if saved.Time > until || saved.key() == e.key() {
@@ -162,7 +173,8 @@ func (r *realm) userSessions(
 
 		switch d := &saved.Details; {
 		case !saved.precedes(e):
-		case saved.Type == "REVOKE_GRANT" && d.RefreshTokenID == "": // a consent or an access token, of any session
+		case saved.Type == "REVOKE_GRANT" && d.RefreshTokenID == "":
+			// A consent or an access token was revoked, which may concern any of the sessions.
 			for _, s := range sessions {
 				s.leave(&saved, d.RevokedClient)
 			}
@@ -171,6 +183,8 @@ func (r *realm) userSessions(
 		}
 	}
 
+	// The saved logins reach back far enough if the user is new, or if Keycloak keeps them for a session's whole
+	// lifetime and has one from before the event.
 	lifetime := cmp.Or(r.issuer.MaxSessionLifetime, revocation.DefaultMaxSessionLifetime).Milliseconds()
 	expire := r.settings.EventsExpiration > 0 && r.settings.EventsExpiration*1000 < lifetime
 	reachBack := e.created != 0 || !expire && len(sessions) > 0 && !sessions[0].later
@@ -183,12 +197,13 @@ type clients map[string]bool
 // under it.
 type session struct {
 	id              string
-	online, offline clients // those that keep each of the two alive
-	exchanged       clients // those that got only an access token, by token exchange, which ends with the session
-	later           bool    // it began after the event that is being resolved
-	over            bool    // an earlier event has ended all its tokens
+	online, offline clients // the clients that keep the online and the offline session alive
+	exchanged       clients // the clients that got only an access token, by token exchange; it ends with the session
+	later           bool    // the session began after the event that is being resolved
+	over            bool    // an earlier event has invalidated all tokens of the session
 }
 
+// replay updates the session with one of its saved events.
 func (s *session) replay(e *realmEvent) {
 	s.over = false
 	switch d := &e.Details; {
@@ -199,7 +214,8 @@ func (s *session) replay(e *realmEvent) {
 		s.leave(e, d.RevokedClient)
 	case d.RefreshTokenType == "Offline":
 		s.offline[e.ClientID] = true
-		delete(s.online, e.ClientID) // no event says whether it stays there, and this assumption ends more tokens
+		// No event says whether the client also stays in the online session. Assume not, which revokes more tokens.
+		delete(s.online, e.ClientID)
 	case e.Type == "TOKEN_EXCHANGE" && d.RefreshTokenType == "":
 		s.exchanged[e.ClientID] = true
 	case e.Type != "IMPERSONATE":
@@ -212,7 +228,9 @@ func (s *session) replay(e *realmEvent) {
 func (s *session) leave(e *realmEvent, client string) (list []target) {
 	kind, joined := e.Details.RefreshTokenType, s.online[client] || s.offline[client]
 	isConsent := kind == "" && e.Details.TokenID == ""
-	online := kind == "Refresh" || kind == "Offline" && s.online[client] // an online session outlives its last consent
+
+	// Decide which of the two sessions the event can remove. Revoking a consent never removes the online session.
+	online := kind == "Refresh" || kind == "Offline" && s.online[client]
 	offline := kind == "Offline" || isConsent && s.offline[client]
 
 	for name := range strings.SplitSeq(client+","+e.Details.ExchangedClients, ",") {
@@ -225,7 +243,9 @@ func (s *session) leave(e *realmEvent, client string) (list []target) {
 	switch removed := online && len(s.online) == 0 || offline && len(s.offline) == 0; {
 	case removed && joined && len(s.online)+len(s.offline) == 0:
 		return []target{s.target(e, "")}
-	case removed: // the id lives on in the other session, or may have clients whose logins are no longer saved
+	case removed:
+		// Revoke only the exchanged tokens. The session id may still be in use: by the other one of the two sessions,
+		// or by clients whose logins are no longer saved.
 		for _, name := range slices.Sorted(maps.Keys(s.exchanged)) {
 			list = append(list, s.target(e, name))
 		}

@@ -13,7 +13,7 @@ type target struct {
 	user, username, session, client, jti string
 
 	spared   [revocation.MaxKeeps]string // sessions of the user that stay valid
-	inferred bool                        // the session is from the saved logins, and may get valid tokens later
+	inferred bool                        // the session was found in the saved logins; its later tokens must stay valid
 }
 
 // logout returns the revocations for a target.
@@ -32,6 +32,7 @@ func (t target) logout(issuer string, p *revocation.Policy, now int64) (service.
 		matches = make([]revocation.Match, 1)
 		matches[0], err = matchOf(p, issuer, claim, value)
 	}
+
 	scope := service.ScopeUser
 	switch {
 	case t.jti != "":

@@ -31,6 +31,7 @@ func clerk(e document, wide bool, _ int64) *rule {
 	if e.text(when) == "" {
 		when = "/data/updated_at"
 	}
+
 	switch e.text("/type") {
 	case "session.ended", "session.removed", "session.revoked":
 		if wide && e.text("/data/user_id") != "" {
@@ -61,14 +62,15 @@ func supabase(e document, _ bool, now int64) *rule {
 	return nil
 }
 
-// PostgreSQL's timestamps outside the years 1 to 9999.
+// These match PostgreSQL's timestamps outside the years 1 to 9999.
 var (
 	farPast   = regexp.MustCompile(`^-infinity$| BC$`)
 	farFuture = regexp.MustCompile(`^infinity$|^[1-9]\d{4,}-`)
 )
 
-// supabaseBan returns the rule for a user who is banned now. banned_until stays set after a ban has ended. A ban in SQL
-// may leave updated_at alone, so the cutoff is the present: a banned user gets no tokens in between.
+// supabaseBan returns the rule for a user who is banned now, or nil. banned_until stays set after a ban has ended. The
+// cutoff is the current time, because a ban made in SQL may not change updated_at. That revokes no valid token, as a
+// banned user gets no new ones.
 func supabaseBan(e document, now int64) *rule {
 	const field = "/record/banned_until"
 	text := e.text(field)
@@ -77,7 +79,7 @@ func supabaseBan(e document, now int64) *rule {
 	case text == "", farPast.MatchString(text), dated && until <= now:
 		return nil
 	case !dated && !farFuture.MatchString(text):
-		return &rule{User: "/record/id", Time: field} // which is refused, because that is no time
+		return &rule{User: "/record/id", Time: field} // endByRule reports the malformed time
 	case updated > now && updated < now+revocation.MaxAheadReported.Milliseconds()-1000: // Supabase's clock is ahead
 		return &rule{User: "/record/id", Time: "/record/updated_at"}
 	}
@@ -99,6 +101,8 @@ func rulesFor(from *token.Issuer, e document, now int64) (rules []rule) {
 	case len(w.Rules) == 0:
 		return []rule{{User: "/user", Time: "/time"}}
 	}
+
+	// Keep the configured rules whose conditions all hold.
 	return slices.DeleteFunc(slices.Clone(w.Rules), func(r rule) bool {
 		for pointer, want := range r.If {
 			if !slices.Contains(choices(want), e.text(pointer)) {
@@ -147,6 +151,7 @@ func validRule(r rule) error {
 		}
 		pointers = append(pointers, pointer)
 	}
+
 	switch {
 	case (r.User == "") == (r.Session == ""):
 		return errors.New("conflict: want either user or session")
@@ -170,6 +175,7 @@ func webhook(
 	if !json.Valid(body) || d.Decode(&all) != nil {
 		return l, refusal.Bad("body", "malformed", "", "JSON")
 	}
+
 	for _, e := range listOf(all) {
 		if _, ok := e.(map[string]any); !ok {
 			return l, refusal.Bad("body", "malformed", "", "an object, or a list of objects")
@@ -186,6 +192,7 @@ func webhook(
 	return l, nil
 }
 
+// endByRule returns the revocations that a rule derives from an event. sent is when the webhook was sent.
 func endByRule(
 	r rule, e document, issuer string, p *revocation.Policy, sent, now int64,
 ) (service.ProviderLogout, error) {
@@ -198,7 +205,7 @@ func endByRule(
 		return denySession(p, revocation.String(id), issuer)
 	case r.Final: // the user is gone for good, so also revoke tokens dated slightly ahead by a fast clock
 		when = max(sent, now) + revocation.MaxAhead.Milliseconds()
-	case r.Time == "": // only in a built-in mapping
+	case r.Time == "": // only built-in mappings have rules with neither Time nor Final
 		when = max(sent, now)
 	case !dated || when > now+maxAge.Milliseconds():
 		const limit = "the time of the event, at most 5 min ahead: seconds, milliseconds, or RFC 3339"
@@ -206,6 +213,7 @@ func endByRule(
 	case r.Session != "":
 		return endSession(p, revocation.String(id), when, now, issuer)
 	}
+
 	matches, err := userMatches(p, issuer, id)
 	return endUntil(service.ScopeUser, when, now, matches...), err
 }
@@ -227,6 +235,7 @@ func (d document) text(pointer string) string {
 			v = members[unescape.Replace(name)]
 		}
 	}
+
 	switch v := v.(type) {
 	case string, json.Number, bool:
 		return fmt.Sprint(v)

@@ -35,6 +35,7 @@ func inForce(claims object, now int64) (int64, error) {
 	if claims["exp"] == nil {
 		ends, ok = issued+maxAge.Milliseconds(), true
 	}
+
 	switch {
 	case err != nil:
 	case !ok:
@@ -66,6 +67,7 @@ func eventTime(b json.RawMessage) (ms int64, ok bool) {
 	return ms, err == nil && ms >= firstSecond*1000 && ms < lastSecond*1000
 }
 
+// order returns the write request for r, marked as a logout that a provider has reported.
 func order(scope service.Scope, r revocation.Request) service.WriteRequest {
 	r.Reason, r.Reported = revocation.ReasonLogout, true
 	return service.WriteRequest{Request: r, Target: service.ByPrepared, Scope: scope}

@@ -81,7 +81,8 @@ type receiver struct {
 
 // Front answers identity providers. It is also the collector of its metrics.
 type Front struct {
-	// StateDir is where the position in the events of each realm is kept; empty: nowhere. Set it before Run.
+	// StateDir is the directory that stores how far each realm's events were read. If it is empty, nothing is stored.
+	// Set it before Run.
 	StateDir string
 
 	checker *service.Checker
@@ -109,6 +110,7 @@ func (f *Front) handler(kind receiver) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, req := r.Context(), server.RequestOf(r.Context())
 		req.Untrusted = true // treat the sender as unauthenticated: anybody can replay a message
+
 		var l service.ProviderLogout
 		body, err := req.Body.Text(r.ContentLength)
 		if err == nil {
@@ -117,6 +119,7 @@ func (f *Front) handler(kind receiver) http.HandlerFunc {
 		if l.Issuer != nil {
 			req.Caller = access.Issuer(l.Issuer.Name)
 		}
+
 		if err != nil {
 			req.Refuse(ctx, err)
 		} else {
@@ -126,7 +129,8 @@ func (f *Front) handler(kind receiver) http.HandlerFunc {
 		if req.Done(err) != nil {
 			f.refused(err)
 		}
-		if errors.Is(err, refusal.ErrOverload) { // name the limit, which other answers with this status do not
+
+		if errors.Is(err, refusal.ErrOverload) { // unlike other 503 responses, this one says which limit was reached
 			body := map[string]string{"error": "temporarily_unavailable", "error_description": refusal.Of(err).Message}
 			server.JSON(w, http.StatusServiceUnavailable, body)
 			return
@@ -158,7 +162,7 @@ func (f *Front) write(
 	return all, nil
 }
 
-// applyLogout is like [Front.write], but also judges and counts the outcome.
+// applyLogout is like [Front.write], but also counts the logout, and returns an error if it may leave tokens valid.
 func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.ProviderLogout, h http.Header) error {
 	all, err := f.write(ctx, by, l, h)
 	if err != nil {
@@ -168,11 +172,12 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Prov
 		f.writer.CountIgnored(by)
 		return nil
 	}
-	if !slices.ContainsFunc(all, service.IsInForce) { // it is so old that all its tokens have expired
+	if !slices.ContainsFunc(all, service.IsInForce) { // the logout is so old that all its tokens have expired
 		return nil
 	}
+
 	// Return an error if an event seems to match no token. Its revocations have been stored anyway, because matching
-	// tokens may exist that this node has not seen. l.Ends divides the results by event.
+	// tokens may exist that this node has not seen. l.EventEndIndexes divides the results by event.
 	var miss error
 	from := 0
 	for _, to := range append(l.EventEndIndexes, len(all)) {
@@ -184,6 +189,7 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Prov
 	if unnamed := errors.Is(miss, errUnnamed); unnamed || onlySessions(l.Requests) {
 		f.namesSessions(l, !unnamed)
 	}
+
 	switch {
 	case miss != nil:
 		return miss

@@ -19,24 +19,24 @@ type realm struct {
 	issuer      *token.Issuer
 	api         *adminAPI
 	refetchKeys func()
-	revokeAhead func([]target) // may fail, because the same targets follow when their event is resolved
+	revokeAhead func([]target) // revokes on a best-effort basis; the targets are revoked again once they are resolved
 
 	settings   eventSettings
 	failing    bool             // the last poll could not read everything
-	pending    []*realmEvent    // read and not yet applied
+	pending    []*realmEvent    // the events that were read and not yet applied
 	created    map[string]int64 // when new users were created, by id
 	incomplete int64            // user events up to this time may have been deleted, or not saved
-	probed     int64            // see [realm.probeTypes]
-	unresolved int64            // the time of the latest event for which the saved logins may not have sufficed
-	allEnded   int64            // all tokens up to this time have expired or are revoked
+	probed     int64            // when [realm.probeTypes] last queried Keycloak
+	unresolved int64            // the time of the latest event whose sessions may be missing from the saved logins
+	allEnded   int64            // all tokens issued up to this time have expired or are revoked
 
-	// These hold for one poll.
-	now     int64
-	early   bool                    // an event waits: see [errEarly]
-	stalled bool                    // a lookup has timed out, and the other events must not each wait as long
-	listed  bool                    // the clients have been asked for
-	listErr error                   // of that request
-	byType  map[string][]realmEvent // see [realm.latest]
+	// The state of the current poll.
+	now     int64                   // when the poll began, in Unix milliseconds
+	early   bool                    // an event was postponed with [errEarly]
+	stalled bool                    // a lookup has timed out, so further lookups fail at once
+	listed  bool                    // the list of clients was requested
+	listErr error                   // the error from requesting the list of clients
+	byType  map[string][]realmEvent // caches the results of [realm.latest] by event type
 }
 
 func newRealm(i *token.Issuer, s realmState) *realm {
@@ -53,11 +53,15 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 	if r.failing {
 		r.Admin.following, r.User.following = false, false
 	}
+
+	// Reset the state of the poll. It counts as failed until both feeds have been read.
 	r.now, r.listed, r.byType, r.failing = now, false, map[string][]realmEvent{}, true
 	r.early, r.stalled, r.allEnded = false, false, max(r.allEnded, oldest)
 	if r.Gap.To < oldest {
 		r.Gap = gap{}
 	}
+
+	// Check that the realm saves the needed events. A period in which it did not is recorded as a gap.
 	settings := eventSettings{
 		AdminEventsEnabled: new(false), AdminEventsDetailsEnabled: new(false), EventsEnabled: new(false),
 		lacking: r.settings.lacking,
@@ -72,6 +76,7 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 	}
 	r.Off = off != nil
 
+	// Read the admin events.
 	before := r.Admin
 	events, err := r.readFeed(ctx, &r.Admin, "/admin-events?", oldest)
 	if err != nil {
@@ -79,7 +84,7 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 	}
 	for _, e := range slices.Backward(events) {
 		r.remember(e)
-		// The settings may be right again, and have been wrong between two polls or while the node was down.
+		// Saving may have been switched off and on again since the last poll. Only the admin events reveal that gap.
 		route, _, _ := e.route()
 		wrong := changesSettings(route) && (!e.Representation.saved || e.Representation.check() != nil)
 		if wrong && before.Read != 0 && e.Time > before.Newest {
@@ -91,6 +96,7 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 		r.listClients(ctx)
 	}
 
+	// Read the user events, of those types that Keycloak knows and saves.
 	r.probeTypes(ctx, resumed)
 	unsaved := func(name string) bool { return !r.settings.saves(name) || r.settings.lacks(name) }
 	if types := slices.DeleteFunc(slices.Concat(neededTypes, usualTypes, optionalTypes), unsaved); len(types) > 0 {
@@ -107,6 +113,7 @@ func (r *realm) readFeed(ctx context.Context, f *feed, query string, oldest int6
 	if lost {
 		r.Gap.add(from, r.now, gapDeleted)
 		r.incomplete = max(r.incomplete, r.now)
+
 	}
 	if len(events) > 0 {
 		r.pending = slices.Concat(events, r.pending)
@@ -127,8 +134,8 @@ func changesSettings(route string) bool {
 	return route == "UPDATE REALM " || route == "UPDATE REALM events/config"
 }
 
-// remember notes what an admin event says about later ones, and adds to it what earlier ones have said. It must see
-// the events oldest first.
+// remember records the new users, client names and settings changes that an admin event reports, and annotates the
+// event with what earlier ones have reported. It must be called for the oldest event first.
 func (r *realm) remember(e *realmEvent) {
 	sent := &e.Representation
 	switch route, id, _ := e.route(); {
@@ -138,7 +145,7 @@ func (r *realm) remember(e *realmEvent) {
 		e.created = r.created[id]
 	case changesSettings(route):
 		r.incomplete = max(r.incomplete, e.Time)
-	case e.ResourceType == "COMPONENT": // it may be a signing key
+	case e.ResourceType == "COMPONENT": // the changed component may be a signing key
 		r.refetchKeys()
 	case strings.HasSuffix(route, " clients/*") && (e.ResourceType == "CLIENT" || e.ResourceType == "REALM"):
 		e.client = cmp.Or(sent.ClientID, r.Clients[id])
@@ -160,7 +167,7 @@ const maxRound = 500
 // the event stays pending. apply reports whether it should be called again without a pause.
 func (r *realm) apply(ctx context.Context, revoke func([]target, error) bool) (more bool) {
 	round := slices.Clone(r.pending[:min(len(r.pending), maxRound)])
-	clear(r.pending[:len(round)]) // lets go of the events, which share an array with the rest of the queue
+	clear(r.pending[:len(round)]) // otherwise the queue's array would keep these events from being collected
 	r.pending = r.pending[len(round):]
 	more = len(r.pending) > 0
 
@@ -178,11 +185,13 @@ func (r *realm) apply(ctx context.Context, revoke func([]target, error) bool) (m
 			round = append(round, e)
 			continue
 		}
+
 		early := errors.Is(err, errEarly)
 		if early || ctx.Err() != nil || (len(list) > 0 || err != nil) && !revoke(list, err) {
 			r.pending, r.early, more = append(r.pending, e), r.early || early, false
 			continue
 		}
+
 		// A cutoff for the whole realm also ends the tokens that lost events would have ended.
 		if at := slices.IndexFunc(list, func(t target) bool { return t == target{until: t.until} }); at >= 0 {
 			r.allEnded = max(r.allEnded, list[at].until+999)
@@ -194,7 +203,7 @@ func (r *realm) apply(ctx context.Context, revoke func([]target, error) bool) (m
 	return more
 }
 
-// link returns what the operator should know after a poll.
+// link returns the realm's status after a poll, for the node's health conditions.
 func (r *realm) link() link {
 	return link{
 		gap: r.Gap, unsaved: r.settings.unsaved(), old: r.settings.lacks(sessionDeleted) && !r.failing,

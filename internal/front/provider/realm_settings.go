@@ -11,10 +11,10 @@ import (
 // eventSettings says which events a realm saves. In an update, nil means unchanged.
 type eventSettings struct {
 	AdminEventsEnabled, AdminEventsDetailsEnabled, EventsEnabled *bool
-	EnabledEventTypes                                            []string // empty: Keycloak's defaults
-	EventsExpiration                                             int64    // of user events, in seconds; 0: never
+	EnabledEventTypes                                            []string // if empty, Keycloak's default types are saved
+	EventsExpiration                                             int64    // how many seconds user events are kept; 0 means forever
 
-	lacking []string // see [realm.probeTypes]
+	lacking []string // the event types that this version of Keycloak does not know; see [realm.probeTypes]
 }
 
 func (s *eventSettings) lacks(userEvent string) bool { return slices.Contains(s.lacking, userEvent) }
@@ -44,7 +44,7 @@ func (s *eventSettings) check() error {
 	return nil
 }
 
-// unsaved returns the other types of user events that are of use, and that the realm could save but does not.
+// unsaved lists the useful, but not required, types of user events that Keycloak knows and the realm does not save.
 func (s *eventSettings) unsaved() string {
 	types := slices.DeleteFunc(slices.Concat(usualTypes, optionalTypes, lookupTypes), s.lacks)
 	return strings.Join(slices.DeleteFunc(types, s.saves), ", ")
@@ -60,11 +60,12 @@ func (r *realm) probeTypes(ctx context.Context, resumed bool) {
 
 	var lacking []string
 	for _, name := range recentTypes {
-		// The date saves Keycloak a search. It refuses with 500, which a proxy may turn into another status.
+		// A date in the future keeps the query cheap. Keycloak answers an unknown type with 500, but any error status
+		// counts, because a proxy may change it.
 		err := r.api.get(ctx, "/events?max=1&dateFrom=2999-01-01&type="+name, new([]struct{}))
 		if errors.As(err, new(statusError)) {
 			lacking = append(lacking, name)
-		} else if r.settings.lacks(name) { // after an upgrade or a passing fault, read the events that were left out
+		} else if r.settings.lacks(name) { // the type has become available, so read its past events too
 			r.User.rewind()
 		}
 	}

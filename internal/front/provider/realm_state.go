@@ -19,7 +19,7 @@ type realmState struct {
 	User    feed              `json:"user"`
 	Off     bool              `json:"off"` // at the last poll, the realm did not save all events
 	Gap     gap               `json:"gap"`
-	Clients map[string]string `json:"clients"` // the names that tokens have, by the ids that admin events have
+	Clients map[string]string `json:"clients"` // maps a client's id in admin events to its name in tokens
 }
 
 const realmStateVersion = 1
@@ -68,11 +68,13 @@ func (s realmState) write(path string) error {
 	if path == "" {
 		return nil
 	}
+
 	s.Version = realmStateVersion
 	b, err := json.Marshal(s)
 	if err != nil {
 		return err
 	}
+
 	if err := atomicfile.MkdirAll(filepath.Dir(path)); err != nil {
 		return err
 	}

@@ -61,25 +61,28 @@ func signals(t *token.Report, p *revocation.Policy, now int64) (l service.Provid
 	if err != nil {
 		return l, err
 	}
+
 	for name, b := range events {
 		var e event
 		if json.Unmarshal(b, &e) != nil || string(b) == "null" {
 			return l, refusal.Bad("events", "malformed", "", "objects")
 		}
 		name, known := strings.CutPrefix(name, eventPrefix)
-		// Adding a credential is no logout.
+		// Skip the events that revoke nothing. A credential-change that only adds a credential is one of them.
 		if !known || !slices.Contains(endingEvents, name) || e.ChangeType == "create" {
 			continue
 		}
 		if e.Subject == nil && (json.Unmarshal(claims["sub_id"], &e.Subject) != nil || e.Subject == nil) {
 			return l, refusal.Bad("sub_id", "missing", "", "an object")
 		}
+
 		when := issued
 		for _, stated := range []json.RawMessage{claims["toe"], e.Timestamp} {
 			if ms, ok := eventTime(stated); ok {
 				when = min(ms, issued) // an event cannot happen after its report
 			}
 		}
+
 		one, err := endSubject(t, *e.Subject, strings.HasSuffix(name, "/session-revoked"), p, when, now)
 		if err != nil {
 			return l, err
@@ -99,6 +102,7 @@ func endSubject(
 	if s.Session != nil && (s.Session.ID == allSessions || s.Session.ID == "") {
 		s.Session = nil
 	}
+
 	switch {
 	case s.Format == "jwt_id" && !slices.Contains(speaksFor(t, p), s.Iss):
 		return service.ProviderLogout{}, errSubject
@@ -126,6 +130,7 @@ func answerSignals(w http.ResponseWriter, err error) {
 	case "signature", "unknown_key", "algorithm":
 		code = "invalid_key"
 	}
+
 	switch {
 	case err == nil:
 		w.WriteHeader(http.StatusAccepted)

@@ -12,7 +12,7 @@ import (
 // streamUpdated announces a stream's new status: enabled, paused or disabled (Shared Signals Framework 1.0, 8.1.5).
 const streamUpdated = eventPrefix + "ssf/event-type/stream-updated"
 
-// stopped says for a status why events are missed.
+// stopped maps each status of a stopped stream to the error that the operator sees.
 var stopped = map[string]error{
 	"paused":   errors.New("the provider has paused the stream: enable it there"),
 	"disabled": errors.New("the provider has disabled the stream, and drops its events: enable it there"),
@@ -20,20 +20,20 @@ var stopped = map[string]error{
 
 // stream is what the newest message of a transmitter says about its stream.
 type stream struct {
-	issued  int64 // in Unix milliseconds
-	stopped error
+	issued  int64 // the message's iat, in Unix milliseconds
+	stopped error // why the stream is stopped; nil if it is running
 }
 
-// noteStream records whether a message stops its stream. Any later message shows that events arrive again: the one
-// that enables the stream may go to another node, and a stream that replaces it has another id. Older messages change
-// nothing, because anybody can replay them.
+// noteStream records whether a message reports its stream as stopped. Any newer message marks the stream as running
+// again, because the explicit "enabled" message may go to another node, or a new stream may replace the old one. Older
+// messages are ignored, because anybody can replay them.
 func (s *logoutStats) noteStream(t *token.Report, now int64) {
 	var (
 		claims, events, update, nested object
 		status                         string
 	)
-	// What is missing or malformed stays empty here, and is for [signals] to refuse. Keycloak 26.7 has an object in
-	// place of the status, with the status inside.
+	// Ignore errors: [signals] validates the message. The status is a string, except that Keycloak 26.7 wraps it in
+	// another object.
 	_ = cmp.Or(
 		json.Unmarshal([]byte(t.Payload), &claims), json.Unmarshal(claims["events"], &events),
 		json.Unmarshal(events[streamUpdated], &update), json.Unmarshal(update["status"], &status),
@@ -55,6 +55,7 @@ func (s *logoutStats) reportStreams() {
 	s.mu.Unlock()
 
 	for issuer, state := range all {
-		s.read(issuer+" (Shared Signals)", state.stopped, link{}) // its realm may be polled too
+		// The suffix keeps this status apart from that of the issuer's polled realm.
+		s.read(issuer+" (Shared Signals)", state.stopped, link{})
 	}
 }

@@ -28,21 +28,22 @@ type logoutStats struct {
 	log    hclog.Logger
 	lines  *rate.Limiter // limits log lines, because anybody can send messages
 
-	mu            sync.Mutex
-	good, bad     uint64
-	lastBad       string // when and why the last logout was not carried out
+	mu            sync.Mutex // guards the fields below
+	good, bad     uint64     // how many logouts were carried out, and how many were not
+	lastBad       string     // when and why the last logout was not carried out
 	lastBadAt     time.Time
 	unnamedIssuer string // an issuer whose last logout named a session, although its tokens have no session id
 	unnamedAdvice string // what the operator can do about unnamedIssuer; empty if there is no such issuer
 
-	counted map[logoutKind]counted // the logouts in good, for [logoutStats.recount]
-	realms  map[string]link        // by issuer
-	streams map[string]stream      // by iss, because one entry of the issuers file may stand for several transmitters
+	counted map[logoutKind]counted // the successful logouts by kind, for [logoutStats.recount]
+	realms  map[string]link        // the status of each polled realm and each stream, by issuer
+	streams map[string]stream      // keyed by iss, because one entry of the issuers file may cover several senders
 }
 
 // logoutKind groups the logouts that name tokens by the same claims.
 type logoutKind struct{ issuer, claims string }
 
+// counted has the number of successful logouts of one kind, and the latest of them.
 type counted struct {
 	n    uint64
 	last service.ProviderLogout
@@ -52,7 +53,7 @@ type counted struct {
 type link struct {
 	broken  string // why events are being missed; empty if all are read
 	gap     gap
-	unsaved string // see [eventSettings.unsaved]
+	unsaved string // the useful event types that the realm does not save
 
 	old        bool // Keycloak is older than 26.5
 	unresolved bool // sessions that an event has ended may be missing from the saved logins
@@ -72,6 +73,7 @@ func newLogoutStats(c *service.Checker, clock func() time.Time, log hclog.Logger
 	return s
 }
 
+// refused counts and logs a logout that was not carried out.
 func (s *logoutStats) refused(err error) {
 	status, why := classify(err)
 	outcome := "refused"
@@ -79,10 +81,12 @@ func (s *logoutStats) refused(err error) {
 		outcome = "failed"
 	}
 	s.WithLabelValues(outcome).Inc()
+
 	s.mu.Lock()
 	s.lastBadAt = s.clock()
 	s.bad, s.lastBad = s.bad+1, fmt.Sprintf(", the last at %s: %s", s.clock().UTC().Format(time.RFC3339), why)
 	s.mu.Unlock()
+
 	if s.lines.Allow() {
 		s.log.Warn("a logout of an identity provider was not carried out",
 			"outcome", outcome, "kind", refusal.Of(err).Kind, "reason", why)
@@ -98,6 +102,7 @@ func (s *logoutStats) namesSessions(l service.ProviderLogout, they bool) {
 			advice += `, or set "logout": "user" in the issuers file: then a logout revokes all tokens of the user`
 		}
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if advice != "" || s.unnamedIssuer == issuer {
@@ -105,14 +110,17 @@ func (s *logoutStats) namesSessions(l service.ProviderLogout, they bool) {
 	}
 }
 
+// done counts and logs a logout that was carried out.
 func (s *logoutStats) done(l service.ProviderLogout, results []service.Result) {
 	s.WithLabelValues("done").Inc()
+
 	kind := logoutKind{l.Issuer.Name, strings.Join(l.Requests[0].Match.Names(), " ")}
 	last := service.ProviderLogout{Issuer: l.Issuer, Claims: l.Claims, Requests: l.Requests}
-	// Keep one event of a list.
+	// If the message has several events, keep only the first that revokes something as the sample.
 	if n := slices.IndexFunc(l.EventEndIndexes, func(end int) bool { return end > 0 }); n >= 0 {
 		last.Requests = slices.Clone(l.Requests[:l.EventEndIndexes[n]])
 	}
+
 	s.mu.Lock()
 	s.good++
 	s.counted[kind] = counted{s.counted[kind].n + 1, last}
@@ -130,18 +138,20 @@ func (s *logoutStats) logNew(l service.ProviderLogout, results []service.Result)
 	}
 }
 
-// recount takes back the logouts that turn out to match no token. A node that has seen no token of an issuer yet cannot
-// tell that when it writes them.
+// recount reclassifies successful logouts as refused if they turn out to match no token. A node cannot know that at
+// the time of the logout if it has not yet seen a token of the issuer.
 func (s *logoutStats) recount() {
 	s.mu.Lock()
 	all := maps.Clone(s.counted)
 	s.mu.Unlock()
+
 	for kind, c := range all {
 		if slices.ContainsFunc(c.last.Requests, func(o service.WriteRequest) bool {
 			return !slices.ContainsFunc(s.doubts(revocation.Place{Match: o.Match, Also: o.Also}), saysMiss)
 		}) {
 			continue
 		}
+
 		s.mu.Lock()
 		n := s.counted[kind].n
 		delete(s.counted, kind)
@@ -161,13 +171,15 @@ func (s *logoutStats) read(issuer string, err error, now link) {
 	if err != nil {
 		now.broken = err.Error()
 	}
-	if err != nil || now.gap != (gap{}) { // counting on while a gap matters keeps its alert firing
+	if err != nil || now.gap != (gap{}) { // count every poll during a gap, so that the alert keeps firing
 		s.WithLabelValues("unread").Inc()
 	}
+
 	s.mu.Lock()
 	before, known := s.realms[issuer]
 	s.realms[issuer] = now
 	s.mu.Unlock()
+
 	if err == nil && (!known || before.broken != "") {
 		s.log.Info("the events of an identity provider are read", "issuer", issuer)
 	}

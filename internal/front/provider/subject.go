@@ -51,6 +51,7 @@ func findUser(t *token.Report, s subject, p *revocation.Policy) (matches []revoc
 	default:
 		return nil, errSubject
 	}
+
 	spellings := []string{user}
 	switch small := strings.ToLower(user); {
 	// Providers ignore the case of email addresses, and tokens often have lower case.
@@ -59,6 +60,7 @@ func findUser(t *token.Report, s subject, p *revocation.Policy) (matches []revoc
 	case claims == nil && isOktaID(user):
 		claims = []string{"uid"}
 	}
+
 	for _, issuer := range issuers {
 		for _, name := range spellings {
 			more, err := userMatches(p, issuer, name, claims...)
@@ -95,6 +97,7 @@ func userMatches(p *revocation.Policy, issuer, user string, claims ...string) ([
 	if err != nil {
 		return nil, err
 	}
+
 	matches := append([]revocation.Match{place.Match}, place.Also...)
 	for _, claim := range append([]string{"sub"}, claims...) {
 		if _, there := place.Match.Get(claim); there {

@@ -45,6 +45,7 @@ func universal(t *token.Report, body []byte, p *revocation.Policy, now int64) (l
 	if err != nil {
 		return l, err
 	}
+
 	var in struct {
 		SubID   *subject `json:"sub_id"`
 		Subject *subject `json:"subject"` // the name that older senders use

@@ -31,10 +31,12 @@ type watched struct {
 func (f *Front) Run(ctx context.Context, ready func() bool) {
 	var running sync.WaitGroup
 	defer running.Wait()
+
 	stops := map[watched]func(){}
 	for ; ctx.Err() == nil; pause(ctx, pollEvery/4) {
 		f.recount()
 		f.reportStreams()
+
 		wanted := map[watched]*token.Issuer{}
 		for _, i := range f.checker.IssuerSettings() {
 			if i.Keycloak == nil {
@@ -42,6 +44,8 @@ func (f *Front) Run(ctx context.Context, ready func() bool) {
 			}
 			wanted[watched{i.Name, *i.Keycloak, i.LogoutUser}] = i
 		}
+
+		// The issuers file may have been reloaded. Stop polling removed or changed realms, and start polling new ones.
 		for w, stop := range stops {
 			if wanted[w] == nil {
 				stop()
@@ -52,13 +56,15 @@ func (f *Front) Run(ctx context.Context, ready func() bool) {
 			if stops[w] == nil && ready() {
 				watching, cancel := context.WithCancel(ctx)
 				ended := make(chan struct{})
-				stops[w] = func() { cancel(); <-ended } // a successor reads the state that this one saves
+				// Stopping waits for the goroutine, because the realm's next one reads the state that this one saves.
+				stops[w] = func() { cancel(); <-ended }
 				running.Go(func() { defer close(ended); f.watch(watching, i) })
 			}
 		}
 	}
 }
 
+// watch polls the events of one realm and applies them, until ctx ends.
 func (f *Front) watch(ctx context.Context, i *token.Issuer) {
 	defer f.forget(i.Name)
 	file, saved := stateFile(f.StateDir, i.Name), int64(0)
@@ -71,6 +77,7 @@ func (f *Front) watch(ctx context.Context, i *token.Issuer) {
 		}
 	}
 	defer save()
+
 	for ctx.Err() == nil {
 		now, _ := f.checker.Clocks()
 		before := r.Gap
@@ -83,11 +90,13 @@ func (f *Front) watch(ctx context.Context, i *token.Issuer) {
 		if ctx.Err() != nil {
 			return
 		}
+
 		f.read(i.Name, err, r.link())
 		if elapsed(saved, now) || r.Gap.From != before.From {
 			save()
 			saved = now
 		}
+
 		switch {
 		case r.failing:
 			pause(ctx, afterFailure)
@@ -106,6 +115,7 @@ func (f *Front) applyEvent(ctx context.Context, i *token.Issuer, list []target, 
 	if err == nil && len(l.Requests) > 0 {
 		err = f.applyLogout(ctx, eventCall(i), l, http.Header{})
 	}
+
 	err = cmp.Or(err, unclear)
 	if err == nil || ctx.Err() != nil {
 		return err == nil
@@ -115,7 +125,8 @@ func (f *Front) applyEvent(ctx context.Context, i *token.Issuer, list []target, 
 	return status != http.StatusServiceUnavailable
 }
 
-// revokeAhead revokes a part of an event's targets. It leaves the count and the errors to [Front.applyEvent].
+// revokeAhead revokes some of an event's targets early. It ignores errors and counts nothing, because
+// [Front.applyEvent] handles the whole event later.
 func (f *Front) revokeAhead(ctx context.Context, i *token.Issuer, list []target) {
 	if l, err := f.readTargets(i, list); err == nil && len(l.Requests) > 0 {
 		results, _ := f.write(ctx, eventCall(i), l, http.Header{})

@@ -67,6 +67,7 @@ func (f *Front) readWebhook(_ context.Context, h http.Header, body []byte) (serv
 	if err != nil {
 		return service.ProviderLogout{}, err
 	}
+
 	return f.checker.ReadEvent(sender, func(p *revocation.Policy, now int64) (service.ProviderLogout, error) {
 		sent, err := s.sentAt(now)
 		if err != nil {
@@ -116,16 +117,20 @@ func (s signature) sender(issuers []*token.Issuer, body []byte) (*token.Issuer, 
 	return nil, cmp.Or(unreadable, error(errWebhookSecret))
 }
 
+// madeWith reports whether the request carries this secret, or a signature of body that was made with it.
 func (s signature) madeWith(secret string, body []byte) bool {
 	if s.list == "" {
-		given, want := sha256.Sum256([]byte(s.shared)), sha256.Sum256([]byte(secret)) // hashing hides the length
+		// Compare hashes, so that the time taken does not reveal the secret's length.
+		given, want := sha256.Sum256([]byte(s.shared)), sha256.Sum256([]byte(secret))
 		return hmac.Equal(given[:], want[:])
 	}
+
 	encoded := strings.TrimPrefix(strings.TrimPrefix(secret, "v1,"), "whsec_") // Supabase prefixes secrets with "v1,"
 	key, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(encoded, "="))
 	if err != nil {
 		return false
 	}
+
 	mac := hmac.New(sha256.New, key)
 	mac.Write([]byte(s.id + "." + s.timestamp + "."))
 	mac.Write(body)
@@ -170,12 +175,14 @@ func Validate(issuers []*token.Issuer) error {
 				problems = append(problems, fmt.Errorf("%q: %s: %w", i.Name, field, err))
 			}
 		}
+
 		if k := i.Keycloak; k != nil && k.SecretFile == "" {
 			bad("keycloak.secret_file", errors.New("missing: a file with the secret of the service account"))
 		} else if k != nil {
 			_, err := readSecret(k.SecretFile)
 			bad("keycloak.secret_file", err)
 		}
+
 		if i.Webhook == nil {
 			continue
 		}
@@ -192,6 +199,7 @@ func Validate(issuers []*token.Issuer) error {
 			owners[secret] = i
 		}
 	}
+
 	if len(owners) > maxSecrets {
 		problems = append(problems, fmt.Errorf("webhook.secret_file: too many: at most %d in all", maxSecrets))
 	}

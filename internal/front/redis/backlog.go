@@ -22,7 +22,7 @@ type backlog struct {
 	sender sync.WaitGroup
 	run    func() // b.send, bound once so that starting the goroutine does not allocate
 
-	mu      sync.Mutex
+	mu      sync.Mutex // guards the fields below; not held during a write
 	to      net.Conn
 	waiting []byte
 	busy    bool  // the sender is running
@@ -44,6 +44,7 @@ func (b *backlog) add(to net.Conn, p []byte) (room bool) {
 	if b.err != nil {
 		return false
 	}
+
 	b.to, b.waiting = to, append(b.waiting, p...)
 	b.renew() // the client is still sending commands, so give it more time to read
 	if !b.busy {
@@ -60,10 +61,12 @@ func (b *backlog) add(to net.Conn, p []byte) (room bool) {
 // renew extends the write deadline. If that fails, the write fails too.
 func (b *backlog) renew() { _ = b.to.SetWriteDeadline(b.server.cfg.Now().Add(unsentWait)) }
 
+// send writes the queued replies until none is left or a write fails. It runs in its own goroutine.
 func (b *backlog) send() {
 	defer b.sender.Done()
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	to, whole := b.to, b.waiting
 	for len(b.waiting) > 0 && b.err == nil {
 		piece := b.waiting[:min(len(b.waiting), flushAt)]
@@ -76,16 +79,19 @@ func (b *backlog) send() {
 			b.renew()
 		}
 	}
+
+	// Drop what could not be sent, and keep the buffer for reuse if it is small.
 	b.server.unsent.Add(-int64(len(b.waiting)))
 	b.busy, b.waiting = false, nil
 	if cap(whole) <= smallBuffer {
 		b.waiting = whole[:0]
 	}
+
 	if b.err != nil {
 		_ = to.SetReadDeadline(time.Unix(1, 0)) // wakes the reader, which then closes the connection
 		return
 	}
-	_ = to.SetWriteDeadline(time.Time{}) // for writes without the backlog
+	_ = to.SetWriteDeadline(time.Time{}) // the deadline must not apply to later writes that bypass the backlog
 }
 
 // drain waits until all answers have been sent, and reports whether they have. No call of add may be under way.
@@ -94,7 +100,7 @@ func (b *backlog) drain() (ok bool) {
 	return b.err == nil
 }
 
-// close waits for the remaining replies when a connection ends. It logs a timeout only if known (logged in) is true.
+// close waits for the remaining replies when a connection ends. It logs a timeout only for an authenticated client.
 func (b *backlog) close(known bool) {
 	if !b.drain() && known && errors.Is(b.err, os.ErrDeadlineExceeded) {
 		b.server.cfg.Logger.Warn("a connection was closed because its client does not read the answers; a pipeline may be too long", "client", b.to.RemoteAddr().String())

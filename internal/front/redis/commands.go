@@ -7,13 +7,13 @@ type command struct {
 	denylist.Command
 	run func(*conn, [][]byte) // nil if revokd refuses the command
 
-	free     bool // it needs no credential
-	controls bool // it runs at once inside MULTI, instead of being queued
+	free     bool // the command is allowed without a credential
+	controls bool // inside MULTI, the command runs at once instead of being queued
 
 	// The documentation of our own commands, as redis-cli shows it.
 	syntax, summary, complexity string
 
-	index int // in counters.calls
+	index int // the command's index in counters.calls
 }
 
 // commands maps the names in [denylist.Commands], in upper case, to their handlers.
@@ -96,6 +96,7 @@ func init() {
 			summary: "Spends a refresh token, and tells the claims of the next one",
 		},
 	}
+
 	for i := range denylist.Commands {
 		cmd := commands[denylist.Commands[i].Name]
 		cmd.Command, cmd.index = denylist.Commands[i], i
@@ -110,6 +111,7 @@ func find(name []byte) *command {
 	if len(name) > maxName {
 		return nil
 	}
+
 	var upper [maxName]byte
 	for i, c := range name {
 		if 'a' <= c && c <= 'z' {

@@ -34,6 +34,7 @@ func (l *idLocks) lock(ids ...string) (unlock func()) {
 	}
 	slices.Sort(places) // a fixed order prevents deadlock
 	places, held := slices.Compact(places), 0
+
 	unlock = func() {
 		for _, at := range places[:held] {
 			<-l.taken[at]
@@ -50,7 +51,8 @@ func (l *idLocks) lock(ids ...string) (unlock func()) {
 	return unlock
 }
 
-// putIf is set for options that depend on whether the key exists.
+// putIf executes a SET whose effect depends on whether the key exists: one with NX, XX, GET or KEEPTTL. reply is the
+// reply if the key is set.
 func (c *conn) putIf(key []byte, r request, o denylist.Options, reply string) {
 	out := c.reply() // may block on a slow client, so call it before taking the lock
 	unlock := c.server.locks.lock(r.id())
@@ -59,11 +61,14 @@ func (c *conn) putIf(key []byte, r request, o denylist.Options, reply string) {
 		return
 	}
 	defer unlock()
+
 	e, err := c.look(key)
 	if err != nil {
 		c.refuse(err)
 		return
 	}
+
+	// Choose the reply from the key's state before the write.
 	switch {
 	case o.Get:
 		reply = c.valueText(&e)
@@ -76,6 +81,7 @@ func (c *conn) putIf(key []byte, r request, o denylist.Options, reply string) {
 		out.raw(reply)
 		return
 	}
+
 	if o.NX && e.revoked {
 		// NX found the key, but write anyway. The reply says that the token is revoked, and only a write waits for a
 		// quorum and refuses a token with an invalid signature. The stored value is not replaced.

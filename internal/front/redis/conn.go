@@ -18,25 +18,24 @@ type conn struct {
 	server *Server
 	ctx    context.Context // for commands; outlives the listener during shutdown
 	net    net.Conn
-	socket rawsock.Conn // net with raw system calls; nil with TLS, before login, and outside Linux
+	socket rawsock.Conn // the same connection, using raw system calls; nil with TLS, before login, or outside Linux
 	id     int64
 	name   string
 
 	identity
-	ids     service.IDs // of the running check; kept here to save an allocation
+	ids     service.IDs // the ids of the running check; kept here to save an allocation
 	scratch service.Scratch
-	wanted  service.AttachmentLookup // the running lookup of a value
+	wanted  service.AttachmentLookup // the arguments of the running value lookup
 	group   []byte                   // buffer for the lookup's group name
-	// room is the buffer for value lookups. shared caches the last value read that several keys have in common.
-	room   [128]byte
-	shared revocation.LastRead
+	room    [128]byte                // buffer for the lookup's result
+	shared  revocation.LastRead      // caches the last value read that several keys have in common
 
 	in      reader
 	out     replies
 	backlog backlog
 	command *command // the running command
 	closing bool     // close the connection once the pending replies are sent
-	leaving bool     // close it after the commands that have arrived, so that a load balancer picks another node
+	leaving bool     // close it after the commands already received, so that a load balancer picks another node
 
 	// The revocations of consecutive commands are batched into one write, which is made before the next reply.
 	revocations []request
@@ -62,11 +61,14 @@ const flushAt = 32 << 10
 // serve carries out commands until the client or the server ends the connection.
 func (c *conn) serve() {
 	c.in.known = c.needsNoLogin()
-	for !c.in.known { // no rawsock yet: its Close waits for c.turn, but evicting a client before login must not block
+	// Use the plain connection until the client has logged in. The server may evict such a client and must not block
+	// on that, but closing a rawsock.Conn waits for the running command.
+	for !c.in.known {
 		if c.turn(c.net) == rawsock.Ended {
 			return
 		}
 	}
+
 	c.socket = rawsock.New(c.net)
 	if c.socket != nil {
 		c.net = c.socket
@@ -95,6 +97,7 @@ func (c *conn) turn(from io.Reader) (p rawsock.Progress) {
 	if errors.Is(err, errBuffers) {
 		c.fail(errMemory)
 	}
+
 	for c.closing = err != nil; !c.closing; {
 		args, err := c.in.command()
 		switch {
@@ -114,6 +117,7 @@ func (c *conn) turn(from io.Reader) (p rawsock.Progress) {
 			return p
 		}
 	}
+
 	c.send()
 	return rawsock.Ended
 }
@@ -126,11 +130,14 @@ func (c *conn) send() (ok bool) {
 		rest = c.socket.TryWrite(rest)
 	}
 	room := len(rest) == 0 || c.backlog.add(c.net, rest)
+
 	c.out.b = c.out.b[:0]
 	if cap(c.out.b) > 2*flushAt {
 		c.out.b = nil
 	}
-	return room && c.in.known || c.backlog.drain() // before login, wait instead of keeping a backlog
+
+	// Wait for the client to read its replies if the backlogs are full, or if it has not logged in.
+	return room && c.in.known || c.backlog.drain()
 }
 
 // reply returns the buffer for the next reply. It first completes earlier commands, so that replies stay in order.
@@ -184,7 +191,9 @@ func (c *conn) execute(args [][]byte) {
 		c.appendQuietly(string(why))
 	case cmd == nil:
 		known, why := denylist.Unsupported(args)
-		if known != nil && (!known.Writes || c.allow(true) == nil) { // if allow refuses, it records that itself
+		// Name the command, so that its refusal is reported and a write is audited. An unauthorized write is left out,
+		// because [conn.allow] has already audited it.
+		if known != nil && (!known.Writes || c.allow(true) == nil) {
 			c.command = &command{Command: *known}
 		}
 		c.reject(string(why))
@@ -220,7 +229,7 @@ func (c *conn) run(cmd *command, args [][]byte) {
 func (c *conn) allowed(write bool) bool {
 	if err := c.allow(write); err != nil {
 		line, greeting := c.lineOf(err, write), !write && !c.command.HasKeys() && c.command.summary == ""
-		c.command = nil // allow has recorded the refusal
+		c.command = nil // [conn.allow] has audited the refusal, so [conn.fail] must not do it again
 		if line == errNoAuth && greeting && c.transaction == nil {
 			c.askForLogin(line)
 		} else {

@@ -34,6 +34,7 @@ func (c *conn) lineOf(err error, write bool) string {
 	if line, ok := errors.AsType[denylist.Error](err); ok {
 		return string(line)
 	}
+
 	r := c.server.cfg.Server.Refusal(err, methods[b2i(write)], "")
 	code, known := codes[r.Kind]
 	switch {
@@ -64,7 +65,8 @@ func (c *conn) check(q service.CheckRequest) (a service.CheckResult, err error) 
 	a = c.server.cfg.Checker.Check(c.ctx, q)
 	switch {
 	case a.Status == service.Unknown:
-		// Some clients fail a command on a closed connection, so it ends only when the commands fail anyway.
+		// If the node is shedding connections, close this one now. Some clients fail a command when their connection
+		// closes, which costs nothing while the checks fail anyway.
 		c.leaving = server.IsShed(c.marking)
 		hint := c.server.cfg.Checker.Hint(new(a)) // a copy, so that a stays on the stack
 		why := strings.TrimSuffix(a.Cause+": "+hint, ": ")
@@ -84,7 +86,7 @@ func (c *conn) check(q service.CheckRequest) (a service.CheckResult, err error) 
 	return a, nil
 }
 
-// about returns the question for a lookup by ids. The ids are stored in c, so that the question does not allocate.
+// about returns the request for a check by ids. The ids are stored in c, so that the request does not allocate.
 func (c *conn) about(ids service.IDs) service.CheckRequest {
 	c.ids = ids
 	c.ids.Caller, c.ids.Scratch = c.caller, &c.scratch

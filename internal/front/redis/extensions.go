@@ -13,7 +13,8 @@ import (
 
 // checkCommand answers REVOKD.CHECK.
 func (c *conn) checkCommand(args [][]byte) {
-	c.flushWrites()             // an earlier command may have revoked the token
+	c.flushWrites() // an earlier command may have revoked the token
+
 	byToken := len(args)%2 == 0 // all arguments but a token come in pairs of keyword and value
 	var asked request
 	var ok bool
@@ -25,6 +26,7 @@ func (c *conn) checkCommand(args [][]byte) {
 	if !ok {
 		return
 	}
+
 	q := service.CheckRequest{Token: asked.JWT}
 	if !byToken {
 		q = c.about(asked.IDs)
@@ -32,6 +34,7 @@ func (c *conn) checkCommand(args [][]byte) {
 	if asked.After != "" {
 		q.After = []string{asked.After}
 	}
+
 	switch a, err := c.check(q); {
 	case err != nil:
 		c.refuse(err)
@@ -90,6 +93,7 @@ func (c *conn) parseKeywords(asked request, args [][]byte, more ...string) (_ re
 		c.fail(errSyntax + ": " + why)
 		return asked, false
 	}
+
 	s := &asked.IDs
 	var seen []string
 	for ; len(args) > 0; args = args[2:] {
@@ -104,12 +108,13 @@ func (c *conn) parseKeywords(asked request, args [][]byte, more ...string) (_ re
 			return refuse(word + " occurs twice")
 		}
 		seen = append(seen, word)
+
 		value := string(args[1])
 		switch {
 		case to != nil:
 			*to = value
 		case word == "ISSUER":
-			s.Issuer = &value // an empty one stands for tokens without iss
+			s.Issuer = &value // an empty issuer selects the tokens without iss
 		case word == "AFTER":
 			asked.After = value
 		case word == "SCOPE":
@@ -130,7 +135,7 @@ func (c *conn) parseKeywords(asked request, args [][]byte, more ...string) (_ re
 			if err != nil || n <= 0 || n > maxSeconds {
 				return refuse("ISSUED is a time in Unix seconds, as in iat")
 			}
-		default:
+		default: // EX or EXAT
 			var err error
 			if asked.Until, err = c.command.Deadline(args[1], word, c.now()); err != nil {
 				c.refuse(err)
@@ -138,6 +143,7 @@ func (c *conn) parseKeywords(asked request, args [][]byte, more ...string) (_ re
 			}
 		}
 	}
+
 	if asked.JWT != "" && asked.IDs != (service.IDs{}) {
 		return refuse("either a token or ids")
 	}
@@ -151,4 +157,5 @@ var scopes = map[string]service.Scope{
 	"TOKEN": service.ScopeDefault, "SESSION": service.ScopeSession, "USER": service.ScopeUser,
 }
 
-const maxSeconds = 100_000_000_000 // a larger Unix time must be in milliseconds, by mistake
+// maxSeconds is the largest accepted time in Unix seconds. A larger number is probably in milliseconds by mistake.
+const maxSeconds = 100_000_000_000

@@ -16,8 +16,10 @@ const version = "7.0.15"
 
 const databases = 16
 
+// hello answers HELLO, which selects the protocol version and may also log in and name the client.
 func (c *conn) hello(args [][]byte) {
 	v3, name, user, token, logs := c.out.v3, c.name, "", "", false
+
 	if len(args) > 1 {
 		n, err := strconv.Atoi(string(args[1]))
 		if err != nil {
@@ -30,6 +32,7 @@ func (c *conn) hello(args [][]byte) {
 		}
 		v3 = n == 3
 	}
+
 	for i := 2; i < len(args); i++ {
 		switch option := strings.ToUpper(string(args[i])); {
 		case option == "AUTH" && i+2 < len(args):
@@ -47,6 +50,7 @@ func (c *conn) hello(args [][]byte) {
 			return
 		}
 	}
+
 	if logs && !c.login(user, token) {
 		return
 	}
@@ -59,6 +63,7 @@ func (c *conn) hello(args [][]byte) {
 		return
 	}
 	c.in.known = true
+
 	r := c.reply()
 	r.v3, c.name = v3, name
 	r.pairs(7)
@@ -154,6 +159,7 @@ func (c *conn) clientCommand(args [][]byte) {
 		c.fail(wrongNumber("client|" + name))
 		return
 	}
+
 	switch name {
 	case "id":
 		c.reply().integer(c.id)
@@ -211,6 +217,7 @@ func (c *conn) config(args [][]byte) {
 		c.fail(wrongNumber("config|get"))
 		return
 	}
+
 	var found [][2]string
 	for _, s := range settings {
 		if slices.ContainsFunc(args[2:], func(pattern []byte) bool {
@@ -220,6 +227,7 @@ func (c *conn) config(args [][]byte) {
 			found = append(found, s)
 		}
 	}
+
 	r := c.reply()
 	r.pairs(len(found))
 	for _, s := range found {
@@ -260,7 +268,7 @@ func (c *conn) wait(args [][]byte) {
 	r.integer(int64(c.confirmed))
 }
 
-// commandCommand lists the commands, and explains our own.
+// commandCommand answers COMMAND and its subcommands. Only the REVOKD.* commands have documentation.
 func (c *conn) commandCommand(args [][]byte) {
 	what := ""
 	if len(args) > 1 {
@@ -277,6 +285,7 @@ func (c *conn) commandCommand(args [][]byte) {
 		}
 		slices.Sort(asked)
 	}
+
 	switch what {
 	case "COUNT":
 		c.reply().integer(int64(len(commands)))
@@ -309,6 +318,7 @@ func (c *conn) describe(cmd *command) {
 		r.nullArray()
 		return
 	}
+
 	kind := "readonly"
 	if cmd.Writes {
 		kind = "write"

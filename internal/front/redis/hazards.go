@@ -16,7 +16,7 @@ type hazards struct {
 	now func() time.Time
 
 	mu   sync.Mutex
-	last map[denylist.Hazard]time.Time
+	last map[denylist.Hazard]time.Time // when each hazard last occurred; guarded by mu
 }
 
 // add records a hazard.

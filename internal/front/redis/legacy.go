@@ -23,7 +23,7 @@ import (
 
 // legacyValues is the content of the file.
 type legacyValues struct {
-	by   map[string][]byte // by prefix
+	by   map[string][]byte // the value for each key prefix
 	read int64             // when the file was read, in Unix milliseconds; later keys have their own values
 }
 
@@ -37,6 +37,7 @@ func readLegacy(path string, secret [32]byte, now int64) (*legacyValues, error) 
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
+
 	var file struct{ Sealed []byte } // nonce and AES-256-GCM ciphertext; the first releases wrote the plain list
 	if err == nil && json.Unmarshal(b, &file) == nil {
 		block, _ := aes.NewCipher(secret[:]) // errors are impossible: the key has the right length, and the cipher is AES
@@ -50,6 +51,7 @@ func readLegacy(path string, secret [32]byte, now int64) (*legacyValues, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	values := &legacyValues{by: map[string][]byte{}, read: now}
 	for _, l := range list {
 		if value, ok := denylist.PrefixValue(l.Prefix, l.Value); ok {
@@ -79,6 +81,7 @@ func (c *conn) legacyCutoff(e *keyState) error {
 	if _, err := strconv.ParseUint(like, 10, 64); !ok || err != nil || digits != 10 && digits != 13 {
 		return nil
 	}
+
 	a, err := c.check(c.about(service.IDs{JTI: string(e.key[e.from:e.to]), IgnoreExpired: true}))
 	if rule := a.Verdict.Rule; a.Status == service.Revoked && rule.Class == revocation.ClassDeny && rule.Value <= until {
 		e.revoked, e.until, e.time = true, int64(rule.ExpiresAt), strconv.FormatInt(rule.Value, 10)[:digits]
@@ -109,6 +112,7 @@ func (s *Server) Migrate(ctx context.Context) {
 			}
 			warned = true
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -125,6 +129,7 @@ func (s *Server) store(ctx context.Context, file *legacyValues) error {
 	}
 	now := min(s.cfg.Checker.Clocks())
 	until := min(max(s.cfg.DeniesEnd(), now+time.Hour.Milliseconds()), now+denylist.Longest)
+
 	var orders []service.WriteRequest
 	add := func(a revocation.Attachment) {
 		ids.JTI = rand.Text()
@@ -142,6 +147,7 @@ func (s *Server) store(ctx context.Context, file *legacyValues) error {
 	if len(orders) == 0 {
 		return nil
 	}
+
 	results, _, err := s.cfg.Writer.Write(ctx, service.Call{Method: "redis"}, orders, service.Options{FirstItem: 1})
 	for _, r := range results {
 		err = cmp.Or(err, r.Err)

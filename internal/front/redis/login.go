@@ -10,7 +10,7 @@ import (
 
 // identity says who the client of a connection is. Clients are authenticated and authorized as in the HTTP API.
 type identity struct {
-	marking context.Context // for server.MarkCaller
+	marking context.Context // identifies the connection to the API server, as in [server.MarkCaller]
 	sender  access.Sender
 	caller  *access.Caller // nil if callers need no credential
 	asked   bool           // the client was asked to log in, and has not done so yet
@@ -20,8 +20,8 @@ type identity struct {
 // right caches whether the client may read, or write. The decision holds until the credentials are reloaded or the
 // caller's credential ends.
 type right struct {
-	known  bool
-	under  *access.Credentials
+	known  bool                // false until a decision is cached
+	under  *access.Credentials // the node's credentials at the time of the decision
 	caller *access.Caller
 	err    error
 }
@@ -46,8 +46,10 @@ func (c *conn) allow(write bool) error {
 			server.MarkCaller(c.marking, r.caller)
 		}
 	}
+
 	if r.err == nil {
-		c.caller = r.caller // only on success: batched writes still need the caller, and nil would mean an admin
+		// A refusal leaves c.caller alone. Batched writes still need it, and a nil caller would have all rights.
+		c.caller = r.caller
 	} else if write {
 		c.server.cfg.Writer.AuditRefusal(c.ctx, c.call(r.caller), r.err)
 	}
@@ -73,6 +75,7 @@ func (c *conn) login(user, token string) bool {
 		}
 		return false
 	}
+
 	before := c.identity
 	c.sender.Secret, c.sender.HasSecret, c.rights = token, true, [2]right{}
 	err := c.allow(false)
@@ -80,6 +83,7 @@ func (c *conn) login(user, token string) bool {
 		c.in.known, c.asked = true, false
 		return true
 	}
+
 	c.identity = before
 	line := c.lineOf(err, false)
 	if line == errNoAuth {
@@ -94,7 +98,7 @@ func (c *conn) logout() {
 	c.in.known = c.needsNoLogin()
 }
 
-// askForLogin replies with an error to a command of a handshake that comes before the login. Some libraries probe like
+// askForLogin replies with an error to a handshake command that was sent before the login. Some libraries probe like
 // that and then log in, so the operator is only told if the connection ends without a login.
 func (c *conn) askForLogin(line string) {
 	c.reply()

@@ -31,6 +31,7 @@ func (c *conn) logoutCommand(args [][]byte) {
 	if !ok {
 		return
 	}
+
 	result, receipt, err := c.server.cfg.Writer.Logout(c.ctx, c.call(c.caller), l, service.Options{})
 	if err != nil {
 		c.appendError(c.lineOf(err, true), nil)
@@ -51,6 +52,7 @@ func (c *conn) parseLogout(args [][]byte) (l service.LogoutRequest, ok bool) {
 			target = append(target, pair...) // parseKeywords validates these below
 			continue
 		}
+
 		seen = append(seen, word)
 		switch value := string(pair[1]); word {
 		case "LOGOUT":
@@ -65,6 +67,7 @@ func (c *conn) parseLogout(args [][]byte) (l service.LogoutRequest, ok bool) {
 		c.fail(errSyntax + ": LOGOUT is SESSION, EVERYWHERE or OTHER-DEVICES")
 		return l, false
 	}
+
 	asked, ok := c.parseKeywords(request{}, target, "TOKEN")
 	switch {
 	case !ok:

@@ -11,10 +11,10 @@ import (
 
 // keyState is the result of reading a key: the revocation of the token that it names, or a user's cutoff.
 type keyState struct {
-	key      []byte // valid as long as the command
+	key      []byte // points into the read buffer, so it is valid only while the command runs
 	from, to int32  // the id is key[from:to]
 	revoked  bool
-	tagged   bool               // made also identifies the rule's stored value; see [revocation.Rule]
+	tagged   bool               // the rule's time also identifies its stored value; see [revocation.Rule]
 	until    int64              // expiry in Unix seconds; 0: not revoked
 	made     int64              // the time of the rule that revokes the token, in Unix milliseconds
 	token    *revocation.Claims // the claims, if the key has a JWT with a valid signature
@@ -26,6 +26,7 @@ func (c *conn) look(key []byte) (e keyState, err error) {
 	if len(c.deferred) > 0 {
 		c.flushWrites() // an earlier command may have revoked it
 	}
+
 	name, ok := c.server.keys.Find(key)
 	if !ok {
 		return e, denylist.KeyError(key)
@@ -35,6 +36,7 @@ func (c *conn) look(key []byte) (e keyState, err error) {
 		err = c.lookUser(&e)
 		return e, err
 	}
+
 	a, err := c.checkName(&name)
 	// An expired or invalid token counts as revoked. The application would refuse it too, but may not expect an error.
 	e.revoked = a.Status != service.Active
@@ -44,7 +46,9 @@ func (c *conn) look(key []byte) (e keyState, err error) {
 		if a.Token != nil {
 			e.token = a.Token.Claims
 		}
-		// The stored value decides, so that a node that has not taken the write warns too.
+
+		// Warn if the key looks like a session rather than a denylist entry. This reads the stored value, so that all
+		// nodes warn, and not only the one that received the write.
 		if err == nil && name.MaybeSession(nil) {
 			if value, _ := c.stored(&e); name.MaybeSession([]byte(value)) {
 				c.server.hazards.add(denylist.Sessions)
@@ -68,12 +72,14 @@ const errTimeLost denylist.Error = "LOADING revokd cannot judge: the time of the
 func (c *conn) lookUser(e *keyState) error {
 	id := e.key[e.from:e.to]
 	answer, err := c.check(c.about(service.IDs{Roles: wire.Roles{User: string(id)}}))
-	if answer.Status == service.Revoked { // Revoked does not prove the replica fresh, so probe with a random jti
+	// Even a stale replica answers Revoked. Check a random jti, which is not revoked, to learn whether it is stale.
+	if answer.Status == service.Revoked {
 		_, err = c.check(c.about(service.IDs{JTI: rand.Text()}))
 	}
 	if err != nil {
 		return err
 	}
+
 	a := c.attached(revocation.Lookup{Name: text(e.key), Cutoff: true}, nil)
 	switch {
 	case !a.Found && !a.Lost:
@@ -99,7 +105,7 @@ func (c *conn) value(e *keyState) {
 
 func (c *conn) get(args [][]byte) {
 	e, err := c.look(args[1])
-	if err != nil && !denylist.IsProbe(args) { // the key of a probe does not exist
+	if err != nil && !denylist.IsProbe(args) { // a client library's probe gets a null reply instead of the error
 		c.refuse(err)
 		return
 	}
@@ -145,7 +151,7 @@ func (c *conn) strlen(args [][]byte) {
 	c.number(args[1], 0, func(e *keyState) int64 { return int64(len(c.valueOf(e))) })
 }
 
-// number replies with the result of the function of for the key's state, or with missing if the key does not exist.
+// number replies with the integer that compute returns for the key, or with missing if the key does not exist.
 func (c *conn) number(key []byte, missing int64, of func(*keyState) int64) {
 	e, err := c.look(key)
 	switch {

@@ -38,7 +38,7 @@ type reader struct {
 	end   int // offset of the end of the received bytes
 
 	missing int // number of the command's arguments that have not fully arrived
-	length  int // of the next argument; -1: unknown
+	length  int // length of the next argument; -1 until its header has been read
 	spans   []span
 	args    [][]byte
 
@@ -70,6 +70,7 @@ func (r *reader) fill(from io.Reader) error {
 			return err
 		}
 	}
+
 	n, err := from.Read(r.buf[r.end:])
 	r.end += n
 	if n > 0 {
@@ -101,6 +102,7 @@ func (r *reader) resize(size int) bool {
 			return false
 		}
 	}
+
 	buf := make([]byte, size)
 	copy(buf, r.buf[:r.end])
 	r.buf = buf
@@ -118,6 +120,7 @@ func (r *reader) release() {
 // command returns the arguments of the next command, the first of which is its name. They are valid until fill is
 // called. It returns nil if the command is incomplete. After an error the stream cannot be parsed further.
 func (r *reader) command() ([][]byte, error) {
+	// Read the header of a new command, unless one is in progress. Empty commands are skipped.
 	for r.missing == 0 {
 		if r.next == r.end {
 			return nil, nil
@@ -129,6 +132,7 @@ func (r *reader) command() ([][]byte, error) {
 			}
 			continue // the line is empty
 		}
+
 		n, ok, err := r.number("invalid multibulk length")
 		switch {
 		case err != nil || !ok:
@@ -143,6 +147,8 @@ func (r *reader) command() ([][]byte, error) {
 			r.start = r.next
 		}
 	}
+
+	// Record the arguments as offsets, because the buffer may move before the last one arrives.
 	for ; r.missing > 0; r.missing-- {
 		if r.length < 0 {
 			if ok, err := r.argument(); !ok {
@@ -156,6 +162,7 @@ func (r *reader) command() ([][]byte, error) {
 		r.next += r.length + len("\r\n")
 		r.length = -1
 	}
+
 	r.args = r.args[:0]
 	for _, p := range r.spans {
 		r.args = append(r.args, r.buf[r.start+p.from:r.start+p.to:r.start+p.to])
@@ -172,6 +179,7 @@ func (r *reader) argument() (ok bool, err error) {
 	if c := r.buf[r.next]; c != '$' {
 		return false, protocolError(fmt.Sprintf("expected '$', got '%c'", printable(c)))
 	}
+
 	n, ok, err := r.number("invalid bulk length")
 	switch {
 	case err != nil || !ok:
@@ -193,6 +201,7 @@ func (r *reader) number(invalid string) (n int, ok bool, err error) {
 	if at < r.end && r.buf[at] == '-' {
 		at, sign = at+1, -1
 	}
+
 	first := at
 	for ; at < r.end; at++ {
 		c := r.buf[at]
@@ -225,6 +234,7 @@ func (r *reader) inline() (args [][]byte, ok bool, err error) {
 		}
 		return nil, false, err
 	}
+
 	line := bytes.TrimSuffix(r.buf[r.next:r.next+length], []byte("\r"))
 	r.next += length + 1
 	r.start = r.next
@@ -256,6 +266,7 @@ func split(words [][]byte, line []byte) (_ [][]byte, ok bool) {
 		if len(line) == 0 {
 			return words, true
 		}
+
 		var word []byte
 		switch line[0] {
 		case '"', '\'':

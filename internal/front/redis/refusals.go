@@ -23,8 +23,8 @@ const (
 	byNode    = denylist.KindNode
 )
 
-// advice has the fixed text to log for a kind of refusal whose error line cannot be logged: it may quote the client's
-// data or, for noValue, does not exist.
+// advice has the text to log for each kind of refusal that has no error line fit for the log. The line may quote the
+// client's data, and noValue sends no error at all.
 var advice = map[string]string{
 	noValue: "a revoked token has no value under this key, and got the value 1, which a cache library may take for a " +
 		"missing entry. State one that it reads with --redis-value",
@@ -39,9 +39,10 @@ type refusals struct {
 	now     func() time.Time
 
 	mu   sync.Mutex
-	seen []refusedKind // in order of first occurrence
+	seen []refusedKind // in order of first occurrence; guarded by mu
 }
 
+// refusedKind counts the refusals of one kind. command and reason describe the first of them.
 type refusedKind struct {
 	kind, command, reason string
 	count                 int64
@@ -91,6 +92,7 @@ func (r *refusals) add(kind string, cmd *command, reason string) {
 	if reason == "" {
 		reason = advice[kind]
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	i := 0
@@ -100,6 +102,7 @@ func (r *refusals) add(kind string, cmd *command, reason string) {
 	if i == len(r.seen) {
 		r.seen = append(r.seen, refusedKind{})
 	}
+
 	k, now := &r.seen[i], r.now()
 	if k.count == 0 || now.Sub(k.last) > shownFor {
 		*k = (refusedKind{kind: kind, reason: reason, command: "a command"})
@@ -122,7 +125,8 @@ func (s *Server) Conditions(l *health.List) {
 
 	for _, k := range r.seen {
 		kind, age := health.RedisRefused, r.now().Sub(k.last)
-		if slices.Contains(inputKinds, k.kind) || age > time.Hour { // the alert ends then too
+		// Use the milder condition if an end user can cause the refusal, or once its alert has ended, after an hour.
+		if slices.Contains(inputKinds, k.kind) || age > time.Hour {
 			kind = health.RedisRefusedInput
 		}
 		l.AddIf(age <= shownFor, kind.New().About(k.kind, "clients of Redis were refused (%s: %d, the last at %s). "+

@@ -15,6 +15,7 @@ import (
 // rotateCommand answers REVOKD.ROTATE.
 func (c *conn) rotateCommand(args [][]byte) {
 	c.flushWrites() // an earlier command may have revoked the token
+
 	asked := service.Renewal{Token: string(args[1]), Grace: service.DefaultGrace}
 	if len(args) > 2 {
 		if len(args) != 4 || !bytes.EqualFold(args[2], []byte("GRACE")) {
@@ -27,6 +28,7 @@ func (c *conn) rotateCommand(args [][]byte) {
 			asked.Grace = 0 // the service refuses 0 with an error that states the limits
 		}
 	}
+
 	answers, receipt, err := c.server.cfg.Writer.Rotate(c.ctx, c.call(c.caller), []service.Renewal{asked})
 	switch a := &answers[0]; {
 	case err != nil || a.Err != nil:
@@ -56,6 +58,7 @@ func (c *conn) refuseRotation(err error) {
 	}
 }
 
+// rotation appends the reply to REVOKD.ROTATE.
 func (c *conn) rotation(outcome, reason string, a *service.Rotation, after string) {
 	r := c.reply()
 	r.pairs(6) // add new fields at the end: RESP2 clients read by position

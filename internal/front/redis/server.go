@@ -41,7 +41,8 @@ type Writer interface {
 	AuditRefusal(context.Context, service.Call, error)
 }
 
-// Config of a [Server]. All fields are required except Settings, AnyPassword and those for ValuesFile.
+// Config configures a [Server]. Settings, AnyPassword and ValuesFile are optional. Secret and DeniesEnd are needed only
+// with ValuesFile. All other fields are required.
 type Config struct {
 	Settings
 	Server     *server.Server // the API server, whose connection limits, TLS and credentials apply here too
@@ -73,17 +74,17 @@ type Server struct {
 	refusals *refusals
 	hazards  *hazards
 	legacy   atomic.Pointer[legacyValues] // nil if there is nothing left to migrate
-	kept     atomic.Int64                 // bytes for transactions and watched keys
+	kept     atomic.Int64                 // bytes that all connections have reserved for transactions and watched keys
 	keys     *denylist.Keys
 	warnings *rate.Limiter // limits log lines about invalid tokens, which anybody can send
 	locks    *idLocks
-	buffers  atomic.Int64 // see reader.shared
+	buffers  atomic.Int64 // total bytes by which the read buffers exceed smallBuffer
 	unsent   atomic.Int64 // bytes in all backlogs
 	ids      atomic.Int64 // the last connection id
 	ending   atomic.Bool  // shutdown has begun: no more commands are read
 
 	mu    sync.Mutex
-	conns map[net.Conn]struct{}
+	conns map[net.Conn]struct{} // the open connections; guarded by mu
 }
 
 // New returns a Server. It starts nothing. It fails only if a key layout is malformed.
@@ -92,11 +93,13 @@ func New(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s := &Server{
 		cfg: cfg, keys: keys, counters: newCounters(), locks: newIDLocks(), warnings: rate.NewLimiter(10, 100),
 		conns: map[net.Conn]struct{}{}, refusals: newRefusals(cfg.Now),
 		hazards: &hazards{now: cfg.Now, last: map[denylist.Hazard]time.Time{}},
 	}
+
 	if cfg.ValuesFile != "" {
 		file, err := readLegacy(cfg.ValuesFile, cfg.Secret, max(cfg.Checker.Clocks()))
 		s.legacy.Store(file)
@@ -122,6 +125,7 @@ func (s *Server) Serve(until context.Context, ln net.Listener) error {
 	defer context.AfterFunc(until, func() { time.AfterFunc(s.cfg.Server.Linger, stopAccepting) })()
 	defer context.AfterFunc(ctx, func() { _ = ln.Close() })() // ends Accept
 	s.cfg.Logger.Info("listening", "address", ln.Addr().String())
+
 	var running sync.WaitGroup
 	var failed error
 	for ctx.Err() == nil && failed == nil {
@@ -143,12 +147,15 @@ func (s *Server) Serve(until context.Context, ln net.Listener) error {
 			}
 		}
 	}
+
+	// Shut down. An expired read deadline ends each connection after the commands that it has received. Those that
+	// are still open after the drain period are closed.
 	stopAccepting()
 	s.ending.Store(true)
 	s.each(func(c net.Conn) { _ = c.SetReadDeadline(time.Unix(1, 0)) }) // an error means that the connection has ended
 	kill := time.AfterFunc(s.cfg.Server.Drain, func() {
 		stop()
-		s.each(func(c net.Conn) { _ = c.Close() }) // its goroutine notices that
+		s.each(func(c net.Conn) { _ = c.Close() })
 	})
 	running.Wait()
 	kill.Stop()
@@ -182,11 +189,13 @@ func (s *Server) answer(ctx context.Context, raw net.Conn) {
 		s.mu.Unlock()
 		_ = raw.Close() // an error changes nothing at this point
 	}()
+
 	marking, opened, sender, err := s.cfg.Server.Open(ctx, raw)
 	if err != nil {
 		return
 	}
 	defer opened.Close() // sends the close_notify of TLS
+
 	c := &conn{server: s, ctx: ctx, net: opened, identity: identity{marking: marking, sender: sender}, id: s.ids.Add(1)}
 	c.in.shared, c.backlog.server = &s.buffers, s
 	defer func() { c.backlog.close(c.in.known) }()

@@ -58,6 +58,7 @@ func (c *conn) sadd(args [][]byte) {
 	if !ok {
 		return
 	}
+
 	c.reply() // may block on a slow client, so call it before taking the locks
 	var list []request
 	ids, added := make([]string, len(names)), map[string]bool{}
@@ -70,6 +71,7 @@ func (c *conn) sadd(args [][]byte) {
 		return
 	}
 	defer unlock()
+
 	for i := range names {
 		a, err := c.checkName(&names[i])
 		if err != nil {
@@ -92,7 +94,7 @@ func (c *conn) srem(args [][]byte) {
 	}
 	c.flushWrites()
 	for i := range names {
-		if a, _ := c.checkName(&names[i]); a.Status == service.Revoked { // an error only costs the warning
+		if a, _ := c.checkName(&names[i]); a.Status == service.Revoked { // if the check fails, only the warning is lost
 			c.server.hazards.add(denylist.Deletion)
 		}
 	}

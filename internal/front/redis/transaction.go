@@ -9,14 +9,14 @@ import (
 // transaction has the commands between MULTI and EXEC.
 type transaction struct {
 	queue  []queued
-	size   int
-	writes bool // it has a command that writes
+	size   int  // bytes that the commands take
+	writes bool // at least one of the commands writes
 	failed bool // a command was refused, so none is carried out
 }
 
 const (
-	maxTransaction = 4 << 20  // bytes for the commands of a transaction
-	maxKept        = 64 << 20 // bytes for the transactions and the watched keys of all connections
+	maxTransaction = 4 << 20  // limits the bytes of one transaction's commands
+	maxKept        = 64 << 20 // limits the bytes of all connections' transactions and watched keys
 	// freelyKept is the number of bytes that a connection may reserve even when maxKept is reached, so that a few
 	// clients cannot block the logouts of all others.
 	freelyKept = 4 << 10
@@ -54,7 +54,7 @@ type watched struct {
 type keyVersion struct {
 	revoked bool
 	until   int64
-	value   uint64 // a hash
+	value   uint64 // a hash of the key's value
 }
 
 func (c *conn) versionOf(e *keyState) keyVersion {
@@ -81,6 +81,7 @@ func (c *conn) enqueue(cmd *command, args [][]byte) {
 		size += int(unsafe.Sizeof(a)) + len(a)
 	}
 	t.size, t.writes = t.size+size, t.writes || cmd.Writes
+
 	switch {
 	case t.size > maxTransaction || len(t.queue) == maxArgs:
 		c.reject("ERR the transaction is too long")
@@ -91,6 +92,8 @@ func (c *conn) enqueue(cmd *command, args [][]byte) {
 	case !c.keep(size):
 		return
 	}
+
+	// Copy the arguments, which point into the read buffer.
 	kept := make([][]byte, len(args))
 	for i, a := range args {
 		kept[i] = bytes.Clone(a)
@@ -109,6 +112,7 @@ func (c *conn) exec([][]byte) {
 	}
 	c.transaction = nil
 	defer c.forget()
+
 	abort := func(why string) {
 		c.fail(why)
 		if t.writes { // the aborted write may have been a logout, so audit it
@@ -119,6 +123,7 @@ func (c *conn) exec([][]byte) {
 		abort(errExecAbort)
 		return
 	}
+
 	for _, w := range watched {
 		e, err := c.look(w.key)
 		if err != nil {
@@ -130,6 +135,7 @@ func (c *conn) exec([][]byte) {
 			return
 		}
 	}
+
 	c.reply().array(len(t.queue))
 	for _, q := range t.queue {
 		if q.command.free || c.allowed(q.command.Writes) { // the client's rights may have changed since MULTI
@@ -157,6 +163,7 @@ func (c *conn) watch(args [][]byte) {
 		size += len(key)
 		more += len(key) + int(unsafe.Sizeof(watched{}))
 	}
+
 	switch {
 	case c.transaction != nil:
 		c.fail("ERR WATCH inside MULTI is not allowed")
@@ -167,6 +174,7 @@ func (c *conn) watch(args [][]byte) {
 	case !c.lookAll(args[1:]) || !c.keep(more):
 		return
 	}
+
 	for i, key := range args[1:] {
 		c.watched = append(c.watched, watched{bytes.Clone(key), c.versionOf(&c.found[i])})
 	}
@@ -174,6 +182,6 @@ func (c *conn) watch(args [][]byte) {
 }
 
 func (c *conn) unwatch([][]byte) {
-	c.forget() // discards no open transaction: after MULTI, UNWATCH is queued until EXEC
+	c.forget() // this cannot discard an open transaction, because UNWATCH is queued after MULTI
 	c.reply().ok()
 }

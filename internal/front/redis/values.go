@@ -7,6 +7,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// text returns b as a string without copying it. The string is valid only while b is unchanged.
 func text(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // attached looks up the value that is stored with a revocation. The result is valid until the next call.
@@ -25,12 +26,13 @@ func (c *conn) valueOf(e *keyState) string {
 	return value
 }
 
-// stored is valueOf without a warning. guessed is true if the application may not understand the value. That follows
-// from replicated records and the flags alone, so all nodes agree on it.
+// stored is like valueOf, but reports nothing to the operator. guessed is true if the value is a fallback that the
+// application may not understand. It depends only on replicated records and flags, so all nodes agree on it.
 func (c *conn) stored(e *keyState) (value string, guessed bool) {
 	if e.time != "" {
 		return e.time, false
 	}
+
 	prefix, id := e.key[:e.from], e.key[e.from:e.to]
 	c.group = denylist.AppendGroup(c.group[:0], prefix)
 	a := c.attached(revocation.Lookup{
@@ -39,6 +41,7 @@ func (c *conn) stored(e *keyState) (value string, guessed bool) {
 	if a.Found && !a.Usual {
 		return text(denylist.Unpack(a.Value, id)), false
 	}
+
 	// The key has no value of its own: the token was revoked through another key or another protocol.
 	usual := string(denylist.Unpack(a.Value, nil))
 	if value, since, ok := c.legacy(prefix); ok && e.made != 0 && e.made <= since {

@@ -11,13 +11,13 @@ import (
 // request is the revocation or the check that a command asks for. It has either a JWT or ids.
 type request struct {
 	JWT   string
-	Scope service.Scope // of the JWT
+	Scope service.Scope // what to revoke for the JWT: the token, its session or its user
 	service.IDs
 
-	Cutoff     int64 // Unix milliseconds; if 0, the node picks the rule: a deny for a jti, a cutoff for a user
+	Cutoff     int64 // revokes tokens issued before this time, in Unix milliseconds; if 0, the node picks the rule
 	Attachment *revocation.Attachment
 
-	Until  int64 // Unix milliseconds; 0: as long as such a token can live
+	Until  int64 // the expiry in Unix milliseconds; if 0, the revocation lasts as long as such a token can live
 	Reason revocation.Reason
 	Told   bool   // the reply describes the result, with a consistency token
 	After  string // only for checks: the consistency token of a write that the check must see
@@ -71,6 +71,7 @@ func (c *conn) write(list []request) (all []service.Result, receipt service.Rece
 			orders[i], o.NoAfter = some[i].order(), o.NoAfter && !some[i].Told
 		}
 		o.GroupCommit = len(list) == 1 && o.NoAfter && list[0].JWT == ""
+
 		var results []service.Result
 		if results, receipt, err = c.server.cfg.Writer.Write(c.ctx, c.call(c.caller), orders, o); err != nil {
 			break
@@ -101,7 +102,7 @@ func (c *conn) revoke(reply string, list ...request) {
 // replaces reports whether list gives a different value to an id that is already in the batch. The batch must then be
 // written first, because the revocations within one write are unordered.
 func (c *conn) replaces(list []request) bool {
-	if len(c.deferred) == 1 { // a single command needs no map
+	if len(c.deferred) == 1 { // build the map only when a second command joins the batch
 		c.pending = map[string]string{}
 		for i := range c.revocations {
 			if r := &c.revocations[i]; r.Attachment != nil {
@@ -109,6 +110,7 @@ func (c *conn) replaces(list []request) bool {
 			}
 		}
 	}
+
 	for i := range list {
 		if value, ok := c.pending[list[i].id()]; ok && list[i].Attachment != nil && list[i].Attachment.Value != value {
 			return true
@@ -122,6 +124,7 @@ func (c *conn) flushWrites() {
 	if len(c.deferred) == 0 {
 		return
 	}
+
 	list, deferred := c.revocations, c.deferred
 	c.revocations, c.deferred, c.pending = reuse(list), reuse(deferred), nil
 	results, receipt, err := c.write(list)
@@ -129,6 +132,8 @@ func (c *conn) flushWrites() {
 		c.confirmed = max(0, len(receipt.Confirmed)-1)
 	}
 	clear(list)
+
+	// Each command gets its reply, or the first error among its own revocations.
 	for _, p := range deferred {
 		failed := err
 		if err == nil {
@@ -190,6 +195,7 @@ func (c *conn) set(args [][]byte) {
 	if r.JWT == "" { // the key's TTL applies only to ids; a JWT stays revoked until its exp
 		r.Until = o.Until
 	}
+
 	switch {
 	case c.command.Name == "SETNX":
 		c.putIf(args[1], r, o, oneReply)
@@ -210,6 +216,7 @@ func (c *conn) revocation(key, value []byte) (r request, ok bool) {
 	if e.MaybeSession(value) {
 		c.server.hazards.add(denylist.Sessions)
 	}
+
 	attachment := e.Attachment // a copy, so that the rest of e stays on the stack
 	r = requestOf(&e.Name)
 	r.Cutoff, r.Attachment = e.Cutoff, &attachment
@@ -225,6 +232,7 @@ func (c *conn) prolonged(e *keyState, until int64) (r request, ok bool) {
 		r.Cutoff, r.Attachment, r.Until = entry.Cutoff, &entry.Attachment, until
 		return r, ok
 	}
+
 	name, _ := c.server.keys.Find(e.key)
 	r = requestOf(&name)
 	group := string(denylist.AppendGroup(nil, name.Prefix))
@@ -248,6 +256,7 @@ func (c *conn) mset(args [][]byte) {
 	if _, ok := c.options(args); !ok {
 		return
 	}
+
 	list, places, ids := make([]request, 0, len(args)/2), map[string]int{}, map[string]bool{}
 	for i := 1; i < len(args); i += 2 {
 		r, ok := c.revocation(args[i], args[i+1])
@@ -258,6 +267,8 @@ func (c *conn) mset(args [][]byte) {
 			r.Attachment.Group = "" // a revocation can refer to only one shared value
 		}
 		ids[r.id()] = true
+
+		// If a key occurs twice, the later value wins, unless it would move a user's cutoff back.
 		switch at, twice := places[r.Attachment.Name]; {
 		case !twice:
 			places[r.Attachment.Name], list = len(list), append(list, r)
@@ -274,6 +285,7 @@ func (c *conn) getex(args [][]byte) {
 		c.refuse(malformed)
 		return
 	}
+
 	e, err := c.look(args[1])
 	if err == nil && e.revoked { // Redis validates the expiry only if the key exists
 		err = malformed
@@ -282,6 +294,7 @@ func (c *conn) getex(args [][]byte) {
 		c.refuse(err)
 		return
 	}
+
 	if e.revoked && o.Until > e.until*1000 {
 		if r, ok := c.prolonged(&e, o.Until); ok {
 			c.revoke(c.valueText(&e), r)
@@ -297,6 +310,7 @@ func (c *conn) expire(args [][]byte) {
 	if !ok {
 		return
 	}
+
 	e, err := c.look(args[1])
 	if err == denylist.ErrNoToken && c.server.keys.IsSet(args[1]) { // each member has its own expiry
 		err = nil
@@ -305,6 +319,7 @@ func (c *conn) expire(args [][]byte) {
 		c.refuse(err)
 		return
 	}
+
 	if e.revoked && o.Delete {
 		c.server.hazards.add(denylist.Deletion)
 	}
@@ -330,9 +345,11 @@ func (c *conn) keepAll(args [][]byte) {
 		if c.command.Name == "PERSIST" {
 			continue
 		}
+
 		e, err := c.look(key)
 		switch revoked := e.until != 0; {
-		// Without a word such as "revoked", the key may be a session to end, and that must not fail silently.
+		// If the key's prefix has no word such as "revoked", the key may be a session that the application means to end
+		// by deleting it. That must not fail silently.
 		case name.Neutral && (err != nil || revoked):
 			c.refuse(cmp.Or[error](err, denylist.ErrDelete))
 			return

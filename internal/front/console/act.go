@@ -31,18 +31,18 @@ const (
 	actWithdraw = "withdraw"
 )
 
-// longestBlock is the largest number of days for which a node accepts a block.
-const longestBlock = 399
+// maxBlockDays is the largest number of days for which a node accepts a block.
+const maxBlockDays = 399
 
-// act describes an action that the console offers, such as logging a user out or blocking one.
-type act struct {
+// action describes an action that the console offers, such as logging a user out or blocking one.
+type action struct {
 	Name, Text, Effect string          // an action name such as actBlock, the button's label, and what the action does
 	Reason             revokdv1.Reason // the revocation reason that the form preselects
 	Advice             string          // selects a section of the template "advice"
 }
 
 // Undo returns a sentence on whether and how the action can be undone.
-func (a act) Undo() string {
+func (a action) Undo() string {
 	switch a.Name {
 	case actBlock:
 		return "A block can be lifted at any time."
@@ -54,9 +54,9 @@ func (a act) Undo() string {
 	return "This cannot be taken back."
 }
 
-// signsIn returns a sentence that says that a new login works after the logout, or "" if the response does not
+// newLoginSentence returns a sentence that says that a new login works after the logout, or "" if the response does not
 // guarantee that.
-func signsIn(r *revokdv1.RevokeResponse) string {
+func newLoginSentence(r *revokdv1.RevokeResponse) string {
 	doubt := func(n *revokdv1.Note) bool { return n.GetKind() == revocation.NoteNeedsIAT }
 	if r.GetUsableAfter() == nil || slices.ContainsFunc(r.GetNotes(), doubt) {
 		return ""
@@ -64,69 +64,72 @@ func signsIn(r *revokdv1.RevokeResponse) string {
 	return "A new login is accepted, so whoever is logged out by mistake can sign in again."
 }
 
-// describe returns the action with this name for a subject. ok is false if it does not apply to that kind of subject.
-func describe(s *subject, name string) (a act, ok bool) {
-	a = act{Name: name, Reason: revokdv1.Reason_REASON_LOGOUT}
-	if name != actBlock && (s.Kind == aToken || s.Kind == aUser || s.Kind == aSession) {
+// actionFor returns the action with this name for a subject. ok is false if it does not apply to that kind of subject.
+func actionFor(s *subject, name string) (a action, ok bool) {
+	a = action{Name: name, Reason: revokdv1.Reason_REASON_LOGOUT}
+	if name != actBlock && (s.Kind == kindToken || s.Kind == kindUser || s.Kind == kindSession) {
 		a.Advice = "device"
 	}
 
 	switch {
 	case s.Undo != nil:
-		a = s.Undo.act()
+		a = s.Undo.action()
 		return a, a.Name == name
-	case name == actKey && s.Kind == aKey:
+	case name == actKey && s.Kind == kindKey:
 		a.Text, a.Effect = "Revoke the key", "All tokens that this key has signed are refused, also new ones."
 		a.Reason, a.Advice = revokdv1.Reason_REASON_KEY_COMPROMISED, "key"
-	case s.Kind == aKey, s.Kind == anEntry:
+	case s.Kind == kindKey, s.Kind == kindEntry:
 		return a, false
-	case name == actToken && s.Kind == aToken:
+	case name == actToken && s.Kind == kindToken:
 		a.Text, a.Effect = "Log out this token", "This one token is refused. Other tokens of the user stay valid."
-	case name == actSession && (s.Kind == aToken || s.Kind == aSession):
+	case name == actSession && (s.Kind == kindToken || s.Kind == kindSession):
 		a.Text, a.Effect = "Log out this session", "All tokens of this session are refused, also renewed ones. Other sessions of the user stay valid."
-	case name == actAll && (s.Kind == aToken || s.Kind == aUser):
+	case name == actAll && (s.Kind == kindToken || s.Kind == kindUser):
 		a.Text, a.Effect = "Log out all devices", "All tokens of this user that were issued until now are refused."
-	case name == actOthers && (s.Kind == aToken || s.Kind == aUser):
+	case name == actOthers && (s.Kind == kindToken || s.Kind == kindUser):
 		a.Text, a.Effect = "Log out all other devices", "All tokens of this user that were issued until now are refused, except those of the exempted session."
-	case name == actAll && (s.Kind == aClient || s.Kind == aTenant):
+	case name == actAll && (s.Kind == kindClient || s.Kind == kindTenant):
 		a.Text, a.Effect = "Log out everybody of this "+s.Kind, "All tokens of this "+s.Kind+" that were issued until now are refused, of every user."
-	case name == actAll && s.Kind == everybody:
+	case name == actAll && s.Kind == kindEverybody:
 		a.Text, a.Effect = "Log out everybody", "All tokens that were issued until now are refused, of every user."
-		a.Advice = everybody
-	case name == actBlock && s.Kind != aSession && s.Kind != everybody:
-		a.Text, a.Effect, a.Reason = "Block the "+blocked(s), "All tokens of this "+blocked(s)+" are refused, also those of a new login.", revokdv1.Reason_REASON_USER_SUSPENDED
+		a.Advice = kindEverybody
+	case name == actBlock && s.Kind != kindSession && s.Kind != kindEverybody:
+		a.Text, a.Effect, a.Reason = "Block the "+blockedKind(s),
+			"All tokens of this "+blockedKind(s)+" are refused, also those of a new login.",
+			revokdv1.Reason_REASON_USER_SUSPENDED
 	default:
 		return a, false
 	}
 	return a, true
 }
 
-// blocked returns the kind of subject that a block applies to: for a token, that is its user.
-func blocked(s *subject) string {
-	if s.Kind == aToken {
-		return aUser
+// blockedKind returns the kind of subject that a block applies to: for a token, that is its user.
+func blockedKind(s *subject) string {
+	if s.Kind == kindToken {
+		return kindUser
 	}
 	return s.Kind
 }
 
-// wide reports whether an action on the subject affects many users.
-func (s *subject) wide() bool {
-	return s.Kind == aClient || s.Kind == aTenant || s.Kind == aKey || s.Kind == everybody
+// affectsManyUsers reports whether an action on the subject affects many users.
+func (s *subject) affectsManyUsers() bool {
+	return s.Kind == kindClient || s.Kind == kindTenant || s.Kind == kindKey || s.Kind == kindEverybody
 }
 
-// offer lists the actions that are available for the result of a lookup.
-type offer struct {
-	Acts             []act
+// offeredActions lists the actions that are available for the result of a lookup.
+type offeredActions struct {
+	Acts             []action
 	Keeps            bool // offer "log out all other devices", with a field for a token of the exempt session
-	Block            *act
+	Block            *action
 	First, Last, Day string // the earliest, latest and preset last day of a block
 }
 
-// offer returns the actions that apply to a lookup result and that the person may perform, or nil if there are none.
-func (v *request) offer(f *finding) *offer {
-	s, o := &subject{Kind: f.Kind}, new(offer)
+// offerActions returns the actions that apply to a lookup result and that the person may perform, or nil if there are
+// none.
+func (v *request) offerActions(f *lookupResult) *offeredActions {
+	s, o := &subject{Kind: f.Kind}, new(offeredActions)
 	add := func(name string, fits bool) {
-		if a, ok := describe(s, name); ok && fits && v.mayDo(name, s) {
+		if a, ok := actionFor(s, name); ok && fits && v.mayDo(name, s) {
 			o.Acts = append(o.Acts, a)
 		}
 	}
@@ -136,13 +139,14 @@ func (v *request) offer(f *finding) *offer {
 	add(actSession, f.Token == nil || f.Token.Session != "")
 	add(actAll, user)
 	add(actKey, !f.Later)
-	o.Keeps = f.Kind == aUser && v.mayDo(actOthers, s)
-	if f.Kind != aUser {
+	o.Keeps = f.Kind == kindUser && v.mayDo(actOthers, s)
+	if f.Kind != kindUser {
 		add(actOthers, user && f.State == stateActive)
 	}
-	if a, ok := describe(s, actBlock); ok && user && v.mayDo(actBlock, s) {
+	if a, ok := actionFor(s, actBlock); ok && user && v.mayDo(actBlock, s) {
 		o.Block = &a
-		o.First, o.Last, o.Day = v.day(0), v.day(longestBlock), cmp.Or(v.typed("until"), v.day(7))
+		o.First, o.Last, o.Day = v.dateInDays(0), v.dateInDays(maxBlockDays),
+			cmp.Or(v.redactedField("until"), v.dateInDays(7))
 	}
 
 	if len(o.Acts) == 0 && o.Block == nil {
@@ -151,69 +155,72 @@ func (v *request) offer(f *finding) *offer {
 	return o
 }
 
-// day returns the date n days from now, in the format of a date input.
-func (v *request) day(n int) string { return v.cfg.Now().UTC().AddDate(0, 0, n).Format(time.DateOnly) }
+// dateInDays returns the date n days from now, in the format of a date input.
+func (v *request) dateInDays(n int) string {
+	return v.cfg.Now().UTC().AddDate(0, 0, n).Format(time.DateOnly)
+}
 
-func (v *request) wrongDay() error {
-	days := v.day(0) + " to " + v.day(longestBlock)
+func (v *request) blockEndError() error {
+	days := v.dateInDays(0) + " to " + v.dateInDays(maxBlockDays)
 	return fieldError{"until", "Choose the last day of the block, from " + days + "."}
 }
 
-// plan is the data of the preview page, which shows the effect of an action before the person confirms it.
-type plan struct {
-	refusal
-	act
+// previewPage is the data of the preview page, which shows the effect of an action before the person confirms it.
+type previewPage struct {
+	formError
+	action
 	Subject string // the subject, encrypted for a hidden form field
-	Kind    string // the kind of subject, such as aUser
+	Kind    string // the kind of subject, such as kindUser
 	Whom    template.HTML
-	Stays   *facts    // the token that is exempt from the logout
-	Listed  bool      // the person came from the Blocks page
-	Until   string    // the last day of a block, as typed
-	Offset  string    // the time zone of Until; see [request.offset]
-	Remains string    // the minimum version that remains after a withdrawal, as typed
-	Ends    time.Time // when the new block expires
-	Longer  time.Time // the expiry of an existing block that outlasts Ends; zero if none
-	Wide    bool      // the action affects many users, so the person must tick a checkbox
-	Nothing string    // why the action would change nothing; empty if it has an effect
-	Later   string    // a sentence saying that a new login will work; may be empty
+	Stays   *tokenSummary // the token that is exempt from the logout
+	Listed  bool          // the person came from the Blocks page
+	Until   string        // the last day of a block, as typed
+	Offset  string        // the time zone of Until; see [request.utcOffset]
+	Remains string        // the minimum version that remains after a withdrawal, as typed
+	Ends    time.Time     // when the new block expires
+	Longer  time.Time     // the expiry of an existing block that outlasts Ends; zero if none
+	Wide    bool          // the action affects many users, so the person must tick a checkbox
+	Nothing string        // why the action would change nothing; empty if it has an effect
+	Later   string        // a sentence saying that a new login will work; may be empty
 	Notes   []string
 	Void    []string // why the action would match no token
 	Checks  *revokdv1.RehearseResponse
 	Since   time.Time
-	Reasons []reason
+	Reasons []reasonOption
 	Comment string
 	Once    string                 // the idempotency key of the write
 	Confirm *revokdv1.Confirmation // set if the API asks for a second confirmation
 }
 
-// reason is an option in the preview page's list of revocation reasons.
-type reason struct {
+// reasonOption is an option in the preview page's list of revocation reasons.
+type reasonOption struct {
 	Number int32
 	Text   string
 	Chosen bool
 }
 
-// act previews an action, or executes it if the form comes from the preview page.
-func (v *request) act() error {
+// serveAction previews an action, or executes it if the form comes from the preview page.
+func (v *request) serveAction() error {
 	s, err := v.subject()
 	if err != nil {
-		return v.searchAgain(err)
+		return v.showLookupForm(err)
 	}
 	if text := v.form.Get("keep"); text != "" {
 		s.Keep = text
 	}
 	if v.form.Get("act") == actUnblock && s.Undo == nil {
-		if err := v.onlyBlock(&s); err != nil {
-			return v.back(s, err)
+		if err := v.selectOnlyBlock(&s); err != nil {
+			return v.returnWithError(s, err)
 		}
 	}
 
-	a, ok := describe(&s, v.form.Get("act"))
+	a, ok := actionFor(&s, v.form.Get("act"))
 	if !ok {
 		return userError("There is no such act.")
 	}
-	p := &plan{
-		act: a, Kind: s.Kind, Whom: s.Whom(), Wide: s.wide(), Listed: s.Listed, Until: v.form.Get("until"),
+	p := &previewPage{
+		action: a, Kind: s.Kind, Whom: s.Whom(), Wide: s.affectsManyUsers(), Listed: s.Listed,
+		Until:  v.form.Get("until"),
 		Offset: v.form.Get("until-offset"), Comment: v.form.Get("comment"), Once: v.form.Get("once"),
 	}
 	if n, err := strconv.ParseInt(v.form.Get("reason"), 10, 32); err == nil {
@@ -222,32 +229,32 @@ func (v *request) act() error {
 
 	m, err := v.apiRequest(&s, p)
 	if err != nil {
-		return v.back(s, err)
+		return v.returnWithError(s, err)
 	}
 
 	// Only the preview page's form has an idempotency key.
 	if p.Once != "" {
-		return v.carryOut(&s, m, p)
+		return v.execute(&s, m, p)
 	}
-	return v.rehearse(&s, m, p)
+	return v.preview(&s, m, p)
 }
 
-// back returns to the page on which an action was chosen, and shows why the action is not possible.
-func (v *request) back(s subject, problem error) error {
+// returnWithError returns to the page on which an action was chosen, and shows why the action is not possible.
+func (v *request) returnWithError(s subject, problem error) error {
 	switch {
 	case s.Listed:
-		return v.blocksWith(problem)
-	case s.Kind != aToken && s.Issuer == nil && fieldIn(problem) == "match.iss":
-		return v.retype(s, fieldError{"issuer", "Nothing was done. Name the issuer: each has its own users."})
-	case s.Kind == everybody || s.Kind == aKey && s.Undo == nil:
-		return v.retype(s, problem)
+		return v.showBlocks(problem)
+	case s.Kind != kindToken && s.Issuer == nil && errorField(problem) == "match.iss":
+		return v.refillLookupForm(s, fieldError{"issuer", "Nothing was done. Name the issuer: each has its own users."})
+	case s.Kind == kindEverybody || s.Kind == kindKey && s.Undo == nil:
+		return v.refillLookupForm(s, problem)
 	}
-	return v.find(s, problem)
+	return v.showLookupResult(s, problem)
 }
 
 // apiRequest builds the API request for an action. It is wrapped in a RehearseRequest (a dry run), which can hold every
 // kind of write.
-func (v *request) apiRequest(s *subject, p *plan) (_ *revokdv1.RehearseRequest, err error) {
+func (v *request) apiRequest(s *subject, p *previewPage) (_ *revokdv1.RehearseRequest, err error) {
 	if s.Undo != nil {
 		return v.undoRequest(s.Undo, p)
 	}
@@ -256,7 +263,7 @@ func (v *request) apiRequest(s *subject, p *plan) (_ *revokdv1.RehearseRequest, 
 	m, who := &revokdv1.RevokeRequest{Reason: p.Reason, Comment: p.Comment}, s.who()
 	var match *revokdv1.Match
 	switch {
-	case s.Kind == aToken:
+	case s.Kind == kindToken:
 		if match, who, err = v.ownerOf(s.Text, p); err != nil {
 			return nil, err
 		}
@@ -271,7 +278,7 @@ func (v *request) apiRequest(s *subject, p *plan) (_ *revokdv1.RehearseRequest, 
 		if s.Issuer != nil {
 			match.Claims["iss"] = *s.Issuer
 		}
-		if s.Kind == aKey {
+		if s.Kind == kindKey {
 			match.Claims[revocation.HeaderKID] = s.Text
 		}
 		m.Target = &revokdv1.RevokeRequest_Match{Match: match}
@@ -281,15 +288,15 @@ func (v *request) apiRequest(s *subject, p *plan) (_ *revokdv1.RehearseRequest, 
 	case actBlock:
 		day, err := time.Parse(time.DateOnly, p.Until)
 		if err != nil {
-			return nil, v.wrongDay()
+			return nil, v.blockEndError()
 		}
-		p.Ends = day.AddDate(0, 0, 1).Add(-v.offset("until"))
+		p.Ends = day.AddDate(0, 0, 1).Add(-v.utcOffset("until"))
 		block := &revokdv1.BlockRequest{
 			Match: match, Who: who, ExpiresAt: timestamppb.New(p.Ends), Reason: p.Reason, Comment: p.Comment,
 		}
 		return &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Block{Block: block}}, nil
 	case actOthers:
-		if p.Stays, err = v.kept(s); err != nil {
+		if p.Stays, err = v.exemptToken(s); err != nil {
 			return nil, err
 		}
 		m.Keep = &revokdv1.Keep{Kept: &revokdv1.Keep_Token{Token: s.Keep}}
@@ -299,7 +306,7 @@ func (v *request) apiRequest(s *subject, p *plan) (_ *revokdv1.RehearseRequest, 
 
 // ownerOf returns the match or the ids for the user of a token, narrowed to the scope of the person's credential, and
 // sets p.Whom. It does not verify the token: the node does that in the lookup.
-func (v *request) ownerOf(raw string, p *plan) (*revokdv1.Match, *revokdv1.Who, error) {
+func (v *request) ownerOf(raw string, p *previewPage) (*revokdv1.Match, *revokdv1.Who, error) {
 	claims, err := token.ParseUnverified(raw)
 	if err != nil {
 		return nil, nil, userError("This is no token.")
@@ -319,10 +326,10 @@ func (v *request) ownerOf(raw string, p *plan) (*revokdv1.Match, *revokdv1.Who, 
 	return match, who, nil
 }
 
-// kept validates the token that "log out all other devices" exempts. The form asks for a token and not a session id,
-// because a mistyped id would exempt nothing.
-func (v *request) kept(s *subject) (*facts, error) {
-	if s.Kind == aToken {
+// exemptToken validates the token that "log out all other devices" exempts. The form asks for a token and not a session
+// id, because a mistyped id would exempt nothing.
+func (v *request) exemptToken(s *subject) (*tokenSummary, error) {
+	if s.Kind == kindToken {
 		s.Keep = s.Text
 	}
 	raw, ok := tokenIn(s.Keep)
@@ -332,33 +339,34 @@ func (v *request) kept(s *subject) (*facts, error) {
 	}
 	s.Keep = raw
 
-	f, err := v.look(subject{Kind: aToken, Text: raw})
+	f, err := v.lookUp(subject{Kind: kindToken, Text: raw})
 	switch {
 	case err != nil:
-		why, _ := words(err)
+		why, _ := messageAndStatus(err)
 		return nil, fieldError{"keep", why}
 	case f.State == stateRevoked && v.form.Get("once") == "" || f.State == stateExpired:
 		return nil, fieldError{"keep", "This token is " + f.State + ", so it cannot stay. Paste one that works."}
-	case s.Kind != aToken && !f.Token.of(s):
+	case s.Kind != kindToken && !f.Token.belongsTo(s):
 		return nil, fieldError{"keep", "This token is not one of this user. Paste a token from the device that stays."}
 	}
 	return f.Token, nil
 }
 
-// rehearse runs an action as a dry run, and shows the preview.
-func (v *request) rehearse(s *subject, m *revokdv1.RehearseRequest, p *plan) error {
-	res, err := v.revocations().Rehearse(v.r.Context(), connect.NewRequest(m))
-	if p.Name == actBlock && (fieldIn(err) == "expires_at" || err == nil && res.Msg.GetResult().GetOutcome() == revokdv1.Outcome_OUTCOME_ALREADY_EXPIRED) {
-		err = v.wrongDay()
+// preview runs an action as a dry run, and shows the preview.
+func (v *request) preview(s *subject, m *revokdv1.RehearseRequest, p *previewPage) error {
+	res, err := v.revocationAPI().Rehearse(v.r.Context(), connect.NewRequest(m))
+	if p.Name == actBlock && (errorField(err) == "expires_at" ||
+		err == nil && res.Msg.GetResult().GetOutcome() == revokdv1.Outcome_OUTCOME_ALREADY_EXPIRED) {
+		err = v.blockEndError()
 	}
 	if err != nil {
-		return v.back(*s, err)
+		return v.returnWithError(*s, err)
 	}
 
-	p.Subject, p.Checks, p.Notes = v.sealed("subject", *s), res.Msg, notesIn(res.Msg.GetResult())
-	p.Later, p.Void = signsIn(res.Msg.GetResult()), voidIn(res.Msg.GetResult())
+	p.Subject, p.Checks, p.Notes = v.encrypt("subject", *s), res.Msg, otherNotes(res.Msg.GetResult())
+	p.Later, p.Void = newLoginSentence(res.Msg.GetResult()), noMatchNotes(res.Msg.GetResult())
 	if p.Name == actBlock {
-		p.Longer = v.longerBlock(s, p.Ends)
+		p.Longer = v.longerBlockExpiry(s, p.Ends)
 	}
 	if res.Msg.GetChecks() > 0 {
 		p.Since = res.Msg.GetChecksSince().AsTime()
@@ -370,45 +378,45 @@ func (v *request) rehearse(s *subject, m *revokdv1.RehearseRequest, p *plan) err
 	case revokdv1.Outcome_OUTCOME_ALREADY_EXPIRED:
 		p.Nothing = "These tokens have expired, so nobody accepts them any more."
 	}
-	return v.showPlan(p)
+	return v.showPreview(p)
 }
 
-// showPlan shows the preview page. Its form carries an idempotency key, so submitting it twice writes only once.
-func (v *request) showPlan(p *plan) error {
-	p.Comment = v.typed("comment")
-	v.advise(p.Notes, p.Void)
+// showPreview shows the preview page. Its form carries an idempotency key, so submitting it twice writes only once.
+func (v *request) showPreview(p *previewPage) error {
+	p.Comment = v.redactedField("comment")
+	v.adaptMessages(p.Notes, p.Void)
 	if p.Once == "" {
 		p.Once = rand.Text()
 	}
 
 	for n := int32(1); revokdv1.Reason_name[n] != ""; n++ {
-		p.Reasons = append(p.Reasons, reason{n, reasonText(revokdv1.Reason(n)), n == int32(p.Reason)})
+		p.Reasons = append(p.Reasons, reasonOption{n, reasonText(revokdv1.Reason(n)), n == int32(p.Reason)})
 	}
 	return v.show("plan", p)
 }
 
-func isVoid(n *revokdv1.Note) bool { return revocation.Note{Kind: n.GetKind()}.Void() }
+func isNoMatchNote(n *revokdv1.Note) bool { return revocation.Note{Kind: n.GetKind()}.Void() }
 
-// voidIn returns the notes which say that a write matches no token.
-func voidIn(r *revokdv1.RevokeResponse) (notes []string) {
+// noMatchNotes returns the notes which say that a write matches no token.
+func noMatchNotes(r *revokdv1.RevokeResponse) (notes []string) {
 	for _, n := range r.GetNotes() {
-		if isVoid(n) {
-			notes = append(notes, sentence(n.GetMessage()))
+		if isNoMatchNote(n) {
+			notes = append(notes, asSentence(n.GetMessage()))
 		}
 	}
 	return notes
 }
 
-// notesIn returns the notes of r as sentences, except those that voidIn returns.
-func notesIn(r *revokdv1.RevokeResponse) (notes []string) {
-	void := slices.ContainsFunc(r.GetNotes(), isVoid)
+// otherNotes returns the notes of r as sentences, except those that noMatchNotes returns.
+func otherNotes(r *revokdv1.RevokeResponse) (notes []string) {
+	void := slices.ContainsFunc(r.GetNotes(), isNoMatchNote)
 	for _, n := range r.GetNotes() {
 		// NoteClaimNotSeen is redundant beside a note that the write matches no token.
-		if isVoid(n) || void && n.GetKind() == revocation.NoteClaimNotSeen {
+		if isNoMatchNote(n) || void && n.GetKind() == revocation.NoteClaimNotSeen {
 			continue
 		}
 
-		text := sentence(n.GetMessage())
+		text := asSentence(n.GetMessage())
 		if n.GetKind() == revocation.NoteKeyIDNeeded && r.GetOutcome() != revokdv1.Outcome_OUTCOME_WITHDRAWN {
 			text = "Tell the developers: an application that does not send the whole token to revokd must now send " +
 				"its key_id. Otherwise it accepts new tokens of this key, and refuses older tokens of all keys."
@@ -418,15 +426,15 @@ func notesIn(r *revokdv1.RevokeResponse) (notes []string) {
 	return notes
 }
 
-// longerBlock returns the expiry of an existing block of the subject that lasts beyond ends, or the zero time.
-func (v *request) longerBlock(s *subject, ends time.Time) (longest time.Time) {
-	f, err := v.look(*s)
+// longerBlockExpiry returns the expiry of an existing block of the subject that lasts beyond ends, or the zero time.
+func (v *request) longerBlockExpiry(s *subject, ends time.Time) (longest time.Time) {
+	f, err := v.lookUp(*s)
 	if err != nil {
 		return longest
 	}
 
 	for _, r := range f.Rules {
-		if r.undo != nil && r.undo.act().Name == actUnblock && v.subjectOf(*r.undo.Match).Kind == blocked(s) &&
+		if r.undo != nil && r.undo.action().Name == actUnblock && v.subjectOf(*r.undo.Match).Kind == blockedKind(s) &&
 			r.Until.After(ends) && r.Until.After(longest) {
 			longest = r.Until
 		}
@@ -434,33 +442,33 @@ func (v *request) longerBlock(s *subject, ends time.Time) (longest time.Time) {
 	return longest
 }
 
-// done is the data of the page that is shown after an action.
-type done struct {
+// resultPage is the data of the page that is shown after an action.
+type resultPage struct {
 	Text      string
-	Act       act
+	Act       action
 	Whom      template.HTML
 	Ends      time.Time // when the block expires, if the action is a block
 	Problem   string    // the error, if the write is stored on this node but too few others have confirmed it
 	Notes     []string
 	Void      []string // why the write matches no token
 	Changed   bool
-	Holders   *holders // the nodes that have the write; nil if nothing was written
-	Now       *finding // the result of a lookup after the action
-	Unchecked string   // why Now is nil
+	Holders   *confirmations // the nodes that have the write; nil if nothing was written
+	Now       *lookupResult  // the result of a lookup after the action
+	Unchecked string         // why Now is nil
 }
 
-// carryOut sends the request and shows the receipt.
-func (v *request) carryOut(s *subject, m *revokdv1.RehearseRequest, p *plan) error {
-	p.Subject = v.sealed("subject", *s)
+// execute sends the request and shows the receipt.
+func (v *request) execute(s *subject, m *revokdv1.RehearseRequest, p *previewPage) error {
+	p.Subject = v.encrypt("subject", *s)
 	if p.Wide && v.form.Get("sure") == "" {
 		const advice = "Nothing was done. This concerns many people: tick the box if you mean it."
-		p.refusal = v.refuse(fieldError{"sure", advice})
-		return v.showPlan(p)
+		p.formError = v.formErrorOf(fieldError{"sure", advice})
+		return v.showPreview(p)
 	}
 
 	res, err := v.write(m, &revokdv1.WriteOptions{IdempotencyKey: p.Once, Confirmation: v.form.Get("confirmation")})
-	d := &done{Act: p.act, Whom: p.Whom, Ends: p.Ends, Notes: notesIn(res), Void: voidIn(res)}
-	v.advise(d.Notes, d.Void)
+	d := &resultPage{Act: p.action, Whom: p.Whom, Ends: p.Ends, Notes: otherNotes(res), Void: noMatchNotes(res)}
+	v.adaptMessages(d.Notes, d.Void)
 
 	// An error with a receipt means that the write is stored, but not confirmed. Any other API error leads back to the
 	// preview page, which shows it or asks for a second confirmation.
@@ -468,63 +476,64 @@ func (v *request) carryOut(s *subject, m *revokdv1.RehearseRequest, p *plan) err
 		p.Confirm = wire.Detail[revokdv1.Confirmation](refused)
 		receipt := wire.Detail[revokdv1.Receipt](refused)
 		if p.Confirm == nil && receipt == nil {
-			p.refusal = v.refuse(err)
+			p.formError = v.formErrorOf(err)
 		}
 		if receipt == nil {
-			return v.showPlan(p)
+			return v.showPreview(p)
 		}
-		held := holdersOf(receipt)
+		held := confirmationsOf(receipt)
 		d.Text, d.Changed, d.Holders = "It is stored on this node", true, &held
-		d.Problem, _ = words(err)
-		v.lookAgain(s, d)
+		d.Problem, _ = messageAndStatus(err)
+		v.lookUpAfterAction(s, d)
 		return v.show("done", d)
 	}
 	if err != nil {
 		return err
 	}
 
-	v.lookAgain(s, d)
+	v.lookUpAfterAction(s, d)
 	switch res.GetOutcome() {
 	case revokdv1.Outcome_OUTCOME_COVERED:
 		d.Text = "It was in force already"
 	case revokdv1.Outcome_OUTCOME_ALREADY_EXPIRED:
 		d.Text = "The tokens had expired already"
 	case revokdv1.Outcome_OUTCOME_UNBLOCKED, revokdv1.Outcome_OUTCOME_WITHDRAWN:
-		d.Text = v.undone(s.Undo, d.Now)
+		d.Text = v.undoHeading(s.Undo, d.Now)
 	default:
-		d.Text, d.Changed = achieved(p.Name, d.Now), true
+		d.Text, d.Changed = resultHeading(p.Name, d.Now), true
 	}
 	if len(d.Void) > 0 {
 		d.Text = "Stored, but it matches no token"
 	}
 
 	if len(res.GetReceipt().GetConfirmed()) > 0 {
-		held := holdersOf(res.GetReceipt())
+		held := confirmationsOf(res.GetReceipt())
 		d.Holders = &held
 	}
 	return v.show("done", d)
 }
 
-// lookAgain looks the subject up after an action. After "log out all other devices" it looks up the exempt token.
-func (v *request) lookAgain(s *subject, d *done) {
+// lookUpAfterAction looks the subject up after an action. After "log out all other devices" it looks up the exempt
+// token.
+func (v *request) lookUpAfterAction(s *subject, d *resultPage) {
 	asked := *s
 	if d.Act.Name == actOthers {
-		asked = subject{Kind: aToken, Text: s.Keep}
+		asked = subject{Kind: kindToken, Text: s.Keep}
 	}
 
-	now, err := v.look(asked)
+	now, err := v.lookUp(asked)
 	d.Now = now
 	if err != nil {
 		d.Now = nil
-		d.Unchecked, _ = words(err)
+		d.Unchecked, _ = messageAndStatus(err)
 	} else if d.Act.Name == actOthers && now.State == stateActive {
 		now.Why = "It is the one from the device that stays, and it gets in."
 	}
 }
 
-// achieved returns the page heading after the logout or block with this name. now is the result of looking the subject
-// up after the write, or nil if that lookup failed.
-func achieved(name string, now *finding) string {
+// resultHeading returns the page heading after the logout or block with this name. now is the result of looking the
+// subject up after the write, or nil if that lookup failed.
+func resultHeading(name string, now *lookupResult) string {
 	switch {
 	case now == nil:
 	case name == actOthers && now.State == stateRevoked:
@@ -537,7 +546,7 @@ func achieved(name string, now *finding) string {
 
 // write executes the request that m wraps. A logout or a block completes even if the browser disconnects.
 func (v *request) write(m *revokdv1.RehearseRequest, o *revokdv1.WriteOptions) (*revokdv1.RevokeResponse, error) {
-	ctx, api := v.r.Context(), v.revocations()
+	ctx, api := v.r.Context(), v.revocationAPI()
 	var res *connect.Response[revokdv1.RevokeResponse]
 	var err error
 	switch r := m.GetRequest().(type) {

@@ -26,8 +26,8 @@ type historyRow struct {
 	FirstStep       bool      // the node asked for a confirmation, which the audit log records as a refusal
 }
 
-// refusalWords maps the common error kinds in the audit log to their explanations.
-var refusalWords = map[string]string{
+// refusalExplanations maps the common error kinds in the audit log to their explanations.
+var refusalExplanations = map[string]string{
 	"confirm":     "a second confirmation was asked for",
 	"withdrawal":  "a second confirmation was asked for",
 	"lockout":     "it would have refused the next login too",
@@ -50,7 +50,7 @@ func (v *request) historyRowOf(m *revokdv1.AuditLine) historyRow {
 
 	d.Who, d.From, d.Comment, d.Asked = callerName(l.Who), l.From, l.Comment, l.Event == "rehearsal"
 	d.Reason = strings.ReplaceAll(l.Reason, "-", " ")
-	d.What, d.Error = describeLine(&l), cmp.Or(refusalWords[l.Error], strings.ReplaceAll(l.Error, "_", " "))
+	d.What, d.Error = describeLine(&l), cmp.Or(refusalExplanations[l.Error], strings.ReplaceAll(l.Error, "_", " "))
 	var match revocation.Match
 	if l.Values != nil && l.Method != signOutMethod && match.UnmarshalJSON(l.Values) == nil {
 		d.Whom = v.subjectOf(match).Whom()
@@ -86,13 +86,13 @@ func (v *request) historyRowOf(m *revokdv1.AuditLine) historyRow {
 func describeLine(l *audit.Line) string {
 	switch {
 	case l.Event == "lost":
-		return grouped(l.Count) + " lines could not be written"
+		return formatCount(l.Count) + " lines could not be written"
 	case l.Event == "receipt":
-		return "Confirmed " + grouped(l.Count) + " revocations of a list"
+		return "Confirmed " + formatCount(l.Count) + " revocations of a list"
 	case l.Event == "unchanged":
-		return grouped(l.Count) + " requests to " + l.Method + " that changed nothing"
+		return formatCount(l.Count) + " requests to " + l.Method + " that changed nothing"
 	case l.Event == "access" && l.Count > 0:
-		return grouped(l.Count) + " more attempts without a credential in force"
+		return formatCount(l.Count) + " more attempts without a credential in force"
 	case l.Event == "access":
 		return "Tried to " + cmp.Or(map[string]string{
 			"sign-in": "sign in", "Revoke": "log somebody out", "Block": "block somebody", "Unblock": "lift a block",
@@ -112,7 +112,7 @@ func describeLine(l *audit.Line) string {
 
 // verbOf returns the entry's verb in the past tense and in the infinitive, and the rest of the sentence.
 func verbOf(l *audit.Line) (done, wanted, rest string) {
-	whom := " " + somebody(l.Claims)
+	whom := " " + describeClaimNames(l.Claims)
 	// These fields are empty if the request was refused before it was parsed. Its target is then unknown.
 	if len(l.Claims) == 0 && l.Expires.IsZero() && l.Error != "confirm" {
 		whom = " tokens"
@@ -144,8 +144,9 @@ func verbOf(l *audit.Line) (done, wanted, rest string) {
 	return "Logged", "log", " out" + whom
 }
 
-// somebody describes whose tokens a rule matches, such as "a user of a tenant", from the names of its claims alone.
-func somebody(claims []string) string {
+// describeClaimNames describes whose tokens a rule matches, such as "a user of a tenant", from the names of its claims
+// alone.
+func describeClaimNames(claims []string) string {
 	var known, others []string
 	for _, role := range [][2]string{
 		{"jti", "a token"},
@@ -165,7 +166,7 @@ func somebody(claims []string) string {
 
 	switch {
 	case len(others) > 0:
-		return cmp.Or(strings.Join(known, " of "), "tokens") + " by " + list(others)
+		return cmp.Or(strings.Join(known, " of "), "tokens") + " by " + joinWithAnd(others)
 	case len(known) > 0:
 		return strings.Join(known, " of ")
 	case len(claims) > 0:

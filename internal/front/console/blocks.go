@@ -28,10 +28,10 @@ var blockKinds = []struct {
 
 // blocksPage is the data of the Blocks page.
 type blocksPage struct {
-	refusal
+	formError
 	Kinds      any
 	Kind       string
-	Entries    []entry
+	Entries    []blockRow
 	Silent     []*revokdv1.NodeStatus
 	Stale      bool
 	Unsearched bool
@@ -40,25 +40,25 @@ type blocksPage struct {
 	Older      string // URL of the next page
 }
 
-// entry is a row of the Blocks page.
-type entry struct {
+// blockRow is a row of the Blocks page.
+type blockRow struct {
 	What, Reason    string
 	Whom            template.HTML
 	Named           bool
 	Uncertain       bool
 	Author, Comment string
 	Since, Until    time.Time
-	Button          *button
+	Button          *undoButton
 	Instead         string
 }
 
-// blocks lists the rules that also reject new logins: blocks, revoked signing keys and minimum versions.
-func (v *request) blocks() error { return v.blocksWith(nil) }
+// serveBlocks lists the rules that also reject new logins: blocks, revoked signing keys and minimum versions.
+func (v *request) serveBlocks() error { return v.showBlocks(nil) }
 
-// blocksWith shows the Blocks page. problem, if not nil, is the error from an attempt to undo one of its rules.
-func (v *request) blocksWith(problem error) error {
+// showBlocks shows the Blocks page. problem, if not nil, is the error from an attempt to undo one of its rules.
+func (v *request) showBlocks(problem error) error {
 	query := v.r.URL.Query()
-	p := blocksPage{refusal: v.refuse(problem), Kinds: blockKinds, Admin: v.caller.Admin}
+	p := blocksPage{formError: v.formErrorOf(problem), Kinds: blockKinds, Admin: v.caller.Admin}
 	m := &revokdv1.BlocksRequest{Before: query.Get("before")}
 	for _, k := range blockKinds {
 		if k.Key == query.Get("kind") {
@@ -68,16 +68,16 @@ func (v *request) blocksWith(problem error) error {
 
 	// The API may return a page with no rule that this person may see. Read on until there is one, or time runs out.
 	for began := v.cfg.Now(); ; {
-		res, err := v.cluster().Blocks(v.r.Context(), connect.NewRequest(m))
+		res, err := v.clusterAPI().Blocks(v.r.Context(), connect.NewRequest(m))
 		if err != nil {
 			return err
 		}
 		for _, e := range res.Msg.GetEntries() {
-			p.Entries, p.Unnamed = append(p.Entries, v.entryOf(e)), p.Unnamed || e.GetMatch() == nil
+			p.Entries, p.Unnamed = append(p.Entries, v.blockRowOf(e)), p.Unnamed || e.GetMatch() == nil
 		}
 		p.Silent, p.Stale, m.Before = res.Msg.GetSilent(), res.Msg.GetStale(), res.Msg.GetNext()
 		p.Unsearched = p.Unsearched || res.Msg.GetUnsearched()
-		if len(p.Entries) > 0 || m.GetBefore() == "" || v.cfg.Now().Sub(began) >= searchFor {
+		if len(p.Entries) > 0 || m.GetBefore() == "" || v.cfg.Now().Sub(began) >= maxSearchTime {
 			break
 		}
 	}
@@ -88,14 +88,14 @@ func (v *request) blocksWith(problem error) error {
 	return v.show("blocks", p)
 }
 
-func (v *request) entryOf(m *revokdv1.BlockEntry) entry {
+func (v *request) blockRowOf(m *revokdv1.BlockEntry) blockRow {
 	r := m.GetRule()
-	u := &undo{
-		Kind: r.GetKind(), Records: m.GetRecords(), Of: somebody(r.GetClaims()), Compared: r.GetCompared(),
+	u := &undoTarget{
+		Kind: r.GetKind(), Records: m.GetRecords(), Of: describeClaimNames(r.GetClaims()), Compared: r.GetCompared(),
 		Below: r.GetBelow(),
 	}
-	e := entry{
-		What: "Blocked", Whom: plain(u.Of), Uncertain: m.GetUncertain(), Author: callerName(m.GetAuthor()),
+	e := blockRow{
+		What: "Blocked", Whom: escapeHTML(u.Of), Uncertain: m.GetUncertain(), Author: callerName(m.GetAuthor()),
 		Comment: m.GetComment(), Until: r.GetExpiresAt().AsTime(),
 	}
 	switch r.GetKind() {
@@ -111,13 +111,13 @@ func (v *request) entryOf(m *revokdv1.BlockEntry) entry {
 		e.Reason = reasonText(r.GetReason())
 	}
 
-	s := subject{Kind: anEntry}
+	s := subject{Kind: kindEntry}
 	if match, err := wire.Match(m.GetMatch()); err == nil {
 		s = v.subjectOf(match)
 		u.Match, e.Whom, e.Named = &match, s.Whom(), true
 	}
 	s.Listed = true
-	e.Button, e.Instead = v.button(s, u)
+	e.Button, e.Instead = v.undoButtonFor(s, u)
 	return e
 }
 

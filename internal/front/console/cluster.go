@@ -42,9 +42,9 @@ type clusterRow struct {
 	View, Lacks, Lag, Records, Version, Expiry string
 }
 
-// nodes shows the Cluster page: the problems first, then all nodes.
-func (v *request) nodes() error {
-	c, err := v.states()
+// serveCluster shows the Cluster page: the problems first, then all nodes.
+func (v *request) serveCluster() error {
+	c, err := v.clusterState()
 	if err != nil {
 		return err
 	}
@@ -58,15 +58,15 @@ func (v *request) nodes() error {
 	return v.show("cluster", p)
 }
 
-// askEvery is how long the status of the other nodes is cached.
-const askEvery = 3 * time.Second
+// peerCacheTTL is how long the status of the other nodes is cached.
+const peerCacheTTL = 3 * time.Second
 
 // peerCache caches the status of the other nodes. All visitors share it, so the load on those nodes does not grow with
 // the number of open pages.
 type peerCache struct {
-	mu    sync.Mutex             // guards the fields below, and is held during a fetch
-	asked time.Time              // when nodes was fetched
-	nodes []*revokdv1.NodeStatus // shared between requests, so it must not be modified
+	mu        sync.Mutex             // guards the fields below, and is held during a fetch
+	fetchedAt time.Time              // when nodes was fetched
+	nodes     []*revokdv1.NodeStatus // shared between requests, so it must not be modified
 }
 
 // get returns the status of the other nodes. Concurrent callers wait for a single request, which the API limits to a
@@ -76,18 +76,20 @@ func (o *peerCache) get(v *request, followers bool) ([]*revokdv1.NodeStatus, err
 	defer o.mu.Unlock()
 
 	now := v.cfg.Now()
-	if age := now.Sub(o.asked); age >= 0 && age < askEvery {
+	if age := now.Sub(o.fetchedAt); age >= 0 && age < peerCacheTTL {
 		return o.nodes, nil
 	}
 
 	// The result is shared, so this visitor's disconnect must not cancel the request.
 	req := connect.NewRequest(&revokdv1.NodesRequest{Followers: followers})
-	res, err := v.cluster().Nodes(context.WithoutCancel(v.r.Context()), req)
+	res, err := v.clusterAPI().Nodes(context.WithoutCancel(v.r.Context()), req)
 	if err != nil {
 		return nil, err
 	}
 
-	o.asked, o.nodes = now, slices.DeleteFunc(res.Msg.GetNodes(), func(n *revokdv1.NodeStatus) bool { return n.GetName() == v.cfg.Node })
+	o.fetchedAt, o.nodes = now, slices.DeleteFunc(res.Msg.GetNodes(), func(n *revokdv1.NodeStatus) bool {
+		return n.GetName() == v.cfg.Node
+	})
 	return o.nodes, nil
 }
 
@@ -95,28 +97,28 @@ func (o *peerCache) get(v *request, followers bool) ([]*revokdv1.NodeStatus, err
 // permission.
 func (v *request) allNodes(followers bool) (*revokdv1.NodesResponse, error) {
 	req := connect.NewRequest(&revokdv1.NodesRequest{Local: true, Followers: followers})
-	res, err := v.cluster().Nodes(v.r.Context(), req)
+	res, err := v.clusterAPI().Nodes(v.r.Context(), req)
 	if err != nil {
 		return nil, err
 	}
 
-	shared := &v.others
+	shared := &v.peers
 	if followers {
-		shared = &v.followed
+		shared = &v.peersWithReplicas
 	}
 	others, err := shared.get(v, followers)
 	res.Msg.Nodes = append(res.Msg.GetNodes(), others...)
 	return res.Msg, err
 }
 
-// states returns the status and the membership of all nodes.
-func (v *request) states() (*states, error) {
+// clusterState returns the status and the membership of all nodes.
+func (v *request) clusterState() (*clusterState, error) {
 	nodes, err := v.allNodes(false)
 	if err != nil {
 		return nil, err
 	}
 
-	members, err := v.cluster().Members(v.r.Context(), connect.NewRequest(&revokdv1.MembersRequest{}))
+	members, err := v.clusterAPI().Members(v.r.Context(), connect.NewRequest(&revokdv1.MembersRequest{}))
 	var refused *connect.Error
 	if errors.As(err, &refused) && refused.Code() == connect.CodeFailedPrecondition { // this node is standalone
 		members, err = connect.NewResponse(&revokdv1.MembersResponse{}), nil
@@ -125,43 +127,45 @@ func (v *request) states() (*states, error) {
 		return nil, err
 	}
 
-	return newStates(nodes, members.Msg, v.cfg.Node, v.cfg.Now()), nil
+	return newClusterState(nodes, members.Msg, v.cfg.Node, v.cfg.Now()), nil
 }
 
-// newStates joins each node's own status with this node's member list.
-func newStates(nodes *revokdv1.NodesResponse, members *revokdv1.MembersResponse, self string, now time.Time) *states {
-	c := &states{now: now, newest: members.GetVoters().GetNumber()}
+// newClusterState joins each node's own status with this node's member list.
+func newClusterState(
+	nodes *revokdv1.NodesResponse, members *revokdv1.MembersResponse, self string, now time.Time,
+) *clusterState {
+	c := &clusterState{now: now, newestVotersVersion: members.GetVoters().GetNumber()}
 	for _, n := range nodes.GetNodes() {
-		c.machines = append(c.machines, &nodeState{
+		c.nodes = append(c.nodes, &nodeState{
 			Name: n.GetName(), Self: n.GetName() == self, Status: n.GetStatus(), Error: n.GetError(),
 		})
-		c.newest = max(c.newest, n.GetStatus().GetReplication().GetVotersNumber())
+		c.newestVotersVersion = max(c.newestVotersVersion, n.GetStatus().GetReplication().GetVotersNumber())
 	}
 
 	// A member without a status is listed too, unless it has left the cluster and no longer votes.
 	for _, p := range members.GetMembers() {
-		i := slices.IndexFunc(c.machines, func(m *nodeState) bool { return m.Name == p.GetName() })
+		i := slices.IndexFunc(c.nodes, func(m *nodeState) bool { return m.Name == p.GetName() })
 		if i < 0 {
 			if p.GetStatus() == "left" && !p.GetVoter() {
 				continue
 			}
-			i = len(c.machines)
-			c.machines = append(c.machines, &nodeState{Name: p.GetName()})
+			i = len(c.nodes)
+			c.nodes = append(c.nodes, &nodeState{Name: p.GetName()})
 		}
-		c.machines[i].Member = p
+		c.nodes[i].Member = p
 		if p.GetStatus() == "left" {
-			c.machines[i].Error = "it has left the cluster, and still votes"
+			c.nodes[i].Error = "it has left the cluster, and still votes"
 		}
 	}
 
-	slices.SortFunc(c.machines, func(a, b *nodeState) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(c.nodes, func(a, b *nodeState) int { return strings.Compare(a.Name, b.Name) })
 	return c
 }
 
-func (c *states) page() clusterPage {
-	p := clusterPage{Problems: c.problems(), Alone: len(c.machines) == 1, Every: int(askEvery / time.Second)}
+func (c *clusterState) page() clusterPage {
+	p := clusterPage{Problems: c.problems(), Alone: len(c.nodes) == 1, Every: int(peerCacheTTL / time.Second)}
 	voters := 0
-	for _, m := range c.machines {
+	for _, m := range c.nodes {
 		if m.Member.GetVoter() {
 			voters++
 		}
@@ -176,10 +180,10 @@ func (c *states) page() clusterPage {
 			if slices.ContainsFunc(p.Problems, repeats) {
 				continue
 			}
-			i := slices.IndexFunc(p.Notes, func(o clusterNote) bool { return o.Message == sentence(n.GetMessage()) })
+			i := slices.IndexFunc(p.Notes, func(o clusterNote) bool { return o.Message == asSentence(n.GetMessage()) })
 			if i < 0 {
 				i = len(p.Notes)
-				p.Notes = append(p.Notes, clusterNote{Message: sentence(n.GetMessage())})
+				p.Notes = append(p.Notes, clusterNote{Message: asSentence(n.GetMessage())})
 			}
 			p.Notes[i].Nodes = append(p.Notes[i].Nodes, m.Name)
 		}
@@ -193,7 +197,7 @@ func (c *states) page() clusterPage {
 	return p
 }
 
-func (c *states) row(m *nodeState) clusterRow {
+func (c *clusterState) row(m *nodeState) clusterRow {
 	r := clusterRow{Name: m.Name, Self: m.Self, State: "ready", Class: "good", Version: m.Status.GetVersion(), View: "-", Lacks: "-", Lag: "-", Records: "-", Expiry: "-"}
 	r.Version, r.Gossip = cmp.Or(r.Version, m.Member.GetVersion()), cmp.Or(m.Member.GetStatus(), "-")
 	if m.Status == nil {
@@ -205,23 +209,23 @@ func (c *states) row(m *nodeState) clusterRow {
 		r.State, r.Class = "not ready", "bad"
 	}
 	if age := m.Status.GetReplication().GetQuorumAge(); age != nil {
-		r.View = span(age.AsDuration())
+		r.View = formatDuration(age.AsDuration())
 	}
 	if m.Member != nil {
-		r.Lacks = grouped(int64(m.Member.GetBehind()))
+		r.Lacks = formatCount(int64(m.Member.GetBehind()))
 	}
 	if lag := m.Member.GetLag(); lag.GetCount() > 0 {
-		r.Lag = span(lag.GetP99().AsDuration())
+		r.Lag = formatDuration(lag.GetP99().AsDuration())
 	}
-	r.Records = grouped(m.Status.GetRecords())
+	r.Records = formatCount(m.Status.GetRecords())
 	if end := m.Status.GetCertificateEnds(); end != nil {
-		r.Expiry = distance(end.AsTime(), c.now)
+		r.Expiry = relativeTime(end.AsTime(), c.now)
 	}
 	return r
 }
 
-// span formats a duration in a suitable unit, with one decimal for values below 10.
-func span(d time.Duration) string {
+// formatDuration formats a duration in a suitable unit, with one decimal for values below 10.
+func formatDuration(d time.Duration) string {
 	number := func(x float64, unit string) string {
 		digits := 0
 		if x < 9.95 {
@@ -243,8 +247,8 @@ func span(d time.Duration) string {
 	return number(d.Hours(), "h")
 }
 
-// grouped formats a number with thousands separators.
-func grouped(n int64) string {
+// formatCount formats a number with thousands separators.
+func formatCount(n int64) string {
 	s := strconv.FormatInt(n, 10)
 	for i := len(s) - 3; i > 0 && s[i-1] != '-'; i -= 3 {
 		s = s[:i] + "," + s[i:]

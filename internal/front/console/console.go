@@ -20,10 +20,10 @@
 //  1. Add a file in pages/, such as pages/live.html, that defines the templates "title" and "main". Both get the data
 //     of the page, and can call [Console.functions].
 //  2. Add a method of [request] that collects the data and ends with v.show("live", data). An error that it returns is
-//     shown to the person. v.revocations and v.cluster call the API, and v.form has the fields of a POST. A page with a
-//     form embeds a [refusal] in its data, beside the submitted values. It includes the template "problem", and calls
-//     Mark for each field.
-//  3. Add a row to [Console.table]. A row with a menu text appears in the navigation.
+//     shown to the person. v.revocationAPI and v.clusterAPI call the API, and v.form has the fields of a POST. A page
+//     with a form embeds a [formError] in its data, beside the submitted values. It includes the template "problem",
+//     and calls Mark for each field.
+//  3. Add a row to [Console.pageTable]. A row with a menu text appears in the navigation.
 //
 // The Content-Security-Policy forbids inline scripts and style attributes: styles belong in style.css, and the size of
 // a bar in the attributes of an SVG. An element with an id and data-refresh="5" is reloaded every 5 seconds, from the
@@ -64,58 +64,61 @@ type Caller struct {
 
 // Console answers requests for pages. See the package comment.
 type Console struct {
-	cfg       Config
-	seal      cipher.AEAD // encrypts cookies, hidden form fields and search URLs
-	cookie    string      // name of the session cookie
-	pages     map[string]*page
-	menu      []*page
-	templates map[string]*template.Template
-	assets    map[string]asset
-	others    peerCache
-	followed  peerCache // a second cache that includes each node's list of replicas, which can be long
+	cfg               Config
+	aead              cipher.AEAD // encrypts cookies, hidden form fields and search URLs
+	cookieName        string      // name of the session cookie
+	pages             map[string]*page
+	menu              []*page
+	templates         map[string]*template.Template
+	assets            map[string]asset
+	peers             peerCache
+	peersWithReplicas peerCache // a second cache that includes each node's list of replicas, which can be long
 }
 
-// page describes a URL of the console and its handlers: see [Console.table].
+// page describes a URL of the console and its handlers: see [Console.pageTable].
 type page struct {
-	path string // URL path, relative to Path
-	menu string // text in the navigation; empty for a page that is not listed
-	// If audit or blocks is set, the navigation lists the page only for people who may read the audit log, or who may
-	// make or lift blocks, respectively.
-	audit, blocks bool
-	// outage marks a page that has no data about users. It is therefore shown even while the node is too stale to know
-	// whether the visitor's session was revoked by a sign-out.
-	outage bool
-	get    func(*request) error
-	post   func(*request) error
+	path     string // URL path, relative to Path
+	menuText string // text in the navigation; empty for a page that is not listed
+	// If needsAuditRight or needsBlockRight is set, the navigation lists the page only for people who may read the
+	// audit log, or who may make or lift blocks, respectively.
+	needsAuditRight, needsBlockRight bool
+	// allowedWhileStale marks a page that has no data about users. It is therefore shown even while the node is too
+	// stale to know whether the visitor's session was revoked by a sign-out.
+	allowedWhileStale bool
+	get               func(*request) error
+	post              func(*request) error
 }
 
-// table returns all pages, in the order of the navigation.
-func (c *Console) table() []*page {
+// pageTable returns all pages, in the order of the navigation.
+func (c *Console) pageTable() []*page {
 	return []*page{
-		{path: "/", menu: "Look up", get: (*request).lookup, post: (*request).found},
-		{path: blocksPath, menu: "Blocks", blocks: true, get: (*request).blocks},
-		{path: "/cluster", menu: "Cluster", outage: true, get: (*request).nodes},
-		{path: "/followers", menu: "Replicas", outage: true, get: (*request).followers},
-		{path: "/live", menu: "Live", outage: true, get: (*request).live},
-		{path: historyPath, menu: "History", audit: true, get: (*request).history, post: (*request).search},
-		{path: "/act", get: (*request).home, post: (*request).act},
-		{path: "/receipt", outage: true, get: (*request).receipt},
-		{path: signInPath, get: (*request).home, post: (*request).signIn},
-		{path: signOutPath, outage: true, get: (*request).home, post: (*request).signOut},
+		{path: "/", menuText: "Look up", get: (*request).serveLookupForm, post: (*request).serveLookupResult},
+		{path: blocksPath, menuText: "Blocks", needsBlockRight: true, get: (*request).serveBlocks},
+		{path: "/cluster", menuText: "Cluster", allowedWhileStale: true, get: (*request).serveCluster},
+		{path: "/followers", menuText: "Replicas", allowedWhileStale: true, get: (*request).serveFollowers},
+		{path: "/live", menuText: "Live", allowedWhileStale: true, get: (*request).serveLive},
+		{
+			path: historyPath, menuText: "History", needsAuditRight: true, get: (*request).serveHistory,
+			post: (*request).serveHistorySearch,
+		},
+		{path: "/act", get: (*request).redirectHome, post: (*request).serveAction},
+		{path: "/receipt", allowedWhileStale: true, get: (*request).serveReceipt},
+		{path: signInPath, get: (*request).redirectHome, post: (*request).signIn},
+		{path: signOutPath, allowedWhileStale: true, get: (*request).redirectHome, post: (*request).signOut},
 	}
 }
 
 // New returns a Console. It starts no goroutine. An error means that a template in this package is wrong.
 func New(cfg Config) (*Console, error) {
-	c := &Console{cfg: cfg, cookie: cookieName(cfg.Secret), pages: map[string]*page{}}
+	c := &Console{cfg: cfg, cookieName: cookieName(cfg.Secret), pages: map[string]*page{}}
 	var err error
-	if c.seal, err = newSeal(cfg.Secret); err != nil {
+	if c.aead, err = newAEAD(cfg.Secret); err != nil {
 		return nil, err
 	}
 
-	for _, p := range c.table() {
+	for _, p := range c.pageTable() {
 		c.pages[p.path] = p
-		if p.menu != "" {
+		if p.menuText != "" {
 			c.menu = append(c.menu, p)
 		}
 	}
@@ -124,17 +127,19 @@ func New(cfg Config) (*Console, error) {
 
 // Routes implements [server.Front].
 func (c *Console) Routes() []server.Route {
-	return []server.Route{{Path: Path, Subtree: true, Open: server.SignIn, MaxBody: maxForm, Handler: c.serve}}
+	return []server.Route{{Path: Path, Subtree: true, Open: server.SignIn, MaxBody: maxFormBytes, Handler: c.serve}}
 }
 
-// policy is the Content-Security-Policy: all resources come from the node, and inline scripts and styles are forbidden.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+// contentSecurityPolicy is the Content-Security-Policy: all resources come from the node, and inline scripts and styles
+// are forbidden.
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; " +
+	"connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
 // serve answers a request for a page or a static file. The server has already refused cross-site requests and foreign
 // Host names.
 func (c *Console) serve(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
-	h.Set("Content-Security-Policy", policy)
+	h.Set("Content-Security-Policy", contentSecurityPolicy)
 	h.Set("X-Frame-Options", "DENY")
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("Cross-Origin-Opener-Policy", "same-origin")
@@ -151,5 +156,5 @@ func (c *Console) serve(w http.ResponseWriter, r *http.Request) {
 	}
 
 	v := &request{Console: c, w: w, r: r, page: c.pages[path]}
-	v.answer()
+	v.dispatch()
 }

@@ -22,15 +22,15 @@ type fieldError struct{ field, text string }
 
 func (w fieldError) Error() string { return w.text }
 
-// refusal says why a form was not accepted.
-type refusal struct {
+// formError says why a form was not accepted.
+type formError struct {
 	Problem string
 	Field   string // id of the invalid field; empty if there is none, or it is not known
 }
 
 // Mark returns the ARIA attributes for the form field with this id, which mark it if it is invalid. help has the ids of
 // the elements that describe the field.
-func (r refusal) Mark(id string, help ...string) template.HTMLAttr {
+func (r formError) Mark(id string, help ...string) template.HTMLAttr {
 	attributes := ""
 	if r.Field == id {
 		attributes, help = `aria-invalid="true" autofocus `, append(help, "problem")
@@ -41,62 +41,62 @@ func (r refusal) Mark(id string, help ...string) template.HTMLAttr {
 	return template.HTMLAttr(attributes)
 }
 
-// fieldOf maps fields of API requests to the ids of form fields.
-var fieldOf = map[string]string{"comment": "comment", "token": "text", "caller": "caller"}
+// formFieldIDs maps fields of API requests to the ids of form fields.
+var formFieldIDs = map[string]string{"comment": "comment", "token": "text", "caller": "caller"}
 
-// refuse turns an error into the message for a form, and sets the HTTP status. For nil it returns the zero value.
-func (v *request) refuse(err error) (r refusal) {
+// formErrorOf turns an error into the message for a form, and sets the HTTP status. For nil it returns the zero value.
+func (v *request) formErrorOf(err error) (r formError) {
 	if err == nil {
 		return r
 	}
 
-	r.Problem, v.status = words(err)
-	r.Problem = v.advice(r.Problem)
+	r.Problem, v.status = messageAndStatus(err)
+	r.Problem = v.adaptMessage(r.Problem)
 	if v.status == http.StatusInternalServerError {
 		r.Problem += " The log has the reason under " + v.cfg.Server.Unexpected(err, v.r.URL.Path) + "."
 	}
-	if kindIn(err) == "grant" {
-		r.Problem = "Nothing was done. " + v.onlyFor()
+	if errorKind(err) == "grant" {
+		r.Problem = "Nothing was done. " + v.grantsSentence()
 	}
 
 	if field, ok := errors.AsType[fieldError](err); ok {
 		r.Field = field.field
 	} else {
-		r.Field = fieldOf[fieldIn(err)]
+		r.Field = formFieldIDs[errorField(err)]
 	}
 	return r
 }
 
-// fieldIn returns the field of a request that the API has refused, or "".
-func fieldIn(err error) string { return wire.Detail[revokdv1.ErrorDetail](err).GetField() }
+// errorField returns the field of a request that the API has refused, or "".
+func errorField(err error) string { return wire.Detail[revokdv1.ErrorDetail](err).GetField() }
 
-// kindIn returns the kind of a refusal of the API, or "".
-func kindIn(err error) string { return wire.Detail[revokdv1.ErrorDetail](err).GetKind() }
+// errorKind returns the kind of a refusal of the API, or "".
+func errorKind(err error) string { return wire.Detail[revokdv1.ErrorDetail](err).GetKind() }
 
 // fail shows an error on a page of its own.
 func (v *request) fail(err error) {
-	text := v.refuse(err).Problem
+	text := v.formErrorOf(err).Problem
 	if v.show("error", text) != nil { // the error page cannot be rendered, so fall back to plain text
 		http.Error(v.w, text, http.StatusInternalServerError)
 	}
 }
 
-// typed returns the submitted value of a field, to fill the form in again. It returns "" if the value may contain a
-// token or a credential, which must not appear in any page.
-func (v *request) typed(name string) string {
+// redactedField returns the submitted value of a field, to fill the form in again. It returns "" if the value may
+// contain a token or a credential, which must not appear in any page.
+func (v *request) redactedField(name string) string {
 	text := v.form.Get(name)
-	if strings.Contains(text, "eyJ") || strings.Contains(text, credential) {
+	if strings.Contains(text, "eyJ") || strings.Contains(text, credentialPrefix) {
 		return ""
 	}
 	return text
 }
 
-// credential is the prefix of revokd's bearer tokens. See package bearer.
-const credential = "rvk_"
+// credentialPrefix is the prefix of revokd's bearer tokens. See package bearer.
+const credentialPrefix = "rvk_"
 
-// words returns a message for the person and the HTTP status for an error. For an API error it uses the API's message,
-// with the limit that was exceeded.
-func words(err error) (text string, status int) {
+// messageAndStatus returns a message for the person and the HTTP status for an error. For an API error it uses the
+// API's message, with the limit that was exceeded.
+func messageAndStatus(err error) (text string, status int) {
 	var own userError
 	var field fieldError
 	var refused *connect.Error
@@ -114,7 +114,7 @@ func words(err error) (text string, status int) {
 	if why.GetLimit() != "" && strings.HasPrefix(message, why.GetField()+": "+why.GetKind()) {
 		message = strings.ReplaceAll(why.GetField(), "_", " ") + ": " + why.GetLimit()
 	}
-	text, status = sentence(message), http.StatusBadRequest
+	text, status = asSentence(message), http.StatusBadRequest
 	if limit := why.GetLimit(); !strings.Contains(text, limit) {
 		text = strings.TrimSuffix(text, ".") + " (" + limit + ")."
 	}

@@ -25,15 +25,15 @@ type followersPage struct {
 type followerRow struct {
 	Name, Version, View, Node, Connected, Address, Credential string
 
-	// lateness is the sort key: the replica's staleness, but at least healthyStaleness, so that the rows of healthy
+	// staleness is the sort key: the replica's staleness, but at least healthyStaleness, so that the rows of healthy
 	// replicas keep their order from one refresh to the next.
-	lateness time.Duration
+	staleness time.Duration
 }
 
 // healthyStaleness is the highest staleness that is normal for a replica.
 const healthyStaleness = 5 * time.Second
 
-func (v *request) followers() error {
+func (v *request) serveFollowers() error {
 	nodes, err := v.allNodes(true)
 	if err != nil {
 		return err
@@ -42,7 +42,7 @@ func (v *request) followers() error {
 }
 
 func newFollowersPage(nodes *revokdv1.NodesResponse) followersPage {
-	p := followersPage{Every: int(askEvery / time.Second)}
+	p := followersPage{Every: int(peerCacheTTL / time.Second)}
 	for _, n := range nodes.GetNodes() {
 		if n.GetFollowers() == nil {
 			why := n.GetError()
@@ -55,13 +55,13 @@ func newFollowersPage(nodes *revokdv1.NodesResponse) followersPage {
 		for _, f := range n.GetFollowers().GetList() {
 			r := followerRow{
 				Name: f.GetName(), Version: cmp.Or(f.GetVersion(), "earlier"), View: "-", Node: n.GetName(),
-				Connected: span(f.GetConnected().AsDuration()), Address: f.GetAddress(),
-				Credential: cmp.Or(f.GetCredential(), "-"), lateness: healthyStaleness,
+				Connected: formatDuration(f.GetConnected().AsDuration()), Address: f.GetAddress(),
+				Credential: cmp.Or(f.GetCredential(), "-"), staleness: healthyStaleness,
 			}
 			if age := f.GetViewAge(); age != nil {
-				r.View, r.lateness = span(age.AsDuration()), max(age.AsDuration(), healthyStaleness)
+				r.View, r.staleness = formatDuration(age.AsDuration()), max(age.AsDuration(), healthyStaleness)
 			} else if f.GetVersion() != "" {
-				r.View, r.lateness = "none yet", math.MaxInt64
+				r.View, r.staleness = "none yet", math.MaxInt64
 			}
 			p.Rows = append(p.Rows, r)
 		}
@@ -69,7 +69,7 @@ func newFollowersPage(nodes *revokdv1.NodesResponse) followersPage {
 
 	// Put the stalest replicas first, so that they survive the limit on rows.
 	slices.SortStableFunc(p.Rows, func(a, b followerRow) int {
-		return cmp.Or(cmp.Compare(b.lateness, a.lateness), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(b.staleness, a.staleness), cmp.Compare(a.Name, b.Name))
 	})
 	if len(p.Rows) > maxFollowerRows {
 		p.Rows, p.More = p.Rows[:maxFollowerRows], len(p.Rows)-maxFollowerRows

@@ -27,44 +27,44 @@ const (
 	stateUnsure  = "unsure" // the verdict depends on claims that the lookup does not have
 )
 
-// finding is the result of a lookup, and the data of the page that shows it.
-type finding struct {
-	refusal   // why the last action failed, if it did
-	State     string
-	Kind      string
-	Whom      template.HTML // describes the id that was looked up; empty if a token was
-	Later     bool          // one of the rules also rejects new logins
-	Questions []question
-	Told      string // the claim values that the person has supplied so far, in words
-	Token     *facts // the claims of the token that was looked up; nil if an id was
-	Why       string
-	Hint      string
-	Doubts    []string          // why the id matches no token, or may match none
-	Void      bool              // the id matches no token
-	Rules     []rule            // the matching rules that are in force
-	Idle      []rule            // the matching rules that have no effect on this token
-	Subject   string            // the subject, encrypted for a hidden form field
-	Offer     *offer            // nil if the person may not act
-	Outside   string            // explains that the subject is outside the scope of the person's credential, if it is
-	known     map[string]string // the claim values that the person has supplied; see subject.Known
+// lookupResult is the result of a lookup, and the data of the page that shows it.
+type lookupResult struct {
+	formError   // why the last action failed, if it did
+	State       string
+	Kind        string
+	Whom        template.HTML // describes the id that was looked up; empty if a token was
+	Later       bool          // one of the rules also rejects new logins
+	Questions   []question
+	Told        string        // the claim values that the person has supplied so far, in words
+	Token       *tokenSummary // the claims of the token that was looked up; nil if an id was
+	Why         string
+	Hint        string
+	Doubts      []string          // why the id matches no token, or may match none
+	Void        bool              // the id matches no token
+	Rules       []ruleView        // the matching rules that are in force
+	Idle        []ruleView        // the matching rules that have no effect on this token
+	Subject     string            // the subject, encrypted for a hidden form field
+	Offer       *offeredActions   // nil if the person may not act
+	Outside     string            // explains that the subject is outside the scope of the person's credential, if it is
+	knownClaims map[string]string // the claim values that the person has supplied; see subject.Known
 }
 
 // Title is the heading for the state.
-func (f *finding) Title() string {
+func (f *lookupResult) Title() string {
 	return map[string]string{
 		stateRevoked: "Revoked", stateActive: "Active", stateUnknown: "Unknown", stateExpired: "Expired",
 		stateUnsure: "Not sure yet",
 	}[f.State]
 }
 
-// facts are the claims of a token that the console shows.
-type facts struct {
+// tokenSummary are the claims of a token that the console shows.
+type tokenSummary struct {
 	Issuer, User, Session, Tenant, Key string
 	Issued, Expires                    time.Time
 }
 
-// of reports whether the token belongs to the user s.
-func (f *facts) of(s *subject) bool {
+// belongsTo reports whether the token belongs to the user s.
+func (f *tokenSummary) belongsTo(s *subject) bool {
 	same := func(a, b string) bool { return a == b || len(a) == uuidLength && strings.EqualFold(a, b) }
 	return same(f.User, s.Text) && (s.Tenant == "" || same(f.Tenant, s.Tenant)) &&
 		(s.Issuer == nil || strings.TrimSuffix(*s.Issuer, "/") == strings.TrimSuffix(f.Issuer, "/"))
@@ -73,44 +73,44 @@ func (f *facts) of(s *subject) bool {
 // uuidLength is the length of a UUID. Writes treat UUIDs as case-insensitive.
 const uuidLength = 36
 
-// found looks up the subject of a form and shows the result.
-func (v *request) found() error {
+// serveLookupResult looks up the subject of a form and shows the result.
+func (v *request) serveLookupResult() error {
 	s, err := v.subject()
 	if err != nil {
-		return v.searchAgain(err)
+		return v.showLookupForm(err)
 	}
-	err = v.answers(&s)
-	return v.find(s, err)
+	err = v.readAnswers(&s)
+	return v.showLookupResult(s, err)
 }
 
-// find looks up a subject and shows the result, with the error of a failed action. problem may be nil.
-func (v *request) find(s subject, problem error) error {
-	f, err := v.look(s)
+// showLookupResult looks up a subject and shows the result, with the error of a failed action. problem may be nil.
+func (v *request) showLookupResult(s subject, problem error) error {
+	f, err := v.lookUp(s)
 	if err != nil {
-		return v.retype(s, err)
+		return v.refillLookupForm(s, err)
 	}
 
-	f.refusal = v.refuse(problem)
-	if v.caller.Writes && !v.reaches(s) {
-		f.Outside = v.onlyFor()
+	f.formError = v.formErrorOf(problem)
+	if v.caller.Writes && !v.withinGrants(s) {
+		f.Outside = v.grantsSentence()
 	} else {
-		f.Offer = v.offer(f)
+		f.Offer = v.offerActions(f)
 	}
 	return v.show("found", f)
 }
 
-// look looks up a subject: its verdict, and the rules that concern it.
-func (v *request) look(s subject) (f *finding, err error) {
+// lookUp looks up a subject: its verdict, and the rules that concern it.
+func (v *request) lookUp(s subject) (f *lookupResult, err error) {
 	s.Undo, s.Keep, s.Listed = nil, "", false
-	f = &finding{Kind: s.Kind, Subject: v.sealed("subject", s), known: s.Known}
+	f = &lookupResult{Kind: s.Kind, Subject: v.encrypt("subject", s), knownClaims: s.Known}
 	switch s.Kind {
-	case anEntry:
+	case kindEntry:
 		return nil, userError("The entry has no name, so this page cannot check its user. Look the user up to be sure.")
-	case aToken:
-		err = v.findToken(f, s)
+	case kindToken:
+		err = v.lookUpToken(f, s)
 	default:
-		f.Whom, f.Told, err = s.Whom(), v.told(s), v.findWho(f, s)
-		f.Doubts, f.Void = v.doubts(s)
+		f.Whom, f.Told, err = s.Whom(), v.describeKnownClaims(s), v.lookUpID(f, s)
+		f.Doubts, f.Void = v.noMatchWarnings(s)
 		if f.Void && f.State == stateActive {
 			f.Why = "No token is known to have this id, so a logout or a block of it refuses nobody."
 		}
@@ -120,20 +120,20 @@ func (v *request) look(s subject) (f *finding, err error) {
 	for i := range f.Rules {
 		if r := &f.Rules[i]; r.undo != nil {
 			r.Whom = v.subjectOf(*r.undo.Match).Whom()
-			r.Button, r.Instead = v.button(s, r.undo)
-		} else if r.Ends && f.Later && v.may(admission.Unblock) {
+			r.Button, r.Instead = v.undoButtonFor(s, r.undo)
+		} else if r.Ends && f.Later && v.hasRights(admission.Unblock) {
 			r.Instead = "The page Blocks can take this back."
 		}
 	}
 
-	f.Hint = v.advice(f.Hint)
-	v.advise(f.Doubts)
+	f.Hint = v.adaptMessage(f.Hint)
+	v.adaptMessages(f.Doubts)
 	return f, err
 }
 
-// doubts returns the node's warnings that the subject's id may match no token. Without them, a mistyped id would look
-// like a user who is not revoked. void is true if the id is known to match none.
-func (v *request) doubts(s subject) (texts []string, void bool) {
+// noMatchWarnings returns the node's warnings that the subject's id may match no token. Without them, a mistyped id
+// would look like a user who is not revoked. void is true if the id is known to match none.
+func (v *request) noMatchWarnings(s subject) (texts []string, void bool) {
 	var place revocation.Place
 	var err error
 	if m := s.who(); m != nil {
@@ -142,7 +142,7 @@ func (v *request) doubts(s subject) (texts []string, void bool) {
 		if err == nil {
 			place, err = v.cfg.Checker.Policy().Find(who)
 		}
-	} else if s.Kind == aKey {
+	} else if s.Kind == kindKey {
 		values := map[string]revocation.Value{revocation.HeaderKID: revocation.String(s.Text)}
 		if s.Issuer != nil {
 			values["iss"] = revocation.String(*s.Issuer)
@@ -154,16 +154,17 @@ func (v *request) doubts(s subject) (texts []string, void bool) {
 	}
 
 	for _, note := range v.cfg.Checker.NoMatchNotes(place) {
-		texts, void = append(texts, sentence(note.Message)), void || note.Void()
+		texts, void = append(texts, asSentence(note.Message)), void || note.Void()
 	}
 	return texts, void
 }
 
-// findToken explains the verdict on a token.
-func (v *request) findToken(f *finding, s subject) error {
-	res, err := v.revocations().Explain(v.r.Context(), connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: s.Text}}))
-	late := kindIn(err) == "expired"
-	if err != nil && !late {
+// lookUpToken explains the verdict on a token.
+func (v *request) lookUpToken(f *lookupResult, s subject) error {
+	res, err := v.revocationAPI().Explain(v.r.Context(),
+		connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: s.Text}}))
+	expired := errorKind(err) == "expired"
+	if err != nil && !expired {
 		return err
 	}
 
@@ -171,27 +172,30 @@ func (v *request) findToken(f *finding, s subject) error {
 	if err != nil {
 		return err
 	}
-	f.Token = v.factsOf(claims)
+	f.Token = v.summarizeToken(claims)
 
 	// The cause "expired" means that the token is older than the maximum lifetime, whatever its exp.
-	if late || res.Msg.GetVerdict().GetUnknownCause() == "expired" {
+	if expired || res.Msg.GetVerdict().GetUnknownCause() == "expired" {
 		f.State, f.Why = stateExpired, "No application accepts this token any more, whether it was revoked or not."
 		return nil
 	}
-	f.judge(explained{ExplainResponse: res.Msg, roles: v.roles(claims.Issuer()), claims: claims})
+	f.applyExplanations(explanation{ExplainResponse: res.Msg, roles: v.claimRoles(claims.Issuer()), claims: claims})
 	return nil
 }
 
-func (v *request) factsOf(claims *revocation.Claims) *facts {
+func (v *request) summarizeToken(claims *revocation.Claims) *tokenSummary {
 	policy := v.cfg.Checker.Policy()
-	f := &facts{Issuer: claims.Issuer()}
+	f := &tokenSummary{Issuer: claims.Issuer()}
 	if m, err := policy.User(claims); err == nil {
 		f.User = idIn(m)
 	}
 	if m, err := policy.Session(claims); err == nil {
 		f.Session = idIn(m)
 	}
-	for claim, to := range map[string]*string{v.claimOf(aTenant, &f.Issuer): &f.Tenant, revocation.HeaderKID: &f.Key} {
+	for claim, to := range map[string]*string{
+		v.claimOf(kindTenant, &f.Issuer): &f.Tenant,
+		revocation.HeaderKID:             &f.Key,
+	} {
 		if value := claims.Find(claim); value.Kind() == revocation.KindString || value.Kind() == revocation.KindInt {
 			*to = admission.Text(value)
 		}
@@ -220,28 +224,28 @@ func idIn(m revocation.Match) string {
 	return ""
 }
 
-// explained is the node's explanation of a verdict, with the claims that it is about.
-type explained struct {
+// explanation is the node's explanation of a verdict, with the claims that it is about.
+type explanation struct {
 	*revokdv1.ExplainResponse
 	claims *revocation.Claims
 	roles  map[string]string
 	issuer string // the issuer to name on the page; empty if the lookup covers only one
 }
 
-// findWho looks up a subject that is given by an id. If the subject names no issuer, it asks for each known issuer.
-func (v *request) findWho(f *finding, s subject) error {
-	issuers, all := []*string{s.Issuer}, true
+// lookUpID looks up a subject that is given by an id. If the subject names no issuer, it asks for each known issuer.
+func (v *request) lookUpID(f *lookupResult, s subject) error {
+	issuers, allIssuersKnown := []*string{s.Issuer}, true
 	if policy := v.cfg.Checker.Policy(); s.Issuer == nil && !policy.Together {
 		names := policy.IssuerNames()
-		issuers, all = nil, len(names) > 0 && !slices.ContainsFunc(names, isPattern)
+		issuers, allIssuersKnown = nil, len(names) > 0 && !slices.ContainsFunc(names, isPattern)
 		for _, name := range slices.DeleteFunc(names, isPattern) {
 			issuers = append(issuers, &name)
 		}
 	}
 
-	var answers []explained
+	var answers []explanation
 	for _, issuer := range issuers {
-		found, err := v.about(s, issuer)
+		found, err := v.explainNewToken(s, issuer)
 		if err != nil {
 			return err
 		}
@@ -253,43 +257,43 @@ func (v *request) findWho(f *finding, s subject) error {
 		answers = append(answers, found...)
 	}
 
-	f.judge(answers...)
+	f.applyExplanations(answers...)
 	if f.State == stateRevoked || f.State == stateUnknown {
 		return nil
 	}
-	if !all {
+	if !allIssuersKnown {
 		return fieldError{"issuer", "This node cannot look at all issuers, because it does not know them by name. " +
 			"Name the issuer that is meant."}
 	}
 
 	// No rule certainly rejects the id. Find out what could still reject a new login: a rule on claims that the lookup
 	// did not have, or a cutoff if the issuer's tokens have no iat.
-	v.askUnseen(f, answers)
+	v.askForMissingClaims(f, answers)
 	var next revocation.Outlook
 	for _, a := range answers {
 		m, _ := revocation.NewMatch(map[string]revocation.Value{"iss": revocation.String(a.claims.Issuer())})
-		if one := v.cfg.Checker.PredictLoginAfterCutoff(m); a.loggedOut() && (one.Doubtful || next.Note.Kind == "") {
+		if one := v.cfg.Checker.PredictLoginAfterCutoff(m); a.hasCutoff() && (one.Doubtful || next.Note.Kind == "") {
 			next = one
 		}
 	}
-	f.conclude(v.cfg.Checker.Fresh(), next)
+	f.setFinalState(v.cfg.Checker.Fresh(), next)
 	return nil
 }
 
-// loggedOut reports whether the explanation has a cutoff, a rule that revokes the tokens issued before some time.
-func (e explained) loggedOut() bool {
+// hasCutoff reports whether the explanation has a cutoff, a rule that revokes the tokens issued before some time.
+func (e explanation) hasCutoff() bool {
 	return slices.ContainsFunc(e.GetSteps(), func(s *revokdv1.ExplainResponse_Step) bool {
 		return s.GetFound().GetKind() == revokdv1.RuleKind_RULE_KIND_ISSUED_BEFORE &&
 			!slices.ContainsFunc(s.GetFound().GetClaims(), revocation.NodeClaim)
 	})
 }
 
-// judge sets the state and the rules of a finding from the node's explanations. There are several if there are several
-// issuers, or several spellings of an id. For an id, the state says whether a new login would be accepted.
-func (f *finding) judge(answers ...explained) {
+// applyExplanations sets the state and the rules of a finding from the node's explanations. There are several if there
+// are several issuers, or several spellings of an id. For an id, the state says whether a new login would be accepted.
+func (f *lookupResult) applyExplanations(answers ...explanation) {
 	f.State = stateActive
 	for _, a := range answers {
-		refused := f.collect(a)
+		refused := f.collectRules(a)
 		switch verdict := a.GetVerdict(); {
 		case verdict.GetVerdict() == revokdv1.Verdict_VERDICT_ACTIVE:
 		case verdict.GetVerdict() == revokdv1.Verdict_VERDICT_REVOKED:
@@ -299,14 +303,14 @@ func (f *finding) judge(answers ...explained) {
 		case f.State == stateRevoked, f.State == stateUnknown:
 		case verdict.GetUnknownCause() == "text" && f.Token == nil:
 			f.State = stateUnsure
-			f.askNarrowed(a)
+			f.askForTenantOrIssuer(a)
 		default:
 			f.State, f.Hint = stateUnknown, verdict.GetHint()
-			f.Why = cmp.Or(causes[verdict.GetUnknownCause()], "The node cannot check it.")
+			f.Why = cmp.Or(unknownCauseTexts[verdict.GetUnknownCause()], "The node cannot check it.")
 		}
 	}
 
-	slices.SortStableFunc(f.Rules, func(a, b rule) int { return a.rank - b.rank })
+	slices.SortStableFunc(f.Rules, func(a, b ruleView) int { return a.rank - b.rank })
 	switch {
 	case f.State == stateRevoked || f.State == stateUnknown:
 		f.Questions = nil
@@ -318,23 +322,24 @@ func (f *finding) judge(answers ...explained) {
 	}
 }
 
-// collect adds the rules of an explanation to the finding. It reports whether one of them certainly rejects the token.
-// Cutoffs (rules that revoke tokens issued before some time) do not count.
-func (f *finding) collect(a explained) (refused bool) {
+// collectRules adds the rules of an explanation to the finding. It reports whether one of them certainly rejects the
+// token. Cutoffs (rules that revoke tokens issued before some time) do not count.
+func (f *lookupResult) collectRules(a explanation) (refused bool) {
 	for _, step := range a.GetSteps() {
 		// The record on noKeyID stays after a key's revocation is withdrawn, so a lookup by id ignores it.
-		// [request.askUnseen] deals with the keys that are still revoked.
+		// [request.askForMissingClaims] deals with the keys that are still revoked.
 		if step.GetFound() == nil || f.Token == nil && slices.Contains(step.GetFound().GetClaims(), noKeyID) {
 			continue
 		}
 
-		r, revokes := ruleOf(step, a, f.Token != nil), step.GetResult() == stepresult.Revokes
-		_, answered := f.known[step.GetCompared()]
+		r, revokes := ruleViewOf(step, a, f.Token != nil), step.GetResult() == stepresult.Revokes
+		_, answered := f.knownClaims[step.GetCompared()]
 		switch {
 		// A cutoff lies at most seconds in the future, so it does not count as rejecting new logins.
 		case step.GetKind() == revokdv1.RuleKind_RULE_KIND_ISSUED_BEFORE:
 		case revokes && f.Token == nil && step.GetComparedClaim() == "missing" && !answered:
-			f.ask(step.GetCompared(), a.roles) // the simulated token lacks the compared claim; ask for its value
+			// The simulated token lacks the compared claim; ask for its value.
+			f.addQuestion(step.GetCompared(), a.roles)
 		case revokes:
 			refused, r.rank = true, -1
 			if r.Ends {
@@ -353,37 +358,38 @@ func (f *finding) collect(a explained) (refused bool) {
 	return refused
 }
 
-// conclude sets the final state for an id that no rule certainly rejects. fresh says whether the node's replica is up
-// to date. next predicts whether the token of a new login would pass the cutoffs.
-func (f *finding) conclude(fresh bool, next revocation.Outlook) {
+// setFinalState sets the final state for an id that no rule certainly rejects. fresh says whether the node's replica is
+// up to date. next predicts whether the token of a new login would pass the cutoffs.
+func (f *lookupResult) setFinalState(fresh bool, next revocation.Outlook) {
 	switch {
 	case !fresh:
-		f.State, f.Why, f.Questions = stateUnknown, causes["stale"], nil
+		f.State, f.Why, f.Questions = stateUnknown, unknownCauseTexts["stale"], nil
 	case len(f.Questions) > 0:
-		f.State, f.Why = stateUnsure, "The answer depends on "+f.open()+", which this look-up could not see."
+		f.State, f.Why = stateUnsure,
+			"The answer depends on "+f.describeQuestions()+", which this look-up could not see."
 	case f.State == stateUnsure:
 		f.Why = "A rule for this id names more than this look-up could see. Paste a token."
-	case len(f.Rules) > 0 && f.Kind == aSession:
+	case len(f.Rules) > 0 && f.Kind == kindSession:
 		f.State, f.Why = stateUnsure, "Its older tokens are logged out, and newer ones get in. Paste a token to see."
 	case next.Doubtful:
-		f.State, f.Hint = stateUnsure, sentence(next.Note.Message)
+		f.State, f.Hint = stateUnsure, asSentence(next.Note.Message)
 		f.Why = "Older tokens are logged out. New logins may be refused too: the tokens do not say when they were issued."
 	case len(f.Rules) > 0:
 		f.Why = "New logins work. Older tokens are logged out."
 		if next.Note.Kind != "" {
 			f.Hint = "That holds for tokens that say when they were issued, as most do."
 		}
-	case f.Kind == aSession:
+	case f.Kind == kindSession:
 		f.Why = "Nothing refuses this session as a whole. A single token still can be revoked: paste it to see."
-	case f.Kind == aUser:
+	case f.Kind == kindUser:
 		f.Why = "New logins work. A token from an earlier login still can be revoked: paste it to see."
 	default:
 		f.Why = "No rule refuses all of these tokens. A single user still can be refused: look the user up to see."
 	}
 }
 
-// causes has a sentence for each cause of an unknown verdict.
-var causes = map[string]string{
+// unknownCauseTexts has a sentence for each cause of an unknown verdict.
+var unknownCauseTexts = map[string]string{
 	"not_ready": "The node is starting, and does not have all revocations yet.",
 	"stale":     "The node has not heard from a majority of the cluster for a while, so it could miss a revocation.",
 	"lifetime":  "The token lives longer than revocations of its issuer are kept.",

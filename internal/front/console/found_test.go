@@ -12,7 +12,7 @@ import (
 
 // What the page says of an answer, for a token and for the id of a user.
 func TestJudge(t *testing.T) {
-	roles := map[string]string{"sub": aUser, "sid": aSession, "jti": aToken}
+	roles := map[string]string{"sub": kindUser, "sid": kindSession, "jti": kindToken}
 	step := func(kind revokdv1.RuleKind, result string, claims ...string) *revokdv1.ExplainResponse_Step {
 		found := &revokdv1.Rule{Kind: kind, Claims: claims, ExpiresAt: timestamppb.New(noon)}
 		if kind == revokdv1.RuleKind_RULE_KIND_ISSUED_BEFORE {
@@ -47,13 +47,13 @@ func TestJudge(t *testing.T) {
 		{"a key that only some tokens have", false, revokdv1.Verdict_VERDICT_ACTIVE, "", []*revokdv1.ExplainResponse_Step{cutoff("not_below", "iss", "token.nokid")}, stateActive, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := finding{Kind: aUser}
+			f := lookupResult{Kind: kindUser}
 			if c.token {
-				f.Token = new(facts)
+				f.Token = new(tokenSummary)
 			}
-			f.judge(explained{ExplainResponse: &revokdv1.ExplainResponse{Verdict: &revokdv1.CheckResponse{Verdict: c.verdict, UnknownCause: c.cause}, Steps: c.steps}, roles: roles})
+			f.applyExplanations(explanation{ExplainResponse: &revokdv1.ExplainResponse{Verdict: &revokdv1.CheckResponse{Verdict: c.verdict, UnknownCause: c.cause}, Steps: c.steps}, roles: roles})
 			if !c.token && f.State == stateActive {
-				f.conclude(true, revocation.Outlook{})
+				f.setFinalState(true, revocation.Outlook{})
 			}
 			if f.State != c.state || len(f.Rules) != len(c.rules) {
 				t.Fatalf("%s, %+v, want %s, %q", f.State, f.Rules, c.state, c.rules)

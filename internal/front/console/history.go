@@ -13,8 +13,8 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// filter is a search in the audit log. It is encrypted in the page's URL, because it may contain a user id.
-type filter struct {
+// historyFilter is a search in the audit log. It is encrypted in the page's URL, because it may contain a user id.
+type historyFilter struct {
 	From, Until             string        // local times, as a datetime-local input sends them
 	FromOffset, UntilOffset time.Duration // the UTC offsets of From and Until
 	Caller                  string
@@ -23,8 +23,8 @@ type filter struct {
 	Before                  string // the paging cursor; see [revokdv1.AuditRequest]
 }
 
-// outcomes are the choices of the search form, each with the outcomes in the audit log that it selects.
-var outcomes = []struct {
+// outcomeOptions are the choices of the search form, each with the outcomes in the audit log that it selects.
+var outcomeOptions = []struct {
 	Key, Text string
 	Means     []string
 }{
@@ -34,15 +34,15 @@ var outcomes = []struct {
 	{"failed", "failed or not confirmed", []string{"failed", "unconfirmed"}},
 }
 
-// whose lists the kinds of ids that can be searched for.
-var whose = []struct{ Key, Text string }{
-	{aUser, "a user"}, {aSession, "a session"}, {aClient, "a client"}, {aTenant, "a tenant"},
+// idKindOptions lists the kinds of ids that can be searched for.
+var idKindOptions = []struct{ Key, Text string }{
+	{kindUser, "a user"}, {kindSession, "a session"}, {kindClient, "a client"}, {kindTenant, "a tenant"},
 }
 
 // historyPage is the data of the History page.
 type historyPage struct {
-	refusal
-	filter
+	formError
+	historyFilter
 	Outcomes any
 	Whose    any
 	Searched bool // the filter is not empty
@@ -54,19 +54,19 @@ type historyPage struct {
 
 const historyPath = "/history"
 
-// searchFor is how long a page keeps searching for its first result. One API call scans only a limited part of the
+// maxSearchTime is how long a page keeps searching for its first result. One API call scans only a limited part of the
 // audit log.
-const searchFor = 4 * time.Second
+const maxSearchTime = 4 * time.Second
 
-// history shows the newest changes, or those that a filter selects.
-func (v *request) history() error {
-	p := historyPage{Outcomes: outcomes, Whose: whose}
-	if sealed := v.r.URL.Query().Get("q"); sealed != "" && !v.opened("history", sealed, &p.filter) {
+// serveHistory shows the newest changes, or those that a filter selects.
+func (v *request) serveHistory() error {
+	p := historyPage{Outcomes: outcomeOptions, Whose: idKindOptions}
+	if sealed := v.r.URL.Query().Get("q"); sealed != "" && !v.decrypt("history", sealed, &p.historyFilter) {
 		return userError("This address is incomplete, or of another cluster. Search again.")
 	}
-	first := p.filter
+	first := p.historyFilter
 	first.Before = ""
-	p.Searched = first != (filter{})
+	p.Searched = first != (historyFilter{})
 	query, err := p.request()
 	if err != nil {
 		return err
@@ -75,11 +75,11 @@ func (v *request) history() error {
 	// Read on until there is a row to show, the log ends, or time runs out.
 	var res *connect.Response[revokdv1.AuditResponse]
 	for began := v.cfg.Now(); ; query.Before = res.Msg.GetNext() {
-		if res, err = v.cluster().Audit(v.r.Context(), connect.NewRequest(query)); err != nil {
+		if res, err = v.clusterAPI().Audit(v.r.Context(), connect.NewRequest(query)); err != nil {
 			if !p.Searched {
 				return err
 			}
-			p.refusal = v.refuse(err)
+			p.formError = v.formErrorOf(err)
 			return v.show("history", p)
 		}
 		for _, l := range res.Msg.GetLines() {
@@ -90,16 +90,16 @@ func (v *request) history() error {
 				p.Deeds = append(p.Deeds, d)
 			}
 		}
-		if len(p.Deeds) > 0 || res.Msg.GetNext() == "" || v.cfg.Now().Sub(began) >= searchFor {
+		if len(p.Deeds) > 0 || res.Msg.GetNext() == "" || v.cfg.Now().Sub(began) >= maxSearchTime {
 			break
 		}
 	}
 
 	p.Silent = res.Msg.GetSilent()
 	if next := res.Msg.GetNext(); next != "" {
-		older := p.filter
+		older := p.historyFilter
 		older.Before = next
-		p.Older = v.addressOf(older)
+		p.Older = v.historyURL(older)
 		if len(p.Deeds) == 0 || len(res.Msg.GetLines()) < int(query.GetMost()) {
 			p.Back = res.Msg.GetBack().AsTime()
 		}
@@ -107,25 +107,28 @@ func (v *request) history() error {
 	return v.show("history", p)
 }
 
-// search redirects to the History page with the form's filter in the URL.
-func (v *request) search() error {
-	f, err := v.filter()
+// serveHistorySearch redirects to the History page with the form's filter in the URL.
+func (v *request) serveHistorySearch() error {
+	f, err := v.parseHistoryFilter()
 	if err != nil {
-		p := historyPage{refusal: v.refuse(err), Outcomes: outcomes, Whose: whose, Searched: true}
-		p.filter = filter{From: v.typed("from"), Until: v.typed("until"), Caller: v.typed("caller"), Outcome: v.typed("outcome"), Kind: v.typed("kind"), Name: v.typed("name")}
+		p := historyPage{formError: v.formErrorOf(err), Outcomes: outcomeOptions, Whose: idKindOptions, Searched: true}
+		p.historyFilter = historyFilter{
+			From: v.redactedField("from"), Until: v.redactedField("until"), Caller: v.redactedField("caller"),
+			Outcome: v.redactedField("outcome"), Kind: v.redactedField("kind"), Name: v.redactedField("name"),
+		}
 		return v.show("history", p)
 	}
 
 	// The fragment scrolls past the search form, which would fill a phone's screen.
-	http.Redirect(v.w, v.r, v.addressOf(f)+"#found", http.StatusSeeOther)
+	http.Redirect(v.w, v.r, v.historyURL(f)+"#found", http.StatusSeeOther)
 	return nil
 }
 
-// filter parses and validates the submitted search form.
-func (v *request) filter() (f filter, err error) {
+// parseHistoryFilter parses and validates the submitted search form.
+func (v *request) parseHistoryFilter() (f historyFilter, err error) {
 	text := func(name string) string { return strings.TrimSpace(v.form.Get(name)) }
-	f = filter{From: text("from"), Until: text("until"), Outcome: text("outcome")}
-	f.FromOffset, f.UntilOffset = v.offset("from"), v.offset("until")
+	f = historyFilter{From: text("from"), Until: text("until"), Outcome: text("outcome")}
+	f.FromOffset, f.UntilOffset = v.utcOffset("from"), v.utcOffset("until")
 	if _, err = f.request(); err != nil {
 		return f, err
 	}
@@ -144,17 +147,17 @@ func (v *request) filter() (f filter, err error) {
 	return f, nil
 }
 
-func (v *request) addressOf(f filter) string {
-	if f == (filter{}) {
+func (v *request) historyURL(f historyFilter) string {
+	if f == (historyFilter{}) {
 		return Path + historyPath
 	}
-	return Path + historyPath + "?q=" + url.QueryEscape(v.sealed("history", f))
+	return Path + historyPath + "?q=" + url.QueryEscape(v.encrypt("history", f))
 }
 
 const rowsOnPage = 50
 
 // request returns the API request for the filter.
-func (f *filter) request() (*revokdv1.AuditRequest, error) {
+func (f *historyFilter) request() (*revokdv1.AuditRequest, error) {
 	m := &revokdv1.AuditRequest{Caller: f.Caller, Before: f.Before, Most: rowsOnPage}
 	for _, t := range []struct {
 		field, label, text string
@@ -174,7 +177,7 @@ func (f *filter) request() (*revokdv1.AuditRequest, error) {
 		return nil, fieldError{"until", "Until: this time must be later than the one under From."}
 	}
 
-	for _, o := range outcomes {
+	for _, o := range outcomeOptions {
 		if o.Key == f.Outcome {
 			m.Outcomes = o.Means
 		}
@@ -186,7 +189,7 @@ func (f *filter) request() (*revokdv1.AuditRequest, error) {
 			m.Who.Session = f.Name
 		case "client":
 			m.Who.Client = f.Name
-		case aTenant:
+		case kindTenant:
 			m.Who.Tenant = f.Name
 		default:
 			m.Who.User = f.Name
@@ -195,8 +198,9 @@ func (f *filter) request() (*revokdv1.AuditRequest, error) {
 	return m, nil
 }
 
-// offset returns the UTC offset of the time in a form field. script.js sends it; without JavaScript, times are in UTC.
-func (v *request) offset(field string) time.Duration {
+// utcOffset returns the UTC offset of the time in a form field. script.js sends it; without JavaScript, times are in
+// UTC.
+func (v *request) utcOffset(field string) time.Duration {
 	minutes, _ := strconv.ParseInt(v.form.Get(field+"-offset"), 10, 16)
 	return time.Duration(minutes) * time.Minute
 }

@@ -21,10 +21,10 @@ type livePage struct {
 	Since time.Time // when the node went down; zero if that is not known
 }
 
-// live shows the load of a node, for up to the last hour.
-func (v *request) live() error {
+// serveLive shows the load of a node, for up to the last hour.
+func (v *request) serveLive() error {
 	p := livePage{Node: v.r.URL.Query().Get("node")}
-	members, err := v.cluster().Members(v.r.Context(), connect.NewRequest(&revokdv1.MembersRequest{}))
+	members, err := v.clusterAPI().Members(v.r.Context(), connect.NewRequest(&revokdv1.MembersRequest{}))
 	if err != nil { // a standalone node has no member list
 		members = connect.NewResponse(&revokdv1.MembersResponse{})
 	}
@@ -41,7 +41,7 @@ func (v *request) live() error {
 		p.Nodes = nil
 	}
 
-	res, err := v.cluster().Load(v.r.Context(), connect.NewRequest(&revokdv1.LoadRequest{Node: p.Node}))
+	res, err := v.clusterAPI().Load(v.r.Context(), connect.NewRequest(&revokdv1.LoadRequest{Node: p.Node}))
 	switch code := connect.CodeOf(err); {
 	case err == nil:
 		p.Node, p.Plots = res.Msg.GetNode(), plots(res.Msg.GetSamples())
@@ -95,38 +95,41 @@ func plots(samples []*revokdv1.LoadSample) []plot {
 			return d(s).AsDuration().Seconds()
 		}
 	}
-	seconds := func(v float64) string { return span(time.Duration(v * float64(time.Second))) }
-	percent := func(v float64) string { return short(v) + " %" }
+	seconds := func(v float64) string { return formatDuration(time.Duration(v * float64(time.Second))) }
+	percent := func(v float64) string { return formatCompact(v) + " %" }
 
 	return []plot{
-		newPlot("checks", "Checks a second", now, short, of("checks", rate((*revokdv1.LoadSample).GetChecks))),
+		newPlot("checks", "Checks a second", now, formatCompact, of("checks", rate((*revokdv1.LoadSample).GetChecks))),
 		newPlot("refused", "Refused and unknown checks", now, percent,
 			of("refused", share((*revokdv1.LoadSample).GetRefused)), of("unknown", share((*revokdv1.LoadSample).GetUnknown))),
 		newPlot("check-time", "Check latency", now, seconds,
 			of("p99", took((*revokdv1.LoadSample).GetCheckP99)), of("p50", took((*revokdv1.LoadSample).GetCheckP50))),
-		newPlot("revocations", "Revocations a second", now, short, of("revocations", rate((*revokdv1.LoadSample).GetRevocations))),
+		newPlot("revocations", "Revocations a second", now, formatCompact,
+			of("revocations", rate((*revokdv1.LoadSample).GetRevocations))),
 		newPlot("revocation-time", "Revocation latency", now, seconds,
 			of("p99", took((*revokdv1.LoadSample).GetRevocationP99)),
 			of("p50", took((*revokdv1.LoadSample).GetRevocationP50))),
-		newPlot("records", "Records", now, short, of("records", func(s *revokdv1.LoadSample) float64 { return float64(s.GetRecords()) })),
-		newPlot("memory", "Memory of the process", now, func(v float64) string { return short(v) + " MiB" },
+		newPlot("records", "Records", now, formatCompact, of("records", func(s *revokdv1.LoadSample) float64 {
+			return float64(s.GetRecords())
+		})),
+		newPlot("memory", "Memory of the process", now, func(v float64) string { return formatCompact(v) + " MiB" },
 			of("memory", func(s *revokdv1.LoadSample) float64 { return float64(s.GetMemoryBytes()) / (1 << 20) })),
 	}
 }
 
-// short formats a number with about three significant digits, such as "12.3 k".
-func short(v float64) string {
+// formatCompact formats a number with about three significant digits, such as "12.3 k".
+func formatCompact(v float64) string {
 	switch {
 	case v == 0:
 		return "0"
 	case v >= 999.5e6:
-		return short(v/1e9) + " G"
+		return formatCompact(v/1e9) + " G"
 	case v >= 999.5e3:
-		return short(v/1e6) + " M"
+		return formatCompact(v/1e6) + " M"
 	case v >= 9999.5:
-		return short(v/1e3) + " k"
+		return formatCompact(v/1e3) + " k"
 	case v >= 99.5:
-		return grouped(int64(math.Round(v)))
+		return formatCount(int64(math.Round(v)))
 	}
 	return strconv.FormatFloat(v, 'g', 3, 64)
 }

@@ -17,14 +17,14 @@ import (
 
 // The kinds of a subject.
 const (
-	aToken    = "token"
-	aUser     = "user"
-	aSession  = "session"
-	aClient   = "client"
-	aTenant   = "tenant"
-	aKey      = "signing key"
-	anEntry   = "entry" // an entry on the Blocks page whose claim values are not recorded
-	everybody = "everybody"
+	kindToken     = "token"
+	kindUser      = "user"
+	kindSession   = "session"
+	kindClient    = "client"
+	kindTenant    = "tenant"
+	kindKey       = "signing key"
+	kindEntry     = "entry" // an entry on the Blocks page whose claim values are not recorded
+	kindEverybody = "everybody"
 )
 
 // subject is the token, user or other id that a person looks up or acts on. It travels between pages in an encrypted
@@ -38,9 +38,9 @@ type subject struct {
 	// Known has the claim values that the person gave in answer to a lookup's questions; "" means that the tokens lack
 	// the claim. Actions do not use them.
 	Known  map[string]string
-	Keep   string // the token that "log out all other devices" exempts
-	Undo   *undo  // the rule to take back
-	Listed bool   // the person has come from the list of blocks
+	Keep   string      // the token that "log out all other devices" exempts
+	Undo   *undoTarget // the rule to take back
+	Listed bool        // the person has come from the list of blocks
 }
 
 // noIssuer is the value of a form's issuer field that selects tokens without an iss claim.
@@ -49,7 +49,7 @@ const noIssuer = "(none)"
 // subject returns the subject of a form: from its encrypted hidden field if there is one, or else from what was typed.
 func (v *request) subject() (s subject, err error) {
 	if text := v.form.Get("subject"); text != "" {
-		if !v.opened("subject", text, &s) {
+		if !v.decrypt("subject", text, &s) {
 			return s, userError("This page is too old. Look it up again.")
 		}
 		return s, nil
@@ -57,10 +57,10 @@ func (v *request) subject() (s subject, err error) {
 
 	s.Kind = v.form.Get("kind")
 	if s.Kind == "key" {
-		s.Kind = aKey
+		s.Kind = kindKey
 	}
-	if raw, ok := tokenIn(v.form.Get("text")); ok && s.Kind != everybody && s.Kind != aKey {
-		return subject{Kind: aToken, Text: raw}, nil // a token needs no kind and no issuer
+	if raw, ok := tokenIn(v.form.Get("text")); ok && s.Kind != kindEverybody && s.Kind != kindKey {
+		return subject{Kind: kindToken, Text: raw}, nil // a token needs no kind and no issuer
 	}
 
 	switch issuer := strings.TrimSpace(v.form.Get("issuer")); {
@@ -73,21 +73,21 @@ func (v *request) subject() (s subject, err error) {
 	}
 
 	switch s.Kind {
-	case everybody:
-		return v.narrow(s)
-	case aUser, aSession, aClient, aTenant, aKey:
+	case kindEverybody:
+		return v.narrowToCredential(s)
+	case kindUser, kindSession, kindClient, kindTenant, kindKey:
 	default:
 		return s, fieldError{"kind", "Say whether the id is that of a user, a session, a client or a tenant."}
 	}
 	if s.Text, err = cleanID("text", s.Kind, v.form.Get("text")); err != nil {
 		return s, err
 	}
-	if tenant := strings.TrimSpace(v.form.Get("tenant")); tenant != "" && s.Kind != aTenant {
-		if s.Tenant, err = cleanID("tenant", aTenant, tenant); err != nil {
+	if tenant := strings.TrimSpace(v.form.Get("tenant")); tenant != "" && s.Kind != kindTenant {
+		if s.Tenant, err = cleanID("tenant", kindTenant, tenant); err != nil {
 			return s, err
 		}
 	}
-	return v.narrow(s)
+	return v.narrowToCredential(s)
 }
 
 // cleanID validates and trims an id that was typed into a form field. Its errors are worded for the person.
@@ -99,7 +99,7 @@ func cleanID(field, kind, text string) (id string, err error) {
 		}
 		if refused.ValueKind == "token" {
 			text := "This is a whole token, and no id of a " + kind + "."
-			if kind == aKey {
+			if kind == kindKey {
 				text += ` Look the token up first: its page shows the id under "Signing key".`
 			}
 			return "", fieldError{field, text}
@@ -107,7 +107,7 @@ func cleanID(field, kind, text string) (id string, err error) {
 		return "", fieldError{field, "This is no id of a " + kind + ": " + refused.Limit + "."}
 	}
 
-	if strings.HasPrefix(id, credential) {
+	if strings.HasPrefix(id, credentialPrefix) {
 		return "", fieldError{field, "This is no id of a " + kind + ", but a credential of revokd. Keep it secret."}
 	}
 	return id, err
@@ -118,7 +118,7 @@ func isPattern(issuer string) bool { return strings.Contains(issuer, "*") }
 
 // tokenIn returns the JWT in pasted input. It recognises one by "eyJ", the base64 of a JSON object's beginning.
 func tokenIn(text string) (raw string, ok bool) {
-	raw, err := revocation.Clean(aToken, text)
+	raw, err := revocation.Clean(kindToken, text)
 	return raw, err == nil && strings.HasPrefix(raw, "eyJ")
 }
 
@@ -129,13 +129,13 @@ func (s *subject) who() *revokdv1.Who {
 		w.Match = wire.MatchMessage(s.More)
 	}
 	switch s.Kind {
-	case aUser:
+	case kindUser:
 		w.User = s.Text
-	case aSession:
+	case kindSession:
 		w.Session = s.Text
-	case aClient:
+	case kindClient:
 		w.Client = s.Text
-	case aTenant:
+	case kindTenant:
 		w.Tenant = s.Text
 	default:
 		return nil
@@ -143,9 +143,9 @@ func (s *subject) who() *revokdv1.Who {
 	return w
 }
 
-// search is the data of the page with the lookup form.
-type search struct {
-	refusal
+// lookupPage is the data of the page with the lookup form.
+type lookupPage struct {
+	formError
 	Text    string // the id that was typed
 	Kind    string
 	Issuer  string
@@ -166,24 +166,24 @@ type search struct {
 	Writes     bool
 }
 
-func (v *request) lookup() error { return v.searchAgain(nil) }
+func (v *request) serveLookupForm() error { return v.showLookupForm(nil) }
 
-// searchAgain shows the lookup form. problem, if not nil, is the error of the previous attempt.
-func (v *request) searchAgain(problem error) error {
-	res, err := v.revocations().Status(v.r.Context(), connect.NewRequest(&revokdv1.StatusRequest{}))
+// showLookupForm shows the lookup form. problem, if not nil, is the error of the previous attempt.
+func (v *request) showLookupForm(problem error) error {
+	res, err := v.revocationAPI().Status(v.r.Context(), connect.NewRequest(&revokdv1.StatusRequest{}))
 	if err != nil {
 		return err
 	}
 
-	data := search{
-		refusal: v.refuse(problem), Kind: cmp.Or(v.form.Get("kind"), aUser),
-		Text: v.typed("text"), Issuer: v.typed("issuer"),
-		Empty: res.Msg.GetRecords() == 0, Dev: res.Msg.GetDev(), Writes: v.may(admission.Logout),
+	data := lookupPage{
+		formError: v.formErrorOf(problem), Kind: cmp.Or(v.form.Get("kind"), kindUser),
+		Text: v.redactedField("text"), Issuer: v.redactedField("issuer"),
+		Empty: res.Msg.GetRecords() == 0, Dev: res.Msg.GetDev(), Writes: v.hasRights(admission.Logout),
 	}
-	data.Tenant, data.Grants = v.typed("tenant"), v.grants()
-	data.Wide = v.may(admission.Logout|admission.Wide) && (len(data.Grants) == 0 ||
-		slices.ContainsFunc(data.Grants, func(g subject) bool { return g.Kind == everybody }))
-	data.NeedsTenant = v.needs("tenant", subject{Kind: aUser, Text: "any"})
+	data.Tenant, data.Grants = v.redactedField("tenant"), v.grants()
+	data.Wide = v.hasRights(admission.Logout|admission.Wide) && (len(data.Grants) == 0 ||
+		slices.ContainsFunc(data.Grants, func(g subject) bool { return g.Kind == kindEverybody }))
+	data.NeedsTenant = v.requiresField("tenant", subject{Kind: kindUser, Text: "any"})
 	if v.r.Host != "127.0.0.1:7950" { // the default of --addr
 		data.Host = v.r.Host
 	}
@@ -193,7 +193,7 @@ func (v *request) searchAgain(problem error) error {
 		data.Several = len(names) != 1 || slices.ContainsFunc(names, isPattern)
 		_, granted := v.credential.GrantedIssuer()
 		data.NeedsIssuer = !granted && (len(names) == 0 || slices.ContainsFunc(names, isPattern)) ||
-			v.needs("issuer", subject{Kind: aUser, Text: "any"})
+			v.requiresField("issuer", subject{Kind: kindUser, Text: "any"})
 		data.ActsNeedIssuer = v.caller.Writes && v.cfg.Writer.NeedsIssuer(v.credential)
 		data.AllIssuers = !granted && !data.ActsNeedIssuer
 		for _, name := range slices.DeleteFunc(names, isPattern) {
@@ -202,9 +202,9 @@ func (v *request) searchAgain(problem error) error {
 	}
 
 	// If the request came from one of the extra forms, expand that form again.
-	data.Open = map[string]string{everybody: "all", aKey: "key", "key": "key"}[data.Kind]
+	data.Open = map[string]string{kindEverybody: "all", kindKey: "key", "key": "key"}[data.Kind]
 	if data.Open != "" {
-		data.Kind = aUser
+		data.Kind = kindUser
 		if data.Field != "" { // the field ids of the extra forms have the form's name as a prefix
 			data.Field = data.Open + "-" + data.Field
 		}
@@ -212,13 +212,13 @@ func (v *request) searchAgain(problem error) error {
 	return v.show("lookup", data)
 }
 
-// retype shows the lookup form again with an error, filled in with the subject from an earlier page.
-func (v *request) retype(s subject, problem error) error {
-	if v.form.Get("subject") != "" && s.Kind != aToken && s.Kind != anEntry {
+// refillLookupForm shows the lookup form again with an error, filled in with the subject from an earlier page.
+func (v *request) refillLookupForm(s subject, problem error) error {
+	if v.form.Get("subject") != "" && s.Kind != kindToken && s.Kind != kindEntry {
 		v.form = url.Values{"kind": {s.Kind}, "text": {s.Text}, "tenant": {s.Tenant}}
 		if s.Issuer != nil {
 			v.form.Set("issuer", cmp.Or(*s.Issuer, noIssuer))
 		}
 	}
-	return v.searchAgain(problem)
+	return v.showLookupForm(problem)
 }

@@ -193,7 +193,7 @@ func TestClusterPage(t *testing.T) {
 	has(t, page, "Nothing is wrong", "3 nodes vote", `"Gossip">alive`, "1,200", "300 ms", "in 300 days",
 		"The keys &lt;b&gt;cannot&lt;/b&gt; be read.")
 	a.nodes.Nodes[2] = &revokdv1.NodeStatus{Name: "n3", Error: "it cannot be reached"}
-	a.now = a.now.Add(askEvery)
+	a.now = a.now.Add(peerCacheTTL)
 	_, page, _ = get("/console/cluster", nil)
 	has(t, page, "n3 does not answer: it cannot be reached", "<code>revokd voters remove n3</code>")
 	if wrong, nodes := strings.Index(page, "What is wrong"), strings.Index(page, ">Nodes<"); wrong < 0 || wrong > nodes {
@@ -203,7 +203,7 @@ func TestClusterPage(t *testing.T) {
 	_, page, _ = get("/console/cluster", nil)
 	has(t, page, "Two nodes vote", "one disk")
 	a.nodes.Nodes, a.members = a.nodes.GetNodes()[:1], nil
-	a.now = a.now.Add(askEvery)
+	a.now = a.now.Add(peerCacheTTL)
 	_, page, _ = get("/console/cluster", nil)
 	has(t, page, "This node is ready", "revokd secret new --key-file")
 }
@@ -226,7 +226,7 @@ func TestClusterPageIsShared(t *testing.T) {
 		if n := a.rounds.Load(); n != round+1 {
 			t.Fatalf("20 pages have asked all nodes %d times, want 1", n-round)
 		}
-		a.now = a.now.Add(askEvery)
+		a.now = a.now.Add(peerCacheTTL)
 	}
 	get("/console/cluster", nil)
 	a.refuse = connect.NewError(connect.CodePermissionDenied, errors.New("the caller's role may not do this"))
@@ -297,7 +297,7 @@ func TestPlot(t *testing.T) {
 	for i, v := range []float64{4, nan, 3, 1} {
 		s.times, s.values = append(s.times, noon.Add(time.Duration(i-3)*100*time.Second)), append(s.values, v)
 	}
-	p := newPlot("x", "X", noon, short, s)
+	p := newPlot("x", "X", noon, formatCompact, s)
 	if want := "M0.0 24.0L0.0 24.0M396.0 48.0L400.0 48.0L600.0 96.0"; p.Lines[0].Path != want || p.Top != "5" || p.Lines[0].Last != "1" || p.Lines[0].Most != "4" || p.Span != "5 min" {
 		t.Errorf("%+v, want %s", p, want)
 	}
@@ -307,12 +307,12 @@ func TestPlot(t *testing.T) {
 		}
 	}
 	for v, want := range map[float64]string{0: "0", 0.125: "0.125", 12.34: "12.3", 1234: "1,234", 12_345: "12.3 k", 2.5e6: "2.5 M", 3e9: "3 G"} {
-		if got := short(v); got != want {
+		if got := formatCompact(v); got != want {
 			t.Errorf("%v is written %q, want %q", v, got, want)
 		}
 	}
 	for d, want := range map[time.Duration]string{0: "0 µs", 250 * time.Microsecond: "250 µs", 2500 * time.Microsecond: "2.5 ms", 12 * time.Second: "12 s", 5 * time.Hour: "5 h"} {
-		if got := span(d); got != want {
+		if got := formatDuration(d); got != want {
 			t.Errorf("%s is written %q, want %q", d, got, want)
 		}
 	}

@@ -57,7 +57,7 @@ func newPlot(id, title string, now time.Time, text func(float64) string, all ...
 		}
 	}
 	edge := roundUp(top)
-	p := plot{ID: id, Title: title, Top: text(edge), Span: span(past)}
+	p := plot{ID: id, Title: title, Top: text(edge), Span: formatDuration(past)}
 
 	for i, s := range all {
 		line := plotLine{Name: s.name, Class: fmt.Sprintf("line-%d", i+1)}

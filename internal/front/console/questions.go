@@ -25,37 +25,37 @@ func labelOf(claim string, roles map[string]string) string {
 	return cmp.Or(label, roles[claim], "claim "+claim)
 }
 
-// told summarizes the person's earlier answers, so that a typo in one is noticed.
-func (v *request) told(s subject) string {
+// describeKnownClaims summarizes the person's earlier answers, so that a typo in one is noticed.
+func (v *request) describeKnownClaims(s subject) string {
 	var all []string
 	for _, claim := range slices.Sorted(maps.Keys(s.Known)) {
-		label := labelOf(claim, v.roles(*cmp.Or(s.Issuer, new(string))))
+		label := labelOf(claim, v.claimRoles(*cmp.Or(s.Issuer, new(string))))
 		all = append(all, "the "+label+" is "+cmp.Or(s.Known[claim], "missing"))
 	}
-	return list(all)
+	return joinWithAnd(all)
 }
 
-// ask adds a question, unless it is there already.
-func (f *finding) ask(claim string, roles map[string]string) {
+// addQuestion adds a question, unless it is there already.
+func (f *lookupResult) addQuestion(claim string, roles map[string]string) {
 	f.Questions = append(f.Questions, question{claim, labelOf(claim, roles)})
 	slices.SortFunc(f.Questions, func(a, b question) int { return strings.Compare(a.Claim, b.Claim) })
 	f.Questions = slices.Compact(f.Questions)
 }
 
-// open lists the claims that the questions ask for, in words.
-func (f *finding) open() string {
+// describeQuestions lists the claims that the questions ask for, in words.
+func (f *lookupResult) describeQuestions() string {
 	var labels []string
 	for _, q := range f.Questions {
 		labels = append(labels, "the "+q.Label)
 	}
-	return list(labels)
+	return joinWithAnd(labels)
 }
 
 // maxAnswers limits the claim values that a person can add to a lookup.
 const maxAnswers = 32
 
-// answers copies the claim values from the form into s.Known.
-func (v *request) answers(s *subject) (err error) {
+// readAnswers copies the claim values from the form into s.Known.
+func (v *request) readAnswers(s *subject) (err error) {
 	for _, claim := range v.form["claim"] {
 		text, none := strings.TrimSpace(v.form.Get("value-"+claim)), v.form.Get("none-"+claim) != ""
 		switch {
@@ -63,7 +63,7 @@ func (v *request) answers(s *subject) (err error) {
 			continue
 		case text != "" && none:
 			return userError("Either type the value, or say that the tokens have none.")
-		case mayNotBeText(text):
+		case looksLikeBoolOrArray(text):
 			return userError("This value may be a list or a boolean, and rules distinguish these from strings. " +
 				"Paste a token of the user instead.")
 		case len(s.Known) == maxAnswers:
@@ -82,9 +82,9 @@ func (v *request) answers(s *subject) (err error) {
 	return nil
 }
 
-// mayNotBeText reports whether an answer may be a boolean or an array, so that looking it up as a string could miss a
-// rule. Numbers are safe, because a revocation matches both 1 and "1".
-func mayNotBeText(answer string) bool {
+// looksLikeBoolOrArray reports whether an answer may be a boolean or an array, so that looking it up as a string could
+// miss a rule. Numbers are safe, because a revocation matches both 1 and "1".
+func looksLikeBoolOrArray(answer string) bool {
 	return strings.EqualFold(answer, "true") || strings.EqualFold(answer, "false") || strings.ContainsAny(answer, "[,")
 }
 
@@ -92,7 +92,7 @@ func mayNotBeText(answer string) bool {
 func (s *subject) claims() ([]revocation.Match, error) {
 	all, known := []revocation.Match{s.More}, map[string]string{}
 	maps.Copy(known, s.Known)
-	if s.Kind == aKey {
+	if s.Kind == kindKey {
 		known[revocation.HeaderKID] = s.Text
 	}
 
@@ -109,18 +109,18 @@ func (s *subject) claims() ([]revocation.Match, error) {
 	return all, nil
 }
 
-// lacking returns the claims that a step of the explanation needs and the lookup did not have. It returns none if the
-// step's rules cannot apply to the whole subject: a session's rule misses a new login, which gets a new session, and a
-// rule for one user does not block that user's tenant.
-func (f *finding) lacking(step *revokdv1.ExplainResponse_Step, in explained) (claims []string) {
+// missingClaims returns the claims that a step of the explanation needs and the lookup did not have. It returns none if
+// the step's rules cannot apply to the whole subject: a session's rule misses a new login, which gets a new session,
+// and a rule for one user does not block that user's tenant.
+func (f *lookupResult) missingClaims(step *revokdv1.ExplainResponse_Step, in explanation) (claims []string) {
 	for _, claim := range step.GetClaims() {
 		role := in.roles[claim]
-		_, none := f.known[claim]
+		_, none := f.knownClaims[claim]
 		switch {
 		case claim == "iss", in.claims.Find(claim).Kind() != revocation.KindMissing:
-		case none, revocation.NodeClaim(claim), role == aToken, role == aSession:
+		case none, revocation.NodeClaim(claim), role == kindToken, role == kindSession:
 			return nil
-		case f.Kind != aUser && f.Kind != aSession && (role != aKey || f.Kind == everybody):
+		case f.Kind != kindUser && f.Kind != kindSession && (role != kindKey || f.Kind == kindEverybody):
 			return nil
 		default:
 			claims = append(claims, claim)
@@ -129,23 +129,23 @@ func (f *finding) lacking(step *revokdv1.ExplainResponse_Step, in explained) (cl
 	return claims
 }
 
-// askNarrowed asks the person for the tenant or the issuer. A credential that is limited to one of these adds it to the
-// revocations it writes, and a lookup by id alone misses those.
-func (f *finding) askNarrowed(in explained) {
-	if _, answered := f.known["iss"]; !answered && in.claims.Lookup("iss").Kind() == revocation.KindMissing {
-		f.ask("iss", in.roles)
+// askForTenantOrIssuer asks the person for the tenant or the issuer. A credential that is limited to one of these adds
+// it to the revocations it writes, and a lookup by id alone misses those.
+func (f *lookupResult) askForTenantOrIssuer(in explanation) {
+	if _, answered := f.knownClaims["iss"]; !answered && in.claims.Lookup("iss").Kind() == revocation.KindMissing {
+		f.addQuestion("iss", in.roles)
 	}
 	for _, step := range in.GetSteps() {
-		for _, claim := range f.lacking(step, in) {
-			if in.roles[claim] == aTenant {
-				f.ask(claim, in.roles)
+		for _, claim := range f.missingClaims(step, in) {
+			if in.roles[claim] == kindTenant {
+				f.addQuestion(claim, in.roles)
 			}
 		}
 	}
 }
 
-// askUnseen asks the person for the claims that a rule in force needs, and that the lookup did not have.
-func (v *request) askUnseen(f *finding, answers []explained) {
+// askForMissingClaims asks the person for the claims that a rule in force needs, and that the lookup did not have.
+func (v *request) askForMissingClaims(f *lookupResult, answers []explanation) {
 	name := func(claims []string, compared string, block bool) string {
 		return strings.Join(claims, "\x00") + "\x01" + compared + map[bool]string{true: "\x01"}[block]
 	}
@@ -154,27 +154,27 @@ func (v *request) askUnseen(f *finding, answers []explained) {
 	skipped := map[string]func(){}
 	for _, a := range answers {
 		for _, step := range a.GetSteps() {
-			claims := f.lacking(step, a)
+			claims := f.missingClaims(step, a)
 			if step.GetResult() != stepresult.SkippedMissingClaim || len(claims) == 0 {
 				continue
 			}
 
 			// Do not ask if no rule of this step can match the known claims. For example, the block of one user in one
 			// tenant does not make the tenant matter for other users.
-			class, known := classes[step.GetKind()]
+			class, known := ruleClasses[step.GetKind()]
 			if known && v.cfg.Checker.RulesOut(a.claims, step.GetClaims(), class) {
 				continue
 			}
 
 			ask := func() {
 				for _, claim := range claims {
-					f.ask(claim, a.roles)
+					f.addQuestion(claim, a.roles)
 				}
 			}
 			kind := step.GetKind()
 			if kind != revokdv1.RuleKind_RULE_KIND_ISSUED_BEFORE {
 				skipped[name(step.GetClaims(), step.GetCompared(), kind == revokdv1.RuleKind_RULE_KIND_BLOCK)] = ask
-			} else if f.Kind == aSession {
+			} else if f.Kind == kindSession {
 				// A cutoff cannot reject a new login, but it can reject the older tokens of a session.
 				ask()
 			}

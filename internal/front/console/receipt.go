@@ -14,15 +14,18 @@ import (
 // has only a few, even if it stores an id in several forms, such as 1 and "1".
 const maxPositions = 64
 
-// holders says which nodes have confirmed a write.
-type holders struct {
+// confirmations says which nodes have confirmed a write.
+type confirmations struct {
 	Confirmed, Missing []string
 	Memory             bool   // the write is only in memory, and lost when the node stops
 	From               string // URL to poll for updates; empty if there will be none
 }
 
-func holdersOf(r *revokdv1.Receipt) holders {
-	h := holders{Confirmed: r.GetConfirmed(), Missing: r.GetUnconfirmed(), Memory: r.GetDurability() == revokdv1.Durability_DURABILITY_MEMORY}
+func confirmationsOf(r *revokdv1.Receipt) confirmations {
+	h := confirmations{
+		Confirmed: r.GetConfirmed(), Missing: r.GetUnconfirmed(),
+		Memory: r.GetDurability() == revokdv1.Durability_DURABILITY_MEMORY,
+	}
 	if len(h.Missing) > 0 && len(r.GetPositions()) > 0 {
 		var at []string
 		for _, p := range r.GetPositions() {
@@ -34,10 +37,10 @@ func holdersOf(r *revokdv1.Receipt) holders {
 }
 
 // All returns the number of nodes.
-func (h holders) All() int { return len(h.Confirmed) + len(h.Missing) }
+func (h confirmations) All() int { return len(h.Confirmed) + len(h.Missing) }
 
-// positionsIn parses the positions that holdersOf has put into a URL.
-func positionsIn(text string) (all []*revokdv1.Position, ok bool) {
+// parsePositions parses the positions that confirmationsOf has put into a URL.
+func parsePositions(text string) (all []*revokdv1.Position, ok bool) {
 	parts := strings.Split(text, "-")
 	if len(parts) > maxPositions {
 		return nil, false
@@ -55,15 +58,15 @@ func positionsIn(text string) (all []*revokdv1.Position, ok bool) {
 	return all, true
 }
 
-// receipt shows which nodes hold a write. Its URL has only record positions, and no claim values.
-func (v *request) receipt() error {
-	positions, ok := positionsIn(v.r.URL.Query().Get("at"))
+// serveReceipt shows which nodes hold a write. Its URL has only record positions, and no claim values.
+func (v *request) serveReceipt() error {
+	positions, ok := parsePositions(v.r.URL.Query().Get("at"))
 	if !ok {
 		v.status = http.StatusNotFound
 		return v.show("error", "There is no such receipt.")
 	}
 
-	held, err := v.confirmed(positions)
+	held, err := v.receiptFor(positions)
 	if err != nil {
 		return err
 	}
@@ -71,5 +74,5 @@ func (v *request) receipt() error {
 		held = &revokdv1.Receipt{Unconfirmed: []string{v.cfg.Node}}
 	}
 	held.Positions = positions
-	return v.show("receipt", holdersOf(held))
+	return v.show("receipt", confirmationsOf(held))
 }

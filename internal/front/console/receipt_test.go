@@ -16,18 +16,18 @@ func FuzzPositions(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		all, ok := positionsIn(text)
+		all, ok := parsePositions(text)
 		if !ok {
 			return
 		}
 		if len(all) == 0 || len(all) > maxPositions {
 			t.Fatalf("%d positions", len(all))
 		}
-		address, err := url.Parse(holdersOf(&revokdv1.Receipt{Unconfirmed: []string{"n2"}, Positions: all}).From)
+		address, err := url.Parse(confirmationsOf(&revokdv1.Receipt{Unconfirmed: []string{"n2"}, Positions: all}).From)
 		if err != nil {
 			t.Fatal(err)
 		}
-		again, ok := positionsIn(address.Query().Get("at"))
+		again, ok := parsePositions(address.Query().Get("at"))
 		if !ok || len(again) != len(all) {
 			t.Fatalf("%q: %v, %v", address, again, ok)
 		}
@@ -50,17 +50,17 @@ func TestSealed(t *testing.T) {
 		return c
 	}
 	one, same, other := open(1), open(1), open(2)
-	if one.cookie != same.cookie || one.cookie == other.cookie {
-		t.Errorf("cookies %s, %s, %s", one.cookie, same.cookie, other.cookie)
+	if one.cookieName != same.cookieName || one.cookieName == other.cookieName {
+		t.Errorf("cookies %s, %s, %s", one.cookieName, same.cookieName, other.cookieName)
 	}
-	text := one.sealed("subject", subject{Kind: aUser, Text: "alice"})
+	text := one.encrypt("subject", subject{Kind: kindUser, Text: "alice"})
 	changed := []byte(text)
 	changed[len(changed)/2] ^= 1
 	var s subject
-	if !same.opened("subject", text, &s) || s.Text != "alice" || strings.Contains(text, "alice") {
+	if !same.decrypt("subject", text, &s) || s.Text != "alice" || strings.Contains(text, "alice") {
 		t.Errorf("%s is %+v on another node", text, s)
 	}
-	if other.opened("subject", text, &s) || one.opened("session", text, &s) || one.opened("subject", string(changed), &s) || one.opened("subject", "", &s) {
+	if other.decrypt("subject", text, &s) || one.decrypt("session", text, &s) || one.decrypt("subject", string(changed), &s) || one.decrypt("subject", "", &s) {
 		t.Error("a text was opened that was not made for this")
 	}
 }

@@ -19,8 +19,8 @@ import (
 // Size limits of forms, in bytes. The longest field is an encrypted token. An unauthenticated visitor can only send the
 // sign-in form.
 const (
-	maxForm   = 160 << 10
-	maxSignIn = 4 << 10
+	maxFormBytes   = 160 << 10
+	maxSignInBytes = 4 << 10
 )
 
 // request is the state of one HTTP request for a page.
@@ -29,29 +29,29 @@ type request struct {
 	w http.ResponseWriter
 	r *http.Request
 
-	page       *page // nil if the URL names no page
-	caller     Caller
-	credential *access.Caller // nil if the node requires no credentials
-	known      bool           // the visitor is authenticated, and caller is set
-	// session is true if r carries the token from a session cookie. Otherwise the person has a client certificate, or
-	// needs no credential.
-	session  bool
-	sealedIn session    // the content of the cookie, if session is true
-	form     url.Values // the fields of a POST
-	status   int        // HTTP status of the response; 0 means 200
+	page          *page // nil if the URL names no page
+	caller        Caller
+	credential    *access.Caller // nil if the node requires no credentials
+	authenticated bool           // the visitor is authenticated, and caller is set
+	// hasSession is true if r carries the token from a session cookie. Otherwise the person has a client certificate,
+	// or needs no credential.
+	hasSession    bool
+	cookieSession session    // the content of the cookie, if hasSession is true
+	form          url.Values // the fields of a POST
+	status        int        // HTTP status of the response; 0 means 200
 }
 
-// answer authenticates the visitor and runs the page's handler.
-func (v *request) answer() {
+// dispatch authenticates the visitor and runs the page's handler.
+func (v *request) dispatch() {
 	// Only the sign-in form may be submitted without authentication.
-	limit := int64(maxForm)
+	limit := int64(maxFormBytes)
 	if v.page != nil && v.page.path == signInPath && v.r.Method == http.MethodPost {
-		limit = maxSignIn
+		limit = maxSignInBytes
 	} else if why, ok := v.identify(); !ok {
 		if v.r.Method == http.MethodPost {
 			why = cmp.Or(why, "Nothing was done, because your session has ended.")
 		}
-		v.askToSignIn(refusal{Problem: why})
+		v.askToSignIn(formError{Problem: why})
 		return
 	}
 
@@ -92,15 +92,15 @@ func (v *request) readForm(limit int64) (url.Values, error) {
 	return form, nil
 }
 
-// home sends the browser to the first page.
-func (v *request) home() error {
+// redirectHome sends the browser to the first page.
+func (v *request) redirectHome() error {
 	http.Redirect(v.w, v.r, Path+"/", http.StatusSeeOther)
 	return nil
 }
 
-// frame is the data of layout.html, which surrounds every page.
-type frame struct {
-	Menu          []item
+// layoutData is the data of layout.html, which surrounds every page.
+type layoutData struct {
+	Menu          []menuItem
 	Caller        Caller
 	Known, Leaves bool // whether the visitor is authenticated, and whether there is a session to sign out of
 	Node, Version string
@@ -108,25 +108,27 @@ type frame struct {
 	Data          any
 }
 
-type item struct {
+type menuItem struct {
 	Path, Text string
 	Here       bool
 }
 
 // show renders the template pages/NAME.html with data as the response.
 func (v *request) show(name string, data any) error {
-	f := frame{
-		Caller: v.caller, Known: v.known, Leaves: v.session, Node: v.cfg.Node, Version: v.cfg.Version, Data: data,
-		Style: v.assets["/style.css"].address, Script: v.assets["/script.js"].address,
+	f := layoutData{
+		Caller: v.caller, Known: v.authenticated, Leaves: v.hasSession, Node: v.cfg.Node, Version: v.cfg.Version,
+		Data:  data,
+		Style: v.assets["/style.css"].url, Script: v.assets["/script.js"].url,
 	}
-	if v.known {
+	if v.authenticated {
 		for i, p := range v.menu {
-			if p.audit && !v.caller.Audits || p.blocks && !v.may(admission.Block) && !v.may(admission.Unblock) {
+			if p.needsAuditRight && !v.caller.Audits ||
+				p.needsBlockRight && !v.hasRights(admission.Block) && !v.hasRights(admission.Unblock) {
 				continue
 			}
 			// Pages that are not in the menu highlight "Look up".
-			here := p == v.page || i == 0 && v.page != nil && v.page.menu == ""
-			f.Menu = append(f.Menu, item{Path: Path + p.path, Text: p.menu, Here: here})
+			here := p == v.page || i == 0 && v.page != nil && v.page.menuText == ""
+			f.Menu = append(f.Menu, menuItem{Path: Path + p.path, Text: p.menuText, Here: here})
 		}
 	}
 
@@ -142,13 +144,13 @@ func (v *request) show(name string, data any) error {
 	return nil
 }
 
-// revocations returns a client of the revocation API that acts as the person.
-func (v *request) revocations() revokdv1connect.RevocationServiceClient {
+// revocationAPI returns a client of the revocation API that acts as the person.
+func (v *request) revocationAPI() revokdv1connect.RevocationServiceClient {
 	return revokdv1connect.NewRevocationServiceClient(localClient{v}, "http://node")
 }
 
-// cluster returns a client of the cluster API that acts as the person.
-func (v *request) cluster() revokdv1connect.ClusterServiceClient {
+// clusterAPI returns a client of the cluster API that acts as the person.
+func (v *request) clusterAPI() revokdv1connect.ClusterServiceClient {
 	return revokdv1connect.NewClusterServiceClient(localClient{v}, "http://node")
 }
 

@@ -13,8 +13,8 @@ import (
 
 // The API decides what a person may do. This file predicts it, so that a page offers nothing that would be refused.
 
-// may reports whether the person's credential has all these actions.
-func (v *request) may(needs admission.Actions) bool {
+// hasRights reports whether the person's credential has all these actions.
+func (v *request) hasRights(needs admission.Actions) bool {
 	return v.caller.Writes && (v.credential == nil || v.credential.Actions.Has(needs))
 }
 
@@ -24,20 +24,20 @@ func (v *request) mayDo(name string, s *subject) bool {
 	if name == actBlock {
 		needs = admission.Block
 	}
-	if s.wide() {
+	if s.affectsManyUsers() {
 		needs |= admission.Wide
 	}
-	return v.may(needs)
+	return v.hasRights(needs)
 }
 
-// reaches reports whether a subject is within the grants of the person's credential.
-func (v *request) reaches(s subject) bool {
+// withinGrants reports whether a subject is within the grants of the person's credential.
+func (v *request) withinGrants(s subject) bool {
 	if v.credential == nil || len(v.credential.Grants) == 0 {
 		return true
 	}
-	if s.Kind != aToken {
+	if s.Kind != kindToken {
 		return slices.ContainsFunc(v.credential.Grants, func(g revocation.Match) bool {
-			_, ok := v.within(s, g)
+			_, ok := v.narrowToGrant(s, g)
 			return ok
 		})
 	}
@@ -56,45 +56,45 @@ func (v *request) reaches(s subject) bool {
 	return err == nil && v.credential.Granted(m)
 }
 
-// onlyFor returns a sentence that names the grants of the person's credential.
-func (v *request) onlyFor() string {
+// grantsSentence returns a sentence that names the grants of the person's credential.
+func (v *request) grantsSentence() string {
 	var yours []string
 	for _, g := range v.grants() {
-		yours = append(yours, g.words())
+		yours = append(yours, g.plainText())
 	}
 	return "You can act only for " + strings.Join(yours, ", and for ") + "."
 }
 
-// needs reports whether the person must fill in a field, "tenant" or "issuer", to look up s. That is so if the
+// requiresField reports whether the person must fill in a field, "tenant" or "issuer", to look up s. That is so if the
 // credential has grants for several tenants or issuers.
-func (v *request) needs(field string, s subject) bool {
-	_, err := v.narrow(s)
+func (v *request) requiresField(field string, s subject) bool {
+	_, err := v.narrowToCredential(s)
 	missing, _ := errors.AsType[fieldError](err)
 	return missing.field == field
 }
 
 var (
-	setting    = regexp.MustCompile("(^|[ (`])--[a-z]|issuers file")
-	sentences  = regexp.MustCompile(`(?s).+?(\. |$)`)
-	lastClause = regexp.MustCompile(`(?s)^(.+)(?:[:;] | \()`)
+	settingPattern   = regexp.MustCompile("(^|[ (`])--[a-z]|issuers file")
+	sentencePattern  = regexp.MustCompile(`(?s).+?(\. |$)`)
+	beforeLastClause = regexp.MustCompile(`(?s)^(.+)(?:[:;] | \()`)
 )
 
-// advice adapts a message of the node to the person who reads it. Only an administrator can change a node's settings,
-// so for others the message is cut off before the first clause that mentions one.
-func (v *request) advice(text string) string {
+// adaptMessage adapts a message of the node to the person who reads it. Only an administrator can change a node's
+// settings, so for others the message is cut off before the first clause that mentions one.
+func (v *request) adaptMessage(text string) string {
 	text = strings.ReplaceAll(text, " as --kid", " here") // the console has a form field in place of this CLI flag
-	if v.caller.Admin || !setting.MatchString(text) {
+	if v.caller.Admin || !settingPattern.MatchString(text) {
 		return text
 	}
 
 	var kept strings.Builder
-	for _, one := range sentences.FindAllString(text, -1) {
-		at := setting.FindStringIndex(one)
+	for _, one := range sentencePattern.FindAllString(text, -1) {
+		at := settingPattern.FindStringIndex(one)
 		if at == nil {
 			kept.WriteString(one)
 			continue
 		}
-		if head := lastClause.FindStringSubmatch(one[:at[0]+1]); head != nil {
+		if head := beforeLastClause.FindStringSubmatch(one[:at[0]+1]); head != nil {
 			kept.WriteString(head[1] + ". ")
 		}
 		break // the remaining sentences are about the setting too
@@ -102,11 +102,11 @@ func (v *request) advice(text string) string {
 	return kept.String() + "An administrator can help."
 }
 
-// advise applies [request.advice] to the messages in lists.
-func (v *request) advise(lists ...[]string) {
+// adaptMessages applies [request.adaptMessage] to the messages in lists.
+func (v *request) adaptMessages(lists ...[]string) {
 	for _, list := range lists {
 		for i := range list {
-			list[i] = v.advice(list[i])
+			list[i] = v.adaptMessage(list[i])
 		}
 	}
 }

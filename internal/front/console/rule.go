@@ -15,35 +15,40 @@ import (
 // noKeyID is the pseudo-claim of the record that applies key revocations to checks that come without a key id.
 const noKeyID = "token.nokid"
 
-// rule describes a revocation for display in a lookup result.
-type rule struct {
+// ruleView describes a revocation for display in a lookup result.
+type ruleView struct {
 	Text         template.HTML
 	InForce      bool
 	Ends         bool          // the rule also rejects new logins, so its expiry matters to people
 	Whom         template.HTML // whose tokens it matches; set if it can be undone
-	Button       *button
+	Button       *undoButton
 	Instead      string // shown in place of Button: who can undo the rule, or where
-	undo         *undo
+	undo         *undoTarget
 	rank         int // sort key: rules that reject more come first
 	Claims       []string
 	Reason       string
 	Since, Until time.Time
-	Held         *holders // the nodes that hold it; nil if that is not known
+	Held         *confirmations // the nodes that hold it; nil if that is not known
 }
 
 // same reports whether two rules read alike, as do those for two forms of one id, such as 1 and "1".
-func (r rule) same(o rule) bool {
+func (r ruleView) same(o ruleView) bool {
 	return r.Text == o.Text && r.Until.Equal(o.Until) && slices.Equal(r.Claims, o.Claims)
 }
 
-// roles maps the claim names of an issuer to the kinds of subject that they identify, such as sub to "user".
-func (v *request) roles(issuer string) map[string]string {
+// claimRoles maps the claim names of an issuer to the kinds of subject that they identify, such as sub to "user".
+func (v *request) claimRoles(issuer string) map[string]string {
 	s := v.cfg.Checker.Policy().Settings(issuer)
-	names := map[string]string{"sub": aUser, "sid": aSession, "client_id": aClient, "tenant_id": aTenant, revocation.HeaderKID: aKey}
-	for _, claim := range []string{"jti", revocation.TokenSHA256, "token.times", "token.maybe"} {
-		names[claim] = aToken
+	names := map[string]string{
+		"sub": kindUser, "sid": kindSession, "client_id": kindClient, "tenant_id": kindTenant,
+		revocation.HeaderKID: kindKey,
 	}
-	for claim, role := range map[string]string{s.UserClaim: aUser, s.SessionClaim: aSession, s.ClientClaim: aClient, s.TenantClaim: aTenant} {
+	for _, claim := range []string{"jti", revocation.TokenSHA256, "token.times", "token.maybe"} {
+		names[claim] = kindToken
+	}
+	for claim, role := range map[string]string{
+		s.UserClaim: kindUser, s.SessionClaim: kindSession, s.ClientClaim: kindClient, s.TenantClaim: kindTenant,
+	} {
 		if claim != "" {
 			names[claim] = role
 		}
@@ -51,15 +56,15 @@ func (v *request) roles(issuer string) map[string]string {
 	return names
 }
 
-// bearers describes the tokens that a match stands for: "this user", or "" for everybody.
-func bearers(claims []string, roles map[string]string) string {
+// describeOwners describes the tokens that a match stands for: "this user", or "" for everybody.
+func describeOwners(claims []string, roles map[string]string) string {
 	var parts []string
 	for _, claim := range claims {
 		role := roles[claim]
 		switch {
 		case claim == "iss":
 			continue
-		case role == aToken: // the other claims only narrow down which token it is
+		case role == kindToken: // the other claims only narrow down which token it is
 			return "this token"
 		case role == "":
 			parts = append(parts, "the same "+claim)
@@ -67,14 +72,14 @@ func bearers(claims []string, roles map[string]string) string {
 			parts = append(parts, "this "+role)
 		}
 	}
-	return list(parts)
+	return joinWithAnd(parts)
 }
 
-// ruleOf describes the rule that one step of an explanation has found. token is false for a lookup by id. A cutoff
+// ruleViewOf describes the rule that one step of an explanation has found. token is false for a lookup by id. A cutoff
 // (which revokes tokens issued before a time) then counts as in force, although new tokens pass it.
-func ruleOf(step *revokdv1.ExplainResponse_Step, in explained, token bool) rule {
+func ruleViewOf(step *revokdv1.ExplainResponse_Step, in explanation, token bool) ruleView {
 	found := step.GetFound()
-	r := rule{
+	r := ruleView{
 		InForce: step.GetResult() == stepresult.Revokes || step.GetResult() == stepresult.MayRevoke ||
 			!token && step.GetResult() == stepresult.NotBelow,
 		Ends: refusesLogins(found), Claims: found.GetClaims(), Until: found.GetExpiresAt().AsTime(),
@@ -88,12 +93,12 @@ func ruleOf(step *revokdv1.ExplainResponse_Step, in explained, token bool) rule 
 		r.Since = found.GetIssuedBefore().AsTime()
 	}
 	if step.GetHeld() != nil {
-		held := holdersOf(step.GetHeld())
+		held := confirmationsOf(step.GetHeld())
 		r.Held = &held
 	}
 
 	// Build the sentence: first whose tokens the rule matches, then what it does to them.
-	who := bearers(found.GetClaims(), in.roles)
+	who := describeOwners(found.GetClaims(), in.roles)
 	if in.issuer != "" && who != "" && slices.Contains(found.GetClaims(), "iss") {
 		who += " from " + in.issuer
 	}
@@ -104,7 +109,7 @@ func ruleOf(step *revokdv1.ExplainResponse_Step, in explained, token bool) rule 
 	if who != "" {
 		text = "Tokens of " + who
 	}
-	of := plain(text)
+	of := escapeHTML(text)
 	switch found.GetKind() {
 	case revokdv1.RuleKind_RULE_KIND_DENY:
 		r.Text = of + " are revoked."
@@ -116,9 +121,9 @@ func ruleOf(step *revokdv1.ExplainResponse_Step, in explained, token bool) rule 
 	case revokdv1.RuleKind_RULE_KIND_ISSUED_BEFORE:
 		// Round up to a whole second: a token issued within the cutoff's second is rejected too.
 		cutoff := found.GetIssuedBefore().AsTime().Add(time.Second - 1)
-		r.Text = of + " that were issued before " + when(cutoff) + " are revoked."
+		r.Text = of + " that were issued before " + timeElement(cutoff) + " are revoked."
 	case revokdv1.RuleKind_RULE_KIND_BELOW:
-		r.Text = of + plain(fmt.Sprintf(" are refused unless their claim %s is at least %d.",
+		r.Text = of + escapeHTML(fmt.Sprintf(" are refused unless their claim %s is at least %d.",
 			found.GetCompared(), found.GetBelow()))
 	case revokdv1.RuleKind_RULE_KIND_BLOCK:
 		r.Text = of + " are blocked, also those of a new login."
@@ -154,9 +159,9 @@ func ruleOf(step *revokdv1.ExplainResponse_Step, in explained, token bool) rule 
 	return r
 }
 
-// lower converts the name of a protobuf enum value into the CLI's spelling.
-func lower(name, prefix string) string { return strings.ToLower(strings.TrimPrefix(name, prefix)) }
+// enumText converts the name of a protobuf enum value into the CLI's spelling.
+func enumText(name, prefix string) string { return strings.ToLower(strings.TrimPrefix(name, prefix)) }
 
 func reasonText(r revokdv1.Reason) string {
-	return strings.ReplaceAll(lower(r.String(), "REASON_"), "_", " ")
+	return strings.ReplaceAll(enumText(r.String(), "REASON_"), "_", " ")
 }

@@ -12,11 +12,11 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// audited maps the paths of the forms that sign in or write to their method names in the audit log.
-var audited = map[string]string{Path + signInPath: "sign-in", Path + "/act": Path + "/act"}
+// auditMethods maps the paths of the forms that sign in or write to their method names in the audit log.
+var auditMethods = map[string]string{Path + signInPath: "sign-in", Path + "/act": Path + "/act"}
 
-// person authenticates the request's credential and returns its owner. The error is safe to show to the visitor.
-func (v *request) person() (Caller, error) {
+// authenticate authenticates the request's credential and returns its owner. The error is safe to show to the visitor.
+func (v *request) authenticate() (Caller, error) {
 	ctx, s := v.r.Context(), v.cfg.Server
 	var caller *access.Caller
 	if req := server.RequestOf(ctx); !s.Guard.Open() {
@@ -26,7 +26,7 @@ func (v *request) person() (Caller, error) {
 		if err != nil && !sender.HasSecret {
 			return Caller{}, err // the person has not signed in yet
 		} else if err != nil {
-			if method := audited[v.r.URL.Path]; method != "" && v.r.Method == http.MethodPost {
+			if method := auditMethods[v.r.URL.Path]; method != "" && v.r.Method == http.MethodPost {
 				v.cfg.Writer.AuditRefusal(ctx, service.Call{From: req.From, Method: method}, err)
 			}
 			return Caller{}, s.Error(err, Path, "")
@@ -50,21 +50,21 @@ const signOutMethod = "sign-out"
 func (v *request) revokeSession() (problem string) {
 	ctx := v.r.Context()
 	by := service.Call{Caller: v.credential, From: server.RequestOf(ctx).From, Method: signOutMethod}
-	left := time.Unix(v.sealedIn.Began, 0).Add(sessionMost + time.Second).Sub(v.cfg.Now())
-	receipt, err := v.cfg.Writer.SignOut(ctx, by, v.sealedIn.ID, left)
+	left := time.Unix(v.cookieSession.Began, 0).Add(maxSessionAge + time.Second).Sub(v.cfg.Now())
+	receipt, err := v.cfg.Writer.SignOut(ctx, by, v.cookieSession.ID, left)
 	switch {
 	case err == nil:
 		return ""
 	case connectapi.Unconfirmed(err):
-		return "You are signed out. That is not confirmed yet by " + list(receipt.Unconfirmed) + "."
+		return "You are signed out. That is not confirmed yet by " + joinWithAnd(receipt.Unconfirmed) + "."
 	}
-	why, _ := words(v.cfg.Server.Error(err, Path, ""))
+	why, _ := messageAndStatus(v.cfg.Server.Error(err, Path, ""))
 	return "This browser is signed out, but a copy of its cookie would still work for up to 10 hours. " + why
 }
 
-// about simulates a token that issuer would give the subject now, and returns the node's explanations of its verdict:
-// one for each claim that may hold the subject's id.
-func (v *request) about(s subject, issuer *string) (answers []explained, err error) {
+// explainNewToken simulates a token that issuer would give the subject now, and returns the node's explanations of its
+// verdict: one for each claim that may hold the subject's id.
+func (v *request) explainNewToken(s subject, issuer *string) (answers []explanation, err error) {
 	ids := &service.IDs{JTI: "a-new-token"}
 	if who := s.who(); who != nil {
 		ids = &service.IDs{Roles: wire.RolesOf(who)}
@@ -82,15 +82,16 @@ func (v *request) about(s subject, issuer *string) (answers []explained, err err
 
 	for i := range found {
 		claims := found[i].Claims()
-		answers = append(answers, explained{
-			ExplainResponse: connectapi.Explanation(v.cfg.Checker, &found[i]), roles: v.roles(claims.Issuer()), claims: claims,
+		answers = append(answers, explanation{
+			ExplainResponse: connectapi.Explanation(v.cfg.Checker, &found[i]), roles: v.claimRoles(claims.Issuer()),
+			claims: claims,
 		})
 	}
 	return answers, nil
 }
 
-// confirmed says which nodes hold an earlier write. It returns nil if the write has not arrived at this node.
-func (v *request) confirmed(positions []*revokdv1.Position) (*revokdv1.Receipt, error) {
+// receiptFor says which nodes hold an earlier write. It returns nil if the write has not arrived at this node.
+func (v *request) receiptFor(positions []*revokdv1.Position) (*revokdv1.Receipt, error) {
 	receipt, err := v.cfg.Writer.Holders(v.r.Context(), connectapi.Positions(positions))
 	switch {
 	case err != nil:

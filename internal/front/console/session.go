@@ -13,12 +13,12 @@ import (
 	"time"
 )
 
-// A session ends after sessionIdle without a page view, and after sessionMost at the latest. Its cookie is renewed at
-// most every renewEach.
+// A session ends after sessionIdleTimeout without a page view, and after maxSessionAge at the latest. Its cookie is
+// renewed at most every cookieRenewInterval.
 const (
-	sessionIdle = 30 * time.Minute
-	sessionMost = 10 * time.Hour
-	renewEach   = time.Minute
+	sessionIdleTimeout  = 30 * time.Minute
+	maxSessionAge       = 10 * time.Hour
+	cookieRenewInterval = time.Minute
 )
 
 const (
@@ -35,8 +35,8 @@ type session struct {
 	Began, Used int64  // Unix seconds
 }
 
-// newSeal returns the cipher for cookies and hidden fields.
-func newSeal(secret [32]byte) (cipher.AEAD, error) {
+// newAEAD returns the cipher for cookies and hidden fields.
+func newAEAD(secret [32]byte) (cipher.AEAD, error) {
 	block, err := aes.NewCipher(secret[:])
 	if err != nil {
 		return nil, err
@@ -48,20 +48,20 @@ func newSeal(secret [32]byte) (cipher.AEAD, error) {
 // logs.
 var encoding = base32.StdEncoding.WithPadding(base32.NoPadding)
 
-// sealed encrypts and authenticates a value, so that only nodes of the cluster can read it. [Console.opened] accepts
+// encrypt encrypts and authenticates a value, so that only nodes of the cluster can read it. [Console.decrypt] accepts
 // the result only for the same purpose.
-func (c *Console) sealed(purpose string, value any) string {
+func (c *Console) encrypt(purpose string, value any) string {
 	b, _ := json.Marshal(value) // cannot fail for this package's structs
-	return encoding.EncodeToString(c.seal.Seal(nil, nil, b, []byte(purpose)))
+	return encoding.EncodeToString(c.aead.Seal(nil, nil, b, []byte(purpose)))
 }
 
-// opened decrypts a result of [Console.sealed] into value, and reports whether that has succeeded.
-func (c *Console) opened(purpose, text string, value any) bool {
+// decrypt decrypts a result of [Console.encrypt] into value, and reports whether that has succeeded.
+func (c *Console) decrypt(purpose, text string, value any) bool {
 	b, err := encoding.DecodeString(text)
 	if err != nil {
 		return false
 	}
-	b, err = c.seal.Open(nil, nil, b, []byte(purpose))
+	b, err = c.aead.Open(nil, nil, b, []byte(purpose))
 	return err == nil && json.Unmarshal(b, value) == nil
 }
 
@@ -76,61 +76,63 @@ func cookieName(secret [32]byte) string {
 func (v *request) identify() (why string, ok bool) {
 	now := v.cfg.Now().Unix()
 	var s session
-	if held, err := v.r.Cookie(v.cookie); err == nil && v.opened("session", held.Value, &s) {
-		if now-s.Used > int64(sessionIdle/time.Second) || now-s.Began > int64(sessionMost/time.Second) ||
+	if held, err := v.r.Cookie(v.cookieName); err == nil && v.decrypt("session", held.Value, &s) {
+		if now-s.Used > int64(sessionIdleTimeout/time.Second) || now-s.Began > int64(maxSessionAge/time.Second) ||
 			s.ID == "" || v.cfg.Checker.SignedOut(s.ID) {
-			v.forget()
+			v.clearSession()
 			return "", false
 		}
 
 		// A stale node may have missed the sign-out of this session.
-		if v.page != nil && !v.page.outage && s.Outage != v.cfg.Node && !v.cfg.Checker.Fresh() {
+		if v.page != nil && !v.page.allowedWhileStale && s.Outage != v.cfg.Node && !v.cfg.Checker.Fresh() {
 			return "Nothing was done. This node is not ready or is partitioned, so it cannot tell who has signed out. " +
 				"Sign in again, or use another node.", false
 		}
-		v.sealedIn = s
-		v.present(s.Token)
+		v.cookieSession = s
+		v.setBearerToken(s.Token)
 	}
 
 	var err error
-	if v.caller, err = v.person(); err != nil {
-		if v.session { // the session's token is no longer accepted
-			v.forget()
+	if v.caller, err = v.authenticate(); err != nil {
+		if v.hasSession { // the session's token is no longer accepted
+			v.clearSession()
 		}
 		return "", false
 	}
-	v.known = true
+	v.authenticated = true
 
 	// A page's automatic refreshes do not keep the session alive.
-	if mode := v.r.Header.Get("Sec-Fetch-Mode"); v.session && now-s.Used >= int64(renewEach/time.Second) && (mode == "" || mode == "navigate") {
+	if mode := v.r.Header.Get("Sec-Fetch-Mode"); v.hasSession && now-s.Used >= int64(cookieRenewInterval/time.Second) &&
+		(mode == "" || mode == "navigate") {
 		s.Used = now
-		v.remember(s)
+		v.saveSession(s)
 	}
 	return "", true
 }
 
-// present adds a bearer token to the request, as if the browser had sent it. API calls then carry that token.
-func (v *request) present(token string) {
+// setBearerToken adds a bearer token to the request, as if the browser had sent it. API calls then carry that token.
+func (v *request) setBearerToken(token string) {
 	v.r = v.r.Clone(v.r.Context())
 	v.r.Header.Set("Authorization", "Bearer "+token)
-	v.session = true
+	v.hasSession = true
 }
 
-func (v *request) remember(s session) { v.setCookie(v.sealed("session", s), 0) }
+func (v *request) saveSession(s session) { v.setCookie(v.encrypt("session", s), 0) }
 
-func (v *request) forget() {
-	v.session = false
+func (v *request) clearSession() {
+	v.hasSession = false
 	v.setCookie("", -1)
 }
 
 func (v *request) setCookie(value string, age int) {
 	http.SetCookie(v.w, &http.Cookie{
-		Name: v.cookie, Value: value, Path: Path, MaxAge: age, Secure: v.r.TLS != nil, HttpOnly: true, SameSite: http.SameSiteStrictMode,
+		Name: v.cookieName, Value: value, Path: Path, MaxAge: age, Secure: v.r.TLS != nil, HttpOnly: true,
+		SameSite: http.SameSiteStrictMode,
 	})
 }
 
 // askToSignIn shows the sign-in page.
-func (v *request) askToSignIn(problem refusal) {
+func (v *request) askToSignIn(problem formError) {
 	// Browsers omit a SameSite=Strict cookie when they follow a link from another site. A reload from this page sends
 	// it.
 	if v.r.Method == http.MethodGet && v.r.Header.Get("Sec-Fetch-Site") == "cross-site" {
@@ -139,11 +141,11 @@ func (v *request) askToSignIn(problem refusal) {
 
 	v.status = http.StatusUnauthorized
 	data := struct {
-		refusal
+		formError
 		Tokens, Secret, Encrypted bool
 		To                        string
 	}{
-		refusal: problem, Encrypted: v.r.TLS != nil, To: "/",
+		formError: problem, Encrypted: v.r.TLS != nil, To: "/",
 		Tokens: v.cfg.Server.Guard.Credentials() != nil, Secret: v.cfg.Server.Guard.Credentials().HasSecret(),
 	}
 
@@ -164,15 +166,15 @@ func (v *request) askToSignIn(problem refusal) {
 func (v *request) signIn() error {
 	token := strings.TrimSpace(v.form.Get("token"))
 	if token == "" {
-		v.askToSignIn(refusal{"Paste your token.", "token"})
+		v.askToSignIn(formError{"Paste your token.", "token"})
 		return nil
 	}
 
-	v.present(token)
-	if _, err := v.person(); err != nil {
-		v.session = false
-		text, _ := words(err)
-		v.askToSignIn(refusal{text, "token"})
+	v.setBearerToken(token)
+	if _, err := v.authenticate(); err != nil {
+		v.hasSession = false
+		text, _ := messageAndStatus(err)
+		v.askToSignIn(formError{text, "token"})
 		return nil
 	}
 
@@ -181,10 +183,10 @@ func (v *request) signIn() error {
 	if !v.cfg.Checker.Fresh() {
 		s.Outage = v.cfg.Node
 	}
-	v.remember(s)
+	v.saveSession(s)
 
 	to := "/"
-	if p := v.pages[v.form.Get("to")]; p != nil && p.menu != "" {
+	if p := v.pages[v.form.Get("to")]; p != nil && p.menuText != "" {
 		to = p.path
 	}
 	http.Redirect(v.w, v.r, Path+to, http.StatusSeeOther)
@@ -194,14 +196,14 @@ func (v *request) signIn() error {
 // signOut revokes the session, so that a copy of the cookie is worthless on every node.
 func (v *request) signOut() error {
 	var problem string
-	if v.session {
+	if v.hasSession {
 		problem = v.revokeSession()
 	}
-	v.forget()
+	v.clearSession()
 
 	if problem != "" {
-		v.caller, v.known = Caller{}, false
-		v.askToSignIn(refusal{Problem: problem})
+		v.caller, v.authenticated = Caller{}, false
+		v.askToSignIn(formError{Problem: problem})
 		return nil
 	}
 	http.Redirect(v.w, v.r, Path+"/", http.StatusSeeOther)

@@ -11,14 +11,14 @@ type storeRow struct{ Name, Records, Memory, Filter, Evicted, Next string }
 func storeRowOf(s *revokdv1.StatusResponse) storeRow {
 	store := s.GetStore()
 	r := storeRow{
-		Name: s.GetNode(), Records: grouped(s.GetRecords()), Memory: textfile.FormatSize(s.GetMemoryBytes()),
+		Name: s.GetNode(), Records: formatCount(s.GetRecords()), Memory: textfile.FormatSize(s.GetMemoryBytes()),
 		Filter:  textfile.FormatSize(store.GetFilterBytes()),
-		Evicted: grouped(int64(store.GetEvicted())), Next: "none",
+		Evicted: formatCount(int64(store.GetEvicted())), Next: "none",
 	}
 	if at, now := store.GetNextEviction(), s.GetGuarded().AsTime(); at != nil {
 		r.Next = "due"
 		if at.AsTime().After(now) {
-			r.Next = distance(at.AsTime(), now)
+			r.Next = relativeTime(at.AsTime(), now)
 		}
 	}
 	return r

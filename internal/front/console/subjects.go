@@ -15,29 +15,29 @@ import (
 func (v *request) claimOf(role string, issuer *string) string {
 	s := v.cfg.Checker.Policy().Settings(*cmp.Or(issuer, new(string)))
 	return map[string]string{
-		aUser: cmp.Or(s.UserClaim, "sub"), aSession: cmp.Or(s.SessionClaim, "sid"), aKey: revocation.HeaderKID,
-		aClient: cmp.Or(s.ClientClaim, "client_id"), aTenant: cmp.Or(s.TenantClaim, "tenant_id"),
+		kindUser: cmp.Or(s.UserClaim, "sub"), kindSession: cmp.Or(s.SessionClaim, "sid"), kindKey: revocation.HeaderKID,
+		kindClient: cmp.Or(s.ClientClaim, "client_id"), kindTenant: cmp.Or(s.TenantClaim, "tenant_id"),
 	}[role]
 }
 
 // subjectOf returns the subject that a match stands for.
 func (v *request) subjectOf(m revocation.Match) subject {
-	s, rest := subject{Kind: everybody}, valuesOf(m)
+	s, rest := subject{Kind: kindEverybody}, valuesOf(m)
 	if iss, ok := rest["iss"]; ok {
 		s.Issuer = new(admission.Text(iss))
 		delete(rest, "iss")
 	}
 
 	// The first id found, in this order, becomes the subject. A tenant narrows it, and all other claims go to s.More.
-	for _, role := range []string{aUser, aSession, aClient, aTenant, aKey} {
+	for _, role := range []string{kindUser, kindSession, kindClient, kindTenant, kindKey} {
 		claim := v.claimOf(role, s.Issuer)
 		value, ok := rest[claim]
 		switch {
 		case !ok || value.Kind() == revocation.KindBool:
 			continue
-		case s.Kind == everybody:
+		case s.Kind == kindEverybody:
 			s.Kind, s.Text = role, admission.Text(value)
-		case role == aTenant:
+		case role == kindTenant:
 			s.Tenant = admission.Text(value)
 		default:
 			continue
@@ -73,21 +73,21 @@ func (v *request) target(m revocation.Match) (*revokdv1.Match, *revokdv1.Who) {
 
 // Whom describes a subject other than a token, as in "user 42 of tenant acme from https://login.example.com".
 func (s subject) Whom() template.HTML {
-	return template.HTML(s.name(func(before, id string) string {
-		return string(plain(before) + ` <b class="id">` + plain(id) + `</b>`)
+	return template.HTML(s.describe(func(before, id string) string {
+		return string(escapeHTML(before) + ` <b class="id">` + escapeHTML(id) + `</b>`)
 	}))
 }
 
-// words is Whom as plain text.
-func (s subject) words() string {
-	return s.name(func(before, id string) string { return before + " " + id })
+// plainText is Whom as plain text.
+func (s subject) plainText() string {
+	return s.describe(func(before, id string) string { return before + " " + id })
 }
 
-// name describes the subject. It calls id to format each value together with the words before it.
-func (s subject) name(id func(before, id string) string) string {
+// describe describes the subject. It calls id to format each value together with the words before it.
+func (s subject) describe(id func(before, id string) string) string {
 	text := id(s.Kind, s.Text)
-	if s.Kind == everybody {
-		text = everybody
+	if s.Kind == kindEverybody {
+		text = kindEverybody
 	}
 	if s.Tenant != "" {
 		text += id(" of tenant", s.Tenant)
@@ -112,8 +112,8 @@ func (v *request) grants() (all []subject) {
 	return all
 }
 
-// within narrows a subject to one scope of the credential. ok is false if the two contradict each other.
-func (v *request) within(s subject, grant revocation.Match) (_ subject, ok bool) {
+// narrowToGrant narrows a subject to one scope of the credential. ok is false if the two contradict each other.
+func (v *request) narrowToGrant(s subject, grant revocation.Match) (_ subject, ok bool) {
 	rest := valuesOf(grant)
 	if iss, named := rest["iss"]; named {
 		if s.Issuer != nil {
@@ -130,7 +130,7 @@ func (v *request) within(s subject, grant revocation.Match) (_ subject, ok bool)
 		id := &s.Text
 		if claim != v.claimOf(s.Kind, s.Issuer) {
 			id = &s.Tenant
-			if claim != v.claimOf(aTenant, s.Issuer) || s.who() == nil {
+			if claim != v.claimOf(kindTenant, s.Issuer) || s.who() == nil {
 				continue
 			}
 		}
@@ -145,16 +145,17 @@ func (v *request) within(s subject, grant revocation.Match) (_ subject, ok bool)
 	return s, true
 }
 
-// narrow restricts a typed id to the one scope of the person's credential that fits it. All pages then name the tenant,
-// so nobody assumes that an action reaches the user in other tenants. An id that no scope fits can only be looked up.
-func (v *request) narrow(s subject) (subject, error) {
+// narrowToCredential restricts a typed id to the one scope of the person's credential that fits it. All pages then name
+// the tenant, so nobody assumes that an action reaches the user in other tenants. An id that no scope fits can only be
+// looked up.
+func (v *request) narrowToCredential(s subject) (subject, error) {
 	if v.credential == nil || !v.caller.Writes {
 		return s, nil
 	}
 
 	var fits []subject
 	for _, grant := range v.credential.Grants {
-		if one, ok := v.within(s, grant); ok && one.words() == s.words() {
+		if one, ok := v.narrowToGrant(s, grant); ok && one.plainText() == s.plainText() {
 			return one, nil
 		} else if ok {
 			fits = append(fits, one)
@@ -171,9 +172,9 @@ func (v *request) narrow(s subject) (subject, error) {
 	tenants, issuers = slices.Compact(tenants), slices.Compact(issuers)
 	switch {
 	case len(tenants) > 1 && tenants[0] != "":
-		return s, fieldError{"tenant", "Name the tenant. Yours are " + list(tenants) + "."}
+		return s, fieldError{"tenant", "Name the tenant. Yours are " + joinWithAnd(tenants) + "."}
 	case len(issuers) > 1 && issuers[0] != "":
-		return s, fieldError{"issuer", "Name the issuer. Yours are " + list(issuers) + "."}
+		return s, fieldError{"issuer", "Name the issuer. Yours are " + joinWithAnd(issuers) + "."}
 	case len(fits) == 1:
 		return fits[0], nil
 	}

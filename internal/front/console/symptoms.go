@@ -9,11 +9,11 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// states is a snapshot of the status of all nodes.
-type states struct {
-	now      time.Time
-	machines []*nodeState
-	newest   uint64 // the highest version of the voter list that any node has
+// clusterState is a snapshot of the status of all nodes.
+type clusterState struct {
+	now                 time.Time
+	nodes               []*nodeState
+	newestVotersVersion uint64 // the highest version of the voter list that any node has
 }
 
 // nodeState is the status of one node. Status is nil if the node has not answered, and Member is nil if it belongs to
@@ -26,8 +26,8 @@ type nodeState struct {
 	Error  string // why it has not answered
 }
 
-// silent returns the health condition for a node that does not answer.
-func (m *nodeState) silent() health.Condition {
+// unreachableCondition returns the health condition for a node that does not answer.
+func (m *nodeState) unreachableCondition() health.Condition {
 	why := cmp.Or(m.Error, "this node has not met it since the start")
 	if m.onlyGossips() {
 		why += ". Its API address is " + m.Member.GetApiAddr()
@@ -95,45 +95,45 @@ func (p problem) What() string {
 	case p.Unready && len(p.Nodes) == 1:
 		return p.Nodes[0] + " is not ready: " + p.Public
 	}
-	return list(p.Nodes) + ": " + p.Public
+	return joinWithAnd(p.Nodes) + ": " + p.Public
 }
 
-// outside returns the conditions that follow from comparing all nodes, such as a lost quorum. replaced lists the
-// kinds of per-node conditions that they make redundant.
-func (c *states) outside() (l health.List, replaced []*health.Kind) {
-	lost := c.lost()
+// clusterWideConditions returns the conditions that follow from comparing all nodes, such as a lost quorum. replaced
+// lists the kinds of per-node conditions that they make redundant.
+func (c *clusterState) clusterWideConditions() (l health.List, replaced []*health.Kind) {
+	lost := c.votersMissingForQuorum()
 	if lost != nil {
 		kind := health.NoQuorum
-		if slices.ContainsFunc(c.machines, (*nodeState).onlyGossips) {
+		if slices.ContainsFunc(c.nodes, (*nodeState).onlyGossips) {
 			kind = health.NoStream
 		}
-		what := "No majority of the voters is there. No answer from " + list(lost)
+		what := "No majority of the voters is there. No answer from " + joinWithAnd(lost)
 		l.Add(health.Condition{Kind: kind, Public: what, Names: lost})
 		replaced = []*health.Kind{health.NoQuorum, health.DataLost, health.NoGossip}
 	}
 
-	for _, m := range c.machines {
+	for _, m := range c.nodes {
 		// Report a node that does not answer, unless it is already named in the lost quorum, or has left the cluster
 		// and no longer votes.
 		gone := !m.Member.GetVoter() && m.Member.GetStatus() == "left"
-		l.AddIf(m.Status == nil && !gone && !slices.Contains(lost, m.Name), m.silent())
-		l.AddIf(m.Status != nil && m.Status.GetReplication().GetVotersNumber() < c.newest,
+		l.AddIf(m.Status == nil && !gone && !slices.Contains(lost, m.Name), m.unreachableCondition())
+		l.AddIf(m.Status != nil && m.Status.GetReplication().GetVotersNumber() < c.newestVotersVersion,
 			health.VotersDiffer.New(m.Name))
 	}
 	return l, replaced
 }
 
 // problems returns what is wrong in the cluster, with causes sorted before their symptoms.
-func (c *states) problems() (found []problem) {
-	outside, replaced := c.outside()
+func (c *clusterState) problems() (found []problem) {
+	outside, replaced := c.clusterWideConditions()
 	for _, condition := range outside {
 		found = append(found, problem{Condition: condition})
 	}
 
-	for _, m := range c.machines {
+	for _, m := range c.nodes {
 		for _, own := range m.conditions() {
 			if len(own.Names) == 0 {
-				own.Names = c.absent(m.Name)
+				own.Names = c.unreachableVoters(m.Name)
 			}
 			if i := slices.IndexFunc(found, func(p problem) bool { return p.Public == own.Public }); i >= 0 {
 				found[i].Nodes = append(found[i].Nodes, m.Name)
@@ -147,10 +147,10 @@ func (c *states) problems() (found []problem) {
 	return found
 }
 
-// lost returns the voters that do not answer, if no majority is left without them.
-func (c *states) lost() []string {
-	voters, absent := 0, c.absent("")
-	for _, m := range c.machines {
+// votersMissingForQuorum returns the voters that do not answer, if no majority is left without them.
+func (c *clusterState) votersMissingForQuorum() []string {
+	voters, absent := 0, c.unreachableVoters("")
+	for _, m := range c.nodes {
 		if m.Member.GetVoter() {
 			voters++
 		}
@@ -161,10 +161,10 @@ func (c *states) lost() []string {
 	return absent
 }
 
-// absent returns the voters that do not answer, leaving out the voter whose name is the argument.
-func (c *states) absent(but string) (names []string) {
-	for _, m := range c.machines {
-		if m.Name != but && m.Status == nil && m.Member.GetVoter() {
+// unreachableVoters returns the voters that do not answer, leaving out the voter whose name is the argument.
+func (c *clusterState) unreachableVoters(except string) (names []string) {
+	for _, m := range c.nodes {
+		if m.Name != except && m.Status == nil && m.Member.GetVoter() {
 			names = append(names, m.Name)
 		}
 	}

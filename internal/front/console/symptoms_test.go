@@ -113,7 +113,7 @@ func TestProblems(t *testing.T) {
 	} {
 		nodes, members := threeNodes(now)
 		c.change(nodes, members)
-		list := newStates(nodes, members, "n1", now).problems()
+		list := newClusterState(nodes, members, "n1", now).problems()
 		if name == "a majority is away" && len(list) != 1 {
 			t.Errorf("%+v", list) // what only a majority can do does not help
 		}
@@ -144,7 +144,7 @@ func TestPageShowsEveryCondition(t *testing.T) {
 			connectapi.AddCondition(n.Status, health.Condition{Kind: kind, Public: "something"}, "")
 		}
 
-		p := newStates(nodes, members, "n1", time.Now()).page()
+		p := newClusterState(nodes, members, "n1", time.Now()).page()
 		if len(p.Problems)+len(p.Notes) != 1 || kind.Severity != health.Info && (len(p.Notes) > 0 ||
 			p.Problems[0].What() != "n2 and n3: something" || p.Problems[0].Remedy != kind.Remedy) {
 			t.Errorf("%s: the page has the problems %+v and the notes %+v", kind.Name, p.Problems, p.Notes)

@@ -19,17 +19,17 @@ var files embed.FS
 
 // asset is a static file, such as the style sheet.
 type asset struct {
-	address string // URL with a hash of the content, so that browsers can cache it for good
-	kind    string
-	hash    string
-	content []byte
+	url         string // URL with a hash of the content, so that browsers can cache it for good
+	contentType string
+	hash        string
+	content     []byte
 }
 
 func (a asset) serve(w http.ResponseWriter, r *http.Request) {
 	if r.URL.RawQuery == a.hash { // a different hash is for another release's file, so it must not be cached
 		w.Header().Set("Cache-Control", "public, max-age=31536000, immutable")
 	}
-	w.Header().Set("Content-Type", a.kind)
+	w.Header().Set("Content-Type", a.contentType)
 	_, _ = w.Write(a.content) // fails only if the browser has disconnected
 }
 
@@ -43,7 +43,7 @@ func (c *Console) readFiles() error {
 		}
 		sum := sha256.Sum256(content)
 		hash := hex.EncodeToString(sum[:6])
-		c.assets["/"+name] = asset{address: Path + "/" + name + "?" + hash, kind: kind, hash: hash, content: content}
+		c.assets["/"+name] = asset{url: Path + "/" + name + "?" + hash, contentType: kind, hash: hash, content: content}
 	}
 
 	names, err := files.ReadDir("pages")
@@ -69,24 +69,24 @@ func (c *Console) readFiles() error {
 func (c *Console) functions() template.FuncMap {
 	return template.FuncMap{
 		// The time is rendered in UTC, and script.js converts it to local time.
-		"when":     when,
-		"ago":      func(t time.Time) string { return distance(t, c.cfg.Now()) }, // relative to now
+		"when":     timeElement,
+		"ago":      func(t time.Time) string { return relativeTime(t, c.cfg.Now()) }, // relative to now
 		"markdown": markdown,
-		"list":     list,
+		"list":     joinWithAnd,
 	}
 }
 
-func when(t time.Time) template.HTML {
-	return template.HTML(`<time datetime="` + t.UTC().Format(time.RFC3339) + `">` + clockText(t) + `</time>`)
+func timeElement(t time.Time) template.HTML {
+	return template.HTML(`<time datetime="` + t.UTC().Format(time.RFC3339) + `">` + formatUTC(t) + `</time>`)
 }
 
-// plain escapes a string for HTML.
-func plain(text string) template.HTML { return template.HTML(template.HTMLEscapeString(text)) }
+// escapeHTML escapes a string for HTML.
+func escapeHTML(text string) template.HTML { return template.HTML(template.HTMLEscapeString(text)) }
 
-func clockText(t time.Time) string { return t.UTC().Format("2 Jan 2006, 15:04:05 UTC") }
+func formatUTC(t time.Time) string { return t.UTC().Format("2 Jan 2006, 15:04:05 UTC") }
 
-// distance formats a time relative to now, such as "3 hours ago" or "in 2 days".
-func distance(t, now time.Time) string {
+// relativeTime formats a time relative to now, such as "3 hours ago" or "in 2 days".
+func relativeTime(t, now time.Time) string {
 	d := now.Sub(t)
 	format := "%s ago"
 	if d < 0 {
@@ -107,16 +107,16 @@ func distance(t, now time.Time) string {
 	return "just now"
 }
 
-// list joins names as in "a, b and c".
-func list(names []string) string {
+// joinWithAnd joins names as in "a, b and c".
+func joinWithAnd(names []string) string {
 	if n := len(names); n > 1 {
 		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
 	}
 	return strings.Join(names, "")
 }
 
-// sentence capitalizes a message and ends it with a period.
-func sentence(message string) string {
+// asSentence capitalizes a message and ends it with a period.
+func asSentence(message string) string {
 	first, size := utf8.DecodeRuneInString(message)
 	return string(unicode.ToUpper(first)) + strings.TrimSuffix(message[size:], ".") + "."
 }

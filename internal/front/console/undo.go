@@ -11,8 +11,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// undo identifies a rule that rejects new logins, so that exactly this rule can be lifted or withdrawn.
-type undo struct {
+// undoTarget identifies a rule that rejects new logins, so that exactly this rule can be lifted or withdrawn.
+type undoTarget struct {
 	Kind     revokdv1.RuleKind
 	Match    *revocation.Match // nil if the rule's claim values are not recorded
 	Records  []string          // the fingerprints of its records, from the Blocks page
@@ -21,8 +21,8 @@ type undo struct {
 	Below    int64
 }
 
-// button is the form that takes a rule back.
-type button struct {
+// undoButton is the form that takes a rule back.
+type undoButton struct {
 	Subject string // the encrypted subject, whose Undo field names the rule
 	Act     string
 	Text    string
@@ -31,7 +31,7 @@ type button struct {
 
 // undoOf returns the undo for the rule that rejects a token. It returns nil if the rule cannot be undone, or if its
 // claim values cannot be derived from the token, as when a claim is an array.
-func undoOf(step *revokdv1.ExplainResponse_Step, claims *revocation.Claims) *undo {
+func undoOf(step *revokdv1.ExplainResponse_Step, claims *revocation.Claims) *undoTarget {
 	found := step.GetFound()
 	if !refusesLogins(found) || step.GetActor() > 0 || claims == nil {
 		return nil
@@ -48,11 +48,11 @@ func undoOf(step *revokdv1.ExplainResponse_Step, claims *revocation.Claims) *und
 	if err != nil {
 		return nil
 	}
-	return &undo{Kind: found.GetKind(), Match: &m, Compared: found.GetCompared(), Below: found.GetBelow()}
+	return &undoTarget{Kind: found.GetKind(), Match: &m, Compared: found.GetCompared(), Below: found.GetBelow()}
 }
 
-// classes maps the kinds of rules that refuse tokens to their classes.
-var classes = map[revokdv1.RuleKind]revocation.Class{
+// ruleClasses maps the kinds of rules that refuse tokens to their classes.
+var ruleClasses = map[revokdv1.RuleKind]revocation.Class{
 	revokdv1.RuleKind_RULE_KIND_BLOCK: revocation.ClassBlock, revokdv1.RuleKind_RULE_KIND_DENY: revocation.ClassDeny,
 	revokdv1.RuleKind_RULE_KIND_BELOW:         revocation.ClassBelow,
 	revokdv1.RuleKind_RULE_KIND_ISSUED_BEFORE: revocation.ClassIssuedBefore,
@@ -61,41 +61,43 @@ var classes = map[revokdv1.RuleKind]revocation.Class{
 // refusesLogins reports whether a rule also rejects new logins. The page Blocks lists such rules.
 func refusesLogins(r *revokdv1.Rule) bool {
 	shape := &revocation.Shape{Names: r.GetClaims(), Compared: r.GetCompared()}
-	return revocation.Rule{Class: classes[r.GetKind()], Shape: shape}.Stands()
+	return revocation.Rule{Class: ruleClasses[r.GetKind()], Shape: shape}.Stands()
 }
 
-// act returns the action that undoes the rule.
-func (u *undo) act() act {
+// action returns the action that undoes the rule.
+func (u *undoTarget) action() action {
 	switch u.Kind {
 	case revokdv1.RuleKind_RULE_KIND_BLOCK:
-		return act{
+		return action{
 			Name: actUnblock, Text: "Lift the block", Reason: revokdv1.Reason_REASON_REINSTATED,
 			Effect: "This block ends. What other rules refuse stays refused.",
 		}
 	case revokdv1.RuleKind_RULE_KIND_BELOW:
-		return act{Name: actWithdraw, Text: "Take back the minimum", Effect: "A lower minimum, or none, takes its place."}
+		return action{
+			Name: actWithdraw, Text: "Take back the minimum", Effect: "A lower minimum, or none, takes its place.",
+		}
 	}
-	return act{
+	return action{
 		Name: actWithdraw, Text: "Accept the key again",
 		Effect: "Do this only if the key was revoked by mistake. The thief of a key can sign tokens for anybody.",
 	}
 }
 
-// button returns the form that undoes a rule. If the person may write but may not undo this rule, b is nil and instead
-// says who may.
-func (v *request) button(s subject, u *undo) (b *button, instead string) {
-	a := u.act()
+// undoButtonFor returns the form that undoes a rule. If the person may write but may not undo this rule, b is nil and
+// instead says who may.
+func (v *request) undoButtonFor(s subject, u *undoTarget) (b *undoButton, instead string) {
+	a := u.action()
 	switch {
 	case !v.caller.Writes:
 		return nil, ""
 	case v.caller.Admin:
 	case a.Name == actWithdraw, u.Match == nil, !v.credential.Sees(*u.Match), v.forAllIssuers(*u.Match),
-		!v.may(admission.Unblock), !v.may(admission.Wide) && !v.cfg.Checker.Policy().Single(*u.Match):
+		!v.hasRights(admission.Unblock), !v.hasRights(admission.Wide) && !v.cfg.Checker.Policy().Single(*u.Match):
 		return nil, "An administrator can take this back."
 	}
 
 	s.Undo = u
-	return &button{v.sealed("subject", s), a.Name, a.Text, u.Compared}, ""
+	return &undoButton{v.encrypt("subject", s), a.Name, a.Text, u.Compared}, ""
 }
 
 // forAllIssuers reports whether a match applies to all issuers. Only an administrator can undo such a rule, because the
@@ -105,13 +107,15 @@ func (v *request) forAllIssuers(m revocation.Match) bool {
 	return !named && !v.cfg.Checker.Policy().Together
 }
 
-// onlyBlock sets s.Undo to the subject's only block, for a form that does not say which block to lift.
-func (v *request) onlyBlock(s *subject) error {
-	f, err := v.look(*s)
+// selectOnlyBlock sets s.Undo to the subject's only block, for a form that does not say which block to lift.
+func (v *request) selectOnlyBlock(s *subject) error {
+	f, err := v.lookUp(*s)
 	if err != nil {
 		return err
 	}
-	blocks := slices.DeleteFunc(f.Rules, func(r rule) bool { return r.undo == nil || r.undo.act().Name != actUnblock })
+	blocks := slices.DeleteFunc(f.Rules, func(r ruleView) bool {
+		return r.undo == nil || r.undo.action().Name != actUnblock
+	})
 	if len(blocks) != 1 {
 		return userError("Nothing was done. Choose one of the blocks that this page shows, if there is any.")
 	}
@@ -121,11 +125,11 @@ func (v *request) onlyBlock(s *subject) error {
 
 // undoRequest builds the request that undoes a rule. It names the rule by its claim values if they are known, and
 // otherwise by its records' fingerprints. Given the values, the node also removes the rule's auxiliary records.
-func (v *request) undoRequest(u *undo, p *plan) (*revokdv1.RehearseRequest, error) {
+func (v *request) undoRequest(u *undoTarget, p *previewPage) (*revokdv1.RehearseRequest, error) {
 	var match *revokdv1.Match
 	var who *revokdv1.Who
 	records := u.Records
-	p.Whom = plain(u.Of + " whose name is not recorded")
+	p.Whom = escapeHTML(u.Of + " whose name is not recorded")
 	if u.Match != nil {
 		match, who = v.target(*u.Match)
 		records, p.Whom = nil, v.subjectOf(*u.Match).Whom()
@@ -157,9 +161,9 @@ func (v *request) undoRequest(u *undo, p *plan) (*revokdv1.RehearseRequest, erro
 	return &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Withdraw{Withdraw: m}}, nil
 }
 
-// undone returns the page heading after a rule was undone. now is the result of looking the subject up after the write,
-// or nil if that lookup failed.
-func (v *request) undone(u *undo, now *finding) string {
+// undoHeading returns the page heading after a rule was undone. now is the result of looking the subject up after the
+// write, or nil if that lookup failed.
+func (v *request) undoHeading(u *undoTarget, now *lookupResult) string {
 	stands := func(id string) bool {
 		f, err := revocation.ParseFingerprint(id)
 		return err == nil && v.cfg.Checker.IsStanding(f)
@@ -174,7 +178,7 @@ func (v *request) undone(u *undo, now *finding) string {
 		return "Still refused"
 	case u.Kind == revokdv1.RuleKind_RULE_KIND_BLOCK && now != nil && len(now.Questions) > 0:
 		// A user id alone does not show whether the block of some tenant applies to this user.
-		return "This block is gone. To check the login, name " + now.open()
+		return "This block is gone. To check the login, name " + now.describeQuestions()
 	case now == nil || now.State == stateUnsure || now.State == stateUnknown:
 		return "One rule is taken back, others may remain"
 	}

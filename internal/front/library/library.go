@@ -31,16 +31,16 @@ const (
 // Front serves /v1/sync. It is also the collector of its metrics.
 type Front struct {
 	metrics
-	server  *server.Server
-	checker *service.Checker
-	waiting server.Slots
-	pace    pace
+	server    *server.Server
+	checker   *service.Checker
+	longPolls server.Slots
+	pacer     pacer
 }
 
 // New returns a Front.
 func New(s *server.Server, c *service.Checker) *Front {
-	f := &Front{server: s, checker: c, waiting: make(server.Slots, MaxWaiting)}
-	f.metrics.init(func() int { return len(f.waiting) })
+	f := &Front{server: s, checker: c, longPolls: make(server.Slots, MaxWaiting)}
+	f.metrics.init(func() int { return len(f.longPolls) })
 	return f
 }
 
@@ -52,12 +52,12 @@ func (f *Front) Routes() []server.Route {
 	}}
 }
 
-var typeJSON = []string{"application/json"}
+var contentTypeJSON = []string{"application/json"}
 
 func (f *Front) sync(w http.ResponseWriter, r *http.Request) {
 	ctx := r.Context()
 	req := server.RequestOf(ctx)
-	q, err := read(&req.Body, r.ContentLength)
+	q, err := readRequest(&req.Body, r.ContentLength)
 	if err != nil {
 		refuse(w, req, err)
 		return
@@ -72,26 +72,26 @@ func (f *Front) sync(w http.ResponseWriter, r *http.Request) {
 
 	req.Decoded() // start the latency metric here, to exclude the long poll
 	s := f.checker.Sync(ctx, q.from, q.after, q.tokens)
-	f.count(q, &s)
+	f.recordMetrics(q, &s)
 	answer := f.encode(&s, pause)
 	req.Done(nil)
 
 	h := w.Header()
-	h["Content-Type"], h["Content-Length"] = typeJSON, []string{strconv.Itoa(len(answer))}
+	h["Content-Type"], h["Content-Length"] = contentTypeJSON, []string{strconv.Itoa(len(answer))}
 	_, _ = w.Write(answer) // fails only if the caller has disconnected
 }
 
 // wait blocks until the revocations change or q.wait passes. It returns how long the client must pause afterwards.
-func (f *Front) wait(ctx context.Context, q *question) time.Duration {
+func (f *Front) wait(ctx context.Context, q *syncRequest) time.Duration {
 	next := f.checker.NextChange(q.from)
 	if next == nil {
-		return f.pace.pause(time.Now())
+		return f.pacer.pause(time.Now())
 	}
-	if !f.waiting.Take() {
-		f.crowded.Inc()
-		return longestPause
+	if !f.longPolls.Take() {
+		f.rejectedLongPolls.Inc()
+		return maxPause
 	}
-	defer f.waiting.Free()
+	defer f.longPolls.Free()
 
 	over := time.NewTimer(q.wait)
 	defer over.Stop()
@@ -102,7 +102,7 @@ func (f *Front) wait(ctx context.Context, q *question) time.Duration {
 
 	select {
 	case <-next:
-		return f.pace.pause(time.Now())
+		return f.pacer.pause(time.Now())
 	case <-f.server.Stopping(): // the server still accepts requests for a while, so clients must pause or would spin
 		return stoppingPause
 	case <-server.Shed(ctx):
@@ -113,21 +113,21 @@ func (f *Front) wait(ctx context.Context, q *question) time.Duration {
 	return 0
 }
 
-// count updates the metrics for one response.
-func (f *Front) count(q *question, s *service.SyncResult) {
+// recordMetrics updates the metrics for one response.
+func (f *Front) recordMetrics(q *syncRequest, s *service.SyncResult) {
 	if len(s.ChangedSlots) > 0 && s.ChangedSlots[0] == revocation.Everything && q.from.FeedID != "" {
 		if q.from.FeedID == s.FeedID {
-			f.voided.Inc()
+			f.resetsByChanges.Inc()
 		} else {
-			f.otherRun.Inc()
+			f.resetsByOtherRun.Inc()
 		}
 	}
 
 	for i := range s.Results {
 		if s.Results[i].Lease.For > 0 {
-			f.leased.Inc()
+			f.cacheableVerdicts.Inc()
 		} else {
-			f.unleased.Inc()
+			f.uncacheableVerdicts.Inc()
 		}
 	}
 }

@@ -32,7 +32,7 @@ func TestWaiting(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := New(s, service.NewChecker(idle{}, nil, log))
-	f.waiting = make(server.Slots, 3)
+	f.longPolls = make(server.Slots, 3)
 	if err := s.Mount(f); err != nil {
 		t.Fatal(err)
 	}
@@ -52,19 +52,19 @@ func TestWaiting(t *testing.T) {
 
 	ctx, hangUp := context.WithCancel(t.Context())
 	go call(ctx, run)
-	for len(f.waiting) == 0 && len(answers) == 0 {
+	for len(f.longPolls) == 0 && len(answers) == 0 {
 		runtime.Gosched()
 	}
 	hangUp()
 	want("after hanging up", "[]", 0)
 
-	for range cap(f.waiting) + 1 {
+	for range cap(f.longPolls) + 1 {
 		go call(t.Context(), run)
 	}
-	want("beyond the limit", "[]", longestPause)
+	want("beyond the limit", "[]", maxPause)
 	call(t.Context(), "other")
 	want("another run", "[0]", 0)
-	if crowded, other := value(f.crowded), value(f.otherRun); crowded != 1 || other != 1 {
+	if crowded, other := value(f.rejectedLongPolls), value(f.resetsByOtherRun); crowded != 1 || other != 1 {
 		t.Errorf("counted: %v crowded, %v of another run", crowded, other)
 	}
 
@@ -75,7 +75,7 @@ func TestWaiting(t *testing.T) {
 	if err := s.Serve(ctx, ln); err != nil { // ctx has ended
 		t.Fatal(err)
 	}
-	for range cap(f.waiting) {
+	for range cap(f.longPolls) {
 		want("at the end", "[]", stoppingPause)
 	}
 }

@@ -20,8 +20,8 @@ import (
 // because the caller has verified the token, and a new login would not help.
 const causeMalformed = "malformed"
 
-// question is a decoded and validated request.
-type question struct {
+// syncRequest is a decoded and validated request.
+type syncRequest struct {
 	from   service.Cursor
 	wait   time.Duration
 	after  []string
@@ -32,29 +32,29 @@ type question struct {
 var (
 	errBody = refusal.Bad("body", "malformed", "",
 		"a JSON object in UTF-8, with no other members than run, position, wait_ms, after and tokens")
-	errWait   = refusal.Bad("wait_ms", "out_of_range", "integer", fmt.Sprintf("0 to %d", MaxWait.Milliseconds()))
-	errTokens = refusal.Bad("tokens", "too_large", "array", fmt.Sprintf("at most %d", MaxTokens))
-	errToken  = refusal.Bad("tokens", "malformed", "object", "either signed, or payload with an optional key_id")
+	errWait          = refusal.Bad("wait_ms", "out_of_range", "integer", fmt.Sprintf("0 to %d", MaxWait.Milliseconds()))
+	errTooManyTokens = refusal.Bad("tokens", "too_large", "array", fmt.Sprintf("at most %d", MaxTokens))
+	errToken         = refusal.Bad("tokens", "malformed", "object", "either signed, or payload with an optional key_id")
 )
 
-// message is the JSON body of a request.
-type message struct {
-	Run      string    `json:"run"`
-	Position uint64    `json:"position"`
-	Wait     int64     `json:"wait_ms"`
-	After    []string  `json:"after"`
-	Tokens   []vouched `json:"tokens"`
+// requestBody is the JSON body of a request.
+type requestBody struct {
+	Run      string          `json:"run"`
+	Position uint64          `json:"position"`
+	Wait     int64           `json:"wait_ms"`
+	After    []string        `json:"after"`
+	Tokens   []verifiedToken `json:"tokens"`
 }
 
-// vouched is a token whose signature the application has verified. It has either Signed or Payload.
-type vouched struct {
+// verifiedToken is a token whose signature the application has verified. It has either Signed or Payload.
+type verifiedToken struct {
 	Signed  string  `json:"signed"`
 	Payload string  `json:"payload"`
 	KeyID   *string `json:"key_id"`
 }
 
-// read decodes and validates a request. size is the Content-Length, or -1.
-func read(body *server.Body, size int64) (*question, error) {
+// readRequest decodes and validates a request. size is the Content-Length, or -1.
+func readRequest(body *server.Body, size int64) (*syncRequest, error) {
 	text, err := body.JSON(size, server.ValuesOfOne)
 	if err != nil {
 		return nil, err
@@ -70,10 +70,10 @@ func read(body *server.Body, size int64) (*question, error) {
 	case m.Wait < 0 || m.Wait > MaxWait.Milliseconds():
 		return nil, errWait
 	case len(m.Tokens) > MaxTokens:
-		return nil, errTokens
+		return nil, errTooManyTokens
 	}
 
-	q := &question{
+	q := &syncRequest{
 		from: service.Cursor{FeedID: m.Run, Position: m.Position}, wait: time.Duration(m.Wait) * time.Millisecond,
 		after: m.After, tokens: make([]service.VerifiedToken, len(m.Tokens)),
 	}
@@ -86,27 +86,27 @@ func read(body *server.Body, size int64) (*question, error) {
 	return q, nil
 }
 
-func decode(text []byte) (_ message, ok bool) {
-	var m *message
+func decode(text []byte) (_ requestBody, ok bool) {
+	var m *requestBody
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
 	// The decoder would replace bytes that are not UTF-8, and so change a claim.
 	if !utf8.Valid(text) || d.Decode(&m) != nil || m == nil {
-		return message{}, false
+		return requestBody{}, false
 	}
 	_, more := d.Token()
 	return *m, more == io.EOF
 }
 
 var (
-	members      = []string{"run", "position", "wait_ms", "after", "tokens"}
-	tokenMembers = []string{"signed", "payload", "key_id"}
+	requestMembers = []string{"run", "position", "wait_ms", "after", "tokens"}
+	tokenMembers   = []string{"signed", "payload", "key_id"}
 )
 
 // decodeQuickly is a fast path of decode for the messages that libraries usually send. It returns false for all others.
-func decodeQuickly(text []byte) (m message, ok bool) {
+func decodeQuickly(text []byte) (m requestBody, ok bool) {
 	r := quickjson.New(text)
-	r.Object(members, func(name string) {
+	r.Object(requestMembers, func(name string) {
 		switch name {
 		case "run":
 			m.Run = r.Text()
@@ -117,13 +117,13 @@ func decodeQuickly(text []byte) (m message, ok bool) {
 		case "after":
 			r.Array(func() { m.After = append(m.After, r.Text()) })
 		case "tokens":
-			r.Array(func() { m.Tokens = append(m.Tokens, readVouched(&r)) })
+			r.Array(func() { m.Tokens = append(m.Tokens, readVerifiedToken(&r)) })
 		}
 	})
 	return m, r.Done()
 }
 
-func readVouched(r *quickjson.Reader) (v vouched) {
+func readVerifiedToken(r *quickjson.Reader) (v verifiedToken) {
 	r.Object(tokenMembers, func(name string) {
 		switch name {
 		case "signed":

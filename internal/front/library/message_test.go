@@ -37,7 +37,7 @@ func FuzzSyncJSON(f *testing.F) {
 		}
 		want, ok := decode(b)
 		// An empty list means the same as none.
-		want.After, want.Tokens = append([]string(nil), want.After...), append([]vouched(nil), want.Tokens...)
+		want.After, want.Tokens = append([]string(nil), want.After...), append([]verifiedToken(nil), want.Tokens...)
 		if !ok || !reflect.DeepEqual(got, want) {
 			t.Fatalf("%+v, encoding/json: %+v, %v", got, want, ok)
 		}

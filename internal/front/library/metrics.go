@@ -6,7 +6,7 @@ import (
 
 type metrics struct {
 	meter.Group
-	leased, unleased, voided, otherRun, crowded *meter.Counter
+	cacheableVerdicts, uncacheableVerdicts, resetsByChanges, resetsByOtherRun, rejectedLongPolls *meter.Counter
 }
 
 func (m *metrics) init(waiting func() int) {
@@ -18,10 +18,10 @@ func (m *metrics) init(waiting func() int) {
 			"settings or keys, or too many changes. It is other_run after a restart, or with load balancing per "+
 			"request.",
 		"cause")
-	m.leased, m.unleased = verdicts.WithLabelValues("yes"), verdicts.WithLabelValues("no")
-	m.voided, m.otherRun = resets.WithLabelValues("changes"), resets.WithLabelValues("other_run")
-	m.crowded = meter.NewCounter("revokd_sync_crowded_total",
+	m.cacheableVerdicts, m.uncacheableVerdicts = verdicts.WithLabelValues("yes"), verdicts.WithLabelValues("no")
+	m.resetsByChanges, m.resetsByOtherRun = resets.WithLabelValues("changes"), resets.WithLabelValues("other_run")
+	m.rejectedLongPolls = meter.NewCounter("revokd_sync_crowded_total",
 		"Long polls of libraries that could not wait, because 4096 were open.")
-	m.Group = meter.Group{verdicts, resets, m.crowded, meter.NewGaugeFunc("revokd_sync_waiting",
+	m.Group = meter.Group{verdicts, resets, m.rejectedLongPolls, meter.NewGaugeFunc("revokd_sync_waiting",
 		"Open long polls of libraries, about one for each process.", func() float64 { return float64(waiting()) })}
 }

@@ -16,9 +16,9 @@ func TestPace(t *testing.T) {
 		{16, 10 * time.Millisecond, 0},
 		{128, time.Second, 0},
 		{1000, 10 * time.Millisecond, 400 * time.Millisecond},
-		{4000, 10 * time.Millisecond, longestPause},
+		{4000, 10 * time.Millisecond, maxPause},
 	} {
-		var p pace
+		var p pacer
 		var longest time.Duration
 		back, calls := make([]time.Duration, c.followers), 0
 		const run = 5 * time.Second
@@ -31,7 +31,7 @@ func TestPace(t *testing.T) {
 				}
 			}
 		}
-		most := max(int(run/turn), c.followers*int(run/longestPause)) + 2*c.followers
+		most := max(int(run/pollSpacing), c.followers*int(run/maxPause)) + 2*c.followers
 		if longest > c.pause || calls > most || slices.Min(back) < run-c.every-c.pause {
 			t.Errorf("%d followers: %d calls, and pauses of up to %s", c.followers, calls, longest)
 		}

@@ -28,26 +28,26 @@ func (f *Front) introspect(w http.ResponseWriter, r *http.Request) {
 	req.Done(a.Err)
 	switch a.Status {
 	case service.Active:
-		server.JSON(w, http.StatusOK, describe(a.Token))
+		server.JSON(w, http.StatusOK, activeResponse(a.Token))
 	case service.Unknown:
-		unavailable(w)
+		respondUnavailable(w)
 	default:
 		server.JSON(w, http.StatusOK, map[string]any{"active": false})
 	}
 }
 
-// echoed lists the claims that introspection copies into its response.
-var echoed = []string{"iss", "sub", "aud", "exp", "iat", "nbf", "jti", "cnf", "act"}
+// echoedClaims lists the claims that introspection copies into its response.
+var echoedClaims = []string{"iss", "sub", "aud", "exp", "iat", "nbf", "jti", "cnf", "act"}
 
-// describe returns the introspection response for an active token.
-func describe(t *token.Token) map[string]any {
+// activeResponse returns the introspection response for an active token.
+func activeResponse(t *token.Token) map[string]any {
 	answer := map[string]any{"active": true, "token_type": "Bearer"}
 	var claims map[string]json.RawMessage
 	if json.Unmarshal([]byte(t.Payload), &claims) != nil { // cannot fail: the verifier has parsed it
 		return answer
 	}
 
-	for _, name := range echoed {
+	for _, name := range echoedClaims {
 		if v, ok := claims[name]; ok {
 			answer[name] = v
 		}
@@ -56,7 +56,7 @@ func describe(t *token.Token) map[string]any {
 		answer["client_id"] = client
 	}
 	for _, name := range []string{"scope", "scp"} {
-		if scope := words(claims[name]); scope != "" {
+		if scope := scopeString(claims[name]); scope != "" {
 			answer["scope"] = scope
 			break
 		}
@@ -73,8 +73,8 @@ func describe(t *token.Token) map[string]any {
 	return answer
 }
 
-// words returns a scope claim, which is a string or an array of strings, as one space-separated string.
-func words(b json.RawMessage) string {
+// scopeString returns a scope claim, which is a string or an array of strings, as one space-separated string.
+func scopeString(b json.RawMessage) string {
 	var one string
 	var many []string
 	if json.Unmarshal(b, &one) != nil && json.Unmarshal(b, &many) == nil {

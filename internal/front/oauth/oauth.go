@@ -116,22 +116,22 @@ func refuseRevocation(w http.ResponseWriter, r refusal.Refusal, refresh bool) {
 	case r.Kind == "grant", r.Kind == "action":
 		refuse(w, r, "unauthorized_client")
 	case r.Kind == "not_yet_valid": // the token will become valid, so the client must retry then
-		unavailable(w)
-	case slices.Contains(foreignKinds, r.Kind), r.Kind == "malformed" && r.Field == "token",
+		respondUnavailable(w)
+	case slices.Contains(unverifiableTokenKinds, r.Kind), r.Kind == "malformed" && r.Field == "token",
 		r.Kind == "signature" && refresh: // refresh tokens are often signed with a separate secret
 		refuse(w, r, "unsupported_token_type") // not 200: the token may still be valid elsewhere
-	case slices.Contains(deadKinds, r.Kind): // RFC 7009 requires 200 for a token that is invalid anyway
+	case slices.Contains(invalidTokenKinds, r.Kind): // RFC 7009 requires 200 for a token that is invalid anyway
 	default:
 		refuse(w, r, "invalid_request")
 	}
 }
 
-// deadKinds are the error kinds of a token that no verifier accepts, revoked or not.
-var deadKinds = strings.Fields("expired signature unsigned duplicate_claim")
+// invalidTokenKinds are the error kinds of a token that no verifier accepts, revoked or not.
+var invalidTokenKinds = strings.Fields("expired signature unsigned duplicate_claim")
 
-// foreignKinds are the error kinds of a token that this node cannot verify, but that may be valid elsewhere. For
-// example, Keycloak does not publish the key of its refresh tokens.
-var foreignKinds = strings.Fields("unknown_issuer unknown_key algorithm type audience")
+// unverifiableTokenKinds are the error kinds of a token that this node cannot verify, but that may be valid elsewhere.
+// For example, Keycloak does not publish the key of its refresh tokens.
+var unverifiableTokenKinds = strings.Fields("unknown_issuer unknown_key algorithm type audience")
 
 // isRefresh reports whether a token that may be unverifiable says that it is a refresh token.
 func isRefresh(raw string) bool {
@@ -152,6 +152,6 @@ func refuse(w http.ResponseWriter, r refusal.Refusal, code string) {
 	server.JSON(w, status, body)
 }
 
-func unavailable(w http.ResponseWriter) {
+func respondUnavailable(w http.ResponseWriter) {
 	server.JSON(w, http.StatusServiceUnavailable, map[string]any{"error": "temporarily_unavailable"})
 }

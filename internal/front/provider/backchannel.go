@@ -39,7 +39,7 @@ func logoutTokenIn(body []byte) (string, error) {
 // LogoutToken is the [service.ProviderLogoutReader] for an OpenID Connect logout token. It revokes one user or one
 // session.
 func LogoutToken(t *token.Report, p *revocation.Policy, now int64) (l service.ProviderLogout, err error) {
-	var claims, events object
+	var claims, events jsonObject
 	switch {
 	case !slices.Contains([]string{"", "jwt", "logout+jwt"}, t.Type):
 		return l, token.ErrType
@@ -52,15 +52,15 @@ func LogoutToken(t *token.Report, p *revocation.Policy, now int64) (l service.Pr
 		return l, refusal.Bad("jti", "missing", "", "")
 	}
 
-	issued, err := inForce(claims, now)
+	issued, err := issuedAtIfUnexpired(claims, now)
 	switch session := t.Claims.Lookup(revocation.DefaultSessionClaim); {
 	case err != nil:
 		return l, err
 	case isID(t.Claims.Lookup("sub")) && (t.Entry.LogoutUser || !isID(session)):
 		match, err := p.User(t.Claims)
-		return endUntil(service.ScopeUser, issued, now, match), err
+		return cutoffLogout(service.ScopeUser, issued, now, match), err
 	case isID(session):
-		return endSession(p, session, issued, now, t.Issuer)
+		return sessionLogout(p, session, issued, now, t.Issuer)
 	}
 	return l, refusal.Bad("sid", "missing", "", "sid, sub or both")
 }

@@ -9,13 +9,13 @@ import (
 
 // Limits of reading events.
 const (
-	firstPage = 20 // events in the first page of a poll; most polls need no more
-	laterPage = 200
+	firstPageSize = 20 // events in the first page of a poll; most polls need no more
+	laterPageSize = 200
 	// pageOverlap is how many events consecutive pages share. Events of the same millisecond may be ordered differently
 	// from call to call.
 	pageOverlap = 10
-	// settle is how long after its timestamp an event may still appear, because of a slow transaction or server.
-	settle = time.Minute
+	// maxEventDelay is how long after its timestamp an event may still appear, because of a slow transaction or server.
+	maxEventDelay = time.Minute
 )
 
 // feed reads one of Keycloak's two lists of events, which are sorted newest first and have no cursor. The exported
@@ -25,12 +25,13 @@ type feed struct {
 	Newest    int64 `json:"newest"`    // the time of the newest event at that read; 0 if the list was empty
 	Retention int64 `json:"retention"` // how many milliseconds Keycloak keeps an event; 0 if unknown or unlimited
 
-	following bool             // the last poll of this process has succeeded
-	since     int64            // events before this time, on Keycloak's clock, need not be read again
-	seen      map[string]int64 // maps the key of each recently returned event to its time
+	lastPollOK bool             // the last poll of this process has succeeded
+	since      int64            // events before this time, on Keycloak's clock, need not be read again
+	seen       map[string]int64 // maps the key of each recently returned event to its time
 	// An ordinary read stops at a page that ends in a known event. A deep read pages all the way back to since, to find
-	// events that Keycloak saved late. deepAt is the time of the last deep read, and deepNewest that of its newest event.
-	deepAt, deepNewest int64
+	// events that Keycloak saved late. deepReadAt is the time of the last deep read, and deepReadNewest that of its
+	// newest event.
+	deepReadAt, deepReadNewest int64
 }
 
 // read returns the events that it has not returned before, newest first, back to the time oldest. query is the URL
@@ -38,14 +39,14 @@ type feed struct {
 func (f *feed) read(
 	ctx context.Context, api *adminAPI, query string, oldest, now int64,
 ) (events []*realmEvent, lost bool, err error) {
-	resumed := !f.following || now-f.Read > settle.Milliseconds()
+	resumed := !f.lastPollOK || now-f.Read > maxEventDelay.Milliseconds()
 	f.since = max(f.since, oldest)
-	deep, found := elapsed(f.deepAt, now), map[string]int64{}
+	deep, found := eventDelayPassed(f.deepReadAt, now), map[string]int64{}
 
 	// Page backwards in time, until the list ends or the rest of it is known.
 	var newest, last int64 // the times of the first and the last event that were looked at
 	atEnd := false
-	for first, size := 0, firstPage; ; first, size = first+size-pageOverlap, laterPage {
+	for first, size := 0, firstPageSize; ; first, size = first+size-pageOverlap, laterPageSize {
 		var page []*realmEvent // new events only shift older ones to later pages, so paging skips none
 		if err := api.get(ctx, fmt.Sprintf("%sfirst=%d&max=%d", query, first, size), &page); err != nil {
 			return nil, false, err
@@ -76,8 +77,8 @@ func (f *feed) read(
 	maps.Copy(f.seen, found)
 	if deep {
 		reached := min(newest, now) // an event dated in the future must not hide the ones before it
-		f.since = max(f.since, f.deepNewest, reached-settle.Milliseconds())
-		f.deepAt, f.deepNewest = now, reached
+		f.since = max(f.since, f.deepReadNewest, reached-maxEventDelay.Milliseconds())
+		f.deepReadAt, f.deepReadNewest = now, reached
 		maps.DeleteFunc(f.seen, func(_ string, at int64) bool { return at < f.since })
 	}
 
@@ -92,12 +93,12 @@ func (f *feed) read(
 		f.Retention = 0
 	}
 
-	f.Read, f.Newest, f.following = now, newest, true
+	f.Read, f.Newest, f.lastPollOK = now, newest, true
 	return events, lost, nil
 }
 
 // rewind makes the next read go back as far as the first one did.
-func (f *feed) rewind() { f.since, f.deepAt, f.deepNewest = 0, 0, 0 }
+func (f *feed) rewind() { f.since, f.deepReadAt, f.deepReadNewest = 0, 0, 0 }
 
 // key identifies an event. Earlier releases of Keycloak show no id.
 func (e *realmEvent) key() string {
@@ -107,5 +108,7 @@ func (e *realmEvent) key() string {
 	return fmt.Sprint(e.Time, e.OperationType, e.ResourcePath, e.Type, e.ClientID, e.UserID, e.SessionID, e.Details)
 }
 
-// elapsed reports whether the settle period has passed since then, or the clock has gone back.
-func elapsed(then, now int64) bool { return now < then || now-then >= settle.Milliseconds() }
+// eventDelayPassed reports whether maxEventDelay has passed since then, or the clock has gone back.
+func eventDelayPassed(then, now int64) bool {
+	return now < then || now-then >= maxEventDelay.Milliseconds()
+}

@@ -20,35 +20,35 @@ const KeycloakPath = "/logout/keycloak"
 const actionLifetime = 30 * time.Second
 
 func (f *Front) readAction(ctx context.Context, _ http.Header, body []byte) (service.ProviderLogout, error) {
-	return f.checker.ReadKeycloakAction(ctx, string(body), action)
+	return f.checker.ReadKeycloakAction(ctx, string(body), keycloakActionLogout)
 }
 
-// action returns the revocations for an admin action that Keycloak pushes to an OAuth client. A not-before policy
-// revokes only that client's tokens: the message does not say whether it is for the whole realm, and a realm's policy
-// is pushed to each client that has an Admin URL anyway.
-func action(t *token.Report, p *revocation.Policy, now int64) (l service.ProviderLogout, err error) {
+// keycloakActionLogout returns the revocations for an admin action that Keycloak pushes to an OAuth client. A
+// not-before policy revokes only that client's tokens: the message does not say whether it is for the whole realm, and
+// a realm's policy is pushed to each client that has an Admin URL anyway.
+func keycloakActionLogout(t *token.Report, p *revocation.Policy, now int64) (l service.ProviderLogout, err error) {
 	var a struct {
 		Action, Resource      string
 		Expiration, NotBefore json.RawMessage
 		KeycloakSessionIDs    []string
 	}
 	unreadable := json.Unmarshal([]byte(t.Payload), &a)
-	ends, dated := instant(a.Expiration)
+	ends, dated := parseUnixSeconds(a.Expiration)
 	if unreadable != nil || !dated || t.Claims.Lookup("iss").Kind() != revocation.KindMissing ||
 		a.Action != "LOGOUT" && a.Action != "PUSH_NOT_BEFORE" {
 		return l, refusal.Bad("action", "malformed", "", "LOGOUT or PUSH_NOT_BEFORE, as Keycloak sends them")
 	}
 
-	if notBefore, set := instant(a.NotBefore); set {
+	if notBefore, set := parseUnixSeconds(a.NotBefore); set {
 		place, err := p.Find(revocation.Who{Client: revocation.String(a.Resource), Issuer: issuerValue(p, t.Issuer)})
 		if err != nil {
 			return l, err
 		}
-		l = endUntil(service.ScopeDefault, min(notBefore, ends), now, place.Match)
+		l = cutoffLogout(service.ScopeDefault, min(notBefore, ends), now, place.Match)
 	}
 
 	for _, id := range a.KeycloakSessionIDs {
-		one, err := endSession(p, revocation.String(id), ends-actionLifetime.Milliseconds(), now, t.Issuer)
+		one, err := sessionLogout(p, revocation.String(id), ends-actionLifetime.Milliseconds(), now, t.Issuer)
 		if err != nil {
 			return l, err
 		}

@@ -17,24 +17,24 @@ import (
 
 // Limits of calls to Keycloak.
 const (
-	callTimeout = 10 * time.Second
-	maxAnswer   = 32 << 20 // bytes; one event may contain the JSON of a whole realm
+	callTimeout      = 10 * time.Second
+	maxResponseBytes = 32 << 20 // bytes; one event may contain the JSON of a whole realm
 )
 
 // adminAPI calls the admin API of one realm as its service account.
 type adminAPI struct {
-	account      token.Keycloak
-	server, name string // Keycloak's base URL, and the realm's path below it, such as /realms/shop
-	client       *http.Client
-	bearer       string // the service account's access token; empty if a login is needed
+	account            token.Keycloak
+	baseURL, realmPath string // Keycloak's base URL, and the realm's path below it, such as /realms/shop
+	client             *http.Client
+	accessToken        string // the service account's access token; empty if a login is needed
 }
 
 func newAdminAPI(i *token.Issuer) *adminAPI {
 	at := strings.LastIndex(i.Name, token.RealmsPath)
 	return &adminAPI{
-		account: *i.Keycloak,
-		server:  strings.TrimSuffix(cmp.Or(i.Keycloak.URL, i.Name[:at]), "/"),
-		name:    strings.TrimSuffix(i.Name[at:], "/"),
+		account:   *i.Keycloak,
+		baseURL:   strings.TrimSuffix(cmp.Or(i.Keycloak.URL, i.Name[:at]), "/"),
+		realmPath: strings.TrimSuffix(i.Name[at:], "/"),
 		client: &http.Client{
 			Timeout:       callTimeout,
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -44,11 +44,11 @@ func newAdminAPI(i *token.Issuer) *adminAPI {
 
 // get calls the admin API. It logs in again after a failure: the token may have expired, or lack a new role.
 func (a *adminAPI) get(ctx context.Context, path string, answer any) error {
-	if a.bearer != "" && a.call(ctx, "/admin"+a.name+path, nil, answer) == nil {
+	if a.accessToken != "" && a.call(ctx, "/admin"+a.realmPath+path, nil, answer) == nil {
 		return nil
 	}
 
-	a.bearer = ""
+	a.accessToken = ""
 	secret, err := readSecret(a.account.SecretFile)
 	if err != nil {
 		return err
@@ -60,13 +60,13 @@ func (a *adminAPI) get(ctx context.Context, path string, answer any) error {
 		"grant_type": {"client_credentials"}, "client_id": {cmp.Or(a.account.ClientID, "revokd")},
 		"client_secret": {secret},
 	}
-	if err := a.call(ctx, a.name+"/protocol/openid-connect/token", form, &granted); err != nil {
+	if err := a.call(ctx, a.realmPath+"/protocol/openid-connect/token", form, &granted); err != nil {
 		return fmt.Errorf("the login of the service account has failed: %w", err)
 	}
 
-	a.bearer = granted.Token
-	if err := a.call(ctx, "/admin"+a.name+path, nil, answer); err != nil {
-		a.bearer = ""
+	a.accessToken = granted.Token
+	if err := a.call(ctx, "/admin"+a.realmPath+path, nil, answer); err != nil {
+		a.accessToken = ""
 		return fmt.Errorf("the admin API, which wants the role view-events, has failed: %w", err)
 	}
 	return nil
@@ -74,11 +74,11 @@ func (a *adminAPI) get(ctx context.Context, path string, answer any) error {
 
 // call POSTs form to path or, if form is nil, GETs path as the service account. It decodes the JSON reply into answer.
 func (a *adminAPI) call(ctx context.Context, path string, form url.Values, answer any) error {
-	method, header, value := http.MethodGet, "Authorization", "Bearer "+a.bearer
+	method, header, value := http.MethodGet, "Authorization", "Bearer "+a.accessToken
 	if form != nil {
 		method, header, value = http.MethodPost, "Content-Type", "application/x-www-form-urlencoded"
 	}
-	req, err := http.NewRequestWithContext(ctx, method, a.server+path, strings.NewReader(form.Encode()))
+	req, err := http.NewRequestWithContext(ctx, method, a.baseURL+path, strings.NewReader(form.Encode()))
 	if err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func (a *adminAPI) call(ctx context.Context, path string, form url.Values, answe
 		return statusError(res.StatusCode)
 	}
 
-	b, err := io.ReadAll(io.LimitReader(res.Body, maxAnswer))
+	b, err := io.ReadAll(io.LimitReader(res.Body, maxResponseBytes))
 	if err == nil && json.Unmarshal(b, answer) != nil { // the decoder's error could quote user data
 		err = errors.New("the answer is not the JSON of Keycloak, or is larger than 32 MiB")
 	}
@@ -105,7 +105,7 @@ type statusError int
 
 func (s statusError) Error() string { return fmt.Sprintf("status %d", int(s)) }
 
-// denied reports whether a call has failed because the service account may not make it, or a proxy hides its path.
-func denied(err error) bool {
+// isDenied reports whether a call has failed because the service account may not make it, or a proxy hides its path.
+func isDenied(err error) bool {
 	return errors.Is(err, statusError(http.StatusForbidden)) || errors.Is(err, statusError(http.StatusNotFound))
 }

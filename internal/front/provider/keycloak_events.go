@@ -26,12 +26,12 @@ type realmEvent struct {
 	Type, ClientID, UserID, SessionID, Error string
 	Details                                  eventDetails
 
-	// [realm.remember] fills in these fields of an admin event from earlier events.
+	// [realm.trackAdminEvent] fills in these fields of an admin event from earlier events.
 	client, formerClient string // the client's name, and the one it had before if the event renames it
-	created              int64  // when the user was created, if that was recently
+	userCreatedAt        int64  // when the user was created, if that was recently
 
-	begun bool // the targets that need no lookup of logins were already sent for revocation; see [errBegun]
-	waits int  // how often the event was postponed with [errEarly]
+	partlyApplied bool // the targets that need no lookup were already sent for revocation; see [errPartlyApplied]
+	postponements int  // how often the event was postponed with [errTooEarly]
 }
 
 type eventDetails struct {
@@ -56,8 +56,8 @@ type representation struct {
 	Config                                      struct{ Enabled []string }
 	RealmRoles                                  []string // the roles, if the resource is a group
 
-	saved       bool // the event has a representation
-	offlineRole bool // the request names a role that grants offline tokens
+	present        bool // the event has a representation
+	hasOfflineRole bool // the request names a role that grants offline tokens
 }
 
 // UnmarshalJSON reads the string in which Keycloak embeds the request.
@@ -76,8 +76,8 @@ func (r *representation) UnmarshalJSON(b []byte) error {
 	for _, role := range roles {
 		names = append(names, role.Name)
 	}
-	r.saved = text != ""
-	r.offlineRole = slices.ContainsFunc(names, func(name string) bool {
+	r.present = text != ""
+	r.hasOfflineRole = slices.ContainsFunc(names, func(name string) bool {
 		return name == "offline_access" || strings.HasPrefix(name, "default-roles-")
 	})
 	return nil
@@ -85,8 +85,9 @@ func (r *representation) UnmarshalJSON(b []byte) error {
 
 func isFalse(b *bool) bool { return b != nil && !*b }
 
-// resourceID extracts the ids from a resource path. A federated user's id and a client's name may contain slashes.
-var resourceID = regexp.MustCompile(`^(users|sessions|clients|components|organizations|groups|realms|` +
+// resourcePathPattern extracts the ids from a resource path. A federated user's id and a client's name may contain
+// slashes.
+var resourcePathPattern = regexp.MustCompile(`^(users|sessions|clients|components|organizations|groups|realms|` +
 	`identity-provider/instances|ui-ext/role-mapping-delete/\w+)/(f:.+?|[^/]+)` +
 	`(/logout|/reset-password|/role-mappings/realm|` +
 	`/(?:consents|members|groups|role-mappings/clients|(?:default|optional)-client-scopes)/(.+))?$`)
@@ -95,7 +96,7 @@ var resourceID = regexp.MustCompile(`^(users|sessions|clients|components|organiz
 // Keycloak saves the path decoded and normalized, except that it keeps a trailing slash.
 func (e *realmEvent) route() (route, id, inner string) {
 	path := strings.Replace(strings.TrimSuffix(e.ResourcePath, "/"), "scim/v2/Users/", "users/", 1)
-	if m := resourceID.FindStringSubmatch(path); m != nil {
+	if m := resourcePathPattern.FindStringSubmatch(path); m != nil {
 		path, id, inner = m[1]+"/*"+m[3], m[2], m[4]
 	}
 	if inner != "" {
@@ -110,19 +111,19 @@ var harmlessPath = regexp.MustCompile(`^users/.+/((credentials|federated-identit
 
 // These errors report an event that may invalidate tokens in Keycloak, but does not say which ones.
 var (
-	errWhichClient = refusal.Bad("client", "missing", "",
+	errUnknownClient = refusal.Bad("client", "missing", "",
 		"an admin event of Keycloak has changed a client without naming it: "+
 			"give the service account the role view-clients")
-	errWhichUsers = refusal.Bad("user", "missing", "",
+	errUnknownUsers = refusal.Bad("user", "missing", "",
 		"an organization, a user federation or another component was disabled or deleted, and Keycloak does not say "+
 			"whose tokens it now rejects: if there are any, set Not before of the realm")
-	errWhichOffline = refusal.Bad("user", "missing", "",
+	errUnknownOfflineSessions = refusal.Bad("user", "missing", "",
 		"a role, a group or a client scope was taken away, and Keycloak does not say whose offline tokens it now "+
 			"rejects: if that has granted offline_access, set Not before of the client or the realm")
 	errUnknownEvent = refusal.Bad("resourcePath", "not_allowed", "",
 		"an admin event of Keycloak about a user or a session is not understood: look it up in Keycloak, and if it "+
 			"should end tokens, log the user out")
-	errWhichBrokered = refusal.Bad("user", "missing", "",
+	errUnknownBrokeredSessions = refusal.Bad("user", "missing", "",
 		"an identity provider was deleted, and only its sessions among the latest saved logins are revoked: "+
 			"if it had earlier ones, set Not before of the realm")
 )
@@ -153,7 +154,7 @@ func (r *realm) targets(ctx context.Context, e *realmEvent) ([]target, error) {
 			return user, nil
 		}
 	case "ACTION USER users/*/reset-password":
-		if !r.signsUp(ctx, e, id) {
+		if !r.isSignUpStep(ctx, e, id) {
 			return user, nil
 		}
 	case "ACTION USER users/*/consents/*":
@@ -168,12 +169,12 @@ func (r *realm) targets(ctx context.Context, e *realmEvent) ([]target, error) {
 		if sent.Username != "" {
 			return []target{{until: e.Time, username: strings.ToLower(sent.Username)}}, nil
 		}
-		return nil, errWhichUsers
+		return nil, errUnknownUsers
 	case "UPDATE CLIENT clients/*", "DELETE CLIENT clients/*":
 		return r.clientTargets(ctx, e, id)
 	case "UPDATE REALM clients/*": // a partial import has replaced a client, or one of its roles
-		if sent.saved && sent.ClientID == "" {
-			return nil, r.doubtOffline(ctx, e)
+		if sent.present && sent.ClientID == "" {
+			return nil, r.errorIfOfflineSessions(ctx, e)
 		}
 		return r.clientTargets(ctx, e, id)
 	case "ACTION REALM logout-all":
@@ -181,14 +182,14 @@ func (r *realm) targets(ctx context.Context, e *realmEvent) ([]target, error) {
 	case "UPDATE REALM ":
 		return r.realmTargets(ctx, e)
 	case "DELETE IDENTITY_PROVIDER identity-provider/instances/*":
-		list, err := r.sessions(ctx, e, func(login *eventDetails) bool { return login.IdentityProvider == id })
-		return list, cmp.Or(err, error(errWhichBrokered))
+		list, err := r.sessionTargets(ctx, e, func(login *eventDetails) bool { return login.IdentityProvider == id })
+		return list, cmp.Or(err, error(errUnknownBrokeredSessions))
 	case "DELETE ORGANIZATION organizations/*", "DELETE COMPONENT components/*":
-		return nil, errWhichUsers
+		return nil, errUnknownUsers
 	case "UPDATE ORGANIZATION organizations/*", "UPDATE COMPONENT components/*":
 		federation := strings.HasSuffix(sent.ProviderType, ".UserStorageProvider")
 		if isFalse(sent.Enabled) || federation && slices.Contains(sent.Config.Enabled, "false") {
-			return nil, errWhichUsers
+			return nil, errUnknownUsers
 		}
 	default:
 		aboutUser := e.ResourceType == "USER" || e.ResourceType == "USER_SESSION"
@@ -200,8 +201,8 @@ func (r *realm) targets(ctx context.Context, e *realmEvent) ([]target, error) {
 	return nil, nil
 }
 
-// grantTypes are the types of resources through which a user or a client may get offline_access.
-var grantTypes = []string{
+// offlineAccessResourceTypes are the types of resources through which a user or a client may get offline_access.
+var offlineAccessResourceTypes = []string{
 	"REALM_ROLE", "REALM_ROLE_MAPPING", "REALM_SCOPE_MAPPING", "CLIENT_ROLE", "CLIENT_ROLE_MAPPING", "CLIENT_SCOPE",
 	"CLIENT_SCOPE_MAPPING", "GROUP",
 }
@@ -214,7 +215,7 @@ func (r *realm) offlineTargets(ctx context.Context, e *realmEvent) ([]target, er
 	// The saved logins may not reach back to the oldest session, so this always returns an error too.
 	someOf := func(query string) ([]target, error) {
 		list, err := r.offlineSessions(ctx, e, query)
-		return list, cmp.Or(err, error(errWhichOffline))
+		return list, cmp.Or(err, error(errUnknownOfflineSessions))
 	}
 
 	switch route {
@@ -222,16 +223,16 @@ func (r *realm) offlineTargets(ctx context.Context, e *realmEvent) ([]target, er
 		"DELETE CLIENT_ROLE_MAPPING users/*/role-mappings/clients/*",
 		"DELETE REALM_ROLE_MAPPING ui-ext/role-mapping-delete/users/*", // from the admin console; may name no role
 		"DELETE CLIENT_ROLE_MAPPING ui-ext/role-mapping-delete/users/*":
-		if sent := &e.Representation; sent.saved && !sent.offlineRole {
+		if sent := &e.Representation; sent.present && !sent.hasOfflineRole {
 			return r.offlineSessions(ctx, e, "user="+url.QueryEscape(id))
 		}
-		if r.signsUp(ctx, e, id) {
+		if r.isSignUpStep(ctx, e, id) {
 			return nil, nil
 		}
 		return []target{{until: e.Time, user: id}}, nil
 	case "DELETE CLIENT_SCOPE_CLIENT_MAPPING clients/*/optional-client-scopes/*",
 		"DELETE CLIENT_SCOPE_CLIENT_MAPPING clients/*/default-client-scopes/*":
-		name, err := r.clientName(ctx, e, id, errWhichOffline)
+		name, err := r.clientName(ctx, e, id, errUnknownOfflineSessions)
 		if err != nil {
 			return nil, err
 		}
@@ -240,34 +241,36 @@ func (r *realm) offlineTargets(ctx context.Context, e *realmEvent) ([]target, er
 		"DELETE CLIENT_ROLE ui-ext/role-mapping-delete/roles/*":
 		return someOf("")
 	case "UPDATE REALM groups/*", "UPDATE REALM realms/*": // a partial import has replaced a group or a role
-		return nil, r.doubtOffline(ctx, e)
+		return nil, r.errorIfOfflineSessions(ctx, e)
 	}
 
 	switch {
-	case e.OperationType != "DELETE", !slices.Contains(grantTypes, e.ResourceType),
+	case e.OperationType != "DELETE", !slices.Contains(offlineAccessResourceTypes, e.ResourceType),
 		strings.HasPrefix(e.ResourcePath, "default-"): // a changed default affects only new users or clients
 		return nil, nil
-	case e.Representation.offlineRole:
+	case e.Representation.hasOfflineRole:
 		return someOf("")
 	}
-	return nil, r.doubtOffline(ctx, e)
+	return nil, r.errorIfOfflineSessions(ctx, e)
 }
 
-// doubtOffline handles a routine event that could invalidate any offline token, but hardly ever does. Revoking would
-// interrupt all offline sessions each time. So it only returns an error for the operator, if the realm has any.
-func (r *realm) doubtOffline(ctx context.Context, e *realmEvent) error {
+// errorIfOfflineSessions handles a routine event that could invalidate any offline token, but hardly ever does.
+// Revoking would interrupt all offline sessions each time. So it only returns an error for the operator, if the realm
+// has any.
+func (r *realm) errorIfOfflineSessions(ctx context.Context, e *realmEvent) error {
 	list, err := r.offlineSessions(ctx, e, "")
 	if len(list) > 0 {
-		return errWhichOffline
+		return errUnknownOfflineSessions
 	}
 	return err
 }
 
 // realmTargets is [realm.targets] for an update of the realm's settings.
 func (r *realm) realmTargets(ctx context.Context, e *realmEvent) (list []target, err error) {
-	// Switching "Remember me" off ends the sessions that used it. Keycloak reports each of them, but only minutes later.
+	// Switching "Remember me" off ends the sessions that used it. Keycloak reports each of them, but only minutes
+	// later.
 	if isFalse(e.Representation.RememberMe) {
-		list, err = r.sessions(ctx, e, func(login *eventDetails) bool { return login.RememberMe == "true" })
+		list, err = r.sessionTargets(ctx, e, func(login *eventDetails) bool { return login.RememberMe == "true" })
 	}
 	if until := e.cutoff(); until != 0 {
 		list = append(list, target{until: until})
@@ -280,7 +283,7 @@ func (e *realmEvent) cutoff() int64 {
 	if isFalse(e.Representation.Enabled) {
 		return e.Time
 	}
-	notBefore, _ := instant(e.Representation.NotBefore)
+	notBefore, _ := parseUnixSeconds(e.Representation.NotBefore)
 	return min(notBefore, e.Time)
 }
 
@@ -297,7 +300,7 @@ func (r *realm) clientTargets(ctx context.Context, e *realmEvent, id string) (li
 		return list, nil
 	}
 
-	name, err := r.clientName(ctx, e, id, errWhichClient)
+	name, err := r.clientName(ctx, e, id, errUnknownClient)
 	if err != nil {
 		return list, err
 	}
@@ -308,20 +311,20 @@ func (r *realm) clientTargets(ctx context.Context, e *realmEvent, id string) (li
 	if !noAccount {
 		return list, nil
 	}
-	account, err := r.serviceAccount(ctx, e, name)
+	account, err := r.serviceAccountTargets(ctx, e, name)
 	return append(list, account...), err
 }
 
 // The types of user events that end tokens.
 var (
 	// Every realm must save these.
-	neededTypes = []string{"LOGOUT", "REVOKE_GRANT", "DELETE_ACCOUNT", "USER_DISABLED_BY_PERMANENT_LOCKOUT"}
+	requiredEventTypes = []string{"LOGOUT", "REVOKE_GRANT", "DELETE_ACCOUNT", "USER_DISABLED_BY_PERMANENT_LOCKOUT"}
 	// These are for reused authorization codes and for client registration.
-	usualTypes = []string{"CODE_TO_TOKEN_ERROR", "CLIENT_UPDATE", "CLIENT_DELETE"}
+	defaultEventTypes = []string{"CODE_TO_TOKEN_ERROR", "CLIENT_UPDATE", "CLIENT_DELETE"}
 	// A realm saves these only if they are added to its list.
-	optionalTypes = []string{"REFRESH_TOKEN_ERROR", sessionDeleted}
+	optionalEventTypes = []string{"REFRESH_TOKEN_ERROR", sessionDeleted}
 	// Earlier releases of Keycloak lack these: see [realm.probeTypes].
-	recentTypes = []string{"USER_DISABLED_BY_PERMANENT_LOCKOUT", sessionDeleted}
+	newerEventTypes = []string{"USER_DISABLED_BY_PERMANENT_LOCKOUT", sessionDeleted}
 )
 
 // sessionDeleted is the user event for a removed session. Keycloak has it since version 26.5.
@@ -376,7 +379,7 @@ func (r *realm) userTargets(ctx context.Context, e *realmEvent) (list []target, 
 		}
 	case "CODE_TO_TOKEN_ERROR":
 		if e.Error == "invalid_code" && e.UserID == "" {
-			return r.reusedCode(ctx, e)
+			return r.reusedCodeTargets(ctx, e)
 		}
 	}
 	return list, nil

@@ -16,65 +16,67 @@ import (
 // lookupTypes are the types of user events that revoke nothing, and are read only to interpret another event.
 var lookupTypes = []string{"LOGIN", "CODE_TO_TOKEN", "CLIENT_LOGIN"}
 
-// maxLookup is the most events that one lookup reads.
-const maxLookup = 1000
+// maxLookupEvents is the most events that one lookup reads.
+const maxLookupEvents = 1000
 
 // errLookup means that a query to Keycloak has failed. The event that needed it is retried in the next poll.
 var errLookup = errors.New("an event needs a lookup that Keycloak has not answered")
 
 // lookup returns the latest user events that fit a query, newest first.
 func (r *realm) lookup(ctx context.Context, query string) (events []realmEvent, err error) {
-	if r.stalled {
+	if r.lookupTimedOut {
 		return nil, errLookup
 	}
-	if err := r.api.get(ctx, fmt.Sprintf("/events?max=%d&%s", maxLookup, query), &events); err != nil {
-		r.stalled = errors.Is(err, context.DeadlineExceeded)
+	if err := r.api.get(ctx, fmt.Sprintf("/events?max=%d&%s", maxLookupEvents, query), &events); err != nil {
+		r.lookupTimedOut = errors.Is(err, context.DeadlineExceeded)
 		return nil, errLookup
 	}
 	return events, nil
 }
 
-// latest returns the latest events of some types. It asks for each type at most once in a poll.
-func (r *realm) latest(ctx context.Context, types ...string) (all []realmEvent, err error) {
+// latestEvents returns the latest events of some types. It asks for each type at most once in a poll.
+func (r *realm) latestEvents(ctx context.Context, types ...string) (all []realmEvent, err error) {
 	for _, name := range types {
-		if _, known := r.byType[name]; !known {
+		if _, known := r.eventsByType[name]; !known {
 			events, err := r.lookup(ctx, "type="+name)
 			if err != nil {
 				return nil, err
 			}
-			r.byType[name] = events
+			r.eventsByType[name] = events
 		}
-		all = append(all, r.byType[name]...)
+		all = append(all, r.eventsByType[name]...)
 	}
 	return all, nil
 }
 
-// precedes reports whether a user event is a success, and not later than another event.
-func (e *realmEvent) precedes(other *realmEvent) bool { return e.Error == "" && e.Time <= other.Time }
+// succeededBefore reports whether e is a successful user event that happened before other, or at the same time.
+func (e *realmEvent) succeededBefore(other *realmEvent) bool {
+	return e.Error == "" && e.Time <= other.Time
+}
 
-// newUser is how long after the creation of a user an event can be a step of the sign-up.
-const newUser = time.Hour
+// signUpWindow is how long after the creation of a user an event can be a step of the sign-up.
+const signUpWindow = time.Hour
 
-// signsUp reports whether it is certain that a user had no token before the event. A backend that signs a user up sets
-// password and roles and logs in within a second, and a cutoff would revoke that first token.
-func (r *realm) signsUp(ctx context.Context, e *realmEvent, user string) bool {
+// isSignUpStep reports whether it is certain that a user had no token before the event. A backend that signs a user up
+// sets password and roles and logs in within a second, and a cutoff would revoke that first token.
+func (r *realm) isSignUpStep(ctx context.Context, e *realmEvent, user string) bool {
 	s := &r.settings
-	if e.created <= r.incomplete || !s.saves("LOGIN") ||
-		s.EventsExpiration > 0 && r.now-e.created >= s.EventsExpiration*1000 {
+	if e.userCreatedAt <= r.incompleteUntil || !s.saves("LOGIN") ||
+		s.EventsExpiration > 0 && r.now-e.userCreatedAt >= s.EventsExpiration*1000 {
 		return false // a login might be missing from the events
 	}
 
 	all, err := r.lookup(ctx, "user="+url.QueryEscape(user))
-	return err == nil && len(all) < maxLookup &&
-		!slices.ContainsFunc(all, func(earlier realmEvent) bool { return earlier.precedes(e) })
+	return err == nil && len(all) < maxLookupEvents &&
+		!slices.ContainsFunc(all, func(earlier realmEvent) bool { return earlier.succeededBefore(e) })
 }
 
-// sessions returns the sessions that began before the event, with a login for whose details fits returns true.
-func (r *realm) sessions(ctx context.Context, e *realmEvent, fits func(*eventDetails) bool) ([]target, error) {
-	logins, err := r.latest(ctx, "LOGIN")
+// sessionTargets returns the sessions that began before the event, with a login for whose details fits returns true.
+func (r *realm) sessionTargets(ctx context.Context, e *realmEvent, fits func(*eventDetails) bool) ([]target, error) {
+	logins, err := r.latestEvents(ctx, "LOGIN")
 	var list []target
 	for _, l := range logins {
-		if l.precedes(e) && l.SessionID != "" && fits(&l.Details) {
+		if l.succeededBefore(e) && l.SessionID != "" && fits(&l.Details) {
 			list = append(list, target{until: e.Time, session: l.SessionID})
 		}
 	}
@@ -86,44 +88,45 @@ func (r *realm) sessions(ctx context.Context, e *realmEvent, fits func(*eventDet
 func (r *realm) offlineSessions(ctx context.Context, e *realmEvent, query string) (list []target, err error) {
 	var logins []realmEvent
 	if query == "" {
-		logins, err = r.latest(ctx, "LOGIN", "CODE_TO_TOKEN")
+		logins, err = r.latestEvents(ctx, "LOGIN", "CODE_TO_TOKEN")
 	} else {
 		logins, err = r.lookup(ctx, query)
 	}
 
 	for _, l := range logins {
 		t := target{until: e.Time, session: l.SessionID, client: l.ClientID}
-		if l.precedes(e) && l.SessionID != "" && l.Details.RefreshTokenType == "Offline" && !slices.Contains(list, t) {
+		if l.succeededBefore(e) && l.SessionID != "" && l.Details.RefreshTokenType == "Offline" &&
+			!slices.Contains(list, t) {
 			list = append(list, t)
 		}
 	}
 	return list, err
 }
 
-// serviceAccount returns the tokens of a client's removed service account. The account's user id is taken from its
-// saved logins, because the event does not have it.
-func (r *realm) serviceAccount(ctx context.Context, e *realmEvent, client string) ([]target, error) {
+// serviceAccountTargets returns the tokens of a client's removed service account. The account's user id is taken from
+// its saved logins, because the event does not have it.
+func (r *realm) serviceAccountTargets(ctx context.Context, e *realmEvent, client string) ([]target, error) {
 	logins, err := r.lookup(ctx, "type=CLIENT_LOGIN&client="+url.QueryEscape(client))
 	for _, l := range logins {
-		if l.precedes(e) && l.UserID != "" { // a login after the event belongs to a new service account
+		if l.succeededBefore(e) && l.UserID != "" { // a login after the event belongs to a new service account
 			return []target{{until: e.Time, user: l.UserID}}, nil
 		}
 	}
 
 	// The login may lie beyond the limit of the lookup. To be safe, revoke all tokens of the client.
-	if len(logins) >= maxLookup {
+	if len(logins) >= maxLookupEvents {
 		return []target{{until: e.Time, client: client}}, nil
 	}
 	return nil, err
 }
 
-// reusedCode returns the tokens that Keycloak invalidates when an authorization code is reused: those of the code's
-// session and client. The event's session id comes from the unverified code, so it counts only if tokens were issued
-// for that session. Otherwise anybody could fill the store with revocations of made-up sessions.
-func (r *realm) reusedCode(ctx context.Context, e *realmEvent) (list []target, err error) {
-	exchanges, err := r.latest(ctx, "CODE_TO_TOKEN")
+// reusedCodeTargets returns the tokens that Keycloak invalidates when an authorization code is reused: those of the
+// code's session and client. The event's session id comes from the unverified code, so it counts only if tokens were
+// issued for that session. Otherwise anybody could fill the store with revocations of made-up sessions.
+func (r *realm) reusedCodeTargets(ctx context.Context, e *realmEvent) (list []target, err error) {
+	exchanges, err := r.latestEvents(ctx, "CODE_TO_TOKEN")
 	for _, x := range exchanges {
-		if e.SessionID == "" || x.SessionID != e.SessionID || !x.precedes(e) {
+		if e.SessionID == "" || x.SessionID != e.SessionID || !x.succeededBefore(e) {
 			continue
 		}
 		t := target{until: e.Time, session: e.SessionID, client: x.ClientID}
@@ -144,7 +147,7 @@ func (r *realm) clientName(ctx context.Context, e *realmEvent, id string, unknow
 	switch name := cmp.Or(e.client, r.Clients[id]); {
 	case name != "":
 		return name, nil
-	case r.listErr != nil && !denied(r.listErr):
+	case r.listErr != nil && !isDenied(r.listErr):
 		return "", errLookup
 	}
 	return "", unknown
@@ -153,10 +156,10 @@ func (r *realm) clientName(ctx context.Context, e *realmEvent, id string, unknow
 // listClients learns the names of the clients, at most once in a poll. It needs the optional role view-clients.
 func (r *realm) listClients(ctx context.Context) {
 	var clients []struct{ ID, ClientID string }
-	if !r.listed {
-		r.listErr = r.api.call(ctx, "/admin"+r.api.name+"/clients", nil, &clients)
+	if !r.clientsListed {
+		r.listErr = r.api.call(ctx, "/admin"+r.api.realmPath+"/clients", nil, &clients)
 	}
-	r.listed = true
+	r.clientsListed = true
 	for _, c := range clients { // a known name stays until the event that renames the client is read
 		r.Clients[c.ID] = cmp.Or(r.Clients[c.ID], c.ClientID)
 	}

@@ -23,20 +23,20 @@ var sessionTypes = []string{
 }
 
 const (
-	// saveDelay is how many milliseconds may pass between a token's issue time and that of its login event.
-	saveDelay = 500
-	// maxWaits limits how often an event is postponed with errEarly, in case Keycloak's clock is ahead.
-	maxWaits = 3
+	// loginSaveDelayMillis is how many milliseconds may pass between a token's issue time and that of its login event.
+	loginSaveDelayMillis = 500
+	// maxPostponements limits how often an event is postponed with errTooEarly, in case Keycloak's clock is ahead.
+	maxPostponements = 3
 )
 
 // The errors that postpone an event.
 var (
-	// errBegun moves an event that needs a lookup to the end of the round, so that the lookup does not delay the other
-	// events' revocations.
-	errBegun = errors.New("only the tokens that the event names are revoked so far")
-	// errEarly postpones an event until the second in which it happened is over. A login later in that second must be
-	// exempt from the cutoff, and an exemption cannot be added afterwards.
-	errEarly = errors.New("more logins may follow in the second of the event")
+	// errPartlyApplied moves an event that needs a lookup to the end of the round, so that the lookup does not delay
+	// the other events' revocations.
+	errPartlyApplied = errors.New("only the tokens that the event names are revoked so far")
+	// errTooEarly postpones an event until the second in which it happened is over. A login later in that second must
+	// be exempt from the cutoff, and an exemption cannot be added afterwards.
+	errTooEarly = errors.New("more logins may follow in the second of the event")
 )
 
 // resolve returns the targets of an event, with those that follow from the saved logins. It may return both targets and
@@ -45,13 +45,13 @@ func (r *realm) resolve(ctx context.Context, e *realmEvent) (list []target, err 
 	named, err := r.targets(ctx, e)
 
 	// Lookups are slow. On the first pass, only revoke what is certain without them.
-	if !e.begun && slices.ContainsFunc(named, e.needsLogins) {
+	if !e.partlyApplied && slices.ContainsFunc(named, e.needsLogins) {
 		for _, t := range named {
-			list = append(list, e.certain(t))
+			list = append(list, e.certainPart(t))
 		}
-		e.begun = true
-		r.revokeAhead(list)
-		return nil, errBegun
+		e.partlyApplied = true
+		r.revokeEarly(list)
+		return nil, errPartlyApplied
 	}
 
 	for _, t := range named {
@@ -73,9 +73,9 @@ func (e *realmEvent) needsLogins(t target) bool {
 	return t.user != "" || t.client != "" && t.client == e.Details.RevokedClient && e.UserID != ""
 }
 
-// certain returns the part of t that can be revoked without reading the saved logins. If the user can log in again,
+// certainPart returns the part of t that can be revoked without reading the saved logins. If the user can log in again,
 // that excludes the event's own second, in which a new token may have been issued.
-func (e *realmEvent) certain(t target) target {
+func (e *realmEvent) certainPart(t target) target {
 	if t.user != "" && e.allowsLogin() {
 		t.until = t.until/1000*1000 - 1
 	}
@@ -86,44 +86,44 @@ func (e *realmEvent) certain(t target) target {
 // exempts later sessions. The cutoff covers the logins that Keycloak has not saved.
 func (r *realm) resolveUser(ctx context.Context, e *realmEvent, user target) ([]target, error) {
 	// A login that is saved after lastLogin cannot have a token that was issued in the event's second.
-	lastLogin := e.Time/1000*1000 + 1000 + saveDelay
-	if e.allowsLogin() && r.now < lastLogin && e.waits < maxWaits && !r.failing {
-		if e.waits == 0 { // the earlier sessions can be revoked at once
+	lastLogin := e.Time/1000*1000 + 1000 + loginSaveDelayMillis
+	if e.allowsLogin() && r.now < lastLogin && e.postponements < maxPostponements && !r.failing {
+		if e.postponements == 0 { // the earlier sessions can be revoked at once
 			sessions, _, _ := r.userSessions(ctx, e, user.user, e.Time)
-			ended, _ := e.divide(sessions, user.client)
-			r.revokeAhead(ended)
+			ended, _ := e.splitSessions(sessions, user.client)
+			r.revokeEarly(ended)
 		}
-		e.waits++
-		return nil, errEarly
+		e.postponements++
+		return nil, errTooEarly
 	}
 
 	sessions, complete, err := r.userSessions(ctx, e, user.user, lastLogin)
 	if err == nil && !complete {
-		r.unresolved = max(r.unresolved, e.Time)
+		r.lastUnresolvedAt = max(r.lastUnresolvedAt, e.Time)
 	}
 
-	ended, spared := e.divide(sessions, user.client)
+	ended, spared := e.splitSessions(sessions, user.client)
 	if len(spared) == 0 {
 		return append([]target{user}, ended...), err
 	}
 
 	// An old session looks new if Keycloak no longer has its first login. In case such a session is exempted, add a
 	// cutoff without exemptions for the seconds before the event.
-	earlier := e.certain(user)
-	copy(user.spared[:], spared)
+	earlier := e.certainPart(user)
+	copy(user.exemptSessions[:], spared)
 	return append([]target{earlier, user}, ended...), nil
 }
 
-// divide splits sessions into targets for those that the event ends, and the ids of those that stay valid. If client
-// is not empty, the event concerns only that client.
-func (e *realmEvent) divide(sessions []*session, client string) (ended []target, spared []string) {
+// splitSessions splits sessions into targets for those that the event ends, and the ids of those that stay valid. If
+// client is not empty, the event concerns only that client.
+func (e *realmEvent) splitSessions(sessions []*session, client string) (ended []target, spared []string) {
 	for _, s := range sessions {
 		switch {
-		case s.later && e.allowsLogin():
+		case s.beganAfterEvent && e.allowsLogin():
 			spared = append(spared, s.id)
-		case !s.over:
+		case !s.ended:
 			ended = append(ended, s.target(e, client))
-			ended = append(ended, s.leave(e, client)...)
+			ended = append(ended, s.removeClient(e, client)...)
 		}
 	}
 	return ended, spared
@@ -133,7 +133,7 @@ func (e *realmEvent) divide(sessions []*session, client string) (ended []target,
 // only raced with the event, and Keycloak rejects its token.
 func (e *realmEvent) allowsLogin() bool {
 	return e.OperationType == "ACTION" || e.Type == "LOGOUT" || e.Type == "REVOKE_GRANT" ||
-		e.ResourceType == "GROUP_MEMBERSHIP" || slices.Contains(grantTypes, e.ResourceType)
+		e.ResourceType == "GROUP_MEMBERSHIP" || slices.Contains(offlineAccessResourceTypes, e.ResourceType)
 }
 
 // resolveGrant returns grant, the target of a client's revoked refresh token, and the tokens of other clients that
@@ -141,10 +141,10 @@ func (e *realmEvent) allowsLogin() bool {
 func (r *realm) resolveGrant(ctx context.Context, e *realmEvent, grant target) ([]target, error) {
 	sessions, _, err := r.userSessions(ctx, e, e.UserID, e.Time)
 	if at := slices.IndexFunc(sessions, func(s *session) bool { return s.id == grant.session }); at >= 0 {
-		return append([]target{grant}, sessions[at].leave(e, grant.client)...), nil
+		return append([]target{grant}, sessions[at].removeClient(e, grant.client)...), nil
 	}
 	if err == nil {
-		r.unresolved = max(r.unresolved, e.Time)
+		r.lastUnresolvedAt = max(r.lastUnresolvedAt, e.Time)
 	}
 	return []target{grant}, err
 }
@@ -154,7 +154,7 @@ func (r *realm) resolveGrant(ctx context.Context, e *realmEvent, grant target) (
 func (r *realm) userSessions(
 	ctx context.Context, e *realmEvent, user string, until int64,
 ) (sessions []*session, complete bool, err error) {
-	types := slices.DeleteFunc(slices.Clone(sessionTypes), r.settings.lacks)
+	types := slices.DeleteFunc(slices.Clone(sessionTypes), r.settings.isUnsupported)
 	events, err := r.lookup(ctx, url.Values{"user": {user}, "type": types}.Encode())
 
 	// Replay the user's events, oldest first, to rebuild the state of each session.
@@ -165,18 +165,18 @@ func (r *realm) userSessions(
 		}
 		if saved.SessionID != "" && byID[saved.SessionID] == nil {
 			byID[saved.SessionID] = &session{
-				id: saved.SessionID, later: saved.Type == "LOGIN" && !saved.precedes(e),
-				online: clients{}, offline: clients{}, exchanged: clients{},
+				id: saved.SessionID, beganAfterEvent: saved.Type == "LOGIN" && !saved.succeededBefore(e),
+				online: clientSet{}, offline: clientSet{}, exchanged: clientSet{},
 			}
 			sessions = append(sessions, byID[saved.SessionID])
 		}
 
 		switch d := &saved.Details; {
-		case !saved.precedes(e):
+		case !saved.succeededBefore(e):
 		case saved.Type == "REVOKE_GRANT" && d.RefreshTokenID == "":
 			// A consent or an access token was revoked, which may concern any of the sessions.
 			for _, s := range sessions {
-				s.leave(&saved, d.RevokedClient)
+				s.removeClient(&saved, d.RevokedClient)
 			}
 		case saved.SessionID != "":
 			byID[saved.SessionID].replay(&saved)
@@ -187,31 +187,31 @@ func (r *realm) userSessions(
 	// lifetime and has one from before the event.
 	lifetime := cmp.Or(r.issuer.MaxSessionLifetime, revocation.DefaultMaxSessionLifetime).Milliseconds()
 	expire := r.settings.EventsExpiration > 0 && r.settings.EventsExpiration*1000 < lifetime
-	reachBack := e.created != 0 || !expire && len(sessions) > 0 && !sessions[0].later
-	return sessions, reachBack && len(events) < maxLookup && r.settings.saves("LOGIN"), err
+	reachBack := e.userCreatedAt != 0 || !expire && len(sessions) > 0 && !sessions[0].beganAfterEvent
+	return sessions, reachBack && len(events) < maxLookupEvents && r.settings.saves("LOGIN"), err
 }
 
-type clients map[string]bool
+type clientSet map[string]bool
 
 // session is what the saved events say about a session id. Keycloak may have both an online and an offline session
 // under it.
 type session struct {
 	id              string
-	online, offline clients // the clients that keep the online and the offline session alive
-	exchanged       clients // the clients that got only an access token, by token exchange; it ends with the session
-	later           bool    // the session began after the event that is being resolved
-	over            bool    // an earlier event has invalidated all tokens of the session
+	online, offline clientSet // the clients that keep the online and the offline session alive
+	exchanged       clientSet // the clients that got only an access token, by token exchange; it ends with the session
+	beganAfterEvent bool      // the session began after the event that is being resolved
+	ended           bool      // an earlier event has invalidated all tokens of the session
 }
 
 // replay updates the session with one of its saved events.
 func (s *session) replay(e *realmEvent) {
-	s.over = false
+	s.ended = false
 	switch d := &e.Details; {
 	case e.Type == "LOGOUT", e.Type == sessionDeleted:
-		s.over = len(s.online) > 0 && len(s.offline) == 0
+		s.ended = len(s.online) > 0 && len(s.offline) == 0
 		clear(s.online)
 	case e.Type == "REVOKE_GRANT":
-		s.leave(e, d.RevokedClient)
+		s.removeClient(e, d.RevokedClient)
 	case d.RefreshTokenType == "Offline":
 		s.offline[e.ClientID] = true
 		// No event says whether the client also stays in the online session. Assume not, which revokes more tokens.
@@ -223,9 +223,9 @@ func (s *session) replay(e *realmEvent) {
 	}
 }
 
-// leave removes a client whose refresh token or consent the event has revoked, and returns the tokens of other clients
-// that end too. Keycloak removes a session with its last client, and saves no event for that.
-func (s *session) leave(e *realmEvent, client string) (list []target) {
+// removeClient removes a client whose refresh token or consent the event has revoked, and returns the tokens of other
+// clients that end too. Keycloak removes a session with its last client, and saves no event for that.
+func (s *session) removeClient(e *realmEvent, client string) (list []target) {
 	kind, joined := e.Details.RefreshTokenType, s.online[client] || s.offline[client]
 	isConsent := kind == "" && e.Details.TokenID == ""
 

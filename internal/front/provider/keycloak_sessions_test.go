@@ -32,7 +32,7 @@ func (w *watcher) save(at int64, event string) {
 // conditions returns the names of the conditions after a poll.
 func (w *watcher) conditions() (names string) {
 	s := newLogoutStats(nil, time.Now, hclog.NewNullLogger())
-	s.read(w.issuer.Name, nil, w.r.link())
+	s.recordPoll(w.issuer.Name, nil, w.r.status())
 	var l health.List
 	s.Conditions(&l)
 	for _, c := range l {
@@ -80,7 +80,7 @@ func TestEventEndsSessions(t *testing.T) {
 		} else {
 			w.save(w.now, c.event)
 		}
-		if list, err := w.step(t, pollEvery); describeTargets(list) != c.want || err != nil {
+		if list, err := w.step(t, pollInterval); describeTargets(list) != c.want || err != nil {
 			t.Errorf("%s, then %s: %q, %v, want %q", c.before, c.event, describeTargets(list), err, c.want)
 		}
 	}
@@ -95,7 +95,7 @@ func TestEventWaitsForItsSecond(t *testing.T) {
 		poll := func() {
 			_ = w.r.poll(t.Context(), w.now, w.lifetime)
 			w.r.apply(t.Context(), func(more []target, _ error) bool { list = append(list, more...); return true })
-			w.now += afterEarly.Milliseconds()
+			w.now += pauseAfterPostponing.Milliseconds()
 		}
 		w.change(w.now+ahead, resetPassword, "")
 		w.change(w.now+ahead, "DELETE USER users/other", "")
@@ -105,10 +105,10 @@ func TestEventWaitsForItsSecond(t *testing.T) {
 		}
 
 		w.save(w.now+ahead, "LOGIN new web")
-		for range maxWaits {
+		for range maxPostponements {
 			poll()
 		}
-		if len(list) != 3 || list[2].spared != [revocation.MaxKeeps]string{"new"} || w.r.early {
+		if len(list) != 3 || list[2].exemptSessions != [revocation.MaxKeeps]string{"new"} || w.r.hasPostponed {
 			t.Errorf("%d ms ahead: %+v", ahead, list)
 		}
 	}
@@ -132,7 +132,7 @@ func TestUserIsRevokedWhileLookupsHang(t *testing.T) {
 	for n := range 10 {
 		w.change(w.now, fmt.Sprint("DELETE USER users/", n), "")
 	}
-	if list, err := w.step(t, pollEvery); len(list) != 10 || !errors.Is(err, errLookup) || w.lookups != 2 {
+	if list, err := w.step(t, pollInterval); len(list) != 10 || !errors.Is(err, errLookup) || w.lookups != 2 {
 		t.Errorf("%q, %v after %d lookups", describeTargets(list), err, w.lookups)
 	}
 }
@@ -146,7 +146,7 @@ func TestNamedTokensDoNotWaitForLookups(t *testing.T) {
 	w.save(at-2, "REVOKE_GRANT s web Refresh")
 
 	var ahead []target
-	w.r.revokeAhead = func(list []target) {
+	w.r.revokeEarly = func(list []target) {
 		if w.lookups == 0 {
 			ahead = append(ahead, list...)
 		}
@@ -154,7 +154,7 @@ func TestNamedTokensDoNotWaitForLookups(t *testing.T) {
 	want := []target{
 		{until: w.now - 1, user: "u"}, {until: at - 1, user: "other"}, {until: at - 2, session: "s", client: "web"},
 	}
-	if _, err := w.step(t, pollEvery); !slices.Equal(ahead, want) || err != nil {
+	if _, err := w.step(t, pollInterval); !slices.Equal(ahead, want) || err != nil {
 		t.Errorf("before the first lookup: %+v, %v", ahead, err)
 	}
 }
@@ -168,12 +168,12 @@ func TestRevokedAccessTokenDetachesClients(t *testing.T) {
 	}
 	w.add(fmt.Sprintf(`{"time":%d,"type":"REVOKE_GRANT","userId":"u",
 		"details":{"token_id":"j","token_exchange_revoked_clients":"api"}}`, w.now))
-	if list, _ := w.step(t, pollEvery); strings.Contains(describeTargets(list), "session:t; ") {
+	if list, _ := w.step(t, pollInterval); strings.Contains(describeTargets(list), "session:t; ") {
 		t.Errorf("the offline session ends: %s", describeTargets(list))
 	}
 
 	w.save(w.now, "REVOKE_GRANT s web Refresh")
-	if list, _ := w.step(t, pollEvery); !strings.Contains(describeTargets(list), "session:s; ") {
+	if list, _ := w.step(t, pollInterval); !strings.Contains(describeTargets(list), "session:s; ") {
 		t.Errorf("the session outlives its last client: %s", describeTargets(list))
 	}
 }
@@ -182,7 +182,7 @@ func TestNewEventOvertakesSlowLookups(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newWatcher(t, "right")
-		w.lookupTime = pollEvery * 2 / 3
+		w.lookupTime = pollInterval * 2 / 3
 		for n := range int64(5) {
 			w.change(w.now-n, fmt.Sprint("DELETE USER users/", n), "")
 		}
@@ -191,8 +191,8 @@ func TestNewEventOvertakesSlowLookups(t *testing.T) {
 
 		w.change(w.now+1, "DELETE USER users/new", "")
 		waited := 0
-		w.r.revokeAhead = func([]target) { waited = w.lookups }
-		list, err := w.step(t, pollEvery)
+		w.r.revokeEarly = func([]target) { waited = w.lookups }
+		list, err := w.step(t, pollInterval)
 		if !more || waited != 2 || len(list) != 4 || err != nil {
 			t.Errorf("more: %t; the new event waited for %d lookups; %q, %v", more, waited, describeTargets(list), err)
 		}
@@ -203,7 +203,7 @@ func TestSavedLoginsDoNotSuffice(t *testing.T) {
 	t.Parallel()
 	many := func(kind string) func(*watcher) {
 		return func(w *watcher) {
-			for n := range int64(3 * maxLookup) {
+			for n := range int64(3 * maxLookupEvents) {
 				w.save(w.now-n, fmt.Sprint(kind, " s", n, " web"))
 			}
 		}
@@ -228,8 +228,8 @@ func TestSavedLoginsDoNotSuffice(t *testing.T) {
 			w.save(w.now-time.Hour.Milliseconds(), "LOGIN s web")
 			c.before(w)
 			w.change(w.now, "DELETE USER users/u", "")
-			_, err := w.step(t, pollEvery)
-			if got := w.conditions(); got != c.want || err != nil || w.lookups != 1 || w.served > maxLookup+1 {
+			_, err := w.step(t, pollInterval)
+			if got := w.conditions(); got != c.want || err != nil || w.lookups != 1 || w.served > maxLookupEvents+1 {
 				t.Errorf("%s: %q, %v, after %d events in %d lookups", c.name, got, err, w.served, w.lookups)
 			}
 
@@ -238,7 +238,7 @@ func TestSavedLoginsDoNotSuffice(t *testing.T) {
 			} else {
 				w.change(w.now, "ACTION REALM logout-all", "")
 			}
-			if _, err := w.step(t, pollEvery); err != nil || w.conditions() != "" {
+			if _, err := w.step(t, pollInterval); err != nil || w.conditions() != "" {
 				t.Errorf("%s, after %s: %q, %v", c.name, end, w.conditions(), err)
 			}
 		}
@@ -248,7 +248,7 @@ func TestSavedLoginsDoNotSuffice(t *testing.T) {
 // A realm can list a type that its Keycloak lacks.
 func TestLackingTypeDoesNotStopPolling(t *testing.T) {
 	t.Parallel()
-	for lacks, want := range map[string]string{sessionDeleted: "old_keycloak", recentTypes[0]: ""} {
+	for lacks, want := range map[string]string{sessionDeleted: "old_keycloak", newerEventTypes[0]: ""} {
 		w := newWatcher(t, "right")
 		w.lacks = lacks
 		all := w.settings["enabledEventTypes"].([]string)
@@ -257,7 +257,7 @@ func TestLackingTypeDoesNotStopPolling(t *testing.T) {
 			w.settings["enabledEventTypes"] = types
 			w.save(w.now, "LOGIN s web")
 			w.save(w.now+1, "REVOKE_GRANT s web Refresh")
-			if list, err := w.step(t, pollEvery); len(list) != 2 || err != nil || w.conditions() != want {
+			if list, err := w.step(t, pollInterval); len(list) != 2 || err != nil || w.conditions() != want {
 				t.Errorf("without %s: %q, %v, %q", lacks, describeTargets(list), err, w.conditions())
 			}
 		}
@@ -266,10 +266,10 @@ func TestLackingTypeDoesNotStopPolling(t *testing.T) {
 		w.save(w.now, lacks+" hidden web")
 		w.save(w.now+1, "LOGOUT later web")
 		for range 3 {
-			_, _ = w.step(t, settle)
+			_, _ = w.step(t, maxEventDelay)
 		}
 		w.lacks = ""
-		list, err := w.step(t, settle)
+		list, err := w.step(t, maxEventDelay)
 		if !slices.ContainsFunc(list, func(t target) bool { return t.session == "hidden" || t.user == "u" }) ||
 			err != nil || w.conditions() != "" {
 			t.Errorf("with %s: %q, %v, %q", lacks, describeTargets(list), err, w.conditions())
@@ -286,15 +286,15 @@ func TestEarlierSessionsDoNotWaitForTheSecond(t *testing.T) {
 	w.save(w.now+300, "LOGIN after web")
 
 	var ahead []target
-	w.r.revokeAhead = func(list []target) { ahead = append(ahead, list...) }
+	w.r.revokeEarly = func(list []target) { ahead = append(ahead, list...) }
 	for range 2 {
 		_ = w.r.poll(t.Context(), w.now+400, w.lifetime)
 		w.r.apply(t.Context(), func([]target, error) bool { return true })
 	}
 
 	want := []target{{until: w.now - 1, user: "u"}, {until: w.now + 200, session: "before", inferred: true}}
-	if !slices.Equal(ahead, want) || !w.r.early || w.lookups != 1 {
+	if !slices.Equal(ahead, want) || !w.r.hasPostponed || w.lookups != 1 {
 		t.Errorf("two polls revoke %+v after %d lookups (waiting: %t), want %+v after one, and waiting",
-			ahead, w.lookups, w.r.early, want)
+			ahead, w.lookups, w.r.hasPostponed, want)
 	}
 }

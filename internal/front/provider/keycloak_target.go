@@ -12,8 +12,8 @@ type target struct {
 	until                                int64 // Unix milliseconds
 	user, username, session, client, jti string
 
-	spared   [revocation.MaxKeeps]string // sessions of the user that stay valid
-	inferred bool                        // the session was found in the saved logins; its later tokens must stay valid
+	exemptSessions [revocation.MaxKeeps]string // sessions of the user that stay valid
+	inferred       bool                        // session comes from the saved logins; its later tokens stay valid
 }
 
 // logout returns the revocations for a target.
@@ -41,7 +41,7 @@ func (t target) logout(issuer string, p *revocation.Policy, now int64) (service.
 	case t.username != "":
 		one("preferred_username", t.username)
 	case t.session != "" && t.client == "" && !t.inferred:
-		return endSession(p, revocation.String(t.session), t.until, now, issuer)
+		return sessionLogout(p, revocation.String(t.session), t.until, now, issuer)
 	case t.session != "":
 		scope = service.ScopeSession
 		find(revocation.Who{Session: revocation.String(t.session)})
@@ -62,8 +62,8 @@ func (t target) logout(issuer string, p *revocation.Policy, now int64) (service.
 		one("iss", issuer)
 	}
 
-	l := endUntil(scope, t.until, now, matches...)
-	for _, id := range t.spared {
+	l := cutoffLogout(scope, t.until, now, matches...)
+	for _, id := range t.exemptSessions {
 		for i := 0; id != "" && i < len(l.Requests); i++ {
 			r := &l.Requests[i]
 			r.Exemptions = append(r.Exemptions, service.Exemption{Kind: service.ExemptSession, Value: id})

@@ -23,7 +23,7 @@ func TestActions(t *testing.T) {
 			t.Fatal(err)
 		}
 		report.Issuer = "https://id.example" // which describe leaves out
-		l, err := action(report, policy, noon.UnixMilli())
+		l, err := keycloakActionLogout(report, policy, noon.UnixMilli())
 		if got := describe(t, l, err); got != want && (err == nil || want == "" || !strings.HasPrefix(got, want)) {
 			t.Errorf("%s: %q, want %q", rest, got, want)
 		}

@@ -20,13 +20,16 @@ import (
 
 type rule = token.WebhookRule
 
-// mappings has the built-in webhook mappings by provider name. Each returns the rule for an event, or nil if the event
-// revokes nothing. If wide is true, the end of a session logs its user out everywhere.
-var mappings = map[string]func(e document, wide bool, now int64) *rule{"clerk": clerk, "supabase": supabase}
+// builtinMappings has the built-in webhook mappings by provider name. Each returns the rule for an event, or nil if the
+// event revokes nothing. If logoutUser is true, the end of a session logs its user out everywhere.
+var builtinMappings = map[string]func(e jsonDocument, logoutUser bool, now int64) *rule{
+	"clerk":    clerkRule,
+	"supabase": supabaseRule,
+}
 
-// clerk maps Clerk's events. Clerk never reuses the id of a session or of a deleted user, so those rules are Final and
-// need no event time. A ban can be lifted, so it only revokes the tokens issued up to its time.
-func clerk(e document, wide bool, _ int64) *rule {
+// clerkRule maps Clerk's events. Clerk never reuses the id of a session or of a deleted user, so those rules are Final
+// and need no event time. A ban can be lifted, so it only revokes the tokens issued up to its time.
+func clerkRule(e jsonDocument, logoutUser bool, _ int64) *rule {
 	when := "/timestamp"
 	if e.text(when) == "" {
 		when = "/data/updated_at"
@@ -34,7 +37,7 @@ func clerk(e document, wide bool, _ int64) *rule {
 
 	switch e.text("/type") {
 	case "session.ended", "session.removed", "session.revoked":
-		if wide && e.text("/data/user_id") != "" {
+		if logoutUser && e.text("/data/user_id") != "" {
 			return &rule{User: "/data/user_id", Time: when}
 		}
 		return &rule{Session: "/data/id", Final: true}
@@ -48,9 +51,9 @@ func clerk(e document, wide bool, _ int64) *rule {
 	return nil
 }
 
-// supabase maps Supabase's database webhooks. A logout deletes a row of auth.sessions. The row does not say when the
-// session ended, so the user's other tokens cannot be revoked up to that time, and the parameter wide is ignored.
-func supabase(e document, _ bool, now int64) *rule {
+// supabaseRule maps Supabase's database webhooks. A logout deletes a row of auth.sessions. The row does not say when
+// the session ended, so the user's other tokens cannot be revoked up to that time, and logoutUser is ignored.
+func supabaseRule(e jsonDocument, _ bool, now int64) *rule {
 	switch e.text("/type") + " " + e.text("/schema") + "." + e.text("/table") {
 	case "DELETE auth.sessions":
 		return &rule{Session: "/old_record/id", Final: true}
@@ -71,7 +74,7 @@ var (
 // supabaseBan returns the rule for a user who is banned now, or nil. banned_until stays set after a ban has ended. The
 // cutoff is the current time, because a ban made in SQL may not change updated_at. That revokes no valid token, as a
 // banned user gets no new ones.
-func supabaseBan(e document, now int64) *rule {
+func supabaseBan(e jsonDocument, now int64) *rule {
 	const field = "/record/banned_until"
 	text := e.text(field)
 	until, dated := e.time(field)
@@ -79,7 +82,7 @@ func supabaseBan(e document, now int64) *rule {
 	case text == "", farPast.MatchString(text), dated && until <= now:
 		return nil
 	case !dated && !farFuture.MatchString(text):
-		return &rule{User: "/record/id", Time: field} // endByRule reports the malformed time
+		return &rule{User: "/record/id", Time: field} // logoutByRule reports the malformed time
 	case updated > now && updated < now+revocation.MaxAheadReported.Milliseconds()-1000: // Supabase's clock is ahead
 		return &rule{User: "/record/id", Time: "/record/updated_at"}
 	}
@@ -88,9 +91,9 @@ func supabaseBan(e document, now int64) *rule {
 
 // rulesFor returns the rules that apply to an event. If the issuer has neither a built-in mapping nor rules, the event
 // must have a "time" field, and a "user" or "session" field.
-func rulesFor(from *token.Issuer, e document, now int64) (rules []rule) {
+func rulesFor(from *token.Issuer, e jsonDocument, now int64) (rules []rule) {
 	w := from.Webhook
-	switch ready := mappings[w.Provider]; {
+	switch ready := builtinMappings[w.Provider]; {
 	case ready != nil:
 		if r := ready(e, from.LogoutUser, now); r != nil {
 			return []rule{*r}
@@ -105,7 +108,7 @@ func rulesFor(from *token.Issuer, e document, now int64) (rules []rule) {
 	// Keep the configured rules whose conditions all hold.
 	return slices.DeleteFunc(slices.Clone(w.Rules), func(r rule) bool {
 		for pointer, want := range r.If {
-			if !slices.Contains(choices(want), e.text(pointer)) {
+			if !slices.Contains(scalarStrings(want), e.text(pointer)) {
 				return true
 			}
 		}
@@ -113,10 +116,10 @@ func rulesFor(from *token.Issuer, e document, now int64) (rules []rule) {
 	})
 }
 
-// choices returns a JSON scalar, or a list of scalars, as strings.
-func choices(v any) (texts []string) {
+// scalarStrings returns a JSON scalar, or a list of scalars, as strings.
+func scalarStrings(v any) (texts []string) {
 	for _, one := range listOf(v) {
-		texts = append(texts, document{one}.text(""))
+		texts = append(texts, jsonDocument{one}.text(""))
 	}
 	return texts
 }
@@ -128,25 +131,25 @@ func listOf(v any) []any {
 	return []any{v}
 }
 
-func validMapping(w *token.Webhook) error {
+func validateMapping(w *token.Webhook) error {
 	switch {
-	case w.Provider != "" && mappings[w.Provider] == nil:
+	case w.Provider != "" && builtinMappings[w.Provider] == nil:
 		return errors.New(`provider: out of range: "clerk" or "supabase". Other providers need rules`)
 	case w.Provider != "" && len(w.Rules) > 0:
 		return errors.New("conflict: either provider or rules")
 	}
 	for n, r := range w.Rules {
-		if err := validRule(r); err != nil {
+		if err := validateRule(r); err != nil {
 			return fmt.Errorf("rule %d: %w", n+1, err)
 		}
 	}
 	return nil
 }
 
-func validRule(r rule) error {
+func validateRule(r rule) error {
 	pointers := []string{r.User + r.Session, cmp.Or(r.Time, "/")}
 	for pointer, want := range r.If {
-		if texts := choices(want); len(texts) == 0 || slices.Contains(texts, "") {
+		if texts := scalarStrings(want); len(texts) == 0 || slices.Contains(texts, "") {
 			return errors.New("if: malformed: want a string, a number, true or false, or a list of them")
 		}
 		pointers = append(pointers, pointer)
@@ -164,8 +167,9 @@ func validRule(r rule) error {
 	return nil
 }
 
-// webhook returns the revocations that an authenticated webhook asks for. The body is one event or a list of events.
-func webhook(
+// webhookLogout returns the revocations that an authenticated webhook asks for. The body is one event or a list of
+// events.
+func webhookLogout(
 	from *token.Issuer, body []byte, p *revocation.Policy, sent, now int64,
 ) (l service.ProviderLogout, err error) {
 	var all any
@@ -180,8 +184,8 @@ func webhook(
 		if _, ok := e.(map[string]any); !ok {
 			return l, refusal.Bad("body", "malformed", "", "an object, or a list of objects")
 		}
-		for _, r := range rulesFor(from, document{e}, now) {
-			one, err := endByRule(r, document{e}, from.Name, p, sent, now)
+		for _, r := range rulesFor(from, jsonDocument{e}, now) {
+			one, err := logoutByRule(r, jsonDocument{e}, from.Name, p, sent, now)
 			if err != nil {
 				return l, err
 			}
@@ -192,9 +196,9 @@ func webhook(
 	return l, nil
 }
 
-// endByRule returns the revocations that a rule derives from an event. sent is when the webhook was sent.
-func endByRule(
-	r rule, e document, issuer string, p *revocation.Policy, sent, now int64,
+// logoutByRule returns the revocations that a rule derives from an event. sent is when the webhook was sent.
+func logoutByRule(
+	r rule, e jsonDocument, issuer string, p *revocation.Policy, sent, now int64,
 ) (service.ProviderLogout, error) {
 	id := e.text(r.User + r.Session)
 	when, dated := e.time(r.Time)
@@ -207,24 +211,24 @@ func endByRule(
 		when = max(sent, now) + revocation.MaxAhead.Milliseconds()
 	case r.Time == "": // only built-in mappings have rules with neither Time nor Final
 		when = max(sent, now)
-	case !dated || when > now+maxAge.Milliseconds():
+	case !dated || when > now+maxMessageAge.Milliseconds():
 		const limit = "the time of the event, at most 5 min ahead: seconds, milliseconds, or RFC 3339"
 		return service.ProviderLogout{}, refusal.Bad(r.Time, "out_of_range", "", limit)
 	case r.Session != "":
-		return endSession(p, revocation.String(id), when, now, issuer)
+		return sessionLogout(p, revocation.String(id), when, now, issuer)
 	}
 
 	matches, err := userMatches(p, issuer, id)
-	return endUntil(service.ScopeUser, when, now, matches...), err
+	return cutoffLogout(service.ScopeUser, when, now, matches...), err
 }
 
-// document is a decoded JSON value whose members can be read by JSON pointer.
-type document struct{ value any }
+// jsonDocument is a decoded JSON value whose members can be read by JSON pointer.
+type jsonDocument struct{ value any }
 
 var unescape = strings.NewReplacer("~1", "/", "~0", "~")
 
 // text returns the string, number or boolean at a JSON pointer (RFC 6901) as a string. It returns "" for anything else.
-func (d document) text(pointer string) string {
+func (d jsonDocument) text(pointer string) string {
 	v := d.value
 	for _, name := range strings.Split(pointer, "/")[1:] {
 		members, _ := v.(map[string]any)
@@ -246,7 +250,7 @@ func (d document) text(pointer string) string {
 }
 
 // time returns the time at a pointer in Unix milliseconds.
-func (d document) time(pointer string) (ms int64, ok bool) {
+func (d jsonDocument) time(pointer string) (ms int64, ok bool) {
 	text := d.text(pointer)
 	if t, err := textfile.Time(text); err == nil {
 		return t.UnixMilli(), true

@@ -13,27 +13,28 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// maxAge is how far iat may be ahead of now, and how old a message without exp may be.
-const maxAge = 5 * time.Minute
+// maxMessageAge is how far iat may be ahead of now, and how old a message without exp may be.
+const maxMessageAge = 5 * time.Minute
 
-// object is a JSON object with case-sensitive names. Decoding into a struct would accept "EVENTS" for "events".
-type object map[string]json.RawMessage
+// jsonObject is a JSON object with case-sensitive names. Decoding into a struct would accept "EVENTS" for "events".
+type jsonObject map[string]json.RawMessage
 
 // issuedAt returns when a message was made, in Unix milliseconds.
-func issuedAt(claims object, now int64) (int64, error) {
-	issued, ok := instant(claims["iat"])
-	if !ok || issued > now+maxAge.Milliseconds() {
+func issuedAt(claims jsonObject, now int64) (int64, error) {
+	issued, ok := parseUnixSeconds(claims["iat"])
+	if !ok || issued > now+maxMessageAge.Milliseconds() {
 		return 0, refusal.Bad("iat", "out_of_range", "", "a time in seconds, at most 5 min ahead")
 	}
 	return issued, nil
 }
 
-// inForce is like issuedAt, but also refuses an expired message. Without exp, a message expires maxAge after its iat.
-func inForce(claims object, now int64) (int64, error) {
+// issuedAtIfUnexpired is like issuedAt, but also refuses an expired message. Without exp, a message expires
+// maxMessageAge after its iat.
+func issuedAtIfUnexpired(claims jsonObject, now int64) (int64, error) {
 	issued, err := issuedAt(claims, now)
-	ends, ok := instant(claims["exp"])
+	ends, ok := parseUnixSeconds(claims["exp"])
 	if claims["exp"] == nil {
-		ends, ok = issued+maxAge.Milliseconds(), true
+		ends, ok = issued+maxMessageAge.Milliseconds(), true
 	}
 
 	switch {
@@ -47,12 +48,12 @@ func inForce(claims object, now int64) (int64, error) {
 }
 
 // The accepted range of Unix seconds: the years 2000 to 5138. A number outside it is probably in another unit.
-const firstSecond, lastSecond = 946_684_800, 100_000_000_000
+const minUnixSeconds, maxUnixSeconds = 946_684_800, 100_000_000_000
 
-// instant parses Unix seconds, which some providers send as a string, and returns Unix milliseconds.
-func instant(b json.RawMessage) (ms int64, ok bool) {
+// parseUnixSeconds parses Unix seconds, which some providers send as a string, and returns Unix milliseconds.
+func parseUnixSeconds(b json.RawMessage) (ms int64, ok bool) {
 	seconds, err := strconv.ParseFloat(string(bytes.Trim(b, `"`)), 64)
-	if err != nil || !(seconds >= firstSecond && seconds < lastSecond) {
+	if err != nil || !(seconds >= minUnixSeconds && seconds < maxUnixSeconds) {
 		return 0, false
 	}
 	return int64(math.Floor(seconds * 1000)), true
@@ -60,15 +61,15 @@ func instant(b json.RawMessage) (ms int64, ok bool) {
 
 // eventTime is like instant, but also accepts milliseconds, which Okta and Clerk use for the time of an event.
 func eventTime(b json.RawMessage) (ms int64, ok bool) {
-	if ms, ok := instant(b); ok {
+	if ms, ok := parseUnixSeconds(b); ok {
 		return ms, true
 	}
 	ms, err := strconv.ParseInt(string(bytes.Trim(b, `"`)), 10, 64)
-	return ms, err == nil && ms >= firstSecond*1000 && ms < lastSecond*1000
+	return ms, err == nil && ms >= minUnixSeconds*1000 && ms < maxUnixSeconds*1000
 }
 
-// order returns the write request for r, marked as a logout that a provider has reported.
-func order(scope service.Scope, r revocation.Request) service.WriteRequest {
+// writeRequest returns the write request for r, marked as a logout that a provider has reported.
+func writeRequest(scope service.Scope, r revocation.Request) service.WriteRequest {
 	r.Reason, r.Reported = revocation.ReasonLogout, true
 	return service.WriteRequest{Request: r, Target: service.ByPrepared, Scope: scope}
 }
@@ -81,19 +82,19 @@ func cutoffAt(when, now int64) (cutoff int64, ahead bool) {
 	return min(cutoff, latest), cutoff > latest
 }
 
-// endUntil returns a logout of the matching tokens that were issued up to the time when, in Unix milliseconds.
-func endUntil(scope service.Scope, when, now int64, matches ...revocation.Match) (l service.ProviderLogout) {
+// cutoffLogout returns a logout of the matching tokens that were issued up to the time when, in Unix milliseconds.
+func cutoffLogout(scope service.Scope, when, now int64, matches ...revocation.Match) (l service.ProviderLogout) {
 	var r revocation.Request
 	r.IssuedBefore, l.ClockAhead = cutoffAt(when, now)
 	for _, r.Match = range matches {
-		l.Requests = append(l.Requests, order(scope, r))
+		l.Requests = append(l.Requests, writeRequest(scope, r))
 	}
 	return l
 }
 
-// endSession revokes a session's tokens that were issued up to the time when, for each issuer. Later tokens stay valid,
-// because providers reuse a session id for later logins.
-func endSession(
+// sessionLogout revokes a session's tokens that were issued up to the time when, for each issuer. Later tokens stay
+// valid, because providers reuse a session id for later logins.
+func sessionLogout(
 	p *revocation.Policy, id revocation.Value, when, now int64, issuers ...string,
 ) (service.ProviderLogout, error) {
 	l, err := denySession(p, id, issuers...)
@@ -114,7 +115,7 @@ func denySession(p *revocation.Policy, id revocation.Value, issuers ...string) (
 			return l, err
 		}
 		r := revocation.Request{Match: place.Match, Also: place.Also}
-		l.Requests = append(l.Requests, order(service.ScopeSession, r))
+		l.Requests = append(l.Requests, writeRequest(service.ScopeSession, r))
 	}
 	return l, nil
 }

@@ -13,7 +13,7 @@ func TestProofHeaders(t *testing.T) {
 		for _, name := range route.ProofHeaders {
 			h.Set(name, "x") // in canonical form, as net/http delivers it
 		}
-		seen := proofIn(h)
+		seen := authHeadersOf(h)
 		if len(seen) != len(route.ProofHeaders) || seen.Get("Unlisted-Signature") != "" {
 			t.Errorf("%s: the receiver sees %v, and a sidecar forwards %q", route.Path, seen, route.ProofHeaders)
 		}

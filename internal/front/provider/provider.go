@@ -45,12 +45,12 @@ var receivers = []receiver{
 	{SignalsPath, server.MaxForm, (*Front).readSignals, answerSignals},
 	{KeycloakPath + "/k_logout", server.MaxForm, (*Front).readAction, answerPlain},
 	{KeycloakPath + "/k_push_not_before", server.MaxForm, (*Front).readAction, answerPlain},
-	{WebhookPath, maxWebhook, (*Front).readWebhook, answerPlain},
+	{WebhookPath, maxWebhookBytes, (*Front).readWebhook, answerPlain},
 }
 
-// proofHeaders are the request headers that authenticate a message. A sidecar forwards only these to the node. A
+// authHeaders are the request headers that authenticate a message. A sidecar forwards only these to the node. A
 // [receiver] is given only these too, so that forgetting one here fails everywhere, not only behind a sidecar.
-var proofHeaders = func() []string {
+var authHeaders = func() []string {
 	names := []string{"Authorization"}
 	for _, scheme := range signatureSchemes {
 		names = append(names, scheme.id, scheme.timestamp, scheme.list)
@@ -58,10 +58,10 @@ var proofHeaders = func() []string {
 	return names
 }()
 
-// proofIn returns the [proofHeaders] of a request.
-func proofIn(h http.Header) http.Header {
+// authHeadersOf returns the [authHeaders] of a request.
+func authHeadersOf(h http.Header) http.Header {
 	proof := http.Header{}
-	for _, name := range proofHeaders {
+	for _, name := range authHeaders {
 		if values := h[name]; values != nil {
 			proof[name] = values
 		}
@@ -73,7 +73,7 @@ func proofIn(h http.Header) http.Header {
 type receiver struct {
 	path    string
 	maxBody int
-	// read verifies a message and returns the revocations that it asks for. h has only the [proofHeaders].
+	// read verifies a message and returns the revocations that it asks for. h has only the [authHeaders].
 	read func(f *Front, ctx context.Context, h http.Header, body []byte) (service.ProviderLogout, error)
 	// answer tells the provider the result. err is nil if the logout was carried out.
 	answer func(w http.ResponseWriter, err error)
@@ -99,7 +99,7 @@ func New(c *service.Checker, w *service.Writer, clock func() time.Time, log hclo
 func (f *Front) Routes() (routes []server.Route) {
 	for _, r := range receivers {
 		routes = append(routes, server.Route{
-			Path: r.path, Method: http.MethodPost, Open: server.Signed, ProofHeaders: proofHeaders,
+			Path: r.path, Method: http.MethodPost, Open: server.Signed, ProofHeaders: authHeaders,
 			MaxBody: r.maxBody, Detached: true, Audit: r.path, Handler: f.handler(r),
 		})
 	}
@@ -114,7 +114,7 @@ func (f *Front) handler(kind receiver) http.HandlerFunc {
 		var l service.ProviderLogout
 		body, err := req.Body.Text(r.ContentLength)
 		if err == nil {
-			l, err = kind.read(f, ctx, proofIn(r.Header), body)
+			l, err = kind.read(f, ctx, authHeadersOf(r.Header), body)
 		}
 		if l.Issuer != nil {
 			req.Caller = access.Issuer(l.Issuer.Name)
@@ -127,7 +127,7 @@ func (f *Front) handler(kind receiver) http.HandlerFunc {
 			err = f.applyLogout(ctx, req.Call, l, w.Header())
 		}
 		if req.Done(err) != nil {
-			f.refused(err)
+			f.recordFailure(err)
 		}
 
 		if errors.Is(err, refusal.ErrOverload) { // unlike other 503 responses, this one says which limit was reached
@@ -144,9 +144,9 @@ func (f *Front) write(
 	ctx context.Context, by service.Call, l service.ProviderLogout, h http.Header,
 ) ([]service.Result, error) {
 	var all []service.Result
-	for orders := range slices.Chunk(l.Requests, service.MaxWrites) {
+	for requests := range slices.Chunk(l.Requests, service.MaxWrites) {
 		// A late logout is better than a lost one, so the write waits for the rate limit instead of failing.
-		results, receipt, err := f.writer.WriteWithoutCredential(ctx, by, orders,
+		results, receipt, err := f.writer.WriteWithoutCredential(ctx, by, requests,
 			service.Options{WaitForRateLimit: true})
 		if receipt.After != "" {
 			h.Add(server.HeaderAfter, receipt.After)
@@ -182,12 +182,12 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Prov
 	from := 0
 	for _, to := range append(l.EventEndIndexes, len(all)) {
 		if to > from {
-			miss = cmp.Or(miss, missed(l.Requests[from:to], all[from:to]))
+			miss = cmp.Or(miss, checkMatchesTokens(l.Requests[from:to], all[from:to]))
 		}
 		from = to
 	}
-	if unnamed := errors.Is(miss, errUnnamed); unnamed || onlySessions(l.Requests) {
-		f.namesSessions(l, !unnamed)
+	if unnamed := errors.Is(miss, errSessionMatchesNoToken); unnamed || onlySessions(l.Requests) {
+		f.recordSessionSupport(l, !unnamed)
 	}
 
 	switch {
@@ -196,42 +196,44 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Prov
 	case l.ClockAhead:
 		return service.ErrClockAhead
 	}
-	f.done(l, all)
+	f.recordSuccess(l, all)
 	return nil
 }
 
-// missed returns an error if all revocations of an event seem to match no token, as judged by [mayMiss].
-func missed(orders []service.WriteRequest, results []service.Result) error {
-	if slices.ContainsFunc(results, func(r service.Result) bool { return !mayMiss(r) }) {
+// checkMatchesTokens returns an error if all revocations of an event seem to match no token, as judged by
+// [mayMatchNoToken].
+func checkMatchesTokens(requests []service.WriteRequest, results []service.Result) error {
+	if slices.ContainsFunc(results, func(r service.Result) bool { return !mayMatchNoToken(r) }) {
 		return nil
 	}
-	return missError(orders)
+	return noMatchError(requests)
 }
 
-func missError(orders []service.WriteRequest) error {
-	if onlySessions(orders) {
-		return errUnnamed
+func noMatchError(requests []service.WriteRequest) error {
+	if onlySessions(requests) {
+		return errSessionMatchesNoToken
 	}
-	return errUnseen
+	return errUserMatchesNoToken
 }
 
-func onlySessions(orders []service.WriteRequest) bool {
-	return !slices.ContainsFunc(orders, func(o service.WriteRequest) bool { return o.Scope != service.ScopeSession })
+func onlySessions(requests []service.WriteRequest) bool {
+	return !slices.ContainsFunc(requests, func(o service.WriteRequest) bool { return o.Scope != service.ScopeSession })
 }
 
 var (
-	errUnseen = refusal.Bad("user", "not_allowed", "",
+	errUserMatchesNoToken = refusal.Bad("user", "not_allowed", "",
 		"the user is named in a way that no access token has which this node has seen; the logout is stored anyway")
-	errUnnamed = refusal.Bad("sid", "not_allowed", "",
+	errSessionMatchesNoToken = refusal.Bad("sid", "not_allowed", "",
 		"no token that this node has seen names a session in this way; the logout is stored anyway")
 )
 
-// mayMiss reports whether a revocation uses a claim, or a format of its value, that the node has seen in no token.
-func mayMiss(r service.Result) bool {
-	return slices.ContainsFunc(r.Notes(), saysMiss)
+// mayMatchNoToken reports whether a revocation uses a claim, or a format of its value, that the node has seen in no
+// token.
+func mayMatchNoToken(r service.Result) bool {
+	return slices.ContainsFunc(r.Notes(), isNoMatchNote)
 }
 
-func saysMiss(n revocation.Note) bool {
+func isNoMatchNote(n revocation.Note) bool {
 	return n.Void() || n.Kind == revocation.NoteClaimNotSeen || n.Kind == revocation.NoteFormNotSeen
 }
 
@@ -248,9 +250,10 @@ func classify(err error) (status int, why string) {
 		return http.StatusServiceUnavailable, errLookup.Error()
 	case !r.Final():
 		return http.StatusServiceUnavailable, why
-	case errors.Is(err, errAddress):
+	case errors.Is(err, errWrongAudience):
 		return http.StatusForbidden, why
-	case errors.Is(err, errSubject), errors.Is(err, errUnseen), errors.Is(err, errUnnamed), r.Kind == "lockout":
+	case errors.Is(err, errSubject), errors.Is(err, errUserMatchesNoToken), errors.Is(err, errSessionMatchesNoToken),
+		r.Kind == "lockout":
 		return http.StatusUnprocessableEntity, why
 	case errors.Is(err, errWebhookSecret), errors.Is(err, errWebhookTime):
 		return http.StatusUnauthorized, why

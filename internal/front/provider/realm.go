@@ -19,44 +19,44 @@ type realm struct {
 	issuer      *token.Issuer
 	api         *adminAPI
 	refetchKeys func()
-	revokeAhead func([]target) // revokes on a best-effort basis; the targets are revoked again once they are resolved
+	revokeEarly func([]target) // revokes on a best-effort basis; the targets are revoked again once they are resolved
 
-	settings   eventSettings
-	failing    bool             // the last poll could not read everything
-	pending    []*realmEvent    // the events that were read and not yet applied
-	created    map[string]int64 // when new users were created, by id
-	incomplete int64            // user events up to this time may have been deleted, or not saved
-	probed     int64            // when [realm.probeTypes] last queried Keycloak
-	unresolved int64            // the time of the latest event whose sessions may be missing from the saved logins
-	allEnded   int64            // all tokens issued up to this time have expired or are revoked
+	settings         eventSettings
+	failing          bool             // the last poll could not read everything
+	pending          []*realmEvent    // the events that were read and not yet applied
+	userCreatedAt    map[string]int64 // when new users were created, by id
+	incompleteUntil  int64            // user events up to this time may have been deleted, or not saved
+	probedAt         int64            // when [realm.probeTypes] last queried Keycloak
+	lastUnresolvedAt int64            // time of the last event whose sessions may be missing from the saved logins
+	allInvalidUntil  int64            // all tokens issued up to this time have expired or are revoked
 
 	// The state of the current poll.
-	now     int64                   // when the poll began, in Unix milliseconds
-	early   bool                    // an event was postponed with [errEarly]
-	stalled bool                    // a lookup has timed out, so further lookups fail at once
-	listed  bool                    // the list of clients was requested
-	listErr error                   // the error from requesting the list of clients
-	byType  map[string][]realmEvent // caches the results of [realm.latest] by event type
+	now            int64                   // when the poll began, in Unix milliseconds
+	hasPostponed   bool                    // an event was postponed with [errTooEarly]
+	lookupTimedOut bool                    // a lookup has timed out, so further lookups fail at once
+	clientsListed  bool                    // the list of clients was requested
+	listErr        error                   // the error from requesting the list of clients
+	eventsByType   map[string][]realmEvent // caches the results of [realm.latestEvents] by event type
 }
 
 func newRealm(i *token.Issuer, s realmState) *realm {
 	if s.Clients == nil {
 		s.Clients = map[string]string{}
 	}
-	return &realm{realmState: s, issuer: i, api: newAdminAPI(i), created: map[string]int64{}}
+	return &realm{realmState: s, issuer: i, api: newAdminAPI(i), userCreatedAt: map[string]int64{}}
 }
 
 // poll queues the new events that may concern a token of this lifetime. An error means that events are being missed.
 func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) error {
-	started, oldest := r.Admin.seen == nil, now-lifetime.Milliseconds()
-	resumed := started || r.failing
+	firstPoll, oldest := r.Admin.seen == nil, now-lifetime.Milliseconds()
+	resumed := firstPoll || r.failing
 	if r.failing {
-		r.Admin.following, r.User.following = false, false
+		r.Admin.lastPollOK, r.User.lastPollOK = false, false
 	}
 
 	// Reset the state of the poll. It counts as failed until both feeds have been read.
-	r.now, r.listed, r.byType, r.failing = now, false, map[string][]realmEvent{}, true
-	r.early, r.stalled, r.allEnded = false, false, max(r.allEnded, oldest)
+	r.now, r.clientsListed, r.eventsByType, r.failing = now, false, map[string][]realmEvent{}, true
+	r.hasPostponed, r.lookupTimedOut, r.allInvalidUntil = false, false, max(r.allInvalidUntil, oldest)
 	if r.Gap.To < oldest {
 		r.Gap = gap{}
 	}
@@ -64,17 +64,17 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 	// Check that the realm saves the needed events. A period in which it did not is recorded as a gap.
 	settings := eventSettings{
 		AdminEventsEnabled: new(false), AdminEventsDetailsEnabled: new(false), EventsEnabled: new(false),
-		lacking: r.settings.lacking,
+		unsupportedTypes: r.settings.unsupportedTypes,
 	}
 	if err := r.api.get(ctx, "/events/config", &settings); err != nil {
 		return err
 	}
 	r.settings, r.User.Retention = settings, settings.EventsExpiration*1000
-	off := settings.check()
-	if off != nil || r.Off {
-		r.Gap.add(cmp.Or(r.Admin.Read, now), now, gapOff)
+	settingsErr := settings.check()
+	if settingsErr != nil || r.Off {
+		r.Gap.add(cmp.Or(r.Admin.Read, now), now, gapNotSaved)
 	}
-	r.Off = off != nil
+	r.Off = settingsErr != nil
 
 	// Read the admin events.
 	before := r.Admin
@@ -83,27 +83,28 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 		return err
 	}
 	for _, e := range slices.Backward(events) {
-		r.remember(e)
+		r.trackAdminEvent(e)
 		// Saving may have been switched off and on again since the last poll. Only the admin events reveal that gap.
 		route, _, _ := e.route()
-		wrong := changesSettings(route) && (!e.Representation.saved || e.Representation.check() != nil)
+		wrong := changesSettings(route) && (!e.Representation.present || e.Representation.check() != nil)
 		if wrong && before.Read != 0 && e.Time > before.Newest {
-			r.Gap.add(min(e.Time, now), now, gapOff)
+			r.Gap.add(min(e.Time, now), now, gapNotSaved)
 		}
 	}
-	maps.DeleteFunc(r.created, func(_ string, at int64) bool { return now-at > newUser.Milliseconds() })
-	if started {
+	maps.DeleteFunc(r.userCreatedAt, func(_ string, at int64) bool { return now-at > signUpWindow.Milliseconds() })
+	if firstPoll {
 		r.listClients(ctx)
 	}
 
 	// Read the user events, of those types that Keycloak knows and saves.
 	r.probeTypes(ctx, resumed)
-	unsaved := func(name string) bool { return !r.settings.saves(name) || r.settings.lacks(name) }
-	if types := slices.DeleteFunc(slices.Concat(neededTypes, usualTypes, optionalTypes), unsaved); len(types) > 0 {
+	unsaved := func(name string) bool { return !r.settings.saves(name) || r.settings.isUnsupported(name) }
+	if types := slices.DeleteFunc(slices.Concat(requiredEventTypes, defaultEventTypes, optionalEventTypes),
+		unsaved); len(types) > 0 {
 		_, err = r.readFeed(ctx, &r.User, "/events?type="+strings.Join(types, "&type=")+"&", oldest)
 	}
 	r.failing = err != nil
-	return cmp.Or(err, off)
+	return cmp.Or(err, settingsErr)
 }
 
 // readFeed puts the new events of a feed at the head of the queue, so that they do not wait for a backlog.
@@ -112,16 +113,16 @@ func (r *realm) readFeed(ctx context.Context, f *feed, query string, oldest int6
 	events, lost, err := f.read(ctx, r.api, query, oldest, r.now)
 	if lost {
 		r.Gap.add(from, r.now, gapDeleted)
-		r.incomplete = max(r.incomplete, r.now)
+		r.incompleteUntil = max(r.incompleteUntil, r.now)
 
 	}
 	if len(events) > 0 {
 		r.pending = slices.Concat(events, r.pending)
 		slices.SortStableFunc(r.pending, func(a, b *realmEvent) int {
 			switch {
-			case a.begun == b.begun:
+			case a.partlyApplied == b.partlyApplied:
 				return cmp.Compare(b.Time, a.Time)
-			case a.begun:
+			case a.partlyApplied:
 				return 1
 			}
 			return -1
@@ -134,17 +135,17 @@ func changesSettings(route string) bool {
 	return route == "UPDATE REALM " || route == "UPDATE REALM events/config"
 }
 
-// remember records the new users, client names and settings changes that an admin event reports, and annotates the
-// event with what earlier ones have reported. It must be called for the oldest event first.
-func (r *realm) remember(e *realmEvent) {
+// trackAdminEvent records the new users, client names and settings changes that an admin event reports, and annotates
+// the event with what earlier ones have reported. It must be called for the oldest event first.
+func (r *realm) trackAdminEvent(e *realmEvent) {
 	sent := &e.Representation
 	switch route, id, _ := e.route(); {
 	case route == "CREATE USER users/*":
-		r.created[id] = e.Time
-	case strings.Contains(route, "users/*") && e.Time-r.created[id] <= newUser.Milliseconds():
-		e.created = r.created[id]
+		r.userCreatedAt[id] = e.Time
+	case strings.Contains(route, "users/*") && e.Time-r.userCreatedAt[id] <= signUpWindow.Milliseconds():
+		e.userCreatedAt = r.userCreatedAt[id]
 	case changesSettings(route):
-		r.incomplete = max(r.incomplete, e.Time)
+		r.incompleteUntil = max(r.incompleteUntil, e.Time)
 	case e.ResourceType == "COMPONENT": // the changed component may be a signing key
 		r.refetchKeys()
 	case strings.HasSuffix(route, " clients/*") && (e.ResourceType == "CLIENT" || e.ResourceType == "REALM"):
@@ -160,42 +161,43 @@ func (r *realm) remember(e *realmEvent) {
 	}
 }
 
-// maxRound is the most events that are applied between two polls.
-const maxRound = 500
+// maxEventsPerRound is the most events that are applied between two polls.
+const maxEventsPerRound = 500
 
 // apply passes the targets of pending events to revoke, with the error of [realm.resolve]. If revoke returns false,
 // the event stays pending. apply reports whether it should be called again without a pause.
 func (r *realm) apply(ctx context.Context, revoke func([]target, error) bool) (more bool) {
-	round := slices.Clone(r.pending[:min(len(r.pending), maxRound)])
+	round := slices.Clone(r.pending[:min(len(r.pending), maxEventsPerRound)])
 	clear(r.pending[:len(round)]) // otherwise the queue's array would keep these events from being collected
 	r.pending = r.pending[len(round):]
 	more = len(r.pending) > 0
 
-	turn, cancel := context.WithTimeout(ctx, pollEvery)
+	turn, cancel := context.WithTimeout(ctx, pollInterval)
 	defer cancel()
 	for ; len(round) > 0; round = round[1:] {
 		e := round[0]
-		if e.begun && turn.Err() != nil && !r.stalled { // new events must not wait for the lookups of a backlog
+		// New events must not wait for the lookups of a backlog.
+		if e.partlyApplied && turn.Err() != nil && !r.lookupTimedOut {
 			r.pending, more = append(r.pending, e), true
 			continue
 		}
 
 		list, err := r.resolve(ctx, e)
-		if errors.Is(err, errBegun) {
+		if errors.Is(err, errPartlyApplied) {
 			round = append(round, e)
 			continue
 		}
 
-		early := errors.Is(err, errEarly)
+		early := errors.Is(err, errTooEarly)
 		if early || ctx.Err() != nil || (len(list) > 0 || err != nil) && !revoke(list, err) {
-			r.pending, r.early, more = append(r.pending, e), r.early || early, false
+			r.pending, r.hasPostponed, more = append(r.pending, e), r.hasPostponed || early, false
 			continue
 		}
 
 		// A cutoff for the whole realm also ends the tokens that lost events would have ended.
 		if at := slices.IndexFunc(list, func(t target) bool { return t == target{until: t.until} }); at >= 0 {
-			r.allEnded = max(r.allEnded, list[at].until+999)
-			if r.allEnded >= r.Gap.To {
+			r.allInvalidUntil = max(r.allInvalidUntil, list[at].until+999)
+			if r.allInvalidUntil >= r.Gap.To {
 				r.Gap = gap{}
 			}
 		}
@@ -203,10 +205,11 @@ func (r *realm) apply(ctx context.Context, revoke func([]target, error) bool) (m
 	return more
 }
 
-// link returns the realm's status after a poll, for the node's health conditions.
-func (r *realm) link() link {
-	return link{
-		gap: r.Gap, unsaved: r.settings.unsaved(), old: r.settings.lacks(sessionDeleted) && !r.failing,
-		unresolved: r.unresolved > r.allEnded,
+// status returns the realm's status after a poll, for the node's health conditions.
+func (r *realm) status() sourceStatus {
+	return sourceStatus{
+		gap: r.Gap, unsavedTypes: r.settings.unsavedTypes(),
+		oldKeycloak:   r.settings.isUnsupported(sessionDeleted) && !r.failing,
+		loginsMissing: r.lastUnresolvedAt > r.allInvalidUntil,
 	}
 }

@@ -11,16 +11,19 @@ import (
 // eventSettings says which events a realm saves. In an update, nil means unchanged.
 type eventSettings struct {
 	AdminEventsEnabled, AdminEventsDetailsEnabled, EventsEnabled *bool
-	EnabledEventTypes                                            []string // if empty, Keycloak's default types are saved
-	EventsExpiration                                             int64    // how many seconds user events are kept; 0 means forever
 
-	lacking []string // the event types that this version of Keycloak does not know; see [realm.probeTypes]
+	EnabledEventTypes []string // if empty, Keycloak's default types are saved
+	EventsExpiration  int64    // how many seconds user events are kept; 0 means forever
+
+	unsupportedTypes []string // the event types that this version of Keycloak does not know; see [realm.probeTypes]
 }
 
-func (s *eventSettings) lacks(userEvent string) bool { return slices.Contains(s.lacking, userEvent) }
+func (s *eventSettings) isUnsupported(userEvent string) bool {
+	return slices.Contains(s.unsupportedTypes, userEvent)
+}
 
 func (s *eventSettings) saves(userEvent string) bool {
-	byDefault := len(s.EnabledEventTypes) == 0 && !slices.Contains(optionalTypes, userEvent)
+	byDefault := len(s.EnabledEventTypes) == 0 && !slices.Contains(optionalEventTypes, userEvent)
 	return !isFalse(s.EventsEnabled) && (byDefault || slices.Contains(s.EnabledEventTypes, userEvent))
 }
 
@@ -32,7 +35,7 @@ var (
 // check returns an error if the realm does not save all events that are needed. That would otherwise look like a realm
 // in which nothing happens.
 func (s *eventSettings) check() error {
-	missing := slices.DeleteFunc(slices.Clone(neededTypes), s.saves)
+	missing := slices.DeleteFunc(slices.Clone(requiredEventTypes), s.saves)
 	switch {
 	case isFalse(s.AdminEventsEnabled), isFalse(s.AdminEventsDetailsEnabled):
 		return errAdminEventsOff
@@ -44,9 +47,10 @@ func (s *eventSettings) check() error {
 	return nil
 }
 
-// unsaved lists the useful, but not required, types of user events that Keycloak knows and the realm does not save.
-func (s *eventSettings) unsaved() string {
-	types := slices.DeleteFunc(slices.Concat(usualTypes, optionalTypes, lookupTypes), s.lacks)
+// unsavedTypes lists the useful, but not required, types of user events that Keycloak knows and the realm does not
+// save.
+func (s *eventSettings) unsavedTypes() string {
+	types := slices.DeleteFunc(slices.Concat(defaultEventTypes, optionalEventTypes, lookupTypes), s.isUnsupported)
 	return strings.Join(slices.DeleteFunc(types, s.saves), ", ")
 }
 
@@ -54,20 +58,21 @@ func (s *eventSettings) unsaved() string {
 // fails. Keycloak logs that as an error, so a probe is repeated only after a start or a failure, or while the realm
 // lists a type that was lacking.
 func (r *realm) probeTypes(ctx context.Context, resumed bool) {
-	if !resumed && (!elapsed(r.probed, r.now) || !slices.ContainsFunc(r.settings.lacking, r.settings.saves)) {
+	if !resumed && (!eventDelayPassed(r.probedAt, r.now) ||
+		!slices.ContainsFunc(r.settings.unsupportedTypes, r.settings.saves)) {
 		return
 	}
 
 	var lacking []string
-	for _, name := range recentTypes {
+	for _, name := range newerEventTypes {
 		// A date in the future keeps the query cheap. Keycloak answers an unknown type with 500, but any error status
 		// counts, because a proxy may change it.
 		err := r.api.get(ctx, "/events?max=1&dateFrom=2999-01-01&type="+name, new([]struct{}))
 		if errors.As(err, new(statusError)) {
 			lacking = append(lacking, name)
-		} else if r.settings.lacks(name) { // the type has become available, so read its past events too
+		} else if r.settings.isUnsupported(name) { // the type has become available, so read its past events too
 			r.User.rewind()
 		}
 	}
-	r.settings.lacking, r.probed = lacking, r.now
+	r.settings.unsupportedTypes, r.probedAt = lacking, r.now
 }

@@ -33,8 +33,8 @@ type gap struct {
 
 // The causes of a gap.
 const (
-	gapOff     = "the realm did not save them"
-	gapDeleted = "they expired or were cleared before this node could read them"
+	gapNotSaved = "the realm did not save them"
+	gapDeleted  = "they expired or were cleared before this node could read them"
 )
 
 func (g *gap) add(from, to int64, why string) {

@@ -131,7 +131,7 @@ func newWatcher(t *testing.T, secret string) *watcher {
 	w := &watcher{now: noon.UnixMilli(), issuer: i}
 	w.fakeRealm = &fakeRealm{meanwhile: func() {}, settings: map[string]any{
 		"adminEventsEnabled": true, "adminEventsDetailsEnabled": true, "eventsEnabled": true,
-		"enabledEventTypes": slices.Concat(neededTypes, usualTypes, optionalTypes, lookupTypes),
+		"enabledEventTypes": slices.Concat(requiredEventTypes, defaultEventTypes, optionalEventTypes, lookupTypes),
 	}}
 	w.lifetime = 24 * time.Hour
 	w.start(realmState{})
@@ -141,7 +141,7 @@ func newWatcher(t *testing.T, secret string) *watcher {
 func (w *watcher) start(s realmState) {
 	w.r = newRealm(w.issuer, s)
 	w.r.api.client.Transport, w.r.refetchKeys = w.fakeRealm, func() {}
-	w.r.revokeAhead = func([]target) {}
+	w.r.revokeEarly = func([]target) {}
 }
 
 // restart passes the state through JSON, as its file does.
@@ -159,7 +159,7 @@ func (w *watcher) step(t *testing.T, d time.Duration) (all []target, err error) 
 	for w.r.apply(t.Context(), func(list []target, unclear error) bool {
 		all, err = append(all, list...), errors.Join(err, unclear)
 		return true
-	}) || w.r.early && len(w.r.pending) > 0 {
+	}) || w.r.hasPostponed && len(w.r.pending) > 0 {
 	}
 	return all, err
 }
@@ -198,17 +198,17 @@ func TestAdminEvents(t *testing.T) {
 		{"UPDATE USER scim/v3/Users/u", `{"active":false}`, errUnknownEvent.Error()},
 		{"ACTION USER users/u/suspend", "", errUnknownEvent.Error()},
 		{"DELETE USER_SESSION users/u/sessions/s", "", errUnknownEvent.Error()},
-		{"UPDATE CLIENT clients/c", `{"enabled":false}`, errWhichClient.Error()},
-		{"UPDATE ORGANIZATION organizations/o", `{"enabled":false}`, errWhichUsers.Error()},
-		{"DELETE ORGANIZATION organizations/o", "", errWhichUsers.Error()},
+		{"UPDATE CLIENT clients/c", `{"enabled":false}`, errUnknownClient.Error()},
+		{"UPDATE ORGANIZATION organizations/o", `{"enabled":false}`, errUnknownUsers.Error()},
+		{"DELETE ORGANIZATION organizations/o", "", errUnknownUsers.Error()},
 		{
 			"UPDATE COMPONENT components/c",
 			`{"providerType":"org.keycloak.storage.UserStorageProvider","config":{"enabled":["false"]}}`,
-			errWhichUsers.Error(),
+			errUnknownUsers.Error(),
 		},
-		{"DELETE REALM_ROLE roles-by-id/r/composites", `[{"name":"offline_access"}]`, errWhichOffline.Error()},
-		{"DELETE REALM_ROLE roles/offline_access", `{"name":"offline_access"}`, errWhichOffline.Error()},
-		{"DELETE IDENTITY_PROVIDER identity-provider/instances/up", "", errWhichBrokered.Error()},
+		{"DELETE REALM_ROLE roles-by-id/r/composites", `[{"name":"offline_access"}]`, errUnknownOfflineSessions.Error()},
+		{"DELETE REALM_ROLE roles/offline_access", `{"name":"offline_access"}`, errUnknownOfflineSessions.Error()},
+		{"DELETE IDENTITY_PROVIDER identity-provider/instances/up", "", errUnknownBrokeredSessions.Error()},
 
 		{"UPDATE REALM ", `{"realm":"shop","notBefore":0}`, ""},
 		{"UPDATE REALM events/config", `{"enabled":false}`, ""},
@@ -252,27 +252,27 @@ func TestEventsThatNeedLogins(t *testing.T) {
 		event, sent, want string
 		err               error
 	}{
-		{"DELETE IDENTITY_PROVIDER identity-provider/instances/up", "", "session:brokered; ", errWhichBrokered},
-		{"DELETE IDENTITY_PROVIDER identity-provider/instances/other", "", "", errWhichBrokered},
+		{"DELETE IDENTITY_PROVIDER identity-provider/instances/up", "", "session:brokered; ", errUnknownBrokeredSessions},
+		{"DELETE IDENTITY_PROVIDER identity-provider/instances/other", "", "", errUnknownBrokeredSessions},
 		{"UPDATE REALM ", `{"rememberMe":false}`, "session:remembered; ", nil},
 		{"UPDATE REALM ", `{"rememberMe":true}`, "", nil},
 		{"DELETE GROUP_MEMBERSHIP users/ann/groups/g", `{"name":"staff"}`, ann, nil},
 		{"DELETE GROUP_MEMBERSHIP users/cy/groups/g", `{"name":"staff"}`, "", nil},
 		{"DELETE REALM_ROLE_MAPPING users/bob/role-mappings/realm", `[{"name":"staff"}]`, bob, nil},
 		{"DELETE CLIENT_ROLE_MAPPING users/bob/role-mappings/clients/c", `[{"name":"staff"}]`, bob, nil},
-		{"DELETE CLIENT_SCOPE_CLIENT_MAPPING clients/c/optional-client-scopes/s", "", ann, errWhichOffline},
-		{"DELETE REALM_ROLE ui-ext/role-mapping-delete/roles/r", "", bob + ann, errWhichOffline},
-		{"DELETE CLIENT_ROLE ui-ext/role-mapping-delete/roles/r", "", bob + ann, errWhichOffline},
+		{"DELETE CLIENT_SCOPE_CLIENT_MAPPING clients/c/optional-client-scopes/s", "", ann, errUnknownOfflineSessions},
+		{"DELETE REALM_ROLE ui-ext/role-mapping-delete/roles/r", "", bob + ann, errUnknownOfflineSessions},
+		{"DELETE CLIENT_ROLE ui-ext/role-mapping-delete/roles/r", "", bob + ann, errUnknownOfflineSessions},
 		{"DELETE CLIENT_ROLE_MAPPING ui-ext/role-mapping-delete/users/bob", `[{"name":"staff"}]`, bob, nil},
 		{
 			"DELETE REALM_ROLE_MAPPING groups/g/role-mappings/realm", `[{"name":"offline_access"}]`,
-			bob + ann, errWhichOffline,
+			bob + ann, errUnknownOfflineSessions,
 		},
-		{"DELETE REALM_ROLE_MAPPING ui-ext/role-mapping-delete/groups/g", "", "", errWhichOffline},
-		{"DELETE REALM_ROLE roles-by-id/r", "", "", errWhichOffline},
-		{"DELETE GROUP groups/g", `{"name":"staff"}`, "", errWhichOffline},
-		{"DELETE CLIENT_SCOPE client-scopes/s", "", "", errWhichOffline},
-		{"UPDATE REALM groups/g", `{"name":"staff"}`, "", errWhichOffline},
+		{"DELETE REALM_ROLE_MAPPING ui-ext/role-mapping-delete/groups/g", "", "", errUnknownOfflineSessions},
+		{"DELETE REALM_ROLE roles-by-id/r", "", "", errUnknownOfflineSessions},
+		{"DELETE GROUP groups/g", `{"name":"staff"}`, "", errUnknownOfflineSessions},
+		{"DELETE CLIENT_SCOPE client-scopes/s", "", "", errUnknownOfflineSessions},
+		{"UPDATE REALM groups/g", `{"name":"staff"}`, "", errUnknownOfflineSessions},
 		{"DELETE GROUP default-groups/g", "", "", nil},
 		{"UPDATE CLIENT clients/c", `{"serviceAccountsEnabled":false}`, "user:former; ", nil},
 	} {
@@ -316,8 +316,8 @@ func describeTargets(list []target) (text string) {
 func TestClientListFails(t *testing.T) {
 	t.Parallel()
 	for event, final := range map[string]error{
-		"DELETE CLIENT clients/c": errWhichClient,
-		"DELETE CLIENT_SCOPE_CLIENT_MAPPING clients/c/optional-client-scopes/s": errWhichOffline,
+		"DELETE CLIENT clients/c": errUnknownClient,
+		"DELETE CLIENT_SCOPE_CLIENT_MAPPING clients/c/optional-client-scopes/s": errUnknownOfflineSessions,
 	} {
 		for status, want := range map[int]error{
 			401: errLookup, 429: errLookup, 500: errLookup, 503: errLookup, 403: final, 404: final,
@@ -354,7 +354,7 @@ func TestReusedCode(t *testing.T) {
 func TestUserEventsThatEndNothing(t *testing.T) {
 	t.Parallel()
 	w := newWatcher(t, "right")
-	for _, name := range slices.Concat(neededTypes, usualTypes, optionalTypes) {
+	for _, name := range slices.Concat(requiredEventTypes, defaultEventTypes, optionalEventTypes) {
 		w.add(fmt.Sprintf(`{"time":%d,"type":%q}`, w.now, name))
 	}
 	for _, rest := range []string{
@@ -387,8 +387,8 @@ func TestFirstPassword(t *testing.T) {
 		{"a login at the same time", event("LOGIN", 0, ""), true},
 		{"an impersonation", event("IMPERSONATE", -1, ""), true},
 		{"the creation is not known", func(w *watcher) { w.admin = nil }, true},
-		{"an old user", func(w *watcher) { w.now += newUser.Milliseconds() }, true},
-		{"logins are not saved", func(w *watcher) { w.settings["enabledEventTypes"] = neededTypes }, true},
+		{"an old user", func(w *watcher) { w.now += signUpWindow.Milliseconds() }, true},
+		{"logins are not saved", func(w *watcher) { w.settings["enabledEventTypes"] = requiredEventTypes }, true},
 		{"user events are off", func(w *watcher) { w.settings["eventsEnabled"] = false }, true},
 		{"they may have been off", func(w *watcher) { w.change(w.now-1, "UPDATE REALM events/config", "{}") }, true},
 		{"they may have expired", func(w *watcher) { w.settings["eventsExpiration"] = 5 }, true},
@@ -419,14 +419,14 @@ func TestPoll(t *testing.T) {
 			}
 		}
 		add(250, time.Hour)
-		w.meanwhile = func() { add(random.IntN(3), settle/2) }
+		w.meanwhile = func() { add(random.IntN(3), maxEventDelay/2) }
 		applied, calm := map[string]int{}, false
 		for round := range 40 {
 			calm = round >= 30
 			if calm {
 				w.meanwhile, w.served = func() {}, 0
 			} else if random.IntN(10) == 0 {
-				add(100, settle/2)
+				add(100, maxEventDelay/2)
 				w.logins++
 			}
 			if err := w.r.poll(t.Context(), w.now, w.lifetime); err != nil {
@@ -439,14 +439,14 @@ func TestPoll(t *testing.T) {
 				applied[list[0].user]++
 				return true
 			})
-			w.now += settle.Milliseconds() / 3
+			w.now += maxEventDelay.Milliseconds() / 3
 		}
 		for n := range w.admin {
 			if times := applied[fmt.Sprint(n)]; times != 1 {
 				t.Fatalf("seed %d: event %d was carried out %d times", seed, n, times)
 			}
 		}
-		if w.served != firstPage || len(w.r.Admin.seen) > 1 {
+		if w.served != firstPageSize || len(w.r.Admin.seen) > 1 {
 			t.Errorf("seed %d: a poll without news reads %d events, and %d are remembered",
 				seed, w.served, len(w.r.Admin.seen))
 		}
@@ -462,10 +462,10 @@ func TestBacklogIsReadOnce(t *testing.T) {
 	}
 	applied := 0
 	for range polls {
-		list, _ := w.step(t, pollEvery)
+		list, _ := w.step(t, pollInterval)
 		applied += len(list)
 	}
-	if applied != backlog || w.served > backlog*11/10+polls*firstPage {
+	if applied != backlog || w.served > backlog*11/10+polls*firstPageSize {
 		t.Errorf("%d events were applied, and %d read", applied, w.served)
 	}
 }
@@ -490,7 +490,7 @@ func TestPollSaysWhatIsWrong(t *testing.T) {
 			t.Errorf("%s: %v", setting, err)
 		}
 		w.settings[setting] = right
-		if _, err := w.step(t, pollEvery); err != nil || w.r.Gap != (gap{noon.UnixMilli(), w.now, gapOff}) {
+		if _, err := w.step(t, pollInterval); err != nil || w.r.Gap != (gap{noon.UnixMilli(), w.now, gapNotSaved}) {
 			t.Errorf("%s is right again: %v, and the gap is %v", setting, err, w.r.Gap)
 		}
 	}
@@ -499,7 +499,7 @@ func TestPollSaysWhatIsWrong(t *testing.T) {
 // The status names every type of event that is of use and is not saved, also if Keycloak does not save it by default.
 func TestUnsavedTypes(t *testing.T) {
 	t.Parallel()
-	if got := new(eventSettings).unsaved(); got != "REFRESH_TOKEN_ERROR, USER_SESSION_DELETED" {
+	if got := new(eventSettings).unsavedTypes(); got != "REFRESH_TOKEN_ERROR, USER_SESSION_DELETED" {
 		t.Errorf("%q", got)
 	}
 }
@@ -533,9 +533,9 @@ func TestGaps(t *testing.T) {
 		{"user events expire in a restart", gapDeleted, []action{restart, expireUser}},
 		{"admin events were seen to expire sooner", gapDeleted, []action{expire, poll, restart}},
 		{"user events are set to expire sooner", gapDeleted, []action{keep(60), expireUser, poll, restart}},
-		{"off and on between two polls", gapOff, []action{off}},
-		{"off and on during a restart", gapOff, []action{restart, off}},
-		{"representations off and on during a restart", gapOff, []action{restart, bare}},
+		{"off and on between two polls", gapNotSaved, []action{off}},
+		{"off and on during a restart", gapNotSaved, []action{restart, off}},
+		{"representations off and on during a restart", gapNotSaved, []action{restart, bare}},
 	} {
 		for _, end := range []string{"expiry", "not-before"} {
 			w := newWatcher(t, "right")
@@ -563,7 +563,7 @@ func TestGaps(t *testing.T) {
 
 func TestStateFile(t *testing.T) {
 	t.Parallel()
-	path, want := stateFile(t.TempDir()+"/new", "https://id.example"), gap{1, 2, gapOff}
+	path, want := stateFile(t.TempDir()+"/new", "https://id.example"), gap{1, 2, gapNotSaved}
 	if err := (realmState{Gap: want}).write(path); err != nil || readState(path).Gap != want {
 		t.Fatal(err, readState(path))
 	}

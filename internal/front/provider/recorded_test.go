@@ -45,7 +45,7 @@ func TestRecordedEvents(t *testing.T) {
 				fits := func(wanted, value string) bool { return wanted == "" || wanted == value }
 				return c.IAT*1000 <= t.until && fits(t.user, c.Sub) && fits(t.username, c.Username) &&
 					fits(t.session, c.Sid) && fits(t.client, c.Azp) && fits(t.jti, c.JTI) &&
-					(c.Sid == "" || !slices.Contains(t.spared[:], c.Sid))
+					(c.Sid == "" || !slices.Contains(t.exemptSessions[:], c.Sid))
 			})
 			if got != v.Revoked {
 				t.Errorf("%s: %+v: revoked: %t", v.Way, c, got)

@@ -22,9 +22,9 @@ const (
 	eventPrefix = "https://schemas.openid.net/secevent/"
 )
 
-// endingEvents are the event types that revoke the tokens of their subject. Only tokens issued up to the event are
-// revoked: a disabled account gets no new ones, and nothing has to be undone when it is enabled again.
-var endingEvents = []string{
+// revokingEventTypes are the event types that revoke the tokens of their subject. Only tokens issued up to the event
+// are revoked: a disabled account gets no new ones, and nothing has to be undone when it is enabled again.
+var revokingEventTypes = []string{
 	"caep/event-type/session-revoked", "caep/event-type/credential-change",
 	"risc/event-type/account-disabled", "risc/event-type/account-purged", "risc/event-type/sessions-revoked",
 	"risc/event-type/credential-compromise", "risc/event-type/account-credential-change-required",
@@ -33,7 +33,7 @@ var endingEvents = []string{
 // allSessions is the session id that Keycloak sends when it logs a user out everywhere.
 const allSessions = "ALL"
 
-type event struct {
+type securityEvent struct {
 	Subject    *subject        `json:"subject"` // sent by older transmitters; others use the token's sub_id
 	Timestamp  json.RawMessage `json:"event_timestamp"`
 	ChangeType string          `json:"change_type"`
@@ -41,15 +41,15 @@ type event struct {
 
 func (f *Front) readSignals(ctx context.Context, _ http.Header, body []byte) (service.ProviderLogout, error) {
 	read := func(t *token.Report, p *revocation.Policy, now int64) (service.ProviderLogout, error) {
-		f.noteStream(t, now)
-		return signals(t, p, now)
+		f.recordStreamState(t, now)
+		return signalsLogout(t, p, now)
 	}
 	return f.checker.ReadLogout(ctx, string(body), read)
 }
 
-// signals returns the revocations that the events in a Security Event Token ask for. Most events ask for none.
-func signals(t *token.Report, p *revocation.Policy, now int64) (l service.ProviderLogout, err error) {
-	var claims, events object
+// signalsLogout returns the revocations that the events in a Security Event Token ask for. Most events ask for none.
+func signalsLogout(t *token.Report, p *revocation.Policy, now int64) (l service.ProviderLogout, err error) {
+	var claims, events jsonObject
 	switch {
 	case t.Type != signalType:
 		return l, token.ErrType
@@ -63,13 +63,13 @@ func signals(t *token.Report, p *revocation.Policy, now int64) (l service.Provid
 	}
 
 	for name, b := range events {
-		var e event
+		var e securityEvent
 		if json.Unmarshal(b, &e) != nil || string(b) == "null" {
 			return l, refusal.Bad("events", "malformed", "", "objects")
 		}
 		name, known := strings.CutPrefix(name, eventPrefix)
 		// Skip the events that revoke nothing. A credential-change that only adds a credential is one of them.
-		if !known || !slices.Contains(endingEvents, name) || e.ChangeType == "create" {
+		if !known || !slices.Contains(revokingEventTypes, name) || e.ChangeType == "create" {
 			continue
 		}
 		if e.Subject == nil && (json.Unmarshal(claims["sub_id"], &e.Subject) != nil || e.Subject == nil) {
@@ -83,7 +83,7 @@ func signals(t *token.Report, p *revocation.Policy, now int64) (l service.Provid
 			}
 		}
 
-		one, err := endSubject(t, *e.Subject, strings.HasSuffix(name, "/session-revoked"), p, when, now)
+		one, err := subjectLogout(t, *e.Subject, strings.HasSuffix(name, "/session-revoked"), p, when, now)
 		if err != nil {
 			return l, err
 		}
@@ -92,8 +92,8 @@ func signals(t *token.Report, p *revocation.Policy, now int64) (l service.Provid
 	return l, nil
 }
 
-// endSubject revokes the token, session or user that s names. session is true for a session-revoked event.
-func endSubject(
+// subjectLogout revokes the token, session or user that s names. session is true for a session-revoked event.
+func subjectLogout(
 	t *token.Report, s subject, session bool, p *revocation.Policy, when, now int64,
 ) (service.ProviderLogout, error) {
 	if session && s.Format == "opaque" {
@@ -104,20 +104,20 @@ func endSubject(
 	}
 
 	switch {
-	case s.Format == "jwt_id" && !slices.Contains(speaksFor(t, p), s.Iss):
+	case s.Format == "jwt_id" && !slices.Contains(permittedIssuers(t, p), s.Iss):
 		return service.ProviderLogout{}, errSubject
 	case s.Format == "jwt_id":
 		m, err := matchOf(p, s.Iss, "jti", s.JTI)
 		lifetime := p.Settings(s.Iss).Retained().MaxTokenLifetime
 		r := revocation.Request{Match: m, ExpiresAt: when + lifetime.Milliseconds()}
-		return service.ProviderLogout{Requests: []service.WriteRequest{order(service.ScopeToken, r)}}, err
+		return service.ProviderLogout{Requests: []service.WriteRequest{writeRequest(service.ScopeToken, r)}}, err
 	case s.Session != nil && session && (s.User == nil || !t.Entry.LogoutUser):
-		return endSession(p, revocation.String(s.Session.ID), when, now, speaksFor(t, p)...)
+		return sessionLogout(p, revocation.String(s.Session.ID), when, now, permittedIssuers(t, p)...)
 	case s.User != nil:
 		s = *s.User
 	}
 	matches, err := findUser(t, s, p)
-	return endUntil(service.ScopeUser, when, now, matches...), err
+	return cutoffLogout(service.ScopeUser, when, now, matches...), err
 }
 
 // answerSignals answers with 202, 400 or 503 (RFC 8935, section 2).

@@ -12,28 +12,28 @@ import (
 // streamUpdated announces a stream's new status: enabled, paused or disabled (Shared Signals Framework 1.0, 8.1.5).
 const streamUpdated = eventPrefix + "ssf/event-type/stream-updated"
 
-// stopped maps each status of a stopped stream to the error that the operator sees.
-var stopped = map[string]error{
+// stoppedStreamErrors maps each status of a stopped stream to the error that the operator sees.
+var stoppedStreamErrors = map[string]error{
 	"paused":   errors.New("the provider has paused the stream: enable it there"),
 	"disabled": errors.New("the provider has disabled the stream, and drops its events: enable it there"),
 }
 
-// stream is what the newest message of a transmitter says about its stream.
-type stream struct {
-	issued  int64 // the message's iat, in Unix milliseconds
-	stopped error // why the stream is stopped; nil if it is running
+// streamState is what the newest message of a transmitter says about its stream.
+type streamState struct {
+	issued     int64 // the message's iat, in Unix milliseconds
+	stopReason error // why the stream is stopped; nil if it is running
 }
 
-// noteStream records whether a message reports its stream as stopped. Any newer message marks the stream as running
-// again, because the explicit "enabled" message may go to another node, or a new stream may replace the old one. Older
-// messages are ignored, because anybody can replay them.
-func (s *logoutStats) noteStream(t *token.Report, now int64) {
+// recordStreamState records whether a message reports its stream as stopped. Any newer message marks the stream as
+// running again, because the explicit "enabled" message may go to another node, or a new stream may replace the old
+// one. Older messages are ignored, because anybody can replay them.
+func (s *logoutStats) recordStreamState(t *token.Report, now int64) {
 	var (
-		claims, events, update, nested object
+		claims, events, update, nested jsonObject
 		status                         string
 	)
-	// Ignore errors: [signals] validates the message. The status is a string, except that Keycloak 26.7 wraps it in
-	// another object.
+	// Ignore errors: [signalsLogout] validates the message. The status is a string, except that Keycloak 26.7 wraps it
+	// in another object.
 	_ = cmp.Or(
 		json.Unmarshal([]byte(t.Payload), &claims), json.Unmarshal(claims["events"], &events),
 		json.Unmarshal(events[streamUpdated], &update), json.Unmarshal(update["status"], &status),
@@ -44,7 +44,7 @@ func (s *logoutStats) noteStream(t *token.Report, now int64) {
 	defer s.mu.Unlock()
 	last := s.streams[t.Issuer].issued
 	if err == nil && t.Type == signalType && (issued > last || issued == last && status != "") {
-		s.streams[t.Issuer] = stream{issued, stopped[status]}
+		s.streams[t.Issuer] = streamState{issued, stoppedStreamErrors[status]}
 	}
 }
 
@@ -56,6 +56,6 @@ func (s *logoutStats) reportStreams() {
 
 	for issuer, state := range all {
 		// The suffix keeps this status apart from that of the issuer's polled realm.
-		s.read(issuer+" (Shared Signals)", state.stopped, link{})
+		s.recordPoll(issuer+" (Shared Signals)", state.stopReason, sourceStatus{})
 	}
 }

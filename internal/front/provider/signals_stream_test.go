@@ -41,7 +41,7 @@ func TestStoppedStream(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.noteStream(report, noon.UnixMilli())
+		s.recordStreamState(report, noon.UnixMilli())
 		s.reportStreams()
 
 		notes := ""

@@ -57,7 +57,7 @@ func TestSignals(t *testing.T) {
 		if err != nil {
 			t.Fatal(name, err)
 		}
-		l, err := signals(report, policy, noon.UnixMilli())
+		l, err := signalsLogout(report, policy, noon.UnixMilli())
 		got := ""
 		for _, r := range l.Requests {
 			match, err := json.Marshal(r.Match)

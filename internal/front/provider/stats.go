@@ -23,46 +23,47 @@ import (
 // node's log, metrics and status must show failures.
 type logoutStats struct {
 	*meter.CounterVec
-	doubts func(revocation.Place) []revocation.Note
-	clock  func() time.Time
-	log    hclog.Logger
-	lines  *rate.Limiter // limits log lines, because anybody can send messages
+	noMatchNotes func(revocation.Place) []revocation.Note
+	clock        func() time.Time
+	log          hclog.Logger
+	logLimiter   *rate.Limiter // limits log lines, because anybody can send messages
 
-	mu            sync.Mutex // guards the fields below
-	good, bad     uint64     // how many logouts were carried out, and how many were not
-	lastBad       string     // when and why the last logout was not carried out
-	lastBadAt     time.Time
-	unnamedIssuer string // an issuer whose last logout named a session, although its tokens have no session id
-	unnamedAdvice string // what the operator can do about unnamedIssuer; empty if there is no such issuer
+	mu                sync.Mutex // guards the fields below
+	succeeded, failed uint64     // how many logouts were carried out, and how many were not
+	lastFailure       string     // when and why the last logout was not carried out
+	lastFailureAt     time.Time
+	sessionlessIssuer string // an issuer whose last logout named a session, although its tokens have no session id
+	sessionlessAdvice string // what the operator can do about sessionlessIssuer; empty if there is no such issuer
 
-	counted map[logoutKind]counted // the successful logouts by kind, for [logoutStats.recount]
-	realms  map[string]link        // the status of each polled realm and each stream, by issuer
-	streams map[string]stream      // keyed by iss, because one entry of the issuers file may cover several senders
+	successesByKind map[logoutKind]logoutTally // the successful logouts by kind, for [logoutStats.recount]
+	realms          map[string]sourceStatus    // the status of each polled realm and each stream, by issuer
+	streams         map[string]streamState     // keyed by iss, because one configured issuer may be a pattern
 }
 
 // logoutKind groups the logouts that name tokens by the same claims.
 type logoutKind struct{ issuer, claims string }
 
-// counted has the number of successful logouts of one kind, and the latest of them.
-type counted struct {
+// logoutTally has the number of successful logouts of one kind, and the latest of them.
+type logoutTally struct {
 	n    uint64
 	last service.ProviderLogout
 }
 
-// link is the state of the connection to the events of a realm, or of a Shared Signals stream.
-type link struct {
-	broken  string // why events are being missed; empty if all are read
-	gap     gap
-	unsaved string // the useful event types that the realm does not save
+// sourceStatus is the state of the connection to the events of a realm, or of a Shared Signals stream.
+type sourceStatus struct {
+	failure      string // why events are being missed; empty if all are read
+	gap          gap
+	unsavedTypes string // the useful event types that the realm does not save
 
-	old        bool // Keycloak is older than 26.5
-	unresolved bool // sessions that an event has ended may be missing from the saved logins
+	oldKeycloak   bool // Keycloak is older than 26.5
+	loginsMissing bool // sessions that an event has ended may be missing from the saved logins
 }
 
 func newLogoutStats(c *service.Checker, clock func() time.Time, log hclog.Logger) *logoutStats {
 	s := &logoutStats{
-		doubts: c.NoMatchNotes, clock: clock, log: log, lines: rate.NewLimiter(10, 100),
-		counted: map[logoutKind]counted{}, realms: map[string]link{}, streams: map[string]stream{},
+		noMatchNotes: c.NoMatchNotes, clock: clock, log: log, logLimiter: rate.NewLimiter(10, 100),
+		successesByKind: map[logoutKind]logoutTally{}, realms: map[string]sourceStatus{},
+		streams: map[string]streamState{},
 	}
 	s.CounterVec = meter.NewCounterVec("revokd_provider_logouts_total",
 		"Logouts of identity providers. A refusal is permanent. The outcome \"unread\" keeps rising while events of "+
@@ -73,8 +74,8 @@ func newLogoutStats(c *service.Checker, clock func() time.Time, log hclog.Logger
 	return s
 }
 
-// refused counts and logs a logout that was not carried out.
-func (s *logoutStats) refused(err error) {
+// recordFailure counts and logs a logout that was not carried out.
+func (s *logoutStats) recordFailure(err error) {
 	status, why := classify(err)
 	outcome := "refused"
 	if status == http.StatusServiceUnavailable {
@@ -83,20 +84,20 @@ func (s *logoutStats) refused(err error) {
 	s.WithLabelValues(outcome).Inc()
 
 	s.mu.Lock()
-	s.lastBadAt = s.clock()
-	s.bad, s.lastBad = s.bad+1, fmt.Sprintf(", the last at %s: %s", s.clock().UTC().Format(time.RFC3339), why)
+	s.lastFailureAt = s.clock()
+	s.failed, s.lastFailure = s.failed+1, fmt.Sprintf(", the last at %s: %s", s.clock().UTC().Format(time.RFC3339), why)
 	s.mu.Unlock()
 
-	if s.lines.Allow() {
+	if s.logLimiter.Allow() {
 		s.log.Warn("a logout of an identity provider was not carried out",
 			"outcome", outcome, "kind", refusal.Of(err).Kind, "reason", why)
 	}
 }
 
-// namesSessions records whether the issuer's access tokens carry the session id that its logouts name.
-func (s *logoutStats) namesSessions(l service.ProviderLogout, they bool) {
+// recordSessionSupport records whether the issuer's access tokens carry the session id that its logouts name.
+func (s *logoutStats) recordSessionSupport(l service.ProviderLogout, hasSessionIDs bool) {
 	issuer, advice := l.Issuer.Name, ""
-	if !they {
+	if !hasSessionIDs {
 		advice = "have the provider put the session into its access tokens"
 		if l.Claims != nil && l.Claims.Lookup("sub").Kind() != revocation.KindMissing {
 			advice += `, or set "logout": "user" in the issuers file: then a logout revokes all tokens of the user`
@@ -105,13 +106,13 @@ func (s *logoutStats) namesSessions(l service.ProviderLogout, they bool) {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if advice != "" || s.unnamedIssuer == issuer {
-		s.unnamedIssuer, s.unnamedAdvice = issuer, advice
+	if advice != "" || s.sessionlessIssuer == issuer {
+		s.sessionlessIssuer, s.sessionlessAdvice = issuer, advice
 	}
 }
 
-// done counts and logs a logout that was carried out.
-func (s *logoutStats) done(l service.ProviderLogout, results []service.Result) {
+// recordSuccess counts and logs a logout that was carried out.
+func (s *logoutStats) recordSuccess(l service.ProviderLogout, results []service.Result) {
 	s.WithLabelValues("done").Inc()
 
 	kind := logoutKind{l.Issuer.Name, strings.Join(l.Requests[0].Match.Names(), " ")}
@@ -122,15 +123,15 @@ func (s *logoutStats) done(l service.ProviderLogout, results []service.Result) {
 	}
 
 	s.mu.Lock()
-	s.good++
-	s.counted[kind] = counted{s.counted[kind].n + 1, last}
+	s.succeeded++
+	s.successesByKind[kind] = logoutTally{s.successesByKind[kind].n + 1, last}
 	s.mu.Unlock()
 	s.logNew(l, results)
 }
 
 // logNew logs a logout, unless it is a repetition.
 func (s *logoutStats) logNew(l service.ProviderLogout, results []service.Result) {
-	if slices.ContainsFunc(results, service.IsNewRevocation) && s.lines.Allow() {
+	if slices.ContainsFunc(results, service.IsNewRevocation) && s.logLimiter.Allow() {
 		user := slices.ContainsFunc(l.Requests, func(o service.WriteRequest) bool {
 			return o.Scope == service.ScopeUser
 		})
@@ -142,50 +143,50 @@ func (s *logoutStats) logNew(l service.ProviderLogout, results []service.Result)
 // the time of the logout if it has not yet seen a token of the issuer.
 func (s *logoutStats) recount() {
 	s.mu.Lock()
-	all := maps.Clone(s.counted)
+	all := maps.Clone(s.successesByKind)
 	s.mu.Unlock()
 
 	for kind, c := range all {
 		if slices.ContainsFunc(c.last.Requests, func(o service.WriteRequest) bool {
-			return !slices.ContainsFunc(s.doubts(revocation.Place{Match: o.Match, Also: o.Also}), saysMiss)
+			return !slices.ContainsFunc(s.noMatchNotes(revocation.Place{Match: o.Match, Also: o.Also}), isNoMatchNote)
 		}) {
 			continue
 		}
 
 		s.mu.Lock()
-		n := s.counted[kind].n
-		delete(s.counted, kind)
-		s.good -= n
+		n := s.successesByKind[kind].n
+		delete(s.successesByKind, kind)
+		s.succeeded -= n
 		s.mu.Unlock()
 		for range n {
-			s.refused(missError(c.last.Requests))
+			s.recordFailure(noMatchError(c.last.Requests))
 		}
 		if onlySessions(c.last.Requests) {
-			s.namesSessions(c.last, false)
+			s.recordSessionSupport(c.last, false)
 		}
 	}
 }
 
-// read records the result of polling a realm's events.
-func (s *logoutStats) read(issuer string, err error, now link) {
+// recordPoll records the result of polling a realm's events.
+func (s *logoutStats) recordPoll(issuer string, err error, status sourceStatus) {
 	if err != nil {
-		now.broken = err.Error()
+		status.failure = err.Error()
 	}
-	if err != nil || now.gap != (gap{}) { // count every poll during a gap, so that the alert keeps firing
+	if err != nil || status.gap != (gap{}) { // count every poll during a gap, so that the alert keeps firing
 		s.WithLabelValues("unread").Inc()
 	}
 
 	s.mu.Lock()
 	before, known := s.realms[issuer]
-	s.realms[issuer] = now
+	s.realms[issuer] = status
 	s.mu.Unlock()
 
-	if err == nil && (!known || before.broken != "") {
+	if err == nil && (!known || before.failure != "") {
 		s.log.Info("the events of an identity provider are read", "issuer", issuer)
 	}
 }
 
-func (s *logoutStats) forget(issuer string) {
+func (s *logoutStats) forgetRealm(issuer string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.realms, issuer)
@@ -195,11 +196,11 @@ func (s *logoutStats) forget(issuer string) {
 func (s *logoutStats) Summary() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.good+s.bad == 0 {
+	if s.succeeded+s.failed == 0 {
 		return ""
 	}
 	return fmt.Sprintf("logouts of identity providers since the start: %d carried out, %d not%s",
-		s.good, s.bad, s.lastBad)
+		s.succeeded, s.failed, s.lastFailure)
 }
 
 // Conditions is a [health.Source].
@@ -209,24 +210,25 @@ func (s *logoutStats) Conditions(l *health.List) {
 	defer s.mu.Unlock()
 
 	for _, issuer := range slices.Sorted(maps.Keys(s.realms)) {
-		link := s.realms[issuer]
+		status := s.realms[issuer]
 		switch {
-		case link.broken != "":
+		case status.failure != "":
 			l.Add(health.EventsMissed.New().About(issuer,
-				"events of %s are missed, so tokens that it rejects may be accepted: %s", issuer, link.broken))
-		case link.gap != (gap{}):
+				"events of %s are missed, so tokens that it rejects may be accepted: %s", issuer, status.failure))
+		case status.gap != (gap{}):
 			l.Add(health.EventsMissed.New().About(issuer+" (gap)", "events of %s may be lost %s. Tokens from before "+
-				"then may be accepted until they expire, or until you set Not before of the realm", issuer, link.gap))
-		case link.unsaved != "":
-			l.Add(health.EventsUnsaved.New().For(link.unsaved).
+				"then may be accepted until they expire, or until you set Not before of the realm", issuer, status.gap))
+		case status.unsavedTypes != "":
+			l.Add(health.EventsUnsaved.New().For(status.unsavedTypes).
 				About(issuer, "some ways to revoke tokens of %s are missed", issuer))
 		}
-		l.AddIf(link.old, health.OldKeycloak.New().About(issuer, "%s: %s", issuer, health.OldKeycloak.Message))
-		l.AddIf(link.unresolved,
+		l.AddIf(status.oldKeycloak, health.OldKeycloak.New().About(issuer, "%s: %s", issuer,
+			health.OldKeycloak.Message))
+		l.AddIf(status.loginsMissing,
 			health.LoginsUnsaved.New().About(issuer, "%s: %s", issuer, health.LoginsUnsaved.Message))
 	}
 
-	l.AddIf(s.clock().Sub(s.lastBadAt) < time.Hour, health.ProviderLogoutsRefused.New())
-	l.AddIf(s.unnamedAdvice != "", health.UnnamedSessions.New().For(s.unnamedAdvice).About(s.unnamedIssuer,
-		"the logouts of %s name a session, and no token that this node has seen of it does", s.unnamedIssuer))
+	l.AddIf(s.clock().Sub(s.lastFailureAt) < time.Hour, health.ProviderLogoutsRefused.New())
+	l.AddIf(s.sessionlessAdvice != "", health.UnnamedSessions.New().For(s.sessionlessAdvice).About(s.sessionlessIssuer,
+		"the logouts of %s name a session, and no token that this node has seen of it does", s.sessionlessIssuer))
 }

@@ -18,8 +18,8 @@ type subject struct {
 
 var errSubject = refusal.Bad("sub_id", "not_allowed", "", "the user is named in a way that no access token has")
 
-// speaksFor returns the issuers whose users the sender may log out.
-func speaksFor(t *token.Report, p *revocation.Policy) []string {
+// permittedIssuers returns the issuers whose users the sender may log out.
+func permittedIssuers(t *token.Report, p *revocation.Policy) []string {
 	if len(t.Entry.LogoutFor) == 0 || p.Together {
 		return []string{t.Issuer}
 	}
@@ -29,7 +29,7 @@ func speaksFor(t *token.Report, p *revocation.Policy) []string {
 // findUser returns the matches for every claim that may hold the user's id, for each issuer whose users the sender may
 // log out.
 func findUser(t *token.Report, s subject, p *revocation.Policy) (matches []revocation.Match, err error) {
-	issuers, user, claims := speaksFor(t, p), "", []string(nil)
+	issuers, user, claims := permittedIssuers(t, p), "", []string(nil)
 	switch s.Format {
 	case "aliases":
 		return findAliases(t, s.Identifiers, p)

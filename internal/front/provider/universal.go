@@ -17,31 +17,33 @@ import (
 // UniversalPath is where Okta asks for a Universal Logout (draft-parecki-oauth-global-token-revocation).
 const UniversalPath = "/global-token-revocation"
 
-var errAddress = refusal.Bad("aud", "not_allowed", "",
+var errWrongAudience = refusal.Bad("aud", "not_allowed", "",
 	"the request is for another address than the logout_address of its issuer")
 
 func (f *Front) readUniversal(ctx context.Context, h http.Header, body []byte) (service.ProviderLogout, error) {
 	raw, _ := bearer.CutScheme(h.Get("Authorization"))
 	read := func(t *token.Report, p *revocation.Policy, now int64) (service.ProviderLogout, error) {
-		return universal(t, body, p, now)
+		return universalLogout(t, body, p, now)
 	}
 	return f.checker.ReadLogout(ctx, raw, read)
 }
 
-// universal returns the revocations that a Universal Logout request asks for. The token's signature does not cover the
-// body, so another recipient of such tokens could replay one here with its own body. Therefore the audience must be
-// this endpoint.
-func universal(t *token.Report, body []byte, p *revocation.Policy, now int64) (l service.ProviderLogout, err error) {
-	var claims object
+// universalLogout returns the revocations that a Universal Logout request asks for. The token's signature does not
+// cover the body, so another recipient of such tokens could replay one here with its own body. Therefore the audience
+// must be this endpoint.
+func universalLogout(
+	t *token.Report, body []byte, p *revocation.Policy, now int64,
+) (l service.ProviderLogout, err error) {
+	var claims jsonObject
 	switch {
 	case t.Type != "global-token-revocation+jwt":
 		return l, token.ErrType
 	case json.Unmarshal([]byte(t.Payload), &claims) != nil:
 		return l, token.ErrMalformed
 	case t.Entry.LogoutAddress == "" || !slices.Contains(stringsOf(claims["aud"]), t.Entry.LogoutAddress):
-		return l, errAddress
+		return l, errWrongAudience
 	}
-	issued, err := inForce(claims, now)
+	issued, err := issuedAtIfUnexpired(claims, now)
 	if err != nil {
 		return l, err
 	}
@@ -54,7 +56,7 @@ func universal(t *token.Report, body []byte, p *revocation.Policy, now int64) (l
 		return l, refusal.Bad("body", "malformed", "", "JSON with sub_id")
 	}
 	matches, err := findUser(t, *cmp.Or(in.SubID, in.Subject, &subject{}), p)
-	return endUntil(service.ScopeUser, issued, now, matches...), err
+	return cutoffLogout(service.ScopeUser, issued, now, matches...), err
 }
 
 // stringsOf decodes a JSON string or an array of strings.

@@ -41,9 +41,9 @@ func TestUniversal(t *testing.T) {
 		"by nothing":                    {jwt, claims, `{"sub_id":{"format":"email"}}`, "who.user: malformed"},
 		"nobody":                        {jwt, claims, `{}`, "sub_id: missing"},
 		"no JSON":                       {jwt, claims, `sub_id=7`, "body: malformed"},
-		"for another address":           {jwt, strings.Replace(claims, "shop.", "other.", 1), email, errAddress.Error()},
-		"from an issuer without one":    {jwt, strings.Replace(claims, "org.", "silent.", 1), email, errAddress.Error()},
-		"no address at all":             {jwt, strings.Replace(claims, "aud", "for", 1), email, errAddress.Error()},
+		"for another address":           {jwt, strings.Replace(claims, "shop.", "other.", 1), email, errWrongAudience.Error()},
+		"from an issuer without one":    {jwt, strings.Replace(claims, "org.", "silent.", 1), email, errWrongAudience.Error()},
+		"no address at all":             {jwt, strings.Replace(claims, "aud", "for", 1), email, errWrongAudience.Error()},
 		"an access token":               {`{"alg":"HS256","typ":"at+jwt"}`, claims, email, token.ErrType.Error()},
 		"an expired one":                {jwt, strings.Replace(claims, fmt.Sprint(noon.Add(5*time.Minute).Unix()), fmt.Sprint(noon.Unix()), 1), email, token.ErrExpired.Error()},
 	} {
@@ -51,7 +51,7 @@ func TestUniversal(t *testing.T) {
 		if err != nil {
 			t.Fatal(name, err)
 		}
-		l, err := universal(report, []byte(c.body), policy, noon.UnixMilli())
+		l, err := universalLogout(report, []byte(c.body), policy, noon.UnixMilli())
 		got := fmt.Sprint(err)
 		if err == nil {
 			var matches []string
@@ -79,7 +79,7 @@ func TestAnswerUniversal(t *testing.T) {
 		{&revocation.FieldError{Field: "sub_id", Kind: "missing"}, 400},
 		{token.ErrMalformed, 401},
 		{token.ErrSignature, 401},
-		{errAddress, 403},
+		{errWrongAudience, 403},
 		{errSubject, 422},
 		{&node.LockoutError{}, 422},
 		{token.ErrKeysUnavailable, 503},

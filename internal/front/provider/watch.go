@@ -15,13 +15,13 @@ import (
 
 // The pauses between two polls of a realm.
 const (
-	pollEvery    = 2 * time.Second
-	afterFailure = 10 * time.Second
-	afterEarly   = (1000 + saveDelay) * time.Millisecond / maxWaits
+	pollInterval         = 2 * time.Second
+	pauseAfterFailure    = 10 * time.Second
+	pauseAfterPostponing = (1000 + loginSaveDelayMillis) * time.Millisecond / maxPostponements
 )
 
-// watched identifies a polled realm. If a reload of the issuers file changes it, polling starts anew.
-type watched struct {
+// realmKey identifies a polled realm. If a reload of the issuers file changes it, polling starts anew.
+type realmKey struct {
 	issuer     string
 	account    token.Keycloak
 	logoutUser bool
@@ -32,17 +32,17 @@ func (f *Front) Run(ctx context.Context, ready func() bool) {
 	var running sync.WaitGroup
 	defer running.Wait()
 
-	stops := map[watched]func(){}
-	for ; ctx.Err() == nil; pause(ctx, pollEvery/4) {
+	stops := map[realmKey]func(){}
+	for ; ctx.Err() == nil; pause(ctx, pollInterval/4) {
 		f.recount()
 		f.reportStreams()
 
-		wanted := map[watched]*token.Issuer{}
+		wanted := map[realmKey]*token.Issuer{}
 		for _, i := range f.checker.IssuerSettings() {
 			if i.Keycloak == nil {
 				continue
 			}
-			wanted[watched{i.Name, *i.Keycloak, i.LogoutUser}] = i
+			wanted[realmKey{i.Name, *i.Keycloak, i.LogoutUser}] = i
 		}
 
 		// The issuers file may have been reloaded. Stop polling removed or changed realms, and start polling new ones.
@@ -66,11 +66,11 @@ func (f *Front) Run(ctx context.Context, ready func() bool) {
 
 // watch polls the events of one realm and applies them, until ctx ends.
 func (f *Front) watch(ctx context.Context, i *token.Issuer) {
-	defer f.forget(i.Name)
+	defer f.forgetRealm(i.Name)
 	file, saved := stateFile(f.StateDir, i.Name), int64(0)
 	r := newRealm(i, readState(file))
 	r.refetchKeys = func() { f.checker.RefetchKeys(i.Name) }
-	r.revokeAhead = func(list []target) { f.revokeAhead(ctx, i, list) }
+	r.revokeEarly = func(list []target) { f.revokeEarly(ctx, i, list) }
 	save := func() {
 		if err := r.realmState.write(file); err != nil {
 			f.log.Warn("the position in the events of Keycloak cannot be saved", "issuer", i.Name, "error", err)
@@ -85,49 +85,49 @@ func (f *Front) watch(ctx context.Context, i *token.Issuer) {
 		for _, name := range append(policy.OtherNames(i.Name), i.Name) {
 			lifetime = max(lifetime, policy.Settings(name).Retained().MaxTokenLifetime)
 		}
-		err := r.poll(ctx, now, lifetime+maxAge)
+		err := r.poll(ctx, now, lifetime+maxMessageAge)
 		more := r.apply(ctx, func(list []target, err error) bool { return f.applyEvent(ctx, i, list, err) })
 		if ctx.Err() != nil {
 			return
 		}
 
-		f.read(i.Name, err, r.link())
-		if elapsed(saved, now) || r.Gap.From != before.From {
+		f.recordPoll(i.Name, err, r.status())
+		if eventDelayPassed(saved, now) || r.Gap.From != before.From {
 			save()
 			saved = now
 		}
 
 		switch {
 		case r.failing:
-			pause(ctx, afterFailure)
-		case r.early:
-			pause(ctx, afterEarly)
+			pause(ctx, pauseAfterFailure)
+		case r.hasPostponed:
+			pause(ctx, pauseAfterPostponing)
 		case !more:
-			pause(ctx, pollEvery)
+			pause(ctx, pollInterval)
 		}
 	}
 }
 
-// applyEvent revokes the targets of an event. unclear is the error of [realm.resolve]. It returns false if the event
+// applyEvent revokes the targets of an event. resolveErr is the error of [realm.resolve]. It returns false if the event
 // should be retried.
-func (f *Front) applyEvent(ctx context.Context, i *token.Issuer, list []target, unclear error) bool {
+func (f *Front) applyEvent(ctx context.Context, i *token.Issuer, list []target, resolveErr error) bool {
 	l, err := f.readTargets(i, list)
 	if err == nil && len(l.Requests) > 0 {
 		err = f.applyLogout(ctx, eventCall(i), l, http.Header{})
 	}
 
-	err = cmp.Or(err, unclear)
+	err = cmp.Or(err, resolveErr)
 	if err == nil || ctx.Err() != nil {
 		return err == nil
 	}
-	f.refused(err)
+	f.recordFailure(err)
 	status, _ := classify(err)
 	return status != http.StatusServiceUnavailable
 }
 
-// revokeAhead revokes some of an event's targets early. It ignores errors and counts nothing, because
+// revokeEarly revokes some of an event's targets early. It ignores errors and counts nothing, because
 // [Front.applyEvent] handles the whole event later.
-func (f *Front) revokeAhead(ctx context.Context, i *token.Issuer, list []target) {
+func (f *Front) revokeEarly(ctx context.Context, i *token.Issuer, list []target) {
 	if l, err := f.readTargets(i, list); err == nil && len(l.Requests) > 0 {
 		results, _ := f.write(ctx, eventCall(i), l, http.Header{})
 		f.logNew(l, results)

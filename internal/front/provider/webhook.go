@@ -26,10 +26,10 @@ const WebhookPath = "/logout/webhook"
 
 // Limits of webhooks. They bound the work for an unauthenticated request, which is checked against every secret.
 const (
-	maxWebhook    = 256 << 10 // bytes
-	maxSecrets    = 32
-	minSecret     = 24 // characters
-	maxSecretFile = 4096
+	maxWebhookBytes    = 256 << 10 // bytes
+	maxSecrets         = 32
+	minSecretLength    = 24 // characters
+	maxSecretFileBytes = 4096
 )
 
 var (
@@ -42,7 +42,7 @@ var (
 
 // readSecret reads a secret from a file. It is called at each use, so a new secret needs no restart.
 func readSecret(path string) (string, error) {
-	b, err := textfile.ReadSecret(path, maxSecretFile)
+	b, err := textfile.ReadSecret(path, maxSecretFileBytes)
 	secret := strings.TrimSpace(string(b))
 	if err == nil && (secret == "" || strings.ContainsAny(secret, "\r\n")) {
 		err = fmt.Errorf("%s: malformed: want one line with the secret", path)
@@ -55,8 +55,9 @@ func readWebhookSecret(path string) (string, error) {
 	if err := keyformat.CheckSecret([]byte(secret)); err != nil {
 		return "", fmt.Errorf("%s: malformed: want a secret: %w", path, err)
 	}
-	if err == nil && len(secret) < minSecret {
-		err = fmt.Errorf("%s: too short: want at least %d characters, as from openssl rand -hex 32", path, minSecret)
+	if err == nil && len(secret) < minSecretLength {
+		err = fmt.Errorf("%s: too short: want at least %d characters, as from openssl rand -hex 32", path,
+			minSecretLength)
 	}
 	return secret, err
 }
@@ -73,14 +74,14 @@ func (f *Front) readWebhook(_ context.Context, h http.Header, body []byte) (serv
 		if err != nil {
 			return service.ProviderLogout{}, err
 		}
-		return webhook(sender, body, p, sent, now)
+		return webhookLogout(sender, body, p, sent, now)
 	})
 }
 
 // signature is the proof of origin in a webhook's headers.
 type signature struct {
 	id, timestamp, list string // the headers of Standard Webhooks; list has the signatures
-	shared              string // the plain secret from Authorization; only set if list is empty
+	sharedSecret        string // the plain secret from Authorization; only set if list is empty
 }
 
 // signatureSchemes names the headers that carry a Standard Webhooks signature. Svix uses its own prefix.
@@ -96,7 +97,7 @@ func signatureOf(h http.Header) signature {
 		}
 	}
 	shared, _ := bearer.CutScheme(h.Get("Authorization"))
-	return signature{shared: strings.TrimSpace(shared)}
+	return signature{sharedSecret: strings.TrimSpace(shared)}
 }
 
 // sender returns the issuer whose secret authenticates the message.
@@ -121,7 +122,7 @@ func (s signature) sender(issuers []*token.Issuer, body []byte) (*token.Issuer, 
 func (s signature) madeWith(secret string, body []byte) bool {
 	if s.list == "" {
 		// Compare hashes, so that the time taken does not reveal the secret's length.
-		given, want := sha256.Sum256([]byte(s.shared)), sha256.Sum256([]byte(secret))
+		given, want := sha256.Sum256([]byte(s.sharedSecret)), sha256.Sum256([]byte(secret))
 		return hmac.Equal(given[:], want[:])
 	}
 
@@ -149,7 +150,7 @@ func (s signature) sentAt(now int64) (int64, error) {
 		return now, nil
 	}
 	seconds, err := strconv.ParseInt(s.timestamp, 10, 64)
-	if limit := int64(maxAge.Seconds()); err != nil || seconds < now/1000-limit || seconds > now/1000+limit {
+	if limit := int64(maxMessageAge.Seconds()); err != nil || seconds < now/1000-limit || seconds > now/1000+limit {
 		return 0, errWebhookTime
 	}
 	return seconds * 1000, nil
@@ -186,7 +187,7 @@ func Validate(issuers []*token.Issuer) error {
 		if i.Webhook == nil {
 			continue
 		}
-		bad("webhook", validMapping(i.Webhook))
+		bad("webhook", validateMapping(i.Webhook))
 		if len(i.Webhook.SecretFiles) == 0 {
 			bad("webhook.secret_file", errors.New("missing: a file with the secret of the webhook"))
 		}

@@ -155,7 +155,7 @@ func TestMappings(t *testing.T) {
 	_, policy := verifier(t, issuer("https://id.example"))
 	for _, c := range webhookEvents {
 		from := &token.Issuer{Name: "https://id.example", Webhook: webhookMappings[c.mapping]}
-		l, err := webhook(from, []byte(hourAgo.Replace(c.body)), policy, noon.UnixMilli(), noon.UnixMilli())
+		l, err := webhookLogout(from, []byte(hourAgo.Replace(c.body)), policy, noon.UnixMilli(), noon.UnixMilli())
 		if got := describe(t, l, err); got != c.want && (err == nil || c.want == "" || !strings.HasPrefix(got, c.want)) {
 			t.Errorf("%s %s: %q, want %q", c.mapping, c.body, got, c.want)
 		}
@@ -173,7 +173,7 @@ func TestMappingsForUsers(t *testing.T) {
 		{"plain", `{"session":"s","time":HOUR}`, "sid:s -1h0m0s"},
 	} {
 		from := &token.Issuer{Name: "https://id.example", Webhook: webhookMappings[c.mapping], LogoutUser: true}
-		l, err := webhook(from, []byte(hourAgo.Replace(c.body)), policy, noon.UnixMilli(), noon.UnixMilli())
+		l, err := webhookLogout(from, []byte(hourAgo.Replace(c.body)), policy, noon.UnixMilli(), noon.UnixMilli())
 		if got := describe(t, l, err); got != c.want {
 			t.Errorf("%s %s: %q, want %q", c.mapping, c.body, got, c.want)
 		}
@@ -189,7 +189,7 @@ func FuzzWebhook(f *testing.F) {
 	f.Fuzz(func(t *testing.T, body []byte) {
 		for _, w := range webhookMappings {
 			from := &token.Issuer{Name: "https://id.example", Webhook: w}
-			l, _ := webhook(from, body, policy, noon.UnixMilli(), noon.UnixMilli())
+			l, _ := webhookLogout(from, body, policy, noon.UnixMilli(), noon.UnixMilli())
 			for _, o := range l.Requests {
 				if names := fmt.Sprint(o.Match.Names()); names != "[iss sub]" && names != "[iss sid]" {
 					t.Errorf("an order for %s", names)
@@ -200,14 +200,14 @@ func FuzzWebhook(f *testing.F) {
 }
 
 func TestValidate(t *testing.T) {
-	good := []string{secretFile(t, strings.Repeat("s", minSecret))}
+	good := []string{secretFile(t, strings.Repeat("s", minSecretLength))}
 	with := func(r rule) *token.Webhook { return &token.Webhook{SecretFiles: good, Rules: []rule{r}} }
 	for want, webhooks := range map[string][]*token.Webhook{
 		"<nil>":                    {{SecretFiles: good, Rules: webhookMappings["rules"].Rules}},
 		"secret_file: missing":     {{}},
 		"too short":                {{SecretFiles: []string{secretFile(t, "secret")}}},
 		"a public key":             {{SecretFiles: []string{secretFile(t, "whpk_"+strings.Repeat("s", 44))}}},
-		"one line":                 {{SecretFiles: []string{secretFile(t, "a\n"+strings.Repeat("s", minSecret))}}},
+		"one line":                 {{SecretFiles: []string{secretFile(t, "a\n"+strings.Repeat("s", minSecretLength))}}},
 		"has the same secret":      {{SecretFiles: good}, {SecretFiles: good}},
 		"provider: out of range":   {{SecretFiles: good, Provider: "Clerk"}},
 		"either provider or rules": {{SecretFiles: good, Provider: "clerk", Rules: []rule{{}}}},

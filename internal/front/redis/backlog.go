@@ -9,9 +9,10 @@ import (
 )
 
 const (
-	maxUnsent = 64 << 20 // bytes in the backlogs of all connections
-	// unsentWait is how long a client may read none of its backlog. The connection is then closed, to free the memory.
-	unsentWait = 30 * time.Second
+	maxUnsentBytes = 64 << 20 // bytes in the backlogs of all connections
+	// backlogTimeout is how long a client may read none of its backlog. The connection is then closed, to free the
+	// memory.
+	backlogTimeout = 30 * time.Second
 )
 
 // backlog queues the replies that a client has not read yet, and sends them from a goroutine of its own. Many libraries
@@ -23,9 +24,9 @@ type backlog struct {
 	run    func() // b.send, bound once so that starting the goroutine does not allocate
 
 	mu      sync.Mutex // guards the fields below; not held during a write
-	to      net.Conn
-	waiting []byte
-	busy    bool  // the sender is running
+	conn    net.Conn
+	queued  []byte
+	sending bool  // the sender is running
 	err     error // the first write error
 }
 
@@ -33,7 +34,7 @@ type backlog struct {
 func (b *backlog) idle() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return !b.busy && b.err == nil
+	return !b.sending && b.err == nil
 }
 
 // add queues a copy of p and does not wait. It returns false if a write has failed or all backlogs together are too
@@ -45,21 +46,23 @@ func (b *backlog) add(to net.Conn, p []byte) (room bool) {
 		return false
 	}
 
-	b.to, b.waiting = to, append(b.waiting, p...)
-	b.renew() // the client is still sending commands, so give it more time to read
-	if !b.busy {
+	b.conn, b.queued = to, append(b.queued, p...)
+	b.extendDeadline() // the client is still sending commands, so give it more time to read
+	if !b.sending {
 		if b.run == nil {
 			b.run = b.send
 		}
-		b.busy = true
+		b.sending = true
 		b.sender.Add(1)
 		go b.run()
 	}
-	return b.server.unsent.Add(int64(len(p))) <= maxUnsent
+	return b.server.unsentBytes.Add(int64(len(p))) <= maxUnsentBytes
 }
 
-// renew extends the write deadline. If that fails, the write fails too.
-func (b *backlog) renew() { _ = b.to.SetWriteDeadline(b.server.cfg.Now().Add(unsentWait)) }
+// extendDeadline extends the write deadline. If that fails, the write fails too.
+func (b *backlog) extendDeadline() {
+	_ = b.conn.SetWriteDeadline(b.server.cfg.Now().Add(backlogTimeout))
+}
 
 // send writes the queued replies until none is left or a write fails. It runs in its own goroutine.
 func (b *backlog) send() {
@@ -67,24 +70,24 @@ func (b *backlog) send() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	to, whole := b.to, b.waiting
-	for len(b.waiting) > 0 && b.err == nil {
-		piece := b.waiting[:min(len(b.waiting), flushAt)]
+	to, whole := b.conn, b.queued
+	for len(b.queued) > 0 && b.err == nil {
+		piece := b.queued[:min(len(b.queued), flushThreshold)]
 		b.mu.Unlock()
 		_, err := to.Write(piece)
 		b.mu.Lock()
-		b.server.unsent.Add(-int64(len(piece)))
-		b.waiting, b.err = b.waiting[len(piece):], err
-		if len(b.waiting) > 0 {
-			b.renew()
+		b.server.unsentBytes.Add(-int64(len(piece)))
+		b.queued, b.err = b.queued[len(piece):], err
+		if len(b.queued) > 0 {
+			b.extendDeadline()
 		}
 	}
 
 	// Drop what could not be sent, and keep the buffer for reuse if it is small.
-	b.server.unsent.Add(-int64(len(b.waiting)))
-	b.busy, b.waiting = false, nil
+	b.server.unsentBytes.Add(-int64(len(b.queued)))
+	b.sending, b.queued = false, nil
 	if cap(whole) <= smallBuffer {
-		b.waiting = whole[:0]
+		b.queued = whole[:0]
 	}
 
 	if b.err != nil {
@@ -101,8 +104,9 @@ func (b *backlog) drain() (ok bool) {
 }
 
 // close waits for the remaining replies when a connection ends. It logs a timeout only for an authenticated client.
-func (b *backlog) close(known bool) {
-	if !b.drain() && known && errors.Is(b.err, os.ErrDeadlineExceeded) {
-		b.server.cfg.Logger.Warn("a connection was closed because its client does not read the answers; a pipeline may be too long", "client", b.to.RemoteAddr().String())
+func (b *backlog) close(authenticated bool) {
+	if !b.drain() && authenticated && errors.Is(b.err, os.ErrDeadlineExceeded) {
+		b.server.cfg.Logger.Warn("a connection was closed because its client does not read the answers; "+
+			"a pipeline may be too long", "client", b.conn.RemoteAddr().String())
 	}
 }

@@ -20,7 +20,7 @@ func answering(t *testing.T, served net.Conn, f fake) (s *Server, ended chan str
 	ended = make(chan struct{})
 	go func() {
 		defer close(ended)
-		s.answer(t.Context(), served)
+		s.serveConn(t.Context(), served)
 	}()
 	return s, ended
 }
@@ -89,8 +89,8 @@ func TestPipelineBeforeReading(t *testing.T) {
 				t.Errorf("%d bytes, %v", len(got), err)
 			}
 			<-ended
-			if s.unsent.Load() != 0 {
-				t.Errorf("%d bytes are still counted", s.unsent.Load())
+			if s.unsentBytes.Load() != 0 {
+				t.Errorf("%d bytes are still counted", s.unsentBytes.Load())
 			}
 		})
 	}
@@ -98,7 +98,7 @@ func TestPipelineBeforeReading(t *testing.T) {
 
 // A client keeps its connection as long as it reads or sends, however slowly. Beyond the limit it is served as fast as it reads.
 func TestSlowPipeline(t *testing.T) {
-	const pause, little = unsentWait * 9 / 10, maxUnsent - 100_000
+	const pause, little = backlogTimeout * 9 / 10, maxUnsentBytes - 100_000
 	commands, answers := echoes(1000)
 	for name, c := range map[string]struct {
 		others    int64 // bytes in other backlogs
@@ -109,18 +109,18 @@ func TestSlowPipeline(t *testing.T) {
 		"reads slowly":              {readPause: pause, whole: true},
 		"reads slowly at the limit": {others: little, readPause: pause, whole: true},
 		"sends slowly, then reads":  {sendPause: pause, whole: true},
-		"stalls":                    {readPause: 2 * unsentWait},
-		"stalls at the limit":       {others: little, readPause: 2 * unsentWait},
+		"stalls":                    {readPause: 2 * backlogTimeout},
+		"stalls at the limit":       {others: little, readPause: 2 * backlogTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				client, served := net.Pipe()
 				s, ended := answering(t, served, fake{})
-				s.unsent.Add(c.others)
+				s.unsentBytes.Add(c.others)
 				sent := make(chan struct{})
 				go func() {
 					defer close(sent)
-					for piece := range slices.Chunk([]byte(commands+"QUIT\r\n"), flushAt) {
+					for piece := range slices.Chunk([]byte(commands+"QUIT\r\n"), flushThreshold) {
 						time.Sleep(c.sendPause)    // of the bubble
 						_, _ = client.Write(piece) // a failure shows in the answers
 					}
@@ -129,11 +129,11 @@ func TestSlowPipeline(t *testing.T) {
 					<-sent
 				}
 				synctest.Wait()
-				if s.unsent.Load() > maxUnsent+2*flushAt {
-					t.Errorf("%d bytes beyond the limit", s.unsent.Load()-maxUnsent)
+				if s.unsentBytes.Load() > maxUnsentBytes+2*flushThreshold {
+					t.Errorf("%d bytes beyond the limit", s.unsentBytes.Load()-maxUnsentBytes)
 				}
 				var got strings.Builder
-				for err := error(nil); err == nil; _, err = io.CopyN(&got, client, flushAt) {
+				for err := error(nil); err == nil; _, err = io.CopyN(&got, client, flushThreshold) {
 					time.Sleep(c.readPause) // of the bubble
 				}
 				if whole := got.String() == answers+okReply; whole != c.whole {
@@ -141,8 +141,8 @@ func TestSlowPipeline(t *testing.T) {
 				}
 				<-sent
 				<-ended
-				if s.unsent.Load() != c.others {
-					t.Errorf("%d bytes are still counted", s.unsent.Load()-c.others)
+				if s.unsentBytes.Load() != c.others {
+					t.Errorf("%d bytes are still counted", s.unsentBytes.Load()-c.others)
 				}
 			})
 		})

@@ -7,8 +7,8 @@ type command struct {
 	denylist.Command
 	run func(*conn, [][]byte) // nil if revokd refuses the command
 
-	free     bool // the command is allowed without a credential
-	controls bool // inside MULTI, the command runs at once instead of being queued
+	noAuth      bool // the command is allowed without a credential
+	neverQueued bool // inside MULTI, the command runs at once instead of being queued
 
 	// The documentation of our own commands, as redis-cli shows it.
 	syntax, summary, complexity string
@@ -22,10 +22,10 @@ var commands map[string]*command
 // The table is filled in init to avoid an initialization cycle: the handler of COMMAND reads it.
 func init() {
 	commands = map[string]*command{
-		"HELLO":     {run: (*conn).hello, free: true},
-		"AUTH":      {run: (*conn).auth, free: true},
-		"QUIT":      {run: (*conn).quit, free: true, controls: true},
-		"RESET":     {run: (*conn).reset, free: true, controls: true},
+		"HELLO":     {run: (*conn).hello, noAuth: true},
+		"AUTH":      {run: (*conn).auth, noAuth: true},
+		"QUIT":      {run: (*conn).quit, noAuth: true, neverQueued: true},
+		"RESET":     {run: (*conn).reset, noAuth: true, neverQueued: true},
 		"PING":      {run: (*conn).ping},
 		"ECHO":      {run: (*conn).echo},
 		"SELECT":    {run: (*conn).selectDB},
@@ -62,19 +62,19 @@ func init() {
 		"PEXPIRE":   {run: (*conn).expire},
 		"EXPIREAT":  {run: (*conn).expire},
 		"PEXPIREAT": {run: (*conn).expire},
-		"PERSIST":   {run: (*conn).keepAll},
-		"DEL":       {run: (*conn).keepAll},
-		"UNLINK":    {run: (*conn).keepAll},
+		"PERSIST":   {run: (*conn).ignoreRemoval},
+		"DEL":       {run: (*conn).ignoreRemoval},
+		"UNLINK":    {run: (*conn).ignoreRemoval},
 
 		"SADD":       {run: (*conn).sadd},
 		"SREM":       {run: (*conn).srem},
 		"SISMEMBER":  {run: (*conn).sismember},
 		"SMISMEMBER": {run: (*conn).smismember},
 
-		"MULTI":   {run: (*conn).multi, controls: true},
-		"EXEC":    {run: (*conn).exec, controls: true},
-		"DISCARD": {run: (*conn).discard, controls: true},
-		"WATCH":   {run: (*conn).watch, controls: true},
+		"MULTI":   {run: (*conn).multi, neverQueued: true},
+		"EXEC":    {run: (*conn).exec, neverQueued: true},
+		"DISCARD": {run: (*conn).discard, neverQueued: true},
+		"WATCH":   {run: (*conn).watch, neverQueued: true},
 		"UNWATCH": {run: (*conn).unwatch},
 
 		"REVOKD.CHECK": {
@@ -103,16 +103,16 @@ func init() {
 	}
 }
 
-// maxName is an upper bound on the length of a command name.
-const maxName = 32
+// maxCommandName is an upper bound on the length of a command name.
+const maxCommandName = 32
 
-// find returns the command with this name in any case, or nil. It does not allocate.
-func find(name []byte) *command {
-	if len(name) > maxName {
+// findCommand returns the command with this name in any case, or nil. It does not allocate.
+func findCommand(name []byte) *command {
+	if len(name) > maxCommandName {
 		return nil
 	}
 
-	var upper [maxName]byte
+	var upper [maxCommandName]byte
 	for i, c := range name {
 		if 'a' <= c && c <= 'z' {
 			c -= 'a' - 'A'

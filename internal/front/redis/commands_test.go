@@ -139,7 +139,7 @@ func TestOneAnswer(t *testing.T) {
 		out, s := new(sent), []*Server{open, open, open, locked}[rapid.IntRange(0, 3).Draw(t, "server")]
 		s.cfg.Checker, s.cfg.Writer = moody{t}, moody{t}
 		c := &conn{server: s, ctx: t.Context(), net: out, backlog: backlog{server: s}}
-		c.marking, c.sender.Addr = t.Context(), "127.0.0.1:1"
+		c.connCtx, c.sender.Addr = t.Context(), "127.0.0.1:1"
 		n := rapid.IntRange(1, 50).Draw(t, "commands")
 		for range n {
 			args := [][]byte{[]byte(rapid.SampledFrom(names).Draw(t, "name"))}

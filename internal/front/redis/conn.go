@@ -23,30 +23,30 @@ type conn struct {
 	name   string
 
 	identity
-	ids     service.IDs // the ids of the running check; kept here to save an allocation
-	scratch service.Scratch
-	wanted  service.AttachmentLookup // the arguments of the running value lookup
-	group   []byte                   // buffer for the lookup's group name
-	room    [128]byte                // buffer for the lookup's result
-	shared  revocation.LastRead      // caches the last value read that several keys have in common
+	ids             service.IDs // the ids of the running check; kept here to save an allocation
+	scratch         service.Scratch
+	valueLookup     service.AttachmentLookup // the arguments of the running value lookup
+	groupBuf        []byte                   // buffer for the lookup's group name
+	valueBuf        [128]byte                // buffer for the lookup's result
+	lastSharedValue revocation.LastRead      // caches the last value read that several keys have in common
 
-	in      reader
-	out     replies
-	backlog backlog
-	command *command // the running command
-	closing bool     // close the connection once the pending replies are sent
-	leaving bool     // close it after the commands already received, so that a load balancer picks another node
+	in            reader
+	out           replies
+	backlog       backlog
+	command       *command // the running command
+	closing       bool     // close the connection once the pending replies are sent
+	closeWhenIdle bool     // close it after the commands already received, so that a load balancer picks another node
 
 	// The revocations of consecutive commands are batched into one write, which is made before the next reply.
-	revocations []request
-	deferred    []deferredReply
-	pending     map[string]string // the batch's Redis values by id; nil until it has a second command
-	confirmed   int               // number of other nodes that hold the last write, for WAIT
+	revocations    []request
+	deferred       []deferredReply
+	batchValues    map[string]string // the batch's Redis values by id; nil until it has a second command
+	confirmedPeers int               // number of other nodes that hold the last write, for WAIT
 
-	transaction *transaction // nil outside of MULTI
-	watched     []watched
-	kept        int        // bytes reserved for transaction and watched; see Server.kept
-	found       []keyState // the results of lookAll for the running command
+	transaction   *transaction // nil outside of MULTI
+	watched       []watchedKey
+	reservedBytes int        // bytes reserved for transaction and watched; see Server.reservedBytes
+	keyStates     []keyState // the results of readKeys for the running command
 }
 
 // deferredReply is the reply to a command whose revocations are not written yet.
@@ -55,16 +55,16 @@ type deferredReply struct {
 	reply       string // sent if all its revocations succeed; if empty, the reply is built from the result
 }
 
-// flushAt is the number of buffered reply bytes at which they are sent before more commands are executed.
-const flushAt = 32 << 10
+// flushThreshold is the number of buffered reply bytes at which they are sent before more commands are executed.
+const flushThreshold = 32 << 10
 
 // serve carries out commands until the client or the server ends the connection.
 func (c *conn) serve() {
-	c.in.known = c.needsNoLogin()
+	c.in.authenticated = c.needsNoLogin()
 	// Use the plain connection until the client has logged in. The server may evict such a client and must not block
 	// on that, but closing a rawsock.Conn waits for the running command.
-	for !c.in.known {
-		if c.turn(c.net) == rawsock.Ended {
+	for !c.in.authenticated {
+		if c.readAndExecute(c.net) == rawsock.Ended {
 			return
 		}
 	}
@@ -72,10 +72,10 @@ func (c *conn) serve() {
 	c.socket = rawsock.New(c.net)
 	if c.socket != nil {
 		c.net = c.socket
-		c.socket.Serve(c.turn)
+		c.socket.Serve(c.readAndExecute)
 		return
 	}
-	for c.turn(c.net) != rawsock.Ended {
+	for c.readAndExecute(c.net) != rawsock.Ended {
 	}
 }
 
@@ -91,15 +91,15 @@ func (c *conn) recoverPanic() {
 	}
 }
 
-// turn reads once, executes the commands that have arrived, and sends their replies together.
-func (c *conn) turn(from io.Reader) (p rawsock.Progress) {
+// readAndExecute reads once, executes the commands that have arrived, and sends their replies together.
+func (c *conn) readAndExecute(from io.Reader) (p rawsock.Progress) {
 	err := c.in.fill(from)
-	if errors.Is(err, errBuffers) {
+	if errors.Is(err, errBuffersFull) {
 		c.fail(errMemory)
 	}
 
 	for c.closing = err != nil; !c.closing; {
-		args, err := c.in.command()
+		args, err := c.in.nextCommand()
 		switch {
 		case err != nil:
 			c.reply().fail("ERR " + err.Error())
@@ -107,7 +107,7 @@ func (c *conn) turn(from io.Reader) (p rawsock.Progress) {
 		case args != nil:
 			c.execute(args)
 			c.command, p = nil, rawsock.Answered
-		case c.server.ending.Load(), c.leaving:
+		case c.server.shuttingDown.Load(), c.closeWhenIdle:
 			c.closing = true
 		default:
 			c.in.shrink()
@@ -132,12 +132,12 @@ func (c *conn) send() (ok bool) {
 	room := len(rest) == 0 || c.backlog.add(c.net, rest)
 
 	c.out.b = c.out.b[:0]
-	if cap(c.out.b) > 2*flushAt {
+	if cap(c.out.b) > 2*flushThreshold {
 		c.out.b = nil
 	}
 
 	// Wait for the client to read its replies if the backlogs are full, or if it has not logged in.
-	return room && c.in.known || c.backlog.drain()
+	return room && c.in.authenticated || c.backlog.drain()
 }
 
 // reply returns the buffer for the next reply. It first completes earlier commands, so that replies stay in order.
@@ -145,7 +145,7 @@ func (c *conn) reply() *replies {
 	if len(c.deferred) > 0 {
 		c.flushWrites()
 	}
-	if len(c.out.b) >= flushAt && !c.send() {
+	if len(c.out.b) >= flushThreshold && !c.send() {
 		c.closing = true
 	}
 	return &c.out
@@ -156,7 +156,7 @@ func (c *conn) fail(text string) {
 	c.reply()
 	c.appendError(text, c.command)
 	if c.command != nil && c.command.Writes {
-		c.server.cfg.Writer.AuditRefusal(c.ctx, c.call(c.caller), errCommand)
+		c.server.cfg.Writer.AuditRefusal(c.ctx, c.serviceCall(c.caller), errCommand)
 	}
 }
 
@@ -175,12 +175,12 @@ func (c *conn) appendQuietly(text string) {
 
 // refuse is like [conn.fail], but takes an error value. The metrics count it as a refused check.
 func (c *conn) refuse(err error) {
-	c.fail(c.lineOf(err, false))
+	c.fail(c.errorLine(err, false))
 }
 
 // execute runs a command, or queues it if a transaction is open.
 func (c *conn) execute(args [][]byte) {
-	cmd := find(args[0])
+	cmd := findCommand(args[0])
 	c.command = cmd
 	switch {
 	case cmd == nil && isHTTP(args[0]):
@@ -192,15 +192,15 @@ func (c *conn) execute(args [][]byte) {
 	case cmd == nil:
 		known, why := denylist.Unsupported(args)
 		// Name the command, so that its refusal is reported and a write is audited. An unauthorized write is left out,
-		// because [conn.allow] has already audited it.
-		if known != nil && (!known.Writes || c.allow(true) == nil) {
+		// because [conn.authorize] has already audited it.
+		if known != nil && (!known.Writes || c.authorize(true) == nil) {
 			c.command = &command{Command: *known}
 		}
 		c.reject(string(why))
 	case !cmd.Takes(len(args)):
-		c.reject(wrongNumber(cmd.Name))
-	case !cmd.free && !c.allowed(cmd.Writes):
-	case c.transaction != nil && !cmd.controls:
+		c.reject(wrongArgCount(cmd.Name))
+	case !cmd.noAuth && !c.authorizeOrReject(cmd.Writes):
+	case c.transaction != nil && !cmd.neverQueued:
 		c.enqueue(cmd, args)
 	default:
 		c.run(cmd, args)
@@ -211,25 +211,25 @@ func (c *conn) execute(args [][]byte) {
 func (c *conn) reject(text string) {
 	c.fail(text)
 	if t := c.transaction; t != nil {
-		c.forget()
+		c.resetTransaction()
 		c.transaction, t.queue, t.failed = t, nil, true
 	}
 }
 
 func (c *conn) run(cmd *command, args [][]byte) {
 	c.command = cmd
-	if cmd.free {
+	if cmd.noAuth {
 		c.flushWrites() // the command may change the identity, and earlier writes belong to the old one
 	}
 	c.server.counters.calls[cmd.index].Inc()
 	cmd.run(c, args)
 }
 
-// allowed reports whether the client may read or, if write is true, write. If not, it replies with an error.
-func (c *conn) allowed(write bool) bool {
-	if err := c.allow(write); err != nil {
-		line, greeting := c.lineOf(err, write), !write && !c.command.HasKeys() && c.command.summary == ""
-		c.command = nil // [conn.allow] has audited the refusal, so [conn.fail] must not do it again
+// authorizeOrReject reports whether the client may read or, if write is true, write. If not, it replies with an error.
+func (c *conn) authorizeOrReject(write bool) bool {
+	if err := c.authorize(write); err != nil {
+		line, greeting := c.errorLine(err, write), !write && !c.command.HasKeys() && c.command.summary == ""
+		c.command = nil // [conn.authorize] has audited the refusal, so [conn.fail] must not do it again
 		if line == errNoAuth && greeting && c.transaction == nil {
 			c.askForLogin(line)
 		} else {
@@ -237,7 +237,7 @@ func (c *conn) allowed(write bool) bool {
 		}
 		return false
 	}
-	c.in.known = true
+	c.in.authenticated = true
 	return true
 }
 

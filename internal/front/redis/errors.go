@@ -11,9 +11,9 @@ import (
 	"github.com/revokd/revokd/internal/service"
 )
 
-// codes maps kinds of refusals to Redis error codes, the first word of an error, by which client libraries decide what
-// to do. For other kinds see lineOf. Libraries retry a command after LOADING and TRYAGAIN.
-var codes = map[string]string{
+// errorCodes maps kinds of refusals to Redis error codes, the first word of an error, by which client libraries decide
+// what to do. For other kinds see errorLine. Libraries retry a command after LOADING and TRYAGAIN.
+var errorCodes = map[string]string{
 	"attempts":    "WRONGPASS",
 	"plaintext":   "NOPERM",
 	"not_allowed": "NOPERM",
@@ -26,17 +26,17 @@ var codes = map[string]string{
 	"disk_full":   "OOM",
 }
 
-// methods has the labels under which the metrics count refused reads (0) and writes (1).
-var methods = [2]string{"/revokd.v1.RevocationService/Check", "/revokd.v1.RevocationService/Revoke"}
+// methodLabels has the labels under which the metrics count refused reads (0) and writes (1).
+var methodLabels = [2]string{"/revokd.v1.RevocationService/Check", "/revokd.v1.RevocationService/Revoke"}
 
-// lineOf counts the error of a read or a write in the metrics, and formats it as a Redis error line.
-func (c *conn) lineOf(err error, write bool) string {
+// errorLine counts the error of a read or a write in the metrics, and formats it as a Redis error line.
+func (c *conn) errorLine(err error, write bool) string {
 	if line, ok := errors.AsType[denylist.Error](err); ok {
 		return string(line)
 	}
 
-	r := c.server.cfg.Server.Refusal(err, methods[b2i(write)], "")
-	code, known := codes[r.Kind]
+	r := c.server.cfg.Server.Refusal(err, methodLabels[b2i(write)], "")
+	code, known := errorCodes[r.Kind]
 	switch {
 	case r.Code == refusal.Unauthenticated:
 		return errNoAuth
@@ -46,18 +46,18 @@ func (c *conn) lineOf(err error, write bool) string {
 	default:
 		code = "TRYAGAIN"
 	}
-	return code + " " + textOf(r)
+	return code + " " + refusalText(r)
 }
 
-func textOf(r refusal.Refusal) string {
+func refusalText(r refusal.Refusal) string {
 	if strings.Contains(r.Message, r.Limit) {
 		return r.Message
 	}
 	return r.Message + ": " + r.Limit
 }
 
-// otherKey lists the kinds of refusals that a token gets if it is signed with a key that the node lacks.
-var otherKey = []string{"signature", "unknown_key", "unknown_issuer", "algorithm"}
+// unknownKeyKinds lists the kinds of refusals that a token gets if it is signed with a key that the node lacks.
+var unknownKeyKinds = []string{"signature", "unknown_key", "unknown_issuer", "algorithm"}
 
 // check runs a check. An unknown verdict becomes an error, because a nil reply would mean "not revoked". An expired or
 // invalid token is a normal result, but invalid ids are an error.
@@ -67,27 +67,28 @@ func (c *conn) check(q service.CheckRequest) (a service.CheckResult, err error) 
 	case a.Status == service.Unknown:
 		// If the node is shedding connections, close this one now. Some clients fail a command when their connection
 		// closes, which costs nothing while the checks fail anyway.
-		c.leaving = server.IsShed(c.marking)
+		c.closeWhenIdle = server.IsShed(c.connCtx)
 		hint := c.server.cfg.Checker.Hint(new(a)) // a copy, so that a stays on the stack
 		why := strings.TrimSuffix(a.Cause+": "+hint, ": ")
 		return a, denylist.Error("LOADING revokd cannot judge: " + why)
 	case a.Status == service.Invalid && q.IDs != nil:
 		return a, a.Err
 	case a.Err != nil:
-		r := c.server.cfg.Server.Refusal(a.Err, methods[0], "")
-		if slices.Contains(otherKey, r.Kind) {
+		r := c.server.cfg.Server.Refusal(a.Err, methodLabels[0], "")
+		if slices.Contains(unknownKeyKinds, r.Kind) {
 			c.server.hazards.add(denylist.SecondKey)
 		}
-		if a.Status == service.Invalid && c.server.warnings.Allow() {
+		if a.Status == service.Invalid && c.server.warningLimiter.Allow() {
 			const warning = "a client of Redis asks about a token that cannot be verified"
-			c.server.cfg.Logger.Warn(warning, "kind", r.Kind, "reason", textOf(r))
+			c.server.cfg.Logger.Warn(warning, "kind", r.Kind, "reason", refusalText(r))
 		}
 	}
 	return a, nil
 }
 
-// about returns the request for a check by ids. The ids are stored in c, so that the request does not allocate.
-func (c *conn) about(ids service.IDs) service.CheckRequest {
+// checkRequestFor returns the request for a check by ids. The ids are stored in c, so that the request does not
+// allocate.
+func (c *conn) checkRequestFor(ids service.IDs) service.CheckRequest {
 	c.ids = ids
 	c.ids.Caller, c.ids.Scratch = c.caller, &c.scratch
 	return service.CheckRequest{IDs: &c.ids}
@@ -109,14 +110,14 @@ const (
 // Error lines of revokd's own. phpredis returns false for an error that begins with ERR, as it does for a missing key.
 // So errors that an application could mistake for "not revoked" use another code.
 const (
-	errMemory = "TRYAGAIN too many long commands at once"
-	errKept   = "TRYAGAIN the open transactions of all clients together have reached 64 MiB"
-	errLocked = "TRYAGAIN an earlier write has not ended"
+	errMemory            = "TRYAGAIN too many long commands at once"
+	errTransactionMemory = "TRYAGAIN the open transactions of all clients together have reached 64 MiB"
+	errLockTimeout       = "TRYAGAIN an earlier write has not ended"
 )
 
 // errCommand is recorded in the audit log for a write that this package refuses before it reaches the service.
 var errCommand = refusal.Bad("command", "malformed", "", "")
 
-func cut(b []byte, most int) string { return string(b[:min(len(b), most)]) }
+func truncate(b []byte, most int) string { return string(b[:min(len(b), most)]) }
 
-func wrongNumber(name string) string { return string(denylist.WrongNumber(name)) }
+func wrongArgCount(name string) string { return string(denylist.WrongNumber(name)) }

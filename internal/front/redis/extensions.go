@@ -29,7 +29,7 @@ func (c *conn) checkCommand(args [][]byte) {
 
 	q := service.CheckRequest{Token: asked.JWT}
 	if !byToken {
-		q = c.about(asked.IDs)
+		q = c.checkRequestFor(asked.IDs)
 	}
 	if asked.After != "" {
 		q.After = []string{asked.After}
@@ -39,20 +39,20 @@ func (c *conn) checkCommand(args [][]byte) {
 	case err != nil:
 		c.refuse(err)
 	case a.Status == service.Active:
-		c.verdict(2, a.Status.String(), "")
+		c.appendVerdict(2, a.Status.String(), "")
 	case a.Status == service.Revoked:
-		c.verdict(3, a.Status.String(), a.Verdict.Rule.Reason.String())
-		c.out.text("until")
+		c.appendVerdict(3, a.Status.String(), a.Verdict.Rule.Reason.String())
+		c.out.bulkString("until")
 		c.out.integer(int64(a.Verdict.Rule.ExpiresAt))
 	default:
-		c.verdict(2, a.Status.String(), textOf(refusal.Of(cmp.Or(a.Err, service.ErrTooOld))))
+		c.appendVerdict(2, a.Status.String(), refusalText(refusal.Of(cmp.Or(a.Err, service.ErrTooOld))))
 	}
 }
 
-// verdict begins a map reply of n fields. New fields go at the end, because RESP2 clients read by position.
-func (c *conn) verdict(n int, verdict, reason string) {
+// appendVerdict begins a map reply of n fields. New fields go at the end, because RESP2 clients read by position.
+func (c *conn) appendVerdict(n int, verdict, reason string) {
 	r := c.reply()
-	r.pairs(n)
+	r.mapHeader(n)
 	r.pair("verdict", verdict)
 	r.pair("reason", reason)
 }
@@ -63,25 +63,26 @@ func (c *conn) revokeCommand(args [][]byte) {
 		c.logoutCommand(args[1:])
 		return
 	}
-	if asked, ok := c.parseKeywords(request{Told: true}, args[1:], "TOKEN", "SCOPE", "EX", "EXAT", "REASON"); ok {
+	if asked, ok := c.parseKeywords(request{WantsOutcome: true}, args[1:], "TOKEN", "SCOPE", "EX", "EXAT",
+		"REASON"); ok {
 		c.revoke("", asked)
 	}
 }
 
-// outcome appends the reply to REVOKD.REVOKE.
-func (c *conn) outcome(result *service.Result, after string) {
+// appendOutcome appends the reply to REVOKD.REVOKE.
+func (c *conn) appendOutcome(result *service.Result, after string) {
 	notes := result.Notes()
 	r := &c.out
-	r.pairs(5) // add new fields at the end: RESP2 clients read by position
+	r.mapHeader(5) // add new fields at the end: RESP2 clients read by position
 	r.pair("outcome", result.Outcome.String())
-	r.text("until")
+	r.bulkString("until")
 	r.integer(int64(result.Rule.ExpiresAt))
-	r.text("usable-after")
+	r.bulkString("usable-after")
 	r.integer(result.UsableAfter / 1000)
-	r.text("notes")
+	r.bulkString("notes")
 	r.array(len(notes))
 	for _, n := range notes {
-		r.text(n.Kind + ": " + n.Message)
+		r.bulkString(n.Kind + ": " + n.Message)
 	}
 	r.pair("after", after)
 }

@@ -11,14 +11,14 @@ import (
 	"github.com/revokd/revokd/internal/denylist"
 )
 
-// version is the Redis version that revokd reports and imitates.
-const version = "7.0.15"
+// redisVersion is the Redis version that revokd reports and imitates.
+const redisVersion = "7.0.15"
 
-const databases = 16
+const numDatabases = 16
 
 // hello answers HELLO, which selects the protocol version and may also log in and name the client.
 func (c *conn) hello(args [][]byte) {
-	v3, name, user, token, logs := c.out.v3, c.name, "", "", false
+	v3, name, user, token, hasAuth := c.out.resp3, c.name, "", "", false
 
 	if len(args) > 1 {
 		n, err := strconv.Atoi(string(args[1]))
@@ -36,7 +36,7 @@ func (c *conn) hello(args [][]byte) {
 	for i := 2; i < len(args); i++ {
 		switch option := strings.ToUpper(string(args[i])); {
 		case option == "AUTH" && i+2 < len(args):
-			user, token, logs = string(args[i+1]), string(args[i+2]), true
+			user, token, hasAuth = string(args[i+1]), string(args[i+2]), true
 			i += 2
 		case option == "SETNAME" && i+1 < len(args):
 			i++
@@ -46,40 +46,40 @@ func (c *conn) hello(args [][]byte) {
 				return
 			}
 		default:
-			c.fail("ERR Syntax error in HELLO option '" + cut(args[i], 128) + "'")
+			c.fail("ERR Syntax error in HELLO option '" + truncate(args[i], 128) + "'")
 			return
 		}
 	}
 
-	if logs && !c.login(user, token) {
+	if hasAuth && !c.login(user, token) {
 		return
 	}
-	if err := c.allow(false); err != nil {
-		if line := c.lineOf(err, false); line == errNoAuth {
+	if err := c.authorize(false); err != nil {
+		if line := c.errorLine(err, false); line == errNoAuth {
 			c.askForLogin(errHelloNoAuth)
 		} else {
 			c.fail(line)
 		}
 		return
 	}
-	c.in.known = true
+	c.in.authenticated = true
 
 	r := c.reply()
-	r.v3, c.name = v3, name
-	r.pairs(7)
-	r.text("server")
-	r.text("redis")
-	r.text("version")
-	r.text(version)
-	r.text("proto")
+	r.resp3, c.name = v3, name
+	r.mapHeader(7)
+	r.bulkString("server")
+	r.bulkString("redis")
+	r.bulkString("version")
+	r.bulkString(redisVersion)
+	r.bulkString("proto")
 	r.integer(2 + int64(b2i(v3)))
-	r.text("id")
+	r.bulkString("id")
 	r.integer(c.id)
-	r.text("mode")
-	r.text("standalone")
-	r.text("role")
-	r.text("master")
-	r.text("modules")
+	r.bulkString("mode")
+	r.bulkString("standalone")
+	r.bulkString("role")
+	r.bulkString("master")
+	r.bulkString("modules")
 	r.array(0)
 }
 
@@ -112,11 +112,11 @@ func (c *conn) quit([][]byte) {
 }
 
 func (c *conn) reset([][]byte) {
-	c.forget()
+	c.resetTransaction()
 	c.name = ""
 	c.logout()
 	r := c.reply()
-	r.v3 = false
+	r.resp3 = false
 	r.simple("RESET")
 }
 
@@ -125,20 +125,20 @@ func (c *conn) ping(args [][]byte) {
 	case 1:
 		c.reply().simple("PONG")
 	case 2:
-		c.reply().text(string(args[1]))
+		c.reply().bulkString(string(args[1]))
 	default:
-		c.fail(wrongNumber("ping"))
+		c.fail(wrongArgCount("ping"))
 	}
 }
 
-func (c *conn) echo(args [][]byte) { c.reply().text(string(args[1])) }
+func (c *conn) echo(args [][]byte) { c.reply().bulkString(string(args[1])) }
 
 // selectDB accepts every database of Redis. All of them show the same revocations.
 func (c *conn) selectDB(args [][]byte) {
 	switch n, err := strconv.Atoi(string(args[1])); {
 	case err != nil:
 		c.fail(errInteger)
-	case n < 0 || n >= databases:
+	case n < 0 || n >= numDatabases:
 		c.fail("ERR DB index is out of range")
 	default:
 		c.reply().ok()
@@ -156,7 +156,7 @@ func (c *conn) clientCommand(args [][]byte) {
 	name := strings.ToLower(string(args[1]))
 	sizes := map[string]int{"id": 2, "getname": 2, "setname": 3, "setinfo": 4, "info": 2, "list": 2, "no-evict": 3, "no-touch": 3}
 	if size, ok := sizes[name]; ok && len(args) != size {
-		c.fail(wrongNumber("client|" + name))
+		c.fail(wrongArgCount("client|" + name))
 		return
 	}
 
@@ -167,7 +167,7 @@ func (c *conn) clientCommand(args [][]byte) {
 		if r := c.reply(); c.name == "" {
 			r.null()
 		} else {
-			r.text(c.name)
+			r.bulkString(c.name)
 		}
 	case "setname":
 		if !isClientName(string(args[2])) {
@@ -179,8 +179,9 @@ func (c *conn) clientCommand(args [][]byte) {
 	case "setinfo", "no-evict", "no-touch":
 		c.reply().ok()
 	case "info", "list":
-		proto := 2 + b2i(c.out.v3)
-		c.reply().page(fmt.Sprintf("id=%d addr=%s laddr=%s name=%s db=0 resp=%d\n", c.id, c.net.RemoteAddr(), c.net.LocalAddr(), c.name, proto))
+		proto := 2 + b2i(c.out.resp3)
+		c.reply().verbatim(fmt.Sprintf("id=%d addr=%s laddr=%s name=%s db=0 resp=%d\n", c.id, c.net.RemoteAddr(),
+			c.net.LocalAddr(), c.name, proto))
 	case "tracking":
 		if err := denylist.Tracking(args); err != nil {
 			c.refuse(err)
@@ -188,17 +189,17 @@ func (c *conn) clientCommand(args [][]byte) {
 		}
 		c.reply().ok()
 	default:
-		c.fail("ERR unknown subcommand '" + cut(args[1], 128) + "'. Try CLIENT HELP.")
+		c.fail("ERR unknown subcommand '" + truncate(args[1], 128) + "'. Try CLIENT HELP.")
 	}
 }
 
 func (c *conn) cluster([][]byte) { c.fail(errNoCluster) }
 
-// settings are the parameters that CONFIG GET reports, with the values that describe revokd's behaviour.
-var settings = [][2]string{
+// configParameters are the parameters that CONFIG GET reports, with the values that describe revokd's behaviour.
+var configParameters = [][2]string{
 	{"appendfsync", "always"},
 	{"appendonly", "yes"},
-	{"databases", strconv.Itoa(databases)},
+	{"databases", strconv.Itoa(numDatabases)},
 	{"maxmemory", "0"},
 	{"maxmemory-policy", "noeviction"},
 	{"notify-keyspace-events", ""},
@@ -214,12 +215,12 @@ func (c *conn) config(args [][]byte) {
 		return
 	}
 	if len(args) < 3 {
-		c.fail(wrongNumber("config|get"))
+		c.fail(wrongArgCount("config|get"))
 		return
 	}
 
 	var found [][2]string
-	for _, s := range settings {
+	for _, s := range configParameters {
 		if slices.ContainsFunc(args[2:], func(pattern []byte) bool {
 			ok, _ := path.Match(string(bytes.ToLower(pattern)), s[0])
 			return ok
@@ -229,20 +230,21 @@ func (c *conn) config(args [][]byte) {
 	}
 
 	r := c.reply()
-	r.pairs(len(found))
+	r.mapHeader(len(found))
 	for _, s := range found {
-		r.text(s[0])
-		r.text(s[1])
+		r.bulkString(s[0])
+		r.bulkString(s[1])
 	}
 }
 
 // info answers like Redis for the sections that programs read.
 func (c *conn) info([][]byte) {
 	n := c.server.cfg.Info()
-	c.reply().page(fmt.Sprintf("# Server\r\nredis_version:%s\r\nredis_mode:standalone\r\nrevokd_version:%s\r\nrevokd_node:%s\r\nuptime_in_seconds:%d\r\n\r\n"+
+	c.reply().verbatim(fmt.Sprintf("# Server\r\nredis_version:%s\r\nredis_mode:standalone\r\n"+
+		"revokd_version:%s\r\nrevokd_node:%s\r\nuptime_in_seconds:%d\r\n\r\n"+
 		"# Clients\r\nconnected_clients:%d\r\n\r\n# Memory\r\nmaxmemory_policy:noeviction\r\n\r\n# Persistence\r\nloading:%d\r\n\r\n# Replication\r\nrole:master\r\nconnected_slaves:0\r\n\r\n"+
 		"# Cluster\r\ncluster_enabled:0\r\n\r\n# Keyspace\r\ndb0:keys=%d,expires=%[7]d,avg_ttl=0\r\n",
-		version, n.Version, n.Node, n.Uptime, c.server.open(), b2i(!n.Ready), n.Records))
+		redisVersion, n.Version, n.Node, n.Uptime, c.server.numConns(), b2i(!n.Ready), n.Records))
 }
 
 func (c *conn) dbsize([][]byte) { c.reply().integer(int64(c.server.cfg.Info().Records)) }
@@ -251,8 +253,8 @@ func (c *conn) time([][]byte) {
 	wall, _ := c.server.cfg.Checker.Clocks()
 	r := c.reply()
 	r.array(2)
-	r.text(strconv.FormatInt(wall/1000, 10))
-	r.text(strconv.FormatInt(wall%1000*1000, 10))
+	r.bulkString(strconv.FormatInt(wall/1000, 10))
+	r.bulkString(strconv.FormatInt(wall%1000*1000, 10))
 }
 
 // wait answers WAIT with the number of other nodes that hold the last write. It does not block, because the write has
@@ -264,8 +266,8 @@ func (c *conn) wait(args [][]byte) {
 			return
 		}
 	}
-	r := c.reply() // first completes the batched writes, which sets c.confirmed
-	r.integer(int64(c.confirmed))
+	r := c.reply() // first completes the batched writes, which sets c.confirmedPeers
+	r.integer(int64(c.confirmedPeers))
 }
 
 // commandCommand answers COMMAND and its subcommands. Only the REVOKD.* commands have documentation.
@@ -293,26 +295,26 @@ func (c *conn) commandCommand(args [][]byte) {
 		r := c.reply()
 		r.array(len(commands))
 		for _, name := range asked {
-			r.text(strings.ToLower(name))
+			r.bulkString(strings.ToLower(name))
 		}
 	case "", "INFO":
 		c.reply().array(len(asked))
 		for _, name := range asked {
-			c.describe(commands[name])
+			c.appendCommandInfo(commands[name])
 		}
 	case "DOCS":
 		asked = slices.DeleteFunc(asked, func(name string) bool { return commands[name] == nil || commands[name].summary == "" })
-		c.reply().pairs(len(asked))
+		c.reply().mapHeader(len(asked))
 		for _, name := range asked {
-			c.explain(commands[name])
+			c.appendCommandDocs(commands[name])
 		}
 	default:
-		c.fail("ERR unknown subcommand '" + cut(args[1], 128) + "'. Try COMMAND HELP.")
+		c.fail("ERR unknown subcommand '" + truncate(args[1], 128) + "'. Try COMMAND HELP.")
 	}
 }
 
-// describe appends a command's entry in the reply to COMMAND INFO.
-func (c *conn) describe(cmd *command) {
+// appendCommandInfo appends a command's entry in the reply to COMMAND INFO.
+func (c *conn) appendCommandInfo(cmd *command) {
 	r := c.reply()
 	if cmd == nil {
 		r.nullArray()
@@ -324,7 +326,7 @@ func (c *conn) describe(cmd *command) {
 		kind = "write"
 	}
 	r.array(6)
-	r.text(strings.ToLower(cmd.Name))
+	r.bulkString(strings.ToLower(cmd.Name))
 	r.integer(int64(cmd.Arity))
 	r.array(1)
 	r.simple(kind)
@@ -333,22 +335,22 @@ func (c *conn) describe(cmd *command) {
 	}
 }
 
-// explain appends the documentation of a command, as redis-cli reads it.
-func (c *conn) explain(cmd *command) {
+// appendCommandDocs appends the documentation of a command, as redis-cli reads it.
+func (c *conn) appendCommandDocs(cmd *command) {
 	r := c.reply()
-	r.text(cmd.Name)
-	r.pairs(4)
-	r.text("summary")
-	r.text(cmd.summary)
-	r.text("group")
-	r.text("module")
-	r.text("complexity")
-	r.text(cmd.complexity)
-	r.text("arguments")
+	r.bulkString(cmd.Name)
+	r.mapHeader(4)
+	r.bulkString("summary")
+	r.bulkString(cmd.summary)
+	r.bulkString("group")
+	r.bulkString("module")
+	r.bulkString("complexity")
+	r.bulkString(cmd.complexity)
+	r.bulkString("arguments")
 	r.array(1)
-	r.pairs(2)
-	r.text("name")
-	r.text(cmd.syntax)
-	r.text("type")
-	r.text("string")
+	r.mapHeader(2)
+	r.bulkString("name")
+	r.bulkString(cmd.syntax)
+	r.bulkString("type")
+	r.bulkString("string")
 }

@@ -30,7 +30,7 @@ func (h *hazards) conditions(l *health.List) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, what := range slices.Sorted(maps.Keys(h.last)) {
-		l.AddIf(h.now().Sub(h.last[what]) <= shownFor, health.RedisDiffers.New().About(string(what),
+		l.AddIf(h.now().Sub(h.last[what]) <= statusRetention, health.RedisDiffers.New().About(string(what),
 			"clients of Redis get other answers than from Redis (the last at %s): %s",
 			h.last[what].UTC().Format(time.RFC3339), what))
 	}

@@ -23,8 +23,8 @@ import (
 
 // legacyValues is the content of the file.
 type legacyValues struct {
-	by   map[string][]byte // the value for each key prefix
-	read int64             // when the file was read, in Unix milliseconds; later keys have their own values
+	byPrefix map[string][]byte // the value for each key prefix
+	readAt   int64             // when the file was read, in Unix milliseconds; later keys have their own values
 }
 
 // legacyName, followed by a key prefix, is the name under which that prefix's value is stored. No denylist key begins
@@ -52,53 +52,53 @@ func readLegacy(path string, secret [32]byte, now int64) (*legacyValues, error) 
 		return nil, err
 	}
 
-	values := &legacyValues{by: map[string][]byte{}, read: now}
+	values := &legacyValues{byPrefix: map[string][]byte{}, readAt: now}
 	for _, l := range list {
 		if value, ok := denylist.PrefixValue(l.Prefix, l.Value); ok {
-			values.by[string(l.Prefix)] = value
+			values.byPrefix[string(l.Prefix)] = value
 		}
 	}
 	return values, nil
 }
 
-// legacy returns the value that an older release stored for a key prefix. It applies to the keys that were written up
-// to until, in Unix milliseconds.
-func (c *conn) legacy(prefix []byte) (value string, until int64, ok bool) {
+// legacyValue returns the value that an older release stored for a key prefix. It applies to the keys that were written
+// up to until, in Unix milliseconds.
+func (c *conn) legacyValue(prefix []byte) (value string, until int64, ok bool) {
 	if file := c.server.legacy.Load(); file != nil {
-		b, ok := file.by[string(prefix)]
-		return string(b), file.read, ok
+		b, ok := file.byPrefix[string(prefix)]
+		return string(b), file.readAt, ok
 	}
-	c.group = append(append(c.group[:0], legacyName...), prefix...)
-	a := c.attached(revocation.Lookup{Name: text(c.group)}, nil)
-	return text(denylist.Unpack(a.Value, nil)), a.Stamp, a.Found && !a.Usual
+	c.groupBuf = append(append(c.groupBuf[:0], legacyName...), prefix...)
+	a := c.lookUpAttachment(revocation.Lookup{Name: unsafeString(c.groupBuf)}, nil)
+	return unsafeString(denylist.Unpack(a.Value, nil)), a.Stamp, a.Found && !a.Usual
 }
 
 // legacyCutoff reads a user's key, such as revoked_before:42, that an older release stored as if 42 were a jti. The
 // key's value becomes the time of that revocation, in the unit (seconds or milliseconds) of the prefix's old value.
 func (c *conn) legacyCutoff(e *keyState) error {
-	like, until, ok := c.legacy(e.key[:e.from])
+	like, until, ok := c.legacyValue(e.key[:e.idStart])
 	digits := len(like)
 	if _, err := strconv.ParseUint(like, 10, 64); !ok || err != nil || digits != 10 && digits != 13 {
 		return nil
 	}
 
-	a, err := c.check(c.about(service.IDs{JTI: string(e.key[e.from:e.to]), IgnoreExpired: true}))
+	a, err := c.check(c.checkRequestFor(service.IDs{JTI: string(e.key[e.idStart:e.idEnd]), IgnoreExpired: true}))
 	if rule := a.Verdict.Rule; a.Status == service.Revoked && rule.Class == revocation.ClassDeny && rule.Value <= until {
-		e.revoked, e.until, e.time = true, int64(rule.ExpiresAt), strconv.FormatInt(rule.Value, 10)[:digits]
+		e.revoked, e.expiresAt, e.cutoffText = true, int64(rule.ExpiresAt), strconv.FormatInt(rule.Value, 10)[:digits]
 	}
 	return err
 }
 
-// migrateEvery is how often the migration checks whether the node is ready. After a failed write it waits 16 times as
-// long.
-const migrateEvery = 500 * time.Millisecond
+// migrateInterval is how often the migration checks whether the node is ready. After a failed write it waits 16 times
+// as long.
+const migrateInterval = 500 * time.Millisecond
 
 // Migrate moves the values file of an earlier release into the records, and removes it. It returns when that is done or
 // ctx ends. It does not depend on [Server.Serve], because other nodes may serve Redis clients while this one does not.
 func (s *Server) Migrate(ctx context.Context) {
 	for warned := false; s.legacy.Load() != nil; {
 		if s.cfg.Info().Ready {
-			err := s.store(ctx, s.legacy.Load())
+			err := s.storeLegacyValues(ctx, s.legacy.Load())
 			if err == nil {
 				s.legacy.Store(nil)
 				s.cfg.Logger.Info("the values of an earlier release are in the records now", "file", s.cfg.ValuesFile)
@@ -116,13 +116,14 @@ func (s *Server) Migrate(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(migrateEvery << (4 * b2i(warned))):
+		case <-time.After(migrateInterval << (4 * b2i(warned))):
 		}
 	}
 }
 
-// store writes the file's values. A value needs a revocation to be attached to, so each gets one for a random jti.
-func (s *Server) store(ctx context.Context, file *legacyValues) error {
+// storeLegacyValues writes the file's values. A value needs a revocation to be attached to, so each gets one for a
+// random jti.
+func (s *Server) storeLegacyValues(ctx context.Context, file *legacyValues) error {
 	var ids service.IDs
 	if names := s.cfg.Checker.Issuers(); len(names) > 1 {
 		ids.Issuer = &names[0]
@@ -130,25 +131,25 @@ func (s *Server) store(ctx context.Context, file *legacyValues) error {
 	now := min(s.cfg.Checker.Clocks())
 	until := min(max(s.cfg.DeniesEnd(), now+time.Hour.Milliseconds()), now+denylist.Longest)
 
-	var orders []service.WriteRequest
+	var requests []service.WriteRequest
 	add := func(a revocation.Attachment) {
 		ids.JTI = rand.Text()
-		o := (&request{IDs: ids, Until: until, Attachment: &a}).order()
+		o := (&request{IDs: ids, Until: until, Attachment: &a}).writeRequest()
 		o.Comment = "the values in redis-values.json"
-		orders = append(orders, o)
+		requests = append(requests, o)
 	}
-	for prefix, value := range file.by {
+	for prefix, value := range file.byPrefix {
 		add(revocation.Attachment{Name: legacyName + prefix, Value: denylist.Pack(value, nil)})
 		if denylist.IsConstant(value) && len(value) < 256 {
 			group, usual := string(denylist.AppendGroup(nil, []byte(prefix))), denylist.Pack(value, nil)
 			add(revocation.Attachment{Name: legacyName, Value: usual, Group: group, Usual: usual})
 		}
 	}
-	if len(orders) == 0 {
+	if len(requests) == 0 {
 		return nil
 	}
 
-	results, _, err := s.cfg.Writer.Write(ctx, service.Call{Method: "redis"}, orders, service.Options{FirstItem: 1})
+	results, _, err := s.cfg.Writer.Write(ctx, service.Call{Method: "redis"}, requests, service.Options{FirstItem: 1})
 	for _, r := range results {
 		err = cmp.Or(err, r.Err)
 	}

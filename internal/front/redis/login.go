@@ -10,20 +10,20 @@ import (
 
 // identity says who the client of a connection is. Clients are authenticated and authorized as in the HTTP API.
 type identity struct {
-	marking context.Context // identifies the connection to the API server, as in [server.MarkCaller]
-	sender  access.Sender
-	caller  *access.Caller // nil if callers need no credential
-	asked   bool           // the client was asked to log in, and has not done so yet
-	rights  [2]right       // cached decisions for reads (0) and for writes (1)
+	connCtx        context.Context // identifies the connection to the API server, as in [server.MarkCaller]
+	sender         access.Sender
+	caller         *access.Caller  // nil if callers need no credential
+	loginRequested bool            // the client was asked to log in, and has not done so yet
+	decisions      [2]authDecision // cached decisions for reads (0) and for writes (1)
 }
 
-// right caches whether the client may read, or write. The decision holds until the credentials are reloaded or the
-// caller's credential ends.
-type right struct {
-	known  bool                // false until a decision is cached
-	under  *access.Credentials // the node's credentials at the time of the decision
-	caller *access.Caller
-	err    error
+// authDecision caches whether the client may read, or write. The decision holds until the credentials are reloaded or
+// the caller's credential ends.
+type authDecision struct {
+	cached      bool                // false until a decision is cached
+	credentials *access.Credentials // the node's credentials at the time of the decision
+	caller      *access.Caller
+	err         error
 }
 
 // needsNoLogin reports whether the client needs no AUTH: it has a client certificate, or the node requires no
@@ -32,18 +32,19 @@ func (c *conn) needsNoLogin() bool {
 	return c.server.cfg.Server.Guard.Open() && c.sender.Zone != access.Outside || c.sender.Certified()
 }
 
-// allow returns nil if the client may read or, if write is true, write. A refused write gets an entry in the audit log.
-func (c *conn) allow(write bool) error {
-	guard, r := c.server.cfg.Server.Guard, &c.rights[b2i(write)]
-	if known := guard.Credentials(); !r.known || r.under != known || r.err == nil && guard.Ended(r.caller) {
+// authorize returns nil if the client may read or, if write is true, write. A refused write gets an entry in the audit
+// log.
+func (c *conn) authorize(write bool) error {
+	guard, r := c.server.cfg.Server.Guard, &c.decisions[b2i(write)]
+	if known := guard.Credentials(); !r.cached || r.credentials != known || r.err == nil && guard.Ended(r.caller) {
 		roles := access.Readers
 		if write {
 			roles = access.Writers
 		}
-		*r = right{known: true, under: known}
+		*r = authDecision{cached: true, credentials: known}
 		r.caller, r.err = guard.Authorize(c.sender, roles)
 		if r.err == nil {
-			server.MarkCaller(c.marking, r.caller)
+			server.MarkCaller(c.connCtx, r.caller)
 		}
 	}
 
@@ -51,12 +52,12 @@ func (c *conn) allow(write bool) error {
 		// A refusal leaves c.caller alone. Batched writes still need it, and a nil caller would have all rights.
 		c.caller = r.caller
 	} else if write {
-		c.server.cfg.Writer.AuditRefusal(c.ctx, c.call(r.caller), r.err)
+		c.server.cfg.Writer.AuditRefusal(c.ctx, c.serviceCall(r.caller), r.err)
 	}
 	return r.err
 }
 
-func (c *conn) call(by *access.Caller) service.Call {
+func (c *conn) serviceCall(by *access.Caller) service.Call {
 	return service.Call{Caller: by, From: c.sender.Addr, Method: "redis"}
 }
 
@@ -77,15 +78,15 @@ func (c *conn) login(user, token string) bool {
 	}
 
 	before := c.identity
-	c.sender.Secret, c.sender.HasSecret, c.rights = token, true, [2]right{}
-	err := c.allow(false)
+	c.sender.Secret, c.sender.HasSecret, c.decisions = token, true, [2]authDecision{}
+	err := c.authorize(false)
 	if err == nil {
-		c.in.known, c.asked = true, false
+		c.in.authenticated, c.loginRequested = true, false
 		return true
 	}
 
 	c.identity = before
-	line := c.lineOf(err, false)
+	line := c.errorLine(err, false)
 	if line == errNoAuth {
 		line = errWrongPass
 	}
@@ -94,8 +95,8 @@ func (c *conn) login(user, token string) bool {
 }
 
 func (c *conn) logout() {
-	c.sender.Secret, c.sender.HasSecret, c.rights = "", false, [2]right{}
-	c.in.known = c.needsNoLogin()
+	c.sender.Secret, c.sender.HasSecret, c.decisions = "", false, [2]authDecision{}
+	c.in.authenticated = c.needsNoLogin()
 }
 
 // askForLogin replies with an error to a handshake command that was sent before the login. Some libraries probe like
@@ -103,12 +104,12 @@ func (c *conn) logout() {
 func (c *conn) askForLogin(line string) {
 	c.reply()
 	c.appendQuietly(line)
-	c.asked = true
+	c.loginRequested = true
 }
 
 // reportNoLogin counts a refusal if the client was asked to log in and has not. It is called when the connection ends.
 func (c *conn) reportNoLogin() {
-	if c.asked {
-		c.server.refusals.add(noAccess, nil, "")
+	if c.loginRequested {
+		c.server.refusals.add(kindAccess, nil, "")
 	}
 }

@@ -32,13 +32,13 @@ func (c *conn) logoutCommand(args [][]byte) {
 		return
 	}
 
-	result, receipt, err := c.server.cfg.Writer.Logout(c.ctx, c.call(c.caller), l, service.Options{})
+	result, receipt, err := c.server.cfg.Writer.Logout(c.ctx, c.serviceCall(c.caller), l, service.Options{})
 	if err != nil {
-		c.appendError(c.lineOf(err, true), nil)
+		c.appendError(c.errorLine(err, true), nil)
 		return
 	}
-	c.confirmed = max(0, len(receipt.Confirmed)-1)
-	c.outcome(&result, receipt.After)
+	c.confirmedPeers = max(0, len(receipt.Confirmed)-1)
+	c.appendOutcome(&result, receipt.After)
 }
 
 // parseLogout parses pairs of keyword and value. On failure it replies with an error.

@@ -21,13 +21,13 @@ const (
 	// maxArgs and maxArgument for clients that have not authenticated yet.
 	maxArgsBeforeLogin, maxArgumentBeforeLogin = 10, 16 << 10
 
-	smallBuffer = 4 << 10
-	largeBuffer = 64 << 10 // large enough for a pipeline of ordinary commands
-	maxBuffers  = 64 << 20 // total bytes by which the buffers of all readers may exceed smallBuffer
+	smallBuffer         = 4 << 10
+	largeBuffer         = 64 << 10 // large enough for a pipeline of ordinary commands
+	maxTotalBufferBytes = 64 << 20 // total bytes by which the buffers of all readers may exceed smallBuffer
 )
 
-// errBuffers means that the incomplete commands of all clients together exceed maxBuffers.
-var errBuffers = errors.New("too many long commands at once")
+// errBuffersFull means that the incomplete commands of all clients together exceed maxTotalBufferBytes.
+var errBuffersFull = errors.New("too many long commands at once")
 
 // reader parses the commands that a client sends. It resumes an incomplete command where it stopped, so the parsing
 // time does not depend on the number of pieces in which the command arrives.
@@ -37,13 +37,13 @@ type reader struct {
 	next  int // the first byte that was not looked at
 	end   int // offset of the end of the received bytes
 
-	missing int // number of the command's arguments that have not fully arrived
-	length  int // length of the next argument; -1 until its header has been read
-	spans   []span
-	args    [][]byte
+	missingArgs int // number of the command's arguments that have not fully arrived
+	argLength   int // length of the next argument; -1 until its header has been read
+	spans       []span
+	args        [][]byte
 
-	known  bool          // the client has shown a credential, or needs none
-	shared *atomic.Int64 // total bytes by which the buffers of all readers exceed smallBuffer; may be nil
+	authenticated   bool          // the client has shown a credential, or needs none
+	totalExtraBytes *atomic.Int64 // total bytes by which the buffers of all readers exceed smallBuffer; may be nil
 }
 
 // span is the position of an argument, relative to the start of its command.
@@ -56,7 +56,8 @@ func (r *reader) shrink() {
 	}
 	r.start, r.next, r.end = 0, 0, 0
 	// Idle connections that once had a pipeline must give memory back when it is scarce.
-	if len(r.buf) > largeBuffer || len(r.buf) > smallBuffer && r.shared != nil && r.shared.Load() > maxBuffers/2 {
+	if len(r.buf) > largeBuffer || len(r.buf) > smallBuffer && r.totalExtraBytes != nil &&
+		r.totalExtraBytes.Load() > maxTotalBufferBytes/2 {
 		r.resize(smallBuffer)
 		r.spans, r.args = nil, nil
 	}
@@ -66,7 +67,7 @@ func (r *reader) shrink() {
 func (r *reader) fill(from io.Reader) error {
 	r.shrink()
 	if r.end == len(r.buf) {
-		if err := r.room(); err != nil {
+		if err := r.makeRoom(); err != nil {
 			return err
 		}
 	}
@@ -79,8 +80,8 @@ func (r *reader) fill(from io.Reader) error {
 	return err
 }
 
-// room makes space at the end of the buffer, by compacting or growing it.
-func (r *reader) room() error {
+// makeRoom makes space at the end of the buffer, by compacting or growing it.
+func (r *reader) makeRoom() error {
 	if r.start > 0 {
 		copy(r.buf, r.buf[r.start:r.end])
 		r.next, r.end, r.start = r.next-r.start, r.end-r.start, 0
@@ -88,7 +89,7 @@ func (r *reader) room() error {
 	// A client that fills the small buffer has a pipeline or a long command.
 	if len(r.buf) < largeBuffer || r.end > len(r.buf)/2 {
 		if !r.resize(max(smallBuffer, 2*len(r.buf))) && r.end == len(r.buf) {
-			return errBuffers
+			return errBuffersFull
 		}
 	}
 	return nil
@@ -96,9 +97,9 @@ func (r *reader) room() error {
 
 // resize replaces the buffer with one of the given size. It returns false if all buffers together would be too large.
 func (r *reader) resize(size int) bool {
-	if more := int64(size - max(len(r.buf), smallBuffer)); more != 0 && r.shared != nil {
-		if r.shared.Add(more) > maxBuffers && more > 0 {
-			r.shared.Add(-more)
+	if more := int64(size - max(len(r.buf), smallBuffer)); more != 0 && r.totalExtraBytes != nil {
+		if r.totalExtraBytes.Add(more) > maxTotalBufferBytes && more > 0 {
+			r.totalExtraBytes.Add(-more)
 			return false
 		}
 	}
@@ -109,58 +110,58 @@ func (r *reader) resize(size int) bool {
 	return true
 }
 
-// release drops the buffer, and subtracts it from the total in r.shared.
+// release drops the buffer, and subtracts it from the total in r.totalExtraBytes.
 func (r *reader) release() {
-	if r.shared != nil && len(r.buf) > smallBuffer {
-		r.shared.Add(int64(smallBuffer - len(r.buf)))
+	if r.totalExtraBytes != nil && len(r.buf) > smallBuffer {
+		r.totalExtraBytes.Add(int64(smallBuffer - len(r.buf)))
 	}
 	r.buf = nil
 }
 
-// command returns the arguments of the next command, the first of which is its name. They are valid until fill is
+// nextCommand returns the arguments of the next command, the first of which is its name. They are valid until fill is
 // called. It returns nil if the command is incomplete. After an error the stream cannot be parsed further.
-func (r *reader) command() ([][]byte, error) {
+func (r *reader) nextCommand() ([][]byte, error) {
 	// Read the header of a new command, unless one is in progress. Empty commands are skipped.
-	for r.missing == 0 {
+	for r.missingArgs == 0 {
 		if r.next == r.end {
 			return nil, nil
 		}
-		r.spans, r.length = r.spans[:0], -1
+		r.spans, r.argLength = r.spans[:0], -1
 		if r.buf[r.next] != '*' {
-			if args, ok, err := r.inline(); len(args) > 0 || !ok {
+			if args, ok, err := r.readInline(); len(args) > 0 || !ok {
 				return args, err
 			}
 			continue // the line is empty
 		}
 
-		n, ok, err := r.number("invalid multibulk length")
+		n, ok, err := r.readNumber("invalid multibulk length")
 		switch {
 		case err != nil || !ok:
 			return nil, err
-		case n > maxArgsBeforeLogin && !r.known:
+		case n > maxArgsBeforeLogin && !r.authenticated:
 			return nil, protocolError("unauthenticated multibulk length")
 		case n > maxArgs:
 			return nil, protocolError(fmt.Sprintf("invalid multibulk length: at most %d arguments", maxArgs))
 		}
-		r.missing = max(n, 0)
+		r.missingArgs = max(n, 0)
 		if n <= 0 {
 			r.start = r.next
 		}
 	}
 
 	// Record the arguments as offsets, because the buffer may move before the last one arrives.
-	for ; r.missing > 0; r.missing-- {
-		if r.length < 0 {
-			if ok, err := r.argument(); !ok {
+	for ; r.missingArgs > 0; r.missingArgs-- {
+		if r.argLength < 0 {
+			if ok, err := r.readArgLength(); !ok {
 				return nil, err
 			}
 		}
-		if r.end-r.next < r.length+len("\r\n") {
+		if r.end-r.next < r.argLength+len("\r\n") {
 			return nil, nil
 		}
-		r.spans = append(r.spans, span{r.next - r.start, r.next - r.start + r.length})
-		r.next += r.length + len("\r\n")
-		r.length = -1
+		r.spans = append(r.spans, span{r.next - r.start, r.next - r.start + r.argLength})
+		r.next += r.argLength + len("\r\n")
+		r.argLength = -1
 	}
 
 	r.args = r.args[:0]
@@ -171,8 +172,8 @@ func (r *reader) command() ([][]byte, error) {
 	return r.args, nil
 }
 
-// argument reads the length of the next argument.
-func (r *reader) argument() (ok bool, err error) {
+// readArgLength reads the length of the next argument.
+func (r *reader) readArgLength() (ok bool, err error) {
 	if r.next == r.end {
 		return false, nil
 	}
@@ -180,23 +181,23 @@ func (r *reader) argument() (ok bool, err error) {
 		return false, protocolError(fmt.Sprintf("expected '$', got '%c'", printable(c)))
 	}
 
-	n, ok, err := r.number("invalid bulk length")
+	n, ok, err := r.readNumber("invalid bulk length")
 	switch {
 	case err != nil || !ok:
 		return false, err
-	case n > maxArgumentBeforeLogin && !r.known:
+	case n > maxArgumentBeforeLogin && !r.authenticated:
 		return false, protocolError("unauthenticated bulk length")
 	case n < 0:
 		return false, protocolError("invalid bulk length")
 	case n > maxArgument || r.next-r.start+n > maxCommand:
 		return false, protocolError(fmt.Sprintf("invalid bulk length: at most %d bytes, and %d in a command: revokd keeps revocations, and nothing that needs more", maxArgument, maxCommand))
 	}
-	r.length = n
+	r.argLength = n
 	return true, nil
 }
 
-// number reads a line with a type byte and a number, such as "*3" or "$5". ok is false if the line is incomplete.
-func (r *reader) number(invalid string) (n int, ok bool, err error) {
+// readNumber reads a line with a type byte and a number, such as "*3" or "$5". ok is false if the line is incomplete.
+func (r *reader) readNumber(invalid string) (n int, ok bool, err error) {
 	at, sign := r.next+1, 1
 	if at < r.end && r.buf[at] == '-' {
 		at, sign = at+1, -1
@@ -224,9 +225,9 @@ func (r *reader) number(invalid string) (n int, ok bool, err error) {
 	return 0, false, nil
 }
 
-// inline reads an inline command: a line of words, as typed into telnet. ok is false if the line is incomplete, or
+// readInline reads an inline command: a line of words, as typed into telnet. ok is false if the line is incomplete, or
 // after an error.
-func (r *reader) inline() (args [][]byte, ok bool, err error) {
+func (r *reader) readInline() (args [][]byte, ok bool, err error) {
 	length := bytes.IndexByte(r.buf[r.next:r.end], '\n')
 	if length < 0 {
 		if r.end-r.next > maxInline {
@@ -238,7 +239,7 @@ func (r *reader) inline() (args [][]byte, ok bool, err error) {
 	line := bytes.TrimSuffix(r.buf[r.next:r.next+length], []byte("\r"))
 	r.next += length + 1
 	r.start = r.next
-	r.args, ok = split(r.args[:0], line)
+	r.args, ok = splitWords(r.args[:0], line)
 	if !ok {
 		return nil, false, protocolError("unbalanced quotes in request")
 	}
@@ -257,12 +258,12 @@ func printable(c byte) rune {
 	return rune(c)
 }
 
-const white = " \t\r\n\v\f\x00"
+const whitespace = " \t\r\n\v\f\x00"
 
-// split appends the words of a line. A word can have quotes around it, with escapes as redis-cli writes them.
-func split(words [][]byte, line []byte) (_ [][]byte, ok bool) {
+// splitWords appends the words of a line. A word can have quotes around it, with escapes as redis-cli writes them.
+func splitWords(words [][]byte, line []byte) (_ [][]byte, ok bool) {
 	for {
-		line = bytes.TrimLeft(line, white)
+		line = bytes.TrimLeft(line, whitespace)
 		if len(line) == 0 {
 			return words, true
 		}
@@ -275,7 +276,7 @@ func split(words [][]byte, line []byte) (_ [][]byte, ok bool) {
 				return words, false
 			}
 		default:
-			end := bytes.IndexAny(line, white)
+			end := bytes.IndexAny(line, whitespace)
 			if end < 0 {
 				end = len(line)
 			}
@@ -295,7 +296,7 @@ func unquote(line []byte) (word, rest []byte, ok bool) {
 		switch {
 		case c == quote:
 			rest = line[at+1:]
-			return word, rest, len(rest) == 0 || strings.IndexByte(white, rest[0]) >= 0
+			return word, rest, len(rest) == 0 || strings.IndexByte(whitespace, rest[0]) >= 0
 		case c != '\\' || at+1 == len(line):
 		case quote == '\'':
 			if line[at+1] == quote {

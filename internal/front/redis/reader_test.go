@@ -15,7 +15,7 @@ import (
 // readAll returns the commands that a client sends, and the error that ends them.
 func readAll(r *reader, from io.Reader) (commands [][]string, err error) {
 	for {
-		args, err := r.command()
+		args, err := r.nextCommand()
 		if err != nil {
 			return commands, err
 		}
@@ -61,7 +61,7 @@ func TestReader(t *testing.T) {
 		{`GET "a"b` + "\n", "unbalanced quotes"},
 	} {
 		for name, from := range map[string]io.Reader{"at once": strings.NewReader(test.sent), "in bytes": iotest.OneByteReader(strings.NewReader(test.sent))} {
-			got, err := readAll(&reader{known: true}, from)
+			got, err := readAll(&reader{authenticated: true}, from)
 			if strings.HasPrefix(test.want, "[") && (!errors.Is(err, io.EOF) || fmt.Sprintf("%q", got) != test.want) {
 				t.Errorf("%.40q %s: %q, %v", test.sent, name, got, err)
 			}
@@ -80,11 +80,11 @@ func TestReader(t *testing.T) {
 // A client that announces much gets memory only for what it sends, and all clients together get no more than their share.
 func TestBuffers(t *testing.T) {
 	var shared atomic.Int64
-	r := reader{known: true, shared: &shared}
+	r := reader{authenticated: true, totalExtraBytes: &shared}
 	if _, err := readAll(&r, strings.NewReader("*10000\r\n$70000\r\n")); !errors.Is(err, io.EOF) || len(r.buf) != smallBuffer || shared.Load() != 0 {
 		t.Fatalf("%v, a buffer of %d bytes, %d shared", err, len(r.buf), shared.Load())
 	}
-	r = reader{known: true, shared: &shared}
+	r = reader{authenticated: true, totalExtraBytes: &shared}
 	argument := fmt.Sprintf("$%d\r\n%s\r\n", maxArgument, strings.Repeat("x", maxArgument))
 	long := "*10\r\n" + strings.Repeat(argument, 10)
 	if got, err := readAll(&r, strings.NewReader(long+"PING\r\n")); len(got) != 2 || !errors.Is(err, io.EOF) {
@@ -94,24 +94,24 @@ func TestBuffers(t *testing.T) {
 		t.Errorf("a buffer of %d bytes stays, %d shared", len(r.buf), shared.Load())
 	}
 	pipeline := strings.Repeat("PING\r\n", 5000)
-	shared.Store(maxBuffers/2 + 1)
-	r = reader{known: true, shared: &shared}
-	if got, _ := readAll(&r, strings.NewReader(pipeline)); len(got) != 5000 || shared.Load() != maxBuffers/2+1 {
+	shared.Store(maxTotalBufferBytes/2 + 1)
+	r = reader{authenticated: true, totalExtraBytes: &shared}
+	if got, _ := readAll(&r, strings.NewReader(pipeline)); len(got) != 5000 || shared.Load() != maxTotalBufferBytes/2+1 {
 		t.Errorf("after %d short commands an idle connection keeps %d bytes that others need", len(got), len(r.buf))
 	}
-	shared.Store(maxBuffers)
-	if _, err := readAll(&reader{known: true, shared: &shared}, strings.NewReader(long)); !errors.Is(err, errBuffers) {
+	shared.Store(maxTotalBufferBytes)
+	if _, err := readAll(&reader{authenticated: true, totalExtraBytes: &shared}, strings.NewReader(long)); !errors.Is(err, errBuffersFull) {
 		t.Errorf("with full buffers: %v", err)
 	}
-	if got, err := readAll(&reader{known: true, shared: &shared}, strings.NewReader(pipeline)); len(got) != 5000 {
+	if got, err := readAll(&reader{authenticated: true, totalExtraBytes: &shared}, strings.NewReader(pipeline)); len(got) != 5000 {
 		t.Errorf("short commands with full buffers: %d, %v", len(got), err)
 	}
-	if shared.Load() != maxBuffers {
+	if shared.Load() != maxTotalBufferBytes {
 		t.Errorf("%d shared", shared.Load())
 	}
-	r = reader{shared: &shared, buf: make([]byte, largeBuffer)}
+	r = reader{totalExtraBytes: &shared, buf: make([]byte, largeBuffer)}
 	r.release()
-	if shared.Load() != maxBuffers-largeBuffer+smallBuffer {
+	if shared.Load() != maxTotalBufferBytes-largeBuffer+smallBuffer {
 		t.Errorf("%d shared after a release", shared.Load())
 	}
 }
@@ -124,8 +124,8 @@ func FuzzRESP(f *testing.F) {
 		f.Add([]byte(s), uint8(3))
 	}
 	f.Fuzz(func(t *testing.T, sent []byte, piece uint8) {
-		whole, err := readAll(&reader{known: true}, bytes.NewReader(sent))
-		pieces, pieceErr := readAll(&reader{known: true}, &inPieces{bytes.NewReader(sent), int(piece)%7 + 1})
+		whole, err := readAll(&reader{authenticated: true}, bytes.NewReader(sent))
+		pieces, pieceErr := readAll(&reader{authenticated: true}, &inPieces{bytes.NewReader(sent), int(piece)%7 + 1})
 		if !slices.EqualFunc(whole, pieces, slices.Equal) || fmt.Sprint(err) != fmt.Sprint(pieceErr) {
 			t.Fatalf("at once %q, %v; in pieces %q, %v", whole, err, pieces, pieceErr)
 		}
@@ -136,7 +136,7 @@ func FuzzRESP(f *testing.F) {
 				again = fmt.Appendf(again, "$%d\r\n%s\r\n", len(a), a)
 			}
 		}
-		if second, err := readAll(&reader{known: true}, bytes.NewReader(again)); !slices.EqualFunc(whole, second, slices.Equal) || !errors.Is(err, io.EOF) {
+		if second, err := readAll(&reader{authenticated: true}, bytes.NewReader(again)); !slices.EqualFunc(whole, second, slices.Equal) || !errors.Is(err, io.EOF) {
 			t.Fatalf("%q is read as %q, %v", whole, second, err)
 		}
 	})

@@ -16,21 +16,21 @@ import (
 
 // Kinds of refusals beside those of [denylist.Kinds].
 const (
-	noValue   = "no_value"
-	noCommand = denylist.KindCommand
-	malformed = denylist.KindMalformed
-	noAccess  = "access"
-	byNode    = denylist.KindNode
+	kindNoValue   = "no_value"
+	kindCommand   = denylist.KindCommand
+	kindMalformed = denylist.KindMalformed
+	kindAccess    = "access"
+	kindNode      = denylist.KindNode
 )
 
-// advice has the text to log for each kind of refusal that has no error line fit for the log. The line may quote the
-// client's data, and noValue sends no error at all.
-var advice = map[string]string{
-	noValue: "a revoked token has no value under this key, and got the value 1, which a cache library may take for a " +
-		"missing entry. State one that it reads with --redis-value",
-	noCommand: denylist.AdviceCommand,
-	malformed: denylist.AdviceMalformed,
-	noAccess:  "the client lacks a credential, or has a wrong one: see --credentials",
+// adviceByKind has the text to log for each kind of refusal that has no error line fit for the log. The line may quote
+// the client's data, and kindNoValue sends no error at all.
+var adviceByKind = map[string]string{
+	kindNoValue: "a revoked token has no value under this key, and got the value 1, which a cache library may " +
+		"take for a missing entry. State one that it reads with --redis-value",
+	kindCommand:   denylist.AdviceCommand,
+	kindMalformed: denylist.AdviceMalformed,
+	kindAccess:    "the client lacks a credential, or has a wrong one: see --credentials",
 }
 
 // refusals records the refused commands by kind.
@@ -39,18 +39,18 @@ type refusals struct {
 	now     func() time.Time
 
 	mu   sync.Mutex
-	seen []refusedKind // in order of first occurrence; guarded by mu
+	seen []refusalTally // in order of first occurrence; guarded by mu
 }
 
-// refusedKind counts the refusals of one kind. command and reason describe the first of them.
-type refusedKind struct {
+// refusalTally counts the refusals of one kind. command and reason describe the first of them.
+type refusalTally struct {
 	kind, command, reason string
 	count                 int64
 	last                  time.Time
 }
 
-// shownFor is how long the status shows a kind after its last refusal. The next one is then logged again.
-const shownFor = 24 * time.Hour
+// statusRetention is how long the status shows a kind after its last refusal. The next one is then logged again.
+const statusRetention = 24 * time.Hour
 
 func newRefusals(now func() time.Time) *refusals {
 	r := &refusals{now: now, counter: meter.NewCounterVec("revokd_redis_refusals_total",
@@ -58,11 +58,11 @@ func newRefusals(now func() time.Time) *refusals {
 			"in_use, tokens or member. An unsupported command has deletion, listing, hash, script, counter, undo, "+
 			"data, command or malformed. The other kinds are access, node and no_value.", "kind")}
 	// Create every series at zero, or an alert on its increase would miss the first refusal.
-	r.counter.WithLabelValues(byNode)
+	r.counter.WithLabelValues(kindNode)
 	for kind := range denylist.Kinds() {
 		r.counter.WithLabelValues(kind)
 	}
-	for kind := range advice {
+	for kind := range adviceByKind {
 		r.counter.WithLabelValues(kind)
 	}
 	return r
@@ -76,13 +76,13 @@ func (r *refusals) observe(line string, cmd *command) {
 		r.add(kind, cmd, reason)
 	case code == "LOADING": // an Unknown verdict, which the check metrics count
 	case code == "NOAUTH", code == "NOPERM", code == "WRONGPASS", line == errNoPassword:
-		r.add(noAccess, cmd, "")
+		r.add(kindAccess, cmd, "")
 	case strings.HasPrefix(reason, "unknown command"):
-		r.add(noCommand, nil, "")
+		r.add(kindCommand, nil, "")
 	case code == "REFUSED", code == "TRYAGAIN", code == "OOM":
-		r.add(byNode, cmd, reason)
+		r.add(kindNode, cmd, reason)
 	case cmd != nil && (cmd.HasKeys() || cmd.Writes): // libraries probe for other commands, and work without them
-		r.add(malformed, cmd, "")
+		r.add(kindMalformed, cmd, "")
 	}
 }
 
@@ -90,7 +90,7 @@ func (r *refusals) observe(line string, cmd *command) {
 func (r *refusals) add(kind string, cmd *command, reason string) {
 	r.counter.WithLabelValues(kind).Inc()
 	if reason == "" {
-		reason = advice[kind]
+		reason = adviceByKind[kind]
 	}
 
 	r.mu.Lock()
@@ -100,12 +100,12 @@ func (r *refusals) add(kind string, cmd *command, reason string) {
 		i++
 	}
 	if i == len(r.seen) {
-		r.seen = append(r.seen, refusedKind{})
+		r.seen = append(r.seen, refusalTally{})
 	}
 
 	k, now := &r.seen[i], r.now()
-	if k.count == 0 || now.Sub(k.last) > shownFor {
-		*k = (refusedKind{kind: kind, reason: reason, command: "a command"})
+	if k.count == 0 || now.Sub(k.last) > statusRetention {
+		*k = (refusalTally{kind: kind, reason: reason, command: "a command"})
 		if cmd != nil {
 			k.command = cmd.Name
 		}
@@ -114,7 +114,7 @@ func (r *refusals) add(kind string, cmd *command, reason string) {
 }
 
 // inputKinds are the kinds of refusals that a visitor can cause, with a token that the application passes on.
-var inputKinds = []string{"key", "tokens", "size", "time", "member", malformed, byNode}
+var inputKinds = []string{"key", "tokens", "size", "time", "member", kindMalformed, kindNode}
 
 // Conditions is a [health.Source] for the refusals and the hazards of the last day.
 func (s *Server) Conditions(l *health.List) {
@@ -129,8 +129,9 @@ func (s *Server) Conditions(l *health.List) {
 		if slices.Contains(inputKinds, k.kind) || age > time.Hour {
 			kind = health.RedisRefusedInput
 		}
-		l.AddIf(age <= shownFor, kind.New().About(k.kind, "clients of Redis were refused (%s: %d, the last at %s). "+
-			"If they ignore errors, revoked tokens are accepted. The first was %s: %s",
-			k.kind, k.count, k.last.UTC().Format(time.RFC3339), k.command, k.reason))
+		l.AddIf(age <= statusRetention,
+			kind.New().About(k.kind, "clients of Redis were refused (%s: %d, the last at %s). "+
+				"If they ignore errors, revoked tokens are accepted. The first was %s: %s",
+				k.kind, k.count, k.last.UTC().Format(time.RFC3339), k.command, k.reason))
 	}
 }

@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// replies buffers unsent replies in RESP2, or in RESP3 if v3 is set.
+// replies buffers unsent replies in RESP2, or in RESP3 if resp3 is set.
 type replies struct {
-	b  []byte
-	v3 bool
+	b     []byte
+	resp3 bool
 }
 
 func (r *replies) raw(text string) { r.b = append(r.b, text...) }
@@ -19,7 +19,7 @@ func (r *replies) line(mark byte, text string) {
 	r.b = append(r.b, '\r', '\n')
 }
 
-func (r *replies) count(mark byte, n int64) {
+func (r *replies) numberLine(mark byte, n int64) {
 	r.b = append(r.b, mark)
 	r.b = strconv.AppendInt(r.b, n, 10)
 	r.b = append(r.b, '\r', '\n')
@@ -27,25 +27,25 @@ func (r *replies) count(mark byte, n int64) {
 
 func (r *replies) ok()             { r.raw(okReply) }
 func (r *replies) simple(s string) { r.line('+', s) }
-func (r *replies) integer(n int64) { r.count(':', n) }
-func (r *replies) array(n int)     { r.count('*', int64(n)) }
+func (r *replies) integer(n int64) { r.numberLine(':', n) }
+func (r *replies) array(n int)     { r.numberLine('*', int64(n)) }
 
 // fail appends an error. Its first word says what kind it is.
-func (r *replies) fail(text string) { r.line('-', oneLine.Replace(text)) }
+func (r *replies) fail(text string) { r.line('-', newlineReplacer.Replace(text)) }
 
-var oneLine = strings.NewReplacer("\r", " ", "\n", " ")
+var newlineReplacer = strings.NewReplacer("\r", " ", "\n", " ")
 
-// pairs begins a map with n names and values. In RESP2 it is an array.
-func (r *replies) pairs(n int) {
-	if r.v3 {
-		r.count('%', int64(n))
+// mapHeader begins a map with n names and values. In RESP2 it is an array.
+func (r *replies) mapHeader(n int) {
+	if r.resp3 {
+		r.numberLine('%', int64(n))
 		return
 	}
 	r.array(2 * n)
 }
 
 func (r *replies) null() {
-	if r.v3 {
+	if r.resp3 {
 		r.raw("_\r\n")
 		return
 	}
@@ -54,31 +54,31 @@ func (r *replies) null() {
 
 // nullArray appends a null array, as for a transaction that WATCH has aborted.
 func (r *replies) nullArray() {
-	if r.v3 {
+	if r.resp3 {
 		r.raw("_\r\n")
 		return
 	}
 	r.raw("*-1\r\n")
 }
 
-func (r *replies) text(s string) {
-	r.count('$', int64(len(s)))
+func (r *replies) bulkString(s string) {
+	r.numberLine('$', int64(len(s)))
 	r.raw(s)
 	r.raw("\r\n")
 }
 
 func (r *replies) pair(name, value string) {
-	r.text(name)
-	r.text(value)
+	r.bulkString(name)
+	r.bulkString(value)
 }
 
-// page appends text for people to read: a verbatim string in RESP3, a bulk string in RESP2.
-func (r *replies) page(s string) {
-	if !r.v3 {
-		r.text(s)
+// verbatim appends text for people to read: a verbatim string in RESP3, a bulk string in RESP2.
+func (r *replies) verbatim(s string) {
+	if !r.resp3 {
+		r.bulkString(s)
 		return
 	}
-	r.count('=', int64(len("txt:")+len(s)))
+	r.numberLine('=', int64(len("txt:")+len(s)))
 	r.raw("txt:")
 	r.raw(s)
 	r.raw("\r\n")

@@ -29,19 +29,19 @@ func (c *conn) rotateCommand(args [][]byte) {
 		}
 	}
 
-	answers, receipt, err := c.server.cfg.Writer.Rotate(c.ctx, c.call(c.caller), []service.Renewal{asked})
+	answers, receipt, err := c.server.cfg.Writer.Rotate(c.ctx, c.serviceCall(c.caller), []service.Renewal{asked})
 	switch a := &answers[0]; {
 	case err != nil || a.Err != nil:
 		c.refuseRotation(cmp.Or(err, a.Err))
 	case a.Expired():
-		c.rotation(service.Expired.String(), textOf(refusal.Of(service.ErrTooOld)), a, "")
+		c.appendRotation(service.Expired.String(), refusalText(refusal.Of(service.ErrTooOld)), a, "")
 	case a.Turn == service.TurnUnknown:
 		why := strings.TrimSuffix(a.Verdict.Cause.String()+": "+a.Hint, ": ")
 		c.refuse(denylist.Error("LOADING revokd cannot judge: " + why))
 	case a.Turn == service.TurnReused || a.Turn == service.TurnRevoked:
-		c.rotation(a.Turn.String(), a.Verdict.Rule.Reason.String(), a, receipt.After)
+		c.appendRotation(a.Turn.String(), a.Verdict.Rule.Reason.String(), a, receipt.After)
 	default:
-		c.rotation(a.Turn.String(), "", a, receipt.After)
+		c.appendRotation(a.Turn.String(), "", a, receipt.After)
 	}
 }
 
@@ -50,24 +50,24 @@ func (c *conn) rotateCommand(args [][]byte) {
 func (c *conn) refuseRotation(err error) {
 	switch r := refusal.Of(err); {
 	case r.Kind == "expired":
-		c.rotation(service.Expired.String(), textOf(r), &service.Rotation{}, "")
+		c.appendRotation(service.Expired.String(), refusalText(r), &service.Rotation{}, "")
 	case r.Code == refusal.InvalidArgument && r.Field != "grace", r.Kind == "not_yet_valid":
-		c.rotation(service.Invalid.String(), textOf(r), &service.Rotation{}, "")
+		c.appendRotation(service.Invalid.String(), refusalText(r), &service.Rotation{}, "")
 	default:
 		c.refuse(err)
 	}
 }
 
-// rotation appends the reply to REVOKD.ROTATE.
-func (c *conn) rotation(outcome, reason string, a *service.Rotation, after string) {
+// appendRotation appends the reply to REVOKD.ROTATE.
+func (c *conn) appendRotation(outcome, reason string, a *service.Rotation, after string) {
 	r := c.reply()
-	r.pairs(6) // add new fields at the end: RESP2 clients read by position
+	r.mapHeader(6) // add new fields at the end: RESP2 clients read by position
 	r.pair("outcome", outcome)
 	r.pair("reason", reason)
 	r.pair("sid", a.Next.Session)
-	r.text("gen")
+	r.bulkString("gen")
 	r.integer(int64(a.Next.Generation))
-	r.text("auth_time")
+	r.bulkString("auth_time")
 	r.integer(int64(a.Next.AuthTime))
 	r.pair("after", after)
 }

@@ -69,19 +69,19 @@ type Info struct {
 
 // Server answers clients of Redis. See the package comment.
 type Server struct {
-	cfg      Config
-	counters *counters
-	refusals *refusals
-	hazards  *hazards
-	legacy   atomic.Pointer[legacyValues] // nil if there is nothing left to migrate
-	kept     atomic.Int64                 // bytes that all connections have reserved for transactions and watched keys
-	keys     *denylist.Keys
-	warnings *rate.Limiter // limits log lines about invalid tokens, which anybody can send
-	locks    *idLocks
-	buffers  atomic.Int64 // total bytes by which the read buffers exceed smallBuffer
-	unsent   atomic.Int64 // bytes in all backlogs
-	ids      atomic.Int64 // the last connection id
-	ending   atomic.Bool  // shutdown has begun: no more commands are read
+	cfg              Config
+	counters         *counters
+	refusals         *refusals
+	hazards          *hazards
+	legacy           atomic.Pointer[legacyValues] // nil if there is nothing left to migrate
+	reservedBytes    atomic.Int64                 // total bytes reserved for transactions and watched keys
+	keys             *denylist.Keys
+	warningLimiter   *rate.Limiter // limits log lines about invalid tokens, which anybody can send
+	locks            *idLocks
+	extraBufferBytes atomic.Int64 // total bytes by which the read buffers exceed smallBuffer
+	unsentBytes      atomic.Int64 // bytes in all backlogs
+	lastConnID       atomic.Int64 // the last connection id
+	shuttingDown     atomic.Bool  // shutdown has begun: no more commands are read
 
 	mu    sync.Mutex
 	conns map[net.Conn]struct{} // the open connections; guarded by mu
@@ -95,7 +95,7 @@ func New(cfg Config) (*Server, error) {
 	}
 
 	s := &Server{
-		cfg: cfg, keys: keys, counters: newCounters(), locks: newIDLocks(), warnings: rate.NewLimiter(10, 100),
+		cfg: cfg, keys: keys, counters: newCounters(), locks: newIDLocks(), warningLimiter: rate.NewLimiter(10, 100),
 		conns: map[net.Conn]struct{}{}, refusals: newRefusals(cfg.Now),
 		hazards: &hazards{now: cfg.Now, last: map[denylist.Hazard]time.Time{}},
 	}
@@ -135,7 +135,7 @@ func (s *Server) Serve(until context.Context, ln net.Listener) error {
 			s.mu.Lock()
 			s.conns[c] = struct{}{}
 			s.mu.Unlock()
-			running.Go(func() { s.answer(commands, c) })
+			running.Go(func() { s.serveConn(commands, c) })
 		case ctx.Err() != nil:
 		case errors.Is(err, net.ErrClosed):
 			failed = err
@@ -151,11 +151,11 @@ func (s *Server) Serve(until context.Context, ln net.Listener) error {
 	// Shut down. An expired read deadline ends each connection after the commands that it has received. Those that
 	// are still open after the drain period are closed.
 	stopAccepting()
-	s.ending.Store(true)
-	s.each(func(c net.Conn) { _ = c.SetReadDeadline(time.Unix(1, 0)) }) // an error means that the connection has ended
+	s.shuttingDown.Store(true)
+	s.forEachConn(func(c net.Conn) { _ = c.SetReadDeadline(time.Unix(1, 0)) }) // fails only if c is closed
 	kill := time.AfterFunc(s.cfg.Server.Drain, func() {
 		stop()
-		s.each(func(c net.Conn) { _ = c.Close() })
+		s.forEachConn(func(c net.Conn) { _ = c.Close() })
 	})
 	running.Wait()
 	kill.Stop()
@@ -163,9 +163,9 @@ func (s *Server) Serve(until context.Context, ln net.Listener) error {
 	return failed
 }
 
-// each calls fn for every connection. It does not hold mu meanwhile, because Close may wait for a command that needs
-// mu.
-func (s *Server) each(fn func(net.Conn)) {
+// forEachConn calls fn for every connection. It does not hold mu meanwhile, because Close may wait for a command that
+// needs mu.
+func (s *Server) forEachConn(fn func(net.Conn)) {
 	s.mu.Lock()
 	conns := slices.Collect(maps.Keys(s.conns))
 	s.mu.Unlock()
@@ -174,15 +174,15 @@ func (s *Server) each(fn func(net.Conn)) {
 	}
 }
 
-// open returns the number of connections.
-func (s *Server) open() int {
+// numConns returns the number of connections.
+func (s *Server) numConns() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.conns)
 }
 
-// answer serves one connection, and closes it.
-func (s *Server) answer(ctx context.Context, raw net.Conn) {
+// serveConn serves one connection, and closes it.
+func (s *Server) serveConn(ctx context.Context, raw net.Conn) {
 	defer func() {
 		s.mu.Lock()
 		delete(s.conns, raw)
@@ -190,17 +190,19 @@ func (s *Server) answer(ctx context.Context, raw net.Conn) {
 		_ = raw.Close() // an error changes nothing at this point
 	}()
 
-	marking, opened, sender, err := s.cfg.Server.Open(ctx, raw)
+	connCtx, opened, sender, err := s.cfg.Server.Open(ctx, raw)
 	if err != nil {
 		return
 	}
 	defer opened.Close() // sends the close_notify of TLS
 
-	c := &conn{server: s, ctx: ctx, net: opened, identity: identity{marking: marking, sender: sender}, id: s.ids.Add(1)}
-	c.in.shared, c.backlog.server = &s.buffers, s
-	defer func() { c.backlog.close(c.in.known) }()
+	c := &conn{
+		server: s, ctx: ctx, net: opened, identity: identity{connCtx: connCtx, sender: sender}, id: s.lastConnID.Add(1),
+	}
+	c.in.totalExtraBytes, c.backlog.server = &s.extraBufferBytes, s
+	defer func() { c.backlog.close(c.in.authenticated) }()
 	defer c.in.release()
-	defer c.forget()
+	defer c.resetTransaction()
 	defer c.reportNoLogin()
 	defer c.recoverPanic()
 	c.serve()

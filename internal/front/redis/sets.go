@@ -9,9 +9,9 @@ import (
 
 // Sets are not stored. Every set that is a denylist has the same members: all revoked tokens.
 
-// members returns the tokens that the members of a set name. If the key or a member is refused, it replies with an
+// parseMembers returns the tokens that the members of a set name. If the key or a member is refused, it replies with an
 // error.
-func (c *conn) members(key []byte, members [][]byte) (names []denylist.Name, ok bool) {
+func (c *conn) parseMembers(key []byte, members [][]byte) (names []denylist.Name, ok bool) {
 	names, err := c.server.keys.Members(key, members)
 	if err != nil {
 		c.refuse(err)
@@ -19,9 +19,9 @@ func (c *conn) members(key []byte, members [][]byte) (names []denylist.Name, ok 
 	return names, err == nil
 }
 
-// among reports which of the members are revoked. If one cannot be checked, it replies with an error.
-func (c *conn) among(key []byte, members [][]byte) (revoked []bool, ok bool) {
-	names, ok := c.members(key, members)
+// checkMembers reports which of the members are revoked. If one cannot be checked, it replies with an error.
+func (c *conn) checkMembers(key []byte, members [][]byte) (revoked []bool, ok bool) {
+	names, ok := c.parseMembers(key, members)
 	c.flushWrites()
 	for i := range names {
 		a, err := c.checkName(&names[i])
@@ -35,13 +35,13 @@ func (c *conn) among(key []byte, members [][]byte) (revoked []bool, ok bool) {
 }
 
 func (c *conn) sismember(args [][]byte) {
-	if revoked, ok := c.among(args[1], args[2:]); ok {
+	if revoked, ok := c.checkMembers(args[1], args[2:]); ok {
 		c.reply().integer(int64(b2i(revoked[0])))
 	}
 }
 
 func (c *conn) smismember(args [][]byte) {
-	revoked, ok := c.among(args[1], args[2:])
+	revoked, ok := c.checkMembers(args[1], args[2:])
 	if !ok {
 		return
 	}
@@ -54,7 +54,7 @@ func (c *conn) smismember(args [][]byte) {
 // sadd revokes the members and replies with the number of new ones. If several clients of this node add the same token,
 // it counts as new for only one of them.
 func (c *conn) sadd(args [][]byte) {
-	names, ok := c.members(args[1], args[2:])
+	names, ok := c.parseMembers(args[1], args[2:])
 	if !ok {
 		return
 	}
@@ -67,7 +67,7 @@ func (c *conn) sadd(args [][]byte) {
 	}
 	unlock := c.server.locks.lock(ids...)
 	if unlock == nil {
-		c.fail(errLocked)
+		c.fail(errLockTimeout)
 		return
 	}
 	defer unlock()
@@ -88,7 +88,7 @@ func (c *conn) sadd(args [][]byte) {
 
 // srem replies 0, as DEL does, because a revocation cannot be removed.
 func (c *conn) srem(args [][]byte) {
-	names, ok := c.members(args[1], args[2:])
+	names, ok := c.parseMembers(args[1], args[2:])
 	if !ok {
 		return
 	}

@@ -8,44 +8,44 @@ import (
 
 // transaction has the commands between MULTI and EXEC.
 type transaction struct {
-	queue  []queued
+	queue  []queuedCommand
 	size   int  // bytes that the commands take
 	writes bool // at least one of the commands writes
 	failed bool // a command was refused, so none is carried out
 }
 
 const (
-	maxTransaction = 4 << 20  // limits the bytes of one transaction's commands
-	maxKept        = 64 << 20 // limits the bytes of all connections' transactions and watched keys
-	// freelyKept is the number of bytes that a connection may reserve even when maxKept is reached, so that a few
-	// clients cannot block the logouts of all others.
-	freelyKept = 4 << 10
+	maxTransaction   = 4 << 20  // limits the bytes of one transaction's commands
+	maxReservedBytes = 64 << 20 // limits the bytes of all connections' transactions and watched keys
+	// guaranteedBytes is the number of bytes that a connection may reserve even when maxReservedBytes is reached, so
+	// that a few clients cannot block the logouts of all others.
+	guaranteedBytes = 4 << 10
 )
 
-// keep reserves memory until the end of the transaction. If there is none left, it replies with an error.
-func (c *conn) keep(size int) (ok bool) {
-	if c.server.kept.Add(int64(size)) > maxKept && c.kept+size > freelyKept {
-		c.server.kept.Add(-int64(size))
-		c.reject(errKept)
+// reserveMemory reserves memory until the end of the transaction. If there is none left, it replies with an error.
+func (c *conn) reserveMemory(size int) (ok bool) {
+	if c.server.reservedBytes.Add(int64(size)) > maxReservedBytes && c.reservedBytes+size > guaranteedBytes {
+		c.server.reservedBytes.Add(-int64(size))
+		c.reject(errTransactionMemory)
 		return false
 	}
-	c.kept += size
+	c.reservedBytes += size
 	return true
 }
 
-// forget discards the transaction and the watched keys, and releases their memory.
-func (c *conn) forget() {
-	c.server.kept.Add(-int64(c.kept))
-	c.transaction, c.watched, c.kept = nil, nil, 0
+// resetTransaction discards the transaction and the watched keys, and releases their memory.
+func (c *conn) resetTransaction() {
+	c.server.reservedBytes.Add(-int64(c.reservedBytes))
+	c.transaction, c.watched, c.reservedBytes = nil, nil, 0
 }
 
-type queued struct {
+type queuedCommand struct {
 	command *command
 	args    [][]byte
 }
 
-// watched is a key as it was at WATCH.
-type watched struct {
+// watchedKey is a key as it was at WATCH.
+type watchedKey struct {
 	key []byte
 	keyVersion
 }
@@ -61,8 +61,8 @@ func (c *conn) versionOf(e *keyState) keyVersion {
 	if !e.revoked {
 		return keyVersion{}
 	}
-	value, _ := c.stored(e)
-	return keyVersion{true, e.until, maphash.String(c.server.locks.seed, value)}
+	value, _ := c.storedValue(e)
+	return keyVersion{true, e.expiresAt, maphash.String(c.server.locks.seed, value)}
 }
 
 func (c *conn) multi([][]byte) {
@@ -76,7 +76,7 @@ func (c *conn) multi([][]byte) {
 
 func (c *conn) enqueue(cmd *command, args [][]byte) {
 	t := c.transaction
-	size := int(unsafe.Sizeof(queued{}))
+	size := int(unsafe.Sizeof(queuedCommand{}))
 	for _, a := range args {
 		size += int(unsafe.Sizeof(a)) + len(a)
 	}
@@ -89,7 +89,7 @@ func (c *conn) enqueue(cmd *command, args [][]byte) {
 	case t.failed:
 		c.reply().simple("QUEUED")
 		return
-	case !c.keep(size):
+	case !c.reserveMemory(size):
 		return
 	}
 
@@ -98,7 +98,7 @@ func (c *conn) enqueue(cmd *command, args [][]byte) {
 	for i, a := range args {
 		kept[i] = bytes.Clone(a)
 	}
-	t.queue = append(t.queue, queued{cmd, kept})
+	t.queue = append(t.queue, queuedCommand{cmd, kept})
 	c.reply().simple("QUEUED")
 }
 
@@ -111,12 +111,12 @@ func (c *conn) exec([][]byte) {
 		return
 	}
 	c.transaction = nil
-	defer c.forget()
+	defer c.resetTransaction()
 
 	abort := func(why string) {
 		c.fail(why)
 		if t.writes { // the aborted write may have been a logout, so audit it
-			c.server.cfg.Writer.AuditRefusal(c.ctx, c.call(c.caller), errCommand)
+			c.server.cfg.Writer.AuditRefusal(c.ctx, c.serviceCall(c.caller), errCommand)
 		}
 	}
 	if t.failed {
@@ -125,9 +125,9 @@ func (c *conn) exec([][]byte) {
 	}
 
 	for _, w := range watched {
-		e, err := c.look(w.key)
+		e, err := c.readKey(w.key)
 		if err != nil {
-			abort(c.lineOf(err, false))
+			abort(c.errorLine(err, false))
 			return
 		}
 		if c.versionOf(&e) != w.keyVersion {
@@ -138,7 +138,8 @@ func (c *conn) exec([][]byte) {
 
 	c.reply().array(len(t.queue))
 	for _, q := range t.queue {
-		if q.command.free || c.allowed(q.command.Writes) { // the client's rights may have changed since MULTI
+		// The client's rights may have changed since MULTI.
+		if q.command.noAuth || c.authorizeOrReject(q.command.Writes) {
 			c.run(q.command, q.args)
 		}
 	}
@@ -149,7 +150,7 @@ func (c *conn) discard([][]byte) {
 		c.fail("ERR DISCARD without MULTI")
 		return
 	}
-	c.forget()
+	c.resetTransaction()
 	c.reply().ok()
 }
 
@@ -161,7 +162,7 @@ func (c *conn) watch(args [][]byte) {
 	more := 0
 	for _, key := range args[1:] {
 		size += len(key)
-		more += len(key) + int(unsafe.Sizeof(watched{}))
+		more += len(key) + int(unsafe.Sizeof(watchedKey{}))
 	}
 
 	switch {
@@ -171,17 +172,17 @@ func (c *conn) watch(args [][]byte) {
 	case len(c.watched)+len(args) > maxArgs || size > maxCommand:
 		c.fail("ERR too many watched keys")
 		return
-	case !c.lookAll(args[1:]) || !c.keep(more):
+	case !c.readKeys(args[1:]) || !c.reserveMemory(more):
 		return
 	}
 
 	for i, key := range args[1:] {
-		c.watched = append(c.watched, watched{bytes.Clone(key), c.versionOf(&c.found[i])})
+		c.watched = append(c.watched, watchedKey{bytes.Clone(key), c.versionOf(&c.keyStates[i])})
 	}
 	c.reply().ok()
 }
 
 func (c *conn) unwatch([][]byte) {
-	c.forget() // this cannot discard an open transaction, because UNWATCH is queued after MULTI
+	c.resetTransaction() // this cannot discard an open transaction, because UNWATCH is queued after MULTI
 	c.reply().ok()
 }

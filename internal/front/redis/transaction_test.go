@@ -22,7 +22,7 @@ func TestOpenTransactions(t *testing.T) {
 	var open []net.Conn
 	for c := dial(large); accepted(c); c = dial(large) {
 		open = append(open, c)
-		if len(open)*len(large) > maxKept {
+		if len(open)*len(large) > maxReservedBytes {
 			t.Fatalf("%d transactions are open", len(open))
 		}
 	}

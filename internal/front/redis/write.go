@@ -17,13 +17,13 @@ type request struct {
 	Cutoff     int64 // revokes tokens issued before this time, in Unix milliseconds; if 0, the node picks the rule
 	Attachment *revocation.Attachment
 
-	Until  int64 // the expiry in Unix milliseconds; if 0, the revocation lasts as long as such a token can live
-	Reason revocation.Reason
-	Told   bool   // the reply describes the result, with a consistency token
-	After  string // only for checks: the consistency token of a write that the check must see
+	Until        int64 // the expiry in Unix milliseconds; if 0, the revocation lasts as long as such a token can live
+	Reason       revocation.Reason
+	WantsOutcome bool   // the reply describes the result, with a consistency token
+	After        string // only for checks: the consistency token of a write that the check must see
 }
 
-func (r *request) order() service.WriteRequest {
+func (r *request) writeRequest() service.WriteRequest {
 	o := service.WriteRequest{Target: service.ByToken, Token: r.JWT, Scope: r.Scope}
 	if r.JWT == "" {
 		o = r.IDs.WriteRequest()
@@ -62,21 +62,21 @@ func requestOf(name *denylist.Name) (r request) {
 // clients.
 func (c *conn) write(list []request) (all []service.Result, receipt service.Receipt, err error) {
 	for rest := list; len(rest) > 0; {
-		some := rest[:service.CountFitting(rest, (*request).size)]
-		rest = rest[len(some):]
-		orders := make([]service.WriteRequest, len(some))
-		o := service.Options{FirstItem: 1, WaitForRateLimit: len(some) > 1}
+		chunk := rest[:service.CountFitting(rest, (*request).size)]
+		rest = rest[len(chunk):]
+		requests := make([]service.WriteRequest, len(chunk))
+		o := service.Options{FirstItem: 1, WaitForRateLimit: len(chunk) > 1}
 		o.NoAfter = true
-		for i := range some {
-			orders[i], o.NoAfter = some[i].order(), o.NoAfter && !some[i].Told
+		for i := range chunk {
+			requests[i], o.NoAfter = chunk[i].writeRequest(), o.NoAfter && !chunk[i].WantsOutcome
 		}
 		o.GroupCommit = len(list) == 1 && o.NoAfter && list[0].JWT == ""
 
 		var results []service.Result
-		if results, receipt, err = c.server.cfg.Writer.Write(c.ctx, c.call(c.caller), orders, o); err != nil {
+		if results, receipt, err = c.server.cfg.Writer.Write(c.ctx, c.serviceCall(c.caller), requests, o); err != nil {
 			break
 		}
-		if len(some) == len(list) {
+		if len(chunk) == len(list) {
 			return results, receipt, nil
 		}
 		all = append(all, results...)
@@ -87,32 +87,33 @@ func (c *conn) write(list []request) (all []service.Result, receipt service.Rece
 // revoke adds revocations to the batch that is written before the next reply. reply is sent if all of them succeed. If
 // reply is empty, list must have one request, and the reply describes its result.
 func (c *conn) revoke(reply string, list ...request) {
-	if len(c.revocations)+len(list) > service.MaxWrites || c.replaces(list) {
+	if len(c.revocations)+len(list) > service.MaxWrites || c.conflictsWithBatch(list) {
 		c.flushWrites()
 	}
 	for i := range list {
 		if r := &list[i]; r.Attachment != nil && len(c.deferred) > 0 {
-			c.pending[r.id()] = r.Attachment.Value
+			c.batchValues[r.id()] = r.Attachment.Value
 		}
 	}
 	c.revocations = append(c.revocations, list...)
 	c.deferred = append(c.deferred, deferredReply{len(list), reply})
 }
 
-// replaces reports whether list gives a different value to an id that is already in the batch. The batch must then be
-// written first, because the revocations within one write are unordered.
-func (c *conn) replaces(list []request) bool {
+// conflictsWithBatch reports whether list gives a different value to an id that is already in the batch. The batch must
+// then be written first, because the revocations within one write are unordered.
+func (c *conn) conflictsWithBatch(list []request) bool {
 	if len(c.deferred) == 1 { // build the map only when a second command joins the batch
-		c.pending = map[string]string{}
+		c.batchValues = map[string]string{}
 		for i := range c.revocations {
 			if r := &c.revocations[i]; r.Attachment != nil {
-				c.pending[r.id()] = r.Attachment.Value
+				c.batchValues[r.id()] = r.Attachment.Value
 			}
 		}
 	}
 
 	for i := range list {
-		if value, ok := c.pending[list[i].id()]; ok && list[i].Attachment != nil && list[i].Attachment.Value != value {
+		if value, ok := c.batchValues[list[i].id()]; ok && list[i].Attachment != nil &&
+			list[i].Attachment.Value != value {
 			return true
 		}
 	}
@@ -126,10 +127,10 @@ func (c *conn) flushWrites() {
 	}
 
 	list, deferred := c.revocations, c.deferred
-	c.revocations, c.deferred, c.pending = reuse(list), reuse(deferred), nil
+	c.revocations, c.deferred, c.batchValues = reuse(list), reuse(deferred), nil
 	results, receipt, err := c.write(list)
 	if err == nil {
-		c.confirmed = max(0, len(receipt.Confirmed)-1)
+		c.confirmedPeers = max(0, len(receipt.Confirmed)-1)
 	}
 	clear(list)
 
@@ -145,9 +146,9 @@ func (c *conn) flushWrites() {
 		}
 		switch {
 		case failed != nil:
-			c.appendError(c.lineOf(failed, true), nil)
+			c.appendError(c.errorLine(failed, true), nil)
 		case p.reply == "":
-			c.outcome(&results[0], receipt.After)
+			c.appendOutcome(&results[0], receipt.After)
 		default:
 			c.out.raw(p.reply)
 		}
@@ -172,8 +173,8 @@ func (c *conn) now() (now denylist.Now) {
 	return now
 }
 
-// options parses the options of the running command. If one is invalid, it replies with an error.
-func (c *conn) options(args [][]byte) (o denylist.Options, ok bool) {
+// parseOptions parses the options of the running command. If one is invalid, it replies with an error.
+func (c *conn) parseOptions(args [][]byte) (o denylist.Options, ok bool) {
 	o, err := c.command.Options(args, c.now())
 	if err != nil {
 		c.refuse(err)
@@ -184,11 +185,11 @@ func (c *conn) options(args [][]byte) (o denylist.Options, ok bool) {
 // set answers SET and its variants for one key. It revokes the token that the key names, or the earlier tokens of its
 // user.
 func (c *conn) set(args [][]byte) {
-	o, ok := c.options(args)
+	o, ok := c.parseOptions(args)
 	if !ok {
 		return
 	}
-	r, ok := c.revocation(args[1], c.command.Value(args))
+	r, ok := c.setRequest(args[1], c.command.Value(args))
 	if !ok {
 		return
 	}
@@ -198,16 +199,16 @@ func (c *conn) set(args [][]byte) {
 
 	switch {
 	case c.command.Name == "SETNX":
-		c.putIf(args[1], r, o, oneReply)
+		c.setConditionally(args[1], r, o, oneReply)
 	case o.NX || o.XX || o.Get || o.KeepTTL:
-		c.putIf(args[1], r, o, okReply)
+		c.setConditionally(args[1], r, o, okReply)
 	default:
 		c.revoke(okReply, r)
 	}
 }
 
-// revocation returns the request for setting a key to a value. If that is refused, it replies with an error.
-func (c *conn) revocation(key, value []byte) (r request, ok bool) {
+// setRequest returns the request for setting a key to a value. If that is refused, it replies with an error.
+func (c *conn) setRequest(key, value []byte) (r request, ok bool) {
 	e, err := c.server.keys.Entry(key, value)
 	if err != nil {
 		c.refuse(err)
@@ -223,11 +224,11 @@ func (c *conn) revocation(key, value []byte) (r request, ok bool) {
 	return r, true
 }
 
-// prolonged returns the request that moves the expiry of a key and its value to until. ok is false if the key contains
-// a JWT, which stays revoked until its own exp.
-func (c *conn) prolonged(e *keyState, until int64) (r request, ok bool) {
-	if e.time != "" {
-		entry, err := c.server.keys.Entry(e.key, []byte(e.time))
+// extendRequest returns the request that moves the expiry of a key and its value to until. ok is false if the key
+// contains a JWT, which stays revoked until its own exp.
+func (c *conn) extendRequest(e *keyState, until int64) (r request, ok bool) {
+	if e.cutoffText != "" {
+		entry, err := c.server.keys.Entry(e.key, []byte(e.cutoffText))
 		r, ok = requestOf(&entry.Name), err == nil
 		r.Cutoff, r.Attachment, r.Until = entry.Cutoff, &entry.Attachment, until
 		return r, ok
@@ -241,11 +242,11 @@ func (c *conn) prolonged(e *keyState, until int64) (r request, ok bool) {
 	return r, !name.JWT
 }
 
-// valueText returns the value of a key, encoded as a reply.
-func (c *conn) valueText(e *keyState) string {
-	r := replies{v3: c.out.v3}
+// valueReply returns the value of a key, encoded as a reply.
+func (c *conn) valueReply(e *keyState) string {
+	r := replies{resp3: c.out.resp3}
 	if e.revoked {
-		r.text(c.valueOf(e))
+		r.bulkString(c.valueOf(e))
 	} else {
 		r.null()
 	}
@@ -253,13 +254,13 @@ func (c *conn) valueText(e *keyState) string {
 }
 
 func (c *conn) mset(args [][]byte) {
-	if _, ok := c.options(args); !ok {
+	if _, ok := c.parseOptions(args); !ok {
 		return
 	}
 
 	list, places, ids := make([]request, 0, len(args)/2), map[string]int{}, map[string]bool{}
 	for i := 1; i < len(args); i += 2 {
-		r, ok := c.revocation(args[i], args[i+1])
+		r, ok := c.setRequest(args[i], args[i+1])
 		if !ok {
 			return
 		}
@@ -286,7 +287,7 @@ func (c *conn) getex(args [][]byte) {
 		return
 	}
 
-	e, err := c.look(args[1])
+	e, err := c.readKey(args[1])
 	if err == nil && e.revoked { // Redis validates the expiry only if the key exists
 		err = malformed
 	}
@@ -295,23 +296,23 @@ func (c *conn) getex(args [][]byte) {
 		return
 	}
 
-	if e.revoked && o.Until > e.until*1000 {
-		if r, ok := c.prolonged(&e, o.Until); ok {
-			c.revoke(c.valueText(&e), r)
+	if e.revoked && o.Until > e.expiresAt*1000 {
+		if r, ok := c.extendRequest(&e, o.Until); ok {
+			c.revoke(c.valueReply(&e), r)
 			return
 		}
 	}
-	c.value(&e)
+	c.appendValue(&e)
 }
 
 // expire answers EXPIRE and its variants. It can lengthen a revocation, but never shortens one.
 func (c *conn) expire(args [][]byte) {
-	o, ok := c.options(args)
+	o, ok := c.parseOptions(args)
 	if !ok {
 		return
 	}
 
-	e, err := c.look(args[1])
+	e, err := c.readKey(args[1])
 	if err == denylist.ErrNoToken && c.server.keys.IsSet(args[1]) { // each member has its own expiry
 		err = nil
 	}
@@ -324,8 +325,8 @@ func (c *conn) expire(args [][]byte) {
 		c.server.hazards.add(denylist.Deletion)
 	}
 	end := (o.Until + 999) / 1000 // expiries are stored in whole seconds
-	if e.revoked && !o.NX && !o.LT && (end > e.until || end == e.until && !o.GT) {
-		if r, ok := c.prolonged(&e, o.Until); ok {
+	if e.revoked && !o.NX && !o.LT && (end > e.expiresAt || end == e.expiresAt && !o.GT) {
+		if r, ok := c.extendRequest(&e, o.Until); ok {
 			c.revoke(oneReply, r)
 			return
 		}
@@ -333,9 +334,9 @@ func (c *conn) expire(args [][]byte) {
 	c.reply().integer(0)
 }
 
-// keepAll answers DEL, UNLINK and PERSIST, which would remove a revocation or make it permanent. It changes nothing,
-// and replies 0.
-func (c *conn) keepAll(args [][]byte) {
+// ignoreRemoval answers DEL, UNLINK and PERSIST, which would remove a revocation or make it permanent. It changes
+// nothing, and replies 0.
+func (c *conn) ignoreRemoval(args [][]byte) {
 	for _, key := range args[1:] {
 		name, ok := c.server.keys.Find(key)
 		if !ok {
@@ -346,8 +347,8 @@ func (c *conn) keepAll(args [][]byte) {
 			continue
 		}
 
-		e, err := c.look(key)
-		switch revoked := e.until != 0; {
+		e, err := c.readKey(key)
+		switch revoked := e.expiresAt != 0; {
 		// If the key's prefix has no word such as "revoked", the key may be a session that the application means to end
 		// by deleting it. That must not fail silently.
 		case name.Neutral && (err != nil || revoked):

@@ -76,27 +76,37 @@ func actionFor(s *subject, name string) (a action, ok bool) {
 		a = s.Undo.action()
 		return a, a.Name == name
 	case name == actKey && s.Kind == kindKey:
-		a.Text, a.Effect = "Revoke the key", "All tokens that this key has signed are refused, also new ones."
-		a.Reason, a.Advice = revokdv1.Reason_REASON_KEY_COMPROMISED, "key"
+		a.Text = "Revoke the key"
+		a.Effect = "All tokens that this key has signed are refused, also new ones."
+		a.Reason = revokdv1.Reason_REASON_KEY_COMPROMISED
+		a.Advice = "key"
 	case s.Kind == kindKey, s.Kind == kindEntry:
 		return a, false
 	case name == actToken && s.Kind == kindToken:
-		a.Text, a.Effect = "Log out this token", "This one token is refused. Other tokens of the user stay valid."
+		a.Text = "Log out this token"
+		a.Effect = "This one token is refused. Other tokens of the user stay valid."
 	case name == actSession && (s.Kind == kindToken || s.Kind == kindSession):
-		a.Text, a.Effect = "Log out this session", "All tokens of this session are refused, also renewed ones. Other sessions of the user stay valid."
+		a.Text = "Log out this session"
+		a.Effect = "All tokens of this session are refused, also renewed ones. " +
+			"Other sessions of the user stay valid."
 	case name == actAll && (s.Kind == kindToken || s.Kind == kindUser):
-		a.Text, a.Effect = "Log out all devices", "All tokens of this user that were issued until now are refused."
+		a.Text = "Log out all devices"
+		a.Effect = "All tokens of this user that were issued until now are refused."
 	case name == actOthers && (s.Kind == kindToken || s.Kind == kindUser):
-		a.Text, a.Effect = "Log out all other devices", "All tokens of this user that were issued until now are refused, except those of the exempted session."
+		a.Text = "Log out all other devices"
+		a.Effect = "All tokens of this user that were issued until now are refused, " +
+			"except those of the exempted session."
 	case name == actAll && (s.Kind == kindClient || s.Kind == kindTenant):
-		a.Text, a.Effect = "Log out everybody of this "+s.Kind, "All tokens of this "+s.Kind+" that were issued until now are refused, of every user."
+		a.Text = "Log out everybody of this " + s.Kind
+		a.Effect = "All tokens of this " + s.Kind + " that were issued until now are refused, of every user."
 	case name == actAll && s.Kind == kindEverybody:
-		a.Text, a.Effect = "Log out everybody", "All tokens that were issued until now are refused, of every user."
+		a.Text = "Log out everybody"
+		a.Effect = "All tokens that were issued until now are refused, of every user."
 		a.Advice = kindEverybody
 	case name == actBlock && s.Kind != kindSession && s.Kind != kindEverybody:
-		a.Text, a.Effect, a.Reason = "Block the "+blockedKind(s),
-			"All tokens of this "+blockedKind(s)+" are refused, also those of a new login.",
-			revokdv1.Reason_REASON_USER_SUSPENDED
+		a.Text = "Block the " + blockedKind(s)
+		a.Effect = "All tokens of this " + blockedKind(s) + " are refused, also those of a new login."
+		a.Reason = revokdv1.Reason_REASON_USER_SUSPENDED
 	default:
 		return a, false
 	}
@@ -127,7 +137,8 @@ type offeredActions struct {
 // offerActions returns the actions that apply to a lookup result and that the person may perform, or nil if there are
 // none.
 func (v *request) offerActions(f *lookupResult) *offeredActions {
-	s, o := &subject{Kind: f.Kind}, new(offeredActions)
+	s := &subject{Kind: f.Kind}
+	o := new(offeredActions)
 	add := func(name string, fits bool) {
 		if a, ok := actionFor(s, name); ok && fits && v.mayDo(name, s) {
 			o.Acts = append(o.Acts, a)
@@ -145,8 +156,9 @@ func (v *request) offerActions(f *lookupResult) *offeredActions {
 	}
 	if a, ok := actionFor(s, actBlock); ok && user && v.mayDo(actBlock, s) {
 		o.Block = &a
-		o.First, o.Last, o.Day = v.dateInDays(0), v.dateInDays(maxBlockDays),
-			cmp.Or(v.redactedField("until"), v.dateInDays(7))
+		o.First = v.dateInDays(0)
+		o.Last = v.dateInDays(maxBlockDays)
+		o.Day = cmp.Or(v.redactedField("until"), v.dateInDays(7))
 	}
 
 	if len(o.Acts) == 0 && o.Block == nil {
@@ -260,7 +272,8 @@ func (v *request) apiRequest(s *subject, p *previewPage) (_ *revokdv1.RehearseRe
 	}
 
 	// Name the tokens to revoke: by the token itself, by ids, or by claim values.
-	m, who := &revokdv1.RevokeRequest{Reason: p.Reason, Comment: p.Comment}, s.who()
+	m := &revokdv1.RevokeRequest{Reason: p.Reason, Comment: p.Comment}
+	who := s.who()
 	var match *revokdv1.Match
 	switch {
 	case s.Kind == kindToken:
@@ -363,8 +376,11 @@ func (v *request) preview(s *subject, m *revokdv1.RehearseRequest, p *previewPag
 		return v.returnWithError(*s, err)
 	}
 
-	p.Subject, p.Checks, p.Notes = v.encrypt("subject", *s), res.Msg, otherNotes(res.Msg.GetResult())
-	p.Later, p.Void = newLoginSentence(res.Msg.GetResult()), noMatchNotes(res.Msg.GetResult())
+	p.Subject = v.encrypt("subject", *s)
+	p.Checks = res.Msg
+	p.Notes = otherNotes(res.Msg.GetResult())
+	p.Later = newLoginSentence(res.Msg.GetResult())
+	p.Void = noMatchNotes(res.Msg.GetResult())
 	if p.Name == actBlock {
 		p.Longer = v.longerBlockExpiry(s, p.Ends)
 	}
@@ -482,7 +498,9 @@ func (v *request) execute(s *subject, m *revokdv1.RehearseRequest, p *previewPag
 			return v.showPreview(p)
 		}
 		held := confirmationsOf(receipt)
-		d.Text, d.Changed, d.Holders = "It is stored on this node", true, &held
+		d.Text = "It is stored on this node"
+		d.Changed = true
+		d.Holders = &held
 		d.Problem, _ = messageAndStatus(err)
 		v.lookUpAfterAction(s, d)
 		return v.show("done", d)
@@ -500,7 +518,8 @@ func (v *request) execute(s *subject, m *revokdv1.RehearseRequest, p *previewPag
 	case revokdv1.Outcome_OUTCOME_UNBLOCKED, revokdv1.Outcome_OUTCOME_WITHDRAWN:
 		d.Text = v.undoHeading(s.Undo, d.Now)
 	default:
-		d.Text, d.Changed = resultHeading(p.Name, d.Now), true
+		d.Text = resultHeading(p.Name, d.Now)
+		d.Changed = true
 	}
 	if len(d.Void) > 0 {
 		d.Text = "Stored, but it matches no token"
@@ -546,7 +565,8 @@ func resultHeading(name string, now *lookupResult) string {
 
 // write executes the request that m wraps. A logout or a block completes even if the browser disconnects.
 func (v *request) write(m *revokdv1.RehearseRequest, o *revokdv1.WriteOptions) (*revokdv1.RevokeResponse, error) {
-	ctx, api := v.r.Context(), v.revocationAPI()
+	ctx := v.r.Context()
+	api := v.revocationAPI()
 	var res *connect.Response[revokdv1.RevokeResponse]
 	var err error
 	switch r := m.GetRequest().(type) {

@@ -44,13 +44,19 @@ func (v *request) historyRowOf(m *revokdv1.AuditLine) historyRow {
 	d := historyRow{At: m.GetTime().AsTime(), Node: m.GetNode()}
 	var l audit.Line
 	if json.Unmarshal([]byte(m.GetLine()), &l) != nil {
-		d.What, d.Outcome, d.Class = "This line cannot be read: revokd audit verify says why", "unknown", "doubt"
+		d.What = "This line cannot be read: revokd audit verify says why"
+		d.Outcome = "unknown"
+		d.Class = "doubt"
 		return d
 	}
 
-	d.Who, d.From, d.Comment, d.Asked = callerName(l.Who), l.From, l.Comment, l.Event == "rehearsal"
+	d.Who = callerName(l.Who)
+	d.From = l.From
+	d.Comment = l.Comment
+	d.Asked = l.Event == "rehearsal"
 	d.Reason = strings.ReplaceAll(l.Reason, "-", " ")
-	d.What, d.Error = describeLine(&l), cmp.Or(refusalExplanations[l.Error], strings.ReplaceAll(l.Error, "_", " "))
+	d.What = describeLine(&l)
+	d.Error = cmp.Or(refusalExplanations[l.Error], strings.ReplaceAll(l.Error, "_", " "))
 	var match revocation.Match
 	if l.Values != nil && l.Method != signOutMethod && match.UnmarshalJSON(l.Values) == nil {
 		d.Whom = v.subjectOf(match).Whom()
@@ -157,7 +163,8 @@ func describeClaimNames(claims []string) string {
 		{revocation.HeaderKID, "a signing key"},
 	} {
 		if slices.Contains(claims, role[0]) {
-			known, others = append(known, role[1]), append(others, role[0])
+			known = append(known, role[1])
+			others = append(others, role[0])
 		}
 	}
 	others = slices.DeleteFunc(slices.Clone(claims), func(c string) bool {

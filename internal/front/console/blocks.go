@@ -62,20 +62,25 @@ func (v *request) showBlocks(problem error) error {
 	m := &revokdv1.BlocksRequest{Before: query.Get("before")}
 	for _, k := range blockKinds {
 		if k.Key == query.Get("kind") {
-			p.Kind, m.Kind = k.Key, k.kind
+			p.Kind = k.Key
+			m.Kind = k.kind
 		}
 	}
 
 	// The API may return a page with no rule that this person may see. Read on until there is one, or time runs out.
-	for began := v.cfg.Now(); ; {
+	began := v.cfg.Now()
+	for {
 		res, err := v.clusterAPI().Blocks(v.r.Context(), connect.NewRequest(m))
 		if err != nil {
 			return err
 		}
 		for _, e := range res.Msg.GetEntries() {
-			p.Entries, p.Unnamed = append(p.Entries, v.blockRowOf(e)), p.Unnamed || e.GetMatch() == nil
+			p.Entries = append(p.Entries, v.blockRowOf(e))
+			p.Unnamed = p.Unnamed || e.GetMatch() == nil
 		}
-		p.Silent, p.Stale, m.Before = res.Msg.GetSilent(), res.Msg.GetStale(), res.Msg.GetNext()
+		p.Silent = res.Msg.GetSilent()
+		p.Stale = res.Msg.GetStale()
+		m.Before = res.Msg.GetNext()
 		p.Unsearched = p.Unsearched || res.Msg.GetUnsearched()
 		if len(p.Entries) > 0 || m.GetBefore() == "" || v.cfg.Now().Sub(began) >= maxSearchTime {
 			break
@@ -114,7 +119,9 @@ func (v *request) blockRowOf(m *revokdv1.BlockEntry) blockRow {
 	s := subject{Kind: kindEntry}
 	if match, err := wire.Match(m.GetMatch()); err == nil {
 		s = v.subjectOf(match)
-		u.Match, e.Whom, e.Named = &match, s.Whom(), true
+		u.Match = &match
+		e.Whom = s.Whom()
+		e.Named = true
 	}
 	s.Listed = true
 	e.Button, e.Instead = v.undoButtonFor(s, u)

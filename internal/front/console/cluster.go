@@ -53,7 +53,8 @@ func (v *request) serveCluster() error {
 	// Hide operators' details from support agents, who may write but are not administrators. A person who may only
 	// read still gets them, because that may be an operator on call.
 	if v.caller.Writes && !v.caller.Admin {
-		p.Agent, p.Notes = true, nil
+		p.Agent = true
+		p.Notes = nil
 	}
 	return v.show("cluster", p)
 }
@@ -87,7 +88,8 @@ func (o *peerCache) get(v *request, followers bool) ([]*revokdv1.NodeStatus, err
 		return nil, err
 	}
 
-	o.fetchedAt, o.nodes = now, slices.DeleteFunc(res.Msg.GetNodes(), func(n *revokdv1.NodeStatus) bool {
+	o.fetchedAt = now
+	o.nodes = slices.DeleteFunc(res.Msg.GetNodes(), func(n *revokdv1.NodeStatus) bool {
 		return n.GetName() == v.cfg.Node
 	})
 	return o.nodes, nil
@@ -199,7 +201,8 @@ func (c *clusterState) page() clusterPage {
 
 func (c *clusterState) row(m *nodeState) clusterRow {
 	r := clusterRow{Name: m.Name, Self: m.Self, State: "ready", Class: "good", Version: m.Status.GetVersion(), View: "-", Lacks: "-", Lag: "-", Records: "-", Expiry: "-"}
-	r.Version, r.Gossip = cmp.Or(r.Version, m.Member.GetVersion()), cmp.Or(m.Member.GetStatus(), "-")
+	r.Version = cmp.Or(r.Version, m.Member.GetVersion())
+	r.Gossip = cmp.Or(m.Member.GetStatus(), "-")
 	if m.Status == nil {
 		r.State, r.Class = "does not answer", "bad"
 		return r

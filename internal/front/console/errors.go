@@ -33,7 +33,8 @@ type formError struct {
 func (r formError) Mark(id string, help ...string) template.HTMLAttr {
 	attributes := ""
 	if r.Field == id {
-		attributes, help = `aria-invalid="true" autofocus `, append(help, "problem")
+		attributes = `aria-invalid="true" autofocus `
+		help = append(help, "problem")
 	}
 	if len(help) > 0 {
 		attributes += `aria-describedby="` + strings.Join(help, " ") + `"`
@@ -109,12 +110,14 @@ func messageAndStatus(err error) (text string, status int) {
 		return "The node could not make this page.", http.StatusInternalServerError
 	}
 
-	message, why := refused.Message(), wire.Detail[revokdv1.ErrorDetail](refused)
+	message := refused.Message()
+	why := wire.Detail[revokdv1.ErrorDetail](refused)
 	// Rewrite a message that starts with "field: kind" as "field: limit", because the kind is meant for programs.
 	if why.GetLimit() != "" && strings.HasPrefix(message, why.GetField()+": "+why.GetKind()) {
 		message = strings.ReplaceAll(why.GetField(), "_", " ") + ": " + why.GetLimit()
 	}
-	text, status = asSentence(message), http.StatusBadRequest
+	text = asSentence(message)
+	status = http.StatusBadRequest
 	if limit := why.GetLimit(); !strings.Contains(text, limit) {
 		text = strings.TrimSuffix(text, ".") + " (" + limit + ")."
 	}

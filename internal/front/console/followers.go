@@ -59,9 +59,11 @@ func newFollowersPage(nodes *revokdv1.NodesResponse) followersPage {
 				Credential: cmp.Or(f.GetCredential(), "-"), staleness: healthyStaleness,
 			}
 			if age := f.GetViewAge(); age != nil {
-				r.View, r.staleness = formatDuration(age.AsDuration()), max(age.AsDuration(), healthyStaleness)
+				r.View = formatDuration(age.AsDuration())
+				r.staleness = max(age.AsDuration(), healthyStaleness)
 			} else if f.GetVersion() != "" {
-				r.View, r.staleness = "none yet", math.MaxInt64
+				r.View = "none yet"
+				r.staleness = math.MaxInt64
 			}
 			p.Rows = append(p.Rows, r)
 		}
@@ -72,7 +74,8 @@ func newFollowersPage(nodes *revokdv1.NodesResponse) followersPage {
 		return cmp.Or(cmp.Compare(b.staleness, a.staleness), cmp.Compare(a.Name, b.Name))
 	})
 	if len(p.Rows) > maxFollowerRows {
-		p.Rows, p.More = p.Rows[:maxFollowerRows], len(p.Rows)-maxFollowerRows
+		p.More = len(p.Rows) - maxFollowerRows
+		p.Rows = p.Rows[:maxFollowerRows]
 	}
 	return p
 }

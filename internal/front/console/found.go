@@ -101,7 +101,9 @@ func (v *request) showLookupResult(s subject, problem error) error {
 
 // lookUp looks up a subject: its verdict, and the rules that concern it.
 func (v *request) lookUp(s subject) (f *lookupResult, err error) {
-	s.Undo, s.Keep, s.Listed = nil, "", false
+	s.Undo = nil
+	s.Keep = ""
+	s.Listed = false
 	f = &lookupResult{Kind: s.Kind, Subject: v.encrypt("subject", s), knownClaims: s.Known}
 	switch s.Kind {
 	case kindEntry:
@@ -109,7 +111,9 @@ func (v *request) lookUp(s subject) (f *lookupResult, err error) {
 	case kindToken:
 		err = v.lookUpToken(f, s)
 	default:
-		f.Whom, f.Told, err = s.Whom(), v.describeKnownClaims(s), v.lookUpID(f, s)
+		f.Whom = s.Whom()
+		f.Told = v.describeKnownClaims(s)
+		err = v.lookUpID(f, s)
 		f.Doubts, f.Void = v.noMatchWarnings(s)
 		if f.Void && f.State == stateActive {
 			f.Why = "No token is known to have this id, so a logout or a block of it refuses nobody."
@@ -154,7 +158,8 @@ func (v *request) noMatchWarnings(s subject) (texts []string, void bool) {
 	}
 
 	for _, note := range v.cfg.Checker.NoMatchNotes(place) {
-		texts, void = append(texts, asSentence(note.Message)), void || note.Void()
+		texts = append(texts, asSentence(note.Message))
+		void = void || note.Void()
 	}
 	return texts, void
 }
@@ -176,7 +181,8 @@ func (v *request) lookUpToken(f *lookupResult, s subject) error {
 
 	// The cause "expired" means that the token is older than the maximum lifetime, whatever its exp.
 	if expired || res.Msg.GetVerdict().GetUnknownCause() == "expired" {
-		f.State, f.Why = stateExpired, "No application accepts this token any more, whether it was revoked or not."
+		f.State = stateExpired
+		f.Why = "No application accepts this token any more, whether it was revoked or not."
 		return nil
 	}
 	f.applyExplanations(explanation{ExplainResponse: res.Msg, roles: v.claimRoles(claims.Issuer()), claims: claims})
@@ -234,10 +240,12 @@ type explanation struct {
 
 // lookUpID looks up a subject that is given by an id. If the subject names no issuer, it asks for each known issuer.
 func (v *request) lookUpID(f *lookupResult, s subject) error {
-	issuers, allIssuersKnown := []*string{s.Issuer}, true
+	issuers := []*string{s.Issuer}
+	allIssuersKnown := true
 	if policy := v.cfg.Checker.Policy(); s.Issuer == nil && !policy.Together {
 		names := policy.IssuerNames()
-		issuers, allIssuersKnown = nil, len(names) > 0 && !slices.ContainsFunc(names, isPattern)
+		issuers = nil
+		allIssuersKnown = len(names) > 0 && !slices.ContainsFunc(names, isPattern)
 		for _, name := range slices.DeleteFunc(names, isPattern) {
 			issuers = append(issuers, &name)
 		}
@@ -298,14 +306,17 @@ func (f *lookupResult) applyExplanations(answers ...explanation) {
 		case verdict.GetVerdict() == revokdv1.Verdict_VERDICT_ACTIVE:
 		case verdict.GetVerdict() == revokdv1.Verdict_VERDICT_REVOKED:
 			if refused || f.Token != nil {
-				f.State, f.Why, f.Hint = stateRevoked, "", ""
+				f.State = stateRevoked
+				f.Why = ""
+				f.Hint = ""
 			}
 		case f.State == stateRevoked, f.State == stateUnknown:
 		case verdict.GetUnknownCause() == "text" && f.Token == nil:
 			f.State = stateUnsure
 			f.askForTenantOrIssuer(a)
 		default:
-			f.State, f.Hint = stateUnknown, verdict.GetHint()
+			f.State = stateUnknown
+			f.Hint = verdict.GetHint()
 			f.Why = cmp.Or(unknownCauseTexts[verdict.GetUnknownCause()], "The node cannot check it.")
 		}
 	}
@@ -332,7 +343,8 @@ func (f *lookupResult) collectRules(a explanation) (refused bool) {
 			continue
 		}
 
-		r, revokes := ruleViewOf(step, a, f.Token != nil), step.GetResult() == stepresult.Revokes
+		r := ruleViewOf(step, a, f.Token != nil)
+		revokes := step.GetResult() == stepresult.Revokes
 		_, answered := f.knownClaims[step.GetCompared()]
 		switch {
 		// A cutoff lies at most seconds in the future, so it does not count as rejecting new logins.
@@ -341,9 +353,11 @@ func (f *lookupResult) collectRules(a explanation) (refused bool) {
 			// The simulated token lacks the compared claim; ask for its value.
 			f.addQuestion(step.GetCompared(), a.roles)
 		case revokes:
-			refused, r.rank = true, -1
+			refused = true
+			r.rank = -1
 			if r.Ends {
-				f.Later, r.rank = true, -2
+				f.Later = true
+				r.rank = -2
 			}
 		}
 
@@ -363,16 +377,20 @@ func (f *lookupResult) collectRules(a explanation) (refused bool) {
 func (f *lookupResult) setFinalState(fresh bool, next revocation.Outlook) {
 	switch {
 	case !fresh:
-		f.State, f.Why, f.Questions = stateUnknown, unknownCauseTexts["stale"], nil
+		f.State = stateUnknown
+		f.Why = unknownCauseTexts["stale"]
+		f.Questions = nil
 	case len(f.Questions) > 0:
-		f.State, f.Why = stateUnsure,
-			"The answer depends on "+f.describeQuestions()+", which this look-up could not see."
+		f.State = stateUnsure
+		f.Why = "The answer depends on " + f.describeQuestions() + ", which this look-up could not see."
 	case f.State == stateUnsure:
 		f.Why = "A rule for this id names more than this look-up could see. Paste a token."
 	case len(f.Rules) > 0 && f.Kind == kindSession:
-		f.State, f.Why = stateUnsure, "Its older tokens are logged out, and newer ones get in. Paste a token to see."
+		f.State = stateUnsure
+		f.Why = "Its older tokens are logged out, and newer ones get in. Paste a token to see."
 	case next.Doubtful:
-		f.State, f.Hint = stateUnsure, asSentence(next.Note.Message)
+		f.State = stateUnsure
+		f.Hint = asSentence(next.Note.Message)
 		f.Why = "Older tokens are logged out. New logins may be refused too: the tokens do not say when they were issued."
 	case len(f.Rules) > 0:
 		f.Why = "New logins work. Older tokens are logged out."

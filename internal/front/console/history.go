@@ -74,7 +74,8 @@ func (v *request) serveHistory() error {
 
 	// Read on until there is a row to show, the log ends, or time runs out.
 	var res *connect.Response[revokdv1.AuditResponse]
-	for began := v.cfg.Now(); ; query.Before = res.Msg.GetNext() {
+	began := v.cfg.Now()
+	for {
 		if res, err = v.clusterAPI().Audit(v.r.Context(), connect.NewRequest(query)); err != nil {
 			if !p.Searched {
 				return err
@@ -93,6 +94,7 @@ func (v *request) serveHistory() error {
 		if len(p.Deeds) > 0 || res.Msg.GetNext() == "" || v.cfg.Now().Sub(began) >= maxSearchTime {
 			break
 		}
+		query.Before = res.Msg.GetNext()
 	}
 
 	p.Silent = res.Msg.GetSilent()

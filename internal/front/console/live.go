@@ -44,7 +44,8 @@ func (v *request) serveLive() error {
 	res, err := v.clusterAPI().Load(v.r.Context(), connect.NewRequest(&revokdv1.LoadRequest{Node: p.Node}))
 	switch code := connect.CodeOf(err); {
 	case err == nil:
-		p.Node, p.Plots = res.Msg.GetNode(), plots(res.Msg.GetSamples())
+		p.Node = res.Msg.GetNode()
+		p.Plots = plots(res.Msg.GetSamples())
 	case code != connect.CodeUnavailable && code != connect.CodeInvalidArgument && code != connect.CodeFailedPrecondition:
 		return err
 	case asked == nil:
@@ -53,7 +54,8 @@ func (v *request) serveLive() error {
 	case asked.GetStatus() == "alive" || asked.GetSince() == nil:
 		p.Away = "Node " + p.Node + " does not answer"
 	default:
-		p.Away, p.Since = "Node "+p.Node+" has been unreachable", asked.GetSince().AsTime()
+		p.Away = "Node " + p.Node + " has been unreachable"
+		p.Since = asked.GetSince().AsTime()
 	}
 
 	if p.Away != "" {
@@ -73,7 +75,8 @@ func plots(samples []*revokdv1.LoadSample) []plot {
 	of := func(name string, value func(*revokdv1.LoadSample) float64) series {
 		s := series{name: name}
 		for _, sample := range samples {
-			s.times, s.values = append(s.times, sample.GetUntil().AsTime()), append(s.values, value(sample))
+			s.times = append(s.times, sample.GetUntil().AsTime())
+			s.values = append(s.values, value(sample))
 		}
 		return s
 	}

@@ -180,7 +180,8 @@ func (v *request) showLookupForm(problem error) error {
 		Text: v.redactedField("text"), Issuer: v.redactedField("issuer"),
 		Empty: res.Msg.GetRecords() == 0, Dev: res.Msg.GetDev(), Writes: v.hasRights(admission.Logout),
 	}
-	data.Tenant, data.Grants = v.redactedField("tenant"), v.grants()
+	data.Tenant = v.redactedField("tenant")
+	data.Grants = v.grants()
 	data.Wide = v.hasRights(admission.Logout|admission.Wide) && (len(data.Grants) == 0 ||
 		slices.ContainsFunc(data.Grants, func(g subject) bool { return g.Kind == kindEverybody }))
 	data.NeedsTenant = v.requiresField("tenant", subject{Kind: kindUser, Text: "any"})

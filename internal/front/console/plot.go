@@ -45,7 +45,8 @@ type series struct {
 // newPlot draws the series with now at the right edge. text formats a value with its unit.
 func newPlot(id, title string, now time.Time, text func(float64) string, all ...series) plot {
 	// Scale the axes to the highest value and the oldest sample.
-	top, past := 0.0, shortestPlot
+	top := 0.0
+	past := shortestPlot
 	for _, s := range all {
 		for _, v := range s.values {
 			if !math.IsNaN(v) {
@@ -62,11 +63,13 @@ func newPlot(id, title string, now time.Time, text func(float64) string, all ...
 	for i, s := range all {
 		line := plotLine{Name: s.name, Class: fmt.Sprintf("line-%d", i+1)}
 		var path strings.Builder
-		pen, most := byte('M'), math.NaN()
+		pen := byte('M')
+		most := math.NaN()
 		for j, v := range s.values {
 			x := plotWidth * (1 - float64(now.Sub(s.times[j]))/float64(past))
 			if math.IsNaN(v) || x < 0 {
-				pen, line.Last = 'M', ""
+				pen = 'M'
+				line.Last = ""
 				continue
 			}
 
@@ -78,7 +81,8 @@ func newPlot(id, title string, now time.Time, text func(float64) string, all ...
 			fmt.Fprintf(&path, "L%.1f %.1f", min(x, plotWidth), y)
 			line.Last = text(v)
 			if math.IsNaN(most) || v > most {
-				most, line.Most = v, text(v)
+				most = v
+				line.Most = text(v)
 			}
 		}
 		line.Path = path.String()

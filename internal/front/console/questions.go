@@ -57,7 +57,8 @@ const maxAnswers = 32
 // readAnswers copies the claim values from the form into s.Known.
 func (v *request) readAnswers(s *subject) (err error) {
 	for _, claim := range v.form["claim"] {
-		text, none := strings.TrimSpace(v.form.Get("value-"+claim)), v.form.Get("none-"+claim) != ""
+		text := strings.TrimSpace(v.form.Get("value-" + claim))
+		none := v.form.Get("none-"+claim) != ""
 		switch {
 		case text == "" && !none:
 			continue
@@ -90,7 +91,8 @@ func looksLikeBoolOrArray(answer string) bool {
 
 // claims returns the claim values, other than the subject's id, that its tokens are known to have.
 func (s *subject) claims() ([]revocation.Match, error) {
-	all, known := []revocation.Match{s.More}, map[string]string{}
+	all := []revocation.Match{s.More}
+	known := map[string]string{}
 	maps.Copy(known, s.Known)
 	if s.Kind == kindKey {
 		known[revocation.HeaderKID] = s.Text

@@ -160,7 +160,10 @@ type localClient struct{ request *request }
 
 func (i localClient) Do(r *http.Request) (*http.Response, error) {
 	from := i.request.r
-	r.TLS, r.RemoteAddr, r.Host, r.RequestURI = from.TLS, from.RemoteAddr, from.Host, r.URL.RequestURI()
+	r.TLS = from.TLS
+	r.RemoteAddr = from.RemoteAddr
+	r.Host = from.Host
+	r.RequestURI = r.URL.RequestURI()
 	if credential, ok := from.Header["Authorization"]; ok {
 		r.Header["Authorization"] = credential
 	}

@@ -17,7 +17,8 @@ var auditMethods = map[string]string{Path + signInPath: "sign-in", Path + "/act"
 
 // authenticate authenticates the request's credential and returns its owner. The error is safe to show to the visitor.
 func (v *request) authenticate() (Caller, error) {
-	ctx, s := v.r.Context(), v.cfg.Server
+	ctx := v.r.Context()
+	s := v.cfg.Server
 	var caller *access.Caller
 	if req := server.RequestOf(ctx); !s.Guard.Open() {
 		sender := server.WithSecret(req.Sender, v.r.Header["Authorization"])
@@ -35,9 +36,11 @@ func (v *request) authenticate() (Caller, error) {
 
 	server.MarkCaller(ctx, caller)
 	person := Caller{Writes: caller.Has(access.Writers), Audits: caller.Has(access.AdminsAndNodes)}
-	person.Admin, v.credential = caller.Has(access.Admins), caller
+	person.Admin = caller.Has(access.Admins)
+	v.credential = caller
 	if caller != nil {
-		person.Name, person.Role = caller.Name, string(caller.Role)
+		person.Name = caller.Name
+		person.Role = string(caller.Role)
 	}
 	return person, nil
 }

@@ -202,7 +202,8 @@ func (v *request) signOut() error {
 	v.clearSession()
 
 	if problem != "" {
-		v.caller, v.authenticated = Caller{}, false
+		v.caller = Caller{}
+		v.authenticated = false
 		v.askToSignIn(formError{Problem: problem})
 		return nil
 	}

@@ -22,7 +22,8 @@ func (v *request) claimOf(role string, issuer *string) string {
 
 // subjectOf returns the subject that a match stands for.
 func (v *request) subjectOf(m revocation.Match) subject {
-	s, rest := subject{Kind: kindEverybody}, valuesOf(m)
+	s := subject{Kind: kindEverybody}
+	rest := valuesOf(m)
 	if iss, ok := rest["iss"]; ok {
 		s.Issuer = new(admission.Text(iss))
 		delete(rest, "iss")
@@ -36,7 +37,8 @@ func (v *request) subjectOf(m revocation.Match) subject {
 		case !ok || value.Kind() == revocation.KindBool:
 			continue
 		case s.Kind == kindEverybody:
-			s.Kind, s.Text = role, admission.Text(value)
+			s.Kind = role
+			s.Text = admission.Text(value)
 		case role == kindTenant:
 			s.Tenant = admission.Text(value)
 		default:
@@ -165,11 +167,13 @@ func (v *request) narrowToCredential(s subject) (subject, error) {
 	// If the fitting grants differ in tenant or issuer, the person has to choose.
 	var tenants, issuers []string
 	for _, one := range fits {
-		tenants, issuers = append(tenants, one.Tenant), append(issuers, *cmp.Or(one.Issuer, new(string)))
+		tenants = append(tenants, one.Tenant)
+		issuers = append(issuers, *cmp.Or(one.Issuer, new(string)))
 	}
 	slices.Sort(tenants)
 	slices.Sort(issuers)
-	tenants, issuers = slices.Compact(tenants), slices.Compact(issuers)
+	tenants = slices.Compact(tenants)
+	issuers = slices.Compact(issuers)
 	switch {
 	case len(tenants) > 1 && tenants[0] != "":
 		return s, fieldError{"tenant", "Name the tenant. Yours are " + joinWithAnd(tenants) + "."}

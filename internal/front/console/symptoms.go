@@ -149,7 +149,8 @@ func (c *clusterState) problems() (found []problem) {
 
 // votersMissingForQuorum returns the voters that do not answer, if no majority is left without them.
 func (c *clusterState) votersMissingForQuorum() []string {
-	voters, absent := 0, c.unreachableVoters("")
+	voters := 0
+	absent := c.unreachableVoters("")
 	for _, m := range c.nodes {
 		if m.Member.GetVoter() {
 			voters++

@@ -35,7 +35,8 @@ func (a asset) serve(w http.ResponseWriter, r *http.Request) {
 
 // readFiles reads the templates and the files that pages refer to.
 func (c *Console) readFiles() error {
-	c.assets, c.templates = map[string]asset{}, map[string]*template.Template{}
+	c.assets = map[string]asset{}
+	c.templates = map[string]*template.Template{}
 	for name, kind := range map[string]string{"style.css": "text/css; charset=utf-8", "script.js": "text/javascript; charset=utf-8", "icon.svg": "image/svg+xml"} {
 		content, err := files.ReadFile(name)
 		if err != nil {
@@ -90,7 +91,8 @@ func relativeTime(t, now time.Time) string {
 	d := now.Sub(t)
 	format := "%s ago"
 	if d < 0 {
-		d, format = -d, "in %s"
+		d = -d
+		format = "in %s"
 	}
 
 	for _, unit := range []struct {

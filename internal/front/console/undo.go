@@ -132,7 +132,8 @@ func (v *request) undoRequest(u *undoTarget, p *previewPage) (*revokdv1.Rehearse
 	p.Whom = escapeHTML(u.Of + " whose name is not recorded")
 	if u.Match != nil {
 		match, who = v.target(*u.Match)
-		records, p.Whom = nil, v.subjectOf(*u.Match).Whom()
+		records = nil
+		p.Whom = v.subjectOf(*u.Match).Whom()
 	}
 
 	p.Wide = false

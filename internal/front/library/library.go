@@ -77,7 +77,8 @@ func (f *Front) sync(w http.ResponseWriter, r *http.Request) {
 	req.Done(nil)
 
 	h := w.Header()
-	h["Content-Type"], h["Content-Length"] = contentTypeJSON, []string{strconv.Itoa(len(answer))}
+	h["Content-Type"] = contentTypeJSON
+	h["Content-Length"] = []string{strconv.Itoa(len(answer))}
 	_, _ = w.Write(answer) // fails only if the caller has disconnected
 }
 
@@ -134,7 +135,8 @@ func (f *Front) recordMetrics(q *syncRequest, s *service.SyncResult) {
 
 // refuse writes an error with the HTTP status and the JSON members that the Connect API would use.
 func refuse(w http.ResponseWriter, req *server.Request, err error) {
-	coded, status := req.Done(err), http.StatusBadRequest
+	coded := req.Done(err)
+	status := http.StatusBadRequest
 	switch refusal.Code(coded.Code().String()) {
 	case refusal.ResourceExhausted:
 		status = http.StatusTooManyRequests

@@ -165,9 +165,13 @@ func (f *Front) encode(s *service.SyncResult, pause time.Duration) []byte {
 }
 
 func (f *Front) appendAnswer(b []byte, a *service.LeasedResult) []byte {
-	status, cause, hint := a.Status, a.Cause, f.checker.Hint(&a.CheckResult)
+	status := a.Status
+	cause := a.Cause
+	hint := f.checker.Hint(&a.CheckResult)
 	if status == service.Invalid {
-		status, cause, hint = service.Unknown, causeMalformed, refusal.Of(a.Err).Message
+		status = service.Unknown
+		cause = causeMalformed
+		hint = refusal.Of(a.Err).Message
 	}
 
 	b = append(append(append(b, `{"verdict":"`...), status.String()...), '"')

@@ -18,8 +18,10 @@ func (m *metrics) init(waiting func() int) {
 			"settings or keys, or too many changes. It is other_run after a restart, or with load balancing per "+
 			"request.",
 		"cause")
-	m.cacheableVerdicts, m.uncacheableVerdicts = verdicts.WithLabelValues("yes"), verdicts.WithLabelValues("no")
-	m.resetsByChanges, m.resetsByOtherRun = resets.WithLabelValues("changes"), resets.WithLabelValues("other_run")
+	m.cacheableVerdicts = verdicts.WithLabelValues("yes")
+	m.uncacheableVerdicts = verdicts.WithLabelValues("no")
+	m.resetsByChanges = resets.WithLabelValues("changes")
+	m.resetsByOtherRun = resets.WithLabelValues("other_run")
 	m.rejectedLongPolls = meter.NewCounter("revokd_sync_crowded_total",
 		"Long polls of libraries that could not wait, because 4096 were open.")
 	m.Group = meter.Group{verdicts, resets, m.rejectedLongPolls, meter.NewGaugeFunc("revokd_sync_waiting",

@@ -13,7 +13,8 @@ import (
 
 // introspect answers a resource server that does not verify tokens itself.
 func (f *Front) introspect(w http.ResponseWriter, r *http.Request) {
-	req, q := server.RequestOf(r.Context()), service.CheckRequest{After: r.Header[server.HeaderAfter], NeedsToken: true}
+	req := server.RequestOf(r.Context())
+	q := service.CheckRequest{After: r.Header[server.HeaderAfter], NeedsToken: true}
 	form, err := req.Body.Form()
 	if err == nil {
 		q.Token, err = server.OnlyValue(form, "token")

@@ -64,7 +64,8 @@ func authorization(r *http.Request) []string {
 // revoke serves RFC 7009 revocation. Holding the token is the only authorization needed, but a client that presents a
 // credential may revoke only what that credential allows. Revoking a refresh token revokes its whole session.
 func (f *Front) revoke(w http.ResponseWriter, r *http.Request) {
-	h, req := w.Header(), server.RequestOf(r.Context())
+	h := w.Header()
+	req := server.RequestOf(r.Context())
 
 	// Browser applications revoke their own tokens, so CORS allows every origin. That is safe without cookies.
 	h.Set("Access-Control-Allow-Origin", "*")
@@ -142,9 +143,11 @@ func isRefresh(raw string) bool {
 
 // refuse responds with 400 and the OAuth error code if a retry cannot succeed, and otherwise with 503.
 func refuse(w http.ResponseWriter, r refusal.Refusal, code string) {
-	status, body := http.StatusBadRequest, map[string]any{"error": code}
+	status := http.StatusBadRequest
+	body := map[string]any{"error": code}
 	if !r.Final() {
-		status, body["error"] = http.StatusServiceUnavailable, "temporarily_unavailable"
+		status = http.StatusServiceUnavailable
+		body["error"] = "temporarily_unavailable"
 	}
 	if r.Kind == "busy" || r.Kind == "too_large" || r.Kind == "shapes" { // the message names the limit
 		body["error_description"] = r.Message

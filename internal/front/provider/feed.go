@@ -41,12 +41,15 @@ func (f *feed) read(
 ) (events []*realmEvent, lost bool, err error) {
 	resumed := !f.lastPollOK || now-f.Read > maxEventDelay.Milliseconds()
 	f.since = max(f.since, oldest)
-	deep, found := eventDelayPassed(f.deepReadAt, now), map[string]int64{}
+	deep := eventDelayPassed(f.deepReadAt, now)
+	found := map[string]int64{}
 
 	// Page backwards in time, until the list ends or the rest of it is known.
 	var newest, last int64 // the times of the first and the last event that were looked at
 	atEnd := false
-	for first, size := 0, firstPageSize; ; first, size = first+size-pageOverlap, laterPageSize {
+	first := 0
+	size := firstPageSize
+	for {
 		var page []*realmEvent // new events only shift older ones to later pages, so paging skips none
 		if err := api.get(ctx, fmt.Sprintf("%sfirst=%d&max=%d", query, first, size), &page); err != nil {
 			return nil, false, err
@@ -60,14 +63,18 @@ func (f *feed) read(
 			key := e.key()
 			_, known = f.seen[key]
 			if _, twice := found[key]; !known && !twice && e.Time >= f.since {
-				events, found[key] = append(events, e), e.Time
+				events = append(events, e)
+				found[key] = e.Time
 			}
-			newest, last = max(newest, e.Time), e.Time
+			newest = max(newest, e.Time)
+			last = e.Time
 		}
 		atEnd = len(page) < size
 		if atEnd || last < f.since || known && !deep {
 			break
 		}
+		first += size - pageOverlap
+		size = laterPageSize
 	}
 
 	// Remember the new events. After a deep read, move since forward and forget the events before it.
@@ -78,7 +85,8 @@ func (f *feed) read(
 	if deep {
 		reached := min(newest, now) // an event dated in the future must not hide the ones before it
 		f.since = max(f.since, f.deepReadNewest, reached-maxEventDelay.Milliseconds())
-		f.deepReadAt, f.deepReadNewest = now, reached
+		f.deepReadAt = now
+		f.deepReadNewest = reached
 		maps.DeleteFunc(f.seen, func(_ string, at int64) bool { return at < f.since })
 	}
 
@@ -93,7 +101,9 @@ func (f *feed) read(
 		f.Retention = 0
 	}
 
-	f.Read, f.Newest, f.lastPollOK = now, newest, true
+	f.Read = now
+	f.Newest = newest
+	f.lastPollOK = true
 	return events, lost, nil
 }
 

@@ -74,9 +74,13 @@ func (a *adminAPI) get(ctx context.Context, path string, answer any) error {
 
 // call POSTs form to path or, if form is nil, GETs path as the service account. It decodes the JSON reply into answer.
 func (a *adminAPI) call(ctx context.Context, path string, form url.Values, answer any) error {
-	method, header, value := http.MethodGet, "Authorization", "Bearer "+a.accessToken
+	method := http.MethodGet
+	header := "Authorization"
+	value := "Bearer " + a.accessToken
 	if form != nil {
-		method, header, value = http.MethodPost, "Content-Type", "application/x-www-form-urlencoded"
+		method = http.MethodPost
+		header = "Content-Type"
+		value = "application/x-www-form-urlencoded"
 	}
 	req, err := http.NewRequestWithContext(ctx, method, a.baseURL+path, strings.NewReader(form.Encode()))
 	if err != nil {

@@ -70,7 +70,8 @@ func (r *representation) UnmarshalJSON(b []byte) error {
 	// The request is an object for most resources, and a list for role mappings. Try both, and ignore the mismatch.
 	type fields representation
 	var roles []struct{ Name string }
-	_, _ = json.Unmarshal([]byte(text), (*fields)(r)), json.Unmarshal([]byte(text), &roles)
+	_ = json.Unmarshal([]byte(text), (*fields)(r))
+	_ = json.Unmarshal([]byte(text), &roles)
 
 	names := append([]string{r.Name}, r.RealmRoles...)
 	for _, role := range roles {
@@ -97,7 +98,9 @@ var resourcePathPattern = regexp.MustCompile(`^(users|sessions|clients|component
 func (e *realmEvent) route() (route, id, inner string) {
 	path := strings.Replace(strings.TrimSuffix(e.ResourcePath, "/"), "scim/v2/Users/", "users/", 1)
 	if m := resourcePathPattern.FindStringSubmatch(path); m != nil {
-		path, id, inner = m[1]+"/*"+m[3], m[2], m[4]
+		path = m[1] + "/*" + m[3]
+		id = m[2]
+		inner = m[4]
 	}
 	if inner != "" {
 		path = strings.TrimSuffix(path, inner) + "*"
@@ -138,7 +141,8 @@ func (r *realm) targets(ctx context.Context, e *realmEvent) ([]target, error) {
 	}
 
 	route, id, inner := e.route()
-	sent, user := &e.Representation, []target{{until: e.Time, user: id}}
+	sent := &e.Representation
+	user := []target{{until: e.Time, user: id}}
 	// A federated user's id may end in a slash. A trailing slash may thus belong to the id or not: revoke both ids.
 	if strings.HasPrefix(id, "f:") && strings.HasSuffix(e.ResourcePath, id+"/") {
 		user = append(user, target{until: e.Time, user: id + "/"})
@@ -289,7 +293,8 @@ func (e *realmEvent) cutoff() int64 {
 
 // clientTargets is [realm.targets] for an update or a deletion of the client with this id.
 func (r *realm) clientTargets(ctx context.Context, e *realmEvent, id string) (list []target, err error) {
-	until, noAccount := e.cutoff(), isFalse(e.Representation.ServiceAccountsEnabled)
+	until := e.cutoff()
+	noAccount := isFalse(e.Representation.ServiceAccountsEnabled)
 	if e.OperationType == "DELETE" || e.ResourceType == "REALM" {
 		until = e.Time
 	}

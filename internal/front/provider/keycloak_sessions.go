@@ -55,14 +55,16 @@ func (r *realm) resolve(ctx context.Context, e *realmEvent) (list []target, err 
 	}
 
 	for _, t := range named {
-		more, failed := []target{t}, error(nil)
+		more := []target{t}
+		var failed error
 		switch {
 		case t.user != "":
 			more, failed = r.resolveUser(ctx, e, t)
 		case e.needsLogins(t):
 			more, failed = r.resolveGrant(ctx, e, t)
 		}
-		list, err = append(list, more...), cmp.Or(failed, err)
+		list = append(list, more...)
+		err = cmp.Or(failed, err)
 	}
 	return list, err
 }
@@ -226,7 +228,8 @@ func (s *session) replay(e *realmEvent) {
 // removeClient removes a client whose refresh token or consent the event has revoked, and returns the tokens of other
 // clients that end too. Keycloak removes a session with its last client, and saves no event for that.
 func (s *session) removeClient(e *realmEvent, client string) (list []target) {
-	kind, joined := e.Details.RefreshTokenType, s.online[client] || s.offline[client]
+	kind := e.Details.RefreshTokenType
+	joined := s.online[client] || s.offline[client]
 	isConsent := kind == "" && e.Details.TokenID == ""
 
 	// Decide which of the two sessions the event can remove. Revoking a consent never removes the online session.

@@ -26,7 +26,8 @@ func (t target) logout(issuer string, p *revocation.Policy, now int64) (service.
 		}
 		who.Issuer = issuerValue(p, issuer)
 		place, failed := p.Find(who)
-		matches, err = append(append(matches, place.Match), place.Also...), cmp.Or(err, failed)
+		matches = append(append(matches, place.Match), place.Also...)
+		err = cmp.Or(err, failed)
 	}
 	one := func(claim, value string) {
 		matches = make([]revocation.Match, 1)

@@ -70,7 +70,8 @@ func eventTime(b json.RawMessage) (ms int64, ok bool) {
 
 // writeRequest returns the write request for r, marked as a logout that a provider has reported.
 func writeRequest(scope service.Scope, r revocation.Request) service.WriteRequest {
-	r.Reason, r.Reported = revocation.ReasonLogout, true
+	r.Reason = revocation.ReasonLogout
+	r.Reported = true
 	return service.WriteRequest{Request: r, Target: service.ByPrepared, Scope: scope}
 }
 
@@ -78,7 +79,8 @@ func writeRequest(scope service.Scope, r revocation.Request) service.WriteReques
 // iat has whole seconds. If the provider's clock is so far ahead that no node would accept that cutoff, it returns the
 // latest acceptable one, and ahead is true.
 func cutoffAt(when, now int64) (cutoff int64, ahead bool) {
-	cutoff, latest := when/1000*1000+999, now+revocation.MaxAheadReported.Milliseconds()
+	cutoff = when/1000*1000 + 999
+	latest := now + revocation.MaxAheadReported.Milliseconds()
 	return min(cutoff, latest), cutoff > latest
 }
 

@@ -108,7 +108,8 @@ func (f *Front) Routes() (routes []server.Route) {
 
 func (f *Front) handler(kind receiver) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		ctx, req := r.Context(), server.RequestOf(r.Context())
+		ctx := r.Context()
+		req := server.RequestOf(r.Context())
 		req.Untrusted = true // treat the sender as unauthenticated: anybody can replay a message
 
 		var l service.ProviderLogout

@@ -48,15 +48,21 @@ func newRealm(i *token.Issuer, s realmState) *realm {
 
 // poll queues the new events that may concern a token of this lifetime. An error means that events are being missed.
 func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) error {
-	firstPoll, oldest := r.Admin.seen == nil, now-lifetime.Milliseconds()
+	firstPoll := r.Admin.seen == nil
+	oldest := now - lifetime.Milliseconds()
 	resumed := firstPoll || r.failing
 	if r.failing {
 		r.Admin.lastPollOK, r.User.lastPollOK = false, false
 	}
 
 	// Reset the state of the poll. It counts as failed until both feeds have been read.
-	r.now, r.clientsListed, r.eventsByType, r.failing = now, false, map[string][]realmEvent{}, true
-	r.hasPostponed, r.lookupTimedOut, r.allInvalidUntil = false, false, max(r.allInvalidUntil, oldest)
+	r.now = now
+	r.clientsListed = false
+	r.eventsByType = map[string][]realmEvent{}
+	r.failing = true
+	r.hasPostponed = false
+	r.lookupTimedOut = false
+	r.allInvalidUntil = max(r.allInvalidUntil, oldest)
 	if r.Gap.To < oldest {
 		r.Gap = gap{}
 	}
@@ -69,7 +75,8 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 	if err := r.api.get(ctx, "/events/config", &settings); err != nil {
 		return err
 	}
-	r.settings, r.User.Retention = settings, settings.EventsExpiration*1000
+	r.settings = settings
+	r.User.Retention = settings.EventsExpiration * 1000
 	settingsErr := settings.check()
 	if settingsErr != nil || r.Off {
 		r.Gap.add(cmp.Or(r.Admin.Read, now), now, gapNotSaved)
@@ -178,7 +185,8 @@ func (r *realm) apply(ctx context.Context, revoke func([]target, error) bool) (m
 		e := round[0]
 		// New events must not wait for the lookups of a backlog.
 		if e.partlyApplied && turn.Err() != nil && !r.lookupTimedOut {
-			r.pending, more = append(r.pending, e), true
+			r.pending = append(r.pending, e)
+			more = true
 			continue
 		}
 
@@ -190,7 +198,9 @@ func (r *realm) apply(ctx context.Context, revoke func([]target, error) bool) (m
 
 		early := errors.Is(err, errTooEarly)
 		if early || ctx.Err() != nil || (len(list) > 0 || err != nil) && !revoke(list, err) {
-			r.pending, r.hasPostponed, more = append(r.pending, e), r.hasPostponed || early, false
+			r.pending = append(r.pending, e)
+			r.hasPostponed = r.hasPostponed || early
+			more = false
 			continue
 		}
 

@@ -74,5 +74,6 @@ func (r *realm) probeTypes(ctx context.Context, resumed bool) {
 			r.User.rewind()
 		}
 	}
-	r.settings.unsupportedTypes, r.probedAt = lacking, r.now
+	r.settings.unsupportedTypes = lacking
+	r.probedAt = r.now
 }

@@ -85,7 +85,8 @@ func (s *logoutStats) recordFailure(err error) {
 
 	s.mu.Lock()
 	s.lastFailureAt = s.clock()
-	s.failed, s.lastFailure = s.failed+1, fmt.Sprintf(", the last at %s: %s", s.clock().UTC().Format(time.RFC3339), why)
+	s.failed++
+	s.lastFailure = fmt.Sprintf(", the last at %s: %s", s.clock().UTC().Format(time.RFC3339), why)
 	s.mu.Unlock()
 
 	if s.logLimiter.Allow() {
@@ -96,7 +97,8 @@ func (s *logoutStats) recordFailure(err error) {
 
 // recordSessionSupport records whether the issuer's access tokens carry the session id that its logouts name.
 func (s *logoutStats) recordSessionSupport(l service.ProviderLogout, hasSessionIDs bool) {
-	issuer, advice := l.Issuer.Name, ""
+	issuer := l.Issuer.Name
+	advice := ""
 	if !hasSessionIDs {
 		advice = "have the provider put the session into its access tokens"
 		if l.Claims != nil && l.Claims.Lookup("sub").Kind() != revocation.KindMissing {
@@ -107,7 +109,8 @@ func (s *logoutStats) recordSessionSupport(l service.ProviderLogout, hasSessionI
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if advice != "" || s.sessionlessIssuer == issuer {
-		s.sessionlessIssuer, s.sessionlessAdvice = issuer, advice
+		s.sessionlessIssuer = issuer
+		s.sessionlessAdvice = advice
 	}
 }
 

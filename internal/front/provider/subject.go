@@ -29,14 +29,18 @@ func permittedIssuers(t *token.Report, p *revocation.Policy) []string {
 // findUser returns the matches for every claim that may hold the user's id, for each issuer whose users the sender may
 // log out.
 func findUser(t *token.Report, s subject, p *revocation.Policy) (matches []revocation.Match, err error) {
-	issuers, user, claims := permittedIssuers(t, p), "", []string(nil)
+	issuers := permittedIssuers(t, p)
+	user := ""
+	var claims []string
 	switch s.Format {
 	case "aliases":
 		return findAliases(t, s.Identifiers, p)
 	case "email":
-		user, claims = s.Email, []string{"email"}
+		user = s.Email
+		claims = []string{"email"}
 	case "account":
-		user, claims = strings.TrimPrefix(s.URI, "acct:"), []string{"email"}
+		user = strings.TrimPrefix(s.URI, "acct:")
+		claims = []string{"email"}
 	case "opaque":
 		user = s.ID
 	case "iss_sub":

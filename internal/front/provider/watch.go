@@ -33,7 +33,7 @@ func (f *Front) Run(ctx context.Context, ready func() bool) {
 	defer running.Wait()
 
 	stops := map[realmKey]func(){}
-	for ; ctx.Err() == nil; pause(ctx, pollInterval/4) {
+	for ctx.Err() == nil {
 		f.recount()
 		f.reportStreams()
 
@@ -61,13 +61,16 @@ func (f *Front) Run(ctx context.Context, ready func() bool) {
 				running.Go(func() { defer close(ended); f.watch(watching, i) })
 			}
 		}
+
+		pause(ctx, pollInterval/4)
 	}
 }
 
 // watch polls the events of one realm and applies them, until ctx ends.
 func (f *Front) watch(ctx context.Context, i *token.Issuer) {
 	defer f.forgetRealm(i.Name)
-	file, saved := stateFile(f.StateDir, i.Name), int64(0)
+	file := stateFile(f.StateDir, i.Name)
+	var saved int64
 	r := newRealm(i, readState(file))
 	r.refetchKeys = func() { f.checker.RefetchKeys(i.Name) }
 	r.revokeEarly = func(list []target) { f.revokeEarly(ctx, i, list) }
@@ -81,7 +84,8 @@ func (f *Front) watch(ctx context.Context, i *token.Issuer) {
 	for ctx.Err() == nil {
 		now, _ := f.checker.Clocks()
 		before := r.Gap
-		policy, lifetime := f.checker.Policy(), time.Duration(0)
+		policy := f.checker.Policy()
+		var lifetime time.Duration
 		for _, name := range append(policy.OtherNames(i.Name), i.Name) {
 			lifetime = max(lifetime, policy.Settings(name).Retained().MaxTokenLifetime)
 		}

@@ -46,7 +46,8 @@ func (b *backlog) add(to net.Conn, p []byte) (room bool) {
 		return false
 	}
 
-	b.conn, b.queued = to, append(b.queued, p...)
+	b.conn = to
+	b.queued = append(b.queued, p...)
 	b.extendDeadline() // the client is still sending commands, so give it more time to read
 	if !b.sending {
 		if b.run == nil {
@@ -70,14 +71,16 @@ func (b *backlog) send() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	to, whole := b.conn, b.queued
+	to := b.conn
+	whole := b.queued
 	for len(b.queued) > 0 && b.err == nil {
 		piece := b.queued[:min(len(b.queued), flushThreshold)]
 		b.mu.Unlock()
 		_, err := to.Write(piece)
 		b.mu.Lock()
 		b.server.unsentBytes.Add(-int64(len(piece)))
-		b.queued, b.err = b.queued[len(piece):], err
+		b.queued = b.queued[len(piece):]
+		b.err = err
 		if len(b.queued) > 0 {
 			b.extendDeadline()
 		}
@@ -85,7 +88,8 @@ func (b *backlog) send() {
 
 	// Drop what could not be sent, and keep the buffer for reuse if it is small.
 	b.server.unsentBytes.Add(-int64(len(b.queued)))
-	b.sending, b.queued = false, nil
+	b.sending = false
+	b.queued = nil
 	if cap(whole) <= smallBuffer {
 		b.queued = whole[:0]
 	}

@@ -99,7 +99,8 @@ func init() {
 
 	for i := range denylist.Commands {
 		cmd := commands[denylist.Commands[i].Name]
-		cmd.Command, cmd.index = denylist.Commands[i], i
+		cmd.Command = denylist.Commands[i]
+		cmd.index = i
 	}
 }
 

@@ -33,17 +33,20 @@ func (l *idLocks) lock(ids ...string) (unlock func()) {
 		places[i] = maphash.String(l.seed, id) % uint64(len(l.stripes))
 	}
 	slices.Sort(places) // a fixed order prevents deadlock
-	places, held := slices.Compact(places), 0
+	places = slices.Compact(places)
+	held := 0
 
 	unlock = func() {
 		for _, at := range places[:held] {
 			<-l.stripes[at]
 		}
 	}
-	for late := time.After(lockTimeout); held < len(places); held++ {
+
+	timeout := time.After(lockTimeout)
+	for ; held < len(places); held++ {
 		select {
 		case l.stripes[places[held]] <- struct{}{}:
-		case <-late:
+		case <-timeout:
 			unlock()
 			return nil
 		}

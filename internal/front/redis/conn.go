@@ -98,7 +98,8 @@ func (c *conn) readAndExecute(from io.Reader) (p rawsock.Progress) {
 		c.fail(errMemory)
 	}
 
-	for c.closing = err != nil; !c.closing; {
+	c.closing = err != nil
+	for !c.closing {
 		args, err := c.in.nextCommand()
 		switch {
 		case err != nil:
@@ -106,7 +107,8 @@ func (c *conn) readAndExecute(from io.Reader) (p rawsock.Progress) {
 			c.closing = true
 		case args != nil:
 			c.execute(args)
-			c.command, p = nil, rawsock.Answered
+			c.command = nil
+			p = rawsock.Answered
 		case c.server.shuttingDown.Load(), c.closeWhenIdle:
 			c.closing = true
 		default:
@@ -212,7 +214,9 @@ func (c *conn) reject(text string) {
 	c.fail(text)
 	if t := c.transaction; t != nil {
 		c.resetTransaction()
-		c.transaction, t.queue, t.failed = t, nil, true
+		c.transaction = t
+		t.queue = nil
+		t.failed = true
 	}
 }
 
@@ -228,7 +232,8 @@ func (c *conn) run(cmd *command, args [][]byte) {
 // authorizeOrReject reports whether the client may read or, if write is true, write. If not, it replies with an error.
 func (c *conn) authorizeOrReject(write bool) bool {
 	if err := c.authorize(write); err != nil {
-		line, greeting := c.errorLine(err, write), !write && !c.command.HasKeys() && c.command.summary == ""
+		line := c.errorLine(err, write)
+		greeting := !write && !c.command.HasKeys() && c.command.summary == ""
 		c.command = nil // [conn.authorize] has audited the refusal, so [conn.fail] must not do it again
 		if line == errNoAuth && greeting && c.transaction == nil {
 			c.askForLogin(line)

@@ -90,7 +90,8 @@ func (c *conn) check(q service.CheckRequest) (a service.CheckResult, err error) 
 // allocate.
 func (c *conn) checkRequestFor(ids service.IDs) service.CheckRequest {
 	c.ids = ids
-	c.ids.Caller, c.ids.Scratch = c.caller, &c.scratch
+	c.ids.Caller = c.caller
+	c.ids.Scratch = &c.scratch
 	return service.CheckRequest{IDs: &c.ids}
 }
 

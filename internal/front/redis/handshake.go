@@ -18,7 +18,11 @@ const numDatabases = 16
 
 // hello answers HELLO, which selects the protocol version and may also log in and name the client.
 func (c *conn) hello(args [][]byte) {
-	v3, name, user, token, hasAuth := c.out.resp3, c.name, "", "", false
+	v3 := c.out.resp3
+	name := c.name
+	user := ""
+	token := ""
+	hasAuth := false
 
 	if len(args) > 1 {
 		n, err := strconv.Atoi(string(args[1]))
@@ -36,7 +40,9 @@ func (c *conn) hello(args [][]byte) {
 	for i := 2; i < len(args); i++ {
 		switch option := strings.ToUpper(string(args[i])); {
 		case option == "AUTH" && i+2 < len(args):
-			user, token, hasAuth = string(args[i+1]), string(args[i+2]), true
+			user = string(args[i+1])
+			token = string(args[i+2])
+			hasAuth = true
 			i += 2
 		case option == "SETNAME" && i+1 < len(args):
 			i++
@@ -65,7 +71,8 @@ func (c *conn) hello(args [][]byte) {
 	c.in.authenticated = true
 
 	r := c.reply()
-	r.resp3, c.name = v3, name
+	r.resp3 = v3
+	c.name = name
 	r.mapHeader(7)
 	r.bulkString("server")
 	r.bulkString("redis")

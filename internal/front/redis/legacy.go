@@ -84,7 +84,9 @@ func (c *conn) legacyCutoff(e *keyState) error {
 
 	a, err := c.check(c.checkRequestFor(service.IDs{JTI: string(e.key[e.idStart:e.idEnd]), IgnoreExpired: true}))
 	if rule := a.Verdict.Rule; a.Status == service.Revoked && rule.Class == revocation.ClassDeny && rule.Value <= until {
-		e.revoked, e.expiresAt, e.cutoffText = true, int64(rule.ExpiresAt), strconv.FormatInt(rule.Value, 10)[:digits]
+		e.revoked = true
+		e.expiresAt = int64(rule.ExpiresAt)
+		e.cutoffText = strconv.FormatInt(rule.Value, 10)[:digits]
 	}
 	return err
 }
@@ -96,7 +98,8 @@ const migrateInterval = 500 * time.Millisecond
 // Migrate moves the values file of an earlier release into the records, and removes it. It returns when that is done or
 // ctx ends. It does not depend on [Server.Serve], because other nodes may serve Redis clients while this one does not.
 func (s *Server) Migrate(ctx context.Context) {
-	for warned := false; s.legacy.Load() != nil; {
+	warned := false
+	for s.legacy.Load() != nil {
 		if s.cfg.Info().Ready {
 			err := s.storeLegacyValues(ctx, s.legacy.Load())
 			if err == nil {
@@ -141,7 +144,8 @@ func (s *Server) storeLegacyValues(ctx context.Context, file *legacyValues) erro
 	for prefix, value := range file.byPrefix {
 		add(revocation.Attachment{Name: legacyName + prefix, Value: denylist.Pack(value, nil)})
 		if denylist.IsConstant(value) && len(value) < 256 {
-			group, usual := string(denylist.AppendGroup(nil, []byte(prefix))), denylist.Pack(value, nil)
+			group := string(denylist.AppendGroup(nil, []byte(prefix)))
+			usual := denylist.Pack(value, nil)
 			add(revocation.Attachment{Name: legacyName, Value: usual, Group: group, Usual: usual})
 		}
 	}

@@ -35,7 +35,8 @@ func (c *conn) needsNoLogin() bool {
 // authorize returns nil if the client may read or, if write is true, write. A refused write gets an entry in the audit
 // log.
 func (c *conn) authorize(write bool) error {
-	guard, r := c.server.cfg.Server.Guard, &c.decisions[b2i(write)]
+	guard := c.server.cfg.Server.Guard
+	r := &c.decisions[b2i(write)]
 	if known := guard.Credentials(); !r.cached || r.credentials != known || r.err == nil && guard.Ended(r.caller) {
 		roles := access.Readers
 		if write {
@@ -78,10 +79,13 @@ func (c *conn) login(user, token string) bool {
 	}
 
 	before := c.identity
-	c.sender.Secret, c.sender.HasSecret, c.decisions = token, true, [2]authDecision{}
+	c.sender.Secret = token
+	c.sender.HasSecret = true
+	c.decisions = [2]authDecision{}
 	err := c.authorize(false)
 	if err == nil {
-		c.in.authenticated, c.loginRequested = true, false
+		c.in.authenticated = true
+		c.loginRequested = false
 		return true
 	}
 
@@ -95,7 +99,9 @@ func (c *conn) login(user, token string) bool {
 }
 
 func (c *conn) logout() {
-	c.sender.Secret, c.sender.HasSecret, c.decisions = "", false, [2]authDecision{}
+	c.sender.Secret = ""
+	c.sender.HasSecret = false
+	c.decisions = [2]authDecision{}
 	c.in.authenticated = c.needsNoLogin()
 }
 

@@ -31,7 +31,9 @@ func (c *conn) readKey(key []byte) (e keyState, err error) {
 	if !ok {
 		return e, denylist.KeyError(key)
 	}
-	e.key, e.idStart, e.idEnd = key, int32(len(name.Prefix)), int32(len(name.Prefix)+len(name.ID))
+	e.key = key
+	e.idStart = int32(len(name.Prefix))
+	e.idEnd = int32(len(name.Prefix) + len(name.ID))
 	if name.User {
 		err = c.readUserKey(&e)
 		return e, err
@@ -42,7 +44,9 @@ func (c *conn) readKey(key []byte) (e keyState, err error) {
 	e.revoked = a.Status != service.Active
 	if e.revoked {
 		rule := &a.Verdict.Rule
-		e.expiresAt, e.revokedAt, e.tagged = int64(rule.ExpiresAt), rule.Value, rule.Tagged
+		e.expiresAt = int64(rule.ExpiresAt)
+		e.revokedAt = rule.Value
+		e.tagged = rule.Tagged
 		if a.Token != nil {
 			e.token = a.Token.Claims
 		}
@@ -89,7 +93,9 @@ func (c *conn) readUserKey(e *keyState) error {
 	case a.Lost:
 		return errCutoffIncomplete
 	default:
-		e.revoked, e.expiresAt, e.cutoffText = true, int64(a.ExpiresAt), string(denylist.Unpack(a.Value, id))
+		e.revoked = true
+		e.expiresAt = int64(a.ExpiresAt)
+		e.cutoffText = string(denylist.Unpack(a.Value, id))
 	}
 	return nil
 }

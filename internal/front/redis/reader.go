@@ -126,7 +126,8 @@ func (r *reader) nextCommand() ([][]byte, error) {
 		if r.next == r.end {
 			return nil, nil
 		}
-		r.spans, r.argLength = r.spans[:0], -1
+		r.spans = r.spans[:0]
+		r.argLength = -1
 		if r.buf[r.next] != '*' {
 			if args, ok, err := r.readInline(); len(args) > 0 || !ok {
 				return args, err
@@ -198,9 +199,11 @@ func (r *reader) readArgLength() (ok bool, err error) {
 
 // readNumber reads a line with a type byte and a number, such as "*3" or "$5". ok is false if the line is incomplete.
 func (r *reader) readNumber(invalid string) (n int, ok bool, err error) {
-	at, sign := r.next+1, 1
+	at := r.next + 1
+	sign := 1
 	if at < r.end && r.buf[at] == '-' {
-		at, sign = at+1, -1
+		at++
+		sign = -1
 	}
 
 	first := at

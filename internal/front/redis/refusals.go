@@ -103,14 +103,16 @@ func (r *refusals) add(kind string, cmd *command, reason string) {
 		r.seen = append(r.seen, refusalTally{})
 	}
 
-	k, now := &r.seen[i], r.now()
+	k := &r.seen[i]
+	now := r.now()
 	if k.count == 0 || now.Sub(k.last) > statusRetention {
 		*k = (refusalTally{kind: kind, reason: reason, command: "a command"})
 		if cmd != nil {
 			k.command = cmd.Name
 		}
 	}
-	k.count, k.last = k.count+1, now
+	k.count++
+	k.last = now
 }
 
 // inputKinds are the kinds of refusals that a visitor can cause, with a token that the application passes on.
@@ -124,7 +126,8 @@ func (s *Server) Conditions(l *health.List) {
 	defer r.mu.Unlock()
 
 	for _, k := range r.seen {
-		kind, age := health.RedisRefused, r.now().Sub(k.last)
+		kind := health.RedisRefused
+		age := r.now().Sub(k.last)
 		// Use the milder condition if an end user can cause the refusal, or once its alert has ended, after an hour.
 		if slices.Contains(inputKinds, k.kind) || age > time.Hour {
 			kind = health.RedisRefusedInput

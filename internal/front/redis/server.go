@@ -199,7 +199,8 @@ func (s *Server) serveConn(ctx context.Context, raw net.Conn) {
 	c := &conn{
 		server: s, ctx: ctx, net: opened, identity: identity{connCtx: connCtx, sender: sender}, id: s.lastConnID.Add(1),
 	}
-	c.in.totalExtraBytes, c.backlog.server = &s.extraBufferBytes, s
+	c.in.totalExtraBytes = &s.extraBufferBytes
+	c.backlog.server = s
 	defer func() { c.backlog.close(c.in.authenticated) }()
 	defer c.in.release()
 	defer c.resetTransaction()

@@ -61,9 +61,11 @@ func (c *conn) sadd(args [][]byte) {
 
 	c.reply() // may block on a slow client, so call it before taking the locks
 	var list []request
-	ids, added := make([]string, len(names)), map[string]bool{}
+	ids := make([]string, len(names))
+	added := map[string]bool{}
 	for i := range names {
-		ids[i], list = string(names[i].ID), append(list, requestOf(&names[i]))
+		ids[i] = string(names[i].ID)
+		list = append(list, requestOf(&names[i]))
 	}
 	unlock := c.server.locks.lock(ids...)
 	if unlock == nil {

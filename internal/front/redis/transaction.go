@@ -36,7 +36,9 @@ func (c *conn) reserveMemory(size int) (ok bool) {
 // resetTransaction discards the transaction and the watched keys, and releases their memory.
 func (c *conn) resetTransaction() {
 	c.server.reservedBytes.Add(-int64(c.reservedBytes))
-	c.transaction, c.watched, c.reservedBytes = nil, nil, 0
+	c.transaction = nil
+	c.watched = nil
+	c.reservedBytes = 0
 }
 
 type queuedCommand struct {
@@ -80,7 +82,8 @@ func (c *conn) enqueue(cmd *command, args [][]byte) {
 	for _, a := range args {
 		size += int(unsafe.Sizeof(a)) + len(a)
 	}
-	t.size, t.writes = t.size+size, t.writes || cmd.Writes
+	t.size += size
+	t.writes = t.writes || cmd.Writes
 
 	switch {
 	case t.size > maxTransaction || len(t.queue) == maxArgs:
@@ -105,7 +108,8 @@ func (c *conn) enqueue(cmd *command, args [][]byte) {
 // exec runs the commands of a transaction, unless a watched key has changed. Consecutive unconditional writes are
 // batched into one durable write.
 func (c *conn) exec([][]byte) {
-	t, watched := c.transaction, c.watched
+	t := c.transaction
+	watched := c.watched
 	if t == nil {
 		c.fail("ERR EXEC without MULTI")
 		return

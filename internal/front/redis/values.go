@@ -12,8 +12,11 @@ func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), l
 
 // lookUpAttachment looks up the value that is stored with a revocation. The result is valid until the next call.
 func (c *conn) lookUpAttachment(l revocation.Lookup, token *revocation.Claims) revocation.Attached {
-	l.Buffer, l.Last = c.valueBuf[:0], &c.lastSharedValue
-	c.valueLookup.Lookup, c.valueLookup.Token, c.valueLookup.Caller = l, token, c.caller
+	l.Buffer = c.valueBuf[:0]
+	l.Last = &c.lastSharedValue
+	c.valueLookup.Lookup = l
+	c.valueLookup.Token = token
+	c.valueLookup.Caller = c.caller
 	return c.server.cfg.Checker.Attached(&c.valueLookup)
 }
 

@@ -28,9 +28,13 @@ func (r *request) writeRequest() service.WriteRequest {
 	if r.JWT == "" {
 		o = r.IDs.WriteRequest()
 	}
-	o.ExpiresAt, o.Reason, o.IssuedBefore, o.Attachment = r.Until, r.Reason, r.Cutoff, r.Attachment
+	o.ExpiresAt = r.Until
+	o.Reason = r.Reason
+	o.IssuedBefore = r.Cutoff
+	o.Attachment = r.Attachment
 	if r.Cutoff != 0 { // the client's TTL applies to the value; the cutoff lasts until all older tokens expire
-		o.ExpiresAt, o.Attachment.Until = 0, r.Until
+		o.ExpiresAt = 0
+		o.Attachment.Until = r.Until
 	}
 	return o
 }
@@ -68,7 +72,8 @@ func (c *conn) write(list []request) (all []service.Result, receipt service.Rece
 		o := service.Options{FirstItem: 1, WaitForRateLimit: len(chunk) > 1}
 		o.NoAfter = true
 		for i := range chunk {
-			requests[i], o.NoAfter = chunk[i].writeRequest(), o.NoAfter && !chunk[i].WantsOutcome
+			requests[i] = chunk[i].writeRequest()
+			o.NoAfter = o.NoAfter && !chunk[i].WantsOutcome
 		}
 		o.GroupCommit = len(list) == 1 && o.NoAfter && list[0].JWT == ""
 
@@ -126,8 +131,11 @@ func (c *conn) flushWrites() {
 		return
 	}
 
-	list, deferred := c.revocations, c.deferred
-	c.revocations, c.deferred, c.batchValues = reuse(list), reuse(deferred), nil
+	list := c.revocations
+	deferred := c.deferred
+	c.revocations = reuse(list)
+	c.deferred = reuse(deferred)
+	c.batchValues = nil
 	results, receipt, err := c.write(list)
 	if err == nil {
 		c.confirmedPeers = max(0, len(receipt.Confirmed)-1)
@@ -220,7 +228,8 @@ func (c *conn) setRequest(key, value []byte) (r request, ok bool) {
 
 	attachment := e.Attachment // a copy, so that the rest of e stays on the stack
 	r = requestOf(&e.Name)
-	r.Cutoff, r.Attachment = e.Cutoff, &attachment
+	r.Cutoff = e.Cutoff
+	r.Attachment = &attachment
 	return r, true
 }
 
@@ -230,7 +239,9 @@ func (c *conn) extendRequest(e *keyState, until int64) (r request, ok bool) {
 	if e.cutoffText != "" {
 		entry, err := c.server.keys.Entry(e.key, []byte(e.cutoffText))
 		r, ok = requestOf(&entry.Name), err == nil
-		r.Cutoff, r.Attachment, r.Until = entry.Cutoff, &entry.Attachment, until
+		r.Cutoff = entry.Cutoff
+		r.Attachment = &entry.Attachment
+		r.Until = until
 		return r, ok
 	}
 
@@ -258,7 +269,9 @@ func (c *conn) mset(args [][]byte) {
 		return
 	}
 
-	list, places, ids := make([]request, 0, len(args)/2), map[string]int{}, map[string]bool{}
+	list := make([]request, 0, len(args)/2)
+	places := map[string]int{}
+	ids := map[string]bool{}
 	for i := 1; i < len(args); i += 2 {
 		r, ok := c.setRequest(args[i], args[i+1])
 		if !ok {
@@ -272,7 +285,8 @@ func (c *conn) mset(args [][]byte) {
 		// If a key occurs twice, the later value wins, unless it would move a user's cutoff back.
 		switch at, twice := places[r.Attachment.Name]; {
 		case !twice:
-			places[r.Attachment.Name], list = len(list), append(list, r)
+			places[r.Attachment.Name] = len(list)
+			list = append(list, r)
 		case r.Cutoff >= list[at].Cutoff:
 			list[at] = r
 		}

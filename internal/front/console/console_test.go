@@ -13,42 +13,52 @@ import (
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
-// clocked gives the console the clock of the node.
-func clocked(c *apitest.Setup) { c.API.Now = c.Node.Clock.Now }
+// withNodeClock gives the console the clock of the node.
+func withNodeClock(c *apitest.Setup) { c.API.Now = c.Node.Clock.Now }
 
-// On loopback without credentials everybody may look up and act. What they do is in the audit, and no token is in a page.
-func TestConsole(t *testing.T) {
+// On a node without credentials, a local visitor can look up, log out, block and unblock. Each action is audited.
+func TestLookUpLogOutAndBlockWithoutCredentials(t *testing.T) {
 	t.Parallel()
-	f := apitest.Start(t, clocked)
+	f := apitest.Start(t, withNodeClock)
 	p := f.Person()
 	token := f.Mint(devissuer.Params{Sub: apitest.Canary, Sid: "phone"})
+
+	// Look up a token.
 	p.Says(p.Visit("/"))(200, "Nothing is revoked yet", "revokd dev token --addr "+f.URL+" --sub alice")
 	status, page := p.Visit("/", "kind", "user", "text", " Bearer "+token+"\r\n")
 	p.Says(status, page)(200, "<h1>Active</h1>", "Log out this session", "Log out all other devices", apitest.Canary)
 
-	p.Says(p.Act(page, "session", "comment", `<script>alert(1)</script>`, "reason", "6"))(200, "Logged out", "<b>n1</b> has it")
+	// Log out its session. The user stays active.
+	p.Says(p.Act(page, "session", "comment", `<script>alert(1)</script>`, "reason", "6"))(200, "Logged out",
+		"<b>n1</b> has it")
 	status, page = p.Visit("/", "subject", p.Field(page, "subject"))
-	p.Says(status, page)(200, "<h1>Revoked</h1>", "Tokens of this session are revoked.", "credential stolen", "<dd>n1</dd>")
+	p.Says(status, page)(200, "<h1>Revoked</h1>", "Tokens of this session are revoked.", "credential stolen",
+		"<dd>n1</dd>")
 	p.Says(p.Visit("/", "kind", "session", "text", "phone"))(200, "<h1>Revoked</h1>")
 	status, page = p.Visit("/", "kind", "user", "text", apitest.Canary)
 	p.Says(status, page)(200, "<h1>Active</h1>", "A token from an earlier login still can be revoked")
 
+	// Log the user out everywhere, block the user, and lift the block.
 	p.Says(p.Act(page, "all"))(200, "Logged out")
-	p.Says(p.Visit("/", "kind", "user", "text", apitest.Canary))(200, "<h1>Active</h1>", "2 Nov 2026, 12:00:01 UTC</time> are revoked", "New logins work")
+	p.Says(p.Visit("/", "kind", "user", "text", apitest.Canary))(200, "<h1>Active</h1>",
+		"2 Nov 2026, 12:00:01 UTC</time> are revoked", "New logins work")
 	p.Says(p.Act(page, "block", "until", "2026-11-09"))(200, "Blocked")
 	status, page = p.Visit("/", "kind", "user", "text", apitest.Canary)
 	p.Says(status, page)(200, "are blocked, also those of a new login", "Lift the block", "10 Nov 2026, 00:00:00 UTC")
 	p.Says(p.Act(page, "unblock"))(200, "The block is lifted")
 
-	for _, event := range []string{`"target":"session"`, `"comment":"<script>alert(1)</script>"`, `"rule":"block"`, `"rule":"unblock"`, `"event":"rehearsal"`} {
+	for _, event := range []string{
+		`"target":"session"`, `"comment":"<script>alert(1)</script>"`, `"rule":"block"`, `"rule":"unblock"`,
+		`"event":"rehearsal"`,
+	} {
 		if !strings.Contains(f.AuditText(), event) {
-			t.Errorf("the audit does not have %s:\n%s", event, f.AuditText())
+			t.Errorf("the audit log is:\n%s\nwant %s in it", f.AuditText(), event)
 		}
 	}
 }
 
-// What cannot be looked up is explained, and is never active.
-func TestConsoleRefuses(t *testing.T) {
+// An invalid lookup, an expired token and a wrong URL each get a page that says what is wrong.
+func TestInvalidLookupsAreExplained(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	p := f.Person()
@@ -61,8 +71,18 @@ func TestConsoleRefuses(t *testing.T) {
 	}{
 		{"nothing", []string{"kind", "user", "text", " "}, 400, "Paste a token, or type an id."},
 		{"no kind", []string{"text", "x"}, 400, "Say whether the id is that of a user"},
-		{"a missing value", []string{"kind", "user", "text", "undefined"}, 400, "this is what a program writes for a missing value"},
-		{"a forged token", []string{"kind", "user", "text", token[:len(token)-8] + "AAAAAAAA"}, 400, "signature is wrong"},
+		{
+			"a missing value",
+			[]string{"kind", "user", "text", "undefined"},
+			400,
+			"this is what a program writes for a missing value",
+		},
+		{
+			"a forged token",
+			[]string{"kind", "user", "text", token[:len(token)-8] + "AAAAAAAA"},
+			400,
+			"signature is wrong",
+		},
 		{"a cut token", []string{"kind", "user", "text", token[:len(token)/3]}, 400, "no signed JWT"},
 		{"an old page", []string{"subject", "AAAA"}, 400, "too old"},
 	} {
@@ -71,6 +91,7 @@ func TestConsoleRefuses(t *testing.T) {
 			p.Says(status, page)(c.status, c.says, "<h1>Look up</h1>")
 		})
 	}
+
 	f.Advance(2 * time.Hour)
 	p.Says(p.Visit("/", "kind", "user", "text", token))(200, "<h1>Expired</h1>", "Log out all devices")
 	p.Says(p.Visit("/nothing"))(404, "no such page")
@@ -78,11 +99,13 @@ func TestConsoleRefuses(t *testing.T) {
 	p.Says(p.Visit("/receipt?at=x"))(404, "no such receipt")
 }
 
-// A refused form keeps what was typed, and shows which field is wrong. A token is in no page.
+// A refused form is shown again with its values and with the invalid field marked, but never with a credential.
 func TestConsoleFormsKeepWhatWasTyped(t *testing.T) {
 	t.Parallel()
-	f := apitest.Start(t, clocked, func(c *apitest.Setup) { c.Others = []string{"https://b.example"} })
+	f := apitest.Start(t, withNodeClock, func(c *apitest.Setup) { c.Others = []string{"https://b.example"} })
 	p := f.Person()
+
+	// Get the encrypted subjects of a user and of everybody, for the forms below.
 	issuer := []string{"kind", "user", "text", apitest.Canary, "issuer", "https://b.example"}
 	status, user := p.Visit("/", issuer...)
 	p.Says(status, user)(200, "<h1>Active</h1>")
@@ -90,27 +113,79 @@ func TestConsoleFormsKeepWhatWasTyped(t *testing.T) {
 	status, plan := p.Visit("/act", "kind", "everybody", "act", "all")
 	p.Says(status, plan)(200, "many people")
 	everybody := p.Field(plan, "subject")
+
+	// Cancelling a preview returns to the user, with the chosen day.
 	_, plan = p.Visit("/act", "subject", subject, "act", "block", "until", "2026-12-01")
 	if !strings.Contains(plan, `<button formaction="/console/" formnovalidate>Cancel</button>`) {
-		t.Errorf("a person who changes the mind has to look up the user again:\n%s", plan)
+		t.Errorf("the preview is:\n%s\nwant a Cancel button that returns to the lookup", plan)
 	}
-	p.Says(p.Visit("/", "subject", p.Field(plan, "subject"), "act", "block", "until", p.Field(plan, "until")))(200, "<h1>Active</h1>", apitest.Canary, `value="2026-12-01"`)
+	p.Says(p.Visit("/", "subject", p.Field(plan, "subject"), "act", "block", "until", p.Field(plan, "until")))(200,
+		"<h1>Active</h1>", apitest.Canary, `value="2026-12-01"`)
+
+	// Each invalid form comes back with its values, and with exactly one field marked.
 	comment := strings.Repeat("ä", 200)
 	for _, c := range []struct {
 		name, path string
 		fields     []string
-		id, says   string   // the wrong field
-		keeps      []string // texts of the page
+		id, says   string   // the id of the invalid field, and the error message
+		keeps      []string // what the page must still contain
 	}{
-		{"an issuer with a star", "/", []string{"kind", "client", "text", "shop", "issuer", "https://*.example"}, "issuer", "such as https://", []string{`value="shop"`, `value="client" checked`, `value="https://*.example"`}},
-		{"a missing value", "/", []string{"kind", "tenant", "text", "undefined", "issuer", "https://b.example"}, "text", "no id of a tenant", []string{`value="undefined"`, `value="tenant" checked`, `value="https://b.example"`}},
-		{"everybody of several issuers", "/act", []string{"kind", "everybody", "act", "all", "issuer", "https://*.example"}, "all-issuer", "such as https://", []string{`value="https://*.example"`, `value="user" checked`, "<details class=\"card\" open>"}},
-		{"no day", "/act", []string{"subject", subject, "act", "block", "until", "next week"}, "until", "from 2026-11-02 to 2027-12-06", []string{apitest.Canary, `value="next week"`}},
+		{
+			"an issuer with a star", "/",
+			[]string{"kind", "client", "text", "shop", "issuer", "https://*.example"},
+			"issuer", "such as https://",
+			[]string{`value="shop"`, `value="client" checked`, `value="https://*.example"`},
+		},
+		{
+			"a missing value", "/",
+			[]string{"kind", "tenant", "text", "undefined", "issuer", "https://b.example"},
+			"text", "no id of a tenant",
+			[]string{`value="undefined"`, `value="tenant" checked`, `value="https://b.example"`},
+		},
+		{
+			"everybody of several issuers", "/act",
+			[]string{"kind", "everybody", "act", "all", "issuer", "https://*.example"},
+			"all-issuer",
+			"such as https://",
+			[]string{
+				`value="https://*.example"`, `value="user" checked`,
+				"<details class=\"card\" open>",
+			},
+		},
+		{
+			"no day", "/act",
+			[]string{"subject", subject, "act", "block", "until", "next week"},
+			"until",
+			"from 2026-11-02 to 2027-12-06",
+			[]string{apitest.Canary, `value="next week"`},
+		},
 		{"a day that is over", "/act", []string{"subject", subject, "act", "block", "until", "2026-10-01"}, "until", "from 2026-11-02 to 2027-12-06", []string{apitest.Canary, `value="2026-10-01"`}},
-		{"a day that is too late", "/act", []string{"subject", subject, "act", "block", "until", "2029-10-01"}, "until", "from 2026-11-02 to 2027-12-06", []string{apitest.Canary, `value="2029-10-01"`}},
-		{"no session", "/act", []string{"subject", subject, "act", "others", "keep", "null"}, "keep", "Paste a whole token", []string{apitest.Canary}},
-		{"no box", "/act", []string{"subject", everybody, "act", "all", "once", "1", "reason", "6", "comment", "ticket 7"}, "sure", "tick the box", []string{`value="ticket 7"`, `value="6" selected`}},
-		{"a long comment", "/act", []string{"subject", subject, "act", "all", "once", "1", "reason", "6", "comment", comment}, "comment", "Comment: at most 256 bytes.", []string{comment, `value="6" selected`}},
+		{
+			"a day that is too late", "/act",
+			[]string{"subject", subject, "act", "block", "until", "2029-10-01"},
+			"until", "from 2026-11-02 to 2027-12-06",
+			[]string{apitest.Canary, `value="2029-10-01"`},
+		},
+		{
+			"no session", "/act",
+			[]string{"subject", subject, "act", "others", "keep", "null"},
+			"keep",
+			"Paste a whole token",
+			[]string{apitest.Canary},
+		},
+		{
+			"no box", "/act", []string{
+				"subject", everybody, "act", "all", "once", "1", "reason", "6", "comment",
+				"ticket 7",
+			}, "sure", "tick the box", []string{`value="ticket 7"`, `value="6" selected`},
+		},
+		{
+			"a long comment", "/act",
+			[]string{"subject", subject, "act", "all", "once", "1", "reason", "6", "comment", comment},
+			"comment",
+			"Comment: at most 256 bytes.",
+			[]string{comment, `value="6" selected`},
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			own := *f
@@ -119,13 +194,16 @@ func TestConsoleFormsKeepWhatWasTyped(t *testing.T) {
 			status, page := p.Visit(c.path, c.fields...)
 			p.Says(status, page)(400, append(c.keeps, c.says)...)
 			if m := regexp.MustCompile(`id="([a-z-]+)"[^>]* aria-invalid="true"`).FindAllStringSubmatch(page, -1); len(m) != 1 || m[0][1] != c.id {
-				t.Errorf("wrong are %q, want %s:\n%s", m, c.id, page)
+				t.Errorf("the fields marked as invalid are %q, want only %s:\n%s", m, c.id, page)
 			}
 		})
 	}
+
 	// With a token, the issuer in the form does not matter.
-	p.Says(p.Visit("/", "text", f.Mint(devissuer.Params{Sub: apitest.Canary}), "issuer", "https://*.example"))(200, "<h1>Active</h1>")
-	// A credential of revokd is in no page and no address either.
+	p.Says(p.Visit("/", "text", f.Mint(devissuer.Params{Sub: apitest.Canary}), "issuer", "https://*.example"))(200,
+		"<h1>Active</h1>")
+
+	// A revokd credential that was pasted by mistake is never shown again.
 	const secret = "rvk_R3ZhNFhkbE1wZ2tQc1FyVHV2V3h5ejAxMjM0NTY3ODk"
 	for _, c := range []struct {
 		path   string
@@ -142,70 +220,86 @@ func TestConsoleFormsKeepWhatWasTyped(t *testing.T) {
 		status, page := p.Visit(c.path, c.fields...)
 		p.Says(status, page)(400)
 		if strings.Contains(page, "rvk_") {
-			t.Errorf("%s %q shows a credential:\n%s", c.path, c.fields, page)
+			t.Errorf("POST %s %q shows the credential, want it left out:\n%s", c.path, c.fields, page)
 		}
 	}
+
 	if n := f.Node.Status().Table.Items; n != 0 {
-		t.Errorf("refused forms have made %d records", n)
+		t.Errorf("the node has %d records after the refused forms, want 0", n)
 	}
 }
 
-// A node that knows issuers by patterns does not call somebody active before it knows the issuer, and a pattern is no issuer.
-func TestConsoleIssuers(t *testing.T) {
+// If an issuer is configured as a wildcard pattern, a lookup by id must name a concrete issuer.
+func TestLookupNeedsIssuerIfNodeHasPatterns(t *testing.T) {
 	t.Parallel()
-	f := apitest.Start(t, clocked, func(c *apitest.Setup) { c.Others = []string{"https://*.tenants.example"} })
+	f := apitest.Start(t, withNodeClock, func(c *apitest.Setup) { c.Others = []string{"https://*.tenants.example"} })
 	p := f.Person()
 	p.Says(p.Visit("/", "kind", "user", "text", apitest.Canary))(400, "Name the issuer that is meant", `name="issuer"`, `value="`+apitest.Canary+`"`)
+
+	// An issuer that fits the pattern works.
 	tenant := []string{"kind", "user", "text", apitest.Canary, "issuer", "https://a.tenants.example"}
 	status, page := p.Visit("/", tenant...)
 	p.Says(status, page)(200, "<h1>Active</h1>")
 	p.Says(p.Act(page, "block", "until", "2026-11-09"))(200, "Blocked")
 	p.Says(p.Visit("/", tenant...))(200, "<h1>Revoked</h1>")
-	for _, act := range [][]string{{"kind", "everybody", "act", "all"}, {"kind", "user", "text", apitest.Canary, "act", "all"}} {
+
+	// The pattern itself is neither accepted nor offered.
+	for _, act := range [][]string{
+		{"kind", "everybody", "act", "all"}, {"kind", "user", "text", apitest.Canary, "act", "all"},
+	} {
 		p.Says(p.Visit("/act", append(act, "issuer", "https://*.tenants.example")...))(400, "Name a single issuer")
 	}
 	_, page = p.Visit("/")
 	if strings.Contains(page, "*.tenants") {
-		t.Errorf("the page offers a pattern as an issuer:\n%s", page)
+		t.Errorf("the lookup form offers a pattern as an issuer, want only names:\n%s", page)
 	}
-	// Two issuers may call different people by one name.
-	p = apitest.Start(t, clocked, func(c *apitest.Setup) { c.Others = []string{"https://b.example"} }).Person()
+
+	// If all issuers have names, a lookup covers them all, and says whose user is blocked.
+	p = apitest.Start(t, withNodeClock, func(c *apitest.Setup) { c.Others = []string{"https://b.example"} }).Person()
 	_, page = p.Visit("/", "kind", "user", "text", apitest.Canary, "issuer", "https://b.example")
 	p.Says(p.Act(page, "block", "until", "2026-11-09"))(200, "Blocked")
-	p.Says(p.Visit("/", "kind", "user", "text", apitest.Canary))(200, "<h1>Revoked</h1>", "Tokens of this user from https://b.example are blocked")
+	p.Says(p.Visit("/", "kind", "user", "text", apitest.Canary))(200, "<h1>Revoked</h1>",
+		"Tokens of this user from https://b.example are blocked")
 }
 
-// Whoever signs in has the role of the token, on every page. The session ends with the token.
-func TestConsoleSessions(t *testing.T) {
+// A session has the role of the token that was used to sign in. It ends when it is idle, or when that token is removed.
+func TestSessionHasRoleAndLifetimeOfItsToken(t *testing.T) {
 	t.Parallel()
 	set := apitest.Tokens(t)
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Credentials, c.API.Now = set, c.Node.Clock.Now })
 	reader, writer := f.Person(), f.Person()
+
+	// Signing in needs a valid token. It redirects only to pages of the console.
 	reader.Says(reader.Visit("/"))(401, "Sign in")
 	reader.Says(reader.Visit("/", "kind", "user", "text", apitest.Canary))(401, "Sign in")
 	reader.Says(reader.Visit("/sign-in", "token", apitest.TokenOf("nobody")))(401, "valid bearer token")
 	if text := f.AuditText(); !strings.Contains(text, `"method":"sign-in"`) {
-		t.Errorf("the audit does not have the attempt:\n%s", text)
+		t.Errorf("the audit log is:\n%s\nwant the failed sign-in in it", text)
 	}
 	reader.Says(reader.Visit("/sign-in", "token", apitest.TokenOf("reader"), "to", "/cluster"))(200, "<h1>Cluster</h1>", "t-reader")
 	writer.Says(writer.Visit("/sign-in", "token", " "+apitest.TokenOf("writer")+"\n", "to", "//elsewhere.example"))(200, "<h1>Look up</h1>", "t-writer")
 
+	// A reader cannot act, not even with a writer's form.
 	_, page := writer.Visit("/", "kind", "user", "text", apitest.Canary)
 	subject := writer.Field(page, "subject")
 	_, page = reader.Visit("/", "kind", "user", "text", apitest.Canary)
 	if strings.Contains(page, "What you can do") || strings.Contains(page, "/act") {
-		t.Errorf("a reader has buttons:\n%s", page)
+		t.Errorf("a reader's lookup has action buttons, want none:\n%s", page)
 	}
 	for _, once := range []string{"", "1234"} {
 		reader.Says(reader.Visit("/act", "subject", subject, "act", "all", "once", once))(403, "role may not do this")
 	}
 	if n := f.Node.Status().Table.Items; n != 0 {
-		t.Errorf("a reader has made %d records", n)
+		t.Errorf("the node has %d records after a reader's attempts, want 0", n)
 	}
-	// A page that was open for a while asks to sign in again, and what it fetches by itself does not count.
+
+	// An idle session ends.
 	f.Clock.Advance(31 * time.Minute)
 	reader.Says(reader.Visit("/"))(401, "Sign in")
-	writer.Says(writer.Visit("/act", "subject", subject, "act", "all", "once", "1234"))(401, "Nothing was done, because your session has ended.")
+	writer.Says(writer.Visit("/act", "subject", subject, "act", "all", "once", "1234"))(401,
+		"Nothing was done, because your session has ended.")
+
+	// So does a session whose credential is removed.
 	reader.Says(reader.Visit("/sign-in", "token", apitest.TokenOf("reader")))(200, "t-reader")
 	empty, err := access.Parse(nil, f.Clock.Now())
 	if err != nil {
@@ -215,32 +309,38 @@ func TestConsoleSessions(t *testing.T) {
 	reader.Says(reader.Visit("/"))(401, "Sign in")
 }
 
-// What concerns everybody is asked for twice.
-func TestConsoleConfirms(t *testing.T) {
+// Logging everybody out takes effect only after a ticked checkbox and a second confirmation.
+func TestLogOutEverybodyNeedsTwoConfirmations(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	p := f.Person()
 	token := f.Mint(devissuer.Params{Sub: apitest.Canary})
 	p.Says(p.Visit("/", "kind", "user", "text", token))(200, "<h1>Active</h1>")
+
+	// Without the checkbox, the form is refused.
 	status, plan := p.Visit("/act", "kind", "everybody", "act", "all")
 	p.Says(status, plan)(200, "Log out everybody?", "many people")
 	fields := []string{"subject", p.Field(plan, "subject"), "act", "all", "once", p.Field(plan, "once")}
 	p.Says(p.Visit("/act", fields...))(400, "tick the box")
+
+	// With it, the node asks once more, and has not revoked anything yet.
 	fields = append(fields, "sure", "yes")
 	status, again := p.Visit("/act", fields...)
 	p.Says(status, again)(200, "Nothing was done yet", "every token of every issuer")
 	p.Says(p.Visit("/", "kind", "user", "text", token))(200, "<h1>Active</h1>")
+
 	p.Says(p.Visit("/act", append(fields, "confirmation", p.Field(again, "confirmation"))...))(200, "Logged out")
 	p.Says(p.Visit("/", "kind", "user", "text", token))(200, "<h1>Revoked</h1>")
 }
 
-// Other sites cannot use the session of a person, and networks of applications do not see the console.
-func TestConsoleIsGuarded(t *testing.T) {
+// The console refuses cross-site requests, foreign Host names, and requests from a network of applications.
+func TestCrossSiteAndApplicationRequestsAreRefused(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	send := func(header, value string) int {
 		t.Helper()
-		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, f.URL+"/console/act", strings.NewReader("kind=everybody&act=all"))
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, f.URL+"/console/act",
+			strings.NewReader("kind=everybody&act=all"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -256,20 +356,25 @@ func TestConsoleIsGuarded(t *testing.T) {
 		defer res.Body.Close()
 		return res.StatusCode
 	}
-	for header, value := range map[string]string{"Sec-Fetch-Site": "cross-site", "Origin": "https://elsewhere.example", "Host": "elsewhere.example"} {
+
+	for header, value := range map[string]string{
+		"Sec-Fetch-Site": "cross-site", "Origin": "https://elsewhere.example", "Host": "elsewhere.example",
+	} {
 		if status := send(header, value); status != http.StatusForbidden {
-			t.Errorf("%s: %s: status %d", header, value, status)
+			t.Errorf("POST /console/act with %s: %s = %d, want 403", header, value, status)
 		}
 	}
 	if status := send("Sec-Fetch-Site", "same-origin"); status != http.StatusOK {
-		t.Errorf("the same origin: status %d", status)
+		t.Errorf("POST /console/act from the same origin = %d, want 200", status)
 	}
+
 	if w := apitest.Start(t, apitest.OnNetwork).ServeFrom(http.MethodGet, apitest.ContainerAddr, "172.18.0.2:7950", "/console/", ""); w.Code != http.StatusForbidden {
-		t.Errorf("from a network of applications: status %d", w.Code)
+		t.Errorf("GET /console/ from a network of applications = %d, want 403", w.Code)
 	}
 }
 
-// The sign-in page advises only commands that work for this cluster. One with a secret has no CA on disk.
+// The sign-in page suggests only the commands that fit the node's kind of credentials. For example, a cluster with a
+// shared secret has no CA on disk.
 func TestSignInAdvice(t *testing.T) {
 	t.Parallel()
 	secret, err := clustersecret.Parse([]byte(clustersecret.New([16]byte{1})))

@@ -12,21 +12,25 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// The page has the followers of all nodes, those in trouble first. It says whose followers it lacks.
-func TestFollowers(t *testing.T) {
+// The Replicas page lists the replicas of all nodes, stalest first, and names the nodes whose replicas are unknown.
+func TestReplicasPageListsStalestFirst(t *testing.T) {
 	second := durationpb.New(time.Second)
 	own := []*revokdv1.Follower{{Name: "<old>", Address: "10.0.0.9", Connected: second}}
 	for i := range maxFollowerRows {
 		own = append(own, &revokdv1.Follower{Name: fmt.Sprint("app-", i), Version: "v1", ViewAge: second})
 	}
-	other := []*revokdv1.Follower{{Name: "shop", Version: "v2", ViewAge: durationpb.New(time.Minute), Connected: second}}
-	a := &api{nodes: &revokdv1.NodesResponse{Nodes: []*revokdv1.NodeStatus{
+	other := []*revokdv1.Follower{{
+		Name: "shop", Version: "v2", ViewAge: durationpb.New(time.Minute),
+		Connected: second,
+	}}
+	a := &fakeAPI{nodes: &revokdv1.NodesResponse{Nodes: []*revokdv1.NodeStatus{
 		{Name: "n1", Status: &revokdv1.StatusResponse{}, Followers: &revokdv1.Followers{List: own}},
 		{Name: "n2", Status: &revokdv1.StatusResponse{}, Followers: &revokdv1.Followers{List: other}},
 		{Name: "n3", Error: "it cannot be reached"},
 		{Name: "n4", Status: &revokdv1.StatusResponse{Replication: &revokdv1.ReplicationStatus{Clients: 7}}},
 	}}}
-	status, text, _ := a.pages(t)(Path+"/followers", nil)
+
+	status, text, _ := a.startConsole(t)(Path+"/followers", nil)
 	want := regexp.MustCompile(`(?s)n3 are missing: it cannot be reached.*n4 are missing: [^<]* counts them: 7.*` +
 		`shop</th><td data-label="Version">v2</td><td data-label="Staleness">60 s</td>` +
 		`<td data-label="Node">n2</td><td data-label="Connected">1 s<.*` +
@@ -34,6 +38,6 @@ func TestFollowers(t *testing.T) {
 		`<td data-label="Node">n1</td><td data-label="Connected">1 s</td><td data-label="Address">10.0.0.9<.*` +
 		`app-0<.*There are 2 more`)
 	if status != http.StatusOK || !want.MatchString(text) {
-		t.Errorf("%d: %.3000s", status, text)
+		t.Errorf("GET /followers = %d %.3000s, want 200 and a match for %s", status, text, want)
 	}
 }

@@ -10,9 +10,11 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// FuzzPositions: whatever stands in the address of a receipt, it is refused, or it is the address of what it says.
+// FuzzPositions checks that the positions in a receipt's URL are either refused, or survive formatting and parsing.
 func FuzzPositions(f *testing.F) {
-	for _, seed := range []string{"", "1.2", "ffffffffffffffff.1-a.b", "1.2-", "1", "x.y", ".", "-", "1.2.3", strings.Repeat("1.1-", 70)} {
+	for _, seed := range []string{
+		"", "1.2", "ffffffffffffffff.1-a.b", "1.2-", "1", "x.y", ".", "-", "1.2.3", strings.Repeat("1.1-", 70),
+	} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
@@ -21,26 +23,27 @@ func FuzzPositions(f *testing.F) {
 			return
 		}
 		if len(all) == 0 || len(all) > maxPositions {
-			t.Fatalf("%d positions", len(all))
+			t.Fatalf("parsePositions(%q) returns %d positions, want 1 to %d", text, len(all), maxPositions)
 		}
+
 		address, err := url.Parse(confirmationsOf(&revokdv1.Receipt{Unconfirmed: []string{"n2"}, Positions: all}).From)
 		if err != nil {
 			t.Fatal(err)
 		}
 		again, ok := parsePositions(address.Query().Get("at"))
 		if !ok || len(again) != len(all) {
-			t.Fatalf("%q: %v, %v", address, again, ok)
+			t.Fatalf("parsePositions of %q = %v, %v, want %v", address, again, ok, all)
 		}
 		for i := range all {
 			if !proto.Equal(all[i], again[i]) {
-				t.Errorf("%v, then %v", all[i], again[i])
+				t.Errorf("position %d after the round trip = %v, want %v", i, again[i], all[i])
 			}
 		}
 	})
 }
 
-// What is sealed can be opened for the same purpose, with the same secret, and unchanged.
-func TestSealed(t *testing.T) {
+// An encrypted value can be decrypted only unchanged, with the same secret, and for the same purpose.
+func TestDecryptNeedsSameSecretAndPurpose(t *testing.T) {
 	open := func(secret byte) *Console {
 		t.Helper()
 		c, err := New(Config{Secret: [32]byte{secret}})
@@ -49,18 +52,22 @@ func TestSealed(t *testing.T) {
 		}
 		return c
 	}
+
 	one, same, other := open(1), open(1), open(2)
 	if one.cookieName != same.cookieName || one.cookieName == other.cookieName {
-		t.Errorf("cookies %s, %s, %s", one.cookieName, same.cookieName, other.cookieName)
+		t.Errorf("the cookie names are %s, %s and %s, want only the first two equal",
+			one.cookieName, same.cookieName, other.cookieName)
 	}
+
 	text := one.encrypt("subject", subject{Kind: kindUser, Text: "alice"})
 	changed := []byte(text)
 	changed[len(changed)/2] ^= 1
 	var s subject
 	if !same.decrypt("subject", text, &s) || s.Text != "alice" || strings.Contains(text, "alice") {
-		t.Errorf("%s is %+v on another node", text, s)
+		t.Errorf("decrypt(%s) with the same secret = %+v, want alice, who is not in the ciphertext", text, s)
 	}
-	if other.decrypt("subject", text, &s) || one.decrypt("session", text, &s) || one.decrypt("subject", string(changed), &s) || one.decrypt("subject", "", &s) {
-		t.Error("a text was opened that was not made for this")
+	if other.decrypt("subject", text, &s) || one.decrypt("session", text, &s) ||
+		one.decrypt("subject", string(changed), &s) || one.decrypt("subject", "", &s) {
+		t.Error("decrypt accepts a wrong secret, a wrong purpose, or changed or empty text, want all refused")
 	}
 }

@@ -9,17 +9,21 @@ import (
 var actButton = regexp.MustCompile(`<button name="act" value="(\w+)"|<summary>(Log out everybody)|>(Blocks)</a>`)
 
 // An agent sees the buttons that its credential allows, and no others.
-func TestConsoleButtonsOfAgents(t *testing.T) {
+func TestAgentSeesOnlyPermittedButtons(t *testing.T) {
 	t.Parallel()
 	const all = "{iss: " + issuerA + "}"
-	for _, c := range []struct{ grant, actions, first, user, tenant string }{
+	for _, c := range []struct {
+		grant, actions      string // of the agent's credential
+		first, user, tenant string // the controls on the home page, and in the lookups of a user and a tenant
+	}{
 		{acmeGrant, "logout, block, unblock, wide", "Blocks", "Blocks unblock all others block", "Blocks"},
 		{all, "logout", "", "all others", ""},
 		{all, "block", "Blocks", "Blocks block", "Blocks"},
 		{all, "logout, unblock, wide", "Blocks Log out everybody", "Blocks unblock all others", "Blocks all"},
 	} {
-		d := startDesk(t, c.grant+"], actions: ["+c.actions)
-		d.must("Block", blockOf(user42+`,"tenant":"acme",`+ofA))
+		d := startHelpDesk(t, c.grant+"], actions: ["+c.actions)
+		d.mustPost("Block", blockOf(user42+`,"tenant":"acme",`+ofIssuerA))
+
 		_, first := d.agent.Visit("/")
 		for page, want := range map[string]string{
 			first: c.first, d.agent.LookUpUser("tenant", "acme"): c.user,
@@ -30,13 +34,13 @@ func TestConsoleButtonsOfAgents(t *testing.T) {
 				got = append(got, m[1]+m[2]+m[3])
 			}
 			if strings.Join(got, " ") != want {
-				t.Errorf("%s with %s: %q, want %q", c.grant, c.actions, got, want)
+				t.Errorf("an agent for %s who may %s sees the controls %q, want %q", c.grant, c.actions, got, want)
 			}
 		}
 	}
 }
 
-// A field is called optional only if a look-up and an act work without it.
+// The tenant and issuer fields are labelled optional only if the agent's lookups and actions work without them.
 func TestConsoleNamesRequiredFields(t *testing.T) {
 	t.Parallel()
 	for grants, want := range map[string][]string{
@@ -45,45 +49,48 @@ func TestConsoleNamesRequiredFields(t *testing.T) {
 		acmeGrant + ", {iss: " + issuerB + ", tenant_id: acme}": {"tenant (optional)", "Issuer (required with an id)"},
 		"{tenant_id: acme}": {"Issuer (required to act on an id)"},
 	} {
-		d := startDesk(t, grants)
+		d := startHelpDesk(t, grants)
 		_, page := d.agent.Visit("/")
 		d.agent.Reads(page, "Look up", want...)
 	}
 }
 
-// Only those who can change the flags of a node are told about them.
-func TestConsoleAdviceOfAgents(t *testing.T) {
+// Warnings mention the node's flags only to administrators. Agents get the same warnings without them.
+func TestOnlyAdministratorsAreToldAboutFlags(t *testing.T) {
 	t.Parallel()
-	d := startDesk(t, "{iss: "+issuerA+"}")
-	d.passes(d.login(nil)) // the node has seen a token, which names no tenant
+	d := startHelpDesk(t, "{iss: "+issuerA+"}")
+	d.isActive(d.login(nil)) // the node has seen a token, which names no tenant
+
 	lookUp := []string{"kind", "tenant", "text", "acme", "issuer", issuerA}
 	d.admin.Reads(d.admin.LookUpUser(lookUp...), "Active", "matches none of them", "--issuers")
+
 	found := d.agent.LookUpUser(lookUp...)
 	const button = "Log out everybody of this tenant"
 	for _, page := range []string{found, d.agent.Press(found, button), d.agent.Perform(found, button)} {
 		if !strings.Contains(page, "matches none of them") ||
 			regexp.MustCompile(`--\w|issuers file`).MatchString(page) {
-			t.Error(page)
+			t.Errorf("the agent's page is:\n%s\nwant the warning without flags or the issuers file", page)
 		}
 	}
 	for _, page := range []string{d.agent.Perform(found, button), d.agent.LookUpUser(lookUp...)} {
 		if strings.Contains(page, "notice good") || strings.Contains(page, "are logged out") {
-			t.Errorf("a logout that matches no token looks like a success:\n%s", page)
+			t.Errorf("a logout that matches no token looks like a success, want a warning:\n%s", page)
 		}
 	}
+
 	if _, page := d.agent.Visit("/cluster"); strings.Contains(page, "--") {
-		t.Error(page)
+		t.Errorf("the agent's Cluster page mentions a flag, want none:\n%s", page)
 	}
 }
 
-// A rule for one user in one tenant leaves no doubt about other users, whoever has made it.
+// A block of one user in one tenant or client makes only that user's lookup uncertain, and not those of other users.
 func TestConsoleDoubtsOnlyTheBlockedUser(t *testing.T) {
 	t.Parallel()
-	d := startDesk(t, acmeGrant)
+	d := startHelpDesk(t, acmeGrant)
 	d.agent.Perform(d.agent.LookUpUser(), "Block the user", "until", "2026-11-09")
-	d.must("Block", blockOf(`"user":"ann","tenant":"beta",`+ofA))
-	d.must("Block", blockOf(`"user":"bob","tenant":"beta"`))
-	d.must("Block", blockOf(`"user":"eve","client":"shop",`+ofA))
+	d.mustPost("Block", blockOf(`"user":"ann","tenant":"beta",`+ofIssuerA))
+	d.mustPost("Block", blockOf(`"user":"bob","tenant":"beta"`))
+	d.mustPost("Block", blockOf(`"user":"eve","client":"shop",`+ofIssuerA))
 	for user, heading := range map[string]string{
 		"42": "Not sure yet", "ann": "Not sure yet", "bob": "Not sure yet", "eve": "Not sure yet", "43": "Active",
 	} {

@@ -15,18 +15,26 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// machines returns a healthy cluster of three, as n1 sees it.
+// threeNodes returns a healthy cluster of three, as n1 sees it.
 func threeNodes(now time.Time) (*revokdv1.NodesResponse, *revokdv1.MembersResponse) {
 	nodes, members := &revokdv1.NodesResponse{}, &revokdv1.MembersResponse{Voters: &revokdv1.Voters{Number: 7}}
 	for _, name := range []string{"n1", "n2", "n3"} {
 		nodes.Nodes = append(nodes.Nodes, &revokdv1.NodeStatus{Name: name, Status: &revokdv1.StatusResponse{
-			Node: name, Version: "v1", Ready: true, Clock: "ok", Records: 1200, RecordsLimit: 10_000, LiveShapes: 3, LiveShapesLimit: 64,
+			Node: name, Version: "v1", Ready: true, Clock: "ok", Records: 1200, RecordsLimit: 10_000, LiveShapes: 3,
+			LiveShapesLimit: 64,
 			CertificateEnds: timestamppb.New(now.Add(300 * 24 * time.Hour)),
-			Replication:     &revokdv1.ReplicationStatus{VotersNumber: 7, Votes: true, QuorumAge: durationpb.New(300 * time.Millisecond)},
+			Replication: &revokdv1.ReplicationStatus{
+				VotersNumber: 7, Votes: true,
+				QuorumAge: durationpb.New(300 * time.Millisecond),
+			},
 		}})
 		members.Members = append(members.Members, &revokdv1.Member{
-			Name: name, Version: "v1", Status: "alive", Voter: true, Self: name == "n1", Connected: name != "n1", AuditAge: durationpb.New(time.Minute),
-			Lag: &revokdv1.Lag{Count: 9, P99: durationpb.New(4 * time.Millisecond), Last: durationpb.New(time.Millisecond)},
+			Name: name, Version: "v1", Status: "alive", Voter: true, Self: name == "n1", Connected: name != "n1",
+			AuditAge: durationpb.New(time.Minute),
+			Lag: &revokdv1.Lag{
+				Count: 9, P99: durationpb.New(4 * time.Millisecond),
+				Last: durationpb.New(time.Millisecond),
+			},
 		})
 	}
 	return nodes, members
@@ -37,12 +45,13 @@ func setNotReady(n *revokdv1.NodeStatus, code, message string, names ...string) 
 	n.Status.NotReadyReasons = []*revokdv1.NotReadyReason{{Message: message, Code: code, Names: names}}
 }
 
-// These nodes send no conditions, like those of 0.6.
-func TestProblems(t *testing.T) {
+// For nodes that report no conditions, as in release 0.6, the console derives the problems from their status, and puts
+// the most urgent one first.
+func TestProblemsAreDerivedFromNodeStatus(t *testing.T) {
 	now := time.Date(2026, 11, 2, 12, 0, 0, 0, time.UTC)
 	for name, c := range map[string]struct {
 		change            func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse)
-		what, means, help string // parts of the first problem
+		what, means, help string // substrings of the first problem's heading, meaning and advice
 	}{
 		"all is well": {func(*revokdv1.NodesResponse, *revokdv1.MembersResponse) {}, "", "", ""},
 		"a node was killed": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
@@ -62,12 +71,15 @@ func TestProblems(t *testing.T) {
 			n.Nodes[1], n.Nodes[2] = &revokdv1.NodeStatus{Name: "n2"}, &revokdv1.NodeStatus{Name: "n3"}
 			n.Nodes[0].Status.Replication.QuorumAge, m.Members[1].Status = durationpb.New(20*time.Second), "dead"
 		}, "No majority of the voters is there", "Gossip reaches", "`--api-advertise`"},
-		"a majority is away": {func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
-			m.Members[1].Status, m.Members[2].Status = "dead", "dead"
-			n.Nodes[1], n.Nodes[2] = &revokdv1.NodeStatus{Name: "n2"}, &revokdv1.NodeStatus{Name: "n3"}
-			setNotReady(n.Nodes[0], health.NoQuorum.Name,
-				"no view of a majority of the voters: n2 is dead, n3 is dead")
-		}, "No majority of the voters is there. No answer from n2 and n3", "too many voters are unreachable", "`revokd voters accept-loss n2 n3`"},
+		"a majority is away": {
+			func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
+				m.Members[1].Status, m.Members[2].Status = "dead", "dead"
+				n.Nodes[1], n.Nodes[2] = &revokdv1.NodeStatus{Name: "n2"}, &revokdv1.NodeStatus{Name: "n3"}
+				setNotReady(n.Nodes[0], health.NoQuorum.Name,
+					"no view of a majority of the voters: n2 is dead, n3 is dead")
+			}, "No majority of the voters is there. No answer from n2 and n3", "too many voters are unreachable",
+			"`revokd voters accept-loss n2 n3`",
+		},
 		"a wrong address": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
 			setNotReady(n.Nodes[1], health.NoGossip.Name,
 				"no other node is connected", "192.0.2.9")
@@ -115,7 +127,8 @@ func TestProblems(t *testing.T) {
 		c.change(nodes, members)
 		list := newClusterState(nodes, members, "n1", now).problems()
 		if name == "a majority is away" && len(list) != 1 {
-			t.Errorf("%+v", list) // what only a majority can do does not help
+			// The advice for a single missing voter needs a quorum, so it must not appear.
+			t.Errorf("%s: problems() = %+v, want only the lost quorum", name, list)
 		}
 
 		var first [3]string
@@ -125,7 +138,7 @@ func TestProblems(t *testing.T) {
 				t.Errorf("%s: problems() has %q, want no advice to accept a loss", name, first)
 			}
 			if text := fmt.Sprint(first); strings.Contains(text, "%!") || strings.Contains(text, "NAMES") {
-				t.Errorf("%s: a format does not fit its arguments: %q", name, first)
+				t.Errorf("%s: problems() has %q, want all placeholders filled in", name, first)
 			}
 		}
 		if !strings.Contains(first[0], c.what) || (c.what == "") != (first[0] == "") ||
@@ -147,7 +160,8 @@ func TestPageShowsEveryCondition(t *testing.T) {
 		p := newClusterState(nodes, members, "n1", time.Now()).page()
 		if len(p.Problems)+len(p.Notes) != 1 || kind.Severity != health.Info && (len(p.Notes) > 0 ||
 			p.Problems[0].What() != "n2 and n3: something" || p.Problems[0].Remedy != kind.Remedy) {
-			t.Errorf("%s: the page has the problems %+v and the notes %+v", kind.Name, p.Problems, p.Notes)
+			t.Errorf("%s: page() has the problems %+v and the notes %+v, want one entry for n2 and n3",
+				kind.Name, p.Problems, p.Notes)
 		}
 	}
 }

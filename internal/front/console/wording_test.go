@@ -10,19 +10,22 @@ import (
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
-// History has the words of the Blocks page, and a request for a confirmation is no refusal there.
-func TestConsoleHistoryWords(t *testing.T) {
+// The History page words reasons and authors as the Blocks page does. It does not list a request for confirmation as a
+// refusal.
+func TestHistoryWordingMatchesBlocksPage(t *testing.T) {
 	t.Parallel()
-	d := startDesk(t, acmeGrant)
+	d := startHelpDesk(t, acmeGrant)
 	p := d.admin
 	p.Perform(p.LookUpUser("issuer", issuerA), "Block the user", "until", "2026-11-09")
 	for _, path := range []string{"/blocks", "/history"} {
 		_, page := p.Visit(path)
 		if !strings.Contains(page, "Reason: user suspended") || strings.Contains(page, "token:chief") {
-			t.Errorf("%s:\n%s", path, page)
+			t.Errorf("GET %s = %s, want the reason in words and the author without \"token:\"", path, page)
 		}
 	}
-	d.must("Revoke", `{"who":{`+user42+`},"below":{"claim":"ver","value":7}}`)
+
+	// A withdrawal needs a confirmation, which the audit log records as a refusal.
+	d.mustPost("Revoke", `{"who":{`+user42+`},"below":{"claim":"ver","value":7}}`)
 	_, page := p.Visit("/blocks?kind=below")
 	p.Perform(page, "Take back the minimum", "remains", "none")
 	_, page = p.Visit("/history")
@@ -31,30 +34,32 @@ func TestConsoleHistoryWords(t *testing.T) {
 	p.Reads(page, "History", "Nothing matches")
 }
 
-// The block of some tenant may be that of the user's own, so the heading asks for the tenant.
-func TestConsoleLiftBesideATenant(t *testing.T) {
+// After a user's block is lifted, a blocked tenant may still keep the user out. So the page asks for the user's tenant.
+func TestUnblockAsksForTenantIfOneIsBlocked(t *testing.T) {
 	t.Parallel()
-	d := startDesk(t, acmeGrant)
-	d.must("Block", blockOf(`"tenant":"beta",`+ofA))
-	d.must("Block", blockOf(user42+","+ofA))
+	d := startHelpDesk(t, acmeGrant)
+	d.mustPost("Block", blockOf(`"tenant":"beta",`+ofIssuerA))
+	d.mustPost("Block", blockOf(user42+","+ofIssuerA))
 	page := d.admin.Perform(d.admin.LookUpUser(), "Lift the block")
 	d.admin.Reads(page, "This block is gone. To check the login, name the tenant")
 	d.admin.Reads(d.admin.Press(page, "Look up with this", "value-tenant_id", "acme"), "Active")
 
-	d.must("Block", blockOf(user42+","+ofA))
+	// If the lookup has named the tenant, the page does not ask.
+	d.mustPost("Block", blockOf(user42+","+ofIssuerA))
 	d.admin.Reads(d.admin.Perform(d.admin.LookUpUser("tenant", "acme"), "Lift the block"), "The block is lifted")
 }
 
-func TestConsoleTokenAsKeyID(t *testing.T) {
+// A token that is pasted in place of a key id is refused, with advice on how to find the id.
+func TestTokenPastedAsKeyIDIsRefused(t *testing.T) {
 	t.Parallel()
-	d := startDesk(t, acmeGrant)
+	d := startHelpDesk(t, acmeGrant)
 	_, page := d.admin.Visit("/")
 	page = d.admin.Press(page, "Revoke the key", "text", d.login(nil), "issuer", issuerA)
 	d.admin.Reads(page, "Look up", "This is a whole token, and no id of a signing key. Look the token up first")
 }
 
-// The console says which claim is matched, and promises a new login only if it passes.
-func TestConsoleAndTheNextLogin(t *testing.T) {
+// The preview of a logout says which claim is matched, and promises a new login only if the node would accept it.
+func TestPreviewPromisesNewLoginOnlyIfItWorks(t *testing.T) {
 	t.Parallel()
 	const promise = "A new login is accepted"
 	plan := func(p *apitest.Person) string {
@@ -63,12 +68,15 @@ func TestConsoleAndTheNextLogin(t *testing.T) {
 		p.Says(status, page)(200)
 		return page
 	}
-	f := apitest.Start(t, clocked)
+
+	// The node has seen a token with iat, so it can promise a new login.
+	f := apitest.Start(t, withNodeClock)
 	f.Post("Check", `{"token":"`+f.Mint(devissuer.Params{Sub: "ann", Claims: map[string]any{"userId": 42}})+`"}`)
 	p := f.Person()
 	p.Says(200, plan(p))(200, promise, "matched by sub, and not by userId")
 
-	f = apitest.Start(t, clocked, apitest.SingleKey)
+	// This node has seen a token without iat, which a cutoff cannot tell from a later one.
+	f = apitest.Start(t, withNodeClock, apitest.SingleKey)
 	f.Post("Check", fmt.Sprintf(`{"claims":{"sub":"42","exp":%d}}`, apitest.Noon.Add(time.Hour).Unix()))
 	p = f.Person()
 	first := plan(p)
@@ -77,12 +85,13 @@ func TestConsoleAndTheNextLogin(t *testing.T) {
 	status, done := p.Visit("/act", form...)
 	p.Says(status, done)(200, "Logged out", "Later logins are refused too")
 	if strings.Contains(first+done, promise) {
-		t.Errorf("a page promises a new login:\n%s", first+done)
+		t.Errorf("the preview or the result promises a new login, want no promise:\n%s", first+done)
 	}
 }
 
+// The lookup form's choice between the kinds of ids has a legend.
 func TestConsoleLabelsTheKindOfID(t *testing.T) {
 	t.Parallel()
-	d := startDesk(t, acmeGrant)
+	d := startHelpDesk(t, acmeGrant)
 	d.admin.Says(d.admin.Visit("/"))(200, "<legend>Kind of id</legend>")
 }

@@ -19,23 +19,24 @@ import (
 	"github.com/revokd/revokd/internal/service"
 )
 
-func value(c meter.Collector) float64 {
+func counterValue(c meter.Collector) float64 {
 	return meter.Gather(c)[0].GetMetric()[0].GetCounter().GetValue()
 }
 
-// Calls beyond the limit and calls of another run do not wait. A caller that hangs up frees its place, and a node that
-// stops answers all.
-func TestWaiting(t *testing.T) {
+// A long poll returns early if the caller hangs up, too many polls wait, its cursor is from another run, or the node
+// stops.
+func TestLongPollEndsEarly(t *testing.T) {
 	log := hclog.NewNullLogger()
 	s, err := server.New(server.Config{Guard: access.NewGuard(access.Config{Now: time.Now}), Logger: log})
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := New(s, service.NewChecker(idle{}, nil, log))
+	f := New(s, service.NewChecker(idleReplica{}, nil, log))
 	f.longPolls = make(server.Slots, 3)
 	if err := s.Mount(f); err != nil {
 		t.Fatal(err)
 	}
+
 	answers, run := make(chan string, 4), f.checker.Sync(t.Context(), service.Cursor{}, nil, nil).FeedID
 	call := func(ctx context.Context, run string) {
 		w, body := httptest.NewRecorder(), strings.NewReader(fmt.Sprintf(`{"run":%q,"wait_ms":10000}`, run))
@@ -46,10 +47,11 @@ func TestWaiting(t *testing.T) {
 		t.Helper()
 		text := fmt.Sprintf(`"changed":%s,"fresh_ms":0,"holds":true,"pause_ms":%d,`, changed, pause.Milliseconds())
 		if got := <-answers; !strings.Contains(got, text) {
-			t.Errorf("%s: %s", what, got)
+			t.Errorf("%s: the response is %s, want %s in it", what, got, text)
 		}
 	}
 
+	// A caller that hangs up frees its slot.
 	ctx, hangUp := context.WithCancel(t.Context())
 	go call(ctx, run)
 	for len(f.longPolls) == 0 && len(answers) == 0 {
@@ -58,16 +60,19 @@ func TestWaiting(t *testing.T) {
 	hangUp()
 	want("after hanging up", "[]", 0)
 
+	// With all slots taken, one more poll returns at once. So does a poll with the id of another run of the node.
 	for range cap(f.longPolls) + 1 {
 		go call(t.Context(), run)
 	}
 	want("beyond the limit", "[]", maxPause)
 	call(t.Context(), "other")
 	want("another run", "[0]", 0)
-	if crowded, other := value(f.rejectedLongPolls), value(f.resetsByOtherRun); crowded != 1 || other != 1 {
-		t.Errorf("counted: %v crowded, %v of another run", crowded, other)
+	if crowded, other := counterValue(f.rejectedLongPolls), counterValue(f.resetsByOtherRun); crowded != 1 ||
+		other != 1 {
+		t.Errorf("the metrics count %v rejected polls and %v resets for another run, want 1 each", crowded, other)
 	}
 
+	// Stopping the server answers the polls that still wait.
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -80,7 +85,7 @@ func TestWaiting(t *testing.T) {
 	}
 }
 
-// idle is a replica in which nothing ever changes.
-type idle struct{ service.Replica }
+// idleReplica is a replica in which nothing ever changes.
+type idleReplica struct{ service.Replica }
 
-func (idle) Feed() service.Feed { return service.NoFeed{} }
+func (idleReplica) Feed() service.Feed { return service.NoFeed{} }

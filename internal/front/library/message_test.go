@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// texts says which texts decodeQuickly reads itself.
-var texts = map[string]bool{
+// quickDecodeCases maps request bodies to whether decodeQuickly accepts them.
+var quickDecodeCases = map[string]bool{
 	`{}`: true, `{"run": "a", "position": 120, "wait_ms": 0, "after": ["a", "b"], "tokens": []}`: true,
 	`{"tokens":[{"signed":"a.b"},{"payload":"{\"a\":\"\\\\\"}","key_id":""},{}]}`: true,
 
@@ -17,17 +17,18 @@ var texts = map[string]bool{
 	`{"tokens":[{"payload":"\ud800"}]}`: false, "{\"run\":\"\xff\"}": false, `{"position":1 2}`: false,
 }
 
+// decodeQuickly accepts the plain JSON that libraries send, and leaves everything unusual to the full decoder.
 func TestDecodeQuickly(t *testing.T) {
-	for text, want := range texts {
+	for text, want := range quickDecodeCases {
 		if _, got := decodeQuickly([]byte(text)); got != want {
-			t.Errorf("%s: %v", text, got)
+			t.Errorf("decodeQuickly(%s) succeeds: %t, want %t", text, got, want)
 		}
 	}
 }
 
-// FuzzSyncJSON: encoding/json reads the same from each text that decodeQuickly reads.
+// FuzzSyncJSON checks that decodeQuickly agrees with encoding/json on every input that it accepts.
 func FuzzSyncJSON(f *testing.F) {
-	for text := range texts {
+	for text := range quickDecodeCases {
 		f.Add([]byte(text))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -39,7 +40,7 @@ func FuzzSyncJSON(f *testing.F) {
 		// An empty list means the same as none.
 		want.After, want.Tokens = append([]string(nil), want.After...), append([]verifiedToken(nil), want.Tokens...)
 		if !ok || !reflect.DeepEqual(got, want) {
-			t.Fatalf("%+v, encoding/json: %+v, %v", got, want, ok)
+			t.Fatalf("decodeQuickly(%q) = %+v, want %+v, %v as from decode", b, got, want, ok)
 		}
 	})
 }

@@ -6,18 +6,19 @@ import (
 	"time"
 )
 
-// Followers that are woken at once by every change get a call each turn, and a few of them no pause.
-func TestPace(t *testing.T) {
+// A few clients poll without pauses. Many clients get pauses that limit the total rate of polls, up to maxPause.
+func TestPacerSpacesOutPolls(t *testing.T) {
 	for _, c := range []struct {
 		followers int
-		every     time.Duration // between two changes
-		pause     time.Duration // the longest
+		every     time.Duration // the time between two changes
+		pause     time.Duration // the longest acceptable pause
 	}{
 		{16, 10 * time.Millisecond, 0},
 		{128, time.Second, 0},
 		{1000, 10 * time.Millisecond, 400 * time.Millisecond},
 		{4000, 10 * time.Millisecond, maxPause},
 	} {
+		// At each change, every client whose pause is over polls and gets a new pause.
 		var p pacer
 		var longest time.Duration
 		back, calls := make([]time.Duration, c.followers), 0
@@ -31,9 +32,11 @@ func TestPace(t *testing.T) {
 				}
 			}
 		}
+
 		most := max(int(run/pollSpacing), c.followers*int(run/maxPause)) + 2*c.followers
 		if longest > c.pause || calls > most || slices.Min(back) < run-c.every-c.pause {
-			t.Errorf("%d followers: %d calls, and pauses of up to %s", c.followers, calls, longest)
+			t.Errorf("%d clients make %d polls with pauses of up to %s, want at most %d and %s, and none starved",
+				c.followers, calls, longest, most, c.pause)
 		}
 	}
 }

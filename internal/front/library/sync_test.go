@@ -15,7 +15,7 @@ import (
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
-type synced struct {
+type syncResponse struct {
 	Run      string
 	Position uint64
 	Changed  []int
@@ -34,14 +34,14 @@ type synced struct {
 }
 
 // callSync calls /v1/sync from the position of an earlier answer. members begins with a comma.
-func callSync(f *apitest.Fixture, t testing.TB, from synced, members string) (s synced) {
+func callSync(f *apitest.Fixture, t testing.TB, from syncResponse, members string) (s syncResponse) {
 	t.Helper()
 	body := fmt.Sprintf(`{"run":%q,"position":%d%s}`, from.Run, from.Position, members)
 	res, text := f.Send(http.MethodPost, library.Path, "application/json", body)
 	d := json.NewDecoder(strings.NewReader(text))
 	d.DisallowUnknownFields()
 	if err := d.Decode(&s); err != nil || res.StatusCode != http.StatusOK || s.Changed == nil || s.Answers == nil {
-		t.Errorf("%s %s: %v", res.Status, text, err)
+		t.Errorf("POST /v1/sync = %s %s (%v), want 200 with changed and answers", res.Status, text, err)
 	}
 	return s
 }
@@ -52,69 +52,81 @@ func hasMetric(f *apitest.Fixture, line string) bool {
 	return strings.Contains(page, "\n"+line+"\n")
 }
 
+// A node with peers says so in its sync response.
 func TestSyncInCluster(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.Paired = true })
-	apitest.Eventually(t, "the node has peers", func() bool { return callSync(f, t, synced{}, "").Cluster })
+	apitest.Eventually(t, "the node has peers", func() bool { return callSync(f, t, syncResponse{}, "").Cluster })
 }
 
+// A sync returns cacheable verdicts, and later ones say which cache slots the new revocations invalidate.
 func TestSync(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	alice, bob := f.Mint(devissuer.Params{Sub: "alice"}), f.Mint(devissuer.Params{Sub: "bob"})
-	first := callSync(f, t, synced{}, apitest.SyncTokens(alice))
+
+	// The first call reports slot 0, which invalidates the whole cache.
+	first := callSync(f, t, syncResponse{}, apitest.SyncTokens(alice))
 	if a := first.Answers[0]; !slices.Equal(first.Changed, []int{0}) || first.FreshMS != 30_000 || !first.Holds ||
 		first.Lagging || first.Cluster ||
 		a.Verdict != "active" || a.KeepMS != 300_000 {
-		t.Fatalf("the first call: %+v", first)
+		t.Fatalf("first sync = %+v, want slot 0, fresh for 30 s, and active for 5 min", first)
 	}
+
+	// So does the first revocation with a new combination of claims.
 	f.LogOut(t, bob)
 	second := callSync(f, t, first, apitest.SyncTokens(alice, bob))
 	if !slices.Equal(second.Changed, []int{0}) || second.Answers[0].Verdict != "active" ||
 		second.Answers[1].Verdict != "revoked" || second.Answers[1].KeepMS == 0 {
-		t.Fatalf("after the first record of a shape: %+v", second)
+		t.Fatalf("sync after bob's logout = %+v, want slot 0, alice active, and bob revoked and cacheable", second)
 	}
-	if s := callSync(f, t, second, `,"wait_ms":1`); len(s.Changed) > 0 || s.Position != second.Position || s.PauseMS != 0 {
-		t.Fatalf("without a change: %+v", s)
+	if s := callSync(f, t, second, `,"wait_ms":1`); len(s.Changed) > 0 || s.Position != second.Position ||
+		s.PauseMS != 0 {
+		t.Fatalf("sync without a change = %+v, want no slots, the same position and no pause", s)
 	}
-	woken := make(chan synced)
+
+	// The next logout ends a long poll, and invalidates only a slot of its token.
+	woken := make(chan syncResponse)
 	go func() { woken <- callSync(f, t, second, `,"wait_ms":10000`) }()
 	apitest.Eventually(t, "the call waits", func() bool { return hasMetric(f, "revokd_sync_waiting 1") })
 	f.LogOut(t, alice)
 	third := <-woken
 	if len(third.Changed) != 1 || !slices.Contains(second.Answers[0].Slots, third.Changed[0]) {
-		t.Fatalf("the follower got %+v, and the token has the slots %v", third, second.Answers[0].Slots)
+		t.Fatalf("long poll = %+v, want one of alice's slots %v", third, second.Answers[0].Slots)
 	}
 	if s := callSync(f, t, third, apitest.SyncTokens(alice)); s.Answers[0].Verdict != "revoked" {
-		t.Fatalf("after the logout: %+v", s)
+		t.Fatalf("sync after alice's logout = %+v, want revoked", s)
 	}
 }
 
-// Each form of a token gets the verdict of Check, and a token that cannot be read spoils no other.
+// Each token in a request gets its own verdict and cache time. A malformed token does not affect the others.
 func TestSyncAnswers(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	write := func(match string) {
 		t.Helper()
 		if r := f.Post("Revoke", `{"match":{"claims":{"iss":"`+devissuer.Name+`",`+match+`}}}`); r.Code != "ok" {
-			t.Fatalf("%+v", r)
+			t.Fatalf("Revoke(%s) = %+v, want ok", match, r)
 		}
 	}
+
 	whole := f.Mint(devissuer.Params{Sub: "canary-ann"})
 	write(`"token.sha256":"` + fmt.Sprintf("%x", sha256.Sum256([]byte(whole[:strings.LastIndex(whole, ".")]))) + `"`)
-	if a := callSync(f, t, synced{}, apitest.SyncTokens(whole)).Answers[0]; a.Verdict != "revoked" {
-		t.Errorf("a token that was revoked by its text: %+v", a)
+	if a := callSync(f, t, syncResponse{}, apitest.SyncTokens(whole)).Answers[0]; a.Verdict != "revoked" {
+		t.Errorf("sync of a token that was revoked by its hash = %+v, want revoked", a)
 	}
+
+	// Revoke a user whose id does not fit a float64, and a signing key. Then send all rows in one request.
 	write(`"sub":"9007199254740993"`)
 	write(`"header.kid":"stolen"`)
 	payload := func(sub string, from, to time.Duration, more string) string {
 		return fmt.Sprintf(`{"payload":%q%s}`, fmt.Sprintf(`{"iss":%q,"jti":"j","sub":%s,"iat":%d,"exp":%d}`,
 			devissuer.Name, sub, apitest.Noon.Add(from).Unix(), apitest.Noon.Add(to).Unix()), more)
 	}
-	const key, m = `,"key_id":"good"`, time.Minute // noon is half a second past a whole one
+	const key, m = `,"key_id":"good"`, time.Minute
 	rows := []struct {
 		token, verdict, cause string
-		keep                  int
+		keep                  int // keep_ms; the clock is at a half second, so an exp in a minute leaves 59.5 s
 	}{
 		{payload(`"u"`, -m, m, key), "active", "", 59_500},
 		{`{"signed":"canary-1"}`, "unknown", "malformed", 0},
@@ -130,34 +142,40 @@ func TestSyncAnswers(t *testing.T) {
 		{payload(`"u"`, -2*m, -m, key), "active", "", 0},
 		{payload(`"u"`, -30*m, -20*m, key), "expired", "", 0},
 	}
+
 	var tokens []string
 	for _, r := range rows {
 		tokens = append(tokens, r.token)
 	}
-	answers := callSync(f, t, synced{}, `,"tokens":[`+strings.Join(tokens, ",")+`]`).Answers
+	answers := callSync(f, t, syncResponse{}, `,"tokens":[`+strings.Join(tokens, ",")+`]`).Answers
 	for i, r := range rows {
 		a := answers[i]
 		if a.Verdict != r.verdict || a.Cause != r.cause || a.KeepMS != r.keep || (a.Hint == "") != (r.cause == "") {
-			t.Errorf("%s: %+v", r.token, a)
+			t.Errorf("sync of %s = %+v, want %s, cause %q, keep_ms %d, and a hint only with a cause",
+				r.token, a, r.verdict, r.cause, r.keep)
 		}
 		f.NoSecrets("the hint", a.Hint)
 	}
+
 	for _, line := range []string{
 		`revokd_sync_verdicts_total{remembered="yes"} 5`, `revokd_sync_verdicts_total{remembered="no"} 9`,
 		`revokd_checks_total{cause="",verdict="invalid"} 3`, `revokd_sync_resets_total{cause="other_run"} 0`,
 	} {
 		if !hasMetric(f, line) {
-			t.Errorf("the metrics lack %s", line)
+			t.Errorf("GET /metrics lacks a line, want %s", line)
 		}
 	}
 }
 
-func TestSyncRefuses(t *testing.T) {
+// An invalid request gets 400, with a message that states the rule and quotes nothing from the request.
+func TestSyncValidatesRequests(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	many := func(n int) string {
 		return `{"tokens":[` + strings.Repeat(`{"payload":"{}"},`, n-1) + `{"payload":"{}"}]}`
 	}
+
+	// An expected text that begins with a quote is part of a successful response. The others are error messages.
 	for body, want := range map[string]string{
 		`{}`:                              `"changed":[0]`,
 		`{"run":null,"tokens":null} `:     `"changed":[0]`,
@@ -185,37 +203,42 @@ func TestSyncRefuses(t *testing.T) {
 		}
 		f.NoSecrets("the answer", got)
 		if res.StatusCode != status || !strings.Contains(got, want) {
-			t.Errorf("%.50q: %s %.200s, want %s", body, res.Status, got, want)
+			t.Errorf("sync of %.50q = %s %.200s, want %d with %s", body, res.Status, got, status, want)
 		}
 	}
 }
 
-// A node that lacks a write says so, and lets no verdict be remembered that the write could change.
-func TestSyncAfter(t *testing.T) {
+// A node that lacks the write named in "after" says so, and does not let the library cache its verdict.
+func TestSyncReportsMissingAwaitedWrite(t *testing.T) {
 	t.Parallel()
-	writer, behind := apitest.Start(t), apitest.Start(t) // two clusters with one key are like two nodes that have lost each other
+	// Two standalone nodes with the same key behave like two partitioned nodes of one cluster.
+	writer, behind := apitest.Start(t), apitest.Start(t)
 	token := writer.Mint(devissuer.Params{Sub: "ann"})
 	res, _ := writer.Send(http.MethodPost, apitest.RevocationPath+"Revoke", "application/json", `{"token":"`+token+`"}`)
 	after := res.Header.Get("Revokd-After")
 	members := fmt.Sprintf(`,"wait_ms":10000,"after":[%q]`, after) + apitest.SyncTokens(token)
-	if s := callSync(writer, t, synced{}, members); !s.Holds || s.Answers[0].Verdict != "revoked" {
-		t.Errorf("the writer: %+v", s)
+
+	if s := callSync(writer, t, syncResponse{}, members); !s.Holds || s.Answers[0].Verdict != "revoked" {
+		t.Errorf("sync at the node with the write = %+v, want holds and revoked", s)
 	}
-	if s := callSync(behind, t, synced{}, members); s.Holds || s.Answers[0].Cause != "after" || s.Answers[0].KeepMS != 0 {
-		t.Errorf("the other node: %+v", s)
+	if s := callSync(behind, t, syncResponse{}, members); s.Holds || s.Answers[0].Cause != "after" ||
+		s.Answers[0].KeepMS != 0 {
+		t.Errorf("sync at the node without the write = %+v, want not holds, the cause after, and keep_ms 0", s)
 	}
+
 	tooLong := strings.Repeat(after+",", 100)
 	_, body := writer.Send(http.MethodPost, library.Path, "", "{}", "Revokd-After", tooLong)
 	if !strings.Contains(body, `"holds":false`) {
-		t.Errorf("with a header that cannot be read: %s", body)
+		t.Errorf("sync with an overlong Revokd-After = %s, want holds false", body)
 	}
 }
 
+// A node that is not ready says that it lags, and does not let the library cache its verdict.
 func TestSyncNotReady(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(s *apitest.Setup) { s.NoRun = true })
-	s := callSync(f, t, synced{}, apitest.SyncTokens(f.Mint(devissuer.Params{Sub: "ann"})))
+	s := callSync(f, t, syncResponse{}, apitest.SyncTokens(f.Mint(devissuer.Params{Sub: "ann"})))
 	if s.FreshMS != 0 || !s.Lagging || s.Answers[0].Cause != "not_ready" || s.Answers[0].KeepMS != 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("sync = %+v, want fresh_ms 0, lagging, the cause not_ready and keep_ms 0", s)
 	}
 }

@@ -15,10 +15,14 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// 200 would tell an application that its refresh token has ended.
-func TestRevokeWhatCannotBeVerified(t *testing.T) {
+// A refresh token that the node cannot verify gets unsupported_token_type. A 200 would wrongly tell the application
+// that it is revoked.
+func TestUnverifiableRefreshTokenIsUnsupported(t *testing.T) {
 	t.Parallel()
-	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, Algorithms: []string{"HS256", "RS256"}, Audiences: []string{"shop"}})
+	f := apitest.WithIssuers(t, token.Issuer{
+		Name: apitest.AppIssuer, Algorithms: []string{"HS256", "RS256"},
+		Audiences: []string{"shop"},
+	})
 	forged := func(claims string) string { raw := apitest.Sign(t, claims); return raw[:len(raw)-7] + "AAAAAAA" }
 	for name, form := range map[string]url.Values{
 		"of Keycloak":               {"token": {apitest.Sign(t, `{"header":{"alg":"HS512"},"typ":"Refresh"}`)}},
@@ -28,19 +32,22 @@ func TestRevokeWhatCannotBeVerified(t *testing.T) {
 	} {
 		res, text := f.SendForm(oauth.RevokePath, form)
 		if res.StatusCode != 400 || !strings.Contains(text, "unsupported_token_type") {
-			t.Errorf("%s: %s %s", name, res.Status, text)
+			t.Errorf("revoking a refresh token %s = %s %s, want 400 unsupported_token_type", name, res.Status, text)
 		}
 	}
 }
 
-// Whoever has a token may end it, from a page of any origin too. Clients with a credential are held to their grants.
+// Anybody who has a token may revoke it, also from a web page of any origin. A client that presents a credential is
+// limited to its grants.
 func TestOAuthRevoke(t *testing.T) {
 	t.Parallel()
 	const grants = "grants: [{iss: https://dev.revokd.test, tenant_id: acme}]"
 	f := apitest.Start(t, func(c *apitest.Setup) {
 		c.API.Dev, c.API.Now = nil, func() time.Time { return apitest.Noon }
-		c.API.Credentials = apitest.ParseCredentials(t, "tokens: [{name: till, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z, "+grants+"}]")
+		c.API.Credentials = apitest.ParseCredentials(t,
+			"tokens: [{name: till, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z, "+grants+"}]")
 	})
+
 	mint := func(claims map[string]any) string {
 		return f.Mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-1", Claims: claims})
 	}
@@ -48,21 +55,32 @@ func TestOAuthRevoke(t *testing.T) {
 	acme := map[string]any{"tenant_id": "acme"}
 	access, other, refresh, hinted := mint(nil), mint(nil), mint(map[string]any{"typ": "Refresh"}), mint(nil)
 	expired := f.Mint(devissuer.Params{Sub: "canary-ann", IssuedAt: apitest.Noon.Add(-3 * time.Hour)})
+
 	for _, c := range []struct {
 		name       string
 		form       string
 		header     []string
 		status     int
-		code, line string
+		code, line string // the OAuth error, and the audit line as outcome|target|rule|claims|who
 	}{
 		{"an opaque token", "token=2YotnFZFEjr1zCsicMWpAA", nil, 400, "unsupported_token_type", refused},
-		{"a logout token", "token=" + f.LogoutToken(devissuer.Params{Sub: "canary-ann"}), nil, 400, "unsupported_token_type", refused},
-		{"another issuer", "token=" + "eyJhbGciOiJFZERTQSJ9." + base64.RawURLEncoding.EncodeToString([]byte(`{"iss":"https://canary.example"}`)) + ".AAAA", nil, 400, "unsupported_token_type", refused},
+		{
+			"a logout token", "token=" + f.LogoutToken(devissuer.Params{Sub: "canary-ann"}), nil, 400,
+			"unsupported_token_type", refused,
+		},
+		{
+			"another issuer", "token=" + "eyJhbGciOiJFZERTQSJ9." +
+				base64.RawURLEncoding.EncodeToString([]byte(`{"iss":"https://canary.example"}`)) + ".AAAA", nil, 400,
+			"unsupported_token_type", refused,
+		},
 		{"a forged token", "token=" + access[:len(access)-8] + "AAAAAAAA", nil, 200, "", refused},
 		{"an expired token", "token=" + expired, nil, 200, "", ""},
 		{"no token", "client_id=web", nil, 400, "invalid_request", refused},
 		{"two tokens", "token=a&token=b", nil, 400, "invalid_request", refused},
-		{"an access token", "client_id=web&token=" + access, nil, 200, "", "revoked|token|deny|[iss jti]|network:203.0.113.9"},
+		{
+			"an access token", "client_id=web&token=" + access, nil, 200, "",
+			"revoked|token|deny|[iss jti]|network:203.0.113.9",
+		},
 		{"again, with a wrong hint", "token_type_hint=saml2_bearer&token=" + access, nil, 200, "", ""},
 		{"a public client", "token=" + access, []string{"Authorization", apitest.BasicAuth("web", "")}, 200, "", ""},
 		{"a wrong password", "token=" + other, []string{"Authorization", apitest.BasicAuth("web", "secret")}, 401, "invalid_client", ""},
@@ -79,12 +97,14 @@ func TestOAuthRevoke(t *testing.T) {
 		var said struct{ Error string }
 		if text != "" {
 			if err := json.Unmarshal([]byte(text), &said); err != nil {
-				t.Errorf("%s: %s", c.name, text)
+				t.Errorf("%s: the response is %s, want JSON", c.name, text)
 			}
 		}
 		if res.StatusCode != c.status || said.Error != c.code || res.Header.Get("Access-Control-Allow-Origin") != "*" || res.Header.Get("Cache-Control") != "no-store" || (c.status == 401) != (res.Header.Get("WWW-Authenticate") != "") {
-			t.Errorf("%s: %s %s %v", c.name, res.Status, text, res.Header)
+			t.Errorf("%s: POST = %s %s %v, want %d %q with CORS, no-store, and a challenge only for 401",
+				c.name, res.Status, text, res.Header, c.status, c.code)
 		}
+
 		line := ""
 		for _, l := range f.AuditOf("write")[before:] {
 			line += fmt.Sprintf("%v|%v|%v|%v|%v", l["outcome"], l["target"], l["rule"], l["claims"], l["who"])
@@ -94,44 +114,65 @@ func TestOAuthRevoke(t *testing.T) {
 			t.Errorf("%s: the audit has %q, want %q", c.name, line, c.line)
 		}
 	}
-	// Beyond loopback a credential is not taken without TLS.
+
+	// A client with a credential is limited to its grants. It calls from loopback, because other addresses need TLS.
 	for name, c := range map[string]struct {
 		token string
 		want  int
 	}{"inside of the grants": {mint(acme), 200}, "outside": {f.Mint(devissuer.Params{Sub: "canary-bob"}), 400}} {
-		w := f.ServeFrom("POST", apitest.LocalAddr, "localhost", oauth.RevokePath, "token="+c.token, "Content-Type", apitest.FormType, "Authorization", apitest.BasicAuth("any", apitest.TokenOf("writer")))
+		w := f.ServeFrom("POST", apitest.LocalAddr, "localhost", oauth.RevokePath, "token="+c.token, "Content-Type",
+			apitest.FormType, "Authorization", apitest.BasicAuth("any", apitest.TokenOf("writer")))
 		if w.Code != c.want {
-			t.Errorf("%s: %d %s", name, w.Code, w.Body)
+			t.Errorf("revoking a token %s = %d %s, want %d", name, w.Code, w.Body, c.want)
 		}
 	}
+
+	// A browser's CORS preflight succeeds.
 	if w := f.ServeFrom("OPTIONS", "203.0.113.9:443", "revokd.example", oauth.RevokePath, "", "Origin", "https://shop.example", "Access-Control-Request-Method", "POST"); w.Code != 204 || !strings.Contains(w.Header().Get("Access-Control-Allow-Headers"), "Authorization") {
-		t.Errorf("a preflight: %d %v", w.Code, w.Header())
+		t.Errorf("OPTIONS = %d %v, want 204 that allows the header Authorization", w.Code, w.Header())
 	}
 }
 
-// A resource server learns what the token says if it is active, and nothing else if it is not. What cannot be judged is no answer.
+// Introspection returns the claims of an active token, only active:false for any other, and 503 if the verdict is
+// unknown.
 func TestIntrospect(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) {
 		c.API.Dev, c.API.Credentials, c.API.Now = nil, apitest.Tokens(t), func() time.Time { return apitest.Noon }
 	})
-	active := f.Mint(devissuer.Params{Sub: "canary-ann", Claims: map[string]any{"jti": "j", "aud": []string{"api"}, "scp": []string{"read", "write"}, "azp": "web", "email": "canary@example.com"}})
-	bound := f.Mint(devissuer.Params{Sub: "7", Claims: map[string]any{"jti": "j", "scope": "read", "cnf": map[string]string{"jkt": "x"}}})
+
+	active := f.Mint(devissuer.Params{
+		Sub: "canary-ann",
+		Claims: map[string]any{
+			"jti": "j", "aud": []string{"api"}, "scp": []string{"read", "write"}, "azp": "web",
+			"email": "canary@example.com",
+		},
+	})
+	bound := f.Mint(devissuer.Params{
+		Sub:    "7",
+		Claims: map[string]any{"jti": "j", "scope": "read", "cnf": map[string]string{"jkt": "x"}},
+	})
 	refresh := f.Mint(devissuer.Params{Sub: "7", Claims: map[string]any{"jti": "j", "typ": "Refresh"}})
 	boundRefresh := f.Mint(devissuer.Params{
 		Sub: "7", Claims: map[string]any{"jti": "j", "type": "refresh", "cnf": map[string]string{"jkt": "x"}},
 	})
 	revoked := f.Mint(devissuer.Params{Sub: "canary-ann"})
 	if w := f.ServeFrom("POST", apitest.LocalAddr, "localhost", oauth.RevokePath, "token="+revoked, "Content-Type", apitest.FormType); w.Code != 200 {
-		t.Fatal(w.Code, w.Body)
+		t.Fatalf("revoking a token = %d %s, want 200", w.Code, w.Body)
 	}
-	times := fmt.Sprintf(`"exp":%d,"iat":%d,"iss":%q,"jti":"j"`, apitest.Noon.Add(devissuer.DefaultTTL).Unix(), apitest.Noon.Unix(), devissuer.Name)
+
+	times := fmt.Sprintf(`"exp":%d,"iat":%d,"iss":%q,"jti":"j"`, apitest.Noon.Add(devissuer.DefaultTTL).Unix(),
+		apitest.Noon.Unix(), devissuer.Name)
 	for _, c := range []struct {
 		name, form, auth string
 		status           int
 		body             string
 	}{
-		{"active", "token=" + active, apitest.BasicAuth("api", apitest.TokenOf("reader")), 200, `{"active":true,"aud":["api"],"client_id":"web",` + times + `,"scope":"read write","sub":"canary-ann","token_type":"Bearer"}`},
+		{
+			"active", "token=" + active, apitest.BasicAuth("api", apitest.TokenOf("reader")), 200,
+			`{"active":true,"aud":["api"],"client_id":"web",` + times +
+				`,"scope":"read write","sub":"canary-ann","token_type":"Bearer"}`,
+		},
 		{"bound to a key", "token_type_hint=access_token&token=" + bound, "Bearer " + apitest.TokenOf("reader"), 200, `{"active":true,"cnf":{"jkt":"x"},` + times + `,"scope":"read","sub":"7","token_type":"DPoP"}`},
 		{
 			"a refresh token", "token=" + refresh, "Bearer " + apitest.TokenOf("reader"), 200,
@@ -142,10 +183,19 @@ func TestIntrospect(t *testing.T) {
 			`{"active":true,"cnf":{"jkt":"x"},` + times + `,"sub":"7"}`,
 		},
 		{"revoked", "token=" + revoked, apitest.BasicAuth("api", apitest.TokenOf("reader")), 200, `{"active":false}`},
-		{"expired", "token=" + f.Mint(devissuer.Params{IssuedAt: apitest.Noon.Add(-3 * time.Hour)}), apitest.BasicAuth("api", apitest.TokenOf("reader")), 200, `{"active":false}`},
+		{
+			"expired", "token=" + f.Mint(devissuer.Params{IssuedAt: apitest.Noon.Add(-3 * time.Hour)}),
+			apitest.BasicAuth("api", apitest.TokenOf("reader")), 200, `{"active":false}`,
+		},
 		{"opaque", "token=abc", apitest.BasicAuth("api", apitest.TokenOf("reader")), 200, `{"active":false}`},
-		{"a logout token", "token=" + f.LogoutToken(devissuer.Params{Sub: "canary-ann"}), apitest.BasicAuth("api", apitest.TokenOf("reader")), 200, `{"active":false}`},
-		{"cannot be judged", "token=" + f.Mint(devissuer.Params{Sub: "canary-ann", TTL: 300 * 24 * time.Hour}), apitest.BasicAuth("api", apitest.TokenOf("reader")), 503, `{"error":"temporarily_unavailable"}`},
+		{
+			"a logout token", "token=" + f.LogoutToken(devissuer.Params{Sub: "canary-ann"}),
+			apitest.BasicAuth("api", apitest.TokenOf("reader")), 200, `{"active":false}`,
+		},
+		{
+			"cannot be judged", "token=" + f.Mint(devissuer.Params{Sub: "canary-ann", TTL: 300 * 24 * time.Hour}),
+			apitest.BasicAuth("api", apitest.TokenOf("reader")), 503, `{"error":"temporarily_unavailable"}`,
+		},
 		{"no token", "", apitest.BasicAuth("api", apitest.TokenOf("reader")), 400, `{"error":"invalid_request"}`},
 		{"nobody", "token=" + active, "", 401, ""},
 		{"a wrong password", "token=" + active, apitest.BasicAuth("api", "secret"), 401, ""},
@@ -155,21 +205,25 @@ func TestIntrospect(t *testing.T) {
 			header = append(header, "Authorization", c.auth)
 		}
 		w := f.ServeFrom("POST", apitest.LocalAddr, "localhost", oauth.IntrospectPath, c.form, header...)
-		if w.Code != c.status || c.body != "" && strings.TrimSpace(w.Body.String()) != c.body || w.Header().Get("Cache-Control") != "no-store" {
-			t.Errorf("%s: %d %s, want %d %s", c.name, w.Code, w.Body, c.status, c.body)
+		if w.Code != c.status || c.body != "" && strings.TrimSpace(w.Body.String()) != c.body ||
+			w.Header().Get("Cache-Control") != "no-store" {
+			t.Errorf("%s: introspection = %d %s, want %d %s with no-store", c.name, w.Code, w.Body, c.status, c.body)
 		}
 	}
 }
 
-// OAuth has one error code for all that is temporary, so only the description can name a limit.
+// If a revocation fails at a limit, the error description names it, because OAuth has only one code for temporary
+// errors.
 func TestRevokeNamesTheLimit(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
+	// Use up all 64 combinations of claim names.
 	for i := range 64 {
 		f.Post("Revoke", fmt.Sprintf(`{"match":{"claims":{"claim%d":"x"}}}`, i))
 	}
+
 	res, text := f.SendForm(oauth.RevokePath, url.Values{"token": {f.Mint(devissuer.Params{Sub: "canary-ann"})}})
 	if res.StatusCode != 503 || !strings.Contains(text, "combinations of claim names") {
-		t.Errorf("%s %s", res.Status, text)
+		t.Errorf("revoking a token = %s %s, want 503 that names the limit on combinations", res.Status, text)
 	}
 }

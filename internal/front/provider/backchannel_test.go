@@ -33,11 +33,12 @@ func sign(header, payload string) string {
 	return signed + "." + enc.EncodeToString(h.Sum(nil))
 }
 
-// What providers send is understood, and what only looks like it is refused. In a payload NOW stands for the time in seconds, and MEMBER for the member of events.
-func TestRead(t *testing.T) {
+// LogoutToken accepts the variants that real providers send, and refuses other tokens. In a payload, NOW stands for the
+// current Unix time, and MEMBER for the name of the logout event.
+func TestLogoutTokenValidation(t *testing.T) {
 	strict := func(name string, change func(*token.Issuer)) token.Issuer {
 		i := issuer(name)
-		i.Audiences, i.Types = []string{"api"}, []string{"at+jwt"} // of access tokens, not of these
+		i.Audiences, i.Types = []string{"api"}, []string{"at+jwt"} // these must not apply to logout tokens
 		change(&i)
 		return i
 	}
@@ -52,9 +53,10 @@ func TestRead(t *testing.T) {
 		good  = `{"iss":"https://id.example","jti":"j","iat":NOW,"events":{MEMBER:{}},`
 	)
 	at := func(d time.Duration) string { return fmt.Sprint(noon.Add(d).Unix()) }
+
 	for name, c := range map[string]struct {
 		header, payload string
-		want            string // the match, and an error
+		want            string // the match as JSON, or the beginning of the error
 	}{
 		"Auth0":                    {jwt, `{"iss":"https://id.example","sub":"auth0|7","aud":"client","iat":NOW,"exp":` + at(2*time.Minute) + `,"jti":"j","events":{MEMBER:{}},"trace_id":"t","sid":"s1"}`, `{"iss":"https://id.example","sid":"s1"}`},
 		"Keycloak":                 {jwt, good + `"typ":"Logout","sub":"u","sid":"s1","aud":["a","b"],"exp":` + at(time.Minute) + `}`, `{"iss":"https://id.example","sid":"s1"}`},
@@ -103,6 +105,7 @@ func TestRead(t *testing.T) {
 		if err == nil {
 			l, err = LogoutToken(report, policy, now)
 		}
+
 		if err == nil {
 			match, jsonErr := json.Marshal(l.Requests[0].Match)
 			if jsonErr != nil {
@@ -112,35 +115,39 @@ func TestRead(t *testing.T) {
 			if l.ClockAhead {
 				got += " ahead"
 			}
-			_, session := l.Requests[0].Match.Get("sub")
-			if session != (l.Requests[0].Scope == service.ScopeUser) ||
+			_, byUser := l.Requests[0].Match.Get("sub")
+			if byUser != (l.Requests[0].Scope == service.ScopeUser) ||
 				l.Requests[0].IssuedBefore > now+revocation.MaxAheadReported.Milliseconds() {
-				t.Errorf("%s: %+v", name, l)
+				t.Errorf("%s: LogoutToken = %+v, want the match's scope and a cutoff that a node accepts", name, l)
 			}
 		} else {
 			got = err.Error()
-			if status, why := classify(err); status == http.StatusServiceUnavailable || strings.Contains(why, "example") {
-				t.Errorf("%s: told as %q", name, why)
+			if status, why := classify(err); status == http.StatusServiceUnavailable ||
+				strings.Contains(why, "example") {
+				t.Errorf("%s: classify = %d, %q, want a permanent error without claim values", name, status, why)
 			}
 		}
 		if !strings.HasPrefix(got, c.want) || err == nil && got != c.want {
-			t.Errorf("%s: %s, want %s", name, got, c.want)
+			t.Errorf("%s: LogoutToken = %s, want %s", name, got, c.want)
 		}
 	}
+
 	if _, err := v.VerifyReport(t.Context(), sign(jwt, good+`"sub":"u"}`)+"A"); err == nil {
-		t.Error("a token whose signature is wrong is genuine")
+		t.Error("VerifyReport accepts a wrong signature, want an error")
 	}
 }
 
-func TestToken(t *testing.T) {
+// A back-channel request must have exactly one logout_token, which is not empty.
+func TestFormNeedsExactlyOneLogoutToken(t *testing.T) {
 	for form, want := range map[string]string{"logout_token=a.b.c&state=x": "a.b.c", "logout_token=a&logout_token=b": "", "token=a": "", "logout_token=": "", "": ""} {
 		if got, err := logoutTokenIn([]byte(form)); got != want || (err == nil) != (want != "") {
-			t.Errorf("%q: %q, %v", form, got, err)
+			t.Errorf("logoutTokenIn(%q) = %q, %v, want %q, or an error if that is empty", form, got, err, want)
 		}
 	}
 }
 
-func TestAnswer(t *testing.T) {
+// A back-channel logout gets 200 for success, 400 for a permanent error, and 503 with Retry-After for any other.
+func TestBackchannelResponseStatus(t *testing.T) {
 	for _, c := range []struct {
 		err    error
 		status int
@@ -148,8 +155,14 @@ func TestAnswer(t *testing.T) {
 		body   string
 	}{
 		{nil, 200, "", ""},
-		{fmt.Errorf("%w: payload", token.ErrMalformed), 400, "", `{"error":"invalid_request","error_description":"` + token.ErrMalformed.Error() + `"}`},
-		{&revocation.FieldError{Field: "events", Kind: "malformed"}, 400, "", `{"error":"invalid_request","error_description":"events: malformed"}`},
+		{
+			fmt.Errorf("%w: payload", token.ErrMalformed), 400, "",
+			`{"error":"invalid_request","error_description":"` + token.ErrMalformed.Error() + `"}`,
+		},
+		{
+			&revocation.FieldError{Field: "events", Kind: "malformed"}, 400, "",
+			`{"error":"invalid_request","error_description":"events: malformed"}`,
+		},
 		{&node.LockoutError{}, 400, "", ""},
 		{token.ErrKeysUnavailable, 503, "1", `{"error":"temporarily_unavailable"}`},
 		{node.ErrAck, 503, "1", ""},
@@ -159,13 +172,15 @@ func TestAnswer(t *testing.T) {
 	} {
 		w := httptest.NewRecorder()
 		answerBackchannel(w, c.err)
-		if w.Code != c.status || w.Header().Get("Retry-After") != c.retry || c.body != "" && strings.TrimSpace(w.Body.String()) != c.body {
-			t.Errorf("%v: %d %v %s", c.err, w.Code, w.Header(), w.Body)
+		if w.Code != c.status || w.Header().Get("Retry-After") != c.retry ||
+			c.body != "" && strings.TrimSpace(w.Body.String()) != c.body {
+			t.Errorf("answerBackchannel(%v) = %d %v %s, want %d, Retry-After %q and the body %q",
+				c.err, w.Code, w.Header(), w.Body, c.status, c.retry, c.body)
 		}
 	}
 }
 
-// verifier returns one for issuers, and their policy.
+// verifier returns a verifier for the issuers, and their policy.
 func verifier(t testing.TB, issuers ...token.Issuer) (*token.Verifier, *revocation.Policy) {
 	t.Helper()
 	v, err := token.NewVerifier(token.Config{Issuers: issuers})
@@ -179,8 +194,9 @@ func verifier(t testing.TB, issuers ...token.Issuer) (*token.Verifier, *revocati
 	return v, &policy
 }
 
-// issuer returns one that signs with secret.
+// issuer returns an issuer that accepts the tokens of [sign].
 func issuer(name string) token.Issuer {
-	jwks := fmt.Appendf(nil, `{"keys":[{"kty":"oct","alg":"HS256","kid":"k","k":%q}]}`, base64.RawURLEncoding.EncodeToString(secret))
+	jwks := fmt.Appendf(nil, `{"keys":[{"kty":"oct","alg":"HS256","kid":"k","k":%q}]}`,
+		base64.RawURLEncoding.EncodeToString(secret))
 	return token.Issuer{Name: name, KeysJSON: jwks, Algorithms: []string{"HS256"}}
 }

@@ -19,23 +19,24 @@ func gatewayAllows(f *apitest.Fixture, raw string) bool {
 	f.Helper()
 	w := f.ServeFrom("GET", apitest.LocalAddr, "localhost", "/gateway/check", "", "Authorization", "Bearer "+raw)
 	if w.Code != 200 && w.Code != 401 {
-		f.Fatalf("the gateway answers %d %v", w.Code, w.Header())
+		f.Fatalf("GET /gateway/check = %d %v, want 200 or 401", w.Code, w.Header())
 	}
 	return w.Code == 200
 }
 
-func fromProvider(f *apitest.Fixture, path, body string, header ...string) int {
+// postAsProvider passes a provider's POST to the node's handler, and returns the status.
+func postAsProvider(f *apitest.Fixture, path, body string, header ...string) int {
 	f.Helper()
 	w := f.ServeFrom("POST", "203.0.113.9:443", "shop.example", path, body, header...)
 	f.NoSecrets("an answer", w.Body.String())
 	return w.Code
 }
 
-func backchannel(f *apitest.Fixture, t *testing.T, claims string) int {
-	return fromProvider(f, provider.BackchannelPath, "logout_token="+apitest.Sign(t, "{"+claims+","+logoutEvents+"}"))
+func sendLogoutToken(f *apitest.Fixture, t *testing.T, claims string) int {
+	return postAsProvider(f, provider.BackchannelPath, "logout_token="+apitest.Sign(t, "{"+claims+","+logoutEvents+"}"))
 }
 
-// issuedAt returns the claims of a token that an issuer makes so long after noon by its own clock.
+// issuedAt returns the iat and nbf claims of a token that is issued d after noon.
 func issuedAt(d time.Duration) string {
 	return fmt.Sprintf(`"iat":%d,"nbf":%[1]d`, apitest.Noon.Add(d).Unix())
 }
@@ -46,23 +47,24 @@ const (
 		`"events":{"https://schemas.openid.net/secevent/caep/event-type/session-revoked":{}}`
 )
 
-// A logout ends what a session or a user has got until then by the clock of the provider, and nothing later.
-func TestLogoutUntilThen(t *testing.T) {
+// Each kind of logout revokes the tokens issued up to its time on the provider's clock, and no later ones.
+func TestLogoutCutoffFollowsProviderClock(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
 	for way, send := range map[string]func(id, at string) bool{
 		"session": func(id, at string) bool {
-			return backchannel(f, t, `"sid":"`+id+`",`+at) == 200
+			return sendLogoutToken(f, t, `"sid":"`+id+`",`+at) == 200
 		},
 		"user": func(id, at string) bool {
-			return backchannel(f, t, `"sub":"`+id+`",`+at) == 200
+			return sendLogoutToken(f, t, `"sub":"`+id+`",`+at) == 200
 		},
 		"signal": func(id, at string) bool {
 			event := apitest.Sign(t, `{"sub_id":{"format":"opaque","id":"`+id+`"},`+at+","+sessionRevoked+"}")
-			return fromProvider(f, provider.SignalsPath, event) == 202
+			return postAsProvider(f, provider.SignalsPath, event) == 202
 		},
 		"handed on": func(id, at string) bool {
-			return f.Post("Revoke", `{"token":"`+apitest.Sign(t, `{"sid":"`+id+`",`+at+","+logoutEvents+"}")+`"}`).Code == "ok"
+			return f.Post("Revoke", `{"token":"`+apitest.Sign(t,
+				`{"sid":"`+id+`",`+at+","+logoutEvents+"}")+`"}`).Code == "ok"
 		},
 	} {
 		for _, ahead := range []time.Duration{-time.Minute, 0, 2 * time.Second, 50 * time.Second} {
@@ -70,58 +72,67 @@ func TestLogoutUntilThen(t *testing.T) {
 			login := func(d time.Duration) string {
 				return apitest.Sign(t, fmt.Sprintf(`{"sub":%q,"sid":%[1]q,%s}`, id, issuedAt(d)))
 			}
+
 			if !gatewayAllows(f, login(ahead)) {
-				t.Errorf("%s: a new token is refused", id)
+				t.Errorf("%s: the gateway refuses a token before the logout, want it allowed", id)
 			}
+
+			// The logout has the same effect if it is delivered twice.
 			for range 2 {
 				taken := send(id, issuedAt(ahead))
 				if last, next := gatewayAllows(f, login(ahead)), gatewayAllows(f, login(ahead+time.Second)); !taken || last || !next {
-					t.Errorf("%s: taken: %t; the last token passes: %t; the next: %t", id, taken, last, next)
+					t.Errorf("%s: accepted: %t, last token allowed: %t, next: %t; want true, false, true",
+						id, taken, last, next)
 				}
 			}
 		}
 	}
 }
 
-// No cutoff can be a minute ahead. A session ends anyway. The logout of a user is no success until it is whole.
-func TestProviderFarAhead(t *testing.T) {
+// A node accepts no cutoff that is a minute ahead. A session is then revoked entirely. A user's logout gets 503 until a
+// retry can cover all tokens.
+func TestLogoutFromClockOneMinuteAhead(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
-	send := func(who string) int { return backchannel(f, t, who+","+issuedAt(time.Minute)) }
+	send := func(who string) int { return sendLogoutToken(f, t, who+","+issuedAt(time.Minute)) }
 	login := func(who string, d time.Duration) string { return apitest.Sign(t, "{"+who+","+issuedAt(d)+"}") }
 	const session, user = `"sid":"canary"`, `"sub":"canary"`
+
 	if got := send(session); got != 200 || gatewayAllows(f, login(session, time.Minute)) {
-		t.Errorf("a session: %d", got)
+		t.Errorf("logout of a session = %d, want 200 and its token refused", got)
 	}
+
 	gatewayAllows(f, login(user, 0))
 	if got := send(user); got != 503 || gatewayAllows(f, login(user, 50*time.Second)) {
-		t.Errorf("a user: %d", got)
+		t.Errorf("logout of a user = %d, want 503 and the user's older token refused", got)
 	}
+
+	// Ten seconds later the cutoff is within the limit, so the provider's retry succeeds.
 	f.Advance(10 * time.Second)
 	if got := send(user); got != 200 || gatewayAllows(f, login(user, time.Minute)) {
-		t.Errorf("the same again, later: %d", got)
+		t.Errorf("retried logout of the user = %d, want 200 and the newest token refused", got)
 	}
 }
 
-// A cutoff of a user would lock these tokens out, and is refused. That of a session must not be.
+// A session's logout revokes tokens without iat. It must not be refused as a lockout, as a user's cutoff would be.
 func TestLogoutOfUndatedSession(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
 	raw := apitest.Sign(t, `{"sub":"canary","sid":"canary","iat":null}`)
 	before := gatewayAllows(f, raw)
-	if got := backchannel(f, t, `"sid":"canary"`); !before || got != 200 || gatewayAllows(f, raw) {
-		t.Errorf("%t, %d", before, got)
+	if got := sendLogoutToken(f, t, `"sid":"canary"`); !before || got != 200 || gatewayAllows(f, raw) {
+		t.Errorf("logout = %d, token allowed before: %t; want 200, true, and the token refused now", got, before)
 	}
 }
 
-// Okta has several names for a user. Each ends the tokens, whatever the user claim is and whatever the node has seen.
-func TestNamesOfOkta(t *testing.T) {
+// Okta names a user in several formats. Each revokes the user's tokens, whichever user claim is configured.
+func TestEveryOktaSubjectFormatRevokesUser(t *testing.T) {
 	t.Parallel()
 	const org = "https://org.example"
 	for _, claim := range []string{"", "uid"} {
 		f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, UserClaim: claim},
 			token.Issuer{Name: org, LogoutFor: []string{apitest.AppIssuer}, LogoutUser: true})
-		gatewayAllows(f, apitest.Sign(t, `{"sub":"0oa-canary"}`)) // of a service
+		gatewayAllows(f, apitest.Sign(t, `{"sub":"0oa-canary"}`)) // the node has seen only a service's token
 		for n, subject := range []string{
 			`{"format":"iss_sub","iss":"` + org + `","sub":"00uID"}`,
 			`{"user":{"format":"opaque","id":"00uID"}}`,
@@ -131,51 +142,60 @@ func TestNamesOfOkta(t *testing.T) {
 			`{"format":"aliases","identifiers":[{"format":"phone_number"},{"format":"opaque","id":"00uID"}]}`,
 		} {
 			id := fmt.Sprint("canary", n)
-			fromProvider(f, provider.SignalsPath, apitest.Sign(t, fmt.Sprintf(`{"iss":%q,"sub_id":%s,%s}`,
+			postAsProvider(f, provider.SignalsPath, apitest.Sign(t, fmt.Sprintf(`{"iss":%q,"sub_id":%s,%s}`,
 				org, strings.ReplaceAll(subject, "ID", id), sessionRevoked)))
 			if gatewayAllows(f, apitest.Sign(t, fmt.Sprintf(`{"sub":"%s@shop.example","uid":"00u%[1]s"}`, id))) {
-				t.Errorf("user claim %q, %s: the token passes", claim, subject)
+				t.Errorf("user claim %q: the token is allowed after an event for %s, want it refused", claim, subject)
 			}
 		}
 	}
 }
 
+// A webhook with the right secret in Authorization revokes its session, and is audited once even if it is repeated.
 func TestWebhookWithSharedSecret(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, Webhook: &token.Webhook{Provider: "supabase"}})
 	raw := apitest.Sign(t, `{"sub":"canary","session_id":"canary-1"}`)
 	phone := apitest.Sign(t, `{"sub":"canary","session_id":"canary-2"}`)
 	const event = `{"type":"DELETE","schema":"auth","table":"sessions","record":null,"old_record":{"id":"canary-1"}}`
-	if got := fromProvider(f, provider.WebhookPath, event, "Authorization", "Bearer canary"); got != 401 || !gatewayAllows(f, raw) {
-		t.Errorf("another secret: %d", got)
+
+	if got := postAsProvider(f, provider.WebhookPath, event, "Authorization", "Bearer canary"); got != 401 ||
+		!gatewayAllows(f, raw) {
+		t.Errorf("webhook with a wrong secret = %d, want 401 and the token still allowed", got)
 	}
+
 	for range 2 {
-		got := fromProvider(f, provider.WebhookPath, event, "Authorization", "Bearer "+apitest.OtherSecret)
+		got := postAsProvider(f, provider.WebhookPath, event, "Authorization", "Bearer "+apitest.OtherSecret)
 		if got != 204 || gatewayAllows(f, raw) || !gatewayAllows(f, phone) {
-			t.Errorf("%d, %t, %t", got, gatewayAllows(f, raw), gatewayAllows(f, phone))
+			t.Errorf("webhook = %d, its session allowed: %t, the other: %t; want 204, false, true",
+				got, gatewayAllows(f, raw), gatewayAllows(f, phone))
 		}
 		f.Advance(time.Second)
 	}
+
 	if lines := f.AuditOf("write"); len(lines) != 1 || lines[0]["who"] != "issuer:"+apitest.AppIssuer {
-		t.Errorf("the audit has %v", lines)
+		t.Errorf("the audited writes are %v, want one by the issuer", lines)
 	}
 }
 
-// One event that has ended tokens does not make a success of another one in the same list.
-func TestWebhookListWithMiss(t *testing.T) {
+// If one event of a list matches no token, the webhook gets an error, although the other events take effect.
+func TestWebhookFailsIfOneEventMatchesNoToken(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, Webhook: &token.Webhook{}})
 	raw := apitest.Sign(t, `{"sub":"canary",`+issuedAt(-time.Minute)+`}`)
 	if !gatewayAllows(f, raw) {
-		t.Fatal("a new token is refused")
+		t.Fatal("the gateway refuses a token before the webhook, want it allowed")
 	}
+
 	events := fmt.Sprintf(`[{"session":"canary-1","time":%d},{"user":"canary","time":%[1]d}]`, apitest.Noon.Unix())
-	if got := fromProvider(f, provider.WebhookPath, events, "Authorization", apitest.OtherSecret); got != 422 || gatewayAllows(f, raw) {
-		t.Errorf("%d, and the token of the user passes: %t", got, gatewayAllows(f, raw))
+	if got := postAsProvider(f, provider.WebhookPath, events, "Authorization", apitest.OtherSecret); got != 422 ||
+		gatewayAllows(f, raw) {
+		t.Errorf("webhook = %d, user's token allowed: %t; want 422, false", got, gatewayAllows(f, raw))
 	}
 }
 
-// withKeycloak starts a node beside a realm that has these admin events.
+// withKeycloak starts a node that polls a fake realm with these admin events. recording says whether the realm's
+// settings have admin events switched on.
 func withKeycloak(t *testing.T, recording bool, events string) (f *apitest.Fixture, issuer string) {
 	answers := map[string]string{
 		"/realms/shop/protocol/openid-connect/token": `{"access_token":"t"}`,
@@ -189,11 +209,13 @@ func withKeycloak(t *testing.T, recording bool, events string) (f *apitest.Fixtu
 	}))
 	t.Cleanup(s.Close)
 	issuer = s.URL + "/realms/shop"
-	return apitest.WithIssuers(t, token.Issuer{Name: issuer, Keycloak: &token.Keycloak{}}, token.Issuer{Name: apitest.AppIssuer}), issuer
+	return apitest.WithIssuers(t, token.Issuer{Name: issuer, Keycloak: &token.Keycloak{}},
+		token.Issuer{Name: apitest.AppIssuer}), issuer
 }
 
-// A node that starts finds what has happened before. A realm ends its own tokens only, and needs no confirmation.
-func TestKeycloak(t *testing.T) {
+// A node applies the events from before its start, and the actions that Keycloak pushes. They revoke only earlier
+// tokens of their own realm.
+func TestKeycloakEventsAndActionsRevokeTokens(t *testing.T) {
 	t.Parallel()
 	f, realm := withKeycloak(t, true, fmt.Sprintf(`[
 		{"id":"2","time":%d,"operationType":"UPDATE","resourceType":"USER","resourcePath":"users/canary-ann",
@@ -201,51 +223,60 @@ func TestKeycloak(t *testing.T) {
 		{"id":"1","time":%d,"operationType":"ACTION","resourceType":"REALM","resourcePath":"logout-all"}]`,
 		apitest.Noon.Add(-time.Minute).UnixMilli(), apitest.Noon.Add(-time.Hour).UnixMilli()))
 	passes := func(issuer, user, client string, d time.Duration) bool {
-		return gatewayAllows(f, apitest.Sign(t, fmt.Sprintf(`{"iss":%q,"sub":"canary-%s","azp":%q,%s}`, issuer, user, client, issuedAt(d))))
+		return gatewayAllows(f, apitest.Sign(t,
+			fmt.Sprintf(`{"iss":%q,"sub":"canary-%s","azp":%q,%s}`, issuer, user, client, issuedAt(d))))
 	}
+
+	// Ann was disabled a minute ago, and the whole realm was logged out an hour ago.
 	apitest.Eventually(t, "both events are carried out", func() bool { return len(f.AuditOf("write")) == 2 })
 	if passes(realm, "ann", "web", -time.Minute) || passes(realm, "bob", "web", -time.Hour) {
-		t.Error("a token from before its event passes")
+		t.Error("the gateway allows a token from before its event, want it refused")
 	}
 	if !passes(realm, "ann", "web", 0) || !passes(realm, "bob", "web", -time.Minute) ||
 		!passes(apitest.AppIssuer, "ann", "web", -time.Hour) {
-		t.Error("a later token is refused, or one of another issuer")
+		t.Error("the gateway refuses a later token or one of another issuer, want them allowed")
 	}
+
 	l := f.AuditOf("write")[1]
 	if l["who"] != "issuer:"+realm || l["method"] != "keycloak-events" || l["target"] != "match" {
-		t.Errorf("the audit has %v", l)
+		t.Errorf("the audited write is %v, want a match by the realm, with the method keycloak-events", l)
 	}
+
+	// Keycloak also pushes actions, each for one client. The values are the action and the client.
 	for path, c := range map[string][2]string{
 		"/k_logout": {"LOGOUT", "web"}, "/k_push_not_before": {"PUSH_NOT_BEFORE", "app"},
 	} {
 		before := passes(realm, "bob", c[1], 0)
-		got := fromProvider(f, provider.KeycloakPath+path, apitest.Sign(t, fmt.Sprintf(
+		got := postAsProvider(f, provider.KeycloakPath+path, apitest.Sign(t, fmt.Sprintf(
 			`{"iss":null,"iat":null,"exp":null,"expiration":%d,"action":%q,"resource":%q,"notBefore":%d}`,
 			apitest.Noon.Unix()+30, c[0], c[1], apitest.Noon.Unix())))
 		if !before || got != 204 || passes(realm, "bob", c[1], 0) || !passes(realm, "bob", c[1], time.Second) {
-			t.Errorf("%s: %t, %d", path, before, got)
+			t.Errorf("POST %s = %d, token allowed before: %t; want 204, true, and only later tokens allowed",
+				path, got, before)
 		}
 	}
 }
 
+// If a realm does not save admin events, the node's status and metrics report that events are missed.
 func TestKeycloakEventsMissed(t *testing.T) {
 	t.Parallel()
 	f, _ := withKeycloak(t, false, "[]")
-	apitest.Eventually(t, "the status says so", func() bool {
+	apitest.Eventually(t, "the status reports missed events", func() bool {
 		return strings.Contains(f.Post("Status", `{}`).Field("notes"), "keycloak_events")
 	})
 	text := f.ServeFrom("GET", apitest.LocalAddr, "localhost", "/metrics", "").Body.String()
 	if !regexp.MustCompile(`outcome="unread"} [1-9]`).MatchString(text) {
-		t.Error("the metric does not say so")
+		t.Errorf("GET /metrics = %s, want a count above 0 for the outcome unread", text)
 	}
 }
 
-func TestSignalsMissed(t *testing.T) {
+// If a provider disables its Shared Signals stream, the node's status and metrics report that events are missed.
+func TestDisabledSignalsStreamIsReported(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
 	event := apitest.Sign(t, `{"header":{"typ":"secevent+jwt"},"sub_id":{"format":"opaque","id":"s"},"events":{`+
 		`"https://schemas.openid.net/secevent/ssf/event-type/stream-updated":{"status":"disabled"}},`+issuedAt(0)+"}")
-	if got := fromProvider(f, provider.SignalsPath, event); got != 202 {
+	if got := postAsProvider(f, provider.SignalsPath, event); got != 202 {
 		t.Fatalf("POST stream-updated = %d, want 202", got)
 	}
 
@@ -260,15 +291,18 @@ func TestSignalsMissed(t *testing.T) {
 func TestLogoutThatMatchesNothing(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, Webhook: &token.Webhook{}})
+
+	// The user's logout is older than any token can be, so only the session's counts.
 	for event, age := range map[string]time.Duration{"session": 0, "user": 1000 * time.Hour} {
 		body := fmt.Sprintf(`{%q:"canary","time":%d}`, event, apitest.Noon.Add(-age).Unix())
-		if got := fromProvider(f, provider.WebhookPath, body, "Authorization", apitest.OtherSecret); got != 204 {
-			t.Fatal(event, got)
+		if got := postAsProvider(f, provider.WebhookPath, body, "Authorization", apitest.OtherSecret); got != 204 {
+			t.Fatalf("webhook for a %s = %d, want 204", event, got)
 		}
 	}
 	if notes := f.Post("Status", `{}`).Field("notes"); !strings.Contains(notes, "1 carried out, 0 not") {
-		t.Errorf("an event that is older than all tokens: %s", notes)
+		t.Errorf("the status notes are %s, want \"1 carried out, 0 not\"", notes)
 	}
+
 	gatewayAllows(f, apitest.Sign(t, `{"sub":"canary",`+issuedAt(-time.Minute)+`}`))
 	apitest.Eventually(t, "the first token shows that tokens name no session", func() bool {
 		notes := f.Post("Status", `{}`).Field("notes")
@@ -276,7 +310,7 @@ func TestLogoutThatMatchesNothing(t *testing.T) {
 	})
 }
 
-// A node whose provider has never answered is not ready. Its revocations, which replicas need, are served anyway.
+// A node that has no issuer's keys fails its readiness probe, but still accepts revocations.
 func TestNotReadyWithoutKeys(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { // nothing is fetched: the verifier does not run
@@ -284,9 +318,11 @@ func TestNotReadyWithoutKeys(t *testing.T) {
 	})
 	res := f.ServeFrom("GET", apitest.LocalAddr, "localhost", "/readyz", "")
 	if res.Code != http.StatusServiceUnavailable || !strings.Contains(res.Body.String(), "no issuer has keys") {
-		t.Errorf("%d %s", res.Code, res.Body)
+		t.Errorf("GET /readyz = %d %s, want 503 and \"no issuer has keys\"", res.Code, res.Body)
 	}
-	if r := f.Post("Revoke", `{"who":{"user":"canary"}}`); r.Field("outcome") != "OUTCOME_REVOKED" || len(f.Node.Ready()) > 0 {
-		t.Error(r, f.Node.Ready())
+
+	if r := f.Post("Revoke", `{"who":{"user":"canary"}}`); r.Field("outcome") != "OUTCOME_REVOKED" ||
+		len(f.Node.Ready()) > 0 {
+		t.Errorf("Revoke = %v and Node.Ready() = %v, want OUTCOME_REVOKED and no reasons", r, f.Node.Ready())
 	}
 }

@@ -18,8 +18,9 @@ import (
 
 const resetPassword = "ACTION USER users/u/reset-password"
 
-// save saves an event of the user u, given as "TYPE session client", and optionally the type of its refresh token.
-func (w *watcher) save(at int64, event string) {
+// addUserEvent saves an event of the user u, given as "TYPE session client", and optionally the type of its refresh
+// token.
+func (w *watcher) addUserEvent(at int64, event string) {
 	words := append(strings.Fields(event), "")
 	details := fmt.Sprintf(`"refresh_token_type":%q`, words[3])
 	if words[0] == "REVOKE_GRANT" {
@@ -41,6 +42,7 @@ func (w *watcher) conditions() (names string) {
 	return names
 }
 
+// An event about a user or a grant also revokes the sessions that Keycloak ends with it, as found in the saved logins.
 func TestEventEndsSessions(t *testing.T) {
 	t.Parallel()
 	const (
@@ -49,6 +51,8 @@ func TestEventEndsSessions(t *testing.T) {
 		user, session    = "user:u; ", "session:s; "
 		web, api         = "session:s client:web; ", "session:s client:api; "
 	)
+
+	// before lists the user's earlier events, each as "TYPE session client [refresh token type]".
 	for _, c := range []struct{ before, event, want string }{
 		{"LOGIN s web, CODE_TO_TOKEN s web, LOGIN t app", deleted, user + session + "session:t; "},
 		{"IMPERSONATE s account", deleted, user + session},
@@ -72,24 +76,26 @@ func TestEventEndsSessions(t *testing.T) {
 	} {
 		w := newWatcher(t, "right")
 		for event := range strings.SplitSeq(c.before, ", ") {
-			w.save(w.now, event)
-			_, _ = w.step(t, time.Minute)
+			w.addUserEvent(w.now, event)
+			_, _ = w.pollAfter(t, time.Minute)
 		}
+
 		if strings.Contains(c.event, "/") {
-			w.change(w.now, c.event, "")
+			w.addAdminEvent(w.now, c.event, "")
 		} else {
-			w.save(w.now, c.event)
+			w.addUserEvent(w.now, c.event)
 		}
-		if list, err := w.step(t, pollInterval); describeTargets(list) != c.want || err != nil {
+		if list, err := w.pollAfter(t, pollInterval); describeTargets(list) != c.want || err != nil {
 			t.Errorf("%s, then %s: %q, %v, want %q", c.before, c.event, describeTargets(list), err, c.want)
 		}
 	}
 }
 
-// A poll may come between a new password and its login. A disabled user does not have to wait.
+// A password reset is postponed until its second is over, so that a login in that second can be exempted. A user's
+// deletion is applied at once.
 func TestEventWaitsForItsSecond(t *testing.T) {
 	t.Parallel()
-	for _, ahead := range []int64{0, 30_000} { // Keycloak's clock
+	for _, ahead := range []int64{0, 30_000} { // how many milliseconds Keycloak's clock is ahead
 		w := newWatcher(t, "right")
 		var list []target
 		poll := func() {
@@ -97,53 +103,61 @@ func TestEventWaitsForItsSecond(t *testing.T) {
 			w.r.apply(t.Context(), func(more []target, _ error) bool { list = append(list, more...); return true })
 			w.now += pauseAfterPostponing.Milliseconds()
 		}
-		w.change(w.now+ahead, resetPassword, "")
-		w.change(w.now+ahead, "DELETE USER users/other", "")
+
+		w.addAdminEvent(w.now+ahead, resetPassword, "")
+		w.addAdminEvent(w.now+ahead, "DELETE USER users/other", "")
 		poll()
 		if describeTargets(list) != "user:other; " {
-			t.Errorf("the first poll ends %q", describeTargets(list))
+			t.Errorf("the first poll revokes %q, want only the deleted user", describeTargets(list))
 		}
 
-		w.save(w.now+ahead, "LOGIN new web")
+		// The user logs in with the new password, within the same second.
+		w.addUserEvent(w.now+ahead, "LOGIN new web")
 		for range maxPostponements {
 			poll()
 		}
 		if len(list) != 3 || list[2].exemptSessions != [revocation.MaxKeeps]string{"new"} || w.r.hasPostponed {
-			t.Errorf("%d ms ahead: %+v", ahead, list)
+			t.Errorf("%d ms ahead: the polls revoke %+v, want 3 targets, the last exempting \"new\"", ahead, list)
 		}
 	}
 }
 
-// Sessions go on after a new password, so a wrong clock must not revoke their later tokens.
+// A session that was found in the saved logins may go on after a password reset. So it gets a cutoff and is not revoked
+// entirely, even if Keycloak's clock is far ahead.
 func TestInferredSessionGetsCutoff(t *testing.T) {
 	t.Parallel()
 	_, policy := verifier(t, issuer("https://id.example"))
 	e := &realmEvent{Time: noon.Add(time.Hour).UnixMilli()}
 	l, err := (&session{id: "s"}).target(e, "").logout("https://id.example", policy, noon.UnixMilli())
 	if err != nil || !l.ClockAhead || l.Requests[0].IssuedBefore == 0 {
-		t.Errorf("%+v, %v", l, err)
+		t.Errorf("logout = %+v, %v, want a cutoff and ClockAhead", l, err)
 	}
 }
 
+// If lookups of logins time out, the deleted users are still revoked, and only the first event waits for its lookup and
+// one retry.
 func TestUserIsRevokedWhileLookupsHang(t *testing.T) {
 	t.Parallel()
 	w := newWatcher(t, "right")
 	w.lookupErr = context.DeadlineExceeded
 	for n := range 10 {
-		w.change(w.now, fmt.Sprint("DELETE USER users/", n), "")
+		w.addAdminEvent(w.now, fmt.Sprint("DELETE USER users/", n), "")
 	}
-	if list, err := w.step(t, pollInterval); len(list) != 10 || !errors.Is(err, errLookup) || w.lookups != 2 {
-		t.Errorf("%q, %v after %d lookups", describeTargets(list), err, w.lookups)
+
+	if list, err := w.pollAfter(t, pollInterval); len(list) != 10 || !errors.Is(err, errLookup) || w.lookups != 2 {
+		t.Errorf("the poll revokes %q, %v after %d lookups; want 10 users, errLookup after 2",
+			describeTargets(list), err, w.lookups)
 	}
 }
 
+// The tokens that events name directly are revoked before the first lookup of logins.
 func TestNamedTokensDoNotWaitForLookups(t *testing.T) {
 	t.Parallel()
 	w := newWatcher(t, "right")
 	at := w.now + 300
-	w.change(at, resetPassword, "")
-	w.change(at-1, "DELETE USER users/other", "")
-	w.save(at-2, "REVOKE_GRANT s web Refresh")
+	w.addAdminEvent(at, resetPassword, "")
+	w.addAdminEvent(at-1, "DELETE USER users/other", "")
+	w.addUserEvent(at-2, "REVOKE_GRANT s web Refresh")
 
 	var ahead []target
 	w.r.revokeEarly = func(list []target) {
@@ -154,63 +168,70 @@ func TestNamedTokensDoNotWaitForLookups(t *testing.T) {
 	want := []target{
 		{until: w.now - 1, user: "u"}, {until: at - 1, user: "other"}, {until: at - 2, session: "s", client: "web"},
 	}
-	if _, err := w.step(t, pollInterval); !slices.Equal(ahead, want) || err != nil {
-		t.Errorf("before the first lookup: %+v, %v", ahead, err)
+	if _, err := w.pollAfter(t, pollInterval); !slices.Equal(ahead, want) || err != nil {
+		t.Errorf("revoked before the first lookup: %+v, %v, want %+v", ahead, err, want)
 	}
 }
 
-// The event for an access token names the clients that have exchanged it, and no session.
+// Revoking an access token removes the clients that have exchanged it from the user's online sessions, although the
+// event names no session.
 func TestRevokedAccessTokenDetachesClients(t *testing.T) {
 	t.Parallel()
 	w := newWatcher(t, "right")
 	for n, event := range []string{"LOGIN s web", "TOKEN_EXCHANGE s api Refresh", "LOGIN t api Offline"} {
-		w.save(w.now-9+int64(n), event)
+		w.addUserEvent(w.now-9+int64(n), event)
 	}
 	w.add(fmt.Sprintf(`{"time":%d,"type":"REVOKE_GRANT","userId":"u",
 		"details":{"token_id":"j","token_exchange_revoked_clients":"api"}}`, w.now))
-	if list, _ := w.step(t, pollInterval); strings.Contains(describeTargets(list), "session:t; ") {
-		t.Errorf("the offline session ends: %s", describeTargets(list))
+	if list, _ := w.pollAfter(t, pollInterval); strings.Contains(describeTargets(list), "session:t; ") {
+		t.Errorf("the poll revokes %q, want the offline session t kept", describeTargets(list))
 	}
 
-	w.save(w.now, "REVOKE_GRANT s web Refresh")
-	if list, _ := w.step(t, pollInterval); !strings.Contains(describeTargets(list), "session:s; ") {
-		t.Errorf("the session outlives its last client: %s", describeTargets(list))
+	// The client web is now the last one in session s, so the session ends with its refresh token.
+	w.addUserEvent(w.now, "REVOKE_GRANT s web Refresh")
+	if list, _ := w.pollAfter(t, pollInterval); !strings.Contains(describeTargets(list), "session:s; ") {
+		t.Errorf("the poll revokes %q, want the whole session s", describeTargets(list))
 	}
 }
 
+// Slow lookups for a backlog are interrupted after one poll interval, so that a new event does not wait for all of
+// them.
 func TestNewEventOvertakesSlowLookups(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newWatcher(t, "right")
 		w.lookupTime = pollInterval * 2 / 3
 		for n := range int64(5) {
-			w.change(w.now-n, fmt.Sprint("DELETE USER users/", n), "")
+			w.addAdminEvent(w.now-n, fmt.Sprint("DELETE USER users/", n), "")
 		}
 		_ = w.r.poll(t.Context(), w.now, w.lifetime)
 		more := w.r.apply(t.Context(), func([]target, error) bool { return true })
 
-		w.change(w.now+1, "DELETE USER users/new", "")
+		w.addAdminEvent(w.now+1, "DELETE USER users/new", "")
 		waited := 0
 		w.r.revokeEarly = func([]target) { waited = w.lookups }
-		list, err := w.step(t, pollInterval)
+		list, err := w.pollAfter(t, pollInterval)
 		if !more || waited != 2 || len(list) != 4 || err != nil {
-			t.Errorf("more: %t; the new event waited for %d lookups; %q, %v", more, waited, describeTargets(list), err)
+			t.Errorf("more: %t, the new event waited for %d lookups, targets %q, %v; want true, 2, 4 targets",
+				more, waited, describeTargets(list), err)
 		}
 	})
 }
 
-func TestSavedLoginsDoNotSuffice(t *testing.T) {
+// The node reports logins_unsaved if some sessions of a deleted user may be missing from Keycloak's saved logins.
+func TestIncompleteSavedLoginsAreReported(t *testing.T) {
 	t.Parallel()
 	many := func(kind string) func(*watcher) {
 		return func(w *watcher) {
 			for n := range int64(3 * maxLookupEvents) {
-				w.save(w.now-n, fmt.Sprint(kind, " s", n, " web"))
+				w.addUserEvent(w.now-n, fmt.Sprint(kind, " s", n, " web"))
 			}
 		}
 	}
 	keep := func(days int) func(*watcher) {
 		return func(w *watcher) { w.settings["eventsExpiration"] = days * 86400 }
 	}
+
 	for _, c := range []struct {
 		name   string
 		before func(*watcher)
@@ -218,61 +239,66 @@ func TestSavedLoginsDoNotSuffice(t *testing.T) {
 	}{
 		{"events outlast sessions", keep(30), ""},
 		{"a stranger guesses passwords", many("LOGIN_ERROR"), ""},
-		{"a new user", func(w *watcher) { w.user = nil; w.change(w.now-1, "CREATE USER users/u", "") }, ""},
+		{"a new user", func(w *watcher) { w.user = nil; w.addAdminEvent(w.now-1, "CREATE USER users/u", "") }, ""},
 		{"sessions outlast events", keep(29), "logins_unsaved"},
 		{"thousands of logins", many("LOGIN"), "logins_unsaved"},
 		{"no login", func(w *watcher) { w.user = nil }, "logins_unsaved"},
 	} {
 		for _, end := range []string{"expiry", "not-before"} {
 			w := newWatcher(t, "right")
-			w.save(w.now-time.Hour.Milliseconds(), "LOGIN s web")
+			w.addUserEvent(w.now-time.Hour.Milliseconds(), "LOGIN s web")
 			c.before(w)
-			w.change(w.now, "DELETE USER users/u", "")
-			_, err := w.step(t, pollInterval)
-			if got := w.conditions(); got != c.want || err != nil || w.lookups != 1 || w.served > maxLookupEvents+1 {
-				t.Errorf("%s: %q, %v, after %d events in %d lookups", c.name, got, err, w.served, w.lookups)
+			w.addAdminEvent(w.now, "DELETE USER users/u", "")
+			_, err := w.pollAfter(t, pollInterval)
+			if got := w.conditions(); got != c.want || err != nil || w.lookups != 1 ||
+				w.eventsServed > maxLookupEvents+1 {
+				t.Errorf("%s: conditions %q, %v, after %d events in %d lookups; want %q after one limited lookup",
+					c.name, got, err, w.eventsServed, w.lookups, c.want)
 			}
 
+			// The warning ends when all tokens from before the event have expired or are revoked.
 			if end == "expiry" {
 				w.lifetime = time.Second
 			} else {
-				w.change(w.now, "ACTION REALM logout-all", "")
+				w.addAdminEvent(w.now, "ACTION REALM logout-all", "")
 			}
-			if _, err := w.step(t, pollInterval); err != nil || w.conditions() != "" {
-				t.Errorf("%s, after %s: %q, %v", c.name, end, w.conditions(), err)
+			if _, err := w.pollAfter(t, pollInterval); err != nil || w.conditions() != "" {
+				t.Errorf("%s, after %s: conditions %q, %v, want none", c.name, end, w.conditions(), err)
 			}
 		}
 	}
 }
 
-// A realm can list a type that its Keycloak lacks.
-func TestLackingTypeDoesNotStopPolling(t *testing.T) {
+// Polling goes on if Keycloak fails every query for one event type, even if the realm's settings list that type.
+func TestUnsupportedEventTypeDoesNotStopPolling(t *testing.T) {
 	t.Parallel()
 	for lacks, want := range map[string]string{sessionDeleted: "old_keycloak", newerEventTypes[0]: ""} {
 		w := newWatcher(t, "right")
-		w.lacks = lacks
+		w.unsupportedType = lacks
 		all := w.settings["enabledEventTypes"].([]string)
 		listed := slices.DeleteFunc(slices.Clone(all), func(name string) bool { return name == lacks && want != "" })
 		for _, types := range [][]string{listed, all} {
 			w.settings["enabledEventTypes"] = types
-			w.save(w.now, "LOGIN s web")
-			w.save(w.now+1, "REVOKE_GRANT s web Refresh")
-			if list, err := w.step(t, pollInterval); len(list) != 2 || err != nil || w.conditions() != want {
-				t.Errorf("without %s: %q, %v, %q", lacks, describeTargets(list), err, w.conditions())
+			w.addUserEvent(w.now, "LOGIN s web")
+			w.addUserEvent(w.now+1, "REVOKE_GRANT s web Refresh")
+			if list, err := w.pollAfter(t, pollInterval); len(list) != 2 || err != nil || w.conditions() != want {
+				t.Errorf("without %s: the poll revokes %q, %v, conditions %q; want 2 targets and %q",
+					lacks, describeTargets(list), err, w.conditions(), want)
 			}
 		}
 
-		// The refusal may have been a fault, behind which events were saved.
-		w.save(w.now, lacks+" hidden web")
-		w.save(w.now+1, "LOGOUT later web")
+		// If queries for the type work again later, its events from the meantime are read.
+		w.addUserEvent(w.now, lacks+" hidden web")
+		w.addUserEvent(w.now+1, "LOGOUT later web")
 		for range 3 {
-			_, _ = w.step(t, maxEventDelay)
+			_, _ = w.pollAfter(t, maxEventDelay)
 		}
-		w.lacks = ""
-		list, err := w.step(t, maxEventDelay)
+		w.unsupportedType = ""
+		list, err := w.pollAfter(t, maxEventDelay)
 		if !slices.ContainsFunc(list, func(t target) bool { return t.session == "hidden" || t.user == "u" }) ||
 			err != nil || w.conditions() != "" {
-			t.Errorf("with %s: %q, %v, %q", lacks, describeTargets(list), err, w.conditions())
+			t.Errorf("with %s: the poll revokes %q, %v, conditions %q; want the skipped event and no condition",
+				lacks, describeTargets(list), err, w.conditions())
 		}
 	}
 }
@@ -281,9 +307,9 @@ func TestLackingTypeDoesNotStopPolling(t *testing.T) {
 func TestEarlierSessionsDoNotWaitForTheSecond(t *testing.T) {
 	t.Parallel()
 	w := newWatcher(t, "right")
-	w.save(w.now+100, "LOGIN before web")
-	w.change(w.now+200, resetPassword, "")
-	w.save(w.now+300, "LOGIN after web")
+	w.addUserEvent(w.now+100, "LOGIN before web")
+	w.addAdminEvent(w.now+200, resetPassword, "")
+	w.addUserEvent(w.now+300, "LOGIN after web")
 
 	var ahead []target
 	w.r.revokeEarly = func(list []target) { ahead = append(ahead, list...) }

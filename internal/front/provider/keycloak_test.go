@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-func TestActions(t *testing.T) {
+// A pushed LOGOUT or PUSH_NOT_BEFORE action revokes its client's tokens or its sessions. Other messages are refused.
+func TestKeycloakActionLogout(t *testing.T) {
 	v, policy := verifier(t, issuer("https://id.example/realms/shop"))
 	start := fmt.Sprintf(`{"id":"1","expiration":%d,"resource":"shop",`, noon.Unix()+30)
 	for rest, want := range map[string]string{
@@ -22,10 +23,12 @@ func TestActions(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		report.Issuer = "https://id.example" // which describe leaves out
+
+		report.Issuer = "https://id.example" // describeLogout omits this issuer
 		l, err := keycloakActionLogout(report, policy, noon.UnixMilli())
-		if got := describe(t, l, err); got != want && (err == nil || want == "" || !strings.HasPrefix(got, want)) {
-			t.Errorf("%s: %q, want %q", rest, got, want)
+		if got := describeLogout(t, l, err); got != want &&
+			(err == nil || want == "" || !strings.HasPrefix(got, want)) {
+			t.Errorf("keycloakActionLogout(%s) = %q, want %q", rest, got, want)
 		}
 	}
 }

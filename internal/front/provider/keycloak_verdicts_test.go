@@ -13,7 +13,8 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// The user logs in just before an event and just after it, within one second, at clients with each form of sub.
+// A user logs in just before and just after an event, within one second. The first login is revoked, whatever its sub.
+// The second stays active, unless the user was disabled or deleted.
 func TestVerdictsAfterEventOfUser(t *testing.T) {
 	t.Parallel()
 	second := apitest.Noon.Add(-time.Minute).Unix()
@@ -36,7 +37,7 @@ func TestVerdictsAfterEventOfUser(t *testing.T) {
 				claims := fmt.Sprintf(`{"iss":%q,"azp":"web","sub":%s,"sid":%q,"iat":%d}`, issuer, sub, sid, iat)
 				got := f.Post("Check", `{"token":"`+apitest.Sign(t, claims)+`"}`).Field("verdict")
 				if got != "VERDICT_"+verdict {
-					t.Errorf("%s: %s, want %s", claims, got, verdict)
+					t.Errorf("Check(%s) = %s, want %s", claims, got, verdict)
 				}
 			}
 			for _, sub := range []string{`"u"`, `"pairwise"`, `null`} {

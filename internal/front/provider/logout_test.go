@@ -19,7 +19,7 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// What a provider says has ended is refused, here and wherever its records go. The same token again changes nothing.
+// A logout token revokes its session or its user, and is audited and counted. Sending it again changes nothing.
 func TestBackchannelLogout(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) {
@@ -27,36 +27,48 @@ func TestBackchannelLogout(t *testing.T) {
 	})
 	verdict := func(raw string) string {
 		t.Helper()
-		w := f.ServeFrom("POST", apitest.LocalAddr, "localhost", apitest.CheckPath, `{"token":"`+raw+`"}`, "Authorization", "Bearer "+apitest.TokenOf("reader"))
+		w := f.ServeFrom("POST", apitest.LocalAddr, "localhost", apitest.CheckPath, `{"token":"`+raw+`"}`,
+			"Authorization", "Bearer "+apitest.TokenOf("reader"))
 		_, text, _ := strings.Cut(w.Body.String(), "VERDICT_")
 		text, _, _ = strings.Cut(text, `"`)
 		return text
 	}
+
+	// Ann has two sessions when the logout tokens are made, and starts a third one afterwards.
 	old := f.Mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-1"})
 	phone := f.Mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-2"})
 	if verdict(old) != "ACTIVE" || verdict(phone) != "ACTIVE" {
-		t.Fatal("tokens are not active")
+		t.Fatalf("the verdicts before any logout are %s and %s, want ACTIVE", verdict(old), verdict(phone))
 	}
 	one := f.LogoutToken(devissuer.Params{Sub: "canary-ann", Sid: "canary-1"})
 	all := f.LogoutToken(devissuer.Params{Sub: "canary-ann"})
 	f.Advance(2 * time.Second)
 	later := f.Mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-3"})
+
 	for _, c := range []struct {
 		name, token      string
 		status           int
-		old, phone, line string
+		old, phone, line string // the verdicts of the two sessions afterwards, and the new audit line
 	}{
 		{"no token", "a.b.c", 400, "ACTIVE", "ACTIVE", ""},
 		{"an access token", old, 400, "ACTIVE", "ACTIVE", ""},
-		{"a session", one, 200, "REVOKED", "ACTIVE", "/logout/backchannel|revoked|session|issued_before|[iss sid]|iat|logout||||"},
+		{
+			"a session", one, 200, "REVOKED", "ACTIVE",
+			"/logout/backchannel|revoked|session|issued_before|[iss sid]|iat|logout||||",
+		},
 		{"the same again", one, 200, "REVOKED", "ACTIVE", ""},
-		{"a user", all, 200, "REVOKED", "REVOKED", "/logout/backchannel|revoked|subject|issued_before|[iss sub]|iat|logout||||"},
+		{
+			"a user", all, 200, "REVOKED", "REVOKED",
+			"/logout/backchannel|revoked|subject|issued_before|[iss sub]|iat|logout||||",
+		},
 		{"the same again, after the next login", all, 200, "REVOKED", "REVOKED", ""},
 	} {
 		before, _ := f.AuditLines()
 		res, text := f.SendForm(provider.BackchannelPath, url.Values{"logout_token": {c.token}})
-		if res.StatusCode != c.status || res.Header.Get("Cache-Control") != "no-store" || verdict(old) != c.old || verdict(phone) != c.phone || verdict(later) != "ACTIVE" {
-			t.Errorf("%s: %s %s; %s, %s, %s", c.name, res.Status, text, verdict(old), verdict(phone), verdict(later))
+		if res.StatusCode != c.status || res.Header.Get("Cache-Control") != "no-store" || verdict(old) != c.old ||
+			verdict(phone) != c.phone || verdict(later) != "ACTIVE" {
+			t.Errorf("%s: POST = %s %s, verdicts %s, %s, %s; want %d with no-store, and %s, %s, ACTIVE",
+				c.name, res.Status, text, verdict(old), verdict(phone), verdict(later), c.status, c.old, c.phone)
 		}
 		f.NoSecrets("an answer", text)
 		lines, _ := f.AuditLines()
@@ -64,53 +76,61 @@ func TestBackchannelLogout(t *testing.T) {
 			t.Errorf("%s: the audit has %q, want %q", c.name, got, c.line)
 		}
 	}
+
 	for _, l := range f.AuditOf("write") {
 		if l["who"] != "issuer:"+devissuer.Name || l["from"] != "203.0.113.9:443" {
-			t.Errorf("the source is not in the audit: %v", l)
+			t.Errorf("the audited write is %v, want the provider's issuer and address", l)
 		}
 	}
 	if text := f.ServeFrom("GET", apitest.LocalAddr, "localhost", "/metrics", "", "Authorization", "Bearer "+apitest.TokenOf("reader")).Body.String(); !strings.Contains(text, `revokd_api_requests_total{code="ok",method="/logout/backchannel"} 4`) ||
 		!strings.Contains(text, `revokd_provider_logouts_total{outcome="refused"} 2`) {
-		t.Error("logouts are not counted")
+		t.Errorf("GET /metrics = %s, want 4 successful requests and 2 refused logouts", text)
 	}
+
 	if w := f.ServeFrom("GET", apitest.LocalAddr, "localhost", provider.BackchannelPath, ""); w.Code != 405 {
-		t.Errorf("GET: %d", w.Code)
+		t.Errorf("GET %s = %d, want 405", provider.BackchannelPath, w.Code)
 	}
 	if res, _ := f.SendForm(provider.BackchannelPath, url.Values{"logout_token": {strings.Repeat("a", server.MaxForm)}}); res.StatusCode != 400 {
-		t.Errorf("a form without end: %s", res.Status)
+		t.Errorf("POST of an oversized form = %s, want 400", res.Status)
 	}
 }
 
-// A node that cannot write says so in a way that makes providers try again, and then the same token will do.
-func TestLogoutLater(t *testing.T) {
+// A node that cannot write answers 503, so that the provider retries. The same logout token then succeeds.
+func TestLogoutCanBeRetriedAfterDiskFailure(t *testing.T) {
 	t.Parallel()
 	disk := &apitest.FaultyFS{FS: journal.OS()}
 	f := apitest.Start(t, func(c *apitest.Setup) {
 		c.Node.Durability, c.Node.Dir, c.Node.FS = node.DurabilityDisk, t.TempDir(), disk
 	})
 	form := url.Values{"logout_token": {f.LogoutToken(devissuer.Params{Sub: "canary"})}}
+
 	disk.On.Store(true)
-	if res, _ := f.SendForm(provider.BackchannelPath, form); res.StatusCode != 503 || res.Header.Get("Retry-After") == "" {
-		t.Errorf("with a full disk: %s %v", res.Status, res.Header)
+	if res, _ := f.SendForm(provider.BackchannelPath, form); res.StatusCode != 503 ||
+		res.Header.Get("Retry-After") == "" {
+		t.Errorf("logout with a full disk = %s %v, want 503 with Retry-After", res.Status, res.Header)
 	}
+
 	disk.On.Store(false)
 	apitest.Eventually(t, "the same token is taken", func() bool {
 		res, _ := f.SendForm(provider.BackchannelPath, form)
 		return res.StatusCode == 200
 	})
-	if r := f.Post("Check", `{"token":"`+f.Mint(devissuer.Params{Sub: "canary"})+`"}`); r.Field("verdict") != "VERDICT_REVOKED" { // of the same second
-		t.Error(r.Field("verdict"))
+	sameSecond := f.Mint(devissuer.Params{Sub: "canary"})
+	if r := f.Post("Check", `{"token":"`+sameSecond+`"}`); r.Field("verdict") != "VERDICT_REVOKED" {
+		t.Errorf("Check after the retry = %s, want VERDICT_REVOKED", r.Field("verdict"))
 	}
 }
 
-// A logout that can end nothing is no silent success: the status says so, and what helps. With the setting it ends what the user has, unless it does not name him,
-// as those of Ory Hydra.
+// If access tokens have no session id, a session's logout fails and the status gives advice. With "logout": "user" it
+// revokes the user instead, unless the logout token has no sub, like those of Ory Hydra.
 func TestLogoutOfUnnamedSession(t *testing.T) {
 	t.Parallel()
 	const setting = `"logout": "user"`
 	for _, c := range []struct {
-		user             bool
-		sub, want, helps string
+		user  bool   // the issuer has the setting
+		sub   string // in the logout token
+		want  string // the kinds of the status notes, and the access token's verdict
+		helps string // the advice in the status; empty if the logout succeeds
 	}{
 		{false, "canary-ann", "unnamed_sessions provider_logouts_refused logouts VERDICT_ACTIVE", setting},
 		{true, "canary-ann", "logouts VERDICT_REVOKED", ""},
@@ -119,23 +139,27 @@ func TestLogoutOfUnnamedSession(t *testing.T) {
 		f := apitest.Start(t, func(s *apitest.Setup) { s.Issuer = func(i *token.Issuer) { i.LogoutUser = c.user } })
 		raw := f.Mint(devissuer.Params{Sub: "canary-ann"})
 		if r := f.Post("Check", `{"token":"`+raw+`"}`); r.Field("verdict") != "VERDICT_ACTIVE" {
-			t.Fatal(r)
+			t.Fatalf("Check before the logout = %v, want VERDICT_ACTIVE", r)
 		}
+
 		if res, text := f.SendForm(provider.BackchannelPath, url.Values{"logout_token": {f.LogoutToken(devissuer.Params{Sub: c.sub, Sid: "canary-1"})}}); (res.StatusCode == 200) != (c.helps == "") {
-			t.Fatal(res.Status, text)
+			t.Fatalf("logout = %s %s, want success: %t", res.Status, text, c.helps == "")
 		}
+
 		kinds, said := "", ""
 		for _, n := range f.Post("Status", `{}`).Message.(*revokdv1.StatusResponse).GetNotes() {
 			kinds, said = kinds+n.GetKind()+" ", said+n.GetMessage()
 		}
 		verdict := f.Post("Check", `{"token":"`+raw+`"}`).Field("verdict")
-		if kinds+verdict != c.want || !strings.Contains(said, c.helps) || strings.Contains(said, setting) != (c.helps == setting) {
-			t.Errorf("%+v: %s%s, %s", c, kinds, verdict, said)
+		if kinds+verdict != c.want || !strings.Contains(said, c.helps) ||
+			strings.Contains(said, setting) != (c.helps == setting) {
+			t.Errorf("notes and verdict are %q with the text %q, want %q with the advice %q",
+				kinds+verdict, said, c.want, c.helps)
 		}
 	}
 }
 
-// Whoever receives a logout token himself can hand it on.
+// An application that receives a logout token can pass it to Revoke, but not with options that change its meaning.
 func TestRevokeByLogoutToken(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -156,12 +180,12 @@ func TestRevokeByLogoutToken(t *testing.T) {
 			got = r.Field("outcome") + r.Field("verdict")
 		}
 		if got != c.want {
-			t.Errorf("%s %.60s: %s %s, want %s", c.method, c.body, got, r.Text, c.want)
+			t.Errorf("%s(%.60s) = %s (message %q), want %s", c.method, c.body, got, r.Text, c.want)
 		}
 	}
 }
 
-// Okta names a user by his e-mail address. Tokens that have it are refused then; if none has, Okta is told so.
+// A Universal Logout by email address revokes the tokens with that email claim. If tokens have none, it gets 422.
 func TestUniversalLogout(t *testing.T) {
 	t.Parallel()
 	const address = "https://shop.example/global-token-revocation"
@@ -171,33 +195,37 @@ func TestUniversalLogout(t *testing.T) {
 	}
 	for _, claim := range []string{"email", "name"} {
 		f := apitest.Start(t, func(c *apitest.Setup) {
-			c.Tokens.Issuers = []token.Issuer{{Name: apitest.AppIssuer, SecretFiles: []string{secret}, LogoutAddress: address}}
+			c.Tokens.Issuers = []token.Issuer{
+				{Name: apitest.AppIssuer, SecretFiles: []string{secret}, LogoutAddress: address},
+			}
 		})
 		raw := apitest.Sign(t, `{"sub":"canary-1","`+claim+`":"canary@shop.example"}`)
 		if r := f.Post("Check", `{"token":"`+raw+`"}`); r.Field("verdict") != "VERDICT_ACTIVE" {
-			t.Fatal(r)
+			t.Fatalf("Check before the logout = %v, want VERDICT_ACTIVE", r)
 		}
+
 		bearer := "Bearer " + apitest.Sign(t, fmt.Sprintf(`{"header":{"typ":"global-token-revocation+jwt"},"sub":"client","aud":%q,"iat":%d}`, address, apitest.Noon.Unix()))
 		body := `{"sub_id":{"format":"email","email":"canary@shop.example"}}`
 		want, verdict := 204, "VERDICT_REVOKED"
 		if claim != "email" {
 			want, verdict = 422, "VERDICT_ACTIVE"
 		}
-		for range 2 { // the same again changes nothing
+		for range 2 { // a repeated request gets the same response
 			if w := f.ServeFrom("POST", "203.0.113.9:443", "shop.example", provider.UniversalPath, body, "Authorization", bearer); w.Code != want {
-				t.Errorf("%s: %d %s", claim, w.Code, w.Body)
+				t.Errorf("address in the claim %s: logout = %d %s, want %d", claim, w.Code, w.Body, want)
 			}
 		}
+
 		if got := f.Post("Check", `{"token":"`+raw+`"}`).Field("verdict"); got != verdict {
-			t.Errorf("%s: %s, want %s", claim, got, verdict)
+			t.Errorf("address in the claim %s: Check = %s, want %s", claim, got, verdict)
 		}
 		if w := f.ServeFrom("POST", "203.0.113.9:443", "shop.example", provider.UniversalPath, body); w.Code != 401 {
-			t.Errorf("without a token: %d", w.Code)
+			t.Errorf("logout without a bearer token = %d, want 401", w.Code)
 		}
 	}
 }
 
-// An event that is pushed ends the tokens of its user; one that is no reason to log him out is taken, and changes nothing.
+// A pushed account-disabled event revokes its user's tokens. An account-enabled event is accepted, and revokes nothing.
 func TestSharedSignals(t *testing.T) {
 	t.Parallel()
 	secret := filepath.Join(t.TempDir(), "secret.txt")
@@ -208,21 +236,30 @@ func TestSharedSignals(t *testing.T) {
 		c.Tokens.Issuers = []token.Issuer{{Name: apitest.AppIssuer, SecretFiles: []string{secret}}}
 	})
 	raw := apitest.Sign(t, `{"sub":"canary-1"}`)
+
 	for _, c := range []struct{ event, verdict string }{
-		{"risc/event-type/account-enabled", "VERDICT_ACTIVE"}, {"risc/event-type/account-disabled", "VERDICT_REVOKED"}, {"risc/event-type/account-disabled", "VERDICT_REVOKED"},
+		{
+			"risc/event-type/account-enabled", "VERDICT_ACTIVE",
+		},
+		{"risc/event-type/account-disabled", "VERDICT_REVOKED"},
+		{"risc/event-type/account-disabled", "VERDICT_REVOKED"},
 	} {
 		event := apitest.Sign(t, fmt.Sprintf(`{"header":{"typ":"secevent+jwt"},"exp":null,"iat":%d,"sub_id":{"format":"iss_sub","iss":%q,"sub":"canary-1"},"events":{"https://schemas.openid.net/secevent/%s":{}}}`, apitest.Noon.Unix(), apitest.AppIssuer, c.event))
-		w := f.ServeFrom("POST", "203.0.113.9:443", "shop.example", provider.SignalsPath, event, "Content-Type", "application/secevent+jwt")
+		w := f.ServeFrom("POST", "203.0.113.9:443", "shop.example", provider.SignalsPath, event, "Content-Type",
+			"application/secevent+jwt")
 		if verdict := f.Post("Check", `{"token":"`+raw+`"}`).Field("verdict"); w.Code != 202 || verdict != c.verdict {
-			t.Errorf("%s: %d %s, %s", c.event, w.Code, w.Body, verdict)
+			t.Errorf("push of %s = %d %s, then %s; want 202, then %s", c.event, w.Code, w.Body, verdict, c.verdict)
 		}
 	}
-	if lines := f.AuditOf("write"); len(lines) != 1 || lines[0]["outcome"] != "revoked" || lines[0]["who"] != "issuer:"+apitest.AppIssuer {
-		t.Errorf("the audit has %v", lines)
+
+	if lines := f.AuditOf("write"); len(lines) != 1 || lines[0]["outcome"] != "revoked" ||
+		lines[0]["who"] != "issuer:"+apitest.AppIssuer {
+		t.Errorf("the audited writes are %v, want one revocation by the issuer", lines)
 	}
 }
 
-// A node that has just started has seen few kinds of tokens. It must not drop the logouts of the others.
+// An event whose id looks unlike all tokens seen so far gets an error, but is stored anyway: a node that has just
+// started has seen few tokens.
 func TestSignalsAboutUnseenTokens(t *testing.T) {
 	t.Parallel()
 	secret := filepath.Join(t.TempDir(), "secret.txt")
@@ -237,16 +274,18 @@ func TestSignalsAboutUnseenTokens(t *testing.T) {
 		f := apitest.Start(t, func(c *apitest.Setup) {
 			c.Tokens.Issuers = []token.Issuer{{Name: apitest.AppIssuer, SecretFiles: []string{secret}}}
 		})
+		// The only token that the node has seen has ids of another format.
 		f.Post("Check", `{"token":"`+apitest.Sign(t, `{"sub":"1008","jti":"canary"}`)+`"}`)
+
 		event := apitest.Sign(t, fmt.Sprintf(`{"header":{"typ":"secevent+jwt"},"iat":%d,"exp":null,"sub_id":{"iss":%q,%s},`+
 			`"events":{"https://schemas.openid.net/secevent/caep/event-type/session-revoked":{}}}`,
 			apitest.Noon.Unix(), apitest.AppIssuer, subject))
 		if w := f.ServeFrom("POST", "203.0.113.9:443", "shop.example", provider.SignalsPath, event); w.Code != 400 ||
 			!strings.Contains(w.Body.String(), "stored anyway") {
-			t.Errorf("%s: %d %s", subject, w.Code, w.Body)
+			t.Errorf("push for %s = %d %s, want 400 and \"stored anyway\"", subject, w.Code, w.Body)
 		}
 		if got := f.Post("Check", `{"token":"`+apitest.Sign(t, claims)+`"}`).Field("verdict"); got != "VERDICT_REVOKED" {
-			t.Errorf("%s: %s", subject, got)
+			t.Errorf("Check after the push for %s = %s, want VERDICT_REVOKED", subject, got)
 		}
 	}
 }

@@ -11,8 +11,7 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// An expiry that was derived from a lowered lifetime must not end a revocation before the token that going back
-// restores.
+// A token that is revoked while the maximum token lifetime is lowered stays revoked after the lifetime is raised again.
 func TestRevokedUnderLoweredLifetime(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour

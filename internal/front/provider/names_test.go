@@ -3,6 +3,7 @@ package provider_test
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,12 +13,12 @@ import (
 )
 
 const (
-	entra1, entra2   = "https://sts.windows.net/t/", "https://login.microsoftonline.com/t/v2.0"
-	idTokens, cookie = "https://securetoken.google.com/t", "https://session.firebase.google.com/t"
+	entra1, entra2              = "https://sts.windows.net/t/", "https://login.microsoftonline.com/t/v2.0"
+	idTokenIssuer, cookieIssuer = "https://securetoken.google.com/t", "https://session.firebase.google.com/t"
 )
 
-// write sends a request, confirms it if need be, and returns the answer as text.
-func write(f *apitest.Fixture, method, fields string) string {
+// confirmedWrite sends a request, confirms it if need be, and returns the answer as text.
+func confirmedWrite(f *apitest.Fixture, method, fields string) string {
 	f.Helper()
 	f.Advance(999 * time.Millisecond) // a logout waits for the next second
 	defer f.Advance(time.Millisecond)
@@ -26,27 +27,39 @@ func write(f *apitest.Fixture, method, fields string) string {
 		r = f.Post(method, "{"+fields+`,"options":{"confirmation":"`+r.Confirm+`"}}`)
 	}
 	if r.Code != "ok" {
-		f.Fatalf("%s: %s", method, r.Text)
+		f.Fatalf("%s = %s, want ok", method, r.Text)
 	}
 	return fmt.Sprint(r.Message)
 }
 
-// A write for one name of an issuer reaches the other, and no other issuer, user or session.
-func TestSeveralNames(t *testing.T) {
+// Some providers issue tokens under two iss values. A write for one of these names also applies to the other, and to no
+// unrelated issuer.
+func TestWriteAppliesToAllNamesOfIssuer(t *testing.T) {
 	t.Parallel()
 	type entries = []token.Issuer
+	// The tokens that are checked after each write. All have the issuer's other name.
+	type login struct{ user, session string }
+	annFirst := login{"ann", "first"}
+	annSecond := login{"ann", "second"}
+	bob := login{"bob", "first"}
+	all := []login{annFirst, annSecond, bob}
+	type step struct {
+		method, fields string
+		wantRevoked    []login
+	}
+
 	for setup, c := range map[string]struct {
-		a, b, stranger string
-		entries        entries
+		name, otherName, stranger string // two names of one issuer, and an unrelated issuer
+		entries                   entries
 	}{
 		"Entra": {entra2, entra1, "https://sts.windows.net/u/", entries{
 			{Name: entra2}, {Name: "https://sts.windows.net/*/"},
 		}},
-		"Google": {"accounts.google.com", "https://accounts.google.com", cookie, entries{
-			{Name: "accounts.google.com"}, {Name: "https://accounts.google.com"}, {Name: cookie},
+		"Google": {"accounts.google.com", "https://accounts.google.com", cookieIssuer, entries{
+			{Name: "accounts.google.com"}, {Name: "https://accounts.google.com"}, {Name: cookieIssuer},
 		}},
-		"Firebase": {idTokens, cookie, idTokens + "2", entries{
-			{Name: idTokens}, {Name: cookie}, {Name: idTokens + "2"},
+		"Firebase": {idTokenIssuer, cookieIssuer, idTokenIssuer + "2", entries{
+			{Name: idTokenIssuer}, {Name: cookieIssuer}, {Name: idTokenIssuer + "2"},
 		}},
 		"pool": {"a", "b", "c", entries{
 			{Name: "a", UserPool: "shop"},
@@ -54,25 +67,26 @@ func TestSeveralNames(t *testing.T) {
 			{Name: "c", UserPool: "staff"},
 		}},
 	} {
-		// Each step is a method, its fields, and which tokens are accepted afterwards: the user's two sessions and
-		// another user, all under the other name.
-		for way, steps := range map[string][][3]string{
-			"session":       {{"Logout", `"token":"TOKEN"`, "-++"}},
-			"everywhere":    {{"Logout", `"token":"TOKEN","scope":"LOGOUT_SCOPE_EVERYWHERE"`, "--+"}},
-			"other devices": {{"Logout", `"token":"TOKEN","scope":"LOGOUT_SCOPE_OTHER_DEVICES"`, "+-+"}},
-			"by id":         {{"Revoke", `WHO,"keep":{"session":"second-9f3b7c1e58d2-ann"}`, "-++"}},
-			"token": {
-				{"Revoke", `"token":"TOKEN"`, "+++"},
-				{"Revoke", `"match":{"claims":{"iss":ISS,"jti":"in-first-9f3b7c1e58d2-ann"}}`, "-++"},
+		// In the fields, TOKEN is the token of Ann's first session, WHO is Ann, and ISS is the issuer's first name.
+		for way, steps := range map[string][]step{
+			"session": {{"Logout", `"token":"TOKEN"`, []login{annFirst}}},
+			"everywhere": {
+				{"Logout", `"token":"TOKEN","scope":"LOGOUT_SCOPE_EVERYWHERE"`, []login{annFirst, annSecond}},
 			},
-			"block": {{"Block", "WHO", "--+"}, {"Unblock", "WHO", "+++"}},
+			"other devices": {{"Logout", `"token":"TOKEN","scope":"LOGOUT_SCOPE_OTHER_DEVICES"`, []login{annSecond}}},
+			"by id":         {{"Revoke", `WHO,"keep":{"session":"second-9f3b7c1e58d2-ann"}`, []login{annFirst}}},
+			"token": {
+				{"Revoke", `"token":"TOKEN"`, nil},
+				{"Revoke", `"match":{"claims":{"iss":ISS,"jti":"in-first-9f3b7c1e58d2-ann"}}`, []login{annFirst}},
+			},
+			"block": {{"Block", "WHO", []login{annFirst, annSecond}}, {"Unblock", "WHO", nil}},
 			"threshold": {
-				{"Revoke", `WHO,"below":{"claim":"ver","value":9}`, "--+"},
-				{"Withdraw", `WHO,"below":{"claim":"ver","value":1}`, "+++"},
+				{"Revoke", `WHO,"below":{"claim":"ver","value":9}`, []login{annFirst, annSecond}},
+				{"Withdraw", `WHO,"below":{"claim":"ver","value":1}`, nil},
 			},
 			"key": {
-				{"Revoke", `"match":{"claims":{"iss":ISS,"header.kid":"k"}}`, "---"},
-				{"Withdraw", `"match":{"claims":{"iss":ISS,"header.kid":"k"}}`, "+++"},
+				{"Revoke", `"match":{"claims":{"iss":ISS,"header.kid":"k"}}`, all},
+				{"Withdraw", `"match":{"claims":{"iss":ISS,"header.kid":"k"}}`, nil},
 			},
 		} {
 			t.Run(setup+"/"+way, func(t *testing.T) {
@@ -84,19 +98,22 @@ func TestSeveralNames(t *testing.T) {
 						iss, cmp.Or(s.UserClaim, "sub"), user, s.SessionClaim, session+"-9f3b7c1e58d2-"+user,
 						issuedAt(-time.Hour)))
 				}
-				fill := strings.NewReplacer("TOKEN", sign(c.a, "ann", "first"), "ISS", `"`+c.a+`"`,
-					"WHO", `"who":{"issuer":"`+c.a+`","user":"ann"}`)
+				fill := strings.NewReplacer("TOKEN", sign(c.name, "ann", "first"), "ISS", `"`+c.name+`"`,
+					"WHO", `"who":{"issuer":"`+c.name+`","user":"ann"}`)
+
 				for _, step := range steps {
-					if answer := write(f, step[0], fill.Replace(step[1])); strings.Contains(answer, "other_issuer") {
-						t.Errorf("a careful set-up gets a note: %s", answer)
+					answer := confirmedWrite(f, step.method, fill.Replace(step.fields))
+					if strings.Contains(answer, "other_issuer") {
+						t.Errorf("%s = %s, want no other_issuer note", step.method, answer)
 					}
-					for i, who := range [][2]string{{"ann", "first"}, {"ann", "second"}, {"bob", "first"}} {
-						if got := gatewayAllows(f, sign(c.b, who[0], who[1])); got != (step[2][i] == '+') {
-							t.Errorf("after %s, %v is accepted: %t", step[0], who, got)
+					for _, l := range all {
+						want := !slices.Contains(step.wantRevoked, l)
+						if got := gatewayAllows(f, sign(c.otherName, l.user, l.session)); got != want {
+							t.Errorf("after %s, gatewayAllows(%+v) = %t, want %t", step.method, l, got, want)
 						}
 					}
 					if !gatewayAllows(f, sign(c.stranger, "ann", "first")) {
-						t.Errorf("%s has reached another issuer", step[0])
+						t.Errorf("after %s, the unrelated issuer's token is refused, want it allowed", step.method)
 					}
 				}
 			})
@@ -104,24 +121,26 @@ func TestSeveralNames(t *testing.T) {
 	}
 }
 
-// A cutoff counts for the cookies even if all ID tokens from before it have expired.
-func TestNamesWithOtherLifetimes(t *testing.T) {
+// Firebase's ID tokens and session cookies have different iss values and lifetimes. A cutoff for the ID tokens revokes
+// the cookies too, even if all ID tokens from before it have expired.
+func TestCutoffLastsForLongestLivedIssuerName(t *testing.T) {
 	t.Parallel()
-	f := apitest.WithIssuers(t, token.Issuer{Name: idTokens, MaxTokenLifetime: time.Hour},
-		token.Issuer{Name: cookie, MaxTokenLifetime: 14 * 24 * time.Hour})
-	write(f, "Revoke", fmt.Sprintf(`"who":{"issuer":%q,"user":"ann"},"issuedBefore":%q`,
-		idTokens, apitest.Noon.Add(-48*time.Hour).Format(time.RFC3339)))
-	backchannel(f, t, `"iss":"`+idTokens+`","sub":"bob"`)
+	f := apitest.WithIssuers(t, token.Issuer{Name: idTokenIssuer, MaxTokenLifetime: time.Hour},
+		token.Issuer{Name: cookieIssuer, MaxTokenLifetime: 14 * 24 * time.Hour})
+	confirmedWrite(f, "Revoke", fmt.Sprintf(`"who":{"issuer":%q,"user":"ann"},"issuedBefore":%q`,
+		idTokenIssuer, apitest.Noon.Add(-48*time.Hour).Format(time.RFC3339)))
+	sendLogoutToken(f, t, `"iss":"`+idTokenIssuer+`","sub":"bob"`)
+
 	for user, want := range map[string]bool{"ann": false, "bob": false, "cy": true} {
-		raw := apitest.Sign(t, fmt.Sprintf(`{"iss":%q,"sub":%q,%s}`, cookie, user, issuedAt(-72*time.Hour)))
+		raw := apitest.Sign(t, fmt.Sprintf(`{"iss":%q,"sub":%q,%s}`, cookieIssuer, user, issuedAt(-72*time.Hour)))
 		if gatewayAllows(f, raw) != want {
-			t.Errorf("the cookie of %s is accepted: %t", user, !want)
+			t.Errorf("gatewayAllows(cookie of %s) = %t, want %t", user, !want, want)
 		}
 	}
 }
 
-// A credential needs no issuer in its requests if there is only one, and stays within its tenant under all names.
-func TestNamesAndGrants(t *testing.T) {
+// If all issuers share one user pool, a writer need not name one. A grant's tenant limits the write under each of them.
+func TestGrantAppliesToAllNamesOfIssuer(t *testing.T) {
 	t.Parallel()
 	for grants, otherTenant := range map[string]bool{"": false, ", grants: [{iss: a, tenant_id: acme}]": true} {
 		f := apitest.Start(t, func(c *apitest.Setup) {
@@ -134,31 +153,36 @@ func TestNamesAndGrants(t *testing.T) {
 				"tokens: [{name: app, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z"+grants+"}]")
 		})
 		f.UseToken(apitest.TokenOf("writer"))
+
 		who := `"who":{"user":"ann"}`
 		if grants != "" {
 			who = `"who":{"user":"ann","tenant":"acme"}`
 		}
-		write(f, "Revoke", who)
+		confirmedWrite(f, "Revoke", who)
+
 		for firm, want := range map[string]bool{"acme": false, "other": otherTenant} {
 			r := f.Post("Check", `{"token":"`+apitest.Sign(t, `{"iss":"b","sub":"ann","firm":"`+firm+`"}`)+`"}`)
 			if r.Code != "ok" || (r.Field("verdict") == "VERDICT_ACTIVE") != want {
-				t.Errorf("%q: ann of %s: %+v", grants, firm, r)
+				t.Errorf("grants %q: Check of ann in %s = %+v, want active: %t", grants, firm, r, want)
 			}
 		}
 	}
 }
 
+// A write for a user gets an other_issuer note if it leaves out an issuer that seems to have the same users. A write
+// for one session or token does not.
 func TestOtherIssuerLeftOut(t *testing.T) {
 	t.Parallel()
 	for why, entries := range map[string][]token.Issuer{
 		"same key":             {{Name: "a"}, {Name: "b", UserPool: "shop"}},
 		"differs only in case": {{Name: "a", UserPool: "shop"}, {Name: "b", UserPool: "Shop"}},
 		"in case or spaces":    {{Name: "a", UserPool: "my shop "}, {Name: "b", UserPool: "my\u00a0shop"}},
-		"another user_claim":   {{Name: idTokens}, {Name: cookie, UserClaim: "email"}},
+		"another user_claim":   {{Name: idTokenIssuer}, {Name: cookieIssuer, UserClaim: "email"}},
 	} {
 		f := apitest.WithIssuers(t, entries...)
 		iss := entries[0].Name
 		raw := `"token":"` + apitest.Sign(t, `{"iss":"`+iss+`","sub":"ann","sid":"first-9f3b7c1e58d2-ann"}`) + `"`
+
 		for request, want := range map[[2]string]bool{
 			{"Logout", raw + `,"scope":"LOGOUT_SCOPE_EVERYWHERE"`}:    true,
 			{"Revoke", `"who":{"issuer":"` + iss + `","user":"ann"}`}: true,
@@ -166,23 +190,24 @@ func TestOtherIssuerLeftOut(t *testing.T) {
 			{"Logout", raw}: false,
 			{"Revoke", raw}: false,
 		} {
-			answer := write(f, request[0], request[1])
+			answer := confirmedWrite(f, request[0], request[1])
 			if strings.Contains(answer, "other_issuer") != want || want && !strings.Contains(answer, why) {
-				t.Errorf("%s: %s: %s", why, request[0], answer)
+				t.Errorf("%s = %s, want an other_issuer note with %q: %t", request[0], answer, why, want)
 			}
 		}
 	}
 }
 
-// Tokens that have their user in a configured claim are not taken for tokens without a user.
-func TestNamesWithRepeatedSession(t *testing.T) {
+// If users share a session id such as "web", a logout revokes only its own user, also under an issuer of the same pool
+// with another user claim.
+func TestSharedSessionIDRevokesOnlyItsUser(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: "a", UserPool: "shop"},
 		token.Issuer{Name: "b", UserPool: "shop", UserClaim: "person"})
-	write(f, "Logout", `"token":"`+apitest.Sign(t, `{"iss":"a","sub":"ann","sid":"web"}`)+`"`)
+	confirmedWrite(f, "Logout", `"token":"`+apitest.Sign(t, `{"iss":"a","sub":"ann","sid":"web"}`)+`"`)
 	for user, want := range map[string]bool{"ann": false, "bob": true} {
 		if gatewayAllows(f, apitest.Sign(t, `{"iss":"b","sid":"web","person":"`+user+`"}`)) != want {
-			t.Errorf("%s is accepted: %t", user, !want)
+			t.Errorf("gatewayAllows(token of %s) = %t, want %t", user, !want, want)
 		}
 	}
 }

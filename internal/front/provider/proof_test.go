@@ -13,13 +13,14 @@ func TestProofHeaders(t *testing.T) {
 		for _, name := range route.ProofHeaders {
 			h.Set(name, "x") // in canonical form, as net/http delivers it
 		}
+
 		seen := authHeadersOf(h)
 		if len(seen) != len(route.ProofHeaders) || seen.Get("Unlisted-Signature") != "" {
-			t.Errorf("%s: the receiver sees %v, and a sidecar forwards %q", route.Path, seen, route.ProofHeaders)
+			t.Errorf("%s: authHeadersOf = %v, want exactly %q", route.Path, seen, route.ProofHeaders)
 		}
 		for _, name := range []string{"Authorization", "Webhook-Signature", "Svix-Signature"} {
 			if !slices.Contains(route.ProofHeaders, name) {
-				t.Errorf("%s: %s is not forwarded", route.Path, name)
+				t.Errorf("%s: ProofHeaders = %q, want %s among them", route.Path, route.ProofHeaders, name)
 			}
 		}
 	}

@@ -18,20 +18,20 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// fakeRealm answers as Keycloak does.
+// fakeRealm is an [http.RoundTripper] that imitates the admin API of a Keycloak realm.
 type fakeRealm struct {
-	admin, user []fakeEvent
-	settings    map[string]any
-	clients     string // the list of clients; empty: the role view-clients is missing
-	listStatus  int    // unless 0, the status of a request for that list
-	down        bool
-	lacks       string        // a type of user events that this release does not have
-	lookupErr   error         // unless nil, the result of a query for a user's events
-	lookups     int           // such queries
-	lookupTime  time.Duration // how long each takes
-	logins      int           // only the token of the last login is valid
-	served      int           // events
-	meanwhile   func()        // is called before each page of admin events
+	admin, user     []fakeEvent
+	settings        map[string]any
+	clients         string // the list of clients as JSON; if empty, a request for it gets 403
+	listStatus      int    // if not 0, the status of a request for the list of clients
+	down            bool
+	unsupportedType string        // a type of user events that this release does not have
+	lookupErr       error         // unless nil, the result of a query for a user's events
+	lookups         int           // counts the queries for a user's events
+	lookupTime      time.Duration // how long a query for a user's events takes
+	logins          int           // counts the service account's logins; only the last one's token is valid
+	eventsServed    int           // counts the events that were returned
+	beforePage      func()        // called before each page of admin events
 }
 
 type fakeEvent struct {
@@ -54,8 +54,8 @@ func (k *fakeRealm) add(raw string) {
 	*list = slices.Insert(*list, at, e)
 }
 
-// change saves an admin event such as "DELETE USER users/u".
-func (k *fakeRealm) change(at int64, what, representation string) {
+// addAdminEvent saves an admin event such as "DELETE USER users/u".
+func (k *fakeRealm) addAdminEvent(at int64, what, representation string) {
 	words := strings.SplitN(what, " ", 3)
 	k.add(fmt.Sprintf(`{"time":%d,"operationType":%q,"resourceType":%q,"resourcePath":%q,"representation":%q}`,
 		at, words[0], words[1], words[2], representation))
@@ -78,16 +78,18 @@ func (k *fakeRealm) RoundTrip(r *http.Request) (*http.Response, error) {
 				found = append(found, e.raw)
 			}
 		}
-		k.served += len(found)
+		k.eventsServed += len(found)
 		fmt.Fprint(w, "["+strings.Join(found, ",")+"]")
 	}
+
 	if r.URL.Query().Has("user") {
 		k.lookups++
-		time.Sleep(k.lookupTime) // virtual: a slow Keycloak
+		time.Sleep(k.lookupTime) // imitates a slow Keycloak, in synctest's virtual time
 		if k.lookupErr != nil {
 			return nil, k.lookupErr
 		}
 	}
+
 	switch path := strings.TrimPrefix(r.URL.Host+r.URL.Path, "keycloak/auth"); {
 	case k.down:
 		w.WriteHeader(http.StatusBadGateway)
@@ -100,9 +102,9 @@ func (k *fakeRealm) RoundTrip(r *http.Request) (*http.Response, error) {
 	case path == "/admin/realms/shop/events/config":
 		_ = json.NewEncoder(w).Encode(k.settings)
 	case path == "/admin/realms/shop/admin-events":
-		k.meanwhile()
+		k.beforePage()
 		page(k.admin)
-	case slices.Contains(r.URL.Query()["type"], k.lacks):
+	case slices.Contains(r.URL.Query()["type"], k.unsupportedType):
 		w.WriteHeader(http.StatusInternalServerError)
 	case path == "/admin/realms/shop/events":
 		page(k.user)
@@ -116,7 +118,7 @@ func (k *fakeRealm) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// watcher is a node's view of a fakeRealm, in virtual time.
+// watcher polls a fakeRealm as a node would, with a clock that the test sets.
 type watcher struct {
 	*fakeRealm
 	r        *realm
@@ -125,11 +127,12 @@ type watcher struct {
 	lifetime time.Duration
 }
 
+// newWatcher returns a watcher that logs in with secret. The fake realm accepts only "right".
 func newWatcher(t *testing.T, secret string) *watcher {
 	account := &token.Keycloak{SecretFile: secretFile(t, secret+"\r\n"), URL: "http://keycloak/auth/"}
 	i := &token.Issuer{Name: "https://id.example/realms/shop", Keycloak: account}
 	w := &watcher{now: noon.UnixMilli(), issuer: i}
-	w.fakeRealm = &fakeRealm{meanwhile: func() {}, settings: map[string]any{
+	w.fakeRealm = &fakeRealm{beforePage: func() {}, settings: map[string]any{
 		"adminEventsEnabled": true, "adminEventsDetailsEnabled": true, "eventsEnabled": true,
 		"enabledEventTypes": slices.Concat(requiredEventTypes, defaultEventTypes, optionalEventTypes, lookupTypes),
 	}}
@@ -144,7 +147,7 @@ func (w *watcher) start(s realmState) {
 	w.r.revokeEarly = func([]target) {}
 }
 
-// restart passes the state through JSON, as its file does.
+// restart imitates a restart of the node: only the saved state survives.
 func (w *watcher) restart() {
 	var s realmState
 	b, _ := json.Marshal(w.r.realmState)
@@ -152,8 +155,8 @@ func (w *watcher) restart() {
 	w.start(s)
 }
 
-// step lets time pass, polls, and returns the targets of the new events, and all errors.
-func (w *watcher) step(t *testing.T, d time.Duration) (all []target, err error) {
+// pollAfter lets time pass, polls, and returns the targets of the new events, and all errors.
+func (w *watcher) pollAfter(t *testing.T, d time.Duration) (all []target, err error) {
 	w.now += d.Milliseconds()
 	err = w.r.poll(t.Context(), w.now, w.lifetime)
 	for w.r.apply(t.Context(), func(list []target, unclear error) bool {
@@ -164,12 +167,13 @@ func (w *watcher) step(t *testing.T, d time.Duration) (all []target, err error) 
 	return all, err
 }
 
-// These are forms of events that the recording lacks.
-func TestAdminEvents(t *testing.T) {
+// Each admin event revokes the right tokens. These cases add to the real events of TestRecordedEvents.
+func TestAdminEventTargets(t *testing.T) {
 	t.Parallel()
 	_, policy := verifier(t, issuer("https://id.example"))
 	w := newWatcher(t, "right")
-	for _, c := range [][3]string{
+	// Each event happened a minute ago. want is the error, or each revocation's claims and its cutoff relative to now.
+	for _, c := range []struct{ event, representation, want string }{
 		{"DELETE USER_SESSION sessions/s", `{"offline":false}`, "sid:s -1m0s"},
 		{"ACTION USER users/u/logout", "", "sub:u -1m0s"},
 		{"ACTION USER users/f:1:a/b/logout", "", "sub:f:1:a/b -1m0s"},
@@ -184,6 +188,7 @@ func TestAdminEvents(t *testing.T) {
 		{"DELETE REALM_ROLE_MAPPING ui-ext/role-mapping-delete/users/u", "", "sub:u -1m0s"},
 		{"DELETE GROUP_MEMBERSHIP users/u/groups/g", `{"realmRoles":["offline_access"]}`, "sub:u -1m0s"},
 
+		// Paths with a trailing slash.
 		{"UPDATE USER users/u/", `{"enabled":false}`, "sub:u -1m0s"},
 		{"DELETE USER users/u/", "", "sub:u -1m0s"},
 		{"DELETE USER scim/v2/Users/u/", "", "sub:u -1m0s"},
@@ -194,6 +199,7 @@ func TestAdminEvents(t *testing.T) {
 		{"DELETE USER users/f:1:a/", "", "sub:f:1:a -1m0ssub:f:1:a/ -1m0s"},
 		{"ACTION USER users/u/consents/app/", "", "client_id:app,,sub:u -1m0sclient_id:app/,,sub:u -1m0s"},
 
+		// Events that do not say which tokens they invalidate.
 		{"DELETE USER s/SHOP/users/u", "", errUnknownEvent.Error()},
 		{"UPDATE USER scim/v3/Users/u", `{"active":false}`, errUnknownEvent.Error()},
 		{"ACTION USER users/u/suspend", "", errUnknownEvent.Error()},
@@ -206,10 +212,14 @@ func TestAdminEvents(t *testing.T) {
 			`{"providerType":"org.keycloak.storage.UserStorageProvider","config":{"enabled":["false"]}}`,
 			errUnknownUsers.Error(),
 		},
-		{"DELETE REALM_ROLE roles-by-id/r/composites", `[{"name":"offline_access"}]`, errUnknownOfflineSessions.Error()},
+		{
+			"DELETE REALM_ROLE roles-by-id/r/composites", `[{"name":"offline_access"}]`,
+			errUnknownOfflineSessions.Error(),
+		},
 		{"DELETE REALM_ROLE roles/offline_access", `{"name":"offline_access"}`, errUnknownOfflineSessions.Error()},
 		{"DELETE IDENTITY_PROVIDER identity-provider/instances/up", "", errUnknownBrokeredSessions.Error()},
 
+		// Events that revoke nothing.
 		{"UPDATE REALM ", `{"realm":"shop","notBefore":0}`, ""},
 		{"UPDATE REALM events/config", `{"enabled":false}`, ""},
 		{"ACTION REALM push-revocation", `{"successRequests":[]}`, ""},
@@ -231,20 +241,21 @@ func TestAdminEvents(t *testing.T) {
 	} {
 		w.admin, w.clients = nil, `[{"id":"listed","clientId":"app"}]`
 		w.start(realmState{})
-		w.change(noon.Add(-time.Minute).UnixMilli()+250, c[0], hourAgo.Replace(c[1]))
-		list, err := w.step(t, 0)
+		w.addAdminEvent(noon.Add(-time.Minute).UnixMilli()+250, c.event, hourAgo.Replace(c.representation))
+
+		list, err := w.pollAfter(t, 0)
 		got := fmt.Sprint(cmp.Or(err, errors.New("")))
 		for _, one := range list {
 			l, err := one.logout("https://id.example", policy, w.now)
-			got += describe(t, l, err)
+			got += describeLogout(t, l, err)
 		}
-		if got != c[2] {
-			t.Errorf("%q: %q", c, got)
+		if got != c.want {
+			t.Errorf("the event %q with %s revokes %q, want %q", c.event, c.representation, got, c.want)
 		}
 	}
 }
 
-// Some events do not say whose tokens end, and the saved logins do.
+// If an event does not say whose tokens it invalidates, the node finds them in the logins from before the event.
 func TestEventsThatNeedLogins(t *testing.T) {
 	t.Parallel()
 	const ann, bob = "session:ann-offline client:app; ", "session:bob-offline client:cli; "
@@ -252,7 +263,10 @@ func TestEventsThatNeedLogins(t *testing.T) {
 		event, sent, want string
 		err               error
 	}{
-		{"DELETE IDENTITY_PROVIDER identity-provider/instances/up", "", "session:brokered; ", errUnknownBrokeredSessions},
+		{
+			"DELETE IDENTITY_PROVIDER identity-provider/instances/up", "", "session:brokered; ",
+			errUnknownBrokeredSessions,
+		},
 		{"DELETE IDENTITY_PROVIDER identity-provider/instances/other", "", "", errUnknownBrokeredSessions},
 		{"UPDATE REALM ", `{"rememberMe":false}`, "session:remembered; ", nil},
 		{"UPDATE REALM ", `{"rememberMe":true}`, "", nil},
@@ -279,7 +293,7 @@ func TestEventsThatNeedLogins(t *testing.T) {
 		w := newWatcher(t, "right")
 		w.clients = `[{"id":"c","clientId":"app"}]`
 		for _, login := range []struct {
-			after                                int64
+			after                                int64 // milliseconds after the event
 			kind, user, client, session, details string
 		}{
 			{-1, "LOGIN", "cy", "app", "brokered", `"identity_provider":"up"`},
@@ -295,10 +309,11 @@ func TestEventsThatNeedLogins(t *testing.T) {
 			w.add(fmt.Sprintf(`{"time":%d,"type":%q,"userId":%q,"clientId":%q,"sessionId":%q,"details":{%s}}`,
 				w.now+login.after, login.kind, login.user, login.client, login.session, login.details))
 		}
-		w.change(w.now, c.event, c.sent)
-		list, err := w.step(t, time.Second)
+
+		w.addAdminEvent(w.now, c.event, c.sent)
+		list, err := w.pollAfter(t, time.Second)
 		if got := describeTargets(list); got != c.want || !errors.Is(err, c.err) {
-			t.Errorf("%s %s: %q, %v", c.event, c.sent, got, err)
+			t.Errorf("the event %q with %s revokes %q, %v, want %q, %v", c.event, c.sent, got, err, c.want, c.err)
 		}
 	}
 }
@@ -312,8 +327,8 @@ func describeTargets(list []target) (text string) {
 	return text
 }
 
-// An event waits for the name of its client, unless Keycloak will never tell it.
-func TestClientListFails(t *testing.T) {
+// An event that needs a client's name is retried if the list of clients cannot be read, except after 403 or 404.
+func TestEventIsRetriedIfClientListFailsTemporarily(t *testing.T) {
 	t.Parallel()
 	for event, final := range map[string]error{
 		"DELETE CLIENT clients/c": errUnknownClient,
@@ -324,16 +339,17 @@ func TestClientListFails(t *testing.T) {
 		} {
 			w := newWatcher(t, "right")
 			w.listStatus = status
-			w.change(w.now, event, "")
-			if _, err := w.step(t, time.Second); !errors.Is(err, want) {
+			w.addAdminEvent(w.now, event, "")
+			if _, err := w.pollAfter(t, time.Second); !errors.Is(err, want) {
 				t.Errorf("%s, status %d: %v, want %v", event, status, err, want)
 			}
 		}
 	}
 }
 
-// Keycloak ends the tokens of the client that a reused code was made for, whichever client presents it.
-func TestReusedCode(t *testing.T) {
+// A reused authorization code revokes the session's tokens at the client that presents it. If that client has none, it
+// revokes those at all clients of the session.
+func TestReusedAuthorizationCodeRevokesItsClient(t *testing.T) {
 	t.Parallel()
 	for by, want := range map[string]string{
 		"web": "session:s client:web; ", "thief": "session:s client:app; session:s client:web; ",
@@ -342,10 +358,11 @@ func TestReusedCode(t *testing.T) {
 		for _, client := range []string{"web", "app"} {
 			w.add(fmt.Sprintf(`{"time":%d,"type":"CODE_TO_TOKEN","sessionId":"s","clientId":%q}`, w.now, client))
 		}
+
 		w.add(fmt.Sprintf(
 			`{"time":%d,"type":"CODE_TO_TOKEN_ERROR","error":"invalid_code","sessionId":"s","clientId":%q}`, w.now, by))
-		if list, err := w.step(t, time.Second); describeTargets(list) != want || err != nil {
-			t.Errorf("%s: %+v, %v", by, list, err)
+		if list, err := w.pollAfter(t, time.Second); describeTargets(list) != want || err != nil {
+			t.Errorf("a code reused by %s revokes %q, %v, want %q", by, describeTargets(list), err, want)
 		}
 	}
 }
@@ -365,20 +382,24 @@ func TestUserEventsThatEndNothing(t *testing.T) {
 	} {
 		w.add(fmt.Sprintf(`{"time":%d,%s}`, w.now, rest))
 	}
-	if list, err := w.step(t, 0); list != nil || err != nil {
-		t.Errorf("%+v, %v", list, err)
+
+	if list, err := w.pollAfter(t, 0); list != nil || err != nil {
+		t.Errorf("the poll revokes %+v, %v, want nothing and no error", list, err)
 	}
 }
 
-func TestFirstPassword(t *testing.T) {
+// Setting a new user's password or roles revokes nothing, but only if it is certain that the user has not logged in
+// yet.
+func TestSignUpStepsRevokeNothing(t *testing.T) {
 	t.Parallel()
 	event := func(kind string, at int64, rest string) func(*watcher) {
 		return func(w *watcher) { w.add(fmt.Sprintf(`{"time":%d,"type":%q,"userId":"u"%s}`, w.now+at, kind, rest)) }
 	}
+
 	for _, c := range []struct {
-		name   string
-		before func(*watcher)
-		reset  bool
+		name    string
+		before  func(*watcher)
+		revokes bool
 	}{
 		{"no login", func(*watcher) {}, false},
 		{"a later login", event("LOGIN", 1, ""), false},
@@ -390,44 +411,52 @@ func TestFirstPassword(t *testing.T) {
 		{"an old user", func(w *watcher) { w.now += signUpWindow.Milliseconds() }, true},
 		{"logins are not saved", func(w *watcher) { w.settings["enabledEventTypes"] = requiredEventTypes }, true},
 		{"user events are off", func(w *watcher) { w.settings["eventsEnabled"] = false }, true},
-		{"they may have been off", func(w *watcher) { w.change(w.now-1, "UPDATE REALM events/config", "{}") }, true},
+		{
+			"they may have been off", func(w *watcher) { w.addAdminEvent(w.now-1, "UPDATE REALM events/config", "{}") },
+			true,
+		},
 		{"they may have expired", func(w *watcher) { w.settings["eventsExpiration"] = 5 }, true},
 	} {
-		for step, sent := range map[string]string{ // of a sign-up
+		// These are the steps of a sign-up that would otherwise revoke the user's tokens.
+		for step, sent := range map[string]string{
 			"ACTION USER users/u/reset-password":                    "",
 			"DELETE REALM_ROLE_MAPPING users/u/role-mappings/realm": `[{"name":"default-roles-shop"}]`,
 		} {
 			w := newWatcher(t, "right")
-			w.change(w.now-10_000, "CREATE USER users/u", "{}")
+			w.addAdminEvent(w.now-10_000, "CREATE USER users/u", "{}")
 			c.before(w)
-			w.change(w.now, step, sent)
-			if list, _ := w.step(t, time.Second); (len(list) > 0) != c.reset {
-				t.Errorf("%s, %s: %+v", c.name, step, list)
+			w.addAdminEvent(w.now, step, sent)
+			if list, _ := w.pollAfter(t, time.Second); (len(list) > 0) != c.revokes {
+				t.Errorf("%s: %s revokes %+v, want any target: %t", c.name, step, list, c.revokes)
 			}
 		}
 	}
 }
 
-// Each event is carried out once, although events come late, in bursts and between pages, writes fail, and tokens end.
-func TestPoll(t *testing.T) {
+// Each event is applied exactly once, although events arrive late, in bursts and between pages, writes fail, and the
+// service account's token expires.
+func TestPollAppliesEachEventOnce(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(3) {
 		random, w := rand.New(rand.NewPCG(seed, 1)), newWatcher(t, "right")
 		add := func(n int, age time.Duration) {
 			for range n {
-				w.change(w.now-random.Int64N(age.Milliseconds()), fmt.Sprint("DELETE USER users/", len(w.admin)), "")
+				w.addAdminEvent(w.now-random.Int64N(age.Milliseconds()), fmt.Sprint("DELETE USER users/", len(w.admin)),
+					"")
 			}
 		}
 		add(250, time.Hour)
-		w.meanwhile = func() { add(random.IntN(3), maxEventDelay/2) }
+		w.beforePage = func() { add(random.IntN(3), maxEventDelay/2) }
+
+		// Poll for 30 rounds with new events and faults, and then for 10 calm rounds to catch up.
 		applied, calm := map[string]int{}, false
 		for round := range 40 {
 			calm = round >= 30
 			if calm {
-				w.meanwhile, w.served = func() {}, 0
+				w.beforePage, w.eventsServed = func() {}, 0
 			} else if random.IntN(10) == 0 {
 				add(100, maxEventDelay/2)
-				w.logins++
+				w.logins++ // invalidates the service account's token
 			}
 			if err := w.r.poll(t.Context(), w.now, w.lifetime); err != nil {
 				t.Fatal(err)
@@ -441,18 +470,20 @@ func TestPoll(t *testing.T) {
 			})
 			w.now += maxEventDelay.Milliseconds() / 3
 		}
+
 		for n := range w.admin {
 			if times := applied[fmt.Sprint(n)]; times != 1 {
-				t.Fatalf("seed %d: event %d was carried out %d times", seed, n, times)
+				t.Fatalf("seed %d: event %d was applied %d times, want once", seed, n, times)
 			}
 		}
-		if w.served != firstPageSize || len(w.r.Admin.seen) > 1 {
-			t.Errorf("seed %d: a poll without news reads %d events, and %d are remembered",
-				seed, w.served, len(w.r.Admin.seen))
+		if w.eventsServed != firstPageSize || len(w.r.Admin.seen) > 1 {
+			t.Errorf("seed %d: an idle poll reads %d events and remembers %d, want %d and at most 1",
+				seed, w.eventsServed, len(w.r.Admin.seen), firstPageSize)
 		}
 	}
 }
 
+// A large backlog of events is read once. Later polls read only the first page.
 func TestBacklogIsReadOnce(t *testing.T) {
 	t.Parallel()
 	const backlog, polls = 1200, 70
@@ -460,22 +491,27 @@ func TestBacklogIsReadOnce(t *testing.T) {
 	for n := range int64(backlog) {
 		w.add(fmt.Sprintf(`{"time":%d,"type":"LOGOUT","sessionId":"%d"}`, w.now-n*10_000, n))
 	}
+
 	applied := 0
 	for range polls {
-		list, _ := w.step(t, pollInterval)
+		list, _ := w.pollAfter(t, pollInterval)
 		applied += len(list)
 	}
-	if applied != backlog || w.served > backlog*11/10+polls*firstPageSize {
-		t.Errorf("%d events were applied, and %d read", applied, w.served)
+	if applied != backlog || w.eventsServed > backlog*11/10+polls*firstPageSize {
+		t.Errorf("the polls applied %d events and read %d, want %d applied and about one more page read per poll",
+			applied, w.eventsServed, backlog)
 	}
 }
 
+// A poll's error names a failed login, or the realm setting that must be changed. The time with a wrong setting is
+// recorded as a gap.
 func TestPollSaysWhatIsWrong(t *testing.T) {
 	t.Parallel()
-	_, err := newWatcher(t, "canary").step(t, 0)
+	_, err := newWatcher(t, "canary").pollAfter(t, 0)
 	if fmt.Sprint(err) != "the login of the service account has failed: status 401" {
-		t.Errorf("a wrong secret: %v", err)
+		t.Errorf("poll with a wrong secret = %v, want a failed login with status 401", err)
 	}
+
 	for setting, want := range map[string]string{
 		"adminEventsEnabled": "Admin events", "adminEventsDetailsEnabled": "Include representation",
 		"eventsEnabled": "User events", "enabledEventTypes": "LOGOUT",
@@ -486,90 +522,107 @@ func TestPollSaysWhatIsWrong(t *testing.T) {
 		if setting == "enabledEventTypes" {
 			w.settings[setting] = []string{"LOGIN"}
 		}
-		if _, err := w.step(t, 0); !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("%s: %v", setting, err)
+		if _, err := w.pollAfter(t, 0); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("poll with a wrong %s = %v, want an error with %q", setting, err, want)
 		}
+
 		w.settings[setting] = right
-		if _, err := w.step(t, pollInterval); err != nil || w.r.Gap != (gap{noon.UnixMilli(), w.now, gapNotSaved}) {
-			t.Errorf("%s is right again: %v, and the gap is %v", setting, err, w.r.Gap)
+		if _, err := w.pollAfter(t, pollInterval); err != nil ||
+			w.r.Gap != (gap{noon.UnixMilli(), w.now, gapNotSaved}) {
+			t.Errorf("poll after fixing %s = %v with the gap %v, want nil and a gap from noon until now",
+				setting, err, w.r.Gap)
 		}
 	}
 }
 
-// The status names every type of event that is of use and is not saved, also if Keycloak does not save it by default.
+// With Keycloak's default settings, unsavedTypes names the two useful event types that are not saved.
 func TestUnsavedTypes(t *testing.T) {
 	t.Parallel()
-	if got := new(eventSettings).unsavedTypes(); got != "REFRESH_TOKEN_ERROR, USER_SESSION_DELETED" {
-		t.Errorf("%q", got)
+	const want = "REFRESH_TOKEN_ERROR, USER_SESSION_DELETED"
+	if got := new(eventSettings).unsavedTypes(); got != want {
+		t.Errorf("unsavedTypes() = %q, want %q", got, want)
 	}
 }
 
-func TestGaps(t *testing.T) {
+// A gap is recorded if events may have expired unread or were not saved, and not for a mere outage or restart.
+func TestGapIsRecordedOnlyIfEventsMayBeLost(t *testing.T) {
 	t.Parallel()
 	outage := func(t *testing.T, w *watcher) {
 		w.down = true
-		_, _ = w.step(t, time.Hour)
+		_, _ = w.pollAfter(t, time.Hour)
 		w.down = false
 	}
 	restart := func(_ *testing.T, w *watcher) { w.now += time.Hour.Milliseconds(); w.restart() }
 	type action = func(*testing.T, *watcher)
-	expire := func(_ *testing.T, w *watcher) { w.admin = nil }
+	expireAdmin := func(_ *testing.T, w *watcher) { w.admin = nil }
 	expireUser := func(_ *testing.T, w *watcher) { w.user = nil }
-	poll := func(t *testing.T, w *watcher) { _, _ = w.step(t, time.Minute) }
-	off := func(_ *testing.T, w *watcher) { w.change(w.now+1, "UPDATE REALM ", `{"adminEventsEnabled":false}`) }
-	bare := func(_ *testing.T, w *watcher) { w.change(w.now+1, "UPDATE REALM events/config", "") }
+	poll := func(t *testing.T, w *watcher) { _, _ = w.pollAfter(t, time.Minute) }
+	switchOff := func(_ *testing.T, w *watcher) {
+		w.addAdminEvent(w.now+1, "UPDATE REALM ", `{"adminEventsEnabled":false}`)
+	}
+	changeWithoutDetails := func(_ *testing.T, w *watcher) {
+		w.addAdminEvent(w.now+1, "UPDATE REALM events/config", "")
+	}
 	keep := func(seconds int) action {
 		return func(_ *testing.T, w *watcher) { w.settings["eventsExpiration"] = seconds }
 	}
+
 	for _, c := range []struct {
 		name, want string
 		steps      []action
 	}{
 		{"an outage", "", []action{outage}},
 		{"a restart", "", []action{restart}},
-		{"events expire after they were read", "", []action{expire, poll}},
+		{"events expire after they were read", "", []action{expireAdmin, poll}},
 		{"user events outlast an outage", "", []action{keep(7200), expireUser, poll, outage}},
-		{"admin events expire in an outage", gapDeleted, []action{outage, expire}},
+		{"admin events expire in an outage", gapDeleted, []action{outage, expireAdmin}},
 		{"user events expire in a restart", gapDeleted, []action{restart, expireUser}},
-		{"admin events were seen to expire sooner", gapDeleted, []action{expire, poll, restart}},
+		{"admin events were seen to expire sooner", gapDeleted, []action{expireAdmin, poll, restart}},
 		{"user events are set to expire sooner", gapDeleted, []action{keep(60), expireUser, poll, restart}},
-		{"off and on between two polls", gapNotSaved, []action{off}},
-		{"off and on during a restart", gapNotSaved, []action{restart, off}},
-		{"representations off and on during a restart", gapNotSaved, []action{restart, bare}},
+		{"off and on between two polls", gapNotSaved, []action{switchOff}},
+		{"off and on during a restart", gapNotSaved, []action{restart, switchOff}},
+		{"representations off and on during a restart", gapNotSaved, []action{restart, changeWithoutDetails}},
 	} {
 		for _, end := range []string{"expiry", "not-before"} {
 			w := newWatcher(t, "right")
-			w.change(w.now, "DELETE USER users/u", "")
+			w.addAdminEvent(w.now, "DELETE USER users/u", "")
 			w.add(fmt.Sprintf(`{"time":%d,"type":"LOGOUT","sessionId":"s"}`, w.now))
 			for _, step := range slices.Concat([]action{poll}, c.steps, []action{poll}) {
 				step(t, w)
 			}
+
+			// The gap survives a restart.
 			found := w.r.Gap
 			w.restart()
-			if _, err := w.step(t, time.Second); err != nil || found.Why != c.want || w.r.Gap != found {
-				t.Errorf("%s: %v; the gap is %v, and after a restart %v", c.name, err, found, w.r.Gap)
+			if _, err := w.pollAfter(t, time.Second); err != nil || found.Why != c.want || w.r.Gap != found {
+				t.Errorf("%s: poll = %v, gap %v, after a restart %v; want the same gap with the cause %q",
+					c.name, err, found, w.r.Gap, c.want)
 			}
+
+			// It is forgotten when all tokens from its period have expired or are revoked.
 			if end == "expiry" {
 				w.lifetime = time.Second
 			} else {
-				w.change(w.now, "ACTION REALM logout-all", "")
+				w.addAdminEvent(w.now, "ACTION REALM logout-all", "")
 			}
-			if _, err := w.step(t, time.Second); err != nil || w.r.Gap != (gap{}) {
-				t.Errorf("%s: after %s: %v, %v", c.name, end, err, w.r.Gap)
+			if _, err := w.pollAfter(t, time.Second); err != nil || w.r.Gap != (gap{}) {
+				t.Errorf("%s: poll after %s = %v with the gap %v, want neither", c.name, end, err, w.r.Gap)
 			}
 		}
 	}
 }
 
-func TestStateFile(t *testing.T) {
+// A realm's state reads back from its file. An empty or damaged file, or one of another version, gives the zero state.
+func TestStateFileRoundTrip(t *testing.T) {
 	t.Parallel()
 	path, want := stateFile(t.TempDir()+"/new", "https://id.example"), gap{1, 2, gapNotSaved}
 	if err := (realmState{Gap: want}).write(path); err != nil || readState(path).Gap != want {
-		t.Fatal(err, readState(path))
+		t.Fatalf("write = %v, then readState = %v, want the gap %v", err, readState(path), want)
 	}
+
 	for _, text := range []string{"", `{"version":1,"gap":{"to":2},"off":7}`, `{"version":2,"gap":{"to":2}}`} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil || readState(path).Gap != (gap{}) {
-			t.Errorf("%q: %v, %v", text, err, readState(path))
+			t.Errorf("readState of %q = %v (writing it: %v), want the zero state", text, readState(path), err)
 		}
 	}
 }

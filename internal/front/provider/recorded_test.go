@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-// The file has what Keycloak 26.7.3 has saved for each way to throw somebody out, and for some tokens whether they must
-// be revoked afterwards. TestNightlyKeycloak has compared that with Keycloak's introspection, and writes the file with
-// -keycloak.record. Empty lines separate realms.
+// Events recorded from Keycloak 26.7.3 revoke the expected tokens. TestNightlyKeycloak compares those verdicts with
+// Keycloak's introspection, and writes the file with -keycloak.record. Empty lines in it separate realms.
 func TestRecordedEvents(t *testing.T) {
 	t.Parallel()
 	b, err := os.ReadFile("testdata/keycloak.jsonl")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	type verdict struct {
 		Way     string
 		Revoked bool
@@ -28,6 +28,7 @@ func TestRecordedEvents(t *testing.T) {
 		}
 	}
 	for round := range strings.SplitSeq(strings.TrimSpace(string(b)), "\n\n") {
+		// Each line is either an event or an expected verdict.
 		w, verdicts := newWatcher(t, "right"), []verdict(nil)
 		for line := range strings.Lines(round) {
 			var v verdict
@@ -37,8 +38,10 @@ func TestRecordedEvents(t *testing.T) {
 				w.add(line)
 			}
 		}
+
+		// Poll once, and see which tokens the targets cover.
 		w.now = w.admin[0].Time
-		targets, _ := w.step(t, time.Minute)
+		targets, _ := w.pollAfter(t, time.Minute)
 		for _, v := range verdicts {
 			c := v.Token
 			got := slices.ContainsFunc(targets, func(t target) bool {
@@ -48,7 +51,7 @@ func TestRecordedEvents(t *testing.T) {
 					(c.Sid == "" || !slices.Contains(t.exemptSessions[:], c.Sid))
 			})
 			if got != v.Revoked {
-				t.Errorf("%s: %+v: revoked: %t", v.Way, c, got)
+				t.Errorf("%s: the token %+v is revoked: %t, want %t", v.Way, c, got, v.Revoked)
 			}
 		}
 	}

@@ -52,7 +52,7 @@ func TestStoppedStream(t *testing.T) {
 			t.Errorf("%s: the conditions are %q, want missed events: %t", c.what, notes, c.missed)
 		}
 		if got := notes + log.String(); strings.Contains(got, "canary") {
-			t.Errorf("%s: the conditions and the log have the transmitter's text: %q", c.what, got)
+			t.Errorf("%s: the conditions and the log are %q, want none of the transmitter's text", c.what, got)
 		}
 	}
 }

@@ -12,8 +12,9 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// Events end what their subject names, as of the time at which they happened. Other events are taken and end nothing.
-func TestSignals(t *testing.T) {
+// A security event revokes its subject's tokens up to the time of the event. Harmless event types revoke nothing, and
+// an unusable subject is refused.
+func TestSignalsRevokeTheirSubject(t *testing.T) {
 	wide := issuer("https://wide.example")
 	wide.LogoutUser = true
 	v, policy := verifier(t, issuer("https://id.example"), wide)
@@ -27,9 +28,10 @@ func TestSignals(t *testing.T) {
 	of := func(event, subject, more string) string {
 		return fmt.Sprintf(`{"iss":"https://id.example","jti":"j","aud":"any","iat":%d,"sub_id":%s,"events":{"https://schemas.openid.net/secevent/%s":{"event_timestamp":%d%s}}}`, noon.Unix(), subject, event, hour, more)
 	}
+
 	for name, c := range map[string]struct {
 		header, claims string
-		want           string // the match, and the time before which tokens are meant
+		want           string // the match and its cutoff, or the beginning of the error
 	}{
 		"a user":                       {set, of(revoked, "{"+user+"}", ""), fmt.Sprintf(`{"iss":"https://id.example","sub":"7"} %d999`, hour)},
 		"a session":                    {set, of(revoked, `{"format":"complex","user":{`+user+`},"session":{"format":"opaque","id":"s1"}}`, ""), fmt.Sprintf(`{"iss":"https://id.example","sid":"s1"} %d999`, hour)},
@@ -55,8 +57,9 @@ func TestSignals(t *testing.T) {
 	} {
 		report, err := v.VerifyReport(t.Context(), sign(c.header, c.claims))
 		if err != nil {
-			t.Fatal(name, err)
+			t.Fatalf("%s: VerifyReport = %v, want no error", name, err)
 		}
+
 		l, err := signalsLogout(report, policy, noon.UnixMilli())
 		got := ""
 		for _, r := range l.Requests {
@@ -70,12 +73,13 @@ func TestSignals(t *testing.T) {
 			got = err.Error()
 		}
 		if got != c.want && (err == nil || !strings.HasPrefix(got, c.want)) {
-			t.Errorf("%s: %s, want %s", name, got, c.want)
+			t.Errorf("%s: signalsLogout = %s, want %s", name, got, c.want)
 		}
 	}
 }
 
-func TestAnswerSignals(t *testing.T) {
+// A pushed event gets 202, 400 with an error code of RFC 8935, or 503.
+func TestSignalsResponseStatus(t *testing.T) {
 	for _, c := range []struct {
 		err    error
 		status int
@@ -90,8 +94,10 @@ func TestAnswerSignals(t *testing.T) {
 	} {
 		w := httptest.NewRecorder()
 		answerSignals(w, c.err)
-		if w.Code != c.status || !strings.Contains(w.Body.String(), c.body) || (w.Code == 400) != (w.Header().Get("Content-Language") != "") || w.Code == 202 && w.Body.Len() > 0 {
-			t.Errorf("%v: %d %v %s", c.err, w.Code, w.Header(), w.Body)
+		if w.Code != c.status || !strings.Contains(w.Body.String(), c.body) ||
+			(w.Code == 400) != (w.Header().Get("Content-Language") != "") || w.Code == 202 && w.Body.Len() > 0 {
+			t.Errorf("answerSignals(%v) = %d %v %s, want %d with %q, and Content-Language only with 400",
+				c.err, w.Code, w.Header(), w.Body, c.status, c.body)
 		}
 	}
 }

@@ -14,17 +14,22 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// A request means the users of the issuers that its sender may speak for, and nobody else's.
-func TestUniversal(t *testing.T) {
+// A Universal Logout must be addressed to this endpoint, and revokes only users of the issuers that its sender may log
+// out.
+func TestUniversalLogoutRevokesOnlyPermittedIssuers(t *testing.T) {
 	const address = "https://shop.example/global-token-revocation"
 	org, api, self := issuer("https://org.example"), issuer("https://api.example"), issuer("https://self.example")
-	org.LogoutAddress, org.LogoutFor, self.LogoutAddress, api.UserClaim = address, []string{api.Name}, address, "uid"
+	org.LogoutAddress = address
+	org.LogoutFor = []string{api.Name}
+	self.LogoutAddress = address
+	api.UserClaim = "uid"
 	v, policy := verifier(t, org, api, self, issuer("https://silent.example"))
 	const (
 		jwt   = `{"alg":"HS256","typ":"global-token-revocation+jwt","kid":"k"}`
 		email = `{"sub_id":{"format":"email","email":"ann@shop.example"}}`
 	)
 	claims := fmt.Sprintf(`{"iss":"https://org.example","sub":"client","jti":"j","aud":%q,"iat":%d,"nbf":%[2]d,"exp":%d}`, address, noon.Unix(), noon.Add(5*time.Minute).Unix())
+
 	for name, c := range map[string]struct {
 		header, claims, body string
 		want                 string
@@ -41,16 +46,29 @@ func TestUniversal(t *testing.T) {
 		"by nothing":                    {jwt, claims, `{"sub_id":{"format":"email"}}`, "who.user: malformed"},
 		"nobody":                        {jwt, claims, `{}`, "sub_id: missing"},
 		"no JSON":                       {jwt, claims, `sub_id=7`, "body: malformed"},
-		"for another address":           {jwt, strings.Replace(claims, "shop.", "other.", 1), email, errWrongAudience.Error()},
-		"from an issuer without one":    {jwt, strings.Replace(claims, "org.", "silent.", 1), email, errWrongAudience.Error()},
-		"no address at all":             {jwt, strings.Replace(claims, "aud", "for", 1), email, errWrongAudience.Error()},
-		"an access token":               {`{"alg":"HS256","typ":"at+jwt"}`, claims, email, token.ErrType.Error()},
-		"an expired one":                {jwt, strings.Replace(claims, fmt.Sprint(noon.Add(5*time.Minute).Unix()), fmt.Sprint(noon.Unix()), 1), email, token.ErrExpired.Error()},
+		"for another address": {
+			jwt, strings.Replace(claims, "shop.", "other.", 1), email,
+			errWrongAudience.Error(),
+		},
+		"from an issuer without one": {
+			jwt, strings.Replace(claims, "org.", "silent.", 1), email,
+			errWrongAudience.Error(),
+		},
+		"no address at all": {
+			jwt, strings.Replace(claims, "aud", "for", 1), email,
+			errWrongAudience.Error(),
+		},
+		"an access token": {`{"alg":"HS256","typ":"at+jwt"}`, claims, email, token.ErrType.Error()},
+		"an expired one": {
+			jwt, strings.Replace(claims, fmt.Sprint(noon.Add(5*time.Minute).Unix()), fmt.Sprint(noon.Unix()), 1),
+			email, token.ErrExpired.Error(),
+		},
 	} {
 		report, err := v.VerifyReport(t.Context(), sign(c.header, c.claims))
 		if err != nil {
-			t.Fatal(name, err)
+			t.Fatalf("%s: VerifyReport = %v, want no error", name, err)
 		}
+
 		l, err := universalLogout(report, []byte(c.body), policy, noon.UnixMilli())
 		got := fmt.Sprint(err)
 		if err == nil {
@@ -58,19 +76,20 @@ func TestUniversal(t *testing.T) {
 			for _, r := range l.Requests {
 				match, err := json.Marshal(r.Match)
 				if err != nil || r.IssuedBefore != noon.UnixMilli()+999 {
-					t.Errorf("%s: %+v, %v", name, r, err)
+					t.Errorf("%s: the request is %+v, %v, want a cutoff at the end of iat's second", name, r, err)
 				}
 				matches = append(matches, string(match))
 			}
 			got = fmt.Sprint(matches)
 		}
 		if !strings.HasPrefix(got, c.want) {
-			t.Errorf("%s: %s, want %s", name, got, c.want)
+			t.Errorf("%s: universalLogout = %s, want %s", name, got, c.want)
 		}
 	}
 }
 
-func TestAnswerUniversal(t *testing.T) {
+// Each error of a Universal Logout gets its own HTTP status, with the headers that belong to it.
+func TestUniversalLogoutResponseStatus(t *testing.T) {
 	for _, c := range []struct {
 		err    error
 		status int
@@ -88,8 +107,10 @@ func TestAnswerUniversal(t *testing.T) {
 	} {
 		w := httptest.NewRecorder()
 		answerPlain(w, c.err)
-		if w.Code != c.status || (w.Code == 503) != (w.Header().Get("Retry-After") != "") || (w.Code == 401) != (w.Header().Get("WWW-Authenticate") != "") {
-			t.Errorf("%v: %d %v", c.err, w.Code, w.Header())
+		if w.Code != c.status || (w.Code == 503) != (w.Header().Get("Retry-After") != "") ||
+			(w.Code == 401) != (w.Header().Get("WWW-Authenticate") != "") {
+			t.Errorf("answerPlain(%v) = %d %v, want %d, with Retry-After for 503 and WWW-Authenticate for 401",
+				c.err, w.Code, w.Header(), c.status)
 		}
 	}
 }

@@ -15,12 +15,14 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// describe returns the claims of each order without iss, and its cutoff as the time since noon.
-func describe(t testing.TB, l service.ProviderLogout, err error) string {
+// describeLogout formats each revocation of l as its claims without iss, and its cutoff relative to noon, as in "sub:u
+// -1h0m0s". A revocation without a cutoff has "deny" instead. If err is not nil, it returns its text.
+func describeLogout(t testing.TB, l service.ProviderLogout, err error) string {
 	t.Helper()
 	if err != nil {
 		return err.Error()
 	}
+
 	var orders []string
 	for _, o := range l.Requests {
 		match, err := json.Marshal(o.Match)
@@ -46,19 +48,24 @@ func secretFile(t *testing.T, text string) string {
 	return path
 }
 
-func TestWebhookSender(t *testing.T) {
+// A webhook is attributed to the issuer whose secret has signed it or is in its Authorization header. Any other is
+// refused.
+func TestWebhookSenderIsFoundBySecret(t *testing.T) {
 	// The example that the libraries of Standard Webhooks test themselves with.
 	const (
 		secret, body = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", `{"test": 2432232314}`
 		id, at, sig  = "msg_p5jXN8AQM9LWM0D4loKWxJek", "1614265330", "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE="
 	)
 	other := &token.Issuer{Webhook: &token.Webhook{SecretFiles: []string{secretFile(t, strings.Repeat("x", 32))}}}
+
+	// The secret file may have any of these spellings.
 	for _, saved := range []string{secret, "\uFEFF " + secret + "\r\n", "v1," + secret, secret[len("whsec_"):]} {
 		ours := &token.Issuer{Webhook: &token.Webhook{SecretFiles: []string{secretFile(t, saved)}}}
 		plain := strings.Trim(saved, "\uFEFF \r\n")
 		signed := func(prefix, id, at, sig string) http.Header {
 			return http.Header{prefix + "-Id": {id}, prefix + "-Timestamp": {at}, prefix + "-Signature": {sig}}
 		}
+
 		for name, c := range map[string]struct {
 			header  http.Header
 			body    string
@@ -78,20 +85,28 @@ func TestWebhookSender(t *testing.T) {
 		} {
 			got, err := signatureOf(c.header).sender([]*token.Issuer{{}, other, ours}, []byte(c.body))
 			if c.genuine && got != ours || !c.genuine && !errors.Is(err, errWebhookSecret) {
-				t.Errorf("%q, %s: %v, %v", saved, name, got, err)
+				t.Errorf("secret %q, %s: sender = %v, %v, want it authenticated: %t", saved, name, got, err, c.genuine)
 			}
 		}
 	}
+}
+
+// If a secret file is empty or missing, the provider is told to retry.
+func TestUnreadableWebhookSecretIsTemporary(t *testing.T) {
 	for _, path := range []string{secretFile(t, ""), filepath.Join(t.TempDir(), "gone")} {
 		_, err := signatureOf(nil).sender([]*token.Issuer{{Webhook: &token.Webhook{SecretFiles: []string{path}}}}, nil)
 		if status, _ := classify(err); status != http.StatusServiceUnavailable {
-			t.Errorf("without a secret: %d %v", status, err)
+			t.Errorf("sender with the file %s = %v, status %d, want 503", path, err, status)
 		}
 	}
+}
+
+// A signature's timestamp may be at most five minutes from now.
+func TestWebhookTimestampTolerance(t *testing.T) {
 	for by, ok := range map[int64]bool{-301: false, -300: true, 300: true, 301: false} {
-		s := signature{list: sig, timestamp: fmt.Sprint(noon.Unix() + by)}
+		s := signature{list: "v1,AAAA", timestamp: fmt.Sprint(noon.Unix() + by)}
 		if _, err := s.sentAt(noon.UnixMilli()); ok != (err == nil) {
-			t.Errorf("signed %d s from now: %v", by, err)
+			t.Errorf("sentAt for a timestamp %d s from now = %v, want success: %t", by, err, ok)
 		}
 	}
 }
@@ -104,14 +119,18 @@ var webhookMappings = map[string]*token.Webhook{
 	}},
 }
 
-// In these events HOUR is an hour ago, in seconds.
+// webhookEvents has webhook bodies and what they revoke, as describeLogout formats it. HOUR stands for the Unix time an
+// hour ago.
 var webhookEvents = []struct{ mapping, body, want string }{
 	{"clerk", `{"type":"session.ended","data":{"id":"sess_1","user_id":"user_1"}}`, "sid:sess_1 deny"},
 	{"clerk", `{"type":"session.created","data":{"id":"sess_1"}}`, ""},
 	{"clerk", `{"type":"session.revoked","data":{}}`, "/data/id: missing"},
 	{"clerk", `{"type":"user.deleted","data":{"id":"user_1","deleted":true}}`, "sub:user_1 5s"},
 	{"clerk", `{"type":"user.updated","timestamp":HOUR250,"data":{"id":"user_1","banned":true}}`, "sub:user_1 -1h0m0s"},
-	{"clerk", `{"type":"user.updated","data":{"id":"user_1","locked":true,"updated_at":HOUR000}}`, "sub:user_1 -1h0m0s"},
+	{
+		"clerk", `{"type":"user.updated","data":{"id":"user_1","locked":true,"updated_at":HOUR000}}`,
+		"sub:user_1 -1h0m0s",
+	},
 	{"clerk", `{"type":"user.updated","timestamp":HOUR000,"data":{"id":"user_1","banned":false}}`, ""},
 	{"supabase", `{"type":"DELETE","schema":"auth","table":"sessions","old_record":{"id":"s"}}`, "sid:s deny"},
 	{"supabase", `{"type":"UPDATE","schema":"auth","table":"sessions","record":{"id":"s"},"old_record":{"id":"s"}}`, ""},
@@ -151,19 +170,21 @@ const updatedUser = `{"type":"UPDATE","schema":"auth","table":"users",
 
 var hourAgo = strings.NewReplacer("HOUR", fmt.Sprint(noon.Add(-time.Hour).Unix()))
 
-func TestMappings(t *testing.T) {
+// The built-in, default and custom mappings turn each of webhookEvents into the expected revocations.
+func TestWebhookMappings(t *testing.T) {
 	_, policy := verifier(t, issuer("https://id.example"))
 	for _, c := range webhookEvents {
 		from := &token.Issuer{Name: "https://id.example", Webhook: webhookMappings[c.mapping]}
 		l, err := webhookLogout(from, []byte(hourAgo.Replace(c.body)), policy, noon.UnixMilli(), noon.UnixMilli())
-		if got := describe(t, l, err); got != c.want && (err == nil || c.want == "" || !strings.HasPrefix(got, c.want)) {
-			t.Errorf("%s %s: %q, want %q", c.mapping, c.body, got, c.want)
+		if got := describeLogout(t, l, err); got != c.want &&
+			(err == nil || c.want == "" || !strings.HasPrefix(got, c.want)) {
+			t.Errorf("webhookLogout(%s, %s) = %q, want %q", c.mapping, c.body, got, c.want)
 		}
 	}
 }
 
-// With "logout": "user", the end of a session ends the tokens of its user, if the event names one.
-func TestMappingsForUsers(t *testing.T) {
+// With "logout": "user", the end of a session revokes all tokens of its user, if the event names one.
+func TestWebhookMappingsWithLogoutUser(t *testing.T) {
 	_, policy := verifier(t, issuer("https://id.example"))
 	for _, c := range []struct{ mapping, body, want string }{
 		{"clerk", `{"type":"session.ended","timestamp":HOUR000,"data":{"id":"s","user_id":"u"}}`, "sub:u -1h0m0s"},
@@ -174,13 +195,13 @@ func TestMappingsForUsers(t *testing.T) {
 	} {
 		from := &token.Issuer{Name: "https://id.example", Webhook: webhookMappings[c.mapping], LogoutUser: true}
 		l, err := webhookLogout(from, []byte(hourAgo.Replace(c.body)), policy, noon.UnixMilli(), noon.UnixMilli())
-		if got := describe(t, l, err); got != c.want {
-			t.Errorf("%s %s: %q, want %q", c.mapping, c.body, got, c.want)
+		if got := describeLogout(t, l, err); got != c.want {
+			t.Errorf("webhookLogout(%s, %s) = %q, want %q", c.mapping, c.body, got, c.want)
 		}
 	}
 }
 
-// No event ends more than a user or a session of its sender.
+// FuzzWebhook checks that each revocation of a webhook is limited to one user or session of an issuer.
 func FuzzWebhook(f *testing.F) {
 	for _, c := range webhookEvents {
 		f.Add([]byte(hourAgo.Replace(c.body)))
@@ -192,22 +213,24 @@ func FuzzWebhook(f *testing.F) {
 			l, _ := webhookLogout(from, body, policy, noon.UnixMilli(), noon.UnixMilli())
 			for _, o := range l.Requests {
 				if names := fmt.Sprint(o.Match.Names()); names != "[iss sub]" && names != "[iss sid]" {
-					t.Errorf("an order for %s", names)
+					t.Errorf("webhookLogout revokes by the claims %s, want iss with sub or sid", names)
 				}
 			}
 		}
 	})
 }
 
-func TestValidate(t *testing.T) {
+// Validate accepts correct webhook settings, and says what is wrong with each invalid secret or rule.
+func TestValidateNamesInvalidSettings(t *testing.T) {
 	good := []string{secretFile(t, strings.Repeat("s", minSecretLength))}
 	with := func(r rule) *token.Webhook { return &token.Webhook{SecretFiles: good, Rules: []rule{r}} }
 	for want, webhooks := range map[string][]*token.Webhook{
-		"<nil>":                    {{SecretFiles: good, Rules: webhookMappings["rules"].Rules}},
-		"secret_file: missing":     {{}},
-		"too short":                {{SecretFiles: []string{secretFile(t, "secret")}}},
-		"a public key":             {{SecretFiles: []string{secretFile(t, "whpk_"+strings.Repeat("s", 44))}}},
-		"one line":                 {{SecretFiles: []string{secretFile(t, "a\n"+strings.Repeat("s", minSecretLength))}}},
+		"<nil>":                {{SecretFiles: good, Rules: webhookMappings["rules"].Rules}},
+		"secret_file: missing": {{}},
+		"too short":            {{SecretFiles: []string{secretFile(t, "secret")}}},
+		"a public key":         {{SecretFiles: []string{secretFile(t, "whpk_"+strings.Repeat("s", 44))}}},
+		"one line": {{SecretFiles: []string{secretFile(t,
+			"a\n"+strings.Repeat("s", minSecretLength))}}},
 		"has the same secret":      {{SecretFiles: good}, {SecretFiles: good}},
 		"provider: out of range":   {{SecretFiles: good, Provider: "Clerk"}},
 		"either provider or rules": {{SecretFiles: good, Provider: "clerk", Rules: []rule{{}}}},
@@ -221,10 +244,11 @@ func TestValidate(t *testing.T) {
 			issuers = append(issuers, &token.Issuer{Webhook: w})
 		}
 		if got := fmt.Sprint(Validate(issuers)); !strings.Contains(got, want) {
-			t.Errorf("%s, want %s", got, want)
+			t.Errorf("Validate = %s, want %q in it", got, want)
 		}
 	}
+
 	if Validate([]*token.Issuer{{Keycloak: &token.Keycloak{}}}) == nil {
-		t.Error("a service account needs no secret")
+		t.Error("Validate of a Keycloak account without a secret file = nil, want an error")
 	}
 }

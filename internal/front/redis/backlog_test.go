@@ -14,8 +14,8 @@ import (
 	"github.com/revokd/revokd/internal/service"
 )
 
-// answering answers a connection until its end, which closes ended.
-func answering(t *testing.T, served net.Conn, f fake) (s *Server, ended chan struct{}) {
+// serveInBackground serves one connection in a goroutine, and closes ended when the connection has ended.
+func serveInBackground(t *testing.T, served net.Conn, f fakeNode) (s *Server, ended chan struct{}) {
 	s = newServer(t, access.Config{}, f)
 	ended = make(chan struct{})
 	go func() {
@@ -25,7 +25,7 @@ func answering(t *testing.T, served net.Conn, f fake) (s *Server, ended chan str
 	return s, ended
 }
 
-// echoes returns commands with answers of a kilobyte that all differ.
+// echoes returns n different ECHO commands of a kilobyte each, and their replies.
 func echoes(n int) (commands, answers string) {
 	var c, a strings.Builder
 	for i := range n {
@@ -36,8 +36,8 @@ func echoes(n int) (commands, answers string) {
 	return c.String(), a.String()
 }
 
-// smallPair returns a TCP connection for which the system buffers little.
-func smallPair(t *testing.T) (client, served net.Conn) {
+// smallBufferPair returns both ends of a TCP connection with small socket buffers.
+func smallBufferPair(t *testing.T) (client, served net.Conn) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -61,20 +61,23 @@ func smallPair(t *testing.T) (client, served net.Conn) {
 	return client, served
 }
 
-// Libraries such as redis-py send a whole pipeline before they read the first answer.
+// The server does not deadlock with a client that sends a whole pipeline before it reads, as redis-py does.
 func TestPipelineBeforeReading(t *testing.T) {
 	for name, connect := range map[string]func(*testing.T) (net.Conn, net.Conn){
-		"TCP":              smallPair,
+		"TCP":              smallBufferPair,
 		"without a socket": func(*testing.T) (net.Conn, net.Conn) { return net.Pipe() }, // as with TLS
 	} {
 		t.Run(name, func(t *testing.T) {
 			client, served := connect(t)
 			defer client.Close()
 			written := make(chan bool, 1)
-			s, ended := answering(t, served, fake{revoke: func([]service.WriteRequest) { written <- true }})
+			s, ended := serveInBackground(t, served,
+				fakeNode{onWrite: func([]service.WriteRequest) { written <- true }})
 			if err := client.SetDeadline(time.Now().Add(20 * time.Second)); err != nil {
 				t.Fatal(err)
 			}
+
+			// Ask for 4 MB of replies without reading any. The writes behind them must still be executed.
 			commands, answers := echoes(4000)
 			for _, before := range []string{commands, ""} { // the second SET comes alone
 				if _, err := io.WriteString(client, before+"SETEX blacklist:a 10 a\r\n"); err != nil {
@@ -85,26 +88,29 @@ func TestPipelineBeforeReading(t *testing.T) {
 			if _, err := io.WriteString(client, "QUIT\r\n"); err != nil {
 				t.Fatal(err)
 			}
+
 			if got, err := io.ReadAll(client); err != nil || string(got) != answers+strings.Repeat(okReply, 3) {
-				t.Errorf("%d bytes, %v", len(got), err)
+				t.Errorf("ReadAll = %d bytes, %v, want all %d in order", len(got), err, len(answers)+3*len(okReply))
 			}
+
 			<-ended
 			if s.unsentBytes.Load() != 0 {
-				t.Errorf("%d bytes are still counted", s.unsentBytes.Load())
+				t.Errorf("unsentBytes = %d after the connection has ended, want 0", s.unsentBytes.Load())
 			}
 		})
 	}
 }
 
-// A client keeps its connection as long as it reads or sends, however slowly. Beyond the limit it is served as fast as it reads.
-func TestSlowPipeline(t *testing.T) {
+// A client gets all replies as long as it keeps reading or sending, even if the backlogs are nearly full. A client that
+// stalls is disconnected.
+func TestSlowClientIsServedAndStalledOneClosed(t *testing.T) {
 	const pause, little = backlogTimeout * 9 / 10, maxUnsentBytes - 100_000
 	commands, answers := echoes(1000)
 	for name, c := range map[string]struct {
 		others    int64 // bytes in other backlogs
 		sendPause time.Duration
 		readPause time.Duration
-		whole     bool
+		whole     bool // the client gets all replies
 	}{
 		"reads slowly":              {readPause: pause, whole: true},
 		"reads slowly at the limit": {others: little, readPause: pause, whole: true},
@@ -115,14 +121,15 @@ func TestSlowPipeline(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				client, served := net.Pipe()
-				s, ended := answering(t, served, fake{})
+				s, ended := serveInBackground(t, served, fakeNode{})
 				s.unsentBytes.Add(c.others)
+
 				sent := make(chan struct{})
 				go func() {
 					defer close(sent)
 					for piece := range slices.Chunk([]byte(commands+"QUIT\r\n"), flushThreshold) {
-						time.Sleep(c.sendPause)    // of the bubble
-						_, _ = client.Write(piece) // a failure shows in the answers
+						time.Sleep(c.sendPause)    // a slow sender, in virtual time
+						_, _ = client.Write(piece) // if this fails, replies will be missing
 					}
 				}()
 				if c.sendPause > 0 {
@@ -130,19 +137,22 @@ func TestSlowPipeline(t *testing.T) {
 				}
 				synctest.Wait()
 				if s.unsentBytes.Load() > maxUnsentBytes+2*flushThreshold {
-					t.Errorf("%d bytes beyond the limit", s.unsentBytes.Load()-maxUnsentBytes)
+					t.Errorf("the backlogs exceed their limit by %d bytes, want at most %d",
+						s.unsentBytes.Load()-maxUnsentBytes, 2*flushThreshold)
 				}
+
 				var got strings.Builder
 				for err := error(nil); err == nil; _, err = io.CopyN(&got, client, flushThreshold) {
-					time.Sleep(c.readPause) // of the bubble
+					time.Sleep(c.readPause) // a slow reader, in virtual time
 				}
 				if whole := got.String() == answers+okReply; whole != c.whole {
-					t.Errorf("%d bytes of %d", got.Len(), len(answers+okReply))
+					t.Errorf("the client read %d of %d bytes, want all: %t", got.Len(), len(answers+okReply), c.whole)
 				}
+
 				<-sent
 				<-ended
 				if s.unsentBytes.Load() != c.others {
-					t.Errorf("%d bytes are still counted", s.unsentBytes.Load()-c.others)
+					t.Errorf("unsentBytes = %d at the end, want %d", s.unsentBytes.Load(), c.others)
 				}
 			})
 		})

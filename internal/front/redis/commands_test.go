@@ -25,75 +25,80 @@ import (
 // jwt has the header {"alg":"HS256","typ":"JWT"} and the claims {"jti":"7"}.
 const jwt = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJqdGkiOiI3In0.c2ln_bmF0dXJl"
 
+// Every command has both a handler and a row in denylist.Commands.
 func TestEveryCommandIsDescribed(t *testing.T) {
 	for name, cmd := range commands {
 		if cmd.Name != name || cmd.run == nil {
-			t.Errorf("%s needs a handler, and a row in denylist.Commands", name)
+			t.Errorf("commands[%q] = %+v, want a handler and its row of denylist.Commands", name, cmd)
 		}
 	}
 }
 
-// moody is a node that answers everything there is.
-type moody struct{ *rapid.T }
+// randomNode is a fake node that returns random verdicts and errors.
+type randomNode struct{ *rapid.T }
 
-func (m moody) fails() error {
+func (m randomNode) randomError() error {
 	return rapid.SampledFrom([]error{
 		nil, nil, nil, refusal.Because(admission.ErrGrant, "no\r\n+OK"), refusal.ErrNoCredential, refusal.ErrOverload,
 	}).Draw(m.T, "error")
 }
 
-func (moody) Attached(*service.AttachmentLookup) revocation.Attached { return revocation.Attached{} }
-func (moody) Issuers() []string                                      { return nil }
-func (moody) Hint(*service.CheckResult) string                       { return "no\r\n+OK" }
-func (moody) Policy() *revocation.Policy                             { return new(revocation.Policy) }
+func (randomNode) Attached(*service.AttachmentLookup) revocation.Attached {
+	return revocation.Attached{}
+}
+func (randomNode) Issuers() []string                { return nil }
+func (randomNode) Hint(*service.CheckResult) string { return "no\r\n+OK" }
+func (randomNode) Policy() *revocation.Policy       { return new(revocation.Policy) }
 
-func (moody) Clocks() (wall, guarded int64) { return 2 * denylist.Year2000, 2 * denylist.Year2000 }
+func (randomNode) Clocks() (wall, guarded int64) { return 2 * denylist.Year2000, 2 * denylist.Year2000 }
 
-func (moody) Logout(
+func (randomNode) Logout(
 	context.Context, service.Call, service.LogoutRequest, service.Options,
 ) (r service.Result, receipt service.Receipt, err error) {
 	return r, receipt, nil
 }
 
-func (moody) Rotate(context.Context, service.Call, []service.Renewal) ([]service.Rotation, service.Receipt, error) {
+func (randomNode) Rotate(
+	context.Context, service.Call, []service.Renewal,
+) ([]service.Rotation, service.Receipt, error) {
 	return make([]service.Rotation, 1), service.Receipt{}, nil
 }
 
-func (moody) AuditRefusal(context.Context, service.Call, error) {}
+func (randomNode) AuditRefusal(context.Context, service.Call, error) {}
 
-func (m moody) Check(context.Context, service.CheckRequest) service.CheckResult {
+func (m randomNode) Check(context.Context, service.CheckRequest) service.CheckResult {
 	a := service.CheckResult{Status: service.Status(rapid.IntRange(0, int(service.Invalid)).Draw(m.T, "status"))}
 	if a.Status != service.Active && a.Status != service.Revoked {
-		a.Err = m.fails()
+		a.Err = m.randomError()
 	}
 	return a
 }
 
-func (m moody) Write(
+func (m randomNode) Write(
 	_ context.Context, _ service.Call, orders []service.WriteRequest, _ service.Options,
 ) ([]service.Result, service.Receipt, error) {
 	results := make([]service.Result, len(orders))
 	for i := range results {
-		results[i].Err = m.fails()
+		results[i].Err = m.randomError()
 	}
-	return results, service.Receipt{}, m.fails()
+	return results, service.Receipt{}, m.randomError()
 }
 
-// sent is a connection that keeps what is written.
-type sent struct {
+// recordingConn is a connection that records what is written to it.
+type recordingConn struct {
 	net.Conn
 	bytes.Buffer
 }
 
-func (s *sent) Write(b []byte) (int, error) { return s.Buffer.Write(b) }
-func (s *sent) Read([]byte) (int, error)    { return 0, io.EOF }
-func (s *sent) RemoteAddr() net.Addr        { return new(net.TCPAddr) }
-func (s *sent) LocalAddr() net.Addr         { return new(net.TCPAddr) }
+func (s *recordingConn) Write(b []byte) (int, error) { return s.Buffer.Write(b) }
+func (s *recordingConn) Read([]byte) (int, error)    { return 0, io.EOF }
+func (s *recordingConn) RemoteAddr() net.Addr        { return new(net.TCPAddr) }
+func (s *recordingConn) LocalAddr() net.Addr         { return new(net.TCPAddr) }
 
-func (s *sent) SetWriteDeadline(time.Time) error { return nil }
+func (s *recordingConn) SetWriteDeadline(time.Time) error { return nil }
 
-// skip returns what follows the first answer in b. ok is false if there is none.
-func skip(b []byte) (rest []byte, ok bool) {
+// skipReply returns what follows the first reply in b. ok is false if b does not begin with a complete reply.
+func skipReply(b []byte) (rest []byte, ok bool) {
 	line, rest, ok := bytes.Cut(b, []byte("\r\n"))
 	if !ok || len(line) == 0 {
 		return nil, false
@@ -119,13 +124,13 @@ func skip(b []byte) (rest []byte, ok bool) {
 		return nil, false
 	}
 	for ; n > 0 && ok; n-- {
-		rest, ok = skip(rest)
+		rest, ok = skipReply(rest)
 	}
 	return rest, ok && err == nil
 }
 
-// Whatever a client sends and the node says, each command has one answer.
-func TestOneAnswer(t *testing.T) {
+// Whatever a client sends and the node returns, each command gets exactly one well-formed reply.
+func TestEachCommandGetsExactlyOneReply(t *testing.T) {
 	names := append(slices.Sorted(maps.Keys(commands)), "FLUSHALL", "HGET", "x", "")
 	words := append(slices.Clone(names), strings.Fields(`blacklist:a bl_b revoked:c session:d blacklist revoked_before:7 1893369600 blacklist:`+jwt+` 0 1 -1 3 2 10 99999999999999999999 EX PX EXAT PXAT NX XX GT LT GET KEEPTTL PERSIST AUTH SETNAME
 		GETNAME ID INFO LIST TRACKING ON OFF DOCS COUNT * save USER SESSION CLIENT TENANT ISSUER ISSUED TOKEN SCOPE REASON logout AFTER false`)...)
@@ -133,13 +138,15 @@ func TestOneAnswer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	open := newServer(t, access.Config{}, fake{})
-	locked := newServer(t, access.Config{Credentials: known, Now: time.Now}, fake{})
+	open := newServer(t, access.Config{}, fakeNode{})
+	locked := newServer(t, access.Config{Credentials: known, Now: time.Now}, fakeNode{})
+
 	rapid.Check(t, func(t *rapid.T) {
-		out, s := new(sent), []*Server{open, open, open, locked}[rapid.IntRange(0, 3).Draw(t, "server")]
-		s.cfg.Checker, s.cfg.Writer = moody{t}, moody{t}
+		out, s := new(recordingConn), []*Server{open, open, open, locked}[rapid.IntRange(0, 3).Draw(t, "server")]
+		s.cfg.Checker, s.cfg.Writer = randomNode{t}, randomNode{t}
 		c := &conn{server: s, ctx: t.Context(), net: out, backlog: backlog{server: s}}
 		c.connCtx, c.sender.Addr = t.Context(), "127.0.0.1:1"
+
 		n := rapid.IntRange(1, 50).Draw(t, "commands")
 		for range n {
 			args := [][]byte{[]byte(rapid.SampledFrom(names).Draw(t, "name"))}
@@ -149,18 +156,19 @@ func TestOneAnswer(t *testing.T) {
 			c.execute(args)
 		}
 		if !c.send() || !c.backlog.drain() {
-			t.Fatal("not sent")
+			t.Fatal("send or drain = false, want the replies sent")
 		}
+
 		rest := out.Bytes()
 		for i := range n {
 			var ok bool
-			rest, ok = skip(rest)
+			rest, ok = skipReply(rest)
 			if !ok {
-				t.Fatalf("%d answers to %d commands: %q", i, n, out)
+				t.Fatalf("got %d replies, want %d: %q", i, n, out)
 			}
 		}
 		if len(rest) > 0 {
-			t.Fatalf("more than %d answers: %q", n, out)
+			t.Fatalf("got extra replies, want %d: %q", n, out)
 		}
 	})
 }

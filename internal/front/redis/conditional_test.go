@@ -5,16 +5,18 @@ import (
 	"testing/synctest"
 )
 
-func TestLockWaitEnds(t *testing.T) {
+// Waiting for a locked id times out, and the waiter that gave up does not hold the lock afterwards.
+func TestIDLockTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := newIDLocks()
 		unlock := locks.lock("canary")
 		if locks.lock("canary") != nil {
-			t.Fatal("two writes hold the lock")
+			t.Fatal("lock of a locked id succeeded, want a timeout")
 		}
+
 		unlock()
 		if locks.lock("canary") == nil {
-			t.Fatal("the write that gave up holds the lock")
+			t.Fatal("lock after unlock timed out, want success")
 		}
 	})
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/revokd/revokd/node"
 )
 
-// Clients that revoke at the same time share writes, but each has its own answer, its own line in the audit, and its own limits.
-func TestSharedWrites(t *testing.T) {
+// The writes of concurrent clients are batched, but each keeps its own reply, audit line and quota.
+func TestBatchedClientsKeepOwnRepliesAndQuotas(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(s *apitest.Setup) {
 		s.API.Credentials, s.API.Dev = apitest.ParseCredentials(t, "tokens: [{name: shop, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z, records: 100, grants: [{iss: https://dev.revokd.test}]}, "+
@@ -27,6 +27,8 @@ func TestSharedWrites(t *testing.T) {
 		s.API.Now = func() time.Time { return apitest.Noon }
 	})
 	addr := f.ServeRedis()
+
+	// Half of the clients share a credential with a quota of 100 records. Each client's first id is invalid.
 	const clients, each = 32, 10
 	var mu sync.Mutex
 	answers := map[string]int{}
@@ -35,7 +37,7 @@ func TestSharedWrites(t *testing.T) {
 		who := []string{"writer", "admin"}[i%2]
 		c := apitest.DialRedis(t, addr)
 		if got := c.Do("AUTH", apitest.TokenOf(who)); got != "+OK" {
-			t.Fatal(got)
+			t.Fatalf("AUTH = %s, want +OK", got)
 		}
 		running.Go(func() {
 			for j := range each {
@@ -49,49 +51,56 @@ func TestSharedWrites(t *testing.T) {
 				answers[who+" "+word]++
 				mu.Unlock()
 				if exists := c.Do("EXISTS", "blacklist:"+id); exists != map[bool]string{true: "1", false: "0"}[got == "+OK"] {
-					t.Errorf("%s: SETEX %s, EXISTS %s", id, got, exists)
+					t.Errorf("%s: SETEX = %s, EXISTS = %s, want the key to exist only after +OK", id, got, exists)
 				}
 			}
 		})
 	}
 	running.Wait()
+
 	const wrong, right = clients / 2, clients / 2 * (each - 1)
 	if want := map[string]int{"writer +OK": 100, "writer -OOM": right - 100, "admin +OK": right, "writer -REFUSED": wrong, "admin -REFUSED": wrong}; fmt.Sprint(answers) != fmt.Sprint(want) {
-		t.Errorf("%v, want %v", answers, want)
+		t.Errorf("the replies to SETEX are %v, want %v", answers, want)
 	}
+
+	// Each command has its own audit line, with its own request id and its client's address.
 	lines, calls, from := f.AuditOf("write"), map[any]bool{}, map[string]int{}
 	for _, line := range lines {
 		calls[line["request"]] = true
 		from[fmt.Sprint(line["from"], line["role"])]++
 		if line["outcome"] == "refused" && fmt.Sprint(line["claims"]) != "[jti]" {
-			t.Errorf("the audit has %v", line)
+			t.Errorf("the audit line of a refusal is %v, want the claims [jti]", line)
 		}
 	}
 	if len(lines) != clients*each || len(calls) != len(lines) || len(from) != clients {
-		t.Errorf("%d lines of %d calls from %d clients", len(lines), len(calls), len(from))
+		t.Errorf("the audit log has %d lines of %d requests from %d clients, want %d, %[4]d and %d",
+			len(lines), len(calls), len(from), clients*each, clients)
 	}
 	for who, n := range from {
 		if n != each {
-			t.Errorf("%s: %d lines", who, n)
+			t.Errorf("the client %s has %d audit lines, want %d", who, n, each)
 		}
 	}
 }
 
-// A writer may write up to its rate, whoever else does so at the same time.
-func TestSharedWritesAtARate(t *testing.T) {
+// With a stopped clock, concurrent clients with one credential can make exactly as many writes as the rate limit's
+// burst.
+func TestBatchedWritesObeyRateLimit(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(s *apitest.Setup) {
-		s.API.Credentials, s.API.Dev = apitest.ParseCredentials(t, "tokens: [{name: shop, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z}]"), nil
+		s.API.Credentials, s.API.Dev = apitest.ParseCredentials(t,
+			"tokens: [{name: shop, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z}]"), nil
 		s.API.Now = func() time.Time { return apitest.Noon }
 	})
 	addr := f.ServeRedis()
+
 	const clients, each, burst = 30, 40, 1000
 	var accepted atomic.Int64
 	var running sync.WaitGroup
 	for i := range clients {
 		c := apitest.DialRedis(t, addr)
 		if got := c.Do("AUTH", apitest.TokenOf("writer")); got != "+OK" {
-			t.Fatal(got)
+			t.Fatalf("AUTH = %s, want +OK", got)
 		}
 		running.Go(func() {
 			for j := range each {
@@ -99,44 +108,48 @@ func TestSharedWritesAtARate(t *testing.T) {
 				case got == "+OK":
 					accepted.Add(1)
 				case !strings.HasPrefix(got, "-TRYAGAIN this writer"):
-					t.Error(got)
+					t.Errorf("SETEX = %s, want +OK or the rate limit's -TRYAGAIN", got)
 				}
 			}
 		})
 	}
 	running.Wait()
-	if n := accepted.Load(); n != burst || f.Node.Status().Table.Items != burst+4 { // the keys share four parts for their value
-		t.Errorf("%d writes were accepted, and there are %d records", n, f.Node.Status().Table.Items)
+
+	if n := accepted.Load(); n != burst || recordCount(f) != burst+sharedValueRecords {
+		t.Errorf("%d writes were accepted and made %d records, want %d and %d",
+			n, recordCount(f), burst, burst+sharedValueRecords)
 	}
 }
 
-// After a panic in a shared write its clients have an answer, and others can go on.
-func TestSharedWritesPanics(t *testing.T) {
+// A panic in a batched write becomes an error reply, and later commands are still served.
+func TestPanicInBatchedWriteBecomesError(t *testing.T) {
 	t.Parallel()
-	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Tracer = panicking{} })
+	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Tracer = panickingTracer{} })
 	c := apitest.DialRedis(t, f.ServeRedis())
 	for range 2 {
 		if got := c.Do("SETEX", "blacklist:canary", "100", "1"); got != "-TRYAGAIN internal error" {
-			t.Error(got)
+			t.Errorf("SETEX = %s, want -TRYAGAIN internal error", got)
 		}
 	}
 	if got := c.Do("EXISTS", "blacklist:canary"); got != "0" {
-		t.Error(got)
+		t.Errorf("EXISTS after the failed writes = %s, want 0", got)
 	}
 }
 
-// panicking is a tracer that panics at the start of each write.
-type panicking struct{ noop.Tracer }
+// panickingTracer is a tracer that panics at the start of each write.
+type panickingTracer struct{ noop.Tracer }
 
-func (panicking) Start(context.Context, string, ...trace.SpanStartOption) (context.Context, trace.Span) {
+func (panickingTracer) Start(context.Context, string, ...trace.SpanStartOption) (context.Context, trace.Span) {
 	panic(apitest.Canary)
 }
 
-// More clients than one write takes send long rows of SETs. Each acknowledged id is revoked, and each answer is that of its command.
-func TestRedisManyWriters(t *testing.T) {
+// With more concurrent clients than fit in one batch, each command gets its own reply, and each acknowledged id is
+// stored.
+func TestMoreWritersThanFitInOneBatch(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.Node.Durability, c.Node.Dir = node.DurabilityDisk, t.TempDir() })
 	addr := f.ServeRedis()
+
 	const clients, each = 2*64 + 1, 40
 	var running sync.WaitGroup
 	for i := range clients {
@@ -145,39 +158,42 @@ func TestRedisManyWriters(t *testing.T) {
 			for j := range each {
 				key := fmt.Sprintf("blacklist:canary-%d-%d", i, j)
 				if got := c.Do("SET", key, "1", "EX", "100"); got != "+OK" {
-					t.Errorf("SET: %s", got)
+					t.Errorf("SET %s = %s, want +OK", key, got)
 				}
+
+				// Now and then, mix in a read or a refused write.
 				switch (i + j) % 31 {
 				case 0:
 					if got := c.Do("EXISTS", key); got != "1" {
-						t.Errorf("EXISTS: %s", got)
+						t.Errorf("EXISTS %s = %s, want 1", key, got)
 					}
 				case 15:
 					if got := c.Do("SET", "blacklist:undefined", "1"); !strings.HasPrefix(got, "-REFUSED") {
-						t.Errorf("SET of no id: %s", got)
+						t.Errorf("SET blacklist:undefined = %s, want -REFUSED", got)
 					}
 				}
 			}
 		})
 	}
 	running.Wait()
-	if n := f.Node.Status().Table.Items; n != clients*each+4 { // the keys share four parts for their value
-		t.Errorf("%d records", n)
+
+	if n, want := recordCount(f), clients*each+sharedValueRecords; n != want {
+		t.Errorf("the node has %d records, want %d", n, want)
 	}
 }
 
-// stalling is a file system whose writes wait while it is locked.
-type stalling struct {
+// stallingFS is a file system whose writes wait while it is locked.
+type stallingFS struct {
 	journal.FS
 	mu sync.Mutex
 }
 
 type stallingFile struct {
 	journal.File
-	fs *stalling
+	fs *stallingFS
 }
 
-func (s *stalling) Create(name string) (journal.File, error) {
+func (s *stallingFS) Create(name string) (journal.File, error) {
 	file, err := s.FS.Create(name)
 	return stallingFile{file, s}, err
 }
@@ -188,10 +204,10 @@ func (f stallingFile) WriteAt(b []byte, off int64) (int, error) {
 	return f.File.WriteAt(b, off)
 }
 
-// An audit that hangs delays the answers, but not the revocations of other clients.
-func TestSharedWritesSlowAudit(t *testing.T) {
+// A stalled audit log delays the replies, but not the revocations of other clients.
+func TestStalledAuditDoesNotDelayRevocations(t *testing.T) {
 	t.Parallel()
-	audits, dir := &stalling{FS: journal.OS()}, t.TempDir()
+	audits, dir := &stallingFS{FS: journal.OS()}, t.TempDir()
 	f := apitest.Start(t, func(c *apitest.Setup) {
 		var err error
 		if c.Audit, err = audit.Open(audit.Config{Dir: dir, FS: audits}); err != nil {
@@ -201,17 +217,20 @@ func TestSharedWritesSlowAudit(t *testing.T) {
 	f.AuditDir = dir
 	addr := f.ServeRedis()
 	clients := []*apitest.RedisConn{apitest.DialRedis(t, addr), apitest.DialRedis(t, addr)}
+
+	// While the audit log is stalled, each client's revocation takes effect.
 	audits.mu.Lock()
 	resume := sync.OnceFunc(audits.mu.Unlock)
 	defer resume()
 	for i, c := range clients {
 		c.Send("SETEX", fmt.Sprint("blacklist:canary-", i), "100", "1")
-		apitest.Eventually(f, "the id is revoked", func() bool { return f.Node.Status().Table.Items == i+1+4 }) // 4 for the value
+		apitest.Eventually(f, "the id is revoked", func() bool { return recordCount(f) == i+1+sharedValueRecords })
 	}
+
 	resume()
 	for _, c := range clients {
 		if got := c.Answer(); got != "+OK" {
-			t.Error(got)
+			t.Errorf("SETEX = %s, want +OK", got)
 		}
 	}
 }

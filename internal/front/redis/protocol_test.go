@@ -16,11 +16,13 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// The answers are those of Redis 7.0.15, apart from what docs/guide/redis.md lists.
-func TestRedis(t *testing.T) {
+// The replies are those of Redis 7.0.15, apart from the differences that docs/guide/redis.md lists.
+func TestRepliesMatchRedis(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
+
+	// The handshake, and then reading, setting and extending keys.
 	c.Script(`
 		PING -> +PONG
 		ping a -> "a"
@@ -84,6 +86,8 @@ func TestRedis(t *testing.T) {
 		SETEX blacklist:short 2 true -> +OK
 		GET blacklist:short -> "true"
 	`)
+
+	// An expired key, invalid commands, transactions, and RESP3.
 	f.Clock.Advance(3 * time.Second)
 	c.Script(`
 		GET blacklist:short -> nil
@@ -130,8 +134,9 @@ func TestRedis(t *testing.T) {
 	`)
 }
 
-// A whole token in a key is judged by all its claims, and one id means the same token in every view.
-func TestRedisTokens(t *testing.T) {
+// Keys with a JWT, keys with a jti and the REVOKD commands all see the same revocations. A JWT is verified, and checked
+// by all its claims.
+func TestKeysAndRevokdCommandsShareRevocations(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
@@ -139,7 +144,9 @@ func TestRedisTokens(t *testing.T) {
 	other := f.Mint(devissuer.Params{Sub: "canary-ann", Claims: map[string]any{"jti": "canary-2"}})
 	expired := f.Mint(devissuer.Params{Sub: "canary-ann", IssuedAt: apitest.Noon.Add(-2 * time.Hour), TTL: time.Hour})
 	forged := raw[:len(raw)-8] + "AAAAAAAA"
-	after := strings.Trim(c.Do("REVOKD.REVOKE", "ID", "canary-0")[len(`["outcome" "revoked" "until" 1793707201 "usable-after" 0 "notes" [] "after" `):], `"]`)
+	after := strings.Trim(c.Do("REVOKD.REVOKE", "ID",
+		"canary-0")[len(`["outcome" "revoked" "until" 1793707201 "usable-after" 0 "notes" [] "after" `):], `"]`)
+
 	c.Script(strings.NewReplacer("AFTER-0", after, "RAW", raw, "OTHER", other, "EXPIRED", expired, "FORGED", forged).Replace(`
 		GET blacklist:RAW -> nil
 		REVOKD.CHECK RAW -> ["verdict" "active" "reason" ""]
@@ -197,11 +204,12 @@ func TestRedisTokens(t *testing.T) {
 	`))
 }
 
-// Answers come in order, and writes that follow each other are one.
-func TestRedisPipeline(t *testing.T) {
+// The replies to a long pipeline come in order, and its reads see its earlier writes.
+func TestPipelineRepliesStayInOrder(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
+
 	const n = 3000
 	var b strings.Builder
 	for i := range n {
@@ -211,22 +219,23 @@ func TestRedisPipeline(t *testing.T) {
 	if _, err := io.WriteString(c, b.String()); err != nil {
 		t.Fatal(err)
 	}
+
 	for i := range n {
 		if got := c.Answer(); got != "+OK" {
-			t.Fatalf("answer %d: %s", i, got)
+			t.Fatalf("SETEX number %d = %s, want +OK", i, got)
 		}
 	}
 	for _, want := range []string{`"1"`, "-ERR invalid expire time in 'setex' command", "+OK", "1", "+PONG"} {
 		if got := c.Answer(); got != want {
-			t.Errorf("%s, want %s", got, want)
+			t.Errorf("the next reply is %s, want %s", got, want)
 		}
 	}
-	if got := f.Node.Status().Table.Items; got != n+1+4 { // the keys share four parts for their value
-		t.Errorf("%d records", got)
+	if got, want := recordCount(f), n+1+sharedValueRecords; got != want {
+		t.Errorf("the node has %d records, want %d", got, want)
 	}
 }
 
-// The rules about credentials are those of the API, and so are grants and the audit.
+// Redis clients are authenticated, limited by roles and grants, and audited as clients of the API are.
 func TestRedisCredentials(t *testing.T) {
 	t.Parallel()
 	now := apitest.Noon
@@ -254,23 +263,26 @@ func TestRedisCredentials(t *testing.T) {
 		RESET -> +RESET
 		GET blacklist:canary -> -NOAUTH Authentication required.
 	`))
-	if lines := f.AuditOf("write"); len(lines) != 2 || lines[1]["outcome"] != "revoked" || lines[1]["method"] != "redis" || !strings.HasPrefix(fmt.Sprint(lines[1]["from"]), "127.0.0.1:") {
-		t.Errorf("the audit has %v", lines)
+	if lines := f.AuditOf("write"); len(lines) != 2 || lines[1]["outcome"] != "revoked" ||
+		lines[1]["method"] != "redis" || !strings.HasPrefix(fmt.Sprint(lines[1]["from"]), "127.0.0.1:") {
+		t.Errorf("the audited writes are %v, want two, the second a revocation over redis from 127.0.0.1", lines)
 	}
 
-	// A grant that names an issuer says whose tokens an id means, for those who write and for those who read.
+	// A write by id applies only to the issuer in the writer's grant.
 	granted := "{name: shop, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z, grants: [{iss: https://other.example}]}"
-	f.Server.Guard.SetCredentials(apitest.ParseCredentials(t, "tokens: ["+granted+", {name: all, sha256: $READER, role: reader, expires: 2026-11-02T13:00:00Z}]"))
+	f.Server.Guard.SetCredentials(apitest.ParseCredentials(t,
+		"tokens: ["+granted+", {name: all, sha256: $READER, role: reader, expires: 2026-11-02T13:00:00Z}]"))
 	writer, reader := apitest.DialRedis(t, addr), apitest.DialRedis(t, addr)
-	writer.Script("AUTH " + apitest.TokenOf("writer") + " -> +OK\nSETEX blacklist:canary-2 10 1 -> +OK\nEXISTS blacklist:canary-2 -> 1")
+	writer.Script("AUTH " + apitest.TokenOf("writer") +
+		" -> +OK\nSETEX blacklist:canary-2 10 1 -> +OK\nEXISTS blacklist:canary-2 -> 1")
 	reader.Script("AUTH " + apitest.TokenOf("reader") + " -> +OK\nEXISTS blacklist:canary-2 -> 1\nREVOKD.CHECK ID canary-2 ISSUER https://dev.revokd.test -> [\"verdict\" \"active\"...")
 
-	// A command counts for the client that sent it, also if the client logs in as another one before the answer.
+	// A write keeps its sender's rights, even if the connection logs in as somebody else before the reply.
 	if _, err := io.WriteString(writer, "SETEX blacklist:canary-3 10 1\r\nAUTH "+apitest.TokenOf("reader")+"\r\n"); err != nil {
 		t.Fatal(err)
 	}
 	if set, auth := writer.Answer(), writer.Answer(); set != "+OK" || auth != "+OK" {
-		t.Errorf("SETEX %s, AUTH %s", set, auth)
+		t.Errorf("SETEX = %s and AUTH = %s, want +OK for both", set, auth)
 	}
 	writer.Script(strings.NewReplacer("READER", apitest.TokenOf("reader"), "WRITER", apitest.TokenOf("writer")).Replace(`
 		AUTH WRITER -> +OK
@@ -281,6 +293,7 @@ func TestRedisCredentials(t *testing.T) {
 		AUTH WRITER -> +OK
 	`))
 
+	// An open connection loses its rights when its credential expires or is removed.
 	now = apitest.Noon.Add(time.Hour)
 	reader.Script("EXISTS blacklist:canary-2 -> -NOAUTH Authentication required.")
 	writer.Script("EXISTS blacklist:canary-2 -> 1")
@@ -288,8 +301,8 @@ func TestRedisCredentials(t *testing.T) {
 	writer.Script("EXISTS blacklist:canary-2 -> -NOAUTH Authentication required.")
 }
 
-// With TLS a certificate is a credential too.
-func TestRedisTLS(t *testing.T) {
+// A client certificate gives its role without AUTH. A connection without TLS is closed.
+func TestClientCertificateIsCredential(t *testing.T) {
 	t.Parallel()
 	s := apitest.StartTLS(t)
 	addr := s.ServeRedis()
@@ -299,42 +312,45 @@ func TestRedisTLS(t *testing.T) {
 	}
 	apitest.NewRedisConn(t, c).Script("GET blacklist:canary -> nil\nSET blacklist:canary 1 -> -NOPERM the caller's role may not do this...")
 	if got := apitest.DialRedis(t, addr).Do("PING"); got != "closed" {
-		t.Errorf("without TLS: %s", got)
+		t.Errorf("PING without TLS = %s, want the connection closed", got)
 	}
 }
 
-// An id means the same in a command that revokes and in one that asks, however it is written.
-func TestRedisIDs(t *testing.T) {
+// SET, EXISTS and REVOKD.CHECK agree on an id, whatever characters it has.
+func TestWritesAndReadsAgreeOnUnusualIDs(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
 	for _, id := range []string{"canary", "canary.7", "7.0", "canary,", "a canary", "“canary”", "canary/7+8=", "CANARY", "<canary@x.example>", strings.Repeat("c", 512), strings.Repeat("c", 513), "null", "canary\x00"} {
 		set, exists := c.Do("SET", "blacklist:"+id, "1"), c.Do("EXISTS", "blacklist:"+id)
 		if set == "+OK" && exists != "1" || set != "+OK" && (!strings.HasPrefix(set, "-REFUSED ") || exists == "1") {
-			t.Errorf("%q: SET %s, EXISTS %s", id, set, exists)
+			t.Errorf("id %q: SET = %s, EXISTS = %s, want +OK and 1, or -REFUSED and no key", id, set, exists)
 		}
 		if check := c.Do("REVOKD.CHECK", "ID", id); strings.HasPrefix(check, `["verdict" "revoked"`) != (exists == "1") {
-			t.Errorf("%q: EXISTS %s, REVOKD.CHECK %s", id, exists, check)
+			t.Errorf("id %q: EXISTS = %s, REVOKD.CHECK = %s, want them to agree", id, exists, check)
 		}
 	}
 }
 
-// An issuer means the same in both commands too, however it is written.
-func TestRedisIssuers(t *testing.T) {
+// REVOKD.REVOKE and REVOKD.CHECK agree on an issuer, even one that is quoted, padded or empty.
+func TestWritesAndReadsAgreeOnIssuerSpelling(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
-	for _, iss := range []string{"https://dev.revokd.test", " https://dev.revokd.test/ ", `"https://dev.revokd.test"`, ""} {
+	for _, iss := range []string{
+		"https://dev.revokd.test", " https://dev.revokd.test/ ", `"https://dev.revokd.test"`, "",
+	} {
 		user := fmt.Sprintf("canary-%d", len(iss))
-		revoke, check := c.Do("REVOKD.REVOKE", "USER", user, "ISSUER", iss), c.Do("REVOKD.CHECK", "USER", user, "ISSUER", iss, "ISSUED", "1793620000")
+		revoke, check := c.Do("REVOKD.REVOKE", "USER", user, "ISSUER", iss),
+			c.Do("REVOKD.CHECK", "USER", user, "ISSUER", iss, "ISSUED", "1793620000")
 		if !strings.HasPrefix(revoke, `["outcome" "revoked"`) || !strings.HasPrefix(check, `["verdict" "revoked"`) {
-			t.Errorf("%q: REVOKD.REVOKE %s, REVOKD.CHECK %s", iss, revoke, check)
+			t.Errorf("issuer %q: REVOKD.REVOKE = %s, REVOKD.CHECK = %s, want revoked from both", iss, revoke, check)
 		}
 	}
 }
 
-// A revocation that names the issuer of all tokens concerns ids without an issuer too.
-func TestRedisOneIssuer(t *testing.T) {
+// On a node with one issuer, a check without an issuer finds the revocations that name it.
+func TestOnlyIssuerNeedNotBeNamed(t *testing.T) {
 	t.Parallel()
 	for _, together := range []bool{false, true} {
 		f := apitest.Start(t, func(s *apitest.Setup) { s.API.Dev, s.Tokens.Together = nil, together })
@@ -351,8 +367,8 @@ func TestRedisOneIssuer(t *testing.T) {
 	}
 }
 
-// To ask for an id allocates nothing.
-func TestRedisAllocations(t *testing.T) {
+// EXISTS for an id that is not revoked allocates nothing.
+func TestExistsDoesNotAllocate(t *testing.T) {
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
 	ask, answer := []byte("*2\r\n$6\r\nEXISTS\r\n$16\r\nblacklist:canary\r\n"), make([]byte, 4)
@@ -361,15 +377,15 @@ func TestRedisAllocations(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := io.ReadFull(c.Conn, answer); err != nil || string(answer) != ":0\r\n" {
-			t.Fatal(answer, err)
+			t.Fatalf("EXISTS = %q, %v, want :0", answer, err)
 		}
 	}); n > 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("EXISTS makes %v allocations, want 0", n)
 	}
 }
 
-// What cannot be judged is an error, because nil means that the token is not revoked.
-func TestRedisUnknown(t *testing.T) {
+// A node that is not ready replies with errors, because a nil reply would mean that the token is not revoked.
+func TestUnknownVerdictIsAnError(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(s *apitest.Setup) { s.NoRun = true })
 	apitest.DialRedis(t, f.ServeRedis()).Script(`
@@ -382,8 +398,8 @@ func TestRedisUnknown(t *testing.T) {
 	`)
 }
 
-// A web page can make a browser send lines to this machine.
-func TestRedisFromBrowser(t *testing.T) {
+// A web page can make a browser POST commands to the Redis port. The server closes the connection without running them.
+func TestHTTPRequestClosesConnection(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
@@ -391,18 +407,20 @@ func TestRedisFromBrowser(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := c.Answer(); got != "closed" || f.Node.Status().Table.Items != 0 {
-		t.Errorf("%s, %d records", got, f.Node.Status().Table.Items)
+		t.Errorf("an HTTP request gets %s and makes %d records, want closed and 0", got, recordCount(f))
 	}
 }
 
-// Applications use these commands to let a refresh token pass only once.
-func TestRedisOneWinner(t *testing.T) {
+// If several clients set one key with NX or GET, exactly one finds it missing. Applications rely on that to accept a
+// refresh token only once.
+func TestConcurrentConditionalSetsHaveOneWinner(t *testing.T) {
 	t.Parallel()
 	addr := apitest.Start(t).ServeRedis()
 	var clients [8]*apitest.RedisConn
 	for i := range clients {
 		clients[i] = apitest.DialRedis(t, addr)
 	}
+
 	for n, c := range []struct{ command, first, later string }{
 		{"SET %s 1 NX EX 60", "+OK", "nil"},
 		{"SETNX %s 1", "1", "0"},
@@ -418,14 +436,14 @@ func TestRedisOneWinner(t *testing.T) {
 				answers[client.Answer()]++
 			}
 			if answers[c.first] != 1 || answers[c.later] != len(clients)-1 {
-				t.Fatalf("%s: %v", c.command, answers)
+				t.Fatalf("%q gets the replies %v, want one %s and otherwise %s", c.command, answers, c.first, c.later)
 			}
 		}
 	}
 }
 
-// A revocation stays in the table a little longer than its key exists. It must not hide another revocation of the id.
-func TestRedisEndedBesideLive(t *testing.T) {
+// An expired revocation stays in the table for a while. It must not hide a live revocation of the same id.
+func TestExpiredRevocationDoesNotHideLiveOne(t *testing.T) {
 	t.Parallel()
 	const dev, other = "https://dev.revokd.test", "https://other.revokd.test"
 	for _, issuers := range [][2]string{{dev, other}, {other, dev}, {dev, ""}, {"", dev}} {
@@ -441,9 +459,10 @@ func TestRedisEndedBesideLive(t *testing.T) {
 			}
 			results, _, err := f.Node.Write(t.Context(), []revocation.Request{{Match: m, ExpiresAt: apitest.Noon.Add(lasts).UnixMilli()}}, node.WriteOptions{})
 			if err != nil || results[0].Err != nil {
-				t.Fatal(err, results)
+				t.Fatalf("Write = %v, %v, want no error", results, err)
 			}
 		}
+
 		c := apitest.DialRedis(t, f.ServeRedis())
 		f.Clock.Advance(3 * time.Second)
 		c.Script("EXISTS blacklist:canary -> 1")
@@ -462,6 +481,7 @@ func TestRedisCredentialEndsInPipeline(t *testing.T) {
 	})
 	c := apitest.DialRedis(t, f.ServeRedis())
 	c.Script("AUTH " + apitest.TokenOf("writer") + " -> +OK")
+
 	const n = 100 // each command takes a minute, and the credential lasts an hour
 	if _, err := io.WriteString(c, strings.Repeat("SETEX blacklist:canary 10 1\r\n", n)); err != nil {
 		t.Fatal(err)
@@ -470,30 +490,37 @@ func TestRedisCredentialEndsInPipeline(t *testing.T) {
 	for range n {
 		answers[c.Answer()]++
 	}
+
 	lines := f.AuditOf("write")
 	if len(answers) != 2 || len(lines) != answers["+OK"] || len(f.AuditOf("access")) != n-len(lines) {
-		t.Errorf("%v, %d lines of writes", answers, len(lines))
+		t.Errorf("the replies are %v with %d audited writes, want successes and refusals, each audited",
+			answers, len(lines))
 	}
 	for _, line := range lines {
 		if line["role"] != "writer" {
-			t.Fatalf("the audit has %v", line)
+			t.Fatalf("the audited write is %v, want the role writer", line)
 		}
 	}
 }
 
-// A wall clock that has jumped ahead does not make the tokens of a user expired.
-func TestRedisAfterJump(t *testing.T) {
+// If the wall clock jumps ahead, a user's tokens do not count as expired.
+func TestClockJumpDoesNotExpireTokens(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	f.Clock.Jump(48 * time.Hour)
 	apitest.DialRedis(t, f.ServeRedis()).Script(`REVOKD.CHECK USER canary ISSUED 1793620000 -> ["verdict" "active"...`)
 }
 
+// REVOKD.ROTATE rotates a refresh token once, allows a repetition within the grace period, and revokes it if it is
+// reused later.
 func TestRotateOverRedis(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
-	redis, r0 := apitest.DialRedis(t, f.ServeRedis()), f.Mint(devissuer.Params{Sub: "canary", Sid: "s1", TTL: time.Hour})
+	redis, r0 := apitest.DialRedis(t, f.ServeRedis()),
+		f.Mint(devissuer.Params{Sub: "canary", Sid: "s1", TTL: time.Hour})
 	next := fmt.Sprintf(`"reason" "" "sid" "s1" "gen" 1 "auth_time" %d "after" "`, apitest.Noon.Unix())
+
+	// R0 stands for the refresh token. Each step first advances the clock.
 	for _, step := range []struct {
 		after         time.Duration
 		command, want string
@@ -511,7 +538,7 @@ func TestRotateOverRedis(t *testing.T) {
 		f.Advance(step.after)
 		got := redis.Do(strings.Fields("REVOKD.ROTATE " + strings.Replace(step.command, "R0", r0, 1))...)
 		if !strings.Contains(got, step.want) {
-			t.Errorf("%s: %s, want %s", step.command, got, step.want)
+			t.Errorf("REVOKD.ROTATE %s = %s, want %s in it", step.command, got, step.want)
 		}
 	}
 }

@@ -17,18 +17,19 @@ import (
 	"github.com/revokd/revokd/internal/testkit/sweep"
 )
 
-// model is Redis for the commands of TestTrialAgreesWithNode, at a time that stands still. It shares no code with
-// package denylist. A member of a set is the key "set member".
-type model map[string]modelKey
+// redisModel imitates Redis for the commands of TestTrialAgreesWithNode, with a stopped clock. It shares no code with
+// package denylist. It stores a member of a set under the key "SET MEMBER".
+type redisModel map[string]modelKey
 
 type modelKey struct {
 	value string
 	ttl   int // seconds; 0: none
 }
 
-func (m model) do(a []string) {
+func (m redisModel) do(a []string) {
 	has := func(option string) bool { return a[len(a)-1] == option }
 	was, exists := m[a[1]]
+
 	switch a[0] {
 	case "SET", "SETNX", "GETSET":
 		k := modelKey{value: a[2]}
@@ -68,12 +69,14 @@ func (m model) do(a []string) {
 	}
 }
 
-// Random stories go to a trial, a node and a model of Redis. While the trial says that all commands work, the node
-// refuses none, and every key reads as in Redis. What the trial says is refused, the node refuses.
+// A denylist.Trial predicts whether commands will work on revokd. For random sequences of commands, the node accepts
+// what the trial accepts, and its keys then read as in a model of Redis. It stores no SET that the trial refuses.
 func TestTrialAgreesWithNode(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c, now := apitest.DialRedis(t, f.ServeRedis()), apitest.Noon.Unix()
+
+	// In these commands, K stands for a key, V for a value, T for a TTL, S for a set, and I for an id.
 	forms := strings.Split("SET K V,SET K V EX T,SET K V EX T,SET K V EX T NX,SET K V XX,SET K V KEEPTTL,SETEX K T V,"+
 		"SETEX K T V,SETNX K V,GETSET K V,MSET K V K V,EXPIRE K T,EXPIRE K T GT,EXPIRE K T NX,"+
 		"GETEX K EX T,GETEX K PERSIST,"+
@@ -82,7 +85,7 @@ func TestTrialAgreesWithNode(t *testing.T) {
 	worked := 0
 	for seed := range uint64(sweep.Size(t, 600, 20_000)) {
 		rng := rand.New(rand.NewPCG(seed, 48))
-		// pick prefers the first of its choices, so that most stories get far.
+		// pick prefers its first choices, which are valid, so that most sequences run for several commands.
 		pick := func(from ...string) string { return from[min(rng.IntN(len(from)), rng.IntN(len(from)))] }
 		id := fmt.Sprint("canary", seed)
 		ids := []string{id, id + "b", "undefined", id + "\x01"}
@@ -91,7 +94,8 @@ func TestTrialAgreesWithNode(t *testing.T) {
 			raw := f.Mint(devissuer.Params{Sub: id + "user", Alg: "ES256", Claims: map[string]any{"jti": id}})
 			keys[0], keys[3] = "bl:"+raw, "token:"+raw
 		}
-		trial, redis := denylist.NewTrial(new(denylist.Keys)), model{}
+
+		trial, redis := denylist.NewTrial(new(denylist.Keys)), redisModel{}
 		var story []string
 		// try returns the node's answer, and whether the trial says that the command works.
 		try := func(args ...string) (answer string, works bool) {
@@ -102,10 +106,13 @@ func TestTrialAgreesWithNode(t *testing.T) {
 			// The node notices some faults only if it has to write, and refuses a deletion only if the key exists.
 			wrote := strings.HasPrefix(args[0], "SET") && (answer == "+OK" || answer == "1")
 			if r.Err == nil && refused || r.Err != nil && wrote {
-				t.Fatalf("seed %d, %q: the trial says %v, the node %s", seed, story, r.Err, answer)
+				t.Fatalf("seed %d, %q: Try = %v and the node replies %s, want them to agree",
+					seed, story, r.Err, answer)
 			}
 			return answer, r.Err == nil && r.Hazard == ""
 		}
+
+		// Run up to five random commands, for as long as the trial says that they work.
 		for range 5 {
 			args, key := strings.Fields(forms[rng.IntN(len(forms))]), ""
 			for i, a := range args {
@@ -131,9 +138,11 @@ func TestTrialAgreesWithNode(t *testing.T) {
 			}
 			worked++
 			redis.do(args)
+
+			// Compare the keys on the node with those in the model.
 			agree := func(want string, args ...string) {
 				if got, works := try(args...); works && got != want {
-					t.Fatalf("seed %d, %q: the node says %s, Redis %s", seed, story, got, want)
+					t.Fatalf("seed %d, %q: the node replies %s, want %s as from Redis", seed, story, got, want)
 				}
 				story = story[:len(story)-1]
 			}
@@ -150,12 +159,13 @@ func TestTrialAgreesWithNode(t *testing.T) {
 			agree(map[bool]string{false: "0", true: "1"}[member], "SISMEMBER", "blacklist", id)
 		}
 	}
+
 	if worked < 300 {
-		t.Errorf("the trial says of only %d commands that they work", worked)
+		t.Errorf("the trial accepted %d commands, want at least 300 for a meaningful test", worked)
 	}
 }
 
-// The status names what the node accepts and Redis would do otherwise, also if another node has taken the write.
+// The status warns of commands that the node accepts, but answers differently from Redis.
 func TestRedisHazardsAreSeen(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -165,43 +175,50 @@ func TestRedisHazardsAreSeen(t *testing.T) {
 	}
 	ann, bob, eve := mint("ann"), mint("bob"), mint("eve")
 	forged := eve[:len(eve)-8] + "AAAAAAAA"
-	// elsewhere stores a key as it arrives from an import or another node, past this node's Redis protocol.
+	// elsewhere stores a key through the API, as an import would, so that the Redis server does not see the write.
 	elsewhere := func(token, key, value string) {
 		e, _ := new(denylist.Keys).Entry([]byte(key), []byte(value))
 		body := fmt.Sprintf(`{"token":%q,"attachment":{"name":%q,"value":%q}}`, token,
 			base64Of(e.Attachment.Name), base64Of(e.Attachment.Value))
 		if r := f.Post("Revoke", body); r.Code != "ok" {
-			t.Fatal(r)
+			t.Fatalf("Revoke = %v, want ok", r)
 		}
 	}
+
+	// None of this may cause a warning yet.
 	elsewhere(ann, "token:"+ann, "42")
 	elsewhere(bob, "bl:"+bob, `{"value":"bob"}`)
 	c.Script("SET out_" + bob + " revoked -> +OK\nEXISTS out_" + bob + " -> 1")
 	c.Script("DEL bl:7 -> 0\nGET bl:" + eve + " -> nil")
 	c.Do("REVOKD.REVOKE", "USER", "canary-eve")
-	for _, step := range [][2]string{
+
+	// Each of these commands adds its own warning to the status.
+	for _, step := range []struct{ command, warning string }{
 		{"EXISTS token:" + ann, "user 1"},
 		{"GET bl:" + eve, "--redis-value"},
 		{"EXISTS bl:" + forged, "second secret"},
 		{"DEL bl:" + bob, "ignores a deletion"},
 	} {
 		before := f.Post("Status", "{}").Field("notes")
-		c.Do(strings.Fields(step[0])...)
+		c.Do(strings.Fields(step.command)...)
 		after := f.Post("Status", "{}").Field("notes")
-		if strings.Contains(before, step[1]) || !strings.Contains(after, step[1]) {
-			t.Errorf("%.12s: the status was %s, and is %s", step[0], before, after)
+		if strings.Contains(before, step.warning) || !strings.Contains(after, step.warning) {
+			t.Errorf("%.12s changes the status from %s to %s, want it to add %q",
+				step.command, before, after, step.warning)
 		}
 		f.NoSecrets("the status", after)
 	}
+
 	if notes := f.Post("Status", "{}").Field("notes"); strings.Count(notes, "redis_differs") != 3 {
-		t.Error(notes)
+		t.Errorf("the status notes are %s, want three of the kind redis_differs", notes)
 	}
 }
 
 func base64Of(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 
-// What libraries send when they connect raises no alarm, before the login or after it. A missing login does.
-func TestRedisHandshakes(t *testing.T) {
+// The commands that client libraries send when they connect cause no warning, even if they fail. A client that leaves
+// without logging in does.
+func TestHandshakesRaiseNoWarning(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(s *apitest.Setup) {
 		s.API.Credentials, s.API.Dev, s.API.Now = apitest.Tokens(t), nil, func() time.Time { return apitest.Noon }
@@ -209,6 +226,7 @@ func TestRedisHandshakes(t *testing.T) {
 	f.UseToken(apitest.TokenOf("admin"))
 	addr := f.ServeRedis()
 	alarmed := func() bool { return strings.Contains(f.Post("Status", "{}").Field("notes"), "redis_") }
+
 	apitest.DialRedis(t, addr).Script(`
 		HELLO 3 -> -NOAUTH ...
 		CLIENT SETINFO LIB-NAME x -> -NOAUTH ...
@@ -226,8 +244,9 @@ func TestRedisHandshakes(t *testing.T) {
 		QUIT -> +OK
 		PING -> closed`)
 	if alarmed() || len(f.Node.Health().List()) > 0 {
-		t.Errorf("connecting raises an alarm:\n%s", f.Logs)
+		t.Errorf("the status has a warning after a handshake, want none; the log is:\n%s", f.Logs)
 	}
+
 	apitest.DialRedis(t, addr).Script("INFO -> -NOAUTH ...\nQUIT -> +OK")
 	apitest.Eventually(t, "a client that gives up without a login is reported", alarmed)
 }

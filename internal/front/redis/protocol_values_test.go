@@ -15,10 +15,13 @@ import (
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
+// sharedValueRecords is the number of records that store the value "1", which all keys of a test share.
+const sharedValueRecords = 4
+
 func recordCount(f *apitest.Fixture) int { return f.Node.Status().Table.Items }
 
-// A key gives back its own value, however long it is and however often it changes.
-func TestRedisValues(t *testing.T) {
+// A key returns the value that was last set for it, up to the limit of 4096 bytes.
+func TestKeyReturnsItsOwnValue(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
@@ -27,22 +30,28 @@ func TestRedisValues(t *testing.T) {
 	for i, size := range []int{0, 1, 3, 4, 5, 11, 12, 255, 256, 257, 4096} {
 		values[fmt.Sprint("blacklist:canary-", i)] = strings.Repeat("\xff\x00canary", size)[:size]
 	}
+
+	// Keys with one prefix and partly equal values. They are read at the end of the test.
 	for i, v := range []string{"ann", "ann", "ann", "bob", "bob", "true", "revoked", "true", "ann"} {
 		if got := c.Do("SETEX", fmt.Sprint("bl:", i), "60", v); got != "+OK" {
-			t.Fatal(got)
+			t.Fatalf("SETEX bl:%d = %s, want +OK", i, got)
 		}
 		defer c.Script(fmt.Sprintf("GET bl:%d -> %q", i, v))
 	}
+
+	// Values of many sizes, and values that contain their key's id.
 	for key, v := range values {
 		if got := c.Do("SETEX", key, "60", v); got != "+OK" {
-			t.Fatalf("%d bytes: %s", len(v), got)
+			t.Fatalf("SETEX with a value of %d bytes = %s, want +OK", len(v), got)
 		}
 	}
 	for key, v := range values {
 		if got := c.Do("GET", key); got != strconv.Quote(v) {
-			t.Errorf("%.40s: %.60s", key, got)
+			t.Errorf("GET %.40s = %.60s, want %.60q", key, got, v)
 		}
 	}
+
+	// The last write of a key wins, also within MSET or a transaction.
 	c.Script("SET blacklist:a " + strings.Repeat("x", 4097) + ` -> -REFUSED the value is too long...
 		SET blacklist:a true -> +OK
 		SET blacklist:a other -> +OK
@@ -70,8 +79,8 @@ func TestRedisValues(t *testing.T) {
 		EXEC -> nil`)
 }
 
-// The value of a key lasts as long as the key, also if that is prolonged or a later write has a shorter time.
-func TestRedisValuesLast(t *testing.T) {
+// A value lasts as long as its key, even if the key is extended or a later write has a shorter TTL.
+func TestValueLastsAsLongAsItsKey(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
@@ -86,12 +95,14 @@ func TestRedisValuesLast(t *testing.T) {
 	c.Script(`MGET bl:own bl:shared bl:shorter -> ["mine" "mine" "second"]`)
 }
 
-// Keys with one value, or with their own id as the value, take one record each.
-func TestRedisConstantValues(t *testing.T) {
+// Keys that all have the same value, or their own id as the value, take about one record each.
+func TestKeysWithSameValueTakeOneRecordEach(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
-	for round, form := range []string{"blacklist:%s true", "bl_%s any-text", "revoked:%s %[1]s", "deny:%s:jti:%[1]s x"} {
+	for round, form := range []string{
+		"blacklist:%s true", "bl_%s any-text", "revoked:%s %[1]s", "deny:%s:jti:%[1]s x",
+	} {
 		const n = 300
 		before := recordCount(f)
 		for i := range n {
@@ -99,17 +110,17 @@ func TestRedisConstantValues(t *testing.T) {
 		}
 		for range n {
 			if got := c.Answer(); got != "+OK" {
-				t.Fatal(form, got)
+				t.Fatalf("SET %s = %s, want +OK", form, got)
 			}
 		}
 		if more := recordCount(f) - before; more > n+10 {
-			t.Errorf("%s: %d records for %d keys", form, more, n)
+			t.Errorf("SET %s makes %d records for %d keys, want at most %d", form, more, n, n+10)
 		}
 	}
 }
 
-// More values than fit into one write arrive whole.
-func TestRedisLongValuesTogether(t *testing.T) {
+// An MSET succeeds even if its values do not fit into one write.
+func TestMSetLargerThanOneWrite(t *testing.T) {
 	t.Parallel()
 	c := apitest.DialRedis(t, apitest.Start(t).ServeRedis())
 	args := []string{"MSET"}
@@ -117,12 +128,13 @@ func TestRedisLongValuesTogether(t *testing.T) {
 		args = append(args, fmt.Sprint("bl:", i), fmt.Sprintf("%4096d", i))
 	}
 	if set, get := c.Do(args...), c.Do("GET", "bl:139"); set != "+OK" || get != strconv.Quote(args[len(args)-1]) {
-		t.Errorf("MSET %s, GET %.50s", set, get)
+		t.Errorf("MSET = %s and GET = %.50s, want +OK and the last value", set, get)
 	}
 }
 
-// A token that was revoked in another way gets a word, and nothing that belongs to another key.
-func TestRedisValueWithoutKey(t *testing.T) {
+// If a token was not revoked through its key, the key reads as its prefix's constant value, or as "1". It never gets
+// another key's data.
+func TestKeyWithoutOwnValueGetsConstant(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
@@ -137,15 +149,18 @@ func TestRedisValueWithoutKey(t *testing.T) {
 		MGET keyv:bl:api denied:api -> ["{\"value\":true}" "logged-out"]
 		GET blacklist:api -> "1"`)
 	if got := f.Post("Status", "{}").Field("notes"); !strings.Contains(got, "--redis-value") {
-		t.Errorf("the status does not say that a library may not read the value: %s", got)
+		t.Errorf("the status notes are %s, want the advice to set --redis-value", got)
 	}
 }
 
-// The time of a user reads back as written, never goes down, and is a cutoff for everybody who checks.
-func TestRedisUsers(t *testing.T) {
+// Setting a user's key to a time revokes that user's earlier tokens. The time reads back as written, and never moves
+// back.
+func TestUserKeySetsCutoff(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(s *apitest.Setup) { s.API.Redis.Keys = []string{"out:{user}"} })
 	c := apitest.DialRedis(t, f.ServeRedis())
+
+	// Each user has another layout of the key and another format of the time.
 	const uuid = "3f1c2b9e-8d4a-4f6b-9c1d-2e5a7b8c9d01"
 	for user, form := range map[string][2]string{
 		uuid: {"revoked_before:%s", "1793620700"}, "42": {"blacklist:user:%s", "1793620700000"},
@@ -154,7 +169,8 @@ func TestRedisUsers(t *testing.T) {
 	} {
 		early := f.Mint(devissuer.Params{Sub: user, IssuedAt: time.Unix(1793620699, 0)})
 		late := f.Mint(devissuer.Params{Sub: user, IssuedAt: time.Unix(1793620700, 0)})
-		c.Script(strings.NewReplacer("KEY", fmt.Sprintf(form[0], user), "QUOTED", strconv.Quote(form[1]), "VALUE", form[1],
+		c.Script(strings.NewReplacer("KEY", fmt.Sprintf(form[0], user), "QUOTED", strconv.Quote(form[1]), "VALUE",
+			form[1],
 			"EARLY", early, "LATE", late, "WHO", user).Replace(`
 			GET KEY -> nil
 			SET KEY VALUE EX 60 -> +OK
@@ -172,6 +188,8 @@ func TestRedisUsers(t *testing.T) {
 			TTL KEY -> 90
 			REVOKD.CHECK LATE -> ["verdict" "revoked"...`))
 	}
+
+	// The value must be a time with a zone, and not far in the future.
 	c.Script(`
 		SET blacklist:user:7 1 -> -REFUSED the key names a user...
 		SET blacklist:user:7 2026-11-02T11:00:00 -> -REFUSED the key names a user...
@@ -180,6 +198,8 @@ func TestRedisUsers(t *testing.T) {
 		SET blacklist:user:7 1593620700 EX 60 -> +OK
 		SET blacklist:user:7 1593620700.0 EX 60 -> +OK
 		EXPIRE blacklist:user:7 200000 -> 1`)
+
+	// The cutoff outlasts its key's TTL, and a key with a long TTL stays readable.
 	f.Advance(2 * time.Minute)
 	c.Script(`
 		GET blacklist:user:42 -> nil
@@ -187,11 +207,13 @@ func TestRedisUsers(t *testing.T) {
 	f.Advance(48 * time.Hour)
 	c.Script(`GET blacklist:user:7 -> "1593620700.0"`)
 
+	// A node that is not ready must not reply that the key is missing.
 	apitest.DialRedis(t, apitest.Start(t, func(s *apitest.Setup) { s.NoRun = true }).ServeRedis()).Script(`
 		GET blacklist:user:7 -> -LOADING revokd cannot judge: not_ready
 		SISMEMBER blacklist 7 -> -LOADING revokd cannot judge: not_ready`)
 }
 
+// A set of tokens works as a denylist. Keys that look like a session store, or that have several tokens, are refused.
 func TestRedisSessionsAndSets(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(s *apitest.Setup) { s.API.Redis.Keys = []string{"OUT_{jti}", "kong:*:jwts{set}"} })
@@ -224,15 +246,16 @@ func TestRedisSessionsAndSets(t *testing.T) {
 		MGET OUT_BOB blacklist:ANN TOKEN_ANN -> ["{\"id\":2}" "{\"id\":1}" "1"]`))
 }
 
-// The log, the status and a metric show each kind of refusal, and the audit has those that may be lost logouts.
+// Each kind of refusal appears in the log and the status. Refused writes, which may be lost logouts, are audited too.
 func TestRedisRefusalsAreSeen(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
 	c.Script("CLIENT FOO -> -ERR unknown subcommand...\nGET blacklist:canary -> nil")
 	if got := f.Post("Status", "{}").Field("notes"); strings.Contains(got, "redis_refused") {
-		t.Errorf("nothing was refused: %s", got)
+		t.Errorf("the status notes are %s, want no redis_refused yet", got)
 	}
+
 	for _, test := range []struct {
 		kind, command, advice string
 		audited               int
@@ -251,37 +274,43 @@ func TestRedisRefusalsAreSeen(t *testing.T) {
 		for range 2 {
 			c.Do(strings.Fields(test.command)...)
 		}
+
 		notes := f.Post("Status", "{}").Field("notes")
 		if !strings.Contains(notes, "("+test.kind+": 2,") || !strings.Contains(notes, test.advice) {
-			t.Errorf("%s: the status has %s", test.command, notes)
+			t.Errorf("after %s twice, the status notes are %s, want 2 of the kind %s and the advice %q",
+				test.command, notes, test.kind, test.advice)
 		}
 		f.NoSecrets("the status", notes)
 		if n := strings.Count(f.Logs.String(), "refused ("+test.kind+": "); n != 1 {
-			t.Errorf("%s: %d lines in the log", test.command, n)
+			t.Errorf("%s twice makes %d log lines, want 1", test.command, n)
 		}
 		if n := len(f.AuditOf("access")) - before; n != 2*test.audited {
-			t.Errorf("%s: %d lines in the audit", test.command, n)
+			t.Errorf("%s twice makes %d audit lines, want %d", test.command, n, 2*test.audited)
 		}
 	}
+
+	// A write in an aborted transaction is lost too.
 	before := len(f.AuditOf("access"))
 	c.Script("MULTI -> +OK\nSET blacklist:canary 1 -> +QUEUED\nKEYS * -> -REFUSED ...\nEXEC -> -EXECABORT ...")
 	if n := len(f.AuditOf("access")) - before; n != 1 {
-		t.Errorf("a logout in a transaction that was aborted has %d lines in the audit", n)
+		t.Errorf("an aborted transaction with a write makes %d audit lines, want 1", n)
 	}
 }
 
-// A writer that is limited to an issuer cannot replace what the readers of another issuer get.
-func TestRedisValuesOfIssuers(t *testing.T) {
+// A writer that is limited to one issuer cannot replace the values that clients of another issuer read.
+func TestValuesAreSeparateForEachIssuer(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(s *apitest.Setup) {
 		s.API.Credentials, s.API.Dev, s.Others = apitest.Tokens(t), nil, []string{"https://other.example"}
 		s.API.Now = func() time.Time { return apitest.Noon }
 	})
 	const rest = ", role: writer, expires: 2026-12-01T00:00:00Z, grants: "
-	f.Server.Guard.SetCredentials(apitest.ParseCredentials(t, "tokens: [{name: a, sha256: $WRITER"+rest+"[{iss: https://other.example}]}, "+
-		"{name: b, sha256: $ADMIN"+rest+"[{iss: https://dev.revokd.test}]}, "+
-		"{name: all, sha256: $READER, role: reader, expires: 2026-12-01T00:00:00Z}]"))
-	names := strings.NewReplacer("ONE", apitest.TokenOf("writer"), "TWO", apitest.TokenOf("admin"), "ALL", apitest.TokenOf("reader"))
+	f.Server.Guard.SetCredentials(apitest.ParseCredentials(t,
+		"tokens: [{name: a, sha256: $WRITER"+rest+"[{iss: https://other.example}]}, "+
+			"{name: b, sha256: $ADMIN"+rest+"[{iss: https://dev.revokd.test}]}, "+
+			"{name: all, sha256: $READER, role: reader, expires: 2026-12-01T00:00:00Z}]"))
+	names := strings.NewReplacer("ONE", apitest.TokenOf("writer"), "TWO", apitest.TokenOf("admin"), "ALL",
+		apitest.TokenOf("reader"))
 	apitest.DialRedis(t, f.ServeRedis()).Script(names.Replace(`
 		AUTH ONE -> +OK
 		MSET blacklist:7 first revoked_before:7 1793620700 -> +OK
@@ -294,8 +323,8 @@ func TestRedisValuesOfIssuers(t *testing.T) {
 		GET revoked_before:7 -> "1793620700"`))
 }
 
-// The file of an earlier release moves into the records. TestPromisedFiles has a real one.
-func TestRedisEarlierValues(t *testing.T) {
+// The values file of an earlier release is migrated into records, and removed. TestPromisedFiles uses a real file.
+func TestLegacyValuesFileIsMigrated(t *testing.T) {
 	t.Parallel()
 	const user = "3f1c2b9e-8d4a-4f6b-9c1d-2e5a7b8c9d01"
 	var list []struct{ Prefix, Value []byte }
@@ -310,13 +339,17 @@ func TestRedisEarlierValues(t *testing.T) {
 	if err != nil || os.WriteFile(file, b, 0o600) != nil {
 		t.Fatal("the file cannot be written")
 	}
+
 	disk := apitest.OnDisk(t.TempDir())
 	t.Run("before the upgrade", func(t *testing.T) {
 		apitest.Start(t, disk).Post("Revoke", `{"match":{"claims":{"jti":"`+user+`"}}}`)
 	})
+
 	f := apitest.Start(t, disk, func(s *apitest.Setup) { s.API.RedisValues = file })
 	c := apitest.DialRedis(t, f.ServeRedis())
 	apitest.Eventually(t, "the file is gone", func() bool { _, err := os.Stat(file); return os.IsNotExist(err) })
+
+	// The old values apply to the revocation from before the upgrade. A later one gets only a constant such as "true".
 	f.Advance(12 * time.Hour)
 	c.Do("REVOKD.REVOKE", "ID", "later")
 	c.Script(strings.ReplaceAll(`
@@ -325,7 +358,7 @@ func TestRedisEarlierValues(t *testing.T) {
 		MGET blacklist:later bl:later revoked_before:later -> ["1" "true" nil]`, "ID", user))
 }
 
-// BenchmarkRedisReads measures pipelines, in which the work of the front is not hidden by that of the system.
+// BenchmarkRedisReads measures reads in pipelines, so that system calls do not hide the cost of this package.
 func BenchmarkRedisReads(b *testing.B) {
 	c := apitest.DialRedis(b, apitest.Start(b).ServeRedis())
 	const id, depth = "3f1c2b9e-8d4a-4f6b-9c1d-2e5a7b8c9d0", 100
@@ -342,8 +375,9 @@ func BenchmarkRedisReads(b *testing.B) {
 			ask, answers := []byte(strings.Repeat(one, depth)), make([]byte, depth*len(test.answer))
 			b.ReportAllocs()
 			for b.Loop() {
-				_ = c.SetDeadline(time.Time{}) // the write has the error
-				_, _ = c.Write(ask)            // and so has the read
+				// If one of these calls fails, the read below fails too.
+				_ = c.SetDeadline(time.Time{})
+				_, _ = c.Write(ask)
 				if _, err := io.ReadFull(c.Conn, answers); err != nil {
 					b.Fatal(err)
 				}

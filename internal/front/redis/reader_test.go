@@ -33,7 +33,8 @@ func readAll(r *reader, from io.Reader) (commands [][]string, err error) {
 	}
 }
 
-func TestReader(t *testing.T) {
+// The reader parses RESP and inline commands and refuses invalid ones, whether they arrive at once or byte by byte.
+func TestReaderParsesCommands(t *testing.T) {
 	long := strings.Repeat("x", maxArgument)
 	for _, test := range []struct{ sent, want string }{
 		{"*1\r\n$4\r\nPING\r\n", `[["PING"]]`},
@@ -45,6 +46,7 @@ func TestReader(t *testing.T) {
 		{"PING", `[]`},
 		{"*1\r\n$4\r\nPI", `[]`},
 
+		// For invalid input, want is a part of the protocol error.
 		{"*x\r\n", "invalid multibulk length"},
 		{"*\r\n", "invalid multibulk length"},
 		{"*1\n", "invalid multibulk length"},
@@ -60,63 +62,87 @@ func TestReader(t *testing.T) {
 		{`GET "a` + "\n", "unbalanced quotes"},
 		{`GET "a"b` + "\n", "unbalanced quotes"},
 	} {
-		for name, from := range map[string]io.Reader{"at once": strings.NewReader(test.sent), "in bytes": iotest.OneByteReader(strings.NewReader(test.sent))} {
+		for name, from := range map[string]io.Reader{
+			"at once": strings.NewReader(test.sent), "in bytes": iotest.OneByteReader(strings.NewReader(test.sent)),
+		} {
 			got, err := readAll(&reader{authenticated: true}, from)
 			if strings.HasPrefix(test.want, "[") && (!errors.Is(err, io.EOF) || fmt.Sprintf("%q", got) != test.want) {
-				t.Errorf("%.40q %s: %q, %v", test.sent, name, got, err)
+				t.Errorf("readAll(%.40q) %s = %q, %v, want %s and EOF", test.sent, name, got, err, test.want)
 			}
-			if _, ok := errors.AsType[protocolError](err); !strings.HasPrefix(test.want, "[") && (!ok || !strings.Contains(err.Error(), test.want)) {
-				t.Errorf("%.40q %s: %v, want %q", test.sent, name, err, test.want)
+			if _, ok := errors.AsType[protocolError](err); !strings.HasPrefix(test.want, "[") &&
+				(!ok || !strings.Contains(err.Error(), test.want)) {
+				t.Errorf("readAll(%.40q) %s = %v, want a protocol error with %q", test.sent, name, err, test.want)
 			}
-		}
-	}
-	for _, sent := range []string{"*11\r\n", fmt.Sprintf("*1\r\n$%d\r\n", maxArgumentBeforeLogin+1)} {
-		if _, err := readAll(new(reader), strings.NewReader(sent)); err == nil || !strings.Contains(err.Error(), "unauthenticated") {
-			t.Errorf("%q of a stranger: %v", sent, err)
 		}
 	}
 }
 
-// A client that announces much gets memory only for what it sends, and all clients together get no more than their share.
-func TestBuffers(t *testing.T) {
-	var shared atomic.Int64
-	r := reader{authenticated: true, totalExtraBytes: &shared}
-	if _, err := readAll(&r, strings.NewReader("*10000\r\n$70000\r\n")); !errors.Is(err, io.EOF) || len(r.buf) != smallBuffer || shared.Load() != 0 {
-		t.Fatalf("%v, a buffer of %d bytes, %d shared", err, len(r.buf), shared.Load())
+// A client that has not logged in may send only few and short arguments.
+func TestReaderLimitsBeforeLogin(t *testing.T) {
+	for _, sent := range []string{"*11\r\n", fmt.Sprintf("*1\r\n$%d\r\n", maxArgumentBeforeLogin+1)} {
+		if _, err := readAll(new(reader), strings.NewReader(sent)); err == nil ||
+			!strings.Contains(err.Error(), "unauthenticated") {
+			t.Errorf("readAll(%q) = %v, want an error with \"unauthenticated\"", sent, err)
+		}
 	}
+}
+
+// A read buffer grows only for bytes that have arrived, and all buffers together stay within one limit.
+func TestReadBuffersShareOneLimit(t *testing.T) {
+	var shared atomic.Int64
+
+	// Announced lengths allocate nothing.
+	r := reader{authenticated: true, totalExtraBytes: &shared}
+	if _, err := readAll(&r, strings.NewReader("*10000\r\n$70000\r\n")); !errors.Is(err, io.EOF) ||
+		len(r.buf) != smallBuffer || shared.Load() != 0 {
+		t.Fatalf("readAll = %v with a buffer of %d bytes and %d extra, want EOF, %d and 0",
+			err, len(r.buf), shared.Load(), smallBuffer)
+	}
+
+	// The buffer shrinks after a long command.
 	r = reader{authenticated: true, totalExtraBytes: &shared}
 	argument := fmt.Sprintf("$%d\r\n%s\r\n", maxArgument, strings.Repeat("x", maxArgument))
 	long := "*10\r\n" + strings.Repeat(argument, 10)
 	if got, err := readAll(&r, strings.NewReader(long+"PING\r\n")); len(got) != 2 || !errors.Is(err, io.EOF) {
-		t.Fatalf("%d commands, %v", len(got), err)
+		t.Fatalf("readAll = %d commands, %v, want 2 and EOF", len(got), err)
 	}
 	if len(r.buf) != smallBuffer || shared.Load() != 0 {
-		t.Errorf("a buffer of %d bytes stays, %d shared", len(r.buf), shared.Load())
+		t.Errorf("the idle buffer has %d bytes and %d extra, want %d and 0", len(r.buf), shared.Load(), smallBuffer)
 	}
+
+	// If memory is scarce, it also shrinks after a pipeline.
 	pipeline := strings.Repeat("PING\r\n", 5000)
 	shared.Store(maxTotalBufferBytes/2 + 1)
 	r = reader{authenticated: true, totalExtraBytes: &shared}
-	if got, _ := readAll(&r, strings.NewReader(pipeline)); len(got) != 5000 || shared.Load() != maxTotalBufferBytes/2+1 {
-		t.Errorf("after %d short commands an idle connection keeps %d bytes that others need", len(got), len(r.buf))
+	if got, _ := readAll(&r, strings.NewReader(pipeline)); len(got) != 5000 ||
+		shared.Load() != maxTotalBufferBytes/2+1 {
+		t.Errorf("readAll = %d commands and keeps %d bytes, want 5000 and %d", len(got), len(r.buf), smallBuffer)
 	}
+
+	// At the limit a long command fails, and short ones still work.
 	shared.Store(maxTotalBufferBytes)
-	if _, err := readAll(&reader{authenticated: true, totalExtraBytes: &shared}, strings.NewReader(long)); !errors.Is(err, errBuffersFull) {
-		t.Errorf("with full buffers: %v", err)
+	r = reader{authenticated: true, totalExtraBytes: &shared}
+	if _, err := readAll(&r, strings.NewReader(long)); !errors.Is(err, errBuffersFull) {
+		t.Errorf("readAll of a long command at the limit = %v, want errBuffersFull", err)
 	}
-	if got, err := readAll(&reader{authenticated: true, totalExtraBytes: &shared}, strings.NewReader(pipeline)); len(got) != 5000 {
-		t.Errorf("short commands with full buffers: %d, %v", len(got), err)
+	r = reader{authenticated: true, totalExtraBytes: &shared}
+	if got, err := readAll(&r, strings.NewReader(pipeline)); len(got) != 5000 {
+		t.Errorf("readAll of short commands at the limit = %d commands, %v, want 5000", len(got), err)
 	}
 	if shared.Load() != maxTotalBufferBytes {
-		t.Errorf("%d shared", shared.Load())
+		t.Errorf("the total is %d, want it unchanged at %d", shared.Load(), maxTotalBufferBytes)
 	}
+
+	// A reader that ends gives its memory back.
 	r = reader{totalExtraBytes: &shared, buf: make([]byte, largeBuffer)}
 	r.release()
-	if shared.Load() != maxTotalBufferBytes-largeBuffer+smallBuffer {
-		t.Errorf("%d shared after a release", shared.Load())
+	if want := int64(maxTotalBufferBytes - largeBuffer + smallBuffer); shared.Load() != want {
+		t.Errorf("the total after release is %d, want %d", shared.Load(), want)
 	}
 }
 
-// FuzzRESP: the pieces in which commands arrive do not matter, and a command that was written anew is the same.
+// FuzzRESP checks that input parses the same however it is split into reads, and that parsed commands survive encoding
+// and parsing them again.
 func FuzzRESP(f *testing.F) {
 	for _, s := range []string{
 		"*1\r\n$4\r\nPING\r\n", "*2\r\n$3\r\nGET\r\n$0\r\n\r\n", "PING\r\n", "*0\r\n*-1\r\n\r\n", "SET \"a\\x41\" 'b'\n", "*1\r\n$-1\r\n", "*3\r\n$3\r\nSET\r\n$1\r\na\r\n$2\r\n\r\n\r\n", "*1\r\n$9\r\n",
@@ -125,10 +151,12 @@ func FuzzRESP(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, sent []byte, piece uint8) {
 		whole, err := readAll(&reader{authenticated: true}, bytes.NewReader(sent))
-		pieces, pieceErr := readAll(&reader{authenticated: true}, &inPieces{bytes.NewReader(sent), int(piece)%7 + 1})
+		pieces, pieceErr := readAll(&reader{authenticated: true},
+			&chunkedReader{bytes.NewReader(sent), int(piece)%7 + 1})
 		if !slices.EqualFunc(whole, pieces, slices.Equal) || fmt.Sprint(err) != fmt.Sprint(pieceErr) {
-			t.Fatalf("at once %q, %v; in pieces %q, %v", whole, err, pieces, pieceErr)
+			t.Fatalf("readAll in pieces = %q, %v, want %q, %v as in one piece", pieces, pieceErr, whole, err)
 		}
+
 		var again []byte
 		for _, command := range whole {
 			again = fmt.Appendf(again, "*%d\r\n", len(command))
@@ -136,15 +164,16 @@ func FuzzRESP(f *testing.F) {
 				again = fmt.Appendf(again, "$%d\r\n%s\r\n", len(a), a)
 			}
 		}
-		if second, err := readAll(&reader{authenticated: true}, bytes.NewReader(again)); !slices.EqualFunc(whole, second, slices.Equal) || !errors.Is(err, io.EOF) {
-			t.Fatalf("%q is read as %q, %v", whole, second, err)
+		second, err := readAll(&reader{authenticated: true}, bytes.NewReader(again))
+		if !slices.EqualFunc(whole, second, slices.Equal) || !errors.Is(err, io.EOF) {
+			t.Fatalf("readAll after encoding = %q, %v, want %q and EOF", second, err, whole)
 		}
 	})
 }
 
-type inPieces struct {
+type chunkedReader struct {
 	from io.Reader
 	size int
 }
 
-func (p *inPieces) Read(b []byte) (int, error) { return p.from.Read(b[:min(len(b), p.size)]) }
+func (p *chunkedReader) Read(b []byte) (int, error) { return p.from.Read(b[:min(len(b), p.size)]) }

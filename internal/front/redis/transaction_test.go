@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// The transactions of all connections have one limit. Small ones still pass, and the end of a connection makes room.
-func TestOpenTransactions(t *testing.T) {
-	dial, stop := serve(t, fake{})
+// The transactions of all connections share one memory limit. Small ones work even at that limit.
+func TestOpenTransactionsShareOneLimit(t *testing.T) {
+	dial, stop := serve(t, fakeNode{})
 	const commands, queued = 60, "+QUEUED\r\n"
 	large := "MULTI\r\n" + strings.Repeat("*2\r\n$4\r\nECHO\r\n$60000\r\n"+strings.Repeat("x", 60_000)+"\r\n", commands)
 	accepted := func(c net.Conn) bool {
@@ -19,25 +19,31 @@ func TestOpenTransactions(t *testing.T) {
 		}
 		return !strings.Contains(string(answers), "-")
 	}
+
+	// Open large transactions until one is refused.
 	var open []net.Conn
 	for c := dial(large); accepted(c); c = dial(large) {
 		open = append(open, c)
 		if len(open)*len(large) > maxReservedBytes {
-			t.Fatalf("%d transactions are open", len(open))
+			t.Fatalf("%d transactions were accepted, want a refusal at %d bytes", len(open), maxReservedBytes)
 		}
 	}
+
 	small := dial("MULTI\r\nGET bl:a\r\nEXEC\r\nQUIT\r\n")
 	if answers, _ := io.ReadAll(small); !strings.Contains(string(answers), "*1\r\n$-1") {
-		t.Errorf("a small transaction: %q", answers)
+		t.Errorf("a small transaction at the limit gets %q, want it executed", answers)
 	}
+
+	// Each way to end a transaction makes room for another one.
 	for i, end := range []string{"QUIT\r\n", "DISCARD\r\nQUIT\r\n", "RESET\r\nQUIT\r\n"} {
-		_, _ = io.WriteString(open[i], end) // without it the next transaction fails
+		_, _ = io.WriteString(open[i], end) // if this fails, the check below does too
 		_, _ = io.ReadAll(open[i])
 		if !accepted(dial(large)) {
-			t.Errorf("no room after %q", end)
+			t.Errorf("a large transaction is refused after %q, want it accepted", end)
 		}
 	}
+
 	if err := stop(); err != nil {
-		t.Error(err)
+		t.Errorf("Serve = %v, want nil", err)
 	}
 }

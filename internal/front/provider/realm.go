@@ -106,8 +106,8 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 	// Read the user events, of those types that Keycloak knows and saves.
 	r.probeTypes(ctx, resumed)
 	unsaved := func(name string) bool { return !r.settings.saves(name) || r.settings.isUnsupported(name) }
-	if types := slices.DeleteFunc(slices.Concat(requiredEventTypes, defaultEventTypes, optionalEventTypes),
-		unsaved); len(types) > 0 {
+	types := slices.DeleteFunc(slices.Concat(requiredEventTypes, defaultEventTypes, optionalEventTypes), unsaved)
+	if len(types) > 0 {
 		_, err = r.readFeed(ctx, &r.User, "/events?type="+strings.Join(types, "&type=")+"&", oldest)
 	}
 	r.failing = err != nil

@@ -63,8 +63,8 @@ func (c *conn) revokeCommand(args [][]byte) {
 		c.logoutCommand(args[1:])
 		return
 	}
-	if asked, ok := c.parseKeywords(request{WantsOutcome: true}, args[1:], "TOKEN", "SCOPE", "EX", "EXAT",
-		"REASON"); ok {
+	asked, ok := c.parseKeywords(request{WantsOutcome: true}, args[1:], "TOKEN", "SCOPE", "EX", "EXAT", "REASON")
+	if ok {
 		c.revoke("", asked)
 	}
 }

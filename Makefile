@@ -6,13 +6,13 @@ CI_TOOL := go tool -modfile=tools/ci/go.mod
 VERSION = $(shell .ci/version)
 # All packages are checked with each of these sets of tags. A few lines need the tag race, which builds all dependencies
 # once more, so only the nightly uses it.
-ALL_TAGS := long
+ALL_TAGS := long,nightly
 # The packages with files that the tag long leaves out, and that the tags faults and nextversion build.
 TAGGED = $(sort $(dir $(shell grep -rlE --include '*.go' '^//go:build.*(faults|nextversion|!long)' .)))
 # Each system builds all dependencies once more.
 SYSTEMS := windows/amd64 darwin/arm64 linux/arm64
 # The modules with Go code beside the main one.
-MODULES := examples bench test/interop/others
+MODULES := examples bench test/interop
 
 .PHONY: help
 help: ## what can be made
@@ -89,7 +89,7 @@ check-main:
 
 check-modules:
 	staticcheck=$$($(TOOL) -n staticcheck); for module in $(MODULES); do \
-	  (cd $$module; go vet -tags long ./...; $$staticcheck -tags long ./...); \
+	  (cd $$module; go vet -tags long,nightly ./...; $$staticcheck -tags long,nightly ./...); \
 	done
 
 # Vet needs only the types of the dependencies, so the compiler does not optimize.
@@ -97,12 +97,12 @@ check-modules:
 cross-vet: ## vet for other systems; SYSTEMS=windows/amd64 for fewer
 	for target in $(SYSTEMS); do \
 	  echo "go vet for $$target"; GOOS=$${target%/*} GOARCH=$${target#*/} CGO_ENABLED=0 \
-	    go vet -gcflags 'all=-N -l -dwarf=false' -tags long ./...; \
+	    go vet -gcflags 'all=-N -l -dwarf=false' -tags long,nightly ./...; \
 	done
 
 .PHONY: pictures
 pictures: ## those of the console, made by its tests in Chromium; takes five minutes
-	REVOKD_SHOTS=$(CURDIR)/docs/guide/console go test -C test/interop/others -tags long -count=1 -run '^TestConsole' .
+	REVOKD_SHOTS=$(CURDIR)/docs/guide/console go test -C test/interop -tags long -count=1 ./browser
 
 .PHONY: fuzz
 fuzz: ## every fuzz target, FACTOR times as long as in CI (default 50)
@@ -110,35 +110,35 @@ fuzz: ## every fuzz target, FACTOR times as long as in CI (default 50)
 
 .PHONY: crash
 crash: ## kill -9 loop on the real process, REVOKD_CRASH_ROUNDS rounds (default 300)
-	REVOKD_CRASH_ROUNDS=$${REVOKD_CRASH_ROUNDS:-300} go test -tags long -count=1 -timeout 20m -run 'TestCrashLoop' -v ./test/e2e
+	REVOKD_CRASH_ROUNDS=$${REVOKD_CRASH_ROUNDS:-300} go test -tags long -count=1 -timeout 20m -v ./test/crash
 
 .PHONY: crashes
 crashes: ## every crash of recorded histories of the journal, FACTOR times as many as in CI (default 10)
-	REVOKD_CRASH_FACTOR=$${FACTOR:-10} go test -tags long -count=1 -timeout 60m -run 'TestCrashes' -v ./journal
+	REVOKD_CRASH_FACTOR=$${FACTOR:-10} go test -tags long -count=1 -timeout 60m -v ./journal
 
 .PHONY: partitions
 partitions: ## a cluster in network namespaces: cuts and loss, REVOKD_PARTITION_SECONDS each (default 60); root, iproute2, nftables
-	REVOKD_PARTITION_SECONDS=$${REVOKD_PARTITION_SECONDS:-60} go test -tags long -count=1 -timeout 20m -run 'TestPartition|TestStrangers' -v ./test/faults
+	REVOKD_PARTITION_SECONDS=$${REVOKD_PARTITION_SECONDS:-60} go test -tags long -count=1 -timeout 30m -v ./test/partition
 
 .PHONY: figures
 figures: ## five fsyncing processes: 10 000 revocations a second for a minute until all have them, and a million in one stream with single ones beside it
-	REVOKD_FIGURES_RATE=10000 REVOKD_FIGURES_SECONDS=60 REVOKD_FIGURES_BULK=1000000 go test -tags long -count=1 -timeout 20m -run '^Test(Propagation|BulkBesideSingles)$$' -v ./test/faults
+	REVOKD_FIGURES_RATE=10000 REVOKD_FIGURES_SECONDS=60 REVOKD_FIGURES_BULK=1000000 go test -tags long -count=1 -timeout 20m -v ./test/propagation
 
 .PHONY: hostile
 hostile: ## every port attacked while others use it
-	go test -tags long -count=1 -timeout 5m -run '^TestHostile$$' -v ./test/faults
+	go test -tags long -count=1 -timeout 5m -v ./test/overload
 
 .PHONY: load
 load: ## a burst, a crowd of REVOKD_LOAD subscribers (default 100; each needs 3 MiB in the test), slow ones, a reconnect storm, logouts, while others are served
-	go test -tags long -count=1 -timeout 20m -run '^TestNightlyLoad$$' -v ./test/faults
+	go test -tags long,nightly -count=1 -timeout 20m -v ./test/overload
 
 .PHONY: compose
 compose: ## the cluster of docker-compose.yml, started and hurt: with Docker if an engine answers, and as root in namespaces
-	go test -tags long -count=1 -timeout 8m -run '^TestCompose(InNamespaces)?$$' -v ./test/deploy
+	go test -tags long -count=1 -timeout 15m -p 1 -v ./test/docker ./test/compose
 
 .PHONY: failover
 failover: ## kill -9 of the node that a client uses, REVOKD_FAILOVER_ROUNDS times (default 100), and a thousand clients that lose theirs
-	REVOKD_FAILOVER_ROUNDS=$${REVOKD_FAILOVER_ROUNDS:-100} REVOKD_CROWD=1000 go test -tags long -count=1 -timeout 60m -run 'TestClient(Failover|Crowd)' -v ./test/faults
+	REVOKD_FAILOVER_ROUNDS=$${REVOKD_FAILOVER_ROUNDS:-100} REVOKD_CROWD=1000 go test -tags long -count=1 -timeout 60m -v ./test/clients
 
 .PHONY: examples
 examples: ## the examples, a module of their own, with their tests
@@ -170,13 +170,11 @@ readme-figures: ## the report and the figures in README.md and docs/performance.
 generate: ## the code that is generated from proto/
 	go generate ./proto/...
 
-# The last two copy files that the tests before them write.
+# The second package reads pages that the first writes.
 .PHONY: reference
 reference: ## the generated parts of the manual and of the alert rules
-	go test ./internal/app/edge -run '^Test(MetricsAreDocumented|RefusalsInTheManual|PublishedLimits)$$' -update
-	go test ./test/docs -run '^Test(SettingsInTheManual|AlertsInTheManual|Conditions.*|FieldsOfTheAPI)$$' -update
-	go test ./test/docs -run '^TestPrometheusRule$$' -update
-	go test ./test/docs -run '^TestFilesInDocuments$$' -update
+	go test ./internal/app/edge -update
+	go test ./test/docs -update
 
 .PHONY: sim
 sim: ## simulated clusters: SEEDS seeds (default 3000) of 3 to 9 nodes, from SEED on
@@ -186,7 +184,7 @@ sim: ## simulated clusters: SEEDS seeds (default 3000) of 3 to 9 nodes, from SEE
 
 .PHONY: nemesis
 nemesis: ## faults against a cluster of hosts, judged: REVOKD_NEMESIS_ROUNDS rounds (default 12); root, iproute2, nftables
-	REVOKD_NEMESIS_ROUNDS=$${REVOKD_NEMESIS_ROUNDS:-12} go test -tags long -count=1 -timeout 12h -run '^TestNemesis$$' -v ./test/faults
+	REVOKD_NEMESIS_ROUNDS=$${REVOKD_NEMESIS_ROUNDS:-12} go test -tags long -count=1 -timeout 12h -v ./test/nemesis
 
 .PHONY: mutants
 mutants: ## the tests against known bugs, one after the other

@@ -20,7 +20,7 @@ jobs:
           - make nightly
           - make vulncheck
           - make dist
-          - .ci/run full # only this checks that every test has run in some stage
+          - .ci/run full # only this checks that the runs have seen enough faults
     steps:
       - uses: actions/checkout@v4
         with:

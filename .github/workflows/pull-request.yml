@@ -1,4 +1,4 @@
-# Every stage of .ci/run, in parallel jobs. TestWorkflows fails if one is missing here.
+# Every stage of .ci/run, in parallel jobs. A test in test/docs fails if one is missing here.
 name: pull request
 on:
   pull_request:
@@ -22,25 +22,25 @@ jobs:
       matrix:
         stages:
           - readme
-          - test sweeps cached-pass
+          - test sweeps testcache
           - race-core race
-          - tidy columns lint lint-modules workflows doc-links go-api
+          - tidy columns lint lint-modules workflows go-api
           - cross-vet arm64 examples embedded
           - known-bugs
           - simulation fuzz
-          - last-release upgrade demo first-day manual privileged
+          - compat upgrade readme-demo demo docs privileged journal
           - packages production alerts
           - compose chart
-          - kubernetes
+          - helm
           - kustomize
-          - library-python library-node frameworks doctor
+          - library-python library-node frameworks
           - library-java libraries-full jjwt http-clients
-          - gateways oauth redis console
-          - rotation oracle troubleshooting resize-and-rotate
-          - network-faults client-failover many-issuers small-container crash-loop
-          - hostile-input cluster-faults applications
-          - lost-writes disk-faults
-          - balancers
+          - gateways oauth providers redis browser postgres
+          - refresh oracle operations
+          - partition secret clients propagation issuers crash
+          - overload nemesis applications
+          - lostwrites nemesis-disk
+          - proxied balancer
           - bench
     steps:
       - uses: actions/checkout@v4
@@ -61,7 +61,7 @@ jobs:
         with:
           go-version-file: go.mod
       - run: make source-image
-      - run: .ci/run compose-docker # builds from source
+      - run: .ci/run docker # builds from source
   macos:
     runs-on: macos-15
     timeout-minutes: 40

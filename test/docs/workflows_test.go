@@ -1,7 +1,9 @@
 package docs
 
 import (
+	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -26,7 +28,7 @@ func TestWorkflows(t *testing.T) {
 		slices.Sort(found)
 		return found
 	}
-	stages, targets := names(".ci/run", `(?m)^stage (\S+) `), names("Makefile", `(?m)^([a-z-]+):.*##`)
+	stages, targets := names(".ci/run", `(?m)^(?:stage|suite) (\S+) `), names("Makefile", `(?m)^([a-z-]+):.*##`)
 
 	var inPullRequests []string
 	for _, name := range []string{"pull-request", "nightly", "release"} {
@@ -46,6 +48,33 @@ func TestWorkflows(t *testing.T) {
 	slices.Sort(inPullRequests)
 	if !slices.Equal(inPullRequests, stages) {
 		t.Errorf("pull requests run\n%v\n.ci/run has\n%v", inPullRequests, stages)
+	}
+}
+
+// go test ./... leaves out the tests with the tags long and nightly, so each package that has some needs a stage.
+func TestEveryLongPackageHasAStage(t *testing.T) {
+	tree := os.DirFS("../..")
+	tagged := regexp.MustCompile(`^//go:build (?:.* )?(long|nightly)\b`)
+
+	err := fs.WalkDir(tree, ".", func(file string, _ fs.DirEntry, err error) error {
+		if err != nil || !strings.HasSuffix(file, "_test.go") {
+			return err
+		}
+		tag := tagged.FindStringSubmatch(readPage(t, file))
+		if tag == nil {
+			return nil
+		}
+
+		dir := path.Dir(file)
+		script := map[string]string{"long": ".ci/run", "nightly": ".ci/reliability"}[tag[1]]
+		stage := regexp.MustCompile(tag[1] + ` \./` + dir + `[\s';]|\nsuite ` + strings.TrimPrefix(dir, "test/") + " ")
+		if !stage.MatchString(readPage(t, script)) {
+			t.Errorf("%s has the tag %s, want a stage in %s that runs ./%s", file, tag[1], script, dir)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 

@@ -3,9 +3,9 @@
 //
 // # Goroutines
 //
-// [Front.Run] has two until its context is done. One samples the metrics every 10 s, off the request path. The other
-// installs the gossip keys that a returning member lacks, but never a key that was removed. A call that fans out to all
-// nodes has one goroutine per member. These end with the call, after 2 s at most.
+// [Front.Run] uses two goroutines until its context is done. One samples the metrics every 10 s. The other installs the
+// gossip keys that a returning member lacks, but never a key that was removed. A call that fans out to all nodes starts
+// one goroutine per member. These end with the call, after 2 s at most.
 package admin
 
 import (
@@ -30,10 +30,10 @@ import (
 
 // Agent holds the settings and callbacks that the program around the node supplies. All fields may be zero.
 type Agent struct {
-	KeyFile         string                      // path of the fingerprint key; a backup names it as a reminder
+	KeyFile         string                      // path of the fingerprint key, sent in a header of each backup
 	LastBackupFile  string                      // stores the time of the last good backup; empty: a restart forgets it
-	CertificateEnds func() time.Time            // nil without TLS
-	Identity        func() *pb.IdentityResponse // the secrets for a follower or a joining node; nil: none
+	CertificateEnds func() time.Time            // returns when the node's certificate expires; nil without TLS
+	Identity        func() *pb.IdentityResponse // returns the secrets for a client replica or a joining node
 	Leave           func()                      // called after the node has left its cluster on request
 	// Peer returns an API client for another member. If it is nil, changes and queries apply to this node only.
 	Peer func(cluster.Member) rpc.ClusterServiceClient
@@ -47,22 +47,23 @@ type Config struct {
 	Writer   *service.Writer
 	Node     *node.Node
 	Verifier *token.Verifier
-	Audit    *audit.Log // may be nil
-	Dev      bool
+	Audit    *audit.Log      // may be nil
+	Dev      bool            // the node was started with --dev
 	Recent   meter.Collector // the metrics that are sampled for Load
 
-	ProviderLogouts func() string // counts the logouts of identity providers, for the status
+	// ProviderLogouts returns a note for the status with the number of logouts that identity providers have sent, or "".
+	ProviderLogouts func() string
 }
 
 // Front serves the API for operators.
 type Front struct {
 	cfg     Config
 	node    *node.Node
-	Backups server.Slots
+	Backups server.Slots // semaphore: one backup at a time
 	loads   loads
 	scans   chan struct{} // semaphore: one table scan for Blocks at a time
 
-	lastBackup atomic.Int64 // Unix seconds; 0: never
+	lastBackup atomic.Int64 // time of the last good backup in Unix seconds, or 0 if there was none
 }
 
 // New returns a Front. It starts no goroutine.
@@ -101,6 +102,7 @@ func (f *Front) Run(ctx context.Context) {
 	if council, err := f.council(); err == nil && council.Peer != nil {
 		running.Go(func() { council.ShareKeys(ctx) })
 	}
+
 	tick := time.NewTicker(sampleEvery)
 	defer tick.Stop()
 	for f.Sample(time.Now()); ; {
@@ -113,7 +115,7 @@ func (f *Front) Run(ctx context.Context) {
 	}
 }
 
-// change runs do and records it in the audit log. If c.What is empty and r is valid, do is a read and is not recorded.
+// change runs do and records it in the audit log. A valid request without c.Action only reads, and is not recorded.
 func (f *Front) change(
 	ctx context.Context, r *server.Request, c service.ClusterChange, do func(context.Context) error,
 ) error {

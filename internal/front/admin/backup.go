@@ -29,8 +29,8 @@ const (
 
 // backup streams a backup, one at a time. It is plain HTTP instead of an RPC, so that curl and pipes can handle it.
 //
-// With force=true it does so even if the node is stale, and that never counts as a good backup. With confirm=true the
-// backup counts only when the caller reports to [Front.backupStored], because sending may succeed while storing fails.
+// With force=true even a stale node sends a backup, but does not update the time of the last good one. With
+// confirm=true that time is updated only when the caller reports to [Front.backupStored] that it has stored the file.
 func (f *Front) backup(w http.ResponseWriter, r *http.Request) {
 	force, confirm := r.URL.Query().Get("force") == "true", r.URL.Query().Get("confirm") == "true"
 	w.Header().Set(headerKeyFile, url.PathEscape(f.cfg.KeyFile))
@@ -39,9 +39,11 @@ func (f *Front) backup(w http.ResponseWriter, r *http.Request) {
 	server.SendFile(w, r, func(out io.Writer) error {
 		err := f.change(r.Context(), server.RequestOf(r.Context()), service.ClusterChange{Action: "backup"},
 			func(ctx context.Context) error { return f.writeBackup(ctx, out, force) })
-		if err != nil && !errors.Is(err, refusal.ErrUnaudited) { // the audit log counts a line that it failed to write
+		// A failure to write the audit line does not spoil the backup. The audit log counts such failures itself.
+		if err != nil && !errors.Is(err, refusal.ErrUnaudited) {
 			return err
 		}
+
 		if !force && !confirm {
 			f.backupStored(w, r)
 		}
@@ -49,14 +51,16 @@ func (f *Front) backup(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
+// writeBackup writes a backup to out. Unless force is true, it refuses if acknowledged revocations might be missing.
 func (f *Front) writeBackup(ctx context.Context, out io.Writer, force bool) error {
 	if !f.Backups.Take() {
 		return refusal.ErrBackups
 	}
 	defer f.Backups.Free()
 
-	// After a quorum read the node holds all that was acknowledged before. It may then grow stale without harm, because
-	// the content of a backup is fixed at its start. A failed disk lacks what only the peers have stored.
+	// After a quorum read, the node holds every write that was acknowledged before. It may then fall behind without
+	// harm, because the content of a backup is fixed at its start. But a backup is read from the disk, and if that has
+	// failed, some writes may be stored only on other nodes.
 	if !force && (f.node.ReadNow(ctx) != nil || f.node.DiskFailed() && !f.node.Alone()) {
 		return refusal.ErrStaleBackup
 	}
@@ -81,7 +85,8 @@ func (f *Front) backupStored(http.ResponseWriter, *http.Request) {
 	}
 }
 
-// loadLastBackup takes a missing or damaged file for no backup, which raises the alert.
+// loadLastBackup reads the time of the last good backup. If the file is missing or damaged, the time is 0, so that
+// monitoring reports an overdue backup.
 func (f *Front) loadLastBackup() {
 	text, _ := os.ReadFile(f.cfg.LastBackupFile)
 	seconds, _ := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)

@@ -22,10 +22,10 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Limits of Blocks.
+// Limits of the method Blocks.
 const (
-	usualRecords = 100
-	mostRecords  = 1000
+	usualRecords = 100             // per page
+	mostRecords  = 1000            // per page
 	namesFor     = 3 * time.Second // time budget for finding the rules' claim values in the audit logs
 	// lineSkew is how much earlier an audit line can be dated than the record it describes, because a record's
 	// timestamp may be ahead of the clock.
@@ -38,15 +38,20 @@ func (f *Front) listBlocks(ctx context.Context, r *server.Request, m *pb.BlocksR
 	if r.Caller.Unnamed() {
 		return nil, refusal.ErrNotForApps
 	}
+
 	rules, next, err := f.standing(ctx, m)
 	if err != nil {
 		return nil, err
 	}
+
 	list := &pb.BlocksResponse{Next: next, Stale: !f.cfg.Checker.Fresh()}
 	lines, err := f.linesOf(ctx, r, rules, list)
 	if err != nil {
 		return nil, err
 	}
+
+	// Leave out the rules that the caller may not see, and those that were lifted under the other key of a key rotation.
+	// A rule whose claim values are unknown cannot be compared with the caller's grants, so only admins see it.
 	for _, e := range entriesOf(rules, lines) {
 		admin := r.Caller == nil || r.Caller.Admin
 		switch {
@@ -79,6 +84,7 @@ func (f *Front) selection(m *pb.BlocksRequest) (func(revocation.Standing) bool, 
 	if !known {
 		return nil, refusal.Bad("kind", "out_of_range", "integer", "RULE_KIND_BLOCK, RULE_KIND_DENY or RULE_KIND_BELOW")
 	}
+
 	within := func(revocation.Standing) bool { return true }
 	switch {
 	case m.GetId() != "" && m.GetBefore() != "":
@@ -93,10 +99,13 @@ func (f *Front) selection(m *pb.BlocksRequest) (func(revocation.Standing) bool, 
 		if !ok {
 			return nil, nil
 		}
+
+		// Select all records that were written at the same time, because one entry may consist of several.
 		within = func(s revocation.Standing) bool {
 			return s.Written == one.Written && (s.Written != 0 || s.Fingerprint == id)
 		}
 	case m.GetBefore() != "":
+		// The cursor consists of the write time and the fingerprint of the previous page's last record.
 		written, id, _ := strings.Cut(m.GetBefore(), "-")
 		var last revocation.Standing
 		var errs [2]error
@@ -107,6 +116,7 @@ func (f *Front) selection(m *pb.BlocksRequest) (func(revocation.Standing) bool, 
 		}
 		within = func(s revocation.Standing) bool { return newerFirst(last, s) < 0 }
 	}
+
 	return func(s revocation.Standing) bool { return (class == 0 || s.Class == class) && within(s) }, nil
 }
 
@@ -115,16 +125,21 @@ func (f *Front) standing(ctx context.Context, m *pb.BlocksRequest) (page []revoc
 	if m.GetMost() < 0 || m.GetMost() > mostRecords {
 		return nil, "", refusal.Bad("most", "out_of_range", "integer", "1 to 1000")
 	}
+
 	selected, err := f.selection(m)
 	if selected == nil {
 		return nil, "", err
 	}
+
 	select { // a scan occupies a core, so only one runs at a time
 	case f.scans <- struct{}{}:
 		defer func() { <-f.scans }()
 	case <-ctx.Done():
 		return nil, "", ctx.Err()
 	}
+
+	// The scan is unordered. To bound its memory, sort now and then and keep only the newest records: one page, the rest
+	// of the page's last write, and one more record that shows whether another page follows.
 	most := cmp.Or(int(m.GetMost()), usualRecords)
 	room := most + revocation.MaxRecords + 1
 	shorten := func() {
@@ -140,8 +155,11 @@ func (f *Front) standing(ctx context.Context, m *pb.BlocksRequest) (page []revoc
 		}
 		return ctx.Err() == nil
 	})
+
 	shorten()
-	for most < min(len(page), room-1) && page[most].Written == page[most-1].Written { // keep one write on one page
+
+	// Extend the page so that the records of one write stay together.
+	for most < min(len(page), room-1) && page[most].Written == page[most-1].Written {
 		most++
 	}
 	if most < len(page) {
@@ -159,6 +177,7 @@ func (f *Front) linesOf(
 	if len(rules) == 0 {
 		return nil, nil
 	}
+
 	q := &pb.AuditRequest{Outcomes: []string{"revoked", "covered", "unconfirmed", "withdrawn"}, Most: audit.MaxFound}
 	for _, s := range rules {
 		q.Fingerprints = binary.BigEndian.AppendUint64(q.Fingerprints, s.Fingerprint.Hi)
@@ -167,6 +186,8 @@ func (f *Front) linesOf(
 	if oldest := rules[len(rules)-1].Written; oldest != 0 {
 		q.From = timestamppb.New(time.UnixMilli(oldest).Add(-lineSkew))
 	}
+
+	// Read page after page. The time budget is checked only between pages, so that running out of it is no error.
 	patience, cancel := context.WithTimeout(ctx, namesFor)
 	defer cancel()
 	for {
@@ -180,6 +201,7 @@ func (f *Front) linesOf(
 				lines = append(lines, l)
 			}
 		}
+
 		list.Silent, q.Before = found.GetSilent(), found.GetNext()
 		list.Unsearched = q.GetBefore() != ""
 		if !list.GetUnsearched() || patience.Err() != nil {
@@ -191,8 +213,8 @@ func (f *Front) linesOf(
 // entry is one item of the list: a rule, all records that were written for it, and its details from the audit log.
 type entry struct {
 	revocation.Standing
-	records []string
-	latest  *audit.Line       // the audit line of the latest write; nil if it is gone
+	records []string          // the fingerprints in hex; never empty
+	latest  *audit.Line       // the audit line of the latest write; nil if none was found
 	match   *revocation.Match // the claim values; nil if no audit line has them
 }
 
@@ -203,15 +225,19 @@ func entriesOf(rules []revocation.Standing, lines []audit.Line) (entries []entry
 	for _, s := range rules {
 		byID[s.Fingerprint.Hex()] = s
 	}
+
+	// The lines are sorted newest first. The first one that names a record creates its entry.
 	for i := range lines {
 		l := &lines[i]
 		s, ok := byID[l.Match]
 		if !ok { // the line is for another rule, and was found only through its "about" field
 			continue
 		}
+
 		e := of[l.Match]
 		if e == nil {
 			e = &entry{Standing: s}
+			// A line that is older than the record describes an earlier write, with another author and comment.
 			if !l.Time.Before(time.UnixMilli(s.Written).Add(-lineSkew)) {
 				e.latest = l
 			}
@@ -221,11 +247,15 @@ func entriesOf(rules []revocation.Standing, lines []audit.Line) (entries []entry
 				}
 			}
 		}
+
+		// Not every line has the claim values. Take them from the newest one that does.
 		var m revocation.Match
 		if e.match == nil && e.Fingerprint == s.Fingerprint && l.Values != nil && m.UnmarshalJSON(l.Values) == nil {
 			e.match = &m
 		}
 	}
+
+	// Return each entry once, at the position of its main record.
 	for _, s := range rules {
 		e := cmp.Or(of[s.Fingerprint.Hex()], &entry{Standing: s, records: []string{s.Fingerprint.Hex()}})
 		if len(s.Shape.Names) == 0 { // a rule for all tokens has no claim values to find in the audit log

@@ -26,6 +26,7 @@ import (
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
+// gossip returns the node's member list, or an error if the node is not in a cluster.
 func (f *Front) gossip() (*cluster.Members, error) {
 	if g := f.node.Gossip(); g != nil {
 		return g, nil
@@ -41,10 +42,12 @@ func (f *Front) listMembers(context.Context, *server.Request, *pb.MembersRequest
 	return f.members(g), nil
 }
 
+// members describes each member of the cluster, from the state of gossip, of the voters and of replication.
 func (f *Front) members(g *cluster.Members) *pb.MembersResponse {
 	self, st := f.node.Status(), f.node.Voters()
 	m := &pb.MembersResponse{Voters: f.voters()}
 	peers := f.node.Peers()
+
 	for _, p := range g.Members() {
 		member := &pb.Member{
 			Name: p.Name, GossipAddr: p.Addr.String(), ApiAddr: p.Meta.APIAddr, Version: p.Meta.Version,
@@ -57,6 +60,8 @@ func (f *Front) members(g *cluster.Members) *pb.MembersResponse {
 		for _, v := range st.Config.Voters {
 			member.Voter = member.Voter || v.Name == p.Name
 		}
+
+		// The remaining fields are known only while this node has a replication session with the member.
 		if i := slices.IndexFunc(peers, func(q node.Peer) bool { return q.Name == p.Name && !q.Client }); i >= 0 {
 			q := peers[i]
 			member.Connected = true
@@ -72,6 +77,8 @@ func (f *Front) members(g *cluster.Members) *pb.MembersResponse {
 		}
 		m.Members = append(m.Members, member)
 	}
+
+	// A voter counts for the majority even if gossip does not know it, so list it too.
 	for _, v := range st.Config.Voters {
 		if !slices.ContainsFunc(m.GetMembers(), func(p *pb.Member) bool { return p.GetName() == v.Name }) {
 			m.Members = append(m.Members, &pb.Member{Name: v.Name, Status: "unseen", Voter: true})
@@ -88,7 +95,7 @@ func epochAnswer(epoch uint64) string {
 	return fmt.Sprintf("%016x", epoch)
 }
 
-// ageAnswer converts a staleness. It returns nil for math.MaxInt64, which means never synchronized.
+// ageAnswer converts the time since a replica was last in sync. It returns nil for math.MaxInt64, which means never.
 func ageAnswer(d time.Duration) *durationpb.Duration {
 	if d == math.MaxInt64 {
 		return nil
@@ -148,6 +155,7 @@ func (f *Front) changeVoters(
 		r.Err = refusal.Bad("change", "missing", "", "one of add, remove, accept_loss with the name of a node")
 	}
 	c := service.ClusterChange{Action: changeIn(m), Name: change.Add + change.Remove + change.AcceptLoss}
+
 	err := f.change(ctx, r, c, func(ctx context.Context) error {
 		limit, err := timeout(m.GetTimeout())
 		if err != nil {
@@ -216,6 +224,7 @@ func (p peer) Keys(ctx context.Context, c cluster.KeyChange) ([]string, error) {
 	case c.Remove != "":
 		req.Change = &pb.GossipKeysRequest_Remove{Remove: c.Remove}
 	}
+
 	res, err := p.api.GossipKeys(ctx, connect.NewRequest(req))
 	if err != nil || len(res.Msg.GetNodes()) == 0 {
 		return nil, err
@@ -234,6 +243,7 @@ func seenIn(m *pb.MembersResponse, name string) cluster.Seen {
 	return seen
 }
 
+// forget removes a member that is gone from the member lists of all nodes, or only of this node if m.Local is set.
 func (f *Front) forget(ctx context.Context, r *server.Request, m *pb.ForgetRequest) (*pb.ForgetResponse, error) {
 	answer := &pb.ForgetResponse{Nodes: []string{f.node.Status().Name}}
 	c := service.ClusterChange{Action: "forget", Name: m.GetName()}
@@ -256,21 +266,28 @@ func (f *Front) forget(ctx context.Context, r *server.Request, m *pb.ForgetReque
 // without TLS anybody may have them, because anybody there can check every token anyway. A development node adds the
 // key of its issuer.
 func (f *Front) identity(_ context.Context, r *server.Request, q *pb.IdentityRequest) (*pb.IdentityResponse, error) {
-	if ids := q.GetUnverified(); len(ids) > 0 { // this tells no more than checks of forged tokens would
+	// A caller may instead ask which of the given ids this node can verify signatures for. That is no secret: checks
+	// of forged tokens would reveal as much.
+	if ids := q.GetUnverified(); len(ids) > 0 {
 		return &pb.IdentityResponse{Verified: f.cfg.Verifier.WhichVerified(ids)}, nil
 	}
 	if f.cfg.Identity == nil {
 		return nil, refusal.ErrNoIdentity
 	}
+
 	m := f.cfg.Identity()
 	policy, err := f.node.PolicyJSON()
 	if err != nil {
 		return nil, err
 	}
 	m.Policy, m.Slack = policy, durationpb.New(f.node.Slack())
-	if r.Caller == nil || r.Caller.Admin { // a replica has the key of the digests, and could test guesses of a secret
+
+	// The digests of the settings are keyed with the fingerprint key. A client replica has that key, and could use the
+	// digests to test guesses of a JWT secret.
+	if r.Caller == nil || r.Caller.Admin {
 		m.Digests = f.node.Digests()
 	}
+
 	if ring := f.node.Ring(); !ring.Single() {
 		if m.Ring, err = ring.MarshalBinary(); err != nil {
 			return nil, err

@@ -21,11 +21,11 @@ import (
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// Limits of Audit.
+// Limits of the method Audit.
 const (
-	usualLines      = 100 // default number of lines in an answer
-	fingerprintSize = 16
-	maxFingerprints = 16_384
+	usualLines      = 100      // default number of lines in an answer
+	fingerprintSize = 16       // bytes
+	maxFingerprints = 16_384   // in one request
 	maxCursor       = 16 << 10 // bytes of AuditRequest.before
 )
 
@@ -43,6 +43,7 @@ func (f *Front) searchAudit(ctx context.Context, r *server.Request, m *pb.AuditR
 	if m.GetLocal() {
 		return f.auditHere(ctx, m)
 	}
+
 	at, err := parseCursor(m.GetBefore())
 	if err != nil {
 		return nil, err
@@ -52,6 +53,8 @@ func (f *Front) searchAudit(ctx context.Context, r *server.Request, m *pb.AuditR
 	if err != nil {
 		return nil, err
 	}
+
+	// Ask the other nodes. One that fails is listed in the response, and does not fail the search.
 	found := &pb.AuditResponse{}
 	parts := []*part{{node: self, AuditResponse: own}}
 	ask := func(ctx context.Context, name string, api rpc.ClusterServiceClient) (*pb.AuditResponse, error) {
@@ -68,6 +71,7 @@ func (f *Front) searchAudit(ctx context.Context, r *server.Request, m *pb.AuditR
 		}
 		parts = append(parts, &part{node: other.node, AuditResponse: other.answer})
 	}
+
 	join(found, parts, at, int(m.GetMost()))
 	return found, nil
 }
@@ -84,6 +88,7 @@ func (f *Front) toFingerprints(ctx context.Context, by *access.Caller, m *pb.Aud
 	if m.GetMatch() != nil && m.GetWho() != nil || len(given) > 0 {
 		return refusal.Bad("who", "conflict", "", "one of match, who and fingerprints")
 	}
+
 	r, err := f.cfg.Writer.Resolve(ctx, by, new(connectapi.Named(m.GetMatch(), m.GetWho())))
 	if err != nil {
 		return err
@@ -96,6 +101,7 @@ func (f *Front) toFingerprints(ctx context.Context, by *access.Caller, m *pb.Aud
 	if len(m.GetFingerprints()) > maxFingerprints*fingerprintSize {
 		return refusal.Bad("who.issuer", "missing", "", "an issuer, because there are too many to look for")
 	}
+
 	m.Match, m.Who = nil, nil
 	return nil
 }
@@ -106,6 +112,7 @@ func (f *Front) auditHere(ctx context.Context, m *pb.AuditRequest) (*pb.AuditRes
 	if f.cfg.Audit == nil || m.GetBefore() == atEnd {
 		return answer, nil
 	}
+
 	q := audit.Query{Who: m.GetCaller(), Outcomes: m.GetOutcomes(), Most: int(m.GetMost())}
 	var err error
 	if q.Before, err = audit.ParseMark(m.GetBefore()); err != nil {
@@ -126,10 +133,12 @@ func (f *Front) auditHere(ctx context.Context, m *pb.AuditRequest) (*pb.AuditRes
 	for p := range slices.Chunk(m.GetFingerprints(), fingerprintSize) {
 		q.Matches = append(q.Matches, [fingerprintSize]byte(p))
 	}
+
 	found, err := f.cfg.Audit.Search(ctx, q)
 	if err != nil {
 		return nil, err
 	}
+
 	self := f.node.Status().Name
 	for _, e := range found.Entries {
 		line := &pb.AuditLine{Node: self, Line: e.Line, Time: timestamppb.New(e.Time), Place: e.At.String()}
@@ -175,6 +184,8 @@ func (p cursor) String() string {
 func (p cursor) request(m *pb.AuditRequest, node string) *pb.AuditRequest {
 	one := proto.CloneOf(m)
 	one.Local, one.Before = true, p.Nodes[node]
+
+	// A node without a position resumes by time. The bound is exclusive, so it must lie just after the last line's time.
 	next := p.Until.Add(time.Microsecond)
 	if one.GetBefore() == "" && !p.Until.IsZero() && (m.GetUntil() == nil || next.Before(m.GetUntil().AsTime())) {
 		one.Until = timestamppb.New(next)
@@ -206,6 +217,7 @@ func (p *part) head() (t time.Time, wall bool) {
 func join(found *pb.AuditResponse, parts []*part, from cursor, most int) {
 	next := cursor{Until: from.Until, Nodes: map[string]string{}}
 	for len(found.GetLines()) < most {
+		// Pick the node whose next line is the newest.
 		var newest *part
 		var when time.Time
 		stop := false
@@ -217,6 +229,7 @@ func join(found *pb.AuditResponse, parts []*part, from cursor, most int) {
 		if newest == nil {
 			break
 		}
+
 		found.Back = timestamppb.New(when)
 		if stop {
 			break
@@ -225,6 +238,8 @@ func join(found *pb.AuditResponse, parts []*part, from cursor, most int) {
 		newest.used++
 		next.Until = when
 	}
+
+	// Note where each node resumes: after the last of its lines that was merged, or else where it began this time.
 	more := false
 	for _, p := range parts {
 		switch {

@@ -26,6 +26,7 @@ func (f *Front) gossipKeys(
 	if m.GetInstall() != "" && malformed == nil {
 		change.Install, c.Name = key, cluster.KeyID(key)
 	}
+
 	var done []cluster.NodeKeys
 	err := f.change(ctx, r, c, func(ctx context.Context) error {
 		council, err := f.council()
@@ -41,6 +42,7 @@ func (f *Front) gossipKeys(
 		}
 		return err
 	})
+
 	answer := new(pb.GossipKeysResponse)
 	for _, k := range done {
 		keys := &pb.GossipKeysResponse_NodeKeys{Node: k.Node, Ids: k.IDs}
@@ -72,6 +74,8 @@ func (f *Front) fingerprintKeys(
 	if err != nil {
 		return nil, err
 	}
+
+	// List the keys, with current counts of their records.
 	f.node.Recount()
 	m := &pb.FingerprintKeysResponse{}
 	for _, k := range f.node.Keys() {
@@ -92,6 +96,7 @@ func keyChange(m *pb.FingerprintKeysRequest) (c node.KeyChange, err error) {
 		}
 		return revocation.KeyID(v), nil
 	}
+
 	switch change := m.GetChange().(type) {
 	case *pb.FingerprintKeysRequest_Add:
 		if !change.Add {

@@ -27,9 +27,9 @@ const (
 // loads is the node's load history of the last hour, for operators without Prometheus. It samples the existing metrics,
 // so it adds no work to requests.
 type loads struct {
-	mu      sync.Mutex
-	last    totals // at the end of the last sample
-	samples []*pb.LoadSample
+	mu      sync.Mutex       // guards the fields below
+	last    totals           // the metrics at the end of the last sample; zero before the first call of Sample
+	samples []*pb.LoadSample // oldest first, at most sampleCount
 }
 
 // totals is a snapshot of the node's metrics. The counters are cumulative since the process started.
@@ -37,7 +37,7 @@ type totals struct {
 	at                                    time.Time
 	checks, refused, unknown, revocations uint64
 	checkTimes, writeTimes                times
-	memory                                int64
+	memory                                int64 // resident bytes
 }
 
 // times is a latency histogram: the number of calls per bucket, keyed by the bucket's upper bound in seconds.
@@ -47,6 +47,7 @@ type times map[float64]uint64
 func (f *Front) Sample(now time.Time) {
 	l, next, records := &f.loads, totalsOf(f.cfg.Recent, f.cfg.Server.Routes()), f.node.Status()
 	next.at, next.revocations = now, records.Writes.Revoked+records.Writes.Covered+records.Writes.Unblocked
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	last := l.last
@@ -54,6 +55,7 @@ func (f *Front) Sample(now time.Time) {
 	if last.at.IsZero() {
 		return
 	}
+
 	sample := &pb.LoadSample{
 		Until: timestamppb.New(now), Period: durationpb.New(now.Sub(last.at)),
 		Checks: next.checks - last.checks, Refused: next.refused - last.refused, Unknown: next.unknown - last.unknown,
@@ -61,6 +63,7 @@ func (f *Front) Sample(now time.Time) {
 	}
 	sample.CheckP50, sample.CheckP99 = next.checkTimes.since(last.checkTimes)
 	sample.RevocationP50, sample.RevocationP99 = next.writeTimes.since(last.writeTimes)
+
 	if len(l.samples) == sampleCount {
 		l.samples = slices.Delete(l.samples, 0, 1)
 	}
@@ -84,6 +87,7 @@ func totalsOf(recent meter.Collector, routes []server.Route) totals {
 			for _, l := range metric.GetLabel() {
 				labels[l.GetName()] = l.GetValue()
 			}
+
 			var into times
 			n := uint64(metric.GetCounter().GetValue())
 			switch f.GetName() {
@@ -104,6 +108,8 @@ func totalsOf(recent meter.Collector, routes []server.Route) totals {
 			if into == nil {
 				continue
 			}
+
+			// The buckets of the metric are cumulative, and ours are not.
 			before := uint64(0)
 			for _, b := range metric.GetHistogram().GetBucket() {
 				into[b.GetUpperBound()] += b.GetCumulativeCount() - before
@@ -114,14 +120,16 @@ func totalsOf(recent meter.Collector, routes []server.Route) totals {
 	return t
 }
 
-// revokes reports whether a call of path that ended with code was a revocation. Anybody can call the detached routes,
-// those of OAuth and identity providers, and the quick refusals of their junk would hide slow logouts.
+// revokes reports whether a call of path that ended with code counts for the revocation latency. Anybody can call the
+// routes of OAuth and identity providers (Detached). Their invalid requests are left out, because many quick refusals
+// would hide slow logouts.
 func revokes(routes []server.Route, path, code string) bool {
 	return slices.ContainsFunc(routes, func(r server.Route) bool {
 		return r.Path == path && (r.Revokes || r.Detached && code != "invalid_argument" && code != "unauthenticated")
 	})
 }
 
+// answered counts n checks with this verdict.
 func (t *totals) answered(verdict string, n uint64) {
 	switch verdict {
 	case "revoked":
@@ -141,6 +149,7 @@ func (t times) since(before times) (p50, p99 *durationpb.Duration) {
 	if calls == 0 {
 		return nil, nil
 	}
+
 	sum := uint64(0)
 	for _, bound := range slices.Sorted(maps.Keys(t)) {
 		sum += t[bound] - before[bound]
@@ -163,6 +172,7 @@ func (f *Front) load(ctx context.Context, _ *server.Request, m *pb.LoadRequest) 
 		if err != nil {
 			return nil, err
 		}
+
 		ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 		defer cancel()
 		res, err := api.Load(ctx, connect.NewRequest(&pb.LoadRequest{}))

@@ -19,6 +19,7 @@ import (
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
+// nodeTimeout limits a call to another node.
 const nodeTimeout = 2 * time.Second
 
 // reply is the result of a call to another node.
@@ -39,6 +40,7 @@ func askAll[T any](ctx context.Context, f *Front, call memberCall[T]) []reply[T]
 	}
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
+
 	var list []reply[T]
 	members, self := g.Members(), f.node.Status().Name
 	for _, m := range members {
@@ -46,6 +48,7 @@ func askAll[T any](ctx context.Context, f *Front, call memberCall[T]) []reply[T]
 			list = append(list, reply[T]{node: m.Name})
 		}
 	}
+
 	var asking sync.WaitGroup
 	for i := range list {
 		one := &list[i]
@@ -65,6 +68,7 @@ func (f *Front) api(name string) (rpc.ClusterServiceClient, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, m := range g.Members() {
 		switch {
 		case m.Name != name:
@@ -82,6 +86,7 @@ func silence(err error) string {
 	if r := refusal.Of(err); r.Cause == refusal.ErrSilent && r.Limit != "" {
 		return r.Limit
 	}
+
 	switch connect.CodeOf(err) {
 	case connect.CodeUnimplemented:
 		return "it runs an earlier release"
@@ -103,6 +108,7 @@ func (f *Front) nodes(ctx context.Context, _ *server.Request, asked *pb.NodesReq
 	if asked.GetLocal() {
 		return m, nil
 	}
+
 	for _, other := range askAll(ctx, f, statusOf(asked.GetFollowers())) {
 		if other.err != nil {
 			other.answer = &pb.NodeStatus{Error: silence(other.err)}

@@ -17,6 +17,7 @@ func (f *Front) status(context.Context, *server.Request, *pb.StatusRequest) (*pb
 	return f.ownStatus(), nil
 }
 
+// ownStatus returns the status of this node.
 func (f *Front) ownStatus() *pb.StatusResponse {
 	st := f.node.Status()
 	m := &pb.StatusResponse{
@@ -34,18 +35,21 @@ func (f *Front) ownStatus() *pb.StatusResponse {
 			Gossiped: new(st.Replication.Gossiped),
 		},
 	}
+
 	for _, c := range f.cfg.Server.Health.List() {
 		connectapi.AddCondition(m, c, "")
 	}
 	if text := f.cfg.ProviderLogouts(); text != "" {
 		m.Notes = append(m.Notes, &pb.Note{Kind: "logouts", Message: text})
 	}
+
 	m.Store = &pb.StoreStatus{
 		FilterBytes: st.Table.FilterBits / 8, FilterFalsePositiveRate: f.node.FilterWrong(), Evicted: st.Table.Expired,
 	}
 	if last := st.Table.MinDeadline; last != 0 { // a record is live through the second of its deadline
 		m.Store.NextEviction = timestamppb.New(time.Unix(int64(last)+1, 0))
 	}
+
 	for _, p := range f.node.Peers() {
 		if p.Client {
 			m.Replication.Clients++
@@ -53,6 +57,7 @@ func (f *Front) ownStatus() *pb.StatusResponse {
 			m.Replication.Peers++
 		}
 	}
+
 	if f.cfg.CertificateEnds != nil {
 		m.CertificateEnds = timestamppb.New(f.cfg.CertificateEnds())
 	}

@@ -30,8 +30,8 @@ func readCookies(list []cookie, header, name string) (_ []cookie, ok bool) {
 		case c.suffix != "":
 			chunks = append(chunks, c)
 		default:
-			// After an unbalanced quote, Python reads past the semicolon, so append the rest of the header. Once is
-			// enough: that value includes all later ones.
+			// After an unbalanced quote, Python's cookie parser reads past the semicolon, so append the rest of the
+			// header. Once is enough: that value includes all later ones.
 			if !readOn && (strings.Count(pair, `"`)-strings.Count(pair, `\"`))%2 == 1 {
 				c.value, readOn = c.value+";"+rest, true
 			}
@@ -41,6 +41,8 @@ func readCookies(list []cookie, header, name string) (_ []cookie, ok bool) {
 	if len(chunks) == 0 {
 		return list, true
 	}
+
+	// Join the chunks in the order of their numbers.
 	slices.SortFunc(chunks, func(a, b cookie) int { return a.number - b.number })
 	if chunks[0].number == 1 && len(list) > 0 { // numbering starts at 1, so the unnumbered cookie is chunk 0
 		chunks = slices.Insert(chunks, 0, list...)
@@ -66,7 +68,7 @@ func hidesChunk(c cookie, name string) bool {
 		}
 		c = next
 	}
-	return true
+	return true // too many nested cookies
 }
 
 // readCookie looks for the named cookie in pair, one semicolon-separated part of the Cookie header.
@@ -80,6 +82,7 @@ func readCookie(pair, name string) (c cookie, ok bool) {
 		if !standsFor(pair[at:at+len(name)], name) || at > 0 && inCookieName(rune(pair[at-1])) {
 			continue
 		}
+
 		between, value, _ := strings.Cut(pair[at+len(name):], "=")
 		if number, ok := chunkNumber(strings.TrimSpace(between)); ok {
 			return cookie{strings.TrimSpace(between), number, value}, true
@@ -105,6 +108,7 @@ func chunkNumber(suffix string) (int, bool) {
 func standsFor(text, name string) bool {
 	for i := range len(name) {
 		have, want := text[i], name[i]
+		// Setting the bit 0x20 turns an ASCII letter into lower case.
 		same := have == want || have|0x20 == want|0x20 && 'a' <= want|0x20 && want|0x20 <= 'z'
 		if !same && (want != '_' || have != '.' && have != ' ' && have != '[') {
 			return false

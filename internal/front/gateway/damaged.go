@@ -11,6 +11,7 @@ var algs = [...]string{"JhbGci", "ImFsZy", "iYWxnI"}
 // dropped matches the substrings that applications and libraries are known to strip from a credential.
 var dropped = regexp.MustCompile(`(?i:bearer|token|jwt)|\\[nrt]|[^A-Za-z0-9]+`)
 
+// endOfString matches the end of a JSON string that is followed by more JSON.
 var endOfString = regexp.MustCompile(`"[,:]`)
 
 // apart is inserted between pieces of text so that [damaged] does not combine characters from both into one token. It
@@ -28,10 +29,14 @@ func damaged(text string) bool {
 		if _, ok := behind(text, alg); !ok {
 			continue
 		}
-		if strings.Contains(dropped.ReplaceAllString(text, ""), alg) { // a token in JSON (RFC 7515, 7.2) has no dots
+
+		// A token in the JSON serialization (RFC 7515, section 7.2) has no dots, so the header alone must suffice.
+		if strings.Contains(dropped.ReplaceAllString(text, ""), alg) {
 			return true
 		}
-		for _, part := range endOfString.Split(text, -1) { // per JSON string, or long JSON would match by chance
+
+		// Search each JSON string separately. A long JSON document would contain the subsequence by chance.
+		for _, part := range endOfString.Split(text, -1) {
 			if rest, ok := behind(part, alg+".e"); ok && hasPayloadAndSignature(rest) {
 				return true
 			}
@@ -41,7 +46,8 @@ func damaged(text string) bool {
 }
 
 // hasPayloadAndSignature reports whether text, which follows the "e" that starts a JWT payload, contains in this order,
-// with any gaps: two base64 characters that complete the start of a JSON object, a dot, and a signature's length.
+// with any gaps: two base64 characters that complete the start of a JSON object, a dot, and enough characters for a
+// signature.
 func hasPayloadAndSignature(text string) bool {
 	const shortestSignature = 43
 	for _, second := range []byte("yw") {

@@ -14,10 +14,11 @@
 //   - 200 means that every token in these values has a valid signature and is active, unless the mode or its issuer
 //     exempts it. A JWT counts anywhere in a value, because applications differ in where they look. A damaged JWT is
 //     rejected.
-//   - A refresh token is no login: it names no user and does not satisfy the mode require, which also rejects it in
-//     Authorization. Otherwise it passes unless it is revoked or has expired, because the application renews with it.
+//   - A refresh token does not authenticate a request: it names no user and does not satisfy the mode "require", which
+//     also rejects it in Authorization. Otherwise it passes unless it is revoked or has expired, because the
+//     application needs it to issue new tokens.
 //   - A token with an unknown verdict gets 503, never 401, because clients discard a token after 401.
-//   - In the mode open nothing waits, and no client input can count as an outage.
+//   - In the mode "open", a check never waits, and a client cannot make the gateway fail open by what it sends.
 //   - No credential is needed. A validly signed token reveals only its own status.
 //   - A proxy that asks / or a health endpoint by mistake gets 421, and so lets nobody in.
 //   - No body is read. Errors and logs contain no token, no query and no claim value.

@@ -39,6 +39,7 @@ func (g *Gateway) envoyHandler() http.HandlerFunc {
 // causeMode is the cause reported with an Unknown verdict if Envoy's configuration names a [mode] that does not exist.
 const causeMode = "mode"
 
+// checkEnvoy answers a request of Envoy. The context extension "revokd" in Envoy's configuration selects the mode.
 func (g *Gateway) checkEnvoy(ctx context.Context, m *envoy.CheckRequest) (*envoy.CheckResponse, error) {
 	name := cmp.Or(m.GetAttributes().GetContextExtensions()["revokd"], "check")
 	at := slices.IndexFunc(paths[:], func(p string) bool { return path.Base(p) == name })
@@ -47,6 +48,8 @@ func (g *Gateway) checkEnvoy(ctx context.Context, m *envoy.CheckRequest) (*envoy
 		g.count(d)
 		return g.envoyAnswer(d), nil
 	}
+
+	// Collect the headers that the gateway reads. Depending on its configuration, Envoy sends them as a map or a list.
 	var values [len(headerOf)][]string
 	add := func(name, value string) {
 		if name == ":path" {
@@ -63,6 +66,7 @@ func (g *Gateway) checkEnvoy(ctx context.Context, m *envoy.CheckRequest) (*envoy
 	for _, h := range sent.GetHeaderMap().GetHeaders() {
 		add(h.GetKey(), h.GetValue()+string(h.GetRawValue())) // one of them is empty
 	}
+
 	q := question{mode: mode(at), untrusted: ctx.Value(untrustedKey{}) != false}
 	for p := range values {
 		q.add(part(p), values[p]...)
@@ -95,7 +99,7 @@ func (g *Gateway) envoyAnswer(d decision) *envoy.CheckResponse {
 	case user != "" && d.user != "":
 		headers := []*envoy.HeaderOption{envoyHeader(user, encodeUser(d.user))}
 		m.HttpResponse = &envoy.CheckResponse_OkResponse{OkResponse: &envoy.OkResponse{Headers: headers}}
-	case user != "":
+	case user != "": // there is no user, so remove any such header that the client has sent
 		m.HttpResponse = &envoy.CheckResponse_OkResponse{OkResponse: &envoy.OkResponse{HeadersToRemove: []string{user}}}
 	}
 	return m

@@ -32,9 +32,10 @@ const (
 type search struct {
 	tokens   []found
 	refused  bool // a value has an obfuscated token (see [damaged]), or exceeds a limit
-	inflated int
+	inflated int  // bytes decompressed so far
 }
 
+// found is a JWT that a search has found.
 type found struct {
 	raw     string
 	wrapped bool // the token was inside base64
@@ -49,6 +50,8 @@ func (s *search) in(text string, wraps int) {
 	if s.refused || len(rest) < shortestToken {
 		return
 	}
+
+	// The remaining text may hide more tokens, obfuscated or encoded in base64.
 	s.refused = damaged(rest)
 	if wraps == maxWraps {
 		return
@@ -56,6 +59,7 @@ func (s *search) in(text string, wraps int) {
 	for run := range strings.FieldsFuncSeq(rest, notBase64) {
 		s.unwrap(run, wraps+1)
 	}
+
 	// Lenient base64 decoders skip invalid characters. No framework writes such characters, so a token that only
 	// appears after skipping them counts as damaged.
 	if joined := strings.Map(onlyBase64, rest); len(joined) < len(rest) {
@@ -72,11 +76,15 @@ func (s *search) in(text string, wraps int) {
 // take records the tokens that appear literally in text, and returns text without their headers and payloads. An
 // encrypted token (JWE) cannot be checked, and is only removed.
 func (s *search) take(text string, wrapped bool) (rest string) {
+	// rest is built piece by piece, and so far covers the text before the offset taken.
 	lookalikes, taken := 0, 0
 	for at := 0; at+3 <= len(text) && !s.refused; at++ {
 		if text[at] != 'e' || !opensObject(text[at+1], text[at+2]) {
 			continue
 		}
+
+		// A JSON object in base64 starts here. Find out whether it is the header of a token, and where the text to
+		// remove ends.
 		run := text[at:]
 		if end := strings.IndexFunc(run, func(r rune) bool { return r != '.' && notBase64(r) }); end >= 0 {
 			run = run[:end]
@@ -92,8 +100,9 @@ func (s *search) take(text string, wrapped bool) (rest string) {
 			lookalikes++
 		default:
 			lookalikes++
-			end = taken
+			end = taken // remove nothing
 		}
+
 		if end > taken {
 			rest, taken = rest+text[taken:max(at, taken)]+apart, end
 			if signed && len(parts) > 2 { // set the signature apart, or its random text could help to match [damaged]
@@ -101,6 +110,7 @@ func (s *search) take(text string, wrapped bool) (rest string) {
 				rest += text[end:taken] + apart
 			}
 		}
+
 		if signed { // skip only the header: the payload may itself be the header of another token
 			at += len(parts[0])
 		}
@@ -117,6 +127,7 @@ func (s *search) unwrap(run string, wraps int) {
 		if b[0] == 0x78 { // the first byte of zlib, with which Flask and Django compress their cookies
 			b = append(b, s.inflate(b)...)
 		}
+
 		// Search only runs of valid UTF-8. Random bytes would occasionally look like an obfuscated token.
 		for len(b) >= shortestToken && !s.refused {
 			end := 0
@@ -135,11 +146,13 @@ func (s *search) unwrap(run string, wraps int) {
 	}
 }
 
+// inflate decompresses zlib data. It returns nil if b has no zlib header.
 func (s *search) inflate(b []byte) []byte {
 	r, err := zlib.NewReader(bytes.NewReader(b))
 	if err != nil {
 		return nil
 	}
+
 	text, _ := io.ReadAll(io.LimitReader(r, int64(maxInflated-s.inflated+1))) // partial output is searched too
 	s.inflated += len(text)
 	if s.inflated > maxInflated {
@@ -151,6 +164,7 @@ func (s *search) inflate(b []byte) []byte {
 // notBase64 reports whether a character is in neither alphabet of base64.
 func notBase64(r rune) bool { return r >= utf8.RuneSelf || !inName(r) && r != '+' && r != '/' }
 
+// onlyBase64 is a mapping for [strings.Map] that drops all characters but those of base64.
 func onlyBase64(r rune) rune {
 	if notBase64(r) {
 		return -1
@@ -162,7 +176,7 @@ var urlAlphabet = strings.NewReplacer("+", "-", "/", "_")
 
 // decode decodes a run of base64 in either alphabet.
 func decode(run string) []byte {
-	if len(run)%4 == 1 {
+	if len(run)%4 == 1 { // a single trailing character encodes no whole byte
 		run = run[:len(run)-1]
 	}
 	b, _ := base64.RawURLEncoding.DecodeString(urlAlphabet.Replace(run)) // the length and all characters are valid
@@ -190,10 +204,12 @@ func readHeader(run string) (signed, encrypted bool) {
 // backslash before a letter, so that is not decoded, and a token that contains one is rejected as [damaged].
 var escaped = regexp.MustCompile(`%[0-9a-fA-F]{2}|\\u[0-9a-fA-F]{4}|\\[0-7]{3}|\\[^a-zA-Z]`)
 
+// unescape decodes one layer of escape sequences.
 func unescape(text string) string {
 	if !strings.Contains(text, "%") && !strings.Contains(text, `\`) {
 		return text
 	}
+
 	return escaped.ReplaceAllStringFunc(text, func(e string) string {
 		var c uint64 // ParseUint cannot fail: the regexp has checked the digits
 		switch {

@@ -23,10 +23,10 @@ const (
 type mode uint8
 
 const (
-	modeCheck   mode = iota // those without a JWT
-	modeRequire             // no others
-	modeRenew               // those without a JWT, or with an expired one
-	modeOpen                // as modeCheck, plus validly signed JWTs while revocation data is stale or not ready
+	modeCheck   mode = iota // requests without a JWT pass
+	modeRequire             // only requests with an active token pass
+	modeRenew               // requests without a JWT or with an expired one pass
+	modeOpen                // as modeCheck; validly signed JWTs also pass while the replica is stale or not ready
 )
 
 // paths holds the URL path of each [mode], indexed by mode.
@@ -72,6 +72,8 @@ func (g *Gateway) Intercept(w http.ResponseWriter, r *http.Request) bool {
 	if path := r.URL.Path; path != "/" && path != "/healthz" && path != "/readyz" {
 		return false
 	}
+
+	// Unlike a health probe, a proxy sends its client's URL or JWT.
 	var s search
 	s.take(strings.Join(r.Header["Authorization"], " "), false)
 	fromProxy := r.Header["X-Forwarded-Uri"] != nil || r.Header["X-Original-Uri"] != nil || s.tokens != nil
@@ -81,6 +83,7 @@ func (g *Gateway) Intercept(w http.ResponseWriter, r *http.Request) bool {
 	return fromProxy
 }
 
+// handler returns the HTTP handler for a mode.
 func (g *Gateway) handler(m mode) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		defer g.time(time.Now())
@@ -88,14 +91,16 @@ func (g *Gateway) handler(m mode) http.HandlerFunc {
 		if r.ContentLength != 0 && r.ProtoMajor == 1 {
 			// Some proxies send the client's Content-Length but not the body. net/http would wait for the body before
 			// it responds.
-			_ = http.NewResponseController(w).EnableFullDuplex() // HTTP/1 supports it
+			_ = http.NewResponseController(w).EnableFullDuplex() // net/http supports it for HTTP/1
 			h["Connection"] = closing
 		}
+
 		q := question{mode: m, untrusted: g.untrusted(r), urls: r.URL.RawQuery}
 		for p, name := range headerOf {
 			q.add(part(p), r.Header[name]...)
 		}
 		d := g.judge(r.Context(), &q)
+
 		g.headers(d, func(name string, value []string) { h[name] = value })
 		h["Content-Length"] = noBody
 		if status := forms[d.answer].status; status != http.StatusOK {

@@ -16,10 +16,10 @@ import (
 type decision struct {
 	answer     service.Status // may also be one of the gateway's own values, such as required
 	cause      string         // why the answer is Unknown
-	agedOut    bool           // a lifetime setting has ended a token before its exp
-	user       string
-	deadCookie string   // the name of a cookie that the browser should remove
-	origin     []string // the request's Origin if --gateway-origins lists it; for the CORS headers
+	agedOut    bool           // the token is older than the configured lifetime, although its exp has not passed
+	user       string         // the verified user, if --gateway-user-header is set
+	deadCookie string         // the name of a cookie that the browser should remove
+	origin     []string       // the request's Origin if --gateway-origins lists it; for the CORS headers
 }
 
 // weight ranks the answers by severity. A request with several tokens gets the most severe one, because the application
@@ -29,6 +29,7 @@ var weight = [len(forms)]uint8{
 	service.Invalid: 5, service.Revoked: 6,
 }
 
+// evaluation is the state of one request while its tokens are checked.
 type evaluation struct {
 	decision
 	question question
@@ -36,7 +37,7 @@ type evaluation struct {
 	settings *Settings
 	search   search
 	count    int  // number of tokens checked so far
-	named    bool // an access token has set user, if only to ""
+	named    bool // decision.user was taken from an access token; it may still be empty
 }
 
 // ended is a canceled context, for checks that must not wait.
@@ -51,6 +52,9 @@ func (g *Gateway) judge(ctx context.Context, q *question) decision {
 	e := evaluation{
 		decision: decision{answer: service.NoToken}, question: *q, checker: g.checker, settings: &g.settings,
 	}
+
+	// Check each place that may hold a token. With several Authorization headers, it is unknown which one the
+	// application reads.
 	if q.authorizations > 1 {
 		e.note(service.Invalid)
 	} else {
@@ -63,6 +67,7 @@ func (g *Gateway) judge(ctx context.Context, q *question) decision {
 		e.examine(ctx, g.parameterValue(pair), false)
 	}
 	e.examine(ctx, q.protocols, false)
+
 	if e.answer == service.NoToken && q.mode == modeRequire {
 		e.answer = required
 	}
@@ -95,10 +100,12 @@ func (e *evaluation) examineCookies(ctx context.Context, name string) {
 		if e.search.refused { // an earlier value ended the search, so this cookie is unchecked
 			return
 		}
+
 		answer := service.Invalid
 		if ok {
 			answer = e.examine(ctx, c.value, false)
 		}
+
 		// Do not delete a cookie that may hold more than the expired token: it could have the refresh token too.
 		shared := answer == service.Expired && (strings.Contains(c.value, ",") ||
 			slices.ContainsFunc(e.search.tokens, func(f found) bool { return f.wrapped }))
@@ -114,16 +121,20 @@ func (e *evaluation) examine(ctx context.Context, text string, header bool) serv
 	if text == "" || e.search.refused {
 		return service.NoToken
 	}
+
+	// Most values are simply a token, and need no search.
 	answer := e.check(ctx, service.Text{Value: text}, header)
 	if answer != service.NoToken {
 		return answer
 	}
+
 	before := len(e.search.tokens)
 	e.search.in(text, 0)
 	tokens := e.search.tokens[before:]
 	if e.search.refused || header && len(tokens) > 1 {
 		return e.note(service.Invalid)
 	}
+
 	for _, f := range tokens {
 		// A token of an unconfigured issuer may be ignored, but not if it contains "bearer": an application that strips
 		// that word reads a different payload, and so perhaps a configured issuer.
@@ -138,6 +149,7 @@ func (e *evaluation) examine(ctx context.Context, text string, header bool) serv
 // check runs one check on the service, applies the mode, and merges the answer into the decision.
 func (e *evaluation) check(ctx context.Context, text service.Text, header bool) service.Status {
 	text.Verified, text.Untrusted = e.settings.Verified, e.question.untrusted
+	// Only the first token of a request waits for the writes that Revokd-After names.
 	q, waits := service.CheckRequest{Text: text, After: e.question.after, NoWait: e.count > 0}, ctx
 	if e.question.mode == modeOpen { // never wait: a client could provoke a timeout and so fail open
 		q.After, waits = nil, ended
@@ -146,6 +158,7 @@ func (e *evaluation) check(ctx context.Context, text service.Text, header bool) 
 	if a.Status == service.NoToken {
 		return a.Status
 	}
+
 	e.count++
 	if e.count > maxTokens {
 		e.search.refused = true
@@ -164,10 +177,11 @@ func (e *evaluation) check(ctx context.Context, text service.Text, header bool) 
 	case e.question.mode == modeRenew && errors.Is(a.Err, token.ErrExpired):
 		return service.NoToken
 	case isRefresh && header && e.question.mode == modeRequire:
-		// The application would take this token, whatever others come with it. In a cookie it does not count against
-		// the request, because browsers send it beside the access token.
+		// The application would use this refresh token as the credential, whatever other tokens come with it. One in
+		// a cookie is tolerated, because browsers send it along with the access token.
 		return e.note(heavier(a.Status, service.Invalid))
-	case isRefresh && a.Status == service.Active: // also a spent one, whose reuse only the application's Rotate detects
+	case isRefresh && a.Status == service.Active:
+		// A spent refresh token passes too. It must reach the application, whose call of Rotate detects the reuse.
 		return refresh
 	case e.question.mode == modeOpen && a.Status == service.Unknown &&
 		(cause == revocation.CauseNotReady || cause == revocation.CauseStale):

@@ -43,6 +43,7 @@ func (c *counters) count(d decision) {
 // timeEvery is the minimum interval between latency samples. Recording one costs more than some answers do.
 const timeEvery = 10 * time.Millisecond
 
+// time records the latency of an answer, at most once per timeEvery.
 func (c *counters) time(began time.Time) {
 	last, now := c.timedAt.Load(), began.UnixNano()
 	if (now-last >= int64(timeEvery) || now < last) && c.timedAt.CompareAndSwap(last, now) {

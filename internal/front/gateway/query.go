@@ -34,10 +34,12 @@ func (g *Gateway) parameterValue(pair string) string {
 		if !ok {
 			return ""
 		}
+
 		have := letters(room[:0], name[strings.LastIndexAny(name, "?;")+1:])
 		if slices.ContainsFunc(g.parameters, func(want string) bool { return string(have) == want }) {
 			return value
 		}
+
 		next := strings.IndexAny(value, "?;")
 		if next < 0 {
 			return ""

@@ -9,7 +9,7 @@ import (
 // question holds the parts of a proxied request that can affect the decision, for both HTTP and Envoy's gRPC.
 type question struct {
 	mode      mode
-	untrusted bool
+	untrusted bool // see [Gateway.untrusted]
 
 	authorization  string
 	authorizations int    // number of Authorization headers
@@ -17,7 +17,7 @@ type question struct {
 	urls           string // the request's URLs or queries, joined by ampersands
 	protocols      string // WebSocket subprotocols
 	origin         string
-	after          []string
+	after          []string // the consistency tokens in the Revokd-After headers
 }
 
 // part identifies a request header that the gateway reads.
@@ -51,10 +51,12 @@ func partOf(name string) part {
 	return -1
 }
 
+// add records the values of a header.
 func (q *question) add(p part, values ...string) {
 	if len(values) == 0 {
 		return
 	}
+
 	switch p {
 	case partAuthorization:
 		q.authorization, q.authorizations = values[0], q.authorizations+len(values)

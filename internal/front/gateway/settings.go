@@ -70,10 +70,12 @@ func split(list string) (members []string) {
 	return members
 }
 
+// each reports whether all members of a comma-separated list are valid.
 func each(list string, valid func(string) bool) bool {
 	return !slices.ContainsFunc(split(list), func(member string) bool { return !valid(member) })
 }
 
+// isOrigin reports whether text is an origin in exactly the form in which browsers send it.
 func isOrigin(text string) bool {
 	u, err := url.Parse(text)
 	return err == nil && u.Host != "" && text == strings.ToLower(u.Scheme+"://"+u.Host) &&

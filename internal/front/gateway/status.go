@@ -23,6 +23,7 @@ type form struct {
 	challenge []string // WWW-Authenticate, sent only with status 401
 }
 
+// forms is indexed by answer.
 var forms = [unchecked + 1]form{
 	service.NoToken: newForm(http.StatusOK, "none", ""),
 	service.Active:  newForm(http.StatusOK, "active", ""),
@@ -35,6 +36,7 @@ var forms = [unchecked + 1]form{
 	service.Unknown: newForm(http.StatusServiceUnavailable, "unknown", ""),
 }
 
+// agedOut is the response for a token that is older than the configured lifetime, although its exp has not passed.
 var agedOut = newForm(http.StatusUnauthorized, "expired",
 	"The access token has expired: it is older than the server's --token-lifetime or max_token_lifetime")
 
@@ -85,6 +87,7 @@ func refusalHeaders(d decision, set func(name string, value []string)) {
 	default:
 		set("Www-Authenticate", forms[d.answer].challenge)
 	}
+
 	// CORS: without these headers a browser hides the response from pages of other origins. For a request with cookies
 	// it does not accept "*", so a configured origin is named explicitly.
 	set("Access-Control-Expose-Headers", exposed)
@@ -94,6 +97,7 @@ func refusalHeaders(d decision, set func(name string, value []string)) {
 		set("Access-Control-Allow-Origin", d.origin)
 		set("Access-Control-Allow-Credentials", yes)
 	}
+
 	if d.deadCookie != "" {
 		set("Set-Cookie", []string{setcookie.Removal(d.deadCookie)})
 	}

@@ -3,8 +3,8 @@
 //
 // # Goroutines
 //
-// The handler of Exchange reads its stream. A second goroutine ends the session when the server stops, or sheds a
-// client.
+// The handler of Exchange reads its stream. A second goroutine ends the session when the server stops, or when a
+// lagging node sheds its clients so that they reconnect to another one.
 package peer
 
 import (
@@ -44,7 +44,7 @@ const sendTimeout = 10 * time.Second
 // extension wakes the connection's goroutine.
 const renewEvery = time.Second
 
-// A session is copying the table until copyPause after its last message of at least copyBytes.
+// A session is assumed to be copying the table if it has sent a message of at least copyBytes within copyPause.
 const (
 	copyBytes = 8 << 10
 	copyPause = 2 * time.Second
@@ -56,7 +56,7 @@ var errLagging = errors.New("the node lags behind a quorum of the voters: reconn
 type Front struct {
 	server  *server.Server
 	node    *node.Node
-	Filters server.Slots
+	Filters server.Slots // semaphore for the downloads of the Bloom filter
 }
 
 // New returns a Front.
@@ -106,7 +106,7 @@ func (f *Front) exchange(
 	return f.serve(ctx, stream, call.Control)
 }
 
-// deadlines are those of an HTTP/2 stream or of a connection.
+// deadlines sets the read and write deadlines of an HTTP/2 stream or of an upgraded connection.
 type deadlines interface {
 	SetReadDeadline(time.Time) error
 	SetWriteDeadline(time.Time) error
@@ -116,9 +116,12 @@ type deadlines interface {
 func (f *Front) serve(ctx context.Context, stream exchange.Stream, limits deadlines) error {
 	call := server.RequestOf(ctx)
 	peer := peerOf(call)
-	if !peer.Client { // only nodes tune their end too
+	if !peer.Client { // nodes lower TCP's retransmission timeout at both ends; clients keep the default
 		server.LowerRTO(ctx)
 	}
+
+	// End the session when the server stops or sheds its clients. Other nodes are not shed, because a lagging node needs
+	// them to catch up.
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	s := &session{call: call, stream: stream, limits: limits}
@@ -127,12 +130,15 @@ func (f *Front) serve(ctx context.Context, stream exchange.Stream, limits deadli
 		shed = server.Shed(ctx)
 	}
 	go func() { cancel(s.awaitEnd(ctx, f.server.Stopping(), shed)) }() // the deferred cancel ends it
+
+	// The server's deadlines are meant for unary calls.
 	_ = limits.SetReadDeadline(time.Time{})
 	_ = limits.SetWriteDeadline(time.Time{})
 	// This sends the headers, so that the other side knows that the session has begun.
 	if err := stream.Send(f.greeting(peer)); err != nil {
 		return err
 	}
+
 	err := f.node.Session(ctx, s, peer)
 	_ = limits.SetWriteDeadline(time.Now().Add(f.server.Limits.Read)) // time to send the trailers
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, context.Canceled) {
@@ -156,9 +162,9 @@ type session struct {
 	call   *server.Request
 	stream exchange.Stream
 	limits deadlines
-	once   sync.Once
+	once   sync.Once    // for Close
 	renew  time.Time    // when to extend the write deadline next; owned by Send
-	copied atomic.Int64 // when Send last had copyBytes, in Unix milliseconds
+	copied atomic.Int64 // when the last message of at least copyBytes was sent, in Unix milliseconds
 	statedAge
 }
 
@@ -174,7 +180,9 @@ func (e *session) awaitEnd(ctx context.Context, stopping, shed <-chan struct{}) 
 		case <-shed:
 		case <-quiet:
 		}
-		// A replica that copies the table would have to begin again, and might never finish while all nodes lag.
+
+		// The client is to be shed, but not while it copies the table. It would have to begin again, and might never
+		// finish while all nodes lag.
 		left := time.Until(time.UnixMilli(e.copied.Load()).Add(copyPause))
 		if left <= 0 {
 			return connect.NewError(connect.CodeUnavailable, errLagging)
@@ -200,7 +208,8 @@ func (e *session) Receive() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	e.call.Body.Release(e.call.Body.Take())
+
+	e.call.Body.Release(e.call.Body.Take()) // return the message's bytes to the server's memory budget
 	e.note(m)
 	if len(m.GetFrames()) > replication.MaxMessage {
 		return nil, fmt.Errorf("%w: %d bytes", replication.ErrProtocol, len(m.GetFrames()))

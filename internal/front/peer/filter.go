@@ -22,18 +22,19 @@ const (
 	// filterSends is how many callers can receive a filter at the same time. Others retry, or ask another node.
 	filterSends = 16
 
-	fingerprintSize = 16
-	maxLookup       = 256
+	fingerprintSize = 16  // bytes
+	maxLookup       = 256 // fingerprints in one request
 )
 
-// filter sends a Bloom filter of all records; see view.Filtered. The URL parameter max_age limits its age. With
-// the parameter brief, the answer is small and takes no time: see view.Brief.
+// filter sends a Bloom filter of all records; see [view.Filtered]. The URL parameter max_age limits its age. With the
+// parameter brief, the response is small and cheap ([view.Brief]), and does not count against filterSends.
 func (f *Front) filter(w http.ResponseWriter, r *http.Request) {
 	server.SendFile(w, r, func(out io.Writer) error {
 		maxAge, err := time.ParseDuration(cmp.Or(r.URL.Query().Get("max_age"), "0s"))
 		if err != nil {
 			return refusal.Bad("max_age", "malformed", "duration", "a duration such as 5s")
 		}
+
 		switch {
 		case r.URL.Query().Has("brief"):
 			maxAge = view.Brief
@@ -61,20 +62,23 @@ func (f *Front) lookup(ctx context.Context, _ *server.Request, asked *pb.LookupR
 	case asked.GetKeyId() != uint64(f.node.KeyID()):
 		return nil, refusal.ErrOtherKey
 	}
+
 	list := make([]revocation.Fingerprint, 0, len(b)/fingerprintSize)
 	for ; len(b) > 0; b = b[fingerprintSize:] {
 		list = append(list, revocation.Fingerprint{Hi: binary.BigEndian.Uint64(b), Lo: binary.BigEndian.Uint64(b[8:])})
 	}
+
 	holds := f.node.Holds(ctx, asked.GetAfter()) // before Lookup, so that its records include the awaited writes
 	records, quorum, all, err := f.node.Lookup(list)
 	if err != nil {
 		return nil, err
 	}
+
 	m := &pb.LookupResponse{Holds: holds}
 	for _, r := range records {
 		m.Records, _ = r.AppendBinary(m.Records)
 	}
-	if quorum != math.MaxInt64 {
+	if quorum != math.MaxInt64 { // math.MaxInt64 means that the node has never been in sync
 		m.QuorumAge = durationpb.New(quorum)
 	}
 	if all != math.MaxInt64 {

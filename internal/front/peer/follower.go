@@ -37,6 +37,7 @@ type statedAge struct {
 
 var _ node.AgedStream = (*session)(nil)
 
+// note stores the staleness that m reports, if any. A negative value counts as unknown.
 func (a *statedAge) note(m *pb.ExchangeMessage) {
 	if m.ViewAgeMs != nil {
 		a.ms.Store(min(max(m.GetViewAgeMs(), -1), maxViewAge.Milliseconds()) + 1)

@@ -33,11 +33,13 @@ func (f *Front) upgradable(route server.Route) server.Route {
 			w.WriteHeader(http.StatusUpgradeRequired)
 			return
 		}
+
 		conn, err := server.Upgrade(r.Context(), exchange.Protocol)
 		if err != nil {
 			return // the caller has gone
 		}
 		defer conn.Close()
+
 		stream := framed{exchange.NewFramed(conn)}
 		if reason := call.Done(f.serve(r.Context(), stream, conn)); reason != nil {
 			_ = conn.SetWriteDeadline(time.Now().Add(endTimeout))
@@ -57,6 +59,7 @@ func (s framed) Receive() (*pb.ExchangeMessage, error) {
 	return m, hungUp(err)
 }
 
+// hungUp wraps a network error in [context.Canceled]. It returns nil, Connect errors and protocol errors unchanged.
 func hungUp(err error) error {
 	_, refused := errors.AsType[*connect.Error](err)
 	if err == nil || refused || errors.Is(err, replication.ErrProtocol) {

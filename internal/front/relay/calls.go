@@ -21,6 +21,7 @@ func (f *Front) Routes() []server.Route {
 	batch := unary[pb.RevokeBatchRequest, pb.RevokeBatchResponse](f, rpc.RevocationServiceRevokeBatchProcedure, write)
 	rotations := unary[pb.RotateBatchRequest, pb.RotateBatchResponse](f, rpc.RevocationServiceRotateBatchProcedure, write)
 	batch.MaxBody, rotations.MaxBody = f.server.Limits.Batch, f.server.Limits.Batch
+
 	return []server.Route{
 		batch, rotations,
 		unary[pb.LogoutRequest, pb.RevokeResponse](f, rpc.RevocationServiceLogoutProcedure, clientapi.Nodes.Logout),
@@ -45,6 +46,7 @@ func unary[Q, A any](f *Front, procedure string, how strategy) server.Route {
 		if connectapi.Revokes[procedure] {
 			defer func() { f.noteWrite(procedure, err) }()
 		}
+
 		o := f.ask(ctx, how, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
 			on := connect.NewRequest(r.Msg)
 			copyHeaders(on.Header(), r.Header(), requestHeaders)
@@ -53,12 +55,16 @@ func unary[Q, A any](f *Front, procedure string, how strategy) server.Route {
 		if o.Err != nil {
 			return nil, f.awaitReplica(ctx, &o, nil)
 		}
+
+		// Wait until the sidecar's own checks see a write. For a rotation, awaitReuse decides whether to wait.
 		theirs := o.Value.(*connect.Response[A])
 		if m, ok := theirs.Any().(interface{ GetReceipt() *pb.Receipt }); ok && !f.awaitReuse(ctx, &o, m) {
 			if err := f.awaitReplica(ctx, &o, m.GetReceipt()); err != nil {
 				return nil, err
 			}
 		}
+
+		// Count the failed items of a batch, and add the sidecar's own conditions to a status.
 		if m, ok := theirs.Any().(*pb.RevokeBatchResponse); ok {
 			for _, r := range m.GetResults() {
 				f.noteItem(procedure, r.GetError())
@@ -70,10 +76,12 @@ func unary[Q, A any](f *Front, procedure string, how strategy) server.Route {
 			}
 		}
 		delay(theirs.Any(), o.Later)
+
 		ours := connect.NewResponse(theirs.Msg)
 		copyHeaders(ours.Header(), theirs.Header(), answerHeaders)
 		return ours, nil
 	}
+
 	handler := connect.NewUnaryHandler(procedure, pass, connectapi.Options(f.server)...)
 	return server.Route{
 		Path: procedure, Roles: access.Writers, MaxBody: f.server.Limits.Message, Handler: handler.ServeHTTP,
@@ -81,8 +89,8 @@ func unary[Q, A any](f *Front, procedure string, how strategy) server.Route {
 	}
 }
 
-// delay adds by to usable_after, the time from which new tokens are accepted. After a failover, a second node may have
-// applied the same write with a later cutoff.
+// delay postpones usable_after, the time from which new tokens are accepted, in a response. After a failover, a second
+// node may have applied the same write with a later cutoff.
 func delay(answer any, by time.Duration) {
 	switch m := answer.(type) {
 	case *pb.RevokeResponse:

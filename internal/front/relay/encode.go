@@ -59,10 +59,12 @@ var scopes = map[service.Scope]pb.Scope{
 	service.ScopeSession: pb.Scope_SCOPE_SESSION, service.ScopeUser: pb.Scope_SCOPE_SUBJECT,
 }
 
+// itemOf encodes a write request as an item of a batch.
 func itemOf(o service.WriteRequest) (m *pb.RevokeRequest, err error) {
 	if o.Err != nil {
 		return nil, o.Err
 	}
+
 	m = &pb.RevokeRequest{
 		Reason: pb.Reason(take(&o.Reason)), Attachment: connectapi.Attachment(take(&o.Attachment)),
 		ExpiresAt: timestampOf(take(&o.ExpiresAt)), IssuedBefore: timestampOf(take(&o.IssuedBefore)),
@@ -70,6 +72,7 @@ func itemOf(o service.WriteRequest) (m *pb.RevokeRequest, err error) {
 	if scope, ok := scopes[o.Scope]; ok {
 		m.Scope, o.Scope = scope, 0
 	}
+
 	switch take(&o.Target) {
 	case service.ByToken:
 		if !utf8.ValidString(o.Token) { // a protobuf string cannot carry it
@@ -99,6 +102,7 @@ func timestampOf(ms int64) *timestamppb.Timestamp {
 	return timestamppb.New(time.UnixMilli(ms))
 }
 
+// matchOf encodes a match. All of its values must be strings.
 func matchOf(m revocation.Match) (*pb.Match, error) {
 	claims := map[string]string{}
 	for _, name := range m.Names() {
@@ -112,14 +116,17 @@ func matchOf(m revocation.Match) (*pb.Match, error) {
 	return &pb.Match{Claims: claims}, nil
 }
 
+// whoOf encodes the ids that a write names. Each id that is set must be a non-empty string.
 func whoOf(w revocation.Who) (m *pb.Who, err error) {
 	id := func(v *revocation.Value) string {
 		s, _ := v.AsString()
-		if s != "" { // the node would take an empty id for a missing one, and revoke more tokens
+		// An empty id stays in w, and so is refused. The node would treat it as missing, and revoke more tokens.
+		if s != "" {
 			take(v)
 		}
 		return s
 	}
+
 	m = &pb.Who{User: id(&w.User), Session: id(&w.Session), Client: id(&w.Client), Tenant: id(&w.Tenant)}
 	if issuer, ok := w.Issuer.AsString(); ok {
 		m.Issuer, w.Issuer = &issuer, revocation.Value{}
@@ -148,12 +155,14 @@ func logoutOf(l service.LogoutRequest) (m *pb.LogoutRequest, err error) {
 	if l.Err != nil {
 		return nil, l.Err
 	}
+
 	m = &pb.LogoutRequest{
 		RefreshToken: strings.ToValidUTF8(take(&l.RefreshToken), "?"), Reason: pb.Reason(take(&l.Reason)),
 	}
 	if scope, ok := logoutScopes[l.Scope]; ok {
 		m.Scope, l.Scope = scope, 0
 	}
+
 	if l.Who != nil {
 		target := &pb.LogoutRequest_Who{}
 		target.Who, err = whoOf(*take(&l.Who))

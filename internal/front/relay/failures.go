@@ -11,8 +11,8 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// failures is the trace that failed revocations leave. Nothing retries them, many applications ignore the error, and a
-// node that was not reached has no line in its audit log.
+// failures counts failed revocations, and limits the rate at which they are logged. They might otherwise go unnoticed:
+// nothing retries them, many applications ignore the error, and a node that was not reached cannot audit them.
 type failures struct {
 	*meter.Counter
 	lines *rate.Limiter
@@ -38,13 +38,16 @@ func (f *Front) noteWrite(method string, err error) {
 		f.lastFailure.Store(nil)
 		return
 	}
+
 	r, trace := refusal.Of(asRefusal(err)), f.failed
-	// Any visitor can cause these with a bad token, so they must neither page nor crowd the others out of the log.
+	// Any visitor can cause a failure with a bad token. Such failures are counted separately, so that they neither
+	// trigger an alert nor use up the rate limit for logging real ones.
 	if r.BadInput() {
 		trace = f.invalid
 	} else {
 		f.lastFailure.Store(&r.Kind)
 	}
+
 	trace.Inc()
 	if trace.lines.AllowN(f.now(), 1) {
 		f.server.Logger.Warn("a logout or other write has failed, so its tokens may still be accepted",

@@ -24,7 +24,8 @@ type reply struct {
 	body   []byte
 }
 
-// failure returns an error unless r is nil or a success. These protocols have no kinds, so the status stands for one.
+// failure returns an error if r has an error status. r may be nil. The responses to OAuth clients and identity
+// providers have no error kind, so the HTTP status is used as the kind.
 func (r *reply) failure() error {
 	if r == nil || r.status < http.StatusBadRequest {
 		return nil
@@ -51,6 +52,7 @@ func (f *Front) Pass(route server.Route, credential bool) server.Route {
 			server.JSON(w, http.StatusBadRequest, map[string]string{"error": "invalid_request"})
 			return
 		}
+
 		answer, err := f.post(ctx, r, body, credential, route.ProofHeaders)
 		f.noteWrite(route.Path, cmp.Or(err, answer.failure()))
 		if req.Done(err) != nil {
@@ -60,6 +62,7 @@ func (f *Front) Pass(route server.Route, credential bool) server.Route {
 			server.JSON(w, http.StatusServiceUnavailable, map[string]string{"error": "temporarily_unavailable"})
 			return
 		}
+
 		for name, values := range answer.header {
 			w.Header()[name] = values
 		}
@@ -88,6 +91,8 @@ func (f *Front) post(
 		}
 		return nil, o.Err
 	}
+
+	// A 401 is about the sidecar's credential if that was sent. After a write, wait until the replica holds it.
 	answer := o.Value.(*reply)
 	switch after := answer.header[server.HeaderAfter]; {
 	case credential && answer.status == http.StatusUnauthorized:
@@ -98,6 +103,8 @@ func (f *Front) post(
 	return answer, nil
 }
 
+// postTo forwards r to one node. If credential is false, it sends the caller's headers that proof names instead of
+// the sidecar's credential.
 func postTo(
 	ctx context.Context, n clientapi.Node, r *http.Request, body []byte, credential bool, proof []string,
 ) (*reply, error) {
@@ -111,6 +118,7 @@ func postTo(
 		copyHeaders(on.Header, r.Header, proof)
 		transport = n.Bare
 	}
+
 	res, err := transport.RoundTrip(on)
 	if err != nil {
 		return nil, err

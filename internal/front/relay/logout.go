@@ -16,6 +16,7 @@ func (f *Front) Logout(
 	ctx context.Context, _ service.Call, l service.LogoutRequest, options service.Options,
 ) (none service.Result, receipt service.Receipt, err error) {
 	defer func() { f.noteWrite(redisMethod, err) }()
+
 	if err := leftover(options); err != nil {
 		return none, receipt, err
 	}
@@ -23,6 +24,7 @@ func (f *Front) Logout(
 	if err != nil {
 		return none, receipt, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, f.server.Limits.Deadline)
 	defer cancel()
 	o := f.ask(ctx, clientapi.Nodes.Logout, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
@@ -32,6 +34,7 @@ func (f *Front) Logout(
 		}
 		return res.Msg, nil
 	})
+
 	answer, _ := o.Value.(*pb.RevokeResponse)
 	if err := f.awaitReplica(ctx, &o, answer.GetReceipt()); err != nil {
 		return none, receipt, asRefusal(err)

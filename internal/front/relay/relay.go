@@ -1,7 +1,7 @@
 // Package relay lets a sidecar forward the requests that only a node can serve, above all writes. It sends them under
 // the sidecar's credential and returns the node's response. The node verifies, decides and audits.
 //
-// # What it promises
+// # Guarantees
 //
 //   - A write fails over from node to node as it does in the Go client.
 //   - A write succeeds only when the sidecar's own replica holds it, so the next check sees it.
@@ -12,8 +12,9 @@
 //
 // # Goroutines
 //
-// A call has a goroutine for each node that it waits for. A stream has one that reads, and one that waits for shutdown.
-// All end before the handler returns. [Front.Run] has one for each node that it sends sampled checks to.
+// A call starts a goroutine for each node that it waits for. A stream starts one that reads from the caller, and one
+// that waits for shutdown. All end before the handler returns. [Front.Run] starts one for each node that it sends
+// sampled checks to.
 package relay
 
 import (
@@ -37,13 +38,13 @@ import (
 // Front forwards requests to the nodes.
 type Front struct {
 	server  *server.Server
-	nodes   func() clientapi.Nodes
-	now     func() time.Time // for the deadlines of connections
-	streams server.Slots
+	nodes   func() clientapi.Nodes // returns nil until the sidecar has reached a node
+	now     func() time.Time       // for the deadlines of connections
+	streams server.Slots           // semaphore for the calls of RevokeStream
 	samples samples
 
-	failed, invalid failures
-	lastFailure     atomic.Pointer[string] // the kind of its refusal; nil after a success
+	failed, invalid failures               // invalid counts the writes with bad input, failed all other failures
+	lastFailure     atomic.Pointer[string] // the error kind of the last failed write; nil after a success
 }
 
 // New returns a Front. The function nodes returns nil until the sidecar has reached a node.
@@ -74,6 +75,7 @@ func (f *Front) ask(ctx context.Context, how strategy, call clientapi.Call) clie
 	if nodes == nil {
 		return clientapi.Outcome{Err: refusal.ErrNoNode}
 	}
+
 	var last atomic.Pointer[connect.Error]
 	o := how(nodes, ctx, func(ctx context.Context, n clientapi.Node, alive func()) (any, error) {
 		v, err := call(ctx, n, alive)
@@ -82,9 +84,10 @@ func (f *Front) ask(ctx context.Context, how strategy, call clientapi.Call) clie
 		}
 		return v, err
 	})
+
 	switch {
 	case o.Err == nil:
-	case o.Node.Addr != "":
+	case o.Node.Addr != "": // a node has given a final answer
 		o.Err = forCaller(o.Err)
 	case ctx.Err() != nil:
 		o.Err = ctx.Err()
@@ -116,7 +119,8 @@ func forCaller(err error) error {
 	case theirs.Code() == connect.CodeUnauthenticated: // the caller would blame its own credential, not the sidecar's
 		return refusal.ErrSidecarRefused
 	}
-	// A copy: Connect drops the headers of a received error.
+
+	// Build a new error, because Connect does not send the headers of an error that it has received.
 	ours := connect.NewError(theirs.Code(), errors.New(theirs.Message()))
 	for _, d := range theirs.Details() {
 		if m, err := d.Value(); err == nil { // decoded, so that JSON shows the fields
@@ -166,8 +170,10 @@ func (f *Front) awaitReplica(ctx context.Context, o *clientapi.Outcome, r *pb.Re
 	if at := r.GetPositions(); len(at) == 0 || f.nodes().Await(ctx, o.Node, at, nil) == nil {
 		return o.Err
 	}
+
 	if failed, ok := errors.AsType[*connect.Error](o.Err); ok {
-		// A library would send the consistency token with all checks, and get no verdict until the write arrives.
+		// Withhold the consistency token. A client library would send it with every check, and get no verdict until
+		// the write reaches the replica.
 		failed.Meta().Del(server.HeaderAfter)
 	}
 	return cmp.Or(o.Err, refusal.ErrNotHere)

@@ -19,6 +19,7 @@ func (f *Front) Rotate(
 ) ([]service.Rotation, service.Receipt, error) {
 	ctx, cancel := context.WithTimeout(ctx, f.server.Limits.Deadline)
 	defer cancel()
+
 	answers, request := make([]service.Rotation, len(list)), &pb.RotateBatchRequest{}
 	for _, r := range list {
 		item, err := renewalOf(r)
@@ -27,6 +28,7 @@ func (f *Front) Rotate(
 		}
 		request.Items = append(request.Items, item)
 	}
+
 	o := f.ask(ctx, clientapi.Nodes.Write, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
 		return api(n).RotateBatch(ctx, connect.NewRequest(request))
 	})
@@ -35,6 +37,7 @@ func (f *Front) Rotate(
 	}
 	m := o.Value.(*connect.Response[pb.RotateBatchResponse]).Msg
 	f.awaitReuse(ctx, &o, m)
+
 	for i, r := range m.GetResults() {
 		answers[i] = connectapi.RotationOf(r.GetResponse())
 		if r.GetError() != nil {

@@ -16,11 +16,12 @@ import (
 // A dry run estimates its effect from the node's recent checks. Behind sidecars a node would see none, so each sidecar
 // forwards a sample of its own, limited by a token bucket.
 const (
-	samplesAtOnce = 32
-	sampleEvery   = time.Second
-	sampleTimeout = 2 * time.Second
+	samplesAtOnce = 32              // size of the bucket
+	sampleEvery   = time.Second     // the bucket gains one sample per interval
+	sampleTimeout = 2 * time.Second // for sending samples to the nodes
 )
 
+// samples holds the sampled checks until [Front.Run] sends them.
 type samples struct {
 	due     *atomic.Int32 // the token bucket: how many checks may be sampled now
 	waiting chan *pb.CheckRequest
@@ -38,6 +39,7 @@ func (f *Front) Sample(s service.Sample) {
 	if due := f.samples.due; due.Load() <= 0 || due.Add(-1) < 0 {
 		return
 	}
+
 	m, ok := s.Message.(*pb.CheckRequest)
 	if ok {
 		m = proto.CloneOf(m)
@@ -45,9 +47,10 @@ func (f *Front) Sample(s service.Sample) {
 		payload, kid := s.Token()
 		m = &pb.CheckRequest{Subject: &pb.CheckRequest_Payload{Payload: payload}, KeyId: &kid}
 	}
+
 	select {
 	case f.samples.waiting <- m:
-	default:
+	default: // the queue is full: drop the sample
 	}
 }
 
@@ -55,6 +58,7 @@ func (f *Front) Sample(s service.Sample) {
 func (f *Front) Run(ctx context.Context) {
 	tick := time.NewTicker(sampleEvery)
 	defer tick.Stop()
+
 	for s := &f.samples; ; {
 		select {
 		case <-ctx.Done():
@@ -71,6 +75,7 @@ func (f *Front) Run(ctx context.Context) {
 	}
 }
 
+// repeat sends sampled checks to all nodes, and ignores the responses.
 func (f *Front) repeat(ctx context.Context, items []*pb.CheckRequest) {
 	nodes := f.nodes()
 	if nodes == nil {
@@ -78,10 +83,11 @@ func (f *Front) repeat(ctx context.Context, items []*pb.CheckRequest) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
+
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	for _, n := range nodes.All(ctx) {
-		calls.Go(func() { // a node that misses these gets later ones
+		calls.Go(func() { // errors do not matter, because more samples follow
 			_, _ = api(n).CheckBatch(ctx, connect.NewRequest(&pb.CheckBatchRequest{Items: items}))
 		})
 	}

@@ -29,6 +29,8 @@ func (f *Front) revokeStream(ctx context.Context, caller *fromCaller) error {
 		return refusal.ErrStreams
 	}
 	defer f.streams.Free()
+
+	// Choose the node by a status call, because a stream cannot fail over once it has begun.
 	o := f.ask(ctx, clientapi.Nodes.Read, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
 		st, err := status(ctx, n)
 		if err == nil && !st.Msg.GetReady() {
@@ -39,12 +41,15 @@ func (f *Front) revokeStream(ctx context.Context, caller *fromCaller) error {
 	if o.Err != nil {
 		return o.Err
 	}
+
 	r := server.RequestOf(ctx)
 	_ = r.Control.SetWriteDeadline(time.Time{}) // the server's write timeout is meant for unary calls
 	both, end := context.WithCancelCause(ctx)
 	node := api(o.Node).RevokeStream(both)
 	copyHeaders(node.RequestHeader(), r.Header, requestHeaders)
 	_ = node.Send(nil) // opens the stream; Receive reports any error
+
+	// One goroutine forwards the caller's messages, and another ends the stream when the server stops.
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
@@ -61,6 +66,7 @@ func (f *Front) revokeStream(ctx context.Context, caller *fromCaller) error {
 		case <-both.Done():
 		}
 	}()
+
 	defer func() {
 		end(nil)
 		_ = r.Control.SetReadDeadline(time.Unix(1, 0)) // interrupts the reader, which must not outlive the handler
@@ -69,6 +75,8 @@ func (f *Front) revokeStream(ctx context.Context, caller *fromCaller) error {
 		_ = node.CloseResponse()
 		_ = r.Control.SetWriteDeadline(f.now().Add(f.server.Limits.Read)) // for the end of the stream
 	}()
+
+	// Forward the node's responses. One with a receipt is held back until the replica has the writes.
 	for first := true; ; first = false {
 		m, err := node.Receive()
 		switch {
@@ -82,6 +90,7 @@ func (f *Front) revokeStream(ctx context.Context, caller *fromCaller) error {
 		case first:
 			copyHeaders(caller.ResponseHeader(), node.ResponseHeader(), answerHeaders)
 		}
+
 		if err := f.awaitReplica(ctx, &o, m.GetReceipt()); err != nil {
 			return err
 		}
@@ -100,6 +109,7 @@ func (f *Front) send(ctx context.Context, r *server.Request, caller *fromCaller,
 		if ctx.Err() != nil { // the line above may have cleared the deadline by which the handler interrupts us
 			return nil
 		}
+
 		m, err := caller.Receive()
 		switch {
 		case errors.Is(err, io.EOF):
@@ -112,8 +122,9 @@ func (f *Front) send(ctx context.Context, r *server.Request, caller *fromCaller,
 		if err != nil {
 			return err
 		}
+
 		failed := node.Send(m)
-		r.Body.Release(r.Body.Take())
+		r.Body.Release(r.Body.Take()) // return the message's bytes to the server's memory budget
 		if failed != nil {
 			return nil // the handler's node.Receive reports the reason
 		}

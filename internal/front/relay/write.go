@@ -30,11 +30,14 @@ func (f *Front) Write(
 			f.noteWrite(redisMethod, results[i].Err)
 		}
 	}()
+
 	if err := checkOptions(o); err != nil {
 		return nil, receipt, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, f.server.Limits.Deadline)
 	defer cancel()
+
+	// Encode the requests. One that cannot be encoded fails alone, so note the position of each item in results.
 	results = make([]service.Result, len(orders))
 	var items []*pb.RevokeRequest
 	var index []int
@@ -45,6 +48,8 @@ func (f *Front) Write(
 			items, index = append(items, item), append(index, i)
 		}
 	}
+
+	// Send as many batches as the size limit requires, and join their consistency tokens with commas.
 	for len(items) > 0 {
 		n := f.fitting(items)
 		answer, err := f.batch(ctx, items[:n], o.WaitForRateLimit && o.NoAfter)
@@ -54,6 +59,7 @@ func (f *Front) Write(
 		for i, r := range answer.GetResults() {
 			results[index[i]] = resultOf(r)
 		}
+
 		if r := answer.GetReceipt(); r != nil {
 			if receipt.After != "" {
 				receipt.After += ","
@@ -68,9 +74,9 @@ func (f *Front) Write(
 // AuditRefusal does nothing, because a sidecar has no audit log.
 func (*Front) AuditRefusal(context.Context, service.Call, error) {}
 
-// fitting returns how many of the first items fit into one message.
+// fitting returns how many of the first items fit into one message. An item that is too large is sent alone.
 func (f *Front) fitting(items []*pb.RevokeRequest) int {
-	const framing = 8
+	const framing = 8 // bytes for the protobuf tag and length of an item
 	room := f.server.Limits.Batch
 	for i, item := range items {
 		room -= proto.Size(item) + framing
@@ -81,8 +87,9 @@ func (f *Front) fitting(items []*pb.RevokeRequest) int {
 	return len(items)
 }
 
-// batch sends items to a node as one batch. If that exceeds the sidecar's rate limit and patient is true, they are sent
-// again as a stream, which has a higher limit and applies backpressure. The results then carry only errors.
+// batch sends items to a node as one batch. If that exceeds the sidecar's rate limit and patient is true,
+// they are sent again as a stream, which has a higher limit and applies backpressure. The results then carry only
+// errors.
 func (f *Front) batch(ctx context.Context, items []*pb.RevokeRequest, patient bool) (*pb.RevokeBatchResponse, error) {
 	o := f.ask(ctx, clientapi.Nodes.Write, func(ctx context.Context, n clientapi.Node, alive func()) (any, error) {
 		res, err := api(n).RevokeBatch(ctx, connect.NewRequest(&pb.RevokeBatchRequest{Items: items}))
@@ -96,6 +103,7 @@ func (f *Front) batch(ctx context.Context, items []*pb.RevokeRequest, patient bo
 		}
 		return res.Msg, nil
 	})
+
 	answer, _ := o.Value.(*pb.RevokeBatchResponse)
 	delay(answer, o.Later)
 	return answer, f.awaitReplica(ctx, &o, answer.GetReceipt())
@@ -103,6 +111,7 @@ func (f *Front) batch(ctx context.Context, items []*pb.RevokeRequest, patient bo
 
 var errCount = errors.New("the node has not answered for every item")
 
+// tooFast reports whether the node's rate limit has refused a batch or any of its items.
 func tooFast(res *connect.Response[pb.RevokeBatchResponse], err error) bool {
 	if err != nil {
 		return wire.Detail[pb.ErrorDetail](err).GetKind() == "rate"
@@ -112,11 +121,14 @@ func tooFast(res *connect.Response[pb.RevokeBatchResponse], err error) bool {
 	})
 }
 
+// streamTo sends items through RevokeStream, and returns the outcome as a *pb.RevokeBatchResponse. It calls alive
+// before it waits for each response, to report that the node is making progress.
 func streamTo(ctx context.Context, n clientapi.Node, items []*pb.RevokeRequest, alive func()) (any, error) {
 	stream := api(n).RevokeStream(ctx)
 	defer stream.CloseResponse()
 	_ = stream.Send(&pb.RevokeStreamRequest{Items: items}) // Receive reports any error
 	_ = stream.CloseRequest()
+
 	answer, acknowledged := &pb.RevokeBatchResponse{Results: make([]*pb.RevokeResult, len(items))}, 0
 	for {
 		alive()
@@ -130,6 +142,7 @@ func streamTo(ctx context.Context, n clientapi.Node, items []*pb.RevokeRequest, 
 		default:
 			return answer, nil
 		}
+
 		for _, e := range m.GetErrors() {
 			if e.GetIndex() < 0 || e.GetIndex() >= int64(len(items)) {
 				return nil, errCount

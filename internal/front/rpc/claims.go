@@ -42,10 +42,12 @@ func claimsOf(s *structpb.Struct) (*revocation.Claims, error) {
 	return c, err
 }
 
+// appendObject appends s as JSON. depth is its level of nesting, starting at 1.
 func appendObject(b []byte, s *structpb.Struct, depth int) ([]byte, error) {
 	if depth > deepest {
 		return nil, refusal.Bad("claims", "too_large", "JSON", "depth at most 8")
 	}
+
 	b = append(b, '{')
 	first := true
 	for name, v := range s.GetFields() {
@@ -53,6 +55,7 @@ func appendObject(b []byte, s *structpb.Struct, depth int) ([]byte, error) {
 			b = append(b, ',')
 		}
 		first = false
+
 		var err error
 		if b, err = appendString(b, name); err != nil {
 			return nil, err
@@ -68,6 +71,7 @@ func appendObject(b []byte, s *structpb.Struct, depth int) ([]byte, error) {
 	return append(b, '}'), nil
 }
 
+// appendValue appends v as JSON. depth is the level of nesting of the object or list that contains v.
 func appendValue(b []byte, v *structpb.Value, depth int) ([]byte, error) {
 	switch v := v.GetKind().(type) {
 	case *structpb.Value_NullValue:
@@ -76,17 +80,20 @@ func appendValue(b []byte, v *structpb.Value, depth int) ([]byte, error) {
 		return strconv.AppendBool(b, v.BoolValue), nil
 	case *structpb.Value_StringValue:
 		return appendString(b, v.StringValue)
+
 	case *structpb.Value_NumberValue:
 		f := v.NumberValue
 		switch {
 		case math.IsNaN(f) || math.Abs(f) >= maxExact:
 			return nil, errRounded
-		case f == math.Trunc(f) && (f != 0 || !math.Signbit(f)):
+		case f == math.Trunc(f) && (f != 0 || !math.Signbit(f)): // an integer, but not negative zero
 			return strconv.AppendInt(b, int64(f), 10), nil
 		}
 		return strconv.AppendFloat(b, f, 'g', -1, 64), nil
+
 	case *structpb.Value_StructValue:
 		return appendObject(b, v.StructValue, depth+1)
+
 	case *structpb.Value_ListValue:
 		if depth >= deepest {
 			return nil, refusal.Bad("claims", "too_large", "JSON", "depth at most 8")

@@ -13,6 +13,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// mintToken signs a token with the issuer of a development node.
 func (f *Front) mintToken(_ context.Context, _ *server.Request, m *pb.MintTokenRequest) (*pb.MintTokenResponse, error) {
 	p := devissuer.Params{Sub: m.GetSub(), Sid: m.GetSid(), Alg: m.GetAlg()}
 	if revocation.String(p.Sub).Kind() != revocation.KindString {
@@ -26,6 +27,7 @@ func (f *Front) mintToken(_ context.Context, _ *server.Request, m *pb.MintTokenR
 	default:
 		return nil, refusal.Bad("alg", "out_of_range", "string", "EdDSA, ES256, RS256 or HS256")
 	}
+
 	var err error
 	if p.TTL, err = connectapi.Duration("ttl", m.GetTtl(), revocation.MaxCeiling); err != nil {
 		return nil, err
@@ -37,12 +39,14 @@ func (f *Front) mintToken(_ context.Context, _ *server.Request, m *pb.MintTokenR
 	if iat != 0 {
 		p.IssuedAt = time.UnixMilli(iat)
 	}
+
 	if _, err := claimsOf(m.GetClaims()); err != nil { // the limits are the same as for a check
 		return nil, err
 	}
 	if len(m.GetClaims().GetFields()) > 0 {
 		p.Claims = whole(m.GetClaims().AsMap()).(map[string]any)
 	}
+
 	wall, _ := f.checker.Clocks()
 	t, err := f.dev.Mint(p, time.UnixMilli(wall))
 	return &pb.MintTokenResponse{Token: t}, err

@@ -13,11 +13,13 @@ import (
 // lastTimestamp is the latest time that a Timestamp can hold, in Unix milliseconds.
 const lastTimestamp = 253402300799999
 
+// diagnose reports what each kind of logout would do to the given tokens. It revokes nothing.
 func (f *Front) diagnose(ctx context.Context, r *server.Request, m *pb.DiagnoseRequest) (*pb.DiagnoseResponse, error) {
 	d, err := f.writer.Diagnose(ctx, r.Call, m.GetTokens(), m.GetRefreshToken())
 	if err != nil {
 		return nil, err
 	}
+
 	answer := new(pb.DiagnoseResponse)
 	for i, t := range d.Tokens {
 		answer.Tokens = append(answer.Tokens, &pb.DiagnosedToken{
@@ -30,6 +32,7 @@ func (f *Front) diagnose(ctx context.Context, r *server.Request, m *pb.DiagnoseR
 			answer.Tokens[i].EndsAt = timestamppb.New(time.UnixMilli(t.AcceptedUntil))
 		}
 	}
+
 	for _, l := range d.Logouts {
 		answer.Logouts = append(answer.Logouts, &pb.DiagnosedLogout{
 			Name: l.Name, Fails: l.Fails, Claims: l.ClaimNames, Revokes: l.RevokedTokens, LocksOut: l.LocksOut,

@@ -14,6 +14,7 @@ func (f *Front) logout(ctx context.Context, r *server.Request, m *pb.LogoutReque
 	options, err := connectapi.WriteOptions(m.GetOptions())
 	r.Err = cmp.Or(r.Err, err)
 	r.Body.Release(math.MaxInt64) // free the request's share of the memory budget, because a logout may wait
+
 	result, receipt, err := f.writer.Logout(ctx, r.Call, connectapi.LogoutOf(m), options)
 	if err != nil {
 		coded := f.server.Error(connectapi.WriteError(err, &receipt), r.Path(), r.ID)
@@ -22,6 +23,7 @@ func (f *Front) logout(ctx context.Context, r *server.Request, m *pb.LogoutReque
 		}
 		return nil, coded
 	}
+
 	answer := connectapi.Result(&result)
 	answer.Receipt = connectapi.Receipt(&receipt)
 	return answer, nil

@@ -29,6 +29,7 @@ func (f *Front) pages() []server.Route {
 		routes = append(routes, connectapi.Unary(s, rpc.DevServiceMintTokenProcedure, access.Readers, f.mintToken),
 			server.Route{Path: "/.well-known/jwks.json", Method: http.MethodGet, Open: server.Anybody, Handler: f.jwks})
 	}
+
 	add := func(r server.Route, h http.Handler) {
 		r.MaxBody, r.Handler = s.Limits.Message, h.ServeHTTP
 		routes = append(routes, r)
@@ -36,6 +37,7 @@ func (f *Front) pages() []server.Route {
 	root, h := grpchealth.NewHandler(health{s, services}, options...)
 	add(server.Route{Path: root + "Check", Open: server.Anybody}, h)
 	add(server.Route{Path: root + "Watch", Open: server.Anybody}, h)
+
 	reflector := grpcreflect.NewStaticReflector(services...)
 	root, h = grpcreflect.NewHandlerV1(reflector, options...)
 	add(server.Route{Path: root + "ServerReflectionInfo", Roles: access.Readers}, h)
@@ -51,6 +53,7 @@ func (f *Front) index(w http.ResponseWriter, r *http.Request) {
 	if f.server.TLS != nil {
 		url = "--cacert ca.crt --cert me.crt --key me.key https://" + r.Host
 	}
+
 	fmt.Fprintf(w, `revokd answers whether a JWT has been revoked.
 
 Revoke a token, then check it:
@@ -67,6 +70,7 @@ Revoke a token, then check it:
   GET  /metrics   Prometheus
   POST /backup    everything that is durable, as one file
 `, url)
+
 	if f.dev != nil {
 		fmt.Fprintf(w, `
 This is a development node. It signs tokens:
@@ -82,7 +86,7 @@ func (f *Front) jwks(w http.ResponseWriter, _ *http.Request) {
 	_, _ = w.Write(f.dev.JWKS())
 }
 
-// health implements grpc.health.v1. Every service is as ready as the node.
+// health implements grpc.health.v1. It reports the readiness of the node for every service.
 type health struct {
 	server   *server.Server
 	services []string

@@ -12,11 +12,13 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// question converts a check from the API's form to the service's.
 func question(r *server.Request, m *pb.CheckRequest) (q service.CheckRequest, err error) {
 	if q.Freshness, err = connectapi.Freshness(m); err != nil {
 		return q, err
 	}
 	q.After = r.Header[server.HeaderAfter]
+
 	switch m.GetSubject().(type) {
 	case *pb.CheckRequest_Token:
 		q.Token = m.GetToken()
@@ -28,6 +30,7 @@ func question(r *server.Request, m *pb.CheckRequest) (q service.CheckRequest, er
 	default:
 		err = refusal.Bad("token", "missing", "", "a token, claims or a payload")
 	}
+
 	q.Message = m
 	if err == nil && m.KeyId != nil {
 		q.Claims.SetHeaderKID(m.GetKeyId())
@@ -43,6 +46,8 @@ func revokeOrders(items []*pb.RevokeRequest) []service.WriteRequest {
 	return orders
 }
 
+// revokeOrder converts a revocation. Like the other converters of writes, it reports an invalid message in the
+// field Err, so that the service audits the refusal.
 func revokeOrder(m *pb.RevokeRequest) (o service.WriteRequest) {
 	switch m.GetTarget().(type) {
 	case *pb.RevokeRequest_Token:
@@ -50,12 +55,14 @@ func revokeOrder(m *pb.RevokeRequest) (o service.WriteRequest) {
 	case *pb.RevokeRequest_Match, *pb.RevokeRequest_Who:
 		o = connectapi.Named(m.GetMatch(), m.GetWho())
 	}
+
 	var errs [4]error
 	o.Attachment, errs[3] = connectapi.AttachmentOf(m.GetAttachment())
 	o.IssuedBefore, errs[0] = connectapi.Millis("issued_before", m.GetIssuedBefore())
 	o.ExpiresAt, errs[1] = connectapi.Millis("expires_at", m.GetExpiresAt())
 	o.Scope, errs[2] = scopeOf(m.GetScope())
 	o.Err = cmp.Or(setWords(&o, m.GetReason(), m.GetComment()), cmp.Or(errs[:]...), o.Err)
+
 	if b := m.GetBelow(); b != nil {
 		o.Below = &revocation.Below{Claim: b.GetClaim(), Value: b.GetValue()}
 	}
@@ -117,6 +124,7 @@ func (f *Front) withdrawOrder(ctx context.Context, m *pb.WithdrawRequest) servic
 	default:
 		o = f.writer.WithdrawalRequest(ctx, m.GetToken())
 	}
+
 	o.Action, o.Comment = revocation.Withdraw, m.GetComment()
 	switch r := m.GetRemains().(type) {
 	case *pb.WithdrawRequest_Below:
@@ -143,8 +151,8 @@ func (f *Front) rehearsedOrder(ctx context.Context, m *pb.RehearseRequest) servi
 	}
 }
 
-// setWords sets the order's reason and comment. The protobuf enum and revocation.Reason use the same numbers, which
-// TestReasonsAreTheSame checks.
+// setWords sets the reason and comment of o. The protobuf enum and revocation.Reason use the same
+// numbers, which TestReasonsAreTheSame checks.
 func setWords(o *service.WriteRequest, reason pb.Reason, comment string) error {
 	o.Comment = comment
 	if _, ok := pb.Reason_name[int32(reason)]; !ok {

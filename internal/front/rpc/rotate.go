@@ -17,6 +17,7 @@ func (f *Front) rotate(ctx context.Context, r *server.Request, m *pb.RotateReque
 	if err = cmp.Or(err, answers[0].Err); err != nil {
 		return nil, err
 	}
+
 	answer := connectapi.Rotation(&answers[0])
 	if connectapi.Written(&receipt) {
 		answer.Receipt = connectapi.Receipt(&receipt)
@@ -30,6 +31,7 @@ func (f *Front) rotateBatch(
 	if err := cmp.Or(r.Err, connectapi.Count(len(m.GetItems()), 1)); err != nil {
 		return nil, err
 	}
+
 	list := make([]service.Renewal, len(m.GetItems()))
 	for i, item := range m.GetItems() {
 		list[i] = renewal(item)
@@ -38,6 +40,7 @@ func (f *Front) rotateBatch(
 	if err != nil {
 		return nil, err
 	}
+
 	answer := &pb.RotateBatchResponse{Results: make([]*pb.RotateResult, len(answers))}
 	if connectapi.Written(&receipt) {
 		answer.Receipt = connectapi.Receipt(&receipt)
@@ -52,11 +55,13 @@ func (f *Front) rotateBatch(
 	return answer, nil
 }
 
+// renewal converts a request to rotate a refresh token. It reports an invalid message in the field Err.
 func renewal(m *pb.RotateRequest) service.Renewal {
 	r := service.Renewal{Token: m.GetToken(), Payload: m.GetPayload(), Grace: service.DefaultGrace}
 	if g := m.GetGrace(); g != nil {
 		r.Grace = g.AsDuration()
 	}
+
 	switch m.GetSubject().(type) {
 	case *pb.RotateRequest_Token:
 		return r
@@ -67,6 +72,7 @@ func renewal(m *pb.RotateRequest) service.Renewal {
 	default:
 		r.Err = refusal.Bad("token", "missing", "", "a token, claims or a payload")
 	}
+
 	if r.Err == nil && m.KeyId != nil {
 		r.Claims.SetHeaderKID(m.GetKeyId())
 	}

@@ -32,8 +32,8 @@ type Front struct {
 	server  *server.Server
 	checker *service.Checker
 	writer  *service.Writer
-	dev     *devissuer.Issuer
-	streams server.Slots
+	dev     *devissuer.Issuer // nil unless this is a development node
+	streams server.Slots      // semaphore for the calls of RevokeStream
 }
 
 // New returns a Front. If dev is nil, DevService is not served.
@@ -50,6 +50,7 @@ func (f *Front) Routes() []server.Route {
 	large := func(r server.Route) server.Route { r.MaxBody = s.Limits.Batch; return r }
 	stream := connectapi.Stream(s, rpc.RevocationServiceRevokeStreamProcedure, access.Writers, f.revokeStream)
 	stream.Audit = "RevokeStream"
+
 	return append(f.pages(), stream,
 		connectapi.FastPath(s, rpc.RevocationServiceCheckProcedure, access.Readers, f.check),
 		large(connectapi.Unary(s, rpc.RevocationServiceCheckBatchProcedure, access.Readers, f.checkBatch)),
@@ -71,9 +72,9 @@ func (f *Front) check(ctx context.Context, r *server.Request, m *pb.CheckRequest
 	return f.ask(ctx, r, m, false, nil)
 }
 
-// ask runs one check. An expired token is an error, as in any JWT verifier, because its revocation may already have
-// been evicted. late says that the wait for the Revokd-After consistency token has already timed out. read, if not nil,
-// lets the items of a batch share one quorum read.
+// ask runs one check. An expired token is an error, as in any JWT verifier, because its revocation may already
+// have been evicted. late says that the wait for the Revokd-After consistency token has already timed out.
+// read, if not nil, lets the items of a batch share one quorum read.
 func (f *Front) ask(
 	ctx context.Context, r *server.Request, m *pb.CheckRequest, late bool, read *service.FreshRead,
 ) (*pb.CheckResponse, error) {
@@ -84,6 +85,7 @@ func (f *Front) ask(
 	if m.GetFreshness() == pb.Freshness_FRESHNESS_ANY {
 		server.FailOpen(ctx)
 	}
+
 	q.NoWait, q.SharedRead = late, read
 	a := f.checker.Check(ctx, q)
 	if a.Err != nil {
@@ -98,6 +100,7 @@ func (f *Front) checkBatch(
 	if err := connectapi.Count(len(m.GetItems()), 1); err != nil {
 		return nil, err
 	}
+
 	results := make([]*pb.CheckResult, len(m.GetItems()))
 	held := f.checker.AwaitWrites(ctx, r.Header[server.HeaderAfter]) // once for all items
 	var read service.FreshRead
@@ -139,6 +142,7 @@ func (f *Front) withdraw(ctx context.Context, r *server.Request, m *pb.WithdrawR
 	return f.writeOne(ctx, r.Call, f.withdrawOrder(ctx, m), m.GetOptions())
 }
 
+// writeOne carries out a single write, and returns its result with the receipt.
 func (f *Front) writeOne(
 	ctx context.Context, by service.Call, o service.WriteRequest, m *pb.WriteOptions,
 ) (*pb.RevokeResponse, error) {
@@ -148,6 +152,7 @@ func (f *Front) writeOne(
 	if err = cmp.Or(err, results[0].Err); err != nil {
 		return nil, connectapi.WriteError(err, &receipt)
 	}
+
 	answer := connectapi.Result(&results[0])
 	answer.Receipt = connectapi.Receipt(&receipt)
 	return answer, nil
@@ -156,6 +161,7 @@ func (f *Front) writeOne(
 func (f *Front) revokeBatch(
 	ctx context.Context, r *server.Request, m *pb.RevokeBatchRequest,
 ) (*pb.RevokeBatchResponse, error) {
+	// An invalid batch is passed to Write too, with its error in r.Err, so that the refusal is audited.
 	var orders []service.WriteRequest
 	count := connectapi.Count(len(m.GetItems()), 1)
 	if count == nil {
@@ -163,10 +169,12 @@ func (f *Front) revokeBatch(
 	}
 	options, err := connectapi.WriteOptions(m.GetOptions())
 	r.Err, options.FirstItem = cmp.Or(r.Err, err, count), 1
+
 	results, receipt, err := f.writer.Write(ctx, r.Call, orders, options)
 	if err != nil {
 		return nil, connectapi.WriteError(err, &receipt)
 	}
+
 	answer := &pb.RevokeBatchResponse{Results: make([]*pb.RevokeResult, len(results))}
 	if connectapi.Written(&receipt) {
 		answer.Receipt = connectapi.Receipt(&receipt)

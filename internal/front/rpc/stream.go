@@ -37,10 +37,10 @@ type stream struct {
 
 	// The handler's goroutine owns the fields below.
 	options service.Options
-	begun   bool
+	begun   bool                    // a message has been received, so options may no longer be set
 	totals  pb.RevokeStreamResponse // running totals; Errors has only those not yet sent
-	written bool
-	reached []service.Position // per replication log, the last position that the receipt must cover
+	written bool                    // some item was stored, so the stream ends with a receipt
+	reached []service.Position      // per replication log, the last position that the receipt must cover
 }
 
 // revokeStream writes the items of a stream in order. Buffered messages are batched into one durable write, up to the
@@ -52,8 +52,11 @@ func (f *Front) revokeStream(ctx context.Context, conn *bidiStream) error {
 		return refusal.ErrStreams
 	}
 	defer f.streams.Free()
+
 	s := &stream{front: f, request: r, conn: conn}
 	_ = r.Control.SetWriteDeadline(time.Time{}) // the server's deadline is for unary calls; answer sets its own
+
+	// Read in another goroutine, so that messages queue up while a write waits for the disk.
 	messages, quit, ended := make(chan received, readAhead), make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -66,6 +69,7 @@ func (f *Front) revokeStream(ctx context.Context, conn *bidiStream) error {
 		<-ended
 		_ = r.Control.SetWriteDeadline(time.Now().Add(f.server.Limits.Read)) // for the end of the stream
 	}()
+
 	for {
 		select {
 		case <-f.server.Stopping():
@@ -89,6 +93,7 @@ func (s *stream) receive(out chan<- received, quit <-chan struct{}) {
 			return
 		default:
 		}
+
 		msg, err := s.conn.Receive()
 		switch {
 		case err == nil:
@@ -98,8 +103,9 @@ func (s *stream) receive(out chan<- received, quit <-chan struct{}) {
 		case errors.Is(err, refusal.ErrSlow):
 			err = refusal.ErrIdle
 		case connect.CodeOf(err) == connect.CodeResourceExhausted && !errors.Is(err, refusal.ErrOverload):
-			err = refusal.ErrTooLarge // from Connect, which knows the length of one message
+			err = refusal.ErrTooLarge // Connect has refused a message for its size
 		}
+
 		select {
 		case out <- received{msg: msg, bytes: s.request.Body.Take(), err: err}:
 		case <-quit:
@@ -117,6 +123,8 @@ func (s *stream) take(ctx context.Context, m received, more <-chan received) (do
 	var items []*pb.RevokeRequest
 	var bytes int64
 	defer func() { s.request.Body.Release(bytes) }()
+
+	// Collect the items of the messages that have already arrived.
 	for {
 		bytes += m.bytes
 		if m.err == nil {
@@ -131,6 +139,7 @@ func (s *stream) take(ctx context.Context, m received, more <-chan received) (do
 		}
 		m = <-more
 	}
+
 	for len(items) > 0 { // items received before EOF or an error are still written
 		n := service.CountFitting(items, func(m **pb.RevokeRequest) int { return len((*m).GetAttachment().GetValue()) })
 		if err := s.write(ctx, items[:n]); err != nil {
@@ -138,6 +147,7 @@ func (s *stream) take(ctx context.Context, m received, more <-chan received) (do
 		}
 		items = items[n:]
 	}
+
 	if errors.Is(m.err, io.EOF) {
 		return true, s.finish(ctx)
 	}
@@ -173,6 +183,8 @@ func (s *stream) write(ctx context.Context, items []*pb.RevokeRequest) error {
 	if err != nil {
 		return connectapi.WriteError(err, &receipt)
 	}
+
+	// Note how far the other nodes must get before finish can confirm the stream.
 	s.written = s.written || connectapi.Written(&receipt)
 	for _, p := range receipt.Positions {
 		if i := slices.IndexFunc(s.reached, func(q service.Position) bool { return q.Origin == p.Origin }); i >= 0 {
@@ -181,6 +193,7 @@ func (s *stream) write(ctx context.Context, items []*pb.RevokeRequest) error {
 			s.reached = append(s.reached, p)
 		}
 	}
+
 	for i := range results {
 		r := &results[i]
 		for _, n := range r.Notes() {
@@ -199,6 +212,7 @@ func (s *stream) write(ctx context.Context, items []*pb.RevokeRequest) error {
 			t.Revoked++
 		}
 	}
+
 	t.Acknowledged += int64(len(items))
 	err = s.answer()
 	t.Errors = nil
@@ -210,10 +224,12 @@ func (s *stream) finish(ctx context.Context) error {
 	if !s.written {
 		return s.answer()
 	}
+
 	receipt, err := s.front.writer.Confirm(ctx, s.request.Call, s.reached, s.totals.GetAcknowledged(), s.options)
 	if err != nil && !connectapi.Unconfirmed(err) {
 		return err
 	}
+
 	s.totals.Receipt = connectapi.Receipt(&receipt)
 	if receipt.After != "" {
 		s.conn.ResponseTrailer().Set(server.HeaderAfter, receipt.After)
@@ -229,6 +245,7 @@ func (s *stream) answer() error {
 	return s.conn.Send(&s.totals)
 }
 
+// countNote counts an item with the note n. The totals keep only the first message of each kind of note.
 func countNote(t *pb.RevokeStreamResponse, n revocation.Note) {
 	for _, counted := range t.GetNotes() {
 		if counted.GetNote().GetKind() == n.Kind {

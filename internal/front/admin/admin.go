@@ -51,24 +51,25 @@ type Config struct {
 	Dev      bool            // the node was started with --dev
 	Recent   meter.Collector // the metrics that are sampled for Load
 
-	// ProviderLogouts returns a note for the status with the number of logouts that identity providers have sent, or "".
+	// ProviderLogouts returns a note for the status with the number of logouts that identity providers have sent, or
+	// "".
 	ProviderLogouts func() string
 }
 
 // Front serves the API for operators.
 type Front struct {
-	cfg     Config
-	node    *node.Node
-	Backups server.Slots // semaphore: one backup at a time
-	loads   loads
-	scans   chan struct{} // semaphore: one table scan for Blocks at a time
+	cfg       Config
+	node      *node.Node
+	Backups   server.Slots // semaphore: one backup at a time
+	history   loadHistory
+	scanSlots chan struct{} // semaphore: one table scan for Blocks at a time
 
 	lastBackup atomic.Int64 // time of the last good backup in Unix seconds, or 0 if there was none
 }
 
 // New returns a Front. It starts no goroutine.
 func New(cfg Config) *Front {
-	f := &Front{cfg: cfg, node: cfg.Node, Backups: make(server.Slots, 1), scans: make(chan struct{}, 1)}
+	f := &Front{cfg: cfg, node: cfg.Node, Backups: make(server.Slots, 1), scanSlots: make(chan struct{}, 1)}
 	f.loadLastBackup()
 	return f
 }
@@ -103,7 +104,7 @@ func (f *Front) Run(ctx context.Context) {
 		running.Go(func() { council.ShareKeys(ctx) })
 	}
 
-	tick := time.NewTicker(sampleEvery)
+	tick := time.NewTicker(sampleInterval)
 	defer tick.Stop()
 	for f.Sample(time.Now()); ; {
 		select {
@@ -115,8 +116,8 @@ func (f *Front) Run(ctx context.Context) {
 	}
 }
 
-// change runs do and records it in the audit log. A valid request without c.Action only reads, and is not recorded.
-func (f *Front) change(
+// runAudited runs do and records it in the audit log. A valid request without c.Action only reads, and is not recorded.
+func (f *Front) runAudited(
 	ctx context.Context, r *server.Request, c service.ClusterChange, do func(context.Context) error,
 ) error {
 	if c.Action == "" && r.Err == nil {

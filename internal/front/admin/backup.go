@@ -37,7 +37,7 @@ func (f *Front) backup(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set(headerComplete, strconv.FormatBool(!force))
 
 	server.SendFile(w, r, func(out io.Writer) error {
-		err := f.change(r.Context(), server.RequestOf(r.Context()), service.ClusterChange{Action: "backup"},
+		err := f.runAudited(r.Context(), server.RequestOf(r.Context()), service.ClusterChange{Action: "backup"},
 			func(ctx context.Context) error { return f.writeBackup(ctx, out, force) })
 		// A failure to write the audit line does not spoil the backup. The audit log counts such failures itself.
 		if err != nil && !errors.Is(err, refusal.ErrUnaudited) {

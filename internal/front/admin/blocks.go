@@ -24,12 +24,12 @@ import (
 
 // Limits of the method Blocks.
 const (
-	usualRecords = 100             // per page
-	mostRecords  = 1000            // per page
-	namesFor     = 3 * time.Second // time budget for finding the rules' claim values in the audit logs
-	// lineSkew is how much earlier an audit line can be dated than the record it describes, because a record's
+	defaultRecords    = 100             // per page
+	maxRecords        = 1000            // per page
+	auditSearchBudget = 3 * time.Second // time budget for finding the rules' claim values in the audit logs
+	// maxAuditSkew is how much earlier an audit line can be dated than the record it describes, because a record's
 	// timestamp may be ahead of the clock.
-	lineSkew = revocation.MaxAheadAbsolute + 5*time.Second
+	maxAuditSkew = revocation.MaxAheadAbsolute + 5*time.Second
 )
 
 // listBlocks lists the standing rules, which also reject later logins: blocks, revoked signing keys and thresholds. The
@@ -39,19 +39,20 @@ func (f *Front) listBlocks(ctx context.Context, r *server.Request, m *pb.BlocksR
 		return nil, refusal.ErrNotForApps
 	}
 
-	rules, next, err := f.standing(ctx, m)
+	rules, next, err := f.pageOfRules(ctx, m)
 	if err != nil {
 		return nil, err
 	}
 
 	list := &pb.BlocksResponse{Next: next, Stale: !f.cfg.Checker.Fresh()}
-	lines, err := f.linesOf(ctx, r, rules, list)
+	lines, err := f.auditLinesOf(ctx, r, rules, list)
 	if err != nil {
 		return nil, err
 	}
 
-	// Leave out the rules that the caller may not see, and those that were lifted under the other key of a key rotation.
-	// A rule whose claim values are unknown cannot be compared with the caller's grants, so only admins see it.
+	// Leave out the rules that the caller may not see, and those that were lifted under the other key of a key
+	// rotation. A rule whose claim values are unknown cannot be compared with the caller's grants, so only admins see
+	// it.
 	for _, e := range entriesOf(rules, lines) {
 		admin := r.Caller == nil || r.Caller.Admin
 		switch {
@@ -75,8 +76,8 @@ func newerFirst(a, b revocation.Standing) int {
 		cmp.Compare(a.Fingerprint.Hi, b.Fingerprint.Hi), cmp.Compare(a.Fingerprint.Lo, b.Fingerprint.Lo))
 }
 
-// selection returns a filter for the rules that m asks for, or nil if there can be none. It also normalizes m.Id.
-func (f *Front) selection(m *pb.BlocksRequest) (func(revocation.Standing) bool, error) {
+// ruleFilter returns a filter for the rules that m asks for, or nil if there can be none. It also normalizes m.Id.
+func (f *Front) ruleFilter(m *pb.BlocksRequest) (func(revocation.Standing) bool, error) {
 	class, known := map[pb.RuleKind]revocation.Class{
 		pb.RuleKind_RULE_KIND_UNSPECIFIED: 0, pb.RuleKind_RULE_KIND_BLOCK: revocation.ClassBlock,
 		pb.RuleKind_RULE_KIND_DENY: revocation.ClassDeny, pb.RuleKind_RULE_KIND_BELOW: revocation.ClassBelow,
@@ -95,7 +96,7 @@ func (f *Front) selection(m *pb.BlocksRequest) (func(revocation.Standing) bool, 
 			return nil, err
 		}
 		one, ok := f.node.Standing(id)
-		m.Id, m.Most = id.Hex(), mostRecords
+		m.Id, m.Most = id.Hex(), maxRecords
 		if !ok {
 			return nil, nil
 		}
@@ -120,36 +121,39 @@ func (f *Front) selection(m *pb.BlocksRequest) (func(revocation.Standing) bool, 
 	return func(s revocation.Standing) bool { return (class == 0 || s.Class == class) && within(s) }, nil
 }
 
-// standing returns one page of standing rules (those that also reject later logins), and the cursor of the next page.
-func (f *Front) standing(ctx context.Context, m *pb.BlocksRequest) (page []revocation.Standing, next string, _ error) {
-	if m.GetMost() < 0 || m.GetMost() > mostRecords {
+// pageOfRules returns one page of standing rules (those that also reject later logins), and the cursor of the next
+// page.
+func (f *Front) pageOfRules(
+	ctx context.Context, m *pb.BlocksRequest,
+) (page []revocation.Standing, next string, _ error) {
+	if m.GetMost() < 0 || m.GetMost() > maxRecords {
 		return nil, "", refusal.Bad("most", "out_of_range", "integer", "1 to 1000")
 	}
 
-	selected, err := f.selection(m)
+	selected, err := f.ruleFilter(m)
 	if selected == nil {
 		return nil, "", err
 	}
 
 	select { // a scan occupies a core, so only one runs at a time
-	case f.scans <- struct{}{}:
-		defer func() { <-f.scans }()
+	case f.scanSlots <- struct{}{}:
+		defer func() { <-f.scanSlots }()
 	case <-ctx.Done():
 		return nil, "", ctx.Err()
 	}
 
-	// The scan is unordered. To bound its memory, sort now and then and keep only the newest records: one page, the rest
-	// of the page's last write, and one more record that shows whether another page follows.
-	most := cmp.Or(int(m.GetMost()), usualRecords)
-	room := most + revocation.MaxRecords + 1
+	// The scan is unordered. To bound its memory, sort now and then and keep only the newest records: one page, the
+	// rest of the page's last write, and one more record that shows whether another page follows.
+	pageSize := cmp.Or(int(m.GetMost()), defaultRecords)
+	maxKept := pageSize + revocation.MaxRecords + 1
 	shorten := func() {
 		slices.SortFunc(page, newerFirst)
-		page = page[:min(len(page), room)]
+		page = page[:min(len(page), maxKept)]
 	}
 	f.node.EachStanding(func(s revocation.Standing) bool {
 		if selected(s) {
 			page = append(page, s)
-			if len(page) == 4*room {
+			if len(page) == 4*maxKept {
 				shorten()
 			}
 		}
@@ -159,19 +163,19 @@ func (f *Front) standing(ctx context.Context, m *pb.BlocksRequest) (page []revoc
 	shorten()
 
 	// Extend the page so that the records of one write stay together.
-	for most < min(len(page), room-1) && page[most].Written == page[most-1].Written {
-		most++
+	for pageSize < min(len(page), maxKept-1) && page[pageSize].Written == page[pageSize-1].Written {
+		pageSize++
 	}
-	if most < len(page) {
-		page = page[:most]
-		next = fmt.Sprintf("%d-%s", page[most-1].Written, page[most-1].Fingerprint.Hex())
+	if pageSize < len(page) {
+		page = page[:pageSize]
+		next = fmt.Sprintf("%d-%s", page[pageSize-1].Written, page[pageSize-1].Fingerprint.Hex())
 	}
 	return page, next, ctx.Err()
 }
 
-// linesOf returns the audit lines of the writes that created the rules, newest first. It records in list which nodes
-// did not answer, and whether the search was cut short.
-func (f *Front) linesOf(
+// auditLinesOf returns the audit lines of the writes that created the rules, newest first. It records in list which
+// nodes did not answer, and whether the search was cut short.
+func (f *Front) auditLinesOf(
 	ctx context.Context, r *server.Request, rules []revocation.Standing, list *pb.BlocksResponse,
 ) (lines []audit.Line, _ error) {
 	if len(rules) == 0 {
@@ -184,11 +188,11 @@ func (f *Front) linesOf(
 		q.Fingerprints = binary.BigEndian.AppendUint64(q.Fingerprints, s.Fingerprint.Lo)
 	}
 	if oldest := rules[len(rules)-1].Written; oldest != 0 {
-		q.From = timestamppb.New(time.UnixMilli(oldest).Add(-lineSkew))
+		q.From = timestamppb.New(time.UnixMilli(oldest).Add(-maxAuditSkew))
 	}
 
 	// Read page after page. The time budget is checked only between pages, so that running out of it is no error.
-	patience, cancel := context.WithTimeout(ctx, namesFor)
+	budget, cancel := context.WithTimeout(ctx, auditSearchBudget)
 	defer cancel()
 	for {
 		found, err := f.searchAudit(ctx, r, q)
@@ -204,14 +208,14 @@ func (f *Front) linesOf(
 
 		list.Silent, q.Before = found.GetSilent(), found.GetNext()
 		list.Unsearched = q.GetBefore() != ""
-		if !list.GetUnsearched() || patience.Err() != nil {
+		if !list.GetUnsearched() || budget.Err() != nil {
 			return lines, nil
 		}
 	}
 }
 
-// entry is one item of the list: a rule, all records that were written for it, and its details from the audit log.
-type entry struct {
+// blockEntry is one item of the list: a rule, all records that were written for it, and its details from the audit log.
+type blockEntry struct {
 	revocation.Standing
 	records []string          // the fingerprints in hex; never empty
 	latest  *audit.Line       // the audit line of the latest write; nil if none was found
@@ -220,8 +224,8 @@ type entry struct {
 
 // entriesOf groups the rules that one audit line has written. A record without an audit line is an entry of its own,
 // because two users can be blocked in the same millisecond.
-func entriesOf(rules []revocation.Standing, lines []audit.Line) (entries []entry) {
-	byID, of := map[string]revocation.Standing{}, map[string]*entry{}
+func entriesOf(rules []revocation.Standing, lines []audit.Line) (entries []blockEntry) {
+	byID, entryByID := map[string]revocation.Standing{}, map[string]*blockEntry{}
 	for _, s := range rules {
 		byID[s.Fingerprint.Hex()] = s
 	}
@@ -234,16 +238,16 @@ func entriesOf(rules []revocation.Standing, lines []audit.Line) (entries []entry
 			continue
 		}
 
-		e := of[l.Match]
+		e := entryByID[l.Match]
 		if e == nil {
-			e = &entry{Standing: s}
+			e = &blockEntry{Standing: s}
 			// A line that is older than the record describes an earlier write, with another author and comment.
-			if !l.Time.Before(time.UnixMilli(s.Written).Add(-lineSkew)) {
+			if !l.Time.Before(time.UnixMilli(s.Written).Add(-maxAuditSkew)) {
 				e.latest = l
 			}
 			for _, id := range append([]string{l.Match}, l.Also...) {
-				if other, ok := byID[id]; ok && of[id] == nil && other.Written == s.Written {
-					of[id], e.records = e, append(e.records, id)
+				if other, ok := byID[id]; ok && entryByID[id] == nil && other.Written == s.Written {
+					entryByID[id], e.records = e, append(e.records, id)
 				}
 			}
 		}
@@ -257,7 +261,7 @@ func entriesOf(rules []revocation.Standing, lines []audit.Line) (entries []entry
 
 	// Return each entry once, at the position of its main record.
 	for _, s := range rules {
-		e := cmp.Or(of[s.Fingerprint.Hex()], &entry{Standing: s, records: []string{s.Fingerprint.Hex()}})
+		e := cmp.Or(entryByID[s.Fingerprint.Hex()], &blockEntry{Standing: s, records: []string{s.Fingerprint.Hex()}})
 		if len(s.Shape.Names) == 0 { // a rule for all tokens has no claim values to find in the audit log
 			e.match = new(revocation.Match)
 		}
@@ -268,7 +272,7 @@ func entriesOf(rules []revocation.Standing, lines []audit.Line) (entries []entry
 	return entries
 }
 
-func (e *entry) message() *pb.BlockEntry {
+func (e *blockEntry) message() *pb.BlockEntry {
 	m := &pb.BlockEntry{Id: e.records[0], Records: e.records, Rule: connectapi.Rule(e.Rule)}
 	if e.Written != 0 {
 		m.Rule.Since = timestamppb.New(time.UnixMilli(e.Written))

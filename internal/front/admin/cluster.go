@@ -52,7 +52,7 @@ func (f *Front) members(g *cluster.Members) *pb.MembersResponse {
 		member := &pb.Member{
 			Name: p.Name, GossipAddr: p.Addr.String(), ApiAddr: p.Meta.APIAddr, Version: p.Meta.Version,
 			Status: p.Status.String(), State: p.Meta.State.String(), Self: p.Name == self.Name,
-			Since: timestamppb.New(p.Since), Epoch: epochAnswer(p.Meta.Epoch),
+			Since: timestamppb.New(p.Since), Epoch: formatEpoch(p.Meta.Epoch),
 		}
 		if member.Self {
 			member.Records = proto.Uint64(uint64(self.Table.Items))
@@ -72,8 +72,8 @@ func (f *Front) members(g *cluster.Members) *pb.MembersResponse {
 			if q.Timed {
 				member.Rtt, member.ClockOffset = durationpb.New(q.RTT), durationpb.New(q.Offset)
 			}
-			member.ViewAge, member.AuditAge = ageAnswer(q.ViewAge), ageAnswer(q.AuditAge)
-			member.Lag = lagAnswer(q.Lag)
+			member.ViewAge, member.AuditAge = ageProto(q.ViewAge), ageProto(q.AuditAge)
+			member.Lag = lagProto(q.Lag)
 		}
 		m.Members = append(m.Members, member)
 	}
@@ -87,23 +87,23 @@ func (f *Front) members(g *cluster.Members) *pb.MembersResponse {
 	return m
 }
 
-// epochAnswer formats a node's epoch in hex. It returns "" for 0, which stands for a release that sends no epoch.
-func epochAnswer(epoch uint64) string {
+// formatEpoch formats a node's epoch in hex. It returns "" for 0, which stands for a release that sends no epoch.
+func formatEpoch(epoch uint64) string {
 	if epoch == 0 {
 		return ""
 	}
 	return fmt.Sprintf("%016x", epoch)
 }
 
-// ageAnswer converts the time since a replica was last in sync. It returns nil for math.MaxInt64, which means never.
-func ageAnswer(d time.Duration) *durationpb.Duration {
+// ageProto converts the time since a replica was last in sync. It returns nil for math.MaxInt64, which means never.
+func ageProto(d time.Duration) *durationpb.Duration {
 	if d == math.MaxInt64 {
 		return nil
 	}
 	return durationpb.New(d)
 }
 
-func lagAnswer(l replication.Lag) *pb.Lag {
+func lagProto(l replication.Lag) *pb.Lag {
 	p50, p99 := durationpb.New(l.Quantile(0.5)), durationpb.New(l.Quantile(0.99))
 	return &pb.Lag{Count: l.Count, P50: p50, P99: p99, Last: durationpb.New(l.Last)}
 }
@@ -120,7 +120,7 @@ func (f *Front) voters() *pb.Voters {
 
 func (f *Front) join(ctx context.Context, r *server.Request, m *pb.JoinRequest) (*pb.JoinResponse, error) {
 	c := service.ClusterChange{Action: "join", Name: strings.Join(m.GetAddresses(), ",")}
-	return &pb.JoinResponse{}, f.change(ctx, r, c, func(context.Context) error {
+	return &pb.JoinResponse{}, f.runAudited(ctx, r, c, func(context.Context) error {
 		g, err := f.gossip()
 		switch {
 		case err != nil:
@@ -135,7 +135,7 @@ func (f *Front) join(ctx context.Context, r *server.Request, m *pb.JoinRequest) 
 
 func (f *Front) leave(ctx context.Context, r *server.Request, _ *pb.LeaveRequest) (*pb.LeaveResponse, error) {
 	c := service.ClusterChange{Action: "leave"}
-	return &pb.LeaveResponse{}, f.change(ctx, r, c, func(ctx context.Context) error {
+	return &pb.LeaveResponse{}, f.runAudited(ctx, r, c, func(ctx context.Context) error {
 		g, err := f.gossip()
 		if err == nil {
 			err = g.Leave(ctx)
@@ -154,10 +154,10 @@ func (f *Front) changeVoters(
 	if change == (node.VoterChange{}) && r.Err == nil {
 		r.Err = refusal.Bad("change", "missing", "", "one of add, remove, accept_loss with the name of a node")
 	}
-	c := service.ClusterChange{Action: changeIn(m), Name: change.Add + change.Remove + change.AcceptLoss}
+	c := service.ClusterChange{Action: changeName(m), Name: change.Add + change.Remove + change.AcceptLoss}
 
-	err := f.change(ctx, r, c, func(ctx context.Context) error {
-		limit, err := timeout(m.GetTimeout())
+	err := f.runAudited(ctx, r, c, func(ctx context.Context) error {
+		limit, err := changeTimeout(m.GetTimeout())
 		if err != nil {
 			return err
 		}
@@ -166,8 +166,8 @@ func (f *Front) changeVoters(
 	return &pb.ChangeVotersResponse{Voters: f.voters()}, err
 }
 
-// changeIn returns the name of the field that is set in the oneof "change" of a request, or "".
-func changeIn(m proto.Message) string {
+// changeName returns the name of the field that is set in the oneof "change" of a request, or "".
+func changeName(m proto.Message) string {
 	r := m.ProtoReflect()
 	if field := r.WhichOneof(r.Descriptor().Oneofs().ByName("change")); field != nil {
 		return string(field.Name())
@@ -175,8 +175,8 @@ func changeIn(m proto.Message) string {
 	return ""
 }
 
-// timeout converts the time limit of a change. It returns 0, meaning the default, for nil.
-func timeout(d *durationpb.Duration) (time.Duration, error) {
+// changeTimeout converts the time limit of a change. It returns 0, meaning the default, for nil.
+func changeTimeout(d *durationpb.Duration) (time.Duration, error) {
 	return connectapi.Duration("timeout", d, time.Minute)
 }
 
@@ -188,33 +188,33 @@ func (f *Front) council() (*cluster.Council, error) {
 	}
 	c := &cluster.Council{
 		Members: g, Logger: f.cfg.Server.Logger, Voters: func() []string { return f.voters().GetNames() },
-		Seen: func(name string) cluster.Seen { return seenIn(f.members(g), name) },
+		Seen: func(name string) cluster.Seen { return memberState(f.members(g), name) },
 	}
 	if f.cfg.Peer != nil {
-		c.Peer = func(m cluster.Member) cluster.Peer { return peer{f.cfg.Peer(m)} }
+		c.Peer = func(m cluster.Member) cluster.Peer { return peerClient{f.cfg.Peer(m)} }
 	}
 	return c, nil
 }
 
-// peer implements [cluster.Peer] over another member's API.
-type peer struct {
+// peerClient implements [cluster.Peer] over another member's API.
+type peerClient struct {
 	api rpc.ClusterServiceClient
 }
 
-func (p peer) Seen(ctx context.Context, name string) (cluster.Seen, error) {
+func (p peerClient) Seen(ctx context.Context, name string) (cluster.Seen, error) {
 	res, err := p.api.Members(ctx, connect.NewRequest(&pb.MembersRequest{}))
 	if err != nil {
 		return cluster.Seen{}, err
 	}
-	return seenIn(res.Msg, name), nil
+	return memberState(res.Msg, name), nil
 }
 
-func (p peer) Forget(ctx context.Context, name string) error {
+func (p peerClient) Forget(ctx context.Context, name string) error {
 	_, err := p.api.Forget(ctx, connect.NewRequest(&pb.ForgetRequest{Name: name, Local: true}))
 	return err
 }
 
-func (p peer) Keys(ctx context.Context, c cluster.KeyChange) ([]string, error) {
+func (p peerClient) Keys(ctx context.Context, c cluster.KeyChange) ([]string, error) {
 	req := &pb.GossipKeysRequest{Local: true}
 	switch {
 	case c.Install != nil:
@@ -232,8 +232,8 @@ func (p peer) Keys(ctx context.Context, c cluster.KeyChange) ([]string, error) {
 	return res.Msg.GetNodes()[0].GetIds(), nil
 }
 
-// seenIn extracts the state of the named member from a member list.
-func seenIn(m *pb.MembersResponse, name string) cluster.Seen {
+// memberState extracts the state of the named member from a member list.
+func memberState(m *pb.MembersResponse, name string) cluster.Seen {
 	seen := cluster.Seen{Voter: slices.Contains(m.GetVoters().GetNames(), name)}
 	for _, p := range m.GetMembers() {
 		if p.GetName() == name {
@@ -247,7 +247,7 @@ func seenIn(m *pb.MembersResponse, name string) cluster.Seen {
 func (f *Front) forget(ctx context.Context, r *server.Request, m *pb.ForgetRequest) (*pb.ForgetResponse, error) {
 	answer := &pb.ForgetResponse{Nodes: []string{f.node.Status().Name}}
 	c := service.ClusterChange{Action: "forget", Name: m.GetName()}
-	return answer, f.change(ctx, r, c, func(ctx context.Context) error {
+	return answer, f.runAudited(ctx, r, c, func(ctx context.Context) error {
 		council, err := f.council()
 		switch {
 		case err != nil:
@@ -266,7 +266,7 @@ func (f *Front) forget(ctx context.Context, r *server.Request, m *pb.ForgetReque
 // without TLS anybody may have them, because anybody there can check every token anyway. A development node adds the
 // key of its issuer.
 func (f *Front) identity(_ context.Context, r *server.Request, q *pb.IdentityRequest) (*pb.IdentityResponse, error) {
-	// A caller may instead ask which of the given ids this node can verify signatures for. That is no secret: checks
+	// A caller may instead ask which of the given keys have verified a token on this node. That is no secret: checks
 	// of forged tokens would reveal as much.
 	if ids := q.GetUnverified(); len(ids) > 0 {
 		return &pb.IdentityResponse{Verified: f.cfg.Verifier.WhichVerified(ids)}, nil

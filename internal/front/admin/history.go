@@ -23,17 +23,17 @@ import (
 
 // Limits of the method Audit.
 const (
-	usualLines      = 100      // default number of lines in an answer
+	defaultLines    = 100      // default number of lines in an answer
 	fingerprintSize = 16       // bytes
 	maxFingerprints = 16_384   // in one request
-	maxCursor       = 16 << 10 // bytes of AuditRequest.before
+	maxCursorBytes  = 16 << 10 // bytes of AuditRequest.before
 )
 
 // searchAudit searches the audit logs of all nodes and merges the lines. Each node has recorded only its own callers.
 func (f *Front) searchAudit(ctx context.Context, r *server.Request, m *pb.AuditRequest) (*pb.AuditResponse, error) {
 	switch {
 	case m.GetMost() == 0:
-		m.Most = usualLines
+		m.Most = defaultLines
 	case m.GetMost() < 0 || m.GetMost() > audit.MaxFound:
 		return nil, refusal.Bad("most", "out_of_range", "integer", "1 to 1000")
 	}
@@ -41,7 +41,7 @@ func (f *Front) searchAudit(ctx context.Context, r *server.Request, m *pb.AuditR
 		return nil, err
 	}
 	if m.GetLocal() {
-		return f.auditHere(ctx, m)
+		return f.searchLocalAudit(ctx, m)
 	}
 
 	at, err := parseCursor(m.GetBefore())
@@ -49,14 +49,14 @@ func (f *Front) searchAudit(ctx context.Context, r *server.Request, m *pb.AuditR
 		return nil, err
 	}
 	self := f.node.Status().Name
-	own, err := f.auditHere(ctx, at.request(m, self))
+	own, err := f.searchLocalAudit(ctx, at.request(m, self))
 	if err != nil {
 		return nil, err
 	}
 
 	// Ask the other nodes. One that fails is listed in the response, and does not fail the search.
 	found := &pb.AuditResponse{}
-	parts := []*part{{node: self, AuditResponse: own}}
+	parts := []*nodeResults{{node: self, AuditResponse: own}}
 	ask := func(ctx context.Context, name string, api rpc.ClusterServiceClient) (*pb.AuditResponse, error) {
 		res, err := api.Audit(ctx, connect.NewRequest(at.request(m, name)))
 		if err != nil {
@@ -64,15 +64,15 @@ func (f *Front) searchAudit(ctx context.Context, r *server.Request, m *pb.AuditR
 		}
 		return res.Msg, nil
 	}
-	for _, other := range askAll(ctx, f, ask) {
+	for _, other := range callOtherMembers(ctx, f, ask) {
 		if other.err != nil {
-			found.Silent = append(found.Silent, &pb.NodeStatus{Name: other.node, Error: silence(other.err)})
+			found.Silent = append(found.Silent, &pb.NodeStatus{Name: other.node, Error: failureReason(other.err)})
 			continue
 		}
-		parts = append(parts, &part{node: other.node, AuditResponse: other.answer})
+		parts = append(parts, &nodeResults{node: other.node, AuditResponse: other.answer})
 	}
 
-	join(found, parts, at, int(m.GetMost()))
+	mergeResults(found, parts, at, int(m.GetMost()))
 	return found, nil
 }
 
@@ -106,10 +106,10 @@ func (f *Front) toFingerprints(ctx context.Context, by *access.Caller, m *pb.Aud
 	return nil
 }
 
-// auditHere searches this node's audit log.
-func (f *Front) auditHere(ctx context.Context, m *pb.AuditRequest) (*pb.AuditResponse, error) {
+// searchLocalAudit searches this node's audit log.
+func (f *Front) searchLocalAudit(ctx context.Context, m *pb.AuditRequest) (*pb.AuditResponse, error) {
 	answer := &pb.AuditResponse{}
-	if f.cfg.Audit == nil || m.GetBefore() == atEnd {
+	if f.cfg.Audit == nil || m.GetBefore() == cursorEnd {
 		return answer, nil
 	}
 
@@ -153,15 +153,15 @@ func (f *Front) auditHere(ctx context.Context, m *pb.AuditRequest) (*pb.AuditRes
 	return answer, nil
 }
 
-// atEnd is the cursor position of a node that has no older lines.
-const atEnd = "end"
+// cursorEnd is the cursor position of a node that has no older lines.
+const cursorEnd = "end"
 
 var errCursor = refusal.Bad("before", "malformed", "string", "the next of another answer")
 
 // cursor is the pagination state of a search across all nodes.
 type cursor struct {
 	Until time.Time         // time of the last line returned; nodes without a position resume there
-	Nodes map[string]string // by node name: the audit.Mark at which to resume, or atEnd
+	Nodes map[string]string // by node name: the audit.Mark at which to resume, or cursorEnd
 }
 
 func parseCursor(text string) (p cursor, err error) {
@@ -169,7 +169,7 @@ func parseCursor(text string) (p cursor, err error) {
 		return p, nil
 	}
 	b, err := base64.RawURLEncoding.DecodeString(text)
-	if len(text) > maxCursor || err != nil || json.Unmarshal(b, &p) != nil {
+	if len(text) > maxCursorBytes || err != nil || json.Unmarshal(b, &p) != nil {
 		return p, errCursor
 	}
 	return p, nil
@@ -185,7 +185,8 @@ func (p cursor) request(m *pb.AuditRequest, node string) *pb.AuditRequest {
 	one := proto.CloneOf(m)
 	one.Local, one.Before = true, p.Nodes[node]
 
-	// A node without a position resumes by time. The bound is exclusive, so it must lie just after the last line's time.
+	// A node without a position resumes by time. The bound is exclusive, so it must lie just after the last line's
+	// time.
 	next := p.Until.Add(time.Microsecond)
 	if one.GetBefore() == "" && !p.Until.IsZero() && (m.GetUntil() == nil || next.Before(m.GetUntil().AsTime())) {
 		one.Until = timestamppb.New(next)
@@ -193,18 +194,18 @@ func (p cursor) request(m *pb.AuditRequest, node string) *pb.AuditRequest {
 	return one
 }
 
-// part holds one node's search results during the merge.
-type part struct {
+// nodeResults holds one node's search results during the merge.
+type nodeResults struct {
 	node string
 	*pb.AuditResponse
-	used int // number of lines that were merged into the response
+	merged int // number of lines that were merged into the response
 }
 
 // head returns the time of the node's next unmerged line. If the node's results are used up but its search is
-// incomplete, wall is true and t is how far back it has searched. The merge must stop there.
-func (p *part) head() (t time.Time, wall bool) {
-	if p.used < len(p.GetLines()) {
-		return p.GetLines()[p.used].GetTime().AsTime(), false
+// unfinished, incomplete is true and t is how far back it has searched. The merge must stop there.
+func (p *nodeResults) head() (t time.Time, incomplete bool) {
+	if p.merged < len(p.GetLines()) {
+		return p.GetLines()[p.merged].GetTime().AsTime(), false
 	}
 	if p.GetNext() == "" {
 		return time.Time{}, false
@@ -212,18 +213,18 @@ func (p *part) head() (t time.Time, wall bool) {
 	return p.GetBack().AsTime(), true
 }
 
-// join merges up to most of the newest lines of all parts into found, and sets the next cursor. The lines of one node
-// keep their order.
-func join(found *pb.AuditResponse, parts []*part, from cursor, most int) {
+// mergeResults merges up to maxLines of the newest lines of all parts into found, and sets the next cursor. The lines
+// of one node keep their order.
+func mergeResults(found *pb.AuditResponse, parts []*nodeResults, from cursor, maxLines int) {
 	next := cursor{Until: from.Until, Nodes: map[string]string{}}
-	for len(found.GetLines()) < most {
+	for len(found.GetLines()) < maxLines {
 		// Pick the node whose next line is the newest.
-		var newest *part
+		var newest *nodeResults
 		var when time.Time
 		stop := false
 		for _, p := range parts {
-			if t, wall := p.head(); !t.IsZero() && (newest == nil || t.After(when)) {
-				newest, when, stop = p, t, wall
+			if t, incomplete := p.head(); !t.IsZero() && (newest == nil || t.After(when)) {
+				newest, when, stop = p, t, incomplete
 			}
 		}
 		if newest == nil {
@@ -234,8 +235,8 @@ func join(found *pb.AuditResponse, parts []*part, from cursor, most int) {
 		if stop {
 			break
 		}
-		found.Lines = append(found.Lines, newest.GetLines()[newest.used])
-		newest.used++
+		found.Lines = append(found.Lines, newest.GetLines()[newest.merged])
+		newest.merged++
 		next.Until = when
 	}
 
@@ -243,13 +244,13 @@ func join(found *pb.AuditResponse, parts []*part, from cursor, most int) {
 	more := false
 	for _, p := range parts {
 		switch {
-		case p.used == len(p.GetLines()) && p.GetNext() == "":
-			next.Nodes[p.node] = atEnd
+		case p.merged == len(p.GetLines()) && p.GetNext() == "":
+			next.Nodes[p.node] = cursorEnd
 			continue
-		case p.used == len(p.GetLines()):
+		case p.merged == len(p.GetLines()):
 			next.Nodes[p.node] = p.GetNext()
-		case p.used > 0:
-			next.Nodes[p.node] = p.GetLines()[p.used-1].GetPlace()
+		case p.merged > 0:
+			next.Nodes[p.node] = p.GetLines()[p.merged-1].GetPlace()
 		case from.Nodes[p.node] != "":
 			next.Nodes[p.node] = from.Nodes[p.node]
 		}

@@ -33,7 +33,7 @@ func TestJoin(t *testing.T) {
 			for from < len(lines) && until > 0 && lines[from] > until {
 				from++
 			}
-			for i := from; i < len(lines) && before != atEnd; i++ {
+			for i := from; i < len(lines) && before != cursorEnd; i++ {
 				m.Back = time(lines[i])
 				if len(m.GetLines()) == most || i > from && r.IntN(5) == 0 {
 					m.Next = fmt.Sprint(i)
@@ -49,16 +49,16 @@ func TestJoin(t *testing.T) {
 			if err != nil || pages > 1000 {
 				t.Fatal(seed, err)
 			}
-			var parts []*part
+			var parts []*nodeResults
 			for node := range nodes {
 				until := 0
 				if from.Nodes[node] == "" && !from.Until.IsZero() {
 					until = int(from.Until.Unix())
 				}
-				parts = append(parts, &part{node: node, AuditResponse: search(node, from.Nodes[node], until, 7)})
+				parts = append(parts, &nodeResults{node: node, AuditResponse: search(node, from.Nodes[node], until, 7)})
 			}
 			found := &revokdv1.AuditResponse{}
-			join(found, parts, from, 7)
+			mergeResults(found, parts, from, 7)
 			for _, l := range found.GetLines() {
 				if at := int(l.GetTime().GetSeconds()); at > last {
 					t.Fatalf("seed %d: %d after %d", seed, at, last)

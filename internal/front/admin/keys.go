@@ -21,30 +21,30 @@ func (f *Front) gossipKeys(
 	ctx context.Context, r *server.Request, m *pb.GossipKeysRequest,
 ) (*pb.GossipKeysResponse, error) {
 	change := cluster.KeyChange{Use: m.GetUse(), Remove: m.GetRemove()}
-	c := service.ClusterChange{Action: changeIn(m), Name: change.Use + change.Remove}
-	key, malformed := base64.StdEncoding.DecodeString(m.GetInstall())
-	if m.GetInstall() != "" && malformed == nil {
+	c := service.ClusterChange{Action: changeName(m), Name: change.Use + change.Remove}
+	key, decodeErr := base64.StdEncoding.DecodeString(m.GetInstall())
+	if m.GetInstall() != "" && decodeErr == nil {
 		change.Install, c.Name = key, cluster.KeyID(key)
 	}
 
-	var done []cluster.NodeKeys
-	err := f.change(ctx, r, c, func(ctx context.Context) error {
+	var results []cluster.NodeKeys
+	err := f.runAudited(ctx, r, c, func(ctx context.Context) error {
 		council, err := f.council()
 		switch {
 		case err != nil:
-		case malformed != nil:
+		case decodeErr != nil:
 			err = refusal.Bad("install", "malformed", "string", "16, 24 or 32 random bytes in base64")
 		case m.GetLocal():
 			err = council.Members.ChangeKeys(change)
-			done = append(done, council.Keys())
+			results = append(results, council.Keys())
 		default:
-			done, err = council.ChangeKeys(ctx, change)
+			results, err = council.ChangeKeys(ctx, change)
 		}
 		return err
 	})
 
 	answer := new(pb.GossipKeysResponse)
-	for _, k := range done {
+	for _, k := range results {
 		keys := &pb.GossipKeysResponse_NodeKeys{Node: k.Node, Ids: k.IDs}
 		if k.Err != nil {
 			keys.Error = k.Err.Error()
@@ -57,15 +57,15 @@ func (f *Front) gossipKeys(
 // fingerprintKeys lists or changes the fingerprint keys. A call never contains a key: this node generates it, and the
 // others receive it through replication.
 func (f *Front) fingerprintKeys(
-	ctx context.Context, r *server.Request, asked *pb.FingerprintKeysRequest,
+	ctx context.Context, r *server.Request, req *pb.FingerprintKeysRequest,
 ) (*pb.FingerprintKeysResponse, error) {
-	c := service.ClusterChange{Action: changeIn(asked), Name: asked.GetUse() + asked.GetDrop()}
-	err := f.change(ctx, r, c, func(ctx context.Context) error {
-		limit, err := timeout(asked.GetTimeout())
+	c := service.ClusterChange{Action: changeName(req), Name: req.GetUse() + req.GetDrop()}
+	err := f.runAudited(ctx, r, c, func(ctx context.Context) error {
+		limit, err := changeTimeout(req.GetTimeout())
 		if err != nil || c.Action == "" {
 			return err
 		}
-		change, err := keyChange(asked)
+		change, err := keyChange(req)
 		if err != nil {
 			return err
 		}

@@ -20,33 +20,33 @@ import (
 
 // The load history covers one hour.
 const (
-	sampleEvery = 10 * time.Second
-	sampleCount = 360
+	sampleInterval = 10 * time.Second
+	maxSamples     = 360
 )
 
-// loads is the node's load history of the last hour, for operators without Prometheus. It samples the existing metrics,
-// so it adds no work to requests.
-type loads struct {
+// loadHistory is the node's load history of the last hour, for operators without Prometheus. It samples the existing
+// metrics, so it adds no work to requests.
+type loadHistory struct {
 	mu      sync.Mutex       // guards the fields below
 	last    totals           // the metrics at the end of the last sample; zero before the first call of Sample
-	samples []*pb.LoadSample // oldest first, at most sampleCount
+	samples []*pb.LoadSample // oldest first, at most maxSamples
 }
 
 // totals is a snapshot of the node's metrics. The counters are cumulative since the process started.
 type totals struct {
 	at                                    time.Time
 	checks, refused, unknown, revocations uint64
-	checkTimes, writeTimes                times
+	checkTimes, writeTimes                histogram
 	memory                                int64 // resident bytes
 }
 
-// times is a latency histogram: the number of calls per bucket, keyed by the bucket's upper bound in seconds.
-type times map[float64]uint64
+// histogram is a latency histogram: the number of calls per bucket, keyed by the bucket's upper bound in seconds.
+type histogram map[float64]uint64
 
 // Sample adds the period since its previous call to the load history. The first call only starts a period.
 func (f *Front) Sample(now time.Time) {
-	l, next, records := &f.loads, totalsOf(f.cfg.Recent, f.cfg.Server.Routes()), f.node.Status()
-	next.at, next.revocations = now, records.Writes.Revoked+records.Writes.Covered+records.Writes.Unblocked
+	l, next, status := &f.history, totalsOf(f.cfg.Recent, f.cfg.Server.Routes()), f.node.Status()
+	next.at, next.revocations = now, status.Writes.Revoked+status.Writes.Covered+status.Writes.Unblocked
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -59,12 +59,12 @@ func (f *Front) Sample(now time.Time) {
 	sample := &pb.LoadSample{
 		Until: timestamppb.New(now), Period: durationpb.New(now.Sub(last.at)),
 		Checks: next.checks - last.checks, Refused: next.refused - last.refused, Unknown: next.unknown - last.unknown,
-		Revocations: next.revocations - last.revocations, Records: int64(records.Table.Items), MemoryBytes: next.memory,
+		Revocations: next.revocations - last.revocations, Records: int64(status.Table.Items), MemoryBytes: next.memory,
 	}
-	sample.CheckP50, sample.CheckP99 = next.checkTimes.since(last.checkTimes)
-	sample.RevocationP50, sample.RevocationP99 = next.writeTimes.since(last.writeTimes)
+	sample.CheckP50, sample.CheckP99 = next.checkTimes.percentilesSince(last.checkTimes)
+	sample.RevocationP50, sample.RevocationP99 = next.writeTimes.percentilesSince(last.writeTimes)
 
-	if len(l.samples) == sampleCount {
+	if len(l.samples) == maxSamples {
 		l.samples = slices.Delete(l.samples, 0, 1)
 	}
 	l.samples = append(l.samples, sample)
@@ -72,7 +72,7 @@ func (f *Front) Sample(now time.Time) {
 
 // Samples returns the load of the last hour.
 func (f *Front) Samples() []*pb.LoadSample {
-	l := &f.loads
+	l := &f.history
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.samples)
@@ -80,7 +80,7 @@ func (f *Front) Samples() []*pb.LoadSample {
 
 // totalsOf sums the metrics of all protocols.
 func totalsOf(recent meter.Collector, routes []server.Route) totals {
-	t := totals{checkTimes: times{}, writeTimes: times{}}
+	t := totals{checkTimes: histogram{}, writeTimes: histogram{}}
 	for _, f := range meter.Gather(recent) {
 		for _, metric := range f.GetMetric() {
 			labels := map[string]string{}
@@ -88,18 +88,18 @@ func totalsOf(recent meter.Collector, routes []server.Route) totals {
 				labels[l.GetName()] = l.GetValue()
 			}
 
-			var into times
+			var into histogram
 			n := uint64(metric.GetCounter().GetValue())
 			switch f.GetName() {
 			case "revokd_checks_total":
-				t.answered(labels["verdict"], n)
+				t.addChecks(labels["verdict"], n)
 			case "revokd_gateway_answer_seconds":
 				into = t.checkTimes
 			case "revokd_api_request_seconds":
 				switch method := labels["method"]; {
 				case method == rpc.RevocationServiceCheckProcedure, method == rpc.RevocationServiceCheckBatchProcedure:
 					into = t.checkTimes
-				case method == rpc.RevocationServiceUnblockProcedure, revokes(routes, method, labels["code"]):
+				case method == rpc.RevocationServiceUnblockProcedure, isRevocation(routes, method, labels["code"]):
 					into = t.writeTimes
 				}
 			case "process_resident_memory_bytes":
@@ -120,17 +120,17 @@ func totalsOf(recent meter.Collector, routes []server.Route) totals {
 	return t
 }
 
-// revokes reports whether a call of path that ended with code counts for the revocation latency. Anybody can call the
-// routes of OAuth and identity providers (Detached). Their invalid requests are left out, because many quick refusals
-// would hide slow logouts.
-func revokes(routes []server.Route, path, code string) bool {
+// isRevocation reports whether a call of path that ended with code counts for the revocation latency. Anybody can call
+// the routes of OAuth and identity providers (Detached). Their invalid requests are left out, because many quick
+// refusals would hide slow logouts.
+func isRevocation(routes []server.Route, path, code string) bool {
 	return slices.ContainsFunc(routes, func(r server.Route) bool {
 		return r.Path == path && (r.Revokes || r.Detached && code != "invalid_argument" && code != "unauthenticated")
 	})
 }
 
-// answered counts n checks with this verdict.
-func (t *totals) answered(verdict string, n uint64) {
+// addChecks counts n checks with this verdict.
+func (t *totals) addChecks(verdict string, n uint64) {
 	switch verdict {
 	case "revoked":
 		t.refused += n
@@ -140,8 +140,9 @@ func (t *totals) answered(verdict string, n uint64) {
 	t.checks += n
 }
 
-// since returns the p50 and p99 latency of the calls counted in t but not in the older histogram before; nil if none.
-func (t times) since(before times) (p50, p99 *durationpb.Duration) {
+// percentilesSince returns the p50 and p99 latency of the calls counted in t but not in the older histogram before; nil
+// if none.
+func (t histogram) percentilesSince(before histogram) (p50, p99 *durationpb.Duration) {
 	calls := uint64(0)
 	for bound, n := range t {
 		calls += n - before[bound]
@@ -168,7 +169,7 @@ func (t times) since(before times) (p50, p99 *durationpb.Duration) {
 func (f *Front) load(ctx context.Context, _ *server.Request, m *pb.LoadRequest) (*pb.LoadResponse, error) {
 	self := f.node.Status().Name
 	if name := m.GetNode(); name != "" && name != self {
-		api, err := f.api(name)
+		api, err := f.memberClient(name)
 		if err != nil {
 			return nil, err
 		}
@@ -177,7 +178,7 @@ func (f *Front) load(ctx context.Context, _ *server.Request, m *pb.LoadRequest) 
 		defer cancel()
 		res, err := api.Load(ctx, connect.NewRequest(&pb.LoadRequest{}))
 		if err != nil {
-			return nil, refusal.Because(refusal.ErrSilent, name+": "+silence(err))
+			return nil, refusal.Because(refusal.ErrSilent, name+": "+failureReason(err))
 		}
 		return res.Msg, nil
 	}

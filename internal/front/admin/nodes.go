@@ -32,8 +32,9 @@ type reply[T any] struct {
 // memberCall makes one call to the named member.
 type memberCall[T any] func(ctx context.Context, name string, api rpc.ClusterServiceClient) (T, error)
 
-// askAll calls all other members concurrently, except those that have left. Dead members get an error without a call.
-func askAll[T any](ctx context.Context, f *Front, call memberCall[T]) []reply[T] {
+// callOtherMembers calls all other members concurrently, except those that have left. Dead members get an error without
+// a call.
+func callOtherMembers[T any](ctx context.Context, f *Front, call memberCall[T]) []reply[T] {
 	g := f.node.Gossip()
 	if g == nil || f.cfg.Peer == nil {
 		return nil
@@ -52,7 +53,7 @@ func askAll[T any](ctx context.Context, f *Front, call memberCall[T]) []reply[T]
 	var asking sync.WaitGroup
 	for i := range list {
 		one := &list[i]
-		api, err := f.api(one.node)
+		api, err := f.memberClient(one.node)
 		one.err = err
 		if err == nil {
 			asking.Go(func() { one.answer, one.err = call(ctx, one.node, api) })
@@ -62,8 +63,8 @@ func askAll[T any](ctx context.Context, f *Front, call memberCall[T]) []reply[T]
 	return list
 }
 
-// api returns an API client for another member, or an error if that member is dead or has left.
-func (f *Front) api(name string) (rpc.ClusterServiceClient, error) {
+// memberClient returns an API client for another member, or an error if that member is dead or has left.
+func (f *Front) memberClient(name string) (rpc.ClusterServiceClient, error) {
 	g, err := f.gossip()
 	if err != nil {
 		return nil, err
@@ -81,8 +82,8 @@ func (f *Front) api(name string) (rpc.ClusterServiceClient, error) {
 	return nil, refusal.Bad("node", "missing", "string", "the name of a member")
 }
 
-// silence explains to an operator why a call to another node has failed.
-func silence(err error) string {
+// failureReason explains to an operator why a call to another node has failed.
+func failureReason(err error) string {
 	if r := refusal.Of(err); r.Cause == refusal.ErrSilent && r.Limit != "" {
 		return r.Limit
 	}
@@ -99,19 +100,19 @@ func silence(err error) string {
 }
 
 // nodes returns the status of this node and of all others.
-func (f *Front) nodes(ctx context.Context, _ *server.Request, asked *pb.NodesRequest) (*pb.NodesResponse, error) {
+func (f *Front) nodes(ctx context.Context, _ *server.Request, req *pb.NodesRequest) (*pb.NodesResponse, error) {
 	own := f.ownStatus()
 	m := &pb.NodesResponse{Nodes: []*pb.NodeStatus{{Name: own.GetNode(), Status: own}}}
-	if asked.GetFollowers() {
+	if req.GetFollowers() {
 		m.Nodes[0].Followers = f.followers()
 	}
-	if asked.GetLocal() {
+	if req.GetLocal() {
 		return m, nil
 	}
 
-	for _, other := range askAll(ctx, f, statusOf(asked.GetFollowers())) {
+	for _, other := range callOtherMembers(ctx, f, statusCall(req.GetFollowers())) {
 		if other.err != nil {
-			other.answer = &pb.NodeStatus{Error: silence(other.err)}
+			other.answer = &pb.NodeStatus{Error: failureReason(other.err)}
 		}
 		other.answer.Name = other.node
 		m.Nodes = append(m.Nodes, other.answer)
@@ -125,7 +126,7 @@ func (f *Front) followers() *pb.Followers {
 	for _, one := range f.node.Followers() {
 		all.List = append(all.List, &pb.Follower{
 			Name: printable(one.Name), Version: printable(one.Version), Address: one.Address, Credential: one.Credential,
-			Connected: durationpb.New(one.Connected), ViewAge: ageAnswer(one.ViewAge),
+			Connected: durationpb.New(one.Connected), ViewAge: ageProto(one.ViewAge),
 		})
 	}
 	return all
@@ -142,8 +143,8 @@ func printable(text string) string {
 	}, text)
 }
 
-// statusOf returns the call that fetches a member's status, optionally with its client replicas.
-func statusOf(followers bool) memberCall[*pb.NodeStatus] {
+// statusCall returns the call that fetches a member's status, optionally with its client replicas.
+func statusCall(followers bool) memberCall[*pb.NodeStatus] {
 	return func(ctx context.Context, _ string, api rpc.ClusterServiceClient) (*pb.NodeStatus, error) {
 		res, err := api.Nodes(ctx, connect.NewRequest(&pb.NodesRequest{Local: true, Followers: followers}))
 		if err != nil || len(res.Msg.GetNodes()) != 1 {

@@ -21,7 +21,7 @@ func (f *Front) status(context.Context, *server.Request, *pb.StatusRequest) (*pb
 func (f *Front) ownStatus() *pb.StatusResponse {
 	st := f.node.Status()
 	m := &pb.StatusResponse{
-		Node: st.Name, Version: st.Version, Epoch: epochAnswer(st.Epoch), Ready: true,
+		Node: st.Name, Version: st.Version, Epoch: formatEpoch(st.Epoch), Ready: true,
 		Durability: connectapi.Durability(st.Durability), Uptime: durationpb.New(st.Uptime), KeyId: st.KeyID.String(),
 		Now: timestamppb.New(st.Wall), Guarded: timestamppb.New(st.Guarded), Clock: st.Clock,
 		Records: int64(st.Table.Items), RecordsLimit: int64(st.Table.Limit),
@@ -30,7 +30,7 @@ func (f *Front) ownStatus() *pb.StatusResponse {
 		BlocksEndingSoon: int64(st.Census.BlocksEnding), Dev: f.cfg.Dev, Issuers: f.cfg.Checker.Issuers(),
 		SigningKeys: f.cfg.Verifier.KeyKinds(), Replication: &pb.ReplicationStatus{
 			Voters: st.Voters, VotersNumber: st.VotersNumber, Votes: st.Votes,
-			QuorumAge: ageAnswer(st.QuorumAge), AllAge: ageAnswer(st.AllAge),
+			QuorumAge: ageProto(st.QuorumAge), AllAge: ageProto(st.AllAge),
 			Behind: int64(st.Replication.Behind), Repaired: st.Replication.Repaired, Refused: st.Replication.Refused,
 			Gossiped: new(st.Replication.Gossiped),
 		},

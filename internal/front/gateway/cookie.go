@@ -18,7 +18,7 @@ type cookie struct {
 // get the suffix of the first chunk. ok is false if the chunks are ambiguous, as when two have the same number.
 func readCookies(list []cookie, header, name string) (_ []cookie, ok bool) {
 	var chunks []cookie
-	readOn := false
+	appendedRest := false
 	for header != "" {
 		pair, rest, _ := strings.Cut(header, ";")
 		c, found := readCookie(pair, name)
@@ -32,8 +32,8 @@ func readCookies(list []cookie, header, name string) (_ []cookie, ok bool) {
 		default:
 			// After an unbalanced quote, Python's cookie parser reads past the semicolon, so append the rest of the
 			// header. Once is enough: that value includes all later ones.
-			if !readOn && (strings.Count(pair, `"`)-strings.Count(pair, `\"`))%2 == 1 {
-				c.value, readOn = c.value+";"+rest, true
+			if !appendedRest && (strings.Count(pair, `"`)-strings.Count(pair, `\"`))%2 == 1 {
+				c.value, appendedRest = c.value+";"+rest, true
 			}
 			list = append(list, c)
 		}
@@ -79,7 +79,7 @@ func readCookie(pair, name string) (c cookie, ok bool) {
 	pair = unescape(pair)
 	last := strings.LastIndexByte(pair, '=')
 	for at := 0; at+len(name) <= last; at++ {
-		if !standsFor(pair[at:at+len(name)], name) || at > 0 && inCookieName(rune(pair[at-1])) {
+		if !matchesCookieName(pair[at:at+len(name)], name) || at > 0 && isCookieNameChar(rune(pair[at-1])) {
 			continue
 		}
 
@@ -87,7 +87,7 @@ func readCookie(pair, name string) (c cookie, ok bool) {
 		if number, ok := chunkNumber(strings.TrimSpace(between)); ok {
 			return cookie{strings.TrimSpace(between), number, value}, true
 		}
-		if !strings.ContainsFunc(between, inCookieName) {
+		if !strings.ContainsFunc(between, isCookieNameChar) {
 			return cookie{value: value}, true
 		}
 	}
@@ -103,9 +103,9 @@ func chunkNumber(suffix string) (int, bool) {
 	return int(n), err == nil
 }
 
-// standsFor reports whether an application may read text as name, which has the same length. Case is ignored, and PHP
-// turns dots, spaces and brackets in a name into underscores.
-func standsFor(text, name string) bool {
+// matchesCookieName reports whether an application may read text as name, which has the same length. Case is ignored,
+// and PHP turns dots, spaces and brackets in a name into underscores.
+func matchesCookieName(text, name string) bool {
 	for i := range len(name) {
 		have, want := text[i], name[i]
 		// Setting the bit 0x20 turns an ASCII letter into lower case.
@@ -117,4 +117,4 @@ func standsFor(text, name string) bool {
 	return true
 }
 
-func inCookieName(r rune) bool { return r < utf8.RuneSelf && isName(string(r)) }
+func isCookieNameChar(r rune) bool { return r < utf8.RuneSelf && isName(string(r)) }

@@ -5,39 +5,40 @@ import (
 	"strings"
 )
 
-// algs are the base64 encodings of `"alg"` at its three possible alignments. Every JWT header contains one of them.
-var algs = [...]string{"JhbGci", "ImFsZy", "iYWxnI"}
+// encodedAlgs are the base64 encodings of `"alg"` at its three possible alignments. Every JWT header contains one of
+// them.
+var encodedAlgs = [...]string{"JhbGci", "ImFsZy", "iYWxnI"}
 
-// dropped matches the substrings that applications and libraries are known to strip from a credential.
-var dropped = regexp.MustCompile(`(?i:bearer|token|jwt)|\\[nrt]|[^A-Za-z0-9]+`)
+// fillerPattern matches the substrings that applications and libraries are known to strip from a credential.
+var fillerPattern = regexp.MustCompile(`(?i:bearer|token|jwt)|\\[nrt]|[^A-Za-z0-9]+`)
 
 // endOfString matches the end of a JSON string that is followed by more JSON.
 var endOfString = regexp.MustCompile(`"[,:]`)
 
-// apart is inserted between pieces of text so that [damaged] does not combine characters from both into one token. It
-// looks like the end of a JSON string (endOfString), where damaged splits its input.
-const apart = `",`
+// pieceSeparator is inserted between pieces of text so that [hasDamagedToken] does not combine characters from both
+// into one token. It looks like the end of a JSON string (endOfString), where that function splits its input.
+const pieceSeparator = `",`
 
-// damaged reports whether text, which contains no intact token, could become a JWT if characters were removed from it.
-// An attacker could otherwise pad a revoked token so that only the application recognizes it.
+// hasDamagedToken reports whether text, which contains no intact token, could become a JWT if characters were removed
+// from it. An attacker could otherwise pad a revoked token so that only the application recognizes it.
 //
 // Applications strip spaces, quotes, or every "Bearer ", and no list of such fillers is complete. But stripping keeps
 // the order of the remaining characters. So text is damaged if the characters that every JWT has occur in it as a
 // subsequence. An opaque token has too few dots for that, or its segments are too short.
-func damaged(text string) bool {
-	for _, alg := range algs {
-		if _, ok := behind(text, alg); !ok {
+func hasDamagedToken(text string) bool {
+	for _, alg := range encodedAlgs {
+		if _, ok := afterSubsequence(text, alg); !ok {
 			continue
 		}
 
 		// A token in the JSON serialization (RFC 7515, section 7.2) has no dots, so the header alone must suffice.
-		if strings.Contains(dropped.ReplaceAllString(text, ""), alg) {
+		if strings.Contains(fillerPattern.ReplaceAllString(text, ""), alg) {
 			return true
 		}
 
 		// Search each JSON string separately. A long JSON document would contain the subsequence by chance.
 		for _, part := range endOfString.Split(text, -1) {
-			if rest, ok := behind(part, alg+".e"); ok && hasPayloadAndSignature(rest) {
+			if rest, ok := afterSubsequence(part, alg+".e"); ok && hasPayloadAndSignature(rest) {
 				return true
 			}
 		}
@@ -60,8 +61,8 @@ func hasPayloadAndSignature(text string) bool {
 	return false
 }
 
-// behind matches characters as a subsequence of text, and returns the rest of text after the last one.
-func behind(text, characters string) (rest string, ok bool) {
+// afterSubsequence matches characters as a subsequence of text, and returns the rest of text after the last one.
+func afterSubsequence(text, characters string) (rest string, ok bool) {
 	for i := range len(characters) {
 		at := strings.IndexByte(text, characters[i])
 		if at < 0 {

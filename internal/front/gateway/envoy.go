@@ -31,7 +31,7 @@ func (g *Gateway) envoyHandler() http.HandlerFunc {
 		connect.WithReadMaxBytes(maxEnvoyRequest), connect.WithCompression("gzip", nil, nil),
 		connectapi.ForeignCodecs())
 	return func(w http.ResponseWriter, r *http.Request) {
-		defer g.time(time.Now())
+		defer g.sampleLatency(time.Now())
 		h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), untrustedKey{}, g.untrusted(r))))
 	}
 }
@@ -42,7 +42,7 @@ const causeMode = "mode"
 // checkEnvoy answers a request of Envoy. The context extension "revokd" in Envoy's configuration selects the mode.
 func (g *Gateway) checkEnvoy(ctx context.Context, m *envoy.CheckRequest) (*envoy.CheckResponse, error) {
 	name := cmp.Or(m.GetAttributes().GetContextExtensions()["revokd"], "check")
-	at := slices.IndexFunc(paths[:], func(p string) bool { return path.Base(p) == name })
+	at := slices.IndexFunc(modePaths[:], func(p string) bool { return path.Base(p) == name })
 	if at < 0 { // deny explicitly: with failure_mode_allow, Envoy would let the request pass on a gRPC error
 		d := decision{answer: service.Unknown, cause: causeMode}
 		g.count(d)
@@ -50,12 +50,12 @@ func (g *Gateway) checkEnvoy(ctx context.Context, m *envoy.CheckRequest) (*envoy
 	}
 
 	// Collect the headers that the gateway reads. Depending on its configuration, Envoy sends them as a map or a list.
-	var values [len(headerOf)][]string
+	var values [len(headerNames)][]string
 	add := func(name, value string) {
 		if name == ":path" {
-			name = headerOf[partForwardedURI]
+			name = headerNames[headerForwardedURI]
 		}
-		if p := partOf(name); p >= 0 {
+		if p := headerIDOf(name); p >= 0 {
 			values[p] = append(values[p], value)
 		}
 	}
@@ -67,28 +67,29 @@ func (g *Gateway) checkEnvoy(ctx context.Context, m *envoy.CheckRequest) (*envoy
 		add(h.GetKey(), h.GetValue()+string(h.GetRawValue())) // one of them is empty
 	}
 
-	q := question{mode: mode(at), untrusted: ctx.Value(untrustedKey{}) != false}
+	q := authRequest{mode: mode(at), untrusted: ctx.Value(untrustedKey{}) != false}
 	for p := range values {
-		q.add(part(p), values[p]...)
+		q.add(headerID(p), values[p]...)
 	}
-	return g.envoyAnswer(g.judge(ctx, &q)), nil
+	return g.envoyAnswer(g.decide(ctx, &q)), nil
 }
 
-// replace is Envoy's header action OVERWRITE_IF_EXISTS_OR_ADD, which overwrites a header that the client has sent.
-const replace = 2
+// overwriteOrAdd is Envoy's header action OVERWRITE_IF_EXISTS_OR_ADD, which overwrites a header that the client has
+// sent.
+const overwriteOrAdd = 2
 
 func envoyHeader(name, value string) *envoy.HeaderOption {
-	return &envoy.HeaderOption{Header: &envoy.Header{Key: name, Value: value}, AppendAction: replace}
+	return &envoy.HeaderOption{Header: &envoy.Header{Key: name, Value: value}, AppendAction: overwriteOrAdd}
 }
 
 // envoyAnswer converts a decision to Envoy's response. A denial needs an explicit HTTP status, because Envoy's default
 // is 403, after which clients neither log in again nor retry.
 func (g *Gateway) envoyAnswer(d decision) *envoy.CheckResponse {
 	m := &envoy.CheckResponse{Status: &envoy.Status{}}
-	switch status, user := forms[d.answer].status, g.settings.UserHeader; {
+	switch status, user := responses[d.answer].status, g.settings.UserHeader; {
 	case status != http.StatusOK:
 		denied := &envoy.DeniedResponse{Status: &envoy.HttpStatus{Code: int32(status)}}
-		refusalHeaders(d, func(name string, value []string) {
+		setRefusalHeaders(d, func(name string, value []string) {
 			denied.Headers = append(denied.Headers, envoyHeader(strings.ToLower(name), value[0]))
 		})
 		m.Status.Code = int32(connect.CodeUnavailable)

@@ -21,61 +21,61 @@ const (
 )
 
 const (
-	shortestToken = 60 // characters of a signed JWT; the signature alone has 43
-	maxWraps      = 2  // layers of base64; Rails and gorilla/securecookie use two
-	maxEscapes    = 3  // layers of escapes: JSON in a quoted cookie that is URL-encoded
+	minTokenLength  = 60 // characters of a signed JWT; the signature alone has 43
+	maxBase64Layers = 2  // layers of base64; Rails and gorilla/securecookie use two
+	maxEscapeLayers = 3  // layers of escapes: JSON in a quoted cookie that is URL-encoded
 )
 
-// search finds the JWTs in the header values of one request. Applications differ in where they look: some take
+// tokenSearch finds the JWTs in the header values of one request. Applications differ in where they look: some take
 // everything after a space, others everything from the eighth character on. So the search looks everywhere for the part
 // that only the issuer can change: a JOSE header, which is a base64 JSON object with "alg".
-type search struct {
-	tokens   []found
-	refused  bool // a value has an obfuscated token (see [damaged]), or exceeds a limit
-	inflated int  // bytes decompressed so far
+type tokenSearch struct {
+	tokens        []foundToken
+	refused       bool // a value has an obfuscated token (see [hasDamagedToken]), or exceeds a limit
+	inflatedBytes int  // bytes decompressed so far
 }
 
-// found is a JWT that a search has found.
-type found struct {
-	raw     string
-	wrapped bool // the token was inside base64
+// foundToken is a JWT that a search has found.
+type foundToken struct {
+	raw      string
+	inBase64 bool // the token was inside base64
 }
 
-// in searches text for tokens. wraps is the number of base64 layers that were decoded to get text.
-func (s *search) in(text string, wraps int) {
-	for range maxEscapes {
+// scan searches text for tokens. wraps is the number of base64 layers that were decoded to get text.
+func (s *tokenSearch) scan(text string, wraps int) {
+	for range maxEscapeLayers {
 		text = unescape(text)
 	}
-	rest := s.take(text, wraps > 0)
-	if s.refused || len(rest) < shortestToken {
+	rest := s.extractTokens(text, wraps > 0)
+	if s.refused || len(rest) < minTokenLength {
 		return
 	}
 
 	// The remaining text may hide more tokens, obfuscated or encoded in base64.
-	s.refused = damaged(rest)
-	if wraps == maxWraps {
+	s.refused = hasDamagedToken(rest)
+	if wraps == maxBase64Layers {
 		return
 	}
 	for run := range strings.FieldsFuncSeq(rest, notBase64) {
-		s.unwrap(run, wraps+1)
+		s.scanBase64(run, wraps+1)
 	}
 
 	// Lenient base64 decoders skip invalid characters. No framework writes such characters, so a token that only
 	// appears after skipping them counts as damaged.
 	if joined := strings.Map(onlyBase64, rest); len(joined) < len(rest) {
-		lenient := search{inflated: s.inflated}
-		lenient.unwrap(joined, wraps+1)
+		lenient := tokenSearch{inflatedBytes: s.inflatedBytes}
+		lenient.scanBase64(joined, wraps+1)
 		for _, t := range lenient.tokens {
-			known := slices.ContainsFunc(s.tokens, func(k found) bool { return strings.HasPrefix(t.raw, k.raw) })
+			known := slices.ContainsFunc(s.tokens, func(k foundToken) bool { return strings.HasPrefix(t.raw, k.raw) })
 			s.refused = s.refused || !known
 		}
-		s.refused, s.inflated = s.refused || lenient.refused, lenient.inflated
+		s.refused, s.inflatedBytes = s.refused || lenient.refused, lenient.inflatedBytes
 	}
 }
 
-// take records the tokens that appear literally in text, and returns text without their headers and payloads. An
-// encrypted token (JWE) cannot be checked, and is only removed.
-func (s *search) take(text string, wrapped bool) (rest string) {
+// extractTokens records the tokens that appear literally in text, and returns text without their headers and payloads.
+// An encrypted token (JWE) cannot be checked, and is only removed.
+func (s *tokenSearch) extractTokens(text string, inBase64 bool) (rest string) {
 	// rest is built piece by piece, and so far covers the text before the offset taken.
 	lookalikes, taken := 0, 0
 	for at := 0; at+3 <= len(text) && !s.refused; at++ {
@@ -94,7 +94,7 @@ func (s *search) take(text string, wrapped bool) (rest string) {
 		end := at + len(run)
 		switch {
 		case signed: // take three segments; a fourth would be the signature of a signed cookie
-			s.tokens = append(s.tokens, found{strings.Join(parts[:min(3, len(parts))], "."), wrapped})
+			s.tokens = append(s.tokens, foundToken{strings.Join(parts[:min(3, len(parts))], "."), inBase64})
 			end = at + len(strings.Join(parts[:min(2, len(parts))], "."))
 		case encrypted && len(parts) == 5:
 			lookalikes++
@@ -104,10 +104,11 @@ func (s *search) take(text string, wrapped bool) (rest string) {
 		}
 
 		if end > taken {
-			rest, taken = rest+text[taken:max(at, taken)]+apart, end
-			if signed && len(parts) > 2 { // set the signature apart, or its random text could help to match [damaged]
+			rest, taken = rest+text[taken:max(at, taken)]+pieceSeparator, end
+			if signed && len(parts) > 2 {
+				// Separate the signature from the rest, or its random text could help to match [hasDamagedToken].
 				taken += len(".") + len(parts[2])
-				rest += text[end:taken] + apart
+				rest += text[end:taken] + pieceSeparator
 			}
 		}
 
@@ -119,17 +120,17 @@ func (s *search) take(text string, wrapped bool) (rest string) {
 	return rest + text[taken:]
 }
 
-// unwrap decodes a run of base64 characters and searches the result. It tries all four alignments, because a prefix
+// scanBase64 decodes a run of base64 characters and searches the result. It tries all four alignments, because a prefix
 // such as "base64-" hides where the encoding starts.
-func (s *search) unwrap(run string, wraps int) {
-	for skip := 0; skip < 4 && len(run)-skip >= shortestToken && !s.refused; skip++ {
-		b := decode(run[skip:])
+func (s *tokenSearch) scanBase64(run string, wraps int) {
+	for skip := 0; skip < 4 && len(run)-skip >= minTokenLength && !s.refused; skip++ {
+		b := decodeBase64(run[skip:])
 		if b[0] == 0x78 { // the first byte of zlib, with which Flask and Django compress their cookies
 			b = append(b, s.inflate(b)...)
 		}
 
 		// Search only runs of valid UTF-8. Random bytes would occasionally look like an obfuscated token.
-		for len(b) >= shortestToken && !s.refused {
+		for len(b) >= minTokenLength && !s.refused {
 			end := 0
 			for end < len(b) {
 				r, size := utf8.DecodeRune(b[end:])
@@ -138,8 +139,8 @@ func (s *search) unwrap(run string, wraps int) {
 				}
 				end += size
 			}
-			if end >= shortestToken {
-				s.in(string(b[:end]), wraps)
+			if end >= minTokenLength {
+				s.scan(string(b[:end]), wraps)
 			}
 			b = b[min(end+1, len(b)):]
 		}
@@ -147,22 +148,22 @@ func (s *search) unwrap(run string, wraps int) {
 }
 
 // inflate decompresses zlib data. It returns nil if b has no zlib header.
-func (s *search) inflate(b []byte) []byte {
+func (s *tokenSearch) inflate(b []byte) []byte {
 	r, err := zlib.NewReader(bytes.NewReader(b))
 	if err != nil {
 		return nil
 	}
 
-	text, _ := io.ReadAll(io.LimitReader(r, int64(maxInflated-s.inflated+1))) // partial output is searched too
-	s.inflated += len(text)
-	if s.inflated > maxInflated {
+	text, _ := io.ReadAll(io.LimitReader(r, int64(maxInflated-s.inflatedBytes+1))) // partial output is searched too
+	s.inflatedBytes += len(text)
+	if s.inflatedBytes > maxInflated {
 		s.refused = true
 	}
 	return text
 }
 
 // notBase64 reports whether a character is in neither alphabet of base64.
-func notBase64(r rune) bool { return r >= utf8.RuneSelf || !inName(r) && r != '+' && r != '/' }
+func notBase64(r rune) bool { return r >= utf8.RuneSelf || !isBase64URLChar(r) && r != '+' && r != '/' }
 
 // onlyBase64 is a mapping for [strings.Map] that drops all characters but those of base64.
 func onlyBase64(r rune) rune {
@@ -174,8 +175,8 @@ func onlyBase64(r rune) rune {
 
 var urlAlphabet = strings.NewReplacer("+", "-", "/", "_")
 
-// decode decodes a run of base64 in either alphabet.
-func decode(run string) []byte {
+// decodeBase64 decodes a run of base64 in either alphabet.
+func decodeBase64(run string) []byte {
 	if len(run)%4 == 1 { // a single trailing character encodes no whole byte
 		run = run[:len(run)-1]
 	}
@@ -192,7 +193,7 @@ func opensObject(second, third byte) bool {
 
 // readHeader reports whether run is the base64 header of a signed token (JWS) or of an encrypted one (JWE).
 func readHeader(run string) (signed, encrypted bool) {
-	b := decode(run)
+	b := decodeBase64(run)
 	var header struct{ Alg, Enc json.RawMessage }
 	if !bytes.Contains(b, []byte("alg")) || json.Unmarshal(b, &header) != nil || header.Alg == nil {
 		return false, false
@@ -200,9 +201,9 @@ func readHeader(run string) (signed, encrypted bool) {
 	return header.Enc == nil, header.Enc != nil
 }
 
-// escaped matches an escape sequence of URLs, of JSON, or of quoted cookies (RFC 2109). Parsers disagree about a
-// backslash before a letter, so that is not decoded, and a token that contains one is rejected as [damaged].
-var escaped = regexp.MustCompile(`%[0-9a-fA-F]{2}|\\u[0-9a-fA-F]{4}|\\[0-7]{3}|\\[^a-zA-Z]`)
+// escapePattern matches an escape sequence of URLs, of JSON, or of quoted cookies (RFC 2109). Parsers disagree about a
+// backslash before a letter, so that is not decoded, and a token that contains one is rejected as damaged.
+var escapePattern = regexp.MustCompile(`%[0-9a-fA-F]{2}|\\u[0-9a-fA-F]{4}|\\[0-7]{3}|\\[^a-zA-Z]`)
 
 // unescape decodes one layer of escape sequences.
 func unescape(text string) string {
@@ -210,7 +211,7 @@ func unescape(text string) string {
 		return text
 	}
 
-	return escaped.ReplaceAllStringFunc(text, func(e string) string {
+	return escapePattern.ReplaceAllStringFunc(text, func(e string) string {
 		var c uint64 // ParseUint cannot fail: the regexp has checked the digits
 		switch {
 		case e[0] == '%':

@@ -297,12 +297,12 @@ func FuzzFind(f *testing.F) {
 	raw := fx.mint("revoked")
 	f.Fuzz(func(t *testing.T, before, after string) {
 		text := before + raw + after
-		for _, q := range []question{
+		for _, q := range []authRequest{
 			{authorization: text, cookies: text, urls: text},
 			{cookies: "session=" + strings.ReplaceAll(text, ";", "")},
 			{urls: "jwt=" + strings.ReplaceAll(text, "&", "")},
 		} {
-			if d := fx.judge(t.Context(), &q); forms[d.answer].status == 200 {
+			if d := fx.decide(t.Context(), &q); responses[d.answer].status == 200 {
 				t.Errorf("%q and %q hide a token", before, after)
 			}
 		}

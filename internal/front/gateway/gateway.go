@@ -29,8 +29,8 @@ const (
 	modeOpen                // as modeCheck; validly signed JWTs also pass while the replica is stale or not ready
 )
 
-// paths holds the URL path of each [mode], indexed by mode.
-var paths = [...]string{CheckPath, RequirePath, RenewPath, OpenPath}
+// modePaths holds the URL path of each [mode], indexed by mode.
+var modePaths = [...]string{CheckPath, RequirePath, RenewPath, OpenPath}
 
 // Gateway answers proxies. It is also the collector of its metrics.
 type Gateway struct {
@@ -46,9 +46,9 @@ type Gateway struct {
 func New(s Settings, c *service.Checker) *Gateway {
 	s.UserHeader = http.CanonicalHeaderKey(s.UserHeader)
 	g := &Gateway{settings: s, checker: c, counters: newCounters()}
-	g.cookies, g.parameters, g.origins = split(s.Cookie), slices.Clone(usualParameters), split(s.Origins)
-	for _, name := range split(s.Query) {
-		g.parameters = append(g.parameters, string(letters(nil, name)))
+	g.cookies, g.parameters, g.origins = splitList(s.Cookie), slices.Clone(defaultParameters), splitList(s.Origins)
+	for _, name := range splitList(s.Query) {
+		g.parameters = append(g.parameters, string(appendLetters(nil, name)))
 	}
 	return g
 }
@@ -56,7 +56,7 @@ func New(s Settings, c *service.Checker) *Gateway {
 // Routes implements [server.Front].
 func (g *Gateway) Routes() []server.Route {
 	var list []server.Route
-	for m, path := range paths {
+	for m, path := range modePaths {
 		list = append(list, server.Route{
 			Path: path, Subtree: true, Open: server.Proxy, FastPathMethod: http.MethodGet, Handler: g.handler(mode(m)),
 		})
@@ -74,8 +74,8 @@ func (g *Gateway) Intercept(w http.ResponseWriter, r *http.Request) bool {
 	}
 
 	// Unlike a health probe, a proxy sends its client's URL or JWT.
-	var s search
-	s.take(strings.Join(r.Header["Authorization"], " "), false)
+	var s tokenSearch
+	s.extractTokens(strings.Join(r.Header["Authorization"], " "), false)
 	fromProxy := r.Header["X-Forwarded-Uri"] != nil || r.Header["X-Original-Uri"] != nil || s.tokens != nil
 	if fromProxy {
 		http.Error(w, "this page lets every request pass: a gateway asks "+CheckPath, http.StatusMisdirectedRequest)
@@ -86,24 +86,24 @@ func (g *Gateway) Intercept(w http.ResponseWriter, r *http.Request) bool {
 // handler returns the HTTP handler for a mode.
 func (g *Gateway) handler(m mode) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		defer g.time(time.Now())
+		defer g.sampleLatency(time.Now())
 		h := w.Header()
 		if r.ContentLength != 0 && r.ProtoMajor == 1 {
 			// Some proxies send the client's Content-Length but not the body. net/http would wait for the body before
 			// it responds.
 			_ = http.NewResponseController(w).EnableFullDuplex() // net/http supports it for HTTP/1
-			h["Connection"] = closing
+			h["Connection"] = connectionClose
 		}
 
-		q := question{mode: m, untrusted: g.untrusted(r), urls: r.URL.RawQuery}
-		for p, name := range headerOf {
-			q.add(part(p), r.Header[name]...)
+		q := authRequest{mode: m, untrusted: g.untrusted(r), urls: r.URL.RawQuery}
+		for p, name := range headerNames {
+			q.add(headerID(p), r.Header[name]...)
 		}
-		d := g.judge(r.Context(), &q)
+		d := g.decide(r.Context(), &q)
 
-		g.headers(d, func(name string, value []string) { h[name] = value })
-		h["Content-Length"] = noBody
-		if status := forms[d.answer].status; status != http.StatusOK {
+		g.setHeaders(d, func(name string, value []string) { h[name] = value })
+		h["Content-Length"] = zeroLength
+		if status := responses[d.answer].status; status != http.StatusOK {
 			w.WriteHeader(status)
 		}
 	}

@@ -382,7 +382,7 @@ func TestEnvoyAnswers(t *testing.T) {
 			got += "-" + name
 		}
 		if m.GetStatus().GetCode() != want.code || m.GetDeniedResponse().GetStatus().GetCode() != want.status || got != want.header {
-			t.Errorf("%s: %v", forms[a].word[0], m)
+			t.Errorf("%s: %v", responses[a].statusHeader[0], m)
 		}
 	}
 }

@@ -6,16 +6,16 @@ import (
 	"unicode"
 )
 
-// usualParameters are the URL parameters from which gateways and frameworks take a token, normalized by [letters].
-// Other parameters are ignored: id_token_hint, for example, holds an expired token by design.
-var usualParameters = []string{
+// defaultParameters are the URL parameters from which gateways and frameworks take a token, normalized by
+// [appendLetters]. Other parameters are ignored: id_token_hint, for example, holds an expired token by design.
+var defaultParameters = []string{
 	"accesstoken", "apitoken", "auth", "authorization", "authtoken", "bearer", "bearertoken", "idtoken", "jwt",
 	"jwttoken", "token",
 }
 
-// letters normalizes a parameter name: it appends only the letters, in lower case. Applications ignore case, and read
-// access_token[] or access.token as access_token.
-func letters(to []byte, name string) []byte {
+// appendLetters normalizes a parameter name: it appends only the letters, in lower case. Applications ignore case, and
+// read access_token[] or access.token as access_token.
+func appendLetters(to []byte, name string) []byte {
 	for _, r := range unescape(name) {
 		r = unicode.ToLower(unicode.ToUpper(r))
 		if 'a' <= r && r <= 'z' {
@@ -28,14 +28,14 @@ func letters(to []byte, name string) []byte {
 // parameterValue returns the value of a token parameter in pair, one ampersand-separated part of a URL, or "". Some
 // applications start a new parameter at a semicolon and others do not, so the value runs to the end of pair.
 func (g *Gateway) parameterValue(pair string) string {
-	var room [32]byte
+	var buf [32]byte
 	for {
 		name, value, ok := strings.Cut(pair, "=")
 		if !ok {
 			return ""
 		}
 
-		have := letters(room[:0], name[strings.LastIndexAny(name, "?;")+1:])
+		have := appendLetters(buf[:0], name[strings.LastIndexAny(name, "?;")+1:])
 		if slices.ContainsFunc(g.parameters, func(want string) bool { return string(have) == want }) {
 			return value
 		}

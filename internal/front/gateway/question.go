@@ -6,8 +6,8 @@ import (
 	"github.com/revokd/revokd/internal/server"
 )
 
-// question holds the parts of a proxied request that can affect the decision, for both HTTP and Envoy's gRPC.
-type question struct {
+// authRequest holds the parts of a proxied request that can affect the decision, for both HTTP and Envoy's gRPC.
+type authRequest struct {
 	mode      mode
 	untrusted bool // see [Gateway.untrusted]
 
@@ -20,55 +20,55 @@ type question struct {
 	after          []string // the consistency tokens in the Revokd-After headers
 }
 
-// part identifies a request header that the gateway reads.
-type part int
+// headerID identifies a request header that the gateway reads.
+type headerID int
 
 const (
-	partAuthorization part = iota
-	partCookie
-	partForwardedURI
-	partOriginalURI
-	partOriginalURL
-	partProtocol
-	partOrigin
-	partAfter
+	headerAuthorization headerID = iota
+	headerCookie
+	headerForwardedURI
+	headerOriginalURI
+	headerOriginalURL
+	headerProtocol
+	headerOrigin
+	headerAfter
 )
 
-// headerOf holds the canonical name of each header that the gateway reads. Proxies differ in which of three headers
+// headerNames holds the canonical name of each header that the gateway reads. Proxies differ in which of three headers
 // carries the URL. All three are searched, so a client cannot hide a token by sending one of them itself.
-var headerOf = [...]string{
+var headerNames = [...]string{
 	"Authorization", "Cookie", "X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url", "Sec-Websocket-Protocol",
 	"Origin", server.HeaderAfter,
 }
 
-// partOf returns the index of a header name in headerOf, ignoring case, or -1.
-func partOf(name string) part {
-	for p := range headerOf {
-		if len(name) == len(headerOf[p]) && strings.EqualFold(name, headerOf[p]) {
-			return part(p)
+// headerIDOf returns the index of a header name in headerNames, ignoring case, or -1.
+func headerIDOf(name string) headerID {
+	for p := range headerNames {
+		if len(name) == len(headerNames[p]) && strings.EqualFold(name, headerNames[p]) {
+			return headerID(p)
 		}
 	}
 	return -1
 }
 
 // add records the values of a header.
-func (q *question) add(p part, values ...string) {
+func (q *authRequest) add(p headerID, values ...string) {
 	if len(values) == 0 {
 		return
 	}
 
 	switch p {
-	case partAuthorization:
+	case headerAuthorization:
 		q.authorization, q.authorizations = values[0], q.authorizations+len(values)
-	case partCookie:
+	case headerCookie:
 		q.cookies = join(q.cookies, values, ";")
-	case partProtocol:
+	case headerProtocol:
 		q.protocols = join(q.protocols, values, ",")
-	case partOrigin:
+	case headerOrigin:
 		q.origin = values[0]
-	case partAfter:
+	case headerAfter:
 		q.after = append(q.after, values...)
-	case partForwardedURI, partOriginalURI, partOriginalURL:
+	case headerForwardedURI, headerOriginalURI, headerOriginalURL:
 		q.urls = join(q.urls, values, "&")
 	}
 }
@@ -80,7 +80,7 @@ func join(first string, more []string, separator string) string {
 	return first + separator + strings.Join(more, separator)
 }
 
-// inName reports whether a character is a letter, a digit, a hyphen or an underscore.
-func inName(c rune) bool {
+// isBase64URLChar reports whether a character is a letter, a digit, a hyphen or an underscore.
+func isBase64URLChar(c rune) bool {
 	return 'a' <= c|0x20 && c|0x20 <= 'z' || '0' <= c && c <= '9' || c == '-' || c == '_'
 }

@@ -44,11 +44,11 @@ func (s *Settings) Flags(f *pflag.FlagSet) {
 // Validate checks the settings. The error names the offending flag.
 func (s Settings) Validate() error {
 	switch {
-	case !each(s.Cookie, isName):
+	case !allValid(s.Cookie, isName):
 		return errors.New("--gateway-cookie: malformed: the name of a cookie")
-	case !each(s.Query, func(name string) bool { return isName(name) && letters(nil, name) != nil }):
+	case !allValid(s.Query, func(name string) bool { return isName(name) && appendLetters(nil, name) != nil }):
 		return errors.New("--gateway-query: malformed: the name of a parameter, with a letter in it")
-	case !each(s.Origins, isOrigin):
+	case !allValid(s.Origins, isOrigin):
 		return errors.New("--gateway-origins: malformed: an origin as browsers send it, such as https://app.example: " +
 			"in lower case, and without a path, a wildcard or the default port")
 	case !isName(s.UserHeader):
@@ -59,8 +59,8 @@ func (s Settings) Validate() error {
 	return nil
 }
 
-// split returns the non-empty members of a comma-separated list.
-func split(list string) (members []string) {
+// splitList returns the non-empty members of a comma-separated list.
+func splitList(list string) (members []string) {
 	for member := range strings.SplitSeq(list, ",") {
 		member = strings.TrimSpace(member)
 		if member != "" {
@@ -70,9 +70,9 @@ func split(list string) (members []string) {
 	return members
 }
 
-// each reports whether all members of a comma-separated list are valid.
-func each(list string, valid func(string) bool) bool {
-	return !slices.ContainsFunc(split(list), func(member string) bool { return !valid(member) })
+// allValid reports whether all members of a comma-separated list are valid.
+func allValid(list string, valid func(string) bool) bool {
+	return !slices.ContainsFunc(splitList(list), func(member string) bool { return !valid(member) })
 }
 
 // isOrigin reports whether text is an origin in exactly the form in which browsers send it.
@@ -86,6 +86,6 @@ func isOrigin(text string) bool {
 // isName reports whether text has only characters that may occur in a header or cookie name (RFC 9110, section 5.6.2).
 func isName(text string) bool {
 	return !strings.ContainsFunc(text, func(r rune) bool {
-		return (r > '~' || !inName(r)) && !strings.ContainsRune("!#$%&'*+./^`|~", r)
+		return (r > '~' || !isBase64URLChar(r)) && !strings.ContainsRune("!#$%&'*+./^`|~", r)
 	})
 }

@@ -32,22 +32,22 @@ import (
 
 // Headers of Exchange that name the caller.
 const (
-	HeaderNode   = "Revokd-Node"
-	HeaderClient = "Revokd-Client"
-	headerFinds  = "Revokd-Finds" // sent by clients that recognize fallback user claims; older ones omit it
+	HeaderNode         = "Revokd-Node"
+	HeaderClient       = "Revokd-Client"
+	headerClaimSupport = "Revokd-Finds" // sent by clients that recognize fallback user claims; older ones omit it
 )
 
 // sendTimeout is how long a peer may take to accept a message.
 const sendTimeout = 10 * time.Second
 
-// renewEvery is how often the write deadline is extended. Doing so for every message would be costly, because each
-// extension wakes the connection's goroutine.
-const renewEvery = time.Second
+// extendDeadlineEvery is how often the write deadline is extended. Doing so for every message would be costly, because
+// each extension wakes the connection's goroutine.
+const extendDeadlineEvery = time.Second
 
-// A session is assumed to be copying the table if it has sent a message of at least copyBytes within copyPause.
+// A session is assumed to be copying the table if it has sent a message of at least minCopyBytes within maxCopyPause.
 const (
-	copyBytes = 8 << 10
-	copyPause = 2 * time.Second
+	minCopyBytes = 8 << 10
+	maxCopyPause = 2 * time.Second
 )
 
 var errLagging = errors.New("the node lags behind a quorum of the voters: reconnect, to reach another one")
@@ -61,14 +61,14 @@ type Front struct {
 
 // New returns a Front.
 func New(s *server.Server, n *node.Node) *Front {
-	return &Front{server: s, node: n, Filters: make(server.Slots, filterSends)}
+	return &Front{server: s, node: n, Filters: make(server.Slots, maxFilterDownloads)}
 }
 
 // Routes implements [server.Front].
 func (f *Front) Routes() []server.Route {
 	stream := connectapi.Stream(f.server, rpc.ReplicationServiceExchangeProcedure, access.Followers, f.exchange)
 	return []server.Route{
-		f.upgradable(stream),
+		f.withUpgrade(stream),
 		connectapi.Unary(f.server, rpc.ReplicationServiceLookupProcedure, access.Followers, f.lookup),
 		connectapi.Unary(f.server, rpc.ReplicationServiceReportProcedure, access.Followers, f.report),
 		{Path: "/filter", Method: http.MethodGet, Roles: access.Followers, Handler: f.filter},
@@ -91,7 +91,7 @@ func mayExchange(caller *access.Caller, peer node.SessionPeer) error {
 // peerOf describes the caller of Exchange.
 func peerOf(call *server.Request) node.SessionPeer {
 	if name := call.Header.Get(HeaderClient); name != "" {
-		return follower(name, call)
+		return clientPeer(name, call)
 	}
 	return node.SessionPeer{Name: call.Header.Get(HeaderNode)}
 }
@@ -120,11 +120,11 @@ func (f *Front) serve(ctx context.Context, stream exchange.Stream, limits deadli
 		server.LowerRTO(ctx)
 	}
 
-	// End the session when the server stops or sheds its clients. Other nodes are not shed, because a lagging node needs
-	// them to catch up.
+	// End the session when the server stops or sheds its clients. Other nodes are not shed, because a lagging node
+	// needs them to catch up.
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	s := &session{call: call, stream: stream, limits: limits}
+	s := &session{call: call, stream: stream, deadlines: limits}
 	var shed <-chan struct{}
 	if peer.Client {
 		shed = server.Shed(ctx)
@@ -159,18 +159,18 @@ func (f *Front) greeting(peer node.SessionPeer) *pb.ExchangeMessage {
 
 // session adapts the server's side of an Exchange stream for [node.Node.Session].
 type session struct {
-	call   *server.Request
-	stream exchange.Stream
-	limits deadlines
-	once   sync.Once    // for Close
-	renew  time.Time    // when to extend the write deadline next; owned by Send
-	copied atomic.Int64 // when the last message of at least copyBytes was sent, in Unix milliseconds
-	statedAge
+	call       *server.Request
+	stream     exchange.Stream
+	deadlines  deadlines
+	closeOnce  sync.Once    // for Close
+	extendAt   time.Time    // when to extend the write deadline next; owned by Send
+	lastCopyAt atomic.Int64 // when the last message of at least minCopyBytes was sent, in Unix milliseconds
+	reportedAge
 }
 
 // awaitEnd waits until the server wants a session to end, and returns the reason. It returns nil if ctx ends first.
 func (e *session) awaitEnd(ctx context.Context, stopping, shed <-chan struct{}) error {
-	var quiet <-chan time.Time
+	var recheck <-chan time.Time
 	for {
 		select {
 		case <-stopping:
@@ -178,27 +178,27 @@ func (e *session) awaitEnd(ctx context.Context, stopping, shed <-chan struct{}) 
 		case <-ctx.Done():
 			return nil
 		case <-shed:
-		case <-quiet:
+		case <-recheck:
 		}
 
 		// The client is to be shed, but not while it copies the table. It would have to begin again, and might never
 		// finish while all nodes lag.
-		left := time.Until(time.UnixMilli(e.copied.Load()).Add(copyPause))
+		left := time.Until(time.UnixMilli(e.lastCopyAt.Load()).Add(maxCopyPause))
 		if left <= 0 {
 			return connect.NewError(connect.CodeUnavailable, errLagging)
 		}
-		shed, quiet = nil, time.After(min(left, copyPause))
+		shed, recheck = nil, time.After(min(left, maxCopyPause))
 	}
 }
 
 func (e *session) Send(message []byte) error {
 	now := time.Now()
-	if len(message) >= copyBytes {
-		e.copied.Store(now.UnixMilli())
+	if len(message) >= minCopyBytes {
+		e.lastCopyAt.Store(now.UnixMilli())
 	}
-	if now.After(e.renew) {
-		_ = e.limits.SetWriteDeadline(now.Add(sendTimeout))
-		e.renew = now.Add(renewEvery)
+	if now.After(e.extendAt) {
+		_ = e.deadlines.SetWriteDeadline(now.Add(sendTimeout))
+		e.extendAt = now.Add(extendDeadlineEvery)
 	}
 	return e.stream.Send(&pb.ExchangeMessage{Frames: message})
 }
@@ -210,7 +210,7 @@ func (e *session) Receive() ([]byte, error) {
 	}
 
 	e.call.Body.Release(e.call.Body.Take()) // return the message's bytes to the server's memory budget
-	e.note(m)
+	e.update(m)
 	if len(m.GetFrames()) > replication.MaxMessage {
 		return nil, fmt.Errorf("%w: %d bytes", replication.ErrProtocol, len(m.GetFrames()))
 	}
@@ -219,8 +219,8 @@ func (e *session) Receive() ([]byte, error) {
 
 // Close interrupts Send and Receive by setting their deadlines to the past.
 func (e *session) Close() {
-	e.once.Do(func() {
-		_ = e.limits.SetReadDeadline(time.Unix(1, 0))
-		_ = e.limits.SetWriteDeadline(time.Unix(1, 0))
+	e.closeOnce.Do(func() {
+		_ = e.deadlines.SetReadDeadline(time.Unix(1, 0))
+		_ = e.deadlines.SetWriteDeadline(time.Unix(1, 0))
 	})
 }

@@ -19,15 +19,15 @@ import (
 )
 
 const (
-	// filterSends is how many callers can receive a filter at the same time. Others retry, or ask another node.
-	filterSends = 16
+	// maxFilterDownloads is how many callers can receive a filter at the same time. Others retry, or ask another node.
+	maxFilterDownloads = 16
 
 	fingerprintSize = 16  // bytes
 	maxLookup       = 256 // fingerprints in one request
 )
 
 // filter sends a Bloom filter of all records; see [view.Filtered]. The URL parameter max_age limits its age. With the
-// parameter brief, the response is small and cheap ([view.Brief]), and does not count against filterSends.
+// parameter brief, the response is small and cheap ([view.Brief]), and does not count against maxFilterDownloads.
 func (f *Front) filter(w http.ResponseWriter, r *http.Request) {
 	server.SendFile(w, r, func(out io.Writer) error {
 		maxAge, err := time.ParseDuration(cmp.Or(r.URL.Query().Get("max_age"), "0s"))
@@ -54,12 +54,12 @@ func (f *Front) filter(w http.ResponseWriter, r *http.Request) {
 
 // lookup returns the records for a list of fingerprints, with which a client confirms a hit in its Bloom filter. The
 // client sends only these keyed hashes, never claim values.
-func (f *Front) lookup(ctx context.Context, _ *server.Request, asked *pb.LookupRequest) (*pb.LookupResponse, error) {
-	b := asked.GetFingerprints()
+func (f *Front) lookup(ctx context.Context, _ *server.Request, req *pb.LookupRequest) (*pb.LookupResponse, error) {
+	b := req.GetFingerprints()
 	switch {
 	case len(b)%fingerprintSize != 0 || len(b) == 0 || len(b) > maxLookup*fingerprintSize:
 		return nil, refusal.Bad("fingerprints", "out_of_range", "bytes", "16 bytes each, 1 to 256")
-	case asked.GetKeyId() != uint64(f.node.KeyID()):
+	case req.GetKeyId() != uint64(f.node.KeyID()):
 		return nil, refusal.ErrOtherKey
 	}
 
@@ -68,7 +68,7 @@ func (f *Front) lookup(ctx context.Context, _ *server.Request, asked *pb.LookupR
 		list = append(list, revocation.Fingerprint{Hi: binary.BigEndian.Uint64(b), Lo: binary.BigEndian.Uint64(b[8:])})
 	}
 
-	holds := f.node.Holds(ctx, asked.GetAfter()) // before Lookup, so that its records include the awaited writes
+	holds := f.node.Holds(ctx, req.GetAfter()) // before Lookup, so that its records include the awaited writes
 	records, quorum, all, err := f.node.Lookup(list)
 	if err != nil {
 		return nil, err

@@ -16,13 +16,13 @@ const (
 	maxViewAge = 100 * 365 * 24 * time.Hour
 )
 
-// follower describes the client replica that begins a session.
-func follower(name string, call *server.Request) node.SessionPeer {
+// clientPeer describes the client replica that begins a session.
+func clientPeer(name string, call *server.Request) node.SessionPeer {
 	version := call.Header.Get(headerVersion)
 	peer := node.SessionPeer{
-		Name: name, Client: true, Earlier: call.Header.Get(headerFinds) == "",
+		Name: name, Client: true, Earlier: call.Header.Get(headerClaimSupport) == "",
 		Version: version[:min(len(version), maxVersion)], Address: call.From,
-		UniqueIDsOnly: call.Header.Get(headerFinds) < "2",
+		UniqueIDsOnly: call.Header.Get(headerClaimSupport) < "2",
 	}
 	if call.Caller != nil {
 		peer.Credential = call.Caller.Name
@@ -30,22 +30,22 @@ func follower(name string, call *server.Request) node.SessionPeer {
 	return peer
 }
 
-// statedAge is the staleness that a client replica has last reported.
-type statedAge struct {
+// reportedAge is the staleness that a client replica has last reported.
+type reportedAge struct {
 	ms atomic.Int64 // staleness in milliseconds, plus 1; 0 if none was reported
 }
 
 var _ node.AgedStream = (*session)(nil)
 
-// note stores the staleness that m reports, if any. A negative value counts as unknown.
-func (a *statedAge) note(m *pb.ExchangeMessage) {
+// update stores the staleness that m reports, if any. A negative value counts as unknown.
+func (a *reportedAge) update(m *pb.ExchangeMessage) {
 	if m.ViewAgeMs != nil {
 		a.ms.Store(min(max(m.GetViewAgeMs(), -1), maxViewAge.Milliseconds()) + 1)
 	}
 }
 
 // ViewAge implements [node.AgedStream].
-func (a *statedAge) ViewAge() (time.Duration, bool) {
+func (a *reportedAge) ViewAge() (time.Duration, bool) {
 	ms := a.ms.Load()
 	return time.Duration(ms-1) * time.Millisecond, ms > 0
 }

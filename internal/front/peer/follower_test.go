@@ -21,9 +21,9 @@ func TestStatedAge(t *testing.T) {
 		{new(int64(1500)), 1500 * time.Millisecond, true},
 		{new(int64(math.MaxInt64)), maxViewAge, true},
 	} {
-		var a statedAge
+		var a reportedAge
 		m := &pb.ExchangeMessage{ViewAgeMs: c.ms}
-		a.note(m)
+		a.update(m)
 		if got, ok := a.ViewAge(); ok != c.ok || ok && got != c.want {
 			t.Errorf("%v: %s, %t", m, got, ok)
 		}

@@ -12,13 +12,14 @@ import (
 // report records which claims the caller's tokens have. If the caller is a node, it gets this node's report in return.
 func (f *Front) report(_ context.Context, call *server.Request, m *pb.ReportRequest) (*pb.ReportResponse, error) {
 	// The node does not trust the report of a caller that may not revoke every user, and needs that caller's id.
-	by, limited := call.Caller, ""
-	if by != nil && !by.Admin && (!by.Has(access.Writers) || len(by.Grants) > 0 || by.Actions != 0) {
-		limited = by.ID
+	caller, limitedID := call.Caller, ""
+	if caller != nil && !caller.Admin &&
+		(!caller.Has(access.Writers) || len(caller.Grants) > 0 || caller.Actions != 0) {
+		limitedID = caller.ID
 	}
-	f.node.Learn(node.Report{Seen: m.GetSeen(), Hearsay: m.GetHearsay()}, limited)
+	f.node.Learn(node.Report{Seen: m.GetSeen(), Hearsay: m.GetHearsay()}, limitedID)
 
-	if !m.GetMutual() || !by.Has(access.AdminsAndNodes) {
+	if !m.GetMutual() || !caller.Has(access.AdminsAndNodes) {
 		return &pb.ReportResponse{}, nil
 	}
 	ours := f.node.Report()

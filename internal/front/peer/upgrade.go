@@ -15,12 +15,12 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// endTimeout limits the write of the last frame, because a stopping server waits for it.
-const endTimeout = 500 * time.Millisecond
+// lastFrameTimeout limits the write of the last frame, because a stopping server waits for it.
+const lastFrameTimeout = 500 * time.Millisecond
 
-// upgradable lets the route of Exchange serve its stream after an HTTP/1.1 upgrade too. A caller that may not exchange
+// withUpgrade lets the route of Exchange serve its stream after an HTTP/1.1 upgrade too. A caller that may not exchange
 // gets no upgrade, and learns the reason when it falls back to gRPC.
-func (f *Front) upgradable(route server.Route) server.Route {
+func (f *Front) withUpgrade(route server.Route) server.Route {
 	grpc := route.Handler
 	route.Handler = func(w http.ResponseWriter, r *http.Request) {
 		call := server.RequestOf(r.Context())
@@ -40,27 +40,27 @@ func (f *Front) upgradable(route server.Route) server.Route {
 		}
 		defer conn.Close()
 
-		stream := framed{exchange.NewFramed(conn)}
+		stream := upgradedStream{exchange.NewFramed(conn)}
 		if reason := call.Done(f.serve(r.Context(), stream, conn)); reason != nil {
-			_ = conn.SetWriteDeadline(time.Now().Add(endTimeout))
+			_ = conn.SetWriteDeadline(time.Now().Add(lastFrameTimeout))
 			_ = stream.End(reason) // fails only if the caller has gone
 		}
 	}
 	return route
 }
 
-// framed reports a broken connection as a canceled call, as HTTP/2 does, and not as an internal error.
-type framed struct{ *exchange.Framed }
+// upgradedStream reports a broken connection as a canceled call, as HTTP/2 does, and not as an internal error.
+type upgradedStream struct{ *exchange.Framed }
 
-func (s framed) Send(m *pb.ExchangeMessage) error { return hungUp(s.Framed.Send(m)) }
+func (s upgradedStream) Send(m *pb.ExchangeMessage) error { return asCanceled(s.Framed.Send(m)) }
 
-func (s framed) Receive() (*pb.ExchangeMessage, error) {
+func (s upgradedStream) Receive() (*pb.ExchangeMessage, error) {
 	m, err := s.Framed.Receive()
-	return m, hungUp(err)
+	return m, asCanceled(err)
 }
 
-// hungUp wraps a network error in [context.Canceled]. It returns nil, Connect errors and protocol errors unchanged.
-func hungUp(err error) error {
+// asCanceled wraps a network error in [context.Canceled]. It returns nil, Connect errors and protocol errors unchanged.
+func asCanceled(err error) error {
 	_, refused := errors.AsType[*connect.Error](err)
 	if err == nil || refused || errors.Is(err, replication.ErrProtocol) {
 		return err

@@ -19,7 +19,8 @@ import (
 func (f *Front) Routes() []server.Route {
 	read, write := clientapi.Nodes.Read, clientapi.Nodes.Write
 	batch := unary[pb.RevokeBatchRequest, pb.RevokeBatchResponse](f, rpc.RevocationServiceRevokeBatchProcedure, write)
-	rotations := unary[pb.RotateBatchRequest, pb.RotateBatchResponse](f, rpc.RevocationServiceRotateBatchProcedure, write)
+	rotations := unary[pb.RotateBatchRequest, pb.RotateBatchResponse](
+		f, rpc.RevocationServiceRotateBatchProcedure, write)
 	batch.MaxBody, rotations.MaxBody = f.server.Limits.Batch, f.server.Limits.Batch
 
 	return []server.Route{
@@ -28,7 +29,7 @@ func (f *Front) Routes() []server.Route {
 		unary[pb.RotateRequest, pb.RotateResponse](f, rpc.RevocationServiceRotateProcedure, write),
 		unary[pb.RevokeRequest, pb.RevokeResponse](f, rpc.RevocationServiceRevokeProcedure, write),
 		unary[pb.BlockRequest, pb.RevokeResponse](f, rpc.RevocationServiceBlockProcedure, write),
-		unary[pb.UnblockRequest, pb.RevokeResponse](f, rpc.RevocationServiceUnblockProcedure, writeIfAwake),
+		unary[pb.UnblockRequest, pb.RevokeResponse](f, rpc.RevocationServiceUnblockProcedure, writeIfResponsive),
 		unary[pb.RehearseRequest, pb.RehearseResponse](f, rpc.RevocationServiceRehearseProcedure, read),
 		unary[pb.DiagnoseRequest, pb.DiagnoseResponse](f, rpc.RevocationServiceDiagnoseProcedure, read),
 		unary[pb.CheckRequest, pb.ExplainResponse](f, rpc.RevocationServiceExplainProcedure, read),
@@ -41,16 +42,17 @@ func (f *Front) Routes() []server.Route {
 var requestHeaders = []string{server.HeaderAfter, "Traceparent"}
 
 // unary returns the route of a forwarded unary method. The node authorizes it by the sidecar's credential.
-func unary[Q, A any](f *Front, procedure string, how strategy) server.Route {
-	pass := func(ctx context.Context, r *connect.Request[Q]) (_ *connect.Response[A], err error) {
+func unary[Q, A any](f *Front, procedure string, choose strategy) server.Route {
+	handle := func(ctx context.Context, r *connect.Request[Q]) (_ *connect.Response[A], err error) {
 		if connectapi.Revokes[procedure] {
-			defer func() { f.noteWrite(procedure, err) }()
+			defer func() { f.recordWrite(procedure, err) }()
 		}
 
-		o := f.ask(ctx, how, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
-			on := connect.NewRequest(r.Msg)
-			copyHeaders(on.Header(), r.Header(), requestHeaders)
-			return connect.NewClient[Q, A](n.HTTP, n.URL+procedure, connect.WithReadMaxBytes(maxAnswer)).CallUnary(ctx, on)
+		o := f.forward(ctx, choose, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
+			req := connect.NewRequest(r.Msg)
+			copyHeaders(req.Header(), r.Header(), requestHeaders)
+			return connect.NewClient[Q, A](n.HTTP, n.URL+procedure, connect.WithReadMaxBytes(maxResponseBytes)).
+				CallUnary(ctx, req)
 		})
 		if o.Err != nil {
 			return nil, f.awaitReplica(ctx, &o, nil)
@@ -67,7 +69,7 @@ func unary[Q, A any](f *Front, procedure string, how strategy) server.Route {
 		// Count the failed items of a batch, and add the sidecar's own conditions to a status.
 		if m, ok := theirs.Any().(*pb.RevokeBatchResponse); ok {
 			for _, r := range m.GetResults() {
-				f.noteItem(procedure, r.GetError())
+				f.recordItem(procedure, r.GetError())
 			}
 		}
 		if m, ok := theirs.Any().(*pb.StatusResponse); ok {
@@ -75,23 +77,23 @@ func unary[Q, A any](f *Front, procedure string, how strategy) server.Route {
 				connectapi.AddCondition(m, c, "at the sidecar: ")
 			}
 		}
-		delay(theirs.Any(), o.Later)
+		delayUsableAfter(theirs.Any(), o.Later)
 
 		ours := connect.NewResponse(theirs.Msg)
-		copyHeaders(ours.Header(), theirs.Header(), answerHeaders)
+		copyHeaders(ours.Header(), theirs.Header(), responseHeaders)
 		return ours, nil
 	}
 
-	handler := connect.NewUnaryHandler(procedure, pass, connectapi.Options(f.server)...)
+	handler := connect.NewUnaryHandler(procedure, handle, connectapi.Options(f.server)...)
 	return server.Route{
 		Path: procedure, Roles: access.Writers, MaxBody: f.server.Limits.Message, Handler: handler.ServeHTTP,
 		Revokes: connectapi.Revokes[procedure],
 	}
 }
 
-// delay postpones usable_after, the time from which new tokens are accepted, in a response. After a failover, a second
-// node may have applied the same write with a later cutoff.
-func delay(answer any, by time.Duration) {
+// delayUsableAfter postpones usable_after, the time from which new tokens are accepted, in a response. After a
+// failover, a second node may have applied the same write with a later cutoff.
+func delayUsableAfter(answer any, by time.Duration) {
 	switch m := answer.(type) {
 	case *pb.RevokeResponse:
 		if at := m.GetUsableAfter(); at != nil {
@@ -99,22 +101,22 @@ func delay(answer any, by time.Duration) {
 		}
 	case *pb.RevokeBatchResponse:
 		for _, r := range m.GetResults() {
-			delay(r.GetResponse(), by)
+			delayUsableAfter(r.GetResponse(), by)
 		}
 	}
 }
 
-// writeIfAwake sends a write only to a node that has just answered a status call. Unblocks need that: a paused node
-// would apply one when it resumes, and might lift a newer block.
-func writeIfAwake(nodes clientapi.Nodes, ctx context.Context, call clientapi.Call) clientapi.Outcome {
+// writeIfResponsive sends a write only to a node that has just answered a status call. Unblocks need that: a paused
+// node would apply one when it resumes, and might lift a newer block.
+func writeIfResponsive(nodes clientapi.Nodes, ctx context.Context, call clientapi.Call) clientapi.Outcome {
 	return nodes.Write(ctx, func(ctx context.Context, n clientapi.Node, alive func()) (any, error) {
-		if _, err := status(ctx, n); err != nil {
+		if _, err := fetchStatus(ctx, n); err != nil {
 			return nil, err
 		}
 		return call(ctx, n, alive)
 	})
 }
 
-func status(ctx context.Context, n clientapi.Node) (*connect.Response[pb.StatusResponse], error) {
-	return api(n).Status(ctx, connect.NewRequest(&pb.StatusRequest{}))
+func fetchStatus(ctx context.Context, n clientapi.Node) (*connect.Response[pb.StatusResponse], error) {
+	return nodeClient(n).Status(ctx, connect.NewRequest(&pb.StatusRequest{}))
 }

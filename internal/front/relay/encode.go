@@ -32,8 +32,8 @@ func take[T any](field *T) (value T) {
 	return value
 }
 
-// leftover returns an error that names the first non-zero field of a struct, or nil if there is none.
-func leftover(rest any) error {
+// checkAllEncoded returns an error that names the first non-zero field of a struct, or nil if there is none.
+func checkAllEncoded(rest any) error {
 	v := reflect.ValueOf(rest)
 	if v.IsZero() {
 		return nil
@@ -51,7 +51,7 @@ func checkOptions(o service.Options) error {
 	o.FirstItem = 0                              // the node sets this itself for every batch
 	o.WaitForRateLimit, o.NoAfter = false, false // Write uses them to choose between a batch and a stream
 	o.GroupCommit = false                        // only an optimisation
-	return leftover(o)
+	return checkAllEncoded(o)
 }
 
 var scopes = map[service.Scope]pb.Scope{
@@ -59,8 +59,8 @@ var scopes = map[service.Scope]pb.Scope{
 	service.ScopeSession: pb.Scope_SCOPE_SESSION, service.ScopeUser: pb.Scope_SCOPE_SUBJECT,
 }
 
-// itemOf encodes a write request as an item of a batch.
-func itemOf(o service.WriteRequest) (m *pb.RevokeRequest, err error) {
+// encodeWrite encodes a write request as an item of a batch.
+func encodeWrite(o service.WriteRequest) (m *pb.RevokeRequest, err error) {
 	if o.Err != nil {
 		return nil, o.Err
 	}
@@ -82,16 +82,16 @@ func itemOf(o service.WriteRequest) (m *pb.RevokeRequest, err error) {
 		m.Target = &pb.RevokeRequest_Token{Token: take(&o.Token)}
 	case service.ByWho:
 		target := &pb.RevokeRequest_Who{}
-		target.Who, err = whoOf(*take(&o.Who))
+		target.Who, err = encodeWho(*take(&o.Who))
 		m.Target = target
 	case service.ByMatch:
 		target := &pb.RevokeRequest_Match{}
-		target.Match, err = matchOf(take(&o.Match))
+		target.Match, err = encodeMatch(take(&o.Match))
 		m.Target = target
 	default:
 		err = fmt.Errorf("%w: service.WriteRequest.Target", errNotEncoded)
 	}
-	return m, cmp.Or(err, leftover(o))
+	return m, cmp.Or(err, checkAllEncoded(o))
 }
 
 // timestampOf converts Unix milliseconds, where 0 means "not set".
@@ -102,8 +102,8 @@ func timestampOf(ms int64) *timestamppb.Timestamp {
 	return timestamppb.New(time.UnixMilli(ms))
 }
 
-// matchOf encodes a match. All of its values must be strings.
-func matchOf(m revocation.Match) (*pb.Match, error) {
+// encodeMatch encodes a match. All of its values must be strings.
+func encodeMatch(m revocation.Match) (*pb.Match, error) {
 	claims := map[string]string{}
 	for _, name := range m.Names() {
 		v, _ := m.Get(name)
@@ -116,8 +116,8 @@ func matchOf(m revocation.Match) (*pb.Match, error) {
 	return &pb.Match{Claims: claims}, nil
 }
 
-// whoOf encodes the ids that a write names. Each id that is set must be a non-empty string.
-func whoOf(w revocation.Who) (m *pb.Who, err error) {
+// encodeWho encodes the ids that a write names. Each id that is set must be a non-empty string.
+func encodeWho(w revocation.Who) (m *pb.Who, err error) {
 	id := func(v *revocation.Value) string {
 		s, _ := v.AsString()
 		// An empty id stays in w, and so is refused. The node would treat it as missing, and revoke more tokens.
@@ -132,17 +132,17 @@ func whoOf(w revocation.Who) (m *pb.Who, err error) {
 		m.Issuer, w.Issuer = &issuer, revocation.Value{}
 	}
 	if match := take(&w.Match); len(match.Names()) > 0 {
-		m.Match, err = matchOf(match)
+		m.Match, err = encodeMatch(match)
 	}
-	return m, cmp.Or(err, leftover(w))
+	return m, cmp.Or(err, checkAllEncoded(w))
 }
 
-func renewalOf(r service.Renewal) (*pb.RotateRequest, error) {
+func encodeRenewal(r service.Renewal) (*pb.RotateRequest, error) {
 	m := &pb.RotateRequest{
 		Subject: &pb.RotateRequest_Token{Token: strings.ToValidUTF8(take(&r.Token), "?")},
 		Grace:   durationpb.New(take(&r.Grace)),
 	}
-	return m, leftover(r)
+	return m, checkAllEncoded(r)
 }
 
 var logoutScopes = map[service.LogoutScope]pb.LogoutScope{
@@ -151,7 +151,7 @@ var logoutScopes = map[service.LogoutScope]pb.LogoutScope{
 	service.LogoutOtherDevices: pb.LogoutScope_LOGOUT_SCOPE_OTHER_DEVICES,
 }
 
-func logoutOf(l service.LogoutRequest) (m *pb.LogoutRequest, err error) {
+func encodeLogout(l service.LogoutRequest) (m *pb.LogoutRequest, err error) {
 	if l.Err != nil {
 		return nil, l.Err
 	}
@@ -165,10 +165,10 @@ func logoutOf(l service.LogoutRequest) (m *pb.LogoutRequest, err error) {
 
 	if l.Who != nil {
 		target := &pb.LogoutRequest_Who{}
-		target.Who, err = whoOf(*take(&l.Who))
+		target.Who, err = encodeWho(*take(&l.Who))
 		m.Target = target
 	} else {
 		m.Target = &pb.LogoutRequest_Token{Token: strings.ToValidUTF8(take(&l.Token), "?")}
 	}
-	return m, cmp.Or(err, leftover(l))
+	return m, cmp.Or(err, checkAllEncoded(l))
 }

@@ -76,14 +76,14 @@ func checkFields[T any, M proto.Message](t *testing.T, base T, encode func(T) (M
 }
 
 func TestNoFieldIsDropped(t *testing.T) {
-	checkFields(t, service.WriteRequest{Target: service.ByToken}, itemOf, "Target")
-	checkFields(t, service.WriteRequest{Target: service.ByMatch}, itemOf, "Target")
+	checkFields(t, service.WriteRequest{Target: service.ByToken}, encodeWrite, "Target")
+	checkFields(t, service.WriteRequest{Target: service.ByMatch}, encodeWrite, "Target")
 	who := &revocation.Who{User: revocation.String("ann")}
-	checkFields(t, service.WriteRequest{Target: service.ByWho, Who: who}, itemOf, "Target")
-	checkFields(t, revocation.Who{}, whoOf)
-	checkFields(t, service.Renewal{}, renewalOf)
+	checkFields(t, service.WriteRequest{Target: service.ByWho, Who: who}, encodeWrite, "Target")
+	checkFields(t, revocation.Who{}, encodeWho)
+	checkFields(t, service.Renewal{}, encodeRenewal)
 	checkFields(t, revocation.Attachment{}, func(a revocation.Attachment) (proto.Message, error) {
-		return itemOf(service.WriteRequest{Target: service.ByToken, Request: revocation.Request{Attachment: &a}})
+		return encodeWrite(service.WriteRequest{Target: service.ByToken, Request: revocation.Request{Attachment: &a}})
 	})
 }
 
@@ -99,7 +99,7 @@ func TestUnencodedValuesAreRefused(t *testing.T) {
 		"number as id":    {Target: service.ByWho, Who: &revocation.Who{User: revocation.Int(7)}},
 		"empty id":        {Target: service.ByWho, Who: &revocation.Who{User: revocation.String("")}},
 	} {
-		if _, err := itemOf(o); !errors.Is(err, errNotEncoded) {
+		if _, err := encodeWrite(o); !errors.Is(err, errNotEncoded) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

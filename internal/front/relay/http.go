@@ -37,7 +37,7 @@ func (r *reply) failure() error {
 	return refusal.Passed(refusal.Refusal{Code: code, Kind: strconv.Itoa(r.status)})
 }
 
-var errLater = connect.NewError(connect.CodeUnavailable, errors.New("the node has answered 503"))
+var errNodeUnavailable = connect.NewError(connect.CodeUnavailable, errors.New("the node has answered 503"))
 
 // Pass replaces the handler of an OAuth or identity provider route with one that forwards to a node. If credential is
 // true, requests are sent under the sidecar's credential. Otherwise they are sent without it, and carry the caller's
@@ -54,7 +54,7 @@ func (f *Front) Pass(route server.Route, credential bool) server.Route {
 		}
 
 		answer, err := f.post(ctx, r, body, credential, route.ProofHeaders)
-		f.noteWrite(route.Path, cmp.Or(err, answer.failure()))
+		f.recordWrite(route.Path, cmp.Or(err, answer.failure()))
 		if req.Done(err) != nil {
 			if credential { // allow CORS, as a node does
 				w.Header().Set("Access-Control-Allow-Origin", "*")
@@ -76,17 +76,17 @@ func (f *Front) Pass(route server.Route, credential bool) server.Route {
 func (f *Front) post(
 	ctx context.Context, r *http.Request, body []byte, credential bool, proof []string,
 ) (*reply, error) {
-	var later atomic.Pointer[reply]
-	o := f.ask(ctx, clientapi.Nodes.Write, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
+	var last503 atomic.Pointer[reply]
+	o := f.forward(ctx, clientapi.Nodes.Write, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
 		answer, err := postTo(ctx, n, r, body, credential, proof)
 		if err == nil && answer.status == http.StatusServiceUnavailable {
-			later.Store(answer)
-			err = errLater
+			last503.Store(answer)
+			err = errNodeUnavailable
 		}
 		return answer, err
 	})
 	if o.Err != nil {
-		if answer := later.Load(); answer != nil {
+		if answer := last503.Load(); answer != nil {
 			return answer, nil
 		}
 		return nil, o.Err
@@ -108,18 +108,18 @@ func (f *Front) post(
 func postTo(
 	ctx context.Context, n clientapi.Node, r *http.Request, body []byte, credential bool, proof []string,
 ) (*reply, error) {
-	on, err := http.NewRequestWithContext(ctx, r.Method, n.URL+r.URL.Path, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, r.Method, n.URL+r.URL.Path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
-	copyHeaders(on.Header, r.Header, []string{"Content-Type", "Traceparent"})
+	copyHeaders(req.Header, r.Header, []string{"Content-Type", "Traceparent"})
 	transport := n.HTTP.Transport
 	if !credential {
-		copyHeaders(on.Header, r.Header, proof)
+		copyHeaders(req.Header, r.Header, proof)
 		transport = n.Bare
 	}
 
-	res, err := transport.RoundTrip(on)
+	res, err := transport.RoundTrip(req)
 	if err != nil {
 		return nil, err
 	}

@@ -15,20 +15,20 @@ import (
 func (f *Front) Logout(
 	ctx context.Context, _ service.Call, l service.LogoutRequest, options service.Options,
 ) (none service.Result, receipt service.Receipt, err error) {
-	defer func() { f.noteWrite(redisMethod, err) }()
+	defer func() { f.recordWrite(redisMethod, err) }()
 
-	if err := leftover(options); err != nil {
+	if err := checkAllEncoded(options); err != nil {
 		return none, receipt, err
 	}
-	request, err := logoutOf(l)
+	request, err := encodeLogout(l)
 	if err != nil {
 		return none, receipt, err
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, f.server.Limits.Deadline)
 	defer cancel()
-	o := f.ask(ctx, clientapi.Nodes.Logout, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
-		res, err := api(n).Logout(ctx, connect.NewRequest(request))
+	o := f.forward(ctx, clientapi.Nodes.Logout, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
+		res, err := nodeClient(n).Logout(ctx, connect.NewRequest(request))
 		if err != nil {
 			return nil, err
 		}

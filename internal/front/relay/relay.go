@@ -41,46 +41,46 @@ type Front struct {
 	nodes   func() clientapi.Nodes // returns nil until the sidecar has reached a node
 	now     func() time.Time       // for the deadlines of connections
 	streams server.Slots           // semaphore for the calls of RevokeStream
-	samples samples
+	samples sampleQueue
 
-	failed, invalid failures               // invalid counts the writes with bad input, failed all other failures
+	failed, invalid failureCounter         // invalid counts the writes with bad input, failed all other failures
 	lastFailure     atomic.Pointer[string] // the error kind of the last failed write; nil after a success
 }
 
 // New returns a Front. The function nodes returns nil until the sidecar has reached a node.
 func New(s *server.Server, nodes func() clientapi.Nodes, now func() time.Time) *Front {
 	return &Front{
-		server: s, nodes: nodes, now: now, streams: make(server.Slots, s.Limits.Streams), samples: newSamples(),
-		failed: newFailures("revokd_sidecar_writes_failed_total",
+		server: s, nodes: nodes, now: now, streams: make(server.Slots, s.Limits.Streams), samples: newSampleQueue(),
+		failed: newFailureCounter("revokd_sidecar_writes_failed_total",
 			"Logouts, revocations and blocks through a sidecar that failed, excluding RevokeStream."),
-		invalid: newFailures("revokd_sidecar_writes_invalid_total",
+		invalid: newFailureCounter("revokd_sidecar_writes_invalid_total",
 			"Writes through a sidecar that were refused for a bad token or request."),
 	}
 }
 
-// maxAnswer is the largest answer of a node, in bytes.
-const maxAnswer = 16 << 20
+// maxResponseBytes is the largest answer of a node, in bytes.
+const maxResponseBytes = 16 << 20
 
-func api(n clientapi.Node) rpc.RevocationServiceClient {
-	return rpc.NewRevocationServiceClient(n.HTTP, n.URL, connect.WithReadMaxBytes(maxAnswer))
+func nodeClient(n clientapi.Node) rpc.RevocationServiceClient {
+	return rpc.NewRevocationServiceClient(n.HTTP, n.URL, connect.WithReadMaxBytes(maxResponseBytes))
 }
 
 // strategy chooses the nodes for a call, as [clientapi.Nodes.Write] and [clientapi.Nodes.Read] do.
 type strategy func(clientapi.Nodes, context.Context, clientapi.Call) clientapi.Outcome
 
-// ask runs call against the nodes. The outcome's error is ready for the sidecar's caller: it is a node's refusal, or
-// the sidecar's own.
-func (f *Front) ask(ctx context.Context, how strategy, call clientapi.Call) clientapi.Outcome {
+// forward runs call against the nodes. The outcome's error is ready for the sidecar's caller: it is a node's refusal,
+// or the sidecar's own.
+func (f *Front) forward(ctx context.Context, choose strategy, call clientapi.Call) clientapi.Outcome {
 	nodes := f.nodes()
 	if nodes == nil {
 		return clientapi.Outcome{Err: refusal.ErrNoNode}
 	}
 
-	var last atomic.Pointer[connect.Error]
-	o := how(nodes, ctx, func(ctx context.Context, n clientapi.Node, alive func()) (any, error) {
+	var lastRefusal atomic.Pointer[connect.Error]
+	o := choose(nodes, ctx, func(ctx context.Context, n clientapi.Node, alive func()) (any, error) {
 		v, err := call(ctx, n, alive)
-		if refused := ofNode(err); refused != nil {
-			last.Store(refused)
+		if refused := nodeError(err); refused != nil {
+			lastRefusal.Store(refused)
 		}
 		return v, err
 	})
@@ -88,11 +88,11 @@ func (f *Front) ask(ctx context.Context, how strategy, call clientapi.Call) clie
 	switch {
 	case o.Err == nil:
 	case o.Node.Addr != "": // a node has given a final answer
-		o.Err = forCaller(o.Err)
+		o.Err = errorForCaller(o.Err)
 	case ctx.Err() != nil:
 		o.Err = ctx.Err()
-	case last.Load() != nil: // such as a rate limit or a full disk, which the caller must see
-		o.Err = forCaller(last.Load())
+	case lastRefusal.Load() != nil: // such as a rate limit or a full disk, which the caller must see
+		o.Err = errorForCaller(lastRefusal.Load())
 	case errors.Is(o.Err, clientapi.ErrNoLogout):
 		o.Err = refusal.ErrNoLogout
 	default:
@@ -101,8 +101,8 @@ func (f *Front) ask(ctx context.Context, how strategy, call clientapi.Call) clie
 	return o
 }
 
-// ofNode returns the error that a node has sent, or nil if err has another source, such as the network.
-func ofNode(err error) *connect.Error {
+// nodeError returns the error that a node has sent, or nil if err has another source, such as the network.
+func nodeError(err error) *connect.Error {
 	coded, ok := errors.AsType[*connect.Error](err)
 	if !ok || !connect.IsWireError(coded) {
 		return nil
@@ -110,9 +110,9 @@ func ofNode(err error) *connect.Error {
 	return coded
 }
 
-// forCaller converts the error of a forwarded call into the one that the sidecar's caller gets.
-func forCaller(err error) error {
-	theirs := ofNode(err)
+// errorForCaller converts the error of a forwarded call into the one that the sidecar's caller gets.
+func errorForCaller(err error) error {
+	theirs := nodeError(err)
 	switch {
 	case theirs == nil:
 		return refusal.ErrNoNode
@@ -128,12 +128,12 @@ func forCaller(err error) error {
 		}
 		ours.AddDetail(d)
 	}
-	copyHeaders(ours.Meta(), theirs.Meta(), answerHeaders)
+	copyHeaders(ours.Meta(), theirs.Meta(), responseHeaders)
 	return ours
 }
 
-// answerHeaders are the response headers that are copied from the node to the caller.
-var answerHeaders = []string{server.HeaderAfter, server.HeaderRequestID, "Retry-After"}
+// responseHeaders are the response headers that are copied from the node to the caller.
+var responseHeaders = []string{server.HeaderAfter, server.HeaderRequestID, "Retry-After"}
 
 func copyHeaders(to, from map[string][]string, names []string) {
 	for _, name := range names {

@@ -22,15 +22,15 @@ func (f *Front) Rotate(
 
 	answers, request := make([]service.Rotation, len(list)), &pb.RotateBatchRequest{}
 	for _, r := range list {
-		item, err := renewalOf(r)
+		item, err := encodeRenewal(r)
 		if err != nil {
 			return answers, service.Receipt{}, err
 		}
 		request.Items = append(request.Items, item)
 	}
 
-	o := f.ask(ctx, clientapi.Nodes.Write, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
-		return api(n).RotateBatch(ctx, connect.NewRequest(request))
+	o := f.forward(ctx, clientapi.Nodes.Write, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
+		return nodeClient(n).RotateBatch(ctx, connect.NewRequest(request))
 	})
 	if o.Err != nil {
 		return answers, service.Receipt{}, asRefusal(o.Err)

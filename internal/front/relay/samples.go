@@ -16,27 +16,27 @@ import (
 // A dry run estimates its effect from the node's recent checks. Behind sidecars a node would see none, so each sidecar
 // forwards a sample of its own, limited by a token bucket.
 const (
-	samplesAtOnce = 32              // size of the bucket
+	sampleBurst   = 32              // size of the bucket
 	sampleEvery   = time.Second     // the bucket gains one sample per interval
 	sampleTimeout = 2 * time.Second // for sending samples to the nodes
 )
 
-// samples holds the sampled checks until [Front.Run] sends them.
-type samples struct {
-	due     *atomic.Int32 // the token bucket: how many checks may be sampled now
-	waiting chan *pb.CheckRequest
+// sampleQueue holds the sampled checks until [Front.Run] sends them.
+type sampleQueue struct {
+	budget  *atomic.Int32 // the token bucket: how many checks may be sampled now
+	pending chan *pb.CheckRequest
 }
 
-func newSamples() samples {
-	s := samples{new(atomic.Int32), make(chan *pb.CheckRequest, samplesAtOnce)}
-	s.due.Store(samplesAtOnce)
+func newSampleQueue() sampleQueue {
+	s := sampleQueue{new(atomic.Int32), make(chan *pb.CheckRequest, sampleBurst)}
+	s.budget.Store(sampleBurst)
 	return s
 }
 
 // Sample queues the check of a verified token for the nodes, if the rate allows. The nodes get the claims without the
 // signature.
 func (f *Front) Sample(s service.Sample) {
-	if due := f.samples.due; due.Load() <= 0 || due.Add(-1) < 0 {
+	if budget := f.samples.budget; budget.Load() <= 0 || budget.Add(-1) < 0 {
 		return
 	}
 
@@ -49,7 +49,7 @@ func (f *Front) Sample(s service.Sample) {
 	}
 
 	select {
-	case f.samples.waiting <- m:
+	case f.samples.pending <- m:
 	default: // the queue is full: drop the sample
 	}
 }
@@ -64,19 +64,19 @@ func (f *Front) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			s.due.Store(min(max(s.due.Load(), 0)+1, samplesAtOnce))
-		case first := <-s.waiting:
+			s.budget.Store(min(max(s.budget.Load(), 0)+1, sampleBurst))
+		case first := <-s.pending:
 			items := []*pb.CheckRequest{first}
-			for range len(s.waiting) {
-				items = append(items, <-s.waiting)
+			for range len(s.pending) {
+				items = append(items, <-s.pending)
 			}
-			f.repeat(ctx, items)
+			f.sendSamples(ctx, items)
 		}
 	}
 }
 
-// repeat sends sampled checks to all nodes, and ignores the responses.
-func (f *Front) repeat(ctx context.Context, items []*pb.CheckRequest) {
+// sendSamples sends sampled checks to all nodes, and ignores the responses.
+func (f *Front) sendSamples(ctx context.Context, items []*pb.CheckRequest) {
 	nodes := f.nodes()
 	if nodes == nil {
 		return
@@ -88,7 +88,7 @@ func (f *Front) repeat(ctx context.Context, items []*pb.CheckRequest) {
 	defer calls.Wait()
 	for _, n := range nodes.All(ctx) {
 		calls.Go(func() { // errors do not matter, because more samples follow
-			_, _ = api(n).CheckBatch(ctx, connect.NewRequest(&pb.CheckBatchRequest{Items: items}))
+			_, _ = nodeClient(n).CheckBatch(ctx, connect.NewRequest(&pb.CheckBatchRequest{Items: items}))
 		})
 	}
 }

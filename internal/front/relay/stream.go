@@ -16,23 +16,23 @@ import (
 )
 
 type (
-	fromCaller = connect.BidiStream[pb.RevokeStreamRequest, pb.RevokeStreamResponse]
-	toNode     = connect.BidiStreamForClient[pb.RevokeStreamRequest, pb.RevokeStreamResponse]
+	callerStream = connect.BidiStream[pb.RevokeStreamRequest, pb.RevokeStreamResponse]
+	nodeStream   = connect.BidiStreamForClient[pb.RevokeStreamRequest, pb.RevokeStreamResponse]
 )
 
 var errNotReady = connect.NewError(connect.CodeUnavailable, errors.New("the node is not ready"))
 
 // revokeStream proxies a stream to a node that is ready. If that node fails, the stream ends, and the caller resumes
 // after the last acknowledged item.
-func (f *Front) revokeStream(ctx context.Context, caller *fromCaller) error {
+func (f *Front) revokeStream(ctx context.Context, caller *callerStream) error {
 	if !f.streams.Take() {
 		return refusal.ErrStreams
 	}
 	defer f.streams.Free()
 
 	// Choose the node by a status call, because a stream cannot fail over once it has begun.
-	o := f.ask(ctx, clientapi.Nodes.Read, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
-		st, err := status(ctx, n)
+	o := f.forward(ctx, clientapi.Nodes.Read, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
+		st, err := fetchStatus(ctx, n)
 		if err == nil && !st.Msg.GetReady() {
 			err = errNotReady
 		}
@@ -44,8 +44,8 @@ func (f *Front) revokeStream(ctx context.Context, caller *fromCaller) error {
 
 	r := server.RequestOf(ctx)
 	_ = r.Control.SetWriteDeadline(time.Time{}) // the server's write timeout is meant for unary calls
-	both, end := context.WithCancelCause(ctx)
-	node := api(o.Node).RevokeStream(both)
+	streamCtx, cancel := context.WithCancelCause(ctx)
+	node := nodeClient(o.Node).RevokeStream(streamCtx)
 	copyHeaders(node.RequestHeader(), r.Header, requestHeaders)
 	_ = node.Send(nil) // opens the stream; Receive reports any error
 
@@ -53,8 +53,8 @@ func (f *Front) revokeStream(ctx context.Context, caller *fromCaller) error {
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
-		if err := f.send(both, r, caller, node); err != nil {
-			end(err)
+		if err := f.forwardMessages(streamCtx, r, caller, node); err != nil {
+			cancel(err)
 		}
 	}()
 	stopped := make(chan struct{})
@@ -62,13 +62,13 @@ func (f *Front) revokeStream(ctx context.Context, caller *fromCaller) error {
 		defer close(stopped)
 		select {
 		case <-f.server.Stopping():
-			end(refusal.ErrStopping)
-		case <-both.Done():
+			cancel(refusal.ErrStopping)
+		case <-streamCtx.Done():
 		}
 	}()
 
 	defer func() {
-		end(nil)
+		cancel(nil)
 		_ = r.Control.SetReadDeadline(time.Unix(1, 0)) // interrupts the reader, which must not outlive the handler
 		<-sent
 		<-stopped
@@ -80,15 +80,15 @@ func (f *Front) revokeStream(ctx context.Context, caller *fromCaller) error {
 	for first := true; ; first = false {
 		m, err := node.Receive()
 		switch {
-		case finished(err):
-			copyHeaders(caller.ResponseTrailer(), node.ResponseTrailer(), answerHeaders)
+		case isCleanEOF(err):
+			copyHeaders(caller.ResponseTrailer(), node.ResponseTrailer(), responseHeaders)
 			return nil
-		case both.Err() != nil:
-			return context.Cause(both)
+		case streamCtx.Err() != nil:
+			return context.Cause(streamCtx)
 		case err != nil:
-			return forCaller(err)
+			return errorForCaller(err)
 		case first:
-			copyHeaders(caller.ResponseHeader(), node.ResponseHeader(), answerHeaders)
+			copyHeaders(caller.ResponseHeader(), node.ResponseHeader(), responseHeaders)
 		}
 
 		if err := f.awaitReplica(ctx, &o, m.GetReceipt()); err != nil {
@@ -102,8 +102,8 @@ func (f *Front) revokeStream(ctx context.Context, caller *fromCaller) error {
 	}
 }
 
-// send forwards the caller's messages. It needs no idle timeout, because the node has one.
-func (f *Front) send(ctx context.Context, r *server.Request, caller *fromCaller, node *toNode) error {
+// forwardMessages forwards the caller's messages. It needs no idle timeout, because the node has one.
+func (f *Front) forwardMessages(ctx context.Context, r *server.Request, caller *callerStream, node *nodeStream) error {
 	for {
 		_ = r.Control.SetReadDeadline(time.Time{})
 		if ctx.Err() != nil { // the line above may have cleared the deadline by which the handler interrupts us
@@ -123,9 +123,9 @@ func (f *Front) send(ctx context.Context, r *server.Request, caller *fromCaller,
 			return err
 		}
 
-		failed := node.Send(m)
+		sendErr := node.Send(m)
 		r.Body.Release(r.Body.Take()) // return the message's bytes to the server's memory budget
-		if failed != nil {
+		if sendErr != nil {
 			return nil // the handler's node.Receive reports the reason
 		}
 	}

@@ -22,12 +22,12 @@ const redisMethod = "redis"
 
 // Write is [service.Writer.Write] for the Redis protocol. A result has only the fields that this protocol shows.
 func (f *Front) Write(
-	ctx context.Context, _ service.Call, orders []service.WriteRequest, o service.Options,
+	ctx context.Context, _ service.Call, requests []service.WriteRequest, o service.Options,
 ) (results []service.Result, receipt service.Receipt, err error) {
 	defer func() {
-		f.noteWrite(redisMethod, err)
+		f.recordWrite(redisMethod, err)
 		for i := range results {
-			f.noteWrite(redisMethod, results[i].Err)
+			f.recordWrite(redisMethod, results[i].Err)
 		}
 	}()
 
@@ -38,26 +38,26 @@ func (f *Front) Write(
 	defer cancel()
 
 	// Encode the requests. One that cannot be encoded fails alone, so note the position of each item in results.
-	results = make([]service.Result, len(orders))
+	results = make([]service.Result, len(requests))
 	var items []*pb.RevokeRequest
-	var index []int
-	for i := range orders {
-		item, err := itemOf(orders[i])
+	var positions []int
+	for i := range requests {
+		item, err := encodeWrite(requests[i])
 		results[i].Err = err
 		if err == nil {
-			items, index = append(items, item), append(index, i)
+			items, positions = append(items, item), append(positions, i)
 		}
 	}
 
 	// Send as many batches as the size limit requires, and join their consistency tokens with commas.
 	for len(items) > 0 {
-		n := f.fitting(items)
-		answer, err := f.batch(ctx, items[:n], o.WaitForRateLimit && o.NoAfter)
+		n := f.countFitting(items)
+		answer, err := f.sendBatch(ctx, items[:n], o.WaitForRateLimit && o.NoAfter)
 		if err != nil {
 			return results, receipt, asRefusal(err)
 		}
 		for i, r := range answer.GetResults() {
-			results[index[i]] = resultOf(r)
+			results[positions[i]] = resultOf(r)
 		}
 
 		if r := answer.GetReceipt(); r != nil {
@@ -66,7 +66,7 @@ func (f *Front) Write(
 			}
 			receipt.Confirmed, receipt.After = r.GetConfirmed(), receipt.After+r.GetAfter()
 		}
-		items, index = items[n:], index[n:]
+		items, positions = items[n:], positions[n:]
 	}
 	return results, receipt, nil
 }
@@ -74,8 +74,8 @@ func (f *Front) Write(
 // AuditRefusal does nothing, because a sidecar has no audit log.
 func (*Front) AuditRefusal(context.Context, service.Call, error) {}
 
-// fitting returns how many of the first items fit into one message. An item that is too large is sent alone.
-func (f *Front) fitting(items []*pb.RevokeRequest) int {
+// countFitting returns how many of the first items fit into one message. An item that is too large is sent alone.
+func (f *Front) countFitting(items []*pb.RevokeRequest) int {
 	const framing = 8 // bytes for the protobuf tag and length of an item
 	room := f.server.Limits.Batch
 	for i, item := range items {
@@ -87,32 +87,34 @@ func (f *Front) fitting(items []*pb.RevokeRequest) int {
 	return len(items)
 }
 
-// batch sends items to a node as one batch. If that exceeds the sidecar's rate limit and patient is true,
+// sendBatch sends items to a node as one batch. If that exceeds the sidecar's rate limit and waitForRateLimit is true,
 // they are sent again as a stream, which has a higher limit and applies backpressure. The results then carry only
 // errors.
-func (f *Front) batch(ctx context.Context, items []*pb.RevokeRequest, patient bool) (*pb.RevokeBatchResponse, error) {
-	o := f.ask(ctx, clientapi.Nodes.Write, func(ctx context.Context, n clientapi.Node, alive func()) (any, error) {
-		res, err := api(n).RevokeBatch(ctx, connect.NewRequest(&pb.RevokeBatchRequest{Items: items}))
+func (f *Front) sendBatch(
+	ctx context.Context, items []*pb.RevokeRequest, waitForRateLimit bool,
+) (*pb.RevokeBatchResponse, error) {
+	o := f.forward(ctx, clientapi.Nodes.Write, func(ctx context.Context, n clientapi.Node, alive func()) (any, error) {
+		res, err := nodeClient(n).RevokeBatch(ctx, connect.NewRequest(&pb.RevokeBatchRequest{Items: items}))
 		switch {
-		case patient && tooFast(res, err):
+		case waitForRateLimit && isRateLimited(res, err):
 			return streamTo(ctx, n, items, alive)
 		case err != nil:
 			return nil, err
 		case len(res.Msg.GetResults()) != len(items):
-			return nil, errCount
+			return nil, errItemCount
 		}
 		return res.Msg, nil
 	})
 
 	answer, _ := o.Value.(*pb.RevokeBatchResponse)
-	delay(answer, o.Later)
+	delayUsableAfter(answer, o.Later)
 	return answer, f.awaitReplica(ctx, &o, answer.GetReceipt())
 }
 
-var errCount = errors.New("the node has not answered for every item")
+var errItemCount = errors.New("the node has not answered for every item")
 
-// tooFast reports whether the node's rate limit has refused a batch or any of its items.
-func tooFast(res *connect.Response[pb.RevokeBatchResponse], err error) bool {
+// isRateLimited reports whether the node's rate limit has refused a batch or any of its items.
+func isRateLimited(res *connect.Response[pb.RevokeBatchResponse], err error) bool {
 	if err != nil {
 		return wire.Detail[pb.ErrorDetail](err).GetKind() == "rate"
 	}
@@ -124,7 +126,7 @@ func tooFast(res *connect.Response[pb.RevokeBatchResponse], err error) bool {
 // streamTo sends items through RevokeStream, and returns the outcome as a *pb.RevokeBatchResponse. It calls alive
 // before it waits for each response, to report that the node is making progress.
 func streamTo(ctx context.Context, n clientapi.Node, items []*pb.RevokeRequest, alive func()) (any, error) {
-	stream := api(n).RevokeStream(ctx)
+	stream := nodeClient(n).RevokeStream(ctx)
 	defer stream.CloseResponse()
 	_ = stream.Send(&pb.RevokeStreamRequest{Items: items}) // Receive reports any error
 	_ = stream.CloseRequest()
@@ -135,17 +137,17 @@ func streamTo(ctx context.Context, n clientapi.Node, items []*pb.RevokeRequest, 
 		m, err := stream.Receive()
 		switch {
 		case err == nil:
-		case !finished(err):
+		case !isCleanEOF(err):
 			return nil, err
 		case acknowledged != len(items):
-			return nil, errCount
+			return nil, errItemCount
 		default:
 			return answer, nil
 		}
 
 		for _, e := range m.GetErrors() {
 			if e.GetIndex() < 0 || e.GetIndex() >= int64(len(items)) {
-				return nil, errCount
+				return nil, errItemCount
 			}
 			answer.Results[e.GetIndex()] = &pb.RevokeResult{Error: e.GetError()}
 		}
@@ -153,8 +155,8 @@ func streamTo(ctx context.Context, n clientapi.Node, items []*pb.RevokeRequest, 
 	}
 }
 
-// finished reports whether a node has ended its stream without an error. A broken stream can match io.EOF too.
-func finished(err error) bool {
+// isCleanEOF reports whether a node has ended its stream without an error. A broken stream can match io.EOF too.
+func isCleanEOF(err error) bool {
 	return errors.Is(err, io.EOF) && connect.CodeOf(err) == connect.CodeUnknown
 }
 

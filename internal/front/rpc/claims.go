@@ -14,12 +14,12 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// deepest is an upper bound on the nesting of claims, including a chain of "act" claims. ParseClaims enforces the exact
-// limit.
-const deepest = revocation.MaxDepth + revocation.MaxActors
+// maxClaimDepth is an upper bound on the nesting of claims, including a chain of "act" claims. ParseClaims enforces the
+// exact limit.
+const maxClaimDepth = revocation.MaxDepth + revocation.MaxActors
 
-// maxExact is the limit below which a double can represent every integer.
-const maxExact = 1 << 53
+// maxExactInteger is the limit below which a double can represent every integer.
+const maxExactInteger = 1 << 53
 
 var (
 	errLongClaims = refusal.Bad("claims", "too_large", "object",
@@ -44,7 +44,7 @@ func claimsOf(s *structpb.Struct) (*revocation.Claims, error) {
 
 // appendObject appends s as JSON. depth is its level of nesting, starting at 1.
 func appendObject(b []byte, s *structpb.Struct, depth int) ([]byte, error) {
-	if depth > deepest {
+	if depth > maxClaimDepth {
 		return nil, refusal.Bad("claims", "too_large", "JSON", "depth at most 8")
 	}
 
@@ -84,7 +84,7 @@ func appendValue(b []byte, v *structpb.Value, depth int) ([]byte, error) {
 	case *structpb.Value_NumberValue:
 		f := v.NumberValue
 		switch {
-		case math.IsNaN(f) || math.Abs(f) >= maxExact:
+		case math.IsNaN(f) || math.Abs(f) >= maxExactInteger:
 			return nil, errRounded
 		case f == math.Trunc(f) && (f != 0 || !math.Signbit(f)): // an integer, but not negative zero
 			return strconv.AppendInt(b, int64(f), 10), nil
@@ -95,7 +95,7 @@ func appendValue(b []byte, v *structpb.Value, depth int) ([]byte, error) {
 		return appendObject(b, v.StructValue, depth+1)
 
 	case *structpb.Value_ListValue:
-		if depth >= deepest {
+		if depth >= maxClaimDepth {
 			return nil, refusal.Bad("claims", "too_large", "JSON", "depth at most 8")
 		}
 		b = append(b, '[')

@@ -44,7 +44,7 @@ func (f *Front) mintToken(_ context.Context, _ *server.Request, m *pb.MintTokenR
 		return nil, err
 	}
 	if len(m.GetClaims().GetFields()) > 0 {
-		p.Claims = whole(m.GetClaims().AsMap()).(map[string]any)
+		p.Claims = floatsToInts(m.GetClaims().AsMap()).(map[string]any)
 	}
 
 	wall, _ := f.checker.Clocks()
@@ -52,21 +52,21 @@ func (f *Front) mintToken(_ context.Context, _ *server.Request, m *pb.MintTokenR
 	return &pb.MintTokenResponse{Token: t}, err
 }
 
-// whole converts the integral float64 values in v, which comes from a Struct, to int64. Otherwise a token could contain
-// 7e0 instead of 7.
-func whole(v any) any {
+// floatsToInts converts the integral float64 values in v, which comes from a Struct, to int64. Otherwise a token could
+// contain 7e0 instead of 7.
+func floatsToInts(v any) any {
 	switch v := v.(type) {
 	case float64:
-		if v == math.Trunc(v) && math.Abs(v) < maxExact {
+		if v == math.Trunc(v) && math.Abs(v) < maxExactInteger {
 			return int64(v)
 		}
 	case map[string]any:
 		for name, e := range v {
-			v[name] = whole(e)
+			v[name] = floatsToInts(e)
 		}
 	case []any:
 		for i, e := range v {
-			v[i] = whole(e)
+			v[i] = floatsToInts(e)
 		}
 	}
 	return v

@@ -10,8 +10,8 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// lastTimestamp is the latest time that a Timestamp can hold, in Unix milliseconds.
-const lastTimestamp = 253402300799999
+// maxTimestamp is the latest time that a Timestamp can hold, in Unix milliseconds.
+const maxTimestamp = 253402300799999
 
 // diagnose reports what each kind of logout would do to the given tokens. It revokes nothing.
 func (f *Front) diagnose(ctx context.Context, r *server.Request, m *pb.DiagnoseRequest) (*pb.DiagnoseResponse, error) {
@@ -26,9 +26,9 @@ func (f *Front) diagnose(ctx context.Context, r *server.Request, m *pb.DiagnoseR
 			Refresh: t.Refresh, Login: int32(t.LoginNumber), Key: t.KeyName,
 			UserClaim: t.User.Claim, SessionClaim: t.Session.Claim,
 			SessionRepeats: t.Session.Repeats, IdClaim: t.Token.Claim, IdRepeats: t.Token.Repeats,
-			Endless: t.AcceptedUntil > lastTimestamp,
+			Endless: t.AcceptedUntil > maxTimestamp,
 		})
-		if t.AcceptedUntil > 0 && t.AcceptedUntil <= lastTimestamp {
+		if t.AcceptedUntil > 0 && t.AcceptedUntil <= maxTimestamp {
 			answer.Tokens[i].EndsAt = timestamppb.New(time.UnixMilli(t.AcceptedUntil))
 		}
 	}

@@ -16,9 +16,9 @@ import (
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// pages returns the routes besides RevocationService: the index page, gRPC health and reflection, and on a development
-// node DevService and the key set.
-func (f *Front) pages() []server.Route {
+// auxiliaryRoutes returns the routes besides RevocationService: the index page, gRPC health and reflection, and on a
+// development node DevService and the key set.
+func (f *Front) auxiliaryRoutes() []server.Route {
 	s, options := f.server, connectapi.Options(f.server)
 	routes := []server.Route{{Path: "/", Method: http.MethodGet, Open: server.Anybody, Handler: f.index}}
 	services := []string{
@@ -34,7 +34,7 @@ func (f *Front) pages() []server.Route {
 		r.MaxBody, r.Handler = s.Limits.Message, h.ServeHTTP
 		routes = append(routes, r)
 	}
-	root, h := grpchealth.NewHandler(health{s, services}, options...)
+	root, h := grpchealth.NewHandler(healthChecker{s, services}, options...)
 	add(server.Route{Path: root + "Check", Open: server.Anybody}, h)
 	add(server.Route{Path: root + "Watch", Open: server.Anybody}, h)
 
@@ -86,13 +86,13 @@ func (f *Front) jwks(w http.ResponseWriter, _ *http.Request) {
 	_, _ = w.Write(f.dev.JWKS())
 }
 
-// health implements grpc.health.v1. It reports the readiness of the node for every service.
-type health struct {
+// healthChecker implements grpc.health.v1. It reports the readiness of the node for every service.
+type healthChecker struct {
 	server   *server.Server
 	services []string
 }
 
-func (h health) Check(_ context.Context, r *grpchealth.CheckRequest) (*grpchealth.CheckResponse, error) {
+func (h healthChecker) Check(_ context.Context, r *grpchealth.CheckRequest) (*grpchealth.CheckResponse, error) {
 	if r.Service != "" && !slices.Contains(h.services, r.Service) {
 		return nil, connect.NewError(connect.CodeNotFound, nil)
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// question converts a check from the API's form to the service's.
-func question(r *server.Request, m *pb.CheckRequest) (q service.CheckRequest, err error) {
+// checkRequest converts a check from the API's form to the service's.
+func checkRequest(r *server.Request, m *pb.CheckRequest) (q service.CheckRequest, err error) {
 	if q.Freshness, err = connectapi.Freshness(m); err != nil {
 		return q, err
 	}
@@ -38,17 +38,17 @@ func question(r *server.Request, m *pb.CheckRequest) (q service.CheckRequest, er
 	return q, err
 }
 
-func revokeOrders(items []*pb.RevokeRequest) []service.WriteRequest {
-	orders := make([]service.WriteRequest, len(items))
+func revokeRequests(items []*pb.RevokeRequest) []service.WriteRequest {
+	requests := make([]service.WriteRequest, len(items))
 	for i, m := range items {
-		orders[i] = revokeOrder(m)
+		requests[i] = revokeRequest(m)
 	}
-	return orders
+	return requests
 }
 
-// revokeOrder converts a revocation. Like the other converters of writes, it reports an invalid message in the
+// revokeRequest converts a revocation. Like the other converters of writes, it reports an invalid message in the
 // field Err, so that the service audits the refusal.
-func revokeOrder(m *pb.RevokeRequest) (o service.WriteRequest) {
+func revokeRequest(m *pb.RevokeRequest) (o service.WriteRequest) {
 	switch m.GetTarget().(type) {
 	case *pb.RevokeRequest_Token:
 		o.Target, o.Token = service.ByToken, m.GetToken()
@@ -61,16 +61,16 @@ func revokeOrder(m *pb.RevokeRequest) (o service.WriteRequest) {
 	o.IssuedBefore, errs[0] = connectapi.Millis("issued_before", m.GetIssuedBefore())
 	o.ExpiresAt, errs[1] = connectapi.Millis("expires_at", m.GetExpiresAt())
 	o.Scope, errs[2] = scopeOf(m.GetScope())
-	o.Err = cmp.Or(setWords(&o, m.GetReason(), m.GetComment()), cmp.Or(errs[:]...), o.Err)
+	o.Err = cmp.Or(setReasonAndComment(&o, m.GetReason(), m.GetComment()), cmp.Or(errs[:]...), o.Err)
 
 	if b := m.GetBelow(); b != nil {
 		o.Below = &revocation.Below{Claim: b.GetClaim(), Value: b.GetValue()}
 	}
 	if m.GetKeep() != nil {
-		o.Exemptions = append(o.Exemptions, keepOf(m.GetKeep()))
+		o.Exemptions = append(o.Exemptions, exemptionOf(m.GetKeep()))
 	}
 	for _, k := range m.GetKeeps() {
-		o.Exemptions = append(o.Exemptions, keepOf(k))
+		o.Exemptions = append(o.Exemptions, exemptionOf(k))
 	}
 	return o
 }
@@ -89,7 +89,7 @@ func scopeOf(s pb.Scope) (service.Scope, error) {
 	return 0, refusal.Bad("scope", "out_of_range", "integer", "SCOPE_TOKEN, SCOPE_SESSION or SCOPE_SUBJECT")
 }
 
-func keepOf(k *pb.Keep) service.Exemption {
+func exemptionOf(k *pb.Keep) service.Exemption {
 	switch k := k.GetKept().(type) {
 	case *pb.Keep_Token:
 		return service.Exemption{Kind: service.ExemptToken, Value: k.Token}
@@ -101,21 +101,21 @@ func keepOf(k *pb.Keep) service.Exemption {
 	return service.Exemption{}
 }
 
-func blockOrder(m *pb.BlockRequest) service.WriteRequest {
+func blockRequest(m *pb.BlockRequest) service.WriteRequest {
 	o := connectapi.Named(m.GetMatch(), m.GetWho())
 	until, err := connectapi.Millis("expires_at", m.GetExpiresAt())
 	o.Action, o.ExpiresAt = revocation.Block, until
-	o.Err = cmp.Or(o.Err, setWords(&o, m.GetReason(), m.GetComment()), err)
+	o.Err = cmp.Or(o.Err, setReasonAndComment(&o, m.GetReason(), m.GetComment()), err)
 	return o
 }
 
-func unblockOrder(m *pb.UnblockRequest) service.WriteRequest {
+func unblockRequest(m *pb.UnblockRequest) service.WriteRequest {
 	o := connectapi.Undone(m)
-	o.Action, o.Err = revocation.Unblock, cmp.Or(o.Err, setWords(&o, m.GetReason(), m.GetComment()))
+	o.Action, o.Err = revocation.Unblock, cmp.Or(o.Err, setReasonAndComment(&o, m.GetReason(), m.GetComment()))
 	return o
 }
 
-func (f *Front) withdrawOrder(ctx context.Context, m *pb.WithdrawRequest) service.WriteRequest {
+func (f *Front) withdrawRequest(ctx context.Context, m *pb.WithdrawRequest) service.WriteRequest {
 	o := connectapi.Undone(m)
 	switch {
 	case m.GetToken() == "":
@@ -135,25 +135,25 @@ func (f *Front) withdrawOrder(ctx context.Context, m *pb.WithdrawRequest) servic
 	return o
 }
 
-func (f *Front) rehearsedOrder(ctx context.Context, m *pb.RehearseRequest) service.WriteRequest {
+func (f *Front) dryRunRequest(ctx context.Context, m *pb.RehearseRequest) service.WriteRequest {
 	switch r := m.GetRequest().(type) {
 	case *pb.RehearseRequest_Revoke:
-		return revokeOrder(r.Revoke)
+		return revokeRequest(r.Revoke)
 	case *pb.RehearseRequest_Block:
-		return blockOrder(r.Block)
+		return blockRequest(r.Block)
 	case *pb.RehearseRequest_Unblock:
-		return unblockOrder(r.Unblock)
+		return unblockRequest(r.Unblock)
 	case *pb.RehearseRequest_Withdraw:
-		return f.withdrawOrder(ctx, r.Withdraw)
+		return f.withdrawRequest(ctx, r.Withdraw)
 	}
 	return service.WriteRequest{
 		Err: refusal.Bad("request", "missing", "", "a revoke, a block, an unblock or a withdraw"),
 	}
 }
 
-// setWords sets the reason and comment of o. The protobuf enum and revocation.Reason use the same
+// setReasonAndComment sets the reason and comment of o. The protobuf enum and revocation.Reason use the same
 // numbers, which TestReasonsAreTheSame checks.
-func setWords(o *service.WriteRequest, reason pb.Reason, comment string) error {
+func setReasonAndComment(o *service.WriteRequest, reason pb.Reason, comment string) error {
 	o.Comment = comment
 	if _, ok := pb.Reason_name[int32(reason)]; !ok {
 		return refusal.Bad("reason", "out_of_range", "integer", "a reason of the closed list")

@@ -51,7 +51,7 @@ func (f *Front) Routes() []server.Route {
 	stream := connectapi.Stream(s, rpc.RevocationServiceRevokeStreamProcedure, access.Writers, f.revokeStream)
 	stream.Audit = "RevokeStream"
 
-	return append(f.pages(), stream,
+	return append(f.auxiliaryRoutes(), stream,
 		connectapi.FastPath(s, rpc.RevocationServiceCheckProcedure, access.Readers, f.check),
 		large(connectapi.Unary(s, rpc.RevocationServiceCheckBatchProcedure, access.Readers, f.checkBatch)),
 		connectapi.Unary(s, rpc.RevocationServiceExplainProcedure, access.Readers, f.explain),
@@ -69,16 +69,16 @@ func (f *Front) Routes() []server.Route {
 }
 
 func (f *Front) check(ctx context.Context, r *server.Request, m *pb.CheckRequest) (*pb.CheckResponse, error) {
-	return f.ask(ctx, r, m, false, nil)
+	return f.checkOne(ctx, r, m, false, nil)
 }
 
-// ask runs one check. An expired token is an error, as in any JWT verifier, because its revocation may already
-// have been evicted. late says that the wait for the Revokd-After consistency token has already timed out.
+// checkOne runs one check. An expired token is an error, as in any JWT verifier, because its revocation may already
+// have been evicted. noWait says that the wait for the Revokd-After consistency token has already timed out.
 // read, if not nil, lets the items of a batch share one quorum read.
-func (f *Front) ask(
-	ctx context.Context, r *server.Request, m *pb.CheckRequest, late bool, read *service.FreshRead,
+func (f *Front) checkOne(
+	ctx context.Context, r *server.Request, m *pb.CheckRequest, noWait bool, read *service.FreshRead,
 ) (*pb.CheckResponse, error) {
-	q, err := question(r, m)
+	q, err := checkRequest(r, m)
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +86,7 @@ func (f *Front) ask(
 		server.FailOpen(ctx)
 	}
 
-	q.NoWait, q.SharedRead = late, read
+	q.NoWait, q.SharedRead = noWait, read
 	a := f.checker.Check(ctx, q)
 	if a.Err != nil {
 		return nil, a.Err
@@ -105,7 +105,7 @@ func (f *Front) checkBatch(
 	held := f.checker.AwaitWrites(ctx, r.Header[server.HeaderAfter]) // once for all items
 	var read service.FreshRead
 	for i, item := range m.GetItems() {
-		answer, err := f.ask(ctx, r, item, !held, &read)
+		answer, err := f.checkOne(ctx, r, item, !held, &read)
 		if err != nil && ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
@@ -115,7 +115,7 @@ func (f *Front) checkBatch(
 }
 
 func (f *Front) explain(ctx context.Context, r *server.Request, m *pb.CheckRequest) (*pb.ExplainResponse, error) {
-	q, err := question(r, m)
+	q, err := checkRequest(r, m)
 	if err != nil {
 		return nil, err
 	}
@@ -127,19 +127,19 @@ func (f *Front) explain(ctx context.Context, r *server.Request, m *pb.CheckReque
 }
 
 func (f *Front) revoke(ctx context.Context, r *server.Request, m *pb.RevokeRequest) (*pb.RevokeResponse, error) {
-	return f.writeOne(ctx, r.Call, revokeOrder(m), m.GetOptions())
+	return f.writeOne(ctx, r.Call, revokeRequest(m), m.GetOptions())
 }
 
 func (f *Front) block(ctx context.Context, r *server.Request, m *pb.BlockRequest) (*pb.RevokeResponse, error) {
-	return f.writeOne(ctx, r.Call, blockOrder(m), m.GetOptions())
+	return f.writeOne(ctx, r.Call, blockRequest(m), m.GetOptions())
 }
 
 func (f *Front) unblock(ctx context.Context, r *server.Request, m *pb.UnblockRequest) (*pb.RevokeResponse, error) {
-	return f.writeOne(ctx, r.Call, unblockOrder(m), m.GetOptions())
+	return f.writeOne(ctx, r.Call, unblockRequest(m), m.GetOptions())
 }
 
 func (f *Front) withdraw(ctx context.Context, r *server.Request, m *pb.WithdrawRequest) (*pb.RevokeResponse, error) {
-	return f.writeOne(ctx, r.Call, f.withdrawOrder(ctx, m), m.GetOptions())
+	return f.writeOne(ctx, r.Call, f.withdrawRequest(ctx, m), m.GetOptions())
 }
 
 // writeOne carries out a single write, and returns its result with the receipt.
@@ -162,15 +162,15 @@ func (f *Front) revokeBatch(
 	ctx context.Context, r *server.Request, m *pb.RevokeBatchRequest,
 ) (*pb.RevokeBatchResponse, error) {
 	// An invalid batch is passed to Write too, with its error in r.Err, so that the refusal is audited.
-	var orders []service.WriteRequest
-	count := connectapi.Count(len(m.GetItems()), 1)
-	if count == nil {
-		orders = revokeOrders(m.GetItems())
+	var requests []service.WriteRequest
+	countErr := connectapi.Count(len(m.GetItems()), 1)
+	if countErr == nil {
+		requests = revokeRequests(m.GetItems())
 	}
 	options, err := connectapi.WriteOptions(m.GetOptions())
-	r.Err, options.FirstItem = cmp.Or(r.Err, err, count), 1
+	r.Err, options.FirstItem = cmp.Or(r.Err, err, countErr), 1
 
-	results, receipt, err := f.writer.Write(ctx, r.Call, orders, options)
+	results, receipt, err := f.writer.Write(ctx, r.Call, requests, options)
 	if err != nil {
 		return nil, connectapi.WriteError(err, &receipt)
 	}
@@ -190,11 +190,11 @@ func (f *Front) revokeBatch(
 }
 
 func (f *Front) rehearse(ctx context.Context, r *server.Request, m *pb.RehearseRequest) (*pb.RehearseResponse, error) {
-	would, err := f.writer.DryRun(ctx, r.Call, f.rehearsedOrder(ctx, m))
+	result, err := f.writer.DryRun(ctx, r.Call, f.dryRunRequest(ctx, m))
 	if err != nil {
 		return nil, err
 	}
-	return connectapi.Rehearsal(would), nil
+	return connectapi.Rehearsal(result), nil
 }
 
 // itemError converts the error of one item of a batch or a stream, and counts it in the metrics. It returns nil for

@@ -22,8 +22,8 @@ const readAhead = 4
 
 type bidiStream = connect.BidiStream[pb.RevokeStreamRequest, pb.RevokeStreamResponse]
 
-// received is a message of a stream, or the error that ends the stream.
-type received struct {
+// streamMessage is a message of a stream, or the error that ends the stream.
+type streamMessage struct {
 	msg   *pb.RevokeStreamRequest
 	bytes int64 // charged to the server's request memory budget until the message is written
 	err   error // io.EOF: the caller has finished
@@ -36,11 +36,11 @@ type stream struct {
 	conn    *bidiStream
 
 	// The handler's goroutine owns the fields below.
-	options service.Options
-	begun   bool                    // a message has been received, so options may no longer be set
-	totals  pb.RevokeStreamResponse // running totals; Errors has only those not yet sent
-	written bool                    // some item was stored, so the stream ends with a receipt
-	reached []service.Position      // per replication log, the last position that the receipt must cover
+	options   service.Options
+	begun     bool                    // a message has been received, so options may no longer be set
+	totals    pb.RevokeStreamResponse // running totals; Errors has only those not yet sent
+	written   bool                    // some item was stored, so the stream ends with a receipt
+	positions []service.Position      // per replication log, the last position that the receipt must cover
 }
 
 // revokeStream writes the items of a stream in order. Buffered messages are batched into one durable write, up to the
@@ -54,10 +54,10 @@ func (f *Front) revokeStream(ctx context.Context, conn *bidiStream) error {
 	defer f.streams.Free()
 
 	s := &stream{front: f, request: r, conn: conn}
-	_ = r.Control.SetWriteDeadline(time.Time{}) // the server's deadline is for unary calls; answer sets its own
+	_ = r.Control.SetWriteDeadline(time.Time{}) // the server's deadline is for unary calls; sendTotals sets its own
 
 	// Read in another goroutine, so that messages queue up while a write waits for the disk.
-	messages, quit, ended := make(chan received, readAhead), make(chan struct{}), make(chan struct{})
+	messages, quit, ended := make(chan streamMessage, readAhead), make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)
 		s.receive(messages, quit)
@@ -77,7 +77,7 @@ func (f *Front) revokeStream(ctx context.Context, conn *bidiStream) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case m := <-messages:
-			if done, err := s.take(ctx, m, messages); err != nil || done {
+			if done, err := s.handleMessages(ctx, m, messages); err != nil || done {
 				return err
 			}
 		}
@@ -85,7 +85,7 @@ func (f *Front) revokeStream(ctx context.Context, conn *bidiStream) error {
 }
 
 // receive reads messages until the caller has finished, an error occurs, or quit is closed.
-func (s *stream) receive(out chan<- received, quit <-chan struct{}) {
+func (s *stream) receive(out chan<- streamMessage, quit <-chan struct{}) {
 	for {
 		_ = s.request.Control.SetReadDeadline(time.Now().Add(s.front.server.Limits.Idle))
 		select {
@@ -107,7 +107,7 @@ func (s *stream) receive(out chan<- received, quit <-chan struct{}) {
 		}
 
 		select {
-		case out <- received{msg: msg, bytes: s.request.Body.Take(), err: err}:
+		case out <- streamMessage{msg: msg, bytes: s.request.Body.Take(), err: err}:
 		case <-quit:
 			return
 		}
@@ -117,9 +117,11 @@ func (s *stream) receive(out chan<- received, quit <-chan struct{}) {
 	}
 }
 
-// take writes the items of m and of the messages that are buffered in more, and responds. done is true when the client
-// has closed the stream.
-func (s *stream) take(ctx context.Context, m received, more <-chan received) (done bool, err error) {
+// handleMessages writes the items of m and of the messages that are buffered in more, and responds. done is true when
+// the client has closed the stream.
+func (s *stream) handleMessages(
+	ctx context.Context, m streamMessage, more <-chan streamMessage,
+) (done bool, err error) {
 	var items []*pb.RevokeRequest
 	var bytes int64
 	defer func() { s.request.Body.Release(bytes) }()
@@ -128,7 +130,7 @@ func (s *stream) take(ctx context.Context, m received, more <-chan received) (do
 	for {
 		bytes += m.bytes
 		if m.err == nil {
-			m.err = s.admit(m.msg)
+			m.err = s.validate(m.msg)
 		}
 		if m.err != nil {
 			break
@@ -157,8 +159,8 @@ func (s *stream) take(ctx context.Context, m received, more <-chan received) (do
 	return false, m.err
 }
 
-// admit validates the item count and the options of a message. Items are validated when they are written.
-func (s *stream) admit(m *pb.RevokeStreamRequest) error {
+// validate validates the item count and the options of a message. Items are validated when they are written.
+func (s *stream) validate(m *pb.RevokeStreamRequest) error {
 	err := connectapi.Count(len(m.GetItems()), 0)
 	switch o := m.GetOptions(); {
 	case err != nil || o == nil:
@@ -179,7 +181,7 @@ func (s *stream) admit(m *pb.RevokeStreamRequest) error {
 func (s *stream) write(ctx context.Context, items []*pb.RevokeRequest) error {
 	t, o := &s.totals, s.options
 	o.Streamed, o.WaitForRateLimit, o.FirstItem = true, true, int(t.GetAcknowledged())+1
-	results, receipt, err := s.front.writer.Write(ctx, s.request.Call, revokeOrders(items), o)
+	results, receipt, err := s.front.writer.Write(ctx, s.request.Call, revokeRequests(items), o)
 	if err != nil {
 		return connectapi.WriteError(err, &receipt)
 	}
@@ -187,10 +189,10 @@ func (s *stream) write(ctx context.Context, items []*pb.RevokeRequest) error {
 	// Note how far the other nodes must get before finish can confirm the stream.
 	s.written = s.written || connectapi.Written(&receipt)
 	for _, p := range receipt.Positions {
-		if i := slices.IndexFunc(s.reached, func(q service.Position) bool { return q.Origin == p.Origin }); i >= 0 {
-			s.reached[i].Number = max(s.reached[i].Number, p.Number)
+		if i := slices.IndexFunc(s.positions, func(q service.Position) bool { return q.Origin == p.Origin }); i >= 0 {
+			s.positions[i].Number = max(s.positions[i].Number, p.Number)
 		} else {
-			s.reached = append(s.reached, p)
+			s.positions = append(s.positions, p)
 		}
 	}
 
@@ -214,7 +216,7 @@ func (s *stream) write(ctx context.Context, items []*pb.RevokeRequest) error {
 	}
 
 	t.Acknowledged += int64(len(items))
-	err = s.answer()
+	err = s.sendTotals()
 	t.Errors = nil
 	return err
 }
@@ -222,10 +224,10 @@ func (s *stream) write(ctx context.Context, items []*pb.RevokeRequest) error {
 // finish waits until enough nodes hold all items, and sends the receipt.
 func (s *stream) finish(ctx context.Context) error {
 	if !s.written {
-		return s.answer()
+		return s.sendTotals()
 	}
 
-	receipt, err := s.front.writer.Confirm(ctx, s.request.Call, s.reached, s.totals.GetAcknowledged(), s.options)
+	receipt, err := s.front.writer.Confirm(ctx, s.request.Call, s.positions, s.totals.GetAcknowledged(), s.options)
 	if err != nil && !connectapi.Unconfirmed(err) {
 		return err
 	}
@@ -234,11 +236,11 @@ func (s *stream) finish(ctx context.Context) error {
 	if receipt.After != "" {
 		s.conn.ResponseTrailer().Set(server.HeaderAfter, receipt.After)
 	}
-	return errors.Join(connectapi.WriteError(err, &receipt), s.answer())
+	return errors.Join(connectapi.WriteError(err, &receipt), s.sendTotals())
 }
 
-// answer sends the totals. Its write deadline ends the stream if the client does not read.
-func (s *stream) answer() error {
+// sendTotals sends the totals. Its write deadline ends the stream if the client does not read.
+func (s *stream) sendTotals() error {
 	control := s.request.Control
 	_ = control.SetWriteDeadline(time.Now().Add(s.front.server.Limits.Read))
 	defer func() { _ = control.SetWriteDeadline(time.Time{}) }() // otherwise the deadline would end the stream later

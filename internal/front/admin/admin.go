@@ -106,7 +106,8 @@ func (f *Front) Run(ctx context.Context) {
 
 	tick := time.NewTicker(sampleInterval)
 	defer tick.Stop()
-	for f.Sample(time.Now()); ; {
+	f.Sample(time.Now())
+	for {
 		select {
 		case <-ctx.Done():
 			return

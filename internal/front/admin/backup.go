@@ -32,7 +32,8 @@ const (
 // With force=true even a stale node sends a backup, but does not update the time of the last good one. With
 // confirm=true that time is updated only when the caller reports to [Front.backupStored] that it has stored the file.
 func (f *Front) backup(w http.ResponseWriter, r *http.Request) {
-	force, confirm := r.URL.Query().Get("force") == "true", r.URL.Query().Get("confirm") == "true"
+	force := r.URL.Query().Get("force") == "true"
+	confirm := r.URL.Query().Get("confirm") == "true"
 	w.Header().Set(headerKeyFile, url.PathEscape(f.cfg.KeyFile))
 	w.Header().Set(headerComplete, strconv.FormatBool(!force))
 

@@ -96,7 +96,8 @@ func (f *Front) ruleFilter(m *pb.BlocksRequest) (func(revocation.Standing) bool,
 			return nil, err
 		}
 		one, ok := f.node.Standing(id)
-		m.Id, m.Most = id.Hex(), maxRecords
+		m.Id = id.Hex()
+		m.Most = maxRecords
 		if !ok {
 			return nil, nil
 		}
@@ -206,7 +207,8 @@ func (f *Front) auditLinesOf(
 			}
 		}
 
-		list.Silent, q.Before = found.GetSilent(), found.GetNext()
+		list.Silent = found.GetSilent()
+		q.Before = found.GetNext()
 		list.Unsearched = q.GetBefore() != ""
 		if !list.GetUnsearched() || budget.Err() != nil {
 			return lines, nil
@@ -225,7 +227,8 @@ type blockEntry struct {
 // entriesOf groups the rules that one audit line has written. A record without an audit line is an entry of its own,
 // because two users can be blocked in the same millisecond.
 func entriesOf(rules []revocation.Standing, lines []audit.Line) (entries []blockEntry) {
-	byID, entryByID := map[string]revocation.Standing{}, map[string]*blockEntry{}
+	byID := map[string]revocation.Standing{}
+	entryByID := map[string]*blockEntry{}
 	for _, s := range rules {
 		byID[s.Fingerprint.Hex()] = s
 	}
@@ -247,7 +250,8 @@ func entriesOf(rules []revocation.Standing, lines []audit.Line) (entries []block
 			}
 			for _, id := range append([]string{l.Match}, l.Also...) {
 				if other, ok := byID[id]; ok && entryByID[id] == nil && other.Written == s.Written {
-					entryByID[id], e.records = e, append(e.records, id)
+					entryByID[id] = e
+					e.records = append(e.records, id)
 				}
 			}
 		}
@@ -281,7 +285,8 @@ func (e *blockEntry) message() *pb.BlockEntry {
 		m.Match = wire.MatchMessage(*e.match)
 	}
 	if e.latest != nil {
-		m.Author, m.Comment = e.latest.Who, e.latest.Comment
+		m.Author = e.latest.Who
+		m.Comment = e.latest.Comment
 	}
 	return m
 }

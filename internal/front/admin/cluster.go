@@ -44,7 +44,8 @@ func (f *Front) listMembers(context.Context, *server.Request, *pb.MembersRequest
 
 // members describes each member of the cluster, from the state of gossip, of the voters and of replication.
 func (f *Front) members(g *cluster.Members) *pb.MembersResponse {
-	self, st := f.node.Status(), f.node.Voters()
+	self := f.node.Status()
+	st := f.node.Voters()
 	m := &pb.MembersResponse{Voters: f.voters()}
 	peers := f.node.Peers()
 
@@ -70,9 +71,11 @@ func (f *Front) members(g *cluster.Members) *pb.MembersResponse {
 				member.Records = &q.Records
 			}
 			if q.Timed {
-				member.Rtt, member.ClockOffset = durationpb.New(q.RTT), durationpb.New(q.Offset)
+				member.Rtt = durationpb.New(q.RTT)
+				member.ClockOffset = durationpb.New(q.Offset)
 			}
-			member.ViewAge, member.AuditAge = ageProto(q.ViewAge), ageProto(q.AuditAge)
+			member.ViewAge = ageProto(q.ViewAge)
+			member.AuditAge = ageProto(q.AuditAge)
 			member.Lag = lagProto(q.Lag)
 		}
 		m.Members = append(m.Members, member)
@@ -237,7 +240,8 @@ func memberState(m *pb.MembersResponse, name string) cluster.Seen {
 	seen := cluster.Seen{Voter: slices.Contains(m.GetVoters().GetNames(), name)}
 	for _, p := range m.GetMembers() {
 		if p.GetName() == name {
-			seen.Status, seen.Connected = p.GetStatus(), p.GetConnected()
+			seen.Status = p.GetStatus()
+			seen.Connected = p.GetConnected()
 		}
 	}
 	return seen
@@ -280,7 +284,8 @@ func (f *Front) identity(_ context.Context, r *server.Request, q *pb.IdentityReq
 	if err != nil {
 		return nil, err
 	}
-	m.Policy, m.Slack = policy, durationpb.New(f.node.Slack())
+	m.Policy = policy
+	m.Slack = durationpb.New(f.node.Slack())
 
 	// The digests of the settings are keyed with the fingerprint key. A client replica has that key, and could use the
 	// digests to test guesses of a JWT secret.

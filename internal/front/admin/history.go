@@ -183,7 +183,8 @@ func (p cursor) String() string {
 // request returns a copy of m that searches only the named node's log, resuming at the cursor.
 func (p cursor) request(m *pb.AuditRequest, node string) *pb.AuditRequest {
 	one := proto.CloneOf(m)
-	one.Local, one.Before = true, p.Nodes[node]
+	one.Local = true
+	one.Before = p.Nodes[node]
 
 	// A node without a position resumes by time. The bound is exclusive, so it must lie just after the last line's
 	// time.

@@ -24,7 +24,8 @@ func (f *Front) gossipKeys(
 	c := service.ClusterChange{Action: changeName(m), Name: change.Use + change.Remove}
 	key, decodeErr := base64.StdEncoding.DecodeString(m.GetInstall())
 	if m.GetInstall() != "" && decodeErr == nil {
-		change.Install, c.Name = key, cluster.KeyID(key)
+		change.Install = key
+		c.Name = cluster.KeyID(key)
 	}
 
 	var results []cluster.NodeKeys

@@ -45,8 +45,11 @@ type histogram map[float64]uint64
 
 // Sample adds the period since its previous call to the load history. The first call only starts a period.
 func (f *Front) Sample(now time.Time) {
-	l, next, status := &f.history, totalsOf(f.cfg.Recent, f.cfg.Server.Routes()), f.node.Status()
-	next.at, next.revocations = now, status.Writes.Revoked+status.Writes.Covered+status.Writes.Unblocked
+	l := &f.history
+	next := totalsOf(f.cfg.Recent, f.cfg.Server.Routes())
+	status := f.node.Status()
+	next.at = now
+	next.revocations = status.Writes.Revoked + status.Writes.Covered + status.Writes.Unblocked
 
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -43,7 +43,8 @@ func callOtherMembers[T any](ctx context.Context, f *Front, call memberCall[T]) 
 	defer cancel()
 
 	var list []reply[T]
-	members, self := g.Members(), f.node.Status().Name
+	members := g.Members()
+	self := f.node.Status().Name
 	for _, m := range members {
 		if m.Name != self && m.Status != cluster.Left {
 			list = append(list, reply[T]{node: m.Name})

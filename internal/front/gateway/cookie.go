@@ -33,7 +33,8 @@ func readCookies(list []cookie, header, name string) (_ []cookie, ok bool) {
 			// After an unbalanced quote, Python's cookie parser reads past the semicolon, so append the rest of the
 			// header. Once is enough: that value includes all later ones.
 			if !appendedRest && (strings.Count(pair, `"`)-strings.Count(pair, `\"`))%2 == 1 {
-				c.value, appendedRest = c.value+";"+rest, true
+				c.value = c.value + ";" + rest
+				appendedRest = true
 			}
 			list = append(list, c)
 		}

@@ -69,7 +69,8 @@ func (s *tokenSearch) scan(text string, wraps int) {
 			known := slices.ContainsFunc(s.tokens, func(k foundToken) bool { return strings.HasPrefix(t.raw, k.raw) })
 			s.refused = s.refused || !known
 		}
-		s.refused, s.inflatedBytes = s.refused || lenient.refused, lenient.inflatedBytes
+		s.refused = s.refused || lenient.refused
+		s.inflatedBytes = lenient.inflatedBytes
 	}
 }
 
@@ -77,7 +78,8 @@ func (s *tokenSearch) scan(text string, wraps int) {
 // An encrypted token (JWE) cannot be checked, and is only removed.
 func (s *tokenSearch) extractTokens(text string, inBase64 bool) (rest string) {
 	// rest is built piece by piece, and so far covers the text before the offset taken.
-	lookalikes, taken := 0, 0
+	lookalikes := 0
+	taken := 0
 	for at := 0; at+3 <= len(text) && !s.refused; at++ {
 		if text[at] != 'e' || !opensObject(text[at+1], text[at+2]) {
 			continue
@@ -104,7 +106,8 @@ func (s *tokenSearch) extractTokens(text string, inBase64 bool) (rest string) {
 		}
 
 		if end > taken {
-			rest, taken = rest+text[taken:max(at, taken)]+pieceSeparator, end
+			rest = rest + text[taken:max(at, taken)] + pieceSeparator
+			taken = end
 			if signed && len(parts) > 2 {
 				// Separate the signature from the rest, or its random text could help to match [hasDamagedToken].
 				taken += len(".") + len(parts[2])

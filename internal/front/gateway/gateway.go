@@ -46,7 +46,9 @@ type Gateway struct {
 func New(s Settings, c *service.Checker) *Gateway {
 	s.UserHeader = http.CanonicalHeaderKey(s.UserHeader)
 	g := &Gateway{settings: s, checker: c, counters: newCounters()}
-	g.cookies, g.parameters, g.origins = splitList(s.Cookie), slices.Clone(defaultParameters), splitList(s.Origins)
+	g.cookies = splitList(s.Cookie)
+	g.parameters = slices.Clone(defaultParameters)
+	g.origins = splitList(s.Origins)
 	for _, name := range splitList(s.Query) {
 		g.parameters = append(g.parameters, string(appendLetters(nil, name)))
 	}

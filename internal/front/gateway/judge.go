@@ -149,11 +149,14 @@ func (e *evaluation) checkValue(ctx context.Context, text string, header bool) s
 
 // checkToken runs one check on the service, applies the mode, and merges the answer into the decision.
 func (e *evaluation) checkToken(ctx context.Context, text service.Text, header bool) service.Status {
-	text.Verified, text.Untrusted = e.settings.Verified, e.request.untrusted
+	text.Verified = e.settings.Verified
+	text.Untrusted = e.request.untrusted
 	// Only the first token of a request waits for the writes that Revokd-After names.
-	q, checkCtx := service.CheckRequest{Text: text, After: e.request.after, NoWait: e.tokenCount > 0}, ctx
+	q := service.CheckRequest{Text: text, After: e.request.after, NoWait: e.tokenCount > 0}
+	checkCtx := ctx
 	if e.request.mode == modeOpen { // never wait: a client could provoke a timeout and so fail open
-		q.After, checkCtx = nil, canceledCtx
+		q.After = nil
+		checkCtx = canceledCtx
 	}
 	a := e.checker.Check(checkCtx, q)
 	if a.Status == service.NoToken {
@@ -170,7 +173,8 @@ func (e *evaluation) checkToken(ctx context.Context, text service.Text, header b
 	if a.Verified() {
 		server.MarkAuthenticated(ctx)
 		if !isRefresh && !e.userSet && e.settings.UserHeader != "" {
-			e.user, e.userSet = a.User(), true
+			e.user = a.User()
+			e.userSet = true
 		}
 	}
 

@@ -45,7 +45,8 @@ const sampleInterval = 10 * time.Millisecond
 
 // sampleLatency records the latency of an answer, at most once per sampleInterval.
 func (c *counters) sampleLatency(began time.Time) {
-	last, now := c.lastSampleAt.Load(), began.UnixNano()
+	last := c.lastSampleAt.Load()
+	now := began.UnixNano()
 	if (now-last >= int64(sampleInterval) || now < last) && c.lastSampleAt.CompareAndSwap(last, now) {
 		c.latency.Observe(time.Since(began).Seconds())
 	}

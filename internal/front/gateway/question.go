@@ -59,7 +59,8 @@ func (q *authRequest) add(p headerID, values ...string) {
 
 	switch p {
 	case headerAuthorization:
-		q.authorization, q.authorizations = values[0], q.authorizations+len(values)
+		q.authorization = values[0]
+		q.authorizations = q.authorizations + len(values)
 	case headerCookie:
 		q.cookies = join(q.cookies, values, ";")
 	case headerProtocol:

@@ -111,7 +111,8 @@ func encodeUser(name string) string {
 	done := 0
 	for i := range len(name) {
 		if c := name[i]; c < ' ' || c > '~' || c == '%' || c == ' ' && (i == 0 || i == len(name)-1) {
-			b, done = fmt.Appendf(append(b, name[done:i]...), "%%%02X", c), i+1
+			b = fmt.Appendf(append(b, name[done:i]...), "%%%02X", c)
+			done = i + 1
 		}
 	}
 	return string(b) + name[done:]

@@ -187,7 +187,8 @@ func (e *session) awaitEnd(ctx context.Context, stopping, shed <-chan struct{}) 
 		if left <= 0 {
 			return connect.NewError(connect.CodeUnavailable, errLagging)
 		}
-		shed, recheck = nil, time.After(min(left, maxCopyPause))
+		shed = nil
+		recheck = time.After(min(left, maxCopyPause))
 	}
 }
 

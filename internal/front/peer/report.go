@@ -12,7 +12,8 @@ import (
 // report records which claims the caller's tokens have. If the caller is a node, it gets this node's report in return.
 func (f *Front) report(_ context.Context, call *server.Request, m *pb.ReportRequest) (*pb.ReportResponse, error) {
 	// The node does not trust the report of a caller that may not revoke every user, and needs that caller's id.
-	caller, limitedID := call.Caller, ""
+	caller := call.Caller
+	limitedID := ""
 	if caller != nil && !caller.Admin &&
 		(!caller.Has(access.Writers) || len(caller.Grants) > 0 || caller.Actions != 0) {
 		limitedID = caller.ID

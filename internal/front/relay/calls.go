@@ -21,7 +21,8 @@ func (f *Front) Routes() []server.Route {
 	batch := unary[pb.RevokeBatchRequest, pb.RevokeBatchResponse](f, rpc.RevocationServiceRevokeBatchProcedure, write)
 	rotations := unary[pb.RotateBatchRequest, pb.RotateBatchResponse](
 		f, rpc.RevocationServiceRotateBatchProcedure, write)
-	batch.MaxBody, rotations.MaxBody = f.server.Limits.Batch, f.server.Limits.Batch
+	batch.MaxBody = f.server.Limits.Batch
+	rotations.MaxBody = f.server.Limits.Batch
 
 	return []server.Route{
 		batch, rotations,

@@ -70,7 +70,8 @@ func encodeWrite(o service.WriteRequest) (m *pb.RevokeRequest, err error) {
 		ExpiresAt: timestampOf(take(&o.ExpiresAt)), IssuedBefore: timestampOf(take(&o.IssuedBefore)),
 	}
 	if scope, ok := scopes[o.Scope]; ok {
-		m.Scope, o.Scope = scope, 0
+		m.Scope = scope
+		o.Scope = 0
 	}
 
 	switch take(&o.Target) {
@@ -129,7 +130,8 @@ func encodeWho(w revocation.Who) (m *pb.Who, err error) {
 
 	m = &pb.Who{User: id(&w.User), Session: id(&w.Session), Client: id(&w.Client), Tenant: id(&w.Tenant)}
 	if issuer, ok := w.Issuer.AsString(); ok {
-		m.Issuer, w.Issuer = &issuer, revocation.Value{}
+		m.Issuer = &issuer
+		w.Issuer = revocation.Value{}
 	}
 	if match := take(&w.Match); len(match.Names()) > 0 {
 		m.Match, err = encodeMatch(match)
@@ -160,7 +162,8 @@ func encodeLogout(l service.LogoutRequest) (m *pb.LogoutRequest, err error) {
 		RefreshToken: strings.ToValidUTF8(take(&l.RefreshToken), "?"), Reason: pb.Reason(take(&l.Reason)),
 	}
 	if scope, ok := logoutScopes[l.Scope]; ok {
-		m.Scope, l.Scope = scope, 0
+		m.Scope = scope
+		l.Scope = 0
 	}
 
 	if l.Who != nil {

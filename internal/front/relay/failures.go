@@ -40,7 +40,8 @@ func (f *Front) recordWrite(method string, err error) {
 		return
 	}
 
-	r, counter := refusal.Of(asRefusal(err)), f.failed
+	r := refusal.Of(asRefusal(err))
+	counter := f.failed
 	// Any visitor can cause a failure with a bad token. Such failures are counted separately, so that they neither
 	// trigger an alert nor use up the rate limit for logging real ones.
 	if r.BadInput() {

@@ -45,7 +45,8 @@ var errNodeUnavailable = connect.NewError(connect.CodeUnavailable, errors.New("t
 func (f *Front) Pass(route server.Route, credential bool) server.Route {
 	route.Audit = ""
 	route.Handler = func(w http.ResponseWriter, r *http.Request) {
-		ctx, req := r.Context(), server.RequestOf(r.Context())
+		ctx := r.Context()
+		req := server.RequestOf(r.Context())
 		body, err := io.ReadAll(r.Body)
 		if err != nil {
 			req.Done(err)

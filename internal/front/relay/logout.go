@@ -39,6 +39,7 @@ func (f *Front) Logout(
 	if err := f.awaitReplica(ctx, &o, answer.GetReceipt()); err != nil {
 		return none, receipt, asRefusal(err)
 	}
-	receipt.Confirmed, receipt.After = answer.GetReceipt().GetConfirmed(), answer.GetReceipt().GetAfter()
+	receipt.Confirmed = answer.GetReceipt().GetConfirmed()
+	receipt.After = answer.GetReceipt().GetAfter()
 	return connectapi.ResultOf(answer), receipt, nil
 }

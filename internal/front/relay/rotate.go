@@ -20,7 +20,8 @@ func (f *Front) Rotate(
 	ctx, cancel := context.WithTimeout(ctx, f.server.Limits.Deadline)
 	defer cancel()
 
-	answers, request := make([]service.Rotation, len(list)), &pb.RotateBatchRequest{}
+	answers := make([]service.Rotation, len(list))
+	request := &pb.RotateBatchRequest{}
 	for _, r := range list {
 		item, err := encodeRenewal(r)
 		if err != nil {

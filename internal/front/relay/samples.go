@@ -59,7 +59,8 @@ func (f *Front) Run(ctx context.Context) {
 	tick := time.NewTicker(sampleEvery)
 	defer tick.Stop()
 
-	for s := &f.samples; ; {
+	s := &f.samples
+	for {
 		select {
 		case <-ctx.Done():
 			return

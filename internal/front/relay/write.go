@@ -45,7 +45,8 @@ func (f *Front) Write(
 		item, err := encodeWrite(requests[i])
 		results[i].Err = err
 		if err == nil {
-			items, positions = append(items, item), append(positions, i)
+			items = append(items, item)
+			positions = append(positions, i)
 		}
 	}
 
@@ -64,7 +65,8 @@ func (f *Front) Write(
 			if receipt.After != "" {
 				receipt.After += ","
 			}
-			receipt.Confirmed, receipt.After = r.GetConfirmed(), receipt.After+r.GetAfter()
+			receipt.Confirmed = r.GetConfirmed()
+			receipt.After = receipt.After + r.GetAfter()
 		}
 		items, positions = items[n:], positions[n:]
 	}
@@ -131,7 +133,8 @@ func streamTo(ctx context.Context, n clientapi.Node, items []*pb.RevokeRequest, 
 	_ = stream.Send(&pb.RevokeStreamRequest{Items: items}) // Receive reports any error
 	_ = stream.CloseRequest()
 
-	answer, acknowledged := &pb.RevokeBatchResponse{Results: make([]*pb.RevokeResult, len(items))}, 0
+	answer := &pb.RevokeBatchResponse{Results: make([]*pb.RevokeResult, len(items))}
+	acknowledged := 0
 	for {
 		alive()
 		m, err := stream.Receive()
@@ -151,7 +154,8 @@ func streamTo(ctx context.Context, n clientapi.Node, items []*pb.RevokeRequest, 
 			}
 			answer.Results[e.GetIndex()] = &pb.RevokeResult{Error: e.GetError()}
 		}
-		answer.Receipt, acknowledged = m.GetReceipt(), int(m.GetAcknowledged())
+		answer.Receipt = m.GetReceipt()
+		acknowledged = int(m.GetAcknowledged())
 	}
 }
 

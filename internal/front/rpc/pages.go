@@ -19,7 +19,8 @@ import (
 // auxiliaryRoutes returns the routes besides RevocationService: the index page, gRPC health and reflection, and on a
 // development node DevService and the key set.
 func (f *Front) auxiliaryRoutes() []server.Route {
-	s, options := f.server, connectapi.Options(f.server)
+	s := f.server
+	options := connectapi.Options(f.server)
 	routes := []server.Route{{Path: "/", Method: http.MethodGet, Open: server.Anybody, Handler: f.index}}
 	services := []string{
 		rpc.RevocationServiceName, rpc.ClusterServiceName, rpc.ReplicationServiceName, grpchealth.HealthV1ServiceName,
@@ -31,7 +32,8 @@ func (f *Front) auxiliaryRoutes() []server.Route {
 	}
 
 	add := func(r server.Route, h http.Handler) {
-		r.MaxBody, r.Handler = s.Limits.Message, h.ServeHTTP
+		r.MaxBody = s.Limits.Message
+		r.Handler = h.ServeHTTP
 		routes = append(routes, r)
 	}
 	root, h := grpchealth.NewHandler(healthChecker{s, services}, options...)

@@ -51,7 +51,8 @@ func revokeRequests(items []*pb.RevokeRequest) []service.WriteRequest {
 func revokeRequest(m *pb.RevokeRequest) (o service.WriteRequest) {
 	switch m.GetTarget().(type) {
 	case *pb.RevokeRequest_Token:
-		o.Target, o.Token = service.ByToken, m.GetToken()
+		o.Target = service.ByToken
+		o.Token = m.GetToken()
 	case *pb.RevokeRequest_Match, *pb.RevokeRequest_Who:
 		o = connectapi.Named(m.GetMatch(), m.GetWho())
 	}
@@ -104,14 +105,16 @@ func exemptionOf(k *pb.Keep) service.Exemption {
 func blockRequest(m *pb.BlockRequest) service.WriteRequest {
 	o := connectapi.Named(m.GetMatch(), m.GetWho())
 	until, err := connectapi.Millis("expires_at", m.GetExpiresAt())
-	o.Action, o.ExpiresAt = revocation.Block, until
+	o.Action = revocation.Block
+	o.ExpiresAt = until
 	o.Err = cmp.Or(o.Err, setReasonAndComment(&o, m.GetReason(), m.GetComment()), err)
 	return o
 }
 
 func unblockRequest(m *pb.UnblockRequest) service.WriteRequest {
 	o := connectapi.Undone(m)
-	o.Action, o.Err = revocation.Unblock, cmp.Or(o.Err, setReasonAndComment(&o, m.GetReason(), m.GetComment()))
+	o.Action = revocation.Unblock
+	o.Err = cmp.Or(o.Err, setReasonAndComment(&o, m.GetReason(), m.GetComment()))
 	return o
 }
 
@@ -125,7 +128,8 @@ func (f *Front) withdrawRequest(ctx context.Context, m *pb.WithdrawRequest) serv
 		o = f.writer.WithdrawalRequest(ctx, m.GetToken())
 	}
 
-	o.Action, o.Comment = revocation.Withdraw, m.GetComment()
+	o.Action = revocation.Withdraw
+	o.Comment = m.GetComment()
 	switch r := m.GetRemains().(type) {
 	case *pb.WithdrawRequest_Below:
 		o.Below = &revocation.Below{Claim: r.Below.GetClaim(), Value: r.Below.GetValue()}

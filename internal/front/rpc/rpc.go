@@ -86,7 +86,8 @@ func (f *Front) checkOne(
 		server.FailOpen(ctx)
 	}
 
-	q.NoWait, q.SharedRead = noWait, read
+	q.NoWait = noWait
+	q.SharedRead = read
 	a := f.checker.Check(ctx, q)
 	if a.Err != nil {
 		return nil, a.Err
@@ -168,7 +169,8 @@ func (f *Front) revokeBatch(
 		requests = revokeRequests(m.GetItems())
 	}
 	options, err := connectapi.WriteOptions(m.GetOptions())
-	r.Err, options.FirstItem = cmp.Or(r.Err, err, countErr), 1
+	r.Err = cmp.Or(r.Err, err, countErr)
+	options.FirstItem = 1
 
 	results, receipt, err := f.writer.Write(ctx, r.Call, requests, options)
 	if err != nil {

@@ -57,7 +57,9 @@ func (f *Front) revokeStream(ctx context.Context, conn *bidiStream) error {
 	_ = r.Control.SetWriteDeadline(time.Time{}) // the server's deadline is for unary calls; sendTotals sets its own
 
 	// Read in another goroutine, so that messages queue up while a write waits for the disk.
-	messages, quit, ended := make(chan streamMessage, readAhead), make(chan struct{}), make(chan struct{})
+	messages := make(chan streamMessage, readAhead)
+	quit := make(chan struct{})
+	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		s.receive(messages, quit)
@@ -179,8 +181,11 @@ func (s *stream) validate(m *pb.RevokeStreamRequest) error {
 // write makes items durable on this node, and responds. Only finish waits for other nodes, because waiting here would
 // cost a round trip per batch.
 func (s *stream) write(ctx context.Context, items []*pb.RevokeRequest) error {
-	t, o := &s.totals, s.options
-	o.Streamed, o.WaitForRateLimit, o.FirstItem = true, true, int(t.GetAcknowledged())+1
+	t := &s.totals
+	o := s.options
+	o.Streamed = true
+	o.WaitForRateLimit = true
+	o.FirstItem = int(t.GetAcknowledged()) + 1
 	results, receipt, err := s.front.writer.Write(ctx, s.request.Call, revokeRequests(items), o)
 	if err != nil {
 		return connectapi.WriteError(err, &receipt)

@@ -2,25 +2,32 @@ package gateway_test
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/front/gateway"
+	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/ttlstore"
 )
 
-// A gateway may send what an application may not: a Host and an Origin of others, the user's token as its
-// only credential, many cookies, any method, and the length of a body that never comes.
-func TestGateway(t *testing.T) {
+// The gateway accepts requests that the API would refuse: with a foreign Host or Origin, the user's token as the only
+// credential, many cookies, any method, or the length of a body that never comes.
+func TestGatewayAcceptsWhatProxiesForward(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(s *apitest.Setup) { s.Gateway, s.API.Credentials = &gateway.Settings{}, apitest.Tokens(t) })
 	raw := f.Mint(devissuer.Params{Sub: "canary-ann"})
@@ -42,12 +49,14 @@ func TestGateway(t *testing.T) {
 		method, _, _ := strings.Cut(line, " ")
 		res, err := http.ReadResponse(bufio.NewReader(conn), &http.Request{Method: method})
 		if err != nil {
-			t.Fatalf("%s: %v", line, err)
+			t.Fatalf("%s: reading the response: %v, want a response", line, err)
 		}
 		defer res.Body.Close()
 		return res
 	}
-	questions := []struct {
+
+	// Each of these requests passes while its token is active.
+	requests := []struct {
 		name, line string
 		headers    []string
 	}{
@@ -61,11 +70,13 @@ func TestGateway(t *testing.T) {
 		{"60 KiB of cookies", "GET " + path + " HTTP/1.1", []string{"Host: a", "Cookie: a=" + strings.Repeat("x", 60<<10), auth}},
 		{"the client's path behind it", "GET " + path + "//a/../b%2f?c HTTP/1.1", []string{"Host: a", auth}},
 	}
-	for _, c := range questions {
+	for _, c := range requests {
 		if res := send(c.line, c.headers...); res.StatusCode != 200 || res.Header.Get("X-Revokd-Status") != "active" {
-			t.Errorf("%s: %s", c.name, res.Status)
+			t.Errorf("%s: status = %s, want 200 active", c.name, res.Status)
 		}
 	}
+
+	// After a revocation of the user, each is rejected.
 	ann, err := revocation.ParseMatch("iss=" + devissuer.Name + ",sub=canary-ann")
 	if err != nil {
 		t.Fatal(err)
@@ -73,37 +84,44 @@ func TestGateway(t *testing.T) {
 	if _, _, err := f.Node.Write(t.Context(), []revocation.Request{{Match: ann}}, node.WriteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range questions {
+	for _, c := range requests {
 		if res := send(c.line, c.headers...); res.StatusCode != 401 {
-			t.Errorf("%s, revoked: %s", c.name, res.Status)
+			t.Errorf("%s: status after the revocation = %s, want 401", c.name, res.Status)
 		}
 	}
 
+	// The other routes keep their stricter rules, and the gateway has a header limit of its own.
 	for name, c := range map[string]struct {
 		want    int
 		line    string
 		headers []string
 	}{
-		"the API is as closed as before": {401, "POST " + apitest.CheckPath + " HTTP/1.1", []string{"Host: localhost", "Content-Length: 0", auth}},
-		"so are its headers":             {431, "GET /healthz HTTP/1.1", []string{"Host: localhost", "Cookie: a=" + strings.Repeat("x", 20<<10)}},
-		"a question has its limit, too":  {431, "GET " + path + " HTTP/1.1", []string{"Host: a", "Cookie: a=" + strings.Repeat("x", 80<<10)}},
-		"a page that lets everybody in":  {421, "GET /healthz HTTP/1.1", []string{"Host: localhost", auth}},
-		"a probe":                        {200, "GET /healthz HTTP/1.1", []string{"Host: localhost"}},
+		"API with a user's token": {
+			401, "POST " + apitest.CheckPath + " HTTP/1.1", []string{"Host: localhost", "Content-Length: 0", auth},
+		},
+		"/healthz with 20 KiB of cookies": {
+			431, "GET /healthz HTTP/1.1", []string{"Host: localhost", "Cookie: a=" + strings.Repeat("x", 20<<10)},
+		},
+		"gateway with 80 KiB of cookies": {
+			431, "GET " + path + " HTTP/1.1", []string{"Host: a", "Cookie: a=" + strings.Repeat("x", 80<<10)},
+		},
+		"/healthz with a user's token": {421, "GET /healthz HTTP/1.1", []string{"Host: localhost", auth}},
+		"plain health probe":           {200, "GET /healthz HTTP/1.1", []string{"Host: localhost"}},
 	} {
 		if res := send(c.line, c.headers...); res.StatusCode != c.want {
-			t.Errorf("%s: %s, want %d", name, res.Status, c.want)
+			t.Errorf("%s: status = %s, want %d", name, res.Status, c.want)
 		}
 	}
 }
 
-// discard is a response that nobody reads.
+// discard is an http.ResponseWriter that drops the response.
 type discard struct{ h http.Header }
 
 func (d discard) Header() http.Header       { return d.h }
 func (discard) Write(b []byte) (int, error) { return len(b), nil }
 func (discard) WriteHeader(int)             {}
 
-// BenchmarkGateway: what a gateway's question takes beside net/http, for a token seen before.
+// BenchmarkGateway measures a gateway request with a cached token, without the cost of net/http.
 func BenchmarkGateway(b *testing.B) {
 	f := apitest.Start(b, func(s *apitest.Setup) { s.Gateway = &gateway.Settings{}; s.Tokens.Remember = 1 << 20 })
 	r := httptest.NewRequest(http.MethodGet, "/gateway/check", nil)
@@ -116,58 +134,129 @@ func BenchmarkGateway(b *testing.B) {
 	}
 }
 
-// Questions that were answered without net/http leave the connection as new for what comes after them: it has all of its time, and nothing is lost or doubled.
-func TestGatewayThenAPI(t *testing.T) {
-	f := apitest.Start(t, func(s *apitest.Setup) { s.Gateway, s.API.Limits.Read = &gateway.Settings{}, 500*time.Millisecond })
-	raw := f.Mint(devissuer.Params{Sub: "canary-ann"})
-	conn, err := net.Dial("tcp", strings.TrimPrefix(f.URL, "http://"))
-	if err != nil {
-		t.Fatal(err)
+// pipeListener is a net.Listener that accepts the connections in the channel.
+type pipeListener struct {
+	conns chan net.Conn
+	once  sync.Once
+}
+
+func (l *pipeListener) Accept() (net.Conn, error) {
+	if c, ok := <-l.conns; ok {
+		return c, nil
 	}
-	defer conn.Close()
-	answers := bufio.NewReader(conn)
-	say := func(text string) {
+	return nil, net.ErrClosed
+}
+
+func (l *pipeListener) Close() error {
+	l.once.Do(func() { close(l.conns) })
+	return nil
+}
+
+func (*pipeListener) Addr() net.Addr { return loopback }
+
+var loopback = &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}
+
+// loopbackConn gives a pipe a loopback address, so that the server needs no credential.
+type loopbackConn struct{ net.Conn }
+
+func (loopbackConn) LocalAddr() net.Addr  { return loopback }
+func (loopbackConn) RemoteAddr() net.Addr { return loopback }
+
+// startInBubble starts a node in a synctest bubble. It returns an in-memory connection to it, and an active token.
+func startInBubble(t *testing.T, limits server.Limits) (conn net.Conn, raw string) {
+	t.Helper()
+	must := func(err error) {
 		t.Helper()
-		if _, err := io.WriteString(conn, text); err != nil {
-			t.Fatal(err)
-		}
-	}
-	hear := func(want string) {
-		t.Helper()
-		res, err := http.ReadResponse(answers, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer res.Body.Close()
-		b, err := io.ReadAll(res.Body)
-		if err != nil || !strings.Contains(res.Status+string(b), want) {
-			t.Fatalf("%s %s: %v, want %s", res.Status, b, err, want)
-		}
 	}
-	question := "GET /gateway/check HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer " + raw + "\r\n\r\n"
-	for began := time.Now(); time.Since(began) < 700*time.Millisecond; { // longer than a request may take
-		say(question)
-		hear("200 OK")
-	}
-	body := `{"token":"` + raw + `"}`
-	say(fmt.Sprintf("POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", apitest.CheckPath, len(body), body[:10]))
-	time.Sleep(50 * time.Millisecond) // so that the rest comes by itself
-	say(body[10:])
-	hear("VERDICT_ACTIVE")
-	say(question + question) // two at once
-	hear("200 OK")
-	hear("200 OK")
-	say(question[:20])
-	time.Sleep(50 * time.Millisecond) // the same
-	say(question[20:])
-	hear("200 OK")
-	if _, text := f.Get("/metrics"); !strings.Contains(text, `revokd_gateway_answers_total{answer="active"`) {
-		t.Error("answers are not counted")
-	}
+	time.Sleep(time.Until(apitest.Noon)) // virtual time starts in the year 2000
+
+	issuer := token.Issuer{Name: apitest.AppIssuer, Secret: []byte(apitest.AppSecret)}
+	verifier, err := token.NewVerifier(token.Config{Issuers: []token.Issuer{issuer}})
+	must(err)
+	n, err := node.New(node.Config{
+		Name: "n1", Durability: node.DurabilityMemory, Key: revocation.Key{1}, Policy: verifier.Policy(),
+		Store: ttlstore.Config{Heap: true, MaxItems: 1000},
+	})
+	must(err)
+	e, err := edge.New(edge.Config{Node: n, Verifier: verifier, Limits: limits})
+	must(err)
+
+	conn, serverEnd := net.Pipe()
+	ln := &pipeListener{conns: make(chan net.Conn, 1)}
+	ln.conns <- loopbackConn{serverEnd}
+	ended := make(chan error, 2)
+	go func() { ended <- n.Run(t.Context()) }()
+	go func() { ended <- e.Serve(t.Context(), ln) }()
+	t.Cleanup(func() { must(errors.Join(conn.Close(), <-ended, <-ended, n.Close())) })
+
+	apitest.Eventually(t, "the node is ready", func() bool { return len(n.Ready()) == 0 })
+	return conn, apitest.Sign(t, `{"sub":"ann"}`)
 }
 
-// A proxy that keeps its connection does not delay the end.
-func TestGatewayAtTheEnd(t *testing.T) {
+// When the HTTP/1.1 fast path hands a gateway's connection back to net/http, the next request gets its full read
+// timeout, and no byte is lost or read twice.
+func TestConnectionSurvivesLeavingFastPath(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const readTimeout = 500 * time.Millisecond
+		conn, raw := startInBubble(t, server.Limits{Read: readTimeout})
+		responses := bufio.NewReader(conn)
+		send := func(text string) {
+			t.Helper()
+			if _, err := io.WriteString(conn, text); err != nil {
+				t.Fatal(err)
+			}
+		}
+		expect := func(request, want string) {
+			t.Helper()
+			res, err := http.ReadResponse(responses, nil)
+			if err != nil {
+				t.Fatalf("response to %s: %v, want %s", request, err, want)
+			}
+			defer res.Body.Close()
+			b, err := io.ReadAll(res.Body)
+			if err != nil || !strings.Contains(res.Status+string(b), want) {
+				t.Fatalf("response to %s = %s %s, %v, want %s", request, res.Status, b, err, want)
+			}
+		}
+		// The fast path waits readTimeout/16 for the rest of a request, and then hands the connection back.
+		awaitHandBack := func() { time.Sleep(readTimeout / 10) } // virtual time
+
+		// Keep the connection on the fast path for longer than one request may take.
+		check := "GET /gateway/check HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer " + raw + "\r\n\r\n"
+		for range 70 {
+			time.Sleep(10 * time.Millisecond) // virtual time
+			send(check)
+			expect("a gateway check", "200 OK")
+		}
+
+		body := `{"token":"` + raw + `"}`
+		const post = "POST %s HTTP/1.1\r\nHost: localhost\r\n" +
+			"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n"
+		send(fmt.Sprintf(post, apitest.CheckPath, len(body)) + body[:10])
+		awaitHandBack()
+		send(body[10:])
+		expect("an API call with a pause in its body", "VERDICT_ACTIVE")
+
+		send(check + check)
+		expect("the first pipelined check", "200 OK")
+		expect("the second pipelined check", "200 OK")
+
+		send(check[:20])
+		awaitHandBack()
+		send(check[20:])
+		expect("a check with a pause in its first line", "200 OK")
+
+		send("GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")
+		expect("GET /metrics", `revokd_gateway_answers_total{answer="active",cause=""} 73`)
+	})
+}
+
+// A proxy that keeps its connection open does not make the server wait for its drain timeout.
+func TestIdleProxyDoesNotDelayShutdown(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(s *apitest.Setup) { s.Gateway, s.API.Drain = &gateway.Settings{}, 3*time.Second })
 	conn, err := net.Dial("tcp", strings.TrimPrefix(f.URL, "http://"))
@@ -181,10 +270,11 @@ func TestGatewayAtTheEnd(t *testing.T) {
 	if _, err := http.ReadResponse(bufio.NewReader(conn), nil); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := f.Stop(); err != nil {
-		t.Error(err)
+		t.Errorf("Stop = %v, want nil", err)
 	}
-	if log := f.Logs.String(); strings.Contains(log, "cut off") {
-		t.Error(log)
+	if log := f.Logs.String(); strings.Contains(log, "some calls were interrupted") {
+		t.Errorf("log after Stop = %s, want no interrupted calls", log)
 	}
 }

@@ -28,10 +28,13 @@ func compressed(text string) string {
 	return urlBase64(b.String())
 }
 
-func foreignToken() string { return encode(`{"alg":"ES256"}`, `{"iss":"https://other.example"}`) }
+func foreignToken() string {
+	return unsignedToken(`{"alg":"ES256"}`, `{"iss":"https://other.example"}`)
+}
 
-// In each place a good token passes, a revoked one is refused, and one of another issuer is left to the application.
-func TestPlaces(t *testing.T) {
+// Wherever a framework may put a token, an active one passes, a revoked one is refused, and one of another issuer is
+// left to the application.
+func TestTokenIsFoundWhereFrameworksPutIt(t *testing.T) {
 	f := start(t, Settings{Cookie: "jwt, session", Query: "my_key"})
 	in := func(header, format string) func(string) []string {
 		return func(raw string) []string { return []string{header, fmt.Sprintf(format, raw)} }
@@ -40,6 +43,8 @@ func TestPlaces(t *testing.T) {
 		return func(raw string) []string { return []string{"Cookie", "a=b; session" + value(raw)} }
 	}
 	object := func(raw string) string { return `{"user":{"id":1},"token":"` + raw + `"}` }
+
+	// Each function returns the name and value of a header that contains the token.
 	for name, place := range map[string]func(string) []string{
 		"access_token":     in("X-Forwarded-Uri", "/a?b=c&access_token=%s&d"),
 		"camel case":       in("X-Original-Uri", "/a?accessToken=Bearer+%s"),
@@ -73,24 +78,28 @@ func TestPlaces(t *testing.T) {
 		"a chunk without": cookie(func(raw string) string { return "=" + raw[:50] + "; session-1=" + raw[50:] }),
 	} {
 		for raw, want := range map[string]string{f.mint("ann"): "200 active", f.mint("revoked"): "401 revoked", foreignToken(): "200 none"} {
-			if got := f.text(f.ask(CheckPath, place(raw)...)); got != want {
-				t.Errorf("%s: %s, want %s", name, got, want)
+			if got := f.summary(f.ask(CheckPath, place(raw)...)); got != want {
+				t.Errorf("%s: check = %s, want %s", name, got, want)
 			}
 		}
 	}
+
+	// The query of the request itself is searched too, but only the parameters that usually hold a token.
 	for query, want := range map[string]string{"?token=": "401 revoked", "?id_token_hint=": "200 none", "?token=a&b=": "200 none"} {
-		if got := f.text(f.ask(CheckPath + query + f.mint("revoked"))); got != want {
-			t.Errorf("%s: %s, want %s", query, got, want)
+		if got := f.summary(f.ask(CheckPath + query + f.mint("revoked"))); got != want {
+			t.Errorf("check with the query %sREVOKED = %s, want %s", query, got, want)
 		}
 	}
 }
 
-// Neither another token nor a limit hides a revoked token.
-func TestHiding(t *testing.T) {
+// A revoked token in a cookie is rejected even if it is mixed with other tokens, split, or placed beyond a limit of the
+// search.
+func TestRevokedTokenCannotBeHidden(t *testing.T) {
 	f := start(t, Settings{Cookie: "session"})
 	good, revoked, foreign := f.mint("ann"), f.mint("revoked"), strings.Split(foreignToken(), ".")
 	wrapped := urlBase64(`{"a":"` + good + `","b":"` + revoked + `"}`)
 	split := (len(good) + 16) * 4 / 3
+
 	for name, value := range map[string]string{
 		"as a signature":         foreign[0] + "." + foreign[1] + "." + revoked,
 		"as a payload":           foreign[0] + "." + revoked,
@@ -108,43 +117,46 @@ func TestHiding(t *testing.T) {
 		"among many cookies":     strings.Repeat(good+"; session=", maxTokens) + revoked,
 		"in a bomb":              "." + compressed(strings.Repeat(" ", maxInflated+1)+revoked),
 	} {
-		if got := f.text(f.ask(CheckPath, "Cookie", "session="+value)); !strings.HasPrefix(got, "401") {
-			t.Errorf("%s: %s", name, got)
+		if got := f.summary(f.ask(CheckPath, "Cookie", "session="+value)); !strings.HasPrefix(got, "401") {
+			t.Errorf("revoked token %s: check = %s, want 401", name, got)
 		}
 	}
 }
 
-// A token is refused whatever is put between its characters.
-func TestDamaged(t *testing.T) {
+// A revoked token is rejected even with text inserted at random places, which an application might strip.
+func TestTokenWithFillersIsRejected(t *testing.T) {
 	f, r := start(t, Settings{OtherIssuers: true}), rand.New(rand.NewPCG(1, 0))
 	revoked := f.mint("revoked")
 	parts := strings.Split(revoked, ".")
 	inJSON := fmt.Sprintf(`{"signature":%q,"payload":%q,"protected":%q}`, parts[2], parts[1], parts[0])
+
 	for raw, fillers := range map[string][]string{
 		revoked: {" ", "\t", "\u2003", "Bearer ", "Bearer", "Acme ", "JWT", `"`, `\`, "%20", "="},
 		inJSON:  {" ", "\u00a0", "Bearer "},
 	} {
 		for range 400 {
+			// Insert from right to left, starting in the first 12 or 30 characters of the header, or anywhere after it.
 			text, filler := raw, fillers[r.IntN(len(fillers))]
 			from := strings.Index(raw, parts[0])
 			for at := from + r.IntN([]int{12, 30, len(raw) - from}[r.IntN(3)]); at >= from; at -= 1 + r.IntN(1+at/2) {
 				text = text[:at] + filler + text[at:]
 			}
-			if got := f.text(f.ask(CheckPath, "Authorization", "Bearer "+text)); !strings.HasPrefix(got, "401") {
-				t.Fatalf("%s for %q", got, text)
+			if got := f.summary(f.ask(CheckPath, "Authorization", "Bearer "+text)); !strings.HasPrefix(got, "401") {
+				t.Fatalf("check(%q) = %s, want 401", text, got)
 			}
 		}
 	}
 }
 
-// Credentials that are no JWT pass, whatever their random parts are.
-func TestOpaque(t *testing.T) {
+// Random credentials in common formats are not mistaken for damaged JWTs.
+func TestOpaqueCredentialsPass(t *testing.T) {
 	f, source := start(t, Settings{Cookie: "session"}), rand.NewChaCha8([32]byte{})
 	random := func(n int) string {
 		b := make([]byte, n)
 		_, _ = source.Read(b) // never fails
 		return urlBase64(string(b))
 	}
+
 	for range sweep.Size(t, 8, 40) {
 		for _, text := range []string{
 			random(32), random(3000), "ya29." + random(200), "v4.local." + random(400) + "." + random(40),
@@ -153,19 +165,26 @@ func TestOpaque(t *testing.T) {
 			urlBase64(`{"alg":"dir","enc":"A256CBC-HS512"}`) + ".." + random(16) + "." + random(900) + "." + random(32),
 			"base64-" + urlBase64(`{"a":"`+random(600)+`","mail":"a.b@example.com","c":"`+random(600)+`","url":"https://a.example/`+random(60)+`"}`),
 		} {
-			if got := f.text(f.ask(CheckPath, "Authorization", "Bearer "+text, "Cookie", "session="+text)); got != "200 none" {
-				t.Fatalf("%s for %q", got, text)
+			got := f.summary(f.ask(CheckPath, "Authorization", "Bearer "+text, "Cookie", "session="+text))
+			if got != "200 none" {
+				t.Fatalf("check(%q) = %s, want 200 none", text, got)
 			}
 		}
 	}
 }
 
-// Each mode answers in the same way by HTTP and to Envoy.
-func TestModes(t *testing.T) {
+// Each mode lets the right requests pass, with the same status over HTTP and over Envoy's gRPC.
+func TestModesAgreeOverHTTPAndEnvoy(t *testing.T) {
 	f := start(t, Settings{})
 	expired := f.expired()
-	forged := encode(`{"alg":"ES256"}`, `{"iss":"https://away.example"}`)
-	for _, c := range []struct{ name, header, query, after, want string }{ // check, require, renew, open
+	forged := unsignedToken(`{"alg":"ES256"}`, `{"iss":"https://away.example"}`)
+
+	for _, c := range []struct {
+		name          string
+		header, query string // the tokens in Authorization and in the URL
+		after         string // "b" asks for a write that the replica lacks; see fixture.CheckAfter
+		want          string // the statuses in the modes check, require, renew and open
+	}{
 		{"nothing", "", "", "", "200 401 200 200"},
 		{"active", "", f.mint("ann"), "", "200 200 200 200"},
 		{"revoked", f.mint("revoked"), "", "", "401 401 401 401"},
@@ -182,37 +201,19 @@ func TestModes(t *testing.T) {
 	} {
 		var byHTTP, toEnvoy []string
 		for _, mode := range []string{"check", "require", "renew", "open"} {
-			res := f.ask(
-				"/gateway/"+mode+"?jwt="+c.query,
-				"Authorization",
-				c.header,
-				"Revokd-After",
-				"a",
-				"Revokd-After",
-				c.after,
-			)
+			res := f.ask("/gateway/"+mode+"?jwt="+c.query,
+				"Authorization", c.header, "Revokd-After", "a", "Revokd-After", c.after)
 			byHTTP = append(byHTTP, fmt.Sprint(res.StatusCode))
-			toEnvoy = append(
-				toEnvoy,
-				f.askEnvoy(
-					mode,
-					":path",
-					"/?jwt="+c.query,
-					"authorization",
-					c.header,
-					"revokd-after",
-					"a",
-					"revokd-after",
-					c.after,
-				),
-			)
+			toEnvoy = append(toEnvoy, f.askEnvoy(mode, ":path", "/?jwt="+c.query,
+				"authorization", c.header, "revokd-after", "a", "revokd-after", c.after))
 		}
 		if strings.Join(byHTTP, " ") != c.want || strings.Join(toEnvoy, " ") != c.want {
-			t.Errorf("%s: %s, to Envoy %s, want %s", c.name, byHTTP, toEnvoy, c.want)
+			t.Errorf("%s: statuses = %s over HTTP and %s for Envoy, want %s", c.name, byHTTP, toEnvoy, c.want)
 		}
 	}
+
 	if got := f.askEnvoy("required"); got != "503" {
-		t.Errorf("a mistyped mode: %s", got)
+		t.Errorf("Envoy's check with a mistyped mode = %s, want 503", got)
 	}
 }
 
@@ -248,10 +249,12 @@ func (f *fixture) askEnvoy(mode string, headers ...string) string {
 	return fmt.Sprint(res.GetDeniedResponse().GetStatus().GetCode())
 }
 
-// A refusal says which pages may read it, and removes a cookie that is of no more use.
-func TestRefusalHeaders(t *testing.T) {
+// A refusal has CORS headers, and deletes a cookie whose token can never be accepted.
+func TestRefusalSetsCORSAndDeletesCookie(t *testing.T) {
 	f := start(t, Settings{Cookie: "session,__Host-id", Origins: "https://a.example, http://localhost:3000"})
 	good, revoked, expired := f.mint("ann"), f.mint("revoked"), f.expired()
+
+	// Only a configured origin is named, and may send credentials.
 	for origin, want := range map[string]string{
 		"": "* ", "null": "* ", "https://a.example.org": "* ", "https://a.example": "https://a.example true",
 		"http://localhost:3000": "http://localhost:3000 true",
@@ -259,10 +262,12 @@ func TestRefusalHeaders(t *testing.T) {
 		for _, raw := range []string{revoked, f.mint("stale")} {
 			h := f.ask(CheckPath, "Origin", origin, "Authorization", raw).Header
 			if got := h.Get("Access-Control-Allow-Origin") + " " + h.Get("Access-Control-Allow-Credentials"); got != want {
-				t.Errorf("%q: %q, want %q", origin, got, want)
+				t.Errorf("Origin %q: Allow-Origin and Allow-Credentials = %q, want %q", origin, got, want)
 			}
 		}
 	}
+
+	// A cookie stays if its own token was not rejected, or if it may also hold a refresh token.
 	const gone = "=; Max-Age=0; Path=/"
 	for _, c := range []struct{ header, cookie, want string }{
 		{"", "session=" + revoked, "session" + gone},
@@ -279,15 +284,17 @@ func TestRefusalHeaders(t *testing.T) {
 		{"e " + revoked[1:], "session=" + good, ""},
 	} {
 		if got := f.ask(CheckPath, "Authorization", c.header, "Cookie", c.cookie).Header.Get("Set-Cookie"); got != c.want {
-			t.Errorf("%.20s with %.20s: %q, want %q", c.header, c.cookie, got, c.want)
+			t.Errorf("Authorization %.20s, Cookie %.20s: Set-Cookie = %q, want %q", c.header, c.cookie, got, c.want)
 		}
 	}
-	if got := f.text(f.ask(CheckPath, "Cookie", "session.1="+revoked[300:])); got != "200 none" {
-		t.Errorf("without its first chunk a cookie gets %s", got)
+
+	// Deleting the first chunk of a split cookie is enough.
+	if got := f.summary(f.ask(CheckPath, "Cookie", "session.1="+revoked[300:])); got != "200 none" {
+		t.Errorf("check of a cookie without its first chunk = %s, want 200 none", got)
 	}
 }
 
-// FuzzFind: whatever stands around a token in a header, a cookie or a URL, the request is not taken for one without.
+// FuzzFind checks that a revoked token is rejected, whatever text surrounds it in a header, a cookie or a URL.
 func FuzzFind(f *testing.F) {
 	for _, s := range []string{"Bearer ", "AAAAAAA", "eyJ", `token="`, "eyJhbGciOiJF", "ew0", "%6", `\u006`, "; session.0="} {
 		f.Add(s, "")
@@ -303,14 +310,14 @@ func FuzzFind(f *testing.F) {
 			{urls: "jwt=" + strings.ReplaceAll(text, "&", "")},
 		} {
 			if d := fx.decide(t.Context(), &q); responses[d.answer].status == 200 {
-				t.Errorf("%q and %q hide a token", before, after)
+				t.Errorf("decide(%q + revoked token + %q) = 200, want a rejection", before, after)
 			}
 		}
 	})
 }
 
-// The signature of a whole token is long and random. It does not make a damaged token of the text around it.
-func TestBesideSignatures(t *testing.T) {
+// A signature is long and random. Together with the text around it, it must not be mistaken for a damaged token.
+func TestSignaturesAreNotTakenForDamagedTokens(t *testing.T) {
 	f, source := start(t, Settings{Cookie: "session"}), rand.NewChaCha8([32]byte{})
 	rsa := func() string {
 		signature, parts := make([]byte, 256), strings.Split(foreignToken(), ".")
@@ -318,6 +325,7 @@ func TestBesideSignatures(t *testing.T) {
 		return parts[0] + "." + parts[1] + "." + urlBase64(string(signature))
 	}
 	const scopes = "https://www.example.com/auth/user.email+https://www.example.com/auth/user.profile"
+
 	for range 20 {
 		for name, format := range map[string]string{
 			"a list":          "%s|" + rsa() + "|" + rsa() + "|" + rsa(),
@@ -325,8 +333,9 @@ func TestBesideSignatures(t *testing.T) {
 			"a signed cookie": "s:" + rsa() + "|%s." + strings.Repeat("a", 43),
 		} {
 			for user, want := range map[string]string{"ann": "200 active", "revoked": "401 revoked"} {
-				if got := f.text(f.ask(CheckPath, "Cookie", "session="+fmt.Sprintf(format, f.mint(user)))); got != want {
-					t.Fatalf("%s: %s, want %s", name, got, want)
+				got := f.summary(f.ask(CheckPath, "Cookie", "session="+fmt.Sprintf(format, f.mint(user))))
+				if got != want {
+					t.Fatalf("%s with a token of %q: check = %s, want %s", name, user, got, want)
 				}
 			}
 		}

@@ -31,24 +31,24 @@ func TestMain(m *testing.M) { os.Exit(leaktest.Run(m)) }
 
 var now = time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
 
-// issuer is one for all tests: its RSA key takes longer than most of them.
+// issuer is shared by all tests, because generating its RSA key takes longer than most of them.
 var issuer = sync.OnceValues(devissuer.New)
 
-// fixture is a gateway whose verdict of a token is what the sub of the token says.
+// fixture is a gateway with a fake replica, which picks the verdict of a token by its sub; see verdicts.
 type fixture struct {
 	testing.TB
 	*Gateway
 	service.Replica
-	server        *server.Server
-	policy        revocation.Policy
-	issuer        *devissuer.Issuer
-	wall, guarded time.Time
-	log           bytes.Buffer
+	server         *server.Server
+	policy         revocation.Policy
+	issuer         *devissuer.Issuer
+	wall, filtered time.Time
+	log            bytes.Buffer
 }
 
 func start(t testing.TB, s Settings) *fixture {
 	t.Helper()
-	f := &fixture{TB: t, wall: now, guarded: now}
+	f := &fixture{TB: t, wall: now, filtered: now}
 	var err error
 	if f.issuer, err = issuer(); err != nil {
 		t.Fatal(err)
@@ -72,12 +72,16 @@ func start(t testing.TB, s Settings) *fixture {
 	return f
 }
 
+// verdicts maps a sub to its verdict. All other tokens are active.
 var verdicts = map[string]revocation.Verdict{
 	"revoked": {Status: revocation.Revoked}, "old": {Cause: revocation.CauseExpired},
 	"stale": {Cause: revocation.CauseStale}, "long": {Cause: revocation.CauseLifetime},
 }
 
-func (f *fixture) CheckAfter(_ context.Context, c *revocation.Claims, _ service.Freshness, after []string) revocation.Verdict {
+// CheckAfter returns the verdict for the sub. The consistency tokens "a" and "b" together stand for a missing write.
+func (f *fixture) CheckAfter(
+	_ context.Context, c *revocation.Claims, _ service.Freshness, after []string,
+) revocation.Verdict {
 	if slices.Equal(after, []string{"a", "b"}) {
 		return revocation.Verdict{Cause: revocation.CauseAfter}
 	}
@@ -93,8 +97,8 @@ func (*fixture) Clears(revocation.Summary, service.Freshness) (v revocation.Verd
 
 func (*fixture) Summarize(_ *revocation.Claims, s revocation.Summary) revocation.Summary { return s }
 
-func (f *fixture) Wall() (int64, bool)        { return f.wall.UnixMilli(), f.wall.Equal(f.guarded) }
-func (f *fixture) Now() int64                 { return f.guarded.UnixMilli() }
+func (f *fixture) Wall() (int64, bool)        { return f.wall.UnixMilli(), f.wall.Equal(f.filtered) }
+func (f *fixture) Now() int64                 { return f.filtered.UnixMilli() }
 func (f *fixture) Policy() *revocation.Policy { return &f.policy }
 
 func (f *fixture) mint(sub string, claims ...any) string {
@@ -110,7 +114,7 @@ func (f *fixture) mint(sub string, claims ...any) string {
 	return raw
 }
 
-// ask sends a request with headers: name, value and so on.
+// ask sends a request, and returns nil if the gateway did not handle it. headers alternates names and values.
 func (f *fixture) ask(path string, headers ...string) *http.Response {
 	f.Helper()
 	r := httptest.NewRequest(http.MethodGet, path, nil)
@@ -126,14 +130,14 @@ func (f *fixture) ask(path string, headers ...string) *http.Response {
 	return w.Result()
 }
 
-// encode makes a token that nobody has signed.
-func encode(header, payload string) string {
+// unsignedToken returns a token whose signature is all zeros.
+func unsignedToken(header, payload string) string {
 	e := base64.RawURLEncoding
 	return e.EncodeToString([]byte(header)) + "." + e.EncodeToString([]byte(payload)) + "." + e.EncodeToString(make([]byte, 64))
 }
 
-// Applications find a cookie under other names than its own.
-func TestCookieNames(t *testing.T) {
+// readCookie finds a cookie under each spelling of its name that some application accepts, and under no other.
+func TestReadCookieAcceptsLenientSpellings(t *testing.T) {
 	for pair, want := range map[string]bool{
 		"access_token=x": true, "access.token=x": true, "access token=x": true, "access[token=x": true, "%61ccess_token=x": true, "Access_Token=x": true,
 		"a=b, access_token\t=x": true, "\u00a0access_token\u00a0=x": true, "access_token[]=x": true,
@@ -141,27 +145,29 @@ func TestCookieNames(t *testing.T) {
 		"\x01ccess_token=x": false,
 	} {
 		if c, ok := readCookie(pair, "access_token"); ok != want || ok && c.value != "x" {
-			t.Errorf("%q: %q, %v", pair, c.value, ok)
+			t.Errorf("readCookie(%q) = %q, %t, want found: %t, with the value x", pair, c.value, ok, want)
 		}
 	}
 }
 
-// What a request is answered, by where its token stands and what becomes of that: by /gateway/check, and by /gateway/require where that differs.
-func TestAnswers(t *testing.T) {
+// /gateway/check and /gateway/require answer by the token's verdict, however it is written in Authorization or in the
+// cookie. They differ only for a request without a JWT.
+func TestCheckAndRequireAnswers(t *testing.T) {
 	f := start(t, Settings{Cookie: "session"})
 	good, revoked := f.mint("ann"), f.mint("revoked")
 	event := map[string]any{"http://schemas.openid.net/event/backchannel-logout": map[string]any{}}
-	signed := func(name, value string) []string { return []string{name, value} }
+	cookie := func(value string) []string { return []string{"Cookie", value} }
 	auth := func(values ...string) (headers []string) {
 		for _, v := range values {
 			headers = append(headers, "Authorization", v)
 		}
 		return headers
 	}
+
 	for _, c := range []struct {
 		name    string
 		headers []string
-		want    string
+		want    string // the answer of check, followed by that of require if it differs
 	}{
 		{"nothing", nil, "200 none, 401 required"},
 		{"active", auth("Bearer " + good), "200 active"},
@@ -182,73 +188,89 @@ func TestAnswers(t *testing.T) {
 		{"basic", auth("Basic YW5uOnNlY3JldA=="), "200 none, 401 required"},
 		{"opaque", auth("Bearer 12|abcdefgh"), "200 none, 401 required"},
 		{"opaque in three parts", auth("Bearer abc.def.ghi"), "200 none, 401 required"},
-		{"signed in another way", auth("Bearer " + encode(`{"user":1}`, "x")), "200 none, 401 required"},
-		{"encrypted", auth("Bearer " + encode(`{"alg":"dir","enc":"A256GCM"}`, "x") + ".a.b"), "200 none, 401 required"},
+		{"signed in another way", auth("Bearer " + unsignedToken(`{"user":1}`, "x")), "200 none, 401 required"},
+		{
+			"encrypted", auth("Bearer " + unsignedToken(`{"alg":"dir","enc":"A256GCM"}`, "x") + ".a.b"),
+			"200 none, 401 required",
+		},
 		{"many lookalikes", auth("Bearer " + strings.Repeat("eyJ", 20_000)), "401 invalid"},
-		{"not signed", auth("Bearer " + encode(`{"alg":"none"}`, `{"sub":"ann"}`)), "401 invalid"},
-		{"padded", auth("Bearer " + encode(`{"alg":"HS256"}`, `{"sub":"ann"}`) + "=="), "401 invalid"},
+		{"not signed", auth("Bearer " + unsignedToken(`{"alg":"none"}`, `{"sub":"ann"}`)), "401 invalid"},
+		{"padded", auth("Bearer " + unsignedToken(`{"alg":"HS256"}`, `{"sub":"ann"}`) + "=="), "401 invalid"},
 		{"a wrong signature", auth("Bearer " + good[:len(good)-8] + "AAAAAAAA"), "401 invalid"},
 		{"half a token", auth("Bearer " + good[:strings.LastIndexByte(good, '.')]), "401 invalid"},
-		{"another issuer", auth("Bearer " + encode(`{"alg":"ES256"}`, `{"iss":"https://other.example"}`)), "401 invalid"},
-		{"keys away", auth("Bearer " + encode(`{"alg":"ES256"}`, `{"iss":"https://away.example"}`)), "503 unknown keys"},
+		{
+			"another issuer", auth("Bearer " + unsignedToken(`{"alg":"ES256"}`, `{"iss":"https://other.example"}`)),
+			"401 invalid",
+		},
+		{
+			"keys away", auth("Bearer " + unsignedToken(`{"alg":"ES256"}`, `{"iss":"https://away.example"}`)),
+			"503 unknown keys",
+		},
 		{"a logout token", auth("Bearer " + f.mint("ann", "events", event)), "401 invalid"},
 		{"as old as tokens get", auth("Bearer " + f.mint("old")), "401 expired"},
 		{"stale", auth("Bearer " + f.mint("stale")), "503 unknown stale"},
 		{"lives too long", auth("Bearer " + f.mint("long")), "503 unknown lifetime"},
-		{"in the cookie", signed("Cookie", "a=b; session="+revoked+"; c=d"), "401 revoked"},
-		{"active in the cookie", signed("Cookie", "session="+good), "200 active"},
-		{"in the cookie, with a word", signed("Cookie", `session="Bearer `+revoked+`"`), "401 revoked"},
-		{"in the cookie, escaped", signed("Cookie", "session=Bearer%20"+revoked), "401 revoked"},
-		{"in the cookie, with an escaped letter", signed("Cookie", "session=%65"+revoked[1:]), "401 revoked"},
-		{"in the cookie, with an escaped letter in quotes", signed("Cookie", `session="\145`+revoked[1:]+`"`), "401 revoked"},
-		{"in the cookie, with an escaped letter in JSON", signed("Cookie", `session=j:"\u0065`+revoked[1:]+`"`), "401 revoked"},
-		{"in the cookie, with an escaped dot", signed("Cookie", "session="+strings.Replace(revoked, ".", "%2e", 1)), "401 revoked"},
-		{"in the cookie, after a blank", signed("Cookie", "session ="+revoked), "401 revoked"},
-		{"in the cookie, in capital letters", signed("Cookie", "SESSION="+revoked), "401 revoked"},
-		{"in the cookie after a comma", signed("Cookie", "a=b, session="+revoked), "401 revoked"},
-		{"in the cookie after a blank value", signed("Cookie", "a=b session="+revoked), "401 revoked"},
-		{"active in the cookie, escaped", signed("Cookie", "session=%22"+good+"%22; 100%"), "200 active"},
-		{"in a cookie with a longer name", signed("Cookie", "mysession="+revoked+"; session2="+revoked), "200 none, 401 required"},
-		{"in another cookie", signed("Cookie", "other="+revoked), "200 none, 401 required"},
-		{"in the second cookie of that name", signed("Cookie", "session="+good+"; session="+revoked), "401 revoked"},
+		{"in the cookie", cookie("a=b; session=" + revoked + "; c=d"), "401 revoked"},
+		{"active in the cookie", cookie("session=" + good), "200 active"},
+		{"in the cookie, with a word", cookie(`session="Bearer ` + revoked + `"`), "401 revoked"},
+		{"in the cookie, escaped", cookie("session=Bearer%20" + revoked), "401 revoked"},
+		{"cookie with an escaped letter", cookie("session=%65" + revoked[1:]), "401 revoked"},
+		{"cookie with an escaped letter in quotes", cookie(`session="\145` + revoked[1:] + `"`), "401 revoked"},
+		{"cookie with an escaped letter in JSON", cookie(`session=j:"\u0065` + revoked[1:] + `"`), "401 revoked"},
+		{"cookie with an escaped dot", cookie("session=" + strings.Replace(revoked, ".", "%2e", 1)), "401 revoked"},
+		{"in the cookie, after a blank", cookie("session =" + revoked), "401 revoked"},
+		{"in the cookie, in capital letters", cookie("SESSION=" + revoked), "401 revoked"},
+		{"in the cookie after a comma", cookie("a=b, session=" + revoked), "401 revoked"},
+		{"in the cookie after a blank value", cookie("a=b session=" + revoked), "401 revoked"},
+		{"active in the cookie, escaped", cookie("session=%22" + good + "%22; 100%"), "200 active"},
+		{"longer cookie name", cookie("mysession=" + revoked + "; session2=" + revoked), "200 none, 401 required"},
+		{"in another cookie", cookie("other=" + revoked), "200 none, 401 required"},
+		{"in the second cookie of that name", cookie("session=" + good + "; session=" + revoked), "401 revoked"},
 		{"in the cookie beside a good one", append(auth("Bearer "+good), "Cookie", "session="+revoked), "401 revoked"},
 		{"in the cookie beside a password", append(auth("Basic YTpi"), "Cookie", "session="+revoked), "401 revoked"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			check, require := f.text(f.ask(CheckPath, c.headers...)), f.text(f.ask(RequirePath, c.headers...))
+			check, require := f.summary(f.ask(CheckPath, c.headers...)), f.summary(f.ask(RequirePath, c.headers...))
 			got := check
 			if require != check {
 				got += ", " + require
 			}
 			if got != c.want {
-				t.Errorf("%s, want %s", got, c.want)
+				t.Errorf("check, require = %s, want %s", got, c.want)
 			}
 		})
 	}
+
 	if log := f.log.String(); !strings.Contains(log, "max_token_lifetime") || strings.Contains(log, "eyJ") {
-		t.Errorf("the log does not name the setting, or has a token: %s", log)
+		t.Errorf("log = %s, want a mention of max_token_lifetime, and no token", log)
 	}
 }
 
-// text is a response in short; it fails the test if headers do not fit the status.
-func (f *fixture) text(res *http.Response) string {
+// summary returns the status, X-Revokd-Status and X-Revokd-Cause of a response. It fails the test if the other headers
+// do not fit the status.
+func (f *fixture) summary(res *http.Response) string {
 	f.Helper()
 	h := res.Header
 	challenge, retry := h.Get("WWW-Authenticate"), h.Get("Retry-After")
-	if (challenge != "") != (res.StatusCode == 401) || (retry != "") != (res.StatusCode == 503) || h.Get("Cache-Control") != "no-store" {
-		f.Errorf("status %d with %v", res.StatusCode, h)
+	if (challenge != "") != (res.StatusCode == 401) || (retry != "") != (res.StatusCode == 503) ||
+		h.Get("Cache-Control") != "no-store" {
+		f.Errorf("status %d has the headers %v, want no-store, a challenge exactly with 401, Retry-After with 503",
+			res.StatusCode, h)
 	}
 	return strings.TrimSpace(fmt.Sprint(res.StatusCode, " ", h.Get("X-Revokd-Status"), " ", h.Get("X-Revokd-Cause")))
 }
 
-// What the client sends stands behind the path with Envoy, and in the query with Caddy: it does not change the mode.
-func TestPaths(t *testing.T) {
+// Envoy appends the client's path to the gateway's, and Caddy the client's query. Neither changes the route. A proxy
+// that asks a page that always answers 200 gets 421.
+func TestRoutingIgnoresClientPathAndQuery(t *testing.T) {
 	f := start(t, Settings{})
 	good := "Bearer " + f.mint("ann")
+
 	for path, want := range map[string]int{
-		"/gateway/check": 200, "/gateway/require": 200, "/gateway/check?x=/gateway/require": 200, "/gateway/check/orders/1": 200, "/gateway/check//a/../b": 200,
-		"/gateway/check/%2e%2e/%2e%2e/healthz": 200,
-		"/":                                    421, "/healthz": 421, "/readyz": 421, "/?a": 421,
+		"/gateway/check": 200, "/gateway/require": 200, "/gateway/check?x=/gateway/require": 200,
+		"/gateway/check/orders/1": 200, "/gateway/check//a/../b": 200, "/gateway/check/%2e%2e/%2e%2e/healthz": 200,
+		"/": 421, "/healthz": 421, "/readyz": 421, "/?a": 421,
+		// The gateway does not handle these.
 		"/gateway/checkout": 0, "/gateway": 0, "/gateway/": 0, "//gateway/check": 0, "/metrics": 0,
 	} {
 		got := 0
@@ -256,61 +278,76 @@ func TestPaths(t *testing.T) {
 			got = res.StatusCode
 		}
 		if got != want {
-			t.Errorf("%s: %d, want %d", path, got, want)
+			t.Errorf("GET %s = %d, want %d", path, got, want)
 		}
 	}
+
+	// Without a JWT, a proxy is recognized by the header with its client's URL.
 	for _, c := range []struct {
-		headers []string
-		astray  bool
+		headers     []string
+		intercepted bool
 	}{
 		{nil, false},
 		{[]string{"Authorization", "Bearer rvk_abc"}, false},
 		{[]string{"X-Forwarded-Uri", "/orders"}, true},
 		{[]string{"X-Original-URI", "/orders"}, true},
 	} {
-		if res := f.ask("/", c.headers...); (res != nil) != c.astray {
-			t.Errorf("/ with %v: %v", c.headers, res)
+		if res := f.ask("/", c.headers...); (res != nil) != c.intercepted {
+			t.Errorf("GET / with %v = %v, want intercepted: %t", c.headers, res, c.intercepted)
 		}
 	}
 }
 
-func TestSettings(t *testing.T) {
+// The user header has the user of an active token, percent-encoded where necessary. Otherwise it is empty.
+func TestUserHeaderNamesActiveUser(t *testing.T) {
 	f := start(t, Settings{UserHeader: "x-user"})
 	for sub, want := range map[string]string{
 		"ann": "ann", "a b": "a b", "a+b@c": "a+b@c", "a\nb": "a%0Ab", "änn": "%C3%A4nn", " ann ": "%20ann%20", "%20ann": "%2520ann",
 	} {
 		if got := f.ask(CheckPath, "Authorization", "Bearer "+f.mint(sub)).Header.Get("X-User"); got != want {
-			t.Errorf("user %q: the header is %q", sub, got)
+			t.Errorf("X-User for the user %q = %q, want %q", sub, got, want)
 		}
 	}
+
 	if got := f.ask(CheckPath).Header["X-User"]; len(got) != 1 || got[0] != "" {
-		t.Errorf("without a token the header is %q, not empty", got)
+		t.Errorf("X-User without a token = %q, want one empty value", got)
 	}
 	if got := f.ask(CheckPath, "Authorization", "Bearer "+f.mint("revoked")).Header.Get("X-User"); got != "" {
-		t.Errorf("a revoked token hands on %q", got)
+		t.Errorf("X-User for a revoked token = %q, want none", got)
 	}
+}
 
-	f = start(t, Settings{OtherIssuers: true})
-	if got := f.text(f.ask(CheckPath, "Authorization", "Bearer "+encode(`{"alg":"ES256"}`, `{"iss":"https://other.example"}`))); got != "200 none" {
-		t.Errorf("another issuer: %s", got)
+// With --gateway-other-issuers, a bearer token of an unconfigured issuer counts as no token.
+func TestOtherIssuersPass(t *testing.T) {
+	f := start(t, Settings{OtherIssuers: true})
+	if got := f.summary(f.ask(CheckPath, "Authorization", "Bearer "+foreignToken())); got != "200 none" {
+		t.Errorf("check(token of another issuer) = %s, want 200 none", got)
 	}
+}
 
-	f = start(t, Settings{Verified: true})
+// With --gateway-verified, a proxy on loopback gets verdicts without a valid signature. A remote one without a
+// certificate gets none.
+func TestVerifiedTrustsOnlyLocalProxy(t *testing.T) {
+	f := start(t, Settings{Verified: true})
 	for sub, want := range map[string]string{"ann": "200 active", "revoked": "401 revoked"} {
-		raw := encode(`{"alg":"ES256"}`, `{"iss":"https://other.example","sub":"`+sub+`"}`)
-		if got := f.text(f.ask(CheckPath, "Authorization", "Bearer "+raw)); got != want {
-			t.Errorf("verified by the gateway, %s: %s, want %s", sub, got, want)
+		raw := unsignedToken(`{"alg":"ES256"}`, `{"iss":"https://other.example","sub":"`+sub+`"}`)
+		if got := f.summary(f.ask(CheckPath, "Authorization", "Bearer "+raw)); got != want {
+			t.Errorf("check(%s) from loopback = %s, want %s", sub, got, want)
 		}
+
 		r := httptest.NewRequest(http.MethodGet, CheckPath, nil)
 		r.RemoteAddr = "192.0.2.1:1"
 		r.Header.Set("Authorization", "Bearer "+raw)
 		w := httptest.NewRecorder()
 		f.server.ServeHTTP(w, r)
-		if got := f.text(w.Result()); got != "503 unknown stranger" {
-			t.Errorf("a stranger learns about %s: %s", sub, got)
+		if got := f.summary(w.Result()); got != "503 unknown stranger" {
+			t.Errorf("check(%s) from a remote address = %s, want 503 unknown stranger", sub, got)
 		}
 	}
+}
 
+// Validate refuses malformed names and origins, and settings that conflict.
+func TestValidateRefusesBadSettings(t *testing.T) {
 	for _, s := range []Settings{
 		{Query: "1"},
 		{Origins: "*"},
@@ -324,18 +361,19 @@ func TestSettings(t *testing.T) {
 		{UserHeader: "X-User", Verified: true},
 	} {
 		if err := s.Validate(); err == nil {
-			t.Errorf("%+v was accepted", s)
+			t.Errorf("Validate(%+v) = nil, want an error", s)
 		}
 	}
 }
 
-// While the wall clock is not believed, a token on which the two clocks differ cannot be judged.
-func TestClock(t *testing.T) {
+// After a jump of the wall clock, the answer is unknown if a token has expired by only one of wall time and
+// jump-filtered time. The token lives for an hour.
+func TestExpiryIsUnknownIfClocksDisagree(t *testing.T) {
 	f := start(t, Settings{})
 	good := "Bearer " + f.mint("ann")
 	for _, c := range []struct {
-		wall, guarded time.Duration
-		want          string
+		wall, filtered time.Duration
+		want           string
 	}{
 		{0, time.Minute, "200 active"},
 		{2 * time.Hour, 2 * time.Hour, "401 expired"},
@@ -343,9 +381,9 @@ func TestClock(t *testing.T) {
 		{0, 2 * time.Hour, "503 unknown clock"},
 		{2 * time.Hour, 3 * time.Hour, "401 expired"},
 	} {
-		f.wall, f.guarded = now.Add(c.wall), now.Add(c.guarded)
-		if got := f.text(f.ask(CheckPath, "Authorization", good)); got != c.want {
-			t.Errorf("%s and %s later: %s, want %s", c.wall, c.guarded, got, c.want)
+		f.wall, f.filtered = now.Add(c.wall), now.Add(c.filtered)
+		if got := f.summary(f.ask(CheckPath, "Authorization", good)); got != c.want {
+			t.Errorf("check at wall time +%s and filtered time +%s = %s, want %s", c.wall, c.filtered, got, c.want)
 		}
 	}
 }
@@ -361,14 +399,18 @@ func BenchmarkServe(b *testing.B) {
 	}
 }
 
-// Envoy is told the same as others. Its own messages are in the test of examples/gateway/envoy.
-func TestEnvoyAnswers(t *testing.T) {
+// A response to Envoy has the same HTTP status and headers as one to other proxies. A real Envoy is tested in
+// examples/gateway/envoy.
+func TestEnvoyAnswerHasStatusAndHeaders(t *testing.T) {
 	f := start(t, Settings{UserHeader: "X-User"})
 	for a, want := range map[service.Status]struct {
-		code, status int32
-		header       string
+		code, status int32  // of gRPC and of HTTP; 0 if the request passes
+		header       string // the header to set, or with "-" to remove
 	}{
-		service.Active: {header: "X-User"}, service.NoToken: {header: "-X-User"}, service.Revoked: {16, 401, "www-authenticate"}, service.Invalid: {16, 401, "www-authenticate"},
+		service.Active:  {header: "X-User"},
+		service.NoToken: {header: "-X-User"},
+		service.Revoked: {16, 401, "www-authenticate"},
+		service.Invalid: {16, 401, "www-authenticate"},
 		service.Unknown: {14, 503, "retry-after"},
 	} {
 		m := f.envoyAnswer(decision{answer: a, user: map[service.Status]string{service.Active: "ann"}[a]})
@@ -381,24 +423,29 @@ func TestEnvoyAnswers(t *testing.T) {
 		for _, name := range m.GetOkResponse().GetHeadersToRemove() {
 			got += "-" + name
 		}
-		if m.GetStatus().GetCode() != want.code || m.GetDeniedResponse().GetStatus().GetCode() != want.status || got != want.header {
-			t.Errorf("%s: %v", responses[a].statusHeader[0], m)
+
+		if m.GetStatus().GetCode() != want.code || m.GetDeniedResponse().GetStatus().GetCode() != want.status ||
+			got != want.header {
+			t.Errorf("envoyAnswer(%s) = %v, want %+v", responses[a].statusHeader[0], m, want)
 		}
 	}
 }
 
-// The check gets the texts of Revokd-After, whoever asks.
-func TestAfter(t *testing.T) {
+// All Revokd-After headers reach the check, over HTTP and from Envoy. The fake replica answers unknown only if it gets
+// both "a" and "b".
+func TestAfterHeadersReachTheCheck(t *testing.T) {
 	f := start(t, Settings{})
 	bearer := "Bearer " + f.mint("ann")
-	if res := f.ask(CheckPath, "Authorization", bearer, "Revokd-After", "a", "revokd-after", "b"); res.StatusCode != http.StatusServiceUnavailable || res.Header.Get("X-Revokd-Cause") != "after" {
-		t.Errorf("%s %v", res.Status, res.Header)
+	overHTTP := f.ask(CheckPath, "Authorization", bearer, "Revokd-After", "a", "revokd-after", "b")
+	if overHTTP.StatusCode != http.StatusServiceUnavailable || overHTTP.Header.Get("X-Revokd-Cause") != "after" {
+		t.Errorf("check = %s %v, want 503 with the cause after", overHTTP.Status, overHTTP.Header)
 	}
+
 	asked := &envoyv1.CheckRequest{Attributes: &envoyv1.Attributes{Request: &envoyv1.Request{Http: &envoyv1.HttpRequest{
 		HeaderMap: &envoyv1.HeaderMap{Headers: []*envoyv1.Header{{Key: "authorization", Value: bearer}, {Key: "revokd-after", Value: "a"}, {Key: "revokd-after", RawValue: []byte("b")}}},
 	}}}}
 	res, err := f.checkEnvoy(context.WithValue(t.Context(), untrustedKey{}, false), asked)
 	if err != nil || res.GetDeniedResponse().GetStatus().GetCode() != http.StatusServiceUnavailable {
-		t.Errorf("Envoy: %v %v", res, err)
+		t.Errorf("checkEnvoy = %v, %v, want a denial with 503", res, err)
 	}
 }

@@ -44,7 +44,7 @@ func ask(t *testing.T, f *apitest.Fixture, mode string, headers ...string) (answ
 		cleared, _, _ := strings.Cut(res.Header.Get("Set-Cookie"), "=")
 		got := strings.TrimSpace(fmt.Sprint(res.StatusCode, " ", res.Header.Get("X-Revokd-Status"), " ", user, cleared))
 		if answer != "" && got != answer {
-			t.Errorf("%s: first %q, then %q", mode, answer, got)
+			t.Errorf("repeated GET %s = %q, want %q as before", mode, got, answer)
 		}
 		answer = got
 
@@ -57,14 +57,14 @@ func ask(t *testing.T, f *apitest.Fixture, mode string, headers ...string) (answ
 			named += h.GetHeader().GetValue()
 		}
 		if passes := m.Msg.GetStatus().GetCode() == 0; passes != (res.StatusCode == 200) || named != user {
-			t.Errorf("%s: %q, but Envoy gets %v", mode, got, m.Msg)
+			t.Errorf("Envoy's check for %s = %v, want the same as over HTTP, %q", mode, m.Msg, got)
 		}
 	}
 	return answer
 }
 
-// A refresh token is no login, but must reach the application's refresh route unless it is revoked.
-func TestRefreshTokens(t *testing.T) {
+// A refresh token does not authenticate a request, but must reach the application's refresh route unless it is revoked.
+func TestRefreshTokenPassesButDoesNotAuthenticate(t *testing.T) {
 	t.Parallel()
 	f := startGateway(t, gateway.Settings{UserHeader: "X-User", Cookie: "first,second"})
 	access, refresh, revoked := f.Mint(devissuer.Params{Sub: "ann"}), refreshToken(f, "s1", 0), refreshToken(f, "s2", 0)
@@ -77,7 +77,7 @@ func TestRefreshTokens(t *testing.T) {
 	for _, c := range []struct {
 		name            string
 		headers         []string
-		others, require string
+		others, require string // the expected answers in all other modes, and in the mode require
 	}{
 		{"an access token", marked("type", "access"), "200 active rita", "200 active rita"},
 		{"as bearer token", []string{"Authorization", "Bearer " + refresh}, "200 none", "401 invalid"},
@@ -107,27 +107,27 @@ func TestRefreshTokens(t *testing.T) {
 			gateway.RequirePath: c.require,
 		} {
 			if got := ask(t, f, mode, c.headers...); got != want {
-				t.Errorf("%s, at %s: %q, want %q", c.name, mode, got, want)
+				t.Errorf("%s: GET %s = %q, want %q", c.name, mode, got, want)
 			}
 		}
 	}
 }
 
-// Only Rotate detects a reuse and revokes the session, so a spent token must get that far.
-func TestSpentRefreshToken(t *testing.T) {
+// A spent refresh token passes the gateway, so that the application's Rotate detects the reuse and revokes the session.
+func TestSpentRefreshTokenPassesUntilReuse(t *testing.T) {
 	t.Parallel()
 	f := startGateway(t, gateway.Settings{UserHeader: "X-User"})
 	spent := refreshToken(f, "s1", 0)
 	rotate := func(raw, want string) {
 		t.Helper()
 		if got := f.Post("Rotate", fmt.Sprintf(`{"token":%q}`, raw)).Field("outcome"); got != want {
-			t.Fatalf("%s, want %s", got, want)
+			t.Fatalf("Rotate = %s, want %s", got, want)
 		}
 	}
 	expect := func(mode, want string) {
 		t.Helper()
 		if got := ask(t, f, mode, "Authorization", "Bearer "+spent); got != want {
-			t.Errorf("%s: %q, want %q", mode, got, want)
+			t.Errorf("GET %s with the spent token = %q, want %q", mode, got, want)
 		}
 	}
 
@@ -141,17 +141,18 @@ func TestSpentRefreshToken(t *testing.T) {
 	expect(gateway.CheckPath, "401 revoked")
 }
 
+// With --gateway-verified too, a refresh token does not authenticate a request.
 func TestRefreshTokenVerifiedByProxy(t *testing.T) {
 	t.Parallel()
 	f := startGateway(t, gateway.Settings{Verified: true})
 	for mode, want := range map[string]string{gateway.CheckPath: "200 none", gateway.RequirePath: "401 invalid"} {
 		if got := ask(t, f, mode, "Authorization", "Bearer "+refreshToken(f, "s1", 0)); got != want {
-			t.Errorf("%s: %q, want %q", mode, got, want)
+			t.Errorf("GET %s with a refresh token = %q, want %q", mode, got, want)
 		}
 	}
 }
 
-// While nobody can tell whether a refresh token is revoked, it is no login either.
+// While the node is not ready, a refresh token still names no user and does not satisfy the mode require.
 func TestRefreshTokenInOutage(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) {
@@ -162,12 +163,12 @@ func TestRefreshTokenInOutage(t *testing.T) {
 		gateway.CheckPath: "503 unknown", gateway.RequirePath: "401 invalid", gateway.OpenPath: "200 unchecked",
 	} {
 		if got := ask(t, f, mode, "Authorization", refresh); got != want {
-			t.Errorf("%s: %q, want %q", mode, got, want)
+			t.Errorf("GET %s with a refresh token = %q, want %q", mode, got, want)
 		}
 	}
 
 	cookie := "session=" + f.Mint(devissuer.Params{Sub: "ann"})
 	if got := ask(t, f, gateway.OpenPath, "Authorization", refresh, "Cookie", cookie); got != "200 unchecked ann" {
-		t.Errorf("beside an access token: %q", got)
+		t.Errorf("GET %s with a refresh and an access token = %q, want 200 unchecked ann", gateway.OpenPath, got)
 	}
 }

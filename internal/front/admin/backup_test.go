@@ -28,34 +28,39 @@ func postBackup(f *apitest.Fixture, header ...string) (*http.Response, string) {
 	return f.Do(r)
 }
 
-func TestBackup(t *testing.T) {
+// POST /backup sends a valid backup without claim values, to one caller at a time. If the journal is damaged, the
+// caller gets nothing that could pass for a backup.
+func TestBackupIsCompleteOrFails(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	f := apitest.Start(t, apitest.OnDisk(dir))
 	f.Post("Revoke", `{"token":"`+f.Mint(devissuer.Params{Sub: apitest.Canary})+`"}`)
+
 	res, image := postBackup(f)
 	if res.StatusCode != http.StatusOK || res.Header.Get("Content-Type") != "application/octet-stream" {
-		t.Fatalf("%s: %s", res.Status, image)
+		t.Fatalf("POST /backup = %s: %s, want 200 with application/octet-stream", res.Status, image)
 	}
 	if info, err := node.CheckBackup(strings.NewReader(image)); err != nil || info.Records != 1 {
-		t.Errorf("%+v, %v", info, err)
+		t.Errorf("CheckBackup = %+v, %v, want 1 record", info, err)
 	}
 	f.NoSecrets("the backup", image)
+
 	if res, _ := postBackup(f, "Sec-Fetch-Site", "cross-site"); res.StatusCode != http.StatusForbidden {
-		t.Errorf("from a web page: %s", res.Status)
+		t.Errorf("POST /backup from a web page = %s, want 403", res.Status)
 	}
 
-	// One at a time.
+	// A backup is refused while another one holds the only slot.
 	f.Server.Admin.Backups <- struct{}{}
-	if res, body := postBackup(f); res.StatusCode != http.StatusTooManyRequests || res.Header.Get("Retry-After") != "5" || !strings.Contains(body, "resource_exhausted") {
-		t.Errorf("%s: %s", res.Status, body)
+	if res, body := postBackup(f); res.StatusCode != http.StatusTooManyRequests ||
+		res.Header.Get("Retry-After") != "5" || !strings.Contains(body, "resource_exhausted") {
+		t.Errorf("POST /backup during another backup = %s: %s, want 429 with Retry-After: 5", res.Status, body)
 	}
 	<-f.Server.Admin.Backups
 
-	// What cannot be read is not left out: the answer is cut off, and is no backup.
+	// Damage the journal. The response must break off, and not just lack the damaged record.
 	names, err := filepath.Glob(dir + "/wal/*.wal")
 	if err != nil || len(names) != 1 {
-		t.Fatal(names, err)
+		t.Fatalf("Glob(wal/*.wal) = %q, %v, want one file", names, err)
 	}
 	b, err := os.ReadFile(names[0])
 	if err != nil {
@@ -65,6 +70,7 @@ func TestBackup(t *testing.T) {
 	if err := os.WriteFile(names[0], b, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, f.URL+"/backup", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -73,23 +79,29 @@ func TestBackup(t *testing.T) {
 		part, err := io.ReadAll(res.Body)
 		res.Body.Close()
 		if err == nil {
-			t.Error("the answer was not cut off")
+			t.Errorf("reading the backup of a damaged journal succeeded, want a truncated response")
 		}
 		if _, err := node.CheckBackup(bytes.NewReader(part)); !errors.Is(err, journal.ErrBackup) {
-			t.Errorf("%v", err)
+			t.Errorf("CheckBackup(truncated response) = %v, want %v", err, journal.ErrBackup)
 		}
 	}
-	apitest.Eventually(t, "the log tells of it", func() bool { return strings.Contains(f.Logs.String(), "a backup was interrupted") })
+	apitest.Eventually(t, "the interruption is logged", func() bool {
+		return strings.Contains(f.Logs.String(), "a backup was interrupted")
+	})
 }
 
-func TestBackupRefused(t *testing.T) {
+// A node refuses a backup if it has no journal, or is not ready.
+func TestBackupNeedsReadyNodeWithDisk(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
-	if res, body := postBackup(f); res.StatusCode != http.StatusBadRequest || !strings.Contains(body, "failed_precondition") {
-		t.Errorf("memory: %s: %s", res.Status, body)
+	if res, body := postBackup(f); res.StatusCode != http.StatusBadRequest ||
+		!strings.Contains(body, "failed_precondition") {
+		t.Errorf("POST /backup without a journal = %s: %s, want 400 failed_precondition", res.Status, body)
 	}
+
 	f = apitest.Start(t, apitest.OnDisk(t.TempDir()), func(c *apitest.Setup) { c.NoRun = true })
-	if res, body := postBackup(f); res.StatusCode != http.StatusServiceUnavailable || !strings.Contains(body, "unavailable") {
-		t.Errorf("not ready: %s: %s", res.Status, body)
+	if res, body := postBackup(f); res.StatusCode != http.StatusServiceUnavailable ||
+		!strings.Contains(body, "unavailable") {
+		t.Errorf("POST /backup before the node is ready = %s: %s, want 503 unavailable", res.Status, body)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -18,7 +19,7 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// runClock lets time pass on the fixture's clock until the result is called.
+// runClock keeps advancing the fixture's fake clock until stop is called.
 func runClock(f *apitest.Fixture) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
@@ -33,21 +34,33 @@ func runClock(f *apitest.Fixture) (stop func()) {
 	}
 }
 
-// A change of the voters that is refused says why, and one that takes too long says what for.
+// A refused change of the voters gives the reason. One that times out says what it was waiting for.
 func TestChangeVotersSaysWhy(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.Paired = true })
 	defer runClock(f)()
 	service := revokdv1connect.NewClusterServiceClient(f.HTTP, f.URL)
+
 	for _, c := range []struct {
-		name         string
-		req          *revokdv1.ChangeVotersRequest
-		kind, field  string
-		limit, words string
+		name          string
+		req           *revokdv1.ChangeVotersRequest
+		kind, field   string
+		limit, prefix string // prefix is the start of the error message
 	}{
-		{"nothing", &revokdv1.ChangeVotersRequest{}, "missing", "change", "one of add, remove, accept_loss with the name of a node", "change: missing"},
-		{"the last", &revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_Remove{Remove: "n1"}}, "voters", "remove", "", "the last voter cannot be removed"},
-		{"nobody's loss", &revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_AcceptLoss{AcceptLoss: "n7"}}, "voters", "accept_loss", "", "no voter has that name"},
+		{
+			"no change", &revokdv1.ChangeVotersRequest{},
+			"missing", "change", "one of add, remove, accept_loss with the name of a node", "change: missing",
+		},
+		{
+			"remove the last voter",
+			&revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_Remove{Remove: "n1"}},
+			"voters", "remove", "", "the last voter cannot be removed",
+		},
+		{
+			"accept the loss of an unknown voter",
+			&revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_AcceptLoss{AcceptLoss: "n7"}},
+			"voters", "accept_loss", "", "no voter has that name",
+		},
 		{
 			"a node that is not there", &revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_Add{Add: "n7"}, Timeout: durationpb.New(time.Second)},
 			"voters", "", "it waits for the node to be seen", "the voters were not changed in time; the change may still come into force",
@@ -56,15 +69,17 @@ func TestChangeVotersSaysWhy(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := service.ChangeVoters(t.Context(), connect.NewRequest(c.req))
 			r := f.ConnectError(err)
-			if r.Detail.GetKind() != c.kind || r.Detail.GetField() != c.field || r.Detail.GetLimit() != c.limit || r.Text[:min(len(c.words), len(r.Text))] != c.words {
-				t.Errorf("%v, detail %v", r, r.Detail)
+			if r.Detail.GetKind() != c.kind || r.Detail.GetField() != c.field || r.Detail.GetLimit() != c.limit ||
+				!strings.HasPrefix(r.Text, c.prefix) {
+				t.Errorf("ChangeVoters(%v) = %+v, want kind %q, field %q, limit %q and a message that starts with %q",
+					c.req, r, c.kind, c.field, c.limit, c.prefix)
 			}
 		})
 	}
 }
 
-// Status and Members tell how the node stands to its cluster.
-func TestStatusOfReplication(t *testing.T) {
+// On the only voter of a cluster, Status reports a quorum that is always current, and Members agrees with Status.
+func TestStatusAndMembersOfOnlyVoter(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.Paired = true })
 	var r *revokdv1.ReplicationStatus
@@ -73,66 +88,85 @@ func TestStatusOfReplication(t *testing.T) {
 		r = f.Post("Status", "{}").Message.(*revokdv1.StatusResponse).GetReplication()
 		return r.GetPeers() == 1
 	})
-	if len(r.GetVoters()) != 1 || r.GetVoters()[0] != "n1" || r.GetVotersNumber() != 1 || !r.GetVotes() || r.GetClients() != 0 {
-		t.Errorf("%v", r)
+
+	if len(r.GetVoters()) != 1 || r.GetVoters()[0] != "n1" || r.GetVotersNumber() != 1 || !r.GetVotes() ||
+		r.GetClients() != 0 {
+		t.Errorf("Status.Replication = %v, want n1 as the only voter in configuration 1, and no clients", r)
 	}
-	if r.GetQuorumAge() == nil || r.GetQuorumAge().AsDuration() != 0 || r.GetAllAge() == nil { // it is a majority by itself
-		t.Errorf("%v", r)
+	if r.GetQuorumAge() == nil || r.GetQuorumAge().AsDuration() != 0 ||
+		r.GetAllAge() == nil { // it is a majority by itself
+		t.Errorf("Status.Replication = %v, want a quorum_age of 0, and an all_age", r)
 	}
+
+	// Members lists only n1, because the fixture connects n2 without gossip.
 	res, err := revokdv1connect.NewClusterServiceClient(f.HTTP, f.URL).Members(t.Context(), connect.NewRequest(&revokdv1.MembersRequest{}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	st := f.Post("Status", "{}").Message.(*revokdv1.StatusResponse)
-	if m := res.Msg.GetMembers()[0]; len(m.GetEpoch()) != 16 || m.GetEpoch() != st.GetEpoch() || m.Records == nil || int64(m.GetRecords()) != st.GetRecords() {
-		t.Errorf("%v, in the status %v", m, st)
+	if m := res.Msg.GetMembers()[0]; len(m.GetEpoch()) != 16 || m.GetEpoch() != st.GetEpoch() || m.Records == nil ||
+		int64(m.GetRecords()) != st.GetRecords() {
+		t.Errorf("Members[0] = %v, want the 16-digit epoch and the record count of Status = %v", m, st)
 	}
-	if m := res.Msg.GetMembers(); len(m) != 1 || !m[0].GetSelf() || !m[0].GetVoter() || m[0].GetStatus() != "alive" || m[0].GetApiAddr() != "127.0.0.1:1" {
-		t.Errorf("%v", m)
-	}
-	// A lone node is all voters and has no cluster.
-	lone := apitest.Start(t)
-	if r := lone.Post("Status", "{}").Message.(*revokdv1.StatusResponse).GetReplication(); !r.GetVotes() || r.GetPeers() != 0 || r.GetQuorumAge().AsDuration() != 0 {
-		t.Errorf("%v", r)
-	}
-	_, err = revokdv1connect.NewClusterServiceClient(lone.HTTP, lone.URL).Members(t.Context(), connect.NewRequest(&revokdv1.MembersRequest{}))
-	if got := lone.ConnectError(err); got.Detail.GetKind() != "no_cluster" {
-		t.Errorf("%v", got)
+	if m := res.Msg.GetMembers(); len(m) != 1 || !m[0].GetSelf() || !m[0].GetVoter() || m[0].GetStatus() != "alive" ||
+		m[0].GetApiAddr() != "127.0.0.1:1" {
+		t.Errorf("Members = %v, want only this node, as a live voter with the API address 127.0.0.1:1", m)
 	}
 }
 
-// other is a node that is asked by this one.
-type other struct {
-	revokdv1connect.ClusterServiceClient
-	members       *revokdv1.MembersResponse
-	silent, fails error
-	told          []string
-}
-
-func (o *other) Members(context.Context, *connect.Request[revokdv1.MembersRequest]) (*connect.Response[revokdv1.MembersResponse], error) {
-	return connect.NewResponse(o.members), o.silent
-}
-
-func (o *other) Forget(_ context.Context, c *connect.Request[revokdv1.ForgetRequest]) (*connect.Response[revokdv1.ForgetResponse], error) {
-	o.told = append(o.told, fmt.Sprint(c.Msg.GetName(), " ", c.Msg.GetLocal()))
-	return connect.NewResponse(&revokdv1.ForgetResponse{}), o.fails
-}
-
-// Who is gone for this node and not for another one is not forgotten by anybody.
-func TestForgetAsksFirst(t *testing.T) {
+// A node without a cluster is a quorum by itself, and refuses to list members.
+func TestStatusAndMembersWithoutCluster(t *testing.T) {
 	t.Parallel()
-	n2 := &other{}
+	lone := apitest.Start(t)
+	r := lone.Post("Status", "{}").Message.(*revokdv1.StatusResponse).GetReplication()
+	if !r.GetVotes() || r.GetPeers() != 0 || r.GetQuorumAge().AsDuration() != 0 {
+		t.Errorf("Status.Replication = %v, want a voter without peers and with a quorum_age of 0", r)
+	}
+
+	_, err := clusterClient(lone).Members(t.Context(), connect.NewRequest(&revokdv1.MembersRequest{}))
+	if got := lone.ConnectError(err); got.Detail.GetKind() != "no_cluster" {
+		t.Errorf("Members = %v, want the error kind no_cluster", got)
+	}
+}
+
+// fakePeer is the API of another node, with canned responses.
+type fakePeer struct {
+	revokdv1connect.ClusterServiceClient
+	members               *revokdv1.MembersResponse
+	membersErr, forgetErr error
+	forgets               []string // the fields Name and Local of each call of Forget
+}
+
+func (p *fakePeer) Members(
+	context.Context, *connect.Request[revokdv1.MembersRequest],
+) (*connect.Response[revokdv1.MembersResponse], error) {
+	return connect.NewResponse(p.members), p.membersErr
+}
+
+func (p *fakePeer) Forget(
+	_ context.Context, c *connect.Request[revokdv1.ForgetRequest],
+) (*connect.Response[revokdv1.ForgetResponse], error) {
+	p.forgets = append(p.forgets, fmt.Sprint(c.Msg.GetName(), " ", c.Msg.GetLocal()))
+	return connect.NewResponse(&revokdv1.ForgetResponse{}), p.forgetErr
+}
+
+// Forget removes a member only if every live node agrees that it is gone and is no voter.
+func TestForgetAsksAllMembersFirst(t *testing.T) {
+	t.Parallel()
+	n2 := &fakePeer{}
 	f := apitest.Start(t, func(c *apitest.Setup) {
 		c.Paired = true
 		c.API.Peer = func(m cluster.Member) revokdv1connect.ClusterServiceClient {
 			if m.Name != "n2" {
-				t.Errorf("%s is asked", m.Name)
+				t.Errorf("n1 calls the API of %s, want calls to n2 only", m.Name)
 			}
 			return n2
 		}
 	})
 	defer runClock(f)()
-	for _, name := range []string{"n2", "n3"} { // n3 has gone: nobody asks it
+
+	// n2 and n3 join the gossip of n1, and n3 leaves again.
+	for _, name := range []string{"n2", "n3"} {
 		m, err := cluster.New(cluster.Config{
 			Name: name, Bind: "127.0.0.1:0", Seeds: []string{f.Node.Gossip().Local().Addr.String()},
 			Meta: func() cluster.Meta { return cluster.Meta{State: cluster.Ready} },
@@ -148,59 +182,70 @@ func TestForgetAsksFirst(t *testing.T) {
 			}
 		})
 		t.Cleanup(func() { stop(); running.Wait() })
-		is := func(want cluster.Status) {
+
+		awaitStatus := func(want cluster.Status) {
 			t.Helper()
 			apitest.Eventually(t, fmt.Sprint(name, " is ", want), func() bool {
 				return slices.ContainsFunc(f.Node.Gossip().Members(), func(m cluster.Member) bool { return m.Name == name && m.Status == want })
 			})
 		}
-		is(cluster.Alive)
+		awaitStatus(cluster.Alive)
 		if name == "n3" {
-			apitest.Eventually(t, "n3 knows whom to say good-bye to", func() bool {
+			apitest.Eventually(t, "n3 knows n1, so that it can announce its leave", func() bool {
 				return slices.ContainsFunc(m.Members(), func(m cluster.Member) bool { return m.Name == "n1" && m.Status == cluster.Alive })
 			})
 			if err := m.Leave(ctx); err != nil {
 				t.Fatal(err)
 			}
-			is(cluster.Left)
+			awaitStatus(cluster.Left)
 		}
 	}
+
+	// Call Forget on n1, each time with another view of n3 on n2.
 	service := revokdv1connect.NewClusterServiceClient(f.HTTP, f.URL)
 	sees := func(status string, voters ...string) *revokdv1.MembersResponse {
 		return &revokdv1.MembersResponse{Members: []*revokdv1.Member{{Name: "n3", Status: status}}, Voters: &revokdv1.Voters{Names: voters}}
 	}
+	dead, refused := sees("dead"), errors.New("refused")
 	for _, c := range []struct {
-		name string
-		n2   other
-		req  *revokdv1.ForgetRequest
-		why  string // not
-		told string
+		name        string
+		n2          fakePeer
+		member      string // to forget
+		local       bool
+		wantRefusal string   // empty: success
+		wantForgets []string // see fakePeer.forgets
 	}{
-		{"alive there", other{members: sees("alive")}, &revokdv1.ForgetRequest{Name: "n3"}, "for n2 it is alive", "[]"},
+		{name: "alive for n2", n2: fakePeer{members: sees("alive")}, member: "n3", wantRefusal: "for n2 it is alive"},
 		{
-			"a voter there",
-			other{members: sees("dead", "n3")},
-			&revokdv1.ForgetRequest{Name: "n3"},
-			"for n2 it is a voter (add another first, then: revokd voters remove n3)", "[]",
+			name: "a voter for n2", n2: fakePeer{members: sees("dead", "n3")}, member: "n3",
+			wantRefusal: "for n2 it is a voter (add another first, then: revokd voters remove n3)",
 		},
-		{"no answer", other{silent: errors.New("refused")}, &revokdv1.ForgetRequest{Name: "n3"}, "n2 does not answer: refused", "[]"},
-		{"nobody's", other{members: sees("dead")}, &revokdv1.ForgetRequest{Name: "n4"}, "no node lists it", "[]"},
-		{"itself", other{members: sees("dead")}, &revokdv1.ForgetRequest{Name: "n1"}, "for n1 it is alive", "[]"},
-		{"no name", other{members: sees("dead")}, &revokdv1.ForgetRequest{}, "the name of a member", "[]"},
-		{"not told", other{members: sees("dead"), fails: errors.New("refused")}, &revokdv1.ForgetRequest{Name: "n3"}, "not yet on n2: refused", "[n3 true]"},
-		{"gone", other{members: sees("dead")}, &revokdv1.ForgetRequest{Name: "n3"}, "", "[n3 true]"},
-		{"listed there only", other{members: &revokdv1.MembersResponse{Members: []*revokdv1.Member{{Name: "n5", Status: "dead"}}}}, &revokdv1.ForgetRequest{Name: "n5"}, "", "[n5 true]"},
-		{"here only, alive", other{}, &revokdv1.ForgetRequest{Name: "n2", Local: true}, "for n1 it is alive", "[]"},
-		{"here only, unlisted", other{}, &revokdv1.ForgetRequest{Name: "n4", Local: true}, "", "[]"},
+		{name: "n2 down", n2: fakePeer{membersErr: refused}, member: "n3", wantRefusal: "n2 does not answer: refused"},
+		{name: "unknown member", n2: fakePeer{members: dead}, member: "n4", wantRefusal: "no node lists it"},
+		{name: "n1 itself", n2: fakePeer{members: dead}, member: "n1", wantRefusal: "for n1 it is alive"},
+		{name: "no name", n2: fakePeer{members: dead}, wantRefusal: "the name of a member"},
+		{
+			name: "Forget fails on n2", n2: fakePeer{members: dead, forgetErr: refused}, member: "n3",
+			wantRefusal: "not yet on n2: refused", wantForgets: []string{"n3 true"},
+		},
+		{name: "gone for all", n2: fakePeer{members: dead}, member: "n3", wantForgets: []string{"n3 true"}},
+		{
+			name: "listed only by n2", member: "n5", wantForgets: []string{"n5 true"},
+			n2: fakePeer{members: &revokdv1.MembersResponse{Members: []*revokdv1.Member{{Name: "n5", Status: "dead"}}}},
+		},
+		{name: "local, alive", member: "n2", local: true, wantRefusal: "for n1 it is alive"},
+		{name: "local, unknown member", member: "n4", local: true},
 	} {
 		*n2 = c.n2
-		_, err := service.Forget(t.Context(), connect.NewRequest(c.req))
+		_, err := service.Forget(t.Context(),
+			connect.NewRequest(&revokdv1.ForgetRequest{Name: c.member, Local: c.local}))
 		why := ""
 		if err != nil {
 			why = f.ConnectError(err).Detail.GetLimit()
 		}
-		if why != c.why || fmt.Sprint(n2.told) != c.told {
-			t.Errorf("%s: %q, told %v; want %q, %s", c.name, why, n2.told, c.why, c.told)
+		if why != c.wantRefusal || !slices.Equal(n2.forgets, c.wantForgets) {
+			t.Errorf("%s: Forget(%q) has the refusal %q and sends n2 %q, want %q and %q",
+				c.name, c.member, why, n2.forgets, c.wantRefusal, c.wantForgets)
 		}
 	}
 }

@@ -9,7 +9,8 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// A replica has the fingerprint key, so with the digests it could test guesses of a JWT secret.
+// Identity sends the digests of the node's settings to other nodes, but not to client replicas. A replica has the
+// fingerprint key, so with the digests it could test guesses of a JWT secret.
 func TestDigestsAreNotForReplicas(t *testing.T) {
 	t.Parallel()
 	f := apitest.StartTLS(t, func(c *apitest.Setup) {
@@ -20,7 +21,7 @@ func TestDigestsAreNotForReplicas(t *testing.T) {
 		f.As(f.Source(t, role, "a-"+string(role)).ClientConfig(""))
 		res, body := f.Send("POST", "/revokd.v1.ClusterService/Identity", "application/json", "{}")
 		if res.StatusCode != 200 || strings.Contains(body, "digest") != want {
-			t.Errorf("%s: %s: %s", role, res.Status, body)
+			t.Errorf("Identity as %s = %s: %s, want 200, with digests: %t", role, res.Status, body, want)
 		}
 	}
 }

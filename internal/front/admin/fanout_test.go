@@ -26,12 +26,15 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// One node lists the followers of all. Those of earlier releases state only their names.
-func TestFollowers(t *testing.T) {
+// Nodes lists the client replicas of other nodes too. It tolerates a missing version, truncates a long one, and
+// replaces unprintable characters.
+func TestNodesListsFollowersOfAllNodes(t *testing.T) {
 	t.Parallel()
-	n1, n2, _ := two(t)
+	n1, n2, _ := startTwoNodes(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
+	// Connect three replicas to n2.
 	follow := func(f *apitest.Fixture, name, version string) {
 		t.Helper()
 		ex := revokdv1connect.NewReplicationServiceClient(f.H2C(), f.URL, connect.WithGRPC()).Exchange(ctx)
@@ -45,6 +48,8 @@ func TestFollowers(t *testing.T) {
 	follow(n2, "earlier", "")
 	follow(n2, "go", "v1")
 	follow(n2, "latin-\xe4\t1", strings.Repeat("v", 63)+"ä")
+
+	// Ask n1. Each replica is formatted as its name, its version and its view age.
 	want := "n1:; n2: earlier  none, go v1 none, latin-\ufffd\ufffd1 " + strings.Repeat("v", 63) + "\ufffd none"
 	var got string
 	defer func() { t.Log(got) }()
@@ -70,8 +75,9 @@ func TestFollowers(t *testing.T) {
 	})
 }
 
-// two starts a node that sees another one in gossip and asks its API. cut makes the other one silent.
-func two(t *testing.T) (n1, n2 *apitest.Fixture, cut func(error)) {
+// startTwoNodes starts n1, which sees n2 in gossip and can call its API. After disconnect, those calls fail with the
+// given error.
+func startTwoNodes(t *testing.T) (n1, n2 *apitest.Fixture, disconnect func(error)) {
 	t.Helper()
 	n2 = apitest.Start(t, func(c *apitest.Setup) { c.Node.Name = "n2" })
 	var silent atomic.Pointer[error]
@@ -79,12 +85,14 @@ func two(t *testing.T) (n1, n2 *apitest.Fixture, cut func(error)) {
 		c.Paired = true
 		c.API.Peer = func(cluster.Member) revokdv1connect.ClusterServiceClient {
 			if err := silent.Load(); err != nil {
-				return revokdv1connect.NewClusterServiceClient(mute{*err}, n2.URL)
+				return revokdv1connect.NewClusterServiceClient(failingClient{*err}, n2.URL)
 			}
 			return revokdv1connect.NewClusterServiceClient(n2.HTTP, n2.URL)
 		}
 	})
 	t.Cleanup(runClock(n1))
+
+	// The fixture n2 has no cluster, so a bare gossip member takes its name.
 	m, err := cluster.New(cluster.Config{
 		Name: "n2", Bind: "127.0.0.1:0", Seeds: []string{n1.Node.Gossip().Local().Addr.String()}, Meta: func() cluster.Meta { return cluster.Meta{State: cluster.Ready} },
 	})
@@ -98,25 +106,27 @@ func two(t *testing.T) (n1, n2 *apitest.Fixture, cut func(error)) {
 		}
 	})
 	t.Cleanup(running.Wait) // after the context of the test has ended
+
 	apitest.Eventually(t, "n2 is seen", func() bool {
 		return slices.ContainsFunc(n1.Node.Gossip().Members(), func(m cluster.Member) bool { return m.Name == "n2" })
 	})
 	return n1, n2, func(err error) { silent.Store(&err) }
 }
 
-// mute is a way to a node that does not answer.
-type mute struct{ err error }
+// failingClient is an HTTP client whose requests all fail.
+type failingClient struct{ err error }
 
-func (m mute) Do(*http.Request) (*http.Response, error) { return nil, m.err }
+func (c failingClient) Do(*http.Request) (*http.Response, error) { return nil, c.err }
 
 func clusterClient(f *apitest.Fixture) revokdv1connect.ClusterServiceClient {
 	return revokdv1connect.NewClusterServiceClient(f.HTTP, f.URL)
 }
 
-func TestNodes(t *testing.T) {
+// Nodes returns the status of each member. For one that cannot be reached, Nodes and Load give the reason.
+func TestNodesAndLoadReportUnreachableNode(t *testing.T) {
 	t.Parallel()
-	n1, _, cut := two(t)
-	ask := func(f *apitest.Fixture) string {
+	n1, _, disconnect := startTwoNodes(t)
+	nodes := func(f *apitest.Fixture) string { // for each node: its name, the name in its status, and its error
 		t.Helper()
 		res, err := clusterClient(f).Nodes(t.Context(), connect.NewRequest(&revokdv1.NodesRequest{}))
 		if err != nil {
@@ -128,30 +138,37 @@ func TestNodes(t *testing.T) {
 		}
 		return strings.Join(list, "; ")
 	}
-	if got := ask(n1); got != "n1 n1 ; n2 n2 " {
-		t.Error(got)
+
+	if got, want := nodes(n1), "n1 n1 ; n2 n2 "; got != want {
+		t.Errorf("Nodes = %q, want %q", got, want)
 	}
-	cut(errors.New("connection refused"))
-	if got := ask(n1); got != "n1 n1 ; n2  it cannot be reached" {
-		t.Error(got)
+
+	disconnect(errors.New("connection refused"))
+	if got, want := nodes(n1), "n1 n1 ; n2  it cannot be reached"; got != want {
+		t.Errorf("Nodes while n2 is unreachable = %q, want %q", got, want)
 	}
-	if _, err := clusterClient(n1).Load(t.Context(), connect.NewRequest(&revokdv1.LoadRequest{Node: "n2"})); err == nil || !strings.Contains(err.Error(), "the other node does not answer") {
-		t.Error(err)
+	_, err := clusterClient(n1).Load(t.Context(), connect.NewRequest(&revokdv1.LoadRequest{Node: "n2"}))
+	if want := "the other node does not answer"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("Load(unreachable n2) = %v, want %q", err, want)
 	}
-	if _, err := clusterClient(n1).Load(t.Context(), connect.NewRequest(&revokdv1.LoadRequest{Node: "n7"})); connect.CodeOf(err) != connect.CodeInvalidArgument {
-		t.Error(err)
+	_, err = clusterClient(n1).Load(t.Context(), connect.NewRequest(&revokdv1.LoadRequest{Node: "n7"}))
+	if connect.CodeOf(err) != connect.CodeInvalidArgument {
+		t.Errorf("Load(unknown n7) = %v, want invalid_argument", err)
 	}
-	lone := apitest.Start(t) // without a cluster
-	if got := ask(lone); got != "n1 n1 " {
-		t.Error(got)
+
+	// A node without a cluster answers for itself.
+	lone := apitest.Start(t)
+	if got, want := nodes(lone), "n1 n1 "; got != want {
+		t.Errorf("Nodes without a cluster = %q, want %q", got, want)
 	}
-	if res, err := clusterClient(lone).Load(t.Context(), connect.NewRequest(&revokdv1.LoadRequest{Node: "n1"})); err != nil || res.Msg.GetNode() != "n1" {
-		t.Error(res, err)
+	res, err := clusterClient(lone).Load(t.Context(), connect.NewRequest(&revokdv1.LoadRequest{Node: "n1"}))
+	if err != nil || res.Msg.GetNode() != "n1" {
+		t.Errorf("Load(n1) without a cluster = %v, %v, want the load of n1", res, err)
 	}
 }
 
-// A lone voter is worth a warning only if there are other nodes. The node stays ready.
-func TestOneVoter(t *testing.T) {
+// /readyz warns of a single voter only if there are other nodes. The node stays ready.
+func TestSingleVoterWarnsOnlyInCluster(t *testing.T) {
 	t.Parallel()
 	readyz := func(f *apitest.Fixture) string {
 		t.Helper()
@@ -166,29 +183,35 @@ func TestOneVoter(t *testing.T) {
 		}
 		return string(body)
 	}
-	n1, lone, _ := two(t)
+
+	n1, lone, _ := startTwoNodes(t)
 	apitest.Eventually(t, "n1 warns", func() bool {
 		return strings.HasPrefix(readyz(n1), `{"ready":true,"warnings":["only one of 2 nodes votes`)
 	})
 	if got := readyz(lone); got != `{"ready":true}`+"\n" {
-		t.Error(got)
+		t.Errorf("GET /readyz without a cluster = %s, want ready without warnings", got)
 	}
 }
 
-// Load counts what callers have asked for in each protocol.
-func TestLoad(t *testing.T) {
+// A load sample counts and times the checks and revocations of its period, in the API and at the gateway.
+func TestLoadSamplesCountAllProtocols(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.Gateway = &gateway.Settings{} })
 	now := apitest.Noon
 	l := admin.New(admin.Config{Server: f.Server.Server, Node: f.Node, Recent: f.Server.Recent}) // samples only when told
 	l.Sample(now)
+
+	// Make one revocation and four checks through the API.
 	good, bad := f.Mint(devissuer.Params{Sub: apitest.Canary}), f.Mint(devissuer.Params{Sub: apitest.Canary})
 	f.Post("Revoke", `{"token":"`+bad+`"}`)
 	for range 3 {
 		f.Post("Check", `{"token":"`+good+`"}`)
 	}
 	f.Post("Check", `{"token":"`+bad+`"}`)
-	for range 200 { // so that some are timed
+
+	// Make 200 checks of the revoked token at the gateway, which times only some. A request without a token is no
+	// check.
+	for range 200 {
 		for _, token := range []string{bad, ""} {
 			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, f.URL+gateway.CheckPath, nil)
 			if err != nil {
@@ -203,36 +226,43 @@ func TestLoad(t *testing.T) {
 		}
 	}
 	l.Sample(now.Add(10 * time.Second))
+
 	list := l.Samples()
-	if len(list) != 1 || !list[0].GetUntil().AsTime().Equal(now.Add(10*time.Second)) || list[0].GetPeriod().AsDuration() != 10*time.Second {
-		t.Fatalf("%v", list)
+	if len(list) != 1 || !list[0].GetUntil().AsTime().Equal(now.Add(10*time.Second)) ||
+		list[0].GetPeriod().AsDuration() != 10*time.Second {
+		t.Fatalf("Samples = %v, want one sample for the 10 s after noon", list)
 	}
+
 	s := list[0]
-	if s.GetChecks() != 204 || s.GetRefused() != 201 || s.GetRevocations() != 1 || s.GetRecords() != 1 || s.GetMemoryBytes() == 0 {
-		t.Errorf("%v", s)
+	if s.GetChecks() != 204 || s.GetRefused() != 201 || s.GetRevocations() != 1 || s.GetRecords() != 1 ||
+		s.GetMemoryBytes() == 0 {
+		t.Errorf("sample = %v, want 204 checks, 201 refused, 1 revocation, 1 record and some memory", s)
 	}
 	for name, d := range map[string]interface{ AsDuration() time.Duration }{
-		"half of the checks": s.GetCheckP50(), "99 in 100": s.GetCheckP99(), "half of the revocations": s.GetRevocationP50(), "99 in 100 of them": s.GetRevocationP99(),
+		"CheckP50": s.GetCheckP50(), "CheckP99": s.GetCheckP99(),
+		"RevocationP50": s.GetRevocationP50(), "RevocationP99": s.GetRevocationP99(),
 	} {
 		if d := d.AsDuration(); d <= 0 || d > 10*time.Second {
-			t.Errorf("%s took %s", name, d)
+			t.Errorf("%s = %s, want more than 0 and at most 10 s", name, d)
 		}
 	}
 	if s.GetCheckP50().AsDuration() > s.GetCheckP99().AsDuration() {
-		t.Errorf("%v", s)
+		t.Errorf("sample = %v, want CheckP50 <= CheckP99", s)
 	}
+
+	// The history keeps only the last 360 samples.
 	for i := range 2 * 360 {
 		l.Sample(now.Add(time.Duration(i) * time.Minute))
 	}
 	if n := len(l.Samples()); n != 360 {
-		t.Errorf("%d samples are kept", n)
+		t.Errorf("len(Samples) = %d, want 360", n)
 	}
 }
 
-// The audits of all nodes are one, from the newest line to the oldest.
-func TestAuditSearch(t *testing.T) {
+// Audit returns the lines of all nodes as one list, newest first.
+func TestAuditSearchMergesAllNodes(t *testing.T) {
 	t.Parallel()
-	n1, n2, cut := two(t)
+	n1, n2, disconnect := startTwoNodes(t)
 	ask := func(m *revokdv1.AuditRequest) *revokdv1.AuditResponse {
 		t.Helper()
 		res, err := clusterClient(n1).Audit(t.Context(), connect.NewRequest(m))
@@ -241,18 +271,22 @@ func TestAuditSearch(t *testing.T) {
 		}
 		return res.Msg
 	}
+
+	// Make 12 revocations of four users at increasing times: every third on n1, the others on n2.
 	want := []string{}
 	for i := range 12 {
 		f := []*apitest.Fixture{n1, n2, n2}[i%3]
 		n2.Clock.Advance(n1.Clock.Now().Sub(n2.Clock.Now()))
 		if r := f.Post("Revoke", fmt.Sprintf(`{"who":{"user":"user-%d"},"comment":"ticket %d"}`, i%4, i)); r.Code != "ok" {
-			t.Fatal(r.Text)
+			t.Fatalf("Revoke = %+v, want ok", r)
 		}
 		want = append(want, fmt.Sprintf("%s ticket %d", f.Node.Status().Name, i))
-		for before := n1.Clock.Now(); !n1.Clock.Now().After(before); time.Sleep(time.Millisecond) { // between looks: the next line needs a later time
-		}
+		before := n1.Clock.Now()
+		apitest.Eventually(t, "the clock has advanced", func() bool { return n1.Clock.Now().After(before) })
 	}
 	slices.Reverse(want)
+
+	// Read all pages, without and with filters.
 	all := func(m *revokdv1.AuditRequest) (list []string) {
 		t.Helper()
 		for {
@@ -269,26 +303,35 @@ func TestAuditSearch(t *testing.T) {
 		}
 	}
 	if got := all(&revokdv1.AuditRequest{Most: 5}); !slices.Equal(got, want) {
-		t.Errorf("%q\nwant %q", got, want)
+		t.Errorf("Audit in pages of 5 = %q, want %q", got, want)
 	}
 	about := &revokdv1.AuditRequest{Who: &revokdv1.Who{User: "user-1"}}
 	if got := all(about); !slices.Equal(got, []string{"n1 ticket 9", "n2 ticket 5", "n2 ticket 1"}) {
-		t.Errorf("%q", got)
+		t.Errorf("Audit(user-1) = %q, want ticket 9 of n1, and tickets 5 and 1 of n2", got)
 	}
 	if got := all(&revokdv1.AuditRequest{Outcomes: []string{"refused"}}); len(got) > 0 {
-		t.Errorf("%q", got)
+		t.Errorf("Audit(outcome refused) = %q, want no lines", got)
 	}
-	cut(errors.New("connection refused"))
+
+	// A node that cannot be reached is reported, and does not fail the search.
+	disconnect(errors.New("connection refused"))
 	found := ask(&revokdv1.AuditRequest{})
 	if len(found.GetLines()) != 4 || len(found.GetSilent()) != 1 || found.GetSilent()[0].GetName() != "n2" {
-		t.Errorf("%v", found)
+		t.Errorf("Audit while n2 is unreachable = %v, want the 4 lines of n1, and n2 listed as silent", found)
 	}
+
+	// Invalid requests are refused.
 	for name, m := range map[string]*revokdv1.AuditRequest{
-		"most": {Most: 1001}, "before": {Before: "x"}, "a place of one node": {Before: "x", Local: true}, "fingerprints": {Fingerprints: []byte("short")},
-		"two questions": {Who: &revokdv1.Who{User: "a"}, Match: &revokdv1.Match{}}, "nobody": {Who: &revokdv1.Who{}}, "from": {From: &timestamppb.Timestamp{Nanos: -1}},
+		"too many lines":         {Most: 1001},
+		"malformed cursor":       {Before: "x"},
+		"malformed local cursor": {Before: "x", Local: true},
+		"short fingerprint":      {Fingerprints: []byte("short")},
+		"both who and match":     {Who: &revokdv1.Who{User: "a"}, Match: &revokdv1.Match{}},
+		"empty who":              {Who: &revokdv1.Who{}},
+		"invalid time":           {From: &timestamppb.Timestamp{Nanos: -1}},
 	} {
 		if _, err := clusterClient(n1).Audit(t.Context(), connect.NewRequest(m)); connect.CodeOf(err) != connect.CodeInvalidArgument {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("Audit(%s) = %v, want invalid_argument", name, err)
 		}
 	}
 }

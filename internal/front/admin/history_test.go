@@ -10,9 +10,11 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// Whatever the nodes find, and wherever they stop, each line is shown once and in order.
-func TestJoin(t *testing.T) {
+// Paging through the audit logs of several nodes returns each line once, newest first, even if the nodes end their
+// searches early at random.
+func TestMergeResultsReturnsEachLineOnceInOrder(t *testing.T) {
 	for seed := range uint64(300) {
+		// Give up to four nodes a random log. A line is just its time in seconds, and the newest comes first.
 		r := rand.New(rand.NewPCG(seed, 0))
 		nodes, total := map[string][]int{}, 0
 		for i := range 1 + r.IntN(4) {
@@ -23,6 +25,7 @@ func TestJoin(t *testing.T) {
 				total++
 			}
 		}
+
 		time := func(i int) *timestamppb.Timestamp { return &timestamppb.Timestamp{Seconds: int64(i)} }
 		// search answers as a node does: with at most as many lines as asked for, or fewer if it has read enough.
 		search := func(node, before string, until, most int) *revokdv1.AuditResponse {
@@ -43,11 +46,13 @@ func TestJoin(t *testing.T) {
 			}
 			return m
 		}
+
+		// Read all pages, with 7 lines each.
 		seen, last, before := 0, 1001, ""
 		for pages := 0; ; pages++ {
 			from, err := parseCursor(before)
 			if err != nil || pages > 1000 {
-				t.Fatal(seed, err)
+				t.Fatalf("seed %d: parseCursor for page %d: %v, want no error and at most 1000 pages", seed, pages, err)
 			}
 			var parts []*nodeResults
 			for node := range nodes {
@@ -59,9 +64,11 @@ func TestJoin(t *testing.T) {
 			}
 			found := &revokdv1.AuditResponse{}
 			mergeResults(found, parts, from, 7)
+
 			for _, l := range found.GetLines() {
 				if at := int(l.GetTime().GetSeconds()); at > last {
-					t.Fatalf("seed %d: %d after %d", seed, at, last)
+					t.Fatalf("seed %d: mergeResults returned the time %d after %d, want the newest first",
+						seed, at, last)
 				} else {
 					last = at
 				}
@@ -72,8 +79,9 @@ func TestJoin(t *testing.T) {
 				break
 			}
 		}
+
 		if seen != total {
-			t.Errorf("seed %d: %d lines of %d", seed, seen, total)
+			t.Errorf("seed %d: mergeResults returned %d lines, want %d", seed, seen, total)
 		}
 	}
 }

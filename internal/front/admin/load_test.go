@@ -10,9 +10,9 @@ import (
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
-// The revocation latency has the calls that revoke, in the API and beside it. It leaves out dry runs, and the junk that
-// anybody can send to an open endpoint.
-func TestRevocationLatency(t *testing.T) {
+// The revocation latency covers the calls that revoke, in the API and in OAuth. It leaves out dry runs, and the invalid
+// requests that anybody can send to an open endpoint.
+func TestRevocationLatencyCountsOnlyRevocations(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	l := admin.New(admin.Config{Server: f.Server.Server, Node: f.Node, Recent: f.Server.Recent})

@@ -7,22 +7,26 @@ import (
 	"time"
 )
 
+// A lagging node disconnects (sheds) a client only after that client has finished copying the table.
 func TestShedWaitsForACopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		shed, s := make(chan struct{}), new(session)
 		s.lastCopyAt.Store(time.Now().UnixMilli())
 		ended := make(chan error, 1)
 		go func() { ended <- s.awaitEnd(t.Context(), nil, shed) }()
+
+		// Shed the client while large messages keep being sent.
 		close(shed)
 		for range 100 {
 			time.Sleep(maxCopyPause / 2) // virtual time
 			s.lastCopyAt.Store(time.Now().UnixMilli())
 		}
 		if len(ended) > 0 {
-			t.Fatal("the session has ended during the copy")
+			t.Fatalf("awaitEnd returned %v during the copy, want it to wait", <-ended)
 		}
+
 		if err := <-ended; !errors.Is(err, errLagging) {
-			t.Fatal(err)
+			t.Fatalf("awaitEnd after the copy = %v, want %v", err, errLagging)
 		}
 	})
 }

@@ -10,12 +10,14 @@ import (
 	"github.com/revokd/revokd/node"
 )
 
-// A node must use the name in its certificate. Without TLS nobody is known, and nobody is refused.
-func TestMayExchange(t *testing.T) {
+// A node must use the name in its certificate, and a client may use any. Without TLS the caller is nil, and any name is
+// accepted.
+func TestNodeMustUseNameInCertificate(t *testing.T) {
 	with := func(role pki.Role) *access.Caller {
 		return new((*access.Credentials)(nil).Certificate(pki.Identity{Cluster: "prod", Role: role, Name: "n1"}))
 	}
 	node1, reader := with(pki.RoleNode), with(pki.RoleSubscriber)
+
 	for _, c := range []struct {
 		caller *access.Caller
 		peer   node.SessionPeer
@@ -28,10 +30,11 @@ func TestMayExchange(t *testing.T) {
 		{reader, node.SessionPeer{Name: "edge-7", Client: true}, nil},
 	} {
 		if err := mayExchange(c.caller, c.peer); !errors.Is(err, c.want) {
-			t.Errorf("%+v: %v, want %v", c.peer, err, c.want)
+			t.Errorf("mayExchange(%+v, %+v) = %v, want %v", c.caller, c.peer, err, c.want)
 		}
 	}
+
 	if err := mayExchange(node1, node.SessionPeer{}); err == nil {
-		t.Error("a peer without a name")
+		t.Errorf("mayExchange(peer without a name) = nil, want an error")
 	}
 }

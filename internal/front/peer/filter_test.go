@@ -22,27 +22,34 @@ func getFilter(f *apitest.Fixture, query string) (*http.Response, string) {
 	return f.Do(r)
 }
 
-func TestFilter(t *testing.T) {
+// GET /filter sends a Bloom filter of the records without claim values, to a limited number of callers at a time.
+func TestFilterDownload(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	f.Post("Revoke", `{"token":"`+f.Mint(devissuer.Params{Sub: apitest.Canary})+`"}`)
+
 	res, body := getFilter(f, "?max_age=1ms")
 	if res.StatusCode != http.StatusOK || res.Header.Get("Content-Type") != "application/octet-stream" {
-		t.Fatalf("%s: %s", res.Status, body)
+		t.Fatalf("GET /filter = %s: %s, want 200 with application/octet-stream", res.Status, body)
 	}
 	got, err := view.ReadFiltered(strings.NewReader(body), 1<<20)
 	if err != nil || got.Filter.Meta().Count != 1 || len(got.Live) != 1 || len(got.Origins) == 0 {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("ReadFiltered = %+v, %v, want 1 record, 1 live shape and some origins", got, err)
 	}
 	f.NoSecrets("the filter", body)
-	if res, body := getFilter(f, "?max_age=soon"); res.StatusCode != http.StatusBadRequest || !strings.Contains(body, "max_age") {
-		t.Errorf("%s: %s", res.Status, body)
+
+	if res, body := getFilter(f, "?max_age=soon"); res.StatusCode != http.StatusBadRequest ||
+		!strings.Contains(body, "max_age") {
+		t.Errorf("GET /filter?max_age=soon = %s: %s, want 400 that names max_age", res.Status, body)
 	}
+
+	// While all download slots are taken, only a brief request is served.
 	for range cap(f.Server.Peer.Filters) {
 		f.Server.Peer.Filters <- struct{}{}
 	}
-	if res, body := getFilter(f, ""); res.StatusCode != http.StatusTooManyRequests || res.Header.Get("Retry-After") == "" {
-		t.Errorf("%s: %s", res.Status, body)
+	if res, body := getFilter(f, ""); res.StatusCode != http.StatusTooManyRequests ||
+		res.Header.Get("Retry-After") == "" {
+		t.Errorf("GET /filter while all slots are taken = %s: %s, want 429 with Retry-After", res.Status, body)
 	}
 	if res, body := getFilter(f, "?brief"); res.StatusCode != http.StatusOK {
 		t.Errorf("a brief request while all slots are taken: %s: %s, want 200", res.Status, body)
@@ -52,7 +59,8 @@ func TestFilter(t *testing.T) {
 	}
 }
 
-func TestLookup(t *testing.T) {
+// Lookup answers only for the node's own fingerprint key, for 1 to 256 whole fingerprints, and once the node is ready.
+func TestLookupNeedsValidRequestAndReadyNode(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	lookup := func(keyID uint64, fingerprints []byte) (int, string) {
@@ -65,24 +73,29 @@ func TestLookup(t *testing.T) {
 		res, text := f.Do(r)
 		return res.StatusCode, text
 	}
+
 	id := uint64(f.Node.KeyID())
 	fp := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, 1), 2)
-	if code, text := lookup(id, fp); code != http.StatusOK || strings.Contains(text, "records") || !strings.Contains(text, `"quorumAge"`) {
-		t.Errorf("%d %s", code, text)
+	if code, text := lookup(id, fp); code != http.StatusOK || strings.Contains(text, "records") ||
+		!strings.Contains(text, `"quorumAge"`) {
+		t.Errorf("Lookup(unknown fingerprint) = %d %s, want 200 with quorumAge and no records", code, text)
 	}
+
 	if code, text := lookup(id+1, fp); code != http.StatusForbidden || !strings.Contains(text, "incompatible") {
-		t.Errorf("another key: %d %s", code, text)
+		t.Errorf("Lookup(another key id) = %d %s, want 403 incompatible", code, text)
 	}
 	for _, n := range []int{0, 15, 16 * (256 + 1)} {
-		if code, text := lookup(id, make([]byte, n)); code != http.StatusBadRequest || !strings.Contains(text, "fingerprints") {
-			t.Errorf("%d bytes: %d %s", n, code, text)
+		if code, text := lookup(id, make([]byte, n)); code != http.StatusBadRequest ||
+			!strings.Contains(text, "fingerprints") {
+			t.Errorf("Lookup(%d bytes) = %d %s, want 400 that names fingerprints", n, code, text)
 		}
 	}
+
 	f = apitest.Start(t, func(c *apitest.Setup) { c.NoRun = true })
 	if code, _ := lookup(id, fp); code != http.StatusServiceUnavailable {
-		t.Errorf("not ready: %d", code)
+		t.Errorf("Lookup before the node is ready = %d, want 503", code)
 	}
 	if res, _ := getFilter(f, ""); res.StatusCode != http.StatusServiceUnavailable {
-		t.Errorf("not ready: %s", res.Status)
+		t.Errorf("GET /filter before the node is ready = %s, want 503", res.Status)
 	}
 }

@@ -8,7 +8,8 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-func TestStatedAge(t *testing.T) {
+// The staleness that a client reports is capped. A missing or negative one counts as unknown.
+func TestReportedAgeIsClamped(t *testing.T) {
 	for _, c := range []struct {
 		ms   *int64
 		want time.Duration
@@ -25,7 +26,7 @@ func TestStatedAge(t *testing.T) {
 		m := &pb.ExchangeMessage{ViewAgeMs: c.ms}
 		a.update(m)
 		if got, ok := a.ViewAge(); ok != c.ok || ok && got != c.want {
-			t.Errorf("%v: %s, %t", m, got, ok)
+			t.Errorf("ViewAge after update(%v) = %s, %t, want %s, %t", m, got, ok, c.want, c.ok)
 		}
 	}
 }

@@ -38,10 +38,12 @@ func minRTO(t *testing.T, local, remote net.Addr) int {
 			return us
 		}
 	}
-	t.Fatalf("no socket from %s to %s", local, remote)
+	t.Fatalf("/proc/self/fd has no socket from %s to %s, want one", local, remote)
 	return 0
 }
 
+// The server lowers TCP's minimum retransmission timeout (RTO) for the stream of a node, as the dialing node does. For
+// a client, both ends keep the default.
 func TestRTOIsLoweredOnlyForNodes(t *testing.T) {
 	t.Parallel()
 	f := apitest.StartTLS(t)
@@ -53,6 +55,8 @@ func TestRTOIsLoweredOnlyForNodes(t *testing.T) {
 				if header == peer.HeaderNode {
 					dial = transport.DialPeer
 				}
+
+				// Open the stream, and keep its connection to find both sockets.
 				var c net.Conn
 				keep := func(ctx context.Context, network, addr string) (_ net.Conn, err error) {
 					c, err = dial(ctx, network, addr)
@@ -64,10 +68,12 @@ func TestRTOIsLoweredOnlyForNodes(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				dialing, accepting := minRTO(t, c.LocalAddr(), c.RemoteAddr()), minRTO(t, c.RemoteAddr(), c.LocalAddr())
-				t.Logf("dialing end %d µs, accepting end %d µs", dialing, accepting)
+
 				if dialing != accepting || header == peer.HeaderNode && dialing > 20_000 {
-					t.Error("want the same on both ends, and at most 20 ms between nodes")
+					t.Errorf("minRTO = %d µs (dialer) and %d µs (server), want them equal, and <= 20 ms for nodes",
+						dialing, accepting)
 				}
 			})
 		}

@@ -30,8 +30,8 @@ func dial(t *testing.T, conn *transport.Transport, base, header, name string) (e
 	return stream, err
 }
 
-// end returns the error with which a stream ends.
-func end(s exchange.Stream) (err error) {
+// finalError returns the error with which a stream ends.
+func finalError(s exchange.Stream) (err error) {
 	for err == nil {
 		_, err = s.Receive()
 	}
@@ -59,11 +59,14 @@ func TestUpgradeAuthorization(t *testing.T) {
 		stream, err := dial(t, conn, f.URL, test.header, test.name)
 		_, upgraded := stream.(*exchange.Framed)
 		if upgraded != (test.want == 0) || test.want != 0 && connect.CodeOf(err) != test.want {
-			t.Errorf("%+v: upgraded %v: %v", test, upgraded, err)
+			t.Errorf("Dial(%+v): upgraded = %t, error = %v, want the code %d (0: an upgrade)",
+				test, upgraded, err, test.want)
 		}
 	}
 }
 
+// An upgraded stream ends cleanly: without an error in the log if the client leaves, and with a reason for the client
+// if the node ends it.
 func TestUpgradedStreamEnds(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -78,32 +81,35 @@ func TestUpgradedStreamEnds(t *testing.T) {
 	followers := func(n int) {
 		apitest.Eventually(t, "the node lists its replicas", func() bool { return len(f.Node.Followers()) == n })
 	}
+
+	// One of two clients closes its connection.
 	stays, _ := open("stays")
 	_, leaves := open("leaves")
 	followers(2)
 	_ = leaves.Close()
 	followers(1)
 	if log := f.Logs.String(); strings.Contains(log, "request failed") {
-		t.Errorf("a replica that leaves is an internal error: %s", log)
+		t.Errorf("log after a replica has left = %s, want no failed request", log)
 	}
 
 	broken, _ := open("broken")
 	if err := broken.Send(&pb.ExchangeMessage{Frames: []byte{0xff}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := end(broken); !connect.IsWireError(err) {
-		t.Errorf("after a malformed message: %v", err)
+	if err := finalError(broken); !connect.IsWireError(err) {
+		t.Errorf("Receive after a malformed message = %v, want an error from the node", err)
 	}
 
 	if err := f.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	if err := end(stays); connect.CodeOf(err) != connect.CodeUnavailable || !strings.Contains(err.Error(), "stopping") {
-		t.Errorf("when the node stops: %v", err)
+	if err := finalError(stays); connect.CodeOf(err) != connect.CodeUnavailable ||
+		!strings.Contains(err.Error(), "stopping") {
+		t.Errorf("Receive after Stop = %v, want unavailable: stopping", err)
 	}
 }
 
-// A stream works through a proxy that does not pass the upgrade on, and so with a node that does not know it.
+// Dial falls back to gRPC if a proxy does not forward the upgrade. A node that lacks the upgrade looks the same.
 func TestFallbackToGRPC(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -111,6 +117,7 @@ func TestFallbackToGRPC(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, http1 := range map[string]bool{"drops the upgrade": true, "speaks only HTTP/2": false} {
 		proxy := &httputil.ReverseProxy{Transport: f.H2C().Transport, FlushInterval: -1}
 		proxy.Rewrite = func(r *httputil.ProxyRequest) {
@@ -124,18 +131,19 @@ func TestFallbackToGRPC(t *testing.T) {
 		s.Config.Protocols.SetHTTP1(http1)
 		s.Start()
 		t.Cleanup(s.Close)
+
 		stream, err := dial(t, transport.New(nil, nil), s.URL, peer.HeaderClient, "shop")
 		if _, upgraded := stream.(*exchange.Framed); err != nil || upgraded {
-			t.Fatalf("a proxy that %s: upgraded %v: %v", name, upgraded, err)
+			t.Fatalf("Dial through a proxy that %s: upgraded = %t, error = %v, want a gRPC stream", name, upgraded, err)
 		}
 		if hello, err := stream.Receive(); len(hello.GetFrames()) == 0 {
-			t.Errorf("a proxy that %s: the session has not begun: %v", name, err)
+			t.Errorf("Receive through a proxy that %s = %v, %v, want the first frames", name, hello, err)
 		}
 	}
 }
 
-// Caddy marks a node as down if it cannot forward an upgrade over HTTP/2. A proxy that speaks HTTP/1.1 needs the
-// upgrade.
+// A stream is upgraded only if the proxy speaks HTTP/1.1 to the node. A proxy that speaks HTTP/2 must see no failure,
+// because Caddy would then mark the node as down.
 func TestUpgradeOnlyOverHTTP1(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -143,17 +151,18 @@ func TestUpgradeOnlyOverHTTP1(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	upstreams := map[string]http.RoundTripper{"HTTP/2": f.H2C().Transport, "HTTP/1.1": f.HTTP.Transport}
 	for name, upstream := range upstreams {
 		proxy := &httputil.ReverseProxy{
 			Transport: upstream, FlushInterval: -1, Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) },
 			ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
-				t.Errorf("%s: the proxy sees a failure: %v", name, err)
+				t.Errorf("%s: the proxy got the error %v, want none", name, err)
 				w.WriteHeader(http.StatusBadGateway)
 			},
 			ModifyResponse: func(res *http.Response) error {
 				if res.StatusCode >= 500 {
-					t.Errorf("%s: the proxy sees %s", name, res.Status)
+					t.Errorf("%s: the proxy got %s, want a status below 500", name, res.Status)
 				}
 				return nil
 			},
@@ -164,14 +173,16 @@ func TestUpgradeOnlyOverHTTP1(t *testing.T) {
 		s.Config.Protocols.SetHTTP1(true)
 		s.Start()
 		t.Cleanup(s.Close)
+
 		stream, err := dial(t, transport.New(nil, nil), s.URL, peer.HeaderClient, "shop")
 		if _, upgraded := stream.(*exchange.Framed); err != nil || upgraded != (name == "HTTP/1.1") {
-			t.Errorf("%s: upgraded %v: %v", name, upgraded, err)
+			t.Errorf("Dial over %s: upgraded = %t, error = %v, want an upgrade exactly over HTTP/1.1",
+				name, upgraded, err)
 		}
 	}
 }
 
-// Other nodes keep their streams, because a lagging node needs them to catch up.
+// Shed ends the streams of clients. Other nodes keep theirs, because a lagging node needs them to catch up.
 func TestShedEndsStreamsOfClients(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -183,14 +194,18 @@ func TestShedEndsStreamsOfClients(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	f.Server.Shed()
-	if err := end(client); connect.CodeOf(err) != connect.CodeUnavailable || !strings.Contains(err.Error(), "lags") {
-		t.Errorf("a client: %v", err)
+	if err := finalError(client); connect.CodeOf(err) != connect.CodeUnavailable ||
+		!strings.Contains(err.Error(), "lags") {
+		t.Errorf("a client's Receive after Shed = %v, want unavailable: the node lags", err)
 	}
+
+	// The other node's stream lasts until the server stops.
 	if err := f.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	if err := end(other); !strings.Contains(err.Error(), "stopping") {
-		t.Errorf("a node: %v", err)
+	if err := finalError(other); !strings.Contains(err.Error(), "stopping") {
+		t.Errorf("a node's Receive after Shed and Stop = %v, want stopping", err)
 	}
 }

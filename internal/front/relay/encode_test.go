@@ -67,14 +67,15 @@ func checkFields[T any, M proto.Message](t *testing.T, base T, encode func(T) (M
 		setNonZero(t, reflect.ValueOf(&changed).Elem().FieldByIndex(field.Index))
 		m, err := encode(changed)
 		if err == nil && proto.Equal(m, plain) {
-			t.Errorf("%T.%s is dropped", base, field.Name)
+			t.Errorf("encoding with %T.%s set gives the same message, want another or an error", base, field.Name)
 		}
 		if errors.Is(err, errNotEncoded) && !strings.HasSuffix(err.Error(), "."+field.Name) {
-			t.Errorf("%T.%s: %v", base, field.Name, err)
+			t.Errorf("encoding with %T.%s set = %v, want an error that names the field", base, field.Name, err)
 		}
 	}
 }
 
+// Each field of a write either changes the forwarded message or causes an error. None is silently dropped.
 func TestNoFieldIsDropped(t *testing.T) {
 	checkFields(t, service.WriteRequest{Target: service.ByToken}, encodeWrite, "Target")
 	checkFields(t, service.WriteRequest{Target: service.ByMatch}, encodeWrite, "Target")
@@ -87,6 +88,7 @@ func TestNoFieldIsDropped(t *testing.T) {
 	})
 }
 
+// A value or option that the sidecar cannot forward fails with errNotEncoded.
 func TestUnencodedValuesAreRefused(t *testing.T) {
 	number := claimMatch(t, revocation.Int(7))
 	for name, o := range map[string]service.WriteRequest{
@@ -100,13 +102,14 @@ func TestUnencodedValuesAreRefused(t *testing.T) {
 		"empty id":        {Target: service.ByWho, Who: &revocation.Who{User: revocation.String("")}},
 	} {
 		if _, err := encodeWrite(o); !errors.Is(err, errNotEncoded) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("encodeWrite(%s) = %v, want %v", name, err, errNotEncoded)
 		}
 	}
+
 	var o service.Options
 	o.IdempotencyKey = "x"
 	f := New(&server.Server{Config: server.Config{Logger: hclog.NewNullLogger()}}, nil, time.Now)
 	if _, _, err := f.Write(t.Context(), service.Call{}, nil, o); !errors.Is(err, errNotEncoded) {
-		t.Errorf("an option: %v", err)
+		t.Errorf("Write with an idempotency key = %v, want %v", err, errNotEncoded)
 	}
 }

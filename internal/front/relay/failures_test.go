@@ -23,13 +23,13 @@ func (s *sidecar) counter(name string) (n int) {
 	_, page := s.Get("/metrics")
 	_, value, _ := strings.Cut(page, "\n"+name+" ")
 	if _, err := fmt.Sscan(value, &n); err != nil {
-		s.Fatalf("%s: %v", name, err)
+		s.Fatalf("reading %s from /metrics: %v, want a number", name, err)
 	}
 	return n
 }
 
-// revokeEverywhere sends one revocation by each method and protocol, and returns their number.
-func (s *sidecar) revokeEverywhere() int {
+// revokeByEachProtocol sends one revocation by each method and protocol, and returns their number.
+func (s *sidecar) revokeByEachProtocol() int {
 	mint := func() string { return s.Mint(devissuer.Params{Sub: "canary-ann"}) }
 	s.Post("Logout", `{"token":"`+mint()+`"}`)
 	s.Post("Revoke", `{"token":"`+mint()+`"}`)
@@ -42,8 +42,10 @@ func (s *sidecar) revokeEverywhere() int {
 	return 7
 }
 
-func TestFailedWritesLeaveATrace(t *testing.T) {
+// In every protocol, a failed revocation shows in the metrics, the log and /readyz.
+func TestFailedWritesAreCountedAndLogged(t *testing.T) {
 	t.Parallel()
+	// The key is the kind of error that the fault causes, or "" for none.
 	for kind, fault := range map[string]func(*sidecar){
 		"":        func(*sidecar) {},
 		"no_node": func(s *sidecar) { s.up.down.Store(true) },
@@ -54,44 +56,52 @@ func TestFailedWritesLeaveATrace(t *testing.T) {
 				c.Node.Store.MaxItems = 1
 			}
 		})
+
 		fault(s)
-		want := s.revokeEverywhere()
+		want := s.revokeByEachProtocol()
 		if kind == "" {
 			want = 0
 		}
-		s.Post("Status", `{}`) // a read is no lost logout
+		s.Post("Status", `{}`) // a failed read must not be counted
+
 		_, health := s.Get("/readyz")
 		if strings.Contains(health, "has failed with "+kind) != (kind != "") {
-			t.Errorf("%s: the health is %s", kind, health)
+			t.Errorf("fault %q: GET /readyz = %s, want a warning exactly if there is a fault", kind, health)
 		}
+
 		log := s.log.String()
 		if got := s.counter(failedWrites); got != want || strings.Count(log, failureLine) != want {
-			t.Errorf("%s: %v failures, want %d, and the log is\n%s", kind, got, want, log)
+			t.Errorf("fault %q: %s = %d, want %d, and as many lines in the log:\n%s",
+				kind, failedWrites, got, want, log)
 		}
 		if kind != "" && !strings.Contains(log, "kind="+kind) || strings.Contains(log, "canary") ||
 			strings.Contains(log, "eyJ") {
-			t.Errorf("%s: the log is\n%s", kind, log)
+			t.Errorf("fault %q: log = %s, want the kind in it, and no claim value or token", kind, log)
 		}
 	}
 }
 
-func TestBadTokensNeitherPageNorFloodTheLog(t *testing.T) {
+// Logouts with bad tokens have a counter and a log rate limit of their own, so that they cannot hide real failures.
+func TestBadTokensNeitherAlertNorFloodTheLog(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
 	began := time.Now()
 	for range 100 {
 		s.Post("Logout", `{"token":"canary"}`)
 	}
+
 	if failed, invalid := s.counter(failedWrites), s.counter(invalidWrites); failed != 0 || invalid != 100 {
-		t.Errorf("%v failed and %v invalid", failed, invalid)
+		t.Errorf("counters after 100 bad logouts = %d failed and %d invalid, want 0 and 100", failed, invalid)
 	}
-	allowed := 10 + int(time.Since(began)/time.Second)
+	allowed := 10 + int(time.Since(began)/time.Second) // a burst of 10, and then one line per second
 	if lines := strings.Count(s.log.String(), failureLine); lines < 10 || lines > allowed {
-		t.Errorf("%d lines, want 10 to %d", lines, allowed)
+		t.Errorf("the log has %d failure lines, want 10 to %d", lines, allowed)
 	}
+
+	// A real failure is still logged.
 	s.up.down.Store(true)
 	s.Post("Revoke", ann)
 	if !strings.Contains(s.log.String(), "kind=no_node") {
-		t.Error("bad tokens have kept a real failure out of the log")
+		t.Errorf("log after a Revoke while the node is down = %s, want kind=no_node", s.log.String())
 	}
 }

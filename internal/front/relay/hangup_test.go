@@ -62,13 +62,14 @@ func hangUp(t *testing.T, url, request string) {
 }
 
 // A node and a sidecar carry out a revocation whose caller hangs up at once, in each protocol.
-func TestCallerHangsUp(t *testing.T) {
+func TestRevocationSurvivesCallerHangingUp(t *testing.T) {
 	t.Parallel()
 	node, s := apitest.Start(t, apitest.OnDisk(t.TempDir())), startSidecar(t, "writer")
 	for name, at := range map[string]struct {
 		url, redis string
 		node       *apitest.Fixture
 	}{"node": {node.URL, node.ServeRedis(), node}, "sidecar": {s.URL, s.redis, s.node}} {
+		// try fills in $token and $user in body, encodes it with request, sends it and hangs up.
 		try := func(what, url, body string, request func(body string) string) {
 			t.Run(name+" "+what, func(t *testing.T) {
 				t.Parallel()
@@ -82,6 +83,7 @@ func TestCallerHangsUp(t *testing.T) {
 				}
 			})
 		}
+
 		for method, body := range map[string]string{
 			"Logout": `{"token":"$token"}`, "Revoke": `{"token":"$token"}`,
 			"RevokeBatch": `{"items":[{"token":"$token"}]}`, "Block": `{"who":{"user":"$user"}}`,
@@ -89,6 +91,7 @@ func TestCallerHangsUp(t *testing.T) {
 			plain := func(body string) string { return overHTTP1(methods+method, "application/json", body) }
 			try(method, at.url, body, plain)
 			try(method+"-fast-path", at.url, body, func(body string) string {
+				// The checks before the write move the connection to the server's HTTP/1.1 fast path.
 				return strings.Repeat(overHTTP1(apitest.CheckPath, "application/json", "{}"), 3) + plain(body)
 			})
 			try(method+"-gRPC", at.url, body, func(body string) string { return cancelledGRPC(t, method, body) })

@@ -9,6 +9,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// A sidecar warns in /readyz and in its log if it sees a token that was issued after its session was revoked.
 func TestSidecarReportsLateTokens(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")

@@ -17,6 +17,7 @@ func (h *headerRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusNoContent, Body: http.NoBody}, nil
 }
 
+// postTo forwards the headers that authenticate an identity provider's request, but not others such as Cookie.
 func TestProofHeadersAreForwarded(t *testing.T) {
 	r, node := httptest.NewRequest(http.MethodPost, "/logout/webhook", nil), new(headerRecorder)
 	r.Header = http.Header{"New-Signature": {"a", "b"}, "Cookie": {"c"}}
@@ -25,6 +26,6 @@ func TestProofHeadersAreForwarded(t *testing.T) {
 		t.Fatal(err)
 	}
 	if want := (http.Header{"New-Signature": {"a", "b"}}); !reflect.DeepEqual(node.got, want) {
-		t.Errorf("the node got %v", node.got)
+		t.Errorf("postTo sent the headers %v, want %v", node.got, want)
 	}
 }

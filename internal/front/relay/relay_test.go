@@ -28,6 +28,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/testkit/logtest"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/token"
@@ -42,7 +43,7 @@ type upstream struct {
 	base http.RoundTripper
 
 	down     atomic.Bool  // requests fail before they reach the node
-	earlier  atomic.Bool  // the node lacks the method Logout
+	noLogout atomic.Bool  // the node lacks the method Logout
 	lagging  atomic.Bool  // the sidecar's replica does not catch up with a write
 	noQuorum atomic.Bool  // the node has the write, but too few others confirm it
 	later    atomic.Int64 // [clientapi.Outcome.Later]
@@ -71,7 +72,8 @@ func (u *upstream) sent() []*http.Request {
 	})
 }
 
-// Write makes one attempt. As in the Go client, a node that is unavailable has decided nothing.
+// Write makes one attempt. As in the Go client, the answer of an unavailable node is not final, so Outcome.Node is
+// zero.
 func (u *upstream) Write(ctx context.Context, call clientapi.Call) clientapi.Outcome {
 	v, err := call(ctx, u.node, func() {})
 	if err != nil && (!connect.IsWireError(err) || connect.CodeOf(err) == connect.CodeUnavailable) {
@@ -88,7 +90,7 @@ func (u *upstream) Write(ctx context.Context, call clientapi.Call) clientapi.Out
 }
 
 func (u *upstream) Logout(ctx context.Context, call clientapi.Call) clientapi.Outcome {
-	if u.earlier.Load() {
+	if u.noLogout.Load() {
 		return clientapi.Outcome{Err: clientapi.ErrNoLogout}
 	}
 	return u.Write(ctx, call)
@@ -115,7 +117,7 @@ type sidecar struct {
 	node  *apitest.Fixture // the node behind the sidecar, called as an admin
 	up    *upstream
 	redis string // the address of the sidecar's Redis protocol
-	log   apitest.Buffer
+	log   logtest.Buffer
 	alone atomic.Bool // no node has answered the sidecar yet
 }
 
@@ -176,7 +178,7 @@ func serve(t *testing.T, run func(context.Context, net.Listener) error) string {
 func (s *sidecar) wantVerdict(raw, want string) {
 	s.Helper()
 	if got := s.node.Post("Check", `{"token":"`+raw+`"}`).Field("verdict"); got != "VERDICT_"+want {
-		s.Errorf("the node says %s, want %s", got, want)
+		s.Errorf("Check at the node = %s, want %s", got, want)
 	}
 }
 
@@ -198,13 +200,13 @@ func (s *sidecar) stream(raw string) (last *pb.RevokeStreamResponse, trailer htt
 	}
 }
 
-// writeEverywhere sends a revocation by each protocol, and wants a failure that the caller will retry.
-func (s *sidecar) writeEverywhere(message string) {
+// wantWritesFail sends a write by each protocol, and expects a retryable failure with this message.
+func (s *sidecar) wantWritesFail(message string) {
 	s.Helper()
 	mint := func() string { return s.Mint(devissuer.Params{Sub: "canary-ann"}) }
 	_, _, streamed := s.stream(mint())
 	if streamed == nil {
-		s.Fatal("the stream has succeeded")
+		s.Fatalf("RevokeStream succeeded, want the error %q", message)
 	}
 	for name, r := range map[string]apitest.Reply{
 		"Revoke":       s.Post("Revoke", `{"token":"`+mint()+`"}`),
@@ -214,24 +216,29 @@ func (s *sidecar) writeEverywhere(message string) {
 		"RevokeStream": s.ConnectError(streamed),
 	} {
 		if r.Code != "unavailable" || r.Retry == "" || !strings.Contains(r.Text, message) {
-			s.Errorf("%s: %+v, want unavailable: %s", name, r, message)
+			s.Errorf("%s = %+v, want unavailable with Retry-After: %s", name, r, message)
 		}
 	}
+
 	got := apitest.DialRedis(s, s.redis).Do("SETEX", "blacklist:canary", "60", "1")
 	if !strings.HasPrefix(got, "-TRYAGAIN") || !strings.Contains(got, message) {
-		s.Errorf("Redis: %s, want TRYAGAIN: %s", got, message)
+		s.Errorf("SETEX = %s, want TRYAGAIN: %s", got, message)
 	}
+
 	res, body := s.Send(http.MethodPost, oauth.RevokePath, apitest.FormType, "token="+mint())
 	if res.StatusCode != http.StatusServiceUnavailable || res.Header.Get("Access-Control-Allow-Origin") != "*" {
-		s.Errorf("OAuth: %s %s %v", res.Status, body, res.Header)
+		s.Errorf("OAuth revocation = %s %s %v, want 503 with a CORS header", res.Status, body, res.Header)
 	}
 }
 
+// The sidecar forwards each unary method to the node, and waits for its replica after those that change verdicts. The
+// calls build on each other.
 func TestForwardsCalls(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
 	raw := s.Mint(devissuer.Params{Sub: "canary-ann"})
 	refresh := `{"token":"` + s.Mint(devissuer.Params{Sub: "canary-bob", Sid: "s1"}) + `"}`
+
 	for _, c := range []struct {
 		method, body, field, want string
 		verdict                   string // of raw at the node afterwards
@@ -249,7 +256,7 @@ func TestForwardsCalls(t *testing.T) {
 		{"RevokeBatch", `{"items":[` + ann + `]}`, "results.0.response.outcome", "OUTCOME_REVOKED", "REVOKED", 1},
 	} {
 		if r := s.Post(c.method, c.body); r.Field(c.field) != c.want {
-			t.Errorf("%s: %+v, want %s", c.method, r, c.want)
+			t.Errorf("%s = %+v, want %s in %s", c.method, r, c.want, c.field)
 		}
 		if got := s.up.awaited.Swap(0); got != c.waits {
 			t.Errorf("%s: %d waits for the replica, want %d", c.method, got, c.waits)
@@ -266,34 +273,41 @@ func TestForwardsHeaders(t *testing.T) {
 	s.Send(http.MethodPost, apitest.RevocationPath+"Status", "application/json", "{}", server.HeaderAfter, "earlier")
 	res, body := s.Send(http.MethodPost, apitest.RevocationPath+"Revoke", "application/json", ann,
 		"Authorization", "Bearer "+apitest.TokenOf("admin"), "Cookie", "a=b", "Traceparent", trace)
+
 	sent, lines := s.up.sent(), s.node.AuditOf("write")
 	if len(sent) != 2 || len(lines) != 1 {
-		t.Fatalf("%d requests and %d audit lines after %s", len(sent), len(lines), body)
+		t.Fatalf("the node has %d requests and %d audit lines after Revoke = %s, want 2 and 1",
+			len(sent), len(lines), body)
 	}
 	if got := sent[0].Header.Get(server.HeaderAfter); got != "earlier" {
-		t.Errorf("the node has got the consistency token %q", got)
+		t.Errorf("Revokd-After at the node = %q, want %q", got, "earlier")
 	}
 	if h := sent[1].Header; h.Get("Traceparent") != trace || h.Get("Cookie") != "" || lines[0]["role"] != "writer" {
-		t.Errorf("the node has got %v, and has recorded %v", h, lines[0])
+		t.Errorf("the node got the headers %v and audited %v, want Traceparent, no Cookie and the role writer",
+			h, lines[0])
 	}
 	after := res.Header.Get(server.HeaderAfter)
 	ids := res.Header.Values(server.HeaderRequestID)
 	if after == "" || !strings.Contains(body, after) || !slices.Contains(ids, fmt.Sprint(lines[0]["request"])) {
-		t.Errorf("the caller has got %v, and the node has recorded %v", res.Header, lines[0])
+		t.Errorf("response headers = %v, want Revokd-After and the request id of the audit line %v",
+			res.Header, lines[0])
 	}
 }
 
+// The sidecar forwards RevokeStream, waits for its replica, and returns the consistency token in the trailer.
 func TestForwardsStream(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
 	raw := s.Mint(devissuer.Params{Sub: "canary-ann"})
 	last, trailer, err := s.stream(raw)
 	if after := trailer.Get(server.HeaderAfter); last.GetRevoked() != 1 || after == "" || s.up.awaited.Load() != 1 {
-		t.Errorf("%v, %v, trailer %v, %d waits for the replica", last, err, trailer, s.up.awaited.Load())
+		t.Errorf("RevokeStream = %v, %v, trailer %v, after %d waits; want 1 revoked, Revokd-After and 1 wait",
+			last, err, trailer, s.up.awaited.Load())
 	}
 	s.wantVerdict(raw, "REVOKED")
 }
 
+// The sidecar forwards the writes of the Redis protocol to the node.
 func TestForwardsRedis(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
@@ -302,15 +316,17 @@ func TestForwardsRedis(t *testing.T) {
 		"SETEX blacklist:ID 7200 logged-out", "SETEX blacklist:RAW 7200 1", "REVOKD.REVOKE USER ID",
 		"REVOKD.REVOKE SESSION ID", "REVOKD.REVOKE TOKEN RAW SCOPE SESSION",
 	} {
-		id := fmt.Sprint("canary-", s.up.awaited.Load())
+		id := fmt.Sprint("canary-", s.up.awaited.Load()) // a new id for each command
 		raw := s.Mint(devissuer.Params{Sub: id, Sid: id, Claims: map[string]any{"jti": id}})
 		s.wantVerdict(raw, "ACTIVE")
 		got := c.Do(strings.Fields(strings.NewReplacer("ID", id, "RAW", raw).Replace(command))...)
 		if got != "+OK" && !strings.HasPrefix(got, `["outcome" "revoked"`) {
-			t.Errorf("%s: %s", command, got)
+			t.Errorf("%s = %s, want OK or the outcome revoked", command, got)
 		}
 		s.wantVerdict(raw, "REVOKED")
 	}
+
+	// The value of the first SETEX has reached the node, and rotations are forwarded too.
 	apitest.DialRedis(t, s.node.ServeRedis()).Script(
 		"AUTH " + apitest.TokenOf("reader") + " -> +OK\n" + `GET blacklist:canary-0 -> "logged-out"`)
 	c.Script("REVOKD.ROTATE " + s.Mint(devissuer.Params{Sub: "canary", Sid: "s1"}) + ` -> ["outcome" "rotated"...`)
@@ -322,6 +338,7 @@ func TestForwardsForms(t *testing.T) {
 	s := startSidecar(t, "writer")
 	one, other := s.Mint(devissuer.Params{Sub: "canary-ann"}), s.Mint(devissuer.Params{Sub: "canary-bob"})
 	logout := s.LogoutToken(devissuer.Params{Sub: "canary-bob"})
+
 	for i, c := range []struct {
 		path          string
 		form          url.Values
@@ -335,7 +352,8 @@ func TestForwardsForms(t *testing.T) {
 	} {
 		res, body := s.Send(http.MethodPost, c.path, apitest.FormType, c.form.Encode())
 		if got := s.up.sent()[i].Header.Get("Authorization"); res.StatusCode != c.status || got != c.authorization {
-			t.Errorf("%s: %s %s, and the node has got the credential %q", c.path, res.Status, body, got)
+			t.Errorf("POST %s = %s %s, forwarded with the credential %q, want %d and %q",
+				c.path, res.Status, body, got, c.status, c.authorization)
 		}
 	}
 	s.wantVerdict(one, "REVOKED")
@@ -350,17 +368,19 @@ func TestForwardsWebhook(t *testing.T) {
 	for secret, want := range map[string]int{"wrong": 401, apitest.OtherSecret: 204} {
 		res, body := s.Send(http.MethodPost, provider.WebhookPath, "application/json", event, "Authorization", secret)
 		if res.StatusCode != want {
-			t.Errorf("%s %s, want %d", res.Status, body, want)
+			t.Errorf("webhook with the secret %q = %s %s, want %d", secret, res.Status, body, want)
 		}
 	}
 	if lines := s.node.AuditOf("write"); len(lines) != 1 || lines[0]["who"] != "issuer:"+apitest.AppIssuer {
-		t.Errorf("the node has recorded %v", lines)
+		t.Errorf("audit lines = %v, want one write by the issuer", lines)
 	}
+
+	// The headers of signed webhooks are forwarded too.
 	for _, name := range strings.Fields(
 		"Webhook-Id Webhook-Timestamp Webhook-Signature Svix-Id Svix-Timestamp Svix-Signature") {
 		s.Send(http.MethodPost, provider.WebhookPath, "application/json", event, name, "1")
 		if sent := s.up.sent(); sent[len(sent)-1].Header.Get(name) != "1" {
-			t.Errorf("%s does not reach the node", name)
+			t.Errorf("headers at the node = %v, want %s: 1", sent[len(sent)-1].Header, name)
 		}
 	}
 }
@@ -371,7 +391,7 @@ func TestSamplesChecks(t *testing.T) {
 	s := startSidecar(t, "writer")
 	raw := s.Mint(devissuer.Params{Sub: "canary-ann"})
 	if got := s.Post("Check", `{"token":"`+raw+`"}`).Field("verdict"); got != "VERDICT_ACTIVE" || len(s.up.sent()) > 0 {
-		t.Errorf("%s, after %d requests to the node", got, len(s.up.sent()))
+		t.Errorf("Check = %s after %d requests to the node, want VERDICT_ACTIVE and none", got, len(s.up.sent()))
 	}
 	apitest.Eventually(t, "the node has seen the check", func() bool {
 		_, page := s.node.Get("/metrics")
@@ -384,6 +404,7 @@ func TestRefusesAdministration(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "admin")
 	tried := 0
+
 	for _, r := range s.node.Server.Routes() {
 		if !strings.Contains(r.Path, "ClusterService") && !strings.Contains(r.Path, "ReplicationService") &&
 			!slices.Contains([]string{"/backup", "/filter", "/console/", rpc.RevocationServiceWithdrawProcedure}, r.Path) {
@@ -395,11 +416,12 @@ func TestRefusesAdministration(t *testing.T) {
 			method = r.Method
 		}
 		if res, body := s.Send(method, r.Path, "application/json", "{}"); res.StatusCode != http.StatusNotFound {
-			t.Errorf("%s: %s %s", r.Path, res.Status, body)
+			t.Errorf("%s %s at the sidecar = %s %s, want 404", method, r.Path, res.Status, body)
 		}
 	}
+
 	if sent := s.up.sent(); tried < 15 || len(sent) > 0 {
-		t.Errorf("%d routes were tried, and %d requests have reached the node", tried, len(sent))
+		t.Errorf("%d routes were tried and %d requests reached the node, want at least 15 and 0", tried, len(sent))
 	}
 }
 
@@ -409,77 +431,86 @@ func TestForwardsRefusals(t *testing.T) {
 	s := startSidecar(t, "writer")
 	r := s.Post("Revoke", `{"who":{"user":"canary-ann"},"scoep":"SCOPE_TOKEN"}`)
 	if r.Code != "invalid_argument" || r.Detail.GetKind() != "malformed" || len(s.up.sent()) > 0 {
-		t.Errorf("a misspelled field: %+v, after %d requests to the node", r, len(s.up.sent()))
+		t.Errorf("Revoke(misspelled field) = %+v after %d requests to the node, want malformed and none",
+			r, len(s.up.sent()))
 	}
+
 	got, want := s.Post("Revoke", `{"token":"a.b.c"}`), s.node.Post("Revoke", `{"token":"a.b.c"}`)
 	if got.Code != "invalid_argument" || got.Text != want.Text || got.Detail.String() != want.Detail.String() {
-		t.Errorf("%+v, and from the node %+v", got, want)
+		t.Errorf("Revoke(malformed token) = %+v, want invalid_argument as from the node: %+v", got, want)
 	}
+
 	if r := s.Post("Revoke", `{"match":{"claims":{"iss":"`+devissuer.Name+`"}}}`); r.Confirm == "" {
-		t.Errorf("no confirmation code: %+v", r)
+		t.Errorf("Revoke(whole issuer) = %+v, want a confirmation code", r)
 	}
 
 	s = startSidecar(t, "reader")
 	if r := s.Post("Revoke", ann); r.Code != "permission_denied" {
-		t.Errorf("with the credential of a reader: %+v", r)
+		t.Errorf("Revoke with the credential of a reader = %+v, want permission_denied", r)
 	}
 	apitest.DialRedis(t, s.redis).Script("SETEX blacklist:canary 60 1 -> -NOPERM ...")
 }
 
 // A caller would take 401 for a fault of its own credential, so a rejected sidecar is reported as an outage.
-func TestCredentialRejected(t *testing.T) {
+func TestRejectedSidecarCredentialIsAnOutage(t *testing.T) {
 	t.Parallel()
-	startSidecar(t, "nobody").writeEverywhere("do not accept the credential of this sidecar")
+	startSidecar(t, "nobody").wantWritesFail("do not accept the credential of this sidecar")
 }
 
-func TestNodeDown(t *testing.T) {
+// While no node answers, writes fail with a retryable error and checks still work.
+func TestWritesFailWhileNodeIsDown(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
+
+	// At first the sidecar has never reached a node. Then it knows one, which is down.
 	s.alone.Store(true)
-	s.writeEverywhere("no node has answered")
+	s.wantWritesFail("no node has answered")
 	s.alone.Store(false)
 	s.up.down.Store(true)
-	s.writeEverywhere("no node has answered")
+	s.wantWritesFail("no node has answered")
 	if n := s.node.Node.Status().Table.Items; n != 0 {
-		t.Errorf("the node has %d records", n)
+		t.Errorf("the node has %d records after the failed writes, want 0", n)
 	}
 
 	// A node that is frozen must not find an unblock in its queue when it resumes: it could lift a later block.
 	for _, r := range s.up.sent() {
 		if r.URL.Path == rpc.RevocationServiceUnblockProcedure {
-			t.Error("an unblock was sent to a node that does not answer")
+			t.Errorf("Unblock was sent to a node that does not answer, want only a status call")
 		}
 	}
+
 	raw := s.Mint(devissuer.Params{Sub: "canary-ann"})
 	if got := s.Post("Check", `{"token":"`+raw+`"}`).Field("verdict"); got != "VERDICT_ACTIVE" {
-		t.Errorf("a check during the outage: %s", got)
+		t.Errorf("Check during the outage = %s, want VERDICT_ACTIVE", got)
 	}
+
 	s.up.down.Store(false)
 	if r := s.Post("Revoke", ann); r.Code != "ok" {
-		t.Errorf("after the outage: %+v", r)
+		t.Errorf("Revoke after the outage = %+v, want ok", r)
 	}
 }
 
 // If no node takes a write, the caller learns the reason that the last one has given.
-func TestNodeNotReady(t *testing.T) {
+func TestCallerLearnsThatNodeIsNotReady(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer", func(c *apitest.Setup) { c.NoRun = true })
 	if r := s.Post("Revoke", ann); r.Code != "unavailable" || r.Detail.GetKind() != "not_ready" || r.Retry == "" {
-		t.Errorf("%+v", r)
+		t.Errorf("Revoke = %+v, want unavailable of the kind not_ready, with Retry-After", r)
 	}
+
 	form := url.Values{"logout_token": {s.LogoutToken(devissuer.Params{Sub: "canary-ann"})}}
 	res, body := s.Send(http.MethodPost, provider.BackchannelPath, apitest.FormType, form.Encode())
 	if res.StatusCode != http.StatusServiceUnavailable || res.Header.Get("Retry-After") == "" {
-		t.Errorf("a provider gets %s %s %v", res.Status, body, res.Header)
+		t.Errorf("back-channel logout = %s %s %v, want 503 with Retry-After", res.Status, body, res.Header)
 	}
 }
 
-// A write that the sidecar's own checks would miss is no success.
-func TestReplicaLags(t *testing.T) {
+// A write fails if the sidecar's replica does not get it, because the sidecar's own checks would miss it.
+func TestWritesFailWhileReplicaLags(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
 	s.up.lagging.Store(true)
-	s.writeEverywhere("do not see it yet")
+	s.wantWritesFail("do not see it yet")
 
 	// A reused refresh token is the exception: its session has ended, and the caller must learn that.
 	refresh := `{"token":"` + s.Mint(devissuer.Params{Sub: "canary-bob", Sid: "s1"}) + `"}`
@@ -487,12 +518,13 @@ func TestReplicaLags(t *testing.T) {
 	s.node.Advance(time.Minute)
 	s.up.awaited.Store(0)
 	if r := s.Post("Rotate", refresh); r.Field("outcome") != "ROTATION_REUSED" || s.up.awaited.Load() != 1 {
-		t.Errorf("%+v, after %d waits for the replica", r, s.up.awaited.Load())
+		t.Errorf("second Rotate = %+v after %d waits for the replica, want ROTATION_REUSED and 1",
+			r, s.up.awaited.Load())
 	}
 }
 
-// A library sends the consistency token of its write with every check. So that of a failed write which the sidecar
-// lacks would lock all of the process's users out.
+// A write that missed its quorum returns a consistency token only if the sidecar's replica has the write. A client
+// library sends that token with every check, and would otherwise get no verdict for any user.
 func TestUnconfirmedWriteLocksNobodyOut(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
@@ -501,7 +533,7 @@ func TestUnconfirmedWriteLocksNobodyOut(t *testing.T) {
 		s.up.lagging.Store(lacks)
 		res, body := s.Send(http.MethodPost, rpc.RevocationServiceRevokeProcedure, "application/json", ann)
 		if res.StatusCode != http.StatusGatewayTimeout || (res.Header.Get(server.HeaderAfter) == "") != lacks {
-			t.Errorf("the replica lacks the write: %v: %s %v %s", lacks, res.Status, res.Header, body)
+			t.Errorf("Revoke = %s %v %s, want 504, with Revokd-After: %t", res.Status, res.Header, body, !lacks)
 		}
 	}
 }
@@ -513,10 +545,11 @@ func TestUsableAfterCoversRetries(t *testing.T) {
 	s.up.later.Store(int64(3 * time.Second))
 	direct := s.node.Post("Revoke", `{"who":{"user":"canary-joe"}}`).Message.(*pb.RevokeResponse).GetUsableAfter()
 	want := direct.AsTime().Add(3 * time.Second).Format(time.RFC3339Nano)
+
 	batch := s.Post("RevokeBatch", `{"items":[{"who":{"user":"canary-bob"}}]}`)
 	for _, got := range []string{s.Post("Revoke", ann).Field("usableAfter"), batch.Field("results.0.response.usableAfter")} {
 		if got != want {
-			t.Errorf("usable after %s, want %s", got, want)
+			t.Errorf("usableAfter through the sidecar = %s, want %s", got, want)
 		}
 	}
 }

@@ -13,8 +13,7 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// BenchmarkItems: what one batch, a thousand revocations by claims, takes on the node
-// that receives it, without network and disk.
+// BenchmarkItems measures a RevokeBatch of 1000 revocations by claims, without network and disk.
 func BenchmarkItems(b *testing.B) {
 	f := apitest.Start(b, func(s *apitest.Setup) { s.Node.Store.MaxItems = 100_000_000; s.Node.Store.MaxBytes = 4 << 30 })
 	const each = 1000
@@ -27,6 +26,7 @@ func BenchmarkItems(b *testing.B) {
 		}
 		messages = append(messages, raw)
 	}
+
 	b.ReportAllocs()
 	n := 0
 	for b.Loop() {
@@ -34,14 +34,14 @@ func BenchmarkItems(b *testing.B) {
 		w := f.ServeFrom(http.MethodPost, apitest.LocalAddr, "localhost", path, string(messages[n%len(messages)]), "Content-Type", kind)
 		n++
 		if w.Code != http.StatusOK {
-			b.Fatal(w.Body)
+			b.Fatalf("RevokeBatch = %d %s, want 200", w.Code, w.Body)
 		}
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(n*each), "ns/item")
 }
 
-// BenchmarkCheckToken: a check over HTTP, without the network, of a usual token and of one that is
-// as long as tokens may be, because its user has many roles.
+// BenchmarkCheckToken measures a check over HTTP without the network, for an ordinary token and for one near the size
+// limit.
 func BenchmarkCheckToken(b *testing.B) {
 	f := apitest.Start(b)
 	for _, roles := range []int{5, 2700} {
@@ -56,7 +56,7 @@ func BenchmarkCheckToken(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				if w := f.ServeFrom(http.MethodPost, "127.0.0.1:1", "localhost", apitest.CheckPath, `{"token":"`+raw+`"}`); w.Code != http.StatusOK {
-					b.Fatal(w.Body)
+					b.Fatalf("Check = %d %s, want 200", w.Code, w.Body)
 				}
 			}
 		})

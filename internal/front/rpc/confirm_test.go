@@ -13,7 +13,7 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// confirmationIn returns what an error asks to be confirmed; nil if nothing.
+// confirmationIn returns the request for a confirmation in the details of err, or nil.
 func confirmationIn(err error) *revokdv1.Confirmation {
 	if e, ok := errors.AsType[*connect.Error](err); ok {
 		for _, d := range e.Details() {
@@ -31,8 +31,9 @@ func wideRequest(claims map[string]string, options *revokdv1.WriteOptions) *revo
 	return &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: claims}}, Options: options}
 }
 
-// What denies everything, or everything of an issuer, needs a second call with the code of the first: of the same caller, with the same content, in time.
-func TestConfirm(t *testing.T) {
+// Revoking all tokens, or all tokens of an issuer, takes a second call with the confirmation code from the first. It
+// must come from the same caller, with the same request, before the code expires.
+func TestWideRevocationNeedsConfirmation(t *testing.T) {
 	t.Parallel()
 	s := apitest.StartTLS(t)
 	admin, other := s.Source(t, pki.RoleAdmin, "root").ClientConfig("n1"), s.Source(t, pki.RoleAdmin, "toor").ClientConfig("n1")
@@ -46,77 +47,89 @@ func TestConfirm(t *testing.T) {
 		}
 		c := confirmationIn(err)
 		if c == nil || connect.CodeOf(err) != connect.CodeFailedPrecondition {
-			t.Fatalf("%v", err)
+			t.Fatalf("Revoke(%v) = %v, want success, or failed_precondition with a confirmation code", claims, err)
 		}
 		return nil, c
 	}
 	live := func() int { return s.Node.Status().Table.Items }
+
 	for name, claims := range map[string]map[string]string{"{}": nil, "{iss}": iss} {
+		// The first call describes the effect, and stores nothing.
 		before := live()
 		_, c := revoke(claims, "", "")
-		if c.GetCode() == "" || !c.GetExpiresAt().AsTime().Equal(s.Clock.Now().Add(admission.ConfirmTime)) || c.GetLiveRecords() != int64(before) || len(c.GetIssuers()) != 1 ||
+		if c.GetCode() == "" || !c.GetExpiresAt().AsTime().Equal(s.Clock.Now().Add(admission.ConfirmTime)) ||
+			c.GetLiveRecords() != int64(before) || len(c.GetIssuers()) != 1 ||
 			!strings.HasPrefix(c.GetEffect(), map[string]string{"{}": "every token of every issuer", "{iss}": "every token of the issuer"}[name]) {
-			t.Errorf("%s: %v", name, c)
+			t.Errorf("first Revoke(%s) = %v, want a code, its expiry, %d live records, one issuer and the effect",
+				name, c, before)
 		}
 		if live() != before {
-			t.Errorf("%s: the first call has done something", name)
+			t.Errorf("first Revoke(%s) leaves %d records, want %d as before", name, live(), before)
 		}
-		// Nothing but the same does it.
+
+		// The code confirms only the same request of the same caller.
 		if _, again := revoke(claims, c.GetCode()+"x", ""); again == nil {
-			t.Error("another code")
+			t.Errorf("Revoke(%s) with a wrong code succeeded, want a refusal", name)
 		}
 		swapped := iss
 		if claims != nil {
 			swapped = nil
 		}
 		if _, again := revoke(swapped, c.GetCode(), ""); again == nil {
-			t.Error("another match")
+			t.Errorf("Revoke of another match with the code for %s succeeded, want a refusal", name)
 		}
 		s.As(other)
 		if _, again := revoke(claims, c.GetCode(), ""); again == nil {
-			t.Error("another caller")
+			t.Errorf("Revoke(%s) with another caller's code succeeded, want a refusal", name)
 		}
 		s.As(admin)
 		if _, err := s.Client().Block(t.Context(), connect.NewRequest(&revokdv1.BlockRequest{
 			Match: &revokdv1.Match{Claims: claims}, Options: &revokdv1.WriteOptions{Confirmation: c.GetCode()},
 		})); confirmationIn(err) == nil || !strings.Contains(confirmationIn(err).GetEffect(), "old or new, until it is unblocked") {
-			t.Errorf("another method: %v", err)
+			t.Errorf("Block(%s) with the code of Revoke = %v, want a request to confirm the block", name, err)
 		}
-		if r, again := revoke(claims, c.GetCode(), ""); again != nil || r.GetOutcome() != revokdv1.Outcome_OUTCOME_REVOKED || live() == before {
-			t.Errorf("%s: the second call: %v", name, r)
+		if r, again := revoke(claims, c.GetCode(), ""); again != nil ||
+			r.GetOutcome() != revokdv1.Outcome_OUTCOME_REVOKED || live() == before {
+			t.Errorf("Revoke(%s) with its code = %v, want OUTCOME_REVOKED and a new record", name, r)
 		}
-		// It may repeat the request, with a key of the call or without one.
+
+		// The code stays valid for retries, whatever their idempotency key is.
 		_, c = revoke(claims, "", "k"+name)
 		for _, key := range []string{"k" + name, "k" + name, "k2" + name, ""} {
 			if _, again := revoke(claims, c.GetCode(), key); again != nil {
-				t.Errorf("again, with the key %q", key)
+				t.Errorf("repeated Revoke(%s) with the idempotency key %q = %v, want success", name, key, again)
 			}
 		}
-		// In time, to the millisecond.
+
+		// The code expires after exactly ConfirmTime.
 		_, c = revoke(claims, "", "")
 		s.Advance(admission.ConfirmTime)
 		if _, again := revoke(claims, c.GetCode(), ""); again == nil {
-			t.Error("too late")
+			t.Errorf("Revoke(%s) with an expired code succeeded, want a refusal", name)
 		}
 	}
-	// Many at once cannot be confirmed; what names more than an issuer need not be, nor what lifts.
+
+	// A batch refuses such items. A narrower revocation and an unblock need no confirmation.
 	batch, err := s.Client().RevokeBatch(t.Context(), connect.NewRequest(&revokdv1.RevokeBatchRequest{Items: []*revokdv1.RevokeRequest{wideRequest(iss, nil), wideRequest(nil, nil)}}))
-	if err != nil || batch.Msg.GetResults()[0].GetError().GetDetail().GetKind() != "confirm" || batch.Msg.GetResults()[1].GetError().GetDetail().GetKind() != "confirm" {
-		t.Errorf("a batch: %v, %v", batch, err)
+	if err != nil || batch.Msg.GetResults()[0].GetError().GetDetail().GetKind() != "confirm" ||
+		batch.Msg.GetResults()[1].GetError().GetDetail().GetKind() != "confirm" {
+		t.Errorf("RevokeBatch = %v, %v, want the error kind confirm for both items", batch, err)
 	}
 	for method, body := range map[string]string{
 		"Revoke": `{"match":{"claims":{"iss":"https://dev.revokd.test","client_id":"canary"}}}`, "Unblock": `{"match":{}}`,
 	} {
 		if r := s.Post(method, body); r.Code != "ok" {
-			t.Errorf("%s: %+v", method, r)
+			t.Errorf("%s(%s) = %+v, want ok", method, body, r)
 		}
 	}
-	// The audit has the first call as a refusal, and nobody's log has a code.
+
+	// The first call is audited as a refusal. Its code is in no log.
 	_, c := revoke(nil, "", "")
-	if !strings.Contains(s.AuditText(), `"error":"confirm"`) || strings.Contains(s.Logs.String()+s.AuditText(), c.GetCode()) {
-		t.Error("the audit has no refusal, or a log the code")
+	if !strings.Contains(s.AuditText(), `"error":"confirm"`) ||
+		strings.Contains(s.Logs.String()+s.AuditText(), c.GetCode()) {
+		t.Errorf("audit log = %s, want the error confirm, and the code %s in no log", s.AuditText(), c.GetCode())
 	}
 	if r := s.Post("Revoke", `{"match":{}}`); r.Code != "failed_precondition" || r.Detail.GetKind() != "confirm" {
-		t.Errorf("%+v", r)
+		t.Errorf("Revoke({}) as JSON = %+v, want failed_precondition of the kind confirm", r)
 	}
 }

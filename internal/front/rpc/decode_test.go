@@ -17,8 +17,8 @@ import (
 
 const tooManyLimit = "at most 4096 values, 100000 in a batch, nested at most 128 deep"
 
-// JSON that does not decode is refused with its place, and no byte of it is quoted.
-func TestMalformed(t *testing.T) {
+// Malformed JSON is refused with the position of the error. The message does not quote the body.
+func TestMalformedBodyIsRefused(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	for body, want := range map[string]string{
@@ -40,10 +40,13 @@ func TestMalformed(t *testing.T) {
 		`{"token":"\ud800"}`:         "valid JSON",
 	} {
 		r := f.Post("Revoke", body)
-		if r.Code != "invalid_argument" || r.Detail.GetKind() != "malformed" || r.Detail.GetField() != "body" || !strings.Contains(r.Text, want) {
-			t.Errorf("%.60s: %s %s %v", body, r.Code, r.Text, r.Detail)
+		if r.Code != "invalid_argument" || r.Detail.GetKind() != "malformed" || r.Detail.GetField() != "body" ||
+			!strings.Contains(r.Text, want) {
+			t.Errorf("Revoke(%.60q) = %+v, want a malformed body, with %q in the message", body, r, want)
 		}
 	}
+
+	// In binary Protobuf, send a field that claims to be longer than the message.
 	for _, typ := range []string{"application/proto", "application/grpc-web+proto"} {
 		body := "\x0a\xff\xff\xff\xff\x0fcanary"
 		if typ != "application/proto" {
@@ -56,19 +59,23 @@ func TestMalformed(t *testing.T) {
 		r.Header.Set("Content-Type", typ)
 		res, text := f.Do(r)
 		if !strings.Contains(text+res.Header.Get("Grpc-Message"), "format of Protobuf") {
-			t.Errorf("%s: %d %s %v", typ, res.StatusCode, text, res.Header)
+			t.Errorf("Check as %s = %d %s %v, want an error about the format of Protobuf",
+				typ, res.StatusCode, text, res.Header)
 		}
 	}
 }
 
-// A small message must not become a large one in memory.
-func TestParts(t *testing.T) {
+// The number of values in a message and their nesting are limited, so that a small message cannot take much memory once
+// it is decoded.
+func TestDecodingLimitsValuesAndDepth(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	list := func(n int) string { return `{"claims":{"a":[` + strings.Repeat(`1111111111111111,`, n) + `0]}}` }
 	deep := func(n int) string {
 		return `{"claims":` + strings.Repeat(`{"a":`, n) + `1` + strings.Repeat(`}`, n) + `}`
 	}
+
+	// In JSON. A request within these limits is decoded, and then refused for another reason.
 	for _, c := range []struct{ name, method, body, limit string }{
 		{"list", "Check", list(4093), "at most 65536 bytes as JSON"}, // decoded, and then too long for claims
 		{"longer list", "Check", list(4094), tooManyLimit},
@@ -79,8 +86,13 @@ func TestParts(t *testing.T) {
 		{"commas and brackets in strings", "Check", `{"token":"` + strings.Repeat(`,[{\"`, 1000) + `"}`, ""},
 	} {
 		if r := f.Post(c.method, c.body); r.Code != "invalid_argument" || r.Detail.GetLimit() != c.limit {
-			t.Errorf("%s: %s %s %v", c.name, r.Code, r.Text, r.Detail)
+			t.Errorf("%s(%s) = %+v, want invalid_argument with the limit %q", c.method, c.name, r, c.limit)
 		}
+	}
+
+	// The same in binary Protobuf.
+	listOf := func(v ...*structpb.Value) *structpb.Value {
+		return structpb.NewListValue(&structpb.ListValue{Values: v})
 	}
 	values := make([]*structpb.Value, 3000)
 	for i := range values {
@@ -88,30 +100,30 @@ func TestParts(t *testing.T) {
 	}
 	nested := structpb.NewNullValue()
 	for range 60 {
-		nested = structpb.NewListValue(&structpb.ListValue{Values: []*structpb.Value{nested}})
+		nested = listOf(nested)
 	}
 	claims := func(v *structpb.Value) *revokdv1.CheckRequest {
 		return &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Claims{Claims: &structpb.Struct{Fields: map[string]*structpb.Value{"a": v}}}}
 	}
-	twice := structpb.NewListValue(&structpb.ListValue{Values: append(values, values...)})
+
 	for name, c := range map[string]struct {
 		m     *revokdv1.CheckRequest
 		limit string
 	}{
-		"values": {claims(structpb.NewListValue(&structpb.ListValue{Values: values})), "at most 65536 bytes as JSON"}, "more values": {claims(twice), tooManyLimit},
-		"deep": {claims(nested), "depth at most 8"}, "deeper": {claims(structpb.NewListValue(&structpb.ListValue{Values: []*structpb.Value{
-			structpb.NewListValue(&structpb.ListValue{Values: []*structpb.Value{structpb.NewListValue(&structpb.ListValue{Values: []*structpb.Value{nested}})}}),
-		}})), tooManyLimit},
+		"values":      {claims(listOf(values...)), "at most 65536 bytes as JSON"},
+		"more values": {claims(listOf(append(values, values...)...)), tooManyLimit},
+		"deep":        {claims(nested), "depth at most 8"},
+		"deeper":      {claims(listOf(listOf(listOf(nested)))), tooManyLimit},
 	} {
 		_, err := f.Client().Check(t.Context(), connect.NewRequest(c.m))
 		if r := f.ConnectError(err); r.Code != "invalid_argument" || r.Detail.GetLimit() != c.limit {
-			t.Errorf("%s: %s %s %v", name, r.Code, r.Text, r.Detail)
+			t.Errorf("Check(%s) = %+v, want invalid_argument with the limit %q", name, r, c.limit)
 		}
 	}
 }
 
-// Compressed requests are not unpacked for whoever comes.
-func TestNoCompression(t *testing.T) {
+// The server does not decompress requests.
+func TestCompressedRequestIsRefused(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, f.URL+apitest.CheckPath, strings.NewReader("\x1f\x8b"))
@@ -121,12 +133,12 @@ func TestNoCompression(t *testing.T) {
 	r.Header.Set("Content-Type", "application/json")
 	r.Header.Set("Content-Encoding", "gzip")
 	if res, body := f.Do(r); res.StatusCode != http.StatusNotImplemented {
-		t.Errorf("%d %s", res.StatusCode, body)
+		t.Errorf("Check with Content-Encoding gzip = %d %s, want 501", res.StatusCode, body)
 	}
 }
 
 // A value of the wrong type is refused with the name of its field and the type that it must have.
-func TestWrongType(t *testing.T) {
+func TestWrongTypeErrorNamesField(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	for _, c := range []struct{ method, body, want string }{
@@ -147,13 +159,13 @@ func TestWrongType(t *testing.T) {
 	} {
 		r := f.Post(c.method, c.body)
 		if r.Code != "invalid_argument" || !strings.Contains(r.Text, c.want) || strings.Contains(r.Text, "canary") {
-			t.Errorf("%s: %s %s, want %q", c.body, r.Code, r.Text, c.want)
+			t.Errorf("%s(%s) = %+v, want invalid_argument with %q, and no value quoted", c.method, c.body, r, c.want)
 		}
 	}
 }
 
-// A member that a message does not have is answered with those that it has.
-func TestMembers(t *testing.T) {
+// The error for an unknown JSON field lists the fields that the message has.
+func TestUnknownJSONFieldErrorListsValidOnes(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	for _, c := range []struct{ method, body, want string }{
@@ -167,13 +179,13 @@ func TestMembers(t *testing.T) {
 	} {
 		r := f.Post(c.method, c.body)
 		if r.Code != "invalid_argument" || !strings.Contains(r.Text, c.want) || strings.Contains(r.Text, "canary") {
-			t.Errorf("%s: %s %s, want %q", c.body, r.Code, r.Text, c.want)
+			t.Errorf("%s(%s) = %+v, want invalid_argument with %q, and no value quoted", c.method, c.body, r, c.want)
 		}
 	}
 }
 
-// What curl sends without a header is no JSON, and the answer says so.
-func TestWithoutContentType(t *testing.T) {
+// A request with a wrong content type, such as curl's default, gets an error that names the right one.
+func TestWrongContentTypeErrorNamesJSON(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	for _, kind := range []string{"application/x-www-form-urlencoded", "text/plain", ""} {
@@ -183,17 +195,19 @@ func TestWithoutContentType(t *testing.T) {
 		}
 		r.Header.Set("Content-Type", kind)
 		res, text := f.Do(r)
-		if res.StatusCode != http.StatusUnsupportedMediaType || !strings.Contains(text, "content-type: application/json") {
-			t.Errorf("%q: %d %s", kind, res.StatusCode, text)
+		if res.StatusCode != http.StatusUnsupportedMediaType ||
+			!strings.Contains(text, "content-type: application/json") {
+			t.Errorf("Check as %q = %d %s, want 415 that names application/json", kind, res.StatusCode, text)
 		}
 	}
 }
 
-// A field that a later client knows may narrow what is revoked: without it more would be.
-func TestUnknownFields(t *testing.T) {
+// Writes and checks refuse unknown Protobuf fields. A field of a newer client may narrow a revocation, so ignoring it
+// could revoke too much.
+func TestUnknownProtobufFieldsAreRefused(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
-	later := func(m proto.Message) {
+	addUnknownField := func(m proto.Message) {
 		b := protowire.AppendTag(m.ProtoReflect().GetUnknown(), 777, protowire.BytesType)
 		m.ProtoReflect().SetUnknown(protowire.AppendString(b, "canary"))
 	}
@@ -203,12 +217,17 @@ func TestUnknownFields(t *testing.T) {
 	revoke := func(m *revokdv1.Match) *revokdv1.RevokeRequest {
 		return &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: m}}
 	}
+
 	options := &revokdv1.WriteOptions{}
-	later(options)
-	narrower, top, unblock, check := match(), revoke(match()), &revokdv1.UnblockRequest{Match: match()}, &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Payload{Payload: []byte("{}")}}
+	addUnknownField(options)
+	narrower := match()
+	top := revoke(match())
+	unblock := &revokdv1.UnblockRequest{Match: match()}
+	check := &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Payload{Payload: []byte("{}")}}
 	for _, m := range []proto.Message{narrower, top, unblock, check} {
-		later(m)
+		addUnknownField(m)
 	}
+
 	c, ctx := f.Client(), t.Context()
 	stream := f.Stream()
 	_ = stream.Send(&revokdv1.RevokeStreamRequest{Items: []*revokdv1.RevokeRequest{revoke(match())}, Options: options})
@@ -226,20 +245,23 @@ func TestUnknownFields(t *testing.T) {
 		"check in a batch": apitest.ErrorOf(c.CheckBatch(ctx, connect.NewRequest(&revokdv1.CheckBatchRequest{Items: []*revokdv1.CheckRequest{check}}))),
 		"explanation":      apitest.ErrorOf(c.Explain(ctx, connect.NewRequest(check))),
 	} {
-		if r := f.ConnectError(err); r.Code != "invalid_argument" || !strings.Contains(r.Text, "field 777 of ") || strings.Contains(r.Text, "canary") {
-			t.Errorf("%s: %s %s", name, r.Code, r.Text)
+		if r := f.ConnectError(err); r.Code != "invalid_argument" || !strings.Contains(r.Text, "field 777 of ") ||
+			strings.Contains(r.Text, "canary") {
+			t.Errorf("unknown field in %s: error = %+v, want invalid_argument that names field 777 but not its value",
+				name, r)
 		}
 	}
-	// Nothing was written, and what neither writes nor checks skips the field.
+
+	// Status ignores the field, and shows that nothing was written.
 	status := &revokdv1.StatusRequest{}
-	later(status)
+	addUnknownField(status)
 	if s, err := c.Status(ctx, connect.NewRequest(status)); err != nil || s.Msg.GetRecords() != 0 {
-		t.Errorf("%v, %v", s, err)
+		t.Errorf("Status with an unknown field = %v, %v, want 0 records", s, err)
 	}
 }
 
-// A token is found in what people and programs put around it.
-func TestTokenWithSomethingAround(t *testing.T) {
+// The field token may have a prefix such as "Bearer " or quotes around it, but must hold exactly one token.
+func TestTokenIsExtractedFromSurroundingText(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	one := f.MintJSON(`{"sub":"ann"}`)
@@ -255,7 +277,7 @@ func TestTokenWithSomethingAround(t *testing.T) {
 		{"Check", `{"token":"` + one + `"}`, "VERDICT_REVOKED"},
 	} {
 		if r := f.Post(c.method, c.body); !strings.Contains(fmt.Sprintf("%s %v", r.Text, r.Message), c.want) {
-			t.Errorf("%s %s %v: want %s", c.method, r.Text, r.Message, c.want)
+			t.Errorf("%s(%s) = error %q, response %v, want %s", c.method, c.body, r.Text, r.Message, c.want)
 		}
 	}
 }

@@ -27,6 +27,7 @@ func signAll(t *testing.T, claims ...string) (tokens []string) {
 	return tokens
 }
 
+// diagnose calls Diagnose, and also returns the kinds of its problems, separated by spaces.
 func diagnose(
 	t *testing.T, f *apitest.Fixture, tokens []string, refresh string,
 ) (d *pb.DiagnoseResponse, kinds string) {
@@ -40,26 +41,29 @@ func diagnose(
 	for _, p := range res.Msg.GetProblems() {
 		kinds += " " + p.GetKind()
 		if p.GetFix() == "" || strings.HasPrefix(p.GetFix(), "see ") {
-			t.Errorf("no remedy: %v", p)
+			t.Errorf("Diagnose reports the problem %v, want it to state a fix", p)
 		}
 	}
 	return res.Msg, strings.TrimSpace(kinds)
 }
 
-func TestDiagnose(t *testing.T) {
+// Given an application's tokens, Diagnose reports what would go wrong with logouts, and which would reject the next
+// login.
+func TestDiagnoseFindsProblemsInTokens(t *testing.T) {
 	t.Parallel()
 	at := func(claim string, d time.Duration) string {
 		return fmt.Sprintf(`%q:%d`, claim, apitest.Noon.Add(d).Unix())
 	}
 	const one, two, refresh = `"sid":$1`, `"sid":$2`, `,"typ":"Refresh"`
-	shared := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer}) // no case leaves a trace
+	shared := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer}) // Diagnose changes nothing
+
 	type list = []string
 	for _, c := range []struct {
 		name     string
 		issuer   token.Issuer
-		claims   list
-		problems string
-		locksOut string
+		claims   list   // one entry for each token
+		problems string // the expected kinds
+		locksOut string // the logouts that are expected to reject the next login
 	}{
 		{name: "careful", claims: list{one, two, one + refresh, two + refresh}},
 		{name: "one token", claims: list{one}},
@@ -124,26 +128,31 @@ func TestDiagnose(t *testing.T) {
 			if c.issuer.UserClaim != "" || c.issuer.LifetimeWithoutIAT != 0 {
 				f = apitest.WithIssuers(t, c.issuer)
 			}
+
 			d, problems := diagnose(t, f, tokens, "")
 			var locksOut []string
 			for _, l := range d.GetLogouts() {
 				if l.GetLocksOut() {
 					locksOut = append(locksOut, l.GetName())
 				}
-				known := l.GetName() != "by_id" || !strings.HasSuffix(c.name, " user") // the user's id is 7
+
+				// Compare the prediction with a real logout. That by id needs tokens that name the user 7.
+				known := l.GetName() != "by_id" || !strings.HasSuffix(c.name, " user")
 				if known && (sweep.Full(t) || c.name == "careful") {
-					agrees(t, apitest.WithIssuers(t, c.issuer), l, slices.Compact(slices.Clone(tokens)))
+					wantLogoutAsPredicted(t, apitest.WithIssuers(t, c.issuer), l, slices.Compact(slices.Clone(tokens)))
 				}
 			}
+
 			if problems != c.problems || strings.Join(locksOut, " ") != c.locksOut {
-				t.Errorf("problems %q, want %q; locks out %q, want %q", problems, c.problems, locksOut, c.locksOut)
+				t.Errorf("Diagnose = problems %q, locks out %q, want %q and %q",
+					problems, locksOut, c.problems, c.locksOut)
 			}
 		})
 	}
 }
 
-// agrees compares the dry run of a logout with the real one.
-func agrees(t *testing.T, f *apitest.Fixture, l *pb.DiagnosedLogout, tokens []string) {
+// wantLogoutAsPredicted carries out a logout, and compares its effect with l.
+func wantLogoutAsPredicted(t *testing.T, f *apitest.Fixture, l *pb.DiagnosedLogout, tokens []string) {
 	t.Helper()
 	revoked := func() (list []int32) {
 		for i, raw := range tokens {
@@ -153,7 +162,7 @@ func agrees(t *testing.T, f *apitest.Fixture, l *pb.DiagnosedLogout, tokens []st
 		}
 		return list
 	}
-	lateInTheSecond(f)
+	advanceToEndOfSecond(f)
 	revoked() // shows the tokens to the node
 	r := f.Post("Logout", map[string]string{
 		"session":       `{"token":"` + tokens[0] + `"}`,
@@ -162,10 +171,11 @@ func agrees(t *testing.T, f *apitest.Fixture, l *pb.DiagnosedLogout, tokens []st
 		"by_id":         `{"who":{"user":"7"},"scope":"LOGOUT_SCOPE_EVERYWHERE"}`,
 	}[l.GetName()])
 	if got := revoked(); !slices.Equal(got, l.GetRevokes()) || l.GetFails() != (r.Detail != nil) {
-		t.Errorf("the dry run says %v, but the logout revokes %v with the error %v", l, got, r.Detail)
+		t.Errorf("Logout revokes the tokens %v with the error %v, want what Diagnose predicted: %v", got, r.Detail, l)
 	}
 }
 
+// Diagnose is audited, but changes neither the table nor the node's statistics about tokens.
 func TestDiagnoseChangesNothing(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
@@ -174,18 +184,20 @@ func TestDiagnoseChangesNothing(t *testing.T) {
 		table, sample := f.Node.Status().Table, f.Post("Rehearse", `{"revoke":{"who":{"user":"7"}}}`)
 		return fmt.Sprintf("%s %d %d %v", f.Node.Report(), table.Items, table.LiveShapes, sample.Message)
 	}
+
 	before, tokens := state(), signAll(t, `"sid":$1`, `"sid":$2`, `"sid":$1,"more":1`)
 	if _, problems := diagnose(t, f, tokens[:2], tokens[2]); problems != "may_miss" {
-		t.Errorf("problems %q, want that of the token in use", problems)
+		t.Errorf("Diagnose = problems %q, want may_miss, for the checked token without sub", problems)
 	}
 	if after := state(); after != before {
-		t.Errorf("before: %s\nafter: %s", before, after)
+		t.Errorf("state after Diagnose = %s, want it unchanged: %s", after, before)
 	}
 	if lines := f.AuditOf("write", "rehearsal"); len(lines) != 3 || lines[1]["outcome"] != "done" {
-		t.Errorf("audit: %v", lines)
+		t.Errorf("audit lines = %v, want one with the outcome done between those of the two dry runs", lines)
 	}
 }
 
+// Diagnose predicts that all logouts fail if the caller's credential does not allow them.
 func TestDiagnoseWithScopedCredential(t *testing.T) {
 	t.Parallel()
 	const iss = `iss: "https://dev.revokd.test"`
@@ -201,7 +213,8 @@ func TestDiagnoseWithScopedCredential(t *testing.T) {
 		d, problems := diagnose(t, f, []string{raw}, "")
 		wrong := func(l *pb.DiagnosedLogout) bool { return l.GetFails() == allowed }
 		if (problems == "") != allowed || len(d.GetLogouts()) != 4 || slices.ContainsFunc(d.GetLogouts(), wrong) {
-			t.Errorf("%s: %v", limits, d)
+			t.Errorf("Diagnose with the limits %q = %v, want 4 logouts, all allowed and without problems: %t",
+				limits, d, allowed)
 		}
 	}
 }

@@ -35,6 +35,7 @@ func TestDoubleVectors(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cases := strings.Split(string(text), "\ncase ")[1:]
 	recorded := make([]string, len(cases))
 	t.Run("cases", func(t *testing.T) {
@@ -46,6 +47,7 @@ func TestDoubleVectors(t *testing.T) {
 			})
 		}
 	})
+
 	got := "[\n" + strings.Join(recorded, ",\n") + "\n]\n"
 	if *updateDouble {
 		if err := os.WriteFile(doubleVectors, []byte(got), 0o644); err != nil {
@@ -53,12 +55,14 @@ func TestDoubleVectors(t *testing.T) {
 		}
 	}
 	if want, err := os.ReadFile(doubleVectors); err != nil || got != string(want) {
-		t.Errorf("%s differs from the node's answers (%v): run this test with -update", doubleVectors, err)
+		t.Errorf("%s differs from the node's answers (%v), want them equal: run this test with -update",
+			doubleVectors, err)
 	}
 }
 
 var tokenName = regexp.MustCompile(`\$\w+`)
 
+// recordCase runs the steps of one case on a new node, and returns the requests and answers as JSON.
 func recordCase(t *testing.T, name, lines string) string {
 	var userClaim string
 	if rest, ok := strings.CutPrefix(lines, "user_claim "); ok {
@@ -70,12 +74,14 @@ func recordCase(t *testing.T, name, lines string) string {
 		}
 	})
 	f.Clock.Advance(499 * time.Millisecond) // a logout then waits only 1 ms for the next second
+
 	tokens := map[string]string{}
 	var steps []string
 	record := func(line, method, request string, want map[string]any) {
 		steps = append(steps, fmt.Sprintf(`  {"line":%s,"now_ms":%d,"method":%q,"request":%s,"want":%s}`,
 			marshal(t, line), f.Clock.Now().UnixMilli(), method, request, marshal(t, want)))
 	}
+
 	for line := range strings.Lines(lines) {
 		line = strings.TrimSpace(line)
 		switch word, rest, _ := strings.Cut(line, " "); word {
@@ -132,15 +138,16 @@ func checkAll(f *apitest.Fixture, tokens map[string]string, wants []string) (req
 		}
 		asked, verdicts = append(asked, question), append(verdicts, verdict)
 	}
+
 	request = marshal(f, map[string]any{"tokens": asked})
 	_, body := f.Send(http.MethodPost, "/v1/sync", "application/json", request)
 	var answer struct{ Answers []struct{ Verdict string } }
 	if err := json.Unmarshal([]byte(body), &answer); err != nil || len(answer.Answers) != len(wants) {
-		f.Fatalf("%v: %s", err, body)
+		f.Fatalf("POST /v1/sync = %s (%v), want %d answers", body, err, len(wants))
 	}
 	for i, a := range answer.Answers {
 		if a.Verdict != verdicts[i] {
-			f.Errorf("%s in %v: the node says %s", wants[i], wants, a.Verdict)
+			f.Errorf("POST /v1/sync for %v: verdict %d = %s, want %s", wants, i, a.Verdict, wants[i])
 		}
 	}
 	return request, verdicts
@@ -154,7 +161,7 @@ func callMethod(f *apitest.Fixture, method, request string) map[string]any {
 		Details []struct{ Debug struct{ Kind string } }
 	}
 	if json.Unmarshal([]byte(body), &answer) != nil || json.Unmarshal([]byte(body), &refusal) != nil {
-		f.Fatalf("%s: %s", method, body)
+		f.Fatalf("%s = %s, want a JSON object", method, body)
 	}
 	want := map[string]any{"status": res.StatusCode}
 	for _, member := range []string{"outcome", "verdict", "usableAfter", "next", "code"} {

@@ -12,7 +12,7 @@ import (
 
 const lateTokens = "issued after the logout"
 
-// wantLate wants the health and the status to warn of late tokens or not, and this many lines in the log.
+// wantLate checks whether /readyz and Status warn of late tokens, and how many such warnings the log has.
 func (a app) wantLate(when string, shown bool, lines int) {
 	a.t.Helper()
 	_, health := a.Get("/readyz")
@@ -28,6 +28,8 @@ func (a app) wantLate(when string, shown bool, lines int) {
 	a.NoSecrets("the log and the health", a.Logs.String()+health)
 }
 
+// A late token was issued well after its session or jti was revoked. The node warns of such tokens, logs that at most
+// once a minute, and drops the warning after ten minutes without one.
 func TestLateTokensAreReported(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ claims, method, field string }{
@@ -45,22 +47,22 @@ func TestLateTokensAreReported(t *testing.T) {
 				}
 				a.Post(c.method, `{"`+c.field+`":"`+raw+`"}`)
 			}
-			old := a.now(c.claims)
+			old := a.signNow(c.claims)
 			a.logout(old, "")
 
 			a.Advance(15 * time.Second)
-			raced := a.now(c.claims)
+			raced := a.signNow(c.claims)
 			a.Advance(time.Second)
 			show(old)
 			show(raced)
 			a.wantLate("within the skew and 10 s", false, 0)
 
 			for range 3 {
-				show(a.now(c.claims))
+				show(a.signNow(c.claims))
 			}
 			a.wantLate("after late tokens", true, 1)
 			a.Advance(time.Minute)
-			show(a.now(c.claims))
+			show(a.signNow(c.claims))
 			a.wantLate("a minute later", true, 2)
 			a.Advance(10 * time.Minute)
 			a.wantLate("ten minutes later", false, 2)
@@ -68,28 +70,31 @@ func TestLateTokensAreReported(t *testing.T) {
 	}
 }
 
-// A withdrawal would accept the next tokens of a session that goes on at the provider.
+// If a late token belongs to a session that continues at an identity provider, the warning says so. It does not advise
+// a withdrawal, which would accept the next tokens of that session.
 func TestLateTokensOfProvider(t *testing.T) {
 	t.Parallel()
 	for claim, session := range map[string]bool{"sid": true, "jti": false} {
 		a := newFastApp(t, token.Issuer{Name: apitest.AppIssuer, Webhook: &token.Webhook{}})
 		claims := `"sub":"canary","` + claim + `":"canary-6f1c2a9e1b7d4c3a"`
-		a.logout(a.now(claims), "")
+		a.logout(a.signNow(claims), "")
 		a.Advance(time.Minute)
-		a.want("REVOKED", "a later token", a.now(claims))
+		a.wantVerdict("REVOKED", "a later token", a.signNow(claims))
 
 		_, health := a.Get("/readyz")
 		_, explained := a.Send(http.MethodPost, "/revokd.v1.RevocationService/Explain", "application/json",
-			`{"token":"`+a.now(claims)+`"}`)
+			`{"token":"`+a.signNow(claims)+`"}`)
 		for _, text := range []string{health, a.Logs.String(), explained} {
 			if strings.Contains(text, "session goes on") != session || strings.Contains(text, "withdraw") == session {
-				t.Errorf("after the logout of a %s: %s", claim, text)
+				t.Errorf("report after the logout of a %s = %s, want `session goes on` for sid, `withdraw` for jti",
+					claim, text)
 			}
 		}
 	}
 }
 
-// Other rules are meant to reject later tokens, and a lookup by ids has no token.
+// There is no warning of late tokens for blocks and thresholds, which are meant to reject later tokens, nor for checks
+// without an iat.
 func TestOnlyLateTokensAreReported(t *testing.T) {
 	t.Parallel()
 	a := newFastApp(t)
@@ -97,8 +102,9 @@ func TestOnlyLateTokensAreReported(t *testing.T) {
 	a.confirmed("Revoke", `"who":{"user":"old"},"below":{"claim":"ver","value":2}`)
 	a.confirmed("Revoke", `"who":{"session":"s"}`)
 	a.Advance(time.Minute)
+
 	for _, claims := range []string{`"sub":"blocked"`, `"sub":"old","ver":1`, `"sid":"s","iat":null`} {
-		a.want("REVOKED", claims, a.now(claims))
+		a.wantVerdict("REVOKED", claims, a.signNow(claims))
 	}
 	redis := apitest.DialRedis(t, a.ServeRedis())
 	if got := redis.Do("REVOKD.CHECK", "SESSION", "s"); !strings.Contains(got, "revoked") {

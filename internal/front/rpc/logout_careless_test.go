@@ -20,7 +20,7 @@ type app struct {
 
 func newApp(t *testing.T) app {
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
-	lateInTheSecond(f)
+	advanceToEndOfSecond(f)
 	return app{f, t}
 }
 
@@ -30,21 +30,22 @@ func (a app) sign(seconds int64, claims string) string {
 	return apitest.Sign(a.t, fmt.Sprintf(`{"jti":null,"iat":%d,"exp":%d,%s}`, iat, iat+3600, claims))
 }
 
-// want checks a token as it is, and by its payload.
-func (a app) want(verdict, what, raw string) {
+// wantVerdict checks a token both in raw form and by its payload, and expects this verdict.
+func (a app) wantVerdict(verdict, what, raw string) {
 	a.t.Helper()
 	for field, value := range map[string]string{"token": raw, "payload": strings.Split(raw, ".")[1]} {
 		if r := a.Post("Check", fmt.Sprintf(`{%q:%q}`, field, value)); r.Field("verdict") != "VERDICT_"+verdict {
-			a.t.Errorf("%s, by its %s: %+v, want %s", what, field, r, verdict)
+			a.t.Errorf("Check of %s by its %s = %+v, want %s", what, field, r, verdict)
 		}
 	}
 }
 
+// logout logs a token out, and returns the kinds of the notes. more holds further JSON fields, with a leading comma.
 func (a app) logout(raw, more string) (notes string) {
 	a.t.Helper()
 	r := a.Post("Logout", `{"token":"`+raw+`"`+more+`}`)
 	if r.Code != "ok" {
-		a.t.Errorf("%+v", r)
+		a.t.Errorf("Logout = %+v, want ok", r)
 	}
 	return noteKinds(r)
 }
@@ -54,6 +55,8 @@ func (a app) oauthRevoke(raw string) int {
 	return res.StatusCode
 }
 
+// Some applications put a constant or the user's id into sid or jti. A logout must then affect neither other users nor
+// the next login.
 func TestLogoutWithRepeatedIDs(t *testing.T) {
 	t.Parallel()
 	const uuid = "7c9e6679-7425-40de-944b-e07fc1f90a$"
@@ -69,24 +72,28 @@ func TestLogoutWithRepeatedIDs(t *testing.T) {
 				session := strings.Contains(claims, `"sid"`) || strings.Contains(claims, "session")
 				notes := a.logout(a.sign(-60, ann), `,"scope":"LOGOUT_SCOPE_`+scope+`"`)
 				if strings.Contains(notes, "repeated_session") != (session && scope != "EVERYWHERE") {
-					t.Errorf("notes: %s", notes)
+					t.Errorf("Logout notes = %q, want repeated_session exactly for a session outside EVERYWHERE", notes)
 				}
+
+				// here and there are the expected verdicts on this device and on the user's other devices.
 				here, there := "REVOKED", "REVOKED"
 				if scope == "OTHER_DEVICES" {
 					here = "ACTIVE"
 				} else if scope == "SESSION" && !session {
 					there = "ACTIVE"
 				}
-				a.want(here, "this device", a.sign(-60, ann))
-				a.want(there, "an older device", a.sign(-90, ann))
-				a.want(there, "a newer device", a.sign(-30, ann))
-				a.want("ACTIVE", "another user", a.sign(-60, strings.ReplaceAll(claims, "$", "42")))
-				a.want("ACTIVE", "the next login", a.sign(1, ann))
+				a.wantVerdict(here, "this device", a.sign(-60, ann))
+				a.wantVerdict(there, "an older device", a.sign(-90, ann))
+				a.wantVerdict(there, "a newer device", a.sign(-30, ann))
+				a.wantVerdict("ACTIVE", "another user", a.sign(-60, strings.ReplaceAll(claims, "$", "42")))
+				a.wantVerdict("ACTIVE", "the next login", a.sign(1, ann))
 			})
 		}
 	}
 }
 
+// A short sid or jti, such as a row number, is revoked for its user and for checks that name no user. Another user's
+// token with the same id stays active.
 func TestLogoutWithShortIDs(t *testing.T) {
 	t.Parallel()
 	a := newApp(t)
@@ -96,56 +103,64 @@ func TestLogoutWithShortIDs(t *testing.T) {
 	notes := a.logout(a.sign(-60, `"sub":"ann","jti":"28"`), "") + a.logout(a.sign(-60, float), "") +
 		a.logout(a.sign(-60, row), `,"refreshToken":"`+refresh+`"`)
 	if notes != "" {
-		t.Errorf("notes: %s", notes)
+		t.Errorf("Logout notes = %q, want none", notes)
 	}
-	a.want("REVOKED", "an earlier token", a.sign(-900, row))
-	a.want("REVOKED", "a later token", a.sign(1, row))
-	a.want("REVOKED", "a token without the user", refresh)
-	a.want("REVOKED", "a token with a fraction in exp", a.sign(-60, float))
-	a.want("ACTIVE", "another user", a.sign(-60, `"sub":"bob","sid":17`))
+
+	a.wantVerdict("REVOKED", "an earlier token", a.sign(-900, row))
+	a.wantVerdict("REVOKED", "a later token", a.sign(1, row))
+	a.wantVerdict("REVOKED", "a token without the user", refresh)
+	a.wantVerdict("REVOKED", "a token with a fraction in exp", a.sign(-60, float))
+	a.wantVerdict("ACTIVE", "another user", a.sign(-60, `"sub":"bob","sid":17`))
+
+	// Checks that have only the ids, or only some claims, find such logouts too.
 	a.logout(a.sign(-60, `"sub":"5","sid":5`), "") // a row number may equal the user's by chance
 	a.logout(a.sign(-60, `"sub":"ann","jti":30`), "")
 	a.Advance(time.Minute)
 	redis := apitest.DialRedis(t, a.ServeRedis())
 	for _, ids := range []string{"SESSION 17", "SESSION 17 USER ann", "SESSION 5", "ID 28", "ID 28 USER ann", "ID 30"} {
 		if got := redis.Do(strings.Fields("REVOKD.CHECK " + ids)...); !strings.Contains(got, "revoked") {
-			t.Errorf("%s: %s", ids, got)
+			t.Errorf("REVOKD.CHECK %s = %s, want revoked", ids, got)
 		}
 	}
+
 	for _, some := range []string{`"jti":"28"`, `"jti":"28","sub":"ann"`, `"jti":"28","azp":"web"`, `"sid":"17"`} {
 		r := a.Post("Check", fmt.Sprintf(`{"claims":{"iss":%q,"iat":%d,%s}}`,
 			apitest.AppIssuer, apitest.Noon.Unix(), some))
 		if r.Field("verdict") != "VERDICT_REVOKED" {
-			t.Errorf("%s: %+v", some, r)
+			t.Errorf("Check(%s) = %+v, want VERDICT_REVOKED", some, r)
 		}
 	}
 }
 
-// Nothing tells this sid from a row number, so it must not exempt the other devices.
+// A short sid may be the same on all devices. A logout of the other devices therefore exempts only this login's tokens,
+// and not all with that sid.
 func TestOtherDevicesWithShortSession(t *testing.T) {
 	t.Parallel()
 	a := newApp(t)
 	const ann = `"sub":"ann","sid":41`
 	a.logout(a.sign(-60, ann), `,"scope":"LOGOUT_SCOPE_OTHER_DEVICES"`)
-	a.want("ACTIVE", "this token", a.sign(-60, ann))
-	a.want("ACTIVE", "its refresh token", a.sign(-60, ann+`,"type":"refresh"`))
-	a.want("REVOKED", "another device", a.sign(-30, ann))
+	a.wantVerdict("ACTIVE", "this token", a.sign(-60, ann))
+	a.wantVerdict("ACTIVE", "its refresh token", a.sign(-60, ann+`,"type":"refresh"`))
+	a.wantVerdict("REVOKED", "another device", a.sign(-30, ann))
 }
 
+// If all logins of a user share a sid, repeating an old OAuth revocation does not revoke a newer login.
 func TestReplayedLogoutEndsNoLaterLogin(t *testing.T) {
 	t.Parallel()
 	a := newApp(t)
 	const ann = `"sub":"41","sid":"41","type":"refresh"`
 	for range 2 {
 		if status := a.oauthRevoke(a.sign(-60, ann)); status != http.StatusOK {
-			t.Error(status)
+			t.Errorf("POST /oauth2/revoke = %d, want 200", status)
 		}
 		a.Advance(time.Minute)
 	}
-	a.want("REVOKED", "the token", a.sign(-60, ann))
-	a.want("ACTIVE", "the login in between", a.sign(30, ann))
+
+	a.wantVerdict("REVOKED", "the token", a.sign(-60, ann))
+	a.wantVerdict("ACTIVE", "the login in between", a.sign(30, ann))
 }
 
+// A logout with a refresh token that was already rotated also revokes the token that replaced it.
 func TestLogoutEndsSuccessors(t *testing.T) {
 	t.Parallel()
 	for way, logout := range map[string]func(a app, spent string){
@@ -162,14 +177,15 @@ func TestLogoutEndsSuccessors(t *testing.T) {
 				spent := a.sign(-60, `"sub":"ann","jti":`+jti)
 				sid := a.Post("Rotate", `{"token":"`+spent+`"}`).Field("next.sid")
 				next := a.sign(0, `"sub":"ann","gen":1,"sid":"`+sid+`"`)
-				a.want("ACTIVE", "the successor", next)
+				a.wantVerdict("ACTIVE", "the successor", next)
 				logout(a, spent)
-				a.want("REVOKED", "the successor", next)
+				a.wantVerdict("REVOKED", "the successor", next)
 			})
 		}
 	}
 }
 
+// OAuth revocation recognizes each usual claim that marks a refresh token, and then revokes the whole session.
 func TestOAuthKnowsEveryRefreshToken(t *testing.T) {
 	t.Parallel()
 	a := newApp(t)
@@ -179,12 +195,14 @@ func TestOAuthKnowsEveryRefreshToken(t *testing.T) {
 		session := fmt.Sprintf(`"sub":"ann","sid":"s%d"`, i)
 		raw := a.sign(-60, session+","+mark)
 		if good, bad := a.oauthRevoke(raw), a.oauthRevoke(raw[:len(raw)-8]+"AAAAAAAA"); good != 200 || bad != 400 {
-			t.Errorf("%s: %d, and %d with another signature", mark, good, bad)
+			t.Errorf("POST /oauth2/revoke with %s = %d, and %d with a wrong signature, want 200 and 400",
+				mark, good, bad)
 		}
-		a.want("REVOKED", mark, a.sign(-60, session))
+		a.wantVerdict("REVOKED", mark, a.sign(-60, session))
 	}
 }
 
+// A logout has notes if the node has seen tokens of a form that the logout may miss.
 func TestLogoutSaysWhatMaySurvive(t *testing.T) {
 	t.Parallel()
 	const (
@@ -193,7 +211,14 @@ func TestLogoutSaysWhatMaySurvive(t *testing.T) {
 		session = `{"token":"$A"}`
 		byToken = `{"token":"$A","scope":"LOGOUT_SCOPE_EVERYWHERE"}`
 	)
-	for _, c := range []struct{ name, access, method, other, request, notes string }{
+
+	for _, c := range []struct {
+		name          string
+		access        string // the claims of the token $A
+		method, other string // before the logout, method is called with a token $R that has the claims other
+		request       string
+		notes         string // the expected kinds
+	}{
 		{"careful", ann, "Rotate", ann + `,"type":"refresh"`, byID, ""},
 		{"profile", ann + `,"email":"ann@shop.test","username":"ann"`, "Check", ann, byID, ""},
 		{"no sessions", `"sub":"7"`, "Check", `"sub":"7","typ":"Refresh"`, session, "needs_refresh_token "},
@@ -214,11 +239,11 @@ func TestLogoutSaysWhatMaySurvive(t *testing.T) {
 			t.Parallel()
 			a := newApp(t)
 			access, other := a.sign(-60, c.access), a.sign(-60, c.other)
-			a.want("ACTIVE", "the token", access)
+			a.wantVerdict("ACTIVE", "the token", access)
 			a.Post(c.method, `{"token":"`+other+`"}`)
 			r := a.Post("Logout", strings.NewReplacer("$A", access, "$R", other).Replace(c.request))
 			if r.Code != "ok" || noteKinds(r) != c.notes {
-				t.Errorf("%+v", r)
+				t.Errorf("Logout(%s) = %+v, want ok with the notes %q", c.request, r, c.notes)
 			}
 		})
 	}

@@ -17,8 +17,8 @@ type device struct {
 	access, refresh string
 }
 
-// now signs a token that is issued at the node's time.
-func (a app) now(claims string) string {
+// signNow signs a token that is issued at the node's time.
+func (a app) signNow(claims string) string {
 	return a.sign(a.Clock.Now().Unix()-apitest.Noon.Unix(), claims)
 }
 
@@ -29,8 +29,8 @@ func (a app) login(sid string) *device {
 }
 
 func (d *device) issue(next string) {
-	d.access = d.now(`"sub":7,"sid":` + d.sid)
-	d.refresh = d.now(`"sub":7,"type":"refresh","sid":` + d.sid + next)
+	d.access = d.signNow(`"sub":7,"sid":` + d.sid)
+	d.refresh = d.signNow(`"sub":7,"type":"refresh","sid":` + d.sid + next)
 	d.Advance(2 * time.Second)
 }
 
@@ -42,11 +42,11 @@ func (d *device) renew(what string) string {
 		d.t.Fatalf("Rotate %s = %s, want ROTATION_ROTATED", what, got)
 	}
 	d.issue(fmt.Sprintf(`,"gen":%s,"auth_time":%s`, r.Field("next.gen"), r.Field("next.auth_time")))
-	d.want("ACTIVE", "the access token of "+what, d.access)
+	d.wantVerdict("ACTIVE", "the access token of "+what, d.access)
 	return r.Field("next.auth_time")
 }
 
-func (a app) otherDevices(access, refresh string) (notes string) {
+func (a app) logOutOtherDevices(access, refresh string) (notes string) {
 	a.t.Helper()
 	notes = a.logout(access, `,"scope":"LOGOUT_SCOPE_OTHER_DEVICES","refreshToken":"`+refresh+`"`)
 	a.Advance(2 * time.Second)
@@ -63,9 +63,10 @@ func newFastApp(t *testing.T, issuers ...token.Issuer) app {
 	return a
 }
 
+// After a logout of the other devices, this device can go on rotating its refresh token, whatever form its sid has.
 func TestOtherDevicesKeepsItsRenewals(t *testing.T) {
 	t.Parallel()
-	// The last three are also those of the other device. 7 is the user's id, which a row number may equal by chance.
+	// The other devices share the last three sids. 7 is the user's id, which a row number may equal by chance.
 	for i, sid := range []string{`"V1StGXR8_Z5jdHi6B-myT"`, `"V1StGXR8_Z5j"`, `4711`, `"WEB"`, `"web"`, `7`} {
 		t.Run(sid, func(t *testing.T) {
 			t.Parallel()
@@ -73,15 +74,16 @@ func TestOtherDevicesKeepsItsRenewals(t *testing.T) {
 			if i >= 3 {
 				elsewhere = sid
 			}
+
 			before, d := a.login(elsewhere), a.login(sid)
 			for round := range 3 { // at first with the tokens of the login, then with renewed ones
 				after := a.login(elsewhere)
-				a.otherDevices(d.access, d.refresh)
+				a.logOutOtherDevices(d.access, d.refresh)
 				for n := range 3 {
 					d.renew(fmt.Sprintf("number %d after logout %d", n+1, round+1))
 				}
 				for _, raw := range []string{before.access, before.refresh, after.access, after.refresh} {
-					a.want("REVOKED", "another device", raw)
+					a.wantVerdict("REVOKED", "another device", raw)
 				}
 			}
 
@@ -93,7 +95,8 @@ func TestOtherDevicesKeepsItsRenewals(t *testing.T) {
 	}
 }
 
-// A middleware may renew the tokens before the handler passes those of the request.
+// A logout of the other devices keeps this one even if its refresh token has just been rotated, as a middleware may do
+// before the handler runs.
 func TestOtherDevicesWithSpentRefreshToken(t *testing.T) {
 	t.Parallel()
 	a := newFastApp(t)
@@ -101,7 +104,7 @@ func TestOtherDevicesWithSpentRefreshToken(t *testing.T) {
 	for range 2 {
 		access, refresh := d.access, d.refresh
 		login := d.renew("before the logout")
-		a.otherDevices(access, refresh)
+		a.logOutOtherDevices(access, refresh)
 		if got := d.renew("after the logout"); got != login {
 			t.Errorf("auth_time after the logout = %s, want that of the login, %s", got, login)
 		}
@@ -115,23 +118,23 @@ func TestOtherDevicesWithoutRefreshToken(t *testing.T) {
 		a := newFastApp(t)
 		d := a.login(sid)
 		d.renew("before the logout")
-		if notes := a.otherDevices(d.access, ""); strings.Contains(notes, "needs_refresh_token") != note {
+		if notes := a.logOutOtherDevices(d.access, ""); strings.Contains(notes, "needs_refresh_token") != note {
 			t.Errorf("sid %s: notes = %q, want needs_refresh_token: %t", sid, notes, note)
 		}
 		d.renew("after the logout")
 		d.renew("a second time after the logout")
-		if notes := a.otherDevices(d.access, d.refresh); notes != "" {
+		if notes := a.logOutOtherDevices(d.access, d.refresh); notes != "" {
 			t.Errorf("sid %s, with the refresh token: notes = %q, want none", sid, notes)
 		}
 	}
 
 	// Without a session, the note is due once refresh tokens are known to exist.
 	a := newFastApp(t)
-	access := a.now(`"sub":7`)
+	access := a.signNow(`"sub":7`)
 	for _, want := range []string{"", "needs_refresh_token "} {
-		if notes := a.otherDevices(access, ""); notes != want {
+		if notes := a.logOutOtherDevices(access, ""); notes != want {
 			t.Errorf("no sid: notes = %q, want %q", notes, want)
 		}
-		a.want("ACTIVE", "a refresh token", a.now(`"sub":8,"type":"refresh"`))
+		a.wantVerdict("ACTIVE", "a refresh token", a.signNow(`"sub":8,"type":"refresh"`))
 	}
 }

@@ -16,9 +16,10 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// lateInTheSecond moves the clock to a millisecond before a whole second, so that a logout hardly waits.
-func lateInTheSecond(f *apitest.Fixture) { f.Advance(499 * time.Millisecond) }
+// advanceToEndOfSecond moves the clock to a millisecond before a whole second, so that a logout hardly waits.
+func advanceToEndOfSecond(f *apitest.Fixture) { f.Advance(499 * time.Millisecond) }
 
+// noteKinds returns the kinds of the notes in r, each followed by a space.
 func noteKinds(r apitest.Reply) (kinds string) {
 	m, _ := r.Message.(*pb.RevokeResponse)
 	for _, n := range m.GetNotes() {
@@ -27,7 +28,8 @@ func noteKinds(r apitest.Reply) (kinds string) {
 	return kinds
 }
 
-func TestLogout(t *testing.T) {
+// Logout revokes exactly the tokens of its scope, and fails if it may have missed some. The next login always works.
+func TestLogoutRevokesTokensOfItsScope(t *testing.T) {
 	t.Parallel()
 	const (
 		session    = `"token":"$A"`
@@ -41,9 +43,10 @@ func TestLogout(t *testing.T) {
 		return fmt.Sprintf(`%q:%d`, claim, apitest.Noon.Add(d).Unix())
 	}
 	const ann, s1 = `"sub":"7"`, `"sub":"7","sid":"s1"`
+
 	for _, c := range []struct {
 		name, request string
-		a, r          string // the claims of the tokens A and R
+		a, r          string // the claims of the access token A and the refresh token R
 		// The tokens that are revoked afterwards. Besides A and R: S is of user 7 in session s1, O in s2, and B
 		// of user 8.
 		revoked     string
@@ -159,7 +162,7 @@ func TestLogout(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			f := apitest.WithIssuers(t, token.Issuer{Name: "a"}, token.Issuer{Name: "b"})
-			lateInTheSecond(f)
+			advanceToEndOfSecond(f)
 			sign := func(id, claims string) string {
 				return apitest.Sign(t, strings.TrimSuffix(`{"iss":"a","tid":"t","jti":"`+id+`",`+claims, ",")+"}")
 			}
@@ -167,11 +170,13 @@ func TestLogout(t *testing.T) {
 				'A': sign("A", c.a), 'R': sign("R", c.r), 'S': sign("S", s1), 'O': sign("O", ann+`,"sid":"s2"`),
 				'B': sign("B", `"sub":"8","sid":"s3"`),
 			}
+
 			r := f.Post("Logout", strings.NewReplacer("$A", tokens['A'], "$R", tokens['R']).Replace("{"+c.request+"}"))
 			if r.Detail.GetKind() != c.kind || !strings.Contains(r.Text, c.cause) ||
 				!strings.Contains(noteKinds(r), c.note) {
-				t.Errorf("%+v", r)
+				t.Errorf("Logout = %+v, want the error kind %q with %q, and the note %q", r, c.kind, c.cause, c.note)
 			}
+
 			revoked := ""
 			for _, name := range "ARSOB" {
 				if f.Post("Check", `{"token":"`+tokens[name]+`"}`).Field("verdict") == "VERDICT_REVOKED" {
@@ -179,20 +184,22 @@ func TestLogout(t *testing.T) {
 				}
 			}
 			if revoked != c.revoked {
-				t.Errorf("revoked %q, want %q", revoked, c.revoked)
+				t.Errorf("revoked tokens after Logout = %q, want %q", revoked, c.revoked)
 			}
+
 			login := sign("N", ann+`,"sid":"s4",`+at("iat", time.Second))
 			if v := f.Post("Check", `{"token":"`+login+`"}`); v.Field("verdict") != "VERDICT_ACTIVE" {
-				t.Errorf("the next login: %+v", v)
+				t.Errorf("Check of the next login = %+v, want VERDICT_ACTIVE", v)
 			}
 			if lines := f.AuditOf("write"); len(lines) == 0 || lines[0]["method"] != "Logout" {
-				t.Errorf("audit: %v", lines)
+				t.Errorf("audit lines = %v, want Logout first", lines)
 			}
 		})
 	}
 }
 
-func TestLogoutReason(t *testing.T) {
+// A reason may be spelled in several ways. An unknown one does not fail the logout, and is recorded as "logout".
+func TestLogoutAcceptsAnyReason(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	for written, want := range map[string]string{
@@ -201,36 +208,39 @@ func TestLogoutReason(t *testing.T) {
 	} {
 		r := f.Post("Logout", `{"reason" : `+written+` ,"token":"`+f.Mint(devissuer.Params{Sub: "canary"})+`"}`)
 		if r.Field("rule.reason") != "REASON_"+want {
-			t.Errorf("%s: %+v", written, r)
+			t.Errorf("Logout with the reason %s = %+v, want REASON_%s", written, r, want)
 		}
 	}
 }
 
+// A configured session claim may hold a string, or an object with an id. An empty object or a list makes the logout
+// incomplete.
 func TestLogoutWithConfiguredSessionClaim(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, SessionClaim: "login"})
 	for value, kind := range map[string]string{`"a"`: "", `{"id":"a"}`: "", `{}`: "incomplete", `["a"]`: "incomplete"} {
 		if r := f.Post("Logout", `{"token":"`+apitest.Sign(t, `{"login":`+value+`}`)+`"}`); r.Detail.GetKind() != kind {
-			t.Errorf("%s: %+v", value, r)
+			t.Errorf("Logout with the session %s = %+v, want the error kind %q", value, r, kind)
 		}
 	}
 }
 
+// If the user's id is nested in sub, a logout everywhere revokes just that user, by token or by id.
 func TestLogoutOfAnObjectAsUser(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, UserClaim: "/sub/id"})
-	lateInTheSecond(f)
+	advanceToEndOfSecond(f)
 	sign := func(id int) string { return apitest.Sign(t, fmt.Sprintf(`{"sub":{"id":%d}}`, id)) }
 	for id, target := range []string{
 		`"token":"` + sign(0) + `"`, `"token":"` + sign(1) + `","userClaim":"sub"`,
 		`"who":{"issuer":"` + apitest.AppIssuer + `","user":2},"userClaim":"sub"`,
 	} {
 		if r := f.Post("Logout", `{"scope":"LOGOUT_SCOPE_EVERYWHERE",`+target+`}`); r.Code != "ok" {
-			t.Errorf("user %d: %+v", id, r)
+			t.Errorf("Logout of user %d = %+v, want ok", id, r)
 		}
 		for id, want := range map[int]string{id: "VERDICT_REVOKED", id + 1: "VERDICT_ACTIVE"} {
 			if r := f.Post("Check", `{"token":"`+sign(id)+`"}`); r.Field("verdict") != want {
-				t.Errorf("user %d: %+v", id, r)
+				t.Errorf("Check of user %d = %+v, want %s", id, r, want)
 			}
 		}
 	}
@@ -242,10 +252,11 @@ func TestLogoutAndTheNextLogin(t *testing.T) {
 	nextSecond := apitest.Noon.Add(500 * time.Millisecond).Format(time.RFC3339)
 	const everywhere = `,"scope":"LOGOUT_SCOPE_EVERYWHERE"`
 	for _, c := range []struct {
-		name                 string
-		issuer               token.Issuer
-		claims, scope, first string
-		usable, kind, note   string
+		name               string
+		issuer             token.Issuer
+		claims, scope      string
+		first              string // a method that is called for the user before the logout
+		usable, kind, note string // the expected usableAfter, error kind and note
 	}{
 		{name: "cutoff", scope: everywhere, usable: nextSecond},
 		{name: "jti", claims: `,"jti":"7c9e6679-7425-40de-944b-e07fc1f90ae7"`},
@@ -267,28 +278,31 @@ func TestLogoutAndTheNextLogin(t *testing.T) {
 			t.Parallel()
 			c.issuer.Name = apitest.AppIssuer
 			f := apitest.WithIssuers(t, c.issuer)
-			lateInTheSecond(f)
+			advanceToEndOfSecond(f)
 			if c.first != "" {
 				f.Post(c.first, `{"who":{"user":"canary"}}`)
 			}
+
 			raw := apitest.Sign(t, `{"sub":"canary"`+c.claims+`}`)
 			r := f.Post("Logout", `{"token":"`+raw+`"`+c.scope+`}`)
 			if r.Detail.GetKind() != c.kind || !strings.Contains(noteKinds(r), c.note) ||
 				c.kind == "" && r.Field("usableAfter") != c.usable {
-				t.Errorf("%+v", r)
+				t.Errorf("Logout = %+v, want the error kind %q, the note %q and usableAfter %q",
+					r, c.kind, c.note, c.usable)
 			}
 			if v := f.Post("Check", `{"token":"`+raw+`"}`); v.Field("verdict") != "VERDICT_REVOKED" {
-				t.Errorf("%+v", v)
+				t.Errorf("Check after Logout = %+v, want VERDICT_REVOKED", v)
 			}
 		})
 	}
 }
 
-// Whatever tokens one user sends, the logout of another is stored.
+// One user revokes many tokens without iat that are about to expire, as if the configured lifetime were wrong. Another
+// user's logout must still work.
 func TestLogoutAfterLateLogouts(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, LifetimeWithoutIAT: time.Hour})
-	lateInTheSecond(f)
+	advanceToEndOfSecond(f)
 	sign := func(user string, left int64) string {
 		return apitest.Sign(t, fmt.Sprintf(`{"sub":%q,"iat":null,"exp":%d}`, user, apitest.Noon.Unix()+left))
 	}
@@ -304,11 +318,12 @@ func TestLogoutAfterLateLogouts(t *testing.T) {
 	}
 }
 
-// Without iat and a stated lifetime, a write by id is stored. Revoke has a note and is logged, and Logout fails.
+// If tokens have no iat and no configured lifetime, revoking a user also rejects later logins. The write is stored, but
+// Revoke logs a warning and Logout returns an error.
 func TestWritesThatRefuseLaterLogins(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, apitest.SingleKey)
-	lateInTheSecond(f)
+	advanceToEndOfSecond(f)
 	verdict := func(user string) string {
 		claims := fmt.Sprintf(`{"claims":{"sub":%q,"exp":%d}}`, user, f.Node.Now()/1000+600)
 		return f.Post("Check", claims).Field("verdict")
@@ -328,11 +343,13 @@ func TestWritesThatRefuseLaterLogins(t *testing.T) {
 	}
 }
 
-// The logout is in force before the wait, other writes go on meanwhile, and a disconnect undoes nothing.
+// While a logout waits until a new login would work, it is already in force and blocks no other write. If the caller
+// disconnects, it stays in force.
 func TestLogoutWhileItWaits(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, Skew: 25 * time.Second})
 	raw := apitest.Sign(t, `{"sub":"canary"}`)
+
 	ctx, disconnect := context.WithCancel(t.Context())
 	defer disconnect()
 	ended := make(chan error, 1)
@@ -341,19 +358,22 @@ func TestLogoutWhileItWaits(t *testing.T) {
 			Target: &pb.LogoutRequest_Token{Token: raw}, Scope: pb.LogoutScope_LOGOUT_SCOPE_EVERYWHERE,
 		})))
 	}()
+
 	apitest.Eventually(t, "the logout is audited", func() bool { return strings.Contains(f.AuditText(), `"Logout"`) })
 	if r := f.Post("Revoke", `{"who":{"user":"canary-bob"}}`); r.Code != "ok" {
-		t.Errorf("another write: %+v", r)
+		t.Errorf("Revoke while the logout waits = %+v, want ok", r)
 	}
+
 	disconnect()
 	if err := <-ended; connect.CodeOf(err) != connect.CodeCanceled {
-		t.Errorf("the logout has not waited: %v", err)
+		t.Errorf("Logout after the disconnect = %v, want canceled", err)
 	}
 	if v := f.Post("Check", `{"token":"`+raw+`"}`); v.Field("verdict") != "VERDICT_REVOKED" {
-		t.Errorf("%+v", v)
+		t.Errorf("Check after the disconnect = %+v, want VERDICT_REVOKED", v)
 	}
 }
 
+// An empty or null user in JSON is refused if ignoring it would widen the write to a whole tenant or client.
 func TestEmptyUserInJSON(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -365,44 +385,52 @@ func TestEmptyUserInJSON(t *testing.T) {
 		} {
 			r := f.Post(method, fmt.Sprintf(body, who))
 			if r.Status != http.StatusBadRequest || r.Detail.GetField() != "who.user" {
-				t.Errorf("%s %s: %+v", method, who, r)
+				t.Errorf("%s(%s) = %+v, want 400 for the field who.user", method, who, r)
 			}
 		}
 	}
+
+	// In a batch, only that item fails. A session is narrow enough without a user.
 	r := f.Post("RevokeBatch",
 		`{"items":[{"who":{"user":"","tenant":"t"}},{"who":{"tenant":"t"}},{"who":{"user":"","session":"s"}}]}`)
 	if r.Field("results.0.error.detail.field") != "who.user" ||
 		r.Field("results.1.response.outcome") != "OUTCOME_REVOKED" ||
 		r.Field("results.2.response.outcome") != "OUTCOME_REVOKED" {
-		t.Errorf("%+v", r)
+		t.Errorf("RevokeBatch = %+v, want the first item refused for who.user, and the others revoked", r)
 	}
+
+	// Binary Protobuf cannot tell an empty user from none.
 	if r := f.ViaConnect(f.Client())("Revoke", `{"who":{"user":"","tenant":"u"}}`); r.Code != "ok" {
-		t.Errorf("the binary format has no empty user: %+v", r)
+		t.Errorf("Revoke(empty user) in binary Protobuf = %+v, want ok", r)
 	}
 }
 
-// A write that matches no token is stored and logged. Revoke keeps its status, and Logout fails.
-func TestVoidWrites(t *testing.T) {
+// A write that matches none of the tokens seen so far is stored and logged. Revoke succeeds with a note, and Logout
+// fails.
+func TestWritesThatMatchNoToken(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
-	lateInTheSecond(f)
+	advanceToEndOfSecond(f)
 	f.Post("Check", `{"token":"`+apitest.Sign(t, `{"account":"canary"}`)+`"}`)
+
 	if r := f.Post("Revoke", `{"who":{"user":"canary"}}`); r.Code != "ok" || !strings.Contains(noteKinds(r), "void_") {
-		t.Errorf("%+v", r)
+		t.Errorf("Revoke = %+v, want ok with a void_ note", r)
 	}
 	r := f.Post("Logout", `{"who":{"user":"canary-bob"},"scope":"LOGOUT_SCOPE_EVERYWHERE"}`)
 	if r.Detail.GetKind() != "void" || !strings.Contains(r.Text, "account") {
-		t.Errorf("%+v", r)
+		t.Errorf("Logout = %+v, want the error kind void, naming the claim account", r)
 	}
+
 	if n := strings.Count(f.Logs.String(), "a write was stored, but matches no token"); n != 2 {
-		t.Errorf("%d warnings in the log", n)
+		t.Errorf("the log has %d warnings, want 2", n)
 	}
 	v := f.Post("Check", `{"token":"`+apitest.Sign(t, `{"sub":"canary-bob"}`)+`"}`)
 	if v.Field("verdict") != "VERDICT_REVOKED" {
-		t.Errorf("the write is not stored: %+v", v)
+		t.Errorf("Check after the failed Logout = %+v, want VERDICT_REVOKED", v)
 	}
 }
 
+// A logout revokes a token only if the grants and actions of the caller's credential allow it.
 func TestLogoutWithScopedCredential(t *testing.T) {
 	t.Parallel()
 	const grant = `, grants: [{iss: "` + devissuer.Name + `", tenant_id: acme}]`
@@ -419,13 +447,15 @@ func TestLogoutWithScopedCredential(t *testing.T) {
 		},
 	} {
 		f := apitest.LimitedTo(t, c.limits)
-		lateInTheSecond(f)
+		advanceToEndOfSecond(f)
 		f.UseToken(apitest.TokenOf("writer"))
 		raw := f.Mint(devissuer.Params{Sub: "canary", Claims: map[string]any{"tenant_id": c.tenant, "account": 7}})
+
 		r := f.Post("Logout", `{"token":"`+raw+`"`+c.more+`}`)
 		revoked := f.Post("Check", `{"token":"`+raw+`"}`).Field("verdict") == "VERDICT_REVOKED"
 		if r.Detail.GetKind() != c.kind || !strings.Contains(r.Text, c.cause) || revoked != (c.kind == "") {
-			t.Errorf("%+v: %+v, revoked: %t", c, r, revoked)
+			t.Errorf("Logout for %+v = %+v, revoked: %t, want the error kind %q, and revoked only without an error",
+				c, r, revoked, c.kind)
 		}
 	}
 }

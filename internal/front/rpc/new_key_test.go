@@ -62,6 +62,7 @@ func afterNewKey(t *testing.T) *apitest.Fixture {
 	return f
 }
 
+// A write whose token is signed with a key that the node has not fetched yet refetches the keys and succeeds.
 func TestRevocationWithFirstTokenOfNewKey(t *testing.T) {
 	t.Parallel()
 	post := func(method string) func(*apitest.Fixture, string) string {
@@ -76,10 +77,11 @@ func TestRevocationWithFirstTokenOfNewKey(t *testing.T) {
 			return apitest.DialRedis(f, f.ServeRedis()).Do(strings.Fields(strings.Replace(command, "$T", raw, 1))...)
 		}
 	}
+
 	for _, c := range []struct {
 		name          string
 		call          func(*apitest.Fixture, string) string
-		key           byte
+		key           byte // 2 is the issuer's new key, 3 a forger's
 		want, verdict string
 	}{
 		{"Logout", post("Logout"), 2, "ok", "VERDICT_REVOKED"},
@@ -87,7 +89,7 @@ func TestRevocationWithFirstTokenOfNewKey(t *testing.T) {
 		{"Rotate", post("Rotate"), 2, "ok", ""},
 		{"OAuth", oauth, 2, "200", "VERDICT_REVOKED"},
 		{"SET", redis("SET blacklist:$T 1"), 2, "OK", "VERDICT_REVOKED"},
-		// These replies come from a check, for which a token that it cannot verify is on the list already.
+		// These reply that the entry exists, because a token that cannot be verified counts as on the denylist.
 		{"SET NX", redis("SET blacklist:$T 1 NX"), 2, "nil", "VERDICT_REVOKED"},
 		{"SADD", redis("SADD blacklist $T"), 2, "0", "VERDICT_REVOKED"},
 		{"Logout of a forged token", post("Logout"), 3, "invalid_argument", ""},
@@ -96,7 +98,7 @@ func TestRevocationWithFirstTokenOfNewKey(t *testing.T) {
 			t.Parallel()
 			f, raw := afterNewKey(t), signWith(t, c.key, 0)
 			if got := c.call(f, raw); !strings.HasSuffix(got, c.want) {
-				t.Fatalf("%s = %s, want %s", c.name, got, c.want)
+				t.Fatalf("%s with a token of key %d = %s, want %s", c.name, c.key, got, c.want)
 			}
 			if r := f.Post("Check", `{"token":"`+raw+`"}`); c.verdict != "" && r.Field("verdict") != c.verdict {
 				t.Errorf("Check = %+v, want %s", r, c.verdict)
@@ -105,7 +107,7 @@ func TestRevocationWithFirstTokenOfNewKey(t *testing.T) {
 	}
 }
 
-// If each forged token waited for a refetch of its own, these calls would pass their deadline.
+// Batches and streams do not wait for a refetch of the keys for each forged token. They would exceed their deadline.
 func TestListsDoNotWaitForNewKey(t *testing.T) {
 	t.Parallel()
 	stream := new(revokdv1.RevokeStreamRequest)

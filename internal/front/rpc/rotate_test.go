@@ -11,13 +11,14 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// Vector 15 of rotation.
-func TestRotateRefuses(t *testing.T) {
+// Rotate refuses invalid claims and grace periods, names the field, and stores nothing (vector 15 of rotation).
+func TestRotateRefusesInvalidRequests(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	claims := func(more string) string {
 		return fmt.Sprintf(`"claims":{"iss":"i","iat":%d,"exp":%d,%s}`, apitest.Noon.Unix(), apitest.Noon.Unix()+600, more)
 	}
+
 	for body, field := range map[string]string{
 		claims(`"sid":"canary","gen":-1`):                "gen",
 		claims(`"sid":"canary","gen":1.5`):               "gen",
@@ -35,34 +36,41 @@ func TestRotateRefuses(t *testing.T) {
 		``:                                               "token",
 	} {
 		if r := f.Post("Rotate", "{"+body+"}"); r.Code != "invalid_argument" || r.Detail.GetField() != field {
-			t.Errorf("%s: %s %v", body, r.Code, r.Detail)
+			t.Errorf("Rotate({%s}) = %+v, want invalid_argument for the field %s", body, r, field)
 		}
 	}
+
 	if r := f.Post("Rotate", "{"+claims(`"sid":"canary"`)+`,"graze":"1s"}`); r.Code != "invalid_argument" {
-		t.Errorf("a misspelled field: %+v", r)
+		t.Errorf("Rotate(misspelled field) = %+v, want invalid_argument", r)
 	}
 	if records := f.Node.Status().Table.Items; records != 0 {
-		t.Errorf("%d records", records)
+		t.Errorf("the table has %d records after the refusals, want 0", records)
 	}
+
+	// The highest generation that has a successor is accepted.
 	r := f.Post("Rotate", "{"+claims(`"sid":"s","gen":2147483646`)+"}")
 	if m, _ := r.Message.(*revokdv1.RotateResponse); m.GetNext().GetGen() != 2147483647 {
-		t.Errorf("the last generation: %+v", r)
+		t.Errorf("Rotate(gen 2147483646) = %+v, want the next gen 2147483647", r)
 	}
 }
 
-// Only a reuse is in the audit, and every outcome is counted.
+// The metrics count every outcome of a rotation, but only the reuse of a token is audited.
 func TestRotateIsCountedAndAudited(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	item := func(sid string) string {
 		return `{"token":"` + f.Mint(devissuer.Params{Sub: "canary", Sid: sid}) + `"}`
 	}
+
+	// A token may be rotated again within the grace period.
 	stolen := item("s1")
 	for _, want := range []string{"ROTATION_ROTATED", "ROTATION_REPEATED"} {
 		if r := f.Post("Rotate", stolen); r.Field("outcome") != want || r.Field("next.sid") != "s1" {
-			t.Fatalf("%+v, want %s", r, want)
+			t.Fatalf("Rotate = %+v, want %s and the sid s1", r, want)
 		}
 	}
+
+	// After the grace period that is a reuse, which revokes the session.
 	f.Advance(31 * time.Second)
 	r := f.Post("RotateBatch", `{"items":[`+item("s2")+`,{},`+stolen+`]}`)
 	for field, want := range map[string]string{
@@ -71,33 +79,40 @@ func TestRotateIsCountedAndAudited(t *testing.T) {
 		"results.2.response.next": "", "receipt.ack": "ACK_LEVEL_QUORUM",
 	} {
 		if got := r.Field(field); got != want {
-			t.Errorf("%s is %q, want %q", field, got, want)
+			t.Errorf("RotateBatch: %s = %q, want %q", field, got, want)
 		}
 	}
 	if r := f.Post("Rotate", stolen); r.Field("outcome") != "ROTATION_REVOKED" || r.Field("receipt") != "" {
-		t.Errorf("%+v", r)
+		t.Errorf("Rotate after the reuse = %+v, want ROTATION_REVOKED without a receipt", r)
 	}
+
 	lines := f.AuditOf("write")
 	if len(lines) != 1 || lines[0]["method"] != "RotateBatch" || lines[0]["reason"] != "token-reused" ||
 		lines[0]["target"] != "session" || lines[0]["outcome"] != "revoked" {
-		t.Errorf("%v", lines)
+		t.Errorf("audit lines = %v, want one: RotateBatch has revoked a session for token-reused", lines)
 	}
+
 	_, page := f.Get("/metrics")
 	counts := map[string]int{"rotated": 2, "repeated": 1, "reused": 1, "revoked": 1, "refused": 1, "no_majority": 0}
 	for outcome, n := range counts {
 		if line := fmt.Sprintf("revokd_rotations_total{outcome=%q} %d\n", outcome, n); !strings.Contains(page, line) {
-			t.Errorf("no %s", line)
+			t.Errorf("GET /metrics lacks a line, want %s", line)
 		}
 	}
 }
 
-// A caller rotates only the tokens whose session it could end.
+// A caller may rotate a token only if its credential allows it to revoke the token's session.
 func TestRotateWithLimitedCredentials(t *testing.T) {
 	t.Parallel()
 	claims := fmt.Sprintf(`{"claims":{"iss":%q,"sid":"s","tenant_id":"t1","iat":%d,"exp":%d}}`,
 		devissuer.Name, apitest.Noon.Unix(), apitest.Noon.Unix()+600)
 	const tenant = `, grants: [{iss: "` + devissuer.Name + `", tenant_id: t1}]`
-	for _, c := range []struct{ limits, tenant, want string }{
+
+	for _, c := range []struct {
+		limits string
+		tenant string // of a signed token; if empty, the request has bare claims
+		want   string // the outcome, or the kind of error
+	}{
 		{", actions: [logout]", "", "ROTATION_ROTATED"},
 		{", actions: [block]", "", "action"},
 		{`, grants: [{iss: "` + devissuer.Name + `"}]`, "", "ROTATION_ROTATED"},
@@ -111,16 +126,21 @@ func TestRotateWithLimitedCredentials(t *testing.T) {
 		if c.tenant != "" {
 			body = `{"token":"` + f.Mint(devissuer.Params{Sid: "s", Claims: map[string]any{"tenant_id": c.tenant}}) + `"}`
 		}
+
 		r := f.ViaConnect(f.Client())("Rotate", body)
 		if r.Code != "ok" {
 			if r.Detail.GetKind() != c.want {
-				t.Errorf("%s %s: %+v, want %s", c.limits, c.tenant, r, c.want)
+				t.Errorf("Rotate with the limits %q and the tenant %q = %+v, want %s", c.limits, c.tenant, r, c.want)
 			}
 			continue
 		}
+
+		// The credential must also suffice to revoke the session after a reuse.
 		f.Advance(time.Minute)
-		if again := f.Post("Rotate", body); r.Field("outcome") != c.want || again.Field("outcome") != "ROTATION_REUSED" {
-			t.Errorf("%s %s: %+v, then %+v", c.limits, c.tenant, r, again)
+		if again := f.Post("Rotate", body); r.Field("outcome") != c.want ||
+			again.Field("outcome") != "ROTATION_REUSED" {
+			t.Errorf("Rotate with the limits %q and the tenant %q = %+v, then %+v, want %s, then ROTATION_REUSED",
+				c.limits, c.tenant, r, again, c.want)
 		}
 	}
 }

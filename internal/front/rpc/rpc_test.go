@@ -16,7 +16,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// A check is cheap beside what HTTP costs. This counts what the handler itself allocates.
+// The handler of Check, without HTTP, stays within its budget of allocations.
 func TestCheckAllocations(t *testing.T) {
 	n, err := node.New(node.Config{Name: "n1", Durability: node.DurabilityMemory, Key: revocation.Key{1}})
 	if err != nil {
@@ -30,6 +30,7 @@ func TestCheckAllocations(t *testing.T) {
 	if err := claims.UnmarshalJSON(text); err != nil {
 		t.Fatal(err)
 	}
+
 	for most, m := range map[float64]*pb.CheckRequest{
 		16: {Subject: &pb.CheckRequest_Payload{Payload: text}},
 		48: {Subject: &pb.CheckRequest_Claims{Claims: claims}},
@@ -40,7 +41,7 @@ func TestCheckAllocations(t *testing.T) {
 				t.Fatal(err)
 			}
 		}); got > most {
-			t.Errorf("%T: %.0f allocations, want at most %.0f", m.GetSubject(), got, most)
+			t.Errorf("check(%T) makes %.0f allocations, want at most %.0f", m.GetSubject(), got, most)
 		}
 	}
 }

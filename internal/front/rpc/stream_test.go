@@ -25,6 +25,7 @@ func jti(i int) *revokdv1.RevokeRequest {
 	}}}
 }
 
+// items returns n revocations of tokens, whose ids are numbered starting at from.
 func items(from, n int) []*revokdv1.RevokeRequest {
 	list := make([]*revokdv1.RevokeRequest, n)
 	for i := range list {
@@ -34,7 +35,9 @@ func items(from, n int) []*revokdv1.RevokeRequest {
 }
 
 // receiveAll reads to the end of a stream.
-func receiveAll(s *connect.BidiStreamForClient[revokdv1.RevokeStreamRequest, revokdv1.RevokeStreamResponse]) (all []*revokdv1.RevokeStreamResponse, err error) {
+func receiveAll(
+	s *connect.BidiStreamForClient[revokdv1.RevokeStreamRequest, revokdv1.RevokeStreamResponse],
+) (all []*revokdv1.RevokeStreamResponse, err error) {
 	for {
 		m, err := s.Receive()
 		if errors.Is(err, io.EOF) {
@@ -47,18 +50,21 @@ func receiveAll(s *connect.BidiStreamForClient[revokdv1.RevokeStreamRequest, rev
 	}
 }
 
-// wantRecords waits for the table to hold n records.
+// wantRecords checks that the table holds n records.
 func wantRecords(f *apitest.Fixture, n int) {
 	f.Helper()
 	if got := f.Node.Status().Table.Items; got != n {
-		f.Errorf("%d records, want %d", got, n)
+		f.Errorf("the table has %d records, want %d", got, n)
 	}
 }
 
-func TestStream(t *testing.T) {
+// RevokeStream reports running totals and the index of each refused item, and ends with a receipt.
+func TestStreamReportsTotalsAndErrors(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	s := f.Stream()
+
+	// Send 7 messages of 300 items, three of which add no record.
 	const batches = 7
 	go func() {
 		for i := range batches {
@@ -78,26 +84,29 @@ func TestStream(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	// The progress never falls, and only the last response has a receipt.
 	var refused []*revokdv1.IndexedError
 	acknowledged := int64(0)
 	for i, m := range all {
 		if m.GetAcknowledged() < acknowledged {
-			t.Errorf("acknowledged falls from %d to %d", acknowledged, m.GetAcknowledged())
+			t.Errorf("response %d: acknowledged = %d, want at least %d", i, m.GetAcknowledged(), acknowledged)
 		}
 		acknowledged = m.GetAcknowledged()
 		refused = append(refused, m.GetErrors()...)
 		if last := i == len(all)-1; last != (m.GetReceipt() != nil) {
-			t.Errorf("message %d of %d: receipt %v", i, len(all), m.GetReceipt())
+			t.Errorf("response %d of %d: receipt = %v, want one exactly in the last", i, len(all), m.GetReceipt())
 		}
 	}
+
 	last := all[len(all)-1]
-	// What comes twice in one durable write is written twice.
+	// The duplicate counts as revoked if it is in the same write as the original, and otherwise as covered.
 	want := fmt.Sprintf("%d %d 1 1", batches*300, batches*300-2)
 	if got := fmt.Sprint(last.GetAcknowledged(), last.GetRevoked()+last.GetCovered(), last.GetAlreadyExpired(), last.GetRefused()); got != want {
-		t.Errorf("totals %s, want %s", got, want)
+		t.Errorf("acknowledged, revoked + covered, expired, refused = %s, want %s", got, want)
 	}
 	if len(refused) != 1 || refused[0].GetIndex() != 617 || refused[0].GetError().GetDetail().GetKind() != "missing" {
-		t.Errorf("errors %v", refused)
+		t.Errorf("item errors = %v, want one of the kind missing, at index 617", refused)
 	}
 	wantRecords(f, batches*300-3)
 	if n := f.Gauge("pending_bytes"); n != 0 {
@@ -105,7 +114,7 @@ func TestStream(t *testing.T) {
 	}
 }
 
-// An empty stream has a last message too.
+// A stream without items still gets a final response.
 func TestStreamEmpty(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -115,11 +124,11 @@ func TestStreamEmpty(t *testing.T) {
 	}
 	all, err := receiveAll(s)
 	if err != nil || len(all) != 1 || all[0].GetAcknowledged() != 0 {
-		t.Errorf("%v, %v", all, err)
+		t.Errorf("RevokeStream without items = %v, %v, want one response that acknowledges 0", all, err)
 	}
 }
 
-// Progress comes while the stream is open: a caller may wait for it.
+// Items are acknowledged while the stream is open, so a caller may wait for that before it sends more.
 func TestStreamProgress(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -130,7 +139,7 @@ func TestStreamProgress(t *testing.T) {
 		}
 		m, err := s.Receive()
 		if err != nil || m.GetAcknowledged() != int64(i+1) {
-			t.Fatalf("%v, %v", m, err)
+			t.Fatalf("Receive = %v, %v, want %d acknowledged", m, err, i+1)
 		}
 	}
 	if err := s.CloseRequest(); err != nil {
@@ -141,21 +150,38 @@ func TestStreamProgress(t *testing.T) {
 	}
 }
 
-func TestStreamRefuses(t *testing.T) {
+// An invalid message ends a stream. The items before it are stored and acknowledged.
+func TestStreamEndsAtInvalidMessage(t *testing.T) {
 	t.Parallel()
 	small := func(c *apitest.Setup) { c.API.Limits.Batch = 200_000 }
 	key := &revokdv1.WriteOptions{IdempotencyKey: "k"}
+
+	type messages = []*revokdv1.RevokeStreamRequest
 	for _, c := range []struct {
-		name               string
-		messages           []*revokdv1.RevokeStreamRequest
-		code, kind, field  string
-		acknowledged, held int
+		name        string
+		messages    messages
+		kind, field string // of the error
+		stored      int
 	}{
-		{"1001 items", []*revokdv1.RevokeStreamRequest{{Items: items(0, 1000)}, {Items: items(1000, 1001)}}, "invalid_argument", "out_of_range", "items", 1000, 1000},
-		{"key", []*revokdv1.RevokeStreamRequest{{Items: items(0, 1), Options: key}}, "invalid_argument", "not_allowed", "options.idempotency_key", 0, 0},
-		{"late options", []*revokdv1.RevokeStreamRequest{{Items: items(0, 1)}, {Options: &revokdv1.WriteOptions{}}}, "invalid_argument", "not_allowed", "options", 1, 1},
-		{"options", []*revokdv1.RevokeStreamRequest{{Options: &revokdv1.WriteOptions{AckTimeout: durationpb.New(time.Hour)}}}, "invalid_argument", "out_of_range", "options.ack_timeout", 0, 0},
-		{"bytes", []*revokdv1.RevokeStreamRequest{{Items: items(0, 1)}, {Items: []*revokdv1.RevokeRequest{{Comment: strings.Repeat("canary", 40_000)}}}}, "invalid_argument", "too_large", "body", 1, 1},
+		{"1001 items", messages{{Items: items(0, 1000)}, {Items: items(1000, 1001)}}, "out_of_range", "items", 1000},
+		{"idempotency key", messages{{Items: items(0, 1), Options: key}}, "not_allowed", "options.idempotency_key", 0},
+		{
+			"late options",
+			messages{{Items: items(0, 1)}, {Options: &revokdv1.WriteOptions{}}},
+			"not_allowed", "options", 1,
+		},
+		{
+			"invalid options",
+			messages{{Options: &revokdv1.WriteOptions{AckTimeout: durationpb.New(time.Hour)}}},
+			"out_of_range", "options.ack_timeout", 0,
+		},
+		{
+			"too many bytes",
+			messages{
+				{Items: items(0, 1)}, {Items: []*revokdv1.RevokeRequest{{Comment: strings.Repeat("canary", 40_000)}}},
+			},
+			"too_large", "body", 1,
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := apitest.Start(t, small)
@@ -167,28 +193,30 @@ func TestStreamRefuses(t *testing.T) {
 					}
 				}
 			}()
+
 			all, err := receiveAll(s)
 			if err == nil {
-				t.Fatal("no error")
+				t.Fatalf("RevokeStream succeeded, want an error")
 			}
 			r := f.ConnectError(err)
-			if r.Code != c.code || r.Detail.GetKind() != c.kind || r.Detail.GetField() != c.field {
-				t.Errorf("%s %v", r.Code, r.Detail)
+			if r.Code != "invalid_argument" || r.Detail.GetKind() != c.kind || r.Detail.GetField() != c.field {
+				t.Errorf("RevokeStream = %+v, want invalid_argument of the kind %s for %s", r, c.kind, c.field)
 			}
+
 			acknowledged := 0
 			if len(all) > 0 {
 				acknowledged = int(all[len(all)-1].GetAcknowledged())
 			}
-			if acknowledged != c.acknowledged {
-				t.Errorf("acknowledged %d, want %d", acknowledged, c.acknowledged)
+			if acknowledged != c.stored {
+				t.Errorf("RevokeStream has acknowledged %d items, want %d", acknowledged, c.stored)
 			}
-			wantRecords(f, c.held)
+			wantRecords(f, c.stored)
 		})
 	}
 }
 
-// A stream may wait for as long as Idle says, whatever the limits of its parts.
-func TestStreamIdle(t *testing.T) {
+// An idle stream ends with a timeout after Limits.Idle. The shorter limits of unary calls do not break it off.
+func TestIdleStreamTimesOut(t *testing.T) {
 	f := apitest.Start(t, func(c *apitest.Setup) {
 		c.API.Limits.Read, c.API.Limits.Deadline, c.API.Limits.Idle = 30*time.Millisecond, 30*time.Millisecond, 200*time.Millisecond
 	})
@@ -198,10 +226,11 @@ func TestStreamIdle(t *testing.T) {
 	}
 	all, err := receiveAll(s)
 	if r := f.ConnectError(err); r.Code != "deadline_exceeded" || r.Detail.GetKind() != "timeout" || len(all) != 1 {
-		t.Errorf("%s %v after %v", r.Code, r.Detail, all)
+		t.Errorf("RevokeStream = %v, %+v, want one response, then deadline_exceeded of the kind timeout", all, r)
 	}
 }
 
+// A stream beyond Limits.Streams is refused, and a stream that ends frees its slot.
 func TestStreamLimit(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Limits.Streams = 1 })
@@ -212,22 +241,24 @@ func TestStreamLimit(t *testing.T) {
 	if _, err := first.Receive(); err != nil {
 		t.Fatal(err)
 	}
+
 	second := f.Stream()
 	_ = second.Send(&revokdv1.RevokeStreamRequest{})
 	_, err := receiveAll(second)
 	if r := f.ConnectError(err); r.Code != "resource_exhausted" || r.Detail.GetKind() != "busy" || r.Retry == "" {
-		t.Errorf("%s %v %q", r.Code, r.Detail, r.Retry)
+		t.Errorf("second RevokeStream = %+v, want resource_exhausted of the kind busy, with Retry-After", r)
 	}
+
 	if err := first.CloseRequest(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := receiveAll(first); err != nil {
 		t.Fatal(err)
 	}
-	apitest.Eventually(t, "the place is free", func() bool { return noStreams(f) })
+	apitest.Eventually(t, "the slot is free", func() bool { return noStreams(f) })
 }
 
-// A caller who goes away leaves nothing behind; goleak sees to that.
+// A canceled stream frees its slot and its memory. TestMain checks that no goroutine is left.
 func TestStreamCanceled(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -244,8 +275,8 @@ func TestStreamCanceled(t *testing.T) {
 	apitest.Eventually(t, "the stream has ended", func() bool { return noStreams(f) && f.Gauge("pending_bytes") == 0 })
 }
 
-// The end of the server ends streams, with what was acknowledged.
-func TestStreamStops(t *testing.T) {
+// A stopping server ends its open streams with a retryable error.
+func TestStreamEndsWhenServerStops(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	s := f.Stream()
@@ -253,20 +284,21 @@ func TestStreamStops(t *testing.T) {
 		t.Fatal(err)
 	}
 	if m, err := s.Receive(); err != nil || m.GetAcknowledged() != 10 {
-		t.Fatalf("%v, %v", m, err)
+		t.Fatalf("Receive = %v, %v, want 10 acknowledged", m, err)
 	}
+
 	stopped := make(chan error, 1)
 	go func() { stopped <- f.Stop() }()
 	_, err := receiveAll(s)
 	if r := f.ConnectError(err); r.Code != "unavailable" || r.Detail.GetKind() != "not_ready" {
-		t.Errorf("%s %v", r.Code, r.Detail)
+		t.Errorf("Receive during Stop = %+v, want unavailable of the kind not_ready", r)
 	}
 	if err := <-stopped; err != nil {
-		t.Error(err)
+		t.Errorf("Stop = %v, want nil", err)
 	}
 }
 
-// HTTP/1.1 has no streams in both directions.
+// RevokeStream is refused over HTTP/1.1, which has no bidirectional streams.
 func TestStreamNeedsHTTP2(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -276,20 +308,21 @@ func TestStreamNeedsHTTP2(t *testing.T) {
 	}
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusHTTPVersionNotSupported {
-		t.Errorf("status %d", res.StatusCode)
+		t.Errorf("RevokeStream over HTTP/1.1 = %d, want 505", res.StatusCode)
 	}
 }
 
-// Messages that do not decode end a stream after what came before.
+// A message that cannot be decoded ends a stream. The items before it are stored.
 func TestStreamMalformed(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	good := `{"items":[{"match":{"claims":{"iss":"i","jti":"canary-1"}}}]}`
 	var body []byte
 	for _, m := range []string{good, `{"items":[{"tokenn":"canary"}]}`} {
-		body = append(body, 0, 0, 0, 0, byte(len(m)))
+		body = append(body, 0, 0, 0, 0, byte(len(m))) // Connect's envelope: flags and length
 		body = append(body, m...)
 	}
+
 	res, err := f.H2C().Post(f.URL+revokdv1connect.RevocationServiceRevokeStreamProcedure, "application/connect+json", strings.NewReader(string(body)))
 	if err != nil {
 		t.Fatal(err)
@@ -299,17 +332,18 @@ func TestStreamMalformed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	f.NoSecrets("the answer", string(b))
 	for _, want := range []string{`"acknowledged":`, `"invalid_argument"`, "the message has no such member at line 1, column"} {
 		if !strings.Contains(strings.ReplaceAll(string(b), " ", ""), strings.ReplaceAll(want, " ", "")) {
-			t.Errorf("no %s in %q", want, b)
+			t.Errorf("RevokeStream = %q, want %s in it", b, want)
 		}
 	}
 	wantRecords(f, 1)
 }
 
-// A stream by tokens verifies each.
-func TestStreamTokens(t *testing.T) {
+// A token with a wrong signature is refused, and does not affect the other items of a stream.
+func TestStreamVerifiesEachToken(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	s := f.Stream()
@@ -324,13 +358,14 @@ func TestStreamTokens(t *testing.T) {
 	if err := s.CloseRequest(); err != nil {
 		t.Fatal(err)
 	}
+
 	all, err := receiveAll(s)
 	if err != nil {
 		t.Fatal(err)
 	}
 	last := all[len(all)-1]
 	if last.GetRevoked() != 19 || last.GetRefused() != 1 || all[0].GetErrors()[0].GetIndex() != 3 {
-		t.Errorf("%v", all)
+		t.Errorf("RevokeStream = %v, want 19 revoked, and item 3 refused", all)
 	}
 }
 

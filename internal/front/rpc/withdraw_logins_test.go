@@ -41,11 +41,12 @@ func TestEveryLockoutCanBeTakenBack(t *testing.T) {
 		everywhere = `"token":"$DATED","scope":"LOGOUT_SCOPE_EVERYWHERE"`
 		oldReturn  = "That includes the old ones"
 	)
+
 	for _, c := range []struct {
 		name, claims  string // of each login, with # for a random id
-		method, write string
-		undo, request string // the default is Withdraw
-		effect        string
+		method, write string // the call that creates the rule, and its JSON fields
+		undo, request string // the call that takes it back (by default Withdraw), and its JSON fields
+		effect        string // a part of the expected note about that
 		old, ordinary string // the verdicts afterwards on the login before the rule, and on one with iat
 	}{
 		{"block", dated, "Block", ann, "Unblock", ann, "", "ACTIVE", "ACTIVE"},
@@ -98,7 +99,7 @@ func TestEveryLockoutCanBeTakenBack(t *testing.T) {
 			logins := 0
 			login := func(claims string) string {
 				logins++
-				return a.now(strings.ReplaceAll(claims, "#", fmt.Sprintf("6f1c2a9e1b7d4c3a%d", logins)))
+				return a.signNow(strings.ReplaceAll(claims, "#", fmt.Sprintf("6f1c2a9e1b7d4c3a%d", logins)))
 			}
 			old := login(c.claims)
 			ordinary := login(strings.NewReplacer(`,"iat":null`, "", `,"exp":null`, "").Replace(c.claims))
@@ -118,22 +119,23 @@ func TestEveryLockoutCanBeTakenBack(t *testing.T) {
 				if !strings.Contains(effect, c.effect) || internalNames.MatchString(effect) {
 					t.Errorf("the effect = %q, want %q in it, and no %s", effect, c.effect, internalNames)
 				}
-				a.want("ACTIVE", "the next login", login(c.claims))
-				a.want(c.old, "the old login", old)
-				a.want(c.ordinary, "an old token with iat", ordinary)
+				a.wantVerdict("ACTIVE", "the next login", login(c.claims))
+				a.wantVerdict(c.old, "the old login", old)
+				a.wantVerdict(c.ordinary, "an old token with iat", ordinary)
 			}
 		})
 	}
 }
 
-// Tokens that are valid until revoked have no exact lifetime that could be set.
+// If the issuer's token lifetime is unlimited, the note about rejected later logins advises a withdrawal. It does not
+// advise setting a lifetime, which such tokens do not have.
 func TestLogoutUnderUnlimitedAdvisesWithdrawal(t *testing.T) {
 	t.Parallel()
 	const key, dated = `"sub":"ann","iat":null,"exp":null`, `"sub":"ann"`
 	for _, seen := range [][]string{nil, {key}, {key, dated}} {
 		a := newFastApp(t, token.Issuer{Name: apitest.AppIssuer, MaxTokenLifetime: revocation.Unlimited})
 		for _, claims := range seen {
-			a.want("ACTIVE", "a login", a.now(claims))
+			a.wantVerdict("ACTIVE", "a login", a.signNow(claims))
 		}
 		r := a.Post("Revoke", `{"who":{"issuer":"`+apitest.AppIssuer+`","user":"ann"}}`)
 		notes := r.Field("notes")

@@ -13,12 +13,12 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 )
 
 // With a cluster secret all machines run the same command, so each node finds out its own addresses.
 
 const (
-	apiPort        = "7950"
 	gossipPort     = "7956"
 	resolveTimeout = 3 * time.Second // for resolving all names of --join
 	probeTimeout   = time.Second     // for the test connection that peerURL makes
@@ -31,7 +31,7 @@ func (c *AgentConfig) setSecretDefaults() {
 		return
 	}
 	if c.APIAddr == "" {
-		c.APIAddr = ":" + apiPort
+		c.APIAddr = ":" + nodeurl.DefaultPort
 	}
 
 	// Give each seed a port. An SRV record supplies its own.

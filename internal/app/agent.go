@@ -62,6 +62,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 	"github.com/revokd/revokd/internal/shared/trust"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -70,7 +71,7 @@ import (
 )
 
 // DefaultAPIAddr is the default address of the API.
-const DefaultAPIAddr = "127.0.0.1:7950"
+const DefaultAPIAddr = "127.0.0.1:" + nodeurl.DefaultPort
 
 // AgentConfig configures [Agent]. Zero fields mean the defaults.
 //

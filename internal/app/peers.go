@@ -22,6 +22,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/textfile"
 	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/internal/shared/transport/exchange"
+	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -165,7 +166,7 @@ func (a *agent) dial(ctx context.Context, name, addr string) (node.Stream, error
 	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, cancel)
 	header := http.Header{peer.HeaderNode: {a.cfg.NodeName}}
-	stream, _, err := exchange.Dial(life, client, peerURL(scheme, addr, apiPort), header)
+	stream, _, err := exchange.Dial(life, client, peerURL(scheme, addr, nodeurl.DefaultPort), header)
 	if err != nil || !stop() {
 		cancel()
 		return nil, fmt.Errorf("dial node %s: %w", name, errors.Join(err, ctx.Err()))
@@ -206,7 +207,7 @@ func (d *clientStream) Close() { d.cancel() }
 func (a *agent) peerClient(m cluster.Member) revokdv1connect.ClusterServiceClient {
 	client, scheme := a.peerTransport(m.Name)
 	client = &http.Client{Transport: transport.MissingMethods{RoundTripper: client.Transport}}
-	return revokdv1connect.NewClusterServiceClient(client, peerURL(scheme, m.Meta.APIAddr, apiPort))
+	return revokdv1connect.NewClusterServiceClient(client, peerURL(scheme, m.Meta.APIAddr, nodeurl.DefaultPort))
 }
 
 // fetchPolicy fetches another node's policy: its token lifetimes and other issuer settings.

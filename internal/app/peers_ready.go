@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster"
+	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 )
 
 // peersReadyTimeout limits peerReady. It is shorter than the timeout of the readiness probe that waits for the result.
@@ -20,7 +21,7 @@ func (a *agent) peerReady(ctx context.Context) bool {
 
 	return slices.ContainsFunc(a.liveMembers(), func(m cluster.Member) bool {
 		client, scheme := a.peerTransport(m.Name)
-		url := peerURL(scheme, m.Meta.APIAddr, apiPort) + "/readyz"
+		url := peerURL(scheme, m.Meta.APIAddr, nodeurl.DefaultPort) + "/readyz"
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 		if err != nil {
 			return false

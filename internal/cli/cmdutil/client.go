@@ -21,11 +21,12 @@ import (
 	"github.com/revokd/revokd/internal/shared/platform"
 	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
+	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
 // DefaultAddr is the node that commands call if no flag, variable or file names one.
-const DefaultAddr = "http://127.0.0.1:7950"
+const DefaultAddr = "http://127.0.0.1:" + nodeurl.DefaultPort
 
 // MaxResponse is the size limit in bytes of a node's response.
 const MaxResponse = 16 << 20
@@ -257,7 +258,7 @@ func (c *Env) ExplainFailure(err error) error {
 	case isConnClosed(err) && strings.HasPrefix(base, "http:"):
 		return fmt.Errorf("%s closes the connection: does it want TLS? "+
 			"(--cluster-secret-file, or --tls-ca, --tls-cert, --tls-key) Or is this the gossip port? "+
-			"The API has another port, by default 7950", base)
+			"The API has another port, by default "+nodeurl.DefaultPort, base)
 	case strings.Contains(err.Error(), "http2: frame too large"): // net/http has no error value for an answer in HTTP/1.1
 		return fmt.Errorf("%s does not speak HTTP/2: is this a revokd node?", base)
 	case connect.CodeOf(err) == connect.CodeDeadlineExceeded:

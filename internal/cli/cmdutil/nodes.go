@@ -135,7 +135,7 @@ func (c *Env) parseAddr(addr, scheme, source string, hasAuthority bool) (*url.UR
 	case u.Scheme == "http" && (c.TLS != TLSFiles{} || c.secretFile != ""):
 		return nil, Usagef("%s: conflict: http has no TLS; use https, or only host:port", source)
 	case u.Port() == "":
-		u.Host = net.JoinHostPort(u.Hostname(), "7950")
+		u.Host = net.JoinHostPort(u.Hostname(), nodeurl.DefaultPort)
 	}
 	return u, nil
 }

@@ -28,6 +28,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/atomicfile"
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/shared/textfile"
+	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
@@ -57,11 +58,8 @@ const urlFile = "revokd.url"
 
 const maxSetupNodes = 64
 
-// Ports of nodes that setup configures.
-const (
-	setupAPIPort    = "7950"
-	setupGossipPort = "7956"
-)
+// setupGossipPort is the gossip port of the nodes that setup configures.
+const setupGossipPort = "7956"
 
 // clusterSpec is the cluster that the flags of setup describe.
 type clusterSpec struct {
@@ -231,7 +229,7 @@ func (n *clusterSpec) create(out string, now time.Time) (names []string, err err
 		name, hosts := nameAndHosts(text)
 		voters = append(voters, name)
 		template.Join = append(template.Join, net.JoinHostPort(hosts[0], setupGossipPort))
-		addrs = append(addrs, net.JoinHostPort(hosts[0], setupAPIPort))
+		addrs = append(addrs, net.JoinHostPort(hosts[0], nodeurl.DefaultPort))
 	}
 	template.FirstVoters = voters
 	template.Credentials = credentialsFile
@@ -387,13 +385,13 @@ func (c nodeConfig) forNode(name, host string) ([]byte, error) {
 	c.TLSCert = name + ".crt"
 	c.TLSKey = name + ".key"
 	c.TLSCA = pki.AuthorityCert
-	c.APIAddr = net.JoinHostPort(host, setupAPIPort)
+	c.APIAddr = net.JoinHostPort(host, nodeurl.DefaultPort)
 	c.APIAdvertise = ""
 	c.GossipAddr = net.JoinHostPort(host, setupGossipPort)
 	// A host name may resolve differently on the node itself, so bind to all interfaces.
 	if _, err := netip.ParseAddr(host); err != nil {
 		c.APIAdvertise = c.APIAddr
-		c.APIAddr = "0.0.0.0:" + setupAPIPort
+		c.APIAddr = "0.0.0.0:" + nodeurl.DefaultPort
 		c.GossipAddr = "0.0.0.0:" + setupGossipPort
 	}
 

@@ -62,7 +62,7 @@ func (n *clusterSpec) addApplication(out string, now time.Time) error {
 		case exists(file) && !exists(staging):
 			return fmt.Errorf("--add-app: conflict: %s exists already: add an entry with revokd credentials new --url", file)
 		}
-		addrs = append(addrs, net.JoinHostPort(hosts[0], setupAPIPort))
+		addrs = append(addrs, net.JoinHostPort(hosts[0], nodeurl.DefaultPort))
 		files = append(files, file)
 	}
 

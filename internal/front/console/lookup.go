@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/internal/shared/admission"
+	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
@@ -185,7 +186,7 @@ func (v *request) showLookupForm(problem error) error {
 	data.Wide = v.hasRights(admission.Logout|admission.Wide) && (len(data.Grants) == 0 ||
 		slices.ContainsFunc(data.Grants, func(g subject) bool { return g.Kind == kindEverybody }))
 	data.NeedsTenant = v.requiresField("tenant", subject{Kind: kindUser, Text: "any"})
-	if v.r.Host != "127.0.0.1:7950" { // the default of --addr
+	if v.r.Host != "127.0.0.1:"+nodeurl.DefaultPort { // the default of --addr
 		data.Host = v.r.Host
 	}
 

@@ -35,7 +35,8 @@ const (
 	MaxAddrs = 64
 )
 
-const defaultPort = "7950"
+// DefaultPort is the port of the API, for nodes and callers alike.
+const DefaultPort = "7950"
 
 // URL holds the addresses of the nodes, their CA certificates, and the caller's credential.
 type URL struct {
@@ -151,7 +152,7 @@ func (u *URL) SetAddrs(list []string) error {
 	for i, addr := range list {
 		host, port, err := net.SplitHostPort(addr)
 		if err != nil {
-			host, port, err = net.SplitHostPort(addr + ":" + defaultPort)
+			host, port, err = net.SplitHostPort(addr + ":" + DefaultPort)
 		}
 		ip, notIP := netip.ParseAddr(host)
 		n, noPort := strconv.ParseUint(port, 10, 16)

@@ -15,11 +15,13 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
+// newSite starts a cluster with Go clients in both modes, and a sidecar.
 func newSite(t *testing.T, nodes int, seed uint64) *applab.Site {
 	t.Helper()
 	next := harness.Program(t, faultlab.NextTags)
 	s := applab.FormSite(faultlab.NewNetworkOf(t, nodes, harness.Program(t, "faults"), true), seed, applab.AppStaleness)
 	s.Next = next
+
 	for i := range applab.FollowerCount {
 		mode := replica.Full
 		if i%6 == 0 {
@@ -41,15 +43,18 @@ func newSite(t *testing.T, nodes int, seed uint64) *applab.Site {
 // of the nodes (3). REVOKD_NEMESIS_SEED repeats the order of the faults, and REVOKD_NEMESIS_ONLY picks some of them.
 // With REVOKD_NEMESIS_BALANCER=haproxy or caddy, the applications have only the address of that proxy.
 func TestApplications(t *testing.T) {
-	p := applab.NewProgramme(t, applab.Setbacks)
+	p := applab.NewPlan(t, applab.Disruptions)
 	s := newSite(t, p.Nodes, p.Seed)
 	rng := rand.New(rand.NewPCG(p.Seed, 0))
-	s.Whole()
+	s.AwaitHealthy()
+
 	s.StartLoad()
-	c, calls := s.Endure(p, rng, s.Busiest)
-	s.Enforce(rng)
-	s.Until("one node lists all followers", s.Listed)
-	faults := int64(p.Rounds * len(p.Setbacks))
+	c, calls := s.RunPlan(p, rng, s.Busiest)
+	s.AwaitEnforced(rng)
+	s.Until("one node lists all followers", s.ListsFollowers)
+
+	// A run with too few calls proves nothing.
+	faults := int64(p.Rounds * len(p.Disruptions))
 	gate := history.Gate{Acknowledged: 10 * faults, Checks: 500 * faults, Judged: 200 * (faults - 1)}
 	if err := errors.Join(c.Valid(gate), calls.Valid()); err != nil {
 		t.Error(err)

@@ -29,6 +29,7 @@ func TestNightlyLibrariesSpread(t *testing.T) {
 	for _, command := range left {
 		seen[command] = map[string]int{}
 	}
+
 	for group := 0; group < groups && len(left) > 0; group++ {
 		started := map[*applab.LibraryProcess]string{}
 		for _, command := range left {
@@ -36,19 +37,21 @@ func TestNightlyLibrariesSpread(t *testing.T) {
 				started[s.Launch(command, fmt.Sprint(group, "-", i), s.Near)] = command
 			}
 		}
-		s.Accepted("good", slices.Collect(maps.Keys(started)))
+		s.AwaitAccepted("good", slices.Collect(maps.Keys(started)))
 		time.Sleep(surveyed) // nothing tells from outside that a process has chosen to stay
+
 		for p, command := range started {
 			seen[command][nodeOf(s, p).Name]++
 			p.Kill()
 		}
 		left = slices.DeleteFunc(left, func(command string) bool { return len(seen[command]) == len(s.Nodes) })
 	}
+
 	for _, command := range s.Commands {
 		t.Logf("spread: the processes of %s use %v", applab.RuntimeOf(command), seen[command])
 	}
 	for _, command := range left {
-		t.Errorf("the processes of %s do not spread over all nodes", applab.RuntimeOf(command))
+		t.Errorf("the processes of %s use %v, want all nodes", applab.RuntimeOf(command), seen[command])
 	}
 }
 

@@ -25,26 +25,28 @@ import (
 	"github.com/revokd/revokd/test/internal/netlab"
 )
 
-// TestOneAddress: the Go client, a sidecar and the libraries leave a node that has lost its peers as soon behind a
-// balancer as with the address of each node. When all nodes lag they stay calm, get verdicts until the nodes are
-// stale, and can fail open.
+// TestOneAddress: the Go client, a sidecar and the libraries leave a node that has lost its peers. They do so as
+// quickly behind a balancer as with the address of each node. When all nodes lag, they open few connections, get
+// verdicts until the nodes are stale, and can fail open.
 func TestOneAddress(t *testing.T) {
 	for _, name := range []string{"", "haproxy", "caddy"} {
 		t.Run("balancer="+name, func(t *testing.T) {
 			t.Setenv(applab.BalancerVariable, name)
 			s := applab.NewLibrarySite(t, 3, 1)
 			gatherAt(s, s.Nodes[0])
-			ctx := s.Watch()
+			ctx := s.WatchMachine()
 			for i, a := range s.Apps {
-				s.Working.Go(func() { s.Checks(ctx, a, rand.New(rand.NewPCG(s.Seed, uint64(i)))) })
+				s.Working.Go(func() { s.CheckLoop(ctx, a, rand.New(rand.NewPCG(s.Seed, uint64(i)))) })
 			}
-			partition := applab.Setback{
+
+			partition := applab.Disruption{
 				Name:   "partition/peers",
-				Strike: func(_ *applab.Site, victims []*harness.Member) bool { return loseNode(s, victims) },
+				Inject: func(_ *applab.Site, victims []*harness.Member) bool { return loseNode(s, victims) },
 			}
-			p := applab.Programme{Rounds: 1, Nodes: 3, Setbacks: []applab.Setback{partition}}
-			_, calls := s.Endure(p, rand.New(rand.NewPCG(s.Seed, 0)), func() []*harness.Member { return s.Nodes[:1] })
+			p := applab.Plan{Rounds: 1, Nodes: 3, Disruptions: []applab.Disruption{partition}}
+			_, calls := s.RunPlan(p, rand.New(rand.NewPCG(s.Seed, 0)), func() []*harness.Member { return s.Nodes[:1] })
 			s.Must(calls.Valid())
+
 			loseQuorum(s)
 		})
 	}
@@ -54,7 +56,7 @@ func TestOneAddress(t *testing.T) {
 func gatherAt(s *applab.LibrarySite, m *harness.Member) {
 	s.T.Helper()
 	_, others := s.Sides([]*harness.Member{m})
-	heal := cut(faultlab.Deaf([]*netlab.Host{s.Near}, others))
+	heal := cut(faultlab.OneWayPartition([]*netlab.Host{s.Near}, others))
 	s.Follow("go-full", s.Near, replica.Full)
 	s.Follow("go-filter", s.Near, replica.Filter)
 	s.Apps = append(s.Apps, &applab.Caller{Endpoint: s.StartSidecar(), Name: "sidecar"})
@@ -62,11 +64,12 @@ func gatherAt(s *applab.LibrarySite, m *harness.Member) {
 		p := s.Launch(command, fmt.Sprint(i), s.Near)
 		s.Apps = append(s.Apps, &applab.Caller{Endpoint: p, Name: p.Name})
 	}
-	s.Answer()
+	s.AwaitAnswers()
+
 	heal()
 	time.Sleep(2 * time.Second) // in which the balancer finds the other nodes
 	if got := s.Followers()[m.Name]; got != 3 {
-		s.T.Fatalf("%s has %d of the 3 replicas", m.Name, got)
+		s.T.Fatalf("%s has %d followers, want all 3", m.Name, got)
 	}
 }
 
@@ -90,13 +93,16 @@ func loseNode(s *applab.LibrarySite, victims []*harness.Member) bool {
 	const id = "lost"
 	for _, a := range s.Apps {
 		if v, err := s.Verdict(a, id); v != revocation.Active {
-			s.T.Fatalf("%s: a good token is %s: %v", a.Name, v, err)
+			s.T.Fatalf("%s: check of a good token = %s, %v, want active", a.Name, v, err)
 		}
 	}
-	heal := cut(faultlab.Apart(s.Sides(victims)))
+
+	heal := cut(faultlab.Partition(s.Sides(victims)))
 	_, err := s.Revoke(s.T.Context(), s.Nodes[1], id, nil)
 	s.Must(err)
 	revoked := time.Now()
+
+	// A check that begins after the bound must reject the token.
 	var running sync.WaitGroup
 	for _, a := range s.Apps {
 		running.Go(func() {
@@ -108,14 +114,16 @@ func loseNode(s *applab.LibrarySite, victims []*harness.Member) bool {
 					return
 				}
 				if began.Sub(revoked) > applab.LibraryBound {
-					s.T.Errorf("%s: after %s the token is still %s: %v", a.Name, applab.LibraryBound, v, err)
+					s.T.Errorf("%s: check %s after the revocation = %s, %v, want revoked",
+						a.Name, applab.LibraryBound, v, err)
 					return
 				}
 				time.Sleep(applab.LibraryPause) // the rate of the load
 			}
 		})
 	}
-	time.Sleep(s.Outlast) // an application that stays with the victim rejects good tokens by then
+
+	time.Sleep(s.FaultDuration) // an application that stays with the victim rejects good tokens by then
 	running.Wait()
 	return heal()
 }
@@ -142,11 +150,13 @@ func loseQuorum(s *applab.LibrarySite) {
 	rules := map[*netlab.Host][]string{}
 	for _, m := range s.Nodes {
 		one, others := s.Sides([]*harness.Member{m})
-		maps.Copy(rules, faultlab.Deaf(one, others))
+		maps.Copy(rules, faultlab.OneWayPartition(one, others))
 	}
 	heal := cut(rules)
 	before, end := connections(s.Site), time.Now().Add(length)
-	fresh := func() bool { return length-time.Until(end) < applab.LibraryStaleness-3*time.Second } // views predate the cut
+
+	// The nodes' views are somewhat older than the cut, so they get stale early.
+	fresh := func() bool { return length-time.Until(end) < applab.LibraryStaleness-3*time.Second }
 	var checking sync.WaitGroup
 	repeat := func(name string, check func() error) {
 		checking.Go(func() {
@@ -158,6 +168,7 @@ func loseQuorum(s *applab.LibrarySite) {
 			}
 		})
 	}
+
 	for _, a := range s.Apps {
 		repeat(a.Name, func() error {
 			// No library has a new token in its cache. Later any verdict may be right: a replica can reach a quorum.
@@ -174,7 +185,7 @@ func loseQuorum(s *applab.LibrarySite) {
 		}
 		return lenient.Allow(applab.AppClaims("good"))
 	})
-	if !s.ByToken() { // Caddy cannot send a request again that has crossed the GOAWAY of a shed connection
+	if !s.NeedsToken() { // Caddy cannot send a request again that has crossed the GOAWAY of a shed connection
 		repeat("a caller with FRESHNESS_ANY", anyAge)
 		repeat("a caller without retries", func() error {
 			if fresh() {
@@ -184,19 +195,21 @@ func loseQuorum(s *applab.LibrarySite) {
 		})
 	}
 	checking.Wait()
+
 	if v := lenient.Check(applab.AppClaims("good")); v.Status != revocation.Unknown {
-		t.Errorf("%s has not needed its policy: %s", cfg.Name, v.Status)
+		t.Errorf("%s: Check without a quorum = %s, want unknown, so that OnUnknown applies", cfg.Name, v.Status)
 	}
 	rate := float64(connections(s.Site)-before) / length.Seconds() / float64(len(s.Apps)+3)
 	t.Logf("one address: without a quorum, an application has opened %.2f connections a second", rate)
 	if rate > calmRate {
-		t.Errorf("that is a storm: want at most %d", calmRate)
+		t.Errorf("an application has opened %.2f connections a second, want at most %d", rate, calmRate)
 	}
+
 	if !heal() {
 		t.Error("the partition has not taken effect")
 	}
-	s.Whole()
-	s.Answer()
+	s.AwaitHealthy()
+	s.AwaitAnswers()
 }
 
 // plainCaller returns a function that checks a good token by the API.

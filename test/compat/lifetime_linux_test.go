@@ -17,8 +17,8 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// TestPromisedLongLifetime: what release 0.4 cannot hold is not written beside it, and if it comes later, it does not
-// answer.
+// TestPromisedLongLifetime: a revocation that lasts too long for release 0.4 is refused while a node or a replica that
+// cannot hold it is present. A node of 0.4 that joins later answers Unknown.
 func TestPromisedLongLifetime(t *testing.T) {
 	const secret = "a-signing-secret-of-32-bytes-or-more"
 	dir := t.TempDir()
@@ -31,6 +31,7 @@ func TestPromisedLongLifetime(t *testing.T) {
 		}
 		return []string{"--issuers", filepath.Join(dir, lifetime)}
 	}
+
 	old, short, long := harness.ProgramOf(t, harness.FourthRelease, ""), issuers("1d"), issuers("unlimited")
 	f, cli := harness.NewFleetOf(t, []string{old, "", ""}, short...), harness.NewNode(t, "")
 	a, b := f.Nodes[0], f.Nodes[1]
@@ -48,6 +49,8 @@ func TestPromisedLongLifetime(t *testing.T) {
 		m.Program, f.Args = "", long
 		f.Start(m)
 	}
+
+	// A replica of 0.4 follows the third node. Its first line says that it is ready.
 	service := serviceOf(t, harness.FourthRelease, f.Nodes[2].Proc.URL)
 	in, err := service.StdinPipe()
 	out, other := service.StdoutPipe()
@@ -60,6 +63,7 @@ func TestPromisedLongLifetime(t *testing.T) {
 	}
 	answer()
 
+	// The old node prevents the revocation of a token without exp.
 	key := harness.SignHS256(secret, `{"iss":"keys","sub":"ann"}`)
 	block := []string{"block", "--user", "bob", "--issuer", "keys"}
 	restart(b)
@@ -67,6 +71,7 @@ func TestPromisedLongLifetime(t *testing.T) {
 	run(b.Proc.URL, "upgrade and start n1", "revoke", key)
 	run(b.Proc.URL, "active", "check", key)
 
+	// After its upgrade that works, but the old replica prevents a block until it is gone.
 	restart(a)
 	run(b.Proc.URL, "rule deny", "revoke", key, "--ack", "all")
 	run(b.Proc.URL, "sidecars that follow n3", block...)
@@ -100,7 +105,7 @@ func TestPromisedLongLifetime(t *testing.T) {
 	run(addr, "not_ready", "check", bob)
 	for ; time.Since(now) < 15*time.Second; time.Sleep(time.Second) { // a node waits 10 s for its peers' policies
 		if code, out := cli.Try(t, "check", bob, "--addr", addr); code != harness.ExitUnknown {
-			t.Fatal(out)
+			t.Fatalf("check at the old node: exit code %d, want %d: %s", code, harness.ExitUnknown, out)
 		}
 	}
 }

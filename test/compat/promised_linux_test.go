@@ -36,8 +36,8 @@ func forEachRelease(t *testing.T, test func(t *testing.T, commit string), commit
 	}
 }
 
-// hasParts reports whether a release has parts (auxiliary records, see docs/contributing/adr/0015), rotation marks, and Redis values
-// in its records.
+// hasParts reports whether a release has parts (auxiliary records, see docs/contributing/adr/0015), rotation marks, and
+// Redis values in its records.
 func hasParts(commit string) bool {
 	return commit != harness.FirstRelease && commit != harness.SecondRelease
 }
@@ -47,22 +47,62 @@ func upToFourth(commit string) bool {
 	return !hasParts(commit) || commit == harness.ThirdRelease || commit == harness.FourthRelease
 }
 
-// event is what people do to tokens, by commands.
+// event is a kind of revocation, made with the command line.
 type event struct {
-	denied, spared []string   // what tokens that it is about and others have; ID stands for a name that is its own
+	denied, spared []string   // the claims of a token that it revokes and of one that it spares; ID is a unique name
 	does           [][]string // commands; DENIED and SPARED stand for the tokens
 }
 
 var events = map[string]event{
-	"log out":           {[]string{"--sub=ID"}, []string{"--sub=ID"}, [][]string{{"revoke", "--token=DENIED", "--reason=logout"}}},
-	"session":           {[]string{"--sub=ID", "--sid=ID"}, []string{"--sub=ID", "--sid=ID-2"}, [][]string{{"revoke", "--token=DENIED", "--scope=session"}}},
-	"everywhere":        {[]string{"--sub=ID"}, []string{"--sub=ID-2"}, [][]string{{"revoke", "--issuer=" + harness.Issuer, "--subject=ID"}}},
-	"all other devices": {[]string{"--sub=ID", "--sid=ID"}, []string{"--sub=ID", "--sid=ID-2"}, [][]string{{"revoke", "--issuer=" + harness.Issuer, "--subject=ID", "--keep-token=SPARED"}}},
-	"token version":     {[]string{"--sub=ID", "--claim=token_version:=6"}, []string{"--sub=ID", "--claim=token_version:=7"}, [][]string{{"revoke", "--issuer=" + harness.Issuer, "--subject=ID", "--below=token_version=7"}}},
-	"client":            {[]string{"--claim=client_id=ID"}, []string{"--claim=client_id=ID-2"}, [][]string{{"revoke", "--issuer=" + harness.Issuer, "--client=ID"}}},
-	"some claims":       {[]string{"--claim=tenant_id=ID", "--claim=admin:=true"}, []string{"--claim=tenant_id=ID"}, [][]string{{"revoke", "--match=tenant_id=ID,admin:=true"}}},
-	"block":             {[]string{"--sub=ID"}, []string{"--sub=ID-2"}, [][]string{{"block", "--issuer=" + harness.Issuer, "--subject=ID"}}},
-	"unblock":           {[]string{"--sub=ID"}, []string{"--sub=ID-2"}, [][]string{{"block", "--issuer=" + harness.Issuer, "--subject=ID"}, {"block", "--issuer=" + harness.Issuer, "--subject=ID-2"}, {"unblock", "--issuer=" + harness.Issuer, "--subject=ID-2"}}},
+	"log out": {
+		[]string{"--sub=ID"},
+		[]string{"--sub=ID"},
+		[][]string{{"revoke", "--token=DENIED", "--reason=logout"}},
+	},
+	"session": {
+		[]string{"--sub=ID", "--sid=ID"},
+		[]string{"--sub=ID", "--sid=ID-2"},
+		[][]string{{"revoke", "--token=DENIED", "--scope=session"}},
+	},
+	"everywhere": {
+		[]string{"--sub=ID"},
+		[]string{"--sub=ID-2"},
+		[][]string{{"revoke", "--issuer=" + harness.Issuer, "--subject=ID"}},
+	},
+	"all other devices": {
+		[]string{"--sub=ID", "--sid=ID"},
+		[]string{"--sub=ID", "--sid=ID-2"},
+		[][]string{{"revoke", "--issuer=" + harness.Issuer, "--subject=ID", "--keep-token=SPARED"}},
+	},
+	"token version": {
+		[]string{"--sub=ID", "--claim=token_version:=6"},
+		[]string{"--sub=ID", "--claim=token_version:=7"},
+		[][]string{{"revoke", "--issuer=" + harness.Issuer, "--subject=ID", "--below=token_version=7"}},
+	},
+	"client": {
+		[]string{"--claim=client_id=ID"},
+		[]string{"--claim=client_id=ID-2"},
+		[][]string{{"revoke", "--issuer=" + harness.Issuer, "--client=ID"}},
+	},
+	"some claims": {
+		[]string{"--claim=tenant_id=ID", "--claim=admin:=true"},
+		[]string{"--claim=tenant_id=ID"},
+		[][]string{{"revoke", "--match=tenant_id=ID,admin:=true"}},
+	},
+	"block": {
+		[]string{"--sub=ID"},
+		[]string{"--sub=ID-2"},
+		[][]string{{"block", "--issuer=" + harness.Issuer, "--subject=ID"}},
+	},
+	"unblock": {
+		[]string{"--sub=ID"},
+		[]string{"--sub=ID-2"},
+		[][]string{
+			{"block", "--issuer=" + harness.Issuer, "--subject=ID"},
+			{"block", "--issuer=" + harness.Issuer, "--subject=ID-2"},
+			{"unblock", "--issuer=" + harness.Issuer, "--subject=ID-2"},
+		},
+	},
 }
 
 // partEvents come out right only on a replica that has their parts and reads them.
@@ -90,11 +130,11 @@ func eventsOf(commit string) map[string]event {
 
 var confirmation = regexp.MustCompile(`--confirm (\S+)`)
 
-// outcome is an event that has happened: its tokens.
+// outcome holds the two tokens of an event that has been applied.
 type outcome struct{ name, denied, spared string }
 
-// happen has every event happen by commands of n to the node at url, which then denies what it must and nothing else.
-func happen(t *testing.T, events map[string]event, n *harness.Node, url, by string) (all []outcome) {
+// applyEvents runs the commands of each event with the program of n against the node at url, and checks both tokens.
+func applyEvents(t *testing.T, events map[string]event, n *harness.Node, url, by string) (all []outcome) {
 	t.Helper()
 	for name, e := range events {
 		o := outcome{name: name + " by " + by}
@@ -109,6 +149,7 @@ func happen(t *testing.T, events map[string]event, n *harness.Node, url, by stri
 			// threshold on one of them for a typing error.
 			n.Must(t, "check", "--token", *token, "--addr", url)
 		}
+
 		for _, args := range e.does {
 			line := id.Replace(strings.Join(args, "\n"))
 			line = strings.NewReplacer("DENIED", o.denied, "SPARED", o.spared).Replace(line)
@@ -123,6 +164,7 @@ func happen(t *testing.T, events map[string]event, n *harness.Node, url, by stri
 			}
 			n.Must(t, args...)
 		}
+
 		for token, want := range map[string]int{o.denied: harness.ExitRevoked, o.spared: harness.ExitActive} {
 			if code, out := n.Try(t, "check", "--token", token, "--addr", url); code != want {
 				t.Errorf("%s: exit code %d, want %d: %s", o.name, code, want, out)
@@ -133,13 +175,17 @@ func happen(t *testing.T, events map[string]event, n *harness.Node, url, by stri
 	return all
 }
 
-// agrees waits until a node that others have told of the events denies the same.
-func agrees(t *testing.T, api revokdv1connect.RevocationServiceClient, all []outcome) {
+// awaitOutcomes waits until a node rejects the denied token of each outcome, and accepts the spared one.
+func awaitOutcomes(t *testing.T, api revokdv1connect.RevocationServiceClient, all []outcome) {
 	t.Helper()
 	for _, o := range all {
-		for token, want := range map[string]revokdv1.Verdict{o.denied: revokdv1.Verdict_VERDICT_REVOKED, o.spared: revokdv1.Verdict_VERDICT_ACTIVE} {
+		for token, want := range map[string]revokdv1.Verdict{
+			o.denied: revokdv1.Verdict_VERDICT_REVOKED, o.spared: revokdv1.Verdict_VERDICT_ACTIVE,
+		} {
 			harness.WaitFor(t, o.name, func() error {
-				res, err := api.Check(t.Context(), connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: token}}))
+				res, err := api.Check(t.Context(), connect.NewRequest(&revokdv1.CheckRequest{
+					Subject: &revokdv1.CheckRequest_Token{Token: token},
+				}))
 				if err == nil && res.Msg.GetVerdict() != want {
 					err = fmt.Errorf("%s, want %s", res.Msg, want)
 				}
@@ -149,25 +195,32 @@ func agrees(t *testing.T, api revokdv1connect.RevocationServiceClient, all []out
 	}
 }
 
-// TestPromisedCluster: nodes of the promised program and of today's are one cluster, and so are commands and nodes.
+// TestPromisedCluster: nodes of the promised release and of today form one cluster, and the commands of both work with
+// both.
 func TestPromisedCluster(t *testing.T) {
 	old := harness.PromisedProgram(t, "")
 	f := harness.NewFleetOf(t, []string{old, "", old, ""}, "--redis-addr", "127.0.0.1:0")
-	commands := map[string]*harness.Node{"the promised command": harness.NewNode(t, ""), "today's command": harness.NewNode(t, "")}
+	commands := map[string]*harness.Node{
+		"the promised command": harness.NewNode(t, ""), "today's command": harness.NewNode(t, ""),
+	}
 	commands["the promised command"].Program = old
+
+	// Each command revokes at an old and a new node, and all nodes agree.
 	var all []outcome
 	for by, n := range commands {
 		for _, m := range f.Nodes[:2] {
-			all = append(all, happen(t, eventsOf(harness.PromisedCommit(t)), n, m.Proc.URL, by+" on "+m.Name)...)
+			all = append(all, applyEvents(t, eventsOf(harness.PromisedCommit(t)), n, m.Proc.URL, by+" on "+m.Name)...)
 		}
 	}
 	for _, m := range f.Nodes {
-		agrees(t, m.API, all)
+		awaitOutcomes(t, m.API, all)
 	}
+
+	// Redis values replicate in both directions.
 	for _, writer := range f.Nodes[:2] {
 		key, value := "blacklist:by-"+writer.Name, "logged out on "+writer.Name
 		if got, err := redisOf(t, writer.Proc).Do("SETEX", key, 3600, value); got != "OK" {
-			t.Fatalf("SETEX %s: %v, %v", key, got, err)
+			t.Fatalf("SETEX %s = %v, %v, want OK", key, got, err)
 		}
 		for _, reader := range f.Nodes {
 			conn := redisOf(t, reader.Proc)
@@ -179,14 +232,15 @@ func TestPromisedCluster(t *testing.T) {
 			})
 		}
 	}
+
 	for _, m := range f.Nodes { // today's two nodes gossip records with each other
 		if n := harness.MetricOf(t, m, `revokd_gossip_refused_total{reason="kind"}`); n != "0" {
-			t.Errorf("%s has refused %s gossip messages", m.Name, n)
+			t.Errorf("%s has refused %s gossip messages, want 0", m.Name, n)
 		}
 	}
 	// Both releases must compute the same digests of the same settings.
 	if log := f.Nodes[1].Proc.Stderr(); settingsDiffer.MatchString(log) {
-		t.Errorf("a false alarm:\n%s", log)
+		t.Errorf("the node warns that settings differ, want no warning:\n%s", log)
 	}
 }
 
@@ -194,14 +248,16 @@ func TestPromisedCluster(t *testing.T) {
 // and revokes.
 func TestPromisedClient(t *testing.T) {
 	forEachRelease(t, servesClientOf,
-		harness.PromisedCommit(t), harness.FifthRelease, harness.FourthRelease, harness.ThirdRelease, harness.SecondRelease, harness.FirstRelease)
+		harness.PromisedCommit(t), harness.FifthRelease, harness.FourthRelease, harness.ThirdRelease,
+		harness.SecondRelease, harness.FirstRelease)
 }
 
 // serviceOf returns a service that is built with the Go client of a commit, and follows the node at url.
 func serviceOf(t *testing.T, commit, url string) *exec.Cmd {
 	tree := harness.TreeOf(t, commit)
 	main := filepath.Join(tree, "cmd", "service", "main.go")
-	if err := errors.Join(os.MkdirAll(filepath.Dir(main), 0o700), os.WriteFile(main, []byte(harness.ReadFile(t, "../clients/testdata/service/main.go")), 0o600)); err != nil {
+	source := []byte(harness.ReadFile(t, "../clients/testdata/service/main.go"))
+	if err := errors.Join(os.MkdirAll(filepath.Dir(main), 0o700), os.WriteFile(main, source, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	program := gobuild.Shared(t, tree, "-trimpath", "./cmd/service")
@@ -225,6 +281,7 @@ func servesClientOf(t *testing.T, commit string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	answers := bufio.NewScanner(out)
 	answer := func() string {
 		t.Helper()
@@ -241,9 +298,11 @@ func servesClientOf(t *testing.T, commit string) {
 		return answer()
 	}
 	if got := answer(); got != "ready" {
-		t.Fatal(got)
+		t.Fatalf("the service's first line = %q, want ready", got)
 	}
-	for _, o := range happen(t, eventsOf(commit), n, p.URL, "today's command") {
+
+	// The service sees every event, and revokes one token itself.
+	for _, o := range applyEvents(t, eventsOf(commit), n, p.URL, "today's command") {
 		for token, want := range map[string]string{o.denied: "revoked", o.spared: "active"} {
 			harness.WaitFor(t, o.name, func() error {
 				if got := ask("check", token); got != want {
@@ -256,10 +315,13 @@ func servesClientOf(t *testing.T, commit string) {
 			continue
 		}
 		if got := ask("revoke", o.spared); got != "revoked <nil>" {
-			t.Errorf("the service revokes: %s", got)
+			t.Errorf("revoke by the service = %q, want %q", got, "revoked <nil>")
 		}
-		agrees(t, api, []outcome{{o.name + " and by the service", o.spared, strings.TrimSpace(n.Must(t, "dev", "token", "--addr", p.URL))}})
+		awaitOutcomes(t, api, []outcome{
+			{o.name + " and by the service", o.spared, strings.TrimSpace(n.Must(t, "dev", "token", "--addr", p.URL))},
+		})
 	}
+
 	// Up to release 0.4, a client finds the session's tokens without a user only by a deny of the id alone.
 	rule := "deny {iss, sid, sub}"
 	if upToFourth(commit) {
@@ -268,17 +330,19 @@ func servesClientOf(t *testing.T, commit string) {
 	short := strings.TrimSpace(n.Must(t, "dev", "token", "--sub", "ann", "--sid", "77", "--addr", p.URL))
 	n.Must(t, "logout", short, "--addr", p.URL)
 	if _, out := n.Try(t, "check", short, "--addr", p.URL); !strings.Contains(out, rule) {
-		t.Errorf("the logout of a short session id: %s", out)
+		t.Errorf("check after the logout of a short session id: %s, want %s", out, rule)
 	}
+
 	if err := errors.Join(in.Close(), service.Wait()); err != nil {
-		t.Errorf("%v\n%s", err, &stderr)
+		t.Errorf("the service ends with %v, want a clean exit\n%s", err, &stderr)
 	}
 }
 
 // TestPromisedData: today's program opens the data and the backup of each release, and nothing is missing.
 func TestPromisedData(t *testing.T) {
 	forEachRelease(t, opensDataOf,
-		harness.PromisedCommit(t), harness.FifthRelease, harness.FourthRelease, harness.ThirdRelease, harness.SecondRelease, harness.FirstRelease)
+		harness.PromisedCommit(t), harness.FifthRelease, harness.FourthRelease, harness.ThirdRelease,
+		harness.SecondRelease, harness.FirstRelease)
 }
 
 func opensDataOf(t *testing.T, commit string) {
@@ -289,7 +353,8 @@ func opensDataOf(t *testing.T, commit string) {
 	// The load has thresholds on token_version, which a node refuses once it has seen only other version claims.
 	versioned := n.Must(t, "dev", "token", "--addr", p.URL, "--sub=versioned", "--claim=token_version:=1")
 	n.Must(t, "check", "--token", strings.TrimSpace(versioned), "--addr", p.URL)
-	all := happen(t, eventsOf(commit), n, p.URL, "the promised program")
+	all := applyEvents(t, eventsOf(commit), n, p.URL, "the promised program")
+
 	rotate := func(api revokdv1connect.RevocationServiceClient, sid string, gen int, want revokdv1.Rotation) {
 		t.Helper()
 		if !hasParts(commit) {
@@ -308,40 +373,43 @@ func opensDataOf(t *testing.T, commit string) {
 		rotate(harness.Client(t, p.URL), "owner", gen, revokdv1.Rotation_ROTATION_ROTATED)
 		rotate(harness.Client(t, p.URL), "thief", gen, revokdv1.Rotation_ROTATION_ROTATED)
 	}
+
 	before := h.Snapshot()
 	n.Must(t, "backup", "b", "--addr", p.URL)
 	kill()
 
-	whole := func(n *harness.Node, acked []harness.Entry) {
+	expectComplete := func(n *harness.Node, acked []harness.Entry) {
 		t.Helper()
 		n.Program = today
 		n.Must(t, "journal", "verify")
 		p, api := n.Start(t)
 		if missing := harness.Lost(t, api, acked); len(missing) > 0 || len(acked) < 100 {
-			t.Errorf("%d of %d revocations are not there", len(missing), len(acked))
+			t.Errorf("%d of %d revocations are missing, want 0 of at least 100", len(missing), len(acked))
 		}
 		harness.ExpectUnsentActive(t, api, 0)
-		agrees(t, api, all)
+		awaitOutcomes(t, api, all)
 		rotate(api, "owner", 2, revokdv1.Rotation_ROTATION_ROTATED)
 		rotate(api, "thief", 0, revokdv1.Rotation_ROTATION_REUSED) // without the session's mark it would rotate
 		p.Kill()
 	}
 	restored, _ := n.Restore(t, "b")
-	whole(restored, before)
-	whole(n, h.Acked)
+	expectComplete(restored, before)
+	expectComplete(n, h.Acked)
 }
 
 // TestPromisedFiles: today's program opens a single node's own key and its Redis values, in each release that has them.
 // Without the key a revoked token is active, and without the values an application that compares them accepts it.
 func TestPromisedFiles(t *testing.T) {
-	forEachRelease(t, opensFilesOf, harness.PromisedCommit(t), harness.FifthRelease, harness.FourthRelease, harness.ThirdRelease, harness.SecondRelease)
+	forEachRelease(t, opensFilesOf, harness.PromisedCommit(t), harness.FifthRelease, harness.FourthRelease,
+		harness.ThirdRelease, harness.SecondRelease)
 }
 
 func opensFilesOf(t *testing.T, commit string) {
 	n := harness.NewNode(t, "")
 	today := n.Program
 	n.Program = harness.ProgramOf(t, commit, "")
-	if err := os.WriteFile(filepath.Join(n.Home, "secret"), []byte("a secret of an ordinary application"), 0o600); err != nil {
+	secret := []byte("a secret of an ordinary application")
+	if err := os.WriteFile(filepath.Join(n.Home, "secret"), secret, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	start := func(dataDir string) *agentproc.Process {
@@ -364,11 +432,12 @@ func opensFilesOf(t *testing.T, commit string) {
 	denied, spared := token("alice"), token("bob")
 	values := map[string]string{"blacklist:first": "true", "revoked:second": "logged-out"}
 
+	// The old release writes the data and a backup.
 	p := start("data")
 	n.Must(t, "revoke", denied, "--addr", p.URL)
 	for key, value := range values {
 		if got, err := redisOf(t, p).Do("SETEX", key, 3600, value); got != "OK" {
-			t.Fatalf("SETEX %s: %v, %v", key, got, err)
+			t.Fatalf("SETEX %s = %v, %v, want OK", key, got, err)
 		}
 	}
 	n.Must(t, "backup", "b", "--addr", p.URL)
@@ -385,7 +454,7 @@ func opensFilesOf(t *testing.T, commit string) {
 		t.Helper()
 		for token, want := range map[string]int{denied: harness.ExitRevoked, spared: harness.ExitActive} {
 			if code, out := n.Try(t, "check", "--token", token, "--addr", p.URL); code != want {
-				t.Errorf("exit code %d, want %d: %s", code, want, out)
+				t.Errorf("check: exit code %d, want %d: %s", code, want, out)
 			}
 		}
 	}
@@ -397,6 +466,8 @@ func opensFilesOf(t *testing.T, commit string) {
 			}
 		}
 	}
+
+	// Today's program migrates the directory, and has everything after another restart.
 	p = start("data")
 	harness.WaitFor(t, "redis-values.json has moved into the records", func() error {
 		if _, err := os.Stat(valuesFile); err == nil {
@@ -412,8 +483,10 @@ func opensFilesOf(t *testing.T, commit string) {
 		t.Error("the key of the node has changed")
 	}
 
+	// It also restores the backup, given the node's key.
 	other := filepath.Join(n.Home, "restored", "alone")
-	if err := errors.Join(os.MkdirAll(other, 0o700), os.WriteFile(filepath.Join(other, "fingerprint.key"), []byte(key), 0o600)); err != nil {
+	if err := errors.Join(os.MkdirAll(other, 0o700),
+		os.WriteFile(filepath.Join(other, "fingerprint.key"), []byte(key), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	n.Must(t, "restore", "b", "--data-dir=restored", "--node-name=alone")
@@ -456,14 +529,14 @@ func redisOf(t *testing.T, p *agentproc.Process) redigo.Conn {
 // not be.
 func TestPromisedUpgrade(t *testing.T) {
 	today := harness.Program(t, "faults")
-	tr := faultlab.NewTrial(t, 3, harness.PromisedProgram(t, "faults"), 1, faultlab.AfterStart)
+	tr := faultlab.NewTrial(t, 3, harness.PromisedProgram(t, "faults"), 1, faultlab.LagAfterStart)
 	rng := rand.New(rand.NewPCG(1, 0))
 	tr.StartLoad(2000)
 	defer tr.StopLoad()
-	tr.Roll("upgrade", today, nil)
+	tr.RollOut("upgrade", today, nil)
 	tr.Settle("upgraded", rng)
 	tr.StopLoad()
 	tr.Settle("end", rng)
-	tr.Final(tr.Marks)
-	tr.Upgraded(1)
+	tr.CheckFinal(tr.Marks)
+	tr.JudgeUpgrades(1)
 }

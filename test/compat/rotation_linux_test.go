@@ -15,7 +15,7 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// TestPromisedRotation plays the rotation vectors 1 to 9 at the nodes A and C of a mixed cluster, with B as the third
+// TestPromisedRotation rotates and reuses refresh tokens at the nodes A and C of a mixed cluster, with B as the third
 // voter. Each of the three runs the promised program in turn.
 func TestPromisedRotation(t *testing.T) {
 	for i, name := range []string{"A", "B", "C"} {
@@ -35,8 +35,11 @@ func playRotationVectors(t *testing.T, f *harness.Fleet) {
 		return fmt.Appendf(nil, `{"iss":%q,"sub":%q,"sid":%q,"gen":%d,"iat":%d,"exp":%d}`,
 			harness.Issuer, "user"+sid[:1], sid, gen, login, login+3600)
 	}
+
 	const long, short = 5 * time.Minute, time.Second
-	call := func(m *harness.Member, sid string, gen int, grace time.Duration) (*connect.Response[pb.RotateResponse], error) {
+	call := func(
+		m *harness.Member, sid string, gen int, grace time.Duration,
+	) (*connect.Response[pb.RotateResponse], error) {
 		return m.API.Rotate(t.Context(), connect.NewRequest(&pb.RotateRequest{
 			Subject: &pb.RotateRequest_Payload{Payload: payload(sid, gen)}, Grace: durationpb.New(grace),
 		}))
@@ -57,6 +60,7 @@ func playRotationVectors(t *testing.T, f *harness.Fleet) {
 			t.Errorf("session %s, gen %d at %s: %v, want %v", sid, gen, m.Name, res.Msg, want)
 		}
 	}
+
 	checkAtB := func(sid string, want pb.Verdict) {
 		t.Helper()
 		harness.WaitFor(t, "B knows of "+sid, func() error {
@@ -67,7 +71,7 @@ func playRotationVectors(t *testing.T, f *harness.Fleet) {
 				return err
 			}
 			if res.Msg.GetVerdict() == pb.Verdict_VERDICT_UNKNOWN {
-				t.Errorf("session %s at B: %v", sid, res.Msg)
+				t.Errorf("Check of session %s at B = %v, want %s", sid, res.Msg, want)
 			}
 			return fmt.Errorf("%v", res.Msg)
 		})
@@ -76,16 +80,22 @@ func playRotationVectors(t *testing.T, f *harness.Fleet) {
 		rotated, repeated = pb.Rotation_ROTATION_ROTATED, pb.Rotation_ROTATION_REPEATED
 		reused, revoked   = pb.Rotation_ROTATION_REUSED, pb.Rotation_ROTATION_REVOKED
 	)
-	for _, sid := range []string{"2", "4", "5"} { // 1
+
+	// A first use rotates, and a repeat at another node within the grace period is allowed.
+	for _, sid := range []string{"2", "4", "5"} {
 		rotate(a, sid, 0, long, rotated)
 	}
 	rotate(c, "2", 0, long, repeated)
+
+	// Two concurrent uses both succeed.
 	var calls sync.WaitGroup
-	for _, m := range []*harness.Member{a, c} { // 3
+	for _, m := range []*harness.Member{a, c} {
 		calls.Go(func() { rotate(m, "6", 0, long, rotated, repeated) })
 	}
 	calls.Wait()
 	rotate(a, "6", 1, long, rotated)
+
+	// A token that is two generations old ends its session, and no other.
 	rotate(a, "5", 1, long, rotated)
 	rotate(c, "5", 0, long, reused)
 	checkAtB("5", pb.Verdict_VERDICT_REVOKED)
@@ -101,6 +111,7 @@ func playRotationVectors(t *testing.T, f *harness.Fleet) {
 	if _, err := a.API.Revoke(t.Context(), connect.NewRequest(logout)); err != nil {
 		t.Fatal(err)
 	}
+
 	f.Kill(a)
 	f.Start(c)
 	f.Kill(b)
@@ -108,11 +119,13 @@ func playRotationVectors(t *testing.T, f *harness.Fleet) {
 	for _, sid := range []string{"7", "9"} {
 		refusals.Go(func() {
 			if res, err := call(c, sid, 0, long); connect.CodeOf(err) != connect.CodeUnavailable {
-				t.Errorf("session %s at C alone: %v, %v", sid, res, err)
+				t.Errorf("Rotate of session %s at C alone = %v, %v, want Unavailable", sid, res, err)
 			}
 		})
 	}
 	refusals.Wait()
+
+	// With B back, C knows what it has missed, and the refused calls have spent nothing.
 	f.Start(b)
 	time.Sleep(time.Until(late)) // the short grace period of all marks must be over
 	rotate(c, "7", 0, short, rotated)

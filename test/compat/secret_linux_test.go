@@ -26,10 +26,11 @@ func TestPromisedSecret(t *testing.T) {
 	stdout := func(args ...string) string {
 		out, err := m.CommandOn(".", nil, args...).Output()
 		if err != nil {
-			t.Fatalf("%v: %v", args, err)
+			t.Fatalf("revokd %v: %v", args, err)
 		}
 		return strings.TrimSpace(string(out))
 	}
+
 	write("cluster.secret", stdout("secret", "new"))
 	write("jwt", "a secret of an ordinary application\n")
 	agent := func(name string) []string {
@@ -48,12 +49,16 @@ func TestPromisedSecret(t *testing.T) {
 		t.Cleanup(p.Kill)
 		m.Procs[name] = p
 	}
+
+	// The old release forms the cluster and makes the URLs.
 	names, urls := []string{"n1", "n2", "n3"}, map[string][]string{}
 	for _, name := range names {
 		start(name)
 		url := stdout("url", "--cluster-secret-file=cluster.secret", "--nodes", m.At(name))
 		urls[name] = []string{"REVOKD_URL=" + url}
 	}
+
+	// logOutAt logs a new user out at one node. All nodes must then reject all tokens so far.
 	var revoked []string
 	logOutAt := func(name string) {
 		token := stdout("dev", "token", "--jwt-secret-file=jwt", fmt.Sprintf("--claim=account=a%d", len(revoked)))
@@ -71,16 +76,18 @@ func TestPromisedSecret(t *testing.T) {
 				})
 			}
 			if settingsDiffer.MatchString(p.Stderr()) {
-				t.Errorf("a false alarm on %s:\n%s", other, p.Stderr())
+				t.Errorf("%s warns that settings differ, want no warning:\n%s", other, p.Stderr())
 			}
 		}
 	}
 	logOutAt("n1")
+
+	// Each upgraded node remembers its user claim, and works with the others.
 	m.Program = today
 	for _, name := range names {
 		m.Kill(name)
 		if out, err := m.Try(agent(name)...); err == nil || !strings.Contains(out, "--user-claim") {
-			t.Fatalf("%s has forgotten its user claim: %v: %s", name, err, out)
+			t.Fatalf("start of %s without --user-claim: %v, want an error that names the flag: %s", name, err, out)
 		}
 		start(name)
 		logOutAt(name)

@@ -36,6 +36,8 @@ func TestPromisedWithdrawal(t *testing.T) {
 		a.Program = program
 		f.Start(a)
 	}
+
+	// The old node revokes the session. While it runs, the withdrawal is refused.
 	o := outcome{name: "the withdrawal", denied: login()}
 	run(a, "rule deny", "revoke", o.denied, "--scope", "session", "--ack", "all")
 	short := strings.TrimSpace(cli.Must(t, "dev", "token", "--sub", "ann", "--sid", "77", "--addr", b.Proc.URL))
@@ -43,6 +45,7 @@ func TestPromisedWithdrawal(t *testing.T) {
 	run(a, "deny {iss, sid}", "check", short) // the new node writes what the old one understands
 	run(b, "not every node", "withdraw", o.denied)
 
+	// After the upgrade the withdrawal works, and survives a restart.
 	restart("")
 	code := confirmation.FindStringSubmatch(run(b, "--confirm", "withdraw", o.denied))[1]
 	run(b, "withdrawn  rule", "withdraw", o.denied, "--confirm", code)
@@ -55,9 +58,10 @@ func TestPromisedWithdrawal(t *testing.T) {
 	})
 	restart("")
 	for _, m := range f.Nodes {
-		agrees(t, m.API, []outcome{o})
+		awaitOutcomes(t, m.API, []outcome{o})
 	}
 
+	// After a downgrade the node rejects the new login, and can revoke it for the others too.
 	restart(old)
 	run(a, "rule deny", "check", o.spared)
 	run(a, "rule deny", "revoke", o.spared, "--scope", "session")
@@ -78,6 +82,7 @@ func TestPromisedShortSession(t *testing.T) {
 			return nil
 		})
 	}
+
 	service := serviceOf(t, harness.FourthRelease, f.Nodes[0].Proc.URL)
 	in, err := service.StdinPipe()
 	if err = cmp.Or(err, service.Start()); err != nil {

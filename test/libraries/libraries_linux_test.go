@@ -17,22 +17,25 @@ import (
 
 // TestNightlyLibraries is TestApplications for the libraries, with its faults and variables. It adds stalls of the
 // applications and the restore of a backup. While a majority is healthy and reachable, no check of a good token fails,
-// no logout fails, and no revoked token passes later than libraryBound, unless a restore has discarded its revocation.
+// no logout fails, and no revoked token passes later than [applab.LibraryBound], unless a restore has discarded its
+// revocation.
 func TestNightlyLibraries(t *testing.T) {
 	var s *applab.LibrarySite
-	p := applab.NewProgramme(t, append(slices.Clone(applab.Setbacks),
-		applab.Setback{Name: "stall", Strike: func(*applab.Site, []*harness.Member) bool { return s.Stall() }},
-		applab.Setback{Name: "restore", Strike: func(_ *applab.Site, victims []*harness.Member) bool {
+	p := applab.NewPlan(t, append(slices.Clone(applab.Disruptions),
+		applab.Disruption{Name: "stall", Inject: func(*applab.Site, []*harness.Member) bool { return s.Stall() }},
+		applab.Disruption{Name: "restore", Inject: func(_ *applab.Site, victims []*harness.Member) bool {
 			return s.Restore(victims[0])
 		}},
 	))
 	s = applab.NewLibrarySite(t, p.Nodes, p.Seed)
-	if slices.ContainsFunc(p.Setbacks, func(b applab.Setback) bool { return b.Name == "upgrade/rolling" }) {
+	if slices.ContainsFunc(p.Disruptions, func(b applab.Disruption) bool { return b.Name == "upgrade/rolling" }) {
 		s.Next = harness.Program(t, faultlab.NextTags)
 	}
+
+	// Before each disruption, some processes are moved to its first victim.
 	s.StartLoad()
 	rng := rand.New(rand.NewPCG(p.Seed, 0))
-	counts, calls := s.Endure(p, rng, func() []*harness.Member {
+	counts, calls := s.RunPlan(p, rng, func() []*harness.Member {
 		nodes := slices.Clone(s.Nodes)
 		rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 		for _, p := range s.Moving {
@@ -41,8 +44,10 @@ func TestNightlyLibraries(t *testing.T) {
 		time.Sleep(time.Second) // in which they fill their caches
 		return nodes[:(len(nodes)-1)/2]
 	})
-	s.Enforce(rng)
-	faults := int64(p.Rounds * len(p.Setbacks))
+	s.AwaitEnforced(rng)
+
+	// A run with too few calls proves nothing.
+	faults := int64(p.Rounds * len(p.Disruptions))
 	gate := history.Gate{Acknowledged: 2 * faults, Checks: 100 * faults, Judged: 20 * (faults - 1)}
 	if err := errors.Join(counts.Valid(gate), calls.Valid()); err != nil {
 		t.Error(err)

@@ -41,7 +41,8 @@ var (
 
 func prepareRevocation(w *faultlab.Network, id string, o *revokdv1.WriteOptions) func(context.Context) error {
 	req := &revokdv1.RevokeRequest{ // with a fixed expiry, so that a retry is covered
-		Target: &revokdv1.RevokeRequest_Match{Match: faultlab.MatchOf("jti", id)}, ExpiresAt: harness.InAnHour(), Options: o,
+		Target: &revokdv1.RevokeRequest_Match{Match: faultlab.MatchOf("jti", id)}, ExpiresAt: harness.InAnHour(),
+		Options: o,
 	}
 	return func(ctx context.Context) error {
 		_, err := w.Nodes[0].API.Revoke(ctx, connect.NewRequest(req))
@@ -185,7 +186,8 @@ var mishaps = []mishap{
 	{name: "hung fsync", disk: "hang-fsync", kind: "disk"},
 }
 
-// TestLostWrites: a node crashes between sending and fsync, or its disk fills up or hangs there.
+// TestLostWrites: a node crashes between sending and fsync, or its disk fills up or hangs there. The write is not
+// acknowledged, the nodes converge, and a retry is durable.
 func TestLostWrites(t *testing.T) {
 	old := harness.PromisedProgram(t, "")
 	for name, programs := range map[string][]string{
@@ -195,7 +197,8 @@ func TestLostWrites(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			// The audit log's refusal on a full disk would hide an acknowledgement.
-			w := faultlab.NewNetworkOf(t, len(programs), harness.Program(t, "faults"), true, "--audit-on-failure", "continue")
+			w := faultlab.NewNetworkOf(t, len(programs), harness.Program(t, "faults"), true,
+				"--audit-on-failure", "continue")
 			for i, m := range w.Nodes {
 				m.Program = programs[i]
 			}
@@ -204,17 +207,17 @@ func TestLostWrites(t *testing.T) {
 
 			for _, mishap := range mishaps {
 				for _, change := range changes {
-					suffer(w, c, mishap, change)
+					writeDuringFault(w, c, mishap, change)
 				}
 			}
 			awaitWritable(w)
-			w.Dumps(-1)
+			w.StopAndCompare(-1)
 		})
 	}
 }
 
-// suffer has a mishap befall a change at the first node, which c follows.
-func suffer(w *faultlab.Network, c *replica.Client, mishap mishap, change change) {
+// writeDuringFault makes a change at the first node, which c follows, while that node's disk fails.
+func writeDuringFault(w *faultlab.Network, c *replica.Client, mishap mishap, change change) {
 	t, writer := w.T, w.Nodes[0]
 	id, relaxes := change.name+" and "+mishap.name, change.to == revocation.Active
 	t.Log(id)
@@ -237,13 +240,15 @@ func suffer(w *faultlab.Network, c *replica.Client, mishap mishap, change change
 	err := call(ctx)
 	cancel()
 	if connect.CodeOf(err) != connect.CodeDeadlineExceeded || len(answer) > 0 {
-		t.Fatalf("%s: while the disk hangs, the call has %d answers, and a retry: %v", id, len(answer), err)
+		t.Fatalf("%s: while the disk hangs, the call has %d answers and a retry gets %v, want 0 and a timeout",
+			id, len(answer), err)
 	}
 	if all := verdictsOn(w, c, id); !unanimous(all, revocation.Revoked) {
-		t.Fatalf("%s: while the disk hangs, the replica and the nodes say %v", id, all)
+		t.Fatalf("%s: while the disk hangs, the replica and the nodes say %v, want revoked", id, all)
 	}
 	rule := checkOn(w, writer, id).GetRule()
 
+	// The node crashes or its disk fails, and the caller gets an error.
 	if mishap.then != "" {
 		w.Fault(writer, "disk="+mishap.then)
 	}
@@ -254,7 +259,7 @@ func suffer(w *faultlab.Network, c *replica.Client, mishap mishap, change change
 		}
 	}
 	if err := <-answer; err == nil || !mishap.kill && harness.ErrorKind(err) != mishap.kind {
-		t.Fatalf("%s: the caller gets %v", id, err)
+		t.Fatalf("%s: the call returns %v, want an error (of kind %q unless the node is killed)", id, err, mishap.kind)
 	}
 	w.Fault(writer, "")
 	if mishap.kill {
@@ -279,10 +284,11 @@ func suffer(w *faultlab.Network, c *replica.Client, mishap mishap, change change
 
 	// A retry is durable at once, also if it finds the record in memory. That of a withdrawal which is in force is told
 	// that nothing is left to take back.
-	withdrawn := change.name == "withdrawal" && faultlab.Verdicts[checkOn(w, writer, id).GetVerdict()] == revocation.Active
+	withdrawn := change.name == "withdrawal" &&
+		faultlab.Verdicts[checkOn(w, writer, id).GetVerdict()] == revocation.Active
 	err = call(t.Context())
 	if err != nil && (!withdrawn || harness.ErrorKind(err) != "no_rule") {
-		t.Fatalf("%s: the retry: %v", id, err)
+		t.Fatalf("%s: the retry returns %v, want success", id, err)
 	}
 	rule = checkOn(w, writer, id).GetRule()
 	crash(w, w.Nodes...)
@@ -337,14 +343,14 @@ func crashAcrossReleases(t *testing.T, old string) {
 				for _, change := range changes {
 					id := fmt.Sprint(change.name, " in step ", step)
 					if err := change.prepare(w, id, nil)(t.Context()); err != nil {
-						t.Fatalf("%s: %v", id, err)
+						t.Fatalf("writing the %s: %v", id, err)
 					}
 					want[id] = change.to
 				}
 				acked = append(acked, crashUnderLoad(w, step)...)
 			}
 			awaitWritable(w)
-			w.Dumps(-1)
+			w.StopAndCompare(-1)
 		})
 	}
 }

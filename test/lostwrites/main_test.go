@@ -1,7 +1,7 @@
 //go:build long && unix
 
 // Package lostwrites_test crashes a node between sending a record and its fsync, or lets its disk hang or fill up. It
-// needs root, iproute2 and nftables.
+// needs root, iproute2, nftables and the git history.
 package lostwrites_test
 
 import (

@@ -16,18 +16,28 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// TestNemesis: whatever goes wrong at once in a cluster under load, no promise is broken. Rounds of faults are followed by calm, in which everything must be whole again.
-// REVOKD_NEMESIS_ROUNDS says how many (default 2), REVOKD_NEMESIS_NODES of how many nodes (3), REVOKD_NEMESIS_SEED which faults (random), REVOKD_NEMESIS_RATE how many records a second
-// are written in bulk (2000), REVOKD_NEMESIS_ONLY which faults of the deck, separated by commas (all). From 8 rounds on, a run with too few of something is invalid.
-// With REVOKD_NEMESIS_SECRET=1 the nodes have a cluster secret, which the faults reload and gossip-key change.
+// TestNemesis: concurrent faults in a cluster under load break no guarantee, and the cluster recovers after each round.
+// A run of 8 or more rounds also fails if too few faults of the main kinds took effect.
+//
+// These variables control it:
+//   - REVOKD_NEMESIS_ROUNDS: the number of rounds (default 2).
+//   - REVOKD_NEMESIS_NODES: the number of nodes (3).
+//   - REVOKD_NEMESIS_SEED: the seed that chooses the faults (random).
+//   - REVOKD_NEMESIS_RATE: the records a second that are written in bulk (2000).
+//   - REVOKD_NEMESIS_ONLY: names from [faultlab.Deck], separated by commas (all).
+//   - REVOKD_NEMESIS_SECRET=1: the nodes have a cluster secret, which the faults reload and gossip-key change.
 func TestNemesis(t *testing.T) {
 	seed := uint64(harness.FromEnv(t, "REVOKD_NEMESIS_SEED", int(time.Now().UnixNano())))
-	rounds, nodes, rate := harness.FromEnv(t, "REVOKD_NEMESIS_ROUNDS", 2), harness.FromEnv(t, "REVOKD_NEMESIS_NODES", 3), harness.FromEnv(t, "REVOKD_NEMESIS_RATE", 2000)
+	rounds := harness.FromEnv(t, "REVOKD_NEMESIS_ROUNDS", 2)
+	nodes := harness.FromEnv(t, "REVOKD_NEMESIS_NODES", 3)
+	rate := harness.FromEnv(t, "REVOKD_NEMESIS_RATE", 2000)
 	only := os.Getenv("REVOKD_NEMESIS_ONLY")
-	t.Logf("REVOKD_NEMESIS_SEED=%d REVOKD_NEMESIS_ROUNDS=%d REVOKD_NEMESIS_NODES=%d REVOKD_NEMESIS_RATE=%d", seed, rounds, nodes, rate)
-	behind := faultlab.AfterStart
+	t.Logf("REVOKD_NEMESIS_SEED=%d REVOKD_NEMESIS_ROUNDS=%d REVOKD_NEMESIS_NODES=%d REVOKD_NEMESIS_RATE=%d",
+		seed, rounds, nodes, rate)
+
+	behind := faultlab.LagAfterStart
 	if only == "" || strings.Contains(only, "clock") {
-		behind = -slices.Min(faultlab.Shifts)
+		behind = -slices.Min(faultlab.ClockShifts)
 	}
 	tr := faultlab.NewTrial(t, nodes, harness.Program(t, "faults"), seed, behind)
 	tr.Next = harness.Program(t, faultlab.NextTags)
@@ -41,9 +51,12 @@ func TestNemesis(t *testing.T) {
 		}
 	}()
 	defer tr.StopLoad()
+
 	time.Sleep(2 * time.Second) // load before the first fault
 	tr.Settle("0", rng)
-	base := tr.Footprints()
+	base := tr.TotalFootprint()
+
+	// Each round draws three to eight faults from a shuffled deck.
 	var cards []int
 	for round := range rounds {
 		n := 3 + rng.IntN(6)
@@ -59,38 +72,51 @@ func TestNemesis(t *testing.T) {
 		}
 		tr.Round(rng, cards[:n], 10*time.Second)
 		cards = cards[n:]
+
+		// The cluster recovers and has leaked nothing.
 		tr.Settle(fmt.Sprint(round+1), rng)
 		tr.Faults.Mu.Lock()
-		tr.Lossy = false
+		tr.DataLost = false
 		tr.Faults.Mu.Unlock()
 		for _, m := range tr.Nodes {
-			tr.Within(m, tr.Footprint(m))
+			tr.CheckMemory(m, tr.Footprint(m))
 		}
-		tr.Back(base)
+		tr.AwaitFootprint(base)
 		if violations := tr.Judge.Violations(); len(violations) > 0 || t.Failed() {
 			break
 		}
 	}
+
+	// Check every revocation of the run, and judge the history.
 	tr.StopLoad()
 	tr.Settle("end", rng)
 	tr.Mu.RLock()
 	all := slices.Clone(tr.Marks)
 	tr.Mu.RUnlock()
-	tr.Final(all)
-	tr.Back(base)
+	tr.CheckFinal(all)
+	tr.AwaitFootprint(base)
 	c := tr.Judge.Counts()
 	for _, v := range tr.Judge.Violations() {
-		t.Error(v)
+		t.Errorf("the history breaks a guarantee: %v", v)
 	}
 	if len(c.Broken) > 0 {
-		t.Errorf("broken promises: %v", c.Broken)
+		t.Errorf("broken promises: %v, want none", c.Broken)
 	}
-	t.Logf("%d revocations acknowledged by a majority, %d unsure, %d refused; %d checks, %d unknown, %d could have shown a loss; faults %v",
+
+	t.Logf("%d revocations acknowledged by a majority, %d unsure, %d refused; %d checks, %d unknown, "+
+		"%d could have shown a loss; faults %v",
 		c.Acknowledged, c.Unsure, c.Refused, c.Checks, c.Unknown, c.Judged, faultlab.FormatCounts(c.Faults))
-	t.Logf("what a majority had acknowledged was still called active for p50 %s, p95 %s, p99 %s, p99.9 %s, at most %s, while nodes and links failed", c.Delay.P50, c.Delay.P95, c.Delay.P99, c.Delay.P999, c.Delay.Max)
-	harness.SaveReport(t, history.Report{Seed: seed, Nodes: nodes, Rounds: rounds, Seconds: int(tr.Judge.Now().Seconds()), Counts: c})
-	tr.Dumps(-1)
-	gate := history.Gate{Acknowledged: 1000 * int64(rounds), Checks: 100_000 * int64(rounds), Judged: 10_000 * int64(rounds)}
+	t.Logf("what a majority had acknowledged was still called active for p50 %s, p95 %s, p99 %s, p99.9 %s, "+
+		"at most %s, while nodes and links failed", c.Delay.P50, c.Delay.P95, c.Delay.P99, c.Delay.P999, c.Delay.Max)
+	harness.SaveReport(t, history.Report{
+		Seed: seed, Nodes: nodes, Rounds: rounds, Seconds: int(tr.Judge.Now().Seconds()), Counts: c,
+	})
+	tr.StopAndCompare(-1)
+
+	// A run with too little load or too few effective faults proves nothing.
+	gate := history.Gate{
+		Acknowledged: 1000 * int64(rounds), Checks: 100_000 * int64(rounds), Judged: 10_000 * int64(rounds),
+	}
 	if rounds >= 8 && only == "" {
 		gate.Faults = map[string]int{
 			"kill": rounds / 4, "pause": rounds / 3, "partition/isolate": 1, "partition/oneway": 1,

@@ -26,19 +26,20 @@ import (
 	"golang.org/x/net/http2/hpack"
 
 	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// Each window of an attack is at least as long, and each before it in which nobody attacks is half as long.
+// hostileWindow is the minimum length of an attack. The quiet window before it is half as long.
 const hostileWindow = time.Second
 
-// Who attacks has an address of his own, as elsewhere: by it he is told apart from those whom he wants to keep out.
+// attacker is the source address of the bad input. The node tells it from ordinary users by that address.
 const attacker = "127.0.0.2"
 
-// TestHostile attacks the ports of a real node, without TLS and with it, in every way that needs no credentials, while others use it: those see no error, the memory stays
-// within what docs/operations/sizing.md says, and afterwards nothing is left.
+// TestHostile sends bad input without credentials to the ports of a node, with and without TLS. Ordinary users see no
+// error meanwhile, memory stays within docs/operations/sizing.md, and no goroutine or descriptor leaks.
 func TestHostile(t *testing.T) {
 	t.Run("plain", func(t *testing.T) {
 		p, _ := harness.NewNode(t, "").Start(t)
@@ -47,22 +48,24 @@ func TestHostile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		hostile(t, &prey{proc: p, gossip: res.Msg.GetMembers()[0].GetGossipAddr()}, func() *http.Client { return harness.H2C(t) })
+		runAttacks(t, &target{proc: p, gossip: res.Msg.GetMembers()[0].GetGossipAddr()},
+			func() *http.Client { return harness.H2C(t) })
 	})
 	t.Run("tls", func(t *testing.T) {
 		s := harness.NewSecured(t, 1)
 		n := s.Nodes[0]
-		hostile(t, &prey{
+		runAttacks(t, &target{
 			proc: n.Proc, gossip: n.Gossip,
-			tls: &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2", "http/1.1"}}, // it attacks; whom it attacks it knows
+			tls: &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2", "http/1.1"}}, // the test's own node
 		}, func() *http.Client { return harness.HTTPSClient(t, s.Admin) })
 	})
 }
 
-func hostile(t *testing.T, g *prey, client func() *http.Client) {
+// runAttacks runs each attack in turn. client returns a new HTTP client for an ordinary user.
+func runAttacks(t *testing.T, g *target, client func() *http.Client) {
 	g.addr = g.proc.URL[strings.Index(g.proc.URL, "://")+3:]
 	u := &users{T: t, url: g.proc.URL, client: client}
-	u.call(u.api(client()), 0) // it is awake
+	u.call(u.api(client()), 0) // warms the node up
 	monitor := client()
 	settled := func() (goroutines, fds float64) {
 		return metric(t, monitor, g.proc.URL, "go_goroutines"), metric(t, monitor, g.proc.URL, "process_open_fds")
@@ -80,6 +83,7 @@ func hostile(t *testing.T, g *prey, client func() *http.Client) {
 			time.Sleep(20 * time.Millisecond) // often enough to see memory that a collection takes away again
 		}
 	})
+
 	var quiet, attacked []time.Duration
 	for _, a := range attacks {
 		if a.tls && g.tls == nil {
@@ -89,7 +93,7 @@ func hostile(t *testing.T, g *prey, client func() *http.Client) {
 		attack, end := context.WithCancel(ctx)
 		var running sync.WaitGroup
 		g.done.Store(0)
-		for range a.hands {
+		for range a.workers {
 			running.Go(func() {
 				for attack.Err() == nil {
 					a.run(attack, g)
@@ -98,14 +102,21 @@ func hostile(t *testing.T, g *prey, client func() *http.Client) {
 		}
 		during := u.window(func() {
 			time.Sleep(hostileWindow) // the window under attack
-			for deadline := time.Now().Add(harness.Patience); int(g.done.Load()) < a.least && time.Now().Before(deadline); {
-				time.Sleep(10 * time.Millisecond) // a busy machine attacks slowly
-			}
+			// A busy machine needs longer to reach the minimum. Missing it is reported below.
+			_ = wait.Poll(harness.Patience, 10*time.Millisecond, func() error {
+				if int(g.done.Load()) < a.least {
+					return errors.New("too few so far")
+				}
+				return nil
+			})
 		})
 		end()
 		running.Wait()
+
 		quiet, attacked = append(quiet, before), append(attacked, during)
-		t.Logf("%-22s %8d times; p99 of those who are served: quiet %8s, attacked %8s; memory at most %3d MiB", a.name, g.done.Load(), before.Round(10*time.Microsecond), during.Round(10*time.Microsecond), peak.Load()>>20)
+		t.Logf("%-22s %8d times; p99 of those who are served: quiet %8s, attacked %8s; memory at most %3d MiB",
+			a.name, g.done.Load(), before.Round(10*time.Microsecond), during.Round(10*time.Microsecond),
+			peak.Load()>>20)
 		if int(g.done.Load()) < a.least {
 			t.Errorf("%s: only %d times, want %d: this was no attack", a.name, g.done.Load(), a.least)
 		}
@@ -114,20 +125,23 @@ func hostile(t *testing.T, g *prey, client func() *http.Client) {
 	using.Wait()
 	u.report()
 
-	// docs/operations/sizing.md allows 64 MiB for requests under way, and more for each connection that sends. The attacks together get no more than the first.
+	// docs/operations/sizing.md allows 64 MiB for requests in flight, and more for each connection that sends. All
+	// attacks together must fit into the 64 MiB.
 	if bound := quietRSS + 64<<20; peak.Load() > bound {
-		t.Errorf("memory: %d MiB, limit %d MiB", peak.Load()>>20, bound>>20)
+		t.Errorf("peak memory = %d MiB, want at most %d MiB", peak.Load()>>20, bound>>20)
 	}
 	if n := metric(t, monitor, g.proc.URL, "revokd_api_connections_evicted_total"); n == 0 {
-		t.Error("no connection of an attacker has made place for another")
+		t.Error("revokd_api_connections_evicted_total = 0, want some connections evicted")
 	}
-	// The machine is shared and the attackers take its processors too, so a ratio says little of the node: only what no load explains fails here, that those who are served
-	// wait for as long as an attacker likes.
+
+	// The attacks share the processors with the node, so the limit is loose. It catches only a node that lets an
+	// attacker block other users.
 	q, a := median(quiet), median(attacked)
 	t.Logf("median p99: quiet %s, attacked %s, ratio %.1f", q, a, float64(a)/float64(q))
 	if a > max(50*q, time.Second) {
-		t.Errorf("p99 under attack: %s, quiet %s", a, q)
+		t.Errorf("p99 under attack = %s, want at most 1 s or 50 times the quiet %s", a, q)
 	}
+
 	harness.WaitFor(t, "goroutines and descriptors are back", func() error {
 		g, f := settled()
 		if g > goroutines+10 || f > fds+5 { // connections of this test that are kept
@@ -136,10 +150,10 @@ func hostile(t *testing.T, g *prey, client func() *http.Client) {
 		return nil
 	})
 	if n := metric(t, monitor, g.proc.URL, "revokd_api_panics_total"); n != 0 {
-		t.Errorf("%v panics:\n%s", n, g.proc.Stderr())
+		t.Errorf("revokd_api_panics_total = %v, want 0:\n%s", n, g.proc.Stderr())
 	}
 	if n := strings.Count(g.proc.Stderr(), "\n"); n > 2000+u.revoked {
-		t.Errorf("the attacks have made it log %d lines", n)
+		t.Errorf("the node has logged %d lines, want at most %d", n, 2000+u.revoked)
 	}
 }
 
@@ -148,12 +162,12 @@ func median(d []time.Duration) time.Duration {
 	return d[len(d)/2]
 }
 
-// users are those whom a node is for.
+// users are the ordinary clients of a node. It records their latencies and errors.
 type users struct {
 	*testing.T
 	url     string
 	client  func() *http.Client
-	revoked int // after report
+	revoked int // the number of their revocations; set by report
 
 	mu       sync.Mutex
 	took     []time.Duration // in this window
@@ -190,7 +204,7 @@ func (u *users) note(took time.Duration, err error) {
 	}
 }
 
-// use has some use the node all the time, on connections that stand, and others come anew.
+// use starts two users with persistent connections, and one who connects anew for each check.
 func (u *users) use(ctx context.Context, using *sync.WaitGroup) {
 	var next atomic.Int64
 	for range 2 {
@@ -213,12 +227,12 @@ func (u *users) use(ctx context.Context, using *sync.WaitGroup) {
 				u.errs = append(u.errs, fmt.Errorf("newcomer: %w", err))
 			}
 			u.mu.Unlock()
-			time.Sleep(50 * time.Millisecond) // the same
+			time.Sleep(50 * time.Millisecond) // keeps their load light
 		}
 	})
 }
 
-// window returns the 99th percentile of the calls that ended while it was open.
+// window returns the p99 latency of the calls that end while open runs.
 func (u *users) window(open func()) time.Duration {
 	u.mu.Lock()
 	u.took = nil
@@ -238,44 +252,47 @@ func (u *users) report() {
 	u.Helper()
 	u.Logf("users made %d calls and came anew %d times, %d errors", u.calls, u.newcomer, len(u.errs))
 	for _, err := range u.errs[:min(5, len(u.errs))] {
-		u.Errorf("somebody was not served: %v", err)
+		u.Errorf("a call of an ordinary user: %v, want success", err)
 	}
 	u.revoked = u.calls / 3
 }
 
-// prey is what is attacked.
-type prey struct {
+// target is the node under test.
+type target struct {
 	proc   *agentproc.Process
 	addr   string // of the API
 	gossip string
-	tls    *tls.Config // nil: none
-	done   atomic.Int64
+	tls    *tls.Config  // nil: none
+	done   atomic.Int64 // the connections, frames or packets of the current attack
 }
 
-// attack is one way to hurt; run is called again and again by each of the hands.
+// attack is one kind of bad input. Each of its workers calls run in a loop.
 type attack struct {
-	name  string
-	hands int
-	least int // how often it must have been done, or it was none
-	tls   bool
-	run   func(ctx context.Context, g *prey)
+	name    string
+	workers int
+	least   int  // the count that target.done must reach for the attack to be valid
+	tls     bool // only for a node with TLS
+	run     func(ctx context.Context, g *target)
 }
 
 var attacks = []attack{
-	{name: "garbage", hands: 4, least: 20, run: func(ctx context.Context, g *prey) {
-		g.raw(ctx, g.addr, func(c net.Conn) { spill(c, harness.RandomBytes(4096)) })
+	{name: "garbage", workers: 4, least: 20, run: func(ctx context.Context, g *target) {
+		g.raw(ctx, g.addr, func(c net.Conn) { writeAndDrain(c, harness.RandomBytes(4096)) })
 	}},
-	{name: "garbage in TLS", hands: 4, least: 10, tls: true, run: func(ctx context.Context, g *prey) {
-		g.open(ctx, func(c net.Conn) { spill(c, harness.RandomBytes(4096)) })
+	{name: "garbage in TLS", workers: 4, least: 10, tls: true, run: func(ctx context.Context, g *target) {
+		g.open(ctx, func(c net.Conn) { writeAndDrain(c, harness.RandomBytes(4096)) })
 	}},
-	{name: "large headers", hands: 4, least: 4, run: func(ctx context.Context, g *prey) {
+	{name: "large headers", workers: 4, least: 4, run: func(ctx context.Context, g *target) {
 		g.open(ctx, func(c net.Conn) {
-			spill(c, fmt.Appendf(nil, "GET /healthz HTTP/1.1\r\nHost: localhost\r\nX: %s\r\n\r\n", strings.Repeat("x", 1<<20)))
+			writeAndDrain(c, fmt.Appendf(nil, "GET /healthz HTTP/1.1\r\nHost: localhost\r\nX: %s\r\n\r\n",
+				strings.Repeat("x", 1<<20)))
 		})
 	}},
-	{name: "large bodies", hands: 4, least: 4, run: func(ctx context.Context, g *prey) {
+	{name: "large bodies", workers: 4, least: 4, run: func(ctx context.Context, g *target) {
 		g.open(ctx, func(c net.Conn) {
-			_, _ = io.WriteString(c, "POST /revokd.v1.RevocationService/Check HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n")
+			_, _ = io.WriteString(c,
+				"POST /revokd.v1.RevocationService/Check HTTP/1.1\r\nHost: localhost\r\n"+
+					"Content-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n")
 			chunk := append(fmt.Appendf(nil, "%x\r\n", 64<<10), append(bytes.Repeat([]byte{' '}, 64<<10), "\r\n"...)...)
 			for ctx.Err() == nil {
 				if _, err := c.Write(chunk); err != nil {
@@ -284,7 +301,7 @@ var attacks = []attack{
 			}
 		})
 	}},
-	{name: "slow headers", hands: 200, least: 200, run: func(ctx context.Context, g *prey) {
+	{name: "slow headers", workers: 200, least: 200, run: func(ctx context.Context, g *target) {
 		g.open(ctx, func(c net.Conn) {
 			for _, b := range []byte("GET / HTTP/1.1\r\nHost: localhost\r\nX-Slow: " + strings.Repeat("x", 1000)) {
 				if _, err := c.Write([]byte{b}); err != nil || !pause(ctx, 100*time.Millisecond) {
@@ -293,9 +310,11 @@ var attacks = []attack{
 			}
 		})
 	}},
-	{name: "slow bodies", hands: 200, least: 200, run: func(ctx context.Context, g *prey) {
+	{name: "slow bodies", workers: 200, least: 200, run: func(ctx context.Context, g *target) {
 		g.open(ctx, func(c net.Conn) {
-			_, _ = io.WriteString(c, "POST /revokd.v1.RevocationService/Check HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 1000000\r\n\r\n")
+			_, _ = io.WriteString(c,
+				"POST /revokd.v1.RevocationService/Check HTTP/1.1\r\nHost: localhost\r\n"+
+					"Content-Type: application/json\r\nContent-Length: 1000000\r\n\r\n")
 			for {
 				if _, err := c.Write([]byte{' '}); err != nil || !pause(ctx, 100*time.Millisecond) {
 					return
@@ -303,17 +322,18 @@ var attacks = []attack{
 			}
 		})
 	}},
-	{name: "half of a handshake", hands: 300, least: 300, run: func(ctx context.Context, g *prey) {
+	{name: "half of a handshake", workers: 300, least: 300, run: func(ctx context.Context, g *target) {
 		g.raw(ctx, g.addr, func(c net.Conn) {
 			begin := []byte(http2.ClientPreface[:20])
 			if g.tls != nil {
-				begin = append([]byte{22, 3, 1, 2, 0, 1, 0, 1, 252, 3, 3}, harness.RandomBytes(100)...) // of a ClientHello of 512 bytes
+				// The beginning of a ClientHello of 512 bytes.
+				begin = append([]byte{22, 3, 1, 2, 0, 1, 0, 1, 252, 3, 3}, harness.RandomBytes(100)...)
 			}
 			_, _ = c.Write(begin)
 			pause(ctx, hostileWindow)
 		})
 	}},
-	{name: "2 000 connections/s", hands: 4, least: 1200, run: func(ctx context.Context, g *prey) {
+	{name: "2 000 connections/s", workers: 4, least: 1200, run: func(ctx context.Context, g *target) {
 		var open []net.Conn
 		defer func() {
 			for _, c := range open {
@@ -328,13 +348,16 @@ var attacks = []attack{
 			return nil
 		})
 	}},
-	{name: "rapid reset", hands: 2, least: 1000, run: func(ctx context.Context, g *prey) {
+	{name: "rapid reset", workers: 2, least: 1000, run: func(ctx context.Context, g *target) {
 		g.h2(ctx, func(f *http2.Framer, next func() uint32) error {
 			id := next()
-			return errors.Join(f.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: request(g.addr), EndHeaders: true, EndStream: true}), f.WriteRSTStream(id, http2.ErrCodeCancel))
+			headers := http2.HeadersFrameParam{
+				StreamID: id, BlockFragment: request(g.addr), EndHeaders: true, EndStream: true,
+			}
+			return errors.Join(f.WriteHeaders(headers), f.WriteRSTStream(id, http2.ErrCodeCancel))
 		})
 	}},
-	{name: "CONTINUATION flood", hands: 2, least: 500, run: func(ctx context.Context, g *prey) {
+	{name: "CONTINUATION flood", workers: 2, least: 500, run: func(ctx context.Context, g *target) {
 		var id uint32
 		g.h2(ctx, func(f *http2.Framer, next func() uint32) error {
 			if id == 0 {
@@ -344,41 +367,44 @@ var attacks = []attack{
 			return f.WriteContinuation(id, false, literal)
 		})
 	}},
-	{name: "PING flood", hands: 2, least: 1000, run: func(ctx context.Context, g *prey) {
+	{name: "PING flood", workers: 2, least: 1000, run: func(ctx context.Context, g *target) {
 		g.h2(ctx, func(f *http2.Framer, _ func() uint32) error { return f.WritePing(false, [8]byte{1}) })
 	}},
-	{name: "SETTINGS flood", hands: 2, least: 1000, run: func(ctx context.Context, g *prey) {
+	{name: "SETTINGS flood", workers: 2, least: 1000, run: func(ctx context.Context, g *target) {
 		g.h2(ctx, func(f *http2.Framer, _ func() uint32) error { return f.WriteSettings() })
 	}},
-	{name: "empty frames", hands: 2, least: 500, run: func(ctx context.Context, g *prey) {
+	{name: "empty frames", workers: 2, least: 500, run: func(ctx context.Context, g *target) {
 		var id uint32
 		g.h2(ctx, func(f *http2.Framer, next func() uint32) error {
 			if id == 0 {
 				id = next()
-				return f.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: post(g.addr), EndHeaders: true})
+				return f.WriteHeaders(http2.HeadersFrameParam{
+					StreamID: id, BlockFragment: post(g.addr), EndHeaders: true,
+				})
 			}
-			return errors.Join(f.WriteData(id, false, nil), f.WriteWindowUpdate(id, 1), f.WritePriority(id, http2.PriorityParam{Weight: 1}))
+			return errors.Join(f.WriteData(id, false, nil), f.WriteWindowUpdate(id, 1),
+				f.WritePriority(id, http2.PriorityParam{Weight: 1}))
 		})
 	}},
-	{name: "frames of 16 MiB", hands: 4, least: 4, run: func(ctx context.Context, g *prey) {
+	{name: "frames of 16 MiB", workers: 4, least: 4, run: func(ctx context.Context, g *target) {
 		g.open(ctx, func(c net.Conn) {
 			b := append([]byte(http2.ClientPreface), 0, 0, 0, 4, 0, 0, 0, 0, 0)
-			spill(c, append(append(b, 0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 1), make([]byte, 1<<20)...))
+			writeAndDrain(c, append(append(b, 0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 1), make([]byte, 1<<20)...))
 		})
 	}},
-	{name: "gossip: packets", hands: 2, least: 1000, run: func(ctx context.Context, g *prey) {
+	{name: "gossip: packets", workers: 2, least: 1000, run: func(ctx context.Context, g *target) {
 		c, err := g.dial(ctx, "udp", g.gossip)
 		if err != nil {
 			return
 		}
 		defer c.Close()
 		pace(ctx, 5000, func() error {
-			_, _ = c.Write(harness.RandomBytes(1 + int(harness.RandomBytes(1)[0])*5)) // that nobody listens for a moment is an error of the next one
+			_, _ = c.Write(harness.RandomBytes(1 + int(harness.RandomBytes(1)[0])*5)) // packets may be lost
 			g.done.Add(1)
 			return nil
 		})
 	}},
-	{name: "gossip: streams", hands: 200, least: 200, run: func(ctx context.Context, g *prey) {
+	{name: "gossip: streams", workers: 200, least: 200, run: func(ctx context.Context, g *target) {
 		g.raw(ctx, g.gossip, func(c net.Conn) {
 			// A label or a sealed message that says that it is large, and then nothing.
 			b := append([]byte{10}, binary.BigEndian.AppendUint32(nil, 0x7fffffff)...)
@@ -409,7 +435,7 @@ func block(method, path, addr string, more ...string) []byte {
 	return b.Bytes()
 }
 
-func (g *prey) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+func (g *target) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	d := net.Dialer{Timeout: time.Second, LocalAddr: &net.TCPAddr{IP: net.ParseIP(attacker)}}
 	if network == "udp" {
 		d.LocalAddr = &net.UDPAddr{IP: net.ParseIP(attacker)}
@@ -417,8 +443,8 @@ func (g *prey) dial(ctx context.Context, network, addr string) (net.Conn, error)
 	return d.DialContext(ctx, network, addr)
 }
 
-// raw has do with a connection to a port, at most until ctx ends.
-func (g *prey) raw(ctx context.Context, addr string, do func(net.Conn)) {
+// raw calls do with a TCP connection to addr, which times out when ctx ends.
+func (g *target) raw(ctx context.Context, addr string, do func(net.Conn)) {
 	c, err := g.dial(ctx, "tcp", addr)
 	if err != nil {
 		pause(ctx, time.Millisecond)
@@ -430,10 +456,10 @@ func (g *prey) raw(ctx context.Context, addr string, do func(net.Conn)) {
 	do(c)
 }
 
-// open does the same with one to the API, in TLS if that wants it.
-func (g *prey) open(ctx context.Context, do func(net.Conn)) { g.openAs(ctx, "http/1.1", do) }
+// open is like raw for the API's port, with TLS if the node uses it.
+func (g *target) open(ctx context.Context, do func(net.Conn)) { g.openAs(ctx, "http/1.1", do) }
 
-func (g *prey) openAs(ctx context.Context, protocol string, do func(net.Conn)) {
+func (g *target) openAs(ctx context.Context, protocol string, do func(net.Conn)) {
 	g.raw(ctx, g.addr, func(c net.Conn) {
 		if g.tls != nil {
 			cfg := g.tls.Clone()
@@ -448,8 +474,8 @@ func (g *prey) openAs(ctx context.Context, protocol string, do func(net.Conn)) {
 	})
 }
 
-// h2 sends frames of HTTP/2 at 5 000 steps a second, until the other side has had enough. next returns the number of a new stream.
-func (g *prey) h2(ctx context.Context, step func(f *http2.Framer, next func() uint32) error) {
+// h2 calls step 5 000 times a second to send HTTP/2 frames, until a write fails. next returns a new stream id.
+func (g *target) h2(ctx context.Context, step func(f *http2.Framer, next func() uint32) error) {
 	g.openAs(ctx, "h2", func(c net.Conn) {
 		g.done.Add(-1) // steps are counted
 		go func() { _, _ = io.Copy(io.Discard, c) }()
@@ -470,14 +496,14 @@ func (g *prey) h2(ctx context.Context, step func(f *http2.Framer, next func() ui
 	})
 }
 
-// spill writes something and waits until the other side has had enough, for a moment.
-func spill(c net.Conn, b []byte) {
+// writeAndDrain writes b, and waits up to 200 ms for the node to close the connection.
+func writeAndDrain(c net.Conn, b []byte) {
 	_ = c.SetDeadline(time.Now().Add(200 * time.Millisecond))
 	_, _ = c.Write(b) // it may be refused in the middle
 	_, _ = io.Copy(io.Discard, c)
 }
 
-// pace calls do so many times a second, until ctx ends or it fails.
+// pace calls do rate times a second, until ctx ends or do fails.
 func pace(ctx context.Context, rate int, do func() error) {
 	began := time.Now()
 	for n := 0; ctx.Err() == nil; {

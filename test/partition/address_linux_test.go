@@ -21,6 +21,7 @@ func TestPartitionByAddressChange(t *testing.T) {
 	w.Form()
 	m := w.Add("n3")
 	w.Nodes = append(w.Nodes, m)
+
 	// The API stays at the host's first address, which stands for a host name that follows the change.
 	address := func(verb, ip string) { w.Lab.IP("-n", w.Hosts[m].NS, "addr", verb, ip+"/24", "dev", "eth0") }
 	start := func(ip string) {
@@ -39,6 +40,7 @@ func TestPartitionByAddressChange(t *testing.T) {
 		}
 		return nil
 	}
+
 	address("add", before)
 	start(before)
 

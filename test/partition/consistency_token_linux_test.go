@@ -24,25 +24,25 @@ import (
 	"github.com/revokd/revokd/test/internal/netlab"
 )
 
-// told is a revocation whose receipt has a text for Revokd-After.
-type told struct {
+// trackedWrite is a revocation and the position that its receipt names.
+type trackedWrite struct {
 	id           string // jti of the token
 	began, ended time.Duration
 	origin       uint64
 	number       uint64 // in the origin; 0: the write has not been answered
-	text         string
+	text         string // the consistency token, for the header Revokd-After
 }
 
-// probe is a check of a token that is being revoked, or has been. named are revocations whose texts went with it.
+// probe is a check of a token whose revocation has begun. It carries the consistency tokens of the writes in named.
 type probe struct {
 	by           int // who asks
-	token        *told
-	named        []*told
+	token        *trackedWrite
+	named        []*trackedWrite
 	began, ended time.Duration
 	verdict      revocation.Status
 }
 
-// step is what the model sees of an operation: the number of a revocation, or a question about one.
+// step is an operation of the model: a revocation, or a check of one if asks is set.
 type step struct {
 	origin  uint64
 	number  uint64
@@ -51,9 +51,10 @@ type step struct {
 	verdict revocation.Status
 }
 
-// numbered is the model of what an origin promises. Its state is the number of the last revocation. Revocations take effect in the order of their numbers.
-// Nothing is revoked before. A question that names a number gets no Active for a token that was revoked under this number or an earlier one.
-var numbered = porcupine.Model{
+// originModel models one origin. Its state is the number of the last revocation. Revocations take effect in the order
+// of their numbers, and no token is revoked earlier. A check that names a number must not get Active for a token that
+// was revoked under that number or a lower one.
+var originModel = porcupine.Model{
 	Partition: func(all []porcupine.Operation) (parts [][]porcupine.Operation) {
 		by := map[uint64]int{}
 		for _, o := range all {
@@ -83,30 +84,33 @@ var numbered = porcupine.Model{
 	DescribeOperation: func(input, _ any) string { return fmt.Sprintf("%+v", input) },
 }
 
-// chain is a load of revocations and of questions that name them, on all nodes and clients of a network.
-type chain struct {
+// afterLoad revokes tokens and checks them with consistency tokens, and records the history.
+type afterLoad struct {
 	w     *faultlab.Network
 	began time.Time
 
 	mu        sync.Mutex
-	written   []*told
+	written   []*trackedWrite
 	questions []probe
 }
 
-func (c *chain) now() time.Duration { return time.Since(c.began) }
+func (c *afterLoad) now() time.Duration { return time.Since(c.began) }
 
 // write revokes one token after the other on a node until ctx ends.
-func (c *chain) write(ctx context.Context, m *harness.Member, name string) {
+func (c *afterLoad) write(ctx context.Context, m *harness.Member, name string) {
 	for i := 0; ctx.Err() == nil; i++ {
-		r := &told{id: fmt.Sprint(name, "-", m.Name, "-", i), began: c.now()}
+		r := &trackedWrite{id: fmt.Sprint(name, "-", m.Name, "-", i), began: c.now()}
 		c.mu.Lock()
 		c.written = append(c.written, r)
 		c.mu.Unlock()
-		receipt, err := c.w.Revoke(c.w.T.Context(), m, r.id, &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_LOCAL})
+		receipt, err := c.w.Revoke(c.w.T.Context(), m, r.id, &revokdv1.WriteOptions{
+			Ack: revokdv1.AckLevel_ACK_LEVEL_LOCAL,
+		})
 		if err != nil || len(receipt.GetPositions()) != 1 || receipt.GetAfter() == "" {
-			c.w.T.Errorf("%s: %v %v", m.Name, receipt, err)
+			c.w.T.Errorf("Revoke on %s = %v, %v, want one position and a consistency token", m.Name, receipt, err)
 			return
 		}
+
 		c.mu.Lock()
 		p := receipt.GetPositions()[0]
 		r.ended, r.origin, r.number, r.text = c.now(), p.GetOrigin(), p.GetNumber(), receipt.GetAfter()
@@ -118,8 +122,8 @@ func (c *chain) write(ctx context.Context, m *harness.Member, name string) {
 // recent is how many of the last revocations are asked about.
 const recent = 60
 
-// pick returns a recent revocation, and up to two others that are over, to name with the question.
-func (c *chain) pick() (token *told, named []*told, header []string) {
+// pick returns a recent revocation to check, and up to two acknowledged ones with their consistency tokens.
+func (c *afterLoad) pick() (token *trackedWrite, named []*trackedWrite, header []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.written) == 0 {
@@ -135,8 +139,8 @@ func (c *chain) pick() (token *told, named []*told, header []string) {
 	return token, named, header
 }
 
-// ask asks until ctx ends.
-func (c *chain) ask(ctx context.Context, by int, check func(id string, after []string) (revocation.Status, error)) {
+// ask makes checks and records them, until ctx ends.
+func (c *afterLoad) ask(ctx context.Context, by int, check func(id string, after []string) (revocation.Status, error)) {
 	for ; ctx.Err() == nil; time.Sleep(rand.N(10 * time.Millisecond)) { // the rate of the load
 		q := probe{by: by}
 		var header []string
@@ -144,6 +148,7 @@ func (c *chain) ask(ctx context.Context, by int, check func(id string, after []s
 		if q.token == nil {
 			continue
 		}
+
 		q.began = c.now()
 		var err error
 		if q.verdict, err = check(q.token.id, header); err != nil {
@@ -157,9 +162,8 @@ func (c *chain) ask(ctx context.Context, by int, check func(id string, after []s
 	}
 }
 
-// checkOn asks a node.
-func (c *chain) checkOn(m *harness.Member) func(string, []string) (revocation.Status, error) {
-	verdicts := map[revokdv1.Verdict]revocation.Status{revokdv1.Verdict_VERDICT_ACTIVE: revocation.Active, revokdv1.Verdict_VERDICT_REVOKED: revocation.Revoked}
+// checkOn returns a function that checks a token at a node.
+func (c *afterLoad) checkOn(m *harness.Member) func(string, []string) (revocation.Status, error) {
 	return func(id string, after []string) (revocation.Status, error) {
 		req := connect.NewRequest(harness.CheckRequest(id))
 		for _, text := range after {
@@ -169,12 +173,12 @@ func (c *chain) checkOn(m *harness.Member) func(string, []string) (revocation.St
 		if err != nil {
 			return 0, err
 		}
-		return verdicts[res.Msg.GetVerdict()], nil
+		return faultlab.Verdicts[res.Msg.GetVerdict()], nil
 	}
 }
 
-// checkIn asks a client.
-func (c *chain) checkIn(r *replica.Client) func(string, []string) (revocation.Status, error) {
+// checkIn returns a function that checks a token in a Go client.
+func (c *afterLoad) checkIn(r *replica.Client) func(string, []string) (revocation.Status, error) {
 	return func(id string, after []string) (revocation.Status, error) {
 		claims, err := revocation.ParseClaims(harness.CheckRequest(id).GetPayload())
 		if err != nil {
@@ -184,14 +188,17 @@ func (c *chain) checkIn(r *replica.Client) func(string, []string) (revocation.St
 	}
 }
 
-// operations is the history for the model. It leaves out answers that are right in every state, and lets a revocation begin no earlier than those with lower
-// numbers. Both change nothing but the length of the search.
-func (c *chain) operations() (all []porcupine.Operation) {
+// operations is the history for the model. It leaves out answers that are right in every state, and lets a revocation
+// begin no earlier than those with lower numbers. Both change nothing but the length of the search.
+func (c *afterLoad) operations() (all []porcupine.Operation) {
 	add := func(client int, s step, began, ended time.Duration) {
 		all = append(all, porcupine.Operation{ClientId: client, Input: s, Call: int64(began), Return: int64(ended)})
 	}
-	slices.SortFunc(c.written, func(a, b *told) int { return cmp.Or(cmp.Compare(a.origin, b.origin), cmp.Compare(a.number, b.number)) })
-	var last *told
+
+	slices.SortFunc(c.written, func(a, b *trackedWrite) int {
+		return cmp.Or(cmp.Compare(a.origin, b.origin), cmp.Compare(a.number, b.number))
+	})
+	var last *trackedWrite
 	var began time.Duration
 	for i, r := range c.written {
 		if last == nil || last.origin != r.origin {
@@ -203,6 +210,7 @@ func (c *chain) operations() (all []porcupine.Operation) {
 		}
 		add(1000+i, step{origin: r.origin, number: r.number}, began, r.ended)
 	}
+
 	for _, q := range c.questions {
 		s := step{origin: q.token.origin, number: q.token.number, asks: true, verdict: q.verdict}
 		for _, r := range q.named {
@@ -217,8 +225,9 @@ func (c *chain) operations() (all []porcupine.Operation) {
 	return all
 }
 
-// behind counts the questions that show that somebody was behind: answered Active though the token was revoked before, and Unknown because of a text.
-func (c *chain) behind() (active, unknown int) {
+// countLagging counts the checks that met a lagging view: those that got Active after the revocation, and those that
+// carried a consistency token and got Unknown.
+func (c *afterLoad) countLagging() (active, unknown int) {
 	for _, q := range c.questions {
 		switch over := q.token.number > 0 && q.token.ended < q.began; {
 		case q.verdict == revocation.Active && over:
@@ -230,16 +239,16 @@ func (c *chain) behind() (active, unknown int) {
 	return active, unknown
 }
 
-// cuts are the ways in which the network breaks. The last node and the client are on the weak side.
+// cuts are the partitions of the rounds. The last node and the client are in the minority.
 var cuts = []struct {
 	name  string
 	rules func(nodes []*netlab.Host, client *netlab.Host) map[*netlab.Host][]string
 }{
 	{"isolated", func(n []*netlab.Host, c *netlab.Host) map[*netlab.Host][]string {
-		return faultlab.Apart([]*netlab.Host{n[2], c}, n[:2])
+		return faultlab.Partition([]*netlab.Host{n[2], c}, n[:2])
 	}},
 	{"deaf", func(n []*netlab.Host, c *netlab.Host) map[*netlab.Host][]string {
-		return faultlab.Deaf([]*netlab.Host{n[2], c}, n[:2])
+		return faultlab.OneWayPartition([]*netlab.Host{n[2], c}, n[:2])
 	}},
 	{"all apart", func(n []*netlab.Host, c *netlab.Host) map[*netlab.Host][]string {
 		rules := map[*netlab.Host][]string{}
@@ -250,8 +259,9 @@ var cuts = []struct {
 	}},
 }
 
-// chained runs rounds of the load, each with a broken network, and returns how many have a history that the model does not allow. It ends at the first if once is set.
-func chained(t *testing.T, w *faultlab.Network, rounds int, once bool) (illegal int) {
+// runAfterRounds runs rounds of the load, each with a partition, and returns how many histories the model rejects. With
+// once set, it stops at the first.
+func runAfterRounds(t *testing.T, w *faultlab.Network, rounds int, once bool) (illegal int) {
 	t.Helper()
 	w.Run("ca", "issue", "client", "sub", "--role", "subscriber", "--ca", w.Path("ca"), "--out", w.Path("tls"))
 	w.Form()
@@ -261,9 +271,10 @@ func chained(t *testing.T, w *faultlab.Network, rounds int, once bool) (illegal 
 	for _, m := range w.Nodes {
 		nodes = append(nodes, w.Hosts[m])
 	}
+
 	stale, unsure, checks := 0, 0, 0
 	for round := range rounds {
-		c := &chain{w: w, began: time.Now()}
+		c := &afterLoad{w: w, began: time.Now()}
 		ctx, stop := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		for i, m := range w.Nodes {
@@ -277,6 +288,7 @@ func chained(t *testing.T, w *faultlab.Network, rounds int, once bool) (illegal 
 		for asker := range 4 {
 			running.Go(func() { c.ask(ctx, 100+asker, c.checkIn(client)) })
 		}
+
 		time.Sleep(300 * time.Millisecond) // load before the fault
 		cut := cuts[round%len(cuts)]
 		rules := cut.rules(nodes, away)
@@ -293,9 +305,12 @@ func chained(t *testing.T, w *faultlab.Network, rounds int, once bool) (illegal 
 		if t.Failed() {
 			return illegal
 		}
-		active, unknown := c.behind()
-		stale, unsure, checks = stale+active, unsure+unknown, checks+len(c.questions)
-		result := porcupine.CheckOperationsTimeout(numbered, c.operations(), time.Minute)
+
+		active, unknown := c.countLagging()
+		stale += active
+		unsure += unknown
+		checks += len(c.questions)
+		result := porcupine.CheckOperationsTimeout(originModel, c.operations(), time.Minute)
 		if result == porcupine.Unknown {
 			t.Errorf("round %d: the history cannot be judged in a minute", round)
 		}
@@ -308,41 +323,48 @@ func chained(t *testing.T, w *faultlab.Network, rounds int, once bool) (illegal 
 		}
 		w.Until("all have found each other", w.Connected)
 	}
-	t.Logf("%d checks, of which %d called a revoked token active and named nothing that forbids it, and %d were unknown because of what they named", checks, stale, unsure)
+
+	t.Logf("%d checks, of which %d called a revoked token active and named nothing that forbids it, "+
+		"and %d were unknown because of what they named", checks, stale, unsure)
 	if stale == 0 || unsure == 0 {
-		t.Error("nobody was behind: the test shows nothing")
+		t.Errorf("%d stale and %d unknown verdicts, want some of each, or the test shows nothing", stale, unsure)
 	}
-	harness.SaveReport(t, history.Report{Nodes: len(w.Nodes), Rounds: rounds, Counts: history.Counts{Checks: int64(checks), Faults: map[string]int{"partition/other": rounds}}})
+	harness.SaveReport(t, history.Report{
+		Nodes: len(w.Nodes), Rounds: rounds,
+		Counts: history.Counts{Checks: int64(checks), Faults: map[string]int{"partition/other": rounds}},
+	})
 	return illegal
 }
 
-// explain logs some questions that got an Active that they had excluded.
-func (c *chain) explain(cut string) {
+// explain logs up to three checks that got Active although their consistency tokens forbid it.
+func (c *afterLoad) explain(cut string) {
 	c.w.T.Helper()
 	left := 3
 	for _, q := range c.questions {
 		for _, r := range q.named {
 			if q.verdict == revocation.Active && r.origin == q.token.origin && r.number >= q.token.number && left > 0 {
 				left--
-				c.w.T.Logf("%s: %s (number %d) is active for %d, %s after its revocation, though the question named %s (number %d)",
+				c.w.T.Logf("%s: %s (number %d) is active for %d, %s after its revocation, "+
+					"though the question named %s (number %d)",
 					cut, q.token.id, q.token.number, q.by, (q.began - q.token.ended).Round(time.Millisecond), r.id, r.number)
 			}
 		}
 	}
 }
 
-// TestPartitionedAfter: whoever names a revocation, with the text that its writer got, gets no Active from a view without it, however nodes and clients are cut off from each other.
+// TestPartitionedAfter: a check with the consistency token of a revocation never gets Active from a view that lacks the
+// revocation, however nodes and clients are partitioned.
 func TestPartitionedAfter(t *testing.T) {
 	w := newNetwork(t, 3)
-	if n := chained(t, w, int(cutFor(t)/(2*time.Second)), false); n > 0 {
-		t.Errorf("%d rounds have a history that the model does not allow", n)
+	if n := runAfterRounds(t, w, int(partitionDuration(t)/(2*time.Second)), false); n > 0 {
+		t.Errorf("the model rejects the history of %d rounds, want 0", n)
 	}
 }
 
-// TestPartitionedAfterFindsMutant: the same rounds find a node that does not look at the texts.
+// TestPartitionedAfterFindsMutant: the rounds of TestPartitionedAfter catch a node that ignores consistency tokens.
 func TestPartitionedAfterFindsMutant(t *testing.T) {
 	w := faultlab.NewNetworkOf(t, 3, harness.Mutant(t, "after-ignored", ""), false)
-	if chained(t, w, len(cuts), true) == 0 {
-		t.Error("no round found a node that does not look at the texts")
+	if runAfterRounds(t, w, len(cuts), true) == 0 {
+		t.Error("the model accepts all rounds of nodes that ignore Revokd-After, want one rejected")
 	}
 }

@@ -30,6 +30,8 @@ func withoutStreams(t *testing.T, libraries []string) {
 	s := applab.NewLibrarySiteOf(t, libraries, 3, 1, 30*time.Second)
 	ctx, first, third := t.Context(), s.Nodes[1], s.Nodes[2]
 	host := s.Hosts[third]
+
+	// Gossip must also work with a rotated fingerprint key.
 	added, err := first.Admin.FingerprintKeys(ctx, connect.NewRequest(
 		&pb.FingerprintKeysRequest{Change: &pb.FingerprintKeysRequest_Add{Add: true}}))
 	s.Must(err)
@@ -49,6 +51,7 @@ func withoutStreams(t *testing.T, libraries []string) {
 		s.Must(p.Open(regexp.MustCompile(`,[^?]*`).ReplaceAllString(s.URL(s.Near, third), "")))
 		apps[p.Name] = p
 	}
+
 	await := func(id string, want revocation.Status) {
 		t.Helper()
 		for name, app := range apps {
@@ -60,6 +63,8 @@ func withoutStreams(t *testing.T, libraries []string) {
 			})
 		}
 	}
+
+	// arrives revokes the ids concurrently. All applications must reject them within a second.
 	arrives := func(write func(id string) error, ids ...string) {
 		t.Helper()
 		for _, id := range ids {
@@ -79,10 +84,11 @@ func withoutStreams(t *testing.T, libraries []string) {
 			await(id, revocation.Revoked)
 		}
 		t.Logf("%s: rejected after %s", ids[0], time.Since(began))
-		if time.Since(began) > time.Second {
-			t.Errorf("%s: later than 1 s", ids[0])
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("%s is rejected after %s, want at most 1 s", ids[0], took)
 		}
 	}
+
 	s.Run("ca", "issue", "client", "sub", "--role", "subscriber,writer", "--ca", "ca", "--out", "tls", "--force")
 	cfg := s.Config(s.Hosts[first], "writer", replica.Full)
 	cfg.Addrs = []string{s.Hosts[first].At(7950)}
@@ -91,6 +97,7 @@ func withoutStreams(t *testing.T, libraries []string) {
 	user := func(id string) error { return applab.GoFollower{Client: writer}.EndSession(ctx, id, true) }
 	await("good", revocation.Active)
 
+	// Each kind of revocation arrives without TCP.
 	host.Drop(faultlab.AllTCP)
 	arrives(token, "token")
 	arrives(user, "cutoff")
@@ -98,7 +105,8 @@ func withoutStreams(t *testing.T, libraries []string) {
 		_, err := writer.Block(ctx, replica.Match{"iss": harness.Issuer, "sub": id})
 		return err
 	}, "block")
-	exempt := harness.SignHS256(applab.AppSecret, fmt.Sprintf(`{"iss":%q,"sub":"others","jti":"exempt","iat":%d,"exp":%d}`,
+	exempt := harness.SignHS256(applab.AppSecret, fmt.Sprintf(
+		`{"iss":%q,"sub":"others","jti":"exempt","iat":%d,"exp":%d}`,
 		harness.Issuer, applab.FirstLogin.Unix(), applab.FirstLogin.Add(time.Hour).Unix()))
 	arrives(func(string) error {
 		_, err := writer.LogoutOtherDevices(ctx, exempt)
@@ -109,6 +117,7 @@ func withoutStreams(t *testing.T, libraries []string) {
 		many = append(many, fmt.Sprint("concurrent-", i))
 	}
 	arrives(user, many...)
+
 	s.Until("the streams have timed out", func() error {
 		if n := harness.MetricOf(t, third, `revokd_replication_sessions{kind="node"}`); n != "0" {
 			return fmt.Errorf("%s sessions", n)
@@ -121,9 +130,12 @@ func withoutStreams(t *testing.T, libraries []string) {
 		arrives(token, fmt.Sprint("late-", i))
 		<-pace
 	}
+
+	// Without any packets from the writing node, the remaining node relays the gossip.
 	host.Drop(faultlab.AllTCP, "ip saddr "+s.Hosts[first].Addr.String())
 	arrives(user, "relayed")
 
+	// Gossip does not make the node's view fresh.
 	for limit, want := range map[time.Duration]pb.Verdict{
 		30 * time.Second: pb.Verdict_VERDICT_ACTIVE, 4 * time.Second: pb.Verdict_VERDICT_UNKNOWN,
 	} {
@@ -132,14 +144,17 @@ func withoutStreams(t *testing.T, libraries []string) {
 		}))
 		s.Must(err)
 		if res.Msg.GetVerdict() != want {
-			t.Errorf("the exempt token, with a staleness of up to %s: %v", limit, res.Msg)
+			t.Errorf("Check of the exempt token with MaxStaleness %s = %v, want %s", limit, res.Msg, want)
 		}
 	}
+
 	status, err := s.Faults.Status(third)
 	s.Must(err)
-	n, metric := status.GetReplication().GetGossiped(), harness.MetricOf(t, third, "revokd_replication_records_gossiped_total")
+	n := status.GetReplication().GetGossiped()
+	metric := harness.MetricOf(t, third, "revokd_replication_records_gossiped_total")
 	if n < 2*uint64(len(many)) || fmt.Sprint(n) != metric {
-		t.Errorf("the status counts %d gossiped records, and the metric %s", n, metric)
+		t.Errorf("gossiped records: %d in the status, %s in the metric, want the same and at least %d",
+			n, metric, 2*len(many))
 	}
 }
 
@@ -184,11 +199,14 @@ func TestPartitionOfStreamsAndLockout(t *testing.T) {
 				revoke(id, pb.AckLevel_ACK_LEVEL_ALL)
 				w.Hosts[third].Drop(faultlab.AllTCP)
 			}
+
+			// Adding a CA or a secret does not interrupt gossip.
 			block("connected")
 			reload(original + next(w))
 			revoke("added", pb.AckLevel_ACK_LEVEL_QUORUM)
 			w.AwaitRevoked([]string{"added"})
 
+			// Gossip outlasts the sessions.
 			w.Hosts[third].Heal()
 			time.Sleep(30 * time.Second) // for so long after any reload, gossip needs a session
 			block("connected once more")
@@ -206,13 +224,15 @@ func TestPartitionOfStreamsAndLockout(t *testing.T) {
 			revoke("without a session", pb.AckLevel_ACK_LEVEL_QUORUM)
 			w.AwaitRevoked([]string{"without a session"})
 
+			// After a removal, gossip from nodes without a session is refused.
 			reload(original)
 			revoke("removed", pb.AckLevel_ACK_LEVEL_QUORUM)
 			time.Sleep(time.Second) // in which gossip would arrive
 			if res, err := w.Check(third, "removed"); err != nil || res.GetVerdict() == pb.Verdict_VERDICT_REVOKED {
-				t.Fatalf("gossip is still accepted: %v, %v", res, err)
+				t.Fatalf("Check after the removal = %v, %v, want the gossiped revocation ignored", res, err)
 			}
 
+			// A new session authenticates the peers again.
 			w.Hosts[third].Heal()
 			block("connected again")
 			revoke("authenticated", pb.AckLevel_ACK_LEVEL_QUORUM)

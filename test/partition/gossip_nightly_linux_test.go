@@ -8,5 +8,5 @@ import (
 	"github.com/revokd/revokd/test/internal/applab"
 )
 
-// TestNightlyLibrariesGossip adds the three libraries.
+// TestNightlyLibrariesGossip is TestPartitionOfStreams with the three libraries as further clients.
 func TestNightlyLibrariesGossip(t *testing.T) { withoutStreams(t, applab.LibraryServices(t, 3)) }

@@ -1,7 +1,7 @@
 //go:build long && unix
 
 // Package partition_test puts a cluster through partitions, packet loss and unauthenticated peers. It needs root,
-// iproute2 and nftables.
+// iproute2, nftables and the git history. Its nightly test also needs the libraries in REVOKD_SERVICES.
 package partition_test
 
 import (

@@ -11,10 +11,12 @@ import (
 	"github.com/revokd/revokd/test/internal/netlab"
 )
 
-// The relay does to packets what it is asked for, and nothing when it is gone.
+// Each impairment of a netlab relay takes effect, and a TCP connection survives both the relay and its removal.
 func TestWeather(t *testing.T) {
 	l := netlab.New(t)
 	a, b := l.Add(), l.Add()
+
+	// Host b runs an echo server.
 	ln, err := b.Listen("tcp", b.At(9))
 	if err != nil {
 		t.Fatal(err)
@@ -41,6 +43,7 @@ func TestWeather(t *testing.T) {
 			}()
 		}
 	}()
+
 	c, err := a.Dial(t.Context(), "tcp", b.At(9))
 	if err != nil {
 		t.Fatal(err)
@@ -49,6 +52,8 @@ func TestWeather(t *testing.T) {
 	if err := c.SetDeadline(time.Now().Add(harness.Patience)); err != nil {
 		t.Fatal(err)
 	}
+
+	// echo sends n random bytes from host a, and returns how long they take to come back.
 	echo := func(n int) time.Duration {
 		t.Helper()
 		began := time.Now()
@@ -72,10 +77,11 @@ func TestWeather(t *testing.T) {
 			t.Fatal(err)
 		}
 		if string(sent) != string(got) {
-			t.Fatal("other bytes came back")
+			t.Fatal("the echo differs from the bytes that were sent")
 		}
 		return time.Since(began)
 	}
+
 	echo(100_000)
 	for _, w := range []netlab.Impairment{
 		{Delay: 50 * time.Millisecond},
@@ -89,9 +95,10 @@ func TestWeather(t *testing.T) {
 		end()
 		t.Logf("%+v: 100 000 bytes there and back in %s; %d packets, %d overtaken, %d twice, %d lost",
 			w, took.Round(time.Millisecond), did.Forwarded.Load(), did.Overtaken.Load(), did.Duplicated.Load(), did.Lost.Load())
-		if took < 2*w.Delay || w.Jitter > 0 && did.Overtaken.Load() == 0 || w.Duplicate > 0 && did.Duplicated.Load() == 0 || w.Loss > 0 && did.Lost.Load() == 0 ||
+		if took < 2*w.Delay || w.Jitter > 0 && did.Overtaken.Load() == 0 ||
+			w.Duplicate > 0 && did.Duplicated.Load() == 0 || w.Loss > 0 && did.Lost.Load() == 0 ||
 			w.Rate > 0 && took < 150*time.Millisecond || did.Forwarded.Load() == 0 {
-			t.Errorf("%+v did nothing", w)
+			t.Errorf("Relay(%+v) had no effect, want one in the figures above", w)
 		}
 		echo(100_000)
 	}

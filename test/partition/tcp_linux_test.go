@@ -22,6 +22,7 @@ func TestPartitionRecovery(t *testing.T) {
 	w := newNetwork(t, 3, "--durability", "memory")
 	w.Form()
 	w.Until("all nodes are connected", w.Connected)
+
 	alone := w.Nodes[2]
 	for i, lasts := range []time.Duration{10 * time.Second, 6500 * time.Millisecond} { // two phases of SYN retries
 		w.Hosts[alone].Drop("")
@@ -36,6 +37,7 @@ func TestPartitionRecovery(t *testing.T) {
 		if err := harness.ExpectVerdict(t.Context(), alone.API, missed, revokdv1.Verdict_VERDICT_UNKNOWN); err != nil {
 			t.Fatalf("the node is not partitioned: %v", err)
 		}
+
 		for _, m := range w.Nodes {
 			w.Hosts[m].Heal()
 		}
@@ -49,7 +51,7 @@ func TestPartitionRecovery(t *testing.T) {
 		took := time.Since(healed)
 		t.Logf("caught up %s after a partition of %s", took.Round(time.Millisecond), lasts)
 		if took > 300*time.Millisecond {
-			t.Error("want at most 300 ms")
+			t.Errorf("catching up took %s, want at most 300 ms", took)
 		}
 	}
 }
@@ -64,11 +66,13 @@ func TestPartitionTuningOnLongLink(t *testing.T) {
 	if !t.Run("untuned", func(t *testing.T) { before = measureLink(t, link, old, old) }) {
 		return
 	}
+
 	for name, receiver := range map[string]string{"tuned": tuned, "mixed": old} {
 		t.Run(name, func(t *testing.T) {
 			got := measureLink(t, link, tuned, receiver)
 			if got.write > before.write*5/4 || got.bulk > 2*before.bulk || got.retransmitted > 0.05 {
-				t.Errorf("%+v; without tuning %+v", got, before)
+				t.Errorf("measureLink = %+v, untuned %+v; want at most 1.25 times the write time, "+
+					"twice the bulk time, and 5 %% retransmitted", got, before)
 			}
 		})
 	}
@@ -112,7 +116,7 @@ func measureLink(t *testing.T, link netlab.Impairment, sender, receiver string) 
 
 	began := time.Now()
 	loadBulk(t, a, bulk)
-	w.Until("both nodes have the bulk load", func() error { return counts(w, writes+bulk) })
+	w.Until("both nodes have the bulk load", func() error { return allHaveRecords(w, writes+bulk) })
 	f.bulk = time.Since(began)
 	again, all := retransmitted(), relayed.Forwarded.Load()
 	f.retransmitted = float64(again) / float64(all)
@@ -134,11 +138,12 @@ func loadBulk(t *testing.T, m *harness.Member, n int) {
 			req = new(revokdv1.RevokeStreamRequest)
 		}
 	}
+
 	err := stream.CloseRequest()
 	for err == nil {
 		_, err = stream.Receive()
 	}
 	if !errors.Is(err, io.EOF) {
-		t.Fatal(err)
+		t.Fatalf("RevokeStream ends with %v, want EOF", err)
 	}
 }

@@ -27,32 +27,38 @@ import (
 	"github.com/revokd/revokd/test/internal/netlab"
 )
 
-// A node that lacks one of the secrets gets no record and is told why; the others say it too, and go on. Noise on the ports changes nothing.
+// A node with the wrong CA, fingerprint key or gossip key gets no records. Both sides log the reason, and the cluster
+// keeps working, as it does with random bytes on its ports.
 func TestStrangers(t *testing.T) {
 	w := newNetwork(t, 3)
 	write := func(id string) {
 		t.Helper()
 		for _, m := range w.Nodes {
-			if receipt, err := w.Revoke(t.Context(), m, id+m.Name, &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_ALL}); err != nil {
-				t.Fatalf("%s: %v %v", m.Name, receipt, err)
+			all := &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_ALL}
+			if receipt, err := w.Revoke(t.Context(), m, id+m.Name, all); err != nil {
+				t.Fatalf("Revoke on %s = %v, %v, want all nodes to acknowledge", m.Name, receipt, err)
 			}
 		}
 	}
+
 	w.Run("ca", "init", "--cluster", "lab", "--out", w.Path("otherca"))
 	w.WriteFile("other-gossip.key", base64.StdEncoding.EncodeToString(harness.RandomBytes(32)))
 	w.WriteFile("other-fingerprint.key", hex.EncodeToString(harness.RandomBytes(16)))
 	otherCA := func(name string) []string {
 		w.Run("ca", "issue", "node", name, "--ca", w.Path("otherca"), "--out", w.Path("othertls"))
-		return []string{"--tls-cert", w.Path("othertls/" + name + ".crt"), "--tls-key", w.Path("othertls/" + name + ".key"), "--tls-ca", w.Path("othertls/ca.crt")}
+		return []string{
+			"--tls-cert", w.Path("othertls/" + name + ".crt"), "--tls-key", w.Path("othertls/" + name + ".key"),
+			"--tls-ca", w.Path("othertls/ca.crt"),
+		}
 	}
 
-	// It is there before the others are, and counts for nothing when they form their list of voters.
+	// A node of another CA starts first, and must not become one of the first voters.
 	early := startStranger(w, "authority", otherCA("authority")...)
 	w.Args = append(w.Args, "--join", early.host.At(7956))
 	w.Form()
 	write("first")
 	early.says("certificate signed by unknown authority")
-	say(w, "certificate signed by unknown authority")
+	awaitClusterLog(w, "certificate signed by unknown authority")
 	early.end()
 
 	for _, c := range []struct {
@@ -61,19 +67,30 @@ func TestStrangers(t *testing.T) {
 		says  string // what the node logs
 		heard string // what the others log
 	}{
-		{"fingerprint", []string{"--key-file", w.Path("other-fingerprint.key")}, "with another fingerprint key", "with another fingerprint key"},
-		{"gossip", []string{"--gossip-key-file", w.Path("other-gossip.key")}, "gossip key", "not encrypted with a key of this ring"},
+		{
+			"fingerprint",
+			[]string{"--key-file", w.Path("other-fingerprint.key")},
+			"with another fingerprint key",
+			"with another fingerprint key",
+		},
+		{
+			"gossip",
+			[]string{"--gossip-key-file", w.Path("other-gossip.key")},
+			"gossip key",
+			"not encrypted with a key of this ring",
+		},
 	} {
 		s := startStranger(w, c.name, c.flags...)
 		s.says(c.says)
-		say(w, c.heard)
+		awaitClusterLog(w, c.heard)
 		write(c.name)
 		time.Sleep(3 * time.Second) // some rounds of joining and dialing
 		write(c.name + "-later")
 		s.end()
 	}
 
-	// Who has the key of gossip but no certificate takes the name of a node that is away. Nobody believes that this is n3 without its data.
+	// A node with the gossip key but no valid certificate takes the name of n3, which is down. The others must not
+	// conclude that n3 has lost its data.
 	away := w.Nodes[2]
 	w.Kill(away)
 	s := startStranger(w, "n3", otherCA("n3")...)
@@ -97,7 +114,7 @@ func TestStrangers(t *testing.T) {
 	for _, m := range w.Nodes {
 		res, err := m.Admin.Members(t.Context(), connect.NewRequest(&revokdv1.MembersRequest{}))
 		if err != nil || res.Msg.GetVoters().GetNumber() != 1 {
-			t.Errorf("%s: somebody changed the voters: %v %v", m.Name, res.Msg.GetVoters(), err)
+			t.Errorf("the voters on %s = %v, %v, want list number 1", m.Name, res.Msg.GetVoters(), err)
 		}
 	}
 
@@ -108,7 +125,9 @@ func TestStrangers(t *testing.T) {
 		sent := make([]int, 9)
 		for i, m := range w.Nodes {
 			h := w.Hosts[m]
-			for j, target := range []struct{ network, addr string }{{"tcp", h.At(7950)}, {"tcp", h.At(7956)}, {"udp", h.At(7956)}} {
+			for j, target := range []struct{ network, addr string }{
+				{"tcp", h.At(7950)}, {"tcp", h.At(7956)}, {"udp", h.At(7956)},
+			} {
 				running.Go(func() {
 					for ctx.Err() == nil {
 						conn, err := from.Dial(ctx, target.network, target.addr)
@@ -120,15 +139,17 @@ func TestStrangers(t *testing.T) {
 				})
 			}
 		}
+
 		began := time.Now()
 		for i := 0; time.Since(began) < 5*time.Second; i++ {
 			write(fmt.Sprintf("noise-%d-", i))
 		}
 		cancel()
 		running.Wait()
+
 		for i, n := range sent {
 			if n < 100_000 {
-				t.Errorf("only %d bytes of noise to port %d", n, i)
+				t.Errorf("%d bytes of noise went to target %d, want at least 100000", n, i)
 			}
 		}
 		if err := w.Connected(); err != nil {
@@ -136,7 +157,8 @@ func TestStrangers(t *testing.T) {
 		}
 		for _, m := range w.Nodes {
 			if log := m.Proc.Stderr(); strings.Count(log, "\n") > 200 || strings.Contains(log, "panic") {
-				t.Errorf("%s has %d lines in its log:\n%.4000s", m.Name, strings.Count(log, "\n"), log)
+				t.Errorf("%s has logged %d lines, want at most 200 and no panic:\n%.4000s",
+					m.Name, strings.Count(log, "\n"), log)
 			}
 		}
 		t.Logf("bytes of noise: %v", sent)
@@ -165,10 +187,13 @@ func startStranger(w *faultlab.Network, name string, flags ...string) *stranger 
 	}
 	args := append(w.Flags(m), "--data-dir", s.home)
 	delete(w.Hosts, m)
-	s.client = &http.Client{Transport: &http.Transport{DialContext: s.host.Dial, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}} // it runs here
+
+	unverified := &tls.Config{InsecureSkipVerify: true} // the test's own node, perhaps of another CA
+	s.client = &http.Client{Transport: &http.Transport{DialContext: s.host.Dial, TLSClientConfig: unverified}}
 	var err error
 	s.proc, err = agentproc.Start(w.T.Context(), agentproc.Config{
-		Args: append(args, flags...), Env: []string{"HOME=" + w.Home, "PATH=" + os.Getenv("PATH")}, Dir: w.Home, HTTP: s.client, Unready: true,
+		Args: append(args, flags...), Env: []string{"HOME=" + w.Home, "PATH=" + os.Getenv("PATH")}, Dir: w.Home,
+		HTTP: s.client, Unready: true,
 	})
 	if err != nil {
 		w.T.Fatal(err)
@@ -177,7 +202,7 @@ func startStranger(w *faultlab.Network, name string, flags ...string) *stranger 
 	return s
 }
 
-// says waits until the stranger has logged why it is one.
+// says waits until the stranger has logged text.
 func (s *stranger) says(text string) {
 	s.w.T.Helper()
 	s.w.Until(s.name+" says "+text, func() error {
@@ -188,8 +213,8 @@ func (s *stranger) says(text string) {
 	})
 }
 
-// say waits until one of the nodes has logged it.
-func say(w *faultlab.Network, text string) {
+// awaitClusterLog waits until one of the cluster's nodes has logged text.
+func awaitClusterLog(w *faultlab.Network, text string) {
 	w.T.Helper()
 	w.Until("one of the nodes says "+text, func() error {
 		for _, m := range w.Running() {
@@ -201,7 +226,7 @@ func say(w *faultlab.Network, text string) {
 	})
 }
 
-// end fails unless the stranger has got nothing, and kills it.
+// end kills the stranger. It fails the test if the stranger was ready, or had a session, a vote or any record.
 func (s *stranger) end() {
 	t := s.w.T
 	t.Helper()
@@ -213,8 +238,9 @@ func (s *stranger) end() {
 	res.Body.Close()
 	s.client.CloseIdleConnections()
 	if res.StatusCode != http.StatusServiceUnavailable {
-		t.Errorf("%s calls itself ready: %s", s.name, body)
+		t.Errorf("GET /readyz on %s = %s, want 503: %s", s.name, res.Status, body)
 	}
+
 	for _, m := range s.w.Running() {
 		res, err := m.Admin.Members(t.Context(), connect.NewRequest(&revokdv1.MembersRequest{}))
 		if err != nil {
@@ -222,16 +248,17 @@ func (s *stranger) end() {
 		}
 		for _, p := range res.Msg.GetMembers() {
 			if p.GetName() == s.name && p.GetConnected() {
-				t.Errorf("%s has a session with %s", m.Name, p)
+				t.Errorf("%s has a session with %s, want none", m.Name, p)
 			}
 		}
 		if voters := res.Msg.GetVoters().GetNames(); len(voters) != len(s.w.Nodes) {
-			t.Errorf("%s: the voters are %v", m.Name, voters)
+			t.Errorf("the voters on %s = %v, want %d", m.Name, voters, len(s.w.Nodes))
 		}
 	}
+
 	s.proc.Kill()
 	if dump := s.w.Run("journal", "dump", filepath.Join(s.home, s.name)); len(dump) > 0 {
-		t.Errorf("%s has records:\n%s", s.name, dump)
+		t.Errorf("the journal of %s has records, want none:\n%s", s.name, dump)
 	}
 	t.Logf("%s is not ready: %slogs:\n%s", s.name, body, s.proc.Stderr())
 }

@@ -81,6 +81,7 @@ type (
 // sessionModel is the promise "Rotation" of docs/guarantees.md. skew is how far the clocks of the nodes differ.
 func sessionModel(grace, skew time.Duration) porcupine.Model {
 	shortest, longest := grace-skew, grace+skew+time.Second // a mark has whole seconds
+
 	step := func(s sessionBounds, op any) (bool, sessionBounds) {
 		switch c := op.(type) {
 		case callBegins:
@@ -110,6 +111,7 @@ func sessionModel(grace, skew time.Duration) porcupine.Model {
 		}
 		return true, s
 	}
+
 	return porcupine.Model{
 		Init: func() any { return sessionBounds{} },
 		Step: func(state, input, _ any) (bool, any) { return step(state.(sessionBounds), input) },
@@ -140,7 +142,7 @@ func describeCalls(calls []sessionCall) string {
 	return strings.Join(lines, "\n")
 }
 
-// Each clause of the model refuses a history, and allows its neighbour.
+// For each rule of the model, it rejects a history that breaks the rule and accepts a similar one that keeps it.
 // The grace is 30 s, and the clocks differ by 2 s.
 func TestRefreshModel(t *testing.T) {
 	// call takes one second.
@@ -151,6 +153,7 @@ func TestRefreshModel(t *testing.T) {
 	granted := func(gen, at int) sessionCall { return call(renews, gen, at, gotTokens, true) }
 	got := func(answer callAnswer, gen, at int) sessionCall { return call(renews, gen, at, answer, false) }
 	logout := func(at int, confirmed bool) sessionCall { return call(logsOut, 0, at, gotRevoked, confirmed) }
+
 	type calls = []sessionCall
 	for name, c := range map[string]struct{ legal, illegal calls }{
 		"an overlap is no reuse": {
@@ -182,10 +185,10 @@ func TestRefreshModel(t *testing.T) {
 		},
 	} {
 		if got := judgeSession(c.legal, 30*time.Second, 2*time.Second); got != porcupine.Ok {
-			t.Errorf("%s: %s:\n%s", name, got, describeCalls(c.legal))
+			t.Errorf("%s: judgeSession = %s, want Ok:\n%s", name, got, describeCalls(c.legal))
 		}
 		if got := judgeSession(c.illegal, 30*time.Second, 2*time.Second); got != porcupine.Illegal {
-			t.Errorf("%s: %s:\n%s", name, got, describeCalls(c.illegal))
+			t.Errorf("%s: judgeSession = %s, want Illegal:\n%s", name, got, describeCalls(c.illegal))
 		}
 	}
 }

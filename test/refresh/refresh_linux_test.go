@@ -25,9 +25,10 @@ type refreshRun struct {
 	rng      *rand.Rand // for the faults
 	seed     uint64
 	sessions []*userSession // since the last judgement
-	begun    uint64         // sessions
+	begun    uint64         // the number of sessions so far
 }
 
+// refreshSetting returns the number in an environment variable, or usual if it is not set.
 func refreshSetting(t *testing.T, name string, usual uint64) uint64 {
 	t.Helper()
 	text := os.Getenv(name)
@@ -36,7 +37,7 @@ func refreshSetting(t *testing.T, name string, usual uint64) uint64 {
 	}
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		t.Fatalf("%s: %v", name, err)
+		t.Fatalf("%s = %q, want a number: %v", name, text, err)
 	}
 	return n
 }
@@ -55,7 +56,7 @@ func newRefreshRun(t *testing.T, program string) *refreshRun {
 	return r
 }
 
-// during begins sessions with these stories for as long as f takes, and waits for their ends.
+// during starts sessions while f runs, and waits for their ends. Each session plays one of the stories.
 func (r *refreshRun) during(stories []func(*userSession), f func()) {
 	ctx, stop := context.WithCancel(r.T.Context())
 	var running sync.WaitGroup
@@ -94,15 +95,17 @@ func (r *refreshRun) judge() (illegal []*userSession, answers map[string]int) {
 	return illegal, answers
 }
 
-// refreshFaultTime is how long a fault lasts. It is shorter than staleness, so only a fresh read notices a partition.
+// refreshFaultTime is how long a fault lasts. It is shorter than [faultlab.Staleness], so only a fresh read notices a
+// partition.
 const refreshFaultTime = 2500 * time.Millisecond
 
-// cut breaks the network for a while. weak is the host of any node.
+// cut applies the drop rules that how returns, for refreshFaultTime. weak is the host of one random node.
 func (r *refreshRun) cut(how func(weak, others []*netlab.Host) map[*netlab.Host][]string) {
 	var hosts []*netlab.Host
 	for _, i := range r.rng.Perm(len(r.Nodes)) {
 		hosts = append(hosts, r.Hosts[r.Nodes[i]])
 	}
+
 	rules := how(hosts[:1], hosts[1:])
 	for h, dropped := range rules {
 		h.Drop(dropped...)
@@ -120,6 +123,7 @@ func (r *refreshRun) crash(n int, away time.Duration) {
 		r.Kill(r.Nodes[i])
 	}
 	time.Sleep(away) // for which they are gone
+
 	var starting sync.WaitGroup
 	for _, i := range chosen {
 		starting.Go(func() { r.Boot(r.Nodes[i]) })
@@ -130,18 +134,22 @@ func (r *refreshRun) crash(n int, away time.Duration) {
 	}
 }
 
-// refreshFaults take turns.
+// refreshFaults are the faults of successive rounds.
 var refreshFaults = []func(*refreshRun){
-	func(r *refreshRun) { r.cut(faultlab.Apart) },
+	func(r *refreshRun) { r.cut(faultlab.Partition) },
 	func(r *refreshRun) { r.crash(1, refreshFaultTime) },
-	func(r *refreshRun) { r.cut(faultlab.Deaf) },
+	func(r *refreshRun) { r.cut(faultlab.OneWayPartition) },
 	func(r *refreshRun) { r.crash(3, 0) },
 	func(r *refreshRun) {
-		r.cut(func(weak, others []*netlab.Host) map[*netlab.Host][]string { return faultlab.Apart(weak, others[:1]) })
+		r.cut(func(weak, others []*netlab.Host) map[*netlab.Host][]string {
+			return faultlab.Partition(weak, others[:1])
+		})
 	},
 	func(r *refreshRun) { r.crash(2, surelyLate+refreshFaultTime) },
 	func(r *refreshRun) {
-		r.cut(func(weak, others []*netlab.Host) map[*netlab.Host][]string { return faultlab.Deaf(others, weak) })
+		r.cut(func(weak, others []*netlab.Host) map[*netlab.Host][]string {
+			return faultlab.OneWayPartition(others, weak)
+		})
 	},
 }
 
@@ -157,12 +165,14 @@ func TestRefresh(t *testing.T) {
 			r.Until("all have found each other", r.Connected)
 		}
 	})
+
 	sessions := len(r.sessions)
 	illegal, answers := r.judge()
 	t.Logf("%d faults, %d sessions, answers: %s", rounds, sessions, faultlab.FormatCounts(answers))
 	for _, s := range illegal[:min(len(illegal), 3)] {
 		t.Errorf("%s is one of %d sessions that break the promise:\n%s", s.id, len(illegal), describeCalls(s.calls))
 	}
+
 	for _, answer := range []string{
 		"Rotate granted", "Rotate reused", "Rotate revoked", "Rotate refused", "Rotate lost", "Check revoked",
 	} {
@@ -190,6 +200,7 @@ func findsMutant(t *testing.T, mutant string, story func(*userSession), fault fu
 
 func noFault(*refreshRun) { time.Sleep(300 * time.Millisecond) } // for a dozen logins
 
+// The model catches planted bugs: a rotation without a grace period, and one that ignores auth_time.
 func TestRefreshFindsMutants(t *testing.T) {
 	findsMutant(t, "rotate-no-grace", ownerAlone, noFault)
 	findsMutant(t, "rotate-no-auth-time", loggedOut, noFault)

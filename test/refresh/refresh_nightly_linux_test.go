@@ -8,8 +8,8 @@ import (
 	"github.com/revokd/revokd/test/internal/faultlab"
 )
 
-// These bugs show only after a grace period or a partition.
+// The model catches the planted bugs that show only after a grace period or a partition.
 func TestNightlyRefreshFindsMutants(t *testing.T) {
 	findsMutant(t, "rotate-endless-grace", lateThief, noFault)
-	findsMutant(t, "no-fresh-read", loggedOut, func(r *refreshRun) { r.cut(faultlab.Apart) })
+	findsMutant(t, "no-fresh-read", loggedOut, func(r *refreshRun) { r.cut(faultlab.Partition) })
 }

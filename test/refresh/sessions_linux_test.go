@@ -38,7 +38,7 @@ type userSession struct {
 	gen   int // of the refresh token in the owner's browser
 }
 
-// payload is that of a refresh token, as an application signs it now.
+// payload returns the claims of the session's refresh token of a generation.
 func (s *userSession) payload(gen int) []byte {
 	issued, next := s.login, ""
 	if gen > 0 {
@@ -65,8 +65,9 @@ func (s *userSession) record(
 		c.answer = gotRefusal
 	default:
 		c.answer = gotNothing
-		s.w.T.Errorf("%s at %s: %v", kind, m.Name, err)
+		s.w.T.Errorf("%s at %s: %v, want success or Unavailable", kind, m.Name, err)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.calls = append(s.calls, c)
@@ -87,10 +88,12 @@ func (s *userSession) rotate(m *harness.Member, gen int) sessionCall {
 		if err != nil {
 			return "", nil, err
 		}
+
 		answer, next := rotationAnswers[res.Msg.GetOutcome()], res.Msg.GetNext()
 		right := next.GetSid() == s.id && int(next.GetGen()) == gen+1 && int64(next.GetAuthTime()) == s.login
 		if answer == "" || answer == gotTokens && !right || answer != gotTokens && next != nil {
-			s.w.T.Errorf("%s, generation %d at %s: %v", s.id, gen, m.Name, res.Msg)
+			s.w.T.Errorf("Rotate(%s, generation %d) at %s = %v, want the next generation if and only if granted",
+				s.id, gen, m.Name, res.Msg)
 		}
 		return answer, res.Msg.GetReceipt(), nil
 	})

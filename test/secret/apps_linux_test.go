@@ -106,12 +106,13 @@ func (l *secretLab) startApps(h *netlab.Host, libraries []string) {
 		library := libraryApp{applab.StartLibrary(l.T, h, command, os.Stderr)}
 		l.apps = append(l.apps, &urlApp{urlClient: library, name: applab.RuntimeOf(command)})
 	}
+
 	var working sync.WaitGroup
 	for _, a := range l.apps {
 		working.Go(func() {
 			for ; l.Context().Err() == nil; time.Sleep(applab.RequestPause) { // the rate of the load
 				if err := a.round(); err != nil {
-					l.Errorf("%s: %s: %v", time.Now().UTC().Format(time.RFC3339Nano), a.name, err)
+					l.Errorf("%s: a call of %s has failed: %v", time.Now().UTC().Format(time.RFC3339Nano), a.name, err)
 				}
 			}
 		})
@@ -124,24 +125,27 @@ func signedToken(id string) string {
 		id, applab.FirstLogin.Unix(), applab.FirstLogin.Add(23*time.Hour).Unix()))
 }
 
+// round checks a new token and logs it out. That token and an earlier one must then be revoked.
 func (a *urlApp) round() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !a.running {
 		return nil
 	}
+
 	a.rounds++
 	jwt := signedToken(fmt.Sprint(a.name, "-", a.rounds))
 	if verdict, err := a.check(jwt); verdict != "active" {
-		return fmt.Errorf("a good token is %q: %v", verdict, err)
+		return fmt.Errorf("check of a good token = %q, %v, want active", verdict, err)
 	}
 	if err := a.logout(jwt); err != nil {
 		return fmt.Errorf("logout: %w", err)
 	}
 	a.revoked = append(a.revoked, jwt)
+
 	for _, jwt := range []string{jwt, a.revoked[len(a.revoked)/2]} {
 		if verdict, err := a.check(jwt); verdict != "revoked" {
-			return fmt.Errorf("a revoked token is %q: %v", verdict, err)
+			return fmt.Errorf("check of a revoked token = %q, %v, want revoked", verdict, err)
 		}
 	}
 	return nil
@@ -162,14 +166,14 @@ func (l *secretLab) restartApps(url string) {
 		a.running = err == nil && url != ""
 		a.mu.Unlock()
 		if err != nil {
-			l.Fatalf("%s: %v", a.name, err)
+			l.Fatalf("restart of %s: %v", a.name, err)
 		}
 	}
-	l.progress()
+	l.awaitProgress()
 }
 
-// progress waits until each running application has made a few more rounds of calls.
-func (l *secretLab) progress() {
+// awaitProgress waits until each running application has made a few more rounds of calls.
+func (l *secretLab) awaitProgress() {
 	l.Helper()
 	for _, a := range l.apps {
 		target := 0

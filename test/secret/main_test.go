@@ -1,7 +1,7 @@
 //go:build long && unix
 
 // Package secret_test runs clusters that derive their credentials from a cluster secret. It needs root, iproute2 and
-// nftables.
+// nftables. Its nightly test also needs the git history and the libraries in REVOKD_SERVICES.
 package secret_test
 
 import (

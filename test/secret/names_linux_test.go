@@ -29,6 +29,7 @@ func TestPartitionFromDNS(t *testing.T) {
 			l.write(etc(m), "hosts", hosts)
 		}
 	}
+
 	for i, m := range l.nodes {
 		if err := os.MkdirAll(etc(m), 0o755); err != nil {
 			t.Fatal(err)
@@ -40,6 +41,8 @@ func TestPartitionFromDNS(t *testing.T) {
 		l.lab.IP("-n", m.NS, "addr", "add", fmt.Sprintf("10.%d.0.15/32", i+1), "dev", "lo")
 	}
 	const flags = "--cluster-secret-file cluster.secret --jwt-secret-file jwt.txt --join n1,n2,n3"
+
+	// waiting starts a node, and returns once it logs that it waits for the names.
 	waiting := func(m *machine) (stop func()) {
 		args := slices.Concat(m.Command(), []string{m.program, "agent", "--node-name", m.name}, strings.Fields(flags))
 		log, err := os.Create(filepath.Join(m.dir, "log"))
@@ -69,11 +72,12 @@ func TestPartitionFromDNS(t *testing.T) {
 	waiting(l.nodes[0])()
 	stops := []func(){waiting(l.nodes[0]), waiting(l.nodes[1]), waiting(l.nodes[2])}
 	publish(l.nodes...)
-	l.whole("")
+	l.awaitHealthy("")
 	for _, stop := range stops {
 		stop()
 	}
 
+	// Two nodes start without the name of the third.
 	left := l.nodes[:2]
 	publish(left...)
 	for _, m := range left {

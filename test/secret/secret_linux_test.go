@@ -25,6 +25,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/test/internal/applab"
@@ -38,7 +39,7 @@ import (
 // is lost, and whoever has no current secret gets nothing.
 func TestClusterSecret(t *testing.T) { liveWithSecret(t, nil, true) }
 
-// secretLab is machines with a directory each, and applications. Home is the operator's directory.
+// secretLab is a network of machines, each with its own directory, and applications. home is the operator's directory.
 type secretLab struct {
 	*testing.T
 	program, home string
@@ -115,14 +116,8 @@ func (l *secretLab) must(line string) string {
 
 func (l *secretLab) until(what string, ok func() error) {
 	l.Helper()
-	for deadline := time.Now().Add(harness.Patience); ; time.Sleep(50 * time.Millisecond) { // between polls
-		err := ok()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			l.Fatalf("never: %s: %v", what, err)
-		}
+	if err := wait.Poll(harness.Patience, 50*time.Millisecond, ok); err != nil {
+		l.Fatalf("timed out waiting until %s: %v", what, err)
 	}
 }
 
@@ -139,7 +134,7 @@ func (l *secretLab) start(m *machine, flags string) {
 		},
 	})
 	if err != nil {
-		l.Fatalf("%s: %v", m.name, err)
+		l.Fatalf("start of %s: %v", m.name, err)
 	}
 	m.proc = p
 	l.Cleanup(func() {
@@ -152,8 +147,8 @@ func (l *secretLab) start(m *machine, flags string) {
 
 func (m *machine) data() string { return filepath.Join(m.dir, ".local", "state", "revokd", m.name) }
 
-// whole waits until all nodes are ready, vote, see each other by gossip, and replicate.
-func (l *secretLab) whole(flags string) {
+// awaitHealthy waits until all nodes are ready, vote, see each other by gossip, and replicate.
+func (l *secretLab) awaitHealthy(flags string) {
 	l.Helper()
 	for _, m := range l.nodes {
 		l.until(m.name+" has its place", func() error {
@@ -191,6 +186,7 @@ func (l *secretLab) copySecret(text string, running bool) {
 			}
 		}
 	}
+
 	for m, n := range before {
 		l.until(m.name+" uses the file", func() error {
 			if said(m) == n {
@@ -199,10 +195,10 @@ func (l *secretLab) copySecret(text string, running bool) {
 			return nil
 		})
 	}
-	l.progress()
+	l.awaitProgress()
 }
 
-// adminTLS returns the TLS configuration of an admin who has the first secret in a file, and trusts all.
+// adminTLS returns an admin's TLS configuration. It presents the first secret in text, and trusts all of them.
 func adminTLS(t *testing.T, text string) *tls.Config {
 	t.Helper()
 	return faultlab.DerivedSource(t, text, pki.RoleAdmin).ClientConfig("")
@@ -237,23 +233,24 @@ func (l *secretLab) redis(m *machine, cfg *tls.Config, password string) redigo.C
 	return c
 }
 
-// isClosed fails the test unless the node closes an idle Redis connection.
-func (l *secretLab) isClosed(what string, c redigo.Conn) {
+// expectClosed fails the test unless the node closes an idle Redis connection.
+func (l *secretLab) expectClosed(what string, c redigo.Conn) {
 	l.Helper()
 	_, err := c.Receive()
 	if timeout, ok := errors.AsType[net.Error](err); err == nil || ok && timeout.Timeout() {
-		l.Errorf("%s is still open: %v", what, err)
+		l.Errorf("Receive on %s: %v, want it closed", what, err)
 	}
 }
 
-// nothingLost stops the applications, and asks each node about every token that they have logged out.
-func (l *secretLab) nothingLost(more ...string) {
+// expectNothingLost stops the applications, and asks each node about every token that they have logged out.
+func (l *secretLab) expectNothingLost(more ...string) {
 	l.Helper()
 	l.restartApps("")
 	for _, a := range l.apps {
 		l.Logf("%s: %d logouts and %d checks", a.name, len(a.revoked), 3*len(a.revoked))
 		more = append(more, a.revoked...)
 	}
+
 	conn := transport.New(adminTLS(l.T, harness.ReadFile(l.T, filepath.Join(l.home, "cluster.secret"))), l.office.Dial)
 	defer conn.Close()
 	for _, m := range l.nodes {
@@ -273,15 +270,15 @@ func (l *secretLab) nothingLost(more ...string) {
 
 var refusedCaller = regexp.MustCompile(`bearer token|does not use the secret|does not accept the certificate|too many`)
 
-// getsNothing fails the test if a caller can check or revoke at any node.
-func (l *secretLab) getsNothing(who, flags string, env ...string) {
+// expectRefused fails the test if a caller can check or revoke at any node.
+func (l *secretLab) expectRefused(who, flags string, env ...string) {
 	l.Helper()
 	for _, m := range l.nodes {
 		for _, command := range []string{"check", "logout"} {
 			line := fmt.Sprint(command, " ", signedToken("good"), " --addr ", m.Addr, " ", flags)
 			_, err := l.try(l.office, line, env...)
 			if err == nil || !refusedCaller.MatchString(err.Error()) {
-				l.Errorf("%s: %s at %s: %v", who, command, m.name, err)
+				l.Errorf("%s: %s at %s: %v, want the credentials refused", who, command, m.name, err)
 			}
 		}
 	}
@@ -297,14 +294,16 @@ func liveWithSecret(t *testing.T, libraries []string, hangUp bool) {
 	callers += l.must("secret add prometheus --role reader") + l.must("secret add ann --role admin")
 	shop := l.must("secret add shop")
 	l.copySecret(old+callers+shop, false)
+
 	command := "--cluster-secret-file cluster.secret --join " + l.list + " --jwt-secret-file jwt.txt --redis-addr :6379"
 	for _, m := range l.nodes {
 		l.start(m, command)
 	}
-	l.whole("")
+	l.awaitHealthy("")
 	if _, err := l.try(n1.Host, "health", asAdmin); err != nil {
 		t.Errorf("a command on the machine of a node, without an address: %v", err)
 	}
+
 	oldURL := l.must("url --nodes " + l.list)
 	l.startApps(l.office, libraries)
 	l.restartApps(oldURL)
@@ -321,7 +320,7 @@ func liveWithSecret(t *testing.T, libraries []string, hangUp bool) {
 		for i, command := range []string{"status", "revoke --user nobody", "revoke --tenant nobody"} {
 			_, err := l.try(l.office, command+" --tls-ca ca.crt --token-file token --addr "+n1.Addr.String())
 			if want := i == 0 || allowed[i-1]; (err == nil) != want {
-				t.Errorf("%s: %s: %v", name, command, err)
+				t.Errorf("revokd %s as %s: %v, want success: %t", command, name, err, want)
 			}
 		}
 	}
@@ -337,10 +336,10 @@ func liveWithSecret(t *testing.T, libraries []string, hangUp bool) {
 	defer removed.close()
 	shopRedis := l.redis(n1, adminTLS(t, old), l.must("secret token shop"))
 	l.copySecret(old+callers, true)
-	l.isClosed("the Redis connection of the removed application", shopRedis)
-	l.getsNothing("the removed application", "", "REVOKD_URL="+shopURL)
+	l.expectClosed("the Redis connection of the removed application", shopRedis)
+	l.expectRefused("the removed application", "", "REVOKD_URL="+shopURL)
 	l.must("logout " + signedToken("unseen") + " --ack all --addr " + n1.Addr.String())
-	l.progress()
+	l.awaitProgress()
 	if verdict, _ := removed.check(signedToken("unseen")); verdict == "revoked" {
 		t.Error("the replica of the removed application still gets revocations")
 	}
@@ -356,10 +355,10 @@ func liveWithSecret(t *testing.T, libraries []string, hangUp bool) {
 	l.write(l.home, "behind.secret", old)
 	l.copySecret(next+old+callers, true)
 	l.copySecret(next+callers, true)
-	l.isClosed("the Redis connection of an admin with the old secret", oldAdmin)
-	l.whole("") // also: no node has a session with the member that is behind
+	l.expectClosed("the Redis connection of an admin with the old secret", oldAdmin)
+	l.awaitHealthy("") // also: no node has a session with the member that is behind
 	l.must("logout " + signedToken("later") + " --ack all --addr " + n1.Addr.String())
-	l.progress()
+	l.awaitProgress()
 	out, _ := l.try(behind.Host, "check "+signedToken("later")+" --cluster-secret-file behind.secret")
 	if !strings.HasPrefix(out, "active") && !strings.HasPrefix(out, "unknown") {
 		t.Errorf("a member with the old secret still gets revocations: %s", out)
@@ -369,12 +368,12 @@ func liveWithSecret(t *testing.T, libraries []string, hangUp bool) {
 	t.Log("others get nothing")
 	other := l.must("secret new")
 	l.write(l.home, "ca.crt", l.must("secret ca"))
-	l.getsNothing("no credential", "--tls-ca ca.crt")
-	l.getsNothing("the old URL", "--tls-ca ca.crt", "REVOKD_URL="+oldURL)
+	l.expectRefused("no credential", "--tls-ca ca.crt")
+	l.expectRefused("the old URL", "--tls-ca ca.crt", "REVOKD_URL="+oldURL)
 	var outsiders []*machine
 	for name, text := range map[string]string{"old.secret": old, "other.secret": other} {
 		l.write(l.home, name, text)
-		l.getsNothing(name, "--tls-ca ca.crt --cluster-secret-file "+name)
+		l.expectRefused(name, "--tls-ca ca.crt --cluster-secret-file "+name)
 		m := l.addMachine()
 		l.write(m.dir, "cluster.secret", text)
 		l.start(m, command)
@@ -398,11 +397,11 @@ func liveWithSecret(t *testing.T, libraries []string, hangUp bool) {
 	if err := os.RemoveAll(n3.data()); err != nil {
 		t.Fatal(err)
 	}
-	l.progress()
+	l.awaitProgress()
 	l.start(n3, command)
-	l.whole("")
+	l.awaitHealthy("")
 	if out := l.must("restore old.backup --node-name n1 --data-dir restored"); strings.Contains(out, " 0 records") {
-		t.Errorf("restore: %s", out)
+		t.Errorf("restore: %s, want some records", out)
 	}
 
 	t.Log("certificates renew")
@@ -415,5 +414,5 @@ func liveWithSecret(t *testing.T, libraries []string, hangUp bool) {
 		}
 		return nil
 	})
-	l.nothingLost(signedToken("early"))
+	l.expectNothingLost(signedToken("early"))
 }

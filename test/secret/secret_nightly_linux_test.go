@@ -19,8 +19,8 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// TestNightlyClusterSecret is TestClusterSecret with the three libraries and without SIGHUP, and adds the two ways to
-// such a cluster.
+// TestNightlyClusterSecret is TestClusterSecret with the three libraries and without SIGHUP. It also grows a single
+// node into a cluster with a secret, and migrates a cluster from certificate files to one.
 func TestNightlyClusterSecret(t *testing.T) {
 	libraries := applab.LibraryServices(t, 3)
 	t.Run("life", func(t *testing.T) { liveWithSecret(t, libraries, false) })
@@ -36,7 +36,7 @@ func (l *secretLab) stop(m *machine) {
 	err := m.proc.Signal(syscall.SIGTERM)
 	code, waited := m.proc.Wait(ctx)
 	if errors.Join(err, waited) != nil || code != 0 {
-		l.Fatalf("%s: exit code %d, %v, %v", m.name, code, err, waited)
+		l.Fatalf("%s after SIGTERM: exit code %d, %v, %v, want 0", m.name, code, err, waited)
 	}
 }
 
@@ -51,10 +51,11 @@ func (l *secretLab) grow(command, others string) {
 	l.start(l.nodes[1], command+more+others)
 	l.start(l.nodes[2], command+more+others)
 	l.start(n1, command+more)
-	l.whole("")
+	l.awaitHealthy("")
 }
 
-// The single node is the only server, so its applications are down while it restarts.
+// growWithSecret grows a single node into a cluster, and then replaces its disk. The applications are stopped while the
+// only node restarts.
 func growWithSecret(t *testing.T, libraries []string) {
 	l := newSecretLab(t)
 	const command = "--jwt-secret-file jwt.txt --user-claim sub"
@@ -63,19 +64,21 @@ func growWithSecret(t *testing.T, libraries []string) {
 	l.startApps(l.nodes[0].Host, libraries)
 	l.restartApps("http://127.0.0.1:7950")
 	l.restartApps("")
+
 	l.grow(command, "")
 	l.restartApps(l.must("url --nodes " + l.list))
+
 	l.nodes[0].proc.Kill() // the others have all that it had
 	if err := os.RemoveAll(l.nodes[0].data()); err != nil {
 		t.Fatal(err)
 	}
-	l.progress()
+	l.awaitProgress()
 	l.start(l.nodes[0], command+" --cluster-secret-file cluster.secret --join "+l.list)
-	l.whole("")
-	l.nothingLost()
+	l.awaitHealthy("")
+	l.expectNothingLost()
 }
 
-// That release kept the values of Redis keys in a file. After the growth only the new nodes serve Redis.
+// growEarlierRelease grows a node of 0.2, which kept Redis values in a file. The new nodes must serve those values.
 func growEarlierRelease(t *testing.T) {
 	l := newSecretLab(t)
 	n1 := l.nodes[0]
@@ -90,6 +93,7 @@ func growEarlierRelease(t *testing.T) {
 	if err := errors.Join(err, c.Close()); err != nil {
 		t.Fatal(err)
 	}
+
 	l.grow("--jwt-secret-file jwt.txt", " --redis-addr :6379")
 	for _, m := range l.nodes[1:] {
 		c := l.redis(m, adminTLS(t, harness.ReadFile(t, filepath.Join(l.home, "cluster.secret"))), "")
@@ -100,10 +104,11 @@ func growEarlierRelease(t *testing.T) {
 			return nil
 		})
 	}
-	l.nothingLost(signedToken("early"))
+	l.expectNothingLost(signedToken("early"))
 }
 
-// The cluster has its own name, and has rotated its gossip key, so gossip.key is out of date.
+// migrateToSecret moves a cluster from certificate files to a secret under load. The cluster has its own name, and has
+// rotated its gossip key, so gossip.key is out of date.
 func migrateToSecret(t *testing.T, libraries []string) {
 	l := newSecretLab(t)
 	setup := "setup --cluster prod --jwt-secret-file jwt.txt"
@@ -118,15 +123,18 @@ func migrateToSecret(t *testing.T, libraries []string) {
 	l.copySecret(l.must("secret new --key-file cluster/nodes/n1/fingerprint.key"), false)
 	const certificate = " --tls-ca cluster/admin/ca.crt --tls-cert cluster/admin/admin.crt" +
 		" --tls-key cluster/admin/admin.key"
-	l.whole(certificate)
+	l.awaitHealthy(certificate)
+
 	at := certificate + " --addr " + l.nodes[0].Addr.String()
 	l.must("keys use " + strings.Fields(l.must("keys install" + at))[3] + at)
 	_, ids, _ := strings.Cut(l.must("keys list --local --output json"+at), `"ids":[`)
 	l.must("keys remove " + strings.Split(ids, `"`)[3] + " --yes" + at)
+
 	oldURL := harness.ReadFile(t, filepath.Join(l.home, "cluster", "app", "revokd.url"))
 	l.startApps(l.office, libraries)
 	l.restartApps(oldURL)
 
+	// roll restarts each node with the secret, and without some keys of its configuration.
 	roll := func(admin string, without ...string) {
 		for _, m := range l.nodes {
 			lines := slices.DeleteFunc(strings.Split(harness.ReadFile(t, config(m)), "\n"), func(line string) bool {
@@ -136,16 +144,17 @@ func migrateToSecret(t *testing.T, libraries []string) {
 			l.write(filepath.Dir(config(m)), "config.yaml", strings.Join(lines, "\n"))
 			l.stop(m)
 			l.start(m, "--config "+config(m)+" --cluster-secret-file cluster.secret")
-			l.whole(admin)
-			l.progress()
+			l.awaitHealthy(admin)
+			l.awaitProgress()
 		}
 	}
 	roll(certificate)
 	l.restartApps(l.must("url --tls-ca cluster/ca/ca.crt --nodes " + l.list))
 	roll("--tls-ca cluster/ca/ca.crt", "tls-cert", "tls-key")
 	roll("", "tls-ca", "gossip-key-file", "key-file", "credentials")
-	l.getsNothing("the former admin", certificate, asAdmin)
+
+	l.expectRefused("the former admin", certificate, asAdmin)
 	l.write(l.home, "ca.crt", l.must("secret ca"))
-	l.getsNothing("the former URL", "--tls-ca ca.crt", "REVOKD_URL="+oldURL)
-	l.nothingLost()
+	l.expectRefused("the former URL", "--tls-ca ca.crt", "REVOKD_URL="+oldURL)
+	l.expectNothingLost()
 }

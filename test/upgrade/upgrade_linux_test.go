@@ -18,12 +18,12 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// TestUpgrade: a cluster under load goes over to a later version and back, node by node. Nothing that a majority has acknowledged is lost, nobody calls a token active that it must not, what
-// the later version has written and this one does not understand stays, is passed on and makes tokens Unknown, and all nodes are level again after each step. A directory in a later
-// format is refused and left as it is. REVOKD_UPGRADE_ROUNDS says how often (default 1).
+// TestUpgrade upgrades a cluster under load to a later version and back, node by node. No acknowledged revocation is
+// lost, and no revoked token passes late. The current version keeps and replicates records that it does not understand,
+// and answers Unknown for their tokens. REVOKD_UPGRADE_ROUNDS is the number of rounds (default 1).
 func TestUpgrade(t *testing.T) {
 	rounds := harness.FromEnv(t, "REVOKD_UPGRADE_ROUNDS", 1)
-	tr := faultlab.NewTrial(t, 3, harness.Program(t, "faults"), 1, faultlab.AfterStart)
+	tr := faultlab.NewTrial(t, 3, harness.Program(t, "faults"), 1, faultlab.LagAfterStart)
 	tr.Next = harness.Program(t, faultlab.NextTags)
 	rng := rand.New(rand.NewPCG(1, 0))
 	tr.StartLoad(2000)
@@ -35,27 +35,30 @@ func TestUpgrade(t *testing.T) {
 		}
 	}()
 	defer tr.StopLoad()
+
 	var ids []string
 	for round := range rounds {
-		tr.Roll(fmt.Sprint("upgrade ", round+1), tr.Next, &ids)
+		tr.RollOut(fmt.Sprint("upgrade ", round+1), tr.Next, &ids)
 		tr.Settle(fmt.Sprintf("upgraded-%d", round+1), rng)
-		tr.Roll(fmt.Sprint("roll-back ", round+1), "", &ids)
+		tr.RollOut(fmt.Sprint("roll-back ", round+1), "", &ids)
 		tr.Settle(fmt.Sprintf("rolled-back-%d", round+1), rng)
 		tr.Judge.Fault("upgrade/rolling")
 		if len(tr.Judge.Violations()) > 0 || t.Failed() {
 			break
 		}
 	}
+
 	tr.StopLoad()
 	tr.Settle("end", rng)
-	tr.Final(tr.Marks)
-	tr.SeesNew("at the end", ids)
-	tr.Upgraded(rounds)
-	refusesLater(tr, tr.Nodes[0])
+	tr.CheckFinal(tr.Marks)
+	tr.CheckNewClass("at the end", ids)
+	tr.JudgeUpgrades(rounds)
+	expectLaterFormatRefused(tr, tr.Nodes[0])
 }
 
-// refusesLater puts the directory of a node that has ended into a later format, as a later version may once everybody has agreed to it.
-func refusesLater(tr *faultlab.Trial, m *harness.Member) {
+// expectLaterFormatRefused marks the journal of a stopped node as being in a later format. The node must refuse to
+// start, and leave the directory unchanged.
+func expectLaterFormatRefused(tr *faultlab.Trial, m *harness.Member) {
 	t := tr.T
 	t.Helper()
 	path := tr.Path(m.Name + "/journal/FORMAT")
@@ -64,30 +67,31 @@ func refusesLater(tr *faultlab.Trial, m *harness.Member) {
 		t.Fatal(err)
 	}
 	if !bytes.HasPrefix(format, []byte("journal 1\n")) {
-		t.Fatalf("the later version has changed the format of the directory, and it could not have been rolled back: %s", format)
+		t.Fatalf("FORMAT after the upgrade = %q, want journal 1, which allows a roll-back", format)
 	}
 	later := bytes.Replace(format, []byte("journal 1\n"), []byte("journal 2\n"), 1)
 	if err := os.WriteFile(path, later, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	before := directory(t, tr.Path(m.Name+"/journal"))
+
+	before := listFiles(t, tr.Path(m.Name+"/journal"))
 	ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
 	defer cancel()
-	p, err := agentproc.Start(ctx, agentproc.Config{Args: tr.Flags(m), Env: append([]string{"HOME=" + tr.Home, "PATH=" + os.Getenv("PATH")}, tr.Env(m)...), Dir: tr.Home, HTTP: m.HTTP, Unready: true})
+	p, err := agentproc.Start(ctx, tr.AgentConfig(m, true))
 	if err == nil {
 		p.Kill()
-		t.Fatal("a directory of a later version is taken")
+		t.Fatal("the node starts with a journal in a later format, want an error")
 	}
 	if !strings.Contains(err.Error(), "the journal has a newer format: 2, this version reads up to 1") {
-		t.Errorf("a directory of a later version: %v", err)
+		t.Errorf("start with a journal in a later format: %v, want an error that names both formats", err)
 	}
-	if after := directory(t, tr.Path(m.Name+"/journal")); after != before {
-		t.Errorf("a directory of a later version is not left as it is:\n%s\n%s", before, after)
+	if after := listFiles(t, tr.Path(m.Name+"/journal")); after != before {
+		t.Errorf("the directory after the refused start:\n%s\nwant it unchanged:\n%s", after, before)
 	}
 }
 
-// directory lists files with their sizes and times.
-func directory(t *testing.T, path string) string {
+// listFiles lists files with their sizes and times.
+func listFiles(t *testing.T, path string) string {
 	t.Helper()
 	var b strings.Builder
 	err := filepath.WalkDir(path, func(name string, d fs.DirEntry, err error) error {

@@ -28,19 +28,23 @@ import (
 )
 
 const (
+	// FollowerCount is the number of Go clients that always reach a majority in TestApplications.
 	FollowerCount = 30
 	// AppStaleness is the MaxStaleness of nodes and followers. The default would leave a follower more time to find
 	// another node, but each fault would have to last for half a minute.
 	AppStaleness = 6 * time.Second
+	// CallDeadline is how long a check or a logout may take.
 	CallDeadline = 3 * time.Second
-	logoutPause  = 2 * time.Second       // between the logouts of one application, on average
-	RequestPause = 50 * time.Millisecond // between its checks
+	// RequestPause is the time between the checks of one application.
+	RequestPause = 50 * time.Millisecond
+	// logoutPause is the average time between its logouts.
+	logoutPause = 2 * time.Second
 )
 
 // FirstLogin is the time of issue of all tokens, so a logout of a user catches them however late they are checked.
 var FirstLogin = time.Now().Add(-time.Minute)
 
-// Endpoint is the way of an application to revokd. A token has its id in every claim.
+// Endpoint is the client through which an application uses revokd. A token has its id in every claim.
 type Endpoint interface {
 	// CheckToken returns the verdict, and its cause if it is Unknown.
 	CheckToken(ctx context.Context, id string) (revocation.Status, error)
@@ -58,21 +62,25 @@ func AppClaims(id string) *revocation.Claims {
 	return c
 }
 
+// CheckToken implements [Endpoint].
 func (f GoFollower) CheckToken(_ context.Context, id string) (revocation.Status, error) {
 	v := f.Check(AppClaims(id))
 	if v.Status == revocation.Unknown {
 		s := f.Status()
-		return v.Status, fmt.Errorf("%s; node %q, view %s old, last error %v", v.Cause, s.Node, s.QuorumAge, s.LastError)
+		return v.Status, fmt.Errorf("%s; node %q, view %s old, last error %v",
+			v.Cause, s.Node, s.QuorumAge, s.LastError)
 	}
 	return v.Status, nil
 }
 
+// EndSession implements [Endpoint].
 func (f GoFollower) EndSession(ctx context.Context, id string, everywhere bool) (err error) {
 	var r replica.Receipt
 	if everywhere {
 		r, err = f.Revoke(ctx, replica.Match{"iss": harness.Issuer, "sub": id})
 	} else {
-		r, err = f.Revoke(ctx, replica.Match{"iss": harness.Issuer, "jti": id}, replica.ExpiresAt(time.Now().Add(24*time.Hour)))
+		r, err = f.Revoke(ctx, replica.Match{"iss": harness.Issuer, "jti": id},
+			replica.ExpiresAt(time.Now().Add(24*time.Hour)))
 	}
 	if err == nil && r.Ack < replica.AckQuorum {
 		err = fmt.Errorf("only %v have confirmed it", r.Confirmed)
@@ -95,13 +103,15 @@ type Site struct {
 	*faultlab.Trial
 	calls        *history.Calls
 	Apps         []*Caller
-	Near, Remote *netlab.Host    // of the applications
-	spare        *harness.Member // all applications know its address, but its machine is silent until it replaces a node
-	Balancer     *balancer       // nil: applications have the address of each node
+	Near, Remote *netlab.Host // the hosts of the applications; Remote is cut off together with a minority
+	// All applications know its address, but its machine is silent until it replaces a node.
+	spare        *harness.Member
+	Balancer     *balancer // nil: applications have the address of each node
 	maxStaleness time.Duration
-	rekeyed      bool
-	// Outlast is the length of a fault that ends no connection. A follower that stays with its node is stale by then.
-	Outlast time.Duration
+	rekeyed      bool // the cluster has a second fingerprint key
+	// FaultDuration is the length of a fault that ends no connection. A follower that stays with its node is stale by
+	// then.
+	FaultDuration time.Duration
 	// outageWait is how long a check waits for a restart, before it answers Unknown.
 	outageWait time.Duration
 }
@@ -110,16 +120,21 @@ type Site struct {
 func FormSite(w *faultlab.Network, seed uint64, maxStaleness time.Duration) *Site {
 	w.T.Helper()
 	w.Args = append(w.Args, "--max-staleness", maxStaleness.String())
-	s := &Site{spare: w.Add("spare"), Near: w.Lab.Add(), Remote: w.Lab.Add(), Outlast: maxStaleness + 2*time.Second}
+	s := &Site{
+		spare: w.Add("spare"), Near: w.Lab.Add(), Remote: w.Lab.Add(), FaultDuration: maxStaleness + 2*time.Second,
+	}
 	s.maxStaleness = maxStaleness
 	s.Trial = &faultlab.Trial{
 		Network: w, Seed: seed, Starts: map[*harness.Member]*faultlab.Generation{},
-		Judge: history.New(history.Config{MaxStaleness: maxStaleness, Slack: faultlab.Slack, Behind: faultlab.AfterStart}),
+		Judge: history.New(history.Config{
+			MaxStaleness: maxStaleness, Slack: faultlab.Slack, Behind: faultlab.LagAfterStart,
+		}),
 	}
 	s.Faults.Init(s.Trial)
 	for m := range w.Hosts {
 		s.Starts[m] = &faultlab.Generation{}
 	}
+
 	w.WriteFile("jwt.secret", AppSecret)
 	w.WriteFile("issuers.json", fmt.Sprintf(`{"issuers":[{"issuer":%q,"secret_file":"jwt.secret"}]}`, harness.Issuer))
 	// The applications have a certificate and a bearer token, both with the name "sub".
@@ -128,9 +143,10 @@ func FormSite(w *faultlab.Network, seed uint64, maxStaleness time.Duration) *Sit
 		"--out", w.Path("app.token"))
 	w.WriteFile("credentials.yaml", "tokens:\n"+string(entry))
 	w.Args = append(w.Args, "--credentials", w.Path("credentials.yaml"))
+
 	s.useBalancer()
 	w.Form()
-	s.Hosts[s.spare].Drop(everything)
+	s.Hosts[s.spare].Drop(allPackets)
 	return s
 }
 
@@ -142,8 +158,10 @@ func (s *Site) ClientConfig(h *netlab.Host, name string, mode replica.Mode) repl
 	s.T.Helper()
 	cfg := s.Config(h, name, mode)
 	cfg.Addrs = s.addresses(h)
-	cfg.MaxStaleness, cfg.ProbeEvery, cfg.AskTimeout = s.maxStaleness, 0, CallDeadline
-	if s.ByToken() {
+	cfg.MaxStaleness = s.maxStaleness
+	cfg.ProbeEvery = 0
+	cfg.AskTimeout = CallDeadline
+	if s.NeedsToken() {
 		cfg.TokenFile = s.Path("app.token")
 	}
 	return cfg
@@ -153,22 +171,26 @@ func (s *Site) ClientConfig(h *netlab.Host, name string, mode replica.Mode) repl
 func (s *Site) Follow(name string, h *netlab.Host, mode replica.Mode) {
 	s.T.Helper()
 	cfg := s.ClientConfig(h, name, mode)
-	s.Apps = append(s.Apps, &Caller{Endpoint: GoFollower{harness.OpenReplica(s.T, cfg)}, Name: name, remote: h == s.Remote})
+	s.Apps = append(s.Apps, &Caller{
+		Endpoint: GoFollower{harness.OpenReplica(s.T, cfg)}, Name: name, remote: h == s.Remote,
+	})
 }
 
 // StartLoad begins the calls of the applications.
 func (s *Site) StartLoad() {
-	ctx := s.Watch()
+	ctx := s.WatchMachine()
 	for i, a := range s.Apps {
 		s.Working.Go(func() { s.checks(ctx, a, rand.New(rand.NewPCG(s.Seed, uint64(1+i)))) })
 		s.Working.Go(func() { s.logouts(ctx, a) })
 	}
 }
 
-// Watch begins the watch over the machine. The context that it returns ends with the load.
-func (s *Site) Watch() context.Context {
+// WatchMachine starts to record stalls of the machine's processors and disk, which excuse failed calls. The context
+// that it returns ends with the load.
+func (s *Site) WatchMachine() context.Context {
 	ctx, cancel := context.WithCancel(s.T.Context())
-	s.Stop, s.calls = cancel, s.Judge.Calls()
+	s.Stop = cancel
+	s.calls = s.Judge.Calls()
 	s.Working.Go(func() { s.watchProcessor(ctx) })
 	s.Working.Go(func() { s.watchDisk(ctx) })
 	return ctx
@@ -202,8 +224,8 @@ func (s *Site) watchDisk(ctx context.Context) {
 	}
 }
 
-// called notes the end of a call.
-func (s *Site) called(call history.Call, a *Caller, began time.Duration, err error) {
+// recordCall records the result of a call, unless the application is remote. A late success counts as a failure.
+func (s *Site) recordCall(call history.Call, a *Caller, began time.Duration, err error) {
 	if took := s.Judge.Now() - began; err == nil && took > CallDeadline {
 		err = fmt.Errorf("it has succeeded only after %s", took)
 	}
@@ -226,10 +248,11 @@ func (s *Site) checks(ctx context.Context, a *Caller, rng *rand.Rand) {
 		id, began := faultlab.Innocent(rng), s.Judge.Now()
 		v, err := s.Verdict(a, id)
 		seen.Innocent(id, v)
-		s.called(history.GoodCheck, a, began, err)
+		s.recordCall(history.GoodCheck, a, began, err)
 		if err != nil {
 			a.unknown.Add(1)
 		}
+
 		if mk, ok := s.Pick(rng); ok {
 			began := s.Judge.Now()
 			v, _ := s.Verdict(a, mk.ID) // Unknown refuses the token too
@@ -247,7 +270,7 @@ func (s *Site) logouts(ctx context.Context, a *Caller) {
 		call, cancel := context.WithTimeout(s.T.Context(), CallDeadline)
 		err := a.EndSession(call, mk.ID, i%2 == 0)
 		cancel()
-		s.called(history.Logout, a, began, err)
+		s.recordCall(history.Logout, a, began, err)
 		if err != nil {
 			s.Judge.End(mk.Revocation, history.Unsure)
 			continue
@@ -259,8 +282,8 @@ func (s *Site) logouts(ctx context.Context, a *Caller) {
 	}
 }
 
-// Answer waits until all applications accept good tokens.
-func (s *Site) Answer() {
+// AwaitAnswers waits until all applications accept good tokens.
+func (s *Site) AwaitAnswers() {
 	s.T.Helper()
 	for _, a := range s.Apps {
 		s.Until(a.Name+" answers", func() error {
@@ -270,9 +293,9 @@ func (s *Site) Answer() {
 	}
 }
 
-// Enforce waits until each application refuses the tokens of acknowledged logouts. Those that ask over a network get a
-// sample.
-func (s *Site) Enforce(rng *rand.Rand) {
+// AwaitEnforced waits until each application refuses the tokens of acknowledged logouts. Those that ask over a network
+// get a sample.
+func (s *Site) AwaitEnforced(rng *rand.Rand) {
 	s.T.Helper()
 	for _, a := range s.Apps {
 		f, local := a.Endpoint.(GoFollower)
@@ -281,13 +304,13 @@ func (s *Site) Enforce(rng *rand.Rand) {
 			if outcome, _ := mk.Outcome(); outcome != history.Quorum || !all && rng.IntN(len(s.Marks)) >= 200 {
 				continue
 			}
-			s.refuses(a, mk.ID)
+			s.awaitRevoked(a, mk.ID)
 		}
 	}
 }
 
-// refuses waits until an application calls a token revoked.
-func (s *Site) refuses(a *Caller, id string) {
+// awaitRevoked waits until an application calls a token revoked.
+func (s *Site) awaitRevoked(a *Caller, id string) {
 	s.T.Helper()
 	s.Until(a.Name+" refuses "+id, func() error {
 		if v, err := s.Verdict(a, id); v != revocation.Revoked {
@@ -297,12 +320,13 @@ func (s *Site) refuses(a *Caller, id string) {
 	})
 }
 
-// Listed returns nil if one node knows each application as a follower with a version and a young view.
-func (s *Site) Listed() error {
+// ListsFollowers returns nil if the first node lists each application as a follower with a version and a fresh view.
+func (s *Site) ListsFollowers() error {
 	res, err := s.Nodes[0].Admin.Nodes(s.T.Context(), connect.NewRequest(&revokdv1.NodesRequest{Followers: true}))
 	if err != nil {
 		return err
 	}
+
 	well := 0
 	for _, n := range res.Msg.GetNodes() {
 		for _, f := range n.GetFollowers().GetList() {
@@ -318,35 +342,38 @@ func (s *Site) Listed() error {
 	return nil
 }
 
-// Programme is what a test does to a site; see [TestApplications] for the variables that set it.
-type Programme struct {
+// Plan says which disruptions a site goes through, and how often.
+type Plan struct {
 	Seed          uint64
 	Rounds, Nodes int
-	Setbacks      []Setback
+	Disruptions   []Disruption
 }
 
-func NewProgramme(t *testing.T, all []Setback) Programme {
+// NewPlan makes a plan from the REVOKD_NEMESIS variables, which TestApplications in test/applications describes.
+func NewPlan(t *testing.T, all []Disruption) Plan {
 	t.Helper()
-	p := Programme{
+	p := Plan{
 		Seed:   uint64(harness.FromEnv(t, "REVOKD_NEMESIS_SEED", int(time.Now().UnixNano()))),
 		Rounds: harness.FromEnv(t, "REVOKD_NEMESIS_ROUNDS", 1), Nodes: harness.FromEnv(t, "REVOKD_NEMESIS_NODES", 3),
 	}
 	t.Logf("REVOKD_NEMESIS_SEED=%d REVOKD_NEMESIS_ROUNDS=%d REVOKD_NEMESIS_NODES=%d", p.Seed, p.Rounds, p.Nodes)
+
 	only := os.Getenv("REVOKD_NEMESIS_ONLY")
-	p.Setbacks = slices.DeleteFunc(slices.Clone(all), func(b Setback) bool {
+	p.Disruptions = slices.DeleteFunc(slices.Clone(all), func(b Disruption) bool {
 		return only != "" && !slices.Contains(strings.Split(only, ","), b.Name)
 	})
-	if len(p.Setbacks) == 0 {
+	if len(p.Disruptions) == 0 {
 		t.Fatal("REVOKD_NEMESIS_ONLY names no fault of this test")
 	}
 	return p
 }
 
-// Endure goes through a programme, ends the load, and judges the calls. It calls victims before each fault.
-func (s *Site) Endure(
-	p Programme, rng *rand.Rand, victims func() []*harness.Member,
+// RunPlan runs the disruptions of a plan, ends the load, and judges the calls. Before each disruption it calls victims
+// to choose the nodes.
+func (s *Site) RunPlan(
+	p Plan, rng *rand.Rand, victims func() []*harness.Member,
 ) (history.Counts, history.CallCounts) {
-	t, list := s.T, slices.Clone(p.Setbacks)
+	t, list := s.T, slices.Clone(p.Disruptions)
 	t.Helper()
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -355,18 +382,21 @@ func (s *Site) Endure(
 			}
 		}
 	})
+
 	defer s.StopLoad()
 	for range p.Rounds {
 		rng.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 		for _, b := range list {
-			s.suffer(b, victims())
+			s.disrupt(b, victims())
 		}
 	}
 	s.StopLoad()
+
 	calls := s.calls.Judge()
 	for _, v := range s.Judge.Violations() {
-		t.Error(v)
+		t.Errorf("the history breaks a guarantee: %v", v)
 	}
+
 	c := s.Judge.Counts()
 	t.Logf("applications: %d checks of good tokens, %d failed; %d logouts, %d failed, the slowest took %s",
 		calls.Checks, calls.FailedChecks, calls.Logouts, calls.FailedLogouts, calls.Slowest.Round(time.Millisecond))

@@ -47,6 +47,7 @@ func (s *Site) useBalancer() {
 	if name == "" {
 		return
 	}
+
 	b := balancers[name]
 	if b == nil {
 		t.Fatalf("%s: want one of %v", BalancerVariable, slices.Sorted(maps.Keys(balancers)))
@@ -56,6 +57,8 @@ func (s *Site) useBalancer() {
 	}
 	s.Balancer = b
 	s.certify("balancer", s.Near)
+
+	// Put the addresses and paths of this site into the configuration.
 	var upstreams strings.Builder
 	for _, m := range append(slices.Clone(s.Nodes), s.spare) {
 		s.certify(m.Name, s.Hosts[m])
@@ -63,11 +66,13 @@ func (s *Site) useBalancer() {
 	}
 	text := b.examples.ReplaceAllLiteralString(harness.ReadFile(t, "../../deploy/"+b.file), upstreams.String())
 	s.WriteFile("balancer.conf", strings.TrimSpace(strings.ReplaceAll(text, "/etc/revokd", s.Path("tls"))))
+
 	for _, h := range []*netlab.Host{s.Near, s.Remote} {
 		args := slices.Concat(h.Command(), b.command, []string{s.Path("balancer.conf")})
 		ctx, stop := context.WithCancel(context.Background()) // it outlives the applications
 		cmd, log := exec.CommandContext(ctx, args[0], args[1:]...), new(strings.Builder)
-		cmd.Env, cmd.Stdout, cmd.Stderr = []string{"HOME=" + s.Home, "PATH=" + os.Getenv("PATH")}, log, log
+		cmd.Env = []string{"HOME=" + s.Home, "PATH=" + os.Getenv("PATH")}
+		cmd.Stdout, cmd.Stderr = log, log
 		t.Cleanup(func() {
 			stop()
 			_ = cmd.Wait() // it is killed
@@ -102,5 +107,5 @@ func (s *Site) addresses(from *netlab.Host) (addrs []string) {
 	return addrs
 }
 
-// ByToken reports whether all applications need the bearer token.
-func (s *Site) ByToken() bool { return s.Balancer != nil && s.Balancer.endsTLS }
+// NeedsToken reports whether all applications need the bearer token.
+func (s *Site) NeedsToken() bool { return s.Balancer != nil && s.Balancer.endsTLS }

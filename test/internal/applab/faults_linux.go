@@ -22,17 +22,18 @@ import (
 const (
 	// downtime is the time for which a killed node stays away.
 	downtime = 2 * time.Second
-	// everything is a rule of nft.
-	everything = "ip saddr 10.77.0.0/24"
+	// allPackets is the nftables rule that matches the packets from all hosts.
+	allPackets = "ip saddr 10.77.0.0/24"
 )
 
-// Setback is a fault, or routine work, that spares a majority. It reports whether it was seen to take effect.
-type Setback struct {
+// Disruption is a fault, or routine maintenance, that spares a majority. Inject reports whether it took effect.
+type Disruption struct {
 	Name   string
-	Strike func(s *Site, victims []*harness.Member) bool
+	Inject func(s *Site, victims []*harness.Member) bool
 }
 
-var Setbacks = []Setback{
+// Disruptions lists the disruptions that apply to every site.
+var Disruptions = []Disruption{
 	{"kill", (*Site).killSome},
 	{"pause", (*Site).freezeSome},
 	{"partition/peers", (*Site).cutFromPeers},
@@ -43,18 +44,18 @@ var Setbacks = []Setback{
 	{"keys", (*Site).renewKeys},
 }
 
-// suffer lets a setback happen, and waits until the cluster is whole again.
-func (s *Site) suffer(b Setback, victims []*harness.Member) {
+// disrupt injects a disruption, and waits until the cluster and the applications have recovered.
+func (s *Site) disrupt(b Disruption, victims []*harness.Member) {
 	s.T.Helper()
 	doing := fmt.Sprintf("%s (%s)", b.Name, victims[0].Name)
 	s.T.Logf("%s: %s", s.Judge.Now().Round(time.Millisecond), doing)
 	s.calls.During(doing)
-	if !b.Strike(s, victims) {
+	if !b.Inject(s, victims) {
 		s.T.Fatalf("%s has not taken effect", doing)
 	}
 	s.Judge.Fault(b.Name)
-	s.Whole()
-	s.Answer()
+	s.AwaitHealthy()
+	s.AwaitAnswers()
 }
 
 // Followers returns the number of followers of each node, by its name.
@@ -71,7 +72,7 @@ func (s *Site) Followers() map[string]int {
 	return counts
 }
 
-// Busiest returns the largest minority with the most followers.
+// Busiest returns the nodes with the most followers, as many as can fail without loss of the majority.
 func (s *Site) Busiest() []*harness.Member {
 	followers := s.Followers()
 	of := func(m *harness.Member) int { return followers[m.Name] }
@@ -80,11 +81,12 @@ func (s *Site) Busiest() []*harness.Member {
 	return nodes[:(len(nodes)-1)/2]
 }
 
-// Whole waits until each node is ready, votes and acknowledges. Any minority can be spared from then on.
-func (s *Site) Whole() {
+// AwaitHealthy waits until each node is ready, votes and acknowledges. Any minority can be spared from then on.
+func (s *Site) AwaitHealthy() {
 	s.T.Helper()
 	s.Until("all nodes have found each other", s.Connected)
 	s.AwaitVoters(len(s.Nodes))
+
 	all := &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_ALL}
 	for _, m := range s.Nodes {
 		s.Until(m.Name+" votes, and all acknowledge its writes", func() error {
@@ -101,12 +103,12 @@ func (s *Site) Whole() {
 func (s *Site) killSome(victims []*harness.Member) bool {
 	dead := true
 	for _, m := range victims {
-		s.Killed(m)
+		s.Crash(m)
 		dead = dead && m.Proc.ExitCode() == -1
 	}
 	time.Sleep(downtime) // for which they are down
 	for _, m := range victims {
-		s.Started(m)
+		s.Restart(m)
 	}
 	return dead
 }
@@ -115,7 +117,7 @@ func (s *Site) freezeSome(victims []*harness.Member) bool {
 	for _, m := range victims {
 		harness.Freeze(s.T, m.Proc)
 	}
-	time.Sleep(s.Outlast) // for which they stand still
+	time.Sleep(s.FaultDuration) // for which they stand still
 	stopped := true
 	for _, m := range victims {
 		stopped = harness.IsStopped(m.Proc.Pid()) && m.Proc.Signal(syscall.SIGCONT) == nil && stopped
@@ -137,7 +139,7 @@ func (s *Site) Sides(victims []*harness.Member) (minority, majority []*netlab.Ho
 
 // cutFromPeers cuts the victims off from the other nodes. They go on talking to their followers.
 func (s *Site) cutFromPeers(victims []*harness.Member) bool {
-	return s.CutOff(faultlab.Apart(s.Sides(victims)), s.Outlast)
+	return s.CutOff(faultlab.Partition(s.Sides(victims)), s.FaultDuration)
 }
 
 // cutFromAll leaves the victims alone with the remote applications, which must stop accepting tokens.
@@ -146,15 +148,16 @@ func (s *Site) cutFromAll(victims []*harness.Member) bool {
 		a.unknown.Store(0)
 	}
 	minority, majority := s.Sides(victims)
-	dropped := s.CutOff(faultlab.Apart(append(minority, s.Remote), append(majority, s.Near)), s.Outlast+s.outageWait)
+	dropped := s.CutOff(faultlab.Partition(append(minority, s.Remote), append(majority, s.Near)),
+		s.FaultDuration+s.outageWait)
 	return dropped && slices.ContainsFunc(s.Apps, func(a *Caller) bool { return a.remote && a.unknown.Load() > 0 })
 }
 
 func (s *Site) wipeOne(victims []*harness.Member) bool {
 	m := victims[0]
-	s.Killed(m)
+	s.Crash(m)
 	s.erase(m)
-	s.Started(m)
+	s.Restart(m)
 	return true
 }
 
@@ -176,7 +179,7 @@ func (s *Site) upgradeAll([]*harness.Member) bool {
 			to = ""
 		}
 		all = s.Replace(m, to) && all
-		s.Whole()
+		s.AwaitHealthy()
 	}
 	return all
 }
@@ -188,15 +191,19 @@ func (s *Site) replaceOne(victims []*harness.Member) bool {
 	change := func(req *revokdv1.ChangeVotersRequest) {
 		t.Helper()
 		if _, err := fresh.Admin.ChangeVoters(t.Context(), connect.NewRequest(req)); err != nil {
-			t.Fatalf("%v: %v", req, err)
+			t.Fatalf("ChangeVoters(%v): %v", req, err)
 		}
 	}
+
+	// The spare machine joins and becomes a voter.
 	s.Hosts[fresh].Drop()
 	s.Boot(fresh)
 	s.Nodes = append(s.Nodes, fresh)
 	s.Until("all nodes have met "+fresh.Name, s.Connected)
 	change(&revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_Add{Add: fresh.Name}})
-	s.Whole()
+	s.AwaitHealthy()
+
+	// The old node stops voting and leaves.
 	change(&revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_Remove{Remove: old.Name}})
 	s.AwaitVoters(len(s.Nodes) - 1)
 	ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
@@ -205,10 +212,13 @@ func (s *Site) replaceOne(victims []*harness.Member) bool {
 		t.Fatalf("%s leaves: %v", old.Name, err)
 	}
 	if code, err := old.Proc.Wait(ctx); err != nil || code != 0 {
-		t.Fatalf("%s has left: exit code %d, %v", old.Name, code, err)
+		t.Fatalf("%s after Leave: exit code %d, %v, want 0", old.Name, code, err)
 	}
-	s.Nodes, s.spare = slices.DeleteFunc(s.Nodes, func(m *harness.Member) bool { return m == old }), old
-	s.Hosts[old].Drop(everything)
+
+	// Its machine is the next spare.
+	s.Nodes = slices.DeleteFunc(s.Nodes, func(m *harness.Member) bool { return m == old })
+	s.spare = old
+	s.Hosts[old].Drop(allPackets)
 	s.erase(old)
 	return true
 }
@@ -222,15 +232,19 @@ func (s *Site) renewKeys(victims []*harness.Member) bool {
 		t.Helper()
 		res, err := s.Nodes[0].Admin.FingerprintKeys(t.Context(), connect.NewRequest(req))
 		if err != nil {
-			t.Fatalf("%v: %v", req, err)
+			t.Fatalf("FingerprintKeys(%v): %v", req, err)
 		}
 		return res.Msg.GetKeys()
 	}
+
 	if !s.rekeyed {
 		s.rekeyed = true
-		id := change(&revokdv1.FingerprintKeysRequest{Change: &revokdv1.FingerprintKeysRequest_Add{Add: true}})[1].GetId()
+		id := change(&revokdv1.FingerprintKeysRequest{
+			Change: &revokdv1.FingerprintKeysRequest_Add{Add: true},
+		})[1].GetId()
 		change(&revokdv1.FingerprintKeysRequest{Change: &revokdv1.FingerprintKeysRequest_Use{Use: id}})
 	}
+
 	m := victims[0]
 	shows := func(other string) (serial string) {
 		s.Until(m.Name+" shows a certificate other than "+other, func() error {

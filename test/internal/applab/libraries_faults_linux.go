@@ -3,7 +3,6 @@
 package applab
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -22,10 +21,11 @@ import (
 // repeats it.
 const recovery = 10 * time.Second
 
-// Stall stops the applications: beyond their timeout, beyond max_lag, and until all that they know is stale.
+// Stall freezes the applications three times: for longer than their timeout, than max_lag, and than MaxStaleness. It
+// reports whether all were seen frozen.
 func (s *LibrarySite) Stall() bool {
 	stopped := true
-	for _, length := range []time.Duration{1300 * time.Millisecond, maxLag + time.Second, s.Outlast} {
+	for _, length := range []time.Duration{1300 * time.Millisecond, maxLag + time.Second, s.FaultDuration} {
 		stopped = s.stallFor(length) && stopped
 	}
 	return stopped
@@ -37,7 +37,9 @@ func (s *LibrarySite) stallFor(length time.Duration) bool {
 	t := s.T
 	t.Helper()
 	id := fmt.Sprint("stalled-", s.Judge.Now())
-	s.Accepted(id, s.processes)
+	s.AwaitAccepted(id, s.processes)
+
+	// Freeze each process during a check of a good token.
 	var stopping sync.WaitGroup
 	good := make([]func() (revocation.Status, error), len(s.processes))
 	for i, p := range s.processes {
@@ -54,11 +56,14 @@ func (s *LibrarySite) stallFor(length time.Duration) bool {
 		}
 	})
 	defer resume() // the load cannot end otherwise
+
 	s.Until("a majority revokes "+id, func() error {
 		_, err := s.Revoke(t.Context(), s.Nodes[0], id, nil)
 		return err
 	})
 	time.Sleep(length) // for which they stand still
+
+	// Queue a check of the revoked token, which each process finds when it resumes.
 	stopped := true
 	revoked := make([]func() (revocation.Status, error), len(s.processes))
 	for i, p := range s.processes {
@@ -66,28 +71,30 @@ func (s *LibrarySite) stallFor(length time.Duration) bool {
 		revoked[i] = p.beginCheck(id)
 	}
 	resume()
+
 	for i, p := range s.processes {
 		if v, err := good[i](); v != revocation.Active {
-			t.Errorf("%s: after a stall of %s, a good token is %s: %v", p.Name, length, v, err)
+			t.Errorf("%s after a stall of %s: check of a good token = %s, %v, want active", p.Name, length, v, err)
 		}
 		if v, err := revoked[i](); length > maxLag && v != revocation.Revoked {
-			t.Errorf("%s: after a stall of %s, a token that was revoked meanwhile is %s: %v", p.Name, length, v, err)
+			t.Errorf("%s after a stall of %s: check of a token revoked meanwhile = %s, %v, want revoked",
+				p.Name, length, v, err)
 		}
 	}
 	time.Sleep(time.Second) // for the load
 	return stopped
 }
 
-// Accepted waits until the processes accept a token.
-func (s *LibrarySite) Accepted(id string, processes []*LibraryProcess) {
+// AwaitAccepted waits until the processes accept a token.
+func (s *LibrarySite) AwaitAccepted(id string, processes []*LibraryProcess) {
 	s.T.Helper()
 	for _, p := range processes {
 		s.Until(p.Name+" accepts "+id, func() error { return p.Expect(id, revocation.Active) })
 	}
 }
 
-// Restore loses all nodes, and restores a backup on one of them as docs/operations/maintain.md says. Just before, a quiet
-// process of each library logs a user out. No call has confirmed that write, so the library must repeat it.
+// Restore loses all nodes, and restores a backup on one of them as docs/operations/maintain.md says. Just before, a
+// quiet process of each library logs a user out. No call has confirmed that write, so the library must repeat it.
 func (s *LibrarySite) Restore(m *harness.Member) bool {
 	t := s.T
 	t.Helper()
@@ -97,6 +104,8 @@ func (s *LibrarySite) Restore(m *harness.Member) bool {
 		defer p.Kill()
 		quiet = append(quiet, p)
 	}
+
+	// Nobody repeats the revocation of the witness, so it shows that the restore has lost the later writes.
 	backedUp := s.Judge.Now()
 	s.backUp(m, "today.backup")
 	witness := fmt.Sprint("witness-", backedUp)
@@ -106,9 +115,11 @@ func (s *LibrarySite) Restore(m *harness.Member) bool {
 		s.Must(p.EndSession(t.Context(), p.Name, false))
 	}
 
-	outageEnds, lossEnds := s.beginPeriod(&s.outages, s.Judge.Now()), s.beginPeriod(&s.discarded, backedUp)
+	// All nodes lose their data. Only the key ring is kept.
+	outageEnds := s.beginPeriod(&s.outages, s.Judge.Now())
+	lossEnds := s.beginPeriod(&s.discarded, backedUp)
 	for _, node := range s.Nodes {
-		s.Killed(node)
+		s.Crash(node)
 	}
 	ring, err := os.ReadFile(s.Path(m.Name + "/fingerprint.ring"))
 	if s.rekeyed {
@@ -118,32 +129,34 @@ func (s *LibrarySite) Restore(m *harness.Member) bool {
 		s.erase(node)
 	}
 	if s.rekeyed {
-		s.Must(errors.Join(os.Mkdir(s.Path(m.Name), 0o700), os.WriteFile(s.Path(m.Name+"/fingerprint.ring"), ring, 0o600)))
+		s.Must(os.Mkdir(s.Path(m.Name), 0o700))
+		s.Must(os.WriteFile(s.Path(m.Name+"/fingerprint.ring"), ring, 0o600))
 	}
+
 	s.Run("restore", "today.backup", "--node-name", m.Name, "--data-dir", s.Home, "--key-file", "fingerprint.key")
 	time.Sleep(downtime) // for which the cluster is down
 	lossEnds(s.Judge.Now())
 	for _, node := range s.Nodes {
-		s.Started(node)
+		s.Restart(node)
 	}
-	s.Whole()
+	s.AwaitHealthy()
 	recovered := s.Judge.Now() + recovery
 	outageEnds(recovered)
 
 	var recovering sync.WaitGroup
 	for _, p := range quiet {
-		recovering.Go(func() { s.recovers(p, recovered) })
+		recovering.Go(func() { s.checkRecovery(p, recovered) })
 	}
 	recovering.Wait()
 	for _, p := range quiet {
-		s.refuses(s.Apps[0], p.Name)
+		s.awaitRevoked(s.Apps[0], p.Name)
 	}
 	return s.processes[0].Expect(witness, revocation.Active) == nil
 }
 
-// recovers watches a process whose logout, of the token with its own name, is lost. It must never accept that token,
-// and must accept others from the given time on.
-func (s *LibrarySite) recovers(p *LibraryProcess, from time.Duration) {
+// checkRecovery watches a process whose logout, of the token with its own name, is lost. It must never accept that
+// token, and must accept others from the given time on.
+func (s *LibrarySite) checkRecovery(p *LibraryProcess, from time.Duration) {
 	for ; s.Judge.Now() < from+2*time.Second; time.Sleep(LibraryPause) { // the rate of the load
 		if p.Expect(p.Name, revocation.Active) == nil {
 			s.T.Errorf("%s accepts the token of its lost logout", p.Name)
@@ -177,7 +190,7 @@ func (s *LibrarySite) backUp(m *harness.Member, name string) {
 	defer res.Body.Close()
 	data, err := io.ReadAll(res.Body)
 	if err != nil || res.StatusCode != http.StatusOK {
-		s.T.Fatalf("backup of %s: %s: %v: %.200q", m.Name, res.Status, err, data)
+		s.T.Fatalf("POST /backup on %s = %s, %v, want 200: %.200q", m.Name, res.Status, err, data)
 	}
 	s.Must(os.WriteFile(s.Path(name), data, 0o600))
 }

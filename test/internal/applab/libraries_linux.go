@@ -23,12 +23,12 @@ import (
 )
 
 const (
-	// LibraryStaleness is the MaxStaleness of the nodes. It is well above libraryBound, so a library that stays with its
-	// node until that is stale fails the test.
+	// LibraryStaleness is the MaxStaleness of the nodes. It is well above LibraryBound, so a library that stays with
+	// its node until that is stale fails the test.
 	LibraryStaleness = 12 * time.Second
 	maxLag           = 2500 * time.Millisecond // the default of the libraries
-	// LibraryBound is how long a library that reaches a majority may accept a revoked token. A node that is cut off says
-	// so after 4 s. The library hears that within max_lag, and has its timeout to find another node.
+	// LibraryBound is how long a library that reaches a majority may accept a revoked token. A node that is cut off
+	// says so after 4 s. The library hears that within max_lag, and has its timeout to find another node.
 	LibraryBound = 4*time.Second + maxLag + time.Second
 	// LibraryPause is the time between two pairs of checks of a process.
 	LibraryPause = 100 * time.Millisecond
@@ -68,18 +68,19 @@ func (p *LibraryProcess) beginCheck(id string) func() (revocation.Status, error)
 // Expect returns nil if a token has this verdict.
 func (p *LibraryProcess) Expect(id string, want revocation.Status) error {
 	if v, err := p.CheckToken(context.Background(), id); v != want {
-		return fmt.Errorf("%s is %s: %v", id, v, err)
+		return fmt.Errorf("check of %s = %s, %v, want %s", id, v, err, want)
 	}
 	return nil
 }
 
-// CheckToken and logout ignore the context: the library's own timeouts are under test.
+// CheckToken implements [Endpoint]. It ignores the context, because the library's own timeouts are under test.
 func (p *LibraryProcess) CheckToken(_ context.Context, id string) (revocation.Status, error) {
 	p.reopened.RLock()
 	defer p.reopened.RUnlock()
 	return p.beginCheck(id)()
 }
 
+// EndSession implements [Endpoint]. Like CheckToken, it ignores the context.
 func (p *LibraryProcess) EndSession(_ context.Context, id string, everywhere bool) error {
 	p.reopened.RLock()
 	defer p.reopened.RUnlock()
@@ -92,8 +93,8 @@ func (p *LibraryProcess) EndSession(_ context.Context, id string, everywhere boo
 // LibrarySite is a cluster whose applications use the libraries for Python, Node.js and Java.
 type LibrarySite struct {
 	*Site
-	Commands  []string
-	processes []*LibraryProcess // of s.apps, in the same order
+	Commands  []string          // see [LibraryServices]
+	processes []*LibraryProcess // those of Apps, in the same order
 	Moving    []*LibraryProcess // those that begin each fault at one of its victims
 
 	restoring sync.Mutex // guards what follows
@@ -101,7 +102,7 @@ type LibrarySite struct {
 	discarded []period   // a restore has discarded the logouts that ended in them
 }
 
-// period is on the clock of the judge.
+// period is an interval on the judge's clock.
 type period struct{ from, to time.Duration }
 
 // NewLibrarySite starts a cluster that takes a bearer token. REVOKD_BIN may name the program.
@@ -110,6 +111,7 @@ func NewLibrarySite(t *testing.T, nodes int, seed uint64) *LibrarySite {
 	return NewLibrarySiteOf(t, LibraryServices(t, 1), nodes, seed, LibraryStaleness)
 }
 
+// NewLibrarySiteOf is like [NewLibrarySite], with the given library commands and MaxStaleness.
 func NewLibrarySiteOf(t *testing.T, commands []string, nodes int, seed uint64, staleness time.Duration) *LibrarySite {
 	t.Helper()
 	s := &LibrarySite{Commands: commands}
@@ -119,7 +121,7 @@ func NewLibrarySiteOf(t *testing.T, commands []string, nodes int, seed uint64, s
 	}
 	s.Site = FormSite(faultlab.NewNetworkOf(t, nodes, program, false), seed, staleness)
 	s.outageWait = 5 * time.Second
-	s.Whole()
+	s.AwaitHealthy()
 	return s
 }
 
@@ -150,11 +152,13 @@ func (s *LibrarySite) Launch(command, role string, h *netlab.Host) *LibraryProce
 		}
 		_ = log.Close() // only the process has written to it
 	})
+
 	p := &LibraryProcess{LibraryService: StartLibrary(t, h, command, log), Name: name}
 	s.Must(p.Open(s.URL(h, s.Nodes[0])))
 	return p
 }
 
+// Must ends the test if err is not nil.
 func (s *LibrarySite) Must(err error) {
 	s.T.Helper()
 	if err != nil {
@@ -174,7 +178,8 @@ func (s *LibrarySite) StartLoad() {
 			}
 			p := s.Launch(command, role, host)
 			a := &Caller{Endpoint: p, Name: p.Name, remote: host == s.Remote}
-			s.processes, s.Apps = append(s.processes, p), append(s.Apps, a)
+			s.processes = append(s.processes, p)
+			s.Apps = append(s.Apps, a)
 			if strings.HasPrefix(role, "moving") {
 				s.Moving = append(s.Moving, p)
 			}
@@ -183,10 +188,11 @@ func (s *LibrarySite) StartLoad() {
 			}
 		}
 	}
-	s.Answer()
-	ctx := s.Watch()
+
+	s.AwaitAnswers()
+	ctx := s.WatchMachine()
 	for i, a := range s.Apps {
-		s.Working.Go(func() { s.Checks(ctx, a, rand.New(rand.NewPCG(s.Seed, uint64(1+i)))) })
+		s.Working.Go(func() { s.CheckLoop(ctx, a, rand.New(rand.NewPCG(s.Seed, uint64(1+i)))) })
 	}
 	for _, a := range writers {
 		s.Working.Go(func() { s.logouts(ctx, a) })
@@ -200,14 +206,15 @@ func (s *LibrarySite) overlaps(periods *[]period, from, to time.Duration) bool {
 	return slices.ContainsFunc(*periods, func(p period) bool { return from <= p.to && p.from <= to })
 }
 
-// called notes the end of a call, if it had to succeed.
-func (s *LibrarySite) called(call history.Call, a *Caller, began time.Duration, err error) {
+// recordCall records the result of a call, unless the application is remote or the call overlaps an outage.
+func (s *LibrarySite) recordCall(call history.Call, a *Caller, began time.Duration, err error) {
 	if !a.remote && !s.overlaps(&s.outages, began, s.Judge.Now()) {
 		s.calls.Ended(call, a.Name, began, err)
 	}
 }
 
-// inForce returns when a majority acknowledged a logout. It returns false if none has, or if a restore has discarded it.
+// inForce returns when a majority acknowledged a logout. It returns false if none has, or if a restore has discarded
+// it.
 func (s *LibrarySite) inForce(mk faultlab.Mark) (time.Duration, bool) {
 	outcome, at := mk.Outcome()
 	return at, outcome == history.Quorum && !s.overlaps(&s.discarded, at, at)
@@ -225,8 +232,8 @@ func (s *LibrarySite) pickRecent(rng *rand.Rand) (faultlab.Mark, bool) {
 	return s.Marks[n-1-rng.IntN(min(n, []int{10, 80, n}[rng.IntN(3)]))], true
 }
 
-// Checks checks a good token and one that is logged out sooner or later, until ctx ends.
-func (s *LibrarySite) Checks(ctx context.Context, a *Caller, rng *rand.Rand) {
+// CheckLoop checks a good token and one that is logged out sooner or later, until ctx ends.
+func (s *LibrarySite) CheckLoop(ctx context.Context, a *Caller, rng *rand.Rand) {
 	seen := s.Judge.Replica(a.Name)
 	late := sync.OnceFunc(func() { s.T.Errorf("%s accepts revoked tokens for more than %s", a.Name, LibraryBound) })
 	for ; ctx.Err() == nil; time.Sleep(LibraryPause) { // the rate of the load
@@ -236,10 +243,11 @@ func (s *LibrarySite) Checks(ctx context.Context, a *Caller, rng *rand.Rand) {
 		}
 		v, err := s.Verdict(a, id)
 		seen.Innocent(id, v)
-		s.called(history.GoodCheck, a, began, err)
+		s.recordCall(history.GoodCheck, a, began, err)
 		if err != nil {
 			a.unknown.Add(1)
 		}
+
 		mk, ok := s.pickRecent(rng)
 		if !ok {
 			continue
@@ -250,10 +258,12 @@ func (s *LibrarySite) Checks(ctx context.Context, a *Caller, rng *rand.Rand) {
 		if !inForce && s.overlaps(&s.discarded, at, at) {
 			continue
 		}
+
 		// A library holds no records. Within the bound, its next node may lack one that the last had.
 		seen.Restarted()
 		seen.Saw(mk.Revocation, began, s.Judge.Now(), v)
-		if v == revocation.Active && inForce && began > at+LibraryBound && !a.remote && !s.overlaps(&s.outages, at, began) {
+		overdue := inForce && began > at+LibraryBound
+		if v == revocation.Active && overdue && !a.remote && !s.overlaps(&s.outages, at, began) {
 			s.T.Logf("%s: %s accepts %s, which was revoked at %s", began, a.Name, mk.ID, at)
 			late()
 		}
@@ -266,14 +276,16 @@ func (s *LibrarySite) logouts(ctx context.Context, a *Caller) {
 		mk := s.Attempt("", fmt.Sprint(a.Name, "-", i), s.Judge.Now()+12*time.Hour)
 		_, _ = s.Verdict(a, mk.ID)          // puts it into the cache
 		time.Sleep(rand.N(2 * logoutPause)) // the rate of the load
+
 		began := s.Judge.Now()
 		err := a.EndSession(ctx, mk.ID, i%2 == 0)
-		s.called(history.Logout, a, began, err)
+		s.recordCall(history.Logout, a, began, err)
 		if err != nil {
 			s.Judge.End(mk.Revocation, history.Unsure)
 			continue
 		}
 		s.Judge.End(mk.Revocation, history.Quorum)
+
 		v, _ := s.Verdict(a, mk.ID)
 		if _, inForce := s.inForce(mk); v == revocation.Active && inForce {
 			s.T.Errorf("%s: %s accepts %s after its own logout", s.Judge.Now(), a.Name, mk.ID)
@@ -281,13 +293,13 @@ func (s *LibrarySite) logouts(ctx context.Context, a *Caller) {
 	}
 }
 
-// Enforce waits until each application refuses a sample of the tokens whose logouts are in force.
-func (s *LibrarySite) Enforce(rng *rand.Rand) {
+// AwaitEnforced waits until each application refuses a sample of the tokens whose logouts are in force.
+func (s *LibrarySite) AwaitEnforced(rng *rand.Rand) {
 	s.T.Helper()
 	for _, a := range s.Apps {
 		for _, mk := range s.Marks {
 			if _, inForce := s.inForce(mk); inForce && rng.IntN(len(s.Marks)) < 200 {
-				s.refuses(a, mk.ID)
+				s.awaitRevoked(a, mk.ID)
 			}
 		}
 	}

@@ -41,8 +41,8 @@ type LibraryService struct {
 
 	mu      sync.Mutex // guards what follows
 	in      io.Writer
-	last    int
-	waiting map[int]chan libraryAnswer
+	last    int                        // the id of the latest command
+	waiting map[int]chan libraryAnswer // by the id of the command
 }
 
 type libraryAnswer struct {
@@ -50,6 +50,7 @@ type libraryAnswer struct {
 	Verdict, Message, Error string
 }
 
+// StartLibrary runs one of the commands of [LibraryServices] on a host, until the test ends.
 func StartLibrary(t *testing.T, h *netlab.Host, command string, log io.Writer) *LibraryService {
 	t.Helper()
 	args := append(h.Command(), strings.Fields(command)...)
@@ -60,12 +61,14 @@ func StartLibrary(t *testing.T, h *netlab.Host, command string, log io.Writer) *
 	if err := errors.Join(err, outErr, cmd.Start()); err != nil {
 		t.Fatal(err)
 	}
+
 	l := &LibraryService{cmd: cmd, ended: make(chan struct{}), in: in, waiting: map[int]chan libraryAnswer{}}
 	go l.read(out)
 	t.Cleanup(l.Kill)
 	return l
 }
 
+// read passes each answer to the command that waits for it, until the output ends or is malformed.
 func (l *LibraryService) read(out io.Reader) {
 	defer close(l.ended)
 	for lines := bufio.NewScanner(out); lines.Scan(); {
@@ -80,9 +83,13 @@ func (l *LibraryService) read(out io.Reader) {
 		}
 		l.mu.Unlock()
 	}
-	_, _ = l.cmd.Process.Kill(), l.cmd.Wait() // the commands that wait report the end
+
+	// Commands that still wait report that the service has ended.
+	_ = l.cmd.Process.Kill()
+	_ = l.cmd.Wait()
 }
 
+// Kill kills the process and waits for its end.
 func (l *LibraryService) Kill() {
 	_ = l.cmd.Process.Kill() // it may have ended
 	<-l.ended
@@ -100,8 +107,10 @@ func (l *LibraryService) Send(command map[string]any) func() (verdict string, er
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.last++
-	command["id"], l.waiting[l.last] = l.last, answered
+	command["id"] = l.last
+	l.waiting[l.last] = answered
 	_ = json.NewEncoder(l.in).Encode(command) // fails only if the service has ended
+
 	return func() (string, error) {
 		select {
 		case answer := <-answered:
@@ -117,6 +126,7 @@ func (l *LibraryService) Send(command map[string]any) func() (verdict string, er
 	}
 }
 
+// Do sends a command and waits for its answer.
 func (l *LibraryService) Do(command map[string]any) error {
 	_, err := l.Send(command)()
 	return err

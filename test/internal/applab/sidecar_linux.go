@@ -20,24 +20,26 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// AppSecret signs the tokens of the application with the sidecar.
+// AppSecret is the HMAC secret that signs the tokens of the applications.
 const AppSecret = "a secret of an application, 32 bytes and more"
 
-// BesideSidecar is an application that sends whole tokens to a sidecar, as JSON over HTTP/1.1. It never retries.
-type BesideSidecar struct {
+// SidecarApp is an application that sends whole tokens to a sidecar, as JSON over HTTP/1.1. It never retries.
+type SidecarApp struct {
 	api revokdv1connect.RevocationServiceClient
 }
 
 // StartSidecar starts "revokd sidecar" on the host of the applications.
-func (s *Site) StartSidecar() BesideSidecar {
+func (s *Site) StartSidecar() SidecarApp {
 	t := s.T
 	t.Helper()
-	args := append(s.Near.Command(), s.Program, "sidecar", "--api-addr", "127.0.0.1:0", "--issuers", s.Path("issuers.json"),
+	args := append(s.Near.Command(), s.Program, "sidecar", "--api-addr", "127.0.0.1:0",
+		"--issuers", s.Path("issuers.json"),
 		"--tls-cert", s.Path("tls/sub.crt"), "--tls-key", s.Path("tls/sub.key"), "--tls-ca", s.Path("tls/ca.crt"),
 		"--max-staleness", s.maxStaleness.String(), "--follow", strings.Join(s.addresses(s.Near), ","))
-	if s.ByToken() {
+	if s.NeedsToken() {
 		args = append(args, "--token-file", s.Path("app.token"))
 	}
+
 	web := &http.Client{Transport: &http.Transport{DialContext: s.Near.Dial}}
 	t.Cleanup(web.CloseIdleConnections)
 	ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
@@ -53,7 +55,7 @@ func (s *Site) StartSidecar() BesideSidecar {
 			t.Logf("sidecar:\n%s", harness.Tail(p.Stderr()))
 		}
 	})
-	return BesideSidecar{revokdv1connect.NewRevocationServiceClient(web, p.URL, connect.WithProtoJSON())}
+	return SidecarApp{revokdv1connect.NewRevocationServiceClient(web, p.URL, connect.WithProtoJSON())}
 }
 
 // appToken returns a signed token that has the id as its jti and its user.
@@ -62,7 +64,8 @@ func appToken(id string) string {
 		harness.Issuer, id, id, FirstLogin.Unix(), FirstLogin.Add(23*time.Hour).Unix()))
 }
 
-func (b BesideSidecar) CheckToken(ctx context.Context, id string) (revocation.Status, error) {
+// CheckToken implements [Endpoint].
+func (b SidecarApp) CheckToken(ctx context.Context, id string) (revocation.Status, error) {
 	req := &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: appToken(id)}}
 	res, err := b.api.Check(ctx, connect.NewRequest(req))
 	if err != nil {
@@ -75,7 +78,8 @@ func (b BesideSidecar) CheckToken(ctx context.Context, id string) (revocation.St
 	return v, nil
 }
 
-func (b BesideSidecar) EndSession(ctx context.Context, id string, everywhere bool) error {
+// EndSession implements [Endpoint].
+func (b SidecarApp) EndSession(ctx context.Context, id string, everywhere bool) error {
 	req := &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Token{Token: appToken(id)}}
 	if everywhere {
 		req.Target = &revokdv1.RevokeRequest_Who{Who: &revokdv1.Who{User: id}}

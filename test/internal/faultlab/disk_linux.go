@@ -23,14 +23,14 @@ import (
 // lostWrite kills a node between sending and fsync. It has taken effect if a peer enforced a record that the node's
 // disk then lacks.
 func (f *Faults) lostWrite(rng *rand.Rand, hold time.Duration) bool {
-	m := f.take(rng)
+	m := f.reserve(rng)
 	if m == nil {
 		return false
 	}
-	defer f.give(m)
+	defer f.release(m)
 
-	rule, answer := f.unwritten(m, rng, hold/2)
-	f.Killed(m)
+	rule, answer := f.revokeOnHungDisk(m, rng, hold/2)
+	f.Crash(m)
 	lost := rule != nil && !f.tr.OnDisk(m, rule)
 	if err := <-answer; err == nil && lost {
 		f.tr.T.Errorf("%s has acknowledged a revocation that its disk lacks: %v", m.Name, rule)
@@ -38,21 +38,21 @@ func (f *Faults) lostWrite(rng *rand.Rand, hold time.Duration) bool {
 
 	f.tr.Fault(m, "")
 	time.Sleep(rand.N(hold / 2)) // for which it is down
-	f.Started(m)
+	f.Restart(m)
 	return lost
 }
 
 // diskRecovers has a disk hang or fill up between sending and fsync, and work again without a restart. It has taken
 // effect if a peer enforced a record that the node could not acknowledge.
 func (f *Faults) diskRecovers(rng *rand.Rand, hold time.Duration) bool {
-	m := f.take(rng)
+	m := f.reserve(rng)
 	if m == nil {
 		return false
 	}
-	defer f.give(m)
+	defer f.release(m)
 
 	over := time.After(hold)
-	rule, answer := f.unwritten(m, rng, hold/2)
+	rule, answer := f.revokeOnHungDisk(m, rng, hold/2)
 	if rng.IntN(2) == 0 {
 		f.tr.Fault(m, "disk=ENOSPC")
 	}
@@ -62,10 +62,12 @@ func (f *Faults) diskRecovers(rng *rand.Rand, hold time.Duration) bool {
 	return rule != nil && err != nil
 }
 
-// unwritten makes the writes to a node's disk hang, and revokes a token there. It returns the rule by which a peer
-// rejects the token, or nil if none does within the limit. answer gets the result of the call, at the limit at the
+// revokeOnHungDisk makes the writes to a node's disk hang, and revokes a token there. It returns the rule by which a
+// peer rejects the token, or nil if none does within the limit. answer gets the result of the call, at the limit at the
 // latest.
-func (f *Faults) unwritten(m *harness.Member, rng *rand.Rand, limit time.Duration) (*revokdv1.Rule, <-chan error) {
+func (f *Faults) revokeOnHungDisk(
+	m *harness.Member, rng *rand.Rand, limit time.Duration,
+) (*revokdv1.Rule, <-chan error) {
 	const lives = 2 * time.Hour // unlike all of the load, so that the record can be told by its times
 	tr := f.tr
 	tr.Fault(m, "disk=hang-write")
@@ -92,7 +94,7 @@ func (f *Faults) unwritten(m *harness.Member, rng *rand.Rand, limit time.Duratio
 			continue
 		}
 		call, cancel := context.WithTimeout(ctx, limit/4) // the peer may be paused
-		res, err := peer.API.Check(call, connect.NewRequest(question(id, time.Now())))
+		res, err := peer.API.Check(call, connect.NewRequest(checkRequest(id, time.Now())))
 		cancel()
 		if err == nil && res.Msg.GetVerdict() == revokdv1.Verdict_VERDICT_REVOKED {
 			return res.Msg.GetRule(), answer
@@ -130,6 +132,7 @@ func (w *Network) OnDisk(m *harness.Member, rule *revokdv1.Rule) bool {
 	return found
 }
 
+// MatchOf returns a match for the tokens of the test issuer that have this value in a claim.
 func MatchOf(claim, value string) *revokdv1.Match {
 	return &revokdv1.Match{Claims: map[string]string{"iss": harness.Issuer, claim: value}}
 }

@@ -24,15 +24,17 @@ import (
 
 	replica "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/test/internal/harness"
 	"github.com/revokd/revokd/test/internal/netlab"
 )
 
-// fault is something that goes wrong for a while. It returns whether it has really taken effect, when it is over.
+// fault injects a fault for about the time hold, and undoes it. It reports whether the fault was seen to take effect.
 type fault func(f *Faults, rng *rand.Rand, hold time.Duration) (effective bool)
 
-// Deck is what the faults of the rounds are drawn from, as often as they stand in it. The part of a name behind a slash tells kinds of one fault apart.
+// Deck lists the faults that rounds draw from. Times is the weight of a fault in the draw. In a name, the part after a
+// slash is the variant.
 var Deck = []struct {
 	Name  string
 	fault fault
@@ -47,7 +49,7 @@ var Deck = []struct {
 	{"partition/bridge", (*Faults).bridge, 1},
 	{"partition/streams", (*Faults).streams, 2},
 	{"loss", (*Faults).loss, 1},
-	{"weather", (*Faults).badWeather, 2},
+	{"weather", (*Faults).unreliableLink, 2},
 	{"slow-link", (*Faults).slowLink, 1},
 	{"clock", (*Faults).clock, 3},
 	{"disk", (*Faults).disk, 3},
@@ -65,33 +67,37 @@ var Deck = []struct {
 	{"reconnects", (*Faults).reconnects, 1},
 }
 
-// Faults is what goes wrong in a trial. Its methods run at the same time.
+// Faults injects faults into a trial. Several faults may run concurrently.
 type Faults struct {
 	tr   *Trial
 	Next string // the program of a later version
 
-	Mu    sync.Mutex // guards what follows
-	busy  map[*harness.Member]bool
-	links map[*netlab.Host]bool // with a relay
-	cuts  map[int]map[*netlab.Host][]string
-	cut   int
-	drops int  // packets, of rules that were replaced
-	Lossy bool // a directory was lost, and not everything has settled since
-	wrong int  // clocks
+	Mu          sync.Mutex                        // guards what follows
+	busy        map[*harness.Member]bool          // nodes that a fault has reserved
+	links       map[*netlab.Host]bool             // hosts whose packets go through a relay
+	cuts        map[int]map[*netlab.Host][]string // the drop rules of each current partition, by its id
+	lastCut     int                               // the id of the latest partition
+	drops       int                               // packets dropped by rules that have since been replaced
+	DataLost    bool                              // a node may have lost its data since the cluster last settled
+	wrongClocks int                               // the number of nodes whose clock is wrong
 }
 
+// Init binds f to a trial, and gives each host an empty set of drop rules.
 func (f *Faults) Init(tr *Trial) {
-	*f = Faults{tr: tr, busy: map[*harness.Member]bool{}, links: map[*netlab.Host]bool{}, cuts: map[int]map[*netlab.Host][]string{}}
+	*f = Faults{
+		tr: tr, busy: map[*harness.Member]bool{}, links: map[*netlab.Host]bool{},
+		cuts: map[int]map[*netlab.Host][]string{},
+	}
 	for _, h := range tr.Lab.Hosts {
 		h.Drop()
 	}
 }
 
-// take picks a node whose process nothing else is done to, or nil. Give it back.
-func (f *Faults) take(rng *rand.Rand) *harness.Member { return f.takeOf(rng, f.tr.Nodes) }
+// reserve reserves a random node that no other fault has reserved, or returns nil. The caller must release it.
+func (f *Faults) reserve(rng *rand.Rand) *harness.Member { return f.reserveAmong(rng, f.tr.Nodes) }
 
-// takeOf is take among some of the nodes.
-func (f *Faults) takeOf(rng *rand.Rand, nodes []*harness.Member) *harness.Member {
+// reserveAmong is like reserve, but chooses among the given nodes.
+func (f *Faults) reserveAmong(rng *rand.Rand, nodes []*harness.Member) *harness.Member {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
 	free := slices.DeleteFunc(slices.Clone(nodes), func(m *harness.Member) bool { return f.busy[m] })
@@ -103,71 +109,75 @@ func (f *Faults) takeOf(rng *rand.Rand, nodes []*harness.Member) *harness.Member
 	return m
 }
 
-func (f *Faults) give(m *harness.Member) {
+func (f *Faults) release(m *harness.Member) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
 	delete(f.busy, m)
 }
 
-// Killed ends a process as kill -9 does.
-func (f *Faults) Killed(m *harness.Member) {
+// Crash ends a process as kill -9 does.
+func (f *Faults) Crash(m *harness.Member) {
 	f.tr.Starts[m].Add(1)
 	m.Proc.Kill()
 	f.tr.Starts[m].Add(1)
 }
 
-// stopped ends a process in an orderly way.
-func (f *Faults) stopped(m *harness.Member) {
+// terminate sends SIGTERM to a node, and fails the test unless it exits cleanly.
+func (f *Faults) terminate(m *harness.Member) {
 	f.tr.Starts[m].Add(1)
 	err := m.Proc.Signal(syscall.SIGTERM)
 	ctx, cancel := context.WithTimeout(f.tr.T.Context(), harness.Patience)
 	code, waited := m.Proc.Wait(ctx)
 	cancel()
 	if err := errors.Join(err, waited); err != nil || code != 0 {
-		f.tr.T.Errorf("%s: SIGTERM: exit code %d, %v\n%s", m.Name, code, err, harness.Tail(m.Proc.Stderr()))
+		f.tr.T.Errorf("%s after SIGTERM: exit code %d, %v, want 0\n%s",
+			m.Name, code, err, harness.Tail(m.Proc.Stderr()))
 		m.Proc.Kill()
 	}
 	f.tr.Starts[m].Add(1)
 }
 
-// Started starts a node that has ended, and fails the test if it does not listen again.
-func (f *Faults) Started(m *harness.Member) { f.tr.Begin(m, true) }
+// Restart starts a node that has ended, and fails the test if it does not listen again.
+func (f *Faults) Restart(m *harness.Member) { f.tr.StartNode(m, true) }
 
 func (f *Faults) kill(rng *rand.Rand, hold time.Duration) bool {
-	m := f.take(rng)
+	m := f.reserve(rng)
 	if m == nil {
 		return false
 	}
-	defer f.give(m)
-	f.Killed(m)
+	defer f.release(m)
+
+	f.Crash(m)
 	dead := m.Proc.ExitCode() == -1
 	time.Sleep(rand.N(hold)) // for which it is down
-	f.Started(m)
+	f.Restart(m)
 	return dead
 }
 
 // killAll is a power cut of the whole cluster.
 func (f *Faults) killAll(rng *rand.Rand, hold time.Duration) bool {
 	var all []*harness.Member
-	for m := f.take(rng); m != nil; m = f.take(rng) {
+	for m := f.reserve(rng); m != nil; m = f.reserve(rng) {
 		all = append(all, m)
 	}
 	if len(all) < len(f.tr.Nodes) {
 		for _, m := range all {
-			f.give(m)
+			f.release(m)
 		}
 		return false
 	}
+
 	for _, m := range all {
-		f.Killed(m)
+		f.Crash(m)
 	}
 	dead := !slices.ContainsFunc(all, func(m *harness.Member) bool { return m.Proc.ExitCode() != -1 })
 	time.Sleep(rand.N(min(hold, time.Second))) // for which the power is off
+
 	var starting sync.WaitGroup
 	for _, m := range all {
 		starting.Go(func() {
-			f.Started(m)
-			f.give(m)
+			f.Restart(m)
+			f.release(m)
 		})
 	}
 	starting.Wait()
@@ -175,11 +185,12 @@ func (f *Faults) killAll(rng *rand.Rand, hold time.Duration) bool {
 }
 
 func (f *Faults) pause(rng *rand.Rand, hold time.Duration) bool {
-	m := f.take(rng)
+	m := f.reserve(rng)
 	if m == nil {
 		return false
 	}
-	defer f.give(m)
+	defer f.release(m)
+
 	if m.Proc.Signal(syscall.SIGSTOP) != nil {
 		return false
 	}
@@ -188,22 +199,25 @@ func (f *Faults) pause(rng *rand.Rand, hold time.Duration) bool {
 	return m.Proc.Signal(syscall.SIGCONT) == nil && stopped
 }
 
-// CutOff makes hosts drop packets from others for a while, beside what other faults have them drop.
+// CutOff adds drop rules to those of other faults for the time hold. It reports whether packets were dropped.
 func (f *Faults) CutOff(rules map[*netlab.Host][]string, hold time.Duration) bool {
 	f.Mu.Lock()
-	f.cut++
-	id := f.cut
+	f.lastCut++
+	id := f.lastCut
 	f.cuts[id] = rules
 	before := f.apply(rules)
 	f.Mu.Unlock()
+
 	time.Sleep(hold) // for which the link is broken
+
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
 	delete(f.cuts, id)
 	return f.apply(rules) > before
 }
 
-// apply makes the hosts drop what all faults together want, and returns how many packets were dropped so far.
+// apply installs the rules of all current partitions on the changed hosts, and returns how many packets were dropped so
+// far. The caller holds f.Mu.
 func (f *Faults) apply(changed map[*netlab.Host][]string) int {
 	for h := range changed {
 		f.drops += h.Heal()
@@ -216,20 +230,20 @@ func (f *Faults) apply(changed map[*netlab.Host][]string) int {
 	return f.drops
 }
 
-// Apart makes two groups of hosts not hear each other.
-func Apart(a, b []*netlab.Host) map[*netlab.Host][]string {
+// Partition returns the drop rules for a two-way partition between two groups of hosts.
+func Partition(a, b []*netlab.Host) map[*netlab.Host][]string {
 	rules := map[*netlab.Host][]string{}
-	for h, more := range Deaf(a, b) {
+	for h, more := range OneWayPartition(a, b) {
 		rules[h] = more
 	}
-	for h, more := range Deaf(b, a) {
+	for h, more := range OneWayPartition(b, a) {
 		rules[h] = more
 	}
 	return rules
 }
 
-// Deaf makes hosts not hear others, who hear them.
-func Deaf(to, others []*netlab.Host) map[*netlab.Host][]string {
+// OneWayPartition returns the drop rules for a one-way partition: the hosts in to drop all packets from others.
+func OneWayPartition(to, others []*netlab.Host) map[*netlab.Host][]string {
 	var addrs []string
 	for _, o := range others {
 		addrs = append(addrs, o.Addr.String())
@@ -249,51 +263,54 @@ func (f *Faults) shuffled(rng *rand.Rand) (nodes, clients []*netlab.Host) {
 	for _, e := range f.tr.clients {
 		clients = append(clients, e.host)
 	}
+
 	rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	rng.Shuffle(len(clients), func(i, j int) { clients[i], clients[j] = clients[j], clients[i] })
 	return nodes, clients
 }
 
-// halves: a majority and a minority, each with clients.
+// halves splits the network into a majority and a minority, each with clients.
 func (f *Faults) halves(rng *rand.Rand, hold time.Duration) bool {
 	nodes, clients := f.shuffled(rng)
 	n, c := len(nodes)/2, len(clients)/2
-	return f.CutOff(Apart(slices.Concat(nodes[:n], clients[:c]), slices.Concat(nodes[n:], clients[c:])), hold)
+	return f.CutOff(Partition(slices.Concat(nodes[:n], clients[:c]), slices.Concat(nodes[n:], clients[c:])), hold)
 }
 
-// isolate: one node and a client have only each other.
+// isolate cuts one node and one client off from all other hosts.
 func (f *Faults) isolate(rng *rand.Rand, hold time.Duration) bool {
 	nodes, clients := f.shuffled(rng)
-	return f.CutOff(Apart([]*netlab.Host{nodes[0], clients[0]}, slices.Concat(nodes[1:], clients[1:])), hold)
+	return f.CutOff(Partition([]*netlab.Host{nodes[0], clients[0]}, slices.Concat(nodes[1:], clients[1:])), hold)
 }
 
-// oneWay: a node hears nobody and is heard by everybody, or the other way round.
+// oneWay drops either all packets to one node, or all packets from it.
 func (f *Faults) oneWay(rng *rand.Rand, hold time.Duration) bool {
 	nodes, clients := f.shuffled(rng)
 	others := slices.Concat(nodes[1:], clients)
 	if rng.IntN(2) == 0 {
-		return f.CutOff(Deaf(nodes[:1], others), hold)
+		return f.CutOff(OneWayPartition(nodes[:1], others), hold)
 	}
-	return f.CutOff(Deaf(others, nodes[:1]), hold)
+	return f.CutOff(OneWayPartition(others, nodes[:1]), hold)
 }
 
-// bridge: two groups that see only one node in common.
+// bridge splits the network into two groups, and one node that reaches both.
 func (f *Faults) bridge(rng *rand.Rand, hold time.Duration) bool {
 	nodes, clients := f.shuffled(rng)
 	n := (len(nodes) - 1) / 2
-	return f.CutOff(Apart(slices.Concat(nodes[:n], clients[:1]), slices.Concat(nodes[n:len(nodes)-1], clients[1:])), hold)
+	rules := Partition(slices.Concat(nodes[:n], clients[:1]), slices.Concat(nodes[n:len(nodes)-1], clients[1:]))
+	return f.CutOff(rules, hold)
 }
 
-// streams: a node and a client have only each other, and gossip.
+// streams is like isolate, but drops only TCP, so that gossip over UDP still passes.
 func (f *Faults) streams(rng *rand.Rand, hold time.Duration) bool {
 	nodes, clients := f.shuffled(rng)
-	rules := Apart([]*netlab.Host{nodes[0], clients[0]}, slices.Concat(nodes[1:], clients[1:]))
+	rules := Partition([]*netlab.Host{nodes[0], clients[0]}, slices.Concat(nodes[1:], clients[1:]))
 	for _, list := range rules {
 		list[0] += " " + AllTCP
 	}
 	return f.CutOff(rules, hold)
 }
 
+// loss makes each host drop 5 % or 20 % of its incoming packets.
 func (f *Faults) loss(rng *rand.Rand, hold time.Duration) bool {
 	nodes, clients := f.shuffled(rng)
 	rules := map[*netlab.Host][]string{}
@@ -303,8 +320,8 @@ func (f *Faults) loss(rng *rand.Rand, hold time.Duration) bool {
 	return f.CutOff(rules, hold)
 }
 
-// over has packets of one host go through a relay.
-func (f *Faults) over(rng *rand.Rand, w netlab.Impairment, hold time.Duration) *netlab.RelayStats {
+// impairLink routes the packets of a random node through a relay. It returns nil if that node already has one.
+func (f *Faults) impairLink(rng *rand.Rand, w netlab.Impairment, hold time.Duration) *netlab.RelayStats {
 	nodes, _ := f.shuffled(rng)
 	h := nodes[0]
 	f.Mu.Lock()
@@ -319,7 +336,8 @@ func (f *Faults) over(rng *rand.Rand, w netlab.Impairment, hold time.Duration) *
 	if taken {
 		return nil
 	}
-	time.Sleep(hold) // for which the weather lasts
+
+	time.Sleep(hold) // for which the link is impaired
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
 	end()
@@ -327,31 +345,38 @@ func (f *Faults) over(rng *rand.Rand, w netlab.Impairment, hold time.Duration) *
 	return did
 }
 
-// badWeather delays packets so that they overtake each other, repeats some and loses some.
-func (f *Faults) badWeather(rng *rand.Rand, hold time.Duration) bool {
-	did := f.over(rng, netlab.Impairment{Delay: time.Duration(rng.IntN(20)) * time.Millisecond, Jitter: 30 * time.Millisecond, Duplicate: 0.05, Loss: 0.02}, hold)
+// unreliableLink delays packets so that they overtake each other, repeats some and loses some.
+func (f *Faults) unreliableLink(rng *rand.Rand, hold time.Duration) bool {
+	did := f.impairLink(rng, netlab.Impairment{
+		Delay: time.Duration(rng.IntN(20)) * time.Millisecond, Jitter: 30 * time.Millisecond, Duplicate: 0.05,
+		Loss: 0.02,
+	}, hold)
 	return did != nil && did.Overtaken.Load() > 0 && did.Duplicated.Load() > 0 && did.Lost.Load() > 0
 }
 
-// slowLink has a megabit a second.
+// slowLink limits the link of one node to one megabit a second.
 func (f *Faults) slowLink(rng *rand.Rand, hold time.Duration) bool {
-	did := f.over(rng, netlab.Impairment{Rate: 125_000}, hold)
+	did := f.impairLink(rng, netlab.Impairment{Rate: 125_000}, hold)
 	return did != nil && did.Delayed.Load() > 100
 }
 
-// AfterStart is how far a node's time may be behind when it has just started: it goes on from the last one on disk until others confirm the clock.
-const AfterStart = 2 * time.Minute
+// LagAfterStart is how far a node's time may lag just after a start. The node continues from the last time on its disk
+// until its peers confirm the clock.
+const LagAfterStart = 2 * time.Minute
 
-// Shifts of a clock, as the control file takes them.
-var Shifts = []time.Duration{-30 * time.Second, 30 * time.Second, time.Hour, -time.Hour, 2 * time.Hour, 30 * 24 * time.Hour, -30 * 24 * time.Hour, 3 * time.Second}
+// ClockShifts are the offsets by which the clock fault steps a wall clock.
+var ClockShifts = []time.Duration{
+	-30 * time.Second, 30 * time.Second, time.Hour, -time.Hour, 2 * time.Hour, 30 * 24 * time.Hour,
+	-30 * 24 * time.Hour, 3 * time.Second,
+}
 
 // clock steps the wall clock of a node and, later, back; sometimes the node is started in between.
 func (f *Faults) clock(rng *rand.Rand, hold time.Duration) bool {
-	// Most clocks are right, or nobody can know the time: docs/guarantees.md.
+	// The guarantees assume that most clocks are right; see docs/guarantees.md.
 	f.Mu.Lock()
-	few := f.wrong < (len(f.tr.Nodes)-1)/2
+	few := f.wrongClocks < (len(f.tr.Nodes)-1)/2
 	if few {
-		f.wrong++
+		f.wrongClocks++
 	}
 	f.Mu.Unlock()
 	if !few {
@@ -360,32 +385,36 @@ func (f *Faults) clock(rng *rand.Rand, hold time.Duration) bool {
 	defer func() {
 		f.Mu.Lock()
 		defer f.Mu.Unlock()
-		f.wrong--
+		f.wrongClocks--
 	}()
-	m := f.take(rng)
+
+	m := f.reserve(rng)
 	if m == nil {
 		return false
 	}
-	defer f.give(m)
-	shift := Shifts[rng.IntN(len(Shifts))]
+	defer f.release(m)
+
+	shift := ClockShifts[rng.IntN(len(ClockShifts))]
 	f.tr.Fault(m, "clock="+shift.String())
 	time.Sleep(hold / 2) // with a wrong clock
-	stepped := f.shows(m, shift)
-	if rng.IntN(3) == 0 && shift > -30*time.Minute { // before that its certificate is not valid yet, and it does not start
-		f.Killed(m)
-		f.Started(m)
+	stepped := f.clockIsOffBy(m, shift)
+	// With a clock further back, the node's certificate would not be valid yet, and it would not start.
+	if rng.IntN(3) == 0 && shift > -30*time.Minute {
+		f.Crash(m)
+		f.Restart(m)
 	}
 	time.Sleep(hold / 2) // still with a wrong clock, perhaps after a start with it
 	f.tr.Fault(m, "")
 	return stepped
 }
 
-// shows reports whether the wall clock of a node is off by that much.
-func (f *Faults) shows(m *harness.Member, shift time.Duration) bool {
+// clockIsOffBy reports whether the wall clock of a node is off by shift.
+func (f *Faults) clockIsOffBy(m *harness.Member, shift time.Duration) bool {
 	st, err := f.Status(m)
 	return err == nil && (time.Until(st.GetNow().AsTime())-shift).Abs() < time.Second
 }
 
+// Status returns the status of a node. It gives up after three seconds.
 func (f *Faults) Status(m *harness.Member) (*revokdv1.StatusResponse, error) {
 	ctx, cancel := context.WithTimeout(f.tr.T.Context(), 3*time.Second)
 	defer cancel()
@@ -398,60 +427,68 @@ func (f *Faults) Status(m *harness.Member) (*revokdv1.StatusResponse, error) {
 
 // disk makes the files of a node fail, until it is started again on a good disk.
 func (f *Faults) disk(rng *rand.Rand, hold time.Duration) bool {
-	m := f.take(rng)
+	m := f.reserve(rng)
 	if m == nil {
 		return false
 	}
-	defer f.give(m)
+	defer f.release(m)
+
 	f.tr.Fault(m, "disk="+[]string{"ENOSPC", "EIO-write", "EIO-fsync"}[rng.IntN(3)])
 	failed := false
-	for end := time.Now().Add(hold); time.Now().Before(end); time.Sleep(50 * time.Millisecond) { // its writers have to notice
+	// The fault lasts for all of hold, even if a write hits it earlier.
+	for end := time.Now().Add(hold); time.Now().Before(end); time.Sleep(50 * time.Millisecond) { // between polls
 		if st, err := f.Status(m); err == nil && st.GetJournal().GetError() != "" {
 			failed = true
 		}
 	}
-	f.Killed(m)
+
+	f.Crash(m)
 	f.tr.Fault(m, "")
-	f.Started(m)
+	f.Restart(m)
 	return failed
 }
 
-// lose takes a node whose directory may be lost: only one between two times that all is whole, or more is lost than can be.
-func (f *Faults) lose(rng *rand.Rand) *harness.Member {
+// reserveForDataLoss reserves a node whose data may be destroyed, or returns nil. Only one node may lose its data until
+// the cluster has settled again, because two could hold the only copies of an acknowledged record.
+func (f *Faults) reserveForDataLoss(rng *rand.Rand) *harness.Member {
 	f.Mu.Lock()
-	lossy := f.Lossy
-	f.Lossy = true
+	lossy := f.DataLost
+	f.DataLost = true
 	f.Mu.Unlock()
 	if lossy {
 		return nil
 	}
-	return f.take(rng)
+	return f.reserve(rng)
 }
 
-// wipe takes the directory of a node away.
+// wipe restarts a node without its journal.
 func (f *Faults) wipe(rng *rand.Rand, hold time.Duration) bool {
-	m := f.lose(rng)
+	m := f.reserveForDataLoss(rng)
 	if m == nil {
 		return false
 	}
-	defer f.give(m)
-	f.Killed(m)
+	defer f.release(m)
+
+	f.Crash(m)
 	if err := os.RemoveAll(f.tr.Path(m.Name + "/journal")); err != nil {
 		f.tr.T.Error(err)
 	}
 	time.Sleep(rand.N(hold)) // for which it is down
-	f.Started(m)
+	f.Restart(m)
 	return true
 }
 
-// damage flips a bit in the journal of a node. It must notice: either nothing is lost or it does not start, and then the directory is taken away as the manual says.
+// damage flips a bit in the journal of a node. The node must either lose nothing or refuse to start. If it refuses, the
+// journal is deleted, as the manual advises.
 func (f *Faults) damage(rng *rand.Rand, hold time.Duration) bool {
-	m := f.lose(rng)
+	m := f.reserveForDataLoss(rng)
 	if m == nil {
 		return false
 	}
-	defer f.give(m)
-	f.Killed(m)
+	defer f.release(m)
+	f.Crash(m)
+
+	// Flip a bit in the first half of the largest file.
 	files, err := filepath.Glob(f.tr.Path(m.Name + "/journal/*"))
 	if err != nil || len(files) == 0 {
 		f.tr.T.Errorf("%s has no journal: %v", m.Name, err)
@@ -471,67 +508,73 @@ func (f *Faults) damage(rng *rand.Rand, hold time.Duration) bool {
 	if err := os.WriteFile(largest, b, 0o600); err != nil {
 		f.tr.T.Error(err)
 	}
+
 	ctx, cancel := context.WithTimeout(f.tr.T.Context(), harness.Patience)
 	defer cancel()
-	p, err := agentproc.Start(ctx, agentproc.Config{Args: f.tr.Flags(m), Env: append([]string{"HOME=" + f.tr.Home, "PATH=" + os.Getenv("PATH")}, f.tr.Env(m)...), Dir: f.tr.Home, HTTP: m.HTTP, Unready: true})
-	if err == nil { // what was hit held nothing
+	p, err := agentproc.Start(ctx, f.tr.AgentConfig(m, true))
+	if err == nil { // the bit was not in use
 		f.tr.T.Cleanup(p.Kill)
 		m.Proc = p
 		return false
 	}
 	if !strings.Contains(err.Error(), "damage") && !strings.Contains(err.Error(), "corrupt") {
-		f.tr.T.Errorf("%s: a flipped bit in %s: %v", m.Name, filepath.Base(largest), err)
+		f.tr.T.Errorf("start of %s with a flipped bit in %s: %v, want an error that names the damage",
+			m.Name, filepath.Base(largest), err)
 	}
+
 	if err := os.RemoveAll(f.tr.Path(m.Name + "/journal")); err != nil {
 		f.tr.T.Error(err)
 	}
-	f.Started(m)
+	f.Restart(m)
 	return true
 }
 
 // rolling stops and starts all nodes in turn, as an upgrade does.
 func (f *Faults) rolling(rng *rand.Rand, _ time.Duration) bool {
 	for left := slices.Clone(f.tr.Nodes); len(left) > 0; {
-		m := f.takeOf(rng, left)
+		m := f.reserveAmong(rng, left)
 		if m == nil {
 			time.Sleep(50 * time.Millisecond) // other faults end, and give back what they have taken
 			continue
 		}
-		f.stopped(m)
-		f.Started(m)
-		f.give(m)
+		f.terminate(m)
+		f.Restart(m)
+		f.release(m)
 		left = slices.DeleteFunc(left, func(o *harness.Member) bool { return o == m })
 	}
 	return true
 }
 
-// reload has a node take a new certificate.
+// reload makes a node load a new certificate. In a network with a cluster secret, it changes the secret.
 func (f *Faults) reload(rng *rand.Rand, hold time.Duration) bool {
 	if f.tr.secret != nil {
 		return f.changeSecret(rng, hold)
 	}
-	m := f.take(rng)
+	m := f.reserve(rng)
 	if m == nil {
 		return false
 	}
-	defer f.give(m)
+	defer f.release(m)
+
 	before := f.Certificate(m)
-	if err := f.tr.namespaced(f.tr.Hosts[m], "ca", "issue", "node", m.Name, "--host", f.tr.Hosts[m].Addr.String(), "--ca", f.tr.Path("ca"), "--out", f.tr.Path("tls"), "--force"); err != nil {
+	if err := f.tr.runOn(f.tr.Hosts[m], "ca", "issue", "node", m.Name, "--host", f.tr.Hosts[m].Addr.String(),
+		"--ca", f.tr.Path("ca"), "--out", f.tr.Path("tls"), "--force"); err != nil {
 		f.tr.T.Error(err)
 		return false
 	}
 	if err := m.Proc.Signal(syscall.SIGHUP); err != nil {
 		f.tr.T.Error(err)
 	}
-	for end := time.Now().Add(5 * time.Second); time.Now().Before(end); time.Sleep(50 * time.Millisecond) { // until it shows it
+
+	return wait.Poll(5*time.Second, 50*time.Millisecond, func() error {
 		if after := f.Certificate(m); before != "" && after != "" && after != before {
-			return true
+			return nil
 		}
-	}
-	return false
+		return errors.New("the node presents no new certificate")
+	}) == nil
 }
 
-// Certificate is the number of the one that a node shows, empty if nobody can be reached there now.
+// Certificate returns the serial number of the certificate that a node presents, or "" if the node is unreachable.
 func (f *Faults) Certificate(m *harness.Member) string {
 	ctx, cancel := context.WithTimeout(f.tr.T.Context(), time.Second)
 	defer cancel()
@@ -548,16 +591,19 @@ func (f *Faults) Certificate(m *harness.Member) string {
 	return session.ConnectionState().PeerCertificates[0].SerialNumber.String()
 }
 
-// gossipKey puts another key into use on all nodes; the old one stays. What does not reach all nodes because they are away is taken back.
+// gossipKey installs a second gossip key and makes all nodes use it. A step that does not reach all nodes is undone. In
+// a network with a cluster secret, it changes the secret.
 func (f *Faults) gossipKey(rng *rand.Rand, hold time.Duration) bool {
 	if f.tr.secret != nil {
 		return f.changeSecret(rng, hold)
 	}
-	m := f.take(rng)
+	m := f.reserve(rng)
 	if m == nil {
 		return false
 	}
-	defer f.give(m)
+	defer f.release(m)
+
+	// change returns the key ids of m, and whether the request has succeeded on all nodes.
 	change := func(req *revokdv1.GossipKeysRequest) (ids []string, all bool) {
 		ctx, cancel := context.WithTimeout(f.tr.T.Context(), 5*time.Second)
 		defer cancel()
@@ -565,6 +611,7 @@ func (f *Faults) gossipKey(rng *rand.Rand, hold time.Duration) bool {
 		if err != nil {
 			return nil, false
 		}
+
 		all = true
 		for _, n := range res.Msg.GetNodes() {
 			if n.GetError() != "" {
@@ -576,23 +623,33 @@ func (f *Faults) gossipKey(rng *rand.Rand, hold time.Duration) bool {
 		}
 		return ids, all && len(res.Msg.GetNodes()) == len(f.tr.Nodes)
 	}
+
+	// Install a key, unless an earlier round has done so.
 	before, all := change(&revokdv1.GossipKeysRequest{})
 	if !all || len(before) != 1 {
 		return false
 	}
-	now, all := change(&revokdv1.GossipKeysRequest{Change: &revokdv1.GossipKeysRequest_Install{Install: base64.StdEncoding.EncodeToString(harness.RandomBytes(32))}})
+	now, all := change(&revokdv1.GossipKeysRequest{
+		Change: &revokdv1.GossipKeysRequest_Install{
+			Install: base64.StdEncoding.EncodeToString(harness.RandomBytes(32)),
+		},
+	})
 	added := slices.DeleteFunc(slices.Clone(now), func(id string) bool { return id == before[0] })
 	if len(added) != 1 {
 		return false
 	}
 	if !all {
-		for _, n := range f.tr.Nodes { // each by itself: while one is away it is refused for all
+		for _, n := range f.tr.Nodes { // one by one: a cluster-wide removal is refused while a node is down
 			ctx, cancel := context.WithTimeout(f.tr.T.Context(), 5*time.Second)
-			_, _ = n.Admin.GossipKeys(ctx, connect.NewRequest(&revokdv1.GossipKeysRequest{Change: &revokdv1.GossipKeysRequest_Remove{Remove: added[0]}, Local: true})) // it may be away, or not have it
+			remove := &revokdv1.GossipKeysRequest{
+				Change: &revokdv1.GossipKeysRequest_Remove{Remove: added[0]}, Local: true,
+			}
+			_, _ = n.Admin.GossipKeys(ctx, connect.NewRequest(remove)) // the node may be down, or lack the key
 			cancel()
 		}
 		return false
 	}
+
 	_, used := change(&revokdv1.GossipKeysRequest{Change: &revokdv1.GossipKeysRequest_Use{Use: added[0]}})
 	if !used {
 		change(&revokdv1.GossipKeysRequest{Change: &revokdv1.GossipKeysRequest_Use{Use: before[0]}})
@@ -601,20 +658,20 @@ func (f *Faults) gossipKey(rng *rand.Rand, hold time.Duration) bool {
 	return true // both stay: the old one is in the files that the nodes are started with
 }
 
-// stalled is a connection that reads nothing any more once it is told to.
-type stalled struct {
+// stalledConn is a connection whose reads block while stop is set.
+type stalledConn struct {
 	net.Conn
 	stop *atomic.Bool
 }
 
-func (s stalled) Read(b []byte) (int, error) {
+func (s stalledConn) Read(b []byte) (int, error) {
 	for s.stop.Load() {
 		time.Sleep(10 * time.Millisecond) // it does not read
 	}
 	return s.Conn.Read(b)
 }
 
-// slowSubscriber is a replica that takes nothing any more while there is much to send.
+// slowSubscriber opens a replica that stops reading once it has caught up.
 func (f *Faults) slowSubscriber(rng *rand.Rand, hold time.Duration) bool {
 	e := f.tr.clients[rng.IntN(len(f.tr.clients))]
 	cfg := f.tr.Config(e.host, "slow", replica.Full)
@@ -622,14 +679,16 @@ func (f *Faults) slowSubscriber(rng *rand.Rand, hold time.Duration) bool {
 	dial := cfg.Dial
 	cfg.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		c, err := dial(ctx, network, addr)
-		return stalled{c, &stop}, err
+		return stalledConn{c, &stop}, err
 	}
+
 	ctx, cancel := context.WithTimeout(f.tr.T.Context(), hold)
 	defer cancel()
 	c, err := replica.Open(ctx, cfg)
 	if err != nil {
 		return false
 	}
+
 	ready := c.Ready(ctx)
 	stop.Store(true)
 	<-ctx.Done()
@@ -642,6 +701,7 @@ func (f *Faults) flood(rng *rand.Rand, hold time.Duration) bool {
 	nodes, clients := f.shuffled(rng)
 	ctx, cancel := context.WithTimeout(f.tr.T.Context(), hold)
 	defer cancel()
+
 	var opened atomic.Int64
 	var running sync.WaitGroup
 	for i := range 20 {
@@ -670,6 +730,7 @@ func (f *Faults) logouts(rng *rand.Rand, hold time.Duration) bool {
 	m := f.tr.Nodes[rng.IntN(len(f.tr.Nodes))]
 	ctx, cancel := context.WithTimeout(f.tr.T.Context(), max(hold, 5*time.Second))
 	defer cancel()
+
 	s := m.API.RevokeStream(ctx)
 	run := rng.Uint64()
 	go func() {
@@ -680,15 +741,18 @@ func (f *Faults) logouts(rng *rand.Rand, hold time.Duration) bool {
 				req.Options = &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_LOCAL}
 			}
 			for k := range 1000 {
-				req.Items = append(req.Items, &revokdv1.RevokeRequest{ExpiresAt: harness.InAnHour(), Target: &revokdv1.RevokeRequest_Match{
-					Match: &revokdv1.Match{Claims: map[string]string{"iss": harness.Issuer, "sub": "victim", "jti": fmt.Sprint("logout-", run, "-", i*1000+k)}},
-				}})
+				id := fmt.Sprint("logout-", run, "-", i*1000+k)
+				match := &revokdv1.Match{Claims: map[string]string{"iss": harness.Issuer, "sub": "victim", "jti": id}}
+				req.Items = append(req.Items, &revokdv1.RevokeRequest{
+					ExpiresAt: harness.InAnHour(), Target: &revokdv1.RevokeRequest_Match{Match: match},
+				})
 			}
 			if s.Send(req) != nil {
 				return
 			}
 		}
 	}()
+
 	for acked := int64(0); ; {
 		res, err := s.Receive()
 		if err != nil {
@@ -699,11 +763,12 @@ func (f *Faults) logouts(rng *rand.Rand, hold time.Duration) bool {
 	}
 }
 
-// reconnects has thirty replicas come and go at once.
+// reconnects opens thirty replicas at once, and closes each when it has caught up.
 func (f *Faults) reconnects(rng *rand.Rand, hold time.Duration) bool {
 	e := f.tr.clients[rng.IntN(len(f.tr.clients))]
 	ctx, cancel := context.WithTimeout(f.tr.T.Context(), hold)
 	defer cancel()
+
 	var came atomic.Int64
 	var running sync.WaitGroup
 	for i := range 30 {
@@ -724,7 +789,8 @@ func (f *Faults) reconnects(rng *rand.Rand, hold time.Duration) bool {
 	return came.Load() > 0
 }
 
-// Round lets faults happen for so long, half of them at the same time as others.
+// Round runs the faults with these indexes in [Deck] concurrently. Each begins at a random time in the first half of
+// the round. The log shows those without effect in parentheses.
 func (f *Faults) Round(rng *rand.Rand, cards []int, lasts time.Duration) {
 	var running sync.WaitGroup
 	var mu sync.Mutex
@@ -747,11 +813,12 @@ func (f *Faults) Round(rng *rand.Rand, cards []int, lasts time.Duration) {
 			words = append(words, word)
 		})
 	}
+
 	running.Wait()
 	f.tr.T.Logf("%s: %s", f.tr.Judge.Now().Round(time.Second), strings.Join(words, ", "))
 }
 
-// FormatCounts lists counts in order.
+// FormatCounts formats counts, sorted by name.
 func FormatCounts(counts map[string]int) string {
 	var b strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(counts)) {
@@ -760,28 +827,30 @@ func FormatCounts(counts map[string]int) string {
 	return strings.TrimSuffix(b.String(), ", ")
 }
 
-// Back waits until the nodes together have as many goroutines as at the beginning, and as many open files but for those that their journals have made since: clients and streams
-// may be at other nodes than then.
-func (tr *Trial) Back(base Footprint) {
+// AwaitFootprint waits until the nodes have about as many goroutines and open files as in base. It compares totals,
+// because clients and streams may have moved between nodes, and it allows for new journal files.
+func (tr *Trial) AwaitFootprint(base Footprint) {
 	tr.T.Helper()
 	tr.Until("the nodes use as much as at the beginning", func() error {
-		if u := tr.Footprints(); u.Goroutines > base.Goroutines*21/20+30 || u.Files > base.Files+150 {
-			return fmt.Errorf("%d goroutines, %d at the beginning; %d open files, %d at the beginning", u.Goroutines, base.Goroutines, u.Files, base.Files)
+		if u := tr.TotalFootprint(); u.Goroutines > base.Goroutines*21/20+30 || u.Files > base.Files+150 {
+			return fmt.Errorf("%d goroutines, %d at the beginning; %d open files, %d at the beginning",
+				u.Goroutines, base.Goroutines, u.Files, base.Files)
 		}
 		return nil
 	})
 }
 
-// Within fails if a node uses more memory than the manual says.
-func (tr *Trial) Within(m *harness.Member, u Footprint) {
+// CheckMemory fails the test if a node uses more memory than [MemoryLimit] allows.
+func (tr *Trial) CheckMemory(m *harness.Member, u Footprint) {
 	tr.T.Helper()
 	if limit := MemoryLimit(u.Records, 100*128<<10); u.RSS > limit {
-		tr.T.Errorf("%s uses %d bytes for %d records, limit %d", m.Name, u.RSS, u.Records, limit)
+		tr.T.Errorf("%s uses %d bytes for %d records, want at most %d", m.Name, u.RSS, u.Records, limit)
 	}
 }
 
-// MemoryLimit is what a node may use (docs/operations/sizing.md): 60 bytes for each record, twice that for a part of the table while it grows, 64 MiB for requests, so much for
-// connections, and the program; and half as much again, which the garbage collector may leave.
+// MemoryLimit returns the bytes that a node may use according to docs/operations/sizing.md. It adds up 60 bytes per
+// record, doubled while the table grows, 64 MiB for requests, the given bytes for connections, and the program itself.
+// Another 50 % is for uncollected garbage.
 func MemoryLimit(records, connections int64) int64 {
 	const program = 64 << 20
 	return 3 * (2*60*records + 64<<20 + connections + program) / 2

@@ -35,12 +35,13 @@ import (
 	"github.com/revokd/revokd/test/internal/netlab"
 )
 
+// AllTCP is the nftables rule that matches all TCP packets.
 const AllTCP = "ip protocol tcp"
 
 // Staleness is the MaxStaleness of the nodes in these tests.
 const Staleness = 3 * time.Second
 
-// Network is a cluster of nodes that are hosts of their own: TLS, sealed gossip, no --dev.
+// Network is a cluster in which each node has its own host. The nodes use TLS and encrypted gossip, and no --dev.
 type Network struct {
 	*harness.Fleet
 	Lab    *netlab.Lab
@@ -49,20 +50,30 @@ type Network struct {
 	secret *sharedSecret // nil: the nodes use certificate files
 }
 
-// NewNetworkOf is newNetwork with a program. If it was built with the tag faults, each node has a control file.
+// NewNetworkOf prepares the hosts, certificates and keys of n voters, which [Network.Form] starts. With faulty set,
+// each node gets a control file for [Network.Fault]; the program then needs the build tag faults.
 func NewNetworkOf(t *testing.T, n int, program string, faulty bool, args ...string) *Network {
 	t.Helper()
 	w := &Network{
 		Lab: netlab.New(t), Hosts: map[*harness.Member]*netlab.Host{}, faulty: faulty,
-		Fleet: &harness.Fleet{T: t, Program: program, Home: t.TempDir(), Args: append([]string{"--bootstrap-expect", strconv.Itoa(n), "--max-staleness", Staleness.String()}, args...)},
+		Fleet: &harness.Fleet{
+			T: t, Program: program, Home: t.TempDir(),
+			Args: append([]string{
+				"--bootstrap-expect", strconv.Itoa(n), "--max-staleness", Staleness.String(),
+			}, args...),
+		},
 	}
+
 	w.Run("ca", "init", "--cluster", "lab", "--out", w.Path("ca"))
 	w.Run("ca", "issue", "client", "admin", "--role", "admin", "--ca", w.Path("ca"), "--out", w.Path("tls"))
 	w.WriteFile("gossip.key", base64.StdEncoding.EncodeToString(harness.RandomBytes(32)))
 	w.WriteFile("fingerprint.key", hex.EncodeToString(harness.RandomBytes(16)))
-	w.WriteFile("keys.json", fmt.Sprintf(`{"keys":[{"kty":"OKP","crv":"Ed25519","alg":"EdDSA","use":"sig","kid":"k","x":%q}]}`, base64.RawURLEncoding.EncodeToString(harness.RandomBytes(32))))
+	w.WriteFile("keys.json", fmt.Sprintf(
+		`{"keys":[{"kty":"OKP","crv":"Ed25519","alg":"EdDSA","use":"sig","kid":"k","x":%q}]}`,
+		base64.RawURLEncoding.EncodeToString(harness.RandomBytes(32))))
 	w.WriteFile("issuers.json", fmt.Sprintf(`{"issuers":[{"issuer":%q,"keys_file":"keys.json"}]}`, harness.Issuer))
 	w.useSecret()
+
 	for i := range n {
 		w.Nodes = append(w.Nodes, w.Add(fmt.Sprintf("n%d", i+1)))
 	}
@@ -83,8 +94,10 @@ func (w *Network) Form() {
 	w.AwaitVoters(len(w.Nodes))
 }
 
+// Path returns the path of a file in the test's directory.
 func (w *Network) Path(name string) string { return filepath.Join(w.Home, name) }
 
+// WriteFile writes content and a newline to a file in the test's directory.
 func (w *Network) WriteFile(name, content string) {
 	w.T.Helper()
 	if err := os.WriteFile(w.Path(name), []byte(content+"\n"), 0o600); err != nil {
@@ -112,38 +125,48 @@ func (w *Network) Add(name string) *harness.Member {
 	m := &harness.Member{Name: name}
 	w.Hosts[m] = w.Lab.Add()
 	w.Run("ca", "issue", "node", name, "--host", w.Hosts[m].Addr.String(), "--ca", w.Path("ca"), "--out", w.Path("tls"))
-	source, err := pki.Load(pki.Config{CA: w.Path("tls/ca.crt"), Cert: w.Path("tls/admin.crt"), Key: w.Path("tls/admin.key"), Clock: clock.System()})
+
+	source, err := pki.Load(pki.Config{
+		CA: w.Path("tls/ca.crt"), Cert: w.Path("tls/admin.crt"), Key: w.Path("tls/admin.key"), Clock: clock.System(),
+	})
 	if err != nil {
 		w.T.Fatal(err)
 	}
 	if w.secret != nil {
 		source = w.secret.admin
 	}
+
 	protocols := new(http.Protocols)
 	protocols.SetHTTP2(true)
-	transport := &http.Transport{Protocols: protocols, DialContext: w.Hosts[m].Dial, TLSClientConfig: source.ClientConfig(name)}
+	transport := &http.Transport{
+		Protocols: protocols, DialContext: w.Hosts[m].Dial, TLSClientConfig: source.ClientConfig(name),
+	}
 	w.T.Cleanup(transport.CloseIdleConnections)
 	m.HTTP = &http.Client{Transport: transport}
 	url := "https://" + w.Hosts[m].At(7950)
 	m.API = revokdv1connect.NewRevocationServiceClient(m.HTTP, url, connect.WithReadMaxBytes(16<<20))
 	m.Admin = revokdv1connect.NewClusterServiceClient(m.HTTP, url)
+
 	if w.faulty {
 		w.Fault(m, "")
 	}
 	return m
 }
 
-// Flags are those of a node; a later one of the same name wins.
+// Flags returns the command line of a node. If a flag with a single value is repeated, the last one wins.
 func (w *Network) Flags(m *harness.Member) []string {
 	h := w.Hosts[m]
-	args := append(h.Command(), cmp.Or(m.Program, w.Program), "agent", "--node-name", m.Name, "--data-dir", w.Home, "--api-addr", h.At(7950), "--gossip-addr", h.At(7956),
-		"--tls-cert", w.Path("tls/"+m.Name+".crt"), "--tls-key", w.Path("tls/"+m.Name+".key"), "--tls-ca", w.Path("tls/ca.crt"),
-		"--issuers", w.Path("issuers.json"), "--key-file", w.Path("fingerprint.key"), "--gossip-key-file", w.Path("gossip.key"))
+	args := append(h.Command(), cmp.Or(m.Program, w.Program), "agent", "--node-name", m.Name, "--data-dir", w.Home,
+		"--api-addr", h.At(7950), "--gossip-addr", h.At(7956),
+		"--tls-cert", w.Path("tls/"+m.Name+".crt"), "--tls-key", w.Path("tls/"+m.Name+".key"),
+		"--tls-ca", w.Path("tls/ca.crt"), "--issuers", w.Path("issuers.json"),
+		"--key-file", w.Path("fingerprint.key"), "--gossip-key-file", w.Path("gossip.key"))
 	if w.secret != nil {
 		args = append(h.Command(), cmp.Or(m.Program, w.Program), "agent", "--node-name", m.Name, "--data-dir", w.Home,
 			"--cluster-secret-file", w.Path("cluster.secret"), "--issuers", w.Path("issuers.json"),
 			"--api-addr", h.At(7950), "--join", h.At(7956))
 	}
+
 	for other, h := range w.Hosts {
 		if other != m {
 			args = append(args, "--join", h.At(7956))
@@ -152,25 +175,30 @@ func (w *Network) Flags(m *harness.Member) []string {
 	return append(args, w.Args...)
 }
 
-// Boot starts a node and waits until it is ready. It may be called beside the test's goroutine.
-func (w *Network) Boot(m *harness.Member) { w.Begin(m, false) }
+// Boot starts a node and waits until it is ready. It may be called from any goroutine.
+func (w *Network) Boot(m *harness.Member) { w.StartNode(m, false) }
 
-func (w *Network) Begin(m *harness.Member, unready bool) {
+// StartNode is like [Network.Boot], but with unready set it waits only until the node listens.
+func (w *Network) StartNode(m *harness.Member, unready bool) {
 	ctx, cancel := context.WithTimeout(w.T.Context(), harness.Patience)
 	defer cancel()
-	p, err := agentproc.Start(ctx, agentproc.Config{
-		Args: w.Flags(m), Env: append([]string{"HOME=" + w.Home, "PATH=" + os.Getenv("PATH")}, w.Env(m)...), Dir: w.Home, HTTP: m.HTTP, Unready: unready,
-	})
+	p, err := agentproc.Start(ctx, w.AgentConfig(m, unready))
 	if err != nil {
-		w.T.Errorf("%s: %v", m.Name, err)
+		w.T.Errorf("start of %s: %v", m.Name, err)
 		return
 	}
 	w.T.Cleanup(p.Kill)
 	m.Proc = p
 }
 
-// Env is what a node finds in its environment: the control file of its faults, if the program can have any.
-func (w *Network) Env(m *harness.Member) []string {
+// AgentConfig returns the configuration with which [Network.StartNode] starts a node.
+func (w *Network) AgentConfig(m *harness.Member, unready bool) agentproc.Config {
+	env := append([]string{"HOME=" + w.Home, "PATH=" + os.Getenv("PATH")}, w.faultEnv(m)...)
+	return agentproc.Config{Args: w.Flags(m), Env: env, Dir: w.Home, HTTP: m.HTTP, Unready: unready}
+}
+
+// faultEnv returns the environment variable that names a node's control file, if it has one.
+func (w *Network) faultEnv(m *harness.Member) []string {
 	if !w.faulty {
 		return nil
 	}
@@ -179,7 +207,7 @@ func (w *Network) Env(m *harness.Member) []string {
 
 func (w *Network) control(m *harness.Member) string { return w.Path(m.Name + ".faults") }
 
-// Fault writes the control file of a node.
+// Fault replaces the content of a node's control file, such as "disk=ENOSPC". An empty content ends the fault.
 func (w *Network) Fault(m *harness.Member, content string) {
 	w.T.Helper()
 	w.WriteFile(m.Name+".faults.new", content)
@@ -208,24 +236,27 @@ func (w *Network) Connected() error {
 	return nil
 }
 
-// Dumps stops all nodes and compares what they have on disk, record by record; want is how many there must be, or -1.
-func (w *Network) Dumps(want int) {
+// StopAndCompare stops all nodes and compares their journals record by record. Each must have want records; -1 accepts
+// any number.
+func (w *Network) StopAndCompare(want int) {
 	w.T.Helper()
 	for _, m := range w.Nodes {
 		if err := m.Proc.Signal(syscall.SIGTERM); err != nil {
 			w.T.Fatal(err)
 		}
 	}
+
 	type content struct{ since, expires int64 } // Unix milliseconds
 	var first map[string]content
-	going := time.Now().Add(time.Minute) // what is over before that, some may have forgotten and others not yet
+	horizon := time.Now().Add(time.Minute) // some nodes may already have evicted records that end before this
 	for _, m := range w.Nodes {
 		ctx, cancel := context.WithTimeout(w.T.Context(), harness.Patience)
 		code, err := m.Proc.Wait(ctx)
 		cancel()
 		if err != nil || code != 0 {
-			w.T.Fatalf("%s ended with %d %v\n%s", m.Name, code, err, m.Proc.Stderr())
+			w.T.Fatalf("%s after SIGTERM: exit code %d, %v, want 0\n%s", m.Name, code, err, m.Proc.Stderr())
 		}
+
 		set := map[string]content{}
 		for line := range bytes.Lines(w.Run("journal", "dump", "--output", "json", w.Path(m.Name))) {
 			var rec struct {
@@ -235,10 +266,11 @@ func (w *Network) Dumps(want int) {
 			if err := json.Unmarshal(line, &rec); err != nil {
 				w.T.Fatal(err)
 			}
-			if rec.ExpiresAt.Add(Slack).Before(going) {
+			if rec.ExpiresAt.Add(Slack).Before(horizon) {
 				continue
 			}
-			// Of a record that was written again the log has every version; they join as they do in memory.
+
+			// The journal has every version of a record. Merge them as a node does.
 			key, c := rec.Fingerprint+" "+rec.Rule, content{rec.Since.UnixMilli(), rec.ExpiresAt.UnixMilli()}
 			if old, ok := set[key]; ok {
 				c.expires = max(c.expires, old.expires)
@@ -250,6 +282,7 @@ func (w *Network) Dumps(want int) {
 			}
 			set[key] = c
 		}
+
 		if want < 0 {
 			want = len(set)
 		}
@@ -261,13 +294,13 @@ func (w *Network) Dumps(want int) {
 		}
 		for key, c := range set {
 			if first[key] != c {
-				w.T.Errorf("%s: %v on %s, %v on %s", key, c, m.Name, first[key], w.Nodes[0].Name)
+				w.T.Errorf("record %s on %s = %v, want %v as on %s", key, m.Name, c, first[key], w.Nodes[0].Name)
 			}
 		}
 	}
 }
 
-// SendNoise sends random bytes of random sizes until the other side has had enough, or for a moment, and returns how many.
+// SendNoise writes up to 20 random chunks within 200 ms, and closes conn. It returns the number of bytes sent.
 func SendNoise(conn net.Conn) (sent int) {
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(200 * time.Millisecond))

@@ -52,11 +52,14 @@ func (f *Faults) changeSecret(rng *rand.Rand, hold time.Duration) bool {
 		return false
 	}
 	defer s.changing.Unlock()
+
 	old, err := clustersecret.Parse([]byte(s.text))
 	if err != nil {
 		f.tr.T.Error(err)
 		return false
 	}
+
+	// The steps are: add the next secret, put it first, and remove the old one.
 	next, _ := old.Next() // fails only for a full file
 	for _, text := range []string{s.text + next, next + s.text, next} {
 		f.tr.WriteFile("cluster.secret.new", text)
@@ -68,12 +71,14 @@ func (f *Faults) changeSecret(rng *rand.Rand, hold time.Duration) bool {
 			f.tr.T.Error(err)
 			return false
 		}
+
 		for i := range f.tr.Nodes {
-			if m := f.takeOf(rng, f.tr.Nodes[i:i+1]); m != nil {
+			if m := f.reserveAmong(rng, f.tr.Nodes[i:i+1]); m != nil {
 				_ = m.Proc.Signal(syscall.SIGHUP) // a node that has ended reads the file at its start
-				f.give(m)
+				f.release(m)
 			}
 		}
+
 		for _, source := range []*pki.Source{s.admin, s.subscriber} {
 			if err := source.SetDerived(file.Authorities()); err != nil {
 				f.tr.T.Error(err)
@@ -81,10 +86,12 @@ func (f *Faults) changeSecret(rng *rand.Rand, hold time.Duration) bool {
 		}
 		time.Sleep(hold / 3) // for which the step lasts
 	}
+
 	s.text = next
 	return true
 }
 
+// DerivedSource returns TLS credentials for a role, derived from the text of a cluster secret file.
 func DerivedSource(t *testing.T, text string, role pki.Role) *pki.Source {
 	t.Helper()
 	f, err := clustersecret.Parse([]byte(text))

@@ -26,6 +26,7 @@ import (
 
 	replica "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/testkit/history"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/test/internal/harness"
@@ -35,30 +36,30 @@ import (
 // Slack is how long a node enforces a revocation beyond its ExpiresAt.
 const Slack = 10 * time.Minute
 
-// Of the load of a trial.
+// The load of a trial.
 const (
 	writePause   = 15 * time.Millisecond // between writes of one writer, of which each node has two
 	nodePause    = 20 * time.Millisecond // between batches of checks on a node
 	nodeBatch    = 100
 	clientPause  = 10 * time.Millisecond // between bursts of checks of an embedded client
 	clientBurst  = 1000
-	askingBurst  = 20 // of a client in Filter mode, which asks for what is revoked
-	bulkMessage  = 500
-	bulkStreams  = 2 // at the same time
-	bulkWindow   = 8 // messages of a stream under way
+	askingBurst  = 20  // for a client in Filter mode, which must ask a node about each revoked token
+	bulkMessage  = 500 // revocations in one message of a stream
+	bulkStreams  = 2   // concurrent streams
+	bulkWindow   = 8   // unacknowledged messages of one stream
 	writeTimeout = 2 * time.Second
 )
 
-// Mark is one attempt to revoke: every claim of the token that it is about has its id as the value.
+// Mark is one attempt to revoke a token. The token has the attempt's id in every claim; see [TokenNamed].
 type Mark struct {
 	*history.Revocation
 	claim string
 }
 
-// Generation counts the kills and the starts of a node, so that nobody mistakes one of its processes for another.
+// Generation changes whenever a node's process is ended, so that an answer can be attributed to one process.
 type Generation struct{ atomic.Uint32 }
 
-// Trial is a cluster of hosts under load, and the judge of what is seen of it.
+// Trial is a cluster under load. Its Judge records all answers and checks them against the guarantees.
 type Trial struct {
 	*Network
 	Judge   *history.Judge
@@ -66,17 +67,16 @@ type Trial struct {
 	clients []*embedded
 	Starts  map[*harness.Member]*Generation
 
-	calm    sync.RWMutex // held by writers for each write; by the conductor while nothing is to be written
-	Stop    context.CancelFunc
-	Working sync.WaitGroup
+	writeGate sync.RWMutex       // read-locked for each write; Settle locks it to pause the writers
+	Stop      context.CancelFunc // ends the load
+	Working   sync.WaitGroup     // the goroutines of the load
 
 	Mu     sync.RWMutex // guards what follows
-	Marks  []Mark
-	judged int // marks that have been compared when it was calm
+	Marks  []Mark       // all attempts so far
+	judged int          // how many of Marks have been checked by Settle
 
-	bulked atomic.Int64 // attempts in bulk
+	bulkAttempts atomic.Int64 // the number of attempts that streams have made
 
-	// Of the faults: see nemesis_linux_test.go.
 	Faults
 }
 
@@ -85,16 +85,17 @@ type embedded struct {
 	*replica.Client
 	name string
 	host *netlab.Host
-	seen *history.Replica // of the goroutine that checks
+	seen *history.Replica // used only by the goroutine of checkClient
 }
 
-// NewTrial makes a cluster of n nodes with embedded clients, two with all records and one with a
-// filter. The program was built with the tag faults. behind is how far the time of a node may be.
+// NewTrial starts a cluster of n nodes, two full replicas and one client in Filter mode. The program must have the
+// build tag faults. behind is how far the time of a node may lag.
 func NewTrial(t *testing.T, n int, program string, seed uint64, behind time.Duration) *Trial {
 	t.Helper()
 	w := NewNetworkOf(t, n, program, true)
 	w.Run("ca", "issue", "client", "sub", "--role", "subscriber", "--ca", w.Path("ca"), "--out", w.Path("tls"))
 	w.Form()
+
 	tr := &Trial{
 		Network: w, Seed: seed, Starts: map[*harness.Member]*Generation{},
 		Judge: history.New(history.Config{MaxStaleness: Staleness, Slack: Slack, Behind: behind}),
@@ -109,13 +110,14 @@ func NewTrial(t *testing.T, n int, program string, seed uint64, behind time.Dura
 	return tr
 }
 
-// Config of a client that connects from a host.
+// Config returns the configuration of a Go client that connects from a host to all nodes.
 func (w *Network) Config(h *netlab.Host, name string, mode replica.Mode) replica.Config {
 	w.T.Helper()
 	tls, err := replica.LoadTLS(w.Path("tls/sub.crt"), w.Path("tls/sub.key"), w.Path("tls/ca.crt"))
 	if err != nil {
 		w.T.Fatal(err)
 	}
+
 	cfg := replica.Config{
 		Name: name, Mode: mode, TLS: cmp.Or(w.secret.clientTLS(), tls), MaxStaleness: Staleness,
 		ProbeEvery: 300 * time.Millisecond,
@@ -138,7 +140,8 @@ func (tr *Trial) embed(name string, mode replica.Mode) *embedded {
 	return e
 }
 
-// StartLoad begins the load: writers and a checker for each node, a checker for each client, and streams of bulk with rate records a second together.
+// StartLoad starts two writers and a checker for each node, a checker for each client, and bulk streams that together
+// write rate records a second.
 func (tr *Trial) StartLoad(rate int) {
 	ctx, cancel := context.WithCancel(tr.T.Context())
 	tr.Stop = cancel
@@ -162,7 +165,7 @@ func (tr *Trial) StopLoad() {
 	tr.Working.Wait()
 }
 
-// Attempt notes an attempt and lets it be checked from now on.
+// Attempt records the start of a revocation, and makes it available to the checkers.
 func (tr *Trial) Attempt(claim, id string, expires time.Duration) Mark {
 	m := Mark{tr.Judge.Invoke(id, expires), claim}
 	tr.Mu.Lock()
@@ -171,8 +174,8 @@ func (tr *Trial) Attempt(claim, id string, expires time.Duration) Mark {
 	return m
 }
 
-// ended notes what has become of an attempt.
-func (tr *Trial) ended(m Mark, err error) {
+// recordOutcome records the outcome of an attempt.
+func (tr *Trial) recordOutcome(m Mark, err error) {
 	switch {
 	case err == nil:
 		tr.Judge.End(m.Revocation, history.Quorum)
@@ -183,67 +186,77 @@ func (tr *Trial) ended(m Mark, err error) {
 	}
 }
 
+// write makes quorum writes of several kinds at a node until ctx ends.
 func (tr *Trial) write(ctx context.Context, m *harness.Member, writer int) {
 	options := &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_QUORUM, AckTimeout: durationpb.New(writeTimeout)}
 	for i := 0; ctx.Err() == nil; i++ {
-		tr.calm.RLock()
+		tr.writeGate.RLock()
 		claim, lives := "jti", time.Hour
 		switch i % 10 {
 		case 0:
 			claim, lives = "sub", 24*time.Hour
 		case 1:
-			claim, lives = "sid", time.Duration(3+i%7)*time.Second // it ends during the run, and is enforced on
+			claim, lives = "sid", time.Duration(3+i%7)*time.Second // expires during the run, but Slack applies
 		case 2:
 			claim, lives = "client_id", time.Hour // a block
 		case 3:
 			lives = 1000 * 24 * time.Hour // out of bounds: refused
 		}
+
 		id := fmt.Sprintf("%s-%d-%d", m.Name, writer, i)
 		mk := tr.Attempt(claim, id, tr.Judge.Now()+lives)
 		match := &revokdv1.Match{Claims: map[string]string{"iss": harness.Issuer, claim: id}}
 		end := timestamppb.New(time.Now().Add(lives))
+
 		// Requests that have begun are finished, so that it is known what became of them.
 		call, cancel := context.WithTimeout(tr.T.Context(), 2*writeTimeout)
 		var err error
 		var res *connect.Response[revokdv1.RevokeResponse]
 		if claim == "client_id" {
-			res, err = m.API.Block(call, connect.NewRequest(&revokdv1.BlockRequest{Match: match, ExpiresAt: end, Options: options}))
+			res, err = m.API.Block(call, connect.NewRequest(&revokdv1.BlockRequest{
+				Match: match, ExpiresAt: end, Options: options,
+			}))
 		} else {
-			req := &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: match}, ExpiresAt: end, Options: options}
+			req := &revokdv1.RevokeRequest{
+				Target: &revokdv1.RevokeRequest_Match{Match: match}, ExpiresAt: end, Options: options,
+			}
 			if claim == "sub" {
 				req.ExpiresAt = nil
 			}
 			res, err = m.API.Revoke(call, connect.NewRequest(req))
 		}
 		cancel()
+
 		if err == nil && res.Msg.GetOutcome() == revokdv1.Outcome_OUTCOME_ALREADY_EXPIRED {
-			tr.T.Errorf("%s says at %s that what ends at %s has expired for longer than the slack", m.Name, tr.Judge.Now(), mk.Expires())
+			tr.T.Errorf("%s at %s: a revocation until %s is ALREADY_EXPIRED, want it stored",
+				m.Name, tr.Judge.Now(), mk.Expires())
 			err = errors.New("already expired")
 		}
-		tr.ended(mk, err)
-		tr.calm.RUnlock()
+		tr.recordOutcome(mk, err)
+		tr.writeGate.RUnlock()
 		time.Sleep(writePause) // the rate of the load
 	}
 }
 
-// bulk writes streams of up to a second and ten messages to one node after the other, rate records a second.
+// bulk writes rate records a second, in short streams that go to each node in turn.
 func (tr *Trial) bulk(ctx context.Context, first, rate int) {
 	pace := time.NewTicker(time.Second * bulkMessage / time.Duration(max(1, rate)))
 	defer pace.Stop()
 	for i := first; ctx.Err() == nil; i++ {
-		tr.calm.RLock()
+		tr.writeGate.RLock()
 		tr.stream(ctx, tr.Nodes[i%len(tr.Nodes)], pace.C, min(10, max(1, rate/bulkMessage)))
-		tr.calm.RUnlock()
+		tr.writeGate.RUnlock()
 		time.Sleep(writePause) // a node that is away refuses at once
 	}
 }
 
-// stream writes one stream.
+// stream writes one stream, a message for each tick of pace, and records the outcome of each revocation.
 func (tr *Trial) stream(ctx context.Context, m *harness.Member, pace <-chan time.Time, messages int) {
 	call, cancel := context.WithTimeout(tr.T.Context(), 10*time.Second)
 	defer cancel()
 	s := m.API.RevokeStream(call)
-	var sent []Mark // of the goroutine that sends, until it has ended
+
+	var sent []Mark // owned by the sending goroutine until it ends
 	done := 0
 	room := make(chan struct{}, bulkWindow)
 	over := make(chan struct{})
@@ -263,13 +276,16 @@ func (tr *Trial) stream(ctx context.Context, m *harness.Member, pace <-chan time
 			case <-over:
 				return
 			}
+
 			req := &revokdv1.RevokeStreamRequest{}
 			if len(sent) == 0 {
-				req.Options = &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_QUORUM, AckTimeout: durationpb.New(writeTimeout)}
+				req.Options = &revokdv1.WriteOptions{
+					Ack: revokdv1.AckLevel_ACK_LEVEL_QUORUM, AckTimeout: durationpb.New(writeTimeout),
+				}
 			}
 			end := harness.InAnHour()
 			for range bulkMessage {
-				id := fmt.Sprintf("bulk-%d", tr.bulked.Add(1))
+				id := fmt.Sprintf("bulk-%d", tr.bulkAttempts.Add(1))
 				sent = append(sent, tr.Attempt("jti", id, tr.Judge.Now()+time.Hour-time.Second))
 				req.Items = append(req.Items, &revokdv1.RevokeRequest{
 					Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": harness.Issuer, "jti": id}}}, ExpiresAt: end,
@@ -280,17 +296,19 @@ func (tr *Trial) stream(ctx context.Context, m *harness.Member, pace <-chan time
 			}
 		}
 	})
+
+	// Each acknowledged message makes room for another. Only a clean end of the stream confirms a quorum.
 	outcome := history.Unsure
 	for {
 		res, err := s.Receive()
 		if err != nil {
-			if errors.Is(err, io.EOF) && done > 0 { // the last answer has come, with the receipt of a majority for all of it
+			if errors.Is(err, io.EOF) && done > 0 {
 				outcome = history.Quorum
 			}
 			break
 		}
 		for _, e := range res.GetErrors() {
-			tr.T.Errorf("%s refuses an item: %v", m.Name, e)
+			tr.T.Errorf("RevokeStream on %s refuses an item: %v, want all accepted", m.Name, e)
 		}
 		for ; done < int(res.GetAcknowledged()); done++ { // on one disk
 			if (done+1)%bulkMessage == 0 {
@@ -298,6 +316,7 @@ func (tr *Trial) stream(ctx context.Context, m *harness.Member, pace <-chan time
 			}
 		}
 	}
+
 	close(over)
 	sending.Wait()
 	_ = s.CloseResponse() // it has ended
@@ -323,32 +342,38 @@ func (tr *Trial) Pick(rng *rand.Rand) (Mark, bool) {
 	return tr.Marks[rng.IntN(n)], true
 }
 
-// question asks for a token that has the id in every claim.
-func question(id string, now time.Time) *revokdv1.CheckRequest {
+// checkRequest returns a check of a token that has the id in every claim.
+func checkRequest(id string, now time.Time) *revokdv1.CheckRequest {
 	payload := fmt.Appendf(nil, `{"iss":%q,"jti":%q,"sub":%q,"sid":%q,"client_id":%q,"iat":%d,"exp":%d}`,
 		harness.Issuer, id, id, id, id, now.Add(-time.Hour).Unix(), now.Add(time.Hour).Unix())
 	return &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Payload{Payload: payload}}
 }
 
+// Verdicts maps the verdicts of the API to statuses. All others map to the zero value, Unknown.
 var Verdicts = map[revokdv1.Verdict]revocation.Status{
 	revokdv1.Verdict_VERDICT_ACTIVE: revocation.Active, revokdv1.Verdict_VERDICT_REVOKED: revocation.Revoked,
 }
 
-// Innocent is the id of a token that nobody revokes: like others, and yet not one of them.
+// Innocent returns an id that is never revoked, but resembles those that are.
 func Innocent(rng *rand.Rand) string {
-	return []string{"BULK-1", "bulk-01", "bulk-1 ", "bulk-", "nobody", "n1-0-"}[rng.IntN(6)] + strconv.Itoa(-1-rng.IntN(1_000_000))
+	prefixes := []string{"BULK-1", "bulk-01", "bulk-1 ", "bulk-", "nobody", "n1-0-"}
+	return prefixes[rng.IntN(len(prefixes))] + strconv.Itoa(-1-rng.IntN(1_000_000))
 }
 
-// ask asks a node about attempts, and notes what it answers if it is still the process that it is taken for.
-func (tr *Trial) ask(ctx context.Context, m *harness.Member, process uint32, seen *history.Replica, marks []Mark, innocents []string, final bool) error {
+// ask checks tokens at a node and records the verdicts, unless the node's [Generation] is no longer process.
+func (tr *Trial) ask(
+	ctx context.Context, m *harness.Member, process uint32, seen *history.Replica,
+	marks []Mark, innocents []string, final bool,
+) error {
 	req := &revokdv1.CheckBatchRequest{}
 	now := time.Now()
 	for _, mk := range marks {
-		req.Items = append(req.Items, question(mk.ID, now))
+		req.Items = append(req.Items, checkRequest(mk.ID, now))
 	}
 	for _, id := range innocents {
-		req.Items = append(req.Items, question(id, now))
+		req.Items = append(req.Items, checkRequest(id, now))
 	}
+
 	began := tr.Judge.Now()
 	res, err := m.API.CheckBatch(ctx, connect.NewRequest(req))
 	ended := tr.Judge.Now()
@@ -361,6 +386,7 @@ func (tr *Trial) ask(ctx context.Context, m *harness.Member, process uint32, see
 	if tr.Starts[m].Load() != process {
 		return nil // nobody knows which process has answered
 	}
+
 	for i, r := range res.Msg.GetResults() {
 		if r.GetError() != nil {
 			return fmt.Errorf("%v", r.GetError())
@@ -386,6 +412,7 @@ func (tr *Trial) checkNode(ctx context.Context, m *harness.Member, rng *rand.Ran
 			process = now
 			seen.Restarted()
 		}
+
 		var marks []Mark
 		for range nodeBatch {
 			if mk, ok := tr.Pick(rng); ok {
@@ -393,7 +420,8 @@ func (tr *Trial) checkNode(ctx context.Context, m *harness.Member, rng *rand.Ran
 			}
 		}
 		call, cancel := context.WithTimeout(ctx, 3*time.Second)
-		_ = tr.ask(call, m, process, seen, marks, []string{Innocent(rng), Innocent(rng)}, false) // a node that is away answers nothing
+		// A node that is away answers nothing.
+		_ = tr.ask(call, m, process, seen, marks, []string{Innocent(rng), Innocent(rng)}, false)
 		cancel()
 	}
 }
@@ -414,6 +442,7 @@ func (tr *Trial) checkClient(ctx context.Context, e *embedded, rng *rand.Rand) {
 	if e == tr.clients[2] {
 		burst = askingBurst
 	}
+
 	for ; ctx.Err() == nil; time.Sleep(clientPause) { // the rate of the load
 		for i := range burst {
 			if i%20 == 0 {
@@ -433,24 +462,28 @@ func (tr *Trial) checkClient(ctx context.Context, e *embedded, rng *rand.Rand) {
 	}
 }
 
-// Settle stops writing and waits until everything is whole: all nodes run and have found each other, they have the same number of records, and all acknowledge.
-// Then everything that a majority has acknowledged since the last time must be revoked on every node and in every client, and much of what was before.
+// Settle pauses the writers and waits until all nodes are connected, acknowledge writes, and have the same number of
+// records. It then calls [Trial.CheckFinal] with the attempts since the last call and a sample of all attempts.
 func (tr *Trial) Settle(round string, rng *rand.Rand) {
 	t := tr.T
 	t.Helper()
-	tr.calm.Lock()
-	defer tr.calm.Unlock()
+	tr.writeGate.Lock()
+	defer tr.writeGate.Unlock()
+
 	tr.Until("all nodes have found each other", tr.Connected)
 	for _, m := range tr.Nodes {
 		tr.Until(m.Name+" has all acknowledge", func() error {
-			receipt, err := tr.Revoke(t.Context(), m, "settled-"+round+"-"+m.Name, &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_ALL})
+			receipt, err := tr.Revoke(t.Context(), m, "settled-"+round+"-"+m.Name, &revokdv1.WriteOptions{
+				Ack: revokdv1.AckLevel_ACK_LEVEL_ALL,
+			})
 			if err != nil {
-				return fmt.Errorf("%w; %v%s", err, receipt, tr.views())
+				return fmt.Errorf("%w; %v%s", err, receipt, tr.describeViews())
 			}
 			return nil
 		})
 	}
-	tr.Until("all nodes have as many records", tr.level)
+	tr.Until("all nodes have as many records", tr.sameRecordCounts)
+
 	tr.Mu.RLock()
 	marks := append([]Mark(nil), tr.Marks[tr.judged:]...)
 	for range 5000 {
@@ -458,11 +491,11 @@ func (tr *Trial) Settle(round string, rng *rand.Rand) {
 	}
 	tr.judged = len(tr.Marks)
 	tr.Mu.RUnlock()
-	tr.Final(marks)
+	tr.CheckFinal(marks)
 }
 
-// views says what the nodes hold of each other.
-func (tr *Trial) views() string {
+// describeViews describes each node's member list and replication status, for a failure message.
+func (tr *Trial) describeViews() string {
 	var b strings.Builder
 	for _, m := range tr.Nodes {
 		res, err := m.Admin.Members(tr.T.Context(), connect.NewRequest(&revokdv1.MembersRequest{}))
@@ -480,18 +513,20 @@ func (tr *Trial) views() string {
 	return b.String()
 }
 
-// Final asks everybody about attempts, when everything is whole.
-func (tr *Trial) Final(marks []Mark) {
+// CheckFinal checks the attempts at all nodes and clients. The cluster must have settled, so that each acknowledged
+// revocation is due everywhere.
+func (tr *Trial) CheckFinal(marks []Mark) {
 	t := tr.T
 	t.Helper()
 	for _, m := range tr.Nodes {
 		seen := tr.Judge.Replica(m.Name)
-		for rest := marks; len(rest) > 0; rest = rest[min(len(rest), 1000):] {
-			if err := tr.ask(t.Context(), m, tr.Starts[m].Load(), seen, rest[:min(len(rest), 1000)], nil, true); err != nil {
-				t.Fatalf("%s: %v", m.Name, err)
+		for batch := range slices.Chunk(marks, 1000) {
+			if err := tr.ask(t.Context(), m, tr.Starts[m].Load(), seen, batch, nil, true); err != nil {
+				t.Fatalf("CheckBatch on %s: %v", m.Name, err)
 			}
 		}
 	}
+
 	for _, e := range tr.clients {
 		tr.Until(e.name+" is fresh", func() error {
 			if s := e.Status(); s.Node == "" || s.QuorumAge > Staleness/2 || s.Behind > 0 {
@@ -499,6 +534,7 @@ func (tr *Trial) Final(marks []Mark) {
 			}
 			return nil
 		})
+
 		some := marks
 		if e == tr.clients[2] {
 			some = marks[max(0, len(marks)-500):]
@@ -506,18 +542,24 @@ func (tr *Trial) Final(marks []Mark) {
 		seen := tr.Judge.Replica(e.name)
 		c := harness.ClaimsOf("", time.Now().Add(-30*time.Minute))
 		for _, mk := range some {
-			v := e.Check(TokenNamed(c, mk.ID)).Status
-			for end := time.Now().Add(harness.Patience); v == revocation.Unknown && time.Now().Before(end); v = e.Check(TokenNamed(c, mk.ID)).Status {
-				time.Sleep(50 * time.Millisecond) // a node that it asked did not answer in time, and it waits before it asks again
-			}
+			// A client in Filter mode answers Unknown for a while after a node has timed out. The judge gets the last
+			// verdict in any case.
+			var v revocation.Status
+			_ = wait.Poll(harness.Patience, 50*time.Millisecond, func() error {
+				v = e.Check(TokenNamed(c, mk.ID)).Status
+				if v == revocation.Unknown {
+					return errors.New("the verdict is unknown")
+				}
+				return nil
+			})
 			seen.Final(mk.Revocation, v)
 		}
 	}
 }
 
-// level returns nil when all nodes have the same number of records, but for those that are just being forgotten: their clocks are not the same, and a node may keep a record
-// for as long as its clock was once behind.
-func (tr *Trial) level() error {
+// sameRecordCounts returns nil if all nodes have the same number of records. It allows for records that are just
+// expiring, which the nodes evict at different times because their clocks differ.
+func (tr *Trial) sameRecordCounts() error {
 	var counts []int64
 	for _, m := range tr.Nodes {
 		st, err := m.API.Status(tr.T.Context(), connect.NewRequest(&revokdv1.StatusRequest{}))
@@ -526,14 +568,14 @@ func (tr *Trial) level() error {
 		}
 		counts = append(counts, st.Msg.GetRecords())
 	}
-	if going := tr.going(); slices.Max(counts)-slices.Min(counts) > going {
-		return fmt.Errorf("%v, of which %d may be gone on some", counts, going)
+	if countExpiring := tr.countExpiring(); slices.Max(counts)-slices.Min(counts) > countExpiring {
+		return fmt.Errorf("%v, of which %d may be gone on some", counts, countExpiring)
 	}
 	return nil
 }
 
-// going is how many attempts some nodes may have forgotten and others not yet.
-func (tr *Trial) going() (n int64) {
+// countExpiring returns how many attempts some nodes may have evicted and others not yet.
+func (tr *Trial) countExpiring() (n int64) {
 	now := tr.Judge.Now()
 	tr.Mu.RLock()
 	defer tr.Mu.RUnlock()
@@ -545,20 +587,21 @@ func (tr *Trial) going() (n int64) {
 	return n
 }
 
-// Footprint is what a node uses.
+// Footprint is the resource usage of a node. RSS is in bytes.
 type Footprint struct{ RSS, Records, Goroutines, Files int64 }
 
-// Footprints of all nodes together.
-func (tr *Trial) Footprints() Footprint {
+// TotalFootprint returns the goroutines and open files of all nodes together. The other fields are zero.
+func (tr *Trial) TotalFootprint() Footprint {
 	var sum Footprint
 	for _, m := range tr.Nodes {
 		u := tr.Footprint(m)
-		sum.Goroutines, sum.Files = sum.Goroutines+u.Goroutines, sum.Files+u.Files
+		sum.Goroutines += u.Goroutines
+		sum.Files += u.Files
 	}
 	return sum
 }
 
-// Footprint of a node that runs.
+// Footprint measures a running node.
 func (tr *Trial) Footprint(m *harness.Member) Footprint {
 	t := tr.T
 	t.Helper()
@@ -576,16 +619,19 @@ func (tr *Trial) Footprint(m *harness.Member) Footprint {
 			u.RSS = kb << 10
 		}
 	}
+
 	files, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", m.Proc.Pid()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	u.Files = int64(len(files))
+
 	st, err := m.API.Status(t.Context(), connect.NewRequest(&revokdv1.StatusRequest{}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	u.Records = st.Msg.GetRecords()
+
 	res, err := m.HTTP.Get("https://" + tr.Hosts[m].At(7950) + "/metrics")
 	if err != nil {
 		t.Fatal(err)
@@ -607,8 +653,8 @@ func (tr *Trial) Footprint(m *harness.Member) Footprint {
 	return u
 }
 
-// namespaced runs the program on a host.
-func (tr *Trial) namespaced(h *netlab.Host, args ...string) error {
+// runOn runs the program on a host.
+func (tr *Trial) runOn(h *netlab.Host, args ...string) error {
 	args = append(append(h.Command(), tr.Program), args...)
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Env, cmd.Dir = []string{"HOME=" + tr.Home, "PATH=" + os.Getenv("PATH")}, tr.Home

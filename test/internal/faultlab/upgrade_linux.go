@@ -20,14 +20,16 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// NextTags build a synthetic later version of the program of a trial: see revocation/record_release_next.go and cluster/replication/version_next.go.
+// NextTags are the build tags of a synthetic later version of revokd. See revocation/record_release_next.go and
+// cluster/replication/version_next.go.
 const NextTags = "faults,nextversion"
 
-// Replace ends a node and starts it with another program, and reports whether it was seen to run that one.
+// Replace stops a node and starts it with another program; an empty path means the network's own. It reports whether
+// the node then answers and runs that program.
 func (f *Faults) Replace(m *harness.Member, program string) bool {
-	f.stopped(m)
+	f.terminate(m)
 	m.Program = program
-	f.Started(m)
+	f.Restart(m)
 	_, err := f.Status(m)
 	return err == nil && runs(m.Proc.Pid(), cmp.Or(program, f.tr.Program))
 }
@@ -39,36 +41,41 @@ func runs(pid int, program string) bool {
 	return err == nil && missing == nil && os.SameFile(is, want)
 }
 
-// upgrade puts a later version into the place of the program on each node in turn, and then the former one again. It goes on beside other faults, so it does not wait until a node is ready.
+// upgrade does a rolling upgrade to the later version, and then a rolling downgrade. Other faults run at the same time,
+// so it does not wait until a node is ready.
 func (f *Faults) upgrade(rng *rand.Rand, _ time.Duration) bool {
 	all := true
 	for _, to := range []string{f.Next, ""} {
 		for left := slices.Clone(f.tr.Nodes); len(left) > 0; {
-			m := f.takeOf(rng, left)
+			m := f.reserveAmong(rng, left)
 			if m == nil {
 				time.Sleep(50 * time.Millisecond) // other faults end, and give back what they have taken
 				continue
 			}
+
 			all = f.Replace(m, to) && all
 			if to != "" {
 				ctx, cancel := context.WithTimeout(f.tr.T.Context(), time.Second)
-				_ = f.tr.newRule(ctx, m, fmt.Sprint("new-", rng.Uint64()), revokdv1.AckLevel_ACK_LEVEL_LOCAL) // it may not be ready yet
+				// The write may fail, because the node may not be ready yet.
+				_ = f.tr.revokeByNewClaim(ctx, m, fmt.Sprint("new-", rng.Uint64()), revokdv1.AckLevel_ACK_LEVEL_LOCAL)
 				cancel()
 			}
-			f.give(m)
+			f.release(m)
 			left = slices.DeleteFunc(left, func(o *harness.Member) bool { return o == m })
 		}
 	}
 	return all
 }
 
-// newClaim is the claim that has a later version make a record of a class that this one does not know.
+// newClaim makes the later version write a record of a class that the current version does not know.
 const newClaim = "next_version"
 
-// newRule revokes a token by the rule of that class, on a node of the later version.
-func (tr *Trial) newRule(ctx context.Context, m *harness.Member, id string, ack revokdv1.AckLevel) error {
+// revokeByNewClaim revokes a token by newClaim. The node must run the later version.
+func (tr *Trial) revokeByNewClaim(ctx context.Context, m *harness.Member, id string, ack revokdv1.AckLevel) error {
 	res, err := m.API.Revoke(ctx, connect.NewRequest(&revokdv1.RevokeRequest{
-		Target:    &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": harness.Issuer, "jti": id, newClaim: id}}},
+		Target: &revokdv1.RevokeRequest_Match{
+			Match: &revokdv1.Match{Claims: map[string]string{"iss": harness.Issuer, "jti": id, newClaim: id}},
+		},
 		ExpiresAt: harness.InAnHour(), Options: &revokdv1.WriteOptions{Ack: ack},
 	}))
 	if err == nil && res.Msg.GetOutcome() != revokdv1.Outcome_OUTCOME_REVOKED {
@@ -77,24 +84,28 @@ func (tr *Trial) newRule(ctx context.Context, m *harness.Member, id string, ack 
 	return err
 }
 
-// SeesNew asks everybody about tokens that were revoked by the new rule: who knows it says Revoked, who does not says Unknown because of it, and nobody Active, clients beyond MaxStaleness.
-func (tr *Trial) SeesNew(when string, ids []string) {
+// CheckNewClass checks the tokens that were revoked by newClaim. Nodes of the later version must answer Revoked. The
+// other nodes and the full replicas must answer Unknown, because they do not know the record's class.
+func (tr *Trial) CheckNewClass(when string, ids []string) {
 	tr.T.Helper()
 	now := time.Now()
 	for i, id := range ids {
-		payload := fmt.Appendf(nil, `{"iss":%q,"jti":%q,%q:%q,"iat":%d,"exp":%d}`, harness.Issuer, id, newClaim, id, now.Add(-time.Hour).Unix(), now.Add(time.Hour).Unix())
+		payload := fmt.Appendf(nil, `{"iss":%q,"jti":%q,%q:%q,"iat":%d,"exp":%d}`,
+			harness.Issuer, id, newClaim, id, now.Add(-time.Hour).Unix(), now.Add(time.Hour).Unix())
 		for _, m := range tr.Nodes {
 			want := "VERDICT_UNKNOWN class"
 			if m.Program != "" {
 				want = "VERDICT_REVOKED "
 			}
 			tr.Until(fmt.Sprintf("%s: %s says %s of %s", when, m.Name, want, id), func() error {
-				res, err := m.API.Check(tr.T.Context(), connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Payload{Payload: payload}}))
+				res, err := m.API.Check(tr.T.Context(), connect.NewRequest(&revokdv1.CheckRequest{
+					Subject: &revokdv1.CheckRequest_Payload{Payload: payload},
+				}))
 				if err != nil {
 					return err
 				}
 				if res.Msg.GetVerdict() == revokdv1.Verdict_VERDICT_ACTIVE {
-					tr.T.Fatalf("%s: %s calls %s active", when, m.Name, id)
+					tr.T.Fatalf("%s: Check(%s) on %s = active, want %s", when, id, m.Name, want)
 				}
 				if got := res.Msg.GetVerdict().String() + " " + res.Msg.GetUnknownCause(); got != want {
 					return errors.New(got)
@@ -102,16 +113,18 @@ func (tr *Trial) SeesNew(when string, ids []string) {
 				return nil
 			})
 		}
-		for _, e := range tr.clients[:2] { // of this version; the third one asks nodes
+
+		// The third client has only a filter, and asks the nodes.
+		for _, e := range tr.clients[:2] {
 			c := harness.ClaimsOf(id, now.Add(-30*time.Minute))
 			if err := c.Set(newClaim, revocation.String(id)); err != nil {
 				tr.T.Fatal(err)
 			}
 			tr.Until(fmt.Sprintf("%s: %s does not know the rule of %s", when, e.name, id), func() error {
 				v := e.Check(c)
-				// All nodes have acknowledged the last one a moment ago: a client may take as long as its view may be old.
+				// The last id was revoked just now, so a client may still accept it for up to Staleness.
 				if v.Status == revocation.Active && (i < len(ids)-1 || time.Since(now) > Staleness) {
-					tr.T.Fatalf("%s: %s calls %s active", when, e.name, id)
+					tr.T.Fatalf("%s: Check(%s) in %s = active, want unknown", when, id, e.name)
 				}
 				if v.Status != revocation.Unknown || v.Cause != revocation.CauseClass {
 					return fmt.Errorf("%v", v)
@@ -122,10 +135,9 @@ func (tr *Trial) SeesNew(when string, ids []string) {
 	}
 }
 
-// Roll puts a program into the place of another on each node in turn, each when the one before is
-// ready, and looks at every step at what was revoked by the new rule, unless ids is nil: then there
-// is none.
-func (tr *Trial) Roll(what, program string, ids *[]string) {
+// RollOut restarts each node in turn with a program, and waits until it is ready. Unless ids is nil, each upgraded node
+// revokes a token by newClaim and appends it to ids, and the latest ids are checked after each restart.
+func (tr *Trial) RollOut(what, program string, ids *[]string) {
 	tr.T.Helper()
 	for _, m := range tr.Nodes {
 		if !tr.Faults.Replace(m, program) {
@@ -140,32 +152,42 @@ func (tr *Trial) Roll(what, program string, ids *[]string) {
 		if ids == nil {
 			continue
 		}
+
 		when := fmt.Sprintf("%s, behind %s", what, m.Name)
 		if program != "" {
 			id := fmt.Sprintf("new-%d", len(*ids))
-			tr.Until(m.Name+" has all acknowledge "+id, func() error { return tr.newRule(tr.T.Context(), m, id, revokdv1.AckLevel_ACK_LEVEL_ALL) })
+			tr.Until(m.Name+" has all acknowledge "+id, func() error {
+				return tr.revokeByNewClaim(tr.T.Context(), m, id, revokdv1.AckLevel_ACK_LEVEL_ALL)
+			})
 			*ids = append(*ids, id)
 		}
-		tr.SeesNew(when, (*ids)[max(0, len(*ids)-6):])
+		tr.CheckNewClass(when, (*ids)[max(0, len(*ids)-6):])
 	}
 }
 
-// Upgraded is the judgement of a run of so many rounds, each with as much going on as a round must have at least.
-func (tr *Trial) Upgraded(rounds int) {
+// JudgeUpgrades fails the test if the history breaks a guarantee, or has too little load for this number of rounds. It
+// then stops the nodes and compares their journals.
+func (tr *Trial) JudgeUpgrades(rounds int) {
 	t := tr.T
 	t.Helper()
 	for _, v := range tr.Judge.Violations() {
-		t.Error(v)
+		t.Errorf("the history breaks a guarantee: %v", v)
 	}
+
 	c := tr.Judge.Counts()
-	t.Logf("%d rolling upgrades and roll-backs, %d revocations acknowledged by a majority, %d unsure; %d checks, %d unknown, %d could have shown a loss",
+	t.Logf("%d rolling upgrades and roll-backs, %d revocations acknowledged by a majority, %d unsure; %d checks, "+
+		"%d unknown, %d could have shown a loss",
 		c.Faults["upgrade/rolling"], c.Acknowledged, c.Unsure, c.Checks, c.Unknown, c.Judged)
 	if len(c.Broken) > 0 {
-		t.Errorf("broken promises: %v", c.Broken)
+		t.Errorf("broken promises: %v, want none", c.Broken)
 	}
-	if err := c.Valid(history.Gate{Acknowledged: 1000 * int64(rounds), Checks: 100_000 * int64(rounds), Judged: 10_000 * int64(rounds)}); err != nil {
+	gate := history.Gate{
+		Acknowledged: 1000 * int64(rounds), Checks: 100_000 * int64(rounds), Judged: 10_000 * int64(rounds),
+	}
+	if err := c.Valid(gate); err != nil {
 		t.Error(err)
 	}
+
 	harness.SaveReport(t, history.Report{Nodes: 3, Rounds: rounds, Seconds: int(tr.Judge.Now().Seconds()), Counts: c})
-	tr.Dumps(-1)
+	tr.StopAndCompare(-1)
 }

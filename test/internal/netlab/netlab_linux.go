@@ -30,7 +30,7 @@ type Lab struct {
 // Host is one machine of a [Lab].
 type Host struct {
 	T    *testing.T
-	NS   string
+	NS   string // the name of its network namespace
 	Addr netip.Addr
 }
 
@@ -48,6 +48,7 @@ func New(t *testing.T) *Lab {
 	if os.Geteuid() != 0 {
 		t.Skip("network namespaces need root")
 	}
+
 	sweepNamespaces()
 	l := &Lab{T: t, hub: fmt.Sprintf("revokd-%d-hub", os.Getpid())}
 	if out, err := exec.Command("ip", "netns", "add", l.hub).CombinedOutput(); err != nil {
@@ -92,6 +93,7 @@ func (l *Lab) AddAt(addr netip.Addr) *Host {
 	h := &Host{T: l.T, NS: fmt.Sprintf("revokd-%d-h%d", os.Getpid(), n), Addr: addr}
 	l.IP("netns", "add", h.NS)
 	l.T.Cleanup(func() { _ = exec.Command("ip", "netns", "del", h.NS).Run() })
+
 	port := fmt.Sprint("p", n)
 	l.IP("-n", l.hub, "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", h.NS)
 	l.IP("-n", l.hub, "link", "set", port, "master", "br0", "up")
@@ -138,6 +140,7 @@ func In(path string, f func() error) error {
 		return err
 	}
 	defer file.Close()
+
 	done := make(chan error, 1)
 	go func() { // the thread ends with the goroutine, because it stays locked to it
 		runtime.LockOSThread()
@@ -160,6 +163,7 @@ func (h *Host) Drop(rules ...string) {
 		fmt.Fprintf(&b, "iifname \"eth0\" %s counter drop\n", r)
 	}
 	b.WriteString("}\n}\n")
+
 	cmd := exec.Command("ip", "netns", "exec", h.NS, "nft", "-f", "-")
 	cmd.Stdin = strings.NewReader(b.String())
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -180,6 +184,7 @@ func (h *Host) Heal() (dropped int) {
 		n, _ := strconv.Atoi(string(m[1]))
 		dropped += n
 	}
+
 	if out, err := exec.Command("ip", "netns", "exec", h.NS, "nft", "delete", "table", "inet", "cut").CombinedOutput(); err != nil {
 		h.T.Fatalf("nft: %v: %s", err, out)
 	}

@@ -42,9 +42,11 @@ func (l *Lab) Relay(h *Host, w Impairment) (did *RelayStats, end func()) {
 	for _, dev := range []string{in, out} {
 		l.IP("-n", l.hub, "link", "set", dev, "up")
 	}
+
 	host, bridge := l.packets(port), l.packets(in)
 	l.IP("-n", l.hub, "link", "set", port, "nomaster")
 	l.IP("-n", l.hub, "link", "set", out, "master", "br0")
+
 	did = &RelayStats{}
 	var work sync.WaitGroup
 	stop := make(chan struct{})
@@ -85,7 +87,7 @@ func (l *Lab) packets(dev string) (socket int) {
 		)
 	})
 	if err != nil {
-		l.T.Fatalf("%s: %v", dev, err)
+		l.T.Fatalf("opening a raw socket on %s: %v", dev, err)
 	}
 	return socket
 }
@@ -116,7 +118,7 @@ func (l *Lab) wholePackets() {
 			return nil
 		})
 		if err != nil {
-			l.T.Fatalf("%s: %v", h.NS, err)
+			l.T.Fatalf("turning off offloading in %s: %v", h.NS, err)
 		}
 	}
 }
@@ -151,8 +153,8 @@ func (w Impairment) forward(did *RelayStats, from, to int, stop <-chan struct{})
 		waiting flights
 		clear   time.Time // when the rate-limited link is next idle
 		last    time.Time // when the previous packet is due
-		number  int
-		latest  int
+		number  int       // of the last packet that was read
+		latest  int       // the highest number that was forwarded
 		b       = make([]byte, 1<<16)
 	)
 	for {
@@ -161,6 +163,8 @@ func (w Impairment) forward(did *RelayStats, from, to int, stop <-chan struct{})
 			return
 		default:
 		}
+
+		// Send the packets that are due.
 		now := time.Now()
 		for len(waiting) > 0 && !waiting[0].due.After(now) {
 			f := heap.Pop(&waiting).(flight)
@@ -171,6 +175,8 @@ func (w Impairment) forward(did *RelayStats, from, to int, stop <-chan struct{})
 			_, _ = unix.Write(to, f.frame) // a failed write is a lost packet
 			did.Forwarded.Add(1)
 		}
+
+		// Read a packet, unless a queued one is due first.
 		wait := 5 * time.Millisecond
 		if len(waiting) > 0 {
 			wait = min(wait, time.Until(waiting[0].due))
@@ -183,6 +189,8 @@ func (w Impairment) forward(did *RelayStats, from, to int, stop <-chan struct{})
 			continue
 		}
 		number++
+
+		// Drop it, or queue it once or twice.
 		if len(waiting) >= maxUnderWay || rand.Float64() < w.Loss {
 			did.Lost.Add(1)
 			continue

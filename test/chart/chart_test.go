@@ -83,6 +83,7 @@ func expectAgreement(t *testing.T, name string, chart, kustomize any, except str
 	}
 }
 
+// The chart passes helm lint --strict, with all values set and with a restore.
 func TestChartLint(t *testing.T) {
 	for _, values := range []string{"--values=" + allValues, "--set=jwt.keyFiles={jwt.key},restore.from=/dev/stdin"} {
 		if out, err := helm("lint", "--strict", chartDir, values); err != nil {
@@ -120,7 +121,8 @@ func TestChartAgreesWithKustomize(t *testing.T) {
 	sidecar := func(path string) any {
 		return manifest.At(t, manifest.Documents(t, path)[0], "spec", "template", "spec", "initContainers", 0)
 	}
-	expectAgreement(t, "sidecar", sidecar(manifest.DeployDir+"/helm/sidecar.yaml"), sidecar(dir+"sidecar/deployment.yaml"),
+	expectAgreement(t, "sidecar",
+		sidecar(manifest.DeployDir+"/helm/sidecar.yaml"), sidecar(dir+"sidecar/deployment.yaml"),
 		`\.image|\.runAs(User|Group)|\.env\.3\.|Mounts\.0\.name`) // env.3 names the keys
 }
 
@@ -189,6 +191,7 @@ func TestChartAlerts(t *testing.T) {
 	}
 }
 
+// Missing, conflicting or misspelled values fail with a message that names the mistake.
 func TestChartRefusesBadValues(t *testing.T) {
 	const key = "--set=jwt.keyFiles={a},"
 	for args, want := range map[string]string{

@@ -19,12 +19,13 @@ import (
 func TestComposeBackupInNamespaces(t *testing.T) {
 	const secret = "a secret of an ordinary application"
 	c := composelab.NewProject(t, newNamespaceEngine)
-	p := &composePage{Project: c, e: c.Engine.(*NamespaceEngine), home: t.TempDir(), jwtKey: secret}
+	p := &composePage{Project: c, e: c.Engine.(*namespaceEngine), home: t.TempDir(), jwtKey: secret}
 	c.Build()
 	c.UpWith("JWT_KEY=" + secret)
 	first, second := c.Login(secret, map[string]any{"sub": "ann"}), c.Login(secret, map[string]any{"sub": "bob"})
 	active := c.Login(secret, map[string]any{"sub": "eve"})
 
+	// The first backup has one logout, and the second has both.
 	c.LogOut(first)
 	p.follow("Back up", 0)
 	byHand := p.name
@@ -33,6 +34,7 @@ func TestComposeBackupInNamespaces(t *testing.T) {
 	p.follow("Back up", 1)
 	daily := p.name
 
+	// Only the secrets are lost. The nodes refuse new ones, and start with the saved ones.
 	p.e.removeVolumes("secrets")
 	c.Must(c.Up())
 	if log := c.Logs("setup"); !strings.Contains(log, "a new cluster secret") {
@@ -45,8 +47,9 @@ func TestComposeBackupInNamespaces(t *testing.T) {
 	}
 	p.refusesPrivateCopies()
 	p.follow("If only the secrets are lost", 0)
-	c.Verdicts(harness.ExitRevoked, first, second)
+	c.AwaitVerdicts(harness.ExitRevoked, first, second)
 
+	// All volumes are lost. Each backup restores the logouts that came before it.
 	for _, backup := range []struct {
 		name            string
 		revoked, active []string
@@ -57,8 +60,8 @@ func TestComposeBackupInNamespaces(t *testing.T) {
 		p.e.removeVolumes("secrets", "n1", "n2", "n3")
 		p.name = backup.name
 		p.follow("Restore", 0)
-		c.Verdicts(harness.ExitRevoked, backup.revoked...)
-		c.Verdicts(harness.ExitActive, backup.active...)
+		c.AwaitVerdicts(harness.ExitRevoked, backup.revoked...)
+		c.AwaitVerdicts(harness.ExitActive, backup.active...)
 	}
 	c.LogOut(active)
 }
@@ -66,7 +69,7 @@ func TestComposeBackupInNamespaces(t *testing.T) {
 // composePage runs the commands of compose.md in namespaces.
 type composePage struct {
 	*composelab.Project
-	e      *NamespaceEngine
+	e      *namespaceEngine
 	home   string // stands for ~
 	jwtKey string // stands for the content of secret.txt
 	name   string // stands for NAME, the file of the last backup
@@ -83,17 +86,17 @@ func (p *composePage) refusesPrivateCopies() {
 		"issuers.json": {"REVOKD_ISSUERS=/secrets/issuers.json"},
 	} {
 		p.e.removeVolumes("secrets")
-		p.Cli.Env = nil
+		p.CLI.Env = nil
 		p.Must(p.Up())
 		p.CopyIn("setup", private, "/secrets/"+name)
-		p.Cli.Env = env
+		p.CLI.Env = env
 		if err := p.Up(); err == nil || strings.Count(p.Logs("setup"), "chmod 644") != 1 {
 			p.Errorf("up with root's %s: %v: %s; want a failure that advises chmod 644", name, err, p.Logs("setup"))
 		}
 	}
 
 	p.e.removeVolumes("secrets")
-	p.Cli.Env = nil
+	p.CLI.Env = nil
 	p.Must(p.Up())
 }
 
@@ -110,14 +113,15 @@ func (p *composePage) follow(heading string, index int) {
 	for line := range strings.Lines(strings.ReplaceAll(block, "\\\n", "")) {
 		line, _, _ = strings.Cut(line, " # ")
 		line, hasKey := strings.CutPrefix(line, `JWT_KEY="$(cat secret.txt)" `)
-		p.Cli.Env = nil
+		p.CLI.Env = nil
 		if hasKey {
-			p.Cli.Env = []string{"JWT_KEY=" + p.jwtKey}
+			p.CLI.Env = []string{"JWT_KEY=" + p.jwtKey}
 		}
 		p.run(strings.Fields(strings.NewReplacer("~", p.home, "NAME", p.name).Replace(line)))
 	}
 }
 
+// run carries out one command of the page, with the engine in place of Docker.
 func (p *composePage) run(args []string) {
 	p.Helper()
 	is := func(command string) bool { return strings.HasPrefix(strings.Join(args, " ")+" ", command+" ") }
@@ -127,7 +131,7 @@ func (p *composePage) run(args []string) {
 	case is("docker compose create"):
 		p.e.createAll()
 	case is("docker compose up --wait"):
-		p.UpWith(p.Cli.Env...)
+		p.UpWith(p.CLI.Env...)
 	case is("docker compose cp") && filepath.IsAbs(args[3]):
 		service, dir, _ := strings.Cut(args[4], ":")
 		p.CopyIn(service, args[3], dir+filepath.Base(args[3]))
@@ -154,7 +158,8 @@ func (p *composePage) runAsUser(mount string, args []string) (code int, out stri
 	from, to, _ := strings.Cut(mount, ":")
 	harness.MustRun(p.T, "chown", "-R", user, from)
 
-	p.e.file.Services["job"], p.e.hosts["job"] = composelab.Service{Image: p.Project.Project, User: user}, p.e.machine
+	p.e.file.Services["job"] = composelab.Service{Image: p.ID, User: user}
+	p.e.hosts["job"] = p.e.machine
 	defer delete(p.e.file.Services, "job")
 	job := p.e.create("job")
 	harness.MustRun(p.T, "install", "-d", filepath.Join(job.root, to))

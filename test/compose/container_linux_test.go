@@ -18,7 +18,8 @@ import (
 	"github.com/revokd/revokd/test/internal/netlab"
 )
 
-// container is a root directory, mounts, a host name and a host of a lab, in which programs run as the user of an image.
+// container imitates a Docker container. Its programs run as the user of the image, with their own root directory,
+// mounts, host name and network namespace.
 type container struct {
 	image    *image
 	host     *netlab.Host
@@ -30,7 +31,7 @@ type container struct {
 	args     []string
 
 	log  string // the file with the output of main
-	main *contained
+	main *process
 }
 
 type bindMount struct {
@@ -38,15 +39,15 @@ type bindMount struct {
 	readOnly bool
 }
 
-// contained is a process in a container.
-type contained struct {
+// process is a process in a container.
+type process struct {
 	cmd   *exec.Cmd
 	ended chan struct{}
 }
 
 // spawn starts a program in the container. Each program gets the mounts in a namespace of its own, so they end with it.
-func (c *container) spawn(args []string, output io.Writer) (*contained, error) {
-	p := &contained{ended: make(chan struct{})}
+func (c *container) spawn(args []string, output io.Writer) (*process, error) {
+	p := &process{ended: make(chan struct{})}
 	p.cmd = &exec.Cmd{
 		Path: c.lookPath(args[0]), Args: args, Env: c.env, Dir: "/", Stdout: output, Stderr: output,
 		SysProcAttr: &syscall.SysProcAttr{
@@ -55,6 +56,7 @@ func (c *container) spawn(args []string, output io.Writer) (*contained, error) {
 			Cloneflags: unix.CLONE_NEWPID, // the kernel treats the signals of process 1 differently
 		},
 	}
+
 	err := netlab.In(c.host.Path(), func() error {
 		if err := c.enter(); err != nil {
 			return err
@@ -64,14 +66,16 @@ func (c *container) spawn(args []string, output io.Writer) (*contained, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", args[0], err)
 	}
+
 	go func() {
 		defer close(p.ended)
-		_ = p.cmd.Wait() // the exit code tells
+		_ = p.cmd.Wait() // wait returns the exit code
 	}()
 	return p, nil
 }
 
-// enter gives the thread what its children inherit. The thread must end afterwards.
+// enter sets up the container's mounts, host name and privileges on the current thread, whose child processes inherit
+// them. The thread must end afterwards.
 func (c *container) enter() error {
 	if err := unix.Unshare(unix.CLONE_NEWNS | unix.CLONE_NEWUTS); err != nil {
 		return fmt.Errorf("unshare: %w", err)
@@ -79,6 +83,7 @@ func (c *container) enter() error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("make mounts private: %w", err)
 	}
+
 	for _, m := range append([]bindMount{{c.root, "/", c.readOnly}, {"/proc", "/proc", true}}, c.mounts...) {
 		to := filepath.Join(c.root, m.to)
 		err := unix.Mount(m.from, to, "", unix.MS_BIND, "")
@@ -89,6 +94,7 @@ func (c *container) enter() error {
 			return fmt.Errorf("mount %s: %w", m.to, err)
 		}
 	}
+
 	for capability := range uintptr(unix.CAP_LAST_CAP + 1) {
 		// An older kernel does not know the last ones.
 		if err := unix.Prctl(unix.PR_CAPBSET_DROP, capability, 0, 0, 0); err != nil && !errors.Is(err, unix.EINVAL) {
@@ -139,7 +145,7 @@ func (c *container) run(args []string, limit time.Duration) (code int, out strin
 }
 
 // wait returns the exit code. After the limit it kills the process, and the code is -1.
-func (p *contained) wait(limit time.Duration) int {
+func (p *process) wait(limit time.Duration) int {
 	select {
 	case <-p.ended:
 	case <-time.After(limit):
@@ -149,7 +155,7 @@ func (p *contained) wait(limit time.Duration) int {
 	return p.cmd.ProcessState.ExitCode()
 }
 
-func (p *contained) running() bool {
+func (p *process) running() bool {
 	select {
 	case <-p.ended:
 		return false

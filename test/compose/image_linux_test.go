@@ -22,7 +22,7 @@ type image struct {
 	uid, gid        uint32
 }
 
-// buildImage makes root the file system of a stage that begins FROM scratch. Without a target that is the last stage.
+// buildImage builds the stage target, or the last stage, in the directory root. The stage must begin FROM scratch.
 func buildImage(t *testing.T, context, target, root string) *image {
 	t.Helper()
 	stages := strings.Split("\n"+harness.ReadFile(t, filepath.Join(context, "Dockerfile")), "\nFROM ")[1:]
@@ -34,6 +34,7 @@ func buildImage(t *testing.T, context, target, root string) *image {
 	if len(stages) == 0 || !strings.HasPrefix(stages[len(stages)-1], "scratch") {
 		t.Fatalf("the Dockerfile in %s has no stage %q that begins FROM scratch", context, target)
 	}
+
 	harness.MustRun(t, "install", "-d", root)
 	img := &image{root: root}
 	for _, line := range strings.Split(stages[len(stages)-1], "\n")[1:] {
@@ -49,6 +50,7 @@ func (img *image) follow(t *testing.T, context, line string) (err error) {
 	if line == "" || line[0] == '#' {
 		return nil
 	}
+
 	instruction, rest, _ := strings.Cut(line, " ")
 	words := strings.Fields(rest)
 	switch instruction {
@@ -59,6 +61,7 @@ func (img *image) follow(t *testing.T, context, line string) (err error) {
 		} else {
 			owner = "0:0"
 		}
+
 		sources, to := words[:len(words)-1], words[len(words)-1]
 		for _, pattern := range sources {
 			found, _ := filepath.Glob(filepath.Join(context, pattern))

@@ -24,17 +24,17 @@ import (
 	"github.com/revokd/revokd/test/internal/netlab"
 )
 
-// NamespaceEngine runs a project without Docker. It builds the images from the Dockerfiles, and runs each service in a
+// namespaceEngine runs a project without Docker. It builds the images from the Dockerfiles, and runs each service in a
 // [container] with the command, environment, volumes, secrets, address and health check that Compose resolves.
 //
 // It does not show that Docker accepts the Dockerfile. It pulls no image, restarts nothing and enforces no memory
 // limit. The names of the services are in /etc/hosts, not in DNS.
-type NamespaceEngine struct {
+type namespaceEngine struct {
 	t          *testing.T
 	lab        *netlab.Lab
 	cli        *composelab.CLI
-	store      string // of images, containers and volumes
-	ups        int
+	store      string // the directory with images, containers and volumes
+	ups        int    // how often prepare has run
 	file       composelab.File
 	machine    *netlab.Host            // where connections to published ports come from
 	images     map[string]*image       // by name
@@ -45,7 +45,7 @@ type NamespaceEngine struct {
 func newNamespaceEngine(t *testing.T, cli *composelab.CLI) composelab.Engine {
 	t.Helper()
 	cli.Fixed = append(cli.Fixed, composelab.Prebuilt)
-	e := &NamespaceEngine{
+	e := &namespaceEngine{
 		t: t, lab: netlab.New(t), cli: cli, store: t.TempDir(),
 		images: map[string]*image{}, hosts: map[string]*netlab.Host{}, containers: map[string]*container{},
 	}
@@ -63,23 +63,23 @@ func newNamespaceEngine(t *testing.T, cli *composelab.CLI) composelab.Engine {
 	return e
 }
 
-func (e *NamespaceEngine) must(err error) {
+func (e *namespaceEngine) must(err error) {
 	e.t.Helper()
 	if err != nil {
 		e.t.Fatal(err)
 	}
 }
 
-func (e *NamespaceEngine) services() []string { return slices.Sorted(maps.Keys(e.file.Services)) }
+func (e *namespaceEngine) services() []string { return slices.Sorted(maps.Keys(e.file.Services)) }
 
-func (e *NamespaceEngine) Build() { clear(e.images) }
+func (e *namespaceEngine) Build() { clear(e.images) }
 
 // defaultSubnet is that of a network for which the file names none.
 var defaultSubnet = netip.MustParsePrefix("172.18.0.0/24")
 
-// makeNetwork gives each service a host on the one network of the project. Services without a fixed address get another
-// one each time, mostly that of a neighbour, as they may under Docker.
-func (e *NamespaceEngine) makeNetwork() {
+// makeNetwork gives each service a host on the project's only network. The addresses that are not fixed rotate among
+// the services with each call, because Docker does not keep them either.
+func (e *namespaceEngine) makeNetwork() {
 	subnet := defaultSubnet
 	for _, network := range e.file.Networks {
 		for _, config := range network.IPAM.Config {
@@ -89,6 +89,7 @@ func (e *NamespaceEngine) makeNetwork() {
 	if len(e.file.Networks) > 1 || subnet.Bits() != 24 {
 		e.t.Fatalf("the test knows one network of 24 bits, not %+v", e.file.Networks)
 	}
+
 	free := subnet.Addr().Next()
 	e.machine = e.hostAt(free)
 	clear(e.hosts)
@@ -111,15 +112,15 @@ func (e *NamespaceEngine) makeNetwork() {
 	}
 }
 
-func (e *NamespaceEngine) hostAt(addr netip.Addr) *netlab.Host {
+func (e *namespaceEngine) hostAt(addr netip.Addr) *netlab.Host {
 	if i := slices.IndexFunc(e.lab.Hosts, func(h *netlab.Host) bool { return h.Addr == addr }); i >= 0 {
 		return e.lab.Hosts[i]
 	}
 	return e.lab.AddAt(addr)
 }
 
-// Up makes all containers anew, where Compose keeps those that have not changed.
-func (e *NamespaceEngine) Up() error {
+// Up recreates all containers, unlike Compose, which keeps those that have not changed.
+func (e *namespaceEngine) Up() error {
 	e.prepare()
 	for _, service := range e.services() {
 		if err := e.upService(service); err != nil {
@@ -130,7 +131,7 @@ func (e *NamespaceEngine) Up() error {
 }
 
 // createAll makes the containers and volumes, and starts nothing.
-func (e *NamespaceEngine) createAll() {
+func (e *namespaceEngine) createAll() {
 	e.prepare()
 	for _, service := range e.services() {
 		e.containers[service] = e.create(service)
@@ -138,12 +139,13 @@ func (e *NamespaceEngine) createAll() {
 }
 
 // prepare removes the containers, reads the file, and makes the images and the network.
-func (e *NamespaceEngine) prepare() {
+func (e *namespaceEngine) prepare() {
 	e.Down()
 	var err error
 	e.file, err = e.cli.Resolve()
 	e.must(err)
 	delete(e.file.Services, "grafana") // neither Debian nor conda-forge has it
+
 	e.ups++
 	for service, s := range e.file.Services {
 		if name := cmp.Or(s.Image, service); s.Build.Context != "" && e.images[name] == nil {
@@ -154,7 +156,7 @@ func (e *NamespaceEngine) prepare() {
 	e.makeNetwork()
 }
 
-func (e *NamespaceEngine) upService(service string) error {
+func (e *namespaceEngine) upService(service string) error {
 	if e.containers[service] != nil {
 		return nil
 	}
@@ -166,7 +168,7 @@ func (e *NamespaceEngine) upService(service string) error {
 	return nil
 }
 
-func (e *NamespaceEngine) upDependencies(service string) error {
+func (e *namespaceEngine) upDependencies(service string) error {
 	for other, need := range e.file.Services[service].DependsOn {
 		if err := e.upService(other); err != nil {
 			return err
@@ -181,7 +183,7 @@ func (e *NamespaceEngine) upDependencies(service string) error {
 			check := e.file.Services[other].Healthcheck
 			for failures := 1; e.State(other) != composelab.RunningHealthy; failures++ {
 				if failures >= check.Retries {
-					e.t.Fatalf("%s: %s", other, e.State(other))
+					e.t.Fatalf("State(%s) = %s, want %s", other, e.State(other), composelab.RunningHealthy)
 				}
 				time.Sleep(check.Interval) // as Docker waits between health checks
 			}
@@ -193,7 +195,7 @@ func (e *NamespaceEngine) upDependencies(service string) error {
 }
 
 // create makes a container of a service, with the files that Docker adds to an image.
-func (e *NamespaceEngine) create(service string) *container {
+func (e *namespaceEngine) create(service string) *container {
 	s := e.file.Services[service]
 	img := e.images[cmp.Or(s.Image, service)]
 	if strings.HasPrefix(s.Image, "prom/prometheus:") {
@@ -206,6 +208,7 @@ func (e *NamespaceEngine) create(service string) *container {
 		img = new(*img)
 		e.must(img.follow(e.t, "", "USER "+s.User))
 	}
+
 	name := strings.ToLower(rand.Text()[:12])
 	c := &container{
 		image: img, host: e.hosts[service], name: name, readOnly: s.ReadOnly, mounts: slices.Clone(img.mounts),
@@ -219,6 +222,8 @@ func (e *NamespaceEngine) create(service string) *container {
 	for variable, value := range s.Environment {
 		c.env = append(c.env, variable+"="+value)
 	}
+
+	// The root file system is that of the image, plus the files that Docker adds.
 	harness.MustRun(e.t, "cp", "-al", img.root, c.root)
 	harness.MustRun(e.t, "install", "-d", filepath.Join(c.root, "proc"))
 	files := map[string]string{".dockerenv": "", "etc/hosts": fmt.Sprintf("127.0.0.1 localhost\n%s %s\n", c.host.Addr, name)}
@@ -241,6 +246,8 @@ func (e *NamespaceEngine) create(service string) *container {
 	for path, text := range files {
 		harness.WritePublic(e.t, filepath.Join(c.root, path), text)
 	}
+
+	// Mount the service's volumes. Any other VOLUME of the image gets an anonymous one.
 	for _, v := range s.Volumes {
 		if v.Type == "bind" {
 			harness.MustRun(e.t, "install", "-d", filepath.Join(c.root, v.Target))
@@ -249,7 +256,7 @@ func (e *NamespaceEngine) create(service string) *container {
 			e.mountVolume(c, e.file.Volumes[v.Source].Name, v.Target, v.ReadOnly)
 		}
 	}
-	for i, at := range s.Tmpfs { // an empty directory of root
+	for i, at := range s.Tmpfs { // an empty directory that root owns stands in for a tmpfs
 		dir := filepath.Join(e.store, fmt.Sprint(name, "-tmpfs-", i))
 		harness.MustRun(e.t, "install", "-d", dir, filepath.Join(c.root, at))
 		c.mounts = append(c.mounts, bindMount{dir, at, false})
@@ -263,7 +270,7 @@ func (e *NamespaceEngine) create(service string) *container {
 }
 
 // mountVolume adds a volume to a container. A new volume gets the content and the owner that the image has at its path.
-func (e *NamespaceEngine) mountVolume(c *container, volume, at string, readOnly bool) {
+func (e *namespaceEngine) mountVolume(c *container, volume, at string, readOnly bool) {
 	dir, inImage := filepath.Join(e.store, "volume-"+volume), filepath.Join(c.root, at)
 	if _, err := os.Stat(inImage); err != nil {
 		harness.MustRun(e.t, "install", "-d", inImage)
@@ -274,7 +281,7 @@ func (e *NamespaceEngine) mountVolume(c *container, volume, at string, readOnly 
 	c.mounts = append(c.mounts, bindMount{dir, at, readOnly})
 }
 
-func (e *NamespaceEngine) Start(service string) {
+func (e *namespaceEngine) Start(service string) {
 	c := e.containers[service]
 	log, err := os.OpenFile(c.log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	e.must(err)
@@ -283,18 +290,18 @@ func (e *NamespaceEngine) Start(service string) {
 	e.must(err)
 }
 
-func (e *NamespaceEngine) signal(service string, s syscall.Signal) {
+func (e *namespaceEngine) signal(service string, s syscall.Signal) {
 	e.t.Helper()
 	e.must(e.containers[service].main.cmd.Process.Signal(s))
 }
 
-func (e *NamespaceEngine) Pause(service string) { e.signal(service, syscall.SIGSTOP) }
+func (e *namespaceEngine) Pause(service string) { e.signal(service, syscall.SIGSTOP) }
 
-func (e *NamespaceEngine) Unpause(service string) { e.signal(service, syscall.SIGCONT) }
+func (e *namespaceEngine) Unpause(service string) { e.signal(service, syscall.SIGCONT) }
 
-func (e *NamespaceEngine) Kill(service string) { e.containers[service].main.wait(0) }
+func (e *namespaceEngine) Kill(service string) { e.containers[service].main.wait(0) }
 
-func (e *NamespaceEngine) Stop() {
+func (e *namespaceEngine) Stop() {
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
 	for service, c := range e.containers {
@@ -305,49 +312,49 @@ func (e *NamespaceEngine) Stop() {
 	}
 }
 
-func (e *NamespaceEngine) Down() {
+func (e *namespaceEngine) Down() {
 	e.Stop()
 	clear(e.containers)
 }
 
 // removeVolumes takes the project down, and deletes named volumes.
-func (e *NamespaceEngine) removeVolumes(names ...string) {
+func (e *namespaceEngine) removeVolumes(names ...string) {
 	e.Down()
 	for _, name := range names {
 		e.must(os.RemoveAll(filepath.Join(e.store, "volume-"+e.file.Volumes[name].Name)))
 	}
 }
 
-func (e *NamespaceEngine) Disconnect(service string) (connect func()) {
+func (e *namespaceEngine) Disconnect(service string) (connect func()) {
 	h := e.hosts[service]
 	e.lab.IP("-n", h.NS, "addr", "flush", "dev", "eth0")
 	return func() { e.lab.IP("-n", h.NS, "addr", "add", h.Addr.String()+"/24", "dev", "eth0") }
 }
 
-func (e *NamespaceEngine) RunOnce(service string, args ...string) {
+func (e *namespaceEngine) RunOnce(service string, args ...string) {
 	c := e.create(service)
 	code, out, err := c.run(slices.Concat(c.image.entrypoint, args), harness.Patience)
 	if err != nil || code != 0 {
-		e.t.Fatalf("%s %s: exit code %d, %v: %s", service, args, code, err, out)
+		e.t.Fatalf("%s %s: exit code %d, %v; want 0: %s", service, args, code, err, out)
 	}
 }
 
-func (e *NamespaceEngine) Exec(service string, args ...string) (code int, out string) {
+func (e *namespaceEngine) Exec(service string, args ...string) (code int, out string) {
 	code, out, err := e.containers[service].run(args, 2*harness.Patience)
 	e.must(err)
 	return code, out
 }
 
-func (e *NamespaceEngine) CopyOut(service, from, to string) {
+func (e *namespaceEngine) CopyOut(service, from, to string) {
 	harness.MustRun(e.t, "cp", e.containers[service].onMachine(from), to)
 }
 
 // CopyIn makes root the owner of the file, as Docker does.
-func (e *NamespaceEngine) CopyIn(service, from, to string) {
+func (e *namespaceEngine) CopyIn(service, from, to string) {
 	harness.MustRun(e.t, "cp", "--remove-destination", "--preserve=mode", from, e.containers[service].onMachine(to))
 }
 
-func (e *NamespaceEngine) State(service string) string {
+func (e *namespaceEngine) State(service string) string {
 	c, check := e.containers[service], e.file.Services[service].Healthcheck
 	if !c.main.running() {
 		return fmt.Sprint("exited with ", e.ExitCode(service))
@@ -355,6 +362,7 @@ func (e *NamespaceEngine) State(service string) string {
 	if len(check.Test) < 2 || check.Test[0] != "CMD" {
 		e.t.Fatalf("%s: the health check is %q, want CMD and a program", service, check.Test)
 	}
+
 	const defaultTimeout = 30 * time.Second
 	code, out, err := c.run(check.Test[1:], cmp.Or(check.Timeout, defaultTimeout))
 	e.must(err)
@@ -364,20 +372,21 @@ func (e *NamespaceEngine) State(service string) string {
 	return composelab.RunningHealthy
 }
 
-func (e *NamespaceEngine) ExitCode(service string) int { return e.containers[service].main.wait(0) }
+func (e *namespaceEngine) ExitCode(service string) int { return e.containers[service].main.wait(0) }
 
-func (e *NamespaceEngine) Hostname(service string) string { return e.containers[service].name }
+func (e *namespaceEngine) Hostname(service string) string { return e.containers[service].name }
 
-func (e *NamespaceEngine) Logs(service string) string {
+func (e *namespaceEngine) Logs(service string) string {
 	return harness.ReadFile(e.t, e.containers[service].log)
 }
 
 // Published forwards a port on loopback to the container, as Docker's proxy does, if the file publishes the port there.
-func (e *NamespaceEngine) Published(service, port string) string {
+func (e *namespaceEngine) Published(service, port string) string {
 	ports := e.file.Services[service].Ports
 	if len(ports) != 1 || ports[0].HostIP+":"+ports[0].Target != "127.0.0.1:"+port {
-		e.t.Fatalf("%s publishes %q, and not %s on loopback", service, ports, port)
+		e.t.Fatalf("%s publishes %q, want only %s on loopback", service, ports, port)
 	}
+
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	e.must(err)
 	machine, to := e.machine, net.JoinHostPort(e.hosts[service].Addr.String(), port)
@@ -386,6 +395,7 @@ func (e *NamespaceEngine) Published(service, port string) string {
 		ln.Close()
 		forwarding.Wait()
 	})
+
 	pipe := func(to, from net.Conn) {
 		_, _ = io.Copy(to, from) // the caller sees an error as a closed connection
 		to.Close()

@@ -18,6 +18,7 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
+// The cluster loses no revocation when containers are paused, killed, disconnected or replaced.
 func TestComposeInNamespaces(t *testing.T) {
 	composelab.ClusterStory(composelab.NewProject(t, newNamespaceEngine))
 }
@@ -27,7 +28,7 @@ func TestComposeMonitoringInNamespaces(t *testing.T) {
 	c := composelab.NewProject(t, newNamespaceEngine)
 	c.Build()
 	for _, flags := range [][]string{composelab.CertificateFlags, nil} {
-		c.Cli.Flags = flags
+		c.CLI.Flags = flags
 		c.UpWith("COMPOSE_PROFILES=monitoring")
 		harness.WaitFor(t, "Prometheus sees three ready nodes", func() error {
 			_, out := c.Exec("prometheus",
@@ -40,11 +41,13 @@ func TestComposeMonitoringInNamespaces(t *testing.T) {
 	}
 }
 
+// The commands at the top of docker-compose.yml work with a trial token and with the keys of an application.
 func TestComposeOwnTokensInNamespaces(t *testing.T) {
 	composelab.OwnTokensStory(composelab.NewProject(t, newNamespaceEngine))
 }
 
-// The provider listens on the host. Under Docker that would be beyond loopback, so this runs only in namespaces.
+// The nodes fetch the keys of an identity provider on the host, by JWT_ISSUER or JWT_JWKS_URL. Under Docker the
+// provider would have to listen beyond loopback, so this test runs only in namespaces.
 func TestComposeProviderInNamespaces(t *testing.T) {
 	const issuer = "http://host.docker.internal:8080"
 	c := composelab.NewProject(t, newNamespaceEngine)
@@ -56,7 +59,7 @@ func TestComposeProviderInNamespaces(t *testing.T) {
 	mux.HandleFunc("/keys", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintf(w, `{"keys":[{"kty":"OKP","crv":"Ed25519","x":%q}]}`, base64.RawURLEncoding.EncodeToString(public))
 	})
-	ln, err := c.Engine.(*NamespaceEngine).hostAt(defaultSubnet.Addr().Next()).Listen("tcp", ":8080")
+	ln, err := c.Engine.(*namespaceEngine).hostAt(defaultSubnet.Addr().Next()).Listen("tcp", ":8080")
 	c.Must(err)
 	provider := &httptest.Server{Listener: ln, Config: &http.Server{Handler: mux}}
 	provider.Start()
@@ -68,13 +71,15 @@ func TestComposeProviderInNamespaces(t *testing.T) {
 	c.LogOut(token)
 	c.UpWith("JWT_JWKS_URL=" + issuer + "/keys")
 	c.LogOut(c.Login(private, jwt.MapClaims{"iss": "http://localhost:8080", "sub": "alice"}))
-	c.Verdicts(harness.ExitRevoked, token)
+	c.AwaitVerdicts(harness.ExitRevoked, token)
 }
 
+// The volumes of release 0.4 keep their revocations under both of today's compose files.
 func TestComposeUpgradeInNamespaces(t *testing.T) {
 	composelab.UpgradeStory(composelab.NewProject(t, newNamespaceEngine))
 }
 
+// An application in another container can use a single node, as the manual describes.
 func TestComposeBesideApplicationInNamespaces(t *testing.T) {
 	composelab.ApplicationStory(t, composelab.NewProject(t, newNamespaceEngine))
 }

@@ -32,6 +32,7 @@ func TestHelm(t *testing.T) {
 	h.restoreFromCopy()
 }
 
+// helmStory has the steps of TestHelm. Each begins in the state that the one before has left.
 type helmStory struct{ *kubelab.Kube }
 
 const (
@@ -60,7 +61,7 @@ func (h helmStory) connect() {
 
 	h.StartApp("app", harness.ShopSecret)
 	h.StartApp("direct", harness.ShopSecret)
-	h.JudgeApps("install")
+	h.CheckApps("install")
 }
 
 // upgrade also turns monitoring on, to save a rollout, and makes room on the worker for more nodes.
@@ -72,7 +73,7 @@ resources: {requests: {cpu: 50m, memory: 1Gi}}`)
 	h.Sh(h.Block("Upgrade", 0))
 	h.Prints("kubectl -n revokd get pods revokd-{0,1,2} -o jsonpath={..containers[0].image}", `^(\S+:2 ?){3}$`)
 	h.Prints("helm -n revokd test revokd --logs", "revokd-test-2\\s+ready")
-	h.JudgeApps("upgrade")
+	h.CheckApps("upgrade")
 
 	h.Sh(h.Block("Monitoring", 1))
 	h.ScrapeNodes()
@@ -82,7 +83,7 @@ resources: {requests: {cpu: 50m, memory: 1Gi}}`)
 func (h helmStory) losePodAndVolume() {
 	h.Sh("kubectl -n revokd delete pod revokd-0")
 	h.AwaitNodes(3)
-	h.JudgeApps("a deleted pod")
+	h.CheckApps("a deleted pod")
 
 	lost := h.Volume("data-revokd-1")
 	h.Sh(h.Block("A volume is lost", 0))
@@ -91,7 +92,7 @@ func (h helmStory) losePodAndVolume() {
 		h.Fatalf("revokd-1 still has %s, want a new volume", lost)
 	}
 	h.ExpectRevoked(3)
-	h.JudgeApps("a lost volume")
+	h.CheckApps("a lost volume")
 }
 
 // breakDisks stalls the disk of each node in turn, so that the applications' node is among them, and then all at once.
@@ -111,14 +112,14 @@ func (h helmStory) breakDisks() {
 		thaw := stall(i)
 		logOut() // before the node has noticed
 		h.Sh(fmt.Sprint("kubectl -n revokd wait --for condition=Ready=false pod/revokd-", i))
-		h.JudgeApps("one stalled disk")
+		h.CheckApps("one stalled disk")
 		if i == 0 {
 			h.Fails(h.Block("Upgrade", 0), "revokd-test")
 		}
 		h.Sh(thaw)
 		h.AwaitNodes(3)
 	}
-	h.JudgeApps("the disks have recovered")
+	h.CheckApps("the disks have recovered")
 
 	thaw := stall(0, 1, 2)
 	for i := range 3 {
@@ -128,7 +129,7 @@ func (h helmStory) breakDisks() {
 	h.Fails("kubectl -n revokd wait --for condition=Ready=false --timeout 15s pod/revokd-0", "timed out")
 	h.Sh(thaw)
 	h.AwaitNodes(3)
-	h.JudgeApps("all disks stalled", kubelab.FailedLogouts)
+	h.CheckApps("all disks stalled", kubelab.FailedLogouts)
 }
 
 // shareNamespace runs a second release, with an issuers file and the kind of user that OpenShift assigns.
@@ -143,7 +144,7 @@ func (h helmStory) shareNamespace() {
 	const inShop = "kubectl -n revokd exec shop-revokd-0 -- revokd "
 	h.Prints(inShop+"voters", ": shop-revokd-0, shop-revokd-1, shop-revokd-2")
 	h.Prints(inShop+"check "+h.Revoked, "^active")
-	h.JudgeApps("a second release")
+	h.CheckApps("a second release")
 	h.Sh("helm -n revokd uninstall shop")
 }
 
@@ -157,29 +158,30 @@ func (h helmStory) changeKeyAndGrow() {
 	h.Sh(h.Block("Upgrade", 0))
 	h.Sh(h.Block("Grow", 0))
 	h.Prints(kubelab.InNode(0)+"voters", "revokd-2, revokd-3, revokd-4")
-	h.JudgeApps("two keys and five nodes")
+	h.CheckApps("two keys and five nodes")
 
 	h.StartApp("app", newKey)
 	h.StartApp("direct", newKey)
 	h.Sh("kubectl -n revokd delete pod revokd-0 revokd-1")
 	h.AwaitNodes(5)
-	h.JudgeApps("the new key, and two of five pods deleted")
+	h.CheckApps("the new key, and two of five pods deleted")
 }
 
 func (h helmStory) backUpAndReinstall() {
 	h.BackUp("nightly")
 	h.Sh(h.Block("Back up", 0))
 	h.Fails(startNodes+" --set restore.from=/backup", "a restore needs empty nodes")
-	h.JudgeApps("backups")
+	h.CheckApps("backups")
 
 	h.Edit("revokd.yaml", "replicas: 5", "replicas: 5\nminReadySeconds: 0") // no rollout follows
 	h.Sh(h.Block("Uninstall", 0))
 	h.Sh(startNodes)
 	h.ExpectRevoked(5)
-	h.JudgeApps("uninstall and install", kubelab.FailedChecks, kubelab.FailedLogouts)
+	h.CheckApps("uninstall and install", kubelab.FailedChecks, kubelab.FailedLogouts)
 }
 
-// restoreFromClaim first fails, beside the backup of a cluster that has started empty.
+// restoreFromClaim restores from the backup volume. The first attempt must fail, because the newest backup there is of
+// another, empty cluster. The second names the right file.
 func (h helmStory) restoreFromClaim() {
 	h.Sh(`revokd agent --cluster-secret-file cluster.secret --jwt-secret-file jwt.key --bootstrap-expect 1 &
 		export REVOKD_CLUSTER_SECRET_FILE=cluster.secret
@@ -201,7 +203,7 @@ func (h helmStory) restoreFromClaim() {
 	}
 	h.Sh(strings.Replace(restore, "=/backup", "="+named[1], 1))
 	h.ExpectRevoked(3)
-	h.JudgeApps("a restore from the claim", kubelab.FailedChecks, kubelab.FailedLogouts)
+	h.CheckApps("a restore from the claim", kubelab.FailedChecks, kubelab.FailedLogouts)
 	h.Sh("kubectl -n revokd get pvc data-shop-revokd-{0,1,2}")
 }
 
@@ -218,7 +220,7 @@ func (h helmStory) restoreFromCopy() {
 	h.Sh(strings.TrimSpace(h.Block("Install", 1)) + " --from-file jwt-2.key")
 	h.Sh(restore)
 	h.ExpectRevoked(3)
-	h.JudgeApps("a restore from a copy", kubelab.FailedChecks, kubelab.FailedLogouts)
+	h.CheckApps("a restore from a copy", kubelab.FailedChecks, kubelab.FailedLogouts)
 	h.Await(kubelab.InNode(0) + "voters | grep 'revokd-0, revokd-1, revokd-2'")
 	h.BackUp("restored")
 }

@@ -13,10 +13,14 @@ import (
 	"github.com/revokd/revokd/test/internal/kubelab"
 )
 
+// withCertificates is a heading in deploy/kubernetes/README.md.
+const withCertificates = "With certificates"
+
 // kustomizeStory follows docs/operations/kustomize.md on a real kubelet.
 type kustomizeStory struct{ *kubelab.Kube }
 
-// TestKustomizeSecret installs the files and the image of the last release, and goes on with those of today.
+// TestKustomizeSecret installs the last release with a cluster secret and upgrades it. Then it monitors, grows,
+// restores and uninstalls the cluster, while an application uses it.
 func TestKustomizeSecret(t *testing.T) {
 	k := newKustomizeStory(t, kubelab.LastRelease(t), "secret")
 	k.Sh(k.Block("Install", 0))
@@ -32,7 +36,7 @@ func TestKustomizeSecret(t *testing.T) {
 	k.Edit("kustomization.yaml", "newTag: latest", "newTag: next")
 	k.Sh(k.Block("Rolling updates", 0))
 	k.Prints("kubectl -n revokd get pod revokd-0 -o jsonpath={..readinessProbe.httpGet.path}", "fallback")
-	k.JudgeApps("upgrade")
+	k.CheckApps("upgrade")
 	k.Sh(k.Block("A sidecar", 0))
 	k.StartApp("app", harness.ShopSecret)
 
@@ -44,7 +48,7 @@ func TestKustomizeSecret(t *testing.T) {
 	k.Edit("kustomization.yaml", "count: 3", "count: 5")
 	k.Sh(k.Block("Rolling updates", 0) + kubelab.BlockOf(t, "kubernetes.md", "Grow", 0))
 	k.Prints(kubelab.InNode(0)+"voters", "revokd-2, revokd-3, revokd-4")
-	k.JudgeApps("five nodes")
+	k.CheckApps("five nodes")
 
 	k.restoreTwice()
 	k.Sh(k.Block("Uninstall", 0))
@@ -67,7 +71,8 @@ func (k kustomizeStory) monitor() {
 		"^"+k.Field(policy, "{..port}")+"$")
 }
 
-// restoreTwice has a job between the two restores that never starts, and must not pass for the completed one.
+// restoreTwice restores the cluster twice. In between, a restore job never starts: the commands must not mistake the
+// completed job of the first restore for it.
 func (k kustomizeStory) restoreTwice() {
 	restore := k.Block("All nodes are lost", 0)
 	k.Edit("kustomization.yaml", "count: 5", "count: 3")
@@ -80,7 +85,7 @@ func (k kustomizeStory) restoreTwice() {
 
 	k.Edit("restore/job.yaml", "claimName: missing", "claimName: revokd-backup")
 	k.restore()
-	k.JudgeApps("restores", kubelab.FailedChecks, kubelab.FailedLogouts)
+	k.CheckApps("restores", kubelab.FailedChecks, kubelab.FailedLogouts)
 }
 
 func (k kustomizeStory) restore() {
@@ -94,12 +99,12 @@ func (k kustomizeStory) restore() {
 // TestKustomizeCertificates installs, monitors and restores a cluster with certificates.
 func TestKustomizeCertificates(t *testing.T) {
 	k := installWithCertificates(t)
-	k.Sh(k.overlayBlock(kubelab.WithCertificates, 2))
+	k.Sh(k.overlayBlock(withCertificates, 2))
 	k.ScrapeNodes()
 	k.BackUp("nightly")
 
 	// Rotations leave key files in the data directory. The kubelet may make them writable for the group.
-	k.Sh(k.overlayBlock(kubelab.WithCertificates, 1) + "revokd keys install; revokd keys fingerprint add; kill $!")
+	k.Sh(k.overlayBlock(withCertificates, 1) + "revokd keys install; revokd keys fingerprint add; kill $!")
 	volume := k.Volume("data-revokd-0")
 	k.Sh("chgrp root " + volume + "; kubectl -n revokd delete pod revokd-0")
 	k.Await(kubelab.InNode(0) + "health")
@@ -116,9 +121,9 @@ func TestKustomizeCertificates(t *testing.T) {
 
 func installWithCertificates(t *testing.T) kustomizeStory {
 	k := newKustomizeStory(t, gobuild.Root(t), "")
-	k.Sh(k.overlayBlock(kubelab.WithCertificates, 0))
+	k.Sh(k.overlayBlock(withCertificates, 0))
 	k.AwaitNodes(3)
-	k.Sh(k.overlayBlock(kubelab.WithCertificates, 1) + "revokd logout " + k.Revoked + "; kill $!")
+	k.Sh(k.overlayBlock(withCertificates, 1) + "revokd logout " + k.Revoked + "; kill $!")
 	k.expectURL("cluster/app/revokd.url")
 	return k
 }
@@ -160,7 +165,7 @@ func (k kustomizeStory) configure() {
 		sed -i 's/cpu: 500m, memory: 2Gi/cpu: 50m, memory: 1Gi/' base/statefulset.yaml`)
 }
 
-// overlayBlock is [kube.block] for the page of the overlay with certificates.
+// overlayBlock is [kubelab.Kube.Block] for the page of the overlay with certificates.
 func (k kustomizeStory) overlayBlock(heading string, index int) string {
 	k.Helper()
 	return kubelab.BlockOf(k.T, "../../deploy/kubernetes/README.md", heading, index)

@@ -21,7 +21,7 @@ func TestNightlyKubernetesMigration(t *testing.T) {
 			k.StartApp("app", harness.ShopSecret)
 		}
 		k.expectURL("sidecar/revokd.url")
-		k.JudgeApps(edit)
+		k.CheckApps(edit)
 	}
 
 	generation := k.Field("statefulset revokd", "{.metadata.generation}")

@@ -36,7 +36,8 @@ func awaitHealth(m *harness.Machines, name, text string) {
 	})
 }
 
-// Two voters have lost their disks, the third is down, and an empty fourth node starts.
+// Two voters have lost their disks, the third is down, and an empty fourth node starts. With --bootstrap-expect the
+// three empty nodes form a new cluster and accept a revoked token. With --first-voters they answer Unknown.
 func TestFirstVoters(t *testing.T) {
 	t.Parallel()
 	t.Run("a count accepts the revoked token", func(t *testing.T) { // the risk that the manual describes
@@ -50,6 +51,7 @@ func TestFirstVoters(t *testing.T) {
 			return harness.ExpectVerdict(t.Context(), m.API("n1"), "gone", revokdv1.Verdict_VERDICT_ACTIVE)
 		})
 	})
+
 	for _, c := range []struct {
 		name, fourth string
 		flags        []string // of the fourth node
@@ -72,14 +74,18 @@ func TestFirstVoters(t *testing.T) {
 				}
 				return nil
 			})
+
+			// Without n3 they form no cluster.
 			awaitHealth(m, "n1", "all first voters are needed, and these are missing: n3")
 			awaitHealth(m, "n1", "2 nodes are seen, 3 are expected")
 			for _, name := range []string{"n1", "n2", c.fourth} {
 				err := harness.ExpectVerdict(t.Context(), m.API(name), "gone", revokdv1.Verdict_VERDICT_UNKNOWN)
 				if err != nil {
-					t.Errorf("%s: %v", name, err)
+					t.Errorf("check at %s while n3 is down: %v", name, err)
 				}
 			}
+
+			// n3 still has the revocation. The cluster answers again once the operator accepts the loss.
 			start("n3")
 			awaitHealth(m, "n3", "n2 has lost the data that it voted with")
 			m.Must("voters", "accept-loss", "n1", "n2", "--yes", "--addr", m.At("n3")+":7950")

@@ -26,8 +26,9 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// Every secret of a cluster is replaced while it is used: certificates, the authority, bearer tokens, the key of gossip. No request fails, neither on connections that stand nor on new ones,
-// sessions go on, and afterwards the old secrets are worth nothing and a node can start with the new ones.
+// The certificates, the CA, the bearer tokens, the gossip key and the fingerprint key are replaced under load. No
+// request fails, on open connections or on new ones, and a replica keeps receiving revocations. Afterwards the old
+// credentials are refused, and each node can restart with the new ones.
 func TestRotation(t *testing.T) {
 	t.Parallel()
 	s := harness.NewSecured(t, 3, "--log-level", "info,tls=debug")
@@ -37,28 +38,31 @@ func TestRotation(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
+	// step waits for more requests of the load, and reports those that have failed.
 	step := func(what string) {
 		t.Helper()
 		began, before := load.done.Load(), load.fresh.Load()
 		s.Until("requests after "+what, func() error {
 			if load.done.Load() < began+300 || load.fresh.Load() < before+30 {
-				return errors.New("too few")
+				return errors.New("too few requests have completed")
 			}
 			return nil
 		})
-		// What a node acknowledges is in the replica of a service, through a session that has been there from the beginning.
+
+		// A new revocation reaches the replica, which has been open since the start.
 		id := "replica-" + strings.ReplaceAll(what, " ", "-")
 		if err := harness.Revoke(t.Context(), s.Nodes[1].API, id, nil); err != nil {
-			t.Errorf("after %s: %v", what, err)
+			t.Errorf("Revoke after %s: %v", what, err)
 		}
 		s.Until("the replica knows "+id, func() error {
 			if v := c.Check(harness.ClaimsOf(id, time.Now())); v.Status != revocation.Revoked {
-				return fmt.Errorf("%v", v)
+				return fmt.Errorf("Check = %v, want Revoked", v)
 			}
 			return nil
 		})
 		for _, err := range load.failures() {
-			t.Errorf("until %s: %v", what, err)
+			t.Errorf("a request failed in the step %q: %v", what, err)
 		}
 	}
 	step("the start")
@@ -76,7 +80,7 @@ func TestRotation(t *testing.T) {
 	})
 	step("new certificates")
 
-	// Another authority: believed beside the old one, then it issues everything, then it is alone.
+	// Replace the CA: trust both, issue all certificates with the new one, then drop the old one.
 	old := harness.ReadFile(t, s.Path("ca/ca.crt"))
 	stale, err := tls.LoadX509KeyPair(s.Path("admin/admin.crt"), s.Path("admin/admin.key"))
 	if err != nil {
@@ -91,17 +95,19 @@ func TestRotation(t *testing.T) {
 	trustCAs(s, harness.ReadFile(t, s.Path("ca2/ca.crt")))
 	step("the new authority alone")
 	for _, n := range s.Nodes {
-		conn, err := tls.Dial("tcp", n.Host(), &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{stale}}) // the node is asked what it believes
+		// Only the node's verification of the client matters here.
+		conn, err := tls.Dial("tcp", n.Host(),
+			&tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{stale}})
 		if err == nil {
 			_, err = conn.Read(make([]byte, 1)) // in TLS 1.3 a refusal comes after the handshake
 			_ = conn.Close()
 		}
 		if err == nil || !strings.Contains(err.Error(), "remote error: tls:") {
-			t.Errorf("%s and a certificate of the old authority: %v", n.Name, err)
+			t.Errorf("connecting to %s with a certificate of the old CA: %v, want a TLS alert", n.Name, err)
 		}
 	}
 
-	// Two tokens of one name are in force for a while.
+	// Replace the bearer token. For a while, the old and the new one are both valid.
 	s.Issue("next.token")
 	s.Reload()
 	step("two bearer tokens")
@@ -113,10 +119,11 @@ func TestRotation(t *testing.T) {
 	for _, n := range s.Nodes {
 		c := &http.Client{Transport: harness.Bearer{RoundTripper: harness.HTTPSClient(t, s.WithoutCertificate()).Transport, Token: func() string { return *former }}}
 		if err := harness.ExpectVerdict(t.Context(), revokdv1connect.NewRevocationServiceClient(c, n.Proc.URL), "nobody's", revokdv1.Verdict_VERDICT_ACTIVE); connect.CodeOf(err) != connect.CodeUnauthenticated {
-			t.Errorf("%s and a token that is gone: %v", n.Name, err)
+			t.Errorf("Check at %s with the removed bearer token = %v, want Unauthenticated", n.Name, err)
 		}
 	}
 
+	// Replace the gossip key.
 	flags := []string{"--addr", s.Nodes[0].Host(), "--tls-ca", s.Path("admin/ca.crt"), "--tls-cert", s.Path("admin/admin.crt"), "--tls-key", s.Path("admin/admin.key"), "--output", "json"}
 	ring := func(args ...string) []string {
 		t.Helper()
@@ -128,11 +135,11 @@ func TestRotation(t *testing.T) {
 		}
 		out := s.Must(append(append([]string{"keys"}, args...), flags...)...)
 		if err := json.Unmarshal([]byte(out), &answer); err != nil || len(answer.Nodes) != 3 {
-			t.Fatalf("keys %q: %v\n%s", args, err, out)
+			t.Fatalf("keys %q: %v, want JSON with three nodes:\n%s", args, err, out)
 		}
 		for _, n := range answer.Nodes[1:] {
 			if strings.Join(n.Ids, " ") != strings.Join(answer.Nodes[0].Ids, " ") {
-				t.Fatalf("keys %q: rings differ: %s", args, out)
+				t.Fatalf("keys %q = %s, want the same keys on all nodes", args, out)
 			}
 		}
 		return answer.Nodes[0].Ids
@@ -140,17 +147,18 @@ func TestRotation(t *testing.T) {
 	was := ring("list")
 	now := ring("install")
 	if len(was) != 1 || len(now) != 2 {
-		t.Fatalf("rings: %q, %q", was, now)
+		t.Fatalf("gossip keys = %q, and %q after install; want one and two", was, now)
 	}
 	step("another key of gossip")
 	ring("use", now[1])
 	step("the other key in use")
 	now = ring("remove", was[0])
 	if len(now) != 1 || now[0] == was[0] {
-		t.Errorf("ring at the end: %q", now)
+		t.Errorf("keys remove leaves %q, want only the new key", now)
 	}
 	step("the first key gone")
 
+	// Switch to a new fingerprint key.
 	fingerprints := func(args ...string) []string {
 		t.Helper()
 		var answer struct{ Keys []struct{ ID string } }
@@ -166,41 +174,42 @@ func TestRotation(t *testing.T) {
 	}
 	was = fingerprints("list")
 	if len(was) != 1 {
-		t.Fatalf("fingerprint keys: %q", was)
+		t.Fatalf("keys fingerprint list = %q, want one key", was)
 	}
 	now = fingerprints("add")
 	if len(now) != 2 || now[0] != was[0] {
-		t.Fatalf("fingerprint keys: %q, %q", was, now)
+		t.Fatalf("keys fingerprint add = %q, want %q and a new key", now, was)
 	}
 	step("another fingerprint key")
 	if used := fingerprints("use", now[1]); used[0] != now[1] {
-		t.Fatalf("fingerprint keys: %q", used)
+		t.Fatalf("keys fingerprint use = %q, want %s first", used, now[1])
 	}
 	step("the other fingerprint key in use")
 
 	load.stop()
 	for _, err := range load.failures() {
-		t.Error(err)
+		t.Errorf("a request failed after the last step: %v", err)
 	}
-	for _, n := range s.Nodes { // all were there all the time
+	for _, n := range s.Nodes {
 		res, err := n.Admin.Members(t.Context(), connect.NewRequest(&revokdv1.MembersRequest{}))
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, m := range res.Msg.GetMembers() {
 			if m.GetStatus() != "alive" {
-				t.Errorf("%s says that %s is %s", n.Name, m.GetName(), m.GetStatus())
+				t.Errorf("%s says that %s is %s, want alive", n.Name, m.GetName(), m.GetStatus())
 			}
 		}
 	}
-	// A start with what there is now, of each: its own file has the fingerprint keys of all that its journal has.
+
+	// Each node restarts with the new secrets. It must have stored every fingerprint key that its journal uses.
 	for i, n := range s.Nodes {
 		n.Proc.Kill()
 		s.Start(n)
 		s.Until(n.Name+" acknowledges again", func() error {
 			return harness.Revoke(t.Context(), s.Nodes[(i+1)%3].API, "last-"+n.Name, &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_ALL})
 		})
-		s.Until("all have met "+n.Name+" where it is now", func() error { // its ports are others
+		s.Until("all have met "+n.Name+" where it is now", func() error { // it has new ports
 			for _, m := range s.Nodes {
 				res, err := m.Admin.Members(t.Context(), connect.NewRequest(&revokdv1.MembersRequest{}))
 				if err != nil {
@@ -221,7 +230,7 @@ func TestRotation(t *testing.T) {
 	t.Logf("%d requests on connections that stood, %d on new ones, none failed", load.done.Load(), load.fresh.Load())
 }
 
-// trustCAs puts authorities into the place of those that nodes and admin believe, as careful people do: beside, then renamed.
+// trustCAs atomically replaces the CA files of the nodes and of the admin, and reloads them.
 func trustCAs(s *harness.Secured, authorities string) {
 	s.Helper()
 	paths := []string{s.Path("admin/ca.crt")}
@@ -239,7 +248,7 @@ func trustCAs(s *harness.Secured, authorities string) {
 	s.Reload()
 }
 
-// serials returns the numbers of the certificates that nodes show on new connections.
+// serials returns the serial numbers of the certificates that the nodes present on new connections.
 func serials(s *harness.Secured, c *tls.Config) (list []string) {
 	s.Helper()
 	for _, n := range s.Nodes {
@@ -253,23 +262,26 @@ func serials(s *harness.Secured, c *tls.Config) (list []string) {
 	return list
 }
 
-// usage is what goes on meanwhile: on each node one who checks and revokes on a connection that stands, and some on new connections, one of them with a bearer token.
-type usage struct {
-	done, fresh atomic.Int64
-	token       atomic.Pointer[string] // what those with one show
+// backgroundLoad checks and revokes tokens at each node: on a connection that stays open, on new connections with a
+// client certificate, and on new connections with a bearer token.
+type backgroundLoad struct {
+	done, fresh atomic.Int64           // count the requests on open connections, and on new ones
+	token       atomic.Pointer[string] // the bearer token in use
 	stop        func()
 
 	mu     sync.Mutex
 	failed []error
 }
 
-func rotationLoad(s *harness.Secured, c *tls.Config) *usage {
-	l := new(usage)
+// rotationLoad starts the load. It runs until its stop is called or the test ends.
+func rotationLoad(s *harness.Secured, c *tls.Config) *backgroundLoad {
+	l := new(backgroundLoad)
 	l.token.Store(harness.TokenOf(s.T, s, "login.token"))
 	ctx, cancel := context.WithCancel(s.Context())
 	var running sync.WaitGroup
 	l.stop = func() { cancel(); running.Wait() }
 	s.Cleanup(l.stop)
+
 	use := func(api revokdv1connect.RevocationServiceClient, id string) {
 		err := harness.ExpectVerdict(s.Context(), api, id, revokdv1.Verdict_VERDICT_ACTIVE)
 		if err == nil {
@@ -284,13 +296,14 @@ func rotationLoad(s *harness.Secured, c *tls.Config) *usage {
 			l.failed = append(l.failed, fmt.Errorf("%s: %w", id, err))
 		}
 	}
+
 	for _, n := range s.Nodes {
 		api, url := revokdv1connect.NewRevocationServiceClient(harness.HTTPSClient(s.T, c), n.Proc.URL), n.Proc.URL
 		running.Go(func() {
 			for i := 0; ctx.Err() == nil; i++ {
 				use(api, fmt.Sprint(n.Name, "-standing-", i))
 				l.done.Add(3)
-				time.Sleep(5 * time.Millisecond) // the machine has other things to do
+				time.Sleep(5 * time.Millisecond) // leaves CPU time to the nodes
 			}
 		})
 		running.Go(func() {
@@ -302,14 +315,15 @@ func rotationLoad(s *harness.Secured, c *tls.Config) *usage {
 				use(revokdv1connect.NewRevocationServiceClient(&http.Client{Transport: harness.Bearer{RoundTripper: client.Transport, Token: func() string { return *l.token.Load() }}}, url), fmt.Sprint(n.Name, "-bearer-", i))
 				client.CloseIdleConnections()
 				l.fresh.Add(3)
-				time.Sleep(200 * time.Millisecond) // the same, and a handshake takes more of it
+				time.Sleep(200 * time.Millisecond) // longer, because handshakes cost more CPU time
 			}
 		})
 	}
 	return l
 }
 
-func (l *usage) failures() []error {
+// failures returns up to five of the errors since the last call.
+func (l *backgroundLoad) failures() []error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	list := l.failed

@@ -51,7 +51,7 @@ func TestRemovedCA(t *testing.T) {
 
 	err := harness.Revoke(t.Context(), out.API, "after", nil)
 	if harness.ReceiptOf(err) == nil {
-		t.Errorf("want a write that is stored without a quorum, got %v", err)
+		t.Errorf("Revoke at the third node = %v, want a write that is stored without a quorum", err)
 	}
 	for _, n := range kept {
 		if err := harness.Revoke(t.Context(), n.API, n.Name, nil); err != nil {
@@ -66,7 +66,7 @@ func TestRemovedCA(t *testing.T) {
 		}
 		for _, m := range res.Msg.GetMembers() {
 			if m.GetName() == out.Name && m.GetConnected() {
-				t.Errorf("%s has a session with the third node", n.Name)
+				t.Errorf("%s has a session with the third node, want none", n.Name)
 			}
 		}
 	}

@@ -23,9 +23,8 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// A node that was started with one flag grows to three, word for word as the handbook says. What
-// was revoked before is revoked on all, also when the first node is gone as soon as there are
-// voters.
+// A single node grows to three with the commands of the manual. The new nodes have all earlier revocations, even if
+// the first node is killed as soon as the list of voters exists.
 func TestGrow(t *testing.T) {
 	m := harness.NewMachines(t)
 	for _, name := range []string{"n1", "n2", "n3"} { // each machine has a home
@@ -36,6 +35,7 @@ func TestGrow(t *testing.T) {
 	if err := os.WriteFile(m.Path("n1/secret.txt"), []byte("a secret of an application, 32 bytes and more"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	env := func(name string) []string { return []string{"HOME=" + m.Path(name), "PATH=" + os.Getenv("PATH")} }
 	start := func(name string, c agentproc.Config) *agentproc.Process {
 		t.Helper()
@@ -44,7 +44,7 @@ func TestGrow(t *testing.T) {
 		c.Args, c.Dir = append([]string{m.Program}, c.Args...), m.Path(name)
 		p, err := agentproc.Start(ctx, c)
 		if err != nil {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("starting %s: %v", name, err)
 		}
 		t.Cleanup(p.Kill)
 		m.Procs[name] = p
@@ -54,7 +54,7 @@ func TestGrow(t *testing.T) {
 	// The default port may be taken on this machine, and the host has another name than n1.
 	alone := start("n1", agentproc.Config{Args: []string{"agent", "--jwt-secret-file", "secret.txt"}, Env: append(env("n1"), "REVOKD_API_ADDR=127.0.0.1:0", "REVOKD_NODE_NAME=n1")})
 	api := revokdv1connect.NewRevocationServiceClient(harness.H2C(t), alone.URL)
-	const records = 400_000 // the others need seconds for them
+	const records = 400_000 // so many that copying them takes seconds
 	batch := &revokdv1.RevokeBatchRequest{}
 	for i := range records {
 		batch.Items = append(batch.Items, &revokdv1.RevokeRequest{
@@ -71,7 +71,7 @@ func TestGrow(t *testing.T) {
 
 	lines := harness.ManualCommands(t, "certificates.md", "One node becomes three")
 	if len(lines) != 5 {
-		t.Fatalf("%d lines", len(lines))
+		t.Fatalf("the section of the manual has %d commands, want 5", len(lines))
 	}
 	var first agentproc.Config
 	here := strings.NewReplacer("10.0.0.", m.Net, "~", m.Path("n1"), "/etc/revokd", "etc")
@@ -112,8 +112,8 @@ func TestGrow(t *testing.T) {
 	}
 }
 
-// A gossip key that was installed while a node was away reaches the node when it is back, and can
-// be used. One that was removed meanwhile stays away.
+// A gossip key that was installed while a node was down reaches the node when it returns, and can be used. A removed
+// key does not spread again from a node that still has it.
 func TestGossipKeyWhileAway(t *testing.T) {
 	m := harness.NewMachines(t)
 	names := []string{"n1", "n2", "n3"}
@@ -122,6 +122,7 @@ func TestGossipKeyWhileAway(t *testing.T) {
 		setup = append(setup, "--node", name+"="+m.At(name))
 	}
 	m.Must(setup...)
+
 	config := func(name string) string { return m.Path("three/nodes/" + name + "/config.yaml") }
 	start := func(name string) {
 		t.Helper()
@@ -129,7 +130,7 @@ func TestGossipKeyWhileAway(t *testing.T) {
 		defer cancel()
 		p, err := agentproc.Start(ctx, agentproc.Config{Args: []string{m.Program, "agent", "--config", config(name), "--data-dir", m.Path(name)}, Env: m.Env(), Dir: m.Home, Unready: true})
 		if err != nil {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("starting %s: %v", name, err)
 		}
 		t.Cleanup(p.Kill)
 		m.Procs[name] = p
@@ -137,6 +138,7 @@ func TestGossipKeyWhileAway(t *testing.T) {
 	for _, name := range names {
 		start(name)
 	}
+
 	at := []string{"REVOKD_CONFIG=" + config("n1")}
 	// rings returns the ids of the keys of each node, the one in use first.
 	rings := func(args ...string) map[string][]string {
@@ -165,6 +167,8 @@ func TestGossipKeyWhileAway(t *testing.T) {
 		return nil
 	}
 	m.Until("all three vote", vote)
+
+	// Install a second key while n3 is down.
 	first := rings("list")["n1"][0]
 	m.Kill("n3")
 	m.Until("n3 is dead", func() error {
@@ -183,27 +187,29 @@ func TestGossipKeyWhileAway(t *testing.T) {
 	})
 	m.Until("n3 has the other key", func() error {
 		if ids := rings("list"); !slices.Equal(ids["n3"], []string{first, second}) {
-			return fmt.Errorf("%v", ids)
+			return fmt.Errorf("keys list = %v, want both keys on n3", ids)
 		}
 		return nil
 	})
 	rings("use", second)
 	rings("remove", first)
 
-	// As a node has it that was away while the key was removed.
+	// Give n3 the first key again, as if it had been down during the removal.
 	key, _, _ := strings.Cut(harness.ReadFile(t, m.Path("three/nodes/n3/gossip.key")), "\n")
 	m.MustOn("n3", []string{"REVOKD_CONFIG=" + config("n3")}, "keys", "install", "--local", "--key", key)
 	m.Kill("n2")
 	start("n2")
 	m.Until("all three vote", vote)
-	for end := time.Now().Add(25 * time.Second); time.Now().Before(end); time.Sleep(time.Second) { // longer than it took the other key
+
+	// Watch for longer than the second key took to spread.
+	for end := time.Now().Add(25 * time.Second); time.Now().Before(end); time.Sleep(time.Second) {
 		if ids := rings("list"); len(ids["n1"]) != 1 || len(ids["n2"]) > 1 {
-			t.Fatalf("a key that was removed is back: %v", ids)
+			t.Fatalf("keys list = %v, want n1 and n2 without the removed key", ids)
 		}
 	}
 }
 
-// expectHeld fails unless nodes call all the tokens revoked that the first one revoked alone.
+// expectHeld checks that the named nodes have all the revocations that n1 stored as a single node.
 func expectHeld(m *harness.Machines, records int, names ...string) {
 	m.Helper()
 	source, err := pki.Load(pki.Config{
@@ -212,6 +218,7 @@ func expectHeld(m *harness.Machines, records int, names ...string) {
 	if err != nil {
 		m.Fatal(err)
 	}
+
 	now := time.Now().Unix()
 	for _, name := range names {
 		api := revokdv1connect.NewRevocationServiceClient(harness.HTTPSClient(m.T, source.ClientConfig(name)), m.Procs[name].URL)
@@ -228,7 +235,7 @@ func expectHeld(m *harness.Machines, records int, names ...string) {
 			}
 			for i, r := range res.Msg.GetResults() {
 				if r.GetResponse().GetVerdict() != revokdv1.Verdict_VERDICT_REVOKED {
-					m.Fatalf("%s: old-%d: %v\n%s", name, from+i, r, m.Procs[name].Stderr())
+					m.Fatalf("check of old-%d at %s = %v, want revoked\n%s", from+i, name, r, m.Procs[name].Stderr())
 				}
 			}
 		}

@@ -44,6 +44,7 @@ func awaitAgreement(m *harness.Machines, names ...string) {
 	}
 }
 
+// Nodes warn while their issuer settings differ. A new node with other claim names than the voters stays unready.
 func TestSettingsThatDiffer(t *testing.T) {
 	t.Parallel()
 	all, voters := []string{"n1", "n2", "n3"}, []string{"--first-voters", "n1,n2,n3"}
@@ -58,12 +59,13 @@ func TestSettingsThatDiffer(t *testing.T) {
 			awaitHealth(m, name, "settings differ between the nodes: user_claim")
 		}
 		if out := m.Must("health", "--addr", m.At("n2")+":7950"); !strings.Contains(out, "warning: settings differ") {
-			t.Errorf("health: %s", out)
+			t.Errorf("health = %s, want a warning that settings differ", out)
 		}
 		out := m.Must("status", "--addr", m.At("n2")+":7950")
 		if !strings.Contains(out, "is sub here and account on n1") {
-			t.Errorf("status: %s", out)
+			t.Errorf("status = %s, want both claim names", out)
 		}
+
 		for _, name := range all[1:] {
 			restarter(m, name, false, account...)()
 			m.AwaitAnswers(all...)
@@ -84,6 +86,7 @@ func TestSettingsThatDiffer(t *testing.T) {
 		longer := issuersWith(m, "n3.json", `"secret_file":"jwt.txt","max_token_lifetime":"2d"`)
 		m.Start("n3", append(longer, voters...)...)
 		awaitActive(m, all...)
+
 		for _, name := range all {
 			awaitHealth(m, name, "between the nodes: max_token_lifetime")
 			awaitHealth(m, name, "the JWT keys")
@@ -92,6 +95,7 @@ func TestSettingsThatDiffer(t *testing.T) {
 				t.Errorf("%s shows the secret: %s", name, told)
 			}
 		}
+
 		issuersWith(m, "n3.json", oneDay)
 		if err := m.Procs["n3"].Signal(syscall.SIGHUP); err != nil {
 			t.Fatal(err)
@@ -109,17 +113,20 @@ func TestSettingsThatDiffer(t *testing.T) {
 		m.Until("n4 has noted that on disk", func() error {
 			return hasText(m.Procs["n4"].Stderr(), "this node is new")
 		})
+
 		restarter(m, "n4", false, account...)()
 		awaitHealth(m, "n4", "this new node has other claim names")
 		out, err := m.Try("revoke", "--issuer", harness.Issuer, "--user", "7", "--addr", m.At("n4")+":7950")
 		if err == nil || !strings.Contains(out, "not ready") {
-			t.Errorf("a logout at the new node: %v: %s", err, out)
+			t.Errorf("revoke at the new node = %v: %s; want a failure with \"not ready\"", err, out)
 		}
+
 		m.Kill(all...)
 		awaitHealth(m, "n4", "has not met one with its own since")
 		for _, name := range all {
 			m.Start(name)
 		}
+
 		restarter(m, "n4", false)()
 		awaitAgreement(m, "n1", "n4")
 		m.Until("n4 has no warning after the correction", func() error { // it warns until it has reached all voters
@@ -150,14 +157,14 @@ func startAgent(m *harness.Machines, name string, flags ...string) {
 		Args: append(args, flags...), Env: m.Env(), Dir: m.Home, Unready: true,
 	})
 	if err != nil {
-		m.Fatalf("%s: %v", name, err)
+		m.Fatalf("starting %s: %v", name, err)
 	}
 	m.Cleanup(p.Kill)
 	m.Procs[name] = p
 }
 
 // A single node with --user-claim grows to three with the cluster secret, and the flag is forgotten at first. Later two
-// voters lose their disks. No command names the first voters: --join does.
+// voters lose their disks. The nodes refuse to form a cluster in both cases. They take the first voters from --join.
 func TestGuardsWithSecret(t *testing.T) {
 	m := harness.NewMachines(t)
 	put := func(name, text string) {
@@ -178,6 +185,7 @@ func TestGuardsWithSecret(t *testing.T) {
 			return hasText(out, text)
 		})
 	}
+
 	jwt, claim := []string{"--jwt-secret-file", "jwt.txt"}, []string{"--user-claim", "account"}
 	startAgent(m, "n1", slices.Concat(jwt, claim)...)
 	await("n1", "revoked", "revoke", "--user", "1")
@@ -190,8 +198,9 @@ func TestGuardsWithSecret(t *testing.T) {
 	args := []string{"agent", "--node-name", "n1", "--data-dir", m.Path("n1"), "--api-addr", m.At("n1") + ":7950"}
 	if out, err := m.Try(append(args, forgetful...)...); err == nil ||
 		!strings.Contains(out, "Set --user-claim to account") {
-		t.Fatalf("n1 without the flag: %v: %s", err, out)
+		t.Fatalf("agent without --user-claim = %v: %s; want a failure that names the flag", err, out)
 	}
+
 	startAgent(m, "n1", right...)
 	startAgent(m, "n2", right...)
 	startAgent(m, "n3", forgetful...)

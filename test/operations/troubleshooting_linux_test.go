@@ -13,8 +13,8 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// TestWhatGoesWrong does each thing that the handbook lists: the node says what is in the table,
-// the command that stands beside it is carried out, and the node answers.
+// TestWhatGoesWrong causes each problem in the table "A node is not ready" of the manual. The node must report the
+// message of that row, and become ready after its remedy.
 func TestWhatGoesWrong(t *testing.T) {
 	text, err := os.ReadFile("../../docs/operations/monitor.md")
 	if err != nil {
@@ -22,6 +22,7 @@ func TestWhatGoesWrong(t *testing.T) {
 	}
 	_, section, _ := strings.Cut(string(text), "\n## A node is not ready\n")
 	section, _, _ = strings.Cut(section, "\n## ")
+
 	done := map[string]bool{}
 	for line := range strings.Lines(section) {
 		cells := strings.Split(line, " | ")
@@ -32,12 +33,13 @@ func TestWhatGoesWrong(t *testing.T) {
 		message = strings.TrimSuffix(message, "`")
 		wrong := mishaps[message]
 		if wrong == nil {
-			t.Errorf("nothing produces %q", message)
+			t.Errorf("the manual has the message %q, want an entry for it in mishaps", message)
 			continue
 		}
 		done[message] = true
 		_, command, _ := strings.Cut(cells[2], "`")
 		command, _, _ = strings.Cut(command, "`")
+
 		t.Run(message, func(t *testing.T) {
 			m := harness.NewMachines(t)
 			name, restart := wrong(m)
@@ -51,10 +53,12 @@ func TestWhatGoesWrong(t *testing.T) {
 					return fmt.Errorf("%w: %s", err, out)
 				}
 				if strings.Contains(out, "--bootstrap-expect 1") {
-					t.Errorf("it advises to begin alone: %s", out)
+					t.Errorf("health = %s, want no advice to use --bootstrap-expect 1", out)
 				}
 				return nil
 			})
+
+			// Apply the remedy.
 			switch words := strings.Fields(strings.ReplaceAll(command, "10.0.0.", m.Net)); {
 			case command == "systemctl restart revokd":
 				restart()
@@ -77,6 +81,7 @@ func TestWhatGoesWrong(t *testing.T) {
 			})
 		})
 	}
+
 	for message := range mishaps {
 		if !done[message] {
 			t.Errorf("the handbook does not have %q", message)
@@ -91,7 +96,7 @@ func startSingle(m *harness.Machines, flags ...string) {
 	m.Join = []string{m.At("n1") + ":7956"}
 }
 
-// restarter ends a node and starts it in a directory that is empty or not.
+// restarter returns a function that kills a node and starts it with flags. If empty is set, the node loses its data.
 func restarter(m *harness.Machines, name string, empty bool, flags ...string) func() {
 	return func() {
 		m.Kill(name)
@@ -102,7 +107,8 @@ func restarter(m *harness.Machines, name string, empty bool, flags ...string) fu
 	}
 }
 
-// mishaps do what is behind a message, and return the node that says it and how its settings are corrected.
+// mishaps maps each message to a function that causes it. That returns the node which reports the message and, if the
+// remedy is a restart, a function that does it with the right settings.
 var mishaps = map[string]func(*harness.Machines) (name string, restart func()){
 	"nobody gossips at 10.0.0.1": func(m *harness.Machines) (string, func()) {
 		startSingle(m)

@@ -30,7 +30,7 @@ type shop struct {
 	t    *testing.T
 	host *netlab.Host
 
-	plainCalls sync.Mutex // whoever holds it keeps the application from making those
+	plainCalls sync.Mutex // hold it to suspend the plain HTTP calls
 	stop       func()     // ends the running instance
 	revoked    []string   // the tokens whose logout was acknowledged; read it while no instance runs
 }
@@ -72,11 +72,12 @@ type shopCaller interface {
 
 func (s *shop) expectRound(c shopCaller) {
 	if err := s.round(c); err != nil {
-		s.t.Errorf("%s: %T: %v", time.Now().UTC().Format(time.StampMilli), c, err)
+		s.t.Errorf("%s: a round with %T failed: %v", time.Now().UTC().Format(time.StampMilli), c, err)
 	}
 }
 
-// round is the life of one token. It also checks one that was revoked long ago, which every node must have.
+// round checks a new token, logs it out and checks it again. It also checks one that was revoked long ago, which every
+// node must have.
 func (s *shop) round(c shopCaller) error {
 	jwt := harness.ShopToken()
 	if revoked, err := c.isRevoked(jwt); revoked || err != nil {

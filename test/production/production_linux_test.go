@@ -25,7 +25,7 @@ var productionAddrs = map[string]string{
 	"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3", "n4": "10.0.0.4", "lb": "10.0.0.10", "caddy": "10.0.0.11",
 }
 
-// The commands in the page's script count, and so does each call of it.
+// The page has at most 35 commands. Those in its script count, and so does each call of the script.
 func TestProductionIsShort(t *testing.T) {
 	commands := 0
 	for _, step := range stepsOf(t, productionPage) {
@@ -80,7 +80,7 @@ func TestProduction(t *testing.T) {
 	expectRevoked(term, append(app.revoked, caddy.revoked...))
 	expectMonitored(term, rotated)
 	expectFinalState(term)
-	expectSlipsStayLocal(term)
+	expectBrokenFilesNotCopied(term)
 }
 
 // repeat types a block of commands a second time. They must succeed again, and change none of the operator's files.
@@ -108,8 +108,8 @@ func repeat(term *terminal, block []pageStep) {
 	}
 }
 
-// expectSlipsStayLocal checks that apply.sh copies no broken file to a node.
-func expectSlipsStayLocal(term *terminal) {
+// expectBrokenFilesNotCopied checks that apply.sh copies no broken file to a node.
+func expectBrokenFilesNotCopied(term *terminal) {
 	term.T.Helper()
 	for _, file := range []string{"config.yaml", "cluster.secret"} {
 		term.must("echo 'a slip:' >>node/" + file)
@@ -141,6 +141,7 @@ func newProduction(t *testing.T) *terminal {
 			return err
 		})
 	}
+
 	t.Cleanup(func() {
 		if !t.Failed() {
 			return
@@ -149,7 +150,7 @@ func newProduction(t *testing.T) *terminal {
 			out, _ := term.run("ssh " + name + " journalctl -o short-precise -n 80")
 			t.Logf("%s:\n%s", name, out)
 		}
-		// A computer that stalls for 250 ms fails all health checks, which these lines tell from a fault of the page.
+		// A test machine that stalls for 250 ms fails all health checks. These lines show whether that was the cause.
 		out, _ := term.run("ssh lb journalctl -o short-precise -u haproxy | grep 'WARNING.* 0 active'")
 		t.Logf("when HAProxy lost its last node, and why:\n%s", out)
 	})
@@ -202,7 +203,7 @@ func follow(term *terminal, step pageStep) {
 		t.Fatalf("%s: exit code %d, want %d", step.command, code, want)
 	}
 
-	// A reader is slower than a node that starts in the background.
+	// By the time a person types the next command, a node that was started in the background is ready.
 	if strings.HasSuffix(step.command, "&") {
 		harness.WaitFor(t, "the node of the drill is ready", func() error {
 			_, err := term.try("revokd health --addr 127.0.0.1")
@@ -223,7 +224,7 @@ func startBehindCaddy(term *terminal) *shop {
 	return app
 }
 
-// renewCaddy repeats the commands of that page from the one that renews ca.crt on.
+// renewCaddy repeats the commands of load-balancer.md, beginning with the one that renews ca.crt.
 func renewCaddy(term *terminal, app *shop) {
 	term.T.Helper()
 	// As the page says, a reload of Caddy can drop a connection that is just being opened. The Go client goes on.
@@ -307,7 +308,7 @@ func expectFinalState(term *terminal) {
 		{"ssh lb grep -c BEGIN /etc/revokd/ca.crt", "1"},
 	} {
 		if out, _ := term.run(c.command); strings.Join(strings.Fields(out), " ") != c.want {
-			term.T.Errorf("%s = %q, want %q", c.command, out, c.want)
+			term.T.Errorf("%s prints %q, want %q", c.command, out, c.want)
 		}
 	}
 }

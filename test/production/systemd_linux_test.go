@@ -48,7 +48,8 @@ func newDatacenter(t *testing.T, addrs map[string]string) *datacenter {
 	const key = "/etc/ssh/key"
 	harness.WritePublic(t, at("etc/ssh/sshd_config"), "HostKey "+key+"\nAuthorizedKeysFile "+key+".pub\nUsePAM yes\n")
 	harness.WritePublic(t, at("etc/pam.d/sshd"), "account required pam_permit.so\nsession required pam_permit.so\n")
-	harness.WritePublic(t, at("etc/ssh/ssh_config"), "IdentityFile "+key+"\nBatchMode yes\nKexAlgorithms curve25519-sha256\n")
+	harness.WritePublic(t, at("etc/ssh/ssh_config"),
+		"IdentityFile "+key+"\nBatchMode yes\nKexAlgorithms curve25519-sha256\n")
 	harness.MustRun(t, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", at(key))
 	harness.WritePublic(t, at("etc/ssh/ssh_known_hosts"), "* "+harness.ReadFile(t, at(key+".pub")))
 	return d
@@ -85,7 +86,7 @@ func (d *datacenter) machine(name string, h *netlab.Host, files []string, progra
 	return root, cmd
 }
 
-// start starts a machine, and cuts its power when the test ends.
+// start starts a machine, and kills it when the test ends.
 func (d *datacenter) start(cmd *exec.Cmd) {
 	d.t.Helper()
 	started, ended := make(chan error), make(chan error)
@@ -114,6 +115,7 @@ func (d *datacenter) cgroup(name string) int {
 	if mount == nil || own == nil {
 		d.t.Fatal("systemd needs a mounted cgroup2")
 	}
+
 	path, err := os.MkdirTemp(filepath.Join(mount[1], own[1]), "revokd-"+name+"-")
 	if err != nil {
 		d.t.Fatalf("systemd needs a writable cgroup2, as in a privileged container: %v", err)

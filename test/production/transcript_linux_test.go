@@ -101,6 +101,7 @@ func showsOutput(shown, out string) bool {
 	return regexp.MustCompile("^" + pattern + "$").MatchString(strings.Join(normal(out), ""))
 }
 
+// The helpers that read a page count its commands correctly, and ignore only the output that varies between runs.
 func TestTranscripts(t *testing.T) {
 	for text, want := range map[string]int{
 		"a \\\n  --b >c 2>&1 &":                      1,

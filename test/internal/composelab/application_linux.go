@@ -15,19 +15,23 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// ApplicationStory follows docs/operations/compose.md: an application in another
-// container checks and revokes over their network and gets no keys, and a container that is made
-// anew on the same volume remembers.
+// ApplicationStory follows "A single node" in docs/operations/compose.md. An application in another container can check
+// and revoke tokens, but cannot read the node's keys. The revocations survive when the container is replaced.
 func ApplicationStory(t *testing.T, c *Project) {
 	const secret = "a secret of an ordinary application"
 	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "operations", "compose.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	// Use the compose file of the page, with images that are built here.
 	_, file, _ := strings.Cut(string(page), "## A single node")
 	_, file, _ = strings.Cut(file, "```yaml\n")
 	file, _, _ = strings.Cut(file, "```")
-	file = strings.NewReplacer("image: revokd\n", "image: "+c.Project+"\n    mem_limit: 256m\n    build: {context: ., target: prebuilt}\n", "image: your-application", "build: app").Replace(file)
+	file = strings.NewReplacer(
+		"image: revokd\n", "image: "+c.ID+"\n    mem_limit: 256m\n    build: {context: ., target: prebuilt}\n",
+		"image: your-application", "build: app",
+	).Replace(file)
 	app := filepath.Join(c.dir, "app")
 	if err := os.Mkdir(app, 0o700); err != nil {
 		t.Fatal(err)
@@ -48,12 +52,13 @@ func ApplicationStory(t *testing.T, c *Project) {
 	c.addBinary()
 	c.Build()
 	c.Must(c.Up())
-	c.healthy("revokd")
+	c.awaitHealthy("revokd")
+
 	must := func(service string, args ...string) string {
 		t.Helper()
 		code, out := c.Exec(service, args...)
 		if code != 0 {
-			t.Fatalf("%s in %s: exit code %d: %s", args[0], service, code, out)
+			t.Fatalf("%s in %s: exit code %d, want 0: %s", args[0], service, code, out)
 		}
 		return out
 	}
@@ -69,9 +74,10 @@ func ApplicationStory(t *testing.T, c *Project) {
 	expect := func(got, want string) {
 		t.Helper()
 		if !strings.Contains(got, want) {
-			t.Errorf("%s; want %s", got, want)
+			t.Errorf("output = %s, want it to contain %s", got, want)
 		}
 	}
+
 	expect(ask("RevocationService", "Check", out), "VERDICT_ACTIVE")
 	expect(ask("RevocationService", "Revoke", out), "OUTCOME_REVOKED")
 	expect(ask("RevocationService", "Check", out), "VERDICT_REVOKED")
@@ -79,12 +85,13 @@ func ApplicationStory(t *testing.T, c *Project) {
 	expect(ask("ClusterService", "FingerprintKeys", "{}"), "403")
 	expect(must("revokd", "/revokd", "status"), "ready")
 
+	// A new container has another host name. The node keeps its name and its data.
 	before := c.Hostname("revokd")
 	c.Down()
 	c.Must(c.Up())
-	c.healthy("revokd")
+	c.awaitHealthy("revokd")
 	if again := c.Hostname("revokd"); again == before {
-		t.Errorf("the host name is still %s: this shows nothing", again)
+		t.Errorf("host name of the new container = %s, want another one than before", again)
 	}
 	expect(ask("RevocationService", "Check", out), "VERDICT_REVOKED")
 	expect(ask("RevocationService", "Check", stays), "VERDICT_ACTIVE")

@@ -16,18 +16,19 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// CLI is how a user calls Compose.
+// CLI is the program, directory, environment and flags with which Compose is called.
 type CLI struct {
 	program []string
 	Dir     string   // its name is that of the project
 	Fixed   []string // variables that keep the project apart from others on the machine
 	Env     []string // variables of the user's shell
-	Flags   []string
+	Flags   []string // come before the subcommand
 }
 
 // CertificateFlags select the compose file of earlier releases.
 var CertificateFlags = []string{"--project-directory", ".", "-f", "deploy/compose/certificates.yml"}
 
+// NewCLI returns a CLI for the project in dir. It skips the test if Compose is not installed.
 func NewCLI(t *testing.T, dir string) *CLI {
 	t.Helper()
 	fixed := []string{"REVOKD_IMAGE=" + filepath.Base(dir), "REVOKD_PORT=", "REVOKD_PORT2=", "REVOKD_PORT3="}
@@ -41,17 +42,19 @@ func NewCLI(t *testing.T, dir string) *CLI {
 	return nil
 }
 
+// Command returns the command that runs Compose with args.
 func (c *CLI) Command(args ...string) *exec.Cmd {
 	cmd := exec.Command(c.program[0], slices.Concat(c.program[1:], c.Flags, args)...)
 	// COMPOSE_PROJECT_NAME would point the test at the caller's own volumes.
 	inherited := slices.DeleteFunc(os.Environ(), func(v string) bool {
 		return strings.HasPrefix(v, "COMPOSE_") || strings.HasPrefix(v, "JWT_")
 	})
-	cmd.Dir, cmd.Env = c.Dir, slices.Concat(inherited, c.Fixed, c.Env)
+	cmd.Dir = c.Dir
+	cmd.Env = slices.Concat(inherited, c.Fixed, c.Env)
 	return cmd
 }
 
-// Resolve returns the project as Compose 2 or later resolves it, which needs no engine. A key that composeFile lacks is
+// Resolve returns the project as Compose 2 or later resolves it, which needs no engine. A key that [File] lacks is
 // an error, so that no setting is ignored in silence.
 func (c *CLI) Resolve() (file File, err error) {
 	var stderr bytes.Buffer
@@ -61,6 +64,7 @@ func (c *CLI) Resolve() (file File, err error) {
 	if err != nil {
 		return file, fmt.Errorf("%w: %s", err, &stderr)
 	}
+
 	strict := yaml.NewDecoder(strings.NewReader(strings.ReplaceAll(string(out), "$$", "$")))
 	strict.KnownFields(true)
 	err = strict.Decode(&file)
@@ -68,7 +72,7 @@ func (c *CLI) Resolve() (file File, err error) {
 	return file, err
 }
 
-// File is the part of the output of "docker compose config" that [namespaceEngine] follows.
+// File is the part of the output of "docker compose config" that the engine in test/compose implements.
 type File struct {
 	Name     string
 	Services map[string]Service
@@ -81,9 +85,10 @@ type File struct {
 	XNode   any `yaml:"x-node"`
 	XTokens any `yaml:"x-tokens"`
 
-	Warnings string
+	Warnings string // the standard error of the command
 }
 
+// Service is a service of a [File].
 type Service struct {
 	Image       string
 	Build       struct{ Context, Dockerfile, Target string }

@@ -42,8 +42,8 @@ func HeaderCommand(t *testing.T, part string) (service, command string) {
 	return "", ""
 }
 
-// header runs a [headerCommand] after replacing pairs of old and new strings, and expects an exit code.
-func (c *Project) header(part string, want int, oldnew ...string) string {
+// runHeaderCommand runs a [HeaderCommand] after replacing pairs of old and new strings, and expects an exit code.
+func (c *Project) runHeaderCommand(part string, want int, oldnew ...string) string {
 	c.Helper()
 	service, command := HeaderCommand(c.T, part)
 	code, out := c.Exec(service, strings.Fields(strings.NewReplacer(oldnew...).Replace(command))...)
@@ -56,13 +56,13 @@ func (c *Project) header(part string, want int, oldnew ...string) string {
 // LogOut logs an active token out, and waits until every node rejects it.
 func (c *Project) LogOut(token string) {
 	c.Helper()
-	c.header("revokd check", harness.ExitActive, `"$TOKEN"`, token)
-	c.header("revokd logout", 0, `"$TOKEN"`, token)
-	c.Verdicts(harness.ExitRevoked, token)
+	c.runHeaderCommand("revokd check", harness.ExitActive, `"$TOKEN"`, token)
+	c.runHeaderCommand("revokd logout", 0, `"$TOKEN"`, token)
+	c.AwaitVerdicts(harness.ExitRevoked, token)
 }
 
-// Verdicts waits until every node gives a verdict on the tokens.
-func (c *Project) Verdicts(want int, tokens ...string) {
+// AwaitVerdicts waits until revokd check exits with want for each token on every node.
+func (c *Project) AwaitVerdicts(want int, tokens ...string) {
 	c.Helper()
 	for _, node := range Nodes {
 		for _, token := range tokens {
@@ -74,7 +74,7 @@ func (c *Project) Verdicts(want int, tokens ...string) {
 // hostURL returns the REVOKD_URL for the host, with the ports that the test has published.
 func (c *Project) hostURL() string {
 	c.Helper()
-	return c.header("url --nodes 127", 0, "127.0.0.1:7950", c.Published("n1", "7950"),
+	return c.runHeaderCommand("url --nodes 127", 0, "127.0.0.1:7950", c.Published("n1", "7950"),
 		"127.0.0.1:7960", c.Published("n2", "7950"), "127.0.0.1:7970", c.Published("n3", "7950"))
 }
 
@@ -85,7 +85,10 @@ func (c *Project) Login(key any, claims jwt.MapClaims) string {
 	if secret, ok := key.(string); ok {
 		method, key = jwt.SigningMethodHS256, []byte(secret)
 	}
-	claims["jti"], claims["iat"], claims["exp"] = rand.Text(), time.Now().Unix(), time.Now().Unix()+3600
+
+	claims["jti"] = rand.Text()
+	claims["iat"] = time.Now().Unix()
+	claims["exp"] = time.Now().Unix() + 3600
 	token, err := jwt.NewWithClaims(method, claims).SignedString(key)
 	c.Must(err)
 	return token
@@ -96,34 +99,38 @@ func (c *Project) Login(key any, claims jwt.MapClaims) string {
 func OwnTokensStory(c *Project) {
 	c.Build()
 	c.UpWith()
-	trial := c.header("dev token", 0)
+	trial := c.runHeaderCommand("dev token", 0)
 	c.LogOut(trial)
+
+	// A sidecar in another container follows the nodes.
 	harness.WritePublic(c.T, filepath.Join(c.dir, "docker-compose.override.yml"), fmt.Sprintf(`services:
   app: {image: %s, command: [sidecar, --jwt-secret-file=/secrets/jwt.key], environment: {REVOKD_URL: %q},
-        volumes: ["secrets:/secrets:ro"]}`, c.Project, c.header("url --nodes n1", 0)))
+        volumes: ["secrets:/secrets:ro"]}`, c.ID, c.runHeaderCommand("url --nodes n1", 0)))
 	c.UpWith()
 	c.await("app", harness.ExitRevoked, "check", trial)
 	c.signIn()
 	c.Down()
 	harness.MustRun(c.T, "rm", filepath.Join(c.dir, "docker-compose.override.yml"))
 
+	// The key comes from a .env file with Windows line endings.
 	const secret = `a $ecret #of an "ordinary" application`
 	harness.WritePublic(c.T, filepath.Join(c.dir, ".env"), "JWT_KEY='"+secret+"'\r\nREVOKD_USER_CLAIM=account\r\n")
 	c.UpWith()
 	first, second := c.Login(secret, jwt.MapClaims{"account": 7}), c.Login(secret, jwt.MapClaims{"account": 7})
 	c.LogOut(first)
-	c.LogOut(c.header("dev token", 0))
+	c.LogOut(c.runHeaderCommand("dev token", 0))
 	harness.MustRun(c.T, "rm", filepath.Join(c.dir, ".env"))
 
-	c.Cli.Env = []string{"JWT_KEY=./secret.txt"}
+	c.CLI.Env = []string{"JWT_KEY=./secret.txt"}
 	if err := c.Up(); err == nil || !strings.Contains(c.Logs("setup"), "want the key itself") {
-		c.Errorf("a file name as the key: %v: %s", err, c.Logs("setup"))
+		c.Errorf("up with a file name as the key: %v: %s; want a failure that asks for the key", err, c.Logs("setup"))
 	}
 	c.UpWith() // the key and the claim are remembered
-	c.Verdicts(harness.ExitActive, second)
+	c.AwaitVerdicts(harness.ExitActive, second)
 	c.do("n2", "revoke", "--user", "7")
-	c.Verdicts(harness.ExitRevoked, first, second)
+	c.AwaitVerdicts(harness.ExitRevoked, first, second)
 
+	// A public key works too, and the host's URL still works without n1.
 	public, private, _ := ed25519.GenerateKey(nil)
 	der, _ := x509.MarshalPKIXPublicKey(public)
 	c.UpWith("JWT_KEY=" + string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})))
@@ -131,7 +138,7 @@ func OwnTokensStory(c *Project) {
 	c.LogOut(token)
 	onHost := "REVOKD_URL=" + c.hostURL()
 	c.Kill("n1")
-	c.revokedOnHost(onHost, token)
+	c.expectRevokedOnHost(onHost, token)
 }
 
 // signIn opens the console with the token that docker-compose.yml prints.
@@ -140,6 +147,7 @@ func (c *Project) signIn() {
 	if log := c.Logs("n1"); !strings.Contains(log, "https://127.0.0.1:7950/console") {
 		c.Errorf("the banner has no address for a browser: %s", log)
 	}
+
 	roots := x509.NewCertPool()
 	_, ca := c.call("n1", "secret", "ca")
 	roots.AppendCertsFromPEM([]byte(ca))
@@ -147,12 +155,13 @@ func (c *Project) signIn() {
 		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true},
 	}
 	browser.Jar, _ = cookiejar.New(nil)
+
 	res, err := browser.PostForm("https://"+c.Published("n1", "7950")+"/console/sign-in",
-		url.Values{"token": {c.header("secret token", 0)}})
+		url.Values{"token": {c.runHeaderCommand("secret token", 0)}})
 	c.Must(err)
 	defer res.Body.Close()
 	page, err := io.ReadAll(res.Body)
 	if err != nil || res.StatusCode != http.StatusOK || !strings.Contains(string(page), "History") { // an admin's page
-		c.Errorf("sign-in: %s, %v: %s", res.Status, err, page)
+		c.Errorf("sign-in: %s, %v: %s; want 200 and a page with History", res.Status, err, page)
 	}
 }

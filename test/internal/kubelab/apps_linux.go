@@ -28,26 +28,28 @@ func (k *Kube) StartApp(name, key string) {
 	k.AwaitApp(name)
 }
 
+// AwaitApp waits until a Deployment is rolled out and has exactly one pod.
 func (k *Kube) AwaitApp(name string) {
 	k.Helper()
 	k.Sh("kubectl rollout status deployment/" + name)
 	k.Await("kubectl get pods -o name | grep -c ^pod/" + name + "- | grep -x 1")
 }
 
-// JudgeApps waits until all applications work, and reads what they have logged since the last call. Only the tolerated
+// CheckApps waits until all applications work, and reads what they have logged since the last call. Only the tolerated
 // calls may have failed. An accepted revoked token is never tolerated.
-func (k *Kube) JudgeApps(step string, tolerated ...string) {
+func (k *Kube) CheckApps(step string, tolerated ...string) {
 	k.Helper()
 	pods := strings.Fields(k.Sh("kubectl get pods -o name"))
 	if len(pods) == 0 {
 		k.Fatalf("%s: no application runs", step)
 	}
+
 	for _, pod := range pods {
 		logs := "kubectl logs -c app " + pod
 		k.Await(logs + " --since 3s | sort -u | paste -s | grep -x ok")
 		k.Prints("kubectl get "+pod+" -o jsonpath={..restartCount}", "^[0 ]+$")
-		lines := strings.Split(k.Sh(logs+" --timestamps"), "\n")[k.judged[pod]:]
-		k.judged[pod] += len(lines)
+		lines := strings.Split(k.Sh(logs+" --timestamps"), "\n")[k.linesRead[pod]:]
+		k.linesRead[pod] += len(lines)
 
 		rounds := len(lines)
 		lines = slices.DeleteFunc(lines, func(line string) bool { return strings.HasSuffix(line, "Z ok") })
@@ -56,7 +58,8 @@ func (k *Kube) JudgeApps(step string, tolerated ...string) {
 			lines = slices.DeleteFunc(lines, func(line string) bool { return strings.Contains(line, failure) })
 		}
 		if len(lines) > 0 {
-			k.Errorf("%s: %s:\n%s", step, pod, strings.Join(lines[:min(len(lines), 10)], "\n"))
+			k.Errorf("%s: %s has logged failures, want none:\n%s",
+				step, pod, strings.Join(lines[:min(len(lines), 10)], "\n"))
 		}
 	}
 }
@@ -72,7 +75,7 @@ func (k *Kube) ConnectLibraries(url string) (logOut, stop func()) {
 
 	var logouts, stops []func()
 	for service := range strings.SplitSeq(services, "\n") {
-		library, end := k.converse(k.shell(service))
+		library, end := k.startPiped(k.shell(service))
 		ask := func(verdict, command string, args ...any) {
 			var answer struct{ Verdict, Error string }
 			fmt.Fprintf(library.in, `{"id":1,"do":`+command+"}\n", args...)
@@ -93,13 +96,14 @@ func (k *Kube) ConnectLibraries(url string) (logOut, stop func()) {
 		stops = append(stops, func() {
 			ask("", `"close"`)
 			if err := end(); err != nil {
-				k.Errorf("%s: %v", service, err)
+				k.Errorf("stopping %s: %v", service, err)
 			}
 		})
 	}
 	return allAtOnce(logouts), allAtOnce(stops)
 }
 
+// allAtOnce returns a function that runs the steps concurrently and waits for them.
 func allAtOnce(steps []func()) func() {
 	return func() {
 		var running sync.WaitGroup

@@ -1,6 +1,8 @@
 //go:build long
 
 // Package kubelab starts a Kubernetes cluster with a real kubelet, and runs the commands of the manual in it.
+//
+// Its relative paths assume that the test runs in a directory directly below test.
 package kubelab
 
 import (
@@ -25,13 +27,13 @@ const kubePatience = 8 * time.Minute
 // Kube is a real Kubernetes cluster with one worker, on which an operator follows a page of the manual.
 type Kube struct {
 	*testing.T
-	page     string
-	Testdata string
+	page     string // a file in docs/operations
+	Testdata string // the absolute path of this package's testdata
 	Home     string // has bin/revokd, and what the pages need of a clone
 	Dir      string // where commands run
 
-	Revoked string         // a token that was logged out before the backups
-	judged  map[string]int // how many lines of each application pod have been read
+	Revoked   string         // a token that was logged out before the backups
+	linesRead map[string]int // how many lines of each application pod have been read
 }
 
 // NewKube starts a cluster, which has the image app:1. The directory deploy is a copy of that in tree.
@@ -41,9 +43,11 @@ func NewKube(t *testing.T, page, tree string) *Kube {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	home := t.TempDir()
 	k := &Kube{T: t, page: page, Testdata: root + "/test/internal/kubelab/testdata", Home: home, Dir: home}
-	k.Revoked, k.judged = harness.ShopToken(), map[string]int{}
+	k.Revoked = harness.ShopToken()
+	k.linesRead = map[string]int{}
 	harness.MustRun(t, "cp", "-r", tree+"/deploy", home)
 	harness.MustRun(t, "install", "-D", harness.Program(t, ""), home+"/bin/revokd")
 	k.boot()
@@ -56,13 +60,13 @@ func NewKube(t *testing.T, page, tree string) *Kube {
 	return k
 }
 
-// boot starts the cluster. That ends with its standard input, so also if the test is killed.
+// boot starts the cluster. It stops when its standard input is closed, which also happens if the test is killed.
 func (k *Kube) boot() {
 	k.Helper()
 	var log strings.Builder
 	cmd := exec.Command(k.Testdata+"/cluster", "run", k.Home)
 	cmd.Stderr = &log
-	lines, stop := k.converse(cmd)
+	lines, stop := k.startPiped(cmd)
 	lines.out.Scan()
 	if lines.out.Text() != "ready" {
 		k.Fatalf("the cluster does not start: %v\n%s", stop(), log.String())
@@ -80,21 +84,21 @@ func (k *Kube) boot() {
 	})
 }
 
-// dialogue is the standard input and output of a process.
-type dialogue struct {
+// pipes is the standard input and output of a process.
+type pipes struct {
 	in  io.Writer
 	out *bufio.Scanner
 }
 
-// converse starts a process that runs until stop ends its input.
-func (k *Kube) converse(cmd *exec.Cmd) (_ dialogue, stop func() error) {
+// startPiped starts a process that runs until stop ends its input.
+func (k *Kube) startPiped(cmd *exec.Cmd) (_ pipes, stop func() error) {
 	k.Helper()
 	in, inErr := cmd.StdinPipe()
 	out, outErr := cmd.StdoutPipe()
 	if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
 		k.Fatal(err)
 	}
-	return dialogue{in, bufio.NewScanner(out)}, func() error { return errors.Join(in.Close(), cmd.Wait()) }
+	return pipes{in, bufio.NewScanner(out)}, func() error { return errors.Join(in.Close(), cmd.Wait()) }
 }
 
 // LoadImage builds the image of a source tree.
@@ -118,6 +122,7 @@ func (k *Kube) Block(heading string, index int) string {
 	return BlockOf(k.T, k.page, heading, index)
 }
 
+// BlockOf is like [Kube.Block] for another page. The path of the page is relative to docs/operations.
 func BlockOf(t *testing.T, page, heading string, index int) string {
 	t.Helper()
 	_, section, _ := strings.Cut(harness.ReadFile(t, "../../docs/operations/"+page), "## "+heading+"\n")
@@ -149,7 +154,7 @@ func (k *Kube) Sh(script string) string {
 	k.Helper()
 	out, err := k.try(script)
 	if err != nil {
-		k.Fatalf("%s\n%v: %s", script, err, out)
+		k.Fatalf("%s\n%v: %s\nwant success", script, err, out)
 	}
 	return out
 }
@@ -162,7 +167,7 @@ func (k *Kube) Prints(script, want string) {
 	}
 }
 
-// Fails is like prints, for commands that must fail.
+// Fails is like [Kube.Prints], for commands that must fail.
 func (k *Kube) Fails(script, want string) {
 	k.Helper()
 	if out, err := k.try(script); err == nil || !regexp.MustCompile(want).MatchString(out) {
@@ -190,7 +195,5 @@ func (k *Kube) Edit(name, from, to string) {
 	harness.WritePublic(k.T, path, strings.Replace(text, from, to, 1))
 }
 
-const (
-	IssuersWithKey   = `{"issuers":[{"issuer":"","secret_file":"jwt.key"}]}`
-	WithCertificates = "With certificates"
-)
+// IssuersWithKey is the content of an issuers file whose only issuer has its secret in jwt.key.
+const IssuersWithKey = `{"issuers":[{"issuer":"","secret_file":"jwt.key"}]}`

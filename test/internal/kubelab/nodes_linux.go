@@ -7,9 +7,7 @@ import (
 	"strings"
 )
 
-// This file has what the tests of the chart and of the Kustomize files both ask of the nodes.
-
-// InNode begins a command in the pod of a node.
+// InNode returns the start of a command line that runs revokd in the pod of node i.
 func InNode(i int) string { return fmt.Sprintf("kubectl -n revokd exec revokd-%d -- revokd ", i) }
 
 // Field returns what a JSONPath template selects from objects.
@@ -18,7 +16,7 @@ func (k *Kube) Field(objects, path string) string {
 	return k.Sh("kubectl -n revokd get " + objects + " -o jsonpath='" + path + "'")
 }
 
-// Volume returns the directory of a claim on the worker.
+// Volume returns the directory of a PersistentVolumeClaim on the worker.
 func (k *Kube) Volume(claim string) string {
 	return "/run/volumes/" + k.Field("pvc "+claim, "{.spec.volumeName}")
 }

@@ -16,8 +16,10 @@ import (
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 )
 
+// DeployDir is the path of deploy from a directory directly below test.
 const DeployDir = "../../deploy"
 
+// Object is a decoded YAML mapping.
 type Object = map[string]any
 
 // Documents reads a file of YAML documents.
@@ -28,6 +30,7 @@ func Documents(t *testing.T, path string) (list []Object) {
 		t.Fatal(err)
 	}
 	defer f.Close()
+
 	for d := yaml.NewDecoder(f); ; {
 		var o Object
 		switch err := d.Decode(&o); {
@@ -37,13 +40,13 @@ func Documents(t *testing.T, path string) (list []Object) {
 			}
 			return list
 		case err != nil:
-			t.Fatalf("%s: %v", path, err)
+			t.Fatalf("decoding %s: %v", path, err)
 		}
 		list = append(list, o)
 	}
 }
 
-// At follows a path of keys, and of numbers of elements given as int.
+// At returns the value at a path of map keys (string) and list indexes (int). It ends the test if there is none.
 func At(t *testing.T, v any, keys ...any) any {
 	t.Helper()
 	for _, k := range keys {
@@ -54,17 +57,18 @@ func At(t *testing.T, v any, keys ...any) any {
 		case int:
 			l, _ := v.([]any)
 			if k >= len(l) {
-				t.Fatalf("%v: too short", keys)
+				t.Fatalf("At(%v): the list has %d elements, want more than %d", keys, len(l), k)
 			}
 			v = l[k]
 		}
 		if v == nil {
-			t.Fatalf("%v: there is no %v", keys, k)
+			t.Fatalf("At(%v): there is no %v", keys, k)
 		}
 	}
 	return v
 }
 
+// Texts returns the elements of a decoded list of strings.
 func Texts(v any) (list []string) {
 	l, _ := v.([]any)
 	for _, e := range l {
@@ -74,6 +78,7 @@ func Texts(v any) (list []string) {
 	return list
 }
 
+// AgentCommand returns a new instance of the command "revokd agent".
 func AgentCommand(t *testing.T) *cobra.Command {
 	t.Helper()
 	cmd, _, err := NewRoot().Find([]string{"agent"})
@@ -83,14 +88,16 @@ func AgentCommand(t *testing.T) *cobra.Command {
 	return cmd
 }
 
-// EnvironFiles does so with the environment of one.
+// EnvironFiles checks that environ holds valid settings of an agent, and returns the files that they name. Failure
+// messages begin with where.
 func EnvironFiles(t *testing.T, where string, environ []string) (files []string) {
 	t.Helper()
 	cmd := AgentCommand(t)
 	settings := cmdutil.NewSettings(cmd.Flags())
 	if err := settings.Resolve(cmd, environ); err != nil || len(settings.Unknown) > 0 {
-		t.Fatalf("%s: %v, unknown: %q", where, err, settings.Unknown)
+		t.Fatalf("%s: Resolve = %v, with unknown settings %q; want neither", where, err, settings.Unknown)
 	}
+
 	for _, f := range settings.Flags {
 		if f.Value.Type() == "file" && settings.Sources[f.Name] != cmdutil.FromDefault {
 			files = append(files, f.Value.String())

@@ -111,6 +111,7 @@ func TestDoctor(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	examples, secret := map[string]framework{}, writeTemp(t, "secret.txt", "super-secret\n")
 	for _, f := range append(frameworks(standIns), framework{
 		name: "service/main.go", command: func(file, _ string) []string { return []string{file, secret} },
@@ -127,11 +128,13 @@ func TestDoctor(t *testing.T) {
 				code, out := doctor(everywhere)
 				spellings := regexp.MustCompile(`other spellings +refused`)
 				if code != 0 || !strings.Contains(out, "refused (401) after") || !spellings.MatchString(out) {
-					t.Errorf("everywhere %v: exit code %d", everywhere, code)
+					t.Errorf("doctor (everywhere: %v): exit code %d, want 0 and the token refused in all spellings",
+						everywhere, code)
 				}
 			}
 		})
 	}
+
 	for _, m := range mistakes {
 		t.Run(m.name, func(t *testing.T) {
 			t.Parallel()
@@ -160,6 +163,7 @@ func plant(t *testing.T, f framework, m mistake) func(everywhere bool) (code int
 		gobuild.Build(t, file, "../../examples",
 			"-overlay", writeTemp(t, "overlay.json", string(overlay)), "./"+filepath.Dir(f.name))
 	}
+
 	if m.node != nil {
 		m.node(&f)
 	}
@@ -184,10 +188,11 @@ func plant(t *testing.T, f framework, m mistake) func(everywhere bool) (code int
 		}
 		status, issued := a.ask(http.MethodPost, "/login", "", device{name: "ann", password: "tulip"})
 		if status != http.StatusOK {
-			t.Fatalf("login: %d", status)
+			t.Fatalf("POST /login: status %d, want 200", status)
 		}
 		return issued
 	}
+
 	return func(everywhere bool) (int, string) {
 		laptop, phone := login(), login()
 		args := []string{"doctor", laptop.Access, phone.Access, "--url", a.url + "/me"}
@@ -207,6 +212,7 @@ func plant(t *testing.T, f framework, m mistake) func(everywhere bool) (code int
 		default:
 			args = append(args, "--refresh-url", a.url+"/refresh"+body)
 		}
+
 		code, out := n.Try(t, append(args, "--logout-url", a.url+logout+body)...)
 		t.Log("\n" + out)
 		printed := func(token string) bool { return token != "" && strings.Contains(out, token) }

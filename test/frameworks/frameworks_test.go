@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"net"
 	"net/http"
 	"os"
@@ -19,6 +20,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/test/internal/harness"
@@ -32,13 +34,13 @@ type framework struct {
 	env     []string
 	secrets []string       // each is a --jwt-secret-file
 	flags   []string       // more flags of the agent
-	claims  map[string]any // what makes a token one of the user bob, besides iat and exp
+	claims  map[string]any // of a token of the user bob, besides iat and exp
 	opaque  bool           // its refresh tokens are no JWTs
-	library bool           // it remembers verdicts
+	library bool           // it uses a client library, which caches verdicts
 }
 
-// frameworks returns all of them, with their default claims and the secrets of their tutorials.
-// standIns is the directory of what stands for libraries without a package.
+// frameworks returns all examples, with their default claims and the secrets of their tutorials. The directory
+// standIns has substitutes for the libraries that Debian does not package.
 func frameworks(standIns string) []framework {
 	source, _ := filepath.Abs("../../libraries/python/src") // without it the programs do not start
 	python := []string{"PYTHONPATH=" + source}
@@ -107,7 +109,7 @@ type application struct {
 	revoked revokdv1connect.RevocationServiceClient
 	devices []*device
 	seen    map[string]bool // access tokens that were issued
-	made    int             // tokens of newToken
+	made    int             // counts the calls of statusOfNewToken
 }
 
 // TestFrameworks walks through the guide "Your app has a JWT login" with each of its programs.
@@ -120,7 +122,8 @@ func TestFrameworks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	onRedisCommands(t)
+
+	runRedisExamples(t)
 	for _, f := range frameworks(standIns) {
 		if f.name == "express/app.js" {
 			f.env = []string{"NODE_PATH=" + nodePackages(t) + ":/usr/share/nodejs"}
@@ -147,12 +150,12 @@ func nodePackages(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	if out, err := exec.CommandContext(t.Context(), "testdata/express/install", dir).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("testdata/express/install: %v\n%s", err, out)
 	}
 	return filepath.Join(dir, "node_modules")
 }
 
-// node is one that is started as the guide says, on a port that it has again after a restart.
+// node returns a node and its command line as in the guide. Its port stays the same across restarts.
 func (a *application) node() (n *harness.Node, args []string) {
 	n = harness.NewNode(a.T, "")
 	args = []string{n.Program, "agent", "--api-addr", "127.0.0.1:" + freePort(a.T)}
@@ -193,6 +196,7 @@ func (a *application) startProgram(file, agentURL string) {
 	} else {
 		cmd.Env = append(cmd.Env, "REVOKD_ADDR="+agentURL)
 	}
+
 	if err := cmd.Start(); err != nil {
 		a.Fatalf("%v; .ci/frameworks installs what the examples need", err)
 	}
@@ -208,20 +212,23 @@ func (a *application) startProgram(file, agentURL string) {
 			a.Logf("%s\n%s", strings.Join(args, " "), output.String())
 		}
 	})
-	for deadline := time.Now().Add(harness.Patience); ; time.Sleep(50 * time.Millisecond) { // between polls: the program has no other sign of being ready
+
+	// The open port is the only sign that the program is ready.
+	err := wait.Poll(harness.Patience, 50*time.Millisecond, func() error {
 		conn, err := net.Dial("tcp", "127.0.0.1:"+port)
 		if err == nil {
-			_ = conn.Close() // it has served
-			return
+			_ = conn.Close()
+			return nil
 		}
 		select {
 		case <-ended:
 			a.Fatal("the program has ended")
 		default:
 		}
-		if time.Now().After(deadline) {
-			a.Fatalf("the program does not listen: %v", err)
-		}
+		return err
+	})
+	if err != nil {
+		a.Fatalf("the program does not listen: %v", err)
 	}
 }
 
@@ -238,7 +245,8 @@ func freePort(t *testing.T) string {
 	return port
 }
 
-// journey is what users do; restart starts the agent again.
+// journey goes through login, logout, an outage of the agent, logout everywhere, a change of the password and the
+// deletion of a user. It calls restart to end the outage.
 func (a *application) journey(restart func()) {
 	laptop := &device{what: "laptop", name: "ann", password: "tulip"}
 	phone := &device{what: "phone", name: "ann", password: "tulip"}
@@ -247,17 +255,17 @@ func (a *application) journey(restart func()) {
 	for _, d := range a.devices {
 		a.login(d)
 	}
-	a.judge("login")
+	a.checkDevices("login")
 	if status, _ := a.ask(http.MethodPost, "/login", "", device{name: "ann", password: "wrong"}); status != http.StatusUnauthorized {
-		a.Errorf("login with a wrong password: %d", status)
+		a.Errorf("login with a wrong password: status %d, want 401", status)
 	}
 	if status, _ := a.ask(http.MethodPost, "/logout", "x", device{refresh: "x"}); status != http.StatusBadRequest {
-		a.Errorf("logout with what is no token: %d", status)
+		a.Errorf("logout with a malformed token: status %d, want 400", status)
 	}
 
 	a.do(laptop, http.MethodPost, "/logout")
 	laptop.out = true
-	a.judge("logout")
+	a.checkDevices("logout")
 	a.loginAgain(laptop)
 
 	a.agent.Kill()
@@ -265,47 +273,47 @@ func (a *application) journey(restart func()) {
 		status, _ := a.ask(http.MethodGet, "/me", d.access, device{})
 		remembered := a.library && (d.out && status == http.StatusUnauthorized || !d.out && status == http.StatusOK)
 		if status != http.StatusServiceUnavailable && !remembered {
-			a.Errorf("%s, while revokd is not there: %d", d.what, status)
+			a.Errorf("%s, while revokd is down: status %d, want 503 or the cached verdict", d.what, status)
 		}
 	}
-	if status := a.newToken(); status != http.StatusServiceUnavailable {
-		a.Errorf("a new token, while revokd is not there: %d", status)
+	if status := a.statusOfNewToken(); status != http.StatusServiceUnavailable {
+		a.Errorf("a new token, while revokd is down: status %d, want 503", status)
 	}
 	restart()
-	a.recovers()
-	a.judge("restart of the agent")
-	a.old()
+	a.awaitRecovery()
+	a.checkDevices("restart of the agent")
+	a.checkOldToken()
 
 	a.do(phone, http.MethodPost, "/logout-everywhere")
 	laptop.out, phone.out = true, true
-	a.judge("logout everywhere")
+	a.checkDevices("logout everywhere")
 	a.loginAgain(laptop)
 	a.loginAgain(phone)
 
 	if status, _ := a.ask(http.MethodPost, "/password", laptop.access, device{}); status != http.StatusBadRequest {
-		a.Errorf("no new password: %d", status)
+		a.Errorf("POST /password without a new password: status %d, want 400", status)
 	}
 	laptop.password = "rose"
 	a.do(laptop, http.MethodPost, "/password")
 	phone.out = true
-	a.judge("new password")
+	a.checkDevices("new password")
 	if status, _ := a.ask(http.MethodPost, "/login", "", *phone); status != http.StatusUnauthorized {
-		a.Errorf("login with the old password: %d", status)
+		a.Errorf("login with the old password: status %d, want 401", status)
 	}
 	phone.password = "rose"
 	a.loginAgain(phone)
 
 	a.do(phone, http.MethodDelete, "/me")
 	laptop.out, phone.out = true, true
-	a.judge("deletion of the user")
+	a.checkDevices("deletion of the user")
 	if status, _ := a.ask(http.MethodPost, "/login", "", *phone); status != http.StatusUnauthorized {
-		a.Errorf("login of a deleted user: %d", status)
+		a.Errorf("login of a deleted user: status %d, want 401", status)
 	}
-	a.verdicts()
+	a.checkVerdicts()
 }
 
-// newToken returns the status for a token that the program has not seen.
-func (a *application) newToken() int {
+// statusOfNewToken returns the status for a token that the program has not seen.
+func (a *application) statusOfNewToken() int {
 	a.Helper()
 	a.made++
 	token := a.tokenOfBob(time.Now(), time.Now().Add(time.Hour+time.Duration(a.made)*time.Second))
@@ -313,18 +321,25 @@ func (a *application) newToken() int {
 	return status
 }
 
-// recovers waits until a library asks again: it pauses for half a second after a failure.
-func (a *application) recovers() {
+// awaitRecovery waits until a library asks again: it pauses for half a second after a failure.
+func (a *application) awaitRecovery() {
 	a.Helper()
-	for deadline := time.Now().Add(harness.Patience); a.library && a.newToken() != http.StatusOK; {
-		if time.Now().After(deadline) {
-			a.Fatal("the program does not accept new tokens again")
+	if !a.library {
+		return
+	}
+
+	err := wait.Poll(harness.Patience, 50*time.Millisecond, func() error {
+		if status := a.statusOfNewToken(); status != http.StatusOK {
+			return fmt.Errorf("status %d, want 200", status)
 		}
-		time.Sleep(50 * time.Millisecond) // between polls
+		return nil
+	})
+	if err != nil {
+		a.Fatalf("the program does not accept new tokens again: %v", err)
 	}
 }
 
-// tokens is what the programs answer.
+// tokens is the response of a program to a login or a refresh.
 type tokens struct{ Access, Refresh string }
 
 // ask sends a request with everything that one of the programs reads, in the header or the body.
@@ -334,6 +349,7 @@ func (a *application) ask(method, path, bearer string, d device) (status int, an
 	if err != nil {
 		a.Fatal(err)
 	}
+
 	ctx, cancel := context.WithTimeout(a.Context(), harness.Patience)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, a.url+path, bytes.NewReader(body))
@@ -344,6 +360,7 @@ func (a *application) ask(method, path, bearer string, d device) (status int, an
 	if bearer != "" {
 		req.Header.Set("Authorization", "Bearer "+bearer)
 	}
+
 	res, err := http.DefaultClient.Do(req)
 	if err != nil {
 		a.Fatal(err)
@@ -351,18 +368,18 @@ func (a *application) ask(method, path, bearer string, d device) (status int, an
 	defer res.Body.Close()
 	if res.StatusCode == http.StatusOK {
 		if err := json.NewDecoder(res.Body).Decode(&answer); err != nil {
-			a.Fatalf("%s %s: %v", method, path, err)
+			a.Fatalf("%s %s: decoding the response: %v", method, path, err)
 		}
 	}
 	return res.StatusCode, answer
 }
 
-// do does what must succeed. The answer may have new tokens for the device.
+// do sends a request that must succeed, and gives the device any new tokens in the response.
 func (a *application) do(d *device, method, path string) {
 	a.Helper()
 	status, answer := a.ask(method, path, d.access, *d)
 	if status != http.StatusOK {
-		a.Fatalf("%s: %s %s: %d", d.what, method, path, status)
+		a.Fatalf("%s: %s %s: status %d, want 200", d.what, method, path, status)
 	}
 	d.take(answer)
 }
@@ -382,11 +399,11 @@ func (a *application) login(d *device) {
 	d.out = false
 }
 
-// loginAgain logs in on a device, and judges all of them.
+// loginAgain logs in on a device, and checks all devices.
 func (a *application) loginAgain(d *device) {
 	a.Helper()
 	a.login(d)
-	a.judge("login again")
+	a.checkDevices("login again")
 }
 
 // obtain gets tokens, which must work at once. Without a jti they may equal those of another device, so it may ask
@@ -396,12 +413,12 @@ func (a *application) obtain(d *device, path string, bearer func() string) {
 	for again := false; ; again = true {
 		status, answer := a.ask(http.MethodPost, path, bearer(), *d)
 		if status != http.StatusOK {
-			a.Fatalf("%s: %s: %d", d.what, path, status)
+			a.Fatalf("%s: POST %s: status %d, want 200", d.what, path, status)
 		}
 		d.take(answer)
 		status, _ = a.ask(http.MethodGet, "/me", d.access, device{})
 		if status != http.StatusOK {
-			a.Fatalf("%s: a new token from %s does not work: %d", d.what, path, status)
+			a.Fatalf("%s: GET /me with a new token from %s: status %d, want 200", d.what, path, status)
 		}
 		if !a.seen[d.access] {
 			a.seen[d.access] = true
@@ -414,7 +431,7 @@ func (a *application) obtain(d *device, path string, bearer func() string) {
 	}
 }
 
-// renewal is the token in the header of a request for another one.
+// renewal returns the bearer token for a request to /refresh.
 func (d *device) renewal() string {
 	if d.refresh != "" {
 		return d.refresh
@@ -422,8 +439,8 @@ func (d *device) renewal() string {
 	return d.access
 }
 
-// judge compares what each device may do with what it should.
-func (a *application) judge(after string) {
+// checkDevices checks that exactly the devices that are logged in can use and refresh their tokens.
+func (a *application) checkDevices(after string) {
 	a.Helper()
 	for _, d := range a.devices {
 		want := http.StatusOK
@@ -441,12 +458,12 @@ func (a *application) judge(after string) {
 	}
 }
 
-// old asks with a token so old that its revocation may be forgotten: its user logs in again.
-func (a *application) old() {
+// checkOldToken checks that a token is refused if it is so old that its revocation may have expired.
+func (a *application) checkOldToken() {
 	a.Helper()
 	token := a.tokenOfBob(time.Now().AddDate(0, 0, -100), time.Now().Add(time.Hour))
 	if status, _ := a.ask(http.MethodGet, "/me", token, device{}); status != http.StatusUnauthorized {
-		a.Errorf("a token that is as old as tokens get: %d", status)
+		a.Errorf("GET /me with a token from 100 days ago: status %d, want 401", status)
 	}
 }
 
@@ -463,8 +480,8 @@ func (a *application) tokenOfBob(issued, expires time.Time) string {
 	return token
 }
 
-// verdicts asks revokd itself about the last tokens of all users.
-func (a *application) verdicts() {
+// checkVerdicts asks revokd itself about the last tokens of all users.
+func (a *application) checkVerdicts() {
 	a.Helper()
 	for _, d := range a.devices {
 		want := revokdv1.Verdict_VERDICT_ACTIVE
@@ -477,9 +494,9 @@ func (a *application) verdicts() {
 			}
 			answer, err := a.revoked.Check(a.Context(), connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: token}}))
 			if err != nil {
-				a.Errorf("%s: %v", d.what, err)
+				a.Errorf("Check(token of %s): %v", d.what, err)
 			} else if answer.Msg.GetVerdict() != want {
-				a.Errorf("%s: %s, want %s", d.what, answer.Msg.GetVerdict(), want)
+				a.Errorf("Check(token of %s) = %s, want %s", d.what, answer.Msg.GetVerdict(), want)
 			}
 		}
 	}

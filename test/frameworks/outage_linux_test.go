@@ -16,8 +16,8 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// The guide's Flask program runs from the first line to the last, with one address. Meanwhile its node grows to three,
-// a sidecar takes the node's place, and each node is killed in turn.
+// The guide's Flask program keeps working without a restart or a new address, while its node grows to three, a sidecar
+// takes the node's place, and each node is killed in turn.
 func TestFrameworksOutliveNodes(t *testing.T) {
 	m := harness.NewMachines(t)
 	a := &application{T: t, framework: frameworks("")[0], seen: map[string]bool{}}
@@ -27,6 +27,7 @@ func TestFrameworksOutliveNodes(t *testing.T) {
 	if err := os.WriteFile(m.Path("home/secret.txt"), []byte(a.secrets[0]), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	start := func(name string, unready bool, env []string, args ...string) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
@@ -34,7 +35,7 @@ func TestFrameworksOutliveNodes(t *testing.T) {
 		cmd := m.CommandOn("home", env, args...)
 		p, err := agentproc.Start(ctx, agentproc.Config{Args: cmd.Args, Env: cmd.Env, Dir: cmd.Dir, Unready: unready})
 		if err != nil {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("starting %s: %v", name, err)
 		}
 		t.Cleanup(p.Kill)
 		m.Procs[name] = p
@@ -67,6 +68,7 @@ func TestFrameworksOutliveNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.startProgram(program, m.Procs["n1"].URL)
+
 	stays := &device{what: "bob's laptop", name: "bob", password: "daisy"}
 	left := &device{what: "bob's phone", name: "bob", password: "daisy"}
 	ann := &device{what: "ann", name: "ann", password: "tulip"}
@@ -76,8 +78,9 @@ func TestFrameworksOutliveNodes(t *testing.T) {
 	}
 	a.do(left, http.MethodPost, "/logout")
 	left.out = true
-	a.judge("a logout at the lone node")
+	a.checkDevices("a logout at the lone node")
 
+	// Grow to three nodes. A sidecar takes over the address that the program uses.
 	here := strings.NewReplacer("10.0.0.", m.Net, "~", m.Path("home"))
 	setup := harness.ManualCommands(t, "certificates.md", "One node becomes three")[0]
 	m.MustOn("home", nil, strings.Fields(here.Replace(setup))[1:]...)
@@ -88,8 +91,8 @@ func TestFrameworksOutliveNodes(t *testing.T) {
 	sidecar := strings.Fields(harness.ManualCommands(t, "deploy.md", "Run a sidecar")[0])
 	url := strings.Replace(sidecar[0], "=", "=cluster/app/", 1) // where setup has put the file
 	start("sidecar", false, []string{address, url}, sidecar[2:]...)
-	a.recovers()
-	a.judge("the move to a cluster")
+	a.awaitRecovery()
+	a.checkDevices("the move to a cluster")
 
 	requests := a.keepAsking(map[string]int{stays.access: http.StatusOK, left.access: http.StatusUnauthorized})
 	var slowest time.Duration
@@ -99,7 +102,7 @@ func TestFrameworksOutliveNodes(t *testing.T) {
 		began := time.Now()
 		a.do(ann, http.MethodPost, []string{"/logout", "/logout-everywhere"}[i%2])
 		slowest, ann.out = max(slowest, time.Since(began)), true
-		a.judge("a logout without " + name)
+		a.checkDevices("a logout without " + name)
 		a.loginAgain(ann)
 		startNode(name)
 	}
@@ -132,6 +135,7 @@ func (a *application) keepAsking(want map[string]int) (stop func() int) {
 			time.Sleep(10 * time.Millisecond) // between requests: leaves the processor to the nodes
 		}
 	}()
+
 	stop = func() int { cancel(); <-done; return n }
 	a.Cleanup(func() { stop() })
 	return stop

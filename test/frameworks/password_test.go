@@ -29,6 +29,8 @@ func (a *application) passwordFailures(file string) {
 	if err != nil {
 		a.Fatal(err)
 	}
+
+	// A proxy between the program and the node interferes with the calls of Logout.
 	var current atomic.Pointer[interference]
 	proxy := httputil.NewSingleHostReverseProxy(agent)
 	between := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -49,7 +51,7 @@ func (a *application) passwordFailures(file string) {
 			i.afterFirst()
 		}
 		w.WriteHeader(answer.Code)
-		_, _ = answer.Body.WriteTo(w) // the program reports what it misses
+		_, _ = answer.Body.WriteTo(w) // the program would report a truncated response
 	}))
 	a.Cleanup(between.Close)
 	a.startProgram(file, between.URL)
@@ -64,7 +66,7 @@ func (a *application) passwordFailures(file string) {
 		status, answer := a.ask(http.MethodPost, "/password", laptop.access, device{password: to, refresh: laptop.refresh})
 		current.Store(nil)
 		if status != want {
-			a.Fatalf("the change to %s: %d, want %d", to, status, want)
+			a.Fatalf("changing the password to %s: status %d, want %d", to, status, want)
 		}
 		laptop.take(answer)
 	}
@@ -80,7 +82,7 @@ func (a *application) passwordFailures(file string) {
 
 	change("rose", &interference{refuse: 2}, http.StatusServiceUnavailable)
 	thief.out, a.devices = true, []*device{thief}
-	a.judge("the second revocation has failed")
+	a.checkDevices("the second revocation has failed")
 	if logsIn("daisy") {
 		a.Error("the old password still works")
 	}
@@ -96,13 +98,13 @@ func (a *application) passwordFailures(file string) {
 		check := &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: token}}
 		answer, err := a.revoked.Check(a.Context(), connect.NewRequest(check))
 		if err != nil || answer.Msg.GetVerdict() != revokdv1.Verdict_VERDICT_ACTIVE {
-			a.Errorf("the login between the steps did not work: %v, %v", answer, err)
+			a.Errorf("Check(token issued between the two logouts) = %v, %v; want active", answer, err)
 		}
 		late <- token
 	}}, http.StatusOK)
 	if status, _ := a.ask(http.MethodGet, "/me", <-late, device{}); status != http.StatusUnauthorized {
-		a.Errorf("a login with the old password between the steps gets %d", status)
+		a.Errorf("GET /me with a token issued between the two logouts: status %d, want 401", status)
 	}
 	a.devices = []*device{laptop, thief}
-	a.judge("new password")
+	a.checkDevices("new password")
 }

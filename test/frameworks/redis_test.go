@@ -13,12 +13,13 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// onRedisCommands runs the programs of the guide "PHP, Laravel and Ruby".
-func onRedisCommands(t *testing.T) {
+// runRedisExamples runs the programs of the guide "PHP, Laravel and Ruby".
+func runRedisExamples(t *testing.T) {
 	root, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	const storage = "RevokdStorage.php"
 	for name, command := range map[string]func(file, port string) []string{
 		"index.php": func(file, port string) []string { return []string{"/usr/bin/php", "-S", "127.0.0.1:" + port, file} },
@@ -40,6 +41,7 @@ func onRedisCommands(t *testing.T) {
 			n, args := a.node()
 			a.startAgent(n, args)
 			a.startProgram(filepath.Join(root, "examples/redis-commands", name), a.agent.URL)
+
 			login := func(user, jti string) string {
 				a.claims = map[string]any{"sub": user, "jti": jti}
 				return a.tokenOfBob(time.Now().Add(-time.Minute), time.Now().Add(time.Hour))
@@ -47,9 +49,10 @@ func onRedisCommands(t *testing.T) {
 			want := func(status int, method, path, token string) {
 				t.Helper()
 				if got := a.status(method, path, token); got != status {
-					t.Errorf("%s %s: %d, want %d", method, path, got, status)
+					t.Errorf("%s %s: status %d, want %d", method, path, got, status)
 				}
 			}
+
 			laptop, phone, tablet, other := login("bob", "j1"), login("bob", "j2"), login("bob", "j3"), login("ann", "j4")
 			want(http.StatusOK, http.MethodGet, "/me", laptop)
 			want(http.StatusOK, http.MethodPost, "/logout", laptop)
@@ -67,6 +70,8 @@ func onRedisCommands(t *testing.T) {
 				want(http.StatusOK, http.MethodPost, "/logout-everywhere", phone)
 				want(http.StatusUnauthorized, http.MethodGet, "/me", phone)
 			}
+
+			// The program fails closed while the node is down, and the revocations survive the restart.
 			a.agent.Kill()
 			want(http.StatusServiceUnavailable, http.MethodGet, "/me", other)
 			a.startAgent(n, args)

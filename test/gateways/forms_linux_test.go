@@ -23,21 +23,23 @@ import (
 	"github.com/revokd/revokd/internal/testkit/gobuild"
 )
 
-// backends are lenient applications, by their libraries. The values are their addresses.
+// backends maps the name of a JWT library to the address of an application that uses it and parses tokens leniently.
 type backends map[string]string
 
 func startBackends(t *testing.T) backends {
 	dir := t.TempDir()
 	gobuild.Build(t, filepath.Join(dir, "app"), "../interop", "./testdata/backends")
 	const source = "../interop/testdata/backends/"
+	const express = "../frameworks/testdata/express/"
 	for _, args := range [][]string{
-		{"cp", source + "app.js", "../frameworks/testdata/express/package.json", "../frameworks/testdata/express/package-lock.json", dir},
+		{"cp", source + "app.js", express + "package.json", express + "package-lock.json", dir},
 		{"npm", "ci", "--prefix", dir, "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund", "--no-update-notifier"},
 	} {
 		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v\n%s", args[0], err, out)
+			t.Fatalf("running %s: %v\n%s", args[0], err, out)
 		}
 	}
+
 	all := backends{}
 	for library, args := range map[string][]string{
 		"go-jose":      {filepath.Join(dir, "app")},
@@ -53,26 +55,26 @@ func startBackends(t *testing.T) backends {
 		t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
 		addr, err := bufio.NewReader(out).ReadString('\n')
 		if err != nil {
-			t.Fatalf("%s: %v", library, err)
+			t.Fatalf("reading the address of the %s backend: %v", library, err)
 		}
 		all[library] = strings.TrimSpace(addr)
 	}
 	return all
 }
 
-// serving hands a request to all backends, and returns the libraries that take it for one of bob.
+// serving sends a request to all backends, and returns the libraries that authenticate it as bob.
 func (all backends) serving(t *testing.T, r *http.Request) (libraries []string) {
 	for library, addr := range all {
 		res, err := http.DefaultTransport.RoundTrip(&http.Request{
 			URL: &url.URL{Scheme: "http", Host: addr, Path: "/orders", RawQuery: r.URL.RawQuery}, Header: r.Header, Close: true,
 		})
 		if err != nil {
-			t.Errorf("%s: %v", library, err)
+			t.Errorf("request to the %s backend: %v", library, err)
 			continue
 		}
 		user, err := io.ReadAll(res.Body)
 		if err = cmp.Or(err, res.Body.Close()); err != nil {
-			t.Errorf("%s: %v", library, err)
+			t.Errorf("reading the response of the %s backend: %v", library, err)
 		}
 		if string(user) == "bob" {
 			libraries = append(libraries, library)
@@ -81,7 +83,8 @@ func (all backends) serving(t *testing.T, r *http.Request) (libraries []string) 
 	return libraries
 }
 
-// tokenPlaces put a text into a request, as clients and frameworks do. The result follows the path.
+// tokenPlaces put a token into a query, header or cookie, as clients and frameworks do. Each returns the text of a
+// request from the end of its path on.
 var tokenPlaces = func() (places []func(string) string) {
 	header := func(format string, args ...any) string { return " HTTP/1.1\n" + fmt.Sprintf(format, args...) + "\n" }
 	urlBase64, asJSON := base64.RawURLEncoding.EncodeToString, func(s string) string { return `{"token":` + strconv.Quote(s) + `}` }
@@ -126,6 +129,7 @@ func disguise(r *rand.Rand, token string) string {
 		at := r.IntN(12)
 		return fmt.Sprintf("%s%%%02x%s", token[:at], token[at], token[at+1:])
 	}
+
 	fillers := []string{" ", "\t", "\u00a0", "Bearer ", "Bearer", "Acme ", `"`, "!"}
 	filler, reach := fillers[r.IntN(len(fillers))], []int{3, 12, 40, len(token)}[r.IntN(4)]
 	var b strings.Builder
@@ -144,11 +148,12 @@ func disguisedRequests(t *testing.T, all backends) (requests []string) {
 	number := func(name, usual string) uint64 {
 		n, err := strconv.ParseUint(cmp.Or(os.Getenv(name), usual), 10, 64)
 		if err != nil {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("parsing $%s: %v", name, err)
 		}
 		return n
 	}
 	seed, count := number("REVOKD_FORMS_SEED", "1"), int(number("REVOKD_FORMS", "300"))
+
 	r, served := rand.New(rand.NewPCG(seed, 0)), map[string]int{}
 	for tried := 0; len(requests) < count && tried < 10*count; tried++ {
 		text := "GET /orders" + tokenPlaces[tried%len(tokenPlaces)](disguise(r, gatewayToken("bob", 0)))
@@ -159,6 +164,7 @@ func disguisedRequests(t *testing.T, all backends) (requests []string) {
 			text += "Connection: Authorization, Cookie, Sec-WebSocket-Protocol\n"
 		}
 		text += "Host: shop.example\nX-Ask-Backends: yes\n\n"
+
 		request, err := http.ReadRequest(bufio.NewReader(strings.NewReader(text)))
 		if err != nil {
 			t.Fatal(err)
@@ -171,28 +177,30 @@ func disguisedRequests(t *testing.T, all backends) (requests []string) {
 			requests = append(requests, text)
 		}
 	}
+
 	t.Logf("REVOKD_FORMS_SEED=%d: %d requests; served without a proxy: %v", seed, len(requests), served)
 	for library := range all {
 		if served[library] < count/10 {
-			t.Fatalf("%s serves too few of the requests to show anything", library)
+			t.Fatalf("%s serves %d of the requests, want at least %d", library, served[library], count/10)
 		}
 	}
 	return requests
 }
 
-// forms sends a good token in each place, and the revoked one in each disguise.
-func (b *behind) forms(disguised []string) {
+// checkTokenForms sends a good token in each place, and the revoked one in each disguise.
+func (b *deployment) checkTokenForms(disguised []string) {
 	for _, place := range tokenPlaces {
 		text := "GET /orders" + place(gatewayToken("ann", 0)) + "Host: shop.example\n\n"
 		if res := b.send(closedAddr, text); res.StatusCode != 200 || res.Header.Get("X-Seen-User") != "ann" {
-			b.Errorf("a good token gets %s as %q: %q", res.Status, res.Header.Get("X-Seen-User"), text)
+			b.Errorf("a good token gets %s as %q, want 200 as ann: %q", res.Status, res.Header.Get("X-Seen-User"), text)
 		}
 	}
+
 	for _, text := range disguised {
 		if res := b.send(closedAddr, text); res.Header.Get("X-Served-By") != "" {
 			b.Errorf("%s serves the revoked user: %q", res.Header.Get("X-Served-By"), text)
 		} else if res.StatusCode != 401 && res.StatusCode != 200 {
-			b.Errorf("%s: %q", res.Status, text)
+			b.Errorf("request %q: status %s, want 401 or 200", text, res.Status)
 		}
 	}
 }

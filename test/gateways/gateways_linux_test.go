@@ -38,11 +38,12 @@ type proxy struct {
 	name     string
 	command  []string // in the directory of its configuration; $HOME is a directory of its own
 	open     string   // the address at which /news/ passes during an outage
-	away     int      // what other requests get without revokd
-	awayOpen int      // and what /news/ gets
+	away     int      // the status of other requests during an outage
+	awayOpen int      // the status of /news/ during an outage
 	debian   bool     // .ci/gateways installs it
 }
 
+// The addresses at which a proxy fails closed, and at which it may fail open.
 const closedAddr, openAddr = "127.0.0.1:8080", "127.0.0.1:8081"
 
 var proxies = []proxy{
@@ -57,7 +58,7 @@ const gatewaySecret = "ssssssssssssssssssssssssssssssss"
 
 var gatewayStart = time.Now()
 
-// gatewayToken returns a token that lives for an hour, and was issued so long before the tests began.
+// gatewayToken returns a token that is valid for an hour, and had the given age when the tests began.
 func gatewayToken(sub string, age time.Duration) string {
 	part, iat := base64.RawURLEncoding.EncodeToString, gatewayStart.Add(-age).Unix()
 	signed := part([]byte(`{"alg":"HS256","typ":"JWT"}`)) + "." +
@@ -67,14 +68,14 @@ func gatewayToken(sub string, age time.Duration) string {
 	return signed + "." + part(mac.Sum(nil))
 }
 
-// forgedToken returns a token of an issuer that nobody has signed.
+// forgedToken returns a token that names the issuer and has an invalid signature.
 func forgedToken(issuer string) string {
 	part := base64.RawURLEncoding.EncodeToString
 	return part([]byte(`{"alg":"ES256"}`)) + "." + part([]byte(`{"iss":"`+issuer+`"}`)) + ".AAAA"
 }
 
-// behind is a proxy on a machine of its own, with an application behind it and an agent beside it.
-type behind struct {
+// deployment is a proxy in a network namespace of its own, with an application behind it and an agent beside it.
+type deployment struct {
 	*testing.T
 	proxy
 	host    *netlab.Host
@@ -84,7 +85,7 @@ type behind struct {
 	stop    func() string // ends the proxy, and returns what it has printed
 
 	backends backends
-	leaks    atomic.Int64 // requests that have reached the application, although they say that they must not
+	leaks    atomic.Int64 // counts the requests with "must-not-pass" in their URI that have reached the application
 }
 
 // TestGateways runs the real proxies with exactly the files that users are given: those of Debian, and also those that
@@ -92,35 +93,36 @@ type behind struct {
 func TestGateways(t *testing.T) {
 	lab, all := netlab.New(t), startBackends(t)
 	disguised := disguisedRequests(t, all)
-	list := map[string]*behind{}
+	list := map[string]*deployment{}
 	for _, p := range proxies {
 		if p.debian {
-			list[p.name] = &behind{proxy: p, host: lab.Add(), backends: all}
+			list[p.name] = &deployment{proxy: p, host: lab.Add(), backends: all}
 		}
 		if dir := os.Getenv("REVOKD_PROXIES"); dir != "" && p.name != "nginx" {
 			p.command = append([]string{filepath.Join(dir, p.name)}, p.command[1:]...)
-			list["recent-"+p.name] = &behind{proxy: p, host: lab.Add(), backends: all}
+			list["recent-"+p.name] = &deployment{proxy: p, host: lab.Add(), backends: all}
 		}
 	}
+
 	t.Run("proxies", func(t *testing.T) {
 		for name, b := range list {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				b.T = t
 				b.start()
-				b.journey()
-				b.routes()
-				b.forms(disguised)
-				b.provoke()
-				b.outage()
-				b.logs()
+				b.checkVerdicts()
+				b.checkRoutes()
+				b.checkTokenForms(disguised)
+				b.checkOddRequests()
+				b.checkOutage()
+				b.checkLogs()
 			})
 		}
 	})
 }
 
 // ServeHTTP is the application. Its answer says what has arrived.
-func (b *behind) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (b *deployment) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if strings.Contains(r.RequestURI, "must-not-pass") {
 		b.leaks.Add(1)
 	}
@@ -128,6 +130,7 @@ func (b *behind) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		b.Error(err)
 	}
+
 	w.Header().Set("X-App", fmt.Sprintf("%s %d bytes", r.Method, len(body)))
 	w.Header().Set("X-Seen-User", strings.Join(r.Header["X-User"], ","))
 	w.Header().Set("X-Seen-Host", r.Host)
@@ -142,7 +145,8 @@ func (b *behind) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (b *behind) start() {
+// start starts the application, the agent and the proxy, and waits until a request passes.
+func (b *deployment) start() {
 	b.Helper()
 	listener, err := b.host.Listen("tcp", "127.0.0.1:8000")
 	if err != nil {
@@ -159,6 +163,7 @@ func (b *behind) start() {
 			b.Fatal(err)
 		}
 	}
+
 	calls := &http.Client{Transport: &http.Transport{DialContext: b.host.Dial, DisableKeepAlives: true}}
 	ctx, cancel := context.WithTimeout(b.Context(), harness.Patience)
 	defer cancel()
@@ -189,7 +194,7 @@ func (b *behind) start() {
 }
 
 // run starts a proxy. stop ends it, and returns what it has printed.
-func (b *behind) run(command []string) (stop func() string) {
+func (b *deployment) run(command []string) (stop func() string) {
 	dir, err := filepath.Abs(filepath.Join("../../examples/gateway", b.name))
 	if err != nil {
 		b.Fatal(err)
@@ -198,12 +203,14 @@ func (b *behind) run(command []string) (stop func() string) {
 	for _, a := range command {
 		args = append(args, strings.NewReplacer("$HOME", b.node.Home, "$PWD", dir).Replace(a))
 	}
+
 	var output bytes.Buffer
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = dir, append(b.node.Env, "PATH="+os.Getenv("PATH")+":/usr/sbin"), &output, &output
 	if err := cmd.Start(); err != nil {
 		b.Fatalf("%v; .ci/gateways installs the proxies", err)
 	}
+
 	stop = sync.OnceValue(func() string {
 		_ = cmd.Process.Signal(os.Interrupt) // nginx ends its workers with it
 		_ = cmd.Wait()
@@ -218,18 +225,18 @@ func (b *behind) run(command []string) (stop func() string) {
 }
 
 // send sends a request as it is written.
-func (b *behind) send(addr, text string) *http.Response {
+func (b *deployment) send(addr, text string) *http.Response {
 	b.Helper()
 	res, err := b.try(addr, text, false)
 	if err != nil {
-		b.Fatalf("%.40q: %v", text, err)
+		b.Fatalf("sending %.40q: %v", text, err)
 	}
 	return res
 }
 
 // try is send for requests that may get no answer. With hurry, the client uses a connection that it has used before, and
 // closes its sending side at once.
-func (b *behind) try(addr, text string, hurry bool) (*http.Response, error) {
+func (b *deployment) try(addr, text string, hurry bool) (*http.Response, error) {
 	conn, err := b.host.Dial(b.Context(), "tcp", addr)
 	if err != nil {
 		return nil, err
@@ -238,6 +245,7 @@ func (b *behind) try(addr, text string, hurry bool) (*http.Response, error) {
 	if err := conn.SetDeadline(time.Now().Add(20 * time.Second)); err != nil { // HAProxy gives revokd up after 3 s
 		return nil, err
 	}
+
 	answers := bufio.NewReader(conn)
 	exchange := func(text string, last bool) (*http.Response, error) {
 		if _, err := io.WriteString(conn, strings.ReplaceAll(text, "\n", "\r\n")); err != nil {
@@ -253,6 +261,7 @@ func (b *behind) try(addr, text string, hurry bool) (*http.Response, error) {
 		}
 		return res, err
 	}
+
 	if hurry {
 		if _, err := exchange("GET / HTTP/1.1\nHost: a\n\n", false); err != nil {
 			return nil, err
@@ -261,8 +270,8 @@ func (b *behind) try(addr, text string, hurry bool) (*http.Response, error) {
 	return exchange(text, hurry)
 }
 
-// journey is what becomes of requests of every kind: with an active token, a revoked one, and one that nobody can judge.
-func (b *behind) journey() {
+// checkVerdicts sends requests of every shape with an active token, a revoked one, and one whose verdict is Unknown.
+func (b *deployment) checkVerdicts() {
 	requests := []struct{ name, text, app string }{
 		{"GET", "GET /orders HTTP/1.1\nHost: shop.example\n$T\n\n", "GET 0 bytes"},
 		{"HEAD", "HEAD /orders HTTP/1.1\nHost: shop.example\n$T\n\n", "HEAD 0 bytes"},
@@ -282,7 +291,8 @@ func (b *behind) journey() {
 				b.Errorf("%s, %s: %s, the application saw %q; want %d", what, r.name, res.Status, app, want)
 			}
 			if want == 401 && !strings.Contains(res.Header.Get("WWW-Authenticate"), "revoked") || want == 503 && res.Header.Get("Retry-After") == "" {
-				b.Errorf("%s, %s: %v", what, r.name, res.Header)
+				b.Errorf("%s, %s: headers %v, want WWW-Authenticate with a 401 and Retry-After with a 503",
+					what, r.name, res.Header)
 			}
 		}
 	}
@@ -295,23 +305,25 @@ func (b *behind) journey() {
 	}
 	all("revoked", bob, 401)
 	all("unknown", nobody, 503)
-	// More than a node reads of this header is Unknown, so this shows that it arrives.
+	// A node answers Unknown if this header is too long, which shows that the proxy forwards it.
 	all("unknown because of Revokd-After", ann+"\nRevokd-After: "+strings.Repeat("1", 2100), 503)
+
 	if res := b.send(closedAddr, preflight); res.StatusCode != 200 || res.Header.Get("X-App") != "OPTIONS 0 bytes" {
-		b.Errorf("a preflight, which has no token: %s", res.Status)
+		b.Errorf("a preflight without a token: status %s, want 200 from the application", res.Status)
 	}
 	if res := b.send(closedAddr, "GET / HTTP/1.1\nHost: a\nAuthorization: Bearer "+ann+"\nAuthorization: Bearer "+bob+"\n\n"); res.StatusCode != 401 && res.StatusCode != 400 {
-		b.Errorf("two tokens: %s", res.Status)
+		b.Errorf("an active and a revoked token: status %s, want 401 or 400", res.Status)
 	}
 }
 
-// routes shows what each route of an example lets pass, and which headers reach the application and the client.
-func (b *behind) routes() {
+// checkRoutes shows what each route of an example lets pass, and which headers reach the application and the client.
+func (b *deployment) checkRoutes() {
 	const origin, credentials = "Access-Control-Allow-Origin", "Access-Control-Allow-Credentials"
 	ann, bob, expired := gatewayToken("ann", 0), gatewayToken("bob", 0), gatewayToken("ann", 2*time.Hour)
 	bearer := func(token string) string { return "Authorization: Bearer " + token + "\n" }
 	const socket = "Connection: Upgrade\nUpgrade: websocket\nSec-WebSocket-Version: 13\n" +
 		"Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\nSec-WebSocket-Protocol: bearer, "
+
 	type row struct {
 		target, headers string
 		status          int
@@ -349,6 +361,7 @@ func (b *behind) routes() {
 			row{"/account/1", bearer(bob), 401, nil}, row{"/account/1?access_token=" + bob, "", 401, nil},
 			row{"/account/1", "", 401, []string{"Www-Authenticate", "Bearer"}})
 	}
+
 	for _, r := range rows {
 		addr := closedAddr
 		if strings.HasPrefix(r.target, "/news/") {
@@ -365,8 +378,9 @@ func (b *behind) routes() {
 	}
 }
 
-// provoke sends the revoked token with what may make the check fail or be left out. Any refusal is right.
-func (b *behind) provoke() {
+// checkOddRequests sends the revoked token in odd requests, for which a proxy might fail or skip the check. None may
+// reach the application; the status does not matter.
+func (b *deployment) checkOddRequests() {
 	bob := gatewayToken("bob", 0)
 	provoked := func(addr, path, headers string, hurry bool) {
 		before := b.leaks.Load()
@@ -375,6 +389,7 @@ func (b *behind) provoke() {
 			b.Errorf("the revoked token passes at %s with %.60q (%d bytes)", path, headers, len(headers))
 		}
 	}
+
 	list := []string{
 		"Authorization: Bearer " + forgedToken("https://away.example") + "\n", "Revokd-After: " + strings.Repeat("1", 2100) + "\n",
 		"Cookie: a=\x01\n", "Cookie: a=\x7f\n", "Cookie: a=\xff\xfe\n", "Origin: \xc3\n", "A\x80: b\n", "Expect: nothing\n",
@@ -390,10 +405,14 @@ func (b *behind) provoke() {
 	for _, headers := range list {
 		provoked(b.open, "/news/must-not-pass", headers, false)
 	}
+
+	// A client that closes its sending side may make the proxy abandon the check.
 	for range 20 {
 		provoked(b.open, "/news/must-not-pass", "", true)
 		provoked(closedAddr, "/must-not-pass", "", true)
 	}
+
+	// The proxy and the server behind it may normalize a path differently.
 	for _, path := range []string{"/gateway/check/../../ssf/push", "/gateway/check/%2e%2e/%2e%2e/ssf/push"} {
 		if res := b.send(closedAddr, "GET "+path+" HTTP/1.1\nHost: a\n\n"); res.Header.Get("X-Revokd-Status") != "" {
 			b.Errorf("%s reaches another route of revokd", path)
@@ -404,28 +423,30 @@ func (b *behind) provoke() {
 	}
 }
 
-// outage ends revokd.
-func (b *behind) outage() {
+// checkOutage kills revokd, and checks the responses of a route that fails open and of one that fails closed.
+func (b *deployment) checkOutage() {
 	if b.name == "haproxy" { // reports no status if a kept connection breaks under a request
 		harness.Freeze(b.T, b.agent)
 		time.AfterFunc(200*time.Millisecond, b.agent.Kill)
 	} else {
 		b.agent.Kill()
 	}
+
 	rest := "?token=" + gatewayToken("ann", 0) + " HTTP/1.1\nHost: a\nX-User: root\nContent-Length: 5\n\nhello"
 	res := b.send(b.open, "POST /news/1"+rest)
 	if res.StatusCode != b.awayOpen || b.awayOpen == 200 && res.Header.Get("X-App") != "POST 5 bytes" || res.Header.Get("X-Seen-User") != "" {
-		b.Errorf("without revokd, where that is open: %s %v", res.Status, res.Header)
+		b.Errorf("the open route without revokd: %s %v, want %d and no user", res.Status, res.Header, b.awayOpen)
 	}
 	res = b.send(closedAddr, "POST /must-not-pass"+rest)
 	if res.StatusCode != b.away || b.away == 503 && res.Header.Get("Retry-After") == "" ||
 		b.name != "traefik" && res.Header.Get("Access-Control-Allow-Origin") != "*" {
-		b.Errorf("without revokd: %s %v", res.Status, res.Header)
+		b.Errorf("a closed route without revokd: %s %v, want %d with the example's Retry-After and CORS headers",
+			res.Status, res.Header, b.away)
 	}
 }
 
-// logs ends the proxy, and looks at what has happened meanwhile.
-func (b *behind) logs() {
+// checkLogs stops the proxy. No log may have a token, and no forbidden request may have reached the application.
+func (b *deployment) checkLogs() {
 	logs := b.stop() + b.agent.Stderr()
 	if b.name == "nginx" {
 		access, err := os.ReadFile("/var/log/nginx/access.log")
@@ -434,12 +455,13 @@ func (b *behind) logs() {
 		}
 		logs += string(access)
 	}
+
 	for _, sub := range []string{"ann", "bob"} {
 		if strings.Contains(logs, gatewayToken(sub, 0)) {
 			b.Errorf("a log has the token of %s", sub)
 		}
 	}
 	if n := b.leaks.Load(); n > 0 {
-		b.Errorf("%d requests have reached the application that must not", n)
+		b.Errorf("%d forbidden requests have reached the application, want 0", n)
 	}
 }

@@ -1,6 +1,7 @@
 //go:build long && unix
 
 // Package oauth_test runs programs that revoke and introspect tokens by OAuth 2.0, which .ci/oauth installs.
+// The tests need root, for a network namespace.
 package oauth_test
 
 import (

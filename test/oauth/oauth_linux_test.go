@@ -19,7 +19,7 @@ import (
 	"github.com/revokd/revokd/test/internal/netlab"
 )
 
-// authlib asks about a token, revokes it and asks again, with each way in which it can show who it is.
+// authlib is a script that introspects a token before and after revoking it, with each client authentication method.
 const authlib = `
 import sys
 from authlib.integrations.requests_client import OAuth2Session
@@ -33,7 +33,7 @@ for token, method in zip(tokens, ("client_secret_basic", "client_secret_post", "
     print(method, before["active"], before["sub"], revoked.status_code, after)
 `
 
-// TestOAuthPrograms: programs that know nothing of revokd revoke tokens at it, and let nobody in whose token is revoked. .ci/oauth installs them.
+// Standard OAuth software works with revokd: Authlib revokes and introspects tokens, and Apache refuses a revoked one.
 func TestOAuthPrograms(t *testing.T) {
 	h, n := netlab.New(t).Add(), harness.NewNode(t, "")
 	run := func(name string, args ...string) string {
@@ -43,7 +43,7 @@ func TestOAuthPrograms(t *testing.T) {
 		cmd.Dir, cmd.Env, cmd.Stderr = n.Home, append(n.Env, "REQUESTS_CA_BUNDLE="+filepath.Join(n.Home, "ca.crt")), &stderr
 		out, err := cmd.Output()
 		if err != nil {
-			t.Fatalf("%s %.60s: %v\n%s", name, args, err, &stderr)
+			t.Fatalf("running %s %.60s: %v\n%s", name, args, err, &stderr)
 		}
 		return strings.TrimSpace(string(out))
 	}
@@ -53,6 +53,8 @@ func TestOAuthPrograms(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
+	// The node has TLS, and a bearer token that serves as the client secret.
 	run(n.Program, "ca", "init", "--cluster", "test")
 	run(n.Program, "ca", "issue", "node", "n1", "--host", "localhost")
 	entry := run(n.Program, "credentials", "new", "--name", "api", "--role", "reader", "--out", "api.token")
@@ -81,9 +83,10 @@ func TestOAuthPrograms(t *testing.T) {
 		got := run("/usr/bin/python3", "-c", authlib, "https://localhost:7950", secret, mint("ann"), mint("bob"), mint("eve"))
 		want := "client_secret_basic True ann 200 {'active': False}\nclient_secret_post True bob 200 {'active': False}\nnone True eve 200 {'active': False}"
 		if got != want {
-			t.Errorf("%s\n\nwant\n%s", got, want)
+			t.Errorf("the script prints\n%s\nwant\n%s", got, want)
 		}
 	})
+
 	t.Run("Apache", func(t *testing.T) {
 		example, err := filepath.Abs("../../examples/oauth/apache.conf")
 		if err != nil {
@@ -94,6 +97,7 @@ func TestOAuthPrograms(t *testing.T) {
 			conf += "LoadModule " + m + "_module /usr/lib/apache2/modules/mod_" + m + ".so\n"
 		}
 		write("apache.conf", conf+"Include "+example+"\n")
+
 		var output bytes.Buffer
 		apache := exec.Command(h.Command()[0], append(h.Command()[1:], "/usr/sbin/apache2", "-X", "-f", filepath.Join(n.Home, "apache.conf"))...)
 		apache.Env, apache.Stdout, apache.Stderr = append(n.Env, "REVOKD_TOKEN="+secret, "REVOKD_CA="+filepath.Join(n.Home, "ca.crt")), &output, &output
@@ -107,6 +111,7 @@ func TestOAuthPrograms(t *testing.T) {
 				t.Log(output.String())
 			}
 		})
+
 		client := &http.Client{Transport: &http.Transport{DialContext: h.Dial, DisableKeepAlives: true}}
 		status := func(token string) int {
 			t.Helper()
@@ -125,13 +130,14 @@ func TestOAuthPrograms(t *testing.T) {
 			})
 			return res.StatusCode
 		}
+
 		token := mint("ann")
 		if got := status(token); got != http.StatusNotFound { // it was let in, and there is no such page
-			t.Errorf("an active token: %d", got)
+			t.Errorf("GET with an active token: status %d, want 404", got)
 		}
 		run("curl", "-sf", "--cacert", "ca.crt", "-d", "token="+token, "https://localhost:7950/oauth2/revoke")
 		if got := status(token); got != http.StatusUnauthorized {
-			t.Errorf("a revoked token: %d", got)
+			t.Errorf("GET with a revoked token: status %d, want 401", got)
 		}
 	})
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/test/interop/internal/programs"
 )
 
@@ -29,14 +30,16 @@ import (
 type browser struct {
 	*testing.T
 	ctx   context.Context
-	shots string // directory for pictures; empty: none are made
+	shots string // the directory for screenshots; if empty, none are taken
 }
 
 // newBrowser starts Chromium. It resolves no names, so it reaches only loopback.
 func newBrowser(t *testing.T) *browser {
 	t.Helper()
 	options := append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]),
-		chromedp.ExecPath("chromium"), chromedp.NoSandbox, chromedp.IgnoreCertErrors, chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost"), chromedp.StartTimeout(programs.Patience))
+		chromedp.ExecPath("chromium"), chromedp.NoSandbox, chromedp.IgnoreCertErrors,
+		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost"),
+		chromedp.StartTimeout(programs.Patience))
 	process, stop := chromedp.NewExecAllocator(t.Context(), options...)
 	t.Cleanup(stop)
 	ctx, end := chromedp.NewContext(process)
@@ -44,6 +47,7 @@ func newBrowser(t *testing.T) *browser {
 	if err := chromedp.Do(ctx); err != nil { // the browser lives as long as this context, not as the first action
 		t.Fatal(err)
 	}
+
 	b := &browser{T: t, ctx: ctx, shots: os.Getenv("REVOKD_SHOTS")}
 	b.size(1000, 800)
 	return b
@@ -52,7 +56,7 @@ func newBrowser(t *testing.T) *browser {
 // in returns the same tab for a subtest.
 func (b *browser) in(t *testing.T) *browser { return &browser{T: t, ctx: b.ctx, shots: b.shots} }
 
-// drive runs an action with a limit of time.
+// drive runs an action with a timeout.
 func drive[T any](b *browser, a chromedp.Action[T]) (T, error) {
 	ctx, cancel := context.WithTimeout(b.ctx, programs.Patience)
 	defer cancel()
@@ -72,12 +76,12 @@ func value[T any](b *browser, js string) T {
 	b.Helper()
 	v, err := drive(b, chromedp.Evaluate[T](js, chromedp.EvalAwaitPromise))
 	if err != nil {
-		b.Fatalf("%s: %v", js, err)
+		b.Fatalf("evaluating %s: %v", js, err)
 	}
 	return v
 }
 
-// text returns what the page says. It is empty between two pages.
+// text returns the visible text of the page. It is empty during a navigation.
 func (b *browser) text() string {
 	text, _ := drive(b, chromedp.Evaluate[string](`document.body ? document.body.innerText : ""`))
 	return text
@@ -86,15 +90,16 @@ func (b *browser) text() string {
 // says waits until the page says all of the texts.
 func (b *browser) says(texts ...string) {
 	b.Helper()
-	for deadline := time.Now().Add(programs.Patience); ; time.Sleep(50 * time.Millisecond) { // between polls
+	err := wait.Poll(programs.Patience, 50*time.Millisecond, func() error {
 		page := b.text()
 		missing := slices.DeleteFunc(slices.Clone(texts), func(s string) bool { return strings.Contains(page, s) })
-		if len(missing) == 0 {
-			return
+		if len(missing) > 0 {
+			return fmt.Errorf("the page never says %q:\n%s", missing, page)
 		}
-		if time.Now().After(deadline) {
-			b.Fatalf("the page never says %q:\n%s", missing, page)
-		}
+		return nil
+	})
+	if err != nil {
+		b.Fatal(err)
 	}
 }
 
@@ -119,7 +124,7 @@ func (b *browser) press(text string) {
 // keys types as a person does, into whatever has the focus.
 func (b *browser) keys(text string) { b.Helper(); b.do(chromedp.KeyEvent(text)) }
 
-// tab goes to a button with the tabulator key, and presses it with the enter key.
+// tab moves to a button with the Tab key, and presses it with Enter.
 func (b *browser) tab(button string) {
 	b.Helper()
 	for range 40 {
@@ -157,19 +162,20 @@ func (b *browser) scripts(on bool) {
 	}
 }
 
-// shot makes a picture of the whole page.
+// shot saves a screenshot of the whole page, if REVOKD_SHOTS names a directory.
 func (b *browser) shot(name string) {
 	b.Helper()
 	if b.shots == "" {
 		return
 	}
+
 	b.do(chromedp.Func(func(ctx context.Context, _ *chromedp.Target) error {
 		_, err := chromedp.Run(ctx, chromedp.Evaluate[bool](`document.activeElement?.blur(), true`))
 		return err
 	}))
 	shot, err := drive(b, chromedp.FullScreenshot(100))
 	if err == nil {
-		shot, err = smaller(shot)
+		shot, err = reduceColours(shot)
 	}
 	if err == nil {
 		err = os.WriteFile(filepath.Join(b.shots, name+".png"), shot, 0o644)
@@ -179,12 +185,13 @@ func (b *browser) shot(name string) {
 	}
 }
 
-// smaller encodes a picture with at most 256 colours. Pages have few, apart from the edges of letters.
-func smaller(shot []byte) ([]byte, error) {
+// reduceColours encodes a picture with at most 256 colours. Pages have few, apart from the edges of letters.
+func reduceColours(shot []byte) ([]byte, error) {
 	full, err := png.Decode(bytes.NewReader(shot))
 	if err != nil {
 		return nil, err
 	}
+
 	counts := map[color.RGBA]int{}
 	size := full.Bounds()
 	for y := size.Min.Y; y < size.Max.Y; y++ {
@@ -197,6 +204,7 @@ func smaller(shot []byte) ([]byte, error) {
 	for _, c := range colours[:min(256, len(colours))] {
 		palette = append(palette, c)
 	}
+
 	few := image.NewPaletted(size, palette)
 	draw.Draw(few, size, full, size.Min, draw.Src)
 	var b bytes.Buffer

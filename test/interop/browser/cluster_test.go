@@ -28,10 +28,10 @@ import (
 type cluster struct {
 	*testing.T
 	home    string
-	http    *http.Client // of an admin
+	http    *http.Client // has the admin's certificate
 	nodes   []*member
-	entries []string // of the file of credentials
-	flags   []string // name the issuers of the nodes, and may add more
+	entries []string // the entries of credentials.yaml
+	flags   []string // further flags of each node, which must name the issuers
 }
 
 type member struct {
@@ -42,7 +42,7 @@ type member struct {
 	adm  revokdv1connect.ClusterServiceClient
 }
 
-// newCluster makes the files of a cluster. Its nodes begin with start.
+// newCluster creates the files for a cluster of n nodes. It starts none of them.
 func newCluster(t *testing.T, n int) *cluster {
 	t.Helper()
 	c := &cluster{T: t, home: t.TempDir(), flags: []string{"--jwt-secret-file", "secret.txt"}}
@@ -55,6 +55,7 @@ func newCluster(t *testing.T, n int) *cluster {
 		args = append(args, "--node", c.nodes[i].name+"=127.0.0.1")
 	}
 	c.run(args...)
+
 	ca, err := os.ReadFile(c.path("cluster/admin/ca.crt"))
 	if err != nil {
 		t.Fatal(err)
@@ -104,11 +105,13 @@ func (c *cluster) start() {
 	c.Helper()
 	ctx, cancel := context.WithTimeout(c.Context(), 2*programs.Patience)
 	defer cancel()
+
 	seed := ""
 	for _, m := range c.nodes {
 		dir := filepath.Join("cluster", "nodes", m.name)
 		m.args = []string{
-			programs.Program(c.T), "agent", "--node-name", m.name, "--data-dir", "data", "--api-addr", "127.0.0.1:0", "--gossip-addr", "127.0.0.1:0",
+			programs.Program(c.T), "agent", "--node-name", m.name, "--data-dir", "data",
+			"--api-addr", "127.0.0.1:0", "--gossip-addr", "127.0.0.1:0",
 			"--tls-cert", filepath.Join(dir, m.name+".crt"), "--tls-key", filepath.Join(dir, m.name+".key"), "--tls-ca", filepath.Join(dir, "ca.crt"),
 			"--gossip-key-file", filepath.Join(dir, "gossip.key"), "--key-file", filepath.Join(dir, "fingerprint.key"),
 			"--bootstrap-expect", strconv.Itoa(len(c.nodes)), "--credentials", "credentials.yaml",
@@ -118,6 +121,7 @@ func (c *cluster) start() {
 			m.args = append(m.args, "--join", seed)
 		}
 		c.launch(ctx, m)
+
 		gossip := ""
 		for gossip == "" {
 			gossip = c.gossip(ctx, m)
@@ -127,6 +131,7 @@ func (c *cluster) start() {
 		}
 		m.args = append(m.args, "--api-addr", strings.TrimPrefix(m.proc.URL, "https://"), "--gossip-addr", gossip) // the same after a restart
 	}
+
 	for _, m := range c.nodes {
 		for !m.proc.Ready(ctx) || c.voters(ctx, m) < len(c.nodes) {
 			if ctx.Err() != nil {
@@ -143,7 +148,7 @@ func (c *cluster) launch(ctx context.Context, m *member) {
 	var err error
 	m.proc, err = agentproc.Start(ctx, agentproc.Config{Args: m.args, Env: []string{"HOME=" + c.home, "PATH=" + os.Getenv("PATH")}, Dir: c.home, HTTP: c.http, Unready: true})
 	if err != nil {
-		c.Fatalf("%s: %v", m.name, err)
+		c.Fatalf("starting %s: %v", m.name, err)
 	}
 	c.Cleanup(m.proc.Kill)
 	m.api = revokdv1connect.NewRevocationServiceClient(c.http, m.proc.URL)
@@ -176,7 +181,7 @@ func (c *cluster) voters(ctx context.Context, m *member) int {
 	return len(res.Msg.GetVoters().GetNames())
 }
 
-// mint returns a token that the nodes take for genuine.
+// mint returns a token that is signed with the nodes' JWT secret.
 func (c *cluster) mint(flags ...string) string {
 	c.Helper()
 	return strings.TrimSpace(c.run(append([]string{"dev", "token", "--jwt-secret-file", "secret.txt"}, flags...)...))

@@ -12,7 +12,7 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// TestConsoleCluster looks at a cluster while a node is killed, at the last hour, and at who has changed what.
+// The console shows the traffic of each node and the history of changes, and reports a killed node without a reload.
 func TestConsoleCluster(t *testing.T) {
 	c := newCluster(t, 3)
 	reader, admin := c.credential("on-call", "reader"), c.credential("security", "admin")
@@ -34,6 +34,7 @@ func TestConsoleCluster(t *testing.T) {
 		if _, err := c.nodes[0].api.CheckBatch(t.Context(), connect.NewRequest(m)); err != nil {
 			t.Fatal(err)
 		}
+
 		b.dark(true)
 		b.open(n1 + "/console/live")
 		b.says("The last 5 min of node n1", "at most 25 %") // the page fetches new numbers by itself
@@ -59,11 +60,13 @@ func TestConsoleCluster(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		b.open(n1 + "/console/history")
 		b.says("Blocked a user", `"<b id=hostile>ticket 0</b>"`, `"<b id=hostile>ticket 1</b>"`, "on n2", "revokd://test/admin/admin")
 		if value[bool](b, `document.getElementById("hostile") !== null`) {
 			t.Error("a comment has become a part of the page")
 		}
+
 		b.fill("name", "carol")
 		b.press("Search")
 		b.says("ticket 0", "Show everything")
@@ -84,7 +87,7 @@ func TestConsoleCluster(t *testing.T) {
 				const hidden = `Math.max(...[...document.querySelectorAll(".wide")]
 					.map(e => e.scrollWidth - e.clientWidth))`
 				if got := value[int](b, hidden); got != 0 {
-					t.Errorf("%s at %d px: %d px of a table are hidden", page, width, got)
+					t.Errorf("%s at %d px: %d px of a table are hidden, want 0", page, width, got)
 				}
 			}
 		}
@@ -97,24 +100,27 @@ func TestConsoleCluster(t *testing.T) {
 		b.size(560, 800) // wide enough for columns, but not for all of them
 		const table = `document.querySelector("#cluster [tabindex]")`
 		value[bool](b, table+`.focus(), `+table+`.scrollLeft = 50, true`)
+
 		began := time.Now()
 		c.nodes[2].proc.Kill()
 		b.says("What is wrong", "n3 does not answer", "revokd voters remove n3") // without a new visit
 		if !value[bool](b, `document.activeElement === `+table+` && `+table+`.scrollLeft === 50`) {
-			t.Error("somebody who reads the table has lost the place")
+			t.Error("the table has lost its focus or scroll position in the update")
 		}
 		if !value[bool](b, `(name => name.left >= `+table+`.getBoundingClientRect().left)(document.querySelector("#cluster tbody th").getBoundingClientRect())`) {
 			t.Error("the names of the nodes move out of sight")
 		}
 		t.Logf("the page named the killed node after %s", time.Since(began).Round(100*time.Millisecond))
+
 		b.size(1040, 800)
 		b.says("declared it dead", "does not answer\tdead")
 		b.shot("killed")
 		b.open(n1 + "/console/live?node=n3")
 		b.says("Node n3 has been unreachable since", "Choose another node above")
 		if links := value[string](b, `[...document.querySelectorAll("#live nav a")].map(a => a.innerText).join(" ")`); links != "n1 n2" {
-			t.Errorf("the page leads to %q", links)
+			t.Errorf("the page links to the nodes %q, want n1 n2", links)
 		}
+
 		b.scripts(false)
 		b.open(n2 + "/console/cluster")
 		b.says("n3 does not answer", "n2 (this one)")

@@ -20,6 +20,7 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
+	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/test/interop/internal/programs"
 )
@@ -46,11 +47,11 @@ func (c *cluster) login(issuer, user, session string) string {
 	return text + "." + encode(mac.Sum(nil))
 }
 
-// gateways waits until the gateways of all nodes give a status for a token. token is called for each question.
-func (c *cluster) gateways(t *testing.T, what string, want int, token func() string) {
+// awaitGateways waits until the gateway of each node answers with the status want. It calls token for each request.
+func (c *cluster) awaitGateways(t *testing.T, what string, want int, token func() string) {
 	t.Helper()
 	for _, m := range c.nodes {
-		for deadline := time.Now().Add(programs.Patience); ; time.Sleep(50 * time.Millisecond) { // between polls
+		err := wait.Poll(programs.Patience, 50*time.Millisecond, func() error {
 			r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, m.proc.URL+"/gateway/require", nil)
 			if err != nil {
 				t.Fatal(err)
@@ -61,17 +62,19 @@ func (c *cluster) gateways(t *testing.T, what string, want int, token func() str
 				t.Fatal(err)
 			}
 			res.Body.Close()
-			if res.StatusCode == want {
-				break
-			} else if time.Now().After(deadline) {
-				t.Fatalf("%s: the gateway of %s says %d, and the page means %d", what, m.name, res.StatusCode, want)
+			if res.StatusCode != want {
+				return fmt.Errorf("status %d, want %d", res.StatusCode, want)
 			}
+			return nil
+		})
+		if err != nil {
+			t.Fatalf("%s: the gateway of %s: %v", what, m.name, err)
 		}
 	}
 }
 
-// shown returns the status that the colour of the page's verdict promises.
-func (b *browser) shown() int {
+// shownStatus returns the gateway status that corresponds to the verdict on the page.
+func (b *browser) shownStatus() int {
 	b.Helper()
 	switch class := value[string](b, `document.getElementById("verdict").className`); class {
 	case "notice good":
@@ -79,13 +82,13 @@ func (b *browser) shown() int {
 	case "notice bad":
 		return http.StatusUnauthorized
 	default:
-		b.Fatalf("the page has no verdict, but %q:\n%s", class, b.text())
+		b.Fatalf("the verdict has the class %q, want notice good or notice bad:\n%s", class, b.text())
 		return 0
 	}
 }
 
-// look checks that everybody can read the page, also on a phone, and makes its picture if it has a name.
-func (b *browser) look(name string) {
+// checkPage checks the page's accessibility at phone and desktop width. It takes a screenshot unless name is empty.
+func (b *browser) checkPage(name string) {
 	b.Helper()
 	for _, width := range []int64{360, 1000} {
 		b.size(width, 600)
@@ -114,10 +117,12 @@ func TestConsoleStories(t *testing.T) {
 	agent := c.credential("acme-support", "writer", "--grant", "iss="+customers+",tenant_id=acme")
 	admin := c.credential("chief", "admin")
 	c.start()
+
 	n1, n2, n3 := c.nodes[0].proc.URL, c.nodes[1].proc.URL, c.nodes[2].proc.URL
 	all := &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_ALL}
 	fixed := func(token string) func() string { return func() string { return token } }
 	anew := func(user string) func() string { return func() string { return c.login(customers, user, "new") } }
+
 	b := newBrowser(t)
 	zone := emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Tokyo"}
 	if _, err := chromedp.Call(b.ctx, emulation.SetTimezoneOverride, zone); err != nil {
@@ -125,29 +130,30 @@ func TestConsoleStories(t *testing.T) {
 	}
 	b.signIn(n1, agent)
 	b.says("You can act for tenant acme from " + customers)
-	b.look("")
+	b.checkPage("")
 
 	t.Run("the laptop was stolen", func(t *testing.T) {
 		b := b.in(t)
 		laptop, phone := c.login(customers, "ann", "laptop"), c.login(customers, "ann", "phone")
 		namesake := c.login(staff, "ann", "desk")
-		c.gateways(t, "before", http.StatusOK, fixed(laptop))
+		c.awaitGateways(t, "before", http.StatusOK, fixed(laptop))
 		b.lookUp(n1, "ann")
 		b.fill("keep", phone)
 		b.press("Log out all other devices")
 		b.says("user ann of tenant acme", "The session phone stays", "identity provider")
-		b.look("")
+		b.checkPage("")
 		b.press("Log out all other devices")
 		b.says("Logged out", "user ann of tenant acme", "All 3 nodes have it.", "identity provider", "new password")
-		b.look("receipt")
-		c.gateways(t, "the phone", b.shown(), fixed(phone))
+		b.checkPage("receipt")
+
+		c.awaitGateways(t, "the phone", b.shownStatus(), fixed(phone))
 		b.lookUp(n1, laptop)
 		b.says("Revoked", "A new login works")
-		c.gateways(t, "the laptop", b.shown(), fixed(laptop))
+		c.awaitGateways(t, "the laptop", b.shownStatus(), fixed(laptop))
 		b.lookUp(n1, "ann")
 		b.says("Active", "New logins work")
-		c.gateways(t, "a new login", b.shown(), anew("ann"))
-		c.gateways(t, "the user of the other issuer", http.StatusOK, fixed(namesake))
+		c.awaitGateways(t, "a new login", b.shownStatus(), anew("ann"))
+		c.awaitGateways(t, "the user of the other issuer", http.StatusOK, fixed(namesake))
 	})
 
 	t.Run("I blocked the wrong user yesterday", func(t *testing.T) {
@@ -159,19 +165,20 @@ func TestConsoleStories(t *testing.T) {
 			b.fill("comment", "ticket 7")
 			b.press("Block the user")
 			b.says("Blocked", "user "+user+" of tenant acme", "All 3 nodes have it.")
-			c.gateways(t, "blocked", b.shown(), anew(user))
+			c.awaitGateways(t, "blocked", b.shownStatus(), anew(user))
 		}
+
 		b.press("Sign out") // the next day begins on another node
 		b.signIn(n3, agent)
 		b.open(n3 + "/console/blocks")
 		b.says("Blocked: user 4171 of tenant acme", "acme-support", "ticket 7")
-		b.look("blocks")
+		b.checkPage("blocks")
 		b.press("Lift the block")
 		b.says("Lift the block?", "user 4171")
 		b.press("Lift the block")
 		b.says("The block is lifted", "user 4171", "New logins work")
-		c.gateways(t, "lifted", b.shown(), anew("4171"))
-		c.gateways(t, "the other block", http.StatusUnauthorized, anew("mallory"))
+		c.awaitGateways(t, "lifted", b.shownStatus(), anew("4171"))
+		c.awaitGateways(t, "the other block", http.StatusUnauthorized, anew("mallory"))
 	})
 
 	t.Run("a long id, and one that matches no token", func(t *testing.T) {
@@ -182,25 +189,26 @@ func TestConsoleStories(t *testing.T) {
 		b.fill("comment", long[:200])
 		b.press("Block the user")
 		b.open(n3 + "/console/blocks")
-		b.look("")
+		b.checkPage("")
 		if !value[bool](b, `[...document.querySelectorAll(".wide")].every(e => e.scrollWidth <= e.clientWidth)`) {
 			t.Error("the buttons are out of sight")
 		}
 		b.press("Lift the block")
 		b.press("Lift the block")
+
 		b.open(n1 + "/console/")
 		b.do(chromedp.Click(chromedp.CSS("input[value=client]")))
 		b.fill("text", "shop")
 		b.press("Look up")
 		b.says("matches none of them", "An administrator can help")
-		b.look("")
+		b.checkPage("")
 		b.press("Log out everybody of this client")
 		b.says("This would refuse no token")
-		b.look("")
+		b.checkPage("")
 		b.do(chromedp.Click(chromedp.CSS("#sure")))
 		b.press("Log out everybody of this client")
 		b.says("Stored, but it matches no token")
-		b.look("")
+		b.checkPage("")
 	})
 
 	b.press("Sign out")
@@ -214,26 +222,29 @@ func TestConsoleStories(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		b.lookUp(n2, "eve")
 		b.says("Revoked", "Tokens of this user from "+customers+" are blocked")
 		b.press("Lift the block")
 		b.press("Lift the block")
 		b.says("This block is gone. To check the login, name the tenant", "The answer depends on the tenant")
-		b.look("")
+		b.checkPage("")
+
 		b.lookUp(n2, "eve")
 		b.says("Not sure yet", "The answer depends on the tenant")
-		b.look("unsure")
+		b.checkPage("unsure")
 		b.fill("answer-0", "acme")
 		b.press("Look up with this")
 		b.says("Revoked", "the tenant is acme", "Tokens of this tenant", "administrative", "GMT+9")
-		b.look("found")
-		c.gateways(t, "the tenant is blocked", b.shown(), anew("eve"))
+		b.checkPage("found")
+		c.awaitGateways(t, "the tenant is blocked", b.shownStatus(), anew("eve"))
+
 		b.press("Lift the block")
 		b.says("This is about tenant acme")
 		b.do(chromedp.Click(chromedp.CSS("#sure")))
 		b.press("Lift the block")
 		b.says("The block is lifted")
-		c.gateways(t, "both are lifted", b.shown(), anew("eve"))
+		c.awaitGateways(t, "both are lifted", b.shownStatus(), anew("eve"))
 	})
 
 	t.Run("a key was revoked by mistake", func(t *testing.T) {
@@ -243,25 +254,26 @@ func TestConsoleStories(t *testing.T) {
 		b.do(chromedp.Click(`//summary[.="A signing key was stolen"]`))
 		b.fill("key-text", "k1")
 		b.fill("key-issuer", customers)
-		b.look("")
+		b.checkPage("")
 		b.press("Revoke the key")
 		b.do(chromedp.Click(chromedp.CSS("#sure")))
 		b.press("Revoke the key")
 		b.says("The key is revoked", "Replace the key too", "All 3 nodes have it.")
-		b.look("")
-		c.gateways(t, "revoked", b.shown(), fixed(token))
+		b.checkPage("")
+		c.awaitGateways(t, "revoked", b.shownStatus(), fixed(token))
+
 		b.open(n3 + "/console/blocks?kind=key")
 		b.says("Revoked: signing key k1 from " + customers)
 		b.press("Accept the key again")
-		b.look("")
+		b.checkPage("")
 		b.press("Accept the key again")
 		b.says("Nothing was done yet", "are accepted again")
-		b.look("")
+		b.checkPage("")
 		b.press("Yes, take it back")
 		b.says("The key is accepted again")
 		b.lookUp(n3, token)
 		b.says("Active")
-		c.gateways(t, "withdrawn", b.shown(), fixed(token))
+		c.awaitGateways(t, "withdrawn", b.shownStatus(), fixed(token))
 	})
 
 	t.Run("the history of the tenant", func(t *testing.T) {
@@ -274,24 +286,25 @@ func TestConsoleStories(t *testing.T) {
 		b.fill("from", time.Now().In(time.FixedZone("", 9*3600)).Add(-time.Hour).Format("2006-01-02T15:04"))
 		b.press("Search")
 		b.says("From (your time)", "Blocked a tenant", "Logged out a user of a tenant", "user 4171 of tenant acme")
-		b.look("")
+		b.checkPage("")
+
 		id := strings.Fields(strings.Split(c.command("blocks"), "\n")[1])[0]
 		c.command("blocks", "lift", id)
-		c.gateways(t, "lifted by the command", http.StatusOK, anew("mallory"))
+		c.awaitGateways(t, "lifted by the command", http.StatusOK, anew("mallory"))
 	})
 
 	t.Run("signing out ends the session on every node", func(t *testing.T) {
 		visitor := c.visitor(t)
 		cookie := visitor.signIn(n1, admin)
 		if status := visitor.send(n2+"/console/history", cookie, nil); status != http.StatusOK {
-			t.Fatalf("before: status %d", status)
+			t.Fatalf("the history while signed in: status %d, want 200", status)
 		}
 		if status := visitor.send(n1+"/console/sign-out", cookie, url.Values{}); status != http.StatusSeeOther {
-			t.Fatalf("signing out: status %d", status)
+			t.Fatalf("signing out: status %d, want 303", status)
 		}
 		for _, node := range []string{n1, n2, n3} {
 			if status := visitor.send(node+"/console/history", cookie, nil); status != http.StatusUnauthorized {
-				t.Errorf("%s: status %d", node, status)
+				t.Errorf("the history at %s after signing out: status %d, want 401", node, status)
 			}
 		}
 	})
@@ -335,6 +348,7 @@ func (v *visitor) send(address string, cookies []*http.Cookie, form url.Values) 
 	for _, cookie := range cookies {
 		r.AddCookie(cookie)
 	}
+
 	res, err := v.RoundTrip(r)
 	if err != nil {
 		v.Fatal(err)

@@ -4,6 +4,7 @@ package browser_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -13,11 +14,12 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
+	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/test/interop/internal/programs"
 )
 
-// signIn uses a bearer token.
+// signIn signs in to the console of a node with a bearer token.
 func (b *browser) signIn(url, token string) {
 	b.Helper()
 	b.open(url + "/console/")
@@ -55,6 +57,7 @@ func TestConsole(t *testing.T) {
 		c.revoke(&revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Who{Who: &revokdv1.Who{User: "alice"}}, Reason: revokdv1.Reason_REASON_PASSWORD_CHANGED})
 		b.lookUp(n1, token)
 		b.says("Revoked", "A token of user alice", "that were issued before", "password changed", "n1, n2 and n3")
+
 		source := value[string](b, `document.documentElement.outerHTML + location.href`)
 		if strings.Contains(source, strings.Split(token, ".")[1]) {
 			t.Error("the page shows the token")
@@ -65,9 +68,10 @@ func TestConsole(t *testing.T) {
 		}
 		for _, e := range history.Entries {
 			if strings.Contains(e.URL+e.Title, "eyJ") || strings.Contains(e.URL+e.Title, "alice") {
-				t.Errorf("the history has %s %s", e.URL, e.Title)
+				t.Errorf("the browser's history has %s %s, want neither the token nor the user", e.URL, e.Title)
 			}
 		}
+
 		b.lookUp(n1, "alice")
 		b.says("Active", "New logins work", "password changed")
 		b.lookUp(n1, "nobody-here")
@@ -86,12 +90,13 @@ func TestConsole(t *testing.T) {
 		b.says("Log out all other devices?", "3 of the ")
 		b.press("Log out all other devices")
 		b.says("Logged out", "n1 has it on disk", "n2 has it on disk", "n3 has it on disk", "All 3 nodes have it.")
+
 		for i := range c.nodes {
 			if got := c.verdict(i, laptop); got != revokdv1.Verdict_VERDICT_REVOKED {
-				t.Errorf("node %d: the laptop is %s", i+1, got)
+				t.Errorf("node %d: the laptop is %s, want revoked", i+1, got)
 			}
 			if got := c.verdict(i, phone); got != revokdv1.Verdict_VERDICT_ACTIVE {
-				t.Errorf("node %d: the phone is %s", i+1, got)
+				t.Errorf("node %d: the phone is %s, want active", i+1, got)
 			}
 		}
 		b.press("Back to the look-up")
@@ -109,6 +114,7 @@ func TestConsole(t *testing.T) {
 		value[bool](b, fmt.Sprintf(`document.execCommand("insertText", false, %q)`, broken))
 		b.keys(kb.Enter)
 		b.says("Active", "A token of user 4711")
+
 		b.open(n1 + "/console/")
 		b.says("Token, or id")
 		b.keys("4711" + kb.Enter)
@@ -122,7 +128,7 @@ func TestConsole(t *testing.T) {
 		b.tab("Lift the block")
 		b.says("The block is lifted")
 		if got := c.verdict(0, token); got != revokdv1.Verdict_VERDICT_ACTIVE {
-			t.Errorf("the token is %s", got)
+			t.Errorf("after lifting the block the token is %s, want active", got)
 		}
 	})
 
@@ -155,6 +161,7 @@ func TestConsole(t *testing.T) {
 				t.Errorf("%s, %d wide, dark %t: %s", page, width, dark, wrong)
 			}
 		}
+
 		for _, width := range []int64{360, 1000} {
 			b.size(width, 800)
 			for _, dark := range []bool{false, true} {
@@ -175,6 +182,7 @@ func TestConsole(t *testing.T) {
 				check("a refused form", width, dark)
 			}
 		}
+
 		for _, page := range pages {
 			b.open(n1 + page)
 			for _, e := range value[[]string](b, unseenFocus) {
@@ -211,6 +219,7 @@ func TestConsole(t *testing.T) {
 		b.press("Log out all devices")
 		b.press("Log out all devices")
 		b.says("Logged out", "n2 has it on disk", "n3 has not confirmed it yet", "2 of 3 nodes have confirmed")
+
 		ctx, cancel := context.WithTimeout(t.Context(), programs.Patience)
 		defer cancel()
 		c.launch(ctx, c.nodes[2])
@@ -225,19 +234,23 @@ func TestConsole(t *testing.T) {
 			b.open(elsewhere + "/console/")
 			b.says("Sign in") // the session belongs to the other name
 			value[bool](b, `location.href = "`+n1+`/console/cluster", true`)
-			// The first answer loads itself once more. A page that does so again and again never stays.
-			for deadline := time.Now().Add(programs.Patience); ; {
-				_, _ = drive(b, chromedp.Evaluate[bool](`window.stays = location.href.startsWith("`+n1+`")`)) // it fails between two pages
-				time.Sleep(2 * time.Second)                                                                   // in which a page that loads itself would do so
-				if stays, err := drive(b, chromedp.Evaluate[bool](`window.stays === true`)); err == nil && stays {
-					break
+
+			// The first response reloads itself once. A reload clears window.stays, which reveals an endless loop.
+			err := wait.Poll(programs.Patience, 0, func() error {
+				// This fails during a navigation.
+				_, _ = drive(b, chromedp.Evaluate[bool](`window.stays = location.href.startsWith("`+n1+`")`))
+				time.Sleep(2 * time.Second) // long enough for a reload
+				if stays, err := drive(b, chromedp.Evaluate[bool](`window.stays === true`)); err != nil || !stays {
+					return errors.New("the page keeps reloading")
 				}
-				if time.Now().After(deadline) {
-					t.Fatal("the page does not stay")
-				}
+				return nil
+			})
+			if err != nil {
+				t.Fatal(err)
 			}
 			b.says(says)
 		}
+
 		follow("3 nodes vote")
 		b.press("Sign out")
 		follow("Sign in")
@@ -260,7 +273,7 @@ func TestConsole(t *testing.T) {
 		}
 		status := value[int](b, `fetch("/console/act", {method: "POST", body: new URLSearchParams({kind: "user", text: "alice", act: "block", until: "2099-01-01", once: "1"})}).then(r => r.status)`)
 		if status != http.StatusForbidden {
-			t.Errorf("a reader blocks a user: status %d", status)
+			t.Errorf("a reader blocks a user: status %d, want 403", status)
 		}
 	})
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/test/interop/internal/programs"
 )
 
@@ -51,6 +52,7 @@ func TestRefreshInTwoTabs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// The proxy holds renewals, so that they overlap for certain.
 	var holding atomic.Bool
 	held, forward := make(chan heldRenewal, 2), httputil.NewSingleHostReverseProxy(site)
@@ -66,6 +68,7 @@ func TestRefreshInTwoTabs(t *testing.T) {
 		forward.ServeHTTP(w, r)
 	}))
 	t.Cleanup(proxy.Close)
+
 	renew := func(tab *browser) heldRenewal {
 		t.Helper()
 		tab.click("renew")
@@ -93,7 +96,7 @@ func TestRefreshInTwoTabs(t *testing.T) {
 	for round := 1; round <= rounds; round++ {
 		first, second := renew(one), renew(two)
 		if first.token != second.token || round > 1 && first.token == spent[len(spent)-1] {
-			t.Fatalf("round %d: the tabs must show one token, and a new one", round)
+			t.Fatalf("round %d: the tabs sent different refresh tokens or a spent one, want the same new one", round)
 		}
 		spent = append(spent, first.token)
 		renewed := fmt.Sprint("logged in as alice, renewals: ", round)
@@ -111,14 +114,18 @@ func TestRefreshInTwoTabs(t *testing.T) {
 	revoke := exec.Command(programs.Program(t), "revoke", "--user", "alice", "--match", "typ=access")
 	revoke.Env = []string{"REVOKD_URL=" + node.URL, "HOME=" + t.TempDir(), "PATH=" + os.Getenv("PATH")}
 	if out, err := revoke.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("revokd revoke: %v: %s", err, out)
 	}
 	accessEnds := func() {
 		t.Helper()
-		for deadline := time.Now().Add(programs.Patience); value[int](one, `fetch('/me').then(r => r.status)`) != 401; {
-			if time.Now().After(deadline) {
-				t.Fatal("the access token goes on")
+		err := wait.Poll(programs.Patience, 0, func() error {
+			if status := value[int](one, `fetch('/me').then(r => r.status)`); status != 401 {
+				return fmt.Errorf("status %d, want 401", status)
 			}
+			return nil
+		})
+		if err != nil {
+			t.Fatalf("GET /me with the revoked access token: %v", err)
 		}
 	}
 	accessEnds()
@@ -126,6 +133,7 @@ func TestRefreshInTwoTabs(t *testing.T) {
 	two.open(proxy.URL)
 	two.says("logged in as alice, renewals: 1")
 
+	// A thief replays the first refresh token, which ends the session.
 	thief, err := http.NewRequestWithContext(t.Context(), http.MethodPost, proxy.URL+"/refresh", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -137,7 +145,7 @@ func TestRefreshInTwoTabs(t *testing.T) {
 	}
 	res.Body.Close()
 	if res.StatusCode != http.StatusUnauthorized || len(res.Cookies()) > 0 {
-		t.Fatalf("the thief gets %s and %d cookies", res.Status, len(res.Cookies()))
+		t.Fatalf("the thief gets %s and %d cookies, want 401 and none", res.Status, len(res.Cookies()))
 	}
 	accessEnds()
 	for _, tab := range []*browser{one, two} {

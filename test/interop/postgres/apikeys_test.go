@@ -31,6 +31,7 @@ func startPostgres(t *testing.T) (env []string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
+
 	var as *syscall.Credential
 	if os.Geteuid() == 0 { // PostgreSQL refuses root
 		nobody, err := user.Lookup("nobody")
@@ -44,6 +45,7 @@ func startPostgres(t *testing.T) (env []string) {
 		}
 		as = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
 	}
+
 	control := func(args ...string) {
 		t.Helper()
 		cmd := exec.Command(filepath.Join(filepath.Dir(installed[0]), "pg_ctl"), append(args, "-D", "data")...)
@@ -63,8 +65,8 @@ var (
 	guideAsk      = regexp.MustCompile(`(?m)^(ask \S+)\n# -> (.*)$`)
 )
 
-// awaitAnswers is a function of the shell. It repeats a question until the answers are right, because a revocation
-// travels for some milliseconds. The limit is far below the age at which a row is read again anyway.
+// awaitAnswers defines a shell function that repeats a command until its output is right, because a revocation takes
+// some milliseconds to arrive. Its timeout is far shorter than the time for which the example caches a row.
 const awaitAnswers = `await() {
   local until=$((SECONDS + 30))
   until [ "$(echo $($1))" = "$2" ]; do [ $SECONDS -lt $until ] || { echo "$1: $($1), want $2"; return 1; }; done
@@ -84,7 +86,7 @@ func TestAPIKeysGuide(t *testing.T) {
 		script += block[1]
 	}
 	if n := len(guideAsk.FindAllString(script, -1)); n == 0 || n != strings.Count(script, "# ->") {
-		t.Fatalf("%d of the guide's answers would be compared:\n%s", n, script)
+		t.Fatalf("%d of the guide's answers would be compared, want all:\n%s", n, script)
 	}
 	script = awaitAnswers + guideAsk.ReplaceAllString(script, "await '$1' '$2'")
 
@@ -97,12 +99,13 @@ func TestAPIKeysGuide(t *testing.T) {
 		urls = append(urls, programs.StartExample(t, example, env...))
 		ports = append(ports, fmt.Sprint(8081+i), strings.TrimPrefix(urls[i], "http://127.0.0.1:"))
 	}
+
 	shell := func(script string) {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), "bash", "-eu", "-c", script)
 		cmd.Dir, cmd.Env = filepath.Join(programs.Repository, "examples", "api-keys"), env
 		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
+			t.Fatalf("bash: %v: %s", err, out)
 		}
 	}
 	shell(strings.NewReplacer(ports...).Replace(script))
@@ -123,7 +126,7 @@ func TestAPIKeysGuide(t *testing.T) {
 			}
 			res.Body.Close()
 			if res.StatusCode != want {
-				t.Errorf("%s: %s, want %d", url, res.Status, want)
+				t.Errorf("GET %s/key: status %s, want %d", url, res.Status, want)
 			}
 		}
 	}

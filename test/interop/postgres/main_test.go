@@ -1,6 +1,6 @@
 //go:build long
 
-// Package postgres_test follows the guide about API keys with a real PostgreSQL.
+// Package postgres_test follows the guide about API keys with a real PostgreSQL, which .ci/rotation installs.
 package postgres_test
 
 import (

@@ -15,7 +15,7 @@ import (
 	"github.com/revokd/revokd/test/interop/internal/programs"
 )
 
-// hydra is Ory Hydra, which has no users and pages: it asks an application whether somebody may log in.
+// hydra starts Ory Hydra. It has no users or login pages, so the test serves pages that accept everybody.
 func hydra(s *shop) provider {
 	public, admin := programs.FreeAddress(s.T), programs.FreeAddress(s.T)
 	pages := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -27,6 +27,7 @@ func hydra(s *shop) provider {
 		http.Redirect(w, r, next, http.StatusFound)
 	}))
 	s.Cleanup(pages.Close)
+
 	cmd := exec.Command(os.Getenv("REVOKD_HYDRA"), "serve", "all", "--dangerous-force-http")
 	cmd.Dir, cmd.Env = s.home, []string{
 		"HOME=" + s.home, "DSN=memory", "STRATEGIES_ACCESS_TOKEN=jwt", "SQA_OPT_OUT=true", "SECRETS_SYSTEM=a secret of the provider", "URLS_SELF_ISSUER=http://" + public + "/",
@@ -40,6 +41,7 @@ func hydra(s *shop) provider {
 		cmd.Env = append(cmd.Env, "SERVE_"+name+"_HOST="+host, "SERVE_"+name+"_PORT="+port)
 	}
 	s.start(cmd, "http://"+admin+"/health/ready")
+
 	registered := map[string]any{
 		"client_id": shopID, "client_secret": shopSecret, "redirect_uris": []string{s.callback()}, "scope": "openid",
 		"grant_types": []string{"authorization_code"}, "response_types": []string{"code"},
@@ -69,6 +71,7 @@ func hydraUnreported(s *shop, admin string) {
 			}
 		}
 	}
+
 	for _, c := range []struct {
 		name, user string
 		do         func(person)
@@ -85,14 +88,14 @@ func hydraUnreported(s *shop, admin string) {
 
 		answer := s.body(http.PostForm(admin+"/oauth2/introspect", url.Values{"token": {p.tokens.AccessToken}}))
 		if got := s.open(p); got != http.StatusOK || !strings.Contains(answer, fmt.Sprint(`"active":`, c.active)) {
-			s.Errorf("%s: the token gets %d, and Hydra says %s", c.name, got, answer)
+			s.Errorf("%s: the token gets %d, and Hydra says %s; want 200 and active: %t", c.name, got, answer, c.active)
 		}
 		s.Logf("%s: nothing arrives; active at Hydra: %t", c.name, c.active)
 	}
 }
 
-// accept answers yes to what Hydra asks, and returns where the browser goes next. The name of the session goes into the access token, because logout tokens
-// name nothing else.
+// accept accepts Hydra's login, consent or logout request, and returns the browser's next URL. It puts the session id
+// into the access token, because Hydra's logout tokens name only the session.
 func accept(r *http.Request, requests string) (next string, err error) {
 	kind := strings.TrimPrefix(r.URL.Path, "/") // login, consent or logout
 	query := "?" + url.Values{kind + "_challenge": {r.FormValue(kind + "_challenge")}}.Encode()
@@ -105,6 +108,7 @@ func accept(r *http.Request, requests string) (next string, err error) {
 	if err := call(r.Context(), http.MethodGet, requests+"/"+kind+query, nil, &asked); err != nil {
 		return "", err
 	}
+
 	answers := map[string]any{
 		"login":   map[string]any{"subject": asked.Context.User, "remember": asked.Context.User != forgotten},
 		"consent": map[string]any{"grant_scope": []string{"openid"}, "session": map[string]any{"access_token": map[string]any{"sid": asked.Session}}},

@@ -62,7 +62,7 @@ func playHistories(r *keycloakRealm) {
 				h.step()
 			}
 		}
-		r.caughtUp()
+		r.awaitEvents()
 		for _, h := range all {
 			h.compare(counts)
 		}
@@ -73,9 +73,10 @@ func playHistories(r *keycloakRealm) {
 	}
 	for client := range subForms {
 		if counts["both accept, sub "+client] == 0 || counts["both reject, sub "+client] == 0 {
-			r.Errorf("the histories say nothing about the client %s", client)
+			r.Errorf("the client %s lacks an accepted or a rejected token, want both to be compared", client)
 		}
 	}
+
 	guide := r.read("docs/guide/identity-providers.md")
 	for _, difference := range []string{beforeReset, beforeDisable, sameSecond, sharedID, exchanger, accountConsole} {
 		if !strings.Contains(guide, difference) {
@@ -84,7 +85,7 @@ func playHistories(r *keycloakRealm) {
 	}
 	status := r.status()
 	if strings.Contains(status, "old_keycloak") != r.old() || !strings.Contains(status, " 0 not") {
-		r.Errorf("the status after the histories: %s", status)
+		r.Errorf("status after the histories = %s, want \" 0 not\", and old_keycloak: %t", status, r.old())
 	}
 }
 
@@ -109,7 +110,7 @@ func (r *keycloakRealm) addSubForms() {
 		subs[r.password(name, "bob", "").claims().Sub] = true
 	}
 	if len(subs) != len(subForms) || !subs[""] || !subs["bob"] || !subs[r.id("/users", "bob")] {
-		r.Fatalf("the forms of sub are %v", subs)
+		r.Fatalf("the forms of sub are %v, want an empty one, the name, the id and a pairwise one", subs)
 	}
 }
 
@@ -131,11 +132,11 @@ type issuedToken struct {
 	browser  *http.Client // nil if none was used
 	differs  string       // a difference that an event has caused
 	detached bool         // an event without a session has named its user and client
-	settled  bool         // both have rejected it
+	settled  bool         // both Keycloak and revokd have rejected it
 }
 
-// ending is an event that ends tokens of a session, within some seconds. An empty session stands for all, also later
-// ones.
+// ending is an event that ends the tokens of a session. It happened between the Unix times from and to. An empty
+// session stands for all sessions, including later ones.
 type ending struct {
 	session  string
 	from, to int64
@@ -145,6 +146,7 @@ func (h *history) note(words ...any) {
 	h.log = append(h.log, fmt.Sprint(len(h.log), " ", time.Now().Format("05.000"), " ", fmt.Sprintln(words...)))
 }
 
+// step performs one random action for the user.
 func (h *history) step() {
 	client := slices.Sorted(maps.Keys(subForms))[h.random.IntN(len(subForms))]
 	choice, pick := h.random.IntN(30), h.random.IntN(3)
@@ -291,7 +293,7 @@ func (h *history) endUser(client string) {
 	}
 }
 
-// compare asks both about each token, and counts the outcomes.
+// compare asks Keycloak and revokd about each token, and counts the outcomes.
 func (h *history) compare(counts map[string]int) {
 	var wrong []string
 	for _, t := range h.issued {

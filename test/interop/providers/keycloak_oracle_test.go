@@ -22,8 +22,8 @@ import (
 var recordKeycloak = flag.String("keycloak.record", "",
 	"write the events and verdicts to this file, as for internal/front/provider/testdata/keycloak.jsonl")
 
-// way is a way to throw somebody out. Afterwards revokd must reject exactly the tokens of a [scene] that Keycloak's
-// introspection rejects, apart from the exceptions.
+// way is an action in Keycloak that may end tokens. Afterwards revokd must reject exactly the tokens of a [scene] that
+// Keycloak's introspection rejects, apart from the exceptions in its fields.
 type way struct {
 	name string
 	do   func(s *scene)
@@ -248,21 +248,25 @@ func compareWithKeycloak(r *keycloakRealm) {
 
 // round tries some ways. It returns their events and verdicts as lines of JSON, and an empty line.
 func (r *keycloakRealm) round(first int, list []way) (record []byte) {
-	r.caughtUp() // which also outlasts the cutoff of the round before
+	r.awaitEvents() // which also outlasts the cutoff of the round before
 	line := func(v any) {
 		b, _ := json.Marshal(v)
 		record = append(append(record, b...), '\n')
 	}
+
 	began := time.Now().UnixMilli()
 	var scenes []*scene
 	for n := range list {
 		scenes = append(scenes, r.newScene(first+n))
 	}
 	issued := time.Now().Unix()
-	r.until("the next second", func() bool { return time.Now().Unix() > issued }) // not-before spares its own
+	// A not-before does not affect the tokens of its own second.
+	r.until("the next second", func() bool { return time.Now().Unix() > issued })
 	for n, w := range list {
 		w.do(scenes[n])
 	}
+
+	// Record the events that the actions have caused.
 	for _, path := range []string{"/admin-events", "/events"} {
 		var events []map[string]any
 		r.decode(r.admin("GET", fmt.Sprint(path, "?max=10000&dateFrom=", began), ""), &events)
@@ -272,7 +276,9 @@ func (r *keycloakRealm) round(first int, list []way) (record []byte) {
 			}
 		}
 	}
-	r.caughtUp()
+
+	// Compare the verdicts.
+	r.awaitEvents()
 	for n, w := range list {
 		var rejected []string
 		for _, name := range strings.Fields(allTokens + " new") {
@@ -295,8 +301,9 @@ func (r *keycloakRealm) round(first int, list []way) (record []byte) {
 				line(map[string]any{"way": w.name, "token": t.claims(), "revoked": !want})
 			}
 		}
+
 		if (len(rejected) == 0) != w.harmless {
-			r.Errorf("%s: Keycloak rejects %v", w.name, rejected)
+			r.Errorf("%s: Keycloak rejects %v; want none: %t", w.name, rejected, w.harmless)
 		}
 		if status := r.status(); !strings.Contains(status, w.told) {
 			r.Errorf("%s: the status does not say %q: %s", w.name, w.told, status)
@@ -314,6 +321,7 @@ func shorten(e map[string]any) bool {
 		details["refresh_token_type"] != "Offline" {
 		return false
 	}
+
 	delete(e, "realmId")
 	delete(e, "authDetails")
 	delete(e, "ipAddress")
@@ -331,9 +339,9 @@ func shorten(e map[string]any) bool {
 	return e["type"] != "GRANT_CONSENT"
 }
 
-// caughtUp waits until the node has applied all events so far. It applies the newest first, so one probe is not enough.
-// The probe is an event that waits for the end of its second, as others may.
-func (r *keycloakRealm) caughtUp() {
+// awaitEvents waits until the node has applied all events so far. It applies the newest first, so one probe is not
+// enough. The probe is an event that waits for the end of its second, as others may.
+func (r *keycloakRealm) awaitEvents() {
 	for range 2 {
 		var t keycloakTokens
 		r.until("ann gets in", func() bool { t = r.password("other", "ann", ""); return r.accepts(t) })
@@ -376,6 +384,7 @@ func (r *keycloakRealm) newScene(n int) *scene {
 	r.admin("POST", "/partialImport", fmt.Sprintf(
 		`{"users":[{"realmRoles":["default-roles-%s"],"clientRoles":{"account":["delete-account"]},%s]}`,
 		r.name, keycloakUser(s.username)[1:]))
+
 	s.browser = r.newBrowser()
 	s.code = s.login(s.browser, s.authorize(s.client), s.username)
 	s.tokens = map[string]keycloakTokens{"first": s.exchange(s.client, s.code)}
@@ -385,6 +394,7 @@ func (r *keycloakRealm) newScene(n int) *scene {
 	s.tokens["offline"] = r.password(s.client, s.username, "offline_access")
 	s.tokens["bob"] = r.password(s.client, "bob", "")
 	s.tokens["service"] = r.grant(s.client, "grant_type", "client_credentials")
+
 	for name, t := range s.tokens {
 		if !r.active(t) || !r.accepts(t) {
 			r.Fatalf("scene %d: the token %s is not active to begin with", n, name)
@@ -470,7 +480,8 @@ func (s *scene) register(method, body string) {
 	s.call(method, s.issuer+"/clients-registrations/default/"+s.client, client.RegistrationAccessToken, s.fill(body))
 }
 
-// signUp does what a backend does, all within one second.
+// signUp creates a user, as a backend does. Then it sets the password, removes the default role and logs in, all within
+// one second.
 func (s *scene) signUp() {
 	name := "new-" + s.username
 	s.admin("POST", "/users", strings.Replace(keycloakUser(name), newPassword, "", 1))
@@ -595,7 +606,7 @@ func (r *keycloakRealm) active(t keycloakTokens) bool {
 	text := r.form("token/introspect", "other", "token", t.Access)
 	r.decode(text, &answer)
 	if answer.Active == nil {
-		r.Fatalf("introspection: %s", text)
+		r.Fatalf("introspection = %s, want the field active", text)
 	}
 	return *answer.Active
 }
@@ -615,6 +626,6 @@ func (r *keycloakRealm) accepts(t keycloakTokens) bool {
 func (r *keycloakRealm) decode(text string, into any) {
 	r.Helper()
 	if err := json.Unmarshal([]byte(text), into); err != nil {
-		r.Fatalf("%v: %s", err, text)
+		r.Fatalf("decoding %s: %v", text, err)
 	}
 }

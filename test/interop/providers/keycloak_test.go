@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"html"
 	"io"
@@ -26,6 +27,7 @@ import (
 	"github.com/zitadel/oidc/v3/pkg/client/rp"
 
 	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/test/interop/internal/programs"
 )
 
@@ -35,12 +37,13 @@ const keycloakURL = "http://keycloak:8080"
 // keycloakEvent is something that ends tokens.
 type keycloakEvent struct {
 	name         string
-	pushed, read bool // Keycloak sends it; its saved events have it
+	pushed, read bool // whether Keycloak pushes it, and whether revokd can read it from the saved events
 	ends         reach
 	do           func(r *keycloakRealm, user string, p person)
 	undo         func(r *keycloakRealm, user string) // so that the user can log in again
 }
 
+// reach says whose tokens an event ends.
 type reach int
 
 const (
@@ -92,8 +95,8 @@ func onUser(method, path, body string) func(*keycloakRealm, string, person) {
 	return func(r *keycloakRealm, user string, _ person) { r.admin(method, "/users/"+user+path, body) }
 }
 
-// TestNightlyKeycloak: after each event nginx refuses the tokens that it means and no others, and the next login works.
-// One realm only pushes and the other is only read, so neither way hides a fault of the other. REVOKD_KEYCLOAK names
+// After each event in Keycloak, nginx refuses exactly the affected tokens, and the next login works. One realm only
+// pushes its events and another is only read, so neither way hides a fault of the other. REVOKD_KEYCLOAK names
 // the directory that .ci/keycloak has made, or the host:port of a Keycloak that was started as in runKeycloak.
 func TestNightlyKeycloak(t *testing.T) {
 	proxy := startKeycloak(t)
@@ -114,6 +117,7 @@ func TestNightlyKeycloak(t *testing.T) {
 		r.applicationLogout()
 		r.sameSessionAgain()
 	})
+
 	t.Run("read", func(t *testing.T) {
 		r := newKeycloakRealm(t, proxy, false)
 		node := r.readingAgent()
@@ -137,6 +141,7 @@ func TestNightlyKeycloak(t *testing.T) {
 		}})
 		r.gaps(node)
 	})
+
 	var old bool
 	t.Run("histories", func(t *testing.T) {
 		r := newKeycloakRealm(t, proxy, false)
@@ -164,11 +169,12 @@ func (r *keycloakRealm) status() string {
 		strings.NewReader("{}")))
 }
 
-// gaps: the status names events that were not saved or were deleted unread, until a not-before makes up for them.
+// gaps checks that the status reports events that were not saved or were deleted unread, until a not-before is set.
 func (r *keycloakRealm) gaps(node *agentproc.Process) {
 	if status := r.status(); strings.Contains(status, "events_missed") || strings.Contains(status, "events_unsaved") {
-		r.Fatalf("a realm with the settings of the guide: %s", status)
+		r.Fatalf("status with the settings of the guide = %s, want no missed or unsaved events", status)
 	}
+
 	says := func(text string) {
 		r.until("the status says: "+text, func() bool { return strings.Contains(r.status(), text) })
 	}
@@ -181,6 +187,7 @@ func (r *keycloakRealm) gaps(node *agentproc.Process) {
 			return !strings.Contains(r.status(), "events_missed")
 		})
 	}
+
 	node.Kill()
 	r.admin("DELETE", "/admin-events", "")
 	r.readingAgent()
@@ -202,6 +209,7 @@ func startKeycloak(t *testing.T) *url.URL {
 	return &url.URL{Scheme: "http", Host: proxy.Listener.Addr().String()}
 }
 
+// runKeycloak starts the Keycloak that is installed in home, and waits until it answers.
 func runKeycloak(t *testing.T, home string) (address string) {
 	address = programs.FreeAddress(t)
 	host, port, _ := net.SplitHostPort(address)
@@ -213,6 +221,7 @@ func runKeycloak(t *testing.T, home string) (address string) {
 	cmd.Env = append(os.Environ(), "KC_BOOTSTRAP_ADMIN_USERNAME=admin", "KC_BOOTSTRAP_ADMIN_PASSWORD="+keycloakPassword,
 		"JAVA_OPTS_APPEND=-XX:TieredStopAtLevel=1",
 		"DBUS_SYSTEM_BUS_ADDRESS=unix:path="+filepath.Join(t.TempDir(), "none")) // Keycloak looks for SSSD there
+
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &output, &output, time.Minute
 	if err := cmd.Start(); err != nil {
@@ -227,14 +236,19 @@ func runKeycloak(t *testing.T, home string) (address string) {
 			t.Log(output.String())
 		}
 	})
-	for deadline := time.Now().Add(15 * time.Minute); ; time.Sleep(time.Second) { // between polls
+
+	err := wait.Poll(15*time.Minute, time.Second, func() error {
 		res, err := http.Get("http://" + address + "/realms/master")
 		if err == nil && res.Body.Close() == nil && res.StatusCode == http.StatusOK {
-			break
+			return nil
 		}
-		if starting.Err() != nil || time.Now().After(deadline) {
-			t.Fatal("Keycloak has not started")
+		if starting.Err() != nil {
+			t.Fatal("Keycloak has exited during its start")
 		}
+		return errors.New("the master realm does not answer")
+	})
+	if err != nil {
+		t.Fatalf("Keycloak has not started: %v", err)
 	}
 	return address
 }
@@ -266,6 +280,7 @@ func newKeycloakRealm(t *testing.T, proxy *url.URL, pushes bool) *keycloakRealm 
 		urls = fmt.Sprintf(`"adminUrl":"%s/logout/keycloak","frontchannelLogout":false,"attributes":{
 			"backchannel.logout.url":%q,"backchannel.logout.session.required":"true"},`, s.url, s.backchannel())
 	}
+
 	r.admin("POST", "", fmt.Sprintf(`{"realm":%q,"enabled":true,"eventsEnabled":true,
 		"adminEventsEnabled":true,"adminEventsDetailsEnabled":true,
 		"passwordPolicy":"hashAlgorithm(pbkdf2-sha256) and hashIterations(1)",
@@ -277,6 +292,7 @@ func newKeycloakRealm(t *testing.T, proxy *url.URL, pushes bool) *keycloakRealm 
 	r.name, r.issuer = name, keycloakURL+"/realms/"+name
 	r.admin("PUT", "/events/config", strings.Replace(r.admin("GET", "/events/config", ""),
 		`"LOGOUT",`, `"LOGOUT","REFRESH_TOKEN_ERROR","USER_SESSION_DELETED",`, 1))
+
 	var server struct{ SystemInfo struct{ Version string } }
 	r.decode(r.call("GET", keycloakURL+"/admin/serverinfo", r.adminToken, ""), &server)
 	r.version = server.SystemInfo.Version
@@ -290,9 +306,10 @@ func newKeycloakRealm(t *testing.T, proxy *url.URL, pushes bool) *keycloakRealm 
 	return r
 }
 
-// agent starts the node, and nginx with the first one.
+// agent starts the node. The first call also starts nginx.
 func (r *keycloakRealm) agent(args ...string) *agentproc.Process {
-	args = append([]string{programs.Program(r.T), "agent", "--api-addr", r.node}, args...) // the build is not part of the start
+	// Build the program before the timeout begins.
+	args = append([]string{programs.Program(r.T), "agent", "--api-addr", r.node}, args...)
 	ctx, cancel := context.WithTimeout(r.Context(), 3*time.Minute)
 	defer cancel()
 	node, err := agentproc.Start(ctx, agentproc.Config{
@@ -302,6 +319,7 @@ func (r *keycloakRealm) agent(args ...string) *agentproc.Process {
 	if err != nil {
 		r.Fatal(err)
 	}
+
 	r.Cleanup(func() {
 		node.Kill()
 		if r.Failed() {
@@ -320,10 +338,12 @@ func (r *keycloakRealm) enter(user string) (p person) {
 	return p
 }
 
+// try causes an event, and checks that it ends exactly the tokens within its reach.
 func (r *keycloakRealm) try(e keycloakEvent) {
 	ann, phone, bob := r.enter("ann"), r.enter("ann"), r.enter("bob")
 	user := ann.tokens.IDTokenClaims.Subject
 	e.do(r, user, ann)
+
 	for from, p := range []person{oneSession: ann, oneUser: phone, everybody: bob} {
 		want := http.StatusOK
 		if e.ends >= reach(from) {
@@ -331,6 +351,7 @@ func (r *keycloakRealm) try(e keycloakEvent) {
 		}
 		r.until(fmt.Sprintf("%s: token %d gets %d", e.name, from, want), func() bool { return r.open(p) == want })
 	}
+
 	if e.undo != nil {
 		e.undo(r, user)
 	}
@@ -339,11 +360,11 @@ func (r *keycloakRealm) try(e keycloakEvent) {
 	r.Logf("%s: 401, and the next login works", e.name)
 }
 
-// refreshToken: the node cannot verify one, and says so.
+// refreshToken checks that the node refuses to revoke a refresh token of Keycloak, which it cannot verify.
 func (r *keycloakRealm) refreshToken() {
 	res, err := http.PostForm("http://"+r.node+"/oauth2/revoke", url.Values{"token": {r.enter("ann").tokens.RefreshToken}})
 	if text := r.body(res, err); !strings.Contains(text, "unsupported_token_type") {
-		r.Errorf("a refresh token: %s %s", res.Status, text)
+		r.Errorf("revoking a refresh token: %s %s, want unsupported_token_type", res.Status, text)
 	}
 }
 
@@ -367,13 +388,14 @@ func (r *keycloakRealm) severalSessions(e keycloakEvent) {
 	r.admin("PUT", "/clients/"+r.name, fmt.Sprintf(required, true))
 }
 
-// applicationLogout: Logout alone locks a browser out, and the logout of the guide does not.
+// applicationLogout checks that after Logout alone, the browser's next login is refused too. It works once the session
+// at the provider has ended as well, as the guide advises.
 func (r *keycloakRealm) applicationLogout() {
 	logout := func(p person) {
 		err := call(r.Context(), "POST", "http://"+r.node+"/revokd.v1.RevocationService/Logout",
 			map[string]string{"token": p.tokens.AccessToken}, &struct{}{})
 		if err != nil || r.open(p) != revoked {
-			r.Fatalf("Logout: %v, and then the token gets %d", err, r.open(p))
+			r.Fatalf("Logout = %v, and then the token gets %d; want nil and %d", err, r.open(p), revoked)
 		}
 	}
 
@@ -381,7 +403,7 @@ func (r *keycloakRealm) applicationLogout() {
 	logout(p)
 	r.until("the status names the provider's session", func() bool {
 		if got := r.open(r.loginWith(p.browser, "bob")); got != revoked {
-			r.Fatalf("a login after Logout alone gets %d", got)
+			r.Fatalf("a login after Logout alone gets %d, want %d", got, revoked)
 		}
 		return strings.Contains(r.status(), "provider_session")
 	})
@@ -390,7 +412,7 @@ func (r *keycloakRealm) applicationLogout() {
 		r.logout(p)
 		p = r.loginWith(p.browser, "bob")
 		if got := r.open(p); got != http.StatusOK {
-			r.Fatalf("a login after the end of the provider's session gets %d", got)
+			r.Fatalf("a login after the end of the provider's session gets %d, want 200", got)
 		}
 		logout(p)
 	}
@@ -409,7 +431,7 @@ func (r *keycloakRealm) sameSessionAgain() {
 		return r.open(second) == http.StatusOK
 	})
 	if a, b := first.tokens.IDTokenClaims.SessionID, second.tokens.IDTokenClaims.SessionID; a == "" || a != b {
-		r.Errorf("the sessions are %q and %q", a, b)
+		r.Errorf("the session ids are %q and %q, want the same one", a, b)
 	}
 	r.Log("a withdrawn consent: 401, and the next login works with the same sid")
 }
@@ -435,6 +457,7 @@ func enterKeycloak(browser *http.Client, page *http.Response, user string) (*htt
 		if err != nil || action == nil {
 			return nil, fmt.Errorf("no form: %v\n%s", err, text)
 		}
+
 		to, err := page.Request.URL.Parse(html.UnescapeString(string(action[1])))
 		if err != nil {
 			return nil, err
@@ -469,6 +492,7 @@ func (r *keycloakRealm) admin(method, path, body string) string {
 		}
 		r.adminToken, r.adminSince = granted.Token, time.Now()
 	}
+
 	if r.name == "" {
 		defer func() { r.adminSince = time.Time{} }() // the token lacks the roles for a new realm
 	}
@@ -488,10 +512,11 @@ func (r *keycloakRealm) call(method, address, bearer, body string) string {
 	} else {
 		req.Header.Set("Accept", "application/json")
 	}
+
 	res, err := (&http.Client{Transport: r.transport}).Do(req)
 	text := r.body(res, err)
 	if res.StatusCode >= 300 {
-		r.Fatalf("%s %s: %s %s", method, address, res.Status, text)
+		r.Fatalf("%s %s: status %s, want a success: %s", method, address, res.Status, text)
 	}
 	return text
 }

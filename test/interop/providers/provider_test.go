@@ -23,6 +23,7 @@ import (
 	"github.com/zitadel/oidc/v3/pkg/oidc"
 
 	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/test/interop/internal/programs"
 )
 
@@ -41,13 +42,13 @@ type shop struct {
 
 func (s *shop) callback() string { return s.url + "/callback" }
 
-// backchannel is the address that the provider is told.
+// backchannel returns the URL to which the provider sends logout tokens.
 func (s *shop) backchannel() string { return s.url + "/logout/backchannel" }
 
 // provider is an identity provider that runs.
 type provider struct {
 	issuer map[string]any // its entry in the issuers file
-	// enter brings a browser from the page that the application sends it to back to the application.
+	// enter completes the provider's login page, and returns the redirect back to the application.
 	enter func(browser *http.Client, page *http.Response, user string) (*http.Response, error)
 	// retries: a logout that has not arrived is sent again.
 	retries bool
@@ -61,8 +62,8 @@ type person struct {
 	tokens  *oidc.Tokens[*oidc.IDTokenClaims]
 }
 
-// TestOpenIDProvider: what people get at a provider opens the application, until they log out at the provider. Ory Hydra takes minutes to build, so it is
-// tested where REVOKD_HYDRA names its program; see .ci/hydra.
+// A provider's tokens pass the gateway until their user logs out at the provider. Ory Hydra takes minutes to build, so
+// it is tested only if REVOKD_HYDRA names its program; see .ci/hydra.
 func TestOpenIDProvider(t *testing.T) {
 	providers := map[string]func(*shop) provider{"zitadel": zitadel}
 	if os.Getenv("REVOKD_HYDRA") != "" {
@@ -85,14 +86,16 @@ func TestOpenIDProvider(t *testing.T) {
 
 			ann, bob := s.login("test-user@localhost"), s.login("test-user2")
 			if a, b := s.open(ann), s.open(bob); a != http.StatusOK || b != http.StatusOK {
-				t.Fatalf("logged in, they get %d and %d\n%s", a, b, node.Stderr())
+				t.Fatalf("after their login, two users get %d and %d, want 200\n%s", a, b, node.Stderr())
 			}
 			s.logout(ann)
 			s.until("who has logged out is refused", func() bool { return s.open(ann) == revoked })
 			if got := s.open(bob); got != http.StatusOK {
-				t.Errorf("somebody else gets %d", got)
+				t.Errorf("another user gets %d after the logout, want 200", got)
 			}
-			s.until("who logs in again gets in", func() bool { return s.open(s.login("test-user@localhost")) == http.StatusOK }) // a second later, where the logout was that of the user
+
+			// If the logout was for the whole user, new tokens pass from the next second on.
+			s.until("a new login works", func() bool { return s.open(s.login("test-user@localhost")) == http.StatusOK })
 
 			if s.provider.unreported != nil {
 				s.provider.unreported()
@@ -124,6 +127,7 @@ func (s *shop) nginx() {
 	if !found {
 		s.Fatal("the guide has nothing for nginx")
 	}
+
 	listen := "listen " + strings.TrimPrefix(s.url, "http://") + ";"
 	s.write("nginx.conf", strings.NewReplacer("listen 8080;", listen+"\n"+strings.ReplaceAll(location, "127.0.0.1:7950", s.node), "127.0.0.1:7950", s.node, "127.0.0.1:8000", app.Listener.Addr().String()).
 		Replace(s.read("examples/gateway/nginx/nginx.conf")))
@@ -145,6 +149,7 @@ func (s *shop) start(cmd *exec.Cmd, address string) {
 			s.Log(output.String())
 		}
 	})
+
 	s.until(cmd.Path+" answers", func() bool {
 		res, err := http.Get(address)
 		return err == nil && res.Body.Close() == nil && res.StatusCode < 500
@@ -177,10 +182,11 @@ func (s *shop) loginWith(browser *http.Client, user string) person {
 		s.Fatal(err)
 	}
 	defer res.Body.Close()
+
 	back, err := res.Location()
 	if err != nil || back.Query().Get("code") == "" {
 		body, _ := io.ReadAll(res.Body)
-		s.Fatalf("%s ends at %s with %s\n%s", user, res.Request.URL, res.Status, body)
+		s.Fatalf("the login of %s ends at %s with %s, want a code\n%s", user, res.Request.URL, res.Status, body)
 	}
 	tokens, err := rp.CodeExchange[*oidc.IDTokenClaims](s.Context(), back.Query().Get("code"), s.oidc)
 	if err != nil {
@@ -198,11 +204,11 @@ func (s *shop) logout(p person) {
 	}
 	defer res.Body.Close()
 	if body, _ := io.ReadAll(res.Body); res.StatusCode != http.StatusOK {
-		s.Fatalf("the logout ends at %s with %s\n%s", res.Request.URL, res.Status, body)
+		s.Fatalf("the logout ends at %s with %s, want 200\n%s", res.Request.URL, res.Status, body)
 	}
 }
 
-// revoked is the status 401 for a token that has been revoked, and not for another reason.
+// revoked is what [shop.open] returns for a 401 that names a revocation. The sign tells it from any other 401.
 const revoked = -http.StatusUnauthorized
 
 // open opens a page of the application and returns the status.
@@ -227,14 +233,14 @@ func (s *shop) open(p person) int {
 // until waits for a condition.
 func (s *shop) until(what string, ok func() bool) {
 	s.Helper()
-	ctx, cancel := context.WithTimeout(s.Context(), 3*time.Minute)
-	defer cancel()
-	for !ok() {
-		select {
-		case <-time.After(50 * time.Millisecond): // between polls
-		case <-ctx.Done():
-			s.Fatalf("never came true: %s", what)
+	err := wait.Poll(3*time.Minute, 50*time.Millisecond, func() error {
+		if !ok() {
+			return fmt.Errorf("timed out waiting until %s", what)
 		}
+		return nil
+	})
+	if err != nil {
+		s.Fatal(err)
 	}
 }
 
@@ -248,14 +254,14 @@ func (s *shop) write(name, text string) {
 // read returns a file of the repository.
 func (s *shop) read(name string) string {
 	s.Helper()
-	b, err := os.ReadFile(filepath.Join("..", "..", "..", name))
+	b, err := os.ReadFile(filepath.Join(programs.Repository, name))
 	if err != nil {
 		s.Fatal(err)
 	}
 	return string(b)
 }
 
-// call sends JSON and reads the answer, which may be of no interest.
+// call sends in as JSON. It decodes the response into out, unless the status is 204.
 func call(ctx context.Context, method, address string, in, out any) error {
 	body, err := json.Marshal(in)
 	if err != nil {
@@ -266,6 +272,7 @@ func call(ctx context.Context, method, address string, in, out any) error {
 		return err
 	}
 	r.Header.Set("Content-Type", "application/json")
+
 	res, err := http.DefaultClient.Do(r)
 	if err != nil {
 		return err

@@ -31,6 +31,7 @@ func TestWebhooks(t *testing.T) {
 	s.write("clerk.txt", "\uFEFF"+secret+"\r\n")
 	s.write("issuers.json", `{"issuers":[{"issuer":"https://clerk.shop.example","secret_file":"key.txt",
 		"webhook":{"provider":"clerk","secret_file":"clerk.txt"}}]}`)
+
 	node := programs.Agent(t, s.home, "--issuers", "issuers.json")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -62,6 +63,7 @@ func TestWebhooks(t *testing.T) {
 		}
 		return person{tokens: &oidc.Tokens[*oidc.IDTokenClaims]{Token: &oauth2.Token{AccessToken: raw}}}
 	}
+
 	send := func(secret, prefix, event string, at time.Time) int {
 		library, err := standardwebhooks.NewWebhook(secret)
 		if err != nil {
@@ -85,6 +87,7 @@ func TestWebhooks(t *testing.T) {
 		defer res.Body.Close()
 		return res.StatusCode
 	}
+
 	for n, c := range []struct {
 		prefix, kind, data string
 		old, later         int // what tokens from before and after the event get
@@ -100,15 +103,19 @@ func TestWebhooks(t *testing.T) {
 		old, later := login(id, happened.Add(-time.Second)), login(id, happened.Add(time.Second))
 		event := fmt.Sprintf(`{"object":"event","type":%q,"timestamp":%d,"data":{%s}}`,
 			c.kind, happened.UnixMilli(), strings.ReplaceAll(c.data, "ID", id))
+
 		other := send(newSecret(), c.prefix, event, time.Now())
 		stale := send(secret, c.prefix, event, happened.Add(-time.Hour))
 		if got := s.open(old); other != 401 || stale != 401 || got != http.StatusOK {
-			t.Errorf("%+v: another secret gets %d, an old signature %d, and then the token %d", c, other, stale, got)
+			t.Errorf("%+v: another secret gets %d, an old signature %d, and then the token %d; want 401, 401 and 200",
+				c, other, stale, got)
 		}
+
 		for range 2 { // a repeat is signed anew
 			status := send(secret, c.prefix, event, time.Now())
 			if status != 204 || s.open(old) != c.old || s.open(later) != c.later {
-				t.Errorf("%+v: %d, then %d and %d", c, status, s.open(old), s.open(later))
+				t.Errorf("%+v: the event gets %d, then the tokens %d and %d; want 204, %d and %d",
+					c, status, s.open(old), s.open(later), c.old, c.later)
 			}
 		}
 	}

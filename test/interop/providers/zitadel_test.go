@@ -19,12 +19,14 @@ import (
 	"github.com/zitadel/oidc/v3/pkg/op"
 )
 
-// zitadel is the library's example of a provider, with its users and pages.
+// zitadel starts the example provider of the library zitadel/oidc, which has its own users and pages.
 func zitadel(s *shop) provider {
 	server := httptest.NewUnstartedServer(nil)
 	issuer := "http://" + server.Listener.Addr().String()
 	clients := map[string]*storage.Client{shopID: storage.WebClient(shopID, shopSecret, s.callback())}
-	server.Config.Handler = exampleop.SetupServer(issuer, memory{storage.NewStorageWithClients(storage.NewUserStore("http://localhost"), clients), s.backchannel()}, slog.New(slog.DiscardHandler), false)
+	store := storage.NewStorageWithClients(storage.NewUserStore("http://localhost"), clients)
+	server.Config.Handler = exampleop.SetupServer(
+		issuer, logoutStorage{store, s.backchannel()}, slog.New(slog.DiscardHandler), false)
 	server.Start()
 	s.Cleanup(server.Close)
 	return provider{
@@ -36,17 +38,18 @@ func zitadel(s *shop) provider {
 	}
 }
 
-// memory is what the library leaves to its users. It has the claims of a logout token, and nothing that sends one: this is done here, once, where the library says
-// that a user has logged out.
-type memory struct {
+// logoutStorage adds back-channel logout to the example's storage, because the library sends no logout tokens itself.
+// It sends each token once, without retries.
+type logoutStorage struct {
 	*storage.Storage
 	backchannel string
 }
 
-func (m memory) TerminateSession(ctx context.Context, user, client string) error {
+func (m logoutStorage) TerminateSession(ctx context.Context, user, client string) error {
 	if err := m.Storage.TerminateSession(ctx, user, client); err != nil {
 		return err
 	}
+
 	key, err := m.SigningKey(ctx)
 	if err != nil {
 		return err
@@ -60,6 +63,7 @@ func (m memory) TerminateSession(ctx context.Context, user, client string) error
 	if err != nil {
 		return err
 	}
+
 	res, err := http.PostForm(m.backchannel, url.Values{"logout_token": {token}})
 	if err != nil {
 		return err
@@ -70,8 +74,8 @@ func (m memory) TerminateSession(ctx context.Context, user, client string) error
 	return nil
 }
 
-// GetClientByClientID returns a client that gets JWTs: those of the example get access tokens that only the provider can read.
-func (m memory) GetClientByClientID(ctx context.Context, id string) (op.Client, error) {
+// GetClientByClientID returns a client that gets JWTs. The example's clients get opaque access tokens.
+func (m logoutStorage) GetClientByClientID(ctx context.Context, id string) (op.Client, error) {
 	c, err := m.Storage.GetClientByClientID(ctx, id)
 	return jwtClient{c}, err
 }

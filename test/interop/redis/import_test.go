@@ -10,6 +10,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"math/big"
@@ -24,6 +25,7 @@ import (
 	"github.com/gomodule/redigo/redis"
 	"github.com/google/uuid"
 
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/test/interop/internal/programs"
 )
 
@@ -41,25 +43,26 @@ func do(t *testing.T, c redis.Conn, command string, args ...any) any {
 	t.Helper()
 	answer, err := c.Do(command, args...)
 	if err != nil {
-		t.Fatalf("%s: %v", command, err)
+		t.Fatalf("Do(%q): %v", command, err)
 	}
 	return answer
 }
 
-// TestRedisImport: an application changes from Redis to revokd, and every token that was logged out before stays so.
+// An application moves from Redis to revokd with revokd import. Every token that was logged out before stays revoked.
 func TestRedisImport(t *testing.T) {
 	const tokens = 20_000
 	home := t.TempDir()
-	node, port := denylist(t, home)
+	node, port := startNode(t, home)
 	old := realRedis(t, "--requirepass", "secret", "--unixsocket", filepath.Join(home, "redis.sock"))
 	take := func(t *testing.T, address string, want string) {
 		t.Helper()
-		if got := output(t, []string{"HOME=" + home, "REVOKD_ADDR=" + node.URL}, programs.Program(t), "import", address); !strings.Contains(got, want) {
+		got := output(t, []string{"HOME=" + home, "REVOKD_ADDR=" + node.URL}, programs.Program(t), "import", address)
+		if !strings.Contains(got, want) {
 			t.Errorf("import %s: %s, want %q", address, got, want)
 		}
 	}
 
-	// The list has much else beside it.
+	// Redis has twice as many unrelated keys as revocations.
 	c := dialRedis(t, "127.0.0.1:"+old, redis.DialPassword("secret"))
 	keys, end := make([]string, tokens), time.Now().Add(time.Hour).Unix()
 	for i := range keys {
@@ -74,6 +77,8 @@ func TestRedisImport(t *testing.T) {
 	do(t, c, "SET", "blacklist:for-ever", "")
 	take(t, "redis://:secret@127.0.0.1:"+old, fmt.Sprintf("%d revoked, 0 covered, 0 already expired, 0 refused, %d skipped", tokens+1, 2*tokens))
 	take(t, "redis://:secret@127.0.0.1:"+old, fmt.Sprintf("0 revoked, %d covered, 0 already expired, 0 refused, %d skipped", tokens+1, 2*tokens))
+
+	// A revocation may expire later than in Redis, by the time that the import takes, but never earlier.
 	now := dialRedis(t, "127.0.0.1:"+port)
 	for _, key := range keys {
 		if err := now.Send("EXPIRETIME", key); err != nil {
@@ -82,11 +87,11 @@ func TestRedisImport(t *testing.T) {
 	}
 	answers, err := redis.Int64s(now.Do(""))
 	if err != nil || len(answers) != tokens {
-		t.Fatalf("%d answers: %v", len(answers), err)
+		t.Fatalf("EXPIRETIME: %d answers, %v; want %d", len(answers), err, tokens)
 	}
-	for i, got := range answers { // it may take time to hear of an end, but no revocation ends earlier
+	for i, got := range answers {
 		if late := got - end - int64(i); late < 0 || late > 30 {
-			t.Fatalf("%s ends %d s later than in Redis", keys[i], late)
+			t.Fatalf("%s ends %d s later than in Redis, want 0 to 30", keys[i], late)
 		}
 	}
 
@@ -106,17 +111,17 @@ func TestRedisImport(t *testing.T) {
 		check := func(url string) {
 			t.Helper()
 			if got := ask(t, "GET", url+"/protected", out); !strings.Contains(got, "revoked") {
-				t.Errorf("a token that was logged out: %s", got)
+				t.Errorf("GET /protected with a token that was logged out = %s, want revoked", got)
 			}
 			if got := ask(t, "GET", url+"/protected", in); got != "{}" {
-				t.Errorf("another token: %s", got)
+				t.Errorf("GET /protected with an active token = %s, want {}", got)
 			}
 		}
 		check(before)
 		check(after)
 		ask(t, "DELETE", after+"/logout", in)
 		if got := ask(t, "GET", after+"/protected", in); !strings.Contains(got, "revoked") {
-			t.Errorf("a token that was logged out after the change: %s", got)
+			t.Errorf("GET /protected after a logout at revokd = %s, want revoked", got)
 		}
 	})
 
@@ -128,8 +133,10 @@ func TestRedisImport(t *testing.T) {
 		open := realRedis(t)
 		do(t, dialRedis(t, "127.0.0.1:"+open), "SADD", "blacklist", "set-1", "set-2")
 		take(t, "redis://127.0.0.1:"+open, "1 key: 2 revoked")
+
 		do(t, dialRedis(t, "127.0.0.1:"+open), "RPUSH", "denylist", "list-1", "list-2")
-		members := fmt.Sprintf("redis-cli -p %s --raw LRANGE denylist 0 -1 | %s revoke --from-file - --as jti", open, programs.Program(t))
+		members := fmt.Sprintf("redis-cli -p %s --raw LRANGE denylist 0 -1 | %s revoke --from-file - --as jti",
+			open, programs.Program(t))
 		got := output(t, []string{"HOME=" + home, "REVOKD_ADDR=" + node.URL}, "/bin/sh", "-c", members)
 		note, summary, _ := strings.Cut(got, "\n")
 		if !strings.Contains(note, "has seen no token yet") || !strings.HasPrefix(summary, "2 lines: 2 revoked") {
@@ -160,20 +167,27 @@ func TestRedisImport(t *testing.T) {
 			do(t, c, "CLUSTER", "SET-CONFIG-EPOCH", i+1)
 			ports, buses = append(ports, port), append(buses, bus)
 		}
+
 		one, two := dialRedis(t, "127.0.0.1:"+ports[0]), dialRedis(t, "127.0.0.1:"+ports[1])
 		do(t, two, "CLUSTER", "MEET", "127.0.0.1", ports[0], buses[0])
 		for _, c := range []redis.Conn{one, two} {
-			for deadline := time.Now().Add(programs.Patience); ; time.Sleep(50 * time.Millisecond) { // between polls
+			err := wait.Poll(programs.Patience, 50*time.Millisecond, func() error {
 				info, err := redis.String(c.Do("CLUSTER", "INFO"))
-				if err == nil && strings.Contains(info, "cluster_state:ok") && strings.Contains(info, "cluster_slots_ok:16384") {
-					break
-				} else if time.Now().After(deadline) {
-					t.Fatalf("no cluster: %s, %v", info, err)
+				if err != nil {
+					return err
 				}
+				if !strings.Contains(info, "cluster_state:ok") || !strings.Contains(info, "cluster_slots_ok:16384") {
+					return errors.New(info)
+				}
+				return nil
+			})
+			if err != nil {
+				t.Fatalf("CLUSTER INFO: %v; want a working cluster with all slots", err)
 			}
 		}
+
 		written := 0
-		for i := range 100 { // each of them takes its part
+		for i := range 100 { // each server accepts only the keys of its slots
 			for _, c := range []redis.Conn{one, two} {
 				if _, err := c.Do("SETEX", fmt.Sprintf("revoked:cluster-%d", i), 600, 1); err == nil {
 					written++
@@ -181,7 +195,7 @@ func TestRedisImport(t *testing.T) {
 			}
 		}
 		if written != 100 {
-			t.Fatalf("%d keys are written", written)
+			t.Fatalf("SETEX succeeded %d times, want 100", written)
 		}
 		take(t, "redis://127.0.0.1:"+ports[1], "100 keys: 100 revoked")
 	})
@@ -208,6 +222,7 @@ func ask(t *testing.T, method, url, token string) string {
 	if token != "" {
 		r.Header.Set("Authorization", "Bearer "+token)
 	}
+
 	res, err := http.DefaultClient.Do(r)
 	if err != nil {
 		t.Fatal(err)
@@ -215,7 +230,7 @@ func ask(t *testing.T, method, url, token string) string {
 	defer res.Body.Close()
 	b, err := io.ReadAll(res.Body)
 	if err != nil || res.StatusCode >= 500 {
-		t.Fatalf("%s %s: %s %s, %v", method, url, res.Status, b, err)
+		t.Fatalf("%s %s: %s %s, %v; want a status below 500", method, url, res.Status, b, err)
 	}
 	return strings.TrimSpace(string(b))
 }
@@ -239,6 +254,7 @@ func selfSigned(t *testing.T) (cert, key string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dir := t.TempDir()
 	cert, key = filepath.Join(dir, "redis.crt"), filepath.Join(dir, "redis.key")
 	for path, block := range map[string]*pem.Block{cert: {Type: "CERTIFICATE", Bytes: der}, key: {Type: "PRIVATE KEY", Bytes: pkcs}} {

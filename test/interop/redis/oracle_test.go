@@ -21,8 +21,9 @@ import (
 	"github.com/revokd/revokd/test/interop/internal/programs"
 )
 
-// session is a list of commands on one connection. Each is a line of words, with "" for an empty one and _ for a blank. A, B and C are keys of tokens that nobody else names.
-// T is a time of tomorrow in Unix seconds. What begins with a backquote is sent as it is.
+// session is a list of commands for one connection. In a command, "" is an empty argument and _ is a space. A, B and C
+// stand for token keys that no other session uses, and T for a Unix time tomorrow. A command that begins with a
+// backquote is sent as raw bytes.
 type session struct {
 	about    string
 	commands []string
@@ -81,7 +82,7 @@ var sessions = []session{
 	}},
 }
 
-// wire is a connection on which answers are read as they are.
+// wire is a connection that returns RESP replies as raw bytes.
 type wire struct {
 	net.Conn
 	in *bufio.Reader
@@ -97,7 +98,7 @@ func dialWire(t *testing.T, port string) *wire {
 	return &wire{c, bufio.NewReader(c)}
 }
 
-// answer returns the next answer, or the end of the connection.
+// answer returns the next reply. If reading fails, it appends "(end)" or the error.
 func (w *wire) answer() string {
 	if err := w.SetReadDeadline(time.Now().Add(programs.Patience)); err != nil {
 		return err.Error()
@@ -117,6 +118,7 @@ func (w *wire) copy(to *bytes.Buffer) error {
 	if err != nil {
 		return err
 	}
+
 	n, _ := strconv.Atoi(strings.TrimSpace(line[1:]))
 	switch line[0] {
 	case '$', '=':
@@ -136,7 +138,7 @@ func (w *wire) copy(to *bytes.Buffer) error {
 
 var word = regexp.MustCompile(`\b[ABCT](000)?\b`)
 
-// encode returns a command as clients send it, with what some words stand for.
+// encode returns a command in RESP, with its placeholders replaced from stand, and the number of replies to expect.
 func encode(command string, stand map[string]string) (text string, answers int) {
 	command = word.ReplaceAllStringFunc(command, func(w string) string { return stand[w] })
 	if raw, ok := strings.CutPrefix(command, "`"); ok {
@@ -167,7 +169,7 @@ func near(a, b string) bool {
 	return errA == nil && errB == nil && a[0] == ':' && n > 0 && m > 0 && n-m <= most && m-n <= most
 }
 
-// TestRedisOracle: the same commands get the same answers from Redis and from revokd, unless the guide says what is different.
+// Redis and revokd give the same replies to the same commands, apart from the differences that the manual lists.
 func TestRedisOracle(t *testing.T) {
 	guide, err := os.ReadFile("../../../docs/guide/redis.md")
 	if err != nil {
@@ -180,8 +182,10 @@ func TestRedisOracle(t *testing.T) {
 	_, details, _ = bytes.Cut(details, []byte("\n## Redis keys\n"))
 	guide = append(guide, details...)
 
-	_, port := denylist(t, t.TempDir())
+	_, port := startNode(t, t.TempDir())
 	old := realRedis(t)
+
+	// The sessions must cover every Redis command that revokd has.
 	sent := map[string]bool{"HELLO": true}
 	for _, s := range sessions {
 		for _, step := range s.commands {
@@ -193,7 +197,7 @@ func TestRedisOracle(t *testing.T) {
 	list := dialRedis(t, "127.0.0.1:"+port)
 	names, err := redis.Strings(list.Do("COMMAND", "LIST"))
 	if err != nil || len(names) == 0 {
-		t.Fatalf("%d commands: %v", len(names), err)
+		t.Fatalf("COMMAND LIST = %d commands, %v; want some", len(names), err)
 	}
 	for _, name := range names {
 		name = strings.ToUpper(name)
@@ -201,6 +205,7 @@ func TestRedisOracle(t *testing.T) {
 			t.Errorf("%s is not compared with Redis", name)
 		}
 	}
+
 	for _, s := range sessions {
 		t.Run(s.about, func(t *testing.T) {
 			want, have := dialWire(t, old), dialWire(t, port)
@@ -209,21 +214,23 @@ func TestRedisOracle(t *testing.T) {
 			for _, key := range []string{"A", "B", "C"} {
 				words[key] = "blacklist:" + uuid.NewString()
 			}
+
 			for _, step := range s.commands {
 				phrase, command, differs := strings.Cut(step, " > ")
 				if !differs {
 					command = step
 				}
 				command, number := strings.CutPrefix(command, "~ ")
-				if command == "resp3" { // whose answer has versions
+				if command == "resp3" { // the reply has the server's version, so only its start is compared
 					for _, w := range []*wire{want, have} {
 						fmt.Fprint(w, "HELLO 3\r\n")
 						if got := w.answer(); !strings.HasPrefix(got, "%7\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n") {
-							t.Errorf("HELLO 3: %q", got)
+							t.Errorf("HELLO 3 = %q, want a map of 7 entries that begins with server and version", got)
 						}
 					}
 					continue
 				}
+
 				text, answers := encode(command, words)
 				for _, w := range []*wire{want, have} {
 					if _, err := io.WriteString(w, text); err != nil {
@@ -234,11 +241,11 @@ func TestRedisOracle(t *testing.T) {
 					a, b := want.answer(), have.answer()
 					switch {
 					case differs && a == b:
-						t.Errorf("%s: %q is no difference", command, a)
+						t.Errorf("%s = %q on both servers, want the documented difference", command, a)
 					case differs && !bytes.Contains(guide, []byte(phrase)):
 						t.Errorf("%s: %q, Redis: %q, and the guide does not have %q", command, b, a, phrase)
 					case !differs && a != b && !(number && near(a, b)):
-						t.Errorf("%s: %q, Redis: %q", command, b, a)
+						t.Errorf("%s = %q, want %q as from Redis", command, b, a)
 					}
 				}
 			}

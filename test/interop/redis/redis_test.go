@@ -22,6 +22,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/test/interop/internal/programs"
 )
 
@@ -44,6 +45,7 @@ func start(t *testing.T, port string, env []string, args ...string) {
 	if err := cmd.Start(); err != nil {
 		t.Fatalf("%v; .ci/redis installs what is needed", err)
 	}
+
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -56,20 +58,22 @@ func start(t *testing.T, port string, env []string, args ...string) {
 			t.Logf("%s\n%s", strings.Join(args, " "), output.String())
 		}
 	})
-	for deadline := time.Now().Add(programs.Patience); ; time.Sleep(20 * time.Millisecond) { // between polls: there is no other sign
+
+	err := wait.Poll(programs.Patience, 20*time.Millisecond, func() error {
 		conn, err := net.Dial("tcp", "127.0.0.1:"+port)
 		if err == nil {
 			conn.Close()
-			return
+			return nil
 		}
 		select {
 		case <-ended:
 			t.Fatalf("%s has ended", args[0])
 		default:
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s does not listen", args[0])
-		}
+		return err
+	})
+	if err != nil {
+		t.Fatalf("%s does not listen: %v", args[0], err)
 	}
 }
 
@@ -83,14 +87,16 @@ func realRedis(t *testing.T, flags ...string) string {
 
 var redisLine = regexp.MustCompile(`(?m)^  Redis +127\.0\.0\.1:(\d+)$`)
 
-// denylist starts a node for clients of Redis, whose tokens have the secret of app.py, and returns it with its port for them.
-func denylist(t *testing.T, home string, flags ...string) (p *agentproc.Process, port string) {
+// startNode starts a node with the JWT secret of testdata/app.py, and returns it and its Redis port.
+func startNode(t *testing.T, home string, flags ...string) (p *agentproc.Process, port string) {
 	t.Helper()
 	secret := filepath.Join(home, "secret.txt")
 	if err := os.WriteFile(secret, []byte("super-secret\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p = programs.Agent(t, home, append([]string{"--jwt-secret-file", secret, "--redis-addr", "127.0.0.1:0"}, flags...)...)
+
+	flags = append([]string{"--jwt-secret-file", secret, "--redis-addr", "127.0.0.1:0"}, flags...)
+	p = programs.Agent(t, home, flags...)
 	m := redisLine.FindStringSubmatch(p.Stdout())
 	if m == nil {
 		t.Fatalf("the node does not say where it answers clients of Redis:\n%s", p.Stdout())
@@ -98,7 +104,7 @@ func denylist(t *testing.T, home string, flags ...string) (p *agentproc.Process,
 	return p, m[1]
 }
 
-// output runs a program to its end.
+// output runs a program that must succeed, and returns what it prints.
 func output(t *testing.T, env []string, args ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), programs.Patience)
@@ -107,35 +113,40 @@ func output(t *testing.T, env []string, args ...string) string {
 	cmd.Env = slices.Concat(debian, env)
 	b, err := cmd.CombinedOutput()
 	if err != nil {
-		t.Errorf("%s: %v\n%s", strings.Join(args, " "), err, b)
+		t.Errorf("running %s: %v\n%s", strings.Join(args, " "), err, b)
 	}
 	return string(b)
 }
 
-// TestRedisClients: each client does with revokd what its users do with Redis, and does the same with Redis.
+// The usual denylist operations of each client library work with both Redis and revokd.
 func TestRedisClients(t *testing.T) {
 	home := t.TempDir()
-	node, port := denylist(t, home)
+	node, port := startNode(t, home)
 	old := realRedis(t)
 	token := func(t *testing.T, user string) string {
-		return strings.TrimSpace(output(t, []string{"HOME=" + home}, programs.Program(t), "dev", "token", "--jwt-secret-file", filepath.Join(home, "secret.txt"), "--sub", user))
+		return strings.TrimSpace(output(t, []string{"HOME=" + home},
+			programs.Program(t), "dev", "token", "--jwt-secret-file", filepath.Join(home, "secret.txt"), "--sub", user))
 	}
+
 	for file, with := range map[string]string{"client.py": "/usr/bin/python3", "client.js": "/usr/bin/node", "client.php": "/usr/bin/php", "client.rb": "/usr/bin/ruby", "cache.py": "/usr/bin/python3"} {
 		t.Run(file, func(t *testing.T) {
 			if got := output(t, []string{"PORT=" + old}, with, "testdata/"+file); got != "done\n" {
-				t.Errorf("with Redis: %s", got)
+				t.Errorf("output with Redis = %s, want done", got)
 			}
-			if got := output(t, []string{"PORT=" + port, "TOKEN=" + token(t, file), "USER_ID=" + file}, with, "testdata/"+file); got != "done\n" {
-				t.Errorf("with revokd: %s", got)
+			env := []string{"PORT=" + port, "TOKEN=" + token(t, file), "USER_ID=" + file}
+			if got := output(t, env, with, "testdata/"+file); got != "done\n" {
+				t.Errorf("output with revokd = %s, want done", got)
 			}
 		})
 	}
+
 	for name, client := range map[string]func(*testing.T, string){"go-redis": withGoRedis, "rueidis": withRueidis, "redigo": withRedigo} {
 		t.Run(name, func(t *testing.T) {
 			client(t, "127.0.0.1:"+old)
 			client(t, "127.0.0.1:"+port)
 		})
 	}
+
 	t.Run("redis-cli", func(t *testing.T) {
 		for _, version := range []string{"-2", "-3"} {
 			key := "blacklist:" + uuid.NewString()
@@ -147,22 +158,24 @@ func TestRedisClients(t *testing.T) {
 				{"REVOKD.CHECK ID " + key[len("blacklist:"):], "verdict\nrevoked\n"},
 			} {
 				if got := output(t, nil, slices.Concat([]string{"redis-cli", version, "-p", port}, strings.Fields(step.command))...); !strings.HasPrefix(strings.ReplaceAll(got, " ", "\n"), step.want) {
-					t.Errorf("%s %s: %q", version, step.command, got)
+					t.Errorf("redis-cli %s %s = %q, want %q", version, step.command, got, step.want)
 				}
 			}
 		}
 	})
+
 	// The programs in testdata send 7 commands for a session and one HGETALL on purpose. Handshakes add nothing.
 	status := output(t, []string{"HOME=" + home}, programs.Program(t), "status", "--addr", node.URL)
 	if strings.Count(status, "clients of Redis were refused") != 2 ||
 		!strings.Contains(status, "(key: 7,") || !strings.Contains(status, "(hash: 1,") {
-		t.Errorf("connecting raises an alarm:\n%s", status)
+		t.Errorf("status = %s\nwant only the refusals key: 7 and hash: 1", status)
 	}
+
 	t.Run("redis-benchmark", func(t *testing.T) {
 		for _, command := range []string{"SETEX blacklist:__rand_int__ 3600 revoked", "EXISTS blacklist:__rand_int__", "GET blacklist:__rand_int__"} {
 			got := output(t, nil, slices.Concat([]string{"redis-benchmark", "-p", port, "-n", "20000", "-r", "100000", "-c", "20", "-P", "16", "--csv"}, strings.Fields(command))...)
 			if !strings.Contains(got, command) || strings.Contains(got, "rror") {
-				t.Errorf("%s: %s", command, got)
+				t.Errorf("redis-benchmark %s = %s, want a result without errors", command, got)
 			}
 		}
 	})
@@ -174,8 +187,9 @@ func withGoRedis(t *testing.T, addr string) {
 	defer c.Close()
 	one, two := "revoked:"+uuid.NewString(), "revoked:"+uuid.NewString()
 	if err := c.Get(ctx, one).Err(); err != goredis.Nil {
-		t.Errorf("a token that is not revoked: %v", err)
+		t.Errorf("GET of a token that is not revoked: %v, want a nil reply", err)
 	}
+
 	_, err := c.Pipelined(ctx, func(p goredis.Pipeliner) error {
 		p.Set(ctx, one, "1", time.Hour)
 		p.SetNX(ctx, two, "1", 90*time.Second)
@@ -183,18 +197,19 @@ func withGoRedis(t *testing.T, addr string) {
 	})
 	n, existsErr := c.Exists(ctx, one, two, "revoked:"+uuid.NewString()).Result()
 	if err != nil || existsErr != nil || n != 2 {
-		t.Errorf("%d are revoked: %v, %v", n, err, existsErr)
+		t.Errorf("pipeline = %v, then EXISTS = %d, %v; want 2 and no errors", err, n, existsErr)
 	}
+
 	var seen *goredis.StringCmd
 	if _, err := c.TxPipelined(ctx, func(p goredis.Pipeliner) error {
 		p.ExpireAt(ctx, one, time.Now().Add(2*time.Hour))
 		seen = p.Get(ctx, one)
 		return nil
 	}); err != nil || seen.Val() != "1" {
-		t.Errorf("a transaction: %v, %q", err, seen.Val())
+		t.Errorf("GET in a transaction = %q, %v; want 1", seen.Val(), err)
 	}
 	if left := c.TTL(ctx, one).Val(); left <= time.Hour || left > 2*time.Hour {
-		t.Errorf("it is revoked for %v", left)
+		t.Errorf("TTL = %v, want between 1h and 2h", left)
 	}
 }
 
@@ -204,6 +219,7 @@ func withRueidis(t *testing.T, addr string) {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	keys := make([]string, 50)
 	var sets rueidis.Commands
 	for i := range keys {
@@ -215,11 +231,12 @@ func withRueidis(t *testing.T, addr string) {
 			t.Error(err)
 		}
 	}
+
 	if n, err := c.Do(t.Context(), c.B().Exists().Key(keys...).Build()).AsInt64(); err != nil || n != int64(len(keys)) {
-		t.Errorf("%d are revoked: %v", n, err)
+		t.Errorf("EXISTS = %d, %v; want %d", n, err, len(keys))
 	}
 	if err := c.Do(t.Context(), c.B().Get().Key("revoked:"+uuid.NewString()).Build()).Error(); !rueidis.IsRedisNil(err) {
-		t.Errorf("a token that is not revoked: %v", err)
+		t.Errorf("GET of a token that is not revoked: %v, want a nil reply", err)
 	}
 }
 
@@ -231,14 +248,15 @@ func withRedigo(t *testing.T, addr string) {
 	defer c.Close()
 	key := "revoked:" + uuid.NewString()
 	if _, err := redis.String(c.Do("GET", key)); err != redis.ErrNil {
-		t.Errorf("a token that is not revoked: %v", err)
+		t.Errorf("GET of a token that is not revoked: %v, want a nil reply", err)
 	}
+
 	for _, command := range [][]any{{"MULTI"}, {"SETEX", key, 60, "1"}, {"GET", key}} {
 		if err := c.Send(command[0].(string), command[1:]...); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if got, err := redis.Strings(c.Do("EXEC")); err != nil || fmt.Sprint(got) != "[OK 1]" {
-		t.Errorf("a transaction: %v, %v", got, err)
+		t.Errorf("EXEC = %v, %v; want [OK 1]", got, err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 )
 
+// Spring's cache and RedisTemplate read the same denylist from revokd as from Redis.
 func TestNightlyRedisSpring(t *testing.T) {
 	repository := t.TempDir()
 	mvn := exec.CommandContext(t.Context(), "mvn", "-B", "-q", "-f", testdata(t, "stores/spring/pom.xml"),
@@ -17,6 +18,7 @@ func TestNightlyRedisSpring(t *testing.T) {
 	if out, err := mvn.CombinedOutput(); err != nil {
 		t.Fatalf("%v; .ci/deps javac mvn installs what is needed\n%s", err, out)
 	}
+
 	var jars []string
 	if err := filepath.WalkDir(repository, func(path string, _ fs.DirEntry, err error) error {
 		if strings.HasSuffix(path, ".jar") {
@@ -26,6 +28,7 @@ func TestNightlyRedisSpring(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
+
 	java := []string{
 		"java",
 		"-XX:TieredStopAtLevel=1",
@@ -33,7 +36,7 @@ func TestNightlyRedisSpring(t *testing.T) {
 		strings.Join(jars, ":"),
 		testdata(t, "stores/spring/Store.java"),
 	}
-	story(t,
+	compareStores(t,
 		startStore(t, "Spring's cache", nil, append(java, "cache")...),
 		startStore(t, "RedisTemplate", nil, append(java, "template")...))
 }

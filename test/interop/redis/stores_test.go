@@ -5,6 +5,7 @@ package redis_test
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -21,6 +22,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/test/interop/internal/programs"
 )
 
@@ -44,7 +46,7 @@ func startDenylistCluster(t *testing.T) *denylistCluster {
 		c.ports[i], c.peers[i], c.apis[i] = freePort(t), programs.FreeAddress(t), programs.FreeAddress(t)
 		c.start(t, i)
 	}
-	c.level(t, 0)
+	c.awaitSync(t, 0)
 	return c
 }
 
@@ -53,7 +55,8 @@ func (c *denylistCluster) start(t *testing.T, i int) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	p, err := agentproc.Start(ctx, agentproc.Config{Dir: c.home, Env: []string{"HOME=" + c.home}, Unready: true, Args: []string{
-		programs.Program(t), "agent", "--node-name", fmt.Sprint("n", i), "--data-dir", "data", "--jwt-secret-file", "secret",
+		programs.Program(t), "agent", "--node-name", fmt.Sprint("n", i), "--data-dir", "data",
+		"--jwt-secret-file", "secret",
 		"--key-file", "key", "--bootstrap-expect", "3", "--join", c.peers[0], "--gossip-addr", c.peers[i],
 		"--api-addr", c.apis[i], "--redis-addr", "127.0.0.1:" + c.ports[i], "--max-staleness", "1m",
 	}})
@@ -67,11 +70,12 @@ func (c *denylistCluster) start(t *testing.T, i int) {
 // until waits for a condition.
 func until(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(20 * time.Millisecond) { // between polls
-		if time.Now().After(deadline) {
-			t.Fatalf("not within a minute: %s", what)
+	wait.ForSuccess(t, time.Minute, what, func() error {
+		if !ok() {
+			return errors.New("the condition is still false")
 		}
-	}
+		return nil
+	})
 }
 
 // once sends a command on a connection of its own.
@@ -84,8 +88,8 @@ func once(port, command string, args ...any) (any, error) {
 	return c.Do(command, args...)
 }
 
-// level waits until all nodes can judge, and have what one of them has written.
-func (c *denylistCluster) level(t *testing.T, from int) {
+// awaitSync writes a key at the node from, and waits until all nodes have it and answer for other keys too.
+func (c *denylistCluster) awaitSync(t *testing.T, from int) {
 	t.Helper()
 	key := "blacklist:" + uuid.NewString()
 	until(t, "a node writes", func() bool { _, err := once(c.ports[from], "SETEX", key, 600, 1); return err == nil })
@@ -134,9 +138,9 @@ func (s *store) ask(t *testing.T, words ...any) string {
 	return strings.TrimSpace(line)
 }
 
-// story: two users log out, one entry ends, one user logs out everywhere, a node restarts. Redis and each node must
-// then tell a library the same. So must a cluster that has only imported the keys of Redis.
-func story(t *testing.T, stores ...*store) {
+// compareStores writes revocations of tokens and of users through each store, lets one expire, and restarts a node.
+// Each store must then read the same from Redis, from every node, and from a node that has imported the keys of Redis.
+func compareStores(t *testing.T, stores ...*store) {
 	c, old := startDenylistCluster(t), realRedis(t)
 	type people struct{ ann, bob, cat, dan, eve string }
 	all, now := make([]people, len(stores)), time.Now().Unix()
@@ -153,15 +157,18 @@ func story(t *testing.T, stores ...*store) {
 			s.ask(t, append([]any{c.ports[n%3]}, write...)...)
 		}
 	}
+
 	for i := range c.nodes {
-		c.level(t, i)
+		c.awaitSync(t, i)
 	}
 	c.nodes[1].Kill()
 	c.start(t, 1)
-	c.level(t, 1)
+	c.awaitSync(t, 1)
+
 	home := t.TempDir()
-	imported, port := denylist(t, home)
-	output(t, []string{"HOME=" + home, "REVOKD_ADDR=" + imported.URL}, programs.Program(t), "import", "redis://127.0.0.1:"+old)
+	imported, port := startNode(t, home)
+	output(t, []string{"HOME=" + home, "REVOKD_ADDR=" + imported.URL},
+		programs.Program(t), "import", "redis://127.0.0.1:"+old)
 
 	for i, s := range stores {
 		p := all[i]
@@ -184,24 +191,28 @@ func story(t *testing.T, stores ...*store) {
 				}
 			}
 		}
+
 		// The library also sees a revocation that it has not written.
 		s.ask(t, c.ports[0], "blacklist", uuid.NewString(), 3600, true)
 		if _, err := once(c.ports[0], "REVOKD.REVOKE", "ID", p.eve); err != nil {
 			t.Fatal(err)
 		}
 		if got := s.ask(t, c.ports[0], "blacklist", p.eve); got != "true" {
-			t.Errorf("%s: a token that was revoked by its id has the value %s", s.name, got)
+			t.Errorf("%s: a token that was revoked by its id has the value %s, want true", s.name, got)
 		}
 	}
+
 	for _, p := range c.nodes {
 		for line := range strings.Lines(p.Stderr()) {
-			if strings.Contains(line, "of Redis were refused") && !strings.Contains(line, "(node: ") { // of level
-				t.Error(line)
+			// awaitSync causes refusals of the kind "node" while a node starts.
+			if strings.Contains(line, "of Redis were refused") && !strings.Contains(line, "(node: ") {
+				t.Errorf("a node has refused a command of a store: %s", line)
 			}
 		}
 	}
 }
 
+// The cache libraries of Node.js, Rails, Django and Symfony read the same denylist from revokd as from Redis.
 func TestRedisStores(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(testdata(t, "stores"))); err != nil {
@@ -213,8 +224,9 @@ func TestRedisStores(t *testing.T) {
 	if out, err := npm.CombinedOutput(); err != nil {
 		t.Fatalf("%v; .ci/redis installs what is needed\n%s", err, out)
 	}
+
 	in := func(file string) string { return filepath.Join(dir, file) }
-	story(t,
+	compareStores(t,
 		startStore(t, "Keyv", nil, "node", in("store.js"), "keyv"),
 		startStore(t, "cache-manager", nil, "node", in("store.js"), "cache-manager"),
 		startStore(t, "Rails", nil, "/usr/bin/ruby", in("store.rb")),
@@ -223,8 +235,8 @@ func TestRedisStores(t *testing.T) {
 		startStore(t, "Symfony with igbinary", nil, "/usr/bin/php", in("store.php"), "igbinary"))
 }
 
-// TestRedisRandom sends seeded commands to Redis and to one node after another. It leaves out what the guide lists as
-// different: times only grow, and nothing is deleted.
+// Random pipelines get the same replies from Redis and from each node in turn. They avoid the differences that the
+// guide lists: expiry times only grow, and nothing is deleted.
 func TestRedisRandom(t *testing.T) {
 	c, old := startDenylistCluster(t), dialWire(t, realRedis(t))
 	rng, began, step := rand.New(rand.NewPCG(36, 0)), time.Now().Unix(), int64(0)
@@ -245,6 +257,7 @@ func TestRedisRandom(t *testing.T) {
 		}
 		end := func() string { step++; return fmt.Sprint(began + 390*86_400 + step) } // beyond the life of tokens
 		member := func() string { return fmt.Sprint("member-", 5*round+rng.IntN(10)) }
+
 		commands := []func() []string{
 			func() []string { return slices.Concat([]string{"SET"}, pair(), []string{"EXAT", end()}) },
 			func() []string {
@@ -259,6 +272,7 @@ func TestRedisRandom(t *testing.T) {
 			func() []string { return []string{pick("SADD", "SMISMEMBER"), "revoked_tokens", member(), member()} },
 			func() []string { return []string{"SISMEMBER", "revoked_tokens", member()} },
 		}
+
 		node := dialWire(t, c.ports[round%3])
 		for range 30 {
 			var pipeline [][]string
@@ -268,6 +282,7 @@ func TestRedisRandom(t *testing.T) {
 			if rng.IntN(4) == 0 {
 				pipeline = slices.Concat([][]string{{"MULTI"}}, pipeline, [][]string{{"EXEC"}})
 			}
+
 			var b []byte
 			for _, args := range pipeline {
 				b = fmt.Appendf(b, "*%d\r\n", len(args))
@@ -282,22 +297,25 @@ func TestRedisRandom(t *testing.T) {
 			}
 			for _, args := range pipeline {
 				if want, got := old.answer(), node.answer(); got != want {
-					t.Fatalf("round %d: %q in %.50q:\n%.200q, Redis:\n%.200q", round, args[0], pipeline, got, want)
+					t.Fatalf("round %d: %q in %.50q =\n%.200q, want as from Redis:\n%.200q",
+						round, args[0], pipeline, got, want)
 				}
 			}
 		}
-		c.level(t, round%3)
+		c.awaitSync(t, round%3)
 	}
 }
 
-// TestRedisCheck: the check sees what an application sends, and changes nothing.
+// The command revokd import --check --watch reports which of an application's commands will work. It prints no ids,
+// and ignores other databases.
 func TestRedisCheck(t *testing.T) {
 	port := realRedis(t)
 	c := dialRedis(t, "127.0.0.1:"+port)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var out strings.Builder
-	check := exec.CommandContext(ctx, programs.Program(t), "import", "--check", "--watch", "2s", "redis://127.0.0.1:"+port)
+	check := exec.CommandContext(ctx, programs.Program(t),
+		"import", "--check", "--watch", "2s", "redis://127.0.0.1:"+port)
 	check.Env, check.Stdout = []string{"HOME=" + t.TempDir()}, &out
 	progress, _ := check.StderrPipe() // Start has the error
 	do(t, c, "SETEX", "blacklist:canary", 600, 1)
@@ -305,8 +323,9 @@ func TestRedisCheck(t *testing.T) {
 		t.Fatal(err)
 	}
 	if line, err := bufio.NewReader(progress).ReadString('\n'); !strings.HasPrefix(line, "watching") {
-		t.Fatal(line, err)
+		t.Fatalf("first line of import --check = %q, %v; want watching", line, err)
 	}
+
 	for _, command := range [][]any{
 		{"GET", "blacklist:canary"},
 		{"SETEX", "app7:" + uuid.NewString(), 600, "true"},
@@ -321,17 +340,19 @@ func TestRedisCheck(t *testing.T) {
 		}
 	}
 	do(t, c, "")
+
 	_ = check.Wait() // the exit code is compared
 	for _, want := range []string{
 		"will work: blacklist:* (1 key, 1 command)", "--redis-key 'app7:{jti}'", "will not work: KEYS logout_* (1 command)",
 		"will not work: INCR token_version:* (1 command)", "stays in Redis: session:* (1 command)",
 	} {
 		if !strings.Contains(out.String(), want) {
-			t.Errorf("%q is missing", want)
+			t.Errorf("the report lacks %q", want)
 		}
 	}
 	if got := out.String(); t.Failed() || check.ProcessState.ExitCode() != 1 || strings.Contains(got, "canary") ||
 		strings.Contains(got, "HSET") {
-		t.Errorf("exit code %d:\n%s", check.ProcessState.ExitCode(), got)
+		t.Errorf("import --check: exit code %d, want 1 and a full report without canary and HSET:\n%s",
+			check.ProcessState.ExitCode(), got)
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/revokd/revokd/internal/testkit/gobuild"
 )
 
-// Repository is the root of the tree.
+// Repository is the path of the repository's root from a directory directly below test/interop.
 var Repository = filepath.Join("..", "..", "..")
 
 // BuildExample builds a program of examples/ and returns its path.
@@ -27,7 +27,7 @@ func BuildExample(t *testing.T, name string) string {
 
 var goBlock = regexp.MustCompile("(?s)```go\n(func .*?)```")
 
-// GuideOf returns a guide, whose Go function must be that of its example.
+// GuideOf returns docs/guide/NAME.md, and checks that the Go function which it quotes is in examples/NAME.
 func GuideOf(t *testing.T, name string) string {
 	t.Helper()
 	guide, errGuide := os.ReadFile(filepath.Join(Repository, "docs", "guide", name+".md"))
@@ -43,7 +43,7 @@ func GuideOf(t *testing.T, name string) string {
 
 var exampleURL = regexp.MustCompile(`http://127\.0\.0\.1:\d+`)
 
-// StartExample starts such a program on a free port, and returns its URL. The end of the test kills it.
+// StartExample starts a program from [BuildExample] on a free port, and returns its URL. The end of the test kills it.
 func StartExample(t *testing.T, path string, env ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), path, "127.0.0.1:0")
@@ -56,11 +56,12 @@ func StartExample(t *testing.T, path string, env ...string) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = cmd.Wait() }) // it was killed
+
 	log := bufio.NewReader(stderr)
 	first, err := log.ReadString('\n') // the program gives up after a minute
 	url := exampleURL.FindString(first)
 	if url == "" {
-		t.Fatalf("%s: %q, %v", filepath.Base(path), first, err)
+		t.Fatalf("first line of %s = %q, %v; want its URL", filepath.Base(path), first, err)
 	}
 	go func() { _, _ = io.Copy(os.Stderr, log) }()
 	return url

@@ -23,8 +23,8 @@ func Program(t *testing.T) string {
 	return gobuild.Shared(t, Repository, "./cmd/revokd")
 }
 
-// Agent starts a node as a process of its own, with home as its directory, and waits until it is ready. Its API listens on a free port of loopback, unless args
-// say otherwise. The end of the test kills it.
+// Agent starts a node as a process of its own, with home as its directory, and waits until it is ready. Its API listens
+// on a free port of loopback, unless args say otherwise. The end of the test kills it.
 func Agent(t *testing.T, home string, args ...string) *agentproc.Process {
 	t.Helper()
 	args = append([]string{Program(t), "agent", "--api-addr", "127.0.0.1:0"}, args...)
@@ -40,7 +40,7 @@ func Agent(t *testing.T, home string, args ...string) *agentproc.Process {
 	return p
 }
 
-// FreeAddress returns an address for a program that has to be told one.
+// FreeAddress returns a loopback address with a free port, for a program that cannot pick one itself.
 func FreeAddress(t *testing.T) string {
 	t.Helper()
 	addr, err := agentproc.FreeAddr()

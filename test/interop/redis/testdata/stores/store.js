@@ -1,4 +1,4 @@
-// A denylist in Keyv, or in cache-manager on Keyv. redis_stores_test.go explains the lines.
+// A denylist in Keyv, or in cache-manager on Keyv. stores_test.go explains the lines.
 const readline = require("node:readline");
 const { Keyv } = require("keyv");
 const KeyvRedis = require("@keyv/redis").default;

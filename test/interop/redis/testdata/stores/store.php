@@ -1,5 +1,5 @@
 <?php
-// A denylist in the cache of Symfony, with igbinary or with serialize. redis_stores_test.go explains the lines.
+// A denylist in the cache of Symfony, with igbinary or with serialize. stores_test.go explains the lines.
 require '/usr/share/php/Symfony/Component/Cache/autoload.php';
 
 use Symfony\Component\Cache\Adapter\RedisAdapter;

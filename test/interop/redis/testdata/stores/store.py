@@ -1,4 +1,4 @@
-"""A denylist in the cache of Django, with django-redis. redis_stores_test.go explains the lines."""
+"""A denylist in the cache of Django, with django-redis. stores_test.go explains the lines."""
 
 import json
 import sys

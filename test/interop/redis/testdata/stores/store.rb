@@ -1,4 +1,4 @@
-# A denylist in the cache store of Rails. redis_stores_test.go explains the lines.
+# A denylist in the cache store of Rails. stores_test.go explains the lines.
 require "active_support"
 require "active_support/cache"
 require "active_support/cache/redis_cache_store"

@@ -7,7 +7,7 @@ import org.springframework.data.redis.cache.RedisCacheManager;
 import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
 import org.springframework.data.redis.core.RedisTemplate;
 
-/** A denylist in Spring's cache, or in a RedisTemplate with its default serializer. redis_stores_test.go explains the lines. */
+/** A denylist in Spring's cache, or in a RedisTemplate with its default serializer. stores_test.go explains the lines. */
 public class Store {
   public static void main(String[] args) throws Exception {
     var out = System.out;

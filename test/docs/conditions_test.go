@@ -16,7 +16,7 @@ import (
 // generalAlerts watch the conditions that have no rule of their own.
 var generalAlerts = map[health.Severity]string{health.Page: "RevokdUrgent", health.Ticket: "RevokdNeedsAttention"}
 
-// wantGenerated wants the group of pattern in a file to be want. With -update it puts that there.
+// wantGenerated checks that the first group of pattern matches want in a file. With -update it writes want there.
 func wantGenerated(t *testing.T, path, pattern, want string) {
 	t.Helper()
 	b, err := os.ReadFile(path)
@@ -53,6 +53,7 @@ func TestConditionsHaveAlerts(t *testing.T) {
 	}
 }
 
+// The tables of conditions in monitor.md are those that health.Kinds generates.
 func TestConditionsInTheManual(t *testing.T) {
 	const manual, rows = "../../docs/operations/monitor.md", `\n\|[-|]+\n((?:\|.*\n)*)`
 	placeholders := strings.NewReplacer(

@@ -17,18 +17,18 @@ type example struct {
 	output []string // what the document shows of their output
 }
 
-// fences has the block that must follow each mark.
+// fences maps each mark to the opening fence of the block that must follow it.
 var fences = map[string]string{"<!-- test -->": "```sh", "<!-- output -->": "```text"}
 
-// untilMark stands where a reader would take a moment.
+// untilMark matches the mark at which a test has to wait, because it runs commands faster than a reader types them.
 var untilMark = regexp.MustCompile(`^<!-- until (.*) -->$`)
 
 // examples returns the ```sh blocks that follow a line <!-- test -->, each with the ```text block that follows a line
 // <!-- output -->. A line <!-- until COMMAND --> becomes a block that repeats the command until it succeeds.
 func examples(text string) ([]example, error) {
 	var found []example
-	var mark string     // whose block has not begun
-	var block *[]string // that has not ended
+	var mark string     // the last mark, until its block begins
+	var block *[]string // the lines of the current block; nil outside a block
 	for i, line := range strings.Split(text, "\n") {
 		switch {
 		case block != nil && line == "```":
@@ -49,6 +49,7 @@ func examples(text string) ([]example, error) {
 			found = append(found, example{line: i + 1, lines: []string{loop}})
 		}
 	}
+
 	if mark != "" || block != nil {
 		return nil, errors.New("a block does not end, or does not follow its mark")
 	}
@@ -62,18 +63,21 @@ func docsEnv(t *testing.T, home string) []string {
 	return []string{"HOME=" + home, "PATH=" + os.Getenv("PATH"), "TMPDIR=" + t.TempDir(), noNap}
 }
 
+// The parser returns only the marked blocks, and refuses a mark without a complete sh block.
 func TestExamples(t *testing.T) {
 	found, err := examples("text\n\n<!-- test -->\n```sh\nrevokd a\n# -> b\n```\n\n```sh\nnot tested\n```\n<!-- test -->\n\n```sh\nc\n```\n")
 	if err != nil || len(found) != 2 || found[0].line != 5 || len(found[0].lines) != 2 || found[1].lines[0] != "c" {
-		t.Errorf("%+v, %v", found, err)
+		t.Errorf("examples = %+v, %v; want two lines from line 5 on, and the block c", found, err)
 	}
+
 	for _, text := range []string{"<!-- test -->\ntext\n", "<!-- test -->\n```sh\nc\n", "<!-- test -->\n```go\nc\n```\n", "<!-- test -->"} {
 		if _, err := examples(text); err == nil {
-			t.Errorf("%q is accepted", text)
+			t.Errorf("examples(%q) succeeds, want an error", text)
 		}
 	}
 }
 
+// The parser turns an until mark into a loop, and attaches an output block to the commands before it.
 func TestExamplesWithOutput(t *testing.T) {
 	found, err := examples("<!-- until a -->\n<!-- test -->\n```sh\nb\n```\n\n<!-- output -->\n```text\nc\nd\n```\n")
 	if err != nil || len(found) != 2 {

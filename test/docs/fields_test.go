@@ -58,10 +58,12 @@ func sameNames(t *testing.T, page string, rows, source []string) {
 	}
 }
 
+// The manual has a row for each field of an entry in the credentials file, and no others.
 func TestFieldsOfCredentials(t *testing.T) {
 	const page = "docs/operations/security.md"
 	_, section, _ := strings.Cut(readPage(t, page), "\n## Credentials\n")
 	section, _, _ = strings.Cut(section, "\n## ")
+
 	var fields []string
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[access.TokenEntry]()) {
 		if name, _, _ := strings.Cut(f.Tag.Get("yaml"), ","); name != "" {
@@ -106,6 +108,7 @@ func (a *apiTables) addMessage(m protoreflect.MessageDescriptor) {
 		return
 	}
 	a.seen[m.FullName()] = true
+
 	var cells []string
 	for i := range m.Fields().Len() {
 		f := m.Fields().Get(i)
@@ -115,6 +118,7 @@ func (a *apiTables) addMessage(m protoreflect.MessageDescriptor) {
 	if len(cells) > 0 {
 		fmt.Fprintf(&a.messages, "| %s | %s |\n", m.Name(), strings.Join(cells, ", "))
 	}
+
 	for i := range m.Fields().Len() {
 		switch f := m.Fields().Get(i); {
 		case f.Message() != nil:
@@ -155,7 +159,7 @@ func typeOfField(f protoreflect.FieldDescriptor) string {
 	return name
 }
 
-// TestFieldsOfTheAPI holds the tables of docs/api/fields.md to the proto files. With -update it writes them.
+// TestFieldsOfTheAPI compares the tables of docs/api/fields.md with the proto files. With -update it writes them.
 func TestFieldsOfTheAPI(t *testing.T) {
 	const (
 		page = "docs/api/fields.md"
@@ -168,6 +172,7 @@ func TestFieldsOfTheAPI(t *testing.T) {
 		"\n## Methods\n\n| POST to `/revokd.v1.` | Request | Answer |\n|---|---|---|\n" + a.methods.String() +
 		"\n## Messages\n\n| Message | Fields |\n|---|---|\n" + a.messages.String() +
 		"\n## Enums\n\n| Enum | Values |\n|---|---|\n" + a.enums.String()
+
 	switch {
 	case have == want:
 	case *updateDocs:
@@ -185,11 +190,13 @@ var apiName = regexp.MustCompile(`^(?:[a-z]+(?:[A-Z][a-z0-9]+)+|[A-Z]+(?:_[A-Z]+
 // TestFieldsInDocuments finds fields and values in the prose about the API that the proto files do not have.
 func TestFieldsInDocuments(t *testing.T) {
 	known := maps.Clone(newAPITables().names)
-	const claims = "userId userName sessionId sessionHandle clientId tenantId tId orgId organizationId" // of frameworks
-	const others = " notBefore nameC1"                                                                  // a field of Keycloak, and a chunk of a cookie of ASP.NET
+	// These are no names of the API: claims of frameworks, a field of Keycloak, and a cookie chunk of ASP.NET.
+	const claims = "userId userName sessionId sessionHandle clientId tenantId tId orgId organizationId"
+	const others = " notBefore nameC1"
 	for name := range strings.FieldsSeq(claims + others) {
 		known[name] = true
 	}
+
 	found := 0
 	for _, page := range pages(t) {
 		if !strings.HasPrefix(page, "docs/api/") && page != "docs/operations/sizing.md" &&

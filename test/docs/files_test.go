@@ -40,16 +40,18 @@ func TestFilesInDocuments(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		now := shown.ReplaceAllStringFunc(string(text), func(block string) string {
 			found++
 			part := shown.FindStringSubmatch(block)
 			file, err := os.ReadFile(filepath.Join(root, part[1]))
 			if err != nil {
-				t.Errorf("%s: %v", path, err)
+				t.Errorf("%s shows a file that cannot be read: %v", path, err)
 				return block
 			}
 			return "<!-- file " + part[1] + " -->\n```" + part[2] + "\n" + strings.TrimSuffix(string(file), "\n") + "\n```\n"
 		})
+
 		switch {
 		case now == string(text):
 		case *updateDocs:
@@ -60,6 +62,7 @@ func TestFilesInDocuments(t *testing.T) {
 			t.Errorf("%s shows a file that has changed: go test ./test/docs -run TestFilesInDocuments -update", path)
 		}
 	}
+
 	if found == 0 {
 		t.Error("no document shows a file")
 	}

@@ -54,6 +54,7 @@ func wrongFlags(text string, known map[string]map[string]bool) (wrong []string, 
 		if path == "" {
 			continue // prose
 		}
+
 		for _, f := range longFlag.FindAllStringSubmatch(m[2], -1) {
 			found++
 			if !known[path][f[1]] {
@@ -64,7 +65,7 @@ func wrongFlags(text string, known map[string]map[string]bool) (wrong []string, 
 	return wrong, found
 }
 
-// TestFlagsInDocuments: whoever renames a flag finds the documents that still have the old name.
+// The command lines in the documents use only flags that their commands have.
 func TestFlagsInDocuments(t *testing.T) {
 	known := flagsOf()
 	for _, pattern := range []string{"*.md", "docs/*.md", "docs/guide/*.md", "docs/operations/*.md", "docs/api/*.md"} {
@@ -81,21 +82,23 @@ func TestFlagsInDocuments(t *testing.T) {
 			wrong, found := wrongFlags(string(text), known)
 			all += found
 			for _, w := range wrong {
-				t.Errorf("%s: %s", path, w)
+				t.Errorf("%s uses an unknown flag: %s", path, w)
 			}
 		}
 		if all == 0 {
 			t.Errorf("%s: no flag found: the test reads nothing", pattern)
 		}
 	}
+
+	// The check itself finds misspelled flags.
 	if wrong, _ := wrongFlags("`revokd revoke --tokn x` and revokd dev token --sub a --sbu b", known); len(wrong) != 2 {
-		t.Errorf("%q", wrong)
+		t.Errorf("wrongFlags = %q, want --tokn and --sbu", wrong)
 	}
 }
 
 var inExample = regexp.MustCompile(`(?m)^  (revokd|T=|# |until|\(umask)`)
 
-// TestExamplesInHelp: every command has examples, but those that only hold others, and cobra's own.
+// The help of every command has examples, except for groups of commands and those that cobra adds.
 func TestExamplesInHelp(t *testing.T) {
 	for path := range flagsOf() {
 		switch strings.TrimPrefix(path, "completion ") {
@@ -105,7 +108,7 @@ func TestExamplesInHelp(t *testing.T) {
 		code, help, stderr := command(nil, append(strings.Fields(path), "--help")...)
 		_, examples, found := strings.Cut(help, "\nExamples:\n")
 		if code != cmdutil.ExitOK || stderr != "" || !found || !inExample.MatchString(examples) {
-			t.Errorf("revokd %s --help: exit code %d, %s%s", path, code, help, stderr)
+			t.Errorf("revokd %s --help: exit code %d, want 0 and examples: %s%s", path, code, help, stderr)
 		}
 	}
 }
@@ -155,7 +158,7 @@ func flagCells(f *pflag.Flag) []string {
 	return []string{"`--" + f.Name + "`", reference.Markdown(value), strings.ToUpper(usage[:1]) + usage[1:]}
 }
 
-// TestPromises: every test that docs/contributing/guarantees-and-tests.md names is there.
+// Every test that docs/contributing/guarantees-and-tests.md names exists.
 func TestPromises(t *testing.T) {
 	text, err := os.ReadFile("../../docs/contributing/guarantees-and-tests.md")
 	if err != nil {
@@ -166,8 +169,9 @@ func TestPromises(t *testing.T) {
 		names[name[1]] = false
 	}
 	if len(names) < 10 {
-		t.Fatalf("only %d tests are named", len(names))
+		t.Fatalf("the page names %d tests, want at least 10", len(names))
 	}
+
 	declared := regexp.MustCompile(`(?m)^func (Test\w+)\(`)
 	err = filepath.WalkDir("../..", func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, "_test.go") {
@@ -184,6 +188,7 @@ func TestPromises(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, found := range names {
 		if !found {
 			t.Errorf("docs/contributing/guarantees-and-tests.md names %s, which does not exist", name)

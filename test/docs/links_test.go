@@ -19,13 +19,14 @@ import (
 func TestLinks(t *testing.T) {
 	broken, followed := brokenLinks(t, os.DirFS(filepath.Join("..", "..")))
 	for _, link := range broken {
-		t.Error(link)
+		t.Errorf("broken link: %s", link)
 	}
 	if followed < 100 {
-		t.Errorf("only %d links were found", followed)
+		t.Errorf("followed %d links, want at least 100", followed)
 	}
 }
 
+// The link checker reports missing files and anchors, and ignores code and external links.
 func TestLinksThatAreBroken(t *testing.T) {
 	broken, followed := brokenLinks(t, fstest.MapFS{
 		"docs/a.md": {Data: []byte("# The `--key_file`, [once](../README.md)\n## Twice\n## Twice\n<a id=\"own\"></a>\n" +
@@ -36,6 +37,7 @@ func TestLinksThatAreBroken(t *testing.T) {
 [b]: docs/a.md#twice-2
 `)},
 	})
+
 	want := []string{
 		"README.md:3: docs/a.md#comment: no such anchor",
 		"README.md:3: #twice: no such anchor",
@@ -45,7 +47,7 @@ func TestLinksThatAreBroken(t *testing.T) {
 		"README.md:4: docs/a.md#twice-2: no such anchor",
 	}
 	if !slices.Equal(broken, want) || followed != 11 {
-		t.Errorf("%d links, and broken:\n%s", followed, strings.Join(broken, "\n"))
+		t.Errorf("brokenLinks = %q, %d; want %q, 11", broken, followed, want)
 	}
 }
 
@@ -69,6 +71,7 @@ func brokenLinks(t *testing.T, tree fs.FS) (broken []string, followed int) {
 		case path.Ext(page) != ".md":
 			return nil
 		}
+
 		for i, line := range proseLines(t, tree, page) {
 			for _, m := range markdownLink.FindAllStringSubmatch(markdownCode.ReplaceAllString(line, ""), -1) {
 				link := m[1] + m[2] + m[3]
@@ -116,6 +119,7 @@ func proseLines(t *testing.T, tree fs.FS, page string) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	lines := strings.Split(string(text), "\n")
 	inCode := false
 	for i, line := range lines {

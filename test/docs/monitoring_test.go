@@ -14,13 +14,15 @@ import (
 
 var metricName = regexp.MustCompile(`\brevokd_[a-z0-9_]+`)
 
-// documented returns the metrics of docs/operations/metrics.md: all that are in the first column of a table. The tests of internal/app/edge hold that table against the program.
-func documented(t *testing.T) map[string]bool {
+// documentedMetrics returns the metrics in the first column of the tables in docs/operations/metrics.md. The tests of
+// internal/app/edge compare those tables with the program.
+func documentedMetrics(t *testing.T) map[string]bool {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/operations/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	names := map[string]bool{}
 	for line := range strings.Lines(string(text)) {
 		if column, _, ok := strings.Cut(strings.TrimPrefix(line, "|"), "|"); ok && strings.HasPrefix(line, "|") {
@@ -30,7 +32,7 @@ func documented(t *testing.T) map[string]bool {
 		}
 	}
 	if len(names) < 40 {
-		t.Fatalf("only %d metrics found in docs/operations/metrics.md", len(names))
+		t.Fatalf("docs/operations/metrics.md has %d metrics, want at least 40", len(names))
 	}
 	return names
 }
@@ -66,13 +68,15 @@ func alerts(t *testing.T) map[string]manifest.Object {
 	return rules
 }
 
-// tested returns the alerts that the cases of promtool see fire, and those that they see not fire.
-func tested(t *testing.T) (fires, quiet map[string]bool) {
+// testedAlerts returns the alerts that a promtool test expects to fire, and those that one expects not to fire.
+func testedAlerts(t *testing.T) (fires, quiet map[string]bool) {
 	t.Helper()
 	fires, quiet = map[string]bool{}, map[string]bool{}
-	cases, _ := manifest.Documents(t, filepath.Join(manifest.DeployDir, "prometheus", "alerts_test.yml"))[0]["tests"].([]any)
-	more, _ := manifest.Documents(t, filepath.Join(manifest.DeployDir, "prometheus", "backup_test.yml"))[0]["tests"].([]any)
+	dir := filepath.Join(manifest.DeployDir, "prometheus")
+	cases, _ := manifest.Documents(t, filepath.Join(dir, "alerts_test.yml"))[0]["tests"].([]any)
+	more, _ := manifest.Documents(t, filepath.Join(dir, "backup_test.yml"))[0]["tests"].([]any)
 	cases = append(cases, more...)
+
 	for i := range cases {
 		list, _ := manifest.At(t, cases, i, "alert_rule_test").([]any)
 		for j := range list {
@@ -88,18 +92,19 @@ func tested(t *testing.T) (fires, quiet map[string]bool) {
 	return fires, quiet
 }
 
-// TestMonitoring: alerts and dashboard ask for metrics that exist, the handbook says what each alert means, and each is tested.
+// The alerts and the dashboard use only metrics that exist. Each alert has promtool tests and a row in the manual.
 func TestMonitoring(t *testing.T) {
-	known := documented(t)
+	known := documentedMetrics(t)
 	handbook, err := os.ReadFile("../../docs/operations/monitor.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var exprs []string
-	fires, quiet := tested(t)
+	fires, quiet := testedAlerts(t)
 	for name, rule := range alerts(t) {
 		if !fires[name] || !quiet[name] {
-			t.Errorf("%s: a case of alerts_test.yml has it fire: %t, and another one not: %t", name, fires[name], quiet[name])
+			t.Errorf("%s is tested firing: %t, and not firing: %t; want both", name, fires[name], quiet[name])
 		}
 		exprs = append(exprs, manifest.At(t, rule, "expr").(string))
 		link, _ := manifest.At(t, rule, "annotations", "runbook_url").(string)
@@ -113,6 +118,7 @@ func TestMonitoring(t *testing.T) {
 			t.Errorf("docs/operations/monitor.md has no row with %s and its severity", name)
 		}
 	}
+
 	text, err := os.ReadFile(filepath.Join(manifest.DeployDir, "grafana", "revokd.json"))
 	if err != nil {
 		t.Fatal(err)
@@ -131,15 +137,18 @@ func TestMonitoring(t *testing.T) {
 			exprs = append(exprs, target.Expr)
 		}
 	}
+
 	unknown, found := unknownMetrics(exprs, known)
 	for _, u := range unknown {
-		t.Error("there is no " + u)
+		t.Errorf("unknown metric %s", u)
 	}
 	if found < 60 {
-		t.Errorf("only %d metrics found: the test reads nothing", found)
+		t.Errorf("the expressions use %d metrics, want at least 60", found)
 	}
+
+	// The check itself finds a misspelled metric.
 	if u, _ := unknownMetrics([]string{"rate(revokd_api_request_seconds_bucket[5m]) + revokd_reday"}, known); len(u) != 1 {
-		t.Errorf("%q", u)
+		t.Errorf("unknownMetrics = %q, want only revokd_reday", u)
 	}
 }
 

@@ -43,7 +43,9 @@ func TestPrometheusRule(t *testing.T) {
 			t.Fatalf("%s differs from %s (%v): go test ./test/docs -run TestPrometheusRule -update", file, source, err)
 		}
 	}
-	if spec := manifest.At(t, manifest.Documents(t, path)[0], "spec"); !reflect.DeepEqual(spec, manifest.Documents(t, source)[0]) {
+
+	spec := manifest.At(t, manifest.Documents(t, path)[0], "spec")
+	if !reflect.DeepEqual(spec, manifest.Documents(t, source)[0]) {
 		t.Errorf("the spec of %s parses as %v, want the rules of %s", path, spec, source)
 	}
 }

@@ -30,6 +30,7 @@ func TestFirstRevocation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	term := &terminal{t: t, dir: t.TempDir(), env: docsEnv(t, t.TempDir()), vars: map[string]string{}}
@@ -52,6 +53,7 @@ func TestFirstRevocation(t *testing.T) {
 			}
 		}
 	}
+
 	if !revoked {
 		t.Error("no example of the README shows a revoked token")
 	}
@@ -74,7 +76,7 @@ func expectations(lines []string) (code string, texts []string) {
 	return code, texts
 }
 
-// terminal knows as much of the shell as the README uses. Any other command fails the test.
+// terminal interprets the few shell commands that the README uses. Any other command fails the test.
 type terminal struct {
 	t    *testing.T
 	dir  string
@@ -97,6 +99,7 @@ func (term *terminal) run(ctx context.Context, line string) (code int, out strin
 		term.vars[m[1]] = strings.TrimRight(out, "\n")
 		return code, ""
 	}
+
 	switch words := term.split(line); {
 	case len(words) == 3 && words[0] == "echo" && strings.HasPrefix(words[2], ">"):
 		term.check(os.WriteFile(filepath.Join(term.dir, words[2][1:]), []byte(words[1]+"\n"), 0o644))
@@ -141,7 +144,7 @@ func (term *terminal) revokd(ctx context.Context, args []string) (code int, out 
 	cmd.Dir, cmd.Env = term.dir, append(term.env, "REVOKD_ADDR="+term.url)
 	cmd.Stdout, cmd.Stderr = &stdout, term.t.Output()
 	if err := cmd.Run(); cmd.ProcessState == nil {
-		term.t.Fatal(err)
+		term.t.Fatalf("starting revokd %q: %v", args, err)
 	}
 	return cmd.ProcessState.ExitCode(), stdout.String()
 }
@@ -155,6 +158,7 @@ func (term *terminal) curl(ctx context.Context, url string, args []string) strin
 	flags := flag.NewFlagSet("curl", flag.ContinueOnError)
 	header, data := flags.String("H", "", "header"), flags.String("d", "", "body")
 	term.check(flags.Parse(args))
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, term.url+"/"+path, strings.NewReader(*data))
 	term.check(err)
 	name, value, _ := strings.Cut(*header, ": ")

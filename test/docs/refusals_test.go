@@ -16,6 +16,7 @@ import (
 // internal/cli hold the other messages.
 func TestRefusalsWithoutNode(t *testing.T) {
 	t.Parallel() // it waits for timeouts and retries
+
 	other := httptest.NewServer(http.NotFoundHandler())
 	defer other.Close()
 	web := httptest.NewUnstartedServer(http.NotFoundHandler())
@@ -30,6 +31,7 @@ func TestRefusalsWithoutNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close()
+
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"old.json": "{\"sub\":\"\xcf\xe5\xf2\xf0\"}", "large.json": strings.Repeat(" ", cmdutil.MaxInput+1),
@@ -38,6 +40,7 @@ func TestRefusalsWithoutNode(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for _, c := range []struct {
 		code       int
 		line, says string

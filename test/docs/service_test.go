@@ -113,7 +113,7 @@ func startService(t *testing.T, page string) (*terminal, request) {
 		body, err := io.ReadAll(res.Body)
 		term.check(err)
 		if res.StatusCode != status {
-			t.Fatalf("%s %s: %d %s, want %d", method, path, res.StatusCode, body, status)
+			t.Fatalf("%s %s: status %d %s, want %d", method, path, res.StatusCode, body, status)
 		}
 		return string(body)
 	}

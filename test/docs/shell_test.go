@@ -23,8 +23,8 @@ import (
 	"github.com/revokd/revokd/internal/testkit/agentproc"
 )
 
-// Agents that documents start in a terminal of their own. The test runs them in the background:
-// the first one always. What follows the line of one is for that one.
+// Documents start these agents in a separate terminal, and the test runs them in the background. The dev agent always
+// runs. Commands go to the agent that the document has started last.
 const (
 	devAgent    = "revokd agent --dev"
 	secretAgent = "revokd agent --jwt-secret-file secret.txt"
@@ -37,7 +37,7 @@ const startSecretAgent = `: >agent.log
 trap 'kill $(cat agent.pid)' EXIT
 until REVOKD_ADDR=$(grep -o -m1 'http://127[0-9.:]*' agent.log) && revokd health; do sleep 0.02; done`
 
-// script turns examples into one bash script. What is wrong goes to file descriptor 3, their output to stdout.
+// script turns examples into one bash script. It writes mismatches to file descriptor 3, and their output to stdout.
 //
 //	# -> text   must occur in what the block has written so far
 //	# exit N    is the exit code of the command before; without it, that must be 0
@@ -64,6 +64,7 @@ end() { # line
   rm "$out"
 }
 `)
+
 	for _, block := range blocks {
 		fmt.Fprintf(&b, "begin\n")
 		annotated := false // the line before was an annotation: $? has been kept
@@ -118,6 +119,7 @@ func TestDocs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, page := range pages(t) {
 		path := filepath.Join(root, page)
 		text, err := os.ReadFile(path)
@@ -126,7 +128,7 @@ func TestDocs(t *testing.T) {
 		}
 		blocks, err := examples(string(text))
 		if err != nil {
-			t.Fatalf("%s: %v", path, err)
+			t.Fatalf("parsing the examples of %s: %v", path, err)
 		}
 		if len(blocks) == 0 || page == tutorial {
 			continue
@@ -135,13 +137,13 @@ func TestDocs(t *testing.T) {
 			t.Parallel()
 			complaints, _ := runExamples(t, root, blocks)
 			for _, complaint := range complaints {
-				t.Errorf("%s: %s", page, complaint)
+				t.Errorf("running %s: %s", page, complaint)
 			}
 		})
 	}
 }
 
-// runExamples returns what was not as the examples say, and all that the commands and the dev agent have printed.
+// runExamples runs the blocks. It returns the mismatches, and all that the commands and the dev agent have printed.
 func runExamples(t *testing.T, root string, blocks []example) (found []string, printed string) {
 	t.Helper()
 	program, err := exec.LookPath("revokd")
@@ -152,7 +154,9 @@ func runExamples(t *testing.T, root string, blocks []example) (found []string, p
 	if err := seedIdentity(home); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute) // the longest page has some fifty commands, beside other tests and the race detector
+
+	// The longest page has some fifty commands, which may run beside other tests and under the race detector.
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	env := docsEnv(t, home)
 	agent, err := agentproc.Start(ctx, agentproc.Config{
@@ -162,7 +166,7 @@ func runExamples(t *testing.T, root string, blocks []example) (found []string, p
 		t.Fatal(err)
 	}
 	defer func() {
-		// The group: go run does not pass signals on.
+		// Signal the agent's whole process group.
 		if err := syscall.Kill(-agent.Pid(), syscall.SIGTERM); err != nil {
 			t.Error(err)
 		}
@@ -172,7 +176,7 @@ func runExamples(t *testing.T, root string, blocks []example) (found []string, p
 	}()
 
 	dev := strings.TrimPrefix(agent.URL, "http://")
-	at := dev // where the agent is that the lines mean
+	at := dev // the address of the current agent, which replaces the default address
 	for _, b := range blocks {
 		for i, line := range b.lines {
 			switch strings.TrimSpace(line) {
@@ -186,6 +190,7 @@ func runExamples(t *testing.T, root string, blocks []example) (found []string, p
 			b.lines[i] = strings.NewReplacer("127.0.0.1:7950", at, "localhost:7950", at).Replace(line)
 		}
 	}
+
 	text := script(blocks)
 	complaints, writer, err := os.Pipe()
 	if err != nil {
@@ -206,6 +211,7 @@ func runExamples(t *testing.T, root string, blocks []example) (found []string, p
 		t.Fatal(err)
 	}
 	writer.Close()
+
 	for lines := bufio.NewScanner(complaints); lines.Scan(); {
 		found = append(found, lines.Text())
 	}
@@ -215,11 +221,11 @@ func runExamples(t *testing.T, root string, blocks []example) (found []string, p
 	return found, output.String() + agent.Stderr()
 }
 
-// TestScriptOfExamples: the runner finds what is wrong, and nothing in what is right.
+// The generated script reports wrong output and wrong exit codes, and is silent otherwise.
 func TestScriptOfExamples(t *testing.T) {
 	for _, tc := range []struct {
 		lines []string
-		want  string // "" is right
+		want  string // part of the complaint; empty if there must be none
 	}{
 		{[]string{"echo hello", "# -> ello", "V=1"}, ""},
 		{[]string{"echo hello", "# -> bye"}, "line 10: the output has no: bye"},
@@ -236,11 +242,12 @@ func TestScriptOfExamples(t *testing.T) {
 		shell.Stdin = strings.NewReader("exec 3>&1 >/dev/null\n" + script([]example{{line: 9, lines: tc.lines}}))
 		out, err := shell.CombinedOutput()
 		if err != nil || (tc.want == "") != (len(out) == 0) || !strings.Contains(string(out), tc.want) {
-			t.Errorf("%q: %v, %s; want %q", tc.lines, err, out, tc.want)
+			t.Errorf("script(%q) complains %q, %v; want %q", tc.lines, out, err, tc.want)
 		}
 	}
 }
 
+// The output that a page shows must match whole lines, apart from times, durations, spacing and "...".
 func TestScriptOfExamplesComparesOutput(t *testing.T) {
 	const printed = "revoked   2 since 2027-01-02T03:04:05.6Z, 1m2.5s ago"
 	for shown, right := range map[string]bool{

@@ -26,12 +26,13 @@ func TestTutorial(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// The page has fixed ports. On a loopback address of their own they cannot be those of another program.
 	host := fmt.Sprintf("127.%d.%d.1", 1+rand.N(254), rand.N(256))
 	page := strings.ReplaceAll(string(text), "127.0.0.1", host)
 	blocks, err := examples(page)
 	if err != nil || len(blocks) == 0 {
-		t.Fatalf("%d blocks: %v", len(blocks), err)
+		t.Fatalf("examples(tutorial) = %d blocks, %v; want at least one", len(blocks), err)
 	}
 
 	setup := []string{"unset REVOKD_ADDR", "CLONE=" + shellQuote(root), "export REVOKD_API_ADDR=" + host + ":7950"}
@@ -48,7 +49,7 @@ func TestTutorial(t *testing.T) {
 
 	complaints, printed := runExamples(t, root, append([]example{{lines: setup}}, blocks...))
 	for _, complaint := range complaints {
-		t.Error(complaint)
+		t.Errorf("running the tutorial: %s", complaint)
 	}
 	for _, line := range regexp.MustCompile(`.*(\[WARN\]|\[ERROR\]|warning:|note[: ]).*`).FindAllString(printed, -1) {
 		t.Errorf("the tutorial prints a warning: %s", line)

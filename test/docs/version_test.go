@@ -10,8 +10,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/version"
 )
 
-// TestVersions holds the libraries and the chart to the program's version. They are installed from the source as it
-// is, so no build step can fill it in.
+// The libraries and the chart have the program's version. They are installed from the source as it is, so no build
+// step can fill it in.
 func TestVersions(t *testing.T) {
 	const (
 		maven = `<groupId>io\.github\.revokd</groupId>\s*<artifactId>.*\s*<version>([^$<]*)</version>`
@@ -31,7 +31,7 @@ func TestVersions(t *testing.T) {
 	} {
 		names, err := fs.Glob(tree, files)
 		if len(names) == 0 {
-			t.Errorf("no file is %s: %v", files, err)
+			t.Errorf("Glob(%s) finds no file: %v", files, err)
 		}
 
 		for _, name := range names {
@@ -42,7 +42,7 @@ func TestVersions(t *testing.T) {
 			}
 			for _, m := range found {
 				if got := "v" + string(m[1]); got != version.Module() {
-					t.Errorf("%s has %s, and the program %s", name, got, version.Module())
+					t.Errorf("%s has the version %s, want %s", name, got, version.Module())
 				}
 			}
 		}

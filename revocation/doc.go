@@ -56,13 +56,14 @@
 // # Reading order
 //
 // The files form four layers, and the files of one job share a prefix. A file uses only names of its own layer and of
-// earlier ones; TestLayers checks that. Begin each job with the file that has no suffix.
+// earlier ones; TestLayers checks that. Begin each job with the file that has no suffix. Two of these open with their
+// algorithm in plain form: check.go says how a token is checked, and identity.go how its user and session are found.
 //
 // 1. What a token says:
 //
 //	claims*       a token's claims: values, names and times, the JSON parser
 //	match.go      the claims and values that select tokens
-//	identity_*    whom a token names: roles, fallback claims, actors, and the matches for them
+//	identity*     whom a token names: roles, fallback claims, actors, and the matches for them
 //	policy*       the settings of issuers, and the token lifetimes that follow from them
 //	note.go       warnings that accompany a result
 //	errors.go     sentinel errors and FieldError

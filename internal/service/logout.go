@@ -47,8 +47,9 @@ func (w *Writer) Logout(
 	ctx, cancel := context.WithTimeout(ctx, w.cfg.WriteTimeout)
 	defer cancel()
 
-	// Decide what to revoke, and write it. The first write request is the main one: if it is refused, the logout has
-	// failed. Write returns a result for each request even with an error.
+	// Decide what to revoke, and write it. The opening comment of revocation/identity.go explains how the token's user
+	// and session are found. The first write request is the main one: if it is refused, the logout has failed. Write
+	// returns a result for each request even with an error.
 	plan := w.planLogout(ctx, by.Caller, &req)
 	results, receipt, err := w.Write(ctx, by, plan.requests, opts)
 	if err = cmp.Or(err, results[0].Err); err != nil {

@@ -6,6 +6,54 @@ import (
 	"strings"
 )
 
+// Without its special cases, finding the user of a token is this:
+//
+//	while the token is parsed, if sub is missing or empty:
+//	    sub = the first of user_id, userId, uid, ... that has an id // Claims.useFallback
+//	name := the issuer's UserClaim, by default "sub"                // Settings.roleClaims
+//	id := the claim name, or the id in it if it is an object        // Claims.idValue
+//	if that is no id:                                               // Policy.roleMatch
+//	    try again with name = "sub"
+//	if that is no id either:
+//	    return an error
+//	if the policy treats all issuers as one:                        // Policy.issuerValues
+//	    return the match {name: id}
+//	return the match {iss: the token's issuer, name: id}
+//
+// That is [Policy.User]. [Policy.Session] does the same with sid, the issuer's SessionClaim, and fallback claims such
+// as session_id. An id is an integer or a string that is not empty.
+//
+// A logout everywhere writes a cutoff for the user's match. A logout of one session denies the session's match, or, if
+// there is none, the token itself ([Policy.Token]).
+//
+// These invariants hold:
+//
+//  1. Logouts and checks use the same parser, so they choose the same fallback claim. The token {"user_id": 5} is
+//     revoked as sub 5, and looked up as sub 5.
+//  2. The order of the fallback claims never changes, and new ones go last. Otherwise stored revocations would miss
+//     their tokens.
+//  3. The match always has an id. Without one it would select all tokens of the issuer.
+//  4. The match depends only on the token and the policy, not on the time, the table or the tokens seen so far. So
+//     nodes with the same policy find the same match.
+//
+// Read in this order:
+//
+//  1. This file, from [Policy.User] to [Policy.Token]. [Policy.Find] is for a caller that has an id but no token.
+//  2. identity_roles.go and identity_fallbacks.go: where the parser stores the ids, and the lists of fallback claims.
+//  3. identity_unique.go and record_logout.go: how a logout narrows the match if other users or later logins may have
+//     the same session id or jti, as with "sid": "web".
+//  4. logout_plan.go and logout_session.go in internal/service, which turn the matches into write requests.
+//
+// These files handle special cases, and can be skipped at first:
+//
+//   - claims_readings.go finds the id in an object or a float, as in "sub": {"id": 5}.
+//   - identity_equivalent.go lists the forms of one id, such as 5 and "5", each of which gets a record.
+//   - identity_reserved.go defines the claims by which a match names a token that lacks a jti or a user.
+//   - identity_refresh.go derives a session id for a refresh token that has none.
+//   - identity_actors.go reads the further users and clients in the act claim.
+//   - identity_names.go and identity_format.go guess what a claim holds, from its name and from its value.
+//   - logout_user.go in internal/service lets the caller of a logout choose the user claim.
+
 // Who selects tokens by user, session, client and tenant, whichever claims hold these. A token must match all fields
 // that are set.
 type Who struct {

@@ -64,7 +64,7 @@ func TestEveryFallbackClaimFillsItsRole(t *testing.T) {
 	})
 }
 
-// A revocation that was stored before the late fallback claims existed (commit 68432e6) still matches its token. A late
+// A revocation that was stored by 0.2, before the late fallback claims existed, still matches its token. A late
 // fallback must not displace the claim by which that release identified the token.
 func TestLateFallbacksKeepStoredRevocationsInForce(t *testing.T) {
 	// Each token has an id in a late fallback claim (userID, sessionId, clientId or tenantId) and another id that the
@@ -99,7 +99,7 @@ func TestLateFallbacksKeepRevocationByTimesInForce(t *testing.T) {
 	}
 }
 
-// withoutLateFallbacks changes c to what a replica of commit 68432e6 would have parsed, and returns it.
+// withoutLateFallbacks changes c to what a replica of 0.2 would have parsed, and returns it.
 func withoutLateFallbacks(c *Claims) *Claims {
 	for _, place := range rolePlaces {
 		if isLateFallback(place, c.fallbackRanks[place]) {

@@ -91,8 +91,8 @@ func (r *Revocation) tombstone(t *Table, number uint64, stamp, wall int64) Revoc
 func (r *partReader) hasWriteByOlderRelease(rec *Record, of *parents, keySlot uint8) bool {
 	until := r.latestKnownExpiry(of, keySlot)
 	if until == 0 && r.withdrawnAt(of, 0) == 0 {
-		// A tombstone with the time 0 comes from an older release (commit cbd89d5), which did not record the rule's
-		// expiry in pathExpiryAtWithdrawal. Estimate it: the withdrawal was made MaxCeiling before the tombstone
+		// A tombstone with the time 0 comes from release 0.3, which did not record the rule's expiry in
+		// pathExpiryAtWithdrawal. Estimate it: the withdrawal was made MaxCeiling before the tombstone
 		// expires, and a record written before then expires at most one token lifetime later.
 		_, first := r.read(of[0], pathWithdrawn.to(0))
 		_, second := r.read(of[1], pathWithdrawn.to(0))

@@ -791,8 +791,8 @@ func TestEarlierReleaseRevokesAWithdrawnKey(t *testing.T) {
 	}
 }
 
-// A withdrawal in the format of commit cbd89d5 is honored, and a later revocation overrides it. That commit withdraws a
-// record without timestamps by a single tombstone with the time 0.
+// A withdrawal in the format of 0.3 is honored, and a later revocation overrides it. That release withdraws a record
+// without timestamps by a single tombstone with the time 0.
 func TestWithdrawalInOlderFormatIsHonored(t *testing.T) {
 	n, key := &testNode{Table: newTable(t, Policy{})}, Request{Match: match(t, "iss=i,header.kid=k")}
 	tok := token(t, t0-minute, map[string]any{"iss": "i"})

@@ -2,15 +2,16 @@ package node
 
 // This file has the steps of a write, such as a logout, in the order in which they run. Node.Write calls
 // writeIdempotently, which calls writeLocally, which calls pendingWrite.prepare (steps 4 to 6) and pendingWrite.commit.
+// docs/contributing/design.md describes the same steps.
 //
-//  1. gate.Enter checks the caller's rights and rate limits.
-//  2. writeIdempotently skips steps 3 to 7 for a retry whose result is cached (write_idempotency.go).
-//  3. endJoining, once on a new node, lets the peers adopt its token lifetimes as a limit (policy_join.go).
-//  4. plan turns each request into records, or refuses it.
-//  5. stampAndCheckCovered finds out whether the table already has records that deny at least as much.
-//  6. admit reserves room for the new records, and accept stages them.
-//  7. commit merges them into the table, and replicates them while the journal writes them (write_commit.go).
-//  8. Back in Node.Write, confirm waits until enough other nodes have them on disk (write_ack.go).
+//  1. Authorize: gate.Enter checks the caller's rights and rate limits.
+//  2. Deduplicate: writeIdempotently skips steps 3 to 7 for a retry whose result is cached (write_idempotency.go).
+//  3. Finish joining: endJoining lets the peers of a new node adopt its token lifetimes as a limit (policy_join.go).
+//  4. Plan: plan turns each request into records, or refuses it.
+//  5. Cover: stampAndCheckCovered finds out whether the table already has records that deny at least as much.
+//  6. Admit: admit reserves room for the new records, and accept stages them.
+//  7. Commit: commit merges them into the table, and replicates them while the journal writes them (write_commit.go).
+//  8. Confirm: back in Node.Write, confirm waits until enough other nodes have them on disk (write_ack.go).
 //
 // An ordinary write takes each step once. Only a block or unblock that has lost to a concurrent opposite one goes back
 // to step 2 (write_progress.go).

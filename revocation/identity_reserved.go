@@ -61,7 +61,7 @@ func (c *Claims) impliedValue(place int8) *Value {
 	case placeAmbiguousTimes:
 		// An id from a late fallback claim does not count here. Earlier releases do not know that claim, so they may
 		// have revoked this token as one without a user or session.
-		if !c.hasJTIOrHash() && !c.hasIDAllReleasesFind(placeUser) && !c.hasIDAllReleasesFind(placeSession) {
+		if !c.hasJTIOrHash() && !c.hasBackwardCompatibleID(placeUser) && !c.hasBackwardCompatibleID(placeSession) {
 			return c.timesValue()
 		}
 	case placeNoKID:

@@ -10,12 +10,13 @@ import (
 	"github.com/revokd/revokd/internal/testkit/oracle"
 )
 
-// leaveWithin is far below the 30 s for which a partitioned node stays fresh. It lags after 4 s, a library without a
-// follower asks after max_lag, and the rest is for a slow machine.
+// leaveWithin is the time in which a library must leave a partitioned node. It is far below the 30 s for which that
+// node stays fresh. The node reports that it lags after 4 s, a library without a follower notices that within max_lag,
+// and the rest allows for a slow machine.
 const leaveWithin = 12 * time.Second
 
-// balancer tests a cluster behind one address. The library cannot choose a node there, so a partitioned one has to send
-// it away. New connections go to the first node that passes the health check.
+// balancer tests a cluster behind one address. The library cannot choose a node there, so a partitioned node must make
+// it reconnect. New connections go to the first node that passes the health check.
 func (s *suite) balancer() (string, error) {
 	wires := &wiring{wires: map[net.Conn]*node{}}
 	defer wires.close()
@@ -24,6 +25,7 @@ func (s *suite) balancer() (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	p, err := startProxy(hostOf(balancerHost), func() string {
 		for _, n := range c.nodes {
 			if n.process.Ready(context.Background()) {
@@ -36,12 +38,15 @@ func (s *suite) balancer() (string, error) {
 		return "", err
 	}
 	defer p.close()
+
+	// The library connects to the first node, and caches the verdict of the token that will be revoked.
 	revoked, spared := c.newToken("ann", "s"), c.newToken("bob", "t")
 	balanced := c.url([]string{p.listener.Addr().String()})
 	if err := cmp.Or(s.create(balanced), s.expect(revoked, "active", "")); err != nil {
 		return "", err
 	}
 
+	// Partition that node, and revoke the token at another one.
 	wires.isolate(c.nodes[0])
 	parted := time.Now()
 	if _, err := c.write(c.nodes[1], oracle.Admin, &oracle.Request{Action: oracle.Revoke, Token: revoked}); err != nil {
@@ -50,8 +55,10 @@ func (s *suite) balancer() (string, error) {
 	if err := s.expect(revoked, "active", ""); err != nil {
 		return "", fmt.Errorf("the library is not on the partitioned node: %w", err)
 	}
-	// The checks go on through the node's next rounds of closing connections. The pause only limits their number.
-	var left time.Duration
+
+	// Check until 2 s after the library has left the node, to cover the node's next rounds of closing connections.
+	// The sleep only limits the number of checks.
+	var left time.Duration // from the partition to the first Revoked verdict; 0 until then
 	for ; left == 0 || time.Since(parted) < left+2*time.Second; time.Sleep(50 * time.Millisecond) {
 		alone, right := time.Since(parted), "revoked"
 		if left == 0 && alone < leaveWithin {
@@ -67,6 +74,7 @@ func (s *suite) balancer() (string, error) {
 			left = alone
 		}
 	}
+
 	_, err = s.library.do("close", nil)
 	return fmt.Sprintf("revoked %.1f s after the partition, and no good token rejected", left.Seconds()), err
 }

@@ -26,18 +26,18 @@ import (
 
 // cluster is three real nodes with TLS and bearer tokens.
 type cluster struct {
-	home  string
-	model *oracle.Model
-	flags []string // passed to every node
+	home  string        // the temporary working directory of all nodes and commands
+	model *oracle.Model // predicts the verdicts
+	flags []string      // passed to every node
 	nodes []*node
-	ca    []byte // the CA certificate, in DER
-	web   *http.Client
+	ca    []byte       // the CA certificate, in DER
+	web   *http.Client // trusts the CA
 }
 
 // node is one real node. It keeps its addresses across restarts.
 type node struct {
 	name, host  string
-	api, gossip string
+	api, gossip string             // listen addresses; the port is 0 until it is known
 	advertise   string             // address that other nodes dial, if it differs from api
 	gossipProxy string             // likewise for gossip
 	alone       bool               // a single node, with the cluster's credentials but without --join
@@ -50,6 +50,7 @@ var started struct {
 	nodes []*agentproc.Process
 }
 
+// secretOf returns the bearer token of a writer.
 func secretOf(w oracle.Writer) string { return fmt.Sprintf("rvk_%x", sha256.Sum256([]byte(w.Name))) }
 
 // newCluster writes the files that the nodes of a history share. The caller must close it, even after an error.
@@ -71,12 +72,15 @@ func startCluster(h *oracle.History, wires *wiring, flags ...string) (*cluster, 
 	if err != nil {
 		return c, err
 	}
+
 	for i := 1; i <= 3; i++ {
 		n, err := c.newNode(i)
 		if err != nil {
 			return c, err
 		}
 		c.nodes = append(c.nodes, n)
+
+		// A proxy must listen before its node starts, but learns the node's API address only afterwards.
 		wire := func(string) {}
 		if wires != nil {
 			if n.advertise, wire, err = wires.listen(n); err != nil {
@@ -86,6 +90,7 @@ func startCluster(h *oracle.History, wires *wiring, flags ...string) (*cluster, 
 				return c, err
 			}
 		}
+
 		if err := c.start(n); err != nil {
 			return c, err
 		}
@@ -94,7 +99,7 @@ func startCluster(h *oracle.History, wires *wiring, flags ...string) (*cluster, 
 	return c, c.ready()
 }
 
-// balancerHost is the number of the host that the certificates of all nodes have.
+// balancerHost is the load balancer's number for hostOf. The certificates of all nodes are valid for that host too.
 const balancerHost = 100
 
 // hostOf returns a loopback address for one node, so that no other program takes a port while the node is down.
@@ -115,6 +120,7 @@ func (c *cluster) close() {
 	_ = os.RemoveAll(c.home) // only temporary files
 }
 
+// configure writes the CA, the keys, the issuers and the writers' credentials into c.home, and sets up c.web.
 func (c *cluster) configure(writers []oracle.Writer) error {
 	var credentials []object
 	for _, w := range writers {
@@ -129,11 +135,13 @@ func (c *cluster) configure(writers []oracle.Writer) error {
 		}
 		credentials = append(credentials, entry)
 	}
+
 	if c.model.Issuers == nil {
 		c.flags = append(c.flags, "--jwt-secret-file", "secret", "--token-lifetime", oracle.Lifetime.String())
 	} else {
 		c.flags = append(c.flags, "--issuers", "issuers.json")
 	}
+
 	_, err := c.run("ca", "init", "--cluster", "conformance", "--out", "ca")
 	err = errors.Join(err, c.save("secret", oracle.Secret), c.save("admin.token", secretOf(oracle.Admin)),
 		c.save("fingerprint.key", "636f6e666f726d616e63652c206b6579"),
@@ -141,6 +149,8 @@ func (c *cluster) configure(writers []oracle.Writer) error {
 	if err != nil {
 		return err
 	}
+
+	// Trust the new CA in the suite's own calls.
 	text, err := os.ReadFile(filepath.Join(c.home, "ca", "ca.crt"))
 	block, _ := pem.Decode(text)
 	if block == nil {
@@ -157,6 +167,7 @@ func (c *cluster) save(name, text string) error {
 	return os.WriteFile(filepath.Join(c.home, name), []byte(text), 0o600)
 }
 
+// saveIssuers writes the model's issuers to issuers.json, with the given maximum token lifetime.
 func (c *cluster) saveIssuers(lifetime time.Duration) error {
 	var issuers []object
 	for _, iss := range c.model.Issuers {
@@ -201,6 +212,7 @@ func (c *cluster) start(n *node) (err error) {
 			args = append(args, "--join", cmp.Or(other.gossipProxy, other.gossip))
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	config := agentproc.Config{Args: args, Dir: c.home, Env: []string{"HOME=" + c.home}, HTTP: c.web, Unready: true}
@@ -213,10 +225,13 @@ func (c *cluster) start(n *node) (err error) {
 	if err != nil {
 		return err
 	}
+
 	n.api = strings.TrimPrefix(n.process.URL, "https://")
 	if n.alone || n.gossipProxy != "" {
 		return nil
 	}
+
+	// Ask the node for its gossip port, which later nodes need for --join.
 	return until(func() error {
 		members, err := c.members(n)
 		for _, m := range members {
@@ -229,6 +244,7 @@ func (c *cluster) start(n *node) (err error) {
 	})
 }
 
+// member is a node in the response of ClusterService/Members.
 type member struct {
 	Self, Voter, Connected bool
 	GossipAddr             string
@@ -307,11 +323,13 @@ func (c *cluster) call(n *node, as oracle.Writer, method, after string, question
 	if after != "" {
 		r.Header.Set("Revokd-After", after)
 	}
+
 	res, err := c.web.Do(r)
 	if err != nil {
 		return "", err
 	}
 	defer res.Body.Close()
+
 	if res.StatusCode != http.StatusOK {
 		refused := &refusal{Message: res.Status}
 		_ = json.NewDecoder(res.Body).Decode(refused) // on failure the message stays the HTTP status
@@ -327,7 +345,7 @@ func (c *cluster) check(n *node, token, after string) (string, error) {
 	return strings.ToLower(strings.TrimPrefix(answer.Verdict, "VERDICT_")), err
 }
 
-// expect compares a node's verdict on a token.
+// expect returns an error unless the node's verdict on t is want. after is a consistency token, or empty.
 func (c *cluster) expect(n *node, t *oracle.Token, after, want string) error {
 	verdict, err := c.check(n, t.Text, after)
 	if err == nil && verdict != want {
@@ -349,6 +367,7 @@ func (c *cluster) spread(after string) error {
 	})
 }
 
+// tokensMade counts the calls of newToken, to give each token its own jti.
 var tokensMade int
 
 // newToken returns a token of the first issuer. Its iat is two seconds in the past, so that a cutoff at the current
@@ -363,6 +382,7 @@ func (c *cluster) newToken(user, session string) *oracle.Token {
 	return &oracle.Token{Name: user, Claims: claims, Issued: oracle.At(issued), Text: oracle.Sign("JWT", claims)}
 }
 
+// issuer returns the iss of the tokens from newToken.
 func (c *cluster) issuer() string {
 	if c.model.Issuers == nil {
 		return "https://own.test"

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	stories = 8
+	stories = 8     // per history; a story is a set of tokens with a series of writes and logins
 	maxLag  = 2600  // ms, a little more than the library's max_lag
 	stale   = 31000 // ms, a little more than the nodes' --max-staleness
 	retry   = 600   // ms, a little more than the library's pause after a failure
@@ -28,13 +28,15 @@ type history struct {
 	*cluster
 	*suite
 	random  *rand.Rand
-	proxies []*proxy
-	after   string // consistency token of the latest write
+	proxies []*proxy // proxies[i] is between the library and nodes[i]
+	after   string   // consistency token of the latest write
 	count   *counts
 }
 
+// counts tallies the writes, verdicts and cache hits of a run, to show that it has tested enough of each.
 type counts struct{ writes, active, revoked, hits int }
 
+// histories plays the histories that -seed and -seeds choose.
 func (s *suite) histories() (string, error) {
 	var count counts
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
@@ -42,6 +44,8 @@ func (s *suite) histories() (string, error) {
 			return "", fmt.Errorf("-parts nodes -seed %d: %w", seed, err)
 		}
 	}
+
+	// A run proves little unless both verdicts and cache hits are frequent.
 	all := count.active + count.revoked
 	result := fmt.Sprintf("%d writes; %d active and %d revoked verdicts, %d from memory",
 		count.writes, count.active, count.revoked, count.hits)
@@ -51,14 +55,16 @@ func (s *suite) histories() (string, error) {
 	return result, nil
 }
 
+// history plays the history of one seed on a new cluster.
 func (s *suite) history(seed uint64, count *counts) error {
-	// The last story of the model may revoke everybody, which would leave nothing to see. It is not played.
+	// The model's last story may revoke all tokens, which would hide later mistakes. Ask for one more, and skip it.
 	model := oracle.NewHistory(seed, stories+1)
 	c, err := startCluster(model, nil)
 	defer c.close()
 	if err != nil {
 		return err
 	}
+
 	h := &history{cluster: c, suite: s, random: rand.New(rand.NewPCG(seed, 33)), count: count}
 	var addresses []string
 	for _, n := range c.nodes {
@@ -70,6 +76,8 @@ func (s *suite) history(seed uint64, count *counts) error {
 		defer p.close()
 		h.proxies, addresses = append(h.proxies, p), append(addresses, p.listener.Addr().String())
 	}
+
+	// Play the first half without a follower, and the second with one if the library has it.
 	for half, follower := range []bool{false, s.follows()} {
 		create := object{"url": c.url(addresses), "frozen": true, "follower": follower, "timeout_ms": 20000}
 		if *ruleOff != "" {
@@ -78,6 +86,7 @@ func (s *suite) history(seed uint64, count *counts) error {
 		if _, err := s.library.do("create", create); err != nil {
 			return err
 		}
+
 		err := h.half(model, half)
 		status, _ := s.library.do("status", nil) // close reports a service that has exited
 		count.hits += status.Hits
@@ -103,6 +112,7 @@ func (h *history) half(model *oracle.History, half int) error {
 			return fmt.Errorf("story %d: %w", half*stories/2+i, err)
 		}
 	}
+
 	for _, part := range []func() error{
 		func() error { return h.judgeLater(all) },
 		func() error { return h.writeItself(fmt.Sprint("own-user-", half)) },
@@ -118,6 +128,8 @@ func (h *history) half(model *oracle.History, half int) error {
 	return nil
 }
 
+// play caches a story's tokens, starts the fault, and judges all tokens after each step. It returns the tokens,
+// including those of the story's logins.
 func (h *history) play(s oracle.Story, fault func() error) ([]*oracle.Token, error) {
 	tokens := s.Tokens
 	if err := h.judgeLater(tokens); err != nil {
@@ -126,6 +138,7 @@ func (h *history) play(s oracle.Story, fault func() error) ([]*oracle.Token, err
 	if err := fault(); err != nil {
 		return nil, err
 	}
+
 	for _, step := range s.Steps {
 		if step.Login != nil {
 			tokens = append(tokens, step.Login(time.Now()))
@@ -144,6 +157,7 @@ func (h *history) carryOut(step *oracle.Step) error {
 	if !h.model.Granted(step.Request) {
 		return nil
 	}
+
 	as, nodes := step.Writer, h.running()
 	if step.Provider != "" {
 		as = oracle.Admin
@@ -151,6 +165,7 @@ func (h *history) carryOut(step *oracle.Step) error {
 	err := h.record(step.Request, func() (string, error) {
 		return h.write(nodes[h.random.IntN(len(nodes))], as, step.Request)
 	})
+
 	// A withdrawal may have nothing to take back, or wait for a node that is down. Nothing is written then.
 	if refused, ok := errors.AsType[*refusal](err); ok && len(refused.Details) > 0 &&
 		slices.Contains([]string{"no_rule", "earlier_node"}, refused.Details[0].Debug.Kind) {
@@ -166,6 +181,7 @@ func (h *history) record(r *oracle.Request, send func() (string, error)) error {
 	if err != nil {
 		return fmt.Errorf("%v: %w", r, err)
 	}
+
 	h.after, r.Made.To = after, time.Now().Add(time.Millisecond)
 	h.model.Requests = append(h.model.Requests, r)
 	h.count.writes++
@@ -208,7 +224,8 @@ func (h *history) judge(tokens []*oracle.Token) error {
 	return nil
 }
 
-// verdict repeats a check until the verdict is not Unknown, or with needsKey until only the key id is missing.
+// verdict repeats a check until the verdict is not Unknown. If needsKey is set, it also accepts an Unknown that asks
+// for the key id.
 func (h *history) verdict(t *oracle.Token, needsKey bool) (r reply, err error) {
 	never := until(func() error {
 		r, err = h.library.do("check", object{"token": t.Text})
@@ -220,6 +237,7 @@ func (h *history) verdict(t *oracle.Token, needsKey bool) (r reply, err error) {
 	return r, cmp.Or(err, never)
 }
 
+// cutConnections closes the library's connections, and lets it reconnect.
 func (h *history) cutConnections() error {
 	for _, p := range h.proxies {
 		p.cut(false)
@@ -237,11 +255,13 @@ func (h *history) inUse() (latest int) {
 	return latest
 }
 
+// killNode kills the node that the library is using.
 func (h *history) killNode() error {
 	h.kill(h.nodes[h.inUse()])
 	return nil
 }
 
+// cutNode keeps the library from reaching the node that it is using, until heal.
 func (h *history) cutNode() error {
 	h.proxies[h.inUse()].cut(true)
 	return nil
@@ -258,7 +278,8 @@ func (h *history) heal() error {
 	return nil
 }
 
-var keyID = regexp.MustCompile(`(?m)^([0-9a-f]{16}) +- `) // a key that is not in use
+// keyID finds the id of a key that is not yet in use in the output of "revokd keys fingerprint add".
+var keyID = regexp.MustCompile(`(?m)^([0-9a-f]{16}) +- `)
 
 // newKey rotates the fingerprint key. That changes the slots (invalidation buckets) of the cached tokens.
 func (h *history) newKey() error {
@@ -266,12 +287,13 @@ func (h *history) newKey() error {
 		return h.run(append(append([]string{"keys", "fingerprint"}, args...),
 			"--addr", "https://"+h.nodes[0].api, "--tls-ca", "ca/ca.crt", "--token-file", "admin.token")...)
 	}
+
 	out, err := keys("add")
 	id := keyID.FindStringSubmatch(out)
 	if id == nil {
 		return errors.Join(fmt.Errorf("no new key in %q", out), err)
 	}
-	return until(func() error { // all nodes must have it
+	return until(func() error { // the command fails until all nodes have the key
 		_, err := keys("use", id[1])
 		return err
 	})
@@ -283,6 +305,7 @@ func (h *history) writeItself(user string) error {
 	if err := h.judgeLater(tokens); err != nil {
 		return err
 	}
+
 	for _, w := range writes {
 		err := h.record(w.request, func() (string, error) {
 			r, err := h.library.do("write", w.command)
@@ -301,6 +324,7 @@ func (h *history) outage() error {
 	if err := h.judgeLater([]*oracle.Token{t}); err != nil {
 		return err
 	}
+
 	for _, p := range h.proxies {
 		p.cut(true)
 	}
@@ -308,6 +332,7 @@ func (h *history) outage() error {
 	if err = cmp.Or(err, h.library.pass(stale)); err != nil {
 		return err
 	}
+
 	r, err := h.library.do("check", object{"token": t.Text})
 	if err = cmp.Or(err, expect(r, "unknown", "")); err != nil {
 		return fmt.Errorf("without a node for longer than --max-staleness: %w", err)
@@ -319,7 +344,8 @@ func (h *history) outage() error {
 // is compared with the nodes' Check.
 func (h *history) newPolicy() error {
 	t := h.newToken("long-lived", "s")
-	// The second time the library has surely settled on a node.
+
+	// Check twice, because the library may still change nodes during the first check, which would empty its cache.
 	err := cmp.Or(h.judgeLater([]*oracle.Token{t}), h.judgeLater([]*oracle.Token{t}), h.saveIssuers(oracle.Lifetime/2))
 	for _, n := range h.nodes {
 		err = cmp.Or(err, n.process.Signal(syscall.SIGHUP), until(func() error {
@@ -332,6 +358,7 @@ func (h *history) newPolicy() error {
 	if err = cmp.Or(err, h.library.pass(maxLag)); err != nil {
 		return err
 	}
+
 	// Checking another token fetches the changed slots, and only those may invalidate the cached verdict.
 	_, err = h.library.do("check", object{"token": h.newToken("other", "s").Text})
 	r, failure := h.library.do("check", object{"token": t.Text})

@@ -17,6 +17,7 @@ func (s *suite) late() (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	host, _, _ := net.SplitHostPort(c.nodes[0].api)
 	p, err := startProxy(host, func() string { return c.nodes[0].api })
 	if err != nil {
@@ -27,21 +28,23 @@ func (s *suite) late() (string, error) {
 	return "no abandoned request ends the next login", s.abandon(c, p)
 }
 
-// abandon has p hold back a write, which has its deadline from the answer to a check.
+// abandon has p hold back a write until the library has repeated it at the second node. The library computes the
+// write's deadline from the node's time, which it learns from an earlier check.
 func (s *suite) abandon(c *cluster, p *proxy) error {
 	user, url := "late", c.url([]string{p.listener.Addr().String(), c.nodes[1].api})
 	if _, err := s.library.do("create", object{"url": url, "frozen": false, "follower": false}); err != nil {
 		return err
 	}
 	old := c.newToken(user, "s")
-	if err := cmp.Or(c.ready(), s.expect(old, "active", "")); err != nil { // it opens the connection
+	if err := cmp.Or(c.ready(), s.expect(old, "active", "")); err != nil { // the check opens the connection
 		return err
 	}
 
+	// Revoke the user, log in again, and only then let the first request reach its node.
 	delay := &delay{release: make(chan struct{})}
 	p.delay.Store(delay)
 	_, err := s.library.do("write", object{"kind": "user", "user": user, "issuer": c.issuer()})
-	time.Sleep(3 * time.Second) // a new token is dated back by up to so much
+	time.Sleep(3 * time.Second) // newToken backdates iat by up to 3 s, and the login must be after the cutoff
 	login := c.newToken(user, "t")
 	p.delay.Store(nil)
 	close(delay.release)
@@ -49,7 +52,7 @@ func (s *suite) abandon(c *cluster, p *proxy) error {
 		err = errors.New("the library has not sent it")
 	}
 
-	time.Sleep(time.Second) // in which the node would apply the request
+	time.Sleep(time.Second) // give the node time to apply the request by mistake
 	_, closing := s.library.do("close", nil)
 	return cmp.Or(err, c.expect(c.nodes[0], old, "", "revoked"), c.expect(c.nodes[0], login, "", "active"), closing)
 }

@@ -39,6 +39,7 @@ func main() {
 		flag.Usage()
 		os.Exit(2)
 	}
+
 	go endOnSignal()
 	if err := run(flag.Args()); err != nil {
 		logs.show()
@@ -61,11 +62,12 @@ func endOnSignal() {
 
 // suite tests one library through its test service.
 type suite struct {
-	command []string
+	command []string // starts a test service
 	library *service
 	can     []string // optional features that the library has
 }
 
+// run starts the test service, and runs all parts that -parts names, even if one fails.
 func run(command []string) (err error) {
 	s := &suite{command: command}
 	if s.library, err = startService(command); err != nil {
@@ -75,6 +77,7 @@ func run(command []string) (err error) {
 	if s.can, err = s.abilities(); err != nil {
 		return err
 	}
+
 	known := map[string]func() (string, error){
 		"scripts": s.scripts, "bugs": s.bugs, "vectors": s.vectors, "nodes": s.histories, "majority": s.majority,
 		"stray": s.stray, "balancer": s.balancer, "delay": s.delay, "failover": s.failover, "restart": s.onlyNode,
@@ -94,6 +97,7 @@ func run(command []string) (err error) {
 	return errors.Join(err, s.leaveOpen())
 }
 
+// abilities returns the library's optional features, which the service reports when it creates a client.
 func (s *suite) abilities() ([]string, error) {
 	nodes := newStage(1)
 	defer nodes.close()
@@ -106,7 +110,7 @@ func (s *suite) abilities() ([]string, error) {
 
 // leaveOpen leaves a client open, to check that its background follower does not keep the process from exiting.
 func (s *suite) leaveOpen() error {
-	nodes := newStage(1) // it ends with the suite
+	nodes := newStage(1) // never closed, so that the follower stays connected until the service exits
 	_, err := s.library.do("create", object{"url": nodes.url(), "frozen": false, "follower": s.follows()})
 	if err == nil {
 		_, err = s.library.do("check", object{"token": tokenOf("A")})
@@ -114,6 +118,7 @@ func (s *suite) leaveOpen() error {
 	return err
 }
 
+// follows reports whether the library has a follower, which polls a node for changes in the background.
 func (s *suite) follows() bool { return slices.Contains(s.can, "follower") }
 
 // create replaces the library's client by one with real clocks.
@@ -126,7 +131,7 @@ func (s *suite) create(url string) error {
 	return err
 }
 
-// expect compares the library's verdict on a token, and looks for a word in its message.
+// expect has the library check t, and passes the reply to the function expect.
 func (s *suite) expect(t *oracle.Token, verdicts, says string) error {
 	r, err := s.library.do("check", object{"token": t.Text})
 	return cmp.Or(err, expect(r, verdicts, says))
@@ -140,11 +145,13 @@ func (s *suite) playable() []*script {
 	})
 }
 
+// scripts plays all playable scripts, and returns the failures of all.
 func (s *suite) scripts() (result string, err error) {
 	all := s.playable()
 	if len(all) == 0 {
 		return "", errors.New("no script has that name")
 	}
+
 	for _, sc := range all {
 		if failure := sc.play(s.library, ""); failure != nil {
 			err = errors.Join(err, fmt.Errorf("%s\n    %w", sc.name, failure))

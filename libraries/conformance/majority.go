@@ -9,6 +9,7 @@ import (
 	"github.com/revokd/revokd/internal/testkit/oracle"
 )
 
+// staleness is the nodes' --max-staleness in the part "majority".
 const staleness = 5 * time.Second
 
 // majority tests the guarantee "Fresh or unknown". It uses real clocks, because a node's clock cannot be moved. The
@@ -22,6 +23,7 @@ func (s *suite) majority() (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	if err := s.partition(c, wires, "unknown", c.nodes[0].api); err != nil {
 		return "", fmt.Errorf("with one address: %w", err)
 	}
@@ -41,6 +43,8 @@ func (s *suite) partition(c *cluster, wires *wiring, final string, addresses ...
 		_, closing := s.library.do("close", nil)
 		err = cmp.Or(err, closing)
 	}()
+
+	// Have the library cache two Active verdicts.
 	check := func(t *oracle.Token, verdicts string) error { return s.expect(t, verdicts, "") }
 	await := func(t *oracle.Token, verdict string) error { return until(func() error { return check(t, verdict) }) }
 	revoked, spared := c.newToken("ann", "s"), c.newToken("bob", "t")
@@ -53,7 +57,8 @@ func (s *suite) partition(c *cluster, wires *wiring, final string, addresses ...
 	if _, err := c.write(c.nodes[1], oracle.Admin, &oracle.Request{Action: oracle.Revoke, Token: revoked}); err != nil {
 		return err
 	}
-	// The pause only limits the number of checks.
+
+	// Active is allowed only within the staleness bound. The sleep only limits the number of checks.
 	for alone := time.Duration(0); alone < staleness+time.Second; time.Sleep(20 * time.Millisecond) {
 		right := "unknown|" + final
 		alone = time.Since(parted)
@@ -64,12 +69,16 @@ func (s *suite) partition(c *cluster, wires *wiring, final string, addresses ...
 			return fmt.Errorf("the node has been alone for %v: %w", alone, err)
 		}
 	}
+
+	// Make sure that the partition has kept the revocation from the node.
 	if verdict, err := c.check(c.nodes[0], revoked.Text, ""); verdict != "unknown" {
 		return cmp.Or(err, fmt.Errorf("the partition has failed: the node says %s", verdict))
 	}
 	if err := await(revoked, final); err != nil {
 		return fmt.Errorf("during the partition: %w", err)
 	}
+
+	// Heal the partition. The revoked token must not become Active again.
 	wires.isolate(nil)
 	return cmp.Or(await(spared, "active"), check(revoked, "revoked|unknown"), await(revoked, "revoked"))
 }

@@ -25,11 +25,13 @@ func (s *suite) measure(cold, rounds int, sample func(*crew, int) (time.Duration
 	if *chosenRounds > 0 {
 		cold, rounds = cold**chosenRounds/rounds, *chosenRounds
 	}
+
 	cluster, err := startCluster(oracle.NewHistory(2, 0), nil)
 	defer cluster.close()
 	if err != nil {
 		return "", err
 	}
+
 	c := &crew{cluster: cluster, follower: s.follows()}
 	for range 16 {
 		w, err := startService(s.command)
@@ -39,6 +41,7 @@ func (s *suite) measure(cold, rounds int, sample func(*crew, int) (time.Duration
 		defer func() { _ = w.stop() }() // the function run checks that a service exits cleanly
 		c.workers = append(c.workers, w)
 	}
+
 	var samples []time.Duration
 	for round := range cold + rounds {
 		took, err := sample(c, round)
@@ -47,14 +50,16 @@ func (s *suite) measure(cold, rounds int, sample func(*crew, int) (time.Duration
 		}
 		samples = append(samples, took)
 	}
+
 	if *samplesFile != "" {
 		all := encode(object{"cold": samples[:cold], "warm": samples[cold:]})
 		if err := os.WriteFile(*samplesFile, all, 0o600); err != nil {
 			return "", err
 		}
 	}
+
 	samples = slices.Sorted(slices.Values(samples[cold:]))
-	ms := func(percent int) float64 { return samples[(rounds*percent+99)/100-1].Seconds() * 1000 }
+	ms := func(percent int) float64 { return samples[(rounds*percent+99)/100-1].Seconds() * 1000 } // nearest rank
 	return fmt.Sprintf("the slowest of 16 workers in %d rounds: median %.1f ms, p99 %.1f ms", rounds, ms(50), ms(99)), nil
 }
 
@@ -100,13 +105,15 @@ func (s *suite) delay() (string, error) {
 	if !s.follows() {
 		return "", errors.New("without a follower the delay is max_lag")
 	}
-	// A JVM compiles a method after 200 calls. Until all 16 have done so, their compilers take the cores.
+
+	// The warm-up is long because a JVM compiles a method only after 200 calls, and 16 compilers occupy all cores.
 	return s.measure(270, 300, func(c *crew, round int) (time.Duration, error) {
 		if round == 0 {
 			if err := c.create(func(worker int) int { return worker }); err != nil {
 				return 0, err
 			}
 		}
+
 		t := c.newToken("ann", "s")
 		if _, err := c.answered(t.Text); err != nil {
 			return 0, err
@@ -116,10 +123,12 @@ func (s *suite) delay() (string, error) {
 			watches = append(watches, w.send("watch", object{"token": t.Text}))
 		}
 		time.Sleep(20 * time.Millisecond) // let the workers become idle
+
 		_, err := c.write(c.nodes[round%3], oracle.Application, &oracle.Request{Action: oracle.Revoke, Token: t})
 		if err != nil {
 			return 0, err
 		}
+
 		acknowledged, slowest := time.Now(), time.Duration(0)
 		for i, w := range c.workers {
 			r, err := w.await(watches[i])
@@ -142,6 +151,7 @@ func (s *suite) failover() (string, error) {
 			return 0, err
 		}
 		time.Sleep(100 * time.Millisecond) // let the followers connect
+
 		victim, killed := c.nodes[round%3], time.Now()
 		c.kill(victim)
 		last, err := c.answered(c.newToken("ann", "s").Text)

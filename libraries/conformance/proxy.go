@@ -11,27 +11,28 @@ import (
 // proxy is a TCP proxy between the library and a real node. It delays and splits the data, and can cut connections.
 type proxy struct {
 	listener net.Listener
-	target   func() string // chooses the address for a new connection
-	busy     atomic.Int64  // time of the latest traffic, in Unix nanoseconds
-	delay    atomic.Pointer[delay]
+	target   func() string         // chooses the address for a new connection
+	busy     atomic.Int64          // time of the latest traffic, in Unix nanoseconds
+	delay    atomic.Pointer[delay] // if not nil, requests are held back
 
-	mu    sync.Mutex
-	shut  bool
-	conns []net.Conn
+	mu    sync.Mutex // guards the fields below
+	shut  bool       // new connections are closed at once
+	conns []net.Conn // the connections accepted since the last cut
 }
 
 // delay holds back the library's requests, as packet loss does. They arrive even if the library has hung up since.
 type delay struct {
-	holding atomic.Bool
-	release chan struct{}
+	holding atomic.Bool   // a request has been held back
+	release chan struct{} // closed to let the requests pass
 }
 
-// startProxy listens on a host that the certificates of the targets must have.
+// startProxy starts a proxy on a free port of host. The certificates of the targets must be valid for that host.
 func startProxy(host string, target func() string) (*proxy, error) {
 	listener, err := net.Listen("tcp", host+":0")
 	if err != nil {
 		return nil, err
 	}
+
 	p := &proxy{listener: listener, target: target}
 	go func() {
 		for {
@@ -45,12 +46,14 @@ func startProxy(host string, target func() string) (*proxy, error) {
 	return p, nil
 }
 
+// serve relays one connection of the library to a node.
 func (p *proxy) serve(library net.Conn) {
 	defer library.Close()
 	node, err := net.Dial("tcp", p.target())
 	if err != nil {
 		return
 	}
+
 	p.mu.Lock()
 	shut := p.shut
 	p.conns = append(p.conns, library)
@@ -59,6 +62,7 @@ func (p *proxy) serve(library net.Conn) {
 		_ = node.Close()
 		return
 	}
+
 	go p.relay(node, library, true)
 	p.relay(library, node, false)
 }
@@ -72,10 +76,12 @@ func (p *proxy) relay(to, from net.Conn, requests bool) {
 		if n > 0 {
 			p.busy.Store(time.Now().UnixNano())
 		}
+
 		if d := p.delay.Load(); d != nil && requests && n > 0 {
 			d.holding.Store(true)
 			<-d.release
 		}
+
 		if n > 1 && rand.IntN(8) == 0 {
 			_, _ = to.Write(piece[:n/2]) // the next write reports a failure
 			piece = piece[n/2:]
@@ -97,6 +103,7 @@ func (p *proxy) cut(shut bool) {
 	p.shut, p.conns = shut, nil
 }
 
+// open lets new connections through again.
 func (p *proxy) open() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

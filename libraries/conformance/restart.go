@@ -12,6 +12,7 @@ import (
 	"github.com/revokd/revokd/internal/testkit/oracle"
 )
 
+// downtime is the time from stopping the only node to starting it again.
 const downtime = 3 * time.Second
 
 // onlyNode restarts the only node under a library with default settings and real clocks. No call may fail.
@@ -21,6 +22,7 @@ func (s *suite) onlyNode() (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	n, err := c.newNode(1)
 	if err != nil {
 		return "", err
@@ -29,14 +31,17 @@ func (s *suite) onlyNode() (string, error) {
 	if err := c.start(n); err != nil {
 		return "", err
 	}
+
 	create := object{"url": c.url([]string{n.api}), "frozen": false, "follower": s.follows(), "wait": true}
 	if _, err := s.library.do("create", create); err != nil {
 		return "", err
 	}
-	// The application is running when its node restarts. A JVM's first call loads classes for seconds.
+	// Warm the library up before the first restart, because a JVM's first call loads classes for seconds.
 	if err := s.expect(c.newToken("ann", "s"), "active", ""); err != nil {
 		return "", err
 	}
+
+	// Restart the node under load, once gracefully and once by a kill.
 	var away []time.Duration
 	calls := 0
 	for _, signal := range []os.Signal{syscall.SIGTERM, os.Kill} {
@@ -52,6 +57,7 @@ func (s *suite) onlyNode() (string, error) {
 		}
 		calls += made
 	}
+
 	_, err = s.library.do("close", nil)
 	return fmt.Sprintf("none of %d calls fails in restarts of %v", calls, away), err
 }
@@ -60,6 +66,7 @@ func (s *suite) onlyNode() (string, error) {
 func (c *cluster) bounce(n *node, signal os.Signal) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
+
 	time.Sleep(1500 * time.Millisecond) // so that calls are in flight and verdicts cached
 	stopped := time.Now()
 	if err := n.process.Signal(signal); err != nil {
@@ -68,6 +75,7 @@ func (c *cluster) bounce(n *node, signal os.Signal) (time.Duration, error) {
 	if _, err := n.process.Wait(ctx); err != nil {
 		return 0, err
 	}
+
 	time.Sleep(downtime - time.Since(stopped)) // the outage itself
 	err := c.start(n)
 	away := time.Since(stopped)
@@ -89,6 +97,7 @@ func (s *suite) load(c *cluster, done func() bool) (int, error) {
 		loggedOut = append(loggedOut, t)
 		receipts = append(receipts, s.library.send("write", object{"kind": "logout", "token": t.Text}))
 	}
+
 	var failures []error
 	for want, answers := range map[string][]<-chan reply{"active": verdicts, "": receipts} {
 		for _, answer := range answers {
@@ -102,6 +111,8 @@ func (s *suite) load(c *cluster, done func() bool) (int, error) {
 	if failures != nil {
 		return calls, fmt.Errorf("%d of %d calls fail, such as: %w", len(failures), calls, failures[0])
 	}
+
+	// Each acknowledged logout must have survived the restart.
 	for _, t := range loggedOut {
 		failures = append(failures, s.expect(t, "revoked", ""))
 	}

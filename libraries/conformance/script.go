@@ -17,16 +17,17 @@ var scriptsText string
 // script is one scenario of scripts.txt. That file explains the steps.
 type script struct {
 	name         string
-	needs, finds []string
-	create       map[string]string
+	needs, finds []string          // features that the library must have; safety rules without which the script must fail
+	create       map[string]string // options for the client, and the number of nodes
 	steps        []step
 }
 
+// step is a line of a script.
 type step struct {
 	line    int
 	text    string
-	words   []string
-	options map[string]string
+	words   []string          // the fields without "="; the first is the kind of step
+	options map[string]string // the fields of the form NAME=VALUE
 }
 
 // word returns word i of the step, or "".
@@ -46,6 +47,7 @@ func number(text string) int {
 	return n
 }
 
+// parseScripts parses the text of scripts.txt.
 func parseScripts(text string) (all []*script) {
 	var s *script
 	for i, line := range strings.Split(text, "\n") {
@@ -58,6 +60,7 @@ func parseScripts(text string) (all []*script) {
 				st.words = append(st.words, word)
 			}
 		}
+
 		switch st.word(0) {
 		case "":
 		case "script":
@@ -86,10 +89,10 @@ func differs(format string, args ...any) error { return difference{fmt.Errorf(fo
 type player struct {
 	*stage
 	service *service
-	chosen  []*scriptedNode
-	open    map[string]<-chan reply
-	holds   map[string]*held
-	crowded []<-chan reply
+	chosen  []*scriptedNode         // the nodes that the latest "node" step has selected; at first all
+	open    map[string]<-chan reply // the replies of commands that run in the background, by their name in the script
+	holds   map[string]*held        // the responses that nodes are holding back, by the same names
+	crowded []<-chan reply          // the replies of the checks that crowd has begun
 }
 
 // play plays the script. If off is not empty, that safety rule of the library is turned off.
@@ -100,6 +103,8 @@ func (s *script) play(library *service, off string) (err error) {
 	}
 	defer p.close()
 	p.chosen = p.nodes
+
+	// The script's options override these defaults. timeout_ms=0 asks for the library's own default.
 	create := object{
 		"url": p.url(), "frozen": true, "follower": slices.Contains(s.needs, "follower"), "timeout_ms": 20000, "settle_ms": 0,
 	}
@@ -114,6 +119,7 @@ func (s *script) play(library *service, off string) (err error) {
 	if off != "" {
 		create["off"] = off
 	}
+
 	if _, err := library.do("create", create); err != nil {
 		return err
 	}
@@ -124,11 +130,14 @@ func (s *script) play(library *service, off string) (err error) {
 		_, closing := library.do("close", nil)
 		err = cmp.Or(err, closing)
 	}()
+
 	for _, st := range s.steps {
 		if err := p.step(st); err != nil {
 			return fmt.Errorf("scripts.txt:%d: %s: %w", st.line, st.text, err)
 		}
 	}
+
+	// Even with the right answers, the library may have violated the protocol.
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.complaints != nil {
@@ -137,6 +146,7 @@ func (s *script) play(library *service, off string) (err error) {
 	return nil
 }
 
+// step carries out one step. The head of scripts.txt describes each kind.
 func (p *player) step(s step) error {
 	switch s.word(0) {
 	case "check", "claims", "fork":
@@ -209,6 +219,7 @@ func (p *player) moment() error {
 	return err
 }
 
+// check has the library check a token, and compares the verdict and the number of calls with those in the step.
 func (p *player) check(s step) error {
 	do, command := "check", object{"token": tokenOf(s.word(1))}
 	switch s.word(0) {
@@ -222,6 +233,7 @@ func (p *player) check(s step) error {
 			command[name] = value
 		}
 	}
+
 	before, _ := p.seen()
 	r, err := p.service.do(do, command)
 	if err != nil {
@@ -230,6 +242,8 @@ func (p *player) check(s step) error {
 	if err := expect(r, s.word(2), s.options["says"]); err != nil {
 		return err
 	}
+
+	// The step gives the number of calls as "2" for exactly two, or "2+" for at least two.
 	after, _ := p.seen()
 	want, orMore := strings.CutSuffix(cmp.Or(s.word(3), "0+"), "+")
 	calls, most := after-before, s.options["most"]
@@ -239,6 +253,8 @@ func (p *player) check(s step) error {
 	return nil
 }
 
+// expect returns an error unless r has one of the verdicts, which are separated by "|", and its message in lower case
+// contains says. An empty string allows any verdict or message.
 func expect(r reply, verdicts, says string) error {
 	switch {
 	case r.Error != "":
@@ -260,6 +276,7 @@ func (p *player) many(n int, size string) error {
 		p.change(func() { p.nodes[0].verdicts[name] = verdicts[i%2] })
 		answers = append(answers, p.service.send("check", object{"token": tokenOf(name + "+" + size)}))
 	}
+
 	for i, answer := range answers {
 		r, err := p.service.await(answer)
 		if err = cmp.Or(err, expect(r, verdicts[i%2], "")); err != nil {
@@ -269,6 +286,7 @@ func (p *player) many(n int, size string) error {
 	return nil
 }
 
+// start sends a check, watch, rotation or logout, and leaves its reply to a later step.
 func (p *player) start(s step) error {
 	do, command := s.word(0), object{"token": tokenOf(s.word(2))}
 	switch do {
@@ -284,11 +302,13 @@ func (p *player) start(s step) error {
 	return p.moment()
 }
 
+// begin starts a check, and returns once a node has computed its response and is holding it back.
 func (p *player) begin(s step) error {
 	h := &held{made: make(chan struct{}), release: make(chan struct{})}
 	p.change(func() { p.hold = h })
 	answer := p.service.send("check", object{"token": tokenOf(s.word(2))})
 	p.open[s.word(1)], p.holds[s.word(1)] = answer, h
+
 	select {
 	case <-h.made:
 		return nil
@@ -299,6 +319,7 @@ func (p *player) begin(s step) error {
 	}
 }
 
+// finish releases the response to a background command, if it is held back, and checks the command's reply.
 func (p *player) finish(s step) error {
 	if h := p.holds[s.word(1)]; h != nil {
 		close(h.release)
@@ -308,6 +329,7 @@ func (p *player) finish(s step) error {
 	return cmp.Or(err, expect(r, s.word(2), ""))
 }
 
+// write has the library write, and checks that it passes on the node's consistency token and note, or its refusal.
 func (p *player) write(s step) error {
 	r, err := p.service.await(p.service.send("write", object{"kind": s.word(1), "user": "ann", "token": tokenOf("A")}))
 	switch refusal := s.options["fails"]; {
@@ -321,6 +343,7 @@ func (p *player) write(s step) error {
 	return nil
 }
 
+// status compares the library's status with the options of the step.
 func (p *player) status(s step) error {
 	r, err := p.service.do("status", nil)
 	for name, got := range map[string]any{"hits": r.Hits, "following": r.Following} {
@@ -342,6 +365,7 @@ func (p *player) count(s step) error {
 		}
 		return nil
 	}
+
 	if s.word(0) == "asked" {
 		return compare()
 	}
@@ -358,6 +382,7 @@ func (p *player) stall(name string, d time.Duration) error {
 	if err := cmp.Or(p.service.signal("CONT"), p.moment()); err != nil {
 		return err
 	}
+
 	close(p.holds[name].release)
 	delete(p.holds, name)
 	return nil
@@ -388,6 +413,7 @@ func (p *player) direct(s step) (err error) {
 			})
 			return
 		}
+
 		for _, n := range p.chosen {
 			switch s.word(0) {
 			case "revoke":

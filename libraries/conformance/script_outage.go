@@ -7,10 +7,11 @@ func (p *player) crowd(n, waiting int) error {
 	for i := range n {
 		p.crowded = append(p.crowded, p.service.send("check", object{"token": tokenOf(fmt.Sprint("M", i))}))
 	}
+
 	return until(func() error {
 		open := 0
 		for _, answer := range p.crowded {
-			open += 1 - len(answer)
+			open += 1 - len(answer) // the channel holds one reply once the check has ended
 		}
 		if open > waiting {
 			return differs("%d checks wait", open)
@@ -19,7 +20,7 @@ func (p *player) crowd(n, waiting int) error {
 	})
 }
 
-// served waits for the checks of crowd, and compares the number of those that are active.
+// served waits for the checks that crowd has begun. Exactly want of them must be Active.
 func (p *player) served(want int) error {
 	active := 0
 	for _, answer := range p.crowded {
@@ -31,6 +32,7 @@ func (p *player) served(want int) error {
 			active++
 		}
 	}
+
 	if active != want {
 		return differs("%d checks are active", active)
 	}
@@ -48,7 +50,7 @@ func (p *player) probes(n int) error {
 	})
 }
 
-// deadlineWithin compares the milliseconds for which the library would have waited for the latest write.
+// deadlineWithin checks that the latest write arrived between least and most milliseconds before its deadline.
 func (p *player) deadlineWithin(least, most int) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

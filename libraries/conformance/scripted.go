@@ -17,15 +17,15 @@ import (
 
 const (
 	scriptedBearer = "rvk_bearer_token_of/the+scripts"
-	scriptedAfter  = "text-of-the-write"
-	unconfirmed    = "text-of-the-failed-attempt"
-	scriptedTime   = 1_000_000 // the clock of a node, until the script moves it
+	scriptedAfter  = "text-of-the-write"          // the consistency token of a successful write
+	unconfirmed    = "text-of-the-failed-attempt" // that of a write which no quorum has confirmed
+	scriptedTime   = 1_000_000                    // a node's clock in milliseconds, until the script moves it
 	lastSlot       = 1<<18 - 1
 )
 
 // stage holds the fake nodes of one script, and records the calls that they receive.
 type stage struct {
-	mu         sync.Mutex
+	mu         sync.Mutex // guards the mutable fields of the stage and of its nodes
 	nodes      []*scriptedNode
 	asked      *scriptedNode // the node that got the latest call with tokens
 	calls      int           // number of calls of /v1/sync, and of those that a single node has refused
@@ -37,7 +37,7 @@ type stage struct {
 	complaints []string      // the library's protocol violations
 	hold       *held         // if set, holds back the response to the next call with tokens
 	moved      chan struct{} // closed and replaced by every change
-	over       chan struct{}
+	over       chan struct{} // closed when the script has ended
 }
 
 // held is a response that is computed at once but sent only when the script releases it.
@@ -48,12 +48,12 @@ type held struct{ made, release chan struct{} }
 type scriptedNode struct {
 	*stage
 	server   *httptest.Server
-	run      string
+	run      string            // the id of the log, which changes at a restart
 	first    int               // log position of ring[0]
 	ring     []int             // the changed slots, oldest first
 	verdicts map[string]string // by the name of the token; the default is active
-	settings map[string]int
-	fault    string
+	settings map[string]int    // see the step "set" in scripts.txt
+	fault    string            // how responses are damaged (see respond), or empty
 }
 
 func newStage(nodes int) *stage {
@@ -69,6 +69,7 @@ func newStage(nodes int) *stage {
 	return s
 }
 
+// url returns the REVOKD_URL for all nodes. Its password is scriptedBearer, which the library must percent-decode.
 func (s *stage) url() string {
 	var addresses []string
 	for _, n := range s.nodes {
@@ -94,6 +95,7 @@ func (s *stage) change(fn func()) {
 	s.moved = make(chan struct{})
 }
 
+// seen returns s.calls and s.sent under the lock.
 func (s *stage) seen() (calls int, sent string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -108,6 +110,7 @@ func claimsOf(name string) object {
 	return object{"jti": "j", "name": name, "padding": strings.Repeat("x", 48+padding), "sub": "ann"}
 }
 
+// tokenOf returns a JWT with claimsOf(name) and a dummy signature.
 func tokenOf(name string) string {
 	part := base64.RawURLEncoding.EncodeToString
 	return part([]byte(`{"alg":"HS256"}`)) + "." + part(encode(claimsOf(name))) + "." + part(make([]byte, 32))
@@ -120,6 +123,7 @@ func slotsOf(name string) []int {
 	return []int{1 + n, 70000 + n, lastSlot - n}
 }
 
+// syncCall is the request body of /v1/sync.
 type syncCall struct {
 	Run      string
 	Position int
@@ -131,11 +135,14 @@ type syncCall struct {
 	}
 }
 
+// ServeHTTP answers /v1/sync, and treats any other path as a write.
 func (n *scriptedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return
 	}
+
+	// Record violations of the protocol, which fail the script at its end.
 	n.mu.Lock()
 	if r.Method != http.MethodPost || r.Header.Get("Authorization") != "Bearer "+scriptedBearer ||
 		!strings.HasPrefix(r.Header.Get("Content-Type"), "application/json") {
@@ -145,6 +152,8 @@ func (n *scriptedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if alone == 0 && demands != (len(n.nodes) > 1) {
 		n.complaints = append(n.complaints, "Revokd-Cluster belongs in all calls with several addresses, and no others")
 	}
+
+	// A single node refuses a call that demands a cluster.
 	if alone != 0 && demands {
 		n.calls++
 		n.mu.Unlock()
@@ -156,6 +165,7 @@ func (n *scriptedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		n.mu.Unlock()
 		return
 	}
+
 	var answer object
 	var hold *held
 	if r.URL.Path == "/v1/sync" {
@@ -175,6 +185,8 @@ func (n *scriptedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			answer = object{"outcome": "ROTATION_ROTATED", "next": object{"sid": "s", "gen": 1, "auth_time": 1}}
 		}
 	}
+
+	// Choose the fault for this response.
 	fault, once := strings.CutSuffix(n.fault, "-once")
 	if once {
 		n.fault = ""
@@ -185,6 +197,8 @@ func (n *scriptedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fault = "400"
 	}
 	n.mu.Unlock()
+
+	// Wait without the lock, so that the script and other calls can go on.
 	if hold != nil {
 		close(hold.made)
 		select {
@@ -198,7 +212,8 @@ func (n *scriptedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	respond(w, fault, answer)
 }
 
-// refusesAsLate answers a deadline that has passed with the node's time, and notes any other. The caller holds n.mu.
+// refusesAsLate refuses a request whose deadline has passed, tells the library the node's time, and returns true. For a
+// request that is in time it records how much time was left. The caller holds n.mu.
 func (n *scriptedNode) refusesAsLate(w http.ResponseWriter, r *http.Request) bool {
 	deadline, err := strconv.Atoi(r.Header.Get("Revokd-Deadline"))
 	if err != nil || n.settings["tells_time"] == 0 {
@@ -225,11 +240,14 @@ func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *
 	if err := decoder.Decode(&call); err != nil || len(call.Tokens) > 100 {
 		n.complaints = append(n.complaints, fmt.Sprintf("a call with %d tokens: error %v", len(call.Tokens), err))
 	}
+
 	n.calls++
 	if len(call.Tokens) > 0 {
 		n.asked, n.sent = n, string(body)
 		hold, n.hold = n.hold, nil
 	}
+
+	// A long poll waits while the library is up to date and the node has no fault.
 	timeout := time.After(time.Duration(call.WaitMS) * time.Millisecond)
 	wait := call.WaitMS > 0 && len(call.Tokens)+len(call.After) == 0
 	for wait && n.fault == "" && call.Run == n.run && call.Position == n.first+len(n.ring) {
@@ -244,15 +262,20 @@ func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *
 		}
 		n.mu.Lock()
 	}
+
+	// If the library's position is not in the log, report slot 0, which invalidates all verdicts.
 	changed := []int{0}
 	if from := call.Position - n.first; call.Run == n.run && from >= 0 && from <= len(n.ring) {
 		changed = append([]int{}, n.ring[from:]...)
 	}
+
 	holds := len(call.After) == 0 || n.settings["holds"] == 1
 	answers := []object{}
 	for _, t := range call.Tokens {
 		answers = append(answers, n.judge(n.nameIn(t.Signed, t.Payload)+t.KeyID, holds))
 	}
+
+	// The unknown feature and the member "later" stand for additions of a later release, which a library must ignore.
 	answer = object{
 		"run": n.run, "position": n.first + len(n.ring), "changed": changed, "fresh_ms": n.settings["fresh_ms"],
 		"holds": holds, "pause_ms": n.settings["pause_ms"], "features": []string{"of-a-later-version"}, "answers": answers,
@@ -269,11 +292,13 @@ func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *
 	return answer, hold
 }
 
+// nameIn returns the script's name for a token that was sent as HEADER.PAYLOAD or as claims. The caller holds n.mu.
 func (n *scriptedNode) nameIn(signed, payload string) string {
 	if parts := strings.Split(signed, "."); len(parts) == 2 {
 		decoded, _ := base64.RawURLEncoding.DecodeString(parts[1]) // bad base64 causes the complaint below
 		payload = string(decoded)
 	}
+
 	var claims struct{ Name string }
 	if json.Unmarshal([]byte(payload), &claims) != nil || claims.Name == "" {
 		n.complaints = append(n.complaints, "a question has neither HEADER.PAYLOAD without the signature, nor the claims")
@@ -282,6 +307,8 @@ func (n *scriptedNode) nameIn(signed, payload string) string {
 	return claims.Name
 }
 
+// judge returns the answer for the named token. holds says whether the node has the writes that the call waits for.
+// The caller holds n.mu.
 func (n *scriptedNode) judge(name string, holds bool) object {
 	verdict, cause, _ := strings.Cut(cmp.Or(n.verdicts[name], "active"), ":")
 	switch {
@@ -290,6 +317,7 @@ func (n *scriptedNode) judge(name string, holds bool) object {
 	case n.settings["fresh_ms"] == 0 && verdict == "active":
 		verdict, cause = "unknown", "stale"
 	}
+
 	switch verdict {
 	case "unknown":
 		return object{"verdict": verdict, "cause": cause, "hint": "words-of-the-hint", "keep_ms": 0, "slots": []int{}}
@@ -316,6 +344,7 @@ func respond(w http.ResponseWriter, fault string, answer object) {
 		delete(answer, missing)
 	}
 	body := encode(answer)
+
 	status, _ := strconv.Atoi(fault)
 	switch {
 	case codes[status] != "":
@@ -355,5 +384,6 @@ func respond(w http.ResponseWriter, fault string, answer object) {
 	case fault == "close":
 		w.Header().Set("Connection", "close")
 	}
+
 	_, _ = w.Write(body) // the library may have gone
 }

@@ -15,6 +15,7 @@ import (
 // patience is the timeout for anything that must happen.
 const patience = 60 * time.Second
 
+// object is a JSON object.
 type object = map[string]any
 
 // reply is the test service's response to a command.
@@ -31,13 +32,13 @@ type reply struct {
 // service is the running test service of a library.
 type service struct {
 	cmd   *exec.Cmd
-	ended chan struct{}
-	err   error // why its output has ended
+	ended chan struct{} // closed when no more replies will be read
+	err   error         // the reason for that; valid once ended is closed
 
-	mu      sync.Mutex
-	in      io.WriteCloser
-	last    int
-	waiting map[int]chan reply
+	mu      sync.Mutex         // guards last and waiting
+	in      io.WriteCloser     // the service's standard input
+	last    int                // the id of the latest command
+	waiting map[int]chan reply // the commands without a reply so far, by id
 }
 
 func startService(command []string) (*service, error) {
@@ -51,6 +52,7 @@ func startService(command []string) (*service, error) {
 	if s.in, err = s.cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
+
 	if err := s.cmd.Start(); err != nil {
 		return nil, err
 	}
@@ -58,6 +60,7 @@ func startService(command []string) (*service, error) {
 	return s, nil
 }
 
+// read passes each reply to the sender of its command, until the output ends or is malformed.
 func (s *service) read(out io.Reader) {
 	defer close(s.ended)
 	s.err = errors.New("the service has ended")
@@ -67,6 +70,7 @@ func (s *service) read(out io.Reader) {
 			s.err = fmt.Errorf("the service wrote %.200q: %w", lines.Text(), err)
 			return
 		}
+
 		s.mu.Lock()
 		if waiter := s.waiting[r.ID]; waiter != nil {
 			waiter <- r
@@ -83,6 +87,7 @@ func (s *service) send(do string, members object) <-chan reply {
 	command, answer := object{"id": s.last, "do": do}, make(chan reply, 1)
 	s.waiting[s.last] = answer
 	s.mu.Unlock()
+
 	for name, value := range members {
 		command[name] = value
 	}
@@ -142,6 +147,7 @@ func encode(value any) []byte {
 // provokes many warnings.
 var logs tail
 
+// tail is an io.Writer that keeps the last 4 KiB. It is safe for concurrent use.
 type tail struct {
 	mu   sync.Mutex
 	text []byte

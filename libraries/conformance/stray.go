@@ -16,6 +16,7 @@ func (s *suite) stray() (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	single, err := c.newNode(4)
 	if err != nil {
 		return "", err
@@ -25,6 +26,8 @@ func (s *suite) stray() (string, error) {
 		return "", err
 	}
 	defer c.kill(single)
+
+	// Revoke a token in the cluster. Its verdict then shows whether the cluster or the single node has answered.
 	revoked, first := c.newToken("ann", "s"), c.nodes[0]
 	if _, err := c.write(first, oracle.Admin, &oracle.Request{Action: oracle.Revoke, Token: revoked}); err != nil {
 		return "", err
@@ -43,6 +46,8 @@ func (s *suite) stray() (string, error) {
 		}
 		return c.expect(lacks, t, "", "active")
 	}
+
+	// Each step continues with the nodes and the client that the previous one has left.
 	steps := []struct {
 		name string
 		play func() error
@@ -89,6 +94,7 @@ func (s *suite) stray() (string, error) {
 			return cmp.Or(c.ready(), until(rejects), logout(first, single))
 		}},
 	}
+
 	for _, step := range steps {
 		if err := step.play(); err != nil {
 			return "", fmt.Errorf("%s: %w", step.name, err)

@@ -23,6 +23,7 @@ func (s *suite) vectors() (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	var count counts
 	cases := strings.Split(string(text), "\ncase ")[1:]
 	for _, c := range cases {
@@ -31,6 +32,8 @@ func (s *suite) vectors() (string, error) {
 			return "", fmt.Errorf("vectors: case %s: %w", lines[0], err)
 		}
 	}
+
+	// A run proves little unless both verdicts and cache hits are frequent.
 	result := fmt.Sprintf("%d cases; %d active and %d revoked verdicts, %d from memory",
 		len(cases), count.active, count.revoked, count.hits)
 	if min(count.active, count.revoked, count.hits) < len(cases) || len(cases) == 0 {
@@ -40,7 +43,7 @@ func (s *suite) vectors() (string, error) {
 }
 
 // spelled overrides the verdicts in which a node differs from the vectors. The vectors describe single records, but a
-// node writes one record for each spelling of an id: the number 2, and the string "2".
+// node writes one record for each equivalent form of an id: the number 2, and the string "2".
 var spelled = map[string]string{`{"iss":"i","sid":"2","iat":1799999000,"exp":1800003600}`: "revoked"}
 
 // replay is one case of the vectors.
@@ -52,11 +55,13 @@ type replay struct {
 	count   *counts
 }
 
+// replay plays the lines of one case with a new node and a new client.
 func (s *suite) replay(lines []string, count *counts) (err error) {
 	var start int64
 	if _, err := fmt.Sscanf(lines[0], "now %d", &start); err != nil {
 		return err
 	}
+
 	r := &replay{library: s.library, clock: clocktest.New(time.UnixMilli(start)), count: count}
 	r.node, err = edgetest.Start(r.clock, revocation.Policy{ // as the head of the file states
 		Issuers: map[string]revocation.Settings{"ahead": {Skew: 2 * time.Second}, "family": {SessionClaim: "fam"}},
@@ -65,6 +70,7 @@ func (s *suite) replay(lines []string, count *counts) (err error) {
 		return err
 	}
 	defer func() { err = cmp.Or(err, r.node.Close()) }()
+
 	create := object{"url": r.node.URL, "frozen": true, "follower": false, "timeout_ms": 20000}
 	if *ruleOff != "" {
 		create["off"] = *ruleOff
@@ -78,12 +84,15 @@ func (s *suite) replay(lines []string, count *counts) (err error) {
 		_, closing := s.library.do("close", nil)
 		err = cmp.Or(err, closing)
 	}()
+
+	// Collect the tokens first, because each write needs those of later lines too.
 	for _, line := range lines {
 		if rest, ok := strings.CutPrefix(line, "token "); ok {
 			payload, _, _ := strings.Cut(rest, " = ")
 			r.tokens = append(r.tokens, tokenWith(payload))
 		}
 	}
+
 	for i, line := range lines {
 		switch word, rest, _ := strings.Cut(line, " "); word {
 		case "now":
@@ -124,6 +133,7 @@ func (r *replay) write(text string, refused bool) error {
 			return err
 		}
 	}
+
 	var w struct {
 		Action       string
 		Match        revocation.Match
@@ -135,6 +145,7 @@ func (r *replay) write(text string, refused bool) error {
 	if err := json.Unmarshal([]byte(text), &w); err != nil {
 		return err
 	}
+
 	actions := map[string]revocation.Action{"block": revocation.Block, "unblock": revocation.Unblock}
 	results, _, err := r.node.Write(context.Background(), []revocation.Request{{
 		Action: actions[w.Action], Match: w.Match, Below: w.Below, Keep: w.Keep,
@@ -156,6 +167,7 @@ func (r *replay) judge(text string) error {
 		got, failure := r.library.do("check", object{"token": tokenWith(payload)})
 		err = cmp.Or(err, failure, expect(got, verdict, cause))
 	}
+
 	switch verdict {
 	case "active":
 		r.count.active += 2
@@ -165,6 +177,7 @@ func (r *replay) judge(text string) error {
 	return err
 }
 
+// tokenWith returns a JWT with this payload and a dummy signature.
 func tokenWith(payload string) string {
 	encode := base64.RawURLEncoding.EncodeToString
 	return encode([]byte(`{"alg":"HS256"}`)) + "." + encode([]byte(payload)) + ".c2lnbmF0dXJl"

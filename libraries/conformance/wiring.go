@@ -16,10 +16,10 @@ import (
 // wiring proxies the streams and the gossip between the nodes, so that the suite can partition one node from the
 // others. The library still reaches each node directly.
 type wiring struct {
-	mu        sync.Mutex
+	mu        sync.Mutex // guards wires and alone
 	listeners []io.Closer
 	wires     map[net.Conn]*node // accepted connections, and the node that each leads to
-	alone     *node
+	alone     *node              // the partitioned node, or nil
 }
 
 // listen starts a proxy for a node. It returns the address for the node to advertise, and a function to call with the
@@ -30,6 +30,7 @@ func (w *wiring) listen(n *node) (address string, started func(api string), err 
 		return "", nil, err
 	}
 	w.listeners = append(w.listeners, listener)
+
 	var api atomic.Pointer[string]
 	go func() {
 		for {
@@ -54,12 +55,16 @@ func (w *wiring) listenGossip(n *node) error {
 	if err != nil {
 		return err
 	}
+
+	// Gossip uses TCP and UDP on the same port.
 	address, started, err := w.listen(n)
 	if err != nil {
 		return err
 	}
 	n.gossip, n.gossipProxy = to.String(), address
 	started(n.gossip)
+
+	// Forward datagrams, except those to and from the partitioned node.
 	packets, err := net.ListenPacket("udp", address)
 	if err != nil {
 		return err
@@ -81,6 +86,8 @@ func (w *wiring) listenGossip(n *node) error {
 	return nil
 }
 
+// carry relays a connection to the node at the address api, which is nil until the node has started. It drops a
+// connection that crosses the partition.
 func (w *wiring) carry(from net.Conn, to *node, api *string) {
 	defer from.Close()
 	w.mu.Lock()
@@ -92,6 +99,7 @@ func (w *wiring) carry(from net.Conn, to *node, api *string) {
 	if parted || api == nil {
 		return
 	}
+
 	conn, err := net.Dial("tcp", *api)
 	if err != nil {
 		return
@@ -116,6 +124,7 @@ func (w *wiring) isolate(n *node) {
 	}
 }
 
+// parts reports whether a connection crosses the partition. The caller holds w.mu.
 func (w *wiring) parts(from net.Conn, to *node) bool {
 	return w.alone != nil && (to == w.alone || hasDialled(w.alone.process.Pid(), from))
 }
@@ -132,6 +141,7 @@ func hasDialled(pid int, conn net.Conn) bool {
 	port := func(a net.Addr) string { return fmt.Sprintf(":%04X", a.(*net.TCPAddr).Port) }
 	table, _ := os.ReadFile(fmt.Sprintf("/proc/%d/net/tcp", pid)) // without it the partition fails, and the test with it
 	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
+
 	for line := range strings.Lines(string(table)) {
 		const local, remote, inode = 1, 2, 9
 		f := strings.Fields(line)

@@ -15,6 +15,7 @@ func (c *cluster) write(n *node, as oracle.Writer, r *oracle.Request) (after str
 	method, body := "RevocationService/"+methods[r.Action], bodyOf(r)
 	options := object{"ackTimeout": "30s"} // for a slow machine
 	body["options"] = options
+
 	after, err = c.call(n, as, method, "", body, new(object))
 	if refused, ok := errors.AsType[*refusal](err); ok && len(refused.Details) > 1 && refused.Details[1].Debug.Code != "" {
 		options["confirmation"] = refused.Details[1].Debug.Code
@@ -23,6 +24,7 @@ func (c *cluster) write(n *node, as oracle.Writer, r *oracle.Request) (after str
 	return after, err
 }
 
+// bodyOf translates a request of the model into the JSON body of the API.
 func bodyOf(r *oracle.Request) object {
 	body, claims, integers := object{}, object{}, object{}
 	for name, value := range r.Match {
@@ -33,6 +35,8 @@ func bodyOf(r *oracle.Request) object {
 		}
 	}
 	match := object{"claims": claims, "integers": integers}
+
+	// The target is a token, the ids of roles such as the user, or a plain match.
 	switch {
 	case r.Token != nil:
 		scopes := map[oracle.Role]string{"": "SCOPE_TOKEN", oracle.Session: "SCOPE_SESSION", oracle.User: "SCOPE_SUBJECT"}
@@ -53,6 +57,7 @@ func bodyOf(r *oracle.Request) object {
 	default:
 		body["match"] = match
 	}
+
 	if r.Before != (oracle.Span{}) {
 		body["issuedBefore"] = r.Before.From.UTC().Format(time.RFC3339Nano)
 	}
@@ -61,6 +66,7 @@ func bodyOf(r *oracle.Request) object {
 	} else if r.Below != "" {
 		body["below"] = object{"claim": r.Below, "value": r.Version}
 	}
+
 	var keeps []object
 	for _, k := range r.Keeps {
 		switch {
@@ -90,6 +96,7 @@ func (c *cluster) ownWrites(user string) ([]*oracle.Token, []ownWrite) {
 	for _, session := range []string{"a", "a", "b", "c", "d"} {
 		tokens = append(tokens, c.newToken(user, user+session))
 	}
+
 	about := func(kind string, action oracle.Action, role oracle.Role, id string) ownWrite {
 		r := &oracle.Request{Action: action, Who: map[oracle.Role]string{role: id}}
 		w := ownWrite{object{"kind": kind, string(role): id}, r}
@@ -98,6 +105,8 @@ func (c *cluster) ownWrites(user string) ([]*oracle.Token, []ownWrite) {
 		}
 		return w
 	}
+
+	// This write logs out the other devices: it exempts the session of the last token.
 	others := about("user", oracle.Revoke, oracle.User, user)
 	others.command["keep"] = []string{tokens[4].Text}
 	others.request.Keeps = []oracle.Keep{{Token: tokens[4]}}

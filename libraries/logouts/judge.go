@@ -14,16 +14,16 @@ var permittedText string
 
 // permit is a line of permitted.txt.
 type permit struct {
-	application, finding *regexp.Regexp
-	used                 bool
+	application, finding *regexp.Regexp // the line's first word, and the whole line
+	used                 bool           // a finding has matched
 }
 
 // judge collects the findings that no permit covers.
 type judge struct {
 	permits             []*permit
-	applications        []string
+	applications        []string // the names of those that got requests
 	findings            []string
-	requests, permitted int
+	requests, permitted int // how many requests were compared, and how many findings had a permit
 }
 
 func newJudge() *judge {
@@ -38,7 +38,7 @@ func newJudge() *judge {
 	return j
 }
 
-// compare judges the last of the releases.
+// compare compares the outcomes under the last release, which is today's library, with those under the earlier ones.
 func (j *judge) compare(releases []release) {
 	earlier, today := releases[:len(releases)-1], releases[len(releases)-1]
 	for r, now := range today.outcomes {
@@ -61,6 +61,7 @@ func (j *judge) compare(releases []release) {
 
 func (o outcome) succeeded() bool { return o.status < http.StatusBadRequest }
 
+// findFalseSuccess reports a logout that has succeeded although one of its tokens still works.
 func (j *judge) findFalseSuccess(r request, now outcome) {
 	for _, token := range []string{accessToken, refreshToken} {
 		if r.isLogout() && now.succeeded() && now.works[token] {
@@ -69,6 +70,7 @@ func (j *judge) findFalseSuccess(r request, now outcome) {
 	}
 }
 
+// findWeaker reports a request or token that an earlier release rejected, and that today's library does not.
 func (j *judge) findWeaker(r request, now, then outcome, release string) {
 	if then.status == http.StatusUnauthorized && now.status != then.status {
 		j.find(r, "status %d, but 401 in %s", now.status, release)
@@ -80,7 +82,8 @@ func (j *judge) findWeaker(r request, now, then outcome, release string) {
 	}
 }
 
-// findLockouts is the mirror of findWeaker. before is empty for a route that only today's library can serve.
+// findLockouts reports a request or token that fails today, but worked under the earlier releases. before has their
+// outcomes, and is empty for a route that only today's library can serve.
 func (j *judge) findLockouts(r request, now outcome, before []outcome) {
 	if r.gateway && !now.works[gatewayToken] {
 		j.find(r, "%s is revoked", gatewayToken)
@@ -96,7 +99,7 @@ func (j *judge) findLockouts(r request, now outcome, before []outcome) {
 		j.find(r, "status %d, but a success before", now.status)
 	}
 	if !r.isLogout() {
-		before = before[len(before)-1:] // what the last release has stopped revoking here was to be kept
+		before = before[len(before)-1:] // a token that the last release left valid must stay valid
 	}
 	for token, works := range now.works {
 		if !works && !slices.ContainsFunc(before, func(then outcome) bool { return !then.works[token] }) {
@@ -114,6 +117,7 @@ func (j *judge) findStalePermits() {
 	}
 }
 
+// find records a finding about r, unless a permit covers it.
 func (j *judge) find(r request, format string, args ...any) {
 	finding := r.String() + ": " + fmt.Sprintf(format, args...)
 	for _, p := range j.permits {

@@ -39,6 +39,7 @@ func main() {
 	}
 }
 
+// run starts a node, runs the command of each release against it, and returns the findings as an error.
 func run(commands []string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -63,6 +64,7 @@ func run(commands []string) error {
 	if *sample {
 		places = places[:1] // starting the applications takes most of the time
 	}
+
 	began, j := time.Now(), newJudge()
 	for _, place := range places {
 		releases := make([]release, len(commands))
@@ -78,6 +80,7 @@ func run(commands []string) error {
 		j.compare(releases)
 	}
 
+	// Only a run of the whole table shows that a permit is unused.
 	if !*sample && *only == "" {
 		j.findStalePermits()
 	}

@@ -32,7 +32,7 @@ const (
 
 var (
 	web   = &http.Client{Timeout: time.Minute}
-	users atomic.Int64 // each request has users of its own
+	users atomic.Int64 // the latest user id; each request gets new users, so that requests cannot affect each other
 )
 
 // release has the outcomes under one release of the library.
@@ -41,25 +41,27 @@ type release struct {
 	outcomes map[request]outcome
 }
 
+// outcome is the effect of one request.
 type outcome struct {
-	status int
-	works  map[string]bool
+	status int             // the HTTP status of the response
+	works  map[string]bool // which tokens are accepted afterwards; the keys are accessToken and so on
 }
 
 // application is a running application. Its command prints the exported fields.
 type application struct {
 	Name, URL     string
 	Routes        []string
-	Gateway, Rows bool
+	Gateway, Rows bool // it is also tested with a gateway's token; each login must be posted to /rows first
 
-	node, place string
-	err         error // the first failure, after which no result counts
+	node, place string // the node's URL; inHeader or inCookies
+	err         error  // the first failure, after which no result counts
 }
 
 // tokens are those of a login, a renewal or a request. Any may be empty.
 type tokens struct{ Access, Refresh, gateway string }
 
-// play starts the applications of a release, and sends each its table. words are the release and its command.
+// play starts the applications of a release, and sends each the requests from table. words are the name of the
+// release, followed by its command.
 func play(ctx context.Context, words []string, node, place string) (r release, err error) {
 	r = release{words[0], map[request]outcome{}}
 	var log bytes.Buffer
@@ -82,6 +84,7 @@ func play(ctx context.Context, words []string, node, place string) (r release, e
 	if err := json.NewDecoder(out).Decode(&apps); err != nil {
 		return r, fmt.Errorf("the list of applications: %w", err)
 	}
+
 	for _, app := range apps {
 		app.node, app.place = node, place
 		if login := app.logIn(users.Add(1), request{}); !app.accepts(login.Access) || !app.renews(login.Refresh) {
@@ -107,6 +110,7 @@ func (a *application) try(r request) outcome {
 		status, newest = a.post("renew", tokens{Refresh: first.Refresh})
 		a.expect("renew", status, newest.Refresh != "")
 	}
+
 	sent := tokens{
 		Access:  a.prepare(r.access, first.Access, newest.Access),
 		Refresh: a.prepare(r.refresh, first.Refresh, newest.Refresh),
@@ -146,6 +150,7 @@ func (a *application) logIn(user int64, r request) tokens {
 	return login
 }
 
+// sign gives the claims a new jti, and returns them as a signed token.
 func (a *application) sign(claims jwt.MapClaims) string {
 	claims["jti"] = rand.Text()
 	text, err := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString([]byte(secret))
@@ -153,7 +158,8 @@ func (a *application) sign(claims jwt.MapClaims) string {
 	return text
 }
 
-// prepare returns a token of the login that is in this state.
+// prepare returns a token in the state s. first is the login's original token, and newest the one after its renewal,
+// or the same if there was none.
 func (a *application) prepare(s state, first, newest string) string {
 	switch s {
 	case absent:
@@ -177,6 +183,7 @@ func (a *application) prepare(s state, first, newest string) string {
 func (a *application) accepts(token string) bool { return a.works("me", tokens{Access: token}) }
 func (a *application) renews(token string) bool  { return a.works("renew", tokens{Refresh: token}) }
 
+// works reports whether the route accepts the tokens. Without any token it returns false.
 func (a *application) works(route string, t tokens) bool {
 	if t == (tokens{}) {
 		return false
@@ -186,6 +193,7 @@ func (a *application) works(route string, t tokens) bool {
 	return status == http.StatusOK
 }
 
+// expect records an unexpected response in a.err, unless ok is true.
 func (a *application) expect(route string, status int, ok bool) {
 	if !ok {
 		a.err = cmp.Or(a.err, fmt.Errorf("/%s gives an unexpected response with status %d", route, status))
@@ -212,7 +220,7 @@ func (a *application) post(route string, t tokens) (status int, next tokens) {
 		add("X-Gateway", "", t.gateway)
 	}
 
-	// SimpleJWT's views read refresh, and the endpoints of RFC 7009 the rest.
+	// SimpleJWT's views read the field "refresh". The other fields are for the revocation endpoints of RFC 7009.
 	form := url.Values{
 		"refresh": {t.Refresh}, "token": {cmp.Or(t.Refresh, t.Access)}, "client_id": {"app"}, "client_secret": {"s"},
 	}
@@ -221,6 +229,7 @@ func (a *application) post(route string, t tokens) (status int, next tokens) {
 	return status, next
 }
 
+// send posts body to a URL, and returns the response's status and body. It records a failure in a.err.
 func (a *application) send(to string, header http.Header, body string) (int, []byte) {
 	req, err := http.NewRequest(http.MethodPost, to, strings.NewReader(body))
 	if err != nil {
@@ -228,6 +237,7 @@ func (a *application) send(to string, header http.Header, body string) (int, []b
 		return 0, nil
 	}
 	req.Header = header
+
 	res, err := web.Do(req)
 	if err != nil {
 		a.err = cmp.Or(a.err, err)

@@ -18,9 +18,9 @@ type state string
 const (
 	absent  state = "absent" // it is valid, but the request lacks it
 	fresh   state = "fresh"
-	expired state = "expired" // so long ago that the node says so too
+	expired state = "expired" // an hour ago, so that the node also treats it as expired
 	spent   state = "spent"   // a renewal has replaced it
-	revoked state = "revoked" // by itself, without its session
+	revoked state = "revoked" // only this token, not its session
 )
 
 var (
@@ -30,10 +30,10 @@ var (
 	sampled = [][2]state{{fresh, fresh}, {absent, fresh}, {fresh, spent}, {revoked, absent}, {expired, absent}}
 )
 
-// request is a row of the table.
+// request is one test case: a call of a route with tokens in certain states.
 type request struct {
 	application, route, place string
-	sid, gateway              bool
+	sid, gateway              bool // the tokens have a session id; the request also has a gateway's token
 	access, refresh           state
 }
 

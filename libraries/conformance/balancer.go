@@ -40,7 +40,7 @@ func (s *suite) balancer() (string, error) {
 	defer p.close()
 
 	// The library connects to the first node, and caches the verdict of the token that will be revoked.
-	revoked, spared := c.newToken("ann", "s"), c.newToken("bob", "t")
+	revoked, valid := c.newToken("ann", "s"), c.newToken("bob", "t")
 	balanced := c.url([]string{p.listener.Addr().String()})
 	if err := cmp.Or(s.create(balanced), s.expect(revoked, "active", "")); err != nil {
 		return "", err
@@ -48,7 +48,7 @@ func (s *suite) balancer() (string, error) {
 
 	// Partition that node, and revoke the token at another one.
 	wires.isolate(c.nodes[0])
-	parted := time.Now()
+	partitioned := time.Now()
 	if _, err := c.write(c.nodes[1], oracle.Admin, &oracle.Request{Action: oracle.Revoke, Token: revoked}); err != nil {
 		return "", err
 	}
@@ -59,14 +59,14 @@ func (s *suite) balancer() (string, error) {
 	// Check until 2 s after the library has left the node, to cover the node's next rounds of closing connections.
 	// The sleep only limits the number of checks.
 	var left time.Duration // from the partition to the first Revoked verdict; 0 until then
-	for ; left == 0 || time.Since(parted) < left+2*time.Second; time.Sleep(50 * time.Millisecond) {
-		alone, right := time.Since(parted), "revoked"
+	for ; left == 0 || time.Since(partitioned) < left+2*time.Second; time.Sleep(50 * time.Millisecond) {
+		alone, allowed := time.Since(partitioned), "revoked"
 		if left == 0 && alone < leaveWithin {
-			right += "|active"
+			allowed += "|active"
 		}
 		r, err := s.library.do("check", object{"token": revoked.Text})
 		unseen := c.newToken("cem", "u")
-		err = cmp.Or(err, expect(r, right, ""), s.expect(spared, "active", ""), s.expect(unseen, "active", ""))
+		err = cmp.Or(err, expect(r, allowed, ""), s.expect(valid, "active", ""), s.expect(unseen, "active", ""))
 		if err != nil {
 			return "", fmt.Errorf("the node has been alone for %v: %w", alone, err)
 		}

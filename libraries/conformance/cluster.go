@@ -159,7 +159,7 @@ func (c *cluster) configure(writers []oracle.Writer) error {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(text)
 	c.ca = block.Bytes
-	c.web = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}, Timeout: patience}
+	c.web = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}, Timeout: waitLimit}
 	return nil
 }
 
@@ -213,7 +213,7 @@ func (c *cluster) start(n *node) (err error) {
 		}
 	}
 
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
 	defer cancel()
 	config := agentproc.Config{Args: args, Dir: c.home, Env: []string{"HOME=" + c.home}, HTTP: c.web, Unready: true}
 	started.Lock()
@@ -354,9 +354,9 @@ func (c *cluster) expect(n *node, t *oracle.Token, after, want string) error {
 	return err
 }
 
-// spread waits until all running nodes have the write with the consistency token after. It checks an unrelated token,
-// which is Active only once the node has that write.
-func (c *cluster) spread(after string) error {
+// awaitWrite waits until all running nodes have the write with the consistency token after. It checks an unrelated
+// token, which is Active only once the node has that write.
+func (c *cluster) awaitWrite(after string) error {
 	return until(func() error {
 		for _, n := range c.running() {
 			if verdict, err := c.check(n, c.newToken("bystander", "s").Text, after); verdict != "active" {

@@ -191,7 +191,7 @@ func (h *history) record(r *oracle.Request, send func() (string, error)) error {
 // judgeLater waits until all nodes have the latest write, advances the library's clocks by max_lag, and judges the
 // tokens.
 func (h *history) judgeLater(tokens []*oracle.Token) error {
-	if err := cmp.Or(h.spread(h.after), h.library.pass(maxLag)); err != nil {
+	if err := cmp.Or(h.awaitWrite(h.after), h.library.pass(maxLag)); err != nil {
 		return err
 	}
 	return h.judge(tokens)

@@ -47,25 +47,25 @@ func (s *suite) partition(c *cluster, wires *wiring, final string, addresses ...
 	// Have the library cache two Active verdicts.
 	check := func(t *oracle.Token, verdicts string) error { return s.expect(t, verdicts, "") }
 	await := func(t *oracle.Token, verdict string) error { return until(func() error { return check(t, verdict) }) }
-	revoked, spared := c.newToken("ann", "s"), c.newToken("bob", "t")
-	if err := cmp.Or(c.ready(), await(revoked, "active"), await(spared, "active")); err != nil {
+	revoked, valid := c.newToken("ann", "s"), c.newToken("bob", "t")
+	if err := cmp.Or(c.ready(), await(revoked, "active"), await(valid, "active")); err != nil {
 		return err
 	}
 
 	wires.isolate(c.nodes[0])
-	parted := time.Now()
+	partitioned := time.Now()
 	if _, err := c.write(c.nodes[1], oracle.Admin, &oracle.Request{Action: oracle.Revoke, Token: revoked}); err != nil {
 		return err
 	}
 
 	// Active is allowed only within the staleness bound. The sleep only limits the number of checks.
 	for alone := time.Duration(0); alone < staleness+time.Second; time.Sleep(20 * time.Millisecond) {
-		right := "unknown|" + final
-		alone = time.Since(parted)
+		allowed := "unknown|" + final
+		alone = time.Since(partitioned)
 		if alone <= staleness {
-			right += "|active"
+			allowed += "|active"
 		}
-		if err := check(revoked, right); err != nil {
+		if err := check(revoked, allowed); err != nil {
 			return fmt.Errorf("the node has been alone for %v: %w", alone, err)
 		}
 	}
@@ -80,5 +80,5 @@ func (s *suite) partition(c *cluster, wires *wiring, final string, addresses ...
 
 	// Heal the partition. The revoked token must not become Active again.
 	wires.isolate(nil)
-	return cmp.Or(await(spared, "active"), check(revoked, "revoked|unknown"), await(revoked, "revoked"))
+	return cmp.Or(await(valid, "active"), check(revoked, "revoked|unknown"), await(revoked, "revoked"))
 }

@@ -12,8 +12,9 @@ import (
 	"github.com/revokd/revokd/internal/testkit/oracle"
 )
 
-// crew is the setup of a measurement: three nodes with TLS, and 16 test services with real clocks and default settings.
-type crew struct {
+// workerPool is the setup of a measurement: three nodes with TLS, and 16 test services with real clocks and default
+// settings.
+type workerPool struct {
 	*cluster
 	workers  []*service
 	follower bool
@@ -21,7 +22,9 @@ type crew struct {
 
 // measure takes cold warm-up samples and then rounds real ones, and summarizes the real ones. -rounds scales both
 // numbers.
-func (s *suite) measure(cold, rounds int, sample func(*crew, int) (time.Duration, error)) (result string, err error) {
+func (s *suite) measure(
+	cold, rounds int, sample func(*workerPool, int) (time.Duration, error),
+) (result string, err error) {
 	if *chosenRounds > 0 {
 		cold, rounds = cold**chosenRounds/rounds, *chosenRounds
 	}
@@ -32,7 +35,7 @@ func (s *suite) measure(cold, rounds int, sample func(*crew, int) (time.Duration
 		return "", err
 	}
 
-	c := &crew{cluster: cluster, follower: s.follows()}
+	c := &workerPool{cluster: cluster, follower: s.follows()}
 	for range 16 {
 		w, err := startService(s.command)
 		if err != nil {
@@ -64,7 +67,7 @@ func (s *suite) measure(cold, rounds int, sample func(*crew, int) (time.Duration
 }
 
 // each runs fn for all workers at the same time.
-func (c *crew) each(fn func(int, *service) error) error {
+func (c *workerPool) each(fn func(int, *service) error) error {
 	errs := make([]error, len(c.workers))
 	var wg sync.WaitGroup
 	for i, w := range c.workers {
@@ -75,7 +78,7 @@ func (c *crew) each(fn func(int, *service) error) error {
 }
 
 // create gives each worker a client that lists all nodes, beginning with the node whose index first returns.
-func (c *crew) create(first func(worker int) int) error {
+func (c *workerPool) create(first func(worker int) int) error {
 	return c.each(func(i int, w *service) error {
 		var addresses []string
 		for j := range c.nodes {
@@ -87,7 +90,7 @@ func (c *crew) create(first func(worker int) int) error {
 }
 
 // answered checks a new token until all workers call it active, and returns when the last one did.
-func (c *crew) answered(token string) (time.Time, error) {
+func (c *workerPool) answered(token string) (time.Time, error) {
 	times := make([]time.Time, len(c.workers))
 	err := c.each(func(i int, w *service) error {
 		return until(func() error {
@@ -107,7 +110,7 @@ func (s *suite) delay() (string, error) {
 	}
 
 	// The warm-up is long because a JVM compiles a method only after 200 calls, and 16 compilers occupy all cores.
-	return s.measure(270, 300, func(c *crew, round int) (time.Duration, error) {
+	return s.measure(270, 300, func(c *workerPool, round int) (time.Duration, error) {
 		if round == 0 {
 			if err := c.create(func(worker int) int { return worker }); err != nil {
 				return 0, err
@@ -143,7 +146,7 @@ func (s *suite) delay() (string, error) {
 
 // failover measures from the kill of a node until each worker has the verdict for a new token.
 func (s *suite) failover() (string, error) {
-	return s.measure(3, 30, func(c *crew, round int) (time.Duration, error) {
+	return s.measure(3, 30, func(c *workerPool, round int) (time.Duration, error) {
 		if err := c.create(func(int) int { return round }); err != nil {
 			return 0, err
 		}

@@ -64,7 +64,7 @@ func (s *suite) onlyNode() (string, error) {
 
 // bounce restarts a node, which serves for a while before and after. It returns how long the node was away.
 func (c *cluster) bounce(n *node, signal os.Signal) (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
 	defer cancel()
 
 	time.Sleep(1500 * time.Millisecond) // so that calls are in flight and verdicts cached

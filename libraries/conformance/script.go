@@ -17,7 +17,7 @@ var scriptsText string
 // script is one scenario of scripts.txt. That file explains the steps.
 type script struct {
 	name         string
-	needs, finds []string          // features that the library must have; safety rules without which the script must fail
+	needs, finds []string          // features that the library needs; safety rules without which the script must fail
 	create       map[string]string // options for the client, and the number of nodes
 	steps        []step
 }
@@ -140,8 +140,8 @@ func (s *script) play(library *service, off string) (err error) {
 	// Even with the right answers, the library may have violated the protocol.
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.complaints != nil {
-		return differs("%s", p.complaints[0])
+	if p.violations != nil {
+		return differs("%s", p.violations[0])
 	}
 	return nil
 }
@@ -314,7 +314,7 @@ func (p *player) begin(s step) error {
 		return nil
 	case r := <-answer:
 		return differs("the library answers without a call: %s%s", r.Verdict, r.Error)
-	case <-time.After(patience):
+	case <-time.After(waitLimit):
 		return errors.New("the library makes no call")
 	}
 }

@@ -34,7 +34,7 @@ type stage struct {
 	late       int           // number of writes that were refused as late
 	passed     int           // milliseconds by which the script has moved the clocks
 	sent       string        // the body of the latest call with tokens, or of the latest write
-	complaints []string      // the library's protocol violations
+	violations []string      // the library's protocol violations
 	hold       *held         // if set, holds back the response to the next call with tokens
 	moved      chan struct{} // closed and replaced by every change
 	over       chan struct{} // closed when the script has ended
@@ -146,11 +146,11 @@ func (n *scriptedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	n.mu.Lock()
 	if r.Method != http.MethodPost || r.Header.Get("Authorization") != "Bearer "+scriptedBearer ||
 		!strings.HasPrefix(r.Header.Get("Content-Type"), "application/json") {
-		n.complaints = append(n.complaints, "a call is no POST of JSON with the bearer token of the URL")
+		n.violations = append(n.violations, "a call is no POST of JSON with the bearer token of the URL")
 	}
 	demands, alone := r.Header.Get("Revokd-Cluster") == "1", n.settings["alone"]
 	if alone == 0 && demands != (len(n.nodes) > 1) {
-		n.complaints = append(n.complaints, "Revokd-Cluster belongs in all calls with several addresses, and no others")
+		n.violations = append(n.violations, "Revokd-Cluster belongs in all calls with several addresses, and no others")
 	}
 
 	// A single node refuses a call that demands a cluster.
@@ -238,7 +238,7 @@ func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&call); err != nil || len(call.Tokens) > 100 {
-		n.complaints = append(n.complaints, fmt.Sprintf("a call with %d tokens: error %v", len(call.Tokens), err))
+		n.violations = append(n.violations, fmt.Sprintf("a call with %d tokens: error %v", len(call.Tokens), err))
 	}
 
 	n.calls++
@@ -295,13 +295,14 @@ func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *
 // nameIn returns the script's name for a token that was sent as HEADER.PAYLOAD or as claims. The caller holds n.mu.
 func (n *scriptedNode) nameIn(signed, payload string) string {
 	if parts := strings.Split(signed, "."); len(parts) == 2 {
-		decoded, _ := base64.RawURLEncoding.DecodeString(parts[1]) // bad base64 causes the complaint below
+		decoded, _ := base64.RawURLEncoding.DecodeString(parts[1]) // bad base64 is recorded as a violation below
 		payload = string(decoded)
 	}
 
 	var claims struct{ Name string }
 	if json.Unmarshal([]byte(payload), &claims) != nil || claims.Name == "" {
-		n.complaints = append(n.complaints, "a question has neither HEADER.PAYLOAD without the signature, nor the claims")
+		n.violations = append(n.violations,
+			"a question has neither HEADER.PAYLOAD without the signature, nor the claims")
 		return "Z"
 	}
 	return claims.Name

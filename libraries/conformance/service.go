@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// patience is the timeout for anything that must happen.
-const patience = 60 * time.Second
+// waitLimit is the timeout for anything that must happen.
+const waitLimit = 60 * time.Second
 
 // object is a JSON object.
 type object = map[string]any
@@ -102,7 +102,7 @@ func (s *service) await(answer <-chan reply) (reply, error) {
 		return r, nil
 	case <-s.ended:
 		return reply{}, s.err
-	case <-time.After(patience):
+	case <-time.After(waitLimit):
 		return reply{}, errors.New("the service does not answer")
 	}
 }
@@ -129,7 +129,7 @@ func (s *service) stop() error {
 	select {
 	case <-s.ended:
 		return s.cmd.Wait()
-	case <-time.After(patience):
+	case <-time.After(waitLimit):
 		_ = s.cmd.Process.Kill() // Wait reports the result
 		return errors.Join(errors.New("the service does not end with its input"), s.cmd.Wait())
 	}
@@ -171,7 +171,7 @@ func (t *tail) show() {
 
 // until repeats try until it succeeds, and returns its last error if it never does.
 func until(try func() error) error {
-	for deadline := time.Now().Add(patience); ; time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(waitLimit); ; time.Sleep(5 * time.Millisecond) {
 		if err := try(); err == nil || time.Now().After(deadline) {
 			return err
 		}

@@ -42,9 +42,9 @@ func (s *suite) vectors() (string, error) {
 	return result, nil
 }
 
-// spelled overrides the verdicts in which a node differs from the vectors. The vectors describe single records, but a
-// node writes one record for each equivalent form of an id: the number 2, and the string "2".
-var spelled = map[string]string{`{"iss":"i","sid":"2","iat":1799999000,"exp":1800003600}`: "revoked"}
+// nodeVerdicts overrides the verdicts in which a node differs from the vectors. The vectors describe single records,
+// but a node writes one record for each equivalent form of an id: the number 2, and the string "2".
+var nodeVerdicts = map[string]string{`{"iss":"i","sid":"2","iat":1799999000,"exp":1800003600}`: "revoked"}
 
 // replay is one case of the vectors.
 type replay struct {
@@ -161,7 +161,7 @@ func (r *replay) write(text string, refused bool) error {
 // so that only those can invalidate an older verdict.
 func (r *replay) judge(text string) error {
 	payload, want, _ := strings.Cut(text, " = ")
-	verdict, cause, _ := strings.Cut(cmp.Or(spelled[payload], want), " ")
+	verdict, cause, _ := strings.Cut(cmp.Or(nodeVerdicts[payload], want), " ")
 	_, err := r.library.do("check", object{"token": tokenWith("{}")}) // never cached: it has no times
 	for range 2 {
 		got, failure := r.library.do("check", object{"token": tokenWith(payload)})

@@ -91,12 +91,12 @@ func (w *wiring) listenGossip(n *node) error {
 func (w *wiring) carry(from net.Conn, to *node, api *string) {
 	defer from.Close()
 	w.mu.Lock()
-	parted := w.parts(from, to)
-	if !parted {
+	partitioned := w.crossesPartition(from, to)
+	if !partitioned {
 		w.wires[from] = to
 	}
 	w.mu.Unlock()
-	if parted || api == nil {
+	if partitioned || api == nil {
 		return
 	}
 
@@ -117,15 +117,15 @@ func (w *wiring) isolate(n *node) {
 	defer w.mu.Unlock()
 	w.alone = n
 	for from, to := range w.wires {
-		if w.parts(from, to) {
+		if w.crossesPartition(from, to) {
 			_ = from.Close() // it may be closed already
 			delete(w.wires, from)
 		}
 	}
 }
 
-// parts reports whether a connection crosses the partition. The caller holds w.mu.
-func (w *wiring) parts(from net.Conn, to *node) bool {
+// crossesPartition reports whether a connection crosses the partition. The caller holds w.mu.
+func (w *wiring) crossesPartition(from net.Conn, to *node) bool {
 	return w.alone != nil && (to == w.alone || hasDialled(w.alone.process.Pid(), from))
 }
 

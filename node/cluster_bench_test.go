@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -78,19 +79,18 @@ func (tr *propagationTrial) observe(name string, n *Node) {
 // awaitDelays waits until all revocations are in force on the nodes in others. It returns for each revocation how long
 // it took to reach the last of them.
 func (tr *propagationTrial) awaitDelays(t testing.TB, others []string) []time.Duration {
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) { // between polls
+	err := wait.Poll(time.Minute, time.Millisecond, func() error {
 		tr.mu.Lock()
-		ok := true
+		defer tr.mu.Unlock()
 		for _, name := range others {
-			ok = ok && tr.inForceCount[name] == len(tr.claims)
+			if tr.inForceCount[name] != len(tr.claims) {
+				return fmt.Errorf("revocations in force = %v, want %d on each node", tr.inForceCount, len(tr.claims))
+			}
 		}
-		tr.mu.Unlock()
-		if ok {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("revocations in force after a minute = %v, want %d on each node", tr.inForceCount, len(tr.claims))
-		}
+		return nil
+	})
+	if err != nil {
+		t.Fatalf("after a minute: %v", err)
 	}
 
 	all := make([]time.Duration, len(tr.claims))

@@ -8,6 +8,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/view"
 )
 
+// A node reports a peer that gets revocations late, or with which anti-entropy has not completed for an hour. A peer
+// that has just connected is not reported.
 func TestConditionsOfAPeer(t *testing.T) {
 	for _, c := range []struct {
 		lag, compared time.Duration
@@ -24,7 +26,7 @@ func TestConditionsOfAPeer(t *testing.T) {
 			got += condition.Private()
 		}
 		if got != c.want {
-			t.Errorf("with a lag of %s, compared %s ago: got %q, want %q", c.lag, c.compared, got, c.want)
+			t.Errorf("conditions(lag %s, last anti-entropy %s ago) = %q, want %q", c.lag, c.compared, got, c.want)
 		}
 	}
 }

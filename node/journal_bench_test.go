@@ -95,7 +95,7 @@ func runBenchNode(b *testing.B, cfg Config) (*Node, func()) {
 	for len(n.Ready()) > 0 {
 		select {
 		case err := <-done:
-			b.Fatalf("Run: %v", err)
+			b.Fatalf("Run() = %v before the node was ready, want it to keep running", err)
 		case <-time.After(time.Millisecond):
 		}
 	}

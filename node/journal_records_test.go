@@ -9,6 +9,7 @@ import (
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )
@@ -112,7 +113,8 @@ func testBackfillOfPeerRecords(t *testing.T, accepted int) {
 			}
 			for i := range int(claimed) {
 				if i < written && n.Check(claimsAt(t, now, fmt.Sprint(i))).Status != revocation.Revoked {
-					t.Errorf("the version vector covers %d records, but record %d is not on disk", claimed, i+1)
+					t.Errorf("Check(record %d) is not Revoked, want Revoked: the version vector covers %d records",
+						i+1, claimed)
 				}
 			}
 			if dir != copied && claimed != uint64(written)+1 {
@@ -142,19 +144,11 @@ func TestBacklogDrainsWithoutNewRecords(t *testing.T) {
 		r.unwrittenBytes += 64 // the overhead that enqueue counts for each batch
 		r.mu.Unlock()
 
-		deadline := time.Now().Add(20 * time.Second)
-		for {
+		wait.For(t, 20*time.Second, "the replicator has no unwritten bytes", func() bool {
 			r.mu.Lock()
-			left := r.unwrittenBytes
-			r.mu.Unlock()
-			if left == 0 {
-				return
-			}
-			if time.Now().After(deadline) {
-				t.Fatalf("%d bytes are still unwritten after 20 s, want 0", left)
-			}
-			time.Sleep(time.Millisecond) // between polls
-		}
+			defer r.mu.Unlock()
+			return r.unwrittenBytes == 0
+		})
 	})
 }
 

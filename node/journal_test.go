@@ -11,6 +11,7 @@ import (
 
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/testkit/sweep"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/ttlstore"
@@ -579,19 +580,9 @@ func runWithSlack(t *testing.T, dir string, slack time.Duration) error {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- n.Run(ctx) }()
-	for deadline := time.After(20 * time.Second); ; {
-		select {
-		case err = <-done:
-			done <- err
-		case <-deadline:
-			t.Fatal("after 20 s the node is not ready and Run has not returned, want one of them")
-		case <-time.After(time.Millisecond):
-			if len(n.Ready()) > 0 {
-				continue
-			}
-		}
-		break
-	}
+	wait.For(t, 20*time.Second, "the node is ready or Run has returned", func() bool {
+		return len(done) > 0 || len(n.Ready()) == 0
+	})
 
 	cancel()
 	err = <-done

@@ -18,6 +18,7 @@ import (
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/internal/testkit/modetest"
 	"github.com/revokd/revokd/internal/testkit/sweep"
 	"github.com/revokd/revokd/revocation"
@@ -736,7 +737,7 @@ func TestKeyFileMayBeNewerThanJournalButNotOlder(t *testing.T) {
 			t.Fatalf("Drop: %v", err)
 		}
 		writeKeyFile(t, withoutFirstKey)
-		var log lockedLog
+		var log logtest.Buffer
 		cfg := cfg
 		cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: &log})
 		n, stop := runNode(t, cfg)

@@ -59,7 +59,7 @@ func TestNodeReportsItsLimitOnlyWhileFull(t *testing.T) {
 				t.Errorf("the obstacle of a full node is %q, want it to name %s", got, setting)
 			}
 			if st := n.Status().Table; cfg.NodeRecords == 0 && st.Items != st.Limit {
-				t.Errorf("full at %d records, but the status shows a limit of %d", st.Items, st.Limit)
+				t.Errorf("Status().Table.Limit of a full node = %d, want its %d records", st.Limit, st.Items)
 			}
 
 			// The half of the records that fillUp gave one minute expire, and their slack passes.
@@ -78,6 +78,7 @@ func TestNodeReportsItsLimitOnlyWhileFull(t *testing.T) {
 // A full node still takes an admin's blocks and unblocks, up to a reserve, so that an attacker can be locked out. They
 // survive a restart.
 func TestFullNodeTakesBlocksOfAdmins(t *testing.T) {
+	t.Parallel()
 	cfg := Config{Dir: t.TempDir(), Store: ttlstore.Config{MaxItems: 100}}
 	n, stop := runNode(t, cfg)
 	defer stop()

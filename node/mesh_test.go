@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )
@@ -179,15 +180,17 @@ func (m *mesh) link(a, b string) {
 // describes the awaited condition.
 func (m *mesh) waitUntil(what string, ok func() bool) {
 	m.t.Helper()
-	deadline := time.Now().Add(20 * time.Second)
-	for !ok() {
-		if time.Now().After(deadline) {
-			for name, n := range m.nodes {
-				m.t.Logf("%s: ready %v, %+v, %+v", name, n.Ready(), n.Status().Replication, n.Peers())
-			}
-			m.t.Fatalf("timed out waiting until %s", what)
+	err := wait.Poll(20*time.Second, time.Millisecond, func() error {
+		if !ok() {
+			return os.ErrDeadlineExceeded
 		}
-		time.Sleep(time.Millisecond) // between polls
+		return nil
+	})
+	if err != nil {
+		for name, n := range m.nodes {
+			m.t.Logf("%s: ready %v, %+v, %+v", name, n.Ready(), n.Status().Replication, n.Peers())
+		}
+		m.t.Fatalf("timed out waiting until %s", what)
 	}
 }
 

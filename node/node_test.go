@@ -15,6 +15,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/testkit/leaktest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/ttlstore"
 )
@@ -63,15 +64,12 @@ func runNode(t *testing.T, cfg Config) (n *Node, stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- n.Run(ctx) }()
-	for deadline := time.After(20 * time.Second); !n.caughtUp.Load(); {
-		select {
-		case err := <-done:
-			t.Fatalf("Run: %v", err)
-		case <-deadline:
-			t.Fatal("the node did not become ready")
-		case <-time.After(time.Millisecond):
+	wait.For(t, 20*time.Second, "the node has caught up", func() bool {
+		if len(done) > 0 {
+			t.Fatalf("Run() = %v during the start, want it to keep running", <-done)
 		}
-	}
+		return n.caughtUp.Load()
+	})
 
 	return n, sync.OnceFunc(func() {
 		cancel()
@@ -117,7 +115,7 @@ func mustWrite(t testing.TB, n *Node, r revocation.Request) Result {
 		t.Fatalf("Write: %v", err)
 	}
 	if results[0].Err != nil {
-		t.Fatalf("Write refused the request: %v", results[0].Err)
+		t.Fatalf("Write refused the request with %v, want it accepted", results[0].Err)
 	}
 	return results[0]
 }
@@ -630,8 +628,12 @@ func TestAcknowledgedWriteIsSeenUnderConcurrency(t *testing.T) {
 
 				const payload = `{"iss":"i","jti":%q,"iat":%d,"exp":%d}`
 				c, err := revocation.ParseClaims(fmt.Appendf(nil, payload, jti, now.Unix(), now.Add(time.Hour).Unix()))
-				if err != nil || n.Check(c).Status != revocation.Revoked {
-					t.Errorf("Check(%s) after its write is not Revoked (error of ParseClaims: %v)", jti, err)
+				if err != nil {
+					t.Errorf("ParseClaims(%s) = %v, want no error", jti, err)
+					return
+				}
+				if got := n.Check(c).Status; got != revocation.Revoked {
+					t.Errorf("Check(%s) after its write = %s, want revoked", jti, got)
 					return
 				}
 				if i%50 == 0 {

@@ -34,7 +34,7 @@ func TestWarnsWhenOneMoreFailureLosesQuorum(t *testing.T) {
 			})
 
 			if got := len(m.nodes["a"].health.List().Of(health.VoterMissing)) > 0; got != (c.voters == 5) {
-				t.Errorf("voter_missing with %d of %d voters down = %t", c.down, c.voters, got)
+				t.Errorf("voter_missing with %d of %d voters down = %t, want %t", c.down, c.voters, got, !got)
 			}
 			got := strings.Join(m.nodes["a"].Warnings(), "; ")
 			if !strings.HasPrefix(got, c.want) || (got == "") != (c.want == "") {

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -74,15 +75,11 @@ func preload(b *testing.B, n *Node, records, held int) {
 	}
 
 	// Wait until the state machine has finished the work that it does in steps after a start.
-	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(10 * time.Millisecond) { // between polls
+	wait.For(b, time.Minute, "the state machine is idle", func() bool {
 		n.replicator.mu.Lock()
-		quiet := n.replicator.core.Deadline()-n.cfg.Clock.Mono() > 50*time.Millisecond
-		n.replicator.mu.Unlock()
-		if quiet {
-			return
-		}
-	}
-	b.Fatal("the state machine is still busy after a minute, want it idle")
+		defer n.replicator.mu.Unlock()
+		return n.replicator.core.Deadline()-n.cfg.Clock.Mono() > 50*time.Millisecond
+	})
 }
 
 // newUnlinkedMesh starts nodes without disks, links or anti-entropy.

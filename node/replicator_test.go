@@ -12,6 +12,7 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/testkit/sweep"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )
@@ -505,20 +506,19 @@ func TestFencedOriginStaysInvalidAcrossRestarts(t *testing.T) {
 		}
 		n.replicator.mu.Unlock()
 
-		// Poll until the record has been reissued.
-		for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
-			if _, dot, _ := n.table.Held(rec, n.Now()); dot != 0 {
-				if replication.Dot(dot).Index() == own.Index() {
-					t.Errorf("run %d: the record is still in the origin of %d:%d, want a new one",
-						run, own.Index(), own.Number())
-				}
-				break
+		// Let the replicator tick until it has reissued the record.
+		var reissued uint64
+		wait.For(t, 10*time.Second, "the record has a dot again", func() bool {
+			_, reissued, _ = n.table.Held(rec, n.Now())
+			if reissued == 0 {
+				clk.Advance(time.Millisecond)
+				n.replicator.step(replication.Tick{})
 			}
-			if time.Now().After(deadline) {
-				t.Fatal("the record has no dot after 10 s, want it reissued")
-			}
-			clk.Advance(time.Millisecond)
-			n.replicator.step(replication.Tick{})
+			return reissued != 0
+		})
+		if replication.Dot(reissued).Index() == own.Index() {
+			t.Errorf("run %d: the record is still in the origin of %d:%d, want a new one",
+				run, own.Index(), own.Number())
 		}
 		stop()
 	}

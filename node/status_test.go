@@ -1,40 +1,21 @@
 package node
 
 import (
-	"bytes"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
+	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/revocation"
 )
-
-// lockedLog is a buffer for a log, which the test may read while the node writes to it.
-type lockedLog struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *lockedLog) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(p)
-}
-
-func (l *lockedLog) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
-}
 
 // The node warns of blocks that expire within a week: in its status, which it recounts every ten minutes, and in its
 // log, once and without naming the users.
 func TestNodeWarnsOfExpiringBlocks(t *testing.T) {
-	var log lockedLog
+	var log logtest.Buffer
 	c := clocktest.New(start)
 	// The long SweepEvery keeps the node from scanning the table by itself.
 	n := testNode(t, Config{Clock: c, SweepEvery: time.Hour, Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
@@ -78,7 +59,7 @@ func TestNodeWarnsOfExpiringBlocks(t *testing.T) {
 	n.tick()
 	check("two days later", 0, 1)
 	if !strings.Contains(log.String(), "has ended: condition=blocks_ending") {
-		t.Errorf("the log lacks the end of the condition:\n%s", log.String())
+		t.Errorf("log = %q, want a line that blocks_ending has ended", log.String())
 	}
 
 	if strings.Contains(log.String(), "canary") {

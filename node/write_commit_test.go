@@ -121,7 +121,7 @@ func TestRevocationIsEnforcedBeforeButAcknowledgedAfterFsync(t *testing.T) {
 				synctest.Wait()
 				for i, call := range calls {
 					if len(call) == 0 {
-						t.Fatalf("call %d still waits after the disk has answered", i)
+						t.Fatalf("call %d still waits after the disk has answered, want it to have returned", i)
 					}
 					err := <-call
 					pending := errors.Is(err, journal.ErrDisk) && errors.Is(err, admission.ErrPending)

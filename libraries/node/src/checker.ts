@@ -1,11 +1,12 @@
 import { NEVER, now, since, type Time } from './clock.js';
-import { Failure, isMisconfigured, type Nodes, type Reply } from './nodes.js';
+import { Failure, isMisconfigured, type Nodes } from './nodes.js';
 import type { Outage } from './outage.js';
 import { Pending, type PendingWrite } from './pending.js';
 import { isHealthy, type Question, readRefusal, readSync, type Sync } from './protocol.js';
 import type { Settings } from './settings.js';
 import { isNotImitated } from './stand-in.js';
 import { type Entry, State } from './state.js';
+import type { Reply } from './transport.js';
 import type { Address } from './url.js';
 import { ACTIVE, messageOf, REVOKED, unknown, type Verdict } from './verdict.js';
 

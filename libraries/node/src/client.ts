@@ -1,11 +1,11 @@
 import { acceptedToken } from './accepted.js';
 import { now, since } from './clock.js';
 import { Core } from './core.js';
-import type { Transport } from './nodes.js';
 import { aboutClaims, aboutToken, MAX_AFTER, type Question } from './protocol.js';
 import { checkNow, type Next, type NowOptions, type RotateOptions } from './renewal.js';
 import { DAY, inRange, type Settings } from './settings.js';
 import { seat, type StandIn } from './stand-in.js';
+import type { Transport } from './transport.js';
 import { noteCheck, noteLogout, usage } from './usage.js';
 import { demand, messageOf, ReusedError, unknown, UnknownError, type Verdict } from './verdict.js';
 import { expiryOf } from './verified.js';

@@ -1,8 +1,8 @@
 import { add, NEVER, now, since, type Time } from './clock.js';
-import type { Post, Reply, Transport } from './nodes.js';
 import { isObject, readRefusal } from './protocol.js';
 import type { Settings } from './settings.js';
 import type { Cancel } from './timers.js';
+import type { Post, Reply, Transport } from './transport.js';
 import type { Address } from './url.js';
 
 /** What a single node answers to a call that demands a cluster. */

@@ -1,10 +1,11 @@
 import { Checker } from './checker.js';
 import { backoff } from './clock.js';
 import { Cluster } from './cluster.js';
-import { Nodes, type Transport } from './nodes.js';
+import { Nodes } from './nodes.js';
 import { Outage } from './outage.js';
 import type { Settings } from './settings.js';
 import { sleep, timeout } from './timers.js';
+import type { Transport } from './transport.js';
 import { UnknownError } from './verdict.js';
 import { Writer } from './writer.js';
 

@@ -1,10 +1,10 @@
 // The variant for edge runtimes. It imports nothing from Node.js, and shares no I/O and no promise between requests.
 
 import { Client } from './client.js';
-import { MAX_ANSWER, type Post, type Reply, type Transport } from './nodes.js';
 import { isObject, type Question } from './protocol.js';
 import { type Options, settingsOf } from './settings.js';
 import { type Cancel, sleep, timer } from './timers.js';
+import { MAX_ANSWER, type Post, type Reply, type Transport } from './transport.js';
 import { type Address, type NodeUrl, parseUrl } from './url.js';
 import { messageOf, NO_URL, type Verdict } from './verdict.js';
 

@@ -1,4 +1,4 @@
-import { MAX_ANSWER, type Reply } from './nodes.js';
+import { MAX_ANSWER, type Reply } from './transport.js';
 
 const MAX_HEAD = 32 << 10;
 

@@ -1,6 +1,6 @@
 // The messages of POST /v1/sync, and the refusals of all calls. See docs/contributing/sync.md.
 
-import type { Reply } from './nodes.js';
+import type { Reply } from './transport.js';
 import { ACTIVE, EXPIRED, REVOKED, unknown, type Verdict } from './verdict.js';
 
 export const SLOTS = 1 << 18;

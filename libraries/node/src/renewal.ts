@@ -1,10 +1,11 @@
 // The calls for a renewal: a check that asks the voters first, and Rotate. See docs/guide/refresh.md.
 
 import { now, since } from './clock.js';
-import { isMisconfigured, type Reply } from './nodes.js';
+import { isMisconfigured } from './nodes.js';
 import { aboutClaims, aboutToken, isObject, readObject, readRefusal, text } from './protocol.js';
 import { inRange, refuseOthers } from './settings.js';
 import { isNotImitated } from './stand-in.js';
+import type { Reply } from './transport.js';
 import type { Address } from './url.js';
 import { ACTIVE, EXPIRED, messageOf, REVOKED, unknown, type Verdict } from './verdict.js';
 import { type Link, WRITE_MS } from './writes.js';

@@ -3,7 +3,7 @@
 import { connect, isIP, type Socket } from 'node:net';
 import { connect as connectTls, createSecureContext, type SecureContext, type SecureContextOptions } from 'node:tls';
 import { readResponse } from './http.js';
-import type { Post, Reply, Transport } from './nodes.js';
+import type { Post, Reply, Transport } from './transport.js';
 import type { Address, NodeUrl } from './url.js';
 import { messageOf } from './verdict.js';
 

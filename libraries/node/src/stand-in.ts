@@ -1,6 +1,6 @@
 // Where revokd/testing puts its in-memory node. Nothing else sets it.
 
-import type { Transport } from './nodes.js';
+import type { Transport } from './transport.js';
 
 export interface StandIn extends Transport {
   /** Calls `look` after each write. The result ends that. */

@@ -1,18 +1,18 @@
 import { backoff, type Time } from './clock.js';
-import type { Core } from './core.js';
-import type { Reply } from './nodes.js';
-import { LOGOUT_WAIT_MS } from './outage.js';
+import type { Nodes } from './nodes.js';
+import { LOGOUT_WAIT_MS, type Outage } from './outage.js';
 import { isObject, list, readObject, readRefusal, text } from './protocol.js';
 import { refuseOthers, type Settings } from './settings.js';
 import { isNotImitated } from './stand-in.js';
 import { sleep } from './timers.js';
+import type { Reply } from './transport.js';
 import type { Address } from './url.js';
 import { messageOf, ownFault, WriteError } from './verdict.js';
 
 /** The id of a user or a session. */
 export type Id = string | number | bigint;
 
-/** What "log out everywhere" spares. A token with a session keeps the whole session. */
+/** What "log out everywhere" exempts. A token with a session exempts the whole session. */
 export type Keep = string | { session: Id } | { jti: string };
 
 const REASONS = [
@@ -79,7 +79,10 @@ interface Confirmed {
 }
 
 /** The nodes, and what is known of their outage. */
-export type Link = Pick<Core, 'nodes' | 'outage'>;
+export interface Link {
+  readonly nodes: Nodes;
+  readonly outage: Outage;
+}
 
 const ROUNDS = 5;
 /** A node that is not ready gets about ten seconds. */

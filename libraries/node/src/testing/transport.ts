@@ -1,7 +1,7 @@
-import type { Post, Reply } from '../nodes.js';
 import { list, readObject } from '../protocol.js';
 import type { StandIn } from '../stand-in.js';
 import { sleep } from '../timers.js';
+import type { Post, Reply } from '../transport.js';
 import type { Address } from '../url.js';
 import { type Answered, MemoryNode, refusal } from './node.js';
 import type { NodeOptions } from './table.js';

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 from . import _clock, _protocol
 from ._cluster import Cluster
 from ._driver import Driver
+from ._failures import Outage, failure, is_permanent
 from ._http import Response
 from ._memory import NEVER, Memory
 from ._nodes import Nodes, Settings
-from ._outage import Outage, failure, is_permanent
 from ._pending import Pending
 from ._protocol import Answer, Key
 from ._results import ACTIVE, Verdict, log

@@ -11,8 +11,8 @@ from typing import Any, TypedDict
 from . import _unchecked
 from ._checks import tell, unfit
 from ._driver import Driver
+from ._failures import failure, is_permanent
 from ._http import Response
-from ._outage import failure, is_permanent
 from ._process import Process
 from ._protocol import claims_key
 from ._results import ACTIVE, EXPIRED, REVOKED, Reused, Unknown, Verdict

@@ -13,8 +13,9 @@ from typing import Any, Literal, TypedDict, get_args
 
 from . import _unchecked
 from ._driver import Driver
+from ._failures import is_permanent
 from ._http import Response, refusal
-from ._outage import Retries, is_permanent
+from ._outage import Retries
 from ._process import Process
 from ._results import PERMANENT, Note, Receipt, Refused, Unavailable, log
 from ._threads import run

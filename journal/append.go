@@ -18,11 +18,11 @@ type Batch struct {
 	Meta    []Meta
 	User    any // the caller's own data, for use in Config.Assign and Config.Committed
 
-	size    int
-	taken   bool
-	later   bool // queued by AppendLater, so it starts no commit
-	done    func(error)
-	control *control
+	size    int         // bytes counted against Config.QueueBytes; fixed when the batch is queued
+	taken   bool        // the batch was queued
+	later   bool        // queued by AppendLater, so it starts no commit
+	done    func(error) // called once with the result
+	control *control    // nil in a caller's batch
 }
 
 // Put adds a change of the metadata. A nil value deletes the key.
@@ -54,6 +54,7 @@ func (b *Batch) check(recordSize int) error {
 	if n := b.bytes(); n > MaxBatch {
 		return fmt.Errorf("%w: %d bytes, limit %d", ErrInvalid, n, MaxBatch)
 	}
+
 	for _, m := range b.Meta {
 		switch {
 		case m.Key == "" || len(m.Key) > MaxMetaKey || isOwn(m.Key):
@@ -151,6 +152,7 @@ func (j *Journal) enqueue(b *Batch) error {
 		j.Flush() // commit deferred batches (AppendLater) to make room
 		return fmt.Errorf("%w: %d batches with %d bytes are waiting", ErrBusy, batches, bytes)
 	}
+
 	b.taken = true
 	j.queue = append(j.queue, b)
 	j.queued += b.size
@@ -158,6 +160,7 @@ func (j *Journal) enqueue(b *Batch) error {
 	due := !b.later
 	j.commitDue = j.commitDue || due
 	j.mu.Unlock()
+
 	if due {
 		j.wakeCommitter()
 	}
@@ -171,11 +174,14 @@ func (j *Journal) take() []*Batch {
 	if !j.commitDue && !j.closed {
 		return nil
 	}
+
+	// Take as many batches as fit in one frame, but at least one.
 	n, size := 0, 0
 	for n < len(j.queue) && (n == 0 || size+j.queue[n].size <= maxGroupBytes) {
 		size += j.queue[n].size
 		n++
 	}
+
 	group := j.queue[:n:n]
 	if n == len(j.queue) {
 		j.queue, j.commitDue = nil, false
@@ -185,11 +191,13 @@ func (j *Journal) take() []*Batch {
 	return group
 }
 
+// finish frees the batch's room in the queue and passes its result to the callbacks.
 func (j *Journal) finish(b *Batch, err error) {
 	j.mu.Lock()
 	j.queued -= b.size
 	j.waiting--
 	j.mu.Unlock()
+
 	if b.control == nil {
 		j.cfg.Committed(b, err)
 	}

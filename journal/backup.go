@@ -45,6 +45,7 @@ func (j *Journal) backup(ctx context.Context, w io.Writer) (BackupInfo, error) {
 		return BackupInfo{}, err
 	}
 	defer r.Close()
+
 	out, err := newBackupWriter(w, r.format, r.meta)
 	if err != nil {
 		return BackupInfo{}, err
@@ -71,6 +72,8 @@ func (j *Journal) snapshot() (*Reading, error) {
 		}
 		return nil, ErrNotReplayed
 	}
+
+	// Copy the metadata and the files' lengths under one lock, so that they belong to the same commit.
 	r := &Reading{dir: j.dir, format: format{recordSize: j.cfg.RecordSize, keyID: j.cfg.KeyID}}
 	for key, v := range j.meta.entries {
 		if !isOwn(key) {
@@ -91,6 +94,7 @@ func (j *Journal) snapshot() (*Reading, error) {
 		list = append(list, openSource{source: source{j.active.name(), j.active.seq, j.active.end}})
 	}
 	j.mu.Unlock()
+
 	if !writing {
 		// There is no active segment, because the disk refuses writes. Some acknowledged records are waiting to be
 		// copied into the next segment's head frame. Until then they exist only past the valid length of the newest
@@ -105,6 +109,7 @@ func (j *Journal) snapshot() (*Reading, error) {
 			}
 		}
 	}
+
 	for _, s := range list {
 		if err := r.open(s.source, s.whole); err != nil {
 			r.Close()
@@ -120,6 +125,7 @@ func (j *Journal) realDamage(r *Reading) []Damage {
 	if len(r.damage) == 0 {
 		return nil
 	}
+
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	counts := map[string]bool{j.active.name(): true}
@@ -129,6 +135,7 @@ func (j *Journal) realDamage(r *Reading) []Damage {
 	for _, f := range j.files {
 		counts[f.path()] = true
 	}
+
 	return slices.DeleteFunc(r.damage, func(d Damage) bool {
 		i := slices.IndexFunc(r.files, func(f openSource) bool { return f.name == d.File })
 		size, err := r.files[i].file.Size()
@@ -136,14 +143,15 @@ func (j *Journal) realDamage(r *Reading) []Damage {
 	})
 }
 
+// backupWriter encodes a backup.
 type backupWriter struct {
 	w       io.Writer
 	format  format
 	builder frameBuilder
-	id      uint64
-	info    BackupInfo
-	frames  uint64
-	pending []byte
+	id      uint64     // random; stands in each frame in place of a segment number
+	info    BackupInfo // describes what has been written so far
+	frames  uint64     // number of frames written
+	pending []byte     // records that do not fill a frame yet
 }
 
 func newBackupWriter(w io.Writer, f format, meta metadata) (*backupWriter, error) {
@@ -152,6 +160,7 @@ func newBackupWriter(w io.Writer, f format, meta metadata) (*backupWriter, error
 	b := &backupWriter{w: w, format: f, id: binary.LittleEndian.Uint64(id[:]), info: BackupInfo{RecordSize: f.recordSize, KeyID: f.keyID}}
 	b.format.incarnation = Incarnation{}
 	b.builder.recordSize = f.recordSize
+
 	b.builder.begin(frameBackup, b.id)
 	b.builder.addEntry(keyFormat, b.format.marshal())
 	b.info.Keys = meta.keys()
@@ -225,6 +234,8 @@ type BackupReader struct {
 // input.
 func ReadBackup(r io.Reader, to BackupReader) (BackupInfo, error) {
 	b := backupParser{r: bufio.NewReaderSize(r, 64<<10)}
+
+	// The first frame holds the format, followed by the metadata.
 	f, err := b.next()
 	if err != nil {
 		return b.info, err
@@ -234,6 +245,7 @@ func ReadBackup(r io.Reader, to BackupReader) (BackupInfo, error) {
 	if f.typ != frameBackup || len(f.records) > 0 || len(meta) == 0 || meta[0].Key != keyFormat || !v.unmarshal(meta[0].Value) {
 		return b.info, b.damaged(errors.New("the beginning is not that of a backup"))
 	}
+
 	meta = meta[1:]
 	total := 0
 	for i, e := range meta {
@@ -247,12 +259,15 @@ func ReadBackup(r io.Reader, to BackupReader) (BackupInfo, error) {
 		meta[i].Value = bytes.Clone(e.Value)
 		b.info.Keys = append(b.info.Keys, e.Key)
 	}
+
 	b.info.RecordSize, b.info.KeyID = v.recordSize, v.keyID
 	if to.Begin != nil {
 		if err := to.Begin(b.info, meta); err != nil {
 			return b.info, err
 		}
 	}
+
+	// Data frames follow, and then a trailer whose totals must match what was read.
 	for frames := uint64(1); ; frames++ {
 		if f, err = b.next(); err != nil {
 			return b.info, err
@@ -283,6 +298,7 @@ func cause(err, otherwise error) error {
 	return otherwise
 }
 
+// backupParser reads the frames of a backup from a stream.
 type backupParser struct {
 	r    *bufio.Reader
 	buf  bytes.Buffer
@@ -303,6 +319,7 @@ func (b *backupParser) next() (frame, error) {
 	if _, err := io.CopyN(&b.buf, b.r, headerSize); err != nil {
 		return frame{}, b.damaged(ended(err))
 	}
+
 	head := b.buf.Bytes()
 	size := max(b.info.RecordSize, 1) // the first frame has no records
 	if binary.LittleEndian.Uint32(head) == frameMagic && head[4] > frameVersion {
@@ -315,6 +332,7 @@ func (b *backupParser) next() (frame, error) {
 	if b.at == 0 {
 		b.id = h.segment
 	}
+
 	if _, err := io.CopyN(&b.buf, b.r, int64(h.length)); err != nil {
 		return frame{}, b.damaged(ended(err))
 	}
@@ -365,6 +383,8 @@ func restore(ctx context.Context, cfg RestoreConfig, from io.Reader) (info Backu
 	if err := d.empty(); err != nil {
 		return info, err
 	}
+
+	// Begin sets w and lock once it has accepted the backup. After a later error, remove what was written.
 	var w *bulkWriter
 	var lock io.Closer
 	defer func() {
@@ -378,6 +398,7 @@ func restore(ctx context.Context, cfg RestoreConfig, from io.Reader) (info Backu
 			lock.Close()
 		}
 	}()
+
 	f := format{recordSize: cfg.RecordSize, keyID: cfg.KeyID, incarnation: newIncarnation()}
 	info, err = ReadBackup(from, BackupReader{
 		Begin: func(have BackupInfo, meta []Meta) (err error) {
@@ -392,6 +413,7 @@ func restore(ctx context.Context, cfg RestoreConfig, from io.Reader) (info Backu
 					return err
 				}
 			}
+
 			if err := d.make(); err != nil {
 				return diskError("make the directory", err)
 			}
@@ -404,6 +426,7 @@ func restore(ctx context.Context, cfg RestoreConfig, from io.Reader) (info Backu
 			if err := d.empty(); err != nil { // again, now under the lock
 				return err
 			}
+
 			var entries metadata
 			for _, e := range meta {
 				entries.set(e)
@@ -424,6 +447,8 @@ func restore(ctx context.Context, cfg RestoreConfig, from io.Reader) (info Backu
 	if err != nil {
 		return info, err
 	}
+
+	// FORMAT is written last, because it is what makes the directory a journal.
 	if err := w.finish(); err != nil {
 		return info, err
 	}

@@ -18,12 +18,12 @@ type bulkWriter struct {
 	limit  int64  // bulkSegment, or less in tests
 
 	builder frameBuilder
-	origin  prev
-	file    File
-	end     int64
-	made    []uint64
-	pending []byte
-	records int64
+	origin  prev     // the link for the next segment's head frame
+	file    File     // the open segment, or nil
+	end     int64    // bytes written to file
+	made    []uint64 // numbers of the segments created so far, ascending
+	pending []byte   // records that do not fill a frame yet
+	records int64    // number of records written
 }
 
 func newBulkWriter(d directory, f format, meta metadata, suffix string, next uint64, limit int64) *bulkWriter {
@@ -32,6 +32,8 @@ func newBulkWriter(d directory, f format, meta metadata, suffix string, next uin
 		w.limit = bulkSegment
 	}
 	w.builder.recordSize = f.recordSize
+
+	// Leave out the journal's own entries: the old manifest lists files that the new log does not have.
 	for key, v := range meta.entries {
 		if !isOwn(key) {
 			w.meta.set(Meta{key, v})
@@ -69,10 +71,12 @@ func (w *bulkWriter) add(records []byte) error {
 	return nil
 }
 
+// flush writes the pending records as one frame, in a new segment if the open one is full.
 func (w *bulkWriter) flush() error {
 	if len(w.pending) == 0 {
 		return nil
 	}
+
 	if w.file != nil && w.end >= w.limit {
 		w.origin = prev{w.made[len(w.made)-1], w.end}
 		if err := w.close(); err != nil {
@@ -84,6 +88,7 @@ func (w *bulkWriter) flush() error {
 			return err
 		}
 	}
+
 	w.records += int64(len(w.pending) / w.format.recordSize)
 	err := w.frame(frameData, w.pending)
 	w.pending = w.pending[:0]
@@ -97,6 +102,7 @@ func (w *bulkWriter) frame(t frameType, records []byte) error {
 	if err != nil {
 		return err
 	}
+
 	if _, err := w.file.WriteAt(frame, w.end); err != nil {
 		return err
 	}
@@ -134,6 +140,7 @@ func (w *bulkWriter) finish() error {
 	return nil
 }
 
+// abort removes the segments that w has created.
 func (w *bulkWriter) abort() {
 	if w.file != nil {
 		w.file.Close()

@@ -41,6 +41,7 @@ func createSegment(d directory, name string, seq uint64, h head, b *frameBuilder
 	if err != nil {
 		return nil, err
 	}
+
 	file, err := d.fs.Create(d.path(name))
 	if err != nil {
 		return nil, err
@@ -61,15 +62,16 @@ type committer struct {
 	start    int64 // offset at which the head frame of file ends
 	reserved int64 // offset at which the preallocated space of file ends
 	empty    bool  // file has no commit after its head
-	// base (the link to the previous segment) and carry are what the active segment's head frame holds. While there is
-	// no active segment, they are what the next segment's head frame will hold.
+
+	// base and carry are the link and the repeated records in the active segment's head frame. While there is no
+	// active segment, they are what the next segment's head frame will hold.
 	base  prev
-	carry []byte // records past base's valid length, which the head frame repeats
+	carry []byte // records that lie past the previous segment's valid length
 	block lastBlock
 
 	spare string    // name of an abandoned segment to remove once the next head is durable
 	tried time.Time // time of the last failed attempt to begin a segment
-	roll  bool
+	roll  bool      // Expire or Squeeze has asked for a new segment
 }
 
 // lastBlock remembers the frames that reach into the last, partial disk block of the active segment. A failed write can
@@ -79,6 +81,7 @@ type lastBlock struct {
 	records []byte // the records of these frames, concatenated
 }
 
+// blockFrame is the position of a frame in the active segment.
 type blockFrame struct {
 	offset, end int64
 	records     int // bytes of records
@@ -94,9 +97,12 @@ func (l *lastBlock) add(offset int64, size int, records []byte) {
 	}
 	l.frames = slices.Delete(l.frames, 0, n)
 	l.records = slices.Delete(l.records, 0, bytes)
+
+	// Free the memory that one large commit has left behind.
 	if cap(l.records) > 1<<20 && len(l.records) < ioBlock {
 		l.records = slices.Clone(l.records)
 	}
+
 	if end%ioBlock != 0 {
 		l.frames = append(l.frames, blockFrame{offset, end, len(records)})
 		l.records = append(l.records, records...)
@@ -121,6 +127,7 @@ func (c *committer) continueFrom(m *image) {
 func (j *Journal) Run(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
+
 	j.mu.Lock()
 	if j.closed || !j.replayed || j.running != nil {
 		closed := j.closed
@@ -150,18 +157,20 @@ func (j *Journal) Run(ctx context.Context) error {
 		case <-probe.C:
 			j.stall.Do(j.committer.heal)
 		}
+
 		for group := j.take(); len(group) > 0; group = j.take() {
 			for len(group) > 0 {
 				group = group[j.committer.commit(group):]
 			}
 		}
 	}
+
 	j.committer.end()
 	return nil
 }
 
-// commit writes a prefix of group as one frame, and returns the number of batches that now have a result. Only its
-// work on the disk is watched for a hang, because the callbacks for a large batch may compute for long.
+// commit writes a prefix of group as one frame, and returns the number of batches that now have a result. Only the
+// disk operations run under the stall detector: slow callbacks must not be mistaken for a disk that hangs.
 func (c *committer) commit(group []*Batch) int {
 	j := c.j
 	var err error
@@ -172,6 +181,7 @@ func (c *committer) commit(group []*Batch) int {
 		}
 		return len(group)
 	}
+
 	n, refused := c.assign(group)
 	if n > 0 {
 		j.stall.Do(func() { err = c.write(group[:n]) })
@@ -181,6 +191,7 @@ func (c *committer) commit(group []*Batch) int {
 		j.finish(group[n], refused)
 		n++
 	}
+
 	if c.roll {
 		j.stall.Do(func() { _ = c.ready(false) }) // Journal.Err reports a failure
 	}
@@ -200,6 +211,7 @@ func (c *committer) assign(group []*Batch) (n int, err error) {
 	c.j.mu.Lock()
 	total := c.j.meta.size
 	c.j.mu.Unlock()
+
 	size := 0
 	for _, b := range group {
 		if b.control != nil {
@@ -211,6 +223,7 @@ func (c *committer) assign(group []*Batch) (n int, err error) {
 			return n, err
 		}
 		size += b.bytes()
+
 		// total still includes the old value of an overwritten key, so it may reach the limit a little early.
 		for _, m := range b.Meta {
 			if m.Value != nil {
@@ -232,6 +245,8 @@ func (c *committer) assign(group []*Batch) (n int, err error) {
 func (c *committer) write(group []*Batch) error {
 	j := c.j
 	b := &c.builder
+
+	// In a frame, the records of all batches come before all metadata entries.
 	b.begin(frameData, j.active.seq)
 	records := 0
 	for _, batch := range group {
@@ -256,6 +271,8 @@ func (c *committer) write(group []*Batch) error {
 	if err != nil {
 		return err
 	}
+
+	// Write and fsync the frame.
 	began := time.Now()
 	if err := c.extend(len(frame)); err != nil {
 		return c.failed(err)
@@ -266,6 +283,8 @@ func (c *committer) write(group []*Batch) error {
 	took := time.Since(began)
 	c.empty = false
 	c.block.add(j.active.end, len(frame), frame[headerSize:headerSize+records*j.cfg.RecordSize])
+
+	// The frame is durable, so its changes may now become visible.
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.active.end += int64(len(frame))
@@ -313,6 +332,7 @@ func (c *committer) linked() error {
 // errUnlocked means that the lock file was deleted, so another process may be using the directory.
 var errUnlocked = errors.New("the lock file was removed or replaced")
 
+// locked returns an error if the lock file has been deleted or replaced.
 func (c *committer) locked() error {
 	ok, err := c.j.lock.Linked()
 	if err == nil && !ok {
@@ -341,12 +361,15 @@ func (c *committer) failed(err error) error {
 func (c *committer) abandon(failed bool) {
 	c.closeFile()
 	j := c.j
+
+	// Find how much of the segment stays valid. If no commit does, the whole segment is dropped.
 	end := j.active.end
 	whole := c.empty
 	if failed && len(c.block.frames) > 0 {
 		end = c.block.frames[0].offset
 		whole = whole || end == 0
 	}
+
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	switch {
@@ -374,6 +397,7 @@ func (c *committer) ready(force bool) error {
 	if j.latched {
 		return j.Err()
 	}
+
 	if c.file != nil && !c.empty && (j.active.end-c.start >= j.cfg.SegmentBytes || c.roll) {
 		if err := c.linked(); err != nil {
 			return c.failed(err)
@@ -381,6 +405,7 @@ func (c *committer) ready(force bool) error {
 		c.abandon(false)
 	}
 	c.roll = false
+
 	if c.file != nil {
 		return nil
 	}
@@ -411,6 +436,7 @@ func (c *committer) begin() error {
 		prev:   c.base, meta: metadata{entries: j.meta.entries}, records: c.carry,
 	}
 	j.mu.Unlock() // h may share the map: only this goroutine changes the metadata
+
 	began := time.Now()
 	temp := s.name() + tempSuffix
 	var file File
@@ -430,6 +456,7 @@ func (c *committer) begin() error {
 			file.Close()
 		}
 	}
+
 	if err != nil {
 		// If the removal fails, the next Open may find this segment and continue the log after it. That is safe,
 		// because no batch has been acknowledged since its head frame was built.
@@ -441,10 +468,13 @@ func (c *committer) begin() error {
 		c.fail(err, !isTransient(err))
 		return err
 	}
+
+	// The segment is durable. Make it the active one, which also ends a transient failure.
 	c.file, c.start, c.reserved, c.empty = file, int64(len(c.builder.buf)), 0, true
 	c.block = lastBlock{}
 	c.block.add(0, len(c.builder.buf), c.carry)
 	s.end = c.start
+
 	j.mu.Lock()
 	healed := j.failure != nil
 	j.active, j.failure = s, nil
@@ -453,6 +483,7 @@ func (c *committer) begin() error {
 	if healed {
 		j.log.Info("the journal accepts writes again")
 	}
+
 	c.builder.shrink()
 	if c.spare != "" {
 		j.remove([]string{c.spare})
@@ -469,12 +500,13 @@ func (c *committer) fail(err error, latch bool) {
 	j.failure = err
 	j.latched = j.latched || latch
 	j.mu.Unlock()
+
 	if first {
 		j.log.Error("the journal refuses writes", "error", err, "for_good", latch)
 	}
 }
 
-// stalled reports the start or the end of a hang. The commit itself goes on, so its result decides about its batches.
+// stalled logs that a disk operation hangs, or has stopped hanging. It fails no batch: the commit may still succeed.
 func (c *committer) stalled(hangs bool) {
 	if !hangs {
 		c.j.log.Info("the journal's disk answers again")
@@ -484,6 +516,7 @@ func (c *committer) stalled(hangs bool) {
 	c.j.log.Error("the journal refuses writes", "error", errOverdue, "for_good", false)
 }
 
+// note counts a failure for [Stats].
 func (c *committer) note(err error) {
 	c.j.mu.Lock()
 	defer c.j.mu.Unlock()
@@ -497,6 +530,7 @@ func (c *committer) end() {
 	if c.file == nil || c.empty {
 		return // no commit follows the head frame, so an end frame would prove nothing
 	}
+
 	c.builder.begin(frameEnd, c.j.active.seq)
 	frame, err := c.builder.finish(c.j.active.end)
 	if err == nil {

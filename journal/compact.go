@@ -32,9 +32,12 @@ func (j *Journal) sortAll(ctx context.Context, now int64) error {
 			return err
 		}
 	}
+
 	j.mu.Lock()
 	left := slices.Clone(j.sealed)
 	j.mu.Unlock()
+
+	// Sort the segments in groups of up to partitionBytes, to bound the memory.
 	for len(left) > 0 {
 		n, size := 1, left[0].end
 		for ; n < len(left) && size+left[n].end <= partitionBytes; n++ {

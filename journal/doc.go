@@ -4,7 +4,7 @@
 // The journal does not interpret its records, and it is not a database. Records are read only at startup: all of them,
 // in any order, and some of them twice. The reader must therefore merge them idempotently. A record cannot be changed,
 // and it disappears only after its deadline. In return a write costs one write call and one fsync, shared by all
-// waiting callers (group commit), and every fault has a simple answer.
+// waiting callers (group commit), and recovery from faults is simple.
 //
 //	j, err := journal.Open(journal.Config{Dir: "data", RecordSize: 40})
 //	_, err = j.Replay(ctx, func(records []byte) error { return nil }, nil) // a whole number of records in each call
@@ -42,7 +42,8 @@
 //	LOCK                       held with flock
 //	FORMAT                     text: version, record size, key, incarnation, CRC-32C
 //	wal/0000000000000007.wal   segments of the log, 64 MiB each
-//	exp/h-472223-9.seg         expiry files: older records by the hour (h), the day (d) or 512 days (f) of their deadlines, with a number
+//	exp/h-472223-9.seg         expiry files: older records, grouped by the hour (h), the day (d) or the 512 days (f)
+//	                           of their deadlines; the last number makes the name unique
 //	wal/*.tmp, exp/*.expired   files of interrupted steps, without effect
 //	quarantine/                files that [Repair] could not read
 //
@@ -72,6 +73,7 @@
 //
 // A segment without an end frame may end in a reserve: up to 64 KiB of preallocated space, filled with the byte 0x2e,
 // which later commits overwrite. The reserve is discarded like a torn tail, but is not reported.
+//
 // # Files
 //
 //	journal.go, append.go                   opening, closing, and the queue of batches

@@ -13,9 +13,9 @@ import (
 const (
 	expiryFrame    = 64 << 10 // bytes of records in a frame of exp/; one damaged byte loses the whole frame
 	partitionBytes = 64 << 20 // bytes of segments that are sorted in memory together
-	compactFloor   = 64 << 10 // smaller buckets are not worth rewriting
-	maxBucketFiles = 4
-	histogramSlots = 64
+	compactFloor   = 64 << 10 // bytes below which a bucket is not worth rewriting to drop its expired records
+	maxBucketFiles = 4        // a bucket with more files is rewritten into one
+	histogramSlots = 64       // bins in an expiry file's histogram of deadlines
 )
 
 // expiryFile is the in-memory state of an expiry file: a file in exp/ with the records of one range of deadlines. Only
@@ -25,7 +25,7 @@ type expiryFile struct {
 	closed  bool                    // a write may have failed, so the file is never written again
 	suspect bool                    // its last disk block may be damaged, so it must be rewritten
 	counts  *[histogramSlots]uint32 // number of records by deadline; nil: not counted yet
-	gone    atomic.Bool             // the file has been replaced by an empty tombstone: see bury
+	gone    atomic.Bool             // the file has been replaced by an empty tombstone, to free space on a full disk
 }
 
 func (f *expiryFile) path() string { return path.Join(expDir, f.name()) }
@@ -34,11 +34,11 @@ func (f *expiryFile) path() string { return path.Join(expDir, f.name()) }
 // list of valid files) that names them, and then removes the old ones. So at every moment, each live record is in a
 // segment or in a file that the manifest lists.
 type change struct {
-	files  []*expiryFile // the valid files after the change
-	grown  map[*expiryFile]expFile
-	made   []*expiryFile
-	upTo   uint64   // segments up to this number are dropped; 0: none
-	remove []string // files to remove after the commit
+	files  []*expiryFile           // the valid files after the change
+	grown  map[*expiryFile]expFile // the new manifest entries of the files that were written
+	made   []*expiryFile           // the files that were created for this change
+	upTo   uint64                  // segments up to this number are dropped; 0: none
+	remove []string                // files to remove after the commit
 }
 
 // Expire removes records whose deadlines are before now, which is in Unix seconds and should come from a clock that
@@ -62,6 +62,7 @@ func (j *Journal) maintain(ctx context.Context, now int64, steps ...func(context
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+
 	j.maintenance.Lock()
 	defer j.maintenance.Unlock()
 	j.mu.Lock()
@@ -70,6 +71,7 @@ func (j *Journal) maintain(ctx context.Context, now int64, steps ...func(context
 	if closed {
 		return fmt.Errorf("expire: %w", ErrClosed)
 	}
+
 	for _, step := range steps {
 		if err := step(ctx, now); err != nil {
 			return fmt.Errorf("expire: %w", err)
@@ -93,6 +95,7 @@ func (j *Journal) release(ctx context.Context, now int64) error {
 	if released == 0 {
 		return nil
 	}
+
 	if err := j.apply(&c); err != nil {
 		return err
 	}
@@ -122,6 +125,8 @@ func (j *Journal) partition(ctx context.Context, now int64) error {
 func (j *Journal) due(now int64) []segment {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
+	// Add up the sizes. A segment's age counts from the first call that sees it, and restarts if the clock goes back.
 	var waiting, live int64
 	for i := range j.sealed {
 		s := &j.sealed[i]
@@ -134,6 +139,7 @@ func (j *Journal) due(now int64) []segment {
 		live += f.length
 	}
 	limit := max(4*j.cfg.SegmentBytes, live)
+
 	var group []segment
 	var size int64
 	for _, s := range j.sealed {
@@ -150,6 +156,7 @@ func (j *Journal) due(now int64) []segment {
 
 // sort writes the live records of some segments to expiry files, and drops the segments.
 func (j *Journal) sort(ctx context.Context, group []segment, now int64) error {
+	// Collect the live records in memory, by bucket.
 	buckets := map[bucket][]byte{}
 	var buf []byte
 	for _, s := range group {
@@ -167,6 +174,7 @@ func (j *Journal) sort(ctx context.Context, group []segment, now int64) error {
 			return err
 		}
 	}
+
 	last := group[len(group)-1].seq
 	c := change{files: slices.Clone(j.files), upTo: last}
 	for _, s := range group {
@@ -177,6 +185,8 @@ func (j *Journal) sort(ctx context.Context, group []segment, now int64) error {
 			return err // the journal refuses writes, so new files could not be committed
 		}
 	}
+
+	// Append them to a file of each bucket. None of this takes effect before the change is committed.
 	keys := make([]bucket, 0, len(buckets))
 	for b := range buckets {
 		keys = append(keys, b)
@@ -198,6 +208,7 @@ func (j *Journal) sort(ctx context.Context, group []segment, now int64) error {
 		}
 		kept += len(buckets[b]) / j.cfg.RecordSize
 	}
+
 	if err := j.apply(&c); err != nil {
 		return err
 	}
@@ -213,6 +224,7 @@ func (j *Journal) compact(ctx context.Context, now int64) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
+
 		var size int64
 		for _, f := range files {
 			size += f.length
@@ -221,6 +233,8 @@ func (j *Journal) compact(ctx context.Context, now int64) error {
 		if len(files) <= maxBucketFiles && !suspect && (b.start() >= now || size < compactFloor) {
 			continue
 		}
+
+		// Estimate from the histograms how many records have not expired.
 		var total, live int64
 		for _, f := range files {
 			if f.counts == nil {
@@ -235,6 +249,7 @@ func (j *Journal) compact(ctx context.Context, now int64) error {
 				}
 			}
 		}
+
 		if len(files) > maxBucketFiles || suspect || live*2 < total {
 			if err := j.rewrite(ctx, b, files, now); err != nil {
 				return err
@@ -256,6 +271,7 @@ func (j *Journal) buckets() map[bucket][]*expiryFile {
 // exception: it extends to b.end(), however far away that is.
 func slotWidth(b bucket) int64 { return (width(b.unit) + histogramSlots - 1) / histogramSlots }
 
+// slotOf returns the bin of b's histogram that counts a deadline.
 func slotOf(b bucket, deadline int64) int {
 	return int(min(max(deadline-b.start(), 0)/slotWidth(b), histogramSlots-1))
 }
@@ -287,6 +303,7 @@ func (j *Journal) rewrite(ctx context.Context, b bucket, files []*expiryFile, no
 	if err := j.Err(); err != nil {
 		return err
 	}
+
 	var c change
 	for _, f := range j.files {
 		if f.bucket != b {
@@ -298,6 +315,8 @@ func (j *Journal) rewrite(ctx context.Context, b bucket, files []*expiryFile, no
 		j.discard(&c)
 		return diskError("write an expiry file", err)
 	}
+
+	// Copy the live records, about one frame at a time.
 	var buf, out []byte
 	for _, f := range files {
 		err = ctx.Err()
@@ -330,6 +349,7 @@ func (j *Journal) rewrite(ctx context.Context, b bucket, files []*expiryFile, no
 		}
 		return diskError("write an expiry file", err)
 	}
+
 	if err := j.apply(&c); err != nil {
 		return err
 	}
@@ -375,8 +395,8 @@ type expiryWriter struct {
 	change  *change
 	target  *expiryFile
 	file    File
-	now     expFile // the description of the file after the change
-	fresh   bool
+	now     expFile // the file's manifest entry, including the frames written so far
+	fresh   bool    // the file was created for this change
 	builder frameBuilder
 }
 
@@ -387,12 +407,14 @@ func (j *Journal) openForAppend(c *change, b bucket) (*expiryWriter, error) {
 		if f.bucket != b || f.closed {
 			continue
 		}
+
 		file, err := j.dir.fs.Open(j.dir.path(f.path()), true)
 		if err != nil {
 			return nil, err
 		}
 		w := &expiryWriter{j: j, change: c, target: f, file: file, now: f.expFile}
 		w.builder.recordSize = j.cfg.RecordSize
+
 		// An interrupted step may have left data after the valid length.
 		size, err := file.Size()
 		if err == nil && size > f.length {
@@ -408,12 +430,14 @@ func (j *Journal) openForAppend(c *change, b bucket) (*expiryWriter, error) {
 	return j.newFile(c, b)
 }
 
+// newFile creates an expiry file for bucket b, adds it to c, and returns its writer.
 func (j *Journal) newFile(c *change, b bucket) (*expiryWriter, error) {
 	f := &expiryFile{expFile: expFile{bucket: b, id: j.newID()}}
 	file, err := j.dir.fs.Create(j.dir.path(f.path()))
 	if err != nil {
 		return nil, err
 	}
+
 	c.made = append(c.made, f)
 	c.files = append(c.files, f)
 	w := &expiryWriter{j: j, change: c, target: f, file: file, now: f.expFile, fresh: true}
@@ -456,6 +480,7 @@ func (w *expiryWriter) close(err error) error {
 		w.file.Close()
 		return err
 	}
+
 	w.file.Close()
 	if w.change.grown == nil {
 		w.change.grown = map[*expiryFile]expFile{}
@@ -472,6 +497,7 @@ func (j *Journal) discard(c *change) {
 	for _, f := range c.made {
 		j.remove([]string{f.path()})
 	}
+
 	for f := range c.grown {
 		if slices.Contains(c.made, f) {
 			continue
@@ -485,12 +511,15 @@ func (j *Journal) discard(c *change) {
 
 // apply commits a change and then removes the files that are no longer valid.
 func (j *Journal) apply(c *change) error {
+	// The names of new files must be durable before a manifest lists them.
 	if len(c.made) > 0 {
 		if err := j.committer.syncDir(j.dir.path(expDir)); err != nil {
 			j.discard(c)
 			return diskError("fsync a directory", err)
 		}
 	}
+
+	// Build the new manifest. Files that have ended up empty are removed instead.
 	files := make([]*expiryFile, 0, len(c.files))
 	m := manifest{from: max(j.dropped, c.upTo+1)}
 	for _, f := range c.files {
@@ -505,6 +534,7 @@ func (j *Journal) apply(c *change) error {
 		files = append(files, f)
 		m.files = append(m.files, state)
 	}
+
 	control := &control{files: m.marshal(), apply: func() {
 		j.files = files
 		for f, grown := range c.grown {
@@ -513,12 +543,15 @@ func (j *Journal) apply(c *change) error {
 		j.drop(c.upTo)
 	}}
 	err := j.commitControl(control)
+
+	// If the disk is too full for the commit and the change only drops files, free their space first.
 	if errors.Is(err, ErrFull) && len(c.made)+len(c.grown) == 0 {
 		err = j.bury(c)
 		if err == nil {
 			err = j.commitControl(control)
 		}
 	}
+
 	switch {
 	case err == nil:
 		j.remove(append(c.remove, j.buried...))
@@ -550,12 +583,15 @@ func (j *Journal) bury(c *change) error {
 		upTo = j.sealed[n-1].seq - 1 // the newest segment stays, because only it has all metadata
 	}
 	j.mu.Unlock()
+
 	var names []string
 	for _, name := range c.remove {
 		if seq, ok := parseWalName(path.Base(name)); !ok || seq <= upTo {
 			names = append(names, name)
 		}
 	}
+
+	// The renames must be durable before the files are truncated. An empty file under its old name would be damage.
 	for _, name := range names {
 		if err := j.dir.fs.Rename(j.dir.path(name), j.dir.path(name+buriedSuffix)); err != nil && !notExist(err) {
 			return diskError("free space", err)
@@ -567,6 +603,7 @@ func (j *Journal) bury(c *change) error {
 			return diskError("fsync a directory", err)
 		}
 	}
+
 	j.mu.Lock()
 	j.files = slices.DeleteFunc(slices.Clone(j.files), func(f *expiryFile) bool {
 		gone := slices.Contains(names, f.path())
@@ -575,6 +612,8 @@ func (j *Journal) bury(c *change) error {
 	})
 	j.drop(upTo)
 	j.mu.Unlock()
+
+	// Truncating the files frees the space.
 	for _, name := range names {
 		file, err := j.dir.fs.Open(j.dir.path(name+buriedSuffix), true)
 		if err == nil {
@@ -588,6 +627,7 @@ func (j *Journal) bury(c *change) error {
 	return nil
 }
 
+// count calls f with j.mu held, to update the counters of [Stats].
 func (j *Journal) count(f func(*counters)) {
 	j.mu.Lock()
 	f(&j.stats)

@@ -13,9 +13,9 @@ const (
 	frameVersion = 1
 	headerSize   = 32
 	frameAlign   = 8
-	maxFrame     = 48 << 20 // payload bytes; a head frame must hold all metadata and one commit's records
-	entryHeader  = 8
-	deletedEntry = ^uint32(0)
+	maxFrame     = 48 << 20   // payload bytes; a head frame must hold all metadata and one commit's records
+	entryHeader  = 8          // bytes before the key of a metadata entry: the lengths of key and value
+	deletedEntry = ^uint32(0) // in place of the value's length: the entry deletes its key
 )
 
 type frameType uint8
@@ -65,6 +65,7 @@ func parseHeader(b []byte, recordSize int) (header, error) {
 	if len(b) < headerSize || le.Uint32(b) != frameMagic || b[4] != frameVersion || b[6] != 0 || b[7] != 0 {
 		return header{}, errFrame
 	}
+
 	h := header{
 		typ: frameType(b[5]), length: int(le.Uint32(b[8:])), records: le.Uint32(b[12:]), segment: le.Uint64(b[16:]), entries: le.Uint32(b[24:]),
 	}
@@ -86,6 +87,8 @@ func parseFrame(b []byte, recordSize int, segment uint64, offset int64) (frame, 
 	if binary.LittleEndian.Uint32(b[28:]) != checksum(b, offset) {
 		return frame{}, errFrame
 	}
+
+	// The payload must consist of the records, the announced number of entries, and zeros up to the alignment.
 	split := headerSize + int(h.records)*recordSize
 	f := frame{typ: h.typ, segment: segment, records: b[headerSize:split], entries: b[split:], count: h.entries, size: len(b)}
 	rest := f.entries
@@ -102,6 +105,7 @@ func parseFrame(b []byte, recordSize int, segment uint64, offset int64) (frame, 
 			return frame{}, errFrame
 		}
 	}
+
 	f.entries = f.entries[:len(f.entries)-len(rest)]
 	return f, nil
 }
@@ -126,6 +130,7 @@ func nextEntry(b []byte) (key, value, rest []byte, err error) {
 	if deleted {
 		v = 0
 	}
+
 	b = b[entryHeader:]
 	if k > len(b) || int64(v) > int64(len(b)-k) {
 		return nil, nil, nil, errFrame
@@ -148,6 +153,7 @@ func (f frame) meta() []Meta {
 	return list
 }
 
+// find returns the value of the frame's first metadata entry with this key, or nil.
 func (f frame) find(key string) []byte {
 	for _, m := range f.meta() {
 		if m.Key == key {
@@ -200,6 +206,7 @@ func (b *frameBuilder) finish(offset int64) ([]byte, error) {
 	if length > maxFrame {
 		return nil, fmt.Errorf("%w: a frame of %d bytes, limit %d", ErrInvalid, length, maxFrame)
 	}
+
 	le := binary.LittleEndian
 	le.PutUint32(b.buf[8:], uint32(length))
 	le.PutUint32(b.buf[12:], uint32(b.records))

@@ -52,8 +52,8 @@ type File interface {
 	Linked() (bool, error)
 }
 
-// isFull reports whether err means that the disk or the user's disk quota is full. An [FS] may use the numbers of Unix
-// on any system.
+// isFull reports whether err means that the disk or the user's disk quota is full. It accepts the Unix error numbers on
+// every system, because a custom [FS] may return them.
 func isFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) ||
 		errors.Is(err, platform.ErrDiskFull) || errors.Is(err, platform.ErrDiskQuota)

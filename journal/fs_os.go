@@ -63,7 +63,7 @@ func (osFS) SyncDir(name string) error {
 func (osFS) Lock(name string, create bool) (Lock, error) {
 	flag := os.O_RDONLY
 	if create {
-		flag = os.O_RDWR | os.O_CREATE | os.O_EXCL // only a new file may change its owner
+		flag = os.O_RDWR | os.O_CREATE | os.O_EXCL // O_EXCL, because Inherit may change the owner only of a new file
 	}
 	f, err := os.OpenFile(name, flag, 0o600)
 	if errors.Is(err, fs.ErrExist) {
@@ -74,6 +74,7 @@ func (osFS) Lock(name string, create bool) (Lock, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if err := flock(f); err != nil {
 		f.Close()
 		return nil, err
@@ -116,8 +117,8 @@ func (f osFile) Sync() error {
 	return fdatasync(f.File)
 }
 
-// hang blocks while package faults injects this fault. Only segments hang: a call that waited for the audit log too
-// would hide an early acknowledgement.
+// hang blocks while package faults injects this fault. It blocks only for segments. If the audit log hung too, a test
+// could not tell whether a request waits for the journal or only for the audit log.
 func (f osFile) hang(fault string) {
 	for faults.Value("disk") == fault && filepath.Base(filepath.Dir(f.Name())) == walDir {
 		time.Sleep(time.Millisecond)
@@ -159,6 +160,7 @@ func InUse(dir string) (exists, used bool, err error) {
 		}
 		return false, false, err
 	}
+
 	lock, err := LockFile(filepath.Join(dir, lockName))
 	if errors.Is(err, ErrLocked) {
 		return true, true, nil

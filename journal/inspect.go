@@ -38,6 +38,7 @@ func (d directory) inspect(f format) (*image, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	m := &image{format: f, listing: l}
 	if err := m.findLast(d); err != nil {
 		return nil, err
@@ -46,6 +47,7 @@ func (d directory) inspect(f format) (*image, error) {
 	if !ok {
 		return nil, &DamageError{[]Damage{{File: walDir, Reason: "the list of expiry files cannot be read"}}}
 	}
+
 	var damage []Damage
 	damage = append(damage, m.walk(d, files.from)...)
 	damage = append(damage, m.checkFiles(d, files.files)...)
@@ -71,6 +73,9 @@ func (m *image) findLast(d directory) error {
 	if err != nil {
 		return err
 	}
+
+	// Replay the metadata and remember the last frame. The frames must be one head, then any data frames, then at most
+	// one end frame.
 	var (
 		meta   metadata
 		origin prev
@@ -104,6 +109,8 @@ func (m *image) findLast(d directory) error {
 		s.end = off + int64(f.size)
 		return nil
 	})
+
+	// A crash explains only a readable gap at the very end, after a valid head and without an end frame before it.
 	var cut gap
 	for _, g := range gaps {
 		if g.err != nil || !g.tail {
@@ -119,13 +126,15 @@ func (m *image) findLast(d directory) error {
 	case last.typ == frameEnd && cut.bytes > 0:
 		return &DamageError{[]Damage{*damageOf(s.name(), cut, m.format.recordSize)}}
 	}
+
+	// Decide where the next segment continues the log.
 	m.meta, m.cut = meta, sc.withoutReserve(cut)
 	switch last.typ {
 	case frameHead: // an empty segment: the next head replaces it
 		m.next, m.tail, m.headOnly = origin, last.records, true
 	case frameEnd: // a clean shutdown: everything before the end frame was fsynced
 		m.next = prev{s.seq, last.offset}
-	default:
+	default: // a crash: the last commit may not have been fsynced, so the next head repeats it
 		m.next, m.tail = prev{s.seq, last.offset}, last.records
 	}
 	m.segments = []segment{s}
@@ -144,6 +153,7 @@ func (m *image) walk(d directory, from uint64) []Damage {
 		if origin.segment < max(from, 1) || m.listing.buried[path.Join(walDir, walName(origin.segment))] {
 			return nil
 		}
+
 		s := segment{seq: origin.segment, end: origin.length}
 		if origin.segment >= first.seq {
 			return []Damage{{File: first.name(), Reason: "the head names a later segment as the previous one"}}
@@ -166,6 +176,7 @@ func (m *image) origin(d directory, s segment) (prev, error) {
 	if err != nil {
 		return prev{}, err
 	}
+
 	sc := &scanner{file: file, limit: min(s.end, size), segment: s.seq, recordSize: m.format.recordSize}
 	f, ok := sc.first()
 	if !ok || f.typ != frameHead {
@@ -203,6 +214,7 @@ func (m *image) unused() []string {
 	for _, f := range m.files {
 		used[path.Join(expDir, f.name())] = true
 	}
+
 	list := slices.Clone(m.listing.other)
 	for _, seq := range m.listing.wal {
 		if name := (segment{seq: seq}).name(); !used[name] {

@@ -58,6 +58,7 @@ type Config struct {
 	reserve int64 // overrides reserveBytes, for tests with small segments
 }
 
+// validate checks c and fills in the defaults.
 func (c *Config) validate() error {
 	switch {
 	case c.Dir == "":
@@ -69,6 +70,7 @@ func (c *Config) validate() error {
 	case c.QueueBytes != 0 && c.QueueBytes < MaxBatch:
 		return fmt.Errorf("journal: QueueBytes is %d, must be at least the size of a batch, %d", c.QueueBytes, MaxBatch)
 	}
+
 	if c.Logger == nil {
 		c.Logger = hclog.NewNullLogger()
 	}
@@ -84,6 +86,7 @@ func (c *Config) validate() error {
 	if c.Committed == nil {
 		c.Committed = func(*Batch, error) {}
 	}
+
 	if c.SegmentBytes == 0 {
 		c.SegmentBytes = 64 << 20
 	}
@@ -108,36 +111,41 @@ type Journal struct {
 
 	incarnation Incarnation
 
-	committer committer // owned by the goroutine of Replay, and later by that of Run
-	wake      chan struct{}
-	stall     *stall.Detector // watches the committer
+	committer committer       // owned by the goroutine of Replay, and later by that of Run
+	wake      chan struct{}   // tells Run that a commit is due; capacity 1
+	stall     *stall.Detector // reports when the committer's disk operations hang
 
 	// maintenance is held by Expire, by Backup while it opens the files, and by Close. It is locked before mu.
 	maintenance sync.Mutex
 	dropped     uint64   // segments below this number are obsolete; guarded by maintenance
-	buried      []string // empty files left by bury, to remove at the next manifest commit; guarded by maintenance
+	buried      []string // empty files to remove after the next commit of a manifest; guarded by maintenance
 
-	mu        sync.Mutex
-	image     *image // the state that Open has found on disk; nil once Replay has begun
-	replayed  bool
-	started   chan struct{} // closed by Run, or by Close if Run was not called
-	running   chan struct{} // closed when Run has returned; nil before Run
-	stop      func()        // ends Run
-	closed    bool          // accepts no batches
-	released  bool          // Close was called
-	queue     []*Batch
-	commitDue bool // the queue must be committed; false while it has only batches of AppendLater
-	queued    int  // bytes in the queue and in the current commit
-	waiting   int  // batches in the queue and in the current commit
-	meta      metadata
-	sealed    []segment // closed segments that are not sorted into expiry files yet, oldest first
-	active    segment   // the segment that is being written; seq 0: none
-	files     []*expiryFile
-	failure   error // why writes are refused at the moment
-	cut       int64 // bytes of the torn tail that Replay has discarded: see Stats.Cut
-	latched   bool  // failure is permanent, until the journal is reopened
-	nextID    uint64
-	stats     counters
+	// mu guards the fields below. The committer reads active and latched without it, and Expire reads files, because
+	// no other goroutine changes them at the same time.
+	mu       sync.Mutex
+	image    *image        // the state that Open has found on disk; nil once Replay has begun
+	replayed bool          // Replay has succeeded
+	started  chan struct{} // closed by Run, or by Close if Run was not called
+	running  chan struct{} // closed when Run has returned; nil before Run
+	stop     func()        // cancels the context of Run
+	closed   bool          // new batches are refused with ErrClosed
+	released bool          // Close was called
+
+	queue     []*Batch // batches that wait for a commit, oldest first
+	commitDue bool     // the queue must be committed; false while it has only batches of AppendLater
+	queued    int      // bytes in the queue and in the current commit
+	waiting   int      // batches in the queue and in the current commit
+
+	meta   metadata      // the committed metadata, including the manifest
+	sealed []segment     // closed segments that are not sorted into expiry files yet, oldest first
+	active segment       // the segment that is being written; its seq is 0 if there is none
+	files  []*expiryFile // the valid expiry files
+
+	failure error  // why writes are refused at the moment, or nil
+	cut     int64  // bytes of the torn tail that Replay has discarded: see Stats.Cut
+	latched bool   // failure is permanent, until the journal is reopened
+	nextID  uint64 // the highest number given to a segment or an expiry file so far
+	stats   counters
 }
 
 // Open takes the lock of a directory, creates a journal if the directory is empty, and reads the metadata. It starts no
@@ -147,9 +155,14 @@ func Open(cfg Config) (*Journal, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	j := &Journal{cfg: cfg, dir: newDirectory(cfg.FS, cfg.Dir), log: cfg.Logger, wake: make(chan struct{}, 1), started: make(chan struct{})}
+
+	j := &Journal{
+		cfg: cfg, dir: newDirectory(cfg.FS, cfg.Dir), log: cfg.Logger,
+		wake: make(chan struct{}, 1), started: make(chan struct{}),
+	}
 	j.committer.init(j)
 	j.stall = stall.New(j.committer.stalled)
+
 	if err := j.open(); err != nil {
 		if j.lock != nil {
 			j.lock.Close()
@@ -167,12 +180,14 @@ func (j *Journal) open() (err error) {
 			return diskError("make the directory", err)
 		}
 	}
+
 	if j.lock, err = j.dir.fs.Lock(j.dir.path(lockName), true); err != nil {
 		if errors.Is(err, ErrLocked) {
 			return err
 		}
 		return diskError("take the lock", err)
 	}
+
 	// Read FORMAT again, because another process may have written it before the lock was taken.
 	have, err := j.dir.readFormat()
 	switch {
@@ -193,6 +208,7 @@ func (j *Journal) open() (err error) {
 	case have.recordSize != want.recordSize:
 		return fmt.Errorf("%w: %d bytes, expected %d", ErrRecordSize, have.recordSize, want.recordSize)
 	}
+
 	j.incarnation = have.incarnation
 	if j.image, err = j.dir.inspect(have); err != nil {
 		return err
@@ -203,6 +219,7 @@ func (j *Journal) open() (err error) {
 	if err := j.probe(); err != nil {
 		return err
 	}
+
 	j.meta = j.image.meta
 	j.committer.continueFrom(j.image)
 	return nil
@@ -215,6 +232,8 @@ func (j *Journal) create(f format) error {
 	if err != nil {
 		return err
 	}
+
+	// Refuse a directory that holds more than an interrupted create can have left.
 	var b frameBuilder
 	b.recordSize = f.recordSize
 	first := head{format: f}
@@ -239,6 +258,7 @@ func (j *Journal) create(f format) error {
 			return diskError("remove an interrupted start", err)
 		}
 	}
+
 	file, err := createSegment(j.dir, segment{seq: 1}.name(), 1, first, &b)
 	if err == nil {
 		err = file.Sync()
@@ -250,6 +270,7 @@ func (j *Journal) create(f format) error {
 	if err != nil {
 		return diskError("make the first segment", err)
 	}
+
 	if err := j.dir.writeFormat(f); err != nil {
 		return diskError("write "+formatName, err)
 	}
@@ -263,6 +284,7 @@ func (j *Journal) probe() error {
 	if err := j.dir.fs.Remove(name); err != nil && !notExist(err) {
 		return diskError("write in the directory", err)
 	}
+
 	f, err := j.dir.fs.Create(name)
 	if err == nil {
 		err = errors.Join(f.Close(), j.dir.fs.Remove(name))
@@ -328,6 +350,7 @@ func (j *Journal) Close() error {
 		stop()
 		<-running
 	}
+
 	j.maintenance.Lock()
 	defer j.maintenance.Unlock()
 	j.mu.Lock()
@@ -340,6 +363,8 @@ func (j *Journal) Close() error {
 	if released {
 		return nil
 	}
+
+	// Batches are still queued only if Run was never called.
 	for group := j.take(); len(group) > 0; group = j.take() {
 		for _, b := range group {
 			j.finish(b, ErrClosed)
@@ -367,11 +392,13 @@ func (j *Journal) Replay(ctx context.Context, fn func(records []byte) error, pro
 	case m == nil:
 		return ReplayStats{}, ErrNotReplayed
 	}
+
 	r := &replay{ctx: ctx, dir: j.dir, image: m, fn: fn, report: progress}
 	stats, err := r.run()
 	if err != nil {
 		return stats, fmt.Errorf("replay the journal: %w", err)
 	}
+
 	if m.cut.bytes > 0 {
 		last := m.segments[len(m.segments)-1]
 		j.log.Warn("the end of the journal is torn and was cut", "file", last.name(), "offset", m.cut.offset, "bytes", m.cut.bytes)
@@ -389,28 +416,35 @@ func (j *Journal) adopt(m *image) error {
 	} else {
 		last.end = m.next.length
 	}
+
 	files := make([]*expiryFile, len(m.files))
 	for i, f := range m.files {
 		files[i] = &expiryFile{expFile: f}
 	}
-	// The new manifest leaves out the files that bury has replaced by empty tombstones.
+
+	// The new manifest leaves out the expired files that were replaced by tombstones while the disk was full.
 	manifest := manifest{from: m.segments[0].seq, files: m.files}
 	j.mu.Lock()
 	j.sealed, j.files, j.dropped = sealed, files, manifest.from
 	j.cut = m.cut.bytes
 	j.meta.set(Meta{keyFiles, manifest.marshal()})
 	j.mu.Unlock()
+
 	// The previous process may have died before it fsynced the directories.
 	for _, d := range []string{j.dir.path(walDir), j.dir.path(expDir), j.dir.root} {
 		if err := j.committer.syncDir(d); err != nil {
 			return diskError("fsync a directory", err)
 		}
 	}
+
 	// The previous process may not have fsynced its last commit. The new segment's head frame repeats that commit, but
 	// cannot be written on a full disk, so fsync the old segment too. (That is futile if an earlier fsync has failed.)
 	if err := j.committer.syncFile(m.segments[len(m.segments)-1].name()); err != nil {
 		return diskError("fsync the last segment", err)
 	}
+
+	// Begin the new segment. After a transient failure, such as a full disk, the replay still succeeds and Run tries
+	// again. Obsolete files may be removed only once the new head is durable.
 	if err := j.committer.begin(); err != nil && j.latched {
 		return err
 	} else if err == nil {
@@ -419,6 +453,7 @@ func (j *Journal) adopt(m *image) error {
 			j.remove([]string{m.segments[len(m.segments)-1].name()})
 		}
 	}
+
 	j.mu.Lock()
 	j.replayed = true
 	j.mu.Unlock()

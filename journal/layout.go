@@ -26,7 +26,7 @@ const (
 	formatName    = "FORMAT"
 	walSuffix     = ".wal"
 	expSuffix     = ".seg"
-	buriedSuffix  = ".expired" // tombstone of an expired file that the manifest still lists: see bury
+	buriedSuffix  = ".expired" // marks a tombstone: an obsolete file that was emptied while the disk was full
 	tempSuffix    = ".tmp"
 )
 
@@ -50,6 +50,7 @@ type format struct {
 	incarnation Incarnation
 }
 
+// encode returns the text of the FORMAT file.
 func (f format) encode() []byte {
 	text := fmt.Sprintf("journal %d\nrecord %d\nkey %016x\nincarnation %s\n", formatVersion, f.recordSize, f.keyID, f.incarnation)
 	return fmt.Appendf([]byte(text), "crc32c %08x\n", crc32.Checksum([]byte(text), castagnoli))
@@ -65,10 +66,13 @@ func parseFormat(b []byte) (format, error) {
 	if version > formatVersion {
 		return f, fmt.Errorf("%w: %d, this version reads up to %d", ErrNewerFormat, version, formatVersion)
 	}
+
 	var incarnation string
 	if _, err := fmt.Sscanf(string(b), "journal %d\nrecord %d\nkey %x\nincarnation %s\n", &version, &f.recordSize, &f.keyID, &incarnation); err != nil {
 		return f, fmt.Errorf("%w: not a FORMAT file", errFormat)
 	}
+
+	// Encoding the result again verifies the checksum, and refuses any other spelling of the same values.
 	raw, err := hex.DecodeString(incarnation)
 	if err != nil || copy(f.incarnation[:], raw) != len(f.incarnation) || string(f.encode()) != string(b) {
 		return f, fmt.Errorf("%w: the checksum does not match", errFormat)
@@ -120,6 +124,7 @@ var units = []struct {
 // maxFar is the index of the last bucket of unit 'f'. That bucket begins in the 24th century and never ends.
 const maxFar = 255
 
+// width returns the seconds that a bucket of this unit covers, or 0 for an unknown unit.
 func width(unit byte) int64 {
 	for _, u := range units {
 		if u.letter == unit {
@@ -184,6 +189,7 @@ type manifest struct {
 	files []expFile
 }
 
+// manifestFile is the size in bytes of one file in an encoded manifest: unit, index, id, length and records.
 const manifestFile = 1 + 8 + 8 + 8 + 8
 
 func (m manifest) marshal() []byte {
@@ -204,6 +210,7 @@ func parseManifest(b []byte) (m manifest, ok bool) {
 	if len(b) < 8 || (len(b)-8)%manifestFile != 0 {
 		return m, false
 	}
+
 	m.from = binary.LittleEndian.Uint64(b)
 	for b = b[8:]; len(b) > 0; b = b[manifestFile:] {
 		n := func(i int) uint64 { return binary.LittleEndian.Uint64(b[1+8*i:]) }
@@ -234,6 +241,7 @@ func parsePrev(b []byte) (prev, bool) {
 	return p, p.length >= 0
 }
 
+// directory is the directory of a journal in a file system.
 type directory struct {
 	fs   FS
 	root string
@@ -246,7 +254,7 @@ func newDirectory(fsys FS, root string) directory {
 	return directory{fsys, root}
 }
 
-// path returns a name for the [FS]. Package path alone would not do: it knows no drives and shares of Windows.
+// path joins elem to the root, with slashes as [FS] needs. It uses filepath, which understands Windows drive names.
 func (d directory) path(elem ...string) string {
 	return filepath.ToSlash(filepath.Join(append([]string{d.root}, elem...)...))
 }
@@ -261,6 +269,7 @@ func (d directory) readFormat() (format, error) {
 		return format{}, err
 	}
 	defer f.Close()
+
 	b := make([]byte, 1024)
 	n, err := f.ReadAt(b, 0)
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -275,6 +284,7 @@ func (d directory) writeFormat(v format) error {
 	if err := d.fs.Remove(temp); err != nil && !notExist(err) {
 		return err
 	}
+
 	f, err := d.fs.Create(temp)
 	if err != nil {
 		return err
@@ -286,6 +296,7 @@ func (d directory) writeFormat(v format) error {
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
+
 	if err := d.fs.Rename(temp, d.path(formatName)); err != nil {
 		return err
 	}
@@ -317,6 +328,7 @@ func (d directory) makeMissing() error {
 	return nil
 }
 
+// makeDir creates a directory and its missing parents, and fsyncs the parent of each.
 func (d directory) makeDir(name string) error {
 	parent := filepath.ToSlash(filepath.Dir(name))
 	if parent != name {
@@ -324,6 +336,7 @@ func (d directory) makeDir(name string) error {
 			return err
 		}
 	}
+
 	_, err := d.fs.ReadDir(name)
 	exists := err == nil || !notExist(err)
 	if !exists {
@@ -343,7 +356,7 @@ type listing struct {
 	exp    map[string]expFile // by name; length and records are not filled in
 	buried map[string]bool    // paths of tombstones, without buriedSuffix
 	other  []string           // paths of temporary files that an interrupted step has left
-	maxID  uint64
+	maxID  uint64             // the highest number in the name of a segment or an expiry file
 }
 
 func (d directory) list() (listing, error) {
@@ -353,6 +366,7 @@ func (d directory) list() (listing, error) {
 		if err != nil && !notExist(err) {
 			return l, err
 		}
+
 		for _, name := range names {
 			live := strings.TrimSuffix(name, buriedSuffix)
 			seq, isWal := parseWalName(live)
@@ -377,11 +391,13 @@ func (d directory) list() (listing, error) {
 			default:
 				continue // not a file of the journal
 			}
+
 			if live != name {
 				l.buried[path.Join(sub, live)] = true
 			}
 		}
 	}
+
 	slices.Sort(l.wal)
 	return l, nil
 }

@@ -31,7 +31,7 @@ type Reading struct {
 	meta    metadata
 	cut     int64 // length of the torn tail
 	damage  []Damage
-	salvage bool
+	salvage bool // the list of valid files was unusable, so all files were opened
 	listing listing
 	files   []openSource
 }
@@ -49,6 +49,7 @@ func OpenReading(cfg ReadConfig) (*Reading, error) {
 	if cfg.RecordSize <= 0 || cfg.RecordSize > maxRecordSize {
 		return nil, fmt.Errorf("journal: RecordSize is %d, must be 1 to %d", cfg.RecordSize, maxRecordSize)
 	}
+
 	d := newDirectory(cfg.FS, cfg.Dir)
 	for attempt := 1; ; attempt++ {
 		before, err := d.list()
@@ -59,6 +60,7 @@ func OpenReading(cfg ReadConfig) (*Reading, error) {
 		if err == nil && len(r.damage) == 0 {
 			return r, nil
 		}
+
 		// A running journal may have replaced files meanwhile, so try again if the listing has changed.
 		after, listErr := d.list()
 		if attempt < readAttempts && listErr == nil && !before.equal(after) {
@@ -80,6 +82,8 @@ func (l listing) equal(o listing) bool {
 
 func (d directory) openReading(recordSize int, l listing) (*Reading, error) {
 	r := &Reading{dir: d, format: format{recordSize: recordSize}, listing: l}
+
+	// A lost or damaged FORMAT file is not fatal, because every head frame has a copy.
 	have, err := d.readFormat()
 	switch {
 	case errors.Is(err, ErrNewerFormat):
@@ -100,6 +104,8 @@ func (d directory) openReading(recordSize int, l listing) (*Reading, error) {
 	default:
 		r.format = have
 	}
+
+	// Open the valid files. If damage hides which those are, open all files.
 	m, err := d.inspectLive(r.format)
 	var damage *DamageError
 	switch {
@@ -155,6 +161,7 @@ func (r *Reading) recoverFormat() {
 		if err != nil {
 			continue
 		}
+
 		size, _ := file.Size()
 		f, ok := (&scanner{file: file, limit: size, segment: seq, recordSize: r.format.recordSize}).first()
 		var v format
@@ -171,6 +178,8 @@ func (r *Reading) recoverFormat() {
 // obsolete or uncommitted file does no harm: its records are unacknowledged, duplicates or expired.
 func (r *Reading) openAll() error {
 	r.salvage = true
+
+	// Scan the segments from the oldest on, to recover the newest metadata and the valid length of each segment.
 	var buf []byte
 	lengths := map[uint64]int64{} // lengths of segments, from the heads of the next ones
 	var list []source
@@ -208,6 +217,8 @@ func (r *Reading) openAll() error {
 		}
 		list = append(list, src)
 	}
+
+	// Open the segments. Damage counts only within a file's valid length, so an obsolete file gets the length -1.
 	files, known := parseManifest(r.meta.entries[keyFiles])
 	for _, src := range list {
 		if n, ok := lengths[src.id]; ok {
@@ -224,6 +235,8 @@ func (r *Reading) openAll() error {
 			f.length = (&scanner{file: f.file, limit: f.length}).withoutReserve(gap{bytes: f.length}).bytes
 		}
 	}
+
+	// Open the expiry files likewise. If there is no manifest to give their lengths, all their bytes count as valid.
 	counts := map[string]int64{}
 	for _, f := range files.files {
 		counts[f.name()] = f.length
@@ -281,6 +294,7 @@ func (r *Reading) Records(ctx context.Context, fn func(records []byte) error) (R
 		if err := ctx.Err(); err != nil {
 			return stats, err
 		}
+
 		src := f.source
 		if f.whole {
 			size, err := f.file.Size()
@@ -289,6 +303,7 @@ func (r *Reading) Records(ctx context.Context, fn func(records []byte) error) (R
 			}
 			src.length = size
 		}
+
 		damage, err := readFile(f.file, src, r.format.recordSize, &buf, func(_ int64, fr frame) error {
 			stats.Frames++
 			stats.Records += int64(len(fr.records) / r.format.recordSize)
@@ -303,6 +318,7 @@ func (r *Reading) Records(ctx context.Context, fn func(records []byte) error) (R
 		if err != nil {
 			return stats, err
 		}
+
 		stats.Files++
 		stats.Bytes += src.length
 		for _, d := range damage {

@@ -54,6 +54,7 @@ func Repair(ctx context.Context, cfg RepairConfig) (RepairReport, error) {
 
 func repair(ctx context.Context, cfg RepairConfig) (RepairReport, error) {
 	d := newDirectory(cfg.FS, cfg.Dir)
+
 	// A directory without a journal must not get a lock file.
 	l, err := d.list()
 	if err != nil {
@@ -70,6 +71,8 @@ func repair(ctx context.Context, cfg RepairConfig) (RepairReport, error) {
 		return RepairReport{}, diskError("take the lock", err)
 	}
 	defer lock.Close()
+
+	// Read everything once, to find all the damage.
 	r, err := OpenReading(ReadConfig{Dir: cfg.Dir, FS: cfg.FS, RecordSize: cfg.RecordSize})
 	if err != nil {
 		return RepairReport{}, err
@@ -83,6 +86,8 @@ func repair(ctx context.Context, cfg RepairConfig) (RepairReport, error) {
 	if r.format.incarnation == (Incarnation{}) {
 		return report, &DamageError{append(report.Damage, Damage{File: formatName, Reason: "no readable part says which key the records belong to"})}
 	}
+
+	// Copy what is readable into new segments, under temporary names.
 	if err := d.makeMissing(); err != nil {
 		return report, err
 	}
@@ -98,6 +103,7 @@ func repair(ctx context.Context, cfg RepairConfig) (RepairReport, error) {
 		return report, err
 	}
 	r.Close()
+
 	// FORMAT gets the new incarnation before the segments are published, so that repaired data never has the old one.
 	// If the repair stops in between, the journal is still damaged.
 	if err := d.writeFormat(next); err != nil {
@@ -108,6 +114,7 @@ func repair(ctx context.Context, cfg RepairConfig) (RepairReport, error) {
 		return report, err
 	}
 	report.Incarnation, report.Kept = next.incarnation, w.records
+
 	if err := d.makeDir(d.path(quarantineDir)); err != nil {
 		return report, diskError("make "+quarantineDir, err)
 	}
@@ -115,12 +122,14 @@ func repair(ctx context.Context, cfg RepairConfig) (RepairReport, error) {
 	return report, nil
 }
 
+// salvage writes the readable records of r that keep accepts, and makes them durable.
 func (w *bulkWriter) salvage(ctx context.Context, r *Reading, keep func([]byte, func(string) ([]byte, bool)) bool, report *RepairReport) error {
 	for _, name := range r.listing.other { // leftovers of an interrupted repair
 		if err := w.dir.fs.Remove(w.dir.path(name)); err != nil && !notExist(err) {
 			return diskError("remove "+name, err)
 		}
 	}
+
 	size := w.format.recordSize
 	_, err := r.Records(ctx, func(records []byte) error {
 		for ; len(records) > 0; records = records[size:] {
@@ -168,6 +177,7 @@ func (d directory) quarantine(l listing, report *RepairReport) {
 	for name := range l.buried {
 		old = append(old, name+buriedSuffix)
 	}
+
 	for _, name := range old {
 		if !slices.ContainsFunc(report.Damage, func(x Damage) bool { return x.File == name }) {
 			_ = d.fs.Remove(d.path(name))
@@ -178,6 +188,7 @@ func (d directory) quarantine(l listing, report *RepairReport) {
 			report.Quarantined = append(report.Quarantined, to)
 		}
 	}
+
 	for _, sub := range []string{quarantineDir, walDir, expDir} {
 		_ = d.fs.SyncDir(d.path(sub))
 	}

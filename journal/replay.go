@@ -45,7 +45,8 @@ func (r *replay) run() (ReplayStats, error) {
 		r.progress.BytesTotal += s.length
 	}
 	r.stats.Cut = r.image.cut.bytes
-	r.reportProgress() // reports the total first
+	r.reportProgress() // the caller learns the totals before the first record
+
 	for _, s := range list {
 		if err := r.ctx.Err(); err != nil {
 			return r.stats, err
@@ -61,22 +62,27 @@ func (r *replay) run() (ReplayStats, error) {
 		r.progress.Bytes = r.stats.Bytes
 		r.reportProgress()
 	}
+
 	if len(r.damage) > 0 {
 		return r.stats, &DamageError{r.damage}
 	}
 	return r.stats, nil
 }
 
+// pass hands the records of a frame to r.fn and counts them.
 func (r *replay) pass(off int64, f frame) error {
 	if len(f.records) > 0 {
 		if err := r.fn(f.records); err != nil {
 			return err
 		}
 	}
+
 	before := r.stats.Records
 	r.stats.Frames++
 	r.stats.Records += int64(len(f.records) / r.image.format.recordSize)
 	r.progress.Records = r.stats.Records
+
+	// Report progress and check for cancellation once every 2^18 records.
 	if before>>18 != r.stats.Records>>18 {
 		r.progress.Bytes = r.stats.Bytes + off
 		r.reportProgress()
@@ -113,7 +119,9 @@ func readFile(file File, s source, recordSize int, buf *[]byte, fn func(off int6
 	sc := &scanner{file: file, limit: min(s.length, size), segment: s.id, recordSize: recordSize, buf: (*buf)[:0]}
 	gaps, err := sc.scan(fn)
 	*buf = sc.buf
-	if size < s.length { // report the missing part without scanning it: a corrupt length can be huge
+
+	// If the file is too short, report the missing part without scanning it, because a corrupt length can be huge.
+	if size < s.length {
 		rest := gap{offset: size, bytes: s.length - size, tail: true}
 		if n := len(gaps); n > 0 && gaps[n-1].tail {
 			rest.offset, rest.bytes, rest.err = gaps[n-1].offset, s.length-gaps[n-1].offset, gaps[n-1].err
@@ -121,6 +129,7 @@ func readFile(file File, s source, recordSize int, buf *[]byte, fn func(off int6
 		}
 		gaps = append(gaps, rest)
 	}
+
 	var damage []Damage
 	for _, g := range gaps {
 		damage = append(damage, *damageOf(s.name, g, recordSize))

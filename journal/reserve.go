@@ -16,17 +16,19 @@ const (
 
 var reserve = bytes.Repeat([]byte(filler), reserveBytes)
 
-// extend preallocates space behind the frame that is about to be written, if that frame outgrows the current reserve.
-// commit is the frame's size in bytes. The reserve is written first, so that on a full disk the commit fails before any
-// of it is in the file. Large frames get no reserve, because few would fit in it. It never extends past SegmentBytes.
+// extend writes a new reserve behind the frame that is about to be written, if that frame outgrows the current one.
+// The reserve is written before the frame, so that on a full disk the commit fails before any of it is in the file.
+// Large frames get no reserve, because few would fit in it. A reserve never extends past SegmentBytes.
 func (c *committer) extend(commit int) error {
 	size := cmp.Or(c.j.cfg.reserve, reserveBytes)
 	end := c.j.active.end + int64(commit)
 	room := min(size, c.j.cfg.SegmentBytes-(end-c.start))
+
 	// A segment with little data gets no reserve, so that it takes no more of a nearly full disk than it needs.
 	if young := end-c.start < size/4; young || end <= c.reserved || room <= 0 || commit > reserveBytes/8 {
 		return nil
 	}
+
 	c.reserved = end + room
 	_, err := c.file.WriteAt(reserve[:room], end)
 	return err

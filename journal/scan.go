@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	scanChunk = 1 << 20
-	ioBlock   = 4096
+	scanChunk = 1 << 20 // bytes that a scanner reads at once
+	ioBlock   = 4096    // assumed size of a disk block, which fails as a whole
 )
 
 // gap is a part of a file without a valid frame.
@@ -44,6 +44,7 @@ func (s *scanner) scan(fn func(offset int64, f frame) error) ([]gap, error) {
 			off = next
 			continue
 		}
+
 		if err := fn(off, f); err != nil {
 			return gaps, err
 		}
@@ -104,6 +105,7 @@ func (s *scanner) fill() {
 	if errors.Is(err, io.EOF) {
 		return
 	}
+
 	s.failed = err
 	for i := n; i < len(s.buf); {
 		end := min(len(s.buf), i+ioBlock-int((s.at+int64(i))%ioBlock))

@@ -97,6 +97,7 @@ func (j *Journal) Stats() Stats {
 	failed := j.Err()
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	c := &j.stats
 	s := Stats{
 		Cut: j.cut, MetaBytes: j.meta.size, Commits: c.commits, Batches: c.batches, Records: c.records, Written: c.written, Busy: c.busy,
@@ -105,6 +106,7 @@ func (j *Journal) Stats() Stats {
 		Partitioned: c.partitioned, Kept: c.kept, Compacted: c.compacted, Released: c.released,
 		Segments: len(j.sealed), ExpiryFiles: len(j.files), Bytes: j.active.end,
 	}
+
 	if j.active.seq != 0 {
 		s.Segments++
 	}

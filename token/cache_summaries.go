@@ -11,7 +11,7 @@ type Summaries struct{ cache *cache }
 // NewSummaries returns a cache that grows on demand up to the given size. For revokd's own packages only.
 func NewSummaries(bytes int64) Summaries { return Summaries{newCache(bytes)} }
 
-// Find returns what Keep has stored for exactly this token, or a void summary. now is in Unix milliseconds.
+// Find returns what Keep has stored for exactly this token, or the zero Summary. now is in Unix milliseconds.
 func (s Summaries) Find(raw string, now int64) (revocation.Summary, Cached) {
 	var e Entry
 	e.locate(s.cache, raw)

@@ -22,7 +22,7 @@ type record struct {
 	from, ends uint32 // Unix seconds; the token is valid in [from, ends)
 	userAt     uint16 // offset of the user's id in the decoded payload
 	userLen    uint8
-	kid        uint8 // index + 1 in cache.kids; 0: the token gets no key id from its key
+	kid        uint8 // for a token without a kid, the index of its key's id in cache.kids plus one; otherwise 0
 	summary    revocation.Summary
 }
 
@@ -52,8 +52,8 @@ const (
 	bucketSlots = 8
 	bucketBytes = bucketSlots * (64 + 1) // slots and their tags
 
-	eachByte = 0x0101010101010101
-	usedBit  = 0x80 // in a tag: the record was read since eviction last passed it
+	eachByte = 0x0101010101010101 // multiplying a byte by this repeats it in all bytes of a word
+	usedBit  = 0x80               // set in a slot's tag when the record is read, and cleared by the eviction scan
 )
 
 // recordTable is a hash table of records with a size limit. A record is in one of two buckets (two-choice hashing),
@@ -61,7 +61,7 @@ const (
 // evicts by the CLOCK algorithm. It holds no pointers, so the garbage collector does not scan it.
 type recordTable struct {
 	shards     [shardCount]shard
-	maxBuckets int // of a shard
+	maxBuckets int // limit for each shard
 }
 
 type shard struct {
@@ -80,6 +80,7 @@ func newRecordTable(bytes int64) *recordTable {
 	return &recordTable{maxBuckets: int(min(max(bytes/shardCount/bucketBytes, 1), 1<<24))}
 }
 
+// tag returns a short hash of d from 1 to 127, with which a lookup skips most slots without reading them.
 func (d digest) tag() uint64 { return uint64(uint16(d.a>>8))*127>>16 + 1 }
 
 // choices returns the two buckets that may hold the record with digest d.
@@ -97,7 +98,7 @@ func matching(tags, tag uint64) uint64 {
 // find loads the record with digest d into *r and returns its slot's index, or -1.
 func (b *buckets) find(d digest, r *record) int {
 	at := b.choices(d)
-	tags := [2]uint64{b.tags[at[0]].Load(), b.tags[at[1]].Load()} // both first, so that their cache misses overlap
+	tags := [2]uint64{b.tags[at[0]].Load(), b.tags[at[1]].Load()} // load both now, so that their cache misses overlap
 	for c := range at {
 		for m := matching(tags[c], d.tag()); m != 0; m &= m - 1 {
 			i := at[c]*bucketSlots + bits.TrailingZeros64(m)/8
@@ -117,6 +118,7 @@ func (t *recordTable) prefetch(d digest) {
 	if b == nil {
 		return
 	}
+
 	at := b.choices(d)
 	ttlstore.Prefetch(unsafe.Pointer(&b.tags[at[0]]), unsafe.Pointer(&b.tags[at[1]]))
 	first, second := b.slots[at[0]*bucketSlots:][:bucketSlots], b.slots[at[1]*bucketSlots:][:bucketSlots]
@@ -133,7 +135,9 @@ func (t *recordTable) get(d digest, r *record) bool {
 		return false
 	}
 	i := b.find(d, r)
-	// A read that overlaps a write could pair this token's digest with another token's summary.
+
+	// A read that overlapped a write may pair this token's digest with another token's summary. Repeat it under the
+	// lock.
 	if seq%2 != 0 || s.seq.Load() != seq {
 		s.mu.Lock()
 		b = s.buckets.Load()
@@ -143,6 +147,8 @@ func (t *recordTable) get(d digest, r *record) bool {
 	if i < 0 {
 		return false
 	}
+
+	// Mark the record as used. Testing the bit first avoids most writes to a cache line that readers share.
 	if tags, bit := &b.tags[i/bucketSlots], uint64(usedBit)<<(i%bucketSlots*8); tags.Load()&bit == 0 {
 		tags.Or(bit)
 	}
@@ -154,11 +160,14 @@ func (t *recordTable) put(r *record, now int64) {
 	s := &t.shards[r.digest.a%shardCount]
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	b := s.buckets.Load()
 	if b == nil {
 		b = newBuckets(1)
 		s.buckets.Store(b)
 	}
+
+	// Reuse the slot of the same token. Otherwise take a new one, and rather resize the shard than evict a record.
 	var old record
 	i := b.find(r.digest, &old)
 	if i < 0 {
@@ -168,6 +177,7 @@ func (t *recordTable) put(r *record, now int64) {
 		}
 		i = b.take(r.digest)
 	}
+
 	s.seq.Add(1)
 	b.slots[i].store(r)
 	s.seq.Add(1)
@@ -190,7 +200,7 @@ func (b *buckets) free(d digest) int {
 	return bucket*bucketSlots + bits.TrailingZeros64(empty)/8
 }
 
-// take tags a slot for a new record and returns its index.
+// take chooses a slot for a new record, by eviction if necessary. It sets the slot's tag and returns its index.
 func (b *buckets) take(d digest) int {
 	i := b.free(d)
 	if i < 0 {
@@ -217,15 +227,17 @@ func (b *buckets) victim(d digest) (i int) {
 	return i
 }
 
-// resized returns a copy without the expired records, in which five of eight slots are taken.
+// resized returns a copy without the expired records. It is sized to be five eighths full, within maxBuckets.
 func (b *buckets) resized(maxBuckets int, now int64) *buckets {
-	live := func(i int) bool { return int64(uint32(b.slots[i][2].Load()))*1000 > now } // an empty slot ends at 0
+	// The low half of a slot's word 2 is the record's expiry. It is 0 in an empty slot.
+	live := func(i int) bool { return int64(uint32(b.slots[i][2].Load()))*1000 > now }
 	n := 0
 	for i := range b.slots {
 		if live(i) {
 			n++
 		}
 	}
+
 	next := newBuckets(min(n/5+1, maxBuckets))
 	var r record
 	for i := range b.slots {

@@ -63,8 +63,8 @@ type Issuer struct {
 	// KeyID is the id of Secret or of the one key in PublicKey. Tokens that name another key are refused, and those
 	// without a kid get this id. Default: the key has no id, and a token may have any kid.
 	KeyID string
-	// UnknownKeyID says that the nodes may know the key by an id. The claims of a token without a kid then have no
-	// header.kid, so they are Unknown if they are older than the revocation of any key.
+	// UnknownKeyID says that the key may have an id on the nodes that is not configured here. A token without a kid
+	// then gets no header.kid, so its check answers Unknown if the token is older than the revocation of any key.
 	UnknownKeyID bool
 	// NoKeys declares an issuer without keys, which needs Config.Together. The verifier then rejects every token, and
 	// the entry only supplies [Verifier.Policy].
@@ -118,8 +118,8 @@ type Verifier struct {
 	replaced chan struct{} // signals Run to restart with the new issuers; capacity 1
 	client   *http.Client
 	log      hclog.Logger
-	refresh  time.Duration
-	remember int64
+	refresh  time.Duration         // Config.Refresh
+	remember int64                 // Config.Remember
 	cache    atomic.Pointer[cache] // verified tokens; nil if caching is off
 	headers  headers
 	proofs   *proofs
@@ -135,6 +135,7 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 	if cfg.Refresh == 0 {
 		cfg.Refresh = 10 * time.Minute
 	}
+
 	if cfg.Refresh < time.Second {
 		return nil, invalid("refresh", "out_of_range", "at least 1 s")
 	}
@@ -147,12 +148,15 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 	if len(cfg.Issuers) > MaxIssuers {
 		return nil, invalid("issuers", "too_large", fmt.Sprintf("at most %d", MaxIssuers))
 	}
+
 	v := &Verifier{
 		replaced: make(chan struct{}, 1), client: keyClient(cfg.HTTPClient), log: cfg.Logger.Named("token"),
 		refresh: cfg.Refresh, remember: cfg.Remember, headers: headers{seed: maphash.MakeSeed()},
 		proofs: &proofs{dir: cfg.KeyDir, unsaved: make(chan string, 2*MaxIssuers)},
 	}
 	v.proofs.load()
+
+	// Validate each issuer, and read those of its keys that need no network.
 	list := make([]*issuer, 0, len(cfg.Issuers))
 	for _, c := range cfg.Issuers {
 		in := func(err error) error { // adds the name of the issuer if there are several
@@ -167,6 +171,7 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 		if c.NoKeys && (!cfg.Together || len(cfg.Issuers) > 1) {
 			return nil, in(invalid("keys", "conflict", "an issuer without keys is the only one, and needs Together"))
 		}
+
 		i := v.newIssuer(c)
 		i.stored.dir = cfg.KeyDir
 		i.any, i.anySlash = cfg.Together && c.Name == "", cfg.Together && c.Discovery
@@ -179,6 +184,7 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 		}
 		list = append(list, i)
 	}
+
 	issuers, err := newIssuers(list, cfg.Together)
 	if err != nil {
 		return nil, err
@@ -192,6 +198,8 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 	}
 	v.issuers.Store(issuers)
 	v.forget()
+
+	// Nodes store the policy and send it to each other, so it must be valid and of limited size.
 	p := v.Policy()
 	if err := p.Validate(); err != nil {
 		return nil, err
@@ -199,6 +207,7 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 	if encoded, _ := json.Marshal(p); len(encoded) > maxPolicy { // cannot fail for strings and numbers
 		return nil, invalid("issuers", "too_large", "at most 2 MiB of names, claims and pools in all, as JSON")
 	}
+
 	for _, i := range list {
 		i.namesKnown = p.NamesKnown(i.Name)
 	}
@@ -209,10 +218,12 @@ func invalid(field, kind, limit string) error {
 	return &revocation.FieldError{Field: field, Kind: kind, Limit: limit}
 }
 
+// validate checks the settings, fills in the default algorithms, and normalizes algorithms and types.
 func (i *Issuer) validate() error {
 	if revocation.String(i.Name).Kind() != revocation.KindString {
 		return invalid("issuer", "out_of_range", "at most 512 bytes of UTF-8")
 	}
+
 	sources := 0
 	for _, given := range []bool{
 		i.JWKSURL != "", i.Discovery, i.KeysFile != "", len(i.SecretFiles) > 0, i.KeysJSON != nil, i.NoKeys,
@@ -228,6 +239,7 @@ func (i *Issuer) validate() error {
 	if i.KeyID != "" && (!i.bare() || i.UnknownKeyID || revocation.String(i.KeyID).Kind() != revocation.KindString) {
 		return invalid("key_id", "conflict", "at most 512 bytes of UTF-8, and only for a secret or a public key")
 	}
+
 	if i.JWKSURL != "" {
 		if err := safeURL("jwks_url", i.JWKSURL); err != nil {
 			return err
@@ -241,6 +253,8 @@ func (i *Issuer) validate() error {
 			return err
 		}
 	}
+
+	// The lists are cloned before they are normalized, because they belong to the caller.
 	if len(i.Algorithms) == 0 {
 		i.Algorithms = asymmetric
 		if len(i.SecretFiles) > 0 || i.Secret != nil {
@@ -259,6 +273,7 @@ func (i *Issuer) validate() error {
 	for n, t := range i.Types {
 		i.Types[n] = canonicalType(t)
 	}
+
 	if i.Leeway < 0 || i.Leeway > maxLeeway {
 		return invalid("leeway", "out_of_range", "0 to 5 min")
 	}

@@ -48,7 +48,7 @@ func (v *Verifier) Digests(secret []byte) map[string]string {
 // keyTexts returns an encoding of each key in use, or the URL that the keys come from.
 func (i *issuer) keyTexts() (texts []string) {
 	if i.url() != "" {
-		return []string{i.JWKSURL} // with discovery, the name of the issuer says it all
+		return []string{i.JWKSURL} // empty with discovery, where the URL is the issuer's name, which Digests hashes too
 	}
 	keys := i.keys.Load()
 	if keys == nil {
@@ -60,7 +60,7 @@ func (i *issuer) keyTexts() (texts []string) {
 	return texts
 }
 
-// text returns an encoding of the key, which contains a secret as it is.
+// text returns an encoding of the key for hashing. It reveals a secret key, so it must never be logged.
 func (k key) text() string {
 	material, isSecret := k.key.([]byte)
 	if isSecret {

@@ -16,7 +16,7 @@
 //     [ErrKeysUnavailable].
 //   - A key counts as unknown only if the key set was fetched after the token first arrived. Until then the error is
 //     [ErrKeysUnavailable].
-//   - A wrong signature has the key set refetched in the background, because a new key may have an old id.
+//   - After a wrong signature the key set is refetched in the background, because a new key may reuse an old id.
 //   - Key sets are limited in size and number of keys, and requests for them in time and rate. The header members jku,
 //     x5u, x5c and jwk are never used.
 //   - Keys that have rejected many tokens and verified none are logged once, and shown by [Verifier.Keys].

@@ -65,6 +65,8 @@ func (v *Verifier) VerifyAction(ctx context.Context, raw string) (*Report, error
 	if err != nil {
 		return nil, err
 	}
+
+	// Try the current keys of every issuer that may be a Keycloak realm.
 	all := v.issuers.Load()
 	var realms, signers []*issuer
 	for name, i := range all.byName {
@@ -85,8 +87,11 @@ func (v *Verifier) VerifyAction(ctx context.Context, raw string) (*Report, error
 	case len(signers) > 1:
 		return nil, invalid("token", "conflict", "a key of one realm: several realms have this one")
 	}
+
+	// The key may be new, so refetch the key sets. ErrKeysUnavailable wins over other errors, because the realm whose
+	// keys are missing may be the signer.
 	err = ErrUnknownIssuer
-	for _, i := range realms { // the key may be new, so refetch the key sets
+	for _, i := range realms {
 		_, failed := v.signer(ctx, i, p, true)
 		if failed == nil {
 			return i.report(p, i.Name), nil

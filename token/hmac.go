@@ -25,11 +25,13 @@ func (m *macs) verify(p *parsed, secret []byte) bool {
 	case "HS512":
 		pool, newHash = &m.hs512, sha512.New
 	}
+
 	h, _ := pool.Get().(*mac)
 	if h == nil {
 		h = &mac{Hash: hmac.New(newHash, secret)}
 	}
 	defer pool.Put(h)
+
 	h.Reset()
 	h.Write(readOnly(p.signed))
 	return hmac.Equal(h.Sum(h.sum[:0]), p.signature)

@@ -17,8 +17,8 @@ type issuers struct {
 	list     []*issuer
 	byName   map[string]*issuer
 	patterns []*issuer // issuers with a * in their names, longest first
-	together bool
-	first    *issuer // its settings apply to all tokens if together is set
+	together bool      // Config.Together
+	first    *issuer   // its settings apply to all tokens if together is set
 }
 
 func newIssuers(list []*issuer, together bool) (*issuers, error) {
@@ -35,8 +35,9 @@ func newIssuers(list []*issuer, together bool) (*issuers, error) {
 			s.patterns = append(s.patterns, i)
 		}
 	}
+
 	slices.SortFunc(s.patterns, func(a, b *issuer) int {
-		// the same order as in revocation.Policy
+		// This must be the order in which revocation.Policy tries the patterns.
 		return cmp.Or(len(b.Name)-len(a.Name), strings.Compare(a.Name, b.Name))
 	})
 	if len(list) > 0 {
@@ -48,10 +49,12 @@ func newIssuers(list []*issuer, together bool) (*issuers, error) {
 // of returns the issuer of a token. An exact name wins over patterns, and the longest pattern over others.
 func (s *issuers) of(c *revocation.Claims) (*issuer, error) {
 	name := c.Issuer()
+	// name is also empty if iss is not a string. Such a token does not count as one without an issuer.
 	without := name == "" && slices.Contains([]revocation.Kind{revocation.KindMissing, revocation.KindString}, c.Lookup("iss").Kind())
 	if i := s.byName[name]; i != nil && !i.anySlash && (name != "" || without) {
 		return i, nil
 	}
+
 	if s.together {
 		return s.amongAll(name, without)
 	}
@@ -74,7 +77,8 @@ func (s *issuers) entry(name string) *issuer {
 	return nil
 }
 
-// amongAll is the fallback of [issuers.of] under Config.Together. without says that the token has no iss.
+// amongAll finds the issuer under Config.Together if no configured name decides: the one whose discovery document has
+// exactly this name, or else the one that accepts any iss.
 func (s *issuers) amongAll(name string, without bool) (*issuer, error) {
 	for _, i := range s.byName {
 		if !i.anySlash || strings.TrimSuffix(i.Name, "/") != strings.TrimSuffix(name, "/") {
@@ -89,6 +93,7 @@ func (s *issuers) amongAll(name string, without bool) (*issuer, error) {
 			return i, nil
 		}
 	}
+
 	if i := s.byName[""]; i != nil {
 		return i, nil
 	}
@@ -105,7 +110,8 @@ func unknown(without bool) error {
 // Replace makes v use the issuers of next, which must not be used afterwards. The switch is atomic. If an issuer's key
 // source is unchanged, the old keys stay in use until Run has read them again, which it does at once.
 func (v *Verifier) Replace(next *Verifier) {
-	v.Ready() // records that the former issuers had keys
+	v.Ready() // if the former issuers had keys, this call makes v stay ready
+
 	was, is := v.issuers.Load(), next.issuers.Load()
 	for name, i := range is.byName {
 		i.forget = v.forget
@@ -119,6 +125,7 @@ func (v *Verifier) Replace(next *Verifier) {
 			i.named.Store(old.named.Load())
 		}
 	}
+
 	v.issuers.Store(is)
 	v.forget()
 	select {
@@ -135,6 +142,7 @@ func (v *Verifier) Policy() revocation.Policy {
 		all.AgesOut = true
 		return revocation.Policy{Together: true, Default: all}
 	}
+
 	p := revocation.Policy{Issuers: make(map[string]revocation.Settings, len(s.byName))}
 	for name, i := range s.byName {
 		p.Issuers[name] = i.settings()
@@ -149,19 +157,20 @@ func (v *Verifier) Policy() revocation.Policy {
 var entra = []string{"login.microsoftonline.com", "sts.windows.net"}
 
 const (
-	entraUser      = "oid" // Entra gives one user a different sub in each application
-	entraBackdated = 5 * time.Minute
+	entraUser      = "oid"           // names the user in place of sub, which Entra makes different in each application
+	entraBackdated = 5 * time.Minute // how far Entra sets iat before the real time of issue
 )
 
 func (i *Issuer) settings() revocation.Settings {
 	s := revocation.Settings{
-		MaxTokenLifetime: i.MaxTokenLifetime, MaxSessionLifetime: i.MaxSessionLifetime, Skew: i.Skew, SessionClaim: i.SessionClaim,
-		UserClaim: i.UserClaim, ClientClaim: i.ClientClaim, TenantClaim: i.TenantClaim, ActorClaim: i.ActorClaim, LifetimeWithoutIAT: i.LifetimeWithoutIAT, OneDate: true,
-		UserPool: i.UserPool,
+		MaxTokenLifetime: i.MaxTokenLifetime, MaxSessionLifetime: i.MaxSessionLifetime, Skew: i.Skew,
+		SessionClaim: i.SessionClaim, UserClaim: i.UserClaim, ClientClaim: i.ClientClaim, TenantClaim: i.TenantClaim,
+		ActorClaim: i.ActorClaim, LifetimeWithoutIAT: i.LifetimeWithoutIAT, OneDate: true, UserPool: i.UserPool,
 	}
 	if s.MaxTokenLifetime == 0 {
 		s.MaxTokenLifetime = max(revocation.DefaultMaxTokenLifetime, s.LifetimeWithoutIAT)
 	}
+
 	for _, raw := range []string{i.Name, i.JWKSURL} {
 		if u, err := url.Parse(raw); err == nil && slices.Contains(entra, strings.ToLower(u.Hostname())) {
 			s.UserClaim = cmp.Or(s.UserClaim, entraUser)

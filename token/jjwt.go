@@ -16,8 +16,9 @@ const alphanumeric = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz012345
 func decodeAsJJWT(text []byte) (secret []byte, letters int) {
 	const (
 		alphabet = alphanumeric + "+/"
-		padding  = 0x7f // the decoder takes = anywhere, and computes with this value
+		padding  = 0x7f // JAXB accepts = at any position, and decodes it as this value
 	)
+
 	values := make([]byte, 0, len(text))
 	for _, c := range text {
 		switch v := strings.IndexByte(alphabet, c); {
@@ -29,6 +30,8 @@ func decodeAsJJWT(text []byte) (secret []byte, letters int) {
 			values = append(values, byte(v))
 		}
 	}
+
+	// Decode each complete group of four characters into up to three bytes.
 	for ; len(values) >= 4; values = values[4:] {
 		four := values[:4]
 		secret = append(secret, four[0]<<2|four[1]>>4)
@@ -54,6 +57,7 @@ func decodeAsJJWT10(text []byte, alphabet string) (secret []byte, letters int) {
 	text = bytes.TrimFunc(text, func(r rune) bool {
 		return r <= 0xff && r != '=' && !strings.ContainsRune(alphabet, r)
 	})
+
 	var bits, n uint
 	for _, c := range text {
 		v := strings.IndexByte(alphabet, c)
@@ -68,6 +72,7 @@ func decodeAsJJWT10(text []byte, alphabet string) (secret []byte, letters int) {
 			secret = append(secret, byte(bits>>n))
 		}
 	}
+
 	size := len(text)*6/8 - min(2, len(text)-len(bytes.TrimRight(text, "=")))
 	if size < minSecret || len(secret) < size {
 		return nil, 0
@@ -89,18 +94,18 @@ func jjwtKeys(text []byte) (keys [3]jjwtKey) {
 	return keys
 }
 
-// The least that a padded secret must have.
+// Lower limits for accepting jjwt's decoding of a secret that consists mostly of = signs: see addJJWT.
 const (
-	minLetters  = 6
-	minDistinct = 5 // different bytes in its key: the four that minLetters fill, and the padding
+	minLetters  = 6 // decoded characters other than =
+	minDistinct = 5 // distinct bytes in the key: four from six letters, and one from the padding
 )
 
 // addJJWT adds secret, a key that jjwt derives from text. letters counts the characters that jjwt used. The node
 // accepts that key even if the application does not use jjwt, so it must keep at least half of the secret or be long
 // enough by itself. Otherwise a strong secret of mostly punctuation would yield a guessable key of a few bytes.
 //
-// Spring tutorials pad a few words with =, which adds nothing to guess. The key of such a text must keep three quarters
-// of the other characters, and must not be nearly constant, as one of zeros is.
+// Spring tutorials use secrets of a few words and many = signs, which make them no harder to guess. Such a key is
+// accepted if it keeps three quarters of the characters other than =, and does not just repeat a few byte values.
 func (s *keyring) addJJWT(secret []byte, letters int, text []byte) {
 	unpadded := len(text) - bytes.Count(text, []byte("="))
 	distinct := len(slices.Compact(slices.Sorted(slices.Values(secret))))

@@ -12,6 +12,7 @@ func (v *Verifier) KeyIDs(issuer string) (ids []string, complete bool) {
 	if keys == nil {
 		return nil, false
 	}
+
 	complete = len(*keys) > 0
 	for _, k := range *keys {
 		ids, complete = append(ids, k.kid), complete && k.kid != ""

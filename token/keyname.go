@@ -16,6 +16,7 @@ func (v *Verifier) KeyName(raw string) string {
 	if err != nil || iss.keys.Load() == nil {
 		return ""
 	}
+
 	keys := *iss.keys.Load()
 	k, err := p.signer(keys)
 	switch {
@@ -24,7 +25,8 @@ func (v *Verifier) KeyName(raw string) string {
 	case k.kid != "":
 		return fmt.Sprintf("%s kid %s", p.alg, k.kid)
 	}
-	// The other decodings of a secret follow it.
+
+	// Count the keys up to k. Other decodings of a secret come right after it in the list, and share its number.
 	keys = slices.Clone(keys[:slices.IndexFunc(keys, k.same)+1])
 	keys = slices.DeleteFunc(keys, func(k key) bool { return k.variant })
 	return fmt.Sprintf("%s key %d", p.alg, len(keys))

@@ -28,14 +28,17 @@ const (
 	maxCandidates = 64
 )
 
+// key is a key that verifies signatures.
 type key struct {
 	kid, alg string // alg is empty if the set does not name one
 	key      any    // *rsa.PublicKey, *ecdsa.PublicKey, ed25519.PublicKey, []byte
-	cut      bool   // the secret as the Java library jjwt decodes it, and shorter than minSecret without its padding
-	variant  bool   // another decoding of a secret that the set already has
-	macs     *macs  // for a secret in a set that is in use
-	usage    *usage // of its set, once that is in use
-	proof    string // its id in [proofs], likewise
+	cut      bool   // the key is a secret as the Java library jjwt decodes it, and short enough to be guessed
+	variant  bool   // the key is another decoding of a secret that the set already has
+
+	// These fields are set by [issuer.use].
+	macs  *macs  // reusable HMAC states, if the key is a secret
+	usage *usage // shared by all keys of the set
+	proof string // the id under which [proofs] records that the key has verified a token
 }
 
 // signed reports whether k, which fits the token's algorithm, has made its signature.
@@ -85,7 +88,7 @@ type keyring struct {
 	skipped []string // why keys were skipped, without any values
 	short   bool     // a secret is shorter than minSecret
 	shared  bool     // the provider uses a key of the set for many issuers
-	mapped  bool     // the source is a certificate map
+	mapped  bool     // the source maps key ids to certificates, and is not a JWK set
 }
 
 // add adds a key, or records in s.skipped why it is unusable.
@@ -179,6 +182,7 @@ func parseKeySet(b []byte) (s keyring, err error) {
 	if set.Keys == nil && set.JWKSURI != "" {
 		return s, invalid("keys", "malformed", "a JWK set (RFC 7517): this is the discovery document of an issuer, whose jwks_uri is the URL of the set")
 	}
+
 	var certificates map[string]string
 	if set.Keys == nil {
 		s.mapped = true
@@ -187,11 +191,12 @@ func parseKeySet(b []byte) (s keyring, err error) {
 	if len(set.Keys)+len(certificates) > maxKeys {
 		return s, invalid("keys", "too_large", fmt.Sprintf("at most %d keys", maxKeys))
 	}
+
 	for _, raw := range set.Keys {
 		s.addJWK(raw)
 	}
 	for _, kid := range slices.Sorted(maps.Keys(certificates)) {
-		// Only the first block counts: the others of a chain belong to CAs.
+		// Use only the first PEM block. The other certificates of a chain belong to CAs.
 		if first, _ := pem.Decode([]byte(certificates[kid])); first != nil {
 			s.add(key{kid: kid, key: keyformat.ParseDER(first.Bytes)})
 		} else {
@@ -204,12 +209,14 @@ func parseKeySet(b []byte) (s keyring, err error) {
 // base64url corrects keys from providers that use the alphabet of plain base64.
 var base64url = strings.NewReplacer("+", "-", "/", "_")
 
+// addJWK adds the key of a JWK, unless it cannot verify signatures.
 func (s *keyring) addJWK(raw json.RawMessage) {
 	var j jwk
 	if j.read(raw) != nil {
 		s.skip("a malformed key")
 		return
 	}
+
 	switch {
 	case j.Use == "enc":
 		return // encryption keys are normal in a set, so skip them without a warning
@@ -220,11 +227,13 @@ func (s *keyring) addJWK(raw json.RawMessage) {
 		s.skip("a key whose key_ops lack verify")
 		return
 	}
+
 	s.shared = s.shared || strings.Contains(j.Issuer, "{")
 	for _, v := range []*string{&j.X, &j.Y, &j.N, &j.E, &j.K} {
 		*v = base64url.Replace(*v)
 	}
-	// Only the members above are validated. A wrong x5t is no reason to refuse a key.
+
+	// Pass on only the key material, so that a wrong member that is never used, such as x5t, does not reject the key.
 	k, err := jwkset.NewJWKFromMarshal(
 		jwkset.JWKMarshal{KTY: j.KTY, CRV: j.CRV, X: j.X, Y: j.Y, N: j.N, E: j.E, K: j.K},
 		jwkset.JWKMarshalOptions{Private: true}, jwkset.JWKValidateOptions{SkipAll: true})

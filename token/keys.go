@@ -37,8 +37,8 @@ const (
 	refetchEvery = 5 * time.Second
 	// fileEvery is the interval at which files are checked for changes.
 	fileEvery     = 5 * time.Second
-	firstRetry    = time.Second // after a failed fetch; it doubles up to the refresh interval
-	maxRetryAfter = 30          // seconds; the longest wait that an issuer can ask for
+	firstRetry    = time.Second // delay after the first failed fetch; it doubles up to the refresh interval
+	maxRetryAfter = 30          // seconds; the longest Retry-After that is honored
 )
 
 // issuer is an [Issuer] with its keys.
@@ -49,27 +49,28 @@ type issuer struct {
 	forget func() // empties the verifier's cache; called after the keys or the exact name have changed
 
 	userClaim  string // from the settings; empty: sub
-	namesKnown bool   // see [revocation.Policy.NamesKnown]
+	namesKnown bool   // the settings say which other issuers have the same users: see [revocation.Policy.NamesKnown]
 
 	any      bool                   // tokens with any iss are accepted
 	keys     atomic.Pointer[[]key]  // the last good set, which is not empty; nil before the first one
-	anySlash bool                   // ignore a trailing slash; discovery supplies the exact name
+	anySlash bool                   // Name may differ from the tokens' iss by a trailing slash
 	named    atomic.Pointer[string] // the exact name, from the discovery document
 
 	reading  chan struct{} // semaphore held during a read of the key set; waiters share the result
-	renewal  *rate.Limiter // limits all reads but the regular ones; its tokens are taken while reading is held
+	renewal  *rate.Limiter // limits the reads outside the regular refresh; call Allow only while holding reading
 	wanted   chan struct{} // asks keepFresh for an early read; capacity 1
 	seen     []os.FileInfo // state of the files at the last read; guarded by reading
 	noted    string        // the last warning about the set; guarded by reading
-	compared *[]key        // the set that warnSameKeys has seen last; guarded by reading
-	err      atomic.Pointer[string]
-	short    atomic.Bool            // a secret is shorter than minSecret
-	host     atomic.Pointer[string] // host of the first iss that was a URL, if any iss is accepted
-	hosts    atomic.Bool            // another iss had a different host
-	lastIss  atomic.Pointer[string] // the last iss that seeHost has parsed
+	compared *[]key        // the set that warnSameKeys has checked last; guarded by reading
 
-	abandoned        atomic.Bool // the caller of the last read did not wait for its end
-	claimsProof      string      // the id of the audiences and types in [proofs]
+	err     atomic.Pointer[string] // the error of the last read; nil or empty if there was none
+	short   atomic.Bool            // a secret is shorter than minSecret
+	host    atomic.Pointer[string] // host of the first iss that was a URL, if any iss is accepted
+	hosts   atomic.Bool            // verified tokens have named more than one host in their iss
+	lastIss atomic.Pointer[string] // the last iss that seeHost has parsed
+
+	abandoned        atomic.Bool // the last read failed because its caller's context ended
+	claimsProof      string      // the id under which [proofs] records that a token had the right audience and type
 	unknownKeyTokens unknownKeyTokens
 	stored           keyFile
 }
@@ -80,16 +81,18 @@ func (v *Verifier) newIssuer(c Issuer) *issuer {
 		reading: make(chan struct{}, 1), wanted: make(chan struct{}, 1),
 		claimsProof: proofID(c.Name, c.Audiences, c.Types),
 	}
+
 	every := refetchEvery
 	if i.url() == "" {
-		every = time.Second // reading a file costs nothing
+		every = time.Second // reading a file is cheap
 	}
 	i.renewal = rate.NewLimiter(rate.Every(every), 1)
 	return i
 }
 
-// signer is [issuer.findSigner], and also notes what the token shows about the keys. A report that they have not signed
-// shows nothing: anybody can post one, and it may be tried on several issuers.
+// signer calls [issuer.findSigner] and records the outcome, to detect misconfigured keys (see usage.go). report says
+// that the token is a [Report]. A rejected report is not counted, because anybody can post one, and it may be tried on
+// several issuers.
 func (v *Verifier) signer(ctx context.Context, i *issuer, p *parsed, report bool) (key, error) {
 	keys := i.keys.Load()
 	k, err := i.findSigner(ctx, p, keys, report)
@@ -118,7 +121,7 @@ func (p *parsed) meantFor(k key) bool {
 	return k.fits(p.alg) && (p.kid == "" || k.kid == "" || k.kid == p.kid)
 }
 
-// signer tries the keys that a token is meant for.
+// signer returns the key that has signed the token. It tries at most maxCandidates keys.
 func (p *parsed) signer(keys []key) (key, error) {
 	err := ErrUnknownKey
 	tried := 0
@@ -130,6 +133,7 @@ func (p *parsed) signer(keys []key) (key, error) {
 		if tried > maxCandidates {
 			break
 		}
+
 		if k.signed(p) {
 			return k, nil
 		}
@@ -156,6 +160,7 @@ func (i *issuer) want() {
 	}
 }
 
+// url returns the configured URL from which the keys are fetched or discovered, or "" if they need no network.
 func (i *issuer) url() string {
 	if i.Discovery {
 		return i.Name
@@ -163,7 +168,7 @@ func (i *issuer) url() string {
 	return i.JWKSURL
 }
 
-// bare reports whether the issuer's key was given as a value.
+// bare reports whether the issuer's key was given directly, in Secret or PublicKey.
 func (i *Issuer) bare() bool { return i.Secret != nil || i.PublicKey != nil }
 
 // fixed reports whether the issuer's keys can never change.
@@ -181,7 +186,8 @@ func (i *issuer) readStatic() error {
 func (i *issuer) read(ctx context.Context) error {
 	i.unknownKeyTokens.begin()
 	err := i.readAny(ctx)
-	// A visitor who hangs up must not make the provider look down.
+
+	// A read that its caller has canceled says nothing about the provider, so do not record it as a failure.
 	i.abandoned.Store(err != nil && ctx.Err() != nil && i.keys.Load() != nil)
 	if i.abandoned.Load() {
 		return err
@@ -198,11 +204,13 @@ func (i *issuer) read(ctx context.Context) error {
 	return err
 }
 
+// readAny loads and validates the key set, and starts to use it if it differs from the current one.
 func (i *issuer) readAny(ctx context.Context) error {
 	set, changed, err := i.load(ctx)
 	if err != nil || !changed {
 		return err
 	}
+
 	i.note(&set)
 	if err := set.usable(); err != nil {
 		i.seen = nil // force a reread, so that the next attempt reports the same error
@@ -211,10 +219,11 @@ func (i *issuer) readAny(ctx context.Context) error {
 	if set.shared && i.any {
 		return invalid("keys", "not_allowed", "keys of one issuer: the provider uses these for all its customers, so configure the issuer")
 	}
+
 	i.short.Store(set.short)
 	if old := i.keys.Load(); old == nil || !slices.EqualFunc(*old, set.keys, key.same) {
 		i.use(set.keys)
-		if old != nil || i.url() != "" { // the start-up message has the others
+		if old != nil || i.url() != "" { // the first keys from a file or the configuration are in the startup message
 			i.log.Info("signing keys loaded", "issuer", i.Name, "keys", i.keyKinds())
 		}
 	}
@@ -239,12 +248,14 @@ func (i *issuer) load(ctx context.Context) (set keyring, changed bool, err error
 		set, err = parseKeySet(i.KeysJSON)
 		return set, true, err
 	}
+
 	set, err = i.fetch(ctx)
 	// Google serves the certificates of all Firebase projects from several hosts.
 	set.shared = set.shared || set.mapped && strings.Contains(strings.ToLower(i.JWKSURL), ".googleapis.com")
 	return set, true, err
 }
 
+// loadFiles is like load, for KeysFile or SecretFiles.
 func (i *issuer) loadFiles() (set keyring, changed bool, err error) {
 	files, parse, what := i.SecretFiles, parseSecret, "secret file"
 	read := textfile.ReadBytes // a secret may contain any bytes
@@ -255,6 +266,8 @@ func (i *issuer) loadFiles() (set keyring, changed bool, err error) {
 			return textfile.JSON(b), err
 		}
 	}
+
+	// Skip the read if no file has changed.
 	infos := make([]os.FileInfo, len(files))
 	for n, path := range files {
 		if infos[n], err = os.Stat(path); err != nil {
@@ -269,6 +282,7 @@ func (i *issuer) loadFiles() (set keyring, changed bool, err error) {
 	}) {
 		return set, false, nil
 	}
+
 	for _, path := range files {
 		b, err := read(path, maxKeySet)
 		if errors.Is(err, textfile.ErrTooLarge) {
@@ -285,6 +299,7 @@ func (i *issuer) loadFiles() (set keyring, changed bool, err error) {
 		set.skipped = append(set.skipped, one.skipped...)
 		set.short = set.short || one.short
 	}
+
 	i.seen = infos
 	return set, true, nil
 }
@@ -303,6 +318,7 @@ func (i *issuer) note(set *keyring) {
 	}
 }
 
+// publicKey returns the public half of a private key, and any other value unchanged.
 func publicKey(k any) any {
 	switch k := k.(type) {
 	case *rsa.PrivateKey:
@@ -345,7 +361,7 @@ func (i *issuer) get(ctx context.Context, from string) ([]byte, error) {
 		return nil, err
 	}
 	resp, err := i.client.Do(req)
-	if failed, ok := errors.AsType[*url.Error](err); ok { // as every error of Do is
+	if failed, ok := errors.AsType[*url.Error](err); ok { // Do returns no other type of error
 		return nil, failed.Err
 	}
 	defer resp.Body.Close()
@@ -353,6 +369,7 @@ func (i *issuer) get(ctx context.Context, from string) ([]byte, error) {
 	if resp.StatusCode == http.StatusOK {
 		return io.ReadAll(io.LimitReader(resp.Body, maxKeySet))
 	}
+
 	seconds, _ := strconv.Atoi(resp.Header.Get("Retry-After")) // a date in place of seconds is ignored
 	status := &statusError{resp.StatusCode, time.Duration(min(max(seconds, 0), maxRetryAfter)) * time.Second}
 	if to, err := req.URL.Parse(resp.Header.Get("Location")); err == nil && resp.StatusCode/100 == 3 {
@@ -382,13 +399,16 @@ func (i *issuer) discover(ctx context.Context, document string) (string, error) 
 	if err := json.Unmarshal(b, &doc); err != nil {
 		return "", errors.New("the document is not JSON or is too large")
 	}
+
 	if doc.Issuer != i.Name && (!i.anySlash || strings.TrimSuffix(doc.Issuer, "/") != strings.TrimSuffix(i.Name, "/")) {
 		return "", fmt.Errorf("the document belongs to another issuer, %.200q: use that name if it is the iss of the tokens", doc.Issuer)
 	}
 	if old := i.named.Swap(&doc.Issuer); old == nil || *old != doc.Issuer {
 		i.forget()
 	}
-	if plaintext(doc.JWKSURI) && !plaintext(i.Name) { // no downgrade to plain HTTP unless the issuer itself uses it
+
+	// Allow no downgrade to plain HTTP, unless the issuer itself uses it.
+	if plaintext(doc.JWKSURI) && !plaintext(i.Name) {
 		return "", invalid("jwks_uri", "not_allowed", "https, or http on loopback")
 	}
 	return doc.JWKSURI, safeURL("jwks_uri", doc.JWKSURI)
@@ -433,6 +453,7 @@ func (v *Verifier) Run(ctx context.Context) error {
 				g.Go(func() error { v.keepFresh(inner, i); return nil })
 			}
 		}
+
 		g.Go(func() error {
 			for {
 				select {
@@ -450,13 +471,16 @@ func (v *Verifier) Run(ctx context.Context) error {
 	return nil
 }
 
+// keepFresh reads the key set of i regularly, on request, and after failures, until ctx ends.
 func (v *Verifier) keepFresh(ctx context.Context, i *issuer) {
 	every := v.refresh
 	if i.url() == "" {
 		every = min(every, fileEvery)
 	}
-	var pause, wait time.Duration // slept in turn; [issuer.want] can cut only wait short
-	var due time.Time             // the earliest time of the next regular read
+
+	// Each round sleeps for pause and then for wait. A request by [issuer.want] ends only the second sleep.
+	var pause, wait time.Duration
+	var due time.Time // the earliest time of the next regular read
 	retry := firstRetry
 	failing := false
 	for sleep(ctx, pause, nil) && sleep(ctx, wait, i.wanted) {
@@ -476,6 +500,7 @@ func (v *Verifier) keepFresh(ctx context.Context, i *issuer) {
 		v.warnSameKeys(i)
 		<-i.reading
 
+		// Schedule the next read.
 		due = time.Now().Add(every - every/5)
 		switch {
 		case err == nil:
@@ -499,11 +524,12 @@ func (v *Verifier) keepFresh(ctx context.Context, i *issuer) {
 			if status, ok := errors.AsType[*statusError](err); ok {
 				pause = max(pause, status.after)
 			}
-			if v.Ready() { // until then no token arrives that would cut the wait short
+			// Back off only if the verifier is ready. Before that it gets no tokens, which would trigger a read.
+			if v.Ready() {
 				retry = min(2*retry, every)
 			}
 		}
-		wait -= rand.N(wait/5 + 1) // jitter, which due allows for
+		wait -= rand.N(wait/5 + 1) // jitter of up to a fifth, which is why due is a fifth early
 	}
 }
 
@@ -520,8 +546,8 @@ func sleep(ctx context.Context, d time.Duration, wanted <-chan struct{}) bool {
 	return true
 }
 
-// seeHost warns if tokens of issuers at several hosts are signed with one key. Each host may have its own user 1, and a
-// revocation could not tell them apart.
+// seeHost warns once if an issuer that accepts any iss has verified tokens from several hosts. Different users may then
+// have the same id, and a revocation could not tell them apart.
 func (i *issuer) seeHost(iss string) {
 	if !i.any || iss == "" || i.hosts.Load() {
 		return
@@ -529,12 +555,14 @@ func (i *issuer) seeHost(iss string) {
 	if last := i.lastIss.Load(); last != nil && *last == iss { // parsing a URL is slow
 		return
 	}
+
 	iss = strings.Clone(iss) // the token's memory may be reused
 	i.lastIss.Store(new(iss))
 	u, err := url.Parse(iss)
 	if err != nil || u.Host == "" {
 		return
 	}
+
 	if host := strings.ToLower(u.Host); !i.host.CompareAndSwap(nil, &host) && *i.host.Load() != host && i.hosts.CompareAndSwap(false, true) {
 		health.SeveralHosts.New().Log(i.log, hclog.Warn)
 	}

@@ -29,12 +29,14 @@ func (i *issuer) keyKinds() string {
 	if keys == nil {
 		return "not fetched yet"
 	}
+
 	counts := map[string]int{}
 	for _, k := range *keys {
 		if !k.variant {
 			counts[k.kind()]++
 		}
 	}
+
 	kinds := slices.Sorted(maps.Keys(counts))
 	for n, kind := range kinds {
 		kinds[n] = fmt.Sprintf("%d %s", counts[kind], kind)

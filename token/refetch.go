@@ -12,7 +12,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/nowait"
 )
 
-// errTooSoon is returned if a token's key may be newer than the key set, and no refetch has settled that yet.
+// errTooSoon is returned if a token's key may be newer than the key set, which has not been fetched again yet.
 var errTooSoon = fmt.Errorf("%w: %w", ErrKeysUnavailable, nowait.ErrRefetchPending)
 
 // maxUnknownKeyTokens limits the tokens with an unknown key that an issuer remembers.
@@ -54,14 +54,16 @@ func (s *unknownKeyTokens) add(p *parsed) uint64 {
 	return s.begun
 }
 
+// readAfter reports whether a read with a higher sequence number than the given one has succeeded.
 func (s *unknownKeyTokens) readAfter(read uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.good > read
 }
 
-// findSigner returns the key that has signed a token, and rereads the key set if keys, the one in use, has none. If
-// patient is set, it waits for the refetch, and also for the rate limit on refetches unless ctx has [nowait.With].
+// findSigner returns the key that has signed a token. It tries keys, the current set, and then rereads the set if the
+// rate limit allows. If patient is set, it also rereads after a wrong signature under a known key id, and waits for
+// the rate limit unless ctx has [nowait.With].
 func (i *issuer) findSigner(ctx context.Context, p *parsed, keys *[]key, patient bool) (key, error) {
 	if !slices.Contains(i.Algorithms, p.alg) {
 		return key{}, ErrAlgorithm
@@ -70,19 +72,22 @@ func (i *issuer) findSigner(ctx context.Context, p *parsed, keys *[]key, patient
 		i.want()
 		return key{}, ErrKeysUnavailable
 	}
+
 	k, err := p.signer(*keys)
 	if err == nil || i.fixed() {
 		return k, err
 	}
 
-	// The issuer may have replaced the key and kept its id. More often the token is forged, so it is refused at once.
-	// Its arrival is noted first, so that the refetch settles a patient call for the same token.
+	// If the token names a known key that has not signed it, the issuer may have replaced the key and kept its id. More
+	// often the token is forged, so refuse it at once and refetch in the background. Record its arrival first, so that
+	// a later call for the same token can rely on that refetch.
 	came := i.unknownKeyTokens.add(p)
 	if errors.Is(err, errOtherKey) && !patient {
 		i.want()
 		return k, err
 	}
 
+	// Reread the set, and try again if it has changed.
 	open := i.renew(ctx, came, patient)
 	for patient && !nowait.In(ctx) && errors.Is(open, errTooSoon) && sleep(ctx, i.untilRenewal(), nil) {
 		open = i.renew(ctx, came, patient)
@@ -90,6 +95,8 @@ func (i *issuer) findSigner(ctx context.Context, p *parsed, keys *[]key, patient
 	if now := i.keys.Load(); now != keys {
 		k, err = p.signer(*now)
 	}
+
+	// A rejection is final only if the set is known to be up to date.
 	switch {
 	case err == nil || open == nil:
 		return k, err
@@ -99,15 +106,18 @@ func (i *issuer) findSigner(ctx context.Context, p *parsed, keys *[]key, patient
 	return key{}, errTooSoon
 }
 
-// renew rereads the key set if the rate limit allows it. The error matches [ErrKeysUnavailable] if no fetch with a
-// sequence number above came has succeeded. It is then unknown whether a key belongs to the issuer. For a
-// patient caller a file is always reread, which is one stat if it has not changed.
+// renew rereads the key set if the rate limit allows it. For keys from a URL it returns nil only if a fetch with a
+// sequence number above came has succeeded, and otherwise an error that matches [ErrKeysUnavailable]. If patient
+// is set, files are reread regardless of the rate limit, which costs one stat for each unchanged file.
 func (i *issuer) renew(ctx context.Context, came uint64, patient bool) error {
 	fetched := i.url() != ""
+
+	// Do not make requests wait for a provider that is down or slow. The background goroutine retries.
 	if fetched && (i.failing() || i.abandoned.Load()) {
 		i.want()
 		return ErrKeysUnavailable
 	}
+
 	switch {
 	case !fetched:
 		ctx = context.WithoutCancel(ctx) // a file is read at once
@@ -118,12 +128,14 @@ func (i *issuer) renew(ctx context.Context, came uint64, patient bool) error {
 		i.want()
 		return ErrKeysUnavailable
 	}
+
 	select {
 	case i.reading <- struct{}{}:
 		defer func() { <-i.reading }()
 	case <-ctx.Done():
 		return ErrKeysUnavailable
 	}
+
 	if (patient && !fetched || i.renewal.Allow()) && i.read(ctx) != nil && fetched {
 		i.want()
 		return ErrKeysUnavailable

@@ -6,19 +6,22 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// SameKeys returns the entries that share a key with that of an issuer, although the settings do not say whether they
-// have the same users. They may be other names of the issuer, which a logout misses. For revokd's own packages only.
+// SameKeys returns the other configured issuers that share a key with the named one, unless the settings say whether
+// they have the same users. They may be other names of the same provider, whose tokens a logout would miss. For
+// revokd's own packages only.
 func (v *Verifier) SameKeys(name string) (others []string) {
 	s := v.issuers.Load()
 	i := s.entry(name)
 	if i == nil || s.together {
 		return nil
 	}
+
 	for _, o := range s.byName {
 		if i.namesKnown && o.namesKnown || !shareKey(i.keys.Load(), o.keys.Load()) {
 			continue
 		}
-		// An entry within a pattern only gives one of its issuers other settings.
+		// Skip a name that matches the other's pattern: it only overrides the settings for one of the pattern's
+		// issuers.
 		if !revocation.MatchIssuer(o.Name, i.Name) && !revocation.MatchIssuer(i.Name, o.Name) {
 			others = append(others, o.Name)
 		}
@@ -27,8 +30,8 @@ func (v *Verifier) SameKeys(name string) (others []string) {
 	return others
 }
 
-// shareKey reports whether two sets, which may be nil, have a key in common. It copies no key, because a start calls it
-// for each pair of issuers.
+// shareKey reports whether two sets, which may be nil, have a key in common. It avoids copying keys, because it runs
+// for each pair of issuers at startup.
 func shareKey(a, b *[]key) bool {
 	if a == nil || b == nil {
 		return false
@@ -36,7 +39,7 @@ func shareKey(a, b *[]key) bool {
 	for n := range *a {
 		for m := range *b {
 			k, o := &(*a)[n], &(*b)[m]
-			// A copy in PEM has neither id nor algorithm.
+			// A missing id matches any id, because the same key has none when it is read from PEM.
 			if (k.kid == o.kid || k.kid == "" || o.kid == "") && sameMaterial(k.key, o.key) {
 				return true
 			}

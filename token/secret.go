@@ -20,7 +20,8 @@ import (
 // JWKs, those are the keys. A public key must not count as a secret, because then anybody could sign tokens.
 func parseSecret(b []byte) (s keyring, err error) {
 	b = bytes.TrimPrefix(b, []byte("\ufeff"))
-	// Windows also writes text as UTF-16. Random bytes do not become ASCII when they are decoded.
+	// Windows tools may write the file as UTF-16. Use the decoded text only if it is ASCII, so that a binary secret is
+	// not mistaken for UTF-16.
 	if ascii, err := textfile.ReadAll(bytes.NewReader(b), maxKeySet); err == nil && !bytes.ContainsFunc(ascii, func(r rune) bool { return r >= utf8.RuneSelf }) {
 		b = ascii
 	}
@@ -28,9 +29,11 @@ func parseSecret(b []byte) (s keyring, err error) {
 	if len(text) == 0 {
 		return s, invalid("secret_file", "missing", "a secret, or a public key in PEM: the file is empty")
 	}
+
 	switch v := keyformat.Classify(b); {
 	case v.Format == keyformat.PEM && v.Public == "" && !bytes.Contains(b, []byte("-----BEGIN ")):
-		// An encoded private key may be either: the application signs with the key, or with the text as a secret.
+		// This is a private key in PEM that was encoded once more, as in base64. The application may sign with the key,
+		// or use the text as a secret, so accept both.
 		s.addPEM(v.Content)
 	case v.Format != keyformat.None:
 		return parseKeys(v)
@@ -38,6 +41,7 @@ func parseSecret(b []byte) (s keyring, err error) {
 		return s, invalid("secret_file", "malformed", "the file has "+v.Public+
 			", in a form that cannot be used or among other data. Save the whole key alone, as PEM")
 	}
+
 	// The application may use the secret with the file's trailing newline, without it, or with all surrounding white
 	// space trimmed.
 	line := bytes.TrimRight(b, "\r\n")
@@ -47,6 +51,7 @@ func parseSecret(b []byte) (s keyring, err error) {
 		}
 	}
 	s.short = len(line) < minSecret
+
 	for _, k := range jjwtKeys(text) {
 		s.addJJWT(k.secret, k.letters, text)
 	}
@@ -62,6 +67,7 @@ func bareKeys(secret []byte, public any) (s keyring, err error) {
 		s.add(key{key: bytes.Clone(secret)})
 		return s, nil
 	}
+
 	switch k := public.(type) {
 	case string:
 		return parsePublic([]byte(k))
@@ -95,7 +101,7 @@ func parsePublic(b []byte) (s keyring, err error) {
 	return s, nil
 }
 
-// parseKeys returns the keys of a value that has a format.
+// parseKeys returns the keys in a value that was classified as PEM, DER or a JWK set.
 func parseKeys(v keyformat.Value) (s keyring, err error) {
 	switch v.Format {
 	case keyformat.PEM:

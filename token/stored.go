@@ -43,7 +43,8 @@ type keyFile struct {
 	written time.Time
 }
 
-// storedPath depends on the source of the keys too, so that keys of a former configuration are never used.
+// storedPath returns the name of the file with the saved keys. It depends on the keys' URL, so that keys of a former
+// configuration are never used.
 func (i *issuer) storedPath() string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %t", i.Name, i.url(), i.Discovery))
 	return filepath.Join(i.stored.dir, fmt.Sprintf("%x.keys.json", sum[:16]))
@@ -60,7 +61,7 @@ func (i *issuer) syncStored(fetched bool) {
 	case fetched && (keys != i.stored.keys || time.Since(i.stored.written) >= storeEvery):
 		i.stored.keys, i.stored.written = keys, time.Now()
 		if err := i.store(*keys); err != nil {
-			_ = os.Remove(i.storedPath()) // it may have a removed key
+			_ = os.Remove(i.storedPath()) // the old file may hold a key that the provider has removed
 			i.log.Warn("the key set cannot be saved, so a restart needs the provider", "issuer", i.Name, "error", err)
 		}
 	}
@@ -69,7 +70,7 @@ func (i *issuer) syncStored(fetched bool) {
 func (i *issuer) store(keys []key) error {
 	set := storedSet{Version: storedVersion, Issuer: i.named.Load(), Fetched: i.stored.written.UTC()}
 	for _, k := range keys {
-		if der, err := x509.MarshalPKIXPublicKey(k.key); err == nil { // which leaves out secrets
+		if der, err := x509.MarshalPKIXPublicKey(k.key); err == nil { // fails for secrets, which must not be saved
 			set.Keys = append(set.Keys, storedKey{k.kid, k.alg, der})
 		}
 	}
@@ -77,6 +78,7 @@ func (i *issuer) store(keys []key) error {
 	if err != nil {
 		return err
 	}
+
 	if err := atomicfile.MkdirAll(i.stored.dir); err != nil {
 		return err
 	}
@@ -91,6 +93,7 @@ func (i *issuer) restore() {
 		time.Since(set.Fetched).Abs() > maxStoredAge || i.Discovery && set.Issuer == nil {
 		return
 	}
+
 	var ring keyring
 	for _, k := range set.Keys {
 		public, failed := x509.ParsePKIXPublicKey(k.PKIX)
@@ -100,6 +103,7 @@ func (i *issuer) restore() {
 	if err != nil || ring.usable() != nil {
 		return
 	}
+
 	i.named.CompareAndSwap(nil, set.Issuer)
 	i.use(ring.keys)
 	i.log.Warn("the key set cannot be fetched, so the saved one is in use", "issuer", i.Name, "fetched", set.Fetched)
@@ -111,6 +115,7 @@ func (v *Verifier) Ready() bool {
 	if v.ready.Load() {
 		return true
 	}
+
 	all := v.issuers.Load().byName
 	ready := len(all) == 0
 	for _, i := range all {

@@ -112,17 +112,22 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 		begin(p.claims)
 	}
 
+	// Verify the signature, unless the cache says that this was done before.
 	signer := e.kid()
 	if !e.verified {
 		k, err := v.signer(ctx, iss, p, false)
 		if err != nil {
 			return nil, err
 		}
-		// An empty id counts too: without any, a revoked key makes the tokens from before its revocation Unknown.
+
+		// Use the key's id even if it is empty. Claims without any header.kid are Unknown if they are older than the
+		// revocation of some key.
 		if p.kid == "" && !iss.UnknownKeyID {
 			signer = new(k.kid)
 		}
 		iss.seeHost(p.claims.Issuer())
+
+		// Cache the header only now, so that forged tokens cannot evict the headers of real ones.
 		if known.Load() != p.header {
 			known.Store(p.header)
 		}
@@ -164,13 +169,13 @@ type parsed struct {
 	signature []byte
 	payload   []byte // read-only, because the claims share its memory
 	claims    *revocation.Claims
-	nbf       float64 // in seconds, or 0; set by checkClaims
-	objects   bool    // also decode header and payload into revocation.Objects
-	members   revocation.Object
-	memory    *memory // nil with objects
+	nbf       float64           // in seconds, or 0; set by checkClaims
+	objects   bool              // also decode header and payload into revocation.Objects
+	members   revocation.Object // the payload as an object; set only if objects is
+	memory    *memory           // storage for the claims, payload and signature; nil if objects is set
 }
 
-// memory is the storage of a parsed token.
+// memory is the storage of a parsed token. It is pooled to save allocations: see [Entry.Recycle].
 type memory struct {
 	token  Token
 	claims revocation.Claims
@@ -182,18 +187,18 @@ var memories = sync.Pool{New: func() any { return new(memory) }}
 // header is a decoded header. Several tokens may share it.
 type header struct {
 	encoded       string
-	alg, kid, typ string // alg and typ are canonical
+	alg, kid, typ string // alg and typ are normalized by canonicalAlgorithm and canonicalType
 	hasKID        bool
 	members       revocation.Object
 }
 
-// headers is a direct-mapped cache of decoded headers. An issuer uses the same one for all tokens of a key.
+// headers is a direct-mapped cache of decoded headers. All tokens that one key signs usually have the same header.
 type headers struct {
 	seed  maphash.Seed
 	slots [64]atomic.Pointer[header]
 }
 
-// slot returns the place for the header of a token. It may hold another header.
+// slot returns the cache slot for the header of a token. It may hold another header with the same hash.
 func (h *headers) slot(raw string) *atomic.Pointer[header] {
 	encoded, _, _ := strings.Cut(raw, ".")
 	return &h.slots[maphash.String(h.seed, encoded)%uint64(len(h.slots))]
@@ -210,9 +215,11 @@ func immutable(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(
 // strict is base64url (RFC 7515, section 2) that accepts only the canonical encoding of each value.
 var strict = base64.RawURLEncoding.Strict()
 
-// unverifiedHeaders is apart from the caches of the verifiers, from which forged tokens must not evict anything.
+// unverifiedHeaders caches the headers for parse. It is separate from the verifiers' caches, so that forged tokens
+// cannot evict anything from those.
 var unverifiedHeaders = headers{seed: maphash.MakeSeed()}
 
+// parse decodes a token without verifying it.
 func parse(raw string) (*parsed, error) {
 	known := unverifiedHeaders.slot(raw)
 	p := &parsed{header: known.Load(), memory: new(memory)}
@@ -225,6 +232,7 @@ func parse(raw string) (*parsed, error) {
 	return p, nil
 }
 
+// read decodes raw into p. If p.header is already the token's header, it is not decoded again.
 func (p *parsed) read(raw string) error {
 	if len(raw) > MaxSize {
 		return ErrTooLarge
@@ -243,6 +251,7 @@ func (p *parsed) read(raw string) error {
 	}
 	p.signed = raw[:len(head)+1+len(body)]
 
+	// Decode the payload and the signature into one reused buffer, if there is one.
 	var room []byte
 	var claims *revocation.Claims
 	if m := p.memory; m != nil {
@@ -273,8 +282,8 @@ func (p *parsed) read(raw string) error {
 	return nil
 }
 
-// segment decodes base64url, into the capacity of room if that is enough. The decoder of the standard library would
-// ignore line breaks.
+// segment decodes one base64url part of a token and appends it to room. It refuses line breaks, which the decoder of
+// the standard library would ignore.
 func segment(room []byte, s string) ([]byte, error) {
 	if strings.Contains(s, "\r") || strings.Contains(s, "\n") {
 		return nil, ErrMalformed
@@ -286,7 +295,8 @@ func segment(room []byte, s string) ([]byte, error) {
 	return b, nil
 }
 
-// object reads the header or the payload, into the given claims unless p.objects is set.
+// object parses the JSON of the header or the payload; part says which, for errors. If p.objects is set, it returns new
+// claims and an Object. Otherwise it fills and returns into.
 func (p *parsed) object(b []byte, into *revocation.Claims, part string) (c *revocation.Claims, o revocation.Object, err error) {
 	if p.objects {
 		c, o, err = revocation.ParseObject(b)
@@ -311,10 +321,12 @@ func (p *parsed) readHeader(encoded string) error {
 	if err != nil {
 		return err
 	}
+
 	p.header = &header{encoded: strings.Clone(encoded), members: members}
 	if h.Lookup("crit").Kind() != revocation.KindMissing {
 		return fmt.Errorf("%w: crit names unsupported extensions", ErrMalformed)
 	}
+
 	if p.alg, err = text(h, "alg"); err != nil {
 		return err
 	}
@@ -327,6 +339,7 @@ func (p *parsed) readHeader(encoded string) error {
 		return err
 	}
 	p.typ = canonicalType(p.typ)
+
 	if strings.EqualFold(p.alg, "none") {
 		return ErrUnsigned
 	}
@@ -352,7 +365,8 @@ func (i *issuer) checkClaims(p *parsed, now int64) error {
 		return ErrType
 	}
 
-	// Decoding aud again is slow. It is needed to name the error, and for values that a claim cannot hold.
+	// HasAudience is the fast path. If it fails, decode aud from the JSON, to tell a malformed aud from a wrong one and
+	// to find values that Claims cannot represent.
 	if len(i.Audiences) > 0 && !p.claims.HasAudience(i.Audiences) {
 		aud, err := audiences(p.payload)
 		if err != nil {
@@ -387,6 +401,8 @@ func notBefore(p *parsed) (seconds float64, there bool, err error) {
 	if n, ok := nbf.AsInt(); ok || nbf.Kind() == revocation.KindMissing {
 		return float64(n), ok, nil
 	}
+
+	// Claims cannot represent a fraction, so decode the JSON again.
 	var members map[string]json.RawMessage
 	if nbf.Kind() != revocation.KindUnusable || json.Unmarshal(p.payload, &members) != nil || json.Unmarshal(members["nbf"], &seconds) != nil {
 		return 0, false, fmt.Errorf("%w: nbf is not a number of seconds", ErrMalformed)
@@ -406,6 +422,7 @@ func audiences(payload []byte) ([]string, error) {
 	if err := json.Unmarshal(payload, &members); err != nil {
 		return nil, ErrMalformed
 	}
+
 	var one string
 	var many []string
 	switch aud := members["aud"]; {

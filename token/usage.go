@@ -15,37 +15,37 @@ import (
 	"github.com/revokd/revokd/internal/shared/health"
 )
 
-// Only tokens show whether a key is the right one. A valid signature proves it. A wrong one proves nothing, because any
-// visitor can send one, so rejections count only against keys that have never verified a token.
+// This file detects misconfigured keys. One valid signature proves that a key is the right one. A wrong signature
+// proves nothing, because anybody can send one, so rejections count only against keys that have never verified a token.
 
-// manyRejected is how many tokens such a set of keys may reject until it is reported. A few stale or forged tokens may
-// come before the first good one.
+// manyRejected is the number of rejected tokens at which a key set that has never verified one is reported. It allows
+// for a few stale or forged tokens before the first good one.
 const manyRejected = 20
 
 // usage counts the tokens that a set of keys has rejected. All keys of a set share it.
 type usage struct {
-	rejected atomic.Int64
-	tried    atomic.Int64 // those that were meant for one of its keys
-	logged   atomic.Bool
+	rejected atomic.Int64 // all rejected tokens
+	tried    atomic.Int64 // the rejected tokens whose algorithm and key id matched a key of the set
+	logged   atomic.Bool  // the set has been logged as probably wrong
 }
 
-// proofs holds the ids of the keys and settings that have passed a token. Each is also the name of an empty file in
-// [Config.KeyDir], so that it outlives a restart.
+// proofs records which keys have verified a token, and which settings of audiences and types have accepted one. Each is
+// known by its [proofID]. The id is also saved as the name of an empty file in [Config.KeyDir], to survive a restart.
 type proofs struct {
 	dir     string
 	ids     sync.Map
-	unsaved chan string // for [Verifier.Run], because a check must not wait for the disk
+	unsaved chan string // ids for [Verifier.Run] to save, because a check must not wait for the disk
 }
 
 const proofSuffix = ".verified"
 
-// proofID returns an id for the values. It is short, so that it tells less about a secret than any token does.
+// proofID returns a hash of the values. It is cut to 6 bytes, so that it reveals less about a secret than a token does.
 func proofID(values ...any) string {
 	return fmt.Sprintf("%.6x%s", sha256.Sum256(fmt.Appendf(nil, "%q", values)), proofSuffix)
 }
 
 func (p *proofs) load() {
-	files, _ := os.ReadDir(p.dir) // without them, the next good token proves the keys again
+	files, _ := os.ReadDir(p.dir) // an error is harmless: the next valid token proves the keys again
 	for _, f := range files {
 		p.ids.Store(f.Name(), nil)
 	}
@@ -69,12 +69,12 @@ func (p *proofs) add(id string) {
 
 func (p *proofs) save(id string) {
 	if p.dir != "" && atomicfile.MkdirAll(p.dir) == nil {
-		_ = os.WriteFile(filepath.Join(p.dir, id), nil, 0o600) // see load
+		_ = os.WriteFile(filepath.Join(p.dir, id), nil, 0o600) // an error only loses the proof at the next restart
 	}
 }
 
 // LearnVerified lets instances with the same configuration share [KeyState.Verified] and [KeyState.Accepted]. It calls
-// ask with the ids of the keys and settings that have passed no token here, if there are any. ask returns what
+// ask with the ids of the keys and settings that have accepted no token here, if there are any. ask returns what
 // [Verifier.WhichVerified] says in another instance. Like a token, an id lets its holder test guesses of a secret.
 func (v *Verifier) LearnVerified(ask func(ids []string) []string) {
 	var ids []string
@@ -90,23 +90,25 @@ func (v *Verifier) LearnVerified(ask func(ids []string) []string) {
 
 	for asked := range slices.Chunk(ids, maxAsked) {
 		for _, id := range ask(asked) {
-			if slices.Contains(asked, id) { // it becomes the name of a file
+			if slices.Contains(asked, id) { // trust no other id, because it becomes the name of a file
 				v.proofs.add(id)
 			}
 		}
 	}
 }
 
+// maxAsked limits the ids in one request to another instance.
 const maxAsked = 4000
 
-// WhichVerified returns those of the first 4000 ids that have passed a token; see [Verifier.LearnVerified].
+// WhichVerified returns the ids whose keys or settings have accepted a token here. It looks only at the first 4000 ids.
+// See [Verifier.LearnVerified].
 func (v *Verifier) WhichVerified(ids []string) []string {
 	ids = slices.Clone(ids[:min(len(ids), maxAsked)])
 	return slices.DeleteFunc(ids, func(id string) bool { return !v.proofs.has(id) })
 }
 
-// use puts a set of keys in force. Fetched keys are proved by their URL, which stays right when the provider rotates
-// them.
+// use makes keys the issuer's current set, and empties the token cache. The proof id of a fetched key depends only on
+// the issuer and its URL, so the issuer still counts as verified after the provider has rotated its keys.
 func (i *issuer) use(keys []key) {
 	used := new(usage)
 	for n := range keys {
@@ -117,20 +119,21 @@ func (i *issuer) use(keys []key) {
 	i.forget()
 }
 
-// verified reports whether one of the issuer's keys has verified a token. The others may be kept for a rotation.
+// verified reports whether any of the issuer's keys has verified a token. One is enough, because a set often has unused
+// keys for a rotation.
 func (v *Verifier) verified(i *issuer) bool {
 	keys := i.keys.Load()
 	return keys != nil && slices.ContainsFunc(*keys, func(k key) bool { return v.proofs.has(k.proof) })
 }
 
-// noneVerified reports whether the keys of an issuer are probably wrong. A token with another key id or algorithm says
-// nothing about them, unless no issuer's keys have ever verified anything: that is what a wrong URL looks like.
+// noneVerified reports whether the keys of an issuer have rejected many tokens and verified none. Tokens that name
+// another key id or algorithm count only if no issuer has verified any token, which is the symptom of a wrong URL.
 func (v *Verifier) noneVerified(i *issuer, u *usage) bool {
 	return u.rejected.Load() >= manyRejected && !v.verified(i) && (u.tried.Load() >= manyRejected ||
 		!slices.ContainsFunc(v.issuers.Load().list, v.verified))
 }
 
-// reject counts a token that keys, a set of i, has rejected. It logs once if they are probably wrong.
+// reject counts a token that the keys of i have rejected. It logs once if the keys are probably wrong.
 func (v *Verifier) reject(i *issuer, keys []key, p *parsed, err error) {
 	u := keys[0].usage
 	u.rejected.Add(1)

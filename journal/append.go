@@ -18,11 +18,11 @@ type Batch struct {
 	Meta    []Meta
 	User    any // the caller's own data, for use in Config.Assign and Config.Committed
 
-	size    int         // bytes counted against Config.QueueBytes; fixed when the batch is queued
-	taken   bool        // the batch was queued
-	later   bool        // queued by AppendLater, so it starts no commit
-	done    func(error) // called once with the result
-	control *control    // nil in a caller's batch
+	size     int             // bytes counted against Config.QueueBytes; fixed when the batch is queued
+	taken    bool            // the batch was queued
+	deferred bool            // queued by AppendLater, so it starts no commit
+	done     func(error)     // called once with the result
+	control  *controlRequest // nil in a caller's batch
 }
 
 // Put adds a change of the metadata. A nil value deletes the key.
@@ -32,33 +32,34 @@ func (b *Batch) Put(key string, value []byte) { b.Meta = append(b.Meta, Meta{key
 // has returned because its context ended.
 func (b *Batch) Taken() bool { return b.taken }
 
-// control is the content of a batch that the journal submits itself, to change its files.
-type control struct {
-	files []byte // the new manifest (the list of valid expiry files); nil: no change
-	apply func() // called with Journal.mu held when the new manifest is durable
-	roll  bool   // begin a new segment
+// controlRequest is the content of a batch that the journal submits itself, to change its files.
+type controlRequest struct {
+	manifest []byte // the new manifest (the list of valid expiry files); nil: no change
+	onCommit func() // called with Journal.mu held when the new manifest is durable
+	rotate   bool   // begin a new segment
 }
 
-func (b *Batch) bytes() int {
+func (b *Batch) encodedSize() int {
 	n := len(b.Records)
 	for _, m := range b.Meta {
-		n += entryHeader + len(m.Key) + len(m.Value)
+		n += entryHeaderSize + len(m.Key) + len(m.Value)
 	}
 	return n
 }
 
-func (b *Batch) check(recordSize int) error {
+func (b *Batch) validate(recordSize int) error {
 	if len(b.Records)%recordSize != 0 {
 		return fmt.Errorf("%w: Records has %d bytes, not a multiple of %d", ErrInvalid, len(b.Records), recordSize)
 	}
-	if n := b.bytes(); n > MaxBatch {
+	if n := b.encodedSize(); n > MaxBatch {
 		return fmt.Errorf("%w: %d bytes, limit %d", ErrInvalid, n, MaxBatch)
 	}
 
 	for _, m := range b.Meta {
 		switch {
-		case m.Key == "" || len(m.Key) > MaxMetaKey || isOwn(m.Key):
-			return fmt.Errorf("%w: Meta.Key has %d bytes, limit 1 to %d, and does not begin with a zero byte", ErrInvalid, len(m.Key), MaxMetaKey)
+		case m.Key == "" || len(m.Key) > MaxMetaKey || isReservedKey(m.Key):
+			return fmt.Errorf("%w: Meta.Key has %d bytes, limit 1 to %d, and does not begin with a zero byte",
+				ErrInvalid, len(m.Key), MaxMetaKey)
 		case len(m.Value) > MaxMetaValue:
 			return fmt.Errorf("%w: Meta.Value has %d bytes, limit %d", ErrInvalid, len(m.Value), MaxMetaValue)
 		}
@@ -76,7 +77,7 @@ func (j *Journal) Append(ctx context.Context, b *Batch) error {
 		return err
 	}
 	if j.stall.Stalled() {
-		return errOverdue
+		return errStalled
 	}
 
 	done := make(chan error, 1)
@@ -121,19 +122,19 @@ func (j *Journal) wakeCommitter() {
 }
 
 func (j *Journal) submit(b *Batch, done func(error), later bool) error {
-	if err := b.check(j.cfg.RecordSize); err != nil {
+	if err := b.validate(j.cfg.RecordSize); err != nil {
 		return err
 	}
-	b.size, b.done, b.later = b.bytes(), done, later
+	b.size, b.done, b.deferred = b.encodedSize(), done, later
 	return j.enqueue(b)
 }
 
 // commitControl commits c in a batch that is exempt from the queue's limits. It takes no context, because the caller
 // must learn whether the files that it has prepared were committed. Run must have started; Run gives every queued batch
 // a result before it returns, so the wait always ends.
-func (j *Journal) commitControl(c *control) error {
+func (j *Journal) commitControl(c *controlRequest) error {
 	done := make(chan error, 1)
-	if err := j.enqueue(&Batch{control: c, size: len(c.files), done: func(err error) { done <- err }}); err != nil {
+	if err := j.enqueue(&Batch{control: c, size: len(c.manifest), done: func(err error) { done <- err }}); err != nil {
 		return err
 	}
 	return <-done
@@ -145,9 +146,9 @@ func (j *Journal) enqueue(b *Batch) error {
 	case j.closed:
 		j.mu.Unlock()
 		return ErrClosed
-	case b.control == nil && (j.waiting >= j.cfg.QueueBatches || j.queued+b.size > j.cfg.QueueBytes):
+	case b.control == nil && (j.pendingBatches >= j.cfg.QueueBatches || j.pendingBytes+b.size > j.cfg.QueueBytes):
 		j.stats.busy++
-		batches, bytes := j.waiting, j.queued
+		batches, bytes := j.pendingBatches, j.pendingBytes
 		j.mu.Unlock()
 		j.Flush() // commit deferred batches (AppendLater) to make room
 		return fmt.Errorf("%w: %d batches with %d bytes are waiting", ErrBusy, batches, bytes)
@@ -155,9 +156,9 @@ func (j *Journal) enqueue(b *Batch) error {
 
 	b.taken = true
 	j.queue = append(j.queue, b)
-	j.queued += b.size
-	j.waiting++
-	due := !b.later
+	j.pendingBytes += b.size
+	j.pendingBatches++
+	due := !b.deferred
 	j.commitDue = j.commitDue || due
 	j.mu.Unlock()
 
@@ -167,8 +168,8 @@ func (j *Journal) enqueue(b *Batch) error {
 	return nil
 }
 
-// take dequeues the batches for the next group commit. It returns nil if no commit is due.
-func (j *Journal) take() []*Batch {
+// dequeueGroup dequeues the batches for the next group commit. It returns nil if no commit is due.
+func (j *Journal) dequeueGroup() []*Batch {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if !j.commitDue && !j.closed {
@@ -191,11 +192,11 @@ func (j *Journal) take() []*Batch {
 	return group
 }
 
-// finish frees the batch's room in the queue and passes its result to the callbacks.
-func (j *Journal) finish(b *Batch, err error) {
+// finishBatch frees the batch's room in the queue and passes its result to the callbacks.
+func (j *Journal) finishBatch(b *Batch, err error) {
 	j.mu.Lock()
-	j.queued -= b.size
-	j.waiting--
+	j.pendingBytes -= b.size
+	j.pendingBatches--
 	j.mu.Unlock()
 
 	if b.control == nil {

@@ -61,11 +61,11 @@ func (j *Journal) backup(ctx context.Context, w io.Writer) (BackupInfo, error) {
 
 // snapshot opens the journal's current files. The open descriptors keep them readable if Expire removes them.
 func (j *Journal) snapshot() (*Reading, error) {
-	j.maintenance.Lock()
-	defer j.maintenance.Unlock()
+	j.maintenanceMu.Lock()
+	defer j.maintenanceMu.Unlock()
 	j.mu.Lock()
-	if !j.replayed || j.released {
-		released := j.released
+	if !j.replayed || j.closeCalled {
+		released := j.closeCalled
 		j.mu.Unlock()
 		if released {
 			return nil, ErrClosed
@@ -76,22 +76,22 @@ func (j *Journal) snapshot() (*Reading, error) {
 	// Copy the metadata and the files' lengths under one lock, so that they belong to the same commit.
 	r := &Reading{dir: j.dir, format: format{recordSize: j.cfg.RecordSize, keyID: j.cfg.KeyID}}
 	for key, v := range j.meta.entries {
-		if !isOwn(key) {
+		if !isReservedKey(key) {
 			r.meta.set(Meta{key, v})
 		}
 	}
-	var list []openSource
+	var list []openedFile
 	for _, f := range j.files {
-		list = append(list, openSource{source: source{f.path(), f.id, f.length}})
+		list = append(list, openedFile{sourceFile: sourceFile{f.path(), f.id, f.length}})
 	}
 	newest := uint64(0)
 	for _, s := range j.sealed {
-		list = append(list, openSource{source: source{s.name(), s.seq, s.end}})
+		list = append(list, openedFile{sourceFile: sourceFile{s.name(), s.seq, s.end}})
 		newest = s.seq
 	}
 	writing := j.active.seq != 0
 	if writing {
-		list = append(list, openSource{source: source{j.active.name(), j.active.seq, j.active.end}})
+		list = append(list, openedFile{sourceFile: sourceFile{j.active.name(), j.active.seq, j.active.end}})
 	}
 	j.mu.Unlock()
 
@@ -105,13 +105,14 @@ func (j *Journal) snapshot() (*Reading, error) {
 		}
 		for _, seq := range l.wal {
 			if seq >= newest {
-				list = append(list, openSource{source: source{segment{seq: seq}.name(), seq, -1}, whole: true})
+				list = append(list,
+					openedFile{sourceFile: sourceFile{segment{seq: seq}.name(), seq, -1}, readToEOF: true})
 			}
 		}
 	}
 
 	for _, s := range list {
-		if err := r.open(s.source, s.whole); err != nil {
+		if err := r.open(s.sourceFile, s.readToEOF); err != nil {
 			r.Close()
 			return nil, diskError("open "+s.name, err)
 		}
@@ -128,18 +129,18 @@ func (j *Journal) realDamage(r *Reading) []Damage {
 
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	counts := map[string]bool{j.active.name(): true}
+	valid := map[string]bool{j.active.name(): true}
 	for _, s := range j.sealed {
-		counts[s.name()] = true
+		valid[s.name()] = true
 	}
 	for _, f := range j.files {
-		counts[f.path()] = true
+		valid[f.path()] = true
 	}
 
 	return slices.DeleteFunc(r.damage, func(d Damage) bool {
-		i := slices.IndexFunc(r.files, func(f openSource) bool { return f.name == d.File })
+		i := slices.IndexFunc(r.files, func(f openedFile) bool { return f.name == d.File })
 		size, err := r.files[i].file.Size()
-		return !counts[d.File] && err == nil && size < r.files[i].length
+		return !valid[d.File] && err == nil && size < r.files[i].length
 	})
 }
 
@@ -157,7 +158,10 @@ type backupWriter struct {
 func newBackupWriter(w io.Writer, f format, meta metadata) (*backupWriter, error) {
 	var id [8]byte
 	rand.Read(id[:])
-	b := &backupWriter{w: w, format: f, id: binary.LittleEndian.Uint64(id[:]), info: BackupInfo{RecordSize: f.recordSize, KeyID: f.keyID}}
+	b := &backupWriter{
+		w: w, format: f, id: binary.LittleEndian.Uint64(id[:]),
+		info: BackupInfo{RecordSize: f.recordSize, KeyID: f.keyID},
+	}
 	b.format.incarnation = Incarnation{}
 	b.builder.recordSize = f.recordSize
 
@@ -167,10 +171,10 @@ func newBackupWriter(w io.Writer, f format, meta metadata) (*backupWriter, error
 	for _, key := range b.info.Keys {
 		b.builder.addEntry(key, meta.entries[key])
 	}
-	return b, b.put()
+	return b, b.writeFrame()
 }
 
-func (b *backupWriter) put() error {
+func (b *backupWriter) writeFrame() error {
 	frame, err := b.builder.finish(b.info.Bytes)
 	if err != nil {
 		return err
@@ -182,7 +186,7 @@ func (b *backupWriter) put() error {
 }
 
 func (b *backupWriter) add(records []byte) error {
-	limit := max(bulkFrame/b.format.recordSize, 1) * b.format.recordSize
+	limit := max(bulkFrameBytes/b.format.recordSize, 1) * b.format.recordSize
 	for len(records) > 0 {
 		n := min(len(records), limit-len(b.pending))
 		b.pending = append(b.pending, records[:n]...)
@@ -204,7 +208,7 @@ func (b *backupWriter) flush() error {
 	b.builder.addRecords(b.pending)
 	b.info.Records += int64(len(b.pending) / b.format.recordSize)
 	b.pending = b.pending[:0]
-	return b.put()
+	return b.writeFrame()
 }
 
 func (b *backupWriter) finish() (BackupInfo, error) {
@@ -213,7 +217,7 @@ func (b *backupWriter) finish() (BackupInfo, error) {
 	}
 	b.builder.begin(frameTrailer, b.id)
 	b.builder.addEntry(keyTotal, marshalTotal(b.info.Records, b.frames))
-	return b.info, b.put()
+	return b.info, b.writeFrame()
 }
 
 func marshalTotal(records int64, frames uint64) []byte {
@@ -242,19 +246,21 @@ func ReadBackup(r io.Reader, to BackupReader) (BackupInfo, error) {
 	}
 	meta := f.meta()
 	var v format
-	if f.typ != frameBackup || len(f.records) > 0 || len(meta) == 0 || meta[0].Key != keyFormat || !v.unmarshal(meta[0].Value) {
-		return b.info, b.damaged(errors.New("the beginning is not that of a backup"))
+	if f.typ != frameBackup || len(f.records) > 0 || len(meta) == 0 || meta[0].Key != keyFormat ||
+		!v.unmarshal(meta[0].Value) {
+		return b.info, b.damageError(errors.New("the beginning is not that of a backup"))
 	}
 
 	meta = meta[1:]
 	total := 0
 	for i, e := range meta {
-		total += entryHeader + len(e.Key) + len(e.Value)
+		total += entryHeaderSize + len(e.Key) + len(e.Value)
 		switch {
-		case e.Key == "" || len(e.Key) > MaxMetaKey || isOwn(e.Key) || e.Value == nil || len(e.Value) > MaxMetaValue || total > MaxMetaTotal:
-			return b.info, b.damaged(errors.New("the metadata exceeds a limit"))
+		case e.Key == "" || len(e.Key) > MaxMetaKey || isReservedKey(e.Key) || e.Value == nil ||
+			len(e.Value) > MaxMetaValue || total > MaxMetaTotal:
+			return b.info, b.damageError(errors.New("the metadata exceeds a limit"))
 		case i > 0 && strings.Compare(meta[i-1].Key, e.Key) >= 0:
-			return b.info, b.damaged(errors.New("the metadata is not sorted"))
+			return b.info, b.damageError(errors.New("the metadata is not sorted"))
 		}
 		meta[i].Value = bytes.Clone(e.Value)
 		b.info.Keys = append(b.info.Keys, e.Key)
@@ -273,25 +279,26 @@ func ReadBackup(r io.Reader, to BackupReader) (BackupInfo, error) {
 			return b.info, err
 		}
 		switch {
-		case f.typ == frameData && f.count == 0 && len(f.records) > 0:
+		case f.typ == frameData && f.numEntries == 0 && len(f.records) > 0:
 			b.info.Records += int64(len(f.records) / v.recordSize)
 			if to.Records != nil {
 				if err := to.Records(f.records); err != nil {
 					return b.info, err
 				}
 			}
-		case f.typ == frameTrailer && len(f.records) == 0 && bytes.Equal(f.find(keyTotal), marshalTotal(b.info.Records, frames)) && f.count == 1:
+		case f.typ == frameTrailer && len(f.records) == 0 &&
+			bytes.Equal(f.metaValue(keyTotal), marshalTotal(b.info.Records, frames)) && f.numEntries == 1:
 			if _, err := b.r.ReadByte(); !errors.Is(err, io.EOF) {
-				return b.info, b.damaged(cause(err, errors.New("there is more data after the end")))
+				return b.info, b.damageError(errorOr(err, errors.New("there is more data after the end")))
 			}
 			return b.info, nil
 		default:
-			return b.info, b.damaged(errors.New("there is a frame of another kind"))
+			return b.info, b.damageError(errors.New("there is a frame of another kind"))
 		}
 	}
 }
 
-func cause(err, otherwise error) error {
+func errorOr(err, otherwise error) error {
 	if err != nil {
 		return err
 	}
@@ -300,51 +307,52 @@ func cause(err, otherwise error) error {
 
 // backupParser reads the frames of a backup from a stream.
 type backupParser struct {
-	r    *bufio.Reader
-	buf  bytes.Buffer
-	id   uint64
-	info BackupInfo
-	at   int64 // offset of the current frame
+	r      *bufio.Reader
+	buf    bytes.Buffer
+	id     uint64
+	info   BackupInfo
+	offset int64 // offset of the current frame
 }
 
-func (b *backupParser) damaged(err error) error {
-	return fmt.Errorf("%w: at offset %d: %w", ErrBackup, b.at, err)
+func (b *backupParser) damageError(err error) error {
+	return fmt.Errorf("%w: at offset %d: %w", ErrBackup, b.offset, err)
 }
 
 // next returns a frame that is valid until the next call. It allocates memory only for data that has arrived, whatever
 // length the frame claims.
 func (b *backupParser) next() (frame, error) {
-	b.at = b.info.Bytes
+	b.offset = b.info.Bytes
 	b.buf.Reset()
 	if _, err := io.CopyN(&b.buf, b.r, headerSize); err != nil {
-		return frame{}, b.damaged(ended(err))
+		return frame{}, b.damageError(describeEOF(err))
 	}
 
 	head := b.buf.Bytes()
 	size := max(b.info.RecordSize, 1) // the first frame has no records
 	if binary.LittleEndian.Uint32(head) == frameMagic && head[4] > frameVersion {
-		return frame{}, fmt.Errorf("%w: the backup has %d, this version reads up to %d", ErrNewerFormat, head[4], frameVersion)
+		return frame{}, fmt.Errorf("%w: the backup has %d, this version reads up to %d", ErrNewerFormat, head[4],
+			frameVersion)
 	}
 	h, err := parseHeader(head, size)
 	if err != nil {
-		return frame{}, b.damaged(err)
+		return frame{}, b.damageError(err)
 	}
-	if b.at == 0 {
+	if b.offset == 0 {
 		b.id = h.segment
 	}
 
 	if _, err := io.CopyN(&b.buf, b.r, int64(h.length)); err != nil {
-		return frame{}, b.damaged(ended(err))
+		return frame{}, b.damageError(describeEOF(err))
 	}
-	f, err := parseFrame(b.buf.Bytes(), size, b.id, b.at)
+	f, err := parseFrame(b.buf.Bytes(), size, b.id, b.offset)
 	if err != nil {
-		return frame{}, b.damaged(err)
+		return frame{}, b.damageError(err)
 	}
 	b.info.Bytes += int64(f.size)
 	return f, nil
 }
 
-func ended(err error) error {
+func describeEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return errors.New("the data ends early")
 	}
@@ -380,7 +388,7 @@ func RestoreBackup(ctx context.Context, cfg RestoreConfig, r io.Reader) (BackupI
 
 func restore(ctx context.Context, cfg RestoreConfig, from io.Reader) (info BackupInfo, err error) {
 	d := newDirectory(cfg.FS, cfg.Dir)
-	if err := d.empty(); err != nil {
+	if err := d.checkEmpty(); err != nil {
 		return info, err
 	}
 
@@ -414,7 +422,7 @@ func restore(ctx context.Context, cfg RestoreConfig, from io.Reader) (info Backu
 				}
 			}
 
-			if err := d.make(); err != nil {
+			if err := d.create(); err != nil {
 				return diskError("make the directory", err)
 			}
 			if lock, err = d.fs.Lock(d.path(lockName), true); err != nil {
@@ -423,7 +431,7 @@ func restore(ctx context.Context, cfg RestoreConfig, from io.Reader) (info Backu
 				}
 				return diskError("take the lock", err)
 			}
-			if err := d.empty(); err != nil { // again, now under the lock
+			if err := d.checkEmpty(); err != nil { // again, now under the lock
 				return err
 			}
 
@@ -458,9 +466,9 @@ func restore(ctx context.Context, cfg RestoreConfig, from io.Reader) (info Backu
 	return info, nil
 }
 
-// empty returns nil if the directory is missing or empty. It tolerates the lock file and empty subdirectories, which a
-// failed restore leaves behind.
-func (d directory) empty() error {
+// checkEmpty returns nil if the directory is missing or empty. It tolerates the lock file and empty subdirectories,
+// which a failed restore leaves behind.
+func (d directory) checkEmpty() error {
 	for _, sub := range []string{"", walDir, expDir} {
 		names, err := d.fs.ReadDir(d.path(sub))
 		if err != nil && !notExist(err) {

@@ -3,39 +3,39 @@ package journal
 import "errors"
 
 const (
-	bulkFrame   = 256 << 10 // bytes of records in a frame; one damaged byte loses the whole frame
-	bulkSegment = 64 << 20  // bytes after which a segment is closed
+	bulkFrameBytes   = 256 << 10 // bytes of records in a frame; one damaged byte loses the whole frame
+	bulkSegmentBytes = 64 << 20  // bytes after which a segment is closed
 )
 
 // bulkWriter writes segments offline, for Repair and RestoreBackup. The segments become part of a journal only when the
 // caller renames them into place (Repair) or writes the file FORMAT (RestoreBackup).
 type bulkWriter struct {
-	dir    directory
-	format format
-	meta   metadata
-	suffix string // appended to the file names until the segments take effect
-	next   uint64 // number of the next segment
-	limit  int64  // bulkSegment, or less in tests
+	dir          directory
+	format       format
+	meta         metadata
+	suffix       string // appended to the file names until the segments take effect
+	nextSeq      uint64 // number of the next segment
+	segmentBytes int64  // bulkSegmentBytes, or less in tests
 
 	builder frameBuilder
-	origin  prev     // the link for the next segment's head frame
-	file    File     // the open segment, or nil
-	end     int64    // bytes written to file
-	made    []uint64 // numbers of the segments created so far, ascending
-	pending []byte   // records that do not fill a frame yet
-	records int64    // number of records written
+	link    segmentLink // the link for the next segment's head frame
+	file    File        // the open segment, or nil
+	end     int64       // bytes written to file
+	created []uint64    // numbers of the segments created so far, ascending
+	pending []byte      // records that do not fill a frame yet
+	records int64       // number of records written
 }
 
 func newBulkWriter(d directory, f format, meta metadata, suffix string, next uint64, limit int64) *bulkWriter {
-	w := &bulkWriter{dir: d, format: f, suffix: suffix, next: next, limit: limit}
+	w := &bulkWriter{dir: d, format: f, suffix: suffix, nextSeq: next, segmentBytes: limit}
 	if limit == 0 {
-		w.limit = bulkSegment
+		w.segmentBytes = bulkSegmentBytes
 	}
 	w.builder.recordSize = f.recordSize
 
 	// Leave out the journal's own entries: the old manifest lists files that the new log does not have.
 	for key, v := range meta.entries {
-		if !isOwn(key) {
+		if !isReservedKey(key) {
 			w.meta.set(Meta{key, v})
 		}
 	}
@@ -44,20 +44,21 @@ func newBulkWriter(d directory, f format, meta metadata, suffix string, next uin
 
 func (w *bulkWriter) name(seq uint64) string { return segment{seq: seq}.name() + w.suffix }
 
-func (w *bulkWriter) begin() error {
-	seq := w.next
-	w.made = append(w.made, seq) // noted first, so that abort removes the file after a failure
-	file, err := createSegment(w.dir, w.name(seq), seq, head{format: w.format, prev: w.origin, meta: w.meta}, &w.builder)
+func (w *bulkWriter) beginSegment() error {
+	seq := w.nextSeq
+	w.created = append(w.created, seq) // noted first, so that abort removes the file after a failure
+	file, err := createSegment(w.dir, w.name(seq), seq, segmentHead{format: w.format, prev: w.link, meta: w.meta},
+		&w.builder)
 	if err != nil {
 		return err
 	}
-	w.next++
+	w.nextSeq++
 	w.file, w.end = file, int64(len(w.builder.buf))
 	return nil
 }
 
 func (w *bulkWriter) add(records []byte) error {
-	limit := max(int(min(bulkFrame, w.limit))/w.format.recordSize, 1) * w.format.recordSize
+	limit := max(int(min(bulkFrameBytes, w.segmentBytes))/w.format.recordSize, 1) * w.format.recordSize
 	for len(records) > 0 {
 		n := min(len(records), limit-len(w.pending))
 		w.pending = append(w.pending, records[:n]...)
@@ -77,26 +78,26 @@ func (w *bulkWriter) flush() error {
 		return nil
 	}
 
-	if w.file != nil && w.end >= w.limit {
-		w.origin = prev{w.made[len(w.made)-1], w.end}
+	if w.file != nil && w.end >= w.segmentBytes {
+		w.link = segmentLink{w.created[len(w.created)-1], w.end}
 		if err := w.close(); err != nil {
 			return err
 		}
 	}
 	if w.file == nil {
-		if err := w.begin(); err != nil {
+		if err := w.beginSegment(); err != nil {
 			return err
 		}
 	}
 
 	w.records += int64(len(w.pending) / w.format.recordSize)
-	err := w.frame(frameData, w.pending)
+	err := w.writeFrame(frameData, w.pending)
 	w.pending = w.pending[:0]
 	return err
 }
 
-func (w *bulkWriter) frame(t frameType, records []byte) error {
-	w.builder.begin(t, w.made[len(w.made)-1])
+func (w *bulkWriter) writeFrame(t frameType, records []byte) error {
+	w.builder.begin(t, w.created[len(w.created)-1])
 	w.builder.addRecords(records)
 	frame, err := w.builder.finish(w.end)
 	if err != nil {
@@ -123,10 +124,10 @@ func (w *bulkWriter) close() error {
 func (w *bulkWriter) finish() error {
 	err := w.flush()
 	if err == nil && w.file == nil {
-		err = w.begin()
+		err = w.beginSegment()
 	}
 	if err == nil {
-		err = w.frame(frameEnd, nil)
+		err = w.writeFrame(frameEnd, nil)
 	}
 	if err == nil {
 		err = w.close()
@@ -146,7 +147,7 @@ func (w *bulkWriter) abort() {
 		w.file.Close()
 		w.file = nil
 	}
-	for _, seq := range w.made {
+	for _, seq := range w.created {
 		_ = w.dir.fs.Remove(w.dir.path(w.name(seq))) // the file may not exist; if it stays, it has no effect
 	}
 }

@@ -10,21 +10,21 @@ import (
 )
 
 // While the disk is full, the journal keeps trying to begin a new segment: when a batch arrives, but at most once per
-// retryFull, and also once per probeFull on a timer.
+// minRetryInterval, and also once per idleRetryInterval on a timer.
 const (
-	retryFull = 100 * time.Millisecond
-	probeFull = time.Second
+	minRetryInterval  = 100 * time.Millisecond
+	idleRetryInterval = time.Second
 )
 
-// head is the content of the first frame of a segment.
-type head struct {
+// segmentHead is the content of the first frame of a segment.
+type segmentHead struct {
 	format  format
-	prev    prev
+	prev    segmentLink
 	meta    metadata
 	records []byte // records repeated from the previous segment, where they may not be durable
 }
 
-func (h head) encode(b *frameBuilder, seq uint64) ([]byte, error) {
+func (h segmentHead) encode(b *frameBuilder, seq uint64) ([]byte, error) {
 	b.begin(frameHead, seq)
 	b.addRecords(h.records)
 	b.addEntry(keyFormat, h.format.marshal())
@@ -36,7 +36,7 @@ func (h head) encode(b *frameBuilder, seq uint64) ([]byte, error) {
 }
 
 // createSegment creates a segment file and writes its head frame. It fsyncs neither the file nor the directory.
-func createSegment(d directory, name string, seq uint64, h head, b *frameBuilder) (File, error) {
+func createSegment(d directory, name string, seq uint64, h segmentHead, b *frameBuilder) (File, error) {
 	frame, err := h.encode(b, seq)
 	if err != nil {
 		return nil, err
@@ -56,22 +56,22 @@ func createSegment(d directory, name string, seq uint64, h head, b *frameBuilder
 // committer appends group commits to the segments. Only one goroutine uses it. The state that other goroutines read is
 // in Journal, guarded by Journal.mu.
 type committer struct {
-	j        *Journal
-	builder  frameBuilder
-	file     File  // the file of Journal.active; nil: the next commit begins a segment
-	start    int64 // offset at which the head frame of file ends
-	reserved int64 // offset at which the preallocated space of file ends
-	empty    bool  // file has no commit after its head
+	j          *Journal
+	builder    frameBuilder
+	file       File  // the file of Journal.active; nil: the next commit begins a segment
+	headEnd    int64 // offset at which the head frame of file ends
+	reserveEnd int64 // offset at which the preallocated space of file ends
+	empty      bool  // file has no commit after its head
 
-	// base and carry are the link and the repeated records in the active segment's head frame. While there is no
-	// active segment, they are what the next segment's head frame will hold.
-	base  prev
-	carry []byte // records that lie past the previous segment's valid length
-	block lastBlock
+	// headLink and headRecords are the link and the repeated records in the active segment's head frame. While there is
+	// no active segment, they are what the next segment's head frame will hold.
+	headLink    segmentLink
+	headRecords []byte // records that lie past the previous segment's valid length
+	lastBlock   lastBlock
 
-	spare string    // name of an abandoned segment to remove once the next head is durable
-	tried time.Time // time of the last failed attempt to begin a segment
-	roll  bool      // Expire or Squeeze has asked for a new segment
+	obsoleteSegment string    // name of an abandoned segment to remove once the next head is durable
+	lastFailedAt    time.Time // time of the last failed attempt to begin a segment
+	rotateRequested bool      // Expire or Squeeze has asked for a new segment
 }
 
 // lastBlock remembers the frames that reach into the last, partial disk block of the active segment. A failed write can
@@ -84,26 +84,26 @@ type lastBlock struct {
 // blockFrame is the position of a frame in the active segment.
 type blockFrame struct {
 	offset, end int64
-	records     int // bytes of records
+	recordBytes int // bytes of records
 }
 
 // add notes a durable frame, and forgets the frames that end before the new last block.
 func (l *lastBlock) add(offset int64, size int, records []byte) {
 	end := offset + int64(size)
 	n, bytes := 0, 0
-	for n < len(l.frames) && l.frames[n].end <= end/ioBlock*ioBlock {
-		bytes += l.frames[n].records
+	for n < len(l.frames) && l.frames[n].end <= end/diskBlockSize*diskBlockSize {
+		bytes += l.frames[n].recordBytes
 		n++
 	}
 	l.frames = slices.Delete(l.frames, 0, n)
 	l.records = slices.Delete(l.records, 0, bytes)
 
 	// Free the memory that one large commit has left behind.
-	if cap(l.records) > 1<<20 && len(l.records) < ioBlock {
+	if cap(l.records) > 1<<20 && len(l.records) < diskBlockSize {
 		l.records = slices.Clone(l.records)
 	}
 
-	if end%ioBlock != 0 {
+	if end%diskBlockSize != 0 {
 		l.frames = append(l.frames, blockFrame{offset, end, len(records)})
 		l.records = append(l.records, records...)
 	}
@@ -115,10 +115,10 @@ func (c *committer) init(j *Journal) {
 }
 
 // continueFrom positions the committer at the end of the log that Open has found.
-func (c *committer) continueFrom(m *image) {
-	c.base, c.carry, c.j.nextID = m.next, m.tail, m.listing.maxID
+func (c *committer) continueFrom(m *diskState) {
+	c.headLink, c.headRecords, c.j.lastID = m.durableEnd, m.unsyncedRecords, m.listing.maxID
 	for _, f := range m.files {
-		c.j.nextID = max(c.j.nextID, f.id)
+		c.j.lastID = max(c.j.lastID, f.id)
 	}
 }
 
@@ -129,7 +129,7 @@ func (j *Journal) Run(ctx context.Context) error {
 	defer stop()
 
 	j.mu.Lock()
-	if j.closed || !j.replayed || j.running != nil {
+	if j.closed || !j.replayed || j.runDone != nil {
 		closed := j.closed
 		j.mu.Unlock()
 		if closed {
@@ -138,12 +138,12 @@ func (j *Journal) Run(ctx context.Context) error {
 		return ErrNotReplayed
 	}
 	running := make(chan struct{})
-	j.running, j.stop = running, stop
+	j.runDone, j.cancelRun = running, stop
 	close(j.started)
 	j.mu.Unlock()
 	defer close(running)
 
-	probe := time.NewTicker(probeFull)
+	probe := time.NewTicker(idleRetryInterval)
 	defer probe.Stop()
 	for ended := false; !ended; {
 		select {
@@ -155,17 +155,17 @@ func (j *Journal) Run(ctx context.Context) error {
 		case <-j.wake:
 			runtime.Gosched() // yield, so that callers that are about to append join this commit
 		case <-probe.C:
-			j.stall.Do(j.committer.heal)
+			j.stall.Do(j.committer.retryBeginSegment)
 		}
 
-		for group := j.take(); len(group) > 0; group = j.take() {
+		for group := j.dequeueGroup(); len(group) > 0; group = j.dequeueGroup() {
 			for len(group) > 0 {
 				group = group[j.committer.commit(group):]
 			}
 		}
 	}
 
-	j.committer.end()
+	j.committer.writeEndFrame()
 	return nil
 }
 
@@ -174,10 +174,12 @@ func (j *Journal) Run(ctx context.Context) error {
 func (c *committer) commit(group []*Batch) int {
 	j := c.j
 	var err error
-	j.stall.Do(func() { err = c.ready(slices.ContainsFunc(group, func(b *Batch) bool { return b.control != nil })) })
+	j.stall.Do(func() {
+		err = c.ensureSegment(slices.ContainsFunc(group, func(b *Batch) bool { return b.control != nil }))
+	})
 	if err != nil {
 		for _, b := range group {
-			j.finish(b, err)
+			j.finishBatch(b, err)
 		}
 		return len(group)
 	}
@@ -188,19 +190,19 @@ func (c *committer) commit(group []*Batch) int {
 		finishAll(j, group[:n], err)
 	}
 	if refused != nil {
-		j.finish(group[n], refused)
+		j.finishBatch(group[n], refused)
 		n++
 	}
 
-	if c.roll {
-		j.stall.Do(func() { _ = c.ready(false) }) // Journal.Err reports a failure
+	if c.rotateRequested {
+		j.stall.Do(func() { _ = c.ensureSegment(false) }) // Journal.Err reports a failure
 	}
 	return n
 }
 
 func finishAll(j *Journal, group []*Batch, err error) {
 	for _, b := range group {
-		j.finish(b, err)
+		j.finishBatch(b, err)
 	}
 }
 
@@ -219,15 +221,15 @@ func (c *committer) assign(group []*Batch) (n int, err error) {
 			continue
 		}
 		c.j.cfg.Assign(b)
-		if err := b.check(c.j.cfg.RecordSize); err != nil {
+		if err := b.validate(c.j.cfg.RecordSize); err != nil {
 			return n, err
 		}
-		size += b.bytes()
+		size += b.encodedSize()
 
 		// total still includes the old value of an overwritten key, so it may reach the limit a little early.
 		for _, m := range b.Meta {
 			if m.Value != nil {
-				total += entryHeader + len(m.Key) + len(m.Value)
+				total += entryHeaderSize + len(m.Key) + len(m.Value)
 			}
 		}
 		if len(b.Meta) > 0 && total > MaxMetaTotal {
@@ -258,10 +260,10 @@ func (c *committer) write(group []*Batch) error {
 			b.addEntry(m.Key, m.Value)
 		}
 		if batch.control != nil {
-			if batch.control.files != nil {
-				b.addEntry(keyFiles, batch.control.files)
+			if batch.control.manifest != nil {
+				b.addEntry(keyManifest, batch.control.manifest)
 			}
-			c.roll = c.roll || batch.control.roll
+			c.rotateRequested = c.rotateRequested || batch.control.rotate
 		}
 	}
 	if len(b.buf) == headerSize {
@@ -274,15 +276,15 @@ func (c *committer) write(group []*Batch) error {
 
 	// Write and fsync the frame.
 	began := time.Now()
-	if err := c.extend(len(frame)); err != nil {
-		return c.failed(err)
+	if err := c.preallocate(len(frame)); err != nil {
+		return c.handleWriteError(err)
 	}
-	if err := c.put(frame); err != nil {
-		return c.failed(err)
+	if err := c.writeAndSync(frame); err != nil {
+		return c.handleWriteError(err)
 	}
 	took := time.Since(began)
 	c.empty = false
-	c.block.add(j.active.end, len(frame), frame[headerSize:headerSize+records*j.cfg.RecordSize])
+	c.lastBlock.add(j.active.end, len(frame), frame[headerSize:headerSize+records*j.cfg.RecordSize])
 
 	// The frame is durable, so its changes may now become visible.
 	j.mu.Lock()
@@ -292,33 +294,33 @@ func (c *committer) write(group []*Batch) error {
 		for _, m := range batch.Meta {
 			j.meta.set(m)
 		}
-		if batch.control != nil && batch.control.files != nil {
-			j.meta.set(Meta{keyFiles, batch.control.files})
-			batch.control.apply()
+		if batch.control != nil && batch.control.manifest != nil {
+			j.meta.set(Meta{keyManifest, batch.control.manifest})
+			batch.control.onCommit()
 		}
 	}
-	j.stats.commit(len(group), records, len(frame), took)
+	j.stats.addCommit(len(group), records, len(frame), took)
 	b.shrink()
 	return nil
 }
 
-// put writes a frame at the end of the active segment and makes it durable.
-func (c *committer) put(frame []byte) error {
+// writeAndSync writes a frame at the end of the active segment and makes it durable.
+func (c *committer) writeAndSync(frame []byte) error {
 	if _, err := c.file.WriteAt(frame, c.j.active.end); err != nil {
 		return err
 	}
 	if err := c.sync(c.file); err != nil {
 		return err
 	}
-	return c.linked()
+	return c.checkFilesExist()
 }
 
 // errUnlinked means that the active segment or its directory was deleted while the journal was open. The failure is
 // permanent, because carrying on in a new segment would hide the loss.
 var errUnlinked = errors.New("the segment's file was removed")
 
-// linked returns an error if the active segment or the lock file has been deleted.
-func (c *committer) linked() error {
+// checkFilesExist returns an error if the active segment or the lock file has been deleted.
+func (c *committer) checkFilesExist() error {
 	ok, err := c.file.Linked()
 	if err == nil && !ok {
 		err = errUnlinked
@@ -326,62 +328,63 @@ func (c *committer) linked() error {
 	if err != nil {
 		return err
 	}
-	return c.locked()
+	return c.checkLock()
 }
 
-// errUnlocked means that the lock file was deleted, so another process may be using the directory.
-var errUnlocked = errors.New("the lock file was removed or replaced")
+// errLockLost means that the lock file was deleted, so another process may be using the directory.
+var errLockLost = errors.New("the lock file was removed or replaced")
 
-// locked returns an error if the lock file has been deleted or replaced.
-func (c *committer) locked() error {
+// checkLock returns an error if the lock file has been deleted or replaced.
+func (c *committer) checkLock() error {
 	ok, err := c.j.lock.Linked()
 	if err == nil && !ok {
-		err = errUnlocked
+		err = errLockLost
 	}
 	return err
 }
 
-// failed handles a failed write or fsync. It abandons the active segment, which is never written again, and tries to
-// begin another. The new segment's head frame records how much of the old segment is valid, so no part of the failed
-// commit is replayed.
-func (c *committer) failed(err error) error {
+// handleWriteError handles a failed write or fsync. It abandons the active segment, which is never written again, and
+// tries to begin another. The new segment's head frame records how much of the old segment is valid, so no part of the
+// failed commit is replayed.
+func (c *committer) handleWriteError(err error) error {
 	err = diskError("write the journal", err)
-	c.abandon(true)
-	c.note(err)
-	if errors.Is(err, errUnlinked) || errors.Is(err, errUnlocked) {
-		c.fail(err, true)
+	c.closeSegment(true)
+	c.countFailure(err)
+	if errors.Is(err, errUnlinked) || errors.Is(err, errLockLost) {
+		c.refuseWrites(err, true)
 	} else {
-		_ = c.begin() // Journal.Err reports a failure
+		_ = c.beginSegment() // Journal.Err reports a failure
 	}
 	return err
 }
 
-// abandon closes the active segment. If failed is set, the frames that share a disk block with the failed write may be
-// damaged, so their records are copied into the next segment's head frame. This may make the whole segment obsolete.
-func (c *committer) abandon(failed bool) {
+// closeSegment closes the active segment. If failed is set, the frames that share a disk block with the failed write
+// may be damaged, so their records are copied into the next segment's head frame. This may make the whole segment
+// obsolete.
+func (c *committer) closeSegment(failed bool) {
 	c.closeFile()
 	j := c.j
 
 	// Find how much of the segment stays valid. If no commit does, the whole segment is dropped.
 	end := j.active.end
-	whole := c.empty
-	if failed && len(c.block.frames) > 0 {
-		end = c.block.frames[0].offset
-		whole = whole || end == 0
+	dropAll := c.empty
+	if failed && len(c.lastBlock.frames) > 0 {
+		end = c.lastBlock.frames[0].offset
+		dropAll = dropAll || end == 0
 	}
 
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	switch {
-	case whole && c.empty:
-		c.spare = j.active.name() // the segment has only a head, which the next head repeats
-	case whole:
-		c.spare = j.active.name()
-		c.carry = slices.Clone(c.block.records) // includes the records of the head
+	case dropAll && c.empty:
+		c.obsoleteSegment = j.active.name() // the segment has only a head, which the next head repeats
+	case dropAll:
+		c.obsoleteSegment = j.active.name()
+		c.headRecords = slices.Clone(c.lastBlock.records) // includes the records of the head
 	default:
-		c.base, c.carry = prev{j.active.seq, end}, nil
+		c.headLink, c.headRecords = segmentLink{j.active.seq, end}, nil
 		if failed {
-			c.carry = slices.Clone(c.block.records)
+			c.headRecords = slices.Clone(c.lastBlock.records)
 		}
 		s := j.active
 		s.end = end
@@ -390,57 +393,57 @@ func (c *committer) abandon(failed bool) {
 	j.active = segment{}
 }
 
-// ready makes sure that there is a segment to write to, and rolls over to a new one if that is due. On a full disk it
-// tries only once per retryFull, unless force is set.
-func (c *committer) ready(force bool) error {
+// ensureSegment makes sure that there is a segment to write to, and rolls over to a new one if that is due. On a full
+// disk it tries only once per minRetryInterval, unless force is set.
+func (c *committer) ensureSegment(force bool) error {
 	j := c.j
-	if j.latched {
+	if j.failedPermanently {
 		return j.Err()
 	}
 
-	if c.file != nil && !c.empty && (j.active.end-c.start >= j.cfg.SegmentBytes || c.roll) {
-		if err := c.linked(); err != nil {
-			return c.failed(err)
+	if c.file != nil && !c.empty && (j.active.end-c.headEnd >= j.cfg.SegmentBytes || c.rotateRequested) {
+		if err := c.checkFilesExist(); err != nil {
+			return c.handleWriteError(err)
 		}
-		c.abandon(false)
+		c.closeSegment(false)
 	}
-	c.roll = false
+	c.rotateRequested = false
 
 	if c.file != nil {
 		return nil
 	}
-	if err := j.Err(); err != nil && !force && time.Since(c.tried) < retryFull {
+	if err := j.Err(); err != nil && !force && time.Since(c.lastFailedAt) < minRetryInterval {
 		return err
 	}
-	return c.begin()
+	return c.beginSegment()
 }
 
-// heal tries to begin a segment after a transient failure, such as a full disk.
-func (c *committer) heal() {
-	if c.file == nil && !c.j.latched {
-		_ = c.begin() // Journal.Err reports a failure
+// retryBeginSegment tries to begin a segment after a transient failure, such as a full disk.
+func (c *committer) retryBeginSegment() {
+	if c.file == nil && !c.j.failedPermanently {
+		_ = c.beginSegment() // Journal.Err reports a failure
 	}
 }
 
-// begin starts a new segment: it writes the head frame to a temporary file, fsyncs it, renames it, and fsyncs the
-// directory. So a segment under its final name has a complete head unless it is damaged. No commit is written until
+// beginSegment starts a new segment: it writes the head frame to a temporary file, fsyncs it, renames it, and fsyncs
+// the directory. So a segment under its final name has a complete head unless it is damaged. No commit is written until
 // begin has succeeded. After a transient error, such as a full disk, begin can be retried, because recovery is not
 // affected by the files that it leaves behind. Any other failure is permanent.
-func (c *committer) begin() error {
+func (c *committer) beginSegment() error {
 	j := c.j
 	seq := j.newID()
 	s := segment{seq: seq}
 	j.mu.Lock()
-	h := head{
+	h := segmentHead{
 		format: format{recordSize: j.cfg.RecordSize, keyID: j.cfg.KeyID, incarnation: j.incarnation},
-		prev:   c.base, meta: metadata{entries: j.meta.entries}, records: c.carry,
+		prev:   c.headLink, meta: metadata{entries: j.meta.entries}, records: c.headRecords,
 	}
 	j.mu.Unlock() // h may share the map: only this goroutine changes the metadata
 
 	began := time.Now()
 	temp := s.name() + tempSuffix
 	var file File
-	err := c.locked()
+	err := c.checkLock()
 	if err == nil {
 		file, err = createSegment(j.dir, temp, seq, h, &c.builder)
 	}
@@ -463,70 +466,72 @@ func (c *committer) begin() error {
 		_ = j.dir.fs.Remove(j.dir.path(temp))
 		_ = j.dir.fs.Remove(j.dir.path(s.name()))
 		err = diskError("begin a segment", err)
-		c.tried = time.Now()
-		c.note(err)
-		c.fail(err, !isTransient(err))
+		c.lastFailedAt = time.Now()
+		c.countFailure(err)
+		c.refuseWrites(err, !isTransient(err))
 		return err
 	}
 
 	// The segment is durable. Make it the active one, which also ends a transient failure.
-	c.file, c.start, c.reserved, c.empty = file, int64(len(c.builder.buf)), 0, true
-	c.block = lastBlock{}
-	c.block.add(0, len(c.builder.buf), c.carry)
-	s.end = c.start
+	c.file, c.headEnd, c.reserveEnd, c.empty = file, int64(len(c.builder.buf)), 0, true
+	c.lastBlock = lastBlock{}
+	c.lastBlock.add(0, len(c.builder.buf), c.headRecords)
+	s.end = c.headEnd
 
 	j.mu.Lock()
 	healed := j.failure != nil
 	j.active, j.failure = s, nil
-	j.stats.segment(len(c.builder.buf), time.Since(began))
+	j.stats.addSegment(len(c.builder.buf), time.Since(began))
 	j.mu.Unlock()
 	if healed {
 		j.log.Info("the journal accepts writes again")
 	}
 
 	c.builder.shrink()
-	if c.spare != "" {
-		j.remove([]string{c.spare})
-		c.spare = ""
+	if c.obsoleteSegment != "" {
+		j.removeFiles([]string{c.obsoleteSegment})
+		c.obsoleteSegment = ""
 	}
 	return nil
 }
 
-// fail makes the journal refuse writes: permanently if latch is set, otherwise until a segment can be begun.
-func (c *committer) fail(err error, latch bool) {
+// refuseWrites makes the journal refuse writes: until it is reopened if permanent is set, otherwise until a segment can
+// be begun.
+func (c *committer) refuseWrites(err error, permanent bool) {
 	j := c.j
 	j.mu.Lock()
-	first := j.failure == nil || latch && !j.latched
+	first := j.failure == nil || permanent && !j.failedPermanently
 	j.failure = err
-	j.latched = j.latched || latch
+	j.failedPermanently = j.failedPermanently || permanent
 	j.mu.Unlock()
 
 	if first {
-		j.log.Error("the journal refuses writes", "error", err, "for_good", latch)
+		j.log.Error("the journal refuses writes", "error", err, "for_good", permanent)
 	}
 }
 
-// stalled logs that a disk operation hangs, or has stopped hanging. It fails no batch: the commit may still succeed.
-func (c *committer) stalled(hangs bool) {
+// reportStall logs that a disk operation hangs, or has stopped hanging. It fails no batch: the commit may still
+// succeed.
+func (c *committer) reportStall(hangs bool) {
 	if !hangs {
 		c.j.log.Info("the journal's disk answers again")
 		return
 	}
-	c.note(errOverdue)
-	c.j.log.Error("the journal refuses writes", "error", errOverdue, "for_good", false)
+	c.countFailure(errStalled)
+	c.j.log.Error("the journal refuses writes", "error", errStalled, "for_good", false)
 }
 
-// note counts a failure for [Stats].
-func (c *committer) note(err error) {
+// countFailure counts a failure for [Stats].
+func (c *committer) countFailure(err error) {
 	c.j.mu.Lock()
 	defer c.j.mu.Unlock()
 	c.j.stats.failures++
 	c.j.stats.lastError = err
 }
 
-// end closes the active segment with an end frame. That frame proves that everything before it was fsynced, so that
-// damage there is not mistaken for a torn tail.
-func (c *committer) end() {
+// writeEndFrame closes the active segment with an end frame. That frame proves that everything before it was fsynced,
+// so that damage there is not mistaken for a torn tail.
+func (c *committer) writeEndFrame() {
 	if c.file == nil || c.empty {
 		return // no commit follows the head frame, so an end frame would prove nothing
 	}
@@ -537,10 +542,10 @@ func (c *committer) end() {
 		err = c.dropReserve()
 	}
 	if err == nil {
-		err = c.put(frame)
+		err = c.writeAndSync(frame)
 	}
 	if err != nil {
-		c.note(diskError("end the journal", err)) // everything acknowledged is durable without this frame
+		c.countFailure(diskError("end the journal", err)) // everything acknowledged is durable without this frame
 	}
 	c.closeFile()
 }

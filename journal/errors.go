@@ -41,8 +41,8 @@ var (
 	ErrNotReplayed = errors.New("the journal must be replayed once, before it runs")
 )
 
-// errOverdue is the journal's failure while a commit hangs.
-var errOverdue = diskError("write the journal", stall.ErrOverdue)
+// errStalled is the journal's failure while a commit hangs.
+var errStalled = diskError("write the journal", stall.ErrOverdue)
 
 // Damage is an unreadable part of a file, or a missing file.
 type Damage struct {
@@ -54,7 +54,8 @@ type Damage struct {
 }
 
 func (d Damage) String() string {
-	return fmt.Sprintf("%s: %d bytes at offset %d (about %d records): %s", d.File, d.Bytes, d.Offset, d.Records, d.Reason)
+	return fmt.Sprintf("%s: %d bytes at offset %d (about %d records): %s", d.File, d.Bytes, d.Offset, d.Records,
+		d.Reason)
 }
 
 // DamageError lists the parts of the journal that cannot be read. See [Repair].

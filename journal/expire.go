@@ -11,34 +11,34 @@ import (
 )
 
 const (
-	expiryFrame    = 64 << 10 // bytes of records in a frame of exp/; one damaged byte loses the whole frame
-	partitionBytes = 64 << 20 // bytes of segments that are sorted in memory together
-	compactFloor   = 64 << 10 // bytes below which a bucket is not worth rewriting to drop its expired records
-	maxBucketFiles = 4        // a bucket with more files is rewritten into one
-	histogramSlots = 64       // bins in an expiry file's histogram of deadlines
+	expiryFrameBytes = 64 << 10 // bytes of records in a frame of exp/; one damaged byte loses the whole frame
+	partitionBytes   = 64 << 20 // bytes of segments that are sorted in memory together
+	minCompactBytes  = 64 << 10 // bytes below which a bucket is not worth rewriting to drop its expired records
+	maxBucketFiles   = 4        // a bucket with more files is rewritten into one
+	histogramSlots   = 64       // bins in an expiry file's histogram of deadlines
 )
 
 // expiryFile is the in-memory state of an expiry file: a file in exp/ with the records of one range of deadlines. Only
 // Expire changes it. Journal.mu guards the fields that Stats and Backup read.
 type expiryFile struct {
-	expFile
-	closed  bool                    // a write may have failed, so the file is never written again
-	suspect bool                    // its last disk block may be damaged, so it must be rewritten
-	counts  *[histogramSlots]uint32 // number of records by deadline; nil: not counted yet
-	gone    atomic.Bool             // the file has been replaced by an empty tombstone, to free space on a full disk
+	manifestEntry
+	readOnly     bool                    // a write may have failed, so the file is never written again
+	maybeDamaged bool                    // its last disk block may be damaged, so it must be rewritten
+	histogram    *[histogramSlots]uint32 // number of records by deadline; nil: not counted yet
+	tombstoned   atomic.Bool             // the file was emptied to free space on a full disk
 }
 
 func (f *expiryFile) path() string { return path.Join(expDir, f.name()) }
 
-// change is one atomic change of the set of files. Expire first prepares the new files, then commits a manifest (the
-// list of valid files) that names them, and then removes the old ones. So at every moment, each live record is in a
-// segment or in a file that the manifest lists.
-type change struct {
-	files  []*expiryFile           // the valid files after the change
-	grown  map[*expiryFile]expFile // the new manifest entries of the files that were written
-	made   []*expiryFile           // the files that were created for this change
-	upTo   uint64                  // segments up to this number are dropped; 0: none
-	remove []string                // files to remove after the commit
+// fileSetChange is one atomic change of the set of files. Expire first prepares the new files, then commits a manifest
+// (the list of valid files) that names them, and then removes the old ones. So at every moment, each live record is in
+// a segment or in a file that the manifest lists.
+type fileSetChange struct {
+	files       []*expiryFile                 // the valid files after the change
+	written     map[*expiryFile]manifestEntry // the new manifest entries of the files that were written
+	created     []*expiryFile                 // the files that were created for this change
+	dropThrough uint64                        // segments up to this number are dropped; 0: none
+	obsolete    []string                      // files to remove after the commit
 }
 
 // Expire removes records whose deadlines are before now, which is in Unix seconds and should come from a clock that
@@ -52,19 +52,19 @@ type change struct {
 // Expire waits for Run to begin, and runs concurrently with writes. Concurrent calls are serialized. After an error no
 // data is lost, and the next call tries again.
 func (j *Journal) Expire(ctx context.Context, now int64) error {
-	return j.maintain(ctx, now, j.release, j.partition, j.compact, j.rollOld)
+	return j.runMaintenance(ctx, now, j.removeExpiredFiles, j.partitionDueSegments, j.compact, j.rotateOldSegment)
 }
 
-// maintain runs steps that change the files of exp/, in order and under the maintenance lock.
-func (j *Journal) maintain(ctx context.Context, now int64, steps ...func(context.Context, int64) error) error {
+// runMaintenance runs steps that change the files of exp/, in order and under the maintenance lock.
+func (j *Journal) runMaintenance(ctx context.Context, now int64, steps ...func(context.Context, int64) error) error {
 	select {
 	case <-j.started:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 
-	j.maintenance.Lock()
-	defer j.maintenance.Unlock()
+	j.maintenanceMu.Lock()
+	defer j.maintenanceMu.Unlock()
 	j.mu.Lock()
 	closed := j.closed
 	j.mu.Unlock()
@@ -80,13 +80,13 @@ func (j *Journal) maintain(ctx context.Context, now int64, steps ...func(context
 	return nil
 }
 
-// release drops the files whose records have all expired.
-func (j *Journal) release(ctx context.Context, now int64) error {
-	var c change
+// removeExpiredFiles drops the files whose records have all expired.
+func (j *Journal) removeExpiredFiles(ctx context.Context, now int64) error {
+	var c fileSetChange
 	released := 0
 	for _, f := range j.files {
 		if f.end() <= now {
-			c.remove = append(c.remove, f.path())
+			c.obsolete = append(c.obsolete, f.path())
 			released++
 		} else {
 			c.files = append(c.files, f)
@@ -96,33 +96,35 @@ func (j *Journal) release(ctx context.Context, now int64) error {
 		return nil
 	}
 
-	if err := j.apply(&c); err != nil {
+	if err := j.commitChange(&c); err != nil {
 		return err
 	}
-	j.count(func(s *counters) { s.released += uint64(released) })
+	j.updateStats(func(s *counters) { s.released += uint64(released) })
 	return nil
 }
 
-// partition moves the live records of the closed segments that are due into expiry files, grouped by deadline.
-func (j *Journal) partition(ctx context.Context, now int64) error {
+// partitionDueSegments moves the live records of the closed segments that are due into expiry files, grouped by
+// deadline.
+func (j *Journal) partitionDueSegments(ctx context.Context, now int64) error {
 	for {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		group := j.due(now)
+		group := j.dueSegments(now)
 		if len(group) == 0 {
 			return nil
 		}
-		if err := j.sort(ctx, group, now); err != nil {
+		if err := j.partitionSegments(ctx, group, now); err != nil {
 			return err
 		}
 	}
 }
 
-// due returns the oldest closed segments whose records should move to expiry files now, up to partitionBytes. A segment
-// waits for SealAge, so that short-lived records expire instead of being copied. To keep disk usage proportional to the
-// live records, it does not wait if the closed segments are larger than both all expiry files and 4*SegmentBytes.
-func (j *Journal) due(now int64) []segment {
+// dueSegments returns the oldest closed segments whose records should move to expiry files now, up to partitionBytes. A
+// segment waits for SealAge, so that short-lived records expire instead of being copied. To keep disk usage
+// proportional to the live records, it does not wait if the closed segments are larger than both all expiry files and
+// 4*SegmentBytes.
+func (j *Journal) dueSegments(now int64) []segment {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 
@@ -130,8 +132,8 @@ func (j *Journal) due(now int64) []segment {
 	var waiting, live int64
 	for i := range j.sealed {
 		s := &j.sealed[i]
-		if s.seen == 0 || s.seen > now {
-			s.seen = now
+		if s.firstSeen == 0 || s.firstSeen > now {
+			s.firstSeen = now
 		}
 		waiting += s.end
 	}
@@ -143,7 +145,7 @@ func (j *Journal) due(now int64) []segment {
 	var group []segment
 	var size int64
 	for _, s := range j.sealed {
-		old := now-s.seen >= int64(j.cfg.SealAge/time.Second)
+		old := now-s.firstSeen >= int64(j.cfg.SealAge/time.Second)
 		if !old && waiting <= limit || len(group) > 0 && size+s.end > partitionBytes {
 			break
 		}
@@ -154,8 +156,8 @@ func (j *Journal) due(now int64) []segment {
 	return group
 }
 
-// sort writes the live records of some segments to expiry files, and drops the segments.
-func (j *Journal) sort(ctx context.Context, group []segment, now int64) error {
+// partitionSegments writes the live records of some segments to expiry files, and drops the segments.
+func (j *Journal) partitionSegments(ctx context.Context, group []segment, now int64) error {
 	// Collect the live records in memory, by bucket.
 	buckets := map[bucket][]byte{}
 	var buf []byte
@@ -163,7 +165,7 @@ func (j *Journal) sort(ctx context.Context, group []segment, now int64) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		err := j.readRecords(source{s.name(), s.seq, s.end}, &buf, func(record []byte) error {
+		err := j.readRecords(sourceFile{s.name(), s.seq, s.end}, &buf, func(record []byte) error {
 			if deadline := j.cfg.Deadline(record); deadline >= now && j.cfg.Live(record) {
 				b := bucketOf(deadline, now)
 				buckets[b] = append(buckets[b], record...)
@@ -176,9 +178,9 @@ func (j *Journal) sort(ctx context.Context, group []segment, now int64) error {
 	}
 
 	last := group[len(group)-1].seq
-	c := change{files: slices.Clone(j.files), upTo: last}
+	c := fileSetChange{files: slices.Clone(j.files), dropThrough: last}
 	for _, s := range group {
-		c.remove = append(c.remove, s.name())
+		c.obsolete = append(c.obsolete, s.name())
 	}
 	if len(buckets) > 0 {
 		if err := j.Err(); err != nil {
@@ -195,7 +197,7 @@ func (j *Journal) sort(ctx context.Context, group []segment, now int64) error {
 	kept := 0
 	for _, b := range keys {
 		if err := ctx.Err(); err != nil {
-			j.discard(&c)
+			j.rollBack(&c)
 			return err
 		}
 		w, err := j.openForAppend(&c, b)
@@ -203,16 +205,16 @@ func (j *Journal) sort(ctx context.Context, group []segment, now int64) error {
 			err = w.close(w.add(buckets[b]))
 		}
 		if err != nil {
-			j.discard(&c)
+			j.rollBack(&c)
 			return diskError("write an expiry file", err)
 		}
 		kept += len(buckets[b]) / j.cfg.RecordSize
 	}
 
-	if err := j.apply(&c); err != nil {
+	if err := j.commitChange(&c); err != nil {
 		return err
 	}
-	j.count(func(s *counters) { s.partitioned += uint64(len(group)); s.kept += uint64(kept) })
+	j.updateStats(func(s *counters) { s.partitioned += uint64(len(group)); s.kept += uint64(kept) })
 	return nil
 }
 
@@ -220,7 +222,7 @@ func (j *Journal) sort(ctx context.Context, group []segment, now int64) error {
 // files, or if a failed write may have damaged one. A rewrite of the first kind drops more records than it copies, so
 // its amortized cost is at most one extra write per record.
 func (j *Journal) compact(ctx context.Context, now int64) error {
-	for b, files := range j.buckets() {
+	for b, files := range j.filesByBucket() {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
@@ -229,20 +231,20 @@ func (j *Journal) compact(ctx context.Context, now int64) error {
 		for _, f := range files {
 			size += f.length
 		}
-		suspect := slices.ContainsFunc(files, func(f *expiryFile) bool { return f.suspect })
-		if len(files) <= maxBucketFiles && !suspect && (b.start() >= now || size < compactFloor) {
+		suspect := slices.ContainsFunc(files, func(f *expiryFile) bool { return f.maybeDamaged })
+		if len(files) <= maxBucketFiles && !suspect && (b.start() >= now || size < minCompactBytes) {
 			continue
 		}
 
 		// Estimate from the histograms how many records have not expired.
 		var total, live int64
 		for _, f := range files {
-			if f.counts == nil {
-				if err := j.tally(f); err != nil {
+			if f.histogram == nil {
+				if err := j.buildHistogram(f); err != nil {
 					return err
 				}
 			}
-			for slot, n := range f.counts {
+			for slot, n := range f.histogram {
 				total += int64(n)
 				if slotEnd(b, slot) > now {
 					live += int64(n)
@@ -251,7 +253,7 @@ func (j *Journal) compact(ctx context.Context, now int64) error {
 		}
 
 		if len(files) > maxBucketFiles || suspect || live*2 < total {
-			if err := j.rewrite(ctx, b, files, now); err != nil {
+			if err := j.rewriteBucket(ctx, b, files, now); err != nil {
 				return err
 			}
 		}
@@ -259,7 +261,7 @@ func (j *Journal) compact(ctx context.Context, now int64) error {
 	return nil
 }
 
-func (j *Journal) buckets() map[bucket][]*expiryFile {
+func (j *Journal) filesByBucket() map[bucket][]*expiryFile {
 	buckets := map[bucket][]*expiryFile{}
 	for _, f := range j.files {
 		buckets[f.bucket] = append(buckets[f.bucket], f)
@@ -269,7 +271,7 @@ func (j *Journal) buckets() map[bucket][]*expiryFile {
 
 // slotWidth returns the seconds covered by one slot (bin) of the histogram of deadlines in b. The last slot is an
 // exception: it extends to b.end(), however far away that is.
-func slotWidth(b bucket) int64 { return (width(b.unit) + histogramSlots - 1) / histogramSlots }
+func slotWidth(b bucket) int64 { return (bucketWidth(b.unit) + histogramSlots - 1) / histogramSlots }
 
 // slotOf returns the bin of b's histogram that counts a deadline.
 func slotOf(b bucket, deadline int64) int {
@@ -284,35 +286,35 @@ func slotEnd(b bucket, slot int) int64 {
 	return b.start() + int64(slot+1)*slotWidth(b)
 }
 
-// tally reads a file and builds its histogram of deadlines.
-func (j *Journal) tally(f *expiryFile) error {
+// buildHistogram reads a file and builds its histogram of deadlines.
+func (j *Journal) buildHistogram(f *expiryFile) error {
 	var counts [histogramSlots]uint32
 	var buf []byte
-	err := j.readRecords(source{f.path(), f.id, f.length}, &buf, func(record []byte) error {
+	err := j.readRecords(sourceFile{f.path(), f.id, f.length}, &buf, func(record []byte) error {
 		counts[slotOf(f.bucket, j.cfg.Deadline(record))]++
 		return nil
 	})
 	if err == nil {
-		f.counts = &counts
+		f.histogram = &counts
 	}
 	return err
 }
 
-// rewrite replaces files, which are all those of bucket b, by one file with only their live records.
-func (j *Journal) rewrite(ctx context.Context, b bucket, files []*expiryFile, now int64) error {
+// rewriteBucket replaces files, which are all those of bucket b, by one file with only their live records.
+func (j *Journal) rewriteBucket(ctx context.Context, b bucket, files []*expiryFile, now int64) error {
 	if err := j.Err(); err != nil {
 		return err
 	}
 
-	var c change
+	var c fileSetChange
 	for _, f := range j.files {
 		if f.bucket != b {
 			c.files = append(c.files, f)
 		}
 	}
-	w, err := j.newFile(&c, b)
+	w, err := j.newExpiryFile(&c, b)
 	if err != nil {
-		j.discard(&c)
+		j.rollBack(&c)
 		return diskError("write an expiry file", err)
 	}
 
@@ -321,11 +323,11 @@ func (j *Journal) rewrite(ctx context.Context, b bucket, files []*expiryFile, no
 	for _, f := range files {
 		err = ctx.Err()
 		if err == nil {
-			err = j.readRecords(source{f.path(), f.id, f.length}, &buf, func(record []byte) error {
+			err = j.readRecords(sourceFile{f.path(), f.id, f.length}, &buf, func(record []byte) error {
 				if j.cfg.Deadline(record) >= now && j.cfg.Live(record) {
 					out = append(out, record...)
 				}
-				if len(out) < expiryFrame {
+				if len(out) < expiryFrameBytes {
 					return nil
 				}
 				err := w.add(out)
@@ -336,13 +338,13 @@ func (j *Journal) rewrite(ctx context.Context, b bucket, files []*expiryFile, no
 		if err != nil {
 			break
 		}
-		c.remove = append(c.remove, f.path())
+		c.obsolete = append(c.obsolete, f.path())
 	}
 	if err == nil {
 		err = w.add(out)
 	}
 	if err = w.close(err); err != nil {
-		j.discard(&c)
+		j.rollBack(&c)
 		var damage *DamageError
 		if errors.As(err, &damage) || ctx.Err() != nil {
 			return err
@@ -350,31 +352,31 @@ func (j *Journal) rewrite(ctx context.Context, b bucket, files []*expiryFile, no
 		return diskError("write an expiry file", err)
 	}
 
-	if err := j.apply(&c); err != nil {
+	if err := j.commitChange(&c); err != nil {
 		return err
 	}
-	j.count(func(s *counters) { s.compacted += uint64(len(files)) })
+	j.updateStats(func(s *counters) { s.compacted += uint64(len(files)) })
 	return nil
 }
 
-// rollOld closes the active segment once it is four times as old as SealAge, so that the expired records of a quiet
-// journal are removed too.
-func (j *Journal) rollOld(_ context.Context, now int64) error {
+// rotateOldSegment closes the active segment once it is four times as old as SealAge, so that the expired records of a
+// quiet journal are removed too.
+func (j *Journal) rotateOldSegment(_ context.Context, now int64) error {
 	j.mu.Lock()
 	s := &j.active
-	if s.seen == 0 || s.seen > now {
-		s.seen = now
+	if s.firstSeen == 0 || s.firstSeen > now {
+		s.firstSeen = now
 	}
-	old := s.seq != 0 && now-s.seen >= 4*int64(j.cfg.SealAge/time.Second)
+	old := s.seq != 0 && now-s.firstSeen >= 4*int64(j.cfg.SealAge/time.Second)
 	j.mu.Unlock()
 	if !old {
 		return nil
 	}
-	return j.commitControl(&control{roll: true})
+	return j.commitControl(&controlRequest{rotate: true})
 }
 
 // readRecords passes the records of a source to fn. It fails on damage, because unreadable records must not be dropped.
-func (j *Journal) readRecords(s source, buf *[]byte, fn func(record []byte) error) error {
+func (j *Journal) readRecords(s sourceFile, buf *[]byte, fn func(record []byte) error) error {
 	damage, err := j.dir.read(s, j.cfg.RecordSize, buf, func(_ int64, f frame) error {
 		for r := f.records; len(r) > 0; r = r[j.cfg.RecordSize:] {
 			if err := fn(r[:j.cfg.RecordSize]); err != nil {
@@ -392,19 +394,19 @@ func (j *Journal) readRecords(s source, buf *[]byte, fn func(record []byte) erro
 // expiryWriter appends frames to a file of exp/.
 type expiryWriter struct {
 	j       *Journal
-	change  *change
+	change  *fileSetChange
 	target  *expiryFile
 	file    File
-	now     expFile // the file's manifest entry, including the frames written so far
-	fresh   bool    // the file was created for this change
+	entry   manifestEntry // the file's manifest entry, including the frames written so far
+	isNew   bool          // the file was created for this change
 	builder frameBuilder
 }
 
 // openForAppend returns a writer that appends to a file of the bucket after its valid length, or to a new file if no
 // existing one may be written.
-func (j *Journal) openForAppend(c *change, b bucket) (*expiryWriter, error) {
+func (j *Journal) openForAppend(c *fileSetChange, b bucket) (*expiryWriter, error) {
 	for _, f := range c.files {
-		if f.bucket != b || f.closed {
+		if f.bucket != b || f.readOnly {
 			continue
 		}
 
@@ -412,7 +414,7 @@ func (j *Journal) openForAppend(c *change, b bucket) (*expiryWriter, error) {
 		if err != nil {
 			return nil, err
 		}
-		w := &expiryWriter{j: j, change: c, target: f, file: file, now: f.expFile}
+		w := &expiryWriter{j: j, change: c, target: f, file: file, entry: f.manifestEntry}
 		w.builder.recordSize = j.cfg.RecordSize
 
 		// An interrupted step may have left data after the valid length.
@@ -421,44 +423,44 @@ func (j *Journal) openForAppend(c *change, b bucket) (*expiryWriter, error) {
 			err = file.Truncate(f.length)
 		}
 		if err != nil {
-			f.closed = true
+			f.readOnly = true
 			file.Close()
 			return nil, err
 		}
 		return w, nil
 	}
-	return j.newFile(c, b)
+	return j.newExpiryFile(c, b)
 }
 
-// newFile creates an expiry file for bucket b, adds it to c, and returns its writer.
-func (j *Journal) newFile(c *change, b bucket) (*expiryWriter, error) {
-	f := &expiryFile{expFile: expFile{bucket: b, id: j.newID()}}
+// newExpiryFile creates an expiry file for bucket b, adds it to c, and returns its writer.
+func (j *Journal) newExpiryFile(c *fileSetChange, b bucket) (*expiryWriter, error) {
+	f := &expiryFile{manifestEntry: manifestEntry{bucket: b, id: j.newID()}}
 	file, err := j.dir.fs.Create(j.dir.path(f.path()))
 	if err != nil {
 		return nil, err
 	}
 
-	c.made = append(c.made, f)
+	c.created = append(c.created, f)
 	c.files = append(c.files, f)
-	w := &expiryWriter{j: j, change: c, target: f, file: file, now: f.expFile, fresh: true}
+	w := &expiryWriter{j: j, change: c, target: f, file: file, entry: f.manifestEntry, isNew: true}
 	w.builder.recordSize = j.cfg.RecordSize
 	return w, nil
 }
 
 func (w *expiryWriter) add(records []byte) error {
 	for len(records) > 0 {
-		n := min(len(records), max(expiryFrame/w.j.cfg.RecordSize, 1)*w.j.cfg.RecordSize)
-		w.builder.begin(frameExpiry, w.now.id)
+		n := min(len(records), max(expiryFrameBytes/w.j.cfg.RecordSize, 1)*w.j.cfg.RecordSize)
+		w.builder.begin(frameExpiry, w.entry.id)
 		w.builder.addRecords(records[:n])
-		frame, err := w.builder.finish(w.now.length)
+		frame, err := w.builder.finish(w.entry.length)
 		if err != nil {
 			return err
 		}
-		if _, err := w.file.WriteAt(frame, w.now.length); err != nil {
+		if _, err := w.file.WriteAt(frame, w.entry.length); err != nil {
 			return err
 		}
-		w.now.length += int64(len(frame))
-		w.now.records += int64(n / w.j.cfg.RecordSize)
+		w.entry.length += int64(len(frame))
+		w.entry.records += int64(n / w.j.cfg.RecordSize)
 		records = records[n:]
 	}
 	return nil
@@ -471,35 +473,35 @@ func (w *expiryWriter) close(err error) error {
 		err = w.j.committer.sync(w.file)
 	}
 	if err != nil {
-		w.target.closed = true
+		w.target.readOnly = true
 		if isFull(err) {
 			_ = w.file.Truncate(w.target.length) // give back the space of the partial write
 		} else {
-			w.target.suspect = true
+			w.target.maybeDamaged = true
 		}
 		w.file.Close()
 		return err
 	}
 
 	w.file.Close()
-	if w.change.grown == nil {
-		w.change.grown = map[*expiryFile]expFile{}
+	if w.change.written == nil {
+		w.change.written = map[*expiryFile]manifestEntry{}
 	}
-	w.change.grown[w.target] = w.now
-	written := w.now.length - w.target.length
-	w.j.count(func(s *counters) { s.written += uint64(written) })
+	w.change.written[w.target] = w.entry
+	written := w.entry.length - w.target.length
+	w.j.updateStats(func(s *counters) { s.written += uint64(written) })
 	return nil
 }
 
-// discard rolls back a change that was certainly not committed. It removes new files and truncates those that have
+// rollBack rolls back a change that was certainly not committed. It removes new files and truncates those that have
 // grown.
-func (j *Journal) discard(c *change) {
-	for _, f := range c.made {
-		j.remove([]string{f.path()})
+func (j *Journal) rollBack(c *fileSetChange) {
+	for _, f := range c.created {
+		j.removeFiles([]string{f.path()})
 	}
 
-	for f := range c.grown {
-		if slices.Contains(c.made, f) {
+	for f := range c.written {
+		if slices.Contains(c.created, f) {
 			continue
 		}
 		if file, err := j.dir.fs.Open(j.dir.path(f.path()), true); err == nil {
@@ -509,44 +511,44 @@ func (j *Journal) discard(c *change) {
 	}
 }
 
-// apply commits a change and then removes the files that are no longer valid.
-func (j *Journal) apply(c *change) error {
+// commitChange commits a change and then removes the files that are no longer valid.
+func (j *Journal) commitChange(c *fileSetChange) error {
 	// The names of new files must be durable before a manifest lists them.
-	if len(c.made) > 0 {
+	if len(c.created) > 0 {
 		if err := j.committer.syncDir(j.dir.path(expDir)); err != nil {
-			j.discard(c)
+			j.rollBack(c)
 			return diskError("fsync a directory", err)
 		}
 	}
 
 	// Build the new manifest. Files that have ended up empty are removed instead.
 	files := make([]*expiryFile, 0, len(c.files))
-	m := manifest{from: max(j.dropped, c.upTo+1)}
+	m := manifest{firstSegment: max(j.firstSegment, c.dropThrough+1)}
 	for _, f := range c.files {
-		state := f.expFile
-		if grown, ok := c.grown[f]; ok {
+		state := f.manifestEntry
+		if grown, ok := c.written[f]; ok {
 			state = grown
 		}
 		if state.length == 0 {
-			c.remove = append(c.remove, f.path())
+			c.obsolete = append(c.obsolete, f.path())
 			continue
 		}
 		files = append(files, f)
 		m.files = append(m.files, state)
 	}
 
-	control := &control{files: m.marshal(), apply: func() {
+	control := &controlRequest{manifest: m.marshal(), onCommit: func() {
 		j.files = files
-		for f, grown := range c.grown {
-			f.expFile, f.counts = grown, nil
+		for f, grown := range c.written {
+			f.manifestEntry, f.histogram = grown, nil
 		}
-		j.drop(c.upTo)
+		j.dropSegments(c.dropThrough)
 	}}
 	err := j.commitControl(control)
 
 	// If the disk is too full for the commit and the change only drops files, free their space first.
-	if errors.Is(err, ErrFull) && len(c.made)+len(c.grown) == 0 {
-		err = j.bury(c)
+	if errors.Is(err, ErrFull) && len(c.created)+len(c.written) == 0 {
+		err = j.replaceWithTombstones(c)
 		if err == nil {
 			err = j.commitControl(control)
 		}
@@ -554,38 +556,38 @@ func (j *Journal) apply(c *change) error {
 
 	switch {
 	case err == nil:
-		j.remove(append(c.remove, j.buried...))
-		j.buried = nil
+		j.removeFiles(append(c.obsolete, j.tombstones...))
+		j.tombstones = nil
 	case j.Err() == nil:
-		j.discard(c) // the journal has moved on to a new segment, so the failed commit is never replayed
+		j.rollBack(c) // the journal has moved on to a new segment, so the failed commit is never replayed
 	default:
 		// The failed commit may still be on disk for the next Open, so the files that it lists must not change.
-		for f := range c.grown {
-			f.closed = true
+		for f := range c.written {
+			f.readOnly = true
 		}
 	}
 	return err
 }
 
-// drop forgets the segments numbered upTo and below. j.mu must be held.
-func (j *Journal) drop(upTo uint64) {
+// dropSegments forgets the segments numbered dropThrough and below. j.mu must be held.
+func (j *Journal) dropSegments(upTo uint64) {
 	j.sealed = slices.DeleteFunc(j.sealed, func(s segment) bool { return s.seq <= upTo })
-	j.dropped = max(j.dropped, upTo+1)
+	j.firstSegment = max(j.firstSegment, upTo+1)
 }
 
-// bury frees the space of obsolete files when the disk is too full to commit a manifest without them. It renames each
-// file, which needs no space, and truncates it. The empty file is a tombstone: it tells the next Open that the file was
-// dropped on purpose and is not lost. It is removed once a manifest without the file is committed.
-func (j *Journal) bury(c *change) error {
+// replaceWithTombstones frees the space of obsolete files when the disk is too full to commit a manifest without them.
+// It renames each file, which needs no space, and truncates it. The empty file is a tombstone: it tells the next Open
+// that the file was dropped on purpose and is not lost. It is removed once a manifest without the file is committed.
+func (j *Journal) replaceWithTombstones(c *fileSetChange) error {
 	j.mu.Lock()
-	upTo := c.upTo
+	upTo := c.dropThrough
 	if n := len(j.sealed); upTo > 0 && j.active.seq == 0 && j.sealed[n-1].seq <= upTo {
 		upTo = j.sealed[n-1].seq - 1 // the newest segment stays, because only it has all metadata
 	}
 	j.mu.Unlock()
 
 	var names []string
-	for _, name := range c.remove {
+	for _, name := range c.obsolete {
 		if seq, ok := parseWalName(path.Base(name)); !ok || seq <= upTo {
 			names = append(names, name)
 		}
@@ -593,10 +595,10 @@ func (j *Journal) bury(c *change) error {
 
 	// The renames must be durable before the files are truncated. An empty file under its old name would be damage.
 	for _, name := range names {
-		if err := j.dir.fs.Rename(j.dir.path(name), j.dir.path(name+buriedSuffix)); err != nil && !notExist(err) {
+		if err := j.dir.fs.Rename(j.dir.path(name), j.dir.path(name+tombstoneSuffix)); err != nil && !notExist(err) {
 			return diskError("free space", err)
 		}
-		j.buried = append(j.buried, name+buriedSuffix)
+		j.tombstones = append(j.tombstones, name+tombstoneSuffix)
 	}
 	for _, sub := range []string{walDir, expDir} {
 		if err := j.committer.syncDir(j.dir.path(sub)); err != nil {
@@ -607,15 +609,15 @@ func (j *Journal) bury(c *change) error {
 	j.mu.Lock()
 	j.files = slices.DeleteFunc(slices.Clone(j.files), func(f *expiryFile) bool {
 		gone := slices.Contains(names, f.path())
-		f.gone.Store(gone)
+		f.tombstoned.Store(gone)
 		return gone
 	})
-	j.drop(upTo)
+	j.dropSegments(upTo)
 	j.mu.Unlock()
 
 	// Truncating the files frees the space.
 	for _, name := range names {
-		file, err := j.dir.fs.Open(j.dir.path(name+buriedSuffix), true)
+		file, err := j.dir.fs.Open(j.dir.path(name+tombstoneSuffix), true)
 		if err == nil {
 			err = errors.Join(file.Truncate(0), file.Close())
 		}
@@ -623,12 +625,12 @@ func (j *Journal) bury(c *change) error {
 			return diskError("free space", err)
 		}
 	}
-	c.remove = slices.DeleteFunc(c.remove, func(name string) bool { return slices.Contains(names, name) })
+	c.obsolete = slices.DeleteFunc(c.obsolete, func(name string) bool { return slices.Contains(names, name) })
 	return nil
 }
 
-// count calls f with j.mu held, to update the counters of [Stats].
-func (j *Journal) count(f func(*counters)) {
+// updateStats calls f with j.mu held, to update the counters of [Stats].
+func (j *Journal) updateStats(f func(*counters)) {
 	j.mu.Lock()
 	f(&j.stats)
 	j.mu.Unlock()

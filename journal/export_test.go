@@ -29,6 +29,6 @@ func (c RestoreConfig) WithSegments(bytes int64) RestoreConfig {
 
 // WithReserve makes small reserves.
 func (c Config) WithReserve(bytes int64) Config {
-	c.reserve = bytes
+	c.reserveBytes = bytes
 	return c
 }

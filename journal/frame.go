@@ -9,13 +9,13 @@ import (
 
 // The frame format, which the package comment describes. All numbers are little-endian.
 const (
-	frameMagic   = 0x0a46ab7f // starts with 0x7f and ends in a newline, so a text file is never a frame
-	frameVersion = 1
-	headerSize   = 32
-	frameAlign   = 8
-	maxFrame     = 48 << 20   // payload bytes; a head frame must hold all metadata and one commit's records
-	entryHeader  = 8          // bytes before the key of a metadata entry: the lengths of key and value
-	deletedEntry = ^uint32(0) // in place of the value's length: the entry deletes its key
+	frameMagic      = 0x0a46ab7f // starts with 0x7f and ends in a newline, so a text file is never a frame
+	frameVersion    = 1
+	headerSize      = 32
+	frameAlign      = 8
+	maxFrame        = 48 << 20   // payload bytes; a head frame must hold all metadata and one commit's records
+	entryHeaderSize = 8          // bytes before the key of a metadata entry: the lengths of key and value
+	deletedEntry    = ^uint32(0) // in place of the value's length: the entry deletes its key
 )
 
 type frameType uint8
@@ -32,10 +32,10 @@ const (
 
 // Metadata keys that are reserved for the journal begin with a zero byte.
 const (
-	keyFormat = "\x00format" // in heads: the content of FORMAT
-	keyPrev   = "\x00prev"   // in heads: number and valid length of the previous segment
-	keyFiles  = "\x00files"  // the manifest: the valid files of exp/, with their lengths
-	keyTotal  = "\x00total"  // in trailers: number of records and frames in the backup
+	keyFormat   = "\x00format" // in heads: the content of FORMAT
+	keyPrev     = "\x00prev"   // in heads: number and valid length of the previous segment
+	keyManifest = "\x00files"  // the manifest: the valid files of exp/, with their lengths
+	keyTotal    = "\x00total"  // in trailers: number of records and frames in the backup
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -44,12 +44,12 @@ var errFrame = errors.New("not a valid frame")
 
 // frame is a decoded frame. Its slices point into the encoded bytes.
 type frame struct {
-	typ     frameType
-	segment uint64
-	records []byte
-	entries []byte
-	count   uint32 // number of entries
-	size    int    // including the header
+	typ        frameType
+	segment    uint64
+	records    []byte
+	entries    []byte
+	numEntries uint32 // number of entries
+	size       int    // including the header
 }
 
 // header is the decoded first 32 bytes of a frame. Its fields are in range, but the checksum is not verified.
@@ -67,10 +67,11 @@ func parseHeader(b []byte, recordSize int) (header, error) {
 	}
 
 	h := header{
-		typ: frameType(b[5]), length: int(le.Uint32(b[8:])), records: le.Uint32(b[12:]), segment: le.Uint64(b[16:]), entries: le.Uint32(b[24:]),
+		typ: frameType(b[5]), length: int(le.Uint32(b[8:])), records: le.Uint32(b[12:]), segment: le.Uint64(b[16:]),
+		entries: le.Uint32(b[24:]),
 	}
 	if h.length > maxFrame || h.length%frameAlign != 0 ||
-		uint64(h.records)*uint64(recordSize)+uint64(h.entries)*entryHeader > uint64(h.length) {
+		uint64(h.records)*uint64(recordSize)+uint64(h.entries)*entryHeaderSize > uint64(h.length) {
 		return header{}, errFrame
 	}
 	return h, nil
@@ -90,9 +91,12 @@ func parseFrame(b []byte, recordSize int, segment uint64, offset int64) (frame, 
 
 	// The payload must consist of the records, the announced number of entries, and zeros up to the alignment.
 	split := headerSize + int(h.records)*recordSize
-	f := frame{typ: h.typ, segment: segment, records: b[headerSize:split], entries: b[split:], count: h.entries, size: len(b)}
+	f := frame{
+		typ: h.typ, segment: segment, records: b[headerSize:split], entries: b[split:], numEntries: h.entries,
+		size: len(b),
+	}
 	rest := f.entries
-	for range f.count {
+	for range f.numEntries {
 		if _, _, rest, err = nextEntry(rest); err != nil {
 			return frame{}, err
 		}
@@ -122,7 +126,7 @@ func checksum(b []byte, offset int64) uint32 {
 
 // nextEntry splits the first metadata entry off b. A nil value deletes the key.
 func nextEntry(b []byte) (key, value, rest []byte, err error) {
-	if len(b) < entryHeader {
+	if len(b) < entryHeaderSize {
 		return nil, nil, nil, errFrame
 	}
 	k, v := int(binary.LittleEndian.Uint32(b)), binary.LittleEndian.Uint32(b[4:])
@@ -131,7 +135,7 @@ func nextEntry(b []byte) (key, value, rest []byte, err error) {
 		v = 0
 	}
 
-	b = b[entryHeader:]
+	b = b[entryHeaderSize:]
 	if k > len(b) || int64(v) > int64(len(b)-k) {
 		return nil, nil, nil, errFrame
 	}
@@ -144,7 +148,7 @@ func nextEntry(b []byte) (key, value, rest []byte, err error) {
 
 // meta returns the metadata entries of a frame. Their values point into the frame.
 func (f frame) meta() []Meta {
-	list := make([]Meta, 0, min(f.count, 1024))
+	list := make([]Meta, 0, min(f.numEntries, 1024))
 	for rest := f.entries; len(rest) > 0; {
 		key, value, after, _ := nextEntry(rest) // parseFrame has checked it
 		list = append(list, Meta{Key: string(key), Value: value})
@@ -153,8 +157,8 @@ func (f frame) meta() []Meta {
 	return list
 }
 
-// find returns the value of the frame's first metadata entry with this key, or nil.
-func (f frame) find(key string) []byte {
+// metaValue returns the value of the frame's first metadata entry with this key, or nil.
+func (f frame) metaValue(key string) []byte {
 	for _, m := range f.meta() {
 		if m.Key == key {
 			return m.Value

@@ -61,8 +61,10 @@ func isFull(err error) bool {
 
 // isTransient reports whether err is a temporary condition, such as a lack of space, memory or file descriptors.
 func isTransient(err error) bool {
-	return isFull(err) || slices.ContainsFunc([]error{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EAGAIN, syscall.EINTR}, func(lack error) bool {
-		return errors.Is(err, lack)
+	return isFull(err) || slices.ContainsFunc([]error{
+		syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EAGAIN, syscall.EINTR,
+	}, func(target error) bool {
+		return errors.Is(err, target)
 	})
 }
 

@@ -99,7 +99,7 @@ func (l osLock) Linked() (bool, error) {
 type osFile struct{ *os.File }
 
 func (f osFile) WriteAt(b []byte, off int64) (int, error) {
-	f.hang("hang-write")
+	f.hangIfInjected("hang-write")
 	switch faults.Value("disk") {
 	case "ENOSPC":
 		return 0, &os.PathError{Op: "write", Path: f.Name(), Err: syscall.ENOSPC}
@@ -110,16 +110,16 @@ func (f osFile) WriteAt(b []byte, off int64) (int, error) {
 }
 
 func (f osFile) Sync() error {
-	f.hang("hang-fsync")
+	f.hangIfInjected("hang-fsync")
 	if err := syncFault(f.Name()); err != nil {
 		return err
 	}
 	return fdatasync(f.File)
 }
 
-// hang blocks while package faults injects this fault. It blocks only for segments. If the audit log hung too, a test
-// could not tell whether a request waits for the journal or only for the audit log.
-func (f osFile) hang(fault string) {
+// hangIfInjected blocks while package faults injects this fault. It blocks only for segments. If the audit log hung
+// too, a test could not tell whether a request waits for the journal or only for the audit log.
+func (f osFile) hangIfInjected(fault string) {
 	for faults.Value("disk") == fault && filepath.Base(filepath.Dir(f.Name())) == walDir {
 		time.Sleep(time.Millisecond)
 	}
@@ -142,7 +142,7 @@ func (f osFile) Size() (int64, error) {
 }
 
 func (f osFile) Linked() (bool, error) {
-	if n, ok := links(f.File); ok {
+	if n, ok := linkCount(f.File); ok {
 		return n > 0, nil
 	}
 	return linked(f.File)

@@ -11,7 +11,7 @@ import (
 
 func TestOSRenamesAndRemovesOpenFile(t *testing.T) {
 	d := newDirectory(nil, filepath.Join(t.TempDir(), "missing", "parents"))
-	if err := d.make(); err != nil {
+	if err := d.create(); err != nil {
 		t.Fatal(err)
 	}
 	f, err := d.fs.Create(d.path("old"))

@@ -67,8 +67,8 @@ func FuzzFrame(f *testing.F) {
 // FuzzLayout: FORMAT, what heads and manifests hold and the names of files are accepted only as they are written.
 func FuzzLayout(f *testing.F) {
 	for _, b := range [][]byte{
-		nil, format{recordSize: 56, keyID: 7, incarnation: Incarnation{1}}.encode(), format{recordSize: 56, keyID: 7}.marshal(), []byte("journal 2\n"), prev{3, 4}.marshal(),
-		manifest{5, []expFile{{bucket{'h', 1}, 2, 3, 4}, {bucket{'f', maxFar}, 2, 3, 4}}}.marshal(), []byte(walName(12)), []byte("h-471-9.seg"), []byte("h-0471-9.seg"), []byte("0000000000000000.wal"),
+		nil, format{recordSize: 56, keyID: 7, incarnation: Incarnation{1}}.encode(), format{recordSize: 56, keyID: 7}.marshal(), []byte("journal 2\n"), segmentLink{3, 4}.marshal(),
+		manifest{5, []manifestEntry{{bucket{'h', 1}, 2, 3, 4}, {bucket{'f', maxFarIndex}, 2, 3, 4}}}.marshal(), []byte(walName(12)), []byte("h-471-9.seg"), []byte("h-0471-9.seg"), []byte("0000000000000000.wal"),
 	} {
 		f.Add(b)
 	}
@@ -92,7 +92,7 @@ func FuzzLayout(f *testing.F) {
 			if m, ok := parseManifest(b); ok && b != nil {
 				same("manifest", m.marshal())
 			}
-			if p, ok := parsePrev(b); ok {
+			if p, ok := parseSegmentLink(b); ok {
 				same("prev", p.marshal())
 			}
 			if seq, ok := parseWalName(string(b)); ok {

@@ -7,59 +7,59 @@ import (
 	"slices"
 )
 
-// image is the state of a directory as inspect has found it: the valid files with their lengths, and the metadata.
+// diskState is the state of a directory as inspect has found it: the valid files with their lengths, and the metadata.
 // Building it reads the last segment and the heads of the others, and changes nothing.
-type image struct {
+type diskState struct {
 	format   format
 	listing  listing
 	segments []segment // the valid ones, oldest first; the log ends in the last one
-	files    []expFile
+	files    []manifestEntry
 	meta     metadata
 
-	next     prev   // how far the log is known to be durable; the next segment's head frame links here
-	tail     []byte // records of the last frame, which may never have been fsynced
-	cut      gap    // torn tail of the last segment
-	headOnly bool   // the last segment has only a head frame, so the next segment replaces it
+	durableEnd      segmentLink // how far the log is known to be durable; the next segment's head frame links here
+	unsyncedRecords []byte      // records of the last frame, which may never have been fsynced
+	tornTail        gap         // torn tail of the last segment
+	headOnly        bool        // the last segment has only a head frame, so the next segment replaces it
 }
 
 // segment is a file of wal/.
 type segment struct {
-	seq  uint64
-	end  int64 // length of the valid part
-	seen int64 // the Unix second at which Expire first saw the segment; 0: not yet
+	seq       uint64
+	end       int64 // length of the valid part
+	firstSeen int64 // the Unix second at which Expire first saw the segment; 0: not yet
 }
 
 func (s segment) name() string { return path.Join(walDir, walName(s.seq)) }
 
 // inspect finds the valid files and the metadata of a directory whose FORMAT file holds f. The error is a *DamageError
 // if data is missing or unreadable.
-func (d directory) inspect(f format) (*image, error) {
+func (d directory) inspect(f format) (*diskState, error) {
 	l, err := d.list()
 	if err != nil {
 		return nil, err
 	}
 
-	m := &image{format: f, listing: l}
-	if err := m.findLast(d); err != nil {
+	m := &diskState{format: f, listing: l}
+	if err := m.readLastSegment(d); err != nil {
 		return nil, err
 	}
-	files, ok := parseManifest(m.meta.entries[keyFiles])
+	files, ok := parseManifest(m.meta.entries[keyManifest])
 	if !ok {
 		return nil, &DamageError{[]Damage{{File: walDir, Reason: "the list of expiry files cannot be read"}}}
 	}
 
 	var damage []Damage
-	damage = append(damage, m.walk(d, files.from)...)
-	damage = append(damage, m.checkFiles(d, files.files)...)
+	damage = append(damage, m.addOlderSegments(d, files.firstSegment)...)
+	damage = append(damage, m.addExpiryFiles(d, files.files)...)
 	if len(damage) > 0 {
 		return nil, &DamageError{damage}
 	}
 	return m, nil
 }
 
-// findLast reads the segment with the highest number, in which the log ends. It sets the metadata and finds the torn
-// tail.
-func (m *image) findLast(d directory) error {
+// readLastSegment reads the segment with the highest number, in which the log ends. It sets the metadata and finds the
+// torn tail.
+func (m *diskState) readLastSegment(d directory) error {
 	if len(m.listing.wal) == 0 {
 		return &DamageError{[]Damage{{File: walDir, Reason: "there are no segments"}}}
 	}
@@ -77,10 +77,10 @@ func (m *image) findLast(d directory) error {
 	// Replay the metadata and remember the last frame. The frames must be one head, then any data frames, then at most
 	// one end frame.
 	var (
-		meta   metadata
-		origin prev
-		good   = true
-		last   struct {
+		meta       metadata
+		link       segmentLink
+		consistent = true
+		last       struct {
 			offset  int64
 			typ     frameType
 			records []byte
@@ -88,18 +88,20 @@ func (m *image) findLast(d directory) error {
 	)
 	sc := &scanner{file: file, limit: size, segment: s.seq, recordSize: m.format.recordSize}
 	gaps, _ := sc.scan(func(off int64, f frame) error {
-		if (f.typ == frameHead) != (off == 0) || f.typ != frameHead && f.typ != frameData && f.typ != frameEnd || last.typ == frameEnd {
-			good = false
+		if (f.typ == frameHead) != (off == 0) || f.typ != frameHead && f.typ != frameData && f.typ != frameEnd ||
+			last.typ == frameEnd {
+			consistent = false
 		}
 		for _, e := range f.meta() {
 			switch e.Key {
 			case keyPrev:
 				var ok bool
-				origin, ok = parsePrev(e.Value)
-				good = good && ok
+				link, ok = parseSegmentLink(e.Value)
+				consistent = consistent && ok
 			case keyFormat:
 				var v format
-				good = good && v.unmarshal(e.Value) && v.recordSize == m.format.recordSize && v.keyID == m.format.keyID
+				consistent = consistent && v.unmarshal(e.Value) && v.recordSize == m.format.recordSize &&
+					v.keyID == m.format.keyID
 			default:
 				meta.set(e)
 			}
@@ -111,93 +113,97 @@ func (m *image) findLast(d directory) error {
 	})
 
 	// A crash explains only a readable gap at the very end, after a valid head and without an end frame before it.
-	var cut gap
+	var tail gap
 	for _, g := range gaps {
-		if g.err != nil || !g.tail {
+		if g.err != nil || !g.atEnd {
 			return &DamageError{[]Damage{*damageOf(s.name(), g, m.format.recordSize)}}
 		}
-		cut = g
+		tail = g
 	}
 	switch {
 	case s.end == 0:
 		return &DamageError{[]Damage{*damageOf(s.name(), gap{bytes: size}, m.format.recordSize)}}
-	case !good:
+	case !consistent:
 		return &DamageError{[]Damage{{File: s.name(), Bytes: size, Reason: "its frames do not belong together"}}}
-	case last.typ == frameEnd && cut.bytes > 0:
-		return &DamageError{[]Damage{*damageOf(s.name(), cut, m.format.recordSize)}}
+	case last.typ == frameEnd && tail.bytes > 0:
+		return &DamageError{[]Damage{*damageOf(s.name(), tail, m.format.recordSize)}}
 	}
 
 	// Decide where the next segment continues the log.
-	m.meta, m.cut = meta, sc.withoutReserve(cut)
+	m.meta, m.tornTail = meta, sc.withoutReserve(tail)
 	switch last.typ {
 	case frameHead: // an empty segment: the next head replaces it
-		m.next, m.tail, m.headOnly = origin, last.records, true
+		m.durableEnd, m.unsyncedRecords, m.headOnly = link, last.records, true
 	case frameEnd: // a clean shutdown: everything before the end frame was fsynced
-		m.next = prev{s.seq, last.offset}
+		m.durableEnd = segmentLink{s.seq, last.offset}
 	default: // a crash: the last commit may not have been fsynced, so the next head repeats it
-		m.next, m.tail = prev{s.seq, last.offset}, last.records
+		m.durableEnd, m.unsyncedRecords = segmentLink{s.seq, last.offset}, last.records
 	}
 	m.segments = []segment{s}
 	return nil
 }
 
-// walk adds the older segments to m.segments, by following each head frame's link to the previous segment. Segments
-// numbered below from are obsolete and end the walk.
-func (m *image) walk(d directory, from uint64) []Damage {
+// addOlderSegments adds the older segments to m.segments, by following each head frame's link to the previous segment.
+// Segments numbered below from are obsolete and end the walk.
+func (m *diskState) addOlderSegments(d directory, from uint64) []Damage {
 	for {
 		first := m.segments[0]
-		origin, err := m.origin(d, first)
+		link, err := m.readLink(d, first)
 		if err != nil {
 			return []Damage{{File: first.name(), Reason: err.Error()}}
 		}
-		if origin.segment < max(from, 1) || m.listing.buried[path.Join(walDir, walName(origin.segment))] {
+		if link.segment < max(from, 1) || m.listing.tombstones[path.Join(walDir, walName(link.segment))] {
 			return nil
 		}
 
-		s := segment{seq: origin.segment, end: origin.length}
-		if origin.segment >= first.seq {
+		s := segment{seq: link.segment, end: link.length}
+		if link.segment >= first.seq {
 			return []Damage{{File: first.name(), Reason: "the head names a later segment as the previous one"}}
 		}
 		if !slices.Contains(m.listing.wal, s.seq) {
-			return []Damage{{File: s.name(), Bytes: s.end, Records: s.end / int64(m.format.recordSize), Reason: "the file is missing"}}
+			return []Damage{{
+				File: s.name(), Bytes: s.end, Records: s.end / int64(m.format.recordSize),
+				Reason: "the file is missing",
+			}}
 		}
 		m.segments = append([]segment{s}, m.segments...)
 	}
 }
 
-// origin reads the head frame of s and returns its link to the previous segment.
-func (m *image) origin(d directory, s segment) (prev, error) {
+// readLink reads the head frame of s and returns its link to the previous segment.
+func (m *diskState) readLink(d directory, s segment) (segmentLink, error) {
 	file, err := d.fs.Open(d.path(s.name()), false)
 	if err != nil {
-		return prev{}, err
+		return segmentLink{}, err
 	}
 	defer file.Close()
 	size, err := file.Size()
 	if err != nil {
-		return prev{}, err
+		return segmentLink{}, err
 	}
 
 	sc := &scanner{file: file, limit: min(s.end, size), segment: s.seq, recordSize: m.format.recordSize}
-	f, ok := sc.first()
+	f, ok := sc.firstFrame()
 	if !ok || f.typ != frameHead {
-		return prev{}, errors.Join(errors.New("the head cannot be read"), sc.failed)
+		return segmentLink{}, errors.Join(errors.New("the head cannot be read"), sc.readErr)
 	}
-	p, ok := parsePrev(f.find(keyPrev))
+	p, ok := parseSegmentLink(f.metaValue(keyPrev))
 	if !ok {
-		return prev{}, errors.New("the head cannot be read")
+		return segmentLink{}, errors.New("the head cannot be read")
 	}
 	return p, nil
 }
 
-// checkFiles adds the manifest's expiry files to m.files, and reports those that are missing as damage.
-func (m *image) checkFiles(d directory, files []expFile) (damage []Damage) {
+// addExpiryFiles adds the manifest's expiry files to m.files, and reports those that are missing as damage.
+func (m *diskState) addExpiryFiles(d directory, files []manifestEntry) (damage []Damage) {
 	for _, f := range files {
 		name := path.Join(expDir, f.name())
-		if m.listing.buried[name] {
+		if m.listing.tombstones[name] {
 			continue
 		}
 		if _, ok := m.listing.exp[f.name()]; !ok {
-			damage = append(damage, Damage{File: name, Bytes: f.length, Records: f.records, Reason: "the file is missing"})
+			damage = append(damage,
+				Damage{File: name, Bytes: f.length, Records: f.records, Reason: "the file is missing"})
 			continue
 		}
 		m.files = append(m.files, f)
@@ -205,8 +211,8 @@ func (m *image) checkFiles(d directory, files []expFile) (damage []Damage) {
 	return damage
 }
 
-// unused returns the paths of the files that the log no longer refers to, which can be removed.
-func (m *image) unused() []string {
+// obsoleteFiles returns the paths of the files that the log no longer refers to, which can be removed.
+func (m *diskState) obsoleteFiles() []string {
 	used := map[string]bool{}
 	for _, s := range m.segments {
 		used[s.name()] = true
@@ -215,7 +221,7 @@ func (m *image) unused() []string {
 		used[path.Join(expDir, f.name())] = true
 	}
 
-	list := slices.Clone(m.listing.other)
+	list := slices.Clone(m.listing.tempFiles)
 	for _, seq := range m.listing.wal {
 		if name := (segment{seq: seq}).name(); !used[name] {
 			list = append(list, name)
@@ -226,8 +232,8 @@ func (m *image) unused() []string {
 			list = append(list, name)
 		}
 	}
-	for name := range maps.Keys(m.listing.buried) {
-		list = append(list, name+buriedSuffix)
+	for name := range maps.Keys(m.listing.tombstones) {
+		list = append(list, name+tombstoneSuffix)
 	}
 	slices.Sort(list)
 	return list
@@ -253,14 +259,14 @@ func (m *metadata) set(e Meta) {
 		m.entries = make(map[string][]byte)
 	}
 	if old, ok := m.entries[e.Key]; ok {
-		m.size -= entryHeader + len(e.Key) + len(old)
+		m.size -= entryHeaderSize + len(e.Key) + len(old)
 	}
 	if e.Value == nil {
 		delete(m.entries, e.Key)
 		return
 	}
 	m.entries[e.Key] = append([]byte{}, e.Value...)
-	m.size += entryHeader + len(e.Key) + len(e.Value)
+	m.size += entryHeaderSize + len(e.Key) + len(e.Value)
 }
 
 // keys returns the sorted keys, including those of the journal itself.

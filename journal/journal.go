@@ -55,7 +55,7 @@ type Config struct {
 	QueueBatches int           // largest number of waiting batches; default 16384
 	QueueBytes   int           // largest size of waiting batches; default 64 MiB
 
-	reserve int64 // overrides reserveBytes, for tests with small segments
+	reserveBytes int64 // overrides reserveBytes, for tests with small segments
 }
 
 // validate checks c and fills in the defaults.
@@ -115,37 +115,37 @@ type Journal struct {
 	wake      chan struct{}   // tells Run that a commit is due; capacity 1
 	stall     *stall.Detector // reports when the committer's disk operations hang
 
-	// maintenance is held by Expire, by Backup while it opens the files, and by Close. It is locked before mu.
-	maintenance sync.Mutex
-	dropped     uint64   // segments below this number are obsolete; guarded by maintenance
-	buried      []string // empty files to remove after the next commit of a manifest; guarded by maintenance
+	// maintenanceMu is held by Expire, by Backup while it opens the files, and by Close. It is locked before mu.
+	maintenanceMu sync.Mutex
+	firstSegment  uint64   // segments below this number are obsolete; guarded by maintenanceMu
+	tombstones    []string // empty files to remove after the next commit of a manifest; guarded by maintenanceMu
 
-	// mu guards the fields below. The committer reads active and latched without it, and Expire reads files, because
-	// no other goroutine changes them at the same time.
-	mu       sync.Mutex
-	image    *image        // the state that Open has found on disk; nil once Replay has begun
-	replayed bool          // Replay has succeeded
-	started  chan struct{} // closed by Run, or by Close if Run was not called
-	running  chan struct{} // closed when Run has returned; nil before Run
-	stop     func()        // cancels the context of Run
-	closed   bool          // new batches are refused with ErrClosed
-	released bool          // Close was called
+	// mu guards the fields below. The committer reads active and failedPermanently without it, and Expire reads files,
+	// because no other goroutine changes them at the same time.
+	mu          sync.Mutex
+	diskState   *diskState    // the state that Open has found on disk; nil once Replay has begun
+	replayed    bool          // Replay has succeeded
+	started     chan struct{} // closed by Run, or by Close if Run was not called
+	runDone     chan struct{} // closed when Run has returned; nil before Run
+	cancelRun   func()        // cancels the context of Run
+	closed      bool          // new batches are refused with ErrClosed
+	closeCalled bool          // Close was called
 
-	queue     []*Batch // batches that wait for a commit, oldest first
-	commitDue bool     // the queue must be committed; false while it has only batches of AppendLater
-	queued    int      // bytes in the queue and in the current commit
-	waiting   int      // batches in the queue and in the current commit
+	queue          []*Batch // batches that wait for a commit, oldest first
+	commitDue      bool     // the queue must be committed; false while it has only batches of AppendLater
+	pendingBytes   int      // bytes in the queue and in the current commit
+	pendingBatches int      // batches in the queue and in the current commit
 
 	meta   metadata      // the committed metadata, including the manifest
 	sealed []segment     // closed segments that are not sorted into expiry files yet, oldest first
 	active segment       // the segment that is being written; its seq is 0 if there is none
 	files  []*expiryFile // the valid expiry files
 
-	failure error  // why writes are refused at the moment, or nil
-	cut     int64  // bytes of the torn tail that Replay has discarded: see Stats.Cut
-	latched bool   // failure is permanent, until the journal is reopened
-	nextID  uint64 // the highest number given to a segment or an expiry file so far
-	stats   counters
+	failure           error  // why writes are refused at the moment, or nil
+	tornBytes         int64  // bytes of the torn tail that Replay has discarded: see Stats.Cut
+	failedPermanently bool   // failure is permanent, until the journal is reopened
+	lastID            uint64 // the highest number given to a segment or an expiry file so far
+	stats             counters
 }
 
 // Open takes the lock of a directory, creates a journal if the directory is empty, and reads the metadata. It starts no
@@ -161,7 +161,7 @@ func Open(cfg Config) (*Journal, error) {
 		wake: make(chan struct{}, 1), started: make(chan struct{}),
 	}
 	j.committer.init(j)
-	j.stall = stall.New(j.committer.stalled)
+	j.stall = stall.New(j.committer.reportStall)
 
 	if err := j.open(); err != nil {
 		if j.lock != nil {
@@ -176,7 +176,7 @@ func (j *Journal) open() (err error) {
 	want := format{recordSize: j.cfg.RecordSize, keyID: j.cfg.KeyID}
 	_, err = j.dir.readFormat()
 	if notExist(err) {
-		if err := j.dir.make(); err != nil {
+		if err := j.dir.create(); err != nil {
 			return diskError("make the directory", err)
 		}
 	}
@@ -210,18 +210,18 @@ func (j *Journal) open() (err error) {
 	}
 
 	j.incarnation = have.incarnation
-	if j.image, err = j.dir.inspect(have); err != nil {
+	if j.diskState, err = j.dir.inspect(have); err != nil {
 		return err
 	}
-	if err := j.dir.makeMissing(); err != nil {
+	if err := j.dir.createMissingSubdirs(); err != nil {
 		return err
 	}
-	if err := j.probe(); err != nil {
+	if err := j.checkWritable(); err != nil {
 		return err
 	}
 
-	j.meta = j.image.meta
-	j.committer.continueFrom(j.image)
+	j.meta = j.diskState.meta
+	j.committer.continueFrom(j.diskState)
 	return nil
 }
 
@@ -236,12 +236,12 @@ func (j *Journal) create(f format) error {
 	// Refuse a directory that holds more than an interrupted create can have left.
 	var b frameBuilder
 	b.recordSize = f.recordSize
-	first := head{format: f}
+	first := segmentHead{format: f}
 	name := segment{seq: 1}.name()
-	lost := &DamageError{[]Damage{{File: formatName, Reason: "the file is missing"}}}
+	errNoFormat := &DamageError{[]Damage{{File: formatName, Reason: "the file is missing"}}}
 	switch {
-	case len(l.exp)+len(l.buried) > 0 || len(l.wal) > 1:
-		return lost
+	case len(l.exp)+len(l.tombstones) > 0 || len(l.wal) > 1:
+		return errNoFormat
 	case len(l.wal) == 1:
 		size, err := j.dir.size(name)
 		if err != nil && !notExist(err) {
@@ -252,7 +252,7 @@ func (j *Journal) create(f format) error {
 			return err
 		}
 		if l.wal[0] != 1 || size > int64(len(frame)) {
-			return lost
+			return errNoFormat
 		}
 		if err := j.dir.fs.Remove(j.dir.path(name)); err != nil {
 			return diskError("remove an interrupted start", err)
@@ -277,9 +277,9 @@ func (j *Journal) create(f format) error {
 	return nil
 }
 
-// probe fails if the directory cannot be written, so that Open reports this before a long replay. A full disk is not an
-// error, because space may return and reading works without it.
-func (j *Journal) probe() error {
+// checkWritable fails if the directory cannot be written, so that Open reports this before a long replay. A full disk
+// is not an error, because space may return and reading works without it.
+func (j *Journal) checkWritable() error {
 	name := j.dir.path(walDir, "probe"+tempSuffix)
 	if err := j.dir.fs.Remove(name); err != nil && !notExist(err) {
 		return diskError("write in the directory", err)
@@ -304,7 +304,7 @@ func (j *Journal) Get(key string) ([]byte, bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	v, ok := j.meta.entries[key]
-	if !ok || isOwn(key) {
+	if !ok || isReservedKey(key) {
 		return nil, false
 	}
 	return append([]byte{}, v...), true
@@ -316,7 +316,7 @@ func (j *Journal) Keys(prefix string) []string {
 	defer j.mu.Unlock()
 	var keys []string
 	for k := range j.meta.entries {
-		if strings.HasPrefix(k, prefix) && !isOwn(k) {
+		if strings.HasPrefix(k, prefix) && !isReservedKey(k) {
 			keys = append(keys, k)
 		}
 	}
@@ -324,15 +324,15 @@ func (j *Journal) Keys(prefix string) []string {
 	return keys
 }
 
-// isOwn reports whether a metadata key is reserved for the journal itself.
-func isOwn(key string) bool { return strings.HasPrefix(key, "\x00") }
+// isReservedKey reports whether a metadata key is reserved for the journal itself.
+func isReservedKey(key string) bool { return strings.HasPrefix(key, "\x00") }
 
 // Err returns the reason why writes are refused at the moment, or nil. If the error matches [ErrFull], it disappears
 // when space returns. If it matches [ErrDisk], it stays until the journal is opened again, unless the cause is a lack
 // of memory or of open files, or a commit that has hung for five seconds and then ends.
 func (j *Journal) Err() error {
 	if j.stall.Stalled() {
-		return errOverdue
+		return errStalled
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -344,18 +344,18 @@ func (j *Journal) Err() error {
 func (j *Journal) Close() error {
 	j.mu.Lock()
 	j.closed = true
-	running, stop := j.running, j.stop
+	running, stop := j.runDone, j.cancelRun
 	j.mu.Unlock()
 	if running != nil {
 		stop()
 		<-running
 	}
 
-	j.maintenance.Lock()
-	defer j.maintenance.Unlock()
+	j.maintenanceMu.Lock()
+	defer j.maintenanceMu.Unlock()
 	j.mu.Lock()
-	released := j.released
-	j.released = true
+	released := j.closeCalled
+	j.closeCalled = true
 	if running == nil && !released {
 		close(j.started)
 	}
@@ -365,9 +365,9 @@ func (j *Journal) Close() error {
 	}
 
 	// Batches are still queued only if Run was never called.
-	for group := j.take(); len(group) > 0; group = j.take() {
+	for group := j.dequeueGroup(); len(group) > 0; group = j.dequeueGroup() {
 		for _, b := range group {
-			j.finish(b, ErrClosed)
+			j.finishBatch(b, ErrClosed)
 		}
 	}
 	j.committer.closeFile()
@@ -380,11 +380,13 @@ func (j *Journal) Close() error {
 // progress may be nil. Its first call comes before the first record.
 //
 // If there is damage, Replay passes everything else to fn and then returns a [*DamageError].
-func (j *Journal) Replay(ctx context.Context, fn func(records []byte) error, progress func(Progress)) (ReplayStats, error) {
+func (j *Journal) Replay(
+	ctx context.Context, fn func(records []byte) error, progress func(Progress),
+) (ReplayStats, error) {
 	j.mu.Lock()
-	m := j.image
+	m := j.diskState
 	closed := j.closed
-	j.image = nil
+	j.diskState = nil
 	j.mu.Unlock()
 	switch {
 	case closed:
@@ -393,41 +395,42 @@ func (j *Journal) Replay(ctx context.Context, fn func(records []byte) error, pro
 		return ReplayStats{}, ErrNotReplayed
 	}
 
-	r := &replay{ctx: ctx, dir: j.dir, image: m, fn: fn, report: progress}
+	r := &replay{ctx: ctx, dir: j.dir, state: m, fn: fn, onProgress: progress}
 	stats, err := r.run()
 	if err != nil {
 		return stats, fmt.Errorf("replay the journal: %w", err)
 	}
 
-	if m.cut.bytes > 0 {
+	if m.tornTail.bytes > 0 {
 		last := m.segments[len(m.segments)-1]
-		j.log.Warn("the end of the journal is torn and was cut", "file", last.name(), "offset", m.cut.offset, "bytes", m.cut.bytes)
+		j.log.Warn("the end of the journal is torn and was cut", "file", last.name(), "offset", m.tornTail.offset,
+			"bytes", m.tornTail.bytes)
 	}
-	return stats, j.adopt(m)
+	return stats, j.finishRecovery(m)
 }
 
-// adopt takes over the replayed files, begins a new segment, and removes obsolete files. Existing files are never
-// written again, except that files of exp/ grow after their valid length.
-func (j *Journal) adopt(m *image) error {
+// finishRecovery takes over the replayed files, begins a new segment, and removes obsolete files. Existing files are
+// never written again, except that files of exp/ grow after their valid length.
+func (j *Journal) finishRecovery(m *diskState) error {
 	sealed := slices.Clone(m.segments)
 	last := &sealed[len(sealed)-1]
 	if m.headOnly {
 		sealed = sealed[:len(sealed)-1]
 	} else {
-		last.end = m.next.length
+		last.end = m.durableEnd.length
 	}
 
 	files := make([]*expiryFile, len(m.files))
 	for i, f := range m.files {
-		files[i] = &expiryFile{expFile: f}
+		files[i] = &expiryFile{manifestEntry: f}
 	}
 
 	// The new manifest leaves out the expired files that were replaced by tombstones while the disk was full.
-	manifest := manifest{from: m.segments[0].seq, files: m.files}
+	manifest := manifest{firstSegment: m.segments[0].seq, files: m.files}
 	j.mu.Lock()
-	j.sealed, j.files, j.dropped = sealed, files, manifest.from
-	j.cut = m.cut.bytes
-	j.meta.set(Meta{keyFiles, manifest.marshal()})
+	j.sealed, j.files, j.firstSegment = sealed, files, manifest.firstSegment
+	j.tornBytes = m.tornTail.bytes
+	j.meta.set(Meta{keyManifest, manifest.marshal()})
 	j.mu.Unlock()
 
 	// The previous process may have died before it fsynced the directories.
@@ -445,12 +448,12 @@ func (j *Journal) adopt(m *image) error {
 
 	// Begin the new segment. After a transient failure, such as a full disk, the replay still succeeds and Run tries
 	// again. Obsolete files may be removed only once the new head is durable.
-	if err := j.committer.begin(); err != nil && j.latched {
+	if err := j.committer.beginSegment(); err != nil && j.failedPermanently {
 		return err
 	} else if err == nil {
-		j.remove(m.unused())
+		j.removeFiles(m.obsoleteFiles())
 		if m.headOnly {
-			j.remove([]string{m.segments[len(m.segments)-1].name()})
+			j.removeFiles([]string{m.segments[len(m.segments)-1].name()})
 		}
 	}
 
@@ -460,8 +463,8 @@ func (j *Journal) adopt(m *image) error {
 	return nil
 }
 
-// remove deletes files that the log does not need. If that fails, the next start removes them.
-func (j *Journal) remove(names []string) {
+// removeFiles deletes files that the log does not need. If that fails, the next start removes them.
+func (j *Journal) removeFiles(names []string) {
 	for _, name := range names {
 		if err := j.dir.fs.Remove(j.dir.path(name)); err != nil && !notExist(err) {
 			j.log.Warn("an unneeded file cannot be removed", "file", name, "error", err)
@@ -482,6 +485,6 @@ func (d directory) size(name string) (int64, error) {
 func (j *Journal) newID() uint64 {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.nextID++
-	return j.nextID
+	j.lastID++
+	return j.lastID
 }

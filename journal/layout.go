@@ -19,15 +19,15 @@ import (
 
 // Names in the directory.
 const (
-	walDir        = "wal"
-	expDir        = "exp"
-	quarantineDir = "quarantine"
-	lockName      = "LOCK"
-	formatName    = "FORMAT"
-	walSuffix     = ".wal"
-	expSuffix     = ".seg"
-	buriedSuffix  = ".expired" // marks a tombstone: an obsolete file that was emptied while the disk was full
-	tempSuffix    = ".tmp"
+	walDir          = "wal"
+	expDir          = "exp"
+	quarantineDir   = "quarantine"
+	lockName        = "LOCK"
+	formatName      = "FORMAT"
+	walSuffix       = ".wal"
+	expSuffix       = ".seg"
+	tombstoneSuffix = ".expired" // marks a tombstone: an obsolete file that was emptied while the disk was full
+	tempSuffix      = ".tmp"
 )
 
 const formatVersion = 1
@@ -52,7 +52,8 @@ type format struct {
 
 // encode returns the text of the FORMAT file.
 func (f format) encode() []byte {
-	text := fmt.Sprintf("journal %d\nrecord %d\nkey %016x\nincarnation %s\n", formatVersion, f.recordSize, f.keyID, f.incarnation)
+	text := fmt.Sprintf("journal %d\nrecord %d\nkey %016x\nincarnation %s\n", formatVersion, f.recordSize, f.keyID,
+		f.incarnation)
 	return fmt.Appendf([]byte(text), "crc32c %08x\n", crc32.Checksum([]byte(text), castagnoli))
 }
 
@@ -68,7 +69,8 @@ func parseFormat(b []byte) (format, error) {
 	}
 
 	var incarnation string
-	if _, err := fmt.Sscanf(string(b), "journal %d\nrecord %d\nkey %x\nincarnation %s\n", &version, &f.recordSize, &f.keyID, &incarnation); err != nil {
+	if _, err := fmt.Sscanf(string(b), "journal %d\nrecord %d\nkey %x\nincarnation %s\n", &version, &f.recordSize,
+		&f.keyID, &incarnation); err != nil {
 		return f, fmt.Errorf("%w: not a FORMAT file", errFormat)
 	}
 
@@ -105,13 +107,13 @@ func parseWalName(name string) (uint64, bool) {
 
 // bucket is an interval of deadlines. Records in the same bucket share files.
 type bucket struct {
-	unit  byte // 'h', 'd' or 'f': see units
+	unit  byte // 'h', 'd' or 'f': see bucketUnits
 	index int64
 }
 
-// units are the widths of buckets. Near deadlines have buckets of an hour, so that a file is removed soon after its
-// records expire. Later ones have buckets of a day or of 512 days, so that there are few files.
-var units = []struct {
+// bucketUnits are the widths of buckets. Near deadlines have buckets of an hour, so that a file is removed soon after
+// its records expire. Later ones have buckets of a day or of 512 days, so that there are few files.
+var bucketUnits = []struct {
 	letter byte
 	width  int64 // seconds
 	until  int64 // for deadlines closer than this
@@ -121,12 +123,12 @@ var units = []struct {
 	{'f', 512 * 86400, 1<<63 - 1},
 }
 
-// maxFar is the index of the last bucket of unit 'f'. That bucket begins in the 24th century and never ends.
-const maxFar = 255
+// maxFarIndex is the index of the last bucket of unit 'f'. That bucket begins in the 24th century and never ends.
+const maxFarIndex = 255
 
-// width returns the seconds that a bucket of this unit covers, or 0 for an unknown unit.
-func width(unit byte) int64 {
-	for _, u := range units {
+// bucketWidth returns the seconds that a bucket of this unit covers, or 0 for an unknown unit.
+func bucketWidth(unit byte) int64 {
+	for _, u := range bucketUnits {
 		if u.letter == unit {
 			return u.width
 		}
@@ -136,11 +138,11 @@ func width(unit byte) int64 {
 
 // bucketOf returns the bucket of a deadline in the future.
 func bucketOf(deadline, now int64) bucket {
-	for _, u := range units {
+	for _, u := range bucketUnits {
 		if deadline < now+u.until || u.letter == 'f' {
 			index := max(deadline, 0) / u.width
 			if u.letter == 'f' {
-				index = min(index, maxFar)
+				index = min(index, maxFarIndex)
 			}
 			return bucket{u.letter, index}
 		}
@@ -148,52 +150,54 @@ func bucketOf(deadline, now int64) bucket {
 	panic("unreachable: the last unit accepts every deadline")
 }
 
-func (b bucket) start() int64 { return b.index * width(b.unit) }
+func (b bucket) start() int64 { return b.index * bucketWidth(b.unit) }
 
 // end returns the first second at which all deadlines of the bucket have passed.
 func (b bucket) end() int64 {
-	if b.unit == 'f' && b.index == maxFar {
+	if b.unit == 'f' && b.index == maxFarIndex {
 		return 1<<63 - 1
 	}
-	return (b.index + 1) * width(b.unit)
+	return (b.index + 1) * bucketWidth(b.unit)
 }
 
 func compareBuckets(a, b bucket) int {
 	return cmp.Or(cmp.Compare(a.unit, b.unit), cmp.Compare(a.index, b.index))
 }
 
-// expFile is the manifest's entry for a file of exp/.
-type expFile struct {
+// manifestEntry is the manifest's entry for a file of exp/.
+type manifestEntry struct {
 	bucket
 	id      uint64 // unique; appears in the file's name and in its frames
 	length  int64  // length of the valid part; anything after it comes from an interrupted write
 	records int64
 }
 
-func (f expFile) name() string { return fmt.Sprintf("%c-%d-%d%s", f.unit, f.index, f.id, expSuffix) }
+func (f manifestEntry) name() string {
+	return fmt.Sprintf("%c-%d-%d%s", f.unit, f.index, f.id, expSuffix)
+}
 
-func parseExpName(name string) (expFile, bool) {
+func parseExpName(name string) (manifestEntry, bool) {
 	parts := strings.SplitN(strings.TrimSuffix(name, expSuffix), "-", 4)
 	if len(parts) != 3 || len(parts[0]) != 1 {
-		return expFile{}, false
+		return manifestEntry{}, false
 	}
 	index, err1 := strconv.ParseUint(parts[1], 10, 40)
 	id, err2 := strconv.ParseUint(parts[2], 10, 63)
-	f := expFile{bucket: bucket{parts[0][0], int64(index)}, id: id}
-	return f, err1 == nil && err2 == nil && width(f.unit) > 0 && name == f.name()
+	f := manifestEntry{bucket: bucket{parts[0][0], int64(index)}, id: id}
+	return f, err1 == nil && err2 == nil && bucketWidth(f.unit) > 0 && name == f.name()
 }
 
 // manifest lists the valid files. It is a metadata entry, so one commit changes it as a whole.
 type manifest struct {
-	from  uint64 // segments with smaller numbers are not needed
-	files []expFile
+	firstSegment uint64 // segments with smaller numbers are not needed
+	files        []manifestEntry
 }
 
-// manifestFile is the size in bytes of one file in an encoded manifest: unit, index, id, length and records.
-const manifestFile = 1 + 8 + 8 + 8 + 8
+// manifestEntrySize is the size in bytes of one file in an encoded manifest: unit, index, id, length and records.
+const manifestEntrySize = 1 + 8 + 8 + 8 + 8
 
 func (m manifest) marshal() []byte {
-	b := binary.LittleEndian.AppendUint64(make([]byte, 0, 8+len(m.files)*manifestFile), m.from)
+	b := binary.LittleEndian.AppendUint64(make([]byte, 0, 8+len(m.files)*manifestEntrySize), m.firstSegment)
 	for _, f := range m.files {
 		b = append(b, f.unit)
 		for _, v := range []uint64{uint64(f.index), f.id, uint64(f.length), uint64(f.records)} {
@@ -207,15 +211,15 @@ func parseManifest(b []byte) (m manifest, ok bool) {
 	if b == nil {
 		return m, true
 	}
-	if len(b) < 8 || (len(b)-8)%manifestFile != 0 {
+	if len(b) < 8 || (len(b)-8)%manifestEntrySize != 0 {
 		return m, false
 	}
 
-	m.from = binary.LittleEndian.Uint64(b)
-	for b = b[8:]; len(b) > 0; b = b[manifestFile:] {
+	m.firstSegment = binary.LittleEndian.Uint64(b)
+	for b = b[8:]; len(b) > 0; b = b[manifestEntrySize:] {
 		n := func(i int) uint64 { return binary.LittleEndian.Uint64(b[1+8*i:]) }
-		f := expFile{bucket: bucket{b[0], int64(n(0))}, id: n(1), length: int64(n(2)), records: int64(n(3))}
-		if width(f.unit) == 0 || f.index < 0 || f.length < 0 || f.records < 0 {
+		f := manifestEntry{bucket: bucket{b[0], int64(n(0))}, id: n(1), length: int64(n(2)), records: int64(n(3))}
+		if bucketWidth(f.unit) == 0 || f.index < 0 || f.length < 0 || f.records < 0 {
 			return m, false
 		}
 		m.files = append(m.files, f)
@@ -223,21 +227,21 @@ func parseManifest(b []byte) (m manifest, ok bool) {
 	return m, true
 }
 
-// prev is a head frame's link to the previous segment: its number (0 if there is none) and its valid length.
-type prev struct {
+// segmentLink is a head frame's link to the previous segment: its number (0 if there is none) and its valid length.
+type segmentLink struct {
 	segment uint64
 	length  int64
 }
 
-func (p prev) marshal() []byte {
+func (p segmentLink) marshal() []byte {
 	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, p.segment), uint64(p.length))
 }
 
-func parsePrev(b []byte) (prev, bool) {
+func parseSegmentLink(b []byte) (segmentLink, bool) {
 	if len(b) != 16 {
-		return prev{}, false
+		return segmentLink{}, false
 	}
-	p := prev{binary.LittleEndian.Uint64(b), int64(binary.LittleEndian.Uint64(b[8:]))}
+	p := segmentLink{binary.LittleEndian.Uint64(b), int64(binary.LittleEndian.Uint64(b[8:]))}
 	return p, p.length >= 0
 }
 
@@ -303,9 +307,9 @@ func (d directory) writeFormat(v format) error {
 	return d.fs.SyncDir(d.root)
 }
 
-// make creates the directory and its subdirectories durably. An earlier attempt may have created them and died before
+// create creates the directory and its subdirectories durably. An earlier attempt may have created them and died before
 // the fsync, so every directory on the path is fsynced, as far as permissions allow.
-func (d directory) make() error {
+func (d directory) create() error {
 	for _, sub := range []string{walDir, expDir} {
 		if err := d.makeDir(d.path(sub)); err != nil {
 			return err
@@ -314,9 +318,9 @@ func (d directory) make() error {
 	return nil
 }
 
-// makeMissing creates missing subdirectories, because many copy tools skip empty ones. That hides no data loss: the log
-// lists the files that must exist, and inspect looks for each.
-func (d directory) makeMissing() error {
+// createMissingSubdirs creates missing subdirectories, because many copy tools skip empty ones. That hides no data
+// loss: the log lists the files that must exist, and inspect looks for each.
+func (d directory) createMissingSubdirs() error {
 	for _, sub := range []string{walDir, expDir} {
 		if _, err := d.fs.ReadDir(d.path(sub)); !notExist(err) {
 			continue
@@ -352,15 +356,15 @@ func (d directory) makeDir(name string) error {
 
 // listing is the parsed list of file names in wal/ and exp/.
 type listing struct {
-	wal    []uint64           // ascending
-	exp    map[string]expFile // by name; length and records are not filled in
-	buried map[string]bool    // paths of tombstones, without buriedSuffix
-	other  []string           // paths of temporary files that an interrupted step has left
-	maxID  uint64             // the highest number in the name of a segment or an expiry file
+	wal        []uint64                 // ascending
+	exp        map[string]manifestEntry // by name; length and records are not filled in
+	tombstones map[string]bool          // paths of tombstones, without tombstoneSuffix
+	tempFiles  []string                 // paths of temporary files that an interrupted step has left
+	maxID      uint64                   // the highest number in the name of a segment or an expiry file
 }
 
 func (d directory) list() (listing, error) {
-	l := listing{exp: map[string]expFile{}, buried: map[string]bool{}}
+	l := listing{exp: map[string]manifestEntry{}, tombstones: map[string]bool{}}
 	for _, sub := range []string{walDir, expDir} {
 		names, err := d.fs.ReadDir(d.path(sub))
 		if err != nil && !notExist(err) {
@@ -368,22 +372,22 @@ func (d directory) list() (listing, error) {
 		}
 
 		for _, name := range names {
-			live := strings.TrimSuffix(name, buriedSuffix)
-			seq, isWal := parseWalName(live)
-			f, isExp := parseExpName(live)
+			base := strings.TrimSuffix(name, tombstoneSuffix)
+			seq, isWal := parseWalName(base)
+			f, isExp := parseExpName(base)
 			switch {
 			case sub == walDir && isWal:
 				l.maxID = max(l.maxID, seq)
-				if live == name {
+				if base == name {
 					l.wal = append(l.wal, seq)
 				}
 			case sub == expDir && isExp:
 				l.maxID = max(l.maxID, f.id)
-				if live == name {
+				if base == name {
 					l.exp[name] = f
 				}
 			case strings.HasSuffix(name, tempSuffix):
-				l.other = append(l.other, path.Join(sub, name))
+				l.tempFiles = append(l.tempFiles, path.Join(sub, name))
 				if seq, ok := parseWalName(strings.TrimSuffix(name, tempSuffix)); ok {
 					l.maxID = max(l.maxID, seq)
 				}
@@ -392,8 +396,8 @@ func (d directory) list() (listing, error) {
 				continue // not a file of the journal
 			}
 
-			if live != name {
-				l.buried[path.Join(sub, live)] = true
+			if base != name {
+				l.tombstones[path.Join(sub, base)] = true
 			}
 		}
 	}

@@ -26,21 +26,21 @@ type ReadConfig struct {
 // use by another process. It sees a snapshot of one moment, and perhaps some later records. It can also read a damaged
 // journal. It is not safe for concurrent use.
 type Reading struct {
-	dir     directory
-	format  format
-	meta    metadata
-	cut     int64 // length of the torn tail
-	damage  []Damage
-	salvage bool // the list of valid files was unusable, so all files were opened
-	listing listing
-	files   []openSource
+	dir       directory
+	format    format
+	meta      metadata
+	tornBytes int64 // length of the torn tail
+	damage    []Damage
+	salvage   bool // the list of valid files was unusable, so all files were opened
+	listing   listing
+	files     []openedFile
 }
 
-// openSource is an open file. It can still be read after another process has removed its name.
-type openSource struct {
-	source
-	file  File
-	whole bool // read past length (which may be -1) to the end of the file, but ignore damage there
+// openedFile is an open file. It can still be read after another process has removed its name.
+type openedFile struct {
+	sourceFile
+	file      File
+	readToEOF bool // read past length (which may be -1) to the end of the file, but ignore damage there
 }
 
 // OpenReading opens all valid files of a journal and keeps them open until Close. Errors match [ErrNotJournal],
@@ -77,7 +77,7 @@ func OpenReading(cfg ReadConfig) (*Reading, error) {
 }
 
 func (l listing) equal(o listing) bool {
-	return slices.Equal(l.wal, o.wal) && maps.Equal(l.exp, o.exp) && maps.Equal(l.buried, o.buried)
+	return slices.Equal(l.wal, o.wal) && maps.Equal(l.exp, o.exp) && maps.Equal(l.tombstones, o.tombstones)
 }
 
 func (d directory) openReading(recordSize int, l listing) (*Reading, error) {
@@ -88,7 +88,7 @@ func (d directory) openReading(recordSize int, l listing) (*Reading, error) {
 	switch {
 	case errors.Is(err, ErrNewerFormat):
 		return nil, err
-	case notExist(err) && len(l.wal)+len(l.exp)+len(l.buried) == 0:
+	case notExist(err) && len(l.wal)+len(l.exp)+len(l.tombstones) == 0:
 		return nil, ErrNotJournal
 	case err != nil && !notExist(err) && !errors.Is(err, errFormat):
 		return nil, err
@@ -110,7 +110,7 @@ func (d directory) openReading(recordSize int, l listing) (*Reading, error) {
 	var damage *DamageError
 	switch {
 	case err == nil:
-		r.meta, r.cut = m.meta, m.cut.bytes
+		r.meta, r.tornBytes = m.meta, m.tornTail.bytes
 		for _, s := range m.sources() {
 			if err := r.open(s, false); err != nil {
 				r.Close()
@@ -132,7 +132,7 @@ func (d directory) openReading(recordSize int, l listing) (*Reading, error) {
 // inspectLive is inspect for a directory that another process may be appending to. A read that races with commits can
 // see unused preallocated space followed by a valid frame, which looks like damage. Real damage does not move, so
 // inspectLive retries until two attempts report the same damage.
-func (d directory) inspectLive(f format) (m *image, err error) {
+func (d directory) inspectLive(f format) (m *diskState, err error) {
 	var before []Damage
 	for range readAttempts {
 		m, err = d.inspect(f)
@@ -145,12 +145,12 @@ func (d directory) inspectLive(f format) (m *image, err error) {
 	return m, err
 }
 
-func (r *Reading) open(s source, whole bool) error {
+func (r *Reading) open(s sourceFile, readToEOF bool) error {
 	file, err := r.dir.fs.Open(r.dir.path(s.name), false)
 	if err != nil {
 		return err
 	}
-	r.files = append(r.files, openSource{s, file, whole})
+	r.files = append(r.files, openedFile{s, file, readToEOF})
 	return nil
 }
 
@@ -163,9 +163,9 @@ func (r *Reading) recoverFormat() {
 		}
 
 		size, _ := file.Size()
-		f, ok := (&scanner{file: file, limit: size, segment: seq, recordSize: r.format.recordSize}).first()
+		f, ok := (&scanner{file: file, limit: size, segment: seq, recordSize: r.format.recordSize}).firstFrame()
 		var v format
-		ok = ok && v.unmarshal(f.find(keyFormat)) && v.recordSize == r.format.recordSize
+		ok = ok && v.unmarshal(f.metaValue(keyFormat)) && v.recordSize == r.format.recordSize
 		file.Close()
 		if ok {
 			r.format = v
@@ -182,14 +182,14 @@ func (r *Reading) openAll() error {
 	// Scan the segments from the oldest on, to recover the newest metadata and the valid length of each segment.
 	var buf []byte
 	lengths := map[uint64]int64{} // lengths of segments, from the heads of the next ones
-	var list []source
+	var list []sourceFile
 	for _, seq := range r.listing.wal {
 		s := segment{seq: seq}
 		size, err := r.dir.size(s.name())
 		if err != nil {
 			return err
 		}
-		src := source{s.name(), seq, size}
+		src := sourceFile{s.name(), seq, size}
 		readable := int64(0)
 		_, err = r.dir.read(src, r.format.recordSize, &buf, func(off int64, f frame) error {
 			readable = off + int64(f.size)
@@ -199,7 +199,7 @@ func (r *Reading) openAll() error {
 			for _, e := range f.meta() {
 				switch e.Key {
 				case keyPrev:
-					if p, ok := parsePrev(e.Value); ok {
+					if p, ok := parseSegmentLink(e.Value); ok {
 						lengths[p.segment] = p.length
 					}
 				case keyFormat:
@@ -219,12 +219,12 @@ func (r *Reading) openAll() error {
 	}
 
 	// Open the segments. Damage counts only within a file's valid length, so an obsolete file gets the length -1.
-	files, known := parseManifest(r.meta.entries[keyFiles])
+	files, known := parseManifest(r.meta.entries[keyManifest])
 	for _, src := range list {
 		if n, ok := lengths[src.id]; ok {
 			src.length = min(n, src.length)
 		}
-		if src.id < files.from {
+		if src.id < files.firstSegment {
 			src.length = -1
 		}
 		if err := r.open(src, true); err != nil {
@@ -237,17 +237,17 @@ func (r *Reading) openAll() error {
 	}
 
 	// Open the expiry files likewise. If there is no manifest to give their lengths, all their bytes count as valid.
-	counts := map[string]int64{}
+	validLengths := map[string]int64{}
 	for _, f := range files.files {
-		counts[f.name()] = f.length
+		validLengths[f.name()] = f.length
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.listing.exp)) {
-		src := source{path.Join(expDir, name), r.listing.exp[name].id, -1}
+		src := sourceFile{path.Join(expDir, name), r.listing.exp[name].id, -1}
 		size, err := r.dir.size(src.name)
 		if err != nil {
 			return err
 		}
-		if n, ok := counts[name]; ok {
+		if n, ok := validLengths[name]; ok {
 			src.length = min(n, size)
 		} else if !known || len(r.listing.wal) == 0 {
 			src.length = size
@@ -268,14 +268,14 @@ func (r *Reading) KeyID() uint64 { return r.format.keyID }
 // Get returns a metadata value. It must not be changed.
 func (r *Reading) Get(key string) ([]byte, bool) {
 	v, ok := r.meta.entries[key]
-	return v, ok && !isOwn(key)
+	return v, ok && !isReservedKey(key)
 }
 
 // Keys returns the sorted keys of the metadata that begin with prefix.
 func (r *Reading) Keys(prefix string) []string {
 	var keys []string
 	for _, k := range r.meta.keys() {
-		if strings.HasPrefix(k, prefix) && !isOwn(k) {
+		if strings.HasPrefix(k, prefix) && !isReservedKey(k) {
 			keys = append(keys, k)
 		}
 	}
@@ -288,15 +288,15 @@ func (r *Reading) Damage() []Damage { return slices.Clone(r.damage) }
 // Records passes every readable record to fn, in any order and some of them twice. fn must not keep the slice, and an
 // error from it ends the reading. Records may be called again.
 func (r *Reading) Records(ctx context.Context, fn func(records []byte) error) (ReplayStats, error) {
-	stats := ReplayStats{Cut: r.cut}
+	stats := ReplayStats{Cut: r.tornBytes}
 	var buf []byte
 	for _, f := range r.files {
 		if err := ctx.Err(); err != nil {
 			return stats, err
 		}
 
-		src := f.source
-		if f.whole {
+		src := f.sourceFile
+		if f.readToEOF {
 			size, err := f.file.Size()
 			if err != nil {
 				return stats, err
@@ -322,18 +322,19 @@ func (r *Reading) Records(ctx context.Context, fn func(records []byte) error) (R
 		stats.Files++
 		stats.Bytes += src.length
 		for _, d := range damage {
-			if !f.whole || d.Offset < f.length {
-				r.found(d)
+			if !f.readToEOF || d.Offset < f.length {
+				r.addDamage(d)
 			}
 		}
 	}
 	return stats, nil
 }
 
-// found adds d to the list of damage, or merges it with an entry for the same place.
-func (r *Reading) found(d Damage) {
+// addDamage adds d to the list of damage, or merges it with an entry for the same place.
+func (r *Reading) addDamage(d Damage) {
 	for i, known := range r.damage {
-		if known.File == d.File && (known.Bytes == 0 || known.Offset <= d.Offset && d.Offset < known.Offset+known.Bytes) {
+		if known.File == d.File &&
+			(known.Bytes == 0 || known.Offset <= d.Offset && d.Offset < known.Offset+known.Bytes) {
 			// Keep the more precise of the two descriptions.
 			if known.Bytes == 0 || known.Records == 0 || d.Bytes < known.Bytes {
 				r.damage[i] = d

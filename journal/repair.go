@@ -60,7 +60,7 @@ func repair(ctx context.Context, cfg RepairConfig) (RepairReport, error) {
 	if err != nil {
 		return RepairReport{}, err
 	}
-	if _, err := d.size(formatName); err != nil && len(l.wal)+len(l.exp)+len(l.buried) == 0 {
+	if _, err := d.size(formatName); err != nil && len(l.wal)+len(l.exp)+len(l.tombstones) == 0 {
 		return RepairReport{}, ErrNotJournal
 	}
 	lock, err := d.fs.Lock(d.path(lockName), true)
@@ -84,11 +84,12 @@ func repair(ctx context.Context, cfg RepairConfig) (RepairReport, error) {
 		return report, err
 	}
 	if r.format.incarnation == (Incarnation{}) {
-		return report, &DamageError{append(report.Damage, Damage{File: formatName, Reason: "no readable part says which key the records belong to"})}
+		return report, &DamageError{append(report.Damage,
+			Damage{File: formatName, Reason: "no readable part says which key the records belong to"})}
 	}
 
 	// Copy what is readable into new segments, under temporary names.
-	if err := d.makeMissing(); err != nil {
+	if err := d.createMissingSubdirs(); err != nil {
 		return report, err
 	}
 	report.Kept = 0
@@ -110,7 +111,7 @@ func repair(ctx context.Context, cfg RepairConfig) (RepairReport, error) {
 		w.abort()
 		return report, diskError("write "+formatName, err)
 	}
-	if err := w.publish(); err != nil {
+	if err := w.renameIntoPlace(); err != nil {
 		return report, err
 	}
 	report.Incarnation, report.Kept = next.incarnation, w.records
@@ -123,8 +124,10 @@ func repair(ctx context.Context, cfg RepairConfig) (RepairReport, error) {
 }
 
 // salvage writes the readable records of r that keep accepts, and makes them durable.
-func (w *bulkWriter) salvage(ctx context.Context, r *Reading, keep func([]byte, func(string) ([]byte, bool)) bool, report *RepairReport) error {
-	for _, name := range r.listing.other { // leftovers of an interrupted repair
+func (w *bulkWriter) salvage(
+	ctx context.Context, r *Reading, keep func([]byte, func(string) ([]byte, bool)) bool, report *RepairReport,
+) error {
+	for _, name := range r.listing.tempFiles { // leftovers of an interrupted repair
 		if err := w.dir.fs.Remove(w.dir.path(name)); err != nil && !notExist(err) {
 			return diskError("remove "+name, err)
 		}
@@ -149,10 +152,10 @@ func (w *bulkWriter) salvage(ctx context.Context, r *Reading, keep func([]byte, 
 	return w.finish()
 }
 
-// publish renames the segments into place, newest first. Each links to its predecessor, so until the oldest is renamed
-// the journal counts as damaged. An interrupted repair thus never looks like an intact journal with less data.
-func (w *bulkWriter) publish() error {
-	for _, seq := range slices.Backward(w.made) {
+// renameIntoPlace renames the segments into place, newest first. Each links to its predecessor, so until the oldest is
+// renamed the journal counts as damaged. An interrupted repair thus never looks like an intact journal with less data.
+func (w *bulkWriter) renameIntoPlace() error {
+	for _, seq := range slices.Backward(w.created) {
 		err := w.dir.fs.Rename(w.dir.path(w.name(seq)), w.dir.path(segment{seq: seq}.name()))
 		if err == nil {
 			err = w.dir.fs.SyncDir(w.dir.path(walDir))
@@ -174,8 +177,8 @@ func (d directory) quarantine(l listing, report *RepairReport) {
 	for _, name := range slices.Sorted(maps.Keys(l.exp)) {
 		old = append(old, path.Join(expDir, name))
 	}
-	for name := range l.buried {
-		old = append(old, name+buriedSuffix)
+	for name := range l.tombstones {
+		old = append(old, name+tombstoneSuffix)
 	}
 
 	for _, name := range old {

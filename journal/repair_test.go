@@ -55,7 +55,7 @@ func files(t testing.TB, dir, pattern string) []string {
 	return list
 }
 
-func change(t testing.TB, name string, f func([]byte) []byte) {
+func fileSetChange(t testing.TB, name string, f func([]byte) []byte) {
 	t.Helper()
 	b, err := os.ReadFile(name)
 	if err == nil {
@@ -158,21 +158,21 @@ func TestRepair(t *testing.T) {
 		"nothing": {damage: func(*testing.T, string) {}},
 		"torn tail": {damage: func(t *testing.T, dir string) {
 			list := files(t, dir, "wal/*")
-			change(t, list[len(list)-1], func(b []byte) []byte { return append(b[:len(b)-32], "torn"...) })
+			fileSetChange(t, list[len(list)-1], func(b []byte) []byte { return append(b[:len(b)-32], "torn"...) })
 		}},
 		"last segment": {func(t *testing.T, dir string) {
 			list := files(t, dir, "wal/*")
-			change(t, list[len(list)-1], func(b []byte) []byte { b[len(b)-150] ^= 1; return b })
+			fileSetChange(t, list[len(list)-1], func(b []byte) []byte { b[len(b)-150] ^= 1; return b })
 		}, "wal/", 3, false},
 		"first segment": {func(t *testing.T, dir string) {
-			change(t, files(t, dir, "wal/*")[0], func(b []byte) []byte { b[len(b)-150] ^= 1; return b })
+			fileSetChange(t, files(t, dir, "wal/*")[0], func(b []byte) []byte { b[len(b)-150] ^= 1; return b })
 		}, "wal/", 3, true},
 		"head": {func(t *testing.T, dir string) {
-			change(t, files(t, dir, "wal/*")[1], func(b []byte) []byte { b[40] ^= 1; return b })
+			fileSetChange(t, files(t, dir, "wal/*")[1], func(b []byte) []byte { b[40] ^= 1; return b })
 		}, "wal/", 3, false},
 		"all heads": {func(t *testing.T, dir string) {
 			for _, f := range files(t, dir, "wal/*") {
-				change(t, f, func(b []byte) []byte { b[40] ^= 1; return b })
+				fileSetChange(t, f, func(b []byte) []byte { b[40] ^= 1; return b })
 			}
 		}, "wal/", 3, false},
 		"segment missing": {func(t *testing.T, dir string) {
@@ -181,10 +181,10 @@ func TestRepair(t *testing.T) {
 			}
 		}, "wal/", 40, false},
 		"expiry file": {func(t *testing.T, dir string) {
-			change(t, files(t, dir, "exp/*")[0], func(b []byte) []byte { b[33] ^= 1; return b })
+			fileSetChange(t, files(t, dir, "exp/*")[0], func(b []byte) []byte { b[33] ^= 1; return b })
 		}, "exp/", 40, true},
 		"expiry file cut": {func(t *testing.T, dir string) {
-			change(t, files(t, dir, "exp/*")[0], func(b []byte) []byte { return b[:len(b)-1] })
+			fileSetChange(t, files(t, dir, "exp/*")[0], func(b []byte) []byte { return b[:len(b)-1] })
 		}, "exp/", 40, true},
 		"expiry file missing": {func(t *testing.T, dir string) {
 			if err := os.Remove(files(t, dir, "exp/*")[0]); err != nil {
@@ -192,7 +192,7 @@ func TestRepair(t *testing.T) {
 			}
 		}, "exp/", 40, false},
 		"format": {func(t *testing.T, dir string) {
-			change(t, filepath.Join(dir, "FORMAT"), func(b []byte) []byte { b[len(b)-3] ^= 1; return b })
+			fileSetChange(t, filepath.Join(dir, "FORMAT"), func(b []byte) []byte { b[len(b)-3] ^= 1; return b })
 		}, "FORMAT", 0, false},
 		"format missing": {func(t *testing.T, dir string) {
 			if err := os.Remove(filepath.Join(dir, "FORMAT")); err != nil {
@@ -286,7 +286,7 @@ func TestRepair(t *testing.T) {
 func TestRepairKeep(t *testing.T) {
 	dir := t.TempDir()
 	cfg, _ := filled(t, dir, 300)
-	change(t, files(t, dir, "wal/*")[0], func(b []byte) []byte { b[len(b)-150] ^= 1; return b })
+	fileSetChange(t, files(t, dir, "wal/*")[0], func(b []byte) []byte { b[len(b)-150] ^= 1; return b })
 	rc := repairConfig(dir)
 	rc.Keep = func(record []byte, get func(string) ([]byte, bool)) bool {
 		if v, ok := get("key/3"); !ok || string(v) != "297" {
@@ -312,7 +312,7 @@ func TestRepairKeep(t *testing.T) {
 func TestRepairInterrupted(t *testing.T) {
 	dir := t.TempDir()
 	cfg, _ := filled(t, dir, 300)
-	change(t, files(t, dir, "wal/*")[0], func(b []byte) []byte { b[len(b)-150] ^= 1; return b })
+	fileSetChange(t, files(t, dir, "wal/*")[0], func(b []byte) []byte { b[len(b)-150] ^= 1; return b })
 	rc := repairConfig(dir)
 	ctx, cancel := context.WithCancel(context.Background())
 	calls := 0

@@ -7,11 +7,11 @@ import (
 
 // replay is the state of one call of Journal.Replay.
 type replay struct {
-	ctx    context.Context
-	dir    directory
-	image  *image
-	fn     func(records []byte) error
-	report func(Progress)
+	ctx        context.Context
+	dir        directory
+	state      *diskState
+	fn         func(records []byte) error
+	onProgress func(Progress)
 
 	buf      []byte
 	stats    ReplayStats
@@ -19,39 +19,39 @@ type replay struct {
 	damage   []Damage
 }
 
-// source is the valid part of a file: its first length bytes, all of which must be valid frames.
-type source struct {
+// sourceFile is the valid part of a file: its first length bytes, all of which must be valid frames.
+type sourceFile struct {
 	name   string
 	id     uint64
 	length int64
 }
 
 // sources returns the valid files, oldest first.
-func (m *image) sources() []source {
-	var list []source
+func (m *diskState) sources() []sourceFile {
+	var list []sourceFile
 	for _, f := range m.files {
-		list = append(list, source{path.Join(expDir, f.name()), f.id, f.length})
+		list = append(list, sourceFile{path.Join(expDir, f.name()), f.id, f.length})
 	}
 	for _, s := range m.segments {
-		list = append(list, source{s.name(), s.seq, s.end})
+		list = append(list, sourceFile{s.name(), s.seq, s.end})
 	}
 	return list
 }
 
 func (r *replay) run() (ReplayStats, error) {
-	list := r.image.sources()
+	list := r.state.sources()
 	r.progress.FilesTotal = len(list)
 	for _, s := range list {
 		r.progress.BytesTotal += s.length
 	}
-	r.stats.Cut = r.image.cut.bytes
+	r.stats.Cut = r.state.tornTail.bytes
 	r.reportProgress() // the caller learns the totals before the first record
 
 	for _, s := range list {
 		if err := r.ctx.Err(); err != nil {
 			return r.stats, err
 		}
-		damage, err := r.dir.read(s, r.image.format.recordSize, &r.buf, r.pass)
+		damage, err := r.dir.read(s, r.state.format.recordSize, &r.buf, r.handleFrame)
 		if err != nil {
 			return r.stats, err
 		}
@@ -69,8 +69,8 @@ func (r *replay) run() (ReplayStats, error) {
 	return r.stats, nil
 }
 
-// pass hands the records of a frame to r.fn and counts them.
-func (r *replay) pass(off int64, f frame) error {
+// handleFrame hands the records of a frame to r.fn and counts them.
+func (r *replay) handleFrame(off int64, f frame) error {
 	if len(f.records) > 0 {
 		if err := r.fn(f.records); err != nil {
 			return err
@@ -79,7 +79,7 @@ func (r *replay) pass(off int64, f frame) error {
 
 	before := r.stats.Records
 	r.stats.Frames++
-	r.stats.Records += int64(len(f.records) / r.image.format.recordSize)
+	r.stats.Records += int64(len(f.records) / r.state.format.recordSize)
 	r.progress.Records = r.stats.Records
 
 	// Report progress and check for cancellation once every 2^18 records.
@@ -92,26 +92,32 @@ func (r *replay) pass(off int64, f frame) error {
 }
 
 func (r *replay) reportProgress() {
-	if r.report != nil {
-		r.report(r.progress)
+	if r.onProgress != nil {
+		r.onProgress(r.progress)
 	}
 }
 
 // read passes the frames of a source to fn and returns the unreadable parts.
-func (d directory) read(s source, recordSize int, buf *[]byte, fn func(off int64, f frame) error) ([]Damage, error) {
+func (d directory) read(
+	s sourceFile, recordSize int, buf *[]byte, fn func(off int64, f frame) error,
+) ([]Damage, error) {
 	file, err := d.fs.Open(d.path(s.name), false)
 	if err != nil && !notExist(err) {
 		return nil, err
 	}
 	if err != nil {
-		return []Damage{{File: s.name, Bytes: s.length, Records: s.length / int64(recordSize), Reason: err.Error()}}, nil
+		return []Damage{{
+			File: s.name, Bytes: s.length, Records: s.length / int64(recordSize), Reason: err.Error(),
+		}}, nil
 	}
 	defer file.Close()
 	return readFile(file, s, recordSize, buf, fn)
 }
 
 // readFile is like directory.read, for a file that is already open.
-func readFile(file File, s source, recordSize int, buf *[]byte, fn func(off int64, f frame) error) ([]Damage, error) {
+func readFile(
+	file File, s sourceFile, recordSize int, buf *[]byte, fn func(off int64, f frame) error,
+) ([]Damage, error) {
 	size, err := file.Size()
 	if err != nil {
 		return nil, err
@@ -122,8 +128,8 @@ func readFile(file File, s source, recordSize int, buf *[]byte, fn func(off int6
 
 	// If the file is too short, report the missing part without scanning it, because a corrupt length can be huge.
 	if size < s.length {
-		rest := gap{offset: size, bytes: s.length - size, tail: true}
-		if n := len(gaps); n > 0 && gaps[n-1].tail {
+		rest := gap{offset: size, bytes: s.length - size, atEnd: true}
+		if n := len(gaps); n > 0 && gaps[n-1].atEnd {
 			rest.offset, rest.bytes, rest.err = gaps[n-1].offset, s.length-gaps[n-1].offset, gaps[n-1].err
 			gaps = gaps[:n-1]
 		}

@@ -14,29 +14,29 @@ const (
 	filler = "."
 )
 
-var reserve = bytes.Repeat([]byte(filler), reserveBytes)
+var reserveFill = bytes.Repeat([]byte(filler), reserveBytes)
 
-// extend writes a new reserve behind the frame that is about to be written, if that frame outgrows the current one.
-// The reserve is written before the frame, so that on a full disk the commit fails before any of it is in the file.
-// Large frames get no reserve, because few would fit in it. A reserve never extends past SegmentBytes.
-func (c *committer) extend(commit int) error {
-	size := cmp.Or(c.j.cfg.reserve, reserveBytes)
-	end := c.j.active.end + int64(commit)
-	room := min(size, c.j.cfg.SegmentBytes-(end-c.start))
+// preallocate writes a new reserve behind the frame that is about to be written, if that frame outgrows the current
+// one. The reserve is written before the frame, so that on a full disk the commit fails before any of it is in the
+// file. Large frames get no reserve, because few would fit in it. A reserve never extends past SegmentBytes.
+func (c *committer) preallocate(frameSize int) error {
+	size := cmp.Or(c.j.cfg.reserveBytes, reserveBytes)
+	end := c.j.active.end + int64(frameSize)
+	room := min(size, c.j.cfg.SegmentBytes-(end-c.headEnd))
 
 	// A segment with little data gets no reserve, so that it takes no more of a nearly full disk than it needs.
-	if young := end-c.start < size/4; young || end <= c.reserved || room <= 0 || commit > reserveBytes/8 {
+	if young := end-c.headEnd < size/4; young || end <= c.reserveEnd || room <= 0 || frameSize > reserveBytes/8 {
 		return nil
 	}
 
-	c.reserved = end + room
-	_, err := c.file.WriteAt(reserve[:room], end)
+	c.reserveEnd = end + room
+	_, err := c.file.WriteAt(reserveFill[:room], end)
 	return err
 }
 
 // dropReserve durably truncates the preallocated space, because any byte after an end frame counts as damage.
 func (c *committer) dropReserve() error {
-	if c.reserved <= c.j.active.end {
+	if c.reserveEnd <= c.j.active.end {
 		return nil
 	}
 	if err := c.file.Truncate(c.j.active.end); err != nil {

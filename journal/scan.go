@@ -7,14 +7,14 @@ import (
 )
 
 const (
-	scanChunk = 1 << 20 // bytes that a scanner reads at once
-	ioBlock   = 4096    // assumed size of a disk block, which fails as a whole
+	scanChunkBytes = 1 << 20 // bytes that a scanner reads at once
+	diskBlockSize  = 4096    // assumed size of a disk block, which fails as a whole
 )
 
 // gap is a part of a file without a valid frame.
 type gap struct {
 	offset, bytes int64
-	tail          bool  // no valid frame follows
+	atEnd         bool  // no valid frame follows
 	err           error // the read error, if the part could not be read
 }
 
@@ -26,9 +26,9 @@ type scanner struct {
 	segment    uint64
 	recordSize int
 
-	buf    []byte // window of the file
-	at     int64  // file offset of buf
-	failed error  // a read error since the last gap
+	buf       []byte // window of the file
+	bufOffset int64  // file offset of buf
+	readErr   error  // a read error since the last gap
 }
 
 // scan passes each valid frame within the first limit bytes to fn, in order, and returns the gaps between them. The
@@ -36,11 +36,11 @@ type scanner struct {
 func (s *scanner) scan(fn func(offset int64, f frame) error) ([]gap, error) {
 	var gaps []gap
 	for off := int64(0); off < s.limit; {
-		f, ok := s.frame(off)
+		f, ok := s.frameAt(off)
 		if !ok {
 			next := s.resync(off + frameAlign)
-			gaps = append(gaps, gap{offset: off, bytes: next - off, tail: next == s.limit, err: s.failed})
-			s.failed = nil
+			gaps = append(gaps, gap{offset: off, bytes: next - off, atEnd: next == s.limit, err: s.readErr})
+			s.readErr = nil
 			off = next
 			continue
 		}
@@ -53,10 +53,10 @@ func (s *scanner) scan(fn func(offset int64, f frame) error) ([]gap, error) {
 	return gaps, nil
 }
 
-// first returns the frame at offset 0, which in a segment is the head.
-func (s *scanner) first() (frame, bool) { return s.frame(0) }
+// firstFrame returns the frame at offset 0, which in a segment is the head.
+func (s *scanner) firstFrame() (frame, bool) { return s.frameAt(0) }
 
-func (s *scanner) frame(off int64) (frame, bool) {
+func (s *scanner) frameAt(off int64) (frame, bool) {
 	b := s.window(off, headerSize)
 	h, err := parseHeader(b, s.recordSize)
 	if err != nil || h.segment != s.segment || int64(h.length) > s.limit-off-headerSize {
@@ -73,7 +73,7 @@ func (s *scanner) resync(off int64) int64 {
 		if binary.LittleEndian.Uint32(b) != frameMagic {
 			continue
 		}
-		if _, ok := s.frame(off); ok {
+		if _, ok := s.frameAt(off); ok {
 			return off
 		}
 	}
@@ -83,21 +83,21 @@ func (s *scanner) resync(off int64) int64 {
 // window returns n bytes at off, or fewer at the limit.
 func (s *scanner) window(off int64, n int) []byte {
 	n = int(min(int64(n), s.limit-off))
-	if off < s.at || off+int64(n) > s.at+int64(len(s.buf)) {
-		size := int(min(int64(max(n, scanChunk)), s.limit-off))
+	if off < s.bufOffset || off+int64(n) > s.bufOffset+int64(len(s.buf)) {
+		size := int(min(int64(max(n, scanChunkBytes)), s.limit-off))
 		if cap(s.buf) < size {
 			s.buf = make([]byte, size)
 		}
-		s.buf, s.at = s.buf[:size], off
+		s.buf, s.bufOffset = s.buf[:size], off
 		s.fill()
 	}
-	return s.buf[off-s.at:][:n]
+	return s.buf[off-s.bufOffset:][:n]
 }
 
 // fill reads the window. After a read error it retries block by block, and zeroes the unreadable bytes, which then
 // parse as a gap.
 func (s *scanner) fill() {
-	n, err := s.file.ReadAt(s.buf, s.at)
+	n, err := s.file.ReadAt(s.buf, s.bufOffset)
 	if n == len(s.buf) {
 		return
 	}
@@ -106,10 +106,10 @@ func (s *scanner) fill() {
 		return
 	}
 
-	s.failed = err
+	s.readErr = err
 	for i := n; i < len(s.buf); {
-		end := min(len(s.buf), i+ioBlock-int((s.at+int64(i))%ioBlock))
-		if k, err := s.file.ReadAt(s.buf[i:end], s.at+int64(i)); err != nil {
+		end := min(len(s.buf), i+diskBlockSize-int((s.bufOffset+int64(i))%diskBlockSize))
+		if k, err := s.file.ReadAt(s.buf[i:end], s.bufOffset+int64(i)); err != nil {
 			clear(s.buf[i+k : end])
 		}
 		i = end

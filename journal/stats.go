@@ -79,7 +79,7 @@ type counters struct {
 	partitioned, kept, compacted, released   uint64
 }
 
-func (c *counters) commit(batches, records, bytes int, took time.Duration) {
+func (c *counters) addCommit(batches, records, bytes int, took time.Duration) {
 	c.commits++
 	c.batches += uint64(batches)
 	c.records += uint64(records)
@@ -87,7 +87,7 @@ func (c *counters) commit(batches, records, bytes int, took time.Duration) {
 	c.latency.add(took)
 }
 
-func (c *counters) segment(bytes int, took time.Duration) {
+func (c *counters) addSegment(bytes int, took time.Duration) {
 	c.written += uint64(bytes)
 	c.latency.add(took)
 }
@@ -100,9 +100,10 @@ func (j *Journal) Stats() Stats {
 
 	c := &j.stats
 	s := Stats{
-		Cut: j.cut, MetaBytes: j.meta.size, Commits: c.commits, Batches: c.batches, Records: c.records, Written: c.written, Busy: c.busy,
-		Failures: c.failures, LastError: c.lastError, Failed: failed, Latched: j.latched,
-		QueueBatches: j.waiting, QueueBytes: j.queued, Commit: c.latency,
+		Cut: j.tornBytes, MetaBytes: j.meta.size, Commits: c.commits, Batches: c.batches, Records: c.records,
+		Written: c.written, Busy: c.busy,
+		Failures: c.failures, LastError: c.lastError, Failed: failed, Latched: j.failedPermanently,
+		QueueBatches: j.pendingBatches, QueueBytes: j.pendingBytes, Commit: c.latency,
 		Partitioned: c.partitioned, Kept: c.kept, Compacted: c.compacted, Released: c.released,
 		Segments: len(j.sealed), ExpiryFiles: len(j.files), Bytes: j.active.end,
 	}

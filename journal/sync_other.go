@@ -8,4 +8,4 @@ import "os"
 // there.
 func fdatasync(f *os.File) error { return f.Sync() }
 
-func links(*os.File) (n uint32, ok bool) { return 0, false }
+func linkCount(*os.File) (n uint32, ok bool) { return 0, false }

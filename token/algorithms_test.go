@@ -17,7 +17,7 @@ import (
 func TestAlgorithmsOfDotNet(t *testing.T) {
 	t.Parallel()
 	const old, pss = "http://www.w3.org/2001/04/xmldsig-more#", "http://www.w3.org/2007/05/xmldsig-more#"
-	secret, private := []byte("a secret that has thirty-two bytes"), must(rsa.GenerateKey(rand.Reader, minRSA))
+	secret, private := []byte("a secret that has thirty-two bytes"), must(rsa.GenerateKey(rand.Reader, minRSABits))
 	curves := map[string]elliptic.Curve{"256": elliptic.P256(), "384": elliptic.P384(), "512": elliptic.P521()}
 	verify := func(i Issuer, s signer, alg string) error {
 		i.Name = iss

@@ -18,12 +18,12 @@ type digest struct {
 
 // record is what the cache knows about a verified token.
 type record struct {
-	digest     digest
-	from, ends uint32 // Unix seconds; the token is valid in [from, ends)
-	userAt     uint16 // offset of the user's id in the decoded payload
-	userLen    uint8
-	kid        uint8 // for a token without a kid, the index of its key's id in cache.kids plus one; otherwise 0
-	summary    revocation.Summary
+	digest                digest
+	validFrom, validUntil uint32 // Unix seconds; the token is valid in [validFrom, validUntil)
+	userOffset            uint16 // offset of the user's id in the decoded payload
+	userLen               uint8
+	kid                   uint8 // 1 + index in cache.kids, for a token that gets its kid from its key; else 0
+	summary               revocation.Summary
 }
 
 // slot is a record in one cache line. Its words are atomic because readers take no lock.
@@ -31,8 +31,8 @@ type slot [8]atomic.Uint64
 
 func (s *slot) load(r *record) {
 	second, times := s[1].Load(), s[2].Load()
-	r.digest, r.from, r.ends = digest{s[0].Load(), uint32(second >> 32)}, uint32(times>>32), uint32(times)
-	r.userAt, r.userLen, r.kid = uint16(second>>16), uint8(second>>8), uint8(second)
+	r.digest, r.validFrom, r.validUntil = digest{s[0].Load(), uint32(second >> 32)}, uint32(times>>32), uint32(times)
+	r.userOffset, r.userLen, r.kid = uint16(second>>16), uint8(second>>8), uint8(second)
 	for i := range r.summary {
 		r.summary[i] = s[3+i].Load()
 	}
@@ -40,8 +40,8 @@ func (s *slot) load(r *record) {
 
 func (s *slot) store(r *record) {
 	s[0].Store(r.digest.a)
-	s[1].Store(uint64(r.digest.b)<<32 | uint64(r.userAt)<<16 | uint64(r.userLen)<<8 | uint64(r.kid))
-	s[2].Store(uint64(r.from)<<32 | uint64(r.ends))
+	s[1].Store(uint64(r.digest.b)<<32 | uint64(r.userOffset)<<16 | uint64(r.userLen)<<8 | uint64(r.kid))
+	s[2].Store(uint64(r.validFrom)<<32 | uint64(r.validUntil))
 	for i, w := range r.summary {
 		s[3+i].Store(w)
 	}
@@ -83,24 +83,24 @@ func newRecordTable(bytes int64) *recordTable {
 // tag returns a short hash of d from 1 to 127, with which a lookup skips most slots without reading them.
 func (d digest) tag() uint64 { return uint64(uint16(d.a>>8))*127>>16 + 1 }
 
-// choices returns the two buckets that may hold the record with digest d.
-func (b *buckets) choices(d digest) [2]int {
+// candidateBuckets returns the two buckets that may hold the record with digest d.
+func (b *buckets) candidateBuckets(d digest) [2]int {
 	n := uint64(len(b.tags))
 	return [2]int{int(d.a >> 32 * n >> 32), int(uint64(d.b) * n >> 32)}
 }
 
-// matching returns a word with the top bit set in each byte of tags that has this tag.
-func matching(tags, tag uint64) uint64 {
+// matchTag returns a word with the top bit set in each byte of tags that has this tag.
+func matchTag(tags, tag uint64) uint64 {
 	differ := tags&^(usedBit*eachByte) ^ tag*eachByte
 	return ^(differ + 0x7f*eachByte) & (usedBit * eachByte)
 }
 
 // find loads the record with digest d into *r and returns its slot's index, or -1.
 func (b *buckets) find(d digest, r *record) int {
-	at := b.choices(d)
+	at := b.candidateBuckets(d)
 	tags := [2]uint64{b.tags[at[0]].Load(), b.tags[at[1]].Load()} // load both now, so that their cache misses overlap
 	for c := range at {
-		for m := matching(tags[c], d.tag()); m != 0; m &= m - 1 {
+		for m := matchTag(tags[c], d.tag()); m != 0; m &= m - 1 {
 			i := at[c]*bucketSlots + bits.TrailingZeros64(m)/8
 			b.slots[i].load(r)
 			if r.digest == d {
@@ -119,7 +119,7 @@ func (t *recordTable) prefetch(d digest) {
 		return
 	}
 
-	at := b.choices(d)
+	at := b.candidateBuckets(d)
 	ttlstore.Prefetch(unsafe.Pointer(&b.tags[at[0]]), unsafe.Pointer(&b.tags[at[1]]))
 	first, second := b.slots[at[0]*bucketSlots:][:bucketSlots], b.slots[at[1]*bucketSlots:][:bucketSlots]
 	for i := range bucketSlots {
@@ -171,11 +171,11 @@ func (t *recordTable) put(r *record, now int64) {
 	var old record
 	i := b.find(r.digest, &old)
 	if i < 0 {
-		if b.free(r.digest) < 0 && len(b.tags) < t.maxBuckets {
+		if b.freeSlot(r.digest) < 0 && len(b.tags) < t.maxBuckets {
 			b = b.resized(t.maxBuckets, now)
 			s.buckets.Store(b)
 		}
-		i = b.take(r.digest)
+		i = b.allocSlot(r.digest)
 	}
 
 	s.seq.Add(1)
@@ -187,11 +187,11 @@ func newBuckets(n int) *buckets {
 	return &buckets{make([]atomic.Uint64, n), make([]slot, n*bucketSlots)}
 }
 
-// free returns the index of an empty slot in the emptier bucket of d, or -1.
-func (b *buckets) free(d digest) int {
-	at := b.choices(d)
-	bucket, empty := at[0], matching(b.tags[at[0]].Load(), 0)
-	if other := matching(b.tags[at[1]].Load(), 0); bits.OnesCount64(other) > bits.OnesCount64(empty) {
+// freeSlot returns the index of an empty slot in the emptier bucket of d, or -1.
+func (b *buckets) freeSlot(d digest) int {
+	at := b.candidateBuckets(d)
+	bucket, empty := at[0], matchTag(b.tags[at[0]].Load(), 0)
+	if other := matchTag(b.tags[at[1]].Load(), 0); bits.OnesCount64(other) > bits.OnesCount64(empty) {
 		bucket, empty = at[1], other
 	}
 	if empty == 0 {
@@ -200,9 +200,9 @@ func (b *buckets) free(d digest) int {
 	return bucket*bucketSlots + bits.TrailingZeros64(empty)/8
 }
 
-// take chooses a slot for a new record, by eviction if necessary. It sets the slot's tag and returns its index.
-func (b *buckets) take(d digest) int {
-	i := b.free(d)
+// allocSlot chooses a slot for a new record, by eviction if necessary. It sets the slot's tag and returns its index.
+func (b *buckets) allocSlot(d digest) int {
+	i := b.freeSlot(d)
 	if i < 0 {
 		i = b.victim(d)
 	}
@@ -214,7 +214,7 @@ func (b *buckets) take(d digest) int {
 // victim chooses the slot to evict for d. From a pseudorandom start it takes the first that has no usedBit, and clears
 // the bit of those it passes.
 func (b *buckets) victim(d digest) (i int) {
-	at, start := b.choices(d), int(d.a>>24&15)
+	at, start := b.candidateBuckets(d), int(d.a>>24&15)
 	for n := start; n <= start+2*bucketSlots; n++ {
 		bucket := at[n/bucketSlots%2]
 		i = bucket*bucketSlots + n%bucketSlots
@@ -243,7 +243,7 @@ func (b *buckets) resized(maxBuckets int, now int64) *buckets {
 	for i := range b.slots {
 		if live(i) {
 			b.slots[i].load(&r)
-			next.slots[next.take(r.digest)].store(&r)
+			next.slots[next.allocSlot(r.digest)].store(&r)
 		}
 	}
 	return next

@@ -32,7 +32,7 @@ func remembering(t testing.TB, bytes int64) (v *Verifier, keep func(...signer)) 
 			t.Fatal(err)
 		}
 		if v != nil {
-			if err := v.issuers.Load().byName[iss].read(t.Context()); err != nil {
+			if err := v.issuers.Load().byName[iss].readKeys(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -124,7 +124,7 @@ func numbered(n, version uint64) *record {
 	r := rand.New(rand.NewPCG(n, 1))
 	d := digest{r.Uint64(), r.Uint32()}
 	w := d.a + version
-	return &record{digest: d, ends: math.MaxUint32, summary: revocation.Summary{version, w, w, w, w}}
+	return &record{digest: d, validUntil: math.MaxUint32, summary: revocation.Summary{version, w, w, w, w}}
 }
 
 func (t *recordTable) bytes() (n int) {
@@ -176,7 +176,7 @@ func TestRememberedIsCompact(t *testing.T) {
 	table := newRecordTable(1 << 30)
 	for second := range uint32(tokens) {
 		r := numbered(uint64(second), 0)
-		r.ends = second + 1000
+		r.validUntil = second + 1000
 		table.put(r, int64(second)*1000)
 	}
 	if held := table.bytes(); held > 300*1000 {

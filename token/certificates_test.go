@@ -39,7 +39,7 @@ func TestCertificateMapRotates(t *testing.T) {
 			if !errors.Is(err, want) {
 				t.Errorf("%s: got %v, want %v", what, err, want)
 			}
-			time.Sleep(refetchEvery) // virtual: the keys may be fetched again
+			time.Sleep(minRefetchInterval) // virtual: the keys may be fetched again
 		}
 		expect("the first key", rs, nil)
 		expect("another id, which would evade a revocation of the key", newSigner("RS256", "x", rs.key), ErrUnknownKey)
@@ -60,7 +60,7 @@ func TestCertificateMapMembers(t *testing.T) {
 		"damaged": inPEM("CERTIFICATE", []byte("0000")),
 	}
 	s, err := parseKeySet(must(json.Marshal(m)))
-	if err != nil || !slices.EqualFunc(s.keys, []key{{kid: "chain", key: publicKey(rs.key)}}, key.same) {
+	if err != nil || !slices.EqualFunc(s.keys, []key{{kid: "chain", key: publicKey(rs.key)}}, key.equal) {
 		t.Errorf("%d keys, want only the first of the chain: %v", len(s.keys), err)
 	}
 	for n := range maxKeys {

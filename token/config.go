@@ -100,30 +100,32 @@ type Issuer struct {
 // Limits of the configuration.
 const (
 	MaxIssuers = 1000
-	// maxPolicy limits [Verifier.Policy] as JSON, which nodes store and send. It has room for MaxIssuers with the
+	// maxPolicyBytes limits [Verifier.Policy] as JSON, which nodes store and send. It has room for MaxIssuers with the
 	// longest names of issuers and claims.
-	maxPolicy = 2 << 20
-	maxLeeway = 5 * time.Minute
+	maxPolicyBytes = 2 << 20
+	maxLeeway      = 5 * time.Minute
 	// MaxEarly is how long before its nbf a token is accepted, because the clock of its issuer may be ahead.
 	MaxEarly = time.Minute
 )
 
-var asymmetric = []string{"RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA"}
+var asymmetricAlgorithms = []string{
+	"RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA",
+}
 
-var symmetric = []string{"HS256", "HS384", "HS512"}
+var hmacAlgorithms = []string{"HS256", "HS384", "HS512"}
 
 // Verifier verifies tokens. See the package comment.
 type Verifier struct {
-	issuers  atomic.Pointer[issuers]
-	replaced chan struct{} // signals Run to restart with the new issuers; capacity 1
-	client   *http.Client
-	log      hclog.Logger
-	refresh  time.Duration         // Config.Refresh
-	remember int64                 // Config.Remember
-	cache    atomic.Pointer[cache] // verified tokens; nil if caching is off
-	headers  headers
-	proofs   *proofs
-	ready    atomic.Bool // see [Verifier.Ready]
+	issuers    atomic.Pointer[issuerSet]
+	replaced   chan struct{} // signals Run to restart with the new issuers; capacity 1
+	client     *http.Client
+	log        hclog.Logger
+	refresh    time.Duration         // Config.Refresh
+	cacheBytes int64                 // Config.Remember
+	cache      atomic.Pointer[cache] // verified tokens; nil if caching is off
+	headers    headerCache
+	proofs     *proofSet
+	ready      atomic.Bool // see [Verifier.Ready]
 }
 
 // NewVerifier checks the configuration and reads the keys in it and in files. It starts no goroutine. Errors are
@@ -151,41 +153,42 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 
 	v := &Verifier{
 		replaced: make(chan struct{}, 1), client: keyClient(cfg.HTTPClient), log: cfg.Logger.Named("token"),
-		refresh: cfg.Refresh, remember: cfg.Remember, headers: headers{seed: maphash.MakeSeed()},
-		proofs: &proofs{dir: cfg.KeyDir, unsaved: make(chan string, 2*MaxIssuers)},
+		refresh: cfg.Refresh, cacheBytes: cfg.Remember, headers: headerCache{seed: maphash.MakeSeed()},
+		proofs: &proofSet{dir: cfg.KeyDir, unsaved: make(chan string, 2*MaxIssuers)},
 	}
 	v.proofs.load()
 
 	// Validate each issuer, and read those of its keys that need no network.
 	list := make([]*issuer, 0, len(cfg.Issuers))
 	for _, c := range cfg.Issuers {
-		in := func(err error) error { // adds the name of the issuer if there are several
+		withIssuer := func(err error) error { // adds the name of the issuer if there are several
 			if len(cfg.Issuers) > 1 {
 				err = fmt.Errorf("%q: %w", c.Name, err)
 			}
 			return err
 		}
 		if err := c.validate(); err != nil {
-			return nil, in(err)
+			return nil, withIssuer(err)
 		}
 		if c.NoKeys && (!cfg.Together || len(cfg.Issuers) > 1) {
-			return nil, in(invalid("keys", "conflict", "an issuer without keys is the only one, and needs Together"))
+			return nil, withIssuer(invalid("keys", "conflict",
+				"an issuer without keys is the only one, and needs Together"))
 		}
 
 		i := v.newIssuer(c)
 		i.stored.dir = cfg.KeyDir
-		i.any, i.anySlash = cfg.Together && c.Name == "", cfg.Together && c.Discovery
-		if err := i.readStatic(); err != nil {
-			return nil, in(err)
+		i.acceptsAnyIss, i.slashOptional = cfg.Together && c.Name == "", cfg.Together && c.Discovery
+		if err := i.readLocalKeys(); err != nil {
+			return nil, withIssuer(err)
 		}
-		if plaintext(i.url()) {
+		if isPlaintextURL(i.url()) {
 			v.log.Warn("keys are fetched without TLS: anybody who can change traffic in this network can forge tokens",
 				"issuer", i.Name, "condition", health.KeysWithoutTLS.Name)
 		}
 		list = append(list, i)
 	}
 
-	issuers, err := newIssuers(list, cfg.Together)
+	issuers, err := newIssuerSet(list, cfg.Together)
 	if err != nil {
 		return nil, err
 	}
@@ -197,19 +200,19 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 		}
 	}
 	v.issuers.Store(issuers)
-	v.forget()
+	v.resetCache()
 
 	// Nodes store the policy and send it to each other, so it must be valid and of limited size.
 	p := v.Policy()
 	if err := p.Validate(); err != nil {
 		return nil, err
 	}
-	if encoded, _ := json.Marshal(p); len(encoded) > maxPolicy { // cannot fail for strings and numbers
+	if encoded, _ := json.Marshal(p); len(encoded) > maxPolicyBytes { // cannot fail for strings and numbers
 		return nil, invalid("issuers", "too_large", "at most 2 MiB of names, claims and pools in all, as JSON")
 	}
 
 	for _, i := range list {
-		i.namesKnown = p.NamesKnown(i.Name)
+		i.aliasesKnown = p.NamesKnown(i.Name)
 	}
 	return v, nil
 }
@@ -234,14 +237,16 @@ func (i *Issuer) validate() error {
 		}
 	}
 	if sources != 1 {
-		return invalid("keys", "conflict", "exactly one of a JWKS URL, discovery, a file of keys, files of secrets and inline keys")
+		return invalid("keys", "conflict",
+			"exactly one of a JWKS URL, discovery, a file of keys, files of secrets and inline keys")
 	}
-	if i.KeyID != "" && (!i.bare() || i.UnknownKeyID || revocation.String(i.KeyID).Kind() != revocation.KindString) {
+	if i.KeyID != "" && (!i.hasDirectKey() || i.UnknownKeyID ||
+		revocation.String(i.KeyID).Kind() != revocation.KindString) {
 		return invalid("key_id", "conflict", "at most 512 bytes of UTF-8, and only for a secret or a public key")
 	}
 
 	if i.JWKSURL != "" {
-		if err := safeURL("jwks_url", i.JWKSURL); err != nil {
+		if err := validateURL("jwks_url", i.JWKSURL); err != nil {
 			return err
 		}
 	}
@@ -249,24 +254,25 @@ func (i *Issuer) validate() error {
 		if strings.Contains(i.Name, "*") {
 			return invalid("issuer", "conflict", "discovery does not work with *: set the URL of the key set")
 		}
-		if err := safeURL("issuer", i.Name); err != nil {
+		if err := validateURL("issuer", i.Name); err != nil {
 			return err
 		}
 	}
 
 	// The lists are cloned before they are normalized, because they belong to the caller.
 	if len(i.Algorithms) == 0 {
-		i.Algorithms = asymmetric
+		i.Algorithms = asymmetricAlgorithms
 		if len(i.SecretFiles) > 0 || i.Secret != nil {
-			i.Algorithms = slices.Concat(asymmetric, symmetric)
+			i.Algorithms = slices.Concat(asymmetricAlgorithms, hmacAlgorithms)
 		}
 	}
 	i.Algorithms = slices.Clone(i.Algorithms)
 	for n, a := range i.Algorithms {
 		a = canonicalAlgorithm(a)
 		i.Algorithms[n] = a
-		if !slices.Contains(asymmetric, a) && !slices.Contains(symmetric, a) {
-			return invalid("algorithms", "out_of_range", fmt.Sprintf("one of %v or, if listed, %v", asymmetric, symmetric))
+		if !slices.Contains(asymmetricAlgorithms, a) && !slices.Contains(hmacAlgorithms, a) {
+			return invalid("algorithms", "out_of_range",
+				fmt.Sprintf("one of %v or, if listed, %v", asymmetricAlgorithms, hmacAlgorithms))
 		}
 	}
 	i.Types = slices.Clone(i.Types)

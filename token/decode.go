@@ -24,7 +24,7 @@ type Unverified struct {
 // Decode reads a token. It does not verify the signature.
 func (d *Decoder) Decode(raw string) (Unverified, error) {
 	last := d.last.Load()
-	p := parsed{objects: true, header: last}
+	p := parsedToken{wantObjects: true, header: last}
 	if err := p.read(raw); err != nil {
 		return Unverified{}, err
 	}
@@ -33,6 +33,6 @@ func (d *Decoder) Decode(raw string) (Unverified, error) {
 	}
 	return Unverified{
 		Claims: p.claims, Header: p.header.members, Members: p.members,
-		Signature: p.signature, Signed: p.signed, Payload: p.payload,
+		Signature: p.signature, Signed: p.signingInput, Payload: p.payload,
 	}, nil
 }

@@ -24,7 +24,7 @@ func (v *Verifier) Digests(secret []byte) map[string]string {
 	digests := map[string]string{}
 	for setting, values := range map[string]func(*issuer) []string{
 		"issuers":    func(*issuer) []string { return nil },
-		"keys":       (*issuer).keyTexts,
+		"keys":       (*issuer).encodedKeys,
 		"algorithms": func(i *issuer) []string { return i.Algorithms },
 		"types":      func(i *issuer) []string { return i.Types },
 		"audiences":  func(i *issuer) []string { return i.Audiences },
@@ -35,7 +35,7 @@ func (v *Verifier) Digests(secret []byte) map[string]string {
 		fmt.Fprintf(mac, "%s\n", setting)
 		for _, name := range slices.Sorted(maps.Keys(all)) {
 			i := all[name]
-			if i.anySlash {
+			if i.slashOptional {
 				name = strings.TrimSuffix(name, "/")
 			}
 			fmt.Fprintf(mac, "%x:%x\n", name, slices.Compact(slices.Sorted(slices.Values(values(i)))))
@@ -45,8 +45,8 @@ func (v *Verifier) Digests(secret []byte) map[string]string {
 	return digests
 }
 
-// keyTexts returns an encoding of each key in use, or the URL that the keys come from.
-func (i *issuer) keyTexts() (texts []string) {
+// encodedKeys returns an encoding of each key in use, or the URL that the keys come from.
+func (i *issuer) encodedKeys() (texts []string) {
 	if i.url() != "" {
 		return []string{i.JWKSURL} // empty with discovery, where the URL is the issuer's name, which Digests hashes too
 	}
@@ -55,13 +55,13 @@ func (i *issuer) keyTexts() (texts []string) {
 		return nil
 	}
 	for _, k := range *keys {
-		texts = append(texts, k.text())
+		texts = append(texts, k.encode())
 	}
 	return texts
 }
 
-// text returns an encoding of the key for hashing. It reveals a secret key, so it must never be logged.
-func (k key) text() string {
+// encode returns an encoding of the key for hashing. It reveals a secret key, so it must never be logged.
+func (k key) encode() string {
 	material, isSecret := k.key.([]byte)
 	if isSecret {
 		material = bytes.TrimSpace(material) // copies of a secret file often differ in their last newline

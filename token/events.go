@@ -44,9 +44,9 @@ func (i *Issuer) validateEvents() error {
 	case !strings.Contains(i.Name, RealmsPath):
 		return invalid("issuer", "conflict", "with keycloak, a realm such as https://id.example/realms/shop")
 	case k.URL != "":
-		return safeURL("keycloak.url", k.URL)
+		return validateURL("keycloak.url", k.URL)
 	}
-	return safeURL("issuer", i.Name)
+	return validateURL("issuer", i.Name)
 }
 
 // Issuers returns the settings of all issuers, sorted by name. They must not be changed.
@@ -76,14 +76,14 @@ func (v *Verifier) VerifyAction(ctx context.Context, raw string) (*Report, error
 		}
 		realms = append(realms, i)
 		if i.keys.Load() != nil {
-			if _, err := p.signer(*i.keys.Load()); err == nil {
+			if _, err := p.findSigner(*i.keys.Load()); err == nil {
 				signers = append(signers, i)
 			}
 		}
 	}
 	switch {
 	case len(signers) == 1:
-		return signers[0].report(p, signers[0].Name), nil
+		return signers[0].newReport(p, signers[0].Name), nil
 	case len(signers) > 1:
 		return nil, invalid("token", "conflict", "a key of one realm: several realms have this one")
 	}
@@ -92,9 +92,9 @@ func (v *Verifier) VerifyAction(ctx context.Context, raw string) (*Report, error
 	// keys are missing may be the signer.
 	err = ErrUnknownIssuer
 	for _, i := range realms {
-		_, failed := v.signer(ctx, i, p, true)
+		_, failed := v.verifySignature(ctx, i, p, true)
 		if failed == nil {
-			return i.report(p, i.Name), nil
+			return i.newReport(p, i.Name), nil
 		}
 		if !errors.Is(err, ErrKeysUnavailable) {
 			err = failed

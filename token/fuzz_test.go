@@ -48,7 +48,7 @@ func FuzzKeySet(f *testing.F) {
 		var err error
 		alloctest.AtMost(t, 40*len(b)+256<<10, func() { // 200 keys of 400 bytes, twice
 			i.keys.Store(nil)
-			err = i.readAny(t.Context())
+			err = i.updateKeys(t.Context())
 		})
 		keys := i.keys.Load()
 		if err != nil {
@@ -62,12 +62,12 @@ func FuzzKeySet(f *testing.F) {
 		}
 		for _, k := range *keys {
 			k.alg = ""
-			if !slices.ContainsFunc(slices.Concat(asymmetric, symmetric), k.fits) {
+			if !slices.ContainsFunc(slices.Concat(asymmetricAlgorithms, hmacAlgorithms), k.supports) {
 				t.Fatalf("a %T fits nothing", k.key)
 			}
 			switch k := k.key.(type) {
 			case *rsa.PublicKey:
-				if k.N.BitLen() < minRSA {
+				if k.N.BitLen() < minRSABits {
 					t.Fatalf("a key of %d bits", k.N.BitLen())
 				}
 			case []byte:
@@ -87,12 +87,12 @@ func FuzzDiscovery(f *testing.F) {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		i := &issuer{forget: func() {}, Issuer: Issuer{Name: iss, Discovery: true}, client: keyClient(&http.Client{Transport: pages{"/.well-known/openid-configuration": b}})}
+		i := &issuer{resetCache: func() {}, Issuer: Issuer{Name: iss, Discovery: true}, client: keyClient(&http.Client{Transport: pages{"/.well-known/openid-configuration": b}})}
 		const document = iss + "/.well-known/openid-configuration"
 		var url string
 		var err error
 		alloctest.AtMost(t, 40*len(b)+64<<10, func() { url, err = i.discover(t.Context(), document) })
-		if err == nil && safeURL("jwks_uri", url) != nil {
+		if err == nil && validateURL("jwks_uri", url) != nil {
 			t.Fatalf("%q", url)
 		}
 	})

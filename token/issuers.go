@@ -12,8 +12,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// issuers is the immutable set of issuers of one configuration.
-type issuers struct {
+// issuerSet is the immutable set of issuers of one configuration.
+type issuerSet struct {
 	list     []*issuer
 	byName   map[string]*issuer
 	patterns []*issuer // issuers with a * in their names, longest first
@@ -21,8 +21,8 @@ type issuers struct {
 	first    *issuer   // its settings apply to all tokens if together is set
 }
 
-func newIssuers(list []*issuer, together bool) (*issuers, error) {
-	s := &issuers{list: list, byName: make(map[string]*issuer, len(list)), together: together}
+func newIssuerSet(list []*issuer, together bool) (*issuerSet, error) {
+	s := &issuerSet{list: list, byName: make(map[string]*issuer, len(list)), together: together}
 	for _, i := range list {
 		if i.NoKeys {
 			continue
@@ -46,26 +46,27 @@ func newIssuers(list []*issuer, together bool) (*issuers, error) {
 	return s, nil
 }
 
-// of returns the issuer of a token. An exact name wins over patterns, and the longest pattern over others.
-func (s *issuers) of(c *revocation.Claims) (*issuer, error) {
+// forToken returns the issuer of a token. An exact name wins over patterns, and the longest pattern over others.
+func (s *issuerSet) forToken(c *revocation.Claims) (*issuer, error) {
 	name := c.Issuer()
 	// name is also empty if iss is not a string. Such a token does not count as one without an issuer.
-	without := name == "" && slices.Contains([]revocation.Kind{revocation.KindMissing, revocation.KindString}, c.Lookup("iss").Kind())
-	if i := s.byName[name]; i != nil && !i.anySlash && (name != "" || without) {
+	noIss := name == "" &&
+		slices.Contains([]revocation.Kind{revocation.KindMissing, revocation.KindString}, c.Lookup("iss").Kind())
+	if i := s.byName[name]; i != nil && !i.slashOptional && (name != "" || noIss) {
 		return i, nil
 	}
 
 	if s.together {
-		return s.amongAll(name, without)
+		return s.fallbackIssuer(name, noIss)
 	}
-	if i := s.entry(name); i != nil && name != "" {
+	if i := s.lookup(name); i != nil && name != "" {
 		return i, nil
 	}
-	return nil, unknown(without)
+	return nil, unknownIssuerError(noIss)
 }
 
-// entry returns the issuer with this name or else the longest pattern that fits it, or nil.
-func (s *issuers) entry(name string) *issuer {
+// lookup returns the issuer with this name or else the longest pattern that fits it, or nil.
+func (s *issuerSet) lookup(name string) *issuer {
 	if i := s.byName[name]; i != nil {
 		return i
 	}
@@ -77,16 +78,16 @@ func (s *issuers) entry(name string) *issuer {
 	return nil
 }
 
-// amongAll finds the issuer under Config.Together if no configured name decides: the one whose discovery document has
-// exactly this name, or else the one that accepts any iss.
-func (s *issuers) amongAll(name string, without bool) (*issuer, error) {
+// fallbackIssuer finds the issuer under Config.Together if no configured name decides: the one whose discovery document
+// has exactly this name, or else the one that accepts any iss.
+func (s *issuerSet) fallbackIssuer(name string, noIss bool) (*issuer, error) {
 	for _, i := range s.byName {
-		if !i.anySlash || strings.TrimSuffix(i.Name, "/") != strings.TrimSuffix(name, "/") {
+		if !i.slashOptional || strings.TrimSuffix(i.Name, "/") != strings.TrimSuffix(name, "/") {
 			continue
 		}
-		exact := i.named.Load()
+		exact := i.discoveredName.Load()
 		if exact == nil {
-			i.want()
+			i.requestRefetch()
 			return nil, ErrKeysUnavailable
 		}
 		if *exact == name {
@@ -97,11 +98,11 @@ func (s *issuers) amongAll(name string, without bool) (*issuer, error) {
 	if i := s.byName[""]; i != nil {
 		return i, nil
 	}
-	return nil, unknown(without)
+	return nil, unknownIssuerError(noIss)
 }
 
-func unknown(without bool) error {
-	if without {
+func unknownIssuerError(noIss bool) error {
+	if noIss {
 		return ErrNoIssuer
 	}
 	return ErrUnknownIssuer
@@ -112,22 +113,22 @@ func unknown(without bool) error {
 func (v *Verifier) Replace(next *Verifier) {
 	v.Ready() // if the former issuers had keys, this call makes v stay ready
 
-	was, is := v.issuers.Load(), next.issuers.Load()
-	for name, i := range is.byName {
-		i.forget = v.forget
-		old := was.byName[name]
+	oldSet, newSet := v.issuers.Load(), next.issuers.Load()
+	for name, i := range newSet.byName {
+		i.resetCache = v.resetCache
+		old := oldSet.byName[name]
 		if old == nil || old.JWKSURL != i.JWKSURL || old.Discovery != i.Discovery || old.KeysFile != i.KeysFile ||
 			!slices.Equal(old.SecretFiles, i.SecretFiles) || !bytes.Equal(old.KeysJSON, i.KeysJSON) {
 			continue
 		}
 		if i.keys.Load() == nil { // keys that next has read from a file are newer
 			i.keys.Store(old.keys.Load())
-			i.named.Store(old.named.Load())
+			i.discoveredName.Store(old.discoveredName.Load())
 		}
 	}
 
-	v.issuers.Store(is)
-	v.forget()
+	v.issuers.Store(newSet)
+	v.resetCache()
 	select {
 	case v.replaced <- struct{}{}:
 	default:
@@ -148,16 +149,17 @@ func (v *Verifier) Policy() revocation.Policy {
 		p.Issuers[name] = i.settings()
 		// Unlisted issuers get the longest lifetime of all. If one is configured later, its revocations have then been
 		// kept long enough, and checks of its older tokens need not answer Unknown.
-		p.Default.MaxTokenLifetime = max(p.Default.MaxTokenLifetime, revocation.DefaultMaxTokenLifetime, p.Issuers[name].MaxTokenLifetime)
+		p.Default.MaxTokenLifetime = max(p.Default.MaxTokenLifetime, revocation.DefaultMaxTokenLifetime,
+			p.Issuers[name].MaxTokenLifetime)
 	}
 	return p
 }
 
-// entra lists the hosts of Microsoft Entra in issuer names and URLs of key sets.
-var entra = []string{"login.microsoftonline.com", "sts.windows.net"}
+// entraHosts lists the hosts of Microsoft Entra in issuer names and URLs of key sets.
+var entraHosts = []string{"login.microsoftonline.com", "sts.windows.net"}
 
 const (
-	entraUser      = "oid"           // names the user in place of sub, which Entra makes different in each application
+	entraUserClaim = "oid"           // names the user in place of sub, which Entra makes different in each application
 	entraBackdated = 5 * time.Minute // how far Entra sets iat before the real time of issue
 )
 
@@ -172,8 +174,8 @@ func (i *Issuer) settings() revocation.Settings {
 	}
 
 	for _, raw := range []string{i.Name, i.JWKSURL} {
-		if u, err := url.Parse(raw); err == nil && slices.Contains(entra, strings.ToLower(u.Hostname())) {
-			s.UserClaim = cmp.Or(s.UserClaim, entraUser)
+		if u, err := url.Parse(raw); err == nil && slices.Contains(entraHosts, strings.ToLower(u.Hostname())) {
+			s.UserClaim = cmp.Or(s.UserClaim, entraUserClaim)
 			s.Backdated = entraBackdated
 		}
 	}
@@ -202,7 +204,7 @@ func (v *Verifier) Keys() []KeyState {
 	var states []KeyState
 	issuers := v.issuers.Load().byName
 	for _, name := range slices.Sorted(maps.Keys(issuers)) {
-		states = append(states, v.state(issuers[name]))
+		states = append(states, v.keyState(issuers[name]))
 	}
 	return states
 }

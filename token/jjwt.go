@@ -74,7 +74,7 @@ func decodeAsJJWT10(text []byte, alphabet string) (secret []byte, letters int) {
 	}
 
 	size := len(text)*6/8 - min(2, len(text)-len(bytes.TrimRight(text, "=")))
-	if size < minSecret || len(secret) < size {
+	if size < minSecretBytes || len(secret) < size {
 		return nil, 0
 	}
 	return secret[:size], letters
@@ -96,8 +96,8 @@ func jjwtKeys(text []byte) (keys [3]jjwtKey) {
 
 // Lower limits for accepting jjwt's decoding of a secret that consists mostly of = signs: see addJJWT.
 const (
-	minLetters  = 6 // decoded characters other than =
-	minDistinct = 5 // distinct bytes in the key: four from six letters, and one from the padding
+	minLetters       = 6 // decoded characters other than =
+	minDistinctBytes = 5 // distinct bytes in the key: four from six letters, and one from the padding
 )
 
 // addJJWT adds secret, a key that jjwt derives from text. letters counts the characters that jjwt used. The node
@@ -110,11 +110,11 @@ func (s *keyring) addJJWT(secret []byte, letters int, text []byte) {
 	unpadded := len(text) - bytes.Count(text, []byte("="))
 	distinct := len(slices.Compact(slices.Sorted(slices.Values(secret))))
 	switch {
-	case len(secret) == 0 || s.holds(secret):
-	case 2*letters >= len(text) || letters*3/4 >= minSecret:
-		s.keys = append(s.keys, key{key: secret, variant: true, cut: len(secret) < minSecret})
-	case 4*letters >= 3*unpadded && letters >= minLetters && distinct >= minDistinct:
-		s.keys = append(s.keys, key{key: secret, variant: true, cut: true})
+	case len(secret) == 0 || s.hasSecret(secret):
+	case 2*letters >= len(text) || letters*3/4 >= minSecretBytes:
+		s.keys = append(s.keys, key{key: secret, altDecoding: true, shortJJWT: len(secret) < minSecretBytes})
+	case 4*letters >= 3*unpadded && letters >= minLetters && distinct >= minDistinctBytes:
+		s.keys = append(s.keys, key{key: secret, altDecoding: true, shortJJWT: true})
 	default:
 		s.skip("the secret as jjwt reads it, which is less than half of it. " +
 			"If the application uses jjwt, save the bytes that jjwt decodes from the secret, as base64")

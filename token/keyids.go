@@ -5,7 +5,7 @@ package token
 // keys has no id. For revokd's own packages only.
 func (v *Verifier) KeyIDs(issuer string) (ids []string, complete bool) {
 	i := v.issuers.Load().byName[issuer]
-	if i == nil || i.failing() {
+	if i == nil || i.lastReadFailed() {
 		return nil, false
 	}
 	keys := i.keys.Load()

@@ -12,13 +12,13 @@ func (v *Verifier) KeyName(raw string) string {
 	if err != nil {
 		return ""
 	}
-	iss, err := v.issuers.Load().of(p.claims)
+	iss, err := v.issuers.Load().forToken(p.claims)
 	if err != nil || iss.keys.Load() == nil {
 		return ""
 	}
 
 	keys := *iss.keys.Load()
-	k, err := p.signer(keys)
+	k, err := p.findSigner(keys)
 	switch {
 	case err != nil:
 		return ""
@@ -27,7 +27,7 @@ func (v *Verifier) KeyName(raw string) string {
 	}
 
 	// Count the keys up to k. Other decodings of a secret come right after it in the list, and share its number.
-	keys = slices.Clone(keys[:slices.IndexFunc(keys, k.same)+1])
-	keys = slices.DeleteFunc(keys, func(k key) bool { return k.variant })
+	keys = slices.Clone(keys[:slices.IndexFunc(keys, k.equal)+1])
+	keys = slices.DeleteFunc(keys, func(k key) bool { return k.altDecoding })
 	return fmt.Sprintf("%s key %d", p.alg, len(keys))
 }

@@ -21,36 +21,36 @@ import (
 
 // Limits of keys.
 const (
-	maxKeys   = 200
-	minSecret = 32   // bytes of a secret; a shorter one is accepted with a warning (RFC 7518, section 3.2)
-	minRSA    = 2048 // bits
+	maxKeys        = 200
+	minSecretBytes = 32   // bytes of a secret; a shorter one is accepted with a warning (RFC 7518, section 3.2)
+	minRSABits     = 2048 // bits
 	// maxCandidates is the number of keys that are tried for a token without a key id.
 	maxCandidates = 64
 )
 
 // key is a key that verifies signatures.
 type key struct {
-	kid, alg string // alg is empty if the set does not name one
-	key      any    // *rsa.PublicKey, *ecdsa.PublicKey, ed25519.PublicKey, []byte
-	cut      bool   // the key is a secret as the Java library jjwt decodes it, and short enough to be guessed
-	variant  bool   // the key is another decoding of a secret that the set already has
+	kid, alg    string // alg is empty if the set does not name one
+	key         any    // *rsa.PublicKey, *ecdsa.PublicKey, ed25519.PublicKey, []byte
+	shortJJWT   bool   // the key is a secret as the Java library jjwt decodes it, and short enough to be guessed
+	altDecoding bool   // the key is another decoding of a secret that the set already has
 
-	// These fields are set by [issuer.use].
-	macs  *macs  // reusable HMAC states, if the key is a secret
-	usage *usage // shared by all keys of the set
-	proof string // the id under which [proofs] records that the key has verified a token
+	// These fields are set by [issuer.setKeys].
+	macs       *hmacPools       // reusable HMAC states, if the key is a secret
+	rejections *rejectionCounts // shared by all keys of the set
+	proofID    string           // the id under which [proofSet] records that the key has verified a token
 }
 
-// signed reports whether k, which fits the token's algorithm, has made its signature.
-func (k key) signed(p *parsed) bool {
+// verifies reports whether k, which fits the token's algorithm, has made its signature.
+func (k key) verifies(p *parsedToken) bool {
 	if secret, ok := k.key.([]byte); ok && k.macs != nil {
 		return k.macs.verify(p, secret)
 	}
-	return jwt.GetSigningMethod(p.alg).Verify(p.signed, p.signature, k.key) == nil
+	return jwt.GetSigningMethod(p.alg).Verify(p.signingInput, p.signature, k.key) == nil
 }
 
-// same reports whether two keys accept the same tokens.
-func (k key) same(o key) bool { return k.kid == o.kid && k.alg == o.alg && sameMaterial(k.key, o.key) }
+// equal reports whether two keys accept the same tokens.
+func (k key) equal(o key) bool { return k.kid == o.kid && k.alg == o.alg && sameMaterial(k.key, o.key) }
 
 func sameMaterial(a, b any) bool {
 	if secret, ok := a.([]byte); ok {
@@ -63,9 +63,9 @@ func sameMaterial(a, b any) bool {
 
 var curveBits = map[string]int{"ES256": 256, "ES384": 384, "ES512": 521}
 
-// fits reports whether a key is for an algorithm. The type of the key decides, so a public key is never used as a
+// supports reports whether a key is for an algorithm. The type of the key decides, so a public key is never used as a
 // secret.
-func (k key) fits(alg string) bool {
+func (k key) supports(alg string) bool {
 	if k.alg != "" && k.alg != alg {
 		return false
 	}
@@ -84,19 +84,19 @@ func (k key) fits(alg string) bool {
 
 // keyring is the content of one key source.
 type keyring struct {
-	keys    []key
-	skipped []string // why keys were skipped, without any values
-	short   bool     // a secret is shorter than minSecret
-	shared  bool     // the provider uses a key of the set for many issuers
-	mapped  bool     // the source maps key ids to certificates, and is not a JWK set
+	keys           []key
+	skipped        []string // why keys were skipped, without any values
+	hasShortSecret bool     // a secret is shorter than minSecretBytes
+	multiTenant    bool     // the provider uses a key of the set for many issuers
+	isCertMap      bool     // the source maps key ids to certificates, and is not a JWK set
 }
 
 // add adds a key, or records in s.skipped why it is unusable.
 func (s *keyring) add(k key) {
 	switch pub := publicKey(k.key).(type) {
 	case *rsa.PublicKey:
-		if pub.N.BitLen() < minRSA {
-			s.skip(fmt.Sprintf("an RSA key of %d bits, fewer than %d", pub.N.BitLen(), minRSA))
+		if pub.N.BitLen() < minRSABits {
+			s.skip(fmt.Sprintf("an RSA key of %d bits, fewer than %d", pub.N.BitLen(), minRSABits))
 			return
 		}
 		k.key = pub
@@ -105,7 +105,7 @@ func (s *keyring) add(k key) {
 			s.skip("an empty secret")
 			return
 		}
-		s.short = s.short || len(pub) < minSecret
+		s.hasShortSecret = s.hasShortSecret || len(pub) < minSecretBytes
 		k.key = pub
 	case *ecdsa.PublicKey, ed25519.PublicKey:
 		k.key = pub
@@ -122,8 +122,8 @@ func (s *keyring) skip(why string) {
 	}
 }
 
-// usable returns an error if there is no key. The error says why keys were skipped.
-func (s *keyring) usable() error {
+// checkNotEmpty returns an error if there is no key. The error says why keys were skipped.
+func (s *keyring) checkNotEmpty() error {
 	if len(s.keys) > 0 {
 		return nil
 	}
@@ -180,12 +180,13 @@ func parseKeySet(b []byte) (s keyring, err error) {
 		return s, invalid("keys", "malformed", "a JWK set (RFC 7517)")
 	}
 	if set.Keys == nil && set.JWKSURI != "" {
-		return s, invalid("keys", "malformed", "a JWK set (RFC 7517): this is the discovery document of an issuer, whose jwks_uri is the URL of the set")
+		return s, invalid("keys", "malformed",
+			"a JWK set (RFC 7517): this is the discovery document of an issuer, whose jwks_uri is the URL of the set")
 	}
 
 	var certificates map[string]string
 	if set.Keys == nil {
-		s.mapped = true
+		s.isCertMap = true
 		_ = json.Unmarshal(b, &certificates) // a member of another type becomes "", and is skipped below
 	}
 	if len(set.Keys)+len(certificates) > maxKeys {
@@ -206,8 +207,8 @@ func parseKeySet(b []byte) (s keyring, err error) {
 	return s, nil
 }
 
-// base64url corrects keys from providers that use the alphabet of plain base64.
-var base64url = strings.NewReplacer("+", "-", "/", "_")
+// toURLAlphabet corrects keys from providers that use the alphabet of plain base64.
+var toURLAlphabet = strings.NewReplacer("+", "-", "/", "_")
 
 // addJWK adds the key of a JWK, unless it cannot verify signatures.
 func (s *keyring) addJWK(raw json.RawMessage) {
@@ -228,9 +229,9 @@ func (s *keyring) addJWK(raw json.RawMessage) {
 		return
 	}
 
-	s.shared = s.shared || strings.Contains(j.Issuer, "{")
+	s.multiTenant = s.multiTenant || strings.Contains(j.Issuer, "{")
 	for _, v := range []*string{&j.X, &j.Y, &j.N, &j.E, &j.K} {
-		*v = base64url.Replace(*v)
+		*v = toURLAlphabet.Replace(*v)
 	}
 
 	// Pass on only the key material, so that a wrong member that is never used, such as x5t, does not reject the key.

@@ -113,7 +113,7 @@ func TestSkippedKeysAreLoggedOnce(t *testing.T) {
 	}
 	i := v.newIssuer(Issuer{Name: iss, JWKSURL: iss + "/keys"})
 	for range 3 {
-		if err := i.read(t.Context()); err != nil {
+		if err := i.readKeys(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -222,7 +222,7 @@ func TestIssuerOutOfOrder(t *testing.T) {
 				t.Errorf("%d: asked %d times in a minute", status, n)
 			}
 			m.status.Store(http.StatusOK)
-			patience := refetchEvery + time.Second
+			patience := minRefetchInterval + time.Second
 			if status == http.StatusTooManyRequests {
 				patience = 21 * time.Second
 			}

@@ -30,82 +30,82 @@ import (
 
 // Limits of reading key sets.
 const (
-	maxKeySet    = 1 << 20 // bytes
-	fetchTimeout = 10 * time.Second
-	// refetchEvery is the minimum interval between fetches other than the regular ones, because anybody can cause
+	maxKeySetBytes = 1 << 20 // bytes
+	fetchTimeout   = 10 * time.Second
+	// minRefetchInterval is the minimum interval between fetches other than the regular ones, because anybody can cause
 	// them with a forged token.
-	refetchEvery = 5 * time.Second
-	// fileEvery is the interval at which files are checked for changes.
-	fileEvery     = 5 * time.Second
-	firstRetry    = time.Second // delay after the first failed fetch; it doubles up to the refresh interval
-	maxRetryAfter = 30          // seconds; the longest Retry-After that is honored
+	minRefetchInterval = 5 * time.Second
+	// filePollInterval is the interval at which files are checked for changes.
+	filePollInterval = 5 * time.Second
+	firstRetryDelay  = time.Second // delay after the first failed fetch; it doubles up to the refresh interval
+	maxRetryAfter    = 30          // seconds; the longest Retry-After that is honored
 )
 
 // issuer is an [Issuer] with its keys.
 type issuer struct {
 	Issuer
-	client *http.Client
-	log    hclog.Logger
-	forget func() // empties the verifier's cache; called after the keys or the exact name have changed
+	client     *http.Client
+	log        hclog.Logger
+	resetCache func() // empties the verifier's cache; called after the keys or the exact name have changed
 
-	userClaim  string // from the settings; empty: sub
-	namesKnown bool   // the settings say which other issuers have the same users: see [revocation.Policy.NamesKnown]
+	userClaim    string // from the settings; empty: sub
+	aliasesKnown bool   // the settings say which other issuers have the same users: see [revocation.Policy.NamesKnown]
 
-	any      bool                   // tokens with any iss are accepted
-	keys     atomic.Pointer[[]key]  // the last good set, which is not empty; nil before the first one
-	anySlash bool                   // Name may differ from the tokens' iss by a trailing slash
-	named    atomic.Pointer[string] // the exact name, from the discovery document
+	acceptsAnyIss  bool                   // tokens with any iss are accepted
+	keys           atomic.Pointer[[]key]  // the last good set, which is not empty; nil before the first one
+	slashOptional  bool                   // Name may differ from the tokens' iss by a trailing slash
+	discoveredName atomic.Pointer[string] // the exact name, from the discovery document
 
-	reading  chan struct{} // semaphore held during a read of the key set; waiters share the result
-	renewal  *rate.Limiter // limits the reads outside the regular refresh; call Allow only while holding reading
-	wanted   chan struct{} // asks keepFresh for an early read; capacity 1
-	seen     []os.FileInfo // state of the files at the last read; guarded by reading
-	noted    string        // the last warning about the set; guarded by reading
-	compared *[]key        // the set that warnSameKeys has checked last; guarded by reading
+	readSem         chan struct{} // semaphore held during a read of the key set; waiters share the result
+	refetchLimiter  *rate.Limiter // limits the reads outside the regular refresh; call Allow only while holding readSem
+	refetchRequests chan struct{} // asks refreshLoop for an early read; capacity 1
+	fileInfos       []os.FileInfo // state of the files at the last read; guarded by readSem
+	lastWarning     string        // the last warning about the set; guarded by readSem
+	comparedKeys    *[]key        // the set that warnSameKeys has checked last; guarded by readSem
 
-	err     atomic.Pointer[string] // the error of the last read; nil or empty if there was none
-	short   atomic.Bool            // a secret is shorter than minSecret
-	host    atomic.Pointer[string] // host of the first iss that was a URL, if any iss is accepted
-	hosts   atomic.Bool            // verified tokens have named more than one host in their iss
-	lastIss atomic.Pointer[string] // the last iss that seeHost has parsed
+	lastErr        atomic.Pointer[string] // the error of the last read; nil or empty if there was none
+	hasShortSecret atomic.Bool            // a secret is shorter than minSecretBytes
+	firstHost      atomic.Pointer[string] // host of the first iss that was a URL, if any iss is accepted
+	severalHosts   atomic.Bool            // verified tokens have named more than one host in their iss
+	lastIss        atomic.Pointer[string] // the last iss that warnSeveralHosts has parsed
 
-	abandoned        atomic.Bool // the last read failed because its caller's context ended
-	claimsProof      string      // the id under which [proofs] records that a token had the right audience and type
+	lastReadCanceled atomic.Bool // the last read failed because its caller's context ended
+	claimsProofID    string      // the id under which [proofSet] records that a token had the right audience and type
 	unknownKeyTokens unknownKeyTokens
 	stored           keyFile
 }
 
 func (v *Verifier) newIssuer(c Issuer) *issuer {
 	i := &issuer{
-		Issuer: c, client: v.client, log: v.log, forget: v.forget, userClaim: c.settings().UserClaim,
-		reading: make(chan struct{}, 1), wanted: make(chan struct{}, 1),
-		claimsProof: proofID(c.Name, c.Audiences, c.Types),
+		Issuer: c, client: v.client, log: v.log, resetCache: v.resetCache, userClaim: c.settings().UserClaim,
+		readSem: make(chan struct{}, 1), refetchRequests: make(chan struct{}, 1),
+		claimsProofID: proofID(c.Name, c.Audiences, c.Types),
 	}
 
-	every := refetchEvery
+	every := minRefetchInterval
 	if i.url() == "" {
 		every = time.Second // reading a file is cheap
 	}
-	i.renewal = rate.NewLimiter(rate.Every(every), 1)
+	i.refetchLimiter = rate.NewLimiter(rate.Every(every), 1)
 	return i
 }
 
-// signer calls [issuer.findSigner] and records the outcome, to detect misconfigured keys (see usage.go). report says
-// that the token is a [Report]. A rejected report is not counted, because anybody can post one, and it may be tried on
-// several issuers.
-func (v *Verifier) signer(ctx context.Context, i *issuer, p *parsed, report bool) (key, error) {
+// verifySignature calls [issuer.findSigner] and records the outcome, to detect misconfigured keys (see usage.go).
+// report says that the token is a [Report]. A rejected report is not counted, because anybody can post one, and it may
+// be tried on several issuers.
+func (v *Verifier) verifySignature(ctx context.Context, i *issuer, p *parsedToken, report bool) (key, error) {
 	keys := i.keys.Load()
 	k, err := i.findSigner(ctx, p, keys, report)
 	if err != nil {
 		if keys != nil && !report {
-			v.reject(i, *keys, p, err)
+			v.countRejection(i, *keys, p, err)
 		}
 		return k, err
 	}
 
-	v.proofs.add(k.proof)
+	v.proofs.add(k.proofID)
 	// Warn here and not when the key is loaded: only a token signed with it shows that the application uses jjwt.
-	if k.cut && !i.short.Load() && !i.short.Swap(true) {
+	if k.shortJJWT && !i.hasShortSecret.Load() && !i.hasShortSecret.Swap(true) {
 		i.log.Warn("tokens are signed with fewer than 32 bytes, because jjwt reads the secret as base64: "+
 			"anybody who has a token can try to guess them, and could then forge tokens",
 			"issuer", i.Name, "condition", health.ShortSecret.Name)
@@ -113,20 +113,20 @@ func (v *Verifier) signer(ctx context.Context, i *issuer, p *parsed, report bool
 	return k, nil
 }
 
-// errOtherKey is the [ErrSignature] of a token that names an existing key which has not signed it.
-var errOtherKey = fmt.Errorf("%w: not made with the key that the token names", ErrSignature)
+// errNamedKeyMismatch is the [ErrSignature] of a token that names an existing key which has not signed it.
+var errNamedKeyMismatch = fmt.Errorf("%w: not made with the key that the token names", ErrSignature)
 
-// meantFor reports whether k may have signed the token: it fits the algorithm, and has the token's key id or none.
-func (p *parsed) meantFor(k key) bool {
-	return k.fits(p.alg) && (p.kid == "" || k.kid == "" || k.kid == p.kid)
+// matchesKey reports whether k may have signed the token: it fits the algorithm, and has the token's key id or none.
+func (p *parsedToken) matchesKey(k key) bool {
+	return k.supports(p.alg) && (p.kid == "" || k.kid == "" || k.kid == p.kid)
 }
 
-// signer returns the key that has signed the token. It tries at most maxCandidates keys.
-func (p *parsed) signer(keys []key) (key, error) {
+// findSigner returns the key that has signed the token. It tries at most maxCandidates keys.
+func (p *parsedToken) findSigner(keys []key) (key, error) {
 	err := ErrUnknownKey
 	tried := 0
 	for _, k := range keys {
-		if !p.meantFor(k) {
+		if !p.matchesKey(k) {
 			continue
 		}
 		tried++
@@ -134,28 +134,28 @@ func (p *parsed) signer(keys []key) (key, error) {
 			break
 		}
 
-		if k.signed(p) {
+		if k.verifies(p) {
 			return k, nil
 		}
 		if p.kid != "" && k.kid == p.kid {
-			err = errOtherKey
-		} else if !errors.Is(err, errOtherKey) {
+			err = errNamedKeyMismatch
+		} else if !errors.Is(err, errNamedKeyMismatch) {
 			err = ErrSignature
 		}
 	}
 	return key{}, err
 }
 
-// failing reports whether the last attempt to read the set failed.
-func (i *issuer) failing() bool {
-	err := i.err.Load()
+// lastReadFailed reports whether the last attempt to read the set failed.
+func (i *issuer) lastReadFailed() bool {
+	err := i.lastErr.Load()
 	return err != nil && *err != ""
 }
 
-// want asks the issuer's background goroutine to read the key set soon. It does not block.
-func (i *issuer) want() {
+// requestRefetch asks the issuer's background goroutine to read the key set soon. It does not block.
+func (i *issuer) requestRefetch() {
 	select {
-	case i.wanted <- struct{}{}:
+	case i.refetchRequests <- struct{}{}:
 	default:
 	}
 }
@@ -168,28 +168,28 @@ func (i *issuer) url() string {
 	return i.JWKSURL
 }
 
-// bare reports whether the issuer's key was given directly, in Secret or PublicKey.
-func (i *Issuer) bare() bool { return i.Secret != nil || i.PublicKey != nil }
+// hasDirectKey reports whether the issuer's key was given directly, in Secret or PublicKey.
+func (i *Issuer) hasDirectKey() bool { return i.Secret != nil || i.PublicKey != nil }
 
-// fixed reports whether the issuer's keys can never change.
-func (i *Issuer) fixed() bool { return i.bare() || i.KeysJSON != nil }
+// hasFixedKeys reports whether the issuer's keys can never change.
+func (i *Issuer) hasFixedKeys() bool { return i.hasDirectKey() || i.KeysJSON != nil }
 
-// readStatic reads keys that do not need the network.
-func (i *issuer) readStatic() error {
+// readLocalKeys reads keys that do not need the network.
+func (i *issuer) readLocalKeys() error {
 	if i.url() != "" || i.NoKeys {
 		return nil
 	}
-	return i.read(context.Background())
+	return i.readKeys(context.Background())
 }
 
-// read reads the key set from its source, and keeps it if it is good.
-func (i *issuer) read(ctx context.Context) error {
-	i.unknownKeyTokens.begin()
-	err := i.readAny(ctx)
+// readKeys reads the key set from its source, and keeps it if it is good.
+func (i *issuer) readKeys(ctx context.Context) error {
+	i.unknownKeyTokens.readStarted()
+	err := i.updateKeys(ctx)
 
 	// A read that its caller has canceled says nothing about the provider, so do not record it as a failure.
-	i.abandoned.Store(err != nil && ctx.Err() != nil && i.keys.Load() != nil)
-	if i.abandoned.Load() {
+	i.lastReadCanceled.Store(err != nil && ctx.Err() != nil && i.keys.Load() != nil)
+	if i.lastReadCanceled.Load() {
 		return err
 	}
 
@@ -197,32 +197,33 @@ func (i *issuer) read(ctx context.Context) error {
 	if err != nil {
 		message = err.Error()
 	} else {
-		i.unknownKeyTokens.succeed()
+		i.unknownKeyTokens.readSucceeded()
 	}
-	i.err.Store(&message)
-	i.syncStored(err == nil)
+	i.lastErr.Store(&message)
+	i.saveOrRestoreKeys(err == nil)
 	return err
 }
 
-// readAny loads and validates the key set, and starts to use it if it differs from the current one.
-func (i *issuer) readAny(ctx context.Context) error {
+// updateKeys loads and validates the key set, and starts to use it if it differs from the current one.
+func (i *issuer) updateKeys(ctx context.Context) error {
 	set, changed, err := i.load(ctx)
 	if err != nil || !changed {
 		return err
 	}
 
-	i.note(&set)
-	if err := set.usable(); err != nil {
-		i.seen = nil // force a reread, so that the next attempt reports the same error
+	i.logWarnings(&set)
+	if err := set.checkNotEmpty(); err != nil {
+		i.fileInfos = nil // force a reread, so that the next attempt reports the same error
 		return err
 	}
-	if set.shared && i.any {
-		return invalid("keys", "not_allowed", "keys of one issuer: the provider uses these for all its customers, so configure the issuer")
+	if set.multiTenant && i.acceptsAnyIss {
+		return invalid("keys", "not_allowed",
+			"keys of one issuer: the provider uses these for all its customers, so configure the issuer")
 	}
 
-	i.short.Store(set.short)
-	if old := i.keys.Load(); old == nil || !slices.EqualFunc(*old, set.keys, key.same) {
-		i.use(set.keys)
+	i.hasShortSecret.Store(set.hasShortSecret)
+	if old := i.keys.Load(); old == nil || !slices.EqualFunc(*old, set.keys, key.equal) {
+		i.setKeys(set.keys)
 		if old != nil || i.url() != "" { // the first keys from a file or the configuration are in the startup message
 			i.log.Info("signing keys loaded", "issuer", i.Name, "keys", i.keyKinds())
 		}
@@ -235,10 +236,11 @@ func (i *issuer) load(ctx context.Context) (set keyring, changed bool, err error
 	switch {
 	case i.KeysFile != "" || len(i.SecretFiles) > 0:
 		return i.loadFiles()
-	case i.bare():
-		set, err = bareKeys(i.Secret, i.PublicKey)
+	case i.hasDirectKey():
+		set, err = directKeys(i.Secret, i.PublicKey)
 		if i.KeyID != "" && len(set.keys) > 1 {
-			return set, false, invalid("key_id", "conflict", "the id of one key: for several keys with ids, use a key set")
+			return set, false,
+				invalid("key_id", "conflict", "the id of one key: for several keys with ids, use a key set")
 		}
 		if len(set.keys) == 1 {
 			set.keys[0].kid = i.KeyID
@@ -251,7 +253,8 @@ func (i *issuer) load(ctx context.Context) (set keyring, changed bool, err error
 
 	set, err = i.fetch(ctx)
 	// Google serves the certificates of all Firebase projects from several hosts.
-	set.shared = set.shared || set.mapped && strings.Contains(strings.ToLower(i.JWKSURL), ".googleapis.com")
+	set.multiTenant = set.multiTenant ||
+		set.isCertMap && strings.Contains(strings.ToLower(i.JWKSURL), ".googleapis.com")
 	return set, true, err
 }
 
@@ -277,14 +280,14 @@ func (i *issuer) loadFiles() (set keyring, changed bool, err error) {
 			return set, false, fmt.Errorf("%s: %w", what, textfile.HideName(err))
 		}
 	}
-	if i.keys.Load() != nil && slices.EqualFunc(infos, i.seen, func(a, b os.FileInfo) bool {
+	if i.keys.Load() != nil && slices.EqualFunc(infos, i.fileInfos, func(a, b os.FileInfo) bool {
 		return os.SameFile(a, b) && a.ModTime().Equal(b.ModTime()) && a.Size() == b.Size()
 	}) {
 		return set, false, nil
 	}
 
 	for _, path := range files {
-		b, err := read(path, maxKeySet)
+		b, err := read(path, maxKeySetBytes)
 		if errors.Is(err, textfile.ErrTooLarge) {
 			err = fmt.Errorf("%s: %w", path, invalid("keys_file", "too_large", "at most 1 MiB"))
 		}
@@ -297,21 +300,21 @@ func (i *issuer) loadFiles() (set keyring, changed bool, err error) {
 		}
 		set.keys = append(set.keys, one.keys...)
 		set.skipped = append(set.skipped, one.skipped...)
-		set.short = set.short || one.short
+		set.hasShortSecret = set.hasShortSecret || one.hasShortSecret
 	}
 
-	i.seen = infos
+	i.fileInfos = infos
 	return set, true, nil
 }
 
-// note logs the warnings about a key set, each only once.
-func (i *issuer) note(set *keyring) {
+// logWarnings logs the warnings about a key set, each only once.
+func (i *issuer) logWarnings(set *keyring) {
 	noted := strings.Join(set.skipped, "; ")
-	if noted != "" && noted != i.noted {
+	if noted != "" && noted != i.lastWarning {
 		i.log.Warn("some keys of the set cannot be used", "issuer", i.Name, "skipped", noted)
 	}
-	i.noted = noted
-	if set.short && !i.short.Load() {
+	i.lastWarning = noted
+	if set.hasShortSecret && !i.hasShortSecret.Load() {
 		i.log.Warn("a secret is shorter than 32 bytes: "+
 			"anybody who has a token can try to guess it, and could then forge tokens",
 			"issuer", i.Name, "condition", health.ShortSecret.Name)
@@ -348,13 +351,14 @@ func (i *issuer) fetch(ctx context.Context) (set keyring, err error) {
 	if err == nil {
 		set, err = parseKeySet(b)
 	}
-	if err = cmp.Or(err, set.usable()); err != nil {
+	if err = cmp.Or(err, set.checkNotEmpty()); err != nil {
 		return set, fmt.Errorf("fetch the key set: %s: %w", redact(from), err)
 	}
 	return set, nil
 }
 
-// get fetches a document over HTTP, and truncates it at maxKeySet. Its errors leave it to the caller to name the URL.
+// get fetches a document over HTTP, and truncates it at maxKeySetBytes. Its errors leave it to the caller to name the
+// URL.
 func (i *issuer) get(ctx context.Context, from string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, from, nil)
 	if err != nil {
@@ -367,7 +371,7 @@ func (i *issuer) get(ctx context.Context, from string) ([]byte, error) {
 	defer resp.Body.Close()
 
 	if resp.StatusCode == http.StatusOK {
-		return io.ReadAll(io.LimitReader(resp.Body, maxKeySet))
+		return io.ReadAll(io.LimitReader(resp.Body, maxKeySetBytes))
 	}
 
 	seconds, _ := strconv.Atoi(resp.Header.Get("Retry-After")) // a date in place of seconds is ignored
@@ -380,8 +384,8 @@ func (i *issuer) get(ctx context.Context, from string) ([]byte, error) {
 
 // statusError is an HTTP response with a status other than 200.
 type statusError struct {
-	code  int
-	after time.Duration // from Retry-After
+	code       int
+	retryAfter time.Duration // from Retry-After
 }
 
 func (e *statusError) Error() string { return fmt.Sprintf("status %d", e.code) }
@@ -400,18 +404,19 @@ func (i *issuer) discover(ctx context.Context, document string) (string, error) 
 		return "", errors.New("the document is not JSON or is too large")
 	}
 
-	if doc.Issuer != i.Name && (!i.anySlash || strings.TrimSuffix(doc.Issuer, "/") != strings.TrimSuffix(i.Name, "/")) {
+	if doc.Issuer != i.Name &&
+		(!i.slashOptional || strings.TrimSuffix(doc.Issuer, "/") != strings.TrimSuffix(i.Name, "/")) {
 		return "", fmt.Errorf("the document belongs to another issuer, %.200q: use that name if it is the iss of the tokens", doc.Issuer)
 	}
-	if old := i.named.Swap(&doc.Issuer); old == nil || *old != doc.Issuer {
-		i.forget()
+	if old := i.discoveredName.Swap(&doc.Issuer); old == nil || *old != doc.Issuer {
+		i.resetCache()
 	}
 
 	// Allow no downgrade to plain HTTP, unless the issuer itself uses it.
-	if plaintext(doc.JWKSURI) && !plaintext(i.Name) {
+	if isPlaintextURL(doc.JWKSURI) && !isPlaintextURL(i.Name) {
 		return "", invalid("jwks_uri", "not_allowed", "https, or http on loopback")
 	}
-	return doc.JWKSURI, safeURL("jwks_uri", doc.JWKSURI)
+	return doc.JWKSURI, validateURL("jwks_uri", doc.JWKSURI)
 }
 
 // keyClient returns a client that follows no redirects.
@@ -432,9 +437,9 @@ func keyClient(given *http.Client) *http.Client {
 func (v *Verifier) Fetch(ctx context.Context) (err error) {
 	for _, i := range v.issuers.Load().byName {
 		if i.url() != "" {
-			i.reading <- struct{}{} // waits at most as long as a fetch takes
-			err = errors.Join(err, i.read(ctx))
-			<-i.reading
+			i.readSem <- struct{}{} // waits at most as long as a fetch takes
+			err = errors.Join(err, i.readKeys(ctx))
+			<-i.readSem
 		}
 	}
 	return err
@@ -449,8 +454,8 @@ func (v *Verifier) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		g, inner := errgroup.WithContext(ctx)
 		for _, i := range v.issuers.Load().byName {
-			if !i.fixed() {
-				g.Go(func() error { v.keepFresh(inner, i); return nil })
+			if !i.hasFixedKeys() {
+				g.Go(func() error { v.refreshLoop(inner, i); return nil })
 			}
 		}
 
@@ -471,34 +476,34 @@ func (v *Verifier) Run(ctx context.Context) error {
 	return nil
 }
 
-// keepFresh reads the key set of i regularly, on request, and after failures, until ctx ends.
-func (v *Verifier) keepFresh(ctx context.Context, i *issuer) {
+// refreshLoop reads the key set of i regularly, on request, and after failures, until ctx ends.
+func (v *Verifier) refreshLoop(ctx context.Context, i *issuer) {
 	every := v.refresh
 	if i.url() == "" {
-		every = min(every, fileEvery)
+		every = min(every, filePollInterval)
 	}
 
-	// Each round sleeps for pause and then for wait. A request by [issuer.want] ends only the second sleep.
+	// Each round sleeps for pause and then for wait. A request by [issuer.requestRefetch] ends only the second sleep.
 	var pause, wait time.Duration
 	var due time.Time // the earliest time of the next regular read
-	retry := firstRetry
+	retry := firstRetryDelay
 	failing := false
-	for sleep(ctx, pause, nil) && sleep(ctx, wait, i.wanted) {
-		i.reading <- struct{}{} // waits at most as long as a fetch takes
-		allowed := !time.Now().Before(due) || i.renewal.Allow()
+	for sleep(ctx, pause, nil) && sleep(ctx, wait, i.refetchRequests) {
+		i.readSem <- struct{}{} // waits at most as long as a fetch takes
+		allowed := !time.Now().Before(due) || i.refetchLimiter.Allow()
 		if !allowed {
-			<-i.reading
-			pause, wait = i.untilRenewal(), 0
+			<-i.readSem
+			pause, wait = i.refetchDelay(), 0
 			continue
 		}
 
 		select {
-		case <-i.wanted: // this read serves the pending request
+		case <-i.refetchRequests: // this read serves the pending request
 		default:
 		}
-		err := i.read(ctx)
+		err := i.readKeys(ctx)
 		v.warnSameKeys(i)
-		<-i.reading
+		<-i.readSem
 
 		// Schedule the next read.
 		due = time.Now().Add(every - every/5)
@@ -507,7 +512,7 @@ func (v *Verifier) keepFresh(ctx context.Context, i *issuer) {
 			if failing {
 				v.log.Info("key set is available again", "issuer", i.Name)
 			}
-			pause, wait, retry, failing = 0, every, firstRetry, false
+			pause, wait, retry, failing = 0, every, firstRetryDelay, false
 		case ctx.Err() != nil:
 			return
 		default:
@@ -520,9 +525,9 @@ func (v *Verifier) keepFresh(ctx context.Context, i *issuer) {
 				v.log.Warn("key set is not available; the last good one stays in use",
 					"issuer", i.Name, "error", err, "condition", health.KeysUnavailable.Name)
 			}
-			pause, wait, failing = firstRetry, retry-firstRetry, true
+			pause, wait, failing = firstRetryDelay, retry-firstRetryDelay, true
 			if status, ok := errors.AsType[*statusError](err); ok {
-				pause = max(pause, status.after)
+				pause = max(pause, status.retryAfter)
 			}
 			// Back off only if the verifier is ready. Before that it gets no tokens, which would trigger a read.
 			if v.Ready() {
@@ -546,10 +551,10 @@ func sleep(ctx context.Context, d time.Duration, wanted <-chan struct{}) bool {
 	return true
 }
 
-// seeHost warns once if an issuer that accepts any iss has verified tokens from several hosts. Different users may then
-// have the same id, and a revocation could not tell them apart.
-func (i *issuer) seeHost(iss string) {
-	if !i.any || iss == "" || i.hosts.Load() {
+// warnSeveralHosts warns once if an issuer that accepts any iss has verified tokens from several hosts. Different users
+// may then have the same id, and a revocation could not tell them apart.
+func (i *issuer) warnSeveralHosts(iss string) {
+	if !i.acceptsAnyIss || iss == "" || i.severalHosts.Load() {
 		return
 	}
 	if last := i.lastIss.Load(); last != nil && *last == iss { // parsing a URL is slow
@@ -563,22 +568,23 @@ func (i *issuer) seeHost(iss string) {
 		return
 	}
 
-	if host := strings.ToLower(u.Host); !i.host.CompareAndSwap(nil, &host) && *i.host.Load() != host && i.hosts.CompareAndSwap(false, true) {
+	if host := strings.ToLower(u.Host); !i.firstHost.CompareAndSwap(nil, &host) && *i.firstHost.Load() != host &&
+		i.severalHosts.CompareAndSwap(false, true) {
 		health.SeveralHosts.New().Log(i.log, hclog.Warn)
 	}
 }
 
-func (v *Verifier) state(i *issuer) KeyState {
-	s := KeyState{Issuer: i.Name, WithoutTLS: plaintext(i.url())}
-	s.Verified, s.Accepted = v.verified(i), v.proofs.has(i.claimsProof)
+func (v *Verifier) keyState(i *issuer) KeyState {
+	s := KeyState{Issuer: i.Name, WithoutTLS: isPlaintextURL(i.url())}
+	s.Verified, s.Accepted = v.hasVerifiedToken(i), v.proofs.has(i.claimsProofID)
 	if keys := i.keys.Load(); keys != nil {
-		u := (*keys)[0].usage
-		s.Keys, s.NoneVerified = len(*keys), v.noneVerified(i, u)
-		s.NoneMatched = !s.Verified && !s.NoneVerified && u.rejected.Load() >= manyRejected
+		u := (*keys)[0].rejections
+		s.Keys, s.NoneVerified = len(*keys), v.keysLookWrong(i, u)
+		s.NoneMatched = !s.Verified && !s.NoneVerified && u.total.Load() >= rejectionThreshold
 	}
-	if err := i.err.Load(); err != nil {
+	if err := i.lastErr.Load(); err != nil {
 		s.Err = *err
 	}
-	s.ShortSecret, s.SeveralHosts = i.short.Load(), i.hosts.Load()
+	s.ShortSecret, s.SeveralHosts = i.hasShortSecret.Load(), i.severalHosts.Load()
 	return s
 }

@@ -32,7 +32,7 @@ func (i *issuer) keyKinds() string {
 
 	counts := map[string]int{}
 	for _, k := range *keys {
-		if !k.variant {
+		if !k.altDecoding {
 			counts[k.kind()]++
 		}
 	}

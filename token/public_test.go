@@ -100,7 +100,7 @@ func refusedAsSecret(t *testing.T, name, value string) {
 	t.Helper()
 	for source, i := range map[string]Issuer{
 		"Secret":  {Secret: []byte(value)},
-		"oct JWK": {KeysJSON: keySet(newSigner("HS256", "k", []byte(value))), Algorithms: symmetric},
+		"oct JWK": {KeysJSON: keySet(newSigner("HS256", "k", []byte(value))), Algorithms: hmacAlgorithms},
 	} {
 		_, err := verifierOf(i)
 		if !errors.Is(err, revocation.ErrInvalid) || !strings.Contains(err.Error(), "public key") {

@@ -12,8 +12,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/nowait"
 )
 
-// errTooSoon is returned if a token's key may be newer than the key set, which has not been fetched again yet.
-var errTooSoon = fmt.Errorf("%w: %w", ErrKeysUnavailable, nowait.ErrRefetchPending)
+// errRefetchPending is returned if a token's key may be newer than the key set, which has not been fetched again yet.
+var errRefetchPending = fmt.Errorf("%w: %w", ErrKeysUnavailable, nowait.ErrRefetchPending)
 
 // maxUnknownKeyTokens limits the tokens with an unknown key that an issuer remembers.
 const maxUnknownKeyTokens = 1024
@@ -22,131 +22,132 @@ const maxUnknownKeyTokens = 1024
 // read proves that the issuer lacks the key. It tracks tokens and not key ids, because an attacker could otherwise send
 // a future key id early, and get that key's real tokens rejected.
 type unknownKeyTokens struct {
-	mu          sync.Mutex
-	begun, good uint64                       // sequence numbers of the last read, and the last successful one
-	came        map[[sha256.Size]byte]uint64 // by token hash: the value of begun at its first arrival
+	mu                     sync.Mutex
+	lastRead, lastGoodRead uint64                       // sequence numbers of the last read and last successful read
+	arrivals               map[[sha256.Size]byte]uint64 // by token hash: the value of lastRead at its first arrival
 }
 
-func (s *unknownKeyTokens) begin() {
+func (s *unknownKeyTokens) readStarted() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.begun++
+	s.lastRead++
 }
 
-func (s *unknownKeyTokens) succeed() {
+func (s *unknownKeyTokens) readSucceeded() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.good = s.begun
+	s.lastGoodRead = s.lastRead
 }
 
 // add returns the sequence number of the last read that began before the token first arrived.
-func (s *unknownKeyTokens) add(p *parsed) uint64 {
-	id := sha256.Sum256(append([]byte(p.signed), p.signature...))
+func (s *unknownKeyTokens) add(p *parsedToken) uint64 {
+	id := sha256.Sum256(append([]byte(p.signingInput), p.signature...))
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if came, ok := s.came[id]; ok {
-		return came
+	if arrival, ok := s.arrivals[id]; ok {
+		return arrival
 	}
-	if s.came == nil || len(s.came) >= maxUnknownKeyTokens {
-		s.came = map[[sha256.Size]byte]uint64{}
+	if s.arrivals == nil || len(s.arrivals) >= maxUnknownKeyTokens {
+		s.arrivals = map[[sha256.Size]byte]uint64{}
 	}
-	s.came[id] = s.begun
-	return s.begun
+	s.arrivals[id] = s.lastRead
+	return s.lastRead
 }
 
-// readAfter reports whether a read with a higher sequence number than the given one has succeeded.
-func (s *unknownKeyTokens) readAfter(read uint64) bool {
+// hasGoodReadAfter reports whether a read with a higher sequence number than the given one has succeeded.
+func (s *unknownKeyTokens) hasGoodReadAfter(read uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.good > read
+	return s.lastGoodRead > read
 }
 
 // findSigner returns the key that has signed a token. It tries keys, the current set, and then rereads the set if the
-// rate limit allows. If patient is set, it also rereads after a wrong signature under a known key id, and waits for
+// rate limit allows. If mayWait is set, it also rereads after a wrong signature under a known key id, and waits for
 // the rate limit unless ctx has [nowait.With].
-func (i *issuer) findSigner(ctx context.Context, p *parsed, keys *[]key, patient bool) (key, error) {
+func (i *issuer) findSigner(ctx context.Context, p *parsedToken, keys *[]key, mayWait bool) (key, error) {
 	if !slices.Contains(i.Algorithms, p.alg) {
 		return key{}, ErrAlgorithm
 	}
 	if keys == nil {
-		i.want()
+		i.requestRefetch()
 		return key{}, ErrKeysUnavailable
 	}
 
-	k, err := p.signer(*keys)
-	if err == nil || i.fixed() {
+	k, err := p.findSigner(*keys)
+	if err == nil || i.hasFixedKeys() {
 		return k, err
 	}
 
 	// If the token names a known key that has not signed it, the issuer may have replaced the key and kept its id. More
 	// often the token is forged, so refuse it at once and refetch in the background. Record its arrival first, so that
 	// a later call for the same token can rely on that refetch.
-	came := i.unknownKeyTokens.add(p)
-	if errors.Is(err, errOtherKey) && !patient {
-		i.want()
+	arrival := i.unknownKeyTokens.add(p)
+	if errors.Is(err, errNamedKeyMismatch) && !mayWait {
+		i.requestRefetch()
 		return k, err
 	}
 
 	// Reread the set, and try again if it has changed.
-	open := i.renew(ctx, came, patient)
-	for patient && !nowait.In(ctx) && errors.Is(open, errTooSoon) && sleep(ctx, i.untilRenewal(), nil) {
-		open = i.renew(ctx, came, patient)
+	refetchErr := i.refetch(ctx, arrival, mayWait)
+	for mayWait && !nowait.In(ctx) && errors.Is(refetchErr, errRefetchPending) && sleep(ctx, i.refetchDelay(), nil) {
+		refetchErr = i.refetch(ctx, arrival, mayWait)
 	}
-	if now := i.keys.Load(); now != keys {
-		k, err = p.signer(*now)
+	if current := i.keys.Load(); current != keys {
+		k, err = p.findSigner(*current)
 	}
 
 	// A rejection is final only if the set is known to be up to date.
 	switch {
-	case err == nil || open == nil:
+	case err == nil || refetchErr == nil:
 		return k, err
-	case i.failing():
+	case i.lastReadFailed():
 		return key{}, ErrKeysUnavailable
 	}
-	return key{}, errTooSoon
+	return key{}, errRefetchPending
 }
 
-// renew rereads the key set if the rate limit allows it. For keys from a URL it returns nil only if a fetch with a
-// sequence number above came has succeeded, and otherwise an error that matches [ErrKeysUnavailable]. If patient
+// refetch rereads the key set if the rate limit allows it. For keys from a URL it returns nil only if a fetch with a
+// sequence number above arrival has succeeded, and otherwise an error that matches [ErrKeysUnavailable]. If mayWait
 // is set, files are reread regardless of the rate limit, which costs one stat for each unchanged file.
-func (i *issuer) renew(ctx context.Context, came uint64, patient bool) error {
-	fetched := i.url() != ""
+func (i *issuer) refetch(ctx context.Context, arrival uint64, mayWait bool) error {
+	fromURL := i.url() != ""
 
 	// Do not make requests wait for a provider that is down or slow. The background goroutine retries.
-	if fetched && (i.failing() || i.abandoned.Load()) {
-		i.want()
+	if fromURL && (i.lastReadFailed() || i.lastReadCanceled.Load()) {
+		i.requestRefetch()
 		return ErrKeysUnavailable
 	}
 
 	switch {
-	case !fetched:
+	case !fromURL:
 		ctx = context.WithoutCancel(ctx) // a file is read at once
 	case ctx.Err() != nil: // the caller cannot wait, so leave the fetch to the background goroutine
-		if i.unknownKeyTokens.readAfter(came) {
+		if i.unknownKeyTokens.hasGoodReadAfter(arrival) {
 			return nil
 		}
-		i.want()
+		i.requestRefetch()
 		return ErrKeysUnavailable
 	}
 
 	select {
-	case i.reading <- struct{}{}:
-		defer func() { <-i.reading }()
+	case i.readSem <- struct{}{}:
+		defer func() { <-i.readSem }()
 	case <-ctx.Done():
 		return ErrKeysUnavailable
 	}
 
-	if (patient && !fetched || i.renewal.Allow()) && i.read(ctx) != nil && fetched {
-		i.want()
+	if (mayWait && !fromURL || i.refetchLimiter.Allow()) && i.readKeys(ctx) != nil && fromURL {
+		i.requestRefetch()
 		return ErrKeysUnavailable
 	}
-	if fetched && !i.unknownKeyTokens.readAfter(came) {
-		return errTooSoon
+	if fromURL && !i.unknownKeyTokens.hasGoodReadAfter(arrival) {
+		return errRefetchPending
 	}
 	return nil
 }
 
-// untilRenewal returns the time after which the rate limit allows a refetch.
-func (i *issuer) untilRenewal() time.Duration {
-	return time.Duration((1-i.renewal.Tokens())/float64(i.renewal.Limit())*float64(time.Second)) + time.Millisecond
+// refetchDelay returns the time after which the rate limit allows a refetch.
+func (i *issuer) refetchDelay() time.Duration {
+	return time.Duration((1-i.refetchLimiter.Tokens())/float64(i.refetchLimiter.Limit())*float64(time.Second)) +
+		time.Millisecond
 }

@@ -52,7 +52,7 @@ func TestNewKeyBetweenFetches(t *testing.T) {
 			t.Fatalf("a made-up key before the next fetch: %v", err)
 		}
 		began := time.Now()
-		if _, err := v.VerifyReport(t.Context(), fresh); err != nil || time.Since(began) > refetchEvery+time.Second {
+		if _, err := v.VerifyReport(t.Context(), fresh); err != nil || time.Since(began) > minRefetchInterval+time.Second {
 			t.Fatalf("a report, after %s: %v", time.Since(began), err)
 		}
 		if err := errors.Join(verify(fresh), verify(nameless)); err != nil || !errors.Is(verify(madeUp), ErrUnknownKey) {
@@ -66,7 +66,7 @@ func TestNewKeyBetweenFetches(t *testing.T) {
 			}
 			time.Sleep(10 * time.Millisecond) // of the bubble: half a minute in all
 		}
-		n, held := m.asked.Load()-before, len(v.issuers.Load().first.unknownKeyTokens.came)
+		n, held := m.asked.Load()-before, len(v.issuers.Load().first.unknownKeyTokens.arrivals)
 		if n > 7 || held > maxUnknownKeyTokens {
 			t.Errorf("%d fetches, and %d tokens are remembered", n, held)
 		}
@@ -155,7 +155,7 @@ func TestNewKeyWithoutWaiting(t *testing.T) {
 		madeUp := ed.sign(`{"alg":"EdDSA","kid":"made-up"}`, payload(""))
 		for range 50 {
 			_, err := v.Verify(ended, madeUp, now.UnixMilli())
-			if err == nil || v.issuers.Load().first.failing() {
+			if err == nil || v.issuers.Load().first.lastReadFailed() {
 				t.Fatalf("a made-up key passes, or makes the issuer fail: %v", err)
 			}
 			synctest.Wait()
@@ -200,7 +200,7 @@ func TestNewKeyUnderSameID(t *testing.T) {
 
 		third := next()
 		expect("a token of the third key, within the rate limit", third, ErrSignature)
-		time.Sleep(refetchEvery + time.Second) // virtual: the refetch is put off, not dropped
+		time.Sleep(minRefetchInterval + time.Second) // virtual: the refetch is put off, not dropped
 		expect("that token later", third, nil)
 
 		// A logout is sent once, so it waits for the refetch.
@@ -292,7 +292,7 @@ func TestReadySoonAfterIssuer(t *testing.T) {
 		time.Sleep(5 * time.Minute) // virtual: the issuer is down
 
 		m.status.Store(http.StatusOK)
-		time.Sleep(refetchEvery + time.Second) // virtual: past the next refetch
+		time.Sleep(minRefetchInterval + time.Second) // virtual: past the next refetch
 		if !v.Ready() {
 			t.Error("Ready() = false 6 s after the issuer is up, want true")
 		}

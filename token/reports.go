@@ -33,30 +33,31 @@ func (v *Verifier) VerifyReport(ctx context.Context, raw string) (*Report, error
 	if err != nil {
 		return nil, err
 	}
-	i, err := v.issuers.Load().of(p.claims)
+	i, err := v.issuers.Load().forToken(p.claims)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := v.signer(ctx, i, p, true); err != nil {
+	if _, err := v.verifySignature(ctx, i, p, true); err != nil {
 		return nil, err
 	}
-	return i.report(p, p.claims.Issuer()), nil
+	return i.newReport(p, p.claims.Issuer()), nil
 }
 
-func (i *issuer) report(p *parsed, name string) *Report {
+func (i *issuer) newReport(p *parsedToken, name string) *Report {
 	t := p.token(UserOf(p.claims, i.userClaim))
 	t.Issuer = name
 	return &Report{Token: *t, Type: p.typ, Entry: &i.Issuer}
 }
 
-// isOther reports whether a verified token is not an access token. A typ that the issuer's Types lists is accepted.
-func (i *issuer) isOther(p *parsed) bool {
-	return slices.Contains(nonAccessTypes, p.typ) && !slices.Contains(i.Types, p.typ) || p.reports()
+// isNonAccessToken reports whether a verified token is not an access token. A typ that the issuer's Types lists is
+// accepted.
+func (i *issuer) isNonAccessToken(p *parsedToken) bool {
+	return slices.Contains(nonAccessTypes, p.typ) && !slices.Contains(i.Types, p.typ) || p.isSecurityEvent()
 }
 
-// reports recognises security events, including logout tokens, by their claim events, which must be an object (RFC
-// 8417, section 2.2).
-func (p *parsed) reports() bool {
+// isSecurityEvent recognises security events, including logout tokens, by their claim events, which must be an object
+// (RFC 8417, section 2.2).
+func (p *parsedToken) isSecurityEvent() bool {
 	if p.claims.Lookup("events").Kind() != revocation.KindUnusable {
 		return false
 	}

@@ -11,13 +11,13 @@ import (
 // revokd's own packages only.
 func (v *Verifier) SameKeys(name string) (others []string) {
 	s := v.issuers.Load()
-	i := s.entry(name)
+	i := s.lookup(name)
 	if i == nil || s.together {
 		return nil
 	}
 
 	for _, o := range s.byName {
-		if i.namesKnown && o.namesKnown || !shareKey(i.keys.Load(), o.keys.Load()) {
+		if i.aliasesKnown && o.aliasesKnown || !shareKey(i.keys.Load(), o.keys.Load()) {
 			continue
 		}
 		// Skip a name that matches the other's pattern: it only overrides the settings for one of the pattern's
@@ -48,12 +48,12 @@ func shareKey(a, b *[]key) bool {
 	return false
 }
 
-// warnSameKeys logs the result of [Verifier.SameKeys], once for each key set. The caller holds i.reading.
+// warnSameKeys logs the result of [Verifier.SameKeys], once for each key set. The caller holds i.readSem.
 func (v *Verifier) warnSameKeys(i *issuer) {
-	if i.compared == i.keys.Load() {
+	if i.comparedKeys == i.keys.Load() {
 		return
 	}
-	i.compared = i.keys.Load()
+	i.comparedKeys = i.keys.Load()
 	if others := v.SameKeys(i.Name); len(others) > 0 {
 		v.log.Warn("two issuers have the same key, and a logout at one does not reach the other: give them the same "+
 			"user_pool if they have the same users, and otherwise different ones", "issuer", i.Name, "other", others[0])

@@ -22,7 +22,8 @@ func parseSecret(b []byte) (s keyring, err error) {
 	b = bytes.TrimPrefix(b, []byte("\ufeff"))
 	// Windows tools may write the file as UTF-16. Use the decoded text only if it is ASCII, so that a binary secret is
 	// not mistaken for UTF-16.
-	if ascii, err := textfile.ReadAll(bytes.NewReader(b), maxKeySet); err == nil && !bytes.ContainsFunc(ascii, func(r rune) bool { return r >= utf8.RuneSelf }) {
+	if ascii, err := textfile.ReadAll(bytes.NewReader(b), maxKeySetBytes); err == nil &&
+		!bytes.ContainsFunc(ascii, func(r rune) bool { return r >= utf8.RuneSelf }) {
 		b = ascii
 	}
 	text := bytes.TrimSpace(b)
@@ -46,11 +47,11 @@ func parseSecret(b []byte) (s keyring, err error) {
 	// space trimmed.
 	line := bytes.TrimRight(b, "\r\n")
 	for n, secret := range [][]byte{line, text, b, keyformat.DecodeBase64(text), decodeHex(text)} {
-		if len(secret) > 0 && !s.holds(secret) {
-			s.keys = append(s.keys, key{key: secret, variant: n > 0})
+		if len(secret) > 0 && !s.hasSecret(secret) {
+			s.keys = append(s.keys, key{key: secret, altDecoding: n > 0})
 		}
 	}
-	s.short = len(line) < minSecret
+	s.hasShortSecret = len(line) < minSecretBytes
 
 	for _, k := range jjwtKeys(text) {
 		s.addJJWT(k.secret, k.letters, text)
@@ -58,8 +59,8 @@ func parseSecret(b []byte) (s keyring, err error) {
 	return s, nil
 }
 
-// bareKeys returns the keys of [Issuer.Secret] or, if that is nil, of [Issuer.PublicKey].
-func bareKeys(secret []byte, public any) (s keyring, err error) {
+// directKeys returns the keys of [Issuer.Secret] or, if that is nil, of [Issuer.PublicKey].
+func directKeys(secret []byte, public any) (s keyring, err error) {
 	if secret != nil {
 		if err := keyformat.CheckSecret(secret); err != nil {
 			return s, invalid("secret", "malformed", "a secret: "+err.Error())
@@ -111,10 +112,10 @@ func parseKeys(v keyformat.Value) (s keyring, err error) {
 	case keyformat.JWKSet:
 		s, err = parseKeySet(v.Content)
 	}
-	return s, cmp.Or(err, s.usable())
+	return s, cmp.Or(err, s.checkNotEmpty())
 }
 
-func (s *keyring) holds(secret []byte) bool {
+func (s *keyring) hasSecret(secret []byte) bool {
 	for _, k := range s.keys {
 		if held, ok := k.key.([]byte); ok && bytes.Equal(held, secret) {
 			return true
@@ -132,12 +133,12 @@ func decodeHex(text []byte) []byte {
 	return b
 }
 
-// block matches a block of PEM. Its line breaks may be missing or written as \n, which happens in environment
+// pemBlockPattern matches a block of PEM. Its line breaks may be missing or written as \n, which happens in environment
 // variables.
-var block = regexp.MustCompile(`(?s)-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END ([A-Z0-9 ]+)-----`)
+var pemBlockPattern = regexp.MustCompile(`(?s)-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END ([A-Z0-9 ]+)-----`)
 
 func (s *keyring) addPEM(text []byte) {
-	blocks := block.FindAllSubmatch(text, maxKeys)
+	blocks := pemBlockPattern.FindAllSubmatch(text, maxKeys)
 	if blocks == nil {
 		s.skip("a PEM block without its END line")
 	}

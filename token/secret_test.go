@@ -66,7 +66,7 @@ func TestSecretFile(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		for _, alg := range symmetric {
+		for _, alg := range hmacAlgorithms {
 			if _, err := v.Verify(t.Context(), newSigner(alg, "", []byte(c.secret)).sign(fmt.Sprintf(`{"alg":%q}`, alg), payload("")), now.UnixMilli()); err != nil {
 				t.Errorf("%s, %s: %v", name, alg, err)
 			}

@@ -18,8 +18,8 @@ const (
 	storedVersion = 1
 	// maxStoredAge is how long after its fetch a stored key set may be taken into use.
 	maxStoredAge = 24 * time.Hour
-	// storeEvery is the interval at which an unchanged set is written again, to renew its date.
-	storeEvery = time.Hour
+	// storeInterval is the interval at which an unchanged set is written again, to renew its date.
+	storeInterval = time.Hour
 )
 
 // storedSet is the file in [Config.KeyDir] with the last key set that was fetched from a URL.
@@ -36,7 +36,7 @@ type storedKey struct {
 	PKIX []byte `json:"pkix"`
 }
 
-// keyFile is the state of an issuer's stored key set. It is guarded by issuer.reading.
+// keyFile is the state of an issuer's stored key set. It is guarded by issuer.readSem.
 type keyFile struct {
 	dir     string
 	keys    *[]key // the set that was last written
@@ -50,25 +50,25 @@ func (i *issuer) storedPath() string {
 	return filepath.Join(i.stored.dir, fmt.Sprintf("%x.keys.json", sum[:16]))
 }
 
-// syncStored saves the keys after a good fetch. After a failed one it falls back to the saved keys, unless the issuer
-// has some. So a key that the provider has removed never comes back while the provider answers.
-func (i *issuer) syncStored(fetched bool) {
+// saveOrRestoreKeys saves the keys after a good fetch. After a failed one it falls back to the saved keys, unless the
+// issuer has some. So a key that the provider has removed never comes back while the provider answers.
+func (i *issuer) saveOrRestoreKeys(fetched bool) {
 	keys := i.keys.Load()
 	switch {
 	case i.stored.dir == "" || i.url() == "":
 	case !fetched && keys == nil:
-		i.restore()
-	case fetched && (keys != i.stored.keys || time.Since(i.stored.written) >= storeEvery):
+		i.restoreKeys()
+	case fetched && (keys != i.stored.keys || time.Since(i.stored.written) >= storeInterval):
 		i.stored.keys, i.stored.written = keys, time.Now()
-		if err := i.store(*keys); err != nil {
+		if err := i.saveKeys(*keys); err != nil {
 			_ = os.Remove(i.storedPath()) // the old file may hold a key that the provider has removed
 			i.log.Warn("the key set cannot be saved, so a restart needs the provider", "issuer", i.Name, "error", err)
 		}
 	}
 }
 
-func (i *issuer) store(keys []key) error {
-	set := storedSet{Version: storedVersion, Issuer: i.named.Load(), Fetched: i.stored.written.UTC()}
+func (i *issuer) saveKeys(keys []key) error {
+	set := storedSet{Version: storedVersion, Issuer: i.discoveredName.Load(), Fetched: i.stored.written.UTC()}
 	for _, k := range keys {
 		if der, err := x509.MarshalPKIXPublicKey(k.key); err == nil { // fails for secrets, which must not be saved
 			set.Keys = append(set.Keys, storedKey{k.kid, k.alg, der})
@@ -85,10 +85,10 @@ func (i *issuer) store(keys []key) error {
 	return atomicfile.Write(i.storedPath(), b)
 }
 
-// restore takes the saved keys into use. A file that is missing, damaged, too old or of another version is ignored.
-func (i *issuer) restore() {
+// restoreKeys takes the saved keys into use. A file that is missing, damaged, too old or of another version is ignored.
+func (i *issuer) restoreKeys() {
 	var set storedSet
-	b, err := textfile.ReadBytes(i.storedPath(), maxKeySet)
+	b, err := textfile.ReadBytes(i.storedPath(), maxKeySetBytes)
 	if err != nil || json.Unmarshal(b, &set) != nil || set.Version != storedVersion ||
 		time.Since(set.Fetched).Abs() > maxStoredAge || i.Discovery && set.Issuer == nil {
 		return
@@ -100,12 +100,12 @@ func (i *issuer) restore() {
 		err = errors.Join(err, failed)
 		ring.add(key{kid: k.KID, alg: k.Alg, key: public})
 	}
-	if err != nil || ring.usable() != nil {
+	if err != nil || ring.checkNotEmpty() != nil {
 		return
 	}
 
-	i.named.CompareAndSwap(nil, set.Issuer)
-	i.use(ring.keys)
+	i.discoveredName.CompareAndSwap(nil, set.Issuer)
+	i.setKeys(ring.keys)
 	i.log.Warn("the key set cannot be fetched, so the saved one is in use", "issuer", i.Name, "fetched", set.Fetched)
 }
 
@@ -130,6 +130,6 @@ func (v *Verifier) Ready() bool {
 // Refetch makes [Verifier.Run] read the key set of an issuer as soon as the rate limit allows. It does not block.
 func (v *Verifier) Refetch(issuer string) {
 	if i := v.issuers.Load().byName[issuer]; i != nil {
-		i.want()
+		i.requestRefetch()
 	}
 }

@@ -66,7 +66,7 @@ func TestStoredKeys(t *testing.T) {
 				if !errors.Is(err, c.want) || v.Ready() == (c.want == ErrKeysUnavailable) {
 					t.Errorf("%s: %v, and ready is %t", name, err, v.Ready())
 				}
-				time.Sleep(refetchEvery) // virtual: the keys may be fetched again
+				time.Sleep(minRefetchInterval) // virtual: the keys may be fetched again
 			}
 		})
 	}

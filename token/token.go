@@ -78,7 +78,9 @@ func ReadUnverified(raw string) (*Token, error) {
 
 // VerifyWith is Verify with a callback. If begin is not nil, it gets the claims before the signature is verified, so
 // that revocation.Table.Begin can prefetch meanwhile. Discard its results if VerifyWith returns an error.
-func (v *Verifier) VerifyWith(ctx context.Context, raw string, now int64, begin func(*revocation.Claims)) (*Token, error) {
+func (v *Verifier) VerifyWith(
+	ctx context.Context, raw string, now int64, begin func(*revocation.Claims),
+) (*Token, error) {
 	var e Entry
 	v.Find(raw, now, &e)
 	t, err := v.verify(ctx, &e, begin)
@@ -95,13 +97,13 @@ func (v *Verifier) VerifyEntry(ctx context.Context, e *Entry) (*Token, error) {
 }
 
 func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.Claims)) (*Token, error) {
-	known := v.headers.slot(e.raw)
-	e.memory = memories.Get().(*memory)
-	p := &parsed{header: known.Load(), memory: e.memory}
+	headerSlot := v.headers.slot(e.raw)
+	e.storage = storagePool.Get().(*tokenStorage)
+	p := &parsedToken{header: headerSlot.Load(), storage: e.storage}
 	if err := p.read(e.raw); err != nil {
 		return nil, err
 	}
-	iss, err := v.issuers.Load().of(p.claims)
+	iss, err := v.issuers.Load().forToken(p.claims)
 	if err != nil {
 		return nil, err
 	}
@@ -113,9 +115,9 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 	}
 
 	// Verify the signature, unless the cache says that this was done before.
-	signer := e.kid()
+	signerKID := e.kid()
 	if !e.verified {
-		k, err := v.signer(ctx, iss, p, false)
+		k, err := v.verifySignature(ctx, iss, p, false)
 		if err != nil {
 			return nil, err
 		}
@@ -123,17 +125,17 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 		// Use the key's id even if it is empty. Claims without any header.kid are Unknown if they are older than the
 		// revocation of some key.
 		if p.kid == "" && !iss.UnknownKeyID {
-			signer = new(k.kid)
+			signerKID = new(k.kid)
 		}
-		iss.seeHost(p.claims.Issuer())
+		iss.warnSeveralHosts(p.claims.Issuer())
 
 		// Cache the header only now, so that forged tokens cannot evict the headers of real ones.
-		if known.Load() != p.header {
-			known.Store(p.header)
+		if headerSlot.Load() != p.header {
+			headerSlot.Store(p.header)
 		}
 	}
-	if signer != nil {
-		p.claims.SetHeaderKID(*signer)
+	if signerKID != nil {
+		p.claims.SetHeaderKID(*signerKID)
 	}
 
 	if begin != nil && p.kid == "" {
@@ -146,8 +148,8 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 	}
 	switch err := iss.checkClaims(p, e.now); {
 	case err == nil:
-		v.proofs.add(iss.claimsProof)
-		e.accept(p, iss, signer)
+		v.proofs.add(iss.claimsProofID)
+		e.setValid(p, iss, signerKID)
 		return t, nil
 	case errors.Is(err, ErrExpired):
 		return t, err
@@ -162,27 +164,27 @@ func UserOf(c *revocation.Claims, claim string) string {
 	return id
 }
 
-// parsed is a decoded token that is not verified.
-type parsed struct {
+// parsedToken is a decoded token that is not verified.
+type parsedToken struct {
 	*header
-	signed    string // header.payload
-	signature []byte
-	payload   []byte // read-only, because the claims share its memory
-	claims    *revocation.Claims
-	nbf       float64           // in seconds, or 0; set by checkClaims
-	objects   bool              // also decode header and payload into revocation.Objects
-	members   revocation.Object // the payload as an object; set only if objects is
-	memory    *memory           // storage for the claims, payload and signature; nil if objects is set
+	signingInput string // header.payload
+	signature    []byte
+	payload      []byte // read-only, because the claims share its memory
+	claims       *revocation.Claims
+	nbf          float64           // in seconds, or 0; set by checkClaims
+	wantObjects  bool              // also decode header and payload into revocation.Objects
+	members      revocation.Object // the payload as an object; set only if wantObjects is
+	storage      *tokenStorage     // storage for the claims, payload and signature; nil if wantObjects is set
 }
 
-// memory is the storage of a parsed token. It is pooled to save allocations: see [Entry.Recycle].
-type memory struct {
+// tokenStorage is the storage of a parsed token. It is pooled to save allocations: see [Entry.Recycle].
+type tokenStorage struct {
 	token  Token
 	claims revocation.Claims
 	bytes  []byte // payload and signature
 }
 
-var memories = sync.Pool{New: func() any { return new(memory) }}
+var storagePool = sync.Pool{New: func() any { return new(tokenStorage) }}
 
 // header is a decoded header. Several tokens may share it.
 type header struct {
@@ -192,48 +194,48 @@ type header struct {
 	members       revocation.Object
 }
 
-// headers is a direct-mapped cache of decoded headers. All tokens that one key signs usually have the same header.
-type headers struct {
+// headerCache is a direct-mapped cache of decoded headers. All tokens that one key signs usually have the same header.
+type headerCache struct {
 	seed  maphash.Seed
 	slots [64]atomic.Pointer[header]
 }
 
 // slot returns the cache slot for the header of a token. It may hold another header with the same hash.
-func (h *headers) slot(raw string) *atomic.Pointer[header] {
+func (h *headerCache) slot(raw string) *atomic.Pointer[header] {
 	encoded, _, _ := strings.Cut(raw, ".")
 	return &h.slots[maphash.String(h.seed, encoded)%uint64(len(h.slots))]
 }
 
-func (p *parsed) token(user string) *Token {
-	p.memory.token = Token{Claims: p.claims, Issuer: p.claims.Issuer(), User: user, Payload: immutable(p.payload)}
-	return &p.memory.token
+func (p *parsedToken) token(user string) *Token {
+	p.storage.token = Token{Claims: p.claims, Issuer: p.claims.Issuer(), User: user, Payload: unsafeString(p.payload)}
+	return &p.storage.token
 }
 
-// immutable returns a string that shares the memory of b, which must not change while the string is in use.
-func immutable(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+// unsafeString returns a string that shares the memory of b, which must not change while the string is in use.
+func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
-// strict is base64url (RFC 7515, section 2) that accepts only the canonical encoding of each value.
-var strict = base64.RawURLEncoding.Strict()
+// strictBase64 is base64url (RFC 7515, section 2) that accepts only the canonical encoding of each value.
+var strictBase64 = base64.RawURLEncoding.Strict()
 
 // unverifiedHeaders caches the headers for parse. It is separate from the verifiers' caches, so that forged tokens
 // cannot evict anything from those.
-var unverifiedHeaders = headers{seed: maphash.MakeSeed()}
+var unverifiedHeaders = headerCache{seed: maphash.MakeSeed()}
 
 // parse decodes a token without verifying it.
-func parse(raw string) (*parsed, error) {
-	known := unverifiedHeaders.slot(raw)
-	p := &parsed{header: known.Load(), memory: new(memory)}
+func parse(raw string) (*parsedToken, error) {
+	headerSlot := unverifiedHeaders.slot(raw)
+	p := &parsedToken{header: headerSlot.Load(), storage: new(tokenStorage)}
 	if err := p.read(raw); err != nil {
 		return nil, err
 	}
-	if known.Load() != p.header {
-		known.Store(p.header)
+	if headerSlot.Load() != p.header {
+		headerSlot.Store(p.header)
 	}
 	return p, nil
 }
 
 // read decodes raw into p. If p.header is already the token's header, it is not decoded again.
-func (p *parsed) read(raw string) error {
+func (p *parsedToken) read(raw string) error {
 	if len(raw) > MaxSize {
 		return ErrTooLarge
 	}
@@ -249,59 +251,61 @@ func (p *parsed) read(raw string) error {
 			return err
 		}
 	}
-	p.signed = raw[:len(head)+1+len(body)]
+	p.signingInput = raw[:len(head)+1+len(body)]
 
 	// Decode the payload and the signature into one reused buffer, if there is one.
-	var room []byte
+	var buf []byte
 	var claims *revocation.Claims
-	if m := p.memory; m != nil {
-		m.bytes = slices.Grow(m.bytes[:0], strict.DecodedLen(len(rest)))
-		room, claims = m.bytes, &m.claims
+	if m := p.storage; m != nil {
+		m.bytes = slices.Grow(m.bytes[:0], strictBase64.DecodedLen(len(rest)))
+		buf, claims = m.bytes, &m.claims
 	}
-	if p.payload, err = segment(room, body); err != nil {
+	if p.payload, err = decodeSegment(buf, body); err != nil {
 		return fmt.Errorf("%w: payload", err)
 	}
-	if room != nil {
-		room = p.payload[len(p.payload):]
+	if buf != nil {
+		buf = p.payload[len(p.payload):]
 	}
-	if p.claims, p.members, err = p.object(p.payload, claims, "payload"); err != nil {
+	if p.claims, p.members, err = p.parseJSON(p.payload, claims, "payload"); err != nil {
 		return err
 	}
 
 	if sig == "" {
 		return ErrUnsigned
 	}
-	if p.signature, err = segment(room, sig); err != nil {
+	if p.signature, err = decodeSegment(buf, sig); err != nil {
 		return fmt.Errorf("%w: signature", err)
 	}
 
 	if p.hasKID {
 		p.claims.SetHeaderKID(p.kid)
 	}
-	p.claims.SetSigningInput(sha256.Sum256(readOnly(p.signed)))
+	p.claims.SetSigningInput(sha256.Sum256(unsafeBytes(p.signingInput)))
 	return nil
 }
 
-// segment decodes one base64url part of a token and appends it to room. It refuses line breaks, which the decoder of
-// the standard library would ignore.
-func segment(room []byte, s string) ([]byte, error) {
+// decodeSegment decodes one base64url part of a token and appends it to buf. It refuses line breaks, which the decoder
+// of the standard library would ignore.
+func decodeSegment(buf []byte, s string) ([]byte, error) {
 	if strings.Contains(s, "\r") || strings.Contains(s, "\n") {
 		return nil, ErrMalformed
 	}
-	b, err := strict.AppendDecode(room, readOnly(s))
+	b, err := strictBase64.AppendDecode(buf, unsafeBytes(s))
 	if err != nil {
 		return nil, ErrMalformed
 	}
 	return b, nil
 }
 
-// object parses the JSON of the header or the payload; part says which, for errors. If p.objects is set, it returns new
-// claims and an Object. Otherwise it fills and returns into.
-func (p *parsed) object(b []byte, into *revocation.Claims, part string) (c *revocation.Claims, o revocation.Object, err error) {
-	if p.objects {
+// parseJSON parses the JSON of the header or the payload; part says which, for errors. If p.wantObjects is set, it
+// returns new claims and an Object. Otherwise it fills and returns into.
+func (p *parsedToken) parseJSON(
+	b []byte, into *revocation.Claims, part string,
+) (c *revocation.Claims, o revocation.Object, err error) {
+	if p.wantObjects {
 		c, o, err = revocation.ParseObject(b)
 	} else {
-		c, err = into, into.Parse(immutable(b))
+		c, err = into, into.Parse(unsafeString(b))
 	}
 	switch {
 	case errors.Is(err, revocation.ErrDuplicateClaim):
@@ -312,12 +316,12 @@ func (p *parsed) object(b []byte, into *revocation.Claims, part string) (c *revo
 	return c, o, nil
 }
 
-func (p *parsed) readHeader(encoded string) error {
-	b, err := segment(nil, encoded)
+func (p *parsedToken) readHeader(encoded string) error {
+	b, err := decodeSegment(nil, encoded)
 	if err != nil {
 		return fmt.Errorf("%w: header", err)
 	}
-	h, members, err := p.object(b, new(revocation.Claims), "header")
+	h, members, err := p.parseJSON(b, new(revocation.Claims), "header")
 	if err != nil {
 		return err
 	}
@@ -327,15 +331,15 @@ func (p *parsed) readHeader(encoded string) error {
 		return fmt.Errorf("%w: crit names unsupported extensions", ErrMalformed)
 	}
 
-	if p.alg, err = text(h, "alg"); err != nil {
+	if p.alg, err = stringMember(h, "alg"); err != nil {
 		return err
 	}
 	p.alg = canonicalAlgorithm(p.alg)
-	if p.kid, err = text(h, "kid"); err != nil {
+	if p.kid, err = stringMember(h, "kid"); err != nil {
 		return err
 	}
 	p.hasKID = h.Lookup("kid").Kind() != revocation.KindMissing
-	if p.typ, err = text(h, "typ"); err != nil {
+	if p.typ, err = stringMember(h, "typ"); err != nil {
 		return err
 	}
 	p.typ = canonicalType(p.typ)
@@ -346,8 +350,8 @@ func (p *parsed) readHeader(encoded string) error {
 	return nil
 }
 
-// text returns a string member, or "" if it is missing.
-func text(h *revocation.Claims, name string) (string, error) {
+// stringMember returns a string member, or "" if it is missing.
+func stringMember(h *revocation.Claims, name string) (string, error) {
 	v := h.Lookup(name)
 	s, ok := v.AsString()
 	if !ok && v.Kind() != revocation.KindMissing {
@@ -357,8 +361,8 @@ func text(h *revocation.Claims, name string) (string, error) {
 }
 
 // checkClaims validates the type, the times and the audience of a token whose signature is valid.
-func (i *issuer) checkClaims(p *parsed, now int64) error {
-	if i.isOther(p) {
+func (i *issuer) checkClaims(p *parsedToken, now int64) error {
+	if i.isNonAccessToken(p) {
 		return ErrKind
 	}
 	if len(i.Types) > 0 && !slices.Contains(i.Types, p.typ) {
@@ -381,10 +385,10 @@ func (i *issuer) checkClaims(p *parsed, now int64) error {
 	if err := p.claims.CheckExpiresAt(); err != nil {
 		return fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
-	switch nbf, there, err := notBefore(p); {
+	switch nbf, present, err := notBefore(p); {
 	case err != nil:
 		return err
-	case there && nbf > float64(now+max(leeway, MaxEarly.Milliseconds()))/1000:
+	case present && nbf > float64(now+max(leeway, MaxEarly.Milliseconds()))/1000:
 		return ErrNotYetValid
 	default:
 		p.nbf = nbf
@@ -396,7 +400,7 @@ func (i *issuer) checkClaims(p *parsed, now int64) error {
 }
 
 // notBefore returns nbf in seconds, possibly with a fraction (RFC 7519, section 2).
-func notBefore(p *parsed) (seconds float64, there bool, err error) {
+func notBefore(p *parsedToken) (seconds float64, present bool, err error) {
 	nbf := p.claims.Lookup("nbf")
 	if n, ok := nbf.AsInt(); ok || nbf.Kind() == revocation.KindMissing {
 		return float64(n), ok, nil
@@ -404,7 +408,8 @@ func notBefore(p *parsed) (seconds float64, there bool, err error) {
 
 	// Claims cannot represent a fraction, so decode the JSON again.
 	var members map[string]json.RawMessage
-	if nbf.Kind() != revocation.KindUnusable || json.Unmarshal(p.payload, &members) != nil || json.Unmarshal(members["nbf"], &seconds) != nil {
+	if nbf.Kind() != revocation.KindUnusable || json.Unmarshal(p.payload, &members) != nil ||
+		json.Unmarshal(members["nbf"], &seconds) != nil {
 		return 0, false, fmt.Errorf("%w: nbf is not a number of seconds", ErrMalformed)
 	}
 	return seconds, true, nil

@@ -103,7 +103,7 @@ func payload(extra string) string {
 
 func newVerifier(t testing.TB, change func(*Issuer)) *Verifier {
 	t.Helper()
-	i := Issuer{Name: iss, KeysJSON: keySet(signers...), Algorithms: append(append([]string{}, asymmetric...), symmetric...)}
+	i := Issuer{Name: iss, KeysJSON: keySet(signers...), Algorithms: append(append([]string{}, asymmetricAlgorithms...), hmacAlgorithms...)}
 	if change != nil {
 		change(&i)
 	}
@@ -117,11 +117,11 @@ func newVerifier(t testing.TB, change func(*Issuer)) *Verifier {
 // Every algorithm with the key that it is for is accepted, and with every other key refused.
 func TestAlgorithms(t *testing.T) {
 	v := newVerifier(t, nil)
-	for _, alg := range append(append([]string{}, asymmetric...), symmetric...) {
+	for _, alg := range append(append([]string{}, asymmetricAlgorithms...), hmacAlgorithms...) {
 		method := jwt.GetSigningMethod(alg)
 		for _, s := range signers {
 			s.alg = alg
-			fits := key{key: publicKey(s.key)}.fits(alg)
+			fits := key{key: publicKey(s.key)}.supports(alg)
 			if !fits {
 				raw := ed.sign(s.header(), payload("")) // any signature: the key must not even be tried
 				if _, err := v.Verify(t.Context(), raw, now.UnixMilli()); !errors.Is(err, ErrUnknownKey) {
@@ -429,11 +429,11 @@ func TestBadServer(t *testing.T) {
 	s := newServer(t, keySet(ed))
 	v := urlVerifier(t, Issuer{Name: iss, JWKSURL: s.URL + "/keys"})
 	i := v.issuers.Load().byName[iss]
-	if err := i.read(t.Context()); err != nil {
+	if err := i.readKeys(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(http.DefaultTransport.(*http.Transport).CloseIdleConnections)
-	huge := append([]byte(`{"keys":[`), bytes.Repeat([]byte(" "), maxKeySet)...)
+	huge := append([]byte(`{"keys":[`), bytes.Repeat([]byte(" "), maxKeySetBytes)...)
 	many := make([]signer, maxKeys+1)
 	for n := range many {
 		many[n] = newSigner("HS256", fmt.Sprint(n), bytes.Repeat([]byte{1}, 32))
@@ -442,7 +442,7 @@ func TestBadServer(t *testing.T) {
 		"redirect": nil, "garbage": []byte("x"), "empty": []byte(`{"keys":[]}`), "huge": append(huge, keySet(ed)[9:]...), "many": keySet(many...),
 	} {
 		s.body.Store(&body)
-		if err := i.read(t.Context()); err == nil {
+		if err := i.readKeys(t.Context()); err == nil {
 			t.Errorf("%s: no error", name)
 		}
 		if v.Keys()[0].Keys != 1 || v.Keys()[0].Err == "" {
@@ -451,7 +451,7 @@ func TestBadServer(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := i.read(ctx); err == nil {
+	if err := i.readKeys(ctx); err == nil {
 		t.Error("canceled: no error")
 	}
 	if _, err := v.Verify(t.Context(), ed.sign(ed.header(), payload("")), now.UnixMilli()); err != nil {
@@ -460,7 +460,7 @@ func TestBadServer(t *testing.T) {
 	// A discovery document of another issuer would let it name our keys.
 	d := urlVerifier(t, Issuer{Name: strings.Replace(s.URL, "127.0.0.1", "localhost", 1), Discovery: true})
 	for _, i := range d.issuers.Load().byName {
-		if err := i.read(t.Context()); err == nil || i.keys.Load() != nil {
+		if err := i.readKeys(t.Context()); err == nil || i.keys.Load() != nil {
 			t.Errorf("discovery of another issuer: %v", err)
 		}
 	}
@@ -481,11 +481,11 @@ func TestFileIsReadAnew(t *testing.T) {
 		t.Fatal(err)
 	}
 	write([]byte("half a fil"), now.Add(time.Second))
-	if err := v.issuers.Load().byName[iss].read(t.Context()); err == nil {
+	if err := v.issuers.Load().byName[iss].readKeys(t.Context()); err == nil {
 		t.Fatal("a broken file was accepted")
 	}
 	write(keySet(ed, rs), now.Add(2*time.Second))
-	if err := v.issuers.Load().byName[iss].read(t.Context()); err != nil {
+	if err := v.issuers.Load().byName[iss].readKeys(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := v.Verify(t.Context(), raw, now.UnixMilli()); err != nil {
@@ -543,7 +543,7 @@ func FuzzVerify(f *testing.F) {
 	v := newVerifier(f, nil)
 	keyfunc := func(t *jwt.Token) (any, error) {
 		for _, s := range signers {
-			if k := publicKey(s.key); (key{key: k}).fits(t.Method.Alg()) {
+			if k := publicKey(s.key); (key{key: k}).supports(t.Method.Alg()) {
 				return k, nil
 			}
 		}
@@ -600,7 +600,7 @@ func ExampleVerifier_Verify() {
 func TestReplace(t *testing.T) {
 	s := newServer(t, keySet(ed))
 	v := urlVerifier(t, Issuer{Name: iss, JWKSURL: s.URL + "/keys"})
-	if err := v.issuers.Load().byName[iss].read(t.Context()); err != nil {
+	if err := v.issuers.Load().byName[iss].readKeys(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	signed := ed.sign(ed.header(), payload(""))

@@ -13,8 +13,8 @@ import (
 // privateSuffixes are domain suffixes that the public DNS does not resolve. Kubernetes uses .svc and .local.
 var privateSuffixes = []string{".internal", ".local", ".localhost", ".home.arpa", ".svc"}
 
-// private reports whether a host is in a private network, as the services of a compose file are.
-func private(host string) bool {
+// isPrivateHost reports whether a host is in a private network, as the services of a compose file are.
+func isPrivateHost(host string) bool {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return ip.IsPrivate()
 	}
@@ -25,20 +25,20 @@ func private(host string) bool {
 	return slices.ContainsFunc(privateSuffixes, func(s string) bool { return strings.HasSuffix(host, s) })
 }
 
-// plaintext reports whether requests to a URL leave the host without TLS.
-func plaintext(raw string) bool {
+// isPlaintextURL reports whether requests to a URL leave the host without TLS.
+func isPlaintextURL(raw string) bool {
 	u, err := url.Parse(raw)
 	return err == nil && u.Scheme == "http" && !bearer.Loopback(u.Hostname())
 }
 
-// safeURL accepts https, and http on loopback or in a private network. Anybody who can change a key set in transit can
-// forge tokens.
-func safeURL(field, raw string) error {
+// validateURL accepts https, and http on loopback or in a private network. Anybody who can change a key set in transit
+// can forge tokens.
+func validateURL(field, raw string) error {
 	u, err := url.Parse(raw)
 	if err != nil || u.Host == "" || strings.Contains(u.Host, ",") || u.User != nil || u.Fragment != "" {
 		return invalid(field, "malformed", "an absolute URL such as https://id.example, without user and fragment")
 	}
-	if u.Scheme != "https" && (u.Scheme != "http" || !bearer.Loopback(u.Hostname()) && !private(u.Hostname())) {
+	if u.Scheme != "https" && (u.Scheme != "http" || !bearer.Loopback(u.Hostname()) && !isPrivateHost(u.Hostname())) {
 		return invalid(field, "not_allowed", "https, or http on loopback or in a private network: a private address, "+
 			"a name without a dot, or one that ends in "+strings.Join(privateSuffixes, ", "))
 	}

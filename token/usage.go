@@ -18,20 +18,21 @@ import (
 // This file detects misconfigured keys. One valid signature proves that a key is the right one. A wrong signature
 // proves nothing, because anybody can send one, so rejections count only against keys that have never verified a token.
 
-// manyRejected is the number of rejected tokens at which a key set that has never verified one is reported. It allows
-// for a few stale or forged tokens before the first good one.
-const manyRejected = 20
+// rejectionThreshold is the number of rejected tokens at which a key set that has never verified one is reported. It
+// allows for a few stale or forged tokens before the first good one.
+const rejectionThreshold = 20
 
-// usage counts the tokens that a set of keys has rejected. All keys of a set share it.
-type usage struct {
-	rejected atomic.Int64 // all rejected tokens
-	tried    atomic.Int64 // the rejected tokens whose algorithm and key id matched a key of the set
-	logged   atomic.Bool  // the set has been logged as probably wrong
+// rejectionCounts counts the tokens that a set of keys has rejected. All keys of a set share it.
+type rejectionCounts struct {
+	total           atomic.Int64 // all rejected tokens
+	withMatchingKey atomic.Int64 // the rejected tokens whose algorithm and key id matched a key of the set
+	logged          atomic.Bool  // the set has been logged as probably wrong
 }
 
-// proofs records which keys have verified a token, and which settings of audiences and types have accepted one. Each is
-// known by its [proofID]. The id is also saved as the name of an empty file in [Config.KeyDir], to survive a restart.
-type proofs struct {
+// proofSet records which keys have verified a token, and which settings of audiences and types have accepted one. Each
+// is known by its [proofID]. The id is also saved as the name of an empty file in [Config.KeyDir], to survive a
+// restart.
+type proofSet struct {
 	dir     string
 	ids     sync.Map
 	unsaved chan string // ids for [Verifier.Run] to save, because a check must not wait for the disk
@@ -44,19 +45,19 @@ func proofID(values ...any) string {
 	return fmt.Sprintf("%.6x%s", sha256.Sum256(fmt.Appendf(nil, "%q", values)), proofSuffix)
 }
 
-func (p *proofs) load() {
+func (p *proofSet) load() {
 	files, _ := os.ReadDir(p.dir) // an error is harmless: the next valid token proves the keys again
 	for _, f := range files {
 		p.ids.Store(f.Name(), nil)
 	}
 }
 
-func (p *proofs) has(id string) bool {
+func (p *proofSet) has(id string) bool {
 	_, ok := p.ids.Load(id)
 	return ok
 }
 
-func (p *proofs) add(id string) {
+func (p *proofSet) add(id string) {
 	if p.has(id) {
 		return
 	}
@@ -67,7 +68,7 @@ func (p *proofs) add(id string) {
 	}
 }
 
-func (p *proofs) save(id string) {
+func (p *proofSet) save(id string) {
 	if p.dir != "" && atomicfile.MkdirAll(p.dir) == nil {
 		_ = os.WriteFile(filepath.Join(p.dir, id), nil, 0o600) // an error only loses the proof at the next restart
 	}
@@ -80,15 +81,15 @@ func (v *Verifier) LearnVerified(ask func(ids []string) []string) {
 	var ids []string
 	for _, i := range v.issuers.Load().list {
 		if keys := i.keys.Load(); keys != nil {
-			ids = append(ids, i.claimsProof)
+			ids = append(ids, i.claimsProofID)
 			for _, k := range *keys {
-				ids = append(ids, k.proof)
+				ids = append(ids, k.proofID)
 			}
 		}
 	}
 	ids = slices.DeleteFunc(slices.Compact(ids), v.proofs.has)
 
-	for asked := range slices.Chunk(ids, maxAsked) {
+	for asked := range slices.Chunk(ids, maxIDsPerRequest) {
 		for _, id := range ask(asked) {
 			if slices.Contains(asked, id) { // trust no other id, because it becomes the name of a file
 				v.proofs.add(id)
@@ -97,50 +98,50 @@ func (v *Verifier) LearnVerified(ask func(ids []string) []string) {
 	}
 }
 
-// maxAsked limits the ids in one request to another instance.
-const maxAsked = 4000
+// maxIDsPerRequest limits the ids in one request to another instance.
+const maxIDsPerRequest = 4000
 
 // WhichVerified returns the ids whose keys or settings have accepted a token here. It looks only at the first 4000 ids.
 // See [Verifier.LearnVerified].
 func (v *Verifier) WhichVerified(ids []string) []string {
-	ids = slices.Clone(ids[:min(len(ids), maxAsked)])
+	ids = slices.Clone(ids[:min(len(ids), maxIDsPerRequest)])
 	return slices.DeleteFunc(ids, func(id string) bool { return !v.proofs.has(id) })
 }
 
-// use makes keys the issuer's current set, and empties the token cache. The proof id of a fetched key depends only on
-// the issuer and its URL, so the issuer still counts as verified after the provider has rotated its keys.
-func (i *issuer) use(keys []key) {
-	used := new(usage)
+// setKeys makes keys the issuer's current set, and empties the token cache. The proof id of a fetched key depends only
+// on the issuer and its URL, so the issuer still counts as verified after the provider has rotated its keys.
+func (i *issuer) setKeys(keys []key) {
+	counts := new(rejectionCounts)
 	for n := range keys {
 		k := &keys[n]
-		k.macs, k.usage, k.proof = new(macs), used, proofID(i.Name, cmp.Or(i.url(), k.text()))
+		k.macs, k.rejections, k.proofID = new(hmacPools), counts, proofID(i.Name, cmp.Or(i.url(), k.encode()))
 	}
 	i.keys.Store(&keys)
-	i.forget()
+	i.resetCache()
 }
 
-// verified reports whether any of the issuer's keys has verified a token. One is enough, because a set often has unused
-// keys for a rotation.
-func (v *Verifier) verified(i *issuer) bool {
+// hasVerifiedToken reports whether any of the issuer's keys has verified a token. One is enough, because a set often
+// has unused keys for a rotation.
+func (v *Verifier) hasVerifiedToken(i *issuer) bool {
 	keys := i.keys.Load()
-	return keys != nil && slices.ContainsFunc(*keys, func(k key) bool { return v.proofs.has(k.proof) })
+	return keys != nil && slices.ContainsFunc(*keys, func(k key) bool { return v.proofs.has(k.proofID) })
 }
 
-// noneVerified reports whether the keys of an issuer have rejected many tokens and verified none. Tokens that name
+// keysLookWrong reports whether the keys of an issuer have rejected many tokens and verified none. Tokens that name
 // another key id or algorithm count only if no issuer has verified any token, which is the symptom of a wrong URL.
-func (v *Verifier) noneVerified(i *issuer, u *usage) bool {
-	return u.rejected.Load() >= manyRejected && !v.verified(i) && (u.tried.Load() >= manyRejected ||
-		!slices.ContainsFunc(v.issuers.Load().list, v.verified))
+func (v *Verifier) keysLookWrong(i *issuer, u *rejectionCounts) bool {
+	return u.total.Load() >= rejectionThreshold && !v.hasVerifiedToken(i) &&
+		(u.withMatchingKey.Load() >= rejectionThreshold || !slices.ContainsFunc(v.issuers.Load().list, v.hasVerifiedToken))
 }
 
-// reject counts a token that the keys of i have rejected. It logs once if the keys are probably wrong.
-func (v *Verifier) reject(i *issuer, keys []key, p *parsed, err error) {
-	u := keys[0].usage
-	u.rejected.Add(1)
-	if !errors.Is(err, ErrAlgorithm) && slices.ContainsFunc(keys, p.meantFor) {
-		u.tried.Add(1)
+// countRejection counts a token that the keys of i have rejected. It logs once if the keys are probably wrong.
+func (v *Verifier) countRejection(i *issuer, keys []key, p *parsedToken, err error) {
+	u := keys[0].rejections
+	u.total.Add(1)
+	if !errors.Is(err, ErrAlgorithm) && slices.ContainsFunc(keys, p.matchesKey) {
+		u.withMatchingKey.Add(1)
 	}
-	if !u.logged.Load() && v.noneVerified(i, u) && !u.logged.Swap(true) {
+	if !u.logged.Load() && v.keysLookWrong(i, u) && !u.logged.Swap(true) {
 		v.log.Error("the signing keys have rejected many tokens and verified none: "+health.WrongKeys.Remedy,
 			"issuer", i.Name, "keys", i.keyKinds(), "error", err, "condition", health.WrongKeys.Name)
 	}

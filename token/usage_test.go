@@ -38,10 +38,10 @@ func TestWrongSecretIsReported(t *testing.T) {
 		for _, issuer := range []signer{newSigner("HS256", "", []byte(secret)), ed} {
 			text := strings.ReplaceAll(form, "@", secret)
 			v, log := logged(t, text+"\r\n")
-			send(t, v, issuer, manyRejected-1)
+			send(t, v, issuer, rejectionThreshold-1)
 			expectNoneVerified(t, v, form+", after a few tokens", false)
 
-			send(t, v, issuer, 2*manyRejected)
+			send(t, v, issuer, 2*rejectionThreshold)
 			expectNoneVerified(t, v, form+", after many tokens", true)
 			if got := log.String(); strings.Count(got, "verified none") != 1 || strings.Contains(got, text) {
 				t.Errorf("%s: the log is %q, want one report without the secret", form, got)
@@ -59,17 +59,17 @@ func TestUsageBelongsToOneSet(t *testing.T) {
 	good, forger := newSigner("HS256", "", []byte("the old secret")), newSigner("HS256", "", []byte("forged"))
 	v := must(together(t, "the next secret", "the old secret"))
 	send(t, v, good, 1)
-	send(t, v, forger, 2*manyRejected)
+	send(t, v, forger, 2*rejectionThreshold)
 	expectNoneVerified(t, v, "forged tokens beside a good one", false)
 
 	i := v.issuers.Load().first
 	replace := func(secret string) {
-		if err := errors.Join(os.WriteFile(i.SecretFiles[1], []byte(secret), 0o600), i.read(t.Context())); err != nil {
+		if err := errors.Join(os.WriteFile(i.SecretFiles[1], []byte(secret), 0o600), i.readKeys(t.Context())); err != nil {
 			t.Fatal(err)
 		}
 	}
 	replace("a typo")
-	send(t, v, good, manyRejected)
+	send(t, v, good, rejectionThreshold)
 	expectNoneVerified(t, v, "a good key is replaced by a wrong one", true)
 
 	replace("another typo")
@@ -86,7 +86,7 @@ func TestWrongKeySetIsReported(t *testing.T) {
 			m := new(moody)
 			m.keys.Store(new(keySet(ed)))
 			v := runningWith(t, m, Issuer{Name: iss, JWKSURL: iss + "/keys"})
-			send(t, v, s, manyRejected)
+			send(t, v, s, rejectionThreshold)
 			if err := v.Fetch(t.Context()); err != nil {
 				t.Fatal(err)
 			}
@@ -109,11 +109,11 @@ func TestVerifiedKeyOutlivesARestart(t *testing.T) {
 	})
 
 	v := start(rs, ed)
-	send(t, v, forger, manyRejected)
+	send(t, v, forger, rejectionThreshold)
 	expectNoneVerified(t, v, "the same key", false)
 
 	v = start(forger)
-	send(t, v, ed, manyRejected)
+	send(t, v, ed, rejectionThreshold)
 	expectNoneVerified(t, v, "another key", true)
 }
 
@@ -128,7 +128,7 @@ func TestRotationKeepsAURLVerified(t *testing.T) {
 		if err := v.Fetch(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		send(t, v, ed, manyRejected)
+		send(t, v, ed, rejectionThreshold)
 		expectNoneVerified(t, v, "tokens of the former key", false)
 	})
 }
@@ -141,12 +141,12 @@ func TestIdleKeyIsNotBlamed(t *testing.T) {
 	}}))
 	forger := newSigner("EdDSA", ed.kid, must(ed25519Key()))
 	sendAs := func(name string, s signer) {
-		for range manyRejected {
+		for range rejectionThreshold {
 			_, _ = v.Verify(t.Context(), s.sign(s.header(), `{"iss":"`+name+`"}`), now.UnixMilli())
 		}
 	}
 
-	for range manyRejected { // such a token names no issuer, and is tried on all realms
+	for range rejectionThreshold { // such a token names no issuer, and is tried on all realms
 		_, _ = v.VerifyAction(t.Context(), forger.sign(forger.header(), `{"action":"LOGOUT"}`))
 	}
 	expectNoneVerified(t, v, "messages of another realm", false)
@@ -211,7 +211,7 @@ func TestLearnVerified(t *testing.T) {
 
 	for own, blamed := range map[string]bool{secret: false, secret + "\n": false, "a typo": true} {
 		v := must(together(t, own))
-		send(t, v, newSigner("HS256", "", []byte("forged")), manyRejected)
+		send(t, v, newSigner("HS256", "", []byte("forged")), rejectionThreshold)
 		v.LearnVerified(func(ids []string) []string { return append(busy.WhichVerified(ids), "../unasked") })
 		expectNoneVerified(t, v, own, blamed)
 		if v.proofs.has("../unasked") {

@@ -125,7 +125,9 @@ func (j *Journal) submit(b *Batch, done func(error), later bool) error {
 	if err := b.validate(j.cfg.RecordSize); err != nil {
 		return err
 	}
-	b.size, b.done, b.deferred = b.encodedSize(), done, later
+	b.size = b.encodedSize()
+	b.done = done
+	b.deferred = later
 	return j.enqueue(b)
 }
 
@@ -185,7 +187,8 @@ func (j *Journal) dequeueGroup() []*Batch {
 
 	group := j.queue[:n:n]
 	if n == len(j.queue) {
-		j.queue, j.commitDue = nil, false
+		j.queue = nil
+		j.commitDue = false
 	} else {
 		j.queue = j.queue[n:]
 	}

@@ -266,7 +266,8 @@ func ReadBackup(r io.Reader, to BackupReader) (BackupInfo, error) {
 		b.info.Keys = append(b.info.Keys, e.Key)
 	}
 
-	b.info.RecordSize, b.info.KeyID = v.recordSize, v.keyID
+	b.info.RecordSize = v.recordSize
+	b.info.KeyID = v.keyID
 	if to.Begin != nil {
 		if err := to.Begin(b.info, meta); err != nil {
 			return b.info, err

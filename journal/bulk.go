@@ -53,7 +53,8 @@ func (w *bulkWriter) beginSegment() error {
 		return err
 	}
 	w.nextSeq++
-	w.file, w.end = file, int64(len(w.builder.buf))
+	w.file = file
+	w.end = int64(len(w.builder.buf))
 	return nil
 }
 

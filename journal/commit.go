@@ -116,7 +116,9 @@ func (c *committer) init(j *Journal) {
 
 // continueFrom positions the committer at the end of the log that Open has found.
 func (c *committer) continueFrom(m *diskState) {
-	c.headLink, c.headRecords, c.j.lastID = m.durableEnd, m.unsyncedRecords, m.listing.maxID
+	c.headLink = m.durableEnd
+	c.headRecords = m.unsyncedRecords
+	c.j.lastID = m.listing.maxID
 	for _, f := range m.files {
 		c.j.lastID = max(c.j.lastID, f.id)
 	}
@@ -138,7 +140,8 @@ func (j *Journal) Run(ctx context.Context) error {
 		return ErrNotReplayed
 	}
 	running := make(chan struct{})
-	j.runDone, j.cancelRun = running, stop
+	j.runDone = running
+	j.cancelRun = stop
 	close(j.started)
 	j.mu.Unlock()
 	defer close(running)
@@ -382,7 +385,8 @@ func (c *committer) closeSegment(failed bool) {
 		c.obsoleteSegment = j.active.name()
 		c.headRecords = slices.Clone(c.lastBlock.records) // includes the records of the head
 	default:
-		c.headLink, c.headRecords = segmentLink{j.active.seq, end}, nil
+		c.headLink = segmentLink{j.active.seq, end}
+		c.headRecords = nil
 		if failed {
 			c.headRecords = slices.Clone(c.lastBlock.records)
 		}
@@ -473,14 +477,18 @@ func (c *committer) beginSegment() error {
 	}
 
 	// The segment is durable. Make it the active one, which also ends a transient failure.
-	c.file, c.headEnd, c.reserveEnd, c.empty = file, int64(len(c.builder.buf)), 0, true
+	c.file = file
+	c.headEnd = int64(len(c.builder.buf))
+	c.reserveEnd = 0
+	c.empty = true
 	c.lastBlock = lastBlock{}
 	c.lastBlock.add(0, len(c.builder.buf), c.headRecords)
 	s.end = c.headEnd
 
 	j.mu.Lock()
 	healed := j.failure != nil
-	j.active, j.failure = s, nil
+	j.active = s
+	j.failure = nil
 	j.stats.addSegment(len(c.builder.buf), time.Since(began))
 	j.mu.Unlock()
 	if healed {

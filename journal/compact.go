@@ -39,7 +39,8 @@ func (j *Journal) partitionAll(ctx context.Context, now int64) error {
 
 	// Sort the segments in groups of up to partitionBytes, to bound the memory.
 	for len(left) > 0 {
-		n, size := 1, left[0].end
+		n := 1
+		size := left[0].end
 		for ; n < len(left) && size+left[n].end <= partitionBytes; n++ {
 			size += left[n].end
 		}

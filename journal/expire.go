@@ -540,7 +540,8 @@ func (j *Journal) commitChange(c *fileSetChange) error {
 	control := &controlRequest{manifest: m.marshal(), onCommit: func() {
 		j.files = files
 		for f, grown := range c.written {
-			f.manifestEntry, f.histogram = grown, nil
+			f.manifestEntry = grown
+			f.histogram = nil
 		}
 		j.dropSegments(c.dropThrough)
 	}}

@@ -129,7 +129,8 @@ func nextEntry(b []byte) (key, value, rest []byte, err error) {
 	if len(b) < entryHeaderSize {
 		return nil, nil, nil, errFrame
 	}
-	k, v := int(binary.LittleEndian.Uint32(b)), binary.LittleEndian.Uint32(b[4:])
+	k := int(binary.LittleEndian.Uint32(b))
+	v := binary.LittleEndian.Uint32(b[4:])
 	deleted := v == deletedEntry
 	if deleted {
 		v = 0
@@ -179,7 +180,8 @@ type frameBuilder struct {
 func (b *frameBuilder) begin(t frameType, segment uint64) {
 	var h [headerSize]byte
 	binary.LittleEndian.PutUint32(h[:], frameMagic)
-	h[4], h[5] = frameVersion, byte(t)
+	h[4] = frameVersion
+	h[5] = byte(t)
 	binary.LittleEndian.PutUint64(h[16:], segment)
 	b.buf = append(b.buf[:0], h[:]...)
 	b.records, b.entries = 0, 0

@@ -106,7 +106,8 @@ func (m *diskState) readLastSegment(d directory) error {
 				meta.set(e)
 			}
 		}
-		last.offset, last.typ = off, f.typ
+		last.offset = off
+		last.typ = f.typ
 		last.records = append(last.records[:0], f.records...)
 		s.end = off + int64(f.size)
 		return nil
@@ -130,14 +131,18 @@ func (m *diskState) readLastSegment(d directory) error {
 	}
 
 	// Decide where the next segment continues the log.
-	m.meta, m.tornTail = meta, sc.withoutReserve(tail)
+	m.meta = meta
+	m.tornTail = sc.withoutReserve(tail)
 	switch last.typ {
 	case frameHead: // an empty segment: the next head replaces it
-		m.durableEnd, m.unsyncedRecords, m.headOnly = link, last.records, true
+		m.durableEnd = link
+		m.unsyncedRecords = last.records
+		m.headOnly = true
 	case frameEnd: // a clean shutdown: everything before the end frame was fsynced
 		m.durableEnd = segmentLink{s.seq, last.offset}
 	default: // a crash: the last commit may not have been fsynced, so the next head repeats it
-		m.durableEnd, m.unsyncedRecords = segmentLink{s.seq, last.offset}, last.records
+		m.durableEnd = segmentLink{s.seq, last.offset}
+		m.unsyncedRecords = last.records
 	}
 	m.segments = []segment{s}
 	return nil

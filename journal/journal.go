@@ -193,7 +193,8 @@ func (j *Journal) open() (err error) {
 	switch {
 	case notExist(err):
 		want.incarnation = newIncarnation()
-		have, err = want, j.create(want)
+		have = want
+		err = j.create(want)
 		if err != nil {
 			return err
 		}
@@ -344,7 +345,8 @@ func (j *Journal) Err() error {
 func (j *Journal) Close() error {
 	j.mu.Lock()
 	j.closed = true
-	running, stop := j.runDone, j.cancelRun
+	running := j.runDone
+	stop := j.cancelRun
 	j.mu.Unlock()
 	if running != nil {
 		stop()
@@ -428,7 +430,9 @@ func (j *Journal) finishRecovery(m *diskState) error {
 	// The new manifest leaves out the expired files that were replaced by tombstones while the disk was full.
 	manifest := manifest{firstSegment: m.segments[0].seq, files: m.files}
 	j.mu.Lock()
-	j.sealed, j.files, j.firstSegment = sealed, files, manifest.firstSegment
+	j.sealed = sealed
+	j.files = files
+	j.firstSegment = manifest.firstSegment
 	j.tornBytes = m.tornTail.bytes
 	j.meta.set(Meta{keyManifest, manifest.marshal()})
 	j.mu.Unlock()

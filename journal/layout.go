@@ -93,7 +93,8 @@ func (f *format) unmarshal(b []byte) bool {
 	if len(b) != 12+len(f.incarnation) {
 		return false
 	}
-	f.recordSize, f.keyID = int(binary.LittleEndian.Uint32(b)), binary.LittleEndian.Uint64(b[4:])
+	f.recordSize = int(binary.LittleEndian.Uint32(b))
+	f.keyID = binary.LittleEndian.Uint64(b[4:])
 	copy(f.incarnation[:], b[12:])
 	return f.recordSize > 0 && f.recordSize <= maxRecordSize
 }

@@ -110,7 +110,8 @@ func (d directory) openReading(recordSize int, l listing) (*Reading, error) {
 	var damage *DamageError
 	switch {
 	case err == nil:
-		r.meta, r.tornBytes = m.meta, m.tornTail.bytes
+		r.meta = m.meta
+		r.tornBytes = m.tornTail.bytes
 		for _, s := range m.sources() {
 			if err := r.open(s, false); err != nil {
 				r.Close()

@@ -114,7 +114,8 @@ func repair(ctx context.Context, cfg RepairConfig) (RepairReport, error) {
 	if err := w.renameIntoPlace(); err != nil {
 		return report, err
 	}
-	report.Incarnation, report.Kept = next.incarnation, w.records
+	report.Incarnation = next.incarnation
+	report.Kept = w.records
 
 	if err := d.makeDir(d.path(quarantineDir)); err != nil {
 		return report, diskError("make "+quarantineDir, err)

@@ -130,7 +130,9 @@ func readFile(
 	if size < s.length {
 		rest := gap{offset: size, bytes: s.length - size, atEnd: true}
 		if n := len(gaps); n > 0 && gaps[n-1].atEnd {
-			rest.offset, rest.bytes, rest.err = gaps[n-1].offset, s.length-gaps[n-1].offset, gaps[n-1].err
+			rest.offset = gaps[n-1].offset
+			rest.bytes = s.length - gaps[n-1].offset
+			rest.err = gaps[n-1].err
 			gaps = gaps[:n-1]
 		}
 		gaps = append(gaps, rest)

@@ -88,7 +88,8 @@ func (s *scanner) window(off int64, n int) []byte {
 		if cap(s.buf) < size {
 			s.buf = make([]byte, size)
 		}
-		s.buf, s.bufOffset = s.buf[:size], off
+		s.buf = s.buf[:size]
+		s.bufOffset = off
 		s.fill()
 	}
 	return s.buf[off-s.bufOffset:][:n]

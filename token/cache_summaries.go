@@ -24,6 +24,7 @@ func (s Summaries) Keep(raw string, now int64, t *Token, summary revocation.Summ
 	var e Entry
 	e.locate(s.cache, raw)
 	e.Find(now)
-	e.Summary, e.record.validUntil = summary, cacheExpiry(t.Claims, 0)
+	e.Summary = summary
+	e.record.validUntil = cacheExpiry(t.Claims, 0)
 	e.Keep(t)
 }

@@ -30,9 +30,14 @@ type record struct {
 type slot [8]atomic.Uint64
 
 func (s *slot) load(r *record) {
-	second, times := s[1].Load(), s[2].Load()
-	r.digest, r.validFrom, r.validUntil = digest{s[0].Load(), uint32(second >> 32)}, uint32(times>>32), uint32(times)
-	r.userOffset, r.userLen, r.kid = uint16(second>>16), uint8(second>>8), uint8(second)
+	second := s[1].Load()
+	times := s[2].Load()
+	r.digest = digest{s[0].Load(), uint32(second >> 32)}
+	r.validFrom = uint32(times >> 32)
+	r.validUntil = uint32(times)
+	r.userOffset = uint16(second >> 16)
+	r.userLen = uint8(second >> 8)
+	r.kid = uint8(second)
 	for i := range r.summary {
 		r.summary[i] = s[3+i].Load()
 	}
@@ -121,7 +126,8 @@ func (t *recordTable) prefetch(d digest) {
 
 	at := b.candidateBuckets(d)
 	ttlstore.Prefetch(unsafe.Pointer(&b.tags[at[0]]), unsafe.Pointer(&b.tags[at[1]]))
-	first, second := b.slots[at[0]*bucketSlots:][:bucketSlots], b.slots[at[1]*bucketSlots:][:bucketSlots]
+	first := b.slots[at[0]*bucketSlots:][:bucketSlots]
+	second := b.slots[at[1]*bucketSlots:][:bucketSlots]
 	for i := range bucketSlots {
 		ttlstore.Prefetch(unsafe.Pointer(&first[i]), unsafe.Pointer(&second[i]))
 	}
@@ -130,7 +136,8 @@ func (t *recordTable) prefetch(d digest) {
 // get loads the record with digest d into *r, and reports whether there is one.
 func (t *recordTable) get(d digest, r *record) bool {
 	s := &t.shards[d.a%shardCount]
-	seq, b := s.seq.Load(), s.buckets.Load()
+	seq := s.seq.Load()
+	b := s.buckets.Load()
 	if b == nil {
 		return false
 	}
@@ -149,7 +156,9 @@ func (t *recordTable) get(d digest, r *record) bool {
 	}
 
 	// Mark the record as used. Testing the bit first avoids most writes to a cache line that readers share.
-	if tags, bit := &b.tags[i/bucketSlots], uint64(usedBit)<<(i%bucketSlots*8); tags.Load()&bit == 0 {
+	tags := &b.tags[i/bucketSlots]
+	bit := uint64(usedBit) << (i % bucketSlots * 8)
+	if tags.Load()&bit == 0 {
 		tags.Or(bit)
 	}
 	return true
@@ -206,7 +215,8 @@ func (b *buckets) allocSlot(d digest) int {
 	if i < 0 {
 		i = b.victim(d)
 	}
-	tags, shift := &b.tags[i/bucketSlots], i%bucketSlots*8
+	tags := &b.tags[i/bucketSlots]
+	shift := i % bucketSlots * 8
 	tags.Store(tags.Load()&^(0xff<<shift) | d.tag()<<shift) // may lose a reader's usedBit, which is only a hint
 	return i
 }
@@ -214,7 +224,8 @@ func (b *buckets) allocSlot(d digest) int {
 // victim chooses the slot to evict for d. From a pseudorandom start it takes the first that has no usedBit, and clears
 // the bit of those it passes.
 func (b *buckets) victim(d digest) (i int) {
-	at, start := b.candidateBuckets(d), int(d.a>>24&15)
+	at := b.candidateBuckets(d)
+	start := int(d.a >> 24 & 15)
 	for n := start; n <= start+2*bucketSlots; n++ {
 		bucket := at[n/bucketSlots%2]
 		i = bucket*bucketSlots + n%bucketSlots

@@ -177,7 +177,8 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 
 		i := v.newIssuer(c)
 		i.stored.dir = cfg.KeyDir
-		i.acceptsAnyIss, i.slashOptional = cfg.Together && c.Name == "", cfg.Together && c.Discovery
+		i.acceptsAnyIss = cfg.Together && c.Name == ""
+		i.slashOptional = cfg.Together && c.Discovery
 		if err := i.readLocalKeys(); err != nil {
 			return nil, withIssuer(err)
 		}

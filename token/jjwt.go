@@ -66,7 +66,8 @@ func decodeAsJJWT10(text []byte, alphabet string) (secret []byte, letters int) {
 		} else if c != '=' {
 			break
 		}
-		bits, n = bits<<6|uint(max(v, 0)), n+6
+		bits = bits<<6 | uint(max(v, 0))
+		n = n + 6
 		if n >= 8 {
 			n -= 8
 			secret = append(secret, byte(bits>>n))

@@ -15,7 +15,8 @@ func (v *Verifier) KeyIDs(issuer string) (ids []string, complete bool) {
 
 	complete = len(*keys) > 0
 	for _, k := range *keys {
-		ids, complete = append(ids, k.kid), complete && k.kid != ""
+		ids = append(ids, k.kid)
+		complete = complete && k.kid != ""
 	}
 	return ids, complete
 }

@@ -260,10 +260,14 @@ func (i *issuer) load(ctx context.Context) (set keyring, changed bool, err error
 
 // loadFiles is like load, for KeysFile or SecretFiles.
 func (i *issuer) loadFiles() (set keyring, changed bool, err error) {
-	files, parse, what := i.SecretFiles, parseSecret, "secret file"
+	files := i.SecretFiles
+	parse := parseSecret
+	what := "secret file"
 	read := textfile.ReadBytes // a secret may contain any bytes
 	if i.KeysFile != "" {
-		files, parse, what = []string{i.KeysFile}, parseKeySet, "keys file"
+		files = []string{i.KeysFile}
+		parse = parseKeySet
+		what = "keys file"
 		read = func(path string, limit int64) ([]byte, error) {
 			b, err := textfile.Read(path, limit)
 			return textfile.JSON(b), err
@@ -512,7 +516,10 @@ func (v *Verifier) refreshLoop(ctx context.Context, i *issuer) {
 			if failing {
 				v.log.Info("key set is available again", "issuer", i.Name)
 			}
-			pause, wait, retry, failing = 0, every, firstRetryDelay, false
+			pause = 0
+			wait = every
+			retry = firstRetryDelay
+			failing = false
 		case ctx.Err() != nil:
 			return
 		default:
@@ -525,7 +532,9 @@ func (v *Verifier) refreshLoop(ctx context.Context, i *issuer) {
 				v.log.Warn("key set is not available; the last good one stays in use",
 					"issuer", i.Name, "error", err, "condition", health.KeysUnavailable.Name)
 			}
-			pause, wait, failing = firstRetryDelay, retry-firstRetryDelay, true
+			pause = firstRetryDelay
+			wait = retry - firstRetryDelay
+			failing = true
 			if status, ok := errors.AsType[*statusError](err); ok {
 				pause = max(pause, status.retryAfter)
 			}
@@ -576,15 +585,18 @@ func (i *issuer) warnSeveralHosts(iss string) {
 
 func (v *Verifier) keyState(i *issuer) KeyState {
 	s := KeyState{Issuer: i.Name, WithoutTLS: isPlaintextURL(i.url())}
-	s.Verified, s.Accepted = v.hasVerifiedToken(i), v.proofs.has(i.claimsProofID)
+	s.Verified = v.hasVerifiedToken(i)
+	s.Accepted = v.proofs.has(i.claimsProofID)
 	if keys := i.keys.Load(); keys != nil {
 		u := (*keys)[0].rejections
-		s.Keys, s.NoneVerified = len(*keys), v.keysLookWrong(i, u)
+		s.Keys = len(*keys)
+		s.NoneVerified = v.keysLookWrong(i, u)
 		s.NoneMatched = !s.Verified && !s.NoneVerified && u.total.Load() >= rejectionThreshold
 	}
 	if err := i.lastErr.Load(); err != nil {
 		s.Err = *err
 	}
-	s.ShortSecret, s.SeveralHosts = i.hasShortSecret.Load(), i.severalHosts.Load()
+	s.ShortSecret = i.hasShortSecret.Load()
+	s.SeveralHosts = i.severalHosts.Load()
 	return s
 }

@@ -59,7 +59,8 @@ func (i *issuer) saveOrRestoreKeys(fetched bool) {
 	case !fetched && keys == nil:
 		i.restoreKeys()
 	case fetched && (keys != i.stored.keys || time.Since(i.stored.written) >= storeInterval):
-		i.stored.keys, i.stored.written = keys, time.Now()
+		i.stored.keys = keys
+		i.stored.written = time.Now()
 		if err := i.saveKeys(*keys); err != nil {
 			_ = os.Remove(i.storedPath()) // the old file may hold a key that the provider has removed
 			i.log.Warn("the key set cannot be saved, so a restart needs the provider", "issuer", i.Name, "error", err)

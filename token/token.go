@@ -258,7 +258,8 @@ func (p *parsedToken) read(raw string) error {
 	var claims *revocation.Claims
 	if m := p.storage; m != nil {
 		m.bytes = slices.Grow(m.bytes[:0], strictBase64.DecodedLen(len(rest)))
-		buf, claims = m.bytes, &m.claims
+		buf = m.bytes
+		claims = &m.claims
 	}
 	if p.payload, err = decodeSegment(buf, body); err != nil {
 		return fmt.Errorf("%w: payload", err)
@@ -305,7 +306,8 @@ func (p *parsedToken) parseJSON(
 	if p.wantObjects {
 		c, o, err = revocation.ParseObject(b)
 	} else {
-		c, err = into, into.Parse(unsafeString(b))
+		c = into
+		err = into.Parse(unsafeString(b))
 	}
 	switch {
 	case errors.Is(err, revocation.ErrDuplicateClaim):

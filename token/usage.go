@@ -114,7 +114,9 @@ func (i *issuer) setKeys(keys []key) {
 	counts := new(rejectionCounts)
 	for n := range keys {
 		k := &keys[n]
-		k.macs, k.rejections, k.proofID = new(hmacPools), counts, proofID(i.Name, cmp.Or(i.url(), k.encode()))
+		k.macs = new(hmacPools)
+		k.rejections = counts
+		k.proofID = proofID(i.Name, cmp.Or(i.url(), k.encode()))
 	}
 	i.keys.Store(&keys)
 	i.resetCache()

@@ -19,12 +19,15 @@ import (
 	"github.com/revokd/revokd/journal"
 )
 
-// filled makes a journal with records in segments and in files by expiry, and returns what is in it.
-func filled(t testing.TB, dir string, n uint64) (journal.Config, []uint64) {
+// createJournal creates a closed journal with n records, in both segments and expiry files, and returns their numbers.
+// The batch of record i also sets the metadata key "key/<i mod 7>" to i.
+func createJournal(t testing.TB, dir string, n uint64) (journal.Config, []uint64) {
 	t.Helper()
 	cfg := config(dir, unsyncedFS{journal.OS()})
-	cfg.SegmentBytes, cfg.SealAge = 2000, 60e9
+	cfg.SegmentBytes = 2000
+	cfg.SealAge = time.Minute
 	j, _ := start(t, cfg)
+
 	var want []uint64
 	for i := range n {
 		b := batch(record(i, 5_000_000+int64(i)*3600))
@@ -32,17 +35,14 @@ func filled(t testing.TB, dir string, n uint64) (journal.Config, []uint64) {
 		j.append(t, b)
 		want = append(want, i)
 		if i == n/2 {
-			for _, now := range []int64{1_000_000, 1_001_000} {
-				if err := j.Expire(context.Background(), now); err != nil {
-					t.Fatal(err)
-				}
-			}
+			j.expire(t, 1_000_000, 1_001_000)
 		}
 	}
+
 	if s := j.Stats(); s.ExpiryFiles == 0 || s.Segments < 2 {
-		t.Fatalf("the journal is too simple: %+v", s)
+		t.Fatalf("Stats() = %+v, want at least one expiry file and two segments", s)
 	}
-	j.end(t)
+	j.shutDown(t)
 	cfg.FS = nil
 	return cfg, want
 }
@@ -69,72 +69,109 @@ func backup(t testing.TB, j *journal.Journal) []byte {
 		t.Fatal(err)
 	}
 	if info.Bytes != int64(b.Len()) {
-		t.Fatalf("%+v of %d bytes", info, b.Len())
+		t.Fatalf("Backup() = %+v, want Bytes = %d, the size of its output", info, b.Len())
 	}
 	return b.Bytes()
+}
+
+// backedUpRecords takes a backup of j, and returns the numbers of the records in it.
+func backedUpRecords(t testing.TB, j *journal.Journal) map[uint64]bool {
+	t.Helper()
+	found := map[uint64]bool{}
+	collect := func(records []byte) error {
+		for r := range slices.Chunk(records, recordSize) {
+			n, ok := numberOf(r)
+			if !ok {
+				return errors.New("a record that was never written")
+			}
+			found[n] = true
+		}
+		return nil
+	}
+	if _, err := journal.ReadBackup(bytes.NewReader(backup(t, j)), journal.BackupReader{Records: collect}); err != nil {
+		t.Fatalf("ReadBackup() = %v, want nil", err)
+	}
+	return found
 }
 
 func restoreConfig(dir string) journal.RestoreConfig {
 	return journal.RestoreConfig{Dir: dir, RecordSize: recordSize, KeyID: 7}
 }
 
-func TestBackupRestore(t *testing.T) {
-	cfg, want := filled(t, t.TempDir(), 300)
+// Two backups of an unchanged journal have the same size. Their bytes differ, because each has a random id.
+func TestBackupIsRepeatable(t *testing.T) {
+	cfg, _ := createJournal(t, t.TempDir(), 300)
 	j, _ := start(t, cfg)
-	image := backup(t, j.Journal)
-	if again := backup(t, j.Journal); len(again) != len(image) {
-		t.Errorf("%d bytes, then %d", len(image), len(again))
+	defer j.shutDown(t)
+
+	first := backup(t, j.Journal)
+	if second := backup(t, j.Journal); len(second) != len(first) {
+		t.Errorf("the second Backup wrote %d bytes, want %d like the first", len(second), len(first))
 	}
+}
+
+// A restored journal has all records and metadata of the original, but not its incarnation.
+func TestBackupRestore(t *testing.T) {
+	cfg, want := createJournal(t, t.TempDir(), 300)
+	j, _ := start(t, cfg)
+	archive := backup(t, j.Journal)
 	incarnation := j.Incarnation()
-	j.end(t)
+	j.shutDown(t)
 
 	dir := filepath.Join(t.TempDir(), "a", "b")
-	info, err := journal.RestoreBackup(context.Background(), restoreConfig(dir), bytes.NewReader(image))
+	info, err := journal.RestoreBackup(context.Background(), restoreConfig(dir), bytes.NewReader(archive))
 	if err != nil || info.Records != 300 || info.KeyID != 7 {
-		t.Fatalf("%+v, %v", info, err)
+		t.Fatalf("RestoreBackup() = %+v, %v, want 300 records and key id 7", info, err)
 	}
-	for range 2 { // and again after a start has adopted it
+
+	// Start twice, because the first start changes the restored directory.
+	for range 2 {
 		j, set := start(t, config(dir, nil))
 		if !slices.Equal(keys(set), want) {
-			t.Errorf("%d records, want %d", len(set), len(want))
+			t.Errorf("Replay found %d records, want the original %d", len(set), len(want))
 		}
 		if v, _ := j.Get("key/3"); string(v) != "297" {
-			t.Errorf("metadata %q", v)
+			t.Errorf("Get(key/3) = %q, want 297", v)
 		}
 		if got := j.Keys(""); len(got) != 7 {
-			t.Errorf("metadata %q", got)
+			t.Errorf("Keys() = %q, want 7 keys", got)
 		}
 		if j.Incarnation() == incarnation || j.Incarnation() == (journal.Incarnation{}) {
-			t.Error("the incarnation is the old one")
+			t.Errorf("Incarnation() = %v, want a nonzero one other than %v", j.Incarnation(), incarnation)
 		}
-		j.end(t)
+		j.shutDown(t)
 	}
-	if bytes.Contains(image, incarnation[:]) {
-		t.Error("the backup has the incarnation")
+	if bytes.Contains(archive, incarnation[:]) {
+		t.Error("Backup wrote the journal's incarnation, want it left out")
 	}
 }
 
-// An empty journal is a backup too.
-func TestBackupEmpty(t *testing.T) {
+// An empty journal can be backed up and restored.
+func TestBackupOfEmptyJournalRestores(t *testing.T) {
 	j, _ := start(t, config(t.TempDir(), nil))
-	image := backup(t, j.Journal)
-	j.end(t)
+	archive := backup(t, j.Journal)
+	j.shutDown(t)
+
 	dir := t.TempDir()
-	if _, err := journal.RestoreBackup(context.Background(), restoreConfig(dir), bytes.NewReader(image)); err != nil {
+	if _, err := journal.RestoreBackup(context.Background(), restoreConfig(dir), bytes.NewReader(archive)); err != nil {
 		t.Fatal(err)
 	}
+
 	j, set := start(t, config(dir, nil))
 	if len(set) != 0 {
-		t.Errorf("%v", set)
+		t.Errorf("Replay found records %v, want none", keys(set))
 	}
-	j.end(t)
+	j.shutDown(t)
 }
 
-// What was acknowledged before a backup began is in it, whatever goes on beside it.
-func TestBackupBesideWrites(t *testing.T) {
+// A backup holds every record that was acknowledged before it began, even while Append and Expire are running.
+func TestBackupDuringWritesIsComplete(t *testing.T) {
 	cfg := config(t.TempDir(), nil)
-	cfg.SegmentBytes, cfg.SealAge = 4000, 1e9
+	cfg.SegmentBytes = 4000
+	cfg.SealAge = time.Second
 	j, _ := start(t, cfg)
+
+	// Append and expire in the background. acked counts the acknowledged records.
 	ctx, stop := context.WithCancel(t.Context())
 	var acked atomic.Uint64
 	var wg sync.WaitGroup
@@ -155,131 +192,141 @@ func TestBackupBesideWrites(t *testing.T) {
 			}
 		}
 	})
-	for round := range uint64(sized(t, 8, 20)) {
+
+	// Take a backup after every 30 records or more.
+	for round := range uint64(sweepSize(t, 8, 20)) {
 		var before uint64
 		for before < 30*round && !t.Failed() {
 			before = acked.Load()
 			time.Sleep(100 * time.Microsecond) // between polls
 		}
-		image := backup(t, j.Journal)
-		found := map[uint64]bool{}
-		_, err := journal.ReadBackup(bytes.NewReader(image), journal.BackupReader{Records: func(records []byte) error {
-			for ; len(records) > 0; records = records[recordSize:] {
-				n, ok := numberOf(records)
-				if !ok {
-					return errors.New("a record that was never written")
-				}
-				found[n] = true
-			}
-			return nil
-		}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		found := backedUpRecords(t, j.Journal)
 		for i := range before {
 			if !found[i] {
-				t.Fatalf("round %d: %d of %d is missing", round, i, before)
+				t.Fatalf("round %d: the backup lacks record %d, want all %d acknowledged ones", round, i, before)
 			}
 		}
 	}
+
 	stop()
 	wg.Wait()
-	j.end(t)
+	j.shutDown(t)
 }
 
-// A reader that goes away ends the backup with its error, and what it got is none.
-func TestBackupCut(t *testing.T) {
-	cfg, _ := filled(t, t.TempDir(), 300)
+// If the destination of a backup fails, Backup returns its error.
+func TestBackupReturnsWriteError(t *testing.T) {
+	cfg, _ := createJournal(t, t.TempDir(), 300)
 	j, _ := start(t, cfg)
-	defer j.end(t)
-	gone := errors.New("gone")
-	if _, err := j.Backup(context.Background(), failing{gone}); !errors.Is(err, gone) {
-		t.Errorf("%v", err)
+	defer j.shutDown(t)
+
+	errWrite := errors.New("write failed")
+	if _, err := j.Backup(context.Background(), failingIO{errWrite}); !errors.Is(err, errWrite) {
+		t.Errorf("Backup(failing writer) = %v, want %v", err, errWrite)
 	}
+	backup(t, j.Journal) // the failure does not affect the next backup
+}
+
+// The output of a canceled backup is not accepted as a backup.
+func TestCanceledBackupIsUnreadable(t *testing.T) {
+	cfg, _ := createJournal(t, t.TempDir(), 300)
+	j, _ := start(t, cfg)
+	defer j.shutDown(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
+
 	var b bytes.Buffer
 	if _, err := j.Backup(ctx, &b); !errors.Is(err, context.Canceled) {
-		t.Errorf("%v", err)
+		t.Errorf("Backup(canceled context) = %v, want context.Canceled", err)
 	}
 	if _, err := journal.ReadBackup(&b, journal.BackupReader{}); !errors.Is(err, journal.ErrBackup) {
-		t.Errorf("%v", err)
+		t.Errorf("ReadBackup(partial output) = %v, want ErrBackup", err)
 	}
 }
 
-type failing struct{ err error }
+// failingIO fails every Read and Write with err.
+type failingIO struct{ err error }
 
-func (f failing) Write([]byte) (int, error) { return 0, f.err }
-func (f failing) Read([]byte) (int, error)  { return 0, f.err }
+func (f failingIO) Write([]byte) (int, error) { return 0, f.err }
+func (f failingIO) Read([]byte) (int, error)  { return 0, f.err }
 
-func TestBackupBeforeReplay(t *testing.T) {
+// Backup works only between Replay and Close.
+func TestBackupFailsBeforeReplayAndAfterClose(t *testing.T) {
 	j, err := journal.Open(config(t.TempDir(), nil))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := j.Backup(context.Background(), io.Discard); !errors.Is(err, journal.ErrNotReplayed) {
-		t.Errorf("%v", err)
+		t.Errorf("Backup before Replay = %v, want ErrNotReplayed", err)
 	}
+
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := j.Backup(context.Background(), io.Discard); !errors.Is(err, journal.ErrClosed) {
-		t.Errorf("%v", err)
+		t.Errorf("Backup after Close = %v, want ErrClosed", err)
 	}
 }
 
-// small is a backup with a few records.
-func small(t testing.TB) []byte {
+// smallBackup returns a backup with two records and two metadata entries.
+func smallBackup(t testing.TB) []byte {
 	t.Helper()
 	j, _ := start(t, config(t.TempDir(), nil))
 	b := batch(record(1, 2_000_000), record(2, 3_000_000))
 	b.Meta = []journal.Meta{{Key: "a", Value: []byte("1")}, {Key: "b", Value: []byte{}}}
 	j.append(t, b)
-	image := backup(t, j.Journal)
-	j.end(t)
-	return image
+	archive := backup(t, j.Journal)
+	j.shutDown(t)
+	return archive
 }
 
-// Every truncation, every flipped bit and everything behind it is found, and leaves an empty directory that can be restored to.
-func TestBackupDamaged(t *testing.T) {
-	image := small(t)
+// RestoreBackup refuses a backup that is truncated, altered or followed by other data, and leaves no journal behind.
+func TestRestoreRefusesDamagedBackup(t *testing.T) {
+	archive := smallBackup(t)
 	cfg := restoreConfig("/a/j")
 	fs := newCrashFS()
 	cfg.FS = fs
-	refused := func(what string, b []byte) {
+	expectRefused := func(what string, b []byte) {
 		t.Helper()
 		_, err := journal.RestoreBackup(context.Background(), cfg, bytes.NewReader(b))
 		if !errors.Is(err, journal.ErrBackup) && !errors.Is(err, journal.ErrNewerFormat) {
-			t.Fatalf("%s: %v", what, err)
+			t.Fatalf("%s: RestoreBackup() = %v, want ErrBackup or ErrNewerFormat", what, err)
 		}
 		if f, err := fs.Open("/a/j/FORMAT", false); err == nil {
 			f.Close()
-			t.Fatalf("%s: it looks like a journal", what)
+			t.Fatalf("%s: RestoreBackup left a FORMAT file, want none", what)
 		}
 	}
-	for n := range len(image) {
-		refused(fmt.Sprintf("cut at %d", n), image[:n])
+
+	// Try every truncation and every flipped bit.
+	for n := range len(archive) {
+		expectRefused(fmt.Sprintf("cut at %d", n), archive[:n])
 	}
-	for bit := range len(image) * 8 {
-		b := bytes.Clone(image)
+	for bit := range len(archive) * 8 {
+		b := bytes.Clone(archive)
 		b[bit/8] ^= 1 << (bit % 8)
-		refused(fmt.Sprintf("bit %d", bit), b)
+		expectRefused(fmt.Sprintf("bit %d", bit), b)
 	}
-	other := small(t)
-	refused("followed by a byte", append(bytes.Clone(image), 0))
-	refused("followed by another", append(bytes.Clone(image), other...))
-	refused("text", []byte("this is a letter and no backup, and longer than a header"))
-	first := 32 + int(binary.LittleEndian.Uint32(image[8:]))
-	refused("the head of one and the rest of another", append(bytes.Clone(image[:first]), other[first:]...))
-	trailer := bytes.Clone(image[len(image)-72:])
-	refused("without records", append(bytes.Clone(image[:first]), trailer...))
-	if _, err := journal.RestoreBackup(context.Background(), cfg, bytes.NewReader(image)); err != nil {
-		t.Fatal(err)
+
+	other := smallBackup(t)
+	expectRefused("followed by a byte", append(bytes.Clone(archive), 0))
+	expectRefused("followed by another", append(bytes.Clone(archive), other...))
+	expectRefused("text", []byte("this is a letter and no backup, and longer than a header"))
+
+	// Combine valid frames wrongly. A frame has a header of 32 bytes, with the length of the rest at offset 8.
+	first := 32 + int(binary.LittleEndian.Uint32(archive[8:]))
+	expectRefused("the head of one and the rest of another", append(bytes.Clone(archive[:first]), other[first:]...))
+	trailer := bytes.Clone(archive[len(archive)-72:])
+	expectRefused("without records", append(bytes.Clone(archive[:first]), trailer...))
+
+	// After all these failures, the directory still accepts the intact backup.
+	if _, err := journal.RestoreBackup(context.Background(), cfg, bytes.NewReader(archive)); err != nil {
+		t.Fatalf("RestoreBackup(intact backup) = %v, want nil", err)
 	}
 }
 
-func TestRestoreRefuses(t *testing.T) {
-	image := small(t)
+// RestoreBackup changes nothing if the key id or the record size differs, or if the directory is not empty.
+func TestRestoreRefusesWrongTarget(t *testing.T) {
+	archive := smallBackup(t)
 	for name, test := range map[string]struct {
 		prepare func(dir string) error
 		change  func(*journal.RestoreConfig)
@@ -287,7 +334,9 @@ func TestRestoreRefuses(t *testing.T) {
 	}{
 		"key":    {change: func(c *journal.RestoreConfig) { c.KeyID = 8 }, want: journal.ErrKeyMismatch},
 		"record": {change: func(c *journal.RestoreConfig) { c.RecordSize = 8 }, want: journal.ErrRecordSize},
-		"file":   {prepare: func(dir string) error { return os.WriteFile(dir+"/x", nil, 0o600) }, want: journal.ErrNotEmpty},
+		"file": {
+			prepare: func(dir string) error { return os.WriteFile(dir+"/x", nil, 0o600) }, want: journal.ErrNotEmpty,
+		},
 		"segment": {prepare: func(dir string) error {
 			return errors.Join(os.Mkdir(dir+"/wal", 0o700), os.WriteFile(dir+"/wal/0000000000000001.wal", nil, 0o600))
 		}, want: journal.ErrNotEmpty},
@@ -306,26 +355,33 @@ func TestRestoreRefuses(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			before := tree(t, cfg.Dir)
+			before := listFiles(t, cfg.Dir)
 			if test.change != nil {
 				test.change(&cfg)
 			}
-			if _, err := journal.RestoreBackup(context.Background(), cfg, bytes.NewReader(image)); !errors.Is(err, test.want) {
-				t.Errorf("%v, want %v", err, test.want)
+
+			_, err := journal.RestoreBackup(context.Background(), cfg, bytes.NewReader(archive))
+			if !errors.Is(err, test.want) {
+				t.Errorf("RestoreBackup() = %v, want %v", err, test.want)
 			}
-			if after := tree(t, cfg.Dir); !slices.Equal(before, after) {
-				t.Errorf("%q, then %q", before, after)
+			if after := listFiles(t, cfg.Dir); !slices.Equal(before, after) {
+				t.Errorf("files after RestoreBackup = %q, want them unchanged: %q", after, before)
 			}
 		})
 	}
-	gone := errors.New("gone")
-	if _, err := journal.RestoreBackup(context.Background(), restoreConfig(t.TempDir()), failing{gone}); !errors.Is(err, gone) {
-		t.Errorf("%v", err)
+}
+
+// If the source of a backup fails, RestoreBackup returns its error.
+func TestRestoreReturnsReadError(t *testing.T) {
+	errRead := errors.New("read failed")
+	_, err := journal.RestoreBackup(context.Background(), restoreConfig(t.TempDir()), failingIO{errRead})
+	if !errors.Is(err, errRead) {
+		t.Errorf("RestoreBackup(failing reader) = %v, want %v", err, errRead)
 	}
 }
 
-// tree lists the files below a directory with their sizes.
-func tree(t testing.TB, dir string) (list []string) {
+// listFiles lists the files below a directory with their sizes.
+func listFiles(t testing.TB, dir string) (list []string) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -341,12 +397,13 @@ func tree(t testing.TB, dir string) (list []string) {
 	return list
 }
 
-// FuzzReadBackup: whatever is read, there is no panic, and what is accepted is accepted as a whole and restores.
+// For any input, ReadBackup uses bounded memory, and either accepts all of it or returns a documented error.
 func FuzzReadBackup(f *testing.F) {
-	image := small(f)
-	f.Add(image)
-	f.Add(image[:len(image)-1])
+	archive := smallBackup(f)
+	f.Add(archive)
+	f.Add(archive[:len(archive)-1])
 	f.Add([]byte("text"))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var records int64
 		var begun bool
@@ -357,11 +414,12 @@ func FuzzReadBackup(f *testing.F) {
 				begun = true
 				for _, e := range meta {
 					if e.Key == "" || len(e.Key) > journal.MaxMetaKey || len(e.Value) > journal.MaxMetaValue {
-						t.Errorf("metadata beyond a limit: %d, %d bytes", len(e.Key), len(e.Value))
+						t.Errorf("Begin got a key of %d bytes and a value of %d, want both within the limits",
+							len(e.Key), len(e.Value))
 					}
 				}
 				if info.RecordSize <= 0 {
-					t.Errorf("%+v", info)
+					t.Errorf("Begin got %+v, want a positive RecordSize", info)
 				}
 				return nil
 			},
@@ -370,15 +428,17 @@ func FuzzReadBackup(f *testing.F) {
 				return nil
 			},
 		}
-		alloctest.AtMost(t, 4*len(b)+4<<20, func() { // it reads by the megabyte
+
+		alloctest.AtMost(t, 4*len(b)+4<<20, func() { // the constant allows for read buffers
 			records, begun = 0, false
 			info, err = journal.ReadBackup(bytes.NewReader(b), reader)
 		})
 		switch {
 		case err == nil && (!begun || info.Bytes != int64(len(b)) || info.Records*int64(info.RecordSize) != records):
-			t.Errorf("accepted as %+v: %d bytes, %d of records", info, len(b), records)
+			t.Errorf("ReadBackup() = %+v, want a call of Begin, %d bytes in all and %d bytes of records",
+				info, len(b), records)
 		case err != nil && !errors.Is(err, journal.ErrBackup) && !errors.Is(err, journal.ErrNewerFormat):
-			t.Errorf("%v", err)
+			t.Errorf("ReadBackup() = %v, want nil, ErrBackup or ErrNewerFormat", err)
 		}
 	})
 }

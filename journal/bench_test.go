@@ -12,28 +12,28 @@ import (
 	"github.com/revokd/revokd/journal"
 )
 
-// Records of the size that the product has; the tests have smaller ones.
-const benchRecord = 48
+// benchRecordSize is a realistic record size for a node. The tests use smaller records.
+const benchRecordSize = 48
 
 func benchConfig(dir string) journal.Config {
 	cfg := config(dir, nil)
-	cfg.RecordSize = benchRecord
+	cfg.RecordSize = benchRecordSize
 	return cfg
 }
 
-// benchRecords makes n records with deadlines between now and so many seconds later.
+// benchRecords returns n records, numbered from first, with random deadlines in [now, now+spread).
 func benchRecords(n int, first uint64, now, spread int64, rng *rand.Rand) []byte {
-	b := make([]byte, 0, n*benchRecord)
+	b := make([]byte, 0, n*benchRecordSize)
 	for i := range uint64(n) {
 		b = append(b, record(first+i, now+rng.Int64N(spread))...)
-		b = append(b, make([]byte, benchRecord-recordSize)...)
+		b = append(b, make([]byte, benchRecordSize-recordSize)...)
 	}
 	return b
 }
 
 func ignore([]byte) error { return nil }
 
-func openBench(b *testing.B, cfg journal.Config) running {
+func openBench(b *testing.B, cfg journal.Config) runningJournal {
 	b.Helper()
 	j, err := journal.Open(cfg)
 	if err != nil {
@@ -45,7 +45,7 @@ func openBench(b *testing.B, cfg journal.Config) running {
 	return run(j)
 }
 
-// BenchmarkAppend: acknowledged records a second, and how long their callers wait.
+// BenchmarkAppend measures the throughput and the latency of Append.
 func BenchmarkAppend(b *testing.B) {
 	for _, c := range []struct{ writers, batch int }{{1, 1}, {64, 1}, {1024, 1}, {1, 100}, {1, 1000}, {8, 100}} {
 		b.Run(fmt.Sprintf("writers=%d/batch=%d", c.writers, c.batch), func(b *testing.B) {
@@ -53,6 +53,7 @@ func BenchmarkAppend(b *testing.B) {
 			records := benchRecords(c.batch, 0, 1e6, 3600, rand.New(rand.NewPCG(1, 1)))
 			took := make([][]time.Duration, c.writers)
 			var wg sync.WaitGroup
+
 			b.ResetTimer()
 			for w := range c.writers {
 				share := b.N / c.writers
@@ -73,6 +74,7 @@ func BenchmarkAppend(b *testing.B) {
 			}
 			wg.Wait()
 			b.StopTimer()
+
 			all := slices.Concat(took...)
 			slices.Sort(all)
 			b.ReportMetric(float64(len(all)*c.batch)/b.Elapsed().Seconds(), "records/s")
@@ -80,12 +82,12 @@ func BenchmarkAppend(b *testing.B) {
 			b.ReportMetric(float64(all[len(all)*99/100].Microseconds()), "p99-us")
 			s := j.Stats()
 			b.ReportMetric(float64(s.Written)/float64(s.Records), "written-B/record")
-			j.end(b)
+			j.shutDown(b)
 		})
 	}
 }
 
-// BenchmarkReplay: a start on so many records, from the page cache; without the table that the product fills.
+// BenchmarkReplay measures Open and Replay with the files in the page cache. The records are discarded.
 func BenchmarkReplay(b *testing.B) {
 	for _, n := range []int{1_000_000, 10_000_000} {
 		if n > 1_000_000 && testing.Short() {
@@ -99,7 +101,8 @@ func BenchmarkReplay(b *testing.B) {
 			for i := 0; i < n; i += batch {
 				j.append(b, &journal.Batch{Records: benchRecords(batch, uint64(i), 1e6, 86400, rng)})
 			}
-			j.end(b)
+			j.shutDown(b)
+
 			b.ResetTimer()
 			for range b.N {
 				j, err := journal.Open(cfg)
@@ -108,7 +111,7 @@ func BenchmarkReplay(b *testing.B) {
 				}
 				stats, err := j.Replay(b.Context(), ignore, nil)
 				if err != nil || stats.Records < int64(n) {
-					b.Fatalf("%+v, %v", stats, err)
+					b.Fatalf("Replay() = %+v, %v, want at least %d records", stats, err, n)
 				}
 				b.StopTimer()
 				b.ReportMetric(float64(stats.Bytes)/float64(stats.Records), "disk-B/record")
@@ -122,9 +125,9 @@ func BenchmarkReplay(b *testing.B) {
 	}
 }
 
-// BenchmarkDay: a day of writes at a steady rate with Expire every minute. Most records live for minutes or an hour, some
-// for days. It reports the bytes on disk for each live record, at the end and at most, and the bytes written for each
-// byte of records that was acknowledged.
+// BenchmarkDay simulates a day of steady writes with Expire every minute. Most records live for minutes or an hour,
+// some for days. It reports the bytes on disk for each live record, at the end and at most, and the bytes written for
+// each byte of records that was acknowledged.
 func BenchmarkDay(b *testing.B) {
 	perMinute := 1500
 	if testing.Short() {
@@ -141,6 +144,7 @@ func BenchmarkDay(b *testing.B) {
 		worst := 0.0
 		var last journal.Stats
 		live := 0
+
 		for minute := range int64(24 * 60) {
 			now := begin + minute*60
 			for range perMinute / 50 {
@@ -161,6 +165,7 @@ func BenchmarkDay(b *testing.B) {
 				j.append(b, &journal.Batch{Records: records})
 				acked += uint64(len(records))
 			}
+
 			if err := j.Expire(b.Context(), now); err != nil {
 				b.Fatal(err)
 			}
@@ -172,11 +177,12 @@ func BenchmarkDay(b *testing.B) {
 				}
 			}
 		}
+
 		b.ReportMetric(float64(live), "live-records")
 		b.ReportMetric(float64(last.Bytes)/float64(live), "disk-B/live")
 		b.ReportMetric(worst, "disk-B/live-max")
 		b.ReportMetric(float64(last.Written)/float64(acked), "write-amplification")
 		b.ReportMetric(float64(last.Kept)/float64(next), "rewritten/record")
-		j.end(b)
+		j.shutDown(b)
 	}
 }

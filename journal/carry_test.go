@@ -7,27 +7,31 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/revokd/revokd/journal"
 )
 
-// A failed write or sync may harm the whole block that its first byte is in. What was acknowledged and lies there is written again elsewhere
-// and is found though the block has been lost.
-func TestFailureTakesItsBlock(t *testing.T) {
+// A failed write or fsync may destroy the whole disk block in which the write began. Acknowledged records in that block
+// survive, because the journal copies them to the next segment.
+func TestRecordsSurviveLossOfFailedBlock(t *testing.T) {
 	for _, op := range []string{"write", "sync"} {
-		for before := range 200 { // records acknowledged before the failure: in the block of the head, across blocks, far behind it
+		// Vary the number of earlier records, so that the failure hits the segment's first block and later ones.
+		for before := range 200 {
 			fs := newCrashFS()
 			j, _ := start(t, config("/j", fs))
 			for n := range uint64(before) {
 				j.append(t, batch(record(n, 1000)))
 			}
+
+			// Fail the next op, and note the name and size of its file. Record 1000 fails, and record 1001 succeeds.
 			failed, size := "", 0
 			fs.mu.Lock()
-			fs.before = func(did, name string) error {
-				if failed != "" || did != op {
+			fs.before = func(step, name string) error {
+				if failed != "" || step != op {
 					return nil
 				}
-				failed = strings.TrimSuffix(name, ".tmp") // it has been renamed since
+				failed = strings.TrimSuffix(name, ".tmp") // an open segment keeps the name it was created with
 				n, err := fs.find(failed)
 				if err != nil {
 					t.Error(err)
@@ -38,47 +42,53 @@ func TestFailureTakesItsBlock(t *testing.T) {
 			}
 			fs.mu.Unlock()
 			if err := j.Append(t.Context(), batch(record(1000, 1000))); !errors.Is(err, syscall.EIO) {
-				t.Fatal(err)
+				t.Fatalf("Append with a failing %s = %v, want EIO", op, err)
 			}
 			j.append(t, batch(record(1001, 1000)))
+
+			// Copy the disk, and zero the file from the block of the failed write on.
 			fs.mu.Lock()
 			fs.before = nil
-			rest := fs.after(crash{nothing, nothing}, nil)
+			crashed := fs.afterCrash(crash{loseNothing, loseNothing}, nil)
 			fs.mu.Unlock()
-			j.end(t)
+			j.shutDown(t)
 			if op == "sync" {
-				size -= 32 + recordSize // the frame was written
+				size -= commitSize // size already includes the frame whose fsync failed
 			}
-			if n, err := rest.find(failed); err == nil {
+			if n, err := crashed.find(failed); err == nil {
 				data := n.(*inode).data
 				clear(data[min(size/4096*4096, len(data)):])
 			}
-			j, set := start(t, config("/j", rest))
-			j.end(t)
+
+			j, set := start(t, config("/j", crashed))
+			j.shutDown(t)
 			if len(set) != before+1 || set[1000] != 0 || set[1001] == 0 {
-				t.Fatalf("%d records acknowledged, then a failed %s and its block lost: %d found", before, op, len(set))
+				t.Fatalf("failed %s: Replay found %v, want the first %d records and 1001", op, keys(set), before)
 			}
 		}
 	}
 }
 
-// A file of exp/ that a failed write may have harmed is written again elsewhere.
-func TestFailureInExpiryFile(t *testing.T) {
+// After a failed fsync of an expiry file, the next Expire replaces that file and loses no record.
+func TestExpiryFileIsReplacedAfterFailedSync(t *testing.T) {
 	fs := newCrashFS()
 	cfg := config("/j", fs)
-	cfg.SegmentBytes, cfg.SealAge = 200, 1 // a few commits for each segment, sorted at once
+	cfg.SegmentBytes = 200        // a segment holds only a few commits
+	cfg.SealAge = time.Nanosecond // Expire moves closed segments at once
 	j, _ := start(t, cfg)
 	const now, deadline = 1_000_000, 1_002_000
+
+	// Create one expiry file.
 	for range 5 {
 		j.append(t, batch(record(0, deadline)))
 	}
-	if err := j.Expire(t.Context(), now); err != nil {
-		t.Fatal(err)
-	}
+	j.expire(t, now)
 	before, _ := fs.ReadDir("/j/exp")
 	if len(before) != 1 {
-		t.Fatalf("%v", before)
+		t.Fatalf("expiry files after Expire = %v, want one", before)
 	}
+
+	// Make Expire append to it, and fail that fsync.
 	fs.mu.Lock()
 	fs.before = func(op, name string) error {
 		if op == "sync" && strings.HasSuffix(name, before[0]) {
@@ -92,68 +102,65 @@ func TestFailureInExpiryFile(t *testing.T) {
 		j.append(t, batch(record(2, deadline)))
 	}
 	if err := j.Expire(t.Context(), now+1000); !errors.Is(err, syscall.EIO) {
-		t.Fatal(err)
+		t.Fatalf("Expire with a failing fsync = %v, want EIO", err)
 	}
-	if err := j.Expire(t.Context(), now+1000); err != nil {
-		t.Fatal(err)
-	}
+
+	j.expire(t, now+1000)
 	if after, _ := fs.ReadDir("/j/exp"); len(after) != 1 || after[0] == before[0] {
-		t.Errorf("%v, then %v", before, after)
+		t.Errorf("expiry files after the next Expire = %v, want one other than %v", after, before)
 	}
-	j.end(t)
+
+	j.shutDown(t)
 	j, set := start(t, cfg)
-	j.end(t)
+	j.shutDown(t)
 	if set[0] == 0 || set[2] == 0 {
-		t.Errorf("%v", keys(set))
+		t.Errorf("Replay found records %v, want 0 and 2", keys(set))
 	}
 }
 
-// What is lacking for a moment when the next segment is due does not end the writing for good.
-func TestTransientFailures(t *testing.T) {
+// If a new segment cannot be created for lack of file descriptors or memory, writes resume when the shortage ends.
+func TestWritesResumeAfterTransientError(t *testing.T) {
 	for _, errno := range []error{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM} {
 		fs := newCrashFS()
 		cfg := config("/j", fs)
 		cfg.SegmentBytes = 100
 		j, _ := start(t, cfg)
-		fs.mu.Lock()
-		fs.before = func(op, _ string) error {
-			if op == "create" {
-				return errno
-			}
-			return nil
-		}
-		fs.mu.Unlock()
+
+		// Append until a new segment is needed and cannot be created.
+		fs.failEvery("create", errno)
 		var err error
 		written := uint64(0)
 		for ; written < 10 && err == nil; written++ {
 			err = j.Append(t.Context(), batch(record(written, 1000)))
 		}
 		if !errors.Is(err, errno) || !errors.Is(j.Err(), errno) {
-			t.Fatalf("%v: %v, %v", errno, err, j.Err())
+			t.Fatalf("Append() = %v and Err() = %v, want %v from both", err, j.Err(), errno)
 		}
-		fs.mu.Lock()
-		fs.before = nil
-		fs.mu.Unlock()
-		for err = errno; errors.Is(err, errno); { // it is not tried for each batch
+
+		// End the shortage. The journal retries only every 100 ms, so the first appends may still fail.
+		fs.setHook(nil)
+		for err = errno; errors.Is(err, errno); {
 			err = j.Append(t.Context(), batch(record(100, 1000)))
 			if j.Stats().Latched {
-				t.Fatalf("%v: the journal refuses writes for good: %v", errno, err)
+				t.Fatalf("Stats().Latched = true after %v, want false; Append() = %v", errno, err)
 			}
 		}
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Append after %v has ended = %v, want nil", errno, err)
 		}
-		j.end(t)
+
+		j.shutDown(t)
 		j, set := start(t, cfg)
-		j.end(t)
-		if len(set) != int(written) || set[100] == 0 { // all but the one that was refused
-			t.Errorf("%v: %v", errno, keys(set))
+		j.shutDown(t)
+		if len(set) != int(written) || set[100] == 0 { // written counts the refused record, but not record 100
+			t.Errorf("%v: Replay found %v, want %d records including 100", errno, keys(set), written)
 		}
 	}
 }
 
-// Whoever removes the lock file lets another process in: the first one acknowledges nothing and removes nothing from then on.
-func TestLockFileRemoved(t *testing.T) {
+// Once its lock file is gone, a journal refuses writes, and does not harm a second journal that has opened the same
+// directory.
+func TestLostLockFileStopsWrites(t *testing.T) {
 	for name, remove := range map[string]func(path string) error{
 		"removed":  os.Remove,
 		"renamed":  func(path string) error { return os.Rename(path, path+".old") },
@@ -165,39 +172,46 @@ func TestLockFileRemoved(t *testing.T) {
 		if err := remove(filepath.Join(dir, "LOCK")); err != nil {
 			t.Fatal(err)
 		}
+
 		second, _ := start(t, config(dir, nil))
 		second.append(t, batch(record(2, 1000)))
 		for range 2 {
-			if err := j.Append(t.Context(), batch(record(3, 1000))); !errors.Is(err, journal.ErrDisk) || !strings.Contains(err.Error(), "lock file") {
-				t.Errorf("%s: %v", name, err)
+			err := j.Append(t.Context(), batch(record(3, 1000)))
+			if !errors.Is(err, journal.ErrDisk) || !strings.Contains(err.Error(), "lock file") {
+				t.Errorf("%s: Append to the first journal = %v, want ErrDisk about the lock file", name, err)
 			}
 		}
-		j.end(t)
+		j.shutDown(t)
 		second.append(t, batch(record(4, 1000)))
-		second.end(t)
+		second.shutDown(t)
+
 		j, set := start(t, config(dir, nil))
-		j.end(t)
+		j.shutDown(t)
 		if set[1] == 0 || set[2] == 0 || set[3] != 0 || set[4] == 0 {
-			t.Errorf("%s: %v", name, keys(set))
+			t.Errorf("%s: Replay found records %v, want 1, 2 and 4", name, keys(set))
 		}
 	}
 }
 
-// A FORMAT that may not be opened is no damage: nothing has to be repaired.
-func TestFormatNotOpened(t *testing.T) {
+// A FORMAT file that cannot be opened is reported as an I/O error, not as damage that calls for a repair.
+func TestUnopenableFormatFileIsNotDamage(t *testing.T) {
 	dir := t.TempDir()
 	j, _ := start(t, config(dir, nil))
-	j.end(t)
+	j.shutDown(t)
+
+	// A symbolic link to itself fails with ELOOP. Unlike missing permissions, that also stops root.
 	path := filepath.Join(dir, "FORMAT")
-	if err := errors.Join(os.Remove(path), os.Symlink("FORMAT", path)); err != nil { // ELOOP, which root meets too
+	if err := errors.Join(os.Remove(path), os.Symlink("FORMAT", path)); err != nil {
 		t.Fatal(err)
 	}
+
 	_, err := journal.Open(config(dir, nil))
 	var damage *journal.DamageError
 	if !errors.Is(err, journal.ErrDisk) || errors.As(err, &damage) {
-		t.Errorf("open: %v", err)
+		t.Errorf("Open() = %v, want ErrDisk and no DamageError", err)
 	}
-	if _, err := journal.OpenReading(journal.ReadConfig{Dir: dir, RecordSize: recordSize}); !errors.Is(err, syscall.ELOOP) {
-		t.Errorf("reading: %v", err)
+	_, err = journal.OpenReading(journal.ReadConfig{Dir: dir, RecordSize: recordSize})
+	if !errors.Is(err, syscall.ELOOP) {
+		t.Errorf("OpenReading() = %v, want ELOOP", err)
 	}
 }

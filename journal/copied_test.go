@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/revokd/revokd/journal"
 )
@@ -31,64 +32,84 @@ func copyFiles(t *testing.T, from string) (to string) {
 	return to
 }
 
-func TestCopiedWithoutEmptyDirectories(t *testing.T) {
-	const now, day = 1_000_000, 86400
-	want := []uint64{1, 2, 3, 4, 5, 6}
-	small := func(dir string) journal.Config {
-		cfg := config(dir, nil)
-		cfg.SealAge, cfg.SegmentBytes = 60e9, 200
-		return cfg
+// copiedRecords are the numbers of the records that journalWithoutExpDir writes.
+var copiedRecords = []uint64{1, 2, 3, 4, 5, 6}
+
+// copiedAt is the Unix second at which they are written. They expire 30 days later.
+const copiedAt, secondsPerDay = 1_000_000, 86400
+
+func smallSegmentsConfig(dir string) journal.Config {
+	cfg := config(dir, nil)
+	cfg.SealAge = time.Minute
+	cfg.SegmentBytes = 200
+	return cfg
+}
+
+// journalWithoutExpDir returns a copy of a journal that lacks exp/, because that directory was empty.
+func journalWithoutExpDir(t *testing.T) (dir string) {
+	t.Helper()
+	dir = t.TempDir()
+	j, _ := start(t, smallSegmentsConfig(dir))
+	for _, n := range copiedRecords {
+		j.append(t, batch(record(n, copiedAt+30*secondsPerDay)))
 	}
-	dir := t.TempDir()
-	j, _ := start(t, small(dir))
-	for _, n := range want {
-		j.append(t, batch(record(n, now+30*day)))
-	}
-	j.end(t)
+	j.shutDown(t)
 
 	dir = copyFiles(t, dir)
 	if _, err := os.Stat(filepath.Join(dir, "exp")); err == nil {
-		t.Fatal("exp was not empty")
+		t.Fatal("the copy has the directory exp, want it left out")
 	}
-	if set, _, damage := reading(t, dir); len(set) != len(want) || len(damage) > 0 {
-		t.Errorf("reading: %v, damage %v", set, damage)
-	}
-	anyway := repairConfig(copyFiles(t, dir))
-	anyway.Anyway = true
-	if report, err := journal.Repair(t.Context(), anyway); err != nil || len(report.Damage) > 0 {
-		t.Errorf("repair: %+v, %v", report, err)
-	}
-	j, set := start(t, small(dir))
-	if !slices.Equal(keys(set), want) {
-		t.Errorf("start: %v", keys(set))
-	}
-	for _, at := range []int64{now, now + day} {
-		if err := j.Expire(t.Context(), at); err != nil {
-			t.Fatal(err)
-		}
-	}
-	j.end(t)
-	if len(files(t, dir, "exp/*.seg")) == 0 {
-		t.Fatal("nothing was moved to exp")
+	return dir
+}
+
+// A journal that was copied without its empty directories can be read, rewritten by Repair, and started.
+func TestMissingEmptyDirectoryIsNotDamage(t *testing.T) {
+	dir := journalWithoutExpDir(t)
+	if set, _, damage := readJournal(t, dir); len(set) != len(copiedRecords) || len(damage) > 0 {
+		t.Errorf("Records read %v with damage %v, want %v and none", set, damage, copiedRecords)
 	}
 
-	// A directory that is lost with its files is damage, and a repair mends it.
+	forced := repairConfig(copyFiles(t, dir))
+	forced.Anyway = true
+	if report, err := journal.Repair(t.Context(), forced); err != nil || len(report.Damage) > 0 {
+		t.Errorf("Repair() = %+v, %v, want no damage", report, err)
+	}
+
+	j, set := start(t, smallSegmentsConfig(dir))
+	if !slices.Equal(keys(set), copiedRecords) {
+		t.Errorf("Replay found records %v, want %v", keys(set), copiedRecords)
+	}
+	j.shutDown(t)
+}
+
+// A missing directory that had files is damage, after which Repair makes the journal start again.
+func TestMissingDirectoryWithFilesIsDamage(t *testing.T) {
+	// The start creates exp/ again, and Expire moves records into it.
+	dir := journalWithoutExpDir(t)
+	j, _ := start(t, smallSegmentsConfig(dir))
+	j.expire(t, copiedAt, copiedAt+secondsPerDay)
+	j.shutDown(t)
+	if len(globFiles(t, dir, "exp/*.seg")) == 0 {
+		t.Fatal("Expire created no expiry file, want one")
+	}
+
 	for _, sub := range []string{"exp", "wal"} {
 		lost := copyFiles(t, dir)
 		if err := os.RemoveAll(filepath.Join(lost, sub)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := journal.Open(small(lost)); !errors.As(err, new(*journal.DamageError)) {
-			t.Fatalf("without %s: %v", sub, err)
+		if _, err := journal.Open(smallSegmentsConfig(lost)); !errors.As(err, new(*journal.DamageError)) {
+			t.Fatalf("Open without %s = %v, want a DamageError", sub, err)
 		}
+
 		report, err := journal.Repair(t.Context(), repairConfig(lost))
 		if err != nil || len(report.Damage) == 0 {
-			t.Fatalf("repair without %s: %+v, %v", sub, report, err)
+			t.Fatalf("Repair without %s = %+v, %v, want a report of the damage", sub, report, err)
 		}
-		j, set := start(t, small(lost))
+		j, set := start(t, smallSegmentsConfig(lost))
 		if int64(len(set)) != report.Kept {
-			t.Errorf("without %s: %d records, but the repair kept %d", sub, len(set), report.Kept)
+			t.Errorf("without %s: Replay found %d records, want the %d that Repair kept", sub, len(set), report.Kept)
 		}
-		j.end(t)
+		j.shutDown(t)
 	}
 }

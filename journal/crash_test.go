@@ -17,57 +17,60 @@ import (
 	"github.com/revokd/revokd/journal"
 )
 
-// The tests of this file stop a journal before every step that changes its file system, take away what a power loss or a
-// kill may take, and read what is left. REVOKD_CRASH_FACTOR multiplies how many histories they do that to.
+// The tests of this file run a history, a random sequence of operations, on a crashFS. Before steps that change the
+// file system, they copy what a power loss or a kill could leave, recover a journal from the copy, and compare it with
+// what was acknowledged. REVOKD_CRASH_FACTOR multiplies the number of histories.
 
-// sent is a batch as the test remembers it. Its metadata value is its number.
-type sent struct {
-	first, n  uint64 // its records
-	key       string // of its metadata; empty: none
-	deletes   bool
+// sentBatch describes a batch that the test has appended. If it sets a metadata key, the value is the batch's index.
+type sentBatch struct {
+	first, n  uint64 // it has n records, numbered from first
+	key       string // the metadata key that it changes; empty: none
+	deletes   bool   // it deletes the key
 	acked     bool
 	failed    bool
-	deadlines []int64
+	deadlines []int64 // of each record
 }
 
-// memory is what the callers of a journal know of it.
-type memory struct {
-	mu      sync.Mutex
-	batches []*sent
-	owner   []int // of each record, its batch
-	now     int64 // no Expire was called with a later one
-	opened  bool
-	inc     journal.Incarnation
+// model records what was sent to a journal and what it answered, and so what a recovery must find.
+type model struct {
+	mu          sync.Mutex
+	batches     []*sentBatch
+	batchOf     []int // the index in batches for each record number
+	now         int64 // the latest time passed to Expire; records with earlier deadlines may be gone
+	opened      bool  // the journal has started once, so its incarnation is known
+	incarnation journal.Incarnation
 }
 
-// seen is what a replay yields.
-type seen struct {
-	records []int // how often, by number
-	meta    map[string]uint64
-	set     map[string]bool
+// recoveredContent is the content of a recovered journal.
+type recoveredContent struct {
+	records []int             // how often each record number was replayed
+	meta    map[string]uint64 // for each metadata key, the index of the batch that has set it
+	hasKey  map[string]bool   // the metadata keys that exist
 }
 
-// read opens a journal, replays it and returns what it says.
-func (m *memory) read(cfg journal.Config) (*journal.Journal, *seen, error) {
+// read opens and replays a journal, and returns its content. It fails on data that was never written.
+func (m *model) read(cfg journal.Config) (*journal.Journal, *recoveredContent, error) {
 	j, err := journal.Open(cfg)
 	if err != nil {
 		return nil, nil, err
 	}
-	s := &seen{records: make([]int, len(m.owner)), meta: map[string]uint64{}, set: map[string]bool{}}
+
+	s := &recoveredContent{records: make([]int, len(m.batchOf)), meta: map[string]uint64{}, hasKey: map[string]bool{}}
 	for _, key := range j.Keys("") {
 		v, _ := j.Get(key)
 		if len(v) < 8 {
 			return j, nil, fmt.Errorf("a value that was never written: %q", v)
 		}
-		s.meta[key], s.set[key] = binary.LittleEndian.Uint64(v), true
+		s.meta[key], s.hasKey[key] = binary.LittleEndian.Uint64(v), true
 	}
+
 	_, err = j.Replay(context.Background(), func(records []byte) error {
 		for ; len(records) > 0; records = records[recordSize:] {
 			n, ok := numberOf(records)
-			if !ok || n >= uint64(len(m.owner)) {
+			if !ok || n >= uint64(len(m.batchOf)) {
 				return fmt.Errorf("a record that was never written: %x", records[:recordSize])
 			}
-			b := m.batches[m.owner[n]]
+			b := m.batches[m.batchOf[n]]
 			if deadlineOf(records) != b.deadlines[n-b.first] {
 				return fmt.Errorf("a record with another deadline: %d", n)
 			}
@@ -78,12 +81,14 @@ func (m *memory) read(cfg journal.Config) (*journal.Journal, *seen, error) {
 	return j, s, err
 }
 
-// check compares what a journal says after a crash with what its callers know.
-func (m *memory) check(j *journal.Journal, s *seen) error {
-	if m.opened && j.Incarnation() != m.inc {
-		return errors.New("another incarnation")
+// check returns an error if the recovered content s breaks a promise of the package comment.
+func (m *model) check(j *journal.Journal, s *recoveredContent) error {
+	if m.opened && j.Incarnation() != m.incarnation {
+		return fmt.Errorf("Incarnation() = %v, want %v", j.Incarnation(), m.incarnation)
 	}
-	newest := -1 // batch that was found
+
+	// Find the newest batch of which anything was recovered.
+	newest := -1
 	for key, v := range s.meta {
 		if v >= uint64(len(m.batches)) || m.batches[v].key != key || m.batches[v].deletes {
 			return fmt.Errorf("metadata that was never written: %s=%d", key, v)
@@ -92,9 +97,11 @@ func (m *memory) check(j *journal.Journal, s *seen) error {
 	}
 	for n, times := range s.records {
 		if times > 0 {
-			newest = max(newest, m.owner[n])
+			newest = max(newest, m.batchOf[n])
 		}
 	}
+
+	// Acknowledged batches must be there, every batch must be atomic, and the log must have no holes.
 	acked := map[string]int{}
 	for i, b := range m.batches {
 		if b.key != "" && b.acked {
@@ -118,74 +125,82 @@ func (m *memory) check(j *journal.Journal, s *seen) error {
 			return fmt.Errorf("batch %d is missing, and a later one, %d, is there", i, newest)
 		}
 	}
+
+	// Each metadata key must have its last acknowledged value or a later one.
 	for key, i := range acked {
-		if s.set[key] && s.meta[key] >= uint64(i) {
+		if s.hasKey[key] && s.meta[key] >= uint64(i) {
 			continue
 		}
-		// Deleted since, or by it.
+		// The key may be missing only if that batch or a later one deletes it.
 		ok := false
 		for _, b := range m.batches[i:] {
-			ok = ok || b.key == key && b.deletes && !s.set[key]
+			ok = ok || b.key == key && b.deletes && !s.hasKey[key]
 		}
 		if !ok {
-			return fmt.Errorf("metadata %s=%d was acknowledged; found %d (%v)", key, i, s.meta[key], s.set[key])
+			return fmt.Errorf("metadata %s=%d was acknowledged; found %d (%v)", key, i, s.meta[key], s.hasKey[key])
 		}
 	}
 	return nil
 }
 
-// gone returns the records that s has and later has not, though they live.
-func (m *memory) gone(s, later *seen) error {
+// checkNothingLost returns an error if later lacks an unexpired record or a metadata value that s has.
+func (m *model) checkNothingLost(s, later *recoveredContent) error {
 	for n, times := range s.records {
-		b := m.batches[m.owner[n]]
+		b := m.batches[m.batchOf[n]]
 		if times > 0 && later.records[n] == 0 && b.deadlines[uint64(n)-b.first] >= m.now {
 			return fmt.Errorf("record %d was replayed and is lost after another crash", n)
 		}
 	}
 	for key, v := range s.meta {
-		if !later.set[key] || later.meta[key] != v {
-			return fmt.Errorf("metadata %s=%d was read and is %d (%v) after another crash", key, v, later.meta[key], later.set[key])
+		if !later.hasKey[key] || later.meta[key] != v {
+			return fmt.Errorf("metadata %s=%d was read and is %d (%v) after another crash", key, v, later.meta[key],
+				later.hasKey[key])
 		}
 	}
 	return nil
 }
 
-// enumeration runs a history on a crashFS and looks at every crash on the way.
-type enumeration struct {
-	t      testing.TB
-	cfg    journal.Config
-	fs     *crashFS
-	memory memory
-	rng    *rand.Rand // of the history
-	dice   *rand.Rand // of the crashes
-	faults bool       // the file system may fail
-	random bool       // at moments that nobody chose
-	beside bool       // batches are written while Expire works
-	fails  int        // how many
-	every  int        // looks at one in so many steps
-	deep   int        // crashes again during the recovery in one of so many; 0: never
+// crashSimulation runs a history on a crashFS, and checks the recovery from crashes along the way.
+type crashSimulation struct {
+	t                 testing.TB
+	cfg               journal.Config
+	fs                *crashFS
+	model             model
+	rng               *rand.Rand // chooses the operations
+	crashRNG          *rand.Rand // chooses what a crash loses
+	expectErrors      bool       // I/O errors are injected, so operations may fail
+	randomErrors      bool       // the history itself injects them, at random steps
+	writeDuringExpire bool       // batches are written while Expire runs
+	injectedErrors    int        // number of I/O errors injected so far
+	crashEvery        int        // crashes are simulated before one step in this many
+	nestedCrashEvery  int        // at one in this many of those steps, the recovery crashes too; 0: never
 
-	// The lock of fs guards these.
-	points, crashes int
-	found           error // the first violation
-	fault           func(op, name string) error
+	// fs.mu guards these fields.
+	steps, crashes int                         // numbers of file system steps and of simulated crashes so far
+	firstViolation error                       // the first violation
+	fault          func(op, name string) error // decides whether a step fails; nil: none does
 }
 
-func newEnumeration(t testing.TB, seed uint64) *enumeration {
-	e := &enumeration{t: t, fs: newCrashFS(), rng: rand.New(rand.NewPCG(seed, 1)), dice: rand.New(rand.NewPCG(seed, 2)), every: 1, deep: 64}
-	e.memory.now = 1_000_000
+func newCrashSimulation(t testing.TB, seed uint64) *crashSimulation {
+	e := &crashSimulation{
+		t: t, fs: newCrashFS(), rng: rand.New(rand.NewPCG(seed, 1)),
+		crashRNG: rand.New(rand.NewPCG(seed, 2)), crashEvery: 1, nestedCrashEvery: 64,
+	}
+	e.model.now = 1_000_000
 	e.cfg = config("/j", e.fs)
 	e.cfg.SegmentBytes, e.cfg.SealAge = 1500, 10*time.Second
-	e.cfg = e.cfg.WithReserve(800) // a segment begins without one, and then has two
-	e.fs.before = e.before
+	e.cfg = e.cfg.WithReserve(800) // small enough that a segment preallocates twice
+	e.fs.before = e.beforeStep
 	return e
 }
 
-// before looks at the crashes that are possible now, then lets the step fail if it is its turn. The file system is locked.
-func (e *enumeration) before(op, name string) error {
-	e.points++
-	if e.found == nil && e.points%e.every == 0 {
-		e.look(e.fs, fmt.Sprintf("before step %d (%s %s)", e.points, op, name), e.deep > 0 && e.points/e.every%e.deep == 0)
+// beforeStep is the hook of e.fs, whose lock is held. It checks the crashes that are possible now, and may fail the
+// step.
+func (e *crashSimulation) beforeStep(op, name string) error {
+	e.steps++
+	if e.firstViolation == nil && e.steps%e.crashEvery == 0 {
+		e.checkCrashes(e.fs, fmt.Sprintf("before step %d (%s %s)", e.steps, op, name),
+			e.nestedCrashEvery > 0 && e.steps/e.crashEvery%e.nestedCrashEvery == 0)
 	}
 	if e.fault != nil {
 		return e.fault(op, name)
@@ -193,30 +208,32 @@ func (e *enumeration) before(op, name string) error {
 	return nil
 }
 
-// look reads what each crash leaves of a file system whose lock is held.
-func (e *enumeration) look(f *crashFS, where string, deep bool) {
-	e.memory.mu.Lock()
-	defer e.memory.mu.Unlock()
+// checkCrashes calls recoverAll with the model locked. f.mu must be held.
+func (e *crashSimulation) checkCrashes(f *crashFS, where string, deep bool) {
+	e.model.mu.Lock()
+	defer e.model.mu.Unlock()
 	e.recoverAll(f, where, deep)
 }
 
 // recoverAll recovers from every crash that is possible now.
-func (e *enumeration) recoverAll(f *crashFS, where string, deep bool) {
-	crashes := f.crashes()
+func (e *crashSimulation) recoverAll(f *crashFS, where string, deep bool) {
+	crashes := f.possibleCrashes()
 	for _, c := range crashes {
-		e.recover(f.after(c, e.dice), fmt.Sprintf("%s, %s", where, c), deep, e.dice.IntN(4) == 0)
+		e.recover(f.afterCrash(c, e.crashRNG), fmt.Sprintf("%s, %s", where, c), deep, e.crashRNG.IntN(4) == 0)
 	}
-	if len(crashes) > 1 { // else it is the same
-		e.recover(f.killed(), where+", killed", deep, true)
+	if len(crashes) > 1 { // with nothing unsynced, a kill leaves the same as a power loss
+		e.recover(f.afterKill(), where+", killed", deep, true)
 	}
 }
 
-// recover starts a journal on what a crash left, compares, then, if again, loses what the recovery has not made durable itself.
-func (e *enumeration) recover(f *crashFS, where string, deep, again bool) {
+// recover replays the journal in f and checks its content. If deep is set, it also crashes each step of that recovery.
+// If again is set, it then simulates a power loss, which must lose nothing that the recovery has returned.
+func (e *crashSimulation) recover(f *crashFS, where string, deep, again bool) {
 	e.crashes++
-	if e.found != nil {
+	if e.firstViolation != nil {
 		return
 	}
+
 	cfg := e.cfg
 	cfg.FS = f
 	if deep {
@@ -226,22 +243,24 @@ func (e *enumeration) recover(f *crashFS, where string, deep, again bool) {
 			return nil
 		}
 	}
-	j, s, err := e.memory.read(cfg)
+
+	j, s, err := e.model.read(cfg)
 	if err == nil {
-		err = e.memory.check(j, s)
+		err = e.model.check(j, s)
 	}
 	if err == nil && deep {
-		err = e.goOn(j)
+		err = e.checkUsable(j)
 	}
 	if j != nil {
 		_ = j.Close()
 	}
+
 	if err == nil && again {
-		cfg.FS = f.after(crash{everything, everything}, e.dice)
-		var later *seen
-		j, later, err = e.memory.read(cfg)
+		cfg.FS = f.afterCrash(crash{loseAll, loseAll}, e.crashRNG)
+		var later *recoveredContent
+		j, later, err = e.model.read(cfg)
 		if err == nil {
-			err = e.memory.gone(s, later)
+			err = e.model.checkNothingLost(s, later)
 		}
 		if j != nil {
 			_ = j.Close()
@@ -250,13 +269,14 @@ func (e *enumeration) recover(f *crashFS, where string, deep, again bool) {
 			err = fmt.Errorf("after a recovery and a power loss: %w", err)
 		}
 	}
-	if err != nil && e.found == nil {
-		e.found = fmt.Errorf("%s: %w", where, err)
+
+	if err != nil && e.firstViolation == nil {
+		e.firstViolation = fmt.Errorf("%s: %w", where, err)
 	}
 }
 
-// goOn shows that a recovered journal takes batches and expires.
-func (e *enumeration) goOn(j *journal.Journal) error {
+// checkUsable checks that Append and Expire work on a recovered journal.
+func (e *crashSimulation) checkUsable(j *journal.Journal) error {
 	r := run(j)
 	defer func() {
 		r.stop()
@@ -265,41 +285,42 @@ func (e *enumeration) goOn(j *journal.Journal) error {
 	if err := r.Append(context.Background(), &journal.Batch{}); err != nil {
 		return fmt.Errorf("append after the recovery: %w", err)
 	}
-	if err := r.Expire(context.Background(), e.memory.now); err != nil {
+	if err := r.Expire(context.Background(), e.model.now); err != nil {
 		return fmt.Errorf("expire after the recovery: %w", err)
 	}
 	return nil
 }
 
-// start starts the journal of the history.
-func (e *enumeration) start() (running, error) {
-	j, s, err := e.memory.read(e.cfg)
+// start recovers, checks and runs the journal in e.fs.
+func (e *crashSimulation) start() (runningJournal, error) {
+	j, s, err := e.model.read(e.cfg)
 	if err == nil {
-		if err = e.memory.check(j, s); err != nil {
-			e.end(err)
+		if err = e.model.check(j, s); err != nil {
+			e.recordViolation(err)
 		}
 	}
 	if err != nil {
 		if j != nil {
 			_ = j.Close()
 		}
-		return running{}, fmt.Errorf("start: %w", err)
+		return runningJournal{}, fmt.Errorf("start: %w", err)
 	}
-	e.memory.mu.Lock()
-	e.memory.opened, e.memory.inc = true, j.Incarnation()
-	e.memory.mu.Unlock()
+	e.model.mu.Lock()
+	e.model.opened, e.model.incarnation = true, j.Incarnation()
+	e.model.mu.Unlock()
 	return run(j), nil
 }
 
-// batch makes the next batch of the history.
-func (e *enumeration) batch() (*journal.Batch, *sent) {
-	m := &e.memory
+// nextBatch returns a random batch, and adds it to the model.
+func (e *crashSimulation) nextBatch() (*journal.Batch, *sentBatch) {
+	m := &e.model
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	s := &sent{first: uint64(len(m.owner)), n: uint64(e.rng.IntN(4))}
+	s := &sentBatch{first: uint64(len(m.batchOf)), n: uint64(e.rng.IntN(4))}
 	if e.rng.IntN(20) == 0 {
 		s.n = 60
 	}
+
 	b := &journal.Batch{}
 	for n := range s.n {
 		deadline := m.now + e.rng.Int64N(2*3600)
@@ -311,8 +332,9 @@ func (e *enumeration) batch() (*journal.Batch, *sent) {
 		}
 		s.deadlines = append(s.deadlines, deadline)
 		b.Records = append(b.Records, record(s.first+n, deadline)...)
-		m.owner = append(m.owner, len(m.batches))
+		m.batchOf = append(m.batchOf, len(m.batches))
 	}
+
 	if e.rng.IntN(3) == 0 {
 		s.key, s.deletes = fmt.Sprint("key", e.rng.IntN(5)), e.rng.IntN(5) == 0
 		var value []byte
@@ -322,30 +344,31 @@ func (e *enumeration) batch() (*journal.Batch, *sent) {
 		}
 		b.Meta = []journal.Meta{{Key: s.key, Value: value}}
 	}
+
 	m.batches = append(m.batches, s)
 	return b, s
 }
 
 // write appends a group of batches at once and waits for them.
-func (e *enumeration) write(j running, group int) error {
+func (e *crashSimulation) write(j runningJournal, group int) error {
 	var wg sync.WaitGroup
 	var failed error
 	for range group {
-		b, s := e.batch()
+		b, s := e.nextBatch()
 		wg.Add(1)
 		refused := j.AppendAsync(b, func(failure error) {
-			e.memory.mu.Lock()
+			e.model.mu.Lock()
 			s.acked, s.failed = failure == nil, failure != nil
 			if failure != nil {
 				failed = failure
 			}
-			e.memory.mu.Unlock()
+			e.model.mu.Unlock()
 			wg.Done()
 		})
 		if refused != nil {
-			e.memory.mu.Lock()
+			e.model.mu.Lock()
 			s.failed, failed = true, refused
-			e.memory.mu.Unlock()
+			e.model.mu.Unlock()
 			wg.Done()
 		}
 	}
@@ -353,20 +376,22 @@ func (e *enumeration) write(j running, group int) error {
 	return failed
 }
 
-// history runs operations: batches alone and in groups, expiry, orderly ends, kills, and starts.
-func (e *enumeration) history(operations int) {
+// runHistory runs random operations: single appends, groups of appends, Expire, and restarts after a shutdown or a
+// kill.
+func (e *crashSimulation) runHistory(operations int) {
 	j, err := e.start()
-	if err != nil && e.faults {
+	if err != nil && e.expectErrors {
 		e.setFault(nil)
 		j, err = e.start()
 	}
-	e.end(err)
+	e.recordViolation(err)
 	if err != nil {
 		return
 	}
+
 	for done := 0; done < operations && e.violation() == nil; {
-		if e.random && e.rng.IntN(12) == 0 {
-			e.fail()
+		if e.randomErrors && e.rng.IntN(12) == 0 {
+			e.failSoon()
 		}
 		done++
 		switch dice := e.rng.IntN(100); {
@@ -377,13 +402,13 @@ func (e *enumeration) history(operations int) {
 			err = e.write(j, group)
 			done += group - 1
 		case dice < 97:
-			e.memory.mu.Lock()
-			e.memory.now += e.rng.Int64N(400)
-			now := e.memory.now
-			e.memory.mu.Unlock()
+			e.model.mu.Lock()
+			e.model.now += e.rng.Int64N(400)
+			now := e.model.now
+			e.model.mu.Unlock()
 			expired := make(chan error, 1)
 			go func() { expired <- j.Expire(context.Background(), now) }()
-			if !e.beside {
+			if !e.writeDuringExpire {
 				err = <-expired
 				break
 			}
@@ -396,16 +421,18 @@ func (e *enumeration) history(operations int) {
 		if err == nil {
 			continue
 		}
-		if !e.faults {
-			e.end(err)
+		if !e.expectErrors {
+			e.recordViolation(err)
 			break
 		}
-		// The cause goes away; if the journal does not go on by itself, a start must.
+
+		// Stop the injected errors. The journal recovers from a full disk by itself, and otherwise needs a restart.
 		e.setFault(nil)
 		if j.Err() != nil && !errors.Is(j.Err(), journal.ErrFull) {
 			j = e.restart(j, e.rng.IntN(2) == 0)
 		}
 	}
+
 	e.setFault(nil)
 	if j.Journal != nil {
 		j.stop()
@@ -413,66 +440,70 @@ func (e *enumeration) history(operations int) {
 		_ = j.Close()
 	}
 	e.fs.mu.Lock()
-	e.look(e.fs, "at the end", e.deep > 0)
+	e.checkCrashes(e.fs, "at the end", e.nestedCrashEvery > 0)
 	e.fs.mu.Unlock()
 }
 
-// restart ends a journal, in an orderly way or as a kill does, and starts it again.
-func (e *enumeration) restart(j running, kill bool) running {
+// restart shuts a journal down, or simulates a kill, and starts it again.
+func (e *crashSimulation) restart(j runningJournal, kill bool) runningJournal {
 	old := e.fs
 	old.mu.Lock()
 	if kill {
-		e.fs = old.killed()
-		e.fs.before, e.fs.lies = old.before, old.lies
-		old.before = nil // it belongs to a process that is dead
+		e.fs = old.afterKill()
+		e.fs.before, e.fs.skipSync = old.before, old.skipSync
+		old.before = nil // ignore what the killed journal still does to the old file system
 		e.cfg.FS = e.fs
 	}
 	old.mu.Unlock()
+
 	j.stop()
 	<-j.done
 	_ = j.Close()
 	j, err := e.start()
-	if err != nil && e.faults {
+	if err != nil && e.expectErrors {
 		e.setFault(nil)
 		j, err = e.start()
 	}
-	e.end(err)
+	e.recordViolation(err)
 	return j
 }
 
-func (e *enumeration) end(err error) {
+// recordViolation records err, which may be nil, unless there is an earlier violation.
+func (e *crashSimulation) recordViolation(err error) {
 	e.fs.mu.Lock()
 	defer e.fs.mu.Unlock()
-	if e.found == nil {
-		e.found = err
+	if e.firstViolation == nil {
+		e.firstViolation = err
 	}
 }
 
-func (e *enumeration) violation() error {
+func (e *crashSimulation) violation() error {
 	e.fs.mu.Lock()
 	defer e.fs.mu.Unlock()
-	return e.found
+	return e.firstViolation
 }
 
-func (e *enumeration) setFault(fault func(op, name string) error) {
+func (e *crashSimulation) setFault(fault func(op, name string) error) {
 	e.fs.mu.Lock()
 	defer e.fs.mu.Unlock()
 	e.fault = fault
 }
 
-// failAt makes the file system fail at one step, or from it on until an operation fails.
-func (e *enumeration) failAt(step int, errno error, once bool) {
+// failAt fails the given step with errno, and unless once is set all later steps too, until the fault is cleared. Steps
+// that free space never fail with ENOSPC.
+func (e *crashSimulation) failAt(step int, errno error, once bool) {
 	e.setFault(func(op, _ string) error {
-		if e.points < step || once && e.points > step || op == "remove" && errno == syscall.ENOSPC || op == "truncate" && errno == syscall.ENOSPC {
+		if e.steps < step || once && e.steps > step || op == "remove" && errno == syscall.ENOSPC ||
+			op == "truncate" && errno == syscall.ENOSPC {
 			return nil
 		}
-		e.fails++
+		e.injectedErrors++
 		return errno
 	})
 }
 
-// fail makes the file system fail at one of the next steps, once, or until the next failure of an operation.
-func (e *enumeration) fail() {
+// failSoon is like failAt with random arguments, for one of the next six steps.
+func (e *crashSimulation) failSoon() {
 	after := e.rng.IntN(6)
 	errno := []error{syscall.EIO, syscall.ENOSPC}[e.rng.IntN(2)]
 	once := e.rng.IntN(2) == 0
@@ -484,13 +515,13 @@ func (e *enumeration) fail() {
 		if once {
 			e.fault = nil
 		}
-		e.fails++
+		e.injectedErrors++
 		return errno
 	})
 }
 
-// factor is how much more than by default is to be done.
-func factor(t testing.TB) int {
+// crashFactor returns REVOKD_CRASH_FACTOR, or 1 if that is not set.
+func crashFactor(t testing.TB) int {
 	text := os.Getenv("REVOKD_CRASH_FACTOR")
 	if text == "" {
 		return 1
@@ -502,28 +533,36 @@ func factor(t testing.TB) int {
 	return n
 }
 
-// TestCrashes looks at every write and sync of histories of 2000 operations, or of 500 in the sample.
+// After a power loss or a kill in the middle of random operations, recovery finds every acknowledged batch, and no
+// partial one. A third of the histories write during Expire, and another third suffer I/O errors.
 func TestCrashes(t *testing.T) {
-	for i := range 3 * factor(t) {
+	for i := range 3 * crashFactor(t) {
 		t.Run(fmt.Sprint("history", i), func(t *testing.T) {
 			t.Parallel()
-			e := newEnumeration(t, uint64(i))
-			e.faults, e.random, e.beside, e.every = i%3 == 2, i%3 == 2, i%3 == 1, sparse
-			operations := sized(t, 500, 2000)
-			e.history(operations)
-			t.Logf("%d batches, %d records, %d steps, %d crashes, %d injected failures", len(e.memory.batches), len(e.memory.owner), e.points, e.crashes, e.fails)
+			e := newCrashSimulation(t, uint64(i))
+			e.writeDuringExpire = i%3 == 1
+			e.expectErrors = i%3 == 2
+			e.randomErrors = e.expectErrors
+			e.crashEvery = fullStride
+
+			operations := sweepSize(t, 500, 2000)
+			e.runHistory(operations)
+			t.Logf("%d batches, %d records, %d steps, %d crashes, %d injected failures",
+				len(e.model.batches), len(e.model.batchOf), e.steps, e.crashes, e.injectedErrors)
 			if err := e.violation(); err != nil {
-				t.Fatal(err)
+				t.Fatalf("recovery failed, want it to keep all acknowledged data: %v", err)
 			}
-			// A run that did little proves little.
-			if e.points < operations || e.faults && e.fails < operations/40 {
-				t.Error("invalid run")
+
+			// Make sure that the history did enough to prove something.
+			if e.steps < operations || e.expectErrors && e.injectedErrors < operations/40 {
+				t.Errorf("the history had %d steps and %d I/O errors, want at least %d and, if injected, %d",
+					e.steps, e.injectedErrors, operations, operations/40)
 			}
 		})
 	}
 }
 
-// TestCrashesFindMutants: the same enumeration finds each fsync that is left out.
+// The simulation of TestCrashes is sensitive enough: it reports a violation if any one kind of fsync does nothing.
 func TestCrashesFindMutants(t *testing.T) {
 	in := func(dir string) func(string, string) bool {
 		return func(_, name string) bool { return name == dir || strings.HasPrefix(name, dir+"/") }
@@ -537,25 +576,25 @@ func TestCrashesFindMutants(t *testing.T) {
 		"no sync of names in the dir": func(op, name string) bool { return op == "syncdir" && name == "/j" },
 		"no sync of the dir's name":   func(op, name string) bool { return op == "syncdir" && name == "/" },
 	} {
-		mustFind(t, name, func(e *enumeration) { e.fs.lies = lies })
+		expectViolation(t, name, func(e *crashSimulation) { e.fs.skipSync = lies })
 	}
 }
 
-// mustFind runs histories until one shows the bug.
-func mustFind(t *testing.T, name string, infect func(*enumeration)) {
+// expectViolation plants a bug and runs up to four histories. It fails unless one of them reports a violation.
+func expectViolation(t *testing.T, name string, plantBug func(*crashSimulation)) {
 	t.Helper()
 	t.Run(name, func(t *testing.T) {
 		t.Parallel()
 		for seed := range uint64(4) {
-			e := newEnumeration(t, 100+seed)
-			e.faults, e.random = seed%2 == 0, seed%2 == 0
-			infect(e)
-			e.history(2000)
+			e := newCrashSimulation(t, 100+seed)
+			e.expectErrors, e.randomErrors = seed%2 == 0, seed%2 == 0
+			plantBug(e)
+			e.runHistory(2000)
 			if err := e.violation(); err != nil {
-				t.Logf("found after %d steps and %d crashes: %v", e.points, e.crashes, err)
+				t.Logf("found after %d steps and %d crashes: %v", e.steps, e.crashes, err)
 				return
 			}
 		}
-		t.Error("nobody noticed")
+		t.Error("four histories found no violation, want one")
 	})
 }

@@ -18,10 +18,9 @@ import (
 	"github.com/revokd/revokd/journal"
 )
 
-// crashFS is a file system in memory that knows apart what programs see and what a power loss leaves. It promises no
-// more than POSIX does: what was written since the last sync of a file may be there, in any order of sectors, torn or
-// not; names that were made, changed or removed since the last sync of their directory may be there or not; and what
-// a sync failed to write is never written by a later sync that succeeds.
+// crashFS is an in-memory file system that tracks both what programs see and what is durable. It promises no more than
+// POSIX does. A power loss may keep or lose any sector written since the file's last fsync, and any name created,
+// changed or removed since the directory's last fsync. A later fsync never saves what a failed one has left unwritten.
 type crashFS struct {
 	mu    sync.Mutex
 	root  *dir
@@ -29,8 +28,8 @@ type crashFS struct {
 
 	// before is called with the operation and its path before each step that changes something. An error fails the step.
 	before func(op, name string) error
-	// lies names the steps that do nothing and report success.
-	lies func(op, name string) bool
+	// skipSync selects the fsyncs that do nothing but report success.
+	skipSync func(op, name string) bool
 }
 
 // inode is a file.
@@ -43,31 +42,41 @@ type inode struct {
 
 // write is a change of a file since its last sync.
 type write struct {
-	off      int64
-	data     []byte
-	truncate bool // to off
-	lost     bool // a sync of it failed: it is on disk or not, and no sync changes that
+	off        int64
+	data       []byte
+	truncate   bool // to off
+	syncFailed bool // its fsync failed, so no later fsync makes it durable
 }
 
 // dir is a directory; its nodes are *inode and *dir.
 type dir struct {
 	entries map[string]any
 	durable map[string]any
-	pending []rename
+	pending []dirChange
 }
 
-// rename is a change of a directory since its last sync: of a name from nothing, to nothing, or to another one.
-type rename struct {
-	from, to string
-	node     any
-	lost     bool
+// dirChange is a change of a directory since its last fsync. from is empty for a creation, and to for a removal.
+type dirChange struct {
+	from, to   string
+	node       any
+	syncFailed bool
 }
 
 func newDir() *dir { return &dir{entries: map[string]any{}, durable: map[string]any{}} }
 
 func newCrashFS() *crashFS { return &crashFS{root: newDir(), locks: map[string]bool{}} }
 
-// step asks the hook. mu is held.
+// failEvery makes every step of one kind, such as "sync", fail with err.
+func (f *crashFS) failEvery(op string, err error) {
+	f.setHook(func(current, _ string) error {
+		if current == op {
+			return err
+		}
+		return nil
+	})
+}
+
+// step calls the hook f.before, and returns the error that it injects. f.mu must be held.
 func (f *crashFS) step(op, name string) error {
 	if f.before == nil {
 		return nil
@@ -78,7 +87,7 @@ func (f *crashFS) step(op, name string) error {
 	return nil
 }
 
-func (f *crashFS) lie(op, name string) bool { return f.lies != nil && f.lies(op, name) }
+func (f *crashFS) skipsSync(op, name string) bool { return f.skipSync != nil && f.skipSync(op, name) }
 
 func (f *crashFS) find(name string) (any, error) {
 	var n any = f.root
@@ -126,7 +135,7 @@ func (f *crashFS) Create(name string) (journal.File, error) {
 	}
 	n := &inode{linked: true}
 	d.entries[base] = n
-	d.pending = append(d.pending, rename{to: base, node: n})
+	d.pending = append(d.pending, dirChange{to: base, node: n})
 	return &handle{f, n, name, true}, nil
 }
 
@@ -173,7 +182,7 @@ func (f *crashFS) Mkdir(name string) error {
 	}
 	n := newDir()
 	d.entries[base] = n
-	d.pending = append(d.pending, rename{to: base, node: n})
+	d.pending = append(d.pending, dirChange{to: base, node: n})
 	return nil
 }
 
@@ -198,12 +207,13 @@ func (f *crashFS) Rename(from, to string) error {
 	case n == nil:
 		return &fs.PathError{Op: "rename", Path: from, Err: fs.ErrNotExist}
 	}
+
 	if replaced, ok := d.entries[base].(*inode); ok {
 		replaced.linked = false
 	}
 	delete(d.entries, old)
 	d.entries[base] = n
-	d.pending = append(d.pending, rename{from: old, to: base, node: n})
+	d.pending = append(d.pending, dirChange{from: old, to: base, node: n})
 	return nil
 }
 
@@ -223,7 +233,7 @@ func (f *crashFS) Remove(name string) error {
 	}
 	n.linked = false
 	delete(d.entries, base)
-	d.pending = append(d.pending, rename{from: base})
+	d.pending = append(d.pending, dirChange{from: base})
 	return nil
 }
 
@@ -238,23 +248,25 @@ func (f *crashFS) SyncDir(name string) error {
 	if !ok {
 		return &fs.PathError{Op: "syncdir", Path: name, Err: syscall.ENOTDIR}
 	}
+
 	if err := f.step("syncdir", name); err != nil {
-		// The names of directories, and FORMAT, are no better after a second attempt than after the first, but a start
-		// has nothing else than to try again; real file systems stop altogether then.
+		// The pending changes can never become durable now. Exempt subdirectories and the journal's own directory j:
+		// for those a start can only retry, and a real file system would stop altogether after such a failure.
 		for i, r := range d.pending {
 			_, isDir := r.node.(*dir)
-			d.pending[i].lost = !isDir && path.Base(name) != "j"
+			d.pending[i].syncFailed = !isDir && path.Base(name) != "j"
 		}
 		return err
 	}
-	if f.lie("syncdir", name) {
+	if f.skipsSync("syncdir", name) {
 		return nil
 	}
-	var lost []rename
+
+	var lost []dirChange
 	for i, r := range d.pending {
-		if !r.lost {
+		if !r.syncFailed {
 			r.apply(d.durable)
-		} else if !overtaken(r, d.pending[i+1:]) {
+		} else if !superseded(r, d.pending[i+1:]) {
 			lost = append(lost, r)
 		}
 	}
@@ -262,7 +274,7 @@ func (f *crashFS) SyncDir(name string) error {
 	return nil
 }
 
-func (r rename) touches(o rename) bool {
+func (r dirChange) touches(o dirChange) bool {
 	for _, name := range []string{r.from, r.to} {
 		if name != "" && (name == o.from || name == o.to) {
 			return true
@@ -271,17 +283,17 @@ func (r rename) touches(o rename) bool {
 	return false
 }
 
-// overtaken reports whether a later change that reached the disk decides about the same name.
-func overtaken(r rename, later []rename) bool {
+// superseded reports whether a later change of the same name has reached the disk.
+func superseded(r dirChange, later []dirChange) bool {
 	for _, l := range later {
-		if !l.lost && r.touches(l) {
+		if !l.syncFailed && r.touches(l) {
 			return true
 		}
 	}
 	return false
 }
 
-func (r rename) apply(entries map[string]any) {
+func (r dirChange) apply(entries map[string]any) {
 	if r.from != "" {
 		delete(entries, r.from)
 	}
@@ -304,6 +316,7 @@ func (f *crashFS) Lock(name string, create bool) (journal.Lock, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.locks[name] {
@@ -355,7 +368,7 @@ func (h *handle) ReadAt(b []byte, off int64) (int, error) {
 	return n, nil
 }
 
-// WriteAt writes half when it fails.
+// WriteAt writes only the first half of b if the hook injects an error.
 func (h *handle) WriteAt(b []byte, off int64) (int, error) {
 	h.fs.mu.Lock()
 	defer h.fs.mu.Unlock()
@@ -392,16 +405,17 @@ func (h *handle) Sync() error {
 	defer h.fs.mu.Unlock()
 	if err := h.fs.step("sync", h.name); err != nil {
 		for i := range h.n.pending {
-			h.n.pending[i].lost = true
+			h.n.pending[i].syncFailed = true
 		}
 		return err
 	}
-	if h.fs.lie("sync", h.name) {
+	if h.fs.skipsSync("sync", h.name) {
 		return nil
 	}
+
 	var lost []write
 	for i, w := range h.n.pending {
-		if !w.lost {
+		if !w.syncFailed {
 			h.n.durable = w.apply(h.n.durable)
 		} else if !w.overwritten(h.n.pending[i+1:]) {
 			lost = append(lost, w)
@@ -411,12 +425,12 @@ func (h *handle) Sync() error {
 	return nil
 }
 
-// overwritten reports whether a later change that reached the disk decides about the same bytes.
+// overwritten reports whether a later change of any of the same bytes has reached the disk.
 func (w write) overwritten(later []write) bool {
-	return slices.ContainsFunc(later, func(l write) bool { return !l.lost && l.off < w.end() && w.off < l.end() })
+	return slices.ContainsFunc(later, func(l write) bool { return !l.syncFailed && l.off < w.end() && w.off < l.end() })
 }
 
-// end returns the offset after the last byte that a change decides about. A truncation decides about all that follow.
+// end returns the offset after the last byte that w affects. A truncation affects all bytes from its offset on.
 func (w write) end() int64 {
 	if w.truncate {
 		return math.MaxInt64
@@ -424,7 +438,7 @@ func (w write) end() int64 {
 	return w.off + int64(len(w.data))
 }
 
-// apply returns changed contents; it never writes into the bytes of the old ones, which snapshots share.
+// apply returns b with the change. It never modifies the existing bytes of b, which copies of the file system share.
 func (w write) apply(b []byte) []byte {
 	if w.truncate {
 		if w.off <= int64(len(b)) {
@@ -457,40 +471,57 @@ func (h *handle) Linked() (bool, error) {
 
 func (h *handle) Close() error { return nil }
 
-// loss is how much of what was not synced a crash loses.
+// loss says which of the unsynced changes a crash loses.
 type loss int
 
 const (
-	nothing loss = iota
-	half         // the later half, the write in the middle torn
-	random       // any sectors, any names
-	everything
+	loseNothing loss = iota
+	loseHalf         // the later half of the changes; the write in the middle is torn
+	loseRandom       // a random choice of sectors or names
+	loseAll
 )
 
 func (l loss) String() string { return []string{"nothing", "half", "random", "everything"}[l] }
 
-// crash is a power loss.
+// crash describes a power loss by what it loses of file contents and of directory entries.
 type crash struct{ data, names loss }
 
 func (c crash) String() string {
 	return fmt.Sprintf("unsynced data lost: %s, unsynced names lost: %s", c.data, c.names)
 }
 
-// crashes are those that can differ for the state of the file system. mu is held.
-func (f *crashFS) crashes() []crash {
+// possibleCrashes returns the kinds of power loss that can have different results now. f.mu must be held.
+func (f *crashFS) possibleCrashes() []crash {
 	data, names := f.root.unsynced()
 	switch {
 	case data && names:
-		return []crash{{everything, everything}, {nothing, nothing}, {everything, nothing}, {nothing, everything}, {half, half}, {random, random}}
+		return []crash{
+			{loseAll, loseAll},
+			{loseNothing, loseNothing},
+			{loseAll, loseNothing},
+			{loseNothing, loseAll},
+			{loseHalf, loseHalf},
+			{loseRandom, loseRandom},
+		}
 	case data:
-		return []crash{{everything, nothing}, {nothing, nothing}, {half, nothing}, {random, nothing}}
+		return []crash{
+			{loseAll, loseNothing},
+			{loseNothing, loseNothing},
+			{loseHalf, loseNothing},
+			{loseRandom, loseNothing},
+		}
 	case names:
-		return []crash{{nothing, everything}, {nothing, nothing}, {nothing, half}, {nothing, random}}
+		return []crash{
+			{loseNothing, loseAll},
+			{loseNothing, loseNothing},
+			{loseNothing, loseHalf},
+			{loseNothing, loseRandom},
+		}
 	}
-	return []crash{{nothing, nothing}}
+	return []crash{{loseNothing, loseNothing}}
 }
 
-// unsynced reports whether anything that could still be found has not been synced.
+// unsynced reports whether there are unsynced file contents, and unsynced directory entries, in or below d.
 func (d *dir) unsynced() (data, names bool) {
 	names = len(d.pending) > 0
 	for _, entries := range []map[string]any{d.entries, d.durable} {
@@ -507,19 +538,20 @@ func (d *dir) unsynced() (data, names bool) {
 	return data, names
 }
 
-// after returns the file system after a crash. mu is held.
-func (f *crashFS) after(c crash, rng *rand.Rand) *crashFS {
-	return &crashFS{root: f.root.after(c, rng), locks: map[string]bool{}}
+// afterCrash returns a copy of the file system as the crash c leaves it. f.mu must be held.
+func (f *crashFS) afterCrash(c crash, rng *rand.Rand) *crashFS {
+	return &crashFS{root: f.root.afterCrash(c, rng), locks: map[string]bool{}}
 }
 
-func (d *dir) after(c crash, rng *rand.Rand) *dir {
+func (d *dir) afterCrash(c crash, rng *rand.Rand) *dir {
 	entries := map[string]any{}
 	for name, n := range d.durable {
 		entries[name] = n
 	}
-	var dropped []rename
+	var dropped []dirChange
 	for i, r := range d.pending {
-		keep := c.names == nothing || c.names == half && i < len(d.pending)/2 || c.names == random && rng.IntN(2) == 0
+		keep := c.names == loseNothing || c.names == loseHalf && i < len(d.pending)/2 ||
+			c.names == loseRandom && rng.IntN(2) == 0
 		for _, earlier := range dropped {
 			keep = keep && !r.touches(earlier)
 		}
@@ -529,28 +561,30 @@ func (d *dir) after(c crash, rng *rand.Rand) *dir {
 			dropped = append(dropped, r)
 		}
 	}
+
 	after := newDir()
 	for _, name := range keysOf(entries) { // in order: the same seed gives the same state
 		switch n := entries[name].(type) {
 		case *inode:
-			b := n.after(c.data, rng)
+			b := n.afterCrash(c.data, rng)
 			after.entries[name] = &inode{data: b, durable: b, linked: true}
 		case *dir:
-			after.entries[name] = n.after(c, rng)
+			after.entries[name] = n.afterCrash(c, rng)
 		}
 		after.durable[name] = after.entries[name]
 	}
 	return after
 }
 
-func (n *inode) after(l loss, rng *rand.Rand) []byte {
+func (n *inode) afterCrash(l loss, rng *rand.Rand) []byte {
 	const sector = 512
-	if len(n.pending) == 0 || l == everything {
+	if len(n.pending) == 0 || l == loseAll {
 		return n.durable[:len(n.durable):len(n.durable)]
 	}
+
 	full := n.durable[:len(n.durable):len(n.durable)]
 	for i, w := range n.pending {
-		if l == half && i >= len(n.pending)/2 {
+		if l == loseHalf && i >= len(n.pending)/2 {
 			if i == len(n.pending)/2 && !w.truncate {
 				w.data = w.data[:len(w.data)/2]
 				full = w.apply(full)
@@ -559,9 +593,11 @@ func (n *inode) after(l loss, rng *rand.Rand) []byte {
 		}
 		full = w.apply(full)
 	}
-	if l != random {
+	if l != loseRandom {
 		return full[:len(full):len(full)]
 	}
+
+	// Choose between the old and the new size, and between the old and the new content of each sector.
 	size := len(full)
 	if rng.IntN(2) == 0 {
 		size = len(n.durable)
@@ -580,14 +616,14 @@ func (n *inode) after(l loss, rng *rand.Rand) []byte {
 	return mixed
 }
 
-// killed returns the file system as the next process finds it when this one was killed: nothing has gone, and nothing
-// more is on disk. mu is held.
-func (f *crashFS) killed() *crashFS {
+// afterKill returns a copy of the file system as a killed process leaves it: all changes are visible, and the unsynced
+// ones are still not durable. f.mu must be held.
+func (f *crashFS) afterKill() *crashFS {
 	copies := map[any]any{}
-	return &crashFS{root: f.root.killed(copies), locks: map[string]bool{}}
+	return &crashFS{root: f.root.afterKill(copies), locks: map[string]bool{}}
 }
 
-func (d *dir) killed(copies map[any]any) *dir {
+func (d *dir) afterKill(copies map[any]any) *dir {
 	k := newDir()
 	copies[d] = k
 	same := func(n any) any {
@@ -604,10 +640,11 @@ func (d *dir) killed(copies map[any]any) *dir {
 				pending: append([]write{}, n.pending...), linked: n.linked,
 			}
 		case *dir:
-			n.killed(copies)
+			n.afterKill(copies)
 		}
 		return copies[n]
 	}
+
 	for name, n := range d.entries {
 		k.entries[name] = same(n)
 	}
@@ -621,76 +658,149 @@ func (d *dir) killed(copies map[any]any) *dir {
 	return k
 }
 
-// The tests below stand on what crashFS loses.
-func TestCrashFS(t *testing.T) {
-	f := newCrashFS()
-	if err := f.Mkdir("/d"); err != nil {
-		t.Fatal(err)
-	}
-	file, err := f.Create("/d/a")
+// testFile is the file /d/a of a crashFS, for the tests of crashFS itself.
+type testFile struct {
+	journal.File
+	t  *testing.T
+	fs *crashFS
+}
+
+// newTestFile returns a file with the synced content "one". No directory has been synced.
+func newTestFile(t *testing.T) *testFile {
+	f := &testFile{t: t, fs: newCrashFS()}
+	f.must(f.fs.Mkdir("/d"))
+	var err error
+	f.File, err = f.fs.Create("/d/a")
+	f.must(err)
+	f.write("one", 0)
+	f.must(f.Sync())
+	return f
+}
+
+// newPartlySyncedFile returns a file with a durable name and the content "onefour", of which only "one" is synced.
+func newPartlySyncedFile(t *testing.T) *testFile {
+	f := newTestFile(t)
+	f.must(f.fs.SyncDir("/d"))
+	f.must(f.fs.SyncDir("/"))
+	f.write("four", 3)
+	return f
+}
+
+// contentWithHole is what is durable of the file that newFileWithHole returns.
+const contentWithHole = "one\x00\x00\x00\x00!"
+
+// newFileWithHole returns a file with the content "onefour!", in which the fsync of "four" has failed.
+func newFileWithHole(t *testing.T) *testFile {
+	f := newPartlySyncedFile(t)
+	f.failSync()
+	f.must(f.Sync())
+	f.write("!", 7)
+	f.must(f.Sync())
+	return f
+}
+
+func (f *testFile) must(err error) {
+	f.t.Helper()
 	if err != nil {
-		t.Fatal(err)
+		f.t.Fatal(err)
 	}
-	put := func(s string, off int64) {
-		t.Helper()
-		if _, err := file.WriteAt([]byte(s), off); err != nil {
-			t.Fatal(err)
-		}
+}
+
+func (f *testFile) write(s string, off int64) {
+	f.t.Helper()
+	_, err := f.WriteAt([]byte(s), off)
+	f.must(err)
+}
+
+// failSync calls Sync with an injected I/O error.
+func (f *testFile) failSync() {
+	f.t.Helper()
+	f.fs.failEvery("sync", syscall.EIO)
+	defer f.fs.setHook(nil)
+	if err := f.Sync(); !errors.Is(err, syscall.EIO) {
+		f.t.Fatalf("Sync() = %v, want the injected EIO", err)
 	}
-	do := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+}
+
+// expectAfter checks the content of the file in a copy of the file system after the crash c.
+func (f *testFile) expectAfter(c crash, want string) {
+	f.t.Helper()
+	if got := testFileContent(f.fs.afterCrash(c, nil)); got != want {
+		f.t.Errorf("content after a crash (%v) = %q, want %q", c, got, want)
 	}
-	want := func(what string, f *crashFS, want string) {
-		t.Helper()
-		got := "no file"
-		if n, err := f.find("/d/a"); err == nil {
-			got = string(n.(*inode).data)
-		}
-		if got != want {
-			t.Errorf("%s: %q, want %q", what, got, want)
-		}
+}
+
+const noFile = "no file"
+
+func testFileContent(f *crashFS) string {
+	n, err := f.find("/d/a")
+	if err != nil {
+		return noFile
 	}
-	rng := rand.New(rand.NewPCG(1, 1))
-	put("one", 0)
-	do(file.Sync())
-	want("name not durable", f.after(crash{nothing, everything}, rng), "no file")
-	do(f.SyncDir("/d"))
-	want("its directory's name not durable", f.after(crash{nothing, everything}, rng), "no file")
-	do(f.SyncDir("/"))
-	put("four", 3)
-	want("unsynced data", f.after(crash{everything, everything}, rng), "one")
-	want("half of it", f.after(crash{half, everything}, rng), "onefo")
-	want("all of it", f.after(crash{nothing, everything}, rng), "onefour")
-	f.before = func(op, _ string) error { return syscall.EIO }
-	if err := file.Sync(); !errors.Is(err, syscall.EIO) {
-		t.Fatal(err)
+	return string(n.(*inode).data)
+}
+
+// A crash can lose a synced file as long as any directory on its path is unsynced.
+func TestCrashFSLosesUnsyncedNames(t *testing.T) {
+	f := newTestFile(t)
+	f.expectAfter(crash{names: loseAll}, noFile)
+
+	f.must(f.fs.SyncDir("/d")) // the entry for d in / is still unsynced
+	f.expectAfter(crash{names: loseAll}, noFile)
+}
+
+// A crash can lose all, half or none of an unsynced write.
+func TestCrashFSLosesUnsyncedData(t *testing.T) {
+	f := newPartlySyncedFile(t)
+	f.expectAfter(crash{data: loseAll, names: loseAll}, "one")
+	f.expectAfter(crash{data: loseHalf, names: loseAll}, "onefo")
+	f.expectAfter(crash{data: loseNothing, names: loseAll}, "onefour")
+}
+
+// Data whose fsync has failed does not become durable by later fsyncs that succeed.
+func TestCrashFSFailedSyncIsFinal(t *testing.T) {
+	f := newPartlySyncedFile(t)
+	f.failSync()
+	f.must(f.Sync())
+	f.expectAfter(crash{loseAll, loseAll}, "one")
+
+	f.write("!", 7)
+	f.must(f.Sync())
+	f.expectAfter(crash{loseAll, loseAll}, contentWithHole)
+}
+
+// A kill loses no data, and makes none durable.
+func TestCrashFSKillKeepsUnsyncedData(t *testing.T) {
+	f := newFileWithHole(t)
+	f.fs = f.fs.afterKill()
+	if got := testFileContent(f.fs); got != "onefour!" {
+		t.Errorf("content after a kill = %q, want %q", got, "onefour!")
 	}
-	f.before = nil
-	do(file.Sync())
-	want("a failed sync and one that succeeds", f.after(crash{everything, everything}, rng), "one")
-	put("!", 7)
-	do(file.Sync())
-	want("a later write", f.after(crash{everything, everything}, rng), "one\x00\x00\x00\x00!")
-	want("killed", f.killed(), "onefour!")
-	want("killed, then without power", f.killed().after(crash{everything, everything}, rng), "one\x00\x00\x00\x00!")
-	do(file.Truncate(7))
-	f.before = func(op, _ string) error { return syscall.EIO }
-	if err := file.Sync(); !errors.Is(err, syscall.EIO) {
-		t.Fatal(err)
-	}
-	f.before = nil
-	want("a truncation whose sync failed", f.after(crash{nothing, nothing}, rng), "onefour")
-	put("!", 7)
-	do(file.Sync())
-	want("a synced write after that truncation", f.after(crash{nothing, nothing}, rng), "onefour!")
-	do(f.Remove("/d/a"))
-	want("removal not durable", f.after(crash{everything, everything}, rng), "one\x00\x00\x00\x00!")
-	want("removal durable", f.after(crash{everything, nothing}, rng), "no file")
-	if ok, err := file.Linked(); ok || err != nil {
-		t.Errorf("linked %v, %v", ok, err)
+	f.expectAfter(crash{loseAll, loseAll}, contentWithHole)
+}
+
+// A truncation whose fsync has failed may take effect in a crash, but never undoes a later synced write.
+func TestCrashFSSyncedWriteOverridesFailedTruncation(t *testing.T) {
+	f := newFileWithHole(t)
+	f.must(f.Truncate(7))
+	f.failSync()
+	f.expectAfter(crash{loseNothing, loseNothing}, "onefour")
+
+	f.write("!", 7)
+	f.must(f.Sync())
+	f.expectAfter(crash{loseNothing, loseNothing}, "onefour!")
+	f.expectAfter(crash{loseAll, loseAll}, contentWithHole)
+}
+
+// A removal shows at once, but a crash can undo it while the directory is unsynced.
+func TestCrashFSUndoesUnsyncedRemoval(t *testing.T) {
+	f := newFileWithHole(t)
+	f.must(f.fs.Remove("/d/a"))
+
+	f.expectAfter(crash{data: loseAll, names: loseAll}, contentWithHole)
+	f.expectAfter(crash{data: loseAll, names: loseNothing}, noFile)
+	if ok, err := f.Linked(); ok || err != nil {
+		t.Errorf("Linked() after Remove = %v, %v, want false, nil", ok, err)
 	}
 }
 

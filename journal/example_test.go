@@ -14,7 +14,9 @@ func Example() {
 		panic(err)
 	}
 	defer os.RemoveAll(dir)
-	for range 2 { // the second time it is read
+
+	// The first round writes two records, and the second replays them.
+	for range 2 {
 		j, err := journal.Open(journal.Config{Dir: dir, RecordSize: 4})
 		if err != nil {
 			panic(err)
@@ -26,14 +28,16 @@ func Example() {
 		if err != nil {
 			panic(err)
 		}
+
 		ctx, cancel := context.WithCancel(context.Background())
 		done := make(chan error, 1)
 		go func() { done <- j.Run(ctx) }()
 		if stats.Records == 0 {
 			if err := j.Append(ctx, &journal.Batch{Records: []byte("oneatwob")}); err != nil {
-				panic(err) // nothing is acknowledged
+				panic(err) // the batch may not be durable
 			}
 		}
+
 		cancel()
 		if err := <-done; err != nil {
 			panic(err)

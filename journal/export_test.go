@@ -2,8 +2,8 @@ package journal
 
 import "encoding/binary"
 
-// Seal puts right the checksums of the frames in a file, as far as one leads to the next.
-func Seal(file []byte, recordSize int) {
+// FixChecksums recomputes the checksums of the frames in a file. It stops at the first frame whose header is invalid.
+func FixChecksums(file []byte, recordSize int) {
 	for off := 0; ; {
 		h, err := parseHeader(file[off:], recordSize)
 		if err != nil || h.length > len(file)-off-headerSize {
@@ -15,19 +15,19 @@ func Seal(file []byte, recordSize int) {
 	}
 }
 
-// WithSegments makes small segments.
+// WithSegments returns c with another segment size, so that a few records fill several segments.
 func (c RepairConfig) WithSegments(bytes int64) RepairConfig {
 	c.segmentBytes = bytes
 	return c
 }
 
-// WithSegments makes small segments.
+// WithSegments returns c with another segment size, so that a few records fill several segments.
 func (c RestoreConfig) WithSegments(bytes int64) RestoreConfig {
 	c.segmentBytes = bytes
 	return c
 }
 
-// WithReserve makes small reserves.
+// WithReserve returns c with another size of the space that is preallocated in a segment.
 func (c Config) WithReserve(bytes int64) Config {
 	c.reserveBytes = bytes
 	return c

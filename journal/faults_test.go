@@ -12,136 +12,149 @@ import (
 	"github.com/revokd/revokd/journal"
 )
 
-// Each step of a history fails once, or from then on: whatever fails, and with what, nothing that was acknowledged is
-// lost, not even when the power goes afterwards.
-func TestEveryFailure(t *testing.T) {
+// An I/O error or a full disk at any step of a history loses no acknowledged data, even if a power loss follows.
+func TestDiskErrorAtAnyStepLosesNothing(t *testing.T) {
 	t.Parallel()
-	short := func(seed uint64) *enumeration {
-		e := newEnumeration(t, seed)
-		e.every, e.deep, e.faults = 1<<30, 0, true // looks at the end only
+	newSim := func(seed uint64) *crashSimulation {
+		e := newCrashSimulation(t, seed)
+		e.crashEvery = 1 << 30 // simulate crashes only at the end of the history
+		e.nestedCrashEvery = 0
+		e.expectErrors = true
 		return e
 	}
+
+	// Run the history without errors, to count its steps.
 	const operations = 60
-	clean := short(7)
-	clean.history(operations)
+	clean := newSim(7)
+	clean.runHistory(operations)
 	if err := clean.violation(); err != nil {
 		t.Fatal(err)
 	}
+
+	// Repeat it with an error at one step, and with errors from that step on.
 	runs, fails := 0, 0
-	for step := 1; step <= clean.points; step += sized(t, 17, sparse) {
+	for step := 1; step <= clean.steps; step += sweepSize(t, 17, fullStride) {
 		for _, errno := range []error{syscall.EIO, syscall.ENOSPC} {
 			for _, once := range []bool{true, false} {
-				e := short(7)
+				e := newSim(7)
 				e.failAt(step, errno, once)
-				e.history(operations)
+				e.runHistory(operations)
 				runs++
-				fails += min(e.fails, 1)
+				fails += min(e.injectedErrors, 1)
 				if err := e.violation(); err != nil {
-					t.Fatalf("step %d fails with %v, once: %v: %v", step, errno, once, err)
+					t.Fatalf("%v at step %d (only once: %t): %v, want no violation", errno, step, once, err)
 				}
 			}
 		}
 	}
-	t.Logf("%d histories of %d steps, a failure in %d", runs, clean.points, fails)
+
+	t.Logf("%d histories of %d steps, a failure in %d", runs, clean.steps, fails)
 	if fails < runs/2 {
-		t.Error("invalid run")
+		t.Errorf("an error was injected in %d of %d histories, want at least half", fails, runs)
 	}
 }
 
-// After a failed write or sync the file is never written again, and after a failed sync the journal goes on only in another one.
-func TestFailedSync(t *testing.T) {
+// After a failed write or fsync, the journal never touches that file again, and continues in a new segment.
+func TestFailedSegmentIsNeverWrittenAgain(t *testing.T) {
 	for _, op := range []string{"write", "sync"} {
 		fs := newCrashFS()
 		j, _ := start(t, config("/j", fs))
 		j.append(t, batch(record(1, 1000)))
+
+		// Fail the next op, and watch for later steps on its file.
 		failed := ""
 		fs.mu.Lock()
-		fs.before = func(did, name string) error {
-			if failed == "" && did == op {
+		fs.before = func(step, name string) error {
+			if failed == "" && step == op {
 				failed = name
 				return syscall.EIO
 			}
 			if name == failed {
-				t.Errorf("%s of %s after its %s failed", did, name, op)
+				t.Errorf("got a %s of %s after its %s failed, want no further step", step, name, op)
 			}
 			return nil
 		}
 		fs.mu.Unlock()
 		err := j.Append(t.Context(), batch(record(2, 1000)))
 		if !errors.Is(err, journal.ErrDisk) || !errors.Is(err, syscall.EIO) {
-			t.Fatalf("failed %s: %v", op, err)
+			t.Fatalf("Append with a failing %s = %v, want ErrDisk and EIO", op, err)
 		}
+
 		j.append(t, batch(record(3, 1000)))
-		if s := j.Stats(); s.Failures != 1 || !errors.Is(s.LastError, syscall.EIO) || s.Failed != nil || j.Err() != nil {
-			t.Errorf("failed %s: %+v", op, s)
+		s := j.Stats()
+		if s.Failures != 1 || !errors.Is(s.LastError, syscall.EIO) || s.Failed != nil || j.Err() != nil {
+			t.Errorf("Stats() after a failed %s = %+v, want one past failure with EIO and no current one", op, s)
 		}
+
+		// After a power loss, exactly the acknowledged records are there.
 		fs.mu.Lock()
-		rest := fs.after(crash{everything, everything}, nil)
+		crashed := fs.afterCrash(crash{loseAll, loseAll}, nil)
 		fs.before = nil
 		fs.mu.Unlock()
-		j.end(t)
-		_, set := start(t, config("/j", rest))
+		j.shutDown(t)
+		_, set := start(t, config("/j", crashed))
 		if set[1] == 0 || set[2] != 0 || set[3] == 0 {
-			t.Errorf("after a failed %s and a power loss: %v", op, keys(set))
+			t.Errorf("Replay after a failed %s and a power loss found %v, want 1 and 3", op, keys(set))
 		}
 	}
 }
 
-// A disk that refuses the next file too ends the writing for good: no sync that succeeds later proves anything.
-func TestLatch(t *testing.T) {
+// If the fsync of the replacement segment fails too, the journal refuses writes until it is reopened, even if the disk
+// recovers.
+func TestRepeatedSyncFailureStopsWritesUntilReopen(t *testing.T) {
 	fs := newCrashFS()
 	j, _ := start(t, config("/j", fs))
 	j.append(t, batch(record(1, 1000)))
-	fs.mu.Lock()
-	fs.before = func(op, _ string) error {
-		if op == "sync" {
-			return syscall.EIO
-		}
-		return nil
-	}
-	fs.mu.Unlock()
+
+	fs.failEvery("sync", syscall.EIO)
 	if err := j.Append(t.Context(), batch(record(2, 1000))); !errors.Is(err, journal.ErrDisk) {
-		t.Fatal(err)
+		t.Fatalf("Append while all fsyncs fail = %v, want ErrDisk", err)
 	}
-	fs.mu.Lock()
-	fs.before = nil // the disk works again
-	fs.mu.Unlock()
+
+	fs.setHook(nil) // the disk works again
 	for range 3 {
-		if err := j.Append(t.Context(), batch(record(3, 1000))); !errors.Is(err, journal.ErrDisk) || !errors.Is(j.Err(), journal.ErrDisk) {
-			t.Fatalf("after the latch: %v, %v", err, j.Err())
+		err := j.Append(t.Context(), batch(record(3, 1000)))
+		if !errors.Is(err, journal.ErrDisk) || !errors.Is(j.Err(), journal.ErrDisk) {
+			t.Fatalf("after the disk has recovered, Append() = %v and Err() = %v, want ErrDisk from both", err, j.Err())
 		}
 	}
-	j.end(t)
+
+	j.shutDown(t)
 	j, set := start(t, config("/j", fs))
 	if set[1] == 0 || set[3] != 0 {
-		t.Errorf("after a start: %v", keys(set))
+		t.Errorf("Replay found records %v, want 1 and not 3", keys(set))
 	}
 	j.append(t, batch(record(3, 1000)))
-	j.end(t)
+	j.shutDown(t)
 }
 
-func TestLocked(t *testing.T) {
-	for name, cfg := range map[string]journal.Config{"memory": config("/j", newCrashFS()), "disk": config(t.TempDir(), nil)} {
+// A second Open of a directory fails, and does not disturb the journal that has it open.
+func TestSecondOpenIsRefused(t *testing.T) {
+	for name, cfg := range map[string]journal.Config{
+		"memory": config("/j", newCrashFS()), "disk": config(t.TempDir(), nil),
+	} {
 		j, _ := start(t, cfg)
 		if _, err := journal.Open(cfg); !errors.Is(err, journal.ErrLocked) || !strings.Contains(err.Error(), cfg.Dir) {
-			t.Errorf("%s: a second one: %v", name, err)
+			t.Errorf("%s: the second Open() = %v, want ErrLocked with the directory's name", name, err)
 		}
+
 		j.append(t, batch(record(1, 1000)))
-		j.end(t)
+		j.shutDown(t)
 		j, set := start(t, cfg)
 		if len(set) != 1 {
-			t.Errorf("%s: %v", name, set)
+			t.Errorf("%s: Replay found records %v, want one", name, keys(set))
 		}
-		j.end(t)
+		j.shutDown(t)
 	}
 }
 
-// What a start refuses, by name.
-func TestOpenRefuses(t *testing.T) {
+// Open refuses a directory with another key id, another record size or a newer format, and leaves it usable.
+func TestOpenRefusesIncompatibleDirectory(t *testing.T) {
 	dir := t.TempDir()
 	cfg := config(dir, nil)
 	j, _ := start(t, cfg)
-	j.end(t)
+	j.shutDown(t)
+
 	for name, test := range map[string]struct {
 		change func(*journal.Config)
 		format func(string) string
@@ -149,7 +162,10 @@ func TestOpenRefuses(t *testing.T) {
 	}{
 		"another key":  {change: func(c *journal.Config) { c.KeyID++ }, want: journal.ErrKeyMismatch},
 		"another size": {change: func(c *journal.Config) { c.RecordSize++ }, want: journal.ErrRecordSize},
-		"newer":        {format: func(s string) string { return strings.Replace(s, "journal 1", "journal 2", 1) }, want: journal.ErrNewerFormat},
+		"newer": {
+			format: func(s string) string { return strings.Replace(s, "journal 1", "journal 2", 1) },
+			want:   journal.ErrNewerFormat,
+		},
 	} {
 		cfg := cfg
 		if test.change != nil {
@@ -165,19 +181,21 @@ func TestOpenRefuses(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		if _, err := journal.Open(cfg); !errors.Is(err, test.want) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Open() = %v, want %v", name, err, test.want)
 		}
 		if err := os.WriteFile(path, before, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	j, _ = start(t, cfg) // nothing has changed
-	j.end(t)
+	j.shutDown(t)
 }
 
-// Somebody removes the directory, or the segment, under the process: writes end for good, and no new file hides it.
-func TestRemovedUnderneath(t *testing.T) {
+// If the files of a running journal are removed, it refuses writes, and does not hide the loss by creating new files.
+func TestRemovedFilesStopWrites(t *testing.T) {
 	for name, remove := range map[string]func(dir string) error{
 		"the directory": os.RemoveAll,
 		"the segments":  func(dir string) error { return os.RemoveAll(filepath.Join(dir, "wal")) },
@@ -188,40 +206,45 @@ func TestRemovedUnderneath(t *testing.T) {
 		if err := remove(dir); err != nil {
 			t.Fatal(err)
 		}
+
 		for i := range uint64(3) {
-			if err := j.Append(t.Context(), batch(record(2+i, 1000))); !errors.Is(err, journal.ErrDisk) || !strings.Contains(err.Error(), "removed") {
-				t.Errorf("%s: %v", name, err)
+			err := j.Append(t.Context(), batch(record(2+i, 1000)))
+			if !errors.Is(err, journal.ErrDisk) || !strings.Contains(err.Error(), "removed") {
+				t.Errorf("without %s: Append() = %v, want ErrDisk about a removed file", name, err)
 			}
 		}
 		if err := j.Err(); !errors.Is(err, journal.ErrDisk) {
-			t.Errorf("%s: Err: %v", name, err)
+			t.Errorf("without %s: Err() = %v, want ErrDisk", name, err)
 		}
+
 		j.stop()
 		if err := <-j.done; err != nil {
-			t.Error(err)
+			t.Errorf("without %s: Run() = %v, want nil", name, err)
 		}
 		_ = j.Close()
 		if _, err := os.Stat(filepath.Join(dir, "wal")); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("%s: it was made again: %v", name, err)
+			t.Errorf("without %s: Stat(wal) = %v, want ErrNotExist", name, err)
 		}
 	}
 }
 
-// A process without the right to write fails at its start, with the reason.
+// On a read-only file system, Open fails with the cause and the directory's name, and the data stays intact.
 func TestReadOnlyDirectory(t *testing.T) {
 	fs := newCrashFS()
 	j, _ := start(t, config("/j", fs))
 	j.append(t, batch(record(1, 1000)))
-	j.end(t)
+	j.shutDown(t)
+
 	fs.before = func(string, string) error { return syscall.EROFS }
 	_, err := journal.Open(config("/j", fs))
 	if !errors.Is(err, journal.ErrDisk) || !errors.Is(err, syscall.EROFS) || !strings.Contains(err.Error(), "/j") {
-		t.Errorf("open: %v", err)
+		t.Errorf("Open() = %v, want ErrDisk and EROFS with the directory's name", err)
 	}
+
 	fs.before = nil
 	j, set := start(t, config("/j", fs))
 	if fmt.Sprint(keys(set)) != "[1]" {
-		t.Errorf("%v", set)
+		t.Errorf("Replay found records %v, want [1]", keys(set))
 	}
-	j.end(t)
+	j.shutDown(t)
 }

@@ -2,9 +2,9 @@ package journal
 
 import "testing"
 
-// Directories without fsync, as on squashfs, autofs and here, are no reason not to start.
+// SyncDir succeeds on file systems that cannot fsync a directory, such as squashfs, autofs and /proc.
 func TestSyncDirWithoutFsync(t *testing.T) {
 	if err := OS().SyncDir("/proc/self"); err != nil {
-		t.Error(err)
+		t.Errorf("SyncDir(/proc/self) = %v, want nil", err)
 	}
 }

@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// The tests of this file hold what the journal needs from every system, and Windows does not give by default.
+// These tests check file system behavior that the journal needs everywhere, and that Windows lacks by default.
 
+// An open file can be renamed and removed, and stays usable.
 func TestOSRenamesAndRemovesOpenFile(t *testing.T) {
 	d := newDirectory(nil, filepath.Join(t.TempDir(), "missing", "parents"))
 	if err := d.create(); err != nil {
@@ -19,6 +20,7 @@ func TestOSRenamesAndRemovesOpenFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
+
 	if err := d.fs.Rename(d.path("old"), d.path("new")); err != nil {
 		t.Fatal(err)
 	}
@@ -26,16 +28,18 @@ func TestOSRenamesAndRemovesOpenFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if ok, err := f.Linked(); !ok || err != nil {
-		t.Errorf("Linked after a rename = %v, %v", ok, err)
+		t.Errorf("Linked after a rename = %v, %v, want true, nil", ok, err)
 	}
+
 	if err := d.fs.Remove(d.path("new")); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := f.ReadAt(make([]byte, 1), 0); err != nil {
-		t.Errorf("read after the removal: %v", err)
+		t.Errorf("ReadAt after the removal = %v, want nil", err)
 	}
 }
 
+// A lock excludes a second lock until it is closed, but lets backup tools read the lock file.
 func TestOSLock(t *testing.T) {
 	name := filepath.Join(t.TempDir(), lockName)
 	for _, create := range []bool{true, false} {
@@ -44,13 +48,13 @@ func TestOSLock(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := LockFile(name); !errors.Is(err, ErrLocked) {
-			t.Errorf("second lock: %v", err)
+			t.Errorf("LockFile(locked file) = %v, want ErrLocked", err)
 		}
 		if ok, err := lock.Linked(); !ok || err != nil {
-			t.Errorf("Linked = %v, %v", ok, err)
+			t.Errorf("Linked() = %v, %v, want true, nil", ok, err)
 		}
 		if _, err := os.ReadFile(name); err != nil {
-			t.Errorf("the locked file cannot be copied: %v", err)
+			t.Errorf("ReadFile(locked file) = %v, want nil", err)
 		}
 		if err := lock.Close(); err != nil {
 			t.Fatal(err)

@@ -10,11 +10,12 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/revokd/revokd/journal"
 )
 
-// Records of the tests: a number, a deadline, and what the number says again, so that a wrong record shows.
+// A test record holds a number, a deadline, and the complement of the number, which reveals a corrupted record.
 const recordSize = 24
 
 func record(n uint64, deadline int64) []byte {
@@ -25,6 +26,7 @@ func record(n uint64, deadline int64) []byte {
 
 func deadlineOf(b []byte) int64 { return int64(binary.LittleEndian.Uint64(b[8:])) }
 
+// numberOf returns the number of a record, and whether it matches its complement.
 func numberOf(b []byte) (uint64, bool) {
 	n := binary.LittleEndian.Uint64(b)
 	return n, binary.LittleEndian.Uint64(b[16:]) == ^n
@@ -34,7 +36,7 @@ func config(dir string, fs journal.FS) journal.Config {
 	return journal.Config{Dir: dir, FS: fs, RecordSize: recordSize, KeyID: 7, Deadline: deadlineOf}
 }
 
-// replayAll reads a journal into a set.
+// replayAll replays a journal, and returns the deadline of each record by its number.
 func replayAll(j *journal.Journal) (map[uint64]int64, journal.ReplayStats, error) {
 	set := map[uint64]int64{}
 	stats, err := j.Replay(context.Background(), func(records []byte) error {
@@ -50,22 +52,22 @@ func replayAll(j *journal.Journal) (map[uint64]int64, journal.ReplayStats, error
 	return set, stats, err
 }
 
-// running is a journal with its Run.
-type running struct {
+// runningJournal is a journal whose Run method runs in a goroutine.
+type runningJournal struct {
 	*journal.Journal
 	stop context.CancelFunc
 	done chan error
 }
 
-func run(j *journal.Journal) running {
+func run(j *journal.Journal) runningJournal {
 	ctx, stop := context.WithCancel(context.Background())
-	r := running{j, stop, make(chan error, 1)}
+	r := runningJournal{j, stop, make(chan error, 1)}
 	go func() { r.done <- j.Run(ctx) }()
 	return r
 }
 
-// end stops Run, as a process does that ends in an orderly way.
-func (r running) end(t testing.TB) {
+// shutDown stops Run and closes the journal, as a clean shutdown does.
+func (r runningJournal) shutDown(t testing.TB) {
 	t.Helper()
 	r.stop()
 	if err := errors.Join(<-r.done, r.Close()); err != nil {
@@ -73,8 +75,8 @@ func (r running) end(t testing.TB) {
 	}
 }
 
-// start opens and replays a journal and runs it.
-func start(t testing.TB, cfg journal.Config) (running, map[uint64]int64) {
+// start opens, replays and runs a journal. It also returns the deadline of each replayed record by its number.
+func start(t testing.TB, cfg journal.Config) (runningJournal, map[uint64]int64) {
 	t.Helper()
 	j, err := journal.Open(cfg)
 	if err != nil {
@@ -91,27 +93,39 @@ func batch(records ...[]byte) *journal.Batch {
 	return &journal.Batch{Records: slices.Concat(records...)}
 }
 
-func (r running) append(t testing.TB, b *journal.Batch) {
+func (r runningJournal) append(t testing.TB, b *journal.Batch) {
 	t.Helper()
 	if err := r.Append(context.Background(), b); err != nil {
 		t.Fatal(err)
 	}
 }
 
+// expire calls Expire once for each of the times, which are in Unix seconds.
+func (r runningJournal) expire(t testing.TB, times ...int64) {
+	t.Helper()
+	for _, now := range times {
+		if err := r.Expire(t.Context(), now); err != nil {
+			t.Fatalf("Expire(%d) = %v, want nil", now, err)
+		}
+	}
+}
+
 func keys(m map[uint64]int64) []uint64 { return slices.Sorted(maps.Keys(m)) }
 
-func TestRestart(t *testing.T) {
+// Each start replays the records and the latest metadata of all earlier runs.
+func TestRestartKeepsRecordsAndMetadata(t *testing.T) {
 	dir := t.TempDir() + "/a/b"
 	cfg := config(dir, nil)
 	want := []uint64{}
 	for round := range 5 {
 		j, set := start(t, cfg)
 		if !slices.Equal(keys(set), want) {
-			t.Fatalf("round %d: %v, want %v", round, keys(set), want)
+			t.Fatalf("round %d: Replay found records %v, want %v", round, keys(set), want)
 		}
 		if v, ok := j.Get("round"); round > 0 && (!ok || string(v) != fmt.Sprint(round-1)) {
-			t.Errorf("round %d: metadata %q", round, v)
+			t.Errorf("round %d: Get(round) = %q, %t, want %d", round, v, ok, round-1)
 		}
+
 		for i := range 3 {
 			n := uint64(round*10 + i)
 			b := batch(record(n, 1000))
@@ -119,47 +133,39 @@ func TestRestart(t *testing.T) {
 			j.append(t, b)
 			want = append(want, n)
 		}
-		j.end(t)
+		j.shutDown(t)
 	}
 }
 
-func TestExpire(t *testing.T) {
+// Expire keeps all records whose deadlines have not passed, also when it moves them into expiry files.
+func TestExpireKeepsUnexpiredRecords(t *testing.T) {
 	cfg := config(t.TempDir(), nil)
-	cfg.SealAge = 60e9
+	cfg.SealAge = time.Minute
 	cfg.SegmentBytes = 200
 	j, _ := start(t, cfg)
 	now := int64(1_000_000)
 	for i := range uint64(100) {
 		j.append(t, batch(record(i, now+int64(i)*3600)))
 	}
-	for range 2 {
-		if err := j.Expire(context.Background(), now); err != nil {
-			t.Fatal(err)
-		}
-		now += 3600
-	}
-	t.Logf("%+v", j.Stats())
-	j.end(t)
+
+	// The first call notes the age of the closed segments, and the second moves their records. Only record 0 expires.
+	j.expire(t, now, now+3600)
+	j.shutDown(t)
 	j, set := start(t, cfg)
 	for i := uint64(1); i < 100; i++ {
 		if _, ok := set[i]; !ok {
-			t.Errorf("%d is missing", i)
+			t.Errorf("Replay after Expire did not find record %d, want records 1 to 99", i)
 		}
 	}
-	now += 200 * 3600
-	if err := j.Expire(context.Background(), now); err != nil {
-		t.Fatal(err)
-	}
-	now += 200 * 3600
-	if err := j.Expire(context.Background(), now); err != nil {
-		t.Fatal(err)
-	}
-	t.Logf("%+v", j.Stats())
-	j.end(t)
+
+	// Expire also succeeds on the replayed files once all deadlines have passed.
+	j.expire(t, now+202*3600, now+402*3600)
+	j.shutDown(t)
 }
 
-// With the defaults the space of many records is free an hour and a half after they have expired, though one lives on.
-func TestSpaceComesBack(t *testing.T) {
+// With the default settings, the disk space of expired records is free after 90 minutes, even if they share a segment
+// with a long-lived record.
+func TestExpireFreesDiskSpace(t *testing.T) {
 	cfg := config(t.TempDir(), nil)
 	j, _ := start(t, cfg)
 	const now, many = int64(1_000_000), 150_000
@@ -168,26 +174,26 @@ func TestSpaceComesBack(t *testing.T) {
 		records = append(records, record(i, now+60))
 	}
 	j.append(t, batch(records...))
-	if got := sizeOf(t, cfg.Dir); got < many*recordSize {
-		t.Fatalf("%d bytes before", got)
+	if got := dirSize(t, cfg.Dir); got < many*recordSize {
+		t.Fatalf("after Append the directory has %d bytes, want at least %d", got, many*recordSize)
 	}
+
 	for minute := range int64(92) {
-		if err := j.Expire(t.Context(), now+minute*60); err != nil {
-			t.Fatal(err)
-		}
+		j.expire(t, now+minute*60)
 	}
-	if got := sizeOf(t, cfg.Dir); got > 64<<10 {
-		t.Errorf("%d bytes for one record", got)
+	if got := dirSize(t, cfg.Dir); got > 64<<10 {
+		t.Errorf("after Expire the directory has %d bytes, want at most 64 KiB", got)
 	}
-	j.end(t)
+	j.shutDown(t)
+
 	j, set := start(t, cfg)
 	if len(set) != 1 {
-		t.Errorf("%d records are left, want 1", len(set))
+		t.Errorf("Replay found %d records, want only the long-lived one", len(set))
 	}
-	j.end(t)
+	j.shutDown(t)
 }
 
-func sizeOf(t *testing.T, dir string) (size int64) {
+func dirSize(t *testing.T, dir string) (size int64) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {

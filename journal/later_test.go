@@ -8,16 +8,20 @@ import (
 	"github.com/revokd/revokd/journal"
 )
 
-func TestAppendLater(t *testing.T) {
-	for name, cause := range map[string]func(*testing.T, running){
-		"Flush":          func(_ *testing.T, j running) { j.Flush() },
-		"another append": func(t *testing.T, j running) { j.append(t, &journal.Batch{Meta: []journal.Meta{{Key: "k"}}}) },
-		"the end of Run": func(_ *testing.T, j running) { j.stop() },
-		"a full queue": func(t *testing.T, j running) {
+// Batches from AppendLater stay queued until something else triggers a commit. They are then written together, in
+// order.
+func TestAppendLaterWaitsForNextCommit(t *testing.T) {
+	for name, trigger := range map[string]func(*testing.T, runningJournal){
+		"Flush": func(_ *testing.T, j runningJournal) { j.Flush() },
+		"another append": func(t *testing.T, j runningJournal) {
+			j.append(t, &journal.Batch{Meta: []journal.Meta{{Key: "k"}}})
+		},
+		"the end of Run": func(_ *testing.T, j runningJournal) { j.stop() },
+		"a full queue": func(t *testing.T, j runningJournal) {
 			ignore := func(error) {}
 			err := errors.Join(j.AppendLater(new(journal.Batch), ignore), j.AppendLater(new(journal.Batch), ignore))
 			if !errors.Is(err, journal.ErrBusy) {
-				t.Fatal(err)
+				t.Fatalf("AppendLater beyond QueueBatches = %v, want ErrBusy", err)
 			}
 		},
 	} {
@@ -29,7 +33,7 @@ func TestAppendLater(t *testing.T) {
 			for n := range uint64(3) {
 				err := j.AppendLater(batch(record(n, 1000)), func(err error) {
 					if err != nil {
-						t.Error(err)
+						t.Errorf("the result of batch %d = %v, want nil", n, err)
 					}
 					done <- n
 				})
@@ -37,18 +41,20 @@ func TestAppendLater(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			cause(t, j)
+
+			trigger(t, j)
 			if order := []uint64{<-done, <-done, <-done}; !slices.IsSorted(order) {
-				t.Errorf("committed in the order %v", order)
+				t.Errorf("the callbacks ran in the order %v, want [0 1 2]", order)
 			}
 			if n := j.Stats().Commits; n != 1 {
-				t.Errorf("%d commits", n)
+				t.Errorf("Stats().Commits = %d, want 1", n)
 			}
-			j.end(t)
+
+			j.shutDown(t)
 			j, held := start(t, cfg)
-			defer j.end(t)
+			defer j.shutDown(t)
 			if len(held) != 3 {
-				t.Errorf("after a restart: %v", held)
+				t.Errorf("Replay found records %v, want 3 records", keys(held))
 			}
 		})
 	}

@@ -2,4 +2,4 @@
 
 package journal_test
 
-const sparse = 1
+const fullStride = 1

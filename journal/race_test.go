@@ -2,5 +2,5 @@
 
 package journal_test
 
-// Enumerations are not about races, and twenty times as slow under the detector: it sees one state in so many.
-const sparse = 32
+// The exhaustive tests do not look for races, and are twenty times slower under the race detector, so try fewer cases.
+const fullStride = 32

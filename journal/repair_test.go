@@ -15,8 +15,8 @@ import (
 	"github.com/revokd/revokd/journal"
 )
 
-// reading reads what can be read of a journal.
-func reading(t testing.TB, dir string) (set map[uint64]bool, stats journal.ReplayStats, damage []journal.Damage) {
+// readJournal reads a journal with OpenReading, and returns the numbers of its readable records and its damage.
+func readJournal(t testing.TB, dir string) (set map[uint64]bool, stats journal.ReplayStats, damage []journal.Damage) {
 	t.Helper()
 	r, err := journal.OpenReading(journal.ReadConfig{Dir: dir, RecordSize: recordSize})
 	if err != nil {
@@ -28,7 +28,7 @@ func reading(t testing.TB, dir string) (set map[uint64]bool, stats journal.Repla
 		for ; len(records) > 0; records = records[recordSize:] {
 			n, ok := numberOf(records)
 			if !ok {
-				t.Error("a record that was never written")
+				t.Errorf("Records passed %x, want only records that were written", records[:recordSize])
 			}
 			set[n] = true
 		}
@@ -44,18 +44,18 @@ func repairConfig(dir string) journal.RepairConfig {
 	return journal.RepairConfig{Dir: dir, RecordSize: recordSize}
 }
 
-// files returns the names of the files of a kind, in order.
-func files(t testing.TB, dir, pattern string) []string {
+// globFiles returns the sorted paths in dir that match pattern. There must be at least one.
+func globFiles(t testing.TB, dir, pattern string) []string {
 	t.Helper()
 	list, err := filepath.Glob(filepath.Join(dir, pattern))
 	if err != nil || len(list) == 0 {
-		t.Fatalf("%s: %v, %v", pattern, list, err)
+		t.Fatalf("Glob(%q) = %v, %v, want at least one file", pattern, list, err)
 	}
 	slices.Sort(list)
 	return list
 }
 
-func fileSetChange(t testing.TB, name string, f func([]byte) []byte) {
+func editFile(t testing.TB, name string, f func([]byte) []byte) {
 	t.Helper()
 	b, err := os.ReadFile(name)
 	if err == nil {
@@ -66,47 +66,66 @@ func fileSetChange(t testing.TB, name string, f func([]byte) []byte) {
 	}
 }
 
-func TestReading(t *testing.T) {
+// A Reading finds all records of an intact journal, and changes no file.
+func TestReadingFindsAllRecords(t *testing.T) {
 	dir := t.TempDir()
-	cfg, want := filled(t, dir, 300)
-	before := tree(t, dir)
-	set, stats, damage := reading(t, dir)
+	_, want := createJournal(t, dir, 300)
+	before := listFiles(t, dir)
+
+	set, stats, damage := readJournal(t, dir)
 	if !slices.Equal(slices.Sorted(maps.Keys(set)), want) || len(damage) > 0 || stats.Records < 300 {
-		t.Errorf("%d records, %+v, %v", len(set), stats, damage)
+		t.Errorf("Records read %d records (%+v) with damage %v, want 300 and none", len(set), stats, damage)
 	}
-	if after := tree(t, dir); !slices.Equal(before, after) {
-		t.Errorf("%q, then %q", before, after)
-	}
-
-	// Beside a process that has it.
-	j, _ := start(t, cfg)
-	set, _, damage = reading(t, dir)
-	if len(set) != 300 || len(damage) > 0 {
-		t.Errorf("%d records, %v", len(set), damage)
-	}
-	if _, err := journal.Repair(context.Background(), repairConfig(dir)); !errors.Is(err, journal.ErrLocked) {
-		t.Errorf("%v", err)
-	}
-	j.end(t)
-
-	for what, dir := range map[string]string{"empty": t.TempDir(), "missing": filepath.Join(t.TempDir(), "x")} {
-		if _, err := journal.OpenReading(journal.ReadConfig{Dir: dir, RecordSize: recordSize}); !errors.Is(err, journal.ErrNotJournal) {
-			t.Errorf("%s: %v", what, err)
-		}
-		if _, err := journal.Repair(context.Background(), repairConfig(dir)); !errors.Is(err, journal.ErrNotJournal) {
-			t.Errorf("%s: %v", what, err)
-		}
-	}
-	if _, err := journal.OpenReading(journal.ReadConfig{Dir: dir, RecordSize: 8}); !errors.Is(err, journal.ErrRecordSize) {
-		t.Errorf("%v", err)
+	if after := listFiles(t, dir); !slices.Equal(before, after) {
+		t.Errorf("files after reading = %q, want them unchanged: %q", after, before)
 	}
 }
 
-// A reader beside a busy journal never sees damage, and everything that was acknowledged before it began.
-func TestReadingBesideWrites(t *testing.T) {
-	cfg := config(t.TempDir(), nil)
-	cfg.SegmentBytes, cfg.SealAge = 4000, 1e9
+// The lock of a running journal keeps out Repair, but not OpenReading.
+func TestRunningJournalCanBeReadButNotRepaired(t *testing.T) {
+	cfg, _ := createJournal(t, t.TempDir(), 300)
 	j, _ := start(t, cfg)
+	defer j.shutDown(t)
+
+	if set, _, damage := readJournal(t, cfg.Dir); len(set) != 300 || len(damage) > 0 {
+		t.Errorf("Records read %d records with damage %v, want 300 and none", len(set), damage)
+	}
+	if _, err := journal.Repair(context.Background(), repairConfig(cfg.Dir)); !errors.Is(err, journal.ErrLocked) {
+		t.Errorf("Repair() = %v, want ErrLocked", err)
+	}
+}
+
+// OpenReading and Repair refuse a directory that is empty or missing.
+func TestReadingAndRepairNeedJournal(t *testing.T) {
+	for what, dir := range map[string]string{"empty": t.TempDir(), "missing": filepath.Join(t.TempDir(), "x")} {
+		_, err := journal.OpenReading(journal.ReadConfig{Dir: dir, RecordSize: recordSize})
+		if !errors.Is(err, journal.ErrNotJournal) {
+			t.Errorf("OpenReading(%s directory) = %v, want ErrNotJournal", what, err)
+		}
+		if _, err := journal.Repair(context.Background(), repairConfig(dir)); !errors.Is(err, journal.ErrNotJournal) {
+			t.Errorf("Repair(%s directory) = %v, want ErrNotJournal", what, err)
+		}
+	}
+}
+
+// OpenReading refuses a journal whose records have another size than the caller expects.
+func TestReadingRefusesOtherRecordSize(t *testing.T) {
+	cfg, _ := createJournal(t, t.TempDir(), 300)
+	_, err := journal.OpenReading(journal.ReadConfig{Dir: cfg.Dir, RecordSize: 8})
+	if !errors.Is(err, journal.ErrRecordSize) {
+		t.Errorf("OpenReading(RecordSize 8) = %v, want ErrRecordSize", err)
+	}
+}
+
+// While Append and Expire are running, a Reading reports no damage, and finds every record that was acknowledged before
+// it was opened.
+func TestReadingDuringWritesIsComplete(t *testing.T) {
+	cfg := config(t.TempDir(), nil)
+	cfg.SegmentBytes = 4000
+	cfg.SealAge = time.Second
+	j, _ := start(t, cfg)
+
+	// Append and expire in the background. acked counts the acknowledged records.
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	var acked atomic.Uint64
@@ -126,73 +145,77 @@ func TestReadingBesideWrites(t *testing.T) {
 			}
 		}
 	}()
-	for round := range uint64(sized(t, 8, 20)) {
+
+	// Read the journal after every 30 records or more.
+	for round := range uint64(sweepSize(t, 8, 20)) {
 		var last uint64
 		for last < 30*round && !t.Failed() {
 			last = acked.Load()
 			time.Sleep(100 * time.Microsecond) // between polls
 		}
-		set, _, damage := reading(t, cfg.Dir)
+		set, _, damage := readJournal(t, cfg.Dir)
 		if len(damage) > 0 {
-			t.Fatal(damage)
+			t.Fatalf("Damage() = %v, want none", damage)
 		}
 		for i := range last {
 			if !set[i] {
-				t.Fatalf("%d of %d is missing", i, last)
+				t.Fatalf("Records did not find record %d, want all %d acknowledged ones", i, last)
 			}
 		}
 	}
+
 	stop()
 	<-done
-	j.end(t)
+	j.shutDown(t)
 }
 
-// Each kind of damage stops the start, is reported, and repaired with everything else.
-func TestRepair(t *testing.T) {
+// For each kind of damage that prevents a start, Repair yields a working journal with all readable records. It leaves
+// an undamaged journal alone.
+func TestRepairKeepsReadableRecords(t *testing.T) {
 	for name, test := range map[string]struct {
-		damage func(t *testing.T, dir string)
-		file   string // that is reported
-		lost   int    // records at most
-		opens  bool   // Open does not see it, Replay does
+		damage  func(t *testing.T, dir string)
+		file    string // prefix of the file that is reported as damaged; empty: there is no damage
+		maxLost int    // how many records may be unreadable
+		opens   bool   // Open succeeds, and only Replay finds the damage
 	}{
 		"nothing": {damage: func(*testing.T, string) {}},
 		"torn tail": {damage: func(t *testing.T, dir string) {
-			list := files(t, dir, "wal/*")
-			fileSetChange(t, list[len(list)-1], func(b []byte) []byte { return append(b[:len(b)-32], "torn"...) })
+			list := globFiles(t, dir, "wal/*")
+			editFile(t, list[len(list)-1], func(b []byte) []byte { return append(b[:len(b)-32], "torn"...) })
 		}},
 		"last segment": {func(t *testing.T, dir string) {
-			list := files(t, dir, "wal/*")
-			fileSetChange(t, list[len(list)-1], func(b []byte) []byte { b[len(b)-150] ^= 1; return b })
+			list := globFiles(t, dir, "wal/*")
+			editFile(t, list[len(list)-1], func(b []byte) []byte { b[len(b)-150] ^= 1; return b })
 		}, "wal/", 3, false},
 		"first segment": {func(t *testing.T, dir string) {
-			fileSetChange(t, files(t, dir, "wal/*")[0], func(b []byte) []byte { b[len(b)-150] ^= 1; return b })
+			editFile(t, globFiles(t, dir, "wal/*")[0], func(b []byte) []byte { b[len(b)-150] ^= 1; return b })
 		}, "wal/", 3, true},
 		"head": {func(t *testing.T, dir string) {
-			fileSetChange(t, files(t, dir, "wal/*")[1], func(b []byte) []byte { b[40] ^= 1; return b })
+			editFile(t, globFiles(t, dir, "wal/*")[1], func(b []byte) []byte { b[40] ^= 1; return b })
 		}, "wal/", 3, false},
 		"all heads": {func(t *testing.T, dir string) {
-			for _, f := range files(t, dir, "wal/*") {
-				fileSetChange(t, f, func(b []byte) []byte { b[40] ^= 1; return b })
+			for _, f := range globFiles(t, dir, "wal/*") {
+				editFile(t, f, func(b []byte) []byte { b[40] ^= 1; return b })
 			}
 		}, "wal/", 3, false},
 		"segment missing": {func(t *testing.T, dir string) {
-			if err := os.Remove(files(t, dir, "wal/*")[1]); err != nil {
+			if err := os.Remove(globFiles(t, dir, "wal/*")[1]); err != nil {
 				t.Fatal(err)
 			}
 		}, "wal/", 40, false},
 		"expiry file": {func(t *testing.T, dir string) {
-			fileSetChange(t, files(t, dir, "exp/*")[0], func(b []byte) []byte { b[33] ^= 1; return b })
+			editFile(t, globFiles(t, dir, "exp/*")[0], func(b []byte) []byte { b[33] ^= 1; return b })
 		}, "exp/", 40, true},
 		"expiry file cut": {func(t *testing.T, dir string) {
-			fileSetChange(t, files(t, dir, "exp/*")[0], func(b []byte) []byte { return b[:len(b)-1] })
+			editFile(t, globFiles(t, dir, "exp/*")[0], func(b []byte) []byte { return b[:len(b)-1] })
 		}, "exp/", 40, true},
 		"expiry file missing": {func(t *testing.T, dir string) {
-			if err := os.Remove(files(t, dir, "exp/*")[0]); err != nil {
+			if err := os.Remove(globFiles(t, dir, "exp/*")[0]); err != nil {
 				t.Fatal(err)
 			}
 		}, "exp/", 40, false},
 		"format": {func(t *testing.T, dir string) {
-			fileSetChange(t, filepath.Join(dir, "FORMAT"), func(b []byte) []byte { b[len(b)-3] ^= 1; return b })
+			editFile(t, filepath.Join(dir, "FORMAT"), func(b []byte) []byte { b[len(b)-3] ^= 1; return b })
 		}, "FORMAT", 0, false},
 		"format missing": {func(t *testing.T, dir string) {
 			if err := os.Remove(filepath.Join(dir, "FORMAT")); err != nil {
@@ -203,7 +226,7 @@ func TestRepair(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			cfg, want := filled(t, dir, 300)
+			cfg, want := createJournal(t, dir, 300)
 			j, err := journal.Open(cfg)
 			if err != nil {
 				t.Fatal(err)
@@ -214,12 +237,14 @@ func TestRepair(t *testing.T) {
 			}
 			test.damage(t, dir)
 
-			set, _, damage := reading(t, dir)
-			if (test.file == "") != (len(damage) == 0) || len(damage) > 0 && !strings.HasPrefix(damage[0].File, test.file) {
-				t.Fatalf("damage: %v", damage)
+			// Before the repair, a Reading reports the damage and a start fails.
+			set, _, damage := readJournal(t, dir)
+			if (test.file == "") != (len(damage) == 0) ||
+				len(damage) > 0 && !strings.HasPrefix(damage[0].File, test.file) {
+				t.Fatalf("Damage() = %v, want damage in %q, or none if that is empty", damage, test.file)
 			}
-			if len(set) < len(want)-test.lost {
-				t.Errorf("%d records can be read, want %d", len(set), len(want)-test.lost)
+			if len(set) < len(want)-test.maxLost {
+				t.Errorf("Records read %d records, want at least %d", len(set), len(want)-test.maxLost)
 			}
 			if test.file != "" {
 				j, err := journal.Open(cfg)
@@ -234,85 +259,91 @@ func TestRepair(t *testing.T) {
 				}
 				var damaged *journal.DamageError
 				if !errors.As(err, &damaged) {
-					t.Fatalf("the start says %v", err)
+					t.Fatalf("Open and Replay = %v, want a DamageError", err)
 				}
 			}
 
-			before := tree(t, dir)
+			// Repair reports the same damage, assigns a new incarnation, and quarantines the damaged files.
+			before := listFiles(t, dir)
 			report, err := journal.Repair(context.Background(), repairConfig(dir))
 			if err != nil {
 				t.Fatal(err)
 			}
 			if test.file == "" {
-				if after := tree(t, dir); !slices.Equal(before, after) || len(report.Damage) > 0 || report.Incarnation != incarnation {
-					t.Errorf("%+v; %q, then %q", report, before, after)
+				after := listFiles(t, dir)
+				if !slices.Equal(before, after) || len(report.Damage) > 0 || report.Incarnation != incarnation {
+					t.Errorf("Repair() = %+v and left the files %q, want no change to %q", report, after, before)
 				}
 				return
 			}
 			if !slices.Equal(report.Damage, damage) {
-				t.Errorf("%v, want %v", report.Damage, damage)
+				t.Errorf("Repair reported the damage %v, want %v", report.Damage, damage)
 			}
 			if report.Incarnation == incarnation {
-				t.Error("the incarnation is the old one")
+				t.Error("Repair kept the incarnation, want a new one")
 			}
 			for _, name := range report.Quarantined {
 				if _, err := os.Stat(filepath.Join(dir, name)); err != nil {
-					t.Error(err)
+					t.Errorf("Stat(quarantined file) = %v, want nil", err)
 				}
 			}
+
+			// The repaired journal starts, accepts a write, and starts again.
 			for range 2 {
 				j, again := start(t, cfg)
 				if len(again) != len(set) {
-					t.Errorf("%d records after the repair, %d before", len(again), len(set))
+					t.Errorf("Replay after Repair found %d records, want %d", len(again), len(set))
 				}
 				if j.Incarnation() != report.Incarnation {
-					t.Error("another incarnation")
+					t.Errorf("Incarnation() = %v, want %v from the report", j.Incarnation(), report.Incarnation)
 				}
 				if got := j.Keys("key/"); len(got) != 7 {
-					t.Errorf("metadata %q", got)
+					t.Errorf("Keys() = %q, want 7 keys", got)
 				}
 				j.append(t, batch(record(1000, 5_000_000)))
 				set[1000] = true
-				j.end(t)
+				j.shutDown(t)
 			}
-			if _, _, damage := reading(t, dir); len(damage) > 0 {
-				t.Errorf("after the repair: %v", damage)
+			if _, _, damage := readJournal(t, dir); len(damage) > 0 {
+				t.Errorf("Damage() after Repair = %v, want none", damage)
 			}
 		})
 	}
 }
 
-// Keep decides what is of use.
-func TestRepairKeep(t *testing.T) {
+// Repair drops the records that RepairConfig.Keep rejects. Keep can read the surviving metadata.
+func TestRepairDropsRejectedRecords(t *testing.T) {
 	dir := t.TempDir()
-	cfg, _ := filled(t, dir, 300)
-	fileSetChange(t, files(t, dir, "wal/*")[0], func(b []byte) []byte { b[len(b)-150] ^= 1; return b })
+	cfg, _ := createJournal(t, dir, 300)
+	editFile(t, globFiles(t, dir, "wal/*")[0], func(b []byte) []byte { b[len(b)-150] ^= 1; return b })
 	rc := repairConfig(dir)
 	rc.Keep = func(record []byte, get func(string) ([]byte, bool)) bool {
 		if v, ok := get("key/3"); !ok || string(v) != "297" {
-			t.Errorf("metadata %q", v)
+			t.Errorf("get(key/3) = %q, %t, want 297", v, ok)
 		}
 		n, _ := numberOf(record)
 		return n%2 == 0
 	}
+
 	report, err := journal.Repair(context.Background(), rc)
 	if err != nil || report.Dropped < 148 || report.Kept < 148 {
-		t.Fatalf("%+v, %v", report, err)
+		t.Fatalf("Repair() = %+v, %v, want at least 148 records dropped and 148 kept", report, err)
 	}
+
 	j, set := start(t, cfg)
 	for n := range set {
 		if n%2 != 0 {
-			t.Errorf("%d was to be dropped", n)
+			t.Errorf("Replay found record %d, want only even numbers", n)
 		}
 	}
-	j.end(t)
+	j.shutDown(t)
 }
 
-// An interrupted repair leaves a damaged journal that can be repaired.
-func TestRepairInterrupted(t *testing.T) {
+// A Repair that is canceled halfway changes no file, and can be repeated.
+func TestCanceledRepairChangesNothing(t *testing.T) {
 	dir := t.TempDir()
-	cfg, _ := filled(t, dir, 300)
-	fileSetChange(t, files(t, dir, "wal/*")[0], func(b []byte) []byte { b[len(b)-150] ^= 1; return b })
+	cfg, _ := createJournal(t, dir, 300)
+	editFile(t, globFiles(t, dir, "wal/*")[0], func(b []byte) []byte { b[len(b)-150] ^= 1; return b })
 	rc := repairConfig(dir)
 	ctx, cancel := context.WithCancel(context.Background())
 	calls := 0
@@ -323,20 +354,22 @@ func TestRepairInterrupted(t *testing.T) {
 		}
 		return true
 	}
-	before := tree(t, dir)
+
+	before := listFiles(t, dir)
 	if _, err := journal.Repair(ctx, rc); !errors.Is(err, context.Canceled) {
-		t.Fatalf("%v", err)
+		t.Fatalf("Repair() = %v, want context.Canceled", err)
 	}
-	if after := tree(t, dir); !slices.Equal(before, after) {
-		t.Errorf("%q, then %q", before, after)
+	if after := listFiles(t, dir); !slices.Equal(before, after) {
+		t.Errorf("files after the canceled Repair = %q, want them unchanged: %q", after, before)
 	}
+
 	rc.Keep = nil
 	if _, err := journal.Repair(context.Background(), rc); err != nil {
 		t.Fatal(err)
 	}
 	j, set := start(t, cfg)
 	if len(set) < 299 {
-		t.Errorf("%d records", len(set))
+		t.Errorf("Replay after the second Repair found %d records, want at least 299", len(set))
 	}
-	j.end(t)
+	j.shutDown(t)
 }

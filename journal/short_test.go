@@ -2,5 +2,5 @@
 
 package journal_test
 
-// sparse is the stride of a full sweep. With the tag long it is 1.
-const sparse = 8
+// fullStride thins out the exhaustive tests: a full run tries one case in this many. With the tag long it is 1.
+const fullStride = 8

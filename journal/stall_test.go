@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// Merging a large batch on a starved CPU takes long, and says nothing about the disk.
+// Slow callbacks, as for a large batch on a busy CPU, are not mistaken for a disk that hangs.
 func TestSlowCallbacksAreNoHang(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j, err := Open(Config{
 			Dir: t.TempDir(), RecordSize: 4,
-			Assign:    func(*Batch) { time.Sleep(10 * time.Second) },        // twice the limit
-			Committed: func(*Batch, error) { time.Sleep(10 * time.Second) }, // the same
+			Assign:    func(*Batch) { time.Sleep(10 * time.Second) },        // virtual: twice the limit for a hang
+			Committed: func(*Batch, error) { time.Sleep(10 * time.Second) }, // likewise
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -27,11 +27,11 @@ func TestSlowCallbacksAreNoHang(t *testing.T) {
 		go func() { done <- j.Run(ctx) }()
 
 		if err := j.Append(ctx, &Batch{Records: []byte("data")}); err != nil {
-			t.Error(err)
+			t.Errorf("Append() = %v, want nil", err)
 		}
 		cancel()
 		if err := <-done; err != nil {
-			t.Error(err)
+			t.Errorf("Run() = %v, want nil", err)
 		}
 	})
 }

@@ -9,22 +9,22 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	debug.SetGCPercent(800) // the sweeps copy files all the time, and their live heap is tiny
+	debug.SetGCPercent(800) // these tests make much garbage with a tiny live heap, so the default collects too often
 	os.Exit(m.Run())
 }
 
-// sized is sweep.Size, except that the tag long also asks for the full size.
-func sized(t testing.TB, sample, full int) int {
+// sweepSize is sweep.Size, except that the tag long also asks for the full size.
+func sweepSize(t testing.TB, sample, full int) int {
 	t.Helper()
-	if sparse == 1 {
+	if fullStride == 1 {
 		return full
 	}
 	return sweep.Size(t, sample, full)
 }
 
-// stride is the distance between the cases that a sweep tries. That of the sample is a prime, so that it reaches every
-// position in a byte and in a frame.
+// stride returns n such that an exhaustive test tries only every n-th case. The default is a prime, so that the cases
+// still cover every position in a byte and in a frame.
 func stride(t testing.TB) int {
 	t.Helper()
-	return sized(t, 67, sparse)
+	return sweepSize(t, 67, fullStride)
 }

@@ -11,11 +11,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/journal"
 )
 
-// mountSmall mounts a file system of so many bytes.
-func mountSmall(t *testing.T, size string) string {
+// mountTmpfs mounts a tmpfs of the given size, such as "1m", and returns its directory.
+func mountTmpfs(t *testing.T, size string) string {
 	t.Helper()
 	if os.Getuid() != 0 {
 		t.Skip("mounting a small file system needs root")
@@ -33,7 +34,7 @@ func mountSmall(t *testing.T, size string) string {
 }
 
 // fill appends batches until the disk is full and returns the number of the next record.
-func fill(t *testing.T, j running, next uint64, deadline int64, acked map[uint64]int64) uint64 {
+func fill(t *testing.T, j runningJournal, next uint64, deadline int64, acked map[uint64]int64) uint64 {
 	t.Helper()
 	for range 10_000 {
 		b := &journal.Batch{}
@@ -50,18 +51,18 @@ func fill(t *testing.T, j running, next uint64, deadline int64, acked map[uint64
 			continue
 		}
 		if !errors.Is(err, journal.ErrFull) || !errors.Is(err, syscall.ENOSPC) {
-			t.Fatalf("a full disk: %v", err)
+			t.Fatalf("Append on a full disk = %v, want ErrFull and ENOSPC", err)
 		}
 		return next
 	}
-	t.Fatal("the disk does not get full")
+	t.Fatal("Append accepted 10000 batches, want ErrFull")
 	return 0
 }
 
-// A full disk refuses writes with a name, loses nothing, and the journal goes on by itself when space returns, because
-// somebody makes room or because records expire.
+// On a real full disk, writes fail with ErrFull and nothing acknowledged is lost. Writes resume without a restart when
+// another file is removed, or when Expire frees space.
 func TestDiskFull(t *testing.T) {
-	mount := mountSmall(t, "1m")
+	mount := mountTmpfs(t, "1m")
 	ballast := filepath.Join(mount, "ballast")
 	if err := os.WriteFile(ballast, make([]byte, 200<<10), 0o600); err != nil {
 		t.Fatal(err)
@@ -70,73 +71,77 @@ func TestDiskFull(t *testing.T) {
 	cfg.SegmentBytes = 64 << 10
 	acked := map[uint64]int64{}
 	j, _ := start(t, cfg)
+
 	next := fill(t, j, 0, 1000, acked)
 	if !errors.Is(j.Err(), journal.ErrFull) {
-		t.Errorf("Err: %v", j.Err())
+		t.Errorf("Err() on a full disk = %v, want ErrFull", j.Err())
 	}
 	full := len(acked)
+
+	// Removing another file lets writes resume.
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
-	wait := func() {
+	const farDeadline = 1e9
+	awaitAppend := func() {
 		t.Helper()
-		for end := time.Now().Add(20 * time.Second); ; {
-			err := j.Append(t.Context(), batch(record(next, 1e9)))
+		wait.ForSuccess(t, 20*time.Second, "Append succeeds again", func() error {
+			err := j.Append(t.Context(), batch(record(next, farDeadline)))
 			next++
-			if err == nil {
-				acked[next-1] = 1e9
-				return
+			if err != nil && !errors.Is(err, journal.ErrFull) {
+				t.Fatalf("Append() = %v, want nil or ErrFull", err)
 			}
-			if !errors.Is(err, journal.ErrFull) || time.Now().After(end) {
-				t.Fatalf("with space again: %v", err)
-			}
-			time.Sleep(10 * time.Millisecond) // it looks again at most every 100 ms
-		}
+			return err
+		})
+		acked[next-1] = farDeadline
 	}
-	wait()
+	awaitAppend()
 	if j.Err() != nil {
-		t.Errorf("Err: %v", j.Err())
+		t.Errorf("Err() after space has returned = %v, want nil", j.Err())
 	}
 	next = fill(t, j, next, 1000, acked)
-	j.end(t)
+	j.shutDown(t)
 
-	// A start on a full disk reads, and refuses writes until there is space.
+	// A start on a full disk replays everything, and refuses writes until there is space.
 	j, set := start(t, cfg)
 	for n := range acked {
 		if set[n] == 0 {
-			t.Fatalf("record %d was acknowledged and is lost", n)
+			t.Fatalf("Replay on a full disk did not find record %d, want all acknowledged ones", n)
 		}
 	}
 	next = fill(t, j, next, 1000, acked)
 
-	// Expiry makes the space itself: all but those of wait have expired.
+	// Expire frees space even on a full disk. Only the records with farDeadline must stay.
 	for now := int64(1001); now < 10_000 && errors.Is(j.Err(), journal.ErrFull); now += 1000 {
 		if err := j.Expire(context.Background(), now); err != nil && !errors.Is(err, journal.ErrFull) {
-			t.Fatal(err)
+			t.Fatalf("Expire(%d) = %v, want nil or ErrFull", now, err)
 		}
 	}
-	wait()
+	awaitAppend()
 	t.Logf("%d records until the disk was full, %d in all; %+v", full, len(acked), j.Stats())
-	j.end(t)
+
+	j.shutDown(t)
 	j, set = start(t, cfg)
-	defer j.end(t)
+	defer j.shutDown(t)
 	for n, deadline := range acked {
-		if set[n] == 0 && deadline == 1e9 {
-			t.Fatalf("record %d was acknowledged and is lost", n)
+		if set[n] == 0 && deadline == farDeadline {
+			t.Fatalf("Replay after Expire did not find record %d, want all unexpired ones", n)
 		}
 	}
 }
 
+// Open fails with the cause on a file system that is really mounted read-only.
 func TestReadOnlyMount(t *testing.T) {
-	mount := mountSmall(t, "1m")
+	mount := mountTmpfs(t, "1m")
 	cfg := config(filepath.Join(mount, "j"), nil)
 	j, _ := start(t, cfg)
 	j.append(t, batch(record(1, 1000)))
-	j.end(t)
+	j.shutDown(t)
+
 	if err := syscall.Mount("journal-test", mount, "tmpfs", syscall.MS_REMOUNT|syscall.MS_RDONLY, ""); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := journal.Open(cfg); !errors.Is(err, journal.ErrDisk) || !errors.Is(err, syscall.EROFS) {
-		t.Errorf("a read-only file system: %v", err)
+		t.Errorf("Open() = %v, want ErrDisk and EROFS", err)
 	}
 }

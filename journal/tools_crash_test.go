@@ -11,16 +11,19 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/revokd/revokd/journal"
 )
 
-// filledFS is filled on a file system in memory, without its expiry files if flat.
-func filledFS(t testing.TB, flat bool) (*crashFS, journal.Config, map[uint64]int64) {
+// createJournalInMemory creates a closed journal with 40 records in /a/j of a new crashFS, and returns their deadlines
+// by number. Unless segmentsOnly is set, some of the records are in expiry files.
+func createJournalInMemory(t testing.TB, segmentsOnly bool) (*crashFS, journal.Config, map[uint64]int64) {
 	t.Helper()
 	f := newCrashFS()
 	cfg := config("/a/j", f)
-	cfg.SegmentBytes, cfg.SealAge = 600, 60e9
+	cfg.SegmentBytes = 600
+	cfg.SealAge = time.Minute
 	j, _ := start(t, cfg)
 	want := map[uint64]int64{}
 	for i := range uint64(40) {
@@ -28,20 +31,16 @@ func filledFS(t testing.TB, flat bool) (*crashFS, journal.Config, map[uint64]int
 		b.Meta = []journal.Meta{{Key: fmt.Sprint("key/", i%3), Value: fmt.Append(nil, i)}}
 		j.append(t, b)
 		want[i] = 5_000_000 + int64(i)*3600
-		if i == 20 && !flat {
-			for _, now := range []int64{1_000_000, 1_001_000} {
-				if err := j.Expire(context.Background(), now); err != nil {
-					t.Fatal(err)
-				}
-			}
+		if i == 20 && !segmentsOnly {
+			j.expire(t, 1_000_000, 1_001_000)
 		}
 	}
-	j.end(t)
+	j.shutDown(t)
 	return f, cfg, want
 }
 
-// names lists a directory in order.
-func names(t testing.TB, f *crashFS, dir string) []string {
+// sortedNames returns the sorted names in a directory.
+func sortedNames(t testing.TB, f *crashFS, dir string) []string {
 	t.Helper()
 	list, err := f.ReadDir(dir)
 	if err != nil {
@@ -51,8 +50,8 @@ func names(t testing.TB, f *crashFS, dir string) []string {
 	return list
 }
 
-// flip flips a bit on the disk.
-func flip(t testing.TB, f *crashFS, name string, fromEnd int64) {
+// flipBit durably flips one bit of a file, fromEnd bytes before its end.
+func flipBit(t testing.TB, f *crashFS, name string, fromEnd int64) {
 	t.Helper()
 	h, err := f.Open(name, true)
 	if err != nil {
@@ -71,24 +70,26 @@ func flip(t testing.TB, f *crashFS, name string, fromEnd int64) {
 	}
 }
 
-// afterCrashes calls look with what each crash before each step of do leaves, and what is left after it.
-func afterCrashes(t *testing.T, f *crashFS, do func() error, look func(f *crashFS, where string) error) {
+// checkEveryCrash runs do. Before each of its file system steps, and "at the end", it calls check with every state that
+// a crash could leave. The test fails if check returns an error.
+func checkEveryCrash(t *testing.T, f *crashFS, do func() error, check func(f *crashFS, where string) error) {
 	t.Helper()
-	dice := rand.New(rand.NewPCG(1, 2))
+	rng := rand.New(rand.NewPCG(1, 2))
 	crashes := 0
 	var found error
 	try := func(where string) {
-		for _, c := range f.crashes() {
+		for _, c := range f.possibleCrashes() {
 			crashes++
-			if err := look(f.after(c, dice), where); err != nil && found == nil {
+			if err := check(f.afterCrash(c, rng), where); err != nil && found == nil {
 				found = fmt.Errorf("%s, %s: %w", where, c, err)
 			}
 		}
 		crashes++
-		if err := look(f.killed(), where); err != nil && found == nil {
+		if err := check(f.afterKill(), where); err != nil && found == nil {
 			found = fmt.Errorf("%s, killed: %w", where, err)
 		}
 	}
+
 	f.before = func(op, name string) error {
 		try(fmt.Sprintf("before %s %s", op, name))
 		return nil
@@ -101,30 +102,35 @@ func afterCrashes(t *testing.T, f *crashFS, do func() error, look func(f *crashF
 	f.mu.Lock()
 	try("at the end")
 	f.mu.Unlock()
+
 	if found != nil {
-		t.Error(found)
+		t.Errorf("check after a crash = %v, want nil", found)
 	}
 	if crashes < 20 {
-		t.Errorf("only %d crashes", crashes)
+		t.Errorf("simulated %d crashes, want at least 20", crashes)
 	}
 	t.Logf("%d crashes", crashes)
 }
 
-// TestRepairCrashes: a power loss at any moment of a repair leaves a journal that is damaged as before, and can be repaired, or one with all
-// that could be read and a new incarnation. It never looks whole with less in it.
-func TestRepairCrashes(t *testing.T) {
+// A crash during Repair leaves a journal that is either fully repaired, or still damaged and repairable. It never looks
+// intact while it lacks readable records.
+func TestRepairIsCrashSafe(t *testing.T) {
 	for _, dir := range []string{"wal", "exp"} {
 		t.Run(dir, func(t *testing.T) {
-			f, cfg, want := filledFS(t, false)
-			flip(t, f, "/a/j/"+dir+"/"+names(t, f, "/a/j/"+dir)[1], 100)
-			old, set, damage := readingFS(t, f)
+			f, cfg, want := createJournalInMemory(t, false)
+			flipBit(t, f, "/a/j/"+dir+"/"+sortedNames(t, f, "/a/j/"+dir)[1], 100)
+			old, set, damage := readJournalInMemory(t, f)
 			if len(damage) == 0 || len(set) == len(want) || len(set) == 0 {
-				t.Fatalf("%d of %d records, %v", len(set), len(want), damage)
+				t.Fatalf("Records read %d of %d records with damage %v, want a partial loss",
+					len(set), len(want), damage)
 			}
+
 			repair := func(f *crashFS) error {
-				_, err := journal.Repair(context.Background(), journal.RepairConfig{Dir: cfg.Dir, FS: f, RecordSize: recordSize}.WithSegments(300))
+				_, err := journal.Repair(context.Background(),
+					journal.RepairConfig{Dir: cfg.Dir, FS: f, RecordSize: recordSize}.WithSegments(300))
 				return err
 			}
+			// open replays the journal, and checks that it has a new incarnation and all metadata.
 			open := func(f *crashFS) (map[uint64]int64, error) {
 				cfg := cfg
 				cfg.FS = f
@@ -135,24 +141,25 @@ func TestRepairCrashes(t *testing.T) {
 				defer j.Close()
 				set, _, err := replayAll(j)
 				if err == nil && j.Incarnation() == old {
-					err = errors.New("the incarnation is the old one")
+					err = errors.New("Incarnation() is unchanged, want a new one")
 				}
 				if err == nil && len(j.Keys("key/")) != 3 {
-					err = fmt.Errorf("metadata %q", j.Keys(""))
+					err = fmt.Errorf("Keys() = %q, want 3 keys", j.Keys(""))
 				}
 				return set, err
 			}
-			afterCrashes(t, f, func() error { return repair(f) }, func(f *crashFS, where string) error {
-				again, err := open(f)
+
+			checkEveryCrash(t, f, func() error { return repair(f) }, func(f *crashFS, where string) error {
+				got, err := open(f)
 				var damaged *journal.DamageError
 				if errors.As(err, &damaged) && where != "at the end" {
 					if err := repair(f); err != nil {
 						return fmt.Errorf("the next repair: %w", err)
 					}
-					again, err = open(f)
+					got, err = open(f)
 				}
-				if err == nil && !maps.Equal(again, set) {
-					err = fmt.Errorf("%d records, want %d", len(again), len(set))
+				if err == nil && !maps.Equal(got, set) {
+					err = fmt.Errorf("replay found %d records, want %d", len(got), len(set))
 				}
 				return err
 			})
@@ -160,7 +167,8 @@ func TestRepairCrashes(t *testing.T) {
 	}
 }
 
-func readingFS(t testing.TB, f *crashFS) (journal.Incarnation, map[uint64]int64, []journal.Damage) {
+// readJournalInMemory reads the journal in /a/j with OpenReading, and returns its incarnation, records and damage.
+func readJournalInMemory(t testing.TB, f *crashFS) (journal.Incarnation, map[uint64]int64, []journal.Damage) {
 	t.Helper()
 	r, err := journal.OpenReading(journal.ReadConfig{Dir: "/a/j", FS: f, RecordSize: recordSize})
 	if err != nil {
@@ -181,19 +189,24 @@ func readingFS(t testing.TB, f *crashFS) (journal.Incarnation, map[uint64]int64,
 	return r.Incarnation(), set, r.Damage()
 }
 
-// TestRestoreCrashes: a power loss at any moment of a restore leaves a directory that is refused, or empty, or has all of it.
-func TestRestoreCrashes(t *testing.T) {
-	_, cfg, want := filledFS(t, true)
+// A crash during RestoreBackup never leaves a partial journal that opens: the directory is refused, empty or complete.
+func TestRestoreIsCrashSafe(t *testing.T) {
+	_, cfg, want := createJournalInMemory(t, true)
 	j, _ := start(t, cfg)
-	image := backup(t, j.Journal)
-	j.end(t)
+	archive := backup(t, j.Journal)
+	j.shutDown(t)
+
 	f := newCrashFS()
 	cfg.Dir = "/b/c/j"
 	restore := func() error {
-		_, err := journal.RestoreBackup(context.Background(), journal.RestoreConfig{Dir: cfg.Dir, FS: f, RecordSize: recordSize, KeyID: 7}.WithSegments(300), bytes.NewReader(image))
+		_, err := journal.RestoreBackup(context.Background(), journal.RestoreConfig{
+			Dir: cfg.Dir, FS: f,
+			RecordSize: recordSize, KeyID: 7,
+		}.WithSegments(300), bytes.NewReader(archive))
 		return err
 	}
-	afterCrashes(t, f, restore, func(f *crashFS, where string) error {
+
+	checkEveryCrash(t, f, restore, func(f *crashFS, where string) error {
 		cfg := cfg
 		cfg.FS = f
 		j, err := journal.Open(cfg)
@@ -207,19 +220,24 @@ func TestRestoreCrashes(t *testing.T) {
 		defer j.Close()
 		set, _, err := replayAll(j)
 		if err == nil && !maps.Equal(set, want) && (len(set) > 0 || where == "at the end") {
-			err = fmt.Errorf("%d records, want %d or none", len(set), len(want))
+			err = fmt.Errorf("replay found %d records, want %d or none", len(set), len(want))
 		}
 		return err
 	})
 }
 
-// TestToolsOnBadDisk: each step of a repair and of a restore may fail. The error says so, and the same call works when the disk does.
-func TestToolsOnBadDisk(t *testing.T) {
+// If the disk fails at any step of RestoreBackup, the error names the cause, and a retry on a working disk succeeds.
+func TestRestoreCanBeRetriedAfterDiskError(t *testing.T) {
 	broken := errors.New("broken")
-	_, cfg, want := filledFS(t, true)
+	_, cfg, want := createJournalInMemory(t, true)
+	if len(want) == 0 {
+		t.Fatal("the journal to back up has no records, want some")
+	}
 	j, _ := start(t, cfg)
-	image := backup(t, j.Journal)
-	j.end(t)
+	archive := backup(t, j.Journal)
+	j.shutDown(t)
+
+	// Let the disk fail after n steps, until n is large enough for a whole restore. Cleaning up still works.
 	for n := 0; ; n++ {
 		f := newCrashFS()
 		fail := true
@@ -232,28 +250,40 @@ func TestToolsOnBadDisk(t *testing.T) {
 			return nil
 		}
 		restore := func() error {
-			_, err := journal.RestoreBackup(context.Background(), journal.RestoreConfig{Dir: "/a/j", FS: f, RecordSize: recordSize, KeyID: 7}.WithSegments(300), bytes.NewReader(image))
+			_, err := journal.RestoreBackup(context.Background(), journal.RestoreConfig{
+				Dir: "/a/j", FS: f,
+				RecordSize: recordSize, KeyID: 7,
+			}.WithSegments(300), bytes.NewReader(archive))
 			return err
 		}
+
 		err := restore()
 		if err == nil {
 			if n < 5 {
-				t.Errorf("a restore has %d steps", n)
+				t.Errorf("RestoreBackup took %d steps, want at least 5", n)
 			}
 			break
 		}
 		if !errors.Is(err, journal.ErrDisk) || !errors.Is(err, broken) {
-			t.Fatalf("restore, %d steps: %v", n, err)
+			t.Fatalf("RestoreBackup with a failure after %d steps = %v, want ErrDisk and the cause", n, err)
 		}
+
 		fail = false
 		if err := restore(); err != nil {
-			t.Fatalf("restore again, %d steps: %v", n, err)
+			t.Fatalf("retry of RestoreBackup after a failure at step %d = %v, want nil", n, err)
 		}
 	}
+}
+
+// If the disk fails at any step of Repair, a retry on a working disk still keeps all readable records.
+func TestRepairCanBeRetriedAfterDiskError(t *testing.T) {
+	broken := errors.New("broken")
+
+	// Let the disk fail after n steps, until n is large enough for a whole repair.
 	for n := 0; ; n++ {
-		f, _, _ := filledFS(t, false)
-		flip(t, f, "/a/j/wal/"+names(t, f, "/a/j/wal")[1], 100)
-		_, set, _ := readingFS(t, f)
+		f, _, _ := createJournalInMemory(t, false)
+		flipBit(t, f, "/a/j/wal/"+sortedNames(t, f, "/a/j/wal")[1], 100)
+		_, set, _ := readJournalInMemory(t, f)
 		fail := true
 		steps := 0
 		f.before = func(op, name string) error {
@@ -264,35 +294,35 @@ func TestToolsOnBadDisk(t *testing.T) {
 			return nil
 		}
 		repair := func() error {
-			_, err := journal.Repair(context.Background(), journal.RepairConfig{Dir: "/a/j", FS: f, RecordSize: recordSize}.WithSegments(300))
+			_, err := journal.Repair(context.Background(),
+				journal.RepairConfig{Dir: "/a/j", FS: f, RecordSize: recordSize}.WithSegments(300))
 			return err
 		}
+
 		err := repair()
 		if err != nil && (!errors.Is(err, journal.ErrDisk) || !errors.Is(err, broken)) {
-			t.Fatalf("repair, %d steps: %v", n, err)
+			t.Fatalf("Repair with a failure after %d steps = %v, want nil, or ErrDisk and the cause", n, err)
 		}
+
 		fail = false
 		if err := repair(); err != nil {
-			t.Fatalf("repair again, %d steps: %v", n, err)
+			t.Fatalf("retry of Repair after a failure at step %d = %v, want nil", n, err)
 		}
-		if _, again, damage := readingFS(t, f); !maps.Equal(again, set) || len(damage) > 0 {
-			t.Fatalf("%d steps: %d records, want %d; %v", n, len(again), len(set), damage)
+		if _, got, damage := readJournalInMemory(t, f); !maps.Equal(got, set) || len(damage) > 0 {
+			t.Fatalf("step %d: Records read %d records with damage %v, want %d and none", n, len(got), damage, len(set))
 		}
 		if err == nil {
 			if n < 5 {
-				t.Errorf("a repair has %d steps", n)
+				t.Errorf("Repair took %d steps, want at least 5", n)
 			}
 			break
 		}
 	}
-	if len(want) == 0 {
-		t.Error("nothing to lose")
-	}
 }
 
-// TestBackupOnBadDisk: when the disk refuses writes, everything that was acknowledged can still be backed up, also after a start that could not
-// begin a segment.
-func TestBackupOnBadDisk(t *testing.T) {
+// While the disk refuses writes, a backup still holds every acknowledged record, even after a restart that could not
+// begin a new segment.
+func TestBackupWorksWhileDiskRefusesWrites(t *testing.T) {
 	for _, cause := range []error{syscall.ENOSPC, syscall.EIO} {
 		for _, restarts := range []int{0, 1, 2} {
 			f := newCrashFS()
@@ -307,81 +337,79 @@ func TestBackupOnBadDisk(t *testing.T) {
 			for i := range uint64(10) {
 				j.append(t, batch(record(i, 5_000_000)))
 			}
+
+			// Kill and restart the journal on a full disk, where it cannot copy its last commit to a new segment.
 			for range restarts {
 				if errors.Is(cause, syscall.EIO) {
-					continue // then there is no start
+					continue // Open fails on a disk with I/O errors
 				}
 				f.mu.Lock()
-				killed := f.killed() // the last frame has no segment behind it that says it again
+				killed := f.afterKill()
 				f.mu.Unlock()
 				f = killed
 				old := j
 				cfg.FS, f.before = f, refuse
 				j, _ = start(t, cfg)
-				old.end(t)
+				old.shutDown(t)
 			}
-			f.hook(refuse)
+
+			f.setHook(refuse)
 			if err := j.Append(context.Background(), batch(record(11, 5_000_000))); err == nil {
-				t.Fatal("the disk takes writes")
+				t.Fatalf("Append() = nil, want %v", cause)
 			}
-			found := map[uint64]bool{}
-			_, err := journal.ReadBackup(bytes.NewReader(backup(t, j.Journal)), journal.BackupReader{Records: func(records []byte) error {
-				for ; len(records) > 0; records = records[recordSize:] {
-					n, _ := numberOf(records)
-					found[n] = true
-				}
-				return nil
-			}})
-			if err != nil {
-				t.Fatal(err)
-			}
+
+			found := backedUpRecords(t, j.Journal)
 			for i := range uint64(10) {
 				if !found[i] {
-					t.Errorf("%v, %d starts: %d is missing", cause, restarts, i)
+					t.Errorf("%v, %d restarts: the backup lacks record %d, want 0 to 9", cause, restarts, i)
 				}
 			}
-			f.hook(nil)
-			j.end(t)
+			f.setHook(nil)
+			j.shutDown(t)
 		}
 	}
 }
 
-// hook sets before while a journal runs.
-func (f *crashFS) hook(before func(op, name string) error) {
+// setHook sets f.before under the lock, so it may be called while a journal runs.
+func (f *crashFS) setHook(before func(op, name string) error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.before = before
 }
 
-// TestAnyDamage: whatever is broken, the reader and the start agree whether it is whole; a repair keeps all that can be read, and then it is.
-func TestAnyDamage(t *testing.T) {
-	dice := rand.New(rand.NewPCG(3, 4))
+// After random damage, OpenReading, a start and Repair agree: on whether the journal is damaged, and on which records
+// are readable.
+func TestReadingReplayAndRepairAgreeOnRandomDamage(t *testing.T) {
+	rng := rand.New(rand.NewPCG(3, 4))
 	damaged := 0
-	rounds := sized(t, 80, 400)
+	rounds := sweepSize(t, 80, 400)
 	for round := range rounds {
-		f, cfg, want := filledFS(t, round%4 == 0)
+		// Damage up to three files.
+		f, cfg, want := createJournalInMemory(t, round%4 == 0)
 		what := ""
-		for range 1 + dice.IntN(3) {
+		for range 1 + rng.IntN(3) {
 			var files []string
 			for _, dir := range []string{"/a/j/wal/", "/a/j/exp/"} {
-				for _, name := range names(t, f, dir) {
+				for _, name := range sortedNames(t, f, dir) {
 					files = append(files, dir+name)
 				}
 			}
-			if dice.IntN(10) == 0 && slices.Contains(names(t, f, "/a/j"), "FORMAT") {
+			if rng.IntN(10) == 0 && slices.Contains(sortedNames(t, f, "/a/j"), "FORMAT") {
 				files = []string{"/a/j/FORMAT"}
 			}
 			if len(files) == 0 {
 				break
 			}
-			what += " " + breakFile(t, f, files[dice.IntN(len(files))], dice)
+			what += " " + breakFile(t, f, files[rng.IntN(len(files))], rng)
 		}
+
+		// Find out with OpenReading which records are readable.
 		r, err := journal.OpenReading(journal.ReadConfig{Dir: cfg.Dir, FS: f, RecordSize: recordSize})
 		if errors.Is(err, journal.ErrNotJournal) || errors.Is(err, journal.ErrNewerFormat) {
-			continue // nothing is left; or a bit of the version in FORMAT, of which nobody can know more
+			continue // no file is left, or the damage has raised the version in FORMAT
 		}
 		if err != nil {
-			t.Fatalf("%s: %v", what, err)
+			t.Fatalf("%s: OpenReading() = %v, want nil", what, err)
 		}
 		set := map[uint64]int64{}
 		_, err = r.Records(context.Background(), func(records []byte) error {
@@ -394,11 +422,13 @@ func TestAnyDamage(t *testing.T) {
 			}
 			return nil
 		})
-		whole := len(r.Damage()) == 0
+		intact := len(r.Damage()) == 0
 		r.Close()
 		if err != nil {
-			t.Fatalf("%s: %v", what, err)
+			t.Fatalf("%s: Records() = %v, want nil", what, err)
 		}
+
+		// A start must come to the same result.
 		open := func() (map[uint64]int64, error) {
 			j, err := journal.Open(cfg)
 			if err != nil {
@@ -408,44 +438,48 @@ func TestAnyDamage(t *testing.T) {
 			set, _, err := replayAll(j)
 			return set, err
 		}
-		again, err := open()
+		got, err := open()
 		var damage *journal.DamageError
-		if whole != (err == nil) || err != nil && !errors.As(err, &damage) {
-			t.Fatalf("%s: whole: %v, but the start says %v", what, whole, err)
+		if intact != (err == nil) || err != nil && !errors.As(err, &damage) {
+			t.Fatalf("%s: Open and Replay = %v, want a DamageError: %t", what, err, !intact)
 		}
-		if whole {
-			if !maps.Equal(again, set) {
-				t.Fatalf("%s: the start finds %d records, the reader %d", what, len(again), len(set))
+		if intact {
+			if !maps.Equal(got, set) {
+				t.Fatalf("%s: Replay found %d records, want the %d readable ones", what, len(got), len(set))
 			}
 			continue
 		}
+
+		// Repair must keep exactly the readable records.
 		damaged++
 		_, err = journal.Repair(context.Background(), journal.RepairConfig{Dir: cfg.Dir, FS: f, RecordSize: recordSize})
 		if errors.As(err, &damage) {
-			continue // nothing tells the key any more
+			continue // no copy of the key id is left, so a repair is impossible
 		}
 		if err != nil {
-			t.Fatalf("%s: repair: %v", what, err)
+			t.Fatalf("%s: Repair() = %v, want nil", what, err)
 		}
-		if again, err := open(); err != nil || !maps.Equal(again, set) {
-			t.Fatalf("%s: after the repair %d records, want %d: %v", what, len(again), len(set), err)
+		if got, err := open(); err != nil || !maps.Equal(got, set) {
+			t.Fatalf("%s: Replay after Repair = %d records, %v, want %d, nil", what, len(got), err, len(set))
 		}
 	}
+
 	if damaged < rounds/4 {
-		t.Errorf("only %d of the journals were damaged", damaged)
+		t.Errorf("%d of %d journals were damaged, want at least a quarter", damaged, rounds)
 	}
 	t.Logf("%d damaged", damaged)
 }
 
-// breakFile damages a file on the disk and says how.
-func breakFile(t testing.TB, f *crashFS, name string, dice *rand.Rand) string {
+// breakFile damages a file in a random way, and returns a description of the damage.
+func breakFile(t testing.TB, f *crashFS, name string, rng *rand.Rand) string {
 	t.Helper()
-	if dice.IntN(6) == 0 {
+	if rng.IntN(6) == 0 {
 		if err := f.Remove(name); err != nil {
 			t.Fatal(err)
 		}
 		return "remove " + name
 	}
+
 	h, err := f.Open(name, true)
 	if err != nil {
 		t.Fatal(err)
@@ -455,13 +489,14 @@ func breakFile(t testing.TB, f *crashFS, name string, dice *rand.Rand) string {
 	if err != nil || size == 0 {
 		return "nothing"
 	}
-	at := dice.Int64N(size)
-	switch dice.IntN(4) {
+
+	at := rng.Int64N(size)
+	switch rng.IntN(4) {
 	case 0:
 		err = h.Truncate(at)
 		name = fmt.Sprintf("truncate %s to %d", name, at)
 	case 1:
-		n := min(size-at, 1+dice.Int64N(100))
+		n := min(size-at, 1+rng.Int64N(100))
 		_, err = h.WriteAt(make([]byte, n), at)
 		name = fmt.Sprintf("zero %d at %d of %s", n, at, name)
 	case 2:
@@ -471,7 +506,7 @@ func breakFile(t testing.TB, f *crashFS, name string, dice *rand.Rand) string {
 		b := make([]byte, 1)
 		_, err = h.ReadAt(b, at)
 		if err == nil {
-			_, err = h.WriteAt([]byte{b[0] ^ 1<<dice.IntN(8)}, at)
+			_, err = h.WriteAt([]byte{b[0] ^ 1<<rng.IntN(8)}, at)
 		}
 		name = fmt.Sprintf("flip at %d of %s", at, name)
 	}

@@ -20,12 +20,13 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// remembering returns a verifier that remembers, with keys in a file that keep replaces.
-func remembering(t testing.TB, bytes int64) (v *Verifier, keep func(...signer)) {
+// cachingVerifier returns a verifier with a token cache of the given size. setKeys rewrites its keys file and reloads
+// it.
+func cachingVerifier(t testing.TB, bytes int64) (v *Verifier, setKeys func(...signer)) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "keys.json")
 	at := now
-	keep = func(keys ...signer) {
+	setKeys = func(keys ...signer) {
 		t.Helper()
 		at = at.Add(time.Second)
 		if err := errors.Join(os.WriteFile(file, keySet(keys...), 0o600), os.Chtimes(file, at, at)); err != nil {
@@ -37,73 +38,82 @@ func remembering(t testing.TB, bytes int64) (v *Verifier, keep func(...signer)) 
 			}
 		}
 	}
-	keep(signers...)
+
+	setKeys(signers...)
 	v, err := NewVerifier(Config{Issuers: []Issuer{{Name: iss, KeysFile: file}}, Remember: bytes})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return v, keep
+	return v, setKeys
 }
 
-// A token is verified once, for as long as nothing has changed by which it was accepted.
-func TestRemembered(t *testing.T) {
+// A cached token is verified again exactly if its validity period is over, or the keys or issuers have changed.
+func TestCachedTokenIsVerifiedAgainAfterChange(t *testing.T) {
 	raw := ed.sign(ed.header(), payload(fmt.Sprintf(`,"nbf":%d`, now.Unix())))
 	for _, c := range []struct {
 		name   string
-		change func(v *Verifier, keep func(...signer))
-		later  time.Duration
-		again  bool // the token is verified again
-		err    error
+		change func(v *Verifier, setKeys func(...signer))
+		later  time.Duration // time between the first and the second Verify
+		miss   bool          // the second Verify misses the cache
+		err    error         // the result of the second Verify
 	}{
 		{name: "at once"},
-		{name: "until it ends", later: time.Hour - time.Millisecond},
-		{name: "it has ended", later: time.Hour, again: true, err: ErrExpired},
+		{name: "just before it expires", later: time.Hour - time.Millisecond},
+		{name: "it has expired", later: time.Hour, miss: true, err: ErrExpired},
 		{name: "the clock went back a little", later: -time.Second},
-		{name: "the clock went back to its beginning", later: -MaxEarly, again: true},
-		{name: "the clock went back further", later: -MaxEarly - time.Millisecond, again: true, err: ErrNotYetValid},
-		{name: "the same keys were read again", change: func(_ *Verifier, keep func(...signer)) { keep(signers...) }},
-		{name: "another key was added", change: func(_ *Verifier, keep func(...signer)) {
-			keep(append(signers[:len(signers):len(signers)], newSigner("HS256", "new", []byte("another")))...)
-		}, again: true},
-		{name: "its key was removed", change: func(_ *Verifier, keep func(...signer)) { keep(rs) }, again: true, err: ErrUnknownKey},
-		{name: "its key is another one with the same id", change: func(_ *Verifier, keep func(...signer)) {
-			keep(newSigner("EdDSA", "ed", must(ed25519Key())))
-		}, again: true, err: ErrSignature},
+		{name: "the clock went back to the earliest valid time", later: -MaxEarly, miss: true},
+		{name: "the clock went back further", later: -MaxEarly - time.Millisecond, miss: true, err: ErrNotYetValid},
+		{
+			name:   "the same keys were read again",
+			change: func(_ *Verifier, setKeys func(...signer)) { setKeys(signers...) },
+		},
+		{name: "another key was added", change: func(_ *Verifier, setKeys func(...signer)) {
+			setKeys(append(signers[:len(signers):len(signers)], newSigner("HS256", "new", []byte("another")))...)
+		}, miss: true},
+		{
+			name: "its key was removed", change: func(_ *Verifier, setKeys func(...signer)) { setKeys(rs) }, miss: true,
+			err: ErrUnknownKey,
+		},
+		{name: "its key is another one with the same id", change: func(_ *Verifier, setKeys func(...signer)) {
+			setKeys(newSigner("EdDSA", "ed", must(ed25519Key())))
+		}, miss: true, err: ErrSignature},
 		{name: "the issuers were read again", change: func(v *Verifier, _ func(...signer)) {
 			next := newVerifier(t, nil)
 			v.Replace(next)
-		}, again: true},
+		}, miss: true},
 		{name: "its issuer was removed", change: func(v *Verifier, _ func(...signer)) {
 			v.Replace(newVerifier(t, func(i *Issuer) { i.Name = "https://other.example" }))
-		}, again: true, err: ErrUnknownIssuer},
+		}, miss: true, err: ErrUnknownIssuer},
 		{name: "its issuer wants another audience", change: func(v *Verifier, _ func(...signer)) {
 			v.Replace(newVerifier(t, func(i *Issuer) { i.Audiences = []string{"shop"} }))
-		}, again: true, err: ErrAudience},
+		}, miss: true, err: ErrAudience},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			v, keep := remembering(t, 1<<20)
+			v, setKeys := cachingVerifier(t, 1<<20)
 			if _, err := v.Verify(t.Context(), raw, now.UnixMilli()); err != nil {
 				t.Fatal(err)
 			}
 			if c.change != nil {
-				c.change(v, keep)
+				c.change(v, setKeys)
 			}
+
 			at := now.Add(c.later).UnixMilli()
-			again := !v.Find(raw, at, new(Entry))
-			if _, err := v.Verify(t.Context(), raw, at); !errors.Is(err, c.err) || again != c.again {
-				t.Errorf("%v, verified again: %v; want %v, %v", err, again, c.err, c.again)
+			miss := !v.Find(raw, at, new(Entry))
+			if _, err := v.Verify(t.Context(), raw, at); !errors.Is(err, c.err) || miss != c.miss {
+				t.Errorf("Verify() = %v, cache miss: %t, want %v, %t", err, miss, c.err, c.miss)
 			}
 		})
 	}
 }
 
-// What differs from a remembered token in one character is another one.
-func TestRememberedIsExact(t *testing.T) {
-	v, _ := remembering(t, 1<<20)
-	raw := ed.sign(ed.header(), payload(""))
+// A token that differs from a cached one in a single character is not accepted.
+func TestCacheMatchesOnlyExactToken(t *testing.T) {
+	v, _ := cachingVerifier(t, 1<<20)
+	raw := ed.token()
 	if _, err := v.Verify(t.Context(), raw, now.UnixMilli()); err != nil {
 		t.Fatal(err)
 	}
+
 	for i := range raw {
 		other := "A"
 		if raw[i] == 'A' {
@@ -111,16 +121,17 @@ func TestRememberedIsExact(t *testing.T) {
 		}
 		changed := raw[:i] + other + raw[i+1:]
 		if _, err := v.Verify(t.Context(), changed, now.UnixMilli()); err == nil {
-			t.Errorf("accepted with another character at %d", i)
+			t.Errorf("Verify(cached token with character %d changed) = nil, want an error", i)
 		}
 	}
 	if _, err := v.Verify(t.Context(), raw+" ", now.UnixMilli()); err == nil {
-		t.Error("accepted with a blank behind it")
+		t.Error("Verify(cached token with a trailing space) = nil, want an error")
 	}
 }
 
-// numbered returns a record that never expires, and whose words all follow from n and version.
-func numbered(n, version uint64) *record {
+// testRecord returns a record that never expires. Its digest depends on n. Its summary is version, followed by four
+// copies of digest.a + version, so that a mix of two records can be detected.
+func testRecord(n, version uint64) *record {
 	r := rand.New(rand.NewPCG(n, 1))
 	d := digest{r.Uint64(), r.Uint32()}
 	w := d.a + version
@@ -136,68 +147,80 @@ func (t *recordTable) bytes() (n int) {
 	return n
 }
 
-// The memory is bounded, and what is asked for stays in it.
-func TestRememberedIsBounded(t *testing.T) {
-	const room = 1 << 18
-	table, often := newRecordTable(room), numbered(0, 0)
+// A full table stays within its size limit, and does not evict a record that is read all the time.
+func TestFullCacheKeepsHotToken(t *testing.T) {
+	const limit = 1 << 18
+	table := newRecordTable(limit)
+	hot := testRecord(0, 0)
 	for i := range uint64(30_000) {
-		table.put(numbered(i+1, 0), 0)
+		table.put(testRecord(i+1, 0), 0)
 		if i == 10_000 { // the table has stopped growing
-			table.put(often, 0)
+			table.put(hot, 0)
 		}
-		if i >= 10_000 && !table.get(often.digest, new(record)) {
-			t.Fatalf("a token that is asked for all the time was forgotten after %d others", i)
+		if i >= 10_000 && !table.get(hot.digest, new(record)) {
+			t.Fatalf("get(frequently read record) = false after %d other records, want true", i)
 		}
 	}
-	if held := table.bytes(); held > room || held < room*3/4 {
-		t.Errorf("%d bytes are held, want at most %d and not much less", held, room)
+	if held := table.bytes(); held > limit || held < limit*3/4 {
+		t.Errorf("the table takes %d bytes, want %d to %d", held, limit*3/4, limit)
 	}
 }
 
-// With 85 bytes for each token nearly all are found. A table with more room takes only what it needs, and expired
-// tokens do not make it grow.
-func TestRememberedIsCompact(t *testing.T) {
+// A table with 85 bytes for each token keeps nearly all of them. With a far higher limit it takes little more memory.
+func TestCacheNeeds85BytesPerToken(t *testing.T) {
 	const tokens = 50_000
-	for _, room := range []int64{85 * tokens, 1 << 30} {
-		table, missed := newRecordTable(room), 0
+	for _, limit := range []int64{85 * tokens, 1 << 30} {
+		table := newRecordTable(limit)
 		for i := range uint64(tokens) {
-			table.put(numbered(i, 0), 0)
+			table.put(testRecord(i, 0), 0)
 		}
+
+		missed := 0
 		for i := range uint64(tokens) {
 			var got record
-			if want := numbered(i, 0); !table.get(want.digest, &got) || got != *want {
+			if want := testRecord(i, 0); !table.get(want.digest, &got) || got != *want {
 				missed++
 			}
 		}
 		if missed > tokens/500 || table.bytes() > 100*tokens {
-			t.Errorf("in %d bytes: %d of %d tokens missed, %d bytes held", room, missed, tokens, table.bytes())
+			t.Errorf("limit %d: get missed %d records and the table takes %d bytes, want at most %d and %d",
+				limit, missed, table.bytes(), tokens/500, 100*tokens)
 		}
 	}
+}
+
+// Expired records do not make the table grow.
+func TestCacheDoesNotGrowWithExpiredTokens(t *testing.T) {
+	// Add one token a second, each valid for 1000 seconds.
+	const tokens = 50_000
 	table := newRecordTable(1 << 30)
 	for second := range uint32(tokens) {
-		r := numbered(uint64(second), 0)
+		r := testRecord(uint64(second), 0)
 		r.validUntil = second + 1000
 		table.put(r, int64(second)*1000)
 	}
 	if held := table.bytes(); held > 300*1000 {
-		t.Errorf("%d bytes are held for 1000 live tokens", held)
+		t.Errorf("the table takes %d bytes for 1000 unexpired tokens, want at most 300 for each", held)
 	}
 }
 
 // A reader never gets parts of two records, while writers replace and evict them.
-func TestRememberedIsNeverTorn(t *testing.T) {
+func TestCacheReadIsNeverTorn(t *testing.T) {
 	table := newRecordTable(1) // one bucket for each shard
+
+	// Collect records that compete for the 8 slots of shard 0: six digests in two versions, and twelve more digests.
 	var records []*record
 	for n := uint64(0); len(records) < 12; n++ {
-		if numbered(n, 0).digest.a%shardCount == 0 {
-			records = append(records, numbered(n, 0), numbered(n, 1))
+		if testRecord(n, 0).digest.a%shardCount == 0 {
+			records = append(records, testRecord(n, 0), testRecord(n, 1))
 		}
 	}
 	for n := uint64(1 << 20); len(records) < 24; n++ {
-		if r := numbered(n, 0); r.digest.a%shardCount == 0 {
+		if r := testRecord(n, 0); r.digest.a%shardCount == 0 {
 			records = append(records, r)
 		}
 	}
+
 	var done atomic.Bool
 	var writers sync.WaitGroup
 	writers.Go(func() {
@@ -207,22 +230,23 @@ func TestRememberedIsNeverTorn(t *testing.T) {
 	})
 	defer writers.Wait()
 	defer done.Store(true)
+
 	for i := range sweep.Size(t, 200_000, 10_000_000) {
 		var r record
 		if d := records[i%len(records)].digest; table.get(d, &r) {
 			if w := d.a + r.summary[0]; r.summary != (revocation.Summary{r.summary[0], w, w, w, w}) {
-				t.Fatalf("a torn record: %x", r)
+				t.Fatalf("get() = %x, want the summary words %x that belong to its digest and version", r, w)
 			}
 		}
 	}
 }
 
-// A token is found without an allocation, and gives the same user and claims as when it was verified.
-func TestCached(t *testing.T) {
-	v, _ := remembering(t, 1<<20)
+// Find allocates nothing, and its entry yields the same user and claims as the first verification.
+func TestCachedTokenEqualsVerifiedToken(t *testing.T) {
+	v, _ := cachingVerifier(t, 1<<20)
 	for _, c := range []struct {
-		user    string // as JSON
-		located bool
+		user         string // as JSON
+		keepsSummary bool   // the cache can store the user as a position in the payload, and so keeps the summary
 	}{
 		{`"a"`, true},
 		{`"an"`, true},
@@ -234,67 +258,71 @@ func TestCached(t *testing.T) {
 		{`"` + strings.Repeat("ab", 128) + `"`, false},
 		{`"a\/b"`, false},
 	} {
-		for pad := range 3 { // each position within a group of base64
+		for pad := range 3 { // shift the user through the three byte positions of a base64 group
 			for _, header := range []string{ed.header(), `{"alg":"EdDSA"}`} {
+				// Verify the token, and cache it with a recognizable summary.
 				raw := ed.sign(header, fmt.Sprintf(`{"iss":%q,%*s"sub":%s}`, iss, pad, "", c.user))
 				var e Entry
 				v.Find(raw, now.UnixMilli(), &e)
 				want := must(v.VerifyEntry(t.Context(), &e))
 				e.Summary[0] = 1
 				e.Keep(want)
+
 				if n := testing.AllocsPerRun(20, func() { v.Find(raw, now.UnixMilli(), &e) }); n != 0 {
-					t.Errorf("%v allocations", n)
+					t.Errorf("Find made %v allocations, want 0", n)
 				}
-				if !e.verified || (e.Summary[0] == 1) != c.located {
-					t.Fatalf("%s: found %v, with summary %x", c.user, e.verified, e.Summary)
+				if !e.verified || (e.Summary[0] == 1) != c.keepsSummary {
+					t.Fatalf("user %s: Find() = %t with summary %x, want true, with a summary: %t",
+						c.user, e.verified, e.Summary, c.keepsSummary)
 				}
+
 				if got := must(v.VerifyEntry(t.Context(), &e)); !reflect.DeepEqual(got, want) {
-					t.Errorf("%s: the second time %+v, want %+v", c.user, got, want)
+					t.Errorf("user %s: the second VerifyEntry() = %+v, want %+v", c.user, got, want)
 				}
-				if cached := e.Cached(); c.located && !reflect.DeepEqual(must(cached.Parse()), want) {
-					t.Errorf("%s: cached as %+v, want %+v", c.user, must(cached.Parse()), want)
+				if cached := e.Cached(); c.keepsSummary && !reflect.DeepEqual(must(cached.Parse()), want) {
+					t.Errorf("user %s: Cached().Parse() = %+v, want %+v", c.user, must(cached.Parse()), want)
 				}
 			}
 		}
 	}
 }
 
-// A token that is verified while its key is removed does not stay in the cache.
-func TestRememberedTooLate(t *testing.T) {
-	v, keep := remembering(t, 1<<20)
-	raw := ed.sign(ed.header(), payload(""))
+// If a key is removed between the verification of a token and Keep, the token does not get into the cache.
+func TestKeepAfterKeyRemovalCachesNothing(t *testing.T) {
+	v, setKeys := cachingVerifier(t, 1<<20)
+	raw := ed.token()
 	var e Entry
 	v.Find(raw, now.UnixMilli(), &e)
 	verified := must(v.VerifyEntry(t.Context(), &e))
-	keep(rs)
+
+	setKeys(rs)
 	e.Keep(verified)
-	if _, err := v.Verify(t.Context(), raw, now.UnixMilli()); !errors.Is(err, ErrUnknownKey) {
-		t.Errorf("%v, want %v", err, ErrUnknownKey)
-	}
+	expectVerify(t, v, "a token of the removed key", raw, ErrUnknownKey)
 }
 
-// The issuers that a verifier has taken over from another one empty its cache too.
-func TestRememberedAfterReplace(t *testing.T) {
-	served := pages{"/keys": keySet(ed)}
+// After Replace, a change of the new issuers' keys still empties the verifier's cache.
+func TestKeyChangeAfterReplaceEmptiesCache(t *testing.T) {
+	served := staticTransport{"/keys": keySet(ed)}
 	cfg := Config{
 		Issuers: []Issuer{{Name: iss, JWKSURL: iss + "/keys"}}, HTTPClient: &http.Client{Transport: served},
 		Remember: 1 << 20,
 	}
-	v, raw := must(NewVerifier(cfg)), ed.sign(ed.header(), payload(""))
+	v := must(NewVerifier(cfg))
+	raw := ed.token()
 	v.Replace(must(NewVerifier(cfg)))
+
+	// The first round caches the token, and the second fetches a set without its key.
 	for _, want := range []error{nil, ErrUnknownKey} {
 		if err := v.Fetch(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := v.Verify(t.Context(), raw, now.UnixMilli()); !errors.Is(err, want) {
-			t.Errorf("%v, want %v", err, want)
-		}
+		expectVerify(t, v, "a token of the first key", raw, want)
 		served["/keys"] = keySet(rs)
 	}
 }
 
-// What is no token of a user gives no access, whoever signed it.
-func TestKinds(t *testing.T) {
+// Logout tokens, security events and proofs are refused with ErrKind, although their signatures are valid.
+func TestVerifyRefusesNonAccessTokens(t *testing.T) {
 	const event = `,"events":{"http://schemas.openid.net/event/backchannel-logout":{}}`
 	for _, c := range []struct {
 		typ, extra string
@@ -317,13 +345,12 @@ func TestKinds(t *testing.T) {
 	} {
 		v := newVerifier(t, func(i *Issuer) { i.Types = c.types })
 		raw := ed.sign(fmt.Sprintf(`{"alg":"EdDSA","kid":"ed","typ":%q}`, c.typ), payload(c.extra))
-		if _, err := v.Verify(t.Context(), raw, now.UnixMilli()); !errors.Is(err, c.want) {
-			t.Errorf("%s%s: %v, want %v", c.typ, c.extra, err, c.want)
-		}
+		expectVerify(t, v, "typ "+c.typ+c.extra, raw, c.want)
 	}
 }
 
-func TestUser(t *testing.T) {
+// Token.User comes only from the issuer's UserClaim if that is set, and otherwise from a usual claim such as sub.
+func TestUserComesFromUserClaim(t *testing.T) {
 	for _, c := range []struct{ claims, claim, want string }{
 		{`{"iss":"` + iss + `","sub":"ann","exp":9999999999}`, "", "ann"},
 		{`{"iss":"` + iss + `","user_id":7,"exp":9999999999}`, "", "7"},
@@ -332,16 +359,17 @@ func TestUser(t *testing.T) {
 		{`{"iss":"` + iss + `","sub":"p","oid":9223372036854775813,"exp":9999999999}`, "oid", "9223372036854775813"},
 		{`{"iss":"` + iss + `","exp":9999999999}`, "", ""},
 	} {
-		tok, err := newVerifier(t, func(i *Issuer) { i.UserClaim = c.claim }).Verify(t.Context(), ed.sign(ed.header(), c.claims), now.UnixMilli())
+		v := newVerifier(t, func(i *Issuer) { i.UserClaim = c.claim })
+		tok, err := v.Verify(t.Context(), ed.sign(ed.header(), c.claims), now.UnixMilli())
 		if err != nil || tok.User != c.want || tok.Payload != c.claims {
-			t.Errorf("%s: %v, user %q, want %q", c.claims, err, tok.User, c.want)
+			t.Errorf("Verify(%s) = %+v, %v, want that payload and user %q", c.claims, tok, err, c.want)
 		}
 	}
 }
 
 func BenchmarkRemembered(b *testing.B) {
-	v, _ := remembering(b, 1<<20)
-	raw, ctx := ec256.sign(ec256.header(), payload("")), b.Context()
+	v, _ := cachingVerifier(b, 1<<20)
+	raw, ctx := ec256.token(), b.Context()
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := v.Verify(ctx, raw, now.UnixMilli()); err != nil {

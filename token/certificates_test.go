@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -27,65 +26,73 @@ func certificateMap(signers ...signer) []byte {
 	return must(json.Marshal(m))
 }
 
+// A map from key ids to certificates, as Firebase publishes, follows key rotations like a JWK set.
 func TestCertificateMapRotates(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := new(moody)
-		m.keys.Store(new(certificateMap(rs)))
-		v := runningWith(t, m, Issuer{Name: iss, JWKSURL: iss + "/keys"})
+		provider := new(fakeProvider)
+		provider.keys.Store(new(certificateMap(rs)))
+		v := startVerifier(t, provider, Issuer{Name: iss, JWKSURL: iss + "/keys"})
 		expect := func(what string, s signer, want error) {
 			t.Helper()
-			_, err := v.Verify(t.Context(), s.sign(s.header(), payload("")), now.UnixMilli())
-			if !errors.Is(err, want) {
-				t.Errorf("%s: got %v, want %v", what, err, want)
-			}
+			expectVerify(t, v, what, s.token(), want)
 			time.Sleep(minRefetchInterval) // virtual: the keys may be fetched again
 		}
 		expect("the first key", rs, nil)
 		expect("another id, which would evade a revocation of the key", newSigner("RS256", "x", rs.key), ErrUnknownKey)
-		m.keys.Store(new(certificateMap(rs, ec256)))
+
+		provider.keys.Store(new(certificateMap(rs, ec256)))
 		expect("a new key", ec256, nil)
-		m.keys.Store(new(certificateMap(ec256)))
-		time.Sleep(time.Hour)
+
+		provider.keys.Store(new(certificateMap(ec256)))
+		time.Sleep(time.Hour) // virtual: past the next regular refresh
 		expect("a removed key", rs, ErrUnknownKey)
-		m.keys.Store(new([]byte(`{"error":"try again"}`)))
-		time.Sleep(time.Hour)
+
+		provider.keys.Store(new([]byte(`{"error":"try again"}`)))
+		time.Sleep(time.Hour) // virtual: past the next regular refresh
 		expect("the last good set", ec256, nil)
 	})
 }
 
-func TestCertificateMapMembers(t *testing.T) {
+// In a certificate map, only the first certificate of a chain is a key, and invalid members are skipped.
+func TestCertificateMapUsesOnlyLeafCertificates(t *testing.T) {
 	m := map[string]string{
 		"chain": certificateOf(rs) + certificateOf(ed), "cut": certificateOf(ed)[:99], "text": "no secret",
 		"damaged": inPEM("CERTIFICATE", []byte("0000")),
 	}
 	s, err := parseKeySet(must(json.Marshal(m)))
 	if err != nil || !slices.EqualFunc(s.keys, []key{{kid: "chain", key: publicKey(rs.key)}}, key.equal) {
-		t.Errorf("%d keys, want only the first of the chain: %v", len(s.keys), err)
-	}
-	for n := range maxKeys {
-		m[fmt.Sprint(n)] = m["chain"]
-	}
-	if _, err := parseKeySet(must(json.Marshal(m))); err == nil {
-		t.Error("too many keys are accepted")
+		t.Errorf("parseKeySet() = %d keys, %v, want only the first key of the chain", len(s.keys), err)
 	}
 }
 
-// Google signs the tokens of all Firebase projects with the same keys.
+// A certificate map with more than maxKeys members is refused.
+func TestCertificateMapIsLimitedInSize(t *testing.T) {
+	certificate := certificateOf(rs)
+	m := map[string]string{}
+	for n := range maxKeys + 1 {
+		m[fmt.Sprint(n)] = certificate
+	}
+	if _, err := parseKeySet(must(json.Marshal(m))); err == nil {
+		t.Errorf("parseKeySet(%d certificates) = nil, want an error", len(m))
+	}
+}
+
+// Google's certificates are refused without an issuer name, because they sign the tokens of all Firebase projects.
 func TestCertificateMapOfGoogleNeedsIssuer(t *testing.T) {
-	m := new(moody)
-	m.status.Store(http.StatusOK)
-	m.keys.Store(new(certificateMap(rs)))
+	provider := new(fakeProvider)
+	provider.status.Store(http.StatusOK)
+	provider.keys.Store(new(certificateMap(rs)))
 	for _, c := range []struct {
 		name, host string
 		refused    bool
 	}{{"", "identitytoolkit.googleapis.com", true}, {iss, "www.googleapis.com", false}, {"", "id.example", false}} {
 		err := must(NewVerifier(Config{
 			Issuers:  []Issuer{{Name: c.name, JWKSURL: "https://" + c.host + "/keys"}},
-			Together: true, HTTPClient: &http.Client{Transport: m},
+			Together: true, HTTPClient: &http.Client{Transport: provider},
 		})).Fetch(t.Context())
 		if (err != nil) != c.refused || c.refused && !strings.Contains(err.Error(), "configure the issuer") {
-			t.Errorf("%+v: %v", c, err)
+			t.Errorf("Fetch(issuer %q, host %s) = %v, want a demand for the issuer: %t", c.name, c.host, err, c.refused)
 		}
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// iss chooses the entry, and only the keys of that entry are tried.
-func TestWhichIssuer(t *testing.T) {
+// A token's iss selects the issuer, by exact name or else by the longest pattern. Only that issuer's keys are tried.
+func TestIssClaimSelectsIssuer(t *testing.T) {
 	const tenants = "https://login.example/*/v2.0"
 	v, err := NewVerifier(Config{Issuers: []Issuer{
 		{Name: iss, KeysJSON: keySet(ed)},
@@ -23,6 +23,7 @@ func TestWhichIssuer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []struct {
 		iss  string // the member, as JSON
 		by   signer
@@ -43,92 +44,129 @@ func TestWhichIssuer(t *testing.T) {
 		{`"iss":"https://login.example/a1/v2.0"`, ec256, ErrUnknownKey},
 		{`"iss":"https://login.example/abc/v2.0"`, ec521, nil},
 	} {
-		tok, err := v.Verify(t.Context(), c.by.sign(c.by.header(), fmt.Sprintf(`{%s,"exp":%d}`, c.iss, now.Unix()+9)), now.UnixMilli())
+		tok, err := v.Verify(t.Context(), c.by.sign(c.by.header(), fmt.Sprintf(`{%s,"exp":%d}`, c.iss, now.Unix()+9)),
+			now.UnixMilli())
 		if !errors.Is(err, c.want) {
-			t.Errorf("%s, signed with %s: %v, want %v", c.iss, c.by.kid, err, c.want)
+			t.Errorf("Verify(%s, signed with %s) = %v, want %v", c.iss, c.by.kid, err, c.want)
 		}
 		if tok != nil && !strings.Contains(c.iss, tok.Issuer) {
-			t.Errorf("%s: issuer %q", c.iss, tok.Issuer)
+			t.Errorf("Verify(%s) gave Issuer %q, want the token's iss", c.iss, tok.Issuer)
 		}
 	}
 }
 
-// A token without iss is refused with the reason, unless there is an entry for such tokens.
-func TestNoIssuer(t *testing.T) {
+// If all issuers have names, a token without iss fails with ErrNoIssuer, which also matches ErrUnknownIssuer.
+func TestTokenWithoutIssIsRefused(t *testing.T) {
 	_, err := newVerifier(t, nil).Verify(t.Context(), ed.sign(ed.header(), `{"sub":"a"}`), now.UnixMilli())
 	if !errors.Is(err, ErrNoIssuer) || !errors.Is(err, ErrUnknownIssuer) {
-		t.Errorf("%v", err)
+		t.Errorf("Verify(no iss) = %v, want ErrNoIssuer and ErrUnknownIssuer", err)
 	}
 }
 
-// One key set, one trust domain: iss says nothing.
-func TestTogether(t *testing.T) {
-	v := must(NewVerifier(Config{Issuers: []Issuer{{KeysJSON: keySet(ed), MaxTokenLifetime: time.Hour}}, Together: true}))
-	for _, member := range []string{`"x":1`, `"iss":null`, `"iss":7`, `"iss":"https://shop.example/api/login"`, `"iss":"*"`} {
-		if _, err := v.Verify(t.Context(), ed.sign(ed.header(), fmt.Sprintf(`{%s,"exp":%d}`, member, now.Unix()+9)), now.UnixMilli()); err != nil {
-			t.Errorf("%s: %v", member, err)
-		}
+// anyIssVerifier returns a verifier with Config.Together and one unnamed issuer, which has the key ed.
+func anyIssVerifier() *Verifier {
+	return must(newTogetherVerifier(Issuer{KeysJSON: keySet(ed), MaxTokenLifetime: time.Hour}))
+}
+
+// issVariants are JSON members for a missing iss and for several kinds of values. Only one names a host.
+var issVariants = []string{`"x":1`, `"iss":null`, `"iss":7`, `"iss":"https://shop.example/api/login"`, `"iss":"*"`}
+
+// expectAccepted checks for each JSON member that v accepts a token of ed with it.
+func expectAccepted(t *testing.T, v *Verifier, members ...string) {
+	t.Helper()
+	for _, member := range members {
+		expectVerify(t, v, member, ed.sign(ed.header(), fmt.Sprintf(`{%s,"exp":%d}`, member, now.Unix()+9)), nil)
 	}
+}
+
+// With Config.Together, an unnamed issuer accepts tokens with any iss or none.
+func TestTogetherAcceptsAnyIss(t *testing.T) {
+	expectAccepted(t, anyIssVerifier(), issVariants...)
+}
+
+// An issuer that accepts any iss reports when its tokens have named more than one host.
+func TestTogetherReportsSeveralHosts(t *testing.T) {
+	v := anyIssVerifier()
+	expectAccepted(t, v, issVariants...)
 	if v.Keys()[0].SeveralHosts {
-		t.Error("several hosts")
+		t.Error("SeveralHosts = true after tokens of one host, want false")
 	}
-	for _, path := range []string{"a", "b"} {
-		if _, err := v.Verify(t.Context(), ed.sign(ed.header(), fmt.Sprintf(`{"iss":"https://%s.example","exp":%d}`, path, now.Unix()+9)), now.UnixMilli()); err != nil {
-			t.Fatal(err)
-		}
-	}
+
+	expectAccepted(t, v, `"iss":"https://a.example"`, `"iss":"https://b.example"`)
 	if !v.Keys()[0].SeveralHosts {
-		t.Error("several hosts are not seen")
-	}
-	if p := v.Policy(); !p.Together || !p.Default.AgesOut || !p.Default.OneDate || p.Default.MaxTokenLifetime != time.Hour || len(p.Issuers) > 0 {
-		t.Errorf("%+v", p)
+		t.Error("SeveralHosts = false after tokens of three hosts, want true")
 	}
 }
 
-// The exact name of an issuer that was given in a flag is in its discovery document; tokens of
-// others are refused, though the key is the same.
-func TestDiscoveredName(t *testing.T) {
+// With Config.Together, the policy has the issuer's settings as its default, and lists no issuers.
+func TestTogetherPolicyHasOnlyDefaults(t *testing.T) {
+	v := anyIssVerifier()
+	expectAccepted(t, v, `"iss":"https://a.example"`, `"iss":"https://b.example"`)
+
+	p := v.Policy()
+	if !p.Together || len(p.Issuers) > 0 {
+		t.Errorf("Policy() = %+v, want Together and no issuers", p)
+	}
+	if s := p.Default; !s.AgesOut || !s.OneDate || s.MaxTokenLifetime != time.Hour {
+		t.Errorf("Policy().Default = %+v, want AgesOut, OneDate and MaxTokenLifetime 1h", s)
+	}
+}
+
+// With Config.Together, a token's iss must equal the name in the discovery document, whether or not the configured name
+// has a trailing slash.
+func TestIssMustEqualDiscoveredName(t *testing.T) {
 	for _, given := range []string{"", "/"} {
-		s := newServer(t, keySet(ed)) // its name has no / at the end
+		s := newKeyServer(t, keySet(ed)) // its name has no / at the end
 		v := must(NewVerifier(Config{Issuers: []Issuer{{Name: s.URL + given, Discovery: true}}, Together: true}))
 		verify := func(name string) error {
-			_, err := v.Verify(t.Context(), ed.sign(ed.header(), strings.Replace(payload(""), iss, name, 1)), now.UnixMilli())
+			_, err := v.Verify(t.Context(), ed.sign(ed.header(), strings.Replace(payload(""), iss, name, 1)),
+				now.UnixMilli())
 			return err
 		}
 		if err := verify(s.URL); !errors.Is(err, ErrKeysUnavailable) {
-			t.Errorf("before the document is read: %v", err)
+			t.Errorf("Verify before discovery = %v, want ErrKeysUnavailable", err)
 		}
-		run(t, v, func() bool { return v.Keys()[0].Keys == 1 })
-		for name, want := range map[string]error{s.URL: nil, s.URL + "/": ErrUnknownIssuer, "https://stranger.example": ErrUnknownIssuer, "": ErrNoIssuer} {
+
+		runAndWait(t, v, func() bool { return v.Keys()[0].Keys == 1 })
+		for name, want := range map[string]error{
+			s.URL: nil, s.URL + "/": ErrUnknownIssuer, "https://stranger.example": ErrUnknownIssuer, "": ErrNoIssuer,
+		} {
 			if err := verify(name); !errors.Is(err, want) {
-				t.Errorf("given with %q: iss %q: %v, want %v", given, name, err, want)
+				t.Errorf("configured as %q: Verify(iss %q) = %v, want %v", s.URL+given, name, err, want)
 			}
 		}
 	}
 }
 
-// An issuer that is added has tokens that are older than its entry. They are judged if others lived as long.
-func TestAddedIssuer(t *testing.T) {
+// Unlisted issuers get the longest configured token lifetime. So when an issuer with that lifetime is added, the policy
+// records no shorter earlier lifetime for it, which would make its older tokens Unknown.
+func TestAddedIssuerHasNoShorterEarlierLifetime(t *testing.T) {
 	const week = 7 * 24 * time.Hour
 	a := Issuer{Name: "https://a.example", KeysJSON: keySet(ed), MaxTokenLifetime: week}
 	b := Issuer{Name: "https://b.example", KeysJSON: keySet(ed), MaxTokenLifetime: week}
-	was, is := must(NewVerifier(Config{Issuers: []Issuer{a}})).Policy(), must(NewVerifier(Config{Issuers: []Issuer{a, b}})).Policy()
-	if err := errors.Join(was.Validate(), is.Validate()); err != nil {
+	before := must(NewVerifier(Config{Issuers: []Issuer{a}})).Policy()
+	after := must(NewVerifier(Config{Issuers: []Issuer{a, b}})).Policy()
+	if err := errors.Join(before.Validate(), after.Validate()); err != nil {
 		t.Fatal(err)
 	}
-	is.Succeed(&was, now.UnixMilli())
-	if s := is.Settings(b.Name); len(s.Earlier) > 0 {
-		t.Errorf("held to %+v", s.Earlier)
+
+	after.Succeed(&before, now.UnixMilli())
+	if s := after.Settings(b.Name); len(s.Earlier) > 0 {
+		t.Errorf("Settings(added issuer).Earlier = %+v, want none", s.Earlier)
 	}
 }
 
-func TestSettings(t *testing.T) {
+// An issuer's settings get a default token lifetime, and Microsoft Entra also gets its user claim and backdating.
+func TestIssuerSettingsGetDefaults(t *testing.T) {
 	for name, c := range map[string]struct {
 		i    Issuer
 		want revocation.Settings
 	}{
-		"none":     {Issuer{Name: iss}, revocation.Settings{MaxTokenLifetime: 24 * time.Hour}},
-		"lifetime": {Issuer{Name: iss, LifetimeWithoutIAT: 48 * time.Hour}, revocation.Settings{MaxTokenLifetime: 48 * time.Hour, LifetimeWithoutIAT: 48 * time.Hour}},
+		"none": {Issuer{Name: iss}, revocation.Settings{MaxTokenLifetime: 24 * time.Hour}},
+		"lifetime": {
+			Issuer{Name: iss, LifetimeWithoutIAT: 48 * time.Hour},
+			revocation.Settings{MaxTokenLifetime: 48 * time.Hour, LifetimeWithoutIAT: 48 * time.Hour},
+		},
 		"Entra": {
 			Issuer{Name: "https://login.microsoftonline.com/*/v2.0"},
 			revocation.Settings{MaxTokenLifetime: 24 * time.Hour, UserClaim: "oid", Backdated: 5 * time.Minute},
@@ -141,7 +179,7 @@ func TestSettings(t *testing.T) {
 		got := c.i.settings()
 		c.want.OneDate = true
 		if fmt.Sprintf("%+v", got) != fmt.Sprintf("%+v", c.want) {
-			t.Errorf("%s: %+v, want %+v", name, got, c.want)
+			t.Errorf("%s: settings() = %+v, want %+v", name, got, c.want)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// TestRealJJWT has jjwt 0.9.1 and 0.13.0 sign tokens. Maven fetches both.
+// Tokens that the real jjwt 0.9.1 and 0.13.0 sign verify with the text of their secrets. Maven fetches both versions.
 func TestRealJJWT(t *testing.T) {
 	repository := filepath.Join(must(os.UserCacheDir()), "revokd", "jjwt")
 	mvn := exec.CommandContext(t.Context(), "mvn", "-B", "-q", "-f", "testdata/jjwt/pom.xml",
@@ -21,6 +21,8 @@ func TestRealJJWT(t *testing.T) {
 	if out, err := mvn.CombinedOutput(); err != nil {
 		t.Fatalf("%v; .ci/deps javac mvn installs what the test needs\n%s", err, out)
 	}
+
+	// sign runs a Java program from testdata/jjwt, which signs one token with each secret.
 	sign := func(program string, secrets []string, jars ...string) []string {
 		var path []string
 		for _, jar := range jars {
@@ -33,23 +35,24 @@ func TestRealJJWT(t *testing.T) {
 		out, err := java.Output()
 		tokens := strings.Fields(string(out))
 		if err != nil || len(tokens) != len(secrets) {
-			t.Fatalf("%s made %d tokens of %d: %v\n%s", program, len(tokens), len(secrets), err, &errs)
+			t.Fatalf("%s made %d tokens (%v), want %d\n%s", program, len(tokens), err, len(secrets), &errs)
 		}
 		return tokens
 	}
 	old := []string{"io/jsonwebtoken/jjwt/0.9.1", "javax/xml/bind/*/*", "com/fasterxml/jackson/core/*/2.9.*"}
 	current := []string{"io/jsonwebtoken/jjwt-*/0.13.0", "com/fasterxml/jackson/core/*/2.12.*"}
 
-	// The tokens that the ordinary tests use are those of jjwt.
+	// The saved tokens, which the tests without Java use, must be what jjwt produces.
 	for program, jars := range map[string][]string{"Old": old, "Current": current, "Base64Text": current} {
 		secrets, saved := savedByJJWT(t, program)
 		for i, token := range sign(program, secrets, jars...) {
 			if token != saved[i] {
-				t.Errorf("%s.txt: line %d should have the token %s", program, i+1, token)
+				t.Errorf("%s.txt: line %d has the token %s, want %s", program, i+1, saved[i], token)
 			}
 		}
 	}
 
+	// Secrets that are padded with =, as in Spring tutorials.
 	var padded []string
 	for n := range 16 { // each word at each alignment
 		word := []string{"Spring", "ShopOf=Flowers", "my-shop=Spring", "Flowers2024=Spring=Boot"}[n/4]
@@ -58,12 +61,11 @@ func TestRealJJWT(t *testing.T) {
 	}
 	for program, jars := range map[string][]string{"Old": old, "Base64Text": current} {
 		for i, token := range sign(program, padded, jars...) {
-			if _, err := must(together(t, padded[i]+"\n")).Verify(t.Context(), token, now.UnixMilli()); err != nil {
-				t.Errorf("%s, %q: %v", program, padded[i], err)
-			}
+			expectVerify(t, must(secretFilesVerifier(t, padded[i]+"\n")), program+", secret "+padded[i], token, nil)
 		}
 	}
 
+	// Random secrets for the decoder of 0.9.1, which skips punctuation anywhere.
 	random := rand.New(rand.NewPCG(1, 2))
 	secrets := make([]string, 1000)
 	for i := range secrets {
@@ -75,11 +77,10 @@ func TestRealJJWT(t *testing.T) {
 		secrets[i] = strings.TrimRight(secrets[i], "=") // jjwt throws an exception for = after an incomplete group
 	}
 	for i, token := range sign("Old", secrets, old...) {
-		if _, err := must(together(t, secrets[i]+"\n")).Verify(t.Context(), token, now.UnixMilli()); err != nil {
-			t.Errorf("%q: %v", secrets[i], err)
-		}
+		expectVerify(t, must(secretFilesVerifier(t, secrets[i]+"\n")), "0.9.1, secret "+secrets[i], token, nil)
 	}
 
+	// Random secrets for the decoder of 0.13.0, which allows other characters only at the ends.
 	for i := range secrets {
 		chars := alphanumeric + []string{"+/=", "-_="}[i%2]
 		secret := fmt.Sprintf("some%04d", i)
@@ -90,8 +91,6 @@ func TestRealJJWT(t *testing.T) {
 			strings.Repeat("$", random.IntN(2))
 	}
 	for i, token := range sign("Base64Text", secrets, current...) {
-		if _, err := must(together(t, secrets[i]+"\n")).Verify(t.Context(), token, now.UnixMilli()); err != nil {
-			t.Errorf("%q: %v", secrets[i], err)
-		}
+		expectVerify(t, must(secretFilesVerifier(t, secrets[i]+"\n")), "0.13.0, secret "+secrets[i], token, nil)
 	}
 }

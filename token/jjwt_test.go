@@ -21,106 +21,114 @@ func savedByJJWT(t *testing.T, program string) (secrets, tokens []string) {
 		secrets, tokens = append(secrets, secret), append(tokens, token)
 	}
 	if len(secrets) == 0 {
-		t.Fatal("no tokens")
+		t.Fatalf("%s.txt has no tokens, want some", program)
 	}
 	return secrets, tokens
 }
 
+// Tokens that the Java library jjwt has signed verify with the text of their own secret, and not with another.
 func TestTokensOfJJWT(t *testing.T) {
 	for _, program := range []string{"Old", "Current", "Base64Text"} {
 		secrets, tokens := savedByJJWT(t, program)
 		for i, secret := range secrets {
-			v := must(together(t, secret+"\n"))
+			v := must(secretFilesVerifier(t, secret+"\n"))
 			if token, err := v.Verify(t.Context(), tokens[i], now.UnixMilli()); err != nil || token.User != "ann" {
-				t.Errorf("%s, %s: %v", program, secret, err)
+				t.Errorf("%s, %s: Verify() = %+v, %v, want a token of user ann", program, secret, token, err)
 			}
-			if _, err := v.Verify(t.Context(), tokens[(i+1)%len(tokens)], now.UnixMilli()); !errors.Is(err, ErrSignature) {
-				t.Errorf("%s, %s: the token of another secret: %v", program, secret, err)
-			}
+			expectVerify(t, v, program+", a secret other than "+secret, tokens[(i+1)%len(tokens)], ErrSignature)
 		}
 	}
 }
 
-// logged returns a verifier for a secret, and its log.
-func logged(t *testing.T, secret string) (*Verifier, *bytes.Buffer) {
+// verifierWithLog returns a verifier for a secret, and its log.
+func verifierWithLog(t *testing.T, secret string) (*Verifier, *bytes.Buffer) {
 	t.Helper()
 	file, log := filepath.Join(t.TempDir(), "secret"), new(bytes.Buffer)
 	if err := os.WriteFile(file, []byte(secret), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	logger := hclog.New(&hclog.LoggerOptions{Output: log, Level: hclog.Warn})
-	return must(NewVerifier(Config{Issuers: []Issuer{{SecretFiles: []string{file}}}, Together: true, Logger: logger})), log
+	cfg := Config{Issuers: []Issuer{{SecretFiles: []string{file}}}, Together: true, Logger: logger}
+	return must(NewVerifier(cfg)), log
 }
 
-func verifySigned(t *testing.T, v *Verifier, secret []byte) error {
-	_, err := v.Verify(t.Context(), newSigner("HS256", "", secret).sign(`{"alg":"HS256"}`, payload("")), now.UnixMilli())
-	return err
+// verifyHS256 returns the error of verifying an HS256 token that is signed with secret.
+func verifyHS256(t *testing.T, v *Verifier, secret []byte) error {
+	return verifyErr(t, v, newSigner("HS256", "", secret).sign(`{"alg":"HS256"}`, payload("")))
 }
 
-// A secret that is long enough can be a short key for jjwt. The node says so when it sees a token with that key.
-func TestJJWTShortensSecret(t *testing.T) {
+// jjwt decodes a secret as base64, which can turn a long secret into a short key. The verifier warns once, and only
+// when a token is signed with that key.
+func TestShortJJWTKeyIsReportedWhenUsed(t *testing.T) {
 	const secret = "our-shop-signs-its-tokens-with-this-long-text"
-	v, log := logged(t, secret)
-	if err := verifySigned(t, v, []byte(secret)); err != nil || v.Keys()[0].ShortSecret || log.Len() > 0 {
-		t.Errorf("signed with the text: %v, log %q", err, log)
+	v, log := verifierWithLog(t, secret)
+	if err := verifyHS256(t, v, []byte(secret)); err != nil || v.Keys()[0].ShortSecret || log.Len() > 0 {
+		t.Errorf("Verify(signed with the text) = %v with log %q, want nil and no report of a short secret", err, log)
 	}
+
 	for range 2 {
-		err := verifySigned(t, v, must(base64.StdEncoding.DecodeString("ourshopsignsitstokenswiththislongtex")))
+		err := verifyHS256(t, v, must(base64.StdEncoding.DecodeString("ourshopsignsitstokenswiththislongtex")))
 		if err != nil || !v.Keys()[0].ShortSecret || strings.Count(log.String(), "fewer than 32 bytes") != 1 {
-			t.Errorf("signed by jjwt: %v, log %q", err, log)
+			t.Errorf("Verify(signed as by jjwt) = %v with log %q, want nil, ShortSecret and one warning", err, log)
 		}
 	}
 }
 
-// A good secret does not open the node to the few bytes that jjwt would keep of it.
-func TestJJWTKeepsTooLittle(t *testing.T) {
+// If jjwt would decode only a few bytes from a long secret, that guessable key is not accepted, and the log says why.
+func TestTinyJJWTKeyIsRefused(t *testing.T) {
 	for _, secret := range []string{"a!b@c#d$%^&*()-_[]{}<>?,.;:~|!@#$%^&*", "abcd" + strings.Repeat("=", 60)} {
-		v, log := logged(t, secret+"!")
-		loose, _ := decodeAsJJWT([]byte(secret))
-		if err := verifySigned(t, v, loose); !errors.Is(err, ErrSignature) || !strings.Contains(log.String(), "jjwt") {
-			t.Errorf("%s: %v, log %q", secret, err, log)
+		v, log := verifierWithLog(t, secret+"!")
+		tinyKey, _ := decodeAsJJWT([]byte(secret))
+		if err := verifyHS256(t, v, tinyKey); !errors.Is(err, ErrSignature) || !strings.Contains(log.String(), "jjwt") {
+			t.Errorf("%s: Verify() = %v with log %q, want ErrSignature and a warning about jjwt", secret, err, log)
 		}
-	}
-	// The way out that the log names.
-	v, _ := logged(t, "abcd")
-	if err := verifySigned(t, v, []byte{0x69, 0xb7, 0x1d}); err != nil || !v.Keys()[0].ShortSecret {
-		t.Errorf("only the letters: %v", err)
 	}
 }
 
-// A public key is no secret, also if only jjwt would see it among other characters.
+// An application that really signs with a tiny jjwt key can save that key in base64. It is reported as short.
+func TestTinyKeyWorksIfSavedAsBase64(t *testing.T) {
+	v, _ := verifierWithLog(t, "abcd")
+	if err := verifyHS256(t, v, []byte{0x69, 0xb7, 0x1d}); err != nil || !v.Keys()[0].ShortSecret {
+		t.Errorf("Verify(signed with the decoded bytes) = %v with %+v, want nil and ShortSecret", err, v.Keys())
+	}
+}
+
+// A public key in base64 with stray punctuation is refused. jjwt's decoder would skip the punctuation, and so turn the
+// public key into a secret.
 func TestJJWTReadsNoPublicKey(t *testing.T) {
 	der := must(x509.MarshalPKIXPublicKey(publicKey(ec256.key)))
-	if _, err := together(t, `"`+base64.StdEncoding.EncodeToString(der)+`",`); err == nil {
-		t.Error("a public key in quotes is a secret")
+	if _, err := secretFilesVerifier(t, `"`+base64.StdEncoding.EncodeToString(der)+`",`); err == nil {
+		t.Error("NewVerifier(a public key with quotes and a comma) = nil, want an error")
 	}
 }
 
-// Spring tutorials pad a few words with = to the length that jjwt demands.
+// Spring tutorials pad a few words with = to the length that jjwt demands. Such a secret works, and counts as short.
 func TestJJWTPaddedSecret(t *testing.T) {
 	const secret = "====================ShopOf=Flowers=============================="
-	v, log := logged(t, secret)
-	err := verifySigned(t, v, must(base64.StdEncoding.DecodeString(strings.ReplaceAll(secret, "=", "A")))[:46])
+	v, log := verifierWithLog(t, secret)
+	// jjwt reads = as zero bits, like A, and drops two of the 48 bytes for the = signs at the end.
+	err := verifyHS256(t, v, must(base64.StdEncoding.DecodeString(strings.ReplaceAll(secret, "=", "A")))[:46])
 	if err != nil || !v.Keys()[0].ShortSecret || strings.Contains(log.String(), "cannot be used") {
-		t.Errorf("%v, log %q", err, log)
+		t.Errorf("Verify() = %v with log %q, want nil, ShortSecret and no skipped key", err, log)
 	}
 }
 
-// Padding admits no key that is nearly constant, or that lacks much of the secret.
-func TestJJWTPaddingIsNoKey(t *testing.T) {
+// jjwt's key for a padded secret is not accepted if it is nearly constant, or leaves out much of the secret.
+func TestGuessablePaddedJJWTKeyIsRefused(t *testing.T) {
 	pad := strings.Repeat("=", 32)
 	for _, secret := range []string{
 		pad + pad, pad + "abcd" + pad, pad + "AAAAAAAAAAAAA" + pad, "!@#$%^&*" + pad + "abcdefgh" + pad,
 	} {
-		v, log := logged(t, secret)
+		v, log := verifierWithLog(t, secret)
 		for _, k := range jjwtKeys([]byte(secret)) {
-			if err := verifySigned(t, v, k.secret); !errors.Is(err, ErrSignature) ||
+			if err := verifyHS256(t, v, k.secret); !errors.Is(err, ErrSignature) ||
 				!strings.Contains(log.String(), "base64") {
-				t.Errorf("%s: %v, log %q", secret, err, log)
+				t.Errorf("%s: Verify() = %v with log %q, want ErrSignature and advice to use base64", secret, err, log)
 			}
-			// The way out that the log names.
-			if err := verifySigned(t, must(together(t, inBase64(string(k.secret)))), k.secret); err != nil {
-				t.Errorf("%s, saved as base64: %v", secret, err)
+
+			// The log's advice works: the key is accepted if it is saved in base64.
+			if err := verifyHS256(t, must(secretFilesVerifier(t, inBase64(string(k.secret)))), k.secret); err != nil {
+				t.Errorf("%s: Verify with the key saved in base64 = %v, want nil", secret, err)
 			}
 		}
 	}

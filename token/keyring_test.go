@@ -20,11 +20,12 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/revocation"
 )
 
-// odd returns the key of a set with members changed; nil takes one away.
-func odd(s signer, change map[string]any) string {
+// editedJWK returns the JWK of s as JSON, with some members changed. A nil value removes the member.
+func editedJWK(s signer, change map[string]any) string {
 	members := map[string]any{}
 	if err := json.Unmarshal(must(json.Marshal(s.jwk())), &members); err != nil {
 		panic(err)
@@ -38,144 +39,168 @@ func odd(s signer, change map[string]any) string {
 	return string(must(json.Marshal(members)))
 }
 
-// Key sets as providers publish them: a key that is odd in what does not matter is used, and one
-// that is of no use is passed over (RFC 7517, section 5).
-func TestOddKeys(t *testing.T) {
+// A JWK with harmless quirks is used. An unusable one is skipped, and does not affect the other keys of its set (RFC
+// 7517, section 5).
+func TestUnusualJWKIsUsedOrSkipped(t *testing.T) {
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: now.Add(time.Hour)}
-	certificate := base64.StdEncoding.EncodeToString(must(x509.CreateCertificate(rand.Reader, template, template, publicKey(ed.key), ed.key)))
+	certificate := base64.StdEncoding.EncodeToString(must(x509.CreateCertificate(rand.Reader, template, template,
+		publicKey(ed.key), ed.key)))
 	small := newSigner("RS256", "small", must(rsa.GenerateKey(rand.Reader, 1024)))
+
 	for name, c := range map[string]struct {
 		key  string
 		used bool
 	}{
-		"x5t of something else (Auth0)": {odd(ed, map[string]any{"x5c": []string{certificate}, "x5t": "NEZGOTlBNzBC"}), true},
-		"Ed25519 with x5c":              {odd(ed, map[string]any{"x5c": []string{certificate}, "alg": nil}), true},
-		"a certificate that is none":    {odd(ed, map[string]any{"x5c": "x", "x5u": 7}), true},
-		"alg Ed25519 (RFC 9864)":        {odd(ed, map[string]any{"alg": "Ed25519"}), true},
-		"alg EdDSA":                     {odd(ed, map[string]any{"alg": "EdDSA"}), true},
-		"no use":                        {odd(ed, map[string]any{"use": nil}), true},
-		"key_ops verify and another":    {odd(ed, map[string]any{"key_ops": []string{"verify", "attest"}}), true},
-		"unknown members":               {odd(ed, map[string]any{"issuer": "x", "KID": "y", "exp": 1}), true},
-		"the other alphabet":            {odd(ed, map[string]any{"x": base64.StdEncoding.EncodeToString(publicKey(ed.key).(ed25519.PublicKey))}), true},
-		"unknown use":                   {odd(ed, map[string]any{"use": "tls"}), false},
-		"unknown key_ops":               {odd(ed, map[string]any{"key_ops": []string{"attest"}}), false},
-		"key_ops of another type":       {odd(ed, map[string]any{"key_ops": "verify"}), false},
-		"for encryption":                {odd(ed, map[string]any{"use": "enc"}), false},
-		"unknown type":                  {odd(ed, map[string]any{"kty": "AKP"}), false},
-		"unknown curve":                 {odd(ed, map[string]any{"crv": "Ed448"}), false},
-		"a member is missing":           {odd(ed, map[string]any{"x": nil}), false},
-		"small":                         {odd(small, nil), false},
-		"no object":                     {`7`, false},
+		"x5t of something else (Auth0)": {
+			editedJWK(ed, map[string]any{"x5c": []string{certificate}, "x5t": "NEZGOTlBNzBC"}), true,
+		},
+		"Ed25519 with x5c": {
+			editedJWK(ed, map[string]any{"x5c": []string{certificate}, "alg": nil}), true,
+		},
+		"a certificate that is none": {editedJWK(ed, map[string]any{"x5c": "x", "x5u": 7}), true},
+		"alg Ed25519 (RFC 9864)":     {editedJWK(ed, map[string]any{"alg": "Ed25519"}), true},
+		"alg EdDSA":                  {editedJWK(ed, map[string]any{"alg": "EdDSA"}), true},
+		"no use":                     {editedJWK(ed, map[string]any{"use": nil}), true},
+		"key_ops verify and another": {editedJWK(ed, map[string]any{"key_ops": []string{"verify", "attest"}}), true},
+		"unknown members":            {editedJWK(ed, map[string]any{"issuer": "x", "KID": "y", "exp": 1}), true},
+		"the other alphabet": {
+			editedJWK(ed, map[string]any{"x": inBase64(string(publicKey(ed.key).(ed25519.PublicKey)))}), true,
+		},
+		"unknown use":             {editedJWK(ed, map[string]any{"use": "tls"}), false},
+		"unknown key_ops":         {editedJWK(ed, map[string]any{"key_ops": []string{"attest"}}), false},
+		"key_ops of another type": {editedJWK(ed, map[string]any{"key_ops": "verify"}), false},
+		"for encryption":          {editedJWK(ed, map[string]any{"use": "enc"}), false},
+		"unknown type":            {editedJWK(ed, map[string]any{"kty": "AKP"}), false},
+		"unknown curve":           {editedJWK(ed, map[string]any{"crv": "Ed448"}), false},
+		"a member is missing":     {editedJWK(ed, map[string]any{"x": nil}), false},
+		"small":                   {editedJWK(small, nil), false},
+		"no object":               {`7`, false},
 	} {
+		// As the only key of a set, it either verifies tokens or makes the set invalid.
 		alone, err := NewVerifier(Config{Issuers: []Issuer{{Name: iss, KeysJSON: []byte(`{"keys":[` + c.key + `]}`)}}})
 		if !c.used {
 			if !errors.Is(err, revocation.ErrInvalid) {
-				t.Errorf("%s, alone: %v", name, err)
+				t.Errorf("%s: NewVerifier(only this key) = %v, want ErrInvalid", name, err)
 			}
 		} else if err != nil {
-			t.Errorf("%s, alone: %v", name, err)
+			t.Errorf("%s: NewVerifier(only this key) = %v, want nil", name, err)
 		} else {
 			for _, alg := range []string{"EdDSA", "Ed25519"} {
-				if _, err := alone.Verify(t.Context(), ed.sign(fmt.Sprintf(`{"alg":%q,"kid":"ed"}`, alg), payload("")), now.UnixMilli()); err != nil {
-					t.Errorf("%s, %s: %v", name, alg, err)
-				}
+				raw := ed.sign(fmt.Sprintf(`{"alg":%q,"kid":"ed"}`, alg), payload(""))
+				expectVerify(t, alone, name+", "+alg, raw, nil)
 			}
 		}
-		beside, err := NewVerifier(Config{Issuers: []Issuer{{Name: iss, KeysJSON: []byte(`{"keys":[` + c.key + `,` + odd(rs, nil) + `]}`)}}})
+
+		// A good key in the same set works in either case.
+		set := []byte(`{"keys":[` + c.key + `,` + editedJWK(rs, nil) + `]}`)
+		both, err := NewVerifier(Config{Issuers: []Issuer{{Name: iss, KeysJSON: set}}})
 		if err != nil {
-			t.Errorf("%s, beside a good one: %v", name, err)
+			t.Errorf("%s: NewVerifier(this key and a good one) = %v, want nil", name, err)
 			continue
 		}
-		if _, err := beside.Verify(t.Context(), rs.sign(rs.header(), payload("")), now.UnixMilli()); err != nil {
-			t.Errorf("%s, beside a good one: %v", name, err)
-		}
+		expectVerify(t, both, "the good key next to "+name, rs.token(), nil)
 	}
 }
 
-// Keys with which a provider signs for all its customers are for stated issuers only.
-func TestSharedKeys(t *testing.T) {
-	set := []byte(`{"keys":[` + odd(ed, map[string]any{"issuer": "https://login.example/{tenantid}/v2.0"}) + `]}`)
-	if _, err := NewVerifier(Config{Issuers: []Issuer{{Name: "https://login.example/*/v2.0", KeysJSON: set}}}); err != nil {
-		t.Error(err)
+// Keys that a provider uses for all its tenants need an issuer name. With any iss allowed, they would accept the tokens
+// of every tenant.
+func TestMultiTenantKeysNeedIssuerName(t *testing.T) {
+	set := []byte(`{"keys":[` + editedJWK(ed, map[string]any{"issuer": "https://login.example/{tenantid}/v2.0"}) + `]}`)
+	_, err := NewVerifier(Config{Issuers: []Issuer{{Name: "https://login.example/*/v2.0", KeysJSON: set}}})
+	if err != nil {
+		t.Errorf("NewVerifier(named issuer) = %v, want nil", err)
 	}
-	if _, err := NewVerifier(Config{Issuers: []Issuer{{KeysJSON: set}}, Together: true}); !errors.Is(err, revocation.ErrInvalid) {
-		t.Errorf("whatever iss: %v", err)
+	_, err = NewVerifier(Config{Issuers: []Issuer{{KeysJSON: set}}, Together: true})
+	if !errors.Is(err, revocation.ErrInvalid) {
+		t.Errorf("NewVerifier(any iss) = %v, want ErrInvalid", err)
 	}
 }
 
-// What is passed over is logged once, not at every refresh.
+// A skipped key is logged once, not at every refresh.
 func TestSkippedKeysAreLoggedOnce(t *testing.T) {
-	var log lockedBuffer
-	body := []byte(`{"keys":[` + odd(ed, map[string]any{"use": "tls"}) + `,` + odd(rs, nil) + `]}`)
+	var log logtest.Buffer
+	body := []byte(`{"keys":[` + editedJWK(ed, map[string]any{"use": "tls"}) + `,` + editedJWK(rs, nil) + `]}`)
 	v := &Verifier{
-		client: keyClient(&http.Client{Transport: pages{"/keys": body}}),
+		client: keyClient(&http.Client{Transport: staticTransport{"/keys": body}}),
 		log:    hclog.New(&hclog.LoggerOptions{Output: &log}),
 	}
 	i := v.newIssuer(Issuer{Name: iss, JWKSURL: iss + "/keys"})
+
 	for range 3 {
 		if err := i.readKeys(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if n := strings.Count(log.String(), "another use than sig"); n != 1 {
-		t.Errorf("logged %d times: %s", n, log.String())
+		t.Errorf("three reads logged the skipped key %d times, want once: %s", n, log.String())
 	}
 }
 
-// A token that names no key is tried with every one that fits, and its claims have the id of the
-// one that has signed it, before the check begins.
-func TestNoKeyID(t *testing.T) {
+// A token without a kid gets the id of the key that verifies it, before the callback of VerifyWith sees the claims.
+func TestTokenWithoutKeyIDGetsIDOfItsKey(t *testing.T) {
 	var many []signer
 	for n := range maxCandidates {
 		many = append(many, newSigner("HS256", fmt.Sprint("k", n), []byte(fmt.Sprint("secret ", n))))
 	}
 	v := newVerifier(t, func(i *Issuer) { i.KeysJSON = keySet(many...) })
 	last := many[len(many)-1]
+
 	for _, header := range []string{`{"alg":"HS256"}`, `{"alg":"HS256","kid":""}`, `{"alg":"HS256","kid":null}`} {
 		var began string
-		tok, err := v.VerifyWith(t.Context(), last.sign(header, payload("")), now.UnixMilli(), func(c *revocation.Claims) {
-			began, _ = c.Lookup(revocation.HeaderKID).AsString()
-		})
+		tok, err := v.VerifyWith(t.Context(), last.sign(header, payload("")), now.UnixMilli(),
+			func(c *revocation.Claims) {
+				began, _ = c.Lookup(revocation.HeaderKID).AsString()
+			})
 		if err != nil {
-			t.Fatalf("%s: %v", header, err)
+			t.Fatalf("VerifyWith(header %s) = %v, want nil", header, err)
 		}
 		if kid, _ := tok.Claims.Lookup(revocation.HeaderKID).AsString(); kid != last.kid || began != kid {
-			t.Errorf("%s: key id %q, and %q when the check began; want %q", header, kid, began, last.kid)
+			t.Errorf("VerifyWith(header %s) gave kid %q, and %q in the callback, want %q", header, kid, began, last.kid)
 		}
 	}
-	// A secret has no id, and that is known of the token: a check without a key id could not be
-	// judged once a key was revoked.
-	v, err := together(t, "secret")
+}
+
+// If neither the token nor the key has an id, header.kid is empty and not missing. With a missing one, checks could
+// answer Unknown once any key is revoked.
+func TestSecretWithoutIDGivesEmptyKeyID(t *testing.T) {
+	v, err := secretFilesVerifier(t, "secret")
 	if err != nil {
 		t.Fatal(err)
 	}
-	tok, err := v.Verify(t.Context(), newSigner("HS256", "", []byte("secret")).sign(`{"alg":"HS256"}`, payload("")), now.UnixMilli())
+
+	tok, err := v.Verify(t.Context(), newSigner("HS256", "", []byte("secret")).sign(`{"alg":"HS256"}`, payload("")),
+		now.UnixMilli())
 	if err != nil {
 		t.Fatal(err)
 	}
 	if kid, known := tok.Claims.Lookup(revocation.HeaderKID).AsString(); kid != "" || !known {
-		t.Errorf("the key id of a secret: %q, %v", kid, known)
+		t.Errorf("header.kid = %q, present: %t, want it present and empty", kid, known)
 	}
-	// A key without an id may be that of any token.
-	v = newVerifier(t, func(i *Issuer) { i.KeysJSON = []byte(`{"keys":[` + odd(ed, map[string]any{"kid": nil}) + `]}`) })
-	tok, err = v.Verify(t.Context(), ed.sign(ed.header(), payload("")), now.UnixMilli())
+}
+
+// A key without an id verifies tokens with any kid, and the claims keep the token's kid.
+func TestKeyWithoutIDAcceptsAnyKeyID(t *testing.T) {
+	set := []byte(`{"keys":[` + editedJWK(ed, map[string]any{"kid": nil}) + `]}`)
+	v := newVerifier(t, func(i *Issuer) { i.KeysJSON = set })
+
+	tok, err := v.Verify(t.Context(), ed.token(), now.UnixMilli())
 	if err != nil {
 		t.Fatal(err)
 	}
 	if kid, _ := tok.Claims.Lookup(revocation.HeaderKID).AsString(); kid != "ed" {
-		t.Errorf("key id %q", kid)
+		t.Errorf("header.kid = %q, want ed", kid)
 	}
 }
 
-// moody is an issuer that can be out of order.
-type moody struct {
-	status atomic.Int32 // 0: not reachable
-	keys   atomic.Pointer[[]byte]
-	asked  atomic.Int32
+// fakeProvider is an HTTP transport that answers every request with a status and a key set that the test can change.
+type fakeProvider struct {
+	status   atomic.Int32 // 0: not reachable
+	keys     atomic.Pointer[[]byte]
+	requests atomic.Int32
 }
 
-func (m *moody) RoundTrip(r *http.Request) (*http.Response, error) {
-	m.asked.Add(1)
+func (m *fakeProvider) RoundTrip(r *http.Request) (*http.Response, error) {
+	m.requests.Add(1)
 	status := int(m.status.Load())
 	if status == 0 {
 		return nil, errors.New("connection refused")
@@ -189,52 +214,47 @@ func (m *moody) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// While an issuer is out of order, it is open whether a new key is one of its own: its tokens can
-// be verified later, and are as soon as it is back.
-func TestIssuerOutOfOrder(t *testing.T) {
+// During an outage of the provider, known keys keep working and an unknown key gives ErrKeysUnavailable. The unknown
+// key is decided soon after the outage ends.
+func TestNewKeyIsUndecidedDuringOutage(t *testing.T) {
 	t.Parallel()
-	for _, status := range []int{0, http.StatusTooManyRequests, http.StatusInternalServerError, http.StatusServiceUnavailable} {
+	for _, status := range []int{
+		0, http.StatusTooManyRequests, http.StatusInternalServerError, http.StatusServiceUnavailable,
+	} {
 		synctest.Test(t, func(t *testing.T) {
-			m := new(moody)
-			put := func(b []byte) { m.keys.Store(&b) }
-			put(keySet(ed))
-			m.status.Store(http.StatusOK)
-			v := must(NewVerifier(Config{Issuers: []Issuer{{Name: iss, JWKSURL: iss + "/keys"}}, HTTPClient: &http.Client{Transport: m}}))
-			go func() { _ = v.Run(t.Context()) }()
-			verify := func(s signer) error {
-				_, err := v.Verify(t.Context(), s.sign(s.header(), payload("")), now.UnixMilli())
-				return err
-			}
-			synctest.Wait()
-			time.Sleep(time.Minute) // of the bubble: the issuer may be asked again
-			put(keySet(ed, rs))
-			m.status.Store(int32(status))
+			provider := new(fakeProvider)
+			provider.keys.Store(new(keySet(ed)))
+			v := startVerifier(t, provider, Issuer{Name: iss, JWKSURL: iss + "/keys"})
+			oldKeyToken, newKeyToken := ed.token(), rs.token()
+			outage := fmt.Sprint("an outage with status ", status)
+
+			// The provider adds a key, and is down for a minute.
+			provider.keys.Store(new(keySet(ed, rs)))
+			provider.status.Store(int32(status))
 			for range 60 {
-				if err := verify(rs); !errors.Is(err, ErrKeysUnavailable) {
-					t.Fatalf("%d: a new key: %v", status, err)
-				}
-				if err := verify(ed); err != nil {
-					t.Fatalf("%d: a known key: %v", status, err)
-				}
-				time.Sleep(time.Second) // of the bubble: a token a second
+				expectVerify(t, v, "a new key during "+outage, newKeyToken, ErrKeysUnavailable)
+				expectVerify(t, v, "a known key during "+outage, oldKeyToken, nil)
+				time.Sleep(time.Second) // virtual: one round a second
 			}
-			if n := m.asked.Load(); n > 14 || status == http.StatusTooManyRequests && n > 8 {
-				t.Errorf("%d: asked %d times in a minute", status, n)
-			}
-			m.status.Store(http.StatusOK)
-			patience := minRefetchInterval + time.Second
+
+			// Retries obey the rate limit, or else the Retry-After of 20 s that comes with status 429.
+			maxFetches := int32(14)
+			retryWithin := minRefetchInterval + time.Second
 			if status == http.StatusTooManyRequests {
-				patience = 21 * time.Second
+				maxFetches = 8
+				retryWithin = 21 * time.Second
 			}
-			_ = verify(rs)
-			time.Sleep(patience) // of the bubble: past the next question to the issuer
-			if err := verify(rs); err != nil {
-				t.Errorf("%d: the issuer is back: %v", status, err)
+			if n := provider.requests.Load(); n > maxFetches {
+				t.Errorf("the provider saw %d fetches during %s, want at most %d", n, outage, maxFetches)
 			}
-			made := newSigner("RS256", "made-up", rs.key)
-			if err := verify(made); !errors.Is(err, ErrUnknownKey) {
-				t.Errorf("%d: a key that there is not: %v", status, err)
-			}
+
+			// The provider is back, and one more token triggers a refetch.
+			provider.status.Store(http.StatusOK)
+			_ = verifyErr(t, v, newKeyToken)
+			time.Sleep(retryWithin) // virtual: past the next fetch
+			expectVerify(t, v, "a new key after "+outage, newKeyToken, nil)
+			madeUp := newSigner("RS256", "made-up", rs.key)
+			expectVerify(t, v, "a made-up key after "+outage, madeUp.token(), ErrUnknownKey)
 		})
 	}
 }

@@ -27,13 +27,15 @@ func inPEM(kind string, der []byte) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
 }
 
-func inLines(s string) string { return regexp.MustCompile(`.{1,76}`).ReplaceAllString(s, "$0\r\n") }
+var linePattern = regexp.MustCompile(`.{1,76}`)
+
+func inLines(s string) string { return linePattern.ReplaceAllString(s, "$0\r\n") }
 
 func inUTF16(s string) string {
 	return "\xff\xfe" + strings.Join(strings.Split(s, ""), "\x00") + "\x00"
 }
 
-// encodings leave no doubt about the key, so a node must use it.
+// encodings wrap a key and nothing else, so a verifier must decode and use it.
 var encodings = map[string]func(string) string{
 	"plain":           func(s string) string { return s },
 	"base64":          inBase64,
@@ -48,8 +50,8 @@ var encodings = map[string]func(string) string{
 	"escaped URL":     func(s string) string { return "data:," + url.PathEscape(s) },
 }
 
-// documents have a key among other things, so a node must refuse them.
-var documents = map[string]func(string) string{
+// embeddings embed a key in other data, so a verifier must refuse them.
+var embeddings = map[string]func(string) string{
 	".env":       func(s string) string { return "PORT=80\nJWT_KEY=" + inBase64(s) + "\n" },
 	"properties": func(s string) string { return "jwt.public-key=" + inBase64(s) },
 	"prefix":     func(s string) string { return "base64:" + inBase64(s) },
@@ -60,7 +62,7 @@ var documents = map[string]func(string) string{
 	"source":     func(s string) string { return fmt.Sprintf("{% #x}", s) },
 }
 
-// publicForms returns the formats of a signer's public key that a node reads.
+// publicForms returns a signer's public key in each format that a verifier reads.
 func publicForms(s signer) map[string]string {
 	spki := must(x509.MarshalPKIXPublicKey(publicKey(s.key)))
 	template := &x509.Certificate{SerialNumber: big.NewInt(1)}
@@ -86,7 +88,7 @@ func publicForms(s signer) map[string]string {
 	return forms
 }
 
-func verifierOf(i Issuer) (*Verifier, error) {
+func newTogetherVerifier(i Issuer) (*Verifier, error) {
 	return NewVerifier(Config{Issuers: []Issuer{i}, Together: true})
 }
 
@@ -95,63 +97,82 @@ func verifyTokenOf(t *testing.T, v *Verifier, s signer) error {
 	return err
 }
 
-// refusedAsSecret checks the sources that say that their value is a secret.
-func refusedAsSecret(t *testing.T, name, value string) {
+// expectRefusedAsSecret checks that value, a public key, is refused both as Issuer.Secret and as a symmetric JWK.
+func expectRefusedAsSecret(t *testing.T, name, value string) {
 	t.Helper()
 	for source, i := range map[string]Issuer{
 		"Secret":  {Secret: []byte(value)},
 		"oct JWK": {KeysJSON: keySet(newSigner("HS256", "k", []byte(value))), Algorithms: hmacAlgorithms},
 	} {
-		_, err := verifierOf(i)
+		_, err := newTogetherVerifier(i)
 		if !errors.Is(err, revocation.ErrInvalid) || !strings.Contains(err.Error(), "public key") {
-			t.Errorf("%s as %s: %v", name, source, err)
+			t.Errorf("NewVerifier(%s as %s) = %v, want ErrInvalid about a public key", name, source, err)
 		}
 	}
 }
 
+// A public key is recognized in every combination of format and encoding, and never becomes an HMAC secret.
 func TestEncodedPublicKeyIsUsed(t *testing.T) {
+	t.Parallel()
 	for _, s := range []signer{rs, ec256, ed} {
+		raw := s.sign(fmt.Sprintf(`{"alg":%q}`, s.alg), payload(""))
 		for form, text := range publicForms(s) {
 			for encoding, encode := range encodings {
-				name, value := s.alg+", "+form+", "+encoding, encode(text)
-				used := func(v *Verifier, err error) {
+				name := s.alg + ", " + form + ", " + encoding
+				value := encode(text)
+				expectOnlyKey := func(v *Verifier, err error) {
 					t.Helper()
-					if err == nil {
-						err = verifyTokenOf(t, v, s)
+					if err != nil {
+						t.Errorf("NewVerifier(%s) = %v, want nil", name, err)
+						return
 					}
-					if err != nil || v.Keys()[0].Keys != 1 { // so there is no secret beside the key
-						t.Errorf("%s is not the only key: %v", name, err)
+					expectVerify(t, v, name, raw, nil)
+					if n := v.Keys()[0].Keys; n != 1 {
+						t.Errorf("%s: Keys()[0].Keys = %d, want 1, the public key and no secret", name, n)
 					}
 				}
-				used(together(t, value))
-				refusedAsSecret(t, name, value)
-				v, err := verifierOf(Issuer{PublicKey: value})
+
+				expectOnlyKey(secretFilesVerifier(t, value))
+				expectRefusedAsSecret(t, name, value)
+
+				// Issuer.PublicKey accepts all formats except JWKs.
+				v, err := newTogetherVerifier(Issuer{PublicKey: value})
 				if !strings.HasPrefix(form, "JWK") {
-					used(v, err)
+					expectOnlyKey(v, err)
 				} else if err == nil || !strings.Contains(err.Error(), "JWK") {
-					t.Errorf("%s as PublicKey: %v", name, err)
+					t.Errorf("NewVerifier(%s as PublicKey) = %v, want an error about JWKs", name, err)
 				}
 			}
 		}
 	}
 }
 
-func TestUnreadablePublicKeyIsRefused(t *testing.T) {
-	refused := func(name, value, cause string) {
-		t.Helper()
-		_, err := together(t, value)
-		if !errors.Is(err, revocation.ErrInvalid) || !strings.Contains(err.Error(), cause) {
-			t.Errorf("%s: %v, want %q", name, err, cause)
-		}
-		refusedAsSecret(t, name, value)
+// expectKeyRefused checks that value is refused in every place for a secret. For a secret file, the error must mention
+// cause.
+func expectKeyRefused(t *testing.T, name, value, cause string) {
+	t.Helper()
+	_, err := secretFilesVerifier(t, value)
+	if !errors.Is(err, revocation.ErrInvalid) || !strings.Contains(err.Error(), cause) {
+		t.Errorf("NewVerifier(%s) = %v, want ErrInvalid with %q", name, err, cause)
 	}
+	expectRefusedAsSecret(t, name, value)
+}
+
+// A file that has a public key among other data is refused, and not taken for a secret.
+func TestEmbeddedPublicKeyIsRefused(t *testing.T) {
+	t.Parallel()
 	for _, s := range []signer{rs, ec256, ed} {
 		for form, text := range publicForms(s) {
-			for document, embed := range documents {
-				refused(s.alg+", "+form+", "+document, embed(text), "public key")
+			for document, embed := range embeddings {
+				expectKeyRefused(t, s.alg+", "+form+", "+document, embed(text), "public key")
 			}
 		}
 	}
+}
+
+// A public key that is truncated or in an unsupported format is refused, with an error that names the format.
+func TestUnreadablePublicKeyIsRefused(t *testing.T) {
+	t.Parallel()
 	n := inBase64(string(rs.key.(*rsa.PrivateKey).N.Bytes()))
 	for _, c := range []struct{ cause, text string }{
 		{"XML", "<RSAKeyValue><Modulus>" + n + "</Modulus><Exponent>AQAB</Exponent></RSAKeyValue>"},
@@ -171,31 +192,37 @@ func TestUnreadablePublicKeyIsRefused(t *testing.T) {
 		{"PEM", publicForms(rs)["PEM"][:200]},
 	} {
 		for encoding, encode := range encodings {
-			refused(c.cause+", "+encoding, encode(c.text), c.cause)
+			expectKeyRefused(t, c.cause+", "+encoding, encode(c.text), c.cause)
 		}
 	}
 }
 
-// Some applications sign HS256 tokens with the text of a private key, which is as secret as any other.
+// Issuer.Secret accepts the text of a private key, because some applications sign HS256 tokens with it.
 func TestPrivateKeyMayBeSecret(t *testing.T) {
 	private := inPEM("PRIVATE KEY", must(x509.MarshalPKCS8PrivateKey(rs.key)))
 	body := inBase64(string(x509.MarshalPKCS1PrivateKey(rs.key.(*rsa.PrivateKey))))
 	for n, secret := range []string{private, inBase64(private), body} {
-		v := must(verifierOf(Issuer{Secret: []byte(secret)}))
+		v := must(newTogetherVerifier(Issuer{Secret: []byte(secret)}))
 		if err := verifyTokenOf(t, v, newSigner("HS256", "", []byte(secret))); err != nil {
-			t.Errorf("secret %d: %v", n, err)
-		}
-	}
-	v := must(together(t, inBase64(private)))
-	for _, s := range []signer{rs, newSigner("HS256", "", []byte(inBase64(private)))} {
-		if err := verifyTokenOf(t, v, s); err != nil {
-			t.Errorf("%s: %v", s.alg, err)
+			t.Errorf("Verify(a token of secret %d) = %v, want nil", n, err)
 		}
 	}
 }
 
+// A secret file with a private key in base64 works both as that key and as an HMAC secret.
+func TestEncodedPrivateKeyIsBothKeyAndSecret(t *testing.T) {
+	private := inPEM("PRIVATE KEY", must(x509.MarshalPKCS8PrivateKey(rs.key)))
+	v := must(secretFilesVerifier(t, inBase64(private)))
+	for _, s := range []signer{rs, newSigner("HS256", "", []byte(inBase64(private)))} {
+		if err := verifyTokenOf(t, v, s); err != nil {
+			t.Errorf("Verify(%s) = %v, want nil", s.alg, err)
+		}
+	}
+}
+
+// KeyKinds counts each issuer's keys by type. A secret counts once, however many decodings it has.
 func TestKeyKinds(t *testing.T) {
-	files := must(together(t, inBase64("the old secret")+"\n", publicForms(rs)["PEM"], "the new secret\n"))
+	files := must(secretFilesVerifier(t, inBase64("the old secret")+"\n", publicForms(rs)["PEM"], "the new secret\n"))
 	issuers := must(NewVerifier(Config{Issuers: []Issuer{
 		{Name: "a", KeysJSON: keySet(ec256, ed)}, {Name: "b", JWKSURL: "https://id.example/keys"},
 	}}))
@@ -204,7 +231,7 @@ func TestKeyKinds(t *testing.T) {
 		issuers: {"a: 1 ECDSA P-256 public key, 1 Ed25519 public key", "b: not fetched yet"},
 	} {
 		if got := v.KeyKinds(); !slices.Equal(got, want) {
-			t.Errorf("got %q, want %q", got, want)
+			t.Errorf("KeyKinds() = %q, want %q", got, want)
 		}
 	}
 }

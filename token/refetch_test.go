@@ -16,64 +16,84 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// runningWith returns a verifier that has fetched a key set from m a minute ago. It must be called in a bubble.
-func runningWith(t *testing.T, m *moody, issuers ...Issuer) *Verifier {
-	m.status.Store(http.StatusOK)
-	v := must(NewVerifier(Config{Issuers: issuers, HTTPClient: &http.Client{Transport: m}}))
+// startVerifier returns a running verifier that has fetched a key set from provider a minute ago. It needs a synctest
+// bubble.
+func startVerifier(t *testing.T, provider *fakeProvider, issuers ...Issuer) *Verifier {
+	provider.status.Store(http.StatusOK)
+	v := must(NewVerifier(Config{Issuers: issuers, HTTPClient: &http.Client{Transport: provider}}))
 	go func() { _ = v.Run(t.Context()) }()
-	time.Sleep(time.Minute) // of the bubble
+	time.Sleep(time.Minute) // virtual: the first fetch ends, and the rate limit allows another
 	return v
 }
 
-// Made-up keys have used up the fetches when the issuer gets a new key. No token of that key is called forged, and no
-// report is lost.
-func TestNewKeyBetweenFetches(t *testing.T) {
+// rotateWhileRateLimited returns a running verifier whose provider has added the keys rs and ec256 just after a forged
+// token has used up the rate limit for refetches. That token has guessed the id of rs. It needs a synctest bubble.
+func rotateWhileRateLimited(t *testing.T) (*Verifier, *fakeProvider) {
+	provider := new(fakeProvider)
+	provider.keys.Store(new(keySet(ed)))
+	v := startVerifier(t, provider, Issuer{Name: iss, JWKSURL: iss + "/keys"})
+	guessed := rs.sign(rs.header(), payload(`,"guess":true`))
+	for range 2 {
+		expectVerify(t, v, "a key that the refetch has not found", guessed, ErrUnknownKey)
+	}
+
+	provider.keys.Store(new(keySet(ed, rs, ec256)))
+	return v, provider
+}
+
+// While the rate limit prevents a refetch, a token of a new key is not rejected as forged. Only the next fetch decides.
+func TestNewKeyIsUndecidedUntilNextFetch(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := new(moody)
-		m.keys.Store(new(keySet(ed)))
-		v := runningWith(t, m, Issuer{Name: iss, JWKSURL: iss + "/keys"})
-		verify := func(raw string) error { _, err := v.Verify(t.Context(), raw, now.UnixMilli()); return err }
-		guessed := newSigner("RS256", rs.kid, rs.key).sign(rs.header(), payload(`,"guess":true`))
-		for range 2 {
-			if err := verify(guessed); !errors.Is(err, ErrUnknownKey) {
-				t.Fatalf("a key that a fetch has not brought: %v", err)
-			}
-		}
-		m.keys.Store(new(keySet(ed, rs, ec256)))
-		fresh, nameless := rs.sign(rs.header(), payload("")), ec256.sign(`{"alg":"ES256"}`, payload(""))
-		for _, raw := range []string{fresh, fresh, nameless} {
-			if err := verify(raw); !errors.Is(err, ErrKeysUnavailable) {
-				t.Fatalf("a new key before the next fetch: %v", err)
-			}
-		}
+		v, _ := rotateWhileRateLimited(t)
+		withKID := rs.token()
+		withoutKID := ec256.sign(`{"alg":"ES256"}`, payload(""))
 		madeUp := ed.sign(`{"alg":"EdDSA","kid":"made-up"}`, payload(""))
-		if err := verify(madeUp); !errors.Is(err, ErrKeysUnavailable) {
-			t.Fatalf("a made-up key before the next fetch: %v", err)
+		for _, raw := range []string{withKID, withKID, withoutKID} {
+			expectVerify(t, v, "a new key before the fetch", raw, ErrKeysUnavailable)
 		}
+		expectVerify(t, v, "a made-up key before the fetch", madeUp, ErrKeysUnavailable)
+
+		// VerifyReport waits for the rate limit, and then fetches the keys.
 		began := time.Now()
-		if _, err := v.VerifyReport(t.Context(), fresh); err != nil || time.Since(began) > minRefetchInterval+time.Second {
-			t.Fatalf("a report, after %s: %v", time.Since(began), err)
-		}
-		if err := errors.Join(verify(fresh), verify(nameless)); err != nil || !errors.Is(verify(madeUp), ErrUnknownKey) {
-			t.Fatalf("after the fetch: %v, and for the made-up key %v", err, verify(madeUp))
+		_, err := v.VerifyReport(t.Context(), withKID)
+		if limit := minRefetchInterval + time.Second; err != nil || time.Since(began) > limit {
+			t.Fatalf("VerifyReport() = %v after %s, want nil within %s", err, time.Since(began), limit)
 		}
 
-		before := m.asked.Load()
+		expectVerify(t, v, "a new key after the fetch", withKID, nil)
+		expectVerify(t, v, "a new key without kid after the fetch", withoutKID, nil)
+		expectVerify(t, v, "a made-up key after the fetch", madeUp, ErrUnknownKey)
+	})
+}
+
+// A flood of tokens with made-up key ids causes few fetches, and takes bounded memory.
+func TestMadeUpKeyIDsHaveBoundedCost(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		v, provider := rotateWhileRateLimited(t)
+		must(v.VerifyReport(t.Context(), rs.token())) // waits until the new keys are fetched
+
+		before := provider.requests.Load()
 		for n := range 3 * maxUnknownKeyTokens {
-			if verify(ed.sign(fmt.Sprintf(`{"alg":"EdDSA","kid":"%d"}`, n), payload(""))) == nil {
-				t.Fatal("a made-up key passes")
+			if verifyErr(t, v, ed.sign(fmt.Sprintf(`{"alg":"EdDSA","kid":"%d"}`, n), payload(""))) == nil {
+				t.Fatal("Verify(a made-up key id) = nil, want an error")
 			}
-			time.Sleep(10 * time.Millisecond) // of the bubble: half a minute in all
+			time.Sleep(10 * time.Millisecond) // virtual: half a minute in all
 		}
-		n, held := m.asked.Load()-before, len(v.issuers.Load().first.unknownKeyTokens.arrivals)
-		if n > 7 || held > maxUnknownKeyTokens {
-			t.Errorf("%d fetches, and %d tokens are remembered", n, held)
+
+		if n := provider.requests.Load() - before; n > 7 {
+			t.Errorf("the provider saw %d fetches in half a minute, want at most 7", n)
+		}
+		if n := len(v.issuers.Load().first.unknownKeyTokens.arrivals); n > maxUnknownKeyTokens {
+			t.Errorf("the issuer remembers %d tokens, want at most %d", n, maxUnknownKeyTokens)
 		}
 	})
 }
 
-func TestPrivateNetworks(t *testing.T) {
+// An issuer URL with plain HTTP is accepted on loopback, accepted with a warning in a private network, and otherwise
+// refused.
+func TestPlainHTTPNeedsPrivateNetwork(t *testing.T) {
 	for want, urls := range map[string]string{
 		"safe": "https://id.example http://localhost:1 http://127.0.0.1 http://[::1]:1 https://keycloak",
 		"warning": "http://keycloak:8080/realms/shop http://Keycloak http://10.1.2.3 http://192.168.0.1:1 http://[fd00::1] " +
@@ -89,33 +109,36 @@ func TestPrivateNetworks(t *testing.T) {
 				got = "warning"
 			}
 			if got != want {
-				t.Errorf("%s: %s, want %s", name, got, want)
+				t.Errorf("NewVerifier(%s): %s, want %s", name, got, want)
 			}
 		}
 	}
 }
 
-// An issuer with TLS cannot send the node to a key set without.
+// A discovery document may name a key set without TLS only if the issuer's own URL has no TLS either.
 func TestDiscoveryKeepsTLS(t *testing.T) {
 	for name, want := range map[string]int{"http://keycloak:8080": 1, "https://id.example": 0} {
 		synctest.Test(t, func(t *testing.T) {
-			m := new(moody) // its one answer is both the document and the set
-			m.keys.Store(new(fmt.Appendf(nil, `{"issuer":%q,"jwks_uri":"http://keycloak:8080/certs",%s`, name, keySet(ed)[1:])))
-			if got := runningWith(t, m, Issuer{Name: name, Discovery: true}).Keys()[0]; got.Keys != want {
-				t.Errorf("%+v", got)
+			provider := new(fakeProvider) // serves one JSON object that is both the discovery document and the key set
+			provider.keys.Store(new(fmt.Appendf(nil, `{"issuer":%q,"jwks_uri":"http://keycloak:8080/certs",%s`, name,
+				keySet(ed)[1:])))
+			if got := startVerifier(t, provider, Issuer{Name: name, Discovery: true}).Keys()[0]; got.Keys != want {
+				t.Errorf("Keys()[0] = %+v, want %d keys", got, want)
 			}
 		})
 	}
 }
 
-// An action of Keycloak belongs to the one realm that has its key.
-func TestVerifyAction(t *testing.T) {
+// A Keycloak action has no iss. VerifyAction attributes it to a realm only if exactly one realm has its key.
+func TestVerifyActionFindsRealmByKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := new(moody)
-		m.keys.Store(new(keySet(ed)))
-		v := runningWith(t, m,
-			Issuer{Name: iss + "/realms/a", JWKSURL: iss + "/keys"}, Issuer{Name: iss + "/realms/b", KeysJSON: keySet(rs)},
+		provider := new(fakeProvider)
+		provider.keys.Store(new(keySet(ed)))
+		v := startVerifier(t, provider,
+			Issuer{Name: iss + "/realms/a", JWKSURL: iss + "/keys"},
+			Issuer{Name: iss + "/realms/b", KeysJSON: keySet(rs)},
 			Issuer{Name: iss, KeysJSON: keySet(ec256)})
+		// realmOf returns the realm of an action that s has signed, or the text of the error.
 		realmOf := func(s signer) string {
 			r, err := v.VerifyAction(t.Context(), s.sign(s.header(), `{"action":"LOGOUT"}`))
 			if err != nil {
@@ -123,72 +146,88 @@ func TestVerifyAction(t *testing.T) {
 			}
 			return strings.TrimPrefix(r.Issuer, iss+"/realms/")
 		}
-		if a, b, none := realmOf(ed), realmOf(rs), realmOf(ec256); a != "a" || b != "b" || none != ErrUnknownKey.Error() {
-			t.Errorf("%s; %s; %s", a, b, none)
+
+		if got := realmOf(ed); got != "a" {
+			t.Errorf("VerifyAction(key of realm a) = %q, want a", got)
 		}
+		if got := realmOf(rs); got != "b" {
+			t.Errorf("VerifyAction(key of realm b) = %q, want b", got)
+		}
+		if got := realmOf(ec256); got != ErrUnknownKey.Error() {
+			t.Errorf("VerifyAction(key of an issuer that is no realm) = %q, want ErrUnknownKey", got)
+		}
+
+		// Realm a publishes a new key, and also the key of realm b.
 		next := newSigner("EdDSA", "next", ed.key)
-		m.keys.Store(new(keySet(next, rs)))
-		if a, both := realmOf(next), realmOf(rs); a != "a" || !strings.Contains(both, "several realms") {
-			t.Errorf("a new key: %s; the key of two realms: %s", a, both)
+		provider.keys.Store(new(keySet(next, rs)))
+		if got := realmOf(next); got != "a" {
+			t.Errorf("VerifyAction(new key of realm a) = %q, want a", got)
+		}
+		if got := realmOf(rs); !strings.Contains(got, "several realms") {
+			t.Errorf("VerifyAction(key of both realms) = %q, want an error about several realms", got)
 		}
 	})
 }
 
-// A caller that cannot wait has a new key fetched in the background.
-// The issuer does not fail, and fetches stay limited.
-func TestNewKeyWithoutWaiting(t *testing.T) {
+// If the caller's context has ended, an unknown key id triggers a refetch in the background.
+func TestEndedContextRefetchesInBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := new(moody)
-		m.keys.Store(new(keySet(ed)))
-		v := runningWith(t, m, Issuer{Name: iss, JWKSURL: iss + "/keys"})
+		provider := new(fakeProvider)
+		provider.keys.Store(new(keySet(ed)))
+		v := startVerifier(t, provider, Issuer{Name: iss, JWKSURL: iss + "/keys"})
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
-		m.keys.Store(new(keySet(ed, rs)))
-		fresh, before := rs.sign(rs.header(), payload("")), m.asked.Load()
+
+		provider.keys.Store(new(keySet(ed, rs)))
+		fresh := rs.token()
+		before := provider.requests.Load()
 		if _, err := v.Verify(ended, fresh, now.UnixMilli()); err != nil && !errors.Is(err, ErrKeysUnavailable) {
-			t.Fatalf("before the fetch: %v", err)
+			t.Fatalf("Verify before the fetch = %v, want nil or ErrKeysUnavailable", err)
 		}
+
 		synctest.Wait()
 		if _, err := v.Verify(ended, fresh, now.UnixMilli()); err != nil {
-			t.Fatalf("after the fetch: %v", err)
+			t.Fatalf("Verify after the fetch = %v, want nil", err)
 		}
+
+		// Such refetches obey the rate limit, and the ended context does not count as a failure of the provider.
 		madeUp := ed.sign(`{"alg":"EdDSA","kid":"made-up"}`, payload(""))
 		for range 50 {
 			_, err := v.Verify(ended, madeUp, now.UnixMilli())
 			if err == nil || v.issuers.Load().first.lastReadFailed() {
-				t.Fatalf("a made-up key passes, or makes the issuer fail: %v", err)
+				t.Fatalf("Verify(a made-up key id) = %v with %+v, want an error and no failed read", err, v.Keys())
 			}
 			synctest.Wait()
 		}
-		if n := m.asked.Load() - before; n > 3 {
-			t.Errorf("%d fetches", n)
+		if n := provider.requests.Load() - before; n > 3 {
+			t.Errorf("the provider saw %d fetches, want at most 3", n)
 		}
 	})
 }
 
-// The issuer replaces its key and keeps the id.
+// If the issuer replaces its key and keeps the id, the first wrong signature triggers a refetch that finds the new key.
 func TestNewKeyUnderSameID(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := new(moody)
-		m.keys.Store(new(keySet(ed)))
-		m.status.Store(http.StatusOK)
+		provider := new(fakeProvider)
+		provider.keys.Store(new(keySet(ed)))
+		provider.status.Store(http.StatusOK)
 		v := must(NewVerifier(Config{
-			Issuers: []Issuer{{Name: iss, JWKSURL: iss + "/keys"}}, HTTPClient: &http.Client{Transport: m},
+			Issuers: []Issuer{{Name: iss, JWKSURL: iss + "/keys"}}, HTTPClient: &http.Client{Transport: provider},
 			Remember: 1 << 20,
 		}))
 		go func() { _ = v.Run(t.Context()) }()
 		expect := func(what string, s signer, want error) {
 			t.Helper()
 			synctest.Wait()
-			_, err := v.Verify(t.Context(), s.sign(s.header(), payload("")), now.UnixMilli())
+			_, err := v.Verify(t.Context(), s.token(), now.UnixMilli())
 			if !errors.Is(err, want) {
 				t.Fatalf("Verify(%s) = %v, want %v", what, err, want)
 			}
 		}
 		next := func() signer {
 			s := newSigner("EdDSA", ed.kid, must(ed25519Key()))
-			m.keys.Store(new(keySet(s)))
+			provider.keys.Store(new(keySet(s)))
 			return s
 		}
 		expect("a token of the first key", ed, nil)
@@ -205,7 +244,7 @@ func TestNewKeyUnderSameID(t *testing.T) {
 
 		// A logout is sent once, so it waits for the refetch.
 		fourth := next()
-		if _, err := v.VerifyReport(t.Context(), fourth.sign(fourth.header(), payload(""))); err != nil {
+		if _, err := v.VerifyReport(t.Context(), fourth.token()); err != nil {
 			t.Errorf("VerifyReport(a token of the fourth key) = %v, want nil", err)
 		}
 	})
@@ -215,32 +254,32 @@ type roundTripper func(*http.Request) (*http.Response, error)
 
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// Whatever asks for a refetch, and whatever the issuer answers, there is one in five seconds.
+// All triggers of refetches share a limit of one fetch in five seconds, whatever the provider answers.
 func TestRefetchesShareOneLimit(t *testing.T) {
 	t.Parallel()
 	forger := newSigner("EdDSA", ed.kid, must(ed25519Key()))
 	tokens := []string{
-		forger.sign(forger.header(), payload("")), forger.sign(`{"alg":"EdDSA"}`, payload("")),
+		forger.token(), forger.sign(`{"alg":"EdDSA"}`, payload("")),
 		forger.sign(`{"alg":"EdDSA","kid":"made-up"}`, payload("")),
 	}
 	for _, c := range []struct{ first, then int32 }{{200, 200}, {200, 500}, {200, 0}, {500, 500}} {
 		synctest.Test(t, func(t *testing.T) {
-			m := new(moody)
-			m.keys.Store(new(keySet(ed)))
-			m.status.Store(c.first)
+			provider := new(fakeProvider)
+			provider.keys.Store(new(keySet(ed)))
+			provider.status.Store(c.first)
 			v := must(NewVerifier(Config{
-				Issuers: []Issuer{{Name: iss, JWKSURL: iss + "/keys"}}, HTTPClient: &http.Client{Transport: m},
+				Issuers: []Issuer{{Name: iss, JWKSURL: iss + "/keys"}}, HTTPClient: &http.Client{Transport: provider},
 			}))
 			go func() { _ = v.Run(t.Context()) }()
 			synctest.Wait()
 
-			m.status.Store(c.then)
+			provider.status.Store(c.then)
 			for n := range 118 {
 				_, _ = v.Verify(t.Context(), tokens[n%len(tokens)], now.UnixMilli())
 				v.Refetch(iss)
 				time.Sleep(time.Second / 2) // virtual: just under a minute in all
 			}
-			if got := m.asked.Load() - 1; got < 11 || got > 12 {
+			if got := provider.requests.Load() - 1; got < 11 || got > 12 {
 				t.Errorf("status %d, then %d: %d refetches in a minute, want 11 or 12", c.first, c.then, got)
 			}
 		})
@@ -251,12 +290,12 @@ func TestRefetchesShareOneLimit(t *testing.T) {
 func TestFailedSignatureDoesNotWait(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := new(moody)
-		m.keys.Store(new(keySet(ed)))
-		m.status.Store(http.StatusOK)
+		provider := new(fakeProvider)
+		provider.keys.Store(new(keySet(ed)))
+		provider.status.Store(http.StatusOK)
 		hangs := roundTripper(func(r *http.Request) (*http.Response, error) {
-			if m.asked.Load() == 0 {
-				return m.RoundTrip(r)
+			if provider.requests.Load() == 0 {
+				return provider.RoundTrip(r)
 			}
 			<-r.Context().Done()
 			return nil, r.Context().Err()
@@ -266,11 +305,12 @@ func TestFailedSignatureDoesNotWait(t *testing.T) {
 		}))
 		go func() { _ = v.Run(t.Context()) }()
 
-		forger, began := newSigner("EdDSA", ed.kid, must(ed25519Key())), time.Now()
+		forger := newSigner("EdDSA", ed.kid, must(ed25519Key()))
+		began := time.Now()
 		for range 3 {
 			synctest.Wait()
-			_, forged := v.Verify(t.Context(), forger.sign(forger.header(), payload("")), now.UnixMilli())
-			_, good := v.Verify(t.Context(), ed.sign(ed.header(), payload("")), now.UnixMilli())
+			_, forged := v.Verify(t.Context(), forger.token(), now.UnixMilli())
+			_, good := v.Verify(t.Context(), ed.token(), now.UnixMilli())
 			if !errors.Is(forged, ErrSignature) || good != nil || time.Since(began) > 0 {
 				t.Fatalf("Verify = %v and %v after %s, want ErrSignature and nil at once",
 					forged, good, time.Since(began))
@@ -279,19 +319,20 @@ func TestFailedSignatureDoesNotWait(t *testing.T) {
 	})
 }
 
-// A verifier that is not ready gets no tokens, which would ask for a refetch.
+// A verifier that starts during a long outage is ready within seconds of its end. It must not back off, because it gets
+// no tokens that would trigger a refetch.
 func TestReadySoonAfterIssuer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := new(moody)
-		m.keys.Store(new(keySet(ed)))
+		provider := new(fakeProvider)
+		provider.keys.Store(new(keySet(ed)))
 		v := must(NewVerifier(Config{
-			Issuers: []Issuer{{Name: iss, JWKSURL: iss + "/keys"}}, HTTPClient: &http.Client{Transport: m},
+			Issuers: []Issuer{{Name: iss, JWKSURL: iss + "/keys"}}, HTTPClient: &http.Client{Transport: provider},
 		}))
 		go func() { _ = v.Run(t.Context()) }()
 		time.Sleep(5 * time.Minute) // virtual: the issuer is down
 
-		m.status.Store(http.StatusOK)
+		provider.status.Store(http.StatusOK)
 		time.Sleep(minRefetchInterval + time.Second) // virtual: past the next refetch
 		if !v.Ready() {
 			t.Error("Ready() = false 6 s after the issuer is up, want true")
@@ -299,22 +340,23 @@ func TestReadySoonAfterIssuer(t *testing.T) {
 	})
 }
 
+// An outage of the provider is logged once, and the warning says whether earlier keys are still in use.
 func TestOutageLogSaysWhetherKeysRemain(t *testing.T) {
 	t.Parallel()
 	for status, want := range map[int32]string{0: "tokens cannot be verified", http.StatusOK: "the last good one"} {
 		var log strings.Builder
 		synctest.Test(t, func(t *testing.T) {
-			m := new(moody)
-			m.keys.Store(new(keySet(ed)))
-			m.status.Store(status)
+			provider := new(fakeProvider)
+			provider.keys.Store(new(keySet(ed)))
+			provider.status.Store(status)
 			v := must(NewVerifier(Config{
-				Issuers: []Issuer{{Name: iss, JWKSURL: iss + "/keys"}}, HTTPClient: &http.Client{Transport: m},
+				Issuers: []Issuer{{Name: iss, JWKSURL: iss + "/keys"}}, HTTPClient: &http.Client{Transport: provider},
 				Logger: hclog.New(&hclog.LoggerOptions{Output: &log}),
 			}))
 			go func() { _ = v.Run(t.Context()) }()
 			synctest.Wait()
 
-			m.status.Store(0)
+			provider.status.Store(0)
 			time.Sleep(time.Hour) // virtual: the issuer is down for several refetches
 		})
 		if got := log.String(); strings.Count(got, "is not available") != 1 || !strings.Contains(got, want) {
@@ -323,6 +365,7 @@ func TestOutageLogSaysWhetherKeysRemain(t *testing.T) {
 	}
 }
 
+// The error of Fetch names the URL and the cause, without the parts of URLs that may hold secrets.
 func TestFetchErrorNamesURL(t *testing.T) {
 	t.Parallel()
 	byURL, discovery := Issuer{Name: iss, JWKSURL: iss + "/keys?key=canary"}, Issuer{Name: iss, Discovery: true}
@@ -354,7 +397,7 @@ func TestFetchErrorNamesURL(t *testing.T) {
 	}
 }
 
-// The rate limit for files must not make a logout fail that comes just after a new secret.
+// VerifyReport rereads a keys file regardless of the rate limit, so a logout just after a key change succeeds at once.
 func TestReportReadsFileAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -366,8 +409,9 @@ func TestReportReadsFileAtOnce(t *testing.T) {
 		}
 		publish(string(keySet(ed)))
 		v := must(NewVerifier(Config{Issuers: []Issuer{{Name: iss, KeysFile: path}}}))
-		next, began := newSigner("EdDSA", ed.kid, must(ed25519Key())), time.Now()
-		raw := next.sign(next.header(), payload(""))
+		next := newSigner("EdDSA", ed.kid, must(ed25519Key()))
+		began := time.Now()
+		raw := next.token()
 		if _, err := v.VerifyReport(t.Context(), raw); !errors.Is(err, ErrSignature) {
 			t.Errorf("VerifyReport before the change = %v, want ErrSignature", err)
 		}
@@ -379,15 +423,17 @@ func TestReportReadsFileAtOnce(t *testing.T) {
 	})
 }
 
-// The refetch that a failed signature has asked for also serves the revocation of that token.
+// If Verify has already triggered a refetch for a forged token, VerifyReport rejects it without waiting for another.
 func TestReportAfterFailedSignature(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m := new(moody)
-		m.keys.Store(new(keySet(ed)))
-		v := runningWith(t, m, Issuer{Name: iss, JWKSURL: iss + "/keys"})
-		forger, began := newSigner("EdDSA", ed.kid, must(ed25519Key())), time.Now()
-		raw := forger.sign(forger.header(), payload(""))
+		provider := new(fakeProvider)
+		provider.keys.Store(new(keySet(ed)))
+		v := startVerifier(t, provider, Issuer{Name: iss, JWKSURL: iss + "/keys"})
+		forger := newSigner("EdDSA", ed.kid, must(ed25519Key()))
+		began := time.Now()
+		raw := forger.token()
+
 		_, _ = v.Verify(t.Context(), raw, now.UnixMilli())
 		synctest.Wait()
 		if _, err := v.VerifyReport(t.Context(), raw); !errors.Is(err, ErrSignature) || time.Since(began) > 0 {

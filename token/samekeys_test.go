@@ -13,6 +13,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
+// Two issuers with the same key get a warning each, unless their relation is known: from a pattern, from user pools,
+// or because the provider is well known.
 func TestSameKeysAreLogged(t *testing.T) {
 	file := func(letter string) []string {
 		path := filepath.Join(t.TempDir(), "secret")
@@ -21,10 +23,11 @@ func TestSameKeysAreLogged(t *testing.T) {
 		}
 		return []string{path}
 	}
+
 	for _, c := range []struct {
 		a, b   Issuer
-		secret string // of b
-		lines  int
+		secret string // the secret of b; that of a is "x"
+		lines  int    // the expected number of warnings
 	}{
 		{Issuer{Name: "a"}, Issuer{Name: "b"}, "x", 2},
 		{Issuer{Name: "a"}, Issuer{Name: "b"}, "y", 0},
@@ -41,10 +44,12 @@ func TestSameKeysAreLogged(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			if err := v.Run(ctx); err != nil || strings.Count(log.String(), "same key") != c.lines {
-				t.Errorf("%s and %s: %v: want %d warnings:\n%s", c.a.Name, c.b.Name, err, c.lines, &log)
+				t.Errorf("%s and %s: Run() = %v with log %q, want nil and %d warnings",
+					c.a.Name, c.b.Name, err, &log, c.lines)
 			}
 		})
 	}

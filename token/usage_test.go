@@ -13,9 +13,9 @@ import (
 	"github.com/revokd/revokd/internal/shared/nowait"
 )
 
-// send verifies n tokens of s.
-func send(t *testing.T, v *Verifier, s signer, n int) {
-	raw := s.sign(s.header(), payload(""))
+// sendTokens verifies a token of s n times, and ignores the results.
+func sendTokens(t *testing.T, v *Verifier, s signer, n int) {
+	raw := s.token()
 	for range n {
 		_, _ = v.Verify(t.Context(), raw, now.UnixMilli())
 	}
@@ -28,26 +28,27 @@ func expectNoneVerified(t *testing.T, v *Verifier, when string, want bool) {
 	}
 }
 
-// Any text is taken for a secret. Only the tokens show whether it is the right one.
+// A secret file with the wrong content is reported once after many rejected tokens, until a token verifies.
 func TestWrongSecretIsReported(t *testing.T) {
 	const secret = "c2lnbnMgdGhlIHRva2VucyBvZiBvdXIgbGl0dGxlIHNob3AuLi4="
+	// These are typical mistakes in a secret file. @ stands for the secret.
 	for _, form := range []string{
 		`"@"`, `name=@`, `JWT_SECRET=@`, "# login\nPORT=80\nSECRET=@", `#@`, `base64:@`, `{"secret":"@"}`, `x@`,
 		"https://id.example/realms/shop/jwks.json", "${APPLICATION_JWT_SIGNING_SECRET_KEY}",
 	} {
 		for _, issuer := range []signer{newSigner("HS256", "", []byte(secret)), ed} {
 			text := strings.ReplaceAll(form, "@", secret)
-			v, log := logged(t, text+"\r\n")
-			send(t, v, issuer, rejectionThreshold-1)
+			v, log := verifierWithLog(t, text+"\r\n")
+			sendTokens(t, v, issuer, rejectionThreshold-1)
 			expectNoneVerified(t, v, form+", after a few tokens", false)
 
-			send(t, v, issuer, 2*rejectionThreshold)
+			sendTokens(t, v, issuer, 2*rejectionThreshold)
 			expectNoneVerified(t, v, form+", after many tokens", true)
 			if got := log.String(); strings.Count(got, "verified none") != 1 || strings.Contains(got, text) {
 				t.Errorf("%s: the log is %q, want one report without the secret", form, got)
 			}
 
-			if err := verifySigned(t, v, []byte(text)); err != nil {
+			if err := verifyHS256(t, v, []byte(text)); err != nil {
 				t.Errorf("Verify(a token signed with %s) = %v, want nil", form, err)
 			}
 			expectNoneVerified(t, v, form+", after a good token", false)
@@ -55,38 +56,40 @@ func TestWrongSecretIsReported(t *testing.T) {
 	}
 }
 
-func TestUsageBelongsToOneSet(t *testing.T) {
+// When the keys change, neither the verified nor the rejected tokens of the removed keys count for the new set.
+func TestKeyChangeResetsWrongKeyReport(t *testing.T) {
 	good, forger := newSigner("HS256", "", []byte("the old secret")), newSigner("HS256", "", []byte("forged"))
-	v := must(together(t, "the next secret", "the old secret"))
-	send(t, v, good, 1)
-	send(t, v, forger, 2*rejectionThreshold)
+	v := must(secretFilesVerifier(t, "the next secret", "the old secret"))
+	sendTokens(t, v, good, 1)
+	sendTokens(t, v, forger, 2*rejectionThreshold)
 	expectNoneVerified(t, v, "forged tokens beside a good one", false)
 
 	i := v.issuers.Load().first
 	replace := func(secret string) {
-		if err := errors.Join(os.WriteFile(i.SecretFiles[1], []byte(secret), 0o600), i.readKeys(t.Context())); err != nil {
+		err := errors.Join(os.WriteFile(i.SecretFiles[1], []byte(secret), 0o600), i.readKeys(t.Context()))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
 	replace("a typo")
-	send(t, v, good, rejectionThreshold)
+	sendTokens(t, v, good, rejectionThreshold)
 	expectNoneVerified(t, v, "a good key is replaced by a wrong one", true)
 
 	replace("another typo")
 	expectNoneVerified(t, v, "that key is replaced", false)
 }
 
-// The URL is that of another issuer's keys. A refetch of the same keys starts nothing anew.
+// A URL that serves the wrong keys is reported, and fetching the same keys again does not clear the report.
 func TestWrongKeySetIsReported(t *testing.T) {
 	t.Parallel()
 	for name, s := range map[string]signer{
 		"another id": rs, "the same id": newSigner("EdDSA", ed.kid, must(ed25519Key())), "another algorithm": oct,
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			m := new(moody)
-			m.keys.Store(new(keySet(ed)))
-			v := runningWith(t, m, Issuer{Name: iss, JWKSURL: iss + "/keys"})
-			send(t, v, s, rejectionThreshold)
+			provider := new(fakeProvider)
+			provider.keys.Store(new(keySet(ed)))
+			v := startVerifier(t, provider, Issuer{Name: iss, JWKSURL: iss + "/keys"})
+			sendTokens(t, v, s, rejectionThreshold)
 			if err := v.Fetch(t.Context()); err != nil {
 				t.Fatal(err)
 			}
@@ -95,45 +98,47 @@ func TestWrongKeySetIsReported(t *testing.T) {
 	}
 }
 
-// A key that has verified a token is not blamed after a restart, also beside a new one. Another key is.
+// With KeyDir, a key that has verified a token is not reported as wrong after a restart. A different key still is.
 func TestVerifiedKeyOutlivesARestart(t *testing.T) {
-	dir, forger := t.TempDir(), newSigner("EdDSA", ed.kid, must(ed25519Key()))
+	dir := t.TempDir()
+	forger := newSigner("EdDSA", ed.kid, must(ed25519Key()))
 	start := func(keys ...signer) *Verifier {
 		return must(NewVerifier(Config{KeyDir: dir, Issuers: []Issuer{{Name: iss, KeysJSON: []byte(keySet(keys...))}}}))
 	}
 	synctest.Test(t, func(t *testing.T) {
 		v := start(ed)
 		go v.Run(t.Context())
-		send(t, v, ed, 1)
+		sendTokens(t, v, ed, 1)
 		synctest.Wait()
 	})
 
 	v := start(rs, ed)
-	send(t, v, forger, rejectionThreshold)
+	sendTokens(t, v, forger, rejectionThreshold)
 	expectNoneVerified(t, v, "the same key", false)
 
 	v = start(forger)
-	send(t, v, ed, rejectionThreshold)
+	sendTokens(t, v, ed, rejectionThreshold)
 	expectNoneVerified(t, v, "another key", true)
 }
 
+// Once keys from a URL have verified a token, later keys from that URL are not reported as wrong.
 func TestRotationKeepsAURLVerified(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := new(moody)
-		m.keys.Store(new(keySet(ed)))
-		v := runningWith(t, m, Issuer{Name: iss, JWKSURL: iss + "/keys"})
-		send(t, v, ed, 1)
+		provider := new(fakeProvider)
+		provider.keys.Store(new(keySet(ed)))
+		v := startVerifier(t, provider, Issuer{Name: iss, JWKSURL: iss + "/keys"})
+		sendTokens(t, v, ed, 1)
 
-		m.keys.Store(new(keySet(rs)))
+		provider.keys.Store(new(keySet(rs)))
 		if err := v.Fetch(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		send(t, v, ed, rejectionThreshold)
+		sendTokens(t, v, ed, rejectionThreshold)
 		expectNoneVerified(t, v, "tokens of the former key", false)
 	})
 }
 
-// A token says nothing about a key that it was never meant for.
+// The keys of an issuer without traffic are reported as wrong only for tokens that match their id and algorithm.
 func TestIdleKeyIsNotBlamed(t *testing.T) {
 	const idle, busy = iss + "/realms/idle", iss + "/realms/used"
 	v := must(NewVerifier(Config{Issuers: []Issuer{
@@ -164,17 +169,17 @@ func TestIdleKeyIsNotBlamed(t *testing.T) {
 }
 
 // slowProvider answers after a second.
-type slowProvider struct{ moody }
+type slowProvider struct{ fakeProvider }
 
 func (p *slowProvider) RoundTrip(r *http.Request) (*http.Response, error) {
 	if !sleep(r.Context(), time.Second, nil) {
 		return nil, r.Context().Err()
 	}
-	return p.moody.RoundTrip(r)
+	return p.fakeProvider.RoundTrip(r)
 }
 
 // A caller that gives up during a refetch does not make the provider look down, and the new key still arrives.
-func TestAbandonedRefetch(t *testing.T) {
+func TestCanceledRefetchIsNotAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := new(slowProvider)
 		p.status.Store(http.StatusOK)
@@ -183,10 +188,10 @@ func TestAbandonedRefetch(t *testing.T) {
 			HTTPClient: &http.Client{Transport: p}, Issuers: []Issuer{{Name: iss, JWKSURL: iss + "/keys"}},
 		}))
 		go v.Run(t.Context())
-		time.Sleep(time.Minute) // virtual time
+		time.Sleep(time.Minute) // virtual: the first fetch ends
 		p.keys.Store(new(keySet(ed, rs)))
 
-		raw := rs.sign(rs.header(), payload(""))
+		raw := rs.token()
 		for range 100 {
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			_, err := v.Verify(ctx, raw, now.UnixMilli())
@@ -199,23 +204,23 @@ func TestAbandonedRefetch(t *testing.T) {
 				t.Fatalf("Verify() = %v and the keys have the error %q, want a pending refetch", err, failure)
 			}
 		}
-		t.Error("the new key has not arrived within 10 s")
+		t.Error("Verify(a token of the new key) still fails after 10 s, want nil")
 	})
 }
 
-// An instance learns from another one that their common key is right, and nothing about another key.
+// LearnVerified clears the report of wrong keys only if the other instance has verified a token with the same key.
 func TestLearnVerified(t *testing.T) {
 	const secret = "the secret of the shop"
-	busy := must(together(t, secret))
-	send(t, busy, newSigner("HS256", "", []byte(secret)), 1)
+	busy := must(secretFilesVerifier(t, secret))
+	sendTokens(t, busy, newSigner("HS256", "", []byte(secret)), 1)
 
 	for own, blamed := range map[string]bool{secret: false, secret + "\n": false, "a typo": true} {
-		v := must(together(t, own))
-		send(t, v, newSigner("HS256", "", []byte("forged")), rejectionThreshold)
+		v := must(secretFilesVerifier(t, own))
+		sendTokens(t, v, newSigner("HS256", "", []byte("forged")), rejectionThreshold)
 		v.LearnVerified(func(ids []string) []string { return append(busy.WhichVerified(ids), "../unasked") })
 		expectNoneVerified(t, v, own, blamed)
 		if v.proofs.has("../unasked") {
-			t.Error("LearnVerified keeps an id that it has not asked for")
+			t.Error("LearnVerified stored an id that it had not asked for, want it ignored")
 		}
 	}
 }

@@ -2,10 +2,12 @@ package e2e_test
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"net/http"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -14,11 +16,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// logged starts a node whose log goes into a pipe, and returns the end to read.
-func logged(t *testing.T, args ...string) (cmd *exec.Cmd, url string, log *os.File) {
+// startWithLogPipe starts a node that logs to a pipe of 4 KiB, and returns the pipe's read end.
+func startWithLogPipe(t *testing.T, args ...string) (cmd *exec.Cmd, url string, log *os.File) {
 	t.Helper()
 	n := harness.NewNode(t, "")
 	r, w, err := os.Pipe()
@@ -28,6 +31,7 @@ func logged(t *testing.T, args ...string) (cmd *exec.Cmd, url string, log *os.Fi
 	if _, err := unix.FcntlInt(w.Fd(), unix.F_SETPIPE_SZ, 4096); err != nil {
 		t.Fatal(err)
 	}
+
 	addr := freeAddr(t)
 	cmd = exec.Command(n.Program, append([]string{"agent", "--dev", "--api-addr", addr}, args...)...)
 	cmd.Env, cmd.Dir, cmd.Stderr = n.Env, n.Home, w
@@ -41,8 +45,14 @@ func logged(t *testing.T, args ...string) (cmd *exec.Cmd, url string, log *os.Fi
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	url = "http://" + addr
-	harness.Eventually(t, "the node is ready", func() bool { return pageStatus(t, url+"/readyz") == http.StatusOK })
+	wait.ForSuccess(t, harness.Patience, "the node is ready", func() error {
+		if status := pageStatus(t, url+"/readyz"); status != http.StatusOK {
+			return fmt.Errorf("GET /readyz = %d, want 200", status)
+		}
+		return nil
+	})
 	return cmd, url, r
 }
 
@@ -55,7 +65,7 @@ func freeAddr(t *testing.T) string {
 	return addr
 }
 
-// pageStatus asks for a page; 0: there is no answer.
+// pageStatus returns the status of a GET, or 0 if there is no response.
 func pageStatus(t *testing.T, url string) int {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
@@ -73,8 +83,8 @@ func pageStatus(t *testing.T, url string) int {
 	return res.StatusCode
 }
 
-// stops ends a node with SIGTERM, as Docker does.
-func stops(t *testing.T, cmd *exec.Cmd) {
+// expectCleanStop sends SIGTERM, and checks that the node exits with code 0 within Docker's grace period.
+func expectCleanStop(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
@@ -84,16 +94,16 @@ func stops(t *testing.T, cmd *exec.Cmd) {
 	select {
 	case err := <-ended:
 		if err != nil {
-			t.Errorf("after SIGTERM: %v", err)
+			t.Errorf("Wait after SIGTERM = %v, want nil", err)
 		}
 	case <-time.After(harness.StopTime):
-		t.Errorf("SIGTERM does not stop it in %s", harness.StopTime)
+		t.Errorf("the node still runs %s after SIGTERM", harness.StopTime)
 		_ = cmd.Process.Kill()
 		<-ended
 	}
 }
 
-// A node goes on when the reader of its log has ended, and when nobody reads it, and ends when it is told to.
+// A node stays ready, and stops on SIGTERM, when the reader of its log has closed the pipe or does not read.
 func TestLogWithoutReader(t *testing.T) {
 	t.Parallel()
 	for name, leave := range map[string]func(*os.File) error{
@@ -102,20 +112,22 @@ func TestLogWithoutReader(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cmd, url, log := logged(t, "--log-level", "trace")
+			cmd, url, log := startWithLogPipe(t, "--log-level", "trace")
 			if err := leave(log); err != nil {
 				t.Fatal(err)
 			}
-			for range 200 { // each has a line logged or more, of which the pipe takes 4 KiB
+
+			for range 200 { // each SIGHUP logs at least one line, so together they overfill the pipe
 				if err := cmd.Process.Signal(syscall.SIGHUP); err != nil {
-					t.Fatalf("it is gone: %v", err)
+					t.Fatalf("sending SIGHUP: %v", err)
 				}
 				time.Sleep(time.Millisecond) // two signals at once would be one
 			}
+
 			if got := pageStatus(t, url+"/readyz"); got != http.StatusOK {
-				t.Errorf("readyz: %d", got)
+				t.Errorf("GET /readyz = %d, want 200", got)
 			}
-			stops(t, cmd)
+			expectCleanStop(t, cmd)
 		})
 	}
 }
@@ -129,8 +141,9 @@ func TestStopBesideHalfRequests(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cmd, url, log := logged(t)
+			cmd, url, log := startWithLogPipe(t)
 			go func() { _, _ = log.WriteTo(new(strings.Builder)) }()
+
 			c, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
 			if err != nil {
 				t.Fatal(err)
@@ -139,8 +152,33 @@ func TestStopBesideHalfRequests(t *testing.T) {
 			if _, err := c.Write([]byte(half)); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(100 * time.Millisecond) // it has arrived
-			stops(t, cmd)
+
+			wait.ForSuccess(t, harness.Patience, "the node has read the request", func() error {
+				return peerHasRead(c)
+			})
+			expectCleanStop(t, cmd)
 		})
 	}
+}
+
+// peerHasRead returns nil if the kernel shows that the server has accepted c, an IPv4 connection on loopback, and has
+// read all that was written to it.
+func peerHasRead(c net.Conn) error {
+	port := func(a net.Addr) string { return fmt.Sprintf("%04X", a.(*net.TCPAddr).Port) }
+	client, server := port(c.LocalAddr()), port(c.RemoteAddr())
+
+	// The client's end comes first: once it has nothing left to send, the server's end has received everything.
+	for _, ports := range [][2]string{{client, server}, {server, client}} {
+		table, err := os.ReadFile("/proc/net/tcp")
+		if err != nil {
+			return err
+		}
+
+		// The socket is established (01), both queues are empty, and it has an inode, which it gets from accept.
+		idle := fmt.Sprintf(`:%s \w+:%s 01 0+:0+( +\S+){4} +[1-9]`, ports[0], ports[1])
+		if !regexp.MustCompile(idle).Match(table) {
+			return fmt.Errorf("no line of /proc/net/tcp matches %q", idle)
+		}
+	}
+	return nil
 }

@@ -19,7 +19,8 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// TestActors: when an agent is revoked, whoever asks about a token that names it in act hears the same: at the API, a gateway, introspection and a Go client.
+// Revoking an actor revokes the tokens that name it in their act claim, and no others. The API, the gateway endpoint,
+// introspection and a Go client agree.
 func TestActors(t *testing.T) {
 	t.Parallel()
 	n := harness.NewNode(t, "")
@@ -36,6 +37,7 @@ func TestActors(t *testing.T) {
 		return strings.TrimSpace(string(out))
 	}
 	c := harness.OpenReplica(t, replica.Config{Addrs: []string{host}})
+
 	do := func(r *http.Request, err error) (int, string) {
 		t.Helper()
 		if err != nil {
@@ -52,6 +54,8 @@ func TestActors(t *testing.T) {
 		}
 		return res.StatusCode, string(body)
 	}
+
+	// answers returns what the four interfaces say about a token.
 	answers := func(raw string) string {
 		t.Helper()
 		v, err := api.Check(t.Context(), connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: raw}}))
@@ -74,23 +78,25 @@ func TestActors(t *testing.T) {
 		_, introspected := do(r, err)
 		return fmt.Sprint(v.Msg.GetVerdict(), " ", gateway, " ", strings.Contains(introspected, `"active":true`), " ", c.Check(claims).Status)
 	}
+
 	chain, other := mint(`{"sub":"coder","act":{"sub":"planner"}}`), mint(`{"sub":"coder"}`)
 	const active, revoked = "VERDICT_ACTIVE 200 true active", "VERDICT_REVOKED 401 false revoked"
 	for _, raw := range []string{chain, other} {
 		if got := answers(raw); got != active {
-			t.Errorf("before: %s", got)
+			t.Errorf("answers before the revocation = %q, want %q", got, active)
 		}
 	}
+
 	if _, err := api.Revoke(t.Context(), connect.NewRequest(&revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Who{Who: &revokdv1.Who{User: "planner"}}})); err != nil {
 		t.Fatal(err)
 	}
-	harness.WaitFor(t, "the revocation at the client", func() error {
+	harness.WaitFor(t, "all interfaces reject the actor's token", func() error {
 		if got := answers(chain); got != revoked {
 			return fmt.Errorf("%s", got)
 		}
 		return nil
 	})
 	if got := answers(other); got != active {
-		t.Errorf("the token without the agent: %s", got)
+		t.Errorf("answers for a token without the actor = %q, want %q", got, active)
 	}
 }

@@ -37,8 +37,8 @@ func lastBackup(t *testing.T, url string) int64 {
 	return int64(seconds)
 }
 
-// TestBackupOfStaleNode: a node without a quorum refuses at once, although it is still ready, and neither that nor a
-// forced backup costs a good one.
+// A node without a quorum refuses a backup at once, although it is still ready. Neither a refused nor a forced backup
+// displaces a good one.
 func TestBackupOfStaleNode(t *testing.T) {
 	t.Parallel()
 	f := harness.NewFleet(t, 3, "--max-staleness", "1h", "--ack-timeout", "2s")
@@ -81,6 +81,7 @@ func TestBackupOfStaleNode(t *testing.T) {
 	if got := lastBackup(t, stale); got != counted {
 		t.Errorf("after a refused and a forced backup the last good one is of %d, want %d", got, counted)
 	}
+
 	cli.Env = nil
 	out = cli.Must(t, "restore", dir, filepath.Join(f.Home, "n1", "elsewhere"), "--key-file", keyOf(t, f))
 	if !strings.Contains(out, good) {
@@ -100,7 +101,7 @@ func keyOf(t *testing.T, f *harness.Fleet) string {
 	return path
 }
 
-// TestLastBackupSurvivesRestart also shows that a backup counts only when its file is stored.
+// The time of the last backup survives a restart. A backup counts only when its file has been stored.
 func TestLastBackupSurvivesRestart(t *testing.T) {
 	t.Parallel()
 	n := harness.NewNode(t, "")

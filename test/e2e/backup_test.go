@@ -19,7 +19,7 @@ func TestBackupUnderLoad(t *testing.T) {
 	n := harness.NewNode(t, "")
 	p, h, kill := n.UnderLoad(t)
 	var before []harness.Entry
-	for range 5 { // the last one counts
+	for range 5 { // only the last backup is restored
 		before = h.Snapshot()
 		if err := os.RemoveAll(filepath.Join(n.Home, "b")); err != nil {
 			t.Fatal(err)
@@ -36,13 +36,13 @@ func TestBackupUnderLoad(t *testing.T) {
 	harness.ExpectUnsentActive(t, api, 0)
 	q.Kill()
 	if len(before) < 100 {
-		t.Errorf("invalid run: %d revocations before the backup", len(before))
+		t.Errorf("invalid run: %d revocations before the backup, want at least 100", len(before))
 	}
 	t.Logf("%d acknowledged before the backup; %s", len(before), output)
 }
 
-// TestDamage: a node with a damaged file refuses to start and says what is lost; verify says the same; after a repair it starts, with everything
-// else in force.
+// A node with a damaged journal refuses to start and says what is lost, as does journal verify. After journal repair it
+// starts with all other revocations.
 func TestDamage(t *testing.T) {
 	t.Parallel()
 	n := harness.NewNode(t, "")
@@ -52,15 +52,17 @@ func TestDamage(t *testing.T) {
 	}
 	kill()
 	n.Must(t, "journal", "verify")
+
+	// Flip a bit in a frame in the middle of the first segment.
 	names, err := filepath.Glob(filepath.Join(n.Dir(), "journal", "wal", "*.wal"))
 	if err != nil || len(names) == 0 {
-		t.Fatal(names, err)
+		t.Fatalf("Glob = %q, %v; want at least one segment", names, err)
 	}
 	b, err := os.ReadFile(names[0])
 	if err != nil {
 		t.Fatal(err)
 	}
-	half := len(bytes.TrimRight(b, ".")) / 2 // without the reserve
+	half := len(bytes.TrimRight(b, ".")) / 2 // without the preallocated space
 	b[bytes.Index(b[half:], []byte{0x7f, 0xab, 0x46, '\n'})+half+40] ^= 1
 	if err := os.WriteFile(names[0], b, 0o600); err != nil {
 		t.Fatal(err)
@@ -78,20 +80,21 @@ func TestDamage(t *testing.T) {
 		"`./revokd-here journal verify --data-dir ", "`./revokd-here journal repair --data-dir ",
 	} {
 		if code != 1 || !strings.Contains(output, want) {
-			t.Errorf("the start: exit code %d, no %q in\n%s", code, want, output)
+			t.Errorf("revokd agent: exit code %d, want 1 and %q in\n%s", code, want, output)
 		}
 	}
 	code, output = n.Try(t, "journal", "verify")
 	if code != 1 || !strings.Contains(output, "lost  "+file+": ") {
-		t.Errorf("verify: exit code %d\n%s", code, output)
+		t.Errorf("journal verify: exit code %d, want 1 and a loss in %s:\n%s", code, file, output)
 	}
+
 	output = n.Must(t, "journal", "repair")
 	n.Must(t, "journal", "verify")
 	_, api := n.Start(t)
 	missing := harness.Lost(t, api, h.Acked)
-	// One frame: what was written together, at most a message of the stream and a call of each writer.
+	// One frame is lost. It holds at most the writes that the ledger has in flight.
 	if len(missing) == 0 || len(missing) > 4100 || len(missing) == len(h.Acked) {
-		t.Errorf("%d of %d revocations are lost", len(missing), len(h.Acked))
+		t.Errorf("%d of %d revocations are lost, want 1 to 4100 and not all", len(missing), len(h.Acked))
 	}
 	harness.ExpectUnsentActive(t, api, 0)
 	t.Logf("%d acknowledged, %d lost; %s", len(h.Acked), len(missing), output)

@@ -40,15 +40,17 @@ func TestLaggingNodeDrains(t *testing.T) {
 					return nil
 				}
 			}
+
 			f.Until("the node is fresh", activeAt(0))
 			for _, other := range f.Nodes[:2] {
 				if err := other.Proc.Signal(test.others); err != nil {
 					t.Fatal(err)
 				}
 			}
+
 			f.Until("the node lags, and still has verdicts", activeAt(5*time.Second))
 			if ready := n.Proc.Ready(t.Context()); ready == test.drains {
-				t.Errorf("/readyz says %v:\n%s", ready, n.Proc.Stderr())
+				t.Errorf("Ready() = %v, want %v; log:\n%s", ready, !test.drains, n.Proc.Stderr())
 			}
 		})
 	}

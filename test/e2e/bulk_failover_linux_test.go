@@ -10,7 +10,7 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// A list goes on at another node of REVOKD_URL when the first one dies.
+// revoke --from-file continues at another node of REVOKD_URL when the first one dies.
 func TestListOutlivesItsNode(t *testing.T) {
 	m := harness.NewMachinesOnFreePorts(t)
 	m.Form()

@@ -25,11 +25,14 @@ func TestBulkSurvivesKill(t *testing.T) {
 	const lines = 40_000
 	n := harness.NewNode(t, "")
 	p, api := n.Start(t)
+
 	h := harness.NewLedger(0)
 	entries := make([]harness.Entry, lines)
 	var text bytes.Buffer
 	for i := range entries {
-		for entries[i] = h.NextEntry(); entries[i].N%16 < 3; entries[i] = h.NextEntry() { // those without jti
+		entries[i] = h.NextEntry()
+		for entries[i].N%16 < 3 { // skip the entries that do not revoke a jti
+			entries[i] = h.NextEntry()
 		}
 		fmt.Fprintf(&text, `{"jti":%q,"iss":%q}`+"\n", entries[i].ID(), harness.Issuer)
 	}
@@ -37,6 +40,7 @@ func TestBulkSurvivesKill(t *testing.T) {
 	if err := os.WriteFile(path, text.Bytes(), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, n.Program, "revoke", "--addr", p.URL, "--from-file", path)
@@ -45,6 +49,8 @@ func TestBulkSurvivesKill(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
+	// Kill the node early in the import, and restart it at the same address.
 	held := int64(0)
 	for held < 1000 {
 		res, err := api.Status(ctx, connect.NewRequest(&revokdv1.StatusRequest{}))
@@ -64,17 +70,18 @@ func TestBulkSurvivesKill(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(p.Kill)
+
 	if err := cmd.Wait(); err != nil {
-		t.Fatalf("%v\n%s", err, output.String())
+		t.Fatalf("revoke --from-file = %v, want success:\n%s", err, output.String())
 	}
 	if !strings.Contains(output.String(), "40000 lines: ") || !strings.Contains(output.String(), " 0 refused") {
-		t.Errorf("%s", output.String())
+		t.Errorf("revoke --from-file printed %q, want 40000 lines and 0 refused", output.String())
 	}
 	if missing := harness.Lost(t, harness.Client(t, p.URL), entries); len(missing) > 0 {
 		t.Errorf("%d of %d revocations are not there", len(missing), lines)
 	}
 	if _, err := os.Stat(path + ".revokd-progress"); !os.IsNotExist(err) {
-		t.Errorf("the resume file is still there: %v", err)
+		t.Errorf("Stat(the progress file) = %v, want it removed", err)
 	}
 	t.Logf("%s", output.String())
 }

@@ -22,32 +22,37 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// A receipt says who holds a write, at each level; when a voter is silent, all is not reached and a majority is.
+// A receipt names the nodes that hold a write. While one voter is frozen, AckAll fails and AckQuorum succeeds.
 func TestClientReceipts(t *testing.T) {
 	t.Parallel()
 	f := harness.NewFleet(t, 3)
 	c := harness.OpenReplica(t, replica.Config{Addrs: harness.Addrs(f.Nodes[0])})
+
 	token := replica.Match{"iss": harness.Issuer, "jti": "r"}
 	for level, least := range map[replica.Ack]int{replica.AckLocal: 1, replica.AckQuorum: 2, replica.AckDefault: 2, replica.AckAll: 3} {
 		r, err := c.Revoke(t.Context(), token, replica.Acknowledged(level, 10*time.Second))
 		if err != nil || !r.Durable || len(r.Confirmed) < least || level != replica.AckDefault && r.Ack < level {
-			t.Errorf("level %d: %+v %v", level, r, err)
+			t.Errorf("Revoke(level %d) = %+v, %v; want it durable on at least %d nodes", level, r, err, least)
 		}
 	}
 	if harness.Verdict(c, "r") != revocation.Revoked {
 		t.Error("a write is not seen by its own client")
 	}
+
+	// Single writes while n3 is frozen.
 	harness.Freeze(t, f.Nodes[2].Proc)
 	r, err := c.Revoke(t.Context(), replica.Match{"iss": harness.Issuer, "jti": "r2"}, replica.Acknowledged(replica.AckAll, 3*time.Second))
 	if !errors.Is(err, replica.ErrNotConfirmed) || !slices.Equal(r.Unconfirmed, []string{"n3"}) || len(r.Confirmed) != 2 {
-		t.Errorf("with a silent voter: %+v %v", r, err)
+		t.Errorf("Revoke(AckAll) = %+v, %v; want ErrNotConfirmed with only n3 unconfirmed", r, err)
 	}
 	if harness.Verdict(c, "r2") != revocation.Revoked {
-		t.Error("what was not confirmed is durable on one node all the same")
+		t.Error("the token of the unconfirmed write is not Revoked, although two nodes hold the write")
 	}
 	if r, err := c.Revoke(t.Context(), replica.Match{"iss": harness.Issuer, "jti": "r3"}, replica.Acknowledged(replica.AckQuorum, 10*time.Second)); err != nil || len(r.Confirmed) != 2 {
-		t.Errorf("a majority: %+v %v", r, err)
+		t.Errorf("Revoke(AckQuorum) = %+v, %v; want 2 confirmations", r, err)
 	}
+
+	// Bulk writes, before and after n3 resumes.
 	some := func(yield func(replica.Item) bool) {
 		for i := range 10 {
 			if !yield(replica.Item{Match: replica.Match{"iss": harness.Issuer, "jti": fmt.Sprint("all-", i)}}) {
@@ -56,22 +61,22 @@ func TestClientReceipts(t *testing.T) {
 		}
 	}
 	if b, err := c.RevokeAll(t.Context(), some, nil, replica.Acknowledged(replica.AckAll, 3*time.Second)); !errors.Is(err, replica.ErrNotConfirmed) || b.Acknowledged != 0 || len(b.Receipt.Confirmed) != 2 {
-		t.Errorf("in bulk: %+v %v", b, err)
+		t.Errorf("RevokeAll(AckAll) = %+v, %v; want ErrNotConfirmed, 0 acknowledged and 2 confirmations", b, err)
 	}
 	if err := f.Nodes[2].Proc.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
 	if b, err := c.RevokeAll(t.Context(), some, nil, replica.Acknowledged(replica.AckAll, 10*time.Second)); err != nil || b.Acknowledged != 10 || len(b.Receipt.Confirmed) != 3 {
-		t.Errorf("in bulk, all: %+v %v", b, err)
+		t.Errorf("RevokeAll(AckAll) = %+v, %v; want 10 acknowledged and 3 confirmations", b, err)
 	}
 }
 
-// relay stands between a client and a node, and can lose what the node says.
+// relay is a TCP proxy between a client and a node. While mute is set, it drops what the node sends.
 type relay struct {
 	ln   net.Listener
 	mute atomic.Bool
-	mu   sync.Mutex // guards conns and to
 	to   string
+	mu   sync.Mutex // guards open
 	open []net.Conn
 	work sync.WaitGroup
 }
@@ -150,6 +155,7 @@ func TestClientAnswerLost(t *testing.T) {
 		list = append(list, r.ln.Addr().String())
 	}
 	c := harness.OpenReplica(t, replica.Config{Addrs: list})
+
 	for round := range 3 {
 		f.Until("the replica has a node", func() error {
 			if c.Status().Node == "" {
@@ -157,6 +163,8 @@ func TestClientAnswerLost(t *testing.T) {
 			}
 			return nil
 		})
+
+		// Revoke a user through a relay that drops the response.
 		used := relays[c.Status().Node]
 		m := f.ByAddr(used.to)
 		used.mute.Store(true)
@@ -186,19 +194,22 @@ func TestClientAnswerLost(t *testing.T) {
 			}
 			return err
 		})
+
+		// Kill the node, so that the client retries at another.
 		renewed := harness.ClaimsOfUser(sub, between)
 		time.Sleep(time.Until(between.Add(2 * time.Millisecond))) // the retry's cutoff must be a later millisecond
 		f.Kill(m)
 		used.cut()
+
 		o := <-done
 		if o.err != nil || o.r.Outcome != "covered" && o.r.Outcome != "revoked" {
-			t.Fatalf("round %d: %+v %v", round, o.r, o.err)
+			t.Fatalf("round %d: Revoke = %+v, %v; want covered or revoked", round, o.r, o.err)
 		}
 		if v := c.Check(old); v.Status != revocation.Revoked {
-			t.Errorf("round %d: an older token: %+v", round, v)
+			t.Errorf("round %d: Check(an older token) = %+v, want Revoked", round, v)
 		}
 		if v := c.Check(renewed); v.Status != revocation.Revoked {
-			t.Errorf("round %d: a token that was issued while the call waited: %+v", round, v)
+			t.Errorf("round %d: Check(a token issued between the attempts) = %+v, want Revoked", round, v)
 		}
 		used.mute.Store(false)
 		f.Start(m)

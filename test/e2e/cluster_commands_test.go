@@ -20,10 +20,11 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// operator works on a cluster of real nodes by the command line only. The nodes are not for development: they have what an operator gives them.
+// operator manages a cluster of real nodes through the command line only. The nodes run without --dev.
 type operator struct {
 	*testing.T
 	program, dir string
@@ -59,7 +60,7 @@ func (o *operator) start(name string, args ...string) {
 	}, args...)
 	p, err := agentproc.Start(ctx, agentproc.Config{Args: args, Env: o.env(), Dir: o.dir, Unready: o.unready})
 	if err != nil {
-		o.Fatalf("%s: %v", name, err)
+		o.Fatalf("starting %s: %v", name, err)
 	}
 	o.Cleanup(p.Kill)
 	o.nodes[name] = p
@@ -84,7 +85,7 @@ func (o *operator) run(node, stdin string, args ...string) (stdout, stderr strin
 	return out.String(), errs.String(), cmd.ProcessState.ExitCode()
 }
 
-// says runs a command and checks its exit code and that its output matches.
+// says runs a command, checks its exit code and that its output matches pattern, and returns its stdout.
 func (o *operator) says(node string, code int, pattern string, args ...string) string {
 	o.Helper()
 	stdout, stderr, got := o.run(node, "", args...)
@@ -100,14 +101,16 @@ func (o *operator) says(node string, code int, pattern string, args ...string) s
 // until repeats a command until it ends with a code and its output matches.
 func (o *operator) until(node string, code int, pattern string, args ...string) {
 	o.Helper()
-	for deadline := time.Now().Add(harness.Patience); ; time.Sleep(100 * time.Millisecond) { // between runs of the command, each of which takes as much of the processor as a hundred calls
+	const interval = 100 * time.Millisecond // starting a process is expensive
+	err := wait.Poll(harness.Patience, interval, func() error {
 		stdout, stderr, got := o.run(node, "", args...)
-		if got == code && regexp.MustCompile("(?m)"+pattern).MatchString(stdout+stderr) {
-			return
+		if got != code || !regexp.MustCompile("(?m)"+pattern).MatchString(stdout+stderr) {
+			return fmt.Errorf("exit code %d, want %d and a match of %s in:\n%s%s", got, code, pattern, stdout, stderr)
 		}
-		if time.Now().After(deadline) {
-			o.Fatalf("revokd %s on %s: exit code %d, want %d; it says:\n%s%s\nand never %s", strings.Join(args, " "), node, got, code, stdout, stderr, pattern)
-		}
+		return nil
+	})
+	if err != nil {
+		o.Fatalf("timed out repeating revokd %s on %s: %v", strings.Join(args, " "), node, err)
 	}
 }
 
@@ -120,15 +123,15 @@ func (o *operator) signal(s syscall.Signal, names ...string) {
 	}
 }
 
-// three starts n1, n2 and n3, makes them voters and returns where n1 gossips.
-func (o *operator) three() (seed string) {
+// formCluster starts n1, n2 and n3, makes them voters and returns the gossip address of n1.
+func (o *operator) formCluster() (seed string) {
 	o.Helper()
 	o.start("n1", "--bootstrap-expect", "1")
 	var members struct {
 		Members []struct{ GossipAddr string }
 	}
 	if err := json.Unmarshal([]byte(o.says("n1", 0, "", "members", "-o", "json")), &members); err != nil || len(members.Members) != 1 {
-		o.Fatalf("%v %v", members, err)
+		o.Fatalf("revokd members = %v, %v; want one member", members, err)
 	}
 	seed = members.Members[0].GossipAddr
 
@@ -142,11 +145,11 @@ func (o *operator) three() (seed string) {
 	return seed
 }
 
-// A cluster is formed, described, loses nodes and goes on, by what an operator types.
+// An operator can form a cluster, inspect it and recover from the loss of nodes, with commands alone.
 func TestClusterByCommand(t *testing.T) {
 	t.Parallel()
 	o := newOperator(t)
-	o.three()
+	o.formCluster()
 
 	again := []string{
 		"revoke", "--issuer", "https://id.example", "--jti", "b2", "--ack", "all", "--idempotency-key", "k1",
@@ -157,7 +160,7 @@ func TestClusterByCommand(t *testing.T) {
 	o.revokeOnAll()
 	o.checkOnAnotherNode()
 	o.readClusterMetrics()
-	o.rotate()
+	o.rotateGossipKey()
 	o.freezeOneVoter(again)
 	o.revokeFileWithoutOneVoter()
 	o.freezeMajority()
@@ -180,7 +183,7 @@ func checkArgs(jti string, flags ...string) []string {
 func (o *operator) revokeOnAll() {
 	o.until("n1", 0, ` ack all confirmed n1, n2, n3$`, revokeArgs("all", "--ack", "all")...)
 	o.until("n1", 0, `^n2 .*[a-zµ]s +[0-9.]+(ms|µs|s)$`, "members")                   // its lag has been measured
-	o.until("n1", 0, `^n2 +alive +ready +yes +yes +\S+ +[0-9a-f]{16} +1 `, "members") // and so has what it holds been counted
+	o.until("n1", 0, `^n2 +alive +ready +yes +yes +\S+ +[0-9a-f]{16} +1 `, "members") // its record has been counted
 	o.says("n1", 0, `^voters +n1, n2, n3 \(list \d+, this node votes\)$`, "status")
 	o.says("n1", 0, `^connected +2 nodes, 0 client replicas$`, "status")
 }
@@ -198,7 +201,7 @@ func (o *operator) readClusterMetrics() {
 		`revokd_peer_lag_seconds_bucket{peer="n2",le="30"} `, `revokd_peer_clock_offset_seconds{peer="n3"} `,
 	} {
 		if text := o.metrics("n1"); !strings.Contains(text, want) {
-			o.Errorf("no %s in\n%s", want, text)
+			o.Errorf("the metrics lack %s:\n%s", want, text)
 		}
 	}
 }
@@ -248,7 +251,7 @@ func (o *operator) decommissionVoter() {
 	ctx, cancel := context.WithTimeout(o.Context(), harness.Patience)
 	defer cancel()
 	if code, err := o.nodes["n3"].Wait(ctx); err != nil || code != 0 {
-		o.Errorf("n3 ended with %d, %v:\n%s", code, err, o.nodes["n3"].Stderr())
+		o.Errorf("n3: Wait = %d, %v; want exit code 0; log:\n%s", code, err, o.nodes["n3"].Stderr())
 	}
 	o.until("n1", 0, `^n3 +left +`, "members")
 	o.says("n1", 0, `: n1, n2; 2 of them are a quorum\nwarning: two voters .* one disk`, "voters", "remove", "n3")
@@ -264,11 +267,12 @@ func (o *operator) acceptLossOfVoter() {
 		o.Errorf("got exit code %d, stdout %q, stderr %q; want 0, n1 as the only voter and what is lost",
 			code, stdout, stderr)
 	}
-	o.audited("n1", `"method":"ChangeVoters",.*"change":"accept_loss","name":"n2","outcome":"done"`)
+	o.expectAudit("n1", `"method":"ChangeVoters",.*"change":"accept_loss","name":"n2","outcome":"done"`)
 	o.says("n1", 0, "^revoked ", revokeArgs("h", "--ack", "quorum")...)
 }
 
-// The voters return with API addresses at which nobody listens. They gossip, so none of them is lost.
+// Voters that gossip but advertise wrong API addresses have no quorum. The commands say why, and do not advise
+// accept-loss.
 func TestOnlyGossipGetsThrough(t *testing.T) {
 	t.Parallel()
 	o := newOperator(t)
@@ -296,11 +300,12 @@ func TestOnlyGossipGetsThrough(t *testing.T) {
 	}
 }
 
-// A machine is destroyed. Until the operator says that it is gone for good the keys are changed nowhere; then they are, and the others go on seeing each other.
+// A destroyed machine blocks key rotation until the operator runs members forget. Then the rotation succeeds, and the
+// remaining nodes stay connected.
 func TestLostMember(t *testing.T) {
 	t.Parallel()
 	o := newOperator(t)
-	seed := o.three()
+	seed := o.formCluster()
 	o.nodes["n3"].Kill()
 	if err := os.RemoveAll(filepath.Join(o.dir, "n3")); err != nil {
 		t.Fatal(err)
@@ -319,6 +324,8 @@ func TestLostMember(t *testing.T) {
 			o.says(n, 0, `^`+n+` +`+inUse+` +`+others+` +-$`, "keys", "list", "--local")
 		}
 	}
+
+	// A gossip key can be installed without n3, but not used or removed. No fingerprint key can be added.
 	o.says("n1", 1, `^n2 +`+old+` +`+fresh+` +-$`, "keys", "install", "--key", key)
 	o.says("n1", 1, `^revokd: the gossip keys were not changed on any node: .*n3 does not answer: .*revokd members forget n3`, "keys", "use", fresh)
 	ring(old, fresh)
@@ -327,9 +334,10 @@ func TestLostMember(t *testing.T) {
 	ring(old, fresh)
 	added := regexp.MustCompile(`(?m)^([0-9a-f]{16}) +(yes|-) `).FindAllStringSubmatch(o.says("n1", 1, `not connected to this node.*: n3`, "keys", "fingerprint", "add", "--wait", "1s"), -1)
 	if added != nil {
-		t.Errorf("fingerprint keys %q", added)
+		t.Errorf("keys fingerprint add listed %q, want no keys", added)
 	}
 
+	// Only a known member that is neither alive nor a voter can be forgotten.
 	o.says("n1", 1, `^revokd: the member was not forgotten, or not everywhere yet: for n1 it is alive; for n2 it is alive$`, "members", "forget", "n2")
 	o.says("n1", 1, `: no node lists it$`, "members", "forget", "n4")
 	o.says("n1", 1, `: for n1 it is a voter \(add another first, then: revokd voters remove n3\); for n2 `,
@@ -337,6 +345,8 @@ func TestLostMember(t *testing.T) {
 	o.says("n1", 1, `^revokd: the voter was not removed, .*: these voters are down: n3; `, "voters", "remove", "n2")
 	o.says("n1", 0, `: n1, n2; 2 of them are a quorum$`, "voters", "remove", "n3")
 	o.until("n2", 0, `^voters, list \d+: n1, n2; `, "voters")
+
+	// Now that n3 is no voter, a new fingerprint key can be used. The old one stays until n3 is forgotten.
 	fingerprints := func(change ...string) [][]string {
 		t.Helper()
 		return regexp.MustCompile(`(?m)^([0-9a-f]{16}) +(yes|-) `).FindAllStringSubmatch(o.says("n1", 0, "", append([]string{"keys", "fingerprint"}, change...)...), -1)
@@ -347,15 +357,15 @@ func TestLostMember(t *testing.T) {
 
 	o.says("n1", 0, `^n3 counts as left on n1, n2$`, "members", "forget", "n3")
 	o.says("n1", 0, `^n3 counts as left on n1, n2$`, "members", "forget", "n3")
-	o.audited("n1", `"method":"Forget",.*"change":"forget","name":"n3","outcome":"done"`)
+	o.expectAudit("n1", `"method":"Forget",.*"change":"forget","name":"n3","outcome":"done"`)
 	for _, n := range []string{"n1", "n2"} {
 		o.says(n, 0, `^n3 +left `, "members")
 	}
 	if one := fingerprints("drop", two[0][1]); len(one) != 1 || one[0][1] != two[1][1] {
-		t.Errorf("fingerprint keys %q, then %q", two, one)
+		t.Errorf("keys fingerprint drop left %q, want only the second of %q", one, two)
 	}
 
-	// One that a command reached by itself holds up those for all.
+	// After a change with --local, a change for all nodes is refused if it would cut one of them off.
 	o.says("n2", 0, `^n2 +`+fresh+` +`+old+` +-$`, "keys", "use", fresh, "--local")
 	o.says("n2", 1, `^revokd: the gossip key in use cannot be removed.*: n1 encrypts with it$`, "keys", "remove", old)
 	o.says("n2", 0, `^n2 +`+fresh+` +`+old+` +-$`, "keys", "list", "--local")
@@ -367,7 +377,7 @@ func TestLostMember(t *testing.T) {
 	ring(fresh, "-")
 	o.says("n2", 1, `no such gossip key`, "keys", "remove", old)
 
-	// A new machine under the name is a member like any other, and hears of both through one.
+	// A new machine can join under the forgotten name, through a single seed.
 	if err := os.WriteFile(filepath.Join(o.dir, "gossip.key"), []byte(key+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -383,12 +393,12 @@ func TestLostMember(t *testing.T) {
 	o.says("n1", 0, ` ack all confirmed n1, n2$`, "revoke", "--issuer", "https://id.example", "--jti", "a", "--ttl", "1h", "--ack", "all")
 }
 
-// audited wants a line in the audit of a node.
-func (o *operator) audited(node, pattern string) {
+// expectAudit checks that the newest audit file of a node matches pattern.
+func (o *operator) expectAudit(node, pattern string) {
 	o.Helper()
 	files, err := filepath.Glob(filepath.Join(o.dir, node, "audit", "*.jsonl"))
 	if err != nil || len(files) == 0 {
-		o.Fatalf("no audit: %v", err)
+		o.Fatalf("found no audit file of %s: %v", node, err)
 	}
 	text, err := os.ReadFile(files[len(files)-1])
 	if err != nil {
@@ -399,8 +409,8 @@ func (o *operator) audited(node, pattern string) {
 	}
 }
 
-// rotate changes the key of gossip on all nodes.
-func (o *operator) rotate() {
+// rotateGossipKey replaces the gossip key on all nodes.
+func (o *operator) rotateGossipKey() {
 	o.Helper()
 	id := regexp.MustCompile(`(?m)^n1 +([0-9a-f]{16}) +- +-$`).FindStringSubmatch(o.says("n2", 0, `^n3 +[0-9a-f]{16} +- +-$`, "keys", "list"))
 	if id == nil {

@@ -20,7 +20,7 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// What one node acknowledges the others enforce; a node that was killed, and one that lost its data, catch up and vote again.
+// All nodes enforce what one acknowledges. A node that was killed, or has lost its data, catches up and votes again.
 func TestCluster(t *testing.T) {
 	t.Parallel()
 	f := harness.NewFleet(t, 3)
@@ -29,10 +29,11 @@ func TestCluster(t *testing.T) {
 		t.Helper()
 		receipt, err := f.Revoke(t.Context(), m, id, &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_QUORUM})
 		if err != nil || len(receipt.GetConfirmed()) < 2 {
-			t.Fatalf("%s on %s: %v %v", id, m.Name, receipt, err)
+			t.Fatalf("Revoke(%s) on %s = %v, %v; want at least 2 confirmations", id, m.Name, receipt, err)
 		}
 		ids = append(ids, id)
 	}
+
 	for i := range 30 {
 		write(f.Nodes[i%3], fmt.Sprint("first-", i))
 	}
@@ -59,16 +60,18 @@ func TestCluster(t *testing.T) {
 	})
 }
 
-// A node without a majority keeps what it is told, says that nobody has confirmed it, and its checks turn Unknown; when the others go on, so does it.
+// A node without a majority enforces a write but reports it as unconfirmed, and its other checks turn Unknown. It
+// recovers when the other nodes resume.
 func TestClusterMinority(t *testing.T) {
 	t.Parallel()
 	f := harness.NewFleet(t, 3, "--max-staleness", "2s", "--ack-timeout", "500ms")
 	for _, m := range f.Nodes[1:] {
 		harness.Freeze(t, m.Proc)
 	}
+
 	receipt, err := f.Revoke(t.Context(), f.Nodes[0], "lonely", nil)
 	if connect.CodeOf(err) != connect.CodeDeadlineExceeded || len(receipt.GetConfirmed()) != 1 || len(receipt.GetUnconfirmed()) != 2 {
-		t.Fatalf("receipt %v, error %v", receipt, err)
+		t.Fatalf("Revoke = %v, %v; want DeadlineExceeded, 1 node confirmed and 2 unconfirmed", receipt, err)
 	}
 	f.Until("a check is unknown", func() error {
 		v, err := f.Check(f.Nodes[0], "other")
@@ -78,8 +81,9 @@ func TestClusterMinority(t *testing.T) {
 		return err
 	})
 	if v, err := f.Check(f.Nodes[0], "lonely"); err != nil || v.GetVerdict() != revokdv1.Verdict_VERDICT_REVOKED {
-		t.Fatalf("what is known to be revoked: %v %v", v, err)
+		t.Fatalf("Check(lonely) = %v, %v; want Revoked", v, err)
 	}
+
 	for _, m := range f.Nodes[1:] {
 		if err := m.Proc.Signal(syscall.SIGCONT); err != nil {
 			t.Fatal(err)
@@ -100,9 +104,10 @@ func TestClusterMinority(t *testing.T) {
 func TestClusterRollingRestart(t *testing.T) {
 	t.Parallel()
 	f := harness.NewFleet(t, 3, "--max-staleness", "2s")
-	var mu sync.Mutex // guards what follows, and f.nodes' processes against the writers
+	var mu sync.Mutex // guards ids, acked and the members of f.Nodes
 	var ids []string
 	acked := map[string]time.Time{}
+
 	ctx, stop := context.WithCancel(t.Context())
 	var writers sync.WaitGroup
 	for w := range 4 {
@@ -123,7 +128,8 @@ func TestClusterRollingRestart(t *testing.T) {
 			}
 		})
 	}
-	// What was acknowledged longer ago than the staleness, asked for again and again, at nodes that are about to stop or have just started too.
+
+	// Keep checking revocations that are older than --max-staleness, also at nodes that are stopping or starting.
 	var checks atomic.Int64
 	for k := range f.Nodes {
 		writers.Go(func() {
@@ -138,22 +144,23 @@ func TestClusterRollingRestart(t *testing.T) {
 				mu.Unlock()
 				time.Sleep(5 * time.Millisecond) // leaves the processor to the nodes
 				if m.Proc == nil || !late {
-					continue // there is nothing to ask, or nobody
+					continue // the node is down, or the revocation is too recent
 				}
 				v, err := f.Check(&m, id)
 				if err != nil {
-					continue // it stops
+					continue // the node is stopping
 				}
 				checks.Add(1)
 				if v.GetVerdict() == revokdv1.Verdict_VERDICT_ACTIVE {
-					t.Errorf("%s is active on %s", id, m.Name)
+					t.Errorf("Check(%s) on %s = Active, want Revoked or Unknown", id, m.Name)
 					return
 				}
 			}
 		})
 	}
-	// Until a hundred more writes were acknowledged.
-	goesOn := func() (behind string) {
+
+	// awaitWrites waits for a hundred more acknowledgements, and returns the last id.
+	awaitWrites := func() (lastID string) {
 		t.Helper()
 		known := func() (n int, last string) {
 			mu.Lock()
@@ -167,16 +174,18 @@ func TestClusterRollingRestart(t *testing.T) {
 		before, _ := known()
 		f.Until("writes go on", func() error {
 			n, last := known()
-			behind = last
+			lastID = last
 			if n < before+100 {
 				return fmt.Errorf("%d", n-before)
 			}
 			return nil
 		})
-		return behind
+		return lastID
 	}
+
+	// Restart each node in turn.
 	for _, m := range f.Nodes {
-		goesOn()
+		awaitWrites()
 		mu.Lock()
 		p := m.Proc
 		m.Proc = nil
@@ -185,7 +194,7 @@ func TestClusterRollingRestart(t *testing.T) {
 			t.Fatal(err)
 		}
 		if code, err := p.Wait(t.Context()); err != nil || code != 0 {
-			t.Fatalf("%s ended with %d %v\n%s", m.Name, code, err, p.Stderr())
+			t.Fatalf("%s: Wait = %d, %v; want exit code 0; log:\n%s", m.Name, code, err, p.Stderr())
 		}
 		restarted := *m
 		f.Start(&restarted)
@@ -193,8 +202,9 @@ func TestClusterRollingRestart(t *testing.T) {
 		*m = restarted
 		mu.Unlock()
 	}
+
 	enough := sweep.Size[int64](t, 300, 1000)
-	last, asked := goesOn(), checks.Load()
+	last, asked := awaitWrites(), checks.Load()
 	f.Until("what was written while the last one was away is asked for too", func() error {
 		mu.Lock()
 		defer mu.Unlock()
@@ -203,10 +213,11 @@ func TestClusterRollingRestart(t *testing.T) {
 		}
 		return nil
 	})
+
 	stop()
 	writers.Wait()
 	if len(ids) < 100 || checks.Load() < enough {
-		t.Fatalf("only %d writes and %d checks", len(ids), checks.Load())
+		t.Fatalf("invalid run: %d writes and %d checks, want at least 100 and %d", len(ids), checks.Load(), enough)
 	}
 	t.Logf("%d revocations acknowledged by a majority, %d checks", len(ids), checks.Load())
 	f.AwaitRevoked(ids)

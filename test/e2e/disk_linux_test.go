@@ -12,8 +12,8 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// TestDiskFails: the disk of a running node fails. It says so, acknowledges nothing more, goes on with checks; it takes writes
-// again by itself when space returns, and after an error of the device only when it is started again.
+// A node whose disk fails refuses writes, says why, and still answers checks. It recovers by itself from a full disk,
+// but from an I/O error only after a restart.
 func TestDiskFails(t *testing.T) {
 	t.Parallel()
 	for disk, test := range map[string]struct {
@@ -34,10 +34,12 @@ func TestDiskFails(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			n.Fault(t, "disk="+disk)
 			for range 3 {
 				harness.ExpectWritesRefused(t, p, api, h, test.code, test.why)
 			}
+
 			n.Fault(t, "")
 			if test.heals {
 				harness.AwaitWritable(t, p, api, h)
@@ -55,9 +57,11 @@ func TestTwoProcesses(t *testing.T) {
 	n := harness.NewNode(t, "")
 	p, api := n.Start(t)
 	h := harness.NewLedger(0)
-	if said := harness.StartFails(t, n); !strings.Contains(said, "in use by another process") || !strings.Contains(said, n.Home) {
-		t.Errorf("the second agent says: %s", said)
+	said := harness.StartFails(t, n)
+	if !strings.Contains(said, "in use by another process") || !strings.Contains(said, n.Home) {
+		t.Errorf("the second agent failed with %q, want it to name the directory in use", said)
 	}
+
 	if err := harness.RevokeNext(t, api, h); err != nil {
 		t.Error(err)
 	}
@@ -76,6 +80,7 @@ func TestDirectoryRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	data := filepath.Join(n.Home, ".local", "state", "revokd")
 	if err := os.RemoveAll(data); err != nil {
 		t.Fatal(err)
@@ -84,7 +89,7 @@ func TestDirectoryRemoved(t *testing.T) {
 		harness.ExpectWritesRefused(t, p, api, h, connect.CodeUnavailable, "removed")
 	}
 	if _, err := os.Stat(data); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the directory was made again: %v", err)
+		t.Errorf("Stat(the data directory) = %v, want ErrNotExist", err)
 	}
 	p.Kill()
 }

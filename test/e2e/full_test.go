@@ -23,6 +23,7 @@ func TestBlockInFullCluster(t *testing.T) {
 			f := harness.NewFleet(t, 3, limit)
 			replica := harness.OpenReplica(t, client.Config{Addrs: harness.Addrs(f.Nodes[2])})
 			harness.FillNode(t, f.Nodes[0].API)
+
 			block := func(m *harness.Member, user string) {
 				t.Helper()
 				onAll := &pb.WriteOptions{Ack: pb.AckLevel_ACK_LEVEL_ALL}
@@ -37,6 +38,7 @@ func TestBlockInFullCluster(t *testing.T) {
 				f.Start(m)
 			}
 			block(f.Nodes[1], "bob")
+
 			for _, user := range []string{"ann", "bob"} {
 				check := &pb.CheckRequest{Subject: &pb.CheckRequest_Payload{
 					Payload: fmt.Appendf(nil, `{"iss":%q,"sub":%q,"iat":%d}`, harness.Issuer, user, time.Now().Unix()),
@@ -44,10 +46,10 @@ func TestBlockInFullCluster(t *testing.T) {
 				for _, m := range f.Nodes {
 					res, err := m.API.Check(t.Context(), connect.NewRequest(check))
 					if err != nil || res.Msg.GetVerdict() != pb.Verdict_VERDICT_REVOKED {
-						t.Errorf("%s at %s: %v, %v", user, m.Name, res, err)
+						t.Errorf("Check(%s) at %s = %v, %v; want Revoked", user, m.Name, res, err)
 					}
 					if err := harness.Revoke(t.Context(), m.API, "more", nil); harness.ErrorKind(err) != "full" {
-						t.Errorf("a revocation at %s: %v", m.Name, err)
+						t.Errorf("Revoke at %s = %v, want the kind full", m.Name, err)
 					}
 				}
 				f.Until("the replica has the block", func() error {

@@ -5,7 +5,6 @@ package e2e_test
 import (
 	"context"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -21,7 +20,7 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// TestGatewayBeside: a process beside a gateway answers as its node does, goes on without it for as long as it may, and takes new secrets at SIGHUP.
+// revokd gateway answers as its node does, stops accepting tokens once it is stale, and reloads secrets on SIGHUP.
 func TestGatewayBeside(t *testing.T) {
 	t.Parallel()
 	n := harness.NewNode(t, "")
@@ -36,6 +35,7 @@ func TestGatewayBeside(t *testing.T) {
 	secret, other := write("secret", strings.Repeat("s", 32)), write("other", strings.Repeat("o", 32))
 	entry := func(file string) string { return fmt.Sprintf(`{"issuers":[{"issuer":"","secret_file":%q}]}`, file) }
 	issuers := write("issuers.json", entry(secret))
+
 	mint := func(sub, file string) string {
 		t.Helper()
 		cmd := exec.Command(n.Program, "dev", "token", "--sub", sub, "--jwt-secret-file", file)
@@ -57,15 +57,12 @@ func TestGatewayBeside(t *testing.T) {
 		t.Cleanup(p.Kill)
 		return p
 	}
-	port, err := net.Listen("tcp", "127.0.0.1:0")
+	addr, err := agentproc.FreeAddr()
 	if err != nil {
 		t.Fatal(err)
 	}
-	addr := port.Addr().String()
-	if err := port.Close(); err != nil {
-		t.Fatal(err)
-	}
-	// It starts before its node, and is ready after it.
+
+	// The gateway starts before its node, and becomes ready only after it.
 	g := start(true, "gateway", "--follow", addr, "--api-addr", "127.0.0.1:0", "--issuers", issuers, "--max-staleness", "2s")
 	status := func(path, token string) int {
 		t.Helper()
@@ -93,13 +90,15 @@ func TestGatewayBeside(t *testing.T) {
 			return nil
 		})
 	}
+
 	ann, bob := mint("ann", secret), mint("bob", secret)
 	if got := status("/gateway/check", ann); got != 503 {
-		t.Errorf("without a node: %d", got)
+		t.Errorf("GET /gateway/check without a node = %d, want 503", got)
 	}
 	if got := status("/", ann); got != 421 {
-		t.Errorf("a proxy that asks the wrong path: %d", got)
+		t.Errorf("GET / with a token = %d, want 421", got)
 	}
+
 	agent := func() *agentproc.Process {
 		return start(false, "agent", "--api-addr", addr, "--issuers", issuers, "--data-dir", filepath.Join(n.Home, "data"), "--node-name", "n1")
 	}
@@ -112,17 +111,18 @@ func TestGatewayBeside(t *testing.T) {
 	until("revoked", "/gateway/check", bob, 401)
 
 	node.Kill()
-	until("nobody knows", "/gateway/check", ann, 503)
+	until("the gateway is stale", "/gateway/check", ann, 503)
 	if got := status("/gateway/check", bob); got != 401 {
-		t.Errorf("what was revoked is answered %d without a node", got)
+		t.Errorf("GET /gateway/check with a revoked token and no node = %d, want 401", got)
 	}
 	if good, revoked := status("/gateway/open", ann), status("/gateway/open", bob); good != 200 || revoked != 401 {
-		t.Errorf("an open route answers %d and %d without a node", good, revoked)
+		t.Errorf("GET /gateway/open without a node = %d (good token) and %d (revoked), want 200 and 401", good, revoked)
 	}
 	until("not ready", "/readyz", "", 503)
 	agent()
 	until("active again", "/gateway/check", ann, 200)
 
+	// Replace the issuer's secret.
 	write("issuers.json", entry(other))
 	if err := g.Signal(syscall.SIGHUP); err != nil {
 		t.Fatal(err)
@@ -152,6 +152,6 @@ func TestGatewayBeside(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
 	defer cancel()
 	if code, err := g.Wait(ctx); code != 0 || err != nil {
-		t.Errorf("it ends with %d, %v: %s", code, err, g.Stderr())
+		t.Errorf("Wait after SIGTERM = %d, %v; want exit code 0; log:\n%s", code, err, g.Stderr())
 	}
 }

@@ -45,26 +45,27 @@ func TestGRPC(t *testing.T) {
 		}
 		return res.GetVerdict()
 	}
+
 	if v := verdict(); v != revokdv1.Verdict_VERDICT_ACTIVE {
-		t.Errorf("%v before", v)
+		t.Errorf("Check before Revoke = %v, want Active", v)
 	}
 	var revoked revokdv1.RevokeResponse
 	err = call("RevocationService/Revoke", &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Token{Token: minted.GetToken()}}, &revoked)
 	if err != nil || revoked.GetOutcome() != revokdv1.Outcome_OUTCOME_REVOKED || revoked.GetReceipt().GetDurability() != revokdv1.Durability_DURABILITY_DISK {
-		t.Errorf("%v, %v", &revoked, err)
+		t.Errorf("Revoke = %v, %v; want it revoked and on disk", &revoked, err)
 	}
 	if v := verdict(); v != revokdv1.Verdict_VERDICT_REVOKED {
-		t.Errorf("%v after", v)
+		t.Errorf("Check after Revoke = %v, want Revoked", v)
 	}
 
 	// Errors have a code and a detail that names the field.
 	err = call("RevocationService/Revoke", &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Token{Token: "a.b.c"}}, &revoked)
 	st := status.Convert(err)
 	if st.Code() != codes.InvalidArgument || len(st.Details()) == 0 {
-		t.Fatalf("%v", err)
+		t.Fatalf("Revoke(a.b.c) = %v, want InvalidArgument with details", err)
 	}
 	if detail, ok := st.Details()[0].(*revokdv1.ErrorDetail); !ok || detail.GetField() != "token" {
-		t.Errorf("detail %v", st.Details()[0])
+		t.Errorf("error detail = %v, want the field token", st.Details()[0])
 	}
 }
 
@@ -86,12 +87,13 @@ func TestGRPCGenerated(t *testing.T) {
 			t.Fatal(err)
 		}
 		if typ := res.Header().Get("Content-Type"); !strings.HasPrefix(typ, "application/grpc") {
-			t.Fatalf("the answer is %q", typ)
+			t.Fatalf("Content-Type = %q, want application/grpc", typ)
 		}
 		return res.Msg.GetVerdict()
 	}
+
 	if v := verdict(); v != revokdv1.Verdict_VERDICT_ACTIVE {
-		t.Errorf("%v before", v)
+		t.Errorf("Check before Revoke = %v, want Active", v)
 	}
 	revoke := func(raw string) (*connect.Response[revokdv1.RevokeResponse], error) {
 		return svc.Revoke(t.Context(), connect.NewRequest(&revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Token{Token: raw}}))
@@ -101,22 +103,23 @@ func TestGRPCGenerated(t *testing.T) {
 		t.Fatal(err)
 	}
 	if m := revoked.Msg; m.GetOutcome() != revokdv1.Outcome_OUTCOME_REVOKED || m.GetReceipt().GetDurability() != revokdv1.Durability_DURABILITY_DISK {
-		t.Errorf("%v", m)
+		t.Errorf("Revoke = %v, want it revoked and on disk", m)
 	}
 	if v := verdict(); v != revokdv1.Verdict_VERDICT_REVOKED {
-		t.Errorf("%v after", v)
+		t.Errorf("Check after Revoke = %v, want Revoked", v)
 	}
 
 	_, err = revoke("a.b.c")
 	coded := new(connect.Error)
 	if !errors.As(err, &coded) || coded.Code() != connect.CodeInvalidArgument || len(coded.Details()) == 0 {
-		t.Fatalf("%v", err)
+		t.Fatalf("Revoke(a.b.c) = %v, want InvalidArgument with details", err)
 	}
 	if detail, err := coded.Details()[0].Value(); err != nil || detail.(*revokdv1.ErrorDetail).GetField() != "token" {
-		t.Errorf("detail %v, %v", detail, err)
+		t.Errorf("error detail = %v, %v; want the field token", detail, err)
 	}
 }
 
+// RevokeStream stores and acknowledges every item that Google's gRPC client sends.
 func TestGRPCStream(t *testing.T) {
 	t.Parallel()
 	p, api := harness.NewNode(t, "").Start(t)
@@ -130,6 +133,7 @@ func TestGRPCStream(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	h := harness.NewLedger(0)
 	var entries []harness.Entry
 	for range 10 {
@@ -146,6 +150,7 @@ func TestGRPCStream(t *testing.T) {
 	if err := s.CloseSend(); err != nil {
 		t.Fatal(err)
 	}
+
 	var last revokdv1.RevokeStreamResponse
 	for {
 		var m revokdv1.RevokeStreamResponse
@@ -159,8 +164,9 @@ func TestGRPCStream(t *testing.T) {
 		proto.Reset(&last)
 		proto.Merge(&last, &m)
 	}
+
 	if last.GetAcknowledged() != 1000 || last.GetRevoked() != 1000 || last.GetReceipt().GetDurability() != revokdv1.Durability_DURABILITY_DISK {
-		t.Errorf("last message %v", &last)
+		t.Errorf("last response = %v, want 1000 items acknowledged, revoked and on disk", &last)
 	}
 	if missing := harness.Lost(t, api, entries); len(missing) > 0 {
 		t.Errorf("%d revocations are not there", len(missing))

@@ -13,7 +13,7 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// TestEndlessKeyFiles gives each kind of key file as a device without an end, which has no size to go by.
+// Every kind of key file has a size limit, which also holds for /dev/zero, whose size Stat does not show.
 func TestEndlessKeyFiles(t *testing.T) {
 	t.Parallel()
 	n := harness.NewNode(t, "")
@@ -56,7 +56,7 @@ func TestEndlessKeyFiles(t *testing.T) {
 		"setup --node=n1=127.0.0.1 --out=out --jwt-secret-file=endless",
 	} {
 		if code, out := n.Try(t, strings.Fields(line)...); code == 0 || !namesLimit(out, "endless") {
-			t.Errorf("%s: exit code %d: %s", line, code, out)
+			t.Errorf("revokd %s: exit code %d, %q; want a failure that names the size limit", line, code, out)
 		}
 	}
 }
@@ -87,10 +87,10 @@ func TestKeyFromPipe(t *testing.T) {
 			}
 			p.Kill()
 		} else if code, out := n.Try(t, args...); code == 0 || !namesLimit(out, "pipe") {
-			t.Fatalf("%d bytes: exit code %d: %s", size, code, out)
+			t.Fatalf("a key of %d bytes: exit code %d, %q; want a failure that names the size limit", size, code, out)
 		}
 		if err := <-written; (err != nil) != (size > 2*limit) {
-			t.Errorf("%d bytes: the writer: %v", size, err)
+			t.Errorf("writing %d bytes to the pipe = %v, want an error only above %d bytes", size, err, 2*limit)
 		}
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// An operator is told of a service key that will be cut short, and makes tokens valid until they are revoked.
+// The commands warn of a token that outlives --token-lifetime. With unlimited, tokens are valid until they are revoked.
 func TestUntilRevoked(t *testing.T) {
 	t.Parallel()
 	const secret, day = "a-signing-secret-of-32-bytes-or-more", 86400
@@ -53,6 +53,7 @@ func TestUntilRevoked(t *testing.T) {
 	in := func(days int) string { return now.UTC().AddDate(0, 0, days).Format(time.DateOnly) }
 	ann, bob := sign(`{"sub":"ann"}`), sign(`{"sub":"bob","jti":%q}`, rand.Text())
 
+	// With the default lifetime, a service key works for 90 days.
 	start()
 	says("active", "check", key(89))
 	says("raise --token-lifetime", "status")
@@ -67,7 +68,7 @@ func TestUntilRevoked(t *testing.T) {
 	res.Body.Close()
 	why := res.Header.Get("WWW-Authenticate")
 	if res.StatusCode != http.StatusUnauthorized || !strings.Contains(why, "--token-lifetime") {
-		t.Errorf("the gateway says %d, %s", res.StatusCode, why)
+		t.Errorf("GET /gateway/check = %d, %q; want 401 and a mention of --token-lifetime", res.StatusCode, why)
 	}
 
 	start("--token-lifetime=10y", "--data-dir=years")
@@ -90,6 +91,7 @@ func TestUntilRevoked(t *testing.T) {
 	says("active", "check", ann)
 	says("rule block", "block", "--user", "ann")
 
+	// The revocations survive a restart, and a Redis key can last for years too.
 	redis, err := agentproc.FreeAddr()
 	if err != nil {
 		t.Fatal(err)
@@ -107,15 +109,17 @@ func TestUntilRevoked(t *testing.T) {
 	defer conn.Close()
 	fmt.Fprintf(conn, "SET blacklist:j7 1 EXAT %d\r\n", now.Unix()+3000*day)
 	if reply, err := bufio.NewReader(conn).ReadString('\n'); reply != "+OK\r\n" {
-		t.Fatal(reply, err)
+		t.Fatalf("SET = %q, %v; want +OK", reply, err)
 	}
 	says("expires "+in(3000), "check", sign(`{"jti":"j7"}`))
 
+	// Lowering the lifetime can be undone.
 	start("--token-lifetime=1h")
 	says("going back restores", "check", key(92))
 	start("--token-lifetime=unlimited")
 	says("active", "check", key(92))
 
+	// Raise the lifetime on a node that already has a revocation.
 	start("--data-dir=raised")
 	says("rule issued_before", "revoke", "--user", "eve")
 	start("--token-lifetime=unlimited", "--data-dir=raised")

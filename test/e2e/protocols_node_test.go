@@ -77,6 +77,7 @@ func startFrontNode(t *testing.T, callers frontCallers) *frontNode {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}))
 	t.Cleanup(keys.Close)
+
 	for name, text := range map[string]string{
 		"key": harness.ProtocolKey, "credentials.yaml": callers.file, "writer.token": callers.secrets["writer"],
 		"narrow.token": callers.secrets["narrow"],
@@ -88,6 +89,7 @@ func startFrontNode(t *testing.T, callers frontCallers) *frontNode {
 			t.Fatal(err)
 		}
 	}
+
 	p := n.launch(t, "agent", "--credentials", "credentials.yaml", "--redis-addr", "127.0.0.1:0",
 		"--node-name", "n1", "--data-dir", "data", "--audit-dir", "audit")
 	n.process, n.url = p, p.URL
@@ -157,7 +159,7 @@ func (n *frontNode) audit(t *testing.T) (lines []frontAuditLine) {
 		for text := range strings.Lines(string(b)) {
 			var line frontAuditLine
 			if err := json.Unmarshal([]byte(text), &line); err != nil {
-				t.Fatalf("%s: %v", text, err)
+				t.Fatalf("parsing the audit line %q: %v", text, err)
 			}
 			if line.Event == "write" || line.Event == "access" {
 				lines = append(lines, line)
@@ -182,7 +184,7 @@ func (n *frontNode) scrape(t *testing.T) map[string]int {
 		}
 		res, body := frontRequest(t, http.MethodGet, base+"/metrics", "", "", "Bearer "+n.secrets["writer"])
 		if res.StatusCode != http.StatusOK {
-			t.Fatalf("the metrics of the %s: %s", process, res.Status)
+			t.Fatalf("GET /metrics of the %s = %s, want 200", process, res.Status)
 		}
 		for _, series := range frontSeries.FindAllStringSubmatch(body, -1) {
 			l := map[string]string{}
@@ -210,6 +212,7 @@ func (c *frontCell) sign(typ string, claims jwt.MapClaims) string {
 			all[name] = c.started.Add(time.Duration(value)).Unix()
 		}
 	}
+
 	method, key := jwt.SigningMethod(jwt.SigningMethodHS256), any([]byte(harness.ProtocolKey))
 	switch {
 	case c.in.forged:
@@ -246,6 +249,7 @@ func frontRequest(t *testing.T, method, address, contentType, body, authorizatio
 			r.Header.Set(name, value)
 		}
 	}
+
 	web := &http.Client{Transport: &http.Transport{DisableCompression: true}, Timeout: harness.Patience}
 	defer web.CloseIdleConnections()
 	res, err := web.Do(r)
@@ -277,7 +281,7 @@ func (c *frontCell) command(name string, args ...any) (any, error) {
 	defer conn.Close()
 	if _, err := conn.Do("AUTH", c.secret); err != nil {
 		if !strings.HasPrefix(err.Error(), "WRONGPASS") {
-			c.t.Fatal(err)
+			c.t.Fatalf("AUTH = %v, want success or WRONGPASS", err)
 		}
 		c.expectAudit()
 		c.expectCounters(nil, "checks", "writes")

@@ -171,6 +171,7 @@ func (in rowInput) and(more rowNeeds) rowInput {
 	return in
 }
 
+// run sends each row of checkRows that applies through the front.
 func (f checkFront) run(t *testing.T, n *frontNode) {
 	for _, row := range checkRows {
 		if row.revoked {
@@ -179,6 +180,7 @@ func (f checkFront) run(t *testing.T, n *frontNode) {
 			revoke.expect(revokeByAPI(revoke), "revoked")
 		}
 	}
+
 	process := "node"
 	if f.onReplica {
 		n.startReplica(t)
@@ -186,6 +188,7 @@ func (f checkFront) run(t *testing.T, n *frontNode) {
 	if n.replicaURL != "" {
 		process = "replica"
 	}
+
 	for _, row := range checkRows {
 		if n.skips(row.rowInput, f.lacks) {
 			continue
@@ -199,6 +202,7 @@ func (f checkFront) run(t *testing.T, n *frontNode) {
 			case !f.uncounted && want != "unauthenticated":
 				counters[process+" checks "+want] = 1
 			}
+
 			c.begin()
 			c.expect(f.ask(c), want)
 			c.expectAudit()
@@ -207,6 +211,7 @@ func (f checkFront) run(t *testing.T, n *frontNode) {
 	}
 }
 
+// run sends each row of writeRows that applies through the front.
 func (f writeFront) run(t *testing.T, n *frontNode) {
 	for _, row := range writeRows {
 		if n.skips(row.rowInput, f.lacks) {
@@ -215,6 +220,7 @@ func (f writeFront) run(t *testing.T, n *frontNode) {
 		t.Run(row.name, func(t *testing.T) {
 			c := n.cell(t, row.name, row.rowInput)
 			c.target = row.target
+
 			// This cell has the genuine token. Its first check also shows the node which claims tokens have.
 			genuine, before := n.cell(t, row.name, rowInput{claims: row.claims}), "active"
 			if row.want == "already_expired" {
@@ -224,6 +230,7 @@ func (f writeFront) run(t *testing.T, n *frontNode) {
 			if row.again {
 				c.expect(f.send(c), "revoked")
 			}
+
 			line, counters := f.records(row)
 			c.begin()
 			c.expect(f.send(c), row.want)
@@ -233,6 +240,7 @@ func (f writeFront) run(t *testing.T, n *frontNode) {
 				c.expectAudit(line)
 			}
 			c.expectCounters(counters, "checks", "writes", "api_refused")
+
 			after := before
 			if row.want == "revoked" || row.want == "covered" {
 				after = "revoked"
@@ -253,6 +261,7 @@ func (f writeFront) records(row writeRow) (frontAuditLine, map[string]int) {
 	if f.name == "OAuth" && (row.want == "grant" || row.want == "already_expired") { // a logout plans first
 		line.Claims = []string{"iss", "jti"}
 	}
+
 	switch row.want {
 	case "unauthenticated":
 		return access, refused
@@ -265,6 +274,7 @@ func (f writeFront) records(row writeRow) (frontAuditLine, map[string]int) {
 		refused["node writes refused"] = 1
 		return line, refused
 	}
+
 	line.Outcome, line.Error = row.want, ""
 	switch {
 	case row.want == "already_expired": // nothing is stored, so there is no rule
@@ -277,6 +287,7 @@ func (f writeFront) records(row writeRow) (frontAuditLine, map[string]int) {
 	default:
 		line.Rule, line.Claims = "issued_before", []string{"iss", "sub"}
 	}
+
 	counters := map[string]int{"node writes " + row.want: 1}
 	if f.name == "console" && row.want == "already_expired" { // the page looks the token up afterwards
 		counters["node api_refused expired"] = 1
@@ -314,6 +325,7 @@ func (n *frontNode) cell(t *testing.T, name string, in rowInput) *frontCell {
 	return c
 }
 
+// begin records the audit log's length and the counters, as the baseline of expectAudit and expectCounters.
 func (c *frontCell) begin() { c.lines, c.counters = len(c.audit(c.t)), c.scrape(c.t) }
 
 func (c *frontCell) expect(got harness.Meanings, want string) {

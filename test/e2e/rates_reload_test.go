@@ -23,7 +23,7 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// How much a writer may write in a second is taken from the file at SIGHUP, with everything else that is read then or not at all.
+// SIGHUP applies a new writer-rate from the configuration file, unless any reloaded file is invalid.
 func TestRatesReload(t *testing.T) {
 	t.Parallel()
 	n := harness.NewNode(t, "")
@@ -41,6 +41,7 @@ func TestRatesReload(t *testing.T) {
 	}
 	put("credentials.yaml", "tokens:\n"+string(entry))
 	put("config.yaml", "writer-rate: 100000\n")
+
 	ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
 	defer cancel()
 	p, err := agentproc.Start(ctx, agentproc.Config{
@@ -50,12 +51,15 @@ func TestRatesReload(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(p.Kill)
+
 	token := strings.TrimSpace(harness.ReadFile(t, filepath.Join(n.Home, "w.token")))
 	api := revokdv1connect.NewRevocationServiceClient(&http.Client{Transport: harness.Bearer{RoundTripper: harness.H2C(t).Transport, Token: func() string { return token }}}, p.URL)
 	batch := &revokdv1.RevokeBatchRequest{}
 	for i := range 1000 {
 		batch.Items = append(batch.Items, &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": harness.Issuer, "jti": fmt.Sprint(i)}}}})
 	}
+
+	// write sends the batch once for each code in want. The code 0 means success.
 	write := func(what string, want ...connect.Code) {
 		t.Helper()
 		for i, code := range want {
@@ -72,30 +76,34 @@ func TestRatesReload(t *testing.T) {
 		}
 		for strings.Count(p.Stderr(), want) == before {
 			if ctx.Err() != nil {
-				t.Fatalf("no %q; log:\n%s", want, p.Stderr())
+				t.Fatalf("after SIGHUP the log has no new %q:\n%s", want, p.Stderr())
 			}
 			time.Sleep(time.Millisecond) // the log comes through a pipe
 		}
 	}
+
 	write("at the start", 0, 0, 0)
 	put("config.yaml", "writer-rate: 50\n")
 	hangup(": reloaded")
-	write("a lower rate: a whole message at once, and no more", 0, connect.CodeResourceExhausted)
+	write("with a rate that admits one batch", 0, connect.CodeResourceExhausted)
+
 	put("config.yaml", "writer-rate: 100000\n")
 	put("credentials.yaml", "tokens: [{name: x}]\n")
 	hangup("nothing was reloaded")
-	write("with a file that cannot be used nothing is taken", connect.CodeResourceExhausted)
+	write("after a reload with invalid credentials", connect.CodeResourceExhausted)
+
 	put("credentials.yaml", "tokens:\n"+string(entry))
 	put("config.yaml", "writer-rate: 49\n")
 	hangup("at least 50 records a second")
-	write("nor with a rate that cannot be", connect.CodeResourceExhausted)
+	write("after a reload with an invalid rate", connect.CodeResourceExhausted)
+
 	put("config.yaml", "writer-rate: 100000\n")
 	hangup(": reloaded")
-	// The bucket has been filled at 50 a second until now: what is missing of a message comes in a hundredth of a second, not in twenty.
+	// The token bucket may still be nearly empty, but it now refills for a batch in 10 ms instead of 20 s.
 	if _, err := api.RevokeBatch(ctx, connect.NewRequest(batch)); err != nil {
 		coded, ok := errors.AsType[*connect.Error](err)
 		if !ok || coded.Code() != connect.CodeResourceExhausted || coded.Meta().Get("Retry-After") != "1" {
-			t.Errorf("the first rate again: %v", err)
+			t.Errorf("RevokeBatch at the first rate = %v, want success or ResourceExhausted with Retry-After 1", err)
 		}
 	}
 }

@@ -15,13 +15,14 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// Clients of Redis that revoke at the same time get OK when a majority of the nodes has their revocations, and an error if there is no majority.
+// Concurrent Redis clients get OK when a majority has their revocations, and TRYAGAIN when there is no majority.
 func TestRedisInACluster(t *testing.T) {
 	f := harness.NewFleet(t, 3, "--redis-addr", "127.0.0.1:0", "--ack-timeout", "500ms")
 	addr := regexp.MustCompile(`redis: listening: address=(\S+)`).FindStringSubmatch(f.Nodes[0].Proc.Stderr())
 	if addr == nil {
-		t.Fatal(f.Nodes[0].Proc.Stderr())
+		t.Fatalf("the log has no Redis address:\n%s", f.Nodes[0].Proc.Stderr())
 	}
+
 	var conns []*bufio.ReadWriter
 	for range 16 {
 		c, err := net.Dial("tcp", addr[1])
@@ -34,6 +35,8 @@ func TestRedisInACluster(t *testing.T) {
 		}
 		conns = append(conns, bufio.NewReadWriter(bufio.NewReader(c), bufio.NewWriter(c)))
 	}
+
+	// revoke sends a SETEX on all connections at once. Every fourth has an invalid id, and must fail alone.
 	round := 0
 	revoke := func(want string) {
 		t.Helper()
@@ -50,12 +53,13 @@ func TestRedisInACluster(t *testing.T) {
 					t.Error(err)
 				}
 				if got, err := c.ReadString('\n'); err != nil || !strings.HasPrefix(got, want) {
-					t.Errorf("%s: %q, %v, want %s", id, got, err, want)
+					t.Errorf("SETEX blacklist:%s = %q, %v; want %s", id, got, err, want)
 				}
 			})
 		}
 		running.Wait()
 	}
+
 	revoke("+OK")
 	f.Kill(f.Nodes[1])
 	revoke("+OK")
@@ -70,7 +74,7 @@ func TestRedisInACluster(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := c.ReadString('\n'); err != nil || !strings.HasPrefix(got, "-TRYAGAIN") {
-			t.Errorf("%s: %q, %v", command, got, err)
+			t.Errorf("%s = %q, %v; want -TRYAGAIN", command, got, err)
 		}
 	}
 }

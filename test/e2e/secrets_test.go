@@ -33,7 +33,7 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// pages is what came out of a cluster, by where.
+// pages collects all output of a cluster, with one page for each source.
 type pages struct {
 	*testing.T
 	mu    sync.Mutex
@@ -61,11 +61,11 @@ func (w pageWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// answered keeps what a call came to; it has to fail or not.
-func (p *pages) answered(where string, answer any, err error, fails bool) {
+// addResult records the result of a call, and checks that the call failed exactly if fails is set.
+func (p *pages) addResult(where string, answer any, err error, fails bool) {
 	p.Helper()
 	if (err != nil) != fails {
-		p.Errorf("%s: %v", where, err)
+		p.Errorf("%s: error = %v, want an error: %t", where, err, fails)
 	}
 	p.add(where, fmt.Appendf(nil, "%+v %v %+v", answer, err, err))
 	if coded, ok := errors.AsType[*connect.Error](err); ok {
@@ -84,8 +84,8 @@ func (p *pages) has(where, text string) bool {
 	return p.texts[where] != nil && bytes.Contains(p.texts[where].Bytes(), []byte(text))
 }
 
-// without reports where a secret is.
-func (p *pages) without(name, secret string) (where []string) {
+// find returns "name in page" for each page that contains secret.
+func (p *pages) find(name, secret string) (where []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for at, text := range p.texts {
@@ -96,9 +96,8 @@ func (p *pages) without(name, secret string) (where []string) {
 	return where
 }
 
-// TestSecrets puts secrets through every path of a cluster with TLS: what names a token, signed tokens, the bearer tokens of callers, what they write
-// beside, and the cluster has keys. Nothing that comes out shows one: log at its finest, metric, span, audit, journal, backup, status, description, error.
-// The scripts secrets.txtar do the same with the commands of a development node.
+// No output of a cluster with TLS shows a claim value, a token or a key: not its trace log, metrics, spans, audit log,
+// journal, backup, status or errors. The script secrets.txtar in internal/cli does the same for a development node.
 func TestSecrets(t *testing.T) {
 	t.Parallel()
 	out := &pages{T: t, texts: map[string]*bytes.Buffer{}}
@@ -110,6 +109,7 @@ func TestSecrets(t *testing.T) {
 		out.add("spans", b)
 	}))
 	defer collector.Close()
+
 	minter, err := devissuer.New()
 	if err != nil {
 		t.Fatal(err)
@@ -136,13 +136,15 @@ func TestSecrets(t *testing.T) {
 		}
 		return raw
 	}
+
+	// List the secrets, and the encodings in which each could leak.
 	const stranger = "rvk_canary-of-a-stranger-who-is-not-known-here"
 	s.Must("credentials", "new", "--name", "wide", "--role", "writer", "--out", s.Path("wide.token"))
 	secrets := map[string]string{ // name: what nothing may show
 		"an identifier": "canary", "the same in base64": "Y2FuYXJ5", "the same in hex": hex.EncodeToString([]byte("canary")),
 		"a signed token": "eyJ", "the prefix of a bearer token": "rvk_", "the key of the audit": sealing,
 	}
-	inBase64 := func(name string, b []byte) {
+	addEncodings := func(name string, b []byte) {
 		secrets[name+", in base64"] = strings.TrimRight(base64.StdEncoding.EncodeToString(b), "=")
 		secrets[name+", in base64 for URLs"] = base64.RawURLEncoding.EncodeToString(b)
 		secrets[name+", in hex"] = hex.EncodeToString(b)
@@ -151,35 +153,38 @@ func TestSecrets(t *testing.T) {
 	}
 	bearerToken := strings.TrimPrefix(*harness.TokenOf(t, s, "login.token"), "rvk_")
 	secrets["a bearer token"] = bearerToken
-	inBase64("the key of the audit", decodeHex(t, sealing))
-	inBase64("the fingerprint key", decodeHex(t, *harness.TokenOf(t, s, "nodes/n1/fingerprint.key")))
+	addEncodings("the key of the audit", decodeHex(t, sealing))
+	addEncodings("the fingerprint key", decodeHex(t, *harness.TokenOf(t, s, "nodes/n1/fingerprint.key")))
 	gossip, err := base64.StdEncoding.DecodeString(*harness.TokenOf(t, s, "nodes/n1/gossip.key"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	inBase64("the key of gossip", gossip)
+	addEncodings("the key of gossip", gossip)
 	for _, who := range []string{"nodes/n1/n1.key", "admin/admin.key", "ca/ca.key"} {
 		secrets["the private key "+who] = strings.Split(harness.ReadFile(t, s.Path(who)), "\n")[1]
 	}
 
+	// Call the API with each credential.
 	n := s.Nodes[0]
 	clients := map[string]*http.Client{"certificate": n.HTTP}
 	for name, text := range map[string]string{"bearer": *harness.TokenOf(t, s, "login.token"), "stranger": stranger} {
 		clients[name] = &http.Client{Transport: harness.Bearer{RoundTripper: harness.HTTPSClient(t, s.WithoutCertificate()).Transport, Token: func() string { return text }}}
 	}
 	for name, c := range clients {
-		// JSON shows what is decoded by hand, gRPC what is not.
+		// The two protocols have separate decoders.
 		for protocol, options := range map[string][]connect.ClientOption{"gRPC": {connect.WithGRPC()}, "JSON": {connect.WithProtoJSON()}} {
-			talk(out, name+" over "+protocol, revokdv1connect.NewRevocationServiceClient(c, n.Proc.URL, options...), token, name == "stranger")
+			api := revokdv1connect.NewRevocationServiceClient(c, n.Proc.URL, options...)
+			callMethods(out, name+" over "+protocol, api, token, name == "stranger")
 		}
 		for _, body := range []string{`{"canary":"canary"}`, `{"token":"canary`, `{"match":{"claims":{"iss":"canary","":"canary"}}}`} {
-			out.add(name+", by hand", oddly(t, c, n.Proc.URL+revokdv1connect.RevocationServiceRevokeProcedure, body))
+			out.add(name+", by hand",
+				postWithCanaries(t, c, n.Proc.URL+revokdv1connect.RevocationServiceRevokeProcedure, body))
 		}
-		out.add(name+", a path", oddly(t, c, n.Proc.URL+"/canary?canary=canary", ""))
+		out.add(name+", a path", postWithCanaries(t, c, n.Proc.URL+"/canary?canary=canary", ""))
 	}
-	embed(t, out, s, token)
+	useGoClient(t, out, s, token)
 
-	// What an operator sees, and his commands with each credential.
+	// Run an operator's commands with each credential.
 	admin := []string{"--addr", n.Host(), "--tls-ca", s.Path("admin/ca.crt"), "--tls-cert", s.Path("admin/admin.crt"), "--tls-key", s.Path("admin/admin.key")}
 	commands := [][]string{
 		{"status", "--output", "json"},
@@ -199,10 +204,11 @@ func TestSecrets(t *testing.T) {
 		}
 	}
 	text, err := s.Try(append([]string{"config", "print"}, n.Args[2:]...)...)
-	out.answered("revokd config print", string(text), err, false)
+	out.addResult("revokd config print", string(text), err, false)
 	text, err = s.Try(append([]string{"backup", "copy"}, admin...)...)
-	out.answered("revokd backup", string(text), err, false)
+	out.addResult("revokd backup", string(text), err, false)
 	out.add("the backup", []byte(harness.ReadFile(t, filepath.Join(s.Home, "copy"))))
+
 	for _, m := range s.Nodes {
 		for _, path := range []string{"/metrics", "/readyz", "/"} {
 			res, err := m.HTTP.Get(m.Proc.URL + path)
@@ -216,8 +222,9 @@ func TestSecrets(t *testing.T) {
 			out.add(m.Name+path, b)
 		}
 	}
-	s.Reload() // the log of it
+	s.Reload() // a reload logs too
 
+	// Stop the nodes, and collect their logs and files.
 	for _, m := range s.Nodes {
 		if err := m.Proc.Signal(syscall.SIGTERM); err != nil {
 			t.Fatal(err)
@@ -227,13 +234,13 @@ func TestSecrets(t *testing.T) {
 	defer cancel()
 	for _, m := range s.Nodes {
 		if code, err := m.Proc.Wait(ctx); code != 0 || err != nil {
-			t.Fatalf("%s ended with %d %v:\n%s", m.Name, code, err, m.Proc.Stderr())
+			t.Fatalf("%s: Wait = %d, %v; want exit code 0; log:\n%s", m.Name, code, err, m.Proc.Stderr())
 		}
 		out.add("log of "+m.Name, []byte(m.Proc.Stderr()))
 		out.add("standard output of "+m.Name, []byte(m.Proc.Stdout()))
 		for _, args := range [][]string{{"journal", "dump"}, {"journal", "stat"}} {
 			text, err := s.Try(append(args, "--data-dir", filepath.Join(s.Home, "data"), "--node-name", m.Name)...)
-			out.answered(strings.Join(args, " "), string(text), err, false)
+			out.addResult(strings.Join(args, " "), string(text), err, false)
 		}
 		root := filepath.Join(s.Home, "data", m.Name)
 		if err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
@@ -241,7 +248,7 @@ func TestSecrets(t *testing.T) {
 				return err
 			}
 			name := strings.TrimPrefix(path, root)
-			if name == "/gossip.keys" { // the node starts with what was installed last
+			if name == "/gossip.keys" { // this file exists to store keys
 				return nil
 			}
 			out.add("file "+m.Name+name, []byte(harness.ReadFile(t, path)))
@@ -250,18 +257,21 @@ func TestSecrets(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for name, secret := range secrets {
-		for _, where := range out.without(name, secret) {
-			t.Errorf("%s", where)
+		for _, where := range out.find(name, secret) {
+			t.Errorf("found %s, want it nowhere", where)
 		}
 	}
-	// What callers write beside is for the audit alone.
-	for _, where := range out.without("a comment", "remark-of-a-caller") {
+
+	// A caller's comment belongs only in the audit log.
+	for _, where := range out.find("a comment", "remark-of-a-caller") {
 		if !strings.Contains(where, "/audit/") {
-			t.Errorf("%s", where)
+			t.Errorf("found %s, want it only in the audit log", where)
 		}
 	}
-	// All of it was there to look at, and what was looked for would have been found.
+
+	// Check the test itself: the output was collected, and a leak would be found.
 	for what, where := range map[string]string{
 		"journal commit": "spans", `"@level":"trace"`: "log of n1", "revokd_writes_total": "n1/metrics", `"who":"token:login/`: "file n1/audit/audit-0000000000000001.jsonl",
 		"remark-of-a-caller": "file n1/audit/audit-0000000000000001.jsonl", "credentials.yaml": "revokd config print", "session": "log of the client",
@@ -271,8 +281,8 @@ func TestSecrets(t *testing.T) {
 		}
 	}
 	out.add("planted", []byte("--canary--"))
-	if found := out.without("an identifier", "canary"); len(found) == 0 {
-		t.Error("the test would not see it")
+	if found := out.find("an identifier", "canary"); len(found) == 0 {
+		t.Error("find misses a planted secret")
 	}
 }
 
@@ -285,7 +295,8 @@ func decodeHex(t *testing.T, text string) []byte {
 	return b
 }
 
-func oddly(t *testing.T, c *http.Client, url, body string) []byte {
+// postWithCanaries posts body with the canary in many headers, and returns the response's body and headers.
+func postWithCanaries(t *testing.T, c *http.Client, url, body string) []byte {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, url, strings.NewReader(body))
 	if err != nil {
@@ -308,8 +319,10 @@ func oddly(t *testing.T, c *http.Client, url, body string) []byte {
 	return fmt.Appendf(b, "\n%v", res.Header)
 }
 
-// talk calls every method of RevocationService, with what is right and with what is not.
-func talk(out *pages, where string, api revokdv1connect.RevocationServiceClient, token func(jti string) string, refused bool) {
+// callMethods sends valid and invalid requests to RevocationService. If refused is set, all of them must fail.
+func callMethods(
+	out *pages, where string, api revokdv1connect.RevocationServiceClient, token func(jti string) string, refused bool,
+) {
 	ctx := out.Context()
 	match := func(claims ...string) *revokdv1.Match {
 		m := &revokdv1.Match{Claims: map[string]string{}}
@@ -325,6 +338,7 @@ func talk(out *pages, where string, api revokdv1connect.RevocationServiceClient,
 		return &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Token{Token: raw}, Scope: scope, Options: &revokdv1.WriteOptions{IdempotencyKey: "canary-" + where}}
 	}
 	jti := "canary-" + where
+
 	revokes := map[string]struct {
 		m     *revokdv1.RevokeRequest
 		fails bool
@@ -341,34 +355,37 @@ func talk(out *pages, where string, api revokdv1connect.RevocationServiceClient,
 	}
 	for name, c := range revokes {
 		res, err := api.Revoke(ctx, connect.NewRequest(c.m))
-		out.answered(where+", revoke "+name, res, err, c.fails || refused)
+		out.addResult(where+", revoke "+name, res, err, c.fails || refused)
 	}
+
 	batch, err := api.RevokeBatch(ctx, connect.NewRequest(&revokdv1.RevokeBatchRequest{Items: []*revokdv1.RevokeRequest{revokes["token"].m, revokes["no token"].m, revokes["session"].m}}))
-	out.answered(where+", batch", batch, err, refused)
+	out.addResult(where+", batch", batch, err, refused)
 	stream := api.RevokeStream(ctx)
 	for _, name := range []string{"session", "no token", "a bad signature", "an odd claim"} {
 		if stream.Send(&revokdv1.RevokeStreamRequest{Items: []*revokdv1.RevokeRequest{revokes[name].m}}) != nil {
 			break // Receive says why
 		}
 	}
-	_ = stream.CloseRequest() // the same
+	_ = stream.CloseRequest() // Receive reports the error
 	for err = nil; err == nil; {
 		var res *revokdv1.RevokeStreamResponse
 		res, err = stream.Receive()
 		if errors.Is(err, io.EOF) && !refused {
 			break
 		}
-		out.answered(where+", stream", res, err, err != nil && refused)
+		out.addResult(where+", stream", res, err, err != nil && refused)
 	}
 	if err := stream.CloseResponse(); err != nil {
 		out.add(where+", stream", []byte(err.Error()))
 	}
+
 	rehearsed, err := api.Rehearse(ctx, connect.NewRequest(&revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Revoke{Revoke: byMatch(match("iss", harness.Issuer, "sub", jti))}}))
-	out.answered(where+", rehearse", rehearsed, err, refused)
+	out.addResult(where+", rehearse", rehearsed, err, refused)
 	blocked, err := api.Block(ctx, connect.NewRequest(&revokdv1.BlockRequest{Match: match("iss", harness.Issuer, "sub", jti), Comment: "remark-of-a-caller"}))
-	out.answered(where+", block", blocked, err, refused)
+	out.addResult(where+", block", blocked, err, refused)
 	lifted, err := api.Unblock(ctx, connect.NewRequest(&revokdv1.UnblockRequest{Match: match("iss", harness.Issuer, "sub", jti), Comment: "remark-of-a-caller"}))
-	out.answered(where+", unblock", lifted, err, refused)
+	out.addResult(where+", unblock", lifted, err, refused)
+
 	claims, err := structpb.NewStruct(map[string]any{"iss": harness.Issuer, "sub": "canary", "jti": map[string]any{"canary": "canary"}})
 	if err != nil {
 		out.Fatal(err)
@@ -386,33 +403,35 @@ func talk(out *pages, where string, api revokdv1connect.RevocationServiceClient,
 	var all []*revokdv1.CheckRequest
 	for name, c := range checks {
 		res, err := api.Check(ctx, connect.NewRequest(c.m))
-		out.answered(where+", check "+name, res, err, c.fails || refused)
+		out.addResult(where+", check "+name, res, err, c.fails || refused)
 		all = append(all, c.m)
 	}
 	several, err := api.CheckBatch(ctx, connect.NewRequest(&revokdv1.CheckBatchRequest{Items: all}))
-	out.answered(where+", check a batch", several, err, refused)
+	out.addResult(where+", check a batch", several, err, refused)
 	explained, err := api.Explain(ctx, connect.NewRequest(checks["token"].m))
-	out.answered(where+", explain", explained, err, refused)
+	out.addResult(where+", explain", explained, err, refused)
 	status, err := api.Status(ctx, connect.NewRequest(&revokdv1.StatusRequest{}))
-	out.answered(where+", status", status, err, refused)
+	out.addResult(where+", status", status, err, refused)
 }
 
-// embed uses the client library as a service does, with each credential and each mode.
-func embed(t *testing.T, out *pages, s *harness.Secured, token func(jti string) string) {
+// useGoClient uses the client library as a service does, with each credential and each mode.
+func useGoClient(t *testing.T, out *pages, s *harness.Secured, token func(jti string) string) {
 	t.Helper()
 	authority, err := replica.LoadTLS("", "", s.Path("admin/ca.crt"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	log := hclog.New(&hclog.LoggerOptions{Level: hclog.Trace, Output: pageWriter{out, "log of the client"}})
+
 	foreign := filepath.Join(t.TempDir(), "foreign.token")
 	if err := os.WriteFile(foreign, []byte("rvk_canary-of-a-stranger-who-is-not-known-here"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // it tries until then: somebody may be about to let it in
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // Open retries a rejected credential until then
 	defer cancel()
 	_, err = replica.Open(ctx, replica.Config{Addrs: []string{s.Nodes[0].Host()}, TLS: authority, TokenFile: foreign, Logger: log})
-	out.answered("client of a stranger", nil, err, true)
+	out.addResult("client of a stranger", nil, err, true)
+
 	for where, cfg := range map[string]replica.Config{
 		"client, full": {TLS: s.Admin}, "client, filter": {TLS: authority, TokenFile: s.Path("login.token"), Mode: replica.Filter},
 	} {
@@ -422,39 +441,40 @@ func embed(t *testing.T, out *pages, s *harness.Secured, token func(jti string) 
 		called := make(chan revocation.Verdict, 1)
 		claims := harness.ClaimsOf(jti, time.Now())
 		c.OnRevoked(claims, func(v revocation.Verdict) { called <- v })
-		out.answered(where, c.Check(claims), c.Allow(claims), false)
+		out.addResult(where, c.Check(claims), c.Allow(claims), false)
 		remark := replica.Comment("remark-of-a-caller")
 		receipt, err := c.Revoke(t.Context(), replica.Match{"iss": harness.Issuer, "jti": jti}, remark)
-		out.answered(where, receipt, err, false)
+		out.addResult(where, receipt, err, false)
 		select {
 		case v := <-called:
 			out.add(where, fmt.Appendf(nil, "%+v", v))
 		case <-time.After(harness.Patience):
-			t.Errorf("%s: nobody is told", where)
+			t.Errorf("%s: the callback of OnRevoked was not called", where)
 		}
-		out.answered(where, c.Check(claims), c.Allow(claims), true)
+		out.addResult(where, c.Check(claims), c.Allow(claims), true)
+
 		receipt, err = c.RevokeToken(t.Context(), token(jti+"-2"), remark)
-		out.answered(where, receipt, err, false)
+		out.addResult(where, receipt, err, false)
 		receipt, err = c.RevokeSession(t.Context(), token(jti+"-3")+"canary", remark)
-		out.answered(where, receipt, err, true)
+		out.addResult(where, receipt, err, true)
 		//lint:ignore SA1019 programs still call it
 		receipt, err = c.LogoutOthers(t.Context(), harness.Issuer, "canary-sub", "canary", remark)
-		out.answered(where, receipt, err, false) // with a note about the keep
+		out.addResult(where, receipt, err, false) // with a note about the keep
 		//lint:ignore SA1019 programs still call it
 		receipt, err = c.RevokeSubject(t.Context(), harness.Issuer, strings.Repeat("canary", 200), remark)
-		out.answered(where, receipt, err, true)
+		out.addResult(where, receipt, err, true)
 		receipt, err = c.Block(t.Context(), replica.Match{"iss": harness.Issuer, "sub": "canary-blocked"}, remark)
-		out.answered(where, receipt, err, false)
+		out.addResult(where, receipt, err, false)
 		receipt, err = c.Unblock(t.Context(), replica.Match{"iss": harness.Issuer, "sub": "canary-blocked"}, remark)
-		out.answered(where, receipt, err, false)
+		out.addResult(where, receipt, err, false)
 		rehearsal, err := c.RehearseRevoke(t.Context(), replica.Match{"iss": harness.Issuer, "sub": "canary-rehearsed"}, remark)
-		out.answered(where, rehearsal, err, false)
+		out.addResult(where, rehearsal, err, false)
 		_, err = c.Revoke(t.Context(), replica.Match{"iss": harness.Issuer, "canary": 1.5})
-		out.answered(where, nil, err, true)
+		out.addResult(where, nil, err, true)
 		bulk, err := c.RevokeAll(t.Context(), func(yield func(replica.Item) bool) {
 			_ = yield(replica.Item{Match: replica.Match{"iss": harness.Issuer, "jti": jti + "-4"}}) && yield(replica.Item{Token: "canary"}) && yield(replica.Item{Token: token(jti + "-5")})
 		}, func(b replica.Bulk) { out.add(where, fmt.Appendf(nil, "%+v", b)) }, remark)
-		out.answered(where, bulk, err, false)
+		out.addResult(where, bulk, err, false)
 		out.add(where, fmt.Appendf(nil, "%+v", c.Status()))
 	}
 }

@@ -26,6 +26,7 @@ func TestSyncOnSidecar(t *testing.T) {
 	c := n.cell(t, "ann", rowInput{claims: jwt.MapClaims{"sub": "ann", "sid": nil}})
 	writer := "Bearer " + n.secrets["writer"]
 	c.url = n.startSidecar(t, "writer").URL
+
 	var s struct {
 		Run      string
 		Position int
@@ -41,16 +42,17 @@ func TestSyncOnSidecar(t *testing.T) {
 		t.Helper()
 		_, body := c.syncCall(fmt.Sprintf(`{"run":%q,"position":%d,%s}`, s.Run, s.Position, members))
 		if err := json.Unmarshal([]byte(body), &s); err != nil || !s.Holds || s.FreshMS == 0 {
-			t.Fatal(body)
+			t.Fatalf("POST /v1/sync = %s, want holds and fresh_ms", body)
 		}
 	}
+
 	// Both logouts end together. Otherwise the second may prolong a marker that they share, which has a slot too.
 	end := time.Now().Add(48 * time.Hour).UTC().Format(time.RFC3339)
 	logOut := func(user string) (after string) {
 		request := fmt.Sprintf(`{"who":{"issuer":%q,"user":%q},"expiresAt":%q}`, harness.ProtocolIssuer, user, end)
 		res, body := callAPI(t, n.url, "Revoke", request, writer)
 		if res.StatusCode != http.StatusOK {
-			t.Fatal(body)
+			t.Fatalf("Revoke(%s) = %s, %s; want 200", user, res.Status, body)
 		}
 		return res.Header.Get("Revokd-After")
 	}
@@ -67,8 +69,9 @@ func TestSyncOnSidecar(t *testing.T) {
 	first := s.Answers[0]
 	first.Slots = slices.Clone(first.Slots) // later answers are read into the same memory
 	if first.Verdict != "active" || len(first.Slots) != 1 {
-		t.Fatalf("before the logout: %+v", s)
+		t.Fatalf("sync before the logout = %+v, want active with one slot", s)
 	}
+
 	harness.WaitFor(t, "the node knows that the tokens have no session", func() error {
 		rehearsal := fmt.Sprintf(`{"revoke":{"who":{"issuer":%q,"session":"s"}}}`, harness.ProtocolIssuer)
 		if _, body := callAPI(t, n.url, "Rehearse", rehearsal, writer); !strings.Contains(body, "claim_not_seen") {
@@ -76,19 +79,20 @@ func TestSyncOnSidecar(t *testing.T) {
 		}
 		return nil
 	})
+
 	logOut("ann")
 	for s.Answers[0].Verdict == "active" { // the parts of a logout may come before it
 		sync(`"wait_ms":10000`)
 		if !slices.Equal(s.Changed, first.Slots) {
-			t.Fatalf("the follower got %+v, and the token has %v", s, first.Slots)
+			t.Fatalf("sync = %+v, want the token's slots %v as changed", s, first.Slots)
 		}
 		sync(token)
 	}
 	if s.Answers[0].Verdict != "revoked" {
-		t.Errorf("after the logout: %+v", s)
+		t.Errorf("sync after the logout = %+v, want revoked", s)
 	}
 
-	// The second and third request on a connection take the lean path.
+	// The second and third request on a connection take the fast path.
 	conn, err := net.Dial("tcp", strings.TrimPrefix(c.url, "http://"))
 	if err != nil {
 		t.Fatal(err)
@@ -101,7 +105,7 @@ func TestSyncOnSidecar(t *testing.T) {
 	all, err := io.ReadAll(conn)
 	for _, want := range []string{`"revoked"`, `"VERDICT_REVOKED"`, "\nrevokd_api_lean_requests_total 2\n"} {
 		if !strings.Contains(string(all), want) {
-			t.Errorf("no %s: %v, %.1000s", want, err, all)
+			t.Errorf("the responses lack %q (read error: %v): %.1000s", want, err, all)
 		}
 	}
 }

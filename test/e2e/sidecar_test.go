@@ -34,9 +34,10 @@ func sidecarRotates(t *testing.T, n *frontNode, s sidecar) {
 	defer redis.Close()
 	for text, want := range map[string]string{token(0): "outcome rotated reason  sid family", "a.b.c": "outcome invalid"} {
 		if got, err := redis.Do("REVOKD.ROTATE", text); err != nil || !strings.Contains(fmt.Sprintf("%s", got), want) {
-			t.Errorf("%s, %v, want %s", got, err, want)
+			t.Errorf("REVOKD.ROTATE = %s, %v; want %s", got, err, want)
 		}
 	}
+
 	now := func(text string) string { return `{"token":"` + text + `","freshness":"FRESHNESS_NOW"}` }
 	other := n.cell(t, "fresh", rowInput{}).text
 	for _, step := range []struct{ url, method, body, want string }{
@@ -52,12 +53,13 @@ func sidecarRotates(t *testing.T, n *frontNode, s sidecar) {
 			authorization = "Bearer " + n.secrets["writer"]
 		}
 		if _, body := callAPI(t, step.url, step.method, step.body, authorization); !strings.Contains(body, step.want) {
-			t.Errorf("%s: %s, want %s", step.method, body, step.want)
+			t.Errorf("%s returned %s, want %s", step.method, body, step.want)
 		}
 	}
 }
 
-// TestSidecar has what TestFronts does not compare.
+// A sidecar answers as its node does, offers no administration, and fails safely without the node. TestFronts covers
+// plain checks and writes.
 func TestSidecar(t *testing.T) {
 	t.Parallel()
 	n := startFrontNode(t, newFrontCallers(t))
@@ -71,14 +73,14 @@ func TestSidecar(t *testing.T) {
 	t.Run("no administration", func(t *testing.T) {
 		for _, path := range []string{"/backup", "/filter", "/console/", "/revokd.v1.ClusterService/Identity"} {
 			if res, _ := frontRequest(t, http.MethodPost, s.URL+path, "application/json", "{}", ""); res.StatusCode != 404 {
-				t.Errorf("%s: %s", path, res.Status)
+				t.Errorf("POST %s = %s, want 404", path, res.Status)
 			}
 		}
 	})
 	t.Run("a gateway takes no writes", func(t *testing.T) {
 		n.startReplica(t)
 		if res, _ := callAPI(t, n.replicaURL, "Revoke", `{"who":{"user":"ann"}}`, ""); res.StatusCode != 404 {
-			t.Error(res.Status)
+			t.Errorf("Revoke at a gateway = %s, want 404", res.Status)
 		}
 	})
 	t.Run("the node is away", func(t *testing.T) { sidecarAlone(t, n, s) })
@@ -100,11 +102,12 @@ func claimsOfUser(user string) string {
 func sidecarTeaches(t *testing.T, n *frontNode, s sidecar) {
 	rehearsal := fmt.Sprintf(`{"revoke":{"who":{"issuer":%q,"session":"s"}}}`, harness.ProtocolIssuer)
 	if _, body := callAPI(t, s.URL, "Rehearse", rehearsal, ""); strings.Contains(body, "claim_not_seen") {
-		t.Fatalf("before any check: %s", body)
+		t.Fatalf("Rehearse before any check = %s, want no claim_not_seen", body)
 	}
+
 	token := n.cell(t, "teacher", rowInput{claims: jwt.MapClaims{"sid": nil}}).text
 	if _, body := callAPI(t, s.URL, "Check", `{"token":"`+token+`"}`, ""); !strings.Contains(body, "VERDICT_ACTIVE") {
-		t.Fatal(body)
+		t.Fatalf("Check = %s, want VERDICT_ACTIVE", body)
 	}
 	harness.WaitFor(t, "the node warns", func() error {
 		if _, body := callAPI(t, s.URL, "Rehearse", rehearsal, ""); !strings.Contains(body, "claim_not_seen") {
@@ -118,6 +121,7 @@ func sidecarTeaches(t *testing.T, n *frontNode, s sidecar) {
 var varying = regexp.MustCompile(
 	`"(expiresAt|issuedBefore|usableAfter|since|after|number|age|value|code|liveRecords)":\s*"[^"]*"|\s`)
 
+// sidecarAnswersAlike sends the same API calls to a sidecar and to its node, and compares the responses.
 func sidecarAnswersAlike(t *testing.T, n *frontNode, s sidecar) {
 	who := fmt.Sprintf(`{"issuer":%q,"user":"USER"}`, harness.ProtocolIssuer)
 	for _, step := range []struct{ method, body, want string }{
@@ -151,11 +155,11 @@ func sidecarAnswersAlike(t *testing.T, n *frontNode, s sidecar) {
 	got, err := redis.Values(conn.Do("REVOKD.CHECK", "ISSUER", harness.ProtocolIssuer, "USER", "USER", "ISSUED", time.Now().Unix()-60,
 		"AFTER", res.Header.Get("Revokd-After")))
 	if err != nil || fmt.Sprintf("%s", got[1]) != "revoked" {
-		t.Errorf("a check with AFTER: %s, %v", got, err)
+		t.Errorf("REVOKD.CHECK with AFTER = %s, %v; want revoked", got, err)
 	}
 	res, _ = callAPI(t, s.URL, "Revoke", `{"who":`+who+`}`, "")
 	if len(res.Header["X-Request-Id"]) != 1 {
-		t.Errorf("the ids of the request: %q", res.Header["X-Request-Id"])
+		t.Errorf("X-Request-Id = %q, want one value", res.Header["X-Request-Id"])
 	}
 }
 
@@ -169,6 +173,7 @@ func dialSidecar(t *testing.T, addr, password string) redis.Conn {
 	return conn
 }
 
+// sidecarRedisAlike sends the same Redis commands to a sidecar and to its node, and compares the replies.
 func sidecarRedisAlike(t *testing.T, n *frontNode, s, narrow sidecar) {
 	end := fmt.Sprint(time.Now().Unix() + 600)
 	for _, part := range []struct {
@@ -197,6 +202,7 @@ func sidecarRedisAlike(t *testing.T, n *frontNode, s, narrow sidecar) {
 		conns := map[string]redis.Conn{
 			"sidecar": dialSidecar(t, part.redisAddr, ""), "node": dialSidecar(t, n.redisAddr, n.secrets[part.credential]),
 		}
+
 		for _, line := range part.lines {
 			answers := map[string]string{}
 			for name, conn := range conns {
@@ -224,15 +230,15 @@ func sidecarPipeline(t *testing.T, s sidecar) {
 	replies, err := redis.Values(conn.Do(""))
 	for i, r := range replies {
 		if r != "OK" {
-			t.Fatalf("%d: %v", i, r)
+			t.Fatalf("SET blacklist:%d = %v, want OK", i, r)
 		}
 	}
 	if n, _ := redis.Int(conn.Do("EXISTS", "blacklist:0", fmt.Sprint("blacklist:", keys-1))); err != nil || n != 2 {
-		t.Errorf("%d keys exist: %v", n, err)
+		t.Errorf("EXISTS(first and last key) = %d, pipeline error %v; want 2, nil", n, err)
 	}
 }
 
-// Checks go on within the bound of the process or of the call, and no write reports success.
+// Without the node, checks work within the staleness limit of the process or of the call, and all writes fail.
 func sidecarAlone(t *testing.T, n *frontNode, s sidecar) {
 	strict := n.startSidecar(t, "writer", "--max-staleness", "1s")
 	service, err := goclient.Open(t.Context(), goclient.Config{
@@ -248,6 +254,7 @@ func sidecarAlone(t *testing.T, n *frontNode, s sidecar) {
 		t.Fatal(err)
 	}
 	harness.WaitFor(t, "the Go client has a view", func() error { return service.Allow(good) })
+
 	n.process.Kill()
 	harness.WaitFor(t, "the view is too old for the process", func() error {
 		if _, got := callAPI(t, strict.URL, "Check", claimsOfUser("somebody"), ""); !strings.Contains(got, `"stale"`) {
@@ -258,8 +265,10 @@ func sidecarAlone(t *testing.T, n *frontNode, s sidecar) {
 		}
 		return nil
 	})
+
+	// A call can allow more staleness than its process does.
 	if err := service.Decide(service.CheckFresh(good, goclient.CheckOptions{MaxStaleness: 10 * time.Minute})); err != nil {
-		t.Errorf("the Go client with a bound for one call: %v", err)
+		t.Errorf("Decide(CheckFresh with 10 minutes) = %v, want nil", err)
 	}
 	const lenient = `{"maxStaleness":"600s",`
 	for body, want := range map[string]string{
@@ -268,13 +277,15 @@ func sidecarAlone(t *testing.T, n *frontNode, s sidecar) {
 		claimsOfUser("sidecar"):                "VERDICT_REVOKED",
 	} {
 		if _, got := callAPI(t, strict.URL, "Check", body, ""); !strings.Contains(got, want) {
-			t.Errorf("%s: %s, want %s", body, got, want)
+			t.Errorf("Check(%s) = %s, want %s", body, got, want)
 		}
 	}
+
 	_, err = dialSidecar(t, strict.redisAddr, "").Do("EXISTS", "blacklist:x")
 	if !strings.HasPrefix(fmt.Sprint(err), "LOADING") {
-		t.Errorf("Redis with an old view: %v", err)
+		t.Errorf("EXISTS at a stale sidecar = %v, want LOADING", err)
 	}
+
 	for name, failed := range map[string]func(*testing.T) (got, want string){
 		"API": func(t *testing.T) (string, string) {
 			res, body := callAPI(t, s.URL, "Revoke", `{"who":{"user":"ann"}}`, "")
@@ -293,7 +304,7 @@ func sidecarAlone(t *testing.T, n *frontNode, s sidecar) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if got, want := failed(t); !strings.HasPrefix(got, want) {
-				t.Errorf("got %q, want %q", got, want)
+				t.Errorf("a write without a node = %q, want %q", got, want)
 			}
 		})
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// A replacement machine has the cluster secret and a place in the URL, but was started without --join, or with
-// a cluster of its own.
+// Commands skip a stray node, and health names it. A stray node has the cluster secret and is listed in the URL, but
+// was started without --join, or with a cluster of its own.
 func TestCommandsAvoidStrayNode(t *testing.T) {
 	t.Parallel()
 	program, dir, url := harness.Program(t, ""), t.TempDir(), ""
@@ -57,6 +57,8 @@ func TestCommandsAvoidStrayNode(t *testing.T) {
 		url = "" // or the command would take the nodes from it
 		url = run(0, "url", "--cluster-secret-file", "secret", "--nodes", strings.Join(addrs, ","))
 	}
+
+	// Start a cluster of two, and a stray node of each kind.
 	ownCluster := []string{"--bootstrap-expect", "1", "--gossip-addr", "127.0.0.1:0"}
 	member, memberAddr := start("member", ownCluster...)
 	listed := run(0, "members", "--cluster-secret-file", "secret", "--addr", memberAddr, "--json")
@@ -97,7 +99,7 @@ func TestCommandsAvoidStrayNode(t *testing.T) {
 		use(addrs...)
 		run(0, "check", token)
 		if said := run(0, "health"); !strings.Contains(said, "this node is alone") || strings.Contains(said, "stray") {
-			t.Errorf("health of a single node: %s", said)
+			t.Errorf("health of a single node = %q, want it called alone and not stray", said)
 		}
 	}
 }

@@ -154,8 +154,9 @@ func (w *watched) awaitStale() {
 	})
 }
 
-// wantPages has promtool evaluate the shipped rules on ten minutes of the scrape before and three of a new one. No
-// paging alert may fire before, and then exactly those that are named, each with its label cause after a slash.
+// wantPages has promtool evaluate the shipped rules on ten minutes of the metrics in before, followed by three minutes
+// of the current ones. No paging alert may fire in the first period, and exactly the given alerts at the end. Each is
+// written as "name" or "name/cause".
 func (w *watched) wantPages(before map[string]string, alerts ...string) {
 	w.Helper()
 	type object = map[string]any
@@ -167,6 +168,7 @@ func (w *watched) wantPages(before map[string]string, alerts ...string) {
 		}
 		values := strings.Repeat(old+" ", 60) + strings.Repeat(value+" ", 20)
 		series = append(series, object{"series": name, "values": strings.ReplaceAll(values, "+Inf", "Inf")})
+
 	}
 	firing := []object{}
 	for _, alert := range alerts {
@@ -174,6 +176,7 @@ func (w *watched) wantPages(before map[string]string, alerts ...string) {
 		labels := fmt.Sprintf("{alertname=%q,cause=%q}", name, cause)
 		firing = append(firing, object{"labels": strings.Replace(labels, `,cause=""`, "", 1), "value": 1})
 	}
+
 	const pages = `group by (alertname, cause) (ALERTS{alertstate="firing",severity="page"} or ` +
 		`ALERTS{alertname="RevokdUnknownVerdicts"})` // one step of its counter can make it only pending
 	rules, _ := filepath.Abs("../../deploy/prometheus/alerts.yml")
@@ -186,6 +189,7 @@ func (w *watched) wantPages(before map[string]string, alerts ...string) {
 	if err != nil {
 		w.Fatal(err)
 	}
+
 	path := filepath.Join(w.TempDir(), "test.yml")
 	if err := os.WriteFile(path, file, 0o600); err != nil {
 		w.Fatal(err)
@@ -201,6 +205,8 @@ func TestAlertsOfRealNodes(t *testing.T) {
 	if _, err := exec.LookPath("promtool"); err != nil {
 		t.Skipf("the rules are evaluated by promtool (Debian: prometheus): %v", err)
 	}
+
+	// Both fixtures also return the metrics of the healthy node.
 	single := func(t *testing.T, args ...string) (*watched, map[string]string) {
 		w := watch(t, nil, append([]string{"agent", "--data-dir", "data", "--node-name", "n1"}, args...)...)
 		return w, w.scrape()
@@ -210,6 +216,7 @@ func TestAlertsOfRealNodes(t *testing.T) {
 		w := &watched{T: t, Process: f.Nodes[0].Proc}
 		return f, w, w.scrape()
 	}
+
 	for name, test := range map[string]func(t *testing.T){
 		"memory": func(t *testing.T) {
 			w, before := single(t, "--max-memory", "16MiB")
@@ -342,7 +349,7 @@ func TestAlertsOfRealNodes(t *testing.T) {
 			w.awaitStale()
 			w.wantPages(before, "RevokdLogoutsLost", "RevokdViewStale")
 			if !strings.Contains(w.Stderr(), "Logout code=unavailable kind=no_node") {
-				t.Errorf("the sidecar's log:\n%s", w.Stderr())
+				t.Errorf("the sidecar's log lacks the failed logout:\n%s", w.Stderr())
 			}
 		},
 	} {

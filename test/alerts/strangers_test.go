@@ -61,7 +61,7 @@ func newShop(t *testing.T) *shop {
 
 func (s *shop) node() *watched { return &watched{T: s.T, Process: s.Nodes[0].Proc} }
 
-// shopToken returns a token of a new user. A nil key is a new one.
+// shopToken returns a token of a new user. If key is nil, it signs with a random key.
 func shopToken(key ed25519.PrivateKey, kid, iss, aud string) string {
 	if key == nil {
 		_, key, _ = ed25519.GenerateKey(nil)
@@ -119,6 +119,8 @@ func TestAlertsIgnoreStrangers(t *testing.T) {
 			return nil
 		})
 	}
+
+	// The node must remember across a restart that its keys have verified a token.
 	harness.WaitFor(t, "the node has saved that", func() error {
 		if files, _ := filepath.Glob(filepath.Join(s.Home, "n1", "issuers", "*.verified")); len(files) < 2 {
 			return fmt.Errorf("it has %q", files)

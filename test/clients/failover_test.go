@@ -15,16 +15,17 @@ import (
 
 	replica "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/testkit/history"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// The node in use is killed in the middle of a bulk call, again and again: everything is there in
-// the end, on a majority.
+// RevokeAll gets every item acknowledged by a majority, although the node in use is killed up to three times.
 func TestClientBulkFailover(t *testing.T) {
 	f := harness.NewFleet(t, 3)
 	c := harness.OpenReplica(t, replica.Config{Addrs: harness.Addrs(f.Nodes...)})
+
 	const n = 100_000
 	var acked atomic.Int64
 	type outcome struct {
@@ -42,6 +43,7 @@ func TestClientBulkFailover(t *testing.T) {
 		}, func(b replica.Bulk) { acked.Store(b.Acknowledged) }, replica.Acknowledged(replica.AckQuorum, 10*time.Second))
 		done <- outcome{b, err}
 	}()
+
 	var o outcome
 	kills := 0
 	for ended := false; !ended; {
@@ -57,23 +59,25 @@ func TestClientBulkFailover(t *testing.T) {
 			f.Start(m)
 		}
 	}
+
 	if o.err != nil || o.b.Acknowledged != n || o.b.Refused != 0 || o.b.Revoked+o.b.Covered != n {
-		t.Fatalf("%+v %v", o.b, o.err)
+		t.Fatalf("RevokeAll = %+v, %v; want all %d items acknowledged and none refused", o.b, o.err, n)
 	}
 	if kills == 0 {
 		t.Fatal("invalid run: no node was killed meanwhile")
 	}
 	t.Logf("%d items, %d kills: %d revoked, %d covered", n, kills, o.b.Revoked, o.b.Covered)
+
 	verdicts := make(map[string]int)
 	for i := range n {
 		verdicts[harness.Verdict(c, fmt.Sprint("bulk-", i)).String()]++
 	}
 	if verdicts[revocation.Revoked.String()] != n {
-		t.Errorf("the verdicts of %d acknowledged items are %v; the client: %+v", n, verdicts, c.Status())
+		t.Errorf("the verdicts of %d acknowledged items are %v, want all revoked; status: %+v", n, verdicts, c.Status())
 	}
 }
 
-// load revokes on nodes that run, and remembers since when a majority has acknowledged what.
+// load sends revocations to the running nodes, and records when a majority acknowledged each.
 type load struct {
 	mu      sync.Mutex // guards what follows, and the processes of the fleet against the writers
 	ids     []string
@@ -108,8 +112,8 @@ func (l *load) run(ctx context.Context, f *harness.Fleet, w int, pause time.Dura
 	}
 }
 
-// late returns an id that a majority acknowledged more than d ago, of those that were the latest then.
-func (l *load) late(d time.Duration, n int) []string {
+// olderThan returns the last n ids that were acknowledged more than d ago.
+func (l *load) olderThan(d time.Duration, n int) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	end := len(l.ids)
@@ -119,9 +123,8 @@ func (l *load) late(d time.Duration, n int) []string {
 	return slices.Clone(l.ids[max(0, end-n):end])
 }
 
-// TestClientFailover: the node in use is killed as kill -9 does, under load, round after round.
-// Nothing that a majority acknowledged is ever called active by the replica later than MaxStaleness
-// afterwards, and a resume transfers the difference only.
+// The node that a client follows is repeatedly killed under load. The client never answers Active later than
+// MaxStaleness after a revocation's acknowledgement, and resumes at another node without a full copy.
 func TestClientFailover(t *testing.T) {
 	rounds := harness.FromEnv(t, "REVOKD_FAILOVER_ROUNDS", 3)
 	const staleness = 2 * time.Second
@@ -140,9 +143,11 @@ func TestClientFailover(t *testing.T) {
 	if err := first.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	c := harness.OpenReplica(t, replica.Config{Addrs: harness.Addrs(f.Nodes...), MaxStaleness: staleness, ProbeEvery: 100 * time.Millisecond})
 	whole := c.Status().BytesIn
 
+	// Write continuously, and keep checking the revocations that are just older than MaxStaleness.
 	l := &load{acked: map[string]time.Time{}}
 	ctx, stop := context.WithCancel(t.Context())
 	writing, stopWriting := context.WithCancel(ctx)
@@ -153,12 +158,12 @@ func TestClientFailover(t *testing.T) {
 	var checks, unknown, active atomic.Int64
 	work.Go(func() {
 		for ctx.Err() == nil {
-			for _, id := range l.late(staleness, 50) {
+			for _, id := range l.olderThan(staleness, 50) {
 				checks.Add(1)
 				switch harness.Verdict(c, id) {
 				case revocation.Active:
 					active.Add(1)
-					t.Errorf("%s is active: %+v", id, c.Status())
+					t.Errorf("Check(%s) = Active, want Revoked or Unknown; status: %+v", id, c.Status())
 					return
 				case revocation.Unknown:
 					unknown.Add(1)
@@ -177,7 +182,10 @@ func TestClientFailover(t *testing.T) {
 		}
 		return nil
 	}
-	var took, bytes, again []time.Duration // bytes as a Duration: quantiles
+
+	// Each round kills the client's node, measures the failover, and restarts the node.
+	var took, again []time.Duration
+	var bytes []uint64
 	for range rounds {
 		f.Until("the replica is fresh", fresh)
 		s := c.Status()
@@ -195,7 +203,8 @@ func TestClientFailover(t *testing.T) {
 			return fresh()
 		})
 		took = append(took, time.Since(began))
-		bytes = append(bytes, time.Duration(c.Status().BytesIn-s.BytesIn))
+		bytes = append(bytes, c.Status().BytesIn-s.BytesIn)
+
 		began = time.Now()
 		restarted := *m
 		f.Start(&restarted)
@@ -205,10 +214,11 @@ func TestClientFailover(t *testing.T) {
 		l.mu.Unlock()
 		time.Sleep(1200 * time.Millisecond) // a session that ends within a second would make the client wait longer for the next
 	}
+
 	stopWriting()
 	writers.Wait()
 	f.Until("the last writes have been checked beyond MaxStaleness", func() error {
-		if checked := checks.Load(); len(l.late(staleness, len(l.ids))) < len(l.ids) || checked == 0 {
+		if checked := checks.Load(); len(l.olderThan(staleness, len(l.ids))) < len(l.ids) || checked == 0 {
 			return fmt.Errorf("%d checks", checked)
 		}
 		return nil
@@ -218,6 +228,7 @@ func TestClientFailover(t *testing.T) {
 	if checks.Load() == 0 || len(l.ids) < 10*rounds {
 		t.Fatalf("invalid run: %d checks, %d writes", checks.Load(), len(l.ids))
 	}
+
 	slices.Sort(bytes)
 	harness.SaveReport(t, history.Report{Nodes: 3, Rounds: rounds, Counts: history.Counts{
 		Acknowledged: int64(len(l.ids)), Checks: checks.Load(), Judged: checks.Load(), Faults: map[string]int{"kill": rounds}, Broken: map[history.Kind]int{history.Late: int(active.Load())},
@@ -226,9 +237,10 @@ func TestClientFailover(t *testing.T) {
 		rounds, len(l.ids), harness.Quantiles(l.took), l.refused, checks.Load(), unknown.Load(), active.Load())
 	t.Logf("fresh again after: %s; a node started again: %s", harness.Quantiles(took), harness.Quantiles(again))
 	t.Logf("bytes until fresh, the stream's own included: p50 %d, most %d; a whole copy of %d records: %d", bytes[len(bytes)/2], bytes[len(bytes)-1], base, whole)
-	if most := uint64(bytes[len(bytes)-1]); most > whole/2 {
-		t.Errorf("a resume transferred %d bytes, a whole copy is %d", most, whole)
+	if most := bytes[len(bytes)-1]; most > whole/2 {
+		t.Errorf("a resume transferred %d bytes, want at most half of a full copy of %d", most, whole)
 	}
+
 	f.Until("everything has arrived", func() error {
 		for _, id := range l.ids {
 			if v := harness.Verdict(c, id); v != revocation.Revoked {
@@ -239,8 +251,7 @@ func TestClientFailover(t *testing.T) {
 	})
 }
 
-// TestClientCrowd: a thousand replicas lose their node at once. All resume elsewhere, and the
-// cluster stays healthy meanwhile.
+// REVOKD_CROWD clients lose their node at once. All resume elsewhere, and the cluster acknowledges writes meanwhile.
 func TestClientCrowd(t *testing.T) {
 	crowd := harness.FromEnv(t, "REVOKD_CROWD", 200)
 	f := harness.NewFleet(t, 3)
@@ -253,6 +264,7 @@ func TestClientCrowd(t *testing.T) {
 		}
 		return new(net.Dialer).DialContext(ctx, network, addr)
 	}
+
 	all := make([]*replica.Client, crowd)
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*harness.Patience)
@@ -284,7 +296,9 @@ func TestClientCrowd(t *testing.T) {
 		t.FailNow()
 	}
 	t.Logf("%d replicas connected to one node after %v", crowd, time.Since(began).Round(time.Millisecond))
-	on := func(addr string) (n, fresh int, bytes uint64) {
+
+	// census counts the clients that follow addr, those that are fresh at another node, and all bytes received.
+	census := func(addr string) (n, fresh int, bytes uint64) {
 		for _, c := range all {
 			s := c.Status()
 			if s.Node == addr {
@@ -297,7 +311,8 @@ func TestClientCrowd(t *testing.T) {
 		}
 		return n, fresh, bytes
 	}
-	n, _, _ := on(old)
+
+	n, _, _ := census(old)
 	if n < crowd*9/10 {
 		for _, c := range all {
 			if s := c.Status(); s.Node != old {
@@ -315,29 +330,26 @@ func TestClientCrowd(t *testing.T) {
 	})
 	f.MeasureVisibility(t, all[0], f.Nodes[1], 100, fmt.Sprintf("with %d replicas", crowd))
 
+	// Kill n1, and write while the clients move.
 	l := &load{acked: map[string]time.Time{}}
 	loadCtx, stop := context.WithCancel(t.Context())
 	var work sync.WaitGroup
-	_, _, before := on(old)
+	_, _, before := census(old)
 	spread.Store(true)
 	f.Kill(f.Nodes[0])
 	began = time.Now()
 	work.Go(func() { l.run(loadCtx, f, 0, time.Millisecond) })
-	deadline := time.Now().Add(2 * harness.Patience)
-	for {
-		_, fresh, _ := on(old)
-		if fresh == crowd {
-			break
+	wait.ForSuccess(t, 2*harness.Patience, "all clients are fresh at another node", func() error {
+		if _, fresh, _ := census(old); fresh != crowd {
+			return fmt.Errorf("%d of %d are", fresh, crowd)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%d of %d are fresh elsewhere", fresh, crowd)
-		}
-		time.Sleep(20 * time.Millisecond) // leaves the processor to the nodes
-	}
+		return nil
+	})
+
 	took := time.Since(began)
 	stop()
 	work.Wait()
-	_, _, after := on(old)
+	_, _, after := census(old)
 	t.Logf("all fresh on other nodes after %v, %d bytes each; meanwhile %d writes acknowledged by a majority, %d not: %s",
 		took.Round(time.Millisecond), (after-before)/uint64(crowd), len(l.ids), l.refused, harness.Quantiles(l.took))
 	if len(l.ids) == 0 {

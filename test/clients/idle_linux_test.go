@@ -44,9 +44,9 @@ func TestClientIdle(t *testing.T) {
 		t.Fatal("the service has ended before it was ready")
 	}
 
-	time.Sleep(2 * time.Second) // what the start leaves to do
+	time.Sleep(2 * time.Second) // lets the work of starting up finish
 	switches, cpu := activity(t, service.Process.Pid)
-	time.Sleep(window) // that the rates are of
+	time.Sleep(window) // the measurement
 	switchesAfter, cpuAfter := activity(t, service.Process.Pid)
 	rate := float64(switchesAfter-switches) / window.Seconds()
 	t.Logf("%.0f context switches a second, %.2f %% of a core", rate, 100*(cpuAfter-cpu).Seconds()/window.Seconds())
@@ -78,7 +78,8 @@ func activity(t *testing.T, pid int) (switches int, cpu time.Duration) {
 	return switches, cpu
 }
 
-// In a cluster the first sync must also show that a quorum has been heard, or the check that waited would be stale.
+// A check right after Open accepts a good token. In a cluster, the first sync must therefore prove
+// contact with a quorum.
 func TestClientFirstCheck(t *testing.T) {
 	f := harness.NewFleet(t, 3)
 	for _, m := range f.Nodes {

@@ -29,6 +29,8 @@ func TestClientRoutine(t *testing.T) {
 	var work sync.WaitGroup
 	defer work.Wait()
 	defer stop()
+
+	// Six clients, of both modes, check and log out throughout.
 	var doing atomic.Value
 	doing.Store("the start")
 	var checks atomic.Int64
@@ -39,7 +41,8 @@ func TestClientRoutine(t *testing.T) {
 			for ; ctx.Err() == nil; time.Sleep(2 * time.Millisecond) { // leaves the processor to the nodes
 				checks.Add(1)
 				if v := c.Check(harness.ClaimsOf("good", time.Now())); v.Status != revocation.Active {
-					t.Errorf("%s: a good token is %s (%s): %+v", doing.Load(), v.Status, v.Cause, c.Status())
+					t.Errorf("%s: Check = %s (%s), want Active; status: %+v",
+						doing.Load(), v.Status, v.Cause, c.Status())
 					return
 				}
 			}
@@ -52,12 +55,15 @@ func TestClientRoutine(t *testing.T) {
 				_, err := c.Revoke(call, replica.Match{"iss": harness.Issuer, "sub": user})
 				cancel()
 				if v := c.Check(token); err != nil || v.Status != revocation.Revoked {
-					t.Errorf("%s: the token is %s after its logout: %v: %+v", doing.Load(), v.Status, err, c.Status())
+					t.Errorf("%s: Revoke = %v, then Check = %s; want nil and Revoked; status: %+v",
+						doing.Load(), err, v.Status, c.Status())
 					return
 				}
 			}
 		})
 	}
+
+	// step runs do, and waits until each client has begun three more logouts.
 	step := func(what string, do func()) {
 		t.Helper()
 		doing.Store(what)
@@ -75,7 +81,7 @@ func TestClientRoutine(t *testing.T) {
 			t.FailNow()
 		}
 	}
-	whole := func() { // all nodes vote, and have seen each other
+	awaitHealthy := func() { // all nodes vote, and have seen each other
 		t.Helper()
 		f.AwaitVoters(3)
 		for _, m := range f.Nodes {
@@ -85,6 +91,7 @@ func TestClientRoutine(t *testing.T) {
 			})
 		}
 	}
+
 	step("a voter is removed and added", func() { // a node for development adds it again by itself
 		remove := &revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_Remove{Remove: "n3"}}
 		if _, err := f.Nodes[0].Admin.ChangeVoters(t.Context(), connect.NewRequest(remove)); err != nil {
@@ -92,7 +99,7 @@ func TestClientRoutine(t *testing.T) {
 		}
 		f.Until("three voters again", func() error {
 			if res, err := f.Check(f.Nodes[0], "good"); err != nil || res.GetVerdict() != revokdv1.Verdict_VERDICT_ACTIVE {
-				t.Fatalf("the node: %v: %v", res, err)
+				t.Fatalf("Check(good) at n1 = %v, %v; want Active", res, err)
 			}
 			res, err := f.Nodes[0].Admin.Members(t.Context(), connect.NewRequest(&revokdv1.MembersRequest{}))
 			if err == nil && len(res.Msg.GetVoters().GetNames()) != 3 {
@@ -100,7 +107,7 @@ func TestClientRoutine(t *testing.T) {
 			}
 			return err
 		})
-		whole()
+		awaitHealthy()
 	})
 	step("a disk is replaced", func() {
 		f.Kill(f.Nodes[1])
@@ -108,7 +115,7 @@ func TestClientRoutine(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.Start(f.Nodes[1])
-		whole()
+		awaitHealthy()
 	})
 	for _, m := range f.Nodes {
 		step(m.Name+" is frozen", func() { harness.Freeze(t, m.Proc) })
@@ -116,11 +123,12 @@ func TestClientRoutine(t *testing.T) {
 			if err := m.Proc.Signal(syscall.SIGCONT); err != nil {
 				t.Fatal(err)
 			}
-			whole()
+			awaitHealthy()
 		})
 		step(m.Name+" is killed", func() { f.Kill(m) })
-		step(m.Name+" starts", func() { f.Start(m); whole() })
+		step(m.Name+" starts", func() { f.Start(m); awaitHealthy() })
 	}
+
 	var total int64
 	for i := range logouts {
 		total += logouts[i].Load()

@@ -12,7 +12,7 @@ import (
 func TestCrashLoopFindsMutant(t *testing.T) {
 	n := harness.NewNode(t, "")
 	n.Program = harness.Mutant(t, "ack-before-write", "")
-	if crashes(t, n, 30, crashSeed(t), true) == 0 {
+	if crashLoop(t, n, 30, crashSeed(t), true) == 0 {
 		t.Error("30 rounds did not find a node that acknowledges before it writes")
 	}
 }
@@ -22,7 +22,7 @@ func TestCrashLoopFindsMutant(t *testing.T) {
 func TestCrashLoopLosesWrites(t *testing.T) {
 	t.Parallel()
 	rounds := harness.FromEnv(t, "REVOKD_CRASH_ROUNDS", 10)
-	if forgotten := crashes(t, harness.NewFaultyNode(t), rounds, crashSeed(t), false); forgotten != 0 {
+	if forgotten := crashLoop(t, harness.NewFaultyNode(t), rounds, crashSeed(t), false); forgotten != 0 {
 		t.Errorf("%d acknowledged revocations were forgotten", forgotten)
 	}
 }

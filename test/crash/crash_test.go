@@ -18,14 +18,15 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// crashes kills a node again and again under load, at a random moment after its first acknowledgement, and sometimes
-// while it starts. It returns how many acknowledged revocations it had forgotten; with untilLoss it stops there. A node
-// with a control file also loses writes that it already enforces.
-func crashes(t *testing.T, n *harness.Node, rounds int, seed uint64, untilLoss bool) (forgotten int) {
+// crashLoop repeatedly kills a node under load, at a random moment after its first acknowledgement, and sometimes while
+// it starts. It returns how many acknowledged revocations the node forgot. With untilLoss it returns at the first loss.
+// A node with a control file is also made to lose writes that it enforces but has not acknowledged.
+func crashLoop(t *testing.T, n *harness.Node, rounds int, seed uint64, untilLoss bool) (forgotten int) {
 	t.Helper()
 	random := rand.New(rand.NewPCG(seed, 0))
 	var all []harness.Entry
-	open, checks, pauses, lost := 0, 0, 0, 0
+	var killsDuringWrites, killsWithLoss, checks, pauses int
+
 	// A few short rounds can acknowledge too little to prove anything, so the run goes on until it has enough.
 	for round := 0; round < rounds || len(all) < 20*rounds && round < 10*rounds; round++ {
 		if random.IntN(4) == 0 {
@@ -42,10 +43,11 @@ func crashes(t *testing.T, n *harness.Node, rounds int, seed uint64, untilLoss b
 		case <-time.After(harness.Patience):
 			t.Fatalf("round %d: nothing is acknowledged", round)
 		}
+
 		if round%20 == 0 {
-			pauses += standStill(t, p)
+			pauses += pause(t, p)
 		}
-		time.Sleep(time.Duration(random.Int64N(int64(60 * time.Millisecond)))) // to the moment of the kill
+		time.Sleep(time.Duration(random.Int64N(int64(60 * time.Millisecond)))) // randomizes the moment of the kill
 		var enforced []harness.Entry
 		if n.Control != "" {
 			n.Fault(t, "disk=hang-write")
@@ -55,15 +57,16 @@ func crashes(t *testing.T, n *harness.Node, rounds int, seed uint64, untilLoss b
 		if n.Control != "" {
 			n.Fault(t, "")
 		}
+
 		if err := <-written; err != nil {
 			t.Fatalf("round %d: %v; log:\n%s", round, err, p.Stderr())
 		}
 		if int(h.Next.Load()) > len(h.Acked) {
-			open++
+			killsDuringWrites++
 		}
 		all = append(all, h.Acked...)
 
-		// This round's, and of the earlier ones a sample.
+		// After a restart, check all revocations of this round and a sample of the earlier ones.
 		questions := slices.Clone(h.Acked)
 		for range min(2000, len(all)) {
 			questions = append(questions, all[random.IntN(len(all))])
@@ -71,7 +74,7 @@ func crashes(t *testing.T, n *harness.Node, rounds int, seed uint64, untilLoss b
 		p, api = n.Start(t)
 		missing := harness.Lost(t, api, questions)
 		if len(harness.Lost(t, api, enforced)) > 0 {
-			lost++
+			killsWithLoss++
 		}
 		checks += len(questions)
 		harness.ExpectUnsentActive(t, api, round)
@@ -84,32 +87,37 @@ func crashes(t *testing.T, n *harness.Node, rounds int, seed uint64, untilLoss b
 		}
 		p.Kill()
 	}
+
 	p, api := n.Start(t)
 	forgotten += len(harness.Lost(t, api, all))
 	p.Kill()
 	checks += len(all)
+
 	// A second kill in each round hits nothing that is being written, and does not count.
 	harness.SaveReport(t, history.Report{Seed: seed, Nodes: 1, Rounds: rounds, Counts: history.Counts{
 		Acknowledged: int64(len(all)), Checks: int64(checks), Judged: int64(checks), Faults: map[string]int{"kill": rounds, "pause": pauses}, Broken: map[history.Kind]int{history.Lost: forgotten},
 	}})
-	t.Logf("%d rounds, %d kills with writes under way, %d acknowledged revocations, %d forgotten; seed %d", rounds, open, len(all), forgotten, seed)
+	t.Logf("%d rounds, %d kills with writes under way, %d acknowledged revocations, %d forgotten; seed %d",
+		rounds, killsDuringWrites, len(all), forgotten, seed)
+
 	// A run that did nothing proves nothing.
-	if open < rounds/2 || len(all) < 20*rounds {
-		t.Errorf("invalid run: %d of %d kills hit writes, %d revocations were acknowledged", open, rounds, len(all))
+	if killsDuringWrites < rounds/2 || len(all) < 20*rounds {
+		t.Errorf("invalid run: %d of %d kills hit writes, %d revocations were acknowledged; want half and %d",
+			killsDuringWrites, rounds, len(all), 20*rounds)
 	}
-	if n.Control != "" && lost < rounds/2 {
-		t.Errorf("invalid run: %d of %d kills lost writes that the node had enforced", lost, rounds)
+	if n.Control != "" && killsWithLoss < rounds/2 {
+		t.Errorf("invalid run: %d of %d kills lost enforced writes, want at least half", killsWithLoss, rounds)
 	}
 	return forgotten
 }
 
-// standStill stops a process for a second, and returns 1 if it really stood still.
-func standStill(t *testing.T, p *agentproc.Process) int {
+// pause stops a process for a second. It returns 1 if /proc showed it as stopped, and otherwise 0.
+func pause(t *testing.T, p *agentproc.Process) int {
 	t.Helper()
 	if err := p.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	time.Sleep(time.Second) // for which it stands still
+	time.Sleep(time.Second) // the length of the pause
 	stopped := harness.IsStopped(p.Pid())
 	if err := p.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
@@ -120,7 +128,7 @@ func standStill(t *testing.T, p *agentproc.Process) int {
 	return 1
 }
 
-// crashSeed is REVOKD_CRASH_SEED, which repeats the moments of the kills, or another one each time.
+// crashSeed returns the seed for the moments of the kills: REVOKD_CRASH_SEED, or else the time.
 func crashSeed(t *testing.T) uint64 {
 	t.Helper()
 	text := os.Getenv("REVOKD_CRASH_SEED")
@@ -139,7 +147,7 @@ func crashSeed(t *testing.T) uint64 {
 func TestCrashLoop(t *testing.T) {
 	t.Parallel()
 	rounds := harness.FromEnv(t, "REVOKD_CRASH_ROUNDS", sweep.Size(t, 3, 10))
-	if forgotten := crashes(t, harness.NewNode(t, ""), rounds, crashSeed(t), false); forgotten != 0 {
+	if forgotten := crashLoop(t, harness.NewNode(t, ""), rounds, crashSeed(t), false); forgotten != 0 {
 		t.Errorf("%d acknowledged revocations were forgotten", forgotten)
 	}
 }
@@ -155,6 +163,7 @@ func TestTerminateUnderLoad(t *testing.T) {
 	go func() { written <- h.Write(t.Context(), api) }()
 	<-h.First
 	time.Sleep(50 * time.Millisecond) // load before the signal
+
 	if err := p.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
@@ -162,11 +171,12 @@ func TestTerminateUnderLoad(t *testing.T) {
 	defer cancel()
 	code, err := p.Wait(ctx)
 	if err != nil || code != 0 {
-		t.Errorf("exit code %d, %v; log:\n%s", code, err, p.Stderr())
+		t.Errorf("Wait after SIGTERM = %d, %v; want exit code 0; log:\n%s", code, err, p.Stderr())
 	}
 	if err := <-written; err != nil {
 		t.Error(err)
 	}
+
 	_, api = n.Start(t)
 	if missing := harness.Lost(t, api, h.Acked); len(missing) > 0 {
 		t.Errorf("%d of %d acknowledged revocations were forgotten", len(missing), len(h.Acked))

@@ -64,15 +64,15 @@ func (d *runningDemo) signal(s os.Signal) {
 	}
 }
 
-// ends checks the exit code and stderr, and that no file is left.
-func (d *runningDemo) ends(code int, stderr string) {
+// expectExit waits for the demo, and checks its exit code, that its stderr matches, and that it has left no file.
+func (d *runningDemo) expectExit(code int, stderr string) {
 	d.t.Helper()
 	err := d.Wait()
 	if got := d.stderr.String(); d.ProcessState.ExitCode() != code || !regexp.MustCompile(stderr).MatchString(got) {
-		d.t.Errorf("%v and %q, want exit code %d and %s", err, got, code, stderr)
+		d.t.Errorf("revokd demo = %v with stderr %q, want exit code %d and %s", err, got, code, stderr)
 	}
 	if left, err := os.ReadDir(d.dir); err != nil || len(left) > 0 {
-		d.t.Errorf("files are left: %v, %v", left, err)
+		d.t.Errorf("ReadDir after the demo = %v, %v; want no files", left, err)
 	}
 }
 
@@ -82,6 +82,7 @@ func TestDemo(t *testing.T) {
 	d := startDemo(t, harness.Program(t, ""), "--keep")
 	out := d.readUntil("Done in")
 	t.Log("\n" + out)
+
 	figures := regexp.MustCompile(`\d[\d.,]*`)
 	readme := harness.ReadFile(t, "../../README.md")
 	if !strings.Contains(figures.ReplaceAllString(readme, "N"), "```text\n"+figures.ReplaceAllString(out, "N")+"```") {
@@ -90,6 +91,7 @@ func TestDemo(t *testing.T) {
 	if strings.Count(out, "\n") > 23 || regexp.MustCompile(`.{81}|[\r\x1b]`).MatchString(out) {
 		t.Error("the output is no plain text that fits a screen of 80 by 24")
 	}
+
 	_, console, _ := strings.Cut(d.readUntil("Console: "), "Console: ")
 	res, err := http.Get(strings.TrimSpace(console))
 	if err != nil {
@@ -99,8 +101,9 @@ func TestDemo(t *testing.T) {
 	if page, err := io.ReadAll(res.Body); err != nil || !bytes.Contains(page, []byte(">200,000<")) {
 		t.Errorf("the console does not count the evictions: %v\n%s", err, page)
 	}
+
 	d.signal(os.Interrupt)
-	d.ends(0, `^$`)
+	d.expectExit(0, `^$`)
 }
 
 // A machine that stalls during the load, for longer than the TTL and the timeouts of a write, changes no count.
@@ -110,17 +113,19 @@ func TestDemoStalled(t *testing.T) {
 	d.readUntil("5. ")
 	time.Sleep(500 * time.Millisecond) // some revocations are stored, and others are under way
 	d.signal(syscall.SIGSTOP)
-	time.Sleep(15 * time.Second)
+	time.Sleep(15 * time.Second) // the length of the stall
 	d.signal(syscall.SIGCONT)
+
 	out := d.readUntil("Done in")
 	for _, want := range []string{"holds 200,006 entries", "evicted 200,000 by itself, and holds 6 entries"} {
 		if !strings.Contains(out, want) {
-			t.Errorf("no %q in\n%s", want, out)
+			t.Errorf("the output lacks %q:\n%s", want, out)
 		}
 	}
-	d.ends(0, `^$`)
+	d.expectExit(0, `^$`)
 }
 
+// SIGINT, SIGHUP and SIGTERM each end a running demo with exit code 1, and it removes its files.
 func TestDemoInterrupted(t *testing.T) {
 	t.Parallel()
 	for step, signal := range map[string]os.Signal{
@@ -129,11 +134,11 @@ func TestDemoInterrupted(t *testing.T) {
 		d := startDemo(t, harness.Program(t, ""))
 		d.readUntil(step)
 		d.signal(signal)
-		d.ends(1, `^revokd: demo: interrupted\n$`)
+		d.expectExit(1, `^revokd: demo: interrupted\n$`)
 	}
 }
 
-// As in revokd demo | head -1.
+// The demo exits and cleans up when its output is closed, as in revokd demo | head -1.
 func TestDemoWithoutReader(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t, harness.Program(t, ""))
@@ -141,12 +146,12 @@ func TestDemoWithoutReader(t *testing.T) {
 	if err := d.stdout.Close(); err != nil {
 		t.Fatal(err)
 	}
-	d.ends(1, `broken pipe`)
+	d.expectExit(1, `broken pipe`)
 }
 
 // The demo reports what happens, so it fails with a node that accepts revoked tokens.
 func TestDemoFindsMutant(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t, harness.Mutant(t, "revoked-is-active", ""))
-	d.ends(1, `step 2 failed: node 1 answers VERDICT_ACTIVE for a token that it has revoked`)
+	d.expectExit(1, `step 2 failed: node 1 answers VERDICT_ACTIVE for a token that it has revoked`)
 }

@@ -54,6 +54,8 @@ func TestManyIssuers(t *testing.T) {
 		const claims = `{"iss":%q,%q:%q,"iat":%d,"exp":%d}`
 		return harness.SignHS256(secret(i), fmt.Sprintf(claims, name(i), claim("user"), user, login, login+3600))
 	}
+
+	// With several issuers, a write must name one.
 	single, err := agentproc.Start(t.Context(), agentproc.Config{Env: cli.Env, Args: []string{
 		cli.Program, "agent", issuers, "--api-addr=127.0.0.1:0",
 	}})
@@ -63,7 +65,7 @@ func TestManyIssuers(t *testing.T) {
 	_, refusal := cli.Try(t, "revoke", "--user=ann", "--addr", single.URL)
 	single.Kill()
 	if !strings.Contains(refusal, "say whose tokens are meant") {
-		t.Errorf("a write without an issuer: %.200s", refusal)
+		t.Errorf("revoke without an issuer = %.200q, want a request to name one", refusal)
 	}
 
 	f := harness.NewFleet(t, 3, issuers)
@@ -90,6 +92,8 @@ func TestManyIssuers(t *testing.T) {
 			})
 		}
 	}
+
+	// A logout applies to its own issuer, or to all issuers of its user pool.
 	cli.Must(t, "logout", tokenOf(0, "ann"), "--everywhere", "--addr", sidecar.URL)
 	cli.Must(t, "logout", tokenOf(count-1, "bob"), "--everywhere", "--addr", a.Proc.URL)
 	verdicts(sidecar.URL)
@@ -100,7 +104,7 @@ func TestManyIssuers(t *testing.T) {
 		t.Error("the status lacks the last issuer")
 	}
 
-	// More issuers than a node describes the tokens of, so that these descriptions are the largest too.
+	// A node records the token forms of a limited number of issuers. Exceed that, to maximize this data too.
 	for i := range 40 {
 		cli.Must(t, "check", tokenOf(i, "carl"), "--addr", a.Proc.URL)
 	}
@@ -115,6 +119,8 @@ func TestManyIssuers(t *testing.T) {
 		}
 		f.Kill(m)
 	}
+
+	// Lose all journals, and restore one node.
 	for _, m := range f.Nodes {
 		if err := os.RemoveAll(filepath.Join(f.Home, m.Name, "journal")); err != nil {
 			t.Fatal(err)

@@ -34,6 +34,7 @@ func TestOracleCareless(t *testing.T) {
 	}
 	first := harness.FromEnv(t, "REVOKD_ORACLE_SEED", 1)
 	last := first + harness.FromEnv(t, "REVOKD_ORACLE_SEEDS", 1) - 1
+
 	var wg sync.WaitGroup
 	turns := make(chan struct{}, 4) // more than t.Parallel allows: a logout mostly sleeps
 	for seed := uint64(first); seed <= uint64(last); seed++ {
@@ -45,7 +46,7 @@ func TestOracleCareless(t *testing.T) {
 					r := newCarelessRun(t, program, seed+uint64(i), issuer)
 					defer func() {
 						for _, kind := range slices.Sorted(maps.Keys(r.found)) {
-							t.Errorf("%s\n%s", kind, r.found[kind])
+							t.Errorf("the node differs from the model: %s\n%s", kind, r.found[kind])
 						}
 					}()
 					r.play()
@@ -128,6 +129,7 @@ func (r *carelessRun) play() {
 	for _, l := range all {
 		l.use()
 	}
+
 	var wg sync.WaitGroup
 	returned := make([]time.Time, len(all))
 	for i, l := range all {
@@ -139,9 +141,11 @@ func (r *carelessRun) play() {
 		}
 	}
 	wg.Wait()
+
 	withdrawn := r.withdraw(all)
 	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second + r.issuer.Lag))) // iat has whole seconds
 	r.after = r.mark(r.node)
+
 	for i, l := range all {
 		switch {
 		case l.ID == "": // machines
@@ -166,7 +170,7 @@ func (l *carelessLogout) use() {
 			next := rotated.Next
 			l.Renew(t, oracle.Claims{"sid": next.SID, "gen": next.Gen, "auth_time": next.AuthTime}, time.Now())
 		} else if got, _ := l.answer(oracleForms[0], t); got != "active" {
-			l.t.Fatalf("before any logout, %s is %s", oracleJSON(t.Claims), got)
+			l.t.Fatalf("before any logout, %s is %s, want active", oracleJSON(t.Claims), got)
 		}
 	}
 }
@@ -181,7 +185,7 @@ func (r *carelessRun) withdraw(all []*carelessLogout) (withdrawn bool) {
 		}
 		m := &revokdv1.WithdrawRequest{Token: t.Text}
 		_, err := api.Withdraw(r.t.Context(), connect.NewRequest(m))
-		if code := oracleCode(err); code != "" {
+		if code := confirmationCode(err); code != "" {
 			m.Options = &revokdv1.WriteOptions{Confirmation: code}
 			_, err = api.Withdraw(r.t.Context(), connect.NewRequest(m))
 		}
@@ -199,7 +203,7 @@ func (r *carelessRun) answer(form oracleForm, t *oracle.Issued) (got string, ids
 	a.Token = &t.Token
 	r.until(form.name+" answers", func() error {
 		got = form.ask(a)
-		if slices.Contains(oraclePassing, got) {
+		if slices.Contains(transientAnswers, got) {
 			return errors.New(got)
 		}
 		return nil
@@ -211,12 +215,13 @@ func (l *carelessLogout) noted(kinds ...string) bool {
 	return slices.ContainsFunc(l.notes, func(n replica.Note) bool { return slices.Contains(kinds, n.Kind) })
 }
 
-// judge holds the answer of the logout, and the verdicts on the account's tokens, against the model.
+// judge compares the answer to the logout, and the verdicts on the account's tokens, with the model.
 func (l *carelessLogout) judge() {
 	warned := l.err != nil || l.noted("may_miss", "form_not_seen", "claim_not_seen", "needs_refresh_token")
 	if (warned || l.issuer.Careful && len(l.notes) > 0) && !l.MayMiss() {
 		l.report("a logout that can reach every token fails or warns", l.way.name, l.String())
 	}
+
 	noticed := l.way.mute || l.Kind == oracle.LogoutSession && l.noted("repeated_session")
 	for _, t := range l.Tokens {
 		forms := l.random.Perm(len(oracleForms))
@@ -232,6 +237,7 @@ func (l *carelessLogout) judge() {
 			if got == "" || demand == oracle.Anything {
 				continue
 			}
+
 			l.count["answers"]++
 			// Ids that repeat may not suffice for a verdict. The answer then says so.
 			vague := ids != nil && !l.issuer.Careful && (got == "unknown text" || strings.HasPrefix(got, "REFUSED"))

@@ -20,6 +20,7 @@ import (
 
 	replica "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/testkit/oracle"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/test/internal/harness"
@@ -43,6 +44,7 @@ var carelessWays = []carelessWay{
 	{name: "Redis", send: (*carelessLogout).byRedis},
 }
 
+// carelessHangUps are ways whose caller disconnects before the response.
 var carelessHangUps = []carelessWay{
 	{"JSON", func(l *carelessLogout) error { return l.hangUpHTTP(l.node.api, l.tls) }, true},
 	{"sidecar", func(l *carelessLogout) error {
@@ -55,7 +57,7 @@ var carelessHangUps = []carelessWay{
 	{"Go client", func(l *carelessLogout) error {
 		ctx, cancel := context.WithCancel(l.t.Context())
 		cancel()
-		_ = l.byClient(ctx, l.full) // nobody is left to hear it
+		_ = l.byClient(ctx, l.full) // a caller that has gone ignores the result
 		return l.awaitEffect()
 	}, true},
 }
@@ -178,11 +180,10 @@ func (l *carelessLogout) hangUp(addr string, trust *tls.Config, request string) 
 func (l *carelessLogout) awaitEffect() error {
 	i := slices.IndexFunc(l.Tokens, func(t *oracle.Issued) bool { return l.Demand(t) == oracle.MustEnd })
 	a := &oracleAsking{oracleRun: l.oracleRun, node: l.node, Question: oracle.Question{Token: &l.Tokens[i].Token}}
-	end := time.Now().Add(harness.Patience)
-	for ; time.Now().Before(end); time.Sleep(20 * time.Millisecond) { // between polls
-		if a.check(a.byToken(), true) == "revoked" {
-			return nil
+	return wait.Poll(harness.Patience, 20*time.Millisecond, func() error {
+		if a.check(a.byToken(), true) != "revoked" {
+			return errors.New("the caller has hung up, and the logout was not carried out")
 		}
-	}
-	return errors.New("the caller has hung up, and the logout was not carried out")
+		return nil
+	})
 }

@@ -33,10 +33,10 @@ type oracleAsking struct {
 // oracleForm is a front with a form of question. Its answer is "active", "revoked", "unknown" with the cause if the
 // front tells it, or whatever else came. An empty answer says that the token lacks what the form needs.
 type oracleForm struct {
-	name  string
-	ask   func(*oracleAsking) string
-	tells oracle.Question
-	blind bool // the front does not take Revokd-After
+	name    string
+	ask     func(*oracleAsking) string
+	tells   oracle.Question // what the form reveals of the token
+	noAfter bool            // the front does not take Revokd-After
 }
 
 var (
@@ -59,18 +59,21 @@ var oracleForms = []oracleForm{
 	{name: "revokd gateway", ask: func(a *oracleAsking) string { return a.asGateway(a.gateway.URL, "") }},
 	{name: "Envoy", ask: (*oracleAsking).asEnvoy},
 	{name: "introspection", ask: (*oracleAsking).introspect},
-	{name: "console", ask: (*oracleAsking).console, blind: true},
+	{name: "console", ask: (*oracleAsking).console, noAfter: true},
 	{name: "Go client", ask: func(a *oracleAsking) string { return a.inClient(a.full) }},
 	{name: "Go client, payload", ask: func(a *oracleAsking) string { return a.inClient(a.full) }, tells: oracleNoKey},
 	{name: "Go filter", ask: func(a *oracleAsking) string { return a.inClient(a.filter) }},
 	{name: "Go filter, payload", ask: func(a *oracleAsking) string { return a.inClient(a.filter) }, tells: oracleNoKey},
 	{name: "REVOKD.CHECK token", ask: func(a *oracleAsking) string { return a.redisCheck(a.Token.Text) }},
-	{name: "EXISTS token", ask: func(a *oracleAsking) string { return a.exists(oracleReader, a.Token.Text) }, blind: true},
 	{
-		name: "EXISTS jti", blind: true,
+		name: "EXISTS token", noAfter: true,
+		ask: func(a *oracleAsking) string { return a.exists(oracleReader, a.Token.Text) },
+	},
+	{
+		name: "EXISTS jti", noAfter: true,
 		ask: func(a *oracleAsking) string { return a.existsID(oracle.Writer{Name: oracleReader}) },
 	},
-	{name: "EXISTS jti, by a limited writer", ask: (*oracleAsking).existsIDAsWriter, blind: true},
+	{name: "EXISTS jti, by a limited writer", ask: (*oracleAsking).existsIDAsWriter, noAfter: true},
 	{name: "REVOKD.CHECK ID", ask: oracleByIDs(oracle.IDs{JTI: true})},
 	{name: "REVOKD.CHECK SESSION", ask: oracleByIDs(oracle.IDs{Roles: []oracle.Role{oracle.Session}})},
 	{name: "REVOKD.CHECK USER", ask: oracleByIDs(oracle.IDs{Roles: []oracle.Role{oracle.User}})},

@@ -27,6 +27,7 @@ import (
 	replica "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/testkit/agentproc"
 	"github.com/revokd/revokd/internal/testkit/oracle"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/test/internal/harness"
@@ -57,7 +58,7 @@ type oracleNode struct {
 
 var oracleClusters atomic.Uint32
 
-// The credentials that only ask.
+// Names of the credentials that exist besides the history's writers.
 const oracleReader, oracleService = "reader", "service"
 
 func oracleSecret(name string) string { return fmt.Sprintf("rvk_%x", sha256.Sum256([]byte(name))) }
@@ -72,6 +73,7 @@ func newOracleCluster(t *testing.T, program string, h *oracle.History, size int)
 	c.grpc = harness.HTTPSClient(t, c.tls)
 	c.web = &http.Client{Transport: &http.Transport{TLSClientConfig: c.tls, DisableCompression: true}, Timeout: harness.Patience}
 	t.Cleanup(c.web.CloseIdleConnections)
+
 	number := oracleClusters.Add(1) % 256
 	for i := 1; i <= size; i++ {
 		host := fmt.Sprintf("127.31.%d.%d", number, i)
@@ -83,12 +85,14 @@ func newOracleCluster(t *testing.T, program string, h *oracle.History, size int)
 	for _, n := range c.nodes {
 		c.awaitReady(n)
 	}
+
 	c.gateway = c.follow("gateway")
 	c.openClients()
 	t.Cleanup(c.closeClients)
 	return c
 }
 
+// configure writes the credentials, issuers and keys that the history needs.
 func (c *oracleCluster) configure(h *oracle.History) {
 	type object = map[string]any
 	var credentials, issuers []object
@@ -111,6 +115,7 @@ func (c *oracleCluster) configure(h *oracle.History) {
 			credential(w.Name, "writer", w.Grant)
 		}
 	}
+
 	lifetime := oracle.Lifetime.String()
 	c.tokens = []string{"--jwt-secret-file", "secret", "--token-lifetime", lifetime}
 	for _, iss := range h.Model.Issuers {
@@ -125,6 +130,7 @@ func (c *oracleCluster) configure(h *oracle.History) {
 		}
 		issuers, c.tokens = append(issuers, entry), []string{"--issuers", "issuers.json"}
 	}
+
 	for name, text := range map[string]string{
 		"secret": oracle.Secret, "service.token": oracleSecret(oracleService),
 		"fingerprint.key":  "6f7261636c652773206b65792c203136",
@@ -150,7 +156,7 @@ func (c *oracleCluster) run(args ...string) {
 	cmd := exec.CommandContext(c.t.Context(), c.program, args...)
 	cmd.Dir, cmd.Env = c.home, []string{"HOME=" + c.home}
 	if out, err := cmd.CombinedOutput(); err != nil {
-		c.t.Fatalf("%v: %v\n%s", args, err, out)
+		c.t.Fatalf("revokd %v failed: %v\n%s", args, err, out)
 	}
 }
 
@@ -176,20 +182,14 @@ func (c *oracleCluster) follow(command string) *agentproc.Process {
 		"--tls-ca", "ca/ca.crt", "--follow", strings.Join(c.addresses(), ","))
 }
 
-// until waits for a condition, and ends the test without it.
+// until polls until ok returns nil. After [harness.Patience] it prints the nodes' logs and ends the test.
 func (c *oracleCluster) until(what string, ok func() error) {
 	c.t.Helper()
-	for deadline := time.Now().Add(harness.Patience); ; time.Sleep(5 * time.Millisecond) { // between polls
-		err := ok()
-		if err == nil {
-			return
+	if err := wait.Poll(harness.Patience, 5*time.Millisecond, ok); err != nil {
+		for _, n := range c.running() {
+			c.t.Logf("%s:\n%s", n.name, n.proc.Stderr())
 		}
-		if time.Now().After(deadline) {
-			for _, n := range c.running() {
-				c.t.Logf("%s:\n%s", n.name, n.proc.Stderr())
-			}
-			c.t.Fatalf("never: %s: %v", what, err)
-		}
+		c.t.Fatalf("timed out waiting until %s: %v", what, err)
 	}
 }
 
@@ -207,6 +207,7 @@ func (c *oracleCluster) start(n *oracleNode) {
 	for _, other := range c.running() {
 		args = append(args, "--join", other.gossip)
 	}
+
 	n.proc, n.conns = c.launch(args...), map[string]redis.Conn{}
 	n.api = strings.TrimPrefix(n.proc.URL, "https://")
 	c.until(n.name+" tells its addresses", func() error {
@@ -276,7 +277,7 @@ func (c *oracleCluster) addresses() (all []string) {
 	return all
 }
 
-// openClients opens the Go clients, or replaces them: a new client copies what the one before it has followed.
+// openClients opens or replaces the Go clients. A new client gets a full copy, where the old one followed the stream.
 func (c *oracleCluster) openClients() {
 	c.t.Helper()
 	c.closeClients()
@@ -286,6 +287,7 @@ func (c *oracleCluster) openClients() {
 	if err != nil {
 		c.t.Fatal(err)
 	}
+
 	for mode, place := range map[replica.Mode]**replica.Client{replica.Full: &c.full, replica.Filter: &c.filter} {
 		client, err := replica.Open(c.t.Context(), replica.Config{
 			Addrs: c.addresses(), TLS: trust, TokenFile: filepath.Join(c.home, "service.token"), Mode: mode,
@@ -332,6 +334,7 @@ func (c *oracleCluster) request(address, body string, headers ...string) (*http.
 			r.Header.Set(headers[i], headers[i+1])
 		}
 	}
+
 	res, err := c.web.Do(r)
 	if err != nil {
 		return nil, "", err

@@ -67,6 +67,7 @@ func newLogoutRun(t *testing.T, program string, app *oracle.App, inReplica bool)
 	if err := os.WriteFile(filepath.Join(home, "secret"), []byte(oracle.Secret), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
 	defer cancel()
 	web := &http.Client{Transport: new(http.Transport), Timeout: harness.Patience}
@@ -82,6 +83,7 @@ func newLogoutRun(t *testing.T, program string, app *oracle.App, inReplica bool)
 		t.Fatal(err)
 	}
 	t.Cleanup(node.Kill)
+
 	client, err := replica.Open(t.Context(), replica.Config{Addrs: []string{strings.TrimPrefix(node.URL, "http://")}})
 	if err != nil {
 		t.Fatal(err)
@@ -90,6 +92,7 @@ func newLogoutRun(t *testing.T, program string, app *oracle.App, inReplica bool)
 	if err := client.Ready(ctx); err != nil {
 		t.Fatal(err)
 	}
+
 	r := &logoutRun{t: t, app: app, client: client}
 	if !inReplica {
 		r.api = revokdv1connect.NewRevocationServiceClient(web, node.URL)
@@ -105,6 +108,7 @@ func (r *logoutRun) play() {
 			r.expect("before any logout", held, "active")
 		}
 	}
+
 	failed := make([]bool, len(people))
 	var wg sync.WaitGroup
 	for i, p := range people {
@@ -113,6 +117,7 @@ func (r *logoutRun) play() {
 		}
 	}
 	wg.Wait()
+
 	for i, p := range people {
 		if !failed[i] {
 			r.judge(p, "after all logouts")
@@ -141,6 +146,7 @@ func (r *logoutRun) logout(p *oracle.Person) bool {
 		}
 		return r.fail(p, err)
 	}
+
 	login := p.Login(time.Now())
 	r.t.Logf("%s(%s) succeeds with the notes %v", p.Kind, p.ID, receipt.Notes)
 	r.expect("after "+string(p.Kind), login, "active")

@@ -32,7 +32,7 @@ func TestOracle(t *testing.T) {
 			r.play()
 			// A history in which nearly every token has the same verdict shows little.
 			if all := r.count["answers"]; r.count["only active"] < all/5 || r.count["only revoked"] < all/5 {
-				t.Errorf("too few answers could have been wrong: %v", r.count)
+				t.Errorf("counts = %v, want a fifth of the answers each for only active and only revoked", r.count)
 			}
 		})
 	}
@@ -46,7 +46,7 @@ func TestOracleFindsFaults(t *testing.T) {
 	r.play()
 	for _, kind := range []string{oracleForeignKeep, oracleLimitedMissed, oracleLongList} {
 		if r.found[kind] == nil {
-			t.Errorf("not found: %s", kind)
+			t.Errorf("the oracle missed a known fault of 0.2: %s", kind)
 		} else {
 			t.Logf("%s\n%s", kind, r.found[kind])
 		}
@@ -66,13 +66,13 @@ type oracleRun struct {
 	history *oracle.History
 	model   *oracle.Model
 	random  *rand.Rand // chooses nodes and fronts
-	after   string     // the texts of the last writes
+	after   string     // the Revokd-After values of the last writes
 	sent    map[*oracle.Request]*oracleWriting
 	found   map[string]*oracleFinding // by kind
 	count   map[string]int
 }
 
-// oracleFinding has the differences of one kind: where they were seen, and the one that is the shortest to tell.
+// oracleFinding has the differences of one kind: how often each front showed one, and the shortest example.
 type oracleFinding struct {
 	fronts  map[string]int
 	example string
@@ -108,6 +108,7 @@ func (r *oracleRun) play() {
 		r.askAll(tokens, len(oracleForms))
 		all = append(all, tokens...)
 	}
+
 	for _, n := range r.nodes {
 		r.kill(n)
 	}
@@ -153,7 +154,7 @@ func (r *oracleRun) tell(s oracle.Story) []*oracle.Token {
 		r.write(writes)
 		// These questions race with the replication: only Revokd-After makes them right.
 		for _, t := range tokens {
-			if form := oracleForms[r.random.IntN(len(oracleForms))]; !form.blind {
+			if form := oracleForms[r.random.IntN(len(oracleForms))]; !form.noAfter {
 				r.ask(form, t)
 			}
 		}
@@ -193,6 +194,7 @@ func (r *oracleRun) write(writes []*oracleWriting) {
 		})
 	}
 	wg.Wait()
+
 	var texts []string
 	for _, w := range writes {
 		granted, void := r.model.Granted(w.Request), w.Action == oracle.Withdraw && !r.model.Withdraws(w.Request)
@@ -238,7 +240,7 @@ func (r *oracleRun) mark(n *oracleNode) string {
 	return w.text
 }
 
-// settle waits until every replica has the last writes: it calls a token active that no request names.
+// settle waits until every replica has the last writes, by checking an unrevoked token with their Revokd-After.
 func (r *oracleRun) settle() {
 	now := time.Now().Unix()
 	claims := oracle.Claims{"sub": "bystander", oracle.KeyClaim: "spare", "iat": now, "exp": now + 600}
@@ -268,8 +270,8 @@ func (r *oracleRun) askAll(tokens []*oracle.Token, forms int) {
 	}
 }
 
-// oraclePassing are the answers of a replica that waits for others. The manual names them, and they have to end.
-var oraclePassing = []string{"unknown after", "unknown stale", "unknown not_ready", "unknown unanswered"}
+// transientAnswers are the answers of a replica that is waiting for other nodes. They are allowed, but must not last.
+var transientAnswers = []string{"unknown after", "unknown stale", "unknown not_ready", "unknown unanswered"}
 
 // ask asks one question, and judges the answer.
 func (r *oracleRun) ask(form oracleForm, t *oracle.Token) {
@@ -282,7 +284,7 @@ func (r *oracleRun) ask(form oracleForm, t *oracle.Token) {
 			r.settle()
 			got = form.ask(a)
 		}
-		if slices.Contains(oraclePassing, got) {
+		if slices.Contains(transientAnswers, got) {
 			return errors.New(got)
 		}
 		return nil
@@ -290,6 +292,7 @@ func (r *oracleRun) ask(form oracleForm, t *oracle.Token) {
 	if got == "" {
 		return
 	}
+
 	want := r.model.Ask(a.Question)
 	r.count["answers"]++
 	if only := want.String(); only == "active" || only == "revoked" {
@@ -298,6 +301,7 @@ func (r *oracleRun) ask(form oracleForm, t *oracle.Token) {
 	if got == "active" && want.Active || got == "revoked" && want.Revoked || got == "unknown text" && want.Unknown {
 		return
 	}
+
 	concerning := r.model.Concerning(a.Question)
 	text := fmt.Sprintf("%v %s on %s: %s, want %v\ntoken %v", oracle.At(time.Now()), form.name, a.node.name, got, want, t)
 	for _, request := range concerning {
@@ -321,6 +325,7 @@ func (r *oracleRun) kindOf(q oracle.Question, got string, want oracle.Answers, c
 	case strings.HasPrefix(got, "unknown") && q.IDs == nil && !q.NoKey && len(groups) > 16 && concerning == nil:
 		return oracleLongList
 	}
+
 	if !slices.Contains([]string{"active", "revoked", "unknown text"}, got) {
 		return fmt.Sprintf("the answer is %.60q", got)
 	}

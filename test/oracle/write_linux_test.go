@@ -50,8 +50,11 @@ var oracleWays = []oracleWay{
 	{"Go client", (*oracleWriting).fitsClient, (*oracleWriting).byClient},
 	{"REVOKD.REVOKE", (*oracleWriting).fitsRedis, (*oracleWriting).byRedis},
 	{"SETEX", (*oracleWriting).fitsKey, (*oracleWriting).byKey},
-	{"OAuth", func(w *oracleWriting) bool { return w.shows() && w.Scope != oracle.User }, (*oracleWriting).byOAuth},
-	{"console", (*oracleWriting).shows, (*oracleWriting).byConsole},
+	{
+		"OAuth", func(w *oracleWriting) bool { return w.hasLiveToken() && w.Scope != oracle.User },
+		(*oracleWriting).byOAuth,
+	},
+	{"console", (*oracleWriting).hasLiveToken, (*oracleWriting).byConsole},
 }
 
 var oracleProviderWays = []oracleWay{
@@ -70,7 +73,8 @@ func (w *oracleWriting) plain() bool {
 	return w.Action == oracle.Revoke && w.Before == oracle.Span{} && w.Below == "" && w.Keeps == nil
 }
 
-func (w *oracleWriting) shows() bool { return w.plain() && w.Token != nil && !w.Token.Expired }
+// hasLiveToken reports whether the request is a plain revocation by a token that has not expired.
+func (w *oracleWriting) hasLiveToken() bool { return w.plain() && w.Token != nil && !w.Token.Expired }
 
 // matchesOnly reports whether the match has no other claims than these.
 func (w *oracleWriting) matchesOnly(names ...string) bool {
@@ -82,6 +86,7 @@ func (w *oracleWriting) matchesOnly(names ...string) bool {
 	return true
 }
 
+// needsNoCode reports whether the request is a revocation that needs no confirmation code.
 func (w *oracleWriting) needsNoCode() bool {
 	everybody := w.Token == nil && len(w.Who) == 0 && w.matchesOnly("iss")
 	return w.Action == oracle.Revoke && w.Below == "" && w.Match[oracle.KeyClaim] == nil && !everybody
@@ -100,6 +105,7 @@ func (w *oracleWriting) target() (*revokdv1.Match, *revokdv1.Who) {
 	if len(w.Who) == 0 {
 		return match, nil
 	}
+
 	who := &revokdv1.Who{
 		User: w.Who[oracle.User], Session: w.Who[oracle.Session], Client: w.Who[oracle.Client],
 		Tenant: w.Who[oracle.Tenant],
@@ -127,6 +133,7 @@ func (w *oracleWriting) revocation() *revokdv1.RevokeRequest {
 	default:
 		m.Target = &revokdv1.RevokeRequest_Match{Match: match}
 	}
+
 	if w.Before != (oracle.Span{}) {
 		m.IssuedBefore = timestamppb.New(w.Before.From)
 	}
@@ -153,8 +160,8 @@ func oracleRefusal(err error) error {
 	return err
 }
 
-// oracleCode returns the code for the second step that an error has, or an empty text.
-func oracleCode(err error) string {
+// confirmationCode returns the confirmation code in an API error, or "".
+func confirmationCode(err error) string {
 	if coded, ok := errors.AsType[*connect.Error](err); ok {
 		for _, d := range coded.Details() {
 			m, _ := d.Value()
@@ -168,7 +175,7 @@ func oracleCode(err error) string {
 
 func (w *oracleWriting) byAPI() error {
 	err := w.call(nil)
-	if code := oracleCode(err); code != "" {
+	if code := confirmationCode(err); code != "" {
 		err = w.call(&revokdv1.WriteOptions{Confirmation: code})
 	}
 	return err
@@ -253,6 +260,7 @@ func (w *oracleWriting) byClient() error {
 	if m.Issuer != nil {
 		who.Issuer = cmp.Or(m.GetIssuer(), replica.NoIssuer)
 	}
+
 	options := []replica.Option{replica.Confirm(func(replica.Confirmation) bool { return true })}
 	if w.Before != (oracle.Span{}) {
 		options = append(options, replica.IssuedBefore(w.Before.From))
@@ -264,6 +272,7 @@ func (w *oracleWriting) byClient() error {
 		}
 		options = append(options, replica.Keep(kept...))
 	}
+
 	write := w.full.RevokeWho
 	switch w.Action {
 	case oracle.Block:
@@ -319,7 +328,7 @@ func (w *oracleWriting) byRedis() error {
 // fitsKey reports whether a key says the request: it has a token, or a jti whose issuer is all that the grant names.
 func (w *oracleWriting) fitsKey() bool {
 	if w.Token != nil || !w.plain() {
-		return w.shows() && w.Scope == ""
+		return w.hasLiveToken() && w.Scope == ""
 	}
 	return w.Match["jti"] != nil && w.Match["iss"] == w.Grant["iss"] && w.model.Granted(w.Request) &&
 		(len(w.Grant) == 1 || w.Grant == nil && w.model.Issuers == nil)

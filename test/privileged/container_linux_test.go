@@ -22,8 +22,8 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// TestSmallContainer shows more tokens than a container of 64 MiB has room for. The cache must leave the heap so much
-// room that later checks hardly ever collect garbage. Files in a mount namespace stand for the cgroup.
+// After more tokens than fit a container of 64 MiB, the token cache must leave enough heap that later checks rarely
+// collect garbage. Files in a mount namespace simulate the cgroup.
 func TestSmallContainer(t *testing.T) {
 	const secret = "a secret of an application of 32 bytes"
 	n := harness.NewNode(t, "")
@@ -36,6 +36,7 @@ func TestSmallContainer(t *testing.T) {
 	); err != nil {
 		t.Fatal(err)
 	}
+
 	start := func(args ...string) string {
 		p, err := agentproc.Start(t.Context(), agentproc.Config{
 			Dir: n.Home, Env: append(n.Env, "PATH="+os.Getenv("PATH")),
@@ -50,12 +51,13 @@ func TestSmallContainer(t *testing.T) {
 		t.Cleanup(p.Kill)
 		return p.URL
 	}
+
 	node := start("agent", "--data-dir=data")
 	follow := "--follow=" + strings.TrimPrefix(node, "http://")
 	urls := map[string]string{"node": node, "sidecar": start("sidecar", follow)}
 	for _, url := range []string{node, urls["sidecar"], start("gateway", follow)} {
 		if heap := runtimeMetric(t, url, "go_gc_gomemlimit_bytes"); heap != 32<<20 {
-			t.Errorf("%s: a heap of %.0f bytes", url, heap)
+			t.Errorf("%s: go_gc_gomemlimit_bytes = %.0f, want 32 MiB", url, heap)
 		}
 	}
 
@@ -71,7 +73,7 @@ func TestSmallContainer(t *testing.T) {
 			}
 			res, err := api.CheckBatch(t.Context(), connect.NewRequest(batch))
 			if err != nil || !strings.Contains(res.Msg.GetResults()[0].String(), "VERDICT_ACTIVE") {
-				t.Fatalf("%s: %v, %v", name, res, err)
+				t.Fatalf("CheckBatch at the %s = %v, %v; want Active", name, res, err)
 			}
 		}
 		for first := 0; first < 400_000; first += 1000 {
@@ -85,7 +87,7 @@ func TestSmallContainer(t *testing.T) {
 		collections := runtimeMetric(t, url, "go_gc_duration_seconds_count") - before
 		t.Logf("%s: %.0f collections in 1000 checks", name, collections)
 		if collections > 20 {
-			t.Errorf("%s collects too often", name)
+			t.Errorf("the %s collected garbage %.0f times in 1000 checks, want at most 20", name, collections)
 		}
 	}
 }

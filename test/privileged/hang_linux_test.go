@@ -21,7 +21,7 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// TestDiskHangs freezes the real file system of a node's journal and audit log.
+// A node whose file system is frozen refuses writes and reports a hung disk. It recovers when the file system thaws.
 func TestDiskHangs(t *testing.T) {
 	t.Parallel()
 	n := harness.NewNode(t, "")
@@ -31,6 +31,7 @@ func TestDiskHangs(t *testing.T) {
 			t.Fatalf("%s (needs root and a loop device): %v: %s", args[0], err, out)
 		}
 	}
+
 	image := filepath.Join(t.TempDir(), "image")
 	run("mkfs.ext4", "-q", image, "64M")
 	run("mount", "-o", "loop", image, n.Home)
@@ -63,14 +64,14 @@ func TestDiskHangs(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	time.Sleep(6 * time.Second) // longer than the limit
+	time.Sleep(6 * time.Second) // longer than a commit may take before the disk counts as hung
 	if err := syscall.Kill(p.Pid(), syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
 	time.Sleep(500 * time.Millisecond) // its timers fire
 	run("fsfreeze", "--unfreeze", n.Home)
 	if err := <-written; err != nil || strings.Contains(p.Stderr(), "hung") {
-		t.Fatalf("after a stop: %v\n%s", err, p.Stderr())
+		t.Fatalf("Revoke across SIGSTOP = %v, want nil and no hung disk in the log:\n%s", err, p.Stderr())
 	}
 
 	// A waiting write fails in time for a command to try another node.
@@ -79,7 +80,7 @@ func TestDiskHangs(t *testing.T) {
 	defer cancel()
 	_, err = api.Revoke(ctx, connect.NewRequest(h.NextEntry().Request(time.Now())))
 	if harness.ErrorKind(err) != "disk" {
-		t.Errorf("the write that waits: %v", err)
+		t.Errorf("Revoke on a frozen file system = %v, want the kind disk", err)
 	}
 	harness.ExpectWritesRefused(t, p, api, h, connect.CodeUnavailable, "hung")
 	if !strings.Contains(metrics(), "revokd_journal_failed 1") {
@@ -87,11 +88,11 @@ func TestDiskHangs(t *testing.T) {
 	}
 	for _, command := range []string{"health", "status"} {
 		if _, out := n.Try(t, command, "--addr", p.URL); !strings.Contains(out, "hung") {
-			t.Errorf("%s: %s", command, out)
+			t.Errorf("revokd %s = %q, want it to report a hung disk", command, out)
 		}
 	}
 	if !strings.Contains(p.Stderr(), "the journal refuses writes") {
-		t.Errorf("the log: %s", p.Stderr())
+		t.Errorf("the log does not say that the journal refuses writes:\n%s", p.Stderr())
 	}
 
 	run("fsfreeze", "--unfreeze", n.Home)

@@ -1,7 +1,7 @@
 //go:build long && unix
 
 // Package privileged_test has the tests of single nodes that need root: mounts, file owners, cgroups and listeners
-// beyond loopback.
+// beyond loopback. It also needs Linux with a loop device, and unshare, ip, mkfs.ext4 and fsfreeze.
 package privileged_test
 
 import (

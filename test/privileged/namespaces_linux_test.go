@@ -8,11 +8,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/testkit/logtest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
@@ -27,11 +28,12 @@ func TestInsecureListensBeyondLoopback(t *testing.T) {
 		apart.UidMappings = []syscall.SysProcIDMap{{ContainerID: uid, HostID: uid, Size: 1}}
 	}
 	p := harness.StartAgent(t, n, apart, append(harness.PlainArgs(n, t), "--insecure", "--api-addr", "0.0.0.0:0")...)
+
 	found := harness.Sockets(t, p.Pid())
 	if len(found) != 1 || !found[0].Addr().IsUnspecified() {
-		t.Errorf("with --insecure: %v", found)
+		t.Errorf("Sockets with --insecure = %v, want one on all interfaces", found)
 	}
-	harness.WaitFor(t, "it says so", func() error { // its log comes through a pipe
+	harness.WaitFor(t, "the log has the warning", func() error {
 		if log := p.Stderr(); !strings.Contains(log, "insecure: anybody who reaches the API") {
 			return errors.New(log)
 		}
@@ -39,12 +41,13 @@ func TestInsecureListensBeyondLoopback(t *testing.T) {
 	})
 }
 
-// A node gossips on all interfaces and finds out which address others are told; without any it says which flag to give.
+// A node that gossips on all interfaces finds an address to advertise. If there is none, it names the flag to set.
 func TestGossipOnAllAddresses(t *testing.T) {
 	t.Parallel()
 	if out, err := exec.Command("unshare", "-n", "true").CombinedOutput(); err != nil {
 		t.Fatalf("unshare: %v: %s", err, out)
 	}
+
 	for _, c := range []struct{ of, network, gossip, want string }{
 		{"IPv4 and IPv6", "ip addr add 10.9.8.7/24 dev net0; ip route add default dev net0", "[::]", "ready:"},
 		{"IPv6 only", "ip addr add fd00::7/64 dev net0 nodad; ip -6 route add default dev net0", "[::]", "ready:"},
@@ -60,10 +63,11 @@ func TestGossipOnAllAddresses(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			cmd := exec.Command("unshare", "-n", "sh", "-c", "ip link set lo up; ip link add name net0 type veth peer name net1 && ip link set net0 up && ip link set net1 up; "+c.network+`; exec "$@"`, "sh",
 				n.Program, "agent", "--node-name", "n1", "--data-dir", "data", "--jwt-secret-file", "secret", "--key-file", "fp", "--gossip-key-file", "gossip", "--bootstrap-expect", "1",
 				"--gossip-addr", c.gossip+":7956")
-			log := new(lockedLog)
+			log := new(logtest.Buffer)
 			cmd.Env, cmd.Dir, cmd.Stderr = n.Env, n.Home, log
 			if err := cmd.Start(); err != nil {
 				t.Fatal(err)
@@ -72,7 +76,7 @@ func TestGossipOnAllAddresses(t *testing.T) {
 				_ = cmd.Process.Kill() // it may have ended
 				_ = cmd.Wait()
 				if strings.Contains(log.String(), "panic") || strings.Contains(log.String(), "cannot be reached") {
-					t.Errorf("%s", log)
+					t.Errorf("the log reports a panic or an unreachable address:\n%s", log)
 				}
 			}()
 			defer func() {
@@ -80,25 +84,9 @@ func TestGossipOnAllAddresses(t *testing.T) {
 					t.Log(log)
 				}
 			}()
-			harness.Eventually(t, c.want, func() bool { return strings.Contains(log.String(), c.want) })
-			time.Sleep(200 * time.Millisecond) // the announcement after it, which ended the process
+
+			wait.For(t, harness.Patience, "the log has "+c.want, func() bool { return log.Count(c.want) > 0 })
+			time.Sleep(200 * time.Millisecond) // the node announces itself next, and must not panic then
 		})
 	}
-}
-
-type lockedLog struct {
-	mu sync.Mutex
-	b  strings.Builder
-}
-
-func (l *lockedLog) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(p)
-}
-
-func (l *lockedLog) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
 }

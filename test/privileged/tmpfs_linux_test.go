@@ -16,8 +16,8 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// mounted gives the node a small file system of its own.
-func mounted(t *testing.T, n *harness.Node, size string) {
+// mountTmpfs mounts a small file system on the node's home directory.
+func mountTmpfs(t *testing.T, n *harness.Node, size string) {
 	t.Helper()
 	if os.Getuid() != 0 {
 		t.Skip("mounting a small file system needs root")
@@ -32,17 +32,18 @@ func mounted(t *testing.T, n *harness.Node, size string) {
 	})
 }
 
-// TestDiskFull fills a real disk.
+// A node that has filled a real file system refuses writes, accepts them again when there is space, and loses nothing.
 func TestDiskFull(t *testing.T) {
 	t.Parallel()
 	n := harness.NewNode(t, "", "REVOKD_AUDIT_ON_FAILURE=continue")
-	mounted(t, n, "1m")
+	mountTmpfs(t, n, "1m")
 	ballast := filepath.Join(n.Home, "ballast")
 	if err := os.WriteFile(ballast, make([]byte, 300<<10), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	p, api := n.Start(t)
 	h := harness.NewLedger(0)
+
 	var full error
 	for full == nil {
 		batch := make([]harness.Entry, 200)
@@ -60,11 +61,12 @@ func TestDiskFull(t *testing.T) {
 		}
 	}
 	if connect.CodeOf(full) != connect.CodeResourceExhausted {
-		t.Errorf("a full disk: %v", full)
+		t.Errorf("RevokeBatch on a full disk = %v, want ResourceExhausted", full)
 	}
-	for err := error(nil); err == nil; err = harness.RevokeNext(t, api, h) { // what is left may be enough for one
+	for harness.RevokeNext(t, api, h) == nil { // single revocations may still fit
 	}
 	harness.ExpectWritesRefused(t, p, api, h, connect.CodeResourceExhausted, "full")
+
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
@@ -77,13 +79,14 @@ func TestDiskFull(t *testing.T) {
 func TestReadOnlyDirectory(t *testing.T) {
 	t.Parallel()
 	n := harness.NewNode(t, "")
-	mounted(t, n, "1m")
+	mountTmpfs(t, n, "1m")
 	p, api := n.Start(t)
 	h := harness.NewLedger(0)
 	if err := harness.RevokeNext(t, api, h); err != nil {
 		t.Fatal(err)
 	}
 	p.Kill()
+
 	remount := func(flags uintptr) {
 		t.Helper()
 		if err := syscall.Mount("revokd-test", n.Home, "tmpfs", syscall.MS_REMOUNT|flags, ""); err != nil {
@@ -91,8 +94,9 @@ func TestReadOnlyDirectory(t *testing.T) {
 		}
 	}
 	remount(syscall.MS_RDONLY)
-	if said := harness.StartFails(t, n); !strings.Contains(said, "read-only file system") || !strings.Contains(said, n.Home) {
-		t.Errorf("the agent says: %s", said)
+	said := harness.StartFails(t, n)
+	if !strings.Contains(said, "read-only file system") || !strings.Contains(said, n.Home) {
+		t.Errorf("the agent failed with %q, want it to name the read-only directory", said)
 	}
 	remount(0)
 	harness.ExpectNothingLost(t, n, p, h)

@@ -73,12 +73,14 @@ func (w *watcher) follow(ctx context.Context, f *harness.Fleet, m *harness.Membe
 	if err != nil {
 		return err
 	}
+
 	service := revokdv1connect.NewReplicationServiceClient(f.Client, m.Proc.URL, connect.WithGRPC())
 	ex := service.Exchange(ctx)
 	ex.RequestHeader().Set(peer.HeaderClient, "figures")
 	if err := ex.Send(nil); err != nil {
 		return err
 	}
+
 	now := func() replication.Now {
 		at := time.Now()
 		return replication.Now{Mono: time.Since(w.began), Wall: at.UnixMilli(), Guarded: at.UnixMilli()}
@@ -116,9 +118,11 @@ func fleetCPU(f *harness.Fleet) time.Duration {
 // REVOKD_FIGURES_SECONDS set the load; make figures has 10000 and 60.
 func TestPropagation(t *testing.T) {
 	rate, seconds := harness.FromEnv(t, "REVOKD_FIGURES_RATE", 500), harness.FromEnv(t, "REVOKD_FIGURES_SECONDS", 2)
-	const batch = 10 // in a call: the load must leave the machine to the nodes
+	const batch = 10 // revocations per call, so that the callers leave CPU time to the nodes
 	count := max(1, rate*seconds/batch) * batch
 	f := harness.NewFleet(t, 5)
+
+	// Compute the fingerprint of each revocation, by which the watchers recognize its record.
 	identity, err := f.Nodes[0].Admin.Identity(t.Context(), connect.NewRequest(&revokdv1.IdentityRequest{}))
 	if err != nil {
 		t.Fatal(err)
@@ -143,6 +147,8 @@ func TestPropagation(t *testing.T) {
 		}
 		numbers[replication.Key(key.Record(plan.Main()).Fingerprint)] = i
 	}
+
+	// Subscribe to every node.
 	began := time.Now()
 	ctx, stop := context.WithCancel(t.Context())
 	var following sync.WaitGroup
@@ -155,10 +161,12 @@ func TestPropagation(t *testing.T) {
 		watchers = append(watchers, w)
 		following.Go(func() {
 			if err := w.follow(ctx, f, m, uint64(key.ID())); err != nil && ctx.Err() == nil && !errors.Is(err, io.EOF) {
-				t.Errorf("%s: %v", m.Name, err)
+				t.Errorf("following %s: %v", m.Name, err)
 			}
 		})
 	}
+
+	// Revoke at a steady rate, at each node in turn.
 	acked := make([]time.Duration, count)
 	calls := make(chan int)
 	var callers sync.WaitGroup
@@ -190,6 +198,7 @@ func TestPropagation(t *testing.T) {
 	close(calls)
 	callers.Wait()
 	reached := float64(count) / time.Since(start).Seconds()
+
 	for i, w := range watchers {
 		f.Until("all seen on "+f.Nodes[i].Name, func() error {
 			if n := w.missing.Load(); n > 0 {
@@ -198,6 +207,7 @@ func TestPropagation(t *testing.T) {
 			return nil
 		})
 	}
+
 	all := make([]time.Duration, count)
 	for i := range all {
 		for _, w := range watchers {
@@ -215,6 +225,8 @@ func TestBulkBesideSingles(t *testing.T) {
 	f := harness.NewFleet(t, 5)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
+
+	// Send single revocations to n2, and time each until all nodes have it.
 	var singles sync.WaitGroup
 	var acks, seen []time.Duration
 	singles.Go(func() {
@@ -223,7 +235,7 @@ func TestBulkBesideSingles(t *testing.T) {
 			at := time.Now()
 			if _, err := f.Revoke(ctx, f.Nodes[1], id, &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_LOCAL}); err != nil {
 				if ctx.Err() == nil {
-					t.Error(err)
+					t.Errorf("Revoke(%s) = %v, want nil", id, err)
 				}
 				return
 			}
@@ -242,6 +254,8 @@ func TestBulkBesideSingles(t *testing.T) {
 			time.Sleep(5 * time.Millisecond) // leaves the processor to the bulk beside it
 		}
 	})
+
+	// Meanwhile, stream the bulk to n1.
 	began, used := time.Now(), fleetCPU(f)
 	stream := f.Nodes[0].API.RevokeStream(ctx)
 	answered := make(chan error, 1)
@@ -268,16 +282,17 @@ func TestBulkBesideSingles(t *testing.T) {
 			req.Items = append(req.Items, harness.RevokeByID("bulk-"+strconv.Itoa(i)))
 		}
 		if err := stream.Send(req); err != nil {
-			t.Fatalf("%v: %v", err, <-answered)
+			t.Fatalf("Send = %v, want nil; Receive = %v", err, <-answered)
 		}
 	}
 	if err := stream.CloseRequest(); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-answered; err != nil || last.GetRevoked() != int64(count) {
-		t.Fatalf("%v %v", last, err)
+		t.Fatalf("RevokeStream ended with %v, %v; want %d revoked", last, err, count)
 	}
 	acknowledged := time.Since(began)
+
 	for _, m := range f.Nodes {
 		f.Until("all on "+m.Name, func() error {
 			res, err := m.API.Status(ctx, connect.NewRequest(&revokdv1.StatusRequest{}))
@@ -289,10 +304,11 @@ func TestBulkBesideSingles(t *testing.T) {
 	}
 	t.Logf("%d in one stream: acknowledged after %s, on all five nodes after %s; the nodes used %s", count, acknowledged.Round(time.Millisecond),
 		time.Since(began).Round(time.Millisecond), fleetCPU(f)-used)
+
 	stop()
 	singles.Wait()
 	if len(seen) == 0 {
-		t.Fatal("no single one went through")
+		t.Fatal("no single revocation completed during the stream")
 	}
 	t.Logf("single ones beside it: acknowledged after %s; from then on until all five answer Revoked %s", harness.Quantiles(acks), harness.Quantiles(seen))
 }

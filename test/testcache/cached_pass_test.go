@@ -37,6 +37,7 @@ func TestNightlyCachedPass(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	files, err := exec.Command("git", "-C", root, "ls-files", "-z", "-co", "--exclude-standard").Output()
 	if err != nil {
 		t.Fatal(err)
@@ -56,6 +57,7 @@ func TestNightlyCachedPass(t *testing.T) {
 		cmd.Dir = filepath.Join(tree, s.module)
 		cmd.Env = append(cmd.Environ(), "GOFLAGS=") // it could hold -count=1
 		out, err := cmd.CombinedOutput()
+
 		got := passed
 		switch {
 		case strings.Contains(string(out), "--- FAIL: "+s.test):
@@ -66,7 +68,7 @@ func TestNightlyCachedPass(t *testing.T) {
 			got = cached
 		}
 		if got != want {
-			t.Fatalf("%s: %s: got %s, want %s\n%s", when, s.test, got, want, out)
+			t.Fatalf("%s: go test -run %s = %s, want %s\n%s", when, s.test, got, want, out)
 		}
 	}
 	rerunsOnce := func(when string) {
@@ -76,6 +78,7 @@ func TestNightlyCachedPass(t *testing.T) {
 			expect("again "+when, s, cached)
 		}
 	}
+
 	rerunsOnce("at the start")
 	for _, name := range []string{"go.mod", "internal/shared/faults/on.go", "internal/front/console/style.css"} {
 		write(name, harness.ReadFile(t, filepath.Join(tree, name))+"\n")
@@ -86,6 +89,7 @@ func TestNightlyCachedPass(t *testing.T) {
 	write("docs/added.md", "# No source\n")
 	expect("after a change to the manual", grpc, cached)
 
+	// A planted bug must turn the cached pass into a failure.
 	path, err := mutant.Overlay(t.TempDir(), "revoked-is-active")
 	if err != nil {
 		t.Fatal(err)

@@ -1,4 +1,4 @@
-// Command service is a program as users have it: it is built with the client package of an earlier commit.
+// Command service is a minimal user of the Go client. test/compat also builds it with the client of an earlier commit.
 //
 //	service ADDR
 //

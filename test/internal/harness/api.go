@@ -5,6 +5,7 @@ package harness
 import (
 	"context"
 	"crypto/hmac"
+	"crypto/rand"
 	"crypto/sha256"
 	"crypto/tls"
 	"encoding/base64"
@@ -38,8 +39,9 @@ func OpenReplica(t *testing.T, cfg replica.Config) *replica.Client {
 			t.Error(err)
 		}
 	})
+
 	if err := c.Ready(ctx); err != nil {
-		t.Fatalf("%v: %+v", err, c.Status())
+		t.Fatalf("Ready() = %v, want nil; status: %+v", err, c.Status())
 	}
 	return c
 }
@@ -106,6 +108,16 @@ func SignHS256(secret, claims string) string {
 	return text + "." + encode(mac.Sum(nil))
 }
 
+// ShopSecret is the HS256 secret of an example application.
+const ShopSecret = "the secret with which the shop signs its tokens"
+
+// ShopToken returns a new token of the user ann, signed with [ShopSecret] and valid for an hour.
+func ShopToken() string {
+	now := time.Now()
+	return SignHS256(ShopSecret, fmt.Sprintf(`{"jti":%q,"sub":"ann","iat":%d,"exp":%d}`,
+		rand.Text(), now.Unix(), now.Add(time.Hour).Unix()))
+}
+
 // Client returns an API client that uses HTTP/2 without TLS.
 func Client(t *testing.T, url string) revokdv1connect.RevocationServiceClient {
 	t.Helper()
@@ -128,6 +140,7 @@ type Bearer struct {
 	Token func() string
 }
 
+// RoundTrip implements [http.RoundTripper].
 func (b Bearer) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	r.Header.Set("Authorization", "Bearer "+b.Token())
@@ -162,14 +175,43 @@ func Revoke(
 }
 
 func revokeRequest(jti string, o *revokdv1.WriteOptions) *connect.Request[revokdv1.RevokeRequest] {
+	req := RevokeByID(jti)
+	req.Options = o
+	return connect.NewRequest(req)
+}
+
+// RevokeByID returns a request to revoke the token with this jti for an hour.
+func RevokeByID(jti string) *revokdv1.RevokeRequest {
 	match := &revokdv1.Match{Claims: map[string]string{"iss": Issuer, "jti": jti}}
-	return connect.NewRequest(&revokdv1.RevokeRequest{
-		Target: &revokdv1.RevokeRequest_Match{Match: match}, ExpiresAt: InAnHour(), Options: o,
-	})
+	return &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: match}, ExpiresAt: InAnHour()}
 }
 
 // ReadBody reads the body of a response. The caller closes it.
 func ReadBody(res *http.Response) (string, error) {
 	b, err := io.ReadAll(res.Body)
 	return string(b), err
+}
+
+// FillNode revokes tokens until the node is full.
+func FillNode(t *testing.T, api revokdv1connect.RevocationServiceClient) {
+	t.Helper()
+	for round := 0; ; round++ {
+		batch := &revokdv1.RevokeBatchRequest{}
+		for i := range 1000 {
+			claims := map[string]string{"jti": fmt.Sprint(round, "-", i)}
+			batch.Items = append(batch.Items, &revokdv1.RevokeRequest{
+				Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: claims}}, ExpiresAt: InAnHour(),
+			})
+		}
+
+		res, err := api.RevokeBatch(t.Context(), connect.NewRequest(batch))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if e := res.Msg.GetResults()[999].GetError(); e.GetDetail().GetKind() == "full" {
+			return
+		} else if e != nil {
+			t.Fatalf("RevokeBatch refused its last item with %v, want the kind full", e)
+		}
+	}
 }

@@ -1,5 +1,3 @@
-//go:build unix
-
 package harness
 
 import (
@@ -13,10 +11,11 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// RevokeNext sends an entry and remembers it if it is acknowledged.
+// RevokeNext sends the ledger's next entry, and records it if it is acknowledged.
 func RevokeNext(t *testing.T, api revokdv1connect.RevocationServiceClient, h *Ledger) error {
 	t.Helper()
 	e := h.NextEntry()
@@ -27,11 +26,15 @@ func RevokeNext(t *testing.T, api revokdv1connect.RevocationServiceClient, h *Le
 	return err
 }
 
-// ExpectWritesRefused fails unless the node refuses a write with a code and words that say why, goes on with checks, and is not ready for the same reason.
-func ExpectWritesRefused(t *testing.T, p *agentproc.Process, api revokdv1connect.RevocationServiceClient, h *Ledger, code connect.Code, why string) {
+// ExpectWritesRefused checks that the node refuses a write with code and blames its disk, that it still answers checks,
+// and that /readyz fails with a reason that contains why.
+func ExpectWritesRefused(
+	t *testing.T, p *agentproc.Process, api revokdv1connect.RevocationServiceClient, h *Ledger,
+	code connect.Code, why string,
+) {
 	t.Helper()
 	if err := RevokeNext(t, api, h); connect.CodeOf(err) != code || !strings.Contains(err.Error(), "disk") {
-		t.Errorf("write: %v, want %s", err, code)
+		t.Errorf("Revoke = %v, want %s because of the disk", err, code)
 	}
 	if missing := Lost(t, api, h.Acked); len(missing) > 0 {
 		t.Errorf("%d of %d acknowledged revocations are not revoked", len(missing), len(h.Acked))
@@ -44,19 +47,13 @@ func ExpectWritesRefused(t *testing.T, p *agentproc.Process, api revokdv1connect
 // AwaitWritable waits until the node takes writes again and is ready.
 func AwaitWritable(t *testing.T, p *agentproc.Process, api revokdv1connect.RevocationServiceClient, h *Ledger) {
 	t.Helper()
-	var err error
-	for end := time.Now().Add(Patience); time.Now().Before(end); time.Sleep(20 * time.Millisecond) { // it looks at the disk ten times a second
-		err = RevokeNext(t, api, h)
-		if err == nil {
-			if status, waiting := readiness(t, p); status != http.StatusOK {
-				t.Errorf("/readyz: %d, %s", status, waiting)
-			}
-			return
-		}
+	wait.ForSuccess(t, Patience, "the node accepts writes again", func() error { return RevokeNext(t, api, h) })
+	if status, waiting := readiness(t, p); status != http.StatusOK {
+		t.Errorf("GET /readyz = %d, waiting for %q; want 200", status, waiting)
 	}
-	t.Fatalf("no writes though the cause is gone: %v", err)
 }
 
+// readiness returns the status of /readyz, and what the node is waiting for.
 func readiness(t *testing.T, p *agentproc.Process) (status int, waiting string) {
 	t.Helper()
 	res, err := http.Get(p.URL + "/readyz")
@@ -64,6 +61,7 @@ func readiness(t *testing.T, p *agentproc.Process) (status int, waiting string) 
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
+
 	var answer struct{ WaitingFor []string }
 	if err := json.NewDecoder(res.Body).Decode(&answer); err != nil {
 		t.Fatal(err)
@@ -71,11 +69,13 @@ func readiness(t *testing.T, p *agentproc.Process) (status int, waiting string) 
 	return res.StatusCode, strings.Join(answer.WaitingFor, "; ")
 }
 
-// ExpectNothingLost starts the node again after a kill: everything acknowledged is revoked.
+// ExpectNothingLost kills and restarts the node, and checks that it has every acknowledged entry and accepts a write.
+// It leaves the node stopped.
 func ExpectNothingLost(t *testing.T, n *Node, p *agentproc.Process, h *Ledger) {
 	t.Helper()
 	p.Kill()
 	p, api := n.Start(t)
+
 	if missing := Lost(t, api, h.Acked); len(missing) > 0 {
 		t.Errorf("%d of %d acknowledged revocations were forgotten", len(missing), len(h.Acked))
 	}
@@ -85,18 +85,19 @@ func ExpectNothingLost(t *testing.T, n *Node, p *agentproc.Process, h *Ledger) {
 	p.Kill()
 }
 
-// StartFails starts an agent that must not start, and returns what it says.
+// StartFails starts the agent, checks that it exits with code 1, and returns the text of that failure.
 func StartFails(t *testing.T, n *Node) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), Patience)
 	defer cancel()
-	p, err := agentproc.Start(ctx, agentproc.Config{Args: []string{n.Program, "agent", "--dev", "--api-addr", "127.0.0.1:0"}, Env: n.Env, Dir: n.Home})
+	p, err := agentproc.Start(ctx, n.config())
 	if err == nil {
 		p.Kill()
-		t.Fatal("the agent starts")
+		t.Fatal("the agent started, want it to fail")
 	}
+
 	if ctx.Err() != nil || !strings.Contains(err.Error(), "ended with exit code 1") {
-		t.Errorf("the agent does not end with code 1: %v", err)
+		t.Errorf("starting the agent: %v, want exit code 1", err)
 	}
 	return err.Error()
 }

@@ -17,6 +17,7 @@ import (
 
 	replica "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/revocation"
@@ -77,6 +78,7 @@ func (f *Fleet) Start(m *Member) {
 	f.T.Helper()
 	ctx, cancel := context.WithTimeout(f.T.Context(), Patience)
 	defer cancel()
+
 	args := []string{
 		cmp.Or(m.Program, f.Program), "agent", "--dev", "--node-name", m.Name, "--data-dir", f.Home,
 		"--api-addr", "127.0.0.1:" + max(m.Port, "0"),
@@ -86,11 +88,13 @@ func (f *Fleet) Start(m *Member) {
 			args = append(args, "--join", strings.TrimPrefix(other.Proc.URL, "http://"))
 		}
 	}
+
 	p, err := agentproc.Start(ctx, agentproc.Config{Args: append(args, f.Args...), Env: environ(f.Home), Dir: f.Home})
 	if err != nil {
-		f.T.Fatalf("%s: %v", m.Name, err)
+		f.T.Fatalf("starting %s: %v", m.Name, err)
 	}
 	f.T.Cleanup(p.Kill)
+
 	m.Proc = p
 	m.Port = p.URL[strings.LastIndexByte(p.URL, ':')+1:]
 	m.HTTP = f.Client
@@ -107,7 +111,7 @@ func (f *Fleet) Kill(m *Member) {
 // AwaitVoters waits until every running node has a list of n voters.
 func (f *Fleet) AwaitVoters(n int) {
 	f.T.Helper()
-	f.Until(fmt.Sprintf("%d voters", n), func() error {
+	f.Until(fmt.Sprintf("there are %d voters", n), func() error {
 		for _, m := range f.Running() {
 			res, err := m.Admin.Members(f.T.Context(), connect.NewRequest(&revokdv1.MembersRequest{}))
 			if err != nil {
@@ -129,19 +133,11 @@ func (f *Fleet) Running() []*Member {
 // Until polls until ok returns nil. After [Patience] it prints the nodes' logs and ends the test.
 func (f *Fleet) Until(what string, ok func() error) {
 	f.T.Helper()
-	deadline := time.Now().Add(Patience)
-	for {
-		err := ok()
-		if err == nil {
-			return
+	if err := wait.Poll(Patience, 20*time.Millisecond, ok); err != nil {
+		for _, m := range f.Running() {
+			f.T.Logf("%s:\n%s", m.Name, m.Proc.Stderr())
 		}
-		if time.Now().After(deadline) {
-			for _, m := range f.Running() {
-				f.T.Logf("%s:\n%s", m.Name, m.Proc.Stderr())
-			}
-			f.T.Fatalf("never: %s: %v", what, err)
-		}
-		time.Sleep(20 * time.Millisecond)
+		f.T.Fatalf("timed out waiting until %s: %v", what, err)
 	}
 }
 
@@ -214,15 +210,17 @@ func (f *Fleet) MeasureVisibility(t *testing.T, c *replica.Client, m *Member, n 
 		if _, err := f.Revoke(t.Context(), m, id, local); err != nil {
 			t.Fatal(err)
 		}
+
 		acked := time.Now()
 		for Verdict(c, id) != revocation.Revoked {
 			if time.Since(acked) > Patience {
-				t.Fatalf("%s: not visible: %+v", id, c.Status())
+				t.Fatalf("the revocation of %s has not reached the replica; status: %+v", id, c.Status())
 			}
-			runtime.Gosched()
+			runtime.Gosched() // a sleep would distort the measurement
 		}
 		seen := time.Now()
-		call, ack = append(call, seen.Sub(began)), append(ack, seen.Sub(acked))
+		call = append(call, seen.Sub(began))
+		ack = append(ack, seen.Sub(acked))
 	}
 	t.Logf("%s: visible after the local acknowledgement: %s; after the call: %s", what, Quantiles(ack), Quantiles(call))
 }

@@ -14,13 +14,16 @@ package harness
 
 import (
 	"bytes"
+	"crypto/rand"
 	"errors"
 	"flag"
 	"fmt"
 	"net/http"
 	"os"
+	"os/exec"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -29,6 +32,7 @@ import (
 	"github.com/revokd/revokd/internal/testkit/gobuild"
 	"github.com/revokd/revokd/internal/testkit/history"
 	"github.com/revokd/revokd/internal/testkit/leaktest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 )
 
 // Patience is the timeout for anything that must happen in a test.
@@ -72,6 +76,7 @@ func Freeze(t *testing.T, p *agentproc.Process) {
 	if err := p.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
+
 	for {
 		var status syscall.WaitStatus
 		_, err := syscall.Wait4(p.Pid(), &status, syscall.WUNTRACED, nil)
@@ -80,7 +85,7 @@ func Freeze(t *testing.T, p *agentproc.Process) {
 		}
 		// On macOS and the BSDs, status.Stopped is false if the signal was SIGSTOP.
 		if err != nil || status.Exited() || status.Signaled() {
-			t.Fatalf("it does not stop: %v, status %#x", err, status)
+			t.Fatalf("Wait4 after SIGSTOP = %v, status %#x; want a stopped process", err, status)
 		}
 		return
 	}
@@ -98,15 +103,8 @@ func SaveReport(t *testing.T, r history.Report) {
 // WaitFor polls until ok returns nil. After [Patience] it marks the test as failed, and returns.
 func WaitFor(t *testing.T, what string, ok func() error) {
 	t.Helper()
-	for deadline := time.Now().Add(Patience); ; time.Sleep(50 * time.Millisecond) {
-		err := ok()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Errorf("never: %s: %v", what, err)
-			return
-		}
+	if err := wait.Poll(Patience, 50*time.Millisecond, ok); err != nil {
+		t.Errorf("timed out waiting until %s: %v", what, err)
 	}
 }
 
@@ -166,4 +164,28 @@ func FromEnv(t *testing.T, name string, def int) int {
 		t.Fatalf("%s: want a number above 0", name)
 	}
 	return v
+}
+
+// MustRun runs a command, and ends the test if it fails.
+func MustRun(t *testing.T, args ...string) {
+	t.Helper()
+	if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
+		t.Fatalf("%s failed: %v: %s", strings.Join(args, " "), err, out)
+	}
+}
+
+// WritePublic writes a file that every user can reach and read, whatever the umask is.
+func WritePublic(t *testing.T, path, text string) {
+	t.Helper()
+	MustRun(t, "install", "-D", "-m", "644", os.DevNull, path)
+	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// RandomBytes returns n random bytes.
+func RandomBytes(n int) []byte {
+	b := make([]byte, n)
+	rand.Read(b)
+	return b
 }

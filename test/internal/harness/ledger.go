@@ -128,6 +128,8 @@ func (h *Ledger) stream(ctx context.Context, client revokdv1connect.RevocationSe
 	var sent []Entry
 	room := make(chan struct{}, window/message)
 	ended := make(chan struct{})
+
+	// Send a message whenever the window has room for it.
 	go func() {
 		defer func() { _ = s.CloseRequest() }() // the node may be gone
 		for {
@@ -136,6 +138,7 @@ func (h *Ledger) stream(ctx context.Context, client revokdv1connect.RevocationSe
 			case <-ended:
 				return
 			}
+
 			batch := make([]Entry, message)
 			items := make([]*revokdv1.RevokeRequest, message)
 			for i := range batch {
@@ -151,6 +154,8 @@ func (h *Ledger) stream(ctx context.Context, client revokdv1connect.RevocationSe
 		}
 	}()
 	defer close(ended)
+
+	// Record the acknowledgements, and make room for each message that is complete.
 	for done := int64(0); ; {
 		m, err := s.Receive()
 		switch {
@@ -163,6 +168,7 @@ func (h *Ledger) stream(ctx context.Context, client revokdv1connect.RevocationSe
 		if len(m.GetErrors()) > 0 {
 			return fmt.Errorf("the node refused an item: %s", m.GetErrors()[0].GetError().GetMessage())
 		}
+
 		mu.Lock()
 		h.Ack(sent[done:m.GetAcknowledged()]...)
 		mu.Unlock()
@@ -183,13 +189,15 @@ func Lost(t *testing.T, client revokdv1connect.RevocationServiceClient, entries 
 		for _, e := range batch {
 			req.Items = append(req.Items, e.check(time.Now()))
 		}
+
 		res, err := client.CheckBatch(t.Context(), connect.NewRequest(req))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if len(res.Msg.GetResults()) != len(batch) {
-			t.Fatalf("%d answers to %d questions", len(res.Msg.GetResults()), len(batch))
+			t.Fatalf("CheckBatch returned %d results, want %d", len(res.Msg.GetResults()), len(batch))
 		}
+
 		for i, r := range res.Msg.GetResults() {
 			if r.GetResponse().GetVerdict() != revokdv1.Verdict_VERDICT_REVOKED {
 				missing = append(missing, batch[i])

@@ -1,5 +1,3 @@
-//go:build unix
-
 package harness
 
 import (
@@ -20,19 +18,21 @@ import (
 	"github.com/revokd/revokd/internal/testkit/agentproc"
 )
 
-// Sockets returns the addresses at which a process listens or takes packets, from what the kernel says of its files.
+// Sockets returns the addresses of a process's TCP listeners and unconnected UDP sockets, as /proc shows them.
 func Sockets(t *testing.T, pid int) (found []netip.AddrPort) {
 	t.Helper()
 	inodes := map[string]bool{}
 	fds, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
 	if err != nil || len(fds) == 0 {
-		t.Fatalf("no files of %d: %v", pid, err)
+		t.Fatalf("found no open files of process %d: %v", pid, err)
 	}
 	for _, fd := range fds {
 		if to, err := os.Readlink(fd); err == nil && strings.HasPrefix(to, "socket:[") {
 			inodes[strings.Trim(to, "socket:[]")] = true
 		}
 	}
+
+	// The kernel's tables cover the whole network namespace, so select the process's sockets by inode.
 	const listening, unconnected = "0A", "07"
 	for file, state := range map[string]string{"tcp": listening, "tcp6": listening, "udp": unconnected, "udp6": unconnected} {
 		f, err := os.Open(fmt.Sprintf("/proc/%d/net/%s", pid, file))
@@ -54,7 +54,7 @@ func Sockets(t *testing.T, pid int) (found []netip.AddrPort) {
 	return found
 }
 
-// kernelAddr reads an address as the kernel prints it: words of four bytes, each in the order of the machine.
+// kernelAddr parses an address of /proc/net: hexadecimal words of four bytes, which it takes to be little-endian.
 func kernelAddr(t *testing.T, text string) netip.AddrPort {
 	t.Helper()
 	host, port, _ := strings.Cut(text, ":")
@@ -65,15 +65,16 @@ func kernelAddr(t *testing.T, text string) netip.AddrPort {
 	for word := range slices.Chunk(b, 4) {
 		slices.Reverse(word)
 	}
+
 	ip, ok := netip.AddrFromSlice(b)
 	n, err := strconv.ParseUint(port, 16, 16)
 	if !ok || err != nil {
-		t.Fatalf("%s is no address", text)
+		t.Fatalf("cannot parse the socket address %q", text)
 	}
 	return netip.AddrPortFrom(ip.Unmap(), uint16(n))
 }
 
-// PlainArgs returns the arguments of a node that is not for development and has no TLS.
+// PlainArgs writes key files to n.Home, and returns the flags for an agent that uses them, without --dev or TLS.
 func PlainArgs(n *Node, t *testing.T) []string {
 	t.Helper()
 	put := func(name, text string) string {
@@ -89,11 +90,15 @@ func PlainArgs(n *Node, t *testing.T) []string {
 	}
 }
 
-func StartAgent(t *testing.T, n *Node, apart *syscall.SysProcAttr, args ...string) *agentproc.Process {
+// StartAgent starts revokd agent with exactly these arguments, and waits until it is ready. With sys, which may put the
+// agent into a network namespace that the test cannot reach, it only waits until the agent listens.
+func StartAgent(t *testing.T, n *Node, sys *syscall.SysProcAttr, args ...string) *agentproc.Process {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), Patience)
 	defer cancel()
-	p, err := agentproc.Start(ctx, agentproc.Config{Args: append([]string{n.Program, "agent"}, args...), Env: n.Env, Dir: n.Home, Sys: apart, Unready: apart != nil})
+	p, err := agentproc.Start(ctx, agentproc.Config{
+		Args: append([]string{n.Program, "agent"}, args...), Env: n.Env, Dir: n.Home, Sys: sys, Unready: sys != nil,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

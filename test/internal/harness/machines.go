@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -64,6 +65,7 @@ func newMachines(t *testing.T, apiPort, gossipPort string) *Machines {
 		Net: fmt.Sprintf("127.%d.%d.", 1+b[0]%254, b[1]), Procs: map[string]*agentproc.Process{},
 	}
 	m.Join = []string{m.GossipAddr("n1"), m.GossipAddr("n2"), m.GossipAddr("n3")}
+
 	m.Must("setup", "--cluster", "test", "--node", "n1", "--out", "made")
 	for name, text := range map[string]string{
 		"fingerprint.key": "00112233445566778899aabbccddeeff",
@@ -101,6 +103,7 @@ func (m *Machines) StartAt(at, name, dir string, flags ...string) *agentproc.Pro
 	m.Helper()
 	ctx, cancel := context.WithTimeout(m.Context(), Patience)
 	defer cancel()
+
 	args := []string{
 		m.Program, "agent", "--node-name", name, "--data-dir", m.Path(dir),
 		"--api-addr", at + ":" + m.apiPort, "--gossip-addr", at + ":" + m.gossipPort,
@@ -110,9 +113,10 @@ func (m *Machines) StartAt(at, name, dir string, flags ...string) *agentproc.Pro
 		args = append(args, "--join", addr)
 	}
 	args = append(args, flags...)
+
 	p, err := agentproc.Start(ctx, agentproc.Config{Args: args, Env: m.Env(), Dir: m.Home, Unready: true})
 	if err != nil {
-		m.Fatalf("%s: %v", name, err)
+		m.Fatalf("starting %s: %v", name, err)
 	}
 	m.Cleanup(p.Kill)
 	m.Procs[dir] = p
@@ -170,19 +174,11 @@ func (m *Machines) API(name string) revokdv1connect.RevocationServiceClient {
 // Until polls until ok returns nil. After [Patience] it prints the nodes' logs and ends the test.
 func (m *Machines) Until(what string, ok func() error) {
 	m.Helper()
-	deadline := time.Now().Add(Patience)
-	for {
-		err := ok()
-		if err == nil {
-			return
+	if err := wait.Poll(Patience, 20*time.Millisecond, ok); err != nil {
+		for name, p := range m.Procs {
+			m.Logf("%s:\n%s", name, p.Stderr())
 		}
-		if time.Now().After(deadline) {
-			for name, p := range m.Procs {
-				m.Logf("%s:\n%s", name, p.Stderr())
-			}
-			m.Fatalf("never: %s: %v", what, err)
-		}
-		time.Sleep(20 * time.Millisecond)
+		m.Fatalf("timed out waiting until %s: %v", what, err)
 	}
 }
 
@@ -226,12 +222,14 @@ func ManualCommands(t *testing.T, page, section string) (lines []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, rest, found := strings.Cut(string(text), "\n## "+section+"\n")
 	_, rest, fenced := strings.Cut(rest, "\n```sh\n")
 	block, _, ends := strings.Cut(rest, "\n```\n")
 	if !found || !fenced || !ends {
-		t.Fatalf("the handbook has no commands in %q", section)
+		t.Fatalf("%s has no sh block in the section %q", page, section)
 	}
+
 	for line := range strings.Lines(block) {
 		line, _, _ = strings.Cut(line, " #")
 		if strings.TrimSpace(line) != "" {
@@ -256,7 +254,7 @@ func (m *Machines) Readiness(name string) (ready bool, why string) {
 		}
 		ready, why = res.StatusCode == http.StatusOK, string(text)
 		if !ready && page == "healthz" {
-			m.Fatalf("%s is not alive: %s", name, why)
+			m.Fatalf("%s: GET /healthz = %s, %s; want 200", name, res.Status, why)
 		}
 	}
 	return ready, why

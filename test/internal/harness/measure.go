@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/testkit/agentproc"
-	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
 // MetricOf returns the value of a time series of a node.
@@ -25,7 +24,7 @@ func MetricOf(t *testing.T, m *Member, series string) string {
 	text, err := ReadBody(res)
 	_, rest, found := strings.Cut(text, "\n"+series+" ")
 	if err != nil || !found {
-		t.Fatalf("%s has no %s: %v", m.Name, series, err)
+		t.Fatalf("the metrics of %s lack %s (read error: %v)", m.Name, series, err)
 	}
 	value, _, _ := strings.Cut(rest, "\n")
 	return value
@@ -46,8 +45,8 @@ func RSS(t *testing.T, p *agentproc.Process) int64 {
 	return kib << 10
 }
 
-// CPUTime returns what processes have used of processors, 0 where the system does not tell: on a machine with other work it says more than the
-// time on the wall.
+// CPUTime returns the total CPU time of the processes, or 0 if /proc does not show it. Unlike elapsed time, it depends
+// little on what else the machine is doing.
 func CPUTime(all ...*agentproc.Process) (used time.Duration) {
 	for _, p := range all {
 		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Pid()))
@@ -64,11 +63,4 @@ func CPUTime(all ...*agentproc.Process) (used time.Duration) {
 		}
 	}
 	return used
-}
-
-func RevokeByID(jti string) *revokdv1.RevokeRequest {
-	return &revokdv1.RevokeRequest{
-		Target:    &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": Issuer, "jti": jti}}},
-		ExpiresAt: InAnHour(),
-	}
 }

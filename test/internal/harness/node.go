@@ -79,7 +79,7 @@ func (n *Node) Try(t *testing.T, args ...string) (code int, output string) {
 	cmd.Env, cmd.Dir = n.Env, n.Home
 	out, err := cmd.CombinedOutput()
 	if cmd.ProcessState == nil || cmd.ProcessState.ExitCode() < 0 {
-		t.Fatalf("%s: %v\n%s", strings.Join(args, " "), err, out)
+		t.Fatalf("revokd %s did not start, or was killed: %v\n%s", strings.Join(args, " "), err, out)
 	}
 	return cmd.ProcessState.ExitCode(), string(out)
 }
@@ -89,7 +89,7 @@ func (n *Node) Must(t *testing.T, args ...string) string {
 	t.Helper()
 	code, output := n.Try(t, args...)
 	if code != 0 {
-		t.Fatalf("%s: exit code %d\n%s", strings.Join(args, " "), code, output)
+		t.Fatalf("revokd %s: exit code %d, want 0\n%s", strings.Join(args, " "), code, output)
 	}
 	return output
 }
@@ -132,6 +132,7 @@ func (n *Node) Restore(t *testing.T, backup string) (other *Node, output string)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	output = other.Must(t, "restore", filepath.Join(n.Home, backup), "--node-name", "dev")
 	other.Must(t, "journal", "verify")
 	return other, output

@@ -35,6 +35,7 @@ type WithSecret struct {
 	Secret string
 }
 
+// Do sets the Authorization header of r and sends it.
 func (w WithSecret) Do(r *http.Request) (*http.Response, error) {
 	r.Header.Set("Authorization", "Bearer "+w.Secret)
 	return w.Client.Do(r)

@@ -22,6 +22,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -57,6 +58,7 @@ func NewSecured(t *testing.T, n int, flags ...string) *Secured {
 		args = append(args, "--node", fmt.Sprintf("n%d=127.0.0.1", i+1))
 	}
 	s.Must(args...)
+
 	source, err := pki.Load(pki.Config{
 		CA: s.Path("admin/ca.crt"), Cert: s.Path("admin/admin.crt"), Key: s.Path("admin/admin.key"),
 		Clock: clock.System(),
@@ -64,8 +66,10 @@ func NewSecured(t *testing.T, n int, flags ...string) *Secured {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Admin, s.ReloadAdmin = source.ClientConfig(""), source.Reload
+	s.Admin = source.ClientConfig("")
+	s.ReloadAdmin = source.Reload
 	s.Issue("login.token")
+
 	for i := range n {
 		m := &SecuredNode{Name: fmt.Sprintf("n%d", i+1), HTTP: HTTPSClient(t, s.Admin)}
 		dir := filepath.Join(s.Home, "cluster", "nodes", m.Name)
@@ -83,6 +87,7 @@ func NewSecured(t *testing.T, n int, flags ...string) *Secured {
 		s.Nodes = append(s.Nodes, m)
 		s.Start(m)
 	}
+
 	for _, m := range s.Nodes {
 		s.Until(m.Name+" is ready and knows of the others", func() error {
 			if !m.Proc.Ready(t.Context()) {
@@ -103,11 +108,12 @@ func (s *Secured) Start(m *SecuredNode) {
 	var err error
 	cfg := agentproc.Config{Args: m.Args, Env: environ(s.Home), Dir: s.Home, HTTP: m.HTTP, Unready: true}
 	if m.Proc, err = agentproc.Start(ctx, cfg); err != nil {
-		s.Fatalf("%s: %v", m.Name, err)
+		s.Fatalf("starting %s: %v", m.Name, err)
 	}
 	s.Cleanup(m.Proc.Kill)
 	m.API = revokdv1connect.NewRevocationServiceClient(m.HTTP, m.Proc.URL)
 	m.Admin = revokdv1connect.NewClusterServiceClient(m.HTTP, m.Proc.URL)
+
 	s.Until(m.Name+" gossips", func() error {
 		res, err := m.Admin.Members(ctx, connect.NewRequest(&revokdv1.MembersRequest{}))
 		if err != nil {
@@ -158,16 +164,9 @@ func (s *Secured) Accept(entries ...string) {
 // Until polls until ok returns nil. After [Patience] it ends the test.
 func (s *Secured) Until(what string, ok func() error) {
 	s.Helper()
-	deadline := time.Now().Add(Patience)
-	for {
-		err := ok()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			s.Fatalf("never: %s: %v", what, err)
-		}
-		time.Sleep(25 * time.Millisecond) // many polls cost a TLS handshake
+	const interval = 25 * time.Millisecond // many polls cost a TLS handshake
+	if err := wait.Poll(Patience, interval, ok); err != nil {
+		s.Fatalf("timed out waiting until %s: %v", what, err)
 	}
 }
 
@@ -201,9 +200,10 @@ func (s *Secured) Reload() {
 			return nil
 		})
 		if strings.Contains(n.Proc.Stderr(), "nothing was reloaded") {
-			s.Fatalf("%s:\n%s", n.Name, n.Proc.Stderr())
+			s.Fatalf("%s rejected its files after SIGHUP; log:\n%s", n.Name, n.Proc.Stderr())
 		}
 	}
+
 	if err := s.ReloadAdmin(); err != nil {
 		s.Fatal(err)
 	}

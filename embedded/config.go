@@ -30,7 +30,8 @@ type Config struct {
 	// Join lists the instances that vote, at least three, as host or host:port of their GossipAddr. A new cluster forms
 	// when all of them are up. An instance that is not in the list joins and does not vote. Required unless Alone.
 	Join []string
-	// FirstVoters lists the Name of each voter, if Join cannot: behind NAT, or with dns+name for all addresses of a name.
+	// FirstVoters lists the Name of each voter. It is needed if Join does not identify the voters: behind NAT, or if
+	// Join uses dns+name, which stands for all addresses of a name.
 	FirstVoters []string
 	// Alone says that the service has exactly one instance. Two instances with Alone do not see each other's logouts.
 	Alone bool
@@ -43,13 +44,13 @@ type Config struct {
 	Issuer        string // the URL of an OpenID provider
 	// TokenLifetime is the longest lifetime of a token. Tokens that live longer are Unknown. Default 90 days; tokens
 	// without iat need their exact lifetime here.
-	// If it is not set, a longer lifetime of the stored data or of the other instances stays.
+	// If it is not set, and the stored data or the other instances have a longer lifetime, that one is kept.
 	// For tokens that are valid until revoked, use revocation.Unlimited.
 	TokenLifetime time.Duration
 	// UserClaim and SessionClaim name the claims with the user and the session. Default: sub, sid or a usual equivalent.
 	UserClaim, SessionClaim string
 
-	Name       string // of the node; default: that of the data in DataDir, else the host name
+	Name       string // the node's name; default: the name under which DataDir has data, else the host name
 	APIAddr    string // for the other nodes and the revokd command, with TLS; default :7950
 	GossipAddr string // ip:port, UDP and TCP; default: port 7956 where the API listens. Not with Alone.
 	// MaxBytes limits the node's memory for revocations. The client needs as much again. A full node refuses further
@@ -62,7 +63,7 @@ type Config struct {
 
 const defaultMaxBytes = 256 << 20
 
-// validate refuses what the agent would accept although it is almost surely a mistake in a service.
+// validate rejects settings that "revokd agent" would accept, but that are almost surely a mistake in a service.
 func (c *Config) validate() error {
 	voters := cmp.Or(len(c.FirstVoters), len(c.Join))
 	keys := []bool{c.JWTSecretFile != "", len(c.JWTSecret) > 0, c.JWTPublicKey != nil, c.JWKSURL != "", c.Issuer != ""}
@@ -90,6 +91,7 @@ func (c *Config) validate() error {
 
 func (c *Config) logger() hclog.Logger { return slogbridge.New(cmp.Or(c.Slog, slog.Default())) }
 
+// agent returns the configuration of the node.
 func (c *Config) agent() app.AgentConfig {
 	a := app.AgentConfig{
 		Version: version.Module(), Logger: c.logger().Named("revokd"),
@@ -100,40 +102,45 @@ func (c *Config) agent() app.AgentConfig {
 			TokenLifetime: c.TokenLifetime, UserClaim: c.UserClaim, SessionClaim: c.SessionClaim,
 		},
 	}
-	if len(c.JWTSecret) == 0 { // as from an environment variable that is not set
+
+	if len(c.JWTSecret) == 0 { // an unset environment variable gives an empty secret, which counts as none
 		a.Domain.Secret = nil
 	}
 	if c.JWTSecretFile != "" {
 		a.Domain.SecretFiles = []string{c.JWTSecretFile}
 	}
+
 	a.Cluster.Gossip.Seeds, a.Cluster.Gossip.Bind, a.Cluster.FirstVoters = c.Join, c.GossipAddr, c.FirstVoters
 	a.Node.Store.MaxBytes, a.Node.MaxStaleness = cmp.Or(c.MaxBytes, defaultMaxBytes), maxStaleness
 	return a
 }
 
+// client returns the configuration of the node's client. [Start] adds the addresses and TLS.
 func (c *Config) client() client.Config {
 	return client.Config{OnUnknown: c.OnUnknown, MaxStaleness: maxStaleness, Logger: c.logger()}
 }
 
-// formingWait is how long after Start checks wait for the instances to find each other.
+// formingWait is the period after Start during which checks block until the cluster has formed.
 const formingWait = 5 * time.Second
 
+// hooks returns the client settings that client.Config does not export.
 func (c *Config) hooks() clientapi.Hooks {
 	h := clientapi.Hooks{Reword: withFields}
-	if c.OnUnknown == (client.Policy{}) { // a service that fails open would rather not wait
+	if c.OnUnknown == (client.Policy{}) { // wait only under the default policy, which would deny the request
 		h.FirstSyncWait = formingWait
 	}
 	return h
 }
 
-// addresses returns the nodes for the client: this one, which listens on own, and the hosts of Join at the same port.
-// With those the service goes on while its own node is catching up or has failed.
+// addresses returns the API addresses for the client: own, on which this node listens, and the hosts of Join at the
+// same port. The client uses the others while its own node is catching up or has failed.
 func (c *Config) addresses(own string) []string {
-	host, port, _ := net.SplitHostPort(own) // the address of a listener
+	host, port, _ := net.SplitHostPort(own) // cannot fail for the address of a listener
 	if ip, err := netip.ParseAddr(host); err == nil && ip.IsUnspecified() {
 		host = "127.0.0.1"
 	}
 	addrs := []string{net.JoinHostPort(host, port)}
+
 	for _, seed := range c.Join {
 		host, _, err := net.SplitHostPort(seed)
 		if err != nil {

@@ -21,7 +21,7 @@
 // it has replaced more than 8 MiB of its table, and when it is closed with a larger table than that. It reports to a
 // global sink of hashicorp/go-metrics if the service sets one.
 //
-// An error that names a flag, such as --issuers, means a setting that only separate nodes have, or a command.
+// If an error names a flag, such as --issuers, it refers to a revokd command or to a setting that [Config] lacks.
 //
 // # Goroutines
 //
@@ -51,10 +51,10 @@ import (
 type Node struct {
 	*client.Client
 
-	api     *edge.Edge
-	stop    context.CancelFunc
-	done    chan struct{}
-	failure error // set before done is closed
+	api     *edge.Edge         // the node's API server, which reports readiness and metrics
+	stop    context.CancelFunc // shuts the node down
+	done    chan struct{}      // closed when the node has ended
+	failure error              // why the node ended, or nil after a clean stop; set before done is closed
 }
 
 // Start starts a node and its client. It returns before the instances have found each other. Checks wait for that in
@@ -69,6 +69,8 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("embedded: %w: %w", client.ErrConfig, err)
 	}
+
+	// The node outlives ctx. As it starts, its callbacks deliver what the client needs to connect.
 	life, stop := context.WithCancel(context.WithoutCancel(ctx))
 	n := &Node{stop: stop, done: make(chan struct{})}
 	agent, replica := cfg.agent(), cfg.client()
@@ -77,6 +79,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	agent.Assembled = func(e *edge.Edge) { n.api = e }
 	agent.Listening = func(addr string) { listening <- addr }
 
+	// Run the node. If it fails during startup, abort ends the wait below.
 	starting, abort := context.WithCancel(ctx)
 	defer abort()
 	go func() {
@@ -86,6 +89,8 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 			n.failure = fmt.Errorf("embedded: %w", withFields(err))
 		}
 	}()
+
+	// Open the client as soon as the node listens.
 	var err error
 	select {
 	case addr := <-listening:
@@ -97,6 +102,8 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err == nil {
 		return n, nil
 	}
+
+	// The start has failed. Prefer the node's own failure to the cancellation that it has caused.
 	stop()
 	<-n.done
 	if n.failure != nil && ctx.Err() == nil {
@@ -116,11 +123,13 @@ const maxStaleness = 30 * time.Second
 func (n *Node) Ready(ctx context.Context) error {
 	tick := time.NewTicker(readyPoll)
 	defer tick.Stop()
+
 	for n.Err() == nil {
 		missing := n.waitingFor()
 		if len(missing) == 0 {
 			return nil
 		}
+
 		select {
 		case <-ctx.Done():
 			err := fmt.Errorf("embedded: not ready: %s: %w", strings.Join(missing, "; "), ctx.Err())
@@ -131,6 +140,7 @@ func (n *Node) Ready(ctx context.Context) error {
 	return n.Err()
 }
 
+// waitingFor returns the reasons why the node or its client is not ready, or nil if both are.
 func (n *Node) waitingFor() []string {
 	if missing := n.api.WaitingFor(); len(missing) > 0 {
 		return missing

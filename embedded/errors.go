@@ -15,9 +15,11 @@ import (
 // cluster. Only a new [Start] helps.
 var ErrStopped = errors.New("embedded: the node has stopped")
 
-// startError makes the failure of a node that did not start match the sentinel that says whether a retry helps.
+// startError classifies the failure of a node that did not start. It matches client.ErrUnavailable if a retry may help,
+// and client.ErrConfig otherwise.
 func startError(err error) error {
-	if errors.Is(err, platform.ErrAddrInUse) || errors.Is(err, journal.ErrLocked) { // as by a former instance
+	// The previous instance may still hold the port or the data directory.
+	if errors.Is(err, platform.ErrAddrInUse) || errors.Is(err, journal.ErrLocked) {
 		return clientapi.Mark(err, client.ErrUnavailable)
 	}
 	return clientapi.Mark(err, client.ErrConfig)
@@ -34,9 +36,11 @@ func (e fieldError) Error() string {
 	return flagOrCommand.ReplaceAllStringFunc(e.error.Error(), func(s string) string { return cmp.Or(fields[s], s) })
 }
 
-// flagOrCommand matches a command in backquotes as a whole, because it needs its flags.
+// flagOrCommand matches a flag, or a whole command in backquotes. Matching the command keeps the flags inside it from
+// being replaced.
 var flagOrCommand = regexp.MustCompile("`[^`]*`|" + `\B--[a-z][a-z-]*`)
 
+// fields maps each flag of "revokd agent" to the field of [Config] that has the same effect.
 var fields = map[string]string{
 	"--api-addr":            "APIAddr",
 	"--api-advertise":       "APIAddr",

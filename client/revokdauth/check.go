@@ -11,7 +11,8 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// summaries is the cache of [Check]. All clients can share it, because a summary is void for any other replica.
+// summaries is the cache of [Check]. All clients can share it, because a replica ignores any [revocation.Summary] that
+// another replica has made.
 var summaries = sync.OnceValue(func() token.Summaries { return token.NewSummaries(defaultCacheBytes) })
 
 // Check is [Verifier.Verify] for a service whose own middleware has verified the token. It does not look at the
@@ -19,19 +20,22 @@ var summaries = sync.OnceValue(func() token.Summaries { return token.NewSummarie
 // Token.Raw.
 //
 // The middleware must also require exp, refuse refresh tokens, and accept each key only under its own kid. Check
-// believes the kid, and whoever has stolen a revoked key can write another one, or none.
+// trusts the kid, and whoever has stolen a revoked key can put another kid into a token, or none.
 //
 // Check caches the hashes of the tokens in use, in at most 32 MiB for the process. It caches no verdict.
 func Check(ctx context.Context, c *client.Client, raw string, after ...string) (context.Context, error) {
 	return check(ctx, c, summaries(), raw, after)
 }
 
+// check is [Check] with the cache as a parameter, so that tests can turn it off.
 func check(
 	ctx context.Context, c *client.Client, cache token.Summaries, raw string, after []string,
 ) (context.Context, error) {
 	if raw == "" {
 		return ctx, ErrNoToken
 	}
+
+	// Fast path: a cached token that no revocation can match is accepted without being parsed.
 	raw = strings.Clone(raw) // some servers reuse the memory of a header
 	host, now := client.InsideHost(c), time.Now().UnixMilli()
 	summary, cached := cache.Find(raw, now)
@@ -39,6 +43,8 @@ func check(
 	if !r.waits() && host.Clears(summary, host.Freshness()).Status == revocation.Active {
 		return r, nil
 	}
+
+	// Slow path: parse the token, update its cache entry, and check its claims.
 	t, err := token.ReadUnverified(raw)
 	if err != nil {
 		return ctx, invalid(err)

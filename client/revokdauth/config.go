@@ -35,7 +35,7 @@ type Config struct {
 	// any kid. Tokens without one get 503 if they are older than the revocation of any key of their issuer.
 	KeyID string
 	// NoKeyID says that the key of SecretFile, Secret or PublicKey is never revoked by an id. Tokens may then have any
-	// kid, or none, as on a node with --jwt-secret-file. Only replacing the key here stops a thief of it.
+	// kid, or none, as on a node with --jwt-secret-file. If the key is stolen, the only remedy is to replace it here.
 	NoKeyID bool
 
 	// Issuer is the iss that a token must have; each * matches text without a slash. Default: any, or none. JWKSURL
@@ -71,7 +71,8 @@ type Config struct {
 
 const defaultCacheBytes = 32 << 20
 
-// validate refuses what would leave open whose tokens are meant. Package token validates the single values.
+// validate rejects settings that conflict, or that do not say clearly enough which tokens to accept. Package token
+// validates the individual values.
 func (c *Config) validate() error {
 	set := c.JWKSURL != ""
 	switch {
@@ -91,7 +92,7 @@ func (c *Config) validate() error {
 		return errors.New("set at most one of KeyID and NoKeyID")
 	case len(c.Audience) > 0 && c.AnyAudience:
 		return errors.New("set at most one of Audience and AnyAudience")
-	case slices.Contains(c.Audience, ""): // as from an environment variable that is not set
+	case slices.Contains(c.Audience, ""): // usually an unset environment variable
 		return errors.New("a value of Audience is empty")
 	}
 	return nil
@@ -111,6 +112,7 @@ func (c *Config) tokens(host clientapi.Host) token.Config {
 	if c.SecretFile != "" {
 		files = []string{c.SecretFile}
 	}
+
 	return token.Config{
 		Issuers: []token.Issuer{{
 			Name: c.Issuer, SecretFiles: files, Secret: c.Secret, PublicKey: c.PublicKey, JWKSURL: c.JWKSURL,

@@ -13,7 +13,7 @@
 // [Decode]. All of them need only the request's context.
 //
 // For a request without a token, which revokdhttp.Optional lets pass, User is empty and Claims is nil. Decode and the
-// logouts return [ErrNoToken], and the client's checks take nil claims for revoked.
+// logouts return [ErrNoToken], and the client's checks treat nil claims as revoked.
 //
 // A service that already has JWT middleware calls [Check] with the token that it has verified. A server without
 // net/http or gRPC, such as fiber, calls [Verifier.Verify].
@@ -38,6 +38,6 @@
 //
 // # Goroutines
 //
-// With [Config.JWKSURL], [New] starts the goroutines of token.Verifier.Run, which refresh the keys. They end when the
-// client is closed. All functions and methods may be called concurrently.
+// With [Config.JWKSURL] or [Config.SecretFile], [New] starts the goroutines of token.Verifier.Run, which refresh the
+// keys. They end when the client is closed. All functions and methods may be called concurrently.
 package revokdauth

@@ -9,16 +9,16 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// rules are what a service demands of a token beyond what a node does. They depend only on the token, so their result
-// can be cached.
+// rules holds the requirements of a [Config] that package token does not check, such as required claims. They depend
+// only on the token, so their result can be cached.
 type rules struct {
-	require       map[string]string // by canonical name
+	require       map[string]string // Config.Require, with the claim names in canonical form
 	required      []string          // the keys of require
-	refuseKID     bool              // the id of the key is unknown, so a kid cannot be believed
+	refuseKID     bool              // the configured key's id is unknown, so a token's kid cannot be verified
 	allowNoExpiry bool
 
-	host                 clientapi.Host // for its log
-	kidAdvice, expAdvice sync.Once
+	host                 clientapi.Host // provides the log and the issuers' token lifetimes
+	kidAdvice, expAdvice sync.Once      // errKID and errNoExpiry are each logged only once
 }
 
 var (
@@ -31,6 +31,7 @@ func newRules(cfg *Config, host clientapi.Host) (*rules, error) {
 	r := &rules{
 		require: map[string]string{}, refuseKID: cfg.unknownKeyID(), allowNoExpiry: cfg.AllowNoExpiry, host: host,
 	}
+
 	for name, text := range cfg.Require {
 		name, err := revocation.CanonicalName(name)
 		if err != nil {
@@ -44,11 +45,12 @@ func newRules(cfg *Config, host clientapi.Host) (*rules, error) {
 	return r, nil
 }
 
-// check judges the claims of a token whose signature is valid.
+// check returns an error if the claims break a rule. The caller must have verified the token's signature.
 func (r *rules) check(c *revocation.Claims) error {
 	if r.refuseKID && textOf(c, revocation.HeaderKID) != "" {
 		return r.advise(&r.kidAdvice, errKID)
 	}
+
 	for name, want := range r.require {
 		if textOf(c, name) != want {
 			return fmt.Errorf("the claim %s lacks the value of Config.Require", name)
@@ -57,6 +59,9 @@ func (r *rules) check(c *revocation.Claims) error {
 	if c.IsRefresh(r.required...) {
 		return errRefresh
 	}
+
+	// A token without exp needs AllowNoExpiry. If its issuer's tokens have a limited lifetime, it also needs an iat
+	// from which that lifetime is counted.
 	_, expires := c.ExpiresAt()
 	_, dated := c.IssuedAt()
 	if !expires && (!r.allowNoExpiry || !dated && r.host.Limited(c.Issuer())) {
@@ -65,7 +70,8 @@ func (r *rules) check(c *revocation.Claims) error {
 	return nil
 }
 
-// advise logs the first refusal of a kind that usually means a missing setting, which a 401 does not reveal.
+// advise returns err, and logs it the first time. It is for errors that usually mean a missing setting, which the
+// developer could not tell from the 401 alone.
 func (r *rules) advise(once *sync.Once, err error) error {
 	once.Do(func() { r.host.AdviceLogger().Warn("tokens with a valid signature are refused", "error", err) })
 	return err

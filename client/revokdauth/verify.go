@@ -26,9 +26,9 @@ var (
 // Verifier verifies tokens and checks them. The zero Verifier is not usable.
 type Verifier struct {
 	client    *client.Client
-	host      clientapi.Host
-	freshness clientapi.Freshness
-	tokens    *token.Verifier
+	host      clientapi.Host      // the internal API of client
+	freshness clientapi.Freshness // how up to date the replica must be to accept a token
+	tokens    *token.Verifier     // verifies signatures, and holds the cache of verified tokens
 	rules     *rules
 	now       func() time.Time // replaced in tests
 }
@@ -39,24 +39,29 @@ func New(c *client.Client, cfg Config) (*Verifier, error) {
 	if c == nil {
 		return nil, fmt.Errorf("%w: the client is nil", ErrConfig)
 	}
-	if len(cfg.Secret) == 0 { // as from an environment variable that is not set
+	if len(cfg.Secret) == 0 { // an unset environment variable gives an empty secret, which counts as none
 		cfg.Secret = nil
 	}
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
+
 	host := client.InsideHost(c)
 	rules, err := newRules(&cfg, host)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
+
 	settings := cfg.tokens(host)
-	// Package token logs one error, that the keys verify nothing. A developer must not miss it.
+	// The only error that package token logs is that the keys verify no token. Send it to the advice log, which is on
+	// even if the application has configured no logger.
 	settings.Logger = clientapi.ErrorsAsAdvice{Logger: settings.Logger, Advice: host.AdviceLogger()}
 	tokens, err := token.NewVerifier(settings)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
+
+	// Fetch a key set now, so that a wrong URL fails at startup. Then refresh the keys until the client is closed.
 	if cfg.JWKSURL != "" {
 		if err := tokens.Fetch(context.Background()); err != nil {
 			return nil, fmt.Errorf("revokdauth: JWKSURL: %w: %w", token.ErrKeysUnavailable, err)
@@ -68,6 +73,7 @@ func New(c *client.Client, cfg Config) (*Verifier, error) {
 			return nil, err
 		}
 	}
+
 	now := func() time.Time { return time.Now() }
 	return &Verifier{client: c, host: host, freshness: host.Freshness(), tokens: tokens, rules: rules, now: now}, nil
 }
@@ -105,14 +111,17 @@ func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (con
 		return ctx, invalid(err)
 	}
 
-	// The summary is made before the policy is read, so that a change of the user claim in between makes it void.
+	// Make the summary before setUser reads the policy. If the user claim changes in between, the summary is then out
+	// of date, so the cached user is not used.
 	e.Summary = v.host.Summarize(t.Claims, e.Summary)
 	if err := setUser(v.host, t); err != nil {
 		return ctx, err
 	}
 	e.Keep(t)
 
-	if !found && !waits && v.clears(&e) { // nobody has seen the claims, and most handlers do not ask for them
+	// Most handlers never ask for the claims. So if no revocation can match a newly cached token, release its parsed
+	// form for reuse. Nothing refers to it yet.
+	if !found && !waits && v.clears(&e) {
 		r.cached = e.Cached()
 		e.Recycle()
 		return r, nil
@@ -120,19 +129,22 @@ func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (con
 	return r.check(raw, t)
 }
 
+// clears reports whether the entry's summary alone proves that the token is active. If not, the caller must check the
+// token's claims.
 func (v *Verifier) clears(e *token.Entry) bool {
 	return v.host.Clears(e.Summary, v.freshness).Status == revocation.Active
 }
 
 var errUser = errors.New("the user claim has no value that can be read")
 
-// setUser sets t.User, or returns an error if a handler might take the token for another user's.
+// setUser sets t.User. It returns an error if the user claim is unreadable, because a handler might then mistake the
+// token for another user's.
 func setUser(host clientapi.Host, t *token.Token) error {
 	claim, known := host.UserClaim(t.Issuer)
 	user, ok := t.Claims.UserID(claim)
 	switch {
 	case !known && (!ok || !t.Claims.OnlyUser(user)):
-		user = "" // a guess might be another user's id
+		user = "" // the user claim is not known yet, and a guess might be another user's id
 	case !ok:
 		return invalid(errUser)
 	}
@@ -140,7 +152,8 @@ func setUser(host clientapi.Host, t *token.Token) error {
 	return nil
 }
 
-// invalid classifies an error of package token.
+// invalid wraps a verification error in [ErrInvalidToken]. If the keys are unavailable, the token may be good, so it
+// uses client.ErrUnknown instead.
 func invalid(err error) error {
 	if errors.Is(err, token.ErrKeysUnavailable) {
 		return fmt.Errorf("%w: %w", client.ErrUnknown, err)

@@ -16,8 +16,8 @@ import (
 
 const defaultRetryAfter = time.Second
 
-// RefusalOf returns the error with which a method ends after an error of package client or of a package below it, such
-// as that of a logout. It returns nil for nil.
+// RefusalOf converts an error of package client or its subpackages, such as that of a logout, to the gRPC status error
+// that a method should return. It returns nil for nil.
 //
 // The code follows the status of [revokdhttp.RefusalOf]: Unauthenticated for 400 and 401, Internal for 500, and
 // Unavailable with a RetryInfo for 503. The caller does not see the text of err, but errors.Is finds it.
@@ -28,6 +28,7 @@ func RefusalOf(err error) error {
 	return refusal(err, defaultRetryAfter)
 }
 
+// refusal is [RefusalOf] with a configurable retry delay. err must not be nil.
 func refusal(err error, retryAfter time.Duration) error {
 	r := revokdhttp.RefusalOf(err)
 	text := strings.ToLower(cmp.Or(r.Description, "an access token is required"))
@@ -45,7 +46,7 @@ func refusal(err error, retryAfter time.Duration) error {
 	return &refused{s, err}
 }
 
-// refused is a status that keeps its cause for outer interceptors.
+// refused is a gRPC status error that wraps its cause, so that outer interceptors can inspect it.
 type refused struct {
 	status *status.Status
 	cause  error

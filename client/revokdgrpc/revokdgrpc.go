@@ -64,7 +64,7 @@ var (
 		revokdhttp.ErrNotDecided)
 )
 
-// newError returns a sentinel that gets the status of like.
+// newError returns a sentinel error that also matches like, so that [RefusalOf] gives both the same status.
 func newError(text string, like error) error { return clientapi.Mark(errors.New(text), like) }
 
 // Config of [New]. Zero fields mean the defaults.
@@ -102,6 +102,7 @@ func Protect(c *client.Client, cfg revokdauth.Config, open ...string) (*Intercep
 	if err != nil {
 		return nil, err
 	}
+
 	open = slices.Clone(open)
 	return &Interceptors{verifier: v, cfg: Config{
 		AllowContext: c.AllowContext, OnRevoked: c.OnRevoked, RetryAfter: defaultRetryAfter,
@@ -117,6 +118,7 @@ func New(cfg Config) (*Interceptors, error) {
 	if cfg.RetryAfter < 0 {
 		return nil, fmt.Errorf("%w: RetryAfter: not negative", ErrConfig)
 	}
+
 	if cfg.RetryAfter == 0 {
 		cfg.RetryAfter = defaultRetryAfter
 	}
@@ -128,11 +130,14 @@ func New(cfg Config) (*Interceptors, error) {
 }
 
 // Unary is a grpc.UnaryServerInterceptor.
-func (i *Interceptors) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+func (i *Interceptors) Unary(
+	ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
+) (any, error) {
 	ctx = received(ctx)
 	if i.skip(info.FullMethod) {
 		return handler(ctx, req)
 	}
+
 	ctx, err := i.accept(ctx)
 	if err != nil {
 		return nil, i.refusal(err)
@@ -141,11 +146,14 @@ func (i *Interceptors) Unary(ctx context.Context, req any, info *grpc.UnaryServe
 }
 
 // Stream is a grpc.StreamServerInterceptor.
-func (i *Interceptors) Stream(srv any, s grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+func (i *Interceptors) Stream(
+	srv any, s grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler,
+) error {
 	ctx := received(s.Context())
 	if i.skip(info.FullMethod) {
 		return handler(srv, unchecked{s, ctx})
 	}
+
 	ctx, err := i.accept(ctx)
 	if err != nil {
 		return i.refusal(err)
@@ -153,7 +161,8 @@ func (i *Interceptors) Stream(srv any, s grpc.ServerStream, info *grpc.StreamSer
 	return i.serve(ctx, srv, s, handler)
 }
 
-// serve runs the handler of a stream whose token has been accepted into ctx, until that token is revoked.
+// serve runs the handler of a stream, and cancels its context if the token is revoked. ctx must carry the accepted
+// claims.
 func (i *Interceptors) serve(ctx context.Context, srv any, s grpc.ServerStream, handler grpc.StreamHandler) error {
 	claims := FromContext(ctx)
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -161,6 +170,7 @@ func (i *Interceptors) serve(ctx context.Context, srv any, s grpc.ServerStream, 
 	if i.cfg.OnRevoked != nil {
 		defer i.cfg.OnRevoked(claims, func(revocation.Verdict) { cancel(client.ErrRevoked) })()
 	}
+
 	err := handler(srv, &stream{ServerStream: s, ctx: ctx, by: i, claims: claims})
 	if errors.Is(context.Cause(ctx), client.ErrRevoked) {
 		return i.refusal(client.ErrRevoked) // overrides the error that the handler returned on cancellation
@@ -215,6 +225,7 @@ func (i *Interceptors) accept(ctx context.Context) (context.Context, error) {
 		claims, err := i.check(ctx)
 		return NewContext(ctx, claims), err
 	}
+
 	raw, err := bearer(ctx)
 	if err != nil {
 		return ctx, err
@@ -222,6 +233,7 @@ func (i *Interceptors) accept(ctx context.Context) (context.Context, error) {
 	return i.verifier.Verify(ctx, raw)
 }
 
+// check gets the claims of a call from Config.Claims, and checks that they are not revoked.
 func (i *Interceptors) check(ctx context.Context) (*revocation.Claims, error) {
 	claims, err := i.cfg.Claims(ctx)
 	switch {
@@ -235,6 +247,7 @@ func (i *Interceptors) check(ctx context.Context) (*revocation.Claims, error) {
 	return nil, fmt.Errorf("%w: %w", ErrInvalidToken, err)
 }
 
+// allow calls Config.AllowContext, and wraps an unexpected error in [ErrNotDecided].
 func (i *Interceptors) allow(ctx context.Context, claims *revocation.Claims) error {
 	err := i.cfg.AllowContext(ctx, claims)
 	if err == nil || errors.Is(err, client.ErrRevoked) || errors.Is(err, client.ErrUnknown) {
@@ -248,7 +261,9 @@ func (i *Interceptors) refusal(err error) error { return refusal(err, i.cfg.Retr
 // Bearer makes a Config.Claims from a function that verifies the token in the metadata "authorization: Bearer ...".
 //
 // Deprecated: Use [Protect].
-func Bearer(verify func(ctx context.Context, token string) (*revocation.Claims, error)) func(context.Context) (*revocation.Claims, error) {
+func Bearer(
+	verify func(ctx context.Context, token string) (*revocation.Claims, error),
+) func(context.Context) (*revocation.Claims, error) {
 	return func(ctx context.Context) (*revocation.Claims, error) {
 		raw, err := bearer(ctx)
 		if err != nil {
@@ -258,11 +273,13 @@ func Bearer(verify func(ctx context.Context, token string) (*revocation.Claims, 
 	}
 }
 
+// bearer returns the bearer token in the incoming metadata, or [ErrNoToken] unless there is exactly one.
 func bearer(ctx context.Context) (string, error) {
 	values := metadata.ValueFromIncomingContext(ctx, "authorization")
 	if len(values) != 1 {
 		return "", ErrNoToken
 	}
+
 	scheme, raw, _ := strings.Cut(values[0], " ")
 	if !strings.EqualFold(scheme, "Bearer") || raw == "" {
 		return "", ErrNoToken

@@ -9,21 +9,22 @@ import (
 	"github.com/revokd/revokd/client/revokdauth"
 )
 
-// isDead reports whether err, a result of Verify, says that the browser should not send the token again. Only a
-// revocation does. Another route may renew an expired token, or have the key or the audience that this one lacks.
+// isDead reports whether err, a result of Verify, means that the browser should drop its cookie. That is so only for a
+// revoked token: another route may renew an expired one, or accept a key or an audience that this route does not.
 func isDead(err error) bool { return errors.Is(err, client.ErrRevoked) }
 
-// A cookie is one in which [Protect] has found a token. The context of an accepted request has it under cookieKey.
+// cookie describes a cookie in which [Protect] has found a token. The request's context holds it under cookieKey.
 type cookie struct {
-	removal  string // the Set-Cookie value that deletes it
-	raw      string
-	verifier *revokdauth.Verifier
-	outer    *cookie // that of a Protect further out, or nil
+	removal  string               // the Set-Cookie value that deletes it
+	raw      string               // the token in the cookie
+	verifier *revokdauth.Verifier // verifies the token again after a logout
+	outer    *cookie              // the cookie found by an enclosing Protect middleware, or nil
 }
 
 type cookieKey struct{}
 
-// settle makes the response clear or keep c, given the results of Verify. It returns the context for the handler.
+// settle returns ctx with c added, so that a logout can clear the cookie later. If err, the result of Verify, says that
+// the token is revoked already, it also adds the header that clears the cookie to h.
 func (c *cookie) settle(ctx context.Context, h http.Header, err error) context.Context {
 	if isDead(err) { // the removal comes first, so that a new cookie from the application wins
 		h["Set-Cookie"] = append([]string{c.removal}, h["Set-Cookie"]...)

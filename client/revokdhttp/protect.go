@@ -31,6 +31,7 @@ func TokenFrom(find func(*http.Request) string) Option {
 	return tokenFrom(find, "")
 }
 
+// tokenFrom implements [TokenFrom] and [Cookie]. removal is the Set-Cookie value that deletes the cookie, if any.
 func tokenFrom(find func(*http.Request) string, removal string) Option {
 	return func(o *options) {
 		o.token, o.removal = func(r *http.Request) (string, error) { return find(r), nil }, removal
@@ -72,10 +73,12 @@ func Protect(c *client.Client, cfg revokdauth.Config, opts ...Option) (func(http
 	if err != nil {
 		return nil, err
 	}
+
 	o := options{token: Token}
 	for _, set := range opts {
 		set(&o)
 	}
+
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			ctx := r.Context()
@@ -118,7 +121,7 @@ func Check(w http.ResponseWriter, r *http.Request, c *client.Client, raw string)
 	return r.WithContext(ctx), true
 }
 
-// RefusalOf returns the HTTP response for an error of package client or of a package below it, such as that of a
-// logout. The status is 503, with Retry-After, only if a retry may help or the error is unknown. The comment of package
-// client has the table.
+// RefusalOf returns the HTTP response for an error of package client or its subpackages, such as that of a logout. The
+// status is 503, with Retry-After, only if a retry may help or the error is unknown. The documentation of package
+// client lists the status for each error.
 func RefusalOf(err error) Refusal { return new(Config).Refusal(err) }

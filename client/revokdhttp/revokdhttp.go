@@ -28,7 +28,7 @@
 // # Concurrency
 //
 // The middleware may be used concurrently if the functions of its Config may. The zero [Config] is not usable, because
-// it needs both functions.
+// it needs Claims, and Allow or AllowContext.
 package revokdhttp
 
 import (
@@ -82,16 +82,19 @@ type Config struct {
 	OnError func(http.ResponseWriter, *http.Request, Refusal, error)
 }
 
+// validate checks c, and fills in its defaults.
 func (c *Config) validate() error {
 	if c.Allow == nil && c.AllowContext == nil || c.Claims == nil {
 		return fmt.Errorf("%w: Claims, and AllowContext or Allow: required", ErrConfig)
 	}
-	if strings.ContainsFunc(c.Realm, func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' }) || len(c.Realm) > 256 {
+	if strings.ContainsFunc(c.Realm, func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' }) ||
+		len(c.Realm) > 256 {
 		return fmt.Errorf("%w: Realm: at most 256 bytes of printable ASCII without quotes and backslashes", ErrConfig)
 	}
 	if c.RetryAfter < 0 {
 		return fmt.Errorf("%w: RetryAfter: not negative", ErrConfig)
 	}
+
 	if c.RetryAfter == 0 {
 		c.RetryAfter = time.Second
 	}
@@ -108,16 +111,19 @@ func New(cfg Config) (func(http.Handler) http.Handler, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if after := r.Header.Values(client.HeaderAfter); len(after) > 0 {
 				r = r.WithContext(client.WithAfter(r.Context(), after...))
 			}
+
 			claims, err := cfg.check(r)
 			if err == nil {
 				next.ServeHTTP(w, r.WithContext(NewContext(r.Context(), claims)))
 				return
 			}
+
 			refusal := cfg.Refusal(err)
 			if cfg.OnError != nil {
 				cfg.OnError(w, r, refusal, err)
@@ -128,17 +134,20 @@ func New(cfg Config) (func(http.Handler) http.Handler, error) {
 	}, nil
 }
 
+// check gets the claims of a request from c.Claims, and checks that they are not revoked.
 func (c *Config) check(r *http.Request) (*revocation.Claims, error) {
 	claims, err := c.Claims(r)
 	switch {
 	case err == nil && claims == nil:
 		return nil, ErrNoToken
 	case err == nil:
-	case errors.Is(err, ErrNoToken), errors.Is(err, ErrRequest), errors.Is(err, client.ErrUnknown), errors.Is(err, client.ErrRevoked):
+	case errors.Is(err, ErrNoToken), errors.Is(err, ErrRequest),
+		errors.Is(err, client.ErrUnknown), errors.Is(err, client.ErrRevoked):
 		return nil, err
 	default:
 		return nil, fmt.Errorf("%w: %w", ErrInvalidToken, err)
 	}
+
 	err = c.AllowContext(r.Context(), claims)
 	if err == nil || errors.Is(err, client.ErrRevoked) || errors.Is(err, client.ErrUnknown) {
 		return claims, err
@@ -158,6 +167,7 @@ type Refusal struct {
 // Refusal is [RefusalOf] with the Realm and RetryAfter of c. It is the only place that chooses a status, also for gRPC.
 // The Config may be zero.
 func (c *Config) Refusal(err error) Refusal {
+	// An error can match several sentinels, so the order of the cases matters.
 	r := Refusal{Status: http.StatusUnauthorized, Code: "invalid_token"}
 	switch {
 	case errors.Is(err, client.ErrExpired), errors.Is(err, revokdauth.ErrInvalidToken) && errors.Is(err, token.ErrExpired):
@@ -170,7 +180,7 @@ func (c *Config) Refusal(err error) Refusal {
 		r.Status, r.Code, r.Description = http.StatusBadRequest, "invalid_request", "The credentials of the request are not well-formed"
 	case errors.Is(err, ErrInvalidToken), errors.Is(err, revokdauth.ErrInvalidToken):
 		r.Description = "The access token is not valid"
-	case errors.Is(err, client.ErrUnknown), errors.Is(err, ErrNotDecided): // whatever their cause matches
+	case errors.Is(err, client.ErrUnknown), errors.Is(err, ErrNotDecided): // even if they wrap an error listed below
 		return c.unavailable("It is not known at the moment whether the access token is valid")
 	case errors.Is(err, client.ErrInvalid):
 		r.Description = "The token is not valid"
@@ -181,6 +191,7 @@ func (c *Config) Refusal(err error) Refusal {
 	default:
 		return c.unavailable("The request cannot be completed at the moment")
 	}
+
 	r.Challenge = challenge(c.Realm, r.Code, r.Description)
 	return r
 }
@@ -192,6 +203,7 @@ func (c *Config) unavailable(description string) Refusal {
 	}
 }
 
+// challenge returns the value of a WWW-Authenticate header (RFC 6750). Empty parameters are left out.
 func challenge(realm, code, description string) string {
 	var params []string
 	for _, p := range [][2]string{{"realm", realm}, {"error", code}, {"error_description", description}} {
@@ -216,11 +228,14 @@ func (r Refusal) Write(w http.ResponseWriter) {
 	if r.RetryAfter > 0 {
 		h.Set("Retry-After", strconv.FormatInt(int64((r.RetryAfter+time.Second-1)/time.Second), 10))
 	}
+
 	if r.Code == "" {
 		w.WriteHeader(r.Status)
 		return
 	}
-	body, _ := json.Marshal(map[string]string{"error": r.Code, "error_description": r.Description}) // strings can always be encoded
+
+	// Marshal cannot fail for a map of strings.
+	body, _ := json.Marshal(map[string]string{"error": r.Code, "error_description": r.Description})
 	h.Set("Content-Type", "application/json")
 	w.WriteHeader(r.Status)
 	_, _ = w.Write(body) // an error only means that the caller has disconnected
@@ -230,7 +245,9 @@ func (r Refusal) Write(w http.ResponseWriter) {
 //
 // Deprecated: Use [Protect], or [Check] behind other JWT middleware. For other credentials, call [Token] in
 // Config.Claims.
-func Bearer(verify func(ctx context.Context, token string) (*revocation.Claims, error)) func(*http.Request) (*revocation.Claims, error) {
+func Bearer(
+	verify func(ctx context.Context, token string) (*revocation.Claims, error),
+) func(*http.Request) (*revocation.Claims, error) {
 	return func(r *http.Request) (*revocation.Claims, error) {
 		token, err := Token(r)
 		if err != nil {
@@ -247,6 +264,7 @@ func Token(r *http.Request) (string, error) {
 	if len(values) == 0 {
 		return "", ErrNoToken
 	}
+
 	scheme, token, found := strings.Cut(values[0], " ")
 	switch {
 	case len(values) > 1:
@@ -254,6 +272,7 @@ func Token(r *http.Request) (string, error) {
 	case !strings.EqualFold(scheme, "Bearer"):
 		return "", ErrNoToken
 	}
+
 	token = strings.Trim(token, " ")
 	if !found || token == "" || strings.Contains(token, " ") || strings.Contains(token, ",") { // ContainsAny is slow
 		return "", fmt.Errorf("%w: want Bearer and one token", ErrRequest)

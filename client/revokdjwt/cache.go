@@ -14,11 +14,11 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// memory is the cache of verified tokens. A nil memory caches nothing.
+// memory is the cache of verified tokens. A nil pointer is a cache that is turned off.
 type memory struct {
 	seed    maphash.Seed
 	entries *recent.Map[entry]
-	lastKey atomic.Pointer[key] // lets consecutive tokens of one key share a copy of it
+	lastKey atomic.Pointer[key] // the key copied last, so that tokens signed with the same key share one copy
 }
 
 func newMemory(bytes int64) *memory {
@@ -34,6 +34,7 @@ func (m *memory) find(raw string) (hash uint64, e *entry) {
 	if m == nil || len(raw) > token.MaxSize {
 		return 0, nil
 	}
+
 	hash = maphash.String(m.seed, raw)
 	e = m.entries.Get(hash)
 	if e == nil || e.raw != raw {
@@ -49,6 +50,7 @@ func (m *memory) copyKey(signer any) *key {
 	if m == nil {
 		return nil
 	}
+
 	k := m.lastKey.Load()
 	if !k.is(signer) {
 		k = newKey(signer)
@@ -65,7 +67,7 @@ type entry struct {
 	// request's time. Only one request holds it at a time, because the Config.Keys callback may write to it.
 	spare  atomic.Pointer[jwt.Token]
 	method jwt.SigningMethod
-	valid  period
+	valid  period // when the claims pass validation; zero if they must be validated for each request
 	token.Unverified
 }
 
@@ -76,6 +78,8 @@ func (e *entry) token(newClaims func() jwt.Claims) (*jwt.Token, error) {
 		t.Claims = jwt.MapClaims(e.Members.Map())
 		return t, nil
 	}
+
+	// Decode into the application's claims type, as golang-jwt does.
 	claims := newClaims()
 	t.Claims = claims
 	var into any = &claims
@@ -100,8 +104,8 @@ func (e *entry) sameSignature(t *jwt.Token) bool {
 	return false
 }
 
-// sameClaims reports whether Config.Keys has left the claims of t unchanged. If t is reused (spare), it compares only
-// their number: Keys left them unchanged before, and a full comparison would make a request 50% slower.
+// sameClaims reports whether Config.Keys has left the claims of t unchanged. If t is a reused token, it compares only
+// the number of claims: Keys left them unchanged before, and a full comparison would make a request 50% slower.
 func (e *entry) sameClaims(t *jwt.Token, spare bool) bool {
 	m, _ := t.Claims.(jwt.MapClaims)
 	if spare {
@@ -120,9 +124,11 @@ const (
 	elementSize = 130
 )
 
+// size returns an upper bound on the memory of e, in bytes.
 func (e *entry) size() int {
 	// The token is stored three times: raw, decoded, and again as unescaped strings or as the payload.
 	size := entrySize + 3*len(e.raw) + len(e.Payload) + e.key.Load().size() + sizeOf(e.Header, 0)
+
 	claims := sizeOf(e.Members, 0)
 	if e.Members == nil {
 		claims = len(e.Payload) * memberSize

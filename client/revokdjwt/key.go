@@ -28,6 +28,8 @@ func signerOf(t *jwt.Token, signed string, keys any) (signer any, err error) {
 	case len(set.Keys) == 0:
 		return nil, fmt.Errorf("%w: keyfunc returned empty verification key set", jwt.ErrTokenUnverifiable)
 	}
+
+	// Try each key of a set. For a single key, set is empty and err has the result already.
 	for _, signer = range set.Keys {
 		err = t.Method.Verify(signed, t.Signature, signer)
 		if err == nil {
@@ -40,17 +42,19 @@ func signerOf(t *jwt.Token, signed string, keys any) (signer any, err error) {
 	return signer, nil
 }
 
-// checkSecret refuses an HMAC secret that is a public key. golang-jwt takes any []byte for a secret, also the PEM that
-// Config.Keys should have parsed.
+// checkSecret returns an error if signer is an HMAC secret that really is a public key. golang-jwt treats any []byte as
+// a secret, even PEM that Config.Keys should have parsed, and anybody could then sign tokens.
 func (v *Verifier) checkSecret(signer any) error {
 	secret, ok := signer.([]byte)
 	if !ok {
 		return nil
 	}
+
 	checked := &v.checkedSecrets[byte(crc32.ChecksumIEEE(secret))]
 	if checked.Load().is(signer) {
 		return nil
 	}
+
 	if err := keyformat.CheckSecret(secret); err != nil {
 		return fmt.Errorf("%w: keyfunc returned no secret: %w", jwt.ErrTokenUnverifiable, err)
 	}
@@ -59,14 +63,14 @@ func (v *Verifier) checkSecret(signer any) error {
 }
 
 // key is a copy of a verification key, compared by value. Comparing pointers would not do: applications change keys in
-// place, and parse key sets again.
+// place, and parse key sets again. Only the fields of one algorithm are set.
 type key struct {
-	secret []byte
-	ed     ed25519.PublicKey
-	curve  elliptic.Curve
-	x, y   *big.Int
-	n      *big.Int
-	e      int
+	secret []byte            // HMAC
+	ed     ed25519.PublicKey // EdDSA
+	curve  elliptic.Curve    // ECDSA
+	x, y   *big.Int          // the ECDSA point
+	n      *big.Int          // the RSA modulus
+	e      int               // the RSA exponent
 }
 
 // newKey copies a key that has verified a signature. It returns nil for a type that it does not know.

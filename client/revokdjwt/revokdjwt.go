@@ -3,7 +3,7 @@
 // It is for code that needs its own jwt.Keyfunc or claims type. To protect a service, use revokdhttp.Protect or
 // revokdgrpc.Protect. Their cache holds fifty times as many tokens in the same memory.
 //
-// # What it knows
+// # Usage
 //
 // [Verifier.Verify] replaces jwt.ParseWithClaims. The keys come from a jwt.Keyfunc, as before. The [Config] fixes the
 // algorithms, the issuer and the audience. Its function Allow, usually that of a client.Client, says whether the claims
@@ -112,7 +112,7 @@ const DefaultRemember = 32 << 20
 // Verifier verifies and checks tokens.
 type Verifier struct {
 	cfg       Config
-	methods   []string
+	methods   []string // cfg.Algorithms, with aliases replaced by golang-jwt's own names
 	decoder   token.Decoder
 	parser    *jwt.Parser // used only to produce golang-jwt's own errors
 	validator *jwt.Validator
@@ -122,9 +122,10 @@ type Verifier struct {
 	checkedSecrets [256]atomic.Pointer[key]
 }
 
-// New checks the configuration. Errors match [ErrConfig].
+// New returns a Verifier for cfg. Errors match [ErrConfig].
 func New(cfg Config) (*Verifier, error) {
 	nameEd25519()
+
 	bad := func(field, limit string) (*Verifier, error) {
 		return nil, fmt.Errorf("%w: %s: %s", ErrConfig, field, limit)
 	}
@@ -135,7 +136,9 @@ func New(cfg Config) (*Verifier, error) {
 		return bad("Keys", "required")
 	case len(cfg.Algorithms) == 0:
 		return bad("Algorithms", "required")
-	case slices.ContainsFunc(cfg.Algorithms, func(a string) bool { return strings.EqualFold(a, "none") || jwt.GetSigningMethod(a) == nil }):
+	case slices.ContainsFunc(cfg.Algorithms, func(a string) bool {
+		return strings.EqualFold(a, "none") || jwt.GetSigningMethod(a) == nil
+	}):
 		return bad("Algorithms", "must be names that golang-jwt knows, and not none")
 	case cfg.Issuer == "" && !cfg.AnyIssuer && !cfg.NoIssuer:
 		return bad("Issuer", "required, unless AnyIssuer or NoIssuer is set")
@@ -146,6 +149,7 @@ func New(cfg Config) (*Verifier, error) {
 	case cfg.NewClaims != nil && !decodable(cfg.NewClaims()):
 		return bad("NewClaims", "must return a pointer, such as &MyClaims{}, or jwt.MapClaims")
 	}
+
 	if cfg.AllowContext == nil {
 		allow := cfg.Allow
 		cfg.AllowContext = func(_ context.Context, claims *revocation.Claims) error { return allow(claims) }
@@ -153,7 +157,10 @@ func New(cfg Config) (*Verifier, error) {
 	if cfg.Now == nil {
 		cfg.Now = func() time.Time { return time.Now() }
 	}
-	var methods []string // as golang-jwt spells them
+
+	// Translate the configuration into the options of golang-jwt. It does not support issuer patterns, so validate
+	// checks those.
+	var methods []string
 	for _, a := range cfg.Algorithms {
 		methods = append(methods, jwt.GetSigningMethod(a).Alg())
 	}
@@ -169,6 +176,7 @@ func New(cfg Config) (*Verifier, error) {
 	if len(cfg.Audience) > 0 {
 		options = append(options, jwt.WithAudience(cfg.Audience...))
 	}
+
 	return &Verifier{
 		cfg: cfg, methods: methods, parser: jwt.NewParser(options...), validator: jwt.NewValidator(options...),
 		memory: newMemory(cmp.Or(cfg.Remember, DefaultRemember)),
@@ -241,7 +249,8 @@ func (v *Verifier) Claims(ctx context.Context, raw string) (*revocation.Claims, 
 	return claims, invalid(err)
 }
 
-// invalid blames the token for an error of verify, unless the context or Config.Keys has named another cause.
+// invalid makes an error of verify match client.ErrInvalid. It leaves errors alone that have another meaning, such as
+// unavailable keys or an ended context.
 func invalid(err error) error {
 	switch {
 	case err == nil, errors.Is(err, client.ErrUnknown), errors.Is(err, client.ErrRevoked),
@@ -285,6 +294,7 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: error while executing keyfunc: %w", jwt.ErrTokenUnverifiable, err)
 	}
+
 	// Keys may have changed the token. Cached results do not apply to a changed token, and it is not reused.
 	sameSignature := e.sameSignature(t)
 	sameClaims := v.cfg.NewClaims == nil && e.sameClaims(t, lent)
@@ -303,12 +313,14 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 		}
 	}
 
+	// Validate the claims, unless they have passed before and the token is still within its validity period.
 	if !sameClaims || !e.valid.has(v.cfg.Now) {
 		if err := v.validate(t.Claims, e.Claims); err != nil {
 			return nil, nil, err
 		}
 	}
 
+	// Cache a new token only now that it has passed, so that bad tokens cannot evict good ones.
 	if !seen && e.key.Load() != nil {
 		if sameClaims {
 			e.valid = v.periodOf(t.Claims)
@@ -316,6 +328,7 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 		v.memory.add(hash, e)
 	}
 
+	// The caller gets its own copy of the claims, with the kid that Config.Keys may have put into the header.
 	claims := e.Claims.Copy()
 	sameHeader := e.Header.Equal(t.Header)
 	if !sameHeader {
@@ -324,6 +337,7 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 		}
 	}
 
+	// Leave the jwt.Token for the next request to reuse, with its header restored.
 	if seen && !keep && sameSignature && sameClaims {
 		if !sameHeader {
 			t.Header = e.Header.Map()
@@ -342,6 +356,7 @@ func (v *Verifier) read(raw string) (*entry, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	e := &entry{raw: raw, Unverified: decoded}
 	for _, m := range e.Header {
 		if alg, ok := m.Value.(string); ok && m.Name == "alg" {
@@ -354,6 +369,7 @@ func (v *Verifier) read(raw string) (*entry, error) {
 		}
 		return e, nil
 	}
+
 	// Let golang-jwt produce the error. Without a key function it accepts no token.
 	var claims jwt.Claims = jwt.MapClaims{}
 	if v.cfg.NewClaims != nil {
@@ -377,6 +393,7 @@ func (v *Verifier) validate(claims jwt.Claims, exact *revocation.Claims) error {
 	return nil
 }
 
+// early wraps claims so that the total leeway for nbf is at least [token.MaxEarly].
 func (v *Verifier) early(claims jwt.Claims) early {
 	return early{claims, max(token.MaxEarly-v.cfg.Leeway, 0)}
 }
@@ -384,8 +401,8 @@ func (v *Verifier) early(claims jwt.Claims) early {
 // period is the interval in which validate accepts a token's claims. It is cached to skip validate on later requests.
 // The zero period is empty.
 type period struct {
-	known, begins, ends bool
-	from, until         time.Time
+	known, begins, ends bool      // whether the period was computed, and whether from and until are set
+	from, until         time.Time // nbf and exp, with the leeway applied; until is exclusive
 }
 
 // periodOf returns the period of claims that validate has accepted.
@@ -400,6 +417,7 @@ func (v *Verifier) periodOf(claims jwt.Claims) period {
 	return p
 }
 
+// has reports whether the current time of clock lies within p.
 func (p *period) has(clock func() time.Time) bool {
 	if !p.known {
 		return false

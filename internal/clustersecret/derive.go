@@ -35,6 +35,7 @@ func (s *secret) deriveAuthority() (*pki.Authority, error) {
 	return nil, errors.New("the secret yields no CA key")
 }
 
+// token derives the bearer token of a caller.
 func (s *secret) token(c caller) string {
 	return bearer.Prefix + base64.RawURLEncoding.EncodeToString(s.derive("token", string(c.kind), c.name, c.salt))
 }
@@ -80,8 +81,8 @@ func (f *File) Tokens() (list []Token) {
 	return list
 }
 
-// Token returns the token to give to a caller. It is that of the newest secret, so it outlasts a change of the secret
-// that is under way.
+// Token returns the token to give to a caller. It is derived from the newest secret, so it stays valid when a rotation
+// in progress is finished.
 func (f *File) Token(name string) (string, error) {
 	i := slices.IndexFunc(f.callers, func(c caller) bool { return c.name == name })
 	if i < 0 {

@@ -10,7 +10,7 @@ import (
 // changes nothing when it is applied again.
 type Edit func(f *File, text string) (string, error)
 
-// AllowReader returns an [Edit] that adds a reader, unless the file has that one.
+// AllowReader returns an [Edit] that adds a caller of kind [Reader], unless the file has a reader of that name.
 func AllowReader(name string) Edit {
 	return func(f *File, text string) (string, error) {
 		if slices.ContainsFunc(f.callers, func(c caller) bool { return c.name == name && c.kind == Reader }) {
@@ -30,14 +30,15 @@ func BeginRotation(f *File, text string) (string, error) {
 	return appendLine(text, line), err
 }
 
-// SwitchSecret is an [Edit] that makes the newest secret the first, which nodes use.
+// SwitchSecret is an [Edit] that swaps the newest secret with the first one, which is the one that nodes use.
 func SwitchSecret(f *File, text string) (string, error) {
 	first, newest := &f.secrets[0], f.newest()
 	for _, s := range f.secrets {
-		if s.generation == newest.generation && s.seed != newest.seed { // their order decides which is the newest
+		if s.generation == newest.generation && s.seed != newest.seed { // a swap would change which one is the newest
 			return "", errors.New("conflict: two secrets are equally new: delete the line of the one that nobody uses")
 		}
 	}
+
 	return strings.NewReplacer(first.word(), newest.word(), newest.word(), first.word()).Replace(text), nil
 }
 
@@ -47,6 +48,7 @@ func FinishRotation(f *File, text string) (string, error) {
 		return "", errors.New("conflict: the old secret is still in use: run revokd secret rotate switch first, " +
 			"and copy the file to every node")
 	}
+
 	kept := slices.DeleteFunc(slices.Collect(strings.Lines(text)), func(line string) bool {
 		line, _, _ = strings.Cut(line, "#")
 		return slices.ContainsFunc(f.secrets[1:], func(old secret) bool { return strings.Contains(line, old.word()) })
@@ -54,7 +56,8 @@ func FinishRotation(f *File, text string) (string, error) {
 	return strings.Join(kept, ""), nil
 }
 
+// word returns the secret as it is written in the file, without the newline.
 func (s *secret) word() string { return strings.TrimSpace(s.line()) }
 
-// appendLine allows for a last line that an editor has left open.
+// appendLine appends line to text, even if text does not end in a newline.
 func appendLine(text, line string) string { return strings.TrimSuffix(text, "\n") + "\n" + line }

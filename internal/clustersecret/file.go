@@ -59,18 +59,20 @@ const DefaultCaller = "app"
 
 // File is the content of a cluster secret file.
 type File struct {
-	secrets []secret // the first is in use
-	callers []caller
+	secrets []secret // never empty; the first is in use, and the others are only accepted
+	callers []caller // no two have the same name
 }
 
+// secret is one secret of a file. The package comment describes its encoding.
 type secret struct {
-	seed       [32]byte
-	key        [16]byte
-	generation uint8
+	seed       [32]byte // all credentials are derived from it
+	key        [16]byte // the fingerprint key; the same in all secrets of a file
+	generation uint8    // one more than that of the previous secret; wraps around
 
 	authority *pki.Authority // derived from seed
 }
 
+// caller is a client of the API that has a bearer token. All three fields go into that token.
 type caller struct {
 	kind       Kind
 	name, salt string
@@ -121,6 +123,7 @@ func (f *File) newest() *secret {
 	return newest
 }
 
+// line returns the secret as a line of the file, with its checksum and a newline.
 func (s *secret) line() string {
 	b := slices.Concat(s.seed[:], s.key[:], []byte{s.generation})
 	sum := sha256.Sum256(append([]byte(prefix), b...))
@@ -155,6 +158,7 @@ func Parse(text []byte) (*File, error) {
 	for line := range strings.Lines(string(text)) {
 		number++
 		line, _, _ = strings.Cut(textfile.TrimMark(line), "#")
+
 		var err error
 		switch words := strings.Fields(line); len(words) {
 		case 0:
@@ -169,6 +173,7 @@ func Parse(text []byte) (*File, error) {
 			return nil, fmt.Errorf("line %d: %w", number, err)
 		}
 	}
+
 	if len(f.secrets) == 0 {
 		return nil, errors.New("missing: the file has no secret (revokd secret new makes one)")
 	}
@@ -180,6 +185,7 @@ var (
 	validWord   = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 )
 
+// parseSecret decodes and validates a secret, and adds it to f.
 func (f *File) parseSecret(word string) error {
 	encoded, ok := strings.CutPrefix(word, prefix)
 	switch {
@@ -188,6 +194,8 @@ func (f *File) parseSecret(word string) error {
 	case !ok:
 		return errors.New("malformed: want a secret from revokd secret new; a password or another key is not accepted")
 	}
+
+	// Decoding errors need no check here, because the result is encoded again and compared with the input.
 	var s secret
 	if b, _ := base64.RawURLEncoding.DecodeString(encoded); len(b) > len(s.seed)+len(s.key) {
 		s = secret{seed: [32]byte(b), key: [16]byte(b[32:]), generation: b[48]}
@@ -205,6 +213,7 @@ func (f *File) parseSecret(word string) error {
 		// Whoever deletes one of the two lines would believe that the secret is gone.
 		return errors.New("conflict: the secret occurs twice")
 	}
+
 	var err error
 	if s.authority, err = s.deriveAuthority(); err != nil {
 		return err

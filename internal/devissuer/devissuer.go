@@ -57,6 +57,8 @@ func New() (*Issuer, error) {
 	}
 	secret := make([]byte, 32)
 	rand.Read(secret)
+
+	// Encode the keys as a JWK set, so that new and stored issuers are both built by Unmarshal.
 	var set jwkset.JWKSMarshal
 	for alg, k := range map[string]any{"EdDSA": ed, "ES256": ec, "RS256": rs, "HS256": secret} {
 		jwk, err := jwkset.NewJWKFromKey(k, jwkset.JWKOptions{
@@ -82,15 +84,20 @@ func (i *Issuer) Marshal() []byte { return i.raw }
 func Unmarshal(b []byte) (*Issuer, error) {
 	var set, public jwkset.JWKSMarshal
 	if err := json.Unmarshal(b, &set); err != nil {
-		return nil, fmt.Errorf("keys of the dev issuer: %w", &revocation.FieldError{Field: "keys", Kind: "malformed", Limit: "a JWK set"})
+		return nil, fmt.Errorf("keys of the dev issuer: %w",
+			&revocation.FieldError{Field: "keys", Kind: "malformed", Limit: "a JWK set"})
 	}
+
 	i := &Issuer{keys: make(map[string]jwkset.JWK), raw: b}
 	for _, m := range set.Keys {
 		k, err := jwkset.NewJWKFromMarshal(m, jwkset.JWKMarshalOptions{Private: true}, jwkset.JWKValidateOptions{})
 		if err != nil {
-			return nil, fmt.Errorf("keys of the dev issuer: %w", &revocation.FieldError{Field: "keys", Kind: "malformed", Limit: "private keys"})
+			return nil, fmt.Errorf("keys of the dev issuer: %w",
+				&revocation.FieldError{Field: "keys", Kind: "malformed", Limit: "private keys"})
 		}
 		i.keys[string(m.ALG)] = k
+
+		// The public set has no HMAC secret, and the other keys without their private parameters.
 		if _, secret := k.Key().([]byte); secret {
 			continue
 		}
@@ -98,11 +105,15 @@ func Unmarshal(b []byte) (*Issuer, error) {
 		p.D, p.DP, p.DQ, p.P, p.Q, p.QI, p.OTH = "", "", "", "", "", "", nil
 		public.Keys = append(public.Keys, p)
 	}
+
 	for _, alg := range Algorithms() {
 		if _, ok := i.keys[alg]; !ok {
-			return nil, fmt.Errorf("keys of the dev issuer: %w", &revocation.FieldError{Field: "keys", Kind: "missing", Limit: "a key for each of EdDSA, ES256, RS256 and HS256"})
+			return nil, fmt.Errorf("keys of the dev issuer: %w", &revocation.FieldError{
+				Field: "keys", Kind: "missing", Limit: "a key for each of EdDSA, ES256, RS256 and HS256",
+			})
 		}
 	}
+
 	var err error
 	if i.jwks, err = json.Marshal(public); err != nil {
 		return nil, fmt.Errorf("encode the public keys: %w", err)
@@ -133,6 +144,7 @@ func (i *Issuer) Mint(p Params, now time.Time) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	if p.Alg == "" {
 		p.Alg = Algorithms()[0]
 	}
@@ -140,13 +152,14 @@ func (i *Issuer) Mint(p Params, now time.Time) (string, error) {
 	if !ok {
 		return "", &revocation.FieldError{Field: "alg", Kind: "out_of_range", ValueKind: "string", Limit: "EdDSA, ES256, RS256 or HS256"}
 	}
+
 	claims["iss"] = Name
 	t := jwt.NewWithClaims(jwt.GetSigningMethod(p.Alg), claims)
 	t.Header["kid"] = k.Marshal().KID
 	return sign(t, k.Key().(crypto.PrivateKey))
 }
 
-// MintWith signs a token with HS256 and an application's secret, as its framework would: without
+// MintWith signs a token with HS256 and an application's own secret. Like the tokens of many web frameworks, it has no
 // iss. Errors are *revocation.FieldError.
 func MintWith(secret []byte, p Params, now time.Time) (string, error) {
 	if p.Alg != "" && p.Alg != "HS256" {
@@ -155,9 +168,11 @@ func MintWith(secret []byte, p Params, now time.Time) (string, error) {
 	if err := keyformat.CheckSecret(secret); err != nil {
 		return "", &revocation.FieldError{Field: "secret", Kind: "malformed", Limit: "a secret: " + err.Error()}
 	}
-	if bytes.Contains(secret, []byte("-----BEGIN ")) { // a node verifies with the public half of a private key
+	// A node would read PEM as a key and not as an HMAC secret, so it would reject the token.
+	if bytes.Contains(secret, []byte("-----BEGIN ")) {
 		return "", &revocation.FieldError{Field: "secret", Kind: "malformed", Limit: "a secret: this is a key in PEM"}
 	}
+
 	claims, err := p.claims(now)
 	if err != nil {
 		return "", err
@@ -176,6 +191,7 @@ func (p Params) claims(now time.Time) (jwt.MapClaims, error) {
 	if p.IssuedAt.IsZero() {
 		p.IssuedAt = now.Truncate(time.Second)
 	}
+
 	claims := jwt.MapClaims{"jti": newID()}
 	if p.Sub != "" {
 		claims["sub"] = p.Sub
@@ -190,6 +206,7 @@ func (p Params) claims(now time.Time) (jwt.MapClaims, error) {
 		}
 		claims[name] = v
 	}
+
 	claims["iat"] = numericDate(p.IssuedAt)
 	claims["exp"] = numericDate(p.IssuedAt.Add(p.TTL))
 	return claims, nil
@@ -215,6 +232,7 @@ func numericDate(t time.Time) json.Number {
 	return json.Number(fmt.Sprintf("%d.%03d", ms/1000, int64(math.Abs(float64(ms%1000)))))
 }
 
+// newID returns a random UUID.
 func newID() string {
 	var b [16]byte
 	rand.Read(b[:])

@@ -1,8 +1,8 @@
 // Package meter has the counters, gauges and histograms behind /metrics, in the data model of Prometheus.
 //
-// It replaces the Prometheus client in all that an application can embed. Importing that client adds /debug/vars to the
-// default mux and fills a global registry. This package has no global state. All methods may be called concurrently,
-// except those of a [Page].
+// Packages that an application can embed use it instead of the Prometheus client, because importing that client adds
+// /debug/vars to the default mux and fills a global registry. This package has no global state. All methods may be
+// called concurrently, except those of a [Page].
 package meter
 
 import (
@@ -59,9 +59,9 @@ func NewGaugeFunc(name, help string, value func() float64) Collector {
 // Histogram counts observations in buckets.
 type Histogram struct {
 	series
-	bounds []float64
+	bounds []float64       // the inclusive upper bounds of the buckets, in ascending order
 	counts []atomic.Uint64 // not cumulative; the last is for values above all bounds
-	sum    atomic.Uint64   // the bits of a float64
+	sum    atomic.Uint64   // the sum of all observations, as math.Float64bits
 }
 
 // NewHistogram returns a histogram without labels. bounds are the rising upper bounds of the buckets.
@@ -85,7 +85,7 @@ func (h *Histogram) Observe(v float64) {
 	}
 }
 
-// Collect implements [Collector]. The sum may lack observations that are being made.
+// Collect implements [Collector]. A concurrent observation may be counted before it is included in the sum.
 func (h *Histogram) Collect(p *Page) {
 	buckets, count := make(map[float64]uint64, len(h.bounds)), uint64(0)
 	for i, bound := range h.bounds {
@@ -102,8 +102,8 @@ type Vec[T Collector] struct {
 	labels     []string
 	create     func(series) T
 
-	mu       sync.RWMutex
-	byValues map[[2]string]T
+	mu       sync.RWMutex    // guards byValues
+	byValues map[[2]string]T // the series by their label values; with one label, the second value is empty
 }
 
 // The kinds of [Vec].
@@ -131,12 +131,15 @@ func newVec[T Collector](name, help string, labels []string, create func(series)
 func (v *Vec[T]) WithLabelValues(values ...string) T {
 	var key [2]string
 	copy(key[:], values)
+
 	v.mu.RLock()
 	found, ok := v.byValues[key]
 	v.mu.RUnlock()
 	if ok {
 		return found
 	}
+
+	// Create the series, unless another goroutine has done so since the read lock was released.
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if _, ok := v.byValues[key]; !ok {

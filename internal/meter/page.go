@@ -33,6 +33,7 @@ func (g Group) Collect(p *Page) {
 func Gather(c Collector) []*dto.MetricFamily {
 	p := Page{families: map[string]*dto.MetricFamily{}}
 	c.Collect(&p)
+
 	var list []*dto.MetricFamily
 	for _, name := range slices.Sorted(maps.Keys(p.families)) {
 		f := p.families[name]
@@ -71,12 +72,14 @@ func (p *Page) Histogram(name, help string, count uint64, sum float64, buckets m
 // Family adds a whole metric that the Prometheus client has gathered.
 func (p *Page) Family(f *dto.MetricFamily) { p.families[f.GetName()] = f }
 
+// add appends a series to the named family, which it creates if necessary. The caller sets the value.
 func (p *Page) add(name, help string, kind dto.MetricType, labels []string) *dto.Metric {
 	m := new(dto.Metric)
 	for pair := range slices.Chunk(labels, 2) {
 		m.Label = append(m.Label, &dto.LabelPair{Name: new(pair[0]), Value: new(pair[1])})
 	}
 	slices.SortFunc(m.Label, func(a, b *dto.LabelPair) int { return cmp.Compare(a.GetName(), b.GetName()) })
+
 	if p.families[name] == nil {
 		p.Family(&dto.MetricFamily{Name: &name, Help: &help, Type: &kind})
 	}

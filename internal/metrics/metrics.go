@@ -24,18 +24,20 @@ const (
 	scrapeTimeout = 10 * time.Second
 )
 
-// Serve adds /metrics to a server, with the metrics of the server and those in more. It returns all of them.
+// Serve adds /metrics to a server, with the metrics of the server and those in more. It returns a collector of both.
 func Serve(s *server.Server, version string, more meter.Collector) (meter.Collector, error) {
 	all := meter.Group{s.Metrics(), more, collector(func(m out) {
 		gauge(m, "build_info",
 			"Always 1. The labels have the versions.", 1, "version", version, "goversion", runtime.Version())
 		m.conditions(s.Health.List())
 	})}
+
 	page := http.TimeoutHandler(handler(all), scrapeTimeout, "the metrics were not gathered in time\n")
 	route := server.Route{Path: "/metrics", Method: http.MethodGet, Roles: access.Readers, Handler: page.ServeHTTP}
 	return all, s.Add(route)
 }
 
+// conditions emits the node's readiness, and which of its health conditions are in force.
 func (m out) conditions(l health.List) {
 	gauge(m, "ready", "1 if the node is ready.", truth(len(l.WaitingFor()) == 0))
 	for _, k := range health.Kinds {
@@ -63,6 +65,7 @@ func handler(c meter.Collector) http.HandlerFunc {
 			http.Error(w, "too many scrapes at once", http.StatusServiceUnavailable)
 			return
 		}
+
 		var page bytes.Buffer
 		format := expfmt.NegotiateAccept(r.Header, expfmt.DefaultAcceptedFormats()...)
 		encoder := expfmt.NewEncoder(&page, format)
@@ -72,8 +75,9 @@ func handler(c meter.Collector) http.HandlerFunc {
 				return
 			}
 		}
+
 		w.Header().Set("Content-Type", string(format))
-		_, _ = page.WriteTo(w) // the scraper has gone
+		_, _ = page.WriteTo(w) // an error only means that the scraper has disconnected
 	}
 }
 
@@ -108,6 +112,7 @@ type out struct{ page *meter.Page }
 
 const prefix = "revokd_"
 
+// gauge emits one series of a gauge. It is a function because it needs a type parameter.
 func gauge[T int | int64 | uint64 | float64](m out, name, help string, v T, labels ...string) {
 	m.page.Gauge(prefix+name, help, float64(v), labels...)
 }
@@ -119,6 +124,7 @@ func (m out) counter(name, help string, v uint64, labels ...string) {
 // counts maps label values to counter values.
 type counts map[string]uint64
 
+// counters emits a counter with one label, and a series for each of its values.
 func (m out) counters(name, help, label string, by counts) {
 	for value, n := range by {
 		m.counter(name, help, n, label, value)

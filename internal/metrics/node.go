@@ -25,6 +25,7 @@ func Access(g *access.Guard, insecure bool, certificateEnds func() time.Time) me
 				"Expiry of the node's certificate, or of its CA if that is sooner. It is absent without TLS.",
 				certificateEnds().Unix())
 		}
+
 		for id, end := range g.EndingCertificates() {
 			gauge(m, "client_certificate_end_timestamp_seconds",
 				"Expiry of a client's certificate or bearer token, if within 30 days. It shows up to 64 clients that "+
@@ -40,6 +41,7 @@ func Audit(log *audit.Log) meter.Collector {
 		if log == nil {
 			return
 		}
+
 		s := log.Stats()
 		m.counter("audit_log_lines_total", "Lines written to the audit log.", s.Lines)
 		m.counter("audit_log_lost_total", "Lines that could not be written to the audit log.", s.Lost)
@@ -62,6 +64,7 @@ func Node(n *node.Node) meter.Collector {
 			"How far the wall clock is ahead of the time used for TTL eviction.", st.Wall.Sub(st.Guarded).Seconds())
 		gauge(m, "clock_offset_seconds",
 			"Clock skew: the median of the peers' clocks minus this node's.", n.ClockOffset().Seconds())
+
 		m.replica(Replica{st.Table.Items, st.Table.Bytes, st.QuorumAge, st.AllAge})
 		m.table(&st)
 		m.replication(&st)
@@ -78,6 +81,7 @@ func Node(n *node.Node) meter.Collector {
 // maxKinds caps the number of series of records_by_rule: peers can add records with any number of sets of claim names.
 const maxKinds = 100
 
+// table emits the metrics of the node's revocation table and of the writes to it.
 func (m out) table(st *node.Status) {
 	t, w := &st.Table, &st.Writes
 	gauge(m, "records_limit", "Records at which the node is full, derived from --max-memory.", t.Limit)
@@ -87,19 +91,24 @@ func (m out) table(st *node.Status) {
 	gauge(m, "live_shapes", "Combinations of claim names with live records.", t.LiveShapes)
 	gauge(m, "live_shapes_limit", "Combinations of claim names that writers may use.", revocation.MaxLiveShapes)
 	gauge(m, "blocks_ending", "Blocks that expire within 7 days, counted every ten minutes.", st.Census.BlocksEnding)
+
 	gauge(m, "filter_saturation", "Fill ratio of the Bloom filter, including evicted records.", t.Saturation)
 	gauge(m, "filter_false_positives_ratio",
 		"False positive rate of the Bloom filter, computed every ten minutes.", st.Census.FilterWrong)
 	gauge(m, "filter_bytes", "Memory of the Bloom filter.", float64(t.FilterBits/8))
+
 	m.counter("expired_total", "Records evicted because their TTL ended.", t.Expired)
 	m.counters("writes_total", "Requests to write, by what became of them.", "outcome", counts{
 		"revoked": w.Revoked, "covered": w.Covered, "already_expired": w.AlreadyExpired,
 		"unblocked": w.Unblocked, "withdrawn": w.Withdrawn, "refused": w.Refused, "failed": w.Failed,
 	})
+
 	for _, k := range st.Keys {
 		gauge(m, "fingerprint_key_records", "Live records by their fingerprint key, counted every ten minutes.",
 			k.Records, "key", k.ID.String(), "in_use", strconv.FormatBool(k.Primary))
 	}
+
+	// The largest kinds of records come first, and get a series each. The rest are summed up as "other".
 	const help = "Live records by claims and rule, counted every ten minutes. " +
 		"All but the 100 largest kinds count as other."
 	other := 0
@@ -119,12 +128,14 @@ func (m out) table(st *node.Status) {
 	}
 }
 
+// replication emits the metrics of the voters and of the replication protocol.
 func (m out) replication(st *node.Status) {
 	r := &st.Replication
 	gauge(m, "voters", "Voters of the cluster.", len(st.Voters))
 	gauge(m, "voters_number",
 		"Version of the list of voters. It grows with each change, and should be equal on all nodes.", st.VotersNumber)
 	gauge(m, "votes", "1 if this node, with its present data, is one of the voters.", truth(st.Votes))
+
 	m.counters("replication_records_sent_total",
 		"Records sent, by log or by table scan.", "by", counts{"log": r.Sent, "scan": r.ScanSent})
 	m.counters("replication_records_received_total", "Records received, by log or by table scan.", "by",
@@ -145,14 +156,17 @@ func (m out) replication(st *node.Status) {
 	m.counter("replication_records_reissued_total",
 		"Records that this node replicated anew after a merge or repair. They need no action.", r.Reissued)
 	m.counter("replication_records_repaired_total", "Records that only anti-entropy found. It should be 0.", r.Repaired)
+
 	m.counter("replication_pulls_total", "Requests for records of a peer's log.", r.Pulls)
 	m.counter("replication_scans_total", "Scans of a peer's table, because its log was too short.", r.Scans)
 	m.counters("replication_audits_total", "Rounds of anti-entropy, which compares Merkle trees.", "result",
 		counts{"equal": r.AuditsEqual, "different": r.AuditDifferences})
+
 	gauge(m, "replication_origins", "Entries of the version vector.", r.Origins)
 	gauge(m, "replication_behind_origins", "Entries of the version vector in which a peer is ahead.", r.Behind)
 	gauge(m, "replication_log_bytes",
 		"Memory of the replication log, which has recent records that peers may still need.", r.LogBytes)
+
 	for _, n := range st.Nodes {
 		gauge(m, "replication_node_records",
 			"Upper bound of a node's live records. Only the 64 nodes with the most records are shown.",
@@ -176,6 +190,7 @@ func (m out) peers(peers []node.Peer) {
 			continue
 		}
 		sessions["node"]++
+
 		peer := []string{"peer", p.Name}
 		gauge(m, "peer_view_age_seconds",
 			"Staleness relative to a peer; +Inf before the first contact.", ageSeconds(p.ViewAge), peer...)
@@ -186,6 +201,8 @@ func (m out) peers(peers []node.Peer) {
 			gauge(m, "peer_rtt_seconds", "Round-trip time to a peer.", p.RTT.Seconds(), peer...)
 			gauge(m, "peer_clock_offset_seconds", "How far a peer's clock is ahead.", p.Offset.Seconds(), peer...)
 		}
+
+		// Prometheus expects cumulative bucket counts.
 		buckets, sum := map[float64]uint64{}, uint64(0)
 		for i, bound := range replication.LagBounds {
 			sum += p.Lag.Buckets[i]
@@ -195,6 +212,7 @@ func (m out) peers(peers []node.Peer) {
 			"Replication lag, from the local commit to the peer's acknowledgement.",
 			p.Lag.Count, p.Lag.Sum.Seconds(), buckets, peer...)
 	}
+
 	for kind, n := range sessions {
 		gauge(m, "replication_sessions", "Sessions with other nodes and with the replicas of clients.", n, "kind", kind)
 	}
@@ -207,10 +225,12 @@ func (m out) gossip(g cluster.Stats) {
 		gauge(m, "gossip_members", "Members of the cluster, this node included.", n, "status", status.String())
 	}
 	gauge(m, "gossip_health", "0 is healthy. A higher value means that this node is overloaded.", g.Health)
+
 	m.counter("gossip_join_rounds_total", "Rounds of looking for members that are missing.", g.Rounds)
 	m.counter("gossip_joins_total", "Attempts of this node to join another.", g.Joins)
 	m.counter("gossip_joins_failed_total", "Attempts to join that failed.", g.JoinsFailed)
 	m.counter("gossip_unresolved_total", "DNS failures for the names of --join, counted in each round.", g.Unresolved)
+
 	m.counters("gossip_packets_total",
 		"Packets of gossip.", "direction", counts{"in": g.PacketsIn, "out": g.PacketsOut})
 	m.counters("gossip_bytes_total", "Bytes of gossip.", "direction", counts{"in": g.BytesIn, "out": g.BytesOut})
@@ -218,6 +238,7 @@ func (m out) gossip(g cluster.Stats) {
 		"key": g.RefusedKey, "kind": g.RefusedKind, "incarnation": g.RefusedIncarnation,
 		"streams": g.RefusedStreams, "members": g.RefusedMembers,
 	})
+
 	m.counter("gossip_name_conflicts_total", "Announcements of a node name at a second address.", g.Conflicts)
 	m.counter("gossip_sealed_total",
 		"Membership messages encrypted with the current key, across restarts. Keep the sum below 2^32.", g.Sealed)
@@ -230,10 +251,12 @@ func (m out) journal(j *journal.Stats) {
 	gauge(m, "journal_files", "Files of the journal.", j.Segments, "kind", "segment")
 	gauge(m, "journal_files", "Files of the journal.", j.ExpiryFiles, "kind", "expiry")
 	gauge(m, "journal_metadata_bytes", "Bytes of the journal's metadata.", j.MetaBytes)
+
 	gauge(m, "journal_failed", "1 if the disk refuses writes or hangs now.", truth(j.Failed != nil))
 	gauge(m, "journal_latched", "1 if writes are refused until the next start.", truth(j.Latched))
 	m.counter("journal_failures_total",
 		"Writes, fsyncs and file creations of the journal that failed, even if it has recovered.", j.Failures)
+
 	m.counter("journal_batches_total", "Batches that are on disk; several share a commit.", j.Batches)
 	m.counter("journal_records_total", "Records in the batches that are on disk.", j.Records)
 	m.counter("journal_written_bytes_total", "Bytes written, including compaction.", j.Written)
@@ -242,10 +265,13 @@ func (m out) journal(j *journal.Stats) {
 	gauge(m, "journal_queue_bytes", "Bytes of the batches that wait for the disk.", j.QueueBytes)
 	gauge(m, "journal_cut_bytes",
 		"Bytes of a torn or damaged last commit that were discarded at startup. That is normal after a kill.", j.Cut)
+
 	m.counters("journal_expiry_total", "The work of compaction.", "what", counts{
 		"segments_sorted": j.Partitioned, "records_kept": j.Kept,
 		"files_rewritten": j.Compacted, "files_removed": j.Released,
 	})
+
+	// Prometheus expects cumulative bucket counts. The last bucket is +Inf, which the total count implies.
 	buckets, sum := map[float64]uint64{}, uint64(0)
 	for i, n := range j.Commit.Buckets[:len(j.Commit.Buckets)-1] {
 		sum += n

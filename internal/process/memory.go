@@ -21,12 +21,15 @@ func memoryLimit(root fs.FS) int64 {
 	if err != nil {
 		return 0
 	}
+
 	least := int64(math.MaxInt64)
 	for line := range strings.Lines(string(groups)) {
 		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
 		if len(parts) != 3 {
 			continue
 		}
+
+		// parts[1] names the controller in cgroup v1, and is empty in v2.
 		mount, file := "sys/fs/cgroup", "memory.max"
 		if parts[1] != "" {
 			mount, file = "sys/fs/cgroup/memory", "memory.limit_in_bytes"
@@ -34,6 +37,8 @@ func memoryLimit(root fs.FS) int64 {
 		if parts[1] != "" && parts[1] != "memory" {
 			continue
 		}
+
+		// The limits of all ancestors apply too.
 		for at := path.Join("/", parts[2]); ; at = path.Dir(at) {
 			text, err := fs.ReadFile(root, path.Join(mount, at, file))
 			// "max", which means no limit, fails to parse.
@@ -45,6 +50,7 @@ func memoryLimit(root fs.FS) int64 {
 			}
 		}
 	}
+
 	if least > 1<<50 { // cgroup v1 reports no limit as a huge number
 		return 0
 	}
@@ -52,20 +58,20 @@ func memoryLimit(root fs.FS) int64 {
 }
 
 const (
-	defaultMaxMemory = 8 << 30  // default of ttlstore
-	leastMaxMemory   = 16 << 20 // minimum of ttlstore
-	leastHeap        = 32 << 20
+	defaultMaxMemory = 8 << 30  // the memory budget that ttlstore uses if none is set
+	leastMaxMemory   = 16 << 20 // the smallest budget that ttlstore accepts
+	leastHeap        = 32 << 20 // the smallest soft limit to set for the Go heap
 	mib              = 1 << 20
 )
 
-// FitMemory returns the memory budget for records, given --max-memory, and fits the process into its cgroup. Call it
-// before the cache of verified tokens is made, which is a share of the heap's limit.
+// FitMemory returns the memory budget for records, given --max-memory, and limits the Go heap to fit the process's
+// cgroup. Call it before creating the cache of verified tokens, whose size is derived from the heap limit.
 func FitMemory(records int64, log hclog.Logger) int64 {
 	return fitMemory(records, memoryLimit(os.DirFS("/")), log)
 }
 
-// FitReplica is [FitMemory] for a sidecar or gateway. Its replica must hold all records, so they get no budget. The
-// heap gets half of the limit, because it also has the connections of all applications.
+// FitReplica is [FitMemory] for a sidecar or gateway. Its replica must hold all records, so their memory is not
+// limited. The Go heap gets half of the cgroup's limit, because it also holds the connections of all applications.
 func FitReplica() { limitHeap(memoryLimit(os.DirFS("/")) / 2) }
 
 // limitHeap sets the Go runtime's soft memory limit, unless share is 0 or the operator has set one.
@@ -82,6 +88,7 @@ func fitMemory(records, limit int64, log hclog.Logger) int64 {
 	if limit == 0 {
 		return records
 	}
+
 	switch {
 	case records == 0 && limit/4*3 < defaultMaxMemory:
 		records = max(limit/4*3, leastMaxMemory)
@@ -92,6 +99,7 @@ func fitMemory(records, limit int64, log hclog.Logger) int64 {
 			"the kernel may kill the node before it refuses writes",
 			"limit", mibs(limit), "max_memory", mibs(records))
 	}
+
 	limitHeap(limit / 5) // a fifth is enough: records live outside the Go heap
 	return records
 }

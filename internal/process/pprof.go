@@ -19,6 +19,7 @@ func Profiles() http.Handler {
 	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
+
 	places := make(chan struct{}, maxProfiles)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// Reject DNS rebinding and cross-site requests, by which a web page could reach this port through a local
@@ -29,6 +30,7 @@ func Profiles() http.Handler {
 			http.Error(w, "profiles are for programs on this machine that use a loopback address", http.StatusForbidden)
 			return
 		}
+
 		select {
 		case places <- struct{}{}:
 			defer func() { <-places }()

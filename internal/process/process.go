@@ -1,8 +1,8 @@
-// Package process has all that changes or describes the whole process: the memory limit, the timer slack, profiles,
-// the span exporter and the metrics of the Go runtime.
+// Package process contains everything that changes or describes the whole process: the memory limit, the timer slack,
+// profiles, the span exporter and the metrics of the Go runtime.
 //
-// Only commands import it, and hand its parts to package app. A node that is embedded in an application must leave the
-// process alone, and already the import of this package adds handlers to the default mux.
+// Only commands import it, and pass its parts to package app. A node that is embedded in an application must leave the
+// process alone, and merely importing this package adds handlers to the default mux.
 //
 // # Goroutines
 //

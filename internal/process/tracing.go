@@ -50,6 +50,7 @@ func (c *TraceConfig) getenv(name string) string {
 	return os.Getenv(name)
 }
 
+// enabled reports whether c or the OTEL_ variables ask for traces.
 func (c *TraceConfig) enabled() bool {
 	if c.Endpoint != "" {
 		return true
@@ -63,10 +64,13 @@ func (c *TraceConfig) enabled() bool {
 func (c *TraceConfig) Validate() error {
 	if c.Endpoint != "" {
 		u, err := url.Parse(c.Endpoint)
-		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
-			return errors.New("--trace-endpoint: malformed: want a URL such as http://127.0.0.1:4318; credentials belong into OTEL_EXPORTER_OTLP_HEADERS")
+		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" ||
+			u.User != nil || u.RawQuery != "" || u.Fragment != "" {
+			return errors.New("--trace-endpoint: malformed: want a URL such as http://127.0.0.1:4318; " +
+				"credentials belong into OTEL_EXPORTER_OTLP_HEADERS")
 		}
 	}
+
 	if c.Sample != "" {
 		if f, err := strconv.ParseFloat(c.Sample, 64); err != nil || !(f >= 0 && f <= 1) {
 			return errors.New("--trace-sample: out of range: 0 to 1, such as 0.01")
@@ -84,6 +88,8 @@ func (c *TraceConfig) Start(
 	if !c.enabled() {
 		return nil, func() {}, nil
 	}
+
+	// Create the exporter. Without an Endpoint, it takes its URL from the OTEL_ variables.
 	var options []otlptracehttp.Option
 	if c.Endpoint != "" {
 		u, err := url.Parse(c.Endpoint)
@@ -99,8 +105,14 @@ func (c *TraceConfig) Start(
 	if err != nil {
 		return nil, nil, fmt.Errorf("--trace-endpoint: %w", err)
 	}
+
+	// Describe this node as the source of the spans.
 	who, err := resource.New(ctx,
-		resource.WithAttributes(attribute.String("service.name", "revokd"), attribute.String("service.instance.id", node), attribute.String("service.version", version)),
+		resource.WithAttributes(
+			attribute.String("service.name", "revokd"),
+			attribute.String("service.instance.id", node),
+			attribute.String("service.version", version),
+		),
 		resource.WithTelemetrySDK())
 	if err != nil {
 		return nil, nil, fmt.Errorf("--trace-endpoint: %w", err)
@@ -109,6 +121,7 @@ func (c *TraceConfig) Start(
 	if who, err = resource.Merge(who, c.envResource(ctx, log)); err != nil {
 		return nil, nil, fmt.Errorf("--trace-endpoint: %w", err)
 	}
+
 	// The queue has room for 2048 spans, or for OTEL_BSP_MAX_QUEUE_SIZE. Further spans are dropped, so that a write
 	// never waits.
 	provide := []sdktrace.TracerProviderOption{sdktrace.WithResource(who), sdktrace.WithBatcher(exporter)}
@@ -119,6 +132,7 @@ func (c *TraceConfig) Start(
 		}
 		provide = append(provide, sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.TraceIDRatioBased(fraction))))
 	}
+
 	otel.SetErrorHandler(&traceErrors{log: log, mono: clock.System().Mono})
 	log.Info("writes are traced")
 	provider := sdktrace.NewTracerProvider(provide...)
@@ -141,6 +155,7 @@ func (c *TraceConfig) envResource(ctx context.Context, log hclog.Logger) *resour
 	if err == nil {
 		return r
 	}
+
 	log.Warn("OTEL_RESOURCE_ATTRIBUTES is malformed and ignored: want key=value,key=value")
 	if name := c.getenv("OTEL_SERVICE_NAME"); name != "" {
 		return resource.NewSchemaless(attribute.String("service.name", name))
@@ -152,22 +167,24 @@ func (c *TraceConfig) envResource(ctx context.Context, log hclog.Logger) *resour
 // one every few seconds.
 type traceErrors struct {
 	log  hclog.Logger
-	mono func() time.Duration
+	mono func() time.Duration // reads the monotonic clock
 
-	mu     sync.Mutex
-	last   time.Duration // time of the last warning; 0: none
-	missed int
+	mu     sync.Mutex    // guards the fields below
+	last   time.Duration // monotonic time of the last warning; 0 if there was none
+	missed int           // errors that were not logged since then
 }
 
 // Handle implements [otel.ErrorHandler].
 func (e *traceErrors) Handle(err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	now := e.mono()
 	if e.last != 0 && now-e.last < traceErrorsLog {
 		e.missed++
 		return
 	}
+
 	e.log.Warn("spans cannot be sent", "error", err, "left_out_before", e.missed)
 	e.last, e.missed = max(1, now), 0
 }

@@ -2,7 +2,7 @@ package refusal
 
 import "errors"
 
-// The errors that only a sidecar has.
+// The errors that only a sidecar returns.
 var (
 	ErrNoNode = Passed(Refusal{
 		Code: Unavailable, Kind: "no_node", RetryAfter: 1,
@@ -25,9 +25,10 @@ var (
 // Passed wraps a refusal from another process, such as the node behind a sidecar, in an error for which [Of] returns
 // that refusal.
 func Passed(r Refusal) error {
+	// Cause does not cross the network, and the items of a batch carry no retry delay. Restore both from the table.
 	for i := range table {
 		if row := &table[i]; row.Code == r.Code && row.Kind == r.Kind && row.Message == r.Message {
-			r.Cause, r.RetryAfter = row.err, max(r.RetryAfter, row.RetryAfter) // batch items carry no retry delay
+			r.Cause, r.RetryAfter = row.err, max(r.RetryAfter, row.RetryAfter)
 			break
 		}
 	}
@@ -38,6 +39,7 @@ type passed struct{ Refusal }
 
 func (p *passed) Error() string { return p.Message }
 
+// passedIn returns the refusal that [Passed] has wrapped in err, if any.
 func passedIn(err error) (Refusal, bool) {
 	if p, ok := errors.AsType[*passed](err); ok {
 		return p.Refusal, true

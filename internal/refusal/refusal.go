@@ -44,9 +44,9 @@ const (
 type Refusal struct {
 	Code       Code
 	Kind       string // one of the kinds in docs/api/refusals.md
-	Field      string
-	ValueKind  string
-	Limit      string
+	Field      string // the request field at fault, if any
+	ValueKind  string // what kind of value the field had, such as "string"; never the value itself
+	Limit      string // what would be accepted, or another remedy
 	Message    string // never the text of an unknown error, which may contain secrets
 	RetryAfter int    // seconds; 0: no advice
 	Cause      error  // the sentinel error in the table that matched; nil if none did
@@ -60,13 +60,14 @@ func (r Refusal) Final() bool {
 // Unexpected reports whether the table does not know the error. Such an error belongs in the log.
 func (r Refusal) Unexpected() bool { return r.Code == Internal && r.Cause == nil }
 
-// BadInput reports whether any visitor can cause the refusal on a healthy node, with a bad token.
+// BadInput reports whether the request or its token is at fault. Anybody can cause such a refusal on a healthy node.
 func (r Refusal) BadInput() bool {
 	return r.Code == InvalidArgument || r.Kind == "expired" || r.Kind == "not_yet_valid" ||
 		r.Kind == "keys_unavailable" && r.ValueKind == unknownKey
 }
 
-// unknownKey is the ValueKind that tells a token whose key may be made up from a provider that is down.
+// unknownKey is the ValueKind of a "keys_unavailable" refusal whose token names an unknown key, which may be forged. It
+// distinguishes that case from an identity provider that is down.
 const unknownKey = "unknown_key"
 
 // Of returns the refusal for an error. For nil it has only the code OK.
@@ -77,6 +78,7 @@ func Of(err error) (r Refusal) {
 	if r, ok := passedIn(err); ok {
 		return r
 	}
+
 	for i := range table {
 		if errors.Is(err, table[i].err) {
 			r = table[i].Refusal
@@ -84,6 +86,8 @@ func Of(err error) (r Refusal) {
 			break
 		}
 	}
+
+	// A FieldError adds details to the row that matched. If no row did, it is the whole refusal.
 	if e, ok := errors.AsType[*revocation.FieldError](err); ok {
 		if r.Cause == nil {
 			r = Refusal{Code: InvalidArgument, Kind: e.Kind, Field: e.Field, Message: e.Error()}
@@ -95,6 +99,7 @@ func Of(err error) (r Refusal) {
 			r.Limit, r.ValueKind = e.Limit, e.ValueKind
 		}
 	}
+
 	if r.Code == "" {
 		return internal
 	}
@@ -102,10 +107,13 @@ func Of(err error) (r Refusal) {
 	return r
 }
 
+// refine fills in details from the typed errors that err wraps. If several set the same field, the last one wins.
 func (r *Refusal) refine(err error) {
 	if errors.Is(err, nowait.ErrRefetchPending) {
 		r.ValueKind = unknownKey
 	}
+
+	// Errors that bring their own explanation or remedy.
 	if e, ok := errors.AsType[*voters.WaitError](err); ok {
 		r.Limit = "it waits for " + e.For
 	}
@@ -128,6 +136,8 @@ func (r *Refusal) refine(err error) {
 	if e, ok := errors.AsType[*cluster.ReasonError](err); ok {
 		r.Limit = e.Why
 	}
+
+	// For rate limits and quotas, say whose limit was reached.
 	if e, ok := errors.AsType[*admission.RateError](err); ok {
 		r.RetryAfter, r.Field = int(e.Wait/time.Second)+1, "writer"
 		if e.Issuer {
@@ -142,6 +152,8 @@ func (r *Refusal) refine(err error) {
 			r.Field, r.Limit = "match.iss", r.Limit+"--issuer-records"
 		}
 	}
+
+	// These wrappers come last, because they override or use the fields set above.
 	if e, ok := errors.AsType[*inField](err); ok {
 		r.Field = e.field
 	}

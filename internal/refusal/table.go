@@ -47,6 +47,7 @@ var (
 	ErrSilent        = errors.New("another node does not answer")
 )
 
+// row maps a sentinel error to the refusal that callers see.
 type row struct {
 	err error
 	Refusal

@@ -59,7 +59,7 @@ func (b *buffer) String() string {
 	return b.b.String()
 }
 
-// listening finds the address in the banner, in text or JSON.
+// listening matches the API address in the agent's startup banner, in text or JSON.
 var listening = regexp.MustCompile(`(?m)(?:^  API +|"api":")(https?://[^\s"]+)(?:$|")`)
 
 // Start starts an agent and waits until it is ready or ctx ends. On failure it kills the agent, and the error includes
@@ -69,8 +69,11 @@ func Start(ctx context.Context, cfg Config) (*Process, error) {
 	if p.client == nil {
 		p.client = http.DefaultClient
 	}
+
 	p.cmd = exec.Command(cfg.Args[0], cfg.Args[1:]...)
 	p.cmd.Env, p.cmd.Dir, p.cmd.SysProcAttr = cfg.Env, cfg.Dir, cfg.Sys
+
+	// Signal new output, so that the banner is seen without polling.
 	grew := make(chan struct{}, 1)
 	p.stdout.grew = func() {
 		select {
@@ -79,6 +82,7 @@ func Start(ctx context.Context, cfg Config) (*Process, error) {
 		}
 	}
 	p.cmd.Stdout, p.cmd.Stderr = &p.stdout, &p.stderr
+
 	if err := p.cmd.Start(); err != nil {
 		return nil, err
 	}
@@ -86,6 +90,7 @@ func Start(ctx context.Context, cfg Config) (*Process, error) {
 		defer close(p.ended)
 		_ = p.cmd.Wait() // ExitCode reports the result
 	}()
+
 	err := p.await(ctx, grew, cfg.Unready)
 	if err != nil {
 		p.Kill()
@@ -94,6 +99,7 @@ func Start(ctx context.Context, cfg Config) (*Process, error) {
 	return p, nil
 }
 
+// await waits until the agent prints its address, and sets p.URL. Unless unready is set, it then waits for readiness.
 func (p *Process) await(ctx context.Context, grew <-chan struct{}, unready bool) error {
 	for p.URL == "" {
 		select {
@@ -110,6 +116,7 @@ func (p *Process) await(ctx context.Context, grew <-chan struct{}, unready bool)
 	if unready {
 		return nil
 	}
+
 	poll := time.NewTicker(5 * time.Millisecond)
 	defer poll.Stop()
 	for !p.Ready(ctx) {
@@ -131,6 +138,7 @@ func (p *Process) Ready(ctx context.Context) bool {
 		return false
 	}
 	req.Close = true
+
 	res, err := p.client.Do(req)
 	if err != nil {
 		return false

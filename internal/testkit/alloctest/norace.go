@@ -2,5 +2,5 @@
 
 package alloctest
 
-// measurements is how many must exceed the limit before [AtMost] fails.
+// measurements is how many runs in a row must exceed the limit before [AtMost] fails.
 const measurements = 3

@@ -2,6 +2,6 @@
 
 package alloctest
 
-// measurements is how many must exceed the limit before [AtMost] fails. Under the race detector sync.Pool drops one
-// item in four at random, so a function with four pools refills none of them in only a third of its calls.
+// measurements is how many runs in a row must exceed the limit before [AtMost] fails. Under the race detector sync.Pool
+// drops one item in four at random, so a function that uses four pools has to refill one in two thirds of its calls.
 const measurements = 64

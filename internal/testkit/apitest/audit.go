@@ -17,6 +17,7 @@ func (f *Fixture) AuditText() string {
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	text := ""
 	for _, name := range files {
 		b, err := os.ReadFile(name)

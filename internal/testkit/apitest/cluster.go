@@ -53,6 +53,7 @@ func (f *Fixture) pair(cfg node.Config) {
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -60,12 +61,15 @@ func (f *Fixture) pair(cfg node.Config) {
 			f.Errorf("n2: %v", err)
 		}
 	})
+
+	// Connect the nodes only after n1 has formed a cluster by itself.
 	Eventually(f, "n2 waits for n1", func() bool { return strings.Contains(fmt.Sprint(other.Ready()), "no other node is connected") })
 	a, b := NewPipe()
 	Eventually(f, "n1 is the only voter", func() bool {
 		f.Clock.Advance(5 * time.Millisecond)
 		return f.Node.Voters().Votes
 	})
+
 	running.Go(func() { _ = f.Node.Session(ctx, a, node.SessionPeer{Name: "n2", Dialed: true}) })
 	running.Go(func() { _ = other.Session(ctx, b, node.SessionPeer{Name: "n1"}) })
 	f.Cleanup(func() {

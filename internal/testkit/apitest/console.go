@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Person uses the console with a browser that keeps cookies.
+// Person simulates a user of the web console, with a browser that keeps cookies.
 type Person struct {
 	*Fixture
 	HTTP *http.Client
@@ -38,6 +38,7 @@ func (p *Person) Visit(path string, fields ...string) (status int, page string) 
 		}
 		form.Add(fields[i], fields[i+1])
 	}
+
 	var res *http.Response
 	var err error
 	if fields == nil {
@@ -53,6 +54,8 @@ func (p *Person) Visit(path string, fields ...string) (status int, page string) 
 	if err != nil {
 		p.Fatal(err)
 	}
+
+	// No page may show a JWT, which begins with "eyJ", and every page must have the security headers.
 	if text := string(b); strings.Contains(text, "eyJ") || strings.Contains(res.Request.URL.String(), "eyJ") {
 		p.Errorf("%s shows a token", path)
 	}
@@ -109,6 +112,7 @@ func (p *Person) Press(page, button string, fields ...string) string {
 		if b == nil {
 			continue
 		}
+
 		values := url.Values{b[1]: {b[2]}}
 		for _, input := range inputPattern.FindAllStringSubmatch(form[0], -1) {
 			values.Add(input[1], input[2])
@@ -119,6 +123,7 @@ func (p *Person) Press(page, button string, fields ...string) string {
 				all = append(all, name, value)
 			}
 		}
+
 		_, next := p.Visit(form[1], append(all, fields...)...)
 		return next
 	}

@@ -33,6 +33,7 @@ func StartTLS(t testing.TB, change ...func(*Setup)) *TLSFixture {
 	if s.ca, err = pki.Create(s.Dir, "prod", 0, false, Noon); err != nil {
 		t.Fatal(err)
 	}
+
 	own := s.Source(t, pki.RoleNode, "n1")
 	s.Fixture = Start(t, append(change, func(c *Setup) { c.API.TLS = own.ServerConfig() })...)
 	s.URL = strings.Replace(s.URL, "http://", "https://", 1)
@@ -90,6 +91,7 @@ func ParseCredentials(t testing.TB, text string) *access.Credentials {
 		}
 		text = strings.ReplaceAll(text, "$"+strings.ToUpper(string(role))+",", e.SHA256+",")
 	}
+
 	set, err := access.Parse([]byte(text), Noon)
 	if err != nil {
 		t.Fatal(err)
@@ -127,6 +129,7 @@ func Tokens(t testing.TB) *access.Credentials {
 		}
 		b.Write(y)
 	}
+
 	set, err := access.Parse([]byte(b.String()), Noon)
 	if err != nil {
 		t.Fatal(err)

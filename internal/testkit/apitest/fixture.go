@@ -92,7 +92,7 @@ type Setup struct {
 	Others  []string // issuers besides that of the dev tokens, with the same keys
 	Tokens  token.Config
 	Gateway *gateway.Settings                   // nil: the defaults
-	Routes  func(*server.Server) []server.Route // besides those of the fronts
+	Routes  func(*server.Server) []server.Route // extra routes to serve; may be nil
 }
 
 // devIssuer is shared by all tests, because generating its RSA key takes longer than most of them.
@@ -117,6 +117,8 @@ func Start(t testing.TB, change ...func(*Setup)) *Fixture {
 	if f.Dev, err = devIssuer(); err != nil {
 		t.Fatal(err)
 	}
+
+	// Apply the test's changes to the default configuration.
 	c := Setup{
 		Node: node.Config{
 			Name: "n1", Version: "v1", Durability: node.DurabilityMemory, Key: revocation.Key{1}, Clock: f.Clock, Logger: log,
@@ -127,6 +129,8 @@ func Start(t testing.TB, change ...func(*Setup)) *Fixture {
 	for _, fn := range change {
 		fn(&c)
 	}
+
+	// The verifier comes before the node, which takes its policy from it.
 	issuer := f.Dev.TokenIssuer()
 	if c.Issuer != nil {
 		c.Issuer(&issuer)
@@ -140,6 +144,7 @@ func Start(t testing.TB, change ...func(*Setup)) *Fixture {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c.Node.Policy = verifier.Policy()
 	if c.Paired {
 		c.Node.Cluster = &node.ClusterConfig{Gossip: cluster.Config{Bind: "127.0.0.1:0"}, APIAddr: "127.0.0.1:1", BootstrapExpect: 1}
@@ -147,6 +152,8 @@ func Start(t testing.TB, change ...func(*Setup)) *Fixture {
 	if f.Node, err = node.New(c.Node); err != nil {
 		t.Fatal(err)
 	}
+
+	// Assemble the API, with its audit log.
 	c.API.Node, c.API.Verifier = f.Node, verifier
 	if c.Audit == nil {
 		f.AuditDir = t.TempDir()
@@ -171,6 +178,8 @@ func Start(t testing.TB, change ...func(*Setup)) *Fixture {
 			t.Fatal(err)
 		}
 	}
+
+	// Run the audit log and the node.
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -194,6 +203,8 @@ func Start(t testing.TB, change ...func(*Setup)) *Fixture {
 			return len(f.Node.Ready()) == 0
 		})
 	}
+
+	// Serve the API under a context of its own, so that Stop leaves the node running.
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -204,6 +215,7 @@ func Start(t testing.TB, change ...func(*Setup)) *Fixture {
 	go func() { served <- f.Server.Serve(serving, ln) }()
 	f.Stop = sync.OnceValue(func() error { end(); return <-served })
 	f.HTTP = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 8}, Timeout: 20 * time.Second}
+
 	t.Cleanup(func() {
 		f.HTTP.CloseIdleConnections()
 		if err := f.Stop(); err != nil {
@@ -214,6 +226,8 @@ func Start(t testing.TB, change ...func(*Setup)) *Fixture {
 		if err := f.Node.Close(); err != nil {
 			t.Errorf("Close: %v", err)
 		}
+
+		// Every test also checks that nothing secret was logged, and that the audit log's hash chain is intact.
 		f.NoSecrets("the log", f.Logs.String())
 		if f.AuditDir == "" {
 			return
@@ -264,7 +278,7 @@ func Eventually(t testing.TB, what string, ok func() bool) {
 func (f *Fixture) Advance(d time.Duration) {
 	f.Helper()
 	f.Clock.Advance(d)
-	// The node reads its clock only ten times a second, but also for every dry run, whose result does not matter here.
+	// The node reads its clock only ten times a second. A dry run makes it read the clock now; its result is ignored.
 	nobody, _ := revocation.ParseMatch("iss=nobody,sub=nobody")
 	_, _ = f.Node.Foresee(revocation.Request{Action: revocation.Unblock, Match: nobody}, nil)
 	Eventually(f, "the node sees the time", func() bool { return f.Node.Now() >= f.Clock.Now().UnixMilli() })

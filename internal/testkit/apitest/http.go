@@ -26,6 +26,7 @@ func (f *Fixture) Send(method, path, kind, body string, headers ...string) (*htt
 	for i := 0; i < len(headers); i += 2 {
 		r.Header.Add(headers[i], headers[i+1])
 	}
+
 	res, err := f.HTTP.Do(r)
 	if err != nil {
 		f.Fatal(err)
@@ -67,6 +68,7 @@ func (f *Fixture) ServeFrom(method, remote, host, path, body string, header ...s
 	for i := 0; i < len(header); i += 2 {
 		r.Header.Set(header[i], header[i+1])
 	}
+
 	w := httptest.NewRecorder()
 	f.Server.ServeHTTP(w, r)
 	return w

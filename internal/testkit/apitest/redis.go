@@ -26,6 +26,7 @@ func (f *Fixture) ServeRedis() string {
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	served := make(chan error, 1)
 	go func() { served <- f.Server.Redis.Serve(ctx, ln) }()
@@ -83,6 +84,8 @@ func (c *RedisConn) Answer() string {
 	if err != nil {
 		return "closed"
 	}
+
+	// In RESP, the first byte is the type of the reply. For bulk strings, arrays and maps, a length follows.
 	mark, rest := line[0], strings.TrimSuffix(line[1:], "\r\n")
 	n, _ := strconv.Atoi(rest)
 	switch mark {
@@ -126,6 +129,7 @@ func (c *RedisConn) Script(lines string) {
 		if !ok {
 			continue
 		}
+
 		var args []string
 		for _, a := range strings.Fields(command) {
 			args = append(args, strings.Trim(a, `"`))

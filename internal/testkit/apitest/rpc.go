@@ -33,8 +33,8 @@ type Reply struct {
 	Status  int           // HTTP status of an error; set only by Post
 	Text    string        // the error message
 	Detail  *revokdv1.ErrorDetail
-	Confirm string // the code of a confirmation
-	Retry   string
+	Confirm string // the confirmation code, if the node asks for one
+	Retry   string // the Retry-After header
 	Request string // the request id; set only by Post
 }
 
@@ -45,6 +45,7 @@ func MessagesOf(t testing.TB, method string) (req, res proto.Message) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	m := d.(protoreflect.MethodDescriptor)
 	fresh := func(d protoreflect.MessageDescriptor) proto.Message {
 		mt, err := protoregistry.GlobalTypes.FindMessageByName(d.FullName())
@@ -66,14 +67,15 @@ func Request(t testing.TB, method, body string) proto.Message {
 	return req
 }
 
-// Post sends JSON with a plain HTTP client, as curl does. Methods of another service than
-// RevocationService have its name before a slash.
+// Post sends JSON with a plain HTTP client, as curl does. method is a method of RevocationService, or "Service/Method"
+// for another service.
 func (f *Fixture) Post(method, body string) Reply {
 	f.Helper()
 	path := "/" + revokdv1connect.RevocationServiceName + "/" + method
 	if strings.Contains(method, "/") {
 		path = "/revokd.v1." + method
 	}
+
 	res, err := f.HTTP.Post(f.URL+path, "application/json", strings.NewReader(body))
 	if err != nil {
 		f.Fatal(err)
@@ -97,6 +99,8 @@ func (f *Fixture) ReadJSON(method string, res *http.Response, b []byte) Reply {
 		}
 		return Reply{Message: m, Code: "ok", Request: res.Header.Get(server.HeaderRequestID)}
 	}
+
+	// Anything else is a Connect error. Its first detail is an ErrorDetail, and a second may be a Confirmation.
 	var e struct {
 		Code, Message string
 		Details       []struct{ Debug json.RawMessage }
@@ -104,7 +108,10 @@ func (f *Fixture) ReadJSON(method string, res *http.Response, b []byte) Reply {
 	if err := json.Unmarshal(b, &e); err != nil {
 		f.Fatalf("%s is no error of Connect: %d %s", method, res.StatusCode, b)
 	}
-	r := Reply{Code: e.Code, Status: res.StatusCode, Text: e.Message, Detail: new(revokdv1.ErrorDetail), Retry: res.Header.Get("Retry-After"), Request: res.Header.Get(server.HeaderRequestID)}
+	r := Reply{
+		Code: e.Code, Status: res.StatusCode, Text: e.Message, Detail: new(revokdv1.ErrorDetail),
+		Retry: res.Header.Get("Retry-After"), Request: res.Header.Get(server.HeaderRequestID),
+	}
 	if len(e.Details) > 0 {
 		if err := protojson.Unmarshal(e.Details[0].Debug, r.Detail); err != nil {
 			f.Fatal(err)
@@ -170,6 +177,7 @@ func invoke[Q, A any](f *Fixture, fn func(context.Context, *connect.Request[Q]) 
 	if !ok {
 		f.Fatalf("request is a %T", req)
 	}
+
 	res, err := fn(f.Context(), connect.NewRequest(q))
 	if err != nil {
 		return f.ConnectError(err)
@@ -213,6 +221,7 @@ func (r Reply) Field(path string) string {
 	if err := json.Unmarshal(b, &v); err != nil {
 		return "error: " + err.Error()
 	}
+
 	for name := range strings.SplitSeq(path, ".") {
 		switch e := v.(type) {
 		case map[string]any:
@@ -227,6 +236,7 @@ func (r Reply) Field(path string) string {
 			return ""
 		}
 	}
+
 	if list, ok := v.([]any); ok {
 		var parts []string
 		for _, e := range list {
@@ -252,7 +262,7 @@ func (f *Fixture) Stream() *connect.BidiStreamForClient[revokdv1.RevokeStreamReq
 	return c.RevokeStream(f.Context())
 }
 
-// Timestamp converts Unix milliseconds.
+// Timestamp converts Unix milliseconds to a protobuf timestamp.
 func Timestamp(ms int64) *timestamppb.Timestamp { return timestamppb.New(time.UnixMilli(ms)) }
 
 // LogOut revokes a token, and fails the test if that is refused.

@@ -27,6 +27,7 @@ func WithIssuers(t *testing.T, issuers ...token.Issuer) *Fixture {
 		}
 		return path
 	}
+
 	for n := range issuers {
 		i := &issuers[n]
 		i.SecretFiles = []string{file(AppSecret)}
@@ -47,7 +48,7 @@ func (f *Fixture) LogoutToken(p devissuer.Params) string {
 	return f.Mint(p)
 }
 
-// An application that issues tokens of its own.
+// The issuer name and the HMAC secret of an application that issues its own tokens.
 const (
 	AppIssuer = "https://app.example"
 	AppSecret = "super-secret"
@@ -66,6 +67,7 @@ func Sign(t *testing.T, body string) string {
 	}
 	delete(claims, "header")
 	maps.DeleteFunc(claims, func(_ string, v any) bool { return v == nil })
+
 	token := jwt.NewWithClaims(jwt.SigningMethodHS256, claims)
 	maps.Copy(token.Header, given.Header)
 	var key any = []byte(AppSecret)
@@ -91,6 +93,7 @@ func (f *Fixture) MintJSON(body string) string {
 	if err := json.Unmarshal([]byte(body), &m); err != nil {
 		f.Fatal(err)
 	}
+
 	p := devissuer.Params{Sub: m.Sub, Sid: m.Sid, Alg: m.Alg, IssuedAt: m.IAT, Claims: m.Claims}
 	if m.TTL != "" {
 		var err error

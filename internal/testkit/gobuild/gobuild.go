@@ -45,11 +45,12 @@ func build(root, out, dir string, args []string) error {
 	if err := os.MkdirAll(filepath.Dir(out), 0o755); err != nil { // as go build -o does
 		return err
 	}
+
 	source, err := filepath.Abs(filepath.Join(root, "internal", "testkit", "gobuild", "testdata", "copy.go"))
 	if err != nil {
 		return err
 	}
-	launcher := `go run "` + source + `"` // -exec knows quotes, but no escapes
+	launcher := `go run "` + source + `"` // not %q: -exec understands quotes, but not backslash escapes
 	cmd := goCommand(dir, slices.Concat([]string{"run", "-exec", launcher}, args, []string{out}))
 	if output, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("building %v: %w\n%s", args, err, output)
@@ -82,6 +83,7 @@ var (
 func Shared(t testing.TB, dir string, args ...string) string {
 	t.Helper()
 	Track(t, dir, args...)
+
 	root, parent := Root(t), SharedDir(t)
 	path, err := programs.get(dir, args, func() (string, error) {
 		own, err := os.MkdirTemp(parent, "")

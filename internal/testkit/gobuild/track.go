@@ -26,10 +26,12 @@ func Track(t testing.TB, dir string, args ...string) {
 	if log := flag.Lookup("test.testlogfile"); log == nil || log.Value.String() == "" {
 		return
 	}
+
 	before, err := sources.get(dir, args, func() (map[string]version, error) { return openSources(dir, args) })
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		for path, v := range before {
 			if info, err := os.Stat(path); err != nil || versionOf(info) != v {
@@ -52,6 +54,7 @@ func openSources(dir string, args []string) (map[string]version, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	versions := map[string]version{}
 	for path := range paths {
 		path, err := spellFrom(wd, path)
@@ -98,6 +101,7 @@ func listSources(dir string, args []string) (map[string]bool, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listing the sources of %v: %w\n%s", args, err, &stderr)
 	}
+
 	type module struct {
 		Dir, Version string // a local module has no version
 		Replace      *module
@@ -112,6 +116,7 @@ func listSources(dir string, args []string) (map[string]bool, error) {
 		if err := packages.Decode(&p); err != nil {
 			return nil, err
 		}
+
 		m := p.Module
 		if m != nil && m.Replace != nil {
 			m = m.Replace
@@ -119,17 +124,19 @@ func listSources(dir string, args []string) (map[string]bool, error) {
 		if m == nil || m.Version != "" {
 			continue
 		}
+
 		paths[filepath.Join(m.Dir, "go.mod")], paths[filepath.Join(m.Dir, "go.sum")], paths[p.Dir] = true, true, true
 		for _, file := range p.EmbedFiles {
 			for path := filepath.Join(p.Dir, file); path != p.Dir; path = filepath.Dir(path) {
 				paths[path] = true
 			}
 		}
+
 		entries, err := os.ReadDir(p.Dir)
 		if err != nil {
 			return nil, err
 		}
-		for _, e := range entries { // whatever their build tags, because an edit may change those
+		for _, e := range entries { // including files that build tags exclude, because an edit may change the tags
 			if e.Type().IsRegular() && !strings.HasSuffix(e.Name(), "_test.go") {
 				paths[filepath.Join(p.Dir, e.Name())] = true
 			}

@@ -50,10 +50,10 @@ type failureKind struct {
 type Calls struct {
 	j     *Judge
 	began time.Duration
-	made  [Logout + 1]atomic.Int64
+	made  [Logout + 1]atomic.Int64 // the number of calls of each kind
 
 	mu      sync.Mutex // guards the fields below
-	during  string
+	during  string     // the name of the current fault
 	failed  []failure
 	logouts []span // successful logouts
 	stalls  []span
@@ -75,6 +75,7 @@ func (c *Calls) Ended(call Call, replica string, began time.Duration, err error)
 	if err == nil && call == GoodCheck {
 		return
 	}
+
 	took := span{began, c.j.now()}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -121,8 +122,11 @@ type CallCounts struct {
 func (c *Calls) Judge() CallCounts {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	slices.SortFunc(c.stalls, func(a, b span) int { return cmp.Compare(a.from, b.from) })
 	n := CallCounts{Checks: c.made[GoodCheck].Load(), Logouts: c.made[Logout].Load()}
+
+	// Measure how much of the run was free of stalls, and the slowest logout in that part.
 	for at, now := c.began, c.j.now(); at < now; at += time.Second {
 		n.Lasted += time.Second
 		if c.healthy(span{at, at + time.Second}) {
@@ -134,6 +138,8 @@ func (c *Calls) Judge() CallCounts {
 			n.Slowest = l.to - l.from
 		}
 	}
+
+	// Group the failures that no stall excuses, and report one violation for each group.
 	var kinds []failureKind
 	outages := map[failureKind][]failure{}
 	for _, f := range c.failed {

@@ -13,6 +13,7 @@ type delays struct {
 	worst  atomic.Int64
 }
 
+// bucket returns the index of the bucket that counts d.
 func bucket(d time.Duration) int {
 	us := uint64(d / time.Microsecond)
 	if us < 4 {
@@ -53,6 +54,7 @@ func (d *delays) read() (q Delay) {
 		total += counts[i]
 	}
 	q.Max = time.Duration(d.worst.Load())
+
 	for _, want := range []struct {
 		share float64
 		into  *time.Duration

@@ -107,9 +107,9 @@ type Judge struct {
 	now func() time.Duration
 
 	invoked atomic.Int64
-	ended   [Refused + 1]atomic.Int64
-	checks  [revocation.Revoked + 1]atomic.Int64
-	judged  atomic.Int64 // checks that began more than MaxStaleness after a quorum acknowledged
+	ended   [Refused + 1]atomic.Int64            // the number of revocations by Outcome
+	checks  [revocation.Revoked + 1]atomic.Int64 // the number of checks by verdict
+	judged  atomic.Int64                         // checks that began more than MaxStaleness after a quorum acknowledged
 	delays  delays
 
 	mu         sync.Mutex // guards the fields below
@@ -147,6 +147,7 @@ func (j *Judge) Fault(kind string) {
 	j.faults[kind]++
 }
 
+// broke counts a violation, and keeps its details unless there are maxViolations already.
 func (j *Judge) broke(kind Kind, replica, id, format string, args ...any) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -159,7 +160,7 @@ func (j *Judge) broke(kind Kind, replica, id, format string, args ...any) {
 // sighting is one replica's state for one revocation.
 type sighting struct {
 	revoked int64  // end time of the first check that answered Revoked; 0 if none did
-	process uint32 // Replica.process of that check, plus the bit forgotten
+	process uint32 // the replica's restart count at that check; the top bit is set after an eviction
 }
 
 // forgotten marks a sighting whose revocation the replica has since evicted, after the retention.
@@ -208,6 +209,7 @@ func (r *Replica) Saw(rev *Revocation, began, ended time.Duration, v revocation.
 	if v == revocation.Unknown {
 		return
 	}
+
 	s := r.sighting(rev.number)
 	over := rev.expires + j.cfg.Slack
 	outcome, at := rev.Outcome()
@@ -218,6 +220,8 @@ func (r *Replica) Saw(rev *Revocation, began, ended time.Duration, v revocation.
 			j.delays.note(began - at)
 		}
 	}
+
+	// Revoked is wrong before the revocation was made, and once it has been evicted or should have been.
 	if v == revocation.Revoked {
 		switch {
 		case ended < rev.invoked || outcome == Refused && began > at:
@@ -233,12 +237,16 @@ func (r *Replica) Saw(rev *Revocation, began, ended time.Duration, v revocation.
 		j.count(rev, began, outcome, at)
 		return
 	}
+
+	// The verdict is Active. After the retention that is right, and means that the replica has evicted the record.
 	if ended >= over {
 		if s.revoked != 0 {
 			s.process |= forgotten
 		}
 		return
 	}
+
+	// Before that, Active is wrong if this process has answered Revoked, or has had MaxStaleness to catch up.
 	j.count(rev, began, outcome, at)
 	switch {
 	case s.revoked != 0 && s.process == r.process && time.Duration(s.revoked) <= began && began >= rev.expires:
@@ -252,6 +260,7 @@ func (r *Replica) Saw(rev *Revocation, began, ended time.Duration, v revocation.
 	}
 }
 
+// count adds a check to [Counts].Judged if it began at a time when the revocation had to be enforced.
 func (j *Judge) count(rev *Revocation, began time.Duration, outcome Outcome, at time.Duration) {
 	if outcome == Quorum && began > at+j.cfg.MaxStaleness && began < rev.expires+j.cfg.Slack {
 		j.judged.Add(1)
@@ -284,7 +293,8 @@ func (j *Judge) Counts() Counts {
 	defer j.mu.Unlock()
 	c := Counts{
 		Acknowledged: j.ended[Quorum].Load(), Unsure: j.ended[Unsure].Load(), Refused: j.ended[Refused].Load(),
-		Unknown: j.checks[revocation.Unknown].Load(), Judged: j.judged.Load(), Delay: j.delays.read(), Faults: maps.Clone(j.faults), Broken: maps.Clone(j.broken),
+		Unknown: j.checks[revocation.Unknown].Load(), Judged: j.judged.Load(), Delay: j.delays.read(),
+		Faults: maps.Clone(j.faults), Broken: maps.Clone(j.broken),
 	}
 	for i := range j.checks {
 		c.Checks += j.checks[i].Load()
@@ -316,6 +326,7 @@ func (c Counts) Valid(g Gate) error {
 			short = append(short, fmt.Sprintf("%d %s, at least %d are needed", have, what, want))
 		}
 	}
+
 	need("acknowledged revocations", c.Acknowledged, g.Acknowledged)
 	need("checks", c.Checks, g.Checks)
 	need("checks that could show a loss", c.Judged, g.Judged)
@@ -323,6 +334,7 @@ func (c Counts) Valid(g Gate) error {
 	for _, kind := range slices.Sorted(maps.Keys(g.Faults)) {
 		need("faults "+kind, int64(c.Faults[kind]), int64(g.Faults[kind]))
 	}
+
 	if len(short) == 0 {
 		return nil
 	}

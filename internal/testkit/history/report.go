@@ -28,10 +28,12 @@ func (r Report) Save() error {
 	if path == "" {
 		return nil
 	}
+
 	line, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
+
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
@@ -139,6 +141,7 @@ func Totals(lane Lane, reports []Report) []Total {
 		if lane == CI {
 			t.Least = q.ci
 		}
+
 		for _, r := range reports {
 			if n := q.of(r.Counts); r.Test == Simulation {
 				t.Simulated += n

@@ -34,7 +34,7 @@ type Mutant struct {
 	FoundBy []Test
 	Edits   []Edit
 
-	root string // of the module
+	root string // the root directory of the module
 }
 
 // Test names a test function.
@@ -49,6 +49,7 @@ func All() ([]Mutant, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for {
 		files, err := filepath.Glob(filepath.Join(root, "test", "mutants", "testdata", "*", "*.txt"))
 		if err != nil {
@@ -78,10 +79,12 @@ func readAll(root string, files []string) ([]Mutant, error) {
 		m.Name, m.root = strings.TrimSuffix(filepath.Base(file), ".txt"), root
 		all = append(all, m)
 	}
+
 	slices.SortFunc(all, func(a, b Mutant) int { return strings.Compare(a.Name, b.Name) })
 	return all, nil
 }
 
+// parse parses the file of a known bug, in the format that the package comment describes.
 func parse(content string) (Mutant, error) {
 	var m Mutant
 	for line := range strings.Lines(content) {
@@ -106,6 +109,7 @@ func parse(content string) (Mutant, error) {
 			return Mutant{}, fmt.Errorf("unexpected line %q", line)
 		}
 	}
+
 	if m.Bug == "" || len(m.Edits) == 0 || len(m.Fails)+len(m.FoundBy) == 0 {
 		return Mutant{}, errors.New("a description, a test and an edit are required")
 	}
@@ -133,6 +137,7 @@ func (m Mutant) Overlay(dir string) (path string, err error) {
 			return "", fmt.Errorf("known bug %s: %w", m.Name, err)
 		}
 	}
+
 	replace := map[string]string{}
 	for file, source := range patched {
 		replace[file] = filepath.Join(dir, fmt.Sprintf("%s-%d.go", m.Name, len(replace)))
@@ -140,6 +145,7 @@ func (m Mutant) Overlay(dir string) (path string, err error) {
 			return "", err
 		}
 	}
+
 	overlay, err := json.Marshal(map[string]any{"Replace": replace})
 	if err != nil {
 		return "", err
@@ -155,6 +161,7 @@ func (e Edit) apply(root string, patched map[string]string) error {
 	if err != nil {
 		return err
 	}
+
 	matches := 0
 	for _, file := range files {
 		if strings.HasSuffix(file, "_test.go") {
@@ -173,6 +180,7 @@ func (e Edit) apply(root string, patched map[string]string) error {
 			patched[file] = old.ReplaceAllLiteralString(source, strings.TrimSpace(e.New))
 		}
 	}
+
 	if matches != 1 {
 		return fmt.Errorf("%q occurs %d times in %s, want once", strings.TrimSpace(e.Old), matches, e.Dir)
 	}

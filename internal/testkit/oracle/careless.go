@@ -11,45 +11,45 @@ import (
 // ShopIssuer is the iss of every [Issuer].
 const ShopIssuer = "https://shop.test"
 
-// Issuer is the model of an application whose claims need not mean what the RFCs say. Like [App], it judges by what it
-// has issued to whom, and never by how an id looks. It holds logouts to three rules:
+// Issuer models an application that may misuse the standard claims, for example by putting the user id into sid. Like
+// [App], it derives the expected verdicts from its record of who got which token. It checks three rules for logouts:
 //
 //  1. A logout that was asked for is carried out.
 //  2. It hits no other user and no later login.
 //  3. If tokens of the user may survive, the caller is told.
 type Issuer struct {
 	Name    string
-	Careful bool          // random ids and one format: only a logout that may miss gets a note
+	Careful bool          // ids are random and have one format, so only a logout that may miss tokens gets a note
 	Rotates bool          // each device has spent its first refresh token
 	HangsUp bool          // callers do not wait for the answer
 	Lag     time.Duration // the clock is behind, so logins are rejected for this long
 
 	ids    idFormat
 	habits []habit
-	mixed  bool // a logout may be unable to reach some tokens
-	byRow  bool // a logout by id passes the user's row number, which no token has
-	hidden bool // session ids repeat, but no token shows it
-	global bool // with hidden: all users have the same session id
-	twoIDs bool // many users have ids of another format, so a logout by id may seem to miss tokens
-	dice   *story
-	users  int
-	made   int // tokens
+	mixed  bool   // a logout may be unable to reach some tokens
+	byRow  bool   // a logout by id passes the user's row number, which no token has
+	hidden bool   // session ids repeat, but no token shows it
+	global bool   // with hidden: all users have the same session id
+	twoIDs bool   // many users have ids of another format, so a logout by id may seem to miss tokens
+	dice   *story // used only as a source of random values
+	users  int    // the number of accounts created
+	made   int    // the number of tokens issued
 }
 
 func newDice(seed, stream uint64) *story { return &story{Rand: rand.New(rand.NewPCG(seed, stream))} }
 
 // The devices of an account.
 const (
-	thisDevice = iota // it logs out
-	otherDevice
-	newDevice // it logs in afterwards
+	thisDevice  = iota // the device that logs out
+	otherDevice        // another device of the same user
+	newDevice          // the device that logs in after the logout
 )
 
 // Account is a user who logs out once.
 type Account struct {
-	ID              string     // as the application passes it
-	Kind            LogoutKind // empty for a bystander
-	Access, Refresh *Issued    // in the request; the driver sets to nil what it does not send
+	ID              string     // the user id that the application passes to a logout
+	Kind            LogoutKind // empty for a user who does not log out
+	Access, Refresh *Issued    // the tokens in the logout request; the test sets those to nil that it does not send
 	Tokens          []*Issued
 
 	issuer   *Issuer
@@ -58,14 +58,14 @@ type Account struct {
 	sessions [3]string
 }
 
-// Issued is a token with the facts that its claims may hide.
+// Issued is a token together with its true owner and device, which its claims may not reveal.
 type Issued struct {
 	Token
 	Refresh bool
 
 	of         *Account
 	device     int
-	old, ahead bool
+	old, ahead bool    // issued before the device's current tokens; dated by a clock that is ahead
 	late       bool    // issued after the logout
 	parent     *Issued // the refresh token that was spent for it
 }
@@ -92,6 +92,7 @@ func (i *Issuer) NewAccount(kind LogoutKind, now time.Time) *Account {
 	if i.byRow {
 		a.ID = fmt.Sprint(a.row)
 	}
+
 	for device, age := range i.dice.Perm(2) {
 		at := now.Add(-time.Duration(age)*time.Minute - time.Second)
 		a.issue("earlier token", Issued{device: device, old: true}, at.Add(-10*time.Minute), nil)
@@ -108,8 +109,8 @@ func (a *Account) Renew(spent *Issued, next Claims, now time.Time) {
 	a.pair("renewed ", Issued{device: spent.device, parent: spent}, now, next)
 }
 
-// Login issues the tokens of a new session. If the session that was logged out has an id of its own, that gets another
-// token too, as from a renewal that has overlapped the logout.
+// Login issues the tokens of a new session. If the logged-out session has a unique id, Login issues another token for
+// that session too, as a refresh that races with the logout would.
 func (a *Account) Login(now time.Time) {
 	access, _ := a.pair("", Issued{device: newDevice, late: true}, now, nil)
 	if a.Kind == LogoutSession && a.Access != nil && a.Access.Claims["sid"] != access.Claims["sid"] {
@@ -123,6 +124,7 @@ func (a *Account) pair(prefix string, t Issued, at time.Time, next Claims) (acce
 	return access, a.issue(prefix+"refresh token", t, at, next)
 }
 
+// issue completes and signs the token t, and adds it to a.Tokens. The claims in next override all but its times.
 func (a *Account) issue(name string, t Issued, at time.Time, next Claims) *Issued {
 	i, lifetime := a.issuer, Lifetime/2
 	i.made++
@@ -134,18 +136,20 @@ func (a *Account) issue(name string, t Issued, at time.Time, next Claims) *Issue
 			[2]string{"type", "refresh_token"}, [2]string{"tokenType", "REFRESH"}, [2]string{"token_use", "refresh"})
 		t.Claims[mark[0]], lifetime = mark[1], Lifetime*3/4
 	}
+
 	for _, h := range i.habits {
 		h(&t)
 	}
 	maps.Copy(t.Claims, next)
+
 	t.Claims["iat"], t.Claims["exp"] = t.Issued.From.Unix(), t.Issued.From.Add(lifetime).Unix()
 	t.Text = Sign("JWT", t.Claims)
 	a.Tokens = append(a.Tokens, &t)
 	return &t
 }
 
-// LockedOut returns the token of a login that may be rejected until a withdrawal, or nil. That is allowed only after
-// the logout of a session whose id repeats, if the request does not show that.
+// LockedOut returns the token of a new login if the nodes may reject it until the logout is withdrawn, and otherwise
+// nil. They may do so only if the logged-out session id is reused, and the logout request did not reveal that.
 func (a *Account) LockedOut(now time.Time) *Issued {
 	if a.Kind != LogoutSession {
 		return nil
@@ -155,18 +159,18 @@ func (a *Account) LockedOut(now time.Time) *Issued {
 		return nil
 	}
 	t := a.issue("access token", Issued{device: newDevice}, now, nil)
-	a.Tokens = a.Tokens[:len(a.Tokens)-1] // the rules say nothing about it
+	a.Tokens = a.Tokens[:len(a.Tokens)-1] // take it out again, because the three rules do not apply to it
 	return t
 }
 
-// MayMiss reports whether the logout may fail, or warn that tokens survive. Even with a careful issuer, a token without
-// a session does not lead to its refresh token.
+// MayMiss reports whether the logout may fail, or warn that tokens survive. That can happen even with a careful issuer:
+// a node cannot find the refresh token that belongs to an access token without a session id.
 func (a *Account) MayMiss() bool {
 	return a.issuer.mixed || a.issuer.twoIDs && a.Kind == LogoutUser ||
 		a.Kind == LogoutSession && a.Refresh == nil && a.Access.Claims["sid"] == nil
 }
 
-// Demand is what the rules say about a token. Each names the rule that another verdict breaks.
+// Demand is the verdict that the rules of [Issuer] require for a token. Its text names the rule, for failure messages.
 type Demand string
 
 // The demands.
@@ -195,13 +199,15 @@ func (a *Account) Demand(t *Issued) Demand {
 		if sent || inSession && t.Claims["sid"] == a.sessions[thisDevice] {
 			return MustStay
 		}
-		return Anything // only a random session id is sure to exempt more than the request has
+		return Anything // tokens that were not in the request are sure to be exempt only with a random session id
 	case !sent && (t.ahead || t.Claims["sub"] != a.id || a.Kind == LogoutUser && a.issuer.byRow):
 		return EndOrWarn
 	}
 	return MustEnd
 }
 
+// afterSession is [Account.Demand] after the logout of one session. sent says that t was in the logout request, and
+// inSession that it has the session id of a token that was.
 func (a *Account) afterSession(t *Issued, sent, inSession bool) Demand {
 	switch {
 	case t.device == otherDevice && inSession && a.issuer.hidden:

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// habit changes the claims of a token, which start as a careful issuer makes them.
+// habit changes the well-formed claims of a new token in the way that some careless issuer does.
 type habit func(*Issued)
 
 func set(name string, value func(*Issued) any) habit {
@@ -34,7 +34,7 @@ func userID(t *Issued) any    { return t.of.id }
 func userLabel(t *Issued) any { return fmt.Sprint("user-", t.of.id) }
 func userRow(t *Issued) any   { return t.of.row }
 
-// The rows of sessions and tokens overlap with those of users.
+// sessionRow and tokenRow are database row numbers, which collide with the row numbers of users.
 func sessionRow(t *Issued) any { return 3*t.of.row + t.device }
 func tokenRow(t *Issued) any   { return fmt.Sprint(t.of.issuer.made) }
 
@@ -43,7 +43,7 @@ func ahead(d time.Duration) habit {
 	return func(t *Issued) { t.Issued, t.ahead = At(t.Issued.From.Add(d)), d > 0 }
 }
 
-// except gives the users that odd selects an id of another format.
+// except returns a format that uses other for the rows that odd selects, and usual for the rest.
 func except(usual, other idFormat, odd func(row int) bool) idFormat {
 	return func(row int) (any, string) {
 		if odd(row) {
@@ -69,6 +69,7 @@ func NewIssuers(seed uint64) []*Issuer {
 		i.Name, i.habits, i.dice = name, habits, newDice(seed, uint64(len(all)+1))
 		all = append(all, &i)
 	}
+
 	add("careful", Issuer{Careful: true})
 	add("careful without sessions", Issuer{Careful: true}, noSID)
 	add("careful with rotation", Issuer{Careful: true, Rotates: true})

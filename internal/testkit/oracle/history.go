@@ -55,6 +55,7 @@ func NewHistory(seed uint64, stories int) *History {
 			}
 		}
 	}
+
 	for n := range stories {
 		s := &story{Rand: rand.New(rand.NewPCG(seed, uint64(n))), model: h.Model, number: n, left: stories - n - 1}
 		s.frameworks = []framework{pick(s, multiTenant...), pick(s, frameworks...)}
@@ -80,6 +81,7 @@ func (h *History) Story(n int, now time.Time) Story {
 	for range 6 + s.IntN(6) {
 		s.step(kinds)
 	}
+
 	for i, step := range s.Steps[1:] {
 		// Only revocations commute, so only they may run concurrently.
 		if before := s.Steps[i]; before.revokes() && step.revokes() && step.Repeats == nil {
@@ -99,7 +101,7 @@ type story struct {
 	number, left int // how many stories come before and after this one
 	begin        time.Time
 	frameworks   []framework
-	limited      []Writer
+	limited      []Writer // one writer that is scoped to a tenant, and one that is scoped to an issuer
 	devices      []device
 	made         int // number of tokens generated
 }

@@ -19,13 +19,13 @@ const (
 	RevokeUser         LogoutKind = "RevokeWho"
 )
 
-// App is the model of logouts. It has no rule for finding the user in a token: it remembers to whom, and to
-// which device, it has issued each one.
+// App models an application whose users log out. It never reads the user from a token, as the product must: it
+// remembers to which user and device it has issued each one.
 type App struct {
 	Form
 	seed              uint64
 	date              string // the claim with the time of issue, or empty
-	jti, sid, refresh bool
+	jti, sid, refresh bool   // whether tokens have a jti and a sid, and whether there are refresh tokens
 }
 
 // Flags returns the flags that the nodes of the application have.
@@ -41,8 +41,8 @@ func (a *App) Flags() (flags []string) {
 
 // Person is a user with two devices, who logs out once.
 type Person struct {
-	ID   string     // as the application passes it
-	Kind LogoutKind // empty for a bystander
+	ID   string     // the user id that the application passes to a logout
+	Kind LogoutKind // empty for a user who does not log out
 	// Token and Refresh are in the request that logs out. Refresh is empty if the application has no refresh tokens.
 	Token, Refresh string
 	Tokens         []Held
@@ -60,11 +60,13 @@ type Held struct {
 	device int // 0 is the one that logs out
 }
 
-// People returns a person for each kind of logout, between two bystanders. Each has logged in at now, and before.
+// People returns a person for each kind of logout, and before and after them one who does not log out. Each has current
+// and earlier tokens on two devices.
 func (a *App) People(now time.Time) []*Person {
 	r := rand.New(rand.NewPCG(a.seed, 0))
 	kinds := []LogoutKind{LogoutSession, LogoutEverywhere, LogoutOtherDevices, LogoutUser, RevokeUser}
 	r.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
+
 	first := 100 + r.IntN(890)
 	var people []*Person
 	for i, kind := range append(append([]LogoutKind{""}, kinds...), "") {
@@ -76,6 +78,7 @@ func (a *App) People(now time.Time) []*Person {
 			if a.claim == "" { // only the time tells these tokens from those of other people
 				at = at.Add(-time.Duration(i+1) * time.Second)
 			}
+
 			p.Tokens = append(p.Tokens, p.issue("the earlier token of "+name, device, at.Add(-5*time.Minute), false))
 			access, refresh := p.issue("the token of "+name, device, at, false), Held{}
 			p.Tokens = append(p.Tokens, access)
@@ -101,6 +104,7 @@ func (p *Person) issue(name string, device int, at time.Time, refresh bool) Held
 	if a.others != nil {
 		c = a.others(p.number)
 	}
+
 	c["exp"] = at.Add(Lifetime).Unix()
 	if refresh {
 		c["token_type"] = "refresh"
@@ -111,6 +115,7 @@ func (p *Person) issue(name string, device int, at time.Time, refresh bool) Held
 			c["exp"] = at.Add(7 * 24 * time.Hour).Unix()
 		}
 	}
+
 	if a.claim != "" {
 		value, _ := a.id(p.number)
 		c.put(a.claim, value)

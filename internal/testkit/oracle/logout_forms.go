@@ -12,7 +12,8 @@ import (
 type Form struct {
 	Name      string
 	UserClaim string // for --user-claim, or empty
-	// Ordinary says that the manual promises logouts of a user. For other forms they may fail, but not miss.
+	// Ordinary says that the manual promises that logouts of a user work. For other forms a logout may return an error,
+	// but must not silently miss tokens.
 	Ordinary bool
 
 	byID    bool   // the manual promises logouts by id, but not by token
@@ -34,7 +35,7 @@ func numbers(inToken, passed string) idFormat {
 	return func(n int) (any, string) { return json.Number(fmt.Sprintf(inToken, n)), fmt.Sprintf(passed, n) }
 }
 
-// objects has the id in a member, and the next user's id in each of the other members.
+// objects returns a format whose ids are JSON objects. member holds the id, and each of others the next user's id.
 func objects(member string, others ...string) idFormat {
 	return func(n int) (any, string) {
 		object := Claims{member: n}
@@ -45,7 +46,8 @@ func objects(member string, others ...string) idFormat {
 	}
 }
 
-// members has a second number that is no user's id. If it were, a logout of that user would make the token unknown.
+// members is a format whose ids are JSON objects with two numbers. The second is not the id of any user, because a
+// logout of that user would make the token unknown.
 func members(n int) (any, string) { return Claims{"no": n, "org": n + 1000}, strconv.Itoa(n) }
 
 func lists(n int) (any, string) { return []string{fmt.Sprint("u", n)}, fmt.Sprint("u", n) }
@@ -67,7 +69,7 @@ var fallbackClaims = strings.Fields(`user_id userId uid _id id /user/id /user/_i
 	http://schemas.xmlsoap.org/ws/2005/05/identity/claims/name email userID UserId UserID userid /data/user/id
 	/https:~1~1hasura.io~1jwt~1claims/x-hasura-user-id user_name userName Username identity`)
 
-// The users have numbers of three digits.
+// forms lists the ways to name a user that are tested. Their formats assume user numbers of three digits.
 var forms = []Form{
 	{Name: "integer", claim: "sub", id: integers, Ordinary: true},
 	{Name: "string", claim: "sub", id: cased, Ordinary: true},
@@ -115,6 +117,8 @@ func NewApps(seed uint64) []*App {
 		name := "fallback " + strings.ReplaceAll(claim, "/", ".")
 		all = append(all, Form{Name: name, claim: claim, id: plainIDs[r.IntN(len(plainIDs))], Ordinary: true})
 	}
+
+	// There are 24 combinations of jti, sid, refresh tokens and the date claim. Spread them over the forms.
 	var apps []*App
 	traits := r.Perm(24)
 	for i, form := range all {
@@ -141,6 +145,7 @@ func (c Claims) put(name string, value any) {
 		c[name] = value
 		return
 	}
+
 	first, rest, deeper := strings.Cut(path, "/")
 	if deeper {
 		inner := Claims{}

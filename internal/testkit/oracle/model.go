@@ -93,7 +93,7 @@ type Request struct {
 	Version int64  // threshold; in a withdrawal the threshold that remains, or 0
 	Keeps   []Keep
 
-	Made Span // from the call to its answer
+	Made Span // when the write took effect: between the call and its response
 }
 
 // Model has the settings of the nodes, and the requests that they have acknowledged.
@@ -145,6 +145,7 @@ func (m *Model) has(t *Token, match Claims) bool {
 		if name == "iss" {
 			value = t.Issuer()
 		}
+
 		if list, ok := value.([]string); ok {
 			if !slices.Contains(list, spelled(want)) {
 				return false
@@ -156,7 +157,7 @@ func (m *Model) has(t *Token, match Claims) bool {
 	return true
 }
 
-// isToken reports whether t is the token shown, by jti if shown has one and otherwise by the raw JWT.
+// isToken reports whether t and shown are the same token: by jti if shown has one, and otherwise by the raw JWT.
 func isToken(t, shown *Token) bool {
 	if jti := shown.Claims["jti"]; jti != nil {
 		return t.Claims["jti"] == jti
@@ -196,6 +197,7 @@ func (m *Model) Keeps(r *Request, t *Token) bool {
 	return slices.ContainsFunc(r.Keeps, func(k Keep) bool { return m.spares(k, t) })
 }
 
+// spares reports whether the exemption k applies to t.
 func (m *Model) spares(k Keep, t *Token) bool {
 	switch {
 	case k.JTI != "":
@@ -250,6 +252,7 @@ const (
 	yes
 )
 
+// earlier reports whether a lies before b. It returns maybe if the spans overlap.
 func earlier(a, b Span) truth {
 	switch {
 	case a.To.Before(b.From):
@@ -267,6 +270,7 @@ func (m *Model) ends(i int, t *Token) truth {
 	if r.Action == Unblock || r.Action == Withdraw || !m.names(r, t) {
 		return no
 	}
+
 	threshold := r.Version
 	for _, later := range m.Requests[i+1:] {
 		undoes := r.Action == Block && later.Action == Unblock || r.Action == Revoke && later.Action == Withdraw
@@ -277,6 +281,7 @@ func (m *Model) ends(i int, t *Token) truth {
 			threshold = min(threshold, later.Version)
 		}
 	}
+
 	switch version, err := strconv.ParseInt(fmt.Sprint(t.Claims[r.Below]), 10, 64); {
 	case r.Below != "" && err == nil && version >= threshold:
 		return no

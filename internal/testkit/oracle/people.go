@@ -16,6 +16,7 @@ func (s *story) people() {
 		[]string{s.own("ann") + "@shop.test", s.own("auth0|bob")},
 		[]string{s.uuid(), s.uuid()},
 	)
+
 	for _, at := range [][2]int{{0, 0}, {0, 0}, {0, 0}, {0, 1}, {1, 0}, {1, 0}, {1, 1}} {
 		d := s.device(s.frameworks[at[0]], users[at[1]])
 		for range 1 + s.IntN(2) {
@@ -36,6 +37,7 @@ func (s *story) device(f framework, user string) device {
 		f.tenant:  s.own(pick(s, "acme", "acme", "acme", "zeta")),
 	}
 	delete(c, "")
+
 	if n, err := strconv.ParseInt(user, 10, 64); err == nil && f.numbers {
 		c[f.user] = n
 	}
@@ -48,6 +50,7 @@ func (s *story) device(f framework, user string) device {
 	if s.oneIn(8) {
 		delete(c, pick(s, f.session, f.tenant))
 	}
+
 	if f.kid {
 		c[KeyClaim] = s.own(pick(s, "key-a", "key-b"))
 	}
@@ -98,6 +101,7 @@ func (s *story) login(d device, _ *Token, _ Writer) {
 	if s.oneIn(2) {
 		d = s.device(d.framework, fmt.Sprint(d.claims[d.user]))
 	}
+
 	t, way := s.token(d), s.IntN(3)
 	s.Steps = append(s.Steps, &Step{Login: func(now time.Time) *Token {
 		switch {
@@ -118,6 +122,7 @@ func (s *story) keeps(of *Token) (keeps []Keep) {
 		return t.Issuer() != of.Issuer() || s.model.ID(t, User) != s.model.ID(of, User) ||
 			s.model.ID(t, Tenant) != s.model.ID(of, Tenant)
 	})
+
 	for range pick(s, 1, 1, 2, 3) {
 		d := pick(s, mine...)
 		t := pick(s, d.tokens...)

@@ -42,6 +42,7 @@ func (m *Model) Ask(q Question) Answers {
 		} else if q.NoText && m.keepsTwin(r, q.Token) {
 			ended = min(ended, maybe)
 		}
+
 		// If the check omits a value, the real token decides: a revoked token must never be Active.
 		hidden := min(open, m.ends(i, q.Token))
 		a.Revoked = a.Revoked || ended != no || hidden != no
@@ -51,6 +52,7 @@ func (m *Model) Ask(q Question) Answers {
 			a.Active, a.Because = false, append(a.Because, r)
 		}
 	}
+
 	a.Unknown = a.Unknown && (!sure || len(told) > 1)
 	return a
 }
@@ -66,12 +68,14 @@ func (m *Model) told(q Question) (all []*Token) {
 		}
 		return []*Token{&t}
 	}
+
 	issuers := m.Issuers
 	if q.IDs.Issuer {
 		issuers = []string{q.Token.Issuer()}
 	} else if issuers == nil {
 		issuers = []string{""}
 	}
+
 	for _, iss := range issuers {
 		t := &Token{Claims: Claims{"iss": iss}, Issued: q.IDs.Issued}
 		if q.IDs.JTI {
@@ -89,6 +93,7 @@ func (m *Model) told(q Question) (all []*Token) {
 // the writer's grant. Only then may the verdict be Unknown.
 func (m *Model) leftOpen(i int, q Question, t *Token) truth {
 	r, unsaid, limit := m.Requests[i], Claims{}, yes
+
 	// With an issuers file, a key that is revoked for all issuers affects only checks that name it.
 	forAll := m.Issuers != nil && r.Match["iss"] == nil && r.Grant["iss"] == nil
 	if kid := r.Match[KeyClaim]; kid != nil && !forAll && (q.NoKey || q.IDs != nil) && m.anyKeyRevoked() {
@@ -98,6 +103,7 @@ func (m *Model) leftOpen(i int, q Question, t *Token) truth {
 			limit = min(limit, maybe) // ids need not be those of a signed token
 		}
 	}
+
 	// Without an issuers file, iss is a claim like any other, so it narrows the revocation of a tenant.
 	byIssuer := q.IDs != nil && q.IDs.Issuer && m.Issuers == nil && (r.Match["iss"] != nil || r.Grant["iss"] != nil)
 	if byIssuer || q.IDs != nil && r.narrow() {
@@ -113,6 +119,8 @@ func (m *Model) leftOpen(i int, q Question, t *Token) truth {
 	if len(unsaid) == 0 {
 		return no
 	}
+
+	// Add the omitted values to a copy of the token, and see whether the request revokes that.
 	whole := *t
 	whole.Claims = maps.Clone(t.Claims)
 	maps.Copy(whole.Claims, unsaid)

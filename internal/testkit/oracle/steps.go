@@ -57,6 +57,7 @@ func (s *story) about(t *Token, w Writer, roles ...Role) *Request {
 		}
 		r.Who[role] = id
 	}
+
 	switch {
 	case w.Grant != nil, s.model.Issuers != nil && (w.Name != Admin.Name || !s.oneIn(3)), s.oneIn(10):
 		r.Match["iss"] = t.Issuer()
@@ -101,6 +102,7 @@ func (s *story) logout(d device, t *Token, w Writer) *Request {
 		r.Match[name] = t.Claims[name]
 		delete(r.Who, User)
 	}
+
 	if !s.oneIn(3) {
 		r.Before = At(s.date())
 	}
@@ -200,6 +202,7 @@ func (s *story) withdraw(device, *Token, Writer) {
 	if step == nil {
 		return
 	}
+
 	r := *step.Request
 	if s.oneIn(3) {
 		s.add(step.Writer, &r)
@@ -216,6 +219,7 @@ func (s *story) event(d device, t *Token, _ Writer) {
 	if s.model.Issuers != nil {
 		r.Match["iss"] = t.Issuer()
 	}
+
 	switch way, session := s.IntN(5), s.model.ID(t, Session); {
 	case d.issuer == "":
 		return
@@ -226,6 +230,7 @@ func (s *story) event(d device, t *Token, _ Writer) {
 	default:
 		r.Who[User] = s.model.ID(t, User)
 	}
+
 	if at := s.date(); len(r.Who) > 0 { // the cutoff includes tokens of the event's own second
 		r.Before = Span{at.Add(time.Millisecond), at.Add(time.Second)}
 	}

@@ -62,6 +62,7 @@ func Sign(typ string, claims Claims) string {
 		header["kid"] = kid
 		delete(payload, KeyClaim)
 	}
+
 	part := func(c Claims) string {
 		b, _ := json.Marshal(c) // cannot fail for strings, numbers, lists and maps
 		return base64.RawURLEncoding.EncodeToString(b)
@@ -83,6 +84,7 @@ func (f framework) issue(t *Token, at time.Time) {
 		at = at.Truncate(time.Millisecond)
 		t.Claims["iat"] = json.Number(fmt.Sprintf("%d.%03d", at.Unix(), at.UnixMilli()%1000))
 	}
+
 	t.Claims["exp"] = at.Add(Lifetime).Unix()
 	t.Issued, t.Text = At(at), Sign("JWT", t.Claims)
 }

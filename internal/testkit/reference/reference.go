@@ -1,4 +1,4 @@
-// Package reference holds the generated tables of the manual to their sources. "make reference" rewrites them.
+// Package reference checks that the generated tables of the manual are up to date. "make reference" rewrites them.
 package reference
 
 import (
@@ -69,11 +69,13 @@ func (ts Tables) Want(t testing.TB, path string, update bool, columns ...string)
 }
 
 var (
-	word = regexp.MustCompile(`"[^"]+"|[^\s(]*[^\s().,;:]`) // or a quoted phrase; without punctuation around it
+	// word matches a word without the punctuation around it, or a quoted phrase.
+	word = regexp.MustCompile(`"[^"]+"|[^\s(]*[^\s().,;:]`)
+	// code matches the words that are shown in backquotes.
 	code = regexp.MustCompile(`^--|^"|^(iss|iat|sub|sid|kid)$|[_/\\{\[<*=+:,]`)
 )
 
-// Markdown returns a help text with flags, paths, claims and whatever it quotes in backquotes.
+// Markdown converts a help text to Markdown, by putting flags, paths, claim names and quoted phrases in backquotes.
 func Markdown(help string) string {
 	return word.ReplaceAllStringFunc(help, func(w string) string {
 		if code.MatchString(w) {

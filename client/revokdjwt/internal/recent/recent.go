@@ -11,17 +11,17 @@ import "sync"
 // Each shard has a young and an old generation. A value that is used moves into the young one. When the young
 // generation is full, it replaces the old one, whose values are evicted.
 type Map[V any] struct {
-	room   int // bytes for one generation of a shard
+	room   int // the size limit of one generation of one shard, in bytes
 	shards [shards]shard[V]
 }
 
 const shards = 32
 
 type shard[V any] struct {
-	mu         sync.Mutex
-	young, old map[uint64]sized[V]
-	bytes      int      // size of young
-	_          [32]byte // gives each shard a cache line of its own
+	mu         sync.Mutex          // guards the fields below
+	young, old map[uint64]sized[V] // a hash is in at most one of them
+	bytes      int                 // the total size of the values in young
+	_          [32]byte            // gives each shard a cache line of its own
 }
 
 type sized[V any] struct {
@@ -74,19 +74,21 @@ func (m *Map[V]) Size() (bytes int) {
 	return bytes
 }
 
-// forget removes a value; mu is held.
+// forget removes the value under a hash, if any. The caller must hold s.mu.
 func (s *shard[V]) forget(hash uint64) {
 	s.bytes -= s.young[hash].size
 	delete(s.young, hash)
 	delete(s.old, hash)
 }
 
-// put adds a value that is in neither generation; mu is held.
+// put adds a value that is in neither generation. The caller must hold s.mu.
 func (s *shard[V]) put(hash uint64, e sized[V], room int) {
+	// If the young generation is full, evict the old one, and reuse its map for a new young generation.
 	if s.bytes+e.size > room {
 		clear(s.old)
 		s.old, s.young, s.bytes = s.young, s.old, 0
 	}
+
 	if s.young == nil {
 		s.young = map[uint64]sized[V]{}
 	}

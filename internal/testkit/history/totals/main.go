@@ -28,10 +28,13 @@ func main() {
 	}
 }
 
+// run prints the totals of the reports at path. It returns an error for any violation and, unless part is set, for
+// totals that are too low.
 func run(lane history.Lane, path string, runs float64, part bool) error {
 	if lane != history.CI && lane != history.Night {
 		return fmt.Errorf("-lane %q: ci or night", lane)
 	}
+
 	file, err := os.Open(path)
 	if part && errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -39,11 +42,12 @@ func run(lane history.Lane, path string, runs float64, part bool) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = file.Close() }() // only read
+	defer func() { _ = file.Close() }() // the file is only read, so Close cannot lose data
 	reports, err := history.ReadReports(file)
 	if err != nil {
 		return err
 	}
+
 	fmt.Println("| | real processes | simulated | at least |")
 	fmt.Println("|---|--:|--:|--:|")
 	few, broken := 0, false
@@ -64,6 +68,7 @@ func run(lane history.Lane, path string, runs float64, part bool) error {
 			broken = true
 		}
 	}
+
 	if broken {
 		return errors.New("promises were broken")
 	}

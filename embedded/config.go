@@ -91,8 +91,8 @@ func (c *Config) validate() error {
 
 func (c *Config) logger() hclog.Logger { return slogbridge.New(cmp.Or(c.Slog, slog.Default())) }
 
-// agent returns the configuration of the node.
-func (c *Config) agent() app.AgentConfig {
+// agentConfig returns the configuration of the node.
+func (c *Config) agentConfig() app.AgentConfig {
 	a := app.AgentConfig{
 		Version: version.Module(), Logger: c.logger().Named("revokd"),
 		ClusterSecretFile: c.ClusterSecretFile, DataDir: c.DataDir, NodeName: c.Name, APIAddr: c.APIAddr,
@@ -115,26 +115,26 @@ func (c *Config) agent() app.AgentConfig {
 	return a
 }
 
-// client returns the configuration of the node's client. [Start] adds the addresses and TLS.
-func (c *Config) client() client.Config {
+// clientConfig returns the configuration of the node's client. [Start] adds the addresses and TLS.
+func (c *Config) clientConfig() client.Config {
 	return client.Config{OnUnknown: c.OnUnknown, MaxStaleness: maxStaleness, Logger: c.logger()}
 }
 
-// formingWait is the period after Start during which checks block until the cluster has formed.
-const formingWait = 5 * time.Second
+// clusterFormationWait is the period after Start during which checks block until the cluster has formed.
+const clusterFormationWait = 5 * time.Second
 
-// hooks returns the client settings that client.Config does not export.
-func (c *Config) hooks() clientapi.Hooks {
-	h := clientapi.Hooks{Reword: withFields}
+// clientHooks returns the client settings that client.Config does not export.
+func (c *Config) clientHooks() clientapi.Hooks {
+	h := clientapi.Hooks{Reword: withFieldNames}
 	if c.OnUnknown == (client.Policy{}) { // wait only under the default policy, which would deny the request
-		h.FirstSyncWait = formingWait
+		h.FirstSyncWait = clusterFormationWait
 	}
 	return h
 }
 
-// addresses returns the API addresses for the client: own, on which this node listens, and the hosts of Join at the
+// clientAddrs returns the API addresses for the client: own, on which this node listens, and the hosts of Join at the
 // same port. The client uses the others while its own node is catching up or has failed.
-func (c *Config) addresses(own string) []string {
+func (c *Config) clientAddrs(own string) []string {
 	host, port, _ := net.SplitHostPort(own) // cannot fail for the address of a listener
 	if ip, err := netip.ParseAddr(host); err == nil && ip.IsUnspecified() {
 		host = "127.0.0.1"

@@ -71,22 +71,22 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	}
 
 	// The node outlives ctx. As it starts, its callbacks deliver what the client needs to connect.
-	life, stop := context.WithCancel(context.WithoutCancel(ctx))
+	nodeCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	n := &Node{stop: stop, done: make(chan struct{})}
-	agent, replica := cfg.agent(), cfg.client()
+	agentCfg, clientCfg := cfg.agentConfig(), cfg.clientConfig()
 	listening := make(chan string, 1)
-	agent.ClientTLS = func(c *tls.Config) { replica.TLS = c }
-	agent.Assembled = func(e *edge.Edge) { n.api = e }
-	agent.Listening = func(addr string) { listening <- addr }
+	agentCfg.ClientTLS = func(c *tls.Config) { clientCfg.TLS = c }
+	agentCfg.Assembled = func(e *edge.Edge) { n.api = e }
+	agentCfg.Listening = func(addr string) { listening <- addr }
 
 	// Run the node. If it fails during startup, abort ends the wait below.
-	starting, abort := context.WithCancel(ctx)
+	startCtx, abort := context.WithCancel(ctx)
 	defer abort()
 	go func() {
 		defer close(n.done)
 		defer abort()
-		if err := app.Agent(life, agent); err != nil {
-			n.failure = fmt.Errorf("embedded: %w", withFields(err))
+		if err := app.Agent(nodeCtx, agentCfg); err != nil {
+			n.failure = fmt.Errorf("embedded: %w", withFieldNames(err))
 		}
 	}()
 
@@ -94,10 +94,10 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	var err error
 	select {
 	case addr := <-listening:
-		replica.Addrs = cfg.addresses(addr)
-		n.Client, err = client.Open(clientapi.WithHooks(starting, cfg.hooks()), replica)
-	case <-starting.Done():
-		err = starting.Err()
+		clientCfg.Addrs = cfg.clientAddrs(addr)
+		n.Client, err = client.Open(clientapi.WithHooks(startCtx, cfg.clientHooks()), clientCfg)
+	case <-startCtx.Done():
+		err = startCtx.Err()
 	}
 	if err == nil {
 		return n, nil
@@ -112,8 +112,8 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	return nil, fmt.Errorf("embedded: %w", err)
 }
 
-// readyPoll is the interval at which Ready looks at the node and the client.
-const readyPoll = 10 * time.Millisecond
+// readyPollInterval is the interval at which Ready looks at the node and the client.
+const readyPollInterval = 10 * time.Millisecond
 
 // maxStaleness is how stale the node and the client may be, and still accept tokens. It is the default of both.
 const maxStaleness = 30 * time.Second
@@ -121,7 +121,7 @@ const maxStaleness = 30 * time.Second
 // Ready waits until this node has caught up, and checks get real answers. For that a majority of the voters must be up,
 // and at the very first start all of them. If ctx ends first, the error says what is missing.
 func (n *Node) Ready(ctx context.Context) error {
-	tick := time.NewTicker(readyPoll)
+	tick := time.NewTicker(readyPollInterval)
 	defer tick.Stop()
 
 	for n.Err() == nil {
@@ -133,7 +133,7 @@ func (n *Node) Ready(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			err := fmt.Errorf("embedded: not ready: %s: %w", strings.Join(missing, "; "), ctx.Err())
-			return clientapi.Mark(withFields(err), client.ErrUnavailable)
+			return clientapi.Mark(withFieldNames(err), client.ErrUnavailable)
 		case <-tick.C:
 		}
 	}

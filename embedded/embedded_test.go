@@ -211,7 +211,7 @@ func TestRefusedConfigs(t *testing.T) {
 func TestAddresses(t *testing.T) {
 	cfg := Config{Join: []string{"a", "b:8000", "::1", "[fd00::2]:7956", "127.0.0.1:1", "dns+shop", "dnssrv+shop"}}
 	want := []string{"127.0.0.1:7950", "a:7950", "b:7950", "[::1]:7950", "[fd00::2]:7950", "dns+shop:7950"}
-	if got := cfg.addresses("[::]:7950"); !slices.Equal(got, want) {
+	if got := cfg.clientAddrs("[::]:7950"); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -28,20 +28,22 @@ func startError(err error) error {
 // fieldError is an error of the node, whose message names the fields of Config in place of the agent's flags.
 type fieldError struct{ error }
 
-func withFields(err error) error { return fieldError{err} }
+func withFieldNames(err error) error { return fieldError{err} }
 
 func (e fieldError) Unwrap() error { return e.error }
 
 func (e fieldError) Error() string {
-	return flagOrCommand.ReplaceAllStringFunc(e.error.Error(), func(s string) string { return cmp.Or(fields[s], s) })
+	return flagOrCommand.ReplaceAllStringFunc(e.error.Error(), func(s string) string {
+		return cmp.Or(fieldByFlag[s], s)
+	})
 }
 
 // flagOrCommand matches a flag, or a whole command in backquotes. Matching the command keeps the flags inside it from
 // being replaced.
 var flagOrCommand = regexp.MustCompile("`[^`]*`|" + `\B--[a-z][a-z-]*`)
 
-// fields maps each flag of "revokd agent" to the field of [Config] that has the same effect.
-var fields = map[string]string{
+// fieldByFlag maps each flag of "revokd agent" to the field of [Config] that has the same effect.
+var fieldByFlag = map[string]string{
 	"--api-addr":            "APIAddr",
 	"--api-advertise":       "APIAddr",
 	"--cluster-secret-file": "ClusterSecretFile",

@@ -36,7 +36,7 @@ func TestWithFields(t *testing.T) {
 		"--data-dir: /var/shop--join":                 "DataDir: /var/shop--join",
 		"run `revokd journal repair --data-dir /var`": "run `revokd journal repair --data-dir /var`",
 	} {
-		if got := withFields(errors.New(text)).Error(); got != want {
+		if got := withFieldNames(errors.New(text)).Error(); got != want {
 			t.Errorf("withFields(%q) = %q, want %q", text, got, want)
 		}
 	}

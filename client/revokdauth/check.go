@@ -11,9 +11,9 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// summaries is the cache of [Check]. All clients can share it, because a replica ignores any [revocation.Summary] that
+// checkCache is the cache of [Check]. All clients can share it, because a replica ignores any [revocation.Summary] that
 // another replica has made.
-var summaries = sync.OnceValue(func() token.Summaries { return token.NewSummaries(defaultCacheBytes) })
+var checkCache = sync.OnceValue(func() token.Summaries { return token.NewSummaries(defaultCacheBytes) })
 
 // Check is [Verifier.Verify] for a service whose own middleware has verified the token. It does not look at the
 // signature, the issuer or the audience, so raw must be exactly the string that was verified. In golang-jwt that is
@@ -24,11 +24,11 @@ var summaries = sync.OnceValue(func() token.Summaries { return token.NewSummarie
 //
 // Check caches the hashes of the tokens in use, in at most 32 MiB for the process. It caches no verdict.
 func Check(ctx context.Context, c *client.Client, raw string, after ...string) (context.Context, error) {
-	return check(ctx, c, summaries(), raw, after)
+	return checkWithCache(ctx, c, checkCache(), raw, after)
 }
 
-// check is [Check] with the cache as a parameter, so that tests can turn it off.
-func check(
+// checkWithCache is [Check] with the cache as a parameter, so that tests can turn it off.
+func checkWithCache(
 	ctx context.Context, c *client.Client, cache token.Summaries, raw string, after []string,
 ) (context.Context, error) {
 	if raw == "" {
@@ -39,15 +39,15 @@ func check(
 	raw = strings.Clone(raw) // some servers reuse the memory of a header
 	host, now := client.InsideHost(c), time.Now().UnixMilli()
 	summary, cached := cache.Find(raw, now)
-	r := &request{Context: client.WithAfter(ctx, after...), client: c, cached: cached}
-	if !r.waits() && host.Clears(summary, host.Freshness()).Status == revocation.Active {
+	r := &requestContext{Context: client.WithAfter(ctx, after...), client: c, cached: cached}
+	if !r.hasConsistencyTokens() && host.Clears(summary, host.Freshness()).Status == revocation.Active {
 		return r, nil
 	}
 
 	// Slow path: parse the token, update its cache entry, and check its claims.
 	t, err := token.ReadUnverified(raw)
 	if err != nil {
-		return ctx, invalid(err)
+		return ctx, wrapVerifyError(err)
 	}
 	renewed := host.Summarize(t.Claims, summary) // before setUser, for the reason given in Verify
 	if err := setUser(host, t); err != nil {
@@ -56,5 +56,5 @@ func check(
 	if renewed != summary {
 		cache.Keep(raw, now, t, renewed)
 	}
-	return r.check(raw, t)
+	return r.checkClaims(raw, t)
 }

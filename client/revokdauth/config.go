@@ -74,19 +74,19 @@ const defaultCacheBytes = 32 << 20
 // validate rejects settings that conflict, or that do not say clearly enough which tokens to accept. Package token
 // validates the individual values.
 func (c *Config) validate() error {
-	set := c.JWKSURL != ""
+	hasJWKS := c.JWKSURL != ""
 	switch {
-	case !exactlyOne(c.SecretFile != "", c.Secret != nil, c.PublicKey != nil, set):
+	case !exactlyOne(c.SecretFile != "", c.Secret != nil, c.PublicKey != nil, hasJWKS):
 		return errors.New("exactly one of SecretFile, Secret, PublicKey and JWKSURL must be set and not empty")
 	case c.SecretFile != "" && c.KeyID != "":
 		return errors.New("KeyID is not for SecretFile, which may have several keys: set NoKeyID, or use Secret")
-	case set && c.Issuer == "":
+	case hasJWKS && c.Issuer == "":
 		return errors.New("JWKSURL needs Issuer: the keys may also sign the tokens of the provider's other customers")
-	case set && len(c.Audience) == 0 && !c.AnyAudience:
+	case hasJWKS && len(c.Audience) == 0 && !c.AnyAudience:
 		return errors.New("JWKSURL needs Audience, or AnyAudience if the issuer signs no tokens for other applications")
-	case set && (c.KeyID != "" || c.NoKeyID):
+	case hasJWKS && (c.KeyID != "" || c.NoKeyID):
 		return errors.New("KeyID and NoKeyID are not for JWKSURL: a key set has the ids of its keys")
-	case set && c.HTTPClient != nil && c.HTTPClient.Transport == (*http.Transport)(nil):
+	case hasJWKS && c.HTTPClient != nil && c.HTTPClient.Transport == (*http.Transport)(nil):
 		return errors.New("the Transport of HTTPClient is a nil pointer")
 	case c.KeyID != "" && c.NoKeyID:
 		return errors.New("set at most one of KeyID and NoKeyID")
@@ -106,8 +106,8 @@ func exactlyOne(set ...bool) bool {
 // unknownKeyID reports whether the nodes may know the key by an id that c does not state.
 func (c *Config) unknownKeyID() bool { return c.JWKSURL == "" && c.KeyID == "" && !c.NoKeyID }
 
-// tokens returns the configuration for package token.
-func (c *Config) tokens(host clientapi.Host) token.Config {
+// verifierConfig returns the configuration for package token.
+func (c *Config) verifierConfig(host clientapi.Host) token.Config {
 	var files []string
 	if c.SecretFile != "" {
 		files = []string{c.SecretFile}

@@ -145,7 +145,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 	byCheck := func(bytes int64) ask {
 		cache := token.NewSummaries(bytes)
 		return askService(func(ctx context.Context, raw string, after ...string) (context.Context, error) {
-			return check(ctx, w.client, cache, raw, after)
+			return checkWithCache(ctx, w.client, cache, raw, after)
 		})
 	}
 

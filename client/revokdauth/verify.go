@@ -29,7 +29,7 @@ type Verifier struct {
 	host      clientapi.Host      // the internal API of client
 	freshness clientapi.Freshness // how up to date the replica must be to accept a token
 	tokens    *token.Verifier     // verifies signatures, and holds the cache of verified tokens
-	rules     *rules
+	rules     *claimRules
 	now       func() time.Time // replaced in tests
 }
 
@@ -47,12 +47,12 @@ func New(c *client.Client, cfg Config) (*Verifier, error) {
 	}
 
 	host := client.InsideHost(c)
-	rules, err := newRules(&cfg, host)
+	rules, err := newClaimRules(&cfg, host)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 
-	settings := cfg.tokens(host)
+	settings := cfg.verifierConfig(host)
 	// The only error that package token logs is that the keys verify no token. Send it to the advice log, which is on
 	// even if the application has configured no logger.
 	settings.Logger = clientapi.ErrorsAsAdvice{Logger: settings.Logger, Advice: host.AdviceLogger()}
@@ -93,12 +93,12 @@ func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (con
 	if len(after) > 0 {
 		ctx = client.WithAfter(ctx, after...)
 	}
-	r := &request{Context: ctx, client: v.client}
-	waits := r.waits()
+	r := &requestContext{Context: ctx, client: v.client}
+	mustWait := r.hasConsistencyTokens()
 
 	// A cached token that no record can match is accepted without being parsed.
 	found := e.Find(v.now().UnixMilli())
-	if found && !waits && v.clears(&e) {
+	if found && !mustWait && v.summaryProvesActive(&e) {
 		r.cached = e.Cached()
 		return r, nil
 	}
@@ -108,7 +108,7 @@ func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (con
 		err = v.rules.check(t.Claims) // before Keep, so that the cache has only tokens that pass
 	}
 	if err != nil {
-		return ctx, invalid(err)
+		return ctx, wrapVerifyError(err)
 	}
 
 	// Make the summary before setUser reads the policy. If the user claim changes in between, the summary is then out
@@ -121,21 +121,21 @@ func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (con
 
 	// Most handlers never ask for the claims. So if no revocation can match a newly cached token, release its parsed
 	// form for reuse. Nothing refers to it yet.
-	if !found && !waits && v.clears(&e) {
+	if !found && !mustWait && v.summaryProvesActive(&e) {
 		r.cached = e.Cached()
 		e.Recycle()
 		return r, nil
 	}
-	return r.check(raw, t)
+	return r.checkClaims(raw, t)
 }
 
-// clears reports whether the entry's summary alone proves that the token is active. If not, the caller must check the
-// token's claims.
-func (v *Verifier) clears(e *token.Entry) bool {
+// summaryProvesActive reports whether the entry's summary alone proves that the token is active. If not, the caller
+// must check the token's claims.
+func (v *Verifier) summaryProvesActive(e *token.Entry) bool {
 	return v.host.Clears(e.Summary, v.freshness).Status == revocation.Active
 }
 
-var errUser = errors.New("the user claim has no value that can be read")
+var errUnreadableUser = errors.New("the user claim has no value that can be read")
 
 // setUser sets t.User. It returns an error if the user claim is unreadable, because a handler might then mistake the
 // token for another user's.
@@ -146,15 +146,15 @@ func setUser(host clientapi.Host, t *token.Token) error {
 	case !known && (!ok || !t.Claims.OnlyUser(user)):
 		user = "" // the user claim is not known yet, and a guess might be another user's id
 	case !ok:
-		return invalid(errUser)
+		return wrapVerifyError(errUnreadableUser)
 	}
 	t.User = user
 	return nil
 }
 
-// invalid wraps a verification error in [ErrInvalidToken]. If the keys are unavailable, the token may be good, so it
-// uses client.ErrUnknown instead.
-func invalid(err error) error {
+// wrapVerifyError wraps a verification error in [ErrInvalidToken]. If the keys are unavailable, the token may be good,
+// so it uses client.ErrUnknown instead.
+func wrapVerifyError(err error) error {
 	if errors.Is(err, token.ErrKeysUnavailable) {
 		return fmt.Errorf("%w: %w", client.ErrUnknown, err)
 	}

@@ -15,7 +15,7 @@ import (
 //
 // It checks once. A stream would outlive a later logout, so use [CheckStream] for it.
 func Check(ctx context.Context, c *client.Client, raw string) (context.Context, error) {
-	ctx, err := revokdauth.Check(received(ctx), c, raw)
+	ctx, err := revokdauth.Check(withIncomingAfter(ctx), c, raw)
 	return ctx, RefusalOf(err)
 }
 
@@ -27,5 +27,5 @@ func CheckStream(srv any, s grpc.ServerStream, c *client.Client, raw string, han
 		return err
 	}
 	i := &Interceptors{cfg: Config{AllowContext: c.AllowContext, OnRevoked: c.OnRevoked, RetryAfter: defaultRetryAfter}}
-	return i.serve(ctx, srv, s, handler)
+	return i.serveStream(ctx, srv, s, handler)
 }

@@ -19,7 +19,7 @@ func PassOnUnary(
 	ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker,
 	o ...grpc.CallOption,
 ) error {
-	return invoke(passOn(ctx), method, req, reply, cc, o...)
+	return invoke(withOutgoingAfter(ctx), method, req, reply, cc, o...)
 }
 
 // PassOnStream is PassOnUnary for streams: a grpc.StreamClientInterceptor.
@@ -27,18 +27,18 @@ func PassOnStream(
 	ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer,
 	o ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
-	return open(passOn(ctx), desc, cc, method, o...)
+	return open(withOutgoingAfter(ctx), desc, cc, method, o...)
 }
 
-// passOn returns ctx with its consistency tokens added to the outgoing metadata.
-func passOn(ctx context.Context) context.Context {
+// withOutgoingAfter returns ctx with its consistency tokens added to the outgoing metadata.
+func withOutgoingAfter(ctx context.Context) context.Context {
 	if after := client.After(ctx); after != "" {
 		return metadata.AppendToOutgoingContext(ctx, metadataAfter, after)
 	}
 	return ctx
 }
 
-// received returns ctx with the consistency tokens from the incoming metadata.
-func received(ctx context.Context) context.Context {
+// withIncomingAfter returns ctx with the consistency tokens from the incoming metadata.
+func withIncomingAfter(ctx context.Context) context.Context {
 	return client.WithAfter(ctx, metadata.ValueFromIncomingContext(ctx, metadataAfter)...)
 }

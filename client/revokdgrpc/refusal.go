@@ -25,33 +25,33 @@ func RefusalOf(err error) error {
 	if err == nil {
 		return nil
 	}
-	return refusal(err, defaultRetryAfter)
+	return toStatusError(err, defaultRetryAfter)
 }
 
-// refusal is [RefusalOf] with a configurable retry delay. err must not be nil.
-func refusal(err error, retryAfter time.Duration) error {
+// toStatusError is [RefusalOf] with a configurable retry delay. err must not be nil.
+func toStatusError(err error, retryAfter time.Duration) error {
 	r := revokdhttp.RefusalOf(err)
 	text := strings.ToLower(cmp.Or(r.Description, "an access token is required"))
 	switch {
 	case r.Status < http.StatusInternalServerError:
-		return &refused{status.New(codes.Unauthenticated, text), err}
+		return &statusError{status.New(codes.Unauthenticated, text), err}
 	case r.RetryAfter == 0:
-		return &refused{status.New(codes.Internal, text), err}
+		return &statusError{status.New(codes.Internal, text), err}
 	}
 
 	s := status.New(codes.Unavailable, text)
 	if detailed, err := s.WithDetails(&errdetails.RetryInfo{RetryDelay: durationpb.New(retryAfter)}); err == nil {
 		s = detailed
 	}
-	return &refused{s, err}
+	return &statusError{s, err}
 }
 
-// refused is a gRPC status error that wraps its cause, so that outer interceptors can inspect it.
-type refused struct {
+// statusError is a gRPC status error that wraps its cause, so that outer interceptors can inspect it.
+type statusError struct {
 	status *status.Status
 	cause  error
 }
 
-func (r *refused) Error() string              { return r.status.Err().Error() }
-func (r *refused) GRPCStatus() *status.Status { return r.status }
-func (r *refused) Unwrap() error              { return r.cause }
+func (r *statusError) Error() string              { return r.status.Err().Error() }
+func (r *statusError) GRPCStatus() *status.Status { return r.status }
+func (r *statusError) Unwrap() error              { return r.cause }

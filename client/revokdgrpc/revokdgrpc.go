@@ -54,18 +54,18 @@ import (
 // The errors of this package. Errors may also match those of package client.
 var (
 	// ErrConfig: the configuration cannot be used.
-	ErrConfig = newError("revokdgrpc: invalid configuration", client.ErrConfig)
+	ErrConfig = newSentinel("revokdgrpc: invalid configuration", client.ErrConfig)
 	// ErrNoToken: the call has no token, or more than one: answer Unauthenticated.
-	ErrNoToken = newError("revokdgrpc: the call does not have one bearer token", revokdhttp.ErrNoToken)
+	ErrNoToken = newSentinel("revokdgrpc: the call does not have one bearer token", revokdhttp.ErrNoToken)
 	// ErrInvalidToken: Claims refused the token: answer Unauthenticated.
-	ErrInvalidToken = newError("revokdgrpc: the token is not valid", revokdhttp.ErrInvalidToken)
+	ErrInvalidToken = newSentinel("revokdgrpc: the token is not valid", revokdhttp.ErrInvalidToken)
 	// ErrNotDecided: Allow returned an error other than client.ErrRevoked and client.ErrUnknown: answer Unavailable.
-	ErrNotDecided = newError("revokdgrpc: whether the token is revoked could not be decided",
+	ErrNotDecided = newSentinel("revokdgrpc: whether the token is revoked could not be decided",
 		revokdhttp.ErrNotDecided)
 )
 
-// newError returns a sentinel error that also matches like, so that [RefusalOf] gives both the same status.
-func newError(text string, like error) error { return clientapi.Mark(errors.New(text), like) }
+// newSentinel returns a sentinel error that also matches like, so that [RefusalOf] gives both the same status.
+func newSentinel(text string, like error) error { return clientapi.Mark(errors.New(text), like) }
 
 // Config of [New]. Zero fields mean the defaults.
 type Config struct {
@@ -133,14 +133,14 @@ func New(cfg Config) (*Interceptors, error) {
 func (i *Interceptors) Unary(
 	ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
 ) (any, error) {
-	ctx = received(ctx)
+	ctx = withIncomingAfter(ctx)
 	if i.skip(info.FullMethod) {
 		return handler(ctx, req)
 	}
 
-	ctx, err := i.accept(ctx)
+	ctx, err := i.authenticate(ctx)
 	if err != nil {
-		return nil, i.refusal(err)
+		return nil, i.toStatusError(err)
 	}
 	return handler(ctx, req)
 }
@@ -149,21 +149,23 @@ func (i *Interceptors) Unary(
 func (i *Interceptors) Stream(
 	srv any, s grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler,
 ) error {
-	ctx := received(s.Context())
+	ctx := withIncomingAfter(s.Context())
 	if i.skip(info.FullMethod) {
-		return handler(srv, unchecked{s, ctx})
+		return handler(srv, uncheckedStream{s, ctx})
 	}
 
-	ctx, err := i.accept(ctx)
+	ctx, err := i.authenticate(ctx)
 	if err != nil {
-		return i.refusal(err)
+		return i.toStatusError(err)
 	}
-	return i.serve(ctx, srv, s, handler)
+	return i.serveStream(ctx, srv, s, handler)
 }
 
-// serve runs the handler of a stream, and cancels its context if the token is revoked. ctx must carry the accepted
-// claims.
-func (i *Interceptors) serve(ctx context.Context, srv any, s grpc.ServerStream, handler grpc.StreamHandler) error {
+// serveStream runs the handler of a stream, and cancels its context if the token is revoked. ctx must carry the
+// accepted claims.
+func (i *Interceptors) serveStream(
+	ctx context.Context, srv any, s grpc.ServerStream, handler grpc.StreamHandler,
+) error {
 	claims := FromContext(ctx)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -171,70 +173,70 @@ func (i *Interceptors) serve(ctx context.Context, srv any, s grpc.ServerStream, 
 		defer i.cfg.OnRevoked(claims, func(revocation.Verdict) { cancel(client.ErrRevoked) })()
 	}
 
-	err := handler(srv, &stream{ServerStream: s, ctx: ctx, by: i, claims: claims})
+	err := handler(srv, &checkedStream{ServerStream: s, ctx: ctx, interceptors: i, claims: claims})
 	if errors.Is(context.Cause(ctx), client.ErrRevoked) {
-		return i.refusal(client.ErrRevoked) // overrides the error that the handler returned on cancellation
+		return i.toStatusError(client.ErrRevoked) // overrides the error that the handler returned on cancellation
 	}
 	return err
 }
 
-// unchecked is the stream of a method that needs no token.
-type unchecked struct {
+// uncheckedStream is the stream of a method that needs no token.
+type uncheckedStream struct {
 	grpc.ServerStream
 	ctx context.Context
 }
 
-func (s unchecked) Context() context.Context { return s.ctx }
+func (s uncheckedStream) Context() context.Context { return s.ctx }
 
-// stream checks the token again before each message.
-type stream struct {
+// checkedStream checks the token again before each message.
+type checkedStream struct {
 	grpc.ServerStream
-	ctx    context.Context
-	by     *Interceptors
-	claims *revocation.Claims
+	ctx          context.Context
+	interceptors *Interceptors
+	claims       *revocation.Claims
 }
 
-func (s *stream) Context() context.Context { return s.ctx }
+func (s *checkedStream) Context() context.Context { return s.ctx }
 
-func (s *stream) SendMsg(m any) error {
+func (s *checkedStream) SendMsg(m any) error {
 	if err := s.check(); err != nil {
 		return err
 	}
 	return s.ServerStream.SendMsg(m)
 }
 
-func (s *stream) RecvMsg(m any) error {
+func (s *checkedStream) RecvMsg(m any) error {
 	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
 	return s.check() // check after receiving: the token may have been revoked during the wait
 }
 
-func (s *stream) check() error {
-	if err := s.by.allow(s.ctx, s.claims); err != nil {
-		return s.by.refusal(err)
+func (s *checkedStream) check() error {
+	if err := s.interceptors.allow(s.ctx, s.claims); err != nil {
+		return s.interceptors.toStatusError(err)
 	}
 	return nil
 }
 
 func (i *Interceptors) skip(method string) bool { return i.cfg.Skip != nil && i.cfg.Skip(method) }
 
-// accept checks the token of a call, and returns the context for its method.
-func (i *Interceptors) accept(ctx context.Context) (context.Context, error) {
+// authenticate checks the token of a call, and returns the context for its method.
+func (i *Interceptors) authenticate(ctx context.Context) (context.Context, error) {
 	if i.verifier == nil {
-		claims, err := i.check(ctx)
+		claims, err := i.checkClaims(ctx)
 		return NewContext(ctx, claims), err
 	}
 
-	raw, err := bearer(ctx)
+	raw, err := bearerToken(ctx)
 	if err != nil {
 		return ctx, err
 	}
 	return i.verifier.Verify(ctx, raw)
 }
 
-// check gets the claims of a call from Config.Claims, and checks that they are not revoked.
-func (i *Interceptors) check(ctx context.Context) (*revocation.Claims, error) {
+// checkClaims gets the claims of a call from Config.Claims, and checks that they are not revoked.
+func (i *Interceptors) checkClaims(ctx context.Context) (*revocation.Claims, error) {
 	claims, err := i.cfg.Claims(ctx)
 	switch {
 	case err == nil && claims == nil:
@@ -256,7 +258,7 @@ func (i *Interceptors) allow(ctx context.Context, claims *revocation.Claims) err
 	return fmt.Errorf("%w: %w", ErrNotDecided, err)
 }
 
-func (i *Interceptors) refusal(err error) error { return refusal(err, i.cfg.RetryAfter) }
+func (i *Interceptors) toStatusError(err error) error { return toStatusError(err, i.cfg.RetryAfter) }
 
 // Bearer makes a Config.Claims from a function that verifies the token in the metadata "authorization: Bearer ...".
 //
@@ -265,7 +267,7 @@ func Bearer(
 	verify func(ctx context.Context, token string) (*revocation.Claims, error),
 ) func(context.Context) (*revocation.Claims, error) {
 	return func(ctx context.Context) (*revocation.Claims, error) {
-		raw, err := bearer(ctx)
+		raw, err := bearerToken(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -273,8 +275,8 @@ func Bearer(
 	}
 }
 
-// bearer returns the bearer token in the incoming metadata, or [ErrNoToken] unless there is exactly one.
-func bearer(ctx context.Context) (string, error) {
+// bearerToken returns the bearer token in the incoming metadata, or [ErrNoToken] unless there is exactly one.
+func bearerToken(ctx context.Context) (string, error) {
 	values := metadata.ValueFromIncomingContext(ctx, "authorization")
 	if len(values) != 1 {
 		return "", ErrNoToken

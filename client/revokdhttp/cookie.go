@@ -9,37 +9,38 @@ import (
 	"github.com/revokd/revokd/client/revokdauth"
 )
 
-// isDead reports whether err, a result of Verify, means that the browser should drop its cookie. That is so only for a
-// revoked token: another route may renew an expired one, or accept a key or an audience that this route does not.
-func isDead(err error) bool { return errors.Is(err, client.ErrRevoked) }
+// shouldClearCookie reports whether err, a result of Verify, means that the browser should drop its cookie. That is so
+// only for a revoked token: another route may renew an expired one, or accept a key or an audience that this route does
+// not.
+func shouldClearCookie(err error) bool { return errors.Is(err, client.ErrRevoked) }
 
-// cookie describes a cookie in which [Protect] has found a token. The request's context holds it under cookieKey.
-type cookie struct {
-	removal  string               // the Set-Cookie value that deletes it
-	raw      string               // the token in the cookie
-	verifier *revokdauth.Verifier // verifies the token again after a logout
-	outer    *cookie              // the cookie found by an enclosing Protect middleware, or nil
+// tokenCookie describes a cookie in which [Protect] has found a token. The request's context holds it under cookieKey.
+type tokenCookie struct {
+	clearHeader string               // the Set-Cookie value that deletes it
+	raw         string               // the token in the cookie
+	verifier    *revokdauth.Verifier // verifies the token again after a logout
+	outer       *tokenCookie         // the cookie found by an enclosing Protect middleware, or nil
 }
 
 type cookieKey struct{}
 
-// settle returns ctx with c added, so that a logout can clear the cookie later. If err, the result of Verify, says that
+// track returns ctx with c added, so that a logout can clear the cookie later. If err, the result of Verify, says that
 // the token is revoked already, it also adds the header that clears the cookie to h.
-func (c *cookie) settle(ctx context.Context, h http.Header, err error) context.Context {
-	if isDead(err) { // the removal comes first, so that a new cookie from the application wins
-		h["Set-Cookie"] = append([]string{c.removal}, h["Set-Cookie"]...)
+func (c *tokenCookie) track(ctx context.Context, h http.Header, err error) context.Context {
+	if shouldClearCookie(err) { // the removal comes first, so that a new cookie from the application wins
+		h["Set-Cookie"] = append([]string{c.clearHeader}, h["Set-Cookie"]...)
 	}
 
-	c.outer, _ = ctx.Value(cookieKey{}).(*cookie)
+	c.outer, _ = ctx.Value(cookieKey{}).(*tokenCookie)
 	return context.WithValue(ctx, cookieKey{}, c)
 }
 
-// clearCookies clears the cookies of an accepted request whose tokens are revoked by now. It verifies them again,
-// because only that tells which sessions a logout has ended.
-func clearCookies(ctx context.Context, h http.Header) {
-	for c, _ := ctx.Value(cookieKey{}).(*cookie); c != nil; c = c.outer {
-		if _, err := c.verifier.Verify(ctx, c.raw); isDead(err) {
-			h.Add("Set-Cookie", c.removal)
+// clearRevokedCookies clears the cookies of an accepted request whose tokens are revoked by now. It verifies them
+// again, because only that tells which sessions a logout has ended.
+func clearRevokedCookies(ctx context.Context, h http.Header) {
+	for c, _ := ctx.Value(cookieKey{}).(*tokenCookie); c != nil; c = c.outer {
+		if _, err := c.verifier.Verify(ctx, c.raw); shouldClearCookie(err) {
+			h.Add("Set-Cookie", c.clearHeader)
 		}
 	}
 }

@@ -26,7 +26,7 @@ func LogoutHandler(logout func(context.Context, ...client.Option) (client.Receip
 
 		_, err := logout(r.Context())
 		if err == nil {
-			clearCookies(r.Context(), w.Header())
+			clearRevokedCookies(r.Context(), w.Header())
 			w.WriteHeader(http.StatusNoContent)
 			return
 		}

@@ -13,10 +13,10 @@ import (
 type Option func(*options)
 
 type options struct {
-	token    func(*http.Request) (string, error)
-	onError  func(http.ResponseWriter, *http.Request, Refusal, error)
-	optional bool
-	removal  string // the Set-Cookie value that deletes the token's cookie; empty without [Cookie]
+	findToken   func(*http.Request) (string, error)
+	onError     func(http.ResponseWriter, *http.Request, Refusal, error)
+	optional    bool
+	clearHeader string // the Set-Cookie value that deletes the token's cookie; empty without [Cookie]
 }
 
 // Optional lets a request without a token pass. For its handler revokdauth.Claims is nil. A token that is present must
@@ -34,7 +34,7 @@ func TokenFrom(find func(*http.Request) string) Option {
 // tokenFrom implements [TokenFrom] and [Cookie]. removal is the Set-Cookie value that deletes the cookie, if any.
 func tokenFrom(find func(*http.Request) string, removal string) Option {
 	return func(o *options) {
-		o.token, o.removal = func(r *http.Request) (string, error) { return find(r), nil }, removal
+		o.findToken, o.clearHeader = func(r *http.Request) (string, error) { return find(r), nil }, removal
 	}
 }
 
@@ -74,7 +74,7 @@ func Protect(c *client.Client, cfg revokdauth.Config, opts ...Option) (func(http
 		return nil, err
 	}
 
-	o := options{token: Token}
+	o := options{findToken: Token}
 	for _, set := range opts {
 		set(&o)
 	}
@@ -82,14 +82,14 @@ func Protect(c *client.Client, cfg revokdauth.Config, opts ...Option) (func(http
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			ctx := r.Context()
-			raw, err := o.token(r)
+			raw, err := o.findToken(r)
 			if o.optional && isAnonymous(r, raw, err) {
 				ctx, err = client.WithAfter(ctx, r.Header[client.HeaderAfter]...), nil
 			} else if err == nil {
 				ctx, err = v.Verify(ctx, raw, r.Header[client.HeaderAfter]...)
 			}
-			if o.removal != "" && raw != "" {
-				ctx = (&cookie{removal: o.removal, raw: raw, verifier: v}).settle(ctx, w.Header(), err)
+			if o.clearHeader != "" && raw != "" {
+				ctx = (&tokenCookie{clearHeader: o.clearHeader, raw: raw, verifier: v}).track(ctx, w.Header(), err)
 			}
 
 			switch {

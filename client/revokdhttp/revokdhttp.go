@@ -118,7 +118,7 @@ func New(cfg Config) (func(http.Handler) http.Handler, error) {
 				r = r.WithContext(client.WithAfter(r.Context(), after...))
 			}
 
-			claims, err := cfg.check(r)
+			claims, err := cfg.checkClaims(r)
 			if err == nil {
 				next.ServeHTTP(w, r.WithContext(NewContext(r.Context(), claims)))
 				return
@@ -134,8 +134,8 @@ func New(cfg Config) (func(http.Handler) http.Handler, error) {
 	}, nil
 }
 
-// check gets the claims of a request from c.Claims, and checks that they are not revoked.
-func (c *Config) check(r *http.Request) (*revocation.Claims, error) {
+// checkClaims gets the claims of a request from c.Claims, and checks that they are not revoked.
+func (c *Config) checkClaims(r *http.Request) (*revocation.Claims, error) {
 	claims, err := c.Claims(r)
 	switch {
 	case err == nil && claims == nil:
@@ -192,7 +192,7 @@ func (c *Config) Refusal(err error) Refusal {
 		return c.unavailable("The request cannot be completed at the moment")
 	}
 
-	r.Challenge = challenge(c.Realm, r.Code, r.Description)
+	r.Challenge = bearerChallenge(c.Realm, r.Code, r.Description)
 	return r
 }
 
@@ -203,8 +203,8 @@ func (c *Config) unavailable(description string) Refusal {
 	}
 }
 
-// challenge returns the value of a WWW-Authenticate header (RFC 6750). Empty parameters are left out.
-func challenge(realm, code, description string) string {
+// bearerChallenge returns the value of a WWW-Authenticate header (RFC 6750). Empty parameters are left out.
+func bearerChallenge(realm, code, description string) string {
 	var params []string
 	for _, p := range [][2]string{{"realm", realm}, {"error", code}, {"error_description", description}} {
 		if p[1] != "" {

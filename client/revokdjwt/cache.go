@@ -14,23 +14,23 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// memory is the cache of verified tokens. A nil pointer is a cache that is turned off.
-type memory struct {
+// tokenCache is the cache of verified tokens. A nil pointer is a cache that is turned off.
+type tokenCache struct {
 	seed    maphash.Seed
-	entries *recent.Map[entry]
-	lastKey atomic.Pointer[key] // the key copied last, so that tokens signed with the same key share one copy
+	entries *recent.Map[cacheEntry]
+	lastKey atomic.Pointer[keyCopy] // the key copied last, so that tokens signed with the same key share one copy
 }
 
-func newMemory(bytes int64) *memory {
+func newTokenCache(bytes int64) *tokenCache {
 	if bytes < 0 {
 		return nil
 	}
-	return &memory{seed: maphash.MakeSeed(), entries: recent.New[entry](bytes)}
+	return &tokenCache{seed: maphash.MakeSeed(), entries: recent.New[cacheEntry](bytes)}
 }
 
 // find returns the entry for exactly this raw token, or nil. Tokens are compared only if their seeded hashes are equal,
 // so the timing of the comparison reveals nothing about another user's token.
-func (m *memory) find(raw string) (hash uint64, e *entry) {
+func (m *tokenCache) find(raw string) (hash uint64, e *cacheEntry) {
 	if m == nil || len(raw) > token.MaxSize {
 		return 0, nil
 	}
@@ -43,36 +43,36 @@ func (m *memory) find(raw string) (hash uint64, e *entry) {
 	return hash, e
 }
 
-func (m *memory) add(hash uint64, e *entry) { m.entries.Put(hash, e, e.size()) }
+func (m *tokenCache) add(hash uint64, e *cacheEntry) { m.entries.Put(hash, e, e.size()) }
 
 // copyKey returns a copy of a key that has verified a token. It returns nil if the token must not be cached.
-func (m *memory) copyKey(signer any) *key {
+func (m *tokenCache) copyKey(signer any) *keyCopy {
 	if m == nil {
 		return nil
 	}
 
 	k := m.lastKey.Load()
-	if !k.is(signer) {
-		k = newKey(signer)
+	if !k.equals(signer) {
+		k = newKeyCopy(signer)
 		m.lastKey.Store(k)
 	}
 	return k
 }
 
-// entry is a parsed token. Once it is in the cache, only its atomic fields change.
-type entry struct {
+// cacheEntry is a parsed token. Once it is in the cache, only its atomic fields change.
+type cacheEntry struct {
 	raw string
-	key atomic.Pointer[key] // the key that verified the signature; nil: not verified
-	// spare is a jwt.Token from an earlier request, kept for reuse because building its maps would take most of a
+	key atomic.Pointer[keyCopy] // the key that verified the signature; nil: not verified
+	// reusable is a jwt.Token from an earlier request, kept for reuse because building its maps would take most of a
 	// request's time. Only one request holds it at a time, because the Config.Keys callback may write to it.
-	spare  atomic.Pointer[jwt.Token]
-	method jwt.SigningMethod
-	valid  period // when the claims pass validation; zero if they must be validated for each request
+	reusable atomic.Pointer[jwt.Token]
+	method   jwt.SigningMethod
+	validity validityPeriod // when the claims pass validation; zero if they must be validated for each request
 	token.Unverified
 }
 
-// token builds a new jwt.Token, in the state in which golang-jwt passes it to Config.Keys.
-func (e *entry) token(newClaims func() jwt.Claims) (*jwt.Token, error) {
+// newToken builds a new jwt.Token, in the state in which golang-jwt passes it to Config.Keys.
+func (e *cacheEntry) newToken(newClaims func() jwt.Claims) (*jwt.Token, error) {
 	t := &jwt.Token{Raw: e.raw, Method: e.method, Header: e.Header.Map(), Signature: bytes.Clone(e.Signature)}
 	if newClaims == nil {
 		t.Claims = jwt.MapClaims(e.Members.Map())
@@ -95,7 +95,7 @@ func (e *entry) token(newClaims func() jwt.Claims) (*jwt.Token, error) {
 
 // sameSignature reports whether t still has the signature of e, and a built-in signing method, whose result depends
 // only on the signed bytes and the key.
-func (e *entry) sameSignature(t *jwt.Token) bool {
+func (e *cacheEntry) sameSignature(t *jwt.Token) bool {
 	switch e.method.(type) {
 	case *jwt.SigningMethodHMAC, *jwt.SigningMethodECDSA, *jwt.SigningMethodRSA, *jwt.SigningMethodRSAPSS,
 		*jwt.SigningMethodEd25519:
@@ -106,9 +106,9 @@ func (e *entry) sameSignature(t *jwt.Token) bool {
 
 // sameClaims reports whether Config.Keys has left the claims of t unchanged. If t is a reused token, it compares only
 // the number of claims: Keys left them unchanged before, and a full comparison would make a request 50% slower.
-func (e *entry) sameClaims(t *jwt.Token, spare bool) bool {
+func (e *cacheEntry) sameClaims(t *jwt.Token, reused bool) bool {
 	m, _ := t.Claims.(jwt.MapClaims)
-	if spare {
+	if reused {
 		return m != nil && len(m) == len(e.Members)
 	}
 	return e.Members.Equal(m)
@@ -117,7 +117,7 @@ func (e *entry) sameClaims(t *jwt.Token, spare bool) bool {
 // Upper bounds in bytes on the memory of an entry's parts, without their strings. TestMemoryIsBounded compares them
 // with the heap.
 const (
-	entrySize   = 1100 // includes the revocation.Claims, the spare token and the cache's own overhead
+	entrySize   = 1100 // includes the revocation.Claims, the reusable token and the cache's own overhead
 	actorSize   = 800
 	objectSize  = 400
 	memberSize  = 150
@@ -125,11 +125,11 @@ const (
 )
 
 // size returns an upper bound on the memory of e, in bytes.
-func (e *entry) size() int {
+func (e *cacheEntry) size() int {
 	// The token is stored three times: raw, decoded, and again as unescaped strings or as the payload.
-	size := entrySize + 3*len(e.raw) + len(e.Payload) + e.key.Load().size() + sizeOf(e.Header, 0)
+	size := entrySize + 3*len(e.raw) + len(e.Payload) + e.key.Load().size() + jsonSize(e.Header, 0)
 
-	claims := sizeOf(e.Members, 0)
+	claims := jsonSize(e.Members, 0)
 	if e.Members == nil {
 		claims = len(e.Payload) * memberSize
 	}
@@ -139,19 +139,19 @@ func (e *entry) size() int {
 	return size + claims
 }
 
-// sizeOf returns an upper bound on the memory of a JSON value. That includes the paths by which revocation.Claims names
-// nested members. The parameter above is the length of the path that leads to value.
-func sizeOf(value any, above int) (size int) {
+// jsonSize returns an upper bound on the memory of a JSON value. That includes the paths by which revocation.Claims
+// names nested members. pathLen is the length of the path that leads to value.
+func jsonSize(value any, pathLen int) (size int) {
 	switch value := value.(type) {
 	case revocation.Object:
 		size = objectSize
 		for _, m := range value {
-			path := min(above+2*len(m.Name)+1, revocation.MaxNameBytes)
-			size += memberSize + path + sizeOf(m.Value, path)
+			path := min(pathLen+2*len(m.Name)+1, revocation.MaxNameBytes)
+			size += memberSize + path + jsonSize(m.Value, path)
 		}
 	case []any:
 		for _, element := range value {
-			size += elementSize + sizeOf(element, 0)
+			size += elementSize + jsonSize(element, 0)
 		}
 	}
 	return size

@@ -188,11 +188,11 @@ func TestRememberedIsExact(t *testing.T) {
 	wantClaimsErr(t, "genuine", v, text, nil)
 
 	// Change each byte in turn, and fake a hash collision by storing the genuine entry under the new hash.
-	_, e := v.memory.find(raw)
+	_, e := v.cache.find(raw)
 	for i := range buffer {
 		buffer[i] ^= 1
-		hash, _ := v.memory.find(text)
-		v.memory.add(hash, e)
+		hash, _ := v.cache.find(text)
+		v.cache.add(hash, e)
 		if _, err := v.Claims(t.Context(), text); err == nil {
 			t.Errorf("Claims with byte %d changed = nil, want an error", i)
 		}
@@ -205,7 +205,7 @@ func TestRefusedIsNotRemembered(t *testing.T) {
 	v := must(New(configFor(pairs()[0])))
 	wantClaimsErr(t, "forged", v, pairs()[1].mint(""), jwt.ErrTokenSignatureInvalid)
 	wantClaimsErr(t, "early", v, pairs()[0].mint(`,"nbf":9999999999`), jwt.ErrTokenNotValidYet)
-	if n := v.memory.entries.Size(); n != 0 {
+	if n := v.cache.entries.Size(); n != 0 {
 		t.Errorf("the cache holds %d bytes, want 0", n)
 	}
 }
@@ -285,7 +285,7 @@ func TestMemoryIsBounded(t *testing.T) {
 			must(v.Claims(t.Context(), raw)) // leaves a spare token
 		}
 
-		used, counted := heap()-before, v.memory.entries.Size()
+		used, counted := heap()-before, v.cache.entries.Size()
 		if used > counted || counted > room || used < room/8 {
 			t.Errorf("%s: %d bytes of heap, %d are counted, the limit is %d; want limit/8 <= heap <= counted <= limit",
 				name, used, counted, room)

@@ -51,7 +51,7 @@ func reference(cfg Config, raw string) (*Token, error) {
 		return nil, err
 	}
 
-	err = jwt.NewValidator(options...).Validate(early{parsed.Claims, max(token.MaxEarly-cfg.Leeway, 0)})
+	err = jwt.NewValidator(options...).Validate(earlyNBFClaims{parsed.Claims, max(token.MaxEarly-cfg.Leeway, 0)})
 	if err == nil && cfg.Issuer != "" && claims.Issuer() != cfg.Issuer {
 		err = jwt.ErrTokenInvalidIssuer
 	}

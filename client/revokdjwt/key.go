@@ -18,9 +18,9 @@ import (
 	"github.com/revokd/revokd/internal/shared/keyformat"
 )
 
-// signerOf verifies the signature of a token with keys, the key or key set that Config.Keys returned. It returns the
-// key that verified it.
-func signerOf(t *jwt.Token, signed string, keys any) (signer any, err error) {
+// verifySignature verifies the signature of a token with keys, the key or key set that Config.Keys returned. It returns
+// the key that verified it.
+func verifySignature(t *jwt.Token, signed string, keys any) (signer any, err error) {
 	set, ok := keys.(jwt.VerificationKeySet)
 	switch {
 	case !ok:
@@ -51,20 +51,20 @@ func (v *Verifier) checkSecret(signer any) error {
 	}
 
 	checked := &v.checkedSecrets[byte(crc32.ChecksumIEEE(secret))]
-	if checked.Load().is(signer) {
+	if checked.Load().equals(signer) {
 		return nil
 	}
 
 	if err := keyformat.CheckSecret(secret); err != nil {
 		return fmt.Errorf("%w: keyfunc returned no secret: %w", jwt.ErrTokenUnverifiable, err)
 	}
-	checked.Store(newKey(signer))
+	checked.Store(newKeyCopy(signer))
 	return nil
 }
 
-// key is a copy of a verification key, compared by value. Comparing pointers would not do: applications change keys in
-// place, and parse key sets again. Only the fields of one algorithm are set.
-type key struct {
+// keyCopy is a copy of a verification key, compared by value. Comparing pointers would not do: applications change keys
+// in place, and parse key sets again. Only the fields of one algorithm are set.
+type keyCopy struct {
 	secret []byte            // HMAC
 	ed     ed25519.PublicKey // EdDSA
 	curve  elliptic.Curve    // ECDSA
@@ -73,33 +73,33 @@ type key struct {
 	e      int               // the RSA exponent
 }
 
-// newKey copies a key that has verified a signature. It returns nil for a type that it does not know.
-func newKey(signer any) *key {
+// newKeyCopy copies a key that has verified a signature. It returns nil for a type that it does not know.
+func newKeyCopy(signer any) *keyCopy {
 	switch k := signer.(type) {
 	case []byte:
-		return &key{secret: append([]byte{}, k...)}
+		return &keyCopy{secret: append([]byte{}, k...)}
 	case ed25519.PublicKey:
-		return &key{ed: slices.Clone(k)}
+		return &keyCopy{ed: slices.Clone(k)}
 	case *ecdsa.PublicKey:
 		if slices.Contains([]elliptic.Curve{elliptic.P256(), elliptic.P384(), elliptic.P521()}, k.Curve) {
-			return &key{curve: k.Curve, x: new(big.Int).Set(k.X), y: new(big.Int).Set(k.Y)}
+			return &keyCopy{curve: k.Curve, x: new(big.Int).Set(k.X), y: new(big.Int).Set(k.Y)}
 		}
 	case *rsa.PublicKey:
-		return &key{n: new(big.Int).Set(k.N), e: k.E}
+		return &keyCopy{n: new(big.Int).Set(k.N), e: k.E}
 	}
 	return nil
 }
 
-// among reports whether k matches keys, a result of Config.Keys: either a single key or a jwt.VerificationKeySet.
-func (k *key) among(keys any) bool {
+// matchesAny reports whether k matches keys, a result of Config.Keys: either a single key or a jwt.VerificationKeySet.
+func (k *keyCopy) matchesAny(keys any) bool {
 	if set, ok := keys.(jwt.VerificationKeySet); ok {
-		return slices.ContainsFunc(set.Keys, func(other jwt.VerificationKey) bool { return k.is(other) })
+		return slices.ContainsFunc(set.Keys, func(other jwt.VerificationKey) bool { return k.equals(other) })
 	}
-	return k.is(keys)
+	return k.equals(keys)
 }
 
-// is reports whether other has the type and the value of k. A nil k equals nothing.
-func (k *key) is(other any) bool {
+// equals reports whether other has the type and the value of k. A nil k equals nothing.
+func (k *keyCopy) equals(other any) bool {
 	if k == nil {
 		return false
 	}
@@ -119,7 +119,7 @@ func (k *key) is(other any) bool {
 func sameNumber(a, b *big.Int) bool { return a != nil && b != nil && a.Cmp(b) == 0 }
 
 // size returns an upper bound on the memory of k, in bytes.
-func (k *key) size() int {
+func (k *keyCopy) size() int {
 	size := 128 + len(k.secret) + len(k.ed)
 	for _, n := range []*big.Int{k.x, k.y, k.n} {
 		if n != nil {

@@ -116,15 +116,15 @@ type Verifier struct {
 	decoder   token.Decoder
 	parser    *jwt.Parser // used only to produce golang-jwt's own errors
 	validator *jwt.Validator
-	memory    *memory // nil if the cache is off
+	cache     *tokenCache // nil if the cache is off
 
 	// checkedSecrets is a direct-mapped cache for checkSecret, which takes longer than verifying a token.
-	checkedSecrets [256]atomic.Pointer[key]
+	checkedSecrets [256]atomic.Pointer[keyCopy]
 }
 
 // New returns a Verifier for cfg. Errors match [ErrConfig].
 func New(cfg Config) (*Verifier, error) {
-	nameEd25519()
+	registerEd25519Alias()
 
 	bad := func(field, limit string) (*Verifier, error) {
 		return nil, fmt.Errorf("%w: %s: %s", ErrConfig, field, limit)
@@ -179,7 +179,7 @@ func New(cfg Config) (*Verifier, error) {
 
 	return &Verifier{
 		cfg: cfg, methods: methods, parser: jwt.NewParser(options...), validator: jwt.NewValidator(options...),
-		memory: newMemory(cmp.Or(cfg.Remember, DefaultRemember)),
+		cache: newTokenCache(cmp.Or(cfg.Remember, DefaultRemember)),
 	}, nil
 }
 
@@ -190,32 +190,32 @@ func decodable(claims jwt.Claims) bool {
 	return isMap || v.Kind() == reflect.Pointer && !v.IsNil()
 }
 
-// early wraps claims and moves their nbf earlier. That gives nbf a larger leeway than exp, although golang-jwt has one
-// setting for both.
-type early struct {
+// earlyNBFClaims wraps claims and moves their nbf earlier. That gives nbf a larger leeway than exp, although golang-jwt
+// has one setting for both.
+type earlyNBFClaims struct {
 	jwt.Claims
-	by time.Duration
+	shift time.Duration
 }
 
-func (e early) GetNotBefore() (*jwt.NumericDate, error) {
+func (e earlyNBFClaims) GetNotBefore() (*jwt.NumericDate, error) {
 	nbf, err := e.Claims.GetNotBefore()
 	if nbf != nil {
-		nbf = &jwt.NumericDate{Time: nbf.Add(-e.by)}
+		nbf = &jwt.NumericDate{Time: nbf.Add(-e.shift)}
 	}
 	return nbf, err
 }
 
 // Validate forwards to the wrapped claims, so that a custom claims type keeps its own validation.
-func (e early) Validate() error {
+func (e earlyNBFClaims) Validate() error {
 	if own, ok := e.Claims.(jwt.ClaimsValidator); ok {
 		return own.Validate()
 	}
 	return nil
 }
 
-// nameEd25519 registers "Ed25519", the algorithm name from RFC 9864, as an alias of EdDSA in golang-jwt. Only Ed25519
-// keys verify with that method.
-func nameEd25519() {
+// registerEd25519Alias registers "Ed25519", the algorithm name from RFC 9864, as an alias of EdDSA in golang-jwt. Only
+// Ed25519 keys verify with that method.
+func registerEd25519Alias() {
 	if jwt.GetSigningMethod("Ed25519") == nil {
 		jwt.RegisterSigningMethod("Ed25519", func() jwt.SigningMethod { return jwt.SigningMethodEdDSA })
 	}
@@ -231,7 +231,7 @@ type Token struct {
 func (v *Verifier) Verify(ctx context.Context, raw string) (*Token, error) {
 	t, claims, err := v.verify(ctx, raw, true)
 	if err != nil {
-		return nil, invalid(err)
+		return nil, markInvalid(err)
 	}
 	if err := v.cfg.AllowContext(ctx, claims); err != nil {
 		return nil, err
@@ -246,12 +246,12 @@ func (v *Verifier) Verify(ctx context.Context, raw string) (*Token, error) {
 // Deprecated: Use revokdhttp.Protect or revokdgrpc.Protect, which are faster and give handlers the logouts.
 func (v *Verifier) Claims(ctx context.Context, raw string) (*revocation.Claims, error) {
 	_, claims, err := v.verify(ctx, raw, false)
-	return claims, invalid(err)
+	return claims, markInvalid(err)
 }
 
-// invalid makes an error of verify match client.ErrInvalid. It leaves errors alone that have another meaning, such as
-// unavailable keys or an ended context.
-func invalid(err error) error {
+// markInvalid makes an error of verify match client.ErrInvalid. It leaves errors alone that have another meaning, such
+// as unavailable keys or an ended context.
+func markInvalid(err error) error {
 	switch {
 	case err == nil, errors.Is(err, client.ErrUnknown), errors.Is(err, client.ErrRevoked),
 		errors.Is(err, token.ErrKeysUnavailable),
@@ -270,10 +270,10 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 	}
 
 	var err error
-	hash, e := v.memory.find(raw)
-	seen := e != nil
-	if !seen {
-		if e, err = v.read(raw); err != nil {
+	hash, e := v.cache.find(raw)
+	cached := e != nil
+	if !cached {
+		if e, err = v.parse(raw); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -281,11 +281,11 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 	// A token that the caller does not keep can be reused by the next call, which saves building it.
 	var t *jwt.Token
 	if !keep {
-		t = e.spare.Swap(nil)
+		t = e.reusable.Swap(nil)
 	}
-	lent := t != nil
-	if !lent {
-		if t, err = e.token(v.cfg.NewClaims); err != nil {
+	reused := t != nil
+	if !reused {
+		if t, err = e.newToken(v.cfg.NewClaims); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -297,11 +297,11 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 
 	// Keys may have changed the token. Cached results do not apply to a changed token, and it is not reused.
 	sameSignature := e.sameSignature(t)
-	sameClaims := v.cfg.NewClaims == nil && e.sameClaims(t, lent)
+	sameClaims := v.cfg.NewClaims == nil && e.sameClaims(t, reused)
 
 	// Verify the signature, unless a key that is still current has verified this very token.
-	if !sameSignature || !e.key.Load().among(keys) {
-		signer, err := signerOf(t, e.Signed, keys)
+	if !sameSignature || !e.key.Load().matchesAny(keys) {
+		signer, err := verifySignature(t, e.Signed, keys)
 		if err == nil {
 			err = v.checkSecret(signer)
 		}
@@ -309,23 +309,23 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 			return nil, nil, err
 		}
 		if sameSignature {
-			e.key.Store(v.memory.copyKey(signer))
+			e.key.Store(v.cache.copyKey(signer))
 		}
 	}
 
 	// Validate the claims, unless they have passed before and the token is still within its validity period.
-	if !sameClaims || !e.valid.has(v.cfg.Now) {
+	if !sameClaims || !e.validity.containsNow(v.cfg.Now) {
 		if err := v.validate(t.Claims, e.Claims); err != nil {
 			return nil, nil, err
 		}
 	}
 
 	// Cache a new token only now that it has passed, so that bad tokens cannot evict good ones.
-	if !seen && e.key.Load() != nil {
+	if !cached && e.key.Load() != nil {
 		if sameClaims {
-			e.valid = v.periodOf(t.Claims)
+			e.validity = v.validityOf(t.Claims)
 		}
-		v.memory.add(hash, e)
+		v.cache.add(hash, e)
 	}
 
 	// The caller gets its own copy of the claims, with the kid that Config.Keys may have put into the header.
@@ -338,18 +338,18 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 	}
 
 	// Leave the jwt.Token for the next request to reuse, with its header restored.
-	if seen && !keep && sameSignature && sameClaims {
+	if cached && !keep && sameSignature && sameClaims {
 		if !sameHeader {
 			t.Header = e.Header.Map()
 		}
-		e.spare.Store(t)
+		e.reusable.Store(t)
 	}
 	return t, claims, nil
 }
 
-// read parses a token that is not in the cache.
-func (v *Verifier) read(raw string) (*entry, error) {
-	if v.memory != nil && len(raw) <= token.MaxSize {
+// parse parses a token that is not in the cache.
+func (v *Verifier) parse(raw string) (*cacheEntry, error) {
+	if v.cache != nil && len(raw) <= token.MaxSize {
 		raw = strings.Clone(raw) // some servers reuse the memory of a header
 	}
 	decoded, err := v.decoder.Decode(raw)
@@ -357,7 +357,7 @@ func (v *Verifier) read(raw string) (*entry, error) {
 		return nil, err
 	}
 
-	e := &entry{raw: raw, Unverified: decoded}
+	e := &cacheEntry{raw: raw, Unverified: decoded}
 	for _, m := range e.Header {
 		if alg, ok := m.Value.(string); ok && m.Name == "alg" {
 			e.method = jwt.GetSigningMethod(alg)
@@ -382,52 +382,52 @@ func (v *Verifier) read(raw string) (*entry, error) {
 // validate checks the times, audience and issuer of a token with a valid signature. claims is what golang-jwt has
 // decoded, and exact is the same payload as parsed for the revocation check.
 func (v *Verifier) validate(claims jwt.Claims, exact *revocation.Claims) error {
-	if err := v.validator.Validate(v.early(claims)); err != nil {
+	if err := v.validator.Validate(v.withNBFLeeway(claims)); err != nil {
 		return fmt.Errorf("%w: %w", jwt.ErrTokenInvalidClaims, err)
 	}
 	// Revocations match the claim iss case-sensitively, but a custom claims type may decode "ISS" as well. So the
 	// issuer is also checked in exact.
-	if !v.mayIssue(exact) {
+	if !v.acceptsIssuer(exact) {
 		return fmt.Errorf("%w: %w", jwt.ErrTokenInvalidClaims, jwt.ErrTokenInvalidIssuer)
 	}
 	return nil
 }
 
-// early wraps claims so that the total leeway for nbf is at least [token.MaxEarly].
-func (v *Verifier) early(claims jwt.Claims) early {
-	return early{claims, max(token.MaxEarly-v.cfg.Leeway, 0)}
+// withNBFLeeway wraps claims so that the total leeway for nbf is at least [token.MaxEarly].
+func (v *Verifier) withNBFLeeway(claims jwt.Claims) earlyNBFClaims {
+	return earlyNBFClaims{claims, max(token.MaxEarly-v.cfg.Leeway, 0)}
 }
 
-// period is the interval in which validate accepts a token's claims. It is cached to skip validate on later requests.
-// The zero period is empty.
-type period struct {
-	known, begins, ends bool      // whether the period was computed, and whether from and until are set
-	from, until         time.Time // nbf and exp, with the leeway applied; until is exclusive
+// validityPeriod is the interval in which validate accepts a token's claims. It is cached to skip validate on later
+// requests. The zero value is empty.
+type validityPeriod struct {
+	known, hasFrom, hasUntil bool      // whether the period was computed, and whether from and until are set
+	from, until              time.Time // nbf and exp, with the leeway applied; until is exclusive
 }
 
-// periodOf returns the period of claims that validate has accepted.
-func (v *Verifier) periodOf(claims jwt.Claims) period {
-	p := period{known: true}
-	if nbf, _ := v.early(claims).GetNotBefore(); nbf != nil { // validate has already ruled out an error
-		p.begins, p.from = true, nbf.Add(-v.cfg.Leeway)
+// validityOf returns the period of claims that validate has accepted.
+func (v *Verifier) validityOf(claims jwt.Claims) validityPeriod {
+	p := validityPeriod{known: true}
+	if nbf, _ := v.withNBFLeeway(claims).GetNotBefore(); nbf != nil { // validate has already ruled out an error
+		p.hasFrom, p.from = true, nbf.Add(-v.cfg.Leeway)
 	}
 	if exp, _ := claims.GetExpirationTime(); exp != nil {
-		p.ends, p.until = true, exp.Add(v.cfg.Leeway)
+		p.hasUntil, p.until = true, exp.Add(v.cfg.Leeway)
 	}
 	return p
 }
 
-// has reports whether the current time of clock lies within p.
-func (p *period) has(clock func() time.Time) bool {
+// containsNow reports whether the current time of clock lies within p.
+func (p *validityPeriod) containsNow(clock func() time.Time) bool {
 	if !p.known {
 		return false
 	}
 	now := clock()
-	return (!p.begins || !now.Before(p.from)) && (!p.ends || now.Before(p.until))
+	return (!p.hasFrom || !now.Before(p.from)) && (!p.hasUntil || now.Before(p.until))
 }
 
-// mayIssue reports whether the issuer of a token is acceptable.
-func (v *Verifier) mayIssue(c *revocation.Claims) bool {
+// acceptsIssuer reports whether the issuer of a token is acceptable.
+func (v *Verifier) acceptsIssuer(c *revocation.Claims) bool {
 	iss := c.Issuer()
 	switch {
 	case v.cfg.AnyIssuer:

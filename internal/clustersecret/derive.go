@@ -75,7 +75,7 @@ type Token struct {
 func (f *File) Tokens() (list []Token) {
 	for _, s := range f.secrets {
 		for _, c := range f.callers {
-			list = append(list, Token{c.name, roles[c.kind], s.token(c)})
+			list = append(list, Token{c.name, roleByKind[c.kind], s.token(c)})
 		}
 	}
 	return list

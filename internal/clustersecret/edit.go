@@ -39,7 +39,7 @@ func SwitchSecret(f *File, text string) (string, error) {
 		}
 	}
 
-	return strings.NewReplacer(first.word(), newest.word(), newest.word(), first.word()).Replace(text), nil
+	return strings.NewReplacer(first.encoded(), newest.encoded(), newest.encoded(), first.encoded()).Replace(text), nil
 }
 
 // FinishRotation is an [Edit] that deletes all secrets but the newest, which must be in use.
@@ -51,13 +51,15 @@ func FinishRotation(f *File, text string) (string, error) {
 
 	kept := slices.DeleteFunc(slices.Collect(strings.Lines(text)), func(line string) bool {
 		line, _, _ = strings.Cut(line, "#")
-		return slices.ContainsFunc(f.secrets[1:], func(old secret) bool { return strings.Contains(line, old.word()) })
+		return slices.ContainsFunc(f.secrets[1:], func(old secret) bool {
+			return strings.Contains(line, old.encoded())
+		})
 	})
 	return strings.Join(kept, ""), nil
 }
 
-// word returns the secret as it is written in the file, without the newline.
-func (s *secret) word() string { return strings.TrimSpace(s.line()) }
+// encoded returns the secret as it is written in the file, without the newline.
+func (s *secret) encoded() string { return strings.TrimSpace(s.line()) }
 
 // appendLine appends line to text, even if text does not end in a newline.
 func appendLine(text, line string) string { return strings.TrimSuffix(text, "\n") + "\n" + line }

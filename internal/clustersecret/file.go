@@ -40,7 +40,7 @@ const (
 	maxCallers = 250 // each has a token under each secret, and a request is compared with all tokens
 )
 
-const prefix = "rvs1"
+const secretPrefix = "rvs1"
 
 // Kind says what a caller may do. It is the first word of the caller's line.
 type Kind string
@@ -52,7 +52,7 @@ const (
 	Admin  Kind = "admin"  // may do everything except being a node
 )
 
-var roles = map[Kind]pki.Role{App: pki.RoleSubscriberWriter, Reader: pki.RoleReader, Admin: pki.RoleAdmin}
+var roleByKind = map[Kind]pki.Role{App: pki.RoleSubscriberWriter, Reader: pki.RoleReader, Admin: pki.RoleAdmin}
 
 // DefaultCaller is the name of the application in a new file.
 const DefaultCaller = "app"
@@ -126,8 +126,8 @@ func (f *File) newest() *secret {
 // line returns the secret as a line of the file, with its checksum and a newline.
 func (s *secret) line() string {
 	b := slices.Concat(s.seed[:], s.key[:], []byte{s.generation})
-	sum := sha256.Sum256(append([]byte(prefix), b...))
-	return prefix + base64.RawURLEncoding.EncodeToString(append(b, sum[:3]...)) + "\n"
+	sum := sha256.Sum256(append([]byte(secretPrefix), b...))
+	return secretPrefix + base64.RawURLEncoding.EncodeToString(append(b, sum[:3]...)) + "\n"
 }
 
 func newCaller(kind Kind, name string) caller { return caller{kind, name, rand.Text()[:16]} }
@@ -154,9 +154,9 @@ func Read(path string) (*File, error) {
 
 // Parse parses the text of a file. It ignores blank lines and comments, which begin with #.
 func Parse(text []byte) (*File, error) {
-	f, number := new(File), 0
+	f, lineNumber := new(File), 0
 	for line := range strings.Lines(string(text)) {
-		number++
+		lineNumber++
 		line, _, _ = strings.Cut(textfile.TrimMark(line), "#")
 
 		var err error
@@ -165,12 +165,12 @@ func Parse(text []byte) (*File, error) {
 		case 1:
 			err = f.parseSecret(textfile.Value(words[0]))
 		case 3:
-			err = f.parseCaller(caller{Kind(words[0]), words[1], words[2]})
+			err = f.addCaller(caller{Kind(words[0]), words[1], words[2]})
 		default:
 			err = errors.New("malformed: want a secret, or a caller such as: app NAME SALT")
 		}
 		if err != nil {
-			return nil, fmt.Errorf("line %d: %w", number, err)
+			return nil, fmt.Errorf("line %d: %w", lineNumber, err)
 		}
 	}
 
@@ -181,13 +181,13 @@ func Parse(text []byte) (*File, error) {
 }
 
 var (
-	laterFormat = regexp.MustCompile(`^rvs[2-9]`)
-	validWord   = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
+	laterFormat     = regexp.MustCompile(`^rvs[2-9]`)
+	validNameOrSalt = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 )
 
 // parseSecret decodes and validates a secret, and adds it to f.
 func (f *File) parseSecret(word string) error {
-	encoded, ok := strings.CutPrefix(word, prefix)
+	encoded, ok := strings.CutPrefix(word, secretPrefix)
 	switch {
 	case laterFormat.MatchString(word):
 		return errors.New("malformed: the secret is from a later release of revokd")
@@ -222,7 +222,7 @@ func (f *File) parseSecret(word string) error {
 	return nil
 }
 
-func (f *File) parseCaller(c caller) error {
+func (f *File) addCaller(c caller) error {
 	if err := f.checkCaller(c); err != nil {
 		return err
 	}
@@ -233,9 +233,9 @@ func (f *File) parseCaller(c caller) error {
 // checkCaller returns an error if c cannot be added to f.
 func (f *File) checkCaller(c caller) error {
 	switch {
-	case roles[c.kind] == "":
+	case roleByKind[c.kind] == "":
 		return errors.New("malformed: a caller is an app, a reader or an admin")
-	case !validWord.MatchString(c.name) || !validWord.MatchString(c.salt):
+	case !validNameOrSalt.MatchString(c.name) || !validNameOrSalt.MatchString(c.salt):
 		return errors.New("malformed: a name or salt has 1 to 64 letters, digits, dots, dashes and underscores, " +
 			"the first a letter or digit")
 	case slices.ContainsFunc(f.callers, func(other caller) bool { return other.name == c.name }):

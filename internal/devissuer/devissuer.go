@@ -36,9 +36,9 @@ const DefaultTTL = time.Hour
 
 // Issuer signs tokens.
 type Issuer struct {
-	keys map[string]jwkset.JWK // by algorithm
-	raw  []byte                // the JWK set with the private keys, as JSON
-	jwks []byte                // the JWK set with only the public keys, as JSON
+	keys        map[string]jwkset.JWK // by algorithm
+	privateJWKS []byte                // the JWK set with the private keys, as JSON
+	publicJWKS  []byte                // the JWK set with only the public keys, as JSON
 }
 
 // New makes an issuer with new keys.
@@ -63,7 +63,7 @@ func New() (*Issuer, error) {
 	for alg, k := range map[string]any{"EdDSA": ed, "ES256": ec, "RS256": rs, "HS256": secret} {
 		jwk, err := jwkset.NewJWKFromKey(k, jwkset.JWKOptions{
 			Marshal:  jwkset.JWKMarshalOptions{Private: true},
-			Metadata: jwkset.JWKMetadataOptions{ALG: jwkset.ALG(alg), KID: newID()[:8], USE: jwkset.UseSig},
+			Metadata: jwkset.JWKMetadataOptions{ALG: jwkset.ALG(alg), KID: newUUID()[:8], USE: jwkset.UseSig},
 		})
 		if err != nil {
 			return nil, fmt.Errorf("encode a key: %w", err)
@@ -78,7 +78,7 @@ func New() (*Issuer, error) {
 }
 
 // Marshal returns the private keys as a JWK set. Anyone who has them can mint tokens.
-func (i *Issuer) Marshal() []byte { return i.raw }
+func (i *Issuer) Marshal() []byte { return i.privateJWKS }
 
 // Unmarshal reads what Marshal returned.
 func Unmarshal(b []byte) (*Issuer, error) {
@@ -88,7 +88,7 @@ func Unmarshal(b []byte) (*Issuer, error) {
 			&revocation.FieldError{Field: "keys", Kind: "malformed", Limit: "a JWK set"})
 	}
 
-	i := &Issuer{keys: make(map[string]jwkset.JWK), raw: b}
+	i := &Issuer{keys: make(map[string]jwkset.JWK), privateJWKS: b}
 	for _, m := range set.Keys {
 		k, err := jwkset.NewJWKFromMarshal(m, jwkset.JWKMarshalOptions{Private: true}, jwkset.JWKValidateOptions{})
 		if err != nil {
@@ -115,18 +115,18 @@ func Unmarshal(b []byte) (*Issuer, error) {
 	}
 
 	var err error
-	if i.jwks, err = json.Marshal(public); err != nil {
+	if i.publicJWKS, err = json.Marshal(public); err != nil {
 		return nil, fmt.Errorf("encode the public keys: %w", err)
 	}
 	return i, nil
 }
 
 // JWKS returns the public keys as a JWK set (RFC 7517).
-func (i *Issuer) JWKS() []byte { return i.jwks }
+func (i *Issuer) JWKS() []byte { return i.publicJWKS }
 
 // TokenIssuer returns the configuration that verifies the issuer's tokens.
 func (i *Issuer) TokenIssuer() token.Issuer {
-	return token.Issuer{Name: Name, KeysJSON: i.raw, Algorithms: Algorithms()}
+	return token.Issuer{Name: Name, KeysJSON: i.privateJWKS, Algorithms: Algorithms()}
 }
 
 // Params describes the token to mint. Zero fields mean the defaults.
@@ -192,7 +192,7 @@ func (p Params) claims(now time.Time) (jwt.MapClaims, error) {
 		p.IssuedAt = now.Truncate(time.Second)
 	}
 
-	claims := jwt.MapClaims{"jti": newID()}
+	claims := jwt.MapClaims{"jti": newUUID()}
 	if p.Sub != "" {
 		claims["sub"] = p.Sub
 	}
@@ -232,8 +232,8 @@ func numericDate(t time.Time) json.Number {
 	return json.Number(fmt.Sprintf("%d.%03d", ms/1000, int64(math.Abs(float64(ms%1000)))))
 }
 
-// newID returns a random UUID.
-func newID() string {
+// newUUID returns a random UUID.
+func newUUID() string {
 	var b [16]byte
 	rand.Read(b[:])
 	b[6], b[8] = b[6]&0x0f|0x40, b[8]&0x3f|0x80 // version 4, variant 1

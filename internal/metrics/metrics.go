@@ -26,10 +26,10 @@ const (
 
 // Serve adds /metrics to a server, with the metrics of the server and those in more. It returns a collector of both.
 func Serve(s *server.Server, version string, more meter.Collector) (meter.Collector, error) {
-	all := meter.Group{s.Metrics(), more, collector(func(m out) {
+	all := meter.Group{s.Metrics(), more, collector(func(m emitter) {
 		gauge(m, "build_info",
 			"Always 1. The labels have the versions.", 1, "version", version, "goversion", runtime.Version())
-		m.conditions(s.Health.List())
+		m.emitConditions(s.Health.List())
 	})}
 
 	page := http.TimeoutHandler(handler(all), scrapeTimeout, "the metrics were not gathered in time\n")
@@ -37,11 +37,11 @@ func Serve(s *server.Server, version string, more meter.Collector) (meter.Collec
 	return all, s.Add(route)
 }
 
-// conditions emits the node's readiness, and which of its health conditions are in force.
-func (m out) conditions(l health.List) {
-	gauge(m, "ready", "1 if the node is ready.", truth(len(l.WaitingFor()) == 0))
+// emitConditions emits the node's readiness, and which of its health conditions are in force.
+func (m emitter) emitConditions(l health.List) {
+	gauge(m, "ready", "1 if the node is ready.", boolToInt(len(l.WaitingFor()) == 0))
 	for _, k := range health.Kinds {
-		inForce := truth(len(l.Of(k)) > 0)
+		inForce := boolToInt(len(l.Of(k)) > 0)
 		if !k.Outside {
 			gauge(m, "condition",
 				"1 while this condition is in force, else 0; \"revokd health\" has the remedy.", inForce,
@@ -91,10 +91,10 @@ type Replica struct {
 
 // Follower returns the collector for a client's local copy of the revocations. It uses the same metric names as a node.
 func Follower(status func() Replica) meter.Collector {
-	return collector(func(m out) { m.replica(status()) })
+	return collector(func(m emitter) { m.emitReplica(status()) })
 }
 
-func (m out) replica(r Replica) {
+func (m emitter) emitReplica(r Replica) {
 	gauge(m, "records", "Records held, including expired ones that are not yet evicted.", r.Records)
 	gauge(m, "memory_bytes", "Memory for records.", r.Bytes)
 	const help = "Staleness relative to a quorum, and to all voters; +Inf before the first contact."
@@ -103,29 +103,29 @@ func (m out) replica(r Replica) {
 }
 
 // collector is a [meter.Collector] whose metrics get the prefix revokd_.
-type collector func(out)
+type collector func(emitter)
 
-func (c collector) Collect(p *meter.Page) { c(out{p}) }
+func (c collector) Collect(p *meter.Page) { c(emitter{p}) }
 
-// out receives the metrics of a scrape. In its methods, labels alternates names and values.
-type out struct{ page *meter.Page }
+// emitter receives the metrics of a scrape. In its methods, labels alternates names and values.
+type emitter struct{ page *meter.Page }
 
-const prefix = "revokd_"
+const namePrefix = "revokd_"
 
 // gauge emits one series of a gauge. It is a function because it needs a type parameter.
-func gauge[T int | int64 | uint64 | float64](m out, name, help string, v T, labels ...string) {
-	m.page.Gauge(prefix+name, help, float64(v), labels...)
+func gauge[T int | int64 | uint64 | float64](m emitter, name, help string, v T, labels ...string) {
+	m.page.Gauge(namePrefix+name, help, float64(v), labels...)
 }
 
-func (m out) counter(name, help string, v uint64, labels ...string) {
-	m.page.Counter(prefix+name, help, float64(v), labels...)
+func (m emitter) counter(name, help string, v uint64, labels ...string) {
+	m.page.Counter(namePrefix+name, help, float64(v), labels...)
 }
 
-// counts maps label values to counter values.
-type counts map[string]uint64
+// countsByLabel maps label values to counter values.
+type countsByLabel map[string]uint64
 
 // counters emits a counter with one label, and a series for each of its values.
-func (m out) counters(name, help, label string, by counts) {
+func (m emitter) counters(name, help, label string, by countsByLabel) {
 	for value, n := range by {
 		m.counter(name, help, n, label, value)
 	}
@@ -139,7 +139,7 @@ func ageSeconds(d time.Duration) float64 {
 	return d.Seconds()
 }
 
-func truth(b bool) int {
+func boolToInt(b bool) int {
 	if b {
 		return 1
 	}

@@ -17,8 +17,8 @@ import (
 
 // Access returns the collector for TLS and authentication. certificateEnds is nil without TLS.
 func Access(g *access.Guard, insecure bool, certificateEnds func() time.Time) meter.Collector {
-	return collector(func(m out) {
-		gauge(m, "insecure", "1 if the API may be reached from elsewhere without TLS: --insecure.", truth(insecure))
+	return collector(func(m emitter) {
+		gauge(m, "insecure", "1 if the API may be reached from elsewhere without TLS: --insecure.", boolToInt(insecure))
 		m.counter("api_unknown_tokens_total", "Bearer tokens that were unknown or had expired.", g.WrongTokens())
 		if certificateEnds != nil {
 			gauge(m, "certificate_end_timestamp_seconds",
@@ -37,7 +37,7 @@ func Access(g *access.Guard, insecure bool, certificateEnds func() time.Time) me
 
 // Audit returns the collector for the audit log, which may be nil.
 func Audit(log *audit.Log) meter.Collector {
-	return collector(func(m out) {
+	return collector(func(m emitter) {
 		if log == nil {
 			return
 		}
@@ -45,7 +45,7 @@ func Audit(log *audit.Log) meter.Collector {
 		s := log.Stats()
 		m.counter("audit_log_lines_total", "Lines written to the audit log.", s.Lines)
 		m.counter("audit_log_lost_total", "Lines that could not be written to the audit log.", s.Lost)
-		gauge(m, "audit_log_failed", "1 if the audit log cannot be written now, or hangs.", truth(s.Failed))
+		gauge(m, "audit_log_failed", "1 if the audit log cannot be written now, or hangs.", boolToInt(s.Failed))
 		gauge(m, "audit_log_files", "Files of the audit log.", s.Files)
 		gauge(m, "audit_log_queue_bytes", "Bytes of lines that wait for the disk.", s.QueueBytes)
 	})
@@ -53,36 +53,37 @@ func Audit(log *audit.Log) meter.Collector {
 
 // Node returns the collector for a node.
 func Node(n *node.Node) meter.Collector {
-	return collector(func(m out) {
+	return collector(func(m emitter) {
 		st := n.Status()
 		gauge(m, "durability_info",
 			"Always 1. The label has the value of --durability.", 1, "durability", st.Durability.String())
 		gauge(m, "uptime_seconds", "Time since the node started.", st.Uptime.Seconds())
 		gauge(m, "clock_ok",
-			"1 if the wall clock is trusted and within 2 s of the peers' clocks.", truth(st.Clock == "ok"))
+			"1 if the wall clock is trusted and within 2 s of the peers' clocks.", boolToInt(st.Clock == "ok"))
 		gauge(m, "clock_ahead_seconds",
 			"How far the wall clock is ahead of the time used for TTL eviction.", st.Wall.Sub(st.Guarded).Seconds())
 		gauge(m, "clock_offset_seconds",
 			"Clock skew: the median of the peers' clocks minus this node's.", n.ClockOffset().Seconds())
 
-		m.replica(Replica{st.Table.Items, st.Table.Bytes, st.QuorumAge, st.AllAge})
-		m.table(&st)
-		m.replication(&st)
-		m.peers(n.Peers())
+		m.emitReplica(Replica{st.Table.Items, st.Table.Bytes, st.QuorumAge, st.AllAge})
+		m.emitTable(&st)
+		m.emitReplication(&st)
+		m.emitPeers(n.Peers())
 		if st.Journal != nil {
-			m.journal(st.Journal)
+			m.emitJournal(st.Journal)
 		}
 		if g := n.Gossip(); g != nil {
-			m.gossip(g.Stats())
+			m.emitGossip(g.Stats())
 		}
 	})
 }
 
-// maxKinds caps the number of series of records_by_rule: peers can add records with any number of sets of claim names.
-const maxKinds = 100
+// maxRuleSeries caps the number of series of records_by_rule: peers can add records with any number of sets of claim
+// names.
+const maxRuleSeries = 100
 
-// table emits the metrics of the node's revocation table and of the writes to it.
-func (m out) table(st *node.Status) {
+// emitTable emits the metrics of the node's revocation table and of the writes to it.
+func (m emitter) emitTable(st *node.Status) {
 	t, w := &st.Table, &st.Writes
 	gauge(m, "records_limit", "Records at which the node is full, derived from --max-memory.", t.Limit)
 	gauge(m, "memory_limit_bytes",
@@ -98,7 +99,7 @@ func (m out) table(st *node.Status) {
 	gauge(m, "filter_bytes", "Memory of the Bloom filter.", float64(t.FilterBits/8))
 
 	m.counter("expired_total", "Records evicted because their TTL ended.", t.Expired)
-	m.counters("writes_total", "Requests to write, by what became of them.", "outcome", counts{
+	m.counters("writes_total", "Requests to write, by what became of them.", "outcome", countsByLabel{
 		"revoked": w.Revoked, "covered": w.Covered, "already_expired": w.AlreadyExpired,
 		"unblocked": w.Unblocked, "withdrawn": w.Withdrawn, "refused": w.Refused, "failed": w.Failed,
 	})
@@ -113,7 +114,7 @@ func (m out) table(st *node.Status) {
 		"All but the 100 largest kinds count as other."
 	other := 0
 	for i, k := range st.Census.Kinds {
-		if i >= maxKinds {
+		if i >= maxRuleSeries {
 			other += k.Records
 			continue
 		}
@@ -123,23 +124,23 @@ func (m out) table(st *node.Status) {
 		}
 		gauge(m, "records_by_rule", help, k.Records, "claims", claims, "rule", k.Class.String())
 	}
-	if len(st.Census.Kinds) > maxKinds {
+	if len(st.Census.Kinds) > maxRuleSeries {
 		gauge(m, "records_by_rule", help, other, "claims", "other", "rule", "other")
 	}
 }
 
-// replication emits the metrics of the voters and of the replication protocol.
-func (m out) replication(st *node.Status) {
+// emitReplication emits the metrics of the voters and of the replication protocol.
+func (m emitter) emitReplication(st *node.Status) {
 	r := &st.Replication
 	gauge(m, "voters", "Voters of the cluster.", len(st.Voters))
 	gauge(m, "voters_number",
 		"Version of the list of voters. It grows with each change, and should be equal on all nodes.", st.VotersNumber)
-	gauge(m, "votes", "1 if this node, with its present data, is one of the voters.", truth(st.Votes))
+	gauge(m, "votes", "1 if this node, with its present data, is one of the voters.", boolToInt(st.Votes))
 
 	m.counters("replication_records_sent_total",
-		"Records sent, by log or by table scan.", "by", counts{"log": r.Sent, "scan": r.ScanSent})
+		"Records sent, by log or by table scan.", "by", countsByLabel{"log": r.Sent, "scan": r.ScanSent})
 	m.counters("replication_records_received_total", "Records received, by log or by table scan.", "by",
-		counts{"log": r.Received, "scan": r.Scanned})
+		countsByLabel{"log": r.Received, "scan": r.Scanned})
 	m.counter("replication_records_gossiped_total",
 		"Records that gossip delivered before any replication stream. A large share means packet loss, blocked TCP or "+
 			"a busy CPU.", r.Gossiped)
@@ -160,7 +161,7 @@ func (m out) replication(st *node.Status) {
 	m.counter("replication_pulls_total", "Requests for records of a peer's log.", r.Pulls)
 	m.counter("replication_scans_total", "Scans of a peer's table, because its log was too short.", r.Scans)
 	m.counters("replication_audits_total", "Rounds of anti-entropy, which compares Merkle trees.", "result",
-		counts{"equal": r.AuditsEqual, "different": r.AuditDifferences})
+		countsByLabel{"equal": r.AuditsEqual, "different": r.AuditDifferences})
 
 	gauge(m, "replication_origins", "Entries of the version vector.", r.Origins)
 	gauge(m, "replication_behind_origins", "Entries of the version vector in which a peer is ahead.", r.Behind)
@@ -180,10 +181,10 @@ func (m out) replication(st *node.Status) {
 	}
 }
 
-// peers emits the metrics of each replication session with a node. Sessions with clients are only counted, because
+// emitPeers emits the metrics of each replication session with a node. Sessions with clients are only counted, because
 // there may be thousands.
-func (m out) peers(peers []node.Peer) {
-	sessions := counts{"node": 0, "client": 0}
+func (m emitter) emitPeers(peers []node.Peer) {
+	sessions := countsByLabel{"node": 0, "client": 0}
 	for _, p := range peers {
 		if p.Client {
 			sessions["client"]++
@@ -208,7 +209,7 @@ func (m out) peers(peers []node.Peer) {
 			sum += p.Lag.Buckets[i]
 			buckets[bound.Seconds()] = sum
 		}
-		m.page.Histogram(prefix+"peer_lag_seconds",
+		m.page.Histogram(namePrefix+"peer_lag_seconds",
 			"Replication lag, from the local commit to the peer's acknowledgement.",
 			p.Lag.Count, p.Lag.Sum.Seconds(), buckets, peer...)
 	}
@@ -218,7 +219,7 @@ func (m out) peers(peers []node.Peer) {
 	}
 }
 
-func (m out) gossip(g cluster.Stats) {
+func (m emitter) emitGossip(g cluster.Stats) {
 	for status, n := range map[cluster.Status]int{
 		cluster.Alive: g.Alive, cluster.Suspect: g.Suspect, cluster.Dead: g.Dead, cluster.Left: g.Left,
 	} {
@@ -232,9 +233,9 @@ func (m out) gossip(g cluster.Stats) {
 	m.counter("gossip_unresolved_total", "DNS failures for the names of --join, counted in each round.", g.Unresolved)
 
 	m.counters("gossip_packets_total",
-		"Packets of gossip.", "direction", counts{"in": g.PacketsIn, "out": g.PacketsOut})
-	m.counters("gossip_bytes_total", "Bytes of gossip.", "direction", counts{"in": g.BytesIn, "out": g.BytesOut})
-	m.counters("gossip_refused_total", "Gossip that was refused.", "reason", counts{
+		"Packets of gossip.", "direction", countsByLabel{"in": g.PacketsIn, "out": g.PacketsOut})
+	m.counters("gossip_bytes_total", "Bytes of gossip.", "direction", countsByLabel{"in": g.BytesIn, "out": g.BytesOut})
+	m.counters("gossip_refused_total", "Gossip that was refused.", "reason", countsByLabel{
 		"key": g.RefusedKey, "kind": g.RefusedKind, "incarnation": g.RefusedIncarnation,
 		"streams": g.RefusedStreams, "members": g.RefusedMembers,
 	})
@@ -246,14 +247,14 @@ func (m out) gossip(g cluster.Stats) {
 		"Log lines of the gossip library that were suppressed.", g.LinesLeftOut)
 }
 
-func (m out) journal(j *journal.Stats) {
+func (m emitter) emitJournal(j *journal.Stats) {
 	gauge(m, "journal_bytes", "Size of the journal (write-ahead log).", j.Bytes)
 	gauge(m, "journal_files", "Files of the journal.", j.Segments, "kind", "segment")
 	gauge(m, "journal_files", "Files of the journal.", j.ExpiryFiles, "kind", "expiry")
 	gauge(m, "journal_metadata_bytes", "Bytes of the journal's metadata.", j.MetaBytes)
 
-	gauge(m, "journal_failed", "1 if the disk refuses writes or hangs now.", truth(j.Failed != nil))
-	gauge(m, "journal_latched", "1 if writes are refused until the next start.", truth(j.Latched))
+	gauge(m, "journal_failed", "1 if the disk refuses writes or hangs now.", boolToInt(j.Failed != nil))
+	gauge(m, "journal_latched", "1 if writes are refused until the next start.", boolToInt(j.Latched))
 	m.counter("journal_failures_total",
 		"Writes, fsyncs and file creations of the journal that failed, even if it has recovered.", j.Failures)
 
@@ -266,7 +267,7 @@ func (m out) journal(j *journal.Stats) {
 	gauge(m, "journal_cut_bytes",
 		"Bytes of a torn or damaged last commit that were discarded at startup. That is normal after a kill.", j.Cut)
 
-	m.counters("journal_expiry_total", "The work of compaction.", "what", counts{
+	m.counters("journal_expiry_total", "The work of compaction.", "what", countsByLabel{
 		"segments_sorted": j.Partitioned, "records_kept": j.Kept,
 		"files_rewritten": j.Compacted, "files_removed": j.Released,
 	})
@@ -277,6 +278,6 @@ func (m out) journal(j *journal.Stats) {
 		sum += n
 		buckets[j.Commit.Bound(i).Seconds()] = sum
 	}
-	m.page.Histogram(prefix+"journal_commit_seconds", "Commit latency, from the write to the end of the fsync.",
+	m.page.Histogram(namePrefix+"journal_commit_seconds", "Commit latency, from the write to the end of the fsync.",
 		j.Commit.Count, j.Commit.Sum.Seconds(), buckets)
 }

@@ -24,11 +24,11 @@ func collected(t *testing.T, c collector) string {
 func TestEveryStatisticIsShown(t *testing.T) {
 	var gossip cluster.Stats
 	fill(t, &gossip)
-	everyNumber(t, gossip, collected(t, func(m out) { m.gossip(gossip) }))
+	everyNumber(t, gossip, collected(t, func(m emitter) { m.emitGossip(gossip) }))
 
 	var st node.Status
 	fill(t, &st.Replication)
-	everyNumber(t, st.Replication, collected(t, func(m out) { m.replication(&st) }))
+	everyNumber(t, st.Replication, collected(t, func(m emitter) { m.emitReplication(&st) }))
 }
 
 // fill sets each field to another number.

@@ -13,10 +13,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// memoryLimit returns the smallest memory limit in bytes of this process's cgroups and their ancestors, or 0 if there
-// is none. In /proc/self/cgroup, cgroup v2 has a line 0::PATH and v1 a line per controller; see cgroups(7). Walking up
-// to the root also covers containers, which mount their own cgroup as the root.
-func memoryLimit(root fs.FS) int64 {
+// cgroupMemoryLimit returns the smallest memory limit in bytes of this process's cgroups and their ancestors, or 0 if
+// there is none. In /proc/self/cgroup, cgroup v2 has a line 0::PATH and v1 a line per controller; see cgroups(7).
+// Walking up to the root also covers containers, which mount their own cgroup as the root.
+func cgroupMemoryLimit(root fs.FS) int64 {
 	groups, err := fs.ReadFile(root, "proc/self/cgroup")
 	if err != nil {
 		return 0
@@ -58,26 +58,26 @@ func memoryLimit(root fs.FS) int64 {
 }
 
 const (
-	defaultMaxMemory = 8 << 30  // the memory budget that ttlstore uses if none is set
-	leastMaxMemory   = 16 << 20 // the smallest budget that ttlstore accepts
-	leastHeap        = 32 << 20 // the smallest soft limit to set for the Go heap
-	mib              = 1 << 20
+	defaultRecordBudget = 8 << 30  // the memory budget that ttlstore uses if none is set
+	minRecordBudget     = 16 << 20 // the smallest budget that ttlstore accepts
+	minHeapLimit        = 32 << 20 // the smallest soft limit to set for the Go heap
+	mib                 = 1 << 20
 )
 
 // FitMemory returns the memory budget for records, given --max-memory, and limits the Go heap to fit the process's
 // cgroup. Call it before creating the cache of verified tokens, whose size is derived from the heap limit.
 func FitMemory(records int64, log hclog.Logger) int64 {
-	return fitMemory(records, memoryLimit(os.DirFS("/")), log)
+	return fitMemory(records, cgroupMemoryLimit(os.DirFS("/")), log)
 }
 
 // FitReplica is [FitMemory] for a sidecar or gateway. Its replica must hold all records, so their memory is not
 // limited. The Go heap gets half of the cgroup's limit, because it also holds the connections of all applications.
-func FitReplica() { limitHeap(memoryLimit(os.DirFS("/")) / 2) }
+func FitReplica() { limitHeap(cgroupMemoryLimit(os.DirFS("/")) / 2) }
 
 // limitHeap sets the Go runtime's soft memory limit, unless share is 0 or the operator has set one.
 func limitHeap(share int64) {
 	if share > 0 && os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(max(share, leastHeap))
+		debug.SetMemoryLimit(max(share, minHeapLimit))
 	}
 }
 
@@ -90,18 +90,18 @@ func fitMemory(records, limit int64, log hclog.Logger) int64 {
 	}
 
 	switch {
-	case records == 0 && limit/4*3 < defaultMaxMemory:
-		records = max(limit/4*3, leastMaxMemory)
+	case records == 0 && limit/4*3 < defaultRecordBudget:
+		records = max(limit/4*3, minRecordBudget)
 		log.Info("--max-memory is three quarters of the memory limit of the container or service",
-			"limit", mibs(limit), "max_memory", mibs(records))
+			"limit", formatMiB(limit), "max_memory", formatMiB(records))
 	case records > limit/10*9:
 		log.Warn("--max-memory is as large as the memory limit of the container or service: "+
 			"the kernel may kill the node before it refuses writes",
-			"limit", mibs(limit), "max_memory", mibs(records))
+			"limit", formatMiB(limit), "max_memory", formatMiB(records))
 	}
 
 	limitHeap(limit / 5) // a fifth is enough: records live outside the Go heap
 	return records
 }
 
-func mibs(n int64) string { return fmt.Sprintf("%dMiB", n/mib) }
+func formatMiB(n int64) string { return fmt.Sprintf("%dMiB", n/mib) }

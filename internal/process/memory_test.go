@@ -30,7 +30,7 @@ func TestMemoryLimit(t *testing.T) {
 		for name, text := range c.files {
 			files[name] = &fstest.MapFile{Data: []byte(text)}
 		}
-		if got := memoryLimit(files); got != c.want {
+		if got := cgroupMemoryLimit(files); got != c.want {
 			t.Errorf("%s: %d, want %d", c.of, got, c.want)
 		}
 	}
@@ -66,7 +66,7 @@ func TestLimitHeap(t *testing.T) {
 	}{
 		{0, math.MaxInt64, ""},
 		{128 * mib, 128 * mib, ""},
-		{mib, leastHeap, ""},
+		{mib, minHeapLimit, ""},
 		{128 * mib, math.MaxInt64, "off"},
 	} {
 		t.Setenv("GOMEMLIMIT", c.set)

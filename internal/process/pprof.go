@@ -20,7 +20,7 @@ func Profiles() http.Handler {
 	mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
 
-	places := make(chan struct{}, maxProfiles)
+	slots := make(chan struct{}, maxProfiles)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// Reject DNS rebinding and cross-site requests, by which a web page could reach this port through a local
 		// browser.
@@ -32,8 +32,8 @@ func Profiles() http.Handler {
 		}
 
 		select {
-		case places <- struct{}{}:
-			defer func() { <-places }()
+		case slots <- struct{}{}:
+			defer func() { <-slots }()
 			mux.ServeHTTP(w, r)
 		default:
 			http.Error(w, "another profile is being made", http.StatusTooManyRequests)

@@ -29,18 +29,18 @@ import (
 type TraceConfig struct {
 	Endpoint string // URL of the receiver; /v1/traces is appended if it has no path
 	// Sample is the fraction of writes, from 0 to 1, to trace if the caller has made no sampling decision. Empty:
-	// OTEL_TRACES_SAMPLER, else defaultSample.
+	// OTEL_TRACES_SAMPLER, else defaultSampleRatio.
 	Sample string
 
 	Getenv func(string) string // for tests; nil: os.Getenv, which the OpenTelemetry SDK always uses
 
-	Shutdown time.Duration // for tests; 0: traceShutdown
+	Shutdown time.Duration // for tests; 0: traceShutdownTimeout
 }
 
 const (
-	defaultSample  = 0.01
-	traceShutdown  = 5 * time.Second
-	traceErrorsLog = time.Minute // interval between two warnings
+	defaultSampleRatio    = 0.01
+	traceShutdownTimeout  = 5 * time.Second
+	traceErrorLogInterval = time.Minute // interval between two warnings
 )
 
 func (c *TraceConfig) getenv(name string) string {
@@ -107,7 +107,7 @@ func (c *TraceConfig) Start(
 	}
 
 	// Describe this node as the source of the spans.
-	who, err := resource.New(ctx,
+	source, err := resource.New(ctx,
 		resource.WithAttributes(
 			attribute.String("service.name", "revokd"),
 			attribute.String("service.instance.id", node),
@@ -118,26 +118,27 @@ func (c *TraceConfig) Start(
 		return nil, nil, fmt.Errorf("--trace-endpoint: %w", err)
 	}
 	// Attributes from the environment override the defaults.
-	if who, err = resource.Merge(who, c.envResource(ctx, log)); err != nil {
+	if source, err = resource.Merge(source, c.envResource(ctx, log)); err != nil {
 		return nil, nil, fmt.Errorf("--trace-endpoint: %w", err)
 	}
 
 	// The queue has room for 2048 spans, or for OTEL_BSP_MAX_QUEUE_SIZE. Further spans are dropped, so that a write
 	// never waits.
-	provide := []sdktrace.TracerProviderOption{sdktrace.WithResource(who), sdktrace.WithBatcher(exporter)}
+	providerOptions := []sdktrace.TracerProviderOption{sdktrace.WithResource(source), sdktrace.WithBatcher(exporter)}
 	if c.Sample != "" || c.getenv("OTEL_TRACES_SAMPLER") == "" {
-		fraction := defaultSample
+		fraction := defaultSampleRatio
 		if c.Sample != "" {
 			fraction, _ = strconv.ParseFloat(c.Sample, 64) // checked by Validate
 		}
-		provide = append(provide, sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.TraceIDRatioBased(fraction))))
+		providerOptions = append(providerOptions,
+			sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.TraceIDRatioBased(fraction))))
 	}
 
-	otel.SetErrorHandler(&traceErrors{log: log, mono: clock.System().Mono})
+	otel.SetErrorHandler(&traceErrorHandler{log: log, mono: clock.System().Mono})
 	log.Info("writes are traced")
-	provider := sdktrace.NewTracerProvider(provide...)
+	provider := sdktrace.NewTracerProvider(providerOptions...)
 	return provider.Tracer("github.com/revokd/revokd"), func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cmp.Or(c.Shutdown, traceShutdown))
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cmp.Or(c.Shutdown, traceShutdownTimeout))
 		defer cancel()
 		if err := provider.Shutdown(ctx); err != nil {
 			log.Warn("spans were lost when the node stopped", "error", err)
@@ -163,28 +164,28 @@ func (c *TraceConfig) envResource(ctx context.Context, log hclog.Logger) *resour
 	return nil
 }
 
-// traceErrors logs the errors of the OpenTelemetry SDK at most once per traceErrorsLog. An unreachable collector causes
-// one every few seconds.
-type traceErrors struct {
+// traceErrorHandler logs the errors of the OpenTelemetry SDK at most once per traceErrorLogInterval. An unreachable
+// collector causes one every few seconds.
+type traceErrorHandler struct {
 	log  hclog.Logger
 	mono func() time.Duration // reads the monotonic clock
 
-	mu     sync.Mutex    // guards the fields below
-	last   time.Duration // monotonic time of the last warning; 0 if there was none
-	missed int           // errors that were not logged since then
+	mu         sync.Mutex    // guards the fields below
+	lastLogged time.Duration // monotonic time of the last warning; 0 if there was none
+	suppressed int           // errors that were not logged since then
 }
 
 // Handle implements [otel.ErrorHandler].
-func (e *traceErrors) Handle(err error) {
+func (e *traceErrorHandler) Handle(err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
 	now := e.mono()
-	if e.last != 0 && now-e.last < traceErrorsLog {
-		e.missed++
+	if e.lastLogged != 0 && now-e.lastLogged < traceErrorLogInterval {
+		e.suppressed++
 		return
 	}
 
-	e.log.Warn("spans cannot be sent", "error", err, "left_out_before", e.missed)
-	e.last, e.missed = max(1, now), 0
+	e.log.Warn("spans cannot be sent", "error", err, "left_out_before", e.suppressed)
+	e.lastLogged, e.suppressed = max(1, now), 0
 }

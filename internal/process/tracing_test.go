@@ -48,7 +48,7 @@ func TestTraceConfig(t *testing.T) {
 func TestTraceErrors(t *testing.T) {
 	var out bytes.Buffer
 	now := time.Second
-	e := &traceErrors{log: hclog.New(&hclog.LoggerOptions{Output: &out}), mono: func() time.Duration { return now }}
+	e := &traceErrorHandler{log: hclog.New(&hclog.LoggerOptions{Output: &out}), mono: func() time.Duration { return now }}
 	for range 121 {
 		e.Handle(errors.New("away"))
 		now += time.Second

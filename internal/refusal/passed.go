@@ -32,16 +32,16 @@ func Passed(r Refusal) error {
 			break
 		}
 	}
-	return &passed{r}
+	return &forwardedError{r}
 }
 
-type passed struct{ Refusal }
+type forwardedError struct{ Refusal }
 
-func (p *passed) Error() string { return p.Message }
+func (p *forwardedError) Error() string { return p.Message }
 
-// passedIn returns the refusal that [Passed] has wrapped in err, if any.
-func passedIn(err error) (Refusal, bool) {
-	if p, ok := errors.AsType[*passed](err); ok {
+// asForwarded returns the refusal that [Passed] has wrapped in err, if any.
+func asForwarded(err error) (Refusal, bool) {
+	if p, ok := errors.AsType[*forwardedError](err); ok {
 		return p.Refusal, true
 	}
 	return Refusal{}, false

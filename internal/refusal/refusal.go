@@ -63,19 +63,19 @@ func (r Refusal) Unexpected() bool { return r.Code == Internal && r.Cause == nil
 // BadInput reports whether the request or its token is at fault. Anybody can cause such a refusal on a healthy node.
 func (r Refusal) BadInput() bool {
 	return r.Code == InvalidArgument || r.Kind == "expired" || r.Kind == "not_yet_valid" ||
-		r.Kind == "keys_unavailable" && r.ValueKind == unknownKey
+		r.Kind == "keys_unavailable" && r.ValueKind == valueKindUnknownKey
 }
 
-// unknownKey is the ValueKind of a "keys_unavailable" refusal whose token names an unknown key, which may be forged. It
-// distinguishes that case from an identity provider that is down.
-const unknownKey = "unknown_key"
+// valueKindUnknownKey is the ValueKind of a "keys_unavailable" refusal whose token names an unknown key, which may be
+// forged. It distinguishes that case from an identity provider that is down.
+const valueKindUnknownKey = "unknown_key"
 
 // Of returns the refusal for an error. For nil it has only the code OK.
 func Of(err error) (r Refusal) {
 	if err == nil {
 		return Refusal{Code: OK}
 	}
-	if r, ok := passedIn(err); ok {
+	if r, ok := asForwarded(err); ok {
 		return r
 	}
 
@@ -101,16 +101,16 @@ func Of(err error) (r Refusal) {
 	}
 
 	if r.Code == "" {
-		return internal
+		return internalRefusal
 	}
-	r.refine(err)
+	r.addDetails(err)
 	return r
 }
 
-// refine fills in details from the typed errors that err wraps. If several set the same field, the last one wins.
-func (r *Refusal) refine(err error) {
+// addDetails fills in details from the typed errors that err wraps. If several set the same field, the last one wins.
+func (r *Refusal) addDetails(err error) {
 	if errors.Is(err, nowait.ErrRefetchPending) {
-		r.ValueKind = unknownKey
+		r.ValueKind = valueKindUnknownKey
 	}
 
 	// Errors that bring their own explanation or remedy.
@@ -130,7 +130,7 @@ func (r *Refusal) refine(err error) {
 	if e, ok := errors.AsType[*node.LockoutError](err); ok {
 		r.Limit = e.Advice()
 	}
-	if e, ok := errors.AsType[*because](err); ok {
+	if e, ok := errors.AsType[*explainedError](err); ok {
 		r.Limit = e.why
 	}
 	if e, ok := errors.AsType[*cluster.ReasonError](err); ok {
@@ -154,10 +154,10 @@ func (r *Refusal) refine(err error) {
 	}
 
 	// These wrappers come last, because they override or use the fields set above.
-	if e, ok := errors.AsType[*inField](err); ok {
+	if e, ok := errors.AsType[*inFieldError](err); ok {
 		r.Field = e.field
 	}
-	if _, ok := errors.AsType[*verbose](err); ok && !strings.Contains(r.Message, r.Limit) {
+	if _, ok := errors.AsType[*verboseError](err); ok && !strings.Contains(r.Message, r.Limit) {
 		r.Message += ": " + r.Limit
 	}
 }
@@ -172,27 +172,27 @@ func InField(field string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return &inField{field, err}
+	return &inFieldError{field, err}
 }
 
-type inField struct {
+type inFieldError struct {
 	field string
 	err   error
 }
 
-func (e *inField) Error() string { return e.field + ": " + e.err.Error() }
-func (e *inField) Unwrap() error { return e.err }
+func (e *inFieldError) Error() string { return e.field + ": " + e.err.Error() }
+func (e *inFieldError) Unwrap() error { return e.err }
 
 // Because wraps an error with an explanation, which becomes [Refusal.Limit].
-func Because(err error, why string) error { return &because{err, why} }
+func Because(err error, why string) error { return &explainedError{err, why} }
 
-type because struct {
+type explainedError struct {
 	err error
 	why string
 }
 
-func (e *because) Error() string { return e.err.Error() + ": " + e.why }
-func (e *because) Unwrap() error { return e.err }
+func (e *explainedError) Error() string { return e.err.Error() + ": " + e.why }
+func (e *explainedError) Unwrap() error { return e.err }
 
 // Verbose wraps an error so that [Refusal.Limit], which often names the remedy, is appended to [Refusal.Message]. Many
 // applications log only the message. It returns nil for nil.
@@ -200,12 +200,12 @@ func Verbose(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &verbose{err}
+	return &verboseError{err}
 }
 
-type verbose struct{ error }
+type verboseError struct{ error }
 
-func (e *verbose) Unwrap() error { return e.error }
+func (e *verboseError) Unwrap() error { return e.error }
 
 // All returns the refusal of each row in the table.
 func All() (list []Refusal) {

@@ -127,11 +127,11 @@ func TestOutcomes(t *testing.T) {
 	}{
 		{field, InvalidArgument, "out_of_range", "expires_at", "at most 1 h"},
 		{fmt.Errorf("%w: %w", token.ErrMalformed, field), InvalidArgument, "malformed", "token", "at most 1 h"},
-		{&inField{"keep.token", token.ErrSignature}, InvalidArgument, "signature", "keep.token", ""},
+		{&inFieldError{"keep.token", token.ErrSignature}, InvalidArgument, "signature", "keep.token", ""},
 		{fmt.Errorf("a: %w", context.Canceled), Canceled, "canceled", "", ""},
 		{context.DeadlineExceeded, DeadlineExceeded, "timeout", "", ""},
 		{errors.New("canary"), Internal, "internal", "", ""},
-		{&inField{"token", errors.New("canary")}, Internal, "internal", "", ""},
+		{&inFieldError{"token", errors.New("canary")}, Internal, "internal", "", ""},
 	} {
 		o := Of(c.err)
 		if o.Code != c.code || o.Kind != c.kind || o.Field != c.field || o.Limit != c.limit {

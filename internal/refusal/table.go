@@ -53,6 +53,7 @@ type row struct {
 	Refusal
 }
 
+// is returns the row which says that err is refused in this way. The name is short to keep the table readable.
 func is(err error, code Code, kind, field, message string) row {
 	return row{err, Refusal{Code: code, Kind: kind, Field: field, Message: message}}
 }
@@ -60,8 +61,8 @@ func is(err error, code Code, kind, field, message string) row {
 func (r row) limit(text string) row { r.Limit = text; return r }
 func (r row) retry(seconds int) row { r.RetryAfter = seconds; return r }
 
-// internal is the refusal for an error without a row.
-var internal = Refusal{Code: Internal, Kind: "internal", Message: "internal error"}
+// internalRefusal is the refusal for an error without a row.
+var internalRefusal = Refusal{Code: Internal, Kind: "internal", Message: "internal error"}
 
 // table has a row for every error that can reach a caller. The first match counts.
 var table = []row{
@@ -240,7 +241,7 @@ var table = []row{
 	is(ErrUnaudited, Unavailable, "audit", "", "it was carried out, but the audit log of this node could not be written").
 		retry(1),
 
-	{ErrPanic, internal},
+	{ErrPanic, internalRefusal},
 
 	is(context.Canceled, Canceled, "canceled", "", "the call was canceled; it may or may not have been applied"),
 	is(context.DeadlineExceeded, DeadlineExceeded, "timeout", "",

@@ -32,35 +32,35 @@ type Process struct {
 
 	cmd            *exec.Cmd
 	client         *http.Client
-	stdout, stderr buffer
+	stdout, stderr outputBuffer
 	ended          chan struct{} // closed when the process has ended and its output has been read
 }
 
-// buffer collects the output of a process. It is safe for concurrent use.
-type buffer struct {
-	mu   sync.Mutex
-	b    bytes.Buffer
-	grew func() // called after each write; may be nil
+// outputBuffer collects the output of a process. It is safe for concurrent use.
+type outputBuffer struct {
+	mu      sync.Mutex
+	b       bytes.Buffer
+	onWrite func() // called after each write; may be nil
 }
 
-func (b *buffer) Write(p []byte) (int, error) {
+func (b *outputBuffer) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	n, err := b.b.Write(p)
-	if b.grew != nil {
-		b.grew()
+	if b.onWrite != nil {
+		b.onWrite()
 	}
 	return n, err
 }
 
-func (b *buffer) String() string {
+func (b *outputBuffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.b.String()
 }
 
-// listening matches the API address in the agent's startup banner, in text or JSON.
-var listening = regexp.MustCompile(`(?m)(?:^  API +|"api":")(https?://[^\s"]+)(?:$|")`)
+// apiURLPattern matches the API address in the agent's startup banner, in text or JSON.
+var apiURLPattern = regexp.MustCompile(`(?m)(?:^  API +|"api":")(https?://[^\s"]+)(?:$|")`)
 
 // Start starts an agent and waits until it is ready or ctx ends. On failure it kills the agent, and the error includes
 // the agent's output. Args may begin with a wrapper that execs the agent, such as ip netns exec.
@@ -74,10 +74,10 @@ func Start(ctx context.Context, cfg Config) (*Process, error) {
 	p.cmd.Env, p.cmd.Dir, p.cmd.SysProcAttr = cfg.Env, cfg.Dir, cfg.Sys
 
 	// Signal new output, so that the banner is seen without polling.
-	grew := make(chan struct{}, 1)
-	p.stdout.grew = func() {
+	newOutput := make(chan struct{}, 1)
+	p.stdout.onWrite = func() {
 		select {
-		case grew <- struct{}{}:
+		case newOutput <- struct{}{}:
 		default:
 		}
 	}
@@ -91,7 +91,7 @@ func Start(ctx context.Context, cfg Config) (*Process, error) {
 		_ = p.cmd.Wait() // ExitCode reports the result
 	}()
 
-	err := p.await(ctx, grew, cfg.Unready)
+	err := p.awaitStartup(ctx, newOutput, cfg.Unready)
 	if err != nil {
 		p.Kill()
 		return nil, fmt.Errorf("%w; stdout:\n%s\nstderr:\n%s", err, p.Stdout(), p.Stderr())
@@ -99,12 +99,13 @@ func Start(ctx context.Context, cfg Config) (*Process, error) {
 	return p, nil
 }
 
-// await waits until the agent prints its address, and sets p.URL. Unless unready is set, it then waits for readiness.
-func (p *Process) await(ctx context.Context, grew <-chan struct{}, unready bool) error {
+// awaitStartup waits until the agent prints its address, and sets p.URL. Unless unready is set, it then waits for
+// readiness.
+func (p *Process) awaitStartup(ctx context.Context, newOutput <-chan struct{}, unready bool) error {
 	for p.URL == "" {
 		select {
-		case <-grew:
-			if m := listening.FindStringSubmatch(p.stdout.String()); m != nil {
+		case <-newOutput:
+			if m := apiURLPattern.FindStringSubmatch(p.stdout.String()); m != nil {
 				p.URL = m[1]
 			}
 		case <-p.ended:

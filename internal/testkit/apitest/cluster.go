@@ -45,8 +45,8 @@ func (p *Pipe) Receive() ([]byte, error) {
 
 func (p *Pipe) Close() { p.once.Do(func() { close(p.closed) }) }
 
-// pair starts a second node, n2, and a session with it.
-func (f *Fixture) pair(cfg node.Config) {
+// startPeer starts a second node, n2, and a session with it.
+func (f *Fixture) startPeer(cfg node.Config) {
 	f.Helper()
 	cfg.Name, cfg.Cluster = "n2", &node.ClusterConfig{}
 	other, err := node.New(cfg)

@@ -148,12 +148,12 @@ func (p *Person) LookUpUser(fields ...string) string {
 	return page
 }
 
-var tags = regexp.MustCompile(`<[^>]*>`)
+var tagPattern = regexp.MustCompile(`<[^>]*>`)
 
 // Reads checks the heading and the text of a page.
 func (p *Person) Reads(page, heading string, texts ...string) {
 	p.Helper()
-	text := tags.ReplaceAllString(page, "")
+	text := tagPattern.ReplaceAllString(page, "")
 	if !strings.Contains(page, "<h1>"+heading+"</h1>") {
 		p.Errorf("the heading is not %q:\n%s", heading, text)
 	}

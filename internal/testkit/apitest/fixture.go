@@ -194,7 +194,7 @@ func Start(t testing.TB, change ...func(*Setup)) *Fixture {
 			}
 		})
 		if c.Paired {
-			f.pair(c.Node)
+			f.startPeer(c.Node)
 		}
 		Eventually(t, "the node is ready", func() bool {
 			if c.Paired { // a cluster is formed as time passes

@@ -39,15 +39,17 @@ func (f *Fixture) Send(method, path, kind, body string, headers ...string) (*htt
 	return res, string(b)
 }
 
-// from is a fake connection that has only its two addresses.
-type from struct {
+// addrConn is a fake connection that has only its two addresses.
+type addrConn struct {
 	net.Conn
 	local, remote string
 }
 
-func (f from) LocalAddr() net.Addr { return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(f.local)) }
+func (f addrConn) LocalAddr() net.Addr {
+	return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(f.local))
+}
 
-func (f from) RemoteAddr() net.Addr {
+func (f addrConn) RemoteAddr() net.Addr {
 	return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(f.remote))
 }
 
@@ -61,7 +63,7 @@ const (
 // ServeFrom calls the server's handler directly, as if the request came from the address remote. Nothing is sent over
 // the network.
 func (f *Fixture) ServeFrom(method, remote, host, path, body string, header ...string) *httptest.ResponseRecorder {
-	ctx := f.Server.ConnContext(context.Background(), from{local: "172.18.0.2:7950", remote: remote})
+	ctx := f.Server.ConnContext(context.Background(), addrConn{local: "172.18.0.2:7950", remote: remote})
 	r := httptest.NewRequestWithContext(ctx, method, path, strings.NewReader(body))
 	r.RemoteAddr, r.Host = remote, host
 	r.Header.Set("Content-Type", "application/json")

@@ -16,7 +16,7 @@ import (
 type RedisConn struct {
 	testing.TB
 	net.Conn
-	from *bufio.Reader
+	reader *bufio.Reader
 }
 
 // ServeRedis starts the Redis protocol of the node, and returns its address.
@@ -80,7 +80,7 @@ func (c *RedisConn) Send(args ...string) {
 // "closed" if the connection has ended.
 func (c *RedisConn) Answer() string {
 	c.Helper()
-	line, err := c.from.ReadString('\n')
+	line, err := c.reader.ReadString('\n')
 	if err != nil {
 		return "closed"
 	}
@@ -94,7 +94,7 @@ func (c *RedisConn) Answer() string {
 			return "nil"
 		}
 		b := make([]byte, n+2)
-		if _, err := io.ReadFull(c.from, b); err != nil {
+		if _, err := io.ReadFull(c.reader, b); err != nil {
 			c.Fatal(err)
 		}
 		return strconv.Quote(string(b[:n]))

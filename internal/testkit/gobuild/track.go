@@ -12,10 +12,10 @@ import (
 )
 
 // sources has, for each tracked build, the version of every source file and directory from before the build.
-var sources memo[map[string]version]
+var sources memo[map[string]fileVersion]
 
-// version identifies the content of a file as the test cache does, by size and modification time.
-type version struct{ size, modified int64 }
+// fileVersion identifies the content of a file as the test cache does, by size and modification time.
+type fileVersion struct{ size, modified int64 }
 
 // Track makes the test's cached result depend on the sources of a program. Call it before building the program.
 //
@@ -27,7 +27,7 @@ func Track(t testing.TB, dir string, args ...string) {
 		return
 	}
 
-	before, err := sources.get(dir, args, func() (map[string]version, error) { return openSources(dir, args) })
+	before, err := sources.get(dir, args, func() (map[string]fileVersion, error) { return openSources(dir, args) })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,10 +42,12 @@ func Track(t testing.TB, dir string, args ...string) {
 	})
 }
 
-func versionOf(info os.FileInfo) version { return version{info.Size(), info.ModTime().UnixNano()} }
+func versionOf(info os.FileInfo) fileVersion {
+	return fileVersion{info.Size(), info.ModTime().UnixNano()}
+}
 
 // openSources opens the sources of a program, which enters them into the test cache's log, and returns their versions.
-func openSources(dir string, args []string) (map[string]version, error) {
+func openSources(dir string, args []string) (map[string]fileVersion, error) {
 	paths, err := listSources(dir, args)
 	if err != nil {
 		return nil, err
@@ -55,9 +57,9 @@ func openSources(dir string, args []string) (map[string]version, error) {
 		return nil, err
 	}
 
-	versions := map[string]version{}
+	versions := map[string]fileVersion{}
 	for path := range paths {
-		path, err := spellFrom(wd, path)
+		path, err := pathViaWorkDir(wd, path)
 		if err != nil {
 			return nil, err
 		}
@@ -75,10 +77,10 @@ func openSources(dir string, args []string) (map[string]version, error) {
 	return versions, nil
 }
 
-// spellFrom returns path in the form WD/../../x. The test cache ignores files outside the test's own module, but
+// pathViaWorkDir returns path in the form WD/../../x. The test cache ignores files outside the test's own module, but
 // decides that by the prefix of an absolute path. This form therefore lets examples/ and bench/ depend on files of the
 // main module. TestNightlyCachedPass in test/e2e fails if a release of Go changes that.
-func spellFrom(wd, path string) (string, error) {
+func pathViaWorkDir(wd, path string) (string, error) {
 	from, err := filepath.EvalSymlinks(wd) // the kernel resolves ".." from the real directory
 	if err != nil {
 		return "", err

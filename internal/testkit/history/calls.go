@@ -41,37 +41,37 @@ type failure struct {
 
 // failureKind groups failed calls into one violation, because a single outage fails thousands of checks.
 type failureKind struct {
-	call   Call
-	during string
+	call  Call
+	fault string
 }
 
 // Calls records and judges the calls of applications, in a run whose injected faults always leave a majority of the
 // nodes healthy. A failed call is excused only if the test machine itself stalled. Calls is safe for concurrent use.
 type Calls struct {
-	j     *Judge
-	began time.Duration
-	made  [Logout + 1]atomic.Int64 // the number of calls of each kind
+	j      *Judge
+	began  time.Duration
+	counts [Logout + 1]atomic.Int64 // the number of calls of each kind
 
-	mu      sync.Mutex // guards the fields below
-	during  string     // the name of the current fault
-	failed  []failure
-	logouts []span // successful logouts
-	stalls  []span
+	mu           sync.Mutex // guards the fields below
+	currentFault string     // the name of the current fault
+	failed       []failure
+	logouts      []span // successful logouts
+	stalls       []span
 }
 
 // Calls starts recording calls, on the clock of j.
-func (j *Judge) Calls() *Calls { return &Calls{j: j, began: j.now(), during: "the start"} }
+func (j *Judge) Calls() *Calls { return &Calls{j: j, began: j.now(), currentFault: "the start"} }
 
 // During names the fault that begins now, for the messages of violations.
 func (c *Calls) During(fault string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.during = fault
+	c.currentFault = fault
 }
 
 // Ended records a call that has just returned.
 func (c *Calls) Ended(call Call, replica string, began time.Duration, err error) {
-	c.made[call].Add(1)
+	c.counts[call].Add(1)
 	if err == nil && call == GoodCheck {
 		return
 	}
@@ -80,7 +80,7 @@ func (c *Calls) Ended(call Call, replica string, began time.Duration, err error)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err != nil {
-		c.failed = append(c.failed, failure{took, failureKind{call, c.during}, replica, err})
+		c.failed = append(c.failed, failure{took, failureKind{call, c.currentFault}, replica, err})
 	} else {
 		c.logouts = append(c.logouts, took)
 	}
@@ -124,7 +124,7 @@ func (c *Calls) Judge() CallCounts {
 	defer c.mu.Unlock()
 
 	slices.SortFunc(c.stalls, func(a, b span) int { return cmp.Compare(a.from, b.from) })
-	n := CallCounts{Checks: c.made[GoodCheck].Load(), Logouts: c.made[Logout].Load()}
+	n := CallCounts{Checks: c.counts[GoodCheck].Load(), Logouts: c.counts[Logout].Load()}
 
 	// Measure how much of the run was free of stalls, and the slowest logout in that part.
 	for at, now := c.began, c.j.now(); at < now; at += time.Second {
@@ -159,8 +159,8 @@ func (c *Calls) Judge() CallCounts {
 	}
 	for _, k := range kinds {
 		list := outages[k]
-		c.j.broke(Outage, list[0].replica, k.call.String(), "the first of %d from %s to %s, during %s: %v",
-			len(list), list[0].from, list[len(list)-1].to, k.during, list[0].err)
+		c.j.addViolation(Outage, list[0].replica, k.call.String(), "the first of %d from %s to %s, during %s: %v",
+			len(list), list[0].from, list[len(list)-1].to, k.fault, list[0].err)
 	}
 	return n
 }

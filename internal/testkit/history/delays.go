@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// delays is a histogram of propagation delays. Each check of an acknowledged revocation adds one sample: the
+// delayHistogram is a histogram of propagation delays. Each check of an acknowledged revocation adds one sample: the
 // revocation's age if the check still answered Active, and 0 if it answered Revoked. It is safe for concurrent use.
-type delays struct {
+type delayHistogram struct {
 	counts [4 * 64]atomic.Int64 // four buckets for each power of two, in microseconds
 	worst  atomic.Int64
 }
 
-// bucket returns the index of the bucket that counts d.
-func bucket(d time.Duration) int {
+// bucketIndex returns the index of the bucket that counts d.
+func bucketIndex(d time.Duration) int {
 	us := uint64(d / time.Microsecond)
 	if us < 4 {
 		return int(us)
@@ -23,16 +23,16 @@ func bucket(d time.Duration) int {
 	return 4*(n-2) + int(us>>(n-3))&3
 }
 
-// upTo returns the upper bound of a bucket.
-func upTo(b int) time.Duration {
+// bucketUpperBound returns the upper bound of a bucket.
+func bucketUpperBound(b int) time.Duration {
 	if b < 4 {
 		return time.Duration(b) * time.Microsecond
 	}
 	return time.Duration((uint64(4+b%4)+1)<<(b/4-1)) * time.Microsecond
 }
 
-func (d *delays) note(by time.Duration) {
-	d.counts[bucket(by)].Add(1)
+func (d *delayHistogram) observe(by time.Duration) {
+	d.counts[bucketIndex(by)].Add(1)
 	for {
 		old := d.worst.Load()
 		if int64(by) <= old || d.worst.CompareAndSwap(old, int64(by)) {
@@ -46,7 +46,7 @@ func (d *delays) note(by time.Duration) {
 // MaxStaleness bounds it.
 type Delay struct{ P50, P95, P99, P999, Max time.Duration }
 
-func (d *delays) read() (q Delay) {
+func (d *delayHistogram) percentiles() (q Delay) {
 	var counts [len(d.counts)]int64
 	total := int64(0)
 	for i := range counts {
@@ -63,7 +63,7 @@ func (d *delays) read() (q Delay) {
 		for i, n := range counts {
 			left -= n
 			if left < 0 {
-				*want.into = min(upTo(i), q.Max)
+				*want.into = min(bucketUpperBound(i), q.Max)
 				break
 			}
 		}

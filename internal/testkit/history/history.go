@@ -110,19 +110,22 @@ type Judge struct {
 	ended   [Refused + 1]atomic.Int64            // the number of revocations by Outcome
 	checks  [revocation.Revoked + 1]atomic.Int64 // the number of checks by verdict
 	judged  atomic.Int64                         // checks that began more than MaxStaleness after a quorum acknowledged
-	delays  delays
+	delays  delayHistogram
 
-	mu         sync.Mutex // guards the fields below
-	violations []Violation
-	broken     map[Kind]int
-	faults     map[string]int
+	mu              sync.Mutex // guards the fields below
+	violations      []Violation
+	violationCounts map[Kind]int
+	faults          map[string]int
 }
 
 // New returns a judge whose clock begins now.
 func New(cfg Config) *Judge {
 	c := clock.System()
 	began := c.Mono()
-	return &Judge{cfg: cfg, now: func() time.Duration { return c.Mono() - began }, broken: map[Kind]int{}, faults: map[string]int{}}
+	return &Judge{
+		cfg: cfg, now: func() time.Duration { return c.Mono() - began },
+		violationCounts: map[Kind]int{}, faults: map[string]int{},
+	}
 }
 
 // Now returns the time on the clock of the judge, which is monotonic.
@@ -147,57 +150,57 @@ func (j *Judge) Fault(kind string) {
 	j.faults[kind]++
 }
 
-// broke counts a violation, and keeps its details unless there are maxViolations already.
-func (j *Judge) broke(kind Kind, replica, id, format string, args ...any) {
+// addViolation counts a violation, and keeps its details unless there are maxViolations already.
+func (j *Judge) addViolation(kind Kind, replica, id, format string, args ...any) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.broken[kind]++
+	j.violationCounts[kind]++
 	if len(j.violations) < maxViolations {
 		j.violations = append(j.violations, Violation{kind, replica, id, fmt.Sprintf(format, args...)})
 	}
 }
 
-// sighting is one replica's state for one revocation.
-type sighting struct {
-	revoked int64  // end time of the first check that answered Revoked; 0 if none did
-	process uint32 // the replica's restart count at that check; the top bit is set after an eviction
+// observation is one replica's state for one revocation.
+type observation struct {
+	revokedAt int64  // end time of the first check that answered Revoked; 0 if none did
+	restarts  uint32 // the replica's restart count at that check; the top bit is set after an eviction
 }
 
-// forgotten marks a sighting whose revocation the replica has since evicted, after the retention.
-const forgotten = 1 << 31
+// evictedBit marks a sighting whose revocation the replica has since evicted, after the retention.
+const evictedBit = 1 << 31
 
-const chunk = 1 << 12
+const chunkSize = 1 << 12
 
 // Replica records the answers of one node or client.
 type Replica struct {
-	j       *Judge
-	name    string
-	process uint32       // counts restarts
-	seen    [][]sighting // indexed by Revocation.number, in chunks that are allocated on demand
+	j        *Judge
+	name     string
+	restarts uint32          // counts restarts
+	seen     [][]observation // indexed by Revocation.number, in chunks that are allocated on demand
 }
 
 // Replica returns a new recorder for the answers of the named node or client.
 func (j *Judge) Replica(name string) *Replica { return &Replica{j: j, name: name} }
 
 // Restarted notes that checks from now on are answered by a new process.
-func (r *Replica) Restarted() { r.process++ }
+func (r *Replica) Restarted() { r.restarts++ }
 
-func (r *Replica) sighting(number int) *sighting {
-	for len(r.seen) <= number/chunk {
+func (r *Replica) observationOf(number int) *observation {
+	for len(r.seen) <= number/chunkSize {
 		r.seen = append(r.seen, nil)
 	}
-	c := &r.seen[number/chunk]
+	c := &r.seen[number/chunkSize]
 	if *c == nil {
-		*c = make([]sighting, chunk)
+		*c = make([]observation, chunkSize)
 	}
-	return &(*c)[number%chunk]
+	return &(*c)[number%chunkSize]
 }
 
 // Innocent records the verdict on a token that is never revoked.
 func (r *Replica) Innocent(id string, v revocation.Status) {
 	r.j.checks[v].Add(1)
 	if v == revocation.Revoked {
-		r.j.broke(False, r.name, id, "nobody has revoked it")
+		r.j.addViolation(False, r.name, id, "nobody has revoked it")
 	}
 }
 
@@ -210,14 +213,14 @@ func (r *Replica) Saw(rev *Revocation, began, ended time.Duration, v revocation.
 		return
 	}
 
-	s := r.sighting(rev.number)
-	over := rev.expires + j.cfg.Slack
+	s := r.observationOf(rev.number)
+	retentionEnd := rev.expires + j.cfg.Slack
 	outcome, at := rev.Outcome()
 	if outcome == Quorum && began > at && began < rev.expires {
 		if v == revocation.Revoked {
-			j.delays.note(0)
+			j.delays.observe(0)
 		} else {
-			j.delays.note(began - at)
+			j.delays.observe(began - at)
 		}
 	}
 
@@ -225,43 +228,45 @@ func (r *Replica) Saw(rev *Revocation, began, ended time.Duration, v revocation.
 	if v == revocation.Revoked {
 		switch {
 		case ended < rev.invoked || outcome == Refused && began > at:
-			j.broke(False, r.name, rev.ID, "revoked at %s, asked for at %s, outcome %d", ended, rev.invoked, outcome)
-		case s.process&forgotten != 0 && began > over+j.cfg.Behind:
-			j.broke(Resurrected, r.name, rev.ID, "revoked at %s, was forgotten before; its time was over at %s", ended, over)
-		case j.cfg.Overdue > 0 && began > over+j.cfg.Overdue:
-			j.broke(Overdue, r.name, rev.ID, "revoked at %s; its time was over at %s", began, over)
+			j.addViolation(False, r.name, rev.ID, "revoked at %s, asked for at %s, outcome %d",
+				ended, rev.invoked, outcome)
+		case s.restarts&evictedBit != 0 && began > retentionEnd+j.cfg.Behind:
+			j.addViolation(Resurrected, r.name, rev.ID, "revoked at %s, was forgotten before; its time was over at %s",
+				ended, retentionEnd)
+		case j.cfg.Overdue > 0 && began > retentionEnd+j.cfg.Overdue:
+			j.addViolation(Overdue, r.name, rev.ID, "revoked at %s; its time was over at %s", began, retentionEnd)
 		}
-		if s.revoked == 0 || int64(ended) < s.revoked || s.process != r.process {
-			s.revoked, s.process = int64(ended), r.process
+		if s.revokedAt == 0 || int64(ended) < s.revokedAt || s.restarts != r.restarts {
+			s.revokedAt, s.restarts = int64(ended), r.restarts
 		}
-		j.count(rev, began, outcome, at)
+		j.countJudged(rev, began, outcome, at)
 		return
 	}
 
 	// The verdict is Active. After the retention that is right, and means that the replica has evicted the record.
-	if ended >= over {
-		if s.revoked != 0 {
-			s.process |= forgotten
+	if ended >= retentionEnd {
+		if s.revokedAt != 0 {
+			s.restarts |= evictedBit
 		}
 		return
 	}
 
 	// Before that, Active is wrong if this process has answered Revoked, or has had MaxStaleness to catch up.
-	j.count(rev, began, outcome, at)
+	j.countJudged(rev, began, outcome, at)
 	switch {
-	case s.revoked != 0 && s.process == r.process && time.Duration(s.revoked) <= began && began >= rev.expires:
-		j.broke(Early, r.name, rev.ID, "active at %s; its time is over at %s", ended, over)
-	case s.revoked != 0 && s.process == r.process && time.Duration(s.revoked) <= began:
-		j.broke(Flap, r.name, rev.ID, "active at %s, was revoked at %s", began, time.Duration(s.revoked))
+	case s.revokedAt != 0 && s.restarts == r.restarts && time.Duration(s.revokedAt) <= began && began >= rev.expires:
+		j.addViolation(Early, r.name, rev.ID, "active at %s; its time is over at %s", ended, retentionEnd)
+	case s.revokedAt != 0 && s.restarts == r.restarts && time.Duration(s.revokedAt) <= began:
+		j.addViolation(Flap, r.name, rev.ID, "active at %s, was revoked at %s", began, time.Duration(s.revokedAt))
 	case outcome == Quorum && began > at+j.cfg.MaxStaleness && began >= rev.expires:
-		j.broke(Early, r.name, rev.ID, "active at %s; its time is over at %s", ended, over)
+		j.addViolation(Early, r.name, rev.ID, "active at %s; its time is over at %s", ended, retentionEnd)
 	case outcome == Quorum && began > at+j.cfg.MaxStaleness:
-		j.broke(Late, r.name, rev.ID, "active at %s, %s after a majority acknowledged it", began, began-at)
+		j.addViolation(Late, r.name, rev.ID, "active at %s, %s after a majority acknowledged it", began, began-at)
 	}
 }
 
-// count adds a check to [Counts].Judged if it began at a time when the revocation had to be enforced.
-func (j *Judge) count(rev *Revocation, began time.Duration, outcome Outcome, at time.Duration) {
+// countJudged adds a check to [Counts].Judged if it began at a time when the revocation had to be enforced.
+func (j *Judge) countJudged(rev *Revocation, began time.Duration, outcome Outcome, at time.Duration) {
 	if outcome == Quorum && began > at+j.cfg.MaxStaleness && began < rev.expires+j.cfg.Slack {
 		j.judged.Add(1)
 	}
@@ -271,7 +276,7 @@ func (j *Judge) count(rev *Revocation, began time.Duration, outcome Outcome, at 
 func (r *Replica) Final(rev *Revocation, v revocation.Status) {
 	now := r.j.now()
 	if outcome, _ := rev.Outcome(); outcome == Quorum && v != revocation.Revoked && now < rev.expires+r.j.cfg.Slack {
-		r.j.broke(Lost, r.name, rev.ID, "%s at the end", v)
+		r.j.addViolation(Lost, r.name, rev.ID, "%s at the end", v)
 		return
 	}
 	r.Saw(rev, now, now, v)
@@ -293,8 +298,8 @@ func (j *Judge) Counts() Counts {
 	defer j.mu.Unlock()
 	c := Counts{
 		Acknowledged: j.ended[Quorum].Load(), Unsure: j.ended[Unsure].Load(), Refused: j.ended[Refused].Load(),
-		Unknown: j.checks[revocation.Unknown].Load(), Judged: j.judged.Load(), Delay: j.delays.read(),
-		Faults: maps.Clone(j.faults), Broken: maps.Clone(j.broken),
+		Unknown: j.checks[revocation.Unknown].Load(), Judged: j.judged.Load(), Delay: j.delays.percentiles(),
+		Faults: maps.Clone(j.faults), Broken: maps.Clone(j.violationCounts),
 	}
 	for i := range j.checks {
 		c.Checks += j.checks[i].Load()

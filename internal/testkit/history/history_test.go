@@ -119,8 +119,8 @@ func TestDelay(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	for d := time.Duration(0); d < 100*time.Second; d = d*9/8 + time.Microsecond {
-		if b := bucket(d); upTo(b) < d.Truncate(time.Microsecond) || b > 0 && upTo(b-1) > d {
-			t.Errorf("%s is in bucket %d, up to %s", d, b, upTo(b))
+		if b := bucketIndex(d); bucketUpperBound(b) < d.Truncate(time.Microsecond) || b > 0 && bucketUpperBound(b-1) > d {
+			t.Errorf("%s is in bucket %d, up to %s", d, b, bucketUpperBound(b))
 		}
 	}
 }

@@ -100,19 +100,21 @@ var quantities = []struct {
 		"kill -9 and start",
 		Least{60, 0},
 		Least{3000, 0},
-		faults("kill", "kill/all", "disk", "disk/lost-write", "wipe", "damage"),
+		sumFaults("kill", "kill/all", "disk", "disk/lost-write", "wipe", "damage"),
 	},
-	{"kills between sending and fsync", Least{1, 0}, Least{20, 0}, faults("disk/lost-write")},
-	{"partitions", Least{2, 30}, Least{0, 500}, faults("partition/halves", "partition/isolate", "partition/oneway", "partition/bridge", "partition/other")},
-	{"pauses", Least{3, 30}, Least{0, 500}, faults("pause")},
-	{"clock steps", Least{0, 50}, Least{0, 500}, faults("clock")},
+	{"kills between sending and fsync", Least{1, 0}, Least{20, 0}, sumFaults("disk/lost-write")},
+	{"partitions", Least{2, 30}, Least{0, 500}, sumFaults(
+		"partition/halves", "partition/isolate", "partition/oneway", "partition/bridge", "partition/other",
+	)},
+	{"pauses", Least{3, 30}, Least{0, 500}, sumFaults("pause")},
+	{"clock steps", Least{0, 50}, Least{0, 500}, sumFaults("clock")},
 	{
 		"disk faults, damage, lost directories",
 		Least{0, 100},
 		Least{0, 1000},
-		faults("disk", "disk/recovers", "wipe", "damage"),
+		sumFaults("disk", "disk/recovers", "wipe", "damage"),
 	},
-	{"rolling upgrades and roll-backs", Least{1, 0}, Least{20, 0}, faults("upgrade/rolling")},
+	{"rolling upgrades and roll-backs", Least{1, 0}, Least{20, 0}, sumFaults("upgrade/rolling")},
 	{Broken, Least{}, Least{}, func(c Counts) int64 {
 		sum := 0
 		for _, n := range c.Broken {
@@ -122,8 +124,8 @@ var quantities = []struct {
 	}},
 }
 
-// faults returns a function that sums the counts of the named faults.
-func faults(names ...string) func(Counts) int64 {
+// sumFaults returns a function that sums the counts of the named faults.
+func sumFaults(names ...string) func(Counts) int64 {
 	return func(c Counts) int64 {
 		sum := 0
 		for _, name := range names {

@@ -24,19 +24,19 @@ type Issuer struct {
 	HangsUp bool          // callers do not wait for the answer
 	Lag     time.Duration // the clock is behind, so logins are rejected for this long
 
-	ids    idFormat
-	habits []habit
-	mixed  bool   // a logout may be unable to reach some tokens
-	byRow  bool   // a logout by id passes the user's row number, which no token has
-	hidden bool   // session ids repeat, but no token shows it
-	global bool   // with hidden: all users have the same session id
-	twoIDs bool   // many users have ids of another format, so a logout by id may seem to miss tokens
-	dice   *story // used only as a source of random values
-	users  int    // the number of accounts created
-	made   int    // the number of tokens issued
+	ids            idFormat
+	quirks         []quirk
+	mayMissTokens  bool   // a logout may be unable to reach some tokens
+	logoutByRow    bool   // a logout by id passes the user's row number, which no token has
+	hiddenSIDReuse bool   // session ids repeat, but no token shows it
+	sharedSID      bool   // with hiddenSIDReuse: all users have the same session id
+	twoIDFormats   bool   // many users have ids of another format, so a logout by id may seem to miss tokens
+	random         *story // used only as a source of random values
+	users          int    // the number of accounts created
+	tokenCount     int    // the number of tokens issued
 }
 
-func newDice(seed, stream uint64) *story { return &story{Rand: rand.New(rand.NewPCG(seed, stream))} }
+func newRandom(seed, stream uint64) *story { return &story{Rand: rand.New(rand.NewPCG(seed, stream))} }
 
 // The devices of an account.
 const (
@@ -63,7 +63,7 @@ type Issued struct {
 	Token
 	Refresh bool
 
-	of         *Account
+	account    *Account
 	device     int
 	old, ahead bool    // issued before the device's current tokens; dated by a clock that is ahead
 	late       bool    // issued after the logout
@@ -76,8 +76,8 @@ func (i *Issuer) Machines(now time.Time) *Account {
 	for _, c := range []Claims{
 		{"client_id": "billing"}, {"client_id": "billing", "sub": "billing"}, {"service": "cron"},
 	} {
-		c["iss"], c["jti"], c["scope"] = ShopIssuer, i.dice.uuid(), "read"
-		t := &Issued{Token: Token{Name: "a machine token", Claims: c}, of: a}
+		c["iss"], c["jti"], c["scope"] = ShopIssuer, i.random.uuid(), "read"
+		t := &Issued{Token: Token{Name: "a machine token", Claims: c}, account: a}
 		framework{}.issue(&t.Token, now.Truncate(time.Second))
 		a.Tokens = append(a.Tokens, t)
 	}
@@ -87,16 +87,18 @@ func (i *Issuer) Machines(now time.Time) *Account {
 // NewAccount returns a user with two devices. Many users log in within one second, so times do not tell them apart.
 func (i *Issuer) NewAccount(kind LogoutKind, now time.Time) *Account {
 	i.users++
-	a := &Account{Kind: kind, issuer: i, row: i.users, sessions: [3]string{i.dice.uuid(), i.dice.uuid(), i.dice.uuid()}}
+	a := &Account{
+		Kind: kind, issuer: i, row: i.users, sessions: [3]string{i.random.uuid(), i.random.uuid(), i.random.uuid()},
+	}
 	a.id, a.ID = i.ids(a.row)
-	if i.byRow {
+	if i.logoutByRow {
 		a.ID = fmt.Sprint(a.row)
 	}
 
-	for device, age := range i.dice.Perm(2) {
+	for device, age := range i.random.Perm(2) {
 		at := now.Add(-time.Duration(age)*time.Minute - time.Second)
 		a.issue("earlier token", Issued{device: device, old: true}, at.Add(-10*time.Minute), nil)
-		access, refresh := a.pair("", Issued{device: device}, at, nil)
+		access, refresh := a.issuePair("", Issued{device: device}, at, nil)
 		if device == thisDevice && kind != LogoutUser {
 			a.Access, a.Refresh = access, refresh
 		}
@@ -106,19 +108,19 @@ func (i *Issuer) NewAccount(kind LogoutKind, now time.Time) *Account {
 
 // Renew issues the successors of a refresh token. next has the claims that its rotation has returned.
 func (a *Account) Renew(spent *Issued, next Claims, now time.Time) {
-	a.pair("renewed ", Issued{device: spent.device, parent: spent}, now, next)
+	a.issuePair("renewed ", Issued{device: spent.device, parent: spent}, now, next)
 }
 
 // Login issues the tokens of a new session. If the logged-out session has a unique id, Login issues another token for
 // that session too, as a refresh that races with the logout would.
 func (a *Account) Login(now time.Time) {
-	access, _ := a.pair("", Issued{device: newDevice, late: true}, now, nil)
+	access, _ := a.issuePair("", Issued{device: newDevice, late: true}, now, nil)
 	if a.Kind == LogoutSession && a.Access != nil && a.Access.Claims["sid"] != access.Claims["sid"] {
 		a.issue("late token", Issued{late: true}, now, nil)
 	}
 }
 
-func (a *Account) pair(prefix string, t Issued, at time.Time, next Claims) (access, refresh *Issued) {
+func (a *Account) issuePair(prefix string, t Issued, at time.Time, next Claims) (access, refresh *Issued) {
 	access = a.issue(prefix+"access token", t, at, next)
 	t.Refresh = true
 	return access, a.issue(prefix+"refresh token", t, at, next)
@@ -127,18 +129,18 @@ func (a *Account) pair(prefix string, t Issued, at time.Time, next Claims) (acce
 // issue completes and signs the token t, and adds it to a.Tokens. The claims in next override all but its times.
 func (a *Account) issue(name string, t Issued, at time.Time, next Claims) *Issued {
 	i, lifetime := a.issuer, Lifetime/2
-	i.made++
+	i.tokenCount++
 	t.Name = "the " + name + " of " + []string{"this device", "the other device", "the next login"}[t.device]
-	t.of, t.Issued = a, At(at.Truncate(time.Second))
-	t.Claims = Claims{"iss": ShopIssuer, "sub": a.id, "sid": a.sessions[t.device], "jti": i.dice.uuid()}
+	t.account, t.Issued = a, At(at.Truncate(time.Second))
+	t.Claims = Claims{"iss": ShopIssuer, "sub": a.id, "sid": a.sessions[t.device], "jti": i.random.uuid()}
 	if t.Refresh {
-		mark := pick(i.dice, [2]string{"token_type", "refresh"}, [2]string{"typ", "Refresh"},
+		mark := pick(i.random, [2]string{"token_type", "refresh"}, [2]string{"typ", "Refresh"},
 			[2]string{"type", "refresh_token"}, [2]string{"tokenType", "REFRESH"}, [2]string{"token_use", "refresh"})
 		t.Claims[mark[0]], lifetime = mark[1], Lifetime*3/4
 	}
 
-	for _, h := range i.habits {
-		h(&t)
+	for _, apply := range i.quirks {
+		apply(&t)
 	}
 	maps.Copy(t.Claims, next)
 
@@ -155,7 +157,7 @@ func (a *Account) LockedOut(now time.Time) *Issued {
 		return nil
 	}
 	nameless := a.Access == nil && a.Refresh.Claims["sub"] == nil && a.Refresh.Claims["sid"] == a.id
-	if !a.issuer.hidden && !nameless {
+	if !a.issuer.hiddenSIDReuse && !nameless {
 		return nil
 	}
 	t := a.issue("access token", Issued{device: newDevice}, now, nil)
@@ -166,7 +168,7 @@ func (a *Account) LockedOut(now time.Time) *Issued {
 // MayMiss reports whether the logout may fail, or warn that tokens survive. That can happen even with a careful issuer:
 // a node cannot find the refresh token that belongs to an access token without a session id.
 func (a *Account) MayMiss() bool {
-	return a.issuer.mixed || a.issuer.twoIDs && a.Kind == LogoutUser ||
+	return a.issuer.mayMissTokens || a.issuer.twoIDFormats && a.Kind == LogoutUser ||
 		a.Kind == LogoutSession && a.Refresh == nil && a.Access.Claims["sid"] == nil
 }
 
@@ -189,28 +191,28 @@ func (a *Account) Demand(t *Issued) Demand {
 	switch {
 	case t.device == newDevice:
 		return MustStay
-	case a.issuer.global && t.Claims["sid"] != nil: // these look like one session, which a withdrawal leaves revoked
+	case a.issuer.sharedSID && t.Claims["sid"] != nil: // these look like one session, which a withdrawal leaves revoked
 		return MustEnd
 	case a.Kind == "":
 		return MustStay
 	case a.Kind == LogoutSession:
-		return a.afterSession(t, sent, inSession)
+		return a.demandAfterSessionLogout(t, sent, inSession)
 	case a.Kind == LogoutOtherDevices && t.device == thisDevice:
 		if sent || inSession && t.Claims["sid"] == a.sessions[thisDevice] {
 			return MustStay
 		}
 		return Anything // tokens that were not in the request are sure to be exempt only with a random session id
-	case !sent && (t.ahead || t.Claims["sub"] != a.id || a.Kind == LogoutUser && a.issuer.byRow):
+	case !sent && (t.ahead || t.Claims["sub"] != a.id || a.Kind == LogoutUser && a.issuer.logoutByRow):
 		return EndOrWarn
 	}
 	return MustEnd
 }
 
-// afterSession is [Account.Demand] after the logout of one session. sent says that t was in the logout request, and
-// inSession that it has the session id of a token that was.
-func (a *Account) afterSession(t *Issued, sent, inSession bool) Demand {
+// demandAfterSessionLogout is [Account.Demand] after the logout of one session. sent says that t was in the logout
+// request, and inSession that it has the session id of a token that was.
+func (a *Account) demandAfterSessionLogout(t *Issued, sent, inSession bool) Demand {
 	switch {
-	case t.device == otherDevice && inSession && a.issuer.hidden:
+	case t.device == otherDevice && inSession && a.issuer.hiddenSIDReuse:
 		return Anything
 	case t.device == otherDevice && inSession:
 		return StayOrNotice
@@ -220,7 +222,7 @@ func (a *Account) afterSession(t *Issued, sent, inSession bool) Demand {
 		return MustEnd
 	case inSession && t.Claims["sid"] == a.sessions[thisDevice]:
 		return MustEnd
-	case inSession && !t.late && !a.issuer.mixed:
+	case inSession && !t.late && !a.issuer.mayMissTokens:
 		return MustEnd
 	case inSession, t.Refresh:
 		return EndOrWarn

@@ -57,14 +57,14 @@ func NewHistory(seed uint64, stories int) *History {
 	}
 
 	for n := range stories {
-		s := &story{Rand: rand.New(rand.NewPCG(seed, uint64(n))), model: h.Model, number: n, left: stories - n - 1}
+		s := &story{Rand: rand.New(rand.NewPCG(seed, uint64(n))), model: h.Model, number: n, remaining: stories - n - 1}
 		s.frameworks = []framework{pick(s, multiTenant...), pick(s, frameworks...)}
 		iss := s.frameworks[0].issuer
-		s.limited = []Writer{
-			{s.own("tenant"), Claims{"iss": iss, "tenant_id": s.own("acme")}},
-			{s.own("issuer"), Claims{"iss": iss}},
+		s.scopedWriters = []Writer{
+			{s.uniqueName("tenant"), Claims{"iss": iss, "tenant_id": s.uniqueName("acme")}},
+			{s.uniqueName("issuer"), Claims{"iss": iss}},
 		}
-		h.Writers, h.stories = append(h.Writers, s.limited...), append(h.stories, s)
+		h.Writers, h.stories = append(h.Writers, s.scopedWriters...), append(h.stories, s)
 	}
 	return h
 }
@@ -76,10 +76,10 @@ func (h *History) Len() int { return len(h.stories) }
 func (h *History) Story(n int, now time.Time) Story {
 	s := h.stories[n]
 	s.begin = now.Truncate(time.Second)
-	s.people()
-	kinds := s.kinds()
+	s.addUsers()
+	kinds := s.stepKinds()
 	for range 6 + s.IntN(6) {
-		s.step(kinds)
+		s.addStep(kinds)
 	}
 
 	for i, step := range s.Steps[1:] {
@@ -97,13 +97,13 @@ func (s *Step) revokes() bool { return s.Request != nil && s.Request.Action == R
 type story struct {
 	Story
 	*rand.Rand
-	model        *Model
-	number, left int // how many stories come before and after this one
-	begin        time.Time
-	frameworks   []framework
-	limited      []Writer // one writer that is scoped to a tenant, and one that is scoped to an issuer
-	devices      []device
-	made         int // number of tokens generated
+	model             *Model
+	number, remaining int // how many stories come before and after this one
+	begin             time.Time
+	frameworks        []framework
+	scopedWriters     []Writer // one writer that is scoped to a tenant, and one that is scoped to an issuer
+	devices           []device
+	tokenCount        int // number of tokens generated
 }
 
 // device is one login session of a user, with its tokens.
@@ -117,15 +117,15 @@ func pick[T any](s *story, from ...T) T { return from[s.IntN(len(from))] }
 
 func (s *story) oneIn(n int) bool { return s.IntN(n) == 0 }
 
-// own returns a name that no other story has.
-func (s *story) own(name string) string { return fmt.Sprintf("%s-%d", name, s.number) }
+// uniqueName returns a name that no other story has.
+func (s *story) uniqueName(name string) string { return fmt.Sprintf("%s-%d", name, s.number) }
 
 func (s *story) uuid() string {
 	return fmt.Sprintf("%08x-%04x-4%03x-a%03x-%012x",
 		s.Uint32(), s.IntN(1<<16), s.IntN(1<<12), s.IntN(1<<12), s.Int64N(1<<48))
 }
 
-// date returns one of a few times in the last three minutes, so that a token's iat often equals a cutoff.
-func (s *story) date() time.Time {
+// recentTime returns one of a few times in the last three minutes, so that a token's iat often equals a cutoff.
+func (s *story) recentTime() time.Time {
 	return s.begin.Add(time.Duration(-30*(1+s.IntN(5))+pick(s, 0, 0, 0, 1, -1)) * time.Second)
 }

@@ -24,7 +24,7 @@ const (
 type App struct {
 	Form
 	seed              uint64
-	date              string // the claim with the time of issue, or empty
+	dateClaim         string // the claim with the time of issue, or empty
 	jti, sid, refresh bool   // whether tokens have a jti and a sid, and whether there are refresh tokens
 }
 
@@ -33,7 +33,7 @@ func (a *App) Flags() (flags []string) {
 	if a.UserClaim != "" {
 		flags = append(flags, "--user-claim", a.UserClaim)
 	}
-	if a.date == "" && !a.undated {
+	if a.dateClaim == "" && !a.undated {
 		flags = append(flags, "--token-lifetime", Lifetime.String())
 	}
 	return flags
@@ -101,16 +101,16 @@ func (p *Person) Login(now time.Time) Held { return p.issue("the next login", 2,
 func (p *Person) issue(name string, device int, at time.Time, refresh bool) Held {
 	a := p.app
 	c := Claims{}
-	if a.others != nil {
-		c = a.others(p.number)
+	if a.extraClaims != nil {
+		c = a.extraClaims(p.number)
 	}
 
 	c["exp"] = at.Add(Lifetime).Unix()
 	if refresh {
 		c["token_type"] = "refresh"
 	}
-	if a.date != "" {
-		c[a.date] = at.Unix()
+	if a.dateClaim != "" {
+		c[a.dateClaim] = at.Unix()
 		if refresh { // tokens of two lifetimes need a date
 			c["exp"] = at.Add(7 * 24 * time.Hour).Unix()
 		}

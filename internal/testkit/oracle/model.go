@@ -124,8 +124,8 @@ func (m *Model) ID(t *Token, role Role) string {
 	return ""
 }
 
-// spelled returns the canonical form of a claim value: 1 equals "1", and UUIDs ignore case.
-func spelled(value any) string {
+// canonical returns the canonical form of a claim value: 1 equals "1", and UUIDs ignore case.
+func canonical(value any) string {
 	text := fmt.Sprint(value)
 	if len(text) == 36 && strings.Count(text, "-") == 4 {
 		return strings.ToLower(text)
@@ -133,8 +133,8 @@ func spelled(value any) string {
 	return text
 }
 
-// has reports whether a token has all claims of a match. A list claim matches each of its elements.
-func (m *Model) has(t *Token, match Claims) bool {
+// hasClaims reports whether a token has all claims of a match. A list claim matches each of its elements.
+func (m *Model) hasClaims(t *Token, match Claims) bool {
 	for name, want := range match {
 		value := t.Claims[name]
 		for role, names := range roleClaims {
@@ -147,10 +147,10 @@ func (m *Model) has(t *Token, match Claims) bool {
 		}
 
 		if list, ok := value.([]string); ok {
-			if !slices.Contains(list, spelled(want)) {
+			if !slices.Contains(list, canonical(want)) {
 				return false
 			}
-		} else if value == nil || spelled(value) != spelled(want) {
+		} else if value == nil || canonical(value) != canonical(want) {
 			return false
 		}
 	}
@@ -165,14 +165,14 @@ func isToken(t, shown *Token) bool {
 	return t.Text == shown.Text
 }
 
-// names reports whether a token matches a request, regardless of the request's rule.
-func (m *Model) names(r *Request, t *Token) bool {
+// matches reports whether a token matches a request, regardless of the request's rule.
+func (m *Model) matches(r *Request, t *Token) bool {
 	switch {
-	case !m.has(t, r.Grant) || !m.has(t, r.Match):
+	case !m.hasClaims(t, r.Grant) || !m.hasClaims(t, r.Match):
 		return false
 	case r.Token == nil:
 		for role, id := range r.Who {
-			if spelled(m.ID(t, role)) != spelled(id) {
+			if canonical(m.ID(t, role)) != canonical(id) {
 				return false
 			}
 		}
@@ -182,7 +182,7 @@ func (m *Model) names(r *Request, t *Token) bool {
 	case r.Scope == "":
 		return isToken(t, r.Token)
 	}
-	return spelled(m.ID(t, r.Scope)) == spelled(m.ID(r.Token, r.Scope))
+	return canonical(m.ID(t, r.Scope)) == canonical(m.ID(r.Token, r.Scope))
 }
 
 // Cutoff reports whether a request revokes only the tokens that were issued before some time.
@@ -194,11 +194,11 @@ func (r *Request) Cutoff() bool {
 
 // Keeps reports whether a request asks to exempt a token from its own cutoff.
 func (m *Model) Keeps(r *Request, t *Token) bool {
-	return slices.ContainsFunc(r.Keeps, func(k Keep) bool { return m.spares(k, t) })
+	return slices.ContainsFunc(r.Keeps, func(k Keep) bool { return m.exempts(k, t) })
 }
 
-// spares reports whether the exemption k applies to t.
-func (m *Model) spares(k Keep, t *Token) bool {
+// exempts reports whether the exemption k applies to t.
+func (m *Model) exempts(k Keep, t *Token) bool {
 	switch {
 	case k.JTI != "":
 		return t.Claims["jti"] == k.JTI
@@ -210,50 +210,50 @@ func (m *Model) spares(k Keep, t *Token) bool {
 	return isToken(t, k.Token)
 }
 
-// kept reports whether request i exempts a token. An exemption by an expired or revoked token has no effect.
-func (m *Model) kept(i int, t *Token) (kept truth) {
+// exemptedBy reports whether request i exempts a token. An exemption by an expired or revoked token has no effect.
+func (m *Model) exemptedBy(i int, t *Token) (kept ternary) {
 	r := m.Requests[i]
 	for _, k := range r.Keeps {
 		switch {
-		case !m.spares(k, t):
+		case !m.exempts(k, t):
 		case k.Token == nil:
 			return yes
 		case !k.Token.Expired:
-			kept = max(kept, yes-m.endedBefore(r, k.Token))
+			kept = max(kept, yes-m.revokedBefore(r, k.Token))
 		}
 	}
 	return kept
 }
 
-// endedBefore reports whether a token was already revoked when a node received the request r.
-func (m *Model) endedBefore(r *Request, t *Token) (ended truth) {
+// revokedBefore reports whether a token was already revoked when a node received the request r.
+func (m *Model) revokedBefore(r *Request, t *Token) (ended ternary) {
 	then := *m
 	then.Requests = slices.DeleteFunc(slices.Clone(m.Requests), func(other *Request) bool {
 		return other == r || earlier(other.Made, r.Made) == no
 	})
 	for i, other := range then.Requests {
-		ended = max(ended, min(then.ends(i, t), earlier(other.Made, r.Made)))
+		ended = max(ended, min(then.revokes(i, t), earlier(other.Made, r.Made)))
 	}
 	return ended
 }
 
 // sameMatch reports whether two requests name the same tokens in the same way.
 func sameMatch(a, b *Request) bool {
-	return maps.EqualFunc(a.Who, b.Who, func(x, y string) bool { return spelled(x) == spelled(y) }) &&
-		maps.EqualFunc(a.Match, b.Match, func(x, y any) bool { return spelled(x) == spelled(y) })
+	return maps.EqualFunc(a.Who, b.Who, func(x, y string) bool { return canonical(x) == canonical(y) }) &&
+		maps.EqualFunc(a.Match, b.Match, func(x, y any) bool { return canonical(x) == canonical(y) })
 }
 
-// truth is three-valued logic. It is maybe if the answer depends on an exact time that only the node knows.
-type truth int
+// ternary is three-valued logic. It is maybe if the answer depends on an exact time that only the node knows.
+type ternary int
 
 const (
-	no truth = iota
+	no ternary = iota
 	maybe
 	yes
 )
 
 // earlier reports whether a lies before b. It returns maybe if the spans overlap.
-func earlier(a, b Span) truth {
+func earlier(a, b Span) ternary {
 	switch {
 	case a.To.Before(b.From):
 		return yes
@@ -263,11 +263,11 @@ func earlier(a, b Span) truth {
 	return no
 }
 
-// ends reports whether request i revokes a token. Requests are independent of each other, except that a later unblock
-// or withdrawal of the same match undoes one.
-func (m *Model) ends(i int, t *Token) truth {
+// revokes reports whether request i revokes a token. Requests are independent of each other, except that a later
+// unblock or withdrawal of the same match undoes one.
+func (m *Model) revokes(i int, t *Token) ternary {
 	r := m.Requests[i]
-	if r.Action == Unblock || r.Action == Withdraw || !m.names(r, t) {
+	if r.Action == Unblock || r.Action == Withdraw || !m.matches(r, t) {
 		return no
 	}
 
@@ -286,9 +286,9 @@ func (m *Model) ends(i int, t *Token) truth {
 	case r.Below != "" && err == nil && version >= threshold:
 		return no
 	case r.Cutoff() && r.Before != Span{}:
-		return min(earlier(t.Issued, r.Before), yes-m.kept(i, t))
+		return min(earlier(t.Issued, r.Before), yes-m.exemptedBy(i, t))
 	case r.Cutoff():
-		return min(earlier(t.Issued, r.Made), yes-m.kept(i, t))
+		return min(earlier(t.Issued, r.Made), yes-m.exemptedBy(i, t))
 	}
 	return yes
 }
@@ -310,11 +310,11 @@ func (m *Model) Withdraws(w *Request) (found bool) {
 // Granted reports whether the writer's credential allows a request.
 func (m *Model) Granted(r *Request) bool {
 	if r.Token != nil {
-		return m.has(r.Token, r.Grant)
+		return m.hasClaims(r.Token, r.Grant)
 	}
 	named := maps.Clone(r.Match)
 	for role, id := range r.Who {
 		named[roleClaims[role][0]] = id
 	}
-	return m.has(&Token{Claims: named}, r.Grant)
+	return m.hasClaims(&Token{Claims: named}, r.Grant)
 }

@@ -8,33 +8,33 @@ import (
 	"time"
 )
 
-// people logs two users in, on several devices. Both frameworks of the story have users with these ids.
-func (s *story) people() {
+// addUsers logs two users in, on several devices. Both frameworks of the story have users with these ids.
+func (s *story) addUsers() {
 	users := pick(s,
 		[]string{strconv.Itoa(1000 + 2*s.number), strconv.Itoa(1001 + 2*s.number)},
-		[]string{s.own("ann"), s.own("Ann")},
-		[]string{s.own("ann") + "@shop.test", s.own("auth0|bob")},
+		[]string{s.uniqueName("ann"), s.uniqueName("Ann")},
+		[]string{s.uniqueName("ann") + "@shop.test", s.uniqueName("auth0|bob")},
 		[]string{s.uuid(), s.uuid()},
 	)
 
 	for _, at := range [][2]int{{0, 0}, {0, 0}, {0, 0}, {0, 1}, {1, 0}, {1, 0}, {1, 1}} {
-		d := s.device(s.frameworks[at[0]], users[at[1]])
+		d := s.newSession(s.frameworks[at[0]], users[at[1]])
 		for range 1 + s.IntN(2) {
-			t := s.token(d)
-			d.issue(t, s.date())
+			t := s.newToken(d)
+			d.issue(t, s.recentTime())
 			d.tokens, s.Tokens = append(d.tokens, t), append(s.Tokens, t)
 		}
 		s.devices = append(s.devices, d)
 	}
 }
 
-// device returns a new session of a user.
-func (s *story) device(f framework, user string) device {
+// newSession returns a new session of a user.
+func (s *story) newSession(f framework, user string) device {
 	c := Claims{
 		f.user:    user,
 		f.session: s.uuid(),
-		f.client:  s.own(pick(s, "web", "app")),
-		f.tenant:  s.own(pick(s, "acme", "acme", "acme", "zeta")),
+		f.client:  s.uniqueName(pick(s, "web", "app")),
+		f.tenant:  s.uniqueName(pick(s, "acme", "acme", "acme", "zeta")),
 	}
 	delete(c, "")
 
@@ -52,32 +52,32 @@ func (s *story) device(f framework, user string) device {
 	}
 
 	if f.kid {
-		c[KeyClaim] = s.own(pick(s, "key-a", "key-b"))
+		c[KeyClaim] = s.uniqueName(pick(s, "key-a", "key-b"))
 	}
 	if f.groups {
-		c["groups"] = s.list("group", pick(s, 1, 2, 5, 16, 17, 40, 300))
-		c["roles"] = s.list("role", pick(s, 1, 3, 20))
+		c["groups"] = s.listClaim("group", pick(s, 1, 2, 5, 16, 17, 40, 300))
+		c["roles"] = s.listClaim("role", pick(s, 1, 3, 20))
 	}
 	return device{framework: f, claims: c}
 }
 
-// list returns a list claim with n elements. Half of the lists include s.own(kind), the only element that requests
-// name.
-func (s *story) list(kind string, n int) []string {
+// listClaim returns a list claim with n elements. Half of the lists include s.uniqueName(kind), the only element that
+// requests name.
+func (s *story) listClaim(kind string, n int) []string {
 	list := make([]string, n)
 	for i := range list {
 		list[i] = fmt.Sprintf("%c%d", kind[0], i)
 	}
 	if s.oneIn(2) {
-		list[pick(s, 0, n-1, s.IntN(n))] = s.own(kind)
+		list[pick(s, 0, n-1, s.IntN(n))] = s.uniqueName(kind)
 	}
 	return list
 }
 
-// token returns a new token of a device, without times or signature. [framework.issue] adds those.
-func (s *story) token(d device) *Token {
-	s.made++
-	t := &Token{Name: fmt.Sprintf("T%d.%d", s.number, s.made), Claims: maps.Clone(d.claims)}
+// newToken returns a new token of a device, without times or signature. [framework.issue] adds those.
+func (s *story) newToken(d device) *Token {
+	s.tokenCount++
+	t := &Token{Name: fmt.Sprintf("T%d.%d", s.number, s.tokenCount), Claims: maps.Clone(d.claims)}
 	if d.jti {
 		t.Claims["jti"] = pick(s, s.uuid(), fmt.Sprintf("%016x%016x", s.Uint64(), s.Uint64()))
 	}
@@ -88,21 +88,21 @@ func (s *story) token(d device) *Token {
 	return t
 }
 
-// expired returns a token that a device had an hour ago.
-func (s *story) expired(d device) *Token {
-	t := s.token(d)
+// expiredToken returns a token that a device had an hour ago.
+func (s *story) expiredToken(d device) *Token {
+	t := s.newToken(d)
 	t.Expired = true
-	d.issue(t, s.date().Add(-Lifetime-pick(s, 0, 20*time.Minute)))
+	d.issue(t, s.recentTime().Add(-Lifetime-pick(s, 0, 20*time.Minute)))
 	return t
 }
 
 // login renews the token of a device, or begins a new session.
 func (s *story) login(d device, _ *Token, _ Writer) {
 	if s.oneIn(2) {
-		d = s.device(d.framework, fmt.Sprint(d.claims[d.user]))
+		d = s.newSession(d.framework, fmt.Sprint(d.claims[d.user]))
 	}
 
-	t, way := s.token(d), s.IntN(3)
+	t, way := s.newToken(d), s.IntN(3)
 	s.Steps = append(s.Steps, &Step{Login: func(now time.Time) *Token {
 		switch {
 		case way == 0 || d.noIat:
@@ -115,8 +115,8 @@ func (s *story) login(d device, _ *Token, _ Writer) {
 	}})
 }
 
-// keeps returns the exemptions for a "log out all other devices" by the user of a token.
-func (s *story) keeps(of *Token) (keeps []Keep) {
+// exemptions returns the exemptions for a "log out all other devices" by the user of a token.
+func (s *story) exemptions(of *Token) (keeps []Keep) {
 	mine := slices.DeleteFunc(slices.Clone(s.devices), func(d device) bool {
 		t := d.tokens[0]
 		return t.Issuer() != of.Issuer() || s.model.ID(t, User) != s.model.ID(of, User) ||
@@ -133,7 +133,7 @@ func (s *story) keeps(of *Token) (keeps []Keep) {
 		case way == 1 && jti != "":
 			keeps = append(keeps, Keep{JTI: jti})
 		case way == 2:
-			keeps = append(keeps, Keep{Token: s.expired(d)})
+			keeps = append(keeps, Keep{Token: s.expiredToken(d)})
 		default:
 			keeps = append(keeps, Keep{Token: t})
 		}

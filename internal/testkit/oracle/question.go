@@ -30,12 +30,12 @@ type Answers struct {
 // Ask returns the verdicts that the manual allows for a check.
 func (m *Model) Ask(q Question) Answers {
 	a, sure := Answers{Active: true}, false
-	told := m.told(q)
+	told := m.tokensAsSeen(q)
 	for i, r := range m.Requests {
 		ended, open := no, no
 		for _, t := range told {
-			ended = max(ended, m.ends(i, t))
-			open = max(open, m.leftOpen(i, q, t))
+			ended = max(ended, m.revokes(i, t))
+			open = max(open, m.mayBeUnknown(i, q, t))
 		}
 		if q.NoText && m.revokesTwin(r, q.Token) {
 			ended = max(ended, maybe)
@@ -44,7 +44,7 @@ func (m *Model) Ask(q Question) Answers {
 		}
 
 		// If the check omits a value, the real token decides: a revoked token must never be Active.
-		hidden := min(open, m.ends(i, q.Token))
+		hidden := min(open, m.revokes(i, q.Token))
 		a.Revoked = a.Revoked || ended != no || hidden != no
 		a.Unknown = a.Unknown || open != no
 		sure = sure || ended == yes
@@ -57,9 +57,9 @@ func (m *Model) Ask(q Question) Answers {
 	return a
 }
 
-// told returns the tokens as the node sees them in a check. A lookup without an issuer stands for one token of each
-// issuer.
-func (m *Model) told(q Question) (all []*Token) {
+// tokensAsSeen returns the tokens as the node sees them in a check. A lookup without an issuer stands for one token of
+// each issuer.
+func (m *Model) tokensAsSeen(q Question) (all []*Token) {
 	if q.IDs == nil {
 		t := *q.Token
 		if q.NoKey {
@@ -89,15 +89,15 @@ func (m *Model) told(q Question) (all []*Token) {
 	return all
 }
 
-// leftOpen reports whether request i would revoke t if t had a value that the check omits: the key id, or a claim of
-// the writer's grant. Only then may the verdict be Unknown.
-func (m *Model) leftOpen(i int, q Question, t *Token) truth {
-	r, unsaid, limit := m.Requests[i], Claims{}, yes
+// mayBeUnknown reports whether request i would revoke t if t had a value that the check omits: the key id, or a claim
+// of the writer's grant. Only then may the verdict be Unknown.
+func (m *Model) mayBeUnknown(i int, q Question, t *Token) ternary {
+	r, omitted, limit := m.Requests[i], Claims{}, yes
 
 	// With an issuers file, a key that is revoked for all issuers affects only checks that name it.
 	forAll := m.Issuers != nil && r.Match["iss"] == nil && r.Grant["iss"] == nil
 	if kid := r.Match[KeyClaim]; kid != nil && !forAll && (q.NoKey || q.IDs != nil) && m.anyKeyRevoked() {
-		unsaid[KeyClaim] = kid
+		omitted[KeyClaim] = kid
 		limit = earlier(t.Issued, r.Made)
 		if q.IDs != nil {
 			limit = min(limit, maybe) // ids need not be those of a signed token
@@ -108,28 +108,28 @@ func (m *Model) leftOpen(i int, q Question, t *Token) truth {
 	byIssuer := q.IDs != nil && q.IDs.Issuer && m.Issuers == nil && (r.Match["iss"] != nil || r.Grant["iss"] != nil)
 	if byIssuer || q.IDs != nil && r.narrow() {
 		if tenant := r.Grant["tenant_id"]; tenant != nil && !slices.Contains(q.IDs.Roles, Tenant) {
-			unsaid["tenant_id"] = tenant
+			omitted["tenant_id"] = tenant
 		}
 		for _, named := range []Claims{r.Match, r.Grant} {
 			if iss := named["iss"]; iss != nil && m.Issuers == nil && !q.IDs.Issuer {
-				unsaid["iss"] = iss
+				omitted["iss"] = iss
 			}
 		}
 	}
-	if len(unsaid) == 0 {
+	if len(omitted) == 0 {
 		return no
 	}
 
 	// Add the omitted values to a copy of the token, and see whether the request revokes that.
 	whole := *t
 	whole.Claims = maps.Clone(t.Claims)
-	maps.Copy(whole.Claims, unsaid)
+	maps.Copy(whole.Claims, omitted)
 	if r.Action == Revoke { // Unknown stays allowed despite exemptions and withdrawals
 		bare := *r
 		bare.Keeps = nil
 		m, i = &Model{m.Issuers, m.UserClaims, []*Request{&bare}}, 0
 	}
-	return min(limit, m.ends(i, &whole))
+	return min(limit, m.revokes(i, &whole))
 }
 
 func (m *Model) anyKeyRevoked() bool {
@@ -151,7 +151,7 @@ func (r *Request) narrow() bool {
 // issued in the same second.
 func (m *Model) twins(a, b *Token) bool {
 	return a != nil && a.Claims["jti"] == nil && b.Claims["jti"] == nil && a.Issued.From.Unix() == b.Issued.From.Unix() &&
-		(m.Issuers == nil || a.Issuer() == b.Issuer()) && spelled(m.ID(a, User)) == spelled(m.ID(b, User))
+		(m.Issuers == nil || a.Issuer() == b.Issuer()) && canonical(m.ID(a, User)) == canonical(m.ID(b, User))
 }
 
 func (m *Model) revokesTwin(r *Request, t *Token) bool { return r.Scope == "" && m.twins(r.Token, t) }
@@ -162,10 +162,10 @@ func (m *Model) keepsTwin(r *Request, t *Token) bool {
 
 // Concerning returns the requests that are relevant to a check, for the report of a failure.
 func (m *Model) Concerning(q Question) (all []*Request) {
-	told := append(m.told(q), q.Token)
+	told := append(m.tokensAsSeen(q), q.Token)
 	for i, r := range m.Requests {
 		if m.revokesTwin(r, q.Token) ||
-			slices.ContainsFunc(told, func(t *Token) bool { return m.names(r, t) || m.leftOpen(i, q, t) != no }) {
+			slices.ContainsFunc(told, func(t *Token) bool { return m.matches(r, t) || m.mayBeUnknown(i, q, t) != no }) {
 			all = append(all, r)
 		}
 	}

@@ -25,7 +25,7 @@ type framework struct {
 	issuer                        string
 	user, session, client, tenant string
 	numbers                       bool // numeric user ids are JSON numbers, not strings
-	jti, kid, groups, version     bool
+	jti, kid, groups, version     bool // whether tokens have a jti, a kid, groups and roles, and the claim ver
 	noIat                         bool
 }
 

@@ -11,17 +11,19 @@ import (
 )
 
 const (
-	begin = "<!-- generated: make reference -->\n"
-	end   = "<!-- end of generated -->\n"
+	beginMarker = "<!-- generated: make reference -->\n"
+	endMarker   = "<!-- end of generated -->\n"
 )
 
 // Tables has the rows of a page's generated tables, by the title of the section that each stands in.
 type Tables map[string][]string
 
 // Add appends a row to the table of a section.
-func (ts Tables) Add(section string, cells ...string) { ts[section] = append(ts[section], row(cells)) }
+func (ts Tables) Add(section string, cells ...string) {
+	ts[section] = append(ts[section], formatRow(cells))
+}
 
-func row(cells []string) string {
+func formatRow(cells []string) string {
 	text := "|"
 	for _, cell := range cells {
 		text += " " + strings.ReplaceAll(cell, "|", `\|`) + " |"
@@ -37,28 +39,29 @@ func (ts Tables) Want(t testing.TB, path string, update bool, columns ...string)
 		t.Fatal(err)
 	}
 
-	head := row(columns) + strings.Repeat("|---", len(columns)) + "|\n"
+	head := formatRow(columns) + strings.Repeat("|---", len(columns)) + "|\n"
 	sections, missing := strings.Split(string(page), "\n## "), maps.Clone(ts)
 	for i, section := range sections {
-		before, rest, generated := strings.Cut(section, begin)
+		before, rest, generated := strings.Cut(section, beginMarker)
 		if !generated {
 			continue
 		}
 		title, _, _ := strings.Cut(before, "\n")
-		_, after, closed := strings.Cut(rest, end)
+		_, after, closed := strings.Cut(rest, endMarker)
 		if !closed || missing[title] == nil {
 			t.Fatalf("%s: the generated part of %q has no end or no source", path, title)
 		}
 		delete(missing, title)
 
 		// Without the empty lines, some renderers take the comments for a part of the table.
-		sections[i] = before + begin + "\n" + head + strings.Join(ts[title], "") + "\n" + end + after
+		sections[i] = before + beginMarker + "\n" + head + strings.Join(ts[title], "") + "\n" + endMarker + after
 		if sections[i] != section && !update {
 			t.Errorf("%s: the table of %q differs from its source: run make reference", path, title)
 		}
 	}
 	if len(missing) > 0 {
-		t.Fatalf("%s needs the sections %q, each with\n%s", path, slices.Sorted(maps.Keys(missing)), begin+end)
+		t.Fatalf("%s needs the sections %q, each with\n%s",
+			path, slices.Sorted(maps.Keys(missing)), beginMarker+endMarker)
 	}
 
 	if update {
@@ -69,16 +72,16 @@ func (ts Tables) Want(t testing.TB, path string, update bool, columns ...string)
 }
 
 var (
-	// word matches a word without the punctuation around it, or a quoted phrase.
-	word = regexp.MustCompile(`"[^"]+"|[^\s(]*[^\s().,;:]`)
-	// code matches the words that are shown in backquotes.
-	code = regexp.MustCompile(`^--|^"|^(iss|iat|sub|sid|kid)$|[_/\\{\[<*=+:,]`)
+	// wordPattern matches a word without the punctuation around it, or a quoted phrase.
+	wordPattern = regexp.MustCompile(`"[^"]+"|[^\s(]*[^\s().,;:]`)
+	// codePattern matches the words that are shown in backquotes.
+	codePattern = regexp.MustCompile(`^--|^"|^(iss|iat|sub|sid|kid)$|[_/\\{\[<*=+:,]`)
 )
 
 // Markdown converts a help text to Markdown, by putting flags, paths, claim names and quoted phrases in backquotes.
 func Markdown(help string) string {
-	return word.ReplaceAllStringFunc(help, func(w string) string {
-		if code.MatchString(w) {
+	return wordPattern.ReplaceAllStringFunc(help, func(w string) string {
+		if codePattern.MatchString(w) {
 			return "`" + strings.Trim(w, `"`) + "`"
 		}
 		return w

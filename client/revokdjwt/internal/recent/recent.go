@@ -11,37 +11,39 @@ import "sync"
 // Each shard has a young and an old generation. A value that is used moves into the young one. When the young
 // generation is full, it replaces the old one, whose values are evicted.
 type Map[V any] struct {
-	room   int // the size limit of one generation of one shard, in bytes
-	shards [shards]shard[V]
+	maxGenerationBytes int // the size limit of one generation of one shard, in bytes
+	shards             [numShards]shard[V]
 }
 
-const shards = 32
+const numShards = 32
 
 type shard[V any] struct {
 	mu         sync.Mutex          // guards the fields below
-	young, old map[uint64]sized[V] // a hash is in at most one of them
-	bytes      int                 // the total size of the values in young
+	young, old map[uint64]entry[V] // a hash is in at most one of them
+	youngBytes int                 // the total size of the values in young
 	_          [32]byte            // gives each shard a cache line of its own
 }
 
-type sized[V any] struct {
+type entry[V any] struct {
 	value *V
 	size  int
 }
 
 // New returns a Map whose values, by the sizes passed to Put, total at most bytes.
-func New[V any](bytes int64) *Map[V] { return &Map[V]{room: int(min(bytes/shards/2, 1<<30))} }
+func New[V any](bytes int64) *Map[V] {
+	return &Map[V]{maxGenerationBytes: int(min(bytes/numShards/2, 1<<30))}
+}
 
 // Get returns the value under a hash, or nil.
 func (m *Map[V]) Get(hash uint64) *V {
-	s := &m.shards[hash%shards]
+	s := &m.shards[hash%numShards]
 	s.mu.Lock()
 	e, ok := s.young[hash]
 	if !ok {
 		e, ok = s.old[hash]
 		if ok {
 			delete(s.old, hash)
-			s.put(hash, e, m.room)
+			s.put(hash, e, m.maxGenerationBytes)
 		}
 	}
 	s.mu.Unlock()
@@ -50,12 +52,12 @@ func (m *Map[V]) Get(hash uint64) *V {
 
 // Put adds or replaces a value of size bytes. A value larger than 1/64 of the Map's limit is not kept.
 func (m *Map[V]) Put(hash uint64, value *V, size int) {
-	s := &m.shards[hash%shards]
+	s := &m.shards[hash%numShards]
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.forget(hash)
-	if size <= m.room {
-		s.put(hash, sized[V]{value, size}, m.room)
+	s.remove(hash)
+	if size <= m.maxGenerationBytes {
+		s.put(hash, entry[V]{value, size}, m.maxGenerationBytes)
 	}
 }
 
@@ -64,7 +66,7 @@ func (m *Map[V]) Size() (bytes int) {
 	for i := range m.shards {
 		s := &m.shards[i]
 		s.mu.Lock()
-		for _, generation := range []map[uint64]sized[V]{s.young, s.old} {
+		for _, generation := range []map[uint64]entry[V]{s.young, s.old} {
 			for _, e := range generation {
 				bytes += e.size
 			}
@@ -74,24 +76,24 @@ func (m *Map[V]) Size() (bytes int) {
 	return bytes
 }
 
-// forget removes the value under a hash, if any. The caller must hold s.mu.
-func (s *shard[V]) forget(hash uint64) {
-	s.bytes -= s.young[hash].size
+// remove removes the value under a hash, if any. The caller must hold s.mu.
+func (s *shard[V]) remove(hash uint64) {
+	s.youngBytes -= s.young[hash].size
 	delete(s.young, hash)
 	delete(s.old, hash)
 }
 
 // put adds a value that is in neither generation. The caller must hold s.mu.
-func (s *shard[V]) put(hash uint64, e sized[V], room int) {
+func (s *shard[V]) put(hash uint64, e entry[V], maxBytes int) {
 	// If the young generation is full, evict the old one, and reuse its map for a new young generation.
-	if s.bytes+e.size > room {
+	if s.youngBytes+e.size > maxBytes {
 		clear(s.old)
-		s.old, s.young, s.bytes = s.young, s.old, 0
+		s.old, s.young, s.youngBytes = s.young, s.old, 0
 	}
 
 	if s.young == nil {
-		s.young = map[uint64]sized[V]{}
+		s.young = map[uint64]entry[V]{}
 	}
 	s.young[hash] = e
-	s.bytes += e.size
+	s.youngBytes += e.size
 }

@@ -110,8 +110,11 @@ func (c *Config) agentConfig() app.AgentConfig {
 		a.Domain.SecretFiles = []string{c.JWTSecretFile}
 	}
 
-	a.Cluster.Gossip.Seeds, a.Cluster.Gossip.Bind, a.Cluster.FirstVoters = c.Join, c.GossipAddr, c.FirstVoters
-	a.Node.Store.MaxBytes, a.Node.MaxStaleness = cmp.Or(c.MaxBytes, defaultMaxBytes), maxStaleness
+	a.Cluster.Gossip.Seeds = c.Join
+	a.Cluster.Gossip.Bind = c.GossipAddr
+	a.Cluster.FirstVoters = c.FirstVoters
+	a.Node.Store.MaxBytes = cmp.Or(c.MaxBytes, defaultMaxBytes)
+	a.Node.MaxStaleness = maxStaleness
 	return a
 }
 

@@ -73,7 +73,8 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	// The node outlives ctx. As it starts, its callbacks deliver what the client needs to connect.
 	nodeCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	n := &Node{stop: stop, done: make(chan struct{})}
-	agentCfg, clientCfg := cfg.agentConfig(), cfg.clientConfig()
+	agentCfg := cfg.agentConfig()
+	clientCfg := cfg.clientConfig()
 	listening := make(chan string, 1)
 	agentCfg.ClientTLS = func(c *tls.Config) { clientCfg.TLS = c }
 	agentCfg.Assembled = func(e *edge.Edge) { n.api = e }

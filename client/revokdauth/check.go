@@ -37,7 +37,8 @@ func checkWithCache(
 
 	// Fast path: a cached token that no revocation can match is accepted without being parsed.
 	raw = strings.Clone(raw) // some servers reuse the memory of a header
-	host, now := client.InsideHost(c), time.Now().UnixMilli()
+	host := client.InsideHost(c)
+	now := time.Now().UnixMilli()
 	summary, cached := cache.Find(raw, now)
 	r := &requestContext{Context: client.WithAfter(ctx, after...), client: c, cached: cached}
 	if !r.hasConsistencyTokens() && host.Clears(summary, host.Freshness()).Status == revocation.Active {

@@ -42,7 +42,8 @@ func newClaimRules(cfg *Config, host clientapi.Host) (*claimRules, error) {
 		if text == "" || revocation.String(text).Kind() != revocation.KindString {
 			return nil, fmt.Errorf("Config.Require: the value of %s must have 1 to 512 bytes of UTF-8", name)
 		}
-		r.requiredValues[name], r.requiredNames = text, append(r.requiredNames, name)
+		r.requiredValues[name] = text
+		r.requiredNames = append(r.requiredNames, name)
 	}
 	return r, nil
 }

@@ -34,7 +34,8 @@ func TokenFrom(find func(*http.Request) string) Option {
 // tokenFrom implements [TokenFrom] and [Cookie]. removal is the Set-Cookie value that deletes the cookie, if any.
 func tokenFrom(find func(*http.Request) string, removal string) Option {
 	return func(o *options) {
-		o.findToken, o.clearHeader = func(r *http.Request) (string, error) { return find(r), nil }, removal
+		o.findToken = func(r *http.Request) (string, error) { return find(r), nil }
+		o.clearHeader = removal
 	}
 }
 
@@ -84,7 +85,8 @@ func Protect(c *client.Client, cfg revokdauth.Config, opts ...Option) (func(http
 			ctx := r.Context()
 			raw, err := o.findToken(r)
 			if o.optional && isAnonymous(r, raw, err) {
-				ctx, err = client.WithAfter(ctx, r.Header[client.HeaderAfter]...), nil
+				ctx = client.WithAfter(ctx, r.Header[client.HeaderAfter]...)
+				err = nil
 			} else if err == nil {
 				ctx, err = v.Verify(ctx, raw, r.Header[client.HeaderAfter]...)
 			}

@@ -177,7 +177,9 @@ func (c *Config) Refusal(err error) Refusal {
 	case errors.Is(err, ErrNoToken), errors.Is(err, revokdauth.ErrNoToken):
 		r.Code = ""
 	case errors.Is(err, ErrRequest):
-		r.Status, r.Code, r.Description = http.StatusBadRequest, "invalid_request", "The credentials of the request are not well-formed"
+		r.Status = http.StatusBadRequest
+		r.Code = "invalid_request"
+		r.Description = "The credentials of the request are not well-formed"
 	case errors.Is(err, ErrInvalidToken), errors.Is(err, revokdauth.ErrInvalidToken):
 		r.Description = "The access token is not valid"
 	case errors.Is(err, client.ErrUnknown), errors.Is(err, ErrNotDecided): // even if they wrap an error listed below

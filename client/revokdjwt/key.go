@@ -24,7 +24,8 @@ func verifySignature(t *jwt.Token, signed string, keys any) (signer any, err err
 	set, ok := keys.(jwt.VerificationKeySet)
 	switch {
 	case !ok:
-		signer, err = keys, t.Method.Verify(signed, t.Signature, keys)
+		signer = keys
+		err = t.Method.Verify(signed, t.Signature, keys)
 	case len(set.Keys) == 0:
 		return nil, fmt.Errorf("%w: keyfunc returned empty verification key set", jwt.ErrTokenUnverifiable)
 	}

@@ -154,7 +154,8 @@ func Read(path string) (*File, error) {
 
 // Parse parses the text of a file. It ignores blank lines and comments, which begin with #.
 func Parse(text []byte) (*File, error) {
-	f, lineNumber := new(File), 0
+	f := new(File)
+	lineNumber := 0
 	for line := range strings.Lines(string(text)) {
 		lineNumber++
 		line, _, _ = strings.Cut(textfile.TrimMark(line), "#")

@@ -87,7 +87,8 @@ func (h *Histogram) Observe(v float64) {
 
 // Collect implements [Collector]. A concurrent observation may be counted before it is included in the sum.
 func (h *Histogram) Collect(p *Page) {
-	buckets, count := make(map[float64]uint64, len(h.bounds)), uint64(0)
+	buckets := make(map[float64]uint64, len(h.bounds))
+	count := uint64(0)
 	for i, bound := range h.bounds {
 		count += h.counts[i].Load()
 		buckets[bound] = count

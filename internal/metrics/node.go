@@ -84,7 +84,8 @@ const maxRuleSeries = 100
 
 // emitTable emits the metrics of the node's revocation table and of the writes to it.
 func (m emitter) emitTable(st *node.Status) {
-	t, w := &st.Table, &st.Writes
+	t := &st.Table
+	w := &st.Writes
 	gauge(m, "records_limit", "Records at which the node is full, derived from --max-memory.", t.Limit)
 	gauge(m, "memory_limit_bytes",
 		"Memory that may be used for records: --max-memory. The share in use does not show how full the node is.",
@@ -204,7 +205,8 @@ func (m emitter) emitPeers(peers []node.Peer) {
 		}
 
 		// Prometheus expects cumulative bucket counts.
-		buckets, sum := map[float64]uint64{}, uint64(0)
+		buckets := map[float64]uint64{}
+		sum := uint64(0)
 		for i, bound := range replication.LagBounds {
 			sum += p.Lag.Buckets[i]
 			buckets[bound.Seconds()] = sum
@@ -273,7 +275,8 @@ func (m emitter) emitJournal(j *journal.Stats) {
 	})
 
 	// Prometheus expects cumulative bucket counts. The last bucket is +Inf, which the total count implies.
-	buckets, sum := map[float64]uint64{}, uint64(0)
+	buckets := map[float64]uint64{}
+	sum := uint64(0)
 	for i, n := range j.Commit.Buckets[:len(j.Commit.Buckets)-1] {
 		sum += n
 		buckets[j.Commit.Bound(i).Seconds()] = sum

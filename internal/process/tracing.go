@@ -187,5 +187,6 @@ func (e *traceErrorHandler) Handle(err error) {
 	}
 
 	e.log.Warn("spans cannot be sent", "error", err, "left_out_before", e.suppressed)
-	e.lastLogged, e.suppressed = max(1, now), 0
+	e.lastLogged = max(1, now)
+	e.suppressed = 0
 }

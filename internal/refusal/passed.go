@@ -28,7 +28,8 @@ func Passed(r Refusal) error {
 	// Cause does not cross the network, and the items of a batch carry no retry delay. Restore both from the table.
 	for i := range table {
 		if row := &table[i]; row.Code == r.Code && row.Kind == r.Kind && row.Message == r.Message {
-			r.Cause, r.RetryAfter = row.err, max(r.RetryAfter, row.RetryAfter)
+			r.Cause = row.err
+			r.RetryAfter = max(r.RetryAfter, row.RetryAfter)
 			break
 		}
 	}

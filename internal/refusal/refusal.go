@@ -96,7 +96,8 @@ func Of(err error) (r Refusal) {
 			r.Message = "the token's " + e.Error()
 		}
 		if r.Limit == "" {
-			r.Limit, r.ValueKind = e.Limit, e.ValueKind
+			r.Limit = e.Limit
+			r.ValueKind = e.ValueKind
 		}
 	}
 
@@ -139,7 +140,8 @@ func (r *Refusal) addDetails(err error) {
 
 	// For rate limits and quotas, say whose limit was reached.
 	if e, ok := errors.AsType[*admission.RateError](err); ok {
-		r.RetryAfter, r.Field = int(e.Wait/time.Second)+1, "writer"
+		r.RetryAfter = int(e.Wait/time.Second) + 1
+		r.Field = "writer"
 		if e.Issuer {
 			r.Field = "match.iss"
 		}
@@ -149,7 +151,8 @@ func (r *Refusal) addDetails(err error) {
 		if e.Grant {
 			r.Limit += "records of the credential"
 		} else {
-			r.Field, r.Limit = "match.iss", r.Limit+"--issuer-records"
+			r.Field = "match.iss"
+			r.Limit += "--issuer-records"
 		}
 	}
 

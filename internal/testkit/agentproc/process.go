@@ -71,7 +71,9 @@ func Start(ctx context.Context, cfg Config) (*Process, error) {
 	}
 
 	p.cmd = exec.Command(cfg.Args[0], cfg.Args[1:]...)
-	p.cmd.Env, p.cmd.Dir, p.cmd.SysProcAttr = cfg.Env, cfg.Dir, cfg.Sys
+	p.cmd.Env = cfg.Env
+	p.cmd.Dir = cfg.Dir
+	p.cmd.SysProcAttr = cfg.Sys
 
 	// Signal new output, so that the banner is seen without polling.
 	newOutput := make(chan struct{}, 1)

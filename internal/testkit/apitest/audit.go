@@ -56,7 +56,8 @@ func (f *Fixture) AuditLines() (lines, ids []string) {
 			}
 			s += "|"
 		}
-		lines, ids = append(lines, s), append(ids, fmt.Sprint(l["request"]))
+		lines = append(lines, s)
+		ids = append(ids, fmt.Sprint(l["request"]))
 	}
 	return lines, ids
 }

@@ -21,7 +21,10 @@ type Pipe struct {
 
 // NewPipe returns both ends of a new stream.
 func NewPipe() (a, b *Pipe) {
-	ab, ba, closed, once := make(chan []byte, 16), make(chan []byte, 16), make(chan struct{}), new(sync.Once)
+	ab := make(chan []byte, 16)
+	ba := make(chan []byte, 16)
+	closed := make(chan struct{})
+	once := new(sync.Once)
 	return &Pipe{ba, ab, closed, once}, &Pipe{ab, ba, closed, once}
 }
 
@@ -48,7 +51,8 @@ func (p *Pipe) Close() { p.once.Do(func() { close(p.closed) }) }
 // startPeer starts a second node, n2, and a session with it.
 func (f *Fixture) startPeer(cfg node.Config) {
 	f.Helper()
-	cfg.Name, cfg.Cluster = "n2", &node.ClusterConfig{}
+	cfg.Name = "n2"
+	cfg.Cluster = &node.ClusterConfig{}
 	other, err := node.New(cfg)
 	if err != nil {
 		f.Fatal(err)

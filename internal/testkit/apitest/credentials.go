@@ -74,7 +74,8 @@ func (s *TLSFixture) As(c *tls.Config) {
 // credential, as in ", actions: [logout]".
 func LimitedTo(t *testing.T, limits string) *Fixture {
 	return Start(t, func(c *Setup) {
-		c.API.Dev, c.API.Now = nil, func() time.Time { return Noon }
+		c.API.Dev = nil
+		c.API.Now = func() time.Time { return Noon }
 		c.API.Credentials = ParseCredentials(t, "tokens: [{name: app, sha256: $WRITER, role: writer, "+
 			"expires: 2026-12-01T00:00:00Z"+limits+"}]")
 	})

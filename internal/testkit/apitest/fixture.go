@@ -135,7 +135,8 @@ func Start(t testing.TB, change ...func(*Setup)) *Fixture {
 	if c.Issuer != nil {
 		c.Issuer(&issuer)
 	}
-	c.Tokens.Logger, c.Tokens.Issuers = log, append(c.Tokens.Issuers, issuer)
+	c.Tokens.Logger = log
+	c.Tokens.Issuers = append(c.Tokens.Issuers, issuer)
 	for _, name := range c.Others {
 		issuer.Name = name
 		c.Tokens.Issuers = append(c.Tokens.Issuers, issuer)
@@ -154,7 +155,8 @@ func Start(t testing.TB, change ...func(*Setup)) *Fixture {
 	}
 
 	// Assemble the API, with its audit log.
-	c.API.Node, c.API.Verifier = f.Node, verifier
+	c.API.Node = f.Node
+	c.API.Verifier = verifier
 	if c.Audit == nil {
 		f.AuditDir = t.TempDir()
 		if c.Audit, err = audit.Open(audit.Config{Dir: f.AuditDir, Node: "n1", Clock: f.Clock, Logger: log}); err != nil {
@@ -296,6 +298,7 @@ func (f *Fixture) Mint(p devissuer.Params) string {
 
 // SingleKey configures the issuer as on a node that was started with one secret or key set and no issuer name.
 func SingleKey(c *Setup) {
-	c.API.Dev, c.Tokens.Together = nil, true
+	c.API.Dev = nil
+	c.Tokens.Together = true
 	c.Issuer = func(i *token.Issuer) { i.Name = "" }
 }

@@ -65,7 +65,8 @@ const (
 func (f *Fixture) ServeFrom(method, remote, host, path, body string, header ...string) *httptest.ResponseRecorder {
 	ctx := f.Server.ConnContext(context.Background(), addrConn{local: "172.18.0.2:7950", remote: remote})
 	r := httptest.NewRequestWithContext(ctx, method, path, strings.NewReader(body))
-	r.RemoteAddr, r.Host = remote, host
+	r.RemoteAddr = remote
+	r.Host = host
 	r.Header.Set("Content-Type", "application/json")
 	for i := 0; i < len(header); i += 2 {
 		r.Header.Set(header[i], header[i+1])

@@ -191,7 +191,8 @@ func (f *Fixture) ConnectError(err error) Reply {
 	f.NoSecrets("an error", err.Error())
 	r := Reply{Code: connect.CodeOf(err).String(), Text: err.Error(), Detail: new(revokdv1.ErrorDetail)}
 	if coded, ok := errors.AsType[*connect.Error](err); ok {
-		r.Text, r.Retry = coded.Message(), coded.Meta().Get("Retry-After")
+		r.Text = coded.Message()
+		r.Retry = coded.Meta().Get("Retry-After")
 		for _, d := range coded.Details() {
 			if v, err := d.Value(); err == nil {
 				r.With(v)

@@ -21,10 +21,12 @@ import (
 // Root returns the root of the repository, relative to the working directory.
 func Root(t testing.TB) string {
 	t.Helper()
-	for root, depth := ".", 0; depth < 8; root, depth = filepath.Join(root, ".."), depth+1 {
+	root := "."
+	for range 8 {
 		if _, err := os.Stat(filepath.Join(root, "cmd", "revokd", "main.go")); err == nil {
 			return root
 		}
+		root = filepath.Join(root, "..")
 	}
 	t.Fatal("no cmd/revokd in or above the working directory")
 	return ""
@@ -84,7 +86,8 @@ func Shared(t testing.TB, dir string, args ...string) string {
 	t.Helper()
 	Track(t, dir, args...)
 
-	root, parent := Root(t), SharedDir(t)
+	root := Root(t)
+	parent := SharedDir(t)
 	path, err := programs.get(dir, args, func() (string, error) {
 		own, err := os.MkdirTemp(parent, "")
 		if err != nil {

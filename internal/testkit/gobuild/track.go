@@ -127,7 +127,9 @@ func listSources(dir string, args []string) (map[string]bool, error) {
 			continue
 		}
 
-		paths[filepath.Join(m.Dir, "go.mod")], paths[filepath.Join(m.Dir, "go.sum")], paths[p.Dir] = true, true, true
+		paths[filepath.Join(m.Dir, "go.mod")] = true
+		paths[filepath.Join(m.Dir, "go.sum")] = true
+		paths[p.Dir] = true
 		for _, file := range p.EmbedFiles {
 			for path := filepath.Join(p.Dir, file); path != p.Dir; path = filepath.Dir(path) {
 				paths[path] = true

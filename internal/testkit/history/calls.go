@@ -102,7 +102,8 @@ func (c *Calls) healthy(call span) bool {
 	from := call.from - c.j.cfg.MaxStaleness
 	for _, s := range c.stalls {
 		if a, b := max(s.from, from), min(s.to, call.to); a < b {
-			stalled, from = stalled+b-a, b // stalls may overlap
+			stalled += b - a
+			from = b // stalls may overlap, so count no time twice
 		}
 	}
 	return stalled < maxStalled
@@ -127,7 +128,8 @@ func (c *Calls) Judge() CallCounts {
 	n := CallCounts{Checks: c.counts[GoodCheck].Load(), Logouts: c.counts[Logout].Load()}
 
 	// Measure how much of the run was free of stalls, and the slowest logout in that part.
-	for at, now := c.began, c.j.now(); at < now; at += time.Second {
+	now := c.j.now()
+	for at := c.began; at < now; at += time.Second {
 		n.Lasted += time.Second
 		if c.healthy(span{at, at + time.Second}) {
 			n.Healthy += time.Second

@@ -237,7 +237,8 @@ func (r *Replica) Saw(rev *Revocation, began, ended time.Duration, v revocation.
 			j.addViolation(Overdue, r.name, rev.ID, "revoked at %s; its time was over at %s", began, retentionEnd)
 		}
 		if s.revokedAt == 0 || int64(ended) < s.revokedAt || s.restarts != r.restarts {
-			s.revokedAt, s.restarts = int64(ended), r.restarts
+			s.revokedAt = int64(ended)
+			s.restarts = r.restarts
 		}
 		j.countJudged(rev, began, outcome, at)
 		return

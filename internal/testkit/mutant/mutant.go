@@ -76,7 +76,8 @@ func readAll(root string, files []string) ([]Mutant, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", file, err)
 		}
-		m.Name, m.root = strings.TrimSuffix(filepath.Base(file), ".txt"), root
+		m.Name = strings.TrimSuffix(filepath.Base(file), ".txt")
+		m.root = root
 		all = append(all, m)
 	}
 

@@ -76,7 +76,9 @@ func (i *Issuer) Machines(now time.Time) *Account {
 	for _, c := range []Claims{
 		{"client_id": "billing"}, {"client_id": "billing", "sub": "billing"}, {"service": "cron"},
 	} {
-		c["iss"], c["jti"], c["scope"] = ShopIssuer, i.random.uuid(), "read"
+		c["iss"] = ShopIssuer
+		c["jti"] = i.random.uuid()
+		c["scope"] = "read"
 		t := &Issued{Token: Token{Name: "a machine token", Claims: c}, account: a}
 		framework{}.issue(&t.Token, now.Truncate(time.Second))
 		a.Tokens = append(a.Tokens, t)
@@ -128,15 +130,18 @@ func (a *Account) issuePair(prefix string, t Issued, at time.Time, next Claims) 
 
 // issue completes and signs the token t, and adds it to a.Tokens. The claims in next override all but its times.
 func (a *Account) issue(name string, t Issued, at time.Time, next Claims) *Issued {
-	i, lifetime := a.issuer, Lifetime/2
+	i := a.issuer
+	lifetime := Lifetime / 2
 	i.tokenCount++
 	t.Name = "the " + name + " of " + []string{"this device", "the other device", "the next login"}[t.device]
-	t.account, t.Issued = a, At(at.Truncate(time.Second))
+	t.account = a
+	t.Issued = At(at.Truncate(time.Second))
 	t.Claims = Claims{"iss": ShopIssuer, "sub": a.id, "sid": a.sessions[t.device], "jti": i.random.uuid()}
 	if t.Refresh {
 		mark := pick(i.random, [2]string{"token_type", "refresh"}, [2]string{"typ", "Refresh"},
 			[2]string{"type", "refresh_token"}, [2]string{"tokenType", "REFRESH"}, [2]string{"token_use", "refresh"})
-		t.Claims[mark[0]], lifetime = mark[1], Lifetime*3/4
+		t.Claims[mark[0]] = mark[1]
+		lifetime = Lifetime * 3 / 4
 	}
 
 	for _, apply := range i.quirks {
@@ -144,7 +149,8 @@ func (a *Account) issue(name string, t Issued, at time.Time, next Claims) *Issue
 	}
 	maps.Copy(t.Claims, next)
 
-	t.Claims["iat"], t.Claims["exp"] = t.Issued.From.Unix(), t.Issued.From.Add(lifetime).Unix()
+	t.Claims["iat"] = t.Issued.From.Unix()
+	t.Claims["exp"] = t.Issued.From.Add(lifetime).Unix()
 	t.Text = Sign("JWT", t.Claims)
 	a.Tokens = append(a.Tokens, &t)
 	return &t
@@ -236,7 +242,8 @@ func (t *Issued) inSessionOf(other *Issued) bool {
 
 // DemandByIDs is [Account.Demand] for a lookup by some of the token's ids.
 func (a *Account) DemandByIDs(t *Issued, ids *IDs) Demand {
-	d, user := a.Demand(t), slices.Contains(ids.Roles, User) && t.Claims["sub"] != nil
+	d := a.Demand(t)
+	user := slices.Contains(ids.Roles, User) && t.Claims["sub"] != nil
 	own := slices.Contains(ids.Roles, Session) || ids.JTI && t.Claims["sid"] == nil
 	switch {
 	case d == MustStay && (a.Kind == "" || t.device == newDevice) && (user || a.issuer.Careful),

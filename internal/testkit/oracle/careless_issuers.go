@@ -40,7 +40,10 @@ func tokenRow(t *Issued) any   { return fmt.Sprint(t.account.issuer.tokenCount) 
 
 // clockAhead dates a token by a clock that is ahead by d.
 func clockAhead(d time.Duration) quirk {
-	return func(t *Issued) { t.Issued, t.ahead = At(t.Issued.From.Add(d)), d > 0 }
+	return func(t *Issued) {
+		t.Issued = At(t.Issued.From.Add(d))
+		t.ahead = d > 0
+	}
 }
 
 // mixedIDs returns a format that uses other for the rows that odd selects, and usual for the rest.
@@ -56,7 +59,8 @@ func mixedIDs(usual, other idFormat, odd func(row int) bool) idFormat {
 // NewIssuers returns careful and careless issuers. The seed chooses their ids.
 func NewIssuers(seed uint64) []*Issuer {
 	s := newRandom(seed, 0)
-	names, noSID := stringIDs("ann%d"), dropClaim("sid")
+	names := stringIDs("ann%d")
+	noSID := dropClaim("sid")
 	constant := func() any {
 		return pick[any](s, "session", "mySessionID", "abc123", 1, "12345", "unique-token-identifier",
 			"00000000-0000-0000-0000-000000000000")
@@ -66,7 +70,9 @@ func NewIssuers(seed uint64) []*Issuer {
 		if i.ids == nil {
 			i.ids = pick(s, plainIDs...)
 		}
-		i.Name, i.quirks, i.random = name, quirks, newRandom(seed, uint64(len(all)+1))
+		i.Name = name
+		i.quirks = quirks
+		i.random = newRandom(seed, uint64(len(all)+1))
 		all = append(all, &i)
 	}
 

@@ -64,7 +64,8 @@ func NewHistory(seed uint64, stories int) *History {
 			{s.uniqueName("tenant"), Claims{"iss": iss, "tenant_id": s.uniqueName("acme")}},
 			{s.uniqueName("issuer"), Claims{"iss": iss}},
 		}
-		h.Writers, h.stories = append(h.Writers, s.scopedWriters...), append(h.stories, s)
+		h.Writers = append(h.Writers, s.scopedWriters...)
+		h.stories = append(h.stories, s)
 	}
 	return h
 }

@@ -80,7 +80,8 @@ func (a *App) People(now time.Time) []*Person {
 			}
 
 			p.Tokens = append(p.Tokens, p.issue("the earlier token of "+name, device, at.Add(-5*time.Minute), false))
-			access, refresh := p.issue("the token of "+name, device, at, false), Held{}
+			access := p.issue("the token of "+name, device, at, false)
+			refresh := Held{}
 			p.Tokens = append(p.Tokens, access)
 			if a.refresh {
 				refresh = p.issue("the refresh token of "+name, device, at, true)

@@ -22,7 +22,8 @@ func (s *story) addUsers() {
 		for range 1 + s.IntN(2) {
 			t := s.newToken(d)
 			d.issue(t, s.recentTime())
-			d.tokens, s.Tokens = append(d.tokens, t), append(s.Tokens, t)
+			d.tokens = append(d.tokens, t)
+			s.Tokens = append(s.Tokens, t)
 		}
 		s.devices = append(s.devices, d)
 	}
@@ -102,7 +103,8 @@ func (s *story) login(d device, _ *Token, _ Writer) {
 		d = s.newSession(d.framework, fmt.Sprint(d.claims[d.user]))
 	}
 
-	t, way := s.newToken(d), s.IntN(3)
+	t := s.newToken(d)
+	way := s.IntN(3)
 	s.Steps = append(s.Steps, &Step{Login: func(now time.Time) *Token {
 		switch {
 		case way == 0 || d.noIat:
@@ -127,7 +129,8 @@ func (s *story) exemptions(of *Token) (keeps []Keep) {
 		d := pick(s, mine...)
 		t := pick(s, d.tokens...)
 		jti, _ := t.Claims["jti"].(string)
-		switch way, session := s.IntN(6), s.model.ID(t, Session); {
+		session := s.model.ID(t, Session)
+		switch way := s.IntN(6); {
 		case way == 0 && session != "":
 			keeps = append(keeps, Keep{Session: session})
 		case way == 1 && jti != "":

@@ -29,7 +29,8 @@ type Answers struct {
 
 // Ask returns the verdicts that the manual allows for a check.
 func (m *Model) Ask(q Question) Answers {
-	a, sure := Answers{Active: true}, false
+	a := Answers{Active: true}
+	sure := false
 	told := m.tokensAsSeen(q)
 	for i, r := range m.Requests {
 		ended, open := no, no
@@ -49,7 +50,8 @@ func (m *Model) Ask(q Question) Answers {
 		a.Unknown = a.Unknown || open != no
 		sure = sure || ended == yes
 		if ended == yes || hidden == yes {
-			a.Active, a.Because = false, append(a.Because, r)
+			a.Active = false
+			a.Because = append(a.Because, r)
 		}
 	}
 
@@ -92,7 +94,9 @@ func (m *Model) tokensAsSeen(q Question) (all []*Token) {
 // mayBeUnknown reports whether request i would revoke t if t had a value that the check omits: the key id, or a claim
 // of the writer's grant. Only then may the verdict be Unknown.
 func (m *Model) mayBeUnknown(i int, q Question, t *Token) ternary {
-	r, omitted, limit := m.Requests[i], Claims{}, yes
+	r := m.Requests[i]
+	omitted := Claims{}
+	limit := yes
 
 	// With an issuers file, a key that is revoked for all issuers affects only checks that name it.
 	forAll := m.Issuers != nil && r.Match["iss"] == nil && r.Grant["iss"] == nil

@@ -212,7 +212,8 @@ func (s *story) withdraw(device, *Token, Writer) {
 		s.add(step.Writer, &r)
 		return
 	}
-	r.Action, r.Version = Withdraw, s.Int64N(max(r.Version, 1))
+	r.Action = Withdraw
+	r.Version = s.Int64N(max(r.Version, 1))
 	s.add(Admin, &r)
 }
 
@@ -224,7 +225,8 @@ func (s *story) providerEvent(d device, t *Token, _ Writer) {
 		r.Match["iss"] = t.Issuer()
 	}
 
-	switch way, session := s.IntN(5), s.model.ID(t, Session); {
+	session := s.model.ID(t, Session)
+	switch way := s.IntN(5); {
 	case d.issuer == "":
 		return
 	case way == 0 && d.jti:

@@ -57,7 +57,8 @@ var frameworks = append([]framework{
 
 // Sign returns a JWT with these claims. KeyClaim goes into the header.
 func Sign(typ string, claims Claims) string {
-	header, payload := Claims{"alg": "HS256", "typ": typ}, maps.Clone(claims)
+	header := Claims{"alg": "HS256", "typ": typ}
+	payload := maps.Clone(claims)
 	if kid := claims[KeyClaim]; kid != nil {
 		header["kid"] = kid
 		delete(payload, KeyClaim)
@@ -86,5 +87,6 @@ func (f framework) issue(t *Token, at time.Time) {
 	}
 
 	t.Claims["exp"] = at.Add(Lifetime).Unix()
-	t.Issued, t.Text = At(at), Sign("JWT", t.Claims)
+	t.Issued = At(at)
+	t.Text = Sign("JWT", t.Claims)
 }

@@ -40,7 +40,8 @@ func (ts Tables) Want(t testing.TB, path string, update bool, columns ...string)
 	}
 
 	head := formatRow(columns) + strings.Repeat("|---", len(columns)) + "|\n"
-	sections, missing := strings.Split(string(page), "\n## "), maps.Clone(ts)
+	sections := strings.Split(string(page), "\n## ")
+	missing := maps.Clone(ts)
 	for i, section := range sections {
 		before, rest, generated := strings.Cut(section, beginMarker)
 		if !generated {

@@ -88,7 +88,8 @@ func (s *shard[V]) put(hash uint64, e entry[V], maxBytes int) {
 	// If the young generation is full, evict the old one, and reuse its map for a new young generation.
 	if s.youngBytes+e.size > maxBytes {
 		clear(s.old)
-		s.old, s.young, s.youngBytes = s.young, s.old, 0
+		s.old, s.young = s.young, s.old
+		s.youngBytes = 0
 	}
 
 	if s.young == nil {

@@ -50,7 +50,8 @@ func run(lane history.Lane, path string, runs float64, part bool) error {
 
 	fmt.Println("| | real processes | simulated | at least |")
 	fmt.Println("|---|--:|--:|--:|")
-	few, broken := 0, false
+	few := 0
+	broken := false
 	for _, t := range history.Totals(lane, reports) {
 		var least []string
 		if n := int64(runs * float64(t.Least.Real)); n > 0 {

@@ -72,7 +72,7 @@ func (c *Config) validate() error {
 		return errors.New("Config.ClusterSecretFile: missing: make the file with revokd secret new")
 	case c.DataDir == "":
 		return errors.New("Config.DataDir: missing: without a disk, a restart of all instances loses the revocations")
-	case len(slices.DeleteFunc(keys, func(set bool) bool { return !set })) != 1:
+	case !clientapi.ExactlyOne(keys...):
 		return errors.New("exactly one of JWTSecretFile, JWTSecret, JWTPublicKey, JWKSURL and Issuer must be set " +
 			"and not empty")
 	case c.Alone && (voters > 0 || c.GossipAddr != ""):

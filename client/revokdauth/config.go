@@ -76,7 +76,7 @@ const defaultCacheBytes = 32 << 20
 func (c *Config) validate() error {
 	hasJWKS := c.JWKSURL != ""
 	switch {
-	case !exactlyOne(c.SecretFile != "", c.Secret != nil, c.PublicKey != nil, hasJWKS):
+	case !clientapi.ExactlyOne(c.SecretFile != "", c.Secret != nil, c.PublicKey != nil, hasJWKS):
 		return errors.New("exactly one of SecretFile, Secret, PublicKey and JWKSURL must be set and not empty")
 	case c.SecretFile != "" && c.KeyID != "":
 		return errors.New("KeyID is not for SecretFile, which may have several keys: set NoKeyID, or use Secret")
@@ -96,11 +96,6 @@ func (c *Config) validate() error {
 		return errors.New("a value of Audience is empty")
 	}
 	return nil
-}
-
-func exactlyOne(set ...bool) bool {
-	first := slices.Index(set, true)
-	return first >= 0 && !slices.Contains(set[first+1:], true)
 }
 
 // unknownKeyID reports whether the nodes may know the key by an id that c does not state.

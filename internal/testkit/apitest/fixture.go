@@ -1,7 +1,6 @@
 package apitest
 
 import (
-	"bytes"
 	"context"
 	"net"
 	"net/http"
@@ -22,6 +21,7 @@ import (
 	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
+	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
@@ -56,7 +56,7 @@ type Fixture struct {
 	Config   edge.Config
 	Dev      *devissuer.Issuer
 	Clock    *clocktest.Fake
-	Logs     *Buffer
+	Logs     *logtest.Buffer
 	AuditDir string // directory of the audit log
 	URL      string
 	HTTP     *http.Client
@@ -64,22 +64,7 @@ type Fixture struct {
 }
 
 // Buffer collects log output. It is safe for concurrent use.
-type Buffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (b *Buffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.Write(p)
-}
-
-func (b *Buffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.String()
-}
+type Buffer = logtest.Buffer
 
 // Setup is the configuration that the options of [Start] may change.
 type Setup struct {
@@ -111,7 +96,7 @@ func processMetrics(p *meter.Page) {
 // Setup.NoRun is set.
 func Start(t testing.TB, change ...func(*Setup)) *Fixture {
 	t.Helper()
-	f := &Fixture{TB: t, Clock: clocktest.New(Noon), Logs: new(Buffer)}
+	f := &Fixture{TB: t, Clock: clocktest.New(Noon), Logs: new(logtest.Buffer)}
 	log := hclog.New(&hclog.LoggerOptions{Output: f.Logs, JSONFormat: true, Level: hclog.Trace})
 	var err error
 	if f.Dev, err = devIssuer(); err != nil {

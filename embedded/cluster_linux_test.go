@@ -66,12 +66,12 @@ func logOutAtEach(t *testing.T, all []*member, when string) (token string) {
 	t.Helper()
 	for _, at := range all {
 		token = sign(at.cfg.Name + " " + when)
-		until(t, fmt.Sprint("a logout at ", at.cfg.Name, " ", when), func() bool {
+		waitUntil(t, fmt.Sprint("a logout at ", at.cfg.Name, " ", when), func() bool {
 			_, err := at.Logout(t.Context(), token)
 			return err == nil
 		})
 		for _, m := range all {
-			until(t, fmt.Sprint(m.cfg.Name, " has the logout ", when), func() bool {
+			waitUntil(t, fmt.Sprint(m.cfg.Name, " has the logout ", when), func() bool {
 				return errors.Is(m.verify(token), client.ErrRevoked) && m.verify(sign("good")) == nil
 			})
 		}
@@ -79,51 +79,57 @@ func logOutAtEach(t *testing.T, all []*member, when string) (token string) {
 	return token
 }
 
-// rereads counts the log lines of nodes that have applied a changed cluster secret file.
-type rereads struct{ atomic.Int32 }
+// reloadCounter counts the log lines of nodes that have applied a changed cluster secret file.
+type reloadCounter struct{ atomic.Int32 }
 
-func (r *rereads) Write(line []byte) (int, error) {
+func (r *reloadCounter) Write(line []byte) (int, error) {
 	if bytes.Contains(line, []byte("a changed cluster secret file is in use")) {
 		r.Add(1)
 	}
 	return len(line), nil
 }
 
-// The steps of docs/operations/security.md change the secret under running instances, whose clients follow.
+// The cluster secret can be rotated while the instances run, by the steps in docs/operations/security.md. Logouts work
+// after each step, and earlier revocations stay in force.
 func TestSecretChanges(t *testing.T) {
 	t.Parallel()
-	var applied rereads
+	var applied reloadCounter
 	all := threeMembers(t, io.MultiWriter(t.Output(), &applied))
 	path := all[0].cfg.ClusterSecretFile
 	text, old := string(must(os.ReadFile(path))), must(clustersecret.Read(path))
 	_, callers, _ := strings.Cut(text, "\n") // the first line is the secret
 	next := must(old.Next())
 	token := logOutAtEach(t, all, "with the old secret")
+
+	// Add the new secret, move it to the front, and delete the old one.
 	for step, text := range []string{text + next, next + text, next + callers} {
 		if err := errors.Join(os.WriteFile(path+".new", []byte(text), 0o600), os.Rename(path+".new", path)); err != nil {
 			t.Fatal(err)
 		}
-		until(t, "all have read the file", func() bool { return int(applied.Load()) == len(all)*(step+1) })
+		waitUntil(t, "all have read the file", func() bool { return int(applied.Load()) == len(all)*(step+1) })
 		logOutAtEach(t, all, fmt.Sprint("after step ", step+1))
 	}
+
 	for _, m := range all {
-		if was, is := provesWith(m, old), provesWith(m, must(clustersecret.Read(path))); was || !is {
-			t.Errorf("%s has a certificate of the old secret: %t, of the new one: %t", m.cfg.Name, was, is)
+		if was, is := hasCertificateFrom(m, old), hasCertificateFrom(m, must(clustersecret.Read(path))); was || !is {
+			t.Errorf("the certificate of %s verifies with the old secret: %t, with the new one: %t; want false, true",
+				m.cfg.Name, was, is)
 		}
 	}
 
+	// An instance that restarts with only the new secret still has its data.
 	if err := all[0].Close(); err != nil {
 		t.Fatal(err)
 	}
 	all[0].start(t)
 	logOutAtEach(t, all, "after a restart")
 	if err := all[0].verify(token); !errors.Is(err, client.ErrRevoked) {
-		t.Errorf("a token that was revoked under the old secret: %v", err)
+		t.Errorf("Verify of a token that was revoked under the old secret = %v, want ErrRevoked", err)
 	}
 }
 
-// provesWith reports whether the certificate of an instance comes from a secret in f.
-func provesWith(m *member, f *clustersecret.File) bool {
+// hasCertificateFrom reports whether the certificate of an instance comes from a secret in f.
+func hasCertificateFrom(m *member, f *clustersecret.File) bool {
 	conn := must(tls.Dial("tcp", m.cfg.APIAddr, &tls.Config{InsecureSkipVerify: true})) // verified below
 	defer conn.Close()
 	roots := x509.NewCertPool()
@@ -132,7 +138,7 @@ func provesWith(m *member, f *clustersecret.File) bool {
 	return err == nil
 }
 
-// A node that fails says so by Done, Err, Ready, Gather and Close. Its client goes on with the other instances.
+// If a node fails, Done, Err, Ready, Gather and Close all report it. Its client keeps working with the other instances.
 func TestNodeFails(t *testing.T) {
 	t.Parallel()
 	all := threeMembers(t, t.Output())
@@ -140,22 +146,23 @@ func TestNodeFails(t *testing.T) {
 	m := all[0]
 	select {
 	case <-m.Done():
-		t.Fatalf("a running node is done: %v", m.Err())
+		t.Fatalf("Done is closed and Err = %v, want a running node", m.Err())
 	default:
 	}
 
 	breakListener(t, netip.MustParseAddrPort(m.cfg.APIAddr))
-	until(t, "the node ends", func() bool { return m.Err() != nil })
+	waitUntil(t, "the node ends", func() bool { return m.Err() != nil })
 	<-m.Done()
 	_, gathered := m.Gather()
 	for call, err := range map[string]error{"Err": m.Err(), "Ready": m.Ready(t.Context()), "Gather": gathered} {
 		if !errors.Is(err, syscall.EINVAL) || errors.Is(err, ErrStopped) {
-			t.Errorf("%s: %v", call, err)
+			t.Errorf("%s after the failure = %v, want EINVAL and not ErrStopped", call, err)
 		}
 	}
+
 	logOutAtEach(t, all, "after the failure")
 	if err := m.Close(); !errors.Is(err, syscall.EINVAL) {
-		t.Errorf("Close: %v", err)
+		t.Errorf("Close after the failure = %v, want EINVAL", err)
 	}
 
 	m.start(t) // the failed node has released its directory and its ports
@@ -165,7 +172,7 @@ func TestNodeFails(t *testing.T) {
 // breakListener shuts down this process's listener at addr, so that its accept fails with EINVAL.
 func breakListener(t *testing.T, addr netip.AddrPort) {
 	for fd := range 4096 {
-		name, _ := syscall.Getsockname(fd) // most numbers are no sockets
+		name, _ := syscall.Getsockname(fd) // fails for the many descriptors that are not sockets
 		listens, _ := syscall.GetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_ACCEPTCONN)
 		ip, ok := name.(*syscall.SockaddrInet4)
 		if ok && listens == 1 && netip.AddrPortFrom(netip.AddrFrom4(ip.Addr), uint16(ip.Port)) == addr {
@@ -175,10 +182,10 @@ func breakListener(t *testing.T, addr netip.AddrPort) {
 			return
 		}
 	}
-	t.Fatalf("nothing listens at %s", addr)
+	t.Fatalf("this process has no listener at %s, want the node's", addr)
 }
 
-// Instances that start together need longer than a second to find each other.
+// A check right after Start succeeds, although instances that start together need over a second to find each other.
 func TestFirstCheckInACluster(t *testing.T) {
 	all := threeMembers(t, io.Discard)
 	for _, when := range []string{"the first start", "a restart of all"} {

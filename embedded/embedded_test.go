@@ -30,12 +30,13 @@ import (
 	"github.com/revokd/revokd/internal/testkit/leaktest"
 )
 
-// instance is set by the test of several processes, each of which is this program.
-var instance func()
+// runInstance is set if TestThreeInstances has started this binary as a child process. It runs a service and then
+// exits.
+var runInstance func()
 
 func TestMain(m *testing.M) {
-	if instance != nil {
-		instance()
+	if runInstance != nil {
+		runInstance()
 	}
 	os.Exit(leaktest.Run(m))
 }
@@ -50,8 +51,8 @@ func sign(user string) string {
 	return raw
 }
 
-// alone returns the configuration of a single instance.
-func alone(t *testing.T) Config {
+// singleNodeConfig returns the configuration of a single instance.
+func singleNodeConfig(t *testing.T) Config {
 	cfg := Config{
 		ClusterSecretFile: filepath.Join(t.TempDir(), "cluster.secret"), DataDir: t.TempDir(), Alone: true, Name: "a",
 		APIAddr: "127.0.0.1:0", JWTSecret: jwtSecret, Slog: slog.New(slog.NewTextHandler(t.Output(), nil)),
@@ -62,6 +63,8 @@ func alone(t *testing.T) Config {
 	return cfg
 }
 
+// start starts a node that is closed when the test ends, and waits until it is ready if cfg.Alone is set. verify
+// checks a token with the node's client.
 func start(t *testing.T, cfg Config) (n *Node, verify func(token string) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -75,11 +78,13 @@ func start(t *testing.T, cfg Config) (n *Node, verify func(token string) error) 
 			t.Error(err)
 		}
 	})
+
 	if cfg.Alone {
 		if err := n.Ready(ctx); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	v, err := revokdauth.New(n.Client, revokdauth.Config{Secret: jwtSecret})
 	if err != nil {
 		t.Fatal(err)
@@ -90,9 +95,11 @@ func start(t *testing.T, cfg Config) (n *Node, verify func(token string) error) 
 	}
 }
 
+// Start fails if JWTSecretFile does not exist. Otherwise the node verifies logouts with the secret in that file,
+// without its line ending.
 func TestJWTSecretFile(t *testing.T) {
 	t.Parallel()
-	cfg := alone(t)
+	cfg := singleNodeConfig(t)
 	cfg.JWTSecret, cfg.JWTSecretFile = nil, filepath.Join(t.TempDir(), "secret.txt")
 	if _, err := Start(t.Context(), cfg); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("Start without the file = %v, want os.ErrNotExist", err)
@@ -107,54 +114,62 @@ func TestJWTSecretFile(t *testing.T) {
 	}
 }
 
+// A node serves logouts and metrics until Close, reports ErrStopped afterwards, and keeps its revocations across a
+// restart.
 func TestLifecycle(t *testing.T) {
 	t.Parallel()
-	cfg := alone(t)
+	cfg := singleNodeConfig(t)
 	n, verify := start(t, cfg)
 	alice, bob := sign("alice"), sign("bob")
 	if _, err := n.Logout(t.Context(), alice); err != nil {
 		t.Fatal(err)
 	}
+
+	// While it runs, the service may not revoke all tokens, the data directory is locked, and there are metrics.
 	everything := client.Confirm(func(client.Confirmation) bool { return true })
 	if _, err := n.Revoke(t.Context(), client.Match{}, everything); err == nil {
-		t.Error("the service has revoked every token")
+		t.Error("Revoke of all tokens = nil, want an error")
 	}
 	if _, err := Start(t.Context(), cfg); !errors.Is(err, client.ErrUnavailable) {
 		t.Errorf("Start of a second node in the same directory = %v, want ErrUnavailable", err)
 	}
 	families, err := n.Gather()
 	if text := fmt.Sprint(families); err != nil || !strings.Contains(text, "revokd_records") {
-		t.Errorf("metrics: %v: %.200s", err, text)
+		t.Errorf("Gather = %.200s, %v; want revokd_records among the metrics", text, err)
 	}
+
+	// After Close, checks have no answer.
 	if err := errors.Join(n.Err(), n.Close()); err != nil {
-		t.Fatal(err)
+		t.Fatalf("Err and Close of a running node = %v, want nil", err)
 	}
 	<-n.Done()
 	if !errors.Is(n.Err(), ErrStopped) || !errors.Is(n.Ready(t.Context()), ErrStopped) {
-		t.Errorf("after Close: %v", n.Err())
+		t.Errorf("after Close: Err = %v, Ready = %v; want ErrStopped from both", n.Err(), n.Ready(t.Context()))
 	}
 	if err := verify(bob); !errors.Is(err, client.ErrUnknown) {
-		t.Errorf("a check after Close: %v", err)
+		t.Errorf("Verify after Close = %v, want ErrUnknown", err)
 	}
 
 	_, verify = start(t, cfg)
 	if revoked, good := verify(alice), verify(bob); !errors.Is(revoked, client.ErrRevoked) || good != nil {
-		t.Errorf("after a restart: %v, %v", revoked, good)
+		t.Errorf("Verify after a restart = %v for alice and %v for bob, want ErrRevoked and nil", revoked, good)
 	}
 }
 
-// In a container, an agent on loopback suggests --app-network, which a node with a cluster secret refuses.
+// An embedded node does not suggest --app-network in its log, as an agent on loopback in a container does. That flag
+// cannot be combined with a cluster secret.
 func TestLogSuggestsNoAppNetwork(t *testing.T) {
 	t.Parallel()
 	var logged strings.Builder
-	cfg := alone(t)
+	cfg := singleNodeConfig(t)
 	cfg.Slog = slog.New(slog.NewTextHandler(&logged, nil))
 	n, _ := start(t, cfg)
+
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if strings.Contains(logged.String(), "--app-network") {
-		t.Error(logged.String())
+		t.Errorf("the log mentions --app-network, want no such advice:\n%s", logged.String())
 	}
 }
 
@@ -165,24 +180,28 @@ func TestStartBeforeTheOthers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg := alone(t)
+	cfg := singleNodeConfig(t)
 	cfg.Alone, cfg.GossipAddr = false, "127.0.0.1:0"
 	cfg.Join, cfg.FirstVoters = []string{stranger.Addr().String()}, []string{"a", "b", "c"}
 	n, verify := start(t, cfg)
 	defer stranger.Close()
+
 	if err := verify(sign("alice")); !errors.Is(err, client.ErrUnknown) {
-		t.Errorf("a check: %v", err)
+		t.Errorf("Verify without the other instances = %v, want ErrUnknown", err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	err = n.Ready(ctx)
 	if !errors.Is(err, context.Canceled) || !errors.Is(err, client.ErrUnavailable) ||
 		!strings.Contains(err.Error(), "not ready: ") || strings.Contains(err.Error(), "--") {
-		t.Errorf("Ready: %v", err)
+		t.Errorf("Ready = %v, want Canceled and ErrUnavailable, with a reason that names no flag", err)
 	}
 }
 
-func TestRefusedConfigs(t *testing.T) {
+// Start returns ErrConfig for a missing or invalid setting, and names the field. Each key of the table is a text that
+// the error must contain.
+func TestStartRejectsInvalidConfig(t *testing.T) {
 	t.Parallel()
 	join := func(hosts ...string) func(*Config) { return func(c *Config) { c.Alone, c.Join = false, hosts } }
 	for want, change := range map[string]func(*Config){
@@ -199,7 +218,7 @@ func TestRefusedConfigs(t *testing.T) {
 		"too few":                    join("127.0.0.1", "127.0.0.2"),
 		"FirstVoters: missing":       join("dns+localhost"),
 	} {
-		cfg := alone(t)
+		cfg := singleNodeConfig(t)
 		change(&cfg)
 		_, err := Start(t.Context(), cfg)
 		if !errors.Is(err, client.ErrConfig) || !strings.Contains(err.Error(), want) {
@@ -208,11 +227,13 @@ func TestRefusedConfigs(t *testing.T) {
 	}
 }
 
-func TestAddresses(t *testing.T) {
+// The client gets the address of its own node first, and then each host of Join at the API port. Duplicates and SRV
+// lookups are left out.
+func TestClientAddrsListOwnNodeAndJoinHosts(t *testing.T) {
 	cfg := Config{Join: []string{"a", "b:8000", "::1", "[fd00::2]:7956", "127.0.0.1:1", "dns+shop", "dnssrv+shop"}}
 	want := []string{"127.0.0.1:7950", "a:7950", "b:7950", "[::1]:7950", "[fd00::2]:7950", "dns+shop:7950"}
 	if got := cfg.clientAddrs("[::]:7950"); !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
+		t.Errorf("clientAddrs = %v, want %v", got, want)
 	}
 }
 
@@ -240,26 +261,28 @@ func TestProcessIsLeftAlone(t *testing.T) {
 	t.Setenv("REVOKD_URL", "malformed, which stops a client")
 
 	before := processState(t)
-	n, _ := start(t, alone(t))
+	n, _ := start(t, singleNodeConfig(t))
 	if _, err := n.Logout(t.Context(), sign("alice")); err != nil {
 		t.Fatal(err)
 	}
+
 	if now := processState(t); now != before {
-		t.Errorf("before: %s\n after: %s", before, now)
+		t.Errorf("the process state with a running node is\n%s\nwant it unchanged:\n%s", now, before)
 	}
 	for _, path := range []string{"/", "/debug/pprof/", "/debug/vars", "/debug/requests", "/debug/events", "/metrics"} {
 		if _, pattern := http.DefaultServeMux.Handler(httptest.NewRequest(http.MethodGet, path, nil)); pattern != "" {
-			t.Errorf("the default mux serves %s", pattern)
+			t.Errorf("the default mux serves %s with the pattern %q, want no handler", path, pattern)
 		}
 	}
 	if err := n.Close(); err != nil || spans.Load() > 0 { // an exporter would send its spans at the end
-		t.Errorf("Close: %v; %d exports of spans", err, spans.Load())
+		t.Errorf("Close = %v after %d exports of spans, want nil and none", err, spans.Load())
 	}
 }
 
-// A logout survives the end of its request, and the shutdown of the service right after it.
+// A logout is stored even if its context is canceled and the node is closed right after the call.
 func TestCloseWaitsForLogouts(t *testing.T) {
-	cfg, token := alone(t), sign("ann")
+	t.Parallel()
+	cfg, token := singleNodeConfig(t), sign("ann")
 	n, _ := start(t, cfg)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -267,8 +290,9 @@ func TestCloseWaitsForLogouts(t *testing.T) {
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	_, verify := start(t, cfg)
 	if err := verify(token); !errors.Is(err, client.ErrRevoked) {
-		t.Errorf("after a restart: %v", err)
+		t.Errorf("Verify after a restart = %v, want ErrRevoked", err)
 	}
 }

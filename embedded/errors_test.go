@@ -11,10 +11,10 @@ import (
 	"github.com/revokd/revokd/client"
 )
 
-// The application has no flags to set, so the advice of its node must name fields.
+// The error of a refused logout names the Config field to set, and not a flag, which an application does not have.
 func TestLogoutErrorsNameFields(t *testing.T) {
 	t.Parallel()
-	n, _ := start(t, alone(t))
+	n, _ := start(t, singleNodeConfig(t))
 	now := time.Now().Unix()
 	for field, claims := range map[string]jwt.MapClaims{
 		"UserClaim":     {"jti": "no user", "iat": now, "exp": now + 600},
@@ -29,7 +29,9 @@ func TestLogoutErrorsNameFields(t *testing.T) {
 	}
 }
 
-func TestWithFields(t *testing.T) {
+// withFieldNames replaces the flags that have a field in Config. It leaves other flags, paths and quoted commands
+// alone.
+func TestFlagsInErrorsBecomeFieldNames(t *testing.T) {
 	for text, want := range map[string]string{
 		"--issuer: see --join (--user-claim).":        "Issuer: see Join (UserClaim).",
 		"raise --issuer-records, or use --issuers":    "raise --issuer-records, or use --issuers",
@@ -37,7 +39,7 @@ func TestWithFields(t *testing.T) {
 		"run `revokd journal repair --data-dir /var`": "run `revokd journal repair --data-dir /var`",
 	} {
 		if got := withFieldNames(errors.New(text)).Error(); got != want {
-			t.Errorf("withFields(%q) = %q, want %q", text, got, want)
+			t.Errorf("withFieldNames(%q) = %q, want %q", text, got, want)
 		}
 	}
 }

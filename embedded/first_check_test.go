@@ -8,9 +8,10 @@ import (
 	"github.com/revokd/revokd/client/revokdauth"
 )
 
-// The client often reaches its node before that is ready, or before it votes.
+// A check right after Start succeeds, although the client often connects before its node is ready or has become a
+// voter. The test starts the node many times to hit that race.
 func TestFirstCheckAfterStart(t *testing.T) {
-	cfg := alone(t)
+	cfg := singleNodeConfig(t)
 	for i := range 20 { // the first start, and restarts
 		n, err := Start(t.Context(), cfg)
 		if err != nil {

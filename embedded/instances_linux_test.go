@@ -25,6 +25,7 @@ import (
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
 	"github.com/revokd/revokd/client/revokdhttp"
+	"github.com/revokd/revokd/internal/testkit/wait"
 )
 
 const instanceVariable = "EMBEDDED_TEST_INSTANCE"
@@ -36,7 +37,7 @@ type instanceConfig struct {
 
 func init() {
 	if text := os.Getenv(instanceVariable); text != "" {
-		instance = func() {
+		runInstance = func() {
 			if err := serve(text); err != nil {
 				log.Fatal(err)
 			}
@@ -51,6 +52,7 @@ func serve(text string) error {
 	if err := json.Unmarshal([]byte(text), &c); err != nil {
 		return err
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	n, err := Start(ctx, Config{
@@ -60,6 +62,7 @@ func serve(text string) error {
 	if err != nil {
 		return err
 	}
+
 	protect, err := revokdhttp.Protect(n.Client, revokdauth.Config{Secret: jwtSecret})
 	if err != nil {
 		return err
@@ -78,6 +81,7 @@ func serve(text string) error {
 		}
 		fmt.Fprint(w, receipt.After)
 	})))
+
 	failed := make(chan error, 1)
 	go func() { failed <- http.ListenAndServe(c.Web, mux) }()
 	select {
@@ -89,7 +93,7 @@ func serve(text string) error {
 	return errors.Join(err, n.Close())
 }
 
-// process is an instance as the test sees it.
+// process is an instance that runs as a child process.
 type process struct {
 	t   *testing.T
 	cfg instanceConfig
@@ -98,7 +102,7 @@ type process struct {
 
 // threeProcesses returns three instances with loopback addresses of their own, which they keep across restarts.
 func threeProcesses(t *testing.T) (all []*process) {
-	secret, network := alone(t).ClusterSecretFile, fmt.Sprintf("127.%d.%d.", 1+rand.N(250), rand.N(250))
+	secret, network := singleNodeConfig(t).ClusterSecretFile, fmt.Sprintf("127.%d.%d.", 1+rand.N(250), rand.N(250))
 	var ports, join []string
 	for range 3 {
 		ln, err := net.Listen("tcp", network+"1:0")
@@ -108,6 +112,7 @@ func threeProcesses(t *testing.T) (all []*process) {
 		defer ln.Close()
 		ports = append(ports, fmt.Sprint(":", ln.Addr().(*net.TCPAddr).Port))
 	}
+
 	for i := range 3 {
 		join = append(join, fmt.Sprint(network, i+1, ports[1]))
 	}
@@ -140,19 +145,20 @@ func (p *process) stop(how syscall.Signal) {
 		p.t.Fatal(err)
 	}
 	if err := p.cmd.Wait(); err != nil && how != syscall.SIGKILL {
-		p.t.Errorf("%s: %v", p.cfg.Name, err)
+		p.t.Errorf("%s exits with %v after the signal %q, want success", p.cfg.Name, err, how)
 	}
 }
 
 var web = &http.Client{Transport: &http.Transport{}, Timeout: time.Minute}
 
-// call returns the status 0 if the instance is down.
+// call posts to the instance with a JWT and an optional consistency token. The status is 0 if the instance is down.
 func (p *process) call(path, token, after string) (status int, body string) {
 	r, _ := http.NewRequest(http.MethodPost, "http://"+p.cfg.Web+path, nil) // the URL is valid
 	r.Header.Set("Authorization", "Bearer "+token)
 	if after != "" {
 		r.Header.Set(client.HeaderAfter, after)
 	}
+
 	res, err := web.Do(r)
 	if err != nil {
 		return 0, ""
@@ -165,13 +171,9 @@ func (p *process) call(path, token, after string) (status int, body string) {
 	return res.StatusCode, string(b)
 }
 
-func until(t *testing.T, what string, ok func() bool) {
+func waitUntil(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); !ok(); time.Sleep(5 * time.Millisecond) { // between polls
-		if time.Now().After(deadline) {
-			t.Fatal("never: ", what)
-		}
-	}
+	wait.For(t, 2*time.Minute, what, ok)
 }
 
 // users log out at random instances, and ask all instances about revoked and good tokens.
@@ -217,11 +219,11 @@ func (u *users) run(ctx context.Context, name string) {
 	}
 }
 
-// goOn waits for further logouts.
-func (u *users) goOn(what string) {
+// awaitLogouts waits until ten more logouts have succeeded.
+func (u *users) awaitLogouts(what string) {
 	u.t.Helper()
 	n := len(u.loggedOut())
-	until(u.t, "logouts work "+what, func() bool { return len(u.loggedOut()) >= n+10 })
+	waitUntil(u.t, "logouts work "+what, func() bool { return len(u.loggedOut()) >= n+10 })
 }
 
 // restart starts instances. From their first answer on, they must accept no token that was logged out before.
@@ -231,32 +233,37 @@ func (u *users) restart(list ...*process) {
 	for _, p := range list {
 		p.start()
 	}
+
 	for _, p := range list {
-		until(u.t, p.cfg.Name+" is ready", func() bool {
+		waitUntil(u.t, p.cfg.Name+" is ready", func() bool {
 			if len(revoked) > 0 {
 				u.want(http.StatusUnauthorized, p, revoked[len(revoked)-1], "")
 			}
 			status, _ := p.call("/ready", "", "")
 			return status == http.StatusOK
 		})
+
 		if status, _ := p.call("/me", sign("good"), ""); status != http.StatusOK {
-			u.t.Errorf("%s is ready, and answers %d for a good token", p.cfg.Name, status)
+			u.t.Errorf("%s is ready and answers %d for a good token, want 200", p.cfg.Name, status)
 		}
 		for _, token := range revoked {
 			if status, _ := p.call("/me", token, ""); status != http.StatusUnauthorized {
-				u.t.Fatalf("%s has lost a revocation: status %d", p.cfg.Name, status)
+				u.t.Fatalf("%s answers %d for a token revoked before its restart, want 401", p.cfg.Name, status)
 			}
 		}
 	}
 }
 
-// Three processes lose no revocation and give no wrong verdict: under kills, a rolling restart, and the loss of power.
+// Three instances lose no revocation and give no wrong verdict while they are killed or restarted, one by one or all at
+// once.
 func TestThreeInstances(t *testing.T) {
 	t.Parallel()
 	all := threeProcesses(t)
 	defer web.CloseIdleConnections()
 	u := &users{t: t, all: all}
 	u.restart(all...)
+
+	// Users log out and check tokens throughout the test.
 	ctx, cancel := context.WithCancel(t.Context())
 	var load sync.WaitGroup
 	defer load.Wait()
@@ -264,18 +271,22 @@ func TestThreeInstances(t *testing.T) {
 	for _, name := range []string{"a", "b", "c"} {
 		load.Go(func() { u.run(ctx, name) })
 	}
-	u.goOn("at the start")
+	u.awaitLogouts("at the start")
+
+	// Stop each instance in turn, first by force and then gracefully.
 	for _, how := range []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM} {
 		for _, p := range all {
 			p.stop(how)
-			u.goOn("without " + p.cfg.Name)
+			u.awaitLogouts("without " + p.cfg.Name)
 			u.restart(p)
 		}
 	}
+
+	// Kill all at once.
 	for _, p := range all {
 		p.stop(syscall.SIGKILL)
 	}
 	u.restart(all...)
-	u.goOn("after all were killed")
+	u.awaitLogouts("after all were killed")
 	t.Logf("%d logouts, %d verdicts", len(u.loggedOut()), u.verdicts.Load())
 }

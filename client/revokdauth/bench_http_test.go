@@ -74,7 +74,7 @@ func BenchmarkMiddleware(b *testing.B) {
 	usual := issue(0)
 	row := func(name string, headers []string, h http.Handler) {
 		measure := sync.OnceValues(func() (ns, ratio float64) { // the rounds are fixed, whatever b.N is
-			return takeTurns(headers, h, golangJWT(secret, nil, own))
+			return timeAlternately(headers, h, golangJWT(secret, nil, own))
 		})
 		b.Run(name, func(b *testing.B) {
 			ns, ratio := measure()
@@ -119,9 +119,9 @@ func golangJWT(secret []byte, c *client.Client, next http.Handler) http.Handler 
 	})
 }
 
-// takeTurns returns the time of a request to ours and its ratio to theirs, after ours has seen each token once. It
-// uses one processor and adds up all turns, so that the work of the garbage collector counts.
-func takeTurns(headers []string, ours, theirs http.Handler) (ns, ratio float64) {
+// timeAlternately returns the time of a request to ours and its ratio to theirs, after ours has seen each token once.
+// It uses one processor and adds up all turns, so that the work of the garbage collector counts.
+func timeAlternately(headers []string, ours, theirs http.Handler) (ns, ratio float64) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil)
 	r.Header.Set("Authorization", "")

@@ -225,7 +225,8 @@ func (w *world) compare(i, variant int) {
 			// The client's clock follows the node's with a delay, so an answer can also change between two changes.
 			again, _ := way.plain(ctx, t.raw, after)
 			if again == want && version%2 == 0 && version == w.version.Load() {
-				w.t.Errorf("%s, variant %d, %v: %q with the cache, %q without", way.name, variant, t.claims, got, want)
+				w.t.Errorf("%s, variant %d, claims %v: the answer with the cache is %q, want %q as without it",
+					way.name, variant, t.claims, got, want)
 			}
 		}
 		status, _, _ := strings.Cut(got, " ")
@@ -447,7 +448,7 @@ func (w *world) RoundTrip(*http.Request) (*http.Response, error) {
 }
 
 // A check that a node serves from its cache still passes the token's payload and key id to Checker.OnSample, which a
-// sidecar needs. With Parse, as for introspection, it still returns the parsed token.
+// sidecar needs. With NeedsToken, as for introspection, it still returns the parsed token.
 func TestCachedTokenOnNode(t *testing.T) {
 	w := newWorld(t, 0)
 	c := service.NewChecker(service.NewNodeReplica(w.node, w.clock), w.verifiers[0], hclog.NewNullLogger())
@@ -471,13 +472,13 @@ func TestCachedTokenOnNode(t *testing.T) {
 
 	q.NeedsToken = true
 	if a := c.Check(t.Context(), q); a.Token == nil || a.Token.Payload != claims {
-		t.Errorf("Check with Parse has the token %+v, want the payload %s", a.Token, claims)
+		t.Errorf("Check with NeedsToken has the token %+v, want the payload %s", a.Token, claims)
 	}
 }
 
 // Check trusts its caller to have verified the signature, so what it caches must not make a Verifier accept a forged
 // token. Nor may it make the client of another cluster accept a token that is revoked there.
-func TestCheckVerifiesNothing(t *testing.T) {
+func TestCacheOfCheckIsNotTrustedElsewhere(t *testing.T) {
 	w := newWorld(t, 0)
 	now := time.Now().Unix()
 	claims := fmt.Sprintf(`{"sub":"alice","iat":%d,"exp":%d}`, now-60, now+600)

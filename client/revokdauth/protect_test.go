@@ -1,7 +1,6 @@
 package revokdauth_test
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto"
@@ -20,7 +19,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -31,6 +29,7 @@ import (
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
 	"github.com/revokd/revokd/client/revokdhttp"
+	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/revokdtest"
 	"github.com/revokd/revokd/token"
@@ -123,7 +122,7 @@ func eachProtection(t *testing.T, test func(*testing.T, *revokdtest.Node, call),
 
 // A good token gets 200, and a missing, invalid or revoked one 401, also if it was accepted before. While the client
 // cannot tell whether a token is revoked, the status is 503.
-func TestAnswers(t *testing.T) {
+func TestStatusFollowsVerdict(t *testing.T) {
 	eachProtection(t, func(t *testing.T, n *revokdtest.Node, c call) {
 		good, revoked := n.Token("alice"), n.Token("bob")
 		short := n.Token("alice", revokdtest.Claims{"exp": time.Now().Unix() + 2})
@@ -168,7 +167,7 @@ func TestFailOpen(t *testing.T) {
 
 // In Filter mode the replica's table lacks the older revocations, so the cache must not answer from it. The client
 // therefore makes no [revocation.Summary], which the cache would check in place of the claims.
-func TestFilterMode(t *testing.T) {
+func TestCacheDoesNotAnswerInFilterMode(t *testing.T) {
 	eachProtection(t, func(t *testing.T, n *revokdtest.Node, c call) {
 		raw := n.Token("alice")
 		c.expect(t, "a good token", raw, 200)
@@ -242,13 +241,14 @@ func TestUserAndClaims(t *testing.T) {
 				t.Errorf("Decode gives the name %q, %v; want %q, nil", decoded.Name, err, want)
 			}
 			if printed := fmt.Sprint(ctx); strings.Contains(printed, "eyJ") { // how each JWT begins
-				t.Error("a printed context shows the token")
+				t.Errorf("fmt.Sprint(ctx) = %q, want no token in it", printed)
 			}
 		}
 
 		ctx := t.Context()
 		if revokdauth.User(ctx) != "" || revokdauth.Claims(ctx) != nil || revokdauth.Decode(ctx, new(any)) == nil {
-			t.Error("a context without a request has a token")
+			t.Errorf("outside a request: User = %q, Claims = %v, Decode = %v; want no user, no claims and an error",
+				revokdauth.User(ctx), revokdauth.Claims(ctx), revokdauth.Decode(ctx, new(any)))
 		}
 	}, revokdtest.WithUserClaim("account"))
 }
@@ -337,10 +337,11 @@ func TestInnerClaimsWin(t *testing.T) {
 		for name, ctx := range inner {
 			c := revokdauth.Claims(ctx)
 			if c == nil || revokdhttp.FromContext(ctx) != c {
-				t.Errorf("%s: FromContext does not have the claims of the JWT", name)
+				t.Errorf("%s: FromContext = %p, want the non-nil claims of the JWT, %p",
+					name, revokdhttp.FromContext(ctx), c)
 			}
-			if revokdhttp.FromContext(revokdhttp.NewContext(ctx, key)) != key {
-				t.Errorf("%s: the JWT hides a credential that was accepted after it", name)
+			if got := revokdhttp.FromContext(revokdhttp.NewContext(ctx, key)); got != key {
+				t.Errorf("%s: FromContext after NewContext = %p, want the newer claims, %p", name, got, key)
 			}
 		}
 	})
@@ -357,6 +358,7 @@ func TestCookieAndOnErrorOptions(t *testing.T) {
 				refused = r
 				w.WriteHeader(http.StatusFound)
 			})))(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+
 		for _, c := range []struct {
 			header, value string
 			status        int
@@ -373,7 +375,8 @@ func TestCookieAndOnErrorOptions(t *testing.T) {
 			r.Header.Set(c.header, c.value)
 			handler.ServeHTTP(w, r)
 			if w.Code != c.status || refused.Challenge != c.challenge {
-				t.Errorf("%s: %d %q, want %d %q", c.header, w.Code, refused.Challenge, c.status, c.challenge)
+				t.Errorf("GET with the header %s: status %d and challenge %q, want %d and %q",
+					c.header, w.Code, refused.Challenge, c.status, c.challenge)
 			}
 		}
 	})
@@ -464,40 +467,22 @@ func TestRevokedKey(t *testing.T) {
 	})
 }
 
-// logBuffer is a log that a test may read while the client writes to it.
-type logBuffer struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (l *logBuffer) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(b)
-}
-
-func (l *logBuffer) count(s string) int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return strings.Count(l.text.String(), s)
-}
-
 // If a genuine token is refused for lack of a setting, the log names that setting once, because a 401 does not. Forged
 // tokens must not cause that advice.
 func TestLogNamesTheSetting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log := new(logBuffer)
+		log := new(logtest.Buffer)
 		n := revokdtest.New(t, revokdtest.WithClient(client.Config{Slog: slog.New(slog.NewTextHandler(log, nil))}))
 		c := protections["http"](n.Client, revokdauth.Config{Secret: n.Secret})
 		c.expect(t, "a forged token", signed(jwt.SigningMethodHS256, []byte("another secret"), "k1"), 401)
-		if log.count("Config.") != 0 {
-			t.Error("a forged token has caused advice")
+		if log.Count("Config.") != 0 {
+			t.Errorf("the log after a forged token is %q, want no advice about Config", log)
 		}
 
 		c.expect(t, "no exp", n.Token("alice", revokdtest.Claims{"exp": nil}), 401)
 		c.expect(t, "a kid", signed(jwt.SigningMethodHS256, n.Secret, "k1"), 401)
 		for _, field := range []string{"Config.AllowNoExpiry", "Config.KeyID"} {
-			if got := log.count(field); got != 1 {
+			if got := log.Count(field); got != 1 {
 				t.Errorf("the log names %s %d times, want once", field, got)
 			}
 		}
@@ -602,10 +587,11 @@ func TestKeySetIsRefreshedUntilClose(t *testing.T) {
 	})
 }
 
-// No node sees the token of a user whom the provider's session locks out, so the service must name that cause.
+// An identity provider may go on issuing tokens for a session that was logged out, which locks the user out. No node
+// sees those tokens, so the service must log that cause itself.
 func TestLateTokenOfProviderIsLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log, set, key := new(logBuffer), new(keySet), ed25519.NewKeyFromSeed(make([]byte, 32))
+		log, set, key := new(logtest.Buffer), new(keySet), ed25519.NewKeyFromSeed(make([]byte, 32))
 		n := revokdtest.New(t, revokdtest.WithClient(client.Config{Slog: slog.New(slog.NewTextHandler(log, nil))}))
 		set.publish("k", key)
 		c := protections["http"](n.Client, revokdauth.Config{
@@ -620,8 +606,8 @@ func TestLateTokenOfProviderIsLogged(t *testing.T) {
 			jwt.MapClaims{"iss": "i", "sub": "ann", "sid": "s", "iat": now, "exp": now + 60})
 		late.Header["kid"] = "k"
 		c.expect(t, "a later token of the session", must(late.SignedString(key)), 401)
-		if log.count("provider_session") != 1 || log.count("withdraw") != 0 {
-			t.Error("the log does not name the provider's session as the only cause")
+		if log.Count("provider_session") != 1 || log.Count("withdraw") != 0 {
+			t.Errorf("the log is %q, want provider_session once, and no advice to withdraw", log)
 		}
 	})
 }

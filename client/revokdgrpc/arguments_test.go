@@ -120,9 +120,9 @@ func TestBadArguments(t *testing.T) {
 				s := newService(t, mode)
 				s.closes = name == "client.Client.Close"
 				for range 2 { // the watchers take other paths before the first revocation than after it
-					stillFollows := s.watch(s.client)
+					wantRevocationSeen := s.watch(s.client)
 					s.callAll(name, fn)
-					stillFollows()
+					wantRevocationSeen()
 				}
 			})
 		}
@@ -208,7 +208,7 @@ type service struct {
 
 func newService(t *testing.T, mode client.Mode) *service {
 	s := &service{T: t, config: client.Config{
-		Addrs: []string{startNode(t)}, Mode: mode, AskTimeout: patience, Slog: slog.New(slog.DiscardHandler),
+		Addrs: []string{startNode(t)}, Mode: mode, AskTimeout: hangTimeout, Slog: slog.New(slog.DiscardHandler),
 	}}
 	s.config.Store.Heap, s.config.Store.Shards = true, 1
 	s.keys = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -223,7 +223,7 @@ func newService(t *testing.T, mode client.Mode) *service {
 // open returns a new client that is ready, and closes it when the test ends.
 func (s *service) open() *client.Client {
 	c := must(client.Open(s.Context(), s.config))
-	s.Cleanup(func() { s.within("Close", func() { _ = c.Close() }) })
+	s.Cleanup(func() { s.runWithTimeout("Close", func() { _ = c.Close() }) })
 	return must(c, c.Ready(s.Context()))
 }
 
@@ -235,11 +235,11 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// patience is how long a call may take. It is so long that only a deadlock exceeds it.
-const patience = time.Minute
+// hangTimeout is how long a call may take. It is so long that only a deadlock exceeds it.
+const hangTimeout = time.Minute
 
-// within runs f, and fails the test if f has not returned after patience.
-func (s *service) within(what string, f func()) {
+// runWithTimeout runs f, and fails the test if f has not returned after hangTimeout.
+func (s *service) runWithTimeout(what string, f func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -247,8 +247,8 @@ func (s *service) within(what string, f func()) {
 	}()
 	select {
 	case <-done:
-	case <-time.After(patience):
-		s.Errorf("%s hangs", what)
+	case <-time.After(hangTimeout):
+		s.Errorf("%s hangs, want it to return runWithTimeout %s", what, hangTimeout)
 	}
 }
 
@@ -264,14 +264,14 @@ func (s *service) token() (string, *revocation.Claims) {
 }
 
 // watch registers a token with c. The function that it returns revokes that token, and expects c to notice.
-func (s *service) watch(c *client.Client) (stillFollows func()) {
+func (s *service) watch(c *client.Client) (wantRevocationSeen func()) {
 	raw, claims := s.token()
 	fired := make(chan revocation.Verdict, 2)
 	register := func() { c.OnRevoked(claims, func(v revocation.Verdict) { fired <- v }) }
-	s.within("OnRevoked", register)
+	s.runWithTimeout("OnRevoked", register)
 
 	return func() {
-		s.within("the replica", func() {
+		s.runWithTimeout("the replica", func() {
 			register()
 			if err := errors.Join(c.Ready(s.Context()), c.AllowNow(s.Context(), claims)); err != nil {
 				s.Errorf("Ready and AllowNow(a good token) = %v, want nil", err)
@@ -294,7 +294,7 @@ func (s *service) callAll(name string, fn reflect.Value) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	start := func(what string, args []reflect.Value, valid bool) {
-		calls.Go(func() { s.within(what, func() { s.call(what, fn, args, valid) }) })
+		calls.Go(func() { s.runWithTimeout(what, func() { s.call(what, fn, args, valid) }) })
 	}
 
 	start(name, s.arguments(fn.Type()), true)
@@ -314,7 +314,7 @@ func (s *service) callAll(name string, fn reflect.Value) {
 func (s *service) call(what string, fn reflect.Value, args []reflect.Value, valid bool) {
 	defer func() {
 		if p := recover(); p != nil && valid {
-			s.Errorf("%s panics with valid arguments: %v", what, p)
+			s.Errorf("%s panics with %v, want no panic for valid arguments", what, p)
 		}
 	}()
 	for _, arg := range args {
@@ -360,7 +360,7 @@ func (s *service) use(what string, result reflect.Value, valid bool) {
 	case revokdhttp.Option:
 		calls = append(calls, reflect.ValueOf(must(revokdhttp.Protect(s.client, s.auth(), v))))
 	case func(): // stop is not called at once, so that the registration lives to see revocations
-		s.Cleanup(func() { s.within(what+": stop", v) })
+		s.Cleanup(func() { s.runWithTimeout(what+": stop", v) })
 	case http.Handler:
 		calls = append(calls, reflect.ValueOf(v.ServeHTTP))
 	case http.RoundTripper:

@@ -63,7 +63,8 @@ func wantStatus(t *testing.T, what string, err error, want int) {
 		t.Errorf("%s: revokdgrpc.RefusalOf(%v) = %v with %v, want %v", what, err, got, s.Details(), code)
 	}
 	if strings.Contains(r.Description+s.Message(), "secret") {
-		t.Errorf("%s: a response shows the error: %q, %q", what, r.Description, s.Message())
+		t.Errorf("%s: RefusalOf has the messages %q and %q, want them without the text of the error",
+			what, r.Description, s.Message())
 	}
 }
 
@@ -139,14 +140,15 @@ func exportedErrors() (names []string) {
 	return names
 }
 
-// refusing is an HTTP transport that fails the calls whose path begins with prefix, as if the node had returned err().
-type refusing struct {
+// refusingTransport is an HTTP transport that fails the calls whose path begins with prefix, as if the node had
+// returned err().
+type refusingTransport struct {
 	http.RoundTripper
 	prefix string
 	err    func() error
 }
 
-func (n refusing) RoundTrip(r *http.Request) (*http.Response, error) {
+func (n refusingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if !strings.HasPrefix(r.URL.Path, n.prefix) {
 		return n.RoundTripper.RoundTrip(r)
 	}
@@ -160,7 +162,7 @@ func (n refusing) RoundTrip(r *http.Request) (*http.Response, error) {
 // openRefused opens a client whose calls fail with err() if their path begins with prefix. It retries without delay.
 func openRefused(ctx context.Context, addr, prefix string, err func() error) (*client.Client, error) {
 	ctx = clientapi.WithHooks(ctx, clientapi.Hooks{Transport: func(base http.RoundTripper) http.RoundTripper {
-		return refusing{base, prefix, err}
+		return refusingTransport{base, prefix, err}
 	}})
 	return client.Open(ctx, client.Config{
 		Addrs: []string{addr}, MinBackoff: time.Microsecond, MaxBackoff: time.Microsecond,

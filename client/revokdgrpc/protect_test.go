@@ -36,7 +36,7 @@ func (i interceptor) expect(t *testing.T, what, raw string, want codes.Code) {
 	for range 3 {
 		ran := false
 		if got := i.call(raw, "", func(context.Context) { ran = true }); got != want || ran != (want == codes.OK) {
-			t.Errorf("%s: %v, want %v; the method ran: %v", what, got, want, ran)
+			t.Errorf("%s: the call ends with %v, want %v; the method ran: %v", what, got, want, ran)
 			return
 		}
 	}
@@ -106,7 +106,7 @@ func eachInterceptor(t *testing.T, test func(*testing.T, *revokdtest.Node, inter
 
 // A good token gets OK, and a missing, malformed or revoked one Unauthenticated. While the client cannot tell whether a
 // token is revoked, the code is Unavailable.
-func TestAnswers(t *testing.T) {
+func TestCodeFollowsVerdict(t *testing.T) {
 	eachInterceptor(t, func(t *testing.T, n *revokdtest.Node, i interceptor) {
 		good, revoked := n.Token("alice"), n.Token("bob")
 		i.expect(t, "before the logout", revoked, codes.OK)
@@ -168,7 +168,8 @@ func TestMethodGetsUserAndClaims(t *testing.T) {
 			}
 			c := revokdauth.Claims(ctx)
 			if c == nil || revokdhttp.FromContext(ctx) != c || revokdgrpc.FromContext(ctx) != c {
-				t.Error("FromContext does not have the claims of the JWT")
+				t.Errorf("FromContext = %p for HTTP and %p for gRPC, want the non-nil claims of the JWT, %p",
+					revokdhttp.FromContext(ctx), revokdgrpc.FromContext(ctx), c)
 			}
 		})
 		if got != codes.OK {

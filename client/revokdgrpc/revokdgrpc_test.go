@@ -85,6 +85,7 @@ func newEnv() *env {
 			c := new(revocation.Claims)
 			return c, c.Set("jti", revocation.String(token))
 		}),
+
 		Allow: func(c *revocation.Claims) error {
 			jti, _ := c.Lookup("jti").AsString()
 			switch {

@@ -74,8 +74,8 @@ func wantNoSetCookie(t *testing.T, what string, w *httptest.ResponseRecorder) {
 	}
 }
 
-// A browser that logs out sees open pages as a guest at once. One that is logged out from elsewhere does after a
-// reload. A session that the logout spares keeps its cookie, whichever function the handler was given.
+// A logout clears the cookie of the browser that asked for it. Another browser whose session it has ended loses its
+// cookie with its next request. A session that stays valid keeps its cookie, even if the logout function is wrapped.
 func TestLogoutClearsCookie(t *testing.T) {
 	type logoutFunc = func(context.Context, ...client.Option) (client.Receipt, error)
 	wrap := func(logout logoutFunc) logoutFunc {
@@ -84,6 +84,7 @@ func TestLogoutClearsCookie(t *testing.T) {
 			return client.Receipt{}, err
 		}
 	}
+
 	for _, mode := range []client.Mode{client.Full, client.Filter} {
 		synctest.Test(t, func(t *testing.T) {
 			n := revokdtest.New(t, revokdtest.WithClient(client.Config{Mode: mode}))
@@ -102,6 +103,7 @@ func TestLogoutClearsCookie(t *testing.T) {
 				this.want(name+", before", home, 200, "session")
 				this.want(name, protect(n, revokdhttp.LogoutHandler(c.logout), session), 204, c.this)
 				this.want(name+", afterwards", home, 200, c.this)
+
 				if c.other == "" {
 					other.want(name+", the other browser", home, 401, "")
 				}
@@ -175,7 +177,8 @@ func TestRejectionClearsCookie(t *testing.T) {
 	})
 }
 
-// Only the named cookie is cleared, and only if it has Path=/ and no Domain. A name with a prefix needs Secure.
+// Only the named cookie is cleared, and only if it has Path=/ and no Domain. If its name begins with __Host- or
+// __Secure-, the header that clears it has the attribute Secure, as browsers require.
 func TestWhichCookieIsCleared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
@@ -207,6 +210,7 @@ func TestOnErrorAndCookie(t *testing.T) {
 		keep := func(w http.ResponseWriter, _ *http.Request) { w.Header().Del("Set-Cookie") }
 		loggedIn(t, revoked).want("the header is deleted", onError(keep), 200, "session")
 
+		// A new cookie replaces the cleared one, whether it is set by OnError or by a handler in front.
 		home := protect(n, greet, session)
 		renew := func(w http.ResponseWriter, _ *http.Request) {
 			http.SetCookie(w, &http.Cookie{Name: "session", Value: n.Token("ann"), Path: "/"})
@@ -222,6 +226,7 @@ func TestOnErrorAndCookie(t *testing.T) {
 		}), 401, "session")
 		b.want("after a renewal in front", home, 200, "session")
 
+		// OnError may try the token with another key. The first refusal must not have cleared the cookie.
 		former := revokdtest.New(t)
 		either := onError(protect(former, greet, session).ServeHTTP)
 		loggedIn(t, former.Token("ann")).want("a second key", either, 200, "session")
@@ -230,7 +235,7 @@ func TestOnErrorAndCookie(t *testing.T) {
 	})
 }
 
-// Of Cookie and TokenFrom the later one counts, and only Cookie clears anything.
+// If both Cookie and TokenFrom are given, the later option wins. Only Cookie makes responses clear a cookie.
 func TestOnlyCookieOptionClears(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
@@ -245,7 +250,8 @@ func TestOnlyCookieOptionClears(t *testing.T) {
 	})
 }
 
-// Behind several middlewares a logout ends the session of the innermost token. Each cookie goes by its own token.
+// Behind nested middleware, a logout ends the session of the innermost token. Each cookie is cleared only if its own
+// token is revoked.
 func TestNestedCookies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
@@ -272,7 +278,7 @@ func TestNestedCookies(t *testing.T) {
 	})
 }
 
-// A request with a bearer token allocates its context and its copy, and nothing for cookies.
+// A request with a bearer token makes two allocations, for the new context and the copy of the request.
 func TestBearerAllocations(t *testing.T) {
 	n := revokdtest.New(t)
 	h := protect(n, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))

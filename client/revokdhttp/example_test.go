@@ -51,6 +51,7 @@ func ExampleNew() {
 	if err != nil {
 		panic(err)
 	}
+
 	handler := protect(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "welcome") }))
 	for _, token := range []string{"good", "stolen"} {
 		r := httptest.NewRequest(http.MethodGet, "/", nil)

@@ -122,6 +122,7 @@ func TestAnonymousRequest(t *testing.T) {
 				}
 			}
 
+			// OnRevoked treats nil claims as revoked, so its callback must run.
 			closed := make(chan struct{})
 			defer n.OnRevoked(claims, func(revocation.Verdict) { close(closed) })()
 			<-closed
@@ -149,7 +150,8 @@ func TestLogoutHandlerEndsTheRightSessions(t *testing.T) {
 			want := func(what string, w *httptest.ResponseRecorder, status int) {
 				t.Helper()
 				if w.Code != status || (w.Header().Get("Allow") != "") != (status == 405) {
-					t.Errorf("%s, %s: %d %v, want %d", name, what, w.Code, w.Header(), status)
+					t.Errorf("%s, %s: status %d with the headers %v, want %d, and Allow only with 405",
+						name, what, w.Code, w.Header(), status)
 				}
 			}
 

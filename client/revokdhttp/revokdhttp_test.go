@@ -69,7 +69,7 @@ func wrap(t *testing.T, cfg Config) http.Handler {
 
 // Each kind of failure gets its status, headers and body, with and without OnError. OnError gets the cause, but the
 // response does not show it. The token's word chooses the failure, as fakeConfig lists.
-func TestAnswers(t *testing.T) {
+func TestEachFailureHasItsResponse(t *testing.T) {
 	const invalid = `Bearer realm="r", error="invalid_token", error_description="The access token `
 	const malformed = `Bearer realm="r", error="invalid_request", ` +
 		`error_description="The credentials of the request are not well-formed"`

@@ -48,7 +48,7 @@ func TestConsistencyTokenReachesNextService(t *testing.T) {
 		}
 		defer res.Body.Close()
 		if len(call.Header[client.HeaderAfter]) != 0 {
-			t.Error("the request of the caller was changed")
+			t.Errorf("Transport has changed the caller's headers to %v, want them unchanged", call.Header)
 		}
 		w.WriteHeader(res.StatusCode)
 	})))

@@ -15,7 +15,7 @@ import (
 func BenchmarkClaims(b *testing.B) {
 	secret := []byte("0123456789abcdef0123456789abcdef")
 	keys := func(*jwt.Token) (any, error) { return secret, nil }
-	tokens := make([]string, 1<<15) // more than are remembered
+	tokens := make([]string, 1<<15) // more than fit into the cache
 	for i := range tokens {
 		id := fmt.Sprintf("%036d", i)
 		t := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{

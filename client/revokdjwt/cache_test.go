@@ -19,7 +19,7 @@ import (
 )
 
 // configFor returns a configuration that verifies with the key of p at the fixed time now, and finds nothing revoked.
-func configFor(p pair) Config {
+func configFor(p keyPair) Config {
 	return Config{
 		Allow:      func(*revocation.Claims) error { return nil },
 		Keys:       func(*jwt.Token) (any, error) { return p.public, nil },
@@ -28,7 +28,7 @@ func configFor(p pair) Config {
 }
 
 // mint returns a token that is valid for a minute. more has further JSON members, each with a comma before it.
-func (p pair) mint(more string) string {
+func (p keyPair) mint(more string) string {
 	return p.sign(`{"alg":"`+p.method.Alg()+`","kid":"k"}`,
 		fmt.Sprintf(`{"iss":%q,"exp":%d%s}`, issuer, now.Unix()+60, more))
 }
@@ -46,10 +46,13 @@ func wantClaimsErr(t *testing.T, what string, v *Verifier, raw string, want erro
 
 // A cached token is neither parsed nor verified again, even if Keys returns another copy of the key each time.
 // Allocations show that: those steps take many, and copying the cached claims takes one.
-func TestSeenIsNotVerifiedAgain(t *testing.T) {
-	for _, p := range pairs() {
+func TestCachedTokenIsNotVerifiedAgain(t *testing.T) {
+	for _, p := range keyPairs() {
 		for _, remember := range []int64{0, -1} { // the default cache, and none
-			copies := []any{p.fresh(), jwt.VerificationKeySet{Keys: []jwt.VerificationKey{"other", p.fresh()}}}
+			copies := []any{
+				p.clonePublic(),
+				jwt.VerificationKeySet{Keys: []jwt.VerificationKey{"other", p.clonePublic()}},
+			}
 			calls := 0
 			cfg := configFor(p)
 			cfg.Remember, cfg.Keys = remember, func(*jwt.Token) (any, error) { calls++; return copies[calls%2], nil }
@@ -69,12 +72,12 @@ func TestSeenIsNotVerifiedAgain(t *testing.T) {
 // A cached token is refused while its key is overwritten in place with another one, and passes again when the key is
 // restored.
 func TestKeyChangedInPlace(t *testing.T) {
-	for n, p := range pairs() {
-		cfg, key := configFor(p), p.fresh()
+	for n, p := range keyPairs() {
+		cfg, key := configFor(p), p.clonePublic()
 		cfg.Keys = func(*jwt.Token) (any, error) { return key, nil }
 		v, raw := must(New(cfg)), p.mint("")
 		wantClaimsErr(t, "before", v, raw, nil)
-		pairs()[n^1].overwrite(key) // the other key of the same type
+		keyPairs()[n^1].overwrite(key) // the other key of the same type
 		wantClaimsErr(t, p.method.Alg(), v, raw, jwt.ErrTokenSignatureInvalid)
 		p.overwrite(key)
 		wantClaimsErr(t, "changed back", v, raw, nil)
@@ -84,9 +87,10 @@ func TestKeyChangedInPlace(t *testing.T) {
 // A cached token is refused once its key is deleted from the key set, and also when another key takes its id. The set
 // is the store that MicahParks/keyfunc uses.
 func TestKeyLeavesItsSet(t *testing.T) {
-	ctx, store, p := t.Context(), jwkset.NewMemoryStorage(), pairs()[2]
-	publish := func(p pair) {
-		jwk := must(jwkset.NewJWKFromKey(p.fresh(), jwkset.JWKOptions{Metadata: jwkset.JWKMetadataOptions{KID: "k"}}))
+	ctx, store, p := t.Context(), jwkset.NewMemoryStorage(), keyPairs()[2]
+	publish := func(p keyPair) {
+		jwk := must(jwkset.NewJWKFromKey(p.clonePublic(),
+			jwkset.JWKOptions{Metadata: jwkset.JWKMetadataOptions{KID: "k"}}))
 		if err := store.KeyReplaceAll(ctx, []jwkset.JWK{jwk}); err != nil {
 			t.Fatalf("KeyReplaceAll: %v", err)
 		}
@@ -101,14 +105,14 @@ func TestKeyLeavesItsSet(t *testing.T) {
 	wantClaimsErr(t, "published", v, raw, nil)
 	must(store.KeyDelete(ctx, "k"))
 	wantClaimsErr(t, "deleted", v, raw, jwkset.ErrKeyNotFound)
-	publish(pairs()[3])
+	publish(keyPairs()[3])
 	wantClaimsErr(t, "replaced", v, raw, jwt.ErrTokenSignatureInvalid)
 }
 
 // The exp and nbf of a cached token are checked at each request, to the nanosecond. The token is valid from
 // token.MaxEarly before its nbf until 65 s after it: a minute, and 5 s of leeway.
-func TestTimesOfARememberedToken(t *testing.T) {
-	p, clock := pairs()[0], now
+func TestTimesOfCachedTokenAreChecked(t *testing.T) {
+	p, clock := keyPairs()[0], now
 	cfg := configFor(p)
 	cfg.Leeway, cfg.Now = 5*time.Second, func() time.Time { return clock }
 	v, raw := must(New(cfg)), p.mint(fmt.Sprintf(`,"nbf":%d`, now.Unix()))
@@ -138,9 +142,9 @@ func (r remote) Verify(string, []byte, any) error { return *r.answer }
 
 // A signing method that the application has registered verifies every request, because its verdict on the same token
 // can change.
-func TestOwnMethodIsAskedEachTime(t *testing.T) {
+func TestCustomSigningMethodVerifiesEachRequest(t *testing.T) {
 	var answer error
-	p := pairs()[0]
+	p := keyPairs()[0]
 	p.method = remote{p.method, &answer}
 	jwt.RegisterSigningMethod("remote", func() jwt.SigningMethod { return p.method })
 	v, raw := must(New(configFor(p))), p.mint("")
@@ -152,7 +156,7 @@ func TestOwnMethodIsAskedEachTime(t *testing.T) {
 // The revocation check gets each claim exactly as the token has it. A name in another case, JSON escapes or a number
 // that a float64 would round must not hide a revoked token, whatever type the caller decodes into.
 func TestDecodingHidesNoRevokedClaim(t *testing.T) {
-	p := pairs()[0]
+	p := keyPairs()[0]
 	for _, newClaims := range []func() jwt.Claims{nil, func() jwt.Claims { return new(jwt.RegisteredClaims) }} {
 		for more, want := range map[string]error{
 			`,"jti":"revoked","JTI":"good"`:      client.ErrRevoked,
@@ -180,8 +184,8 @@ func TestDecodingHidesNoRevokedClaim(t *testing.T) {
 
 // The cache accepts only the exact text of a verified token, even if another text has the same hash, or the caller
 // overwrites the string's memory.
-func TestRememberedIsExact(t *testing.T) {
-	p := pairs()[0]
+func TestCacheMatchesOnlyExactToken(t *testing.T) {
+	p := keyPairs()[0]
 	v, raw := must(New(configFor(p))), p.mint(`,"jti":"a"`)
 	buffer := []byte(raw)
 	text := unsafe.String(&buffer[0], len(buffer)) // as fasthttp has its headers
@@ -201,10 +205,10 @@ func TestRememberedIsExact(t *testing.T) {
 }
 
 // Refused tokens take no room in the cache, so they cannot evict good ones.
-func TestRefusedIsNotRemembered(t *testing.T) {
-	v := must(New(configFor(pairs()[0])))
-	wantClaimsErr(t, "forged", v, pairs()[1].mint(""), jwt.ErrTokenSignatureInvalid)
-	wantClaimsErr(t, "early", v, pairs()[0].mint(`,"nbf":9999999999`), jwt.ErrTokenNotValidYet)
+func TestRefusedTokenIsNotCached(t *testing.T) {
+	v := must(New(configFor(keyPairs()[0])))
+	wantClaimsErr(t, "forged", v, keyPairs()[1].mint(""), jwt.ErrTokenSignatureInvalid)
+	wantClaimsErr(t, "early", v, keyPairs()[0].mint(`,"nbf":9999999999`), jwt.ErrTokenNotValidYet)
 	if n := v.cache.entries.Size(); n != 0 {
 		t.Errorf("the cache holds %d bytes, want 0", n)
 	}
@@ -212,7 +216,7 @@ func TestRefusedIsNotRemembered(t *testing.T) {
 
 // Requests with the same token share nothing that Keys or a caller writes to.
 func TestConcurrentRequests(t *testing.T) {
-	p := pairs()[0]
+	p := keyPairs()[0]
 	cfg := configFor(p)
 	cfg.Keys = func(t *jwt.Token) (any, error) {
 		if t.Header["kid"] != "k" {
@@ -239,7 +243,7 @@ func TestConcurrentRequests(t *testing.T) {
 					t.Errorf("request = %+v, %v; want the jti a and the kid that Keys has set", got, err)
 					return
 				}
-				spoil(got)
+				overwriteResult(got)
 			}
 		})
 	}
@@ -264,7 +268,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 
 	const room = 2 << 20
-	p := pairs()[0]
+	p := keyPairs()[0]
 	cfg := configFor(p)
 	cfg.Remember = room
 	for name, more := range map[string]string{

@@ -65,30 +65,30 @@ func reference(cfg Config, raw string) (*Token, error) {
 	return &Token{Token: parsed, Revocation: claims}, nil
 }
 
-// pair is a key that signs, and its public part.
-type pair struct {
+// keyPair is a key that signs, and its public part.
+type keyPair struct {
 	method          jwt.SigningMethod
 	private, public any
 }
 
-// pairs returns two keys each for HMAC, ECDSA, Ed25519 and RSA, in that order. So n^1 is the other key of the type of
-// n.
-var pairs = sync.OnceValue(func() (list []pair) {
+// keyPairs returns two keys each for HMAC, ECDSA, Ed25519 and RSA, in that order. So n^1 is the other key of the type
+// of n.
+var keyPairs = sync.OnceValue(func() (list []keyPair) {
 	for i := range 8 {
 		switch i / 2 {
 		case 0:
 			secret := []byte(cryptorand.Text())
-			list = append(list, pair{jwt.SigningMethodHS256, secret, secret})
+			list = append(list, keyPair{jwt.SigningMethodHS256, secret, secret})
 		case 1:
 			k := must(ecdsa.GenerateKey(elliptic.P256(), cryptorand.Reader))
-			list = append(list, pair{jwt.SigningMethodES256, k, k.Public()})
+			list = append(list, keyPair{jwt.SigningMethodES256, k, k.Public()})
 		case 2:
 			k := ed25519.NewKeyFromSeed([]byte(cryptorand.Text() + "012345"))
-			list = append(list, pair{jwt.SigningMethodEdDSA, k, k.Public()})
+			list = append(list, keyPair{jwt.SigningMethodEdDSA, k, k.Public()})
 		case 3:
 			k := must(rsa.GenerateKey(cryptorand.Reader, 1024))
 			method := []jwt.SigningMethod{jwt.SigningMethodRS256, jwt.SigningMethodPS256}[i%2]
-			list = append(list, pair{method, k, k.Public()})
+			list = append(list, keyPair{method, k, k.Public()})
 		}
 	}
 	return list
@@ -97,14 +97,14 @@ var pairs = sync.OnceValue(func() (list []pair) {
 var algorithms = []string{"HS256", "ES256", "EdDSA", "RS256", "PS256"}
 
 // sign returns a JWT with exactly this header and payload.
-func (p pair) sign(header, payload string) string {
+func (p keyPair) sign(header, payload string) string {
 	encode := base64.RawURLEncoding.EncodeToString
 	text := encode([]byte(header)) + "." + encode([]byte(payload))
 	return text + "." + encode(must(p.method.Sign(text, p.private)))
 }
 
-// fresh returns the public key at a new address, as from a key set that was fetched again.
-func (p pair) fresh() any {
+// clonePublic returns the public key at a new address, as from a key set that was fetched again.
+func (p keyPair) clonePublic() any {
 	switch k := p.public.(type) {
 	case []byte:
 		return slices.Clone(k)
@@ -119,7 +119,7 @@ func (p pair) fresh() any {
 }
 
 // overwrite copies the public key of p into the memory of key, which must have the same type.
-func (p pair) overwrite(key any) {
+func (p keyPair) overwrite(key any) {
 	switch k := key.(type) {
 	case []byte:
 		copy(k, p.public.([]byte))
@@ -134,15 +134,15 @@ func (p pair) overwrite(key any) {
 	}
 }
 
-// ownClaims is an application's claims type whose validation depends on more than the token: it fails while *closed is
-// true.
-type ownClaims struct {
+// customClaims is an application's claims type whose validation depends on more than the token: it fails while *closed
+// is true.
+type customClaims struct {
 	jwt.RegisteredClaims
 	Roles  []string `json:"roles"`
 	closed *bool
 }
 
-func (c *ownClaims) Validate() error {
+func (c *customClaims) Validate() error {
 	if *c.closed {
 		return errors.New("the shop is closed")
 	}
@@ -152,7 +152,7 @@ func (c *ownClaims) Validate() error {
 // pick returns a random element of list.
 func pick[T any](r *rand.Rand, list ...T) T { return list[r.IntN(len(list))] }
 
-// randomToken returns a token of one of the pairs. Most parts are usual, and some are odd.
+// randomToken returns a token of one of the keyPairs. Most parts are usual, and some are odd.
 func randomToken(r *rand.Rand, id int) string {
 	mostly := func(usual string, odd ...string) string {
 		if r.IntN(9) > 0 {
@@ -161,8 +161,8 @@ func randomToken(r *rand.Rand, id int) string {
 		return pick(r, odd...)
 	}
 	at := func(name string, seconds int) string { return fmt.Sprintf(`,%q:%d`, name, now.Unix()+int64(seconds)) }
-	n := r.IntN(len(pairs()))
-	p := pairs()[n]
+	n := r.IntN(len(keyPairs()))
+	p := keyPairs()[n]
 	header := mostly(`{"alg":"`+p.method.Alg()+`"`, `{"alg":"HS512"`, `{"alg":"XX"`, `{"ALG":"HS256"`) +
 		mostly(fmt.Sprintf(`,"kid":"%d"`, n), ``, `,"kid":""`, `,"kid":null`) +
 		mostly(``, `,"x5c":["a",{"b":1}]`, `,"n":1e999`) + `}`
@@ -187,8 +187,8 @@ func TestSameAsGolangJWT(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 38))
 		clock, closed, revoked := now, false, map[string]bool{}
 		keys := map[string]any{}
-		for n, p := range pairs() {
-			keys[fmt.Sprint(n)] = p.fresh()
+		for n, p := range keyPairs() {
+			keys[fmt.Sprint(n)] = p.clonePublic()
 		}
 
 		var saw []string // the tokens that Keys has seen in this request
@@ -198,7 +198,7 @@ func TestSameAsGolangJWT(t *testing.T) {
 			Algorithms: algorithms, Issuer: pick(r, issuer, issuer, ""), Audience: pick(r, nil, []string{"web"}),
 			Leeway: pick(r, 0, 1500*time.Millisecond, 90*time.Second), Now: func() time.Time { return clock },
 			Remember: pick[int64](r, 0, 0, 0, 400<<10, -1),
-			NewClaims: pick(r, nil, nil, nil, func() jwt.Claims { return &ownClaims{closed: &closed} },
+			NewClaims: pick(r, nil, nil, nil, func() jwt.Claims { return &customClaims{closed: &closed} },
 				func() jwt.Claims { return jwt.MapClaims{"aud": "web"} }),
 			Allow: func(c *revocation.Claims) error {
 				if jti, _ := c.Lookup("jti").AsString(); revoked[jti] {
@@ -222,7 +222,7 @@ func TestSameAsGolangJWT(t *testing.T) {
 				}
 				if kid == "" {
 					var set jwt.VerificationKeySet
-					for n := range pairs() {
+					for n := range keyPairs() {
 						set.Keys = append(set.Keys, keys[fmt.Sprint(n)])
 					}
 					return set, nil
@@ -242,19 +242,19 @@ func TestSameAsGolangJWT(t *testing.T) {
 		}
 
 		for step := range 100 {
-			n := r.IntN(len(pairs()))
-			kid, own, other := fmt.Sprint(n), pairs()[n], pairs()[n^1]
-			// Perhaps change the clock, a key, a revocation, or the outcome of ownClaims.Validate.
+			n := r.IntN(len(keyPairs()))
+			kid, own, other := fmt.Sprint(n), keyPairs()[n], keyPairs()[n^1]
+			// Perhaps change the clock, a key, a revocation, or the outcome of customClaims.Validate.
 			switch r.IntN(16) {
 			case 0, 1, 2:
 				clock = now.Add(pick[time.Duration](r, -2, -1, 0, 0, 1, 2, 3, 4, 93)*time.Second +
 					pick(r, -1, 0, 0, time.Second/2))
 			case 3:
-				keys[kid] = pick[any](r, nil, other.fresh(), jwt.VerificationKeySet{}, "no key")
+				keys[kid] = pick[any](r, nil, other.clonePublic(), jwt.VerificationKeySet{}, "no key")
 			case 4:
 				pick(r, own, other).overwrite(keys[kid])
 			case 5, 6:
-				keys[kid] = pick(r, own.fresh(),
+				keys[kid] = pick(r, own.clonePublic(),
 					any(jwt.VerificationKeySet{Keys: []jwt.VerificationKey{other.public, own.public}}))
 			case 7:
 				revoked[fmt.Sprint("t", n)] = r.IntN(2) == 0
@@ -289,13 +289,15 @@ func TestSameAsGolangJWT(t *testing.T) {
 			passed++
 			if !reflect.DeepEqual(got.Revocation.Copy(), want.Revocation.Copy()) ||
 				got.Token != nil && !reflect.DeepEqual(got.Token, want.Token) {
-				t.Fatalf("%s: %+v %+v, want %+v %+v", where, got.Token, got.Revocation, want.Token, want.Revocation)
+				t.Fatalf("%s: the verifier returns the token %+v and the claims %+v, want %+v and %+v",
+					where, got.Token, got.Revocation, want.Token, want.Revocation)
 			}
-			spoil(got)
+			overwriteResult(got)
 		}
 	}
+
 	if passed < 20*seeds || refused < 20*seeds {
-		t.Errorf("%d passed and %d were refused, which shows too little", passed, refused)
+		t.Errorf("%d requests passed and %d were refused, want at least %d of each", passed, refused, 20*seeds)
 	}
 }
 
@@ -321,9 +323,9 @@ func causes(err error) (list []string) {
 	return []string{strings.TrimSpace(fmt.Sprintf("%T %[1]v", err))}
 }
 
-// spoil overwrites everything in t that a caller can reach. If the cache shared any of it, later requests would show
-// it.
-func spoil(t *Token) {
+// overwriteResult overwrites everything in t that a caller can reach. If the cache shared any of it, later requests
+// would show it.
+func overwriteResult(t *Token) {
 	for _, name := range []string{"jti", "iss", "exp", "/o/l", "a new one"} {
 		_ = t.Revocation.Set(name, revocation.String("spoilt"))
 	}
@@ -339,7 +341,7 @@ func spoil(t *Token) {
 		clear(c["roles"].([]any))
 		clear(c["o"].(map[string]any)["l"].([]any)[1].(map[string]any))
 		clear(c)
-	case *ownClaims:
+	case *customClaims:
 		clear(c.Roles)
 	}
 }

@@ -115,7 +115,7 @@ func TestVerifyReturnsCheckedClaims(t *testing.T) {
 		t.Fatalf("Verify = %+v, %v; want a valid token of alice", got, err)
 	}
 	if len(i.checked) != 1 || i.checked[0] != got.Revocation {
-		t.Fatal("Allow was not asked once, about these claims")
+		t.Fatalf("Allow was called with %v, want one call with the returned claims", i.checked)
 	}
 
 	sum := sha256.Sum256([]byte(raw[:strings.LastIndexByte(raw, '.')]))
@@ -170,7 +170,7 @@ func TestVerifyRefusesBadTokens(t *testing.T) {
 			base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"none"}`)) + "." + strings.Split(good, ".")[1] + ".",
 			token.ErrUnsigned, false,
 		},
-		{"another spelling of the signature", malleate(good), token.ErrMalformed, false},
+		{"another spelling of the signature", flipUnusedBit(good), token.ErrMalformed, false},
 		{
 			"jti twice",
 			i.sign(t, `{"alg":"ES256"}`,
@@ -213,8 +213,8 @@ func TestVerifyRefusesBadTokens(t *testing.T) {
 	}
 }
 
-// malleate flips an unused bit in the last base64 character of raw. A lenient decoder reads the same signature.
-func malleate(raw string) string {
+// flipUnusedBit flips an unused bit in the last base64 character of raw. A lenient decoder reads the same signature.
+func flipUnusedBit(raw string) string {
 	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 	last := len(raw) - 1
 	return raw[:last] + string(alphabet[strings.IndexByte(alphabet, raw[last])^1])
@@ -364,7 +364,7 @@ func TestNewClaimsMustBeDecodable(t *testing.T) {
 			_, err = v.Verify(t.Context(), i.mint(t, nil))
 		}
 		if !errors.Is(err, c.want) {
-			t.Errorf("%T: %v, want %v", c.claims, err, c.want)
+			t.Errorf("New and Verify with claims of type %T = %v, want %v", c.claims, err, c.want)
 		}
 	}
 }
@@ -379,6 +379,7 @@ func TestPublicKeyIsNoSecret(t *testing.T) {
 	if err != nil {
 		t.Fatalf("New: %v", err)
 	}
+
 	const public = "MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE="
 	want := map[string]error{public: jwt.ErrTokenUnverifiable}
 	for n, text := range []string{"a secret", public, public, "a secret"} {
@@ -389,7 +390,7 @@ func TestPublicKeyIsNoSecret(t *testing.T) {
 			t.Fatalf("SignedString: %v", err)
 		}
 		if _, err := v.Verify(t.Context(), raw); !errors.Is(err, want[text]) {
-			t.Errorf("token %d: %v, want %v", n, err, want[text])
+			t.Errorf("Verify %d, with the secret %q = %v, want %v", n, text, err, want[text])
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 )
 
+// vectors returns the test vectors in testdata/vectors.txt by name.
 func vectors(t testing.TB) map[string]string {
 	t.Helper()
 	text, err := os.ReadFile("testdata/vectors.txt")
@@ -36,7 +37,9 @@ func parse(t testing.TB, text string) *File {
 	return f
 }
 
-func TestVectors(t *testing.T) {
+// The keys, the CA and the tokens that are derived from a known secret equal the stored vectors. They must never
+// change, or an upgrade would lock existing clusters and callers out.
+func TestDerivationMatchesVectors(t *testing.T) {
 	want := vectors(t)
 	f := parse(t, want["secret"]+"\napp shop salt1\nreader prometheus salt2\nadmin ann salt3\n")
 	block, _ := pem.Decode(f.AuthoritiesPEM())
@@ -44,6 +47,7 @@ func TestVectors(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	key, authority, sum := f.Key(), cert.RawSubjectPublicKeyInfo, sha256.Sum256(block.Bytes)
 	got := map[string]string{
 		"secret":          strings.TrimSpace(f.secrets[0].line()),
@@ -55,20 +59,23 @@ func TestVectors(t *testing.T) {
 	for i, c := range f.callers {
 		got[string(c.kind)+"/"+c.name+"/"+c.salt] = f.Tokens()[i].Text
 	}
+
 	for name, value := range want {
 		if got[name] != value {
-			t.Errorf("%s: got %s, want %s", name, got[name], value)
+			t.Errorf("the derived %s = %s, want %s", name, got[name], value)
 		}
 	}
 }
 
-func TestRefused(t *testing.T) {
+// Parse rejects each kind of invalid file with a message that says what is wrong, and that does not quote the secret.
+func TestParseRejectsInvalidFiles(t *testing.T) {
 	good := vectors(t)["secret"]
 	next, _ := parse(t, good).Next()
 	five := good + "\n"
 	for i := range maxSecrets {
 		five += (&secret{seed: [32]byte{1, byte(i)}, key: parse(t, good).Key()}).line()
 	}
+
 	for _, c := range []struct{ name, text, want string }{
 		{"empty", "# nothing\n", "has no secret"},
 		{"only callers", "app a b\n", "has no secret"},
@@ -93,28 +100,41 @@ func TestRefused(t *testing.T) {
 	} {
 		_, err := Parse([]byte(c.text))
 		if err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), good[4:20]) {
-			t.Errorf("%s: got %v, want %s", c.name, err, c.want)
+			t.Errorf("%s: Parse = %v, want an error with %q and without the secret", c.name, err, c.want)
 		}
 	}
+}
+
+// Parse detects a typo in any character of a secret.
+func TestParseDetectsTypos(t *testing.T) {
+	good := vectors(t)["secret"]
 	for i := range good {
 		typo := []byte(good)
 		typo[i] ^= 1
 		if _, err := Parse(typo); err == nil {
-			t.Errorf("a mistake in character %d is accepted", i)
+			t.Errorf("Parse with character %d changed = nil, want an error", i)
 		}
-	}
-	if _, err := Read(good); err == nil || strings.Contains(err.Error(), good) {
-		t.Errorf("the secret in place of a path: %v", err)
 	}
 }
 
-func TestFilesAsSaved(t *testing.T) {
+// If the secret itself is passed in place of a path, the error does not reveal it.
+func TestReadDoesNotQuoteSecretGivenAsPath(t *testing.T) {
+	good := vectors(t)["secret"]
+	if _, err := Read(good); err == nil || strings.Contains(err.Error(), good) {
+		t.Errorf("Read(the secret) = %v, want an error without the secret", err)
+	}
+}
+
+// A file yields the same tokens however an editor has saved it: with CRLF, a byte order mark, UTF-16, comments or
+// quotes.
+func TestReadAcceptsAnyTextEncoding(t *testing.T) {
 	good := vectors(t)["secret"]
 	plain := good + "\napp shop salt1\n"
 	utf16 := "\xff\xfe"
 	for _, c := range []byte(plain) {
 		utf16 += string([]byte{c, 0})
 	}
+
 	for name, text := range map[string]string{
 		"CRLF and BOM": "\uFEFF" + good + "\r\n\r\n\uFEFFapp shop salt1\r\n",
 		"UTF-16":       utf16,
@@ -124,33 +144,39 @@ func TestFilesAsSaved(t *testing.T) {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if f, err := Read(path); err != nil || !slices.Equal(f.Tokens(), parse(t, plain).Tokens()) {
-			t.Errorf("%s: %v", name, err)
+		if f, err := Read(path); err != nil {
+			t.Errorf("%s: Read = %v, want nil", name, err)
+		} else if got, want := f.Tokens(), parse(t, plain).Tokens(); !slices.Equal(got, want) {
+			t.Errorf("%s: Tokens = %v, want %v", name, got, want)
 		}
 	}
 }
 
-// At every step of a change, callers get the token that is still valid after the last step.
-func TestTokenOfNewest(t *testing.T) {
+// During a rotation, Token returns the token of the new secret, whatever the order of the secrets in the file. That
+// also holds when the generation wraps around.
+func TestTokenComesFromNewestSecret(t *testing.T) {
 	for _, generation := range []uint8{0, 127, 255} {
 		old := (&secret{seed: [32]byte{1}, key: [16]byte{2}, generation: generation}).line()
 		next, err := parse(t, old).Next()
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		last := parse(t, next+"app a b")
 		if last.Key() != [16]byte{2} || last.Tokens()[0] == parse(t, old+"app a b").Tokens()[0] {
-			t.Error("the next secret must keep the fingerprint key, and change the tokens")
+			t.Errorf("Next gives the fingerprint key %x and the token %v, want the old key and a new token",
+				last.Key(), last.Tokens()[0])
 		}
 		for _, secrets := range []string{old + next, next + old} {
 			if got, err := parse(t, secrets+"app a b").Token("a"); got != last.Tokens()[0].Text || err != nil {
-				t.Errorf("generation %d: not the token of the new secret: %v", generation, err)
+				t.Errorf("generation %d: Token = %q, %v; want %q", generation, got, err, last.Tokens()[0].Text)
 			}
 		}
 	}
 }
 
-// What is accepted means the same when it is written out again.
+// A file that Parse accepts yields the same tokens after it is written out and parsed again. No error quotes the
+// secret.
 func FuzzClusterSecret(f *testing.F) {
 	good := vectors(f)["secret"]
 	f.Add(good + "\napp shop salt\n")
@@ -159,22 +185,23 @@ func FuzzClusterSecret(f *testing.F) {
 		file, err := Parse([]byte(text))
 		if err != nil {
 			if strings.Contains(err.Error(), good[4:20]) {
-				t.Fatalf("the error quotes the file: %v", err)
+				t.Fatalf("Parse = %v, want an error without the secret", err)
 			}
 			return
 		}
+
 		again := ""
 		for _, s := range file.secrets {
 			if !strings.Contains(text, strings.TrimSpace(s.line())) {
-				t.Fatal("a secret has a second spelling")
+				t.Fatalf("Parse(%q) accepts a secret, want only its canonical encoding %q", text, s.line())
 			}
 			again += s.line()
 		}
 		for _, c := range file.callers {
 			again += c.line()
 		}
-		if !slices.Equal(parse(t, again).Tokens(), file.Tokens()) {
-			t.Fatal("the tokens differ")
+		if got, want := parse(t, again).Tokens(), file.Tokens(); !slices.Equal(got, want) {
+			t.Fatalf("Tokens after a round trip = %v, want %v", got, want)
 		}
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -17,6 +18,9 @@ import (
 
 var now = time.Date(2026, 6, 1, 12, 0, 0, 250e6, time.UTC)
 
+// sharedIssuer is created only once, because generating its RSA key is slow.
+var sharedIssuer = sync.OnceValues(New)
+
 func newVerifier(t *testing.T, i *Issuer) *token.Verifier {
 	t.Helper()
 	v, err := token.NewVerifier(token.Config{Issuers: []token.Issuer{i.TokenIssuer()}})
@@ -26,9 +30,10 @@ func newVerifier(t *testing.T, i *Issuer) *token.Verifier {
 	return v
 }
 
-// A token of each algorithm is accepted by a verifier, also after the issuer has been stored and read.
-func TestMint(t *testing.T) {
-	made, err := New()
+// A minted token of each algorithm has the requested claims, and verifies with keys that went through Marshal and
+// Unmarshal.
+func TestMintedTokensVerify(t *testing.T) {
+	made, err := sharedIssuer()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,36 +42,41 @@ func TestMint(t *testing.T) {
 		t.Fatal(err)
 	}
 	v := newVerifier(t, read)
+
 	for _, alg := range append(Algorithms(), "") {
 		raw, err := made.Mint(Params{Sub: "alice", Sid: "s1", Alg: alg, Claims: map[string]any{"role": "x", "ver": 7}}, now)
 		if err != nil {
-			t.Fatalf("%s: %v", alg, err)
+			t.Fatalf("Mint with alg %q = %v, want nil", alg, err)
 		}
 		tok, err := v.Verify(t.Context(), raw, now.UnixMilli())
 		if err != nil {
-			t.Fatalf("%s: %v", alg, err)
+			t.Fatalf("Verify with alg %q = %v, want nil", alg, err)
 		}
+
 		iat, _ := tok.Claims.IssuedAt()
 		exp, _ := tok.Claims.ExpiresAt()
 		if iat != now.Truncate(time.Second).UnixMilli() || exp-iat != DefaultTTL.Milliseconds() || tok.Issuer != Name {
-			t.Fatalf("%s: iat %d, exp %d", alg, iat, exp)
+			t.Fatalf("alg %q: iat %d, exp %d, iss %q; want now in whole seconds, %s later, and %q",
+				alg, iat, exp, tok.Issuer, DefaultTTL, Name)
 		}
 		for name, want := range map[string]string{"sub": "alice", "sid": "s1", "role": "x"} {
 			if got, _ := tok.Claims.Lookup(name).AsString(); got != want {
-				t.Fatalf("%s: %s is %q", alg, name, got)
+				t.Fatalf("alg %q: the claim %s = %q, want %q", alg, name, got, want)
 			}
 		}
 		if n, ok := tok.Claims.Lookup("ver").AsInt(); !ok || n != 7 {
-			t.Fatalf("%s: ver is not 7", alg)
+			t.Fatalf("alg %q: the claim ver = %d, want the integer 7", alg, n)
 		}
-		if tok.Claims.Lookup(revocation.HeaderKID).Kind() != revocation.KindString || tok.Claims.Lookup("jti").Kind() != revocation.KindString {
-			t.Fatalf("%s: no kid or no jti", alg)
+		kid, jti := tok.Claims.Lookup(revocation.HeaderKID), tok.Claims.Lookup("jti")
+		if kid.Kind() != revocation.KindString || jti.Kind() != revocation.KindString {
+			t.Fatalf("alg %q: kid = %v and jti = %v, want two strings", alg, kid, jti)
 		}
 	}
 }
 
-func TestMintFraction(t *testing.T) {
-	i, err := New()
+// An explicit Params.IssuedAt keeps its milliseconds in the token's iat.
+func TestMintKeepsMillisecondsOfIssuedAt(t *testing.T) {
+	i, err := sharedIssuer()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,6 +84,7 @@ func TestMintFraction(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	tok, err := newVerifier(t, i).Verify(t.Context(), raw, now.UnixMilli())
 	if err != nil {
 		t.Fatal(err)
@@ -83,11 +94,13 @@ func TestMintFraction(t *testing.T) {
 	}
 }
 
-func TestMintRefuses(t *testing.T) {
-	i, err := New()
+// Mint returns ErrInvalid for an unknown algorithm, a TTL out of range, a reserved claim, or a token that is too large.
+func TestMintRejectsInvalidParams(t *testing.T) {
+	i, err := sharedIssuer()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, p := range map[string]Params{
 		"alg":        {Alg: "none"},
 		"short ttl":  {TTL: time.Millisecond},
@@ -98,17 +111,18 @@ func TestMintRefuses(t *testing.T) {
 		"iat by map": {Claims: map[string]any{"iat": 1}},
 	} {
 		if _, err := i.Mint(p, now); !errors.Is(err, revocation.ErrInvalid) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Mint = %v, want ErrInvalid", name, err)
 		}
 	}
 }
 
-// The public set verifies signatures and holds nothing that makes them.
-func TestJWKS(t *testing.T) {
-	i, err := New()
+// The key set from JWKS contains no private key material, and verifies the tokens of all asymmetric algorithms.
+func TestJWKSHasOnlyPublicKeys(t *testing.T) {
+	i, err := sharedIssuer()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var private struct{ Keys []map[string]any }
 	if err := json.Unmarshal(i.Marshal(), &private); err != nil {
 		t.Fatal(err)
@@ -116,10 +130,11 @@ func TestJWKS(t *testing.T) {
 	for _, k := range private.Keys {
 		for _, member := range []string{"d", "p", "q", "dp", "dq", "qi", "k"} {
 			if secret, ok := k[member].(string); ok && bytes.Contains(i.JWKS(), []byte(secret)) {
-				t.Fatalf("the public set has %q of a %v key", member, k["kty"])
+				t.Fatalf("JWKS contains the parameter %q of the %v key, want only public ones", member, k["kty"])
 			}
 		}
 	}
+
 	v, err := token.NewVerifier(token.Config{Issuers: []token.Issuer{{Name: Name, KeysJSON: i.JWKS()}}})
 	if err != nil {
 		t.Fatal(err)
@@ -130,15 +145,16 @@ func TestJWKS(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := v.Verify(t.Context(), raw, now.UnixMilli()); err != nil {
-			t.Errorf("%s: %v", alg, err)
+			t.Errorf("Verify of an %s token with the public keys = %v, want nil", alg, err)
 		}
 	}
 }
 
-func TestUnmarshalRefuses(t *testing.T) {
+// Unmarshal returns ErrInvalid for anything but a complete set of keys.
+func TestUnmarshalRejectsIncompleteKeys(t *testing.T) {
 	for _, b := range []string{"", "{}", "[]", `{"keys":[{"kty":"OKP"}]}`, `{"keys":[]}`} {
 		if _, err := Unmarshal([]byte(b)); !errors.Is(err, revocation.ErrInvalid) {
-			t.Errorf("%q: %v", b, err)
+			t.Errorf("Unmarshal(%q) = %v, want ErrInvalid", b, err)
 		}
 	}
 }
@@ -156,21 +172,32 @@ func Example() {
 	// Output: 2
 }
 
-// A token like an application's is accepted with its secret, and has no iss.
-func TestMintWith(t *testing.T) {
+// A token from MintWith verifies with the given secret, has the requested claims, and has no iss.
+func TestMintWithSignsWithSecret(t *testing.T) {
 	const secret = "super-secret"
 	signed, err := MintWith([]byte(secret), Params{Sub: "1", TTL: time.Hour, Claims: map[string]any{"admin": true}}, now)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var claims jwt.MapClaims
 	key := func(*jwt.Token) (any, error) { return []byte(secret), nil }
-	if _, err := jwt.ParseWithClaims(signed, &claims, key, jwt.WithValidMethods([]string{"HS256"}), jwt.WithTimeFunc(func() time.Time { return now })); err != nil {
+	parser := jwt.NewParser(jwt.WithValidMethods([]string{"HS256"}), jwt.WithTimeFunc(func() time.Time { return now }))
+	if _, err := parser.ParseWithClaims(signed, &claims, key); err != nil {
 		t.Fatal(err)
 	}
-	if claims["sub"] != "1" || claims["admin"] != true || claims["iat"] != float64(now.Unix()) || claims["exp"] != float64(now.Unix()+3600) || claims["iss"] != nil {
-		t.Errorf("%v", claims)
+	for name, want := range map[string]any{
+		"sub": "1", "admin": true, "iat": float64(now.Unix()), "exp": float64(now.Unix() + 3600), "iss": nil,
+	} {
+		if claims[name] != want {
+			t.Errorf("the claim %s = %v, want %v", name, claims[name], want)
+		}
 	}
+}
+
+// MintWith returns a FieldError for a PEM key as the secret, an algorithm other than HS256, or a negative TTL.
+func TestMintWithRejectsInvalidArguments(t *testing.T) {
+	const secret = "super-secret"
 	for _, tc := range []struct {
 		secret string
 		p      Params
@@ -181,7 +208,7 @@ func TestMintWith(t *testing.T) {
 	} {
 		var field *revocation.FieldError
 		if _, err := MintWith([]byte(tc.secret), tc.p, now); !errors.As(err, &field) {
-			t.Errorf("%+v: %v", tc.p, err)
+			t.Errorf("MintWith(%q, %+v) = %v, want a FieldError", tc.secret, tc.p, err)
 		}
 	}
 }

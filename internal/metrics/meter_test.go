@@ -23,6 +23,8 @@ func TestSameAsPrometheus(t *testing.T) {
 		prometheus.HistogramOpts{Name: "h", Help: help, Buckets: bounds}, labels,
 	)
 	theirGauge := prometheus.NewGauge(prometheus.GaugeOpts{Name: "g", Help: help})
+
+	// Apply the same updates to both sets of metrics.
 	var updates sync.WaitGroup
 	for range 4 {
 		updates.Go(func() {
@@ -38,6 +40,8 @@ func TestSameAsPrometheus(t *testing.T) {
 		})
 	}
 	updates.Wait()
+
+	// Scrape both, in each format.
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(theirCounter, theirHistogram, theirGauge)
 	ours := handler(meter.Group{histogram, nil, gauge, counter, meter.NewCounterVec("unused_total", help, "a")})
@@ -49,10 +53,11 @@ func TestSameAsPrometheus(t *testing.T) {
 		ours.ServeHTTP(got, r)
 		promhttp.HandlerFor(registry, promhttp.HandlerOpts{}).ServeHTTP(want, r)
 		if a, b := got.Header().Get("Content-Type"), want.Header().Get("Content-Type"); a != b {
-			t.Errorf("%q: the format is %s, want %s", accept, a, b)
+			t.Errorf("GET with Accept %q: Content-Type = %s, want %s", accept, a, b)
 		}
-		if accept != protobuf && got.Body.String() != want.Body.String() { // in protobuf theirs has creation times
-			t.Errorf("%q:\n%s\nwant:\n%s", accept, got.Body, want.Body)
+		// In protobuf the bodies differ, because the Prometheus client adds creation times.
+		if accept != protobuf && got.Body.String() != want.Body.String() {
+			t.Errorf("GET with Accept %q returns:\n%s\nwant:\n%s", accept, got.Body, want.Body)
 		}
 	}
 }

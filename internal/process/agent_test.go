@@ -1,5 +1,5 @@
-// These tests run an agent with the parts of this package. Beside package app, "go mod tidy" would bring the span
-// exporter, and with it gRPC, into every application that imports revokdtest or embedded.
+// These tests run an agent with the parts of this package. If they were in package app, "go mod tidy" would bring the
+// span exporter, and with it gRPC, into every application that imports revokdtest or embedded.
 
 package process_test
 
@@ -28,7 +28,7 @@ type agent struct {
 	err  error // set before done is closed
 }
 
-func run(t *testing.T, cfg app.AgentConfig) *agent {
+func startAgent(t *testing.T, cfg app.AgentConfig) *agent {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	a, listening := &agent{end: cancel, done: make(chan struct{})}, make(chan string, 1)
@@ -57,8 +57,9 @@ func (a *agent) wait() error {
 	return a.err
 }
 
-func TestMetrics(t *testing.T) {
-	a := run(t, app.AgentConfig{
+// An agent that is given process.Metrics serves the metrics of the Go runtime and of the process.
+func TestAgentServesProcessMetrics(t *testing.T) {
+	a := startAgent(t, app.AgentConfig{
 		Dev: true, DataDir: t.TempDir(), APIAddr: "127.0.0.1:0", Edge: edge.Config{Process: process.Metrics()},
 	})
 	defer http.DefaultClient.CloseIdleConnections()
@@ -71,7 +72,7 @@ func TestMetrics(t *testing.T) {
 	text, err := io.ReadAll(res.Body)
 	for _, want := range []string{"go_goroutines ", "process_open_fds "} {
 		if !strings.Contains(string(text), want) {
-			t.Errorf("GET /metrics has no %s (error %v)", want, err)
+			t.Errorf("GET /metrics = %.200q, %v; want %q in it", text, err, want)
 		}
 	}
 }

@@ -23,17 +23,18 @@ import (
 	"github.com/revokd/revokd/internal/app"
 	"github.com/revokd/revokd/internal/process"
 	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/testkit/logtest"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// receiver takes spans as an OpenTelemetry collector does.
+// receiver is a fake OpenTelemetry collector that stores the spans that it gets.
 type receiver struct {
 	*httptest.Server
-	mu    sync.Mutex
-	spans []*tracev1.Span
-	raw   bytes.Buffer // all that has arrived
-	fails error
+	mu          sync.Mutex
+	spans       []*tracev1.Span
+	raw         bytes.Buffer // the bodies of all requests
+	requestErrs error        // what was wrong with the requests, if anything
 }
 
 func newReceiver(t *testing.T) *receiver {
@@ -47,9 +48,10 @@ func newReceiver(t *testing.T) *receiver {
 		if req.URL.Path != "/v1/traces" || req.Header.Get("X-Tenant") != "test" {
 			err = fmt.Errorf("%s, headers %v", req.URL, req.Header)
 		}
+
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.fails = errors.Join(r.fails, err)
+		r.requestErrs = errors.Join(r.requestErrs, err)
 		r.raw.Write(body)
 		for _, resource := range m.GetResourceSpans() {
 			for _, scope := range resource.GetScopeSpans() {
@@ -61,7 +63,7 @@ func newReceiver(t *testing.T) *receiver {
 	return r
 }
 
-// tree describes the spans below a parent, each with its children.
+// tree formats each child span of parent as "name(child > child)".
 func (r *receiver) tree(parent []byte) (list []string) {
 	for _, s := range r.spans {
 		if bytes.Equal(s.GetParentSpanId(), parent) {
@@ -75,11 +77,12 @@ func (r *receiver) tree(parent []byte) (list []string) {
 	return list
 }
 
-// Writes are traced below the span of who calls, in the parts that they have; nothing in a span says what was revoked; the end of the agent sends what is left.
-func TestTracing(t *testing.T) {
+// A write that the caller has sampled becomes a child of the caller's span, with a span for each of its stages. Spans
+// contain no data of the request, all of which has the word "canary" here.
+func TestSampledWritesAreTraced(t *testing.T) {
 	r := newReceiver(t)
 	t.Setenv("OTEL_EXPORTER_OTLP_HEADERS", "x-tenant=test")
-	a := run(t, app.AgentConfig{
+	a := startAgent(t, app.AgentConfig{
 		Dev: true, DataDir: t.TempDir(), APIAddr: "127.0.0.1:0",
 		Trace: &process.TraceConfig{Endpoint: r.URL, Sample: "0"},
 	})
@@ -88,6 +91,8 @@ func TestTracing(t *testing.T) {
 		_, err := service.RevokeBatch(t.Context(), connect.NewRequest(&revokdv1.RevokeBatchRequest{Items: []*revokdv1.RevokeRequest{revokeCanary()}}))
 		return err == nil
 	})
+
+	// Make four sampled calls: a write, a refused write, a batch, and a check, which is never traced.
 	const traceID, spanID = "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331"
 	sampled := func(h http.Header) {
 		h.Set("traceparent", "00-"+traceID+"-"+spanID+"-01")
@@ -104,7 +109,7 @@ func TestTracing(t *testing.T) {
 	refused := connect.NewRequest(&revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Token{Token: "canary.token.x"}})
 	sampled(refused.Header())
 	if _, err := service.Revoke(t.Context(), refused); err == nil {
-		t.Fatal("not refused")
+		t.Fatal("Revoke of a malformed token = nil, want an error")
 	}
 	many := connect.NewRequest(&revokdv1.RevokeBatchRequest{Items: []*revokdv1.RevokeRequest{revokeCanary(), revokeCanary()}})
 	sampled(many.Header())
@@ -116,13 +121,17 @@ func TestTracing(t *testing.T) {
 	if _, err := service.Check(t.Context(), check); err != nil {
 		t.Fatal(err)
 	}
-	for _, parent := range []string{"", "00-" + traceID + "-" + spanID + "-00", "canary-parent"} { // nobody has sampled these
+
+	// These writes are not traced, because their traceparent is missing, unsampled or malformed.
+	for _, parent := range []string{"", "00-" + traceID + "-" + spanID + "-00", "canary-parent"} {
 		c := connect.NewRequest(revokeCanary())
 		c.Header().Set("traceparent", parent)
 		if _, err := service.Revoke(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
 	}
+
+	// Stopping the agent flushes its spans.
 	http.DefaultClient.CloseIdleConnections()
 	a.end()
 	if err := a.wait(); err != nil {
@@ -131,8 +140,8 @@ func TestTracing(t *testing.T) {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.fails != nil {
-		t.Error(r.fails)
+	if r.requestErrs != nil {
+		t.Errorf("the collector got %v, want OTLP at /v1/traces with the configured header", r.requestErrs)
 	}
 	parent, _ := hex.DecodeString(spanID)
 	got := r.tree(parent)
@@ -148,18 +157,20 @@ func TestTracing(t *testing.T) {
 	if len(r.spans) != 9 {
 		t.Errorf("%d spans, want 9", len(r.spans))
 	}
+
 	for _, s := range r.spans {
 		if hex.EncodeToString(s.GetTraceId()) != traceID {
-			t.Errorf("%s is of trace %x", s.GetName(), s.GetTraceId())
+			t.Errorf("span %s has the trace id %x, want %s", s.GetName(), s.GetTraceId(), traceID)
 		}
-		if s.GetEndTimeUnixNano() < s.GetStartTimeUnixNano() || time.Since(time.Unix(0, int64(s.GetStartTimeUnixNano()))) > time.Minute {
-			t.Errorf("%s from %d to %d", s.GetName(), s.GetStartTimeUnixNano(), s.GetEndTimeUnixNano())
+		start, end := s.GetStartTimeUnixNano(), s.GetEndTimeUnixNano()
+		if end < start || time.Since(time.Unix(0, int64(start))) > time.Minute {
+			t.Errorf("span %s lasts from %d to %d, want an interval in the last minute", s.GetName(), start, end)
 		}
 	}
 	if raw := r.raw.String(); strings.Contains(raw, "canary") {
-		t.Errorf("spans have what a caller has written: %q", raw)
+		t.Errorf("the exported spans are %q, want no canary in them", raw)
 	} else if !strings.Contains(raw, request) || request == "" || !strings.Contains(raw, "invalid_argument") {
-		t.Errorf("spans do not have the id of the request %q, or its code", request)
+		t.Errorf("the exported spans are %q, want the request id %q and invalid_argument in them", raw, request)
 	}
 }
 
@@ -170,7 +181,7 @@ func revokeCanary() *revokdv1.RevokeRequest {
 	}
 }
 
-// A receiver that does not answer delays no write, and the end of the agent only for so long.
+// A collector that never answers blocks neither writes nor the agent's shutdown. The agent logs that spans were lost.
 func TestTracingBlocksNothing(t *testing.T) {
 	hangs := make(chan struct{})
 	r := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-hangs }))
@@ -178,12 +189,13 @@ func TestTracingBlocksNothing(t *testing.T) {
 	defer close(hangs)
 	t.Setenv("OTEL_BSP_MAX_QUEUE_SIZE", "16")
 	t.Setenv("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", "8")
-	logged := new(apitest.Buffer)
-	a := run(t, app.AgentConfig{
+	logged := new(logtest.Buffer)
+	a := startAgent(t, app.AgentConfig{
 		Dev: true, DataDir: t.TempDir(), APIAddr: "127.0.0.1:0",
 		Trace:  &process.TraceConfig{Endpoint: r.URL, Sample: "1", Shutdown: 50 * time.Millisecond},
 		Logger: hclog.New(&hclog.LoggerOptions{Output: logged}),
 	})
+
 	service := revokdv1connect.NewRevocationServiceClient(http.DefaultClient, a.url)
 	done := 0
 	apitest.Eventually(t, "500 writes", func() bool {
@@ -195,14 +207,15 @@ func TestTracingBlocksNothing(t *testing.T) {
 		}
 		return true
 	})
+
 	http.DefaultClient.CloseIdleConnections()
 	a.end()
 	select {
 	case <-a.done:
 	case <-time.After(20 * time.Second):
-		t.Error("the agent waits for the receiver")
+		t.Error("the agent still runs 20 s after it was stopped, want it to give up on the collector")
 	}
 	if !strings.Contains(logged.String(), "spans were lost when the node stopped") {
-		t.Errorf("log:\n%s", logged)
+		t.Errorf("the log is %q, want a warning that spans were lost", logged)
 	}
 }

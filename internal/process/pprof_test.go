@@ -15,19 +15,21 @@ import (
 	"github.com/revokd/revokd/internal/app"
 	"github.com/revokd/revokd/internal/process"
 	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/testkit/logtest"
 )
 
-// Profiles have an address of their own, on this machine only, with TLS too; without --pprof-addr there are none.
-func TestProfiles(t *testing.T) {
-	logged := new(apitest.Buffer)
-	r := run(t, app.AgentConfig{
-		Dev: true, DataDir: t.TempDir(), APIAddr: "127.0.0.1:0", PprofAddr: "127.0.0.1:0", Logger: hclog.New(&hclog.LoggerOptions{Output: logged}),
-		Profiles: process.Profiles(),
+// With --pprof-addr, the agent serves profiles at that address and logs it. The API port does not serve them.
+func TestProfilesHaveTheirOwnPort(t *testing.T) {
+	logged := new(logtest.Buffer)
+	r := startAgent(t, app.AgentConfig{
+		Dev: true, DataDir: t.TempDir(), APIAddr: "127.0.0.1:0", PprofAddr: "127.0.0.1:0",
+		Logger: hclog.New(&hclog.LoggerOptions{Output: logged}), Profiles: process.Profiles(),
 	})
 	m := regexp.MustCompile(`address=(http://127\.0\.0\.1:\d+)/debug/pprof/`).FindStringSubmatch(logged.String())
 	if m == nil {
-		t.Fatalf("the address is not logged:\n%s", logged)
+		t.Fatalf("the log is %q, want the address of the profiles in it", logged)
 	}
+
 	get := func(url string) (int, []byte) {
 		t.Helper()
 		res, err := http.Get(url)
@@ -41,23 +43,25 @@ func TestProfiles(t *testing.T) {
 		}
 		return res.StatusCode, b
 	}
+
 	if code, b := get(m[1] + "/debug/pprof/heap"); code != http.StatusOK || !bytes.HasPrefix(b, []byte{0x1f, 0x8b}) {
-		t.Errorf("heap: %d, %d bytes", code, len(b))
+		t.Errorf("GET /debug/pprof/heap = %d with %d bytes, want 200 with gzip data", code, len(b))
 	}
 	if code, b := get(m[1] + "/debug/pprof/goroutine?debug=1"); code != http.StatusOK || !bytes.Contains(b, []byte("goroutine profile")) {
-		t.Errorf("goroutine: %d %s", code, b)
+		t.Errorf("GET /debug/pprof/goroutine = %d %s, want 200 with a goroutine profile", code, b)
 	}
 	if code, _ := get(m[1] + "/"); code != http.StatusNotFound {
-		t.Errorf("another path: %d", code)
+		t.Errorf("GET / on the pprof port = %d, want 404", code)
 	}
 	if code, _ := get(r.url + "/debug/pprof/heap"); code != http.StatusNotFound {
-		t.Errorf("on the API: %d", code)
+		t.Errorf("GET /debug/pprof/heap on the API port = %d, want 404", code)
 	}
 	http.DefaultClient.CloseIdleConnections()
 }
 
-// What a web page can make a browser ask is refused, and only so many profiles are made at once.
-func TestProfilesHandler(t *testing.T) {
+// The handler refuses the requests that a web page could cause: those for another host, and cross-site ones. It also
+// refuses a third profile while two are in progress.
+func TestProfilesRefuseWebPagesAndOverload(t *testing.T) {
 	h := process.Profiles()
 	for _, c := range []struct {
 		method, host, site string
@@ -81,14 +85,14 @@ func TestProfilesHandler(t *testing.T) {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, r)
 		if w.Code != c.want {
-			t.Errorf("%s %s %q: %d, want %d", c.method, c.host, c.site, w.Code, c.want)
+			t.Errorf("%s with Host %q and Sec-Fetch-Site %q = %d, want %d", c.method, c.host, c.site, w.Code, c.want)
 		}
 	}
 
 	const maxProfiles = 2
 	srv := httptest.NewServer(h)
 	defer srv.Close()
-	for range maxProfiles { // as long as they are being made: until the connection ends
+	for range maxProfiles { // each of these long profiles holds a slot until its connection is closed
 		conn, err := net.Dial("tcp", srv.Listener.Addr().String())
 		if err != nil {
 			t.Fatal(err)
@@ -98,12 +102,13 @@ func TestProfilesHandler(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	// Wait for both first: a probe that overtook one of them would take its slot.
 	stacks := make([]byte, 1<<20)
 	apitest.Eventually(t, "the profiles have begun", func() bool {
 		return bytes.Count(stacks[:runtime.Stack(stacks, true)], []byte("serveDeltaProfile(")) == maxProfiles
 	})
-	apitest.Eventually(t, "too many", func() bool {
+	apitest.Eventually(t, "a further request gets 429", func() bool {
 		res, err := http.Get(srv.URL + "/debug/pprof/cmdline")
 		if err != nil {
 			t.Fatal(err)

@@ -8,17 +8,20 @@ import (
 	"time"
 )
 
+// RelaxTimers raises the timer slack, except with GOMAXPROCS=1 or in a build with cgo.
 func TestRelaxTimers(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	slack := func() time.Duration {
 		n, _, _ := syscall.RawSyscall(syscall.SYS_PRCTL, syscall.PR_GET_TIMERSLACK, 0, 0)
 		return time.Duration(n)
 	}
+
 	before := slack()
 	RelaxTimers()
 	if slack() != before {
-		t.Errorf("with one processor the slack is %s", slack())
+		t.Errorf("the slack after RelaxTimers with one processor = %s, want it to stay %s", slack(), before)
 	}
+
 	runtime.GOMAXPROCS(2)
 	RelaxTimers()
 	got, want := slack(), timerSlack
@@ -27,6 +30,6 @@ func TestRelaxTimers(t *testing.T) {
 		want = before
 	}
 	if got != want {
-		t.Errorf("the slack is %s, want %s", got, want)
+		t.Errorf("the slack after RelaxTimers with two processors = %s, want %s", got, want)
 	}
 }

@@ -18,57 +18,87 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// Sentinels that callers of the API cannot meet, each with the reason.
+// unreachable lists the sentinel errors that never reach a caller of the API, each with the reason.
 var unreachable = map[string]string{
 	"revocation.ErrInvalid":       "is a FieldError, which says more",
-	"revocation.ErrKey":           "of records that peers and the journal bring, and of keys that a node or client cannot take yet",
-	"revocation.ErrRecord":        "of bytes that peers and the journal bring",
-	"revocation.ErrUnknownShape":  "of records that peers and the journal bring",
-	"revocation.ErrShapeConflict": "of records that peers and the journal bring",
-	"node.ErrSlack":               "of the start",
-	"journal.ErrLocked":           "of the start",
-	"journal.ErrNewerFormat":      "of the start",
-	"journal.ErrKeyMismatch":      "of the start",
-	"journal.ErrRecordSize":       "of the start",
-	"journal.ErrNotReplayed":      "of the start",
-	"journal.ErrNotJournal":       "of the tools",
-	"journal.ErrNotEmpty":         "of the tools",
-	"journal.ErrBackup":           "of backups",
+	"revocation.ErrKey":           "only for records from peers or the journal, and keys that cannot be used yet",
+	"revocation.ErrRecord":        "only for bytes from peers or the journal",
+	"revocation.ErrUnknownShape":  "only for records from peers or the journal",
+	"revocation.ErrShapeConflict": "only for records from peers or the journal",
+	"node.ErrSlack":               "only at startup",
+	"journal.ErrLocked":           "only at startup",
+	"journal.ErrNewerFormat":      "only at startup",
+	"journal.ErrKeyMismatch":      "only at startup",
+	"journal.ErrRecordSize":       "only at startup",
+	"journal.ErrNotReplayed":      "only at startup",
+	"journal.ErrNotJournal":       "only in the journal tools",
+	"journal.ErrNotEmpty":         "only in the journal tools",
+	"journal.ErrBackup":           "only for backups",
 	"journal.ErrBusy":             "becomes node.ErrBusy",
 	"journal.ErrClosed":           "becomes node.ErrNotReady",
-	"journal.ErrInvalid":          "of batches that the node does not make",
+	"journal.ErrInvalid":          "only for batches that the node does not make",
 }
 
+// reachable lists the sentinel errors that can reach a caller, by their names in the source.
 var reachable = map[string]error{
-	"token.ErrMalformed": token.ErrMalformed, "token.ErrTooLarge": token.ErrTooLarge, "token.ErrUnsigned": token.ErrUnsigned,
-	"token.ErrAlgorithm": token.ErrAlgorithm, "token.ErrUnknownIssuer": token.ErrUnknownIssuer, "token.ErrUnknownKey": token.ErrUnknownKey,
-	"token.ErrSignature": token.ErrSignature, "token.ErrNotYetValid": token.ErrNotYetValid, "token.ErrExpired": token.ErrExpired,
-	"token.ErrDuplicateClaim": token.ErrDuplicateClaim, "token.ErrType": token.ErrType, "token.ErrKind": token.ErrKind, "token.ErrAudience": token.ErrAudience,
-	"token.ErrKeysUnavailable": token.ErrKeysUnavailable, "token.ErrNoIssuer": token.ErrNoIssuer,
-	"revocation.ErrDuplicateClaim": revocation.ErrDuplicateClaim, "revocation.ErrFull": revocation.ErrFull, "revocation.ErrShapes": revocation.ErrShapes, "revocation.ErrWriterShapes": revocation.ErrWriterShapes,
-	"node.ErrNotReady": node.ErrNotReady, "node.ErrClock": node.ErrClock, "node.ErrTooMany": node.ErrTooMany, "node.ErrBusy": node.ErrBusy,
-	"node.ErrAck": node.ErrAck, "node.ErrVoters": node.ErrVoters, "node.ErrKeys": node.ErrKeys, "node.ErrNoCluster": node.ErrNoCluster, "node.ErrSession": node.ErrSession,
-	"node.ErrIdempotencyConflict": node.ErrIdempotencyConflict, "node.ErrSuperseded": node.ErrSuperseded, "node.ErrNoJournal": node.ErrNoJournal, "node.ErrQuota": node.ErrQuota, "node.ErrLockout": node.ErrLockout,
-	"revocation.ErrNoRule": revocation.ErrNoRule, "node.ErrEarlierNode": node.ErrEarlierNode, "node.ErrNoMajority": node.ErrNoMajority,
-	"node.ErrNoVoters": node.ErrNoVoters,
-	"journal.ErrDisk":  journal.ErrDisk, "journal.ErrFull": journal.ErrFull,
+	"token.ErrMalformed":           token.ErrMalformed,
+	"token.ErrTooLarge":            token.ErrTooLarge,
+	"token.ErrUnsigned":            token.ErrUnsigned,
+	"token.ErrAlgorithm":           token.ErrAlgorithm,
+	"token.ErrUnknownIssuer":       token.ErrUnknownIssuer,
+	"token.ErrUnknownKey":          token.ErrUnknownKey,
+	"token.ErrSignature":           token.ErrSignature,
+	"token.ErrNotYetValid":         token.ErrNotYetValid,
+	"token.ErrExpired":             token.ErrExpired,
+	"token.ErrDuplicateClaim":      token.ErrDuplicateClaim,
+	"token.ErrType":                token.ErrType,
+	"token.ErrKind":                token.ErrKind,
+	"token.ErrAudience":            token.ErrAudience,
+	"token.ErrKeysUnavailable":     token.ErrKeysUnavailable,
+	"token.ErrNoIssuer":            token.ErrNoIssuer,
+	"revocation.ErrDuplicateClaim": revocation.ErrDuplicateClaim,
+	"revocation.ErrFull":           revocation.ErrFull,
+	"revocation.ErrShapes":         revocation.ErrShapes,
+	"revocation.ErrWriterShapes":   revocation.ErrWriterShapes,
+	"node.ErrNotReady":             node.ErrNotReady,
+	"node.ErrClock":                node.ErrClock,
+	"node.ErrTooMany":              node.ErrTooMany,
+	"node.ErrBusy":                 node.ErrBusy,
+	"node.ErrAck":                  node.ErrAck,
+	"node.ErrVoters":               node.ErrVoters,
+	"node.ErrKeys":                 node.ErrKeys,
+	"node.ErrNoCluster":            node.ErrNoCluster,
+	"node.ErrSession":              node.ErrSession,
+	"node.ErrIdempotencyConflict":  node.ErrIdempotencyConflict,
+	"node.ErrSuperseded":           node.ErrSuperseded,
+	"node.ErrNoJournal":            node.ErrNoJournal,
+	"node.ErrQuota":                node.ErrQuota,
+	"node.ErrLockout":              node.ErrLockout,
+	"revocation.ErrNoRule":         revocation.ErrNoRule,
+	"node.ErrEarlierNode":          node.ErrEarlierNode,
+	"node.ErrNoMajority":           node.ErrNoMajority,
+	"node.ErrNoVoters":             node.ErrNoVoters,
+	"journal.ErrDisk":              journal.ErrDisk,
+	"journal.ErrFull":              journal.ErrFull,
 }
 
-// Every sentinel of the packages below has a code, or a reason why it needs none: whoever adds one is reminded here.
+// Every sentinel error in the source of the core packages has a refusal, or is listed as unreachable. So a new one
+// cannot turn into "internal error" unnoticed.
 func TestEverySentinelHasACode(t *testing.T) {
 	for _, pkg := range []string{"token", "revocation", "node", "journal"} {
 		for _, name := range sentinels(t, "../../"+pkg) {
 			name = pkg + "." + name
 			err, ok := reachable[name]
 			if !ok && unreachable[name] == "" {
-				t.Errorf("%s is neither in the table of codes nor among those that cannot be met", name)
+				t.Errorf("%s is not listed, want it in reachable or unreachable", name)
 			}
 			if !ok {
 				continue
 			}
+
 			o := Of(fmt.Errorf("wrapped: %w", err))
 			if o.Unexpected() || o.Kind == "" || o.Message == "" {
-				t.Errorf("%s: %+v", name, o)
+				t.Errorf("Of(%s) = %+v, want a row of the table, with a kind and a message", name, o)
 			}
 		}
 	}
@@ -79,8 +109,9 @@ func sentinels(t *testing.T, dir string) (names []string) {
 	t.Helper()
 	files, err := filepath.Glob(dir + "/*.go")
 	if err != nil || len(files) == 0 {
-		t.Fatalf("no files in %s", dir)
+		t.Fatalf("Glob in %s = %v, %v; want Go files", dir, files, err)
 	}
+
 	for _, file := range files {
 		if strings.HasSuffix(file, "_test.go") {
 			continue
@@ -93,6 +124,7 @@ func sentinels(t *testing.T, dir string) (names []string) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, d := range tree.Decls {
 			if g, ok := d.(*ast.GenDecl); ok && g.Tok == gotoken.VAR {
 				for _, spec := range g.Specs {
@@ -108,17 +140,20 @@ func sentinels(t *testing.T, dir string) (names []string) {
 	return names
 }
 
-// What may be retried says when, and nothing else does.
-func TestRetryAfter(t *testing.T) {
+// A row of the table has a retry delay if and only if its code is Unavailable or ResourceExhausted.
+func TestOnlyRetryableCodesHaveRetryAfter(t *testing.T) {
 	for _, row := range table {
 		retryable := row.Code == Unavailable || row.Code == ResourceExhausted
 		if retryable != (row.RetryAfter > 0) {
-			t.Errorf("%v: %s with Retry-After %d", row.err, row.Code, row.RetryAfter)
+			t.Errorf("the row of %q has the code %s and RetryAfter %d, want a delay: %t",
+				row.err, row.Code, row.RetryAfter, retryable)
 		}
 	}
 }
 
-func TestOutcomes(t *testing.T) {
+// Of takes the code, kind, field and limit from the errors that its argument wraps. An unknown error becomes Internal,
+// and its text, here "canary", is not shown.
+func TestOfTranslatesWrappedErrors(t *testing.T) {
 	field := &revocation.FieldError{Field: "expires_at", Kind: "out_of_range", ValueKind: "time", Limit: "at most 1 h"}
 	for _, c := range []struct {
 		err                error
@@ -135,31 +170,35 @@ func TestOutcomes(t *testing.T) {
 	} {
 		o := Of(c.err)
 		if o.Code != c.code || o.Kind != c.kind || o.Field != c.field || o.Limit != c.limit {
-			t.Errorf("%v: %+v", c.err, o)
+			t.Errorf("Of(%v) = %+v, want code %s, kind %q, field %q and limit %q",
+				c.err, o, c.code, c.kind, c.field, c.limit)
 		}
 		if strings.Contains(o.Message, "canary") {
-			t.Errorf("%v: message %q", c.err, o.Message)
+			t.Errorf("Of(%v).Message = %q, want it without the text of the error", c.err, o.Message)
 		}
 	}
 }
 
-// No text of an outcome quotes anything: they are constants, and say what they are about.
-func TestOutcomeTexts(t *testing.T) {
+// Every row of the table has a kind and a fixed message, without formatting verbs.
+func TestEveryRowHasKindAndFixedMessage(t *testing.T) {
 	for _, row := range table {
 		if row.Message == "" || row.Kind == "" || strings.Contains(row.Message, "%") {
-			t.Errorf("%v: %+v", row.err, row.Refusal)
+			t.Errorf("the row of %q is %+v, want a kind, and a message without %%", row.err, row.Refusal)
 		}
 	}
 }
 
-// An exp in milliseconds is named as such. Its token is genuine.
-func TestMilliseconds(t *testing.T) {
+// If a token's exp is in milliseconds, the refusal says so, instead of claiming that the token is not a JWT.
+func TestExpInMillisecondsIsExplained(t *testing.T) {
 	claims, err := revocation.ParseClaims([]byte(`{"exp":1893456000000}`))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	o := Of(fmt.Errorf("%w: %w", token.ErrMalformed, claims.CheckExpiresAt()))
-	if o.Kind != "malformed" || o.Field != "token" || o.ValueKind != "milliseconds" || !strings.HasPrefix(o.Message, "the token's exp: out_of_range (milliseconds)") {
-		t.Errorf("%+v", o)
+	const want = "the token's exp: out_of_range (milliseconds)"
+	if o.Kind != "malformed" || o.Field != "token" || o.ValueKind != "milliseconds" ||
+		!strings.HasPrefix(o.Message, want) {
+		t.Errorf("Of = %+v, want a malformed token, the value kind milliseconds and the message %q", o, want)
 	}
 }

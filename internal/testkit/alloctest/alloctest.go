@@ -30,5 +30,5 @@ func AtMost(t testing.TB, most int, fn func()) {
 			return
 		}
 	}
-	t.Errorf("%d bytes are allocated, at most %d are allowed", least, most)
+	t.Errorf("the function allocates %d bytes, want at most %d", least, most)
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// failures notes that a test would have failed.
+// failures is a testing.TB that counts failures instead of reporting them.
 type failures struct {
 	testing.TB
 	n int
@@ -17,11 +17,12 @@ func (f *failures) Errorf(string, ...any) { f.n++ }
 
 var sink []byte
 
+// AtMost stops at the first run that is within the limit, and fails only if all runs exceed it.
 func TestAtMost(t *testing.T) {
 	for _, test := range []struct {
 		name  string
-		bytes []int // of each call
-		want  int
+		bytes []int // what each run allocates
+		want  int   // the number of failures
 	}{
 		{"within", []int{40 << 10}, 0},
 		{"beyond", slices.Repeat([]int{70 << 10}, measurements), 1},
@@ -33,12 +34,14 @@ func TestAtMost(t *testing.T) {
 			calls++
 		})
 		if f.n != test.want || calls != len(test.bytes) {
-			t.Errorf("%s: %d failures, %d calls", test.name, f.n, calls)
+			t.Errorf("%s: AtMost reports %d failures after %d runs, want %d after %d",
+				test.name, f.n, calls, test.want, len(test.bytes))
 		}
 	}
 }
 
-// The race detector makes a pool drop a quarter of what it is given.
+// AtMost does not fail a function for refilling its pools, although under the race detector a sync.Pool drops a quarter
+// of its items.
 func TestAtMostWithPools(t *testing.T) {
 	var pools [4]sync.Pool // as many as the verification of a token uses
 	for i := range pools {

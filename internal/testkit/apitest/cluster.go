@@ -62,7 +62,7 @@ func (f *Fixture) startPeer(cfg node.Config) {
 	var running sync.WaitGroup
 	running.Go(func() {
 		if err := other.Run(ctx); err != nil {
-			f.Errorf("n2: %v", err)
+			f.Errorf("Run of node n2 = %v, want nil", err)
 		}
 	})
 

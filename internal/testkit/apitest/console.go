@@ -57,10 +57,10 @@ func (p *Person) Visit(path string, fields ...string) (status int, page string) 
 
 	// No page may show a JWT, which begins with "eyJ", and every page must have the security headers.
 	if text := string(b); strings.Contains(text, "eyJ") || strings.Contains(res.Request.URL.String(), "eyJ") {
-		p.Errorf("%s shows a token", path)
+		p.Errorf("the page or URL of %s has a JWT, want none", path)
 	}
 	if policy := res.Header.Get("Content-Security-Policy"); !strings.Contains(policy, "default-src 'none'") || res.Header.Get("Cache-Control") != "no-store" {
-		p.Errorf("%s: %v", path, res.Header)
+		p.Errorf("%s has the headers %v, want default-src 'none' and no-store", path, res.Header)
 	}
 	return res.StatusCode, html.UnescapeString(string(b))
 }
@@ -74,7 +74,7 @@ func (p *Person) Says(status int, page string) func(want int, texts ...string) {
 		}
 		for _, text := range texts {
 			if !strings.Contains(page, text) {
-				p.Errorf("the page does not say %q:\n%s", text, page)
+				p.Errorf("want the text %q in the page:\n%s", text, page)
 			}
 		}
 	}
@@ -85,7 +85,7 @@ func (p *Person) Field(page, name string) string {
 	p.Helper()
 	m := regexp.MustCompile(`name="` + name + `" value="([^"]*)"`).FindStringSubmatch(page)
 	if m == nil {
-		p.Fatalf("no field %s:\n%s", name, page)
+		p.Fatalf("want a field %s in the page:\n%s", name, page)
 	}
 	return m[1]
 }
@@ -127,7 +127,7 @@ func (p *Person) Press(page, button string, fields ...string) string {
 		_, next := p.Visit(form[1], append(all, fields...)...)
 		return next
 	}
-	p.Fatalf("no button %q:\n%s", button, page)
+	p.Fatalf("want a button %q in the page:\n%s", button, page)
 	return ""
 }
 
@@ -155,11 +155,11 @@ func (p *Person) Reads(page, heading string, texts ...string) {
 	p.Helper()
 	text := tagPattern.ReplaceAllString(page, "")
 	if !strings.Contains(page, "<h1>"+heading+"</h1>") {
-		p.Errorf("the heading is not %q:\n%s", heading, text)
+		p.Errorf("want the heading %q in the page:\n%s", heading, text)
 	}
 	for _, want := range texts {
 		if !strings.Contains(text, want) {
-			p.Errorf("the page does not say %q:\n%s", want, text)
+			p.Errorf("want the text %q in the page:\n%s", want, text)
 		}
 	}
 }

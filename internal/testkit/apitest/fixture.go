@@ -171,13 +171,13 @@ func Start(t testing.TB, change ...func(*Setup)) *Fixture {
 	var running sync.WaitGroup
 	running.Go(func() {
 		if err := c.Audit.Run(ctx); err != nil {
-			t.Errorf("audit: %v", err)
+			t.Errorf("Run of the audit log = %v, want nil", err)
 		}
 	})
 	if !c.NoRun {
 		running.Go(func() {
 			if err := f.Node.Run(ctx); err != nil {
-				t.Errorf("node: %v", err)
+				t.Errorf("Run of the node = %v, want nil", err)
 			}
 		})
 		if c.Paired {
@@ -224,7 +224,7 @@ func Start(t testing.TB, change ...func(*Setup)) *Fixture {
 			t.Error(err)
 		}
 		if r, err := audit.Verify(context.Background(), files, nil, nil); err != nil || !r.Whole() {
-			t.Errorf("the audit: %+v, %v", r.Break, err)
+			t.Errorf("audit.Verify finds the break %+v, %v; want an intact chain", r.Break, err)
 		}
 		if !c.API.AuditValues {
 			f.NoSecrets("the audit", f.AuditText())
@@ -238,7 +238,7 @@ func (f *Fixture) NoSecrets(what, text string) {
 	f.Helper()
 	for _, secret := range []string{Canary, "eyJ"} {
 		if i := strings.Index(text, secret); i >= 0 {
-			f.Errorf("%s holds an identifier: ...%.160s", what, text[max(0, i-80):])
+			f.Errorf("%s contains a token or an id, want none: ...%.160s", what, text[max(0, i-80):])
 		}
 	}
 }
@@ -251,7 +251,7 @@ func (f *Fixture) Gauge(name string) float64 {
 			return m.GetGauge().GetValue() + m.GetCounter().GetValue()
 		}
 	}
-	f.Fatalf("no metric %s", name)
+	f.Fatalf("the server has no metric revokd_api_%s, want one", name)
 	return 0
 }
 

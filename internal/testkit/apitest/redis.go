@@ -136,7 +136,7 @@ func (c *RedisConn) Script(lines string) {
 		}
 		got := c.Do(args...)
 		if begin, short := strings.CutSuffix(want, "..."); got != want && (!short || !strings.HasPrefix(got, begin)) {
-			c.Errorf("%s: %s, want %s", command, got, want)
+			c.Errorf("the reply to %s is %s, want %s", command, got, want)
 		}
 	}
 }

@@ -62,7 +62,7 @@ func Request(t testing.TB, method, body string) proto.Message {
 	t.Helper()
 	req, _ := MessagesOf(t, method)
 	if err := protojson.Unmarshal([]byte(body), req); err != nil {
-		t.Fatalf("%s: %v", method, err)
+		t.Fatalf("parsing the request of %s: %v, want valid JSON for it", method, err)
 	}
 	return req
 }
@@ -95,7 +95,7 @@ func (f *Fixture) ReadJSON(method string, res *http.Response, b []byte) Reply {
 	if res.StatusCode == http.StatusOK {
 		_, m := MessagesOf(f, method)
 		if err := protojson.Unmarshal(b, m); err != nil {
-			f.Fatalf("%s: %v", b, err)
+			f.Fatalf("%s returns %s, want its response message: %v", method, b, err)
 		}
 		return Reply{Message: m, Code: "ok", Request: res.Header.Get(server.HeaderRequestID)}
 	}
@@ -106,7 +106,7 @@ func (f *Fixture) ReadJSON(method string, res *http.Response, b []byte) Reply {
 		Details       []struct{ Debug json.RawMessage }
 	}
 	if err := json.Unmarshal(b, &e); err != nil {
-		f.Fatalf("%s is no error of Connect: %d %s", method, res.StatusCode, b)
+		f.Fatalf("%s returns %d %s, want a Connect error", method, res.StatusCode, b)
 	}
 	r := Reply{
 		Code: e.Code, Status: res.StatusCode, Text: e.Message, Detail: new(revokdv1.ErrorDetail),
@@ -166,7 +166,7 @@ func (f *Fixture) ViaConnect(c revokdv1connect.RevocationServiceClient) func(met
 		case "Status":
 			return invoke(f, c.Status, req)
 		}
-		f.Fatalf("no method %s", method)
+		f.Fatalf("ViaConnect got the method %s, want one that it lists", method)
 		return Reply{}
 	}
 }
@@ -175,7 +175,7 @@ func invoke[Q, A any](f *Fixture, fn func(context.Context, *connect.Request[Q]) 
 	f.Helper()
 	q, ok := any(req).(*Q)
 	if !ok {
-		f.Fatalf("request is a %T", req)
+		f.Fatalf("the request is a %T, want a %T", req, q)
 	}
 
 	res, err := fn(f.Context(), connect.NewRequest(q))
@@ -271,6 +271,6 @@ func (f *Fixture) LogOut(t testing.TB, token string) {
 	t.Helper()
 	const path = RevocationPath + "Revoke"
 	if res, body := f.Send(http.MethodPost, path, "application/json", `{"token":"`+token+`"}`); res.StatusCode != 200 {
-		t.Fatal(res.Status, body)
+		t.Fatalf("Revoke = %s %s, want 200", res.Status, body)
 	}
 }

@@ -21,13 +21,13 @@ const modulePath = "github.com/revokd/revokd"
 
 // file is one Go file of the module, whatever its build tags.
 type file struct {
-	name    string // from the root of the module
-	pkg     string // its directory
-	source  string
-	ast     *ast.File
-	test    bool
-	command bool // part of a command
-	made    bool // generated
+	name      string // the path from the root of the module
+	pkg       string // its directory
+	source    string
+	ast       *ast.File
+	test      bool // a test file, or part of a package that only supports tests
+	command   bool // part of a command
+	generated bool
 }
 
 func parse(name, source string) (file, error) {
@@ -37,7 +37,7 @@ func parse(name, source string) (file, error) {
 	}
 	pkg := path.Dir(name)
 	return file{
-		name: name, pkg: pkg, source: source, ast: tree, made: ast.IsGenerated(tree),
+		name: name, pkg: pkg, source: source, ast: tree, generated: ast.IsGenerated(tree),
 		test:    strings.HasSuffix(name, "_test.go") || among(pkg, testSupport...),
 		command: among(pkg, "cmd/", "internal/cli", "internal/cli/") || tree.Name.Name == "main",
 	}, nil
@@ -73,6 +73,7 @@ var parseModule = sync.OnceValues(func() ([]file, error) {
 		if filepath.Ext(name) != ".go" {
 			return nil
 		}
+
 		source, err := os.ReadFile(name)
 		if err != nil {
 			return err
@@ -101,8 +102,9 @@ func (f *file) imported() []string {
 	return paths
 }
 
-// calls hands fn every call in f of a function of the package with that path, and of builtins if it is empty.
-func (f *file) calls(packagePath string, fn func(name string, call *ast.CallExpr)) {
+// forEachCall calls fn for each call in f to a function of the given package. An empty path selects unqualified calls,
+// such as those of builtins.
+func (f *file) forEachCall(packagePath string, fn func(name string, call *ast.CallExpr)) {
 	local := ""
 	for _, spec := range f.ast.Imports {
 		if spec.Path.Value != strconv.Quote(packagePath) {
@@ -113,6 +115,7 @@ func (f *file) calls(packagePath string, fn func(name string, call *ast.CallExpr
 			local = spec.Name.Name
 		}
 	}
+
 	ast.Inspect(f.ast, func(n ast.Node) bool {
 		call, ok := n.(*ast.CallExpr)
 		if !ok {
@@ -135,7 +138,7 @@ func (f *file) calls(packagePath string, fn func(name string, call *ast.CallExpr
 // within reports whether the import path p is the module or package m, or lies within it.
 func within(p, m string) bool { return p == m || strings.HasPrefix(p, m+"/") }
 
-// problems collects what is wrong, and which rows of a table were needed.
+// problems collects the violations that a check finds, and which rows of its table it has used.
 type problems struct {
 	found []string
 	used  map[string]bool
@@ -152,8 +155,8 @@ func (p *problems) use(row string) {
 	p.used[row] = true
 }
 
-// stale reports the rows that nothing needed.
-func stale[V any](p *problems, table string, rows map[string]V) {
+// reportUnusedRows adds a problem for each row of a table that was not used.
+func reportUnusedRows[V any](p *problems, table string, rows map[string]V) {
 	for row := range rows {
 		if !p.used[row] {
 			p.add("%s is in the table of %s and needs not be", row, table)
@@ -167,12 +170,14 @@ func checkImports(files []file, allowed map[string]string) []string {
 		if among(f.pkg, edge...) || among(f.pkg, testSupport...) {
 			continue
 		}
+
 		p.use(f.pkg)
 		row, known := allowed[f.pkg]
 		if !known {
 			p.add("%s: package %s is not in the table of imports", f.name, f.pkg)
 			continue
 		}
+
 		for _, imp := range f.imported() {
 			if f.test || !within(imp, modulePath) {
 				continue
@@ -182,22 +187,23 @@ func checkImports(files []file, allowed map[string]string) []string {
 			}
 		}
 	}
-	stale(&p, "imports", allowed)
+	reportUnusedRows(&p, "imports", allowed)
 	return p.found
 }
 
 func checkPackageComments(files []file) []string {
 	var p problems
 	comments := map[string][]string{}
-	pure := map[string]bool{} // packages of tests only, or of generated files only
+	testsOnly := map[string]bool{} // the packages that consist only of test files
 	for _, f := range files {
 		if _, seen := comments[f.pkg]; !seen {
-			comments[f.pkg], pure[f.pkg] = nil, true
+			comments[f.pkg], testsOnly[f.pkg] = nil, true
 		}
-		pure[f.pkg] = pure[f.pkg] && f.test
+		testsOnly[f.pkg] = testsOnly[f.pkg] && f.test
 	}
+
 	for _, f := range files {
-		if f.made || f.test && !pure[f.pkg] {
+		if f.generated || f.test && !testsOnly[f.pkg] {
 			continue
 		}
 		p.use(f.pkg)
@@ -213,6 +219,7 @@ func checkPackageComments(files []file) []string {
 			p.add("%s: the package comment does not begin with %q", f.name, begin)
 		}
 	}
+
 	for pkg, in := range comments {
 		if p.used[pkg] && len(in) != 1 {
 			p.add("package %s has %d package comments, want one: %v", pkg, len(in), in)
@@ -224,7 +231,7 @@ func checkPackageComments(files []file) []string {
 func checkClockReaders(files []file, allowed map[string]string) []string {
 	var p problems
 	for _, f := range files {
-		f.calls("time", func(name string, _ *ast.CallExpr) {
+		f.forEachCall("time", func(name string, _ *ast.CallExpr) {
 			if f.test || name != "Now" && name != "Since" && name != "Until" {
 				return
 			}
@@ -238,17 +245,18 @@ func checkClockReaders(files []file, allowed map[string]string) []string {
 			}
 		})
 	}
-	stale(&p, "clock readers", allowed)
+	reportUnusedRows(&p, "clock readers", allowed)
 	return p.found
 }
 
 func checkPanics(files []file, allowed map[string]string) []string {
 	var p problems
 	for _, f := range files {
-		if f.test || f.command || f.made {
+		if f.test || f.command || f.generated {
 			continue
 		}
-		f.calls("", func(name string, _ *ast.CallExpr) {
+
+		f.forEachCall("", func(name string, _ *ast.CallExpr) {
 			switch name {
 			case "panic":
 				p.use(f.name)
@@ -259,12 +267,12 @@ func checkPanics(files []file, allowed map[string]string) []string {
 				p.add("%s: %s: nobody reads it", f.name, name)
 			}
 		})
-		f.calls("fmt", func(name string, _ *ast.CallExpr) {
+		f.forEachCall("fmt", func(name string, _ *ast.CallExpr) {
 			if strings.HasPrefix(name, "Print") {
 				p.add("%s: fmt.%s: only commands own the standard output", f.name, name)
 			}
 		})
-		f.calls("os", func(name string, _ *ast.CallExpr) {
+		f.forEachCall("os", func(name string, _ *ast.CallExpr) {
 			if name == "Exit" {
 				p.add("%s: os.Exit: return an error", f.name)
 			}
@@ -273,11 +281,12 @@ func checkPanics(files []file, allowed map[string]string) []string {
 			p.add("%s: imports log: use the hclog.Logger of the configuration", f.name)
 		}
 	}
-	stale(&p, "panics", allowed)
+
+	reportUnusedRows(&p, "panics", allowed)
 	return p.found
 }
 
-func checkWord(files []file, packages []string) []string {
+func checkNoTokenWord(files []file, packages []string) []string {
 	var p problems
 	for _, f := range files {
 		if f.test || !slices.Contains(packages, f.pkg) {
@@ -292,18 +301,20 @@ func checkWord(files []file, packages []string) []string {
 	return p.found
 }
 
-// checkLibraries goes by the imports, not by the comments in go.mod.
+// checkLibraries compares the third-party imports of files with the table of allowed libraries.
 func checkLibraries(files []file, allowed []library) []string {
 	var p problems
 	rows := map[string]bool{}
 	for _, l := range allowed {
 		rows[l.path] = true
 	}
+
 	for _, f := range files {
 		for _, imp := range f.imported() {
 			if first, _, _ := strings.Cut(imp, "/"); !strings.Contains(first, ".") || within(imp, modulePath) {
 				continue // the standard library, or this module
 			}
+
 			i := -1
 			for j, l := range allowed { // a module may lie within another
 				if within(imp, l.path) && (i < 0 || len(l.path) > len(allowed[i].path)) {
@@ -314,13 +325,15 @@ func checkLibraries(files []file, allowed []library) []string {
 				p.add("%s: %s belongs to no library in the table", f.name, imp)
 				continue
 			}
+
 			p.use(allowed[i].path)
 			if !f.test && !among(f.pkg, strings.Fields(allowed[i].users)...) {
 				p.add("%s: %s may not import %s", f.name, f.pkg, imp)
 			}
 		}
 	}
-	stale(&p, "libraries", rows)
+
+	reportUnusedRows(&p, "libraries", rows)
 	for _, l := range allowed {
 		if l.licence == "" || l.why == "" {
 			p.add("%s: no licence or no reason", l.path)
@@ -329,7 +342,8 @@ func checkLibraries(files []file, allowed []library) []string {
 	return p.found
 }
 
-// checkLogs wants a name for every value that is logged: hclog takes any number of arguments and logs what is left over as EXTRA_VALUE_AT_END.
+// checkLogs finds log calls with a value that has no key. hclog accepts any number of arguments, and logs an unpaired
+// one as EXTRA_VALUE_AT_END.
 func checkLogs(files []file) []string {
 	var p problems
 	for _, f := range files {
@@ -345,6 +359,7 @@ func checkLogs(files []file) []string {
 			if !ok || !isLogger(fun.X) {
 				return true
 			}
+
 			args := call.Args
 			switch fun.Sel.Name {
 			case "Trace", "Debug", "Info", "Warn", "Error":
@@ -353,6 +368,7 @@ func checkLogs(files []file) []string {
 			default:
 				return true
 			}
+
 			for i := 0; i < len(args); i += 2 {
 				if lit, ok := args[i].(*ast.BasicLit); ok && lit.Kind != token.STRING {
 					p.add("%s: %s logs %s without a name", f.name, fun.Sel.Name, lit.Value)
@@ -367,7 +383,7 @@ func checkLogs(files []file) []string {
 	return p.found
 }
 
-// isLogger goes by what loggers are called here.
+// isLogger guesses from its name whether x is a logger.
 func isLogger(x ast.Expr) bool {
 	name := ""
 	switch x := x.(type) {
@@ -385,11 +401,12 @@ func checkFaults(files []file) []string {
 	known := map[string]bool{}
 	for _, f := range files {
 		if f.name == "internal/shared/faults/faults.go" {
-			keys(f.ast, "names", known)
+			collectMapKeys(f.ast, "names", known)
 		}
 	}
+
 	for _, f := range files {
-		f.calls(modulePath+"/internal/shared/faults", func(name string, call *ast.CallExpr) {
+		f.forEachCall(modulePath+"/internal/shared/faults", func(name string, call *ast.CallExpr) {
 			if f.test || name != "Value" {
 				return
 			}
@@ -400,7 +417,7 @@ func checkFaults(files []file) []string {
 			}
 		})
 	}
-	stale(&p, "values in internal/shared/faults", known)
+	reportUnusedRows(&p, "values in internal/shared/faults", known)
 	return p.found
 }
 
@@ -420,9 +437,10 @@ func checkHeaders(files []file) []string {
 			case *ast.TypeSwitchStmt:
 				init = n.Init
 			}
+
 			a, assigns := init.(*ast.AssignStmt)
 			switch {
-			case init == nil, f.made:
+			case init == nil, f.generated:
 			case assigns && a.Tok == token.DEFINE:
 			case assigns && errorCheck && len(a.Rhs) == 1 && types.ExprString(a.Lhs[len(a.Lhs)-1]) == "err":
 			default:
@@ -435,7 +453,7 @@ func checkHeaders(files []file) []string {
 	return p.found
 }
 
-// checkRules compares the rules of replication that can be left out with those whose loss a test called TestMutants finds.
+// checkRules compares the replication rules that tests can turn off with the tables of the TestMutants tests.
 func checkRules(files []file) []string {
 	const dir = "cluster/replication/"
 	var p problems
@@ -443,11 +461,12 @@ func checkRules(files []file) []string {
 	for _, f := range files {
 		switch f.name {
 		case dir + "mutants_test.go":
-			keys(f.ast, "mutants", known)
+			collectMapKeys(f.ast, "mutants", known)
 		case dir + "internal/sim/mutants.go":
-			keys(f.ast, "Mutants", known)
+			collectMapKeys(f.ast, "Mutants", known)
 		}
 	}
+
 	for _, f := range files {
 		if f.test || !strings.HasPrefix(f.name, dir) || f.name == dir+"internal/sim/mutants.go" {
 			continue
@@ -472,12 +491,13 @@ func checkRules(files []file) []string {
 			return true
 		})
 	}
-	stale(&p, "mutants of cluster/replication", known)
+
+	reportUnusedRows(&p, "mutants of cluster/replication", known)
 	return p.found
 }
 
-// keys collects the keys of the map literal that a variable of a file is set to.
-func keys(f *ast.File, variable string, into map[string]bool) {
+// collectMapKeys collects the keys of the map literal that a variable of a file is set to.
+func collectMapKeys(f *ast.File, variable string, into map[string]bool) {
 	ast.Inspect(f, func(n ast.Node) bool {
 		spec, ok := n.(*ast.ValueSpec)
 		if !ok || spec.Names[0].Name != variable || len(spec.Values) != 1 {
@@ -501,27 +521,48 @@ func report(t *testing.T, found []string) {
 	t.Helper()
 	slices.Sort(found)
 	for _, problem := range found {
-		t.Error(problem)
+		t.Errorf("architecture rule violated: %s", problem)
 	}
 }
 
-func TestImports(t *testing.T)         { report(t, checkImports(module(t), imports)) }
-func TestPackageComments(t *testing.T) { report(t, checkPackageComments(module(t))) }
-func TestClockReaders(t *testing.T)    { report(t, checkClockReaders(module(t), clockReaders)) }
-func TestPanics(t *testing.T)          { report(t, checkPanics(module(t), panics)) }
-func TestWord(t *testing.T)            { report(t, checkWord(module(t), wordless)) }
-func TestLibraries(t *testing.T)       { report(t, checkLibraries(module(t), libraries)) }
-func TestLogs(t *testing.T)            { report(t, checkLogs(module(t))) }
-func TestFaults(t *testing.T)          { report(t, checkFaults(module(t))) }
-func TestHeaders(t *testing.T)         { report(t, checkHeaders(module(t))) }
-func TestRules(t *testing.T)           { report(t, checkRules(module(t))) }
+// Each package imports only those packages of this module that its row in the imports table allows.
+func TestImports(t *testing.T) { report(t, checkImports(module(t), imports)) }
 
-// The licences that go into a product without conditions on its own code.
+// Each package has exactly one package comment, which begins with "Package NAME" or "Command NAME".
+func TestPackageComments(t *testing.T) { report(t, checkPackageComments(module(t))) }
+
+// Only the packages in clockReaders call time.Now, time.Since or time.Until.
+func TestClockReaders(t *testing.T) { report(t, checkClockReaders(module(t), clockReaders)) }
+
+// Library code does not print, exit or import package log. Only the files in the panics table may panic.
+func TestPanics(t *testing.T) { report(t, checkPanics(module(t), panics)) }
+
+// The general-purpose packages that wordless lists never use the word "token", not even in comments.
+func TestGenericPackagesDoNotMentionTokens(t *testing.T) {
+	report(t, checkNoTokenWord(module(t), wordless))
+}
+
+// Each third-party library is in the libraries table, and only the packages that its row names import it.
+func TestLibraries(t *testing.T) { report(t, checkLibraries(module(t), libraries)) }
+
+// The arguments of each log call come in pairs of a key and a value.
+func TestLoggedValuesHaveKeys(t *testing.T) { report(t, checkLogs(module(t))) }
+
+// The names that the product passes to faults.Value are exactly those that package faults declares.
+func TestFaultNamesAreDeclared(t *testing.T) { report(t, checkFaults(module(t))) }
+
+// The header of an if or switch statement only declares variables or assigns err.
+func TestNoSideEffectsInStatementHeaders(t *testing.T) { report(t, checkHeaders(module(t))) }
+
+// Each replication rule that tests can turn off has a mutation test, and each such test names a rule that exists.
+func TestReplicationRulesHaveMutants(t *testing.T) { report(t, checkRules(module(t))) }
+
+// Every library has a licence that puts no conditions on the code of a program that uses it.
 func TestLicences(t *testing.T) {
 	good := []string{"Apache-2.0", "BSD-2-Clause", "BSD-3-Clause", "CC0-1.0", "MIT", "MPL-2.0"}
 	for _, l := range libraries {
 		if !slices.Contains(good, l.licence) {
-			t.Errorf("%s: licence %s", l.path, l.licence)
+			t.Errorf("%s has the licence %s, want one of %v", l.path, l.licence, good)
 		}
 	}
 }

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// Every check finds what it is for, and nothing in a file that keeps the rules.
-func TestChecksFind(t *testing.T) {
+// Each architecture check reports a file that violates its rule, and reports nothing for a clean file.
+func TestChecksFindViolations(t *testing.T) {
 	const clean = "// Package a does.\npackage a\n\nimport \"errors\"\n\nvar ErrX = errors.New(\"x\")\n"
 	allow := map[string]string{"a": "b"}
 	for name, test := range map[string]struct {
@@ -64,11 +64,11 @@ func TestChecksFind(t *testing.T) {
 			"a/a.go", "package a\nimport \"log\"\nvar x = log.Default()", "imports log",
 		},
 		"word in a name": {
-			func(f []file) []string { return checkWord(f, []string{"a"}) },
+			func(f []file) []string { return checkNoTokenWord(f, []string{"a"}) },
 			"a/a.go", "package a\nvar userTokens int", "a/a.go:2",
 		},
 		"word in a comment": {
-			func(f []file) []string { return checkWord(f, []string{"a"}) },
+			func(f []file) []string { return checkNoTokenWord(f, []string{"a"}) },
 			"a/a.go", "package a\n// Token by name.", "not tokens",
 		},
 		"unknown library": {
@@ -112,7 +112,7 @@ func TestChecksFind(t *testing.T) {
 	} {
 		f, err := parse(test.name, test.source)
 		if err != nil {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("%s: parse = %v, want nil", name, err)
 		}
 		if found := test.check([]file{f}); len(found) != 1 || !strings.Contains(found[0], test.want) {
 			t.Errorf("%s: found %q, want %q", name, found, test.want)
@@ -125,16 +125,22 @@ func TestChecksFind(t *testing.T) {
 	}
 	files := []file{f}
 	for name, found := range map[string][]string{
-		"imports": checkImports(files, allow), "comments": checkPackageComments(files), "clock": checkClockReaders(files, nil),
-		"panics": checkPanics(files, nil), "word": checkWord(files, []string{"a"}), "libraries": checkLibraries(files, nil), "faults": checkFaults(files), "logs": checkLogs(files),
+		"imports":   checkImports(files, allow),
+		"comments":  checkPackageComments(files),
+		"clock":     checkClockReaders(files, nil),
+		"panics":    checkPanics(files, nil),
+		"word":      checkNoTokenWord(files, []string{"a"}),
+		"libraries": checkLibraries(files, nil),
+		"faults":    checkFaults(files),
+		"logs":      checkLogs(files),
 	} {
 		if len(found) > 0 {
-			t.Errorf("%s: found %q in a clean file", name, found)
+			t.Errorf("the check of %s finds %q in a clean file, want nothing", name, found)
 		}
 	}
 }
 
-// A second package comment in another file of the package.
+// checkPackageComments reports a package that has a package comment in two files.
 func TestTwoPackageComments(t *testing.T) {
 	var files []file
 	for _, name := range []string{"a/a.go", "a/b.go"} {
@@ -145,6 +151,6 @@ func TestTwoPackageComments(t *testing.T) {
 		files = append(files, f)
 	}
 	if found := checkPackageComments(files); len(found) != 1 || !strings.Contains(found[0], "has 2 package comments") {
-		t.Errorf("found %q", found)
+		t.Errorf("checkPackageComments = %q, want one problem about 2 package comments", found)
 	}
 }

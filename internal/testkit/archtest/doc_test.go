@@ -1,7 +1,6 @@
-// Package archtest keeps the architecture: it parses the files of the module and compares them with the tables in
-// table_test.go, which are the picture of docs/contributing/design.md. It has tests only.
+// Package archtest enforces the architecture in docs/contributing/design.md. It parses the files of the module and
+// compares them with the tables in table_test.go. It has only tests.
 //
-// A package that is not in the tables fails the tests. Whoever adds one, an import that the picture does not have,
-// a library, or a place that reads the clock, adds its row with the reason; a row that nothing needs any
-// more fails too.
+// A new package, import, library or use of the system clock fails the tests until it has a row in those tables, with
+// its reason. A row that is no longer needed fails them too.
 package archtest

@@ -26,7 +26,8 @@ func among(pkg string, list ...string) bool {
 	})
 }
 
-// brokenRule returns the rule of the edge that an import breaks, or "". Paths of this module are relative.
+// brokenRule returns the layering rule that pkg breaks by importing imp, or "". Paths in this module are relative to
+// it.
 func brokenRule(pkg, imp string) string {
 	front := among(pkg, fronts)
 	switch {
@@ -76,10 +77,11 @@ func checkEdge(files []file) []string {
 	return p.found
 }
 
-func TestEdge(t *testing.T) { report(t, checkEdge(module(t))) }
+// No package breaks the layering rules of brokenRule, and no protocol package calls a method in serviceOnly.
+func TestLayeringRulesHold(t *testing.T) { report(t, checkEdge(module(t))) }
 
-// Each rule finds what it forbids.
-func TestEdgeRules(t *testing.T) {
+// checkEdge reports a violation of each layering rule.
+func TestLayeringViolationsAreFound(t *testing.T) {
 	imports := func(pkg string) string { return `import _ "` + modulePath + "/" + pkg + `"` }
 	for _, c := range []struct{ pkg, source, want string }{
 		{fronts + "oauth", imports(fronts + "rpc"), "another front"},
@@ -99,7 +101,7 @@ func TestEdgeRules(t *testing.T) {
 			t.Fatal(err)
 		}
 		if found := checkEdge([]file{f}); len(found) != 1 || !strings.Contains(found[0], c.want) {
-			t.Errorf("%s with %s: %q", c.pkg, c.source, found)
+			t.Errorf("checkEdge of %s with %s = %q, want one problem with %q", c.pkg, c.source, found, c.want)
 		}
 	}
 }

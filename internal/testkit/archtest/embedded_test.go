@@ -13,8 +13,9 @@ var processWide = []string{
 	"go.opentelemetry.io/otel", "go.opentelemetry.io/otel/sdk/", "go.opentelemetry.io/otel/exporters/",
 }
 
-// checkGuest checks all packages of this module that root imports, directly or not.
-func checkGuest(files []file, root string) []string {
+// checkProcessWide finds process-wide side effects in root, and in the packages of this module that it imports,
+// directly or not.
+func checkProcessWide(files []file, root string) []string {
 	var p problems
 	for queue := []string{root}; len(queue) > 0; queue = queue[1:] {
 		pkg := queue[0]
@@ -22,6 +23,7 @@ func checkGuest(files []file, root string) []string {
 			continue
 		}
 		p.use(pkg)
+
 		for _, f := range files {
 			if f.pkg != pkg || f.test {
 				continue
@@ -34,7 +36,7 @@ func checkGuest(files []file, root string) []string {
 					queue = append(queue, short)
 				}
 			}
-			f.calls("runtime/debug", func(name string, _ *ast.CallExpr) {
+			f.forEachCall("runtime/debug", func(name string, _ *ast.CallExpr) {
 				if name == "SetMemoryLimit" || name == "SetGCPercent" {
 					p.add("%s calls debug.%s, and is part of %s", f.name, name, root)
 				}
@@ -44,11 +46,12 @@ func checkGuest(files []file, root string) []string {
 	return p.found
 }
 
-// What runs a node inside another program leaves the process alone.
-func TestGuests(t *testing.T) {
-	report(t, checkGuest(module(t), "embedded"))
-	report(t, checkGuest(module(t), "revokdtest"))
-	if len(checkGuest(module(t), "cmd/revokd")) == 0 {
-		t.Error("the rule finds nothing in the command")
+// The packages that run a node inside another program import nothing that changes the whole process. The revokd command
+// does, which shows that the check works.
+func TestEmbeddedNodesLeaveProcessAlone(t *testing.T) {
+	report(t, checkProcessWide(module(t), "embedded"))
+	report(t, checkProcessWide(module(t), "revokdtest"))
+	if len(checkProcessWide(module(t), "cmd/revokd")) == 0 {
+		t.Error("checkProcessWide(cmd/revokd) finds nothing, want its process-wide imports")
 	}
 }

@@ -35,7 +35,8 @@ func TestOwnNamesDoNotGrow(t *testing.T) {
 	}
 }
 
-// Every kind of declaration is counted, also if a line break splits the phrase.
+// ownNames finds the phrase "revokd's own packages" on every kind of declaration, even if a line break splits it. It
+// ignores tests and internal packages.
 func TestOwnNamesFindsEveryDeclaration(t *testing.T) {
 	const source = `// Package a marks names for revokd's own packages only.
 package a
@@ -86,7 +87,7 @@ func ownNames(files []file) (names []string) {
 		}
 		add := func(prefix string, ids []*ast.Ident, comments ...*ast.CommentGroup) {
 			for _, id := range ids {
-				if id.IsExported() && slices.ContainsFunc(comments, reserves) {
+				if id.IsExported() && slices.ContainsFunc(comments, marksAsOwn) {
 					names = append(names, f.pkg+"."+prefix+id.Name)
 				}
 			}
@@ -119,6 +120,6 @@ func ownNames(files []file) (names []string) {
 	return names
 }
 
-func reserves(comment *ast.CommentGroup) bool {
+func marksAsOwn(comment *ast.CommentGroup) bool {
 	return strings.Contains(strings.Join(strings.Fields(comment.Text()), " "), "revokd's own packages")
 }

@@ -68,6 +68,6 @@ func TestTidyNeedsNoGRPC(t *testing.T) {
 	report(t, checkTidy(module(t), public...))
 
 	if len(checkTidy(module(t), "client/revokdgrpc")) == 0 {
-		t.Error("the rule finds nothing in revokdgrpc")
+		t.Error("checkTidy(client/revokdgrpc) finds nothing, want its imports of gRPC")
 	}
 }

@@ -6,11 +6,12 @@ import (
 	"time"
 )
 
-// Only a machine that stands still for a second, during a call or shortly before it, excuses its failure.
-func TestCalls(t *testing.T) {
+// A failed call counts as an outage, unless the test machine stalled for a total of a second during or shortly before
+// it.
+func TestOnlyStallsExcuseFailedCalls(t *testing.T) {
 	const ms = time.Millisecond
 	for name, c := range map[string]struct {
-		waits   []span // the call lasts from 20 s to 23 s
+		waits   []span // when the machine stalled; the call lasts from 20 s to 23 s
 		excused bool
 	}{
 		"no stall":       {nil, false},
@@ -27,6 +28,8 @@ func TestCalls(t *testing.T) {
 		var now time.Duration
 		j.now = func() time.Duration { return now }
 		calls := j.Calls()
+
+		// Record one failure and one success of each kind of call, and then the stalls.
 		now = 23 * time.Second
 		for _, call := range []Call{GoodCheck, Logout} {
 			calls.Ended(call, "app", 20*time.Second, errors.New("no answer"))
@@ -36,6 +39,7 @@ func TestCalls(t *testing.T) {
 			now = w.to
 			calls.Waited(w.from)
 		}
+
 		now = time.Minute
 		got := calls.Judge()
 		want := CallCounts{Checks: 2, Logouts: 2, Lasted: time.Minute, Healthy: got.Healthy}
@@ -46,12 +50,13 @@ func TestCalls(t *testing.T) {
 			want.FailedChecks, want.FailedLogouts, want.Slowest, outages = 1, 1, 3*time.Second, 2
 		}
 		if got != want || j.Counts().Broken[Outage] != outages || got.Valid() != nil {
-			t.Errorf("%s: %+v, want %+v; %v; %v", name, got, want, j.Violations(), got.Valid())
+			t.Errorf("%s: Judge = %+v with the violations %v and Valid = %v; want %+v, %d outages and nil",
+				name, got, j.Violations(), got.Valid(), want, outages)
 		}
 	}
 }
 
-// A run in which nearly every failure would be excused shows nothing.
+// A run is invalid if the machine stalls so often that nearly every failure would be excused.
 func TestCallsOnStalledMachine(t *testing.T) {
 	j := New(Config{MaxStaleness: 6 * time.Second})
 	var now time.Duration
@@ -62,6 +67,6 @@ func TestCallsOnStalledMachine(t *testing.T) {
 		calls.Waited(now - time.Second)
 	}
 	if err := calls.Judge().Valid(); !errors.Is(err, ErrInvalid) {
-		t.Error(err)
+		t.Errorf("Valid with a stall every 5 s = %v, want ErrInvalid", err)
 	}
 }

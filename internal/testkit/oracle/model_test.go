@@ -8,12 +8,13 @@ import (
 
 var noon = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 
-// TestAsk holds the model against sentences of the manual.
-func TestAsk(t *testing.T) {
+// For one token and various sequences of writes, the model allows exactly the verdicts that the manual states.
+func TestModelFollowsManual(t *testing.T) {
 	token := &Token{Text: "a.b.c", Issued: At(noon), Claims: Claims{
 		"iss": "a", "user_id": int64(7), "sid": "s", "jti": "j", "tenant_id": "acme", "ver": int64(3),
 		"groups": []string{"x", "y"}, KeyClaim: "k",
 	}}
+
 	later, user := At(noon.Add(time.Minute)), map[Role]string{User: "7"}
 	logout := func(before Span, keeps ...Keep) *Request {
 		return &Request{Action: Revoke, Who: user, Before: before, Keeps: keeps}
@@ -26,6 +27,7 @@ func TestAsk(t *testing.T) {
 	everyKey := &Request{Action: Revoke, Match: Claims{KeyClaim: "k"}, Made: later}
 	limited := &Request{Action: Revoke, Token: token, Grant: Claims{"iss": "a", "tenant_id": "acme"}}
 	byID := Question{IDs: &IDs{JTI: true, Issued: later}}
+
 	for name, c := range map[string]struct {
 		requests []*Request
 		question Question
@@ -48,13 +50,14 @@ func TestAsk(t *testing.T) {
 	} {
 		c.question.Token = token
 		if got := (&Model{Issuers: []string{"a", "b"}, Requests: c.requests}).Ask(c.question); got.String() != c.want {
-			t.Errorf("%s: %v, want %s", name, got, c.want)
+			t.Errorf("%s: Ask = %v, want %s", name, got, c.want)
 		}
 	}
 }
 
+// The same seed generates the same history, so that a failure can be reproduced. Another seed generates another.
 func TestSeedRepeatsHistory(t *testing.T) {
-	told := func(seed uint64) (all []string) {
+	steps := func(seed uint64) (all []string) {
 		h := NewHistory(seed, 10)
 		for n := range 10 {
 			for _, step := range h.Story(n, noon).Steps {
@@ -67,7 +70,11 @@ func TestSeedRepeatsHistory(t *testing.T) {
 		}
 		return all
 	}
-	if !reflect.DeepEqual(told(1), told(1)) || reflect.DeepEqual(told(1), told(3)) {
-		t.Error("a history does not follow from its seed")
+
+	if !reflect.DeepEqual(steps(1), steps(1)) {
+		t.Error("two calls of NewHistory with the seed 1 give different steps, want the same")
+	}
+	if reflect.DeepEqual(steps(1), steps(3)) {
+		t.Error("NewHistory gives the same steps for the seeds 1 and 3, want different ones")
 	}
 }

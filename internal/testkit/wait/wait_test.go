@@ -15,6 +15,7 @@ type recorder struct {
 
 func (r *recorder) Fatalf(format string, args ...any) { r.failure = fmt.Sprintf(format, args...) }
 
+// For returns as soon as the condition is true, and does not call it again.
 func TestForStopsWhenTheConditionHolds(t *testing.T) {
 	calls := 0
 	For(t, time.Minute, "the third call", func() bool {
@@ -26,6 +27,7 @@ func TestForStopsWhenTheConditionHolds(t *testing.T) {
 	}
 }
 
+// If the condition stays false, For fails the test with the timeout and what it has waited for.
 func TestForFailsAfterTheTimeout(t *testing.T) {
 	r := &recorder{TB: t}
 	For(r, time.Millisecond, "the node is ready", func() bool { return false })
@@ -34,6 +36,7 @@ func TestForFailsAfterTheTimeout(t *testing.T) {
 	}
 }
 
+// After the timeout, the failure of ForSuccess includes the last error.
 func TestForSuccessReportsTheError(t *testing.T) {
 	r := &recorder{TB: t}
 	ForSuccess(r, time.Millisecond, "the node answers", func() error { return errors.New("refused") })

@@ -5,34 +5,44 @@ import (
 	"testing"
 )
 
-// A map returns the last value or none, keeps to its size, and keeps what is in use.
-func TestModel(t *testing.T) {
-	const room, often = 64 << 10, 1 << 40
-	m, model, random := New[int](room), map[uint64]*int{}, rand.New(rand.NewPCG(1, 2))
-	m.Put(often, new(int), 100)
+// Under random use, Get returns the value that was put last, or nil after an eviction. The Map stays within its size
+// limit, and never evicts a value that is read all the time.
+func TestMapKeepsRecentValuesWithinLimit(t *testing.T) {
+	const limit, hotHash = 64 << 10, 1 << 40
+	m := New[int](limit)
+	lastPut := map[uint64]*int{}
+	random := rand.New(rand.NewPCG(1, 2))
+	m.Put(hotHash, new(int), 100)
+
 	for i := range 50_000 {
 		hash := random.Uint64N(3000)
 		switch random.IntN(8) {
 		case 0, 1, 2:
-			model[hash] = &i
+			lastPut[hash] = &i
 			m.Put(hash, &i, 1+random.IntN(200))
-			if m.Get(hash) != &i {
-				t.Fatalf("step %d: the new value is missing", i)
+			if got := m.Get(hash); got != &i {
+				t.Fatalf("step %d: Get right after Put = %p, want %p", i, got, &i)
 			}
 		default:
-			if got := m.Get(hash); got != nil && got != model[hash] {
-				t.Fatalf("step %d: a value that was replaced", i)
+			if got := m.Get(hash); got != nil && got != lastPut[hash] {
+				t.Fatalf("step %d: Get = %p, want nil or the last value, %p", i, got, lastPut[hash])
 			}
 		}
-		if m.Get(often) == nil || i%100 == 0 && m.Size() > room {
-			t.Fatalf("step %d: %d bytes, the value in use is %v", i, m.Size(), m.Get(often))
+
+		if m.Get(hotHash) == nil {
+			t.Fatalf("step %d: Get of the value in constant use = nil, want it to be kept", i)
+		}
+		if i%100 == 0 && m.Size() > limit {
+			t.Fatalf("step %d: Size = %d, want at most %d", i, m.Size(), limit)
 		}
 	}
-	if m.Size() < room/3 {
-		t.Errorf("only %d bytes are used", m.Size())
+	if m.Size() < limit/3 {
+		t.Errorf("Size of the full Map = %d, want at least %d", m.Size(), limit/3)
 	}
-	m.Put(often, new(int), room/64+1)
-	if m.Get(often) != nil {
-		t.Error("a value that is too large was kept, or the one before it")
+
+	// A value that is too large is not kept, but still removes the value that it replaces.
+	m.Put(hotHash, new(int), limit/64+1)
+	if got := m.Get(hotHash); got != nil {
+		t.Errorf("Get after Put of an oversized value = %p, want nil", got)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/revokd/revokd/internal/testkit/history"
 )
 
-// A whole lane fails if it has seen too little. Some of its stages fail only if a promise was broken, and may have judged no history at all.
-func TestPart(t *testing.T) {
+// With -part, low totals and a missing report file are accepted. A violation or a truncated file fails either way.
+func TestPartialRunMayHaveLowTotals(t *testing.T) {
 	dir := t.TempDir()
 	file := func(name, reports string) string {
 		path := filepath.Join(dir, name)
@@ -20,10 +20,12 @@ func TestPart(t *testing.T) {
 		}
 		return path
 	}
-	few, broken := file("few", `{"Test":"TestCrashLoop"}`), file("broken", `{"Test":"TestCrashLoop","Counts":{"Broken":{"lost":1}}}`)
+	few := file("few", `{"Test":"TestCrashLoop"}`)
+	broken := file("broken", `{"Test":"TestCrashLoop","Counts":{"Broken":{"lost":1}}}`)
+
 	for _, c := range []struct {
 		path        string
-		whole, part string
+		whole, part string // a text in the error without and with -part; empty: no error
 	}{
 		{few, "too small", ""},
 		{broken, "were broken", "were broken"},
@@ -31,8 +33,9 @@ func TestPart(t *testing.T) {
 		{file("cut", `{"name":`), "EOF", "EOF"},
 	} {
 		for part, want := range map[bool]string{false: c.whole, true: c.part} {
-			if err := run(history.Night, c.path, 1, part); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
-				t.Errorf("%s, a part: %v: %v, want %q", filepath.Base(c.path), part, err, want)
+			err := run(history.Night, c.path, 1, part)
+			if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+				t.Errorf("run(%s, part=%t) = %v, want %q", filepath.Base(c.path), part, err, want)
 			}
 		}
 	}

@@ -304,6 +304,8 @@ func TestBitFlipAfterCleanShutdownIsDamage(t *testing.T) {
 
 // A journal with one truncated or overwritten file never passes as intact, and never yields wrong records. If the
 // checksums are recomputed after the change, a start must merely not panic and use bounded memory.
+//
+//fuzz:executions 10000
 func FuzzDamage(f *testing.F) {
 	s := newFixture(f, 8<<10)
 	files := s.files()

@@ -30,6 +30,8 @@ func (p staticTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // Any key set, inline or fetched, is either refused or yields only usable keys: no short RSA key and no empty secret.
+//
+//fuzz:executions 10000
 func FuzzKeySet(f *testing.F) {
 	for _, b := range [][]byte{
 		keySet(signers...), keySet(ed), []byte(`{"keys":[]}`), []byte(`{"keys":[{},{"kty":"oct","k":"AAAA"},null]}`),
@@ -110,6 +112,8 @@ func FuzzDiscovery(f *testing.F) {
 }
 
 // Any secret file is either refused or yields keys. A file with a PEM block never yields an HMAC secret.
+//
+//fuzz:executions 10000
 func FuzzSecret(f *testing.F) {
 	public := pem.EncodeToMemory(&pem.Block{
 		Type:  "PUBLIC KEY",

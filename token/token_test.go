@@ -595,6 +595,8 @@ func TestLogHoldsNoSecrets(t *testing.T) {
 }
 
 // Every token that Verify accepts is accepted by golang-jwt too, and no input makes Verify panic or allocate much.
+//
+//fuzz:executions 10000
 func FuzzVerify(f *testing.F) {
 	f.Add(ed.token())
 	f.Add(rs.sign(rs.header(), payload(`,"aud":["a"],"nbf":1`)))

@@ -734,6 +734,8 @@ func TestNothingAllocates(t *testing.T) {
 
 // The store keeps its invariants and agrees with a map. A byte from 250 advances the clock and sweeps, and any other
 // byte stores the key with that number.
+//
+//fuzz:executions 400
 func FuzzOperations(f *testing.F) {
 	f.Add([]byte{0, 1, 2, 3, 250, 1, 255, 0, 251, 9})
 	f.Add([]byte("a store that is swept while it grows"))

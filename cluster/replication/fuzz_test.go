@@ -66,6 +66,8 @@ func sampleMessages() [][]byte {
 
 // FuzzReceived checks that no message makes a replica panic, allocate out of proportion, or claim writes that it has
 // not made. A message of N bytes may allocate 4N bytes plus 64 KiB, and another 64 KiB are allowed for runtime noise.
+//
+//fuzz:executions 400
 func FuzzReceived(f *testing.F) {
 	for _, m := range sampleMessages() {
 		f.Add(m, false)

@@ -436,6 +436,8 @@ func TestGossipRates(t *testing.T) {
 
 // FuzzDatagram checks that a datagram survives a round trip, and is merged only if it is a whole first write of its
 // signer. The input is signed, so that it reaches the replica as well as the decoder.
+//
+//fuzz:executions 10000
 func FuzzDatagram(f *testing.F) {
 	for _, b := range append(newGossipPair(f).gossip(1), newGossipPair(f).gossip(30)...) {
 		f.Add(b[ed25519.SignatureSize:])

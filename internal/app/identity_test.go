@@ -218,6 +218,8 @@ func TestReadIssuers(t *testing.T) {
 }
 
 // For any input, parseIssuers uses bounded memory, and returns either an error or issuers with absolute key paths.
+//
+//fuzz:executions 4000
 func FuzzIssuers(f *testing.F) {
 	for _, seed := range []string{
 		`{"issuers":[{"issuer":"https://a.example","keys_file":"k.json","max_token_lifetime":"15m","skew":"2s","algorithms":["EdDSA"]},{"issuer":"b","discovery":true}]}`, ``, `{}`, `{"issuers":[{}]} {}`, `{"issuers":[{"skew":5}]}`, `{"issuers":[null,{}]}`,

@@ -244,6 +244,8 @@ func TestFilesListsAuditFilesByNumber(t *testing.T) {
 
 // FuzzVerifyAudit checks that Verify never panics, and that a chain which it calls intact consists of well-formed lines
 // with consecutive numbers.
+//
+//fuzz:executions 10000
 func FuzzVerifyAudit(f *testing.F) {
 	_, files := twoFileChain(f)
 	f.Add(files[0], files[1])

@@ -177,6 +177,8 @@ func TestTokenComesFromNewestSecret(t *testing.T) {
 
 // A file that Parse accepts yields the same tokens after it is written out and parsed again. No error quotes the
 // secret.
+//
+//fuzz:executions 10000
 func FuzzClusterSecret(f *testing.F) {
 	good := vectors(f)["secret"]
 	f.Add(good + "\napp shop salt\n")

@@ -201,6 +201,8 @@ func TestFastPathConversations(t *testing.T) {
 }
 
 // The fast path and net/http give the same responses to any bytes.
+//
+//fuzz:executions 2000
 func FuzzFastPath(f *testing.F) {
 	for text := range conversations {
 		f.Add(text)

@@ -454,6 +454,8 @@ func (p *frontProgram) checkAll() {
 
 // All protocols give the same verdicts as the node and as a simple model. The input is a short program that issues
 // tokens, revokes them and advances the clock, with two bytes for each step; see [frontProgram.step].
+//
+//fuzz:executions 2000
 func FuzzFronts(f *testing.F) {
 	for _, program := range []string{
 		"\x00\x00\x01\x00\x07\x00",                         // a token is revoked

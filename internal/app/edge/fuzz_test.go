@@ -29,6 +29,8 @@ var (
 
 // Whatever body a method gets, it succeeds or refuses without an internal error, and its allocations are bounded by the
 // size of the body.
+//
+//fuzz:executions 400
 func FuzzCalls(f *testing.F) {
 	fx := apitest.Start(f)
 	token := fx.Mint(devissuer.Params{Sub: "alice", Sid: "s1"})

@@ -32,6 +32,8 @@ func someFlags(t testing.TB) (*cobra.Command, *Settings) {
 
 // A configuration file is either rejected, or sets the same flags on each read. Other flags keep their defaults, and
 // paths become absolute.
+//
+//fuzz:executions 4000
 func FuzzConfig(f *testing.F) {
 	for _, seed := range []string{
 		"", "# nothing\n", "dev: true\ndata-dir: d\njoin: [a, b]\nmax-staleness: 5s\nwriter-rate: 7\ndurability: memory\nlog-level: info,cluster=debug\n",

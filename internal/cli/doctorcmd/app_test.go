@@ -25,7 +25,7 @@ import (
 )
 
 // fakeApp is a fake application and its node in one server. One user is logged in on a laptop and a phone. A reused
-// refresh token ends the session. TestDoctor in test/interop uses real applications and nodes.
+// refresh token ends the session. TestDoctor in test/frameworks uses real applications and nodes.
 type fakeApp struct {
 	revokdv1connect.UnimplementedRevocationServiceHandler
 

@@ -295,6 +295,8 @@ func TestRefusalSetsCORSAndDeletesCookie(t *testing.T) {
 }
 
 // FuzzFind checks that a revoked token is rejected, whatever text surrounds it in a header, a cookie or a URL.
+//
+//fuzz:executions 10000
 func FuzzFind(f *testing.F) {
 	for _, s := range []string{"Bearer ", "AAAAAAA", "eyJ", `token="`, "eyJhbGciOiJF", "ew0", "%6", `\u006`, "; session.0="} {
 		f.Add(s, "")

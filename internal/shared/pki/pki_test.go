@@ -937,6 +937,8 @@ func FuzzIdentity(f *testing.F) {
 
 // FuzzCertificates checks that parseCerts returns either certificates or ErrFile, and identityOf either a valid
 // identity or ErrNoIdentity. If bare is set, the input is DER.
+//
+//fuzz:executions 10000
 func FuzzCertificates(f *testing.F) {
 	der := customCert(f, nil, nil, func(*x509.Certificate) {}).Certificate[0]
 	file := pem.EncodeToMemory(&pem.Block{Type: pemCert, Bytes: der})

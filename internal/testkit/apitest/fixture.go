@@ -63,9 +63,6 @@ type Fixture struct {
 	Stop     func() error // ends Serve and returns its error
 }
 
-// Buffer collects log output. It is safe for concurrent use.
-type Buffer = logtest.Buffer
-
 // Setup is the configuration that the options of [Start] may change.
 type Setup struct {
 	Node    node.Config

@@ -79,7 +79,7 @@ func openSources(dir string, args []string) (map[string]fileVersion, error) {
 
 // pathViaWorkDir returns path in the form WD/../../x. The test cache ignores files outside the test's own module, but
 // decides that by the prefix of an absolute path. This form therefore lets examples/ and bench/ depend on files of the
-// main module. TestNightlyCachedPass in test/e2e fails if a release of Go changes that.
+// main module. TestNightlyCachedPass in test/testcache fails if a release of Go changes that.
 func pathViaWorkDir(wd, path string) (string, error) {
 	from, err := filepath.EvalSymlinks(wd) // the kernel resolves ".." from the real directory
 	if err != nil {

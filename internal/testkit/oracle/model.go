@@ -2,7 +2,7 @@
 //
 // The model keeps every request as it was given, and scans all of them for each check. It is written from the
 // manual and imports nothing of the product, so it does not share the product's mistakes. If the two differ, correct
-// the product or the manual first. TestOracle in test/faults plays the histories.
+// the product or the manual first. TestOracle in test/oracle plays the histories.
 package oracle
 
 import (

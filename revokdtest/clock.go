@@ -19,9 +19,9 @@ func leaveYear2000() {
 
 // testClock is a clock that uses only package time, which synctest replaces. The system clock also asks the kernel.
 type testClock struct {
-	began time.Time
-	// ahead is added to the wall clock. A client takes such a jump for a pause of its machine, so its replica is stale.
-	// Tokens and records do not age, because the client judges them by the node's time.
+	began time.Time // when the monotonic time was zero
+	// ahead is a time.Duration that is added to the wall clock. A client takes such a jump for a pause of its machine,
+	// so its replica is stale. Tokens and records do not age, because the client judges them by the node's time.
 	ahead atomic.Int64
 }
 
@@ -32,15 +32,16 @@ func (c *testClock) Mono() time.Duration { return time.Since(c.began) }
 
 func (c *testClock) Now() time.Time { return time.Now().Round(0).Add(time.Duration(c.ahead.Load())) }
 
-// setAhead returns when the client's next look at the time is sure to notice the change. The client reads the wall
-// clock at most once a millisecond.
+// setAhead puts the wall clock d ahead of time.Now. It then waits until a client is sure to notice the change, because
+// a client reads the wall clock at most once a millisecond.
 func (c *testClock) setAhead(d time.Duration) {
 	c.ahead.Store(int64(d))
 	time.Sleep(2 * time.Millisecond)
 }
 
-// latency delays a call that begins in the first millisecond of a second. In a bubble time stands still, often at a
-// whole second. A logout would then get a cutoff equal to the iat of the tokens just issued, and those would stay valid.
+// latency is a transport that delays a call that begins in the first millisecond of a second. In a synctest bubble time
+// stands still, often at a whole second. A logout would then get a cutoff equal to the iat of the tokens just issued,
+// and those would stay valid.
 type latency struct{ http.RoundTripper }
 
 func withLatency(next http.RoundTripper) http.RoundTripper { return latency{next} }

@@ -33,6 +33,7 @@ func (n *network) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	if !n.add(ours) {
 		return nil, errCut
 	}
+
 	select {
 	case n.incoming <- theirs:
 		return ours, nil
@@ -54,6 +55,7 @@ func (n *network) forward(port net.Listener) {
 			_ = c.Close() // the port stays open during a cut, so that no other program takes it
 			continue
 		}
+
 		select {
 		case n.incoming <- c:
 		case <-n.closed:

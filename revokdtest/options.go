@@ -11,10 +11,11 @@ import (
 // An Option makes the node or its client more like those in production.
 type Option func(*config)
 
+// config holds what the options have set.
 type config struct {
-	tokens app.DomainConfig
-	signer crypto.Signer // nil: tokens are signed with the secret
-	claims Claims
+	tokens app.DomainConfig // how the node verifies tokens and finds their user and session
+	signer crypto.Signer    // nil: tokens are signed with the secret
+	claims Claims           // added to every token
 	client client.Config
 }
 

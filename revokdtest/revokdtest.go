@@ -79,13 +79,13 @@ type Node struct {
 	t       failer
 	cfg     config
 	network *network
-	clock   *testClock // of the clients
-	url     func() (string, error)
-	close   func() error
+	clock   *testClock             // shared by the clients; the node has its own, which Outage does not move
+	url     func() (string, error) // calls listen once
+	close   func() error           // calls closeAll once
 
-	mu      sync.Mutex
+	mu      sync.Mutex       // guards the fields below
 	closers []func() error   // for Close, which calls the last one first
-	others  []*client.Client // that this process has opened with the URL
+	others  []*client.Client // the clients that this process has opened with URL
 }
 
 // failer is the part of TB that a node needs after its start.
@@ -100,7 +100,7 @@ type noTest struct{}
 func (noTest) Helper()                           {}
 func (noTest) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
 
-// patience limits the waits that only a bug or a frozen machine can exhaust.
+// patience limits each wait for the node or a client. Only a bug or a frozen machine makes one take that long.
 const patience = time.Minute
 
 // New starts a node and returns once its client is ready. Both are closed when the test ends.
@@ -126,6 +126,7 @@ func Start(opts ...Option) (*Node, error) {
 	leaveYear2000()
 	n := &Node{t: noTest{}, network: newNetwork(), clock: newClock()}
 	n.url, n.close = sync.OnceValues(n.listen), sync.OnceValue(n.closeAll)
+
 	n.cfg.tokens.Secret = []byte(rand.Text() + rand.Text())
 	for _, set := range opts {
 		set(&n.cfg)
@@ -162,11 +163,13 @@ func (n *Node) closeAll() (err error) {
 	return err
 }
 
+// startNode runs the node and its API on n.network, and waits until the node is ready.
 func (n *Node) startNode() error {
 	verifier, err := n.cfg.tokens.Verifier()
 	if err != nil {
 		return err
 	}
+
 	var key revocation.Key
 	rand.Read(key[:])
 	clock := newClock()
@@ -177,12 +180,14 @@ func (n *Node) startNode() error {
 	if err != nil {
 		return err
 	}
+
 	cfg := edge.Config{Node: server, Verifier: verifier, Clock: clock}
 	cfg.Identity = func() *revokdv1.IdentityResponse { return &revokdv1.IdentityResponse{FingerprintKey: key[:]} }
 	api, err := edge.New(cfg)
 	if err != nil {
 		return errors.Join(err, server.Close())
 	}
+
 	// The API stops first, because its last requests need the node.
 	serving, stopServing := context.WithCancel(context.Background())
 	running, stopRunning := context.WithCancel(context.Background())
@@ -192,6 +197,7 @@ func (n *Node) startNode() error {
 		defer stopRunning()
 		return api.Serve(serving, n.network)
 	})
+
 	n.onClose(func() error {
 		n.network.cut()
 		stopServing()
@@ -200,12 +206,14 @@ func (n *Node) startNode() error {
 	return await("the node is not ready", func() bool { return len(server.Ready()) == 0 })
 }
 
+// openClient sets n.Client to a client that dials n.network, and waits until it has caught up.
 func (n *Node) openClient() (err error) {
 	cfg := n.cfg.client
 	cfg.URL, cfg.Addrs, cfg.Dial, cfg.TLS, cfg.TokenFile = "http://"+address.String(), nil, n.network.dial, nil, ""
 	cfg.Name = cmp.Or(cfg.Name, "revokdtest")
 	cfg.MinBackoff, cfg.MaxBackoff = time.Millisecond, 100*time.Millisecond // so that an outage costs a test no time
 	cfg.Store.Heap, cfg.Store.Shards = true, 1
+
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	wrap := func(next http.RoundTripper) http.RoundTripper { return shared{withLatency(next), n} }
@@ -213,6 +221,7 @@ func (n *Node) openClient() (err error) {
 	if n.Client, err = client.Open(ctx, cfg); err != nil {
 		return err
 	}
+
 	n.onClose(n.Client.Close)
 	return n.awaitFresh(n.Client)
 }
@@ -221,8 +230,8 @@ func (n *Node) openClient() (err error) {
 // are answered from memory until MaxStaleness has passed, which is 30 s by default.
 func (n *Node) Cut() { n.network.cut() }
 
-// Outage is [Node.Cut] after more than an hour. Tokens that are known to be revoked still are. The others get
-// [client.ErrUnknown], or what client.Config.OnUnknown says. Tokens do not age by it.
+// Outage simulates a [Node.Cut] that has lasted for more than an hour. Tokens that are known to be revoked still are.
+// The others get [client.ErrUnknown], or what client.Config.OnUnknown says. Tokens get no closer to their expiry.
 func (n *Node) Outage() {
 	n.Cut()
 	n.clock.setAhead(time.Hour + n.cfg.client.MaxStaleness)
@@ -233,6 +242,7 @@ func (n *Node) Restore() {
 	n.t.Helper()
 	n.clock.setAhead(0)
 	n.network.restore()
+
 	for _, c := range append(n.otherClients(), n.Client) {
 		if err := n.awaitFresh(c); err != nil {
 			n.t.Fatalf("revokdtest: %v", err)
@@ -244,6 +254,7 @@ func (n *Node) Restore() {
 func (n *Node) awaitFresh(c *client.Client) error {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
+
 	began := n.clock.Mono()
 	return await("the client does not catch up", func() bool {
 		closed, s := errors.Is(c.Ready(ctx), client.ErrClosed), c.Status()
@@ -251,6 +262,7 @@ func (n *Node) awaitFresh(c *client.Client) error {
 	})
 }
 
+// await polls ok until it returns true. On a timeout it returns an error that begins with failure.
 func await(failure string, ok func() bool) error {
 	for timeout := time.After(patience); !ok(); {
 		select {

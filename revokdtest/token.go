@@ -28,6 +28,7 @@ func (n *Node) Token(user any, claims ...Claims) string {
 		maps.Copy(all, more)
 	}
 	maps.DeleteFunc(all, func(_ string, value any) bool { return value == nil })
+
 	method, key := c.signing()
 	raw, err := jwt.NewWithClaims(method, all).SignedString(key)
 	if err != nil {

@@ -15,9 +15,9 @@ import (
 // URL returns the node's address for client.Config.URL or REVOKD_URL. The first call opens a free port on 127.0.0.1, so
 // URL is not for a synctest bubble.
 //
-// The clients that this process opens with it follow [Node.Cut], [Node.Outage] and [Node.Restore] at once, and have a
-// logout, revocation or block by the methods of n when that returns. Another process only loses its connection, and
-// gets stale by its own clock.
+// The clients that this process opens with it follow [Node.Cut], [Node.Outage] and [Node.Restore] at once. They also
+// see a logout, revocation or block that is made through n as soon as that call returns. A client in another process
+// only loses its connection, and gets stale by its own clock.
 func (n *Node) URL() string {
 	n.t.Helper()
 	url, err := n.url()
@@ -27,6 +27,7 @@ func (n *Node) URL() string {
 	return url
 }
 
+// listen opens a loopback port that leads to the node, and returns its URL.
 func (n *Node) listen() (url string, err error) {
 	port, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -35,6 +36,7 @@ func (n *Node) listen() (url string, err error) {
 	var forwarding sync.WaitGroup
 	forwarding.Go(func() { n.network.forward(port) })
 
+	// A client that this process opens for the port gets the clock that Outage moves, and is added to n.others.
 	unhook := clientapi.SetHooks(port.Addr().String(), clientapi.Hooks{Clock: n.clock, Opened: n.addClient})
 	n.onClose(func() error {
 		unhook()
@@ -56,8 +58,8 @@ func (n *Node) otherClients() []*client.Client {
 	return slices.Clone(n.others)
 }
 
-// shared holds back the answer to a write until the other clients have that write. Otherwise a test that blocks a user
-// and then calls its service would race with replication.
+// shared is a transport that holds back the answer to a write until the other clients have that write.
+// Otherwise a test that blocks a user and then calls its service would race with replication.
 type shared struct {
 	http.RoundTripper
 	node *Node

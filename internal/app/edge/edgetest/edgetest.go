@@ -25,11 +25,11 @@ import (
 // Node is a running node without files.
 type Node struct {
 	*node.Node
-	URL string
+	URL string // of the HTTP server, without a path
 
 	web    *httptest.Server
-	cancel context.CancelFunc
-	ended  chan error
+	cancel context.CancelFunc // stops the node
+	ended  chan error         // receives the result of the node's Run
 }
 
 // Start starts a node on a loopback address.
@@ -42,6 +42,7 @@ func Start(c clock.Clock, policy revocation.Policy) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	api, err := server.New(server.Config{Guard: access.NewGuard(access.Config{Now: c.Now}), Logger: log})
 	if err == nil {
 		err = api.Mount(library.New(api, service.NewChecker(service.NewNodeReplica(n, c), nil, log)))
@@ -49,6 +50,7 @@ func Start(c clock.Clock, policy revocation.Policy) (*Node, error) {
 	if err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx) }()

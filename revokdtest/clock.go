@@ -10,8 +10,8 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// leaveYear2000 moves the clock of a synctest bubble to a time that nodes accept.
-func leaveYear2000() {
+// advanceBubbleClock moves the clock of a synctest bubble to a time that nodes accept.
+func advanceBubbleClock() {
 	if now := time.Now(); now.Year() == 2000 {
 		time.Sleep(clock.Earliest.Sub(now))
 	}
@@ -39,16 +39,16 @@ func (c *testClock) setAhead(d time.Duration) {
 	time.Sleep(2 * time.Millisecond)
 }
 
-// latency is a transport that delays a call that begins in the first millisecond of a second. In a synctest bubble time
-// stands still, often at a whole second. A logout would then get a cutoff equal to the iat of the tokens just issued,
-// and those would stay valid.
-type latency struct{ http.RoundTripper }
+// delayTransport delays a call that begins in the first millisecond of a second. In a synctest bubble time stands
+// still, often at a whole second. A logout would then get a cutoff equal to the iat of the tokens just issued, and
+// those would stay valid.
+type delayTransport struct{ http.RoundTripper }
 
-func withLatency(next http.RoundTripper) http.RoundTripper { return latency{next} }
+func withDelay(next http.RoundTripper) http.RoundTripper { return delayTransport{next} }
 
-func (l latency) RoundTrip(r *http.Request) (*http.Response, error) {
+func (d delayTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if strings.Contains(r.URL.Path, revokdv1connect.RevocationServiceName) {
 		time.Sleep(time.Millisecond - time.Duration(time.Now().Nanosecond()))
 	}
-	return l.RoundTripper.RoundTrip(r)
+	return d.RoundTripper.RoundTrip(r)
 }

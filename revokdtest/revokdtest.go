@@ -83,9 +83,9 @@ type Node struct {
 	url     func() (string, error) // calls listen once
 	close   func() error           // calls closeAll once
 
-	mu      sync.Mutex       // guards the fields below
-	closers []func() error   // for Close, which calls the last one first
-	others  []*client.Client // the clients that this process has opened with URL
+	mu         sync.Mutex       // guards the fields below
+	closers    []func() error   // for Close, which calls the last one first
+	urlClients []*client.Client // the clients that this process has opened with URL
 }
 
 // failer is the part of TB that a node needs after its start.
@@ -94,14 +94,14 @@ type failer interface {
 	Fatalf(format string, args ...any)
 }
 
-// noTest is the failer of a node that belongs to no test.
-type noTest struct{}
+// panicFailer is the failer of a node that belongs to no test.
+type panicFailer struct{}
 
-func (noTest) Helper()                           {}
-func (noTest) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
+func (panicFailer) Helper()                           {}
+func (panicFailer) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
 
-// patience limits each wait for the node or a client. Only a bug or a frozen machine makes one take that long.
-const patience = time.Minute
+// waitTimeout limits each wait for the node or a client. Only a bug or a frozen machine makes one take that long.
+const waitTimeout = time.Minute
 
 // New starts a node and returns once its client is ready. Both are closed when the test ends.
 func New(t TB, opts ...Option) *Node {
@@ -123,8 +123,8 @@ func New(t TB, opts ...Option) *Node {
 
 // Start is [New] for code without a test, such as TestMain. The caller must call [Node.Close].
 func Start(opts ...Option) (*Node, error) {
-	leaveYear2000()
-	n := &Node{t: noTest{}, network: newNetwork(), clock: newClock()}
+	advanceBubbleClock()
+	n := &Node{t: panicFailer{}, network: newNetwork(), clock: newClock()}
 	n.url, n.close = sync.OnceValues(n.listen), sync.OnceValue(n.closeAll)
 
 	n.cfg.tokens.Secret = []byte(rand.Text() + rand.Text())
@@ -214,9 +214,9 @@ func (n *Node) openClient() (err error) {
 	cfg.MinBackoff, cfg.MaxBackoff = time.Millisecond, 100*time.Millisecond // so that an outage costs a test no time
 	cfg.Store.Heap, cfg.Store.Shards = true, 1
 
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	wrap := func(next http.RoundTripper) http.RoundTripper { return shared{withLatency(next), n} }
+	wrap := func(next http.RoundTripper) http.RoundTripper { return writeBarrier{withDelay(next), n} }
 	ctx = clientapi.WithHooks(ctx, clientapi.Hooks{Clock: n.clock, Transport: wrap})
 	if n.Client, err = client.Open(ctx, cfg); err != nil {
 		return err
@@ -252,7 +252,7 @@ func (n *Node) Restore() {
 
 // awaitFresh waits until c is connected and has a recent view of the node, or is closed.
 func (n *Node) awaitFresh(c *client.Client) error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 
 	began := n.clock.Mono()
@@ -264,10 +264,10 @@ func (n *Node) awaitFresh(c *client.Client) error {
 
 // await polls ok until it returns true. On a timeout it returns an error that begins with failure.
 func await(failure string, ok func() bool) error {
-	for timeout := time.After(patience); !ok(); {
+	for timeout := time.After(waitTimeout); !ok(); {
 		select {
 		case <-timeout:
-			return fmt.Errorf("%s within %s", failure, patience)
+			return fmt.Errorf("%s within %s", failure, waitTimeout)
 		case <-time.After(200 * time.Microsecond):
 		}
 	}

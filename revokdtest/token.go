@@ -29,7 +29,7 @@ func (n *Node) Token(user any, claims ...Claims) string {
 	}
 	maps.DeleteFunc(all, func(_ string, value any) bool { return value == nil })
 
-	method, key := c.signing()
+	method, key := c.methodAndKey()
 	raw, err := jwt.NewWithClaims(method, all).SignedString(key)
 	if err != nil {
 		n.t.Fatalf("revokdtest: sign a token: %v", err)
@@ -41,8 +41,8 @@ var curveMethods = map[string]jwt.SigningMethod{
 	"P-256": jwt.SigningMethodES256, "P-384": jwt.SigningMethodES384, "P-521": jwt.SigningMethodES512,
 }
 
-// signing returns the method and the key for tokens. New has refused keys of other types and curves.
-func (c *config) signing() (jwt.SigningMethod, any) {
+// methodAndKey returns the method and the key for tokens. New has refused keys of other types and curves.
+func (c *config) methodAndKey() (jwt.SigningMethod, any) {
 	switch key := c.signer.(type) {
 	case nil:
 		return jwt.SigningMethodHS256, c.tokens.Secret

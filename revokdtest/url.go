@@ -36,7 +36,7 @@ func (n *Node) listen() (url string, err error) {
 	var forwarding sync.WaitGroup
 	forwarding.Go(func() { n.network.forward(port) })
 
-	// A client that this process opens for the port gets the clock that Outage moves, and is added to n.others.
+	// A client that this process opens for the port gets the clock that Outage moves, and is added to n.urlClients.
 	unhook := clientapi.SetHooks(port.Addr().String(), clientapi.Hooks{Clock: n.clock, Opened: n.addClient})
 	n.onClose(func() error {
 		unhook()
@@ -49,26 +49,26 @@ func (n *Node) listen() (url string, err error) {
 func (n *Node) addClient(c any) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.others = append(n.others, c.(*client.Client))
+	n.urlClients = append(n.urlClients, c.(*client.Client))
 }
 
 func (n *Node) otherClients() []*client.Client {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return slices.Clone(n.others)
+	return slices.Clone(n.urlClients)
 }
 
-// shared is a transport that holds back the answer to a write until the other clients have that write.
+// writeBarrier is a transport that holds back the answer to a write until the other clients have that write.
 // Otherwise a test that blocks a user and then calls its service would race with replication.
-type shared struct {
+type writeBarrier struct {
 	http.RoundTripper
 	node *Node
 }
 
-func (s shared) RoundTrip(r *http.Request) (*http.Response, error) {
-	res, err := s.RoundTripper.RoundTrip(r)
+func (b writeBarrier) RoundTrip(r *http.Request) (*http.Response, error) {
+	res, err := b.RoundTripper.RoundTrip(r)
 	if err == nil && strings.Contains(r.URL.Path, revokdv1connect.RevocationServiceName) {
-		for _, c := range s.node.otherClients() {
+		for _, c := range b.node.otherClients() {
 			_ = client.Inside(c).ReadNow(r.Context()) // fails at once for a closed client
 		}
 	}

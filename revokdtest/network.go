@@ -79,7 +79,8 @@ func (n *network) cut() {
 	for _, c := range n.conns {
 		_ = c.Close() // it may be closed already
 	}
-	n.down, n.conns = true, nil
+	n.down = true
+	n.conns = nil
 }
 
 func (n *network) restore() {

@@ -21,13 +21,21 @@ type config struct {
 
 // WithSecret sets the HMAC key that the application signs its tokens with.
 func WithSecret(secret []byte) Option {
-	return func(c *config) { c.tokens.Secret, c.tokens.PublicKey, c.signer = secret, nil, nil }
+	return func(c *config) {
+		c.tokens.Secret = secret
+		c.tokens.PublicKey = nil
+		c.signer = nil
+	}
 }
 
 // WithSigningKey has tokens signed with an *rsa.PrivateKey (RS256), an *ecdsa.PrivateKey (ES256, ES384 or ES512) or an
 // ed25519.PrivateKey. The node gets the public key.
 func WithSigningKey(key crypto.Signer) Option {
-	return func(c *config) { c.tokens.Secret, c.tokens.PublicKey, c.signer = nil, key.Public(), key }
+	return func(c *config) {
+		c.tokens.Secret = nil
+		c.tokens.PublicKey = key.Public()
+		c.signer = key
+	}
 }
 
 // WithClaims adds claims, such as iss and aud, to every token of [Node.Token].

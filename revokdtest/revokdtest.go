@@ -125,7 +125,8 @@ func New(t TB, opts ...Option) *Node {
 func Start(opts ...Option) (*Node, error) {
 	advanceBubbleClock()
 	n := &Node{t: panicFailer{}, network: newNetwork(), clock: newClock()}
-	n.url, n.close = sync.OnceValues(n.listen), sync.OnceValue(n.closeAll)
+	n.url = sync.OnceValues(n.listen)
+	n.close = sync.OnceValue(n.closeAll)
 
 	n.cfg.tokens.Secret = []byte(rand.Text() + rand.Text())
 	for _, set := range opts {
@@ -209,10 +210,16 @@ func (n *Node) startNode() error {
 // openClient sets n.Client to a client that dials n.network, and waits until it has caught up.
 func (n *Node) openClient() (err error) {
 	cfg := n.cfg.client
-	cfg.URL, cfg.Addrs, cfg.Dial, cfg.TLS, cfg.TokenFile = "http://"+address.String(), nil, n.network.dial, nil, ""
+	cfg.URL = "http://" + address.String()
+	cfg.Addrs = nil
+	cfg.Dial = n.network.dial
+	cfg.TLS = nil
+	cfg.TokenFile = ""
+
 	cfg.Name = cmp.Or(cfg.Name, "revokdtest")
 	cfg.MinBackoff, cfg.MaxBackoff = time.Millisecond, 100*time.Millisecond // so that an outage costs a test no time
-	cfg.Store.Heap, cfg.Store.Shards = true, 1
+	cfg.Store.Heap = true
+	cfg.Store.Shards = 1
 
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
@@ -257,14 +264,16 @@ func (n *Node) awaitFresh(c *client.Client) error {
 
 	began := n.clock.Mono()
 	return await("the client does not catch up", func() bool {
-		closed, s := errors.Is(c.Ready(ctx), client.ErrClosed), c.Status()
+		closed := errors.Is(c.Ready(ctx), client.ErrClosed)
+		s := c.Status()
 		return closed || s.Ready && s.Node != "" && s.QuorumAge <= n.clock.Mono()-began+time.Second
 	})
 }
 
 // await polls ok until it returns true. On a timeout it returns an error that begins with failure.
 func await(failure string, ok func() bool) error {
-	for timeout := time.After(waitTimeout); !ok(); {
+	timeout := time.After(waitTimeout)
+	for !ok() {
 		select {
 		case <-timeout:
 			return fmt.Errorf("%s within %s", failure, waitTimeout)

@@ -18,7 +18,8 @@ type Claims = map[string]any
 // iat and exp, and lives for an hour. The options of [New] and then the given claims change that.
 func (n *Node) Token(user any, claims ...Claims) string {
 	n.t.Helper()
-	c, now := &n.cfg, time.Now()
+	c := &n.cfg
+	now := time.Now()
 	all := jwt.MapClaims{
 		cmp.Or(c.tokens.UserClaim, "sub"): user, cmp.Or(c.tokens.SessionClaim, "sid"): rand.Text(), "jti": rand.Text(),
 		"iat": now.Unix(), "exp": now.Add(cmp.Or(c.tokens.TokenLifetime, time.Hour)).Unix(),

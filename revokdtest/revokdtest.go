@@ -56,6 +56,7 @@ import (
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/memnet"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
@@ -78,7 +79,7 @@ type Node struct {
 
 	t       failer
 	cfg     config
-	network *network
+	network *memnet.Network
 	clock   *testClock             // shared by the clients; the node has its own, which Outage does not move
 	url     func() (string, error) // calls listen once
 	close   func() error           // calls closeAll once
@@ -124,7 +125,7 @@ func New(t TB, opts ...Option) *Node {
 // Start is [New] for code without a test, such as TestMain. The caller must call [Node.Close].
 func Start(opts ...Option) (*Node, error) {
 	advanceBubbleClock()
-	n := &Node{t: panicFailer{}, network: newNetwork(), clock: newClock()}
+	n := &Node{t: panicFailer{}, network: memnet.New(), clock: newClock()}
 	n.url = sync.OnceValues(n.listen)
 	n.close = sync.OnceValue(n.closeAll)
 
@@ -200,7 +201,7 @@ func (n *Node) startNode() error {
 	})
 
 	n.onClose(func() error {
-		n.network.cut()
+		n.network.Cut()
 		stopServing()
 		return errors.Join(g.Wait(), server.Close())
 	})
@@ -210,9 +211,9 @@ func (n *Node) startNode() error {
 // openClient sets n.Client to a client that dials n.network, and waits until it has caught up.
 func (n *Node) openClient() (err error) {
 	cfg := n.cfg.client
-	cfg.URL = "http://" + address.String()
+	cfg.URL = "http://" + n.network.Addr().String()
 	cfg.Addrs = nil
-	cfg.Dial = n.network.dial
+	cfg.Dial = n.network.Dial
 	cfg.TLS = nil
 	cfg.TokenFile = ""
 
@@ -235,7 +236,7 @@ func (n *Node) openClient() (err error) {
 
 // Cut disconnects all clients, as in the first seconds of an outage. Writes fail with [client.ErrUnavailable]. Checks
 // are answered from memory until MaxStaleness has passed, which is 30 s by default.
-func (n *Node) Cut() { n.network.cut() }
+func (n *Node) Cut() { n.network.Cut() }
 
 // Outage simulates a [Node.Cut] that has lasted for more than an hour. Tokens that are known to be revoked still are.
 // The others get [client.ErrUnknown], or what client.Config.OnUnknown says. Tokens get no closer to their expiry.
@@ -248,7 +249,7 @@ func (n *Node) Outage() {
 func (n *Node) Restore() {
 	n.t.Helper()
 	n.clock.setAhead(0)
-	n.network.restore()
+	n.network.Restore()
 
 	for _, c := range append(n.otherClients(), n.Client) {
 		if err := n.awaitFresh(c); err != nil {

@@ -34,7 +34,7 @@ func (n *Node) listen() (url string, err error) {
 		return "", err
 	}
 	var forwarding sync.WaitGroup
-	forwarding.Go(func() { n.network.forward(port) })
+	forwarding.Go(func() { n.network.Forward(port) })
 
 	// A client that this process opens for the port gets the clock that Outage moves, and is added to n.urlClients.
 	unhook := clientapi.SetHooks(port.Addr().String(), clientapi.Hooks{Clock: n.clock, Opened: n.addClient})

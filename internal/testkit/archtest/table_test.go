@@ -67,7 +67,7 @@ var imports = map[string]string{
 	"embedded": "client internal/app internal/app/edge internal/meter internal/shared/slogbridge " +
 		"internal/shared/clientapi internal/shared/platform internal/shared/version journal",
 	"revokdtest": "client internal/app internal/app/edge internal/shared/clock internal/shared/clientapi node " +
-		"proto/ revocation ttlstore",
+		"internal/shared/memnet proto/ revocation ttlstore",
 
 	// Process
 	"node": "cluster cluster/replication cluster/voters internal/shared/admission internal/shared/atomicfile " +
@@ -118,6 +118,7 @@ var imports = map[string]string{
 	// Seams for tests
 	"internal/shared/clock":           "internal/shared/faults",
 	"internal/shared/clock/clocktest": "internal/shared/clock",
+	"internal/shared/memnet":          "",
 	"internal/shared/health":          "",
 	"internal/shared/settings":        "revocation",
 	"internal/shared/view": "bloom cluster/replication internal/shared/clock internal/shared/health " +

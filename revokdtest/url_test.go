@@ -11,8 +11,9 @@ import (
 	"github.com/revokd/revokd/revokdtest"
 )
 
-// service opens its own client, as a main function does. check fails the test unless its verdict on a token is want.
-func service(t *testing.T, node *revokdtest.Node, cfg client.Config) (c *client.Client, check func(string, error)) {
+// openService opens its own client, as a main function does. The returned function fails the test unless the service's
+// verdict on a token is want.
+func openService(t *testing.T, node *revokdtest.Node, cfg client.Config) (*client.Client, func(string, error)) {
 	t.Helper()
 	c, err := client.Open(t.Context(), cfg)
 	if err != nil {
@@ -24,6 +25,7 @@ func service(t *testing.T, node *revokdtest.Node, cfg client.Config) (c *client.
 			t.Fatal(err)
 		}
 	}
+
 	v, err := revokdauth.New(c, revokdauth.Config{Secret: node.Secret})
 	if err != nil {
 		t.Fatal(err)
@@ -36,60 +38,68 @@ func service(t *testing.T, node *revokdtest.Node, cfg client.Config) (c *client.
 	}
 }
 
-func TestURL(t *testing.T) {
+// A client that is opened with Node.URL sees the node's writes at once, and follows Cut, Outage and Restore.
+func TestClientOpenedWithURLFollowsNode(t *testing.T) {
 	t.Parallel()
 	node := revokdtest.New(t, revokdtest.WithClient(client.Config{URL: "not for the node's own client"}))
-	closed, _ := service(t, node, client.Config{URL: node.URL()})
-	if err := closed.Close(); err != nil { // it must hold nothing up
+
+	// A client that is already closed must not hold up the writes or Restore.
+	closed, _ := openService(t, node, client.Config{URL: node.URL()})
+	if err := closed.Close(); err != nil {
 		t.Fatal(err)
 	}
-	c, check := service(t, node, client.Config{URL: node.URL()})
+	c, check := openService(t, node, client.Config{URL: node.URL()})
 
+	// Each check could race with replication, so try many.
 	for user := range 20 {
 		token := node.Token(user)
 		check(token, nil)
-		must(t)(node.BlockWho(t.Context(), client.User(user)))
+		mustWrite(t)(node.BlockWho(t.Context(), client.User(user)))
 		check(token, client.ErrRevoked)
 	}
 
 	for range 2 {
 		good, revoked := node.Token("alice"), node.Token("alice")
-		must(t)(c.Logout(t.Context(), revoked))
+		mustWrite(t)(c.Logout(t.Context(), revoked))
 		node.Cut()
 		check(good, nil)
 		if _, err := c.Logout(t.Context(), good); !errors.Is(err, client.ErrUnavailable) {
 			t.Errorf("Logout after Cut = %v, want ErrUnavailable", err)
 		}
+
 		node.Outage()
 		check(good, client.ErrUnknown)
 		check(revoked, client.ErrRevoked)
+
 		node.Restore()
 		check(good, nil)
 	}
 }
 
+// A client that fails open can be opened during an outage. It has the earlier revocations when Restore returns.
 func TestOpenDuringOutage(t *testing.T) {
 	t.Parallel()
 	node := revokdtest.New(t)
 	token := node.Token("alice")
-	must(t)(node.Logout(t.Context(), token))
+	mustWrite(t)(node.Logout(t.Context(), token))
 
 	node.Outage()
-	_, check := service(t, node, client.Config{URL: node.URL(), OnUnknown: client.Allow()})
+	_, check := openService(t, node, client.Config{URL: node.URL(), OnUnknown: client.Allow()})
 	check(token, nil)
 	node.Restore()
 	check(token, client.ErrRevoked)
 }
 
-// What a TestMain does.
-func TestStart(t *testing.T) {
+// A node from Start serves a client that finds it through REVOKD_URL, as in a TestMain. Close frees its port, and may
+// be called twice.
+func TestStartServesUntilClose(t *testing.T) {
 	node, err := revokdtest.Start()
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("REVOKD_URL", node.URL())
 	t.Setenv("REVOKD_URL_FILE", "")
-	_, check := service(t, node, client.Config{})
+	_, check := openService(t, node, client.Config{})
 	check(node.Token("alice"), nil)
 
 	for range 2 {
@@ -102,7 +112,10 @@ func TestStart(t *testing.T) {
 		t.Fatalf("Listen on the port of a closed node = %v, want nil", err)
 	}
 	_ = port.Close()
+}
 
+// Start returns an error for an invalid option, because it has no test that it could fail.
+func TestStartRejectsInvalidOption(t *testing.T) {
 	if _, err := revokdtest.Start(revokdtest.WithTokenLifetime(-1)); err == nil {
 		t.Error("Start with a negative lifetime = nil, want an error")
 	}

@@ -14,20 +14,26 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// protocol carries out a call. The methods are those of RevocationService but for the stream.
+// protocol is one way to call the unary methods of RevocationService. call takes the request as JSON.
 type protocol struct {
 	name string
 	call func(method, body string) apitest.Reply
 }
 
-// protocolsOf returns every way to call the API.
-func protocolsOf(f *apitest.Fixture) []protocol {
+// dialGRPC returns a grpc-go connection to the fixture, without TLS. It is closed when the test ends.
+func dialGRPC(f *apitest.Fixture) *grpc.ClientConn {
 	f.Helper()
-	conn, err := grpc.NewClient(strings.TrimPrefix(f.URL, "http://"), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	plaintext := grpc.WithTransportCredentials(insecure.NewCredentials())
+	conn, err := grpc.NewClient(strings.TrimPrefix(f.URL, "http://"), plaintext)
 	if err != nil {
 		f.Fatal(err)
 	}
 	f.Cleanup(func() { conn.Close() })
+	return conn
+}
+
+// protocolsOf returns every way to call the API. Calls with gRPC use conn.
+func protocolsOf(f *apitest.Fixture, conn *grpc.ClientConn) []protocol {
 	return []protocol{
 		{"json", f.Post},
 		{"connect", f.ViaConnect(f.Client())},
@@ -36,11 +42,13 @@ func protocolsOf(f *apitest.Fixture) []protocol {
 	}
 }
 
+// viaGRPC returns the call function of a protocol that uses grpc-go.
 func viaGRPC(f *apitest.Fixture, conn *grpc.ClientConn) func(method, body string) apitest.Reply {
 	return func(method, body string) apitest.Reply {
 		f.Helper()
 		_, res := apitest.MessagesOf(f, method)
-		err := conn.Invoke(f.Context(), "/"+revokdv1connect.RevocationServiceName+"/"+method, apitest.Request(f, method, body), res)
+		path := "/" + revokdv1connect.RevocationServiceName + "/" + method
+		err := conn.Invoke(f.Context(), path, apitest.Request(f, method, body), res)
 		if err == nil {
 			return apitest.Reply{Message: res, Code: "ok"}
 		}
@@ -49,10 +57,12 @@ func viaGRPC(f *apitest.Fixture, conn *grpc.ClientConn) func(method, body string
 	}
 }
 
+// grpcError converts the status of a failed call to a Reply, and fails the test if the status reveals a secret.
 func grpcError(f *apitest.Fixture, st *status.Status) apitest.Reply {
 	f.Helper()
 	f.NoSecrets("an error", st.String())
-	r := apitest.Reply{Code: connect.Code(st.GetCode()).String(), Text: st.GetMessage(), Detail: new(revokdv1.ErrorDetail)}
+	code := connect.Code(st.GetCode()).String()
+	r := apitest.Reply{Code: code, Text: st.GetMessage(), Detail: new(revokdv1.ErrorDetail)}
 	for _, d := range st.GetDetails() {
 		v, err := d.UnmarshalNew()
 		if err != nil {

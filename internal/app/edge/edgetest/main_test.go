@@ -1,5 +1,5 @@
-// These are the tests of package edge that call it with grpc-go. Beside that package, "go mod tidy" would bring gRPC
-// into every application that imports revokdtest or embedded.
+// These are the tests of package edge that call it with grpc-go. If they were in that package's directory, "go mod
+// tidy" would bring gRPC into every application that imports revokdtest or embedded.
 
 package edgetest_test
 

@@ -15,33 +15,34 @@ import (
 	"github.com/revokd/revokd/internal/testkit/sweep"
 )
 
-// TestScripts runs ../testdata/*.txt, each story on a node of its own. By default the stories take turns at the
-// protocols; a full sweep runs every story through every protocol.
+// The API answers as the scripts in ../testdata/*.txt say. Each script runs on a node of its own. By default it uses
+// one of the four protocols, and in a full sweep all of them. The lines of a file are:
 //
-//	== name                    a story begins
-//	T = mint {"sub":"..."}     a token, later $T; the members of MintTokenRequest
-//	advance 2s                 time passes
-//	Method {...} => a.b=c d=   the call succeeds and has these fields, by their path in JSON; d is not there
-//	Method {...} !! code kind field
+//	== name                           begins a script
+//	T = mint {"sub":"..."}            makes the token $T from the members of a MintTokenRequest
+//	advance 2s                        moves the node's clock
+//	Method {...} => a.b=c d=          expects success, with the value c at the JSON path a.b, and no field d
+//	Method {...} !! code kind field   expects this error; kind and field are optional
 //
-// $LONG is a text that is too long for a token. In a body @+2s stands for the time then, and a line
-// that ends in \ goes on.
+// $LONG is a text that is too long for a token, and @+2s is the node's time plus 2 s. A line that ends in \ continues
+// on the next one.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("../testdata/*.txt")
 	if err != nil || len(files) == 0 {
-		t.Fatalf("no scripts: %v", err)
+		t.Fatalf("Glob = %v, %v, want at least one file of scripts", files, err)
 	}
+
 	protocols := []string{"json", "connect", "grpc", "grpc-web"}
 	for _, file := range files {
-		all := stories(t, file)
+		all := readScripts(t, file)
 		for i, name := range slices.Sorted(maps.Keys(all)) {
 			t.Run(strings.TrimSuffix(filepath.Base(file), ".txt")+"/"+name, func(t *testing.T) {
 				t.Parallel()
 				for _, proto := range sweep.Size(t, []string{protocols[i%len(protocols)]}, protocols) {
 					t.Run(proto, func(t *testing.T) {
 						f := apitest.Start(t)
-						for _, p := range protocolsOf(f) {
+						for _, p := range protocolsOf(f, dialGRPC(f)) {
 							if p.name == proto {
 								playScript(f, p, all[name])
 							}
@@ -53,19 +54,22 @@ func TestScripts(t *testing.T) {
 	}
 }
 
-type line struct {
+// scriptLine is one command of a script, with its line number in the file.
+type scriptLine struct {
 	number int
 	text   string
 }
 
-func stories(t *testing.T, file string) map[string][]line {
+// readScripts returns the scripts in a file, by name.
+func readScripts(t *testing.T, file string) map[string][]scriptLine {
 	t.Helper()
 	in, err := os.Open(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer in.Close()
-	all := make(map[string][]line)
+
+	all := make(map[string][]scriptLine)
 	name, pending := "", ""
 	scanner := bufio.NewScanner(in)
 	for n := 1; scanner.Scan(); n++ {
@@ -75,15 +79,16 @@ func stories(t *testing.T, file string) map[string][]line {
 			pending = more
 			continue
 		}
+
 		switch {
 		case text == "" || strings.HasPrefix(text, "#"):
 		case strings.HasPrefix(text, "== "):
 			name = strings.ReplaceAll(strings.TrimPrefix(text, "== "), " ", "_")
 			if _, twice := all[name]; twice {
-				t.Fatalf("%s:%d: story %s twice", file, n, name)
+				t.Fatalf("%s:%d: a second script is named %s, want unique names", file, n, name)
 			}
 		default:
-			all[name] = append(all[name], line{n, text})
+			all[name] = append(all[name], scriptLine{n, text})
 		}
 	}
 	if scanner.Err() != nil {
@@ -93,28 +98,31 @@ func stories(t *testing.T, file string) map[string][]line {
 }
 
 var (
-	relative = regexp.MustCompile(`@([+-][0-9a-z]+)`)
-	variable = regexp.MustCompile(`\$([A-Z][A-Z0-9]*)`)
+	relativeTimePattern = regexp.MustCompile(`@([+-][0-9a-z]+)`)
+	variablePattern     = regexp.MustCompile(`\$([A-Z][A-Z0-9]*)`)
 )
 
-func playScript(f *apitest.Fixture, p protocol, lines []line) {
+// playScript runs the lines of one script over p. TestScripts describes their syntax.
+func playScript(f *apitest.Fixture, p protocol, lines []scriptLine) {
 	f.Helper()
 	tokens := map[string]string{"LONG": strings.Repeat("a", 64<<10+1)}
 	for _, l := range lines {
-		text := relative.ReplaceAllStringFunc(l.text, func(s string) string {
+		// Expand times and tokens.
+		text := relativeTimePattern.ReplaceAllStringFunc(l.text, func(s string) string {
 			d, err := time.ParseDuration(s[1:])
 			if err != nil {
 				f.Fatalf("line %d: %v", l.number, err)
 			}
 			return f.Clock.Now().Add(d).Format(time.RFC3339Nano)
 		})
-		text = variable.ReplaceAllStringFunc(text, func(s string) string {
+		text = variablePattern.ReplaceAllStringFunc(text, func(s string) string {
 			v, ok := tokens[s[1:]]
 			if !ok {
-				f.Fatalf("line %d: no token %s", l.number, s)
+				f.Fatalf("line %d: %s is undefined, want an earlier line that mints it", l.number, s)
 			}
 			return v
 		})
+
 		if name, rest, ok := strings.Cut(text, " = mint "); ok {
 			tokens[name] = f.MintJSON(rest)
 			continue
@@ -127,14 +135,15 @@ func playScript(f *apitest.Fixture, p protocol, lines []line) {
 			f.Advance(by)
 			continue
 		}
+
 		method, rest, _ := strings.Cut(text, " ")
 		if body, want, ok := strings.Cut(rest, " => "); ok {
 			r := p.call(method, body)
-			if r.Confirm != "" { // a story that denies everything means it
+			if r.Confirm != "" { // the node asks to confirm a broad write, and scripts always agree
 				r = p.call(method, strings.TrimSuffix(body, "}")+`,"options":{"confirmation":"`+r.Confirm+`"}}`)
 			}
 			if r.Code != "ok" {
-				f.Fatalf("line %d: %s: %s %s %v", l.number, method, r.Code, r.Text, r.Detail)
+				f.Fatalf("line %d: %s = %s (%s) %v, want ok", l.number, method, r.Code, r.Text, r.Detail)
 			}
 			for field := range strings.FieldsSeq(want) {
 				path, value, _ := strings.Cut(field, "=")
@@ -144,14 +153,17 @@ func playScript(f *apitest.Fixture, p protocol, lines []line) {
 			}
 			continue
 		}
+
 		body, want, ok := strings.Cut(rest, " !! ")
 		if !ok {
-			f.Fatalf("line %d: neither => nor !!", l.number)
+			f.Fatalf("line %d has no expectation, want => or !!", l.number)
 		}
 		r := p.call(method, body)
 		wants := append(strings.Fields(want), "", "")
-		if r.Code != wants[0] || wants[1] != "" && r.Detail.GetKind() != wants[1] || wants[2] != "" && r.Detail.GetField() != wants[2] {
-			f.Errorf("line %d: %s: %s %s %s (%s), want %s", l.number, method, r.Code, r.Detail.GetKind(), r.Detail.GetField(), r.Text, want)
+		code, kind, field := wants[0], wants[1], wants[2]
+		if r.Code != code || kind != "" && r.Detail.GetKind() != kind || field != "" && r.Detail.GetField() != field {
+			f.Errorf("line %d: %s = %s %s %s (%s), want %s",
+				l.number, method, r.Code, r.Detail.GetKind(), r.Detail.GetField(), r.Text, want)
 		}
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/app/edge"
+	"github.com/revokd/revokd/internal/testkit/logtest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
@@ -33,11 +35,11 @@ func TestFailOpenClientStartsWithoutANode(t *testing.T) {
 			n := &network{to: s.addr}
 			n.down.Store(threeNodes[0], true)
 
-			var log logBuffer
+			var log logtest.Buffer
 			cfg := test.cfg
 			cfg.Addrs = threeNodes[:1]
 			cfg.Dial = n.dial
-			cfg.Logger = log.logger()
+			cfg.Logger = loggerTo(&log)
 			cfg.MinBackoff, cfg.MaxBackoff = time.Millisecond, time.Millisecond
 			c, err := Open(t.Context(), cfg)
 			if err != nil {
@@ -65,7 +67,7 @@ func TestFailOpenClientStartsWithoutANode(t *testing.T) {
 			if st := c.Status(); st.Ready {
 				t.Errorf("Status() without a node = %+v, want not ready", st)
 			}
-			waitFor(t, c, "the cause in the log", func() bool { return log.count("connection refused") == 1 })
+			waitFor(t, c, "the cause in the log", func() bool { return log.Count("connection refused") == 1 })
 
 			// The node becomes reachable.
 			n.down.Clear()
@@ -102,21 +104,22 @@ func TestOpenDoesNotFailOpenWhenRefused(t *testing.T) {
 	s := newServer(t, "127.0.0.1:0", func(c *edge.Config) { c.Identity = nil }) // refuses the first call of Open
 
 	ctx, cancel := context.WithCancel(t.Context())
-	var log logBuffer
+	var log logtest.Buffer
 	ended := make(chan error)
 	go func() {
-		_, err := Open(ctx, Config{Addrs: []string{s.addr}, OnUnknown: Allow(), Logger: log.logger()})
+		_, err := Open(ctx, Config{Addrs: []string{s.addr}, OnUnknown: Allow(), Logger: loggerTo(&log)})
 		ended <- err
 	}()
 
 	// Open must still be waiting when the refusal is logged.
-	for log.count("is refused") == 0 {
+	wait.For(t, 30*time.Second, "Open logs the refusal", func() bool {
 		select {
 		case err := <-ended:
 			t.Fatalf("Open = %v before it has logged the refusal, want it to keep waiting; log:\n%s", err, &log)
-		case <-time.After(time.Millisecond): // between polls
+		default:
 		}
-	}
+		return log.Count("is refused") > 0
+	})
 
 	cancel()
 	if err := <-ended; !errors.Is(err, ErrUnavailable) {
@@ -178,19 +181,19 @@ func TestStatusReportsChangedFirstKey(t *testing.T) {
 // logger, or else to the default logger of slog.
 func TestOpenLogsWhyItWaits(t *testing.T) {
 	defer slog.SetDefault(slog.Default())
-	for name, set := range map[string]func(*Config, *logBuffer){
-		"hclog":   func(c *Config, l *logBuffer) { c.Logger = l.logger() },
-		"slog":    func(c *Config, l *logBuffer) { c.Slog = slog.New(slog.NewTextHandler(l, nil)) },
-		"default": func(_ *Config, l *logBuffer) { slog.SetDefault(slog.New(slog.NewTextHandler(l, nil))) },
+	for name, set := range map[string]func(*Config, *logtest.Buffer){
+		"hclog":   func(c *Config, l *logtest.Buffer) { c.Logger = loggerTo(l) },
+		"slog":    func(c *Config, l *logtest.Buffer) { c.Slog = slog.New(slog.NewTextHandler(l, nil)) },
+		"default": func(_ *Config, l *logtest.Buffer) { slog.SetDefault(slog.New(slog.NewTextHandler(l, nil))) },
 	} {
-		var log logBuffer
+		var log logtest.Buffer
 		ctx, cancel := context.WithCancel(t.Context())
 		cfg := Config{Addrs: threeNodes[:1], MinBackoff: time.Millisecond, MaxBackoff: time.Millisecond}
 		cfg.openLogDelay = time.Millisecond
 
 		// Every dial fails. Once the warning is there, the next dial ends Open.
 		cfg.Dial = func(context.Context, string, string) (net.Conn, error) {
-			if log.count("waiting for a revokd node") > 0 {
+			if log.Count("waiting for a revokd node") > 0 {
 				cancel()
 			}
 			return nil, errors.New("no route")
@@ -201,8 +204,8 @@ func TestOpenLogsWhyItWaits(t *testing.T) {
 			t.Errorf("%s: Open = %v, want ErrUnavailable", name, err)
 		}
 		for _, text := range []string{"WARN", "waiting for a revokd node", "addresses=" + threeNodes[0], "no route"} {
-			if log.count(text) != 1 {
-				t.Errorf("%s: the log has %q %d times, want once:\n%s", name, text, log.count(text), &log)
+			if log.Count(text) != 1 {
+				t.Errorf("%s: the log has %q %d times, want once:\n%s", name, text, log.Count(text), &log)
 			}
 		}
 	}
@@ -210,7 +213,7 @@ func TestOpenLogsWhyItWaits(t *testing.T) {
 
 // A configuration with both Slog and Logger is invalid.
 func TestOpenRejectsTwoLoggers(t *testing.T) {
-	both := Config{Addrs: threeNodes, Slog: slog.Default(), Logger: new(logBuffer).logger()}
+	both := Config{Addrs: threeNodes, Slog: slog.Default(), Logger: loggerTo(new(logtest.Buffer))}
 	if _, err := Open(t.Context(), both); !errors.Is(err, ErrConfig) {
 		t.Errorf("Open with Slog and Logger = %v, want ErrConfig", err)
 	}

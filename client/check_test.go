@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -201,7 +202,7 @@ func TestReadyWaitsForFreshnessAfterLongSync(t *testing.T) {
 // and one warning in the log says what would help.
 func TestPermanentUnknownMatchesErrRefused(t *testing.T) {
 	t.Parallel()
-	s, log := newServer(t, "127.0.0.1:0"), new(logBuffer)
+	s, log := newServer(t, "127.0.0.1:0"), new(logtest.Buffer)
 	c := openReady(t, Config{Addrs: []string{s.addr}, Slog: slog.New(slog.NewTextHandler(log, nil))})
 	token, err := revocation.ParseClaims([]byte(`{"iss":"i","sub":"canary"}`)) // "canary" must not reach the log
 	if err != nil {

@@ -89,22 +89,16 @@ func TestReplicaIsStaleUntilNodeReturns(t *testing.T) {
 	wantStatus(t, c, "t1", revocation.Active)
 
 	s.stop()
-	deadline := time.Now().Add(10 * time.Second)
-	for c.Check(aliceClaims(t, "t1")).Cause != revocation.CauseStale {
-		if time.Now().After(deadline) {
-			t.Fatalf("Check without a node never has CauseStale; status: %+v", c.Status())
-		}
-		time.Sleep(10 * time.Millisecond) // between polls
-	}
+	deadline := time.Now().Add(10 * time.Second) // for both waits together
+	waitWithin(t, c, time.Until(deadline), "a verdict with CauseStale", func() bool {
+		return c.Check(aliceClaims(t, "t1")).Cause == revocation.CauseStale
+	})
 
 	// A new node starts at the same address.
 	newServer(t, s.addr)
-	for c.Check(aliceClaims(t, "t1")).Status != revocation.Active {
-		if time.Now().After(deadline) {
-			t.Fatalf("Check never returns Active after the node is back; status: %+v", c.Status())
-		}
-		time.Sleep(10 * time.Millisecond) // between polls
-	}
+	waitWithin(t, c, time.Until(deadline), "an Active verdict", func() bool {
+		return c.Check(aliceClaims(t, "t1")).Status == revocation.Active
+	})
 }
 
 // While a virtual machine is paused, its wall clock advances and its monotonic clock does not. The pause must count
@@ -122,16 +116,14 @@ func TestPausedMachineMakesReplicaStale(t *testing.T) {
 	// Jump past the default MaxStaleness of 30 s. The client reads the wall clock only once a millisecond, so poll.
 	timeBefore := c.now.Load()
 	clk.offset.Store(int64(31 * time.Second))
-	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
-		if v := c.Check(aliceClaims(t, "t1")); v.Cause == revocation.CauseStale && v.Age > 30*time.Second {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("Check never has CauseStale with an age above 30 s; status: %+v", c.Status())
-		}
-	}
+	waitWithin(t, c, 10*time.Second, "CauseStale with an age above 30 s", func() bool {
+		v := c.Check(aliceClaims(t, "t1"))
+		return v.Cause == revocation.CauseStale && v.Age > 30*time.Second
+	})
 
-	time.Sleep(250 * time.Millisecond) // two ticks, each of which updates the time by which records expire
+	// Each tick updates the time by which records expire.
+	awaitTick(t, c)
+	awaitTick(t, c)
 	if n := c.now.Load() - timeBefore; n > 10_000 {
 		t.Errorf("the time by which records expire has advanced by %d ms, want at most 10000", n)
 	}
@@ -235,17 +227,11 @@ func TestClientKeepsOneConnection(t *testing.T) {
 			c.stream.cancel()
 			c.mu.Unlock()
 
-			now := before
-			settled := func() bool {
+			var now Status
+			waitWithin(t, c, 20*time.Second, "a new session, and one connection for each client", func() bool {
+				now = c.Status()
 				return now.Sessions > before.Sessions && now.Node != "" && d.open.Load() == 8*each.kept
-			}
-			for deadline := time.Now().Add(20 * time.Second); !settled(); now = c.Status() {
-				if time.Now().After(deadline) {
-					t.Fatalf("mode %d: %d connections are open, want %d and a new session; status: %+v",
-						mode, d.open.Load(), 8*each.kept, now)
-				}
-				time.Sleep(time.Millisecond) // between polls
-			}
+			})
 			if now.Node != before.Node {
 				moves++
 			}
@@ -306,7 +292,7 @@ func TestChecksDuringCloseNeverAcceptRevokedToken(t *testing.T) {
 
 		// A registration after Close is never called, and can still be stopped.
 		unregister := c.OnRevoked(gone, func(revocation.Verdict) {
-			t.Errorf("mode %d: OnRevoked has called back after Close", mode)
+			t.Errorf("mode %d: OnRevoked has called back after Close, want no callback", mode)
 		})
 		unregister()
 	}

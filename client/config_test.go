@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -25,6 +26,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
+	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -104,10 +106,10 @@ func TestCertificateDecidesWhatClientMayDo(t *testing.T) {
 			t.Parallel() // each case waits for the timeout
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 			defer cancel()
-			var log logBuffer
-			tc.cfg.Logger = log.logger()
+			var log logtest.Buffer
+			tc.cfg.Logger = loggerTo(&log)
 			defer func() {
-				if tc.says != "" && (log.count("is refused") != 1 || log.count(tc.says) != 1) {
+				if tc.says != "" && (log.Count("is refused") != 1 || log.Count(tc.says) != 1) {
 					t.Errorf("want one refusal with %q in the log, got:\n%s", tc.says, &log)
 				}
 			}()
@@ -330,11 +332,17 @@ func TestOpenCombinesURLAndConfig(t *testing.T) {
 		c.TLS = source.ServerConfig()
 		c.Credentials = credentials
 	})
-	u.Addrs = []string{"127.0.0.1:1", s.addr}
 
-	// elsewhere is u with only an address at which nothing listens. plain is a node without TLS.
+	// The URL's first address is of no use: its server closes every connection.
+	broken := httptest.NewUnstartedServer(nil)
+	broken.Config.ConnState = func(c net.Conn, _ http.ConnState) { _ = c.Close() }
+	broken.Start()
+	defer broken.Close()
+	u.Addrs = []string{broken.Listener.Addr().String(), s.addr}
+
+	// elsewhere is u with only that first address. plain is a node without TLS.
 	elsewhere := u
-	elsewhere.Addrs = []string{"127.0.0.1:1"}
+	elsewhere.Addrs = u.Addrs[:1]
 	plain := newServer(t, "127.0.0.1:0")
 	t.Setenv(nodeurl.FileVariable, "")
 
@@ -436,7 +444,7 @@ func TestInvalidConfigURLIsAlwaysAnError(t *testing.T) {
 			t.Errorf("validate() = %v, want ErrConfig with the field URL and %q", err, says)
 		}
 		if strings.Contains(text, token) {
-			t.Errorf("validate() shows the token in its error about %q", says)
+			t.Errorf("validate() shows the token in its error about %q, want it hidden", says)
 		}
 	}
 }
@@ -472,7 +480,7 @@ func TestTokenFollowsReplacedURLFile(t *testing.T) {
 		fake.Advance(5 * time.Second)
 		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://127.0.0.1:1", nil)
 		if res, err := sender.RoundTrip(req); err != nil || res.Status != "Bearer "+token {
-			t.Errorf("RoundTrip has not sent the token that is now in the file (error %v)", err)
+			t.Errorf("RoundTrip has sent another token or failed (%v), want the token that is now in the file", err)
 		}
 	}
 }

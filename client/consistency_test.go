@@ -142,12 +142,9 @@ func TestFailOpenRefusesWhenNamedWriteIsMissing(t *testing.T) {
 	waitCaughtUp(t, c, s)
 
 	s.stop()
-	for deadline := time.Now().Add(10 * time.Second); c.Check(aliceClaims(t, "x")).Cause != revocation.CauseStale; {
-		if time.Now().After(deadline) {
-			t.Fatalf("Check without a node never has CauseStale; status: %+v", c.Status())
-		}
-		time.Sleep(10 * time.Millisecond) // between polls
-	}
+	waitWithin(t, c, 10*time.Second, "a verdict with CauseStale", func() bool {
+		return c.Check(aliceClaims(t, "x")).Cause == revocation.CauseStale
+	})
 
 	if err := c.AllowContext(held, aliceClaims(t, "x")); err != nil {
 		t.Errorf("AllowContext with a write that the replica has = %v, want nil", err)

@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/revokd/revokd/internal/testkit/logtest"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
@@ -35,10 +36,10 @@ func (g writeGate) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // gatedClient returns a client whose logouts, revocations and blocks do not reach the node until release is called.
-func gatedClient(t *testing.T, s *server, log *logBuffer) (c *Client, release func()) {
+func gatedClient(t *testing.T, s *server, log *logtest.Buffer) (c *Client, release func()) {
 	t.Helper()
 	open := make(chan struct{})
-	c = openWrapped(t, Config{Addrs: []string{s.addr}, Logger: log.logger()},
+	c = openWrapped(t, Config{Addrs: []string{s.addr}, Logger: loggerTo(log)},
 		func(next http.RoundTripper) http.RoundTripper { return writeGate{next, open} })
 	return c, func() { close(open) }
 }
@@ -63,7 +64,7 @@ func TestRevocationOutlivesItsCaller(t *testing.T) {
 		for _, end := range []string{"cancelled before", "cancelled", "expired before", "expired"} {
 			t.Run(name+" "+end, func(t *testing.T) {
 				t.Parallel()
-				s, log := newServer(t, "127.0.0.1:0"), new(logBuffer)
+				s, log := newServer(t, "127.0.0.1:0"), new(logtest.Buffer)
 				c, release := gatedClient(t, s, log)
 
 				// In the two "before" cases the limit is 0.
@@ -92,7 +93,7 @@ func TestRevocationOutlivesItsCaller(t *testing.T) {
 				if v := s.node.Check(token); v.Status != revocation.Revoked {
 					t.Errorf("Check on the node after Close = %s, want Revoked", v.Status)
 				}
-				if log.count(callerLeftMessage) > 0 {
+				if log.Count(callerLeftMessage) > 0 {
 					t.Errorf("the log reports a failed write, want none:\n%s", log)
 				}
 			})
@@ -115,7 +116,7 @@ func TestIdempotencyKeyIsCopied(t *testing.T) {
 // A failed write is logged only if its caller has left and so cannot see the error. The log does not contain the token.
 func TestFailureIsLoggedOnlyIfCallerLeft(t *testing.T) {
 	t.Parallel()
-	var log logBuffer
+	var log logtest.Buffer
 	c, release := gatedClient(t, newServer(t, "127.0.0.1:0"), &log)
 
 	// Both logouts fail, because the token is malformed. Only the second caller waits for the result.
@@ -127,7 +128,7 @@ func TestFailureIsLoggedOnlyIfCallerLeft(t *testing.T) {
 	if err == nil {
 		t.Error("Logout(malformed token) = nil, want an error")
 	}
-	if log.count(callerLeftMessage) != 1 || log.count("canary") > 0 {
+	if log.Count(callerLeftMessage) != 1 || log.Count("canary") > 0 {
 		t.Errorf("want one failure in the log, without the token; got:\n%s", &log)
 	}
 }
@@ -136,7 +137,7 @@ func TestFailureIsLoggedOnlyIfCallerLeft(t *testing.T) {
 func TestUnblockEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	s, alice := newServer(t, "127.0.0.1:0"), Who{Issuer: "i", User: "alice"}
-	c, release := gatedClient(t, s, new(logBuffer))
+	c, release := gatedClient(t, s, new(logtest.Buffer))
 	defer release() // Close waits for the block
 
 	_, _ = c.BlockWho(cancelledContext(), alice) // goes on in the background, held up by the gate
@@ -151,7 +152,7 @@ func TestUnblockEndsWithItsContext(t *testing.T) {
 func TestUnblockWaitsForEarlierBlock(t *testing.T) {
 	t.Parallel()
 	s, alice := newServer(t, "127.0.0.1:0"), Who{Issuer: "i", User: "alice"}
-	c, release := gatedClient(t, s, new(logBuffer))
+	c, release := gatedClient(t, s, new(logtest.Buffer))
 	_, _ = c.BlockWho(cancelledContext(), alice) // goes on in the background, held up by the gate
 
 	// A first unblock gives up. That must not make the client forget the running block.
@@ -172,8 +173,8 @@ func TestUnblockWaitsForEarlierBlock(t *testing.T) {
 // up goroutines nor hold up Close for ever.
 func TestDetachedWritesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var log logBuffer
-		c := unopenedClient(t, Config{Logger: log.logger()})
+		var log logtest.Buffer
+		c := unopenedClient(t, Config{Logger: loggerTo(&log)})
 		silent := func(ctx context.Context, _ *revokdv1.LogoutRequest) (Receipt, error) {
 			<-ctx.Done()
 			return Receipt{}, ctx.Err()
@@ -189,7 +190,7 @@ func TestDetachedWritesAreBounded(t *testing.T) {
 
 		time.Sleep(detachedTimeout) // virtual time
 		synctest.Wait()
-		if n := log.count(callerLeftMessage); n != maxDetached+1 {
+		if n := log.Count(callerLeftMessage); n != maxDetached+1 {
 			t.Errorf("%d failures are logged, want %d", n, maxDetached+1)
 		}
 

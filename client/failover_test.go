@@ -13,6 +13,7 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/view"
+	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
@@ -304,7 +305,7 @@ func TestClusterRecoveredNeedsMajority(t *testing.T) {
 func TestClientFollowsRestoredCluster(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	var log logBuffer
+	var log logtest.Buffer
 
 	// All three addresses lead to s at first, and later to an empty node that stands for the restored cluster.
 	var isRestored atomic.Bool
@@ -316,7 +317,7 @@ func TestClientFollowsRestoredCluster(t *testing.T) {
 		}
 		return original.dial(ctx, network, addr)
 	}
-	c := openReady(t, Config{Addrs: threeNodes, Dial: dial, MaxStaleness: 300 * time.Millisecond, Logger: log.logger()})
+	c := openReady(t, Config{Addrs: threeNodes, Dial: dial, MaxStaleness: 300 * time.Millisecond, Logger: loggerTo(&log)})
 	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "lost"}); err != nil {
 		t.Fatalf("Revoke: %v", err)
 	}
@@ -330,7 +331,7 @@ func TestClientFollowsRestoredCluster(t *testing.T) {
 	c.mu.Unlock()
 
 	waitFor(t, c, "a log line and an Active verdict", func() bool {
-		return log.count("begun again") == 1 && c.Check(aliceClaims(t, "good")).Status == revocation.Active
+		return log.Count("begun again") == 1 && c.Check(aliceClaims(t, "good")).Status == revocation.Active
 	})
 	wantStatus(t, c, "lost", revocation.Revoked)
 }
@@ -340,10 +341,10 @@ func TestClientFollowsRestoredCluster(t *testing.T) {
 func TestOutageIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	var log logBuffer
+	var log logtest.Buffer
 	clk := &shiftedWallClock{Clock: clock.System()}
 	c := openReady(t, Config{
-		Addrs: []string{s.addr}, MaxBackoff: time.Millisecond, MinBackoff: time.Millisecond, Logger: log.logger(),
+		Addrs: []string{s.addr}, MaxBackoff: time.Millisecond, MinBackoff: time.Millisecond, Logger: loggerTo(&log),
 		clock: clk,
 	})
 
@@ -353,15 +354,15 @@ func TestOutageIsLoggedOnce(t *testing.T) {
 	c.logStatus()
 	clk.offset.Store(int64(time.Minute))
 	const unknown, again = "checks are answered Unknown", "real answers again"
-	waitFor(t, c, "the outage in the log", func() bool { return log.count(unknown) > 0 })
+	waitFor(t, c, "the outage in the log", func() bool { return log.Count(unknown) > 0 })
 	c.logStatus()
 
 	newServer(t, s.addr)
-	waitFor(t, c, "the recovery in the log", func() bool { return log.count(again) > 0 })
+	waitFor(t, c, "the recovery in the log", func() bool { return log.Count(again) > 0 })
 	c.logStatus()
 
 	for _, text := range []string{unknown, again, fmt.Sprint("no node can be reached: ", s.addr)} {
-		if n := log.count(text); n != 1 {
+		if n := log.Count(text); n != 1 {
 			t.Errorf("the log has %q %d times, want once:\n%s", text, n, &log)
 		}
 	}

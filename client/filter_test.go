@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/app/edge"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -149,13 +150,9 @@ func TestUnansweredFilterHitIsUnknown(t *testing.T) {
 	wantStatus(t, c, "valid", revocation.Active)
 
 	dropLookups.Store(false)
-	deadline := time.Now().Add(10 * time.Second)
-	for c.Check(aliceClaims(t, "old1")).Status != revocation.Revoked {
-		if time.Now().After(deadline) {
-			t.Fatal("Check never returns Revoked after the node answers again")
-		}
-		time.Sleep(10 * time.Millisecond) // between polls: after a failure, lookups pause for lookupBackoff
-	}
+	waitWithin(t, c, 10*time.Second, "a Revoked verdict", func() bool { // lookups pause for lookupBackoff
+		return c.Check(aliceClaims(t, "old1")).Status == revocation.Revoked
+	})
 }
 
 // lookupBlackhole is a transport that lets lookups hang until they time out, while it is enabled.
@@ -290,16 +287,19 @@ func TestFilterRefreshLosesNoRecord(t *testing.T) {
 		refreshInterval: 20 * time.Millisecond, refreshThreshold: 100,
 	})
 
-	// Keep revoking until the filter has been replaced twice.
-	deadline := time.Now().Add(30 * time.Second)
+	// Keep revoking until the filter has been replaced twice. The pause between writes lets new filters keep up.
 	n := 500
-	for c.Status().Filter.Refreshed < 2 {
-		if time.Now().After(deadline) {
-			t.Fatalf("Status().Filter = %+v after 30 s, want 2 refreshes", c.Status().Filter)
+	err := wait.Poll(30*time.Second, 50*time.Millisecond, func() error {
+		st := c.Status().Filter
+		if st.Refreshed >= 2 {
+			return nil
 		}
 		s.revoke(t, denyOldTokens(t, n, 50)...)
 		n += 50
-		time.Sleep(50 * time.Millisecond) // paces the writes, so that new filters can keep up
+		return fmt.Errorf("Status().Filter = %+v", st)
+	})
+	if err != nil {
+		t.Fatalf("%v after 30 s, want 2 refreshes", err)
 	}
 
 	waitCaughtUp(t, c, s)
@@ -328,9 +328,7 @@ func TestConcurrentChecksShareOneLookup(t *testing.T) {
 			}
 		})
 	}
-	for c.filterHits.Load() < 20 {
-		time.Sleep(time.Millisecond) // between polls
-	}
+	waitFor(t, c, "20 filter hits", func() bool { return c.filterHits.Load() >= 20 })
 	gate.Store(false)
 	wg.Wait()
 

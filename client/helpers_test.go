@@ -1,7 +1,6 @@
 package client
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"flag"
@@ -24,6 +23,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/testkit/leaktest"
+	"github.com/revokd/revokd/internal/testkit/logtest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
@@ -140,9 +141,7 @@ func oneIssuerConfig(lifetime time.Duration) node.Config {
 // revoke writes directly on the node, without a client. It returns the consistency token of the last batch.
 func (s *server) revoke(t testing.TB, list ...revocation.Request) (after string) {
 	t.Helper()
-	for deadline := time.Now().Add(10 * time.Second); len(s.node.Ready()) > 0 && time.Now().Before(deadline); {
-		time.Sleep(time.Millisecond) // between polls: a node that has just started takes no writes yet
-	}
+	wait.For(t, 10*time.Second, "the node takes writes", func() bool { return len(s.node.Ready()) == 0 })
 
 	for len(list) > 0 {
 		n := min(len(list), node.MaxBatch)
@@ -152,7 +151,7 @@ func (s *server) revoke(t testing.TB, list ...revocation.Request) (after string)
 		}
 		for _, r := range results {
 			if r.Err != nil {
-				t.Fatalf("Write refused a request: %v", r.Err)
+				t.Fatalf("Write has the result %v for a request, want success", r.Err)
 			}
 		}
 		for _, p := range receipt.Positions {
@@ -204,14 +203,21 @@ func unopenedClient(t *testing.T, cfg Config) *Client {
 	return newClient(cfg)
 }
 
-// waitFor polls ok for up to 30 s. On a timeout it ends the test, naming what it has waited for and the status of c.
+// waitFor is waitWithin with a timeout of 30 s.
 func waitFor(t *testing.T, c *Client, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(30 * time.Second); !ok(); time.Sleep(time.Millisecond) { // between polls
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting for %s; status: %+v", what, c.Status())
+	waitWithin(t, c, 30*time.Second, what, ok)
+}
+
+// waitWithin polls ok. On a timeout it ends the test, naming what it has waited for and the status of c.
+func waitWithin(t *testing.T, c *Client, timeout time.Duration, what string, ok func() bool) {
+	t.Helper()
+	defer func() {
+		if t.Failed() {
+			t.Logf("status: %+v", c.Status())
 		}
-	}
+	}()
+	wait.For(t, timeout, "the test sees "+what, ok)
 }
 
 // waitCaughtUp waits until c holds everything that s.revoke has written.
@@ -378,24 +384,5 @@ func (l faultyConn) Write(b []byte) (int, error) {
 	return l.Conn.Write(b)
 }
 
-// logBuffer collects the output of a logger. It is safe for concurrent use.
-type logBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *logBuffer) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(b)
-}
-
-func (l *logBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
-}
-
-func (l *logBuffer) logger() hclog.Logger { return hclog.New(&hclog.LoggerOptions{Output: l}) }
-
-func (l *logBuffer) count(text string) int { return strings.Count(l.String(), text) }
+// loggerTo returns a logger that writes to log.
+func loggerTo(log *logtest.Buffer) hclog.Logger { return hclog.New(&hclog.LoggerOptions{Output: log}) }

@@ -1,16 +1,20 @@
 package client
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"fmt"
 	"net"
+	"net/http"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
@@ -30,7 +34,8 @@ type delayingNetwork struct {
 // delayedConn is a connection of a delayingNetwork.
 type delayedConn struct {
 	net.Conn
-	network *delayingNetwork
+	network    *delayingNetwork
+	readFailed atomic.Bool // the client has stopped reading, so the test may read instead
 }
 
 func (l *delayingNetwork) dial(ctx context.Context, network, _ string) (net.Conn, error) {
@@ -38,7 +43,15 @@ func (l *delayingNetwork) dial(ctx context.Context, network, _ string) (net.Conn
 	if err != nil {
 		return nil, err
 	}
-	return &delayedConn{c, l}, nil
+	return &delayedConn{Conn: c, network: l}, nil
+}
+
+func (c *delayedConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if err != nil {
+		c.readFailed.Store(true)
+	}
+	return n, err
 }
 
 func (c *delayedConn) Write(b []byte) (int, error) {
@@ -69,40 +82,54 @@ func (c *delayedConn) Close() error {
 	return c.Conn.Close()
 }
 
+// deliver sends the request that was held back, and returns when the node has answered it.
+func (l *delayingNetwork) deliver(t *testing.T) {
+	t.Helper()
+	l.mu.Lock()
+	held, request := l.held, l.data
+	l.mu.Unlock()
+	defer held.Conn.Close()
+
+	wait.For(t, 30*time.Second, "the client gives up the held connection", held.readFailed.Load)
+	if err := held.SetDeadline(time.Now().Add(30 * time.Second)); err != nil {
+		t.Fatalf("SetDeadline: %v", err)
+	}
+
+	if _, err := held.Conn.Write(request); err != nil {
+		t.Fatalf("Write: %v", err)
+	}
+	res, err := http.ReadResponse(bufio.NewReader(held.Conn), nil)
+	if err != nil {
+		t.Fatalf("ReadResponse = %v, want the node's answer to the late request", err)
+	}
+	_ = res.Body.Close()
+}
+
 // An attempt of a logout may reach its node only after a retry has succeeded. It must not be applied then, because its
 // later cutoff would revoke the user's next login.
 func TestLateLogoutAttemptDoesNotRevokeNextLogin(t *testing.T) {
 	t.Parallel()
-
-	// The cases run in goroutines, because too few subtests run in parallel to share the wait.
-	var running sync.WaitGroup
-	defer running.Wait()
 
 	// A logout takes two requests: one asks for the node's time, and the next carries that time. Delay each in turn.
 	for skip := range 2 {
 		s, user := newServer(t, "127.0.0.1:0"), fmt.Sprint("late-user-", skip)
 		l := &delayingNetwork{to: s.addr, marker: user, skip: skip}
 		c := openReady(t, Config{Addrs: threeNodes, Dial: l.dial})
-		running.Go(func() {
-			if _, err := c.LogoutUser(t.Context(), Who{Issuer: "i", User: user}); err != nil {
-				t.Errorf("LogoutUser: %v", err)
-				return
-			}
-			login := signToken(t, issuerSecret, jwt.MapClaims{"sub": user, "iat": time.Now().Unix()})
+		if _, err := c.LogoutUser(t.Context(), Who{Issuer: "i", User: user}); err != nil {
+			t.Fatalf("LogoutUser: %v", err)
+		}
 
-			// The user has logged in again. Now deliver the delayed attempt.
-			l.mu.Lock()
-			defer l.mu.Unlock()
-			defer l.held.Conn.Close()
-			if _, err := l.held.Conn.Write(l.data); err != nil {
-				t.Errorf("Write: %v", err)
-			}
-			time.Sleep(time.Second) // gives the node the time to apply the request, if it wrongly would
-			claims, err := token.ParseUnverified(login)
-			if err != nil || s.node.Check(claims).Status != revocation.Active {
-				t.Errorf("after the late request %d the next login is not Active (parse error: %v), want Active",
-					skip, err)
-			}
-		})
+		// The user logs in again, and then the delayed attempt arrives.
+		login := signToken(t, issuerSecret, jwt.MapClaims{"sub": user, "iat": time.Now().Unix()})
+		time.Sleep(time.Millisecond) // so that a cutoff from now on would cover the login
+		l.deliver(t)
+
+		claims, err := token.ParseUnverified(login)
+		if err != nil {
+			t.Fatalf("ParseUnverified: %v", err)
+		}
+		if v := s.node.Check(claims); v.Status != revocation.Active {
+			t.Errorf("Check(next login) after the late request %d = %s, want Active", skip, v.Status)
+		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -15,7 +16,7 @@ import (
 // refused, and one warning, without claim values, says how to withdraw the rule.
 func TestTokenIssuedLongAfterSessionLogoutIsLoggedOnce(t *testing.T) {
 	t.Parallel()
-	s, log := newServer(t, "127.0.0.1:0"), new(logBuffer)
+	s, log := newServer(t, "127.0.0.1:0"), new(logtest.Buffer)
 	c := openReady(t, Config{Addrs: []string{s.addr}, Slog: slog.New(slog.NewTextHandler(log, nil))})
 	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "sid": "canary"}); err != nil {
 		t.Fatalf("Revoke: %v", err)

@@ -22,7 +22,7 @@ import (
 )
 
 // Each kind of logout revokes exactly the tokens of its scope. No scope includes a token that is issued right after the
-// call; the test needs the real clock for that.
+// call.
 func TestLogoutRevokesExactlyItsScope(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
@@ -49,7 +49,7 @@ func TestLogoutRevokesExactlyItsScope(t *testing.T) {
 		}, "ARO"},
 	}
 
-	// The cases run in goroutines, because too few subtests run in parallel to share the wait.
+	// The cases run at the same time, so that they share the wait for the next whole second.
 	ended := make(chan struct{})
 	for user, tt := range cases {
 		go func() {
@@ -68,8 +68,10 @@ func TestLogoutRevokesExactlyItsScope(t *testing.T) {
 				if strings.ContainsRune(tt.revoked, name) {
 					want = revocation.Revoked
 				}
-				if claims, err := token.ParseUnverified(raw); err != nil || c.Check(claims).Status != want {
-					t.Errorf("%s: Check(%c) is not %s (parse error: %v)", user, name, want, err)
+				if claims, err := token.ParseUnverified(raw); err != nil {
+					t.Errorf("ParseUnverified: %v", err)
+				} else if got := c.Check(claims).Status; got != want {
+					t.Errorf("%s: Check(%c) = %s, want %s", user, name, got, want)
 				}
 			}
 		}()

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
 	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/testkit/logtest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -75,8 +75,8 @@ func TestWriteGetsNotesAboutTokensCheckedByClient(t *testing.T) {
 // because few handlers read the receipt.
 func TestPossibleMissIsLogged(t *testing.T) {
 	t.Parallel()
-	s, log := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour)), new(strings.Builder)
-	c := openReady(t, Config{Addrs: []string{s.addr}, Logger: hclog.New(&hclog.LoggerOptions{Output: log})})
+	s, log := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour)), new(logtest.Buffer)
+	c := openReady(t, Config{Addrs: []string{s.addr}, Logger: loggerTo(log)})
 	c.Check(claimsWith(t, `"sub":"7","account":7,"iat":$NOW`))
 	c.Check(claimsWith(t, `"account":7,"iat":$NOW`))
 
@@ -121,15 +121,7 @@ func TestReconnectRepeatsReport(t *testing.T) {
 
 	s.stop()
 	s = newServerWith(t, s.addr, oneIssuerConfig(time.Hour))
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-
-	for s.node.Report().Seen == nil {
-		if ctx.Err() != nil {
-			t.Fatal("the restarted node has got no report within 20 s, want one")
-		}
-		time.Sleep(time.Millisecond) // between polls
-	}
+	wait.For(t, 20*time.Second, "the new node has a report", func() bool { return s.node.Report().Seen != nil })
 }
 
 // withoutReport is a transport that makes a node look like an earlier release without the method Report. It counts the

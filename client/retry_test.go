@@ -15,6 +15,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/internal/testkit/sweep"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -89,8 +90,8 @@ func TestHedgingReachesLastNodeInTime(t *testing.T) {
 		}
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		if wait := c.newRetryState(ctx, writeRetries).hedgeDelay * time.Duration(n-1); wait > time.Second/2 {
-			t.Errorf("%d nodes: the last one is called after %s, want at most half of the 1 s deadline", n, wait)
+		if last := c.newRetryState(ctx, writeRetries).hedgeDelay * time.Duration(n-1); last > time.Second/2 {
+			t.Errorf("%d nodes: the last one is called after %s, want at most half of the 1 s deadline", n, last)
 		}
 		cancel()
 
@@ -255,13 +256,9 @@ func TestFollowReportsMissingAddress(t *testing.T) {
 	go c.follow(t.Context())
 
 	// Poll, because nothing signals a new error.
-	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
+	wait.For(t, 20*time.Second, "lastError is errNoAddress", func() bool {
 		c.mu.Lock()
-		err := c.lastError
-		c.mu.Unlock()
-		if errors.Is(err, errNoAddress) {
-			return
-		}
-	}
-	t.Error("lastError is not errNoAddress after 20 s, want it to be")
+		defer c.mu.Unlock()
+		return errors.Is(c.lastError, errNoAddress)
+	})
 }

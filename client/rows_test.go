@@ -102,11 +102,7 @@ func (r *rowsRig) commitAndRevoke(version int64, m Match, o ...Option) {
 // waitFor polls ok for up to 30 s, and ends the test on a timeout.
 func (r *rowsRig) waitFor(what string, ok func() bool) {
 	r.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !ok(); time.Sleep(time.Millisecond) { // between polls
-		if time.Now().After(deadline) {
-			r.Fatalf("timed out waiting for %s", what)
-		}
-	}
+	waitFor(r.T, r.client, what, ok)
 }
 
 // A row is served from the cache until its key, user or tenant is revoked. It is then read again, and later cached
@@ -133,7 +129,7 @@ func TestRowsAreReadAgainAfterRevocation(t *testing.T) {
 				r.commitAndRevoke(version, m)
 				r.wantVersion("k", version)
 			}
-			r.waitFor("the row to be cached again", func() bool {
+			r.waitFor("the row in the cache again", func() bool {
 				readDB := r.wantVersion("k", 19) // the last version of the loop
 				return !readDB
 			})
@@ -157,7 +153,7 @@ func TestRowsDoNotCacheReadOvertakenByRevocation(t *testing.T) {
 	r.db.afterRead = func() {
 		r.commitAndRevoke(0, Match{"api_key_id": 7})
 		cutoff := time.Now().UnixMilli()
-		r.waitFor("the cutoff to pass", func() bool { return r.client.now.Load() > cutoff+1 })
+		r.waitFor("a time after the cutoff", func() bool { return r.client.now.Load() > cutoff+1 })
 	}
 
 	r.wantVersion("k", 1) // the overtaken read
@@ -220,7 +216,7 @@ func TestRowsAreReadAgainAfterMaxAge(t *testing.T) {
 	r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{MaxAge: 20 * time.Millisecond})
 	r.wantVersion("k", 1)
 	r.db.version.Store(0) // and nobody revokes
-	r.waitFor("the deleted row to be gone", func() bool {
+	r.waitFor("the deletion of the row", func() bool {
 		_, err := r.rows.Get(t.Context(), "k")
 		return errors.Is(err, errNoRow)
 	})

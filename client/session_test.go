@@ -125,17 +125,14 @@ func TestReplicaWithoutNewKeyBecomesStale(t *testing.T) {
 			acknowledged := time.Now()
 
 			// Poll until the replica is stale. It may answer Active only for the MaxStaleness of 1 s.
-			for deadline := acknowledged.Add(20 * time.Second); ; time.Sleep(time.Millisecond) {
-				asked := time.Now()
+			waitWithin(t, c, 20*time.Second, "a verdict with CauseStale", func() bool {
+				elapsed := time.Since(acknowledged)
 				v := c.Check(aliceClaims(t, "old11"))
-				if v.Cause == revocation.CauseStale {
-					break
+				if v.Status == revocation.Active && elapsed > time.Second {
+					t.Fatalf("Check = Active %s after the revocation, want no Active after 1 s", elapsed)
 				}
-				if v.Status == revocation.Active && asked.Sub(acknowledged) > time.Second || asked.After(deadline) {
-					t.Fatalf("Check = %s (%s) %s after the revocation, want CauseStale, and no Active after 1 s",
-						v.Status, v.Cause, asked.Sub(acknowledged))
-				}
-			}
+				return v.Cause == revocation.CauseStale
+			})
 			wantStatus(t, c, "valid", revocation.Unknown)
 
 			// Accept rings again, and end the session. The next one announces the new key.
@@ -144,14 +141,9 @@ func TestReplicaWithoutNewKeyBecomesStale(t *testing.T) {
 			session := c.stream
 			c.mu.Unlock()
 			session.cancel()
-			for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(time.Millisecond) { // between polls
-				if c.Check(aliceClaims(t, "old11")).Status == revocation.Revoked {
-					break
-				}
-				if time.Now().After(deadline) {
-					t.Fatalf("Check never returns Revoked after the key was announced again; status: %+v", c.Status())
-				}
-			}
+			waitWithin(t, c, 20*time.Second, "a Revoked verdict", func() bool {
+				return c.Check(aliceClaims(t, "old11")).Status == revocation.Revoked
+			})
 		})
 	}
 }

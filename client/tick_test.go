@@ -19,6 +19,18 @@ func awaitIdle(t *testing.T, c *Client) {
 	})
 }
 
+// awaitTick waits until the client has run its next tick, which it shows by planning another one.
+func awaitTick(t *testing.T, c *Client) {
+	t.Helper()
+	nextTick := func() time.Duration {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return c.nextTick
+	}
+	before := nextTick()
+	waitFor(t, c, "a tick", func() bool { return nextTick() != before })
+}
+
 // A check notices the time that has passed even if the client's periodic tick has not run since. A frozen process or a
 // suspended machine moves the monotonic clock, and a paused virtual machine moves only the wall clock.
 func TestCheckNoticesPauseWithoutATick(t *testing.T) {

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"context"
 	"fmt"
 	"runtime"
 	"sync"
@@ -9,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/testkit/logtest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -16,11 +17,10 @@ import (
 type callbackCounter struct {
 	mu     sync.Mutex
 	byName map[string]int
-	called chan struct{} // signaled after each callback
 }
 
 func newCallbackCounter() *callbackCounter {
-	return &callbackCounter{byName: map[string]int{}, called: make(chan struct{}, 1)}
+	return &callbackCounter{byName: map[string]int{}}
 }
 
 // callback returns a callback that counts under name. A verdict other than Revoked counts under another name.
@@ -32,10 +32,6 @@ func (k *callbackCounter) callback(name string) func(revocation.Verdict) {
 			name += " (not revoked)"
 		}
 		k.byName[name]++
-		select {
-		case k.called <- struct{}{}:
-		default:
-		}
 	}
 }
 
@@ -48,20 +44,11 @@ func (k *callbackCounter) count(name string) int {
 // waitFor waits until callbacks with n different names have run.
 func (k *callbackCounter) waitFor(t testing.TB, n int) {
 	t.Helper()
-	limit := time.After(20 * time.Second)
-	for {
+	wait.For(t, 20*time.Second, fmt.Sprint(n, " callbacks have run"), func() bool {
 		k.mu.Lock()
-		got := len(k.byName)
-		k.mu.Unlock()
-		if got >= n {
-			return
-		}
-		select {
-		case <-k.called:
-		case <-limit:
-			t.Fatalf("%d callbacks have run after 20 s, want %d", got, n)
-		}
-	}
+		defer k.mu.Unlock()
+		return len(k.byName) >= n
+	})
 }
 
 // OnRevoked calls back exactly once when a token is revoked by any kind of rule. It does not call back for an exempted
@@ -175,12 +162,9 @@ func TestOnRevokedCallsBackOnceUnderConcurrency(t *testing.T) {
 
 	deadline := time.Now().Add(20 * time.Second)
 	for i := range n {
-		for !stopped[i] && called[i].Load() == 0 {
-			if time.Now().After(deadline) {
-				t.Fatalf("registration %d has no callback after 20 s, want one", i)
-			}
-			time.Sleep(time.Millisecond) // between polls
-		}
+		wait.For(t, time.Until(deadline), fmt.Sprint("registration ", i, " has its callback"), func() bool {
+			return stopped[i] || called[i].Load() > 0
+		})
 		if k := called[i].Load(); k > 1 {
 			t.Errorf("registration %d was called %d times, want at most once", i, k)
 		}
@@ -212,14 +196,7 @@ func TestSlowCallbacksDoNotBlockReplication(t *testing.T) {
 	waitCaughtUp(t, c, s)
 
 	close(release)
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	for c.watch.count.Load() > 0 && ctx.Err() == nil {
-		time.Sleep(time.Millisecond) // between polls
-	}
-	if n := c.watch.count.Load(); n > 0 {
-		t.Errorf("%d registrations are left after 20 s, want 0", n)
-	}
+	wait.For(t, 20*time.Second, "no registration is left", func() bool { return c.watch.count.Load() == 0 })
 	if n := most.Load(); n > maxCallbacks {
 		t.Errorf("%d callbacks ran at once, want at most %d", n, maxCallbacks)
 	}
@@ -247,8 +224,8 @@ func TestOnRevokedFiresWhenLateLogoutEndsExemption(t *testing.T) {
 // track of, so its connection must not stay open.
 func TestOnRevokedTreatsNilClaimsAsRevoked(t *testing.T) {
 	t.Parallel()
-	s, log, k := newServer(t, "127.0.0.1:0"), new(logBuffer), newCallbackCounter()
-	c := openReady(t, Config{Addrs: []string{s.addr}, Logger: log.logger()})
+	s, log, k := newServer(t, "127.0.0.1:0"), new(logtest.Buffer), newCallbackCounter()
+	c := openReady(t, Config{Addrs: []string{s.addr}, Logger: loggerTo(log)})
 
 	c.OnRevoked(nil, k.callback("first"))
 	c.OnRevoked(nil, k.callback("second"))
@@ -257,7 +234,7 @@ func TestOnRevokedTreatsNilClaimsAsRevoked(t *testing.T) {
 	if k.count("first") != 1 || k.count("second") != 1 {
 		t.Errorf("the callbacks are %v, want first and second once each", k.byName)
 	}
-	if n := log.count("nil claims"); n != 1 {
+	if n := log.Count("nil claims"); n != 1 {
 		t.Errorf("%d warnings about nil claims, want 1", n)
 	}
 	if n := c.watch.count.Load(); n != 0 {
@@ -269,8 +246,8 @@ func TestOnRevokedTreatsNilClaimsAsRevoked(t *testing.T) {
 // may run at once. Each panic is logged without its value, which may quote a token.
 func TestOnRevokedSurvivesPanicAndGoexit(t *testing.T) {
 	t.Parallel()
-	s, log, k := newServer(t, "127.0.0.1:0"), new(logBuffer), newCallbackCounter()
-	c := openReady(t, Config{Addrs: []string{s.addr}, Logger: log.logger()})
+	s, log, k := newServer(t, "127.0.0.1:0"), new(logtest.Buffer), newCallbackCounter()
+	c := openReady(t, Config{Addrs: []string{s.addr}, Logger: loggerTo(log)})
 	const n = 2 * maxCallbacks
 	for i := range n {
 		for how, end := range map[string]func(){"panic": func() { panic("canary") }, "exit": runtime.Goexit} {
@@ -288,10 +265,10 @@ func TestOnRevokedSurvivesPanicAndGoexit(t *testing.T) {
 	if err := c.Close(); err != nil {
 		t.Fatalf("Close: %v", err)
 	}
-	if got := log.count("recovered from a panic"); got != n {
+	if got := log.Count("recovered from a panic"); got != n {
 		t.Errorf("%d panics are logged, want %d", got, n)
 	}
-	if got := log.count("canary"); got != 0 {
+	if got := log.Count("canary"); got != 0 {
 		t.Errorf("the log has the value of a panic %d times, want 0", got)
 	}
 }

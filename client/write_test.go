@@ -82,12 +82,8 @@ func TestClientPollsForPolicyChanges(t *testing.T) {
 		if err := s.node.SetPolicy(t.Context(), policy); err != nil {
 			t.Fatalf("SetPolicy: %v", err)
 		}
-		// Poll until the client has fetched the policy.
-		for end := time.Now().Add(20 * time.Second); c.Check(long).Status != step.want; time.Sleep(time.Millisecond) {
-			if time.Now().After(end) {
-				t.Fatalf("with a maximum lifetime of %s: Check = %+v, want %s", step.lifetime, c.Check(long), step.want)
-			}
-		}
+		what := fmt.Sprintf("the verdict %s with a maximum lifetime of %s", step.want, step.lifetime)
+		waitWithin(t, c, 20*time.Second, what, func() bool { return c.Check(long).Status == step.want })
 	}
 }
 

@@ -79,32 +79,34 @@ func TestWriteReplacesDeadConnection(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
-			b := &balancer{network: network{to: newServer(t, "127.0.0.1:0").addr}}
-			c := openReady(t, Config{Addrs: oneAddress, Dial: b.dial, Mode: test.mode})
+			inVirtualTime(t, func(t *testing.T) {
+				b := &balancer{network: network{to: newServer(t, anyPort).addr}}
+				c := openReady(t, Config{Addrs: oneAddress, Dial: b.dial, Mode: test.mode})
 
-			// The first write leaves a connection in the pool, which then freezes.
-			if _, err := c.RevokeSubject(t.Context(), "i", "bob"); err != nil {
-				t.Fatalf("RevokeSubject: %v", err)
-			}
-			var working int32 // no connection has the number 0
-			if test.lives {
-				working = b.stream.Load()
-			}
-			b.freeze(working)
+				// The first write leaves a connection in the pool, which then freezes.
+				if _, err := c.RevokeSubject(t.Context(), "i", "bob"); err != nil {
+					t.Fatalf("RevokeSubject: %v", err)
+				}
+				var working int32 // no connection has the number 0
+				if test.lives {
+					working = b.stream.Load()
+				}
+				b.freeze(working)
 
-			ctx := t.Context()
-			if test.deadline > 0 {
-				var cancel context.CancelFunc
-				ctx, cancel = context.WithTimeout(ctx, test.deadline)
-				defer cancel()
-			}
-			if _, err := c.RevokeSubject(ctx, "i", "alice"); err != nil {
-				t.Fatalf("RevokeSubject after the freeze = %v, want success", err)
-			}
-			wantStatus(t, c, "t", revocation.Revoked)
-			if sessions := c.Status().Sessions; test.lives && sessions != 1 {
-				t.Errorf("Status().Sessions = %d, want 1: the working stream must be kept", sessions)
-			}
+				ctx := t.Context()
+				if test.deadline > 0 {
+					var cancel context.CancelFunc
+					ctx, cancel = context.WithTimeout(ctx, test.deadline)
+					defer cancel()
+				}
+				if _, err := c.RevokeSubject(ctx, "i", "alice"); err != nil {
+					t.Fatalf("RevokeSubject after the freeze = %v, want success", err)
+				}
+				wantStatus(t, c, "t", revocation.Revoked)
+				if sessions := c.Status().Sessions; test.lives && sessions != 1 {
+					t.Errorf("Status().Sessions = %d, want 1: the working stream must be kept", sessions)
+				}
+			})
 		})
 	}
 }
@@ -113,101 +115,109 @@ func TestWriteReplacesDeadConnection(t *testing.T) {
 // address, without waiting for the earlier ones, until one gets through.
 func TestWriteRetriesPastSilentNodesBehindBalancer(t *testing.T) {
 	t.Parallel()
-	c := openReady(t, Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}, assumeBalancer: true})
-	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
-	defer cancel()
+	inVirtualTime(t, func(t *testing.T) {
+		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}, assumeBalancer: true})
+		ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
+		defer cancel()
 
-	// The first four calls get no answer.
-	var calls atomic.Int32
-	o := callNodes(ctx, c, writeRetries, func(ctx context.Context, _ string, _ func()) (any, error) {
-		if calls.Add(1) <= 4 {
-			<-ctx.Done()
+		// The first four calls get no answer.
+		var calls atomic.Int32
+		o := callNodes(ctx, c, writeRetries, func(ctx context.Context, _ string, _ func()) (any, error) {
+			if calls.Add(1) <= 4 {
+				<-ctx.Done()
+			}
+			return nil, ctx.Err()
+		})
+		if o.err != nil {
+			t.Errorf("callNodes = %v after %d calls, want success", o.err, calls.Load())
 		}
-		return nil, ctx.Err()
 	})
-	if o.err != nil {
-		t.Errorf("callNodes = %v after %d calls, want success", o.err, calls.Load())
-	}
 }
 
 // A load balancer may pick a node with a full disk several times in a row. The node ends each of these connections, and
 // the client goes on until it reaches another node.
 func TestWriteRetriesPastFullDiskBehindBalancer(t *testing.T) {
 	t.Parallel()
-	disk := &apitest.FaultyFS{FS: journal.OS()}
-	full := newServerWith(t, "127.0.0.1:0",
-		node.Config{Key: testKey, Durability: node.DurabilityDisk, Dir: t.TempDir(), FS: disk})
-	healthy := newServer(t, "127.0.0.1:0")
+	inVirtualTime(t, func(t *testing.T) {
+		disk := &apitest.FaultyFS{FS: journal.OS()}
+		full := newServerWith(t, anyPort,
+			node.Config{Key: testKey, Durability: node.DurabilityDisk, Dir: t.TempDir(), FS: disk})
+		healthy := newServer(t, anyPort)
 
-	var redialed atomic.Int32
-	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
-		if disk.On.Load() && redialed.Add(1) <= maxAttempts {
-			return new(net.Dialer).DialContext(ctx, network, full.addr)
+		var redialed atomic.Int32
+		dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
+			if disk.On.Load() && redialed.Add(1) <= maxAttempts {
+				return dialServer(ctx, network, full.addr)
+			}
+			return dialServer(ctx, network, healthy.addr)
 		}
-		return new(net.Dialer).DialContext(ctx, network, healthy.addr)
-	}
-	c := openReady(t, Config{Addrs: oneAddress, Dial: dial, MinBackoff: time.Millisecond, assumeBalancer: true})
-	apitest.Eventually(t, "the node with the disk is ready", func() bool { return len(full.node.Ready()) == 0 })
+		c := openReady(t, Config{Addrs: oneAddress, Dial: dial, MinBackoff: time.Millisecond, assumeBalancer: true})
+		apitest.Eventually(t, "the node with the disk is ready", func() bool { return len(full.node.Ready()) == 0 })
 
-	disk.On.Store(true)
-	defer disk.On.Store(false)
-	c.conn.Reconnect()
-	if _, err := c.RevokeSubject(t.Context(), "i", "alice"); err != nil || redialed.Load() <= maxAttempts {
-		t.Errorf("RevokeSubject = %v after %d connections, want success at the healthy node", err, redialed.Load())
-	}
+		disk.On.Store(true)
+		defer disk.On.Store(false)
+		c.conn.Reconnect()
+		if _, err := c.RevokeSubject(t.Context(), "i", "alice"); err != nil || redialed.Load() <= maxAttempts {
+			t.Errorf("RevokeSubject = %v after %d connections, want success at the healthy node", err, redialed.Load())
+		}
+	})
 }
 
 // A load balancer may pick a node that lacks a write for several sessions in a row. A client that waits for the write
 // keeps reconnecting until it reaches a node that has it.
 func TestAwaitWriteReconnectsUntilNodeHasWrite(t *testing.T) {
 	t.Parallel()
-	lacks, has := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
-	r, err := openReady(t, Config{Addrs: []string{has.addr}}).RevokeSubject(t.Context(), "i", "alice")
-	if err != nil {
-		t.Fatalf("RevokeSubject: %v", err)
-	}
-
-	// The first eight connections lead to the node without the write.
-	var dialed atomic.Int32
-	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
-		if dialed.Add(1) <= 8 {
-			return new(net.Dialer).DialContext(ctx, network, lacks.addr)
+	inVirtualTime(t, func(t *testing.T) {
+		lacks, has := newServer(t, anyPort), newServer(t, anyPort)
+		r, err := openReady(t, Config{Addrs: []string{has.addr}}).RevokeSubject(t.Context(), "i", "alice")
+		if err != nil {
+			t.Fatalf("RevokeSubject: %v", err)
 		}
-		return new(net.Dialer).DialContext(ctx, network, has.addr)
-	}
-	c := openReady(t, Config{Addrs: oneAddress, Dial: dial, assumeBalancer: true})
 
-	r.Confirmed = nil // both nodes have the same name, so the list cannot tell them apart
-	if err := c.awaitWrite(t.Context(), r, oneAddress[0]); err != nil {
-		t.Errorf("awaitWrite = %v after %d connections, want success", err, dialed.Load())
-	}
+		// The first eight connections lead to the node without the write.
+		var dialed atomic.Int32
+		dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
+			if dialed.Add(1) <= 8 {
+				return dialServer(ctx, network, lacks.addr)
+			}
+			return dialServer(ctx, network, has.addr)
+		}
+		c := openReady(t, Config{Addrs: oneAddress, Dial: dial, assumeBalancer: true})
+
+		r.Confirmed = nil // both nodes have the same name, so the list cannot tell them apart
+		if err := c.awaitWrite(t.Context(), r, oneAddress[0]); err != nil {
+			t.Errorf("awaitWrite = %v after %d connections, want success", err, dialed.Load())
+		}
+	})
 }
 
 // A load balancer may first send a client to a node that reaches no other node. The client keeps reconnecting, and so
 // gets to a healthy node once the balancer has noticed.
 func TestClientLeavesPartitionedNodeBehindBalancer(t *testing.T) {
 	t.Parallel()
-	// A cluster node that is given no peers reaches no other node.
-	partitioned := newServerWith(t, "127.0.0.1:0", node.Config{Key: testKey, Cluster: &node.ClusterConfig{}})
-	healthy := newServer(t, "127.0.0.1:0")
-	healthy.revoke(t, denyOldTokens(t, 0, 1)...)
+	inVirtualTime(t, func(t *testing.T) {
+		// A cluster node that is given no peers reaches no other node.
+		partitioned := newServerWith(t, anyPort, node.Config{Key: testKey, Cluster: &node.ClusterConfig{}})
+		healthy := newServer(t, anyPort)
+		healthy.revoke(t, denyOldTokens(t, 0, 1)...)
 
-	var to atomic.Pointer[string]
-	to.Store(&partitioned.addr)
-	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, network, *to.Load())
-	}
+		var to atomic.Pointer[string]
+		to.Store(&partitioned.addr)
+		dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return dialServer(ctx, network, *to.Load())
+		}
 
-	c, err := Open(t.Context(), Config{Addrs: oneAddress, Dial: dial})
-	if err != nil {
-		t.Fatalf("Open: %v", err)
-	}
-	defer c.Close()
-	waitFor(t, c, "a session with the partitioned node", func() bool { return c.Status().Node != "" })
+		c, err := openClient(t.Context(), Config{Addrs: oneAddress, Dial: dial})
+		if err != nil {
+			t.Fatalf("Open: %v", err)
+		}
+		defer c.Close()
+		waitFor(t, c, "a session with the partitioned node", func() bool { return c.Status().Node != "" })
 
-	to.Store(&healthy.addr)
-	waitFor(t, c, "a session with the healthy node", c.canAnswer)
-	wantStatus(t, c, "old0", revocation.Revoked)
+		to.Store(&healthy.addr)
+		waitFor(t, c, "a session with the healthy node", c.canAnswer)
+		wantStatus(t, c, "old0", revocation.Revoked)
+	})
 }
 
 // announceAlone makes a test node tell its callers that it runs without a cluster.
@@ -217,48 +227,52 @@ func announceAlone(c *edge.Config) { c.Alone = c.Node.Alone }
 // even when the cluster is down, because it lacks the cluster's revocations.
 func TestClientAvoidsStrayNode(t *testing.T) {
 	t.Parallel()
-	stray, member := newServer(t, "127.0.0.1:0", announceAlone), newServer(t, "127.0.0.1:0")
-	member.revoke(t, denyOldTokens(t, 0, 1)...)
+	inVirtualTime(t, func(t *testing.T) {
+		stray, member := newServer(t, anyPort, announceAlone), newServer(t, anyPort)
+		member.revoke(t, denyOldTokens(t, 0, 1)...)
 
-	// Each client ranks the nodes at random, so open several.
-	var c *Client
-	for range 10 {
-		c = openReady(t, Config{Addrs: []string{stray.addr, member.addr}, MinBackoff: time.Millisecond})
-		wantStatus(t, c, "old0", revocation.Revoked)
-	}
+		// Each client ranks the nodes at random, so open several.
+		var c *Client
+		for range 10 {
+			c = openReady(t, Config{Addrs: []string{stray.addr, member.addr}, MinBackoff: time.Millisecond})
+			wantStatus(t, c, "old0", revocation.Revoked)
+		}
 
-	member.stop()
-	if _, err := c.RevokeSubject(t.Context(), "i", "alice"); !errors.Is(err, transport.ErrAlone) {
-		t.Errorf("RevokeSubject while only the stray node is up = %v, want ErrAlone", err)
-	}
-	if n := len(stray.node.Followers()); n > 0 {
-		t.Errorf("%d clients follow the stray node, want 0", n)
-	}
+		member.stop()
+		if _, err := c.RevokeSubject(t.Context(), "i", "alice"); !errors.Is(err, transport.ErrAlone) {
+			t.Errorf("RevokeSubject while only the stray node is up = %v, want ErrAlone", err)
+		}
+		if n := len(stray.node.Followers()); n > 0 {
+			t.Errorf("%d clients follow the stray node, want 0", n)
+		}
+	})
 }
 
 // A URL may list nodes that do not run yet. If they later form a cluster without the node that the client follows, the
 // client moves to the cluster.
 func TestClientLeavesSingleNodeForCluster(t *testing.T) {
 	t.Parallel()
-	first, member := newServer(t, "127.0.0.1:0", announceAlone), newServer(t, "127.0.0.1:0")
-	member.revoke(t, denyOldTokens(t, 0, 1)...)
+	inVirtualTime(t, func(t *testing.T) {
+		first, member := newServer(t, anyPort, announceAlone), newServer(t, anyPort)
+		member.revoke(t, denyOldTokens(t, 0, 1)...)
 
-	// At first only the single node can be reached, and it takes writes.
-	var up atomic.Bool
-	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-		if addr == member.addr && !up.Load() {
-			return nil, platform.ErrConnRefused
+		// At first only the single node can be reached, and it takes writes.
+		var up atomic.Bool
+		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if addr == member.addr && !up.Load() {
+				return nil, platform.ErrConnRefused
+			}
+			return dialServer(ctx, network, addr)
 		}
-		return new(net.Dialer).DialContext(ctx, network, addr)
-	}
-	// The periodic rebalancing is an hour away, so it cannot be what moves the client.
-	c := openReady(t, Config{Addrs: []string{first.addr, member.addr}, Dial: dial, firstBalanceInterval: time.Hour})
-	if _, err := c.RevokeSubject(t.Context(), "i", "bob"); err != nil {
-		t.Fatalf("RevokeSubject: %v", err)
-	}
+		// The periodic rebalancing is an hour away, so it cannot be what moves the client.
+		c := openReady(t, Config{Addrs: []string{first.addr, member.addr}, Dial: dial, firstBalanceInterval: time.Hour})
+		if _, err := c.RevokeSubject(t.Context(), "i", "bob"); err != nil {
+			t.Fatalf("RevokeSubject: %v", err)
+		}
 
-	up.Store(true)
-	waitFor(t, c, "the cluster's revocation", func() bool {
-		return c.Check(aliceClaims(t, "old0")).Status == revocation.Revoked
+		up.Store(true)
+		waitFor(t, c, "the cluster's revocation", func() bool {
+			return c.Check(aliceClaims(t, "old0")).Status == revocation.Revoked
+		})
 	})
 }

@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/revocation"
 )
@@ -36,39 +35,41 @@ func mixedTokens(t *testing.T, s *server) []*revocation.Claims {
 func TestCheckBatchAgreesWithCheck(t *testing.T) {
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
-			s := newServer(t, "127.0.0.1:0")
+			inVirtualTime(t, func(t *testing.T) {
+				s := newServer(t, anyPort)
 
-			tokens := mixedTokens(t, s)
-			c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
-			waitCaughtUp(t, c, s)
+				tokens := mixedTokens(t, s)
+				c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
+				waitCaughtUp(t, c, s)
 
-			// agree compares both calls for all tokens, and checks how many are active.
-			agree := func(wantActive int) {
-				t.Helper()
-				got := c.CheckBatch(make([]revocation.Verdict, 1), tokens)[1:] // it must append to dst
-				if len(got) != len(tokens) {
-					t.Fatalf("CheckBatch returned %d verdicts, want %d", len(got), len(tokens))
-				}
-				active := 0
-				for i, v := range got {
-					one := c.Check(tokens[i])
-					if v.Status != one.Status || v.Cause != one.Cause || v.Rule.ExpiresAt != one.Rule.ExpiresAt {
-						t.Errorf("CheckBatch()[%d] = %+v, want %+v as from Check", i, v, one)
+				// agree compares both calls for all tokens, and checks how many are active.
+				agree := func(wantActive int) {
+					t.Helper()
+					got := c.CheckBatch(make([]revocation.Verdict, 1), tokens)[1:] // it must append to dst
+					if len(got) != len(tokens) {
+						t.Fatalf("CheckBatch returned %d verdicts, want %d", len(got), len(tokens))
 					}
-					if v.Status == revocation.Active {
-						active++
+					active := 0
+					for i, v := range got {
+						one := c.Check(tokens[i])
+						if v.Status != one.Status || v.Cause != one.Cause || v.Rule.ExpiresAt != one.Rule.ExpiresAt {
+							t.Errorf("CheckBatch()[%d] = %+v, want %+v as from Check", i, v, one)
+						}
+						if v.Status == revocation.Active {
+							active++
+						}
+					}
+					if active != wantActive {
+						t.Errorf("%d tokens are active, want %d", active, wantActive)
 					}
 				}
-				if active != wantActive {
-					t.Errorf("%d tokens are active, want %d", active, wantActive)
-				}
-			}
-			agree(23) // all but the first token and the 12 revoked ones
+				agree(23) // all but the first token and the 12 revoked ones
 
-			if err := c.Close(); err != nil {
-				t.Fatalf("Close: %v", err)
-			}
-			agree(0) // a closed client accepts no token
+				if err := c.Close(); err != nil {
+					t.Fatalf("Close: %v", err)
+				}
+				agree(0) // a closed client accepts no token
+			})
 		})
 	}
 }
@@ -76,7 +77,7 @@ func TestCheckBatchAgreesWithCheck(t *testing.T) {
 // In Full mode CheckBatch does not allocate if its result slice has room. The test is not parallel, because it counts
 // the allocations of the whole process.
 func TestCheckBatchDoesNotAllocate(t *testing.T) {
-	s := newServer(t, "127.0.0.1:0")
+	s := newServer(t, anyPort)
 	tokens := mixedTokens(t, s)
 	c := openReady(t, Config{Addrs: []string{s.addr}})
 	waitCaughtUp(t, c, s)
@@ -108,7 +109,7 @@ type pausableConn struct {
 }
 
 func (s *pausableDialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	c, err := new(net.Dialer).DialContext(ctx, network, addr)
+	c, err := dialServer(ctx, network, addr)
 	return pausableConn{c, s}, err
 }
 
@@ -139,8 +140,6 @@ func (s *pausableDialer) setPaused(on bool) {
 // must wait for that answer, or the first checks would be Unknown. The test simulates the long sync with a clock that
 // jumps while the probes are held back.
 func TestReadyWaitsForFreshnessAfterLongSync(t *testing.T) {
-	s := newServer(t, "127.0.0.1:0")
-	s.revoke(t, denyOldTokens(t, 0, 1)...)
 	for _, test := range []struct {
 		name         string
 		clients      int
@@ -152,48 +151,52 @@ func TestReadyWaitsForFreshnessAfterLongSync(t *testing.T) {
 		{"many clients, whose surveys the busy node has not answered", 10, 40 * time.Second, true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			clk := &shiftedWallClock{Clock: clock.System()}
-			dialers := make(map[*Client]*pausableDialer)
-			for range test.clients {
-				dialer := new(pausableDialer)
-				c := openReady(t, Config{Addrs: []string{s.addr}, Dial: dialer.dial, clock: clk})
-				dialers[c] = dialer
-				c.mu.Lock()
-				c.failover.surveying = true // prevents real surveys: the test sets their result
-				c.mu.Unlock()
-			}
-
-			// Hold back the probes, and let the time of the sync pass.
-			for _, dialer := range dialers {
-				dialer.setPaused(true)
-			}
-			clk.offset.Store(int64(test.syncTime))
-
-			// With a context that has ended, Ready succeeds only if it has nothing to wait for.
-			ended, end := context.WithCancel(t.Context())
-			end()
-			for c, dialer := range dialers {
-				waitFor(t, c, "a stale replica", c.needsFailover)
-				c.mu.Lock()
-				c.failover.noBetterNode = test.noBetterNode
-				c.mu.Unlock()
-				if c.Ready(ended) == nil {
-					t.Fatalf("Ready = nil at a staleness of %s, want it to wait; status: %+v",
-						c.Status().QuorumAge, c.Status())
+			inVirtualTime(t, func(t *testing.T) {
+				s := newServer(t, anyPort)
+				s.revoke(t, denyOldTokens(t, 0, 1)...)
+				clk := &shiftedWallClock{Clock: testClock()}
+				dialers := make(map[*Client]*pausableDialer)
+				for range test.clients {
+					dialer := new(pausableDialer)
+					c := openReady(t, Config{Addrs: []string{s.addr}, Dial: dialer.dial, clock: clk})
+					dialers[c] = dialer
+					c.mu.Lock()
+					c.failover.surveying = true // prevents real surveys: the test sets their result
+					c.mu.Unlock()
 				}
-				dialer.setPaused(false)
-			}
 
-			// Now the probes are answered.
-			limit, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-			defer cancel()
-			for c := range dialers {
-				if err := c.Ready(limit); err != nil {
-					t.Fatalf("Ready: %v", err)
+				// Hold back the probes, and let the time of the sync pass.
+				for _, dialer := range dialers {
+					dialer.setPaused(true)
 				}
-				wantStatus(t, c, "alive", revocation.Active)
-				wantStatus(t, c, "old0", revocation.Revoked)
-			}
+				clk.offset.Store(int64(test.syncTime))
+
+				// With a context that has ended, Ready succeeds only if it has nothing to wait for.
+				ended, end := context.WithCancel(t.Context())
+				end()
+				for c, dialer := range dialers {
+					waitFor(t, c, "a stale replica", c.needsFailover)
+					c.mu.Lock()
+					c.failover.noBetterNode = test.noBetterNode
+					c.mu.Unlock()
+					if c.Ready(ended) == nil {
+						t.Fatalf("Ready = nil at a staleness of %s, want it to wait; status: %+v",
+							c.Status().QuorumAge, c.Status())
+					}
+					dialer.setPaused(false)
+				}
+
+				// Now the probes are answered.
+				limit, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+				defer cancel()
+				for c := range dialers {
+					if err := c.Ready(limit); err != nil {
+						t.Fatalf("Ready: %v", err)
+					}
+					wantStatus(t, c, "alive", revocation.Active)
+					wantStatus(t, c, "old0", revocation.Revoked)
+				}
+			})
 		})
 	}
 }
@@ -202,33 +205,37 @@ func TestReadyWaitsForFreshnessAfterLongSync(t *testing.T) {
 // and one warning in the log says what would help.
 func TestPermanentUnknownMatchesErrRefused(t *testing.T) {
 	t.Parallel()
-	s, log := newServer(t, "127.0.0.1:0"), new(logtest.Buffer)
-	c := openReady(t, Config{Addrs: []string{s.addr}, Slog: slog.New(slog.NewTextHandler(log, nil))})
-	token, err := revocation.ParseClaims([]byte(`{"iss":"i","sub":"canary"}`)) // "canary" must not reach the log
-	if err != nil {
-		t.Fatalf("revocation.ParseClaims: %v", err)
-	}
-
-	for range 2 {
-		if err := c.Allow(token); !errors.Is(err, ErrUnknown) || !errors.Is(err, ErrRefused) {
-			t.Errorf("Allow of a token without times = %v, want ErrUnknown and ErrRefused", err)
+	inVirtualTime(t, func(t *testing.T) {
+		s, log := newServer(t, anyPort), new(logtest.Buffer)
+		c := openReady(t, Config{Addrs: []string{s.addr}, Slog: slog.New(slog.NewTextHandler(log, nil))})
+		token, err := revocation.ParseClaims([]byte(`{"iss":"i","sub":"canary"}`)) // "canary" must not reach the log
+		if err != nil {
+			t.Fatalf("revocation.ParseClaims: %v", err)
 		}
-	}
-	text := log.String()
-	if strings.Count(text, "tokens cannot be checked") != 1 || !strings.Contains(text, "iat") ||
-		strings.Contains(text, "canary") {
-		t.Errorf("the log is %q, want one warning that names iat and no value", text)
-	}
+
+		for range 2 {
+			if err := c.Allow(token); !errors.Is(err, ErrUnknown) || !errors.Is(err, ErrRefused) {
+				t.Errorf("Allow of a token without times = %v, want ErrUnknown and ErrRefused", err)
+			}
+		}
+		text := log.String()
+		if strings.Count(text, "tokens cannot be checked") != 1 || !strings.Contains(text, "iat") ||
+			strings.Contains(text, "canary") {
+			t.Errorf("the log is %q, want one warning that names iat and no value", text)
+		}
+	})
 }
 
 // A stale replica may recover, so its error matches ErrUnknown but not ErrRefused.
 func TestStaleVerdictDoesNotMatchErrRefused(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	c := openReady(t, Config{Addrs: []string{s.addr}})
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		c := openReady(t, Config{Addrs: []string{s.addr}})
 
-	stale := c.Decide(revocation.Verdict{Status: revocation.Unknown, Cause: revocation.CauseStale})
-	if !errors.Is(stale, ErrUnknown) || errors.Is(stale, ErrRefused) {
-		t.Errorf("Decide of a stale verdict = %v, want only ErrUnknown", stale)
-	}
+		stale := c.Decide(revocation.Verdict{Status: revocation.Unknown, Cause: revocation.CauseStale})
+		if !errors.Is(stale, ErrUnknown) || errors.Is(stale, ErrRefused) {
+			t.Errorf("Decide of a stale verdict = %v, want only ErrUnknown", stale)
+		}
+	})
 }

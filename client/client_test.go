@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/testkit/sweep"
 	"github.com/revokd/revokd/revocation"
 )
@@ -18,37 +17,41 @@ import (
 // A client sees its own revocation of a token or of a user as soon as the call returns.
 func TestClientSeesOwnRevocationsAtOnce(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	a := openReady(t, Config{Addrs: []string{s.addr}})
-	wantStatus(t, a, "t1", revocation.Active)
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		a := openReady(t, Config{Addrs: []string{s.addr}})
+		wantStatus(t, a, "t1", revocation.Active)
 
-	receipt, err := a.Revoke(t.Context(), Match{"iss": "i", "jti": "t1"},
-		Reason("logout"), ExpiresAt(time.Now().Add(time.Hour)))
-	if err != nil || receipt.Outcome != "revoked" {
-		t.Fatalf("Revoke(t1) = %+v, %v, want the outcome revoked", receipt, err)
-	}
-	wantStatus(t, a, "t1", revocation.Revoked)
+		receipt, err := a.Revoke(t.Context(), Match{"iss": "i", "jti": "t1"},
+			Reason("logout"), ExpiresAt(time.Now().Add(time.Hour)))
+		if err != nil || receipt.Outcome != "revoked" {
+			t.Fatalf("Revoke(t1) = %+v, %v, want the outcome revoked", receipt, err)
+		}
+		wantStatus(t, a, "t1", revocation.Revoked)
 
-	// Revoking the user covers her other tokens too.
-	if _, err := a.RevokeSubject(t.Context(), "i", "alice"); err != nil {
-		t.Fatalf("RevokeSubject: %v", err)
-	}
-	wantStatus(t, a, "t2", revocation.Revoked)
+		// Revoking the user covers her other tokens too.
+		if _, err := a.RevokeSubject(t.Context(), "i", "alice"); err != nil {
+			t.Fatalf("RevokeSubject: %v", err)
+		}
+		wantStatus(t, a, "t2", revocation.Revoked)
+	})
 }
 
 // A client that is ready has the revocations that were made before it was opened.
 func TestNewClientSeesEarlierRevocations(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	c := openReady(t, Config{Addrs: []string{s.addr}})
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		c := openReady(t, Config{Addrs: []string{s.addr}})
 
-	_, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "t1"}, ExpiresAt(time.Now().Add(time.Hour)))
-	if err != nil {
-		t.Fatalf("Revoke: %v", err)
-	}
+		_, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "t1"}, ExpiresAt(time.Now().Add(time.Hour)))
+		if err != nil {
+			t.Fatalf("Revoke: %v", err)
+		}
 
-	later := openReady(t, Config{Addrs: []string{s.addr}})
-	wantStatus(t, later, "t1", revocation.Revoked)
+		later := openReady(t, Config{Addrs: []string{s.addr}})
+		wantStatus(t, later, "t1", revocation.Revoked)
+	})
 }
 
 // A replica that has not finished its first sync answers Unknown instead of Active, at every freshness level. A full
@@ -57,24 +60,26 @@ func TestIncompleteReplicaNeverAnswersActive(t *testing.T) {
 	t.Parallel()
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
-			s := newServer(t, "127.0.0.1:0")
-			expires := time.Now().Add(time.Hour).UnixMilli()
-			s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=dead"), ExpiresAt: expires})
-			c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
-			waitCaughtUp(t, c, s)
-			wantStatus(t, c, "alive", revocation.Active)
+			inVirtualTime(t, func(t *testing.T) {
+				s := newServer(t, anyPort)
+				expires := time.Now().Add(time.Hour).UnixMilli()
+				s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=dead"), ExpiresAt: expires})
+				c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
+				waitCaughtUp(t, c, s)
+				wantStatus(t, c, "alive", revocation.Active)
 
-			// Put the replica back into the state that it had before the last record arrived.
-			c.ready.Store(false)
-			for _, f := range []Freshness{Quorum, All, Any} {
-				v := c.CheckFresh(aliceClaims(t, "alive"), CheckOptions{Freshness: f})
-				if v.Status != revocation.Unknown || v.Cause != revocation.CauseNotReady {
-					t.Errorf("CheckFresh(freshness %d) = %+v, want Unknown with CauseNotReady", f, v)
+				// Put the replica back into the state that it had before the last record arrived.
+				c.ready.Store(false)
+				for _, f := range []Freshness{Quorum, All, Any} {
+					v := c.CheckFresh(aliceClaims(t, "alive"), CheckOptions{Freshness: f})
+					if v.Status != revocation.Unknown || v.Cause != revocation.CauseNotReady {
+						t.Errorf("CheckFresh(freshness %d) = %+v, want Unknown with CauseNotReady", f, v)
+					}
 				}
-			}
-			if mode == Full {
-				wantStatus(t, c, "dead", revocation.Revoked)
-			}
+				if mode == Full {
+					wantStatus(t, c, "dead", revocation.Revoked)
+				}
+			})
 		})
 	}
 }
@@ -82,22 +87,24 @@ func TestIncompleteReplicaNeverAnswersActive(t *testing.T) {
 // When its node is down, a replica answers Unknown once it is staler than MaxStaleness. It answers Active again when
 // the node is back.
 func TestReplicaIsStaleUntilNodeReturns(t *testing.T) {
-	s := newServer(t, "127.0.0.1:0")
-	c := openReady(t, Config{
-		Addrs: []string{s.addr}, MaxStaleness: 300 * time.Millisecond, MaxBackoff: 100 * time.Millisecond,
-	})
-	wantStatus(t, c, "t1", revocation.Active)
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		c := openReady(t, Config{
+			Addrs: []string{s.addr}, MaxStaleness: 300 * time.Millisecond, MaxBackoff: 100 * time.Millisecond,
+		})
+		wantStatus(t, c, "t1", revocation.Active)
 
-	s.stop()
-	deadline := time.Now().Add(10 * time.Second) // for both waits together
-	waitWithin(t, c, time.Until(deadline), "a verdict with CauseStale", func() bool {
-		return c.Check(aliceClaims(t, "t1")).Cause == revocation.CauseStale
-	})
+		s.stop()
+		deadline := time.Now().Add(10 * time.Second) // for both waits together
+		waitWithin(t, c, time.Until(deadline), "a verdict with CauseStale", func() bool {
+			return c.Check(aliceClaims(t, "t1")).Cause == revocation.CauseStale
+		})
 
-	// A new node starts at the same address.
-	newServer(t, s.addr)
-	waitWithin(t, c, time.Until(deadline), "an Active verdict", func() bool {
-		return c.Check(aliceClaims(t, "t1")).Status == revocation.Active
+		// A new node starts at the same address.
+		newServer(t, s.addr)
+		waitWithin(t, c, time.Until(deadline), "an Active verdict", func() bool {
+			return c.Check(aliceClaims(t, "t1")).Status == revocation.Active
+		})
 	})
 }
 
@@ -105,31 +112,33 @@ func TestReplicaIsStaleUntilNodeReturns(t *testing.T) {
 // toward staleness, but must not make records expire.
 func TestPausedMachineMakesReplicaStale(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	clk := &shiftedWallClock{Clock: clock.System()}
-	c := openReady(t, Config{Addrs: []string{s.addr}, clock: clk})
-	wantStatus(t, c, "t1", revocation.Active)
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		clk := &shiftedWallClock{Clock: testClock()}
+		c := openReady(t, Config{Addrs: []string{s.addr}, clock: clk})
+		wantStatus(t, c, "t1", revocation.Active)
 
-	s.stop()
-	wantStatus(t, c, "t1", revocation.Active) // still within MaxStaleness
+		s.stop()
+		wantStatus(t, c, "t1", revocation.Active) // still within MaxStaleness
 
-	// Jump past the default MaxStaleness of 30 s. The client reads the wall clock only once a millisecond, so poll.
-	timeBefore := c.now.Load()
-	clk.offset.Store(int64(31 * time.Second))
-	waitWithin(t, c, 10*time.Second, "CauseStale with an age above 30 s", func() bool {
-		v := c.Check(aliceClaims(t, "t1"))
-		return v.Cause == revocation.CauseStale && v.Age > 30*time.Second
+		// Jump past the default MaxStaleness of 30 s. The client reads the wall clock only once a millisecond, so poll.
+		timeBefore := c.now.Load()
+		clk.offset.Store(int64(31 * time.Second))
+		waitWithin(t, c, 10*time.Second, "CauseStale with an age above 30 s", func() bool {
+			v := c.Check(aliceClaims(t, "t1"))
+			return v.Cause == revocation.CauseStale && v.Age > 30*time.Second
+		})
+
+		// Each tick updates the time by which records expire.
+		awaitTick(t, c)
+		awaitTick(t, c)
+		if n := c.now.Load() - timeBefore; n > 10_000 {
+			t.Errorf("the time by which records expire has advanced by %d ms, want at most 10000", n)
+		}
+		if st := c.Status(); st.QuorumAge < 30*time.Second {
+			t.Errorf("Status().QuorumAge = %s, want at least 30 s", st.QuorumAge)
+		}
 	})
-
-	// Each tick updates the time by which records expire.
-	awaitTick(t, c)
-	awaitTick(t, c)
-	if n := c.now.Load() - timeBefore; n > 10_000 {
-		t.Errorf("the time by which records expire has advanced by %d ms, want at most 10000", n)
-	}
-	if st := c.Status(); st.QuorumAge < 30*time.Second {
-		t.Errorf("Status().QuorumAge = %s, want at least 30 s", st.QuorumAge)
-	}
 }
 
 // countingDialer counts the connections that it makes.
@@ -139,7 +148,7 @@ type countingDialer struct {
 }
 
 func (d *countingDialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	c, err := new(net.Dialer).DialContext(ctx, network, addr)
+	c, err := dialServer(ctx, network, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -167,15 +176,17 @@ func (c *countedConn) Close() error {
 }
 
 // No connection is left open after Close or after a failed Open, at whichever point the start was interrupted.
+//
+// The test runs in real time, because in virtual time no timeout could interrupt a start.
 func TestCloseLeavesNoConnection(t *testing.T) {
-	s := newServer(t, "127.0.0.1:0")
+	s := newServer(t, anyPort)
 	var d countingDialer
 	cfg := Config{Addrs: []string{s.addr}, ProbeEvery: 10 * time.Millisecond, Dial: d.dial}
 
 	// Each round gives the client a little more time before its context ends.
 	for i := 0; i < 300; i += sweep.Size(t, 3, 1) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i)*20*time.Microsecond)
-		c, err := Open(ctx, cfg)
+		c, err := openClient(ctx, cfg)
 		if err == nil {
 			_ = c.Ready(ctx) // may fail: Close must work at any stage
 			if err := c.Close(); err != nil {
@@ -196,53 +207,58 @@ func TestCloseLeavesNoConnection(t *testing.T) {
 // A client that makes no calls keeps only the connection of its replication stream, also after it has moved to another
 // node.
 //
-// The test is not parallel: tests that keep the scheduler busy delay the client, which then rightly dials again.
+// The test is not parallel: in real time, other tests can delay the client, which then rightly dials again.
 func TestClientKeepsOneConnection(t *testing.T) {
-	addrs := []string{newServer(t, "127.0.0.1:0").addr, newServer(t, "127.0.0.1:0").addr}
+	inVirtualTime(t, func(t *testing.T) {
+		addrs := []string{newServer(t, anyPort).addr, newServer(t, anyPort).addr}
 
-	// A Full client dials once for its first contact and once for its stream. In Filter mode they share a connection.
-	for mode, each := range map[Mode]struct{ dialed, kept int64 }{
-		Full:   {dialed: 2, kept: 1},
-		Filter: {dialed: 1, kept: 1},
-	} {
-		// net/http pools a new HTTP/2 connection only after handing it to the first call. Without latency that call
-		// can end first, and the next one dials again.
-		d := countingDialer{latency: 50 * time.Millisecond}
-		cfg := Config{Addrs: addrs, Mode: mode, Dial: d.dial}
-		cfg.MinBackoff, cfg.MaxBackoff = time.Millisecond, time.Millisecond
+		// A Full client dials once for its first contact and once for its stream. In Filter mode they share a
+		// connection.
+		for mode, each := range map[Mode]struct{ dialed, kept int64 }{
+			Full:   {dialed: 2, kept: 1},
+			Filter: {dialed: 1, kept: 1},
+		} {
+			// net/http pools a new HTTP/2 connection only after handing it to the first call. Without latency that call
+			// can end first, and the next one dials again.
+			d := countingDialer{latency: 50 * time.Millisecond}
+			cfg := Config{Addrs: addrs, Mode: mode, Dial: d.dial}
+			cfg.MinBackoff, cfg.MaxBackoff = time.Millisecond, time.Millisecond
 
-		// Open eight clients, and count how often each one dials.
-		var c *Client
-		for i := range int64(8) {
-			c = openReady(t, cfg)
-			if n := d.opened.Load(); n != (i+1)*each.dialed {
-				t.Fatalf("mode %d: %d clients have dialed %d times, want %d", mode, i+1, n, (i+1)*each.dialed)
+			// Open eight clients, and count how often each one dials.
+			var c *Client
+			for i := range int64(8) {
+				c = openReady(t, cfg)
+				if n := d.opened.Load(); n != (i+1)*each.dialed {
+					t.Fatalf("mode %d: %d clients have dialed %d times, want %d", mode, i+1, n, (i+1)*each.dialed)
+				}
+			}
+
+			// End the session of the last client again and again, until it has changed its node three times.
+			for moves := 0; moves < 3; {
+				before := c.Status()
+				c.mu.Lock()
+				c.stream.cancel()
+				c.mu.Unlock()
+
+				var now Status
+				waitWithin(t, c, 20*time.Second, "a new session, and one connection for each client", func() bool {
+					now = c.Status()
+					return now.Sessions > before.Sessions && now.Node != "" && d.open.Load() == 8*each.kept
+				})
+				if now.Node != before.Node {
+					moves++
+				}
 			}
 		}
-
-		// End the session of the last client again and again, until it has changed its node three times.
-		for moves := 0; moves < 3; {
-			before := c.Status()
-			c.mu.Lock()
-			c.stream.cancel()
-			c.mu.Unlock()
-
-			var now Status
-			waitWithin(t, c, 20*time.Second, "a new session, and one connection for each client", func() bool {
-				now = c.Status()
-				return now.Sessions > before.Sessions && now.Node != "" && d.open.Load() == 8*each.kept
-			})
-			if now.Node != before.Node {
-				moves++
-			}
-		}
-	}
+	})
 }
 
 // Requests are still running when a service shuts down. Checks during Close must neither crash nor accept a revoked
 // token, and checks after Close answer Unknown.
+//
+// The test runs in real time, because its handlers never wait, so virtual time would stand still.
 func TestChecksDuringCloseNeverAcceptRevokedToken(t *testing.T) {
-	s := newServer(t, "127.0.0.1:0")
+	s := newServer(t, anyPort)
 	for _, mode := range []Mode{Full, Filter} {
 		expires := time.Now().Add(time.Hour).UnixMilli()
 		s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=gone"), ExpiresAt: expires})
@@ -300,42 +316,43 @@ func TestChecksDuringCloseNeverAcceptRevokedToken(t *testing.T) {
 
 // The DNS name of the nodes may resolve to no address for a while. The policy refresh must not panic then.
 func TestRenewPolicySurvivesWithoutAddresses(t *testing.T) {
-	cfg := Config{Addrs: []string{"127.0.0.1:1"}, policyInterval: time.Millisecond}
-	if err := cfg.validate(); err != nil {
-		t.Fatalf("validate: %v", err)
-	}
-
-	cfg.Addrs = nil
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
-	defer cancel()
-	newClient(cfg).renewPolicy(ctx)
+	inVirtualTime(t, func(t *testing.T) {
+		c := unopenedClient(t, Config{policyInterval: time.Millisecond})
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+		defer cancel()
+		c.renewPolicy(ctx)
+	})
 }
 
 // A token without exp that is older than the maximum lifetime gives ErrExpired, and so status 401. ErrUnknown would
 // give 503 for ever, and the user would never be sent to the login.
 func TestOldTokenWithoutExpIsExpired(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
 
-	// This first client only waits until the node is ready for SetPolicy.
-	if err := openReady(t, Config{Addrs: []string{s.addr}}).Ready(t.Context()); err != nil {
-		t.Fatalf("Ready: %v", err)
-	}
+		// This first client only waits until the node is ready for SetPolicy.
+		if err := openReady(t, Config{Addrs: []string{s.addr}}).Ready(t.Context()); err != nil {
+			t.Fatalf("Ready: %v", err)
+		}
 
-	// Together lets the token do without iss. AgesOut ends a token without exp after MaxTokenLifetime.
-	aging := revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true, MaxTokenLifetime: time.Hour}}
-	if err := s.node.SetPolicy(t.Context(), aging); err != nil {
-		t.Fatalf("SetPolicy: %v", err)
-	}
-	c := openReady(t, Config{Addrs: []string{s.addr}})
-	if err := c.Ready(t.Context()); err != nil {
-		t.Fatalf("Ready: %v", err)
-	}
+		// Together lets the token do without iss. AgesOut ends a token without exp after MaxTokenLifetime.
+		aging := revocation.Policy{
+			Together: true, Default: revocation.Settings{AgesOut: true, MaxTokenLifetime: time.Hour},
+		}
+		if err := s.node.SetPolicy(t.Context(), aging); err != nil {
+			t.Fatalf("SetPolicy: %v", err)
+		}
+		c := openReady(t, Config{Addrs: []string{s.addr}})
+		if err := c.Ready(t.Context()); err != nil {
+			t.Fatalf("Ready: %v", err)
+		}
 
-	claims := new(revocation.Claims)
-	claims.SetIssuedAt(time.Now().Add(-2 * time.Hour).UnixMilli())
-	err := c.Allow(claims)
-	if !errors.Is(err, ErrExpired) || !errors.Is(err, ErrRevoked) || errors.Is(err, ErrUnknown) {
-		t.Errorf("Allow(token of 2 h without exp) = %v, want ErrExpired and ErrRevoked, and not ErrUnknown", err)
-	}
+		claims := new(revocation.Claims)
+		claims.SetIssuedAt(time.Now().Add(-2 * time.Hour).UnixMilli())
+		err := c.Allow(claims)
+		if !errors.Is(err, ErrExpired) || !errors.Is(err, ErrRevoked) || errors.Is(err, ErrUnknown) {
+			t.Errorf("Allow(token of 2 h without exp) = %v, want ErrExpired and ErrRevoked, and not ErrUnknown", err)
+		}
+	})
 }

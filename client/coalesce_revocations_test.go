@@ -59,7 +59,7 @@ func (p *revokeRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
 // batch. A batch is sent when it is full, or when release ends one of those calls.
 func busyClient(t *testing.T, p *revokeRecorder) (c *Client, release func()) {
 	t.Helper()
-	cfg := Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}}
+	cfg := Config{Addrs: []string{newServer(t, anyPort).addr}}
 	c = openWrapped(t, cfg, func(next http.RoundTripper) http.RoundTripper {
 		p.RoundTripper = next
 		return p
@@ -108,151 +108,163 @@ var inAnHour = ExpiresAt(time.Now().Add(time.Hour))
 // wants confirmed, are repeated as single calls.
 func TestBatchGivesEachItsOwnResult(t *testing.T) {
 	t.Parallel()
-	var p revokeRecorder
-	c, release := busyClient(t, &p)
+	inVirtualTime(t, func(t *testing.T) {
+		var p revokeRecorder
+		c, release := busyClient(t, &p)
 
-	// Queue five revocations that end differently, and send them as one batch.
-	denied := enqueue(t.Context(), t, c, jtiMatch("a"), inAnHour)
-	user := enqueue(t.Context(), t, c, Match{"iss": "i", "sub": "bob"})
-	expired := enqueue(t.Context(), t, c, jtiMatch("b"), ExpiresAt(time.Now().Add(-time.Hour)))
-	invalid := enqueue(t.Context(), t, c, jtiMatch("c"), inAnHour, Comment(string(make([]byte, 300)))) // too long
-	asked := false
-	broad := enqueue(t.Context(), t, c, Match{"iss": "other"}, Confirm(func(Confirmation) bool {
-		asked = true
-		return true
-	}))
-	release()
+		// Queue five revocations that end differently, and send them as one batch.
+		denied := enqueue(t.Context(), t, c, jtiMatch("a"), inAnHour)
+		user := enqueue(t.Context(), t, c, Match{"iss": "i", "sub": "bob"})
+		expired := enqueue(t.Context(), t, c, jtiMatch("b"), ExpiresAt(time.Now().Add(-time.Hour)))
+		invalid := enqueue(t.Context(), t, c, jtiMatch("c"), inAnHour, Comment(string(make([]byte, 300)))) // too long
+		asked := false
+		broad := enqueue(t.Context(), t, c, Match{"iss": "other"}, Confirm(func(Confirmation) bool {
+			asked = true
+			return true
+		}))
+		release()
 
-	if r := <-denied; r.err != nil || r.Outcome != "revoked" {
-		t.Errorf("Revoke(token) = %+v, want the outcome revoked", r)
-	} else if r.After == "" || !r.UsableAfter.IsZero() {
-		t.Errorf("Revoke(token) = %+v, want a consistency token and no UsableAfter", r)
-	}
-	wantStatus(t, c, "a", revocation.Revoked)
-	if r := <-user; r.err != nil || r.Outcome != "revoked" || r.UsableAfter.IsZero() {
-		t.Errorf("Revoke(user) = %+v, want the outcome revoked and a UsableAfter", r)
-	}
-	if r := <-expired; r.err != nil || r.Outcome != "already_expired" || r.After != "" {
-		t.Errorf("Revoke(expired token) = %+v, want the outcome already_expired and no consistency token", r)
-	}
-	if r := <-invalid; connect.CodeOf(r.err) != connect.CodeInvalidArgument || kindOf(r.err) == "" {
-		t.Errorf("Revoke(with a long comment) = %+v, want InvalidArgument with a kind", r)
-	}
-	if r := <-broad; r.err != nil || r.Outcome != "revoked" || !asked {
-		t.Errorf("Revoke(issuer) = %+v, confirmation asked: %v, want revoked after a confirmation", r, asked)
-	}
-	wantStatus(t, c, "c", revocation.Active)
+		if r := <-denied; r.err != nil || r.Outcome != "revoked" {
+			t.Errorf("Revoke(token) = %+v, want the outcome revoked", r)
+		} else if r.After == "" || !r.UsableAfter.IsZero() {
+			t.Errorf("Revoke(token) = %+v, want a consistency token and no UsableAfter", r)
+		}
+		wantStatus(t, c, "a", revocation.Revoked)
+		if r := <-user; r.err != nil || r.Outcome != "revoked" || r.UsableAfter.IsZero() {
+			t.Errorf("Revoke(user) = %+v, want the outcome revoked and a UsableAfter", r)
+		}
+		if r := <-expired; r.err != nil || r.Outcome != "already_expired" || r.After != "" {
+			t.Errorf("Revoke(expired token) = %+v, want the outcome already_expired and no consistency token", r)
+		}
+		if r := <-invalid; connect.CodeOf(r.err) != connect.CodeInvalidArgument || kindOf(r.err) == "" {
+			t.Errorf("Revoke(with a long comment) = %+v, want InvalidArgument with a kind", r)
+		}
+		if r := <-broad; r.err != nil || r.Outcome != "revoked" || !asked {
+			t.Errorf("Revoke(issuer) = %+v, confirmation asked: %v, want revoked after a confirmation", r, asked)
+		}
+		wantStatus(t, c, "c", revocation.Active)
 
-	if len(p.batches) != 1 || len(p.batches[0].GetItems()) != 5 {
-		t.Errorf("the batches are %v, want one with 5 items", p.batches)
-	}
-	if p.singleCalls != 3 {
-		t.Errorf("%d single calls, want 3: one for the invalid item, and two for the confirmed one", p.singleCalls)
-	}
+		if len(p.batches) != 1 || len(p.batches[0].GetItems()) != 5 {
+			t.Errorf("the batches are %v, want one with 5 items", p.batches)
+		}
+		if p.singleCalls != 3 {
+			t.Errorf("%d single calls, want 3: one for the invalid item, and two for the confirmed one", p.singleCalls)
+		}
+	})
 }
 
 // Protobuf cannot send invalid UTF-8. The caller gets InvalidArgument instead of an error that looks like an outage.
 func TestInvalidUTF8IsInvalidArgument(t *testing.T) {
 	t.Parallel()
-	c, release := busyClient(t, new(revokeRecorder))
-	release() // so that no call waits for its turn
+	inVirtualTime(t, func(t *testing.T) {
+		c, release := busyClient(t, new(revokeRecorder))
+		release() // so that no call waits for its turn
 
-	failure := func(_ Receipt, err error) error { return err }
-	for name, err := range map[string]error{
-		"Revoke":      failure(c.Revoke(t.Context(), jtiMatch("a\xff"), inAnHour)),
-		"RevokeToken": failure(c.RevokeToken(t.Context(), "a\xff")),
-		"RevokeWho":   failure(c.RevokeWho(t.Context(), User("a\xff"))),
-		"BlockWho":    failure(c.BlockWho(t.Context(), User("a\xff"))),
-		"LogoutUser":  failure(c.LogoutUser(t.Context(), User("a\xff"))),
-		"Comment":     failure(c.Revoke(t.Context(), jtiMatch("c"), inAnHour, Comment("a\xff"))),
-	} {
-		if connect.CodeOf(err) != connect.CodeInvalidArgument || errors.Is(err, ErrUnavailable) {
-			t.Errorf("%s with invalid UTF-8 = %v, want InvalidArgument and not ErrUnavailable", name, err)
+		failure := func(_ Receipt, err error) error { return err }
+		for name, err := range map[string]error{
+			"Revoke":      failure(c.Revoke(t.Context(), jtiMatch("a\xff"), inAnHour)),
+			"RevokeToken": failure(c.RevokeToken(t.Context(), "a\xff")),
+			"RevokeWho":   failure(c.RevokeWho(t.Context(), User("a\xff"))),
+			"BlockWho":    failure(c.BlockWho(t.Context(), User("a\xff"))),
+			"LogoutUser":  failure(c.LogoutUser(t.Context(), User("a\xff"))),
+			"Comment":     failure(c.Revoke(t.Context(), jtiMatch("c"), inAnHour, Comment("a\xff"))),
+		} {
+			if connect.CodeOf(err) != connect.CodeInvalidArgument || errors.Is(err, ErrUnavailable) {
+				t.Errorf("%s with invalid UTF-8 = %v, want InvalidArgument and not ErrUnavailable", name, err)
+			}
 		}
-	}
+	})
 }
 
 // A revocation with invalid UTF-8 fails before it joins a batch, where it would make the whole batch impossible to
 // send.
 func TestInvalidUTF8DoesNotSpoilBatch(t *testing.T) {
 	t.Parallel()
-	c, release := busyClient(t, new(revokeRecorder))
+	inVirtualTime(t, func(t *testing.T) {
+		c, release := busyClient(t, new(revokeRecorder))
 
-	_, err := c.Revoke(t.Context(), jtiMatch("a\xff"), inAnHour)
-	if connect.CodeOf(err) != connect.CodeInvalidArgument || errors.Is(err, ErrUnavailable) {
-		t.Errorf("Revoke with invalid UTF-8 = %v, want InvalidArgument and not ErrUnavailable", err)
-	}
+		_, err := c.Revoke(t.Context(), jtiMatch("a\xff"), inAnHour)
+		if connect.CodeOf(err) != connect.CodeInvalidArgument || errors.Is(err, ErrUnavailable) {
+			t.Errorf("Revoke with invalid UTF-8 = %v, want InvalidArgument and not ErrUnavailable", err)
+		}
 
-	good := enqueue(t.Context(), t, c, jtiMatch("b"), inAnHour)
-	release()
-	if r := <-good; r.err != nil {
-		t.Errorf("Revoke(valid id) after an invalid one = %v, want success", r.err)
-	}
+		good := enqueue(t.Context(), t, c, jtiMatch("b"), inAnHour)
+		release()
+		if r := <-good; r.err != nil {
+			t.Errorf("Revoke(valid id) after an invalid one = %v, want success", r.err)
+		}
+	})
 }
 
 // A full batch is sent at once. Revocations with another acknowledgement level are not part of it, and go on waiting in
 // a batch of their own.
 func TestFullBatchIsSentWithoutOtherAckLevels(t *testing.T) {
 	t.Parallel()
-	var p revokeRecorder
-	c, release := busyClient(t, &p)
+	inVirtualTime(t, func(t *testing.T) {
+		var p revokeRecorder
+		c, release := busyClient(t, &p)
 
-	// Queue two revocations with AckLocal, and then a full batch with the default level.
-	var results []<-chan revokeResult
-	for i := range 2 {
-		results = append(results, enqueue(t.Context(), t, c, jtiMatch(-1-i), inAnHour, Acknowledged(AckLocal, 0)))
-	}
-	for i := range maxBatch {
-		results = append(results, enqueue(t.Context(), t, c, jtiMatch(i), inAnHour))
-	}
-
-	// The full batch, which begins at results[2], returns without release.
-	if r := <-results[2]; r.err != nil {
-		t.Fatalf("Revoke in the full batch = %v, want success", r.err)
-	}
-	release()
-	for _, done := range append(results[:2], results[3:]...) {
-		if r := <-done; r.err != nil || r.Outcome != "revoked" {
-			t.Fatalf("Revoke = %+v, want the outcome revoked", r)
+		// Queue two revocations with AckLocal, and then a full batch with the default level.
+		var results []<-chan revokeResult
+		for i := range 2 {
+			results = append(results, enqueue(t.Context(), t, c, jtiMatch(-1-i), inAnHour, Acknowledged(AckLocal, 0)))
 		}
-	}
+		for i := range maxBatch {
+			results = append(results, enqueue(t.Context(), t, c, jtiMatch(i), inAnHour))
+		}
 
-	if p.singleCalls != 0 {
-		t.Errorf("%d single calls, want 0", p.singleCalls)
-	}
-	if len(p.batches) != 2 {
-		t.Fatalf("the batches are %v, want 2", p.batches)
-	}
-	if n := len(p.batches[0].GetItems()); n != maxBatch {
-		t.Errorf("the first batch has %d items, want %d", n, maxBatch)
-	}
-	if ack := p.batches[1].GetOptions().GetAck(); ack != revokdv1.AckLevel_ACK_LEVEL_LOCAL {
-		t.Errorf("the second batch has the level %s, want ACK_LEVEL_LOCAL", ack)
-	}
+		// The full batch, which begins at results[2], returns without release.
+		if r := <-results[2]; r.err != nil {
+			t.Fatalf("Revoke in the full batch = %v, want success", r.err)
+		}
+		release()
+		for _, done := range append(results[:2], results[3:]...) {
+			if r := <-done; r.err != nil || r.Outcome != "revoked" {
+				t.Fatalf("Revoke = %+v, want the outcome revoked", r)
+			}
+		}
+
+		if p.singleCalls != 0 {
+			t.Errorf("%d single calls, want 0", p.singleCalls)
+		}
+		if len(p.batches) != 2 {
+			t.Fatalf("the batches are %v, want 2", p.batches)
+		}
+		if n := len(p.batches[0].GetItems()); n != maxBatch {
+			t.Errorf("the first batch has %d items, want %d", n, maxBatch)
+		}
+		if ack := p.batches[1].GetOptions().GetAck(); ack != revokdv1.AckLevel_ACK_LEVEL_LOCAL {
+			t.Errorf("the second batch has the level %s, want ACK_LEVEL_LOCAL", ack)
+		}
+	})
 }
 
 // A revocation with an idempotency key or an acknowledgement timeout does not join a batch. If one did here, it would
 // wait for an hour.
 func TestCallsWithOwnKeyOrTimeoutSkipBatch(t *testing.T) {
 	t.Parallel()
-	c, _ := busyClient(t, new(revokeRecorder))
-	for i, o := range []Option{IdempotencyKey("k"), Acknowledged(AckAll, time.Second)} {
-		if _, err := c.Revoke(t.Context(), jtiMatch(i), inAnHour, o); err != nil {
-			t.Fatalf("Revoke with option %d = %v, want success", i, err)
+	inVirtualTime(t, func(t *testing.T) {
+		c, _ := busyClient(t, new(revokeRecorder))
+		for i, o := range []Option{IdempotencyKey("k"), Acknowledged(AckAll, time.Second)} {
+			if _, err := c.Revoke(t.Context(), jtiMatch(i), inAnHour, o); err != nil {
+				t.Fatalf("Revoke with option %d = %v, want success", i, err)
+			}
 		}
-	}
+	})
 }
 
 // A revocation whose deadline is near does not join a batch, which could take longer than the caller has.
 func TestCallWithShortDeadlineSkipsBatch(t *testing.T) {
 	t.Parallel()
-	c, _ := busyClient(t, new(revokeRecorder))
+	inVirtualTime(t, func(t *testing.T) {
+		c, _ := busyClient(t, new(revokeRecorder))
 
-	short, cancel := context.WithTimeout(t.Context(), 900*time.Millisecond)
-	defer cancel()
-	if c.mayCoalesce(short, new(writeOptions)) {
-		t.Error("mayCoalesce with a deadline in 900 ms = true, want false")
-	}
+		short, cancel := context.WithTimeout(t.Context(), 900*time.Millisecond)
+		defer cancel()
+		if c.mayCoalesce(short, new(writeOptions)) {
+			t.Error("mayCoalesce with a deadline in 900 ms = true, want false")
+		}
+	})
 }
 
 // All revocations of a batch take effect, even if the batch call fails or hangs, or one of its callers gives up. Only
@@ -265,62 +277,64 @@ func TestRevocationsSurviveFailedBatch(t *testing.T) {
 	}
 	for _, fault := range []string{"fails", "is silent", "loses its sender", "loses a caller"} {
 		t.Run(fault, func(t *testing.T) {
-			var p revokeRecorder
-			c, release := busyClient(t, &p)
+			inVirtualTime(t, func(t *testing.T) {
+				var p revokeRecorder
+				c, release := busyClient(t, &p)
 
-			// There are three callers, of which the first sends the batch. A caller that gives up uses ctx.
-			ctx, cancel := context.WithCancel(t.Context())
-			defer cancel()
-			contexts := []context.Context{t.Context(), t.Context(), t.Context()}
-			senderLeft := make(chan struct{})
-			switch fault {
-			case "fails":
-				p.onBatch = func(*http.Request) error { return io.ErrUnexpectedEOF }
-			case "is silent":
-				p.onBatch = silent
-				c.revocations.timeout = time.Millisecond
-			case "loses its sender":
-				contexts[0] = ctx
-				p.onBatch = func(r *http.Request) error {
+				// There are three callers, of which the first sends the batch. A caller that gives up uses ctx.
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				contexts := []context.Context{t.Context(), t.Context(), t.Context()}
+				senderLeft := make(chan struct{})
+				switch fault {
+				case "fails":
+					p.onBatch = func(*http.Request) error { return io.ErrUnexpectedEOF }
+				case "is silent":
+					p.onBatch = silent
+					c.revocations.timeout = time.Millisecond
+				case "loses its sender":
+					contexts[0] = ctx
+					p.onBatch = func(r *http.Request) error {
+						cancel()
+						<-senderLeft
+						return io.ErrUnexpectedEOF
+					}
+				case "loses a caller":
+					contexts[1] = ctx
+				}
+
+				var results []<-chan revokeResult
+				for i, ctx := range contexts {
+					results = append(results, enqueue(ctx, t, c, jtiMatch(i), inAnHour))
+				}
+				if fault == "loses a caller" {
 					cancel()
-					<-senderLeft
-					return io.ErrUnexpectedEOF
+					waitFor(t, c, "the return of the caller", func() bool { return len(results[1]) == 1 })
 				}
-			case "loses a caller":
-				contexts[1] = ctx
-			}
+				release()
 
-			var results []<-chan revokeResult
-			for i, ctx := range contexts {
-				results = append(results, enqueue(ctx, t, c, jtiMatch(i), inAnHour))
-			}
-			if fault == "loses a caller" {
-				cancel()
-				waitFor(t, c, "the return of the caller", func() bool { return len(results[1]) == 1 })
-			}
-			release()
-
-			for i, done := range results {
-				r := <-done
-				if i == 0 {
-					close(senderLeft)
+				for i, done := range results {
+					r := <-done
+					if i == 0 {
+						close(senderLeft)
+					}
+					gaveUp := contexts[i] == ctx
+					switch {
+					case !gaveUp && r.err == nil:
+						wantStatus(t, c, fmt.Sprint(i), revocation.Revoked)
+					case !gaveUp:
+						t.Errorf("caller %d: Revoke = %+v, want success", i, r)
+					case !errors.Is(r.err, context.Canceled), !errors.Is(r.err, ErrUnavailable):
+						t.Errorf("caller %d: Revoke = %+v, want context.Canceled and ErrUnavailable", i, r)
+					}
 				}
-				gaveUp := contexts[i] == ctx
-				switch {
-				case !gaveUp && r.err == nil:
+
+				// The revocation of a caller that gave up completes in the background.
+				c.detached.drain()
+				for i := range results {
 					wantStatus(t, c, fmt.Sprint(i), revocation.Revoked)
-				case !gaveUp:
-					t.Errorf("caller %d: Revoke = %+v, want success", i, r)
-				case !errors.Is(r.err, context.Canceled), !errors.Is(r.err, ErrUnavailable):
-					t.Errorf("caller %d: Revoke = %+v, want context.Canceled and ErrUnavailable", i, r)
 				}
-			}
-
-			// The revocation of a caller that gave up completes in the background.
-			c.detached.drain()
-			for i := range results {
-				wantStatus(t, c, fmt.Sprint(i), revocation.Revoked)
-			}
+			})
 		})
 	}
 }
@@ -347,23 +361,25 @@ func TestSecondCallOpensABatch(t *testing.T) {
 // Each of many concurrent callers sees its own revocation as soon as Revoke returns, whether or not it was batched.
 func TestConcurrentCallersSeeOwnRevocations(t *testing.T) {
 	t.Parallel()
-	c := openReady(t, Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}})
+	inVirtualTime(t, func(t *testing.T) {
+		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
 
-	var callers sync.WaitGroup
-	for caller := range 100 {
-		callers.Go(func() {
-			for i := range 10 {
-				id := fmt.Sprint(caller, "-", i)
-				_, err := c.Revoke(t.Context(), jtiMatch(id), inAnHour)
-				if v := c.Check(aliceClaims(t, id)); err != nil || v.Status != revocation.Revoked {
-					t.Errorf("Revoke(%s) = %v, then Check = %s, want success and Revoked", id, err, v.Status)
+		var callers sync.WaitGroup
+		for caller := range 100 {
+			callers.Go(func() {
+				for i := range 10 {
+					id := fmt.Sprint(caller, "-", i)
+					_, err := c.Revoke(t.Context(), jtiMatch(id), inAnHour)
+					if v := c.Check(aliceClaims(t, id)); err != nil || v.Status != revocation.Revoked {
+						t.Errorf("Revoke(%s) = %v, then Check = %s, want success and Revoked", id, err, v.Status)
+					}
 				}
-			}
-		})
-	}
-	callers.Wait()
+			})
+		}
+		callers.Wait()
 
-	if n := len(c.revocations.inFlight); n != 0 {
-		t.Errorf("%d calls are still in flight, want 0", n)
-	}
+		if n := len(c.revocations.inFlight); n != 0 {
+			t.Errorf("%d calls are still in flight, want 0", n)
+		}
+	})
 }

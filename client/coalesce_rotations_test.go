@@ -39,7 +39,7 @@ type busyRotator struct {
 func newBusyRotator(t *testing.T) *busyRotator {
 	t.Helper()
 	b := &busyRotator{allowSingles: make(chan struct{})}
-	cfg := Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}}
+	cfg := Config{Addrs: []string{newServer(t, anyPort).addr}}
 	b.Client = openWrapped(t, cfg, func(next http.RoundTripper) http.RoundTripper {
 		b.next = next
 		return b
@@ -146,113 +146,122 @@ func wantOutcome(t *testing.T, want string, results ...<-chan rotateResult) {
 // One batch has a token of each kind, good and bad. Each gets what a single call gives for a token of that kind.
 func TestBatchedRotationsEqualSingleOnes(t *testing.T) {
 	t.Parallel()
-	b, now := newBusyRotator(t), time.Now().Unix()
+	inVirtualTime(t, func(t *testing.T) {
+		b, now := newBusyRotator(t), time.Now().Unix()
 
-	// after returns generation 0 of a new session in which these generations have been presented.
-	after := func(generations ...int) string {
-		sid := rand.Text()
-		for _, gen := range generations {
-			if _, err := b.Rotate(t.Context(), refreshToken(t, sid, gen), unbatched); errors.Is(err, ErrUnavailable) {
-				t.Fatalf("Rotate(generation %d) = %v, want an outcome", gen, err)
+		// after returns generation 0 of a new session in which these generations have been presented.
+		after := func(generations ...int) string {
+			sid := rand.Text()
+			for _, gen := range generations {
+				_, err := b.Rotate(t.Context(), refreshToken(t, sid, gen), unbatched)
+				if errors.Is(err, ErrUnavailable) {
+					t.Fatalf("Rotate(generation %d) = %v, want an outcome", gen, err)
+				}
+			}
+			return refreshToken(t, sid, 0)
+		}
+		tokens := func() map[string]string {
+			return map[string]string{
+				"new": after(), "repeated": after(0), "reused": after(0, 1), "revoked": after(0, 1, 0),
+				"empty": "", "malformed": "a.b.c",
+				"forged":         signToken(t, "another"+issuerSecret, nil),
+				"expired":        signToken(t, issuerSecret, jwt.MapClaims{"exp": now - 3600}),
+				"not valid yet":  signToken(t, issuerSecret, jwt.MapClaims{"nbf": now + 600}),
+				"too long-lived": signToken(t, issuerSecret, jwt.MapClaims{"exp": now + 1e6}),
 			}
 		}
-		return refreshToken(t, sid, 0)
-	}
-	tokens := func() map[string]string {
-		return map[string]string{
-			"new": after(), "repeated": after(0), "reused": after(0, 1), "revoked": after(0, 1, 0),
-			"empty": "", "malformed": "a.b.c",
-			"forged":         signToken(t, "another"+issuerSecret, nil),
-			"expired":        signToken(t, issuerSecret, jwt.MapClaims{"exp": now - 3600}),
-			"not valid yet":  signToken(t, issuerSecret, jwt.MapClaims{"nbf": now + 600}),
-			"too long-lived": signToken(t, issuerSecret, jwt.MapClaims{"exp": now + 1e6}),
+		describe := func(r Rotation, err error) string {
+			return fmt.Sprintf("%q, generation %d, ack %v, consistency token %v, code %v, kind %q, error %v",
+				r.Outcome, r.Next.Gen, r.Receipt.Ack, r.Receipt.After != "", connect.CodeOf(err), kindOf(err), err)
 		}
-	}
-	describe := func(r Rotation, err error) string {
-		return fmt.Sprintf("%q, generation %d, ack %v, consistency token %v, code %v, kind %q, error %v",
-			r.Outcome, r.Next.Gen, r.Receipt.Ack, r.Receipt.After != "", connect.CodeOf(err), kindOf(err), err)
-	}
-	want := map[string]string{}
-	for kind, token := range tokens() {
-		want[kind] = describe(b.Rotate(t.Context(), token, unbatched))
-	}
-
-	results := map[string]<-chan rotateResult{}
-	for kind, token := range tokens() {
-		results[kind] = b.enqueue(t.Context(), t, token)
-	}
-	b.send()
-
-	for kind, done := range results {
-		r := <-done
-		if got := describe(r.Rotation, r.err); got != want[kind] {
-			t.Errorf("Rotate(%s) in a batch = %s, want %s", kind, got, want[kind])
+		want := map[string]string{}
+		for kind, token := range tokens() {
+			want[kind] = describe(b.Rotate(t.Context(), token, unbatched))
 		}
-	}
+
+		results := map[string]<-chan rotateResult{}
+		for kind, token := range tokens() {
+			results[kind] = b.enqueue(t.Context(), t, token)
+		}
+		b.send()
+
+		for kind, done := range results {
+			r := <-done
+			if got := describe(r.Rotation, r.err); got != want[kind] {
+				t.Errorf("Rotate(%s) in a batch = %s, want %s", kind, got, want[kind])
+			}
+		}
+	})
 }
 
 // Two browser tabs renew at once. One spends the token, and the other gets the same successor.
 func TestSameTokenTwiceInBatch(t *testing.T) {
 	t.Parallel()
-	b, token := newBusyRotator(t), signToken(t, issuerSecret, nil)
-	first, second := b.enqueue(t.Context(), t, token), b.enqueue(t.Context(), t, token)
-	b.enqueue(t.Context(), t, "another token")
-	b.send()
+	inVirtualTime(t, func(t *testing.T) {
+		b, token := newBusyRotator(t), signToken(t, issuerSecret, nil)
+		first, second := b.enqueue(t.Context(), t, token), b.enqueue(t.Context(), t, token)
+		b.enqueue(t.Context(), t, "another token")
+		b.send()
 
-	x := <-first
-	close(b.allowSingles)
-	if y := <-second; x.Outcome != "rotated" || y.Outcome != "repeated" || x.Next != y.Next {
-		t.Errorf("Rotate twice = %+v and %+v, want rotated and repeated, with the same successor", x, y)
-	}
+		x := <-first
+		close(b.allowSingles)
+		if y := <-second; x.Outcome != "rotated" || y.Outcome != "repeated" || x.Next != y.Next {
+			t.Errorf("Rotate twice = %+v and %+v, want rotated and repeated, with the same successor", x, y)
+		}
+	})
 }
 
 // A caller that leaves before its batch is sent keeps its token.
 func TestBatchLeavesOutCanceledRotation(t *testing.T) {
 	t.Parallel()
-	b, token := newBusyRotator(t), refreshToken(t, rand.Text(), 0)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	left := b.enqueue(ctx, t, token)
-	second := b.enqueue(t.Context(), t, refreshToken(t, rand.Text(), 0))
-	third := b.enqueue(t.Context(), t, refreshToken(t, rand.Text(), 0))
+	inVirtualTime(t, func(t *testing.T) {
+		b, token := newBusyRotator(t), refreshToken(t, rand.Text(), 0)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		left := b.enqueue(ctx, t, token)
+		second := b.enqueue(t.Context(), t, refreshToken(t, rand.Text(), 0))
+		third := b.enqueue(t.Context(), t, refreshToken(t, rand.Text(), 0))
 
-	cancel()
-	if r := <-left; !errors.Is(r.err, context.Canceled) || !errors.Is(r.err, ErrUnavailable) {
-		t.Errorf("Rotate with a canceled context = %v, want context.Canceled and ErrUnavailable", r.err)
-	}
-	b.send()
+		cancel()
+		if r := <-left; !errors.Is(r.err, context.Canceled) || !errors.Is(r.err, ErrUnavailable) {
+			t.Errorf("Rotate with a canceled context = %v, want context.Canceled and ErrUnavailable", r.err)
+		}
+		b.send()
 
-	wantOutcome(t, "rotated", second, third)
-	close(b.allowSingles)
-	if r, err := b.Rotate(t.Context(), token, unbatched); r.Outcome != "rotated" {
-		t.Errorf("Rotate(token of the canceled call) = %+v, %v, want the outcome rotated", r, err)
-	}
+		wantOutcome(t, "rotated", second, third)
+		close(b.allowSingles)
+		if r, err := b.Rotate(t.Context(), token, unbatched); r.Outcome != "rotated" {
+			t.Errorf("Rotate(token of the canceled call) = %+v, %v, want the outcome rotated", r, err)
+		}
+	})
 }
 
 // A batch ends when any of its callers leaves. If it went on, as behind a token whose issuer is slow, it could present
 // that caller's token after two more renewals, and so end the session. The other callers still get their successors.
 func TestRotationBatchEndsWithAnyCaller(t *testing.T) {
 	t.Parallel()
-	for leaver := range 2 {
-		b := newBusyRotator(t)
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		contexts := []context.Context{t.Context(), t.Context()}
-		contexts[leaver] = ctx
-		var results []<-chan rotateResult
-		for _, ctx := range contexts {
-			results = append(results, b.enqueue(ctx, t, refreshToken(t, rand.Text(), 0)))
-		}
+	inVirtualTime(t, func(t *testing.T) {
+		for leaver := range 2 {
+			b := newBusyRotator(t)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			contexts := []context.Context{t.Context(), t.Context()}
+			contexts[leaver] = ctx
+			var results []<-chan rotateResult
+			for _, ctx := range contexts {
+				results = append(results, b.enqueue(ctx, t, refreshToken(t, rand.Text(), 0)))
+			}
 
-		b.onBatch = func(r *http.Request) (*http.Response, error) {
-			cancel()
-			<-r.Context().Done()
-			close(b.allowSingles)
-			return nil, r.Context().Err()
+			b.onBatch = func(r *http.Request) (*http.Response, error) {
+				cancel()
+				<-r.Context().Done()
+				close(b.allowSingles)
+				return nil, r.Context().Err()
+			}
+			b.send()
+			wantOutcome(t, "rotated", results[1-leaver])
 		}
-		b.send()
-		wantOutcome(t, "rotated", results[1-leaver])
-	}
+	})
 }
 
 // Whatever becomes of a batch, each caller gets its successor, and the batch ends without being sent again.
@@ -263,32 +272,34 @@ func TestRotationsSurviveFailedBatch(t *testing.T) {
 	} {
 		t.Run(fault, func(t *testing.T) {
 			t.Parallel()
-			b := newBusyRotator(t)
-			b.onBatch = func(r *http.Request) (*http.Response, error) {
-				allow := sync.OnceFunc(func() { close(b.allowSingles) })
-				defer allow()
-				switch fault {
-				case "is silent":
-					allow()
-					<-r.Context().Done()
-				case "is forbidden":
-					return &http.Response{StatusCode: http.StatusForbidden, Body: http.NoBody}, nil
-				case "loses its response":
-					if res, err := b.next.RoundTrip(r); err == nil {
-						_ = res.Body.Close()
+			inVirtualTime(t, func(t *testing.T) {
+				b := newBusyRotator(t)
+				b.onBatch = func(r *http.Request) (*http.Response, error) {
+					allow := sync.OnceFunc(func() { close(b.allowSingles) })
+					defer allow()
+					switch fault {
+					case "is silent":
+						allow()
+						<-r.Context().Done()
+					case "is forbidden":
+						return &http.Response{StatusCode: http.StatusForbidden, Body: http.NoBody}, nil
+					case "loses its response":
+						if res, err := b.next.RoundTrip(r); err == nil {
+							_ = res.Body.Close()
+						}
 					}
+					return nil, io.ErrClosedPipe
 				}
-				return nil, io.ErrClosedPipe
-			}
-			first := b.enqueue(t.Context(), t, refreshToken(t, rand.Text(), 0))
-			second := b.enqueue(t.Context(), t, refreshToken(t, rand.Text(), 0))
-			b.send()
+				first := b.enqueue(t.Context(), t, refreshToken(t, rand.Text(), 0))
+				second := b.enqueue(t.Context(), t, refreshToken(t, rand.Text(), 0))
+				b.send()
 
-			wantOutcome(t, outcome, first, second)
-			waitFor(t, b.Client, "the end of the batch", func() bool { return len(b.rotations.inFlight) == 1 })
-			if n := b.batches.Load(); n != 1 {
-				t.Errorf("the client sent %d batches, want 1", n)
-			}
+				wantOutcome(t, outcome, first, second)
+				waitFor(t, b.Client, "the end of the batch", func() bool { return len(b.rotations.inFlight) == 1 })
+				if n := b.batches.Load(); n != 1 {
+					t.Errorf("the client sent %d batches, want 1", n)
+				}
+			})
 		})
 	}
 }
@@ -304,42 +315,46 @@ func TestTemporarilyRefusedRotationGetsOwnCall(t *testing.T) {
 // A rotation makes its own call if a batch could harm it, or it the batch.
 func TestRotationsThatSkipBatch(t *testing.T) {
 	t.Parallel()
-	b := newBusyRotator(t)
-	urgent, cancel := context.WithTimeout(t.Context(), 900*time.Millisecond)
-	defer cancel()
+	inVirtualTime(t, func(t *testing.T) {
+		b := newBusyRotator(t)
+		urgent, cancel := context.WithTimeout(t.Context(), 900*time.Millisecond)
+		defer cancel()
 
-	_, _ = b.Rotate(t.Context(), "short grace", Grace(time.Second))
-	_, _ = b.Rotate(t.Context(), strings.Repeat("huge", maxBatchedBytes))
-	_, _ = b.Rotate(urgent, "short deadline")
-	if n := len(b.rotations.open); n != 0 {
-		t.Errorf("the rotations opened %d batches, want 0", n)
-	}
+		_, _ = b.Rotate(t.Context(), "short grace", Grace(time.Second))
+		_, _ = b.Rotate(t.Context(), strings.Repeat("huge", maxBatchedBytes))
+		_, _ = b.Rotate(urgent, "short deadline")
+		if n := len(b.rotations.open); n != 0 {
+			t.Errorf("the rotations opened %d batches, want 0", n)
+		}
+	})
 }
 
 // Many callers renew their sessions, and then reuse a token. Each gets its own successors, and sees its session revoked
 // as soon as Rotate has reported the reuse.
 func TestConcurrentRotations(t *testing.T) {
 	t.Parallel()
-	c := openReady(t, Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}})
+	inVirtualTime(t, func(t *testing.T) {
+		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
 
-	var callers sync.WaitGroup
-	for caller := range 100 {
-		callers.Go(func() {
-			sid := rand.Text()
-			for gen := range 2 + caller%5 {
-				r, err := c.Rotate(t.Context(), refreshToken(t, sid, gen))
-				if err != nil || r.Next.SID != sid || r.Next.Gen != gen+1 {
-					t.Errorf("Rotate(generation %d of %s) = %+v, %v, want its successor", gen, sid, r.Next, err)
+		var callers sync.WaitGroup
+		for caller := range 100 {
+			callers.Go(func() {
+				sid := rand.Text()
+				for gen := range 2 + caller%5 {
+					r, err := c.Rotate(t.Context(), refreshToken(t, sid, gen))
+					if err != nil || r.Next.SID != sid || r.Next.Gen != gen+1 {
+						t.Errorf("Rotate(generation %d of %s) = %+v, %v, want its successor", gen, sid, r.Next, err)
+					}
 				}
-			}
 
-			access := aliceClaims(t, "access")
-			_ = access.Set("sid", revocation.String(sid)) // the check shows a failure
-			_, err := c.Rotate(t.Context(), refreshToken(t, sid, 0))
-			if v := c.Check(access); !errors.Is(err, ErrReused) || v.Status != revocation.Revoked {
-				t.Errorf("Rotate(spent token) = %v, then Check = %s, want ErrReused and Revoked", err, v.Status)
-			}
-		})
-	}
-	callers.Wait()
+				access := aliceClaims(t, "access")
+				_ = access.Set("sid", revocation.String(sid)) // the check shows a failure
+				_, err := c.Rotate(t.Context(), refreshToken(t, sid, 0))
+				if v := c.Check(access); !errors.Is(err, ErrReused) || v.Status != revocation.Revoked {
+					t.Errorf("Rotate(spent token) = %v, then Check = %s, want ErrReused and Revoked", err, v.Status)
+				}
+			})
+		}
+		callers.Wait()
+	})
 }

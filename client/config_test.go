@@ -58,7 +58,7 @@ func TestCertificateDecidesWhatClientMayDo(t *testing.T) {
 	if err != nil {
 		t.Fatalf("pki.Load: %v", err)
 	}
-	s := newServer(t, "127.0.0.1:0", func(c *edge.Config) { c.TLS = source.ServerConfig() })
+	s := newServer(t, anyPort, func(c *edge.Config) { c.TLS = source.ServerConfig() })
 	with := func(files pki.Issued) Config {
 		cfg, err := LoadTLS(files.Cert, files.Key, files.Root)
 		if err != nil {
@@ -158,7 +158,7 @@ func TestOneCredentialChecksAndRevokes(t *testing.T) {
 		}
 		return set
 	}
-	s := newServer(t, "127.0.0.1:0", func(c *edge.Config) {
+	s := newServer(t, anyPort, func(c *edge.Config) {
 		c.TLS = source.ServerConfig()
 		c.Credentials = known(t, tokens[:1]...)
 	})
@@ -328,7 +328,7 @@ func TestOpenCombinesURLAndConfig(t *testing.T) {
 	must(t, err)
 	credentials, err := access.Parse(append([]byte("tokens:\n"), text...), now)
 	must(t, err)
-	s := newServer(t, "127.0.0.1:0", func(c *edge.Config) {
+	s := newServer(t, anyPort, func(c *edge.Config) {
 		c.TLS = source.ServerConfig()
 		c.Credentials = credentials
 	})
@@ -343,7 +343,7 @@ func TestOpenCombinesURLAndConfig(t *testing.T) {
 	// elsewhere is u with only that first address. plain is a node without TLS.
 	elsewhere := u
 	elsewhere.Addrs = u.Addrs[:1]
-	plain := newServer(t, "127.0.0.1:0")
+	plain := newServer(t, anyPort)
 	t.Setenv(nodeurl.FileVariable, "")
 
 	t.Run("the environment alone is enough", func(t *testing.T) {

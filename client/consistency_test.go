@@ -51,12 +51,20 @@ func TestWithAfterIgnoresUnusableTokens(t *testing.T) {
 // verdict is Unknown, and not even the policy Allow accepts the token.
 func TestCheckContextWaitsForNamedWrites(t *testing.T) {
 	t.Parallel()
-	// The other node has the same key, so its consistency tokens are readable, but its writes never reach the client.
-	s, other := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
-	c := openReady(t, Config{Addrs: []string{s.addr}, OnUnknown: Allow()})
 	expires := time.Now().Add(time.Hour).UnixMilli()
 
-	t.Run("a check right after a write never misses it", func(t *testing.T) {
+	// run gives a subtest a client that follows s. The other node has the same key, so its consistency tokens are
+	// readable, but its writes never reach the client.
+	run := func(name string, test func(t *testing.T, c *Client, s, other *server)) {
+		t.Run(name, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T) {
+				s, other := newServer(t, anyPort), newServer(t, anyPort)
+				test(t, openReady(t, Config{Addrs: []string{s.addr}, OnUnknown: Allow()}), s, other)
+			})
+		})
+	}
+
+	run("a check right after a write never misses it", func(t *testing.T, c *Client, s, _ *server) {
 		for i := range 100 {
 			jti := "t" + string(rune('a'+i%26)) + string(rune('a'+i/26))
 			after := s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti="+jti), ExpiresAt: expires})
@@ -71,7 +79,7 @@ func TestCheckContextWaitsForNamedWrites(t *testing.T) {
 		}
 	})
 
-	t.Run("the token of RevokeAll names its writes", func(t *testing.T) {
+	run("the token of RevokeAll names its writes", func(t *testing.T, c *Client, s, other *server) {
 		// The client builds this consistency token itself, from the receipts of two chunks.
 		bulk, err := c.RevokeAll(t.Context(), tokenItems(0, maxChunkItems+1), nil)
 		if err != nil {
@@ -90,7 +98,7 @@ func TestCheckContextWaitsForNamedWrites(t *testing.T) {
 		}
 	})
 
-	t.Run("a missing write makes the verdict Unknown", func(t *testing.T) {
+	run("a missing write makes the verdict Unknown", func(t *testing.T, c *Client, _, other *server) {
 		receipt, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "own"}, ExpiresAt(time.Now().Add(time.Hour)))
 		if err != nil || receipt.After == "" {
 			t.Fatalf("Revoke = %+v, %v, want a consistency token", receipt, err)
@@ -132,31 +140,35 @@ func TestCheckContextWaitsForNamedWrites(t *testing.T) {
 // replica lacks.
 func TestFailOpenRefusesWhenNamedWriteIsMissing(t *testing.T) {
 	t.Parallel()
-	s, other := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
-	c := openReady(t, Config{
-		Addrs: []string{s.addr}, MaxStaleness: 300 * time.Millisecond, MaxBackoff: 100 * time.Millisecond,
-		OnUnknown: Allow(),
+	inVirtualTime(t, func(t *testing.T) {
+		s, other := newServer(t, anyPort), newServer(t, anyPort)
+		c := openReady(t, Config{
+			Addrs: []string{s.addr}, MaxStaleness: 300 * time.Millisecond, MaxBackoff: 100 * time.Millisecond,
+			OnUnknown: Allow(),
+		})
+		r := revocation.Request{
+			Match: parseMatch(t, "iss=i,jti=dead"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli(),
+		}
+		held, lost := WithAfter(t.Context(), s.revoke(t, r)), WithAfter(t.Context(), other.revoke(t, r))
+		waitCaughtUp(t, c, s)
+
+		s.stop()
+		waitWithin(t, c, 10*time.Second, "a verdict with CauseStale", func() bool {
+			return c.Check(aliceClaims(t, "x")).Cause == revocation.CauseStale
+		})
+
+		if err := c.AllowContext(held, aliceClaims(t, "x")); err != nil {
+			t.Errorf("AllowContext with a write that the replica has = %v, want nil", err)
+		}
+		if err := c.AllowContext(lost, aliceClaims(t, "x")); !errors.Is(err, ErrUnknown) {
+			t.Errorf("AllowContext with a missing write = %v, want ErrUnknown", err)
+		}
+
+		c.ready.Store(false) // as during the first sync
+		if err := c.AllowContext(lost, aliceClaims(t, "x")); !errors.Is(err, ErrUnknown) {
+			t.Errorf("AllowContext with a missing write during the first sync = %v, want ErrUnknown", err)
+		}
 	})
-	r := revocation.Request{Match: parseMatch(t, "iss=i,jti=dead"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
-	held, lost := WithAfter(t.Context(), s.revoke(t, r)), WithAfter(t.Context(), other.revoke(t, r))
-	waitCaughtUp(t, c, s)
-
-	s.stop()
-	waitWithin(t, c, 10*time.Second, "a verdict with CauseStale", func() bool {
-		return c.Check(aliceClaims(t, "x")).Cause == revocation.CauseStale
-	})
-
-	if err := c.AllowContext(held, aliceClaims(t, "x")); err != nil {
-		t.Errorf("AllowContext with a write that the replica has = %v, want nil", err)
-	}
-	if err := c.AllowContext(lost, aliceClaims(t, "x")); !errors.Is(err, ErrUnknown) {
-		t.Errorf("AllowContext with a missing write = %v, want ErrUnknown", err)
-	}
-
-	c.ready.Store(false) // as during the first sync
-	if err := c.AllowContext(lost, aliceClaims(t, "x")); !errors.Is(err, ErrUnknown) {
-		t.Errorf("AllowContext with a missing write during the first sync = %v, want ErrUnknown", err)
-	}
 }
 
 // lookupRedirector is a transport that sends lookups to the node at addr while it is enabled.
@@ -181,65 +193,69 @@ func (e lookupRedirector) CloseIdleConnections() {
 // In Filter mode a check with a consistency token does not trust the lookup of a node that lacks the named write.
 func TestFilterIgnoresNodeThatLacksNamedWrite(t *testing.T) {
 	t.Parallel()
-	s, behind := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
-	behind.revoke(t, denyOldTokens(t, 1000, 1)...) // an unrelated write, which also waits until that node is ready
-	after := WithAfter(t.Context(), s.revoke(t, denyOldTokens(t, 0, 10)...))
-	var redirect atomic.Bool
-	c := openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second},
-		func(next http.RoundTripper) http.RoundTripper { return lookupRedirector{next, behind.addr, &redirect} })
+	inVirtualTime(t, func(t *testing.T) {
+		s, behind := newServer(t, anyPort), newServer(t, anyPort)
+		behind.revoke(t, denyOldTokens(t, 1000, 1)...) // an unrelated write, which also waits until that node is ready
+		after := WithAfter(t.Context(), s.revoke(t, denyOldTokens(t, 0, 10)...))
+		var redirect atomic.Bool
+		c := openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second},
+			func(next http.RoundTripper) http.RoundTripper { return lookupRedirector{next, behind.addr, &redirect} })
 
-	if v := c.CheckContext(after, aliceClaims(t, "old1")); v.Status != revocation.Revoked {
-		t.Errorf("CheckContext(revoked token) = %s (%s), want Revoked", v.Status, v.Cause)
-	}
-	if v := c.CheckContext(after, aliceClaims(t, "valid")); v.Status != revocation.Active {
-		t.Errorf("CheckContext(valid token) = %s (%s), want Active", v.Status, v.Cause)
-	}
+		if v := c.CheckContext(after, aliceClaims(t, "old1")); v.Status != revocation.Revoked {
+			t.Errorf("CheckContext(revoked token) = %s (%s), want Revoked", v.Status, v.Cause)
+		}
+		if v := c.CheckContext(after, aliceClaims(t, "valid")); v.Status != revocation.Active {
+			t.Errorf("CheckContext(valid token) = %s (%s), want Active", v.Status, v.Cause)
+		}
 
-	// Lookups now go to the node that lacks the write. Only a check without the consistency token believes it.
-	redirect.Store(true)
-	if v := c.Check(aliceClaims(t, "old2")); v.Status != revocation.Active {
-		t.Fatalf("Check at the node that lacks the write = %s (%s), want Active", v.Status, v.Cause)
-	}
-	v := c.CheckContext(after, aliceClaims(t, "old2"))
-	if v.Status != revocation.Unknown || v.Cause != revocation.CauseAfter {
-		t.Errorf("CheckContext at that node = %s (%s), want Unknown with CauseAfter", v.Status, v.Cause)
-	}
+		// Lookups now go to the node that lacks the write. Only a check without the consistency token believes it.
+		redirect.Store(true)
+		if v := c.Check(aliceClaims(t, "old2")); v.Status != revocation.Active {
+			t.Fatalf("Check at the node that lacks the write = %s (%s), want Active", v.Status, v.Cause)
+		}
+		v := c.CheckContext(after, aliceClaims(t, "old2"))
+		if v.Status != revocation.Unknown || v.Cause != revocation.CauseAfter {
+			t.Errorf("CheckContext at that node = %s (%s), want Unknown with CauseAfter", v.Status, v.Cause)
+		}
+	})
 }
 
 // A replica that holds a block does not answer Revoked while a write that the caller names is missing, because that
 // write may be the unblock.
 func TestCheckContextWaitsForUnblock(t *testing.T) {
 	t.Parallel()
-	for _, mode := range []Mode{Full, Filter} {
-		s, other := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
-		r := revocation.Request{Action: revocation.Block, Match: parseMatch(t, "iss=i,jti=x")}
-		s.revoke(t, r)
-		other.revoke(t, r)
-		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
-		if v := c.Check(aliceClaims(t, "x")); v.Status != revocation.Revoked {
-			t.Fatalf("mode %v: Check(blocked token) = %s (%s), want Revoked", mode, v.Status, v.Cause)
-		}
+	inVirtualTime(t, func(t *testing.T) {
+		for _, mode := range []Mode{Full, Filter} {
+			s, other := newServer(t, anyPort), newServer(t, anyPort)
+			r := revocation.Request{Action: revocation.Block, Match: parseMatch(t, "iss=i,jti=x")}
+			s.revoke(t, r)
+			other.revoke(t, r)
+			c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
+			if v := c.Check(aliceClaims(t, "x")); v.Status != revocation.Revoked {
+				t.Fatalf("mode %v: Check(blocked token) = %s (%s), want Revoked", mode, v.Status, v.Cause)
+			}
 
-		// The unblock is written on a node that the client does not follow.
-		r.Action = revocation.Unblock
-		if mode == Full { // in Filter mode the check would wait for its lookup
-			hurried, cancel := context.WithCancel(WithAfter(t.Context(), other.revoke(t, r)))
-			cancel()
-			if v := c.CheckContext(hurried, aliceClaims(t, "x")); v.Cause != revocation.CauseAfter {
-				t.Errorf("CheckContext without the named unblock = %s (%s), want CauseAfter", v.Status, v.Cause)
+			// The unblock is written on a node that the client does not follow.
+			r.Action = revocation.Unblock
+			if mode == Full { // in Filter mode the check would wait for its lookup
+				hurried, cancel := context.WithCancel(WithAfter(t.Context(), other.revoke(t, r)))
+				cancel()
+				if v := c.CheckContext(hurried, aliceClaims(t, "x")); v.Cause != revocation.CauseAfter {
+					t.Errorf("CheckContext without the named unblock = %s (%s), want CauseAfter", v.Status, v.Cause)
+				}
+			}
+
+			// The unblock is written on the client's node.
+			ctx := WithAfter(t.Context(), s.revoke(t, r))
+			v := c.CheckContext(ctx, aliceClaims(t, "x"))
+			for v.Cause == revocation.CauseAfter { // the wait may time out on a slow machine
+				v = c.CheckContext(ctx, aliceClaims(t, "x"))
+			}
+			if v.Status != revocation.Active {
+				t.Errorf("mode %v: CheckContext after the unblock = %s (%s), want Active", mode, v.Status, v.Cause)
 			}
 		}
-
-		// The unblock is written on the client's node.
-		ctx := WithAfter(t.Context(), s.revoke(t, r))
-		v := c.CheckContext(ctx, aliceClaims(t, "x"))
-		for v.Cause == revocation.CauseAfter { // the wait may time out on a slow machine
-			v = c.CheckContext(ctx, aliceClaims(t, "x"))
-		}
-		if v.Status != revocation.Active {
-			t.Errorf("mode %v: CheckContext after the unblock = %s (%s), want Active", mode, v.Status, v.Cause)
-		}
-	}
+	})
 }
 
 // CheckNow sees every write that was acknowledged before the call. Without a node, AllowNow refuses tokens even with
@@ -249,37 +265,39 @@ func TestCheckNowSeesEveryAcknowledgedWrite(t *testing.T) {
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newServer(t, "127.0.0.1:0")
-			s.revoke(t, denyOldTokens(t, 0, 1)...)
-			c := openReady(t, Config{
-				Addrs: []string{s.addr}, Mode: mode, OnUnknown: Allow(), AskTimeout: 20 * time.Second,
+			inVirtualTime(t, func(t *testing.T) {
+				s := newServer(t, anyPort)
+				s.revoke(t, denyOldTokens(t, 0, 1)...)
+				c := openReady(t, Config{
+					Addrs: []string{s.addr}, Mode: mode, OnUnknown: Allow(), AskTimeout: 20 * time.Second,
+				})
+
+				// Revoke tokens on the node itself, and check each one at once.
+				for i := range 50 {
+					token := aliceClaims(t, fmt.Sprint("old", i+1))
+					if err := c.AllowNow(t.Context(), token); err != nil {
+						t.Fatalf("AllowNow: %v", err)
+					}
+					s.revoke(t, denyOldTokens(t, i+1, 1)...)
+					if v := c.CheckNow(t.Context(), token); v.Status != revocation.Revoked {
+						t.Fatalf("CheckNow after write %d = %+v, want Revoked", i, v)
+					}
+				}
+				if v := c.CheckNow(t.Context(), aliceClaims(t, "old0")); v.Status != revocation.Revoked {
+					t.Errorf("CheckNow(token revoked before Open) = %+v, want Revoked", v)
+				}
+
+				// Without a node the client cannot learn of the latest writes, so the policy Allow must not apply.
+				s.stop()
+				ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+				defer cancel()
+				if err := c.AllowNow(ctx, aliceClaims(t, "good")); !errors.Is(err, ErrUnknown) {
+					t.Errorf("AllowNow(valid token) without a node = %v, want ErrUnknown", err)
+				}
+				if err := c.AllowNow(ctx, aliceClaims(t, "old1")); !errors.Is(err, ErrRevoked) {
+					t.Errorf("AllowNow(revoked token) without a node = %v, want ErrRevoked", err)
+				}
 			})
-
-			// Revoke tokens on the node itself, and check each one at once.
-			for i := range 50 {
-				token := aliceClaims(t, fmt.Sprint("old", i+1))
-				if err := c.AllowNow(t.Context(), token); err != nil {
-					t.Fatalf("AllowNow: %v", err)
-				}
-				s.revoke(t, denyOldTokens(t, i+1, 1)...)
-				if v := c.CheckNow(t.Context(), token); v.Status != revocation.Revoked {
-					t.Fatalf("CheckNow after write %d = %+v, want Revoked", i, v)
-				}
-			}
-			if v := c.CheckNow(t.Context(), aliceClaims(t, "old0")); v.Status != revocation.Revoked {
-				t.Errorf("CheckNow(token revoked before Open) = %+v, want Revoked", v)
-			}
-
-			// Without a node the client cannot learn of the latest writes, so the policy Allow must not apply.
-			s.stop()
-			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-			defer cancel()
-			if err := c.AllowNow(ctx, aliceClaims(t, "good")); !errors.Is(err, ErrUnknown) {
-				t.Errorf("AllowNow(valid token) without a node = %v, want ErrUnknown", err)
-			}
-			if err := c.AllowNow(ctx, aliceClaims(t, "old1")); !errors.Is(err, ErrRevoked) {
-				t.Errorf("AllowNow(revoked token) without a node = %v, want ErrRevoked", err)
-			}
 		})
 	}
 }

@@ -64,38 +64,42 @@ func TestRevocationOutlivesItsCaller(t *testing.T) {
 		for _, end := range []string{"cancelled before", "cancelled", "expired before", "expired"} {
 			t.Run(name+" "+end, func(t *testing.T) {
 				t.Parallel()
-				s, log := newServer(t, "127.0.0.1:0"), new(logtest.Buffer)
-				c, release := gatedClient(t, s, log)
+				inVirtualTime(t, func(t *testing.T) {
+					s, log := newServer(t, anyPort), new(logtest.Buffer)
+					c, release := gatedClient(t, s, log)
 
-				// In the two "before" cases the limit is 0.
-				limits := map[string]time.Duration{"cancelled": time.Hour, "expired": 20 * time.Millisecond}
-				ctx, cancel := context.WithTimeout(t.Context(), limits[end])
-				defer cancel()
-				switch end {
-				case "cancelled before":
-					ctx = cancelledContext()
-				case "cancelled":
-					time.AfterFunc(20*time.Millisecond, cancel)
-				}
+					// In the two "before" cases the limit is 0.
+					limits := map[string]time.Duration{"cancelled": time.Hour, "expired": 20 * time.Millisecond}
+					ctx, cancel := context.WithTimeout(t.Context(), limits[end])
+					defer cancel()
+					switch end {
+					case "cancelled before":
+						ctx = cancelledContext()
+					case "cancelled":
+						time.AfterFunc(20*time.Millisecond, cancel)
+					}
 
-				// The gate is closed, so the call can only end with its context.
-				token, user := aliceClaims(t, "a"), []byte("alice")
-				_, err := write(c, ctx, Who{Issuer: "i", User: unsafe.String(&user[0], len(user))})
-				<-ctx.Done()
-				if !errors.Is(err, errWriteContinues) || !errors.Is(err, ErrUnavailable) || !errors.Is(err, ctx.Err()) {
-					t.Errorf("the write = %v, want errWriteContinues, ErrUnavailable and %v", err, ctx.Err())
-				}
+					// The gate is closed, so the call can only end with its context.
+					token, user := aliceClaims(t, "a"), []byte("alice")
+					_, err := write(c, ctx, Who{Issuer: "i", User: unsafe.String(&user[0], len(user))})
+					<-ctx.Done()
+					if !errors.Is(err, errWriteContinues) || !errors.Is(err, ErrUnavailable) ||
+						!errors.Is(err, ctx.Err()) {
+						t.Errorf("the write = %v, want errWriteContinues, ErrUnavailable and %v", err, ctx.Err())
+					}
 
-				// Overwrite the user id, as fiber does when it reuses a request, and only then let the write through.
-				copy(user, "carol")
-				release()
-				_ = c.Close() // waits for the write
-				if v := s.node.Check(token); v.Status != revocation.Revoked {
-					t.Errorf("Check on the node after Close = %s, want Revoked", v.Status)
-				}
-				if log.Count(callerLeftMessage) > 0 {
-					t.Errorf("the log reports a failed write, want none:\n%s", log)
-				}
+					// Overwrite the user id, as fiber does when it reuses a request, and only then let the write
+					// through.
+					copy(user, "carol")
+					release()
+					_ = c.Close() // waits for the write
+					if v := s.node.Check(token); v.Status != revocation.Revoked {
+						t.Errorf("Check on the node after Close = %s, want Revoked", v.Status)
+					}
+					if log.Count(callerLeftMessage) > 0 {
+						t.Errorf("the log reports a failed write, want none:\n%s", log)
+					}
+				})
 			})
 		}
 	}
@@ -116,57 +120,63 @@ func TestIdempotencyKeyIsCopied(t *testing.T) {
 // A failed write is logged only if its caller has left and so cannot see the error. The log does not contain the token.
 func TestFailureIsLoggedOnlyIfCallerLeft(t *testing.T) {
 	t.Parallel()
-	var log logtest.Buffer
-	c, release := gatedClient(t, newServer(t, "127.0.0.1:0"), &log)
+	inVirtualTime(t, func(t *testing.T) {
+		var log logtest.Buffer
+		c, release := gatedClient(t, newServer(t, anyPort), &log)
 
-	// Both logouts fail, because the token is malformed. Only the second caller waits for the result.
-	_, _ = c.Logout(cancelledContext(), "canary")
-	release()
-	_, err := c.Logout(t.Context(), "canary")
-	_ = c.Close()
+		// Both logouts fail, because the token is malformed. Only the second caller waits for the result.
+		_, _ = c.Logout(cancelledContext(), "canary")
+		release()
+		_, err := c.Logout(t.Context(), "canary")
+		_ = c.Close()
 
-	if err == nil {
-		t.Error("Logout(malformed token) = nil, want an error")
-	}
-	if log.Count(callerLeftMessage) != 1 || log.Count("canary") > 0 {
-		t.Errorf("want one failure in the log, without the token; got:\n%s", &log)
-	}
+		if err == nil {
+			t.Error("Logout(malformed token) = nil, want an error")
+		}
+		if log.Count(callerLeftMessage) != 1 || log.Count("canary") > 0 {
+			t.Errorf("want one failure in the log, without the token; got:\n%s", &log)
+		}
+	})
 }
 
 // Unlike a block, an unblock ends with its context instead of going on in the background.
 func TestUnblockEndsWithItsContext(t *testing.T) {
 	t.Parallel()
-	s, alice := newServer(t, "127.0.0.1:0"), Who{Issuer: "i", User: "alice"}
-	c, release := gatedClient(t, s, new(logtest.Buffer))
-	defer release() // Close waits for the block
+	inVirtualTime(t, func(t *testing.T) {
+		s, alice := newServer(t, anyPort), Who{Issuer: "i", User: "alice"}
+		c, release := gatedClient(t, s, new(logtest.Buffer))
+		defer release() // Close waits for the block
 
-	_, _ = c.BlockWho(cancelledContext(), alice) // goes on in the background, held up by the gate
-	_, err := c.UnblockWho(cancelledContext(), alice)
-	if !errors.Is(err, context.Canceled) || errors.Is(err, errWriteContinues) {
-		t.Errorf("UnblockWho with a cancelled context = %v, want context.Canceled and not errWriteContinues", err)
-	}
+		_, _ = c.BlockWho(cancelledContext(), alice) // goes on in the background, held up by the gate
+		_, err := c.UnblockWho(cancelledContext(), alice)
+		if !errors.Is(err, context.Canceled) || errors.Is(err, errWriteContinues) {
+			t.Errorf("UnblockWho with a cancelled context = %v, want context.Canceled and not errWriteContinues", err)
+		}
+	})
 }
 
 // An unblock waits for an earlier block that is still running, which would otherwise overtake it and leave the user
 // blocked.
 func TestUnblockWaitsForEarlierBlock(t *testing.T) {
 	t.Parallel()
-	s, alice := newServer(t, "127.0.0.1:0"), Who{Issuer: "i", User: "alice"}
-	c, release := gatedClient(t, s, new(logtest.Buffer))
-	_, _ = c.BlockWho(cancelledContext(), alice) // goes on in the background, held up by the gate
+	inVirtualTime(t, func(t *testing.T) {
+		s, alice := newServer(t, anyPort), Who{Issuer: "i", User: "alice"}
+		c, release := gatedClient(t, s, new(logtest.Buffer))
+		_, _ = c.BlockWho(cancelledContext(), alice) // goes on in the background, held up by the gate
 
-	// A first unblock gives up. That must not make the client forget the running block.
-	if _, err := c.UnblockWho(cancelledContext(), alice); !errors.Is(err, context.Canceled) {
-		t.Errorf("UnblockWho with a cancelled context = %v, want context.Canceled", err)
-	}
+		// A first unblock gives up. That must not make the client forget the running block.
+		if _, err := c.UnblockWho(cancelledContext(), alice); !errors.Is(err, context.Canceled) {
+			t.Errorf("UnblockWho with a cancelled context = %v, want context.Canceled", err)
+		}
 
-	// Unblock again while the block is still held up.
-	time.AfterFunc(100*time.Millisecond, release)
-	r, err := c.UnblockWho(t.Context(), alice)
-	_ = c.Close()
-	if v := s.node.Check(aliceClaims(t, "a")); err != nil || v.Rule.Class == revocation.ClassBlock {
-		t.Errorf("UnblockWho = %s, %v, then Check = %s, want success and no block", r.Outcome, err, v.Status)
-	}
+		// Unblock again while the block is still held up.
+		time.AfterFunc(100*time.Millisecond, release)
+		r, err := c.UnblockWho(t.Context(), alice)
+		_ = c.Close()
+		if v := s.node.Check(aliceClaims(t, "a")); err != nil || v.Rule.Class == revocation.ClassBlock {
+			t.Errorf("UnblockWho = %s, %v, then Check = %s, want success and no block", r.Outcome, err, v.Status)
+		}
+	})
 }
 
 // At most maxDetached writes outlive their callers, each for at most detachedTimeout. So a silent node can neither pile

@@ -14,19 +14,34 @@ import (
 // not carry it out.
 func TestDryRunReportsEffectWithoutWriting(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	c := openReady(t, Config{Addrs: []string{s.addr}})
-
-	// Give the node two recent checks of alice's tokens.
-	for _, jti := range []string{"a", "b"} {
-		if v := s.node.Check(aliceClaims(t, jti)); v.Status != revocation.Active {
-			t.Fatalf("Check(%s) on the node = %+v, want Active", jti, v)
-		}
-	}
 	before := time.Now().Add(-time.Minute)
 	ends := time.Now().Add(2 * time.Hour).Truncate(time.Second)
 
-	t.Run("revoking a token would refuse one check", func(t *testing.T) {
+	// run gives a subtest its own node and client, and checks that its dry run has stored nothing.
+	run := func(name string, dryRun func(*testing.T, *Client)) {
+		t.Run(name, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T) {
+				s := newServer(t, anyPort)
+				c := openReady(t, Config{Addrs: []string{s.addr}})
+
+				// Give the node two recent checks of alice's tokens.
+				for _, jti := range []string{"a", "b"} {
+					if v := s.node.Check(aliceClaims(t, jti)); v.Status != revocation.Active {
+						t.Fatalf("Check(%s) on the node = %+v, want Active", jti, v)
+					}
+				}
+
+				dryRun(t, c)
+
+				if n := s.node.Status().Table.Items; n != 0 {
+					t.Errorf("the node has %d records after the dry run, want 0", n)
+				}
+				wantStatus(t, c, "a", revocation.Active)
+			})
+		})
+	}
+
+	run("revoking a token would refuse one check", func(t *testing.T, c *Client) {
 		// ShapeLive and ShapeRecords are about other revocations by the same claims (see [revocation.Shape]).
 		one, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "jti": "a"},
 			ExpiresAt(ends), Reason("logout"), Comment("a drill"))
@@ -44,7 +59,7 @@ func TestDryRunReportsEffectWithoutWriting(t *testing.T) {
 		}
 	})
 
-	t.Run("revoking the user would refuse both checks", func(t *testing.T) {
+	run("revoking the user would refuse both checks", func(t *testing.T, c *Client) {
 		all, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "sub": "alice"})
 		if err != nil || all.Outcome != "revoked" || all.WouldRefuse != 2 {
 			t.Errorf("RehearseRevoke(user) = %+v, %v, want revoked with 2 checks refused", all, err)
@@ -54,7 +69,7 @@ func TestDryRunReportsEffectWithoutWriting(t *testing.T) {
 		}
 	})
 
-	t.Run("a cutoff from before both tokens would refuse none", func(t *testing.T) {
+	run("a cutoff from before both tokens would refuse none", func(t *testing.T, c *Client) {
 		anHourAgo := IssuedBefore(time.Now().Add(-time.Hour))
 		past, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "sub": "alice"}, anHourAgo)
 		if err != nil || past.Outcome != "revoked" || past.WouldRefuse != 0 {
@@ -62,7 +77,7 @@ func TestDryRunReportsEffectWithoutWriting(t *testing.T) {
 		}
 	})
 
-	t.Run("blocking the user would refuse both checks", func(t *testing.T) {
+	run("blocking the user would refuse both checks", func(t *testing.T, c *Client) {
 		block, err := c.RehearseBlock(t.Context(), Match{"iss": "i", "sub": "alice"}, ExpiresAt(ends))
 		if err != nil || block.Outcome != "revoked" || block.WouldRefuse != 2 {
 			t.Errorf("RehearseBlock(user) = %+v, %v, want revoked with 2 checks refused", block, err)
@@ -71,64 +86,62 @@ func TestDryRunReportsEffectWithoutWriting(t *testing.T) {
 			t.Errorf("RehearseBlock(user).ExpiresAt = %s, want %s", block.ExpiresAt, ends)
 		}
 	})
-
-	// None of that was stored.
-	if n := s.node.Status().Table.Items; n != 0 {
-		t.Errorf("the node has %d records after the dry runs, want 0", n)
-	}
-	wantStatus(t, c, "a", revocation.Active)
 }
 
 // The dry run of a revocation that already exists reports it as covered. ShapeLive says that there are revocations by
 // the same claims (see [revocation.Shape]).
 func TestDryRunFindsEarlierWrite(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	c := openReady(t, Config{Addrs: []string{s.addr}})
-	ends := time.Now().Add(2 * time.Hour).Truncate(time.Second)
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		c := openReady(t, Config{Addrs: []string{s.addr}})
+		ends := time.Now().Add(2 * time.Hour).Truncate(time.Second)
 
-	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "a"}, ExpiresAt(ends)); err != nil {
-		t.Fatalf("Revoke: %v", err)
-	}
-	again, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "jti": "a"}, ExpiresAt(ends))
-	if err != nil || again.Outcome != "covered" || !again.ShapeLive {
-		t.Errorf("RehearseRevoke after the write = %+v, %v, want covered, with a live shape", again, err)
-	}
+		if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "a"}, ExpiresAt(ends)); err != nil {
+			t.Fatalf("Revoke: %v", err)
+		}
+		again, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "jti": "a"}, ExpiresAt(ends))
+		if err != nil || again.Outcome != "covered" || !again.ShapeLive {
+			t.Errorf("RehearseRevoke after the write = %+v, %v, want covered, with a live shape", again, err)
+		}
+	})
 }
 
 // A dry run fails where the write would fail.
 func TestDryRunFailsForInvalidWrite(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	c := openReady(t, Config{Addrs: []string{s.addr}})
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		c := openReady(t, Config{Addrs: []string{s.addr}})
 
-	// The client rejects some writes itself, and those errors have no Connect code: CodeUnknown.
-	for what, call := range map[string]struct {
-		fn   func() (Rehearsal, error)
-		code connect.Code
-	}{
-		"a value that is too long": {func() (Rehearsal, error) {
-			return c.RehearseRevoke(t.Context(), Match{"iss": "i", "sub": strings.Repeat("x", 600)})
-		}, connect.CodeInvalidArgument},
-		"a block that ends too late": {func() (Rehearsal, error) {
-			tooLate := ExpiresAt(time.Now().Add(1000 * 24 * time.Hour))
-			return c.RehearseBlock(t.Context(), Match{"iss": "i", "sub": "x"}, tooLate)
-		}, connect.CodeInvalidArgument},
-		"a revocation with a float value": {func() (Rehearsal, error) {
-			return c.RehearseRevoke(t.Context(), Match{"sub": 1.5})
-		}, connect.CodeUnknown},
-		"a block with a float value": {func() (Rehearsal, error) {
-			return c.RehearseBlock(t.Context(), Match{"sub": 1.5})
-		}, connect.CodeUnknown},
-		"a revocation with an unknown reason": {func() (Rehearsal, error) {
-			return c.RehearseRevoke(t.Context(), Match{"iss": "i", "jti": "x"}, Reason("whim"))
-		}, connect.CodeUnknown},
-		"a block with an unknown reason": {func() (Rehearsal, error) {
-			return c.RehearseBlock(t.Context(), Match{"iss": "i", "jti": "x"}, Reason("whim"))
-		}, connect.CodeUnknown},
-	} {
-		if r, err := call.fn(); err == nil || connect.CodeOf(err) != call.code || r != (Rehearsal{}) {
-			t.Errorf("%s: the dry run = %+v, %v, want no result and the code %s", what, r, err, call.code)
+		// The client rejects some writes itself, and those errors have no Connect code: CodeUnknown.
+		for what, call := range map[string]struct {
+			fn   func() (Rehearsal, error)
+			code connect.Code
+		}{
+			"a value that is too long": {func() (Rehearsal, error) {
+				return c.RehearseRevoke(t.Context(), Match{"iss": "i", "sub": strings.Repeat("x", 600)})
+			}, connect.CodeInvalidArgument},
+			"a block that ends too late": {func() (Rehearsal, error) {
+				tooLate := ExpiresAt(time.Now().Add(1000 * 24 * time.Hour))
+				return c.RehearseBlock(t.Context(), Match{"iss": "i", "sub": "x"}, tooLate)
+			}, connect.CodeInvalidArgument},
+			"a revocation with a float value": {func() (Rehearsal, error) {
+				return c.RehearseRevoke(t.Context(), Match{"sub": 1.5})
+			}, connect.CodeUnknown},
+			"a block with a float value": {func() (Rehearsal, error) {
+				return c.RehearseBlock(t.Context(), Match{"sub": 1.5})
+			}, connect.CodeUnknown},
+			"a revocation with an unknown reason": {func() (Rehearsal, error) {
+				return c.RehearseRevoke(t.Context(), Match{"iss": "i", "jti": "x"}, Reason("whim"))
+			}, connect.CodeUnknown},
+			"a block with an unknown reason": {func() (Rehearsal, error) {
+				return c.RehearseBlock(t.Context(), Match{"iss": "i", "jti": "x"}, Reason("whim"))
+			}, connect.CodeUnknown},
+		} {
+			if r, err := call.fn(); err == nil || connect.CodeOf(err) != call.code || r != (Rehearsal{}) {
+				t.Errorf("%s: the dry run = %+v, %v, want no result and the code %s", what, r, err, call.code)
+			}
 		}
-	}
+	})
 }

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/node"
@@ -23,59 +22,63 @@ import (
 // returns only once the replica has it.
 func TestWriteLeavesFrozenNode(t *testing.T) {
 	t.Parallel()
-	n := &network{to: newServer(t, "127.0.0.1:0").addr}
-	c := openReady(t, Config{Addrs: threeNodes, Dial: n.dial})
-	first := c.Status().Node
+	inVirtualTime(t, func(t *testing.T) {
+		n := &network{to: newServer(t, anyPort).addr}
+		c := openReady(t, Config{Addrs: threeNodes, Dial: n.dial})
+		first := c.Status().Node
 
-	n.frozen.Store(first, true)
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
-	defer cancel()
-	if _, err := c.RevokeSubject(ctx, "i", "alice"); err != nil {
-		t.Fatalf("RevokeSubject with a frozen node = %v, want success; status: %+v", err, c.Status())
-	}
-	if c.Status().Node == first {
-		t.Fatalf("the client still follows the frozen node, want another one; status: %+v", c.Status())
-	}
-	wantStatus(t, c, "t", revocation.Revoked)
+		n.frozen.Store(first, true)
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		if _, err := c.RevokeSubject(ctx, "i", "alice"); err != nil {
+			t.Fatalf("RevokeSubject with a frozen node = %v, want success; status: %+v", err, c.Status())
+		}
+		if c.Status().Node == first {
+			t.Fatalf("the client still follows the frozen node, want another one; status: %+v", c.Status())
+		}
+		wantStatus(t, c, "t", revocation.Revoked)
+	})
 }
 
 // The client surveys all nodes for their staleness from time to time. A silent address holds up such a survey, so the
 // other nodes' answers are old when it ends. They must not lead the client back to a node that has frozen since.
 func TestSurveyDoesNotUndoFailover(t *testing.T) {
 	t.Parallel()
-	n := &network{to: newServer(t, "127.0.0.1:0").addr}
-	c := openReady(t, Config{Addrs: threeNodes, Dial: n.dial})
-	order := c.rankedAddresses()
-	locked := func(f func() bool) func() bool {
-		return func() bool {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			return f()
+	inVirtualTime(t, func(t *testing.T) {
+		n := &network{to: newServer(t, anyPort).addr}
+		c := openReady(t, Config{Addrs: threeNodes, Dial: n.dial})
+		order := c.rankedAddresses()
+		locked := func(f func() bool) func() bool {
+			return func() bool {
+				c.mu.Lock()
+				defer c.mu.Unlock()
+				return f()
+			}
 		}
-	}
 
-	// Start a periodic survey, which the frozen last node holds up.
-	n.frozen.Store(order[2], true)
-	waitFor(t, c, "a survey", locked(func() bool {
-		c.failover.balanceAt = 0 // makes the survey due
-		return c.failover.surveying
-	}))
+		// Start a periodic survey, which the frozen last node holds up.
+		n.frozen.Store(order[2], true)
+		waitFor(t, c, "a survey", locked(func() bool {
+			c.failover.balanceAt = 0 // makes the survey due
+			return c.failover.surveying
+		}))
 
-	// The first nine writes give the current node the time to answer the survey. Then it freezes, and the last write
-	// makes the client fail over.
-	for i := range 10 {
-		if i == 9 {
-			n.frozen.Store(order[0], true)
+		// The first nine writes give the current node the time to answer the survey. Then it freezes, and the last
+		// write makes the client fail over.
+		for i := range 10 {
+			if i == 9 {
+				n.frozen.Store(order[0], true)
+			}
+			if _, err := c.RevokeSubject(t.Context(), "i", fmt.Sprint("user", i)); err != nil {
+				t.Fatalf("RevokeSubject: %v", err)
+			}
 		}
-		if _, err := c.RevokeSubject(t.Context(), "i", fmt.Sprint("user", i)); err != nil {
-			t.Fatalf("RevokeSubject: %v", err)
-		}
-	}
 
-	waitFor(t, c, "the end of the survey", locked(func() bool { return !c.failover.surveying }))
-	if locked(func() bool { return c.target == order[0] || c.attempt != nil && c.attempt.addr == order[0] })() {
-		t.Error("the client has returned to the frozen node, want it to stay away")
-	}
+		waitFor(t, c, "the end of the survey", locked(func() bool { return !c.failover.surveying }))
+		if locked(func() bool { return c.target == order[0] || c.attempt != nil && c.attempt.addr == order[0] })() {
+			t.Error("the client has returned to the frozen node, want it to stay away")
+		}
+	})
 }
 
 // A stale replica cancels a running periodic survey of the nodes' health, so that the survey cannot delay its failover.
@@ -96,93 +99,101 @@ func TestStalenessAbandonsPeriodicSurvey(t *testing.T) {
 // node may have stopped, and the next address may be silent.
 func TestAwaitWriteSwitchesAgainWithoutSession(t *testing.T) {
 	t.Parallel()
-	c, _, writer, _ := clientOnLeastPreferredNode(t)
-	ctx, cancel := context.WithCancel(t.Context())
-	var waiting sync.WaitGroup
-	defer waiting.Wait()
-	defer cancel()
+	inVirtualTime(t, func(t *testing.T) {
+		c, _, writer, _ := clientOnLeastPreferredNode(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		var waiting sync.WaitGroup
+		defer waiting.Wait()
+		defer cancel()
 
-	missing := Receipt{positions: []*revokdv1.Position{{Origin: 1, Number: 1}}}
-	waiting.Go(func() { _ = c.awaitWrite(ctx, missing, writer) }) // no node delivers it
+		missing := Receipt{positions: []*revokdv1.Position{{Origin: 1, Number: 1}}}
+		waiting.Go(func() { _ = c.awaitWrite(ctx, missing, writer) }) // no node delivers it
 
-	// The client runs no session, so each switch only sets c.target. Clear it to see the next one.
-	for _, what := range []string{"the first switch", "the second switch"} {
-		waitFor(t, c, what, func() bool {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			switched := c.target == writer
-			c.target = ""
-			return switched
-		})
-	}
+		// The client runs no session, so each switch only sets c.target. Clear it to see the next one.
+		for _, what := range []string{"the first switch", "the second switch"} {
+			waitFor(t, c, what, func() bool {
+				c.mu.Lock()
+				defer c.mu.Unlock()
+				switched := c.target == writer
+				c.target = ""
+				return switched
+			})
+		}
+	})
 }
 
 // A node that reaches no other node still answers, but cannot make a replica fresh. The client answers Unknown, and
 // moves to a healthy node as soon as it can reach one.
 func TestClientLeavesPartitionedNode(t *testing.T) {
 	t.Parallel()
-	// A cluster node that is given no peers reaches no other node.
-	partitioned := newServerWith(t, "127.0.0.1:0", node.Config{Key: testKey, Cluster: &node.ClusterConfig{}})
-	healthy := newServer(t, "127.0.0.1:0")
-	healthy.revoke(t, denyOldTokens(t, 0, 1)...)
+	inVirtualTime(t, func(t *testing.T) {
+		// A cluster node that is given no peers reaches no other node.
+		partitioned := newServerWith(t, anyPort, node.Config{Key: testKey, Cluster: &node.ClusterConfig{}})
+		healthy := newServer(t, anyPort)
+		healthy.revoke(t, denyOldTokens(t, 0, 1)...)
 
-	// At first only the partitioned node can be reached.
-	var reachable atomic.Bool
-	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-		if addr == healthy.addr && !reachable.Load() {
-			return nil, errors.New("connection refused")
+		// At first only the partitioned node can be reached.
+		var reachable atomic.Bool
+		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if addr == healthy.addr && !reachable.Load() {
+				return nil, errors.New("connection refused")
+			}
+			return dialServer(ctx, network, addr)
 		}
-		return new(net.Dialer).DialContext(ctx, network, addr)
-	}
-	addrs := []string{partitioned.addr, healthy.addr}
-	c, err := Open(t.Context(), Config{Addrs: addrs, Dial: dial, MaxStaleness: time.Second})
-	if err != nil {
-		t.Fatalf("Open: %v", err)
-	}
-	defer c.Close()
-	waitFor(t, c, "a session with the partitioned node", func() bool { return c.Status().Node == partitioned.addr })
-	wantStatus(t, c, "old0", revocation.Unknown)
+		addrs := []string{partitioned.addr, healthy.addr}
+		c, err := openClient(t.Context(), Config{Addrs: addrs, Dial: dial, MaxStaleness: time.Second})
+		if err != nil {
+			t.Fatalf("Open: %v", err)
+		}
+		defer c.Close()
+		waitFor(t, c, "a session with the partitioned node", func() bool { return c.Status().Node == partitioned.addr })
+		wantStatus(t, c, "old0", revocation.Unknown)
 
-	reachable.Store(true)
-	waitFor(t, c, "the healthy node", func() bool { return c.Status().Node == healthy.addr && c.canAnswer() })
-	wantStatus(t, c, "old0", revocation.Revoked)
+		reachable.Store(true)
+		waitFor(t, c, "the healthy node", func() bool { return c.Status().Node == healthy.addr && c.canAnswer() })
+		wantStatus(t, c, "old0", revocation.Revoked)
+	})
 }
 
 // A client finds the only healthy node of three, although it is its last choice.
 func TestClientFindsOnlyHealthyNode(t *testing.T) {
 	t.Parallel()
-	n := &network{to: newServer(t, "127.0.0.1:0").addr}
-	c := openReady(t, Config{Addrs: threeNodes, Dial: n.dial, MaxStaleness: 300 * time.Millisecond})
+	inVirtualTime(t, func(t *testing.T) {
+		n := &network{to: newServer(t, anyPort).addr}
+		c := openReady(t, Config{Addrs: threeNodes, Dial: n.dial, MaxStaleness: 300 * time.Millisecond})
 
-	// The client's first choice freezes, and its second choice is down.
-	order := c.rankedAddresses()
-	n.down.Store(order[1], true)
-	n.frozen.Store(order[0], true)
-	waitFor(t, c, "the healthy node", func() bool { return c.Status().Node == order[2] && c.canAnswer() })
+		// The client's first choice freezes, and its second choice is down.
+		order := c.rankedAddresses()
+		n.down.Store(order[1], true)
+		n.frozen.Store(order[0], true)
+		waitFor(t, c, "the healthy node", func() bool { return c.Status().Node == order[2] && c.canAnswer() })
+	})
 }
 
 // Clients that have all started on one node do not all stay there when the other nodes are back.
 func TestClientsSpreadOutWhenNodesReturn(t *testing.T) {
 	t.Parallel()
-	n := &network{to: newServer(t, "127.0.0.1:0").addr}
+	inVirtualTime(t, func(t *testing.T) {
+		n := &network{to: newServer(t, anyPort).addr}
 
-	// Twenty clients start while only the last address is up. They look for a better node after about 20 ms.
-	n.down.Store(threeNodes[0], true)
-	n.down.Store(threeNodes[1], true)
-	var all []*Client
-	for range 20 {
-		cfg := Config{Addrs: threeNodes, Dial: n.dial, firstBalanceInterval: 20 * time.Millisecond}
-		all = append(all, openReady(t, cfg))
-	}
-
-	n.down.Clear()
-	waitFor(t, all[0], "a client on another node", func() bool {
-		for _, c := range all {
-			if node := c.Status().Node; node != "" && node != threeNodes[2] {
-				return true
-			}
+		// Twenty clients start while only the last address is up. They look for a better node after about 20 ms.
+		n.down.Store(threeNodes[0], true)
+		n.down.Store(threeNodes[1], true)
+		var all []*Client
+		for range 20 {
+			cfg := Config{Addrs: threeNodes, Dial: n.dial, firstBalanceInterval: 20 * time.Millisecond}
+			all = append(all, openReady(t, cfg))
 		}
-		return false
+
+		n.down.Clear()
+		waitFor(t, all[0], "a client on another node", func() bool {
+			for _, c := range all {
+				if node := c.Status().Node; node != "" && node != threeNodes[2] {
+					return true
+				}
+			}
+			return false
+		})
 	})
 }
 
@@ -304,66 +315,72 @@ func TestClusterRecoveredNeedsMajority(t *testing.T) {
 // logs that once, and keeps the revocations that the cluster has lost.
 func TestClientFollowsRestoredCluster(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	var log logtest.Buffer
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		var log logtest.Buffer
 
-	// All three addresses lead to s at first, and later to an empty node that stands for the restored cluster.
-	var isRestored atomic.Bool
-	original := &network{to: s.addr}
-	restored := &network{to: newServer(t, "127.0.0.1:0").addr}
-	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-		if isRestored.Load() {
-			return restored.dial(ctx, network, addr)
+		// All three addresses lead to s at first, and later to an empty node that stands for the restored cluster.
+		var isRestored atomic.Bool
+		original := &network{to: s.addr}
+		restored := &network{to: newServer(t, anyPort).addr}
+		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if isRestored.Load() {
+				return restored.dial(ctx, network, addr)
+			}
+			return original.dial(ctx, network, addr)
 		}
-		return original.dial(ctx, network, addr)
-	}
-	c := openReady(t, Config{Addrs: threeNodes, Dial: dial, MaxStaleness: 300 * time.Millisecond, Logger: loggerTo(&log)})
-	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "lost"}); err != nil {
-		t.Fatalf("Revoke: %v", err)
-	}
+		c := openReady(t, Config{
+			Addrs: threeNodes, Dial: dial, MaxStaleness: 300 * time.Millisecond, Logger: loggerTo(&log),
+		})
+		if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "lost"}); err != nil {
+			t.Fatalf("Revoke: %v", err)
+		}
 
-	// Replace the cluster, and give the client a newer voter list than the restored node has.
-	isRestored.Store(true)
-	s.stop()
-	c.mu.Lock()
-	later := replication.Voters{Number: 1 << 40, Hash: 99, Names: []string{"n1", "n2", "n3"}}
-	_ = c.step(replication.SetVoters{Voters: later})
-	c.mu.Unlock()
+		// Replace the cluster, and give the client a newer voter list than the restored node has.
+		isRestored.Store(true)
+		s.stop()
+		c.mu.Lock()
+		later := replication.Voters{Number: 1 << 40, Hash: 99, Names: []string{"n1", "n2", "n3"}}
+		_ = c.step(replication.SetVoters{Voters: later})
+		c.mu.Unlock()
 
-	waitFor(t, c, "a log line and an Active verdict", func() bool {
-		return log.Count("begun again") == 1 && c.Check(aliceClaims(t, "good")).Status == revocation.Active
+		waitFor(t, c, "a log line and an Active verdict", func() bool {
+			return log.Count("begun again") == 1 && c.Check(aliceClaims(t, "good")).Status == revocation.Active
+		})
+		wantStatus(t, c, "lost", revocation.Revoked)
 	})
-	wantStatus(t, c, "lost", revocation.Revoked)
 }
 
 // An outage is logged once when checks become Unknown, with its cause, and once when they recover. The extra calls of
 // logStatus must add no lines.
 func TestOutageIsLoggedOnce(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	var log logtest.Buffer
-	clk := &shiftedWallClock{Clock: clock.System()}
-	c := openReady(t, Config{
-		Addrs: []string{s.addr}, MaxBackoff: time.Millisecond, MinBackoff: time.Millisecond, Logger: loggerTo(&log),
-		clock: clk,
-	})
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		var log logtest.Buffer
+		clk := &shiftedWallClock{Clock: testClock()}
+		c := openReady(t, Config{
+			Addrs: []string{s.addr}, MaxBackoff: time.Millisecond, MinBackoff: time.Millisecond, Logger: loggerTo(&log),
+			clock: clk,
+		})
 
-	// Stop the node, and move the clock past MaxStaleness.
-	s.stop()
-	waitFor(t, c, "the end of the session", func() bool { return c.Status().Node == "" })
-	c.logStatus()
-	clk.offset.Store(int64(time.Minute))
-	const unknown, again = "checks are answered Unknown", "real answers again"
-	waitFor(t, c, "the outage in the log", func() bool { return log.Count(unknown) > 0 })
-	c.logStatus()
+		// Stop the node, and move the clock past MaxStaleness.
+		s.stop()
+		waitFor(t, c, "the end of the session", func() bool { return c.Status().Node == "" })
+		c.logStatus()
+		clk.offset.Store(int64(time.Minute))
+		const unknown, again = "checks are answered Unknown", "real answers again"
+		waitFor(t, c, "the outage in the log", func() bool { return log.Count(unknown) > 0 })
+		c.logStatus()
 
-	newServer(t, s.addr)
-	waitFor(t, c, "the recovery in the log", func() bool { return log.Count(again) > 0 })
-	c.logStatus()
+		newServer(t, s.addr)
+		waitFor(t, c, "the recovery in the log", func() bool { return log.Count(again) > 0 })
+		c.logStatus()
 
-	for _, text := range []string{unknown, again, fmt.Sprint("no node can be reached: ", s.addr)} {
-		if n := log.Count(text); n != 1 {
-			t.Errorf("the log has %q %d times, want once:\n%s", text, n, &log)
+		for _, text := range []string{unknown, again, fmt.Sprint("no node can be reached: ", s.addr)} {
+			if n := log.Count(text); n != 1 {
+				t.Errorf("the log has %q %d times, want once:\n%s", text, n, &log)
+			}
 		}
-	}
+	})
 }

@@ -20,7 +20,7 @@ import (
 // Status().Filter, Doubts counts the filter hits and Asks the lookups.
 func filterClient(t *testing.T) *Client {
 	t.Helper()
-	s := newServer(t, "127.0.0.1:0")
+	s := newServer(t, anyPort)
 	s.revoke(t, denyOldTokens(t, 0, 3000)...)
 
 	c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
@@ -34,48 +34,54 @@ func filterClient(t *testing.T) *Client {
 // In Filter mode a token that hits the Bloom filter takes one lookup at a node, however often it is checked.
 func TestFilterHitIsLookedUpOnce(t *testing.T) {
 	t.Parallel()
-	c := filterClient(t)
+	inVirtualTime(t, func(t *testing.T) {
+		c := filterClient(t)
 
-	wantStatus(t, c, "old1", revocation.Revoked)
-	st := c.Status().Filter
-	if st.Asks != 1 {
-		t.Errorf("%d lookups after the first check of a token in the filter, want 1", st.Asks)
-	}
-	wantStatus(t, c, "old1", revocation.Revoked)
-	st = c.Status().Filter
-	if st.Asks != 1 || st.Doubts != 2 {
-		t.Errorf("Status().Filter after the second check = %+v, want 2 filter hits and still 1 lookup", st)
-	}
+		wantStatus(t, c, "old1", revocation.Revoked)
+		st := c.Status().Filter
+		if st.Asks != 1 {
+			t.Errorf("%d lookups after the first check of a token in the filter, want 1", st.Asks)
+		}
+		wantStatus(t, c, "old1", revocation.Revoked)
+		st = c.Status().Filter
+		if st.Asks != 1 || st.Doubts != 2 {
+			t.Errorf("Status().Filter after the second check = %+v, want 2 filter hits and still 1 lookup", st)
+		}
+	})
 }
 
 // Valid tokens hit the Bloom filter only by chance, so fewer than 1% of them take a lookup.
 func TestFilterDecidesMostValidTokensFromMemory(t *testing.T) {
 	t.Parallel()
-	c := filterClient(t)
+	inVirtualTime(t, func(t *testing.T) {
+		c := filterClient(t)
 
-	for i := range 2000 {
-		wantStatus(t, c, fmt.Sprintf("valid%d", i), revocation.Active)
-	}
-	if st := c.Status().Filter; st.Asks >= 20 {
-		t.Errorf("%d of 2000 valid tokens took a lookup, want fewer than 20", st.Asks)
-	}
+		for i := range 2000 {
+			wantStatus(t, c, fmt.Sprintf("valid%d", i), revocation.Active)
+		}
+		if st := c.Status().Filter; st.Asks >= 20 {
+			t.Errorf("%d of 2000 valid tokens took a lookup, want fewer than 20", st.Asks)
+		}
+	})
 }
 
 // A revocation that is made after the filter was built arrives by replication, and is decided from memory.
 func TestRevocationNewerThanFilterNeedsNoLookup(t *testing.T) {
 	t.Parallel()
-	c := filterClient(t)
+	inVirtualTime(t, func(t *testing.T) {
+		c := filterClient(t)
 
-	_, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "new"}, ExpiresAt(time.Now().Add(time.Hour)))
-	if err != nil {
-		t.Fatalf("Revoke: %v", err)
-	}
-	before := c.Status().Filter.Asks
-	wantStatus(t, c, "new", revocation.Revoked)
-	st := c.Status().Filter
-	if st.Asks != before || st.Recent != 1 {
-		t.Errorf("Status().Filter = %+v, want 1 recent record and still %d lookups", st, before)
-	}
+		_, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "new"}, ExpiresAt(time.Now().Add(time.Hour)))
+		if err != nil {
+			t.Fatalf("Revoke: %v", err)
+		}
+		before := c.Status().Filter.Asks
+		wantStatus(t, c, "new", revocation.Revoked)
+		st := c.Status().Filter
+		if st.Asks != before || st.Recent != 1 {
+			t.Errorf("Status().Filter = %+v, want 1 recent record and still %d lookups", st, before)
+		}
+	})
 }
 
 // In Filter mode the check of a valid token does not allocate. The test is not parallel, because it counts the
@@ -113,45 +119,50 @@ var validClaims = func() *revocation.Claims {
 // A record that arrives by replication counts at once, although a node's earlier answer for its fingerprint is cached.
 func TestNewRecordOverridesCachedLookup(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	user := parseMatch(t, "iss=i,sub=alice")
-	expires := time.Now().Add(time.Hour).UnixMilli()
-	s.revoke(t, revocation.Request{Action: revocation.Block, Match: user, ExpiresAt: expires})
-	c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
-	wantStatus(t, c, "t", revocation.Revoked) // looks the block up, and caches the answer
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		user := parseMatch(t, "iss=i,sub=alice")
+		expires := time.Now().Add(time.Hour).UnixMilli()
+		s.revoke(t, revocation.Request{Action: revocation.Block, Match: user, ExpiresAt: expires})
+		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
+		wantStatus(t, c, "t", revocation.Revoked) // looks the block up, and caches the answer
 
-	for range 5 {
-		if _, err := c.Unblock(t.Context(), Match{"iss": "i", "sub": "alice"}); err != nil {
-			t.Fatalf("Unblock: %v", err)
+		for range 5 {
+			if _, err := c.Unblock(t.Context(), Match{"iss": "i", "sub": "alice"}); err != nil {
+				t.Fatalf("Unblock: %v", err)
+			}
+			wantStatus(t, c, "t", revocation.Active)
+			until := ExpiresAt(time.Now().Add(time.Hour))
+			if _, err := c.Block(t.Context(), Match{"iss": "i", "sub": "alice"}, until); err != nil {
+				t.Fatalf("Block: %v", err)
+			}
+			wantStatus(t, c, "t", revocation.Revoked)
 		}
-		wantStatus(t, c, "t", revocation.Active)
-		until := ExpiresAt(time.Now().Add(time.Hour))
-		if _, err := c.Block(t.Context(), Match{"iss": "i", "sub": "alice"}, until); err != nil {
-			t.Fatalf("Block: %v", err)
-		}
-		wantStatus(t, c, "t", revocation.Revoked)
-	}
+	})
 }
 
 // While no node answers lookups, a token that hits the filter is Unknown, and other tokens are still decided from
 // memory. Lookups resume when the node answers again.
 func TestUnansweredFilterHitIsUnknown(t *testing.T) {
 	t.Parallel()
-	var dropLookups atomic.Bool
-	s := newServer(t, "127.0.0.1:0")
-	s.revoke(t, denyOldTokens(t, 0, 100)...)
-	c := openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 200 * time.Millisecond},
-		func(next http.RoundTripper) http.RoundTripper { return lookupBlackhole{next, &dropLookups} })
+	inVirtualTime(t, func(t *testing.T) {
+		var dropLookups atomic.Bool
+		s := newServer(t, anyPort)
+		s.revoke(t, denyOldTokens(t, 0, 100)...)
+		c := openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 200 * time.Millisecond},
+			func(next http.RoundTripper) http.RoundTripper { return lookupBlackhole{next, &dropLookups} })
 
-	dropLookups.Store(true)
-	if v := c.Check(aliceClaims(t, "old1")); v.Cause != revocation.CauseUnanswered || v.Status != revocation.Unknown {
-		t.Errorf("Check(token in the filter) = %s (%s), want Unknown with CauseUnanswered", v.Status, v.Cause)
-	}
-	wantStatus(t, c, "valid", revocation.Active)
+		dropLookups.Store(true)
+		v := c.Check(aliceClaims(t, "old1"))
+		if v.Cause != revocation.CauseUnanswered || v.Status != revocation.Unknown {
+			t.Errorf("Check(token in the filter) = %s (%s), want Unknown with CauseUnanswered", v.Status, v.Cause)
+		}
+		wantStatus(t, c, "valid", revocation.Active)
 
-	dropLookups.Store(false)
-	waitWithin(t, c, 10*time.Second, "a Revoked verdict", func() bool { // lookups pause for lookupBackoff
-		return c.Check(aliceClaims(t, "old1")).Status == revocation.Revoked
+		dropLookups.Store(false)
+		waitWithin(t, c, 10*time.Second, "a Revoked verdict", func() bool { // lookups pause for lookupBackoff
+			return c.Check(aliceClaims(t, "old1")).Status == revocation.Revoked
+		})
 	})
 }
 
@@ -177,176 +188,189 @@ func (d lookupBlackhole) CloseIdleConnections() {
 // tokens, while its filter is replaced again and again. So does a stand-in, which has no filter.
 func TestFilterModeAgreesWithFullMode(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0", func(*edge.Config) {})
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort, func(*edge.Config) {})
 
-	// draw returns a random write for one of 30 users or token ids.
-	random := rand.New(rand.NewPCG(1, 2))
-	draw := func() revocation.Request {
-		expires := time.Now().Add(time.Hour).UnixMilli()
-		name := func(claim string) string { return fmt.Sprintf("iss=i,%s=%d", claim, random.IntN(30)) }
-		switch random.IntN(6) {
-		case 0:
-			return revocation.Request{Match: parseMatch(t, name("jti")), ExpiresAt: expires}
-		case 1:
-			return revocation.Request{
-				Match: parseMatch(t, name("sub")), IssuedBefore: time.Now().UnixMilli() - random.Int64N(100_000),
+		// draw returns a random write for one of 30 users or token ids.
+		random := rand.New(rand.NewPCG(1, 2))
+		draw := func() revocation.Request {
+			expires := time.Now().Add(time.Hour).UnixMilli()
+			name := func(claim string) string { return fmt.Sprintf("iss=i,%s=%d", claim, random.IntN(30)) }
+			switch random.IntN(6) {
+			case 0:
+				return revocation.Request{Match: parseMatch(t, name("jti")), ExpiresAt: expires}
+			case 1:
+				return revocation.Request{
+					Match: parseMatch(t, name("sub")), IssuedBefore: time.Now().UnixMilli() - random.Int64N(100_000),
+				}
+			case 2:
+				return revocation.Request{
+					Action: revocation.Block, Match: parseMatch(t, name("sub")), ExpiresAt: expires,
+				}
+			case 3:
+				return revocation.Request{Action: revocation.Unblock, Match: parseMatch(t, name("sub"))}
+			case 4:
+				return revocation.Request{
+					Match: parseMatch(t, name("sub")), Keep: []revocation.Match{parseMatch(t, name("jti"))},
+				}
 			}
-		case 2:
-			return revocation.Request{Action: revocation.Block, Match: parseMatch(t, name("sub")), ExpiresAt: expires}
-		case 3:
-			return revocation.Request{Action: revocation.Unblock, Match: parseMatch(t, name("sub"))}
-		case 4:
 			return revocation.Request{
-				Match: parseMatch(t, name("sub")), Keep: []revocation.Match{parseMatch(t, name("jti"))},
+				Match: parseMatch(t, name("sub")), Below: &revocation.Below{Claim: "ver", Value: random.Int64N(5)},
 			}
 		}
-		return revocation.Request{
-			Match: parseMatch(t, name("sub")), Below: &revocation.Below{Claim: "ver", Value: random.Int64N(5)},
-		}
-	}
-
-	for range 60 {
-		s.revoke(t, draw())
-	}
-	full := openReady(t, Config{Addrs: []string{s.addr}})
-	filtered := openReady(t, Config{
-		Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second, refreshInterval: time.Hour,
-	})
-	standIn := full.newStandIn()
-	standIn.cfg.AskTimeout = 10 * time.Second
-	if err := standIn.initPlaceholder(); err != nil {
-		t.Fatalf("initPlaceholder: %v", err)
-	}
-	standIn.startGoroutines(t.Context())
-	defer standIn.Close()
-	if err := standIn.Ready(t.Context()); err != nil {
-		t.Fatalf("Ready: %v", err)
-	}
-
-	counts := map[revocation.Status]int{}
-	for round := range 40 {
-		for range 1 + random.IntN(4) {
+		write := func() {
 			s.revoke(t, draw())
+			time.Sleep(time.Millisecond) // so that the next write or filter is newer in virtual time too
 		}
 
-		// Replace the filter in every fifth round. A node hands out its last filter for ten times as long as building
-		// it took, so poll until there is a new one. Guarded is the jump-filtered time at which it was built.
-		if round%5 == 4 {
-			f, err := filtered.fetchFilterFrom(t.Context(), s.addr, time.Nanosecond)
-			for began := time.Now().UnixMilli(); err == nil && f.Guarded < began; {
-				time.Sleep(time.Millisecond) // between polls
-				f, err = filtered.fetchFilterFrom(t.Context(), s.addr, time.Nanosecond)
+		for range 60 {
+			write()
+		}
+		full := openReady(t, Config{Addrs: []string{s.addr}})
+		filtered := openReady(t, Config{
+			Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second, refreshInterval: time.Hour,
+		})
+		standIn := full.newStandIn()
+		standIn.cfg.AskTimeout = 10 * time.Second
+		if err := standIn.initPlaceholder(); err != nil {
+			t.Fatalf("initPlaceholder: %v", err)
+		}
+		standIn.startGoroutines(t.Context())
+		defer standIn.Close()
+		if err := standIn.Ready(t.Context()); err != nil {
+			t.Fatalf("Ready: %v", err)
+		}
+
+		counts := map[revocation.Status]int{}
+		for round := range 40 {
+			for range 1 + random.IntN(4) {
+				write()
 			}
-			if err != nil {
-				t.Fatalf("fetchFilterFrom: %v", err)
+
+			// Replace the filter in every fifth round. A node hands out its last filter for ten times as long as
+			// building it took, so poll until there is a new one. Guarded is the jump-filtered time at which it was
+			// built.
+			if round%5 == 4 {
+				f, err := filtered.fetchFilterFrom(t.Context(), s.addr, time.Nanosecond)
+				for began := time.Now().UnixMilli(); err == nil && f.Guarded < began; {
+					time.Sleep(time.Millisecond) // between polls
+					f, err = filtered.fetchFilterFrom(t.Context(), s.addr, time.Nanosecond)
+				}
+				if err != nil {
+					t.Fatalf("fetchFilterFrom: %v", err)
+				}
+				if err := filtered.replaceFilter(f); err != nil {
+					t.Fatalf("replaceFilter: %v", err)
+				}
 			}
-			if err := filtered.replaceFilter(f); err != nil {
-				t.Fatalf("replaceFilter: %v", err)
+
+			waitCaughtUp(t, full, s)
+			waitCaughtUp(t, filtered, s)
+			waitCaughtUp(t, standIn, s)
+			for range 40 {
+				now := time.Now().Unix()
+				const format = `{"iss":"i","sub":"%d","jti":"%d","ver":%d,"iat":%d,"exp":%d}`
+				token, err := revocation.ParseClaims(fmt.Appendf(nil, format,
+					random.IntN(60), random.IntN(60), random.IntN(8), now-random.Int64N(150), now+3600))
+				if err != nil {
+					t.Fatalf("revocation.ParseClaims: %v", err)
+				}
+				want, got := full.Check(token), filtered.Check(token)
+				if got.Status != want.Status || got.Cause != want.Cause {
+					t.Fatalf("round %d: Check in Filter mode = %s (%s), want %s (%s) as in Full mode; filter: %+v",
+						round, got.Status, got.Cause, want.Status, want.Cause, filtered.Status().Filter)
+				}
+				if got := standIn.Check(token); got.Status != want.Status || got.Cause != want.Cause {
+					t.Fatalf("round %d: Check on a stand-in = %s (%s), want %s (%s) as in Full mode",
+						round, got.Status, got.Cause, want.Status, want.Cause)
+				}
+				counts[want.Status]++
 			}
 		}
 
-		waitCaughtUp(t, full, s)
-		waitCaughtUp(t, filtered, s)
-		waitCaughtUp(t, standIn, s)
-		for range 40 {
-			now := time.Now().Unix()
-			const format = `{"iss":"i","sub":"%d","jti":"%d","ver":%d,"iat":%d,"exp":%d}`
-			token, err := revocation.ParseClaims(fmt.Appendf(nil, format,
-				random.IntN(60), random.IntN(60), random.IntN(8), now-random.Int64N(150), now+3600))
-			if err != nil {
-				t.Fatalf("revocation.ParseClaims: %v", err)
-			}
-			want, got := full.Check(token), filtered.Check(token)
-			if got.Status != want.Status || got.Cause != want.Cause {
-				t.Fatalf("round %d: Check in Filter mode = %s (%s), want %s (%s) as in Full mode; filter: %+v",
-					round, got.Status, got.Cause, want.Status, want.Cause, filtered.Status().Filter)
-			}
-			if got := standIn.Check(token); got.Status != want.Status || got.Cause != want.Cause {
-				t.Fatalf("round %d: Check on a stand-in = %s (%s), want %s (%s) as in Full mode",
-					round, got.Status, got.Cause, want.Status, want.Cause)
-			}
-			counts[want.Status]++
+		if counts[revocation.Active] < 100 || counts[revocation.Revoked] < 100 {
+			t.Errorf("the verdicts were %v, want at least 100 Active and 100 Revoked for a meaningful test", counts)
 		}
-	}
-
-	if counts[revocation.Active] < 100 || counts[revocation.Revoked] < 100 {
-		t.Errorf("the verdicts were %v, want at least 100 Active and 100 Revoked for a meaningful test", counts)
-	}
-	if st := filtered.Status().Filter; st.Refreshed != 8 || st.Recent > 20 {
-		t.Errorf("Status().Filter = %+v, want 8 refreshes and at most 20 recent records", st)
-	}
+		if st := filtered.Status().Filter; st.Refreshed != 8 || st.Recent > 20 {
+			t.Errorf("Status().Filter = %+v, want 8 refreshes and at most 20 recent records", st)
+		}
+	})
 }
 
 // The client fetches a new filter by itself when enough records have arrived, and loses no record in the switch.
 func TestFilterRefreshLosesNoRecord(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	s.revoke(t, denyOldTokens(t, 0, 500)...)
-	c := openReady(t, Config{
-		Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second,
-		refreshInterval: 20 * time.Millisecond, refreshThreshold: 100,
-	})
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		s.revoke(t, denyOldTokens(t, 0, 500)...)
+		c := openReady(t, Config{
+			Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second,
+			refreshInterval: 20 * time.Millisecond, refreshThreshold: 100,
+		})
 
-	// Keep revoking until the filter has been replaced twice. The pause between writes lets new filters keep up.
-	n := 500
-	err := wait.Poll(30*time.Second, 50*time.Millisecond, func() error {
-		st := c.Status().Filter
-		if st.Refreshed >= 2 {
-			return nil
+		// Keep revoking until the filter has been replaced twice. The pause between writes lets new filters keep up.
+		n := 500
+		err := wait.Poll(30*time.Second, 50*time.Millisecond, func() error {
+			st := c.Status().Filter
+			if st.Refreshed >= 2 {
+				return nil
+			}
+			s.revoke(t, denyOldTokens(t, n, 50)...)
+			n += 50
+			return fmt.Errorf("Status().Filter = %+v", st)
+		})
+		if err != nil {
+			t.Fatalf("%v after 30 s, want 2 refreshes", err)
 		}
-		s.revoke(t, denyOldTokens(t, n, 50)...)
-		n += 50
-		return fmt.Errorf("Status().Filter = %+v", st)
-	})
-	if err != nil {
-		t.Fatalf("%v after 30 s, want 2 refreshes", err)
-	}
 
-	waitCaughtUp(t, c, s)
-	for i := range n {
-		wantStatus(t, c, fmt.Sprintf("old%d", i), revocation.Revoked)
-	}
+		waitCaughtUp(t, c, s)
+		for i := range n {
+			wantStatus(t, c, fmt.Sprintf("old%d", i), revocation.Revoked)
+		}
+	})
 }
 
 // Concurrent checks that need the same fingerprint share one lookup.
 func TestConcurrentChecksShareOneLookup(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	s.revoke(t, denyOldTokens(t, 0, 10)...)
-	var gate atomic.Bool
-	c := openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second},
-		func(next http.RoundTripper) http.RoundTripper { return lookupGate{next, &gate} })
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		s.revoke(t, denyOldTokens(t, 0, 10)...)
+		var gate atomic.Bool
+		c := openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second},
+			func(next http.RoundTripper) http.RoundTripper { return lookupGate{next, &gate} })
 
-	// Hold the lookup back until all 20 checks have hit the filter.
-	gate.Store(true)
-	token := aliceClaims(t, "old1")
-	var wg sync.WaitGroup
-	for range 20 {
-		wg.Go(func() {
-			if v := c.Check(token); v.Status != revocation.Revoked {
-				t.Errorf("Check = %s (%s), want Revoked", v.Status, v.Cause)
-			}
-		})
-	}
-	waitFor(t, c, "20 filter hits", func() bool { return c.filterHits.Load() >= 20 })
-	gate.Store(false)
-	wg.Wait()
+		// Hold the lookup back until all 20 checks have hit the filter.
+		gate.Store(true)
+		token := aliceClaims(t, "old1")
+		var wg sync.WaitGroup
+		for range 20 {
+			wg.Go(func() {
+				if v := c.Check(token); v.Status != revocation.Revoked {
+					t.Errorf("Check = %s (%s), want Revoked", v.Status, v.Cause)
+				}
+			})
+		}
+		waitFor(t, c, "20 filter hits", func() bool { return c.filterHits.Load() >= 20 })
+		gate.Store(false)
+		wg.Wait()
 
-	// A check may miss the cache just before another check's answer arrives. It must then use that answer too.
-	late := &filterQuery{filtered: c.data.Load().filtered, known: map[revocation.Fingerprint]answer{}}
-	for f := range late.filtered.answers {
-		late.missing = append(late.missing, f)
-	}
-	if len(late.missing) != 1 {
-		t.Fatalf("%d answers are cached, want 1", len(late.missing))
-	}
-	if ok := c.lookUpMissing(late); !ok || len(late.known) != 1 {
-		t.Errorf("lookUpMissing = %t with %d answers, want true with 1", ok, len(late.known))
-	}
+		// A check may miss the cache just before another check's answer arrives. It must then use that answer too.
+		late := &filterQuery{filtered: c.data.Load().filtered, known: map[revocation.Fingerprint]answer{}}
+		for f := range late.filtered.answers {
+			late.missing = append(late.missing, f)
+		}
+		if len(late.missing) != 1 {
+			t.Fatalf("%d answers are cached, want 1", len(late.missing))
+		}
+		if ok := c.lookUpMissing(late); !ok || len(late.known) != 1 {
+			t.Errorf("lookUpMissing = %t with %d answers, want true with 1", ok, len(late.known))
+		}
 
-	if st := c.Status().Filter; st.Asks != 1 {
-		t.Errorf("%d lookups for one fingerprint, want 1", st.Asks)
-	}
+		if st := c.Status().Filter; st.Asks != 1 {
+			t.Errorf("%d lookups for one fingerprint, want 1", st.Asks)
+		}
+	})
 }
 
 // lookupGate is a transport that holds lookups back while closed is set.
@@ -370,77 +394,81 @@ func (d lookupGate) CloseIdleConnections() {
 // too stale, or has never caught up with a quorum, the verdict is Unknown instead of Active.
 func TestLookupFromStaleNodeIsNotActive(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	s.revoke(t, denyOldTokens(t, 0, 10)...)
-	c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		s.revoke(t, denyOldTokens(t, 0, 10)...)
+		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
 
-	// Find the fingerprint that a check of this token has to look up. The high notBefore rules out cached answers.
-	token := aliceClaims(t, "old1")
-	h := c.data.Load()
-	q := &filterQuery{filtered: h.filtered, notBefore: 1 << 62, known: map[revocation.Fingerprint]answer{}}
-	h.table.CheckWith(token, c.now.Load(), q)
-	if len(q.missing) != 1 {
-		t.Fatalf("the check needs %d lookups, want 1", len(q.missing))
-	}
+		// Find the fingerprint that a check of this token has to look up. The high notBefore rules out cached answers.
+		token := aliceClaims(t, "old1")
+		h := c.data.Load()
+		q := &filterQuery{filtered: h.filtered, notBefore: 1 << 62, known: map[revocation.Fingerprint]answer{}}
+		h.table.CheckWith(token, c.now.Load(), q)
+		if len(q.missing) != 1 {
+			t.Fatalf("the check needs %d lookups, want 1", len(q.missing))
+		}
 
-	for _, tt := range []struct {
-		age    time.Duration // the node's staleness; negative: it has never caught up
-		status revocation.Status
-	}{
-		{0, revocation.Active},
-		{29 * time.Second, revocation.Active},
-		{31 * time.Second, revocation.Unknown}, // MaxStaleness is 30 s
-		{-1, revocation.Unknown},
-	} {
-		// Plant a cached answer that says "no record". quorum and all are when its node last heard from a majority and
-		// from all voters, and math.MinInt64 means never.
-		mono := c.elapsed.Mono()
-		a := answer{holding: revocation.Absent, asked: mono, quorum: mono - tt.age, all: math.MinInt64}
-		if tt.age < 0 {
-			a.quorum = math.MinInt64
-		}
-		h.filtered.mu.Lock()
-		h.filtered.answers[q.missing[0]] = a
-		h.filtered.mu.Unlock()
+		for _, tt := range []struct {
+			age    time.Duration // the node's staleness; negative: it has never caught up
+			status revocation.Status
+		}{
+			{0, revocation.Active},
+			{29 * time.Second, revocation.Active},
+			{31 * time.Second, revocation.Unknown}, // MaxStaleness is 30 s
+			{-1, revocation.Unknown},
+		} {
+			// Plant a cached answer that says "no record". quorum and all are when its node last heard from a majority
+			// and from all voters, and math.MinInt64 means never.
+			mono := c.elapsed.Mono()
+			a := answer{holding: revocation.Absent, asked: mono, quorum: mono - tt.age, all: math.MinInt64}
+			if tt.age < 0 {
+				a.quorum = math.MinInt64
+			}
+			h.filtered.mu.Lock()
+			h.filtered.answers[q.missing[0]] = a
+			h.filtered.mu.Unlock()
 
-		v := c.Check(token)
-		if v.Status != tt.status || v.Age < tt.age {
-			t.Errorf("node staleness %s: Check = %s with age %s, want %s and at least that age",
-				tt.age, v.Status, v.Age, tt.status)
+			v := c.Check(token)
+			if v.Status != tt.status || v.Age < tt.age {
+				t.Errorf("node staleness %s: Check = %s with age %s, want %s and at least that age",
+					tt.age, v.Status, v.Age, tt.status)
+			}
+			if tt.status == revocation.Unknown && v.Cause != revocation.CauseUnanswered {
+				t.Errorf("node staleness %s: Check has the cause %s, want CauseUnanswered", tt.age, v.Cause)
+			}
+			if v := c.CheckFresh(token, CheckOptions{Freshness: All}); v.Status == revocation.Active {
+				t.Errorf("node staleness %s: CheckFresh(All) = Active, want Unknown", tt.age)
+			}
 		}
-		if tt.status == revocation.Unknown && v.Cause != revocation.CauseUnanswered {
-			t.Errorf("node staleness %s: Check has the cause %s, want CauseUnanswered", tt.age, v.Cause)
-		}
-		if v := c.CheckFresh(token, CheckOptions{Freshness: All}); v.Status == revocation.Active {
-			t.Errorf("node staleness %s: CheckFresh(All) = Active, want Unknown", tt.age)
-		}
-	}
+	})
 }
 
 // A policy that arrives while a new filter is being prepared stays in force after the switch.
 func TestFilterRefreshKeepsNewPolicy(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter})
-	waitCaughtUp(t, c, s)
-	f, err := c.fetchFilter(t.Context(), 0)
-	if err != nil {
-		t.Fatalf("fetchFilter: %v", err)
-	}
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter})
+		waitCaughtUp(t, c, s)
+		f, err := c.fetchFilter(t.Context(), 0)
+		if err != nil {
+			t.Fatalf("fetchFilter: %v", err)
+		}
 
-	// Set the policy on the table only, as if it had arrived after the next table's configuration was read.
-	policy := revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: time.Minute}}
-	if err := policy.Validate(); err != nil {
-		t.Fatalf("Validate: %v", err)
-	}
-	c.data.Load().table.SetPolicy(&policy)
+		// Set the policy on the table only, as if it had arrived after the next table's configuration was read.
+		policy := revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: time.Minute}}
+		if err := policy.Validate(); err != nil {
+			t.Fatalf("Validate: %v", err)
+		}
+		c.data.Load().table.SetPolicy(&policy)
 
-	if err := c.replaceFilter(f); err != nil {
-		t.Fatalf("replaceFilter: %v", err)
-	}
-	if got := c.data.Load().table.Policy().Default.MaxTokenLifetime; got != time.Minute {
-		t.Errorf("MaxTokenLifetime after replaceFilter = %s, want %s", got, time.Minute)
-	}
+		if err := c.replaceFilter(f); err != nil {
+			t.Fatalf("replaceFilter: %v", err)
+		}
+		if got := c.data.Load().table.Policy().Default.MaxTokenLifetime; got != time.Minute {
+			t.Errorf("MaxTokenLifetime after replaceFilter = %s, want %s", got, time.Minute)
+		}
+	})
 }
 
 // Without the answer of a fresh node, a token that hits the filter is refused whatever Config.OnUnknown says, because
@@ -469,36 +497,40 @@ func TestFilterMatchNeverFailsOpen(t *testing.T) {
 		for policyName, policy := range map[string]Policy{"Allow": Allow(), "DenyAfter": DenyAfter(time.Hour)} {
 			t.Run(name+"/"+policyName, func(t *testing.T) {
 				t.Parallel()
-				s := newServer(t, "127.0.0.1:0")
+				inVirtualTime(t, func(t *testing.T) {
+					s := newServer(t, anyPort)
 
-				// The filter holds the token id old1 and the user bob. His later login is valid, but hits the filter.
-				cutoff := time.Now().Add(-time.Minute).UnixMilli()
-				s.revoke(t, append(denyOldTokens(t, 0, 100),
-					revocation.Request{Match: parseMatch(t, "iss=i,sub=bob"), IssuedBefore: cutoff})...)
-				later := userClaims(t, "bob", "new")
-				if v := s.node.Check(later); v.Status != revocation.Active {
-					t.Fatalf("Check(later login) on the node = %s, want Active", v.Status)
-				}
+					// The filter holds the token id old1 and the user bob. His later login is valid, but hits the
+					// filter.
+					cutoff := time.Now().Add(-time.Minute).UnixMilli()
+					s.revoke(t, append(denyOldTokens(t, 0, 100),
+						revocation.Request{Match: parseMatch(t, "iss=i,sub=bob"), IssuedBefore: cutoff})...)
+					later := userClaims(t, "bob", "new")
+					if v := s.node.Check(later); v.Status != revocation.Active {
+						t.Fatalf("Check(later login) on the node = %s, want Active", v.Status)
+					}
 
-				c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, OnUnknown: policy})
-				fault(c, s)
+					c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, OnUnknown: policy})
+					fault(c, s)
 
-				for _, matched := range []*revocation.Claims{userClaims(t, "ann", "old1"), later} {
-					for api, err := range map[string]error{
-						"Allow":        c.Allow(matched),
-						"AllowContext": c.AllowContext(t.Context(), matched),
-						"CheckBatch":   c.Decide(c.CheckBatch(nil, []*revocation.Claims{matched})[0]),
-						"CheckFresh":   c.Decide(c.CheckFresh(matched, CheckOptions{MaxStaleness: time.Nanosecond})),
-					} {
-						if !errors.Is(err, ErrUnknown) {
-							t.Errorf("%s(token that hits the filter) = %v, want ErrUnknown", api, err)
+					strict := CheckOptions{MaxStaleness: time.Nanosecond}
+					for _, matched := range []*revocation.Claims{userClaims(t, "ann", "old1"), later} {
+						for api, err := range map[string]error{
+							"Allow":        c.Allow(matched),
+							"AllowContext": c.AllowContext(t.Context(), matched),
+							"CheckBatch":   c.Decide(c.CheckBatch(nil, []*revocation.Claims{matched})[0]),
+							"CheckFresh":   c.Decide(c.CheckFresh(matched, strict)),
+						} {
+							if !errors.Is(err, ErrUnknown) {
+								t.Errorf("%s(token that hits the filter) = %v, want ErrUnknown", api, err)
+							}
 						}
 					}
-				}
 
-				if err := c.Allow(userClaims(t, "ann", "valid")); err != nil && policy == Allow() {
-					t.Errorf("Allow(token that misses the filter) = %v, want nil with the policy Allow", err)
-				}
+					if err := c.Allow(userClaims(t, "ann", "valid")); err != nil && policy == Allow() {
+						t.Errorf("Allow(token that misses the filter) = %v, want nil with the policy Allow", err)
+					}
+				})
 			})
 		}
 	}

@@ -21,7 +21,7 @@ func openWithoutWaiting(t *testing.T, cfg Config, beforeSession func(context.Con
 	if beforeSession != nil {
 		hooks.Transport = func(next http.RoundTripper) http.RoundTripper { return sessionGate{next, beforeSession} }
 	}
-	c, err := Open(clientapi.WithHooks(t.Context(), hooks), cfg)
+	c, err := openClient(clientapi.WithHooks(t.Context(), hooks), cfg)
 	if err != nil {
 		t.Fatalf("Open: %v", err)
 	}
@@ -54,44 +54,46 @@ func hangUntilCancelled(ctx context.Context) error {
 // particular, a client that fails open accepts no revoked token at its start.
 func TestFirstChecksWaitForFirstSync(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	after := WithAfter(t.Context(), s.revoke(t, denyOldTokens(t, 0, 1)...))
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		after := WithAfter(t.Context(), s.revoke(t, denyOldTokens(t, 0, 1)...))
 
-	type claimSet = *revocation.Claims
-	calls := map[string]func(*Client, claimSet) error{
-		"Allow":        (*Client).Allow,
-		"AllowContext": func(c *Client, k claimSet) error { return c.AllowContext(t.Context(), k) },
-		"WithAfter":    func(c *Client, k claimSet) error { return c.AllowContext(after, k) },
-		"CheckFresh":   func(c *Client, k claimSet) error { return c.Decide(c.CheckFresh(k, CheckOptions{})) },
-		"CheckBatch":   func(c *Client, k claimSet) error { return c.Decide(c.CheckBatch(nil, []claimSet{k})[0]) },
-	}
-
-	for name, cfg := range map[string]Config{
-		"full": {}, "filter": {Mode: Filter, AskTimeout: 10 * time.Second}, "fail open": {OnUnknown: Allow()},
-	} {
-		cfg.Addrs = []string{s.addr}
-		cfg.Store.Heap = true // with one shard, this makes the many clients cheap to open
-		cfg.Store.Shards = 1
-		cfg.firstSyncWait = time.Minute // the speed of the machine must not matter
-
-		// The checks race with the sync, so try many clients.
-		for range 20 {
-			c := openWithoutWaiting(t, cfg, nil)
-			var checks sync.WaitGroup
-			for call, allow := range calls {
-				for id, want := range map[string]error{"good": nil, "old0": ErrRevoked} {
-					token := aliceClaims(t, id)
-					checks.Go(func() {
-						if err := allow(c, token); !errors.Is(err, want) {
-							t.Errorf("%s: %s(%s) = %v, want %v", name, call, id, err, want)
-						}
-					})
-				}
-			}
-			checks.Wait()
-			_ = c.Close()
+		type claimSet = *revocation.Claims
+		calls := map[string]func(*Client, claimSet) error{
+			"Allow":        (*Client).Allow,
+			"AllowContext": func(c *Client, k claimSet) error { return c.AllowContext(t.Context(), k) },
+			"WithAfter":    func(c *Client, k claimSet) error { return c.AllowContext(after, k) },
+			"CheckFresh":   func(c *Client, k claimSet) error { return c.Decide(c.CheckFresh(k, CheckOptions{})) },
+			"CheckBatch":   func(c *Client, k claimSet) error { return c.Decide(c.CheckBatch(nil, []claimSet{k})[0]) },
 		}
-	}
+
+		for name, cfg := range map[string]Config{
+			"full": {}, "filter": {Mode: Filter, AskTimeout: 10 * time.Second}, "fail open": {OnUnknown: Allow()},
+		} {
+			cfg.Addrs = []string{s.addr}
+			cfg.Store.Heap = true // with one shard, this makes the many clients cheap to open
+			cfg.Store.Shards = 1
+			cfg.firstSyncWait = time.Minute // the speed of the machine must not matter
+
+			// The checks race with the sync, so try many clients.
+			for range 20 {
+				c := openWithoutWaiting(t, cfg, nil)
+				var checks sync.WaitGroup
+				for call, allow := range calls {
+					for id, want := range map[string]error{"good": nil, "old0": ErrRevoked} {
+						token := aliceClaims(t, id)
+						checks.Go(func() {
+							if err := allow(c, token); !errors.Is(err, want) {
+								t.Errorf("%s: %s(%s) = %v, want %v", name, call, id, err, want)
+							}
+						})
+					}
+				}
+				checks.Wait()
+				_ = c.Close()
+			}
+		}
+	})
 }
 
 // If the first sync never ends, checks wait only during the first second after Open. A check with a context waits for
@@ -135,7 +137,9 @@ func TestFirstSyncWaitIsBounded(t *testing.T) {
 // node. A client that finds its node later is already serving requests, and must not stall them.
 func TestChecksDoNotWaitWithoutASession(t *testing.T) {
 	t.Parallel()
-	cfg := Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}, OnUnknown: Allow(), firstSyncWait: time.Hour}
+	newConfig := func(t *testing.T) Config {
+		return Config{Addrs: []string{newServer(t, anyPort).addr}, OnUnknown: Allow(), firstSyncWait: time.Hour}
+	}
 	expectNoWait := func(t *testing.T, c *Client, when string) {
 		t.Helper()
 		if c.firstSync.Load() != nil { // checks wait only while this is set
@@ -144,26 +148,33 @@ func TestChecksDoNotWaitWithoutASession(t *testing.T) {
 	}
 
 	t.Run("the session has failed", func(t *testing.T) {
-		c := openWithoutWaiting(t, cfg, func(context.Context) error { return errors.New("connection refused") })
-		waitFor(t, c, "a failed session", func() bool { return c.Status().LastError != nil })
-		expectNoWait(t, c, "after a failed session")
+		inVirtualTime(t, func(t *testing.T) {
+			refuse := func(context.Context) error { return errors.New("connection refused") }
+			c := openWithoutWaiting(t, newConfig(t), refuse)
+			waitFor(t, c, "a failed session", func() bool { return c.Status().LastError != nil })
+			expectNoWait(t, c, "after a failed session")
+		})
 	})
 
 	t.Run("the client is closed", func(t *testing.T) {
-		c := openWithoutWaiting(t, cfg, hangUntilCancelled)
-		_ = c.Close()
-		expectNoWait(t, c, "after Close")
+		inVirtualTime(t, func(t *testing.T) {
+			c := openWithoutWaiting(t, newConfig(t), hangUntilCancelled)
+			_ = c.Close()
+			expectNoWait(t, c, "after Close")
+		})
 	})
 
 	t.Run("Open has reached no node", func(t *testing.T) {
-		n := &network{to: cfg.Addrs[0]}
-		n.down.Store(cfg.Addrs[0], true)
-		cfg := cfg
-		cfg.Dial = n.dial
-		c := openWithoutWaiting(t, cfg, hangUntilCancelled)
-		expectNoWait(t, c, "without a node")
-		n.down.Clear()
-		waitFor(t, c, "a node", c.initialized.Load)
-		expectNoWait(t, c, "for a node that is found after Open")
+		inVirtualTime(t, func(t *testing.T) {
+			cfg := newConfig(t)
+			n := &network{to: cfg.Addrs[0]}
+			n.down.Store(cfg.Addrs[0], true)
+			cfg.Dial = n.dial
+			c := openWithoutWaiting(t, cfg, hangUntilCancelled)
+			expectNoWait(t, c, "without a node")
+			n.down.Clear()
+			waitFor(t, c, "a node", c.initialized.Load)
+			expectNoWait(t, c, "for a node that is found after Open")
+		})
 	})
 }

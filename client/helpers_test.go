@@ -33,7 +33,7 @@ import (
 
 // TestMain prepares the process for the tests, and fails if they leak goroutines.
 func TestMain(m *testing.M) {
-	// These tests mostly wait for real timeouts, so more of them can run at once than there are cores.
+	// In real time these tests mostly wait, so more of them can run at once than there are cores.
 	// This only changes the default: -parallel is parsed later.
 	if err := flag.Set("test.parallel", "8"); err != nil {
 		panic(err)
@@ -47,7 +47,7 @@ func TestMain(m *testing.M) {
 	os.Exit(leaktest.Run(m))
 }
 
-// server is a single in-memory node with its API on a local port.
+// server is a single in-memory node with its API at addr.
 type server struct {
 	node *node.Node
 	addr string
@@ -78,6 +78,9 @@ func newServerWith(t *testing.T, addr string, nodeCfg node.Config, change ...fun
 	if nodeCfg.Dir == "" {
 		nodeCfg.Durability = node.DurabilityMemory
 	}
+	if nodeCfg.Clock == nil {
+		nodeCfg.Clock = testClock()
+	}
 	n, err := node.New(nodeCfg)
 	if err != nil {
 		t.Fatalf("node.New: %v", err)
@@ -91,7 +94,7 @@ func newServerWith(t *testing.T, addr string, nodeCfg node.Config, change ...fun
 		t.Fatalf("token.NewVerifier: %v", err)
 	}
 
-	cfg := edge.Config{Node: n, Verifier: verifier, AnyIssuer: true}
+	cfg := edge.Config{Node: n, Verifier: verifier, AnyIssuer: true, Clock: testClock()}
 	cfg.Identity = func() *revokdv1.IdentityResponse { return &revokdv1.IdentityResponse{FingerprintKey: key[:]} }
 	for _, f := range change {
 		f(&cfg)
@@ -101,16 +104,13 @@ func newServerWith(t *testing.T, addr string, nodeCfg node.Config, change ...fun
 		t.Fatalf("edge.New: %v", err)
 	}
 
-	ln, err := net.Listen("tcp", addr)
-	if err != nil {
-		t.Fatalf("net.Listen: %v", err)
-	}
+	ln, addr := listen(t, addr)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 2)
 	go func() { ended <- n.Run(ctx) }()
 	go func() { ended <- s.Serve(ctx, ln) }()
 
-	sv := &server{node: n, addr: ln.Addr().String(), api: s, written: make(map[replication.OriginID]uint64)}
+	sv := &server{node: n, addr: addr, api: s, written: make(map[replication.OriginID]uint64)}
 	stopped := false
 	sv.stop = func() {
 		if stopped {
@@ -162,6 +162,11 @@ func (s *server) revoke(t testing.TB, list ...revocation.Request) (after string)
 	return after
 }
 
+// openClient is Open for a test that may run in virtual time.
+func openClient(ctx context.Context, cfg Config) (*Client, error) {
+	return Open(ctx, withTestDefaults(cfg))
+}
+
 // openReady opens a client, waits until it is ready, and closes it when the test ends.
 func openReady(t testing.TB, cfg Config) *Client {
 	t.Helper()
@@ -177,7 +182,7 @@ func openWrapped(t testing.TB, cfg Config, wrap func(http.RoundTripper) http.Rou
 
 	// After a slow start, a stand-in would call wrap too, and leave its closed transport in the test's wrapper.
 	hooks := clientapi.Hooks{Clock: cfg.clock, Transport: wrap, NoStandIn: wrap != nil}
-	c, err := Open(clientapi.WithHooks(ctx, hooks), cfg)
+	c, err := openClient(clientapi.WithHooks(ctx, hooks), cfg)
 	if err != nil {
 		t.Fatalf("Open: %v", err)
 	}
@@ -195,6 +200,7 @@ func openWrapped(t testing.TB, cfg Config, wrap func(http.RoundTripper) http.Rou
 
 // unopenedClient returns a client that has no addresses and runs nothing.
 func unopenedClient(t *testing.T, cfg Config) *Client {
+	cfg = withTestDefaults(cfg)
 	cfg.Addrs = []string{"127.0.0.1:1"}
 	if err := cfg.validate(); err != nil {
 		t.Fatalf("validate: %v", err)
@@ -354,7 +360,7 @@ func (n *network) dial(ctx context.Context, network, addr string) (net.Conn, err
 	if _, down := n.down.Load(addr); down {
 		return nil, errors.New("connection refused")
 	}
-	c, err := new(net.Dialer).DialContext(ctx, network, n.to)
+	c, err := dialServer(ctx, network, n.to)
 	if err != nil {
 		return nil, err
 	}

@@ -39,7 +39,7 @@ type delayedConn struct {
 }
 
 func (l *delayingNetwork) dial(ctx context.Context, network, _ string) (net.Conn, error) {
-	c, err := new(net.Dialer).DialContext(ctx, network, l.to)
+	c, err := dialServer(ctx, network, l.to)
 	if err != nil {
 		return nil, err
 	}
@@ -109,27 +109,29 @@ func (l *delayingNetwork) deliver(t *testing.T) {
 // later cutoff would revoke the user's next login.
 func TestLateLogoutAttemptDoesNotRevokeNextLogin(t *testing.T) {
 	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		// A logout takes two requests: one asks for the node's time, and the next carries that time. Delay each in
+		// turn.
+		for skip := range 2 {
+			s, user := newServer(t, anyPort), fmt.Sprint("late-user-", skip)
+			l := &delayingNetwork{to: s.addr, marker: user, skip: skip}
+			c := openReady(t, Config{Addrs: threeNodes, Dial: l.dial})
+			if _, err := c.LogoutUser(t.Context(), Who{Issuer: "i", User: user}); err != nil {
+				t.Fatalf("LogoutUser: %v", err)
+			}
 
-	// A logout takes two requests: one asks for the node's time, and the next carries that time. Delay each in turn.
-	for skip := range 2 {
-		s, user := newServer(t, "127.0.0.1:0"), fmt.Sprint("late-user-", skip)
-		l := &delayingNetwork{to: s.addr, marker: user, skip: skip}
-		c := openReady(t, Config{Addrs: threeNodes, Dial: l.dial})
-		if _, err := c.LogoutUser(t.Context(), Who{Issuer: "i", User: user}); err != nil {
-			t.Fatalf("LogoutUser: %v", err)
-		}
+			// The user logs in again, and then the delayed attempt arrives.
+			login := signToken(t, issuerSecret, jwt.MapClaims{"sub": user, "iat": time.Now().Unix()})
+			time.Sleep(time.Millisecond) // so that a cutoff from now on would cover the login
+			l.deliver(t)
 
-		// The user logs in again, and then the delayed attempt arrives.
-		login := signToken(t, issuerSecret, jwt.MapClaims{"sub": user, "iat": time.Now().Unix()})
-		time.Sleep(time.Millisecond) // so that a cutoff from now on would cover the login
-		l.deliver(t)
-
-		claims, err := token.ParseUnverified(login)
-		if err != nil {
-			t.Fatalf("ParseUnverified: %v", err)
+			claims, err := token.ParseUnverified(login)
+			if err != nil {
+				t.Fatalf("ParseUnverified: %v", err)
+			}
+			if v := s.node.Check(claims); v.Status != revocation.Active {
+				t.Errorf("Check(next login) after the late request %d = %s, want Active", skip, v.Status)
+			}
 		}
-		if v := s.node.Check(claims); v.Status != revocation.Active {
-			t.Errorf("Check(next login) after the late request %d = %s, want Active", skip, v.Status)
-		}
-	}
+	})
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -25,173 +24,186 @@ import (
 // call.
 func TestLogoutRevokesExactlyItsScope(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
 
-	// Each case has its own user with four tokens: the access token A and the refresh token R of this device, O on
-	// another device, and N from the next login.
-	type call func(access, refresh, user string) (Receipt, error)
-	cases := map[string]struct {
-		call
-		revoked string // the letters of the tokens that must be revoked
-	}{
-		"session": {func(a, r, _ string) (Receipt, error) {
-			return c.Logout(ctx, a, RefreshToken(r), Reason("typo"))
-		}, "AR"},
-		"everywhere": {func(a, _, _ string) (Receipt, error) {
-			return c.LogoutEverywhere(ctx, a, Because(revocation.ReasonPasswordChanged))
-		}, "ARO"},
-		"others": {func(a, r, _ string) (Receipt, error) {
-			return c.LogoutOtherDevices(ctx, a, RefreshToken(r))
-		}, "O"},
-		"user": {func(_, _, u string) (Receipt, error) {
-			return c.LogoutUser(ctx, Who{Issuer: "i", User: u})
-		}, "ARO"},
-	}
+		// Each case has its own user with four tokens: the access token A and the refresh token R of this device, O on
+		// another device, and N from the next login.
+		type call func(access, refresh, user string) (Receipt, error)
+		cases := map[string]struct {
+			call
+			revoked string // the letters of the tokens that must be revoked
+		}{
+			"session": {func(a, r, _ string) (Receipt, error) {
+				return c.Logout(ctx, a, RefreshToken(r), Reason("typo"))
+			}, "AR"},
+			"everywhere": {func(a, _, _ string) (Receipt, error) {
+				return c.LogoutEverywhere(ctx, a, Because(revocation.ReasonPasswordChanged))
+			}, "ARO"},
+			"others": {func(a, r, _ string) (Receipt, error) {
+				return c.LogoutOtherDevices(ctx, a, RefreshToken(r))
+			}, "O"},
+			"user": {func(_, _, u string) (Receipt, error) {
+				return c.LogoutUser(ctx, Who{Issuer: "i", User: u})
+			}, "ARO"},
+		}
 
-	// The cases run at the same time, so that they share the wait for the next whole second.
-	ended := make(chan struct{})
-	for user, tt := range cases {
-		go func() {
-			defer func() { ended <- struct{}{} }()
-			tokens := map[rune]string{}
-			for _, name := range "ARO" {
-				tokens[name] = signToken(t, issuerSecret, jwt.MapClaims{"sub": user, "jti": user + string(name)})
-			}
-			if r, err := tt.call(tokens['A'], tokens['R'], user); err != nil || r.Outcome != "revoked" {
-				t.Errorf("%s: the logout = %+v, %v, want the outcome revoked", user, r, err)
-			}
-
-			tokens['N'] = signToken(t, issuerSecret, jwt.MapClaims{"sub": user, "iat": time.Now().Unix()})
-			for name, raw := range tokens {
-				want := revocation.Active
-				if strings.ContainsRune(tt.revoked, name) {
-					want = revocation.Revoked
+		// The cases run at the same time, so that they share the wait for the next whole second.
+		ended := make(chan struct{})
+		for user, tt := range cases {
+			go func() {
+				defer func() { ended <- struct{}{} }()
+				tokens := map[rune]string{}
+				for _, name := range "ARO" {
+					tokens[name] = signToken(t, issuerSecret, jwt.MapClaims{"sub": user, "jti": user + string(name)})
 				}
-				if claims, err := token.ParseUnverified(raw); err != nil {
-					t.Errorf("ParseUnverified: %v", err)
-				} else if got := c.Check(claims).Status; got != want {
-					t.Errorf("%s: Check(%c) = %s, want %s", user, name, got, want)
+				if r, err := tt.call(tokens['A'], tokens['R'], user); err != nil || r.Outcome != "revoked" {
+					t.Errorf("%s: the logout = %+v, %v, want the outcome revoked", user, r, err)
 				}
-			}
-		}()
-	}
-	for range cases {
-		<-ended
-	}
+
+				tokens['N'] = signToken(t, issuerSecret, jwt.MapClaims{"sub": user, "iat": time.Now().Unix()})
+				for name, raw := range tokens {
+					want := revocation.Active
+					if strings.ContainsRune(tt.revoked, name) {
+						want = revocation.Revoked
+					}
+					if claims, err := token.ParseUnverified(raw); err != nil {
+						t.Errorf("ParseUnverified: %v", err)
+					} else if got := c.Check(claims).Status; got != want {
+						t.Errorf("%s: Check(%c) = %s, want %s", user, name, got, want)
+					}
+				}
+			}()
+		}
+		for range cases {
+			<-ended
+		}
+	})
 }
 
 // A refresh token that is not a JWT fails the call, but the access token is revoked nevertheless.
 func TestLogoutWithOpaqueRefreshTokenRevokesAccessToken(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
 
-	raw := signToken(t, issuerSecret, jwt.MapClaims{"jti": "partial"})
-	_, err := c.Logout(ctx, raw, RefreshToken("opaque"))
-	if kindOf(err) != "malformed" {
-		t.Errorf("Logout with an opaque refresh token = %v, want the kind malformed", err)
-	}
+		raw := signToken(t, issuerSecret, jwt.MapClaims{"jti": "partial"})
+		_, err := c.Logout(ctx, raw, RefreshToken("opaque"))
+		if kindOf(err) != "malformed" {
+			t.Errorf("Logout with an opaque refresh token = %v, want the kind malformed", err)
+		}
 
-	// Check the very token that was logged out: one with so short a jti is revoked only together with its times.
-	claims, err := token.ParseUnverified(raw)
-	if err != nil {
-		t.Fatalf("ParseUnverified: %v", err)
-	}
-	if v := c.Check(claims); v.Status != revocation.Revoked {
-		t.Errorf("Check(access token of that logout) = %s, want Revoked", v.Status)
-	}
+		// Check the very token that was logged out: one with so short a jti is revoked only together with its times.
+		claims, err := token.ParseUnverified(raw)
+		if err != nil {
+			t.Fatalf("ParseUnverified: %v", err)
+		}
+		if v := c.Check(claims); v.Status != revocation.Revoked {
+			t.Errorf("Check(access token of that logout) = %s, want Revoked", v.Status)
+		}
+	})
 }
 
 // A logout that names no user, or whose token is malformed, fails with an error whose kind says so.
 func TestLogoutRefusesInvalidTarget(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
 
-	if _, err := c.LogoutUser(ctx, Who{Tenant: "t"}); kindOf(err) != "missing" {
-		t.Errorf("LogoutUser without a user = %v, want the kind missing", err)
-	}
-	if _, err := c.Logout(ctx, "\xff"); kindOf(err) != "malformed" {
-		t.Errorf("Logout(invalid UTF-8) = %v, want the kind malformed", err)
-	}
+		if _, err := c.LogoutUser(ctx, Who{Tenant: "t"}); kindOf(err) != "missing" {
+			t.Errorf("LogoutUser without a user = %v, want the kind missing", err)
+		}
+		if _, err := c.Logout(ctx, "\xff"); kindOf(err) != "malformed" {
+			t.Errorf("Logout(invalid UTF-8) = %v, want the kind malformed", err)
+		}
+	})
 }
 
 // An option that does not apply to the call gives ErrConfig, instead of a write that silently does something else.
 func TestOptionThatCallWouldIgnoreIsRefused(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
 
-	if _, err := c.LogoutEverywhere(ctx, "a.b.c", Keep("a.b.c")); !errors.Is(err, ErrConfig) {
-		t.Errorf("LogoutEverywhere with Keep = %v, want ErrConfig", err)
-	}
-	if _, err := c.RevokeToken(ctx, "a.b.c", RefreshToken("a.b.c")); !errors.Is(err, ErrConfig) {
-		t.Errorf("RevokeToken with RefreshToken = %v, want ErrConfig", err)
-	}
+		if _, err := c.LogoutEverywhere(ctx, "a.b.c", Keep("a.b.c")); !errors.Is(err, ErrConfig) {
+			t.Errorf("LogoutEverywhere with Keep = %v, want ErrConfig", err)
+		}
+		if _, err := c.RevokeToken(ctx, "a.b.c", RefreshToken("a.b.c")); !errors.Is(err, ErrConfig) {
+			t.Errorf("RevokeToken with RefreshToken = %v, want ErrConfig", err)
+		}
+	})
 }
 
 // With TLS or credentials, a node of an earlier release answers the unknown method Logout with PermissionDenied, as it
 // answers a wrong role. The client tells the two apart by the detail "no role", and reports ErrNoLogout for it.
 func TestLogoutTellsMissingMethodFromWrongRole(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
 
-	// Each key is the Limit in the refusal's detail, which names the roles that may call the method.
-	for limit, lacksMethod := range map[string]bool{"no role": true, "one of the roles writer, admin, node": false} {
-		earlier := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			refused := connect.NewError(connect.CodePermissionDenied, errors.New("the caller's role may not do this"))
-			detail, _ := connect.NewErrorDetail(&revokdv1.ErrorDetail{Kind: "not_allowed", Limit: limit})
-			refused.AddDetail(detail)
-			_ = connect.NewErrorWriter().Write(w, r, refused)
-		}))
-		earlier.Config.Protocols = new(http.Protocols)
-		earlier.Config.Protocols.SetUnencryptedHTTP2(true)
-		earlier.Start()
-		defer earlier.Close()
+		// Each key is the Limit in the refusal's detail, which names the roles that may call the method.
+		for limit, lacksMethod := range map[string]bool{
+			"no role": true, "one of the roles writer, admin, node": false,
+		} {
+			earlier := serveHTTP2(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				cause := errors.New("the caller's role may not do this")
+				refused := connect.NewError(connect.CodePermissionDenied, cause)
+				detail, _ := connect.NewErrorDetail(&revokdv1.ErrorDetail{Kind: "not_allowed", Limit: limit})
+				refused.AddDetail(detail)
+				_ = connect.NewErrorWriter().Write(w, r, refused)
+			}))
 
-		c := openReady(t, Config{Addrs: []string{s.addr}, MaxBackoff: time.Millisecond, MinBackoff: time.Millisecond})
-		o := callLogout(t.Context(), c, func(ctx context.Context, _ string) (any, error) {
-			api := c.service(earlier.Listener.Addr().String())
-			return api.Logout(ctx, connect.NewRequest(&revokdv1.LogoutRequest{}))
-		})
-		if got := errors.Is(o.err, clientapi.ErrNoLogout); got != lacksMethod {
-			t.Errorf("detail %q: callLogout = %v, want ErrNoLogout: %t", limit, o.err, lacksMethod)
+			c := openReady(t, Config{
+				Addrs: []string{s.addr}, MaxBackoff: time.Millisecond, MinBackoff: time.Millisecond,
+			})
+			o := callLogout(t.Context(), c, func(ctx context.Context, _ string) (any, error) {
+				api := c.service(earlier)
+				return api.Logout(ctx, connect.NewRequest(&revokdv1.LogoutRequest{}))
+			})
+			if got := errors.Is(o.err, clientapi.ErrNoLogout); got != lacksMethod {
+				t.Errorf("detail %q: callLogout = %v, want ErrNoLogout: %t", limit, o.err, lacksMethod)
+			}
+			if got := kindOf(o.err) == "not_allowed"; got == lacksMethod {
+				t.Errorf("detail %q: callLogout = %v, want the kind not_allowed: %t", limit, o.err, !lacksMethod)
+			}
 		}
-		if got := kindOf(o.err) == "not_allowed"; got == lacksMethod {
-			t.Errorf("detail %q: callLogout = %v, want the kind not_allowed: %t", limit, o.err, !lacksMethod)
-		}
-	}
+	})
 }
 
 // A logout skips a node of an earlier release that lacks the method Logout. If all nodes lack it, the error says to
 // upgrade.
 func TestLogoutSkipsNodesWithoutTheMethod(t *testing.T) {
 	t.Parallel()
-	a, b := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
-	c := openReady(t, Config{Addrs: []string{a.addr, b.addr}})
+	inVirtualTime(t, func(t *testing.T) {
+		a, b := newServer(t, anyPort), newServer(t, anyPort)
+		c := openReady(t, Config{Addrs: []string{a.addr, b.addr}})
 
-	// earlier is the number of calls that reach a node of an earlier release: only the first one, or all.
-	for _, earlier := range []int32{1, 1000} {
-		var calls atomic.Int32
-		o := callLogout(t.Context(), c, func(ctx context.Context, addr string) (any, error) {
-			if calls.Add(1) > earlier {
-				return nil, nil
+		// earlier is the number of calls that reach a node of an earlier release: only the first one, or all.
+		for _, earlier := range []int32{1, 1000} {
+			var calls atomic.Int32
+			o := callLogout(t.Context(), c, func(ctx context.Context, addr string) (any, error) {
+				if calls.Add(1) > earlier {
+					return nil, nil
+				}
+				// Call a method that does not exist, to get the answer that an earlier release gives to Logout.
+				return connect.NewClient[emptypb.Empty, emptypb.Empty](c.http,
+					c.url(addr)+"/revokd.v1.RevocationService/Later").
+					CallUnary(ctx, connect.NewRequest(new(emptypb.Empty)))
+			})
+
+			askedToUpgrade := errors.Is(o.err, ErrUnavailable) && strings.Contains(o.err.Error(), "upgrade")
+			if earlier > 1 && !askedToUpgrade {
+				t.Errorf("callLogout with only earlier nodes = %v, want ErrUnavailable with advice to upgrade", o.err)
 			}
-			// Call a method that does not exist, to get the answer that an earlier release gives to Logout.
-			return connect.NewClient[emptypb.Empty, emptypb.Empty](c.http,
-				c.url(addr)+"/revokd.v1.RevocationService/Later").
-				CallUnary(ctx, connect.NewRequest(new(emptypb.Empty)))
-		})
-
-		askedToUpgrade := errors.Is(o.err, ErrUnavailable) && strings.Contains(o.err.Error(), "upgrade")
-		if earlier > 1 && !askedToUpgrade {
-			t.Errorf("callLogout with only earlier nodes = %v, want ErrUnavailable with advice to upgrade", o.err)
+			if earlier == 1 && o.err != nil {
+				t.Errorf("callLogout with one earlier node = %v, want success", o.err)
+			}
 		}
-		if earlier == 1 && o.err != nil {
-			t.Errorf("callLogout with one earlier node = %v, want success", o.err)
-		}
-	}
+	})
 }
 
 // If a logout is slow, a second attempt (a hedge) begins and waits for its turn. It is not sent once the first has

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
@@ -15,28 +14,31 @@ import (
 // to come from the future.
 func TestLoginAfterMachinePauseIsActive(t *testing.T) {
 	t.Parallel()
-	clk := &shiftedWallClock{Clock: clock.System()}
+	inVirtualTime(t, func(t *testing.T) {
+		clk := &shiftedWallClock{Clock: testClock()}
 
-	// OneDate accepts tokens that have exp but no iat. Freshness Any keeps the pause from making checks stale.
-	policy := revocation.Policy{Default: revocation.Settings{LifetimeWithoutIAT: time.Hour, OneDate: true}}
-	s := newServerWith(t, "127.0.0.1:0", node.Config{Key: testKey, Clock: clk, Policy: policy})
-	c := openReady(t, Config{Addrs: []string{s.addr}, clock: clk, Freshness: Any})
-	if err := c.Ready(t.Context()); err != nil {
-		t.Fatalf("Ready: %v", err)
-	}
+		// OneDate accepts tokens that have exp but no iat. Freshness Any keeps the pause from making checks stale.
+		policy := revocation.Policy{Default: revocation.Settings{LifetimeWithoutIAT: time.Hour, OneDate: true}}
+		s := newServerWith(t, anyPort, node.Config{Key: testKey, Clock: clk, Policy: policy})
+		c := openReady(t, Config{Addrs: []string{s.addr}, clock: clk, Freshness: Any})
+		if err := c.Ready(t.Context()); err != nil {
+			t.Fatalf("Ready: %v", err)
+		}
 
-	// The machine resumes after 8 hours. Tokens live for 1 hour, so one that expires in 2 hours is from the future.
-	clk.offset.Store(int64(8 * time.Hour))
-	for hours, want := range map[int64]revocation.Status{1: revocation.Active, 2: revocation.Unknown} {
-		login, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":"ann","exp":%d}`, clk.Now().Unix()+hours*3600))
-		if err != nil {
-			t.Fatalf("revocation.ParseClaims: %v", err)
+		// The machine resumes after 8 hours. Tokens live for 1 hour, so one that expires in 2 hours is from the future.
+		clk.offset.Store(int64(8 * time.Hour))
+		for hours, want := range map[int64]revocation.Status{1: revocation.Active, 2: revocation.Unknown} {
+			payload := fmt.Appendf(nil, `{"sub":"ann","exp":%d}`, clk.Now().Unix()+hours*3600)
+			login, err := revocation.ParseClaims(payload)
+			if err != nil {
+				t.Fatalf("revocation.ParseClaims: %v", err)
+			}
+			if v := s.node.Check(login); v.Status != want {
+				t.Errorf("Check(token that expires in %d h) on the node = %+v, want %s", hours, v, want)
+			}
+			if v := c.Check(login); v.Status != want {
+				t.Errorf("Check(token that expires in %d h) on the client = %+v, want %s", hours, v, want)
+			}
 		}
-		if v := s.node.Check(login); v.Status != want {
-			t.Errorf("Check(token that expires in %d h) on the node = %+v, want %s", hours, v, want)
-		}
-		if v := c.Check(login); v.Status != want {
-			t.Errorf("Check(token that expires in %d h) on the client = %+v, want %s", hours, v, want)
-		}
-	}
+	})
 }

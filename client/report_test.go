@@ -52,21 +52,23 @@ func TestWriteGetsNotesAboutTokensCheckedByClient(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour))
-			replica := openReady(t, Config{Addrs: []string{s.addr}, Mode: c.mode})
-			if c.batch {
-				replica.CheckBatch(nil, []*revocation.Claims{claimsWith(t, c.claims)})
-			} else {
-				replica.Check(claimsWith(t, c.claims))
-			}
+			inVirtualTime(t, func(t *testing.T) {
+				s := newServerWith(t, anyPort, oneIssuerConfig(24*time.Hour))
+				replica := openReady(t, Config{Addrs: []string{s.addr}, Mode: c.mode})
+				if c.batch {
+					replica.CheckBatch(nil, []*revocation.Claims{claimsWith(t, c.claims)})
+				} else {
+					replica.Check(claimsWith(t, c.claims))
+				}
 
-			r, err := replica.RevokeWho(t.Context(), Who{User: "7"})
-			if err != nil {
-				t.Errorf("RevokeWho: %v", err)
-			}
-			if got := noteKinds(r); !slices.Equal(got, c.notes) {
-				t.Errorf("RevokeWho has the notes %q, want %q", got, c.notes)
-			}
+				r, err := replica.RevokeWho(t.Context(), Who{User: "7"})
+				if err != nil {
+					t.Errorf("RevokeWho: %v", err)
+				}
+				if got := noteKinds(r); !slices.Equal(got, c.notes) {
+					t.Errorf("RevokeWho has the notes %q, want %q", got, c.notes)
+				}
+			})
 		})
 	}
 }
@@ -75,53 +77,59 @@ func TestWriteGetsNotesAboutTokensCheckedByClient(t *testing.T) {
 // because few handlers read the receipt.
 func TestPossibleMissIsLogged(t *testing.T) {
 	t.Parallel()
-	s, log := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour)), new(logtest.Buffer)
-	c := openReady(t, Config{Addrs: []string{s.addr}, Logger: loggerTo(log)})
-	c.Check(claimsWith(t, `"sub":"7","account":7,"iat":$NOW`))
-	c.Check(claimsWith(t, `"account":7,"iat":$NOW`))
+	inVirtualTime(t, func(t *testing.T) {
+		s, log := newServerWith(t, anyPort, oneIssuerConfig(24*time.Hour)), new(logtest.Buffer)
+		c := openReady(t, Config{Addrs: []string{s.addr}, Logger: loggerTo(log)})
+		c.Check(claimsWith(t, `"sub":"7","account":7,"iat":$NOW`))
+		c.Check(claimsWith(t, `"account":7,"iat":$NOW`))
 
-	r, err := c.RevokeWho(t.Context(), User(7))
-	_ = c.Close() // nothing writes to the log afterwards
-	if err != nil || !slices.Equal(noteKinds(r), []string{"may_miss"}) {
-		t.Errorf("RevokeWho = %+v, %v, want only the note may_miss", r, err)
-	}
-	if !strings.Contains(log.String(), "may_miss") {
-		t.Errorf("want may_miss in the log, got:\n%s", log)
-	}
+		r, err := c.RevokeWho(t.Context(), User(7))
+		_ = c.Close() // nothing writes to the log afterwards
+		if err != nil || !slices.Equal(noteKinds(r), []string{"may_miss"}) {
+			t.Errorf("RevokeWho = %+v, %v, want only the note may_miss", r, err)
+		}
+		if !strings.Contains(log.String(), "may_miss") {
+			t.Errorf("want may_miss in the log, got:\n%s", log)
+		}
+	})
 }
 
 // When a node restarts with another policy, the client has the new policy as soon as it has a session.
 func TestReconnectRenewsPolicy(t *testing.T) {
 	t.Parallel()
-	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour))
-	c := openReady(t, Config{Addrs: []string{s.addr}})
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServerWith(t, anyPort, oneIssuerConfig(24*time.Hour))
+		c := openReady(t, Config{Addrs: []string{s.addr}})
 
-	// Restart the node with a shorter token lifetime.
-	s.stop()
-	newServerWith(t, s.addr, oneIssuerConfig(time.Hour))
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	if err := c.wait(ctx, func() bool { return c.sessions > 1 }); err != nil {
-		t.Fatalf("waiting for a second session: %v", err)
-	}
+		// Restart the node with a shorter token lifetime.
+		s.stop()
+		newServerWith(t, s.addr, oneIssuerConfig(time.Hour))
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		if err := c.wait(ctx, func() bool { return c.sessions > 1 }); err != nil {
+			t.Fatalf("waiting for a second session: %v", err)
+		}
 
-	if got := c.data.Load().table.Policy().Default.MaxTokenLifetime; got != time.Hour {
-		t.Errorf("MaxTokenLifetime in the new session = %s, want %s", got, time.Hour)
-	}
+		if got := c.data.Load().table.Policy().Default.MaxTokenLifetime; got != time.Hour {
+			t.Errorf("MaxTokenLifetime in the new session = %s, want %s", got, time.Hour)
+		}
+	})
 }
 
 // A node that restarts without its state has lost the client's report of its tokens' claim names. The client sends it
 // again, without waiting for a write.
 func TestReconnectRepeatsReport(t *testing.T) {
 	t.Parallel()
-	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour))
-	c := openReady(t, Config{Addrs: []string{s.addr}})
-	c.Check(claimsWith(t, `"ID":"7","iat":$NOW`))
-	c.sendReport(t.Context(), s.addr, false)
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServerWith(t, anyPort, oneIssuerConfig(24*time.Hour))
+		c := openReady(t, Config{Addrs: []string{s.addr}})
+		c.Check(claimsWith(t, `"ID":"7","iat":$NOW`))
+		c.sendReport(t.Context(), s.addr, false)
 
-	s.stop()
-	s = newServerWith(t, s.addr, oneIssuerConfig(time.Hour))
-	wait.For(t, 20*time.Second, "the new node has a report", func() bool { return s.node.Report().Seen != nil })
+		s.stop()
+		s = newServerWith(t, s.addr, oneIssuerConfig(time.Hour))
+		wait.For(t, 20*time.Second, "the new node has a report", func() bool { return s.node.Report().Seen != nil })
+	})
 }
 
 // withoutReport is a transport that makes a node look like an earlier release without the method Report. It counts the
@@ -144,51 +152,55 @@ func (w withoutReport) RoundTrip(r *http.Request) (*http.Response, error) {
 // unchanged report only once, so that later writes do not pay for it.
 func TestWritesWorkWithNodeThatLacksReport(t *testing.T) {
 	t.Parallel()
-	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour))
-	cfg := Config{Addrs: []string{s.addr}}
-	if err := cfg.validate(); err != nil {
-		t.Fatalf("validate: %v", err)
-	}
-
-	// Start the client by hand without runReports, so that only writes send reports.
-	c := newClient(cfg)
-	calls := new(atomic.Int32)
-	c.http.Transport = withoutReport{c.http.Transport, calls}
-	if err := c.start(t.Context()); err != nil {
-		t.Fatalf("start: %v", err)
-	}
-	run, stop := context.WithCancel(t.Context())
-	c.stop = stop
-	c.goroutines.Go(func() { c.tick(run) })
-	c.goroutines.Go(func() { c.follow(run) })
-	defer c.Close()
-	if err := c.Ready(t.Context()); err != nil {
-		t.Fatalf("Ready: %v", err)
-	}
-
-	c.Check(claimsWith(t, `"ID":"7","iat":$NOW`))
-	for i := range 3 {
-		if _, err := c.RevokeWho(t.Context(), Who{User: fmt.Sprint(i)}); err != nil {
-			t.Fatalf("RevokeWho: %v", err)
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServerWith(t, anyPort, oneIssuerConfig(24*time.Hour))
+		cfg := withTestDefaults(Config{Addrs: []string{s.addr}})
+		if err := cfg.validate(); err != nil {
+			t.Fatalf("validate: %v", err)
 		}
-	}
-	if n := calls.Load(); n != 1 {
-		t.Errorf("three writes have sent %d reports, want 1", n)
-	}
+
+		// Start the client by hand without runReports, so that only writes send reports.
+		c := newClient(cfg)
+		calls := new(atomic.Int32)
+		c.http.Transport = withoutReport{c.http.Transport, calls}
+		if err := c.start(t.Context()); err != nil {
+			t.Fatalf("start: %v", err)
+		}
+		run, stop := context.WithCancel(t.Context())
+		c.stop = stop
+		c.goroutines.Go(func() { c.tick(run) })
+		c.goroutines.Go(func() { c.follow(run) })
+		defer c.Close()
+		if err := c.Ready(t.Context()); err != nil {
+			t.Fatalf("Ready: %v", err)
+		}
+
+		c.Check(claimsWith(t, `"ID":"7","iat":$NOW`))
+		for i := range 3 {
+			if _, err := c.RevokeWho(t.Context(), Who{User: fmt.Sprint(i)}); err != nil {
+				t.Fatalf("RevokeWho: %v", err)
+			}
+		}
+		if n := calls.Load(); n != 1 {
+			t.Errorf("three writes have sent %d reports, want 1", n)
+		}
+	})
 }
 
 // To check a bare id, a sidecar makes up claims that have only that id. They are not reported to the node, which would
 // conclude that real tokens name no user.
 func TestSyntheticClaimsAreNotReported(t *testing.T) {
 	t.Parallel()
-	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour))
-	c := openReady(t, Config{Addrs: []string{s.addr}})
-	for _, synthetic := range []bool{true, false} {
-		freshness := clientapi.Freshness{Synthetic: synthetic}
-		Inside(c).CheckAfter(t.Context(), claimsWith(t, `"jti":"7"`), freshness, nil)
-		c.sendReport(t.Context(), s.addr, false)
-		if report := s.node.Report().Seen; (report == nil) != synthetic {
-			t.Errorf("synthetic %v: the node has the report %q, want one only for real claims", synthetic, report)
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServerWith(t, anyPort, oneIssuerConfig(24*time.Hour))
+		c := openReady(t, Config{Addrs: []string{s.addr}})
+		for _, synthetic := range []bool{true, false} {
+			freshness := clientapi.Freshness{Synthetic: synthetic}
+			Inside(c).CheckAfter(t.Context(), claimsWith(t, `"jti":"7"`), freshness, nil)
+			c.sendReport(t.Context(), s.addr, false)
+			if report := s.node.Report().Seen; (report == nil) != synthetic {
+				t.Errorf("synthetic %v: the node has the report %q, want one only for real claims", synthetic, report)
+			}
 		}
-	}
+	})
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"hash/maphash"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -83,117 +82,123 @@ func unavailableError(kind string) error {
 // While a node is silent, the client calls the next one too (hedging). However many are silent, the last address is
 // called within half of the caller's time. Its answer wins, and no call is left running.
 func TestHedgingReachesLastNodeInTime(t *testing.T) {
-	for _, n := range []int{2, 3, 64} {
-		c := unopenedClient(t, Config{})
-		for i := range n {
-			c.cfg.Addrs = append(c.cfg.Addrs, fmt.Sprint("node:", i))
-		}
-
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		if last := c.newRetryState(ctx, writeRetries).hedgeDelay * time.Duration(n-1); last > time.Second/2 {
-			t.Errorf("%d nodes: the last one is called after %s, want at most half of the 1 s deadline", n, last)
-		}
-		cancel()
-
-		// Only the last node answers.
-		healthy := c.rankedAddresses()[n-1]
-		var running atomic.Int64
-		call := func(ctx context.Context, addr string, _ func()) (int, error) {
-			running.Add(1)
-			defer running.Add(-1)
-			if addr != healthy {
-				<-ctx.Done()
+	inVirtualTime(t, func(t *testing.T) {
+		for _, n := range []int{2, 3, 64} {
+			c := unopenedClient(t, Config{})
+			for i := range n {
+				c.cfg.Addrs = append(c.cfg.Addrs, fmt.Sprint("node:", i))
 			}
-			return 0, ctx.Err()
+
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			if last := c.newRetryState(ctx, writeRetries).hedgeDelay * time.Duration(n-1); last > time.Second/2 {
+				t.Errorf("%d nodes: the last one is called after %s, want at most half of the 1 s deadline", n, last)
+			}
+			cancel()
+
+			// Only the last node answers.
+			healthy := c.rankedAddresses()[n-1]
+			var running atomic.Int64
+			call := func(ctx context.Context, addr string, _ func()) (int, error) {
+				running.Add(1)
+				defer running.Add(-1)
+				if addr != healthy {
+					<-ctx.Done()
+				}
+				return 0, ctx.Err()
+			}
+			o := callNodes(t.Context(), c, retryPolicy{hedgeDelay: time.Millisecond}, call)
+			if o.err != nil || o.addr != healthy || o.hedged {
+				t.Errorf("%d nodes: callNodes = %+v, want success at %s, with no call after it", n, o, healthy)
+			}
+			if left := running.Load(); left != 0 {
+				t.Errorf("%d nodes: %d calls are still running after callNodes, want 0", n, left)
+			}
 		}
-		o := callNodes(t.Context(), c, retryPolicy{hedgeDelay: time.Millisecond}, call)
-		if o.err != nil || o.addr != healthy || o.hedged {
-			t.Errorf("%d nodes: callNodes = %+v, want success at %s, with no call after it", n, o, healthy)
-		}
-		if left := running.Load(); left != 0 {
-			t.Errorf("%d nodes: %d calls are still running after callNodes, want 0", n, left)
-		}
-	}
+	})
 }
 
 // The call to a slow node goes on when the next node is called, and may still win. Its outcome then has hedged set,
 // which says that a later call may have been applied too.
 func TestHedgingKeepsSlowCallRunning(t *testing.T) {
-	c := unopenedClient(t, Config{})
-	c.cfg.Addrs = []string{"slow:1", "frozen:1"}
-	c.node = "slow:1"
+	inVirtualTime(t, func(t *testing.T) {
+		c := unopenedClient(t, Config{})
+		c.cfg.Addrs = []string{"slow:1", "frozen:1"}
+		c.node = "slow:1"
 
-	// The slow node answers only once the frozen one has been called.
-	called := make(chan struct{})
-	call := func(ctx context.Context, addr string, _ func()) (int, error) {
-		if addr == "frozen:1" {
-			close(called)
-			<-ctx.Done()
+		// The slow node answers only once the frozen one has been called.
+		called := make(chan struct{})
+		call := func(ctx context.Context, addr string, _ func()) (int, error) {
+			if addr == "frozen:1" {
+				close(called)
+				<-ctx.Done()
+			}
+			<-called
+			return 0, ctx.Err()
 		}
-		<-called
-		return 0, ctx.Err()
-	}
-	o := callNodes(t.Context(), c, retryPolicy{hedgeDelay: time.Millisecond}, call)
-	if o.err != nil || o.addr != "slow:1" || !o.hedged {
-		t.Errorf("callNodes = %+v, want a hedged success at slow:1", o)
-	}
+		o := callNodes(t.Context(), c, retryPolicy{hedgeDelay: time.Millisecond}, call)
+		if o.err != nil || o.addr != "slow:1" || !o.hedged {
+			t.Errorf("callNodes = %+v, want a hedged success at slow:1", o)
+		}
+	})
 }
 
 // If a node has a write but too few confirmations, it may be partitioned, so the client tries each other node once. If
 // none does better, the caller gets the unconfirmed receipt. A node that has reached a majority ends the search.
 func TestUnconfirmedWriteTriesOtherNodes(t *testing.T) {
-	// confirmedBy returns the error of a write that only n of three nodes have confirmed.
-	confirmedBy := func(n int) error {
-		names := []string{"n1", "n2", "n3"}
-		detail, err := connect.NewErrorDetail(&revokdv1.Receipt{Confirmed: names[:n], Unconfirmed: names[n:]})
-		if err != nil {
-			t.Fatalf("connect.NewErrorDetail: %v", err)
-		}
-		refusal := connect.NewError(connect.CodeDeadlineExceeded, errors.New("too few"))
-		refusal.AddDetail(detail)
-		return refusal
-	}
-	invalid := connect.NewError(connect.CodeInvalidArgument, errors.New("refused"))
-
-	for _, test := range []struct {
-		name       string
-		answers    []error       // of the nodes in the order in which they are called; errSilent: no answer
-		hedgeDelay time.Duration // how long a silent node is waited for before the next one is called
-		calls      int64         // how many calls are expected
-		confirmed  int           // confirmations in the receipt of the returned error; 0: the write succeeds
-	}{
-		{"the first is partitioned", []error{confirmedBy(1), nil, nil}, time.Hour, 2, 0},
-		{"partitioned, and one is dead", []error{confirmedBy(1), unavailableError(""), nil}, time.Hour, 3, 0},
-		{"all are partitioned", []error{confirmedBy(1), confirmedBy(1), confirmedBy(1)}, time.Hour, 3, 1},
-		{"the others refuse", []error{confirmedBy(1), unavailableError("not_ready"), invalid}, time.Hour, 3, 1},
-		{"the others are frozen", []error{confirmedBy(1), errSilent, errSilent}, time.Millisecond, 3, 1},
-		{"a majority confirms, but the write needs more", []error{confirmedBy(2), nil, nil}, time.Hour, 1, 2},
-	} {
-		c := unopenedClient(t, Config{})
-		c.cfg.Addrs = []string{"a:1", "b:1", "c:1"}
-		order := c.rankedAddresses()
-		var calls atomic.Int64
-		call := func(ctx context.Context, addr string, _ func()) (int, error) {
-			calls.Add(1)
-			err := test.answers[slices.Index(order, addr)]
-			if errors.Is(err, errSilent) {
-				<-ctx.Done()
+	inVirtualTime(t, func(t *testing.T) {
+		// confirmedBy returns the error of a write that only n of three nodes have confirmed.
+		confirmedBy := func(n int) error {
+			names := []string{"n1", "n2", "n3"}
+			detail, err := connect.NewErrorDetail(&revokdv1.Receipt{Confirmed: names[:n], Unconfirmed: names[n:]})
+			if err != nil {
+				t.Fatalf("connect.NewErrorDetail: %v", err)
 			}
-			return 0, err
+			refusal := connect.NewError(connect.CodeDeadlineExceeded, errors.New("too few"))
+			refusal.AddDetail(detail)
+			return refusal
 		}
+		invalid := connect.NewError(connect.CodeInvalidArgument, errors.New("refused"))
 
-		o := callNodes(t.Context(), c, retryPolicy{hedgeDelay: test.hedgeDelay}, call)
-		if n := calls.Load(); n != test.calls {
-			t.Errorf("%s: callNodes made %d calls, want %d", test.name, n, test.calls)
+		for _, test := range []struct {
+			name       string
+			answers    []error       // of the nodes in the order in which they are called; errSilent: no answer
+			hedgeDelay time.Duration // how long a silent node is waited for before the next one is called
+			calls      int64         // how many calls are expected
+			confirmed  int           // confirmations in the receipt of the returned error; 0: the write succeeds
+		}{
+			{"the first is partitioned", []error{confirmedBy(1), nil, nil}, time.Hour, 2, 0},
+			{"partitioned, and one is dead", []error{confirmedBy(1), unavailableError(""), nil}, time.Hour, 3, 0},
+			{"all are partitioned", []error{confirmedBy(1), confirmedBy(1), confirmedBy(1)}, time.Hour, 3, 1},
+			{"the others refuse", []error{confirmedBy(1), unavailableError("not_ready"), invalid}, time.Hour, 3, 1},
+			{"the others are frozen", []error{confirmedBy(1), errSilent, errSilent}, time.Millisecond, 3, 1},
+			{"a majority confirms, but the write needs more", []error{confirmedBy(2), nil, nil}, time.Hour, 1, 2},
+		} {
+			c := unopenedClient(t, Config{})
+			c.cfg.Addrs = []string{"a:1", "b:1", "c:1"}
+			order := c.rankedAddresses()
+			var calls atomic.Int64
+			call := func(ctx context.Context, addr string, _ func()) (int, error) {
+				calls.Add(1)
+				err := test.answers[slices.Index(order, addr)]
+				if errors.Is(err, errSilent) {
+					<-ctx.Done()
+				}
+				return 0, err
+			}
+
+			o := callNodes(t.Context(), c, retryPolicy{hedgeDelay: test.hedgeDelay}, call)
+			if n := calls.Load(); n != test.calls {
+				t.Errorf("%s: callNodes made %d calls, want %d", test.name, n, test.calls)
+			}
+			if r, _ := receiptIn(o.err); len(r.Confirmed) != test.confirmed {
+				t.Errorf("%s: callNodes = %v with %d confirmations, want %d",
+					test.name, o.err, len(r.Confirmed), test.confirmed)
+			}
+			if test.confirmed == 0 && o.err != nil {
+				t.Errorf("%s: callNodes = %v, want success", test.name, o.err)
+			}
 		}
-		if r, _ := receiptIn(o.err); len(r.Confirmed) != test.confirmed {
-			t.Errorf("%s: callNodes = %v with %d confirmations, want %d",
-				test.name, o.err, len(r.Confirmed), test.confirmed)
-		}
-		if test.confirmed == 0 && o.err != nil {
-			t.Errorf("%s: callNodes = %v, want success", test.name, o.err)
-		}
-	}
+	})
 }
 
 // A write tries every node before it repeats one, so it finds the only working node among any number. The attempts are
@@ -219,46 +224,49 @@ func TestWriteFindsWorkingNodeWithinAttemptLimit(t *testing.T) {
 		{"the start does not end", []*refusingNode{{kind: "not_ready", refusals: always}}, ErrUnavailable, 20},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			c := unopenedClient(t, Config{MinBackoff: time.Nanosecond, MaxBackoff: time.Nanosecond})
-			c.http = &http.Client{}
-			for _, n := range test.nodes {
-				_, handler := revokdv1connect.NewRevocationServiceHandler(n)
-				server := httptest.NewServer(handler)
-				t.Cleanup(server.Close)
-				c.cfg.Addrs = append(c.cfg.Addrs, server.Listener.Addr().String())
-			}
-			c.node = c.cfg.Addrs[0]
-
-			for range sweep.Size(t, 6, 30) { // the order of the other nodes is random
-				c.nodes.seed = maphash.MakeSeed()
-				noHedging := retryPolicy{hedgeDelay: time.Hour}
-				call := func(ctx context.Context, addr string, _ func()) (*writeResponse, error) {
-					return c.service(addr).Revoke(ctx, connect.NewRequest(&revokdv1.RevokeRequest{}))
-				}
-				err := callNodes(t.Context(), c, noHedging, call).err
-
-				var calls int64
+			inVirtualTime(t, func(t *testing.T) {
+				c := unopenedClient(t, Config{MinBackoff: time.Nanosecond, MaxBackoff: time.Nanosecond})
+				c.http = &http.Client{Transport: c.conn}
+				defer c.conn.Close()
 				for _, n := range test.nodes {
-					calls += n.calls.Swap(0)
+					_, handler := revokdv1connect.NewRevocationServiceHandler(n)
+					c.cfg.Addrs = append(c.cfg.Addrs, serveHTTP2(t, handler))
 				}
-				if !errors.Is(err, test.want) || calls > test.maxCalls {
-					t.Fatalf("callNodes = %v after %d calls, want %v after at most %d",
-						err, calls, test.want, test.maxCalls)
+				c.node = c.cfg.Addrs[0]
+
+				for range sweep.Size(t, 6, 30) { // the order of the other nodes is random
+					c.nodes.seed = maphash.MakeSeed()
+					noHedging := retryPolicy{hedgeDelay: time.Hour}
+					call := func(ctx context.Context, addr string, _ func()) (*writeResponse, error) {
+						return c.service(addr).Revoke(ctx, connect.NewRequest(&revokdv1.RevokeRequest{}))
+					}
+					err := callNodes(t.Context(), c, noHedging, call).err
+
+					var calls int64
+					for _, n := range test.nodes {
+						calls += n.calls.Swap(0)
+					}
+					if !errors.Is(err, test.want) || calls > test.maxCalls {
+						t.Fatalf("callNodes = %v after %d calls, want %v after at most %d",
+							err, calls, test.want, test.maxCalls)
+					}
 				}
-			}
+			})
 		})
 	}
 }
 
 // While no DNS name resolves, the client records that as its last error, and backs off as after any other failure.
 func TestFollowReportsMissingAddress(t *testing.T) {
-	c := unopenedClient(t, Config{MinBackoff: time.Hour, MaxBackoff: time.Hour})
-	go c.follow(t.Context())
+	inVirtualTime(t, func(t *testing.T) {
+		c := unopenedClient(t, Config{MinBackoff: time.Hour, MaxBackoff: time.Hour})
+		go c.follow(t.Context())
 
-	// Poll, because nothing signals a new error.
-	wait.For(t, 20*time.Second, "lastError is errNoAddress", func() bool {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		return errors.Is(c.lastError, errNoAddress)
+		// Poll, because nothing signals a new error.
+		wait.For(t, 20*time.Second, "lastError is errNoAddress", func() bool {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			return errors.Is(c.lastError, errNoAddress)
+		})
 	})
 }

@@ -31,93 +31,105 @@ func secondToken(t *testing.T, next Next) string {
 // Rotate gives each refresh token the claims of its successor: the next generation of the same session.
 func TestRotateAdvancesGeneration(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
 
-	_, first := startSession(t, c)
-	if first.Next.Gen != 1 || first.Receipt.After == "" {
-		t.Fatalf("Rotate(r0) = %+v, want generation 1 and a consistency token", first)
-	}
-	r1 := secondToken(t, first.Next)
-	if r, err := c.Rotate(ctx, r1); err != nil || r.Next != (Next{first.Next.SID, 2, first.Next.AuthTime}) {
-		t.Fatalf("Rotate(r1) = %+v, %v, want generation 2 of the same session and auth_time", r, err)
-	}
+		_, first := startSession(t, c)
+		if first.Next.Gen != 1 || first.Receipt.After == "" {
+			t.Fatalf("Rotate(r0) = %+v, want generation 1 and a consistency token", first)
+		}
+		r1 := secondToken(t, first.Next)
+		if r, err := c.Rotate(ctx, r1); err != nil || r.Next != (Next{first.Next.SID, 2, first.Next.AuthTime}) {
+			t.Fatalf("Rotate(r1) = %+v, %v, want generation 2 of the same session and auth_time", r, err)
+		}
+	})
 }
 
 // A refresh token that is presented again within the grace period gets the same successor, and does not count as
 // reused.
 func TestRotateRepeatsResultWithinGracePeriod(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
-	r0, first := startSession(t, c)
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
+		r0, first := startSession(t, c)
 
-	again, err := c.RotateVerified(ctx, r0, Grace(time.Minute))
-	if err != nil || again.Outcome != "repeated" || again.Next != first.Next {
-		t.Fatalf("RotateVerified(r0) within the grace period = %+v, %v, want repeated with %+v", again, err, first.Next)
-	}
+		again, err := c.RotateVerified(ctx, r0, Grace(time.Minute))
+		if err != nil || again.Outcome != "repeated" || again.Next != first.Next {
+			t.Fatalf("RotateVerified(r0) within the grace period = %+v, %v, want repeated with %+v",
+				again, err, first.Next)
+		}
+	})
 }
 
 // Reusing a refresh token after its successor was rotated revokes the whole session.
 func TestReusedRefreshTokenRevokesSession(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
-	r0, first := startSession(t, c)
-	r1 := secondToken(t, first.Next)
-	if _, err := c.Rotate(ctx, r1); err != nil {
-		t.Fatalf("Rotate(r1): %v", err)
-	}
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
+		r0, first := startSession(t, c)
+		r1 := secondToken(t, first.Next)
+		if _, err := c.Rotate(ctx, r1); err != nil {
+			t.Fatalf("Rotate(r1): %v", err)
+		}
 
-	// r0 is now two generations behind. Its reuse revokes the session's access tokens at once.
-	if r, err := c.Rotate(ctx, r0); !errors.Is(err, ErrReused) || !errors.Is(err, ErrRevoked) || r.Next != (Next{}) {
-		t.Fatalf("Rotate(r0) after r1 = %+v, %v, want ErrReused, ErrRevoked and no Next", r, err)
-	}
-	access := aliceClaims(t, "access")
-	err := access.Set("sid", revocation.String(first.Next.SID))
-	if err != nil || c.Check(access).Status != revocation.Revoked {
-		t.Errorf("Check(access token of the session) = %s (Set: %v), want Revoked", c.Check(access).Status, err)
-	}
+		// r0 is now two generations behind. Its reuse revokes the session's access tokens at once.
+		r, err := c.Rotate(ctx, r0)
+		if !errors.Is(err, ErrReused) || !errors.Is(err, ErrRevoked) || r.Next != (Next{}) {
+			t.Fatalf("Rotate(r0) after r1 = %+v, %v, want ErrReused, ErrRevoked and no Next", r, err)
+		}
+		access := aliceClaims(t, "access")
+		err = access.Set("sid", revocation.String(first.Next.SID))
+		if err != nil || c.Check(access).Status != revocation.Revoked {
+			t.Errorf("Check(access token of the session) = %s (Set: %v), want Revoked", c.Check(access).Status, err)
+		}
 
-	// r1 was revoked with its session, which does not count as another reuse.
-	if _, err := c.Rotate(ctx, r1); !errors.Is(err, ErrRevoked) || errors.Is(err, ErrReused) {
-		t.Errorf("Rotate(r1) after the reuse = %v, want ErrRevoked and not ErrReused", err)
-	}
+		// r1 was revoked with its session, which does not count as another reuse.
+		if _, err := c.Rotate(ctx, r1); !errors.Is(err, ErrRevoked) || errors.Is(err, ErrReused) {
+			t.Errorf("Rotate(r1) after the reuse = %v, want ErrRevoked and not ErrReused", err)
+		}
+	})
 }
 
 // Each kind of bad refresh token has its own error, and none counts as reuse.
 func TestRotateTellsBadTokensFromReuse(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
 
-	now := time.Now().Unix()
-	for _, test := range []struct {
-		name, token string
-		want        error
-	}{
-		{"not a JWT", "a.b.c", ErrInvalid},
-		{"invalid UTF-8", "\xff", ErrInvalid},
-		{"empty", "", ErrInvalid},
-		{"wrong signature", signToken(t, "another"+issuerSecret, nil), ErrInvalid},
-		{"gen is not a number", signToken(t, issuerSecret, jwt.MapClaims{"gen": "1"}), ErrInvalid},
-		{"expired", signToken(t, issuerSecret, jwt.MapClaims{"exp": now - 3600}), ErrExpired},
-		{"too long-lived", signToken(t, issuerSecret, jwt.MapClaims{"exp": now + 1e6}), ErrUnknown},
-	} {
-		if _, err := c.Rotate(ctx, test.token); !errors.Is(err, test.want) || errors.Is(err, ErrReused) {
-			t.Errorf("%s: Rotate = %v, want %v and not ErrReused", test.name, err, test.want)
+		now := time.Now().Unix()
+		for _, test := range []struct {
+			name, token string
+			want        error
+		}{
+			{"not a JWT", "a.b.c", ErrInvalid},
+			{"invalid UTF-8", "\xff", ErrInvalid},
+			{"empty", "", ErrInvalid},
+			{"wrong signature", signToken(t, "another"+issuerSecret, nil), ErrInvalid},
+			{"gen is not a number", signToken(t, issuerSecret, jwt.MapClaims{"gen": "1"}), ErrInvalid},
+			{"expired", signToken(t, issuerSecret, jwt.MapClaims{"exp": now - 3600}), ErrExpired},
+			{"too long-lived", signToken(t, issuerSecret, jwt.MapClaims{"exp": now + 1e6}), ErrUnknown},
+		} {
+			if _, err := c.Rotate(ctx, test.token); !errors.Is(err, test.want) || errors.Is(err, ErrReused) {
+				t.Errorf("%s: Rotate = %v, want %v and not ErrReused", test.name, err, test.want)
+			}
 		}
-	}
+	})
 }
 
 // A wrong option is the caller's fault, and must not look like an invalid token.
 func TestRotateRejectsZeroGrace(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
-	valid := signToken(t, issuerSecret, nil)
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
+		valid := signToken(t, issuerSecret, nil)
 
-	if _, err := c.Rotate(ctx, valid, Grace(0)); !errors.Is(err, ErrConfig) || errors.Is(err, ErrInvalid) {
-		t.Errorf("Rotate with Grace(0) = %v, want ErrConfig and not ErrInvalid", err)
-	}
+		if _, err := c.Rotate(ctx, valid, Grace(0)); !errors.Is(err, ErrConfig) || errors.Is(err, ErrInvalid) {
+			t.Errorf("Rotate with Grace(0) = %v, want ErrConfig and not ErrInvalid", err)
+		}
+	})
 }

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
@@ -53,7 +52,7 @@ var issuersTogether = revocation.Policy{Together: true, Default: revocation.Sett
 // newRowsRig returns a rig whose row has version 1, and belongs to the API key 7, the user ann and the tenant acme.
 func newRowsRig(t *testing.T, policy revocation.Policy, clientCfg Config, cfg RowsConfig[int64]) *rowsRig {
 	t.Helper()
-	r := &rowsRig{T: t, server: newServerWith(t, "127.0.0.1:0", node.Config{Key: testKey, Policy: policy})}
+	r := &rowsRig{T: t, server: newServerWith(t, anyPort, node.Config{Key: testKey, Policy: policy})}
 	clientCfg.Addrs = []string{r.server.addr}
 	r.client = openReady(t, clientCfg)
 
@@ -113,32 +112,34 @@ func TestRowsAreReadAgainAfterRevocation(t *testing.T) {
 		{"api_key_id": 7}, {"api_key_id": "7"}, {"api_key_id": 7, "sub": "ann"}, {"sub": "ann"}, {"tenant_id": "acme"},
 	} {
 		t.Run(fmt.Sprint(m), func(t *testing.T) {
-			// The row has api_key_id 7, sub ann and tenant_id acme, so m matches it. The small Skew lets it be cached
-			// again soon after a revocation.
-			r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{Skew: time.Millisecond})
-			r.wantCached("k")
+			inVirtualTime(t, func(t *testing.T) {
+				// The row has api_key_id 7, sub ann and tenant_id acme, so m matches it. The small Skew lets it be
+				// cached again soon after a revocation.
+				r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{Skew: time.Millisecond})
+				r.wantCached("k")
 
-			// The revocation of another user leaves the row cached, at its first version, 1.
-			r.commitAndRevoke(1, Match{"sub": "bob"})
-			if readDB := r.wantVersion("k", 1); readDB {
-				t.Error("Get read the database after another user was revoked, want the cached row")
-			}
+				// The revocation of another user leaves the row cached, at its first version, 1.
+				r.commitAndRevoke(1, Match{"sub": "bob"})
+				if readDB := r.wantVersion("k", 1); readDB {
+					t.Error("Get read the database after another user was revoked, want the cached row")
+				}
 
-			// Each change is seen at once, even if several fall into one second or one millisecond.
-			for version := int64(2); version < 20; version++ {
-				r.commitAndRevoke(version, m)
-				r.wantVersion("k", version)
-			}
-			r.waitFor("the row in the cache again", func() bool {
-				readDB := r.wantVersion("k", 19) // the last version of the loop
-				return !readDB
+				// Each change is seen at once, even if several fall into one second or one millisecond.
+				for version := int64(2); version < 20; version++ {
+					r.commitAndRevoke(version, m)
+					r.wantVersion("k", version)
+				}
+				r.waitFor("the row in the cache again", func() bool {
+					readDB := r.wantVersion("k", 19) // the last version of the loop
+					return !readDB
+				})
+
+				// A deleted row is gone at once, and that error is not cached.
+				r.commitAndRevoke(0, m)
+				r.wantVersion("k", 0)
+				r.db.version.Store(20)
+				r.wantVersion("k", 20)
 			})
-
-			// A deleted row is gone at once, and that error is not cached.
-			r.commitAndRevoke(0, m)
-			r.wantVersion("k", 0)
-			r.db.version.Store(20)
-			r.wantVersion("k", 20)
 		})
 	}
 }
@@ -147,17 +148,19 @@ func TestRowsAreReadAgainAfterRevocation(t *testing.T) {
 // served from the cache afterwards.
 func TestRowsDoNotCacheReadOvertakenByRevocation(t *testing.T) {
 	t.Parallel()
-	r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{Skew: time.Millisecond})
+	inVirtualTime(t, func(t *testing.T) {
+		r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{Skew: time.Millisecond})
 
-	// The row is deleted (version 0) and its API key revoked after the database has read version 1.
-	r.db.afterRead = func() {
-		r.commitAndRevoke(0, Match{"api_key_id": 7})
-		cutoff := time.Now().UnixMilli()
-		r.waitFor("a time after the cutoff", func() bool { return r.client.now.Load() > cutoff+1 })
-	}
+		// The row is deleted (version 0) and its API key revoked after the database has read version 1.
+		r.db.afterRead = func() {
+			r.commitAndRevoke(0, Match{"api_key_id": 7})
+			cutoff := time.Now().UnixMilli()
+			r.waitFor("a time after the cutoff", func() bool { return r.client.now.Load() > cutoff+1 })
+		}
 
-	r.wantVersion("k", 1) // the overtaken read
-	r.wantVersion("k", 0)
+		r.wantVersion("k", 1) // the overtaken read
+		r.wantVersion("k", 0)
+	})
 }
 
 // A revocation invalidates a cached row even if the application's clock is wrong, the writing node's clock lags by less
@@ -165,28 +168,34 @@ func TestRowsDoNotCacheReadOvertakenByRevocation(t *testing.T) {
 func TestRowsSeeRevocationsDespiteClockSkew(t *testing.T) {
 	t.Parallel()
 	t.Run("the application is an hour ahead", func(t *testing.T) {
-		clk := &shiftedWallClock{Clock: clock.System()}
-		clk.offset.Store(int64(time.Hour))
-		r := newRowsRig(t, issuersTogether, Config{clock: clk}, RowsConfig[int64]{})
-		r.wantCached("k")
-		r.commitAndRevoke(0, Match{"sub": "ann"})
-		r.wantVersion("k", 0)
+		inVirtualTime(t, func(t *testing.T) {
+			clk := &shiftedWallClock{Clock: testClock()}
+			clk.offset.Store(int64(time.Hour))
+			r := newRowsRig(t, issuersTogether, Config{clock: clk}, RowsConfig[int64]{})
+			r.wantCached("k")
+			r.commitAndRevoke(0, Match{"sub": "ann"})
+			r.wantVersion("k", 0)
+		})
 	})
 	t.Run("the writing node is behind", func(t *testing.T) {
-		r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{})
-		var behind Option
-		r.db.afterRead = func() { behind = IssuedBefore(time.Now().Add(-4 * time.Second)) } // Skew is 5 s
-		r.wantVersion("k", 1)
-		r.commitAndRevoke(2, Match{"sub": "ann"}, behind)
-		r.wantVersion("k", 2)
+		inVirtualTime(t, func(t *testing.T) {
+			r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{})
+			var behind Option
+			r.db.afterRead = func() { behind = IssuedBefore(time.Now().Add(-4 * time.Second)) } // Skew is 5 s
+			r.wantVersion("k", 1)
+			r.commitAndRevoke(2, Match{"sub": "ann"}, behind)
+			r.wantVersion("k", 2)
+		})
 	})
 	t.Run("the issuer backdates", func(t *testing.T) {
-		policy := issuersTogether
-		policy.Default.Backdated = 5 * time.Minute
-		r := newRowsRig(t, policy, Config{}, RowsConfig[int64]{})
-		r.wantVersion("k", 1)
-		r.commitAndRevoke(0, Match{"sub": "ann"})
-		r.wantVersion("k", 0)
+		inVirtualTime(t, func(t *testing.T) {
+			policy := issuersTogether
+			policy.Default.Backdated = 5 * time.Minute
+			r := newRowsRig(t, policy, Config{}, RowsConfig[int64]{})
+			r.wantVersion("k", 1)
+			r.commitAndRevoke(0, Match{"sub": "ann"})
+			r.wantVersion("k", 0)
+		})
 	})
 }
 
@@ -194,127 +203,141 @@ func TestRowsSeeRevocationsDespiteClockSkew(t *testing.T) {
 // after the token lifetime, even with a MaxAge far above that.
 func TestCachedRowExpiresBeforeItsCutoffIsEvicted(t *testing.T) {
 	t.Parallel()
-	policy := issuersTogether
-	policy.Default.MaxTokenLifetime = time.Minute
-	r := newRowsRig(t, policy, Config{}, RowsConfig[int64]{MaxAge: 1000 * time.Hour})
-	r.wantCached("k")
-	claims := r.rows.order.Front().Value.(*cachedRow[int64]).claims
-	r.commitAndRevoke(0, Match{"sub": "ann"})
+	inVirtualTime(t, func(t *testing.T) {
+		policy := issuersTogether
+		policy.Default.MaxTokenLifetime = time.Minute
+		r := newRowsRig(t, policy, Config{}, RowsConfig[int64]{MaxAge: 1000 * time.Hour})
+		r.wantCached("k")
+		claims := r.rows.order.Front().Value.(*cachedRow[int64]).claims
+		r.commitAndRevoke(0, Match{"sub": "ann"})
 
-	// Check the cached row's claims at each second of the next hour.
-	table := r.client.data.Load().table
-	for later := time.Duration(0); later < time.Hour; later += time.Second {
-		if v := table.Check(claims, time.Now().Add(later).UnixMilli()); v.Status == revocation.Active {
-			t.Fatalf("Check(revoked row) after %s = Active, want Revoked or Unknown", later)
+		// Check the cached row's claims at each second of the next hour.
+		table := r.client.data.Load().table
+		for later := time.Duration(0); later < time.Hour; later += time.Second {
+			if v := table.Check(claims, time.Now().Add(later).UnixMilli()); v.Status == revocation.Active {
+				t.Fatalf("Check(revoked row) after %s = Active, want Revoked or Unknown", later)
+			}
 		}
-	}
+	})
 }
 
 // A database change that nobody revokes is noticed after MaxAge.
 func TestRowsAreReadAgainAfterMaxAge(t *testing.T) {
 	t.Parallel()
-	r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{MaxAge: 20 * time.Millisecond})
-	r.wantVersion("k", 1)
-	r.db.version.Store(0) // and nobody revokes
-	r.waitFor("the deletion of the row", func() bool {
-		_, err := r.rows.Get(t.Context(), "k")
-		return errors.Is(err, errNoRow)
+	inVirtualTime(t, func(t *testing.T) {
+		r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{MaxAge: 20 * time.Millisecond})
+		r.wantVersion("k", 1)
+		r.db.version.Store(0) // and nobody revokes
+		r.waitFor("the deletion of the row", func() bool {
+			_, err := r.rows.Get(t.Context(), "k")
+			return errors.Is(err, errNoRow)
+		})
 	})
 }
 
 // While the replica is stale, every Get reads the database, even if the client fails open.
 func TestRowsReadDatabaseWhileReplicaIsStale(t *testing.T) {
 	t.Parallel()
-	cfg := Config{MaxStaleness: 100 * time.Millisecond, OnUnknown: Allow()}
-	r := newRowsRig(t, issuersTogether, cfg, RowsConfig[int64]{})
-	r.wantVersion("k", 1)
+	inVirtualTime(t, func(t *testing.T) {
+		cfg := Config{MaxStaleness: 100 * time.Millisecond, OnUnknown: Allow()}
+		r := newRowsRig(t, issuersTogether, cfg, RowsConfig[int64]{})
+		r.wantVersion("k", 1)
 
-	r.server.stop()
-	r.waitFor("a stale replica", func() bool {
-		readDB := r.wantVersion("k", 1) // the row is unchanged
-		return readDB && r.client.Status().QuorumAge > time.Second/10
+		r.server.stop()
+		r.waitFor("a stale replica", func() bool {
+			readDB := r.wantVersion("k", 1) // the row is unchanged
+			return readDB && r.client.Status().QuorumAge > time.Second/10
+		})
+		r.db.version.Store(0)
+		r.wantVersion("k", 0)
 	})
-	r.db.version.Store(0)
-	r.wantVersion("k", 0)
 }
 
 // The cache holds at most MaxRows rows, also with concurrent callers.
 func TestRowsHoldAtMostMaxRows(t *testing.T) {
 	t.Parallel()
-	r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{MaxRows: 10})
+	inVirtualTime(t, func(t *testing.T) {
+		r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{MaxRows: 10})
 
-	var callers sync.WaitGroup
-	for range 4 {
-		callers.Go(func() {
-			for i := range 100 {
-				if _, err := r.rows.Get(t.Context(), fmt.Sprint(i)); err != nil {
-					t.Errorf("Get: %v", err)
+		var callers sync.WaitGroup
+		for range 4 {
+			callers.Go(func() {
+				for i := range 100 {
+					if _, err := r.rows.Get(t.Context(), fmt.Sprint(i)); err != nil {
+						t.Errorf("Get: %v", err)
+					}
 				}
-			}
-		})
-	}
-	callers.Wait()
-	if len(r.rows.byKey) != 10 || r.rows.order.Len() != 10 {
-		t.Errorf("the cache has %d rows in its map and %d in its list, want 10", len(r.rows.byKey), r.rows.order.Len())
-	}
+			})
+		}
+		callers.Wait()
+		if len(r.rows.byKey) != 10 || r.rows.order.Len() != 10 {
+			t.Errorf("the cache has %d rows in its map and %d in its list, want 10",
+				len(r.rows.byKey), r.rows.order.Len())
+		}
+	})
 }
 
 // A full cache evicts the row that was read first.
 func TestRowsEvictOldestBeyondMaxRows(t *testing.T) {
 	t.Parallel()
-	r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{MaxRows: 10})
+	inVirtualTime(t, func(t *testing.T) {
+		r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{MaxRows: 10})
 
-	// The eleventh new row evicts the first one, and no other. No row changes, so each Get returns version 1.
-	for i := range 11 {
-		r.wantVersion(fmt.Sprint("new", i), 1)
-	}
-	if readDB := r.wantVersion("new1", 1); readDB {
-		t.Error("Get(second-oldest row) read the database, want the cached row")
-	}
-	if readDB := r.wantVersion("new0", 1); !readDB {
-		t.Error("Get(oldest row) came from the cache, want it evicted")
-	}
+		// The eleventh new row evicts the first one, and no other. No row changes, so each Get returns version 1.
+		for i := range 11 {
+			r.wantVersion(fmt.Sprint("new", i), 1)
+		}
+		if readDB := r.wantVersion("new1", 1); readDB {
+			t.Error("Get(second-oldest row) read the database, want the cached row")
+		}
+		if readDB := r.wantVersion("new0", 1); !readDB {
+			t.Error("Get(oldest row) came from the cache, want it evicted")
+		}
+	})
 }
 
 // If Load returns claims that a revocation would silently miss, Get fails with ErrConfig.
 func TestRowsRejectClaimsThatRevocationsWouldMiss(t *testing.T) {
 	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		// This node tells issuers apart, and finds the user in oid. So a row needs both iss and oid.
+		apart := revocation.Policy{Issuers: map[string]revocation.Settings{"i": {UserClaim: "oid"}}}
+		r := newRowsRig(t, apart, Config{}, RowsConfig[int64]{})
 
-	// This node tells issuers apart, and finds the user in oid. So a row needs both iss and oid.
-	apart := revocation.Policy{Issuers: map[string]revocation.Settings{"i": {UserClaim: "oid"}}}
-	r := newRowsRig(t, apart, Config{}, RowsConfig[int64]{})
-
-	for name, claims := range map[string]Match{
-		"no claims":                      nil,
-		"no iss":                         {"oid": "ann"},
-		"no oid":                         {"iss": "i", "sub": "ann"},
-		"a value of an unsupported type": {"iss": "i", "oid": 1.5},
-		"an iat, which Rows sets itself": {"iss": "i", "oid": "ann", "iat": 1},
-	} {
-		r.db.claims = claims
-		if _, err := r.rows.Get(t.Context(), "k"); !errors.Is(err, ErrConfig) {
-			t.Errorf("Get with %s = %v, want ErrConfig", name, err)
+		for name, claims := range map[string]Match{
+			"no claims":                      nil,
+			"no iss":                         {"oid": "ann"},
+			"no oid":                         {"iss": "i", "sub": "ann"},
+			"a value of an unsupported type": {"iss": "i", "oid": 1.5},
+			"an iat, which Rows sets itself": {"iss": "i", "oid": "ann", "iat": 1},
+		} {
+			r.db.claims = claims
+			if _, err := r.rows.Get(t.Context(), "k"); !errors.Is(err, ErrConfig) {
+				t.Errorf("Get with %s = %v, want ErrConfig", name, err)
+			}
 		}
-	}
 
-	// With the right claims the row is cached, and revoking its user invalidates it.
-	r.db.claims = Match{"iss": "i", "oid": "ann"}
-	r.wantCached("k")
-	r.db.version.Store(0)
-	if _, err := r.client.RevokeWho(t.Context(), Who{User: "ann"}); err != nil {
-		t.Fatalf("RevokeWho: %v", err)
-	}
-	r.wantVersion("k", 0)
+		// With the right claims the row is cached, and revoking its user invalidates it.
+		r.db.claims = Match{"iss": "i", "oid": "ann"}
+		r.wantCached("k")
+		r.db.version.Store(0)
+		if _, err := r.client.RevokeWho(t.Context(), Who{User: "ann"}); err != nil {
+			t.Fatalf("RevokeWho: %v", err)
+		}
+		r.wantVersion("k", 0)
+	})
 }
 
 // NewRows returns ErrConfig without a Load function, and for a negative Skew or MaxRows.
 func TestNewRowsRejectsInvalidConfig(t *testing.T) {
 	t.Parallel()
-	r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{})
+	inVirtualTime(t, func(t *testing.T) {
+		r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{})
 
-	for _, cfg := range []RowsConfig[int64]{{}, {Load: r.db.load, Skew: -1}, {Load: r.db.load, MaxRows: -1}} {
-		if _, err := NewRows(r.client, cfg); !errors.Is(err, ErrConfig) {
-			t.Errorf("NewRows(%+v) = %v, want ErrConfig", cfg, err)
+		for _, cfg := range []RowsConfig[int64]{{}, {Load: r.db.load, Skew: -1}, {Load: r.db.load, MaxRows: -1}} {
+			if _, err := NewRows(r.client, cfg); !errors.Is(err, ErrConfig) {
+				t.Errorf("NewRows(%+v) = %v, want ErrConfig", cfg, err)
+			}
 		}
-	}
+	})
 }

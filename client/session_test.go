@@ -39,66 +39,68 @@ func laterRing(t *testing.T) revocation.Ring {
 // holds for running and for new clients, for OnRevoked, and after a filter refresh.
 func TestReplicasFollowKeyRotation(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	s.revoke(t, denyOldTokens(t, 0, 10)...)
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		s.revoke(t, denyOldTokens(t, 0, 10)...)
 
-	modes := map[string]Mode{"full": Full, "filter": Filter}
-	replicas := map[string]*Client{}
-	called := make(chan string, 2)
-	for name, mode := range modes {
-		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
-		replicas[name] = c
-		c.OnRevoked(aliceClaims(t, "old11"), func(revocation.Verdict) { called <- name })
-	}
-
-	// The tokens old0 to old9 are revoked under the old key, and old10 to old19 under the new one.
-	next := revocation.Key{7}
-	changeKeys(t, s, node.KeyChange{Add: next})
-	changeKeys(t, s, node.KeyChange{Use: next.ID()})
-	s.revoke(t, denyOldTokens(t, 10, 10)...)
-	for range modes {
-		select {
-		case <-called:
-		case <-time.After(20 * time.Second):
-			t.Fatal("OnRevoked has not called back within 20 s for a record under the new key")
+		modes := map[string]Mode{"full": Full, "filter": Filter}
+		replicas := map[string]*Client{}
+		called := make(chan string, 2)
+		for name, mode := range modes {
+			c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
+			replicas[name] = c
+			c.OnRevoked(aliceClaims(t, "old11"), func(revocation.Verdict) { called <- name })
 		}
-	}
 
-	check := func() {
-		t.Helper()
-		for name, c := range replicas {
-			waitCaughtUp(t, c, s)
-			for i := range 20 {
-				if v := c.Check(aliceClaims(t, fmt.Sprint("old", i))); v.Status != revocation.Revoked {
-					t.Fatalf("%s: Check(old%d) = %s (%s), want Revoked", name, i, v.Status, v.Cause)
-				}
+		// The tokens old0 to old9 are revoked under the old key, and old10 to old19 under the new one.
+		next := revocation.Key{7}
+		changeKeys(t, s, node.KeyChange{Add: next})
+		changeKeys(t, s, node.KeyChange{Use: next.ID()})
+		s.revoke(t, denyOldTokens(t, 10, 10)...)
+		for range modes {
+			select {
+			case <-called:
+			case <-time.After(20 * time.Second):
+				t.Fatal("OnRevoked has not called back within 20 s for a record under the new key")
 			}
-			wantStatus(t, c, "valid", revocation.Active)
 		}
-	}
-	check()
 
-	// Add clients that start after the rotation.
-	for name, mode := range modes {
-		cfg := Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second}
-		replicas["later "+name] = openReady(t, cfg)
-	}
-	check()
+		check := func() {
+			t.Helper()
+			for name, c := range replicas {
+				waitCaughtUp(t, c, s)
+				for i := range 20 {
+					if v := c.Check(aliceClaims(t, fmt.Sprint("old", i))); v.Status != revocation.Revoked {
+						t.Fatalf("%s: Check(old%d) = %s (%s), want Revoked", name, i, v.Status, v.Cause)
+					}
+				}
+				wantStatus(t, c, "valid", revocation.Active)
+			}
+		}
+		check()
 
-	// Replace the filters.
-	for name, c := range replicas {
-		if c.Status().Filter == nil {
-			continue
+		// Add clients that start after the rotation.
+		for name, mode := range modes {
+			cfg := Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second}
+			replicas["later "+name] = openReady(t, cfg)
 		}
-		f, err := c.fetchFilter(t.Context(), time.Millisecond)
-		if err == nil {
-			err = c.replaceFilter(f)
+		check()
+
+		// Replace the filters.
+		for name, c := range replicas {
+			if c.Status().Filter == nil {
+				continue
+			}
+			f, err := c.fetchFilter(t.Context(), time.Millisecond)
+			if err == nil {
+				err = c.replaceFilter(f)
+			}
+			if err != nil {
+				t.Fatalf("%s: fetching and replacing the filter: %v", name, err)
+			}
 		}
-		if err != nil {
-			t.Fatalf("%s: fetching and replacing the filter: %v", name, err)
-		}
-	}
-	check()
+		check()
+	})
 }
 
 // A replica that has not learned a new fingerprint key cannot take the records under it. It must become stale instead
@@ -108,41 +110,43 @@ func TestReplicaWithoutNewKeyBecomesStale(t *testing.T) {
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newServer(t, "127.0.0.1:0")
-			s.revoke(t, denyOldTokens(t, 0, 10)...)
-			c := openReady(t, Config{
-				Addrs: []string{s.addr}, Mode: mode, MaxStaleness: time.Second, AskTimeout: 10 * time.Second,
-			})
+			inVirtualTime(t, func(t *testing.T) {
+				s := newServer(t, anyPort)
+				s.revoke(t, denyOldTokens(t, 0, 10)...)
+				c := openReady(t, Config{
+					Addrs: []string{s.addr}, Mode: mode, MaxStaleness: time.Second, AskTimeout: 10 * time.Second,
+				})
 
-			// Make the client ignore the rings that the node sends, and then rotate the key.
-			c.mu.Lock()
-			c.offeredRing = laterRing(t)
-			c.mu.Unlock()
-			next := revocation.Key{7}
-			changeKeys(t, s, node.KeyChange{Add: next})
-			changeKeys(t, s, node.KeyChange{Use: next.ID()})
-			s.revoke(t, denyOldTokens(t, 10, 10)...)
-			acknowledged := time.Now()
+				// Make the client ignore the rings that the node sends, and then rotate the key.
+				c.mu.Lock()
+				c.offeredRing = laterRing(t)
+				c.mu.Unlock()
+				next := revocation.Key{7}
+				changeKeys(t, s, node.KeyChange{Add: next})
+				changeKeys(t, s, node.KeyChange{Use: next.ID()})
+				s.revoke(t, denyOldTokens(t, 10, 10)...)
+				acknowledged := time.Now()
 
-			// Poll until the replica is stale. It may answer Active only for the MaxStaleness of 1 s.
-			waitWithin(t, c, 20*time.Second, "a verdict with CauseStale", func() bool {
-				elapsed := time.Since(acknowledged)
-				v := c.Check(aliceClaims(t, "old11"))
-				if v.Status == revocation.Active && elapsed > time.Second {
-					t.Fatalf("Check = Active %s after the revocation, want no Active after 1 s", elapsed)
-				}
-				return v.Cause == revocation.CauseStale
-			})
-			wantStatus(t, c, "valid", revocation.Unknown)
+				// Poll until the replica is stale. It may answer Active only for the MaxStaleness of 1 s.
+				waitWithin(t, c, 20*time.Second, "a verdict with CauseStale", func() bool {
+					elapsed := time.Since(acknowledged)
+					v := c.Check(aliceClaims(t, "old11"))
+					if v.Status == revocation.Active && elapsed > time.Second {
+						t.Fatalf("Check = Active %s after the revocation, want no Active after 1 s", elapsed)
+					}
+					return v.Cause == revocation.CauseStale
+				})
+				wantStatus(t, c, "valid", revocation.Unknown)
 
-			// Accept rings again, and end the session. The next one announces the new key.
-			c.mu.Lock()
-			c.offeredRing = revocation.Ring{}
-			session := c.stream
-			c.mu.Unlock()
-			session.cancel()
-			waitWithin(t, c, 20*time.Second, "a Revoked verdict", func() bool {
-				return c.Check(aliceClaims(t, "old11")).Status == revocation.Revoked
+				// Accept rings again, and end the session. The next one announces the new key.
+				c.mu.Lock()
+				c.offeredRing = revocation.Ring{}
+				session := c.stream
+				c.mu.Unlock()
+				session.cancel()
+				waitWithin(t, c, 20*time.Second, "a Revoked verdict", func() bool {
+					return c.Check(aliceClaims(t, "old11")).Status == revocation.Revoked
+				})
 			})
 		})
 	}

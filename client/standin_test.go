@@ -40,7 +40,7 @@ type heldStart struct {
 }
 
 func newHeldStart(t *testing.T) *heldStart {
-	h := &heldStart{server: newServer(t, "127.0.0.1:0"), released: make(chan struct{})}
+	h := &heldStart{server: newServer(t, anyPort), released: make(chan struct{})}
 	h.network = &network{to: h.server.addr}
 	h.server.revoke(t, denyOldTokens(t, 0, largeTable)...)
 	return h
@@ -62,7 +62,7 @@ func (h *heldStart) open(t *testing.T, cfg Config) {
 
 	hooks := clientapi.Hooks{Transport: func(next http.RoundTripper) http.RoundTripper { return heldCalls{next, h} }}
 	var err error
-	if h.Client, err = Open(clientapi.WithHooks(t.Context(), hooks), cfg); err != nil {
+	if h.Client, err = openClient(clientapi.WithHooks(t.Context(), hooks), cfg); err != nil {
 		t.Fatalf("Open: %v", err)
 	}
 	t.Cleanup(func() {
@@ -153,13 +153,13 @@ func (h *heldStart) wantStarting(t *testing.T) {
 	}
 }
 
-// forEachMode runs a parallel subtest for each mode.
+// forEachMode runs a parallel subtest in virtual time for each mode.
 func forEachMode(t *testing.T, test func(*testing.T, Mode)) {
 	t.Parallel()
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			test(t, mode)
+			inVirtualTime(t, func(t *testing.T) { test(t, mode) })
 		})
 	}
 }
@@ -228,9 +228,11 @@ func TestChecksAreRightDuringLongStart(t *testing.T) {
 // A node that knows no outline sends its whole filter, whose beginning serves as well.
 func TestStartBesideNodeWithoutOutline(t *testing.T) {
 	t.Parallel()
-	h := newHeldStart(t)
-	h.oldNode = true
-	h.wantRightVerdicts(t, Full)
+	inVirtualTime(t, func(t *testing.T) {
+		h := newHeldStart(t)
+		h.oldNode = true
+		h.wantRightVerdicts(t, Full)
+	})
 }
 
 // Checks during the start see what is written meanwhile, by this client or another, even if it is of a kind that the
@@ -292,6 +294,8 @@ func TestReplicaTakesOverWithoutAGap(t *testing.T) {
 			}
 			if h.Status().Ready {
 				left--
+			} else if i > 10 {
+				time.Sleep(time.Millisecond) // lets virtual time pass, without which the start cannot end
 			}
 
 			id := fmt.Sprint("new", i)
@@ -319,20 +323,22 @@ func TestReplicaTakesOverWithoutAGap(t *testing.T) {
 // The requests that have waited for the start are all released at once.
 func TestBurstOfChecksDuringStart(t *testing.T) {
 	t.Parallel()
-	h := newHeldStart(t)
-	h.open(t, Config{})
+	inVirtualTime(t, func(t *testing.T) {
+		h := newHeldStart(t)
+		h.open(t, Config{})
 
-	var checks sync.WaitGroup
-	for i := range 1500 {
-		claims := aliceClaims(t, fmt.Sprint("old", largeTable-1-i))
-		checks.Go(func() {
-			if err := h.Allow(claims); !errors.Is(err, ErrRevoked) {
-				t.Errorf("Allow(revoked token) = %v, want ErrRevoked", err)
-			}
-		})
-	}
-	checks.Wait()
-	h.wantStarting(t)
+		var checks sync.WaitGroup
+		for i := range 1500 {
+			claims := aliceClaims(t, fmt.Sprint("old", largeTable-1-i))
+			checks.Go(func() {
+				if err := h.Allow(claims); !errors.Is(err, ErrRevoked) {
+					t.Errorf("Allow(revoked token) = %v, want ErrRevoked", err)
+				}
+			})
+		}
+		checks.Wait()
+		h.wantStarting(t)
+	})
 }
 
 // If the node is lost during the start, a service fails open as it does without a node. When the node is back, it gets
@@ -376,25 +382,27 @@ func TestStartBesideHealthyNodeNeverFailsOpen(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			h := newHeldStart(t)
-			block(h)
-			h.open(t, Config{firstSyncWait: 100 * time.Millisecond, MaxBackoff: 100 * time.Millisecond})
+			inVirtualTime(t, func(t *testing.T) {
+				h := newHeldStart(t)
+				block(h)
+				h.open(t, Config{firstSyncWait: 100 * time.Millisecond, MaxBackoff: 100 * time.Millisecond})
 
-			for range 5 { // well beyond firstSyncWait
-				ctx, cancel := context.WithTimeout(t.Context(), 400*time.Millisecond)
-				err := h.AllowContext(ctx, aliceClaims(t, "old7999"))
-				cancel()
-				if !errors.Is(err, ErrUnknown) {
-					t.Fatalf("AllowContext(revoked token) = %v, want ErrUnknown", err)
+				for range 5 { // well beyond firstSyncWait
+					ctx, cancel := context.WithTimeout(t.Context(), 400*time.Millisecond)
+					err := h.AllowContext(ctx, aliceClaims(t, "old7999"))
+					cancel()
+					if !errors.Is(err, ErrUnknown) {
+						t.Fatalf("AllowContext(revoked token) = %v, want ErrUnknown", err)
+					}
 				}
-			}
 
-			// A check that has the time waits until the node answers.
-			time.AfterFunc(300*time.Millisecond, func() {
-				h.noOutline.Store(false)
-				h.noLookups.Store(false)
+				// A check that has the time waits until the node answers.
+				time.AfterFunc(300*time.Millisecond, func() {
+					h.noOutline.Store(false)
+					h.noLookups.Store(false)
+				})
+				wantStatus(t, h.Client, "old7999", revocation.Revoked)
 			})
-			wantStatus(t, h.Client, "old7999", revocation.Revoked)
 		})
 	}
 }
@@ -402,9 +410,11 @@ func TestStartBesideHealthyNodeNeverFailsOpen(t *testing.T) {
 // A node up to release 0.6 sends few filters at once. A service that fails open waits for its turn.
 func TestFailOpenClientWaitsForBusyNode(t *testing.T) {
 	t.Parallel()
-	h := newHeldStart(t)
-	h.oldNode = true
-	time.AfterFunc(failOpenTimeout+500*time.Millisecond, h.release) // later than Open gives up on a silent node
-	h.open(t, Config{Mode: Filter})
-	wantStatus(t, h.Client, "old7999", revocation.Revoked)
+	inVirtualTime(t, func(t *testing.T) {
+		h := newHeldStart(t)
+		h.oldNode = true
+		time.AfterFunc(failOpenTimeout+500*time.Millisecond, h.release) // later than Open gives up on a silent node
+		h.open(t, Config{Mode: Filter})
+		wantStatus(t, h.Client, "old7999", revocation.Revoked)
+	})
 }

@@ -33,6 +33,8 @@ func awaitTick(t *testing.T, c *Client) {
 
 // A check notices the time that has passed even if the client's periodic tick has not run since. A frozen process or a
 // suspended machine moves the monotonic clock, and a paused virtual machine moves only the wall clock.
+//
+// The test runs in real time, because virtual time stands still while a goroutine waits for the mutex that it holds.
 func TestCheckNoticesPauseWithoutATick(t *testing.T) {
 	t.Parallel()
 	const pause = 31 * time.Second // just above the default MaxStaleness
@@ -47,7 +49,7 @@ func TestCheckNoticesPauseWithoutATick(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newServer(t, "127.0.0.1:0")
+			s := newServer(t, anyPort)
 			c := openReady(t, Config{Addrs: []string{s.addr}, clock: test.clock})
 			awaitIdle(t, c)
 			c.mu.Lock() // stops ticks and the session
@@ -70,12 +72,14 @@ func TestCheckNoticesPauseWithoutATick(t *testing.T) {
 // waiting for a write.
 func TestCheckEndsIdleTime(t *testing.T) {
 	t.Parallel()
-	s := newServerWith(t, "127.0.0.1:0", oneIssuerConfig(24*time.Hour))
-	c := openReady(t, Config{Addrs: []string{s.addr}})
-	awaitIdle(t, c)
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServerWith(t, anyPort, oneIssuerConfig(24*time.Hour))
+		c := openReady(t, Config{Addrs: []string{s.addr}})
+		awaitIdle(t, c)
 
-	c.Check(claimsWith(t, `"sub":"7","iat":$NOW`))
-	waitFor(t, c, "the end of the idle time", func() bool { return !c.idle.Load() })
-	waitFor(t, c, "a report", func() bool { return s.node.Report().Seen != nil })
-	awaitIdle(t, c)
+		c.Check(claimsWith(t, `"sub":"7","iat":$NOW`))
+		waitFor(t, c, "the end of the idle time", func() bool { return !c.idle.Load() })
+		waitFor(t, c, "a report", func() bool { return s.node.Report().Seen != nil })
+		awaitIdle(t, c)
+	})
 }

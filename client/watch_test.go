@@ -57,72 +57,77 @@ func TestOnRevokedCallsBackOnceForEachKindOfRule(t *testing.T) {
 	t.Parallel()
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
-			s := newServer(t, "127.0.0.1:0")
-			expires := time.Now().Add(time.Hour).UnixMilli()
-			s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=dead"), ExpiresAt: expires})
-			c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
+			inVirtualTime(t, func(t *testing.T) {
+				s := newServer(t, anyPort)
+				expires := time.Now().Add(time.Hour).UnixMilli()
+				s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=dead"), ExpiresAt: expires})
+				c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
 
-			// A token that is already revoked gets its callback at once. waitFor takes the total of callbacks so far.
-			k := newCallbackCounter()
-			c.OnRevoked(userClaims(t, "zoe", "dead"), k.callback("dead"))
-			k.waitFor(t, 1)
+				// A token that is already revoked gets its callback at once. waitFor takes the total of callbacks so
+				// far.
+				k := newCallbackCounter()
+				c.OnRevoked(userClaims(t, "zoe", "dead"), k.callback("dead"))
+				k.waitFor(t, 1)
 
-			// Register three tokens each of alice, bob and carol, and one that is stopped again.
-			for _, u := range []string{"alice", "bob", "carol"} {
-				for i := range 3 {
-					c.OnRevoked(userClaims(t, u, fmt.Sprint(u, i)), k.callback(fmt.Sprint(u, i)))
+				// Register three tokens each of alice, bob and carol, and one that is stopped again.
+				for _, u := range []string{"alice", "bob", "carol"} {
+					for i := range 3 {
+						c.OnRevoked(userClaims(t, u, fmt.Sprint(u, i)), k.callback(fmt.Sprint(u, i)))
+					}
 				}
-			}
-			stop := c.OnRevoked(userClaims(t, "alice", "gone"), k.callback("gone"))
-			stop()
-			stop() // a second call does nothing
+				stop := c.OnRevoked(userClaims(t, "alice", "gone"), k.callback("gone"))
+				stop()
+				stop() // a second call does nothing
 
-			// A token id, by which the registrations are indexed already: bob1.
-			s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=bob1"), ExpiresAt: expires})
-			k.waitFor(t, 2)
+				// A token id, by which the registrations are indexed already: bob1.
+				s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=bob1"), ExpiresAt: expires})
+				k.waitFor(t, 2)
 
-			// A user, by which nothing is indexed yet: alice0 to alice2.
-			s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,sub=alice")})
-			k.waitFor(t, 5)
+				// A user, by which nothing is indexed yet: alice0 to alice2.
+				s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,sub=alice")})
+				k.waitFor(t, 5)
 
-			// An element of an array: bob0.
-			s.revoke(t, revocation.Request{
-				Match: parseMatch(t, "iss=i,aud=for-bob0"), IssuedBefore: time.Now().UnixMilli(),
-			})
-			k.waitFor(t, 6)
+				// An element of an array: bob0.
+				s.revoke(t, revocation.Request{
+					Match: parseMatch(t, "iss=i,aud=for-bob0"), IssuedBefore: time.Now().UnixMilli(),
+				})
+				k.waitFor(t, 6)
 
-			// A user, with an exemption for carol2: carol0 and carol1.
-			s.revoke(t, revocation.Request{
-				Match: parseMatch(t, "iss=i,sub=carol"), Keep: []revocation.Match{parseMatch(t, "jti=carol2")},
-			})
-			k.waitFor(t, 8)
+				// A user, with an exemption for carol2: carol0 and carol1.
+				s.revoke(t, revocation.Request{
+					Match: parseMatch(t, "iss=i,sub=carol"), Keep: []revocation.Match{parseMatch(t, "jti=carol2")},
+				})
+				k.waitFor(t, 8)
 
-			// A cutoff from before the tokens, and an unblock, revoke nothing.
-			bob := parseMatch(t, "iss=i,sub=bob")
-			s.revoke(t, revocation.Request{Match: bob, IssuedBefore: time.Now().UnixMilli() - 3_600_000})
-			s.revoke(t, revocation.Request{Action: revocation.Unblock, Match: bob})
-			waitCaughtUp(t, c, s)
-			if k.count("carol2") != 0 || k.count("bob2") != 0 {
-				t.Errorf("the callbacks so far are %v, want none for carol2 and bob2", k.byName)
-			}
-
-			// A block revokes bob2, and a cutoff for the whole issuer carol2.
-			s.revoke(t, revocation.Request{Action: revocation.Block, Match: bob, ExpiresAt: expires})
-			k.waitFor(t, 9)
-			s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i"), IssuedBefore: time.Now().UnixMilli() + 1000})
-			k.waitFor(t, 10)
-
-			k.mu.Lock()
-			defer k.mu.Unlock()
-			for name, n := range k.byName {
-				if n != 1 || name == "gone" {
-					t.Errorf("%s was called %d times, want once for each token and never for gone", name, n)
+				// A cutoff from before the tokens, and an unblock, revoke nothing.
+				bob := parseMatch(t, "iss=i,sub=bob")
+				s.revoke(t, revocation.Request{Match: bob, IssuedBefore: time.Now().UnixMilli() - 3_600_000})
+				s.revoke(t, revocation.Request{Action: revocation.Unblock, Match: bob})
+				waitCaughtUp(t, c, s)
+				if k.count("carol2") != 0 || k.count("bob2") != 0 {
+					t.Errorf("the callbacks so far are %v, want none for carol2 and bob2", k.byName)
 				}
-			}
-			if n := c.watch.count.Load(); n != 0 || len(c.watch.buckets) != 0 || len(c.watch.all) != 0 {
-				t.Errorf("%d registrations, %d buckets and %d list entries are left, want none",
-					n, len(c.watch.buckets), len(c.watch.all))
-			}
+
+				// A block revokes bob2, and a cutoff for the whole issuer carol2.
+				s.revoke(t, revocation.Request{Action: revocation.Block, Match: bob, ExpiresAt: expires})
+				k.waitFor(t, 9)
+				s.revoke(t, revocation.Request{
+					Match: parseMatch(t, "iss=i"), IssuedBefore: time.Now().UnixMilli() + 1000,
+				})
+				k.waitFor(t, 10)
+
+				k.mu.Lock()
+				defer k.mu.Unlock()
+				for name, n := range k.byName {
+					if n != 1 || name == "gone" {
+						t.Errorf("%s was called %d times, want once for each token and never for gone", name, n)
+					}
+				}
+				if n := c.watch.count.Load(); n != 0 || len(c.watch.buckets) != 0 || len(c.watch.all) != 0 {
+					t.Errorf("%d registrations, %d buckets and %d list entries are left, want none",
+						n, len(c.watch.buckets), len(c.watch.all))
+				}
+			})
 		})
 	}
 }
@@ -131,75 +136,79 @@ func TestOnRevokedCallsBackOnceForEachKindOfRule(t *testing.T) {
 // callback, and none gets two.
 func TestOnRevokedCallsBackOnceUnderConcurrency(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	c := openReady(t, Config{Addrs: []string{s.addr}})
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		c := openReady(t, Config{Addrs: []string{s.addr}})
 
-	// Four goroutines register n tokens, and stop half of the registrations at once.
-	const n = 400
-	var called [n]atomic.Int32
-	var stopped [n]bool
-	var wg sync.WaitGroup
-	for w := range 4 {
-		wg.Go(func() {
-			for i := w; i < n; i += 4 {
-				token := userClaims(t, "alice", fmt.Sprint("r", i))
-				stop := c.OnRevoked(token, func(revocation.Verdict) { called[i].Add(1) })
-				if i%8 >= 4 {
-					stop()
-					stopped[i] = true
+		// Four goroutines register n tokens, and stop half of the registrations at once.
+		const n = 400
+		var called [n]atomic.Int32
+		var stopped [n]bool
+		var wg sync.WaitGroup
+		for w := range 4 {
+			wg.Go(func() {
+				for i := w; i < n; i += 4 {
+					token := userClaims(t, "alice", fmt.Sprint("r", i))
+					stop := c.OnRevoked(token, func(revocation.Verdict) { called[i].Add(1) })
+					if i%8 >= 4 {
+						stop()
+						stopped[i] = true
+					}
 				}
-			}
-		})
-	}
-
-	// Meanwhile revoke half of the tokens by id. Afterwards revoke all of them by their user.
-	for i := range n / 2 {
-		expires := time.Now().Add(time.Hour).UnixMilli()
-		s.revoke(t, revocation.Request{Match: parseMatch(t, fmt.Sprint("iss=i,jti=r", i)), ExpiresAt: expires})
-	}
-	wg.Wait()
-	s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,sub=alice")})
-
-	deadline := time.Now().Add(20 * time.Second)
-	for i := range n {
-		wait.For(t, time.Until(deadline), fmt.Sprint("registration ", i, " has its callback"), func() bool {
-			return stopped[i] || called[i].Load() > 0
-		})
-		if k := called[i].Load(); k > 1 {
-			t.Errorf("registration %d was called %d times, want at most once", i, k)
+			})
 		}
-	}
+
+		// Meanwhile revoke half of the tokens by id. Afterwards revoke all of them by their user.
+		for i := range n / 2 {
+			expires := time.Now().Add(time.Hour).UnixMilli()
+			s.revoke(t, revocation.Request{Match: parseMatch(t, fmt.Sprint("iss=i,jti=r", i)), ExpiresAt: expires})
+		}
+		wg.Wait()
+		s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,sub=alice")})
+
+		deadline := time.Now().Add(20 * time.Second)
+		for i := range n {
+			wait.For(t, time.Until(deadline), fmt.Sprint("registration ", i, " has its callback"), func() bool {
+				return stopped[i] || called[i].Load() > 0
+			})
+			if k := called[i].Load(); k > 1 {
+				t.Errorf("registration %d was called %d times, want at most once", i, k)
+			}
+		}
+	})
 }
 
 // Callbacks that block do not hold up replication. At most maxCallbacks of them run at once, and the others follow when
 // those return.
 func TestSlowCallbacksDoNotBlockReplication(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	c := openReady(t, Config{Addrs: []string{s.addr}})
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		c := openReady(t, Config{Addrs: []string{s.addr}})
 
-	release := make(chan struct{})
-	var running, most atomic.Int32
-	for i := range 3 * maxCallbacks {
-		c.OnRevoked(userClaims(t, "alice", fmt.Sprint("s", i)), func(revocation.Verdict) {
-			if n := running.Add(1); n > most.Load() {
-				most.Store(n)
-			}
-			<-release
-			running.Add(-1)
-		})
-	}
+		release := make(chan struct{})
+		var running, most atomic.Int32
+		for i := range 3 * maxCallbacks {
+			c.OnRevoked(userClaims(t, "alice", fmt.Sprint("s", i)), func(revocation.Verdict) {
+				if n := running.Add(1); n > most.Load() {
+					most.Store(n)
+				}
+				<-release
+				running.Add(-1)
+			})
+		}
 
-	// Trigger the callbacks. Further records must arrive while they block.
-	s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,sub=alice")})
-	s.revoke(t, denyOldTokens(t, 0, 2000)...)
-	waitCaughtUp(t, c, s)
+		// Trigger the callbacks. Further records must arrive while they block.
+		s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,sub=alice")})
+		s.revoke(t, denyOldTokens(t, 0, 2000)...)
+		waitCaughtUp(t, c, s)
 
-	close(release)
-	wait.For(t, 20*time.Second, "no registration is left", func() bool { return c.watch.count.Load() == 0 })
-	if n := most.Load(); n > maxCallbacks {
-		t.Errorf("%d callbacks ran at once, want at most %d", n, maxCallbacks)
-	}
+		close(release)
+		wait.For(t, 20*time.Second, "no registration is left", func() bool { return c.watch.count.Load() == 0 })
+		if n := most.Load(); n > maxCallbacks {
+			t.Errorf("%d callbacks ran at once, want at most %d", n, maxCallbacks)
+		}
+	})
 }
 
 // A user's other devices are logged out, and one token is exempted. Then a logout of all devices arrives late, with an
@@ -207,68 +216,74 @@ func TestSlowCallbacksDoNotBlockReplication(t *testing.T) {
 // [revocation.Record.IsPart]), but the callback must still run.
 func TestOnRevokedFiresWhenLateLogoutEndsExemption(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	ann := parseMatch(t, "iss=i,sub=ann")
-	s.revoke(t, revocation.Request{Match: ann, Keep: []revocation.Match{parseMatch(t, "jti=kept")}})
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		ann := parseMatch(t, "iss=i,sub=ann")
+		s.revoke(t, revocation.Request{Match: ann, Keep: []revocation.Match{parseMatch(t, "jti=kept")}})
 
-	c, k := openReady(t, Config{Addrs: []string{s.addr}}), newCallbackCounter()
-	c.OnRevoked(userClaims(t, "ann", "kept"), k.callback("kept"))
-	c.OnRevoked(userClaims(t, "ann", "other"), k.callback("other"))
-	k.waitFor(t, 1) // only "other"
+		c, k := openReady(t, Config{Addrs: []string{s.addr}}), newCallbackCounter()
+		c.OnRevoked(userClaims(t, "ann", "kept"), k.callback("kept"))
+		c.OnRevoked(userClaims(t, "ann", "other"), k.callback("other"))
+		k.waitFor(t, 1) // only "other"
 
-	s.revoke(t, revocation.Request{Match: ann, IssuedBefore: time.Now().UnixMilli() - 5000})
-	k.waitFor(t, 2)
+		s.revoke(t, revocation.Request{Match: ann, IssuedBefore: time.Now().UnixMilli() - 5000})
+		k.waitFor(t, 2)
+	})
 }
 
 // Nil claims get their callback at once, and one warning is logged. They may stand for a token that the caller has lost
 // track of, so its connection must not stay open.
 func TestOnRevokedTreatsNilClaimsAsRevoked(t *testing.T) {
 	t.Parallel()
-	s, log, k := newServer(t, "127.0.0.1:0"), new(logtest.Buffer), newCallbackCounter()
-	c := openReady(t, Config{Addrs: []string{s.addr}, Logger: loggerTo(log)})
+	inVirtualTime(t, func(t *testing.T) {
+		s, log, k := newServer(t, anyPort), new(logtest.Buffer), newCallbackCounter()
+		c := openReady(t, Config{Addrs: []string{s.addr}, Logger: loggerTo(log)})
 
-	c.OnRevoked(nil, k.callback("first"))
-	c.OnRevoked(nil, k.callback("second"))
-	k.waitFor(t, 2)
+		c.OnRevoked(nil, k.callback("first"))
+		c.OnRevoked(nil, k.callback("second"))
+		k.waitFor(t, 2)
 
-	if k.count("first") != 1 || k.count("second") != 1 {
-		t.Errorf("the callbacks are %v, want first and second once each", k.byName)
-	}
-	if n := log.Count("nil claims"); n != 1 {
-		t.Errorf("%d warnings about nil claims, want 1", n)
-	}
-	if n := c.watch.count.Load(); n != 0 {
-		t.Errorf("%d registrations are left, want 0", n)
-	}
+		if k.count("first") != 1 || k.count("second") != 1 {
+			t.Errorf("the callbacks are %v, want first and second once each", k.byName)
+		}
+		if n := log.Count("nil claims"); n != 1 {
+			t.Errorf("%d warnings about nil claims, want 1", n)
+		}
+		if n := c.watch.count.Load(); n != 0 {
+			t.Errorf("%d registrations are left, want 0", n)
+		}
+	})
 }
 
 // Callbacks that panic or call runtime.Goexit do not keep the others from running, even if there are more of them than
 // may run at once. Each panic is logged without its value, which may quote a token.
 func TestOnRevokedSurvivesPanicAndGoexit(t *testing.T) {
 	t.Parallel()
-	s, log, k := newServer(t, "127.0.0.1:0"), new(logtest.Buffer), newCallbackCounter()
-	c := openReady(t, Config{Addrs: []string{s.addr}, Logger: loggerTo(log)})
-	const n = 2 * maxCallbacks
-	for i := range n {
-		for how, end := range map[string]func(){"panic": func() { panic("canary") }, "exit": runtime.Goexit} {
-			c.OnRevoked(aliceClaims(t, "one"), func(v revocation.Verdict) {
-				k.callback(fmt.Sprint(how, i))(v)
-				end()
-			})
+	inVirtualTime(t, func(t *testing.T) {
+		s, log, k := newServer(t, anyPort), new(logtest.Buffer), newCallbackCounter()
+		c := openReady(t, Config{Addrs: []string{s.addr}, Logger: loggerTo(log)})
+		const n = 2 * maxCallbacks
+		for i := range n {
+			for how, end := range map[string]func(){"panic": func() { panic("canary") }, "exit": runtime.Goexit} {
+				c.OnRevoked(aliceClaims(t, "one"), func(v revocation.Verdict) {
+					k.callback(fmt.Sprint(how, i))(v)
+					end()
+				})
+			}
 		}
-	}
 
-	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "one"}); err != nil {
-		t.Fatalf("Revoke: %v", err)
-	}
-	k.waitFor(t, 2*n)
-	if err := c.Close(); err != nil {
-		t.Fatalf("Close: %v", err)
-	}
-	if got := log.Count("recovered from a panic"); got != n {
-		t.Errorf("%d panics are logged, want %d", got, n)
-	}
-	if got := log.Count("canary"); got != 0 {
-		t.Errorf("the log has the value of a panic %d times, want 0", got)
-	}
+		if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "one"}); err != nil {
+			t.Fatalf("Revoke: %v", err)
+		}
+		k.waitFor(t, 2*n)
+		if err := c.Close(); err != nil {
+			t.Fatalf("Close: %v", err)
+		}
+		if got := log.Count("recovered from a panic"); got != n {
+			t.Errorf("%d panics are logged, want %d", got, n)
+		}
+		if got := log.Count("canary"); got != 0 {
+			t.Errorf("the log has the value of a panic %d times, want 0", got)
+		}
+	})
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -20,120 +21,129 @@ import (
 // write as soon as it returns.
 func TestWhoFindsUserOutsideSub(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	c := openReady(t, Config{Addrs: []string{s.addr}})
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		c := openReady(t, Config{Addrs: []string{s.addr}})
 
-	// token returns a token that was issued age ago. A negative age stands for a later login.
-	token := func(user string, age time.Duration) *revocation.Claims {
-		t.Helper()
-		iat := time.Now().Add(-age).Unix()
-		claims, err := revocation.ParseClaims(fmt.Appendf(nil, `{"user_id":%s,"iat":%d,"exp":%d}`, user, iat, iat+3600))
-		if err != nil {
-			t.Fatalf("revocation.ParseClaims: %v", err)
+		// token returns a token that was issued age ago. A negative age stands for a later login.
+		token := func(user string, age time.Duration) *revocation.Claims {
+			t.Helper()
+			iat := time.Now().Add(-age).Unix()
+			payload := fmt.Appendf(nil, `{"user_id":%s,"iat":%d,"exp":%d}`, user, iat, iat+3600)
+			claims, err := revocation.ParseClaims(payload)
+			if err != nil {
+				t.Fatalf("revocation.ParseClaims: %v", err)
+			}
+			return claims
 		}
-		return claims
-	}
-	check := func(when string, claims *revocation.Claims, want revocation.Status) {
-		t.Helper()
-		if v := c.Check(claims); v.Status != want {
-			t.Errorf("%s: Check = %s (%s), want %s", when, v.Status, v.Cause, want)
+		check := func(when string, claims *revocation.Claims, want revocation.Status) {
+			t.Helper()
+			if v := c.Check(claims); v.Status != want {
+				t.Errorf("%s: Check = %s (%s), want %s", when, v.Status, v.Cause, want)
+			}
 		}
-	}
 
-	// The tokens have no iss, hence NoIssuer. No setting names user_id: it is one of the default user claims.
-	receipt, err := c.RevokeWho(t.Context(), Who{Issuer: NoIssuer, User: "7"}, Reason("password-changed"))
-	if err != nil || receipt.Outcome != "revoked" || receipt.UsableAfter.IsZero() {
-		t.Fatalf("RevokeWho = %+v, %v, want the outcome revoked and a UsableAfter", receipt, err)
-	}
-	check("logged out", token("7", time.Minute), revocation.Revoked)
-	check("another user", token("8", time.Minute), revocation.Active)
-	check("logged in again", token("7", -2*time.Second), revocation.Active)
+		// The tokens have no iss, hence NoIssuer. No setting names user_id: it is one of the default user claims.
+		receipt, err := c.RevokeWho(t.Context(), Who{Issuer: NoIssuer, User: "7"}, Reason("password-changed"))
+		if err != nil || receipt.Outcome != "revoked" || receipt.UsableAfter.IsZero() {
+			t.Fatalf("RevokeWho = %+v, %v, want the outcome revoked and a UsableAfter", receipt, err)
+		}
+		check("logged out", token("7", time.Minute), revocation.Revoked)
+		check("another user", token("8", time.Minute), revocation.Active)
+		check("logged in again", token("7", -2*time.Second), revocation.Active)
 
-	if _, err := c.BlockWho(t.Context(), Who{Issuer: NoIssuer, User: "8"}); err != nil {
-		t.Fatalf("BlockWho: %v", err)
-	}
-	check("blocked", token("8", -2*time.Second), revocation.Revoked)
+		if _, err := c.BlockWho(t.Context(), Who{Issuer: NoIssuer, User: "8"}); err != nil {
+			t.Fatalf("BlockWho: %v", err)
+		}
+		check("blocked", token("8", -2*time.Second), revocation.Revoked)
 
-	if _, err := c.UnblockWho(t.Context(), Who{Issuer: NoIssuer, User: "8"}); err != nil {
-		t.Fatalf("UnblockWho: %v", err)
-	}
-	check("lifted", token("8", -2*time.Second), revocation.Active)
+		if _, err := c.UnblockWho(t.Context(), Who{Issuer: NoIssuer, User: "8"}); err != nil {
+			t.Fatalf("UnblockWho: %v", err)
+		}
+		check("lifted", token("8", -2*time.Second), revocation.Active)
+	})
 }
 
 // Replication does not carry changes of the policy, so a connected client polls for them.
 func TestClientPollsForPolicyChanges(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	c := openReady(t, Config{Addrs: []string{s.addr}, policyInterval: 10 * time.Millisecond})
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		c := openReady(t, Config{Addrs: []string{s.addr}, policyInterval: 10 * time.Millisecond})
 
-	// A token that lives for 10 hours is Unknown if the policy's maximum lifetime is shorter.
-	now := time.Now()
-	payload := fmt.Appendf(nil, `{"sub":"x","iat":%d,"exp":%d}`, now.Unix(), now.Add(10*time.Hour).Unix())
-	long, err := revocation.ParseClaims(payload)
-	if err != nil {
-		t.Fatalf("revocation.ParseClaims: %v", err)
-	}
-
-	for _, step := range []struct {
-		lifetime time.Duration
-		want     revocation.Status
-	}{{time.Hour, revocation.Unknown}, {24 * time.Hour, revocation.Active}} {
-		policy := revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: step.lifetime}}
-		if err := s.node.SetPolicy(t.Context(), policy); err != nil {
-			t.Fatalf("SetPolicy: %v", err)
+		// A token that lives for 10 hours is Unknown if the policy's maximum lifetime is shorter.
+		now := time.Now()
+		payload := fmt.Appendf(nil, `{"sub":"x","iat":%d,"exp":%d}`, now.Unix(), now.Add(10*time.Hour).Unix())
+		long, err := revocation.ParseClaims(payload)
+		if err != nil {
+			t.Fatalf("revocation.ParseClaims: %v", err)
 		}
-		what := fmt.Sprintf("the verdict %s with a maximum lifetime of %s", step.want, step.lifetime)
-		waitWithin(t, c, 20*time.Second, what, func() bool { return c.Check(long).Status == step.want })
-	}
+
+		for _, step := range []struct {
+			lifetime time.Duration
+			want     revocation.Status
+		}{{time.Hour, revocation.Unknown}, {24 * time.Hour, revocation.Active}} {
+			policy := revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: step.lifetime}}
+			if err := s.node.SetPolicy(t.Context(), policy); err != nil {
+				t.Fatalf("SetPolicy: %v", err)
+			}
+			what := fmt.Sprintf("the verdict %s with a maximum lifetime of %s", step.want, step.lifetime)
+			waitWithin(t, c, 20*time.Second, what, func() bool { return c.Check(long).Status == step.want })
+		}
+	})
 }
 
 // A write that would revoke every token, or block a whole issuer, is carried out only if the caller's Confirm callback
 // agrees to the effect that the node describes.
 func TestBroadWritesNeedConfirmation(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	c := openReady(t, Config{Addrs: []string{s.addr}})
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		c := openReady(t, Config{Addrs: []string{s.addr}})
 
-	// Without a callback, or with one that declines, nothing is written.
-	if _, err := c.Revoke(t.Context(), Match{}); connect.CodeOf(err) != connect.CodeFailedPrecondition {
-		t.Errorf("Revoke(everything) without Confirm = %v, want FailedPrecondition", err)
-	}
-	var asked []Confirmation
-	answer := false
-	ask := Confirm(func(c Confirmation) bool {
-		asked = append(asked, c)
-		return answer
-	})
-	if _, err := c.Block(t.Context(), Match{"iss": "i"}, ask); connect.CodeOf(err) != connect.CodeFailedPrecondition {
-		t.Errorf("Block(issuer) with a declining Confirm = %v, want FailedPrecondition", err)
-	}
-	if n := s.node.Status().Table.Items; n != 0 {
-		t.Errorf("the node has %d records after unconfirmed writes, want 0", n)
-	}
-
-	// With a callback that agrees, both writes succeed.
-	answer = true
-	for i, call := range []func() (Receipt, error){
-		func() (Receipt, error) { return c.Revoke(t.Context(), Match{}, ask) },
-		func() (Receipt, error) { return c.Block(t.Context(), Match{"iss": "i"}, ask) },
-	} {
-		if r, err := call(); err != nil || r.Outcome != "revoked" {
-			t.Errorf("confirmed write %d = %v, %v, want the outcome revoked", i, r, err)
+		// Without a callback, or with one that declines, nothing is written.
+		if _, err := c.Revoke(t.Context(), Match{}); connect.CodeOf(err) != connect.CodeFailedPrecondition {
+			t.Errorf("Revoke(everything) without Confirm = %v, want FailedPrecondition", err)
 		}
-	}
+		var asked []Confirmation
+		answer := false
+		ask := Confirm(func(c Confirmation) bool {
+			asked = append(asked, c)
+			return answer
+		})
+		_, err := c.Block(t.Context(), Match{"iss": "i"}, ask)
+		if connect.CodeOf(err) != connect.CodeFailedPrecondition {
+			t.Errorf("Block(issuer) with a declining Confirm = %v, want FailedPrecondition", err)
+		}
+		if n := s.node.Status().Table.Items; n != 0 {
+			t.Errorf("the node has %d records after unconfirmed writes, want 0", n)
+		}
 
-	// The callback was asked about the declined block, the revocation and the confirmed block, in that order.
-	if len(asked) != 3 {
-		t.Fatalf("Confirm was asked %+v, want 3 questions", asked)
-	}
-	if want := "every token of the issuer, old or new, until it is unblocked"; asked[0].Effect != want {
-		t.Errorf("the effect of the block = %q, want %q", asked[0].Effect, want)
-	}
+		// With a callback that agrees, both writes succeed.
+		answer = true
+		for i, call := range []func() (Receipt, error){
+			func() (Receipt, error) { return c.Revoke(t.Context(), Match{}, ask) },
+			func() (Receipt, error) { return c.Block(t.Context(), Match{"iss": "i"}, ask) },
+		} {
+			if r, err := call(); err != nil || r.Outcome != "revoked" {
+				t.Errorf("confirmed write %d = %v, %v, want the outcome revoked", i, r, err)
+			}
+		}
 
-	// Held counts the node's records. The cutoff took two: its main record and a part (see [revocation.Record.IsPart]).
-	if asked[2].Held != 2 {
-		t.Errorf("Held in the last question = %d, want 2: the confirmed cutoff and its part", asked[2].Held)
-	}
+		// The callback was asked about the declined block, the revocation and the confirmed block, in that order.
+		if len(asked) != 3 {
+			t.Fatalf("Confirm was asked %+v, want 3 questions", asked)
+		}
+		if want := "every token of the issuer, old or new, until it is unblocked"; asked[0].Effect != want {
+			t.Errorf("the effect of the block = %q, want %q", asked[0].Effect, want)
+		}
+
+		// Held counts the node's records. The cutoff took two: its main record and a part (see
+		// [revocation.Record.IsPart]).
+		if asked[2].Held != 2 {
+			t.Errorf("Held in the last question = %d, want 2: the confirmed cutoff and its part", asked[2].Held)
+		}
+	})
 }
 
 // writeDropper is a transport that loses the first revocation before it reaches the node.
@@ -168,25 +178,26 @@ func (d *writeDropper) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestSecondAttemptRevokesNoLess(t *testing.T) {
 	t.Parallel()
 	const issuer = "https://id.example/"
-	byMatch := func(claim string) func(*Client, string) error {
-		return func(c *Client, iss string) error {
-			_, err := c.Revoke(t.Context(), Match{"iss": iss, claim: "7"})
+	type revokeFunc func(ctx context.Context, c *Client, iss string) error
+	byMatch := func(claim string) revokeFunc {
+		return func(ctx context.Context, c *Client, iss string) error {
+			_, err := c.Revoke(ctx, Match{"iss": iss, claim: "7"})
 			return err
 		}
 	}
-	byWho := func(who Who) func(*Client, string) error {
-		return func(c *Client, iss string) error {
+	byWho := func(who Who) revokeFunc {
+		return func(ctx context.Context, c *Client, iss string) error {
 			who.Issuer = iss
-			_, err := c.RevokeWho(t.Context(), who)
+			_, err := c.RevokeWho(ctx, who)
 			return err
 		}
 	}
-	inBulk := func(c *Client, iss string) error {
-		_, err := c.RevokeAll(t.Context(), slices.Values([]Item{{Match: Match{"iss": iss, "sub": "7"}}}), nil)
+	inBulk := func(ctx context.Context, c *Client, iss string) error {
+		_, err := c.RevokeAll(ctx, slices.Values([]Item{{Match: Match{"iss": iss, "sub": "7"}}}), nil)
 		return err
 	}
-	confirmed := func(c *Client, iss string) error {
-		_, err := c.Revoke(t.Context(), Match{"iss": iss}, Confirm(func(Confirmation) bool { return true }))
+	confirmed := func(ctx context.Context, c *Client, iss string) error {
+		_, err := c.Revoke(ctx, Match{"iss": iss}, Confirm(func(Confirmation) bool { return true }))
 		return err
 	}
 
@@ -194,7 +205,7 @@ func TestSecondAttemptRevokesNoLess(t *testing.T) {
 		name   string
 		skew   time.Duration // the issuer's clock skew in the policy
 		issued time.Duration // the token's iat, counted from the start of the call
-		revoke func(c *Client, iss string) error
+		revoke revokeFunc
 	}{
 		// A session is revoked whatever the iat of its tokens. The policy below makes "family" the session claim.
 		{"session claim", 0, 30 * time.Second, byMatch("family")},
@@ -211,33 +222,35 @@ func TestSecondAttemptRevokesNoLess(t *testing.T) {
 			"exact": issuer, "no slash": "https://id.example", "pasted": ` "` + issuer + "\"\n",
 		} {
 			t.Run(test.name+"/"+form, func(t *testing.T) {
-				s := newServer(t, "127.0.0.1:0")
-				openReady(t, Config{Addrs: []string{s.addr}}) // waits until the node is ready
-				policy := revocation.Policy{
-					Issuers: map[string]revocation.Settings{issuer: {SessionClaim: "family", Skew: test.skew}},
-				}
-				if err := s.node.SetPolicy(t.Context(), policy); err != nil {
-					t.Fatalf("SetPolicy: %v", err)
-				}
-				transport := dropWrite("read")
-				c := openWrapped(t, Config{Addrs: []string{s.addr}, MinBackoff: time.Millisecond}, transport.wrap)
+				inVirtualTime(t, func(t *testing.T) {
+					s := newServer(t, anyPort)
+					openReady(t, Config{Addrs: []string{s.addr}}) // waits until the node is ready
+					policy := revocation.Policy{
+						Issuers: map[string]revocation.Settings{issuer: {SessionClaim: "family", Skew: test.skew}},
+					}
+					if err := s.node.SetPolicy(t.Context(), policy); err != nil {
+						t.Fatalf("SetPolicy: %v", err)
+					}
+					transport := dropWrite("read")
+					c := openWrapped(t, Config{Addrs: []string{s.addr}, MinBackoff: time.Millisecond}, transport.wrap)
 
-				iat := time.Now().Add(test.issued).Unix()
-				if err := test.revoke(c, written); err != nil {
-					t.Fatalf("the write = %v, want success", err)
-				}
-				if transport.drop.Load() {
-					t.Fatal("the transport has dropped no attempt, want the first one dropped")
-				}
+					iat := time.Now().Add(test.issued).Unix()
+					if err := test.revoke(t.Context(), c, written); err != nil {
+						t.Fatalf("the write = %v, want success", err)
+					}
+					if transport.drop.Load() {
+						t.Fatal("the transport has dropped no attempt, want the first one dropped")
+					}
 
-				const format = `{"iss":%q,"sub":"7","family":"7","iat":%d,"exp":%d}`
-				token, err := revocation.ParseClaims(fmt.Appendf(nil, format, issuer, iat, iat+3600))
-				if err != nil {
-					t.Fatalf("revocation.ParseClaims: %v", err)
-				}
-				if v := c.Check(token); v.Status != revocation.Revoked {
-					t.Errorf("Check after the retry = %s, want Revoked", v.Status)
-				}
+					const format = `{"iss":%q,"sub":"7","family":"7","iat":%d,"exp":%d}`
+					token, err := revocation.ParseClaims(fmt.Appendf(nil, format, issuer, iat, iat+3600))
+					if err != nil {
+						t.Fatalf("revocation.ParseClaims: %v", err)
+					}
+					if v := c.Check(token); v.Status != revocation.Revoked {
+						t.Errorf("Check after the retry = %s, want Revoked", v.Status)
+					}
+				})
 			})
 		}
 	}
@@ -247,34 +260,38 @@ func TestSecondAttemptRevokesNoLess(t *testing.T) {
 // were issued before that item was produced.
 func TestRetriedChunkCoversTokensIssuedBeforeLateItem(t *testing.T) {
 	t.Parallel()
-	c := openWrapped(t, Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}}, dropWrite("read").wrap)
-	token := aliceClaims(t, "t")
+	inVirtualTime(t, func(t *testing.T) {
+		c := openWrapped(t, Config{Addrs: []string{newServer(t, anyPort).addr}}, dropWrite("read").wrap)
+		token := aliceClaims(t, "t")
 
-	_, err := c.RevokeAll(t.Context(), func(yield func(Item) bool) {
-		if yield(Item{Match: Match{"iss": "i", "sub": "bob"}}) {
-			time.Sleep(20 * time.Millisecond) // so that the token is younger than the first item
-			token.SetIssuedAt(time.Now().UnixMilli() - 1)
-			yield(Item{Match: Match{"iss": "i", "sub": "alice"}})
+		_, err := c.RevokeAll(t.Context(), func(yield func(Item) bool) {
+			if yield(Item{Match: Match{"iss": "i", "sub": "bob"}}) {
+				time.Sleep(20 * time.Millisecond) // so that the token is younger than the first item
+				token.SetIssuedAt(time.Now().UnixMilli() - 1)
+				yield(Item{Match: Match{"iss": "i", "sub": "alice"}})
+			}
+		}, nil)
+		if v := c.Check(token); err != nil || v.Status != revocation.Revoked {
+			t.Errorf("RevokeAll = %v, then Check = %s, want success and Revoked", err, v.Status)
 		}
-	}, nil)
-	if v := c.Check(token); err != nil || v.Status != revocation.Revoked {
-		t.Errorf("RevokeAll = %v, then Check = %s, want success and Revoked", err, v.Status)
-	}
+	})
 }
 
 // After an attempt that reached no node, the next node plans the write by its own policy, which may be newer than the
 // client's.
 func TestRetryAfterFailedDialUsesNodesPolicy(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, "127.0.0.1:0")
-	c := openWrapped(t, Config{Addrs: []string{s.addr}}, dropWrite("dial").wrap)
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		c := openWrapped(t, Config{Addrs: []string{s.addr}}, dropWrite("dial").wrap)
 
-	// Only the node knows that family names a session, which is denied for good and so has no UsableAfter.
-	policy := revocation.Policy{Default: revocation.Settings{SessionClaim: "family"}}
-	if err := s.node.SetPolicy(t.Context(), policy); err != nil {
-		t.Fatalf("SetPolicy: %v", err)
-	}
-	if r, err := c.Revoke(t.Context(), Match{"iss": "i", "family": "7"}); err != nil || !r.UsableAfter.IsZero() {
-		t.Errorf("Revoke(session) has UsableAfter %s and the error %v, want neither", r.UsableAfter, err)
-	}
+		// Only the node knows that family names a session, which is denied for good and so has no UsableAfter.
+		policy := revocation.Policy{Default: revocation.Settings{SessionClaim: "family"}}
+		if err := s.node.SetPolicy(t.Context(), policy); err != nil {
+			t.Fatalf("SetPolicy: %v", err)
+		}
+		if r, err := c.Revoke(t.Context(), Match{"iss": "i", "family": "7"}); err != nil || !r.UsableAfter.IsZero() {
+			t.Errorf("Revoke(session) has UsableAfter %s and the error %v, want neither", r.UsableAfter, err)
+		}
+	})
 }

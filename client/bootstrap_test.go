@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -169,6 +170,12 @@ func TestReusedKeyNumberMakesReplicaUnknown(t *testing.T) {
 				c.Check(aliceClaims(t, "old8")).Status == revocation.Unknown
 		})
 		wantStatus(t, c, "old7", revocation.Revoked)
+
+		waitFor(t, c, "the key as the cause for the log", func() bool {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			return strings.Contains(c.unknownReason(), "another fingerprint key")
+		})
 	})
 }
 
@@ -183,6 +190,13 @@ func TestStatusReportsChangedFirstKey(t *testing.T) {
 		before.stop()
 		newServerWith(t, before.addr, node.Config{Key: revocation.Key{9}})
 		waitFor(t, c, "ErrKeyChanged", func() bool { return errors.Is(c.Status().LastError, ErrKeyChanged) })
+
+		// Once the replica is stale, it surveys the nodes, and comes to the same result.
+		waitFor(t, c, "a survey that finds the other key", func() bool {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			return c.failover.keyMismatch
+		})
 	})
 }
 

@@ -358,6 +358,22 @@ func TestSecondCallOpensABatch(t *testing.T) {
 	}
 }
 
+// A batch is sent after its delay, even if it is not full and none of the calls in flight ends.
+func TestBatchIsSentAfterItsDelay(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		c, _ := busyClient(t, new(revokeRecorder))
+		c.revocations.delay = time.Millisecond
+
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		if _, err := c.Revoke(ctx, jtiMatch("a"), inAnHour); err != nil {
+			t.Fatalf("Revoke on a busy client = %v, want success", err)
+		}
+		wantStatus(t, c, "a", revocation.Revoked)
+	})
+}
+
 // Each of many concurrent callers sees its own revocation as soon as Revoke returns, whether or not it was batched.
 func TestConcurrentCallersSeeOwnRevocations(t *testing.T) {
 	t.Parallel()

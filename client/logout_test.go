@@ -20,8 +20,7 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// Each kind of logout revokes exactly the tokens of its scope. No scope includes a token that is issued right after the
-// call.
+// Each kind of logout revokes exactly the tokens of its scope. No scope includes a token issued right after the call.
 func TestLogoutRevokesExactlyItsScope(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {

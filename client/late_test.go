@@ -88,6 +88,9 @@ func (l *delayingNetwork) deliver(t *testing.T) {
 	l.mu.Lock()
 	held, request := l.held, l.data
 	l.mu.Unlock()
+	if held == nil {
+		t.Fatal("no request was held back, want one")
+	}
 	defer held.Conn.Close()
 
 	wait.For(t, 30*time.Second, "the client gives up the held connection", held.readFailed.Load)

@@ -76,6 +76,7 @@ func run() error {
 	flag.StringVar(&o.command, "command", "", "internal: what was built for that scenario")
 	serve := flag.Bool("serve", false, "internal: be the Go application")
 	flag.Parse()
+
 	if *serve {
 		return serveApplications(flag.Args())
 	}
@@ -87,17 +88,20 @@ func run() error {
 	if err != nil {
 		return err
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if *child {
 		return runChild(ctx, chosen[0], o)
 	}
+
 	if o.root, err = filepath.Abs(cmp.Or(firstLine("git", "rev-parse", "--show-toplevel"), "..")); err != nil {
 		return err
 	}
 	if *publish {
 		return publishFigures(o.root)
 	}
+
 	if o.quick {
 		o.runs = 1
 	}

@@ -39,6 +39,7 @@ func runAll(ctx context.Context, chosen []scenario, o options) error {
 		return err
 	}
 	commands, broken := prepareAll(ctx, chosen, o, tmp)
+
 	list, all, failed := plan(chosen, o.runs), results{}, 0
 	for i, s := range list {
 		fmt.Printf("== %d of %d, at %s: %s\n", i+1, len(list), time.Since(began).Round(time.Second), s.name)
@@ -54,6 +55,7 @@ func runAll(ctx context.Context, chosen []scenario, o options) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
+
 		r.Quick, r.Date, r.Machine = o.quick, began.UTC().Format(time.DateOnly), machine
 		if err != nil {
 			r.Error = err.Error()
@@ -67,6 +69,7 @@ func runAll(ctx context.Context, chosen []scenario, o options) error {
 			return err
 		}
 	}
+
 	if _, err := writeReport(o.out); err != nil {
 		return err
 	}
@@ -103,6 +106,7 @@ func runProcess(ctx context.Context, s scenario, o options, tmp string) (r resul
 		return r, err
 	}
 	defer os.RemoveAll(dir)
+
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(3*s.seconds)*time.Second+time.Minute)
 	defer cancel()
 	file := filepath.Join(dir, "result.json")
@@ -117,6 +121,7 @@ func runProcess(ctx context.Context, s scenario, o options, tmp string) (r resul
 	if err := cmd.Run(); err != nil {
 		return r, errors.Join(err, ctx.Err())
 	}
+
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return r, err

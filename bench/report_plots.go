@@ -78,22 +78,28 @@ func lookupPlot(r result) string {
 	times := slices.DeleteFunc(slices.Clone(r.Figures), func(f figure) bool {
 		return f.Table != plottedTable || f.Metric == throughput
 	})
+
 	low, high := math.Inf(1), math.Inf(-1)
 	for _, f := range times {
 		exponent := math.Floor(math.Log10(f.Value))
 		low, high = min(low, exponent), max(high, exponent+1)
 	}
 	x := func(seconds float64) float64 { return left + (right-left)*(math.Log10(seconds)-low)/(high-low) }
+
 	stores := distinct(times, func(f figure) string { return f.Subject })
 	bottom := top + step*float64(len(stores))
 	s := newSVG(int(bottom)+52, plottedTable, r)
 	s.text(16, 44, `fill="#555"`, "p50, with a line to p99. On "+r.Machine.Hardware+".")
+
+	// Draw the axis, with a grid line at each power of ten.
 	for exponent := low; exponent <= high; exponent++ {
 		at := math.Pow(10, exponent)
 		s.line(x(at), top, x(at), bottom, gridGrey, 1)
 		s.text(x(at), bottom+16, alignMiddle, p50.format(at))
 	}
 	s.text((left+right)/2, bottom+38, alignMiddle, "Latency on a logarithmic scale: lower is better")
+
+	// Draw a row for each store, and highlight that of revokd.
 	labels := map[string]string{revokdName: "revokd, Go client", redisName: "Redis on loopback, no cache"}
 	for i, store := range stores {
 		y, colour, font := top+step*(float64(i)+0.5), "#888", `font-size="14"`
@@ -142,9 +148,12 @@ func curves(r result, title string, labels, names []string, value func(name stri
 			values[n] = append(values[n], v)
 		}
 	}
+
 	tick, ticks := ticksFor(slices.Max(slices.Concat(values...)))
 	x := func(i int) float64 { return left + (right-left)*float64(i)/float64(len(labels)-1) }
 	y := func(v float64) float64 { return bottom - (bottom-top)*v/tick/float64(ticks) }
+
+	// Draw the grid and the labels of both axes.
 	s := newSVG(bottom+34, title, r)
 	s.line(left, bottom, right, bottom, "#000", 1)
 	for i := range ticks {
@@ -155,6 +164,8 @@ func curves(r result, title string, labels, names []string, value func(name stri
 	for i, label := range labels {
 		s.text(x(i), bottom+20, alignMiddle, label)
 	}
+
+	// Draw each curve and its entry in the legend.
 	for n, name := range names {
 		for i, v := range values[n] {
 			s.dot(x(i), y(v), colours[n])

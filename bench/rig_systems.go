@@ -151,6 +151,7 @@ func (r *rig) natsSystem(ctx context.Context, count int) (*system, error) {
 	if err := errors.Join(err1, err2); err != nil {
 		return nil, err
 	}
+
 	s := &system{name: natsName, seen: &sightings{nodes: count}}
 	for i, addr := range addrs {
 		name, others := fmt.Sprint("nats", i+1), slices.Delete(slices.Clone(routes), i, i+1)
@@ -162,6 +163,8 @@ func (r *rig) natsSystem(ctx context.Context, count int) (*system, error) {
 		}
 		s.pids = append(s.pids, server.pid())
 	}
+
+	// One connection to each node serves both for watching and for writing.
 	var streams []nats.JetStreamContext
 	for i, addr := range addrs {
 		c, err := nats.Connect("nats://"+addr, nats.NoReconnect())
@@ -186,6 +189,7 @@ func (r *rig) natsSystem(ctx context.Context, count int) (*system, error) {
 		}
 		streams = append(streams, js)
 	}
+
 	s.revoke = func(_ context.Context, turn int, id string) error {
 		_, err := streams[turn%count].Publish("$KV.revoked."+id, []byte("1")) // KeyValue.Put, with a longer timeout
 		return err

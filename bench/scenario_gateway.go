@@ -56,6 +56,8 @@ func measureGateway(ctx context.Context, r *rig) error {
 	if err != nil {
 		return err
 	}
+
+	// One nginx serves the application and both gateways in front of it.
 	addrs, err := freeAddrs(3)
 	if err != nil {
 		return err
@@ -70,6 +72,7 @@ func measureGateway(ctx context.Context, r *rig) error {
 	if _, err := r.launch(ctx, r.dir, listening(addrs...), nginx...); err != nil {
 		return err
 	}
+
 	var list []contender
 	for i, name := range []string{revokdName, redisName} {
 		t, err := r.newTraffic(addrs[i], manyCallers, r.scaled(1000))

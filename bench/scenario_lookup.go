@@ -78,7 +78,7 @@ type lookups struct {
 	count, kinds int
 }
 
-// measureOnCluster leaves Redis out if it is nil.
+// measureOnCluster fills a cluster, and compares its lookups with those of the other stores. redis may be nil.
 func (l lookups) measureOnCluster(ctx context.Context, r *rig, redis *redisServer) error {
 	nodes, err := r.filledCluster(ctx, lookupVoters, l.count, l.kinds)
 	if err != nil {
@@ -88,6 +88,7 @@ func (l lookups) measureOnCluster(ctx context.Context, r *rig, redis *redisServe
 	if err != nil {
 		return err
 	}
+
 	all := slices.Clone(stores)
 	if redis != nil {
 		plain, err := r.redisStores(ctx, redis.addr, l.kinds, plainRedis)
@@ -99,6 +100,8 @@ func (l lookups) measureOnCluster(ctx context.Context, r *rig, redis *redisServe
 	if err := l.compare(ctx, r, inLoop, all); err != nil {
 		return err
 	}
+
+	// Two of the tables get further comparisons.
 	switch l.table {
 	case lookupTable(largeStore, len(shapes)):
 		if err := l.compareWithCaches(ctx, r, stores, redis); err != nil {

@@ -103,7 +103,8 @@ func (s *system) propagate(ctx context.Context, perSecond int, span time.Duratio
 	return p, err
 }
 
-// propagateFrom begins no earlier than start. What a subscriber has missed has the latency never.
+// propagateFrom revokes perSecond ids a second for span, beginning no earlier than start, and times their arrival at
+// each node. A revocation that a node has missed gets the constant never as its latency.
 func (s *system) propagateFrom(
 	ctx context.Context, start time.Time, perSecond int, span time.Duration,
 ) (p propagation, err error) {
@@ -118,6 +119,7 @@ func (s *system) propagateFrom(
 		}
 	}
 	arrived, complete := s.seen.await(ids)
+
 	time.Sleep(time.Until(start))
 	acked, used := make([]time.Time, len(ids)), cpuTime(s.pids)
 	due, err := openLoop(len(ids), perSecond, func(i int) error {
@@ -128,6 +130,7 @@ func (s *system) propagateFrom(
 	if err != nil {
 		return p, err
 	}
+
 	select {
 	case <-complete:
 	case <-ctx.Done():
@@ -135,6 +138,8 @@ func (s *system) propagateFrom(
 	case <-time.After(cmp.Or(s.timeout, 30*time.Second)):
 		s.seen.await(nil) // so that a late arrival does not race with the reads below
 	}
+
+	// Latencies count from when a write was due, so that a delay in sending it is included.
 	p.cpu = (cpuTime(s.pids) - used) / time.Duration(len(ids))
 	for i, id := range ids {
 		var arrivals []time.Duration

@@ -38,6 +38,7 @@ func measureRegions(ctx context.Context, r *rig) error {
 		return err
 	}
 	s.writeToFirstNode()
+
 	spans := []time.Duration{2 * time.Second, 6 * time.Second} // the first one warms up
 	if r.quick {
 		spans = []time.Duration{time.Second / 2}
@@ -49,6 +50,8 @@ func measureRegions(ctx context.Context, r *rig) error {
 			return err
 		}
 	}
+
+	// Group the latencies by region. All writes went to region 0, so none can be below the delay from there.
 	curves := make([][]time.Duration, len(nodes))
 	for _, arrivals := range p.arrivals {
 		for region, took := range arrivals {
@@ -58,6 +61,7 @@ func measureRegions(ctx context.Context, r *rig) error {
 			curves[region] = append(curves[region], took)
 		}
 	}
+
 	for i, curve := range append(curves, p.acks) {
 		for _, percent := range regionPercentiles {
 			r.add(regionsTable, regionCurves[i], percentile(percent), quantile(curve, percent).Seconds())
@@ -72,8 +76,10 @@ func (r *rig) startRegions(ctx context.Context) (nodes []*node, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var pids sync.Map // by region
 	for to := range regionDelays {
+		// The sender of gossip is recognized by its address.
 		delays := map[string]time.Duration{}
 		for from, addr := range gossip {
 			delays[addr] = regionDelays[from][to]
@@ -86,6 +92,8 @@ func (r *rig) startRegions(ctx context.Context) (nodes []*node, err error) {
 		if err != nil {
 			return nil, err
 		}
+
+		// The sender of an API call is recognized by the process that dialed the connection.
 		relay, err := r.relay(n.addr, func(c net.Conn) (time.Duration, bool) {
 			for from := range regionDelays {
 				pid, ok := pids.Load(from)
@@ -98,6 +106,7 @@ func (r *rig) startRegions(ctx context.Context) (nodes []*node, err error) {
 		if err != nil {
 			return nil, err
 		}
+
 		if err := n.start(ctx, append(joining(nodes), "--api-advertise", relay)...); err != nil {
 			return nil, err
 		}

@@ -125,6 +125,8 @@ func (a application) start(ctx context.Context, r *rig, urls ...string) (servers
 		}
 		command = []string{self, "-serve"}
 	}
+
+	// One process serves all URLs, each on a port of its own.
 	addrs, err := freeAddrs(len(urls))
 	if err != nil {
 		return nil, err
@@ -135,6 +137,7 @@ func (a application) start(ctx context.Context, r *rig, urls ...string) (servers
 	if _, err := r.launch(ctx, r.dir, listening(addrs...), command...); err != nil {
 		return nil, err
 	}
+
 	for i, url := range urls {
 		t, err := r.newTraffic(addrs[i], conns, r.scaled(a.tokens))
 		if err == nil && !strings.HasPrefix(url, "redis:") { // the denylist caches nothing
@@ -145,6 +148,7 @@ func (a application) start(ctx context.Context, r *rig, urls ...string) (servers
 		}
 		servers = append(servers, t)
 	}
+
 	rounds := 5
 	if r.quick {
 		rounds = 0

@@ -50,6 +50,7 @@ func run(args []string, markdown, build bool) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
+
 	var found []finding
 	var errs error
 	passed := map[mutant.Test]bool{}
@@ -73,12 +74,15 @@ func run(args []string, markdown, build bool) error {
 	if build {
 		return errs
 	}
+
+	// A full run includes the packages that have a TestMutants of their own.
 	if len(args) == 0 {
 		for _, pkg := range tables {
 			more, err := table(pkg)
 			found, errs = append(found, more...), errors.Join(errs, err)
 		}
 	}
+
 	print(found, markdown)
 	if errs != nil {
 		return errs

@@ -30,27 +30,29 @@ func publishedResults(t *testing.T) results {
 	return all
 }
 
+// The committed pages, report and plots show the figures of the committed results.
 func TestPublishedFiguresAgree(t *testing.T) {
 	all := publishedResults(t)
 	for name, rows := range pages {
 		page := readFile(t, "..", name)
 		want, err := withFigures(page, rows(all), all)
 		if err != nil || page != want {
-			t.Errorf("%s differs from the results: run make readme-figures (%v)", name, err)
+			t.Errorf("withFigures(%s) changes the page or fails (%v), want neither: run make readme-figures", name, err)
 		}
 	}
+
 	for name, want := range reportFiles(all) {
 		got := readFile(t, "..", published, name)
 		if strings.HasSuffix(name, ".svg") { // the rounding of coordinates may depend on the processor
 			got, want = textsOf(t, got), textsOf(t, want)
 		}
 		if got != want {
-			t.Errorf("%s differs from the results: run make readme-figures", name)
+			t.Errorf("reportFiles()[%q] differs from the file, want them equal: run make readme-figures", name)
 		}
 	}
 }
 
-// A row whose names no scenario writes would never be measured.
+// Each row of the pages and goals has published figures. This catches a row with a name that no scenario reports.
 func TestEveryRowHasFigures(t *testing.T) {
 	all := publishedResults(t)
 	rows := append(pageRows(all), readmeRows(all)...)
@@ -59,11 +61,12 @@ func TestEveryRowHasFigures(t *testing.T) {
 	}
 	for _, w := range rows {
 		if len(w.pairs(all)) == 0 {
-			t.Errorf("no figures for %q beside %s", w.what(), w.other)
+			t.Errorf("pairs of %q beside %s is empty, want figures", w.what(), w.other)
 		}
 	}
 }
 
+// Each plot is valid XML, and has all its dots inside the image.
 func TestPlots(t *testing.T) {
 	files := reportFiles(publishedResults(t))
 	for name, dots := range map[string]int{"lookup.svg": 7, "growth.svg": 15, "regions.svg": 32} {
@@ -75,11 +78,11 @@ func TestPlots(t *testing.T) {
 			Height float64 `xml:"height,attr"`
 		}
 		if err := xml.Unmarshal([]byte(files[name]), &plot); err != nil || len(plot.Dots) != dots {
-			t.Fatalf("%s has %d dots: %v", name, len(plot.Dots), err)
+			t.Fatalf("Unmarshal(%s) = %v with %d dots, want nil with %d", name, err, len(plot.Dots), dots)
 		}
 		for _, d := range plot.Dots {
 			if !(d.X > 0 && d.X < plotWidth && d.Y > 0 && d.Y < plot.Height) {
-				t.Errorf("%s: the dot %v is outside", name, d)
+				t.Errorf("%s has a dot at %v, want it within %v by %v", name, d, plotWidth, plot.Height)
 			}
 		}
 	}
@@ -97,6 +100,7 @@ func textsOf(t *testing.T, svg string) string {
 	return strings.Join(plot.Texts, "\n") + "\n"
 }
 
+// The lookup plot and the tables of the pages take their figures from the same run.
 func TestPlotAndTableAreOfOneRun(t *testing.T) {
 	all := results{}
 	// Each peer has its median ratio in another run.
@@ -107,6 +111,7 @@ func TestPlotAndTableAreOfOneRun(t *testing.T) {
 		}
 		all["lookup"] = append(all["lookup"], r)
 	}
+
 	plot := textsOf(t, plotOf("lookup", all))
 	for name, rows := range pages {
 		var cells []string
@@ -117,11 +122,12 @@ func TestPlotAndTableAreOfOneRun(t *testing.T) {
 		}
 		absent := func(cell string) bool { return !strings.Contains(plot, "\n"+cell+"\n") }
 		if len(cells) == 0 || slices.ContainsFunc(cells, absent) {
-			t.Errorf("%s has %q, and the plot %q", name, cells, plot)
+			t.Errorf("%s has the figures %q, want at least one, and all in the plot %q", name, cells, plot)
 		}
 	}
 }
 
+// A scenario that was measured again later is listed with its own commit, date and machine.
 func TestRepeatedScenarioHasItsOwnSource(t *testing.T) {
 	all := publishedResults(t)
 	for name, runs := range all {
@@ -132,6 +138,7 @@ func TestRepeatedScenarioHasItsOwnSource(t *testing.T) {
 			}
 		}
 	}
+
 	page := pageFigures([]row{requestRow(goApplication, true), lookupBesideMaps, rotationRow}, all)
 	for text, want := range map[string]string{
 		page: `1\. commit old on Monday, on AMD: lookup, rotate\.\n2\. commit new on Friday, on Intel: go\.\n(?s:.*)` +
@@ -139,12 +146,12 @@ func TestRepeatedScenarioHasItsOwnSource(t *testing.T) {
 		reportFiles(all)["report.md"]: `## go\n\nSource: commit new on Friday, on Intel\. Software: Go 2\.`,
 	} {
 		if !regexp.MustCompile(want).MatchString(text) {
-			t.Errorf("want %s in\n%s", want, text)
+			t.Errorf("the page or report is\n%s\nwant a match of %s", text, want)
 		}
 	}
 }
 
-// runsOf returns a run for each pair of values.
+// runsOf returns results with a run for each pair of values: revokd's figure in row w, then the peer's.
 func runsOf(w row, values ...float64) results {
 	all := results{}
 	for p := range slices.Chunk(values, 2) {
@@ -156,6 +163,7 @@ func runsOf(w row, values ...float64) results {
 	return all
 }
 
+// A row shows both figures of the run with the median ratio. Of two middle runs, it shows the worse for revokd.
 func TestRowIsOfOneRun(t *testing.T) {
 	latency, rate := remoteRow, writesRow("")
 	for _, c := range []struct {
@@ -176,15 +184,17 @@ func TestRowIsOfOneRun(t *testing.T) {
 	} {
 		got := rowsTable([]row{c.row}, runsOf(c.row, c.values...)).lines[1][2:]
 		if !slices.Equal(got, c.want) {
-			t.Errorf("%s of %v: %q, want %q", c.row.metric, c.values, got, c.want)
+			t.Errorf("rowsTable(%s of %v) = %q, want %q", c.row.metric, c.values, got, c.want)
 		}
 	}
 }
 
+// The table of goals says whether the ratio to the peer reaches the required bound, and the more ambitious aim.
 func TestGoals(t *testing.T) {
 	if len(goals) > 25 {
-		t.Errorf("%d goals are more than anybody reads", len(goals))
+		t.Errorf("len(goals) = %d, want at most 25, so that the table stays readable", len(goals))
 	}
+
 	rate, latency := writesRow(""), remoteRow
 	onlyAim, onlyRequired := startRow(10_000_000), startRow(1_000_000)
 	for _, c := range []struct {
@@ -206,20 +216,22 @@ func TestGoals(t *testing.T) {
 	} {
 		lines := goalsTable(runsOf(c.row, c.ratio, 1)).lines
 		if len(lines) != 2 || lines[1][len(lines[1])-1] != c.want {
-			t.Errorf("%s at %g: %q, want %s", c.row.what(), c.ratio, lines[1:], c.want)
+			t.Errorf("goalsTable(%s at ratio %g) = %q, want %s", c.row.what(), c.ratio, lines[1:], c.want)
 		}
 	}
 }
 
+// A goal that compares revokd with two peers has a ratio and an outcome for each.
 func TestGoalBesideTwoPeers(t *testing.T) {
 	all := runsOf(lookupBesideMaps, 1, 2)
 	all["writes"][0].add(lookupBesideOtter.table, otterName, p50, 1)
 	got, want := goalsTable(all).lines[1][4:], []string{"0.5; 1", "0.5; 1", "reached; **missed**"}
 	if !slices.Equal(got, want) {
-		t.Errorf("%q, want %q", got, want)
+		t.Errorf("goalsTable's line ends with %q, want %q", got, want)
 	}
 }
 
+// Each flaw that makes results unreliable gets a warning, and flawless results get none.
 func TestWarnings(t *testing.T) {
 	for want, spoil := range map[string]func(all results){
 		"":                          func(results) {},
@@ -238,25 +250,29 @@ func TestWarnings(t *testing.T) {
 		for _, s := range plan(scenarios, wholeRuns) {
 			all[s.name] = append(all[s.name], result{Machine: machine{Commit: "abc"}})
 		}
+
 		spoil(all)
 		got := provenance(all)
 		if !strings.Contains(got, want) || strings.Contains(got, "Warning") == (want == "") {
-			t.Errorf("want %q in %q", want, got)
+			t.Errorf("provenance = %q, want the warning %q (none if empty)", got, want)
 		}
 	}
 }
 
+// A page warns only about the scenarios whose figures it shows.
 func TestPageWarnsOfItsOwnFigures(t *testing.T) {
 	w := writesRow("")
 	all := runsOf(w, 1, 2)
 	all["writes"][0].Quick = true
 	all["java"] = []result{{Quick: true, Machine: machine{Commit: "another"}}}
+
 	got, _, _ := strings.Cut(pageFigures([]row{w}, all), "\n| What")
-	if !strings.HasSuffix(got, "mean nothing: writes. Runs are missing: writes.\n") {
-		t.Errorf("the page says %q", got)
+	if want := "mean nothing: writes. Runs are missing: writes.\n"; !strings.HasSuffix(got, want) {
+		t.Errorf("pageFigures has %q before its table, want the suffix %q", got, want)
 	}
 }
 
+// A figure is rounded to three significant digits, in a unit that fits its size.
 func TestFormat(t *testing.T) {
 	for _, c := range []struct {
 		metric metric
@@ -272,26 +288,29 @@ func TestFormat(t *testing.T) {
 		{memory, 69.12, "69.1 B"},
 	} {
 		if got := c.metric.format(c.value); got != c.want {
-			t.Errorf("%s of %g: %q, want %q", c.metric, c.value, got, c.want)
+			t.Errorf("%s.format(%g) = %q, want %q", c.metric, c.value, got, c.want)
 		}
 	}
 }
 
+// An infinite figure, which JSON cannot hold, marks its run as failed. The other figures are still saved.
 func TestResultsSurviveABadFigure(t *testing.T) {
 	all, dir := runsOf(remoteRow, 1, 2, 3, math.Inf(1)), t.TempDir()
 	if err := all.write(dir, "writes"); err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := readResults(dir)
 	if err != nil || !reflect.DeepEqual(got, all) {
-		t.Fatalf("read %v, %v; want %v", got, err, all)
+		t.Fatalf("readResults = %v, %v, want %v", got, err, all)
 	}
 	if bad := got["writes"][1]; len(bad.Figures) != 1 || bad.Error == "" {
-		t.Errorf("the run with an infinite figure is %v", bad)
+		t.Errorf("the run with an infinite figure is %v, want one figure and an error", bad)
 	}
 }
 
-// The page gets the worst loss of a kind, whichever table and peer has it, and no row for a kind without a loss.
+// For each kind of operation, the page shows the comparison in which revokd is furthest behind a peer. A kind in
+// which revokd is never behind gets no row.
 func TestWorstLossesAreShown(t *testing.T) {
 	all := results{"writes": {{}}, "rotate": {{}}, "remote": {{}}, "lookup": {{}}}
 	for scenario, figures := range map[string][]figure{
@@ -311,6 +330,7 @@ func TestWorstLossesAreShown(t *testing.T) {
 	}
 }
 
+// The README's first row compares revokd with the faster of the two caching Redis clients.
 func TestReadmeBeginsWithFasterCachedClient(t *testing.T) {
 	for faster, slower := range map[string]string{rueidisName: goRedisName, goRedisName: rueidisName} {
 		all := runsOf(activeRow(faster), 1, 2)

@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// A peer whose cache is off, or too small for the active tokens, would flatter revokd. So would one that misses writes.
+// Each caching Redis denylist answers a repeated check without asking Redis, and every denylist sees a new revocation.
+// Otherwise the comparison would be unfair.
 func TestDenylistsCacheAndFollowWrites(t *testing.T) {
 	ctx := t.Context()
 	probes, err := newProbes(smallStore)

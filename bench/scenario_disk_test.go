@@ -9,6 +9,7 @@ import (
 	"time"
 )
 
+// The report of a slow disk fails unless the strace log of every server shows that its fsyncs were delayed.
 func TestSlowDiskMustBeInForce(t *testing.T) {
 	const (
 		thread  = "7 sigaltstack(NULL, {ss_sp=NULL, ss_flags=SS_DISABLE, ss_size=0}) = 0 <0.000011>\n"
@@ -41,16 +42,17 @@ func TestSlowDiskMustBeInForce(t *testing.T) {
 		var r result
 		err := d.report(&r, "t")
 		if (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
-			t.Errorf("%q: %v, want %q", c.redisLogs, err, c.want)
+			t.Errorf("report with the logs %q = %v, want the error %q (none if empty)", c.redisLogs, err, c.want)
 		}
 		want := []figure{{"t", revokdName, p50, 0.0024}, {"t", redisName, p50, 0.0024}}
 		if err == nil && !slices.Equal(r.Figures, want) {
-			t.Errorf("%q: figures %v", c.redisLogs, r.Figures)
+			t.Errorf("report with the logs %q added %v, want %v", c.redisLogs, r.Figures, want)
 		}
 	}
 }
 
-// Redis does not promise this, but the comparison of writes rests on it. A busy machine cannot fail a lower bound.
+// A SET with WAIT returns only after the fsync of both the primary and the replica. Redis does not promise this, but
+// the comparison of writes rests on it. A busy machine cannot fail a lower bound.
 func TestWaitIncludesFsync(t *testing.T) {
 	if _, err := prepare(t.Context(), "", t.TempDir(), "slowdisk"); err != nil {
 		t.Skip(err)
@@ -84,7 +86,7 @@ func TestWaitIncludesFsync(t *testing.T) {
 						return err
 					}
 					if fastest := slices.Min(s.latencies); fastest < delay {
-						t.Errorf("with %d callers a write took %v, and an fsync %v", callers, fastest, delay)
+						t.Errorf("setAndWait with %d callers took %v, want at least %v", callers, fastest, delay)
 					}
 				}
 				return nil

@@ -9,7 +9,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// The journal is filled behind the node's back, so a change of its format must not leave a store that finds nothing.
+// Every filled store rejects exactly the revoked tokens. The benchmark writes a node's journal directly, so a change of
+// its format could otherwise leave the store empty unnoticed.
 func TestFilledStores(t *testing.T) {
 	inScope(t, withProgram(t), func(r *rig) error {
 		const count = 300
@@ -21,6 +22,8 @@ func TestFilledStores(t *testing.T) {
 		if err != nil {
 			return err
 		}
+
+		// The Redis stores are tested only if Redis is installed.
 		switch redis, err := r.filledRedis(t.Context(), count); {
 		case err == nil:
 			others, err := r.redisStores(t.Context(), redis.addr, len(shapes), denylists...)
@@ -33,11 +36,13 @@ func TestFilledStores(t *testing.T) {
 		case !errors.Is(err, errMissing):
 			return err
 		}
+
 		single, err := r.singleNodeStore(t.Context(), count, len(shapes))
 		if err != nil {
 			return err
 		}
 		testVerdicts(t, single, count)
+
 		for _, s := range stores {
 			testVerdicts(t, s, count)
 			if err := s.writeFor(t.Context(), 3*time.Millisecond); err != nil {
@@ -48,6 +53,8 @@ func TestFilledStores(t *testing.T) {
 	})
 }
 
+// testVerdicts checks that s rejects the first count logins, and accepts as many others. Where a whole user was logged
+// out, it must accept a token issued after the cutoff.
 func testVerdicts(t *testing.T, s store, count int) {
 	t.Helper()
 	for i := range 2 * count {
@@ -59,22 +66,25 @@ func testVerdicts(t *testing.T, s store, count int) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := s.check(&p); got != statusOf(revoked) {
-				t.Errorf("%s answers %v for id %d, issued %s after the cutoff", s.name, got, i, issued.Sub(cutoff))
+			if got, want := s.check(&p), statusOf(revoked); got != want {
+				t.Errorf("%s: check(login %d, issued %s after the cutoff) = %v, want %v",
+					s.name, i, issued.Sub(cutoff), got, want)
 			}
 		}
 	}
 }
 
+// All probes are active tokens, but cutoffPercent of them belong to a user whose older tokens are revoked.
 func TestSomeProbesHaveAnOldCutoff(t *testing.T) {
 	probes, err := newProbes(smallStore)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s, hits := mapStore(smallStore, len(shapes)), 0
 	for _, p := range probes {
-		if s.check(&p) != revocation.Active {
-			t.Fatalf("%v is revoked", p.ids)
+		if got := s.check(&p); got != revocation.Active {
+			t.Fatalf("check(%v) = %v, want Active", p.ids, got)
 		}
 		p.iat = uint32(beforeCutoff.Unix())
 		if s.check(&p) == revocation.Revoked {
@@ -82,7 +92,7 @@ func TestSomeProbesHaveAnOldCutoff(t *testing.T) {
 		}
 	}
 	if got := (100*hits + len(probes)/2) / len(probes); got != cutoffPercent {
-		t.Errorf("%d %% have a cutoff", got)
+		t.Errorf("check rejects %d %% of the backdated probes, want %v %%", got, cutoffPercent)
 	}
 }
 
@@ -91,12 +101,15 @@ func answering(status revocation.Status) store {
 	return store{"constant", func(*probe) revocation.Status { return status }, func(string) error { return nil }}
 }
 
+// findsRevoked refuses a store that accepts every token, which would be fast only because it is empty.
 func TestEmptyStoreIsNotMeasured(t *testing.T) {
 	if answering(revocation.Active).findsRevoked(100, 3) == nil {
-		t.Error("a store that finds nothing has passed")
+		t.Error("findsRevoked on an empty store = nil, want an error")
 	}
 }
 
+// Each workload measures a correct store, and fails on one that answers Unknown. The workload with a writer also fails
+// on a store that drops writes.
 func TestWorkloadsCheckVerdicts(t *testing.T) {
 	probes, err := newProbes(smallStore)
 	if err != nil {
@@ -107,15 +120,17 @@ func TestWorkloadsCheckVerdicts(t *testing.T) {
 	turn := func(w workload, s store) (sample, error) {
 		return w.turn(&reader{store: s, probes: probes[:100]}, ctx, 3*time.Millisecond)
 	}
+
 	for _, w := range []workload{inLoop, firstSight, activeTokens, withWriter, withPauses, afterSleep} {
 		if got, err := turn(w, mapStore(smallStore, len(shapes))); err != nil || len(got.latencies) == 0 {
-			t.Errorf("maps%s: %d checks, %v", w.suffix, len(got.latencies), err)
+			t.Errorf("turn on maps%s = %d checks, %v, want some and no error", w.suffix, len(got.latencies), err)
 		}
 		if _, err := turn(w, answering(revocation.Unknown)); !errors.Is(err, errNotActive) {
-			t.Errorf("a stale store%s: %v", w.suffix, err)
+			t.Errorf("turn on a stale store%s = %v, want %v", w.suffix, err, errNotActive)
 		}
 	}
+
 	if _, err := turn(withWriter, answering(revocation.Active)); err == nil {
-		t.Error("a store that drops writes has passed")
+		t.Error("turn on a store that drops writes = nil, want an error")
 	}
 }

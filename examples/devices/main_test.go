@@ -37,6 +37,7 @@ func logIn(t *testing.T, site http.Handler, user, name string) *browser {
 	return b
 }
 
+// want sends a request with the browser's cookies, and ends the test unless the response has the given status.
 func (b *browser) want(status int, method, path string, form url.Values) *httptest.ResponseRecorder {
 	b.t.Helper()
 	w, r := httptest.NewRecorder(), httptest.NewRequest(method, path, strings.NewReader(form.Encode()))
@@ -64,12 +65,13 @@ func (b *browser) buttons() map[string]string {
 	return found
 }
 
+// The page marks the current device. The button of another device logs out only that one, which can log in again.
 func TestButtonLogsOutOneDevice(t *testing.T) {
 	_, site := start(t)
 	laptop, phone := logIn(t, site, "alice", "laptop"), logIn(t, site, "alice", "phone")
 	page := phone.want(http.StatusOK, "GET", "/devices", nil).Body.String()
 	if !regexp.MustCompile(`phone,.*this device`).MatchString(page) || strings.Count(page, "this device") != 1 {
-		t.Errorf("the page does not mark the phone alone:\n%s", page)
+		t.Errorf("GET /devices = %q, want only the phone marked as this device", page)
 	}
 
 	laptop.want(http.StatusSeeOther, "POST", laptop.buttons()["phone"], nil)
@@ -80,6 +82,7 @@ func TestButtonLogsOutOneDevice(t *testing.T) {
 	logIn(t, site, "alice", "phone").want(http.StatusOK, "GET", "/devices", nil)
 }
 
+// A user can neither see nor log out the devices of another user.
 func TestDevicesOfOthersAreOutOfReach(t *testing.T) {
 	_, site := start(t)
 	alice, bob := logIn(t, site, "alice", "laptop"), logIn(t, site, "bob", "tablet")
@@ -90,15 +93,18 @@ func TestDevicesOfOthersAreOutOfReach(t *testing.T) {
 	alice.want(http.StatusOK, "GET", "/devices", nil)
 }
 
+// If a logout fails because the node is unreachable, the device stays on the page, so that the user can try again.
 func TestFailedLogoutKeepsTheButton(t *testing.T) {
 	node, site := start(t)
 	laptop, phone := logIn(t, site, "alice", "laptop"), logIn(t, site, "alice", "phone")
+
 	node.Cut()
 	laptop.want(http.StatusServiceUnavailable, "POST", laptop.buttons()["phone"], nil)
+
 	node.Restore()
 	again := laptop.buttons()["phone"]
 	if again == "" {
-		t.Fatal("the phone has left the page, but is still logged in")
+		t.Fatal("GET /devices after the failed logout has no button for the phone, want one")
 	}
 	laptop.want(http.StatusSeeOther, "POST", again, nil)
 	phone.want(http.StatusUnauthorized, "GET", "/devices", nil)

@@ -13,7 +13,7 @@ import (
 	"github.com/revokd/revokd/revokdtest"
 )
 
-// A token of three days is accepted, and its logout outlasts a restart.
+// A token with a lifetime of three days is accepted, and its logout outlasts a restart.
 func TestEmbedded(t *testing.T) {
 	t.Chdir(t.TempDir())
 	issuer := revokdtest.New(t, revokdtest.WithTokenLifetime(72*time.Hour)) // only signs
@@ -23,6 +23,8 @@ func TestEmbedded(t *testing.T) {
 	if err := os.WriteFile(cfg.ClusterSecretFile, []byte(clustersecret.New([16]byte{})), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
+	// Each step starts the node on the same directory, sends one request, and closes the node.
 	token := issuer.Token("alice")
 	for _, step := range []struct {
 		method, path string
@@ -42,6 +44,7 @@ func TestEmbedded(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		w, r := httptest.NewRecorder(), httptest.NewRequest(step.method, step.path, nil)
 		r.Header.Set("Authorization", "Bearer "+token)
 		service.ServeHTTP(w, r)

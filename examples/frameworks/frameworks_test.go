@@ -19,17 +19,19 @@ import (
 
 func init() { gin.SetMode(gin.TestMode) }
 
-// want calls a service. A refused request must not reach its handler, which would write the user.
+// want sends a request and checks its status. A refused request must not reach the handler, which writes the user.
 func want(t *testing.T, service http.Handler, status int, method, path, token string) {
 	t.Helper()
 	w, r := httptest.NewRecorder(), httptest.NewRequest(method, path, nil)
 	r.Header.Set("Authorization", "Bearer "+token)
 	service.ServeHTTP(w, r)
 	if w.Code != status || path == "/me" && (w.Body.String() == "alice") != (status == http.StatusOK) {
-		t.Errorf("%s %s: %d %q, want %d", method, path, w.Code, w.Body, status)
+		t.Errorf("%s %s: status %d and body %q, want %d (and alice from /me only with 200)",
+			method, path, w.Code, w.Body, status)
 	}
 }
 
+// With each framework, a logout ends only its own session, and an outage of the node results in 503.
 func TestFrameworks(t *testing.T) {
 	for name, newService := range map[string]func(*client.Client, []byte) (http.Handler, error){
 		"gin": Gin, "gin-jwt": GinJWT, "echo": Echo, "echo-jwt": EchoJWT, "jwtauth": JWTAuth, "jwx": JWX, "auth0": Auth0,
@@ -45,9 +47,11 @@ func TestFrameworks(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			phone, laptop := node.Token("alice"), node.Token("alice")
 			want(t, service, http.StatusOK, "GET", "/me", phone)
-			want(t, service, http.StatusUnauthorized, "GET", "/me", revokdtest.New(t, claims).Token("alice")) // another key
+			signedWithOtherKey := revokdtest.New(t, claims).Token("alice")
+			want(t, service, http.StatusUnauthorized, "GET", "/me", signedWithOtherKey)
 			want(t, service, http.StatusOK, "POST", "/logout", phone)
 			want(t, service, http.StatusUnauthorized, "GET", "/me", phone)
 			want(t, service, http.StatusUnauthorized, "POST", "/logout", phone)
@@ -63,7 +67,7 @@ func TestFrameworks(t *testing.T) {
 	}
 }
 
-// gin-jwt's own tokens have identity and orig_iat, and no sub, sid, jti or iat.
+// A token of gin-jwt cannot be refreshed after its logout, although it has no sub, sid, jti or iat.
 func TestGinJWTRefresh(t *testing.T) {
 	t.Parallel()
 	node := revokdtest.New(t)
@@ -74,6 +78,7 @@ func TestGinJWTRefresh(t *testing.T) {
 	token := node.Token(nil, revokdtest.Claims{
 		"identity": "alice", "orig_iat": time.Now().Unix(), "sid": nil, "jti": nil, "iat": nil,
 	})
+
 	want(t, service, http.StatusOK, "GET", "/me", token)
 	want(t, service, http.StatusOK, "POST", "/refresh", token)
 	want(t, service, http.StatusOK, "POST", "/logout", token)

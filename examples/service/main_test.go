@@ -9,12 +9,15 @@ import (
 	"github.com/revokd/revokd/revokdtest"
 )
 
+// A user can log out one device, all other devices, or all devices. During an outage, tokens get 503.
 func TestService(t *testing.T) {
 	node := revokdtest.New(t)
 	service, err := newService(node.Client, node.Secret)
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	// want sends a request and checks the status of the response.
 	want := func(status int, method, path, token string) (body string) {
 		t.Helper()
 		w, r := httptest.NewRecorder(), httptest.NewRequest(method, path, strings.NewReader("user=alice&password=demo"))
@@ -31,6 +34,7 @@ func TestService(t *testing.T) {
 	login := func() string { return want(http.StatusOK, "POST", "/login", "") }
 	phone, tablet, laptop := login(), login(), node.Token("alice") // a test can also sign its own
 
+	// /me requires a token, while /hello also serves guests.
 	want(http.StatusUnauthorized, "GET", "/me", "")
 	for token, text := range map[string]string{"": "hello, guest", phone: "hello, alice"} {
 		if got := want(http.StatusOK, "GET", "/hello", token); got != text {

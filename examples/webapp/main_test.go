@@ -54,7 +54,7 @@ func (b *browser) me() int {
 func (b *browser) login(user, password string) {
 	b.t.Helper()
 	if code := b.post("/login", map[string]string{"user": user, "password": password}); code != http.StatusNoContent {
-		b.t.Fatalf("login: %d", code)
+		b.t.Fatalf("POST /login as %s = %d, want 204", user, code)
 	}
 }
 
@@ -63,11 +63,13 @@ func (b *browser) live() <-chan websocket.StatusCode {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.t.Context(), 30*time.Second)
 	b.t.Cleanup(cancel)
-	// Without a time limit, which would end the connection.
-	conn, _, err := websocket.Dial(ctx, strings.Replace(b.url, "http", "ws", 1)+"/live", &websocket.DialOptions{HTTPClient: &http.Client{Jar: b.http.Jar}})
+	// b.http has a timeout, which would end the connection, so share only its cookies.
+	options := &websocket.DialOptions{HTTPClient: &http.Client{Jar: b.http.Jar}}
+	conn, _, err := websocket.Dial(ctx, strings.Replace(b.url, "http", "ws", 1)+"/live", options)
 	if err != nil {
 		b.t.Fatal(err)
 	}
+
 	closed := make(chan websocket.StatusCode, 1)
 	go func() {
 		_, _, err := conn.Read(ctx)
@@ -77,7 +79,7 @@ func (b *browser) live() <-chan websocket.StatusCode {
 	return closed
 }
 
-// Two instances of the site: what is done at one ends sessions and open pages at the other.
+// With two instances of the site, a revocation at one ends the sessions and closes the WebSockets at the other.
 func TestWebapp(t *testing.T) {
 	key, file := []byte("0123456789abcdef0123456789abcdef"), filepath.Join(t.TempDir(), "secret.txt")
 	if err := os.WriteFile(file, key, 0o600); err != nil {
@@ -97,6 +99,7 @@ func TestWebapp(t *testing.T) {
 		t.Cleanup(s.Close)
 		sites, clients = append(sites, s.URL), append(clients, c)
 	}
+
 	device := func(site int) *browser {
 		jar, err := cookiejar.New(nil)
 		if err != nil {
@@ -108,11 +111,11 @@ func TestWebapp(t *testing.T) {
 		t.Helper()
 		for deadline := time.Now().Add(30 * time.Second); !ok(); time.Sleep(time.Millisecond) { // between polls
 			if time.Now().After(deadline) {
-				t.Fatal("never: ", what)
+				t.Fatalf("timed out waiting until %s", what)
 			}
 		}
 	}
-	kicked := func(closed <-chan websocket.StatusCode) {
+	wantClosed := func(closed <-chan websocket.StatusCode) {
 		t.Helper()
 		if code := <-closed; code != revoked {
 			t.Fatalf("the WebSocket was closed with %d, want %d", code, revoked)
@@ -121,57 +124,58 @@ func TestWebapp(t *testing.T) {
 
 	phone, laptop, bob := device(0), device(1), device(1)
 	if code := phone.me(); code != http.StatusUnauthorized {
-		t.Fatalf("before the login: %d", code)
+		t.Fatalf("GET /me before the login = %d, want 401", code)
 	}
-	if code := phone.post("/login", map[string]string{"user": "alice", "password": "guess"}); code != http.StatusForbidden {
-		t.Fatalf("a wrong password: %d", code)
+	wrongPassword := map[string]string{"user": "alice", "password": "guess"}
+	if code := phone.post("/login", wrongPassword); code != http.StatusForbidden {
+		t.Fatalf("POST /login with a wrong password = %d, want 403", code)
 	}
 	phone.login("alice", "wonderland")
 	laptop.login("alice", "wonderland")
 	bob.login("bob", "builder")
-	page, bobs := laptop.live(), bob.live()
+	page, bobsPage := laptop.live(), bob.live()
 
-	// One session: at once where it is done, and only this one.
+	// A logout ends only its own session, and applies at once at the instance that handled it.
 	if code := phone.post("/logout", nil); code != http.StatusNoContent {
-		t.Fatalf("logout: %d", code)
+		t.Fatalf("POST /logout = %d, want 204", code)
 	}
 	if phone.me() != http.StatusUnauthorized || laptop.me() != http.StatusOK {
-		t.Fatalf("after the logout: phone %d, laptop %d", phone.me(), laptop.me())
+		t.Fatalf("GET /me after the logout: phone %d, laptop %d, want 401 and 200", phone.me(), laptop.me())
 	}
 
-	// All devices, from the other site; a new login is good at once.
+	// A logout of all devices reaches the other instance too. A new login works at once.
 	phone.login("alice", "wonderland")
 	if code := phone.post("/logout-all", nil); code != http.StatusNoContent {
-		t.Fatalf("logout-all: %d", code)
+		t.Fatalf("POST /logout-all = %d, want 204", code)
 	}
-	kicked(page)
+	wantClosed(page)
 	until("the laptop is logged out", func() bool { return laptop.me() == http.StatusUnauthorized })
-	if phone.me() != http.StatusUnauthorized {
-		t.Fatal("the phone is not logged out")
+	if code := phone.me(); code != http.StatusUnauthorized {
+		t.Fatalf("GET /me on the phone after /logout-all = %d, want 401", code)
 	}
 	phone.login("alice", "wonderland")
 	laptop.login("alice", "wonderland")
 	if phone.me() != http.StatusOK || laptop.me() != http.StatusOK {
-		t.Fatal("a new login is not accepted")
+		t.Fatalf("GET /me after a new login: phone %d, laptop %d, want 200 for both", phone.me(), laptop.me())
 	}
 
-	// A changed password: the device that changed it stays.
+	// A change of password logs out every device but the one that made it.
 	page = laptop.live()
 	if code := phone.post("/password", map[string]string{"password": "glass"}); code != http.StatusNoContent {
-		t.Fatalf("password: %d", code)
+		t.Fatalf("POST /password = %d, want 204", code)
 	}
-	kicked(page)
+	wantClosed(page)
 	if phone.me() != http.StatusOK || laptop.me() != http.StatusUnauthorized {
-		t.Fatalf("after the change: phone %d, laptop %d", phone.me(), laptop.me())
+		t.Fatalf("GET /me after the change: phone %d, laptop %d, want 200 and 401", phone.me(), laptop.me())
 	}
 
-	// An administrator elsewhere.
+	// An administrator blocks bob at the first instance, while he is connected to the second.
 	suspended := client.Because(revocation.ReasonUserSuspended)
 	if _, err := clients[0].Block(t.Context(), client.Match{"iss": issuer, "sub": "bob"}, suspended); err != nil {
 		t.Fatal(err)
 	}
-	kicked(bobs)
-	if bob.me() != http.StatusUnauthorized {
-		t.Fatal("a blocked user is not refused")
+	wantClosed(bobsPage)
+	if code := bob.me(); code != http.StatusUnauthorized {
+		t.Fatalf("GET /me as a blocked user = %d, want 401", code)
 	}
 }

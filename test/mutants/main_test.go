@@ -11,17 +11,19 @@ import (
 	"github.com/revokd/revokd/internal/testkit/mutant"
 )
 
-// Only the test itself, having failed, is a catch.
+// verdict reports a pass or a failure only if the named test ran to its end. A skip, a build error, a panic or the
+// result of another test is neither.
 func TestVerdict(t *testing.T) {
 	exit := errors.New("exit status 1")
 	const (
-		passes = iota
-		fails
-		neither
+		passes  = "a pass"
+		fails   = "a failure"
+		neither = "another error"
 	)
+
 	for out, c := range map[string]struct {
 		err  error
-		want int
+		want string
 	}{
 		"=== RUN   TestA\n--- PASS: TestA (0.00s)\nPASS\n":                                     {nil, passes},
 		"=== RUN   TestA\n    a_test.go:1: no\n--- FAIL: TestA (0.00s)\nFAIL\n":                {exit, fails},
@@ -42,12 +44,13 @@ func TestVerdict(t *testing.T) {
 			got = fails
 		}
 		if got != c.want {
-			t.Errorf("%q: %d, want %d", out, got, c.want)
+			t.Errorf("verdict(%q, %v) = %s, want %s", out, c.err, got, c.want)
 		}
 	}
 }
 
-// A refactoring that breaks a patch or renames its test shows here, long before the bugs are run.
+// The patch of each known bug still applies, and the tests that it names exist. This shows a stale patch without the
+// cost of running the bugs.
 func TestKnownBugsApply(t *testing.T) {
 	all, err := mutant.All()
 	if err != nil {
@@ -63,7 +66,7 @@ func TestKnownBugsApply(t *testing.T) {
 				source, _ := os.ReadFile(file)
 				return strings.Contains(string(source), "func "+test.Name+"(")
 			}) {
-				t.Errorf("known bug %s: %s has no %s", m.Name, test.Package, test.Name)
+				t.Errorf("known bug %s: %s has no %s, want an existing test", m.Name, test.Package, test.Name)
 			}
 		}
 	}

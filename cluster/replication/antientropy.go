@@ -25,11 +25,11 @@ const (
 	treeFanout       = 256
 	treeLeaves       = treeFanout * treeFanout
 	expiryMargin     = 5 * 60           // records that expire within this many seconds are not compared
-	maxLeafExchanges = 64               // exchanged leaves after which a comparison ends
+	maxLeafExchanges = 64               // a comparison stops early once this many leaves were exchanged
 	maxCompareTime   = 2 * time.Minute  // longest time for which a peer's comparison is served
 	compareBatch     = 4096             // records examined in one step
-	comparePause     = time.Millisecond // between two steps, to limit the CPU share of a comparison
-	maxLeafRecords   = 100_000          // records sent for one leaf
+	comparePause     = time.Millisecond // pause between two batches, which limits the CPU load
+	maxLeafRecords   = 100_000          // most records sent for one leaf
 	compareTimeout   = 10 * time.Second // a comparison is abandoned if the peer is silent for this long
 )
 
@@ -37,10 +37,10 @@ const (
 // in its key range. It includes the records that both version vectors covered when the comparison began and that do not
 // expire soon.
 //
-// There is one exception. If both vectors have the same entry for an origin, and it has not changed since the last
-// comparison, the tree also includes the origin's records above that entry. Such records follow a gap in the sequence
-// numbers. If the records of the gap are lost for good, no vector ever passes it, and only anti-entropy can spread the
-// later ones.
+// One exception covers records that follow a gap in an origin's sequence numbers. If the records of the gap are lost
+// for good, no version vector ever passes the gap, and only anti-entropy can spread the later records. So the tree
+// includes all records of an origin whose entry is the same in both vectors and has not changed since the last
+// comparison.
 type merkleTree struct {
 	id            uint64
 	peer          *peer
@@ -99,7 +99,7 @@ func (s *merkleTree) hashNextBatch(r *Replica) {
 func (s *merkleTree) topLevel() []uint64 {
 	t := make([]uint64, treeFanout)
 	for i, v := range s.leaves[:] { // ranging over the array itself would copy half a MiB onto the stack
-		// In a weighted sum differences are less likely to cancel out.
+		// Each leaf has its own weight, so that differences in two leaves are less likely to cancel out.
 		t[i/treeFanout] += v * (2*uint64(i) + 1)
 	}
 	return t
@@ -130,9 +130,9 @@ func (r *Replica) runComparison() {
 		if r.now.Mono > tree.startedAt+maxCompareTime {
 			r.endServedComparison()
 		}
-
-		// Start or continue this replica's own comparison.
 	}
+
+	// Start or continue this replica's own comparison.
 	c := r.comparison
 	if c == nil {
 		if r.now.Mono >= r.compareAt {
@@ -181,7 +181,8 @@ func (r *Replica) beginComparison() {
 	best.probeID++
 	tree := &merkleTree{id: best.probeID, peer: best, horizon: r.expiryHorizon(), startedAt: r.now.Mono}
 
-	// Include the records that both vectors cover, or all records of an origin at which both have stood still.
+	// Include the records that both version vectors cover. If an origin's entry is equal in both and unchanged since
+	// the last comparison, it may be stuck at a gap, so include all records of that origin.
 	tree.bounds = make([]uint64, len(r.origins.byIndex))
 	for i, o := range r.origins.byIndex {
 		if o != nil {
@@ -297,7 +298,7 @@ func (r *Replica) receiveHashes(p *peer, f *reader) {
 		return
 	}
 
-	// Node 0 stands for the top level.
+	// The value 0 means that list is the top level. Any other value is the index of a tree node plus 1.
 	if node == 0 {
 		if a := r.comparison; a != nil && a.peer == p && a.id == id {
 			a.peerHashes = list
@@ -388,9 +389,9 @@ func (r *Replica) sendLeaf(p *peer, s *merkleTree, leaf int, answer bool) {
 	})
 }
 
-// encodeLeaves encodes the records, each with its dot, of those Merkle tree leaves in [first, last] that wanted
-// selects. It stops when the peer's send queue is half full, and queues the origins and definitions that the records
-// refer to.
+// encodeLeaves returns the encoded records and dots of the Merkle tree leaves from first to last, skipping each leaf
+// for which wanted returns false. It stops early if the result would fill the peer's send queue beyond half. It also
+// queues the origins and definitions that the peer needs to read these records.
 func (r *Replica) encodeLeaves(p *peer, first, last int, wanted func(leaf int) bool) (b []byte) {
 	n := 0
 	r.store.Scan(Key{Hi: uint64(first) << 48}, maxLeafRecords, r.now, func(Dot) bool {
@@ -438,8 +439,8 @@ func (r *Replica) receiveLeaf(p *peer, f *reader) error {
 	}
 
 	if _, err := r.mergeEntries(p, b, func(rec *Record, d Dot) {
-		// It is a repair only if the version vector said that this replica already held the record. Any other record
-		// was written after the comparison began, or follows a gap in the sequence numbers.
+		// Count the record as repaired only if the version vector wrongly claimed that it was here. Any other new
+		// record was written after the comparison began, or follows a gap in the sequence numbers.
 		if o := r.origins.get(d.Index()); tree.covers(d, r.cfg.Deadline(rec)) && d.Number() <= o.applied {
 			r.stats.Repaired++
 			// Clients may lack the record too, and will not ask for it if their version vectors cover it. Rewriting it

@@ -6,13 +6,14 @@ import (
 	"time"
 )
 
-// Clients run anti-entropy against their node too. A node may have thousands of clients, so it builds one Merkle tree
-// for all of them, in a round. Repairs flow only from the node to the client.
+// Clients run anti-entropy against their node too. A node may have thousands of clients, so it works in rounds: in each
+// round it builds one Merkle tree, with which many clients compare theirs. Repairs flow only from the node to the
+// client.
 const (
 	roundIntervalFactor = 10 // periodic rounds run every roundIntervalFactor × Config.AuditEvery
 	roundPauseFactor    = 10 // after a round, a node pauses for roundPauseFactor × the round's duration
-	// maxBranches limits the Merkle subtrees whose leaves a client may compare per round. Each costs the server a scan
-	// of 1/256 of its store, and a client with records that its server lacks would ask again in every round.
+	// maxBranches limits how many Merkle subtrees a client may have repaired per round. For each, the node reads 1/256
+	// of its store. The limit matters because a client with records that its node lacks differs in every round.
 	maxBranches = 32
 )
 
@@ -48,7 +49,7 @@ type roundState struct {
 	subscribed bool   // the client has asked for a round in this session
 	waiting    bool   // the client waits for the next round
 	round      uint64 // id of the last round that the client is part of
-	branches   int    // tree nodes that the client has descended into in this round
+	branches   int    // subtrees for which the client has requested repairs in this round
 }
 
 func (r *Replica) receiveWantRound(p *peer) {
@@ -59,11 +60,11 @@ func (r *Replica) receiveWantRound(p *peer) {
 	}
 }
 
-// runRound begins a round if one is due, and continues the one in progress.
+// runRound drives a node's anti-entropy with its clients. It continues the round in progress, or begins one if due.
 func (r *Replica) runRound() {
 	rs := &r.rounds
 
-	// Continue the round in progress. Once the tree is built, its clients get the top level.
+	// Continue the round in progress. Once the tree is built, send its top-level hashes to the round's clients.
 	if s := rs.tree; s.running() {
 		s.hashNextBatch(r)
 		if !s.done {
@@ -159,7 +160,9 @@ func (r *Replica) runClientComparison() {
 	switch {
 	case c.done && c.peerHashes != nil && !c.compared:
 		c.compared = true
-		start := byte(r.cfg.Random()) // random, so that subtrees that always differ cannot use up maxBranches
+		// Start at a random subtree. Only maxBranches are repaired per round, and with a fixed start, subtrees that
+		// always differ could crowd out all others.
+		start := byte(r.cfg.Random())
 		top := c.topLevel()
 		for i := range treeFanout {
 			if node := start + byte(i); top[node] != c.peerHashes[node] && len(c.differingNodes) < maxBranches {
@@ -202,7 +205,8 @@ func (r *Replica) receiveRound(p *peer, f *reader) {
 	}
 }
 
-// requestRepair sends the node a client's leaf hashes under the next tree node that differs.
+// requestRepair runs on a client. It sends the leaf hashes of the next differing subtree to the server, which replies
+// with its records of the leaves that differ.
 func (r *Replica) requestRepair(a *comparison) {
 	node := int(a.differingNodes[0])
 	a.differingNodes = a.differingNodes[1:]
@@ -214,8 +218,8 @@ func (r *Replica) requestRepair(a *comparison) {
 	})
 }
 
-// receiveRepair merges the records that the node sent for a client's differing leaves, and requests the next differing
-// tree node.
+// receiveRepair runs on a client. It merges the records that answer requestRepair, and then asks for the next differing
+// subtree or ends the comparison.
 func (r *Replica) receiveRepair(p *peer, f *reader) error {
 	id := f.uint()
 	b := f.take(f.count(entrySize) * entrySize)

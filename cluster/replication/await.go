@@ -19,7 +19,8 @@ const (
 // Wait says whose acknowledgements a write waits for.
 type Wait uint8
 
-// Each level includes those before it.
+// The levels wait for no disk, for this node's disk, for a majority of the voters, and for all voters. Each level
+// includes those before it.
 const (
 	WaitNobody Wait = iota
 	WaitSelf
@@ -50,8 +51,8 @@ type quorumWait struct {
 	asked   []*peer
 }
 
-// await requests the fsyncs that a write at the given level needs for the record of o with this number, here and on
-// other voters.
+// await asks this node and as many other voters as level requires to fsync the records of o up to sequence number
+// number. It does not block.
 func (r *Replica) await(o *origin, number uint64, level Wait) {
 	if o == nil || level == WaitNobody {
 		return
@@ -79,8 +80,8 @@ func (r *Replica) syncFor(o *origin, number uint64) {
 	}
 }
 
-// unconfirmedVoters appends to list the connected voters that have not acknowledged o up to number. lacking is how
-// many more acknowledgements a majority needs.
+// unconfirmedVoters appends to list the connected voters that have not acknowledged the records of o up to the given
+// sequence number. lacking is how many more acknowledgements a majority needs.
 func (r *Replica) unconfirmedVoters(list []*peer, o *origin, number uint64) (_ []*peer, lacking int) {
 	lacking = r.voters.Majority() - int(boolByte(r.isVoter))
 	for _, p := range r.sortedPeers {
@@ -116,8 +117,8 @@ func (r *Replica) requestNearestAcks(o *origin, number uint64) {
 
 	late := func(p *peer) byte { return boolByte(r.now.Mono < p.slowUntil) }
 	slices.SortFunc(list, func(a, b *peer) int {
-		// Latency is compared in whole milliseconds, so that nodes in one network pick the same voters and share
-		// fsyncs.
+		// Latency is compared in whole milliseconds, so voters in one network tie and are ordered by name. All writers
+		// then pick the same voters, where one fsync can serve several writes.
 		nearer := cmp.Compare(a.minRTT.Milliseconds(), b.minRTT.Milliseconds())
 		return cmp.Or(cmp.Compare(late(a), late(b)), nearer, cmp.Compare(a.name, b.name))
 	})
@@ -172,8 +173,9 @@ func (r *Replica) runWaits() {
 	r.quorumWaits = slices.Delete(r.quorumWaits, 0, n)
 }
 
-// slowestVoter returns the asked voter that has been silent longest, and the time at which all voters must be asked. A
-// voter that is still acknowledging earlier writes is merely busy, and more requests would add load to all nodes.
+// slowestVoter returns the asked voter in unconfirmed that has been silent longest, and the time at which it is
+// overdue, so that all voters must be asked. Acknowledging an earlier write resets a voter's timer: that voter is
+// merely busy, and asking the others would add load to all nodes.
 func (w *quorumWait) slowestVoter(unconfirmed []*peer, now time.Duration) (late *peer, at time.Duration) {
 	at = now // the result if every asked voter has acknowledged or disconnected
 	for _, p := range w.asked {
@@ -213,8 +215,8 @@ func (r *Replica) ackWaitingPeers(o *origin) {
 	}
 }
 
-// nextSyncAt returns when the oldest journal write without an fsync request is due for one. ok is false if there is
-// none.
+// nextSyncAt returns when the next fsync must be requested: maxSyncDelay after the oldest journal write that no request
+// covers yet. ok is false if there is no such write.
 func (r *Replica) nextSyncAt() (_ time.Duration, ok bool) {
 	i, _ := slices.BinarySearchFunc(r.pendingVectors, r.syncToken+1, func(x pendingVector, token uint64) int {
 		return cmp.Compare(x.token, token)
@@ -225,8 +227,8 @@ func (r *Replica) nextSyncAt() (_ time.Duration, ok bool) {
 	return r.pendingVectors[i].queuedAt + maxSyncDelay, true
 }
 
-// runSync asks the host for an fsync when one is due. During a scan it does not delay, because the replica itself is
-// waiting for the disk.
+// runSync asks the host for an fsync if a journal write has waited for maxSyncDelay, or many records are unsynced.
+// During a scan it asks at once, because catching up is complete only when the records are on disk.
 func (r *Replica) runSync() {
 	if due, ok := r.nextSyncAt(); ok && (r.now.Mono >= due || r.scan != nil) || r.unsyncedRecords >= maxJournalBatch {
 		r.out.Sync = true

@@ -20,12 +20,12 @@ const (
 // Its methods do not use the replica, so the host can sign and verify without holding its lock.
 type Datagram struct {
 	node        string
-	serial      uint64 // counts the datagrams of one run of the node
+	serial      uint64 // rises by one with each datagram that the node sends; restarts with the node
 	origin      OriginID
 	first       uint64   // sequence number of the first record
-	final       bool     // the last record ends a write
+	final       bool     // the datagram does not end in the middle of a write of several records
 	records     []byte   // encoded records of RecordSize bytes each
-	definitions []string // the definitions that these records need
+	definitions []string // the schemas that these records refer to
 
 	signed []byte            // the encoding, if the datagram was parsed
 	signer ed25519.PublicKey // the key that Verify has accepted

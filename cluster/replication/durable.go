@@ -5,9 +5,10 @@ import (
 	"time"
 )
 
-// pendingVector is an advance of the durable version vector that waits for a journal write to be fsynced.
+// pendingVector holds the version vector entries of a journal write that is not fsynced yet. After the fsync, they are
+// applied to the durable version vector.
 type pendingVector struct {
-	token    uint64
+	token    uint64 // sequence number of the journal write
 	vector   []VectorEntry
 	queuedAt time.Duration // when the write was handed to the host
 }
@@ -26,7 +27,7 @@ func (r *Replica) handleWritten(e Written) {
 		panic("replication: Written does not continue an origin of this node") // a bug in the host
 	}
 
-	// An origin is stored only with its first record, so a run that writes nothing leaves none behind.
+	// Persist the origin only with its first record, so that a process that never writes leaves no origin on disk.
 	if e.First == 1 {
 		r.out.Origins = append(r.out.Origins, o.Origin)
 	}
@@ -58,10 +59,11 @@ func (r *Replica) handleWritten(e Written) {
 	r.scheduleGossip(o)
 }
 
-// handleJournaled advances the durable version vector once the journal writes up to token are on disk.
+// handleJournaled advances the durable version vector once the journal writes up to the given sequence number are on
+// disk.
 func (r *Replica) handleJournaled(token uint64) {
 	n := 0
-	for n < len(r.pendingVectors) && r.pendingVectors[n].token <= token { // the queue is sorted by token
+	for n < len(r.pendingVectors) && r.pendingVectors[n].token <= token { // the queue is in the order of the writes
 		r.raiseDurable(r.pendingVectors[n].vector)
 		n++
 	}
@@ -93,8 +95,8 @@ func (r *Replica) raiseDurable(vector []VectorEntry) {
 }
 
 // journal adds records to this step's journal writes. Once they and all earlier writes are on disk, the durable version
-// vector rises to vector. vector is journaled too, so that this replica still advertises the same records after a
-// crash. Otherwise a peer that catches up with it would look fresh while lacking acknowledged records.
+// vector rises to vector. vector is journaled too, because peers fetch only what a version vector advertises. If a
+// crash lowered it, a peer could consider itself caught up with this replica while lacking acknowledged records.
 func (r *Replica) journal(records []Record, dots []Dot, vector ...VectorEntry) {
 	switch {
 	case r.cfg.Client:

@@ -11,7 +11,7 @@ import (
 // peer. Any two majorities overlap, so with views of a majority of the voters, a replica has every write that a
 // majority had acknowledged before the oldest of these views ([Replica.FreshSince]).
 
-// never is the monotonic time that stands for an event that has not happened, such as catching up with a peer.
+// never is the value of a monotonic timestamp whose event has not happened yet. It is earlier than any real time.
 const never = time.Duration(math.MinInt64)
 
 // probe is a request for a peer's version vector. Once this replica holds everything in the answer, it is caught up
@@ -27,7 +27,8 @@ type probe struct {
 	ages       []uint64 // the peer's staleness relative to each voter: see Replica.encodeStaleness
 }
 
-// maybeProbe requests the peer's version vector, at most once per interval every.
+// maybeProbe requests the peer's version vector, unless the last request is more recent than the duration every, too
+// many are outstanding, or the peer is a client.
 func (r *Replica) maybeProbe(p *peer, every time.Duration) {
 	if r.now.Mono < p.probeAt+every || p.client {
 		return
@@ -59,7 +60,8 @@ func (r *Replica) receiveProbe(p *peer, f *reader) {
 	r.maybeProbe(p, r.cfg.ProbeEvery/2) // piggyback our own probe on the answer: it saves a packet when idle
 }
 
-// fillAnswers answers the peer's probes. Each answer refers to the version vector that was written just before it.
+// fillAnswers writes the answers to the peer's probes (version vector requests). An answer does not contain the vector,
+// so the caller must have written the current one just before.
 func (r *Replica) fillAnswers(w *writer, p *peer) {
 	for _, id := range p.probesToAnswer {
 		w.beginFrame(frameAnswer)
@@ -156,7 +158,7 @@ func (r *Replica) updateView(p *peer) {
 			last = i
 		}
 	}
-	if last < 0 || p.tooManyOrigins { // on overflow the peer has records that this replica cannot track
+	if last < 0 || p.tooManyOrigins { // with tooManyOrigins, the peer has records that we cannot track
 		return
 	}
 	q := p.probes[last]
@@ -165,7 +167,8 @@ func (r *Replica) updateView(p *peer) {
 	if !r.caughtUp {
 		r.caughtUp = true
 		if slices.ContainsFunc(r.origins.byIndex, func(o *origin) bool { return o != nil && o.Partial }) {
-			// Find own records that no peer will pull: see needsDot.
+			// Search the store for records of this node that follow a gap which catching up has not closed. They
+			// replicate only if they are rewritten (see needsDot).
 			r.searching = true
 			r.searchCursor = Key{}
 		}
@@ -189,7 +192,8 @@ func (r *Replica) updateView(p *peer) {
 		}
 	}
 
-	// This replica now has all that the peer had, so it inherits the peer's views of the other voters.
+	// This replica now has all that the peer had. So it is at least as up to date with each other voter as the peer
+	// was.
 	if !r.cfg.Client && !slices.Contains(r.voters.Names, p.name) && !r.without("hearsay-views") {
 		// A peer that is not a voter is not believed, because by lying it could make any replica look fresh. A client
 		// is the exception: it trusts the node that it follows.
@@ -221,7 +225,7 @@ func (r *Replica) receiveVoters(p *peer, f *reader) {
 
 	r.out.Acks = true
 	r.out.Views = true
-	if !r.cfg.Client { // nodes agree on their voters among themselves
+	if !r.cfg.Client { // only clients take the list from a peer; a node gets it by SetVoters
 		f.take(len(f.b))
 		return
 	}
@@ -240,9 +244,9 @@ func (r *Replica) receiveVoters(p *peer, f *reader) {
 	}
 }
 
-// priorFreshness is the result of FreshSince at the moment when the voter configuration changed. It remains valid, as
-// it does on a replica that has not heard of the change. Without it, checks would be Unknown until a majority has
-// answered again.
+// priorFreshness is the result of FreshSince at the moment when the voter configuration last changed. A change discards
+// all measurements of freshness, but the replica still holds what it held before. Without this fallback, it would count
+// as stale until a majority of the new voters had answered.
 type priorFreshness struct{ quorum, all time.Duration }
 
 // setVoters switches to the voter configuration v. votes says whether this replica votes under it.
@@ -250,8 +254,8 @@ func (r *Replica) setVoters(v Voters, votes bool) {
 	changed := v.Hash != r.voters.Hash
 	switch {
 	case changed && v.Number <= r.voters.Number, r.isVoter && !votes && slices.Contains(v.Names, r.cfg.Name):
-		// The new list does not succeed the old one, or it names this node with another data directory. The freshness
-		// measured so far may then stem from another cluster, so it is dropped.
+		// The new configuration is not numbered above the old one, or it lists this node with another data directory.
+		// Either suggests that this is now a different cluster, so the freshness measured so far is dropped.
 		r.priorFreshness = priorFreshness{never, never}
 	case changed:
 		quorum, all := r.FreshSince()
@@ -277,8 +281,8 @@ func (r *Replica) setVoters(v Voters, votes bool) {
 	}
 }
 
-// reportCaughtUp emits CaughtUp when everything that the peer held at an answered probe is durable here. It does so
-// once per session and voter configuration.
+// reportCaughtUp emits [CaughtUp] once all records in p.catchUpTo, a version vector that the peer has reported, are
+// durable here. It does so once per session and voter configuration.
 func (r *Replica) reportCaughtUp(p *peer) {
 	if p.catchUpHash == 0 {
 		return
@@ -326,8 +330,8 @@ func (r *Replica) advanceView(name string, at time.Duration) {
 	}
 }
 
-// View returns the latest monotonic time at which the named node held nothing that this replica lacks now. If no such
-// time is known, it returns the smallest Duration.
+// View returns how up to date this replica is with the named node: it holds every record that the node held at the
+// returned monotonic time. If no such time is known, View returns the smallest Duration.
 func (r *Replica) View(name string) time.Duration {
 	if at, ok := r.views[name]; ok {
 		return at
@@ -359,7 +363,7 @@ func (r *Replica) FreshSince() (quorum, all time.Duration) {
 		at = append(at, never)
 	}
 
-	// Sort the newest view first, so that the first k views are all at least as new as the k-th.
+	// Sort the newest time first. This replica is then caught up with k voters as of at[k-1].
 	slices.SortFunc(at, func(a, b time.Duration) int {
 		switch {
 		case a > b:
@@ -375,8 +379,8 @@ func (r *Replica) FreshSince() (quorum, all time.Duration) {
 // Leveled reports whether this replica has caught up with any peer since it started.
 func (r *Replica) Leveled() bool { return r.caughtUp }
 
-// Confirmed returns the connected voters that have acknowledged the origin with this index as durable up to number. It
-// counts only peers with the same voter configuration, and excludes this replica.
+// Confirmed returns the names of the connected voters that have fsynced the records of the origin at index up to the
+// given sequence number. It counts only peers with the same voter configuration, and excludes this replica.
 func (r *Replica) Confirmed(index uint32, number uint64) (names []string) {
 	if o := r.origins.get(index); o == nil || o.Fenced {
 		return nil // a clone reused these sequence numbers, so the acknowledgements may be for its records
@@ -416,7 +420,8 @@ func (r *Replica) Durable(d Dot) bool {
 	return o != nil && o.durable >= d.Number()
 }
 
-// Barrier returns the named peers' current version vectors, concatenated. [Replica.Reached] tests for catching up.
+// Barrier returns the named peers' current version vectors, concatenated. Pass the result to [Replica.Reached] later to
+// learn whether this replica has received everything that those peers hold now.
 func (r *Replica) Barrier(names []string) []VectorEntry {
 	var list []VectorEntry
 	for _, p := range r.sortedPeers {

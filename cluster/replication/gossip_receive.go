@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// signerTTL is how long a node's datagrams are accepted after its last message in a session. Only a session shows
-	// that its certificate is still valid.
+	// signerTTL is how long a disconnected node's datagrams are still accepted, counted from its last session message.
+	// Datagrams carry no certificate, so only a session can show that the node still has access to the cluster.
 	signerTTL = 30 * time.Second
 	// Most datagrams of one node that are buffered until they can be merged.
 	maxBufferedDatagrams = 2 * maxRoundDatagrams
@@ -26,7 +26,8 @@ type (
 func (Gossiped) event()      {}
 func (ForgetSigners) event() {}
 
-// signer is a node that exchanges datagrams with this one. It outlives the session in which it announced its key.
+// signer holds the public key and the buffered datagrams of a node that gossips with this one. It is kept for up to
+// signerTTL after the session with that node has ended.
 type signer struct {
 	node          string
 	key           ed25519.PublicKey
@@ -145,9 +146,9 @@ func (r *Replica) handleDatagram(d *Datagram) {
 	s.buffered = slices.Delete(s.buffered, 0, max(0, len(s.buffered)-maxBufferedDatagrams))
 }
 
-// mergeBuffered merges the buffered records that continue the version vector of o, up to the end of the last complete
-// write. Records after a gap stay buffered, because they could not be passed on to clients. So does a partial write,
-// which may have another meaning than the whole, such as a cutoff without its exemptions.
+// mergeBuffered merges the records of o from the buffered datagrams of s, as far as they continue the version vector
+// and form complete writes. Records after a gap stay buffered, because clients are sent only consecutive records. An
+// incomplete write stays buffered too, because it could revoke too much: its exemptions may be in the missing part.
 func (r *Replica) mergeBuffered(s *signer, o *origin) {
 	var records []byte
 	whole := 0 // length of the prefix of records that consists of complete writes
@@ -172,8 +173,8 @@ func (r *Replica) mergeBuffered(s *signer, o *origin) {
 	}
 }
 
-// defineMissing stores the definitions in d, but only if a record needs one that is unknown. Each definition counts
-// against the sender's rate limit, which its session shares.
+// defineMissing stores the definitions (schemas) in d, but only if one of its records needs an unknown one. Storing
+// them with every datagram would use up the sender's rate limit for definitions, which also applies to its session.
 func (r *Replica) defineMissing(d *Datagram) error {
 	for record := range slices.Chunk(d.records, RecordSize) {
 		if r.store.Definition(r.cfg.DefinitionID((*Record)(record))) != nil {

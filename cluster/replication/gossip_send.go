@@ -5,17 +5,17 @@ import (
 	"time"
 )
 
-// A node gossips its urgent records in rounds. A round sends what is new, preceded by as many unconfirmed records as
-// fit, so each datagram makes up for lost ones.
+// A node gossips its urgent records in rounds. A round sends the records written since the previous round. Spare room
+// is filled with older records that some peer has not acknowledged, which makes up for lost datagrams.
 //
 // Signing a datagram costs more CPU than sending a record in a session. So a node that writes often waits for its
 // peers' version vectors, and gossips only what a session has failed to deliver. Such a node also needs gossip less,
 // because TCP detects a lost segment sooner when more segments follow.
 const (
 	gossipDelay       = time.Millisecond   // delay after a write, so that signing does not hold up the sessions
-	busyRate          = 30                 // signatures a second beyond which a node is busy
+	busyRate          = 30                 // datagrams per second above which a node is busy and gossips less
 	stalledRate       = 100                // replaces busyRate while a session is missing or has stalled lately
-	busyBurst         = 5                  // signatures in a burst
+	busyBurst         = 5                  // datagrams that may be sent in a burst before the rate applies
 	busyDelay         = 2 * maxVectorDelay // interval between the rounds of a busy node
 	maxRoundDatagrams = 64                 // most datagrams in a round; a larger round is not sent at all
 )
@@ -25,15 +25,17 @@ type gossipState struct {
 	nextRoundAt  time.Duration // time of the next round; 0: none
 	origin       *origin       // the urgent origin that prevRoundEnd and sentUpTo refer to
 	prevRoundEnd uint64        // the origin's last sequence number at the previous round
-	sentUpTo     uint64        // records up to this number need no further round
+	sentUpTo     uint64        // records up to this sequence number were gossiped or have reached all peers
 	serial       uint64        // serial number of the last datagram
-	limiter      tokenBucket   // detects a busy node: each write and each extra datagram takes a token
+	limiter      tokenBucket   // rate limit on datagrams; a node that exceeds it is busy
 	busy         bool          // a write has exceeded the rate since the previous round
 
-	needSessionUntil time.Duration // until then, signing keys end with their sessions: see [ForgetSigners]
+	// Until needSessionUntil, a node's signing key is dropped as soon as its session ends: see [ForgetSigners].
+	needSessionUntil time.Duration
 }
 
-// scheduleGossip schedules a round after a write to o, and notes whether the node is busy.
+// scheduleGossip schedules a gossip round after a write to o. It also marks the node as busy if it writes too often to
+// gossip every write.
 func (r *Replica) scheduleGossip(o *origin) {
 	g := &r.gossip
 	if o != r.ownOrigins[Urgent] || len(r.signers) == 0 {
@@ -57,7 +59,7 @@ func (r *Replica) scheduleGossip(o *origin) {
 	g.busy = g.busy || !allowed
 }
 
-// runGossip runs a round if one is due.
+// runGossip puts datagrams with this node's new urgent records into Outputs.Gossip, if a gossip round is due.
 func (r *Replica) runGossip() {
 	g := &r.gossip
 	o := r.gossip.origin
@@ -85,7 +87,7 @@ func (r *Replica) runGossip() {
 
 	r.out.Gossip = r.packDatagrams(o, max(confirmed, o.logFloor), g.sentUpTo)
 	g.sentUpTo = o.applied
-	g.limiter.tokens -= float64(max(len(r.out.Gossip)-1, 0)) // scheduleGossip took the token for the first datagram
+	g.limiter.tokens -= float64(max(len(r.out.Gossip)-1, 0)) // scheduleGossip has already charged the first datagram
 	for _, d := range r.out.Gossip {
 		g.serial++
 		d.serial = g.serial
@@ -105,8 +107,9 @@ func (r *Replica) confirmedByAll(o *origin) uint64 {
 	return number
 }
 
-// packDatagrams packs the records of o numbered above sent into datagrams. Spare room in the first one repeats earlier
-// records numbered above floor. It returns nil if the records do not fit into one round.
+// packDatagrams returns datagrams with all records of o whose sequence number is greater than sent. Spare room in the
+// first datagram is filled with older records, back to floor+1. It returns nil if the new records need more than
+// maxRoundDatagrams or are no longer all in the log.
 func (r *Replica) packDatagrams(o *origin, floor, sent uint64) (list []*Datagram) {
 	for last := o.applied; last > sent; last = list[0].first - 1 {
 		d := r.packDatagram(o, floor, last)
@@ -118,7 +121,8 @@ func (r *Replica) packDatagrams(o *origin, floor, sent uint64) (list []*Datagram
 	return list
 }
 
-// packDatagram packs records of o into one datagram, going back from number last until it is full or reaches floor.
+// packDatagram returns one datagram with as many consecutive records of o as fit. They end at sequence number last, and
+// begin no earlier than floor+1.
 func (r *Replica) packDatagram(o *origin, floor, last uint64) *Datagram {
 	d := &Datagram{node: o.Node, origin: o.ID, first: last + 1, final: last == o.applied}
 	var defined []uint64
@@ -136,7 +140,7 @@ func (r *Replica) packDatagram(o *origin, floor, last uint64) *Datagram {
 		}
 
 		d.records = slices.Insert(d.records, 0, record...)
-		if definition != nil { // nil if it was evicted with its records
+		if definition != nil { // the store may have dropped the definition because its records are gone
 			d.definitions = append(d.definitions, string(definition))
 		}
 	}

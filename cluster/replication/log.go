@@ -71,7 +71,8 @@ func (l *memLog) evict() {
 	}
 }
 
-// forget drops all log records of o. A scan needs this: it bypasses the log, which would be left with a gap.
+// forget drops all records of o from the log, which continues after o.applied. It is needed after a scan, for example:
+// scanned records do not enter the log, and an origin's log must have no gaps.
 func (l *memLog) forget(o *origin) {
 	for _, c := range o.chunks {
 		l.bytes -= len(c.data)

@@ -9,17 +9,18 @@ import (
 // Origin is the persistent description of a writer that numbers its records consecutively. A node starts a new origin
 // in each run (process lifetime), one per [Lane].
 type Origin struct {
-	Index uint32   // short name of the origin in dots; valid only on this replica
+	Index uint32   // stands for the origin in a [Dot]; other replicas use other indices
 	ID    OriginID // the same on all replicas
 	Node  string   // name of the node that writes it
 	// Sealed is the origin's final sequence number, or 0 if more records may follow.
 	Sealed uint64
-	// Expires is when its last record expires, in Unix seconds. It is 0 until it is sealed and all records are held.
+	// Expires is when the origin's last record expires, in Unix seconds. It is 0 until the origin has ended (see
+	// Sealed) and some replica holds all of its records.
 	Expires uint32
-	// Partial is true if this node wrote the origin but may lack records of it, because it sent them before they were
-	// durable, or a disk was lost. Holding record n then does not imply holding those below n; only the version vector
-	// says so. A record above the vector that no other node has must be rewritten under a new origin, or no peer would
-	// ever pull it. Up to release 0.5, an origin became Partial only by the loss of a disk.
+	// Partial is true if this node wrote the origin but may have lost some of its records, either with a disk or by a
+	// crash between sending and fsync. Only the version vector then tells up to where the records are complete. Peers
+	// never request a record that lies above all version vectors, so this node rewrites such records under a new
+	// origin. Up to release 0.5, an origin became Partial only by the loss of a disk.
 	Partial bool
 	// Fenced is true if the origin is this node's, but a clone (a copy of this node) has used its sequence numbers too.
 	// A number may then stand for two different records, so this replica does not trust them.
@@ -41,25 +42,26 @@ type origin struct {
 	Origin
 	own bool // this run of this node is writing the origin
 
-	// applied is the origin's entry in the version vector: all records up to this number have been merged. It never
-	// falls, except that fencing resets it to 0.
+	// applied is the origin's entry in the version vector: all records up to this sequence number have been merged into
+	// the store. It never falls, except that it is reset to 0 when the origin becomes Fenced.
 	applied uint64
 	// durable is the origin's entry in the durable version vector: all records up to this number are on disk.
 	//
 	// Invariant: durable <= applied.
 	durable uint64
-	// logFloor is the last number that the log does not have. chunks holds the records from logFloor+1 to applied.
+	// logFloor is the sequence number just before the origin's oldest record in the in-memory log. chunks holds the
+	// records from logFloor+1 to applied.
 	//
 	// Invariant: logFloor <= applied.
 	logFloor uint64
 	chunks   []*chunk
 
-	maxDeadline  uint32 // latest known deadline of its records, in Unix seconds
-	lastCompared uint64 // applied+1 as of the last anti-entropy comparison; 0: none yet
+	maxDeadline  uint32 // latest known expiry time of its records, in Unix seconds
+	lastCompared uint64 // 1 + the value of applied when this node last began anti-entropy; 0: never
 
 	lagging       bool   // the origin is in Replica.lagging
 	progressAt    Now    // when this replica fell behind, or when applied last rose
-	pullPeer      PeerID // the peer that has an outstanding pull for the origin; 0: none
+	pullPeer      PeerID // the peer that we have asked for the missing records; 0: none
 	askedAt       Now    // when that pull was sent, or last delivered records
 	pullEnd       uint64 // the pull is complete when applied reaches this number
 	refusedAt     Now
@@ -85,7 +87,7 @@ type originRegistry struct {
 	byIndex     []*origin // by index; nil where an index is unused
 	byID        map[OriginID]*origin
 	countByNode map[string]int // number of origins of each node
-	free        []uint32       // unused indices of list
+	free        []uint32       // unused indices of byIndex
 }
 
 func newRegistry() originRegistry {
@@ -170,8 +172,9 @@ func entryAt[T any](s []T, index uint32) (v T) {
 	return v
 }
 
-// NewOrigin starts a new origin of this node in the lane of id, seals the lane's previous one, and returns its index.
-// [Outputs.Origins] lists the origin with its first record. The host must respect [Replica.WritePause].
+// NewOrigin starts a new origin with this id for the node's own writes, and returns its index. The previous origin of
+// the same lane ends. The new origin appears in [Outputs.Origins] only when its first record is written. The host must
+// respect [Replica.WritePause].
 func (r *Replica) NewOrigin(id OriginID) (index uint32, err error) {
 	if r.origins.byID[id] != nil || id < lanes {
 		return 0, errors.New("replication: the origin exists")
@@ -199,7 +202,7 @@ func (r *Replica) Seen(index uint32, second uint32) {
 }
 
 // receiveOrigin handles a peer's description of an origin. It maps the peer's index for the origin to ours, registers
-// the origin if it is new, and learns whether it has been sealed.
+// the origin if it is new, and notes its final sequence number if it has ended.
 func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 	ref := f.uintUpTo(1<<24 - 1)
 	in := Origin{ID: OriginID(f.fixed64()), Sealed: f.uintUpTo(MaxNumber), Expires: uint32(f.uintUpTo(1<<32 - 1))}
@@ -209,8 +212,8 @@ func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 		return fmt.Errorf("%w: origin", ErrProtocol)
 	}
 
-	// ref is the peer's index for the origin. It sizes p.localIndex, so it is bounded: no honest peer needs a larger
-	// one.
+	// ref is the peer's index for the origin. p.localIndex grows to that size, so a huge ref would exhaust memory. An
+	// honest peer stays well below this limit.
 	if ref > 4*MaxOrigins {
 		return fmt.Errorf("%w: origin out of range", ErrProtocol)
 	}
@@ -261,7 +264,8 @@ func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 		return nil
 	}
 
-	// Accept a seal or an expiry only if no connected writer contradicts it.
+	// Believe that the origin has ended, and when it expires, unless its writer is connected and says that it is still
+	// writing.
 	if p.name == o.Node {
 		o.writerSession = 0
 	}
@@ -273,13 +277,16 @@ func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 	return nil
 }
 
-// admitOrigin registers an origin that a peer has named. It returns nil and no error if its node has too many.
+// admitOrigin registers an origin that a peer has named. It returns nil and no error if the origin's node has used up
+// its quota of origins.
 func (r *Replica) admitOrigin(in Origin) (*origin, error) {
-	// If this node wrote the origin but has no trace of it, a crash or a lost disk took it. The records come back
-	// from peers in any order, so holding one does not imply holding those with lower numbers.
+	// An unknown origin with this node's own name was lost in a crash or with a disk. Its records come back from peers
+	// in any order and may have gaps, so it is Partial.
 	in.Partial = in.Node == r.cfg.Name && !r.cfg.Client && !r.without("lost-origin-whole")
 	if in.Node == r.cfg.Name && r.caughtUp {
-		r.stats.Impostors++ // if this node had written it, the first peer would most likely have known it
+		// The origin is probably forged. This node has already caught up with a peer, which would most likely have told
+		// it of a real one.
+		r.stats.Impostors++
 	}
 
 	if r.origins.countByNode[in.Node] >= maxNodeOrigins && r.enforcesQuotas() {
@@ -320,10 +327,12 @@ func (r *Replica) dropExpiredOrigins() {
 	for _, o := range r.origins.byIndex {
 		if o != nil && o.Node == r.cfg.Name && !o.own && o.Sealed == 0 && r.caughtUp && !o.lagging &&
 			o.applied > 0 && !r.cfg.Client {
-			o.Sealed = o.applied // only this node can seal an origin of its earlier runs
-			r.markChangedNow(o)  // peers learn of the seal with the version vector
+			// The origin is from an earlier run of this node, and no peer has more of it, so this is its final sequence
+			// number.
+			o.Sealed = o.applied
+			r.markChangedNow(o) // the version vector carries the new Sealed to the peers
 			r.out.Origins = append(r.out.Origins, o.Origin)
-			continue // keep the origin for now, so that the peers hear of the seal
+			continue // keep the origin for now, so that the peers learn that it has ended
 		}
 
 		if o == nil || o.own || r.writerSession(o) != nil {
@@ -337,7 +346,8 @@ func (r *Replica) dropExpiredOrigins() {
 		}
 
 		if o.Expires == 0 && o.maxDeadline == 0 {
-			// No deadline is known, because scans skip expired and superseded records. The current time is safe.
+			// No record of the origin has arrived, because scans skip expired and superseded records. So none is live
+			// here, and the origin can count as expiring now.
 			o.maxDeadline = uint32(max(1, r.now.Guarded/1000))
 		}
 		if o.Expires == 0 && whole {

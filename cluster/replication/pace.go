@@ -15,30 +15,33 @@ import (
 // All other peers get the vector within maxVectorDelay.
 const (
 	maxVectorDelay = 100 * time.Millisecond
-	// stallTimeout is how overdue a probe's answer must be for the session to count as lossy or partitioned. It must
-	// exceed the delay of a node that is merely busy, because a stall triggers unbatched version vectors, which add
-	// load.
+	// stallTimeout is how late the answer to a probe may be before the session counts as stalled by packet loss or a
+	// partition. A stall makes this replica ask for unbatched version vectors, which add load. So the timeout must be
+	// longer than the delays of a node that is merely busy.
 	stallTimeout = 150 * time.Millisecond
-	// relayDuration is how long a node asks for prompt version vectors after a session has failed to deliver records.
+	// relayDuration is how long a node asks for unbatched version vectors after a session has failed to deliver
+	// records. They tell it quickly what to pull from other peers.
 	relayDuration = 5 * time.Second
 )
 
-// SetMembers is the event that reports how many nodes are alive, including this one. A replica that has sessions with
-// fewer asks its peers for prompt version vectors, to pull the missing records from them.
+// SetMembers is the event that reports how many nodes are alive, including this one. A replica that lacks a session
+// with one of them must pull that node's records from other peers. It then asks its peers to send their version vectors
+// without batching, so that it learns of new records quickly.
 type SetMembers struct{ Count int }
 
 func (SetMembers) event() {}
 
-// pacing decides when a replica sends its version vector, and whether it asks for prompt vectors in return.
+// pacing is the state of the batching of version vectors. It says when this replica sends its own changes, and whether
+// it lets its peers batch theirs.
 type pacing struct {
 	members         int           // number of live nodes: see [SetMembers]
-	relayUntil      time.Duration // until then, this replica asks its peers for prompt vectors
+	relayUntil      time.Duration // until this time, peers are asked not to batch their vectors
 	acceptsBatched  bool          // batched vectors suffice: there is a working session with every member
 	releasedVersion uint64        // vector changes up to this Replica.version are no longer held back
 	releaseAt       time.Duration // when the next changes are released; 0: none are pending
 }
 
-// peerPace is the pacing of version vectors in one session.
+// peerPace is the state of the batching of version vectors in one session.
 type peerPace struct {
 	supported       bool // the peer has sent a framePace, which older releases never do
 	acceptsBatched  bool // the peer accepts batched vectors
@@ -46,8 +49,8 @@ type peerPace struct {
 	unackedRecords  int  // records that the peer has sent since it last got a vector
 }
 
-// markChangedNow notes that the version vector entry of o has changed, and releases all pending changes to the peers at
-// once.
+// markChangedNow is like markChanged, but ends the batching delay: this and all earlier changes of the version vector
+// become due for sending.
 func (r *Replica) markChangedNow(o *origin) {
 	r.markChanged(o)
 	r.pacing.releasedVersion = r.version
@@ -94,7 +97,8 @@ func (p *peer) stallsAt() (_ time.Duration, ok bool) {
 	return p.probes[i].sentAt + stallTimeout + 2*p.rtt, true
 }
 
-// wantPromptVectors makes this replica ask for prompt version vectors for a while, so that it soon learns what to pull.
+// wantPromptVectors makes this replica ask its peers not to batch their version vectors for relayDuration, so that it
+// soon learns which records to pull.
 func (r *Replica) wantPromptVectors() { r.pacing.relayUntil = r.now.Mono + relayDuration }
 
 // owesVector reports whether the peer is due a version vector, to be sent as soon as vectorEvery allows.

@@ -13,7 +13,7 @@ type peer struct {
 	authenticated bool // the transport has authenticated name
 	client        bool
 	gotHello      bool        // the peer's hello frame has arrived
-	protocol      uint64      // the version in that frame
+	protocol      uint64      // protocol version from the peer's hello frame
 	incarnation   Incarnation // identifies the peer's data directory
 	helloSent     bool        // our hello frame has been sent
 	vectorSent    bool        // our first version vector has been sent
@@ -23,8 +23,9 @@ type peer struct {
 	localIndex     []uint32            // maps the peer's origin indices to ours; 0: unknown here
 	unknownOrigins map[uint64]OriginID // origins that a client named but are unknown here, by the client's index
 
-	// applied and durable are the peer's two version vectors as far as we know them, by index. They only rise, except
-	// that an entry of applied is lowered if the origin's writer refutes it.
+	// applied and durable are, by index, the sequence numbers up to which the peer holds all records in memory and on
+	// disk, as far as we know. They only rise, except that an entry of applied is lowered if the origin's writer says
+	// that it has not written so many records.
 	applied []uint64
 	durable []uint64
 	// cursor is, by index, the sequence number after which pushing continues. It runs ahead of applied by the records
@@ -32,8 +33,8 @@ type peer struct {
 	cursor []uint64
 
 	pulled          []bool          // by index: we have pulled this origin from the peer
-	sentLogStart    []uint64        // by index: oldest number in our log, as last sent to the peer
-	logStart        []uint64        // by index: oldest number in the peer's log, as it last told us
+	sentLogStart    []uint64        // by index: first sequence number in our log, as last sent to the peer
+	logStart        []uint64        // by index: first sequence number in the peer's log, as it told us
 	sentOrigins     []originSummary // by index: the origin's state as last sent
 	sentDefinitions map[uint64]bool // ids of the definitions sent in this session
 	pushVersion     uint64          // for a client: the Replica.version up to which pushQueue is current
@@ -41,7 +42,7 @@ type peer struct {
 
 	originFrames   []byte        // encoded origin definitions, which go first in the next message
 	sendQueue      []byte        // small frames that wait for the next message
-	pulls          []pullRequest // the peer's pulls that are being served; at most one per origin
+	pulls          []pullRequest // the peer's unfinished requests for records; at most one per origin
 	woken          bool          // the host will call Fill again without another wake-up
 	probesToAnswer []uint64      // ids of probes to answer after the next version vector
 	queuedControls int           // number of queued control messages
@@ -50,10 +51,10 @@ type peer struct {
 	sentVersion    uint64        // Replica.version when the peer was last sent the version vector
 
 	pace          peerPace
-	acksOwed      []uint64      // by index: the peer waits until this number is durable here
-	acksRequested []uint64      // by index: we have asked the peer to fsync up to this number
+	acksOwed      []uint64      // by index: sequence number that the peer has asked us to fsync
+	acksRequested []uint64      // by index: sequence number that we have asked the peer to fsync
 	confirmedAt   time.Duration // when the peer last acknowledged records that we waited for
-	slowUntil     time.Duration // until then other voters are asked first, because the peer was slow
+	slowUntil     time.Duration // the peer was slow, so fsync requests prefer other voters until this time
 
 	votersHash  uint64 // hash of the peer's voter configuration
 	sentHash    uint64 // hash of our voter configuration, as last sent
@@ -64,14 +65,17 @@ type peer struct {
 	sentKeys     uint64 // Replica.keysVersion as last sent
 	supportsKeys bool   // the peer understands frameKeys
 
-	backlog   bool          // the last message from the peer was full, so more is likely to follow
-	drainedAt time.Duration // send time of the latest probe whose answer came in a message that was not full
+	backlog bool // the last message from the peer was full, so more is likely to follow
+	// drainedAt is a time at which the peer had nothing more to send us. It is when we sent the latest probe that the
+	// peer answered in a message with room to spare.
+	drainedAt time.Duration
 
 	reads     peerReads
-	probes    []probe       // probes that await their answer or the records in it, oldest first
+	probes    []probe       // our version vector requests that have not yet advanced freshAsOf, oldest first
 	freshAsOf time.Duration // this replica holds everything that the peer held at this time
-	// catchUpTo is a version vector that the peer reported under the voter configuration with hash catchUpHash. Once
-	// all its records are durable here, CaughtUp is emitted. A hash of 0 means that none is pending.
+	// catchUpTo is a version vector that the peer has reported, and catchUpHash identifies the peer's voter
+	// configuration at that time. [CaughtUp] is emitted once all records in catchUpTo are durable here. catchUpHash is
+	// 0 if no CaughtUp is pending.
 	catchUpTo      []uint64
 	catchUpHash    uint64
 	caughtUpHash   uint64        // hash of the configuration for which CaughtUp was last emitted
@@ -79,7 +83,7 @@ type peer struct {
 	lastAnswerID   uint64        // id of the last probe that the peer has answered
 	probeAt        time.Duration // when the last probe was sent
 	tooManyOrigins bool          // the peer has named more origins of one node than the quota allows
-	compareAt      time.Duration // when anti-entropy last began; on a client, when to request it next
+	compareAt      time.Duration // on a node: when we last began anti-entropy; on a client: when to ask for it
 	round          roundState
 	sample         lagSample
 	sampleAt       time.Duration // earliest time of the next lag sample
@@ -110,7 +114,7 @@ func (r *Replica) connect(e Connected) {
 		return
 	}
 
-	// The times lie in the past, so that the first version vector and the first probe are due at once.
+	// vectorSentAt and probeAt lie in the past, so that the first version vector and the first probe are due at once.
 	p := &peer{
 		id:              e.Peer,
 		name:            e.Name,

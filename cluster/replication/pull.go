@@ -39,8 +39,9 @@ func (r *Replica) receivePull(p *peer, f *reader) {
 		return
 	}
 
-	// An empty client is pushed nothing during its first scan (see needsFirstScan), but up to release 0.6 it then
-	// pulls. Send it just one record. It is then no longer empty, so the rest is pushed, and not sent twice.
+	// A client that needs a first scan is not pushed any records (see needsFirstScan). Clients up to release 0.6 react
+	// by pulling them. Once such a client has one record, pushing starts and would duplicate the rest of the pull. So
+	// answer with just one record.
 	to := o.applied
 	if p.client && r.needsFirstScan(p) {
 		to = from
@@ -133,8 +134,8 @@ func (r *Replica) pullOrigin(o *origin) bool {
 		}
 	}
 
-	// Records that are already on their way should not be pulled too. That is likely if the writer is connected, and if
-	// the gap is large.
+	// Wait before pulling records that are probably on their way already. That is likely if their writer is connected
+	// or if many are missing. The wait is longest if both are true.
 	wait := r.cfg.PullAfter
 	switch {
 	case gap > smallGapRecords && writerHasThem:
@@ -146,7 +147,7 @@ func (r *Replica) pullOrigin(o *origin) bool {
 	// A peer that claims to have the records in its log but sends none must not block a scan from other peers.
 	ignored := o.pullPeer != 0 && !pending && !o.refused && r.now.Mono >= o.progressAt.Mono+scanAfterPulling
 
-	// The empty cases are reasons to wait.
+	// Each case with an empty body is a reason to do nothing yet. The next step checks again.
 	switch {
 	case !peerAhead || o.own:
 		return false
@@ -175,11 +176,13 @@ func (r *Replica) pullOrigin(o *origin) bool {
 	return true
 }
 
-// awaitsPush reports whether a client's node p may still deliver the missing records of o unasked, so that a pull would
-// have them sent twice. Silence proves nothing, because on a slow link they may be in flight for seconds. But a session
-// keeps its order: if the node has answered a later probe and had nothing else to send, they are not on their way.
+// awaitsPush reports whether a client should keep waiting for its node p to push the missing records of o, since a pull
+// could have them sent twice. A timeout alone cannot decide that, because on a slow link records may be in flight for
+// seconds. So the client sends a probe. Messages arrive in order, so if the answer comes and the node had nothing more
+// to send, the records are not on their way.
 func (r *Replica) awaitsPush(p *peer, o *origin) bool {
-	if r.now.Mono < o.progressAt.Mono+pullTimeout || r.scan != nil && !r.caughtUp { // see needsFirstScan
+	// A new client is pushed nothing until its first scan is complete (see needsFirstScan), so it waits for that too.
+	if r.now.Mono < o.progressAt.Mono+pullTimeout || r.scan != nil && !r.caughtUp {
 		return true
 	}
 	if p.drainedAt > max(o.progressAt.Mono, o.askedAt.Mono) {

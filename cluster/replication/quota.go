@@ -21,7 +21,8 @@ const (
 	definitionRate  = 100
 	recountEvery    = 5 * time.Second
 	recountBudget   = 20_000 // records examined in one step
-	// A peer may make this node abandon its origins fenceBurst times in a row, and then once per fenceEvery.
+	// A peer's report of a clone makes this node abandon its origins (see Replica.fence). The report may be false, so
+	// each peer is believed only fenceBurst times in a row, and then once per fenceEvery.
 	fenceEvery = 10 * time.Second
 	fenceBurst = 3
 	// claimCheckTimeout is the longest wait for a writer to confirm a peer's claim to hold its records.
@@ -80,9 +81,9 @@ func (r *Replica) usageOf(node string) *quotaUsage {
 // enforcesQuotas reports whether this replica enforces quotas. A client does not, because its node already has.
 func (r *Replica) enforcesQuotas() bool { return !r.cfg.Client && !r.without("no-meter") }
 
-// checkQuota returns an error if one more record would exceed the quota of the node that wrote it. direct is false if
-// another node relayed the record. The limit is then multiplied by the number of voters, because each voter may have
-// accepted a full quota of different records. Refusing a relayed record would also hold up those sent after it.
+// checkQuota returns an error if one more record would exceed the quota of node, whose usage is m. direct is false if
+// another node relayed the record. For relayed records the limit is multiplied by the number of voters (at least 2):
+// each voter may have accepted a full quota of different records from node, and must be able to pass them on.
 func (r *Replica) checkQuota(m *quotaUsage, node string, direct bool) error {
 	limit := r.cfg.NodeRecords
 	if !direct {
@@ -129,9 +130,9 @@ func (r *Replica) startRecount() {
 	}
 }
 
-// recountEarly starts a recount before a node reaches its quota, namely when it has used half of the room that it had
-// at the last count. The running count includes overwritten records, which must not cause refusals. It also recounts
-// while this node is near its own quota, because only a recount shows that records have expired.
+// recountEarly starts a recount of the live records before any node reaches its quota. The running counts include
+// overwritten and expired records, which must not cause refusals. A recount starts when a node has used half of the
+// room that it had at the last count, or while this node is at 80 % of its own quota or above.
 func (r *Replica) recountEarly() {
 	if r.now.Mono < r.usageCheckAt || !r.enforcesQuotas() {
 		return
@@ -205,14 +206,16 @@ func (r *Replica) Nodes() []NodeStats {
 	return list
 }
 
-// WritePause returns how long this node must run without writing before it may write, or 0 if it may write now. The
-// result is the largest Duration if its peers have no room for further origins, whose records would never reach them.
+// WritePause returns how long after its start this node must wait before its first write, or 0 if it may write now. It
+// returns the largest Duration if the limit on origins is almost reached, because peers would ignore a new origin.
 //
 // Each run that writes adds an origin, which stays until its records have expired. The pause keeps a node in a crash
 // loop from exhausting the limit on origins. It is one minute when three quarters of the limit are used, and doubles
 // with each further 64th, so the node soon crashes before it has written anything.
 func (r *Replica) WritePause() time.Duration {
-	const parts, first, full = 64, 48, 63 // the last part is spare, because peers forget origins at different times
+	// Usage is measured in 64ths of the limit. The pause begins at 48, and writes stop at 63. The last 64th is a
+	// margin, because peers forget expired origins at different times.
+	const parts, first, full = 64, 48, 63
 
 	limit := MaxOrigins
 	if len(r.voters.Names) > 1 {
@@ -226,7 +229,7 @@ func (r *Replica) WritePause() time.Duration {
 
 	used := parts * r.origins.countByNode[r.cfg.Name] / limit
 	writes := r.ownOrigins != [lanes]*origin{}
-	if !writes { // the origins of other nodes must not stop a node that already has its own
+	if !writes { // the limit for all nodes together applies only until this node has begun to write
 		used = max(used, parts*len(r.origins.byID)/MaxOrigins)
 	}
 
@@ -263,10 +266,10 @@ func (r *Replica) writerSession(o *origin) *peer {
 	return r.peers[o.writerSession]
 }
 
-// verifiedClaim returns the sequence number up to which the peer is believed to hold o. No peer can hold more than the
-// origin's writer has written. If the peer claims more, the writer is probed, and waits is true until it answers. If
-// the writer reports a lower number, one of the two is lying, and the peer's claim is capped. If the writer does not
-// answer, relays are the only source, so every peer is believed until it does.
+// verifiedClaim returns the sequence number up to which p is believed to hold the records of o. No peer can hold more
+// than the origin's writer has written. So if p claims more than the writer has reported, the writer is probed, and
+// waits is true until it answers. If the answer is still lower, the claim is reduced to it. If the writer is
+// disconnected or does not answer in time, p is believed, because other peers are then the only source of the records.
 func (r *Replica) verifiedClaim(p *peer, o *origin) (number uint64, waits bool) {
 	number = entryAt(p.applied, o.Index)
 	source := r.writerSession(o)
@@ -278,8 +281,8 @@ func (r *Replica) verifiedClaim(p *peer, o *origin) (number uint64, waits bool) 
 	claim := &o.claim
 	written := entryAt(source.applied, o.Index)
 	if claim.peer != p.id {
-		// Only one peer's claim is verified at a time per origin. Another peer's pending claim gives way to this one
-		// only once its records have arrived or the writer has confirmed them.
+		// Only one claim per origin is verified at a time. If another peer's claim is pending, p must wait until the
+		// records of that claim have arrived or the writer has confirmed them.
 		q := r.peers[claim.peer]
 		if q != nil && (entryAt(q.applied, o.Index) > max(written, o.applied) || r.without("stale-doubts")) {
 			return written, true
@@ -302,7 +305,8 @@ func (r *Replica) verifiedClaim(p *peer, o *origin) (number uint64, waits bool) 
 		*claim = pendingClaim{}
 		r.stats.Impostors++
 		p.applied[o.Index] = written
-		// The peer's answered probes must not wait for the refuted records either, because these do not exist.
+		// The peer's earlier probe answers contain the false claim too. Lower them, or this replica would wait forever
+		// for records that do not exist.
 		for i := range p.probes {
 			if need := p.probes[i].vector; entryAt(need, o.Index) > written {
 				need[o.Index] = written

@@ -3,9 +3,8 @@ package replication
 import "slices"
 
 // A quorum read (a "fresh read") brings a replica everything that a majority of the voters had acknowledged when the
-// read began. Reads are numbered, so they need no clock. A request records the number of the latest read, and its
-// answer serves all reads up to that one. Each voter has one request outstanding, so reads that begin meanwhile share
-// the next.
+// read began. Reads are numbered consecutively. A voter's answer counts for all reads that had begun when the request
+// was sent. While a request to a voter is outstanding, new reads wait, and then share the next request.
 //
 // A node asks the voters with ordinary probes, which every release answers. A client asks its node to do a quorum read,
 // and then waits until it has caught up with that node.
@@ -17,7 +16,7 @@ func (BeginRead) event() {}
 
 // quorumReads tracks a replica's quorum reads by their numbers.
 type quorumReads struct {
-	begun, done uint64            // the latest read that has begun, and that is complete; done <= begun
+	begun, done uint64            // numbers of the latest read begun and of the latest completed; done <= begun
 	answered    map[string]uint64 // by voter name: the latest read that the voter's answers satisfy
 }
 
@@ -25,10 +24,12 @@ type quorumReads struct {
 type peerReads struct {
 	requested uint64 // number of the latest local read for which this peer was queried
 
-	// On a node: the client's number for the read that it waits for, and the local read that serves it.
+	// A node serves a client's quorum read by starting one of its own. clientRead and localRead are the numbers of
+	// these two reads. localRead is 0 if the client is not waiting.
 	clientRead, localRead uint64
 
-	// On a client: the read that the node has completed, and the node's version vector at that time.
+	// On a client, completed is the number of the latest read for which its node has reached a quorum, and vector is
+	// the node's version vector at that time. The read is done once the client holds all that vector covers.
 	completed uint64
 	vector    []uint64
 }

@@ -171,8 +171,8 @@ func (r *Replica) addDefinition(node string, definition []byte) error {
 	return nil
 }
 
-// receiveVector updates the peer's version vectors. Its applied numbers show what to pull and to push, and its durable
-// numbers acknowledge writes.
+// receiveVector handles a peer's report of the sequence numbers up to which it holds each origin. The numbers for its
+// memory (applied) show what to pull and to push. The numbers for its disk (durable) acknowledge writes.
 func (r *Replica) receiveVector(p *peer, f *reader) error {
 	for range f.count(3) {
 		ref := f.uint()
@@ -232,7 +232,8 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 	last := first + n - 1
 	r.countReceived(p, int(n))
 	if !p.pace.supported {
-		r.out.Sync = true // the peer's older release never requests an fsync, so assume that it waits
+		// Older releases do not say when a write waits for an fsync, so assume that every write does.
+		r.out.Sync = true
 	}
 	p.applied = raiseEntry(p.applied, o.Index, last) // a peer holds what it sends
 
@@ -273,8 +274,10 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 	return r.mergeConsecutive(o, first, b, p.id, p.name == o.Node)
 }
 
-// mergeConsecutive merges consecutive records of o that the version vector does not cover, numbered from first. from is
-// the session that delivered them, or 0. direct is true if they come from their writer. An error must end the session.
+// mergeConsecutive merges the encoded records in b into the store, journals them, and raises the version vector unless
+// they follow a gap. They belong to o, and their sequence numbers start at first, which must be above o.applied. from
+// is the session that delivered them, or 0 for gossip. direct is true if they come straight from their writer. On an
+// error, the caller must close the session.
 func (r *Replica) mergeConsecutive(o *origin, first uint64, b []byte, from PeerID, direct bool) error {
 	last := first + uint64(len(b)/RecordSize) - 1
 	usage := r.usageOf(o.Node)

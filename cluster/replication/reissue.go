@@ -14,8 +14,8 @@ type pendingReissue struct {
 	fenced bool // a clone of this node used the same dot, perhaps for another record
 }
 
-// queueReissue queues a record for a reissue. The delay is random, so that usually only one of the nodes that hold the
-// record rewrites it.
+// queueReissue schedules a record to be written again under a new [Dot]. Several nodes may hold the same record, so the
+// delay is random: usually one rewrites it first, and the others no longer need to.
 func (r *Replica) queueReissue(rec *Record) {
 	if len(r.reissueQueue) >= maxReissueQueue {
 		r.reissueOverflow = true
@@ -34,7 +34,7 @@ func (r *Replica) runReissues() {
 		return
 	}
 
-	// Continue the search of the store for such records, while the queue has room.
+	// Continue searching the store for records without a valid dot, while the queue has room.
 	if r.searching && len(r.reissueQueue) < maxReissueQueue/2 {
 		next, more := r.store.Scan(r.searchCursor, searchBudget, r.now, r.needsDot, func(rec *Record, _ Dot) bool {
 			r.queueReissue(rec)
@@ -47,7 +47,8 @@ func (r *Replica) runReissues() {
 		}
 	}
 
-	// A fenced node votes again once all records of its fenced origins have new dots.
+	// A node stops voting when it detects a clone of itself (see fence). It votes again once all affected records have
+	// new dots.
 	if r.reissuingFenced && !r.searching && !r.reissueOverflow &&
 		!slices.ContainsFunc(r.reissueQueue, func(u pendingReissue) bool { return u.fenced }) {
 		r.reissuingFenced = false
@@ -76,7 +77,7 @@ func (r *Replica) runReissues() {
 		}
 		r.out.Reissue = append(r.out.Reissue, held)
 		r.stats.Reissued++
-		// Recheck in case the write fails.
+		// Keep the record queued and check it again later, in case the host fails to write it.
 		kept = append(kept, pendingReissue{held, r.now.Mono + reissueRetry, u.fenced})
 	}
 	r.reissueQueue = kept

@@ -11,27 +11,27 @@ import (
 // Limits and intervals that need no configuration.
 const (
 	pullTimeout         = 250 * time.Millisecond // wait for a pull's answer before asking another peer
-	scanAfterPulling    = 2 * time.Second        // time without progress before a scan starts beside the pulls
+	scanAfterPulling    = 2 * time.Second        // time without progress by pulls before a scan is tried too
 	smallGapRecords     = 4096                   // a gap of more records than this is pulled only after a delay
 	refusalBackoff      = time.Second            // pause after the store has refused a record
 	originSweepInterval = time.Minute            // interval between searches for expired origins
 	forgetAfterSeconds  = 2 * 60 * 60            // seconds from an origin's last record deadline until it is forgotten
 	probeTimeout        = 10 * time.Second       // time after which an unanswered probe is given up
 	maxProbes           = 8                      // most outstanding probes per peer
-	maxReissueQueue     = 1 << 14                // most records queued for a reissue
+	maxReissueQueue     = 1 << 14                // most records that wait to be rewritten with a new Dot
 	reissueRetry        = 2 * time.Second        // wait before asking the host again to reissue a record
 	maxQueuedBytes      = 384 << 10              // most bytes of small frames queued for one peer
 	maxOriginBytes      = 256 << 10              // most bytes of origin definitions in one message
 	maxScanNewOrigins   = 256                    // most new origins that the reply to a scan request may define
 	recordsPerFrame     = 1024                   // most records from the log in one frame
 	searchBudget        = 20_000                 // records examined per step when searching for any to reissue
-	scanBudget          = 100_000                // records examined for one message of a scan
-	scanTimeout         = 5 * time.Second        // time in which a scan must begin
-	maxJournalBatch     = 4096                   // records in one journal write
+	scanBudget          = 100_000                // most stored records examined to build one message of a scan
+	scanTimeout         = 5 * time.Second        // how long a peer may take to accept a scan request
+	maxJournalBatch     = 4096                   // records after which a new journal write is begun
 	maxVoters           = 256
-	maxPendingVectors   = 4096     // advances of the durable vector that may wait for an fsync
+	maxPendingVectors   = 4096     // most entries in Replica.pendingVectors
 	maxUnknownOrigins   = 1024     // most unknown origins remembered for one client
-	maxControls         = 256      // control messages in one message
+	maxControls         = 256      // most SendControl messages in one message to or from a peer
 	scanWindow          = 32_768   // flow-control window of a scan, in records
 	scanFrameRecords    = 512      // scanned records in one frame
 	targetMessageSize   = 64 << 10 // approximate size of a message
@@ -46,27 +46,27 @@ type Replica struct {
 	out   Outputs // result of the current step
 
 	origins    originRegistry
-	ownOrigins [lanes]*origin // origins of this run, by lane; nil before the first record
+	ownOrigins [lanes]*origin // by lane: the origin that this process writes to; nil until NewOrigin
 	log        memLog
 
 	// These fields track which entries of the version vector have changed, so that a peer is sent only those.
 	version       uint64       // number of changes so far
 	entryVersions []uint64     // by origin index: the value of version after the entry's last change
 	changedBuf    []uint32     // buffer for the result of changedSince
-	recentChanges [1024]uint32 // ring buffer of the origin indices of the latest changes, by version
+	recentChanges [1024]uint32 // ring buffer, indexed by version: the index of the origin that changed
 
 	peers       map[PeerID]*peer
 	sortedPeers []*peer // the peers sorted by id, for deterministic iteration
 
-	lagging        []*origin       // origins of which a peer has more records; each is listed once
-	journalToken   uint64          // token of the latest journal write
-	pendingVectors []pendingVector // advances of the durable version vector that wait for an fsync, by token
+	lagging        []*origin       // origins in which some peer is ahead of this replica; no duplicates
+	journalToken   uint64          // sequence number (JournalWrite.Token) of the latest journal write
+	pendingVectors []pendingVector // version vector entries that wait for an fsync, oldest first
 
-	// Records without a valid dot are queued, and then written again: see reissue.go.
+	// Records without a valid [Dot] do not replicate, so they are queued and then written again (see reissue.go).
 	reissueQueue    []pendingReissue
 	reissueOverflow bool // the queue overflowed, so the store must be searched for the rest
-	searchCursor    Key  // key at which that search of the store continues
-	searching       bool // the search is in progress
+	searchCursor    Key  // key at which the search for records to reissue continues
+	searching       bool // the store is being searched for records to reissue
 	// reissuingFenced is true while records are being rewritten because a clone of this node used their sequence
 	// numbers. The version vector does not cover them meanwhile, so this replica does not vote.
 	reissuingFenced bool
@@ -76,13 +76,14 @@ type Replica struct {
 
 	pacing          pacing
 	quorumWaits     []quorumWait  // pending quorum writes, oldest first
-	waitDeadline    time.Duration // when the oldest of these writes times out
-	syncToken       uint64        // token of the last journal write that the host was told to fsync
-	unsyncedRecords int           // records journaled since then
+	waitDeadline    time.Duration // when the oldest of quorumWaits falls back to asking all voters
+	syncToken       uint64        // sequence number of the last journal write that the host was told to fsync
+	unsyncedRecords int           // records journaled since the last fsync request
 
 	scan *scan // the scan that this replica is receiving, or nil
-	// scannedOnce is true after the first complete scan. Later scans use one peer only: a scan split among several
-	// raises the version vector only to the minimum of theirs, so one peer that withholds records could hold it back.
+	// scannedOnce is true after the first complete scan. Only the first scan may be split among several peers. A split
+	// scan raises the version vector just to the minimum of those peers' vectors, so if every scan were split, one peer
+	// that withholds records could keep this replica behind forever.
 	scannedOnce bool
 	servedScans int // number of scans that this replica is sending
 
@@ -92,12 +93,12 @@ type Replica struct {
 
 	voters         Voters
 	isVoter        bool
-	views          map[string]time.Duration // by node name: see [Replica.View]
+	views          map[string]time.Duration // by node name: the time as of which we hold all of its data
 	reads          quorumReads
 	caughtUp       bool // this replica has caught up with some peer since it started
 	priorFreshness priorFreshness
 
-	// The state of anti-entropy, and the buffers that it shares with scans.
+	// The following fields are the state of anti-entropy (antientropy.go), and buffers that scans use too.
 	rounds       clientRounds
 	comparison   *comparison              // the comparison that this replica drives, or nil
 	equalAt      map[string]time.Duration // by peer name: when a comparison last found no difference
@@ -112,7 +113,7 @@ type Replica struct {
 	originSweepAt time.Duration // when to look for expired origins next
 	startedAt     time.Duration // time of the first step: see WritePause
 	usageByNode   map[string]*quotaUsage
-	recounting    *recountState // the recount in progress, or nil
+	recounting    *recountState // the running count of live records for the quotas, or nil
 	countedAt     time.Duration // when a recount last began or ended
 	usageCheckAt  time.Duration // when recountEarly next checks the quota usage
 	stats         Stats
@@ -155,10 +156,11 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 		}
 	}
 
-	// Seal the origins of this node's earlier runs, unless some of their records may be missing here.
+	// This node will never again write to the origins of its earlier runs, so mark them as ended (sealed). Skip those
+	// that may lack records here, because their final sequence number is unknown.
 	for _, o := range r.origins.byIndex {
 		if o != nil && o.Node == cfg.Name && o.Sealed == 0 && !o.mayLackRecords() && !cfg.Client {
-			o.Sealed = 1 // raised to the real last number below
+			o.Sealed = 1 // the loop over vector below raises this to the real final sequence number
 		}
 	}
 
@@ -167,7 +169,7 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 		r.reissuingFenced = slices.ContainsFunc(origins, func(o Origin) bool { return o.Fenced })
 	}
 
-	// Restore the version vector. All that it covers is on disk, and none of it is in the log.
+	// Restore the version vector. The records that it covers are all durable, and the in-memory log starts empty.
 	for _, v := range vector {
 		if o := r.origins.get(v.Index); o != nil {
 			o.applied = v.Number
@@ -262,8 +264,8 @@ func (r *Replica) setKeys(e SetKeys) {
 	}
 }
 
-// errSingleKeyPeer rejects a peer whose release knows only one fingerprint (hash) key and would miss records under
-// another.
+// errSingleKeyPeer rejects a peer that supports only one fingerprint (hash) key while the cluster uses several. Such a
+// peer would overlook the records that were hashed with the other keys.
 var errSingleKeyPeer = fmt.Errorf("%w: its version knows of one fingerprint key, and there are several",
 	ErrIncompatible)
 
@@ -273,8 +275,8 @@ func (r *Replica) without(name string) bool {
 	return mutantsEnabled && r.cfg.Mutant != nil && r.cfg.Mutant(name)
 }
 
-// markChanged notes that the version vector entry of o has changed. Most peers get the change with the next batch: see
-// pace.go.
+// markChanged notes that the version vector entry of o has changed, so that it will be sent to the peers. Most peers
+// get such changes in batches, within maxVectorDelay.
 func (r *Replica) markChanged(o *origin) {
 	r.version++
 	r.entryVersions = grow(r.entryVersions, o.Index)
@@ -295,7 +297,7 @@ func (r *Replica) changedSince(version uint64) []uint32 {
 		}
 		slices.Sort(list)
 	} else {
-		// The ring buffer does not reach back that far.
+		// recentChanges no longer has all changes since version, so check every origin.
 		for i, o := range r.origins.byIndex {
 			if o != nil && entryAt(r.entryVersions, o.Index) > version {
 				list = append(list, uint32(i))
@@ -339,10 +341,12 @@ func (r *Replica) runDueTasks() {
 func (r *Replica) Deadline() time.Duration {
 	next := r.now.Mono + r.cfg.ProbeEvery
 
-	// Work in progress is polled.
+	// Catching up, reissuing, recounting and anti-entropy advance only during a step, so they need frequent ticks.
 	if len(r.lagging) > 0 || r.scan != nil || r.searching {
 		pause := 5 * time.Millisecond
-		if r.cfg.Client { // a client may be behind for minutes, and its shortest timer is pullTimeout
+		// Clients tick less often, to save CPU. They may be behind for minutes, and their shortest timer is
+		// pullTimeout.
+		if r.cfg.Client {
 			pause = pullTimeout / 5
 		}
 		next = min(next, r.now.Mono+pause)

@@ -19,14 +19,15 @@ type scanPart struct {
 	peer      *peer         // the peer that serves the part, if there is one
 	id        uint64        // id of the request to that peer
 	accepted  bool          // the peer has accepted the request
-	vector    []VectorEntry // the server's version vector before it began the part
+	vector    []VectorEntry // version vector of the serving peer when it accepted the request
 	done      bool
 	askedAt   time.Duration
 	notBefore time.Duration // earliest time of the next request, after a failure
 }
 
-// releasePart takes the key range s away from the peer serving it, so that another can send the rest. What has arrived
-// is kept as a finished part with the first peer's version vector, which endScan must include in its minimum.
+// releasePart takes the key range s away from the peer serving it, so that the rest can be requested again. The records
+// that have already arrived are only as current as that peer's version vector. So the vector is kept in an extra,
+// finished part, which limits how far endScan raises this replica's vector.
 func (r *Replica) releasePart(s *scanPart) {
 	s.peer.part = nil
 	s.peer = nil
@@ -54,9 +55,9 @@ func (r *Replica) startScan() {
 	r.stats.Scans++
 }
 
-// wantsParallelScan reports whether a parallel scan pays off: there are several peers to copy from, and this replica
-// holds less than an eighth of the records of the fullest one. The threshold is above zero because the logs have
-// already delivered the newest records when a scan begins.
+// wantsParallelScan reports whether to split a scan among peers. That pays off if there are several peers, and this
+// replica is nearly empty: it holds less than an eighth of what the fullest peer holds. Even a new replica is rarely
+// quite empty, because peers push their newest records before the scan begins.
 func (r *Replica) wantsParallelScan() bool {
 	var held, best uint64
 	for _, o := range r.origins.byIndex {
@@ -122,7 +123,8 @@ func (r *Replica) runScan() {
 		}
 	}
 
-	// A client has one session at a time, and continues the scan in its next one.
+	// A client that is reconnecting has no peer that is ahead of it. It must keep the scan anyway, to resume it in the
+	// next session.
 	betweenNodes := r.cfg.Client && !slices.ContainsFunc(r.sortedPeers, func(p *peer) bool { return p.gotVector })
 	if done {
 		r.endScan()
@@ -247,7 +249,7 @@ func (r *Replica) receiveScanBegin(p *peer, f *reader) {
 		return
 	}
 
-	// The server has omitted the origins in which it is not ahead of this replica.
+	// The reply lists only the origins in which the peer is ahead. Use this replica's own entries for the others.
 	for _, o := range r.origins.byIndex {
 		if o != nil && !listed[o.Index] && o.applied > 0 {
 			vector = append(vector, VectorEntry{o.Index, o.applied})

@@ -24,10 +24,10 @@ type servedScan struct {
 // scanIterator is an iterator over a key range of the store.
 type scanIterator struct {
 	scanCursor
-	to           Key
+	to           Key      // last key of the range, inclusive
 	begin        Key      // start of the range, to which the scan returns after the Store.Early records
 	peerVector   []uint64 // the peer's version vector when it asked; covered records are skipped
-	mutantBounds []uint64 // only for the mutation test scan-upper-bound
+	mutantBounds []uint64 // set only when a mutation test plants the bug "scan-upper-bound"
 }
 
 // scanCursor is the place at which a scan of the store continues.
@@ -95,8 +95,8 @@ func (r *Replica) receiveScan(p *peer, f *reader) {
 	r.wake(p)
 }
 
-// admitScan attaches a new scan to a shared scan, or else gives it a permit to read the store. It reports whether
-// either was available.
+// admitScan finds a source of records for the new scan s: a [sharedScan], or else one of the Config.Scans permits to
+// read the store. It returns false if neither is available.
 func (r *Replica) admitScan(p *peer, s *servedScan) bool {
 	s.shared = r.sharedScanFor(p, s)
 	s.hasPermit = s.shared == nil && r.freePermits() > 0
@@ -148,7 +148,8 @@ func (r *Replica) freePermits() int {
 	return free
 }
 
-// scheduleServedScans takes permits and shared scans away from stalled scans, and gives free permits to waiting ones.
+// scheduleServedScans redistributes the permits to read the store: stalled scans lose theirs, and waiting scans get the
+// free ones. It also detaches long-stalled scans from their [sharedScan], so that its cache can be freed.
 func (r *Replica) scheduleServedScans() {
 	if r.servedScans == 0 {
 		return
@@ -252,7 +253,8 @@ func (r *Replica) readBatch(it *scanIterator) (batch scanBatch, entries []byte) 
 	})
 	r.scratch = entries
 
-	// With early records the range is read twice: first for these, and then for all records.
+	// If some records must be sent first (see [Store.Early]), the range is read twice: once for those, and then from
+	// the start for all records.
 	batch.frame = frameScanned
 	batch.next = scanCursor{from: next, early: it.early, ended: !more || it.to.less(next)}
 	if it.early != nil {

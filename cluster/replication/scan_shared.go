@@ -15,9 +15,9 @@ const (
 // sharedScan is a scan of the whole store for clients that start together. It caches its encoded batches, so the store
 // is read once. Each client reads at its own pace, and a batch is built when the first client needs it.
 //
-// All clients get the version vector from when the scan began. To each it therefore looks like an ordinary but slow
-// scan, and the log delivers later writes. For the same reason a client can detach at any batch and get the rest from
-// the store.
+// Every client is told the version vector from when the shared scan began, even if it joins later, and gets newer
+// writes from the log. The store always holds at least what that vector covers, so a client can leave the shared scan
+// at any batch and get the rest from the store.
 //
 // Only its clients' scans refer to it, so it is garbage collected when the last one ends.
 type sharedScan struct {
@@ -27,7 +27,7 @@ type sharedScan struct {
 	startedAt   time.Duration
 	batches     []*cachedBatch
 	firstBatch  int // number of batches[0]; the earlier ones were dropped
-	bytes       int // at most Config.LogBytes, plus one batch
+	bytes       int // size of the cached frames; at most Config.LogBytes plus one batch
 }
 
 // cachedBatch is a cached batch of a shared scan. Its frames are encoded with scan id 0.
@@ -38,7 +38,7 @@ type cachedBatch struct {
 
 // write copies the cached frames to w, with the scan id replaced by the client's.
 func (c *cachedBatch) write(w *writer, id uint64) {
-	w.b = slices.Grow(w.b, len(c.frames)+len(c.frames)/8) // the next batch is about as large
+	w.b = slices.Grow(w.b, len(c.frames)+len(c.frames)/8) // one eighth extra, so that the buffer fits later batches too
 	in := reader{b: c.frames}
 	for t, f, ok := in.next(); ok; t, f, ok = in.next() {
 		f.uint()
@@ -71,7 +71,7 @@ func (r *Replica) sharedScanFor(p *peer, s *servedScan) *sharedScan {
 	// Join a running shared scan if possible.
 	resumes := s.from != Key{}
 	for _, sh := range running {
-		// A client that has got the beginning in an earlier session joins at the batch with its next key.
+		// A client that resumes an interrupted scan joins at the batch that contains its next key.
 		first := slices.IndexFunc(sh.batches, func(c *cachedBatch) bool {
 			return c.frame == frameScanned && (c.next.ended || s.from.less(c.next.from))
 		})
@@ -102,15 +102,17 @@ func (r *Replica) sharedScanFor(p *peer, s *servedScan) *sharedScan {
 	return sh
 }
 
-// isNewClient reports whether a client is empty, apart from records that the replication log has just pushed. Any other
-// client needs only part of the store, and one that started from a Bloom filter has no room for all of it.
+// isNewClient reports whether a client needs a scan of the whole store: its version vector is 0 for every origin that
+// the log cannot deliver from the start. Other clients need only part of the store, and one that started from a Bloom
+// filter has no room for all of it.
 func (r *Replica) isNewClient(p *peer) bool {
 	return !slices.ContainsFunc(r.origins.byIndex, func(o *origin) bool {
 		return o != nil && o.logFloor > 0 && entryAt(p.applied, o.Index) > 0
 	})
 }
 
-// joinable reports whether a new client can still join sh: its cache and the replication log must hold every record.
+// joinable reports whether a new client can still join sh. The scan must be recent, use the current fingerprint keys,
+// and still have its first batch. The replication log must have all records written since the scan began.
 func (r *Replica) joinable(sh *sharedScan) bool {
 	return sh.firstBatch == 0 && r.now.Mono < sh.startedAt+sharedJoinWindow && sh.keysVersion == r.keysVersion &&
 		!slices.ContainsFunc(r.origins.byIndex, func(o *origin) bool { return o != nil && o.logFloor > sh.vector[o] })
@@ -134,7 +136,8 @@ func (r *Replica) nextSharedBatch(s *servedScan) *cachedBatch {
 		sh.bytes += len(w.b)
 	}
 
-	// A cached batch is unusable after a change of keys, or if it names an origin whose index may have been reused.
+	// A cached batch is unusable after a change of the fingerprint keys, or if it refers to a forgotten origin, whose
+	// index may have been reused.
 	forgotten := func(o *origin) bool { return r.origins.get(o.Index) != o }
 	i := s.nextBatch - sh.firstBatch
 	if i < 0 || i >= len(sh.batches) || sh.keysVersion != r.keysVersion ||
@@ -146,9 +149,9 @@ func (r *Replica) nextSharedBatch(s *servedScan) *cachedBatch {
 	return sh.batches[i]
 }
 
-// makeRoom evicts the oldest batches from the cache of sh until another fits, and reports whether it does. It does not
-// evict a batch that a client still needs while most clients are in the older half of the cache. So the cache follows
-// the majority, and a client far behind or far ahead of it falls back to reading the store.
+// makeRoom evicts the oldest batches from the cache of sh until a new batch fits. It gives up and returns false if a
+// client still needs the oldest batch and most clients are in the older half of the cache. So the cache moves at the
+// pace of the majority, and a client far behind or far ahead falls back to reading the store.
 func (r *Replica) makeRoom(sh *sharedScan) bool {
 	for sh.bytes >= r.cfg.LogBytes {
 		// lead is the number of clients in the newer half of the cache, minus the number in the older half.

@@ -66,8 +66,8 @@ func (r *Replica) Fill(now Now, id PeerID, b []byte) []byte {
 	return rewriteOutgoing(w.b, len(b))
 }
 
-// queueOrigin queues the definition of an origin for a peer, unless the peer has the current one. It is sent ahead of
-// all other queued frames.
+// queueOrigin queues a frame that describes o to the peer, unless the peer already has the current description. The
+// frame is sent ahead of all other queued frames, which may refer to o.
 func (r *Replica) queueOrigin(p *peer, o *origin) {
 	p.sentOrigins = grow(p.sentOrigins, o.Index)
 	if p.sentOrigins[o.Index] == o.summary() {
@@ -79,7 +79,7 @@ func (r *Replica) queueOrigin(p *peer, o *origin) {
 	p.sentOrigins[o.Index] = o.summary()
 }
 
-// fillOrigin is like define, but writes into the current message.
+// fillOrigin writes a frame that describes o to w, unless the peer already has the current description.
 func (r *Replica) fillOrigin(w *writer, p *peer, o *origin) {
 	p.sentOrigins = grow(p.sentOrigins, o.Index)
 	if p.sentOrigins[o.Index] != o.summary() {
@@ -99,7 +99,8 @@ func (w *writer) origin(o *origin) {
 	w.endFrame()
 }
 
-// fillVoters writes the voter configuration under which this replica acknowledges from now on, if it has changed.
+// fillVoters tells the peer this replica's voter configuration and whether it votes, if either has changed since it was
+// last sent.
 func (r *Replica) fillVoters(w *writer, p *peer) {
 	votes := r.isVoter && !r.reissuingFenced
 	if r.cfg.Client || p.sentHash == r.voters.Hash && p.sentIsVoter == votes {
@@ -119,8 +120,9 @@ func (r *Replica) fillVoters(w *writer, p *peer) {
 	w.endFrame()
 }
 
-// fillVector writes the version vector entries that changed since the peer last got them. If too many origins need
-// defining for one message, it writes no vector and returns false, and the next message continues.
+// fillVector writes the version vector entries that changed since the peer last got them, preceded by descriptions of
+// their origins. If the descriptions do not fit into one message, it writes only some of them and returns false. The
+// next call continues with the rest.
 func (r *Replica) fillVector(w *writer, p *peer) bool {
 	const inFrame = 1024
 	indices := r.changedSince(p.sentVersion)
@@ -168,7 +170,7 @@ func (r *Replica) fillLane(w *writer, p *peer, lane Lane) bool {
 		return false
 	}
 
-	// A client is pushed the records of all origins, and a node only those that this node writes.
+	// A client gets the records of all origins without asking. Another node gets only those that this node writes.
 	if p.client {
 		if r.fillClient(w, p, lane) {
 			return true
@@ -206,8 +208,8 @@ func (r *Replica) fillLane(w *writer, p *peer, lane Lane) bool {
 	return false
 }
 
-// fillClient is fillLane for a client, which is pushed the records of all origins. It looks only at origins that have
-// changed since they were last sent completely.
+// fillClient writes one batch of the lane's records for a client, and reports whether it wrote anything. A client gets
+// the records of all origins. To avoid checking each of them, p.pushQueue lists those that may have unsent records.
 func (r *Replica) fillClient(w *writer, p *peer, lane Lane) bool {
 	if p.pushVersion < r.version {
 		for _, index := range r.changedSince(p.pushVersion) {
@@ -227,7 +229,8 @@ func (r *Replica) fillClient(w *writer, p *peer, lane Lane) bool {
 		if o != nil && r.fillPush(w, p, o) {
 			return true
 		}
-		// Drop the origin if all is sent or the log lacks the next record. If flow control blocks it, it stays.
+		// Take the origin off the queue if all its records are sent or the log lacks the next one. An origin that only
+		// waits for flow control stays queued.
 		if o == nil || p.cursor[o.Index] >= o.applied || p.cursor[o.Index] < o.logFloor {
 			p.pushQueue = slices.Delete(p.pushQueue, i, i+1)
 			i--
@@ -318,7 +321,8 @@ func (r *Replica) fillDefinition(w *writer, p *peer, id uint64) {
 	if p.sentDefinitions[id] {
 		return
 	}
-	// The store may have evicted the definition with its records. It is then not marked as sent, because it may return.
+	// The store may have dropped the definition along with its records. In that case do not mark it as sent, because a
+	// later write may add it again.
 	if d := r.store.Definition(id); d != nil {
 		p.sentDefinitions[id] = true
 		w.beginFrame(frameDefine)

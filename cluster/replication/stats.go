@@ -7,19 +7,19 @@ import (
 
 // Stats describes a replica and counts what it has done.
 type Stats struct {
-	Sent, Received uint64 // records from a log, as opposed to scanned
+	Sent, Received uint64 // records sent from the replication log, and merged from logs or gossip
 	Gossiped       uint64 // received records that gossip delivered before any session
 	Duplicates     uint64 // received records that were here already
 	ScanSent       uint64 // records sent in scans
 	Scanned        uint64 // records received by scans and anti-entropy
-	ScannedNew     uint64 // scanned records that changed something
+	ScannedNew     uint64 // those of Scanned that changed the store
 	Refused        uint64 // times that the store or a quota refused a record
 	LastRefused    error
 	Pulls          uint64
 	Scans          uint64
 	Reissued       uint64
 	Impostors      uint64 // peers' claims of records or origins that the named writer never wrote
-	Unasked        uint64 // records of other nodes that arrived without being asked for
+	Unasked        uint64 // records dropped because a peer relayed them without a request
 
 	AuditsEqual      uint64 // anti-entropy comparisons that found no difference
 	AuditDifferences uint64 // anti-entropy comparisons that found one
@@ -144,7 +144,7 @@ func (r *Replica) VotersOf(id PeerID) Voters {
 // Voters returns the configuration that this replica follows.
 func (r *Replica) Voters() Voters { return r.voters }
 
-// ReachedOrigin reports whether this replica holds everything of an origin up to a number.
+// ReachedOrigin reports whether this replica holds all records of the origin id up to the given sequence number.
 func (r *Replica) ReachedOrigin(id OriginID, number uint64) bool {
 	o := r.origins.byID[id]
 	return o != nil && o.applied >= number

@@ -41,7 +41,7 @@ type OriginID uint64
 // Lane is a priority class of records. Each origin belongs to one.
 type Lane uint8
 
-// Urgent records go before bulk records in every message.
+// The two lanes. In every message to a peer, urgent records are sent before bulk records.
 const (
 	Urgent Lane = 0
 	Bulk   Lane = 1
@@ -52,7 +52,7 @@ const (
 func MakeOrigin(random uint64, lane Lane) OriginID {
 	id := OriginID(random&^1 | uint64(lane))
 	if id < lanes {
-		id += lanes // 0 means no origin
+		id += lanes // the ids 0 and 1 are reserved for "no origin"
 	}
 	return id
 }
@@ -60,14 +60,15 @@ func MakeOrigin(random uint64, lane Lane) OriginID {
 // Lane returns the lane of the origin.
 func (id OriginID) Lane() Lane { return Lane(id & 1) }
 
-// A Dot identifies one version of a record by the index of the [Origin] that wrote it (24 bits) and its sequence number
-// there (40 bits). Index 0 marks a record that was merged from two others and has no dot yet. Indices are local to a
-// replica, and each side of a session tells the other its own.
+// A Dot identifies one version of a record. It consists of the index of the [Origin] that wrote the record (24 bits)
+// and the record's sequence number in that origin (40 bits). Index 0 means that the record has no dot yet, for example
+// because it was merged from two others. Each replica assigns its own origin indices, so dots from a peer are
+// translated when they arrive.
 type Dot uint64
 
 const (
 	numberBits = 40
-	// MaxNumber is the largest number of a record in its origin.
+	// MaxNumber is the largest sequence number that a record can have.
 	MaxNumber = 1<<numberBits - 1
 	// MaxOrigins is the largest number of origins that a replica knows.
 	MaxOrigins = 1 << 13
@@ -76,39 +77,39 @@ const (
 // ForgetAfter is how long a replica remembers an origin after the last of its records has expired.
 const ForgetAfter = forgetAfterSeconds * time.Second
 
-// MakeDot returns the dot for an index and a number.
+// MakeDot returns the dot for an origin index and a sequence number.
 func MakeDot(index uint32, number uint64) Dot { return Dot(index)<<numberBits | Dot(number) }
 
 // Index returns the index of the origin.
 func (d Dot) Index() uint32 { return uint32(d >> numberBits) }
 
-// Number returns the number of the record.
+// Number returns the record's sequence number within its origin.
 func (d Dot) Number() uint64 { return uint64(d) & MaxNumber }
 
-// Incarnation identifies a data directory.
+// Incarnation identifies a node's data directory. A node that loses its disk keeps its name but gets a new incarnation.
 type Incarnation [16]byte
 
-// Now is the time of a step.
+// Now holds the clock readings that the host passes to [Replica.Step] and [Replica.Fill].
 type Now struct {
 	Mono    time.Duration // the monotonic clock, which measures all intervals
 	Wall    int64         // Unix milliseconds; only for comparisons with the clocks of peers
 	Guarded int64         // Unix milliseconds with forward clock jumps filtered out; decides expiry
 }
 
-// Merged is the result of a merge.
+// Merged describes the effect of a call of [Store.Merge].
 type Merged struct {
 	Changed bool // the content has changed, so the record must go to the journal
 	Unnamed bool // the stored record now combines two versions, so no Dot identifies it
-	// Loose is true if the store is unchanged, but the record must be journaled anyway. That happens when the stored
-	// record already covers it, but is a join of several records and exists only in memory. The disk has only the
-	// inputs of that join, and some of those may expire before this record does.
+	// Loose is true if the incoming record did not change the store, but must be journaled anyway. That happens if the
+	// stored record is a combination of several versions. The disk has only the separate versions, which may expire
+	// before the incoming record does, so a restart could not rebuild its effect from them.
 	Loose bool
 }
 
 // MaxRun is the largest number of keys in a call of [Store.Ahead].
 const MaxRun = 32
 
-// Store holds the records of a replica. Step and Fill call its methods, which must not call back.
+// Store holds the records of a replica. Step and Fill call its methods, which must not call the replica in turn.
 type Store interface {
 	// Merge combines r with the record stored under its key. direct is true if r came straight from the node that wrote
 	// it. An error means that r was refused: nothing has changed, and the version vector must not cover it.
@@ -125,8 +126,9 @@ type Store interface {
 	Each(from Key, budget int, now Now, fn func(*Record, Dot)) (next Key, more bool)
 	// Size returns the number of records, including expired ones that are not freed yet. It must be cheap.
 	Size() int
-	// Early returns a predicate for the records that a scan must send first, because other records would be misread
-	// without them. It returns nil if the store holds no such record.
+	// Early returns a predicate for the records that a peer copying the store must receive first, because other records
+	// would be misread without them (exemptions from a revocation, for example). It returns nil if the store holds no
+	// such record.
 	Early(now Now) func(*Record) bool
 	// Definition returns the definition (a schema that records refer to) with this id, or nil if there is none.
 	Definition(id uint64) []byte
@@ -150,7 +152,8 @@ var (
 	ErrRefused = errors.New("replication: a record was refused")
 )
 
-// Voters is a voter configuration. Acknowledgements and freshness count towards a quorum only within one configuration.
+// Voters is a voter configuration: the set of nodes whose majority forms a quorum. A peer counts towards a quorum only
+// if it uses the same configuration as this replica.
 type Voters struct {
 	Number uint64   // rises with each change of the configuration
 	Hash   uint64   // identifies the configuration
@@ -172,8 +175,8 @@ const DefaultNodeRate = 250_000
 type Config struct {
 	Name        string // name of this node; a client may use any name
 	Incarnation Incarnation
-	Boot        uint64 // random number of this run, new at each start
-	KeyID       uint64 // identifies the fingerprint key; a peer with another id is rejected
+	Boot        uint64 // random number that identifies this process; new at each start
+	KeyID       uint64 // identifies the secret hash key for record keys; peers must have the same id
 	Client      bool   // a client only reads: it accepts everything from its peers, and serves no records
 
 	// Signer is the public key that verifies this node's datagrams. It is new at each start. If it is nil, the replica
@@ -185,7 +188,7 @@ type Config struct {
 	Digest func(*Record) uint64
 	// Deadline returns the Unix second until which a record is kept.
 	Deadline func(*Record) uint32
-	// DefinitionID returns the id of the definition that a record needs.
+	// DefinitionID returns the id of the definition (schema) that is needed to interpret a record.
 	DefinitionID func(*Record) uint64
 	// Random returns random bits, for jitter.
 	Random func() uint64
@@ -195,12 +198,14 @@ type Config struct {
 	NodeRecords int
 	NodeRate    int
 
-	LogBytes     int                    // size of the log of records for peers; default 40 MiB
-	Window       int                    // most bulk records in flight to a peer; default 16384
-	VectorEvery  time.Duration          // minimum interval of version vectors to a peer; default 2 ms
-	ProbeEvery   time.Duration          // interval of freshness probes to a peer; default 1 s
-	AuditEvery   time.Duration          // interval of anti-entropy; default 60 s; negative disables it
-	PullAfter    time.Duration          // wait for a record's writer before pulling from a relay; default 20 ms
+	LogBytes    int           // size of the log of records for peers; default 40 MiB
+	Window      int           // most bulk records in flight to a peer; default 16384
+	VectorEvery time.Duration // minimum interval of version vectors to a peer; default 2 ms
+	ProbeEvery  time.Duration // interval of freshness probes to a peer; default 1 s
+	AuditEvery  time.Duration // interval of anti-entropy; default 60 s; negative disables it
+	// PullAfter is how long to wait for a missing record to come from the node that wrote it, before requesting it from
+	// any peer that has it. The default is 20 ms.
+	PullAfter    time.Duration
 	ReissueAfter time.Duration          // minimum delay before a record without a dot is rewritten; default 10 ms
 	Scans        int                    // most scans served at the same time; default 4
 	ScanPiece    int                    // most records in one message of a scan; default 4096
@@ -268,24 +273,24 @@ type (
 		Peer    PeerID
 		Message []byte // not retained
 	}
-	// Written: records that this node wrote are in the store. They belong to the origin at Index, and are numbered from
-	// First. The replica sends them at once, and lists them in [Outputs.Journal] like those of peers. Unnamed has those
-	// for which [Merged.Unnamed] was true.
+	// Written: this node has added Records to its store. They belong to the origin at Index, and have consecutive
+	// sequence numbers starting at First. The replica sends them to its peers at once, and asks the host to persist
+	// them through [Outputs.Journal]. Unnamed lists the records whose merge returned [Merged.Unnamed].
 	Written struct {
 		Index   uint32
 		First   uint64
 		Records []Record // not retained
 		Unnamed []Record
-		Wait    Wait // as in [Await], for the last record; the fsync request is sent with the records
+		Wait    Wait // which nodes are asked to fsync the records at once, as by an [Await] event
 	}
-	// Journaled: everything up to this token of [Outputs.Journal] is durable.
+	// Journaled: every [JournalWrite] up to the one with this Token (its sequence number) has been fsynced.
 	Journaled struct{ Token uint64 }
 	// SetVoters: a new voter configuration is in force. Self is true if this replica votes under it.
 	SetVoters struct {
 		Voters Voters
 		Self   bool
 	}
-	// SendControl queues a message of the host for a peer.
+	// SendControl asks the replica to carry an opaque message to a peer, whose host receives it as a [Control].
 	SendControl struct {
 		Peer    PeerID
 		Message []byte
@@ -311,8 +316,8 @@ func (SendControl) event()  {}
 func (SetKeys) event()      {}
 func (Tick) event()         {}
 
-// JournalWrite is a batch that the host must make durable, in token order, and then report with [Journaled]. The host
-// may defer the fsync until [Outputs.Sync].
+// JournalWrite is a batch of records that the host must write to disk. The host writes the batches in order, and
+// reports each fsync with a [Journaled] event. It may defer the fsync until [Outputs.Sync] is set.
 type JournalWrite struct {
 	Token   uint64 // sequence number of the write
 	Records []Record
@@ -326,7 +331,7 @@ type VectorEntry struct {
 	Number uint64
 }
 
-// Control is a message from the host of a peer.
+// Control is an opaque message that the program at the other end of a session has sent with [SendControl].
 type Control struct {
 	Peer    PeerID
 	Name    string
@@ -360,8 +365,8 @@ type Outputs struct {
 	Journal []JournalWrite
 	Origins []Origin // new or changed origins; must be durable no later than the next journal write
 	Dropped []uint32 // indices of origins that are no longer in use
-	// Reissue lists records without a valid [Dot], which peers would never pull. The host must write each again as a
-	// new record of this node, whose dot replaces any old one.
+	// Reissue lists records that would not replicate as they are, mostly because they lack a valid [Dot]. The host must
+	// write each one again as a new record of this node, which gives it a new dot.
 	Reissue []Record
 	Control []Control
 	Keys    []Keys
@@ -370,13 +375,13 @@ type Outputs struct {
 	CaughtUp []CaughtUp
 	Changed  []Record // changed records; only if Config.Client
 	Sync     bool     // the host must fsync all journal writes now
-	Acks     bool     // a durable version vector, here or at a peer, or the voters have changed
+	Acks     bool     // the result of [Replica.Confirmed] or [Replica.Durable] may have changed
 	Fence    bool     // a copy of this node has used its origins, so the host must call NewOrigin
 	Views    bool     // the result of [Replica.FreshSince] or [Replica.View] may have changed
-	Reads    bool     // more reads are complete: see [Replica.Reads]
+	Reads    bool     // more quorum reads are complete: see [Replica.Reads]
 
-	Gossip  []*Datagram // to sign and broadcast, in this order; the host may retain or drop them
-	Relay   *Datagram   // the newest datagram of another node, to pass on
+	Gossip  []*Datagram // datagrams to sign and broadcast, in this order; the host may retain or drop them
+	Relay   *Datagram   // a new datagram from another node that the host should forward, or nil
 	Signers bool        // the result of [Replica.Signers] has changed
 }
 

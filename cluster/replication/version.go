@@ -2,8 +2,8 @@
 
 package replication
 
-// protocolVersion is sent in the hello frame. Peers may differ in it: see wire.go and docs/operations/maintain.md.
-// Version 2 accepts twice as many origins of one node.
+// protocolVersion is sent in the hello frame. Peers with different versions can work together (see
+// docs/operations/maintain.md). Version 2 accepts twice as many origins per node as version 1.
 const protocolVersion = 2
 
 // rewriteOutgoing returns b unchanged. With the build tag nextversion, it rewrites the message as a later release

@@ -13,11 +13,11 @@ import (
 type frameType byte
 
 const (
-	frameHello      frameType = 1  // see hello
+	frameHello      frameType = 1  // the fields of the struct hello, in order
 	frameOrigin     frameType = 2  // ref, id (8), sealed, expires, node, sender still writes it (1, optional)
 	frameVector     frameType = 3  // n, then n × (ref, applied, durable)
 	frameRecords    frameType = 4  // ref, first sequence number, records
-	frameDefine     frameType = 5  // a definition
+	frameDefine     frameType = 5  // a record schema, as returned by Store.Definition
 	framePull       frameType = 6  // ref, first sequence number wanted
 	frameLogFloor   frameType = 7  // origin id (8), floor; the sender's log has only records above floor
 	frameScan       frameType = 8  // scan id, first key (16), last key (16)
@@ -26,7 +26,7 @@ const (
 	frameScanEnd    frameType = 11 // scan id
 	frameProbe      frameType = 12 // probe id
 	frameAnswer     frameType = 13 // probe id, Now.Wall, Now.Guarded, n, n × staleness, record count (optional)
-	frameControl    frameType = 14 // a message of the host
+	frameControl    frameType = 14 // the opaque message of a SendControl event
 	frameCompare    frameType = 15 // comparison id, horizon, n, then n × (origin id (8), last number)
 	frameHashes     frameType = 16 // comparison id, tree node + 1 or 0 for the top level, 256 × hash (8)
 	frameLeaf       frameType = 17 // comparison id, leaf, reply wanted (1), then each record with its dot (8)
@@ -41,13 +41,13 @@ const (
 	frameRepair     frameType = 26 // round id, n, then n × (record, dot (8))
 	frameWantRead   frameType = 27 // quorum read number; only from clients
 	frameRead       frameType = 28 // quorum read number; to a client, after the node's version vector
-	frameAwait      frameType = 29 // ref, number; requests the version vector once number is durable; 0: at once
+	frameAwait      frameType = 29 // ref, sequence number to fsync and acknowledge; 0: just send the version vector
 	framePace       frameType = 30 // sender accepts batched version vectors (1); older versions never send it
 	frameSigner     frameType = 31 // public key for datagrams (32), serial of the last one; only between nodes
 	frameUnknown    frameType = 32 // this type and all higher ones belong to later versions and are skipped
 )
 
-// Limits of the format.
+// Size limits of the wire format, in bytes.
 const (
 	maxName       = 128
 	maxMessage    = 1 << 20
@@ -225,9 +225,9 @@ func decodeDot(b []byte) Dot { return Dot(binary.BigEndian.Uint64(b)) }
 // entrySize is the size in bytes of a record followed by its dot.
 const entrySize = RecordSize + 8
 
-// scannedRecords writes a frame of scan records with their dots, delta-compressed. Each record begins with a mask byte
-// that has one bit per 8-byte word, set if the word equals that of the previous record and is omitted. The other words
-// follow, and then the dot's ref and number.
+// scannedRecords writes a frame with the records and dots in entries, delta-compressed. Each record begins with a mask
+// byte that has one bit per 8-byte word. A set bit means that the word equals that of the previous record and is
+// omitted. The remaining words follow, and then the dot's origin index and sequence number.
 func (w *writer) scannedRecords(t frameType, id uint64, entries []byte) {
 	w.beginFrame(t)
 	w.uint(id)

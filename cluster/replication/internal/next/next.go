@@ -1,9 +1,8 @@
 // Package next turns messages of package replication into messages of a possible later version of the protocol. Frames
 // that may grow get more content at their end, and there is a type of frame that this version does not know.
 //
-// The package knows only where frames begin and end. A reader of this version finds everything in the result that was
-// in the message. Message may be called concurrently. The simulator and programs built with the tag nextversion use the
-// package.
+// The package only adds to a message, so the current version decodes the result to the same content as the original.
+// Message may be called concurrently. The simulator and programs built with the tag nextversion use the package.
 package next
 
 import "encoding/binary"

@@ -19,7 +19,7 @@ func (h *host) checkLocal(wr *write) {
 	}
 }
 
-// checkHolders verifies that a write that h acknowledges is on the disks of want voters.
+// checkHolders verifies that wr, which h is acknowledging, is on the disks of at least want voters.
 func (h *host) checkHolders(wr *write, want int) {
 	w := h.w
 	holders := 0
@@ -39,8 +39,8 @@ func (h *host) checkHolders(wr *write, want int) {
 	}
 }
 
-// checkWrittenAhead verifies that a block or unblock that reaches the client h has been on the disk of a node.
-// Otherwise a crash could leave the client alone with it, accepting tokens that all nodes reject.
+// checkWrittenAhead verifies that a block or unblock that reaches the client h was first written to the disk of a node.
+// Otherwise the nodes could lose an unblock in a crash, and the client would accept tokens that all nodes reject.
 func (h *host) checkWrittenAhead(r *replication.Record) {
 	if w := h.w; isBlockOrUnblock(r) && !w.durableBlocks[*r] && w.rogue == nil && !w.large {
 		w.failf("%s gets a block or unblock that no node has had on disk: %s", h.name, describe(r))
@@ -71,8 +71,9 @@ func (h *host) checkVector() {
 	}
 }
 
-// checkRange verifies that s covers the records of origin id in the range [from, to]. what names the vector that claims
-// them. It returns the number up to which the origin has now been checked.
+// checkRange verifies that s covers the records of origin id with the sequence numbers [from, to]. The string what
+// names the version vector under test in failure messages. It returns the sequence number up to which the origin is
+// checked.
 func (h *host) checkRange(s recordHolder, what string, id replication.OriginID, from, to uint64) uint64 {
 	list := h.w.originRecords[id]
 	if h.w.ambiguous[id] || h.w.rogue != nil {
@@ -81,7 +82,8 @@ func (h *host) checkRange(s recordHolder, what string, id replication.OriginID, 
 
 	for n := from; n <= to; n++ {
 		if n > uint64(len(list)) {
-			// An origin that never numbered a record, or whose records are gone, may be sealed at 1 without content.
+			// Sealed = 0 means "not ended", so an origin that ends without records gets the final sequence number 1.
+			// That is no false claim.
 			if from == 1 && len(list) == 0 || h.w.mutant != "" {
 				return to
 			}
@@ -97,7 +99,7 @@ func (h *host) checkRange(s recordHolder, what string, id replication.OriginID, 
 	return max(to, from-1)
 }
 
-// checkDisk verifies that the disk has the records of an origin numbered from to to.
+// checkDisk verifies that the disk has the records of origin id with the sequence numbers [from, to].
 func (h *host) checkDisk(id replication.OriginID, from, to uint64) {
 	h.checkRange(h.disk, "vector on disk", id, from, to)
 }
@@ -170,7 +172,8 @@ func (h *host) describeViews(wr *write) string {
 	return b.String()
 }
 
-// expectsFencing reports whether fencing is expected in this run: it has a cloned node, a rogue or a mutant.
+// expectsFencing reports whether a replica may legitimately report a clone of itself (Outputs.Fence) in this run. That
+// needs a cloned node, a rogue or a planted bug.
 func (w *World) expectsFencing() bool {
 	return len(w.ambiguous) > 0 || w.rogue != nil || w.mutant != ""
 }
@@ -215,11 +218,11 @@ func (w *World) await(limit time.Duration, failure string, obstacle func() strin
 	return len(w.result.Failures) == 0
 }
 
-// checkRetries repeats the writes that no majority has acknowledged, and verifies that one does now. A retry goes to
-// the same node, and to each that holds what is left of the first attempt. Writes that still wait for voters must
-// reach their level too.
+// checkRetries repeats the writes that no majority has acknowledged, and verifies that a majority acknowledges them
+// now. Each is retried on its original node and, except for blocks and unblocks, on every node that already has the
+// record. Earlier writes that still wait for voters must complete too.
 func (w *World) checkRetries(limit time.Duration) {
-	if w.large || w.rogue != nil { // there are no voters, or some cannot vote
+	if w.large || w.rogue != nil { // large runs have no voters, and a rogue can keep nodes from voting
 		return
 	}
 
@@ -251,7 +254,8 @@ func (w *World) checkRetries(limit time.Duration) {
 		}
 		for _, h := range w.nodes {
 			for _, wr := range h.waiters {
-				if h.originIDs[wr.dot.Index()] == wr.origin && !w.ambiguous[wr.origin] { // neither forgotten nor fenced
+				// Skip writes whose origin has been forgotten or was reused by a clone. They can never be acknowledged.
+				if h.originIDs[wr.dot.Index()] == wr.origin && !w.ambiguous[wr.origin] {
 					return fmt.Sprintf("a write of %s at %v", h.name, wr.began)
 				}
 			}
@@ -293,8 +297,8 @@ func (w *World) difference() string {
 				return d
 			}
 			continue
-
 		}
+
 		live := w.liveRecords(h)
 		maps.DeleteFunc(live, func(k replication.Key, _ *dottedRecord) bool { return stranded[k] })
 		if w.rogue != nil {
@@ -315,8 +319,8 @@ func (w *World) difference() string {
 			}
 		}
 
-		// Compare the version vectors for all origins, including those that a replica has not heard of. No other check
-		// covers records that expire soon. But each replica forgets an expired origin in its own time.
+		// The comparison above leaves out records that expire soon, so compare the version vectors too, for every
+		// origin ever written. Skip forgotten origins, because the replicas forget them at different times.
 		have := h.vectorByID()
 		for id := range w.originRecords {
 			if have[id] != vector[id] && !w.ambiguous[id] && !w.forgotten[id] && w.rogue == nil {
@@ -335,9 +339,10 @@ func (w *World) difference() string {
 	return ""
 }
 
-// strandedKeys returns the keys of records that a node holds above a gap in another node's origin. If the writer has
-// lost them, with its disk or by a crash before the fsync, only anti-entropy or a retry spreads such records. So the
-// result is empty when anti-entropy is on. A crash cannot strand a block or unblock, which its writer has on disk.
+// strandedKeys returns the keys on which the nodes are allowed to differ at the end. These belong to records that
+// follow a gap in the sequence numbers of another node's origin. If the writer has lost the records, only anti-entropy
+// or a retry can spread them, so the result is empty when anti-entropy is on. Blocks and unblocks are fsynced before
+// they are sent, so they count only if a disk was wiped.
 func (w *World) strandedKeys() map[replication.Key]bool {
 	keys := make(map[replication.Key]bool)
 	if w.antiEntropy {
@@ -422,7 +427,7 @@ func (w *World) checkEnd() {
 		}
 	}
 
-	// Every stored record must follow from the writes.
+	// No record may be stored that the merge of all writes does not cover.
 	for _, k := range sortedKeys(w.liveRecords(first)) {
 		if w.rogue != nil {
 			break

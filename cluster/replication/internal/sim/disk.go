@@ -14,7 +14,7 @@ type disk struct {
 	byKey     map[replication.Key][]replication.Record // the same records, by key
 	origins   map[uint32]replication.Origin
 	vector    map[uint32]uint64 // version vector, by origin index
-	maxNumber map[uint32]uint64 // by origin index: the highest number among the records
+	maxNumber map[uint32]uint64 // by origin index: the highest sequence number in records
 	voters    []byte            // persisted state of the voters machine
 }
 
@@ -50,8 +50,8 @@ func (d *disk) apply(h *host, b *batch) {
 	d.storeVector(h, b.vector)
 }
 
-// covers reports whether a restart would recover at least r for as long as r is live. Records that expire before r do
-// not count, because they may be gone by then.
+// covers reports whether the records on disk, merged together, include the effect of r. Records that expire before r do
+// not count, because a restart might no longer find them while r is still live.
 func (d *disk) covers(r *replication.Record) bool {
 	list := d.byKey[r.Key()]
 	all := replication.Record{}
@@ -97,8 +97,9 @@ func isLegacyOwnOrigin(o replication.Origin, node string) bool {
 	return o.Node == node && !o.Partial && !o.Fenced
 }
 
-// downgrade stores the origins of h as release 0.5 did, so that the next start is an upgrade. It leaves out those that
-// 0.5 cannot have written, because h has sent records of them that are not on disk.
+// downgrade rewrites the origins of h in the format of release 0.5, so that the next start simulates an upgrade. It
+// skips origins with records that were sent but are not on disk: 0.5 fsynced before sending, so it never had that
+// state.
 func (d *disk) downgrade(h *host) {
 	for index, o := range d.origins {
 		n := uint64(len(h.w.originRecords[o.ID]))

@@ -19,7 +19,9 @@ func Run(o Options) Result {
 		w.workload(end)
 		w.injectFaults(end)
 		w.run(end)
-		if w.rogue == nil && w.chance(0.3) { // origins are sealed, or even forgotten, while the faults last
+		// Sometimes skip enough time for origins to be ended (minutes) or forgotten (hours) before the faults are
+		// healed.
+		if w.rogue == nil && w.chance(0.3) {
 			w.skipTime([]time.Duration{2 * time.Minute, 200 * time.Minute}[w.rng.IntN(2)])
 			w.run(w.now + 100*time.Millisecond)
 		}
@@ -148,7 +150,8 @@ func (w *World) injectFaults(end time.Duration) {
 				h.pausedUntil = w.now + w.randomDuration(5*time.Millisecond, 500*time.Millisecond)
 			}
 		case k < 18 && steps && w.rogue == nil:
-			// Not with a rogue: a host with a wrong clock cannot validate record times.
+			// Make the clocks jump. Runs with a rogue skip this, because a host needs a correct clock to reject forged
+			// record times.
 			w.result.Steps++
 			h.wallSkew = int64(w.randomDuration(-time.Hour, time.Hour) / time.Millisecond)
 			h.expirySkew = int64(w.randomDuration(-20*time.Second, 0) / time.Millisecond)
@@ -180,8 +183,9 @@ func (w *World) injectFaults(end time.Duration) {
 	w.after(0, next)
 }
 
-// killWriter makes h write while its disk hangs, and kills it before the fsync ends. The other nodes may die with it.
-// After its restart, it may be killed again: in the same way, while it fetches what it has lost, or during a scan.
+// killWriter makes h write while its disk hangs, and crashes it before the fsync ends. Sometimes all other nodes crash
+// too. After its restart, h may be crashed again: by another killWriter, while it fetches its lost records from peers,
+// or during a scan.
 func (w *World) killWriter(h *host) {
 	if !h.up || w.faultsOff {
 		return
@@ -217,7 +221,9 @@ func (w *World) killWriter(h *host) {
 		})
 	}
 
-	if w.chance(0.3) { // crash while serving a scan, which can leave the peer with records above a gap
+	// Sometimes crash h while it serves a scan. Scans go in key order, so the peer is left with gaps in the sequence
+	// numbers.
+	if w.chance(0.3) {
 		before := h.replica.Stats().ScanSent
 		h.diskHangsUntil = w.now + 100*time.Millisecond
 		w.killWhen(h, &w.result.InScan, func() bool { return h.replica.Stats().ScanSent > before })

@@ -43,7 +43,7 @@ type host struct {
 	voters         replication.Voters
 	losses         uint32
 	isVoter        bool
-	caughtUpEvents []replication.CaughtUp // events that the voters machine has yet to get
+	caughtUpEvents []replication.CaughtUp // events not yet passed to votersMachine
 	wiped          bool                   // wiped, and not yet a voter again
 	wipedDisk      *disk                  // the disk that was last wiped
 	wipedAt        time.Duration
@@ -52,8 +52,8 @@ type host struct {
 	diskFailsUntil time.Duration           // disk writes fail until this time
 	diskHangsUntil time.Duration           // no commit ends before this time
 	failNextCommit bool                    // the next commit reports failure but reaches the disk
-	nextVersion    bool                    // the host runs the made-up later protocol version
-	clonedOrigins  [2]replication.OriginID // origin ids to reuse by lane, which makes the host a clone
+	nextVersion    bool                    // the host imitates a future release: see package next
+	clonedOrigins  [2]replication.OriginID // by lane: origin ids to use again, as a copy of a node would
 
 	lastDots       [2]replication.Dot              // by lane: dot of this run's last write; 0: none
 	originIDs      map[uint32]replication.OriginID // origin ids by index
@@ -65,7 +65,7 @@ type host struct {
 	crashHook func() bool // called after each step until it returns true: see killWhen
 	tickAt    time.Duration
 
-	verified     map[replication.OriginID]uint64 // by origin: the number up to which checkVector has checked
+	verified     map[replication.OriginID]uint64 // by origin: last sequence number that checkVector has checked
 	ackedChecked int                             // how many of World.acked checkFresh has checked
 }
 
@@ -213,7 +213,7 @@ func (h *host) wipe() {
 
 	for _, wr := range h.w.writes {
 		if wr.node == h.name && wr.ackedLocal {
-			wr.ackedLocal = false // its only promised copy is gone
+			wr.ackedLocal = false // a local acknowledgement promises nothing once that disk is lost
 		}
 	}
 }
@@ -368,7 +368,8 @@ func (h *host) fill(s *session) {
 	h.later(2*time.Microsecond+time.Duration(len(b)), func() { h.fill(s) })
 }
 
-// votersTick periodically tells the voters machine the time, the reachable nodes, and with whom h has caught up.
+// votersTick periodically tells h.votersMachine the time, which nodes are reachable, and which peers h has caught up
+// with. It stops once h has restarted, so that run differs from h.run.
 func (h *host) votersTick(run int) {
 	if h.run != run || h.votersMachine == nil {
 		return

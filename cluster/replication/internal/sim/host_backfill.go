@@ -7,11 +7,11 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 )
 
-// backfill is one attempt to write the records that the disk has refused. As in package node, the store keeps merging
-// while the durable version vector stands still. When the disk works again, everything above that vector is written
-// from memory.
+// backfill is one attempt to write the records that are missing on disk after a failed write. As in package node, a
+// host with a failing disk keeps accepting its peers' records in memory, but its durable version vector does not rise.
+// When the disk works again, the backfill writes all records above that vector.
 type backfill struct {
-	token  uint64                    // latest journal token when the backfill began
+	token  uint64                    // sequence number of the last journal write before the backfill
 	vector []replication.VectorEntry // version vector when the backfill began
 	from   replication.Key           // key at which the next batch starts
 	last   bool                      // the final batch has been queued
@@ -52,8 +52,8 @@ func (h *host) backfillChunk(m *backfill) {
 	h.flush()
 }
 
-// continueBackfill is called when a chunk is on disk. After the last one it stores the version vector entries of the
-// records that arrived meanwhile.
+// continueBackfill is called when a batch of the backfill m is on disk, and writes the next batch. After the last batch
+// it ends the backfill, and stores the version vector entries of the records that arrived meanwhile.
 func (h *host) continueBackfill(m *backfill) {
 	if !m.last {
 		h.backfillChunk(m)

@@ -14,16 +14,16 @@ type journal struct {
 	queue   []*batch
 	syncing bool
 	syncDue bool // queue has a batch that needs an fsync now
-	failure bool // the last commit has failed, and no probe has succeeded since
-	overdue bool // the commit in progress is known to hang
+	failure bool // the last commit failed, and probeDisk has not yet found the disk working
+	overdue bool // the commit in progress has hung for overdueAfter or longer
 
 	needsBackfill  bool              // the disk has refused a batch, so it lacks records that are in memory
 	backfill       *backfill         // set while the missing records are written
 	deferredVector map[uint32]uint64 // version vector entries to store when the backfill is complete
 
-	lastToken   uint64   // token of the latest journal write
-	lastDurable uint64   // the token up to which all writes are durable
-	waiters     []*write // writes that wait for the disk, in the order of their tokens
+	lastToken   uint64   // sequence number of the latest journal write
+	lastDurable uint64   // sequence number up to which all journal writes are durable
+	waiters     []*write // write requests that wait for the disk, oldest first
 }
 
 // batch is one write to the journal.
@@ -47,7 +47,8 @@ const overdueAfter = 50 * time.Millisecond
 // diskFails reports whether the journal is in its error state, in which the host refuses new writes.
 func (h *host) diskFails() bool { return h.journal.failure || h.journal.overdue }
 
-// persist queues records for the disk, unless a later backfill will write them.
+// persist queues a journal write for the disk. If the disk has failed and the [backfill] has not begun yet, it drops
+// the write, because the backfill will copy its records from memory.
 func (h *host) persist(w *replication.JournalWrite) {
 	j := &h.journal
 	token := w.Token
@@ -66,8 +67,9 @@ func (h *host) persist(w *replication.JournalWrite) {
 	b := &batch{token: token, records: slices.Clone(w.Records), dots: slices.Clone(w.Dots)}
 	b.vector = slices.Clone(w.Vector)
 	if j.needsBackfill {
-		// The backfill may have passed these records, so they are written now. Their version vector and token must
-		// wait until it is complete.
+		// The running backfill may already be past the keys of these records, so they are written now. But earlier
+		// records are still missing on disk, so the version vector is stored, and the write reported as durable, only
+		// after the backfill.
 		for _, v := range b.vector {
 			j.deferredVector[v.Index] = max(j.deferredVector[v.Index], v.Number)
 		}
@@ -77,10 +79,10 @@ func (h *host) persist(w *replication.JournalWrite) {
 	h.enqueue(b)
 }
 
-// enqueue adds a batch to the next commit, and does not start it.
+// enqueue adds a batch to the next commit. It does not start the commit: flush does.
 func (h *host) enqueue(b *batch) { h.journal.queue = append(h.journal.queue, b) }
 
-// flush starts the commit of all queued batches. Like the committer of a real journal, that takes a moment.
+// flush schedules the commit of all queued batches. As in the real journal, the commit starts asynchronously.
 func (h *host) flush() {
 	j := &h.journal
 	if j.syncDue || len(j.queue) == 0 || j.queue[len(j.queue)-1].inCommit {
@@ -105,7 +107,8 @@ func (h *host) sync() {
 		h.addToCommit(b)
 	}
 
-	// The batches of one group commit fail together. The first of them may be on disk anyway.
+	// If a group commit fails, all its batches report the failure, although some leading ones may have reached the
+	// disk.
 	n := len(j.queue)
 	failed := !w.faultsOff && w.chance(0.005)
 	reached := min(n, w.rng.IntN(2*n))
@@ -140,9 +143,9 @@ func (h *host) sync() {
 	h.later(d, finish)
 }
 
-// addToCommit makes b part of the commit that is starting, and attaches the pending changes to origins. If the disk
-// lacks records, it removes the version vector from all batches but a backfill's, because after a restart that vector
-// would claim the missing records.
+// addToCommit makes b part of the commit that is starting, and attaches the pending changes to origins. While a failed
+// write has left records missing on disk, only a backfill may store a version vector. Any other vector would claim the
+// missing records after a restart, so it is removed from b.
 func (h *host) addToCommit(b *batch) {
 	b.inCommit = true
 	if h.journal.needsBackfill && b.backfill == nil {
@@ -160,7 +163,8 @@ func (h *host) addToCommit(b *batch) {
 	clear(h.droppedOrigins)
 }
 
-// finishCommit ends the commit of the first n queued batches. reached is how many of them got to the disk.
+// finishCommit ends the commit of the first n queued batches. ok says whether it reports success, and reached is how
+// many of the batches really got to the disk.
 func (h *host) finishCommit(n int, ok bool, reached int) {
 	j := &h.journal
 	group := j.queue[:n:n]
@@ -182,7 +186,7 @@ func (h *host) finishCommit(n int, ok bool, reached int) {
 	h.sync()
 }
 
-// requeue puts back the changes to origins of a failed commit, unless there are later ones.
+// requeue marks the origin changes of a failed commit as pending again, unless newer changes have replaced them.
 func (h *host) requeue(group []*batch) {
 	for _, b := range group {
 		for _, o := range b.origins {
@@ -207,7 +211,8 @@ func (h *host) probeDisk() {
 	})
 }
 
-// batchDone handles the result of a batch.
+// batchDone is called when the commit of b has succeeded (ok) or failed. Success makes the write durable or continues
+// the backfill. Failure fails the waiting writes and makes a new backfill necessary.
 func (h *host) batchDone(b *batch, ok bool) {
 	j := &h.journal
 	switch {
@@ -230,7 +235,8 @@ func (h *host) batchDone(b *batch, ok bool) {
 	}
 }
 
-// journaled tells the replica and the waiting writes that all journal writes up to token are durable.
+// journaled tells the replica and the waiting requests that all journal writes up to the given sequence number are
+// durable.
 func (h *host) journaled(token uint64) {
 	if token > h.journal.lastDurable {
 		h.journal.lastDurable = token

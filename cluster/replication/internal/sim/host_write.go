@@ -7,22 +7,23 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 )
 
-// write is one simulated write request. It takes the path of node/write_commit.go and node/write_ack.go.
+// write is one simulated write request. The simulator handles it as node/write_commit.go and node/write_ack.go do.
 type write struct {
 	node   string // name of the writing node
 	record replication.Record
 	began  time.Duration
-	// wait is the level passed to the replica. At any level, the simulator tracks the write until a majority has it.
+	// wait says which nodes the replica asks for an immediate fsync. Whatever its value, the simulator tracks the write
+	// at least until a majority has it.
 	wait replication.Wait
 
-	dot      replication.Dot                      // the write's own dot, or that of the record that covers it
+	dot      replication.Dot                      // dot of the record, or of a stored one that makes it redundant
 	origin   replication.OriginID                 // the origin of that dot
-	token    uint64                               // the journal write that it waits for
+	token    uint64                               // sequence number of the journal write that it waits for
 	barriers map[string][]replication.VectorEntry // by voter: its version vector when it acknowledged
 
 	ackedLocal  bool          // acknowledged as durable on the writing host, whose disk has not been lost since
 	ackedQuorum bool          // acknowledged by a majority
-	ackedAt     time.Duration // when that happened
+	ackedAt     time.Duration // when a majority acknowledged it
 	ackedAll    bool          // acknowledged by all voters
 }
 
@@ -50,7 +51,7 @@ func (h *host) write(r replication.Record, lane replication.Lane) *write {
 	records := []replication.Record{r}
 	apply := func() { h.awaitDisk(wr, h.apply(records, lane, wr.wait, false)) }
 	switch {
-	case ok && dot != 0 && join(&held, &r) == held && h.inVector(dot): // the stored record covers the write
+	case ok && dot != 0 && join(&held, &r) == held && h.inVector(dot): // a stored record makes the write redundant
 		h.awaitDisk(wr, dot)
 	case h.diskFails():
 		w.result.Refused++
@@ -68,7 +69,8 @@ func (h *host) write(r replication.Record, lane replication.Lane) *write {
 	return wr
 }
 
-// inVector reports whether the version vector covers d. A record above it may follow a gap that never closes.
+// inVector reports whether the version vector covers d. A write must not wait for a record beyond the vector, because
+// that record may follow a permanent gap and never be acknowledged.
 func (h *host) inVector(d replication.Dot) bool {
 	return h.replica.Reached([]replication.VectorEntry{{Index: d.Index(), Number: d.Number()}}) ||
 		h.w.mutant == "covered-above-a-gap"
@@ -82,7 +84,8 @@ func (h *host) reissue(records []replication.Record) {
 	}
 }
 
-// apply numbers records, merges them into the store, and hands them to the replica, which sends and journals them. It
+// apply gives records the next sequence numbers of the lane, merges them into the store, and hands them to the replica,
+// which sends and journals them. If renames is set, an equal record that is already stored gets the new dot. apply
 // returns the last dot.
 func (h *host) apply(
 	records []replication.Record, lane replication.Lane, wait replication.Wait, renames bool,
@@ -126,7 +129,7 @@ func (h *host) newOrigin(lane replication.Lane) uint32 {
 	}
 
 	index, err := h.replica.NewOrigin(id)
-	if err != nil && h.w.expectsFencing() { // the replica has heard of the id
+	if err != nil && h.w.expectsFencing() { // a reused id is already known to the replica, so take a new one
 		id = replication.MakeOrigin(h.rng.Uint64(), lane)
 		index, err = h.replica.NewOrigin(id)
 	}
@@ -153,7 +156,8 @@ func (h *host) awaitDisk(wr *write, need replication.Dot) {
 	}
 }
 
-// wakeWriters ends the wait for the journal writes up to token.
+// wakeWriters releases the requests that wait for journal writes up to the given sequence number. If ok is set, they
+// are acknowledged as durable on h. Otherwise they are never acknowledged.
 func (h *host) wakeWriters(token uint64, ok bool) {
 	j := &h.journal
 	for len(j.waiters) > 0 && j.waiters[0].token <= token {
@@ -181,7 +185,8 @@ func (h *host) ackLocal(wr *write) {
 // ackWaiters acknowledges the waiting writes that enough voters have confirmed.
 func (h *host) ackWaiters() { h.waiters = slices.DeleteFunc(h.waiters, h.tryAck) }
 
-// tryAck acknowledges wr at the levels that it has reached, and reports whether it is complete.
+// tryAck marks wr as acknowledged by a majority, or by all voters, if enough of them have confirmed it. It reports
+// whether wr has nothing more to wait for.
 func (h *host) tryAck(wr *write) bool {
 	if len(h.voters.Names) == 0 || !h.replica.Durable(wr.dot) {
 		return false

@@ -13,7 +13,7 @@ var Mutants = map[string]string{
 	"floor-kept":       "the log is served over the hole that a scan has left",
 	"no-pull":          "nobody asks for what he lacks",
 	"gossip-unsigned":  "a datagram is merged without a valid signature",
-	// Dots and joins
+	// Merging records, and assigning their dots
 	"min-for-max":        "the lesser of two thresholds wins",
 	"one-of-two-dots":    "content that came of a join keeps one of the names",
 	"reuse-epoch":        "a node that lost its disk numbers from 1 under its old name",
@@ -21,7 +21,7 @@ var Mutants = map[string]string{
 	"fence-forgotten":    "the next start believes the names that somebody else has used",
 	"fenced-vector-kept": "the next start believes its vector for names that somebody else has used",
 	"loose-dots-kept":    "the next start believes the names of its own records above the vector",
-	// Rogues
+	// Limits on misbehaving nodes
 	"no-meter":  "a node may write as much as it likes",
 	"no-bounds": "nobody looks at the times of records",
 	// Durability

@@ -107,8 +107,8 @@ func (h *host) forgeMessage(s *session) []byte {
 	var live replication.OriginID
 	honest := ""
 	for _, n := range w.nodes {
-		// The target must be able to ask the origin's writer. Otherwise it believes relays, and only anti-entropy would
-		// find the lie.
+		// Use an origin only if the receiver can check claims with its writer. A receiver that cannot reach the writer
+		// believes any peer, by design, and only anti-entropy would repair the damage.
 		if id := n.originIDs[n.lastDots[rng.IntN(2)].Index()]; id != 0 && (n == s.remote || w.connected(n, s.remote)) {
 			live, honest = id, n.name
 		}
@@ -212,7 +212,7 @@ func (h *host) forgeMessage(s *session) []byte {
 		case 2:
 			f.add(20, fixed64(1), []byte{1}, uvarints(1, 1<<30))
 		}
-	case 9: // pose as a voter that is fresh relative to all others
+	case 9: // pose as a voter that is up to date with all other voters
 		hash := w.nodes[0].voters.Hash
 		f.add(20, fixed64(hash), []byte{1}, uvarints(1, 0))
 		f.add(3, uvarints(0))

@@ -326,7 +326,7 @@ func (w *World) command(f []string) error {
 		h.expirySkew = min(0, d.Milliseconds())
 	case "follow":
 		if n := w.byName[arg(2)]; n != nil && n.hasBitRot {
-			h.hasBitRot = true // the client copies the gap, and must be repaired by the end like its node
+			h.hasBitRot = true // the client cannot get the record that its node has lost until anti-entropy runs
 		}
 		h.links[0].ends[1] = w.byName[arg(2)]
 		if c := h.links[0].conn; c != nil {

@@ -13,7 +13,8 @@ import (
 func Seeded(seed uint64, o Options) Options {
 	rng := rand.New(rand.NewPCG(seed, 3))
 	o.Seed = seed
-	o.Gossip = o.Gossip || seed%2 == 1 // half of the runs have no gossip, which could hide bugs of the sessions
+	// Only odd seeds use gossip, because it could hide a bug by delivering records that a session has missed.
+	o.Gossip = o.Gossip || seed%2 == 1
 
 	nodes := 3 + rng.IntN(3) + rng.IntN(2)*rng.IntN(5)
 	clients := rng.IntN(3)

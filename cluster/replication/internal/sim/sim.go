@@ -33,12 +33,14 @@ type Options struct {
 	Clients int           // replicas that only read
 	For     time.Duration // duration of faults and writes; default 1.5 s
 	Rogue   bool          // add a Byzantine host: see rogue
-	Gossip  bool          // nodes send datagrams beside their sessions
+	Gossip  bool          // nodes send records by gossip datagrams as well as over sessions
 	Calm    bool          // no faults and no random writes
 	Mutant  string        // name of a bug to plant: see Mutants
 	Config  func(*replication.Config)
 
-	large bool // no voters, ideal disks and no invariant checks; implied by more nodes than can vote
+	// large makes a run cheaper: it has no voters, no disk faults and no invariant checks. A run with more than
+	// voters.MaxVoters nodes is always large.
+	large bool
 }
 
 // Result holds the counters and failures of a run.
@@ -52,7 +54,7 @@ type Result struct {
 	Quorum   int // writes that a majority acknowledged
 	Crashes  int
 	Wipes    int
-	Rolls    int // changes of a host's version
+	Rolls    int // restarts of a host with the other protocol version
 	Cuts     int // links cut for a while, one way or both
 	Pauses   int
 	Steps    int // wall clock jumps
@@ -61,7 +63,7 @@ type Result struct {
 	Refused  int // writes that a node refused because of its disk
 	Unsynced int // crashes of a writer between sending and fsync
 	InPull   int // crashes of a writer while it fetched records that it had lost
-	InScan   int // crashes that were aimed at a scan
+	InScan   int // crashes triggered by a host sending or receiving a scan
 	Upgraded int // origins rewritten on disk in the format of release 0.5
 	Retries  int // writes repeated because no majority had acknowledged them
 	Breaks   int // sessions that ended
@@ -99,12 +101,12 @@ type World struct {
 	originRecords map[replication.OriginID][]replication.Record
 	writes        []*write
 	acked         []*write                      // writes that a majority has acknowledged, oldest first
-	retried       int                           // how many of writes checkRetries has handled
+	retried       int                           // length of the prefix of writes that checkRetries has handled
 	durableBlocks map[replication.Record]bool   // the blocks and unblocks that have ever been on a disk
 	cut           map[[2]*host]bool             // pairs (from, to) between which no message passes
 	faultsOff     bool                          // no random faults are injected
 	ambiguous     map[replication.OriginID]bool // origins whose dots a clone or a rogue may have reused
-	forgotten     map[replication.OriginID]bool // origins that some replica has dropped after a skip of hours
+	forgotten     map[replication.OriginID]bool // origins that some replica has dropped after ForgetAfter
 	bootstrapping bool                          // the first voters are still being agreed on
 
 	keyCount   uint64 // number of distinct keys that the workload writes
@@ -113,7 +115,7 @@ type World struct {
 	latency      [2]time.Duration      // minimum and maximum delay of a message
 	cutTimeout   time.Duration         // time after which a connection over a cut link breaks
 	fsyncLatency [2]time.Duration      // minimum and maximum duration of an fsync
-	large        bool                  // see Options.large
+	large        bool                  // the run has no voters, disk faults or invariant checks
 	antiEntropy  bool                  // anti-entropy is on
 	onNewKey     func(replication.Key) // called when a store gets a new key; may be nil
 }
@@ -230,7 +232,7 @@ func (w *World) addToTrace(values ...uint64) {
 	w.trace = h
 }
 
-// randomDuration returns a random duration.
+// randomDuration returns a random duration in [a, b), or a if that range is empty.
 func (w *World) randomDuration(a, b time.Duration) time.Duration {
 	if b <= a {
 		return a
@@ -318,7 +320,8 @@ func (w *World) connectAll() {
 	}
 }
 
-// link is a pair of hosts that keep redialing a session. A client's link can move to another node.
+// link is a pair of hosts that should be connected, and that reconnect whenever their connection breaks. A client's
+// link can move to another node.
 type link struct {
 	w       *World
 	ends    [2]*host
@@ -352,7 +355,7 @@ type session struct {
 	filling     bool
 	open        bool
 	sent        bool // this end has sent a message
-	established bool // this end has received a message of over 100 bytes
+	established bool // this end has received a message too long to be just a hello (over 100 bytes)
 }
 
 func (w *World) isCut(from, to *host) bool { return w.cut[[2]*host{from, to}] }
@@ -499,7 +502,8 @@ func (w *World) resumeDelivery() {
 	}
 }
 
-// recordDot records the ground truth for a dot, and fails the run if a number is reused or skipped.
+// recordDot notes in originRecords that r was written under this origin and sequence number. It fails the run if the
+// number leaves a gap, or was already used for another record.
 func (w *World) recordDot(id replication.OriginID, number uint64, r *replication.Record) {
 	list := w.originRecords[id]
 	switch {
@@ -514,7 +518,8 @@ func (w *World) recordDot(id replication.OriginID, number uint64, r *replication
 	}
 }
 
-// makeRecord returns a record for key, from which its class and definition are derived.
+// makeRecord returns a record with the given value and expiry (in Unix seconds). Its 16-byte key, its class and its
+// definition id are all derived from key.
 func makeRecord(key uint64, value int64, expires uint32) replication.Record {
 	var r replication.Record
 	h := mix(1, key)
@@ -525,16 +530,17 @@ func makeRecord(key uint64, value int64, expires uint32) replication.Record {
 	binary.BigEndian.PutUint32(r[32:], expires)
 	r[36] = byte([]int{2, 2, 4}[key%3])
 	if r[36] == 4 {
-		// For blocks, the later stamp wins along with its deadline. All get the same deadline, because the loser would
-		// otherwise reappear after the winner has expired.
+		// Classes 4 and 5 are blocks and unblocks. When two are merged, the later one wins and keeps its own expiry.
+		// All get the same expiry here, because the loser could otherwise reappear after the winner has expired.
 		binary.BigEndian.PutUint32(r[32:], uint32(epoch/1000)+36_000)
 		r[36] += byte(value % 2)
 	}
 	return r
 }
 
-// nextVersionRecord returns r as the made-up later version would write it: with an extra flag and, for every fourth
-// key, an unknown class under a key of its own.
+// nextVersionRecord returns r as a hypothetical later release would write it. It sets an unknown flag. If key is a
+// multiple of 4, it also gives the record an unknown class, and another key so that it is not merged with known
+// classes.
 func nextVersionRecord(r replication.Record, key uint64) replication.Record {
 	if key%4 == 0 {
 		binary.BigEndian.PutUint64(r[8:], mix(key, 9))

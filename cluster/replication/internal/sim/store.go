@@ -16,7 +16,7 @@ type store struct {
 	defs         map[uint64]bool
 	mutant       mutantName
 	full         bool        // new keys are refused
-	clockTrusted func() bool // reports whether the clock may validate record times; nil: never
+	clockTrusted func() bool // reports whether Merge should reject records with implausible times; nil: no
 	onNewKey     func(replication.Key)
 	onMerge      func(*replication.Record) // sees each record that is about to be merged; may be nil
 }
@@ -54,7 +54,7 @@ func encode(r revocation.Record) (out replication.Record) {
 	return out
 }
 
-// join is the oracle: the correct merge of two records with the same key.
+// join returns the correct merge of two records with the same key. Unlike store.join, no planted bug affects it.
 func join(a, b *replication.Record) replication.Record {
 	return encode(revocation.Join(parse(a), parse(b)))
 }

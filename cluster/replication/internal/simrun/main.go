@@ -27,7 +27,7 @@ func main() {
 
 	debug.SetGCPercent(400) // the simulation makes much garbage, and the machine has enough memory for it
 	if *spread > 0 {
-		debug.SetGCPercent(1600) // a thousand nodes take half a gigabyte, and their garbage up to three
+		debug.SetGCPercent(1600) // trade memory for speed: 1000 nodes need 0.5 GB, and up to 3 GB with garbage
 		measureSpread(*seed, *spread)
 		return
 	}

@@ -44,11 +44,11 @@ const (
 type merkleTree struct {
 	id            uint64
 	peer          *peer
-	horizon       uint32   // only records that expire after this Unix second are included
-	bounds        []uint64 // by origin index: the last sequence number that is included
+	expiryHorizon uint32   // only records that expire after this Unix second are included
+	maxSeqs       []uint64 // by origin index: the last sequence number that is included
 	cursor        Key      // key at which hashing continues
 	done          bool     // the whole store has been hashed
-	dirty         bool     // leaves still holds an earlier comparison and must be cleared
+	needsClear    bool     // leaves still holds an earlier comparison and must be cleared
 	startedAt     time.Duration
 	lastMessageAt time.Duration // time of the peer's last message; set only if the peer initiated the comparison
 	leaves        [treeLeaves]uint64
@@ -69,10 +69,10 @@ func leafOf(k Key) int { return int(k.Hi >> 48) }
 
 // covers reports whether the tree includes a record with this dot and deadline.
 func (s *merkleTree) covers(d Dot, deadline uint32) bool {
-	return d.Index() != 0 && d.Number() <= entryAt(s.bounds, d.Index()) && deadline > s.horizon
+	return d.Index() != 0 && d.Number() <= entryAt(s.maxSeqs, d.Index()) && deadline > s.expiryHorizon
 }
 
-func (s *merkleTree) running() bool { return s != nil && !s.done }
+func (s *merkleTree) isBuilding() bool { return s != nil && !s.done }
 
 // hashNextBatch hashes the next batch of the store's records into the leaves. On a node, all batches but the first wait
 // for a Tick. If every received message triggered a batch, a node with many clients would fall behind its peers.
@@ -81,10 +81,10 @@ func (s *merkleTree) hashNextBatch(r *Replica) {
 		return
 	}
 
-	if s.dirty {
+	if s.needsClear {
 		clear(s.leaves[:])
 	}
-	s.dirty = false
+	s.needsClear = false
 
 	next, more := r.store.Each(s.cursor, compareBatch, r.now, func(rec *Record, d Dot) {
 		if s.covers(d, r.cfg.Deadline(rec)) {
@@ -115,7 +115,7 @@ func (r *Replica) runComparison() {
 		return
 	}
 
-	r.runRound()
+	r.runClientRound()
 
 	// Serve the comparison that a peer has started. The peer gets the top level as soon as the tree is built.
 	if tree := r.servedTree; tree != nil {
@@ -135,7 +135,7 @@ func (r *Replica) runComparison() {
 	// Start or continue this replica's own comparison.
 	c := r.comparison
 	if c == nil {
-		if r.now.Mono >= r.compareAt {
+		if r.now.Mono >= r.nextCompareAt {
 			r.beginComparison()
 		}
 		return
@@ -158,12 +158,12 @@ func (r *Replica) expiryHorizon() uint32 { return uint32(max(0, r.now.Guarded/10
 
 // beginComparison starts anti-entropy with the peer whose last comparison is the oldest.
 func (r *Replica) beginComparison() {
-	r.compareAt = r.now.Mono + r.cfg.AuditEvery + time.Duration(r.cfg.Random()%uint64(r.cfg.AuditEvery/4+1))
+	r.nextCompareAt = r.now.Mono + r.cfg.AuditEvery + time.Duration(r.cfg.Random()%uint64(r.cfg.AuditEvery/4+1))
 
 	var best *peer
 	for _, p := range r.sortedPeers {
 		if p.gotHello && !p.client &&
-			(best == nil || max(p.compareAt, r.lastEqual(p)) < max(best.compareAt, r.lastEqual(best))) {
+			(best == nil || max(p.compareAt, r.lastEqualTime(p)) < max(best.compareAt, r.lastEqualTime(best))) {
 			best = p
 		}
 	}
@@ -178,20 +178,20 @@ func (r *Replica) beginComparison() {
 	}
 
 	best.compareAt = r.now.Mono
-	best.probeID++
-	tree := &merkleTree{id: best.probeID, peer: best, horizon: r.expiryHorizon(), startedAt: r.now.Mono}
+	best.lastRequestID++
+	tree := &merkleTree{id: best.lastRequestID, peer: best, expiryHorizon: r.expiryHorizon(), startedAt: r.now.Mono}
 
 	// Include the records that both version vectors cover. If an origin's entry is equal in both and unchanged since
 	// the last comparison, it may be stuck at a gap, so include all records of that origin.
-	tree.bounds = make([]uint64, len(r.origins.byIndex))
+	tree.maxSeqs = make([]uint64, len(r.origins.byIndex))
 	for i, o := range r.origins.byIndex {
 		if o != nil {
 			theirs := entryAt(best.applied, uint32(i))
-			tree.bounds[i] = min(o.applied, theirs)
-			if o.applied == theirs && o.lastCompared == theirs+1 {
-				tree.bounds[i] = MaxNumber
+			tree.maxSeqs[i] = min(o.applied, theirs)
+			if o.applied == theirs && o.comparedSeq == theirs+1 {
+				tree.maxSeqs[i] = MaxNumber
 			}
-			o.lastCompared = o.applied + 1
+			o.comparedSeq = o.applied + 1
 		}
 	}
 
@@ -203,14 +203,14 @@ func (r *Replica) beginComparison() {
 // each origin.
 func (r *Replica) writeTreeBounds(w *writer, s *merkleTree) {
 	w.uint(s.id)
-	w.uint(uint64(s.horizon))
+	w.uint(uint64(s.expiryHorizon))
 
 	n := 0
-	for _, c := range s.bounds {
+	for _, c := range s.maxSeqs {
 		n += int(boolByte(c > 0))
 	}
 	w.uint(uint64(n))
-	for i, c := range s.bounds {
+	for i, c := range s.maxSeqs {
 		if c > 0 {
 			w.fixed64(uint64(r.origins.byIndex[i].ID))
 			w.uint(c)
@@ -218,9 +218,9 @@ func (r *Replica) writeTreeBounds(w *writer, s *merkleTree) {
 	}
 }
 
-// lastEqual returns when a comparison with p last found no difference.
-func (r *Replica) lastEqual(p *peer) time.Duration {
-	if at, ok := r.equalAt[p.name]; ok {
+// lastEqualTime returns when a comparison with p last found no difference.
+func (r *Replica) lastEqualTime(p *peer) time.Duration {
+	if at, ok := r.lastEqualAt[p.name]; ok {
 		return at
 	}
 	return never
@@ -244,7 +244,7 @@ func (r *Replica) receiveCompare(p *peer, f *reader) {
 	}
 
 	// Translate the peer's bounds to local origin indices.
-	bounds := grow(tree.bounds[:0], uint32(len(r.origins.byIndex)-1))
+	bounds := grow(tree.maxSeqs[:0], uint32(len(r.origins.byIndex)-1))
 	clear(bounds)
 	for range f.count(9) {
 		origin := OriginID(f.fixed64())
@@ -262,11 +262,11 @@ func (r *Replica) receiveCompare(p *peer, f *reader) {
 
 	tree.id = id
 	tree.peer = p
-	tree.horizon = horizon
-	tree.bounds = bounds
+	tree.expiryHorizon = horizon
+	tree.maxSeqs = bounds
 	tree.cursor = Key{}
 	tree.done = false
-	tree.dirty = true
+	tree.needsClear = true
 	tree.startedAt = r.now.Mono
 	tree.lastMessageAt = r.now.Mono
 	r.servedTree = tree
@@ -321,7 +321,7 @@ func (r *Replica) receiveHashes(p *peer, f *reader) {
 			r.sendLeaf(p, s, first+i, true)
 		}
 	}
-	r.queueNumbers(p, frameCompareEnd, id)
+	r.queueUintFrame(p, frameCompareEnd, id)
 }
 
 // compareTopLevel finds the Merkle tree nodes whose hashes differ from the peer's, and starts to repair the first.
@@ -364,14 +364,14 @@ func (r *Replica) receiveCompareEnd(p *peer, f *reader) {
 
 	r.endComparison(a, false)
 	// Compare again soon, to verify the repair and to handle the leaves that exceeded this comparison's limit.
-	r.compareAt = r.now.Mono + r.cfg.AuditEvery/16
+	r.nextCompareAt = r.now.Mono + r.cfg.AuditEvery/16
 }
 
 func (r *Replica) endComparison(a *comparison, equal bool) {
 	r.comparison = nil
 	if equal {
-		if len(r.equalAt) < 4096 || r.equalAt[a.peer.name] != 0 {
-			r.equalAt[a.peer.name] = r.now.Mono
+		if len(r.lastEqualAt) < 4096 || r.lastEqualAt[a.peer.name] != 0 {
+			r.lastEqualAt[a.peer.name] = r.now.Mono
 		}
 		r.stats.AuditsEqual++
 	}

@@ -35,11 +35,11 @@ func (rs *clientRounds) resetTree(id uint64, horizon uint32, now time.Duration) 
 
 	s := rs.tree
 	s.id = id
-	s.horizon = horizon
-	s.bounds = nil
+	s.expiryHorizon = horizon
+	s.maxSeqs = nil
 	s.cursor = Key{}
 	s.done = false
-	s.dirty = used
+	s.needsClear = used
 	s.startedAt = now
 	return s
 }
@@ -48,24 +48,25 @@ func (rs *clientRounds) resetTree(id uint64, horizon uint32, now time.Duration) 
 type roundState struct {
 	subscribed bool   // the client has asked for a round in this session
 	waiting    bool   // the client waits for the next round
-	round      uint64 // id of the last round that the client is part of
+	id         uint64 // id of the last round that the client is part of
 	branches   int    // subtrees for which the client has requested repairs in this round
 }
 
-func (r *Replica) receiveWantRound(p *peer) {
+func (r *Replica) receiveRoundRequest(p *peer) {
 	if p.client && !r.cfg.Client {
 		p.round.subscribed = true
 		p.round.waiting = true
-		r.rounds.requested = true
+		r.clientRounds.requested = true
 	}
 }
 
-// runRound drives a node's anti-entropy with its clients. It continues the round in progress, or begins one if due.
-func (r *Replica) runRound() {
-	rs := &r.rounds
+// runClientRound drives a node's anti-entropy with its clients. It continues the round in progress, or begins one if
+// due.
+func (r *Replica) runClientRound() {
+	rs := &r.clientRounds
 
 	// Continue the round in progress. Once the tree is built, send its top-level hashes to the round's clients.
-	if s := rs.tree; s.running() {
+	if s := rs.tree; s.isBuilding() {
 		s.hashNextBatch(r)
 		if !s.done {
 			return
@@ -73,7 +74,7 @@ func (r *Replica) runRound() {
 
 		top := s.topLevel()
 		for _, p := range r.sortedPeers {
-			if p.round.round == s.id {
+			if p.round.id == s.id {
 				r.sendHashes(p, s.id, 0, top)
 			}
 		}
@@ -99,28 +100,28 @@ func (r *Replica) runRound() {
 	rs.count++
 	s := rs.resetTree(rs.count, r.expiryHorizon(), r.now.Mono)
 	for _, v := range r.Vector() {
-		s.bounds = raiseEntry(s.bounds, v.Index, v.Number)
+		s.maxSeqs = raiseEntry(s.maxSeqs, v.Index, v.Number)
 	}
 
 	var w writer
 	r.writeTreeBounds(&w, s)
 	for _, p := range r.sortedPeers {
 		if joins(p) {
-			p.round = roundState{subscribed: true, round: s.id}
+			p.round = roundState{subscribed: true, id: s.id}
 			p.vectorDue = true // the version vector goes first and introduces the origins that this frame names
 			r.queueFrame(p, frameRound, func(out *writer) { out.records(w.b) })
 		}
 	}
 }
 
-// receiveBranch compares a client's leaf hashes under one Merkle tree node, and sends it the records of the leaves that
-// differ.
-func (r *Replica) receiveBranch(p *peer, f *reader) {
+// receiveRepairRequest compares a client's leaf hashes under one Merkle tree node, and sends it the records of the
+// leaves that differ.
+func (r *Replica) receiveRepairRequest(p *peer, f *reader) {
 	id := f.uint()
 	node := int(f.uintUpTo(treeFanout - 1))
 	theirs := f.hashes()
-	s := r.rounds.tree
-	if f.err != nil || s == nil || !s.done || s.id != id || p.round.round != id || p.round.branches == maxBranches {
+	s := r.clientRounds.tree
+	if f.err != nil || s == nil || !s.done || s.id != id || p.round.id != id || p.round.branches == maxBranches {
 		return
 	}
 
@@ -145,14 +146,14 @@ func (r *Replica) runClientComparison() {
 			if p.lastAnswerID > 0 && r.scan == nil && r.caughtUp && r.now.Mono >= p.compareAt {
 				// The node starts rounds periodically, so the client asks again only if none comes.
 				p.compareAt = r.now.Mono + 2*roundIntervalFactor*r.cfg.AuditEvery
-				r.queueNumbers(p, frameWantRound)
+				r.queueUintFrame(p, frameWantRound)
 			}
 		}
 		return
 	}
 
 	// Build the tree only when all records that the node has hashed have arrived, or they would show as differences.
-	if !c.done && r.coversVector(c.bounds) {
+	if !c.done && r.coversVector(c.maxSeqs) {
 		c.hashNextBatch(r)
 		c.progressAt = r.now.Mono
 	}
@@ -189,13 +190,13 @@ func (r *Replica) receiveRound(p *peer, f *reader) {
 	}
 
 	r.comparison = nil
-	s := r.rounds.resetTree(f.uint(), uint32(f.uintUpTo(1<<32-1)), r.now.Mono)
+	s := r.clientRounds.resetTree(f.uint(), uint32(f.uintUpTo(1<<32-1)), r.now.Mono)
 	s.peer = p
 	for range f.count(9) {
 		origin := OriginID(f.fixed64())
 		n := f.uintUpTo(MaxNumber)
 		if o := r.origins.byID[origin]; o != nil {
-			s.bounds = raiseEntry(s.bounds, o.Index, n)
+			s.maxSeqs = raiseEntry(s.maxSeqs, o.Index, n)
 		}
 	}
 

@@ -76,7 +76,7 @@ func TestAntiEntropyNeverCopiesFromClient(t *testing.T) {
 	lost := testRecord(7, 5)
 	delete(p.store[0].records, lost.Key())
 
-	before := p.replicas[0].rounds.count
+	before := p.replicas[0].clientRounds.count
 	p.reconnect()
 	p.exchange(500 * time.Millisecond)
 
@@ -85,7 +85,7 @@ func TestAntiEntropyNeverCopiesFromClient(t *testing.T) {
 		t.Errorf("the node has %d records, the client %d, AuditDifferences = %d; want 299, 300, 1",
 			len(p.store[0].records), len(p.store[1].records), st.AuditDifferences)
 	}
-	if n := p.replicas[0].rounds.count - before; n != 1 {
+	if n := p.replicas[0].clientRounds.count - before; n != 1 {
 		t.Errorf("the node ran %d rounds, want 1", n)
 	}
 }
@@ -109,7 +109,7 @@ func TestClientsShareAntiEntropyRound(t *testing.T) {
 	p.exchange(50 * time.Millisecond)
 
 	for _, c := range node.sortedPeers {
-		if c.round.round == 0 || c.round.waiting {
+		if c.round.id == 0 || c.round.waiting {
 			t.Fatalf("client %d has the round state %+v, want it to have joined a round", c.id, c.round)
 		}
 	}

@@ -37,8 +37,8 @@ type Await struct {
 
 func (Await) event() {}
 
-// awaitedNumbers holds the highest sequence numbers of one origin that writes are waiting for.
-type awaitedNumbers struct {
+// awaitedSeqs holds the highest sequence numbers of one origin that writes are waiting for.
+type awaitedSeqs struct {
 	local         uint64 // a local or remote write waits for this number to be durable on this node
 	majority, all uint64 // a majority, or all, of the voters have been asked to fsync up to these numbers
 }
@@ -46,18 +46,18 @@ type awaitedNumbers struct {
 // quorumWait is a pending quorum write for which only the nearest voters have been asked to fsync.
 type quorumWait struct {
 	origin  *origin
-	number  uint64
+	seq     uint64
 	askedAt time.Duration // when the voters were asked
 	asked   []*peer
 }
 
-// await asks this node and as many other voters as level requires to fsync the records of o up to sequence number
-// number. It does not block.
-func (r *Replica) await(o *origin, number uint64, level Wait) {
+// requestFsyncs asks this node and as many other voters as level requires to fsync the records of o up to sequence
+// number number. It does not block.
+func (r *Replica) requestFsyncs(o *origin, number uint64, level Wait) {
 	if o == nil || level == WaitNobody {
 		return
 	}
-	r.syncFor(o, number)
+	r.requestLocalFsync(o, number)
 
 	a := &o.awaited
 	switch {
@@ -71,9 +71,9 @@ func (r *Replica) await(o *origin, number uint64, level Wait) {
 	}
 }
 
-// syncFor notes that a write waits for the record of o with this number to be durable on this node. It requests an
-// fsync if awaited records have arrived and are not durable yet. The record itself may still be on its way.
-func (r *Replica) syncFor(o *origin, number uint64) {
+// requestLocalFsync notes that a write waits for the record of o with this number to be durable on this node. It
+// requests an fsync if awaited records have arrived and are not durable yet. The record itself may still be on its way.
+func (r *Replica) requestLocalFsync(o *origin, number uint64) {
 	o.awaited.local = max(o.awaited.local, number)
 	if o.durable < min(o.applied, o.awaited.local) {
 		r.out.Sync = true
@@ -142,21 +142,22 @@ func (r *Replica) requestAck(p *peer, o *origin, number uint64) {
 	if entryAt(p.acksRequested, o.Index) < number {
 		p.acksRequested = raiseEntry(p.acksRequested, o.Index, number)
 		p.vectorDue = p.vectorDue || !o.own // for another node's record, send our vector so that the peer can pull it
-		r.sendAwait(p, o, number)
+		r.sendFsyncRequest(p, o, number)
 	}
 }
 
-func (r *Replica) sendAwait(p *peer, o *origin, number uint64) {
+func (r *Replica) sendFsyncRequest(p *peer, o *origin, number uint64) {
 	r.queueOrigin(p, o)
-	r.queueNumbers(p, frameAwait, uint64(o.Index), number)
+	r.queueUintFrame(p, frameAwait, uint64(o.Index), number)
 }
 
-// runWaits drops the quorum writes that a majority has acknowledged. For overdue ones it asks all voters to fsync.
-func (r *Replica) runWaits() {
+// checkQuorumWaits drops the quorum writes that a majority has acknowledged. For overdue ones it asks all voters to
+// fsync.
+func (r *Replica) checkQuorumWaits() {
 	var room [8]*peer
 	n := 0
 	for _, w := range r.quorumWaits {
-		list, lacking := r.unconfirmedVoters(room[:0], w.origin, w.number)
+		list, lacking := r.unconfirmedVoters(room[:0], w.origin, w.seq)
 		if lacking > 0 && r.origins.get(w.origin.Index) == w.origin {
 			late, next := w.slowestVoter(list, r.now.Mono)
 			if next > r.now.Mono {
@@ -166,7 +167,7 @@ func (r *Replica) runWaits() {
 			if late != nil {
 				late.slowUntil = r.now.Mono + slowVoterPenalty
 			}
-			r.requestAllAcks(w.origin, w.number)
+			r.requestAllAcks(w.origin, w.seq)
 		}
 		n++
 	}
@@ -187,8 +188,8 @@ func (w *quorumWait) slowestVoter(unconfirmed []*peer, now time.Duration) (late 
 	return late, at
 }
 
-// receiveAwait handles a peer's request to fsync a record and acknowledge it without delay.
-func (r *Replica) receiveAwait(p *peer, f *reader) {
+// receiveFsyncRequest handles a peer's request to fsync a record and acknowledge it without delay.
+func (r *Replica) receiveFsyncRequest(p *peer, f *reader) {
 	o := p.origin(r, f.uint())
 	number := f.uintUpTo(MaxNumber)
 	if o == nil || f.err != nil || p.client || r.cfg.Client {
@@ -196,7 +197,7 @@ func (r *Replica) receiveAwait(p *peer, f *reader) {
 	}
 
 	p.acksOwed = raiseEntry(p.acksOwed, o.Index, number)
-	r.syncFor(o, number)
+	r.requestLocalFsync(o, number)
 	if o.durable >= number {
 		r.sendVectorNow(p)
 	}
@@ -218,8 +219,8 @@ func (r *Replica) ackWaitingPeers(o *origin) {
 // nextSyncAt returns when the next fsync must be requested: maxSyncDelay after the oldest journal write that no request
 // covers yet. ok is false if there is no such write.
 func (r *Replica) nextSyncAt() (_ time.Duration, ok bool) {
-	i, _ := slices.BinarySearchFunc(r.pendingVectors, r.syncToken+1, func(x pendingVector, token uint64) int {
-		return cmp.Compare(x.token, token)
+	i, _ := slices.BinarySearchFunc(r.pendingVectors, r.syncRequestedSeq+1, func(x pendingVector, seq uint64) int {
+		return cmp.Compare(x.journalSeq, seq)
 	})
 	if i == len(r.pendingVectors) {
 		return 0, false
@@ -227,14 +228,14 @@ func (r *Replica) nextSyncAt() (_ time.Duration, ok bool) {
 	return r.pendingVectors[i].queuedAt + maxSyncDelay, true
 }
 
-// runSync asks the host for an fsync if a journal write has waited for maxSyncDelay, or many records are unsynced.
-// During a scan it asks at once, because catching up is complete only when the records are on disk.
-func (r *Replica) runSync() {
+// requestFsyncIfDue asks the host for an fsync if a journal write has waited for maxSyncDelay, or many records are
+// unsynced. During a scan it asks at once, because catching up is complete only when the records are on disk.
+func (r *Replica) requestFsyncIfDue() {
 	if due, ok := r.nextSyncAt(); ok && (r.now.Mono >= due || r.scan != nil) || r.unsyncedRecords >= maxJournalBatch {
 		r.out.Sync = true
 	}
 	if r.out.Sync {
-		r.syncToken = r.journalToken
+		r.syncRequestedSeq = r.lastJournalSeq
 		r.unsyncedRecords = 0
 	}
 }

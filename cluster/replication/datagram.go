@@ -6,9 +6,9 @@ import (
 )
 
 const (
-	// maxDatagram is the size limit of a signed datagram in bytes. It leaves room in a UDP packet for the encryption
-	// and the cluster label that the gossip layer adds.
-	maxDatagram = 1024
+	// maxDatagramBytes is the size limit of a signed datagram in bytes. It leaves room in a UDP packet for the
+	// encryption and the cluster label that the gossip layer adds.
+	maxDatagramBytes = 1024
 	// datagramOverhead bounds the size of a signed datagram without its node name, records and definitions.
 	datagramOverhead = ed25519.SignatureSize + 2 + 8 + 8 + 6 + 1 + 1 + 1
 )
@@ -22,8 +22,8 @@ type Datagram struct {
 	node        string
 	serial      uint64 // rises by one with each datagram that the node sends; restarts with the node
 	origin      OriginID
-	first       uint64   // sequence number of the first record
-	final       bool     // the datagram does not end in the middle of a write of several records
+	firstSeq    uint64   // sequence number of the first record
+	endsWrite   bool     // the datagram does not end in the middle of a write of several records
 	records     []byte   // encoded records of RecordSize bytes each
 	definitions []string // the schemas that these records refer to
 
@@ -33,21 +33,21 @@ type Datagram struct {
 
 // ParseDatagram decodes a signed datagram without verifying it. It retains b. The error matches [ErrProtocol].
 func ParseDatagram(b []byte) (*Datagram, error) {
-	if len(b) > maxDatagram {
-		return nil, fmt.Errorf("%w: a datagram of %d bytes, limit %d", ErrProtocol, len(b), maxDatagram)
+	if len(b) > maxDatagramBytes {
+		return nil, fmt.Errorf("%w: a datagram of %d bytes, limit %d", ErrProtocol, len(b), maxDatagramBytes)
 	}
 
 	in := reader{b: b}
 	in.take(ed25519.SignatureSize)
-	d := &Datagram{signed: b, node: in.string(maxName), serial: in.fixed64(), origin: OriginID(in.fixed64())}
-	d.first = in.uintUpTo(MaxNumber)
-	d.final = in.flag()
+	d := &Datagram{signed: b, node: in.string(maxNameBytes), serial: in.fixed64(), origin: OriginID(in.fixed64())}
+	d.firstSeq = in.uintUpTo(MaxNumber)
+	d.endsWrite = in.flag()
 	d.records = in.take(in.count(RecordSize) * RecordSize)
 	for range in.count(1) {
-		d.definitions = append(d.definitions, in.string(maxDefinition))
+		d.definitions = append(d.definitions, in.string(maxDefinitionBytes))
 	}
 
-	if d.origin < lanes || d.first == 0 || len(d.records) == 0 || d.last() > MaxNumber {
+	if d.origin < lanes || d.firstSeq == 0 || len(d.records) == 0 || d.lastSeq() > MaxNumber {
 		in.fail("datagram")
 	}
 	if in.err != nil {
@@ -68,8 +68,8 @@ func (d *Datagram) Sign(key ed25519.PrivateKey) []byte {
 	w.string(d.node)
 	w.fixed64(d.serial)
 	w.fixed64(uint64(d.origin))
-	w.uint(d.first)
-	w.flag(d.final)
+	w.uint(d.firstSeq)
+	w.flag(d.endsWrite)
 	w.uint(uint64(len(d.records) / RecordSize))
 	w.records(d.records)
 	w.uint(uint64(len(d.definitions)))
@@ -89,5 +89,5 @@ func (d *Datagram) Verify(key ed25519.PublicKey) bool {
 	return true
 }
 
-// last returns the sequence number of the last record.
-func (d *Datagram) last() uint64 { return d.first + uint64(len(d.records)/RecordSize) - 1 }
+// lastSeq returns the sequence number of the last record.
+func (d *Datagram) lastSeq() uint64 { return d.firstSeq + uint64(len(d.records)/RecordSize) - 1 }

@@ -11,7 +11,7 @@
 //	    merge it into the store, and journal it
 //	    if vector[writer] == n-1: vector[writer] = n
 //	when the vector has changed, send it to every peer            // Replica.fillVector
-//	when a peer's vector is ahead of ours:                        // Replica.pullOrigin
+//	when a peer's vector is ahead of ours:                        // Replica.fetchMissingRecords
 //	    pull the missing records from its log, or scan its store
 //	about once a minute, run anti-entropy with one peer:          // Replica.runComparison
 //	    compare Merkle trees, and exchange the records that differ

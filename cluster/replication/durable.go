@@ -8,9 +8,9 @@ import (
 // pendingVector holds the version vector entries of a journal write that is not fsynced yet. After the fsync, they are
 // applied to the durable version vector.
 type pendingVector struct {
-	token    uint64 // sequence number of the journal write
-	vector   []VectorEntry
-	queuedAt time.Duration // when the write was handed to the host
+	journalSeq uint64 // sequence number of the journal write
+	vector     []VectorEntry
+	queuedAt   time.Duration // when the write was handed to the host
 }
 
 // handleWritten starts the replication of records that this node has written. It appends them to the log and the
@@ -55,15 +55,15 @@ func (r *Replica) handleWritten(e Written) {
 		r.wake(p)
 		r.startLagSample(p, o)
 	}
-	r.await(o, o.applied, e.Wait)
+	r.requestFsyncs(o, o.applied, e.Wait)
 	r.scheduleGossip(o)
 }
 
 // handleJournaled advances the durable version vector once the journal writes up to the given sequence number are on
 // disk.
-func (r *Replica) handleJournaled(token uint64) {
+func (r *Replica) handleJournaled(journalSeq uint64) {
 	n := 0
-	for n < len(r.pendingVectors) && r.pendingVectors[n].token <= token { // the queue is in the order of the writes
+	for n < len(r.pendingVectors) && r.pendingVectors[n].journalSeq <= journalSeq { // the queue is sorted
 		r.raiseDurable(r.pendingVectors[n].vector)
 		n++
 	}
@@ -116,8 +116,8 @@ func (r *Replica) journal(records []Record, dots []Dot, vector ...VectorEntry) {
 	// Append to the step's last write, unless that would make it too large.
 	n := len(r.out.Journal)
 	if n == 0 || len(r.out.Journal[n-1].Records)+len(records) > maxJournalBatch {
-		r.journalToken++
-		r.out.Journal = append(r.out.Journal, JournalWrite{Token: r.journalToken})
+		r.lastJournalSeq++
+		r.out.Journal = append(r.out.Journal, JournalWrite{Token: r.lastJournalSeq})
 		n++
 	}
 	r.unsyncedRecords += len(records)
@@ -154,7 +154,7 @@ func (r *Replica) queuePendingVectors() {
 		}
 		// The queue is full because the disk has stalled. To bound memory, merge the write into the last entry.
 		last := &r.pendingVectors[len(r.pendingVectors)-1]
-		last.token = w.Token
+		last.journalSeq = w.Token
 		for _, v := range w.Vector {
 			if i := slices.IndexFunc(last.vector, func(e VectorEntry) bool { return e.Index == v.Index }); i >= 0 {
 				last.vector[i].Number = max(last.vector[i].Number, v.Number)

@@ -19,18 +19,18 @@ const never = time.Duration(math.MinInt64)
 type probe struct {
 	id         uint64
 	sentAt     time.Duration
-	read       uint64 // number of the latest quorum read begun before the probe was sent: see read.go
+	lastRead   uint64 // number of the latest quorum read begun before the probe was sent: see read.go
 	answered   bool
 	vector     []uint64 // the peer's version vector when it answered, by origin index
 	votersHash uint64   // hash of the voter configuration under which the peer answered
 	isVoter    bool     // whether the peer was one of these voters
-	ages       []uint64 // the peer's staleness relative to each voter: see Replica.encodeStaleness
+	staleness  []uint64 // the peer's staleness relative to each voter: see Replica.encodeStaleness
 }
 
 // maybeProbe requests the peer's version vector, unless the last request is more recent than the duration every, too
 // many are outstanding, or the peer is a client.
 func (r *Replica) maybeProbe(p *peer, every time.Duration) {
-	if r.now.Mono < p.probeAt+every || p.client {
+	if r.now.Mono < p.probeSentAt+every || p.client {
 		return
 	}
 	p.probes = slices.DeleteFunc(p.probes, func(q probe) bool {
@@ -40,13 +40,13 @@ func (r *Replica) maybeProbe(p *peer, every time.Duration) {
 		return
 	}
 
-	p.probeAt = r.now.Mono
-	p.probeID++
-	p.probes = append(p.probes, probe{id: p.probeID, sentAt: r.now.Mono, read: r.reads.begun})
+	p.probeSentAt = r.now.Mono
+	p.lastRequestID++
+	p.probes = append(p.probes, probe{id: p.lastRequestID, sentAt: r.now.Mono, lastRead: r.reads.begun})
 	if !r.cfg.Client {
 		p.reads.requested = r.reads.begun
 	}
-	r.queueNumbers(p, frameProbe, p.probeID)
+	r.queueUintFrame(p, frameProbe, p.lastRequestID)
 }
 
 func (r *Replica) receiveProbe(p *peer, f *reader) {
@@ -60,9 +60,9 @@ func (r *Replica) receiveProbe(p *peer, f *reader) {
 	r.maybeProbe(p, r.cfg.ProbeEvery/2) // piggyback our own probe on the answer: it saves a packet when idle
 }
 
-// fillAnswers writes the answers to the peer's probes (version vector requests). An answer does not contain the vector,
-// so the caller must have written the current one just before.
-func (r *Replica) fillAnswers(w *writer, p *peer) {
+// fillProbeAnswers writes the answers to the peer's probes (version vector requests). An answer does not contain the
+// vector, so the caller must have written the current one just before.
+func (r *Replica) fillProbeAnswers(w *writer, p *peer) {
 	for _, id := range p.probesToAnswer {
 		w.beginFrame(frameAnswer)
 		w.uint(id)
@@ -91,8 +91,8 @@ func (r *Replica) encodeStaleness(name string) uint64 {
 	return uint64((r.now.Mono-at+time.Millisecond-1)/time.Millisecond) + 1
 }
 
-// receiveAnswer records a peer's answer to a probe. updateView uses it once the peer's records have arrived.
-func (r *Replica) receiveAnswer(p *peer, f *reader) {
+// receiveProbeAnswer records a peer's answer to a probe. updateFreshness uses it once the peer's records have arrived.
+func (r *Replica) receiveProbeAnswer(p *peer, f *reader) {
 	id := f.uint()
 	wall := f.uintUpTo(1 << 62)
 	guarded := f.uintUpTo(1 << 62)
@@ -126,11 +126,11 @@ func (r *Replica) receiveAnswer(p *peer, f *reader) {
 	q.vector = slices.Clone(p.applied)
 	q.votersHash = p.votersHash
 	q.isVoter = p.isVoter
-	q.ages = ages
+	q.staleness = ages
 	if r.without("view-at-answer") {
 		q.sentAt = r.now.Mono
 	}
-	if !p.backlog {
+	if !p.hasBacklog {
 		p.drainedAt = q.sentAt
 	}
 
@@ -141,7 +141,7 @@ func (r *Replica) receiveAnswer(p *peer, f *reader) {
 	}
 	p.expiryClock = int64(guarded)
 	p.expiryClockAt = r.now.Mono
-	p.records = records
+	p.recordCount = records
 	p.hasRecordCount = counted
 	if !p.hasRTT || p.rtt < time.Second {
 		p.hasRTT = true
@@ -149,9 +149,9 @@ func (r *Replica) receiveAnswer(p *peer, f *reader) {
 	}
 }
 
-// updateView finds the latest answered probe whose records have all arrived, and marks this replica as caught up with
-// the peer as of that probe.
-func (r *Replica) updateView(p *peer) {
+// updateFreshness finds the latest answered probe whose records have all arrived, and marks this replica as caught up
+// with the peer as of that probe.
+func (r *Replica) updateFreshness(p *peer) {
 	last := -1
 	for i := range p.probes {
 		if p.probes[i].answered && (r.coversVector(p.probes[i].vector) || r.without("view-without-holding")) {
@@ -168,9 +168,9 @@ func (r *Replica) updateView(p *peer) {
 		r.caughtUp = true
 		if slices.ContainsFunc(r.origins.byIndex, func(o *origin) bool { return o != nil && o.Partial }) {
 			// Search the store for records of this node that follow a gap which catching up has not closed. They
-			// replicate only if they are rewritten (see needsDot).
-			r.searching = true
-			r.searchCursor = Key{}
+			// replicate only if they are rewritten (see needsReissue).
+			r.reissueSearching = true
+			r.reissueCursor = Key{}
 		}
 	}
 
@@ -182,13 +182,13 @@ func (r *Replica) updateView(p *peer) {
 
 	// The answer counts towards freshness only if both sides agree on the voters.
 	if (q.votersHash != r.voters.Hash || p.votersHash != q.votersHash) && !r.without("other-hash") ||
-		len(q.ages) != len(r.voters.Names) {
+		len(q.staleness) != len(r.voters.Names) {
 		return // the peer uses another voter configuration
 	}
 	if q.isVoter && p.isVoter || r.without("non-voters") {
 		r.advanceView(p.name, q.sentAt)
 		if slices.Contains(r.voters.Names, p.name) {
-			r.reads.answered[p.name] = max(r.reads.answered[p.name], q.read)
+			r.reads.answered[p.name] = max(r.reads.answered[p.name], q.lastRead)
 		}
 	}
 
@@ -200,7 +200,7 @@ func (r *Replica) updateView(p *peer) {
 		return
 	}
 	for i, name := range r.voters.Names {
-		if age := q.ages[i]; age > 0 && age < 1<<40 && name != p.name {
+		if age := q.staleness[i]; age > 0 && age < 1<<40 && name != p.name {
 			r.advanceView(name, q.sentAt-time.Duration(age-1)*time.Millisecond)
 		}
 	}
@@ -211,7 +211,7 @@ func (r *Replica) receiveVoters(p *peer, f *reader) {
 	hash := f.fixed64()
 	votes := f.flag()
 	if p.lastAnswerID > 0 && hash == r.voters.Hash && (hash != p.votersHash || votes != p.isVoter) {
-		p.probeAt = -time.Hour // probe again at once, because the peer's earlier answers did not count
+		p.probeSentAt = -time.Hour // probe again at once, because the peer's earlier answers did not count
 	}
 	p.votersHash = hash
 	p.isVoter = votes
@@ -231,7 +231,7 @@ func (r *Replica) receiveVoters(p *peer, f *reader) {
 	}
 
 	for range n {
-		v.Names = append(v.Names, f.string(maxName))
+		v.Names = append(v.Names, f.string(maxNameBytes))
 	}
 	if f.err != nil {
 		return
@@ -268,7 +268,7 @@ func (r *Replica) setVoters(v Voters, votes bool) {
 		clear(r.reads.answered)
 		for _, p := range r.sortedPeers {
 			p.probes = nil
-			p.probeAt = -time.Hour
+			p.probeSentAt = -time.Hour
 		}
 	}
 
@@ -449,9 +449,9 @@ func (r *Replica) Reached(vector []VectorEntry) bool {
 
 // lagSample is a record of this node whose replication lag to a peer is being measured.
 type lagSample struct {
-	index  uint32
-	number uint64
-	at     time.Duration
+	index uint32
+	seq   uint64
+	at    time.Duration
 }
 
 // Lag is a histogram of replication lag: how long records of this node took until a peer reported holding them. The
@@ -496,21 +496,21 @@ func (l *Lag) Quantile(q float64) time.Duration {
 // startLagSample starts measuring the replication lag of the origin's latest record. Each sample makes the peer send a
 // version vector, so there is at most one per peer and ProbeEvery.
 func (r *Replica) startLagSample(p *peer, o *origin) {
-	if p.gotHello && !p.client && p.sample.number == 0 && r.now.Mono >= p.sampleAt {
-		p.sample = lagSample{o.Index, o.applied, r.now.Mono}
-		p.sampleAt = r.now.Mono + r.cfg.ProbeEvery
-		r.sendAwait(p, o, 0)
+	if p.gotHello && !p.client && p.lagSample.seq == 0 && r.now.Mono >= p.nextSampleAt {
+		p.lagSample = lagSample{o.Index, o.applied, r.now.Mono}
+		p.nextSampleAt = r.now.Mono + r.cfg.ProbeEvery
+		r.sendFsyncRequest(p, o, 0)
 	}
 }
 
 // finishLagSample ends the peer's lag sample, and adds it to the histogram, once the peer reports the sampled record.
 func (r *Replica) finishLagSample(p *peer, o *origin) {
-	if p.sample.number == 0 || p.sample.index != o.Index || p.applied[o.Index] < p.sample.number {
+	if p.lagSample.seq == 0 || p.lagSample.index != o.Index || p.applied[o.Index] < p.lagSample.seq {
 		return
 	}
 
-	d := r.now.Mono - p.sample.at
-	p.sample = lagSample{}
+	d := r.now.Mono - p.lagSample.at
+	p.lagSample = lagSample{}
 	p.lag.Count++
 	p.lag.Sum += d
 	p.lag.Last = d

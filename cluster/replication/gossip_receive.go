@@ -76,7 +76,7 @@ func (s *signer) find(d *Datagram) (int, bool) {
 // or belongs to another node.
 func (r *Replica) needsDatagram(d *Datagram) bool {
 	o := r.origins.byID[d.origin]
-	return o != nil && o.Node == d.node && d.last() > o.applied
+	return o != nil && o.Node == d.node && d.lastSeq() > o.applied
 }
 
 // announceSigner sends our signing key to a node that has just connected. It also forgets that node's previous key,
@@ -154,14 +154,14 @@ func (r *Replica) mergeBuffered(s *signer, o *origin) {
 	whole := 0 // length of the prefix of records that consists of complete writes
 	for _, d := range s.buffered {
 		next := o.applied + 1 + uint64(len(records)/RecordSize)
-		if d.origin != o.ID || d.first > next || d.last() < next {
+		if d.origin != o.ID || d.firstSeq > next || d.lastSeq() < next {
 			continue
 		}
-		if err := r.defineMissing(d); err != nil {
+		if err := r.addMissingDefinitions(d); err != nil {
 			break
 		}
-		records = append(records, d.records[(next-d.first)*RecordSize:]...)
-		if d.final {
+		records = append(records, d.records[(next-d.firstSeq)*RecordSize:]...)
+		if d.endsWrite {
 			whole = len(records)
 		}
 	}
@@ -173,9 +173,10 @@ func (r *Replica) mergeBuffered(s *signer, o *origin) {
 	}
 }
 
-// defineMissing stores the definitions (schemas) in d, but only if one of its records needs an unknown one. Storing
-// them with every datagram would use up the sender's rate limit for definitions, which also applies to its session.
-func (r *Replica) defineMissing(d *Datagram) error {
+// addMissingDefinitions stores the definitions (schemas) in d, but only if one of its records needs an unknown one.
+// Storing them with every datagram would use up the sender's rate limit for definitions, which also applies to its
+// session.
+func (r *Replica) addMissingDefinitions(d *Datagram) error {
 	for record := range slices.Chunk(d.records, RecordSize) {
 		if r.store.Definition(r.cfg.DefinitionID((*Record)(record))) != nil {
 			continue

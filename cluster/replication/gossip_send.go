@@ -52,7 +52,7 @@ func (r *Replica) scheduleGossip(o *origin) {
 	}
 
 	rate := float64(busyRate)
-	if !r.pacing.acceptsBatched {
+	if !r.batching.acceptsBatched {
 		rate = stalledRate
 	}
 	allowed := g.limiter.take(1, busyBurst, rate, r.now.Mono)
@@ -111,7 +111,7 @@ func (r *Replica) confirmedByAll(o *origin) uint64 {
 // first datagram is filled with older records, back to floor+1. It returns nil if the new records need more than
 // maxRoundDatagrams or are no longer all in the log.
 func (r *Replica) packDatagrams(o *origin, floor, sent uint64) (list []*Datagram) {
-	for last := o.applied; last > sent; last = list[0].first - 1 {
+	for last := o.applied; last > sent; last = list[0].firstSeq - 1 {
 		d := r.packDatagram(o, floor, last)
 		if len(d.records) == 0 || len(list) == maxRoundDatagrams {
 			return nil
@@ -124,10 +124,10 @@ func (r *Replica) packDatagrams(o *origin, floor, sent uint64) (list []*Datagram
 // packDatagram returns one datagram with as many consecutive records of o as fit. They end at sequence number last, and
 // begin no earlier than floor+1.
 func (r *Replica) packDatagram(o *origin, floor, last uint64) *Datagram {
-	d := &Datagram{node: o.Node, origin: o.ID, first: last + 1, final: last == o.applied}
+	d := &Datagram{node: o.Node, origin: o.ID, firstSeq: last + 1, endsWrite: last == o.applied}
 	var defined []uint64
-	for room := maxDatagram - datagramOverhead - len(o.Node); d.first > floor+1; d.first-- {
-		record := o.readLog(d.first-1, 1)
+	for room := maxDatagramBytes - datagramOverhead - len(o.Node); d.firstSeq > floor+1; d.firstSeq-- {
+		record := o.readLog(d.firstSeq-1, 1)
 		var definition []byte
 		if id := r.cfg.DefinitionID((*Record)(record)); !slices.Contains(defined, id) {
 			defined = append(defined, id)

@@ -148,7 +148,7 @@ func TestGossipIsNeitherFreshnessNorAcknowledgement(t *testing.T) {
 func TestGossipMergesWholeWritesInOrder(t *testing.T) {
 	for seed := range uint64(20) {
 		rng := rand.New(rand.NewPCG(seed, 0))
-		p := newGossipPair(t, func(_ int, c *Config) { c.Name = strings.Repeat(c.Name, 1+rng.IntN(maxName)) })
+		p := newGossipPair(t, func(_ int, c *Config) { c.Name = strings.Repeat(c.Name, 1+rng.IntN(maxNameBytes)) })
 
 		// Make eight writes of random sizes. ends has the total number of records after each.
 		var signed [][]byte
@@ -462,7 +462,7 @@ func FuzzDatagram(f *testing.F) {
 
 		p := newGossipPair(t)
 		p.deliver(signed, signed)
-		if d.node != "a" || d.first != 1 || !d.final {
+		if d.node != "a" || d.firstSeq != 1 || !d.endsWrite {
 			p.wantRecords("not a whole first write of the signer", 0)
 		}
 	})

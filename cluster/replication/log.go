@@ -7,12 +7,12 @@ const chunkRecords = 512
 
 // chunk holds consecutive records of one origin.
 type chunk struct {
-	origin *origin
-	first  uint64 // sequence number of the first record in data
-	data   []byte
+	origin   *origin
+	firstSeq uint64 // sequence number of the first record in data
+	data     []byte
 }
 
-func (c *chunk) last() uint64 { return c.first + uint64(len(c.data)/RecordSize) - 1 }
+func (c *chunk) lastSeq() uint64 { return c.firstSeq + uint64(len(c.data)/RecordSize) - 1 }
 
 // memLog is the in-memory replication log: the latest records of all origins as they were written, including superseded
 // ones. When it is full, it evicts the oldest chunk. A peer that needs evicted records scans the store.
@@ -31,9 +31,9 @@ func (l *memLog) append(o *origin, first uint64, records []byte) {
 		if n := len(o.chunks); n > 0 {
 			c = o.chunks[n-1]
 		}
-		if c == nil || len(c.data) >= chunkRecords*RecordSize || c.last()+1 != first {
+		if c == nil || len(c.data) >= chunkRecords*RecordSize || c.lastSeq()+1 != first {
 			full := c != nil && len(c.data) >= chunkRecords*RecordSize
-			c = &chunk{origin: o, first: first}
+			c = &chunk{origin: o, firstSeq: first}
 			if full { // an origin that has filled one chunk will probably fill the next
 				c.data = make([]byte, 0, chunkRecords*RecordSize)
 			}
@@ -66,7 +66,7 @@ func (l *memLog) evict() {
 	l.bytes -= len(c.data)
 	o := c.origin
 	if len(o.chunks) > 0 && o.chunks[0] == c { // otherwise the origin has dropped the chunk already
-		o.logFloor = c.last()
+		o.logFloor = c.lastSeq()
 		o.chunks = o.chunks[1:]
 	}
 }
@@ -84,11 +84,11 @@ func (l *memLog) forget(o *origin) {
 
 // readLog returns up to limit logged records of o, starting at sequence number from, or none if from is not in the log.
 func (o *origin) readLog(from uint64, limit int) []byte {
-	i := sort.Search(len(o.chunks), func(i int) bool { return o.chunks[i].last() >= from })
-	if i == len(o.chunks) || o.chunks[i].first > from {
+	i := sort.Search(len(o.chunks), func(i int) bool { return o.chunks[i].lastSeq() >= from })
+	if i == len(o.chunks) || o.chunks[i].firstSeq > from {
 		return nil
 	}
 	c := o.chunks[i]
-	b := c.data[(from-c.first)*RecordSize:]
+	b := c.data[(from-c.firstSeq)*RecordSize:]
 	return b[:min(len(b), limit*RecordSize)]
 }

@@ -56,19 +56,19 @@ type origin struct {
 	logFloor uint64
 	chunks   []*chunk
 
-	maxDeadline  uint32 // latest known expiry time of its records, in Unix seconds
-	lastCompared uint64 // 1 + the value of applied when this node last began anti-entropy; 0: never
+	maxDeadline uint32 // latest known expiry time of its records, in Unix seconds
+	comparedSeq uint64 // 1 + the value of applied when this node last began anti-entropy; 0: never
 
-	lagging       bool   // the origin is in Replica.lagging
+	lagging       bool   // the origin is in Replica.laggingOrigins
 	progressAt    Now    // when this replica fell behind, or when applied last rose
 	pullPeer      PeerID // the peer that we have asked for the missing records; 0: none
-	askedAt       Now    // when that pull was sent, or last delivered records
+	pullActiveAt  Now    // when that pull was sent, or last delivered records
 	pullEnd       uint64 // the pull is complete when applied reaches this number
 	refusedAt     Now
 	refused       bool   // the store or a quota has refused a record, which must be pulled again
 	writerSession PeerID // session in which the origin's node last said that it is still writing it
 	claim         pendingClaim
-	awaited       awaitedNumbers
+	awaited       awaitedSeqs
 }
 
 func (o *origin) summary() originSummary { return originSummary{o.ID, o.Sealed, o.expires()} }
@@ -206,7 +206,7 @@ func (r *Replica) Seen(index uint32, second uint32) {
 func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 	ref := f.uintUpTo(1<<24 - 1)
 	in := Origin{ID: OriginID(f.fixed64()), Sealed: f.uintUpTo(MaxNumber), Expires: uint32(f.uintUpTo(1<<32 - 1))}
-	node := f.take(int(f.uintUpTo(maxName)))
+	node := f.take(int(f.uintUpTo(maxNameBytes)))
 	live := len(f.b) > 0 && f.flag() && p.name == string(node) && in.Sealed == 0 // older versions leave out this flag
 	if f.err != nil || ref == 0 || in.ID < lanes || len(node) == 0 {
 		return fmt.Errorf("%w: origin", ErrProtocol)
@@ -374,23 +374,23 @@ func (r *Replica) dropOrigin(o *origin) {
 	// Collect all slices of sequence numbers that are indexed by origin, to zero the origin's entry below.
 	numbers := [][]uint64{r.entryVersions}
 	if r.comparison != nil {
-		numbers = append(numbers, r.comparison.bounds)
+		numbers = append(numbers, r.comparison.maxSeqs)
 	}
-	if r.rounds.tree != nil {
-		numbers = append(numbers, r.rounds.tree.bounds)
+	if r.clientRounds.tree != nil {
+		numbers = append(numbers, r.clientRounds.tree.maxSeqs)
 	}
 	if r.servedTree != nil {
-		numbers = append(numbers, r.servedTree.bounds)
+		numbers = append(numbers, r.servedTree.maxSeqs)
 	}
 
 	for _, p := range r.sortedPeers {
 		numbers = append(numbers,
-			p.applied, p.durable, p.cursor, p.sentLogStart, p.logStart, p.catchUpTo, p.acksOwed, p.acksRequested)
+			p.applied, p.durable, p.pushedUpTo, p.sentLogStart, p.logStart, p.catchUpTo, p.acksOwed, p.acksRequested)
 		for i := range p.probes {
 			numbers = append(numbers, p.probes[i].vector)
 		}
-		if p.scan != nil {
-			numbers = append(numbers, p.scan.peerVector)
+		if p.servedScan != nil {
+			numbers = append(numbers, p.servedScan.peerVector)
 		}
 		for ref, index := range p.localIndex {
 			if index == o.Index {

@@ -19,9 +19,9 @@ const (
 	// partition. A stall makes this replica ask for unbatched version vectors, which add load. So the timeout must be
 	// longer than the delays of a node that is merely busy.
 	stallTimeout = 150 * time.Millisecond
-	// relayDuration is how long a node asks for unbatched version vectors after a session has failed to deliver
+	// unbatchedDuration is how long a node asks for unbatched version vectors after a session has failed to deliver
 	// records. They tell it quickly what to pull from other peers.
-	relayDuration = 5 * time.Second
+	unbatchedDuration = 5 * time.Second
 )
 
 // SetMembers is the event that reports how many nodes are alive, including this one. A replica that lacks a session
@@ -31,41 +31,42 @@ type SetMembers struct{ Count int }
 
 func (SetMembers) event() {}
 
-// pacing is the state of the batching of version vectors. It says when this replica sends its own changes, and whether
-// it lets its peers batch theirs.
-type pacing struct {
+// vectorBatching is the state of the batching of version vectors. It says when this replica sends its own changes, and
+// whether it lets its peers batch theirs.
+type vectorBatching struct {
 	members         int           // number of live nodes: see [SetMembers]
-	relayUntil      time.Duration // until this time, peers are asked not to batch their vectors
+	unbatchedUntil  time.Duration // until this time, peers are asked not to batch their vectors
 	acceptsBatched  bool          // batched vectors suffice: there is a working session with every member
-	releasedVersion uint64        // vector changes up to this Replica.version are no longer held back
+	releasedVersion uint64        // vector changes up to this Replica.changeCount are no longer held back
 	releaseAt       time.Duration // when the next changes are released; 0: none are pending
 }
 
-// peerPace is the state of the batching of version vectors in one session.
-type peerPace struct {
-	supported       bool // the peer has sent a framePace, which older releases never do
-	acceptsBatched  bool // the peer accepts batched vectors
-	sent, sentValue bool // whether we have sent a framePace, and its value
-	unackedRecords  int  // records that the peer has sent since it last got a vector
+// peerBatching is the state of the batching of version vectors in one session.
+type peerBatching struct {
+	supported          bool // the peer has sent a framePace, which older releases never do
+	acceptsBatched     bool // the peer accepts batched vectors
+	modeSent, sentMode bool // whether we have sent a framePace, and its value
+	unackedRecords     int  // records that the peer has sent since it last got a vector
 }
 
 // markChangedNow is like markChanged, but ends the batching delay: this and all earlier changes of the version vector
 // become due for sending.
 func (r *Replica) markChangedNow(o *origin) {
 	r.markChanged(o)
-	r.pacing.releasedVersion = r.version
-	r.pacing.releaseAt = 0
+	r.batching.releasedVersion = r.changeCount
+	r.batching.releaseAt = 0
 }
 
-// runPace releases batched version vector changes when they are due, and wakes the peers that are owed a vector.
-func (r *Replica) runPace() {
-	c := &r.pacing
+// releaseDueVectors releases batched version vector changes when they are due, and wakes the peers that are owed a
+// vector.
+func (r *Replica) releaseDueVectors() {
+	c := &r.batching
 	switch {
-	case c.releasedVersion == r.version:
+	case c.releasedVersion == r.changeCount:
 	case c.releaseAt == 0: // the jitter keeps the nodes from sending at the same moment
 		c.releaseAt = r.now.Mono + maxVectorDelay - time.Duration(r.cfg.Random()%uint64(maxVectorDelay/5))
 	case r.now.Mono >= c.releaseAt:
-		c.releasedVersion = r.version
+		c.releasedVersion = r.changeCount
 		c.releaseAt = 0
 	}
 
@@ -79,10 +80,11 @@ func (r *Replica) runPace() {
 			}
 		}
 	}
-	c.acceptsBatched = nodes >= c.members && r.now.Mono >= c.relayUntil
+	c.acceptsBatched = nodes >= c.members && r.now.Mono >= c.unbatchedUntil
 
 	for _, p := range r.sortedPeers {
-		if p.gotHello && (r.owesPace(p) || r.owesVector(p) && r.now.Mono >= p.vectorSentAt+r.vectorEvery(p)) {
+		if p.gotHello &&
+			(r.owesBatchingMode(p) || r.owesVector(p) && r.now.Mono >= p.vectorSentAt+r.vectorInterval(p)) {
 			r.wake(p)
 		}
 	}
@@ -97,21 +99,21 @@ func (p *peer) stallsAt() (_ time.Duration, ok bool) {
 	return p.probes[i].sentAt + stallTimeout + 2*p.rtt, true
 }
 
-// wantPromptVectors makes this replica ask its peers not to batch their version vectors for relayDuration, so that it
-// soon learns which records to pull.
-func (r *Replica) wantPromptVectors() { r.pacing.relayUntil = r.now.Mono + relayDuration }
+// wantPromptVectors makes this replica ask its peers not to batch their version vectors for unbatchedDuration, so that
+// it soon learns which records to pull.
+func (r *Replica) wantPromptVectors() { r.batching.unbatchedUntil = r.now.Mono + unbatchedDuration }
 
-// owesVector reports whether the peer is due a version vector, to be sent as soon as vectorEvery allows.
+// owesVector reports whether the peer is due a version vector, to be sent as soon as vectorInterval allows.
 func (r *Replica) owesVector(p *peer) bool {
-	if r.cfg.Client || p.pace.acceptsBatched {
-		return p.sentVersion < r.pacing.releasedVersion
+	if r.cfg.Client || p.batching.acceptsBatched {
+		return p.sentVersion < r.batching.releasedVersion
 	}
-	return p.sentVersion < r.version
+	return p.sentVersion < r.changeCount
 }
 
-// vectorEvery returns the minimum interval between version vectors to a peer. A client needs them less often, because
-// pushed records and probe answers also show it how far this replica is.
-func (r *Replica) vectorEvery(p *peer) time.Duration {
+// vectorInterval returns the minimum interval between version vectors to a peer. A client needs them less often,
+// because pushed records and probe answers also show it how far this replica is.
+func (r *Replica) vectorInterval(p *peer) time.Duration {
 	if p.client {
 		return r.cfg.ProbeEvery
 	}
@@ -127,30 +129,30 @@ func (r *Replica) sendVectorNow(p *peer) {
 // countReceived counts records received from a peer, and acknowledges them with a version vector well before the peer's
 // flow-control window is full.
 func (r *Replica) countReceived(p *peer, records int) {
-	p.pace.unackedRecords += records
-	if p.pace.unackedRecords >= r.cfg.Window/8 {
+	p.batching.unackedRecords += records
+	if p.batching.unackedRecords >= r.cfg.Window/8 {
 		r.sendVectorNow(p)
 	}
 }
 
-// owesPace reports whether the peer has yet to be told if this replica currently accepts batched vectors.
-func (r *Replica) owesPace(p *peer) bool {
-	return !r.cfg.Client && !p.client && (!p.pace.sent || p.pace.sentValue != r.pacing.acceptsBatched)
+// owesBatchingMode reports whether the peer has yet to be told if this replica currently accepts batched vectors.
+func (r *Replica) owesBatchingMode(p *peer) bool {
+	return !r.cfg.Client && !p.client && (!p.batching.modeSent || p.batching.sentMode != r.batching.acceptsBatched)
 }
 
-func (r *Replica) fillPace(w *writer, p *peer) {
-	if r.owesPace(p) {
-		p.pace.sent = true
-		p.pace.sentValue = r.pacing.acceptsBatched
+func (r *Replica) fillBatchingMode(w *writer, p *peer) {
+	if r.owesBatchingMode(p) {
+		p.batching.modeSent = true
+		p.batching.sentMode = r.batching.acceptsBatched
 		w.beginFrame(framePace)
-		w.flag(r.pacing.acceptsBatched)
+		w.flag(r.batching.acceptsBatched)
 		w.endFrame()
 	}
 }
 
-func (r *Replica) receivePace(p *peer, f *reader) {
+func (r *Replica) receiveBatchingMode(p *peer, f *reader) {
 	if batched := f.flag(); f.err == nil && !p.client {
-		p.pace.supported = true
-		p.pace.acceptsBatched = batched
+		p.batching.supported = true
+		p.batching.acceptsBatched = batched
 	}
 }

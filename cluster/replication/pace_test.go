@@ -390,7 +390,7 @@ func TestSlightlyLateRecordCausesNoTraffic(t *testing.T) {
 	f.deliverAll()
 
 	// Node 1 sends its vector to node 2.
-	asked := f.replicas[2].peers[1].probeID
+	asked := f.replicas[2].peers[1].lastRequestID
 	f.replicas[1].sendVectorNow(f.replicas[1].peers[3])
 	f.step(2, Received{2, f.replicas[1].Fill(f.now, 3, nil)})
 	f.run(claimCheckDelay - time.Millisecond)
@@ -401,9 +401,9 @@ func TestSlightlyLateRecordCausesNoTraffic(t *testing.T) {
 	// The record arrives.
 	f.step(2, Received{1, late})
 	f.run(maxVectorDelay)
-	if r := f.replicas[2]; r.peers[1].probeID != asked || r.Stats().Pulls != 0 || !r.pacing.acceptsBatched {
+	if r := f.replicas[2]; r.peers[1].lastRequestID != asked || r.Stats().Pulls != 0 || !r.batching.acceptsBatched {
 		t.Errorf("node 2 sent %d probes and %d pulls, accepts batched vectors: %v; want 0, 0, true",
-			r.peers[1].probeID-asked, r.Stats().Pulls, r.pacing.acceptsBatched)
+			r.peers[1].lastRequestID-asked, r.Stats().Pulls, r.batching.acceptsBatched)
 	}
 }
 

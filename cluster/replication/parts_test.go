@@ -167,7 +167,7 @@ func (x *partitionCase) run(t *testing.T, mutant string) error {
 				m.now.Mono += claimCheckDelay
 				m.step(second, Tick{})
 				o := m.replicas[second].origins.byID[m.replicas[i].ownOrigins[Urgent].ID]
-				if o.claim.peer != PeerID(first+1) || o.claim.probe == 0 {
+				if o.claim.peer != PeerID(first+1) || o.claim.probeID == 0 {
 					t.Fatalf("%s has the pending claim %+v, want one of %s with a probe",
 						m.replicas[second].cfg.Name, o.claim, m.replicas[first].cfg.Name)
 				}

@@ -28,44 +28,44 @@ type peer struct {
 	// that it has not written so many records.
 	applied []uint64
 	durable []uint64
-	// cursor is, by index, the sequence number after which pushing continues. It runs ahead of applied by the records
-	// in flight. It never moves back: a peer that has missed a record pulls it.
-	cursor []uint64
+	// pushedUpTo is, by index, the sequence number after which pushing continues. It runs ahead of applied by the
+	// records in flight. It never moves back: a peer that has missed a record pulls it.
+	pushedUpTo []uint64
 
 	pulled          []bool          // by index: we have pulled this origin from the peer
 	sentLogStart    []uint64        // by index: first sequence number in our log, as last sent to the peer
 	logStart        []uint64        // by index: first sequence number in the peer's log, as it told us
 	sentOrigins     []originSummary // by index: the origin's state as last sent
 	sentDefinitions map[uint64]bool // ids of the definitions sent in this session
-	pushVersion     uint64          // for a client: the Replica.version up to which pushQueue is current
+	pushVersion     uint64          // for a client: the Replica.changeCount up to which pushQueue is current
 	pushQueue       []uint32        // for a client: origins that may have more records to send
 
 	originFrames   []byte        // encoded origin definitions, which go first in the next message
 	sendQueue      []byte        // small frames that wait for the next message
 	pulls          []pullRequest // the peer's unfinished requests for records; at most one per origin
-	woken          bool          // the host will call Fill again without another wake-up
+	fillPending    bool          // the host will call Fill again without another wake-up
 	probesToAnswer []uint64      // ids of probes to answer after the next version vector
 	queuedControls int           // number of queued control messages
 	vectorDue      bool          // the version vector, or the rest of it, must be sent at once
 	vectorSentAt   time.Duration // when the peer was last sent the version vector
-	sentVersion    uint64        // Replica.version when the peer was last sent the version vector
+	sentVersion    uint64        // Replica.changeCount when the peer was last sent the version vector
 
-	pace          peerPace
+	batching      peerBatching
 	acksOwed      []uint64      // by index: sequence number that the peer has asked us to fsync
 	acksRequested []uint64      // by index: sequence number that we have asked the peer to fsync
 	confirmedAt   time.Duration // when the peer last acknowledged records that we waited for
 	slowUntil     time.Duration // the peer was slow, so fsync requests prefer other voters until this time
 
-	votersHash  uint64 // hash of the peer's voter configuration
-	sentHash    uint64 // hash of our voter configuration, as last sent
-	isVoter     bool   // the peer votes under its configuration
-	sentIsVoter bool   // whether we vote, as last sent
-	voters      Voters // the peer's full voter list; only a client stores it
+	votersHash     uint64 // hash of the peer's voter configuration
+	sentVotersHash uint64 // hash of our voter configuration, as last sent
+	isVoter        bool   // the peer votes under its configuration
+	sentIsVoter    bool   // whether we vote, as last sent
+	voters         Voters // the peer's full voter list; only a client stores it
 
-	sentKeys     uint64 // Replica.keysVersion as last sent
-	supportsKeys bool   // the peer understands frameKeys
+	sentKeysVersion uint64 // Replica.keysVersion as last sent
+	supportsKeys    bool   // the peer understands frameKeys
 
-	backlog bool // the last message from the peer was full, so more is likely to follow
+	hasBacklog bool // the last message from the peer was full, so more is likely to follow
 	// drainedAt is a time at which the peer had nothing more to send us. It is when we sent the latest probe that the
 	// peer answered in a message with room to spare.
 	drainedAt time.Duration
@@ -79,17 +79,17 @@ type peer struct {
 	catchUpTo      []uint64
 	catchUpHash    uint64
 	caughtUpHash   uint64        // hash of the configuration for which CaughtUp was last emitted
-	probeID        uint64        // last id given to a probe, scan or comparison
+	lastRequestID  uint64        // last id given to a probe, scan or comparison
 	lastAnswerID   uint64        // id of the last probe that the peer has answered
-	probeAt        time.Duration // when the last probe was sent
+	probeSentAt    time.Duration // when the last probe was sent
 	tooManyOrigins bool          // the peer has named more origins of one node than the quota allows
 	compareAt      time.Duration // on a node: when we last began anti-entropy; on a client: when to ask for it
 	round          roundState
-	sample         lagSample
-	sampleAt       time.Duration // earliest time of the next lag sample
+	lagSample      lagSample
+	nextSampleAt   time.Duration // earliest time of the next lag sample
 
-	scan            *servedScan   // scan that this replica sends to the peer
-	part            *scanPart     // key range that the peer is sending for our scan
+	servedScan      *servedScan   // scan that this replica sends to the peer
+	scanPart        *scanPart     // key range that the peer is sending for our scan
 	scanSent        uint64        // records that we have sent in the scan that we serve
 	scanAcked       uint64        // how many of them the peer has acknowledged
 	scanReceived    uint64        // records that we have received in the scan that the peer serves
@@ -104,7 +104,7 @@ type peer struct {
 	expiryClock    int64
 	expiryClockAt  time.Duration
 	hasRTT         bool   // the round-trip time and the clock offset have been measured
-	records        uint64 // number of records that the peer holds
+	recordCount    uint64 // number of records that the peer holds
 	hasRecordCount bool   // the peer has reported its record count
 	lag            Lag
 }
@@ -114,7 +114,8 @@ func (r *Replica) connect(e Connected) {
 		return
 	}
 
-	// vectorSentAt and probeAt lie in the past, so that the first version vector and the first probe are due at once.
+	// vectorSentAt and probeSentAt lie in the past, so that the first version vector and the first probe are due at
+	// once.
 	p := &peer{
 		id:              e.Peer,
 		name:            e.Name,
@@ -122,7 +123,7 @@ func (r *Replica) connect(e Connected) {
 		client:          e.Client,
 		sentDefinitions: make(map[uint64]bool),
 		vectorSentAt:    -time.Hour,
-		probeAt:         -time.Hour,
+		probeSentAt:     -time.Hour,
 	}
 	r.peers[p.id] = p
 	i, _ := slices.BinarySearchFunc(r.sortedPeers, p.id, func(p *peer, id PeerID) int { return cmp.Compare(p.id, id) })
@@ -139,11 +140,11 @@ func (r *Replica) disconnect(id PeerID) {
 	delete(r.peers, id)
 	r.sortedPeers = slices.DeleteFunc(r.sortedPeers, func(q *peer) bool { return q == p })
 
-	if p.scan != nil {
+	if p.servedScan != nil {
 		r.servedScans--
 	}
-	if p.part != nil {
-		r.releasePart(p.part)
+	if p.scanPart != nil {
+		r.releaseScanPart(p.scanPart)
 	}
 	if r.comparison != nil && r.comparison.peer == p {
 		r.comparison = nil
@@ -161,8 +162,8 @@ func (r *Replica) disconnect(id PeerID) {
 
 // wake asks the host to call Fill for the peer.
 func (r *Replica) wake(p *peer) {
-	if !p.woken {
-		p.woken = true
+	if !p.fillPending {
+		p.fillPending = true
 		r.out.Wake = append(r.out.Wake, p.id)
 	}
 }
@@ -200,8 +201,8 @@ func (r *Replica) queueFrame(p *peer, t frameType, fn func(*writer)) {
 	r.wake(p)
 }
 
-// queueNumbers is queueFrame for a frame that consists of uvarints.
-func (r *Replica) queueNumbers(p *peer, t frameType, numbers ...uint64) {
+// queueUintFrame is queueFrame for a frame that consists of uvarints.
+func (r *Replica) queueUintFrame(p *peer, t frameType, numbers ...uint64) {
 	r.queueFrame(p, t, func(w *writer) {
 		for _, n := range numbers {
 			w.uint(n)

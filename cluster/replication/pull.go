@@ -10,15 +10,15 @@ type pullRequest struct {
 	next, to uint64 // first and last sequence number still to be sent
 }
 
-// noteAvailable notes that some peer holds the records of o up to number. If this replica has fewer, it queues o for a
-// pull.
-func (r *Replica) noteAvailable(o *origin, number uint64) {
+// markLaggingIfBehind notes that some peer holds the records of o up to number. If this replica has fewer, it queues o
+// for a pull.
+func (r *Replica) markLaggingIfBehind(o *origin, number uint64) {
 	if number <= o.applied || o.lagging {
 		return
 	}
 	o.lagging = true
 	o.progressAt = r.now
-	r.lagging = append(r.lagging, o)
+	r.laggingOrigins = append(r.laggingOrigins, o)
 }
 
 // receivePull queues the records that a peer requests, or tells it that the log no longer has them.
@@ -64,7 +64,7 @@ func (r *Replica) receiveLogFloor(p *peer, f *reader) {
 		o.pullPeer = 0
 	}
 	p.applied = raiseEntry(p.applied, o.Index, floor)
-	r.noteAvailable(o, floor)
+	r.markLaggingIfBehind(o, floor)
 }
 
 // logFloor writes a frameLogFloor, which tells the peer that records of o up to o.logFloor are gone from this replica's
@@ -78,24 +78,24 @@ func (w *writer) logFloor(o *origin) {
 
 // pullMissing requests records from peers for every origin in which this replica is behind.
 func (r *Replica) pullMissing() {
-	if len(r.lagging) == 0 || r.without("no-pull") {
+	if len(r.laggingOrigins) == 0 || r.without("no-pull") {
 		return
 	}
 
-	kept := r.lagging[:0]
-	for _, o := range r.lagging {
-		o.lagging = r.pullOrigin(o)
+	kept := r.laggingOrigins[:0]
+	for _, o := range r.laggingOrigins {
+		o.lagging = r.fetchMissingRecords(o)
 		if o.lagging {
 			kept = append(kept, o)
 		}
 	}
-	clear(r.lagging[len(kept):])
-	r.lagging = kept
+	clear(r.laggingOrigins[len(kept):])
+	r.laggingOrigins = kept
 }
 
-// pullOrigin requests the missing records of o, by pull or by scan, if that is due. It reports whether a peer may still
-// have more.
-func (r *Replica) pullOrigin(o *origin) bool {
+// fetchMissingRecords requests the missing records of o, by pull or by scan, if that is due. It reports whether a peer
+// may still have more.
+func (r *Replica) fetchMissingRecords(o *origin) bool {
 	if r.origins.get(o.Index) != o {
 		return false
 	}
@@ -143,7 +143,7 @@ func (r *Replica) pullOrigin(o *origin) bool {
 	case gap <= smallGapRecords && !writerHasThem:
 		wait = 0
 	}
-	pending := o.pullPeer != 0 && r.now.Mono < o.askedAt.Mono+pullTimeout
+	pending := o.pullPeer != 0 && r.now.Mono < o.pullActiveAt.Mono+pullTimeout
 	// A peer that claims to have the records in its log but sends none must not block a scan from other peers.
 	ignored := o.pullPeer != 0 && !pending && !o.refused && r.now.Mono >= o.progressAt.Mono+scanAfterPulling
 
@@ -161,7 +161,7 @@ func (r *Replica) pullOrigin(o *origin) bool {
 	default:
 		claim, _ := r.verifiedClaim(best, o)
 		o.pullPeer = best.id
-		o.askedAt = r.now
+		o.pullActiveAt = r.now
 		o.pullEnd = claim
 		best.pulled = grow(best.pulled, o.Index)
 		best.pulled[o.Index] = true
@@ -171,7 +171,7 @@ func (r *Replica) pullOrigin(o *origin) bool {
 			r.wantPromptVectors()
 		}
 		r.queueOrigin(best, o)
-		r.queueNumbers(best, framePull, uint64(o.Index), o.applied+1)
+		r.queueUintFrame(best, framePull, uint64(o.Index), o.applied+1)
 	}
 	return true
 }
@@ -185,7 +185,7 @@ func (r *Replica) awaitsPush(p *peer, o *origin) bool {
 	if r.now.Mono < o.progressAt.Mono+pullTimeout || r.scan != nil && !r.caughtUp {
 		return true
 	}
-	if p.drainedAt > max(o.progressAt.Mono, o.askedAt.Mono) {
+	if p.drainedAt > max(o.progressAt.Mono, o.pullActiveAt.Mono) {
 		return false
 	}
 

@@ -154,7 +154,7 @@ func TestClientPullsWhatIsNotPushed(t *testing.T) {
 
 	// Move the node's cursor past a record, as if it had sent it.
 	l.write(lost, 1)
-	l.node.peers[1].cursor[lost.Index]++
+	l.node.peers[1].pushedUpTo[lost.Index]++
 	l.node.sendVectorNow(l.node.peers[1])
 
 	// Fill the client's list with probes that will never complete.
@@ -186,7 +186,7 @@ func TestPullDuringFirstScanIsNotPushedToo(t *testing.T) {
 	// Send the pull as such a client would.
 	node, o := l.client.peers[1], l.client.origins.byID[current.ID]
 	l.client.queueOrigin(node, o)
-	l.client.queueNumbers(node, framePull, uint64(o.Index), 1)
+	l.client.queueUintFrame(node, framePull, uint64(o.Index), 1)
 	l.runUntilCaughtUp(time.Minute)
 	for range 100 {
 		l.tick()

@@ -36,11 +36,11 @@ type quotaUsage struct {
 	lastCount int // live records at the last recount
 	// records is an upper bound on the node's live records. Every record that changes the store increments it, and only
 	// a recount lowers it.
-	records     int
-	refusals    uint64      // number of refusals for exceeding a quota
-	rate        tokenBucket // limits the records per second
-	definitions tokenBucket
-	fences      tokenBucket
+	records         int
+	refusals        uint64      // number of refusals for exceeding a quota
+	recordLimit     tokenBucket // limits the records per second
+	definitionLimit tokenBucket
+	fenceLimit      tokenBucket
 }
 
 // tokenBucket is a rate limiter that allows bursts.
@@ -94,17 +94,17 @@ func (r *Replica) checkQuota(m *quotaUsage, node string, direct bool) error {
 	}
 
 	// The count may include expired records, so a recount may make room for the next attempt.
-	if r.now.Mono >= r.countedAt+recountEvery || r.countedAt == 0 {
+	if r.now.Mono >= r.recountedAt+recountEvery || r.recountedAt == 0 {
 		r.startRecount()
 	}
 	m.refusals++
 	return fmt.Errorf("%w: %s, limit %d records", ErrQuota, node, limit)
 }
 
-// checkRate charges n records to the node's rate limit, and returns an error if that is exhausted.
-func (r *Replica) checkRate(m *quotaUsage, node string, n int) error {
+// chargeRateLimit charges n records to the node's rate limit, and returns an error if that is exhausted.
+func (r *Replica) chargeRateLimit(m *quotaUsage, node string, n int) error {
 	rate := float64(r.cfg.NodeRate)
-	if !r.enforcesQuotas() || m.rate.take(float64(n), rate*rateBurstSeconds, rate, r.now.Mono) {
+	if !r.enforcesQuotas() || m.recordLimit.take(float64(n), rate*rateBurstSeconds, rate, r.now.Mono) {
 		return nil
 	}
 	m.refusals++
@@ -121,19 +121,19 @@ type recountState struct {
 // startRecount starts an incremental pass over the store, which removes expired and superseded records from the quota
 // usage.
 func (r *Replica) startRecount() {
-	if r.recounting == nil {
-		r.countedAt = r.now.Mono
-		r.recounting = &recountState{byOrigin: make([]int, len(r.origins.byIndex)), startCounts: make(map[string]int)}
+	if r.recount == nil {
+		r.recountedAt = r.now.Mono
+		r.recount = &recountState{byOrigin: make([]int, len(r.origins.byIndex)), startCounts: make(map[string]int)}
 		for node, m := range r.usageByNode {
-			r.recounting.startCounts[node] = m.records
+			r.recount.startCounts[node] = m.records
 		}
 	}
 }
 
-// recountEarly starts a recount of the live records before any node reaches its quota. The running counts include
+// recountIfNearQuota starts a recount of the live records before any node reaches its quota. The running counts include
 // overwritten and expired records, which must not cause refusals. A recount starts when a node has used half of the
 // room that it had at the last count, or while this node is at 80 % of its own quota or above.
-func (r *Replica) recountEarly() {
+func (r *Replica) recountIfNearQuota() {
 	if r.now.Mono < r.usageCheckAt || !r.enforcesQuotas() {
 		return
 	}
@@ -149,7 +149,7 @@ func (r *Replica) recountEarly() {
 
 // continueRecount continues a recount, and corrects the quota usage when it is complete.
 func (r *Replica) continueRecount() {
-	c := r.recounting
+	c := r.recount
 	if c == nil {
 		return
 	}
@@ -164,8 +164,8 @@ func (r *Replica) continueRecount() {
 		return
 	}
 
-	r.recounting = nil
-	r.countedAt = r.now.Mono
+	r.recount = nil
+	r.recountedAt = r.now.Mono
 	exact := make(map[string]int)
 	for i, n := range c.byOrigin {
 		if o := r.origins.get(uint32(i)); o != nil {
@@ -287,21 +287,21 @@ func (r *Replica) verifiedClaim(p *peer, o *origin) (number uint64, waits bool) 
 		if q != nil && (entryAt(q.applied, o.Index) > max(written, o.applied) || r.without("stale-doubts")) {
 			return written, true
 		}
-		*claim = pendingClaim{peer: p.id, number: number, at: r.now.Mono}
+		*claim = pendingClaim{peer: p.id, seq: number, at: r.now.Mono}
 		return written, true
 	}
 
 	switch {
-	case claim.probe == 0 && written < claim.number: // the writer has not been probed yet
+	case claim.probeID == 0 && written < claim.seq: // the writer has not been probed yet
 		if r.now.Mono >= claim.at+claimCheckDelay {
 			claim.at = r.now.Mono
-			claim.probe = source.probeID + 1
+			claim.probeID = source.lastRequestID + 1
 			r.maybeProbe(source, 0)
 		}
 		return written, true
-	case source.lastAnswerID < claim.probe: // the writer has not answered yet
+	case source.lastAnswerID < claim.probeID: // the writer has not answered yet
 		return written, true
-	case written < claim.number: // the writer has refuted the claim
+	case written < claim.seq: // the writer has refuted the claim
 		*claim = pendingClaim{}
 		r.stats.Impostors++
 		p.applied[o.Index] = written
@@ -322,15 +322,15 @@ func (r *Replica) verifiedClaim(p *peer, o *origin) (number uint64, waits bool) 
 // writerTimedOut reports whether the writer of o was probed about a peer's claim and its answer is overdue.
 func (r *Replica) writerTimedOut(o *origin, owner *peer) bool {
 	d := &o.claim
-	return d.peer != 0 && owner.lastAnswerID < d.probe &&
+	return d.peer != 0 && owner.lastAnswerID < d.probeID &&
 		r.now.Mono > d.at+min(claimCheckTimeout, r.cfg.PullAfter/4+2*owner.rtt)
 }
 
 // pendingClaim is a peer's unverified claim to hold more records of an origin than the origin's writer says it has
 // written.
 type pendingClaim struct {
-	peer   PeerID
-	number uint64        // the sequence number that the peer claims
-	at     time.Duration // when the claim was noticed, or the writer was probed
-	probe  uint64        // id of the probe to the writer; 0: not sent yet
+	peer    PeerID
+	seq     uint64        // the sequence number that the peer claims
+	at      time.Duration // when the claim was noticed, or the writer was probed
+	probeID uint64        // id of the probe to the writer; 0: not sent yet
 }

@@ -37,8 +37,8 @@ type peerReads struct {
 // Reads returns the number of the latest read that has begun, and the number up to which all reads are complete.
 func (r *Replica) Reads() (begun, done uint64) { return r.reads.begun, r.reads.done }
 
-// runReads probes the voters for pending quorum reads, and completes the reads that a majority has answered.
-func (r *Replica) runReads() {
+// runQuorumReads probes the voters for pending quorum reads, and completes the reads that a majority has answered.
+func (r *Replica) runQuorumReads() {
 	if r.reads.done == r.reads.begun {
 		return
 	}
@@ -61,7 +61,7 @@ func (r *Replica) runReads() {
 	}
 	if majority := r.voters.Majority(); majority > 0 && len(answered) >= majority {
 		slices.Sort(answered)
-		r.endReads(answered[len(answered)-majority])
+		r.completeReads(answered[len(answered)-majority])
 	}
 
 	// Notify the clients whose reads are complete, and probe the voters for the remaining reads.
@@ -69,17 +69,17 @@ func (r *Replica) runReads() {
 		switch {
 		case !p.gotHello:
 		case p.client:
-			if r.owesRead(p) {
+			if r.owesReadReply(p) {
 				r.wake(p)
 			}
-		case p.reads.requested < r.reads.begun && r.reads.done < r.reads.begun && p.lastAnswerID == p.probeID &&
+		case p.reads.requested < r.reads.begun && r.reads.done < r.reads.begun && p.lastAnswerID == p.lastRequestID &&
 			slices.Contains(r.voters.Names, p.name):
 			r.maybeProbe(p, 0)
 		}
 	}
 }
 
-func (r *Replica) endReads(upTo uint64) {
+func (r *Replica) completeReads(upTo uint64) {
 	if upTo > r.reads.done {
 		r.reads.done = upTo
 		r.out.Reads = true
@@ -90,15 +90,15 @@ func (r *Replica) endReads(upTo uint64) {
 func (r *Replica) runClientRead(p *peer) {
 	s := &p.reads
 	if s.completed > r.reads.done && !p.tooManyOrigins && r.coversVector(s.vector) {
-		r.endReads(s.completed)
+		r.completeReads(s.completed)
 	}
 	if p.gotHello && p.votersHash == r.voters.Hash && s.requested <= r.reads.done && r.reads.done < r.reads.begun {
 		s.requested = r.reads.begun
-		r.queueNumbers(p, frameWantRead, s.requested)
+		r.queueUintFrame(p, frameWantRead, s.requested)
 	}
 }
 
-func (r *Replica) receiveWantRead(p *peer, f *reader) {
+func (r *Replica) receiveReadRequest(p *peer, f *reader) {
 	if theirs := f.uint(); f.err == nil && p.client && !r.cfg.Client {
 		r.reads.begun++
 		p.reads.clientRead = theirs
@@ -106,14 +106,14 @@ func (r *Replica) receiveWantRead(p *peer, f *reader) {
 	}
 }
 
-// owesRead reports whether the read that a client waits for is complete here.
-func (r *Replica) owesRead(p *peer) bool {
+// owesReadReply reports whether the read that a client waits for is complete here.
+func (r *Replica) owesReadReply(p *peer) bool {
 	return p.reads.localRead != 0 && p.reads.localRead <= r.reads.done
 }
 
-// fillRead tells a client that its quorum read is complete on this node. The version vector must precede it.
-func (r *Replica) fillRead(w *writer, p *peer) {
-	if r.owesRead(p) {
+// fillReadReply tells a client that its quorum read is complete on this node. The version vector must precede it.
+func (r *Replica) fillReadReply(w *writer, p *peer) {
+	if r.owesReadReply(p) {
 		w.beginFrame(frameRead)
 		w.uint(p.reads.clientRead)
 		w.endFrame()
@@ -121,8 +121,9 @@ func (r *Replica) fillRead(w *writer, p *peer) {
 	}
 }
 
-// receiveRead notes on a client that its node has completed a quorum read, and which records the client must wait for.
-func (r *Replica) receiveRead(p *peer, f *reader) {
+// receiveReadReply notes on a client that its node has completed a quorum read, and which records the client must wait
+// for.
+func (r *Replica) receiveReadReply(p *peer, f *reader) {
 	s := &p.reads
 	completed := f.uint()
 	switch {

@@ -15,7 +15,7 @@ func (m *mesh) readsComplete(i int) bool {
 func TestConcurrentReadsShareProbe(t *testing.T) {
 	m := newMesh(t, 3, "")
 	m.exchange(20 * time.Millisecond)
-	asked := m.replicas[0].peers[2].probeID
+	asked := m.replicas[0].peers[2].lastRequestID
 
 	// Node a begins a read. The answer of b is held back.
 	m.step(0, BeginRead{})
@@ -47,7 +47,7 @@ func TestConcurrentReadsShareProbe(t *testing.T) {
 	if _, _, held := m.store[0].Held(&late, m.now); !held || !m.readsComplete(0) {
 		t.Fatalf("record held: %t, reads complete: %t; want both", held, m.readsComplete(0))
 	}
-	if probes := m.replicas[0].peers[2].probeID - asked; probes != 2 {
+	if probes := m.replicas[0].peers[2].lastRequestID - asked; probes != 2 {
 		t.Errorf("a sent b %d probes for 101 reads, want 2", probes)
 	}
 }

@@ -15,7 +15,7 @@ func (r *Replica) receive(p *peer, message []byte) error {
 	if p.signer != nil {
 		p.signer.lastMessageAt = r.now.Mono
 	}
-	p.backlog = len(message) >= targetMessageSize
+	p.hasBacklog = len(message) >= targetMessageSize
 
 	in := reader{b: message}
 	for {
@@ -78,17 +78,17 @@ func (r *Replica) receiveFrame(p *peer, t frameType, f *reader) error {
 	case frameProbe:
 		r.receiveProbe(p, f)
 	case frameAnswer:
-		r.receiveAnswer(p, f)
+		r.receiveProbeAnswer(p, f)
 	case frameControl:
 		if len(r.out.Control) == maxControls {
 			return fmt.Errorf("%w: more than %d control messages at once", ErrProtocol, maxControls)
 		}
-		if len(f.b) > maxControl {
-			return fmt.Errorf("%w: a control message of %d bytes, limit %d", ErrProtocol, len(f.b), maxControl)
+		if len(f.b) > maxControlBytes {
+			return fmt.Errorf("%w: a control message of %d bytes, limit %d", ErrProtocol, len(f.b), maxControlBytes)
 		}
 		r.out.Control = append(r.out.Control, Control{p.id, p.name, slices.Clone(f.take(len(f.b)))})
 	case frameKeys:
-		if b := f.take(int(f.uintUpTo(maxKeys))); f.err == nil {
+		if b := f.take(int(f.uintUpTo(maxKeysBytes))); f.err == nil {
 			r.out.Keys = append(r.out.Keys, Keys{p.id, p.name, slices.Clone(b)})
 		}
 	case frameCompare:
@@ -100,19 +100,19 @@ func (r *Replica) receiveFrame(p *peer, t frameType, f *reader) error {
 	case frameCompareEnd:
 		r.receiveCompareEnd(p, f)
 	case frameWantRound:
-		r.receiveWantRound(p)
+		r.receiveRoundRequest(p)
 	case frameRound:
 		r.receiveRound(p, f)
 	case frameBranch:
-		r.receiveBranch(p, f)
+		r.receiveRepairRequest(p, f)
 	case frameWantRead:
-		r.receiveWantRead(p, f)
+		r.receiveReadRequest(p, f)
 	case frameRead:
-		r.receiveRead(p, f)
+		r.receiveReadReply(p, f)
 	case frameAwait:
-		r.receiveAwait(p, f)
+		r.receiveFsyncRequest(p, f)
 	case framePace:
-		r.receivePace(p, f)
+		r.receiveBatchingMode(p, f)
 	case frameSigner:
 		r.receiveSigner(p, f)
 	case frameRepair:
@@ -158,10 +158,10 @@ func (r *Replica) receiveHello(p *peer, f *reader) error {
 
 // addDefinition stores a definition that the named node has sent.
 func (r *Replica) addDefinition(node string, definition []byte) error {
-	if len(definition) > maxDefinition {
-		return fmt.Errorf("%w: a definition of %d bytes, limit %d", ErrProtocol, len(definition), maxDefinition)
+	if len(definition) > maxDefinitionBytes {
+		return fmt.Errorf("%w: a definition of %d bytes, limit %d", ErrProtocol, len(definition), maxDefinitionBytes)
 	}
-	if r.enforcesQuotas() && !r.usageOf(node).definitions.take(1, definitionBurst, definitionRate, r.now.Mono) {
+	if r.enforcesQuotas() && !r.usageOf(node).definitionLimit.take(1, definitionBurst, definitionRate, r.now.Mono) {
 		return fmt.Errorf("%w: more than %d definitions at once, or %d a second",
 			ErrQuota, definitionBurst, definitionRate)
 	}
@@ -188,7 +188,7 @@ func (r *Replica) receiveVector(p *peer, f *reader) error {
 		if applied > p.applied[o.Index] {
 			p.applied[o.Index] = applied
 			if !p.client {
-				r.noteAvailable(o, applied)
+				r.markLaggingIfBehind(o, applied)
 			} else if applied < o.applied && !slices.Contains(p.pushQueue, o.Index) {
 				p.pushQueue = append(p.pushQueue, o.Index) // the client advanced, perhaps by a scan: resume pushing
 			}
@@ -203,7 +203,7 @@ func (r *Replica) receiveVector(p *peer, f *reader) error {
 		}
 
 		if o.own && !p.client {
-			p.cursor = raiseEntry(p.cursor, o.Index, applied)
+			p.pushedUpTo = raiseEntry(p.pushedUpTo, o.Index, applied)
 			r.finishLagSample(p, o)
 			if applied > o.applied { // the peer has records of ours that we never wrote
 				return r.fence(p)
@@ -231,7 +231,7 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 
 	last := first + n - 1
 	r.countReceived(p, int(n))
-	if !p.pace.supported {
+	if !p.batching.supported {
 		// Older releases do not say when a write waits for an fsync, so assume that every write does.
 		r.out.Sync = true
 	}
@@ -281,7 +281,7 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 func (r *Replica) mergeConsecutive(o *origin, first uint64, b []byte, from PeerID, direct bool) error {
 	last := first + uint64(len(b)/RecordSize) - 1
 	usage := r.usageOf(o.Node)
-	if err := r.checkRate(usage, o.Node, len(b)/RecordSize); err != nil {
+	if err := r.chargeRateLimit(usage, o.Node, len(b)/RecordSize); err != nil {
 		r.noteRefusal(o, err)
 		return nil
 	}
@@ -338,7 +338,7 @@ func (r *Replica) mergeConsecutive(o *origin, first uint64, b []byte, from PeerI
 
 	// Records after a gap are stored, but the version vector must not cover them. A pull will close the gap.
 	if gap && !r.without("raise-early") {
-		r.noteAvailable(o, last)
+		r.markLaggingIfBehind(o, last)
 		r.journal(records, dots)
 		return sessionErr
 	}
@@ -355,7 +355,7 @@ func (r *Replica) mergeConsecutive(o *origin, first uint64, b []byte, from PeerI
 		case o.applied >= o.pullEnd:
 			o.pullPeer = 0
 		case o.pullPeer == from:
-			o.askedAt = r.now
+			o.pullActiveAt = r.now
 		}
 
 		r.markChanged(o)
@@ -390,5 +390,5 @@ func (r *Replica) noteRefusal(o *origin, err error) {
 	o.refusedAt = r.now
 	r.stats.Refused++
 	r.stats.LastRefused = err
-	r.noteAvailable(o, o.applied+1)
+	r.markLaggingIfBehind(o, o.applied+1)
 }

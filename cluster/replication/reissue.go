@@ -35,21 +35,22 @@ func (r *Replica) runReissues() {
 	}
 
 	// Continue searching the store for records without a valid dot, while the queue has room.
-	if r.searching && len(r.reissueQueue) < maxReissueQueue/2 {
-		next, more := r.store.Scan(r.searchCursor, searchBudget, r.now, r.needsDot, func(rec *Record, _ Dot) bool {
-			r.queueReissue(rec)
-			return len(r.reissueQueue) < maxReissueQueue/2
-		})
-		r.searchCursor = next
-		r.searching = more
+	if r.reissueSearching && len(r.reissueQueue) < maxReissueQueue/2 {
+		next, more := r.store.Scan(r.reissueCursor, reissueScanBudget, r.now, r.needsReissue,
+			func(rec *Record, _ Dot) bool {
+				r.queueReissue(rec)
+				return len(r.reissueQueue) < maxReissueQueue/2
+			})
+		r.reissueCursor = next
+		r.reissueSearching = more
 		if !more {
-			r.searchCursor = Key{}
+			r.reissueCursor = Key{}
 		}
 	}
 
 	// A node stops voting when it detects a clone of itself (see fence). It votes again once all affected records have
 	// new dots.
-	if r.reissuingFenced && !r.searching && !r.reissueOverflow &&
+	if r.reissuingFenced && !r.reissueSearching && !r.reissueOverflow &&
 		!slices.ContainsFunc(r.reissueQueue, func(u pendingReissue) bool { return u.fenced }) {
 		r.reissuingFenced = false
 		for _, p := range r.sortedPeers {
@@ -60,7 +61,7 @@ func (r *Replica) runReissues() {
 	if len(r.reissueQueue) == 0 {
 		if r.reissueOverflow {
 			r.reissueOverflow = false
-			r.searching = true
+			r.reissueSearching = true
 		}
 		return
 	}
@@ -72,7 +73,7 @@ func (r *Replica) runReissues() {
 			continue
 		}
 		held, dot, ok := r.store.Held(&u.record, r.now)
-		if !ok || !r.needsDot(dot) {
+		if !ok || !r.needsReissue(dot) {
 			continue
 		}
 		r.out.Reissue = append(r.out.Reissue, held)
@@ -83,10 +84,10 @@ func (r *Replica) runReissues() {
 	r.reissueQueue = kept
 }
 
-// needsDot reports whether a record with dot d (origin and sequence number) must be rewritten under a new one. That is
-// so if it was merged from two records and has no dot, if a clone of this node used the same dot, or if it follows lost
-// records of its origin, so that no peer will ever pull it.
-func (r *Replica) needsDot(d Dot) bool {
+// needsReissue reports whether a record with dot d (origin and sequence number) must be rewritten under a new one. That
+// is so if it was merged from two records and has no dot, if a clone of this node used the same dot, or if it follows
+// lost records of its origin, so that no peer will ever pull it.
+func (r *Replica) needsReissue(d Dot) bool {
 	o := r.origins.get(d.Index())
 	return d.Index() == 0 || o != nil && (o.Fenced || o.Partial && r.caughtUp && !o.own && d.Number() > o.applied)
 }
@@ -95,7 +96,8 @@ func (r *Replica) needsDot(d Dot) bool {
 // copy of this node) is writing too. fence abandons these origins, and their records get new sequence numbers. The peer
 // may be lying, so this is rate-limited per peer.
 func (r *Replica) fence(p *peer) error {
-	if !r.usageOf(p.name).fences.take(1, fenceBurst, 1/fenceEvery.Seconds(), r.now.Mono) && !r.without("fence-always") {
+	if !r.usageOf(p.name).fenceLimit.take(1, fenceBurst, 1/fenceEvery.Seconds(), r.now.Mono) &&
+		!r.without("fence-always") {
 		r.stats.Impostors++
 		return fmt.Errorf("%w: of this node, again", ErrImpostor)
 	}
@@ -122,14 +124,14 @@ func (r *Replica) fence(p *peer) error {
 		}
 	}
 
-	r.searching = true
-	r.searchCursor = Key{}
+	r.reissueSearching = true
+	r.reissueCursor = Key{}
 	r.reissuingFenced = !r.without("fenced-votes")
 	r.cloneDetected = true
 	return nil
 }
 
-func (r *Replica) closeAll(err error) {
+func (r *Replica) closeAllSessions(err error) {
 	for len(r.sortedPeers) > 0 {
 		p := r.sortedPeers[0]
 		r.out.Close = append(r.out.Close, Closing{p.id, err})

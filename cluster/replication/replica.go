@@ -24,7 +24,7 @@ const (
 	maxOriginBytes      = 256 << 10              // most bytes of origin definitions in one message
 	maxScanNewOrigins   = 256                    // most new origins that the reply to a scan request may define
 	recordsPerFrame     = 1024                   // most records from the log in one frame
-	searchBudget        = 20_000                 // records examined per step when searching for any to reissue
+	reissueScanBudget   = 20_000                 // records examined per step when searching for any to reissue
 	scanBudget          = 100_000                // most stored records examined to build one message of a scan
 	scanTimeout         = 5 * time.Second        // how long a peer may take to accept a scan request
 	maxJournalBatch     = 4096                   // records after which a new journal write is begun
@@ -50,23 +50,23 @@ type Replica struct {
 	log        memLog
 
 	// These fields track which entries of the version vector have changed, so that a peer is sent only those.
-	version       uint64       // number of changes so far
-	entryVersions []uint64     // by origin index: the value of version after the entry's last change
+	changeCount   uint64       // number of changes so far
+	entryVersions []uint64     // by origin index: the value of changeCount after the entry's last change
 	changedBuf    []uint32     // buffer for the result of changedSince
-	recentChanges [1024]uint32 // ring buffer, indexed by version: the index of the origin that changed
+	recentChanges [1024]uint32 // ring buffer, indexed by changeCount: the index of the origin that changed
 
 	peers       map[PeerID]*peer
 	sortedPeers []*peer // the peers sorted by id, for deterministic iteration
 
-	lagging        []*origin       // origins in which some peer is ahead of this replica; no duplicates
-	journalToken   uint64          // sequence number (JournalWrite.Token) of the latest journal write
+	laggingOrigins []*origin       // origins in which some peer is ahead of this replica; no duplicates
+	lastJournalSeq uint64          // sequence number (JournalWrite.Token) of the latest journal write
 	pendingVectors []pendingVector // version vector entries that wait for an fsync, oldest first
 
 	// Records without a valid [Dot] do not replicate, so they are queued and then written again (see reissue.go).
-	reissueQueue    []pendingReissue
-	reissueOverflow bool // the queue overflowed, so the store must be searched for the rest
-	searchCursor    Key  // key at which the search for records to reissue continues
-	searching       bool // the store is being searched for records to reissue
+	reissueQueue     []pendingReissue
+	reissueOverflow  bool // the queue overflowed, so the store must be searched for the rest
+	reissueCursor    Key  // key at which the search for records to reissue continues
+	reissueSearching bool // the store is being searched for records to reissue
 	// reissuingFenced is true while records are being rewritten because a clone of this node used their sequence
 	// numbers. The version vector does not cover them meanwhile, so this replica does not vote.
 	reissuingFenced bool
@@ -74,11 +74,11 @@ type Replica struct {
 	gossip  gossipState
 	signers []*signer // nodes whose datagrams are accepted; at most one entry per node
 
-	pacing          pacing
-	quorumWaits     []quorumWait  // pending quorum writes, oldest first
-	waitDeadline    time.Duration // when the oldest of quorumWaits falls back to asking all voters
-	syncToken       uint64        // sequence number of the last journal write that the host was told to fsync
-	unsyncedRecords int           // records journaled since the last fsync request
+	batching         vectorBatching
+	quorumWaits      []quorumWait  // pending quorum writes, oldest first
+	waitDeadline     time.Duration // when the oldest of quorumWaits falls back to asking all voters
+	syncRequestedSeq uint64        // sequence number of the last journal write that the host was told to fsync
+	unsyncedRecords  int           // records journaled since the last fsync request
 
 	scan *scan // the scan that this replica is receiving, or nil
 	// scannedOnce is true after the first complete scan. Only the first scan may be split among several peers. A split
@@ -87,9 +87,9 @@ type Replica struct {
 	scannedOnce bool
 	servedScans int // number of scans that this replica is sending
 
-	keys        []byte // description of the fingerprint keys: see [SetKeys]
-	keysVersion uint64 // number of changes of keys; 0: there are no keys to send
-	severalKeys bool
+	keyDescription []byte // description of the fingerprint keys: see [SetKeys]
+	keysVersion    uint64 // number of changes of keyDescription; 0: there are no keys to send
+	severalKeys    bool
 
 	voters         Voters
 	isVoter        bool
@@ -99,23 +99,23 @@ type Replica struct {
 	priorFreshness priorFreshness
 
 	// The following fields are the state of anti-entropy (antientropy.go), and buffers that scans use too.
-	rounds       clientRounds
-	comparison   *comparison              // the comparison that this replica drives, or nil
-	equalAt      map[string]time.Duration // by peer name: when a comparison last found no difference
-	servedTree   *merkleTree              // Merkle tree of the comparison that a peer drives, or nil
-	spareTree    *merkleTree              // Merkle tree of an earlier comparison, for reuse
-	scratch      []byte                   // buffer for records with their dots, used within one step
-	prefetchKeys [MaxRun]Key              // buffer for the argument of Store.Ahead
-	compareAt    time.Duration            // when the next comparison is due
+	clientRounds  clientRounds
+	comparison    *comparison              // the comparison that this replica drives, or nil
+	lastEqualAt   map[string]time.Duration // by peer name: when a comparison last found no difference
+	servedTree    *merkleTree              // Merkle tree of the comparison that a peer drives, or nil
+	spareTree     *merkleTree              // Merkle tree of an earlier comparison, for reuse
+	entryBuf      []byte                   // buffer for records with their dots, used within one step
+	prefetchKeys  [MaxRun]Key              // buffer for the argument of Store.Ahead
+	nextCompareAt time.Duration            // when the next comparison is due
 
 	inTick        bool          // the event of this step is a Tick
 	cloneDetected bool          // this step has found that another node writes under this node's name
 	originSweepAt time.Duration // when to look for expired origins next
 	startedAt     time.Duration // time of the first step: see WritePause
 	usageByNode   map[string]*quotaUsage
-	recounting    *recountState // the running count of live records for the quotas, or nil
-	countedAt     time.Duration // when a recount last began or ended
-	usageCheckAt  time.Duration // when recountEarly next checks the quota usage
+	recount       *recountState // the running count of live records for the quotas, or nil
+	recountedAt   time.Duration // when a recount last began or ended
+	usageCheckAt  time.Duration // when recountIfNearQuota next checks the quota usage
 	stats         Stats
 }
 
@@ -127,17 +127,17 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 	}
 
 	r := &Replica{
-		cfg:            cfg,
-		store:          store,
-		origins:        newRegistry(),
-		peers:          make(map[PeerID]*peer),
-		views:          make(map[string]time.Duration),
-		equalAt:        make(map[string]time.Duration),
-		usageByNode:    make(map[string]*quotaUsage),
-		log:            memLog{limit: cfg.LogBytes},
-		searching:      !cfg.Client,
-		priorFreshness: priorFreshness{never, never},
-		reads:          quorumReads{answered: make(map[string]uint64)},
+		cfg:              cfg,
+		store:            store,
+		origins:          newRegistry(),
+		peers:            make(map[PeerID]*peer),
+		views:            make(map[string]time.Duration),
+		lastEqualAt:      make(map[string]time.Duration),
+		usageByNode:      make(map[string]*quotaUsage),
+		log:              memLog{limit: cfg.LogBytes},
+		reissueSearching: !cfg.Client,
+		priorFreshness:   priorFreshness{never, never},
+		reads:            quorumReads{answered: make(map[string]uint64)},
 	}
 
 	// Origins keep their indices, because the dots in the store refer to them.
@@ -218,7 +218,7 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 		r.setKeys(e)
 	case SendControl:
 		p := r.peers[e.Peer]
-		if p != nil && p.queuedBytes()+len(e.Message) < maxQueuedBytes && len(e.Message) <= maxControl &&
+		if p != nil && p.queuedBytes()+len(e.Message) < maxQueuedBytes && len(e.Message) <= maxControlBytes &&
 			p.queuedControls < maxControls {
 			p.queuedControls++
 			w := writer{b: p.sendQueue}
@@ -229,9 +229,9 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 			r.wake(p)
 		}
 	case Await:
-		r.await(r.origins.get(e.Dot.Index()), e.Dot.Number(), e.For)
+		r.requestFsyncs(r.origins.get(e.Dot.Index()), e.Dot.Number(), e.For)
 	case SetMembers:
-		r.pacing.members = e.Count
+		r.batching.members = e.Count
 	case BeginRead:
 		r.reads.begun++
 	case Tick:
@@ -239,17 +239,17 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 
 	if r.cloneDetected {
 		r.cloneDetected = false
-		r.closeAll(ErrClone)
+		r.closeAllSessions(ErrClone)
 	}
 	r.runDueTasks()
 	r.queuePendingVectors()
-	r.runSync()
+	r.requestFsyncIfDue()
 	return &r.out
 }
 
 // setKeys schedules the new fingerprint keys for all peers, and disconnects those that cannot handle them.
 func (r *Replica) setKeys(e SetKeys) {
-	r.keys = e.Keys
+	r.keyDescription = e.Keys
 	r.severalKeys = e.Several
 	r.keysVersion++
 
@@ -278,18 +278,18 @@ func (r *Replica) without(name string) bool {
 // markChanged notes that the version vector entry of o has changed, so that it will be sent to the peers. Most peers
 // get such changes in batches, within maxVectorDelay.
 func (r *Replica) markChanged(o *origin) {
-	r.version++
+	r.changeCount++
 	r.entryVersions = grow(r.entryVersions, o.Index)
-	r.entryVersions[o.Index] = r.version
-	r.recentChanges[r.version%uint64(len(r.recentChanges))] = o.Index
+	r.entryVersions[o.Index] = r.changeCount
+	r.recentChanges[r.changeCount%uint64(len(r.recentChanges))] = o.Index
 }
 
 // changedSince returns the sorted indices of the origins whose version vector entry has changed since version. The next
 // call reuses the slice.
 func (r *Replica) changedSince(version uint64) []uint32 {
 	list := r.changedBuf[:0]
-	if r.version-version < uint64(len(r.recentChanges)) {
-		for v := version + 1; v <= r.version; v++ {
+	if r.changeCount-version < uint64(len(r.recentChanges)) {
+		for v := version + 1; v <= r.changeCount; v++ {
 			index := r.recentChanges[v%uint64(len(r.recentChanges))]
 			if entryAt(r.entryVersions, index) == v && r.origins.get(index) != nil {
 				list = append(list, index)
@@ -313,7 +313,7 @@ func (r *Replica) runDueTasks() {
 	r.pullMissing()
 	r.runScan()
 	r.runReissues()
-	r.recountEarly()
+	r.recountIfNearQuota()
 	r.continueRecount()
 
 	if r.now.Mono >= r.originSweepAt {
@@ -326,14 +326,14 @@ func (r *Replica) runDueTasks() {
 			continue
 		}
 		r.maybeProbe(p, r.cfg.ProbeEvery)
-		r.updateView(p)
+		r.updateFreshness(p)
 		r.reportCaughtUp(p)
 	}
 
-	r.runReads()
+	r.runQuorumReads()
 	r.runComparison()
-	r.runWaits()
-	r.runPace()
+	r.checkQuorumWaits()
+	r.releaseDueVectors()
 	r.runGossip()
 }
 
@@ -342,7 +342,7 @@ func (r *Replica) Deadline() time.Duration {
 	next := r.now.Mono + r.cfg.ProbeEvery
 
 	// Catching up, reissuing, recounting and anti-entropy advance only during a step, so they need frequent ticks.
-	if len(r.lagging) > 0 || r.scan != nil || r.searching {
+	if len(r.laggingOrigins) > 0 || r.scan != nil || r.reissueSearching {
 		pause := 5 * time.Millisecond
 		// Clients tick less often, to save CPU. They may be behind for minutes, and their shortest timer is
 		// pullTimeout.
@@ -354,13 +354,13 @@ func (r *Replica) Deadline() time.Duration {
 	if len(r.reissueQueue) > 0 {
 		next = min(next, r.now.Mono+r.cfg.ReissueAfter)
 	}
-	if r.recounting != nil || r.comparison != nil || r.servedTree.running() ||
-		!r.cfg.Client && r.rounds.tree.running() {
+	if r.recount != nil || r.comparison != nil || r.servedTree.isBuilding() ||
+		!r.cfg.Client && r.clientRounds.tree.isBuilding() {
 		next = min(next, r.now.Mono+comparePause)
 	}
 
-	if r.pacing.releaseAt != 0 {
-		next = min(next, r.pacing.releaseAt)
+	if r.batching.releaseAt != 0 {
+		next = min(next, r.batching.releaseAt)
 	}
 	if r.gossip.nextRoundAt != 0 {
 		next = min(next, r.gossip.nextRoundAt)
@@ -373,14 +373,14 @@ func (r *Replica) Deadline() time.Duration {
 	}
 
 	for _, p := range r.sortedPeers {
-		if p.gotHello && r.owesVector(p) && !p.woken {
-			next = min(next, p.vectorSentAt+r.vectorEvery(p))
+		if p.gotHello && r.owesVector(p) && !p.fillPending {
+			next = min(next, p.vectorSentAt+r.vectorInterval(p))
 		}
 		if at, ok := p.stallsAt(); ok && at > r.now.Mono {
 			next = min(next, at)
 		}
 		if p.gotHello && !p.client && len(p.probes) < maxProbes { // the conditions under which a probe can be sent
-			next = min(next, p.probeAt+r.cfg.ProbeEvery)
+			next = min(next, p.probeSentAt+r.cfg.ProbeEvery)
 		}
 	}
 

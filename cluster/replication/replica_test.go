@@ -282,7 +282,7 @@ func TestNewKeysAreSentFirst(t *testing.T) {
 
 	in := reader{b: r.Fill(Now{}, 1, nil)}
 	frame, f, ok := in.next()
-	if keys := f.string(maxKeys); !ok || frame != frameKeys || keys != "two" {
+	if keys := f.string(maxKeysBytes); !ok || frame != frameKeys || keys != "two" {
 		t.Errorf("Fill began with frame %d and %q, want frameKeys and \"two\"", frame, keys)
 	}
 }
@@ -305,7 +305,7 @@ func TestPeerKeysReachHost(t *testing.T) {
 
 	long := buildMessage(func(w *writer) {
 		w.beginFrame(frameKeys)
-		w.string(string(make([]byte, maxKeys+1)))
+		w.string(string(make([]byte, maxKeysBytes+1)))
 		w.endFrame()
 	})
 	if out := p.replicas[0].Step(p.now, Received{1, long}); len(out.Close) != 1 ||
@@ -347,7 +347,7 @@ func TestRecordCountInAnswerIsOptional(t *testing.T) {
 		p.step(0, Tick{}) // sends a probe
 		p.step(0, Received{1, buildMessage(func(w *writer) {
 			w.beginFrame(frameAnswer)
-			w.uint(p.replicas[0].peers[1].probeID)
+			w.uint(p.replicas[0].peers[1].lastRequestID)
 			w.uint(uint64(p.now.Wall))
 			w.uint(uint64(p.now.Guarded))
 			w.uint(0)
@@ -536,7 +536,7 @@ func TestFenceInvalidatesOrigin(t *testing.T) {
 		t.Errorf("after fence, Outputs.Origins = %+v, want one fenced origin", r.out.Origins)
 	}
 
-	r.Step(n.now, Journaled{r.journalToken})
+	r.Step(n.now, Journaled{r.lastJournalSeq})
 	if r.Durable(MakeDot(n.index, 1)) {
 		t.Error("Durable(fenced dot) = true after the fsync, want false")
 	}
@@ -546,7 +546,7 @@ func TestFenceInvalidatesOrigin(t *testing.T) {
 func TestFencedRecordIsReissuedUntilWritten(t *testing.T) {
 	n := newFencedNode(t)
 	r := n.replica
-	r.Step(n.now, Journaled{r.journalToken})
+	r.Step(n.now, Journaled{r.lastJournalSeq})
 
 	// The host ignores the requests.
 	if got := n.countReissues(5 * time.Second); got < 2 || got > 4 {

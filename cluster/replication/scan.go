@@ -25,11 +25,11 @@ type scanPart struct {
 	notBefore time.Duration // earliest time of the next request, after a failure
 }
 
-// releasePart takes the key range s away from the peer serving it, so that the rest can be requested again. The records
-// that have already arrived are only as current as that peer's version vector. So the vector is kept in an extra,
-// finished part, which limits how far endScan raises this replica's vector.
-func (r *Replica) releasePart(s *scanPart) {
-	s.peer.part = nil
+// releaseScanPart takes the key range s away from the peer serving it, so that the rest can be requested again. The
+// records that have already arrived are only as current as that peer's version vector. So the vector is kept in an
+// extra, finished part, which limits how far endScan raises this replica's vector.
+func (r *Replica) releaseScanPart(s *scanPart) {
+	s.peer.scanPart = nil
 	s.peer = nil
 	if s.accepted && r.scan != nil {
 		r.scan.parts = append(r.scan.parts, &scanPart{done: true, vector: s.vector})
@@ -100,19 +100,19 @@ func (r *Replica) runScan() {
 		if part.peer != nil && !part.accepted && r.now.Mono > part.askedAt+scanTimeout {
 			// The peer has not answered, so try another.
 			part.peer.busyUntil = r.now.Mono + scanTimeout
-			r.releasePart(part)
+			r.releaseScanPart(part)
 		}
 		if part.peer != nil || r.now.Mono < part.notBefore {
 			continue
 		}
 
 		if p := r.pickScanServer(); p != nil {
-			p.probeID++ // the probe counter also supplies unique scan ids
+			p.lastRequestID++ // the probe counter also supplies unique scan ids
 			part.peer = p
-			part.id = p.probeID
+			part.id = p.lastRequestID
 			part.accepted = false
 			part.askedAt = r.now.Mono
-			p.part = part
+			p.scanPart = part
 			p.scanRequestedAt = r.now.Mono
 			p.vectorDue = true // send our version vector first, so that the server skips the records that we have
 			r.queueFrame(p, frameScan, func(w *writer) {
@@ -131,7 +131,7 @@ func (r *Replica) runScan() {
 	} else if !betweenNodes && !slices.ContainsFunc(r.sortedPeers, r.peerIsAhead) {
 		for _, part := range r.scan.parts { // abandon the scan: no peer has anything that this replica lacks
 			if part.peer != nil {
-				part.peer.part = nil
+				part.peer.scanPart = nil
 			}
 		}
 		r.scan = nil
@@ -142,8 +142,8 @@ func (r *Replica) runScan() {
 // one that claims records it does not have cannot starve the others.
 func (r *Replica) pickScanServer() (server *peer) {
 	for _, p := range r.sortedPeers {
-		if !p.gotHello || p.client || p.part != nil || r.now.Mono < p.busyUntil || p.queuedBytes() >= maxQueuedBytes ||
-			!r.peerIsAhead(p) {
+		if !p.gotHello || p.client || p.scanPart != nil || r.now.Mono < p.busyUntil ||
+			p.queuedBytes() >= maxQueuedBytes || !r.peerIsAhead(p) {
 			continue
 		}
 		if server == nil || p.scanRequestedAt < server.scanRequestedAt {
@@ -230,7 +230,7 @@ func (r *Replica) receiveScanBegin(p *peer, f *reader) {
 		}
 	}
 
-	s := p.part
+	s := p.scanPart
 	if f.err != nil {
 		return
 	}
@@ -243,7 +243,7 @@ func (r *Replica) receiveScanBegin(p *peer, f *reader) {
 	}
 
 	if !accepted {
-		r.releasePart(s)
+		r.releaseScanPart(s)
 		s.notBefore = r.now.Mono + pullTimeout
 		p.busyUntil = r.now.Mono + 2*pullTimeout
 		return
@@ -272,8 +272,8 @@ func (r *Replica) receiveScanBegin(p *peer, f *reader) {
 // ahead of key order (see [Store.Early]), so they do not advance the key at which an interrupted scan would resume.
 func (r *Replica) receiveScanned(p *peer, f *reader, early bool) error {
 	id := f.uint()
-	b := f.scannedRecords(r.scratch[:0])
-	r.scratch = b
+	b := f.scannedRecords(r.entryBuf[:0])
+	r.entryBuf = b
 	if f.err != nil {
 		return fmt.Errorf("%w: scanned records", ErrProtocol)
 	}
@@ -281,17 +281,17 @@ func (r *Replica) receiveScanned(p *peer, f *reader, early bool) error {
 	p.scanReceived += uint64(len(b) / entrySize)
 	if p.scanReceived >= p.scanAckSent+scanWindow/4 { // acknowledge even an abandoned scan, so that its sender finishes
 		p.scanAckSent = p.scanReceived
-		r.queueNumbers(p, frameWindow, p.scanReceived)
+		r.queueUintFrame(p, frameWindow, p.scanReceived)
 	}
 
-	s := p.part
+	s := p.scanPart
 	if s == nil || s.id != id || !s.accepted {
 		return nil
 	}
 	last, err := r.mergeEntries(p, b, nil)
 	if err != nil {
 		// The scan cannot end without the record. The part is released, and tried again later.
-		r.releasePart(s)
+		r.releaseScanPart(s)
 		s.notBefore = r.now.Mono + refusalBackoff
 		if errors.Is(err, ErrQuota) {
 			p.busyUntil = r.now.Mono + scanTimeout // another peer may not have the refused records
@@ -374,7 +374,7 @@ func (r *Replica) mergeEntries(p *peer, b []byte, changed func(*Record, Dot)) (l
 				changed(rec, d)
 			}
 		}
-		if m.Unnamed || m.Changed && r.needsDot(d) {
+		if m.Unnamed || m.Changed && r.needsReissue(d) {
 			r.queueReissue(rec)
 		}
 		last = rec
@@ -387,10 +387,10 @@ func (r *Replica) mergeEntries(p *peer, b []byte, changed func(*Record, Dot)) (l
 
 // receiveScanEnd marks the key range that the peer was sending as complete.
 func (r *Replica) receiveScanEnd(p *peer, f *reader) {
-	if s := p.part; s != nil && s.id == f.uint() && s.accepted {
+	if s := p.scanPart; s != nil && s.id == f.uint() && s.accepted {
 		s.done = true
 		s.peer = nil
-		p.part = nil
+		p.scanPart = nil
 		if r.without("scan-vector-late") {
 			s.vector = nil
 			for i, n := range p.applied {

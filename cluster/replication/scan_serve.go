@@ -32,9 +32,9 @@ type scanIterator struct {
 
 // scanCursor is the place at which a scan of the store continues.
 type scanCursor struct {
-	from  Key
-	early func(*Record) bool // selects the records that go first; nil once they have been sent
-	ended bool
+	from    Key
+	isEarly func(*Record) bool // selects the records that go first; nil once they have been sent
+	ended   bool
 }
 
 // scanBatch describes one batch of a scan: the records that go into one message.
@@ -55,9 +55,9 @@ func (r *Replica) receiveScan(p *peer, f *reader) {
 		return
 	}
 
-	s := p.scan
+	s := p.servedScan
 	if s != nil { // the peer has given up the earlier scan
-		r.endServing(p)
+		r.endServedScan(p)
 	} else {
 		s = new(servedScan)
 	}
@@ -79,7 +79,7 @@ func (r *Replica) receiveScan(p *peer, f *reader) {
 		var vector []VectorEntry
 		accepted := undefined <= maxScanNewOrigins && r.admitScan(p, s)
 		if accepted {
-			vector = r.beginServing(p, s)
+			vector = r.beginServedScan(p, s)
 		}
 
 		w.beginFrame(frameScanBegin)
@@ -103,15 +103,15 @@ func (r *Replica) admitScan(p *peer, s *servedScan) bool {
 	return s.shared != nil || s.hasPermit
 }
 
-// beginServing starts serving s, and returns the version vector entries that the peer will gain by the scan.
-func (r *Replica) beginServing(p *peer, s *servedScan) (vector []VectorEntry) {
+// beginServedScan starts serving s, and returns the version vector entries that the peer will gain by the scan.
+func (r *Replica) beginServedScan(p *peer, s *servedScan) (vector []VectorEntry) {
 	r.servedScans++
-	p.scan = s
+	p.servedScan = s
 	p.scanSent = 0
 	p.scanAcked = 0
 	s.peerVector = slices.Clone(p.applied)
 	s.begin = s.from
-	s.early = r.store.Early(r.now)
+	s.isEarly = r.store.Early(r.now)
 
 	for _, o := range r.origins.byIndex {
 		if o == nil {
@@ -132,8 +132,8 @@ func (r *Replica) beginServing(p *peer, s *servedScan) (vector []VectorEntry) {
 	return vector
 }
 
-func (r *Replica) endServing(p *peer) {
-	p.scan = nil
+func (r *Replica) endServedScan(p *peer) {
+	p.servedScan = nil
 	r.servedScans--
 }
 
@@ -141,7 +141,7 @@ func (r *Replica) endServing(p *peer) {
 func (r *Replica) freePermits() int {
 	free := r.cfg.Scans
 	for _, p := range r.sortedPeers {
-		if p.scan != nil && p.scan.hasPermit {
+		if p.servedScan != nil && p.servedScan.hasPermit {
 			free--
 		}
 	}
@@ -157,7 +157,7 @@ func (r *Replica) scheduleServedScans() {
 
 	free := r.cfg.Scans
 	for _, p := range r.sortedPeers {
-		s := p.scan
+		s := p.servedScan
 		switch {
 		case s == nil:
 		case s.hasPermit && r.now.Mono < s.sentAt+permitTimeout:
@@ -170,7 +170,7 @@ func (r *Replica) scheduleServedScans() {
 	}
 
 	for _, p := range r.sortedPeers {
-		if s := p.scan; s != nil && s.needsPermit && free > 0 {
+		if s := p.servedScan; s != nil && s.needsPermit && free > 0 {
 			free--
 			s.hasPermit = true
 			s.needsPermit = false
@@ -183,7 +183,7 @@ func (r *Replica) scheduleServedScans() {
 // fillScan writes the next batch of the scan that this replica serves to the peer. Even an empty batch is sent, so that
 // the host calls Fill again and the scan continues.
 func (r *Replica) fillScan(w *writer, p *peer) {
-	s := p.scan
+	s := p.servedScan
 	if s == nil || s.needsPermit || p.scanSent >= p.scanAcked+scanWindow {
 		return
 	}
@@ -217,14 +217,14 @@ func (r *Replica) fillScan(w *writer, p *peer) {
 		w.beginFrame(frameScanEnd)
 		w.uint(s.id)
 		w.endFrame()
-		r.endServing(p)
+		r.endServedScan(p)
 	}
 }
 
 // readBatch reads the next batch of a scan from the store. entries has its records with their dots, and is valid until
-// r.scratch is used again.
+// r.entryBuf is used again.
 func (r *Replica) readBatch(it *scanIterator) (batch scanBatch, entries []byte) {
-	entries = r.scratch[:0]
+	entries = r.entryBuf[:0]
 	next, more := r.store.Scan(it.from, scanBudget, r.now, func(d Dot) bool {
 		o := r.origins.get(d.Index())
 		if o != nil && r.without("scan-upper-bound") && d.Number() > entryAt(it.mutantBounds, d.Index()) {
@@ -235,7 +235,7 @@ func (r *Replica) readBatch(it *scanIterator) (batch scanBatch, entries []byte) 
 		if it.to.less(rec.Key()) {
 			return false
 		}
-		if it.early != nil && !it.early(rec) {
+		if it.isEarly != nil && !it.isEarly(rec) {
 			return true
 		}
 
@@ -251,13 +251,13 @@ func (r *Replica) readBatch(it *scanIterator) (batch scanBatch, entries []byte) 
 		batch.records++
 		return batch.records < r.cfg.ScanPiece
 	})
-	r.scratch = entries
+	r.entryBuf = entries
 
 	// If some records must be sent first (see [Store.Early]), the range is read twice: once for those, and then from
 	// the start for all records.
 	batch.frame = frameScanned
-	batch.next = scanCursor{from: next, early: it.early, ended: !more || it.to.less(next)}
-	if it.early != nil {
+	batch.next = scanCursor{from: next, isEarly: it.isEarly, ended: !more || it.to.less(next)}
+	if it.isEarly != nil {
 		batch.frame = frameEarly
 		if batch.next.ended {
 			batch.next = scanCursor{from: it.begin}

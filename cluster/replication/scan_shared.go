@@ -59,11 +59,11 @@ func (r *Replica) sharedScanFor(p *peer, s *servedScan) *sharedScan {
 	var running []*sharedScan
 	otherClients := false
 	for _, q := range r.sortedPeers {
-		if q.scan == nil || !q.client {
+		if q.servedScan == nil || !q.client {
 			continue
 		}
 		otherClients = true
-		if sh := q.scan.shared; sh != nil && !slices.Contains(running, sh) {
+		if sh := q.servedScan.shared; sh != nil && !slices.Contains(running, sh) {
 			running = append(running, sh)
 		}
 	}
@@ -89,7 +89,7 @@ func (r *Replica) sharedScanFor(p *peer, s *servedScan) *sharedScan {
 		return nil
 	}
 	sh := &sharedScan{
-		scanIterator: scanIterator{scanCursor: scanCursor{early: r.store.Early(r.now)}, to: lastKey},
+		scanIterator: scanIterator{scanCursor: scanCursor{isEarly: r.store.Early(r.now)}, to: lastKey},
 		vector:       make(map[*origin]uint64),
 		keysVersion:  r.keysVersion,
 		startedAt:    r.now.Mono,
@@ -127,7 +127,7 @@ func (r *Replica) nextSharedBatch(s *servedScan) *cachedBatch {
 	}
 
 	// The first client to need a batch reads it from the store.
-	if s.nextBatch == sh.firstBatch+len(sh.batches) && r.makeRoom(sh) {
+	if s.nextBatch == sh.firstBatch+len(sh.batches) && r.evictSharedBatches(sh) {
 		c, entries := r.readBatch(&sh.scanIterator)
 		w := writer{b: make([]byte, 0, len(entries))}
 		w.scanBatch(c.frame, 0, entries)
@@ -149,16 +149,16 @@ func (r *Replica) nextSharedBatch(s *servedScan) *cachedBatch {
 	return sh.batches[i]
 }
 
-// makeRoom evicts the oldest batches from the cache of sh until a new batch fits. It gives up and returns false if a
-// client still needs the oldest batch and most clients are in the older half of the cache. So the cache moves at the
-// pace of the majority, and a client far behind or far ahead falls back to reading the store.
-func (r *Replica) makeRoom(sh *sharedScan) bool {
+// evictSharedBatches evicts the oldest batches from the cache of sh until a new batch fits. It gives up and returns
+// false if a client still needs the oldest batch and most clients are in the older half of the cache. So the cache
+// moves at the pace of the majority, and a client far behind or far ahead falls back to reading the store.
+func (r *Replica) evictSharedBatches(sh *sharedScan) bool {
 	for sh.bytes >= r.cfg.LogBytes {
 		// lead is the number of clients in the newer half of the cache, minus the number in the older half.
 		lead := 0
 		needed := false
 		for _, p := range r.sortedPeers {
-			s := p.scan
+			s := p.servedScan
 			if s == nil || s.shared != sh || s.nextBatch < sh.firstBatch {
 				continue
 			}

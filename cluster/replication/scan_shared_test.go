@@ -150,7 +150,7 @@ func (c *scanCluster) tick() {
 			continue
 		}
 		f.Step(c.now, Tick{})
-		if c.node.peers[f.id].woken {
+		if c.node.peers[f.id].fillPending {
 			c.deliver(f.Replica, f.id, c.node.Fill(c.now, f.id, nil))
 		}
 		c.deliver(c.node, f.id, f.Fill(c.now, f.id, nil))
@@ -214,8 +214,8 @@ func (c *scanCluster) runUntilCaughtUp(list []*scanClient) (ticks int) {
 // sharedScans returns the shared scans that the node keeps in memory.
 func (c *scanCluster) sharedScans() (list []*sharedScan) {
 	for _, p := range c.node.sortedPeers {
-		if p.scan != nil && p.scan.shared != nil && !slices.Contains(list, p.scan.shared) {
-			list = append(list, p.scan.shared)
+		if p.servedScan != nil && p.servedScan.shared != nil && !slices.Contains(list, p.servedScan.shared) {
+			list = append(list, p.servedScan.shared)
 		}
 	}
 	return list
@@ -363,7 +363,7 @@ func TestClientWithRecordsSharesNothing(t *testing.T) {
 // completed from the log.
 func TestOutdatedSharedScanTakesNoNewClients(t *testing.T) {
 	for name, change := range map[string]func(*scanCluster){
-		"it is old":        func(c *scanCluster) { c.node.peers[2].scan.shared.startedAt -= sharedJoinWindow },
+		"it is old":        func(c *scanCluster) { c.node.peers[2].servedScan.shared.startedAt -= sharedJoinWindow },
 		"the keys changed": func(c *scanCluster) { c.node.Step(c.now, SetKeys{Keys: []byte("other")}) },
 		"the log has a gap": func(c *scanCluster) {
 			c.write(5000, time.Hour)
@@ -378,7 +378,7 @@ func TestOutdatedSharedScanTakesNoNewClients(t *testing.T) {
 		change(c)
 		f := c.addClients(1, 0)[0]
 		c.runTicks(10)
-		if sh := c.node.peers[f.id].scan.shared; sh == nil || sh == old {
+		if sh := c.node.peers[f.id].servedScan.shared; sh == nil || sh == old {
 			t.Errorf("%s: the next client has shared scan %p, want a new one instead of %p", name, sh, old)
 		}
 		c.runUntilCaughtUp(c.clients)

@@ -138,7 +138,7 @@ func TestLargestVectorSpansMessages(t *testing.T) {
 	var list []Origin
 	var vector []VectorEntry
 	for i := range uint32(origins) {
-		name := fmt.Sprintf("%0*d", maxName, i)
+		name := fmt.Sprintf("%0*d", maxNameBytes, i)
 		list = append(list, Origin{
 			Index: i + 1, ID: MakeOrigin(1<<40+uint64(i)<<8, Bulk), Node: name,
 			Sealed: MaxNumber, Expires: math.MaxUint32,

@@ -21,30 +21,30 @@ func (r *Replica) Fill(now Now, id PeerID, b []byte) []byte {
 		w.hello(hello{protocolVersion, r.cfg.KeyID, r.cfg.Name, r.cfg.Incarnation, r.cfg.Boot, r.cfg.Client, true})
 	}
 	if !p.gotHello {
-		p.woken = len(w.b) > len(b)
+		p.fillPending = len(w.b) > len(b)
 		return rewriteOutgoing(w.b, len(b))
 	}
 
 	start := len(b)
 	// The order matters, because later frames depend on earlier ones: fingerprint keys, origin definitions, voters, the
 	// version vector, and then answers to probes.
-	if p.sentKeys != r.keysVersion {
-		p.sentKeys = r.keysVersion
+	if p.sentKeysVersion != r.keysVersion {
+		p.sentKeysVersion = r.keysVersion
 		w.beginFrame(frameKeys)
-		w.string(string(r.keys))
+		w.string(string(r.keyDescription))
 		w.endFrame()
 	}
 	w.b = append(w.b, p.originFrames...)
 	p.originFrames = p.originFrames[:0]
 	r.fillVoters(w, p)
-	r.fillPace(w, p)
+	r.fillBatchingMode(w, p)
 
-	if !p.vectorSent || p.vectorDue || len(p.probesToAnswer) > 0 || r.owesRead(p) ||
-		r.owesVector(p) && now.Mono >= p.vectorSentAt+r.vectorEvery(p) {
+	if !p.vectorSent || p.vectorDue || len(p.probesToAnswer) > 0 || r.owesReadReply(p) ||
+		r.owesVector(p) && now.Mono >= p.vectorSentAt+r.vectorInterval(p) {
 		p.vectorDue = !r.fillVector(w, p)
 		if !p.vectorDue {
-			r.fillAnswers(w, p)
-			r.fillRead(w, p)
+			r.fillProbeAnswers(w, p)
+			r.fillReadReply(w, p)
 		}
 	}
 	if len(p.sendQueue) > 0 {
@@ -62,7 +62,7 @@ func (r *Replica) Fill(now Now, id PeerID, b []byte) []byte {
 		r.fillScan(w, p)
 	}
 
-	p.woken = len(w.b) > len(b)
+	p.fillPending = len(w.b) > len(b)
 	return rewriteOutgoing(w.b, len(b))
 }
 
@@ -103,11 +103,11 @@ func (w *writer) origin(o *origin) {
 // last sent.
 func (r *Replica) fillVoters(w *writer, p *peer) {
 	votes := r.isVoter && !r.reissuingFenced
-	if r.cfg.Client || p.sentHash == r.voters.Hash && p.sentIsVoter == votes {
+	if r.cfg.Client || p.sentVotersHash == r.voters.Hash && p.sentIsVoter == votes {
 		return
 	}
 
-	p.sentHash = r.voters.Hash
+	p.sentVotersHash = r.voters.Hash
 	p.sentIsVoter = votes
 	w.beginFrame(frameVoters)
 	w.fixed64(r.voters.Hash)
@@ -157,8 +157,8 @@ func (r *Replica) fillVector(w *writer, p *peer) bool {
 	}
 
 	p.vectorSent = true
-	p.pace.unackedRecords = 0
-	p.sentVersion = r.version
+	p.batching.unackedRecords = 0
+	p.sentVersion = r.changeCount
 	p.vectorSentAt = r.now.Mono
 	return true
 }
@@ -172,7 +172,7 @@ func (r *Replica) fillLane(w *writer, p *peer, lane Lane) bool {
 
 	// A client gets the records of all origins without asking. Another node gets only those that this node writes.
 	if p.client {
-		if r.fillClient(w, p, lane) {
+		if r.fillClientPush(w, p, lane) {
 			return true
 		}
 	} else if o := r.ownOrigins[lane]; o != nil && r.fillPush(w, p, o) {
@@ -208,16 +208,17 @@ func (r *Replica) fillLane(w *writer, p *peer, lane Lane) bool {
 	return false
 }
 
-// fillClient writes one batch of the lane's records for a client, and reports whether it wrote anything. A client gets
-// the records of all origins. To avoid checking each of them, p.pushQueue lists those that may have unsent records.
-func (r *Replica) fillClient(w *writer, p *peer, lane Lane) bool {
-	if p.pushVersion < r.version {
+// fillClientPush writes one batch of the lane's records for a client, and reports whether it wrote anything. A client
+// gets the records of all origins. To avoid checking each of them, p.pushQueue lists those that may have unsent
+// records.
+func (r *Replica) fillClientPush(w *writer, p *peer, lane Lane) bool {
+	if p.pushVersion < r.changeCount {
 		for _, index := range r.changedSince(p.pushVersion) {
 			if !slices.Contains(p.pushQueue, index) {
 				p.pushQueue = append(p.pushQueue, index)
 			}
 		}
-		p.pushVersion = r.version
+		p.pushVersion = r.changeCount
 	}
 
 	scans := r.needsFirstScan(p)
@@ -231,7 +232,7 @@ func (r *Replica) fillClient(w *writer, p *peer, lane Lane) bool {
 		}
 		// Take the origin off the queue if all its records are sent or the log lacks the next one. An origin that only
 		// waits for flow control stays queued.
-		if o == nil || p.cursor[o.Index] >= o.applied || p.cursor[o.Index] < o.logFloor {
+		if o == nil || p.pushedUpTo[o.Index] >= o.applied || p.pushedUpTo[o.Index] < o.logFloor {
 			p.pushQueue = slices.Delete(p.pushQueue, i, i+1)
 			i--
 		}
@@ -255,12 +256,12 @@ func (r *Replica) windowEnd(p *peer, o *origin) uint64 {
 	return min(o.applied, entryAt(p.applied, o.Index)+uint64(r.cfg.Window))
 }
 
-// fillPush writes the next records of o after the peer's cursor, or tells the peer that the log no longer has them. It
+// fillPush writes the next records of o after p.pushedUpTo, or tells the peer that the log no longer has them. It
 // reports whether it wrote anything.
 func (r *Replica) fillPush(w *writer, p *peer, o *origin) bool {
-	p.cursor = grow(p.cursor, o.Index)
-	cursor := max(p.cursor[o.Index], entryAt(p.applied, o.Index))
-	p.cursor[o.Index] = cursor
+	p.pushedUpTo = grow(p.pushedUpTo, o.Index)
+	cursor := max(p.pushedUpTo[o.Index], entryAt(p.applied, o.Index))
+	p.pushedUpTo[o.Index] = cursor
 	if cursor >= o.applied {
 		return false
 	}
@@ -277,7 +278,7 @@ func (r *Replica) fillPush(w *writer, p *peer, o *origin) bool {
 	}
 
 	n := r.fillRecords(w, p, o, cursor+1, r.windowEnd(p, o))
-	p.cursor[o.Index] += n
+	p.pushedUpTo[o.Index] += n
 	return n > 0
 }
 

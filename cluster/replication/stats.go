@@ -59,7 +59,7 @@ func (r *Replica) Stats() Stats {
 	s := r.stats
 	s.Origins = len(r.origins.byID)
 	s.LogBytes = r.log.bytes
-	s.Behind = len(r.lagging)
+	s.Behind = len(r.laggingOrigins)
 
 	// A buffered datagram also shows that records are missing, even if no version vector has said so.
 	for _, from := range r.signers {
@@ -87,10 +87,10 @@ func (r *Replica) Peers() []PeerStats {
 			Votes:       p.isVoter,
 			Guarded:     p.expiryClock,
 			GuardedAt:   p.expiryClockAt,
-			Audit:       r.lastEqual(p),
+			Audit:       r.lastEqualTime(p),
 			Lag:         p.lag,
 			Incarnation: p.incarnation,
-			Records:     p.records,
+			Records:     p.recordCount,
 			Counted:     p.hasRecordCount,
 		}
 

@@ -154,7 +154,8 @@ func (c *traceCluster) step(n *traceNode, e Event) {
 }
 
 func (c *traceCluster) broadcast(from *traceNode, d *Datagram) {
-	c.printf("%s -> *  datagram %s:%d %v", from.name, originName(d.origin), d.first, recordNames(d.records, RecordSize))
+	c.printf("%s -> *  datagram %s:%d %v",
+		from.name, originName(d.origin), d.firstSeq, recordNames(d.records, RecordSize))
 	for _, to := range c.nodes {
 		parsed, err := ParseDatagram(d.Sign(signingKey(from.name)))
 		c.must(err)

@@ -67,9 +67,9 @@ func (id OriginID) Lane() Lane { return Lane(id & 1) }
 type Dot uint64
 
 const (
-	numberBits = 40
+	seqBits = 40
 	// MaxNumber is the largest sequence number that a record can have.
-	MaxNumber = 1<<numberBits - 1
+	MaxNumber = 1<<seqBits - 1
 	// MaxOrigins is the largest number of origins that a replica knows.
 	MaxOrigins = 1 << 13
 )
@@ -78,10 +78,10 @@ const (
 const ForgetAfter = forgetAfterSeconds * time.Second
 
 // MakeDot returns the dot for an origin index and a sequence number.
-func MakeDot(index uint32, number uint64) Dot { return Dot(index)<<numberBits | Dot(number) }
+func MakeDot(index uint32, number uint64) Dot { return Dot(index)<<seqBits | Dot(number) }
 
 // Index returns the index of the origin.
-func (d Dot) Index() uint32 { return uint32(d >> numberBits) }
+func (d Dot) Index() uint32 { return uint32(d >> seqBits) }
 
 // Number returns the record's sequence number within its origin.
 func (d Dot) Number() uint64 { return uint64(d) & MaxNumber }
@@ -215,8 +215,8 @@ type Config struct {
 // validate checks c, and replaces its zero fields by their defaults.
 func (c *Config) validate() error {
 	switch {
-	case c.Name == "" || len(c.Name) > maxName:
-		return fmt.Errorf("replication: Name has %d bytes, limit 1 to %d", len(c.Name), maxName)
+	case c.Name == "" || len(c.Name) > maxNameBytes:
+		return fmt.Errorf("replication: Name has %d bytes, limit 1 to %d", len(c.Name), maxNameBytes)
 	case c.Deadline == nil || c.DefinitionID == nil || c.Random == nil || c.Digest == nil && !c.Client:
 		return errors.New("replication: a function is missing")
 	case c.Mutant != nil && !mutantsEnabled:

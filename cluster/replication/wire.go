@@ -49,11 +49,11 @@ const (
 
 // Size limits of the wire format, in bytes.
 const (
-	maxName       = 128
-	maxMessage    = 1 << 20
-	maxControl    = 64 << 10
-	maxDefinition = 4 << 10
-	maxKeys       = 1 << 10
+	maxNameBytes       = 128
+	maxMessage         = 1 << 20
+	maxControlBytes    = 64 << 10
+	maxDefinitionBytes = 4 << 10
+	maxKeysBytes       = 1 << 10
 	// MaxMessage is the size of the largest message that Fill writes or Received takes.
 	MaxMessage = maxMessage
 )
@@ -212,7 +212,7 @@ func (w *writer) hello(h hello) {
 func (r *reader) hello() (h hello) {
 	h.version = r.uint()
 	h.keyID = r.fixed64()
-	h.name = r.string(maxName)
+	h.name = r.string(maxNameBytes)
 	copy(h.incarnation[:], r.take(len(h.incarnation)))
 	h.boot = r.fixed64()
 	h.client = r.flag()

@@ -11,22 +11,22 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 )
 
-// checkLocal verifies that a write that h acknowledges as durable is on its disk.
-func (h *host) checkLocal(wr *write) {
-	if !h.holdsContent(h.disk, &wr.record) && h.w.rogue == nil {
+// checkLocalAck verifies that a write that h acknowledges as durable is on its disk.
+func (h *host) checkLocalAck(wr *write) {
+	if !h.coveredOrExpired(h.disk, &wr.record) && h.w.rogue == nil {
 		h.w.failf("%s acknowledged a write of %v that is not on its disk: %s",
 			h.name, wr.began, h.disk.describe(&wr.record))
 	}
 }
 
-// checkHolders verifies that wr, which h is acknowledging, is on the disks of at least want voters.
-func (h *host) checkHolders(wr *write, want int) {
+// checkQuorumAck verifies that wr, which h is acknowledging, is on the disks of at least want voters.
+func (h *host) checkQuorumAck(wr *write, want int) {
 	w := h.w
 	holders := 0
 	why := ""
 	for _, name := range h.voters.Names {
-		if h := w.byName[name]; h.holdsContent(h.disk, &wr.record) ||
-			h.wipedDisk != nil && w.now < h.wipedAt+time.Second && h.holdsContent(h.wipedDisk, &wr.record) {
+		if h := w.byName[name]; h.coveredOrExpired(h.disk, &wr.record) ||
+			h.wipedDisk != nil && w.now < h.wipedAt+time.Second && h.coveredOrExpired(h.wipedDisk, &wr.record) {
 			holders++ // a disk wiped within the last second counts: it held the record when it acknowledged
 		} else {
 			why += " " + name
@@ -39,9 +39,9 @@ func (h *host) checkHolders(wr *write, want int) {
 	}
 }
 
-// checkWrittenAhead verifies that a block or unblock that reaches the client h was first written to the disk of a node.
-// Otherwise the nodes could lose an unblock in a crash, and the client would accept tokens that all nodes reject.
-func (h *host) checkWrittenAhead(r *replication.Record) {
+// checkBlockWasDurable verifies that a block or unblock that reaches the client h was first written to the disk of a
+// node. Otherwise the nodes could lose an unblock in a crash, and the client would accept tokens that all nodes reject.
+func (h *host) checkBlockWasDurable(r *replication.Record) {
 	if w := h.w; isBlockOrUnblock(r) && !w.durableBlocks[*r] && w.rogue == nil && !w.large {
 		w.failf("%s gets a block or unblock that no node has had on disk: %s", h.name, describe(r))
 	}
@@ -53,9 +53,9 @@ type recordHolder interface {
 	describe(r *replication.Record) string
 }
 
-// holdsContent reports whether s covers the record r, or r has expired. Expiry is judged by the simulation's true time,
-// because no host expires a record earlier than that.
-func (h *host) holdsContent(s recordHolder, r *replication.Record) bool {
+// coveredOrExpired reports whether s covers the record r, or r has expired. Expiry is judged by the simulation's true
+// time, because no host expires a record earlier than that.
+func (h *host) coveredOrExpired(s recordHolder, r *replication.Record) bool {
 	return s.covers(r) || expired(r, epoch+int64(h.w.now/time.Millisecond))
 }
 
@@ -67,7 +67,7 @@ func (h *host) checkVector() {
 			h.w.failf("%s: index %d has no origin", h.name, v.Index)
 			return
 		}
-		h.verified[id] = h.checkRange(h.store, "vector", id, h.verified[id]+1, v.Number)
+		h.checkedUpTo[id] = h.checkRange(h.store, "vector", id, h.checkedUpTo[id]+1, v.Number)
 	}
 }
 
@@ -76,7 +76,7 @@ func (h *host) checkVector() {
 // checked.
 func (h *host) checkRange(s recordHolder, what string, id replication.OriginID, from, to uint64) uint64 {
 	list := h.w.originRecords[id]
-	if h.w.ambiguous[id] || h.w.rogue != nil {
+	if h.w.reusedOrigins[id] || h.w.rogue != nil {
 		return to
 	}
 
@@ -90,7 +90,7 @@ func (h *host) checkRange(s recordHolder, what string, id replication.OriginID, 
 			h.w.failf("%s: its %s claims number %d of origin %x, which gave %d", h.name, what, n, uint64(id), len(list))
 			return to
 		}
-		if !h.holdsContent(s, &list[n-1]) {
+		if !h.coveredOrExpired(s, &list[n-1]) {
 			h.w.failf("%s: its %s claims number %d of origin %x, and the content is not there: %s",
 				h.name, what, n, uint64(id), s.describe(&list[n-1]))
 			return to
@@ -99,8 +99,8 @@ func (h *host) checkRange(s recordHolder, what string, id replication.OriginID, 
 	return max(to, from-1)
 }
 
-// checkDisk verifies that the disk has the records of origin id with the sequence numbers [from, to].
-func (h *host) checkDisk(id replication.OriginID, from, to uint64) {
+// checkDiskRange verifies that the disk has the records of origin id with the sequence numbers [from, to].
+func (h *host) checkDiskRange(id replication.OriginID, from, to uint64) {
 	h.checkRange(h.disk, "vector on disk", id, from, to)
 }
 
@@ -118,7 +118,7 @@ func (h *host) checkDurable() {
 		o, known := h.disk.origins[uint32(index)]
 		stored := h.disk.vector[uint32(index)]
 		if isLegacyOwnOrigin(o, h.name) {
-			stored = max(stored, h.disk.maxNumber[o.Index], o.Sealed)
+			stored = max(stored, h.disk.maxSeq[o.Index], o.Sealed)
 		}
 		if known && o.ID == id && stored < n {
 			h.w.failf("%s says that it holds number %d of origin %x durably; its disk has the vector at %d",
@@ -147,7 +147,7 @@ func (h *host) checkFresh() {
 
 	for h.ackedChecked < len(h.w.acked) && h.w.acked[h.ackedChecked].ackedAt < at {
 		wr := h.w.acked[h.ackedChecked]
-		if !h.holdsContent(h.store, &wr.record) && h.w.rogue == nil {
+		if !h.coveredOrExpired(h.store, &wr.record) && h.w.rogue == nil {
 			h.w.failf("%s calls its view fresh as of %v, and lacks a write of %s "+
 				"that a majority acknowledged at %v: %s; %s",
 				h.name, at, wr.node, wr.ackedAt, h.store.describe(&wr.record), h.describeViews(wr))
@@ -167,7 +167,7 @@ func (h *host) describeViews(wr *write) string {
 	for _, name := range h.voters.Names {
 		p := h.w.byName[name]
 		fmt.Fprintf(&b, "%s (run %d, votes %v, has it %v, on disk %v) as of %v; ",
-			name, p.run, p.isVoter, p.store.covers(r), p.disk.covers(r), h.replica.View(name)+h.monoBase)
+			name, p.startCount, p.isVoter, p.store.covers(r), p.disk.covers(r), h.replica.View(name)+h.monoBase)
 	}
 	return b.String()
 }
@@ -175,11 +175,11 @@ func (h *host) describeViews(wr *write) string {
 // expectsFencing reports whether a replica may legitimately report a clone of itself (Outputs.Fence) in this run. That
 // needs a cloned node, a rogue or a planted bug.
 func (w *World) expectsFencing() bool {
-	return len(w.ambiguous) > 0 || w.rogue != nil || w.mutant != ""
+	return len(w.reusedOrigins) > 0 || w.rogue != nil || w.mutant != ""
 }
 
-// quiesce heals all faults, waits up to limit for the replicas to converge, and runs the final checks.
-func (w *World) quiesce(limit time.Duration) {
+// healAndCheck heals all faults, waits up to limit for the replicas to converge, and runs the final checks.
+func (w *World) healAndCheck(limit time.Duration) {
 	w.faultsOff = true
 	clear(w.cut)
 	w.resumeDelivery()
@@ -195,10 +195,10 @@ func (w *World) quiesce(limit time.Duration) {
 		}
 	}
 
-	if !w.await(limit, "not level", w.difference) {
+	if !w.await(limit, "not level", w.describeDivergence) {
 		return
 	}
-	w.checkEnd()
+	w.checkFinalState()
 	w.checkRetries(limit)
 }
 
@@ -228,7 +228,7 @@ func (w *World) checkRetries(limit time.Duration) {
 
 	first := len(w.writes)
 	seen := make(map[replication.Record]bool)
-	for _, wr := range slices.Backward(w.writes[w.retried:]) {
+	for _, wr := range slices.Backward(w.writes[w.retryCursor:]) {
 		r := wr.record
 		same := r // identifies duplicates; a block's timestamp is ignored, since a retry gets a new one
 		if isBlockOrUnblock(&r) {
@@ -246,7 +246,7 @@ func (w *World) checkRetries(limit time.Duration) {
 	}
 
 	retries := w.writes[first:]
-	w.retried = len(w.writes)
+	w.retryCursor = len(w.writes)
 	w.result.Retries += len(retries)
 	w.await(limit, "not acknowledged", func() string {
 		if i := slices.IndexFunc(retries, func(wr *write) bool { return !wr.ackedQuorum }); i >= 0 {
@@ -255,7 +255,7 @@ func (w *World) checkRetries(limit time.Duration) {
 		for _, h := range w.nodes {
 			for _, wr := range h.waiters {
 				// Skip writes whose origin has been forgotten or was reused by a clone. They can never be acknowledged.
-				if h.originIDs[wr.dot.Index()] == wr.origin && !w.ambiguous[wr.origin] {
+				if h.originIDs[wr.dot.Index()] == wr.origin && !w.reusedOrigins[wr.origin] {
 					return fmt.Sprintf("a write of %s at %v", h.name, wr.began)
 				}
 			}
@@ -264,8 +264,8 @@ func (w *World) checkRetries(limit time.Duration) {
 	})
 }
 
-// difference describes one way in which the replicas differ, or returns "" if they have converged.
-func (w *World) difference() string {
+// describeDivergence describes one way in which the replicas differ, or returns "" if they have converged.
+func (w *World) describeDivergence() string {
 	// All hosts are compared with the first node.
 	first := w.nodes[0]
 	expected := w.liveRecords(first)
@@ -287,13 +287,13 @@ func (w *World) difference() string {
 		}
 		if w.rogue != nil { // with a rogue, only the honest writes must be everywhere
 			for _, wr := range w.writes {
-				if (wr.ackedQuorum || wr.ackedLocal && !h.client) && !h.holdsContent(h.store, &wr.record) {
+				if (wr.ackedQuorum || wr.ackedLocal && !h.client) && !h.coveredOrExpired(h.store, &wr.record) {
 					return h.name + " lacks content"
 				}
 			}
 		}
 		if h.client { // a client may hold extra records, which a node sent it before losing its disk
-			if d := w.clientDifference(h, expected, vector); d != "" {
+			if d := w.describeClientDivergence(h, expected, vector); d != "" {
 				return d
 			}
 			continue
@@ -323,7 +323,7 @@ func (w *World) difference() string {
 		// origin ever written. Skip forgotten origins, because the replicas forget them at different times.
 		have := h.vectorByID()
 		for id := range w.originRecords {
-			if have[id] != vector[id] && !w.ambiguous[id] && !w.forgotten[id] && w.rogue == nil {
+			if have[id] != vector[id] && !w.reusedOrigins[id] && !w.forgotten[id] && w.rogue == nil {
 				return h.name + " has another vector than " + first.name
 			}
 		}
@@ -367,8 +367,8 @@ func (w *World) strandedKeys() map[replication.Key]bool {
 	return keys
 }
 
-// clientDifference describes what client h lacks compared with the nodes, or returns "".
-func (w *World) clientDifference(
+// describeClientDivergence describes what client h lacks compared with the nodes, or returns "".
+func (w *World) describeClientDivergence(
 	h *host, expected map[replication.Key]*dottedRecord, vector map[replication.OriginID]uint64,
 ) string {
 	for _, e := range expected {
@@ -404,8 +404,9 @@ func (h *host) vectorByID() map[replication.OriginID]uint64 {
 	return m
 }
 
-// checkEnd verifies the converged state: every acknowledged write is present, and nothing that was never written.
-func (w *World) checkEnd() {
+// checkFinalState verifies the converged state: every acknowledged write is present, and nothing that was never
+// written.
+func (w *World) checkFinalState() {
 	for _, h := range w.hosts {
 		h.hasBitRot = false // anti-entropy must have repaired the bit rot by now
 	}
@@ -454,7 +455,7 @@ func (w *World) checkEnd() {
 			}
 		}
 		if !h.client && !w.large {
-			h.verifyDisk()
+			h.checkWholeDisk()
 		}
 
 		s := h.replica.Stats()
@@ -477,19 +478,19 @@ func (h *host) checkRogue() {
 			n++
 		}
 	}
-	if limit := rogueRecords * len(w.nodes); n > limit && !h.client {
+	if limit := rogueRecordQuota * len(w.nodes); n > limit && !h.client {
 		w.failf("%s holds %d records of the rogue, limit %d", h.name, n, limit)
 	}
 
 	for _, wr := range w.writes {
-		if wr.ackedQuorum && !h.holdsContent(h.store, &wr.record) {
+		if wr.ackedQuorum && !h.coveredOrExpired(h.store, &wr.record) {
 			w.failf("%s lacks a write of %s at %v that a majority acknowledged: %s",
 				h.name, wr.node, wr.began, h.store.describe(&wr.record))
 		}
 	}
 
 	for _, e := range h.store.records {
-		if parse(&e.record).Plausible(epoch+int64(w.now/time.Millisecond)) != nil {
+		if parseRecord(&e.record).Plausible(epoch+int64(w.now/time.Millisecond)) != nil {
 			w.failf("%s holds a record that is out of bounds: %s", h.name, h.store.describe(&e.record))
 		}
 	}
@@ -504,17 +505,18 @@ func (h *host) nodeOf(index uint32) (string, bool) {
 	return "", false
 }
 
-// verifyDisk verifies that the disk has every record that its version vector claims.
-func (h *host) verifyDisk() {
+// checkWholeDisk verifies that the disk has every record that its version vector claims.
+func (h *host) checkWholeDisk() {
 	for _, index := range slices.Sorted(maps.Keys(h.disk.vector)) {
 		if o, ok := h.disk.origins[index]; ok {
-			h.checkDisk(o.ID, 1, h.disk.vector[index])
+			h.checkDiskRange(o.ID, 1, h.disk.vector[index])
 		}
 	}
 }
 
 func describe(r *replication.Record) string {
-	return fmt.Sprintf("class %d value +%d until +%d s", r[36], parse(r).Value-epoch, int64(deadline(r))-epoch/1000)
+	return fmt.Sprintf("class %d value +%d until +%d s",
+		r[36], parseRecord(r).Value-epoch, int64(deadline(r))-epoch/1000)
 }
 
 // describe formats r and the record stored under its key, for a failure message.

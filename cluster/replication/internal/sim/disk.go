@@ -10,18 +10,18 @@ import (
 
 // disk is a host's fsynced state, which survives a crash.
 type disk struct {
-	records   []dottedRecord
-	byKey     map[replication.Key][]replication.Record // the same records, by key
-	origins   map[uint32]replication.Origin
-	vector    map[uint32]uint64 // version vector, by origin index
-	maxNumber map[uint32]uint64 // by origin index: the highest sequence number in records
-	voters    []byte            // persisted state of the voters machine
+	records []dottedRecord
+	byKey   map[replication.Key][]replication.Record // the same records, by key
+	origins map[uint32]replication.Origin
+	vector  map[uint32]uint64 // version vector, by origin index
+	maxSeq  map[uint32]uint64 // by origin index: the highest sequence number in records
+	voters  []byte            // persisted state of the voters machine
 }
 
 func newDisk() *disk {
 	return &disk{
 		byKey: make(map[replication.Key][]replication.Record), origins: make(map[uint32]replication.Origin),
-		vector: make(map[uint32]uint64), maxNumber: make(map[uint32]uint64),
+		vector: make(map[uint32]uint64), maxSeq: make(map[uint32]uint64),
 	}
 }
 
@@ -30,7 +30,7 @@ func (d *disk) apply(h *host, b *batch) {
 	for _, index := range b.dropped {
 		delete(d.origins, index)
 		delete(d.vector, index)
-		delete(d.maxNumber, index)
+		delete(d.maxSeq, index)
 	}
 	for _, o := range b.origins {
 		o.Fenced = o.Fenced && h.w.mutant != "fence-forgotten"
@@ -42,7 +42,7 @@ func (d *disk) apply(h *host, b *batch) {
 		dot := b.dots[i]
 		d.records = append(d.records, dottedRecord{*r, dot})
 		d.byKey[r.Key()] = append(d.byKey[r.Key()], *r)
-		d.maxNumber[dot.Index()] = max(d.maxNumber[dot.Index()], dot.Number())
+		d.maxSeq[dot.Index()] = max(d.maxSeq[dot.Index()], dot.Number())
 		if isBlockOrUnblock(r) {
 			h.w.durableBlocks[*r] = true
 		}
@@ -86,7 +86,7 @@ func (d *disk) storeVector(h *host, vector []replication.VectorEntry) {
 		old := d.vector[v.Index]
 		d.vector[v.Index] = v.Number
 		if o, ok := d.origins[v.Index]; ok && !h.w.large && !h.hasBitRot && h.rogue == nil {
-			h.checkDisk(o.ID, old+1, v.Number)
+			h.checkDiskRange(o.ID, old+1, v.Number)
 		}
 	}
 }
@@ -103,7 +103,7 @@ func isLegacyOwnOrigin(o replication.Origin, node string) bool {
 func (d *disk) downgrade(h *host) {
 	for index, o := range d.origins {
 		n := uint64(len(h.w.originRecords[o.ID]))
-		if o.Node == h.name && o.Partial && !o.Fenced && n > 0 && d.vector[index] == n && d.maxNumber[index] == n {
+		if o.Node == h.name && o.Partial && !o.Fenced && n > 0 && d.vector[index] == n && d.maxSeq[index] == n {
 			o.Partial = false
 			d.origins[index] = o
 			delete(d.vector, index)

@@ -16,7 +16,7 @@ func Run(o Options) Result {
 		}
 		w.faultsOff = false
 		end := w.now + w.opts.For/2
-		w.workload(end)
+		w.startWorkload(end)
 		w.injectFaults(end)
 		w.run(end)
 		// Sometimes skip enough time for origins to be ended (minutes) or forgotten (hours) before the faults are
@@ -25,7 +25,7 @@ func Run(o Options) Result {
 			w.skipTime([]time.Duration{2 * time.Minute, 200 * time.Minute}[w.rng.IntN(2)])
 			w.run(w.now + 100*time.Millisecond)
 		}
-		w.quiesce(20 * time.Second)
+		w.healAndCheck(20 * time.Second)
 	}
 	return w.Result()
 }
@@ -56,8 +56,8 @@ func (w *World) settleVoters() {
 	w.failf("the voters never agree")
 }
 
-// workload schedules random writes until end. It uses few keys, so that writes conflict.
-func (w *World) workload(end time.Duration) {
+// startWorkload schedules random writes until end. It uses few keys, so that writes conflict.
+func (w *World) startWorkload(end time.Duration) {
 	w.keyCount = uint64(w.rng.IntN(60) + 3)
 	every := w.randomDuration(500*time.Microsecond, 20*time.Millisecond)
 	w.shortLived = w.chance(0.3)
@@ -123,10 +123,10 @@ func (w *World) injectFaults(end time.Duration) {
 				l.conn.close(w.chance(0.7))
 			}
 		case k < 7: // a one-way partition
-			w.partition([]*host{h}, w.others(h, true), false,
+			w.partition([]*host{h}, w.otherHosts(h, true), false,
 				w.randomDuration(10*time.Millisecond, 600*time.Millisecond))
 		case k < 9: // isolate one host
-			w.partition([]*host{h}, w.others(h, false), true,
+			w.partition([]*host{h}, w.otherHosts(h, false), true,
 				w.randomDuration(50*time.Millisecond, 800*time.Millisecond))
 		case k < 11: // split the cluster in two
 			var a, b []*host
@@ -193,7 +193,7 @@ func (w *World) killWriter(h *host) {
 	hang := w.randomDuration(200*time.Microsecond, 10*time.Millisecond)
 	h.diskHangsUntil = w.now + hang + time.Millisecond
 	for range 1 + w.rng.IntN(30) {
-		h.later(w.randomDuration(0, hang), func() { w.randomWrite(h) })
+		h.schedule(w.randomDuration(0, hang), func() { w.randomWrite(h) })
 	}
 
 	kill := func() {
@@ -229,7 +229,7 @@ func (w *World) killWriter(h *host) {
 		w.killWhen(h, &w.result.InScan, func() bool { return h.replica.Stats().ScanSent > before })
 		hang = 99 * time.Millisecond
 	}
-	h.later(hang, kill)
+	h.schedule(hang, kill)
 }
 
 // killWhen crashes h shortly after the first step at which due returns true, and then increments *count.
@@ -238,7 +238,7 @@ func (w *World) killWhen(h *host, count *int, due func() bool) {
 		if w.faultsOff || !due() {
 			return w.faultsOff
 		}
-		h.later(w.randomDuration(0, 2*time.Millisecond), func() {
+		h.schedule(w.randomDuration(0, 2*time.Millisecond), func() {
 			if !w.faultsOff {
 				*count++
 				w.crash(h, false, w.randomDuration(time.Millisecond, 50*time.Millisecond))
@@ -261,8 +261,8 @@ func (h *host) isRefetchingOwnRecords() bool {
 	return false
 }
 
-// others returns all hosts except h or, if some is set, a random subset of them.
-func (w *World) others(h *host, some bool) []*host {
+// otherHosts returns all hosts except h or, if some is set, a random subset of them.
+func (w *World) otherHosts(h *host, some bool) []*host {
 	var list []*host
 	for _, x := range w.hosts {
 		if x != h && (!some || w.chance(0.5)) {

@@ -9,8 +9,8 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 )
 
-// newKey returns a signing key that depends only on the seed of the run.
-func (h *host) newKey() ed25519.PrivateKey {
+// newSigningKey returns a signing key that depends only on the seed of the run.
+func (h *host) newSigningKey() ed25519.PrivateKey {
 	seed := make([]byte, ed25519.SeedSize)
 	binary.BigEndian.PutUint64(seed, h.rng.Uint64())
 	return ed25519.NewKeyFromSeed(seed)
@@ -20,11 +20,11 @@ func (h *host) newKey() ed25519.PrivateKey {
 // replays. It ignores partitions and restarts. Some nodes get a forged copy first.
 func (h *host) gossip(d *replication.Datagram) {
 	w := h.w
-	signed := d.Sign(h.key)
+	signed := d.Sign(h.signingKey)
 	for _, to := range w.nodes {
 		if w.chance(0.1) {
 			w.result.Forged++
-			to.deliverDatagram(0, h.forge(signed), true)
+			to.deliverDatagram(0, h.forgeDatagram(signed), true)
 		}
 		for _, latest := range []time.Duration{time.Millisecond, 20 * time.Millisecond, time.Second} {
 			if w.chance(0.5) {
@@ -34,14 +34,14 @@ func (h *host) gossip(d *replication.Datagram) {
 	}
 }
 
-// forge flips a bit of a datagram of h, and may sign the result with the key of another node.
-func (h *host) forge(signed []byte) []byte {
+// forgeDatagram flips a bit of a datagram of h, and may sign the result with the key of another node.
+func (h *host) forgeDatagram(signed []byte) []byte {
 	w := h.w
 	b := slices.Clone(signed)
 	b[w.rng.IntN(len(b))] ^= 1 << w.rng.IntN(8)
 	other := w.nodes[w.rng.IntN(len(w.nodes))]
 	if d, err := replication.ParseDatagram(b); err == nil && other != h && d.Node() == h.name && w.chance(0.5) {
-		return d.Sign(other.key)
+		return d.Sign(other.signingKey)
 	}
 	return b
 }

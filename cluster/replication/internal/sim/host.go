@@ -28,20 +28,20 @@ type host struct {
 	rogue         *rogue // nil for an honest host
 
 	up          bool
-	run         int           // counts starts; callbacks from an earlier run are dropped
+	startCount  int           // counts starts; callbacks from an earlier run are dropped
 	monoBase    time.Duration // virtual time at which the host's monotonic clock was zero
 	wallSkew    int64         // error of the wall clock, in milliseconds
 	expirySkew  int64         // error of the clock that decides expiry, in milliseconds
 	pausedUntil time.Duration // the host is frozen until this time
 	replica     *replication.Replica
-	key         ed25519.PrivateKey // signs the datagrams of this run
+	signingKey  ed25519.PrivateKey // signs the datagrams of this run
 	store       *store
 	disk        *disk
 	sessions    map[replication.PeerID]*session
 
 	votersMachine  *voters.Machine
 	voters         replication.Voters
-	losses         uint32
+	quorumLosses   uint32
 	isVoter        bool
 	caughtUpEvents []replication.CaughtUp // events not yet passed to votersMachine
 	wiped          bool                   // wiped, and not yet a voter again
@@ -65,7 +65,7 @@ type host struct {
 	crashHook func() bool // called after each step until it returns true: see killWhen
 	tickAt    time.Duration
 
-	verified     map[replication.OriginID]uint64 // by origin: last sequence number that checkVector has checked
+	checkedUpTo  map[replication.OriginID]uint64 // by origin: last sequence number that checkVector has checked
 	ackedChecked int                             // how many of World.acked checkFresh has checked
 }
 
@@ -85,7 +85,7 @@ func (h *host) now() replication.Now {
 func (h *host) start() {
 	w := h.w
 	h.up = true
-	h.run = h.run + 1
+	h.startCount = h.startCount + 1
 	h.monoBase = w.now - w.randomDuration(time.Second, time.Hour)
 
 	// Nothing in memory survives a restart.
@@ -101,13 +101,13 @@ func (h *host) start() {
 	h.waiters = nil
 	h.caughtUpEvents = nil
 	h.crashHook = nil
-	h.verified = make(map[replication.OriginID]uint64)
+	h.checkedUpTo = make(map[replication.OriginID]uint64)
 	h.ackedChecked = 0
 	h.tickAt = 0
 	h.pausedUntil = 0
 	h.voters = replication.Voters{}
 	h.isVoter = false
-	h.losses = 0
+	h.quorumLosses = 0
 
 	cfg := replication.Config{
 		Name: h.name, Incarnation: h.incarnationID, Boot: h.rng.Uint64(), KeyID: 7, Client: h.client,
@@ -115,11 +115,11 @@ func (h *host) start() {
 		ProbeEvery: 20 * time.Millisecond, AuditEvery: -1,
 	}
 	if w.opts.Gossip && !h.client {
-		h.key = h.newKey()
-		cfg.Signer = h.key.Public().(ed25519.PublicKey)
+		h.signingKey = h.newSigningKey()
+		cfg.Signer = h.signingKey.Public().(ed25519.PublicKey)
 	}
 	if w.rogue != nil {
-		cfg.NodeRecords = rogueRecords
+		cfg.NodeRecords = rogueRecordQuota
 	}
 	if w.opts.Config != nil {
 		w.opts.Config(&cfg)
@@ -135,7 +135,7 @@ func (h *host) start() {
 
 	origins, vector, latest := h.disk.restore(h)
 	if h.client {
-		h.store.onMerge = h.checkWrittenAhead
+		h.store.onMerge = h.checkBlockWasDurable
 	}
 	core, err := replication.New(cfg, h.store, origins, vector)
 	if err != nil {
@@ -146,10 +146,10 @@ func (h *host) start() {
 	for _, index := range slices.Sorted(maps.Keys(latest)) {
 		core.Seen(index, latest[index])
 	}
-	w.addToTrace(2, h.id, uint64(h.run))
+	w.addToTrace(2, h.id, uint64(h.startCount))
 
 	if h.rogue != nil {
-		h.misbehave(h.run)
+		h.misbehave(h.startCount)
 	} else if !h.client && !w.large {
 		machine, err := voters.New(voters.Voter{Name: h.name, Incarnation: voters.Incarnation(h.incarnationID)},
 			h.disk.voters, h.rng.Uint64())
@@ -159,7 +159,7 @@ func (h *host) start() {
 		}
 		h.votersMachine = machine
 		h.applyVoters()
-		h.votersTick(h.run)
+		h.votersTick(h.startCount)
 	}
 
 	h.step(replication.SetMembers{Count: len(w.nodes)})
@@ -218,13 +218,13 @@ func (h *host) wipe() {
 	}
 }
 
-// later calls do after d, or when a pause of the host ends. The call is dropped if the host crashes first.
-func (h *host) later(d time.Duration, do func()) {
-	run := h.run
+// schedule calls do after d, or when a pause of the host ends. The call is dropped if the host crashes first.
+func (h *host) schedule(d time.Duration, do func()) {
+	run := h.startCount
 	var try func()
 	try = func() {
 		switch {
-		case !h.up || h.run != run:
+		case !h.up || h.startCount != run:
 		case h.w.now < h.pausedUntil:
 			h.w.scheduleAt(h.pausedUntil, try)
 		default:
@@ -234,7 +234,7 @@ func (h *host) later(d time.Duration, do func()) {
 	h.w.after(d, try)
 }
 
-func (h *host) open(s *session) {
+func (h *host) openSession(s *session) {
 	s.open = true
 	h.sessions[s.id] = s
 	h.step(replication.Connected{Peer: s.id, Name: s.remote.name, Client: s.remote.client})
@@ -247,7 +247,7 @@ func (h *host) step(e replication.Event) {
 	for _, id := range out.Wake {
 		if s := h.sessions[id]; s != nil && !s.filling {
 			s.filling = true
-			h.later(time.Microsecond, func() { h.fill(s) })
+			h.schedule(time.Microsecond, func() { h.sendMessages(s) })
 		}
 	}
 	for _, d := range out.Gossip {
@@ -263,19 +263,19 @@ func (h *host) step(e replication.Event) {
 		delete(h.dirtyOrigins, index)
 		w.forgotten[h.originIDs[index]] = w.now > replication.ForgetAfter
 		delete(h.journal.deferredVector, index)
-		delete(h.verified, h.originIDs[index])
+		delete(h.checkedUpTo, h.originIDs[index])
 		delete(h.originIDs, index)
 	}
 
 	if len(out.Reissue) > 0 {
 		records := slices.Clone(out.Reissue)
-		h.later(time.Microsecond, func() { h.reissue(records) })
+		h.schedule(time.Microsecond, func() { h.reissue(records) })
 	}
 	for _, c := range out.Control {
 		if h.votersMachine != nil {
 			name := c.Name
 			message := slices.Clone(c.Message)
-			h.later(time.Microsecond, func() { h.stepVoters(voters.Received{From: name, Data: message}) })
+			h.schedule(time.Microsecond, func() { h.stepVoters(voters.Received{From: name, Data: message}) })
 		}
 	}
 	h.caughtUpEvents = append(h.caughtUpEvents, out.CaughtUp...)
@@ -339,15 +339,15 @@ func (h *host) scheduleTick() {
 	}
 
 	h.tickAt = next
-	h.later(next-h.w.now, func() {
+	h.schedule(next-h.w.now, func() {
 		if h.tickAt == next {
 			h.step(replication.Tick{})
 		}
 	})
 }
 
-// fill sends messages on the session until the replica has no more.
-func (h *host) fill(s *session) {
+// sendMessages sends messages on the session until the replica has no more.
+func (h *host) sendMessages(s *session) {
 	if !s.open {
 		return
 	}
@@ -365,13 +365,13 @@ func (h *host) fill(s *session) {
 		h.w.failf("%s sends a message of %d bytes", h.name, len(b))
 	}
 	s.send(b)
-	h.later(2*time.Microsecond+time.Duration(len(b)), func() { h.fill(s) })
+	h.schedule(2*time.Microsecond+time.Duration(len(b)), func() { h.sendMessages(s) })
 }
 
 // votersTick periodically tells h.votersMachine the time, which nodes are reachable, and which peers h has caught up
-// with. It stops once h has restarted, so that run differs from h.run.
+// with. It stops once h has restarted, so that run differs from h.startCount.
 func (h *host) votersTick(run int) {
-	if h.run != run || h.votersMachine == nil {
+	if h.startCount != run || h.votersMachine == nil {
 		return
 	}
 
@@ -400,7 +400,7 @@ func (h *host) votersTick(run int) {
 		h.stepVoters(voters.Bootstrap{Expect: len(seen), Seen: seen})
 	}
 	h.stepVoters(voters.Tick{Now: (h.w.now - h.monoBase).Milliseconds()})
-	h.later(h.w.randomDuration(20*time.Millisecond, 30*time.Millisecond), func() { h.votersTick(run) })
+	h.schedule(h.w.randomDuration(20*time.Millisecond, 30*time.Millisecond), func() { h.votersTick(run) })
 }
 
 // stepVoters passes an event to the voters machine, and carries out its outputs.
@@ -437,7 +437,7 @@ func (h *host) applyVoters() {
 	}
 	h.voters = v
 	h.isVoter = votes
-	h.losses = st.Config.Losses
+	h.quorumLosses = st.Config.Losses
 	if votes {
 		h.wiped = false
 	}

@@ -11,14 +11,14 @@ import (
 // host with a failing disk keeps accepting its peers' records in memory, but its durable version vector does not rise.
 // When the disk works again, the backfill writes all records above that vector.
 type backfill struct {
-	token  uint64                    // sequence number of the last journal write before the backfill
-	vector []replication.VectorEntry // version vector when the backfill began
-	from   replication.Key           // key at which the next batch starts
-	last   bool                      // the final batch has been queued
+	journalSeq uint64                    // sequence number of the last journal write before the backfill
+	vector     []replication.VectorEntry // version vector when the backfill began
+	from       replication.Key           // key at which the next batch starts
+	lastQueued bool                      // the final batch has been queued
 }
 
-// backfillRecords is how many records go into one batch.
-const backfillRecords = 7
+// backfillBatchSize is how many records go into one batch.
+const backfillBatchSize = 7
 
 // startBackfill starts a backfill if the disk lacks records and accepts writes again.
 func (h *host) startBackfill() {
@@ -26,7 +26,7 @@ func (h *host) startBackfill() {
 	if !j.needsBackfill || j.backfill != nil || h.diskFails() {
 		return
 	}
-	j.backfill = &backfill{token: j.lastToken, vector: h.replica.Vector()}
+	j.backfill = &backfill{journalSeq: j.lastSeq, vector: h.replica.Vector()}
 	j.deferredVector = make(map[uint32]uint64)
 	h.backfillChunk(j.backfill)
 }
@@ -40,12 +40,12 @@ func (h *host) backfillChunk(m *backfill) {
 	}, func(r *replication.Record, d replication.Dot) bool {
 		b.records = append(b.records, *r)
 		b.dots = append(b.dots, d)
-		return len(b.records) < backfillRecords
+		return len(b.records) < backfillBatchSize
 	})
 
 	m.from = next
-	m.last = !more
-	if m.last {
+	m.lastQueued = !more
+	if m.lastQueued {
 		b.vector = m.vector
 	}
 	h.enqueue(b)
@@ -55,13 +55,13 @@ func (h *host) backfillChunk(m *backfill) {
 // continueBackfill is called when a batch of the backfill m is on disk, and writes the next batch. After the last batch
 // it ends the backfill, and stores the version vector entries of the records that arrived meanwhile.
 func (h *host) continueBackfill(m *backfill) {
-	if !m.last {
+	if !m.lastQueued {
 		h.backfillChunk(m)
 		return
 	}
 
 	j := &h.journal
-	b := &batch{token: j.lastToken}
+	b := &batch{journalSeq: j.lastSeq}
 	for _, index := range slices.Sorted(maps.Keys(j.deferredVector)) {
 		b.vector = append(b.vector, replication.VectorEntry{Index: index, Number: j.deferredVector[index]})
 	}
@@ -70,5 +70,5 @@ func (h *host) continueBackfill(m *backfill) {
 	j.deferredVector = nil
 	h.enqueue(b)
 	h.flush()
-	h.journaled(m.token)
+	h.reportDurable(m.journalSeq)
 }

@@ -14,23 +14,23 @@ type journal struct {
 	queue   []*batch
 	syncing bool
 	syncDue bool // queue has a batch that needs an fsync now
-	failure bool // the last commit failed, and probeDisk has not yet found the disk working
+	failed  bool // the last commit failed, and probeDisk has not yet found the disk working
 	overdue bool // the commit in progress has hung for overdueAfter or longer
 
 	needsBackfill  bool              // the disk has refused a batch, so it lacks records that are in memory
 	backfill       *backfill         // set while the missing records are written
 	deferredVector map[uint32]uint64 // version vector entries to store when the backfill is complete
 
-	lastToken   uint64   // sequence number of the latest journal write
-	lastDurable uint64   // sequence number up to which all journal writes are durable
-	waiters     []*write // write requests that wait for the disk, oldest first
+	lastSeq    uint64   // sequence number of the latest journal write
+	durableSeq uint64   // sequence number up to which all journal writes are durable
+	waiters    []*write // write requests that wait for the disk, oldest first
 }
 
 // batch is one write to the journal.
 type batch struct {
 	records     []replication.Record
 	dots        []replication.Dot
-	token       uint64
+	journalSeq  uint64
 	vector      []replication.VectorEntry
 	backfill    *backfill     // set if the batch rewrites records that the disk had refused
 	onDone      func(ok bool) // called with the result; may be nil
@@ -45,16 +45,16 @@ type batch struct {
 const overdueAfter = 50 * time.Millisecond
 
 // diskFails reports whether the journal is in its error state, in which the host refuses new writes.
-func (h *host) diskFails() bool { return h.journal.failure || h.journal.overdue }
+func (h *host) diskFails() bool { return h.journal.failed || h.journal.overdue }
 
 // persist queues a journal write for the disk. If the disk has failed and the [backfill] has not begun yet, it drops
 // the write, because the backfill will copy its records from memory.
 func (h *host) persist(w *replication.JournalWrite) {
 	j := &h.journal
-	token := w.Token
-	j.lastToken = token
+	seq := w.Token
+	j.lastSeq = seq
 	if h.w.large { // large runs use an ideal disk that only adds latency
-		h.later(h.w.fsyncLatency[0], func() { h.journaled(token) })
+		h.schedule(h.w.fsyncLatency[0], func() { h.reportDurable(seq) })
 		return
 	}
 	if h.w.mutant == "vector-before-records" {
@@ -64,7 +64,7 @@ func (h *host) persist(w *replication.JournalWrite) {
 		return
 	}
 
-	b := &batch{token: token, records: slices.Clone(w.Records), dots: slices.Clone(w.Dots)}
+	b := &batch{journalSeq: seq, records: slices.Clone(w.Records), dots: slices.Clone(w.Dots)}
 	b.vector = slices.Clone(w.Vector)
 	if j.needsBackfill {
 		// The running backfill may already be past the keys of these records, so they are written now. But earlier
@@ -73,7 +73,7 @@ func (h *host) persist(w *replication.JournalWrite) {
 		for _, v := range b.vector {
 			j.deferredVector[v.Index] = max(j.deferredVector[v.Index], v.Number)
 		}
-		b.token = 0
+		b.journalSeq = 0
 		b.vector = nil
 	}
 	h.enqueue(b)
@@ -90,12 +90,12 @@ func (h *host) flush() {
 	}
 	j.syncDue = true
 	if !j.syncing {
-		h.later(time.Microsecond, h.sync)
+		h.schedule(time.Microsecond, h.startCommit)
 	}
 }
 
-// sync starts a group commit of all queued batches, if one is due.
-func (h *host) sync() {
+// startCommit starts a group commit of all queued batches, if one is due.
+func (h *host) startCommit() {
 	w := h.w
 	j := &h.journal
 	if j.syncing || !j.syncDue {
@@ -131,7 +131,7 @@ func (h *host) sync() {
 				j.overdue = true
 				h.wakeWriters(math.MaxUint64, false)
 			}
-			h.later(min(h.diskHangsUntil-w.now, overdueAfter), finish)
+			h.schedule(min(h.diskHangsUntil-w.now, overdueAfter), finish)
 		case w.now < h.diskFailsUntil:
 			h.finishCommit(n, false, 0)
 		case failed:
@@ -140,7 +140,7 @@ func (h *host) sync() {
 			h.finishCommit(n, true, n)
 		}
 	}
-	h.later(d, finish)
+	h.schedule(d, finish)
 }
 
 // addToCommit makes b part of the commit that is starting, and attaches the pending changes to origins. While a failed
@@ -173,21 +173,22 @@ func (h *host) finishCommit(n int, ok bool, reached int) {
 		h.disk.apply(h, b)
 	}
 
-	j.failure = !ok
+	j.failed = !ok
 	j.overdue = false
 	if !ok {
-		h.requeue(group)
+		h.requeueOriginChanges(group)
 		h.probeDisk()
 	}
 	for _, b := range group {
 		h.batchDone(b, ok)
 	}
 	j.syncing = false
-	h.sync()
+	h.startCommit()
 }
 
-// requeue marks the origin changes of a failed commit as pending again, unless newer changes have replaced them.
-func (h *host) requeue(group []*batch) {
+// requeueOriginChanges marks the origin changes of a failed commit as pending again, unless newer changes have replaced
+// them.
+func (h *host) requeueOriginChanges(group []*batch) {
 	for _, b := range group {
 		for _, o := range b.origins {
 			if _, ok := h.dirtyOrigins[o.Index]; !ok && h.originIDs[o.Index] == o.ID {
@@ -202,12 +203,12 @@ func (h *host) requeue(group []*batch) {
 
 // probeDisk ends the journal's error state some time after the disk works again.
 func (h *host) probeDisk() {
-	h.later(h.w.randomDuration(time.Millisecond, 50*time.Millisecond), func() {
+	h.schedule(h.w.randomDuration(time.Millisecond, 50*time.Millisecond), func() {
 		if h.w.now < h.diskFailsUntil {
 			h.probeDisk()
 			return
 		}
-		h.journal.failure = false
+		h.journal.failed = false
 	})
 }
 
@@ -218,7 +219,7 @@ func (h *host) batchDone(b *batch, ok bool) {
 	switch {
 	case b.originsOnly:
 	case !ok:
-		h.wakeWriters(j.lastToken, false)
+		h.wakeWriters(j.lastSeq, false)
 		// A running backfill must start over.
 		j.needsBackfill = h.w.mutant != "vector-over-refused"
 		j.backfill = nil
@@ -228,26 +229,26 @@ func (h *host) batchDone(b *batch, ok bool) {
 			h.continueBackfill(b.backfill)
 		}
 	case !j.needsBackfill:
-		h.journaled(b.token)
+		h.reportDurable(b.journalSeq)
 	}
 	if b.onDone != nil {
 		b.onDone(ok)
 	}
 }
 
-// journaled tells the replica and the waiting requests that all journal writes up to the given sequence number are
+// reportDurable tells the replica and the waiting requests that all journal writes up to the given sequence number are
 // durable.
-func (h *host) journaled(token uint64) {
-	if token > h.journal.lastDurable {
-		h.journal.lastDurable = token
-		h.step(replication.Journaled{Token: token})
-		h.wakeWriters(token, true)
+func (h *host) reportDurable(seq uint64) {
+	if seq > h.journal.durableSeq {
+		h.journal.durableSeq = seq
+		h.step(replication.Journaled{Token: seq})
+		h.wakeWriters(seq, true)
 	}
 }
 
 // housekeep periodically journals changed origins and retries failed disk writes.
 func (h *host) housekeep() {
-	h.later(h.w.randomDuration(200*time.Millisecond, 400*time.Millisecond), func() {
+	h.schedule(h.w.randomDuration(200*time.Millisecond, 400*time.Millisecond), func() {
 		if len(h.dirtyOrigins)+len(h.droppedOrigins) > 0 && !h.w.large {
 			h.enqueue(&batch{originsOnly: true})
 			h.flush()

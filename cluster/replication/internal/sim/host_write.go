@@ -16,10 +16,10 @@ type write struct {
 	// at least until a majority has it.
 	wait replication.Wait
 
-	dot      replication.Dot                      // dot of the record, or of a stored one that makes it redundant
-	origin   replication.OriginID                 // the origin of that dot
-	token    uint64                               // sequence number of the journal write that it waits for
-	barriers map[string][]replication.VectorEntry // by voter: its version vector when it acknowledged
+	dot        replication.Dot                      // dot of the record, or of a stored one that makes it redundant
+	origin     replication.OriginID                 // the origin of that dot
+	journalSeq uint64                               // sequence number of the journal write that it waits for
+	barriers   map[string][]replication.VectorEntry // by voter: its version vector when it acknowledged
 
 	ackedLocal  bool          // acknowledged as durable on the writing host, whose disk has not been lost since
 	ackedQuorum bool          // acknowledged by a majority
@@ -40,16 +40,16 @@ func (h *host) write(r replication.Record, lane replication.Lane) *write {
 	// A block or unblock must be later than the stored one to take effect.
 	held, dot, ok := h.store.Held(&r, h.now())
 	if ok && isBlockOrUnblock(&r) {
-		p := parse(&r)
-		p.Value = max(p.Value, parse(&held).Value+1)
-		r = encode(p)
+		p := parseRecord(&r)
+		p.Value = max(p.Value, parseRecord(&held).Value+1)
+		r = encodeRecord(p)
 	}
 	wr := &write{node: h.name, record: r, began: w.now, wait: replication.WaitSelf + replication.Wait(len(w.writes)%3)}
 	w.writes = append(w.writes, wr)
 	w.result.Writes++
 
 	records := []replication.Record{r}
-	apply := func() { h.awaitDisk(wr, h.apply(records, lane, wr.wait, false)) }
+	apply := func() { h.awaitDisk(wr, h.applyRecords(records, lane, wr.wait, false)) }
 	switch {
 	case ok && dot != 0 && join(&held, &r) == held && h.inVector(dot): // a stored record makes the write redundant
 		h.awaitDisk(wr, dot)
@@ -79,16 +79,16 @@ func (h *host) inVector(d replication.Dot) bool {
 // reissue writes records again that have no valid dot.
 func (h *host) reissue(records []replication.Record) {
 	if !h.diskFails() {
-		h.apply(records, replication.Bulk, replication.WaitSelf, true)
+		h.applyRecords(records, replication.Bulk, replication.WaitSelf, true)
 		h.startBackfill()
 	}
 }
 
-// apply gives records the next sequence numbers of the lane, merges them into the store, and hands them to the replica,
-// which sends and journals them. If renames is set, an equal record that is already stored gets the new dot. apply
-// returns the last dot.
-func (h *host) apply(
-	records []replication.Record, lane replication.Lane, wait replication.Wait, renames bool,
+// applyRecords gives records the next sequence numbers of the lane, merges them into the store, and hands them to the
+// replica, which sends and journals them. If isReissue is set, an equal record that is already stored gets the new dot.
+// apply returns the last dot.
+func (h *host) applyRecords(
+	records []replication.Record, lane replication.Lane, wait replication.Wait, isReissue bool,
 ) replication.Dot {
 	if h.lastDots[lane] == 0 {
 		h.lastDots[lane] = replication.MakeDot(h.newOrigin(lane), 0)
@@ -107,7 +107,7 @@ func (h *host) apply(
 		if m, err := h.store.Merge(r, dot, now, true); err == nil && m.Unnamed {
 			e.Unnamed = append(e.Unnamed, *r)
 		}
-		if renames {
+		if isReissue {
 			h.store.setDot(r, dot)
 		}
 	}
@@ -145,9 +145,9 @@ func (h *host) awaitDisk(wr *write, need replication.Dot) {
 	j := &h.journal
 	wr.dot = need
 	wr.origin = h.originIDs[need.Index()]
-	wr.token = j.lastToken
+	wr.journalSeq = j.lastSeq
 	switch {
-	case j.lastDurable == j.lastToken, h.replica.Durable(need), h.w.mutant == "local-before-fsync":
+	case j.durableSeq == j.lastSeq, h.replica.Durable(need), h.w.mutant == "local-before-fsync":
 		h.ackLocal(wr)
 	case !h.diskFails():
 		j.waiters = append(j.waiters, wr)
@@ -158,9 +158,9 @@ func (h *host) awaitDisk(wr *write, need replication.Dot) {
 
 // wakeWriters releases the requests that wait for journal writes up to the given sequence number. If ok is set, they
 // are acknowledged as durable on h. Otherwise they are never acknowledged.
-func (h *host) wakeWriters(token uint64, ok bool) {
+func (h *host) wakeWriters(seq uint64, ok bool) {
 	j := &h.journal
-	for len(j.waiters) > 0 && j.waiters[0].token <= token {
+	for len(j.waiters) > 0 && j.waiters[0].journalSeq <= seq {
 		wr := j.waiters[0]
 		j.waiters = j.waiters[1:]
 		if ok {
@@ -175,7 +175,7 @@ func (h *host) ackLocal(wr *write) {
 		return
 	}
 	wr.ackedLocal = true
-	h.checkLocal(wr)
+	h.checkLocalAck(wr)
 	if !h.tryAck(wr) {
 		h.waiters = append(h.waiters, wr)
 		h.step(replication.Await{Dot: wr.dot, For: wr.wait})
@@ -212,11 +212,11 @@ func (h *host) tryAck(wr *write) bool {
 		wr.ackedAt = h.w.now
 		h.w.result.Quorum++
 		h.w.acked = append(h.w.acked, wr)
-		h.checkHolders(wr, h.voters.Majority())
+		h.checkQuorumAck(wr, h.voters.Majority())
 	}
 	if voting == len(h.voters.Names) {
 		wr.ackedAll = true
-		h.checkHolders(wr, voting)
+		h.checkQuorumAck(wr, voting)
 	}
 	return wr.ackedAll || wr.ackedQuorum && wr.wait != replication.WaitAll
 }

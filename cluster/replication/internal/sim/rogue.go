@@ -14,20 +14,20 @@ import (
 // writes. They must keep no more of the rogue's records than one node's quota.
 type rogue struct {
 	origins  []replication.OriginID          // origins that it has invented
-	numbers  map[replication.OriginID]uint64 // last sequence number used in each of them
+	lastSeqs map[replication.OriginID]uint64 // last sequence number used in each of them
 	messages [][]byte                        // messages captured from its sessions, for replay
 }
 
 const (
-	rogueName    = "r1"
-	rogueRecords = 300    // Config.NodeRecords in a run with a rogue
-	rogueRef     = 30_000 // origin index in forged frames, far above the real ones
+	rogueName        = "r1"
+	rogueRecordQuota = 300    // Config.NodeRecords in a run with a rogue
+	forgedIndex      = 30_000 // origin index in forged frames, far above the real ones
 )
 
 // addRogue adds a rogue host with a link to every node.
 func (w *World) addRogue() {
 	h := w.addHost(rogueName, uint64(len(w.hosts)+1), false)
-	h.rogue = &rogue{numbers: make(map[replication.OriginID]uint64)}
+	h.rogue = &rogue{lastSeqs: make(map[replication.OriginID]uint64)}
 	for _, n := range w.nodes {
 		l := &link{w: w, ends: [2]*host{n, h}}
 		w.links = append(w.links, l)
@@ -39,8 +39,8 @@ func (w *World) addRogue() {
 
 // misbehave sends a forged message to a random peer every few milliseconds.
 func (h *host) misbehave(run int) {
-	h.later(h.w.randomDuration(2*time.Millisecond, 30*time.Millisecond), func() {
-		if h.run != run {
+	h.schedule(h.w.randomDuration(2*time.Millisecond, 30*time.Millisecond), func() {
+		if h.startCount != run {
 			return
 		}
 
@@ -116,7 +116,7 @@ func (h *host) forgeMessage(s *session) []byte {
 	if len(g.origins) == 0 || rng.IntN(20) == 0 {
 		id := replication.MakeOrigin(rng.Uint64(), replication.Lane(rng.IntN(2)))
 		g.origins = append(g.origins, id)
-		w.ambiguous[id] = true
+		w.reusedOrigins[id] = true
 	}
 	own := g.origins[rng.IntN(len(g.origins))]
 	if live == 0 {
@@ -143,17 +143,17 @@ func (h *host) forgeMessage(s *session) []byte {
 	// The first argument of f.add is a frame type of wire.go in package replication.
 	switch rng.IntN(14) {
 	case 0: // claim more records than their writer has written
-		f.origin(rogueRef, live, 0, 0, honest, 0)
+		f.origin(forgedIndex, live, 0, 0, honest, 0)
 		n := number + 1 + rng.Uint64N(100)
-		f.add(3, uvarints(1, rogueRef, n, n))
+		f.add(3, uvarints(1, forgedIndex, n, n))
 	case 1: // push records of another node's origin, unasked
-		f.origin(rogueRef, live, 0, 0, honest, 1)
+		f.origin(forgedIndex, live, 0, 0, honest, 1)
 		define()
-		f.add(4, uvarints(rogueRef, number+1), run(3, record))
+		f.add(4, uvarints(forgedIndex, number+1), run(3, record))
 	case 2: // a record with implausible times or an invalid class
-		f.origin(rogueRef, own, 0, 0, rogueName, 1)
+		f.origin(forgedIndex, own, 0, 0, rogueName, 1)
 		define()
-		f.add(4, uvarints(rogueRef, g.numbers[own]+1), run(1, func() replication.Record {
+		f.add(4, uvarints(forgedIndex, g.lastSeqs[own]+1), run(1, func() replication.Record {
 			r := record()
 			switch rng.IntN(3) {
 			case 0:
@@ -166,27 +166,27 @@ func (h *host) forgeMessage(s *session) []byte {
 			return r
 		}))
 	case 3: // flood its own origin, sometimes reusing numbers for other content
-		f.origin(rogueRef, own, 0, 0, rogueName, 1)
+		f.origin(forgedIndex, own, 0, 0, rogueName, 1)
 		define()
-		first := g.numbers[own] + 1
+		first := g.lastSeqs[own] + 1
 		if rng.IntN(2) == 0 {
 			first = 1
 		}
 		n := rng.IntN(300) + 1
-		f.add(4, uvarints(rogueRef, first), run(n, func() replication.Record {
+		f.add(4, uvarints(forgedIndex, first), run(n, func() replication.Record {
 			return makeRecord(1000+rng.Uint64N(100_000), epoch+int64(rng.IntN(100)), uint32(epoch/1000)+3600)
 		}))
-		g.numbers[own] = max(g.numbers[own], first+uint64(n)-1)
+		g.lastSeqs[own] = max(g.lastSeqs[own], first+uint64(n)-1)
 	case 4: // invent an origin for an honest node
 		id := replication.MakeOrigin(rng.Uint64(), replication.Urgent)
-		w.ambiguous[id] = true
-		f.origin(rogueRef, id, 0, 0, honest, byte(rng.IntN(2)))
+		w.reusedOrigins[id] = true
+		f.origin(forgedIndex, id, 0, 0, honest, byte(rng.IntN(2)))
 		define()
-		f.add(4, uvarints(rogueRef, 1), run(1, record))
+		f.add(4, uvarints(forgedIndex, 1), run(1, record))
 	case 5: // declare an active origin sealed and long expired
-		f.origin(rogueRef, live, 1+rng.Uint64N(number+1), 1, honest, byte(rng.IntN(2)))
+		f.origin(forgedIndex, live, 1+rng.Uint64N(number+1), 1, honest, byte(rng.IntN(2)))
 	case 6: // claim that the log has evicted the records, to provoke a scan
-		f.origin(rogueRef, live, 0, 0, honest, 0)
+		f.origin(forgedIndex, live, 0, 0, honest, 0)
 		f.add(7, fixed64(uint64(live)), uvarints(number+rng.Uint64N(50)))
 	case 7: // flood with requests
 		for range 200 {
@@ -232,17 +232,17 @@ func (h *host) forgeMessage(s *session) []byte {
 			return g.messages[rng.IntN(len(g.messages))]
 		}
 	case 12: // answer guessed scan ids with empty scans that claim to be complete
-		f.origin(rogueRef, live, 0, 0, honest, 0)
-		f.origin(rogueRef+1, own, 0, 0, rogueName, 0)
+		f.origin(forgedIndex, live, 0, 0, honest, 0)
+		f.origin(forgedIndex+1, own, 0, 0, rogueName, 0)
 		for id := range uint64(60) {
-			f.add(9, uvarints(id), []byte{1}, uvarints(2, rogueRef, number+1+rng.Uint64N(9), rogueRef+1, 5))
+			f.add(9, uvarints(id), []byte{1}, uvarints(2, forgedIndex, number+1+rng.Uint64N(9), forgedIndex+1, 5))
 			f.add(11, uvarints(id))
 		}
 	case 13: // send Merkle tree leaves for guessed comparison ids
 		for id := range uint64(30) {
 			r := record()
 			f.add(17, uvarints(id, uint64(r[0])<<8|uint64(r[1])), []byte{1, 1}, r[:],
-				fixed64(uint64(replication.MakeDot(rogueRef, 1))))
+				fixed64(uint64(replication.MakeDot(forgedIndex, 1))))
 		}
 	}
 	return f.b

@@ -97,14 +97,14 @@ func (s Script) Run(mutant string) (Result, error) {
 			if len(w.result.Failures) > 0 {
 				return w.Result(), nil
 			}
-			err = w.command(f)
+			err = w.runCommand(f)
 		}
 		if err != nil {
 			return Result{}, fmt.Errorf("line %d: %w", n, err)
 		}
 	}
 
-	w.quiesce(20 * time.Second)
+	w.healAndCheck(20 * time.Second)
 	return w.Result(), nil
 }
 
@@ -147,8 +147,8 @@ func parseSettings(fields []string) (func(*replication.Config), error) {
 	}, nil
 }
 
-// command executes one line of a script, split into the fields f.
-func (w *World) command(f []string) error {
+// runCommand executes one line of a script, split into the fields f.
+func (w *World) runCommand(f []string) error {
 	arg := func(i int) string {
 		if i < len(f) {
 			return f[i]
@@ -167,12 +167,12 @@ func (w *World) command(f []string) error {
 		return nil
 	case "chance":
 		w.faultsOff = false
-		w.workload(w.now + d)
+		w.startWorkload(w.now + d)
 		w.injectFaults(w.now + d)
 		w.run(w.now + d)
 		return nil
 	case "level":
-		w.quiesce(20 * time.Second)
+		w.healAndCheck(20 * time.Second)
 		return nil
 	case "heal":
 		clear(w.cut)
@@ -270,7 +270,7 @@ func (w *World) command(f []string) error {
 	case "clone":
 		same := [2]replication.OriginID{h.originIDs[h.lastDots[0].Index()], h.originIDs[h.lastDots[1].Index()]}
 		for _, id := range same {
-			w.ambiguous[id] = id != 0
+			w.reusedOrigins[id] = id != 0
 		}
 		h.stop()
 		h.wipe()

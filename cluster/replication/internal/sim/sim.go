@@ -91,21 +91,21 @@ type World struct {
 	trace    uint64 // running hash for Result.Trace
 	result   Result
 
-	nodes  []*host // the honest nodes; hosts also has the clients and the rogue
-	hosts  []*host
-	rogue  *host // nil if there is none
-	byName map[string]*host
-	links  []*link
-	lastID replication.PeerID
+	nodes      []*host // the honest nodes; hosts also has the clients and the rogue
+	hosts      []*host
+	rogue      *host // nil if there is none
+	byName     map[string]*host
+	links      []*link
+	lastPeerID replication.PeerID
 	// Ground truth: each origin's records, by sequence number - 1.
 	originRecords map[replication.OriginID][]replication.Record
 	writes        []*write
 	acked         []*write                      // writes that a majority has acknowledged, oldest first
-	retried       int                           // length of the prefix of writes that checkRetries has handled
+	retryCursor   int                           // length of the prefix of writes that checkRetries has handled
 	durableBlocks map[replication.Record]bool   // the blocks and unblocks that have ever been on a disk
 	cut           map[[2]*host]bool             // pairs (from, to) between which no message passes
 	faultsOff     bool                          // no random faults are injected
-	ambiguous     map[replication.OriginID]bool // origins whose dots a clone or a rogue may have reused
+	reusedOrigins map[replication.OriginID]bool // origins whose dots a clone or a rogue may have reused
 	forgotten     map[replication.OriginID]bool // origins that some replica has dropped after ForgetAfter
 	bootstrapping bool                          // the first voters are still being agreed on
 
@@ -260,7 +260,7 @@ func New(o Options) *World {
 		durableBlocks: make(map[replication.Record]bool),
 		forgotten:     make(map[replication.OriginID]bool),
 		cut:           make(map[[2]*host]bool),
-		ambiguous:     make(map[replication.OriginID]bool),
+		reusedOrigins: make(map[replication.OriginID]bool),
 		latency:       [2]time.Duration{100 * time.Microsecond, 500 * time.Microsecond},
 		cutTimeout:    300 * time.Millisecond,
 		fsyncLatency:  [2]time.Duration{100 * time.Microsecond, 3 * time.Millisecond},
@@ -383,11 +383,11 @@ func (l *link) dial(after time.Duration) {
 		c := &conn{link: l}
 		l.conn = c
 		for i, h := range l.ends {
-			l.w.lastID++
-			c.ends[i] = &session{id: l.w.lastID, conn: c, side: i, host: h, remote: l.ends[1-i]}
+			l.w.lastPeerID++
+			c.ends[i] = &session{id: l.w.lastPeerID, conn: c, side: i, host: h, remote: l.ends[1-i]}
 		}
 		for _, s := range c.ends {
-			s.host.open(s)
+			s.host.openSession(s)
 		}
 	})
 }
@@ -508,7 +508,7 @@ func (w *World) recordDot(id replication.OriginID, number uint64, r *replication
 	list := w.originRecords[id]
 	switch {
 	case number <= uint64(len(list)):
-		if list[number-1] != *r && w.mutant == "" && !w.ambiguous[id] {
+		if list[number-1] != *r && w.mutant == "" && !w.reusedOrigins[id] {
 			w.failf("number %d of origin %x stands for two contents", number, uint64(id))
 		}
 	case number == uint64(len(list))+1:

@@ -40,32 +40,32 @@ func compareKeys(a, b replication.Key) int {
 	return 1
 }
 
-func deadline(r *replication.Record) uint32        { return parse(r).RetainUntil() }
+func deadline(r *replication.Record) uint32        { return parseRecord(r).RetainUntil() }
 func definitionID(r *replication.Record) uint64    { return binary.BigEndian.Uint64(r[24:]) }
 func expired(r *replication.Record, ms int64) bool { return int64(deadline(r)) < ms/1000 }
 
-func parse(r *replication.Record) revocation.Record {
+func parseRecord(r *replication.Record) revocation.Record {
 	p, _ := revocation.ParseRecord(r[:]) // the simulator makes only valid ones
 	return p
 }
 
-func encode(r revocation.Record) (out replication.Record) {
+func encodeRecord(r revocation.Record) (out replication.Record) {
 	_, _ = r.AppendBinary(out[:0])
 	return out
 }
 
 // join returns the correct merge of two records with the same key. Unlike store.join, no planted bug affects it.
 func join(a, b *replication.Record) replication.Record {
-	return encode(revocation.Join(parse(a), parse(b)))
+	return encodeRecord(revocation.Join(parseRecord(a), parseRecord(b)))
 }
 
 func (s *store) join(a, b *replication.Record) replication.Record {
 	j := join(a, b)
 	if s.mutant == "min-for-max" {
-		x, y := parse(a), parse(b)
-		r := parse(&j)
+		x, y := parseRecord(a), parseRecord(b)
+		r := parseRecord(&j)
 		r.Value = min(x.Value, y.Value)
-		return encode(r)
+		return encodeRecord(r)
 	}
 	return j
 }

@@ -5,11 +5,15 @@ import (
 	"time"
 )
 
-// newNodeAndClient returns a node with 300 records, and a client that has copied them.
+// copiedRecords is how many records the replicas of newNodeAndClient hold.
+const copiedRecords = 300
+
+// newNodeAndClient returns a node (a) and a client (b) that has copied its records. These have the keys 1 to
+// copiedRecords and the value 5. Periodic anti-entropy rounds run every 1200 ms.
 func newNodeAndClient(t *testing.T) *pair {
-	p := newPair(t, func(side int, c *Config) { c.Client, c.AuditEvery = side == 1, 120*time.Millisecond })
-	for i := range uint64(300) {
-		p.write(0, testRecord(i+1, 5))
+	p := newPair(t, func(side int, c *Config) { c.Client, c.AuditEvery = side == nodeB, 120*time.Millisecond })
+	for i := range uint64(copiedRecords) {
+		p.write(nodeA, testRecord(i+1, 5))
 	}
 	p.exchange(50 * time.Millisecond)
 	return p
@@ -18,8 +22,9 @@ func newNodeAndClient(t *testing.T) *pair {
 // reconnect replaces the session of the pair by a new one.
 func (p *pair) reconnect() {
 	for side := range 2 {
-		p.step(side, Disconnected{Peer: 1})
-		p.step(side, Connected{Peer: 1, Name: p.replicas[1-side].cfg.Name, Client: p.replicas[1-side].cfg.Client})
+		p.step(side, Disconnected{Peer: pairSession})
+		p.step(side,
+			Connected{Peer: pairSession, Name: p.replicas[1-side].cfg.Name, Client: p.replicas[1-side].cfg.Client})
 	}
 }
 
@@ -43,28 +48,35 @@ func TestAntiEntropyRepairsClient(t *testing.T) {
 		within    time.Duration
 		repaired  uint64
 	}{
-		{"lost record, new session", lose(1), true, 50 * time.Millisecond, 1},
-		{"lost record, same session", lose(1), false, 1300 * time.Millisecond, 1},
-		{"outdated record", older, true, 50 * time.Millisecond, 1},
-		{"more lost records than one round repairs", lose(200), true, 300 * time.Millisecond, 200},
+		{
+			name:   "lost record, new session",
+			damage: lose(1), reconnect: true, within: 50 * time.Millisecond, repaired: 1,
+		},
+		// The next periodic round comes within 1200 ms.
+		{name: "lost record, same session", damage: lose(1), within: 1300 * time.Millisecond, repaired: 1},
+		{name: "outdated record", damage: older, reconnect: true, within: 50 * time.Millisecond, repaired: 1},
+		{
+			name:   "more lost records than one round repairs",
+			damage: lose(200), reconnect: true, within: 300 * time.Millisecond, repaired: 200,
+		},
 	} {
 		p := newNodeAndClient(t)
-		// Hash the value too, so that an outdated record shows as a difference.
-		p.replicas[0].cfg.Digest = func(r *Record) uint64 { return r.Key().Hi * uint64(r[23]) }
-		p.replicas[1].cfg.Digest = p.replicas[0].cfg.Digest
+		// Hash the value too (byte 23 is its lowest), so that an outdated record shows as a difference.
+		p.replicas[nodeA].cfg.Digest = func(r *Record) uint64 { return r.Key().Hi * uint64(r[23]) }
+		p.replicas[nodeB].cfg.Digest = p.replicas[nodeA].cfg.Digest
 
-		test.damage(p.store[1])
+		test.damage(p.store[nodeB])
 		if test.reconnect {
 			p.reconnect()
 		}
 		p.exchange(test.within)
 
-		for key, want := range p.store[0].records {
-			if p.store[1].records[key] != want {
-				t.Fatalf("%s: the client's record = %x, want %x", test.name, p.store[1].records[key], want)
+		for key, want := range p.store[nodeA].records {
+			if p.store[nodeB].records[key] != want {
+				t.Fatalf("%s: the client's record = %x, want %x", test.name, p.store[nodeB].records[key], want)
 			}
 		}
-		if got := p.replicas[1].Stats().Repaired; got != test.repaired || p.sessionErr != nil {
+		if got := p.replicas[nodeB].Stats().Repaired; got != test.repaired || p.sessionErr != nil {
 			t.Errorf("%s: Repaired = %d, session error %v; want %d, nil", test.name, got, p.sessionErr, test.repaired)
 		}
 	}
@@ -74,18 +86,20 @@ func TestAntiEntropyRepairsClient(t *testing.T) {
 func TestAntiEntropyNeverCopiesFromClient(t *testing.T) {
 	p := newNodeAndClient(t)
 	lost := testRecord(7, 5)
-	delete(p.store[0].records, lost.Key())
+	delete(p.store[nodeA].records, lost.Key())
 
-	before := p.replicas[0].clientRounds.count
-	p.reconnect()
+	before := p.replicas[nodeA].clientRounds.count
+	p.reconnect() // a new session makes the client ask for anti-entropy
 	p.exchange(500 * time.Millisecond)
 
-	st := p.replicas[1].Stats()
-	if len(p.store[0].records) != 299 || len(p.store[1].records) != 300 || st.AuditDifferences != 1 {
-		t.Errorf("the node has %d records, the client %d, AuditDifferences = %d; want 299, 300, 1",
-			len(p.store[0].records), len(p.store[1].records), st.AuditDifferences)
+	st := p.replicas[nodeB].Stats()
+	if len(p.store[nodeA].records) != copiedRecords-1 || len(p.store[nodeB].records) != copiedRecords ||
+		st.AuditDifferences != 1 {
+		t.Errorf("the node has %d records, the client %d, AuditDifferences = %d; want %d, %d, 1",
+			len(p.store[nodeA].records), len(p.store[nodeB].records), st.AuditDifferences,
+			copiedRecords-1, copiedRecords)
 	}
-	if n := p.replicas[0].clientRounds.count - before; n != 1 {
+	if n := p.replicas[nodeA].clientRounds.count - before; n != 1 {
 		t.Errorf("the node ran %d rounds, want 1", n)
 	}
 }
@@ -93,18 +107,18 @@ func TestAntiEntropyNeverCopiesFromClient(t *testing.T) {
 // A node hashes its store once for all clients that wait for anti-entropy, however often they ask.
 func TestClientsShareAntiEntropyRound(t *testing.T) {
 	p := newNodeAndClient(t)
-	node, digests := p.replicas[0], 0
+	node, digests := p.replicas[nodeA], 0
 	node.cfg.Digest = func(*Record) uint64 { digests++; return 1 }
 
 	// Connect about 300 clients, each of which asks twice.
 	request := buildMessage(func(w *writer) { w.beginFrame(frameWantRound); w.endFrame() })
 	for id := PeerID(2); id < 300; id++ {
-		p.step(0, Connected{Peer: id, Name: "c", Client: true})
-		p.step(0, Received{id, buildMessage(func(w *writer) {
+		p.step(nodeA, Connected{Peer: id, Name: "c", Client: true})
+		p.step(nodeA, Received{id, buildMessage(func(w *writer) {
 			w.hello(hello{version: 1, name: "c", boot: 1, client: true, supportsKeys: true})
 		})})
-		p.step(0, Received{id, request})
-		p.step(0, Received{id, request})
+		p.step(nodeA, Received{id, request})
+		p.step(nodeA, Received{id, request})
 	}
 	p.exchange(50 * time.Millisecond)
 
@@ -113,7 +127,7 @@ func TestClientsShareAntiEntropyRound(t *testing.T) {
 			t.Fatalf("client %d has the round state %+v, want it to have joined a round", c.id, c.round)
 		}
 	}
-	if digests > 2*300 { // the first client had a round of its own
-		t.Errorf("Digest was called %d times for 300 records, want at most 600", digests)
+	if digests > 2*copiedRecords { // one round for the first client, and one for all others
+		t.Errorf("Digest was called %d times, want at most %d", digests, 2*copiedRecords)
 	}
 }

@@ -33,15 +33,16 @@ func BenchmarkReplicas(b *testing.B) {
 			b.ResetTimer()
 			for n := 0; n < b.N; n += size {
 				p.now.Mono += 100 * time.Microsecond
-				p.replicas[0].Step(p.now, Written{Index: p.originIndex[0], First: p.nextNumber[0], Records: records})
-				p.nextNumber[0] += uint64(size)
+				p.replicas[nodeA].Step(p.now,
+					Written{Index: p.originIndex[nodeA], First: p.nextNumber[nodeA], Records: records})
+				p.nextNumber[nodeA] += uint64(size)
 				for side := range 2 {
 					for {
-						message = p.replicas[side].Fill(p.now, 1, message[:0])
+						message = p.replicas[side].Fill(p.now, pairSession, message[:0])
 						if len(message) == 0 {
 							break
 						}
-						out := p.replicas[1-side].Step(p.now, Received{1, message})
+						out := p.replicas[1-side].Step(p.now, Received{pairSession, message})
 						if len(out.Journal) > 0 {
 							p.replicas[1-side].Step(p.now, Journaled{out.Journal[len(out.Journal)-1].Token})
 						}
@@ -51,7 +52,7 @@ func BenchmarkReplicas(b *testing.B) {
 
 			b.StopTimer()
 			p.exchange(10 * time.Millisecond)
-			if v := p.replicas[1].Vector(); v[len(v)-1].Number < uint64(b.N) {
+			if v := p.replicas[nodeB].Vector(); v[len(v)-1].Number < uint64(b.N) {
 				b.Fatalf("the receiver's Vector() = %v, want at least %d records", v, b.N)
 			}
 			b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "records/s")

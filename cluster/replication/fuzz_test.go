@@ -7,12 +7,12 @@ import (
 	"github.com/revokd/revokd/internal/testkit/alloctest"
 )
 
-// sampleMessages returns sample messages with most frame types.
+// sampleMessages returns sample messages with most frame types. See frameType for the fields of each.
 func sampleMessages() [][]byte {
 	p := newPair(new(testing.T), nil)
-	p.write(0, testRecord(1, 1), testRecord(2, 1))
+	p.write(nodeA, testRecord(1, 1), testRecord(2, 1))
 	p.exchange(30 * time.Millisecond)
-	id := uint64(p.replicas[1].ownOrigins[Urgent].ID)
+	id := uint64(p.replicas[nodeB].ownOrigins[Urgent].ID)
 
 	one := func(t frameType, fn func(w *writer)) []byte {
 		return buildMessage(func(w *writer) { w.beginFrame(t); fn(w); w.endFrame() })
@@ -78,21 +78,21 @@ func FuzzReceived(f *testing.F) {
 			return
 		}
 
-		p := newPair(t, func(side int, c *Config) { c.Client, c.AuditEvery = client && side == 1, time.Hour })
-		p.write(0, testRecord(1, 1), testRecord(2, 2))
+		p := newPair(t, func(side int, c *Config) { c.Client, c.AuditEvery = client && side == nodeB, time.Hour })
+		p.write(nodeA, testRecord(1, 1), testRecord(2, 2))
 		p.exchange(20 * time.Millisecond)
 		if !client {
 			// Have the Merkle tree allocated before measuring. That happens only once in a replica's life.
-			p.step(0, Received{1, buildMessage(func(w *writer) {
+			p.step(nodeA, Received{pairSession, buildMessage(func(w *writer) {
 				w.beginFrame(frameCompare)
-				w.uint(1)
-				w.uint(2)
-				w.uint(0)
+				w.uint(1) // comparison id
+				w.uint(2) // expiry horizon
+				w.uint(0) // number of origins
 				w.endFrame()
 			})})
 		}
 
-		n := alloctest.Bytes(func() { p.replicas[0].Step(p.now, Received{1, message}) })
+		n := alloctest.Bytes(func() { p.replicas[nodeA].Step(p.now, Received{pairSession, message}) })
 		if limit := uint64(4*len(message) + 128<<10); n > limit {
 			t.Errorf("Step with a message of %d bytes allocated %d bytes, want at most %d", len(message), n, limit)
 		}
@@ -100,13 +100,13 @@ func FuzzReceived(f *testing.F) {
 		// The replica must keep working.
 		for range 3 {
 			p.now.Mono += time.Second
-			p.replicas[0].Step(p.now, Tick{})
-			if b := p.replicas[0].Fill(p.now, 1, nil); len(b) > MaxMessage {
+			p.replicas[nodeA].Step(p.now, Tick{})
+			if b := p.replicas[nodeA].Fill(p.now, pairSession, nil); len(b) > MaxMessage {
 				t.Fatalf("Fill returned %d bytes, want at most %d", len(b), MaxMessage)
 			}
 		}
-		for _, v := range p.replicas[0].Vector() {
-			if v.Index == p.originIndex[0] && v.Number > 2 {
+		for _, v := range p.replicas[nodeA].Vector() {
+			if v.Index == p.originIndex[nodeA] && v.Number > 2 {
 				t.Errorf("Vector() claims %d own records, want at most 2", v.Number)
 			}
 		}
@@ -129,7 +129,7 @@ func FuzzFrames(f *testing.F) {
 				if !ok {
 					break
 				}
-				total += 2 + len(content.b)
+				total += 2 + len(content.b) // the type and the length take at least a byte each
 				if total > len(message) {
 					t.Fatalf("next returned frames of %d bytes in all, want at most %d", total, len(message))
 				}
@@ -143,6 +143,7 @@ func FuzzFrames(f *testing.F) {
 			t.Fatalf("next left %d bytes without an error, want 0", len(in.b))
 		}
 
+		// The rewritten message must have the same frames as the original.
 		back, second := reader{b: again.b}, reader{b: message}
 		for {
 			t1, c1, ok1 := back.next()
@@ -158,20 +159,20 @@ func FuzzFrames(f *testing.F) {
 }
 
 // A large message that repeats one frame allocates at most four times its size, plus 64 KiB.
-func TestAllocationOfRepeatedFrames(t *testing.T) {
+func TestRepeatedFramesAllocateBoundedMemory(t *testing.T) {
 	for i, m := range sampleMessages() {
 		if frameType(m[0]) == frameHello {
-			continue
+			continue // a second hello would just end the session
 		}
 		p := newPair(t, func(_ int, c *Config) { c.AuditEvery = time.Hour })
-		p.write(0, testRecord(1, 1))
+		p.write(nodeA, testRecord(1, 1))
 		p.exchange(20 * time.Millisecond)
-		// Have the Merkle tree allocated before measuring.
-		p.step(0, Received{1, buildMessage(func(w *writer) {
+		// Start anti-entropy first, so that the one-time allocation of the Merkle tree is not measured.
+		p.step(nodeA, Received{pairSession, buildMessage(func(w *writer) {
 			w.beginFrame(frameCompare)
-			w.uint(1)
-			w.uint(2)
-			w.uint(0)
+			w.uint(1) // comparison id
+			w.uint(2) // expiry horizon
+			w.uint(0) // number of origins
 			w.endFrame()
 		})})
 
@@ -181,7 +182,7 @@ func TestAllocationOfRepeatedFrames(t *testing.T) {
 		}
 
 		began := time.Now()
-		n := alloctest.Bytes(func() { p.replicas[0].Step(p.now, Received{1, b}) })
+		n := alloctest.Bytes(func() { p.replicas[nodeA].Step(p.now, Received{pairSession, b}) })
 		t.Logf("frame %d: %d bytes allocate %d, %v", frameType(m[0]), len(b), n, time.Since(began))
 		if limit := uint64(4*len(b) + 64<<10); n > limit {
 			t.Errorf("Step with message %d (frame type %d, %d bytes) allocated %d bytes, want at most %d",

@@ -49,18 +49,20 @@ func newGossipPair(t testing.TB, change ...func(side int, c *Config)) *gossipPai
 		}
 	})}
 
-	from := &definitionStore{mapStore: p.store[0], known: map[uint64][]byte{1: {1}, 2: bytes.Repeat([]byte{2}, 200)}}
-	p.receiverStore = &definitionStore{mapStore: p.store[1], known: map[uint64][]byte{}}
+	from := &definitionStore{
+		mapStore: p.store[nodeA], known: map[uint64][]byte{1: {1}, 2: bytes.Repeat([]byte{2}, 200)},
+	}
+	p.receiverStore = &definitionStore{mapStore: p.store[nodeB], known: map[uint64][]byte{}}
 	p.receiverStore.refuse = func(r *Record) error {
 		if p.receiverStore.known[uint64(r[RecordSize-1])] == nil {
 			return ErrDefinition
 		}
 		return nil
 	}
-	p.replicas[0].store, p.replicas[1].store = from, p.receiverStore
+	p.replicas[nodeA].store, p.replicas[nodeB].store = from, p.receiverStore
 
 	for side := range 2 {
-		p.step(side, SetVoters{Voters: Voters{Number: 1, Hash: 7, Names: []string{"a", "b"}}, Self: true})
+		p.step(side, SetVoters{Voters: Voters{Number: 1, Hash: testVotersHash, Names: []string{"a", "b"}}, Self: true})
 	}
 	p.exchange(50 * time.Millisecond)
 	return p
@@ -70,19 +72,19 @@ func newGossipPair(t testing.TB, change ...func(side int, c *Config)) *gossipPai
 func (p *gossipPair) writeRecords(n int) {
 	records := make([]Record, n)
 	for i := range records {
-		number := p.nextNumber[0] + uint64(i)
+		number := p.nextNumber[nodeA] + uint64(i)
 		records[i] = testRecord(number, 1)
 		records[i][RecordSize-1] = byte(1 + number%2)
 	}
-	p.write(0, records...)
+	p.write(nodeA, records...)
 }
 
 // runWriter lets time pass, ticks the writer at its deadlines only, and returns its datagrams.
 func (p *gossipPair) runWriter(d time.Duration) (signed [][]byte) {
 	end := p.now.Mono + d
-	for p.replicas[0].Deadline() <= end {
-		p.now.Mono = max(p.now.Mono, p.replicas[0].Deadline())
-		for _, d := range p.replicas[0].Step(p.now, Tick{}).Gossip {
+	for p.replicas[nodeA].Deadline() <= end {
+		p.now.Mono = max(p.now.Mono, p.replicas[nodeA].Deadline())
+		for _, d := range p.replicas[nodeA].Step(p.now, Tick{}).Gossip {
 			signed = append(signed, d.Sign(signingKey("a")))
 		}
 	}
@@ -100,8 +102,8 @@ func (p *gossipPair) gossip(n int) [][]byte {
 func (p *gossipPair) deliver(signed ...[]byte) (relayed int) {
 	for _, b := range signed {
 		if d, err := ParseDatagram(b); err == nil {
-			d.Verify(p.replicas[1].Signer(d))
-			if p.replicas[1].Step(p.now, Gossiped{d}).Relay != nil {
+			d.Verify(p.replicas[nodeB].Signer(d))
+			if p.replicas[nodeB].Step(p.now, Gossiped{d}).Relay != nil {
 				relayed++
 			}
 		}
@@ -120,34 +122,36 @@ func (p *gossipPair) wantRecords(what string, n int) {
 // Gossiped records are stored and journaled, but neither make the receiver fresher nor acknowledge the write.
 func TestGossipIsNeitherFreshnessNorAcknowledgement(t *testing.T) {
 	p := newGossipPair(t)
-	p.step(1, Disconnected{1})
-	fresh, _ := p.replicas[1].FreshSince()
+	p.step(nodeB, Disconnected{pairSession})
+	fresh, _ := p.replicas[nodeB].FreshSince()
 	if fresh == never {
 		t.Fatal("before the datagram, FreshSince() = never, want a time")
 	}
 
 	p.deliver(p.gossip(3)...)
 	p.wantRecords("the first write of a run", 3)
-	if out := p.replicas[1].out; len(out.Origins) != 1 || len(out.Journal) != 1 || len(out.Journal[0].Records) != 3 {
+	if out := p.replicas[nodeB].out; len(out.Origins) != 1 || len(out.Journal) != 1 ||
+		len(out.Journal[0].Records) != 3 {
 		t.Errorf("Step(Gossiped) gave Origins %v and Journal %v, want 1 origin and 1 write of 3 records",
 			out.Origins, out.Journal)
 	}
-	if after, _ := p.replicas[1].FreshSince(); after != fresh {
+	if after, _ := p.replicas[nodeB].FreshSince(); after != fresh {
 		t.Errorf("after the datagram, FreshSince() = %v, want still %v", after, fresh)
 	}
-	if names := p.replicas[0].Confirmed(p.originIndex[0], 1); names != nil {
+	if names := p.replicas[nodeA].Confirmed(p.originIndex[nodeA], 1); names != nil {
 		t.Errorf("Confirmed() = %v, want none", names)
 	}
-	if n := p.replicas[1].Stats().Gossiped; n != 3 {
+	if n := p.replicas[nodeB].Stats().Gossiped; n != 3 {
 		t.Errorf("Stats().Gossiped = %d, want 3", n)
 	}
 }
 
 // However datagrams are reordered and repeated, the receiver merges only whole writes, in order. Half of a write could
-// be a cutoff without its exemptions.
+// revoke too much, because its exemptions may be in the other half.
 func TestGossipMergesWholeWritesInOrder(t *testing.T) {
 	for seed := range uint64(20) {
 		rng := rand.New(rand.NewPCG(seed, 0))
+		// The length of the node name varies how many records fit into a datagram.
 		p := newGossipPair(t, func(_ int, c *Config) { c.Name = strings.Repeat(c.Name, 1+rng.IntN(maxNameBytes)) })
 
 		// Make eight writes of random sizes. ends has the total number of records after each.
@@ -155,23 +159,25 @@ func TestGossipMergesWholeWritesInOrder(t *testing.T) {
 		ends := []int{0}
 		for range 8 {
 			signed = append(signed, p.gossip(1+rng.IntN(60))...)
-			ends = append(ends, int(p.nextNumber[0]-1))
+			ends = append(ends, int(p.nextNumber[nodeA]-1))
 		}
 
 		// Deliver the datagrams in random order, half of them twice.
 		signed = append(signed, signed[:len(signed)/2]...)
 		for _, i := range rng.Perm(len(signed)) {
 			p.deliver(signed[i])
-			if n := p.receiverStore.Size(); !slices.Contains(ends, n) || p.replicas[1].Stats().Gossiped != uint64(n) {
+			if n := p.receiverStore.Size(); !slices.Contains(ends, n) ||
+				p.replicas[nodeB].Stats().Gossiped != uint64(n) {
 				t.Fatalf("seed %d: the receiver has %d records and Gossiped = %d, want both to be the same one of %v",
-					seed, n, p.replicas[1].Stats().Gossiped, ends)
+					seed, n, p.replicas[nodeB].Stats().Gossiped, ends)
 			}
 		}
 
 		p.wantRecords("all datagrams", ends[8])
-		if p.receiverStore.added > 3 || len(p.replicas[1].signers[0].buffered) > 0 {
+		// There are two definitions. One may be stored twice, if it first arrives without the other.
+		if p.receiverStore.added > 3 || len(p.replicas[nodeB].signers[0].buffered) > 0 {
 			t.Fatalf("seed %d: %d calls of Define and %d buffered datagrams, want at most 3 and 0",
-				seed, p.receiverStore.added, len(p.replicas[1].signers[0].buffered))
+				seed, p.receiverStore.added, len(p.replicas[nodeB].signers[0].buffered))
 		}
 	}
 }
@@ -195,7 +201,7 @@ func (p *gossipPair) deliverAfterLosses(lost int) {
 // until the session has closed the gap.
 func TestDatagramsAfterGapWaitForSession(t *testing.T) {
 	p := newGossipPair(t)
-	p.deliverAfterLosses(10)
+	p.deliverAfterLosses(10) // the receiver now has 11 records
 
 	// Lose more records than one datagram can repeat, and then deliver twice as many datagrams as the buffer holds.
 	p.gossip(50)
@@ -204,18 +210,18 @@ func TestDatagramsAfterGapWaitForSession(t *testing.T) {
 		p.deliver(p.runWriter(20 * time.Millisecond)...)
 	}
 	p.wantRecords("beyond a gap", 11)
-	if n := len(p.replicas[1].signers[0].buffered); n != maxBufferedDatagrams {
+	if n := len(p.replicas[nodeB].signers[0].buffered); n != maxBufferedDatagrams {
 		t.Errorf("%d datagrams are buffered, want %d", n, maxBufferedDatagrams)
 	}
 
 	// The session closes the gap, and gossip works again.
-	behind := p.replicas[1].Stats().Behind
+	behind := p.replicas[nodeB].Stats().Behind
 	p.exchange(time.Second)
-	if after := p.replicas[1].Stats().Behind; behind != 1 || after != 0 {
+	if after := p.replicas[nodeB].Stats().Behind; behind != 1 || after != 0 {
 		t.Errorf("Stats().Behind = %d at the gap and %d afterwards, want 1 and 0", behind, after)
 	}
 	p.deliver(p.gossip(1)...)
-	p.wantRecords("after the session has closed the gap", int(p.nextNumber[0]-1))
+	p.wantRecords("after the session has closed the gap", int(p.nextNumber[nodeA]-1))
 }
 
 // A node relays a writer's newest datagram even if it already has the records, but no repeat and no older datagram.
@@ -230,10 +236,10 @@ func TestNewestDatagramIsRelayedOnce(t *testing.T) {
 	if n := p.deliver(newer, older); n != 0 {
 		t.Errorf("a repeat and an older datagram were relayed %d times, want 0", n)
 	}
-	if n := p.replicas[1].Stats().Gossiped; n != 0 {
+	if n := p.replicas[nodeB].Stats().Gossiped; n != 0 {
 		t.Errorf("Stats().Gossiped = %d, want 0", n)
 	}
-	if d, _ := ParseDatagram(newer); p.replicas[1].Signer(d) != nil {
+	if d, _ := ParseDatagram(newer); p.replicas[nodeB].Signer(d) != nil {
 		t.Error("Signer(repeat) returned a key, want nil so that it is not verified again")
 	}
 }
@@ -243,9 +249,9 @@ func TestForgedDatagramsChangeNothing(t *testing.T) {
 	p := newGossipPair(t)
 	good := p.gossip(1)[0]
 
-	before := p.replicas[1].Stats()
+	before := p.replicas[nodeB].Stats()
 	relayed := p.deliver(forgeries(good)...)
-	if after := p.replicas[1].Stats(); relayed > 0 || after != before || p.receiverStore.added > 0 {
+	if after := p.replicas[nodeB].Stats(); relayed > 0 || after != before || p.receiverStore.added > 0 {
 		t.Fatalf("forgeries caused %d relays, %d definitions and Stats() = %+v; want 0, 0, %+v",
 			relayed, p.receiverStore.added, after, before)
 	}
@@ -275,8 +281,8 @@ func TestDatagramCannotWriteToForeignOrigin(t *testing.T) {
 
 	// Node a signs the same record again under each foreign origin.
 	d, _ := ParseDatagram(good)
-	third, _ := p.replicas[1].admitOrigin(Origin{ID: 98, Node: "c"})
-	for _, o := range []*origin{third, p.replicas[1].ownOrigins[Urgent]} {
+	third, _ := p.replicas[nodeB].admitOrigin(Origin{ID: 98, Node: "c"})
+	for _, o := range []*origin{third, p.replicas[nodeB].ownOrigins[Urgent]} {
 		d.serial, d.origin = d.serial+1, o.ID
 		p.deliver(d.Sign(signingKey("a")))
 		if o.applied != 0 || o.Fenced {
@@ -285,40 +291,48 @@ func TestDatagramCannotWriteToForeignOrigin(t *testing.T) {
 	}
 }
 
-// A node's signing key is accepted for 30 seconds after its session. It ends sooner after ForgetSigners, or if the node
-// comes back with another key or with none.
+// A node's signing key is accepted for 30 seconds after its session has ended. It is dropped sooner after
+// ForgetSigners, or if the node reconnects with another key or with none.
 func TestSigningKeyExpires(t *testing.T) {
 	reconnect := func(p *gossipPair, key ed25519.PublicKey) {
-		p.replicas[0], _ = New(testConfig("a"), newMapStore(), nil, nil)
-		p.replicas[0].cfg.Signer = key
-		p.step(0, Connected{Peer: 1, Name: "b"})
-		p.step(1, Connected{Peer: 1, Name: "a"})
+		p.replicas[nodeA], _ = New(testConfig("a"), newMapStore(), nil, nil)
+		p.replicas[nodeA].cfg.Signer = key
+		p.step(nodeA, Connected{Peer: pairSession, Name: "b"})
+		p.step(nodeB, Connected{Peer: pairSession, Name: "a"})
 		p.exchange(10 * time.Millisecond)
 	}
 
 	for name, c := range map[string]struct {
-		happen           func(*gossipPair)
-		records, signers int // how many of each the receiver should have in the end
+		beforeDelivery   func(*gossipPair) // runs between the verification of a datagram and its delivery
+		records, signers int               // how many of each the receiver should have in the end
 	}{
-		"29 s without a session": {func(p *gossipPair) { p.now.Mono += 29 * time.Second }, 1, 1},
-		"30 s without a session": {func(p *gossipPair) { p.now.Mono += 30 * time.Second }, 0, 0},
-		"locked out":             {func(p *gossipPair) { p.step(1, ForgetSigners{}) }, 0, 0},
-		"restarted":              {func(p *gossipPair) { reconnect(p, []byte(signingKey("z")[32:])) }, 0, 1},
-		"downgraded":             {func(p *gossipPair) { reconnect(p, nil) }, 0, 0},
+		"29 s without a session": {
+			beforeDelivery: func(p *gossipPair) { p.now.Mono += 29 * time.Second },
+			records:        1, signers: 1,
+		},
+		"30 s without a session": {beforeDelivery: func(p *gossipPair) { p.now.Mono += 30 * time.Second }},
+		"after ForgetSigners":    {beforeDelivery: func(p *gossipPair) { p.step(nodeB, ForgetSigners{}) }},
+		"restarted with another key": {
+			beforeDelivery: func(p *gossipPair) { reconnect(p, signingKey("z").Public().(ed25519.PublicKey)) },
+			records:        0, signers: 1,
+		},
+		"restarted without gossip": {beforeDelivery: func(p *gossipPair) { reconnect(p, nil) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newGossipPair(t)
-			p.now.Mono += time.Minute // each message of the session renews the key
+			// Age the session first, to show that the 30 seconds count from its last message and not from its start.
+			p.now.Mono += time.Minute
 			p.exchange(10 * time.Millisecond)
-			p.step(1, Disconnected{1})
+			p.step(nodeB, Disconnected{pairSession})
 
 			d, _ := ParseDatagram(p.gossip(1)[0])
-			d.Verify(p.replicas[1].Signer(d)) // the host verifies without the lock, so anything can come in between
-			c.happen(p)
-			p.step(1, Gossiped{d})
+			// A real host verifies outside its lock, so other events can come before Gossiped.
+			d.Verify(p.replicas[nodeB].Signer(d))
+			c.beforeDelivery(p)
+			p.step(nodeB, Gossiped{d})
 
 			p.wantRecords(name, c.records)
-			if names := p.replicas[1].Signers(); len(names) != c.signers {
+			if names := p.replicas[nodeB].Signers(); len(names) != c.signers {
 				t.Errorf("Signers() = %v, want %d names", names, c.signers)
 			}
 		})
@@ -326,26 +340,26 @@ func TestSigningKeyExpires(t *testing.T) {
 }
 
 // After ForgetSigners, a node's datagrams are accepted while it has a session, and refused as soon as that ends.
-func TestForgetSignersEndsKeyWithSession(t *testing.T) {
+func TestForgetSignersDropsKeyOnDisconnect(t *testing.T) {
 	p := newGossipPair(t)
-	p.step(1, ForgetSigners{})
+	p.step(nodeB, ForgetSigners{})
 	p.deliver(p.gossip(1)[0])
 	p.wantRecords("with a session", 1)
 
-	p.step(1, Disconnected{1})
+	p.step(nodeB, Disconnected{pairSession})
 	p.deliver(p.gossip(1)[0])
 	p.wantRecords("without one", 1)
 }
 
 // No datagrams are sent to a release without gossip, for bulk records, or for a write too large for a round or the log.
-func TestWhatIsNotGossiped(t *testing.T) {
+func TestGossipSkipsOldPeersAndBulkOrHugeWrites(t *testing.T) {
 	older := newGossipPair(t, func(side int, c *Config) {
-		if side == 1 {
+		if side == nodeB {
 			c.Signer = nil
 		}
 	})
 	bulk := newGossipPair(t)
-	bulk.originIndex[0], _ = bulk.replicas[0].NewOrigin(MakeOrigin(77, Bulk))
+	bulk.originIndex[nodeA], _ = bulk.replicas[nodeA].NewOrigin(MakeOrigin(77, Bulk))
 	short := newGossipPair(t, func(_ int, c *Config) { c.LogBytes = 600 })
 
 	for name, signed := range map[string][][]byte{
@@ -361,13 +375,14 @@ func TestWhatIsNotGossiped(t *testing.T) {
 // A node that writes 1000 times a second gossips only while its session fails to deliver.
 func TestBusyNodeGossipsOnlyWhatIsOverdue(t *testing.T) {
 	p := newGossipPair(t)
+	// healthy writes for one second over a working session, and returns the number of datagrams sent.
 	healthy := func() (datagrams uint64) {
-		before := p.replicas[0].gossip.serial
+		before := p.replicas[nodeA].gossip.serial
 		for range 1000 {
 			p.writeRecords(2)
 			p.exchange(time.Millisecond)
 		}
-		return p.replicas[0].gossip.serial - before
+		return p.replicas[nodeA].gossip.serial - before
 	}
 
 	// With a working session, only the first burst is gossiped.
@@ -376,16 +391,16 @@ func TestBusyNodeGossipsOnlyWhatIsOverdue(t *testing.T) {
 			first, second, busyBurst)
 	}
 
-	// With a stalled session, gossip keeps the receiver within half a second of the writer.
+	// With a stalled session, gossip keeps the receiver within half a second (1000 records) of the writer.
 	for range 3000 {
 		p.deliver(p.runWriter(time.Millisecond)...)
 		p.writeRecords(2)
-		if behind := int(p.nextNumber[0]) - p.receiverStore.Size(); behind > 1000 {
+		if behind := int(p.nextNumber[nodeA]) - p.receiverStore.Size(); behind > 1000 {
 			t.Fatalf("with a stalled session the receiver is %d records behind, want at most 1000", behind)
 		}
 	}
 	p.deliver(p.runWriter(2 * busyDelay)...)
-	p.wantRecords("after the last write", int(p.nextNumber[0]-1))
+	p.wantRecords("after the last write", int(p.nextNumber[nodeA]-1))
 
 	// After an idle second, a write is gossiped at once again.
 	p.runWriter(time.Second)
@@ -395,25 +410,26 @@ func TestBusyNodeGossipsOnlyWhatIsOverdue(t *testing.T) {
 	}
 }
 
-// Each write is gossiped up to busyRate writes a second, or up to stalledRate while the session is stalled.
-func TestGossipRates(t *testing.T) {
+// A node gossips every write up to busyRate (30) writes a second, and none above that. While its session is stalled,
+// the limit is stalledRate (100).
+func TestWritesAreGossipedUpToRateLimit(t *testing.T) {
 	for name, c := range map[string]struct {
 		perSecond, records int // writes per second, and records per write
 		stalled            bool
 		least, most        uint64 // datagrams in three seconds
 	}{
-		"ordinary":          {20, 1, false, 60, 60},
-		"ordinary, stalled": {20, 1, true, 60, 60},
-		"large writes":      {2, 60, false, 6, 24},
-		"many large writes": {25, 60, false, 0, 3*busyRate + busyBurst},
-		"busy":              {50, 1, false, 0, 0},
-		"busy, stalled":     {50, 1, true, 150, 150},
-		"very busy":         {500, 1, false, 0, 0},
+		"ordinary":          {perSecond: 20, records: 1, least: 3 * 20, most: 3 * 20},
+		"ordinary, stalled": {perSecond: 20, records: 1, stalled: true, least: 3 * 20, most: 3 * 20},
+		"large writes":      {perSecond: 2, records: 60, least: 3 * 2, most: 3 * 2 * 4}, // up to 4 datagrams each
+		"many large writes": {perSecond: 25, records: 60, most: 3*busyRate + busyBurst},
+		"busy":              {perSecond: 50, records: 1, most: 0},
+		"busy, stalled":     {perSecond: 50, records: 1, stalled: true, least: 3 * 50, most: 3 * 50},
+		"very busy":         {perSecond: 500, records: 1, most: 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newGossipPair(t)
 			run := func(seconds int) (datagrams uint64) {
-				before, pause := p.replicas[0].gossip.serial, time.Second/time.Duration(c.perSecond)
+				before, pause := p.replicas[nodeA].gossip.serial, time.Second/time.Duration(c.perSecond)
 				for range seconds * c.perSecond {
 					p.writeRecords(c.records)
 					p.runWriter(gossipDelay)
@@ -423,7 +439,7 @@ func TestGossipRates(t *testing.T) {
 						p.exchange(pause - gossipDelay)
 					}
 				}
-				return p.replicas[0].gossip.serial - before
+				return p.replicas[nodeA].gossip.serial - before
 			}
 
 			run(2) // use up the initial burst
@@ -434,8 +450,9 @@ func TestGossipRates(t *testing.T) {
 	}
 }
 
-// FuzzDatagram checks that a datagram survives a round trip, and is merged only if it is a whole first write of its
-// signer. The input is signed, so that it reaches the replica as well as the decoder.
+// FuzzDatagram checks that a datagram survives a round trip through Sign and ParseDatagram. It also checks that an
+// empty replica merges the datagram only if it names its signer, starts at sequence number 1, and ends a write. The
+// fuzz input is given a valid signature, so that it gets past verification.
 //
 //fuzz:executions 10000
 func FuzzDatagram(f *testing.F) {

@@ -17,6 +17,7 @@ func logRecords(from uint64, n int) []byte {
 // The log returns each origin's records by sequence number, and nothing for numbers that it does not hold.
 func TestLogReturnsRecordsByNumber(t *testing.T) {
 	l := memLog{limit: 3 * chunkRecords * RecordSize}
+	// Origin a gets the records 1 to 1300, in two parts. In between, b gets the records 71 to 80.
 	a, b := &origin{}, &origin{logFloor: 70}
 	l.append(a, 1, logRecords(1, 700))
 	l.append(b, 71, logRecords(71, 10))
@@ -51,6 +52,7 @@ func TestLogIsBounded(t *testing.T) {
 	l := memLog{limit: limit}
 	a, b := &origin{}, &origin{}
 
+	// Append 3000 records of a and 1000 of b, about four times what the log holds.
 	for n := uint64(1); n <= 3000; n++ {
 		l.append(a, n, logRecords(n, 1))
 		if n%3 == 0 {
@@ -61,6 +63,7 @@ func TestLogIsBounded(t *testing.T) {
 		}
 	}
 
+	// Each origin must have lost its oldest records, and the remaining ones must add up to the log's size.
 	a.applied, b.applied = 3000, 1000
 	held := 0
 	for _, o := range []*origin{a, b} {

@@ -24,10 +24,13 @@ var mutants = map[string]struct {
 		func(t *testing.T, mutant string) []bool { return []bool{!votesWhileFenced(t, mutant)} },
 	},
 	"hearsay": {
-		"a peer may claim more records than their writer has", "TestRogueDefences",
+		"a peer may claim more records than their writer has", "TestRogueCannotAdvanceVectorOrFreshness",
 		rogueDefence("hearsay"),
 	},
-	"hearsay-views": {"a non-voter's views of the voters count", "TestRogueDefences", rogueDefence("hearsay-views")},
+	"hearsay-views": {
+		"a non-voter's views of the voters count", "TestRogueCannotAdvanceVectorOrFreshness",
+		rogueDefence("hearsay-views"),
+	},
 	"other-key": {
 		"a node with another fingerprint key is let in", "TestIncompatiblePeerIsRejected",
 		func(t *testing.T, mutant string) []bool {
@@ -50,14 +53,14 @@ var mutants = map[string]struct {
 	"non-voters": {
 		"everybody's acknowledgements and views count", "TestVotesCountUnderOneConfiguration",
 		func(t *testing.T, mutant string) []bool {
-			confirms, views := peerCounts(t, 7, false, mutant)
+			confirms, views := peerCountsForQuorum(t, 7, false, mutant)
 			return []bool{!confirms, !views}
 		},
 	},
 	"other-hash": {
 		"acknowledgements and views count under other voters too", "TestVotesCountUnderOneConfiguration",
 		func(t *testing.T, mutant string) []bool {
-			confirms, views := peerCounts(t, 8, true, mutant)
+			confirms, views := peerCountsForQuorum(t, 8, true, mutant)
 			return []bool{!confirms, !views}
 		},
 	},
@@ -69,10 +72,12 @@ var mutants = map[string]struct {
 		"a settled claim keeps the claims of other peers from being verified", "TestMajorityProceedsDuringPartition",
 		func(t *testing.T, mutant string) []bool { return []bool{verifiedClaimsCase.run(t, mutant) == nil} },
 	},
-	"unasked": {"relayed records are merged without a pull", "TestRogueDefences", rogueDefence("unasked")},
+	"unasked": {
+		"relayed records are merged without a pull", "TestRogueCannotAdvanceVectorOrFreshness", rogueDefence("unasked"),
+	},
 }
 
-// rogueDefence returns a function that runs the case of TestRogueDefences for the named rule.
+// rogueDefence returns a function that runs the case of TestRogueCannotAdvanceVectorOrFreshness for the named rule.
 func rogueDefence(rule string) func(*testing.T, string) []bool {
 	return func(t *testing.T, mutant string) []bool {
 		return []bool{defences[rule](newRogueTest(t, func(c *Config) { c.Mutant = disableRule(mutant) }))}

@@ -23,15 +23,15 @@ func countIdleTicks(r *Replica, now Now, d time.Duration) (n int) {
 func TestIdleReplicaSleeps(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
-		client bool
-		side   int
+		client bool // b is a client
+		side   int  // the replica under test
 	}{
-		{"a node with a client", true, 0},
-		{"a client", true, 1},
-		{"a node with a node", false, 0},
+		{name: "node that serves a client", client: true, side: nodeA},
+		{name: "client", client: true, side: nodeB},
+		{name: "node with a peer node", client: false, side: nodeA},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			p := newPair(t, func(side int, c *Config) { c.Client = tt.client && side == 1 })
+			p := newPair(t, func(side int, c *Config) { c.Client = tt.client && side == nodeB })
 			// The peer answers nothing meanwhile, so the open probes reach their limit too.
 			if n := countIdleTicks(p.replicas[tt.side], p.now, 30*time.Second); n > 60 {
 				t.Errorf("Deadline asked for %d ticks in 30 s, want at most 60", n)
@@ -45,7 +45,7 @@ func TestIdleReplicaSleeps(t *testing.T) {
 type pacedMesh struct {
 	*mesh
 	woken       map[[2]int]bool // by (from, to): Fill is due
-	pending     []uint64        // by node: token of the last journal write that awaits an fsync
+	pending     []uint64        // by node: sequence number of the last journal write that awaits an fsync
 	tickAt      []time.Duration
 	diskStalled map[int]bool   // nodes whose disk does not answer
 	oldRelease  map[int]bool   // nodes that neither send nor read the frames of pace.go and await.go
@@ -57,7 +57,8 @@ type pacedMesh struct {
 // so these cause no messages for most of a second.
 func newPacedMesh(t *testing.T, n int, prepare ...func(*pacedMesh)) *pacedMesh {
 	f := &pacedMesh{
-		mesh: newMesh(t, n, ""), woken: map[[2]int]bool{}, pending: make([]uint64, n), tickAt: make([]time.Duration, n),
+		mesh: newMesh(t, n, noMutant), woken: map[[2]int]bool{},
+		pending: make([]uint64, n), tickAt: make([]time.Duration, n),
 		diskStalled: map[int]bool{}, oldRelease: map[int]bool{}, syncs: make([]int, n), vectors: map[[2]int]int{},
 	}
 	for _, fn := range prepare {
@@ -93,10 +94,10 @@ func (f *pacedMesh) step(i int, e Event) {
 		f.pending[i] = w.Token
 	}
 	f.tickAt[i] = min(f.tickAt[i], f.replicas[i].Deadline())
-	if token := f.pending[i]; token != 0 && (out.Sync || f.oldRelease[i]) && !f.diskStalled[i] {
+	if seq := f.pending[i]; seq != 0 && (out.Sync || f.oldRelease[i]) && !f.diskStalled[i] {
 		f.pending[i] = 0
 		f.syncs[i]++
-		f.step(i, Journaled{token})
+		f.step(i, Journaled{seq})
 	}
 }
 
@@ -120,10 +121,10 @@ func (f *pacedMesh) deliverAll() {
 		for i := range f.replicas {
 			for j := range f.replicas {
 				if way := [2]int{i, j}; f.woken[way] {
-					b := f.replicas[i].Fill(f.now, PeerID(j+1), nil)
+					b := f.replicas[i].Fill(f.now, peerID(j), nil)
 					f.woken[way], again = len(b) > 0, true
 					if len(b) > 0 && !f.cut(i, j) {
-						f.step(j, Received{PeerID(i + 1), f.countAndFilter(way, b)})
+						f.step(j, Received{peerID(i), f.countAndFilter(way, b)})
 					}
 				}
 			}
@@ -164,6 +165,7 @@ func (f *pacedMesh) run(d time.Duration) {
 	}
 }
 
+// wantConfirmed fails the test unless exactly want peers have acknowledged the record d to node i.
 func (f *pacedMesh) wantConfirmed(i int, d Dot, want int, when string) {
 	f.t.Helper()
 	if got := f.replicas[i].Confirmed(d.Index(), d.Number()); len(got) != want {
@@ -189,11 +191,11 @@ func TestFsyncsAndVectorsAreBatched(t *testing.T) {
 	// Write once a millisecond until the peers' fsync is due.
 	var d Dot
 	for range maxSyncDelay / time.Millisecond {
-		d = f.write(0, WaitSelf)
+		d = f.write(nodeA, WaitSelf)
 		for j := 1; j < 5; j++ {
-			if !f.holds(j, 0, d) || f.syncs[j] > 0 || len(f.vectors) > 0 {
+			if !f.holds(j, nodeA, d) || f.syncs[j] > 0 || len(f.vectors) > 0 {
 				t.Fatalf("node %d has the record: %v, after %d fsyncs and the vectors %v; want true, 0, none",
-					j, f.holds(j, 0, d), f.syncs[j], f.vectors)
+					j, f.holds(j, nodeA, d), f.syncs[j], f.vectors)
 			}
 		}
 		f.run(time.Millisecond)
@@ -204,8 +206,9 @@ func TestFsyncsAndVectorsAreBatched(t *testing.T) {
 			maxSyncDelay, f.syncs)
 	}
 
+	// The acknowledgements arrive with one batched version vector from each peer.
 	f.run(maxVectorDelay - maxSyncDelay)
-	f.wantConfirmed(0, d, 4, "after the slow vector")
+	f.wantConfirmed(nodeA, d, 4, "after the batched vector")
 	for way, n := range f.vectors {
 		if n != 1 {
 			t.Errorf("node %d sent %d vectors to node %d, want 1", way[0], n, way[1])
@@ -220,7 +223,7 @@ var peersNeededOfFive = map[Wait]int{WaitSelf: 0, WaitMajority: 2, WaitAll: 4}
 func TestWriteAsksOnlyNeededVoters(t *testing.T) {
 	for level, want := range peersNeededOfFive {
 		f := newPacedMesh(t, 5)
-		f.wantConfirmed(0, f.write(0, level), want, "with the write")
+		f.wantConfirmed(nodeA, f.write(nodeA, level), want, "with the write")
 		if len(f.vectors) != want {
 			t.Errorf("level %d: vectors sent = %v, want them from %d peers", level, f.vectors, want)
 		}
@@ -231,23 +234,24 @@ func TestWriteAsksOnlyNeededVoters(t *testing.T) {
 func TestAwaitAsksOnlyNeededVoters(t *testing.T) {
 	for level, want := range peersNeededOfFive {
 		f := newPacedMesh(t, 5)
-		d := f.write(0, WaitSelf)
-		f.step(0, Await{d, level})
+		d := f.write(nodeA, WaitSelf)
+		f.step(nodeA, Await{d, level})
 		f.deliverAll()
-		f.wantConfirmed(0, d, want, "after the write")
+		f.wantConfirmed(nodeA, d, want, "after the write")
 	}
 }
 
-// Await also works for a record that another node wrote, as when that record already covers a local write.
-func TestAwaitRecordOfAnotherNode(t *testing.T) {
+// A node can await a record that another node wrote, as it does when that record makes its own write redundant. It
+// fsyncs the record itself, and gets just as many acknowledgements as the level needs.
+func TestAwaitConfirmsRecordOfAnotherNode(t *testing.T) {
 	for level, want := range peersNeededOfFive {
 		f := newPacedMesh(t, 5)
-		d := f.dotAt(1, 0, f.write(0, WaitSelf))
+		d := f.dotAt(nodeB, nodeA, f.write(nodeA, WaitSelf))
 
-		f.step(1, Await{d, level})
+		f.step(nodeB, Await{d, level})
 		f.deliverAll()
-		f.wantConfirmed(1, d, want, "a write that a record of another node covers")
-		if !f.replicas[1].Durable(d) {
+		f.wantConfirmed(nodeB, d, want, "a write that a record of another node covers")
+		if !f.replicas[nodeB].Durable(d) {
 			t.Errorf("level %d: Durable() = false on the waiting node, want true", level)
 		}
 	}
@@ -256,42 +260,43 @@ func TestAwaitRecordOfAnotherNode(t *testing.T) {
 // A voter acknowledges a record only after its fsync.
 func TestOnlySyncedRecordsAreConfirmed(t *testing.T) {
 	f := newPacedMesh(t, 3)
-	f.diskStalled[1], f.diskStalled[2] = true, true
-	d := f.write(0, WaitAll)
+	f.diskStalled[nodeB], f.diskStalled[nodeC] = true, true
+	d := f.write(nodeA, WaitAll)
 	f.run(3 * maxVectorDelay)
-	f.wantConfirmed(0, d, 0, "without a sync")
+	f.wantConfirmed(nodeA, d, 0, "without a sync")
 
-	f.step(1, Journaled{f.pending[1]})
+	f.step(nodeB, Journaled{f.pending[nodeB]})
 	f.deliverAll()
-	f.wantConfirmed(0, d, 1, "after one sync")
+	f.wantConfirmed(nodeA, d, 1, "after one sync")
 }
 
 // If the chosen voter does not answer, a write asks all voters after a short wait. The next write avoids that voter.
 func TestSlowVoterDelaysOnlyOneWrite(t *testing.T) {
 	f := newPacedMesh(t, 3)
-	f.diskStalled[1] = true
-	d := f.write(0, WaitMajority)
-	f.wantConfirmed(0, d, 0, "the slow voter is asked")
+	f.diskStalled[nodeB] = true // b is asked first, because ties go by name
+	d := f.write(nodeA, WaitMajority)
+	f.wantConfirmed(nodeA, d, 0, "the slow voter is asked")
 	f.run(maxSyncDelay)
 
-	f.wantConfirmed(0, d, 1, "all are asked")
-	f.wantConfirmed(0, f.write(0, WaitMajority), 1, "the next write")
+	f.wantConfirmed(nodeA, d, 1, "all are asked")
+	f.wantConfirmed(nodeA, f.write(nodeA, WaitMajority), 1, "the next write")
 }
 
 // While the chosen voter keeps acknowledging earlier writes, no other voter is asked, even if it falls behind.
 func TestBusyVoterIsNotReplaced(t *testing.T) {
 	f := newPacedMesh(t, 3)
-	f.diskStalled[1] = true
-	var tokens []uint64
-	for i := range 12 { // the voter confirms every 8 ms, and falls further behind
-		f.write(0, WaitMajority)
-		tokens = append(tokens, f.pending[1])
-		f.step(1, Journaled{tokens[i/2]})
+	// Node b is the chosen voter, and the test completes its fsyncs by hand.
+	f.diskStalled[nodeB] = true
+	var journalSeqs []uint64
+	for i := range 12 { // a writes every 4 ms, but b finishes a write only every 8 ms
+		f.write(nodeA, WaitMajority)
+		journalSeqs = append(journalSeqs, f.pending[nodeB])
+		f.step(nodeB, Journaled{journalSeqs[i/2]})
 		f.deliverAll()
 		f.run(4 * time.Millisecond)
 	}
 
-	if n := f.vectors[[2]int{2, 0}]; n != 0 {
+	if n := f.vectors[[2]int{nodeC, nodeA}]; n != 0 {
 		t.Errorf("the other voter sent %d vectors, want 0", n)
 	}
 }
@@ -303,17 +308,17 @@ func TestWriteAsksNearestVoter(t *testing.T) {
 		rtt  [2]time.Duration // to b and to c
 		want []string
 	}{
-		{[2]time.Duration{2 * near, near}, []string{"c"}},
-		{[2]time.Duration{near, far}, []string{"b"}},
-		{[2]time.Duration{far, 2 * far}, []string{"b", "c"}},
+		{rtt: [2]time.Duration{2 * near, near}, want: []string{"c"}},
+		{rtt: [2]time.Duration{near, far}, want: []string{"b"}},
+		{rtt: [2]time.Duration{far, 2 * far}, want: []string{"b", "c"}},
 	} {
 		f := newPacedMesh(t, 3)
-		for i, p := range f.replicas[0].sortedPeers {
+		for i, p := range f.replicas[nodeA].sortedPeers {
 			p.minRTT = tt.rtt[i]
 		}
 
-		d := f.write(0, WaitMajority)
-		if got := f.replicas[0].Confirmed(d.Index(), d.Number()); !slices.Equal(got, tt.want) {
+		d := f.write(nodeA, WaitMajority)
+		if got := f.replicas[nodeA].Confirmed(d.Index(), d.Number()); !slices.Equal(got, tt.want) {
 			t.Errorf("with round trips %v, Confirmed() = %v, want %v", tt.rtt, got, tt.want)
 		}
 	}
@@ -321,10 +326,10 @@ func TestWriteAsksNearestVoter(t *testing.T) {
 
 // An old release does not say when a write waits, so its peers fsync and acknowledge all its records promptly.
 func TestOldReleaseIsAcknowledgedPromptly(t *testing.T) {
-	f := newPacedMesh(t, 3, func(f *pacedMesh) { f.oldRelease[0] = true })
-	d := f.write(0, WaitMajority)
-	f.run(f.replicas[0].cfg.VectorEvery)
-	f.wantConfirmed(0, d, 2, "a write of the old release")
+	f := newPacedMesh(t, 3, func(f *pacedMesh) { f.oldRelease[nodeA] = true })
+	d := f.write(nodeA, WaitMajority)
+	f.run(f.replicas[nodeA].cfg.VectorEvery)
+	f.wantConfirmed(nodeA, d, 2, "a write of the old release")
 }
 
 // A receiver acknowledges bulk records before the flow-control window is full, so batched vectors never stall them.
@@ -336,41 +341,50 @@ func TestBulkWindowReopensWithoutDelay(t *testing.T) {
 		}
 	})
 
+	// Write several windows' worth while no time passes, so that no batched vector becomes due.
 	for range 100 {
-		if d := f.write(0, WaitSelf); !f.holds(1, 0, d) {
+		if d := f.write(nodeA, WaitSelf); !f.holds(nodeB, nodeA, d) {
 			t.Fatalf("the peer lacks record %d after the write, want it delivered at once", d.Number())
 		}
 	}
 }
 
-// If the link between nodes 0 and 2 is dead, records reach node 2 through node 1. Only the first may have to wait for a
-// batched version vector, and only if node 2 has not noticed the failure yet.
+// If the link between nodes a and c is dead, records reach node c through node b. Only the first may have to wait for a
+// batched version vector, and only if node c has not noticed the failure yet.
 func TestRecordsGoAroundADeadLink(t *testing.T) {
 	const prompt = 20 * time.Millisecond
 	disconnect := func(f *pacedMesh) {
-		f.step(0, Disconnected{3})
-		f.step(2, Disconnected{1})
+		f.step(nodeA, Disconnected{peerID(nodeC)})
+		f.step(nodeC, Disconnected{peerID(nodeA)})
 	}
 	for _, tt := range []struct {
 		name  string
-		after func(*pacedMesh)
-		first time.Duration // limit for the first record
+		after func(*pacedMesh) // runs after the link has died
+		first time.Duration    // time limit for the first record
 	}{
-		{"a member without a session", func(f *pacedMesh) { f.step(2, SetMembers{3}); disconnect(f) }, prompt},
-		{"no session, and not known as a member", disconnect, maxVectorDelay + prompt},
-		{"a silent session", func(*pacedMesh) {}, maxVectorDelay + prompt},
-		{"a session that has not answered a probe", func(f *pacedMesh) { f.run(time.Second + stallTimeout) }, prompt},
+		{
+			name:  "c knows of a member without a session",
+			after: func(f *pacedMesh) { f.step(nodeC, SetMembers{Count: 3}); disconnect(f) },
+			first: prompt,
+		},
+		{name: "c does not know that a is still a member", after: disconnect, first: maxVectorDelay + prompt},
+		{name: "the session has just gone silent", after: func(*pacedMesh) {}, first: maxVectorDelay + prompt},
+		{
+			name:  "a probe on the session is overdue",
+			after: func(f *pacedMesh) { f.run(time.Second + stallTimeout) },
+			first: prompt,
+		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newPacedMesh(t, 3)
-			f.cut = func(from, to int) bool { return from+to == 2 } // between nodes 0 and 2
+			f.cut = func(from, to int) bool { return from == nodeA && to == nodeC || from == nodeC && to == nodeA }
 			tt.after(f)
 
 			for _, limit := range []time.Duration{tt.first, prompt, prompt} {
-				d := f.write(0, WaitSelf)
+				d := f.write(nodeA, WaitSelf)
 				f.run(limit)
-				if !f.holds(2, 0, d) {
-					t.Fatalf("node 2 lacks record %d, want it relayed within %s", d.Number(), limit)
+				if !f.holds(nodeC, nodeA, d) {
+					t.Fatalf("node c lacks record %d, want it relayed within %s", d.Number(), limit)
 				}
 				f.run(2 * stallTimeout)
 			}
@@ -383,39 +397,41 @@ func TestRecordsGoAroundADeadLink(t *testing.T) {
 func TestSlightlyLateRecordCausesNoTraffic(t *testing.T) {
 	f := newPacedMesh(t, 3)
 
-	// Node 0 writes. Its message to node 2 is held back, but node 1 gets the record.
-	f.mesh.write(0, testRecord(99, 1))
-	late := f.replicas[0].Fill(f.now, 3, nil)
-	f.woken[[2]int{0, 1}], f.woken[[2]int{0, 2}] = true, true
+	// Node a writes. Its message to node c is held back, but node b gets the record.
+	f.mesh.write(nodeA, testRecord(99, 1))
+	late := f.replicas[nodeA].Fill(f.now, peerID(nodeC), nil)
+	f.woken[[2]int{nodeA, nodeB}], f.woken[[2]int{nodeA, nodeC}] = true, true
 	f.deliverAll()
 
-	// Node 1 sends its vector to node 2.
-	asked := f.replicas[2].peers[1].lastRequestID
-	f.replicas[1].sendVectorNow(f.replicas[1].peers[3])
-	f.step(2, Received{2, f.replicas[1].Fill(f.now, 3, nil)})
-	f.run(claimCheckDelay - time.Millisecond)
-	if f.replicas[2].Stats().Behind != 1 {
-		t.Fatalf("after the vector, Stats().Behind = %d, want 1", f.replicas[2].Stats().Behind)
+	// Node b sends its vector to node c.
+	asked := f.replicas[nodeC].peers[peerID(nodeA)].lastRequestID
+	f.replicas[nodeB].sendVectorNow(f.replicas[nodeB].peers[peerID(nodeC)])
+	f.step(nodeC, Received{peerID(nodeB), f.replicas[nodeB].Fill(f.now, peerID(nodeC), nil)})
+	f.run(claimCheckDelay - time.Millisecond) // just too short for c to ask a about the record
+	if f.replicas[nodeC].Stats().Behind != 1 {
+		t.Fatalf("after the vector, Stats().Behind = %d, want 1", f.replicas[nodeC].Stats().Behind)
 	}
 
 	// The record arrives.
-	f.step(2, Received{1, late})
+	f.step(nodeC, Received{peerID(nodeA), late})
 	f.run(maxVectorDelay)
-	if r := f.replicas[2]; r.peers[1].lastRequestID != asked || r.Stats().Pulls != 0 || !r.batching.acceptsBatched {
-		t.Errorf("node 2 sent %d probes and %d pulls, accepts batched vectors: %v; want 0, 0, true",
-			r.peers[1].lastRequestID-asked, r.Stats().Pulls, r.batching.acceptsBatched)
+	if r := f.replicas[nodeC]; r.peers[peerID(nodeA)].lastRequestID != asked || r.Stats().Pulls != 0 ||
+		!r.batching.acceptsBatched {
+		t.Errorf("node c sent %d probes and %d pulls, accepts batched vectors: %v; want 0, 0, true",
+			r.peers[peerID(nodeA)].lastRequestID-asked, r.Stats().Pulls, r.batching.acceptsBatched)
 	}
 }
 
 // The measured replication lag does not include the time for which version vectors are batched.
 func TestLagExcludesVectorBatching(t *testing.T) {
 	f := newPacedMesh(t, 2)
+	// Write for three seconds. The lag is sampled once a second.
 	for range 30 {
-		f.write(0, WaitSelf)
+		f.write(nodeA, WaitSelf)
 		f.run(maxVectorDelay)
 	}
 
-	if lag := f.replicas[0].Peers()[0].Lag; lag.Count < 3 || lag.Sum != 0 {
+	if lag := f.replicas[nodeA].Peers()[0].Lag; lag.Count < 3 || lag.Sum != 0 {
 		t.Errorf("Lag on a link without delay = %+v, want at least 3 samples with a sum of 0", lag)
 	}
 }

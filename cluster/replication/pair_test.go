@@ -9,6 +9,25 @@ import (
 	"time"
 )
 
+// Indices of the replicas in a pair or a mesh, whose names are "a", "b" and so on.
+const (
+	nodeA = iota
+	nodeB
+	nodeC
+)
+
+// pairSession is the id of the session between the replicas of a pair, on both sides.
+const pairSession = 1
+
+// earlyFlag is the index of a record byte that tests set to 1 in the records that Store.Early should select.
+const earlyFlag = RecordSize - 1
+
+// Hashes of two different voter configurations.
+const (
+	testVotersHash  = 7
+	otherVotersHash = 8
+)
+
 // mapStore is a minimal Store. Of two records with the same key, the one with the greater value wins.
 type mapStore struct {
 	records map[Key]Record
@@ -84,6 +103,7 @@ func (t *mapStore) Definition(uint64) []byte { return nil }
 
 func (t *mapStore) Define(_ []byte, _ Now) error { return nil }
 
+// testConfig returns a deterministic configuration in which anti-entropy is off and records do not expire.
 func testConfig(name string) Config {
 	n := uint64(1)
 	return Config{
@@ -95,6 +115,7 @@ func testConfig(name string) Config {
 	}
 }
 
+// testRecord returns a record with this value. Consecutive values of key are spread over the whole key space.
 func testRecord(key, value uint64) (r Record) {
 	binary.BigEndian.PutUint64(r[:], key*0x9e3779b97f4a7c15)
 	binary.BigEndian.PutUint64(r[8:], key)
@@ -113,6 +134,7 @@ type pair struct {
 	sessionErr  error // why a replica last closed a session
 }
 
+// newPair returns two connected replicas. change, if not nil, adjusts the configuration of each side.
 func newPair(t testing.TB, change func(side int, c *Config)) *pair {
 	p := &pair{t: t, now: Now{Mono: time.Hour, Wall: 1_800_000_000_000, Guarded: 1_800_000_000_000}}
 	for i := range 2 {
@@ -134,8 +156,8 @@ func newPair(t testing.TB, change func(side int, c *Config)) *pair {
 		p.nextNumber[i] = 1
 	}
 
-	p.step(0, Connected{Peer: 1, Name: p.replicas[1].cfg.Name, Client: p.replicas[1].cfg.Client})
-	p.step(1, Connected{Peer: 1, Name: p.replicas[0].cfg.Name, Client: p.replicas[0].cfg.Client})
+	p.step(nodeA, Connected{Peer: pairSession, Name: p.replicas[nodeB].cfg.Name, Client: p.replicas[nodeB].cfg.Client})
+	p.step(nodeB, Connected{Peer: pairSession, Name: p.replicas[nodeA].cfg.Name, Client: p.replicas[nodeA].cfg.Client})
 	p.exchange(50 * time.Millisecond)
 	return p
 }
@@ -161,19 +183,20 @@ func (p *pair) exchange(d time.Duration) {
 		for side := range 2 {
 			p.step(side, Tick{})
 			for {
-				b := p.replicas[side].Fill(p.now, 1, nil)
+				b := p.replicas[side].Fill(p.now, pairSession, nil)
 				if len(b) == 0 {
 					break
 				}
 				if len(b) > MaxMessage {
 					p.t.Fatalf("Fill returned %d bytes, want at most %d", len(b), MaxMessage)
 				}
-				p.step(1-side, Received{1, b})
+				p.step(1-side, Received{pairSession, b})
 			}
 		}
 	}
 }
 
+// write stores records on one side as one write. They reach the other side in the next exchange.
 func (p *pair) write(side int, records ...Record) {
 	for i := range records {
 		if _, err := p.store[side].Merge(&records[i], MakeDot(p.originIndex[side], p.nextNumber[side]+uint64(i)), p.now,

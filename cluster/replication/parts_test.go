@@ -18,6 +18,10 @@ type mesh struct {
 	now         Now
 }
 
+// peerID returns the id by which the other nodes of a mesh know node i.
+func peerID(i int) PeerID { return PeerID(i + 1) }
+
+// newMesh returns n connected voters. mutant names a safety rule to disable, or is noMutant.
 func newMesh(t testing.TB, n int, mutant string) *mesh {
 	m := &mesh{
 		t: t, now: Now{Mono: time.Hour, Wall: 1_800_000_000_000, Guarded: 1_800_000_000_000},
@@ -25,7 +29,7 @@ func newMesh(t testing.TB, n int, mutant string) *mesh {
 			return false
 		},
 	}
-	voters := Voters{Number: 1, Hash: 7}
+	voters := Voters{Number: 1, Hash: testVotersHash}
 	for i := range n {
 		voters.Names = append(voters.Names, string(rune('a'+i)))
 	}
@@ -49,7 +53,7 @@ func newMesh(t testing.TB, n int, mutant string) *mesh {
 	for i := range n {
 		for j, name := range voters.Names {
 			if i != j {
-				m.step(i, Connected{Peer: PeerID(j + 1), Name: name})
+				m.step(i, Connected{Peer: peerID(j), Name: name})
 			}
 		}
 	}
@@ -86,12 +90,12 @@ func (m *mesh) exchange(d time.Duration) {
 			m.step(i, Tick{})
 			for j := range m.replicas {
 				for i != j {
-					b := m.replicas[i].Fill(m.now, PeerID(j+1), nil)
+					b := m.replicas[i].Fill(m.now, peerID(j), nil)
 					if len(b) == 0 {
 						break
 					}
 					if !m.cut(i, j) {
-						m.step(j, Received{PeerID(i + 1), b})
+						m.step(j, Received{peerID(i), b})
 					}
 				}
 			}
@@ -102,18 +106,18 @@ func (m *mesh) exchange(d time.Duration) {
 // deliver passes one message from one node to another.
 func (m *mesh) deliver(from, to int) {
 	m.now.Mono += 3 * time.Millisecond // longer than Config.VectorEvery
-	if b := m.replicas[from].Fill(m.now, PeerID(to+1), nil); len(b) > 0 {
-		m.step(to, Received{PeerID(from + 1), b})
+	if b := m.replicas[from].Fill(m.now, peerID(to), nil); len(b) > 0 {
+		m.step(to, Received{peerID(from), b})
 	}
 }
 
 // partitionCase is a scenario in which nodes a and b are partitioned from c, d and e, after their last records have
 // reached only some of these three.
 type partitionCase struct {
-	name        string
-	checkClaims bool          // before the partition, c and d each asked a writer to verify a claim of the other
-	answerTime  time.Duration // time between those requests and the partition
-	holds       [2][3]int     // for a and for b: how many of its last two records c, d and e hold
+	name         string
+	checkClaims  bool          // before the partition, c and d each asked a writer to verify a claim of the other
+	answerTime   time.Duration // time between those requests and the partition
+	fromA, fromB [3]int        // how many of the last two records of a, and of b, reach c, d and e
 }
 
 // When two of five nodes go silent without closing their sessions, the other three catch up with each other, keep
@@ -121,7 +125,7 @@ type partitionCase struct {
 func TestMajorityProceedsDuringPartition(t *testing.T) {
 	for _, x := range partitionCases {
 		t.Run(x.name, func(t *testing.T) {
-			if err := x.run(t, ""); err != nil {
+			if err := x.run(t, noMutant); err != nil {
 				t.Error(err)
 			}
 		})
@@ -129,19 +133,19 @@ func TestMajorityProceedsDuringPartition(t *testing.T) {
 }
 
 var verifiedClaimsCase = partitionCase{
-	name:        "doubts that were answered",
-	checkClaims: true, answerTime: 2 * time.Second, holds: [2][3]int{{0, 0, 2}, {0, 0, 2}},
+	name:        "e is ahead, and earlier claims were verified",
+	checkClaims: true, answerTime: 2 * time.Second, fromA: [3]int{0, 0, 2}, fromB: [3]int{0, 0, 2},
 }
 
 var partitionCases = []partitionCase{
-	{name: "one holds more", holds: [2][3]int{{0, 0, 2}, {0, 0, 2}}},
-	{name: "each holds more than the next", holds: [2][3]int{{0, 1, 2}, {0, 1, 2}}},
-	{name: "more of one, and less of the other", holds: [2][3]int{{2, 0, 1}, {0, 1, 2}}},
-	{name: "doubts nobody has answered", checkClaims: true, holds: [2][3]int{{0, 0, 2}, {0, 0, 2}}},
+	{name: "e is ahead", fromA: [3]int{0, 0, 2}, fromB: [3]int{0, 0, 2}},
+	{name: "e is ahead of d, and d of c", fromA: [3]int{0, 1, 2}, fromB: [3]int{0, 1, 2}},
+	{name: "c has most of a, and e most of b", fromA: [3]int{2, 0, 1}, fromB: [3]int{0, 1, 2}},
+	{name: "e is ahead, and claims are unverified", checkClaims: true, fromA: [3]int{0, 0, 2}, fromB: [3]int{0, 0, 2}},
 	verifiedClaimsCase,
 	{
-		name:        "doubts, and two hold more",
-		checkClaims: true, answerTime: 2 * time.Second, holds: [2][3]int{{0, 1, 2}, {2, 1, 0}},
+		name:        "e has most of a, c most of b, and earlier claims were verified",
+		checkClaims: true, answerTime: 2 * time.Second, fromA: [3]int{0, 1, 2}, fromB: [3]int{2, 1, 0},
 	},
 }
 
@@ -167,7 +171,7 @@ func (x *partitionCase) run(t *testing.T, mutant string) error {
 				m.now.Mono += claimCheckDelay
 				m.step(second, Tick{})
 				o := m.replicas[second].origins.byID[m.replicas[i].ownOrigins[Urgent].ID]
-				if o.claim.peer != PeerID(first+1) || o.claim.probeID == 0 {
+				if o.claim.peer != peerID(first) || o.claim.probeID == 0 {
 					t.Fatalf("%s has the pending claim %+v, want one of %s with a probe",
 						m.replicas[second].cfg.Name, o.claim, m.replicas[first].cfg.Name)
 				}
@@ -178,11 +182,12 @@ func (x *partitionCase) run(t *testing.T, mutant string) error {
 	}
 
 	// The last records of a and b reach only some nodes.
+	delivered := [...][3]int{a: x.fromA, b: x.fromB}
 	for k := range 2 {
 		for _, i := range []int{a, b} {
 			m.write(i, testRecord(uint64(100+10*i+k), 1))
 			for j := c; j <= e; j++ {
-				if x.holds[i][j-c] > k {
+				if delivered[i][j-c] > k {
 					m.deliver(i, j)
 				}
 			}
@@ -217,16 +222,24 @@ func (x *partitionCase) run(t *testing.T, mutant string) error {
 
 // A scan is split among peers if there are several, and the replica holds less than an eighth of their records.
 func TestNearlyEmptyReplicaScansInParallel(t *testing.T) {
-	m := newMesh(t, 3, "")
+	m := newMesh(t, 3, noMutant)
 	m.exchange(50 * time.Millisecond)
-	r := m.replicas[0]
+	r := m.replicas[nodeA]
 	old := r.origins.add(Origin{ID: MakeOrigin(1<<40, Urgent), Node: "gone"})
 
+	// Each peer has 1000 records. A peer counts as a server only if its hello has arrived.
 	for _, test := range []struct {
 		held    uint64
 		servers int
 		want    bool
-	}{{0, 2, true}, {10, 2, true}, {124, 2, true}, {125, 2, false}, {1000, 2, false}, {0, 1, false}} {
+	}{
+		{held: 0, servers: 2, want: true},
+		{held: 10, servers: 2, want: true},
+		{held: 1000/8 - 1, servers: 2, want: true},
+		{held: 1000 / 8, servers: 2, want: false},
+		{held: 1000, servers: 2, want: false},
+		{held: 0, servers: 1, want: false},
+	} {
 		old.applied = test.held
 		for i, p := range r.sortedPeers {
 			p.applied = grow(p.applied, old.Index)

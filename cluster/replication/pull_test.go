@@ -10,7 +10,8 @@ import (
 type slowLink struct {
 	t            *testing.T
 	node, client *Replica
-	store        [2]*mapStore // of the node and of the client
+	nodeStore    *mapStore
+	clientStore  *mapStore
 	now          Now
 	rate         int      // bytes a second from the node to the client
 	queue        [][]byte // messages on their way to the client
@@ -18,16 +19,16 @@ type slowLink struct {
 }
 
 func newSlowLink(t *testing.T, rate int) *slowLink {
-	l := &slowLink{t: t, rate: rate, store: [2]*mapStore{newMapStore(), newMapStore()}}
+	l := &slowLink{t: t, rate: rate, nodeStore: newMapStore(), clientStore: newMapStore()}
 	l.now = Now{Mono: time.Hour, Wall: 1_800_000_000_000, Guarded: 1_800_000_000_000}
 	cfg := testConfig("client")
 	cfg.Client = true
 
 	var err error
-	if l.node, err = New(testConfig("node"), l.store[0], nil, nil); err != nil {
+	if l.node, err = New(testConfig("node"), l.nodeStore, nil, nil); err != nil {
 		t.Fatalf("New(node): %v", err)
 	}
-	if l.client, err = New(cfg, l.store[1], nil, nil); err != nil {
+	if l.client, err = New(cfg, l.clientStore, nil, nil); err != nil {
 		t.Fatalf("New(client): %v", err)
 	}
 	return l
@@ -47,8 +48,8 @@ func (l *slowLink) addOrigin(lane Lane, n int) *origin {
 func (l *slowLink) write(o *origin, n int) {
 	records := make([]Record, n)
 	for i := range records {
-		records[i] = testRecord(uint64(l.store[0].Size()+1), 1)
-		if _, err := l.store[0].Merge(&records[i], MakeDot(o.Index, o.applied+uint64(i+1)), l.now, true); err != nil {
+		records[i] = testRecord(uint64(l.nodeStore.Size()+1), 1)
+		if _, err := l.nodeStore.Merge(&records[i], MakeDot(o.Index, o.applied+uint64(i+1)), l.now, true); err != nil {
 			l.t.Fatalf("Merge: %v", err)
 		}
 	}
@@ -86,10 +87,10 @@ func (l *slowLink) tick() {
 // runUntilCaughtUp runs until the client has caught up and has all records, for at most limit.
 func (l *slowLink) runUntilCaughtUp(limit time.Duration) {
 	l.t.Helper()
-	for end := l.now.Mono + limit; !l.client.Leveled() || l.store[1].Size() < l.store[0].Size(); l.tick() {
+	for end := l.now.Mono + limit; !l.client.Leveled() || l.clientStore.Size() < l.nodeStore.Size(); l.tick() {
 		if l.now.Mono > end {
 			l.t.Fatalf("after %s the client has %d records, want it caught up with all %d",
-				limit, l.store[1].Size(), l.store[0].Size())
+				limit, l.clientStore.Size(), l.nodeStore.Size())
 		}
 	}
 }
@@ -119,9 +120,9 @@ func TestNewClientIsSentEachRecordOnce(t *testing.T) {
 				l.connect()
 				l.runUntilCaughtUp(2 * time.Minute)
 
-				if s := l.node.Stats(); int(s.Sent+s.ScanSent) != l.store[0].Size() {
+				if s := l.node.Stats(); int(s.Sent+s.ScanSent) != l.nodeStore.Size() {
 					t.Errorf("the node has sent %d records from its log and %d by scan, want %d in all",
-						s.Sent, s.ScanSent, l.store[0].Size())
+						s.Sent, s.ScanSent, l.nodeStore.Size())
 				}
 			})
 		}
@@ -129,11 +130,12 @@ func TestNewClientIsSentEachRecordOnce(t *testing.T) {
 }
 
 // Records that are written during a client's first scan are pushed after it, so the client need not pull them.
-func TestWritesDuringFirstScanFollowIt(t *testing.T) {
+func TestWritesDuringFirstScanNeedNoPull(t *testing.T) {
 	l := newSlowLink(t, 150_000)
-	l.node.log.forget(l.addOrigin(Urgent, 10_000))
+	l.node.log.forget(l.addOrigin(Urgent, 10_000)) // records that only a scan can deliver
 	current := l.addOrigin(Urgent, 1)
 	l.connect()
+	// Keep writing for the first second of the scan.
 	for range 100 {
 		l.write(current, 1)
 		l.tick()
@@ -152,12 +154,12 @@ func TestClientPullsWhatIsNotPushed(t *testing.T) {
 	l.connect()
 	l.runUntilCaughtUp(time.Second)
 
-	// Move the node's cursor past a record, as if it had sent it.
+	// Make the node skip the second record of the origin lost, as if it had pushed it already.
 	l.write(lost, 1)
 	l.node.peers[1].pushedUpTo[lost.Index]++
 	l.node.sendVectorNow(l.node.peers[1])
 
-	// Fill the client's list with probes that will never complete.
+	// Fill the client's list of probes with answers that announce records which will never arrive.
 	for range maxProbes {
 		waiting := probe{answered: true, vector: []uint64{0, MaxNumber}}
 		l.client.peers[1].probes = append(l.client.peers[1].probes, waiting)
@@ -176,8 +178,8 @@ func TestClientPullsWhatIsNotPushed(t *testing.T) {
 // Up to release 0.6, a client pulls during its first scan. The node must not send those records twice from its log.
 func TestPullDuringFirstScanIsNotPushedToo(t *testing.T) {
 	l := newSlowLink(t, 150_000)
-	l.node.log.forget(l.addOrigin(Urgent, 10_000))
-	current := l.addOrigin(Urgent, 5000)
+	l.node.log.forget(l.addOrigin(Urgent, 10_000)) // records that only a scan can deliver
+	current := l.addOrigin(Urgent, 5000)           // records that are in the log
 	l.connect()
 	for l.client.scan == nil {
 		l.tick()
@@ -188,7 +190,7 @@ func TestPullDuringFirstScanIsNotPushedToo(t *testing.T) {
 	l.client.queueOrigin(node, o)
 	l.client.queueUintFrame(node, framePull, uint64(o.Index), 1)
 	l.runUntilCaughtUp(time.Minute)
-	for range 100 {
+	for range 100 { // give any duplicates another second to be sent
 		l.tick()
 	}
 

@@ -41,22 +41,22 @@ func TestWritePauseGrowsNearOriginLimit(t *testing.T) {
 		protocol    uint64 // the peer's version; 0: no peer
 		want        time.Duration
 	}{
-		// A peer of version 2 accepts 4096 origins of one node.
-		{3071, 0, 2, 0},
-		{3072, 0, 2, time.Minute},
-		{3072 + 3*64, 0, 2, 8 * time.Minute},
-		{4032, 0, 2, forever},
+		// A peer of version 2 accepts 4096 origins of one node, so a 64th is 64 origins.
+		{own: 4096*3/4 - 1, protocol: 2, want: 0},
+		{own: 4096 * 3 / 4, protocol: 2, want: time.Minute},
+		{own: 4096*3/4 + 3*64, protocol: 2, want: 8 * time.Minute},
+		{own: 4096 * 63 / 64, protocol: 2, want: forever},
 		// A peer of version 1 accepts 2048.
-		{1535, 0, 1, 0},
-		{1536, 0, 1, time.Minute},
-		{2016, 0, 1, forever},
-		{2100, 0, 1, forever},
-		{2100, 0, 2, 0}, // the peer was upgraded
+		{own: 2048*3/4 - 1, protocol: 1, want: 0},
+		{own: 2048 * 3 / 4, protocol: 1, want: time.Minute},
+		{own: 2048 * 63 / 64, protocol: 1, want: forever},
+		{own: 2100, protocol: 1, want: forever},
+		{own: 2100, protocol: 2, want: 0}, // the peer was upgraded
 		// All nodes together may have 8192.
-		{6143, 0, 0, 0},
-		{6144, 0, 0, time.Minute},
-		{1, 6143, 2, time.Minute},
-		{1, 8063, 2, forever},
+		{own: 8192*3/4 - 1, want: 0},
+		{own: 8192 * 3 / 4, want: time.Minute},
+		{own: 1, others: 8192*3/4 - 1, protocol: 2, want: time.Minute},
+		{own: 1, others: 8192*63/64 - 1, protocol: 2, want: forever},
 	} {
 		r, now := newReplicaWithOrigins(t, c.own, c.others, c.protocol)
 		if got := r.WritePause(); got != c.want {
@@ -81,7 +81,9 @@ func TestWritePauseGrowsNearOriginLimit(t *testing.T) {
 
 // A node that has begun to write is not paused when its new origins cross the threshold for a pause.
 func TestWritingNodeIsNotPaused(t *testing.T) {
-	r, now := newReplicaWithOrigins(t, 3071, 5000, 2)
+	// The node is one origin below the threshold for one node. All origins together are close to MaxOrigins.
+	const own, others, protocol = maxNodeOrigins*3/4 - 1, 5000, 2
+	r, now := newReplicaWithOrigins(t, own, others, protocol)
 
 	for lane := range Lane(lanes) {
 		index, err := r.NewOrigin(MakeOrigin(uint64(lane+1)<<20, lane))

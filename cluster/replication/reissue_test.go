@@ -55,25 +55,26 @@ func TestOriginIsDescribedBeforeUse(t *testing.T) {
 		name string
 		then func(w *writer) // writes the frames that follow the peer's vector
 	}{
-		{"a pull", func(*writer) {}},
-		{"a scan", func(w *writer) {
+		{"the replica pulls from the peer", func(*writer) {}},
+		{"the peer requests a scan", func(w *writer) {
 			w.beginFrame(frameProbe)
-			w.uint(1)
+			w.uint(1) // probe id
 			w.endFrame()
 			w.beginFrame(frameScan)
-			w.uint(2)
+			w.uint(2) // scan id
 			w.key(Key{})
 			w.key(lastKey)
 			w.endFrame()
 		}},
-		{"a pull from below the log", func(w *writer) {
+		{"the peer pulls records that have left the log", func(w *writer) {
 			w.beginFrame(framePull)
-			w.uint(7)
-			w.uint(1)
+			w.uint(7) // the peer's index of the second origin
+			w.uint(1) // first sequence number
 			w.endFrame()
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			// Two origins have 24 records each. The replica holds 23 of the first, and all of the second.
 			list := []Origin{
 				{Index: 1, ID: MakeOrigin(1<<40, Bulk), Node: "c", Sealed: 24},
 				{Index: 2, ID: MakeOrigin(2<<40, Bulk), Node: "c", Sealed: 24},
@@ -83,7 +84,8 @@ func TestOriginIsDescribedBeforeUse(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			// The peer is ahead in the first origin and behind in the second.
+			// The peer is ahead in the first origin (24 records) and behind in the second (7). Its indices for them are
+			// 6 and 7.
 			now := Now{Mono: time.Hour, Wall: 1_800_000_000_000, Guarded: 1_800_000_000_000}
 			r.Step(now, Connected{Peer: 1, Name: "b"})
 			r.Step(now, Received{1, buildMessage(func(w *writer) {

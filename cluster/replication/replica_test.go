@@ -10,6 +10,9 @@ import (
 	"time"
 )
 
+// noMutant is the mutant name that leaves all safety rules enabled.
+const noMutant = ""
+
 // disableRule returns a Config.Mutant that disables the named safety rule, or nil if rule is empty.
 func disableRule(rule string) func(string) bool {
 	if rule == "" {
@@ -22,49 +25,50 @@ func disableRule(rule string) func(string) bool {
 func TestVotesCountUnderOneConfiguration(t *testing.T) {
 	for _, c := range []struct {
 		name   string
-		hash   uint64
-		votes  bool
-		counts bool
+		hash   uint64 // of the peer's voter configuration
+		votes  bool   // the peer is a voter
+		counts bool   // the peer should count
 	}{
-		{name: "the same voters", hash: 7, votes: true, counts: true},
-		{name: "other voters", hash: 8, votes: true},
-		{name: "no voter", hash: 7, votes: false},
+		{name: "the same voters", hash: testVotersHash, votes: true, counts: true},
+		{name: "other voters", hash: otherVotersHash, votes: true},
+		{name: "the peer does not vote", hash: testVotersHash, votes: false},
 	} {
-		if confirms, views := peerCounts(t, c.hash, c.votes, ""); confirms != c.counts || views != c.counts {
+		confirms, views := peerCountsForQuorum(t, c.hash, c.votes, noMutant)
+		if confirms != c.counts || views != c.counts {
 			t.Errorf("%s: the peer counts for Confirmed: %v, for FreshSince: %v; want %v for both",
 				c.name, confirms, views, c.counts)
 		}
 	}
 }
 
-// peerCounts reports whether node a, whose voter configuration has hash 7, counts b for acknowledgements and for
-// freshness. hash and votes describe the configuration of b.
-func peerCounts(t testing.TB, hash uint64, votes bool, mutant string) (confirms, views bool) {
+// peerCountsForQuorum reports whether node a, which uses testVotersHash, counts b for acknowledgements and for
+// freshness. hash identifies the voter configuration of b, and votes says whether b is a voter.
+func peerCountsForQuorum(t testing.TB, hash uint64, votes bool, mutant string) (confirms, views bool) {
 	names := []string{"a", "b"}
 	p := newPair(t, func(_ int, cfg *Config) { cfg.Mutant = disableRule(mutant) })
-	p.step(0, SetVoters{Voters: Voters{Number: 1, Hash: 7, Names: names}, Self: true})
-	p.step(1, SetVoters{Voters: Voters{Number: 1, Hash: hash, Names: names}, Self: votes})
-	p.write(0, testRecord(1, 1))
+	p.step(nodeA, SetVoters{Voters: Voters{Number: 1, Hash: testVotersHash, Names: names}, Self: true})
+	p.step(nodeB, SetVoters{Voters: Voters{Number: 1, Hash: hash, Names: names}, Self: votes})
+	p.write(nodeA, testRecord(1, 1))
 	p.exchange(3 * time.Second)
-	_, all := p.replicas[0].FreshSince()
-	return len(p.replicas[0].Confirmed(p.originIndex[0], 1)) == 1, all != never
+	_, all := p.replicas[nodeA].FreshSince()
+	return len(p.replicas[nodeA].Confirmed(p.originIndex[nodeA], 1)) == 1, all != never
 }
 
 // The version vector stops below a record that the store refuses, even if later records arrive. It catches up when the
 // store accepts the record.
 func TestRefusedRecordHoldsTheVector(t *testing.T) {
-	p := newPairWithRefusal(t, "")
+	p := newPairWithRefusal(t, noMutant)
 	if !p.vectorIsAt(2) {
-		t.Errorf("with record 3 refused, Vector() = %v, want one entry at 2", p.replicas[1].Vector())
+		t.Errorf("with record 3 refused, Vector() = %v, want one entry at 2", p.replicas[nodeB].Vector())
 	}
-	if st := p.replicas[1].Stats(); st.Refused == 0 || !errors.Is(st.LastRefused, errFull) {
+	if st := p.replicas[nodeB].Stats(); st.Refused == 0 || !errors.Is(st.LastRefused, errFull) {
 		t.Errorf("Stats() has Refused = %d, LastRefused = %v; want above 0, %v", st.Refused, st.LastRefused, errFull)
 	}
 
-	p.store[1].refuse = nil
+	p.store[nodeB].refuse = nil
 	p.exchange(3 * time.Second)
 	if !p.vectorIsAt(5) {
-		t.Errorf("with room in the store, Vector() = %v, want one entry at 5", p.replicas[1].Vector())
+		t.Errorf("with room in the store, Vector() = %v, want one entry at 5", p.replicas[nodeB].Vector())
 	}
 }
 
@@ -73,18 +77,18 @@ var errFull = errors.New("full")
 // newPairWithRefusal returns a pair in which b has refused the third of a's five records.
 func newPairWithRefusal(t testing.TB, mutant string) *pair {
 	p := newPair(t, func(side int, c *Config) {
-		if side == 1 {
+		if side == nodeB {
 			c.Mutant = disableRule(mutant)
 		}
 	})
-	p.store[1].refuse = func(r *Record) error {
+	p.store[nodeB].refuse = func(r *Record) error {
 		if *r == testRecord(3, 1) {
 			return errFull
 		}
 		return nil
 	}
 	for k := range uint64(5) {
-		p.write(0, testRecord(k+1, 1))
+		p.write(nodeA, testRecord(k+1, 1))
 		p.exchange(2 * time.Millisecond)
 	}
 	return p
@@ -92,15 +96,15 @@ func newPairWithRefusal(t testing.TB, mutant string) *pair {
 
 // vectorIsAt reports whether the version vector of b has exactly one entry, with this number.
 func (p *pair) vectorIsAt(number uint64) bool {
-	v := p.replicas[1].Vector()
+	v := p.replicas[nodeB].Vector()
 	return len(v) == 1 && v[0].Number == number
 }
 
 // A record whose definition is missing ends the session, so that the next session sends the definition again.
 func TestMissingDefinitionEndsTheSession(t *testing.T) {
 	p := newPair(t, nil)
-	p.store[1].refuse = func(*Record) error { return fmt.Errorf("%w: 7", ErrDefinition) }
-	p.write(0, testRecord(1, 1))
+	p.store[nodeB].refuse = func(*Record) error { return fmt.Errorf("%w: 7", ErrDefinition) }
+	p.write(nodeA, testRecord(1, 1))
 	p.exchange(10 * time.Millisecond)
 
 	if !errors.Is(p.sessionErr, ErrDefinition) {
@@ -112,34 +116,35 @@ func TestMissingDefinitionEndsTheSession(t *testing.T) {
 func TestReconnectSendsOnlyWhatIsMissing(t *testing.T) {
 	p := newPair(t, nil)
 	for k := range uint64(1000) {
-		p.write(0, testRecord(k, 1))
+		p.write(nodeA, testRecord(k, 1))
 	}
 	p.exchange(20 * time.Millisecond)
 
-	p.step(0, Disconnected{1})
-	p.step(1, Disconnected{1})
-	p.write(0, testRecord(5000, 1), testRecord(5001, 1))
-	sent := p.replicas[0].Stats().Sent
-	p.step(0, Connected{Peer: 1, Name: "b"})
-	p.step(1, Connected{Peer: 1, Name: "a"})
+	// Node a writes two more records while disconnected.
+	p.step(nodeA, Disconnected{pairSession})
+	p.step(nodeB, Disconnected{pairSession})
+	p.write(nodeA, testRecord(5000, 1), testRecord(5001, 1))
+	sent := p.replicas[nodeA].Stats().Sent
+	p.step(nodeA, Connected{Peer: pairSession, Name: "b"})
+	p.step(nodeB, Connected{Peer: pairSession, Name: "a"})
 	p.exchange(50 * time.Millisecond)
 
-	if n := p.replicas[0].Stats().Sent - sent; n != 2 || p.replicas[1].Stats().Duplicates != 0 {
+	if n := p.replicas[nodeA].Stats().Sent - sent; n != 2 || p.replicas[nodeB].Stats().Duplicates != 0 {
 		t.Errorf("the new session sent %d records with %d duplicates, want 2 and 0",
-			n, p.replicas[1].Stats().Duplicates)
+			n, p.replicas[nodeB].Stats().Duplicates)
 	}
 }
 
 // newPairWithLyingClient returns a node with one record, and its client. The client has declared the node's origin
 // sealed, has invented another origin, and has claimed 2^30 durable records of both.
 func newPairWithLyingClient(t *testing.T) *pair {
-	p := newPair(t, func(side int, c *Config) { c.Client = side == 1 })
-	p.write(0, testRecord(1, 1))
+	p := newPair(t, func(side int, c *Config) { c.Client = side == nodeB })
+	p.write(nodeA, testRecord(1, 1))
 	p.exchange(20 * time.Millisecond)
 
-	p.step(0, Received{1, buildMessage(func(w *writer) {
+	p.step(nodeA, Received{pairSession, buildMessage(func(w *writer) {
 		w.origin(&origin{Origin: Origin{
-			Index: 1, ID: p.replicas[0].ownOrigins[Urgent].ID, Node: "a",
+			Index: 1, ID: p.replicas[nodeA].ownOrigins[Urgent].ID, Node: "a",
 			Sealed: 1, Expires: 1,
 		}})
 		w.origin(&origin{Origin: Origin{Index: 2, ID: 12345, Node: "x"}})
@@ -159,7 +164,7 @@ func newPairWithLyingClient(t *testing.T) *pair {
 // records.
 func TestNodeIgnoresClaimsOfClient(t *testing.T) {
 	p := newPairWithLyingClient(t)
-	node := p.replicas[0]
+	node := p.replicas[nodeA]
 
 	if out := node.Step(p.now, Tick{}); p.sessionErr != nil || out.Fence {
 		t.Errorf("session error = %v, Fence = %v; want nil, false", p.sessionErr, out.Fence)
@@ -167,7 +172,7 @@ func TestNodeIgnoresClaimsOfClient(t *testing.T) {
 	if got := node.Origins(); len(got) != 1 || got[0].Sealed != 0 {
 		t.Errorf("Origins() = %+v, want one unsealed origin", got)
 	}
-	if got := node.Confirmed(p.originIndex[0], 1); len(got) != 0 {
+	if got := node.Confirmed(p.originIndex[nodeA], 1); len(got) != 0 {
 		t.Errorf("Confirmed() = %v, want none", got)
 	}
 	if got := node.Barrier([]string{"b"}); len(got) != 0 {
@@ -181,9 +186,9 @@ func TestNodeIgnoresClaimsOfClient(t *testing.T) {
 // A client that sends a definition, which only nodes may do, loses its session.
 func TestDefinitionFromClientEndsSession(t *testing.T) {
 	p := newPairWithLyingClient(t)
-	p.step(0, Tick{})
+	p.step(nodeA, Tick{})
 
-	p.step(0, Received{1, buildMessage(func(w *writer) {
+	p.step(nodeA, Received{pairSession, buildMessage(func(w *writer) {
 		w.beginFrame(frameDefine)
 		w.uint(1)
 		w.endFrame()
@@ -211,7 +216,7 @@ func TestIncompatiblePeerIsRejected(t *testing.T) {
 		}),
 		"no hello": buildMessage(func(w *writer) { w.beginFrame(frameProbe); w.uint(1); w.endFrame() }),
 	} {
-		if !newReplica(t, "").rejectsPeer(message) {
+		if !newReplica(t, noMutant).rejectsPeer(message) {
 			t.Errorf("%s: the peer was not rejected, want ErrIncompatible or ErrProtocol", name)
 		}
 	}
@@ -236,8 +241,8 @@ func (r *Replica) rejectsPeer(message []byte) bool {
 		(errors.Is(out.Close[0].Err, ErrIncompatible) || errors.Is(out.Close[0].Err, ErrProtocol))
 }
 
-// greet connects a node to r. multiKey says whether the node's release supports several fingerprint keys.
-func greet(r *Replica, id PeerID, name string, multiKey bool) *Outputs {
+// connectWithHello connects a node to r. multiKey says whether the node's release supports several fingerprint keys.
+func connectWithHello(r *Replica, id PeerID, name string, multiKey bool) *Outputs {
 	r.Step(Now{}, Connected{Peer: id, Name: name})
 	h := hello{version: 1, name: name, boot: 1, supportsKeys: multiKey}
 	return r.Step(Now{}, Received{id, buildMessage(func(w *writer) { w.hello(h) })})
@@ -247,9 +252,9 @@ func greet(r *Replica, id PeerID, name string, multiKey bool) *Outputs {
 // returns the sessions that this change closes.
 func addSecondKey(t *testing.T, multiKey bool) (*Replica, []Closing) {
 	t.Helper()
-	r := newReplica(t, "")
+	r := newReplica(t, noMutant)
 	r.Step(Now{}, SetKeys{Keys: []byte("one")})
-	if out := greet(r, 1, "b", multiKey); len(out.Close) != 0 {
+	if out := connectWithHello(r, 1, "b", multiKey); len(out.Close) != 0 {
 		t.Fatalf("with one key, the hello closed %v, want no session", out.Close)
 	}
 	for len(r.Fill(Now{}, 1, nil)) > 0 {
@@ -261,22 +266,24 @@ func addSecondKey(t *testing.T, multiKey bool) (*Replica, []Closing) {
 
 // Once there are several fingerprint keys, a release that supports only one is disconnected and cannot connect again.
 func TestSecondKeyRejectsSingleKeyPeers(t *testing.T) {
-	r, closed := addSecondKey(t, false)
+	const multiKey = false // the peers support only one key
+	r, closed := addSecondKey(t, multiKey)
 	if len(closed) != 1 || !errors.Is(closed[0].Err, ErrIncompatible) {
 		t.Errorf("SetKeys closed %v, want one session with ErrIncompatible", closed)
 	}
-	if out := greet(r, 2, "c", false); len(out.Close) == 0 {
+	if out := connectWithHello(r, 2, "c", multiKey); len(out.Close) == 0 {
 		t.Error("the hello of a new single-key peer was accepted, want the session closed")
 	}
 }
 
 // A peer that supports several fingerprint keys keeps its session, and is sent new keys before anything else.
 func TestNewKeysAreSentFirst(t *testing.T) {
-	r, closed := addSecondKey(t, true)
+	const multiKey = true // the peers support several keys
+	r, closed := addSecondKey(t, multiKey)
 	if len(closed) != 0 {
 		t.Errorf("SetKeys closed %v, want no session", closed)
 	}
-	if out := greet(r, 2, "c", true); len(out.Close) != 0 {
+	if out := connectWithHello(r, 2, "c", multiKey); len(out.Close) != 0 {
 		t.Errorf("the hello of a new peer closed %v, want no session", out.Close)
 	}
 
@@ -287,18 +294,19 @@ func TestNewKeysAreSentFirst(t *testing.T) {
 	}
 }
 
-// A peer's description of its keys is passed to the host, without any fields that follow it, unless it is too long.
+// The host gets a peer's description of its fingerprint keys, without any unknown fields that follow it in the frame. A
+// description that is too long ends the session.
 func TestPeerKeysReachHost(t *testing.T) {
 	p := newPair(t, nil)
-	p.step(0, SetKeys{Keys: []byte("x")})
+	p.step(nodeA, SetKeys{Keys: []byte("x")})
 
 	message := buildMessage(func(w *writer) {
 		w.beginFrame(frameKeys)
 		w.string("y")
-		w.bytes('m', 'o', 'r', 'e')
+		w.bytes('m', 'o', 'r', 'e') // a field of a later version
 		w.endFrame()
 	})
-	out := p.replicas[0].Step(p.now, Received{1, message})
+	out := p.replicas[nodeA].Step(p.now, Received{pairSession, message})
 	if len(out.Keys) != 1 || string(out.Keys[0].Keys) != "y" || len(out.Close) != 0 {
 		t.Errorf("Step gave Keys = %v, Close = %v; want the keys \"y\" and no closing", out.Keys, out.Close)
 	}
@@ -308,7 +316,7 @@ func TestPeerKeysReachHost(t *testing.T) {
 		w.string(string(make([]byte, maxKeysBytes+1)))
 		w.endFrame()
 	})
-	if out := p.replicas[0].Step(p.now, Received{1, long}); len(out.Close) != 1 ||
+	if out := p.replicas[nodeA].Step(p.now, Received{pairSession, long}); len(out.Close) != 1 ||
 		!errors.Is(out.Close[0].Err, ErrProtocol) {
 		t.Errorf("Step with oversized keys gave Close = %v, want ErrProtocol", out.Close)
 	}
@@ -317,7 +325,7 @@ func TestPeerKeysReachHost(t *testing.T) {
 // The answer to a probe says how many records the peer holds.
 func TestProbeAnswerReportsRecordCount(t *testing.T) {
 	p := newPair(t, nil)
-	p.write(1, testRecord(1, 1), testRecord(2, 1), testRecord(3, 1))
+	p.write(nodeB, testRecord(1, 1), testRecord(2, 1), testRecord(3, 1))
 	p.exchange(3 * time.Second)
 
 	for side := range 2 {
@@ -336,21 +344,21 @@ func TestRecordCountInAnswerIsOptional(t *testing.T) {
 		counted bool
 		ended   error
 	}{
-		{name: "an earlier version"},
-		{name: "none", rest: []byte{0}, counted: true},
+		{name: "no count, as from an earlier version"},
+		{name: "a count of zero", rest: []byte{0}, counted: true},
 		{name: "a later version", rest: []byte{7, 'm', 'o', 'r', 'e'}, records: 7, counted: true},
 		{name: "more than there can be", rest: binary.AppendUvarint(nil, 1<<62+1), ended: ErrProtocol},
 		{name: "cut short", rest: []byte{0x80}, ended: ErrProtocol},
 	} {
 		p := newPair(t, nil)
 		p.now.Mono += time.Second
-		p.step(0, Tick{}) // sends a probe
-		p.step(0, Received{1, buildMessage(func(w *writer) {
+		p.step(nodeA, Tick{}) // sends a probe
+		p.step(nodeA, Received{pairSession, buildMessage(func(w *writer) {
 			w.beginFrame(frameAnswer)
-			w.uint(p.replicas[0].peers[1].lastRequestID)
+			w.uint(p.replicas[nodeA].peers[pairSession].lastRequestID)
 			w.uint(uint64(p.now.Wall))
 			w.uint(uint64(p.now.Guarded))
-			w.uint(0)
+			w.uint(0) // number of voters
 			w.bytes(c.rest...)
 			w.endFrame()
 		})})
@@ -361,7 +369,7 @@ func TestRecordCountInAnswerIsOptional(t *testing.T) {
 			}
 			continue
 		}
-		s := p.replicas[0].Peers()[0]
+		s := p.replicas[nodeA].Peers()[0]
 		if p.sessionErr != nil || s.Records != c.records || s.Counted != c.counted || s.GuardedAt != p.now.Mono {
 			t.Errorf("%s: session error %v, Records = %d, Counted = %v, GuardedAt = %v; want nil, %d, %v, %v",
 				c.name, p.sessionErr, s.Records, s.Counted, s.GuardedAt, c.records, c.counted, p.now.Mono)
@@ -372,12 +380,14 @@ func TestRecordCountInAnswerIsOptional(t *testing.T) {
 // A frame type of a later version is skipped, and the session keeps working.
 func TestUnknownFrameIsSkipped(t *testing.T) {
 	p := newPair(t, nil)
-	p.step(0, Received{1, buildMessage(func(w *writer) { w.beginFrame(200); w.uint(5); w.endFrame() })})
-	p.write(1, testRecord(1, 1))
+	const unknownType = 200
+	p.step(nodeA,
+		Received{pairSession, buildMessage(func(w *writer) { w.beginFrame(unknownType); w.uint(5); w.endFrame() })})
+	p.write(nodeB, testRecord(1, 1))
 	p.exchange(10 * time.Millisecond)
 
-	if p.sessionErr != nil || len(p.store[0].records) != 1 {
-		t.Errorf("session error %v, %d records replicated; want nil, 1", p.sessionErr, len(p.store[0].records))
+	if p.sessionErr != nil || len(p.store[nodeA].records) != 1 {
+		t.Errorf("session error %v, %d records replicated; want nil, 1", p.sessionErr, len(p.store[nodeA].records))
 	}
 }
 
@@ -395,21 +405,21 @@ func TestOriginsAreBounded(t *testing.T) {
 
 	for run := range uint64(20) {
 		// Node a restarts with an empty disk, so only b knows what it wrote.
-		r, err := New(p.replicas[0].cfg, newMapStore(), nil, nil)
+		r, err := New(p.replicas[nodeA].cfg, newMapStore(), nil, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.step(1, Disconnected{1})
-		p.replicas[0], p.store[0], p.nextNumber[0] = r, r.store.(*mapStore), 1
-		p.step(0, Connected{Peer: 1, Name: "b"})
-		p.step(1, Connected{Peer: 1, Name: "a"})
-		if p.originIndex[0], err = r.NewOrigin(MakeOrigin(1000+2*run, Urgent)); err != nil {
+		p.step(nodeB, Disconnected{pairSession})
+		p.replicas[nodeA], p.store[nodeA], p.nextNumber[nodeA] = r, r.store.(*mapStore), 1
+		p.step(nodeA, Connected{Peer: pairSession, Name: "b"})
+		p.step(nodeB, Connected{Peer: pairSession, Name: "a"})
+		if p.originIndex[nodeA], err = r.NewOrigin(MakeOrigin(1000+2*run, Urgent)); err != nil {
 			t.Fatal(err)
 		}
 		p.exchange(1500 * time.Millisecond)
 
 		// It writes records that expire in a minute.
-		p.write(0, record(run), record(run+100))
+		p.write(nodeA, record(run), record(run+100))
 		p.exchange(20 * time.Millisecond)
 		for range 4 { // an hour passes
 			p.now.Mono += 15 * time.Minute
@@ -417,6 +427,7 @@ func TestOriginsAreBounded(t *testing.T) {
 			p.exchange(100 * time.Millisecond)
 		}
 
+		// An origin is kept for ForgetAfter (two hours), so only those of the last few runs may remain.
 		for side := range 2 {
 			if n := len(p.replicas[side].Origins()); n > 6 {
 				t.Fatalf("run %d, side %d: Origins() = %+v, want at most 6 (session error: %v)",
@@ -440,6 +451,7 @@ func TestFenceCoversBothLanes(t *testing.T) {
 		}
 	}
 
+	// Only the urgent origin has a record when peer b reveals the clone.
 	r.Step(now, Written{Index: index[Urgent], First: 1, Records: []Record{testRecord(1, 1)}})
 	_ = r.fence(&peer{name: "b"})
 	next, err := r.NewOrigin(MakeOrigin(200, Bulk))
@@ -468,6 +480,7 @@ func TestStalledDiskUsesBoundedMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	o := r.origins.add(Origin{ID: 101, Node: "b"})
+	// Make n journal writes of one record each, as n steps would, and complete none.
 	const n = 3 * maxPendingVectors
 	for i := range uint64(n) {
 		r.out.reset()
@@ -502,7 +515,7 @@ type fencedNode struct {
 
 func newFencedNode(t *testing.T) *fencedNode {
 	t.Helper()
-	r := newReplica(t, "")
+	r := newReplica(t, noMutant)
 	index, err := r.NewOrigin(MakeOrigin(100, Urgent))
 	if err != nil {
 		t.Fatal(err)
@@ -527,8 +540,8 @@ func (n *fencedNode) countReissues(d time.Duration) (count int) {
 	return count
 }
 
-// Fencing marks the origin for the host to store, and an fsync that was under way no longer makes its dots durable.
-// They may stand for the clone's records now.
+// When a node detects a clone of itself, it asks the host to store its origin as Fenced. An fsync that was under way no
+// longer makes the origin's dots durable, because they may now stand for the clone's records.
 func TestFenceInvalidatesOrigin(t *testing.T) {
 	n := newFencedNode(t)
 	r := n.replica
@@ -548,7 +561,7 @@ func TestFencedRecordIsReissuedUntilWritten(t *testing.T) {
 	r := n.replica
 	r.Step(n.now, Journaled{r.lastJournalSeq})
 
-	// The host ignores the requests.
+	// The host ignores the requests, so they are repeated every reissueRetry (2 s).
 	if got := n.countReissues(5 * time.Second); got < 2 || got > 4 {
 		t.Errorf("Step asked for %d reissues in 5 s, want 2 to 4", got)
 	}
@@ -592,8 +605,9 @@ func TestFencedRecordIsReissuedAfterRestart(t *testing.T) {
 // A node forgets an expired origin of its own although records of it are missing, but only once it has caught up with a
 // peer. It keeps such an origin of another node.
 func TestOwnIncompleteOriginExpires(t *testing.T) {
-	second := uint32(1_800_000_000)
+	second := uint32(1_800_000_000) // when the last records expire, in Unix seconds
 	for _, caughtUp := range []bool{false, true} {
+		// Both origins ended with record 9, but the empty version vector says that their records are missing.
 		r, err := New(testConfig("a"), newMapStore(),
 			[]Origin{
 				{Index: 1, ID: 101, Node: "a", Sealed: 9, Partial: true},
@@ -612,6 +626,7 @@ func TestOwnIncompleteOriginExpires(t *testing.T) {
 			t.Errorf("before the expiry, Dropped = %v, want none", out.Dropped)
 		}
 
+		// A second later they may be forgotten. Advance the monotonic clock too, so that the replica looks for them.
 		now.Mono += 2 * originSweepInterval
 		now.Guarded += 1000
 		if out := r.Step(now, Tick{}); caughtUp != (len(out.Dropped) == 1 && out.Dropped[0] == 1) {
@@ -636,7 +651,7 @@ func TestStepUsesLittleStack(t *testing.T) {
 	var running sync.WaitGroup
 	for range goroutines {
 		running.Go(func() {
-			p.replicas[0].Step(p.now, Tick{})
+			p.replicas[nodeA].Step(p.now, Tick{})
 			stepped <- struct{}{}
 			<-over
 		})

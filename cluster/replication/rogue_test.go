@@ -17,19 +17,24 @@ type rogueTest struct {
 const (
 	roguePeer = 9 // id of the session with the rogue
 	rogueRef  = 5 // the index by which forged frames refer to an origin
+
+	rogueOrigin   = 1000 // id of an origin that the test invents
+	forgedKey     = 1000 // key of the first forged record
+	honestRecords = 2    // how many records a and b have each written at the start
+	inflatedSeq   = 500  // a sequence number far beyond honestRecords
 )
 
 func newRogueTest(t testing.TB, change func(c *Config)) *rogueTest {
 	x := &rogueTest{pair: newPair(t, func(side int, c *Config) {
-		if change != nil && side == 0 {
+		if change != nil && side == nodeA {
 			change(c)
 		}
 	})}
 	names := []string{"a", "b"}
-	x.step(0, SetVoters{Voters: Voters{Number: 1, Hash: 7, Names: names}, Self: true})
-	x.step(1, SetVoters{Voters: Voters{Number: 1, Hash: 7, Names: names}, Self: true})
-	x.write(0, testRecord(1, 1), testRecord(2, 1))
-	x.write(1, testRecord(3, 1), testRecord(4, 1))
+	x.step(nodeA, SetVoters{Voters: Voters{Number: 1, Hash: testVotersHash, Names: names}, Self: true})
+	x.step(nodeB, SetVoters{Voters: Voters{Number: 1, Hash: testVotersHash, Names: names}, Self: true})
+	x.write(nodeA, testRecord(1, 1), testRecord(2, 1))
+	x.write(nodeB, testRecord(3, 1), testRecord(4, 1))
 	x.exchange(50 * time.Millisecond)
 	x.connect()
 	return x
@@ -37,15 +42,15 @@ func newRogueTest(t testing.TB, change func(c *Config)) *rogueTest {
 
 func (x *rogueTest) connect() {
 	x.rogueErr = nil
-	x.stepTarget(Connected{Peer: roguePeer, Name: "r"})
+	x.stepNodeA(Connected{Peer: roguePeer, Name: "r"})
 	x.rogueSends(func(w *writer) {
 		w.hello(hello{version: 1, name: "r", incarnation: Incarnation{9}, boot: 1, supportsKeys: true})
 	})
 }
 
-// stepTarget passes an event to node a, and records closed sessions and fences.
-func (x *rogueTest) stepTarget(e Event) {
-	out := x.replicas[0].Step(x.now, e)
+// stepNodeA passes an event to node a, and records closed sessions and fences.
+func (x *rogueTest) stepNodeA(e Event) {
+	out := x.replicas[nodeA].Step(x.now, e)
 	for _, c := range out.Close {
 		if c.Peer == roguePeer {
 			x.rogueErr = c.Err
@@ -57,17 +62,17 @@ func (x *rogueTest) stepTarget(e Event) {
 		x.fences++
 	}
 	for _, j := range append([]JournalWrite(nil), out.Journal...) {
-		x.stepTarget(Journaled{j.Token})
+		x.stepNodeA(Journaled{j.Token})
 	}
 }
 
 // rogueSends sends a message from the rogue to node a.
 func (x *rogueTest) rogueSends(fn func(w *writer)) {
-	x.stepTarget(Received{roguePeer, buildMessage(fn)})
+	x.stepNodeA(Received{roguePeer, buildMessage(fn)})
 }
 
 // honestOrigin returns the id of the origin that b writes.
-func (x *rogueTest) honestOrigin() OriginID { return x.replicas[1].ownOrigins[Urgent].ID }
+func (x *rogueTest) honestOrigin() OriginID { return x.replicas[nodeB].ownOrigins[Urgent].ID }
 
 // vectorEntry writes a version vector with one entry, which is both applied and durable.
 func (w *writer) vectorEntry(ref, number uint64) {
@@ -108,7 +113,7 @@ func (w *writer) relayedOrigin(ref uint64, id OriginID, node string) {
 	w.describeOrigin(ref, id, node, 0, 0, false)
 }
 
-// poseAsVoter says that the sender votes under the configuration with this hash. The honest nodes have hash 7.
+// poseAsVoter writes a frame that says that the sender votes under the configuration with this hash.
 func (w *writer) poseAsVoter(hash uint64) {
 	w.beginFrame(frameVoters)
 	w.fixed64(hash)
@@ -135,13 +140,13 @@ func (w *writer) claimFreshViews() {
 // hasKey reports whether node a stores a record with the key of testRecord(key, ...).
 func (x *rogueTest) hasKey(key uint64) bool {
 	r := testRecord(key, 0)
-	_, ok := x.store[0].records[r.Key()]
+	_, ok := x.store[nodeA].records[r.Key()]
 	return ok
 }
 
 func endedWithProtocolError(x *rogueTest) bool { return errors.Is(x.rogueErr, ErrProtocol) }
 
-var forgedRecord = testRecord(1000, 9)
+var forgedRecord = testRecord(forgedKey, 9)
 
 // rogueCase is one way in which an authenticated node can misbehave.
 type rogueCase struct {
@@ -160,12 +165,12 @@ func TestRogueCannotSpeakForOthers(t *testing.T) {
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
 					w.relayedOrigin(rogueRef, x.honestOrigin(), "b")
-					w.recordsFrame(rogueRef, 3, forgedRecord)
+					w.recordsFrame(rogueRef, honestRecords+1, forgedRecord)
 				})
 			},
 			want: "the record dropped and counted",
 			ok: func(x *rogueTest) bool {
-				return !x.hasKey(1000) && x.replicas[0].Stats().Unasked == 1
+				return !x.hasKey(forgedKey) && x.replicas[nodeA].Stats().Unasked == 1
 			},
 		},
 		{
@@ -173,7 +178,7 @@ func TestRogueCannotSpeakForOthers(t *testing.T) {
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
 					w.ownOrigin(rogueRef, x.honestOrigin(), "r")
-					w.recordsFrame(rogueRef, 3, forgedRecord)
+					w.recordsFrame(rogueRef, honestRecords+1, forgedRecord)
 				})
 			},
 			want: "ErrProtocol",
@@ -184,14 +189,14 @@ func TestRogueCannotSpeakForOthers(t *testing.T) {
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
 					w.ownOrigin(rogueRef, x.honestOrigin(), "b")
-					w.vectorEntry(rogueRef, 500)
+					w.vectorEntry(rogueRef, inflatedSeq)
 				})
 				x.exchange(100 * time.Millisecond)
-				x.rogueSends(func(w *writer) { w.recordsFrame(rogueRef, 3, forgedRecord) })
+				x.rogueSends(func(w *writer) { w.recordsFrame(rogueRef, honestRecords+1, forgedRecord) })
 			},
 			want: "the record dropped and the claim refuted",
 			ok: func(x *rogueTest) bool {
-				return !x.hasKey(1000) && x.replicas[0].Stats().Impostors > 0
+				return !x.hasKey(forgedKey) && x.replicas[nodeA].Stats().Impostors > 0
 			},
 		},
 		{
@@ -207,26 +212,28 @@ func TestRogueCannotSpeakForOthers(t *testing.T) {
 				x.exchange(100 * time.Millisecond)
 			},
 			want: "no scan",
-			ok:   func(x *rogueTest) bool { return x.replicas[0].Stats().Scans == 0 },
+			ok:   func(x *rogueTest) bool { return x.replicas[nodeA].Stats().Scans == 0 },
 		},
 		{
 			name: "claims a record, and ignores the pulls for it",
 			do: func(x *rogueTest) {
-				x.step(0, Disconnected{1})
-				x.step(1, Disconnected{1})
-				x.write(1, testRecord(60, 1))
-				x.replicas[1].log.forget(x.replicas[1].ownOrigins[Urgent])
+				// While disconnected, b writes a record and drops its log, so only a scan can fetch the record. The
+				// rogue claims to have it too.
+				x.step(nodeA, Disconnected{pairSession})
+				x.step(nodeB, Disconnected{pairSession})
+				x.write(nodeB, testRecord(60, 1))
+				x.replicas[nodeB].log.forget(x.replicas[nodeB].ownOrigins[Urgent])
 				x.rogueSends(func(w *writer) {
 					w.relayedOrigin(rogueRef, x.honestOrigin(), "b")
-					w.vectorEntry(rogueRef, 3)
+					w.vectorEntry(rogueRef, honestRecords+1)
 				})
-				x.step(0, Connected{Peer: 1, Name: "b"})
-				x.step(1, Connected{Peer: 1, Name: "a"})
+				x.step(nodeA, Connected{Peer: pairSession, Name: "b"})
+				x.step(nodeB, Connected{Peer: pairSession, Name: "a"})
 				x.exchange(10 * time.Second)
 			},
 			want: "the record fetched by one scan",
 			ok: func(x *rogueTest) bool {
-				return x.hasKey(60) && x.replicas[0].Stats().Scans == 1
+				return x.hasKey(60) && x.replicas[nodeA].Stats().Scans == 1
 			},
 		},
 		{
@@ -238,7 +245,7 @@ func TestRogueCannotSpeakForOthers(t *testing.T) {
 						w.beginFrame(frameScanBegin)
 						w.uint(id)
 						w.flag(true)
-						w.uint(1)
+						w.uint(1) // one version vector entry, far beyond what b has written
 						w.uint(rogueRef)
 						w.uint(400)
 						w.endFrame()
@@ -252,23 +259,25 @@ func TestRogueCannotSpeakForOthers(t *testing.T) {
 		{
 			name: "another node's origin is sealed and has expired",
 			do: func(x *rogueTest) {
+				// The rogue says that the origin of b ended with record 2 and expired in 1970. Then enough time passes
+				// for an expired origin to be forgotten.
 				x.rogueSends(func(w *writer) { w.describeOrigin(rogueRef, x.honestOrigin(), "b", 2, 1, false) })
 				x.now.Guarded += 3 * forgetAfterSeconds * 1000
 				x.now.Mono += 2 * originSweepInterval
-				x.stepTarget(Tick{})
+				x.stepNodeA(Tick{})
 			},
 			want: "the origin kept and unsealed",
 			ok: func(x *rogueTest) bool {
-				return x.replicas[0].origins.byID[x.honestOrigin()] != nil &&
-					x.replicas[0].origins.byID[x.honestOrigin()].Sealed == 0
+				return x.replicas[nodeA].origins.byID[x.honestOrigin()] != nil &&
+					x.replicas[nodeA].origins.byID[x.honestOrigin()].Sealed == 0
 			},
 		},
 		{
 			name: "one report of a clone of this node",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
-					w.relayedOrigin(rogueRef, x.replicas[0].ownOrigins[Urgent].ID, "a")
-					w.vectorEntry(rogueRef, 500)
+					w.relayedOrigin(rogueRef, x.replicas[nodeA].ownOrigins[Urgent].ID, "a")
+					w.vectorEntry(rogueRef, inflatedSeq)
 				})
 			},
 			want: "one fence",
@@ -286,7 +295,7 @@ func TestRogueCannotSpeakForOthers(t *testing.T) {
 }
 
 // A node that exceeds its quotas or misnumbers its own records is limited, and does not harm the honest nodes.
-func TestRogue(t *testing.T) {
+func TestRogueCannotExceedQuotasOrMisnumberRecords(t *testing.T) {
 	runRogueCases(t, []rogueCase{
 		{
 			name: "more origins than one node may have",
@@ -297,7 +306,8 @@ func TestRogue(t *testing.T) {
 			},
 			want: "the extra origins ignored",
 			ok: func(x *rogueTest) bool {
-				return len(x.replicas[0].Origins()) <= maxNodeOrigins+2 && x.rogueErr == nil
+				// The honest nodes have two more origins.
+				return len(x.replicas[nodeA].Origins()) <= maxNodeOrigins+2 && x.rogueErr == nil
 			},
 		},
 		{
@@ -307,17 +317,17 @@ func TestRogue(t *testing.T) {
 			},
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
-					w.ownOrigin(rogueRef, 1000, "r")
+					w.ownOrigin(rogueRef, rogueOrigin, "r")
 					for i := range uint64(30) {
-						w.recordsFrame(rogueRef, 1+i, testRecord(1000+i, 1))
+						w.recordsFrame(rogueRef, 1+i, testRecord(forgedKey+i, 1))
 					}
 				})
 			},
 			want: "10 records merged and then ErrQuota",
 			ok: func(x *rogueTest) bool {
-				v := x.replicas[0].origins.byID[1000].applied
-				return v == 10 && x.hasKey(1009) && !x.hasKey(1010) &&
-					errors.Is(x.replicas[0].Stats().LastRefused, ErrQuota)
+				v := x.replicas[nodeA].origins.byID[rogueOrigin].applied
+				return v == 10 && x.hasKey(forgedKey+9) && !x.hasKey(forgedKey+10) &&
+					errors.Is(x.replicas[nodeA].Stats().LastRefused, ErrQuota)
 			},
 		},
 		{
@@ -325,42 +335,42 @@ func TestRogue(t *testing.T) {
 			config: func(c *Config) { c.NodeRate = 1 },
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
-					w.ownOrigin(rogueRef, 1000, "r")
+					w.ownOrigin(rogueRef, rogueOrigin, "r")
 					for i := range uint64(30) {
-						w.recordsFrame(rogueRef, 1+i, testRecord(1000+i, 1))
+						w.recordsFrame(rogueRef, 1+i, testRecord(forgedKey+i, 1))
 					}
 				})
 			},
 			want: "only the first burst merged",
 			ok: func(x *rogueTest) bool {
-				return x.replicas[0].origins.byID[1000].applied == 1*rateBurstSeconds
+				return x.replicas[nodeA].origins.byID[rogueOrigin].applied == 1*rateBurstSeconds
 			},
 		},
 		{
 			name: "the same number with other content",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
-					w.ownOrigin(rogueRef, 1000, "r")
-					w.recordsFrame(rogueRef, 1, testRecord(1000, 1))
+					w.ownOrigin(rogueRef, rogueOrigin, "r")
+					w.recordsFrame(rogueRef, 1, testRecord(forgedKey, 1))
 				})
-				x.rogueSends(func(w *writer) { w.recordsFrame(rogueRef, 1, testRecord(1001, 1)) })
+				x.rogueSends(func(w *writer) { w.recordsFrame(rogueRef, 1, testRecord(forgedKey+1, 1)) })
 			},
 			want: "only the first record stored",
 			ok: func(x *rogueTest) bool {
-				return x.hasKey(1000) && !x.hasKey(1001)
+				return x.hasKey(forgedKey) && !x.hasKey(forgedKey+1)
 			},
 		},
 		{
 			name: "a gap in the numbers",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
-					w.ownOrigin(rogueRef, 1000, "r")
-					w.recordsFrame(rogueRef, 7, testRecord(1000, 1))
+					w.ownOrigin(rogueRef, rogueOrigin, "r")
+					w.recordsFrame(rogueRef, 7, testRecord(forgedKey, 1))
 				})
 			},
 			want: "the vector still at 0",
 			ok: func(x *rogueTest) bool {
-				return x.replicas[0].origins.byID[1000].applied == 0
+				return x.replicas[nodeA].origins.byID[rogueOrigin].applied == 0
 			},
 		},
 	})
@@ -372,41 +382,41 @@ func TestRogueCannotPoseAsVoter(t *testing.T) {
 		{
 			name: "views of the voters",
 			do: func(x *rogueTest) {
-				x.step(0, Disconnected{1})
-				x.step(1, Disconnected{1})
+				x.step(nodeA, Disconnected{pairSession})
+				x.step(nodeB, Disconnected{pairSession})
 				x.now.Mono += time.Hour
 
 				// With b gone for an hour, the rogue answers all probes, and says that it is current with both voters.
 				for range 3 {
-					x.stepTarget(Tick{})
+					x.stepNodeA(Tick{})
 					x.rogueSends(func(w *writer) {
-						w.poseAsVoter(7)
+						w.poseAsVoter(testVotersHash)
 						w.vectorEntry(0, 0)
 						w.claimFreshViews()
 					})
 					x.now.Mono += time.Second
 				}
 
-				if x.replicas[0].now.Mono-x.replicas[0].View("b") < time.Hour {
+				if x.replicas[nodeA].now.Mono-x.replicas[nodeA].View("b") < time.Hour {
 					x.t.Errorf("View(b) is %v old, want at least an hour",
-						x.replicas[0].now.Mono-x.replicas[0].View("b"))
+						x.replicas[nodeA].now.Mono-x.replicas[nodeA].View("b"))
 				}
-				x.step(0, Connected{Peer: 1, Name: "b"})
-				x.step(1, Connected{Peer: 1, Name: "a"})
+				x.step(nodeA, Connected{Peer: pairSession, Name: "b"})
+				x.step(nodeB, Connected{Peer: pairSession, Name: "a"})
 			},
 		},
 		{
 			name: "acknowledgements",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
-					w.poseAsVoter(8)
-					w.relayedOrigin(rogueRef, x.replicas[0].ownOrigins[Urgent].ID, "a")
-					w.vectorEntry(rogueRef, 2)
+					w.poseAsVoter(otherVotersHash)
+					w.relayedOrigin(rogueRef, x.replicas[nodeA].ownOrigins[Urgent].ID, "a")
+					w.vectorEntry(rogueRef, honestRecords)
 				})
 			},
 			want: "an acknowledgement by b only",
 			ok: func(x *rogueTest) bool {
-				c := x.replicas[0].Confirmed(x.originIndex[0], 2)
+				c := x.replicas[nodeA].Confirmed(x.originIndex[nodeA], honestRecords)
 				return len(c) == 1 && c[0] == "b" // the rogue has another voter configuration
 			},
 		},
@@ -419,7 +429,7 @@ func TestMalformedMessageEndsOnlyItsSession(t *testing.T) {
 		{
 			name: "a frame longer than its message",
 			do: func(x *rogueTest) {
-				x.stepTarget(Received{roguePeer, []byte{byte(frameRecords), 0xff, 0xff, 0xff, 0x7f}})
+				x.stepNodeA(Received{roguePeer, []byte{byte(frameRecords), 0xff, 0xff, 0xff, 0x7f}})
 			},
 			want: "ErrProtocol",
 			ok:   endedWithProtocolError,
@@ -431,8 +441,8 @@ func TestMalformedMessageEndsOnlyItsSession(t *testing.T) {
 					w.beginFrame(frameVoters)
 					w.fixed64(1)
 					w.flag(true)
-					w.uint(1)
-					w.uint(1 << 40)
+					w.uint(1)       // configuration number
+					w.uint(1 << 40) // number of voter names
 					w.endFrame()
 				})
 			},
@@ -443,7 +453,7 @@ func TestMalformedMessageEndsOnlyItsSession(t *testing.T) {
 			name: "half a record",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
-					w.ownOrigin(rogueRef, 1000, "r")
+					w.ownOrigin(rogueRef, rogueOrigin, "r")
 					w.beginFrame(frameRecords)
 					w.uint(rogueRef)
 					w.uint(1)
@@ -458,7 +468,7 @@ func TestMalformedMessageEndsOnlyItsSession(t *testing.T) {
 			name: "numbers beyond the last",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
-					w.ownOrigin(rogueRef, 1000, "r")
+					w.ownOrigin(rogueRef, rogueOrigin, "r")
 					w.recordsFrame(rogueRef, MaxNumber, forgedRecord, forgedRecord)
 				})
 			},
@@ -468,7 +478,7 @@ func TestMalformedMessageEndsOnlyItsSession(t *testing.T) {
 		{
 			name: "a message that is too long",
 			do: func(x *rogueTest) {
-				x.stepTarget(Received{roguePeer, make([]byte, maxMessage+1)})
+				x.stepNodeA(Received{roguePeer, make([]byte, maxMessage+1)})
 			},
 			want: "ErrProtocol",
 			ok:   endedWithProtocolError,
@@ -480,7 +490,7 @@ func TestMalformedMessageEndsOnlyItsSession(t *testing.T) {
 func TestRogueFloodIsContained(t *testing.T) {
 	runRogueCases(t, []rogueCase{
 		{
-			name: "definitions without end",
+			name: "too many definitions",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
 					for i := range uint64(definitionBurst + 10) {
@@ -494,7 +504,7 @@ func TestRogueFloodIsContained(t *testing.T) {
 			ok:   func(x *rogueTest) bool { return errors.Is(x.rogueErr, ErrQuota) },
 		},
 		{
-			name: "control messages without end",
+			name: "too many control messages",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
 					for range maxControls + 1 {
@@ -508,7 +518,7 @@ func TestRogueFloodIsContained(t *testing.T) {
 			ok:   endedWithProtocolError,
 		},
 		{
-			name: "probes and pulls without end",
+			name: "20000 probes and pulls",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
 					for i := range uint64(20_000) {
@@ -516,15 +526,15 @@ func TestRogueFloodIsContained(t *testing.T) {
 						w.uint(i)
 						w.endFrame()
 						w.beginFrame(framePull)
-						w.uint(1)
-						w.uint(1)
+						w.uint(1) // origin index
+						w.uint(1) // first sequence number
 						w.endFrame()
 					}
 				})
 			},
 			want: "a reply within MaxMessage",
 			ok: func(x *rogueTest) bool {
-				return len(x.replicas[0].Fill(x.now, roguePeer, nil)) < MaxMessage
+				return len(x.replicas[nodeA].Fill(x.now, roguePeer, nil)) < MaxMessage
 			},
 		},
 		{
@@ -533,14 +543,14 @@ func TestRogueFloodIsContained(t *testing.T) {
 				for i := range uint64(50) {
 					x.rogueSends(func(w *writer) {
 						w.beginFrame(frameCompare)
-						w.uint(i)
-						w.uint(0)
-						w.uint(0)
+						w.uint(i) // comparison id
+						w.uint(0) // expiry horizon
+						w.uint(0) // number of origins
 						w.endFrame()
 						w.beginFrame(frameLeaf)
 						w.uint(i)
-						w.uint(1)
-						w.flag(true)
+						w.uint(1)    // leaf index
+						w.flag(true) // reply wanted
 						w.records(forgedRecord[:])
 						w.fixed64(uint64(MakeDot(rogueRef, 1)))
 						w.endFrame()
@@ -551,10 +561,10 @@ func TestRogueFloodIsContained(t *testing.T) {
 		{
 			name: "a replay of another session's message",
 			do: func(x *rogueTest) {
-				x.write(1, testRecord(50, 1))
-				b := x.replicas[1].Fill(x.now, 1, nil)
-				x.stepTarget(Received{roguePeer, b})
-				x.step(0, Received{1, b})
+				x.write(nodeB, testRecord(50, 1))
+				b := x.replicas[nodeB].Fill(x.now, pairSession, nil)
+				x.stepNodeA(Received{roguePeer, b})
+				x.step(nodeA, Received{pairSession, b})
 			},
 		},
 	})
@@ -568,23 +578,24 @@ func runRogueCases(t *testing.T, cases []rogueCase) {
 			c.do(x)
 			if c.ok != nil && !c.ok(x) {
 				t.Errorf("session error %v, Stats() = %+v, Origins() = %+v; want %s",
-					x.rogueErr, x.replicas[0].Stats(), x.replicas[0].Origins(), c.want)
+					x.rogueErr, x.replicas[nodeA].Stats(), x.replicas[nodeA].Origins(), c.want)
 			}
 			if x.fences > 0 {
 				return // fencing has closed the honest session too
 			}
 
-			x.write(1, testRecord(70, 1))
-			x.write(0, testRecord(71, 1))
+			x.write(nodeB, testRecord(70, 1))
+			x.write(nodeA, testRecord(71, 1))
 			x.exchange(3 * time.Second)
-			o := x.replicas[0].origins.byID[x.honestOrigin()]
-			if x.sessionErr != nil || !x.hasKey(70) || o.applied != x.nextNumber[1]-1 ||
-				x.replicas[0].ownOrigins[Urgent].applied != x.nextNumber[0]-1 {
+			o := x.replicas[nodeA].origins.byID[x.honestOrigin()]
+			if x.sessionErr != nil || !x.hasKey(70) || o.applied != x.nextNumber[nodeB]-1 ||
+				x.replicas[nodeA].ownOrigins[Urgent].applied != x.nextNumber[nodeA]-1 {
 				t.Errorf("honest session: error %v, origins %+v and %+v; want no error and exactly the written records",
-					x.sessionErr, o, x.replicas[0].ownOrigins[Urgent])
+					x.sessionErr, o, x.replicas[nodeA].ownOrigins[Urgent])
 			}
-			if c := x.replicas[0].Confirmed(x.originIndex[0], x.nextNumber[0]-1); len(c) != 1 || c[0] != "b" {
-				t.Errorf("Confirmed() = %v, want [b]", c)
+			names := x.replicas[nodeA].Confirmed(x.originIndex[nodeA], x.nextNumber[nodeA]-1)
+			if len(names) != 1 || names[0] != "b" {
+				t.Errorf("Confirmed() = %v, want [b]", names)
 			}
 		})
 	}
@@ -593,7 +604,7 @@ func runRogueCases(t *testing.T, cases []rogueCase) {
 // A peer that keeps reporting a clone of this node can make the node abandon its origins only fenceBurst times in a
 // row.
 func TestFencingIsRateLimited(t *testing.T) {
-	if n := countFences(t, ""); n != fenceBurst {
+	if n := countFences(t, noMutant); n != fenceBurst {
 		t.Errorf("20 reports of a clone caused %d fences, want %d", n, fenceBurst)
 	}
 }
@@ -603,17 +614,20 @@ func TestFencingIsRateLimited(t *testing.T) {
 func countFences(t testing.TB, mutant string) int {
 	x := newRogueTest(t, func(c *Config) { c.Mutant = disableRule(mutant) })
 	for i := range uint64(20) {
-		id := x.replicas[0].ownOrigins[Urgent]
+		id := x.replicas[nodeA].ownOrigins[Urgent]
 		if id == nil {
-			if _, err := x.replicas[0].NewOrigin(MakeOrigin(5000+2*i, Urgent)); err != nil {
+			if _, err := x.replicas[nodeA].NewOrigin(MakeOrigin(5000+2*i, Urgent)); err != nil {
 				t.Fatal(err)
 			}
-			id = x.replicas[0].ownOrigins[Urgent]
+			id = x.replicas[nodeA].ownOrigins[Urgent]
 		}
 
-		x.stepTarget(Disconnected{roguePeer})
+		x.stepNodeA(Disconnected{roguePeer})
 		x.connect()
-		x.rogueSends(func(w *writer) { w.relayedOrigin(rogueRef, id.ID, "a"); w.vectorEntry(rogueRef, 500) })
+		x.rogueSends(func(w *writer) {
+			w.relayedOrigin(rogueRef, id.ID, "a")
+			w.vectorEntry(rogueRef, inflatedSeq)
+		})
 		x.now.Mono += 100 * time.Millisecond
 	}
 	return x.fences
@@ -621,7 +635,7 @@ func countFences(t testing.TB, mutant string) int {
 
 // Unrequested records, false views and inflated claims of a rogue have no effect. TestMutants runs the same cases to
 // show that each depends on one safety rule.
-func TestRogueDefences(t *testing.T) {
+func TestRogueCannotAdvanceVectorOrFreshness(t *testing.T) {
 	for name, holds := range defences {
 		if !holds(newRogueTest(t, nil)) {
 			t.Errorf("rule %q: the rogue changed the node's vector or view, want both unchanged", name)
@@ -634,32 +648,35 @@ var defences = map[string]func(x *rogueTest) bool{
 	"unasked": func(x *rogueTest) bool {
 		x.rogueSends(func(w *writer) {
 			w.relayedOrigin(rogueRef, x.honestOrigin(), "b")
-			w.recordsFrame(rogueRef, 3, testRecord(1000, 9))
+			w.recordsFrame(rogueRef, honestRecords+1, testRecord(forgedKey, 9))
 		})
-		return x.replicas[0].origins.byID[x.honestOrigin()].applied == 2
+		return x.replicas[nodeA].origins.byID[x.honestOrigin()].applied == honestRecords
 	},
 	"hearsay-views": func(x *rogueTest) bool {
-		x.step(0, Disconnected{1})
+		x.step(nodeA, Disconnected{pairSession})
 		x.now.Mono += time.Hour
-		x.stepTarget(Tick{})
+		x.stepNodeA(Tick{})
 		x.rogueSends(func(w *writer) {
-			w.poseAsVoter(7)
+			w.poseAsVoter(testVotersHash)
 			w.claimFreshViews()
 		})
-		return x.replicas[0].now.Mono-x.replicas[0].View("b") >= time.Hour
+		return x.replicas[nodeA].now.Mono-x.replicas[nodeA].View("b") >= time.Hour
 	},
 	"hearsay": func(x *rogueTest) bool {
-		x.rogueSends(func(w *writer) { w.relayedOrigin(rogueRef, x.honestOrigin(), "b"); w.vectorEntry(rogueRef, 500) })
+		x.rogueSends(func(w *writer) {
+			w.relayedOrigin(rogueRef, x.honestOrigin(), "b")
+			w.vectorEntry(rogueRef, inflatedSeq)
+		})
 		x.exchange(100 * time.Millisecond)
-		x.rogueSends(func(w *writer) { w.recordsFrame(rogueRef, 3, testRecord(1000, 9)) })
-		return x.replicas[0].origins.byID[x.honestOrigin()].applied == 2
+		x.rogueSends(func(w *writer) { w.recordsFrame(rogueRef, honestRecords+1, testRecord(forgedKey, 9)) })
+		return x.replicas[nodeA].origins.byID[x.honestOrigin()].applied == honestRecords
 	},
 }
 
 // A node that has detected a clone does not vote until it has reissued its records. Its version vector omits them
 // meanwhile, so a peer that caught up with it would look fresh while lacking acknowledged writes.
 func TestFencedNodeDoesNotVote(t *testing.T) {
-	if votesWhileFenced(t, "") {
+	if votesWhileFenced(t, noMutant) {
 		t.Error("the fenced node told its peer votes = true, want false")
 	}
 }
@@ -668,23 +685,26 @@ func TestFencedNodeDoesNotVote(t *testing.T) {
 // its records have new dots.
 func votesWhileFenced(t testing.TB, mutant string) bool {
 	x := newRogueTest(t, func(c *Config) { c.Mutant = disableRule(mutant) })
-	id := x.replicas[0].ownOrigins[Urgent].ID
-	x.rogueSends(func(w *writer) { w.relayedOrigin(rogueRef, id, "a"); w.vectorEntry(rogueRef, 500) })
-	index, err := x.replicas[0].NewOrigin(MakeOrigin(5000, Urgent))
+	id := x.replicas[nodeA].ownOrigins[Urgent].ID
+	x.rogueSends(func(w *writer) {
+		w.relayedOrigin(rogueRef, id, "a")
+		w.vectorEntry(rogueRef, inflatedSeq)
+	})
+	index, err := x.replicas[nodeA].NewOrigin(MakeOrigin(5000, Urgent))
 	if err != nil || x.fences != 1 {
 		t.Fatalf("NewOrigin() = %v after %d fences, want nil after 1", err, x.fences)
 	}
 
-	x.originIndex[0], x.nextNumber[0] = index, 1
-	x.step(1, Disconnected{1})
-	x.step(0, Connected{Peer: 1, Name: "b"})
-	x.step(1, Connected{Peer: 1, Name: "a"})
+	x.originIndex[nodeA], x.nextNumber[nodeA] = index, 1
+	x.step(nodeB, Disconnected{pairSession})
+	x.step(nodeA, Connected{Peer: pairSession, Name: "b"})
+	x.step(nodeB, Connected{Peer: pairSession, Name: "a"})
 	x.exchange(50 * time.Millisecond)
-	votes := x.replicas[1].peers[1].isVoter
+	votes := x.replicas[nodeB].peers[pairSession].isVoter
 
-	x.write(0, testRecord(1, 2), testRecord(2, 2)) // supersede both fenced records
+	x.write(nodeA, testRecord(1, 2), testRecord(2, 2)) // supersede both fenced records
 	x.exchange(3 * time.Second)
-	if !x.replicas[1].peers[1].isVoter {
+	if !x.replicas[nodeB].peers[pairSession].isVoter {
 		t.Error("after rewriting its records, the node told its peer votes = false, want true")
 	}
 	return votes
@@ -730,7 +750,7 @@ func TestEmptyScansOfRogueDoNotBlockCatchUp(t *testing.T) {
 					w.uint(scan)
 					w.flag(true)
 					if peer == 1 {
-						w.uint(0)
+						w.uint(0) // no version vector entries
 					} else {
 						w.uint(1)
 						w.uint(rogueRef)
@@ -775,9 +795,12 @@ func TestFalseExpiryDoesNotHideRecords(t *testing.T) {
 	}
 
 	// Node c writes a record and leaves. The rogue says that c's origin expired in 1970.
-	connectAndSend(1, "c", func(w *writer) { w.ownOrigin(rogueRef, 1000, "c"); w.recordsFrame(rogueRef, 1, record) })
+	connectAndSend(1, "c", func(w *writer) {
+		w.ownOrigin(rogueRef, rogueOrigin, "c")
+		w.recordsFrame(rogueRef, 1, record)
+	})
 	a.Step(now, Disconnected{1})
-	connectAndSend(2, "r", func(w *writer) { w.describeOrigin(rogueRef, 1000, "c", 1, 1, false) })
+	connectAndSend(2, "r", func(w *writer) { w.describeOrigin(rogueRef, rogueOrigin, "c", 1, 1, false) })
 
 	// A new client follows node a for a second.
 	a.Step(now, Connected{Peer: 3, Client: true})

@@ -70,7 +70,10 @@ type scanClient struct {
 	checked      uint64 // its version vector has been verified up to this number
 }
 
-const testBatchSize = 20
+const (
+	testBatchSize = 20   // records in one message of a scan, and so per tick
+	storeSize     = 1000 // records that the node starts with in most tests
+)
 
 // newScanCluster returns a node whose records are no longer in its log, so that a new client needs a scan.
 func newScanCluster(t *testing.T, records, logBytes int) *scanCluster {
@@ -101,7 +104,7 @@ func (c *scanCluster) write(key uint64, life time.Duration) {
 	end := uint32((c.now.Guarded + life.Milliseconds()) / 1000)
 	old := c.store.records[r.Key()]
 	binary.BigEndian.PutUint32(r[32:], max(end, expiryOf(&old)))
-	r[39] = boolByte(key%7 == 0)
+	r[earlyFlag] = boolByte(key%7 == 0)
 	if _, err := c.store.Merge(&r, MakeDot(c.own, number), c.now, true); err != nil {
 		c.t.Fatal(err)
 	}
@@ -109,9 +112,12 @@ func (c *scanCluster) write(key uint64, life time.Duration) {
 	c.node.Step(c.now, Written{Index: c.own, First: number, Records: []Record{r}})
 }
 
-// addClients starts n clients whose version vectors are at the given number. Above 0, that simulates clients that have
-// started from a Bloom filter.
-func (c *scanCluster) addClients(n int, vector uint64) []*scanClient {
+// addEmptyClients starts n clients without any records, and returns them.
+func (c *scanCluster) addEmptyClients(n int) []*scanClient { return c.addClientsAt(n, 0) }
+
+// addClientsAt starts n clients whose version vectors are at the given number. Above 0, that simulates clients that
+// have started from a Bloom filter.
+func (c *scanCluster) addClientsAt(n int, vector uint64) []*scanClient {
 	for range n {
 		cfg := testConfig(fmt.Sprint("client", c.sessions))
 		cfg.Client = true
@@ -221,7 +227,8 @@ func (c *scanCluster) sharedScans() (list []*sharedScan) {
 	return list
 }
 
-func (c *scanCluster) wantScans(most int) {
+// wantStoreReadsAtMost fails the test if the node has read its whole store more than most times.
+func (c *scanCluster) wantStoreReadsAtMost(most int) {
 	c.t.Helper()
 	if scans := float64(c.store.read) / float64(len(c.store.sorted)); scans > float64(most) {
 		c.t.Errorf("the store was scanned %.3f times, want at most %d", scans, most)
@@ -236,8 +243,8 @@ const (
 
 // A single client's scan starts without waiting for other clients, and is not cached.
 func TestSingleClientScanIsNotCached(t *testing.T) {
-	c := newScanCluster(t, 1000, largeCache)
-	c.addClients(1, 0)
+	c := newScanCluster(t, storeSize, largeCache)
+	c.addEmptyClients(1)
 	c.runTicks(20)
 
 	if c.store.read == 0 || len(c.sharedScans()) > 0 {
@@ -248,16 +255,16 @@ func TestSingleClientScanIsNotCached(t *testing.T) {
 
 // Fifty clients that start together share one scan of the store, and finish as fast as a single client.
 func TestClientsShareScan(t *testing.T) {
-	alone := newScanCluster(t, 1000, largeCache)
-	singleTicks := alone.runUntilCaughtUp(alone.addClients(1, 0))
+	alone := newScanCluster(t, storeSize, largeCache)
+	singleTicks := alone.runUntilCaughtUp(alone.addEmptyClients(1))
 
-	for name, cache := range map[string]int{"the scan fits into memory": largeCache, "it does not": smallCache} {
+	for name, cache := range map[string]int{"scan fits the cache": largeCache, "scan exceeds the cache": smallCache} {
 		t.Run(name, func(t *testing.T) {
-			c := newScanCluster(t, 1000, cache)
-			if ticks := c.runUntilCaughtUp(c.addClients(50, 0)); ticks > singleTicks {
+			c := newScanCluster(t, storeSize, cache)
+			if ticks := c.runUntilCaughtUp(c.addEmptyClients(50)); ticks > singleTicks {
 				t.Errorf("50 clients took %d ticks, want at most the %d of a single client", ticks, singleTicks)
 			}
-			c.wantScans(2) // for the first client, which was alone, and for all others
+			c.wantStoreReadsAtMost(2) // one for the first client, which began alone, and one shared by the others
 			if len(c.sharedScans()) > 0 || c.node.servedScans != 0 {
 				t.Errorf("%d shared and %d served scans remain, want none", len(c.sharedScans()), c.node.servedScans)
 			}
@@ -267,25 +274,25 @@ func TestClientsShareScan(t *testing.T) {
 
 // A client can join a shared scan late, and still gets the records that were written after the scan began.
 func TestLateClientsJoinSharedScan(t *testing.T) {
-	c := newScanCluster(t, 1000, largeCache)
-	c.addClients(2, 0)
+	c := newScanCluster(t, storeSize, largeCache)
+	c.addEmptyClients(2)
 	for key := range uint64(20) {
 		c.runTicks(5)
-		c.write(2000+key, time.Hour)
-		c.write(1+key, time.Hour)
-		c.addClients(1, 0)
+		c.write(2000+key, time.Hour) // a new key
+		c.write(1+key, time.Hour)    // an existing key, which the scan may have passed
+		c.addEmptyClients(1)
 	}
 
 	c.runUntilCaughtUp(c.clients)
-	c.wantScans(2) // one for the first client, and one shared by the others
+	c.wantStoreReadsAtMost(2) // one for the first client, and one shared by the others
 }
 
 // Clients that reconnect during a shared scan join it again, so the store is not read once more for each.
 func TestReconnectedClientsRejoinSharedScan(t *testing.T) {
-	c := newScanCluster(t, 1000, largeCache)
-	list := c.addClients(20, 0)
+	c := newScanCluster(t, storeSize, largeCache)
+	list := c.addEmptyClients(20)
 	list[1].tickInterval = 2 // a slow client keeps the shared scan alive
-	c.runTicks(30)
+	c.runTicks(30)           // long enough for about half of the scan
 
 	for _, f := range list[2:] {
 		c.disconnect(f)
@@ -293,27 +300,29 @@ func TestReconnectedClientsRejoinSharedScan(t *testing.T) {
 	}
 
 	c.runUntilCaughtUp(list)
-	c.wantScans(2) // one for the first client, and one shared by the others
+	c.wantStoreReadsAtMost(2) // one for the first client, and one shared by the others
 }
 
 // Slow or stalled clients neither delay the others in a shared scan, nor hold on to its cache or to scan permits.
 func TestSlowClientsDoNotDelaySharedScan(t *testing.T) {
 	for _, cache := range []int{largeCache, smallCache} {
 		for _, every := range []int{0, 20} { // stalled, or 20 times slower
-			c := newScanCluster(t, 1000, cache)
-			list := c.addClients(40, 0)
-			c.runTicks(6)
+			c := newScanCluster(t, storeSize, cache)
+			list := c.addEmptyClients(40)
+			c.runTicks(6) // let the scans begin
 			for _, f := range list[:10] {
 				f.tickInterval = every
 			}
 
-			if ticks := c.runUntilCaughtUp(list[10:]); ticks > 1000/testBatchSize {
+			// The other 30 clients still get one batch per tick.
+			if ticks := c.runUntilCaughtUp(list[10:]); ticks > storeSize/testBatchSize {
 				t.Errorf("cache %d, interval %d: the fast clients took %d ticks, want at most %d",
-					cache, every, ticks, 1000/testBatchSize)
+					cache, every, ticks, storeSize/testBatchSize)
 			}
-			c.wantScans(2)
+			c.wantStoreReadsAtMost(2) // one for the first client, and one shared by the others
 
-			// The ten slow clients get the permits in turn, and each times out.
+			// The ten slow clients time out of the shared scan. They may then get the four permits to read the store in
+			// turn, and time out again.
 			for range 4 {
 				c.advanceClock(sharedStallTimeout)
 			}
@@ -322,7 +331,7 @@ func TestSlowClientsDoNotDelaySharedScan(t *testing.T) {
 					cache, every, len(c.sharedScans()), c.node.freePermits(), c.node.cfg.Scans)
 			}
 
-			// They can still finish.
+			// Once back at full speed, the slow clients still finish.
 			for _, f := range list[:10] {
 				f.tickInterval = 1
 			}
@@ -333,25 +342,26 @@ func TestSlowClientsDoNotDelaySharedScan(t *testing.T) {
 
 // A client that runs too far ahead of the others for the cache continues with its own scan, at full speed.
 func TestFastClientLeavesSharedScan(t *testing.T) {
-	c := newScanCluster(t, 1000, smallCache)
-	list := c.addClients(20, 0)
+	c := newScanCluster(t, storeSize, smallCache)
+	list := c.addEmptyClients(20)
+	// Let the scans begin, and then slow down all clients but the last.
 	c.runTicks(6)
 	for _, f := range list[:19] {
 		f.tickInterval = 5
 	}
 
-	if ticks := c.runUntilCaughtUp(list[19:]); ticks > 1000/testBatchSize {
-		t.Errorf("the fast client took %d ticks, want at most %d", ticks, 1000/testBatchSize)
+	if ticks := c.runUntilCaughtUp(list[19:]); ticks > storeSize/testBatchSize {
+		t.Errorf("the fast client took %d ticks, want at most %d", ticks, storeSize/testBatchSize)
 	}
 	c.runUntilCaughtUp(list)
-	c.wantScans(3) // the first client's, the shared one, and the fast client's
+	c.wantStoreReadsAtMost(3) // the first client's, the shared one, and the fast client's
 }
 
 // A client whose version vector already covers some records joins no shared scan, and gets only those that it lacks.
-func TestClientWithRecordsSharesNothing(t *testing.T) {
-	c := newScanCluster(t, 1000, largeCache)
-	c.addClients(5, 0)
-	f := c.addClients(1, 900)[0]
+func TestNonEmptyClientScansOnlyMissingRecords(t *testing.T) {
+	c := newScanCluster(t, storeSize, largeCache)
+	c.addEmptyClients(5)
+	f := c.addClientsAt(1, storeSize-100)[0]
 	c.runUntilCaughtUp(c.clients)
 
 	if n := len(f.store.records); n != 100 {
@@ -363,20 +373,22 @@ func TestClientWithRecordsSharesNothing(t *testing.T) {
 // completed from the log.
 func TestOutdatedSharedScanTakesNoNewClients(t *testing.T) {
 	for name, change := range map[string]func(*scanCluster){
-		"it is old":        func(c *scanCluster) { c.node.peers[2].servedScan.shared.startedAt -= sharedJoinWindow },
+		"the scan is too old": func(c *scanCluster) {
+			c.node.peers[c.clients[1].id].servedScan.shared.startedAt -= sharedJoinWindow
+		},
 		"the keys changed": func(c *scanCluster) { c.node.Step(c.now, SetKeys{Keys: []byte("other")}) },
 		"the log has a gap": func(c *scanCluster) {
 			c.write(5000, time.Hour)
 			c.node.log.forget(c.node.origins.get(c.own))
 		},
 	} {
-		c := newScanCluster(t, 1000, largeCache)
-		c.addClients(2, 0)
+		c := newScanCluster(t, storeSize, largeCache)
+		c.addEmptyClients(2) // the second client starts the shared scan
 		c.runTicks(10)
 		old := c.sharedScans()[0]
 
 		change(c)
-		f := c.addClients(1, 0)[0]
+		f := c.addEmptyClients(1)[0]
 		c.runTicks(10)
 		if sh := c.node.peers[f.id].servedScan.shared; sh == nil || sh == old {
 			t.Errorf("%s: the next client has shared scan %p, want a new one instead of %p", name, sh, old)
@@ -387,15 +399,17 @@ func TestOutdatedSharedScanTakesNoNewClients(t *testing.T) {
 
 // A cached batch is not sent after one of its origins has been forgotten, because another origin may reuse the index.
 func TestSharedScanOmitsForgottenOrigin(t *testing.T) {
-	c := newScanCluster(t, 1000, largeCache)
+	c := newScanCluster(t, storeSize, largeCache)
+	// Attribute the first record to a second origin, and let a shared scan cache it.
 	gone := c.node.origins.add(Origin{ID: MakeOrigin(2<<20, Urgent), Node: "gone"})
 	first := c.store.sorted[0]
 	c.store.dots[first] = MakeDot(gone.Index, 7)
-	c.addClients(2, 0)
+	c.addEmptyClients(2)
 	c.runTicks(10)
 
+	// The node forgets that origin, and then a new client joins the scan.
 	c.node.dropOrigin(gone)
-	f := c.addClients(1, 0)
+	f := c.addEmptyClients(1)
 	c.runUntilCaughtUp(f)
 
 	if d := f[0].store.dots[first]; d != 0 || f[0].origins.byID[gone.ID] != nil {
@@ -405,29 +419,30 @@ func TestSharedScanOmitsForgottenOrigin(t *testing.T) {
 
 // Clients join, stall, reconnect and leave at random, while records are written, replaced and expire. No client ever
 // claims a record that it lacks (tick checks that), and all catch up in the end.
-func TestSharedScansUnderRandomChurn(t *testing.T) {
+func TestSharedScansLoseNoRecordUnderChurn(t *testing.T) {
 	var read, sent int
 	for seed := range sweep.Size[uint64](t, 6, 24) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 38))
 			c := newScanCluster(t, 300, []int{400, 4000, largeCache}[seed%3])
 			if seed%2 == 0 {
-				c.store.early = func(r *Record) bool { return r[39] == 1 }
+				c.store.early = func(r *Record) bool { return r[earlyFlag] == 1 }
 			}
-			c.addClients(4, 0)
+			c.addEmptyClients(4)
 
+			// Before each tick, take at most one random action. n is a percentage.
 			for range 400 {
 				i := rng.IntN(len(c.clients))
 				switch f, n := c.clients[i], rng.IntN(100); {
-				case n < 30:
+				case n < 30: // write records that expire within 20 s
 					for range rng.IntN(4) {
 						c.write(1+rng.Uint64N(600), time.Duration(rng.IntN(20))*time.Second)
 					}
 				case n < 36:
-					c.addClients(1+rng.IntN(3), 0)
-				case n < 37:
-					c.addClients(1, 1+rng.Uint64N(300))
-				case n < 50:
+					c.addEmptyClients(1 + rng.IntN(3))
+				case n < 37: // add a client that already has some records
+					c.addClientsAt(1, 1+rng.Uint64N(300))
+				case n < 50: // change a client's speed, or stall it
 					f.tickInterval = rng.IntN(5)
 				case n < 56:
 					c.disconnect(f)
@@ -435,7 +450,7 @@ func TestSharedScansUnderRandomChurn(t *testing.T) {
 				case n < 64 && len(c.clients) > 1:
 					c.disconnect(f)
 					c.clients = slices.Delete(c.clients, i, i+1)
-				case n == 99:
+				case n == 99: // let time jump, so that scans time out and records expire
 					c.advanceClock(time.Duration(rng.IntN(35)) * time.Second)
 				}
 				c.tick()
@@ -454,6 +469,7 @@ func TestSharedScansUnderRandomChurn(t *testing.T) {
 		})
 	}
 
+	// Sharing must have saved reads of the store.
 	if read > sent {
 		t.Errorf("scans read %d records to send %d, want no more read than sent", read, sent)
 	}
@@ -464,8 +480,9 @@ func TestSharedScansUnderRandomChurn(t *testing.T) {
 func TestBrokenSessionResumesScan(t *testing.T) {
 	for _, clients := range []int{1, 20} {
 		for _, cache := range []int{largeCache, smallCache} {
-			c := newScanCluster(t, 1000, cache)
-			list := c.addClients(clients, 0)
+			c := newScanCluster(t, storeSize, cache)
+			list := c.addEmptyClients(clients)
+			// Break all sessions twice in the middle of the scan.
 			for range 2 {
 				c.runTicks(20)
 				for _, f := range list {
@@ -475,11 +492,12 @@ func TestBrokenSessionResumesScan(t *testing.T) {
 				}
 			}
 
+			// Each of the two breaks may repeat one batch, but not the whole scan.
 			c.runUntilCaughtUp(list)
 			for _, f := range list {
-				if got := f.Stats().Scanned; got > 1000+2*testBatchSize {
+				if got := f.Stats().Scanned; got > storeSize+2*testBatchSize {
 					t.Errorf("%d clients, cache %d: Stats().Scanned = %d, want at most %d",
-						clients, cache, got, 1000+2*testBatchSize)
+						clients, cache, got, storeSize+2*testBatchSize)
 				}
 			}
 		}

@@ -12,37 +12,40 @@ import (
 // A scan delivers the records that Store.Early selects before all others, and loses none, wherever it is interrupted.
 func TestScanSendsEarlyRecordsFirst(t *testing.T) {
 	const records, early = 600, 200
-	isEarly := func(r *Record) bool { return r[39] == 1 }
+	isEarly := func(r *Record) bool { return r[earlyFlag] == 1 }
+	// An uninterrupted scan takes records+early merges, because it sends the early records twice. Try every 49th as the
+	// point of failure, which gives different positions in the batches of 50.
 	for failAt := 0; failAt < records+early; failAt += 49 {
 		// While disconnected, a writes more than its log holds. Every third record is early.
 		p := newPair(t, func(_ int, c *Config) { c.LogBytes, c.ScanPiece = 400, 50 })
-		p.step(0, Disconnected{1})
-		p.step(1, Disconnected{1})
+		p.step(nodeA, Disconnected{pairSession})
+		p.step(nodeB, Disconnected{pairSession})
 		for key := range uint64(records) {
 			r := testRecord(key+1, 1)
 			if key%3 == 0 {
-				r[39] = 1
+				r[earlyFlag] = 1
 			}
-			p.write(0, r)
+			p.write(nodeA, r)
 		}
-		p.store[0].early = isEarly
+		p.store[nodeA].early = isEarly
 
 		// The store of b checks the order, and interrupts the scan by refusing one merge.
 		merges := 0
-		p.store[1].refuse = func(r *Record) error {
+		p.store[nodeB].refuse = func(r *Record) error {
 			merges++
 			if merges == failAt {
 				return errors.New("no room")
 			}
-			if n := len(p.store[1].records); !isEarly(r) && n < early {
+			if n := len(p.store[nodeB].records); !isEarly(r) && n < early {
 				t.Fatalf("interrupted at %d: an ordinary record came after %d early ones, want all %d first",
 					failAt, n, early)
 			}
 			return nil
 		}
 
-		p.step(0, Connected{Peer: 2, Name: "b"})
-		p.step(1, Connected{Peer: 2, Name: "a"})
+		// Reconnect, and run for 1.5 s, which includes the pause after the refusal.
+		p.step(nodeA, Connected{Peer: 2, Name: "b"})
+		p.step(nodeB, Connected{Peer: 2, Name: "a"})
 		for range 1500 {
 			p.now.Mono += time.Millisecond
 			for side := range 2 {
@@ -53,7 +56,7 @@ func TestScanSendsEarlyRecordsFirst(t *testing.T) {
 			}
 		}
 
-		n, applied := len(p.store[1].records), p.replicas[1].origins.byID[MakeOrigin(1<<20, Urgent)].applied
+		n, applied := len(p.store[nodeB].records), p.replicas[nodeB].origins.byID[MakeOrigin(1<<20, Urgent)].applied
 		if n != records || applied != records || merges < records+early {
 			t.Fatalf("interrupted at %d: %d records, vector at %d, %d merges; want %d, %d, at least %d",
 				failAt, n, applied, merges, records, records, records+early)
@@ -64,28 +67,28 @@ func TestScanSendsEarlyRecordsFirst(t *testing.T) {
 // A scan of a key range sends the early records of that range, then all records of the range, and none outside it.
 func TestRangeScanSendsEarlyRecordsThenAll(t *testing.T) {
 	p := newPair(t, func(_ int, c *Config) { c.ScanPiece = 10 })
-	p.store[0].early = func(r *Record) bool { return r[39] == 1 }
+	p.store[nodeA].early = func(r *Record) bool { return r[earlyFlag] == 1 }
 
 	// Every second record is early. The range is the middle half of the key space.
 	from, to := Key{Hi: 1 << 62}, Key{Hi: 3 << 62}
 	want := map[sentRecord]bool{}
 	for key := range uint64(200) {
 		r := testRecord(key+1, 1)
-		r[39] = byte(key % 2)
-		p.write(0, r)
+		r[earlyFlag] = byte(key % 2)
+		p.write(nodeA, r)
 		if k := r.Key(); !k.less(from) && !to.less(k) {
 			want[sentRecord{frameScanned, k}] = true
-			if r[39] == 1 {
+			if r[earlyFlag] == 1 {
 				want[sentRecord{frameEarly, k}] = true
 			}
 		}
 	}
 
 	// Request the range as an empty peer.
-	p.replicas[0].peers[1].applied = nil
-	p.step(0, Received{1, buildMessage(func(w *writer) {
+	p.replicas[nodeA].peers[pairSession].applied = nil
+	p.step(nodeA, Received{pairSession, buildMessage(func(w *writer) {
 		w.beginFrame(frameScan)
-		w.uint(1 << 20)
+		w.uint(1 << 20) // scan id
 		w.key(from)
 		w.key(to)
 		w.endFrame()
@@ -94,7 +97,7 @@ func TestRangeScanSendsEarlyRecordsThenAll(t *testing.T) {
 	// Collect the records of the reply.
 	got := map[sentRecord]bool{}
 	for ended := false; !ended; {
-		b := p.replicas[0].Fill(p.now, 1, nil)
+		b := p.replicas[nodeA].Fill(p.now, pairSession, nil)
 		if len(b) == 0 {
 			t.Fatal("Fill returned nothing, want more frames up to frameScanEnd")
 		}
@@ -108,7 +111,7 @@ func TestRangeScanSendsEarlyRecordsThenAll(t *testing.T) {
 			if ft != frameScanned && ft != frameEarly {
 				continue
 			}
-			f.uint()
+			f.uint() // skip the scan id
 			for list := f.scannedRecords(nil); len(list) > 0; list = list[entrySize:] {
 				got[sentRecord{ft, (*Record)(list).Key()}] = true
 			}
@@ -131,8 +134,8 @@ type sentRecord struct {
 func TestLargestVectorSpansMessages(t *testing.T) {
 	const origins = MaxOrigins - 2
 	p := newPair(t, nil)
-	p.step(0, Disconnected{1})
-	p.step(1, Disconnected{1})
+	p.step(nodeA, Disconnected{pairSession})
+	p.step(nodeB, Disconnected{pairSession})
 
 	// Restart a, the only voter, with nearly MaxOrigins origins whose fields are as long as possible.
 	var list []Origin
@@ -145,19 +148,19 @@ func TestLargestVectorSpansMessages(t *testing.T) {
 		})
 		vector = append(vector, VectorEntry{i + 1, MaxNumber})
 	}
-	full, err := New(testConfig("a"), p.store[0], list, vector)
+	full, err := New(testConfig("a"), p.store[nodeA], list, vector)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.replicas[0] = full
-	voters := SetVoters{Voters: Voters{Hash: 7, Names: []string{"a"}}, Self: true}
-	p.step(0, voters)
+	p.replicas[nodeA] = full
+	voters := SetVoters{Voters: Voters{Hash: testVotersHash, Names: []string{"a"}}, Self: true}
+	p.step(nodeA, voters)
 	voters.Self = false
-	p.step(1, voters)
+	p.step(nodeB, voters)
 
 	// Reconnect, and check each message.
-	p.step(0, Connected{Peer: 2, Name: "b"})
-	p.step(1, Connected{Peer: 2, Name: "a"})
+	p.step(nodeA, Connected{Peer: 2, Name: "b"})
+	p.step(nodeB, Connected{Peer: 2, Name: "a"})
 	largest, messages := 0, 0
 	for range 4000 {
 		for side := range 2 {
@@ -175,24 +178,25 @@ func TestLargestVectorSpansMessages(t *testing.T) {
 				t.Fatalf("the session ended with %v, want it kept open", p.sessionErr)
 			}
 		}
-		peer := p.replicas[1].sortedPeers[0]
-		if p.replicas[1].View("a") != never && len(peer.applied) <= origins {
+		peer := p.replicas[nodeB].sortedPeers[0]
+		if p.replicas[nodeB].View("a") != never && len(peer.applied) <= origins {
 			t.Fatalf("View(a) is set after %d vector entries, want all %d first", len(peer.applied), origins)
 		}
 		p.now.Mono += time.Millisecond
 	}
 
-	peer := p.replicas[1].sortedPeers[0]
+	peer := p.replicas[nodeB].sortedPeers[0]
 	for i := range origins {
-		if o := p.replicas[1].origins.byID[list[i].ID]; o == nil || entryAt(peer.applied, o.Index) != MaxNumber {
+		if o := p.replicas[nodeB].origins.byID[list[i].ID]; o == nil || entryAt(peer.applied, o.Index) != MaxNumber {
 			t.Fatalf("b lacks a's vector entry for origin %d, want it at MaxNumber", i)
 		}
 	}
 
 	// The log and the store of a are empty, so b adopts the vector at the end of an empty scan.
-	if n := len(p.replicas[1].Vector()); n != origins || !p.replicas[1].Leveled() || p.replicas[1].View("a") == never {
+	if n := len(p.replicas[nodeB].Vector()); n != origins || !p.replicas[nodeB].Leveled() ||
+		p.replicas[nodeB].View("a") == never {
 		t.Errorf("len(Vector()) = %d, Leveled() = %v, View(a) = %v; want %d, true, a time",
-			n, p.replicas[1].Leveled(), p.replicas[1].View("a"), origins)
+			n, p.replicas[nodeB].Leveled(), p.replicas[nodeB].View("a"), origins)
 	}
 	t.Logf("%d messages, the largest of %d bytes", messages, largest)
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// traceCluster is the host of the replicas in [TestTraces]: their clock, network and disks.
+// traceCluster is the host of the replicas in [TestMessagesMatchRecordedTraces]: their clock, network and disks.
 type traceCluster struct {
 	t   *testing.T
 	now Now
@@ -30,7 +30,7 @@ type traceNode struct {
 	runs    uint64
 	tickAt  time.Duration
 	last    Dot    // dot of this run's last write
-	dirty   uint64 // token of the last journal write that awaits an fsync; 0: none
+	dirty   uint64 // sequence number of the last journal write that awaits an fsync; 0: none
 	syncing bool   // an fsync is in progress
 
 	// The disk.

@@ -16,8 +16,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the output in testdata/traces")
 
-// TestTraces runs the files in testdata/traces. Each has commands at the margin, and below each command, indented, the
-// messages and fsyncs that it causes. The commands are:
+// TestMessagesMatchRecordedTraces runs the files in testdata/traces. Each has commands at the margin, and below each
+// command, indented, the messages and fsyncs that it causes. The commands are:
 //
 //	cluster NODE... [+gossip] [+anti-entropy]   start voters and connect them, without output
 //	write NODE KEY    store a record on the node's disk, and await a majority
@@ -29,7 +29,7 @@ var update = flag.Bool("update", false, "rewrite the output in testdata/traces")
 //	show              print each node's records and version vector
 //
 // "a1:2" is record 2 of the origin a1, the first run of node a. See describe for the frames that are left out.
-func TestTraces(t *testing.T) {
+func TestMessagesMatchRecordedTraces(t *testing.T) {
 	files, err := filepath.Glob("testdata/traces/*.txt")
 	if len(files) == 0 {
 		t.Fatalf("Glob() = %v, %v; want some trace files", files, err)

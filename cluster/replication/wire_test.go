@@ -7,7 +7,7 @@ import (
 )
 
 // Scanned records survive their delta compression unchanged, and a truncated frame is not mistaken for the whole.
-func TestScannedRoundTrip(t *testing.T) {
+func TestScannedRecordsSurviveCompression(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {
 		// Each record shares a random half of its 8-byte words with the previous one.
@@ -21,6 +21,7 @@ func TestScannedRoundTrip(t *testing.T) {
 					}
 				}
 			}
+			// The random shifts give indices (24 bits) and sequence numbers (40 bits) of all encoded lengths.
 			d := MakeDot(rng.Uint32()>>(8+rng.IntN(24)), rng.Uint64()>>(24+rng.IntN(40)))
 			entries = appendDot(append(entries, last[:]...), d)
 		}

@@ -50,7 +50,7 @@ func firstCatchingSeed(t *testing.T, mutant string) string {
 	const most = 40
 	for seed := uint64(1); seed <= most; seed++ {
 		if r := Run(Seeded(seed,
-			Options{Clients: -1, Mutant: mutant, Rogue: needsRogue[mutant]})); len(r.Failures) > 0 {
+			Options{Clients: clientsBySeed, Mutant: mutant, Rogue: needsRogue[mutant]})); len(r.Failures) > 0 {
 			t.Log(r.Failures[0])
 			return fmt.Sprint("seed ", seed)
 		}

@@ -25,7 +25,7 @@ func loadScripts(t *testing.T) map[string]Script {
 }
 
 // Each script in testdata/scenarios runs without violating a guarantee. TestMutants runs them with planted bugs.
-func TestScenarios(t *testing.T) {
+func TestGuaranteesHoldInScriptedScenarios(t *testing.T) {
 	t.Parallel()
 	for name, s := range loadScripts(t) {
 		t.Run(name, func(t *testing.T) {

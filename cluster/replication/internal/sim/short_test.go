@@ -2,7 +2,8 @@
 
 package sim
 
-// With the tag long there are more seeds, and a larger cluster.
+// The number of random runs and the size of the large cluster, for an ordinary test run (sample) and for a full sweep.
+// The build tag long selects larger values.
 const (
 	sampleSeeds, fullSeeds = 4, 15
 	sampleNodes, fullNodes = 30, 100

@@ -10,7 +10,11 @@ import (
 	"github.com/revokd/revokd/internal/testkit/sweep"
 )
 
-var seeds = flag.Uint64("seeds", 0, "how many seeds TestSeeds runs (0: 4; 15 in a full sweep; 40 with the tag long)")
+var seeds = flag.Uint64("seeds", 0,
+	"how many seeds TestGuaranteesHoldUnderRandomFaults runs (0: 4; 15 in a full sweep; 40 with the tag long)")
+
+// clientsBySeed is the value of Options.Clients with which Seeded chooses the number of clients.
+const clientsBySeed = -1
 
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400) // the simulations make much garbage on a small heap
@@ -22,12 +26,12 @@ func seedCount(t *testing.T) uint64 {
 }
 
 // Clusters of up to 9 nodes keep all guarantees under random writes and faults.
-func TestSeeds(t *testing.T) {
+func TestGuaranteesHoldUnderRandomFaults(t *testing.T) {
 	t.Parallel()
 	n := seedCount(t)
 	var total Result
 	for seed := uint64(1); seed <= n; seed++ {
-		r := Run(Seeded(seed, Options{Clients: -1}))
+		r := Run(Seeded(seed, Options{Clients: clientsBySeed}))
 		total.Add(&r)
 		if len(r.Failures) > 0 {
 			t.Fatalf("Run(seed %d) failed with %q, want no failures\n"+
@@ -72,12 +76,12 @@ func wantAtLeast[T int | uint64](t *testing.T, counter string, got T, want uint6
 
 // With an authenticated node that sends forged messages, the honest nodes enforce its quota, refuse implausible
 // records, and end up with every acknowledged write.
-func TestRogueSeeds(t *testing.T) {
+func TestHonestNodesSurviveRandomRogue(t *testing.T) {
 	t.Parallel()
 	n := seedCount(t) / 2
 	var total Result
 	for seed := uint64(1); seed <= n; seed++ {
-		r := Run(Seeded(seed, Options{Clients: -1, Rogue: true}))
+		r := Run(Seeded(seed, Options{Clients: clientsBySeed, Rogue: true}))
 		total.Add(&r)
 		if len(r.Failures) > 0 {
 			t.Fatalf("Run(seed %d) failed with %q, want no failures\n"+
@@ -109,8 +113,9 @@ func TestSameSeedSameTrace(t *testing.T) {
 	}
 }
 
-// RunSpread also delivers every record in small clusters. It runs without voters, so no write is acknowledged.
-func TestSpreadOfFew(t *testing.T) {
+// RunSpread delivers every record in small clusters too, or it would report a failure. It runs without voters, so no
+// write is acknowledged.
+func TestRecordsReachAllNodesInSmallClusters(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{3, 5, 6, 8} {
 		if s := RunSpread(1, nodes, 100); len(s.Failures) > 0 || s.Quorum > 0 {
@@ -120,7 +125,7 @@ func TestSpreadOfFew(t *testing.T) {
 }
 
 // In a large cluster with one link in ten dead, every record reaches every node, in 99 % of the cases within 20 ms.
-func TestSpread(t *testing.T) {
+func TestRecordsSpreadFastInLargeCluster(t *testing.T) {
 	t.Parallel()
 	large := sweep.Size(t, sampleNodes, fullNodes)
 	a := RunSpread(1, large, 500)
@@ -132,6 +137,7 @@ func TestSpread(t *testing.T) {
 		t.Errorf("RunSpread has P99 = %v, want at most 20ms", a.P99)
 	}
 
+	// The run must be reproducible.
 	if b := RunSpread(1, large, 500); b.Trace != a.Trace {
 		t.Errorf("the second RunSpread has Trace = %x, want %x", b.Trace, a.Trace)
 	}

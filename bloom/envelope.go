@@ -45,7 +45,7 @@ func (f *Filter) WriteTo(w io.Writer) (int64, error) {
 		return 0, fmt.Errorf("%w: the zero Filter cannot be written", ErrSize)
 	}
 
-	meta := f.Meta() // read before the bits, so that they include every counted key
+	meta := f.Meta() // Add sets the bits before it counts the key, so the bits read below include every counted key
 	b := make([]byte, 0, bufferSize)
 	b = append(b, magic...)
 	for _, v := range [...]uint64{
@@ -101,7 +101,7 @@ func ReadFrom(r io.Reader, limit int64) (*Filter, error) {
 		return nil, err
 	}
 
-	// Take the checksum now, because reading the stored one changes in.sum.
+	// Save the computed checksum first, because reading the envelope's checksum field also updates in.sum.
 	want := in.sum
 	var sum [checksumSize]byte
 	if err := in.read(sum[:]); err != nil {
@@ -136,7 +136,7 @@ func (in *checksumReader) readHeader() (f *Filter, size int64, err error) {
 	var b [headerSize + payloadHeaderSize]byte
 	field := func(i int) uint64 { return binary.BigEndian.Uint64(b[8*i:]) }
 
-	// The version is checked first, because the header of a later one may be shorter.
+	// Check the version before reading the rest, because a later version may have a shorter header.
 	if err := in.read(b[:16]); err != nil {
 		return nil, 0, err
 	}
@@ -170,7 +170,8 @@ func (in *checksumReader) readHeader() (f *Filter, size int64, err error) {
 	return f, f.EncodedSize(), nil
 }
 
-// readBits reads the bits of f. The library's ReadFrom would allocate whatever size the header claims.
+// readBits reads the bits of f, and allocates memory only as data arrives. It avoids the library's ReadFrom, which
+// would allocate whatever size the header claims.
 func (in *checksumReader) readBits(f *Filter) error {
 	total := int(f.m / 64)
 	words := make([]uint64, 0, min(total, bufferSize/8))
@@ -181,7 +182,7 @@ func (in *checksumReader) readBits(f *Filter) error {
 			return err
 		}
 
-		// Double the capacity as data arrives, but never beyond the final size, as append would.
+		// Double the capacity as data arrives. This is done by hand, because append could exceed the final size.
 		if len(words)+len(b)/8 > cap(words) {
 			words = append(make([]uint64, 0, min(total, 2*cap(words))), words...)
 		}

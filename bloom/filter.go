@@ -47,7 +47,7 @@ type label struct {
 // Meta describes a filter.
 type Meta struct {
 	KeyID uint64 // id of the secret that the keys were hashed with
-	AsOf  int64  // Unix time in milliseconds up to which the filter is complete
+	AsOf  int64  // the filter has every key that existed at this time, in Unix milliseconds
 	Count uint64 // keys added; a key that was added twice counts twice
 }
 
@@ -95,7 +95,7 @@ func (f *Filter) Add(hi, lo uint64) {
 // Has returns false if the key was certainly not added, and true if it may have been.
 func (f *Filter) Has(hi, lo uint64) bool { return f.m == 0 || f.bits.test(keyBytes(hi, lo)) }
 
-// keyBytes returns the bytes that the library hashes. It is inlined, so they stay on the stack.
+// keyBytes encodes a key as the 16 bytes that the library hashes. It is inlined, so it does not allocate.
 func keyBytes(hi, lo uint64) []byte {
 	var b [16]byte
 	binary.BigEndian.PutUint64(b[:8], hi)

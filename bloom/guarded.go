@@ -39,7 +39,8 @@ func (g *syncFilter) test(key []byte) bool {
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	// After a freeze, the next add must copy the filter. To amortize that, freeze only after one lookup per word.
+	// Freezing makes lookups lock-free, but forces the next add to copy the whole filter. To amortize that copy, freeze
+	// only when there have been more lookups since the last add than the filter has 64-bit words.
 	g.lookups++
 	if g.lookups > g.filter.Cap()/64 {
 		g.frozen.Store(g.filter)

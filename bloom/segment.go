@@ -5,7 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// SegmentLine is the number of words in one line (block) of a segment, a blocked Bloom filter. It is one cache line.
+// SegmentLine is the number of 64-bit words in one line of a segment. A segment is a blocked Bloom filter, and a line
+// is one of its blocks, with the size of a CPU cache line.
 const SegmentLine = 8
 
 // SegmentBits is the number of bits per key in a segment. Each key sets one bit in each word of one line. With 12 bits
@@ -51,7 +52,7 @@ func SegmentAdd(line *[SegmentLine]uint64, hi uint64) {
 	}
 }
 
-// SegmentFill is [SegmentAdd] without atomic instructions, for the only writer of a line.
+// SegmentFill is like [SegmentAdd], but uses no atomic instructions. No other goroutine may access line meanwhile.
 func SegmentFill(line *[SegmentLine]uint64, hi uint64) {
 	x := hi * segmentMix
 	x ^= x >> 32
@@ -61,6 +62,6 @@ func SegmentFill(line *[SegmentLine]uint64, hi uint64) {
 	}
 }
 
-// segmentMix is the multiplier of Fibonacci hashing: 2^64 divided by the golden ratio, and odd. It remixes a key, whose
-// top bits have already chosen the line.
+// segmentMix is the multiplier of Fibonacci hashing: 2^64 divided by the golden ratio, and odd. A caller may use one
+// hash to choose both the line and the bits in it. Multiplying the hash keeps the two choices independent.
 const segmentMix = 0x9e3779b97f4a7c15

@@ -14,16 +14,16 @@ const (
 	burstCopies    = 3    // how often each message is sent when Broadcast is given several
 )
 
-// maxFramedSize is the room that memberlist needs to relay the largest message: the header of a compound message, and
-// a length and a type for its one part.
+// maxFramedSize is the size of the largest broadcast with memberlist's framing: 2 bytes for the header of a compound
+// (multi-part) message, 2 for the length of its only part, and 1 for that part's type.
 const maxFramedSize = 2 + 2 + 1 + maxMessageSize
 
-// SetRecipients names the members to which messages are sent. At first there are none, because a node without
-// [Config.OnMessage] refuses a message and counts it as malformed. The caller must not modify names afterwards.
+// SetRecipients names the members to which Broadcast and Relay send messages. There are none by default, because a node
+// without [Config.OnMessage] would count each message as malformed. The caller must not modify names afterwards.
 func (m *Members) SetRecipients(names []string) { m.table.recipients.Store(&names) }
 
-// Broadcast sends messages of at most 1024 bytes to up to eight recipients, and repeats the last one like
-// [Members.Relay]. They may be lost, repeated and reordered.
+// Broadcast immediately sends messages of at most 1024 bytes each to up to eight recipients. It also gossips the last
+// of the messages, like [Members.Relay]. Messages may be lost, repeated and reordered.
 func (m *Members) Broadcast(messages ...[]byte) {
 	select {
 	case <-m.started:
@@ -47,8 +47,8 @@ func (m *Members) Broadcast(messages ...[]byte) {
 	}
 }
 
-// Relay sends a message of the named node to random recipients in the next gossip rounds. The message is retained, and
-// replaces that node's previous one. Relay does not block.
+// Relay queues a message that originates from the named node, to be sent to random recipients in the next gossip
+// rounds. It replaces any queued message from the same node. Relay keeps the slice, and does not block.
 func (m *Members) Relay(node string, message []byte) {
 	m.table.queue.QueueBroadcast(&broadcast{node, message})
 }
@@ -56,7 +56,7 @@ func (m *Members) Relay(node string, message []byte) {
 // broadcasts is the part of memberlist's delegate that handles user messages.
 type broadcasts struct {
 	queue      memberlist.TransmitLimitedQueue // the latest message of each node, until it was gossiped often enough
-	recipients atomic.Pointer[[]string]        // see Members.SetRecipients; never nil after init
+	recipients atomic.Pointer[[]string]        // names of the members that get broadcasts; never nil after init
 	deliver    func([]byte)                    // Config.OnMessage
 }
 
@@ -66,8 +66,9 @@ func (b *broadcasts) init(deliver func([]byte)) {
 	b.queue.RetransmitMult = memberlist.DefaultLANConfig().RetransmitMult
 	b.queue.NumNodes = func() int { return len(*b.recipients.Load()) + 1 }
 
-	// memberlist's queue reuses ids whenever it is empty for a moment, and then drops one of two messages of equal
-	// length. A message that fits no packet keeps it from being empty.
+	// Work around a bug in memberlist's queue: whenever it is empty for a moment, it restarts its message ids, and may
+	// then drop one of two messages with the same id and length. This dummy message is too large ever to be sent, so
+	// the queue is never empty.
 	b.queue.QueueBroadcast(&broadcast{"/", make([]byte, 2*maxMessageSize)})
 }
 
@@ -81,7 +82,8 @@ func (b *broadcasts) GetBroadcasts(overhead, limit int) [][]byte {
 
 func (b *broadcasts) sendsTo(name string) bool { return slices.Contains(*b.recipients.Load(), name) }
 
-// broadcast is a [memberlist.NamedBroadcast].
+// broadcast is a queued message, with the node that it originates from. It is a [memberlist.NamedBroadcast], so the
+// queue keeps only the latest message of each node.
 type broadcast struct {
 	node    string
 	message []byte

@@ -28,7 +28,7 @@ type ReasonError struct {
 func (e *ReasonError) Error() string { return e.Err.Error() + ": " + e.Why }
 func (e *ReasonError) Unwrap() error { return e.Err }
 
-// maxReasons is the number of reasons that a ReasonError spells out. It only counts further ones.
+// maxReasons is how many reasons a ReasonError lists. The rest are summarized as "N more".
 const maxReasons = 8
 
 // withReasons wraps err in a ReasonError. It returns nil if there are no reasons.
@@ -111,10 +111,11 @@ func (c *Council) otherMembers(ok func(Member) bool) []Member {
 	})
 }
 
-// Forget makes all members forget a dead one, and returns the names of those that did. It refuses if any member still
-// sees that one as present. Errors match [ErrNotForgotten], or are those of [Members.Forget].
+// Forget makes all members forget the named dead member (see [Members.Forget]), and returns the names of the nodes that
+// did. It refuses if any node still sees the member as running, connected or a voter. Errors match [ErrNotForgotten],
+// or are those of [Members.Forget].
 func (c *Council) Forget(ctx context.Context, name string) (told []string, err error) {
-	// Ask each running member how it sees the one to forget.
+	// Ask each running member for its view of the member that is to be forgotten.
 	others := c.otherMembers(func(m Member) bool { return m.Status == Alive || m.Status == Suspect })
 	seen := make([]Seen, len(others))
 	errs := c.callAll(ctx, others, func(ctx context.Context, i int, p Peer) (err error) {
@@ -125,7 +126,7 @@ func (c *Council) Forget(ctx context.Context, name string) (told []string, err e
 	// Refuse while any node still sees the member, or cannot be asked.
 	self := c.Members.cfg.Name
 	var reasons []string
-	listed := false // others may list a member that this node does not know
+	listed := false // whether any node, not only this one, knows the member
 	checkView := func(node string, s Seen) {
 		listed = listed || s != Seen{}
 		if why := s.whyPresent(name); why != "" {
@@ -233,7 +234,7 @@ func (c *Council) ChangeKeys(ctx context.Context, change KeyChange) (done []Node
 		return nil, err
 	}
 
-	// Dead members are asked too: they may only look dead because their keys differ.
+	// Dead members are asked too: a running member looks dead if its gossip cannot be decrypted.
 	others := c.otherMembers(func(m Member) bool { return m.Status != Left })
 	id := cmp.Or(change.Use, change.Remove)
 	changeLocal := true
@@ -284,7 +285,8 @@ func checkKeyChange(rings []NodeKeys, voters []string, id string, remove bool) e
 		answered++
 	}
 
-	// A node that started during a partition may not list every voter as a member, and then has not asked it.
+	// Every voter must have been asked. rings covers only the members that this node knows, and a node that started
+	// during a partition may not know all voters.
 	for _, name := range voters {
 		if !slices.ContainsFunc(rings, func(r NodeKeys) bool { return r.Node == name }) {
 			unreachable = append(unreachable, name+" is a voter and missing")
@@ -302,7 +304,8 @@ func checkKeyChange(rings []NodeKeys, voters []string, id string, remove bool) e
 	return withReasons(ErrKeysUnchanged, append(lacking, unreachable...))
 }
 
-// shareInterval is the interval of ShareKeys. It is longer than a key change takes to reach all nodes.
+// shareInterval is how often ShareKeys checks the members' keys. It is longer than a key change takes to reach all
+// nodes, so that two successive checks do not both see the same unfinished change.
 const shareInterval = callTimeout + time.Second
 
 // keySyncPeriod identifies a period in which a member stays alive and this node's keyring stays the same.
@@ -343,8 +346,8 @@ func (c *Council) ShareKeys(ctx context.Context) {
 				continue
 			}
 
-			// Send only keys that the member lacked at the previous check too. A key that is missing once may be in the
-			// middle of a removal that has not reached this node yet.
+			// Send only keys that the member also lacked at the previous check. A key that has just disappeared may be
+			// in the process of being removed from all nodes, and sending it would undo that.
 			lacks := slices.DeleteFunc(slices.Clone(own), func(id string) bool {
 				return slices.Contains(theirs.IDs, id)
 			})

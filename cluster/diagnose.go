@@ -42,12 +42,12 @@ func (m *Members) explainJoinError(at netip.AddrPort, err error) health.Conditio
 	return health.NotReady.New(fmt.Sprintf("%s: %s", at, text))
 }
 
-// httpProbe is the request that speaksHTTP sends. A gossip port receives it too, if a join timed out just before a
-// partition or a pause ended, so the transport recognizes and ignores it.
+// httpProbe is the request that speaksHTTP sends after a join has timed out. The address may be a real gossip port that
+// was only unreachable for a moment, so the gossip transport recognizes this request and ignores it.
 const httpProbe = "GET /healthz HTTP/1.0\r\n\r\n"
 
-// speaksHTTP reports whether an HTTP server listens at the address. Such a server lets a join time out, because it
-// waits for the end of a request line.
+// speaksHTTP reports whether an HTTP server listens at the address. That would explain a join that timed out: the
+// server takes the gossip bytes for an unfinished request line, and keeps waiting for the rest.
 func (m *Members) speaksHTTP(at netip.AddrPort) bool {
 	conn, err := m.transport.Transport.DialTimeout(at.String(), time.Second)
 	if err != nil {
@@ -71,7 +71,7 @@ const maxTroubles = 3
 // tried yet.
 func (m *Members) Trouble() []string { return m.Conditions().Lines() }
 
-// Conditions returns the reasons of [Members.Trouble] with their kinds. For revokd's own packages only.
+// Conditions is like [Members.Trouble], but returns structured values instead of text. For revokd's own packages only.
 func (m *Members) Conditions() health.List {
 	if t := m.troubles.Load(); t != nil {
 		return *t

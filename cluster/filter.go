@@ -31,12 +31,12 @@ const (
 	msgError        = 13
 )
 
-// Limits for memberlist's 32-bit incarnation numbers. A member refutes an accusation (a suspect or dead message) with
-// the next incarnation. The last one wraps to zero, which no node accepts, so a single accusation near the end would
-// remove a member permanently (memberlist issue 358). Real incarnations stay small: they count restarts, refutations
-// and metadata changes. Accusations, and messages about this node, must therefore be below maxAccusedIncarnation. A
-// member can pass that limit by refuting an accusation just below it, so alive messages are accepted below
-// maxAliveIncarnation.
+// Limits for memberlist's 32-bit incarnation numbers, which order the messages about a member. A member refutes an
+// accusation (a suspect or dead message) by announcing the accusation's number plus one. At the maximum that wraps to
+// zero, which no node accepts, so one forged accusation could remove a member permanently (memberlist issue 358).
+//
+// Real numbers stay small, so accusations and all messages about this node must be below maxAccusedIncarnation. Alive
+// messages have a higher limit, so that a member can refute even the highest accusation that is accepted.
 const (
 	maxAccusedIncarnation = 1 << 31
 	maxAliveIncarnation   = maxAccusedIncarnation + 1<<30
@@ -117,16 +117,18 @@ type refusalCounts struct {
 // as memberlist, so that both read a message the same way.
 type filter struct {
 	self            string // name of this node
-	outgoing        bool   // the filter is for outgoing messages, whose incarnations are not limited
+	outgoing        bool   // filters this node's own messages, so high incarnation numbers are allowed
 	allowBroadcasts bool   // packets may contain broadcasts, which memberlist calls user messages
 	observer        observer
 	refused         *refusalCounts
 	localAddr       func() netip.AddrPort // returns the address of this node; nil for outgoing messages
-	sawOwnPing      atomic.Bool           // this node has received its own ping, so the pinged address is its own
+	// sawOwnPing is set once this node has received a ping from itself. [Members.pingRival] learns from it that the
+	// address that it has pinged leads back to this node.
+	sawOwnPing atomic.Bool
 }
 
-// observer is told about accepted messages, because memberlist tells its delegates neither of suspicions nor whether a
-// member died or left.
+// observer is told about the membership messages that the filter accepts. It exists because memberlist's own callbacks
+// do not report suspicions, and do not distinguish a member that died from one that left.
 type observer interface {
 	sawAlive(name string, incarnation uint32)
 	sawSuspect(name string, incarnation uint32)
@@ -246,8 +248,9 @@ func (f *filter) acceptMessage(b []byte, d *decoder) bool {
 	return false
 }
 
-// acceptAccusation reports whether a suspect or dead message is acceptable. If so, it tells the observer that the
-// member has left or is suspected. A plain death needs no report, because memberlist calls NotifyLeave.
+// acceptAccusation reports whether a suspect or dead message is acceptable. left means that the member has announced
+// its own departure, and suspect that it is only suspected. The observer is told of these two cases. It learns of a
+// death from memberlist, through NotifyLeave.
 func (f *filter) acceptAccusation(name string, incarnation uint32, left, suspect bool) bool {
 	if !f.outgoing && incarnation >= maxAccusedIncarnation {
 		f.refused.highIncarnation.Add(1)
@@ -273,16 +276,17 @@ func (f *filter) acceptAlive(name string, incarnation uint32) bool {
 	return true
 }
 
-// supportedVersion reports whether a node's version list says protocol version 2 without delegate versions. A single
-// entry with other versions would make memberlist reject every state exchange that contains it.
+// supportedVersion reports whether vsn, the versions that a node announces, means that it speaks version 2 of
+// memberlist's protocol and sets no application (delegate) version. Other nodes must be filtered out, because
+// memberlist rejects a whole member list if one node in it is incompatible.
 func supportedVersion(vsn []uint8) bool {
 	// The entries are the minimum, maximum and current version of the protocol, and then the same for the delegate.
 	return len(vsn) >= 6 && vsn[0] > 0 && vsn[0] <= 2 && vsn[1] >= 2 && vsn[2] == 2 &&
 		vsn[3] == 0 && vsn[4] == 0 && vsn[5] == 0
 }
 
-// msgpackHandle is the MessagePack configuration, safe for concurrent use. MaxInitLen makes a slice grow as it is read
-// instead of trusting its declared length, with which seven bytes could allocate a quarter of a megabyte.
+// msgpackHandle is the MessagePack configuration, safe for concurrent use. MaxInitLen makes the decoder grow a slice as
+// its data arrives. Otherwise it would trust the declared length, and a 7-byte message could allocate 256 KiB.
 var msgpackHandle = func() *codec.MsgpackHandle {
 	h := new(codec.MsgpackHandle)
 	h.MaxInitLen = 64
@@ -317,7 +321,8 @@ func (f *filter) filterStream(r io.Reader) ([]byte, error) {
 	return nil, err
 }
 
-// readMessage is filterStream without the size limit and the count of refusals.
+// readMessage reads one message of a stream, and returns it without the rejected entries. The caller limits the size of
+// r.
 func (f *filter) readMessage(r *bufio.Reader) ([]byte, error) {
 	kind, err := r.ReadByte()
 	if err != nil {
@@ -470,7 +475,8 @@ func (f *filter) acceptState(s *nodeState) bool {
 	return false
 }
 
-// addrPort returns the address that a node announces. ok is false if nobody can be reached at such an address.
+// addrPort converts the IP address and port that a node announces. It returns false for an address that cannot be
+// dialed: a malformed, unspecified or multicast one, or port 0.
 func addrPort(ip []byte, port uint16) (netip.AddrPort, bool) {
 	addr, ok := netip.AddrFromSlice(ip)
 	addr = addr.Unmap()

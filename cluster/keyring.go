@@ -103,8 +103,8 @@ func openKeyring(path string, configured [][]byte) (*keyring, error) {
 	return r, nil
 }
 
-// newGossipKeys returns a gossipKey for each distinct key. It reuses those in known, to preserve their message
-// counters.
+// newGossipKeys returns a gossipKey for each distinct key. If a key is already in known, it reuses that gossipKey, so
+// that its count of encrypted messages is not reset.
 func newGossipKeys(keys [][]byte, known []*gossipKey) (secrets []*gossipKey, err error) {
 	for _, key := range keys {
 		s, err := newGossipKey(key)
@@ -265,11 +265,12 @@ func (r *keyring) list() []Key {
 	return list
 }
 
-// counterStep is the multiple to which a key's message counter is rounded up on disk, so that writes are rare.
+// counterStep is the granularity with which a key's count of encrypted messages is saved. The count is rounded up to a
+// multiple of it, so that the peers file rarely has to be rewritten.
 const counterStep = 1 << 16
 
-// formatCounters returns the message counters for the peers file, as a line "sealed <key id> <upper bound>" per used
-// key.
+// formatCounters returns the lines of the peers file that record how many messages each key has encrypted. Each key
+// that has been used gets a line "sealed <key id> <count, rounded up>".
 func (r *keyring) formatCounters() string {
 	var b strings.Builder
 	for _, s := range r.all() {

@@ -34,7 +34,8 @@ type Config struct {
 	Seeds []string
 	// Meta returns the metadata of this node. It is called at the start and after each [Members.UpdateMeta]. Required.
 	Meta func() Meta
-	// Keys encrypt gossip. The first one is used to send. Required beyond loopback.
+	// Keys are the AES keys for gossip. The first encrypts, and all decrypt. They are required unless gossip stays on a
+	// loopback address.
 	Keys [][]byte
 	// KeyFile stores keys that were installed at run time, with mode 0600. If the file exists, it overrides Keys.
 	KeyFile string
@@ -140,15 +141,15 @@ type Members struct {
 	joinNow         chan struct{}               // triggers a join round
 	metaChanged     chan struct{}               // triggers an announcement of changed metadata
 	firstRoundDone  atomic.Bool                 // the first join round has ended
-	ownsName        atomic.Bool                 // see Named
-	troubles        atomic.Pointer[health.List] // see Trouble
+	ownsName        atomic.Bool                 // this node has met a member, and its name was not in use elsewhere
+	troubles        atomic.Pointer[health.List] // why this node has not joined any other; nil once it has
 	nameConflict    chan error                  // receives the error if another node has this node's name
 	announceLeaving atomic.Bool                 // announce the state Leaving, whatever Config.Meta returns
 
 	memberlist *memberlist.Memberlist // set before started is closed
 	transport  *transport             // set before started is closed
 
-	hadPeers bool // see HadPeers; constant after New
+	hadPeers bool // the peers file listed another member when New read it
 
 	// While Run runs, only the rejoin loop uses these fields.
 	remembered    []peer        // the peers to rejoin, most recently alive first
@@ -210,8 +211,9 @@ func New(cfg Config) (*Members, error) {
 	return m, nil
 }
 
+// These timeouts limit how long this node waits.
 const (
-	leavingMetaTimeout = 250 * time.Millisecond // one gossip round, to spread the state Leaving
+	leavingMetaTimeout = 250 * time.Millisecond // for the state Leaving to be broadcast; about one gossip round
 	leaveTimeout       = 3 * time.Second        // for the leave message to be broadcast
 	streamTimeout      = 3 * time.Second        // for a dial, and for each direction of a stream
 	metaTimeout        = 2 * time.Second        // for changed metadata to be broadcast
@@ -247,18 +249,20 @@ func (m *Members) Run(ctx context.Context) error {
 	}
 	cancel()
 
-	// While the members know this name at another address, stop silently: a leave message would remove the other node.
+	// Another node may be running under this node's name. In that case stop without a leave message, because the
+	// members would take it to mean that the other node has left.
 	if _, disputed := m.Rival(); disputed {
 		return errors.Join(nameErr, m.memberlist.Shutdown(), g.Wait())
 	}
 
-	// Announce the state Leaving. The publisher must end first, because memberlist handles one announcement at a time.
+	// Announce the state Leaving. Wait for publishLoop first, because memberlist's UpdateNode must not be called
+	// concurrently.
 	<-publisherDone
 	m.announceLeaving.Store(true)
 	if changed, err := m.refreshMeta(); err != nil {
 		m.log.Error("the metadata cannot be announced", "error", err)
 	} else if changed {
-		_ = m.memberlist.UpdateNode(leavingMetaTimeout) // after a timeout, the leave message supersedes it
+		_ = m.memberlist.UpdateNode(leavingMetaTimeout) // a timeout is harmless: the leave message follows
 	}
 
 	if err := m.memberlist.Leave(leaveTimeout); err != nil {
@@ -278,7 +282,8 @@ func (m *Members) start() error {
 		return err
 	}
 
-	// hclog parses the level of each memberlist line and passes the line to the rate limiter in a fixed format.
+	// memberlist needs a standard log.Logger. This one rewrites each line to the form "[LEVEL] text", which
+	// m.logLimiter parses.
 	logger := hclog.New(&hclog.LoggerOptions{Output: m.logLimiter, Level: hclog.Trace, DisableTime: true}).
 		StandardLogger(&hclog.StandardLoggerOptions{InferLevels: true})
 
@@ -290,7 +295,7 @@ func (m *Members) start() error {
 		switch {
 		case err == nil:
 			base = t
-		case m.bind.Port() != 0 || attempt == 10: // a port that is free for TCP may be taken for UDP
+		case m.bind.Port() != 0 || attempt == 10: // retry for port 0: the chosen TCP port may be taken for UDP
 			return fmt.Errorf("cluster: %w", err)
 		}
 	}
@@ -511,7 +516,9 @@ type Stats struct {
 	RefusedMembers     uint64 // announcements of nodes that were not admitted
 	Conflicts          uint64 // announcements of a name at a second address
 
-	Sealed       uint64 // messages encrypted with the primary key, across restarts; safe up to 2^32 per cluster
+	// Sealed counts the messages that this node has encrypted with the primary key, across restarts. The key is safe
+	// while the sum over all nodes is below 2^32.
+	Sealed       uint64
 	LinesLeftOut uint64 // dropped lines of memberlist's log
 }
 

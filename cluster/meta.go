@@ -52,12 +52,12 @@ type Meta struct {
 	// Joins is true if the node joins an existing cluster and takes no part in bootstrapping the first voter list.
 	// Earlier releases do not send it.
 	Joins bool
-	// Withdraws is true if the node's release supports withdrawing (undoing) a revocation rule.
+	// Withdraws is true if the node's release supports withdrawing (undoing) a revocation.
 	Withdraws bool
-	// RepeatedIDs is true if the node's release supports, and can withdraw, revocation rules for ids that are not
-	// unique.
+	// RepeatedIDs is true if the node's release can apply and withdraw revocations of sid or jti values that occur more
+	// than once.
 	RepeatedIDs bool
-	// EarlierClients is true while the node has a client whose release lacks the rules described at RepeatedIDs.
+	// EarlierClients is true while the node has a client that is too old to support the feature RepeatedIDs.
 	EarlierClients bool
 }
 
@@ -70,7 +70,8 @@ const (
 // ErrMeta is matched by errors about metadata that cannot be encoded or decoded.
 var ErrMeta = errors.New("cluster: invalid metadata")
 
-// metaFormat is the first byte of an encoded [Meta]. Nodes reject other formats, so do not change it to append a field.
+// metaFormat is the format version, the first byte of an encoded [Meta]. Nodes reject other versions, but ignore extra
+// bytes at the end. So append new fields without changing the version.
 const metaFormat = 1
 
 // metaFixedSize is the size in bytes of the fixed fields: format, state, epoch, incarnation, cluster, voters,

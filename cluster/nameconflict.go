@@ -17,7 +17,7 @@ import (
 var ErrName = errors.New("cluster: the name is taken")
 
 const (
-	maxRivalPings     = 3                      // unanswered pings after which a rival counts as unreachable
+	maxRivalPings     = 3                      // pings sent to find out whether another node has this node's name
 	nameCheckInterval = 500 * time.Millisecond // longest pause between join rounds until this node owns its name
 	rivalWarnInterval = time.Minute            // interval between warnings about a duplicate name
 )
@@ -32,8 +32,8 @@ type rival struct {
 // address. Until then, a request addressed to the name could be meant for another node.
 func (m *Members) Named() bool { return m.ownsName.Load() }
 
-// Rival returns the other address that members know for this node's name, and whether this node is still waiting for
-// the name to be released.
+// Rival returns the other address, if any, under which the members list this node's name. The bool is true while that
+// conflict keeps this node from owning its name: see [Members.Named].
 func (m *Members) Rival() (netip.AddrPort, bool) {
 	r := m.table.lastRival()
 	return r.addr, r.at != 0 && !m.ownsName.Load()
@@ -58,7 +58,8 @@ func (m *Members) claimName(ctx context.Context, began time.Duration, met bool) 
 		}
 		return nil
 	case !announced:
-		// A member that knew the name at another address would have said so during the join.
+		// No conflict was reported in this round. A join exchanges whole member lists, so if one has succeeded, it
+		// would have revealed another node with this name.
 		if met {
 			m.ownsName.Store(true)
 		}
@@ -112,7 +113,8 @@ func (t *memberTable) lastRival() rival {
 	return t.rival
 }
 
-// NotifyConflict is called when two nodes use the same name. The first one keeps it until it is dead.
+// NotifyConflict is called by memberlist when a known name is announced at a second address. It counts the conflict
+// and, if the name is this node's, records that address for claimName.
 func (t *memberTable) NotifyConflict(_, other *memberlist.Node) {
 	t.conflicts.Add(1)
 	addr, ok := addrPort(other.Addr, other.Port)

@@ -34,7 +34,9 @@ const (
 	aloneWarnDelay    = 3 * time.Second        // time without other members before the first warning
 	aloneWarnInterval = time.Minute            // interval between further warnings
 	firstRejoinDelay  = 100 * time.Millisecond // short, because nodes often start together; doubles in each round
-	fullSyncPeriod    = 20 * time.Second       // how long after a change of members each round exchanges the full state
+	// fullSyncPeriod is how long after a membership change each join round also exchanges the whole member list with
+	// one live member.
+	fullSyncPeriod = 20 * time.Second
 )
 
 // Resolver resolves the names of seeds. [net.Resolver] implements it.
@@ -54,7 +56,8 @@ type joinStats struct {
 	aloneSince time.Duration // monotonic time since which all joins have failed; owned by the rejoin loop
 }
 
-// parseSeed splits a seed into a name and a port. For dnssrv the port comes from an SRV record.
+// parseSeed splits a seed into a host and a port. For a seed of the form dnssrv+name, srv is true and port is 0,
+// because the SRV records supply the ports.
 func parseSeed(seed string) (host string, port uint16, srv bool, err error) {
 	if name, ok := strings.CutPrefix(seed, "dnssrv+"); ok {
 		if name == "" || strings.Contains(name, ":") {
@@ -75,7 +78,7 @@ func parseSeed(seed string) (host string, port uint16, srv bool, err error) {
 	return host, port, false, nil
 }
 
-// addSeeds adds those seeds that are new. After an error it has added none.
+// addSeeds adds the seeds that m does not have yet. If it returns an error, it has added none.
 func (m *Members) addSeeds(seeds []string) error {
 	for _, seed := range seeds {
 		if _, _, _, err := parseSeed(seed); err != nil {
@@ -159,8 +162,7 @@ func (m *Members) joinRound(ctx context.Context) (met bool) {
 			return slices.Contains(targets, a) || slices.ContainsFunc(live, func(p peer) bool { return p.addr == a })
 		})
 	}
-	// sample picks at most maxJoinsPerRound addresses: the given number from the front, then a random choice of the
-	// rest.
+	// sample picks at most maxJoinsPerRound addresses. It always takes addrs[:first], and chooses the rest at random.
 	sample := func(addrs []netip.AddrPort, first int) []netip.AddrPort {
 		others := addrs[min(first, len(addrs)):]
 		rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
@@ -169,8 +171,8 @@ func (m *Members) joinRound(ctx context.Context) (met bool) {
 
 	// Choose the addresses to join, beginning with the seeds.
 	targets = append(targets, sample(absent(seeds), 0)...)
-	// Half of the picks are the most recently alive peers, so that partitioned nodes get their turn even if many others
-	// are gone for good.
+	// Add remembered peers. The list may be full of nodes that are gone for good, so half of the picks go to the peers
+	// that were alive most recently.
 	targets = append(targets, sample(absent(addresses(mergePeers(nil, m.remembered, left))), maxJoinsPerRound/2)...)
 	// Joining a suspected member tells it of the suspicion now, so it can refute it before the next probe.
 	targets = append(targets, sample(absent(addresses(suspect)), 0)...)
@@ -207,15 +209,16 @@ func (m *Members) joinRound(ctx context.Context) (met bool) {
 	wg.Wait()
 	m.firstRoundDone.Store(true)
 
-	// Failed joins are reported only while this node is alone, when the cause may be a wrong key. Otherwise the member
-	// list already shows which peers are down.
+	// If this node has another live member, do not report failed joins: the member list shows which peers are down.
+	// They matter only while it is alone, when the cause may be its own configuration, such as a wrong key.
 	if live, _, _ := m.peersByStatus(); len(live) > 1 {
 		m.troubles.Store(nil)
 		m.joins.aloneSince = 0
 		return len(targets) > len(failed)
 	}
 
-	// Publish the reasons for [Members.Trouble]. A node that this one has refused during the round comes first.
+	// Publish the reasons for [Members.Trouble]. If this node has itself refused to admit a node during the round, list
+	// that reason first.
 	reasons = slices.DeleteFunc(reasons, func(r health.Condition) bool { return r.Kind == nil })
 	if r := m.table.lastRefusal(); r.at >= began {
 		reasons = append(health.List{r.why}, reasons...)
@@ -308,7 +311,7 @@ func (m *Members) resolveHost(ctx context.Context, host string, port uint16) ([]
 	return all, nil
 }
 
-// peer is a node that this one knows or remembers, and joins again if it is not alive.
+// peer is the name and gossip address of a current or former member.
 type peer struct {
 	name string // empty if its line in the peers file has no name
 	addr netip.AddrPort

@@ -12,8 +12,9 @@ const (
 	sealedOverhead = 1 + 12 + 16
 )
 
-// Random nonces limit a key to 2^32 messages, which the broadcasts of a busy cluster would reach within months. So a
-// packet of broadcasts has a key of its own, derived from a random salt that follows the version byte.
+// With random nonces, an AES-GCM key can safely encrypt 2^32 messages, which the broadcasts of a busy cluster would
+// reach within months. So each packet that has only broadcasts is encrypted with a one-time key, derived from the
+// gossip key and a random salt. Such a packet begins with saltedVersion and the salt.
 const (
 	saltedVersion = 0x80
 	saltSize      = 16
@@ -26,7 +27,8 @@ func (r *keyring) seal(dst, plain, data []byte) []byte {
 	return primary.aead.Seal(append(dst, sealedVersion), nil, plain, data)
 }
 
-// sealSalted is like seal, and does not count towards the key's limit. Only recipients of broadcasts can open it.
+// sealSalted is like seal, but encrypts with a one-time key derived from the primary key, so the message does not count
+// towards that key's limit of 2^32. Releases without broadcasts cannot decrypt this format.
 func (r *keyring) sealSalted(plain, data []byte) []byte {
 	b := make([]byte, 1+saltSize, saltSize+sealedOverhead+len(plain))
 	b[0] = saltedVersion
@@ -34,14 +36,15 @@ func (r *keyring) sealSalted(plain, data []byte) []byte {
 	return r.all()[0].derive(b[1:]).aead.Seal(b, nil, plain, data)
 }
 
-// derive returns the key for the one packet that has this salt.
+// derive returns a one-time key, derived from s and a packet's salt by HKDF.
 func (s *gossipKey) derive(salt []byte) *gossipKey {
 	key, _ := hkdf.Key(sha256.New, s.key, salt, "revokd gossip packet", 32) // neither call fails for this size
 	derived, _ := newGossipKey(key)
 	return derived
 }
 
-// open decrypts b into a new slice. It returns nil if no key of the ring fits.
+// open decrypts b into a new slice, and authenticates it together with the additional data. It returns nil if no key of
+// the ring decrypts b.
 func (r *keyring) open(b, data []byte) []byte {
 	if len(b) <= sealedOverhead || b[0] != sealedVersion && b[0] != saltedVersion {
 		return nil

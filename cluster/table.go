@@ -22,12 +22,13 @@ const MaxMembers = 1024
 const (
 	// maxFormerMembers is the number of dead and departed members that stay in the list.
 	maxFormerMembers = 256
-	// maxSuspicion is longer than any suspicion timeout of memberlist. A suspect that is not dead by then was cleared
-	// by a message that the filter did not see.
+	// maxSuspicion is how long a member is listed as Suspect at most. memberlist declares a suspect dead sooner than
+	// this, so a member that is still alive by then must have refuted the suspicion unnoticed by this package.
 	maxSuspicion = 2 * time.Minute
 )
 
-// Status is this node's opinion of a member's liveness. No status closes a connection.
+// Status is this node's opinion of a member's liveness. It is informational: connections to a member stay open even if
+// it is Suspect or Dead.
 type Status uint8
 
 // The statuses of a member. The zero Status is invalid.
@@ -71,9 +72,9 @@ type memberState struct {
 	announcedLeave   bool   // a leave message was seen since the member last joined
 
 	suspectIncarnation uint32        // from the last suspect message
-	suspected          bool          // that message is not refuted; isSuspect also checks its age
+	suspected          bool          // the member has not refuted the last suspect message
 	suspectedAtMono    time.Duration // start of the suspicion on the monotonic clock, for its expiry
-	suspectedAtWall    time.Time     // the same on the wall clock, for Member.Since
+	suspectedAtWall    time.Time     // start of the suspicion on the wall clock, for Member.Since
 }
 
 // memberTable is the member list, and memberlist's delegate. memberlist calls the delegate methods while it holds its
@@ -86,7 +87,7 @@ type memberTable struct {
 	clock          clock.Clock
 	localMeta      atomic.Pointer[Meta]   // set before memberlist starts
 	localMetaBytes atomic.Pointer[[]byte] // the encoding of localMeta
-	changed        chan struct{}          // signals a change to the notifier; capacity 1
+	changed        chan struct{}          // wakes Members.notifyLoop after a change; capacity 1
 	peersChanged   chan struct{}          // signals a change to the rejoin loop, which saves the members' addresses
 
 	conflicts, refused atomic.Uint64 // for Stats.Conflicts and Stats.RefusedMembers
@@ -159,8 +160,9 @@ var (
 	errFull         = fmt.Errorf("there are %d members already", MaxMembers)
 )
 
-// NotifyAlive decides whether to admit a node, whichever member announced it. memberlist's merge delegate is not
-// enough: it sees only joins, and only after this node has sent its state.
+// NotifyAlive is called by memberlist for each announcement of a live node. An error keeps that node out. The check is
+// made here because memberlist's other hook, MergeDelegate, is called only for joins, and only after this node has sent
+// its member list.
 func (t *memberTable) NotifyAlive(n *memberlist.Node) error {
 	err := t.admit(n)
 	if err != nil {
@@ -249,8 +251,8 @@ func (t *memberTable) NotifyLeave(n *memberlist.Node) {
 		return
 	}
 
-	// memberlist does not say which of the two happened. The member has left if it announced that, and has not
-	// announced a higher incarnation since.
+	// memberlist does not say whether the member died or left. It has left if it sent a leave message, and no newer
+	// alive message (one with a higher incarnation number) has followed.
 	e.Status = Dead
 	e.Since = t.clock.Now()
 	e.suspected = false
@@ -305,7 +307,8 @@ func (t *memberTable) evictFormerMember() {
 	delete(t.members, oldest.Name)
 }
 
-// sawAlive records an alive message. One with a higher incarnation than a suspicion refutes that suspicion.
+// sawAlive records an alive message. If the member is suspected, and the message has a higher incarnation number than
+// the suspect message, the suspicion is cleared.
 func (t *memberTable) sawAlive(name string, incarnation uint32) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -356,7 +359,8 @@ func (t *memberTable) sawLeft(name string, incarnation uint32) {
 	}
 }
 
-// list returns a copy of the members, sorted by name. Only here does a suspicion become the status Suspect.
+// list returns a copy of the members, sorted by name. A suspected member is stored as Alive, but is returned with the
+// status Suspect.
 func (t *memberTable) list() []Member {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -375,7 +379,7 @@ func (t *memberTable) list() []Member {
 	return list
 }
 
-// local returns this node as it would be announced now.
+// local returns this node's own entry, with its latest metadata even if that has not been gossiped yet.
 func (t *memberTable) local() Member {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -16,13 +16,13 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// maxStreams limits concurrent inbound streams. A stream beyond it is closed, and its node retries in the next join
-// round. memberlist's own limit of 128 counts only streams that have already sent their message type.
+// maxStreams limits concurrent inbound TCP streams. Excess streams are closed, and their senders retry in the next join
+// round. memberlist's own limit of 128 is not enough, because it ignores streams that have sent nothing yet.
 const maxStreams = 96
 
 // Sizes of a packet, in bytes.
 const (
-	mtu       = 1280   // the least that IPv6 allows, and common in tunnels, which may drop fragments
+	mtu       = 1280   // the minimum MTU of IPv6; larger packets may be fragmented, and tunnels may drop fragments
 	ipHeaders = 40 + 8 // IPv6 and UDP
 )
 
@@ -90,7 +90,8 @@ func newTransport(
 	return w
 }
 
-// overhead returns the number of bytes that a packet has on the network beyond memberlist's UDPBufferSize.
+// overhead returns the most bytes that are added to a packet after memberlist has built it: the IP and UDP headers, the
+// label and the encryption.
 func (w *transport) overhead() int {
 	n := 0
 	if w.label != "" {
@@ -338,7 +339,7 @@ func (s *stream) readMessage() ([]byte, error) {
 	from := bufio.NewReader(s.Conn)
 	first, err := from.Peek(1)
 	if s.dialed && errors.Is(err, os.ErrDeadlineExceeded) {
-		return nil, err // not io.EOF, which is how a peer refuses a key
+		return nil, err // keep the timeout: io.EOF would be reported to the operator as a wrong key
 	}
 	if err == nil && s.dialed && (first[0] == 'H' || first[0] == 0x15) { // the answer is HTTP or a TLS alert
 		return nil, errNotGossip
@@ -348,7 +349,7 @@ func (s *stream) readMessage() ([]byte, error) {
 		return nil, io.EOF // memberlist does not log io.EOF, and the probe is not counted as a refusal
 	}
 
-	// The side that dialed begins with the label: see Write.
+	// An inbound stream must begin with this cluster's label header, which Write describes.
 	if !s.dialed && s.transport.label != "" {
 		header := make([]byte, 2+len(s.transport.label))
 		if n, err := io.ReadFull(from, header); err != nil {

@@ -22,14 +22,14 @@ type Batch struct {
 	taken    bool            // the batch was queued
 	deferred bool            // queued by AppendLater, so it starts no commit
 	done     func(error)     // called once with the result
-	control  *controlRequest // nil in a caller's batch
+	control  *controlRequest // set only in batches that the journal submits itself
 }
 
 // Put adds a change of the metadata. A nil value deletes the key.
 func (b *Batch) Put(key string, value []byte) { b.Meta = append(b.Meta, Meta{key, value}) }
 
-// Taken reports whether Append has queued the batch. Only then is Config.Committed called for it, possibly after Append
-// has returned because its context ended.
+// Taken reports whether the batch was queued, and so whether Config.Committed is called for it. If Append returned
+// early because its context was canceled, that call may still be to come.
 func (b *Batch) Taken() bool { return b.taken }
 
 // controlRequest is the content of a batch that the journal submits itself, to change its files.
@@ -92,7 +92,8 @@ func (j *Journal) Append(ctx context.Context, b *Batch) error {
 	}
 }
 
-// Overdue returns a channel that is closed as soon as the disk hangs, so that a caller can stop waiting.
+// Overdue returns a channel that is closed when a disk operation has hung for five seconds, so that a caller can stop
+// waiting for its batch.
 func (j *Journal) Overdue() <-chan struct{} { return j.stall.Overdue() }
 
 // AppendAsync queues a batch and returns. If it returns nil, it later calls done once, with the result that Append
@@ -121,6 +122,7 @@ func (j *Journal) wakeCommitter() {
 	}
 }
 
+// submit validates and queues b. If later is set, b does not trigger a commit.
 func (j *Journal) submit(b *Batch, done func(error), later bool) error {
 	if err := b.validate(j.cfg.RecordSize); err != nil {
 		return err
@@ -131,9 +133,9 @@ func (j *Journal) submit(b *Batch, done func(error), later bool) error {
 	return j.enqueue(b)
 }
 
-// commitControl commits c in a batch that is exempt from the queue's limits. It takes no context, because the caller
-// must learn whether the files that it has prepared were committed. Run must have started; Run gives every queued batch
-// a result before it returns, so the wait always ends.
+// commitControl queues c, even if the queue is full, and waits for its commit. It cannot be canceled, because the
+// caller must learn whether to keep or remove the files that it has prepared. Run must have started. Run finishes every
+// queued batch before it returns, so this never waits for a stopped journal.
 func (j *Journal) commitControl(c *controlRequest) error {
 	done := make(chan error, 1)
 	if err := j.enqueue(&Batch{control: c, size: len(c.manifest), done: func(err error) { done <- err }}); err != nil {

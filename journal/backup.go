@@ -96,9 +96,9 @@ func (j *Journal) snapshot() (*Reading, error) {
 	j.mu.Unlock()
 
 	if !writing {
-		// There is no active segment, because the disk refuses writes. Some acknowledged records are waiting to be
-		// copied into the next segment's head frame. Until then they exist only past the valid length of the newest
-		// sealed segment, or in a later, abandoned one, so read those files to their end.
+		// There is no active segment, because the disk refuses writes. The last acknowledged records may then lie
+		// outside the files and lengths listed above, until they can be copied to a new segment (see
+		// committer.closeSegment). To include them, read the newest closed segment and all later ones to their ends.
 		l, err := j.dir.list()
 		if err != nil {
 			return nil, diskError("list the directory", err)
@@ -120,8 +120,8 @@ func (j *Journal) snapshot() (*Reading, error) {
 	return r, nil
 }
 
-// realDamage returns the damage that r has found, without false alarms from files that Expire has dropped and truncated
-// while r was reading them.
+// realDamage returns the damage that r has found, minus false alarms. On a full disk, Expire truncates obsolete files,
+// which looks like damage if r was still reading them.
 func (j *Journal) realDamage(r *Reading) []Damage {
 	if len(r.damage) == 0 {
 		return nil
@@ -149,7 +149,7 @@ type backupWriter struct {
 	w       io.Writer
 	format  format
 	builder frameBuilder
-	id      uint64     // random; stands in each frame in place of a segment number
+	id      uint64     // random id of the backup, written in each frame's field for the segment number
 	info    BackupInfo // describes what has been written so far
 	frames  uint64     // number of frames written
 	pending []byte     // records that do not fill a frame yet
@@ -393,7 +393,8 @@ func restore(ctx context.Context, cfg RestoreConfig, from io.Reader) (info Backu
 		return info, err
 	}
 
-	// Begin sets w and lock once it has accepted the backup. After a later error, remove what was written.
+	// The Begin callback below sets w and lock once it has accepted the backup. If the restore fails after that, remove
+	// what was written.
 	var w *bulkWriter
 	var lock io.Closer
 	defer func() {

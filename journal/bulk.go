@@ -3,7 +3,7 @@ package journal
 import "errors"
 
 const (
-	bulkFrameBytes   = 256 << 10 // bytes of records in a frame; one damaged byte loses the whole frame
+	bulkFrameBytes   = 256 << 10 // bytes of records per frame; limited, because one damaged byte loses a whole frame
 	bulkSegmentBytes = 64 << 20  // bytes after which a segment is closed
 )
 
@@ -13,12 +13,12 @@ type bulkWriter struct {
 	dir          directory
 	format       format
 	meta         metadata
-	suffix       string // appended to the file names until the segments take effect
+	suffix       string // appended to the file names if the caller renames them into place later
 	nextSeq      uint64 // number of the next segment
 	segmentBytes int64  // bulkSegmentBytes, or less in tests
 
 	builder frameBuilder
-	link    segmentLink // the link for the next segment's head frame
+	link    segmentLink // number and length of the previous segment, for the next segment's head frame
 	file    File        // the open segment, or nil
 	end     int64       // bytes written to file
 	created []uint64    // numbers of the segments created so far, ascending

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// While the disk is full, the journal keeps trying to begin a new segment: when a batch arrives, but at most once per
-// minRetryInterval, and also once per idleRetryInterval on a timer.
+// While the disk is full, the journal keeps trying to begin a new segment. Arriving batches trigger an attempt at most
+// once per minRetryInterval. A timer triggers one every idleRetryInterval.
 const (
 	minRetryInterval  = 100 * time.Millisecond
 	idleRetryInterval = time.Second
@@ -63,13 +63,14 @@ type committer struct {
 	reserveEnd int64 // offset at which the preallocated space of file ends
 	empty      bool  // file has no commit after its head
 
-	// headLink and headRecords are the link and the repeated records in the active segment's head frame. While there is
-	// no active segment, they are what the next segment's head frame will hold.
+	// A segment's first frame, its head, says how much of the previous segment is valid (headLink), and repeats the
+	// records that lie past that point (headRecords). These fields describe the active segment's head or, if there is
+	// no active segment, the head to write next.
 	headLink    segmentLink
-	headRecords []byte // records that lie past the previous segment's valid length
+	headRecords []byte
 	lastBlock   lastBlock
 
-	obsoleteSegment string    // name of an abandoned segment to remove once the next head is durable
+	obsoleteSegment string    // name of an abandoned segment, to be removed once its replacement is durable
 	lastFailedAt    time.Time // time of the last failed attempt to begin a segment
 	rotateRequested bool      // Expire or Squeeze has asked for a new segment
 }
@@ -87,7 +88,7 @@ type blockFrame struct {
 	recordBytes int // bytes of records
 }
 
-// add notes a durable frame, and forgets the frames that end before the new last block.
+// add records a frame that was just fsynced, and forgets the frames that no longer reach into the file's last block.
 func (l *lastBlock) add(offset int64, size int, records []byte) {
 	end := offset + int64(size)
 	n, bytes := 0, 0
@@ -172,8 +173,9 @@ func (j *Journal) Run(ctx context.Context) error {
 	return nil
 }
 
-// commit writes a prefix of group as one frame, and returns the number of batches that now have a result. Only the
-// disk operations run under the stall detector: slow callbacks must not be mistaken for a disk that hangs.
+// commit writes the first batches of group, usually all, as one frame. It returns how many batches it has finished,
+// successfully or not. Only the disk operations run under j.stall, which detects a hanging disk, so that slow callbacks
+// raise no false alarm.
 func (c *committer) commit(group []*Batch) int {
 	j := c.j
 	var err error
@@ -361,14 +363,14 @@ func (c *committer) handleWriteError(err error) error {
 	return err
 }
 
-// closeSegment closes the active segment. If failed is set, the frames that share a disk block with the failed write
-// may be damaged, so their records are copied into the next segment's head frame. This may make the whole segment
-// obsolete.
+// closeSegment closes the active segment. failed says that its last write or fsync has failed. That may have damaged
+// earlier frames in the same disk block, so their records are kept for the next segment's head frame. If no commit
+// remains valid, the segment is marked for removal.
 func (c *committer) closeSegment(failed bool) {
 	c.closeFile()
 	j := c.j
 
-	// Find how much of the segment stays valid. If no commit does, the whole segment is dropped.
+	// Find the length up to which the segment stays valid. If that part holds no commit, drop the whole segment.
 	end := j.active.end
 	dropAll := c.empty
 	if failed && len(c.lastBlock.frames) > 0 {
@@ -380,10 +382,10 @@ func (c *committer) closeSegment(failed bool) {
 	defer j.mu.Unlock()
 	switch {
 	case dropAll && c.empty:
-		c.obsoleteSegment = j.active.name() // the segment has only a head, which the next head repeats
+		c.obsoleteSegment = j.active.name() // it has only a head frame, whose content the next segment repeats
 	case dropAll:
 		c.obsoleteSegment = j.active.name()
-		c.headRecords = slices.Clone(c.lastBlock.records) // includes the records of the head
+		c.headRecords = slices.Clone(c.lastBlock.records) // these include the records of the dropped head frame
 	default:
 		c.headLink = segmentLink{j.active.seq, end}
 		c.headRecords = nil
@@ -430,9 +432,9 @@ func (c *committer) retryBeginSegment() {
 }
 
 // beginSegment starts a new segment: it writes the head frame to a temporary file, fsyncs it, renames it, and fsyncs
-// the directory. So a segment under its final name has a complete head unless it is damaged. No commit is written until
-// begin has succeeded. After a transient error, such as a full disk, begin can be retried, because recovery is not
-// affected by the files that it leaves behind. Any other failure is permanent.
+// the directory. So a crash never leaves a segment with a partial head under its final name. If beginSegment fails, the
+// journal refuses writes. After a transient error, such as a full disk, it may be called again. Any other failure lasts
+// until the journal is reopened.
 func (c *committer) beginSegment() error {
 	j := c.j
 	seq := j.newID()
@@ -476,7 +478,7 @@ func (c *committer) beginSegment() error {
 		return err
 	}
 
-	// The segment is durable. Make it the active one, which also ends a transient failure.
+	// The segment is durable. Make it the active one, and accept writes again if they were refused.
 	c.file = file
 	c.headEnd = int64(len(c.builder.buf))
 	c.reserveEnd = 0
@@ -537,8 +539,8 @@ func (c *committer) countFailure(err error) {
 	c.j.stats.lastError = err
 }
 
-// writeEndFrame closes the active segment with an end frame. That frame proves that everything before it was fsynced,
-// so that damage there is not mistaken for a torn tail.
+// writeEndFrame closes the active segment with an end frame, which marks a clean shutdown. Without it, the next Open
+// would take damage in the last commit for a write that a crash has interrupted, and discard that commit.
 func (c *committer) writeEndFrame() {
 	if c.file == nil || c.empty {
 		return // no commit follows the head frame, so an end frame would prove nothing

@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// Squeeze is a full compaction: it rewrites all records and drops those that have expired or that Config.Live rejects.
-// Expire asks Live about most records only once, so a record that is replaced after that stays until its deadline. Call
-// Squeeze when many records have been replaced. Its concurrency and errors are those of [Journal.Expire].
+// Squeeze is a full compaction: it rewrites all records, and drops those that have expired or that Config.Live rejects.
+// Call it when many records have been superseded. Expire usually keeps those until their deadlines, because it calls
+// Live only when it copies a record. Concurrency and errors are as for [Journal.Expire].
 func (j *Journal) Squeeze(ctx context.Context, now int64) error {
 	return j.runMaintenance(ctx, now, j.removeExpiredFiles, j.rewriteAll, j.partitionAll)
 }
@@ -23,10 +23,10 @@ func (j *Journal) rewriteAll(ctx context.Context, now int64) error {
 	return nil
 }
 
-// partitionAll closes the active segment, and sorts it and all before it into expiry files.
+// partitionAll closes the active segment, and moves the live records of all segments into expiry files.
 func (j *Journal) partitionAll(ctx context.Context, now int64) error {
-	// The first commit returns before the new segment is begun. The second, empty one queues behind it, and so returns
-	// only when the old segment is closed.
+	// A request to rotate is answered before the rotation happens. So follow it with an empty request, which is
+	// answered only after the old segment has been closed.
 	for _, c := range []*controlRequest{{rotate: true}, {}} {
 		if err := j.commitControl(c); err != nil {
 			return err
@@ -37,7 +37,7 @@ func (j *Journal) partitionAll(ctx context.Context, now int64) error {
 	left := slices.Clone(j.sealed)
 	j.mu.Unlock()
 
-	// Sort the segments in groups of up to partitionBytes, to bound the memory.
+	// partitionSegments holds all records in memory, so pass it at most partitionBytes of segments at a time.
 	for len(left) > 0 {
 		n := 1
 		size := left[0].end

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	expiryFrameBytes = 64 << 10 // bytes of records in a frame of exp/; one damaged byte loses the whole frame
-	partitionBytes   = 64 << 20 // bytes of segments that are sorted in memory together
+	expiryFrameBytes = 64 << 10 // bytes of records per frame; limited, because one damaged byte loses a whole frame
+	partitionBytes   = 64 << 20 // most bytes of segments that are moved to expiry files in one step
 	minCompactBytes  = 64 << 10 // bytes below which a bucket is not worth rewriting to drop its expired records
 	maxBucketFiles   = 4        // a bucket with more files is rewritten into one
 	histogramSlots   = 64       // bins in an expiry file's histogram of deadlines
@@ -121,14 +121,15 @@ func (j *Journal) partitionDueSegments(ctx context.Context, now int64) error {
 }
 
 // dueSegments returns the oldest closed segments whose records should move to expiry files now, up to partitionBytes. A
-// segment waits for SealAge, so that short-lived records expire instead of being copied. To keep disk usage
-// proportional to the live records, it does not wait if the closed segments are larger than both all expiry files and
-// 4*SegmentBytes.
+// segment is normally due after Config.SealAge, so that short-lived records expire without being copied. To bound disk
+// usage, it is due earlier if the closed segments together exceed both 4*SegmentBytes and the total size of the expiry
+// files.
 func (j *Journal) dueSegments(now int64) []segment {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 
-	// Add up the sizes. A segment's age counts from the first call that sees it, and restarts if the clock goes back.
+	// Add up the sizes of the segments and of the expiry files. Also note when each segment was first seen, because its
+	// age counts from then. If the clock has gone back, the age restarts.
 	var waiting, live int64
 	for i := range j.sealed {
 		s := &j.sealed[i]
@@ -188,7 +189,8 @@ func (j *Journal) partitionSegments(ctx context.Context, group []segment, now in
 		}
 	}
 
-	// Append them to a file of each bucket. None of this takes effect before the change is committed.
+	// Append each bucket's records to one of its expiry files. The new bytes become valid only when commitChange
+	// records the new lengths in the manifest.
 	keys := make([]bucket, 0, len(buckets))
 	for b := range buckets {
 		keys = append(keys, b)
@@ -219,8 +221,8 @@ func (j *Journal) partitionSegments(ctx context.Context, group []segment, now in
 }
 
 // compact rewrites the files of a bucket (a range of deadlines) if most of its records have expired, if it has many
-// files, or if a failed write may have damaged one. A rewrite of the first kind drops more records than it copies, so
-// its amortized cost is at most one extra write per record.
+// files, or if a failed write may have damaged one. Waiting until most records have expired means that a rewrite drops
+// more than it copies, which bounds the amortized cost at one extra write per record.
 func (j *Journal) compact(ctx context.Context, now int64) error {
 	for b, files := range j.filesByBucket() {
 		if err := ctx.Err(); err != nil {
@@ -359,8 +361,8 @@ func (j *Journal) rewriteBucket(ctx context.Context, b bucket, files []*expiryFi
 	return nil
 }
 
-// rotateOldSegment closes the active segment once it is four times as old as SealAge, so that the expired records of a
-// quiet journal are removed too.
+// rotateOldSegment closes the active segment once it is four times as old as Config.SealAge. Expire works only on
+// closed segments, so a journal with too few writes to fill a segment would otherwise keep its expired records.
 func (j *Journal) rotateOldSegment(_ context.Context, now int64) error {
 	j.mu.Lock()
 	s := &j.active
@@ -375,7 +377,8 @@ func (j *Journal) rotateOldSegment(_ context.Context, now int64) error {
 	return j.commitControl(&controlRequest{rotate: true})
 }
 
-// readRecords passes the records of a source to fn. It fails on damage, because unreadable records must not be dropped.
+// readRecords passes each record of the file s to fn, and uses *buf as its read buffer. Damage is an error, because
+// callers may delete the file afterwards, which would silently lose the unreadable records.
 func (j *Journal) readRecords(s sourceFile, buf *[]byte, fn func(record []byte) error) error {
 	damage, err := j.dir.read(s, j.cfg.RecordSize, buf, func(_ int64, f frame) error {
 		for r := f.records; len(r) > 0; r = r[j.cfg.RecordSize:] {
@@ -402,8 +405,8 @@ type expiryWriter struct {
 	builder frameBuilder
 }
 
-// openForAppend returns a writer that appends to a file of the bucket after its valid length, or to a new file if no
-// existing one may be written.
+// openForAppend returns a writer that appends to an expiry file of bucket b. It creates a new file if the bucket has no
+// writable one.
 func (j *Journal) openForAppend(c *fileSetChange, b bucket) (*expiryWriter, error) {
 	for _, f := range c.files {
 		if f.bucket != b || f.readOnly {
@@ -417,7 +420,7 @@ func (j *Journal) openForAppend(c *fileSetChange, b bucket) (*expiryWriter, erro
 		w := &expiryWriter{j: j, change: c, target: f, file: file, entry: f.manifestEntry}
 		w.builder.recordSize = j.cfg.RecordSize
 
-		// An interrupted step may have left data after the valid length.
+		// An earlier Expire may have appended data that it never committed. Cut that off.
 		size, err := file.Size()
 		if err == nil && size > f.length {
 			err = file.Truncate(f.length)
@@ -466,8 +469,8 @@ func (w *expiryWriter) add(records []byte) error {
 	return nil
 }
 
-// close makes the file durable and adds its new description to the change. After an error the file is not written
-// again.
+// close fsyncs and closes the file, and records its new manifest entry in w.change. err is the result of the preceding
+// writes. If they or the fsync have failed, close returns that error and marks the file as read-only.
 func (w *expiryWriter) close(err error) error {
 	if err == nil {
 		err = w.j.committer.sync(w.file)
@@ -493,8 +496,8 @@ func (w *expiryWriter) close(err error) error {
 	return nil
 }
 
-// rollBack rolls back a change that was certainly not committed. It removes new files and truncates those that have
-// grown.
+// rollBack undoes the preparation of c: it removes the new files, and truncates those that have grown. The caller must
+// be sure that the manifest of c can never take effect.
 func (j *Journal) rollBack(c *fileSetChange) {
 	for _, f := range c.created {
 		j.removeFiles([]string{f.path()})
@@ -562,7 +565,8 @@ func (j *Journal) commitChange(c *fileSetChange) error {
 	case j.Err() == nil:
 		j.rollBack(c) // the journal has moved on to a new segment, so the failed commit is never replayed
 	default:
-		// The failed commit may still be on disk for the next Open, so the files that it lists must not change.
+		// The commit has failed, but may have reached the disk, and the next Open would then use its manifest. So keep
+		// the files that this manifest lists, and never write to them again.
 		for f := range c.written {
 			f.readOnly = true
 		}
@@ -570,7 +574,7 @@ func (j *Journal) commitChange(c *fileSetChange) error {
 	return err
 }
 
-// dropSegments forgets the segments numbered dropThrough and below. j.mu must be held.
+// dropSegments removes the segments numbered upTo and below from j.sealed. It deletes no file. j.mu must be held.
 func (j *Journal) dropSegments(upTo uint64) {
 	j.sealed = slices.DeleteFunc(j.sealed, func(s segment) bool { return s.seq <= upTo })
 	j.firstSegment = max(j.firstSegment, upTo+1)
@@ -594,7 +598,8 @@ func (j *Journal) replaceWithTombstones(c *fileSetChange) error {
 		}
 	}
 
-	// The renames must be durable before the files are truncated. An empty file under its old name would be damage.
+	// The renames must be durable before the files are truncated. Otherwise a crash could leave an empty file under its
+	// old name, which Open would report as damage.
 	for _, name := range names {
 		if err := j.dir.fs.Rename(j.dir.path(name), j.dir.path(name+tombstoneSuffix)); err != nil && !notExist(err) {
 			return diskError("free space", err)

@@ -22,20 +22,20 @@ type frameType uint8
 
 // The types of frames. Numbers are never reused.
 const (
-	frameHead    frameType = 1 // first in a segment: its predecessor and all metadata
+	frameHead    frameType = 1 // first in a segment; holds a link to the previous segment, and all metadata
 	frameData    frameType = 2 // one commit
 	frameEnd     frameType = 3 // last in a segment after a clean shutdown
-	frameExpiry  frameType = 4 // in a file of exp/
+	frameExpiry  frameType = 4 // records in an expiry file
 	frameBackup  frameType = 5 // first in a backup
 	frameTrailer frameType = 6 // last in a backup
 )
 
 // Metadata keys that are reserved for the journal begin with a zero byte.
 const (
-	keyFormat   = "\x00format" // in heads: the content of FORMAT
-	keyPrev     = "\x00prev"   // in heads: number and valid length of the previous segment
+	keyFormat   = "\x00format" // in head frames: a copy of the values in the FORMAT file
+	keyPrev     = "\x00prev"   // in head frames: number and valid length of the previous segment
 	keyManifest = "\x00files"  // the manifest: the valid files of exp/, with their lengths
-	keyTotal    = "\x00total"  // in trailers: number of records and frames in the backup
+	keyTotal    = "\x00total"  // in a backup's last frame: the numbers of records and frames
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

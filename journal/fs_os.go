@@ -63,7 +63,9 @@ func (osFS) SyncDir(name string) error {
 func (osFS) Lock(name string, create bool) (Lock, error) {
 	flag := os.O_RDONLY
 	if create {
-		flag = os.O_RDWR | os.O_CREATE | os.O_EXCL // O_EXCL, because Inherit may change the owner only of a new file
+		// A new lock file, but not an existing one, gets its owner from atomicfile.Inherit. O_EXCL tells the two cases
+		// apart.
+		flag = os.O_RDWR | os.O_CREATE | os.O_EXCL
 	}
 	f, err := os.OpenFile(name, flag, 0o600)
 	if errors.Is(err, fs.ErrExist) {
@@ -117,8 +119,9 @@ func (f osFile) Sync() error {
 	return fdatasync(f.File)
 }
 
-// hangIfInjected blocks while package faults injects this fault. It blocks only for segments. If the audit log hung
-// too, a test could not tell whether a request waits for the journal or only for the audit log.
+// hangIfInjected simulates a hanging disk for tests: it blocks while package faults injects the given fault. The node's
+// audit log uses this file system too, so only segment files hang. Otherwise a test could not tell which of the two a
+// request waits for.
 func (f osFile) hangIfInjected(fault string) {
 	for faults.Value("disk") == fault && filepath.Base(filepath.Dir(f.Name())) == walDir {
 		time.Sleep(time.Millisecond)

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// flock locks a byte far beyond the end of the file. Locks are mandatory on Windows, so one at the start would fail
-// programs that copy the directory.
+// flock takes an exclusive lock on one byte far beyond the end of the file. On Windows other programs cannot read a
+// locked range, so locking the first byte would break programs that copy the directory.
 func flock(f *os.File) error {
 	const flags = windows.LOCKFILE_EXCLUSIVE_LOCK | windows.LOCKFILE_FAIL_IMMEDIATELY
 	err := windows.LockFileEx(windows.Handle(f.Fd()), flags, 0, 1, 0, &windows.Overlapped{OffsetHigh: 1})

@@ -18,11 +18,11 @@ type diskState struct {
 
 	durableEnd      segmentLink // how far the log is known to be durable; the next segment's head frame links here
 	unsyncedRecords []byte      // records of the last frame, which may never have been fsynced
-	tornTail        gap         // torn tail of the last segment
+	tornTail        gap         // what an interrupted write has left after the last valid frame
 	headOnly        bool        // the last segment has only a head frame, so the next segment replaces it
 }
 
-// segment is a file of wal/.
+// segment is one file of the write-ahead log, in the directory wal/.
 type segment struct {
 	seq       uint64
 	end       int64 // length of the valid part
@@ -113,7 +113,8 @@ func (m *diskState) readLastSegment(d directory) error {
 		return nil
 	})
 
-	// A crash explains only a readable gap at the very end, after a valid head and without an end frame before it.
+	// A crash can leave invalid bytes only at the very end of the segment. Anything else is damage: a read error, a gap
+	// between frames, a missing head frame, or bytes after the end frame.
 	var tail gap
 	for _, g := range gaps {
 		if g.err != nil || !g.atEnd {
@@ -134,7 +135,7 @@ func (m *diskState) readLastSegment(d directory) error {
 	m.meta = meta
 	m.tornTail = sc.withoutReserve(tail)
 	switch last.typ {
-	case frameHead: // an empty segment: the next head replaces it
+	case frameHead: // the segment has no commit, so the next segment replaces it and takes over its link
 		m.durableEnd = link
 		m.unsyncedRecords = last.records
 		m.headOnly = true

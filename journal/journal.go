@@ -33,8 +33,10 @@ type Config struct {
 	FS     FS // nil: the operating system's
 	Logger hclog.Logger
 
-	RecordSize int    // size of a record; required, at most 64 KiB
-	KeyID      uint64 // identifies the caller's key; Open refuses a directory that was created with another id
+	RecordSize int // size of a record; required, at most 64 KiB
+	// KeyID identifies the secret key, if any, with which the caller has made the records. The journal only stores the
+	// id, and Open refuses a directory that was created with another one.
+	KeyID uint64
 
 	// Deadline returns the last Unix second for which a record must be kept. It may be called concurrently, and must be
 	// deterministic. Nil: records stay for ever.
@@ -51,11 +53,11 @@ type Config struct {
 	Committed func(*Batch, error)
 
 	SegmentBytes int64         // size at which a segment is closed; default 64 MiB
-	SealAge      time.Duration // how long Expire leaves a closed segment alone; default 15 minutes
+	SealAge      time.Duration // age at which Expire moves a closed segment to expiry files; default 15 minutes
 	QueueBatches int           // largest number of waiting batches; default 16384
 	QueueBytes   int           // largest size of waiting batches; default 64 MiB
 
-	reserveBytes int64 // overrides reserveBytes, for tests with small segments
+	reserveBytes int64 // overrides how many bytes are preallocated at once, for tests with small segments
 }
 
 // validate checks c and fills in the defaults.
@@ -118,10 +120,10 @@ type Journal struct {
 	// maintenanceMu is held by Expire, by Backup while it opens the files, and by Close. It is locked before mu.
 	maintenanceMu sync.Mutex
 	firstSegment  uint64   // segments below this number are obsolete; guarded by maintenanceMu
-	tombstones    []string // empty files to remove after the next commit of a manifest; guarded by maintenanceMu
+	tombstones    []string // files emptied by replaceWithTombstones, still to be removed; guarded by maintenanceMu
 
-	// mu guards the fields below. The committer reads active and failedPermanently without it, and Expire reads files,
-	// because no other goroutine changes them at the same time.
+	// mu guards the fields below. A goroutine that is the only writer of a field may read it without mu: the committer
+	// does so for active and failedPermanently, and Expire for files.
 	mu          sync.Mutex
 	diskState   *diskState    // the state that Open has found on disk; nil once Replay has begun
 	replayed    bool          // Replay has succeeded
@@ -137,12 +139,12 @@ type Journal struct {
 	pendingBatches int      // batches in the queue and in the current commit
 
 	meta   metadata      // the committed metadata, including the manifest
-	sealed []segment     // closed segments that are not sorted into expiry files yet, oldest first
+	sealed []segment     // closed segments whose records have not moved to expiry files yet, oldest first
 	active segment       // the segment that is being written; its seq is 0 if there is none
 	files  []*expiryFile // the valid expiry files
 
 	failure           error  // why writes are refused at the moment, or nil
-	tornBytes         int64  // bytes of the torn tail that Replay has discarded: see Stats.Cut
+	tornBytes         int64  // bytes of an incomplete last commit that Replay has discarded
 	failedPermanently bool   // failure is permanent, until the journal is reopened
 	lastID            uint64 // the highest number given to a segment or an expiry file so far
 	stats             counters
@@ -226,8 +228,9 @@ func (j *Journal) open() (err error) {
 	return nil
 }
 
-// create writes the first segment and then FORMAT, which marks the directory as a journal. An interrupted create leaves
-// at most one segment without commits, which is removed. Any other data means that a journal has lost its FORMAT file.
+// create initializes a directory that has no FORMAT file. It writes the first segment and then FORMAT, which marks the
+// directory as a journal. An interrupted earlier call may have left one segment without commits, which is replaced. Any
+// other data belongs to a journal that has lost its FORMAT file, and is reported as damage.
 func (j *Journal) create(f format) error {
 	l, err := j.dir.list()
 	if err != nil {
@@ -328,9 +331,9 @@ func (j *Journal) Keys(prefix string) []string {
 // isReservedKey reports whether a metadata key is reserved for the journal itself.
 func isReservedKey(key string) bool { return strings.HasPrefix(key, "\x00") }
 
-// Err returns the reason why writes are refused at the moment, or nil. If the error matches [ErrFull], it disappears
-// when space returns. If it matches [ErrDisk], it stays until the journal is opened again, unless the cause is a lack
-// of memory or of open files, or a commit that has hung for five seconds and then ends.
+// Err returns the reason why writes are refused at the moment, or nil. A temporary error clears when its cause ends: a
+// full disk ([ErrFull]), a lack of memory or file descriptors, or a commit that hangs for over five seconds. Any other
+// [ErrDisk] stays until the journal is opened again.
 func (j *Journal) Err() error {
 	if j.stall.Stalled() {
 		return errStalled
@@ -411,8 +414,8 @@ func (j *Journal) Replay(
 	return stats, j.finishRecovery(m)
 }
 
-// finishRecovery takes over the replayed files, begins a new segment, and removes obsolete files. Existing files are
-// never written again, except that files of exp/ grow after their valid length.
+// finishRecovery prepares a replayed journal for writing: it records the files of m in j, begins a new segment, and
+// removes obsolete files. Segments of earlier runs are never written again.
 func (j *Journal) finishRecovery(m *diskState) error {
 	sealed := slices.Clone(m.segments)
 	last := &sealed[len(sealed)-1]
@@ -427,7 +430,8 @@ func (j *Journal) finishRecovery(m *diskState) error {
 		files[i] = &expiryFile{manifestEntry: f}
 	}
 
-	// The new manifest leaves out the expired files that were replaced by tombstones while the disk was full.
+	// Rebuild the manifest from the files that were found. The stored one may still list files that were dropped while
+	// the disk was full: see replaceWithTombstones.
 	manifest := manifest{firstSegment: m.segments[0].seq, files: m.files}
 	j.mu.Lock()
 	j.sealed = sealed
@@ -444,8 +448,9 @@ func (j *Journal) finishRecovery(m *diskState) error {
 		}
 	}
 
-	// The previous process may not have fsynced its last commit. The new segment's head frame repeats that commit, but
-	// cannot be written on a full disk, so fsync the old segment too. (That is futile if an earlier fsync has failed.)
+	// The previous process may not have fsynced its last commit, which has now been replayed and so must not be lost.
+	// The new segment will hold a copy of it, but cannot be created on a full disk, so fsync the old segment too. The
+	// copy is still needed, because an fsync cannot save data whose earlier fsync has failed.
 	if err := j.committer.syncFile(m.segments[len(m.segments)-1].name()); err != nil {
 		return diskError("fsync the last segment", err)
 	}

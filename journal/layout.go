@@ -43,7 +43,7 @@ func newIncarnation() (i Incarnation) {
 	return i
 }
 
-// format is the content of FORMAT.
+// format is the content of the FORMAT file, which marks a directory as a journal.
 type format struct {
 	recordSize  int
 	keyID       uint64
@@ -108,8 +108,8 @@ func parseWalName(name string) (uint64, bool) {
 
 // bucket is an interval of deadlines. Records in the same bucket share files.
 type bucket struct {
-	unit  byte // 'h', 'd' or 'f': see bucketUnits
-	index int64
+	unit  byte  // the interval's width: 'h' for an hour, 'd' for a day, 'f' (far) for 512 days
+	index int64 // the interval starts at this multiple of its width, in Unix seconds
 }
 
 // bucketUnits are the widths of buckets. Near deadlines have buckets of an hour, so that a file is removed soon after
@@ -117,14 +117,15 @@ type bucket struct {
 var bucketUnits = []struct {
 	letter byte
 	width  int64 // seconds
-	until  int64 // for deadlines closer than this
+	until  int64 // the unit is used for deadlines that are fewer than this many seconds away
 }{
 	{'h', 3600, 48 * 3600},
 	{'d', 86400, 512 * 86400},
 	{'f', 512 * 86400, 1<<63 - 1},
 }
 
-// maxFarIndex is the index of the last bucket of unit 'f'. That bucket begins in the 24th century and never ends.
+// maxFarIndex is the highest index of a 512-day bucket. That bucket begins in the 24th century, and also takes all
+// later deadlines.
 const maxFarIndex = 255
 
 // bucketWidth returns the seconds that a bucket of this unit covers, or 0 for an unknown unit.
@@ -319,8 +320,8 @@ func (d directory) create() error {
 	return nil
 }
 
-// createMissingSubdirs creates missing subdirectories, because many copy tools skip empty ones. That hides no data
-// loss: the log lists the files that must exist, and inspect looks for each.
+// createMissingSubdirs creates wal/ and exp/ if they are missing, because many copy tools skip empty directories. This
+// cannot hide lost files: inspect checks that every file that the log refers to exists.
 func (d directory) createMissingSubdirs() error {
 	for _, sub := range []string{walDir, expDir} {
 		if _, err := d.fs.ReadDir(d.path(sub)); !notExist(err) {
@@ -357,9 +358,9 @@ func (d directory) makeDir(name string) error {
 
 // listing is the parsed list of file names in wal/ and exp/.
 type listing struct {
-	wal        []uint64                 // ascending
-	exp        map[string]manifestEntry // by name; length and records are not filled in
-	tombstones map[string]bool          // paths of tombstones, without tombstoneSuffix
+	wal        []uint64                 // numbers of the segments in wal/, ascending
+	exp        map[string]manifestEntry // the files in exp/, by name; length and records are not filled in
+	tombstones map[string]bool          // original paths of the files that were emptied on a full disk
 	tempFiles  []string                 // paths of temporary files that an interrupted step has left
 	maxID      uint64                   // the highest number in the name of a segment or an expiry file
 }

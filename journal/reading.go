@@ -29,7 +29,7 @@ type Reading struct {
 	dir       directory
 	format    format
 	meta      metadata
-	tornBytes int64 // length of the torn tail
+	tornBytes int64 // bytes of an incomplete last commit, which are ignored
 	damage    []Damage
 	salvage   bool // the list of valid files was unusable, so all files were opened
 	listing   listing
@@ -40,7 +40,7 @@ type Reading struct {
 type openedFile struct {
 	sourceFile
 	file      File
-	readToEOF bool // read past length (which may be -1) to the end of the file, but ignore damage there
+	readToEOF bool // also read frames after the valid length, but report no damage there
 }
 
 // OpenReading opens all valid files of a journal and keeps them open until Close. Errors match [ErrNotJournal],
@@ -155,7 +155,8 @@ func (r *Reading) open(s sourceFile, readToEOF bool) error {
 	return nil
 }
 
-// recoverFormat recovers the content of a lost or damaged FORMAT from the newest readable head.
+// recoverFormat sets r.format when the FORMAT file is lost or damaged. Each segment's head frame has a copy, and the
+// newest readable one is used.
 func (r *Reading) recoverFormat() {
 	for _, seq := range slices.Backward(r.listing.wal) {
 		file, err := r.dir.fs.Open(r.dir.path(segment{seq: seq}.name()), false)
@@ -182,7 +183,7 @@ func (r *Reading) openAll() error {
 
 	// Scan the segments from the oldest on, to recover the newest metadata and the valid length of each segment.
 	var buf []byte
-	lengths := map[uint64]int64{} // lengths of segments, from the heads of the next ones
+	lengths := map[uint64]int64{} // valid length of each segment, which the next segment's head frame records
 	var list []sourceFile
 	for _, seq := range r.listing.wal {
 		s := segment{seq: seq}
@@ -214,12 +215,13 @@ func (r *Reading) openAll() error {
 			return err
 		}
 		if seq == r.listing.wal[len(r.listing.wal)-1] {
-			lengths[seq] = readable // a torn tail is not damage; inspect has reported anything worse
+			lengths[seq] = readable // inspect has already judged the bytes after the last valid frame
 		}
 		list = append(list, src)
 	}
 
-	// Open the segments. Damage counts only within a file's valid length, so an obsolete file gets the length -1.
+	// Open the segments. Each is read to its end, but damage is reported only within its valid length. An obsolete
+	// segment gets the length -1, so that no damage in it is reported.
 	files, known := parseManifest(r.meta.entries[keyManifest])
 	for _, src := range list {
 		if n, ok := lengths[src.id]; ok {
@@ -237,7 +239,7 @@ func (r *Reading) openAll() error {
 		}
 	}
 
-	// Open the expiry files likewise. If there is no manifest to give their lengths, all their bytes count as valid.
+	// Open the expiry files. Their valid lengths come from the manifest or, if that is lost, are their sizes.
 	validLengths := map[string]int64{}
 	for _, f := range files.files {
 		validLengths[f.name()] = f.length

@@ -17,8 +17,9 @@ type RepairConfig struct {
 	FS         FS // nil: the operating system's
 	RecordSize int
 
-	// Keep reports whether a record is usable with the metadata that has survived, which get returns. Other records are
-	// dropped, because they would stop the next start. If Keep is nil, all records are kept.
+	// Keep reports whether to keep a record. get looks up the metadata that has survived the damage. This lets the
+	// caller drop records that depend on lost metadata, and would make its next start fail. If Keep is nil, all records
+	// are kept.
 	Keep func(record []byte, get func(key string) ([]byte, bool)) bool
 	// Mark, if not empty, is a metadata key under which Repair stores the directory's new [Incarnation]. Whoever opens
 	// the journal next can tell from that key that acknowledged data may be missing.
@@ -55,7 +56,7 @@ func Repair(ctx context.Context, cfg RepairConfig) (RepairReport, error) {
 func repair(ctx context.Context, cfg RepairConfig) (RepairReport, error) {
 	d := newDirectory(cfg.FS, cfg.Dir)
 
-	// A directory without a journal must not get a lock file.
+	// Check that the directory holds a journal before locking it, because locking creates a file.
 	l, err := d.list()
 	if err != nil {
 		return RepairReport{}, err
@@ -105,8 +106,8 @@ func repair(ctx context.Context, cfg RepairConfig) (RepairReport, error) {
 	}
 	r.Close()
 
-	// FORMAT gets the new incarnation before the segments are published, so that repaired data never has the old one.
-	// If the repair stops in between, the journal is still damaged.
+	// The new incarnation signals that data may have been lost, so write it to FORMAT before the repaired segments take
+	// effect. If the repair stops between the two steps, the journal is still damaged.
 	if err := d.writeFormat(next); err != nil {
 		w.abort()
 		return report, diskError("write "+formatName, err)

@@ -97,7 +97,8 @@ func (r *replay) reportProgress() {
 	}
 }
 
-// read passes the frames of a source to fn and returns the unreadable parts.
+// read passes the valid frames of the file s to fn, and returns the unreadable parts. *buf is a read buffer that is
+// reused between calls.
 func (d directory) read(
 	s sourceFile, recordSize int, buf *[]byte, fn func(off int64, f frame) error,
 ) ([]Damage, error) {

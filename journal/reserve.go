@@ -16,15 +16,16 @@ const (
 
 var reserveFill = bytes.Repeat([]byte(filler), reserveBytes)
 
-// preallocate writes a new reserve behind the frame that is about to be written, if that frame outgrows the current
-// one. The reserve is written before the frame, so that on a full disk the commit fails before any of it is in the
-// file. Large frames get no reserve, because few would fit in it. A reserve never extends past SegmentBytes.
+// preallocate extends the active segment with filler bytes if the next frame, of frameSize bytes, does not fit in the
+// space preallocated so far. It is called before the frame is written, so that on a full disk the commit fails before
+// any of it is in the file. It does nothing for large frames, of which few would fit, and never preallocates past
+// Config.SegmentBytes.
 func (c *committer) preallocate(frameSize int) error {
 	size := cmp.Or(c.j.cfg.reserveBytes, reserveBytes)
 	end := c.j.active.end + int64(frameSize)
 	room := min(size, c.j.cfg.SegmentBytes-(end-c.headEnd))
 
-	// A segment with little data gets no reserve, so that it takes no more of a nearly full disk than it needs.
+	// Do not preallocate while the segment has little data, so that it wastes no space on a nearly full disk.
 	if young := end-c.headEnd < size/4; young || end <= c.reserveEnd || room <= 0 || frameSize > reserveBytes/8 {
 		return nil
 	}
@@ -45,7 +46,8 @@ func (c *committer) dropReserve() error {
 	return c.sync(c.file)
 }
 
-// withoutReserve trims the preallocated filler from tail, the bytes after the last frame. The rest is a torn write.
+// withoutReserve shortens tail, the bytes after the last valid frame, by the preallocated filler at its end. Any bytes
+// that remain come from an interrupted write.
 func (s *scanner) withoutReserve(tail gap) gap {
 	if n := min(tail.bytes, reserveBytes); n > 0 {
 		tail.bytes -= n - int64(len(bytes.TrimRight(s.window(s.limit-n, int(n)), filler)))

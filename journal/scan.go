@@ -26,9 +26,9 @@ type scanner struct {
 	segment    uint64
 	recordSize int
 
-	buf       []byte // window of the file
+	buf       []byte // the buffered part of the file
 	bufOffset int64  // file offset of buf
-	readErr   error  // a read error since the last gap
+	readErr   error  // the latest read error, until scan reports it with a gap
 }
 
 // scan passes each valid frame within the first limit bytes to fn, in order, and returns the gaps between them. The
@@ -66,7 +66,8 @@ func (s *scanner) frameAt(off int64) (frame, bool) {
 	return f, err == nil
 }
 
-// resync returns the offset of the next valid frame at or after off, or limit. Frames are aligned.
+// resync returns the offset of the next valid frame at or after off, or s.limit if there is none. It tries only
+// multiples of frameAlign, where frames begin.
 func (s *scanner) resync(off int64) int64 {
 	for ; off <= s.limit-headerSize; off += frameAlign {
 		b := s.window(off, headerSize)
@@ -80,7 +81,7 @@ func (s *scanner) resync(off int64) int64 {
 	return s.limit
 }
 
-// window returns n bytes at off, or fewer at the limit.
+// window returns the n bytes of the file at off, or fewer if s.limit comes first. They are valid until the next call.
 func (s *scanner) window(off int64, n int) []byte {
 	n = int(min(int64(n), s.limit-off))
 	if off < s.bufOffset || off+int64(n) > s.bufOffset+int64(len(s.buf)) {
@@ -95,8 +96,8 @@ func (s *scanner) window(off int64, n int) []byte {
 	return s.buf[off-s.bufOffset:][:n]
 }
 
-// fill reads the window. After a read error it retries block by block, and zeroes the unreadable bytes, which then
-// parse as a gap.
+// fill reads s.buf from the file. After a read error it retries block by block, and zeroes the unreadable bytes, so
+// that scan reports them as a gap.
 func (s *scanner) fill() {
 	n, err := s.file.ReadAt(s.buf, s.bufOffset)
 	if n == len(s.buf) {

@@ -15,14 +15,14 @@ type Stats struct {
 	Cut         int64 // bytes of a torn or damaged last commit that Replay has discarded
 
 	Commits uint64 // frames written
-	Batches uint64 // acknowledged
-	Records uint64 // acknowledged
+	Batches uint64 // batches that were committed successfully
+	Records uint64 // records in those batches
 	Written uint64 // bytes written to files, including those of Expire
 	Busy    uint64 // batches refused because the queue was full
 
 	Failures  uint64 // writes, syncs and new files that failed or hung
 	LastError error  // the latest failure, even if the journal has continued since
-	Failed    error  // the result of Err
+	Failed    error  // why writes are refused at the moment, or nil
 	Latched   bool   // writes are refused until the journal is opened again
 
 	QueueBatches int
@@ -30,9 +30,9 @@ type Stats struct {
 
 	Commit Histogram // commit latency, from the write to the end of the fsync
 
-	Partitioned uint64 // segments that were sorted into expiry files
+	Partitioned uint64 // segments whose live records were moved to expiry files
 	Kept        uint64 // records copied from those segments into expiry files
-	Compacted   uint64 // expiry files that were rewritten because most of their records had expired
+	Compacted   uint64 // expiry files that were rewritten with only their live records
 	Released    uint64 // expiry files that were removed because all their records had expired
 }
 
@@ -57,7 +57,7 @@ func (h *Histogram) add(d time.Duration) {
 	h.Buckets[i]++
 }
 
-// Quantile returns an upper bound for the q-quantile, 0 < q <= 1. The result is at most twice too large. It is 0 if
+// Quantile estimates the q-quantile, 0 < q <= 1, by the upper bound of the bucket that contains it. It returns 0 if
 // there are no durations.
 func (h Histogram) Quantile(q float64) time.Duration {
 	need := uint64(q*float64(h.Count) + 0.999999)
@@ -139,8 +139,9 @@ func (p Progress) String() string {
 type ReplayStats struct {
 	Files   int
 	Frames  int64
-	Records int64 // passed to fn
+	Records int64 // records passed to the callback, including duplicates
 	Bytes   int64
-	// Cut is the length of a torn tail: the rest of a commit that was never acknowledged.
+	// Cut is the number of bytes that were discarded at the end of the log, because the last commit was incomplete or
+	// damaged.
 	Cut int64
 }

@@ -17,8 +17,9 @@ func fdatasync(f *os.File) error {
 	}
 }
 
-// linkCount returns the link count of a file, if statx can fetch it alone. A full stat also reads the timestamps; Linux
-// 6.13 and later then give the next write a fine-grained timestamp, and its fdatasync may have to write the inode.
+// linkCount returns the number of hard links to f. ok is false if statx cannot provide it. It avoids a full stat, which
+// would slow down commits: once a file's timestamps have been read, Linux 6.13 and later update them on the next write,
+// and fdatasync may then have to write the inode too.
 func linkCount(f *os.File) (n uint32, ok bool) {
 	var st unix.Statx_t
 	err := unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_NLINK, &st)

@@ -17,11 +17,12 @@ const (
 	lineBytes = 64
 	lineWords = lineBytes / 8
 
-	minRegion = hugePageBytes // smallest mapping; larger ones are 1/32 of the memory mapped so far
+	minRegion = hugePageBytes // size of the smallest mapping; a large store maps 1/32 of its size at a time
 	maxRegion = 64 << 20
 
-	// A write forces a garbage collection when more than gcBytes of replaced memory await one. A sweep forces it for
-	// much less: sweeps are rare, and otherwise a store whose items have expired would keep its memory.
+	// The memory of replaced tables and filters is freed only by a garbage collection. A write starts one when more
+	// than gcBytes are waiting, and a sweep when more than sweepGCBytes are. Sweeps are rare, so they can afford the
+	// lower threshold, which lets an idle store shrink after its items have expired.
 	gcBytes      = 8 << 20
 	sweepGCBytes = minRegion / 4
 )
@@ -32,15 +33,17 @@ type memory struct {
 	limit     int64        // Config.MaxBytes
 	size      atomic.Int64 // bytes mapped, or allocated on the heap
 	retired   atomic.Int64 // bytes of replaced blocks that may still have readers
-	gcRunning atomic.Bool  // whether a garbage collection is running
+	gcRunning atomic.Bool  // a garbage collection that reclaim has started is still running
 
-	mu           sync.Mutex // guards the fields below, which are used only for mapped memory
-	closed       bool       // all regions are unmapped, so cleanups that run later must not touch them
-	regions      []region
-	unused       []uint64              // unused part of the last region
-	free         map[uint64][][]uint64 // free list: pieces by their size in cache lines
-	freeBytes    int64                 // total size of the pieces in free
-	minFreeBytes int64                 // the lowest freeBytes since the last coalesce; another helps only above it
+	mu        sync.Mutex // guards the fields below, which are used only for mapped memory
+	closed    bool       // all regions are unmapped, so cleanups that run later must not touch them
+	regions   []region
+	unused    []uint64              // unused part of the last region
+	free      map[uint64][][]uint64 // free list: pieces by their size in cache lines
+	freeBytes int64                 // total size of the pieces in free
+	// minFreeBytes is the lowest value of freeBytes since the last call of coalesce. Unless freeBytes is higher, too
+	// little has been freed for another call to help.
+	minFreeBytes int64
 }
 
 // region is one memory mapping, and the part of it that is aligned to huge pages. Only that part is used.
@@ -57,8 +60,8 @@ func (m *memory) init(limit int64, heap bool) {
 
 func (m *memory) bytes() int64 { return m.size.Load() }
 
-// sizeClass rounds a number of cache lines up to one of eight sizes per doubling, so that freed blocks fit later
-// allocations.
+// sizeClass rounds a number of cache lines up to a size class, so that freed blocks fit later allocations. There are
+// eight classes between one power of two and the next.
 func sizeClass(lines uint64) uint64 {
 	if lines <= 16 {
 		return lines
@@ -78,11 +81,13 @@ func (m *memory) allocateBlock(lines uint64, isolate bool) (*block, error) {
 	return b, nil
 }
 
-// retire records that this many 8-byte words have been replaced, and can be freed by the next garbage collection.
+// retire records that a table or filter of this many 8-byte words has been replaced, so that a garbage collection could
+// free it.
 func (m *memory) retire(words int) { m.retired.Add(int64(words * 8)) }
 
-// wantsGC reports whether more than threshold bytes, and more than 1/16 of the store, await a garbage collection. If
-// so, it resets the count. The threshold is capped at 1/32 of the limit, so that garbage cannot fill a small store.
+// wantsGC reports whether m.retired, the memory that a garbage collection could free, exceeds both threshold bytes and
+// 1/16 of the store. If so, it resets m.retired. threshold is capped at 1/32 of m.limit, so that garbage cannot fill a
+// small store.
 func (m *memory) wantsGC(threshold int64) bool {
 	r := m.retired.Load()
 	return r > min(threshold, m.limit/32) && r > m.size.Load()/16 &&
@@ -116,8 +121,9 @@ func (m *memory) release(words []uint64) {
 	}
 }
 
-// allocate returns zeroed cache lines. If isolate is set, it prefers fresh memory to the free list. A store that is
-// shrinking sets it, because a small live allocation in an old, mostly free mapping would prevent unmapping it.
+// allocate returns the given number of zeroed cache lines. If isolate is set, it prefers fresh memory to the free list.
+// A shrinking store sets isolate, because one small allocation in an old, mostly free mapping would keep that mapping
+// from being unmapped.
 func (m *memory) allocate(lines uint64, isolate bool) (unsafe.Pointer, error) {
 	n := int64(lines * lineBytes)
 	if m.heap {
@@ -155,7 +161,9 @@ func (m *memory) allocateMapped(lines uint64, isolate bool) (unsafe.Pointer, err
 			m.coalesce()
 			return m.allocateMapped(lines, false)
 		}
-		if err != nil { // live chunks cannot move, so the gaps between them must not count against the limit
+		// The free pieces are all too small, and the memory between them cannot be moved. Make up for them by exceeding
+		// the limit, by at most a quarter.
+		if err != nil {
 			err = m.mapRegion(n, m.limit+min(m.freeBytes, m.limit/4))
 		}
 		if err != nil {
@@ -168,8 +176,8 @@ func (m *memory) allocateMapped(lines uint64, isolate bool) (unsafe.Pointer, err
 	return p, nil
 }
 
-// reuse allocates from the free list by best fit, and returns the remainder of the piece to the list. It splits pieces
-// because the memory of an outgrown table is too small for the next table, but can hold several chunks of items.
+// reuse allocates from the smallest piece on the free list that is large enough, or returns nil if there is none. The
+// rest of the piece goes back on the list, so that the memory of one old table can hold several chunks of items.
 func (m *memory) reuse(lines uint64) []uint64 {
 	best := uint64(math.MaxUint64)
 	for size := range m.free {

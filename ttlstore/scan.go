@@ -52,7 +52,7 @@ func (s *Store) Each(from Key, budget int, fn func(*Item)) (next Key, more bool)
 	return Key{}, false
 }
 
-// firstKey returns the first key of a shard. more is false after the last shard.
+// firstKey returns the smallest possible key of shard n. more is false if there is no such shard.
 func (s *Store) firstKey(n int) (k Key, more bool) {
 	if n >= len(s.shards) {
 		return Key{}, false
@@ -60,7 +60,7 @@ func (s *Store) firstKey(n int) (k Key, more bool) {
 	return Key{Hi: uint64(n) << s.shift}, true
 }
 
-// next returns the key after k. more is false after the last key.
+// next returns k+1. more is false if k is the largest possible key.
 func (k Key) next() (n Key, more bool) {
 	n = Key{k.Hi, k.Lo + 1}
 	if n.Lo == 0 {

@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// onCaughtUp records a CaughtUp event as evidence. Nodes in e.With that are not current voters are ignored.
+// onCaughtUp records which of the current voters a node has caught up with. It ignores an event for another
+// configuration, and nodes in e.With that are not current voters.
 func (m *Machine) onCaughtUp(e CaughtUp) {
 	if m.cur.IsZero() || (e.Hash != m.hash && !m.disabled(ruleRecorded)) || checkName(e.Name) != nil {
 		return
@@ -22,7 +23,8 @@ func (m *Machine) onCaughtUp(e CaughtUp) {
 	m.addEvidence(nodeID{e.Name, e.Incarnation}, mask)
 }
 
-// addEvidence records that node k has caught up with the voters in mask, which may settle the configuration.
+// addEvidence records that node k has caught up with the voters in mask, in which bit i stands for m.cur.Voters[i]. It
+// then checks whether enough voters have caught up to allow the next change.
 func (m *Machine) addEvidence(k nodeID, mask uint64) {
 	old, known := m.evidence[k]
 	if m.cur.IsZero() || (!known && len(m.evidence) >= maxEvidence) {
@@ -60,7 +62,7 @@ func (m *Machine) settle() {
 		return
 	}
 
-	// Every message carries the settled flag, so a hello tells the other voters.
+	// Tell the other voters. A hello is enough, because every message carries the sender's settled flag.
 	m.settled = true
 	m.dirty = true
 	for _, v := range m.cur.Voters {
@@ -97,7 +99,7 @@ func (m *Machine) requestEvidence() {
 	}
 }
 
-// propose queues a proposal, or answers it at once with an error. A later Tick starts its ballot.
+// propose queues a proposal, or answers it at once with an error. A later Tick starts the Paxos round for it.
 func (m *Machine) propose(p Propose) {
 	switch {
 	case checkName(p.Name) != nil:
@@ -110,7 +112,8 @@ func (m *Machine) propose(p Propose) {
 		m.proposals = append(m.proposals, p)
 		m.evidenceRetry = retry{}
 
-		// A former voter that the operator removes must not be added back.
+		// After a restore from a backup, this node adds the former voters back by itself. Cancel that for a voter that
+		// the operator removes.
 		if i := slices.Index(m.formerVoters, p.Name); i >= 0 && p.Op == Remove {
 			m.formerVoters = slices.Delete(m.formerVoters, i, i+1)
 			m.dirty = true
@@ -192,7 +195,7 @@ func (m *Machine) plan(p Propose) (next Config, waits string, err error) {
 		return Config{}, "", fmt.Errorf("%w: operation %d", ErrUnknown, p.Op)
 	}
 
-	// The proposal is an Add. Without an incarnation, it means the one that the node was last seen with.
+	// The proposal is an Add. If it names no incarnation, use the incarnation that the node was last seen with.
 	inc := p.Incarnation
 	if inc == (Incarnation{}) {
 		var seen bool
@@ -205,7 +208,8 @@ func (m *Machine) plan(p Propose) (next Config, waits string, err error) {
 		}
 	}
 
-	// A node that has caught up with a majority holds every record that was acknowledged before.
+	// The new voter must first catch up with a majority of the voters. Every acknowledged record is on a majority, and
+	// any two majorities overlap, so it then holds all of those records.
 	if n := m.caughtUpCount(p.Name, inc); n < m.cur.Majority() && !m.disabled(ruleCatchUp) {
 		return Config{}, fmt.Sprintf("the node to catch up with %d voters, it has with %d", m.cur.Majority(), n), nil
 	}
@@ -213,7 +217,8 @@ func (m *Machine) plan(p Propose) (next Config, waits string, err error) {
 }
 
 // nextConfig returns the configuration that this node would propose now (zero if none), and the reasons why other
-// changes must wait. A node proposes its own new [Incarnation] by itself; other changes come from pending proposals.
+// changes must wait. If this node is a voter with a new data directory, regaining its vote comes first. All other
+// changes come from pendingChanges.
 func (m *Machine) nextConfig() (Config, []string) {
 	var waits []string
 
@@ -228,8 +233,8 @@ func (m *Machine) nextConfig() (Config, []string) {
 		return Config{}, []string{"first list: all of its nodes to accept it"}
 	}
 
-	// A voter with a new data directory returns in two changes: its new incarnation is recorded as silent, and it votes
-	// again when it has caught up.
+	// A voter with a new data directory may have lost records, so it regains its vote in two changes. The first lists
+	// its new incarnation with Silent set. The second clears Silent, once the node has caught up.
 	if i, ok := m.cur.find(m.self.Name); ok {
 		switch v := m.cur.Voters[i]; {
 		case (v.Silent || v.Incarnation != m.self.Incarnation) && !m.settled && !m.disabled(ruleSettle):
@@ -285,7 +290,7 @@ func (m *Machine) acceptLoss(names []string) error {
 
 	// This node must be in the new list, with its current incarnation.
 	if i := slices.IndexFunc(list, func(v Voter) bool { return v.Name == m.self.Name }); i >= 0 && m.cur.IsZero() {
-		list[i] = m.self // this node's previous incarnation is lost too
+		list[i] = m.self // replace the entry for this node's old data directory
 	}
 	switch {
 	case len(list) == 0, len(list) == 1 && list[0].is(m.self.Name, m.self.Incarnation):
@@ -294,7 +299,8 @@ func (m *Machine) acceptLoss(names []string) error {
 		return ErrNotVoter
 	}
 
-	// A higher Losses outranks every list that the lost voters may still decide.
+	// Configurations are ordered by Losses first. Incrementing it makes c newer than any list that the removed voters,
+	// if they are in fact still running, may decide among themselves.
 	c := base.successor(list)
 	c.Losses++
 	m.adopt(c, false)

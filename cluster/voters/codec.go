@@ -6,11 +6,11 @@ import (
 	"fmt"
 )
 
-// MaxMessage is the size of the largest message and of the largest state. It has room for two lists of 64 voters with
-// the longest names, and a few ballots.
+// MaxMessage is the maximum size in bytes of an encoded message, and of the persisted state. It has room for two lists
+// of 64 voters with the longest names, and a few Paxos ballot numbers.
 const MaxMessage = 12 << 10
 
-// version is the first byte of messages and of the state.
+// version is the format version, the first byte of each message and of the persisted state.
 const version = 1
 
 // Errors for data that cannot be decoded.
@@ -55,7 +55,7 @@ func (b ballot) less(c ballot) bool {
 type message struct {
 	kind        kind
 	inc         Incarnation // the sender's incarnation
-	settled     bool        // the sender knows that cur is settled: see Machine.settle
+	settled     bool        // enough voters of cur have caught up to allow the next change
 	cur         Config      // the sender's adopted configuration
 	ballot      ballot
 	priorBallot ballot // the ballot in which value was accepted; in kindNack, the promised ballot
@@ -102,10 +102,10 @@ func decodeMessage(b []byte) (message, error) {
 // durable is the state that must be on disk before any message that depends on it is sent.
 type durable struct {
 	cur     Config // the adopted configuration
-	settled bool   // cur may be changed: see Machine.settle
-	fenced  bool   // this node has stopped voting: see Machine.onConflict
+	settled bool   // enough voters of cur have caught up to allow the next change
+	fenced  bool   // this node has stopped voting, because it is in two conflicting lists
 
-	round uint64 // highest round that this node has used
+	round uint64 // highest round that this node has used in a Paxos ballot, or seen in a refusal
 
 	// Paxos acceptor state for the successor of cur.
 	promised ballot // lower ballots are refused; never less than accepted
@@ -134,7 +134,7 @@ func decodeState(self string, b []byte) (durable, error) {
 	return d, err
 }
 
-// readState returns a state and the name of its node.
+// readState decodes a persisted state, and also returns the name of the node that wrote it.
 func readState(b []byte) (string, durable, error) {
 	if len(b) > MaxMessage {
 		return "", durable{}, fmt.Errorf("%w: %d bytes, at most %d", ErrState, len(b), MaxMessage)

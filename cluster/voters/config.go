@@ -15,7 +15,7 @@ const (
 	MaxVoters = 64
 	MaxName   = 64 // bytes
 
-	maxNumber = 1 << 62 // leaves room, so that a successor always has a number
+	maxNumber = 1 << 62 // largest Config.Number; low enough that incrementing it cannot overflow
 	maxLosses = 1 << 30
 )
 
@@ -53,14 +53,14 @@ type Config struct {
 // IsZero reports whether there is no configuration yet.
 func (c Config) IsZero() bool { return c.Number == 0 }
 
-// Compare orders configurations from older to newer. Two that compare equal but differ in their hashes come from two
-// clusters, or from a split cluster on each side of which an operator used [AcceptLoss].
+// Compare orders configurations from older to newer, by Losses and then by Number. Two different configurations compare
+// equal only if they come from different clusters, or if [AcceptLoss] was used on both sides of a partition.
 func (c Config) Compare(d Config) int {
 	return cmp.Or(cmp.Compare(c.Losses, d.Losses), cmp.Compare(c.Number, d.Number))
 }
 
-// Hash identifies a configuration by its numbers and its voters. Acknowledgements and freshness reports given under
-// different hashes must never be counted towards one quorum.
+// Hash returns a hash of all fields of c. Replies of voters may be counted towards the same quorum only if they were
+// given under configurations with the same hash.
 func (c Config) Hash() uint64 {
 	sum := sha256.Sum256(appendConfig([]byte("revokd voters 1\x00"), c))
 	return binary.BigEndian.Uint64(sum[:])
@@ -78,8 +78,8 @@ func (c Config) Votes(name string, inc Incarnation) bool {
 	return i >= 0 && !c.Voters[i].Silent
 }
 
-// Quorum reports whether confirmed returns true for a majority of the voters. A voter with Silent set counts as
-// unconfirmed, without a call. Quorum does not allocate.
+// Quorum reports whether confirmed returns true for a majority of the voters. Voters with Silent set never count, and
+// confirmed is not called for them. Quorum does not allocate.
 func (c Config) Quorum(confirmed func(Voter) bool) bool {
 	return !c.IsZero() && c.count(confirmed) >= c.Majority()
 }
@@ -145,7 +145,7 @@ func (c Config) successor(list []Voter) Config {
 	return Config{Losses: c.Losses, Number: c.Number + 1, Voters: list}
 }
 
-// with returns the successor of c that has v, in place of any voter of the same name.
+// with returns the next configuration after c, in which v is added or replaces the voter of the same name.
 func (c Config) with(v Voter) Config {
 	list := slices.Clone(c.Voters)
 	if i, ok := c.find(v.Name); ok {
@@ -202,8 +202,8 @@ const (
 	changeBoot changeKind = iota
 	changeAdd
 	changeRemove
-	changeReplace // a voter gets a new incarnation, which is silent
-	changePromote // a silent voter has caught up and votes again
+	changeReplace // a voter is listed with a new data directory, and with Silent set
+	changePromote // a voter's Silent is cleared, because it has caught up
 )
 
 // changeTo returns the single change that leads from c to next.

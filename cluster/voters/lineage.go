@@ -5,19 +5,20 @@ import (
 	"slices"
 )
 
-// This file handles voter lists that may be unrelated to this node's own. Numbers order only the lists of one cluster,
-// and two lists without a common voter may come from two clusters: a backup still holds an old list, and so does a node
-// that was down while all others were lost. Such a list is adopted only while a majority of its own voters report that
-// they follow (have adopted) it, so that a stray node cannot take away another node's vote.
+// This file handles voter lists that may belong to another cluster. Such a list can come from a backup, or from a node
+// that was down while all others lost their data and formed a new cluster. Config.Number orders only the lists of one
+// cluster, so a higher number proves nothing if the list shares no voter with this node's. Such a list is adopted only
+// while a majority of its own voters report that they use it. Otherwise a single outdated node could replace the list
+// of a working cluster.
 
 const (
-	reportTTL     = 5000 // ms for which a voter's report of the list that it follows stays valid
-	pollInterval  = 1000 // ms between polls of which list the voters follow
-	pollTimeout   = 3000 // ms that the current voters get to answer before another list may replace theirs
-	reorderWindow = 2000 // ms by which messages may be reordered
+	reportTTL     = 5000 // how long a peerReport is valid, in ms
+	pollInterval  = 1000 // how often pollVoters asks the voters which list they use, in ms
+	pollTimeout   = 3000 // how long to poll before concluding that this node's list has lost its majority, in ms
+	reorderWindow = 2000 // how long after a peer's message an older message of that peer may still arrive, in ms
 )
 
-// peerReport records which voter list a node followed in its last message.
+// peerReport records which voter list a peer had adopted when it sent its last message.
 type peerReport struct {
 	inc         Incarnation // the sender's incarnation
 	hash        uint64      // Config.Hash of the list
@@ -62,8 +63,8 @@ func (m *Machine) hasMajority(c Config) bool {
 	return !c.IsZero() && m.followers(c, c.Hash()) >= c.Majority()
 }
 
-// unadoptedList returns the latest list that this node knows of but has not adopted, from a peer or from a restored
-// directory.
+// unadoptedList returns the newest voter list that this node knows of but does not use, or the zero Config. The list
+// was either reported by a peer, or found in this node's data directory after a restore.
 func (m *Machine) unadoptedList() Config {
 	if m.reportedList.Compare(m.restoredList) > 0 {
 		return m.reportedList
@@ -71,7 +72,8 @@ func (m *Machine) unadoptedList() Config {
 	return m.restoredList
 }
 
-// awaitsUnadoptedList reports whether this node knows a list that it has not adopted, and may not form another.
+// awaitsUnadoptedList reports whether this node has no voter list, and must wait for the voters of unadoptedList
+// because it is not allowed to bootstrap a new one.
 func (m *Machine) awaitsUnadoptedList() bool {
 	return m.cur.IsZero() && !m.unadoptedList().IsZero() && (m.boot.Expect == 0 || !m.mayBootstrap())
 }
@@ -89,7 +91,7 @@ func (c Config) sharesVoter(d Config) bool {
 
 // shouldAdopt reports whether this node should adopt d, another node's list, in place of its own.
 func (m *Machine) shouldAdopt(d Config) bool {
-	// A list that includes this node or one of its voters belongs to the same cluster, so the numbers decide.
+	// If d includes this node or one of the current voters, it belongs to the same cluster, so the newer list wins.
 	newer := d.Compare(m.cur)
 	if m.disabled(ruleUnrelatedList) || d.Contains(m.self.Name, m.self.Incarnation) || m.cur.sharesVoter(d) {
 		return newer > 0
@@ -109,8 +111,8 @@ func (m *Machine) shouldAdopt(d Config) bool {
 		return true
 	}
 
-	// While a majority still has this node's list, the cluster can be at most one change ahead, and that list would
-	// share voters with this node's. d shares none, so adopt it only if this node's list has lost its majority.
+	// Adopt d only if polling has shown that no majority uses this node's list any more. While a majority does, this
+	// cluster can be at most one change ahead. One change cannot replace all voters, so d would be another cluster's.
 	return newer > 0 && m.now >= m.pollingSince+pollTimeout && !m.hasMajority(m.cur)
 }
 
@@ -129,8 +131,8 @@ func (m *Machine) pollVoters(d Config) {
 	}
 	m.nextPollAt = m.now + pollInterval
 
-	// Both kinds of message get a reply: the voters of d answer a hello with an older list, and the voters of the
-	// current list answer a request for evidence.
+	// Every reply carries its sender's list, so send each voter a message that it will answer. A hello is answered only
+	// by nodes with a newer list, such as the voters of d. Nodes with the same list answer kindGetEvidence.
 	for _, v := range d.Voters {
 		if v.Name != m.self.Name {
 			m.send(v.Name, message{kind: kindHello})
@@ -143,8 +145,9 @@ func (m *Machine) pollVoters(d Config) {
 	}
 }
 
-// mayBootstrap reports whether this node, which has no voter list, may start one. Every node that it sees must have
-// reported its list, and no reported list may name any node but this one.
+// mayBootstrap reports whether this node, which has no voter list, may create one. That is safe only if no cluster
+// exists yet: all nodes in Bootstrap.Seen must have sent a message, and no peer may have a list with another voter than
+// this node.
 func (m *Machine) mayBootstrap() bool {
 	if m.disabled(ruleBootstrap) {
 		return true
@@ -163,9 +166,10 @@ func (m *Machine) mayBootstrap() bool {
 	return true
 }
 
-// rebootstrap starts a new voter list on a restored directory. The list has only this node, which adds the former
-// voters when they have caught up. It compares newer than the old list, which a stray node may still report. Seeing
-// more than Bootstrap.Expect nodes is allowed here, because the cluster may have grown since it was first formed.
+// rebootstrap creates a new voter list on a node that knows an old list but cannot use it, as after a restore from a
+// backup. The new list has only this node, and the former voters are added back when they have caught up. Its Losses is
+// incremented, so that it wins over the old list if some node still has that. Unlike the first bootstrap, this
+// tolerates more than Bootstrap.Expect nodes, because the cluster may have grown.
 func (m *Machine) rebootstrap() {
 	if m.boot.Expect == 0 || len(m.bootCandidates()) < m.boot.Expect || !m.mayBootstrap() {
 		return
@@ -230,8 +234,9 @@ func Open(self Voter, state, past []byte, seed uint64) (*Machine, error) {
 		return nil, err
 	}
 
-	// Find out whether another incarnation has written the state. The history records that. Without a history, infer it
-	// from the name in the state and from this node's entry in the list.
+	// The directory was restored or repaired if the state was written under another incarnation than self has. past
+	// records the writer. If past is empty, infer it from the node name in the state and from this node's entry in the
+	// stored list.
 	restored := name != self.Name
 	if i, ok := d.cur.find(self.Name); ok && d.cur.Voters[i].Incarnation != self.Incarnation {
 		restored = true

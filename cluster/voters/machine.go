@@ -7,11 +7,11 @@ import (
 
 // Intervals, in milliseconds of the caller's monotonic clock, and limits on the machine's memory.
 const (
-	helloInterval  = 1000 // between announcements of the adopted list, round-robin
+	helloInterval  = 1000 // how often this node announces its voter list, each time to one other node
 	minRetryDelay  = 100  // first retry delay, doubled at each try
 	maxRetryDelay  = 2000 // longest retry delay
-	maxBallotTries = 6    // tries before a ballot is abandoned for a higher one
-	takeoverDelay  = 1000 // delay before this node finishes a list that another proposer left undecided
+	maxBallotTries = 6    // how often a Paxos request is sent before its ballot is abandoned
+	takeoverDelay  = 1000 // how long an acceptor waits for a decision before it proposes the accepted list itself
 
 	maxPeers     = 1024 // entries of Machine.peers, and of Machine.reports
 	maxProposals = 16
@@ -30,8 +30,8 @@ var (
 	ErrTimeout  = errors.New("voters: not decided in time")
 )
 
-// WaitError is an [ErrTimeout] that says which condition the change was still waiting for. It names no nodes, except
-// the voters of a list that is known but not adopted. The change may still take effect.
+// WaitError is an [ErrTimeout] that says which condition the change was still waiting for. The change may still take
+// effect. The text contains node names only if this node has no voter list and waits for the voters of an earlier one.
 type WaitError struct{ For string }
 
 func (e *WaitError) Error() string { return ErrTimeout.Error() + ": it waits for " + e.For }
@@ -65,13 +65,13 @@ type PeerSeen struct {
 type Bootstrap struct {
 	Expect int
 	Seen   []Voter
-	// Named says that the operator has chosen the nodes of the first list, and that Seen has no others. This node then
-	// rejects a first list with any other node, whoever proposes it.
+	// Named is true if the operator has chosen the first voters by name, and Seen contains only those. This node then
+	// accepts only a first list that consists of itself and the nodes in Seen.
 	Named bool
 }
 
-// CaughtUp reports that the node Name durably holds all records that each node in With held durably at some earlier
-// moment. At that moment, the node in With must have had the listed incarnation, and have adopted the configuration
+// CaughtUp reports that the node Name has caught up with each node in With: it has durably stored all records that this
+// peer had on disk at some moment. At that moment, the peer must have had the listed incarnation, and the configuration
 // that Hash identifies. Reports accumulate until the configuration changes. Reports for another hash are ignored.
 //
 // Each node reports about itself, preferably whenever it has caught up with a voter. The machine fetches the reports of
@@ -87,8 +87,8 @@ type CaughtUp struct {
 type Op int
 
 const (
-	Add    Op = iota + 1 // adds a name, with the given or the seen incarnation; waits until that node has caught up
-	Remove               // removes a name, whatever its incarnation
+	Add    Op = iota + 1 // adds a voter, once that node has caught up with a majority of the voters
+	Remove               // removes the voter with the given name, whatever its incarnation
 )
 
 // Propose asks to add or remove one voter. One [Result] with the same ID answers it, with a nil error once this node
@@ -120,8 +120,9 @@ func (AcceptLoss) event() {}
 // Output is a result of [Machine.Step]: one of the types below. The caller must carry out the outputs in order.
 type Output interface{ output() }
 
-// Persist is state that must be durable before later outputs are carried out, and before the next Step. If the write
-// fails, the node must stop, because the machine is then ahead of its disk. History is stored beside State, for [Open].
+// Persist asks the caller to store State and History, which [Open] needs at the next start. They must be durable before
+// the caller carries out later outputs or calls Step again. If the write fails, the node must stop, because a restart
+// would forget what the machine has promised.
 type Persist struct{ State, History []byte }
 
 // Adopted announces the configuration that this node now uses. Nothing may be acknowledged under an older one any more.
@@ -149,15 +150,15 @@ type Status struct {
 	Config  Config
 	Hash    uint64
 	Votes   bool     // this node counts towards a quorum
-	Settled bool     // whether the next change may be made
+	Settled bool     // enough voters have caught up since the last change to allow the next
 	Fenced  bool     // this node does not vote, because another list with the same number names it too
 	Changed []string // voters that now have another data directory (incarnation) than Config records
 	TooFew  bool     // without the Changed voters there is no quorum; they must return, or AcceptLoss is needed
-	Before  Config   // latest list that this node knows but has not adopted, because no majority has
+	Before  Config   // a list from a peer or a backup that is not adopted, because no majority is known to use it
 	Waits   []string // the conditions that pending changes wait for
 	Refused uint64   // number of malformed messages
 
-	AwaitsBefore bool // this node waits for a majority of Before, and forms no new list
+	AwaitsBefore bool // this node has no list, and waits for a majority of Before's voters instead of bootstrapping
 }
 
 // rule is a bit set of safety rules. Tests disable a rule to check that they notice its absence.
@@ -173,13 +174,13 @@ const (
 	ruleCatchUp                        // a new voter must catch up before it counts
 	ruleSettle                         // the voters must catch up (see settle) before the next change
 	rulePersist                        // adopted lists and promises must be durable
-	ruleIncarnation                    // reports by other incarnations do not count
-	ruleSilent                         // a new incarnation does not vote at once
-	ruleCatchUpEnough                  // a new incarnation must catch up with n - majority + 1 of the n voters
+	ruleIncarnation                    // replies count only from the data directory that is listed for a voter
+	ruleSilent                         // a voter with a new data directory must catch up before it votes
+	ruleCatchUpEnough                  // a silent voter must catch up with enough voters to overlap every majority
 	ruleRecorded                       // catching up counts only with voters that have adopted the current list
 	ruleQuorumRemains                  // a removal must leave a majority of non-silent voters
 	ruleFence                          // a node that is in two lists with the same number stops voting
-	ruleUnrelatedList                  // a list with no known voter is adopted only if its majority has it
+	ruleUnrelatedList                  // a list that shares no voter is adopted only if most of its voters use it
 )
 
 // Machine is one node's state machine for agreeing on the voters. Create it with [New] or [Open].
@@ -194,28 +195,28 @@ type Machine struct {
 
 	// All times are in milliseconds on the clock of Tick.
 	now            int64 // the latest Tick; never decreases
-	acceptedAt     int64 // when this node last accepted a value, plus jitter
+	acceptedAt     int64 // when this node last accepted a Paxos value, plus jitter; takeoverDelay counts from here
 	nextHelloAt    int64 // when the adopted list is next announced
-	nextHelloIndex int   // index in otherNodes of the node that gets that announcement
+	nextHelloIndex int   // index in otherNodes of the node that gets the next announcement
 	evidenceRetry  retry // paces requestEvidence
 	nextBallotAt   int64 // this node begins no ballot before this time
 	failedBallots  int   // ballots abandoned since cur was adopted; sets the backoff
 
 	peers     map[string]Incarnation // the latest PeerSeen of each other node
 	boot      Bootstrap              // the latest Bootstrap event; zero if there was none
-	bootList  []Voter                // a first list that other nodes may have decided already
+	bootList  []Voter                // another node's first list, which may be decided and so must be proposed next
 	evidence  map[nodeID]uint64      // the voters that each node has caught up with, as bits by index in cur
 	proposals []Propose              // proposals that have no Result yet, oldest first
 	proposer  *proposer              // the ballot that this node leads; nil if there is none
 	refused   uint64                 // number of malformed messages
 
-	// These fields deal with lists that may be unrelated to cur: see lineage.go.
+	// These fields track voter lists that may belong to another cluster: see lineage.go.
 	restoredList Config                // the list from before a restore or repair; cleared by adopt
 	reportedList Config                // latest list that this node has heard of but not adopted
-	formerVoters []string              // former voters that this node will add back
-	reports      map[string]peerReport // which list each other node follows
+	formerVoters []string              // voters from before a restore, which this node will add back
+	reports      map[string]peerReport // the list that each peer has last reported, by name
 	nextPollAt   int64                 // pollVoters sends nothing before this time
-	pollingSince int64                 // start of the current series of polls
+	pollingSince int64                 // when pollVoters began to poll; pollTimeout counts from here
 
 	disabledRules rule   // rules that a test has disabled
 	hash          uint64 // always cur.Hash()
@@ -260,7 +261,7 @@ func New(self Voter, state []byte, seed uint64) (*Machine, error) {
 		peers:      map[string]Incarnation{},
 		evidence:   map[nodeID]uint64{},
 		reports:    map[string]peerReport{},
-		nextPollAt: -2 * reportTTL, // long ago, so that the first poll starts a new series
+		nextPollAt: -2 * reportTTL, // long ago, so that the first call of pollVoters sets pollingSince
 	}
 	if len(state) > 0 {
 		d, err := decodeState(self.Name, state)
@@ -456,8 +457,8 @@ func (m *Machine) send(to string, msg message) {
 
 func (m *Machine) emitResult(id uint64, err error) { m.out = append(m.out, Result{id, err}) }
 
-// onReceived first reconciles the sender's configuration with this node's. It handles the message itself only if both
-// are then the same.
+// onReceived handles a message from a peer. Every message carries the sender's configuration, which this node may
+// adopt. The rest of the message is processed only if both nodes then have the same configuration.
 func (m *Machine) onReceived(from string, data []byte) {
 	msg, err := decodeMessage(data)
 	if err != nil || checkName(from) != nil || from == m.self.Name {
@@ -488,9 +489,9 @@ func (m *Machine) onReceived(from string, data []byte) {
 	m.handle(from, msg)
 }
 
-// onConflict handles a different list with the same number as this node's. It comes from another cluster, or from a
-// second, concurrent [AcceptLoss]. A node that is in both lists must not help to form a majority of either, so it stops
-// voting. A node that is not in the other list continues, so that a stray node's list cannot stop it.
+// onConflict handles a peer's list that differs from this node's but has the same number. Such a list comes from
+// another cluster, or from two concurrent uses of [AcceptLoss]. If this node is in that list too, it stops voting, so
+// that it cannot count towards two independent majorities. Otherwise it ignores the list.
 func (m *Machine) onConflict(other Config) {
 	if other.Contains(m.self.Name, m.self.Incarnation) && !m.fenced && !m.disabled(ruleFence) {
 		m.fenced = true

@@ -61,7 +61,8 @@ func (m *Machine) driveBallot() {
 	} else {
 		p.ownValue, _ = m.nextConfig()
 		if p.ownValue.IsZero() {
-			// This node has no change of its own, but has accepted one whose proposer may have died: finish that one.
+			// This node has nothing to propose. But if it has accepted a value that is still undecided after
+			// takeoverDelay, the proposer may have died, so propose that value again.
 			if m.value.IsZero() || m.now < m.acceptedAt+takeoverDelay {
 				return
 			}
@@ -125,7 +126,8 @@ func (m *Machine) isAcceptor(value Config) bool {
 		return m.cur.Contains(m.self.Name, m.self.Incarnation)
 	}
 
-	// The value is a first list. It must agree with this node's own Bootstrap event.
+	// There are no voters yet, so value is proposed as the cluster's first list. Take part only if it agrees with this
+	// node's own Bootstrap event.
 	if m.boot.Named && !slices.Equal(value.Voters, m.bootCandidates()) {
 		return false
 	}
@@ -163,8 +165,9 @@ func (m *Machine) onPromise(from string, msg message) {
 		return
 	}
 
-	// A value that an acceptor has accepted may be decided already, so the one with the highest ballot takes precedence
-	// over this node's own. First lists have a rule of their own, because each has different acceptors.
+	// Paxos requires proposing the accepted value with the highest ballot, if there is one, because it may be decided
+	// already. That rule does not work for a cluster's first list, where each proposal has its own set of acceptors, so
+	// checkFirstList decides instead.
 	var highest message
 	for _, promise := range p.promises {
 		if highest.priorBallot.less(promise.priorBallot) {
@@ -190,10 +193,12 @@ func (m *Machine) onPromise(from string, msg message) {
 	m.sendRequests()
 }
 
-// checkFirstList reports whether this node may propose p.ownValue as the cluster's first voter list, once all its nodes
-// have promised. If one of them has accepted another list, that list may already be decided. A first list needs all its
-// nodes, so it is undecided if one of them has promised without accepting it. If no promise proves that, it returns the
-// other list, which must be proposed instead.
+// checkFirstList reports in free whether this node may propose p.ownValue as the cluster's first voter list. It is
+// called when all acceptors have promised.
+//
+// If an acceptor has accepted a competing list, that list may be decided already. Deciding a first list takes all of
+// its nodes, so the promises rule this out if one of those nodes has not accepted it. Otherwise checkFirstList returns
+// the competing list, which must be proposed instead.
 func (p *proposer) checkFirstList() (list []Voter, free bool) {
 	own := p.ownValue.Hash()
 	for i := range p.voters {
@@ -251,12 +256,13 @@ func (m *Machine) onAccepted(from string, msg message) {
 	}
 
 	kind, err := m.cur.changeTo(p.value)
-	// A first list has no earlier records, and a change of incarnation leaves a majority holding every record, so the
-	// next change may follow at once. After adding or removing a voter, the voters must first catch up: see settle.
+	// After a voter is added or removed, a record may be on fewer than a majority, so the list is not settled until the
+	// voters have caught up. The other kinds of change have no such effect, and are settled at once.
 	m.adopt(p.value, err == nil && kind != changeAdd && kind != changeRemove)
 }
 
-// onNack abandons a ballot that an acceptor has refused. The next one will have a higher round than that acceptor's.
+// onNack abandons this node's ballot, because an acceptor has promised a higher one. It raises m.round, so that this
+// node's next ballot exceeds that promise.
 func (m *Machine) onNack(msg message) {
 	if m.proposer == nil || msg.ballot != m.proposer.ballot || !m.proposer.ballot.less(msg.priorBallot) {
 		return

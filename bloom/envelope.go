@@ -29,7 +29,7 @@ const (
 	headerSize        = 48 // bytes before the payload
 	payloadHeaderSize = 24 // bytes of the payload before its bits: m, k and m again
 	checksumSize      = 4
-	overhead          = headerSize + payloadHeaderSize + checksumSize
+	envelopeOverhead  = headerSize + payloadHeaderSize + checksumSize
 
 	bufferSize = 16 << 10 // bytes read or written at once
 )
@@ -37,7 +37,7 @@ const (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // EncodedSize returns the number of bytes that WriteTo writes.
-func (f *Filter) EncodedSize() int64 { return overhead + int64(f.m/8) }
+func (f *Filter) EncodedSize() int64 { return envelopeOverhead + int64(f.m/8) }
 
 // WriteTo writes the filter in its envelope, which the package comment describes. Keys added meanwhile may be missing.
 func (f *Filter) WriteTo(w io.Writer) (int64, error) {
@@ -153,8 +153,8 @@ func (in *checksumReader) readHeader() (f *Filter, size int64, err error) {
 	length := field(5)
 	m := field(6)
 	k := field(7)
-	if m > maxBits {
-		return nil, 0, fmt.Errorf("%w: %d bits, limit %d", ErrTooLarge, m, maxBits)
+	if m > maxPlatformBits {
+		return nil, 0, fmt.Errorf("%w: %d bits, limit %d", ErrTooLarge, m, maxPlatformBits)
 	}
 	if err := checkSize(m, k); err != nil {
 		return nil, 0, fmt.Errorf("%w: %w", ErrFormat, err)

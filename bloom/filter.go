@@ -22,8 +22,8 @@ const (
 	MinRate, MaxRate = 1e-9, 0.5
 )
 
-// maxBits is below MaxBits on 32-bit platforms, because the library counts bits in a uint.
-const maxBits uint64 = min(MaxBits, math.MaxUint&^63)
+// maxPlatformBits is below MaxBits on 32-bit platforms, because the library counts bits in a uint.
+const maxPlatformBits uint64 = min(MaxBits, math.MaxUint&^63)
 
 // ErrSize means that a size or rate is out of range.
 var ErrSize = errors.New("bloom: size out of range")
@@ -75,8 +75,8 @@ func FromSize(m, k uint64) (*Filter, error) {
 }
 
 func checkSize(m, k uint64) error {
-	if m == 0 || m%64 != 0 || m > maxBits {
-		return fmt.Errorf("%w: %d bits, limit a multiple of 64 up to %d", ErrSize, m, maxBits)
+	if m == 0 || m%64 != 0 || m > maxPlatformBits {
+		return fmt.Errorf("%w: %d bits, limit a multiple of 64 up to %d", ErrSize, m, maxPlatformBits)
 	}
 	if k == 0 || k > MaxBitsPerKey {
 		return fmt.Errorf("%w: %d bits per key, limit 1 to %d", ErrSize, k, uint64(MaxBitsPerKey))

@@ -14,9 +14,9 @@ type syncFilter struct {
 	// without the lock. frozen is written under mu.
 	frozen atomic.Pointer[library.BloomFilter]
 
-	mu      sync.Mutex // guards the fields below
-	filter  *library.BloomFilter
-	lookups uint // number of lookups that have taken mu since the last add
+	mu              sync.Mutex // guards the fields below
+	filter          *library.BloomFilter
+	lookupsSinceAdd uint // number of lookups that have taken mu since the last add
 }
 
 func (g *syncFilter) add(key []byte) {
@@ -28,7 +28,7 @@ func (g *syncFilter) add(key []byte) {
 		g.filter = g.filter.Copy()
 		g.frozen.Store(nil)
 	}
-	g.lookups = 0
+	g.lookupsSinceAdd = 0
 	g.filter.Add(key)
 }
 
@@ -41,8 +41,8 @@ func (g *syncFilter) test(key []byte) bool {
 	defer g.mu.Unlock()
 	// Freezing makes lookups lock-free, but forces the next add to copy the whole filter. To amortize that copy, freeze
 	// only when there have been more lookups since the last add than the filter has 64-bit words.
-	g.lookups++
-	if g.lookups > g.filter.Cap()/64 {
+	g.lookupsSinceAdd++
+	if g.lookupsSinceAdd > g.filter.Cap()/64 {
 		g.frozen.Store(g.filter)
 	}
 	return g.filter.Test(key)

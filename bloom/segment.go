@@ -25,7 +25,7 @@ func SegmentIndex(lo uint64, lines uint64) uint64 {
 
 // SegmentHas returns false if the key with the hash hi was certainly not added to line, and true if it may have been.
 func SegmentHas(line *[SegmentLine]uint64, hi uint64) bool {
-	x := hi * segmentMix
+	x := hi * fibonacciMultiplier
 	x ^= x >> 32
 	// The first four words reject 19 of 20 absent keys, so this branch is predictable.
 	if atomic.LoadUint64(&line[0])>>(x&63)&
@@ -42,7 +42,7 @@ func SegmentHas(line *[SegmentLine]uint64, hi uint64) bool {
 
 // SegmentAdd adds the key with the hash hi to line, which the caller has chosen with [SegmentIndex].
 func SegmentAdd(line *[SegmentLine]uint64, hi uint64) {
-	x := hi * segmentMix
+	x := hi * fibonacciMultiplier
 	x ^= x >> 32
 	for i := range line {
 		if bit := uint64(1) << (x & 63); atomic.LoadUint64(&line[i])&bit == 0 {
@@ -54,7 +54,7 @@ func SegmentAdd(line *[SegmentLine]uint64, hi uint64) {
 
 // SegmentFill is like [SegmentAdd], but uses no atomic instructions. No other goroutine may access line meanwhile.
 func SegmentFill(line *[SegmentLine]uint64, hi uint64) {
-	x := hi * segmentMix
+	x := hi * fibonacciMultiplier
 	x ^= x >> 32
 	for i := range line {
 		line[i] |= 1 << (x & 63)
@@ -62,6 +62,6 @@ func SegmentFill(line *[SegmentLine]uint64, hi uint64) {
 	}
 }
 
-// segmentMix is the multiplier of Fibonacci hashing: 2^64 divided by the golden ratio, and odd. A caller may use one
-// hash to choose both the line and the bits in it. Multiplying the hash keeps the two choices independent.
-const segmentMix = 0x9e3779b97f4a7c15
+// fibonacciMultiplier is the multiplier of Fibonacci hashing: 2^64 divided by the golden ratio, and odd. A caller may
+// use one hash to choose both the line and the bits in it. Multiplying the hash keeps the two choices independent.
+const fibonacciMultiplier = 0x9e3779b97f4a7c15

@@ -304,9 +304,9 @@ func checkKeyChange(rings []NodeKeys, voters []string, id string, remove bool) e
 	return withReasons(ErrKeysUnchanged, append(lacking, unreachable...))
 }
 
-// shareInterval is how often ShareKeys checks the members' keys. It is longer than a key change takes to reach all
+// keyShareInterval is how often ShareKeys checks the members' keys. It is longer than a key change takes to reach all
 // nodes, so that two successive checks do not both see the same unfinished change.
-const shareInterval = callTimeout + time.Second
+const keyShareInterval = callTimeout + time.Second
 
 // keySyncPeriod identifies a period in which a member stays alive and this node's keyring stays the same.
 // [Council.ShareKeys] syncs a member's keys once per period.
@@ -319,7 +319,7 @@ type keySyncPeriod struct {
 // ShareKeys sends members the gossip keys that were installed while they were down or partitioned. It runs until ctx
 // ends. A member that has all keys is not asked again until it rejoins or this node's keys change.
 func (c *Council) ShareKeys(ctx context.Context) {
-	t := time.NewTicker(shareInterval)
+	t := time.NewTicker(keyShareInterval)
 	defer t.Stop()
 
 	synced := map[string]keySyncPeriod{} // members that need no more keys

@@ -64,8 +64,8 @@ func (m *Members) speaksHTTP(at netip.AddrPort) bool {
 	return err == nil && string(answer) == "HTTP/"
 }
 
-// maxTroubles is the most reasons that [Members.Trouble] returns.
-const maxTroubles = 3
+// maxJoinFailuresShown is the most reasons that [Members.Trouble] returns.
+const maxJoinFailuresShown = 3
 
 // Trouble returns the reasons why this node has not joined any other. It returns nil if it has joined one or has not
 // tried yet.
@@ -73,7 +73,7 @@ func (m *Members) Trouble() []string { return m.Conditions().Lines() }
 
 // Conditions is like [Members.Trouble], but returns structured values instead of text. For revokd's own packages only.
 func (m *Members) Conditions() health.List {
-	if t := m.troubles.Load(); t != nil {
+	if t := m.joinFailures.Load(); t != nil {
 		return *t
 	}
 	return nil

@@ -50,9 +50,9 @@ const (
 
 // Reasons to refuse a stream.
 var (
-	errWrongKey  = errors.New("cluster: stream is not encrypted with a key of this ring")
-	errForbidden = errors.New("cluster: stream has content that does not belong to gossip")
-	errTooLarge  = errors.New("cluster: stream is larger than any valid state")
+	errWrongKey         = errors.New("cluster: stream is not encrypted with a key of this ring")
+	errForbiddenContent = errors.New("cluster: stream has content that does not belong to gossip")
+	errTooLarge         = errors.New("cluster: stream is larger than any valid state")
 )
 
 // accusation mirrors memberlist's suspect and dead messages; the types below mirror its other messages. The field names
@@ -122,8 +122,8 @@ type filter struct {
 	observer        observer
 	refused         *refusalCounts
 	localAddr       func() netip.AddrPort // returns the address of this node; nil for outgoing messages
-	// sawOwnPing is set once this node has received a ping from itself. [Members.pingRival] learns from it that the
-	// address that it has pinged leads back to this node.
+	// sawOwnPing is set once this node has received a ping from itself. [Members.pingConflictingNode] learns from it
+	// that the address that it has pinged leads back to this node.
 	sawOwnPing atomic.Bool
 }
 
@@ -146,12 +146,12 @@ func (f *filter) filterPacket(b []byte) []byte {
 	}
 
 	var d decoder
-	return selectParts(b, func(part []byte) bool { return f.acceptMessage(part, &d) })
+	return selectMessages(b, func(part []byte) bool { return f.acceptMessage(part, &d) })
 }
 
-// selectParts returns a packet with the messages that keep accepts, or nil if there are none. A malformed compound
+// selectMessages returns a packet with the messages that keep accepts, or nil if there are none. A malformed compound
 // message is passed to keep as a whole.
-func selectParts(packet []byte, keep func([]byte) bool) []byte {
+func selectMessages(packet []byte, keep func([]byte) bool) []byte {
 	parts := [][]byte{packet}
 	if len(packet) > 0 && packet[0] == msgCompound {
 		if inner, ok := splitCompound(packet[1:]); ok {
@@ -219,7 +219,7 @@ func (f *filter) acceptMessage(b []byte, d *decoder) bool {
 
 	switch kind {
 	case msgPing:
-		// Notice a ping that this node has sent to itself: see [Members.pingRival].
+		// Notice a ping that this node has sent to itself: see [Members.pingConflictingNode].
 		var p pingMessage
 		if f.localAddr != nil && d.decode(body, &p) == nil && p.SourceNode == f.self {
 			if from, ok := addrPort(p.SourceAddr, p.SourcePort); ok && from == f.localAddr() {
@@ -340,7 +340,7 @@ func (f *filter) readMessage(r *bufio.Reader) ([]byte, error) {
 		var message struct{ SeqNo uint32 }
 		return append([]byte{kind}, b...), new(decoder).decode(b, &message)
 	}
-	return nil, errForbidden
+	return nil, errForbiddenContent
 }
 
 type bytesReader interface {
@@ -387,7 +387,7 @@ func readRawValue(r bytesReader) ([]byte, error) {
 		case head <= 0x8f: // fixmap
 			values += 2 * int64(head&0x0f)
 		case head <= 0x9f || head == 0xc1 || head == 0xdc || head == 0xdd: // arrays, and the unused 0xc1
-			return nil, errForbidden
+			return nil, errForbiddenContent
 		case head <= 0xbf: // fixstr
 			read(int64(head & 0x1f))
 		case head <= 0xc6: // bin 8 to 32
@@ -423,7 +423,7 @@ func (f *filter) filterPushPull(r *bufio.Reader) ([]byte, error) {
 		return nil, err
 	}
 	if header.UserStateLen != 0 || header.Nodes < 0 || header.Nodes > maxStateEntries {
-		return nil, errForbidden
+		return nil, errForbiddenContent
 	}
 
 	var accepted []nodeState

@@ -141,8 +141,8 @@ func TestReadRawValueReadsExtensions(t *testing.T) {
 // readRawValue refuses the unused type 0xc1 and every kind of array, even within a map.
 func TestReadRawValueRefusesArrays(t *testing.T) {
 	for _, b := range [][]byte{{0xc1}, {0x90}, {0x9f}, {0xdc, 0, 0}, {0xdd, 0, 0, 0, 0}, {0x81, 0xdc, 0, 0}} {
-		if _, err := readRawValue(bytes.NewReader(b)); !errors.Is(err, errForbidden) {
-			t.Errorf("readRawValue(%x) = %v, want %v", b, err, errForbidden)
+		if _, err := readRawValue(bytes.NewReader(b)); !errors.Is(err, errForbiddenContent) {
+			t.Errorf("readRawValue(%x) = %v, want %v", b, err, errForbiddenContent)
 		}
 	}
 }

@@ -265,24 +265,24 @@ func (r *keyring) list() []Key {
 	return list
 }
 
-// counterStep is the granularity with which a key's count of encrypted messages is saved. The count is rounded up to a
-// multiple of it, so that the peers file rarely has to be rewritten.
-const counterStep = 1 << 16
+// sealCountStep is the granularity with which a key's count of encrypted messages is saved. The count is rounded up to
+// a multiple of it, so that the peers file rarely has to be rewritten.
+const sealCountStep = 1 << 16
 
-// formatCounters returns the lines of the peers file that record how many messages each key has encrypted. Each key
+// formatSealCounts returns the lines of the peers file that record how many messages each key has encrypted. Each key
 // that has been used gets a line "sealed <key id> <count, rounded up>".
-func (r *keyring) formatCounters() string {
+func (r *keyring) formatSealCounts() string {
 	var b strings.Builder
 	for _, s := range r.all() {
 		if n := s.sealCount.Load(); n > 0 {
-			fmt.Fprintf(&b, "sealed %s %d\n", s.id, (n+counterStep-1)/counterStep*counterStep)
+			fmt.Fprintf(&b, "sealed %s %d\n", s.id, (n+sealCountStep-1)/sealCountStep*sealCountStep)
 		}
 	}
 	return b.String()
 }
 
-// restoreCounter restores a key's message counter from a line written by formatCounters. It ignores other lines.
-func (r *keyring) restoreCounter(line string) {
+// restoreSealCount restores a key's message counter from a line written by formatSealCounts. It ignores other lines.
+func (r *keyring) restoreSealCount(line string) {
 	var id string
 	var n uint64
 	if _, err := fmt.Sscanf(line, "sealed %s %d\n", &id, &n); err != nil {

@@ -230,18 +230,18 @@ func TestKeyFileMayBeOpenToItsGroup(t *testing.T) {
 func TestMessageCounterSurvivesARestart(t *testing.T) {
 	key := bytes.Repeat([]byte{7}, 32)
 	before := newKeyring(t, key)
-	if counts := before.formatCounters(); counts != "" {
-		t.Errorf("formatCounters() of an unused key = %q, want it empty", counts)
+	if counts := before.formatSealCounts(); counts != "" {
+		t.Errorf("formatSealCounts() of an unused key = %q, want it empty", counts)
 	}
 
-	for _, sealed := range []uint64{1, counterStep - 1, 5 * counterStep} {
+	for _, sealed := range []uint64{1, sealCountStep - 1, 5 * sealCountStep} {
 		before.all()[0].sealCount.Store(sealed)
 		after := newKeyring(t, bytes.Repeat([]byte{8}, 32), key)
-		after.restoreCounter("10.0.0.1:7956 n1\n") // another line of the peers file
-		after.restoreCounter(before.formatCounters())
+		after.restoreSealCount("10.0.0.1:7956 n1\n") // another line of the peers file
+		after.restoreSealCount(before.formatSealCounts())
 
-		if got := after.all()[1].sealCount.Load(); got < sealed || got > sealed+counterStep {
-			t.Errorf("restored counter = %d, want %d to %d", got, sealed, sealed+counterStep)
+		if got := after.all()[1].sealCount.Load(); got < sealed || got > sealed+sealCountStep {
+			t.Errorf("restored counter = %d, want %d to %d", got, sealed, sealed+sealCountStep)
 		}
 		if got := after.all()[0].sealCount.Load(); got != 0 {
 			t.Errorf("counter of the other key = %d, want 0", got)

@@ -135,14 +135,14 @@ type Members struct {
 
 	runCalled       atomic.Bool                 // Run has been called
 	started         chan struct{}               // closed when this node can be reached
-	ended           chan struct{}               // closed when Run returns
-	leave           chan struct{}               // closed by Leave
+	runDone         chan struct{}               // closed when Run returns
+	leaveRequested  chan struct{}               // closed by Leave
 	leaveOnce       sync.Once                   // closes leave
 	joinNow         chan struct{}               // triggers a join round
 	metaChanged     chan struct{}               // triggers an announcement of changed metadata
 	firstRoundDone  atomic.Bool                 // the first join round has ended
 	ownsName        atomic.Bool                 // this node has met a member, and its name was not in use elsewhere
-	troubles        atomic.Pointer[health.List] // why this node has not joined any other; nil once it has
+	joinFailures    atomic.Pointer[health.List] // why this node has not joined any other; nil once it has
 	nameConflict    chan error                  // receives the error if another node has this node's name
 	announceLeaving atomic.Bool                 // announce the state Leaving, whatever Config.Meta returns
 
@@ -152,9 +152,9 @@ type Members struct {
 	hadPeers bool // the peers file listed another member when New read it
 
 	// While Run runs, only the rejoin loop uses these fields.
-	remembered    []peer        // the peers to rejoin, most recently alive first
-	savedCounters string        // the keys' message counters, as last written to the peers file
-	rivalWarnedAt time.Duration // monotonic time of the last duplicate-name warning; 0 if there was none
+	rememberedPeers  []peer        // the peers to rejoin, most recently alive first
+	savedSealCounts  string        // the keys' message counters, as last written to the peers file
+	conflictWarnedAt time.Duration // monotonic time of the last duplicate-name warning; 0 if there was none
 
 	metaMu sync.Mutex // held while Config.Meta is called and stored, so that the latest result wins
 
@@ -185,18 +185,18 @@ func New(cfg Config) (*Members, error) {
 	}
 
 	m := &Members{
-		cfg:          cfg,
-		bind:         bind,
-		advertise:    advertise,
-		log:          cfg.Logger.Named("cluster"),
-		ring:         keys,
-		table:        newMemberTable(cfg.Name, loopback, cfg.Clock),
-		started:      make(chan struct{}),
-		ended:        make(chan struct{}),
-		leave:        make(chan struct{}),
-		joinNow:      make(chan struct{}, 1),
-		metaChanged:  make(chan struct{}, 1),
-		nameConflict: make(chan error, 1),
+		cfg:            cfg,
+		bind:           bind,
+		advertise:      advertise,
+		log:            cfg.Logger.Named("cluster"),
+		ring:           keys,
+		table:          newMemberTable(cfg.Name, loopback, cfg.Clock),
+		started:        make(chan struct{}),
+		runDone:        make(chan struct{}),
+		leaveRequested: make(chan struct{}),
+		joinNow:        make(chan struct{}, 1),
+		metaChanged:    make(chan struct{}, 1),
+		nameConflict:   make(chan error, 1),
 	}
 	m.table.broadcasts.init(cfg.OnMessage)
 	m.logLimiter = newLogLimiter(m.log, cfg.Clock.Mono)
@@ -204,10 +204,10 @@ func New(cfg Config) (*Members, error) {
 	if err := m.addSeeds(cfg.Seeds); err != nil {
 		return nil, err
 	}
-	if m.remembered, err = readPeers(cfg.PeersFile, keys); err != nil {
+	if m.rememberedPeers, err = readPeers(cfg.PeersFile, keys); err != nil {
 		return nil, err
 	}
-	m.hadPeers = len(m.remembered) > 0
+	m.hadPeers = len(m.rememberedPeers) > 0
 	return m, nil
 }
 
@@ -226,7 +226,7 @@ func (m *Members) Run(ctx context.Context) error {
 	if !m.runCalled.CompareAndSwap(false, true) {
 		return ErrRan
 	}
-	defer close(m.ended)
+	defer close(m.runDone)
 
 	if err := m.start(); err != nil {
 		return err
@@ -244,7 +244,7 @@ func (m *Members) Run(ctx context.Context) error {
 	var nameErr error
 	select {
 	case <-ctx.Done():
-	case <-m.leave:
+	case <-m.leaveRequested:
 	case nameErr = <-m.nameConflict:
 	}
 	cancel()
@@ -432,9 +432,9 @@ func (m *Members) Leave(ctx context.Context) error {
 		return ErrNotRunning
 	}
 
-	m.leaveOnce.Do(func() { close(m.leave) })
+	m.leaveOnce.Do(func() { close(m.leaveRequested) })
 	select {
-	case <-m.ended:
+	case <-m.runDone:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()

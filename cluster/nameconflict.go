@@ -17,13 +17,13 @@ import (
 var ErrName = errors.New("cluster: the name is taken")
 
 const (
-	maxRivalPings     = 3                      // pings sent to find out whether another node has this node's name
-	nameCheckInterval = 500 * time.Millisecond // longest pause between join rounds until this node owns its name
-	rivalWarnInterval = time.Minute            // interval between warnings about a duplicate name
+	maxConflictPings     = 3                      // pings sent to find out whether another node has this node's name
+	nameCheckInterval    = 500 * time.Millisecond // longest pause between join rounds until this node owns its name
+	conflictWarnInterval = time.Minute            // interval between warnings about a duplicate name
 )
 
-// rival is an address, other than this node's own, that gossip has announced under this node's name.
-type rival struct {
+// nameClaim is an address, other than this node's own, that gossip has announced under this node's name.
+type nameClaim struct {
 	addr netip.AddrPort
 	at   time.Duration // time of the last announcement on the monotonic clock; 0 if there was none
 }
@@ -35,7 +35,7 @@ func (m *Members) Named() bool { return m.ownsName.Load() }
 // Rival returns the other address, if any, under which the members list this node's name. The bool is true while that
 // conflict keeps this node from owning its name: see [Members.Named].
 func (m *Members) Rival() (netip.AddrPort, bool) {
-	r := m.table.lastRival()
+	r := m.table.lastConflictingClaim()
 	return r.addr, r.at != 0 && !m.ownsName.Load()
 }
 
@@ -46,13 +46,13 @@ func (m *Members) Rival() (netip.AddrPort, bool) {
 // keeps the name. If none does, either this is the same node at a new address or the other one is partitioned. This
 // node cannot tell which, so it waits until the members declare the old address dead.
 func (m *Members) claimName(ctx context.Context, began time.Duration, met bool) error {
-	r := m.table.lastRival()
+	r := m.table.lastConflictingClaim()
 	announced := r.at >= began && r.at != 0
 	switch {
 	case m.ownsName.Load():
 		// This node had the name first and keeps it. The other node is the one to stop.
-		if announced && (m.rivalWarnedAt == 0 || r.at-m.rivalWarnedAt >= rivalWarnInterval) {
-			m.rivalWarnedAt = r.at
+		if announced && (m.conflictWarnedAt == 0 || r.at-m.conflictWarnedAt >= conflictWarnInterval) {
+			m.conflictWarnedAt = r.at
 			m.log.Warn("another node has the same name: give this one its own (--node-name)",
 				"name", m.cfg.Name, "address", r.addr.String())
 		}
@@ -67,7 +67,7 @@ func (m *Members) claimName(ctx context.Context, began time.Duration, met bool) 
 	}
 
 	// The members know the name at another address. Find out whether a node runs there.
-	answers, noRival := m.pingRival(ctx, r.addr)
+	answers, noRival := m.pingConflictingNode(ctx, r.addr)
 	switch {
 	case ctx.Err() != nil:
 	case noRival:
@@ -75,17 +75,17 @@ func (m *Members) claimName(ctx context.Context, began time.Duration, met bool) 
 	case answers:
 		return fmt.Errorf("%w: a node called %s runs at %s: give this one its own name (--node-name), "+
 			"or stop the other", ErrName, m.cfg.Name, r.addr)
-	case m.rivalWarnedAt == 0:
-		m.rivalWarnedAt = r.at
+	case m.conflictWarnedAt == 0:
+		m.conflictWarnedAt = r.at
 		m.log.Warn("the members know this node at another address, where nobody answers: "+
 			"it waits until they have given up that address", "name", m.cfg.Name, "address", r.addr.String())
 	}
 	return nil
 }
 
-// pingRival reports whether a node with this node's name answers at the given address. noRival is true if no other node
-// can be there, because the port is closed on this machine or because the ping came back to this node.
-func (m *Members) pingRival(ctx context.Context, at netip.AddrPort) (answers, noRival bool) {
+// pingConflictingNode reports whether a node with this node's name answers at the given address. noRival is true if no
+// other node can be there, because the port is closed on this machine or because the ping came back to this node.
+func (m *Members) pingConflictingNode(ctx context.Context, at netip.AddrPort) (answers, noRival bool) {
 	if at.Addr() == m.table.local().Addr.Addr() { // on the same machine a closed port proves that nobody is there
 		conn, err := m.transport.DialTimeout(at.String(), nameCheckInterval)
 		if errors.Is(err, platform.ErrConnRefused) {
@@ -96,7 +96,7 @@ func (m *Members) pingRival(ctx context.Context, at netip.AddrPort) (answers, no
 		}
 	}
 
-	for range maxRivalPings {
+	for range maxConflictPings {
 		if ctx.Err() != nil {
 			return false, false
 		}
@@ -107,10 +107,10 @@ func (m *Members) pingRival(ctx context.Context, at netip.AddrPort) (answers, no
 	return false, false
 }
 
-func (t *memberTable) lastRival() rival {
+func (t *memberTable) lastConflictingClaim() nameClaim {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.rival
+	return t.conflictingClaim
 }
 
 // NotifyConflict is called by memberlist when a known name is announced at a second address. It counts the conflict
@@ -124,5 +124,5 @@ func (t *memberTable) NotifyConflict(_, other *memberlist.Node) {
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.rival = rival{addr, max(t.clock.Mono(), 1)}
+	t.conflictingClaim = nameClaim{addr, max(t.clock.Mono(), 1)}
 }

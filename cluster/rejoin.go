@@ -25,10 +25,10 @@ import (
 
 // Limits and intervals of the rejoin loop.
 const (
-	MaxSeeds         = 64         // configured and added seeds together
-	maxRemembered    = MaxMembers // entries of the peers file
-	maxAddresses     = 256        // addresses of one seed
-	maxJoinsPerRound = 16         // applies separately to seeds, remembered peers and suspected members
+	MaxSeeds            = 64         // configured and added seeds together
+	maxRememberedPeers  = MaxMembers // entries of the peers file
+	maxAddressesPerSeed = 256        // addresses of one seed
+	maxJoinsPerRound    = 16         // applies separately to seeds, remembered peers and suspected members
 
 	resolveTimeout    = 2 * time.Second
 	aloneWarnDelay    = 3 * time.Second        // time without other members before the first warning
@@ -173,7 +173,8 @@ func (m *Members) joinRound(ctx context.Context) (met bool) {
 	targets = append(targets, sample(absent(seeds), 0)...)
 	// Add remembered peers. The list may be full of nodes that are gone for good, so half of the picks go to the peers
 	// that were alive most recently.
-	targets = append(targets, sample(absent(addresses(mergePeers(nil, m.remembered, left))), maxJoinsPerRound/2)...)
+	targets = append(targets,
+		sample(absent(addresses(mergePeers(nil, m.rememberedPeers, left))), maxJoinsPerRound/2)...)
 	// Joining a suspected member tells it of the suspicion now, so it can refute it before the next probe.
 	targets = append(targets, sample(absent(addresses(suspect)), 0)...)
 	// While membership is changing, exchange the full state with one live member: broadcasts can get lost, and
@@ -212,7 +213,7 @@ func (m *Members) joinRound(ctx context.Context) (met bool) {
 	// If this node has another live member, do not report failed joins: the member list shows which peers are down.
 	// They matter only while it is alone, when the cause may be its own configuration, such as a wrong key.
 	if live, _, _ := m.peersByStatus(); len(live) > 1 {
-		m.troubles.Store(nil)
+		m.joinFailures.Store(nil)
 		m.joins.aloneSince = 0
 		return len(targets) > len(failed)
 	}
@@ -226,8 +227,8 @@ func (m *Members) joinRound(ctx context.Context) (met bool) {
 	if len(reasons) == 0 || ctx.Err() != nil {
 		return false
 	}
-	reasons = reasons[:min(len(reasons), maxTroubles)]
-	m.troubles.Store(&reasons)
+	reasons = reasons[:min(len(reasons), maxJoinFailuresShown)]
+	m.joinFailures.Store(&reasons)
 
 	// Warn only after a while, because the other nodes may still be starting.
 	now := m.cfg.Clock.Mono()
@@ -286,12 +287,12 @@ func (m *Members) resolveSeed(ctx context.Context, seed string) ([]netip.AddrPor
 		return nil, err
 	}
 	var all []netip.AddrPort
-	for _, r := range records[:min(len(records), maxAddresses)] {
+	for _, r := range records[:min(len(records), maxAddressesPerSeed)] {
 		addrs, lookupErr := m.resolveHost(ctx, r.Target, r.Port)
 		err = errors.Join(err, lookupErr)
 		all = append(all, addrs...)
 	}
-	return all[:min(len(all), maxAddresses)], err
+	return all[:min(len(all), maxAddressesPerSeed)], err
 }
 
 // resolveHost returns the addresses of a host name or an IP address, each with the given port.
@@ -305,7 +306,7 @@ func (m *Members) resolveHost(ctx context.Context, host string, port uint16) ([]
 		return nil, err
 	}
 	var all []netip.AddrPort
-	for _, ip := range ips[:min(len(ips), maxAddresses)] {
+	for _, ip := range ips[:min(len(ips), maxAddressesPerSeed)] {
 		all = append(all, netip.AddrPortFrom(ip.Unmap(), port))
 	}
 	return all, nil
@@ -348,7 +349,7 @@ func mergePeers(current, remembered, left []peer) []peer {
 		addrs[p.addr] = true
 		next = append(next, p)
 	}
-	return next[:min(len(next), maxRemembered)]
+	return next[:min(len(next), maxRememberedPeers)]
 }
 
 // savePeers updates the list of remembered peers, with live members first. It writes the file if the list has changed.
@@ -359,13 +360,13 @@ func (m *Members) savePeers() {
 	// Sort them, so that a change of order alone causes no write.
 	slices.SortFunc(current, func(a, b peer) int { return cmp.Compare(a.name, b.name) })
 
-	next := mergePeers(current, m.remembered, append(left, peer{name: self.Name}))
-	counts := m.ring.formatCounters()
-	if slices.Equal(next, m.remembered) && counts == m.savedCounters {
+	next := mergePeers(current, m.rememberedPeers, append(left, peer{name: self.Name}))
+	counts := m.ring.formatSealCounts()
+	if slices.Equal(next, m.rememberedPeers) && counts == m.savedSealCounts {
 		return
 	}
-	m.remembered = next
-	m.savedCounters = counts
+	m.rememberedPeers = next
+	m.savedSealCounts = counts
 
 	if m.cfg.PeersFile == "" {
 		return
@@ -399,7 +400,7 @@ func readPeers(path string, keys *keyring) ([]peer, error) {
 	}
 	defer f.Close()
 
-	content, err := io.ReadAll(io.LimitReader(f, maxPeerLine*(maxRemembered+MaxKeys)))
+	content, err := io.ReadAll(io.LimitReader(f, maxPeerLine*(maxRememberedPeers+MaxKeys)))
 	if err != nil {
 		return nil, err
 	}
@@ -411,7 +412,7 @@ func readPeers(path string, keys *keyring) ([]peer, error) {
 		if err == nil && a.Port() != 0 && (!named || validName(name)) {
 			peers = append(peers, peer{name, a})
 		}
-		keys.restoreCounter(string(line))
+		keys.restoreSealCount(string(line))
 	}
 	return mergePeers(nil, peers, nil), nil
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// readPeers ignores malformed and duplicate lines, and returns at most maxRemembered peers.
+// readPeers ignores malformed and duplicate lines, and returns at most maxRememberedPeers peers.
 func TestReadPeersSkipsInvalidAndExcessLines(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "peers")
 	var content strings.Builder
@@ -29,8 +29,8 @@ func TestReadPeersSkipsInvalidAndExcessLines(t *testing.T) {
 	}
 
 	peers, err := readPeers(path, new(keyring))
-	if err != nil || len(peers) != maxRemembered {
-		t.Fatalf("readPeers() = %d peers, %v; want %d, nil", len(peers), err, maxRemembered)
+	if err != nil || len(peers) != maxRememberedPeers {
+		t.Fatalf("readPeers() = %d peers, %v; want %d, nil", len(peers), err, maxRememberedPeers)
 	}
 	want := []peer{
 		{"", netip.MustParseAddrPort("127.0.0.1:1")},

@@ -22,9 +22,9 @@ const MaxMembers = 1024
 const (
 	// maxFormerMembers is the number of dead and departed members that stay in the list.
 	maxFormerMembers = 256
-	// maxSuspicion is how long a member is listed as Suspect at most. memberlist declares a suspect dead sooner than
+	// maxSuspicionAge is how long a member is listed as Suspect at most. memberlist declares a suspect dead sooner than
 	// this, so a member that is still alive by then must have refuted the suspicion unnoticed by this package.
-	maxSuspicion = 2 * time.Minute
+	maxSuspicionAge = 2 * time.Minute
 )
 
 // Status is this node's opinion of a member's liveness. It is informational: connections to a member stay open even if
@@ -92,11 +92,11 @@ type memberTable struct {
 
 	conflicts, refused atomic.Uint64 // for Stats.Conflicts and Stats.RefusedMembers
 
-	mu           sync.Mutex              // guards the fields below
-	members      map[string]*memberState // by name; includes this node
-	lastChangeAt time.Duration           // monotonic time at which a member last joined, died or left
-	rival        rival                   // the last other address that was announced for this node's name
-	refusal      refusal                 // the last node that was not admitted
+	mu               sync.Mutex              // guards the fields below
+	members          map[string]*memberState // by name; includes this node
+	lastChangeAt     time.Duration           // monotonic time at which a member last joined, died or left
+	conflictingClaim nameClaim               // the last other address that was announced for this node's name
+	refusal          refusal                 // the last node that was not admitted
 }
 
 var (
@@ -153,32 +153,32 @@ func (t *memberTable) MergeRemoteState([]byte, bool) {}
 
 // Reasons not to admit a node. memberlist logs them.
 var (
-	errInvalidName  = errors.New("the name is empty, too long or not printable")
-	errAddress      = errors.New("the address cannot be reached")
-	errUnencrypted  = errors.New("the address is not on loopback, and gossip is not encrypted")
-	errOtherCluster = errors.New("it belongs to another cluster, with another fingerprint key")
-	errFull         = fmt.Errorf("there are %d members already", MaxMembers)
+	errInvalidName    = errors.New("the name is empty, too long or not printable")
+	errInvalidAddress = errors.New("the address cannot be reached")
+	errUnencrypted    = errors.New("the address is not on loopback, and gossip is not encrypted")
+	errOtherCluster   = errors.New("it belongs to another cluster, with another fingerprint key")
+	errTooManyMembers = fmt.Errorf("there are %d members already", MaxMembers)
 )
 
 // NotifyAlive is called by memberlist for each announcement of a live node. An error keeps that node out. The check is
 // made here because memberlist's other hook, MergeDelegate, is called only for joins, and only after this node has sent
 // its member list.
 func (t *memberTable) NotifyAlive(n *memberlist.Node) error {
-	err := t.admit(n)
+	err := t.checkAdmission(n)
 	if err != nil {
 		t.recordRefusal(n, err)
 	}
 	return err
 }
 
-// admit returns the reason why a node may not be a member, or nil.
-func (t *memberTable) admit(n *memberlist.Node) error {
+// checkAdmission returns the reason why a node may not be a member, or nil.
+func (t *memberTable) checkAdmission(n *memberlist.Node) error {
 	if !validName(n.Name) {
 		return errInvalidName
 	}
 	addr, ok := addrPort(n.Addr, n.Port)
 	if !ok {
-		return errAddress
+		return errInvalidAddress
 	}
 	if t.loopbackOnly && !addr.Addr().IsLoopback() {
 		return errUnencrypted
@@ -197,7 +197,7 @@ func (t *memberTable) admit(n *memberlist.Node) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.members[n.Name] == nil && len(t.members) >= MaxMembers+maxFormerMembers {
-		return errFull
+		return errTooManyMembers
 	}
 	return nil
 }
@@ -346,7 +346,7 @@ func (t *memberTable) sawSuspect(name string, incarnation uint32) {
 }
 
 func (e *memberState) isSuspect(mono time.Duration) bool {
-	return e.suspected && mono-e.suspectedAtMono < maxSuspicion
+	return e.suspected && mono-e.suspectedAtMono < maxSuspicionAge
 }
 
 // sawLeft records a leave message. The member's status changes only when memberlist calls NotifyLeave.

@@ -22,8 +22,8 @@ const maxStreams = 96
 
 // Sizes of a packet, in bytes.
 const (
-	mtu       = 1280   // the minimum MTU of IPv6; larger packets may be fragmented, and tunnels may drop fragments
-	ipHeaders = 40 + 8 // IPv6 and UDP
+	mtu             = 1280   // the minimum MTU of IPv6; larger packets may be fragmented, and then dropped
+	ipUDPHeaderSize = 40 + 8 // IPv6 and UDP
 )
 
 var errClosed = errors.New("cluster: transport is closed")
@@ -97,7 +97,7 @@ func (w *transport) overhead() int {
 	if w.label != "" {
 		n += 2 + len(w.label)
 	}
-	return ipHeaders + n + saltSize + sealedOverhead
+	return ipUDPHeaderSize + n + saltSize + sealedOverhead
 }
 
 func (w *transport) PacketCh() <-chan *memberlist.Packet { return w.packets }
@@ -150,12 +150,12 @@ func (w *transport) openPacket(b []byte) []byte {
 func (w *transport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
 	b = w.outFilter.filterPacket(b)
 	if b == nil {
-		return time.Time{}, errForbidden
+		return time.Time{}, errForbiddenContent
 	}
 
 	// Remove the broadcasts from a packet for a node that is not a recipient. This cannot be done earlier, because
 	// memberlist does not tell GetBroadcasts the destination.
-	membership := selectParts(b, func(part []byte) bool { return part[0] != msgUser })
+	membership := selectMessages(b, func(part []byte) bool { return part[0] != msgUser })
 	if !w.broadcasts.sendsTo(to.Name) {
 		b = membership
 	}

@@ -19,7 +19,7 @@ type Batch struct {
 	User    any // the caller's own data, for use in Config.Assign and Config.Committed
 
 	size     int             // bytes counted against Config.QueueBytes; fixed when the batch is queued
-	taken    bool            // the batch was queued
+	queued   bool            // the batch was queued
 	deferred bool            // queued by AppendLater, so it starts no commit
 	done     func(error)     // called once with the result
 	control  *controlRequest // set only in batches that the journal submits itself
@@ -30,7 +30,7 @@ func (b *Batch) Put(key string, value []byte) { b.Meta = append(b.Meta, Meta{key
 
 // Taken reports whether the batch was queued, and so whether Config.Committed is called for it. If Append returned
 // early because its context was canceled, that call may still be to come.
-func (b *Batch) Taken() bool { return b.taken }
+func (b *Batch) Taken() bool { return b.queued }
 
 // controlRequest is the content of a batch that the journal submits itself, to change its files.
 type controlRequest struct {
@@ -151,14 +151,14 @@ func (j *Journal) enqueue(b *Batch) error {
 		j.mu.Unlock()
 		return ErrClosed
 	case b.control == nil && (j.pendingBatches >= j.cfg.QueueBatches || j.pendingBytes+b.size > j.cfg.QueueBytes):
-		j.stats.busy++
+		j.stats.refusedBatches++
 		batches, bytes := j.pendingBatches, j.pendingBytes
 		j.mu.Unlock()
 		j.Flush() // commit deferred batches (AppendLater) to make room
 		return fmt.Errorf("%w: %d batches with %d bytes are waiting", ErrBusy, batches, bytes)
 	}
 
-	b.taken = true
+	b.queued = true
 	j.queue = append(j.queue, b)
 	j.pendingBytes += b.size
 	j.pendingBatches++

@@ -81,11 +81,11 @@ func (j *Journal) snapshot() (*Reading, error) {
 		}
 	}
 	var list []openedFile
-	for _, f := range j.files {
+	for _, f := range j.expiryFiles {
 		list = append(list, openedFile{sourceFile: sourceFile{f.path(), f.id, f.length}})
 	}
 	newest := uint64(0)
-	for _, s := range j.sealed {
+	for _, s := range j.closedSegments {
 		list = append(list, openedFile{sourceFile: sourceFile{s.name(), s.seq, s.end}})
 		newest = s.seq
 	}
@@ -103,7 +103,7 @@ func (j *Journal) snapshot() (*Reading, error) {
 		if err != nil {
 			return nil, diskError("list the directory", err)
 		}
-		for _, seq := range l.wal {
+		for _, seq := range l.segmentIDs {
 			if seq >= newest {
 				list = append(list,
 					openedFile{sourceFile: sourceFile{segment{seq: seq}.name(), seq, -1}, readToEOF: true})
@@ -130,10 +130,10 @@ func (j *Journal) realDamage(r *Reading) []Damage {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	valid := map[string]bool{j.active.name(): true}
-	for _, s := range j.sealed {
+	for _, s := range j.closedSegments {
 		valid[s.name()] = true
 	}
-	for _, f := range j.files {
+	for _, f := range j.expiryFiles {
 		valid[f.path()] = true
 	}
 
@@ -216,7 +216,7 @@ func (b *backupWriter) finish() (BackupInfo, error) {
 		return b.info, err
 	}
 	b.builder.begin(frameTrailer, b.id)
-	b.builder.addEntry(keyTotal, marshalTotal(b.info.Records, b.frames))
+	b.builder.addEntry(keyBackupTotals, marshalTotal(b.info.Records, b.frames))
 	return b.info, b.writeFrame()
 }
 
@@ -288,7 +288,7 @@ func ReadBackup(r io.Reader, to BackupReader) (BackupInfo, error) {
 				}
 			}
 		case f.typ == frameTrailer && len(f.records) == 0 &&
-			bytes.Equal(f.metaValue(keyTotal), marshalTotal(b.info.Records, frames)) && f.numEntries == 1:
+			bytes.Equal(f.metaValue(keyBackupTotals), marshalTotal(b.info.Records, frames)) && f.numEntries == 1:
 			if _, err := b.r.ReadByte(); !errors.Is(err, io.EOF) {
 				return b.info, b.damageError(errorOr(err, errors.New("there is more data after the end")))
 			}

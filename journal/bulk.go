@@ -17,13 +17,13 @@ type bulkWriter struct {
 	nextSeq      uint64 // number of the next segment
 	segmentBytes int64  // bulkSegmentBytes, or less in tests
 
-	builder frameBuilder
-	link    segmentLink // number and length of the previous segment, for the next segment's head frame
-	file    File        // the open segment, or nil
-	end     int64       // bytes written to file
-	created []uint64    // numbers of the segments created so far, ascending
-	pending []byte      // records that do not fill a frame yet
-	records int64       // number of records written
+	builder    frameBuilder
+	link       segmentLink // number and length of the previous segment, for the next segment's head frame
+	file       File        // the open segment, or nil
+	end        int64       // bytes written to file
+	segmentIDs []uint64    // numbers of the segments created so far, ascending
+	pending    []byte      // records that do not fill a frame yet
+	records    int64       // number of records written
 }
 
 func newBulkWriter(d directory, f format, meta metadata, suffix string, next uint64, limit int64) *bulkWriter {
@@ -46,7 +46,7 @@ func (w *bulkWriter) name(seq uint64) string { return segment{seq: seq}.name() +
 
 func (w *bulkWriter) beginSegment() error {
 	seq := w.nextSeq
-	w.created = append(w.created, seq) // noted first, so that abort removes the file after a failure
+	w.segmentIDs = append(w.segmentIDs, seq) // noted first, so that abort removes the file after a failure
 	file, err := createSegment(w.dir, w.name(seq), seq, segmentHead{format: w.format, prev: w.link, meta: w.meta},
 		&w.builder)
 	if err != nil {
@@ -80,7 +80,7 @@ func (w *bulkWriter) flush() error {
 	}
 
 	if w.file != nil && w.end >= w.segmentBytes {
-		w.link = segmentLink{w.created[len(w.created)-1], w.end}
+		w.link = segmentLink{w.segmentIDs[len(w.segmentIDs)-1], w.end}
 		if err := w.close(); err != nil {
 			return err
 		}
@@ -98,7 +98,7 @@ func (w *bulkWriter) flush() error {
 }
 
 func (w *bulkWriter) writeFrame(t frameType, records []byte) error {
-	w.builder.begin(t, w.created[len(w.created)-1])
+	w.builder.begin(t, w.segmentIDs[len(w.segmentIDs)-1])
 	w.builder.addRecords(records)
 	frame, err := w.builder.finish(w.end)
 	if err != nil {
@@ -148,7 +148,7 @@ func (w *bulkWriter) abort() {
 		w.file.Close()
 		w.file = nil
 	}
-	for _, seq := range w.created {
+	for _, seq := range w.segmentIDs {
 		_ = w.dir.fs.Remove(w.dir.path(w.name(seq))) // the file may not exist; if it stays, it has no effect
 	}
 }

@@ -28,7 +28,7 @@ func (h segmentHead) encode(b *frameBuilder, seq uint64) ([]byte, error) {
 	b.begin(frameHead, seq)
 	b.addRecords(h.records)
 	b.addEntry(keyFormat, h.format.marshal())
-	b.addEntry(keyPrev, h.prev.marshal())
+	b.addEntry(keyPrevSegment, h.prev.marshal())
 	for _, key := range h.meta.keys() {
 		b.addEntry(key, h.meta.entries[key])
 	}
@@ -56,12 +56,12 @@ func createSegment(d directory, name string, seq uint64, h segmentHead, b *frame
 // committer appends group commits to the segments. Only one goroutine uses it. The state that other goroutines read is
 // in Journal, guarded by Journal.mu.
 type committer struct {
-	j          *Journal
-	builder    frameBuilder
-	file       File  // the file of Journal.active; nil: the next commit begins a segment
-	headEnd    int64 // offset at which the head frame of file ends
-	reserveEnd int64 // offset at which the preallocated space of file ends
-	empty      bool  // file has no commit after its head
+	j           *Journal
+	builder     frameBuilder
+	file        File  // the file of Journal.active; nil: the next commit begins a segment
+	headEnd     int64 // offset at which the head frame of file ends
+	preallocEnd int64 // offset at which the preallocated space of file ends
+	headOnly    bool  // file has no commit after its head
 
 	// A segment's first frame, its head, says how much of the previous segment is valid (headLink), and repeats the
 	// records that lie past that point (headRecords). These fields describe the active segment's head or, if there is
@@ -119,9 +119,9 @@ func (c *committer) init(j *Journal) {
 func (c *committer) continueFrom(m *diskState) {
 	c.headLink = m.durableEnd
 	c.headRecords = m.unsyncedRecords
-	c.j.lastID = m.listing.maxID
-	for _, f := range m.files {
-		c.j.lastID = max(c.j.lastID, f.id)
+	c.j.lastFileID = m.listing.maxID
+	for _, f := range m.expiryFiles {
+		c.j.lastFileID = max(c.j.lastFileID, f.id)
 	}
 }
 
@@ -240,8 +240,8 @@ func (c *committer) assign(group []*Batch) (n int, err error) {
 		if len(b.Meta) > 0 && total > MaxMetaTotal {
 			return n, fmt.Errorf("%w: the metadata would have %d bytes, limit %d", ErrInvalid, total, MaxMetaTotal)
 		}
-		if size > maxFrame/2 {
-			return n, fmt.Errorf("%w: a commit of %d bytes, limit %d", ErrInvalid, size, maxFrame/2)
+		if size > maxFrameBytes/2 {
+			return n, fmt.Errorf("%w: a commit of %d bytes, limit %d", ErrInvalid, size, maxFrameBytes/2)
 		}
 		n++
 	}
@@ -288,7 +288,7 @@ func (c *committer) write(group []*Batch) error {
 		return c.handleWriteError(err)
 	}
 	took := time.Since(began)
-	c.empty = false
+	c.headOnly = false
 	c.lastBlock.add(j.active.end, len(frame), frame[headerSize:headerSize+records*j.cfg.RecordSize])
 
 	// The frame is durable, so its changes may now become visible.
@@ -372,7 +372,7 @@ func (c *committer) closeSegment(failed bool) {
 
 	// Find the length up to which the segment stays valid. If that part holds no commit, drop the whole segment.
 	end := j.active.end
-	dropAll := c.empty
+	dropAll := c.headOnly
 	if failed && len(c.lastBlock.frames) > 0 {
 		end = c.lastBlock.frames[0].offset
 		dropAll = dropAll || end == 0
@@ -381,7 +381,7 @@ func (c *committer) closeSegment(failed bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	switch {
-	case dropAll && c.empty:
+	case dropAll && c.headOnly:
 		c.obsoleteSegment = j.active.name() // it has only a head frame, whose content the next segment repeats
 	case dropAll:
 		c.obsoleteSegment = j.active.name()
@@ -394,7 +394,7 @@ func (c *committer) closeSegment(failed bool) {
 		}
 		s := j.active
 		s.end = end
-		j.sealed = append(j.sealed, s)
+		j.closedSegments = append(j.closedSegments, s)
 	}
 	j.active = segment{}
 }
@@ -407,7 +407,7 @@ func (c *committer) ensureSegment(force bool) error {
 		return j.Err()
 	}
 
-	if c.file != nil && !c.empty && (j.active.end-c.headEnd >= j.cfg.SegmentBytes || c.rotateRequested) {
+	if c.file != nil && !c.headOnly && (j.active.end-c.headEnd >= j.cfg.SegmentBytes || c.rotateRequested) {
 		if err := c.checkFilesExist(); err != nil {
 			return c.handleWriteError(err)
 		}
@@ -437,7 +437,7 @@ func (c *committer) retryBeginSegment() {
 // until the journal is reopened.
 func (c *committer) beginSegment() error {
 	j := c.j
-	seq := j.newID()
+	seq := j.newFileID()
 	s := segment{seq: seq}
 	j.mu.Lock()
 	h := segmentHead{
@@ -481,8 +481,8 @@ func (c *committer) beginSegment() error {
 	// The segment is durable. Make it the active one, and accept writes again if they were refused.
 	c.file = file
 	c.headEnd = int64(len(c.builder.buf))
-	c.reserveEnd = 0
-	c.empty = true
+	c.preallocEnd = 0
+	c.headOnly = true
 	c.lastBlock = lastBlock{}
 	c.lastBlock.add(0, len(c.builder.buf), c.headRecords)
 	s.end = c.headEnd
@@ -542,14 +542,14 @@ func (c *committer) countFailure(err error) {
 // writeEndFrame closes the active segment with an end frame, which marks a clean shutdown. Without it, the next Open
 // would take damage in the last commit for a write that a crash has interrupted, and discard that commit.
 func (c *committer) writeEndFrame() {
-	if c.file == nil || c.empty {
+	if c.file == nil || c.headOnly {
 		return // no commit follows the head frame, so an end frame would prove nothing
 	}
 
 	c.builder.begin(frameEnd, c.j.active.seq)
 	frame, err := c.builder.finish(c.j.active.end)
 	if err == nil {
-		err = c.dropReserve()
+		err = c.truncatePrealloc()
 	}
 	if err == nil {
 		err = c.writeAndSync(frame)

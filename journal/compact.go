@@ -34,14 +34,14 @@ func (j *Journal) partitionAll(ctx context.Context, now int64) error {
 	}
 
 	j.mu.Lock()
-	left := slices.Clone(j.sealed)
+	left := slices.Clone(j.closedSegments)
 	j.mu.Unlock()
 
-	// partitionSegments holds all records in memory, so pass it at most partitionBytes of segments at a time.
+	// partitionSegments holds all records in memory, so pass it at most maxPartitionBytes of segments at a time.
 	for len(left) > 0 {
 		n := 1
 		size := left[0].end
-		for ; n < len(left) && size+left[n].end <= partitionBytes; n++ {
+		for ; n < len(left) && size+left[n].end <= maxPartitionBytes; n++ {
 			size += left[n].end
 		}
 		if err := j.partitionSegments(ctx, left[:n], now); err != nil {

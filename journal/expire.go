@@ -11,21 +11,21 @@ import (
 )
 
 const (
-	expiryFrameBytes = 64 << 10 // bytes of records per frame; limited, because one damaged byte loses a whole frame
-	partitionBytes   = 64 << 20 // most bytes of segments that are moved to expiry files in one step
-	minCompactBytes  = 64 << 10 // bytes below which a bucket is not worth rewriting to drop its expired records
-	maxBucketFiles   = 4        // a bucket with more files is rewritten into one
-	histogramSlots   = 64       // bins in an expiry file's histogram of deadlines
+	expiryFrameBytes  = 64 << 10 // bytes of records per frame; limited, because one damaged byte loses a whole frame
+	maxPartitionBytes = 64 << 20 // most bytes of segments that are moved to expiry files in one step
+	minCompactBytes   = 64 << 10 // bytes below which a bucket is not worth rewriting to drop its expired records
+	maxBucketFiles    = 4        // a bucket with more files is rewritten into one
+	histogramBins     = 64       // bins in an expiry file's histogram of deadlines
 )
 
 // expiryFile is the in-memory state of an expiry file: a file in exp/ with the records of one range of deadlines. Only
 // Expire changes it. Journal.mu guards the fields that Stats and Backup read.
 type expiryFile struct {
 	manifestEntry
-	readOnly     bool                    // a write may have failed, so the file is never written again
-	maybeDamaged bool                    // its last disk block may be damaged, so it must be rewritten
-	histogram    *[histogramSlots]uint32 // number of records by deadline; nil: not counted yet
-	tombstoned   atomic.Bool             // the file was emptied to free space on a full disk
+	readOnly     bool                   // a write may have failed, so the file is never written again
+	maybeDamaged bool                   // its last disk block may be damaged, so it must be rewritten
+	histogram    *[histogramBins]uint32 // number of records by deadline; nil: not counted yet
+	tombstoned   atomic.Bool            // the file was emptied to free space on a full disk
 }
 
 func (f *expiryFile) path() string { return path.Join(expDir, f.name()) }
@@ -84,7 +84,7 @@ func (j *Journal) runMaintenance(ctx context.Context, now int64, steps ...func(c
 func (j *Journal) removeExpiredFiles(ctx context.Context, now int64) error {
 	var c fileSetChange
 	released := 0
-	for _, f := range j.files {
+	for _, f := range j.expiryFiles {
 		if f.end() <= now {
 			c.obsolete = append(c.obsolete, f.path())
 			released++
@@ -99,7 +99,7 @@ func (j *Journal) removeExpiredFiles(ctx context.Context, now int64) error {
 	if err := j.commitChange(&c); err != nil {
 		return err
 	}
-	j.updateStats(func(s *counters) { s.released += uint64(released) })
+	j.updateStats(func(s *counters) { s.expiredFiles += uint64(released) })
 	return nil
 }
 
@@ -120,10 +120,10 @@ func (j *Journal) partitionDueSegments(ctx context.Context, now int64) error {
 	}
 }
 
-// dueSegments returns the oldest closed segments whose records should move to expiry files now, up to partitionBytes. A
-// segment is normally due after Config.SealAge, so that short-lived records expire without being copied. To bound disk
-// usage, it is due earlier if the closed segments together exceed both 4*SegmentBytes and the total size of the expiry
-// files.
+// dueSegments returns the oldest closed segments whose records should move to expiry files now, up to
+// maxPartitionBytes. A segment is normally due after Config.SealAge, so that short-lived records expire without being
+// copied. To bound disk usage, it is due earlier if the closed segments together exceed both 4*SegmentBytes and the
+// total size of the expiry files.
 func (j *Journal) dueSegments(now int64) []segment {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -131,23 +131,23 @@ func (j *Journal) dueSegments(now int64) []segment {
 	// Add up the sizes of the segments and of the expiry files. Also note when each segment was first seen, because its
 	// age counts from then. If the clock has gone back, the age restarts.
 	var waiting, live int64
-	for i := range j.sealed {
-		s := &j.sealed[i]
+	for i := range j.closedSegments {
+		s := &j.closedSegments[i]
 		if s.firstSeen == 0 || s.firstSeen > now {
 			s.firstSeen = now
 		}
 		waiting += s.end
 	}
-	for _, f := range j.files {
+	for _, f := range j.expiryFiles {
 		live += f.length
 	}
 	limit := max(4*j.cfg.SegmentBytes, live)
 
 	var group []segment
 	var size int64
-	for _, s := range j.sealed {
+	for _, s := range j.closedSegments {
 		old := now-s.firstSeen >= int64(j.cfg.SealAge/time.Second)
-		if !old && waiting <= limit || len(group) > 0 && size+s.end > partitionBytes {
+		if !old && waiting <= limit || len(group) > 0 && size+s.end > maxPartitionBytes {
 			break
 		}
 		waiting -= s.end
@@ -179,7 +179,7 @@ func (j *Journal) partitionSegments(ctx context.Context, group []segment, now in
 	}
 
 	last := group[len(group)-1].seq
-	c := fileSetChange{files: slices.Clone(j.files), dropThrough: last}
+	c := fileSetChange{files: slices.Clone(j.expiryFiles), dropThrough: last}
 	for _, s := range group {
 		c.obsolete = append(c.obsolete, s.name())
 	}
@@ -216,7 +216,7 @@ func (j *Journal) partitionSegments(ctx context.Context, group []segment, now in
 	if err := j.commitChange(&c); err != nil {
 		return err
 	}
-	j.updateStats(func(s *counters) { s.partitioned += uint64(len(group)); s.kept += uint64(kept) })
+	j.updateStats(func(s *counters) { s.movedSegments += uint64(len(group)); s.movedRecords += uint64(kept) })
 	return nil
 }
 
@@ -248,7 +248,7 @@ func (j *Journal) compact(ctx context.Context, now int64) error {
 			}
 			for slot, n := range f.histogram {
 				total += int64(n)
-				if slotEnd(b, slot) > now {
+				if binEnd(b, slot) > now {
 					live += int64(n)
 				}
 			}
@@ -265,35 +265,35 @@ func (j *Journal) compact(ctx context.Context, now int64) error {
 
 func (j *Journal) filesByBucket() map[bucket][]*expiryFile {
 	buckets := map[bucket][]*expiryFile{}
-	for _, f := range j.files {
+	for _, f := range j.expiryFiles {
 		buckets[f.bucket] = append(buckets[f.bucket], f)
 	}
 	return buckets
 }
 
-// slotWidth returns the seconds covered by one slot (bin) of the histogram of deadlines in b. The last slot is an
+// binWidth returns the seconds covered by one bin of the histogram of deadlines in b. The last bin is an
 // exception: it extends to b.end(), however far away that is.
-func slotWidth(b bucket) int64 { return (bucketWidth(b.unit) + histogramSlots - 1) / histogramSlots }
+func binWidth(b bucket) int64 { return (bucketWidth(b.unit) + histogramBins - 1) / histogramBins }
 
-// slotOf returns the bin of b's histogram that counts a deadline.
-func slotOf(b bucket, deadline int64) int {
-	return int(min(max(deadline-b.start(), 0)/slotWidth(b), histogramSlots-1))
+// binOf returns the bin of b's histogram that counts a deadline.
+func binOf(b bucket, deadline int64) int {
+	return int(min(max(deadline-b.start(), 0)/binWidth(b), histogramBins-1))
 }
 
-// slotEnd returns the first second at which all deadlines in one bin of b's histogram have passed.
-func slotEnd(b bucket, slot int) int64 {
-	if slot == histogramSlots-1 {
+// binEnd returns the first second at which all deadlines in one bin of b's histogram have passed.
+func binEnd(b bucket, slot int) int64 {
+	if slot == histogramBins-1 {
 		return b.end()
 	}
-	return b.start() + int64(slot+1)*slotWidth(b)
+	return b.start() + int64(slot+1)*binWidth(b)
 }
 
 // buildHistogram reads a file and builds its histogram of deadlines.
 func (j *Journal) buildHistogram(f *expiryFile) error {
-	var counts [histogramSlots]uint32
+	var counts [histogramBins]uint32
 	var buf []byte
 	err := j.readRecords(sourceFile{f.path(), f.id, f.length}, &buf, func(record []byte) error {
-		counts[slotOf(f.bucket, j.cfg.Deadline(record))]++
+		counts[binOf(f.bucket, j.cfg.Deadline(record))]++
 		return nil
 	})
 	if err == nil {
@@ -309,7 +309,7 @@ func (j *Journal) rewriteBucket(ctx context.Context, b bucket, files []*expiryFi
 	}
 
 	var c fileSetChange
-	for _, f := range j.files {
+	for _, f := range j.expiryFiles {
 		if f.bucket != b {
 			c.files = append(c.files, f)
 		}
@@ -357,7 +357,7 @@ func (j *Journal) rewriteBucket(ctx context.Context, b bucket, files []*expiryFi
 	if err := j.commitChange(&c); err != nil {
 		return err
 	}
-	j.updateStats(func(s *counters) { s.compacted += uint64(len(files)) })
+	j.updateStats(func(s *counters) { s.compactedFiles += uint64(len(files)) })
 	return nil
 }
 
@@ -437,7 +437,7 @@ func (j *Journal) openForAppend(c *fileSetChange, b bucket) (*expiryWriter, erro
 
 // newExpiryFile creates an expiry file for bucket b, adds it to c, and returns its writer.
 func (j *Journal) newExpiryFile(c *fileSetChange, b bucket) (*expiryWriter, error) {
-	f := &expiryFile{manifestEntry: manifestEntry{bucket: b, id: j.newID()}}
+	f := &expiryFile{manifestEntry: manifestEntry{bucket: b, id: j.newFileID()}}
 	file, err := j.dir.fs.Create(j.dir.path(f.path()))
 	if err != nil {
 		return nil, err
@@ -492,7 +492,7 @@ func (w *expiryWriter) close(err error) error {
 	}
 	w.change.written[w.target] = w.entry
 	written := w.entry.length - w.target.length
-	w.j.updateStats(func(s *counters) { s.written += uint64(written) })
+	w.j.updateStats(func(s *counters) { s.bytesWritten += uint64(written) })
 	return nil
 }
 
@@ -541,12 +541,12 @@ func (j *Journal) commitChange(c *fileSetChange) error {
 	}
 
 	control := &controlRequest{manifest: m.marshal(), onCommit: func() {
-		j.files = files
+		j.expiryFiles = files
 		for f, grown := range c.written {
 			f.manifestEntry = grown
 			f.histogram = nil
 		}
-		j.dropSegments(c.dropThrough)
+		j.forgetSegments(c.dropThrough)
 	}}
 	err := j.commitControl(control)
 
@@ -574,9 +574,10 @@ func (j *Journal) commitChange(c *fileSetChange) error {
 	return err
 }
 
-// dropSegments removes the segments numbered upTo and below from j.sealed. It deletes no file. j.mu must be held.
-func (j *Journal) dropSegments(upTo uint64) {
-	j.sealed = slices.DeleteFunc(j.sealed, func(s segment) bool { return s.seq <= upTo })
+// forgetSegments removes the segments numbered upTo and below from j.closedSegments. It deletes no file. j.mu must be
+// held.
+func (j *Journal) forgetSegments(upTo uint64) {
+	j.closedSegments = slices.DeleteFunc(j.closedSegments, func(s segment) bool { return s.seq <= upTo })
 	j.firstSegment = max(j.firstSegment, upTo+1)
 }
 
@@ -586,14 +587,14 @@ func (j *Journal) dropSegments(upTo uint64) {
 func (j *Journal) replaceWithTombstones(c *fileSetChange) error {
 	j.mu.Lock()
 	upTo := c.dropThrough
-	if n := len(j.sealed); upTo > 0 && j.active.seq == 0 && j.sealed[n-1].seq <= upTo {
-		upTo = j.sealed[n-1].seq - 1 // the newest segment stays, because only it has all metadata
+	if n := len(j.closedSegments); upTo > 0 && j.active.seq == 0 && j.closedSegments[n-1].seq <= upTo {
+		upTo = j.closedSegments[n-1].seq - 1 // the newest segment stays, because only it has all metadata
 	}
 	j.mu.Unlock()
 
 	var names []string
 	for _, name := range c.obsolete {
-		if seq, ok := parseWalName(path.Base(name)); !ok || seq <= upTo {
+		if seq, ok := parseSegmentFileName(path.Base(name)); !ok || seq <= upTo {
 			names = append(names, name)
 		}
 	}
@@ -613,12 +614,12 @@ func (j *Journal) replaceWithTombstones(c *fileSetChange) error {
 	}
 
 	j.mu.Lock()
-	j.files = slices.DeleteFunc(slices.Clone(j.files), func(f *expiryFile) bool {
+	j.expiryFiles = slices.DeleteFunc(slices.Clone(j.expiryFiles), func(f *expiryFile) bool {
 		gone := slices.Contains(names, f.path())
 		f.tombstoned.Store(gone)
 		return gone
 	})
-	j.dropSegments(upTo)
+	j.forgetSegments(upTo)
 	j.mu.Unlock()
 
 	// Truncating the files frees the space.

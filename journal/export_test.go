@@ -29,6 +29,6 @@ func (c RestoreConfig) WithSegments(bytes int64) RestoreConfig {
 
 // WithReserve returns c with another size of the space that is preallocated in a segment.
 func (c Config) WithReserve(bytes int64) Config {
-	c.reserveBytes = bytes
+	c.preallocBytes = bytes
 	return c
 }

@@ -13,7 +13,7 @@ const (
 	frameVersion    = 1
 	headerSize      = 32
 	frameAlign      = 8
-	maxFrame        = 48 << 20   // payload bytes; a head frame must hold all metadata and one commit's records
+	maxFrameBytes   = 48 << 20   // payload bytes; a head frame must hold all metadata and one commit's records
 	entryHeaderSize = 8          // bytes before the key of a metadata entry: the lengths of key and value
 	deletedEntry    = ^uint32(0) // in place of the value's length: the entry deletes its key
 )
@@ -32,15 +32,15 @@ const (
 
 // Metadata keys that are reserved for the journal begin with a zero byte.
 const (
-	keyFormat   = "\x00format" // in head frames: a copy of the values in the FORMAT file
-	keyPrev     = "\x00prev"   // in head frames: number and valid length of the previous segment
-	keyManifest = "\x00files"  // the manifest: the valid files of exp/, with their lengths
-	keyTotal    = "\x00total"  // in a backup's last frame: the numbers of records and frames
+	keyFormat       = "\x00format" // in head frames: a copy of the values in the FORMAT file
+	keyPrevSegment  = "\x00prev"   // in head frames: number and valid length of the previous segment
+	keyManifest     = "\x00files"  // the manifest: the valid files of exp/, with their lengths
+	keyBackupTotals = "\x00total"  // in a backup's last frame: the numbers of records and frames
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-var errFrame = errors.New("not a valid frame")
+var errInvalidFrame = errors.New("not a valid frame")
 
 // frame is a decoded frame. Its slices point into the encoded bytes.
 type frame struct {
@@ -63,16 +63,16 @@ type header struct {
 func parseHeader(b []byte, recordSize int) (header, error) {
 	le := binary.LittleEndian
 	if len(b) < headerSize || le.Uint32(b) != frameMagic || b[4] != frameVersion || b[6] != 0 || b[7] != 0 {
-		return header{}, errFrame
+		return header{}, errInvalidFrame
 	}
 
 	h := header{
 		typ: frameType(b[5]), length: int(le.Uint32(b[8:])), records: le.Uint32(b[12:]), segment: le.Uint64(b[16:]),
 		entries: le.Uint32(b[24:]),
 	}
-	if h.length > maxFrame || h.length%frameAlign != 0 ||
+	if h.length > maxFrameBytes || h.length%frameAlign != 0 ||
 		uint64(h.records)*uint64(recordSize)+uint64(h.entries)*entryHeaderSize > uint64(h.length) {
-		return header{}, errFrame
+		return header{}, errInvalidFrame
 	}
 	return h, nil
 }
@@ -82,11 +82,11 @@ func parseHeader(b []byte, recordSize int) (header, error) {
 func parseFrame(b []byte, recordSize int, segment uint64, offset int64) (frame, error) {
 	h, err := parseHeader(b, recordSize)
 	if err != nil || h.segment != segment || h.length > len(b)-headerSize {
-		return frame{}, errFrame
+		return frame{}, errInvalidFrame
 	}
 	b = b[:headerSize+h.length]
 	if binary.LittleEndian.Uint32(b[28:]) != checksum(b, offset) {
-		return frame{}, errFrame
+		return frame{}, errInvalidFrame
 	}
 
 	// The payload must consist of the records, the announced number of entries, and zeros up to the alignment.
@@ -102,11 +102,11 @@ func parseFrame(b []byte, recordSize int, segment uint64, offset int64) (frame, 
 		}
 	}
 	if len(rest) >= frameAlign {
-		return frame{}, errFrame
+		return frame{}, errInvalidFrame
 	}
 	for _, pad := range rest {
 		if pad != 0 {
-			return frame{}, errFrame
+			return frame{}, errInvalidFrame
 		}
 	}
 
@@ -127,7 +127,7 @@ func checksum(b []byte, offset int64) uint32 {
 // nextEntry splits the first metadata entry off b. A nil value deletes the key.
 func nextEntry(b []byte) (key, value, rest []byte, err error) {
 	if len(b) < entryHeaderSize {
-		return nil, nil, nil, errFrame
+		return nil, nil, nil, errInvalidFrame
 	}
 	k := int(binary.LittleEndian.Uint32(b))
 	v := binary.LittleEndian.Uint32(b[4:])
@@ -138,7 +138,7 @@ func nextEntry(b []byte) (key, value, rest []byte, err error) {
 
 	b = b[entryHeaderSize:]
 	if k > len(b) || int64(v) > int64(len(b)-k) {
-		return nil, nil, nil, errFrame
+		return nil, nil, nil, errInvalidFrame
 	}
 	key = b[:k]
 	if !deleted {
@@ -209,8 +209,8 @@ func (b *frameBuilder) finish(offset int64) ([]byte, error) {
 		b.buf = append(b.buf, 0)
 	}
 	length := len(b.buf) - headerSize
-	if length > maxFrame {
-		return nil, fmt.Errorf("%w: a frame of %d bytes, limit %d", ErrInvalid, length, maxFrame)
+	if length > maxFrameBytes {
+		return nil, fmt.Errorf("%w: a frame of %d bytes, limit %d", ErrInvalid, length, maxFrameBytes)
 	}
 
 	le := binary.LittleEndian

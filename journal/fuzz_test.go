@@ -47,8 +47,8 @@ func FuzzFrame(f *testing.F) {
 		var err error
 		alloctest.AtMost(t, 64<<10, func() { got, err = parseFrame(b, size, segment, offset) })
 		if err != nil {
-			if !errors.Is(err, errFrame) || got.size != 0 {
-				t.Fatalf("parseFrame() = %+v, %v, want the zero frame and errFrame", got, err)
+			if !errors.Is(err, errInvalidFrame) || got.size != 0 {
+				t.Fatalf("parseFrame() = %+v, %v, want the zero frame and errInvalidFrame", got, err)
 			}
 			return
 		}
@@ -79,7 +79,7 @@ func FuzzLayout(f *testing.F) {
 		nil, format{recordSize: 56, keyID: 7, incarnation: Incarnation{1}}.encode(),
 		format{recordSize: 56, keyID: 7}.marshal(), []byte("journal 2\n"), segmentLink{3, 4}.marshal(),
 		manifest{5, []manifestEntry{{bucket{'h', 1}, 2, 3, 4}, {bucket{'f', maxFarIndex}, 2, 3, 4}}}.marshal(),
-		[]byte(walName(12)), []byte("h-471-9.seg"), []byte("h-0471-9.seg"), []byte("0000000000000000.wal"),
+		[]byte(segmentFileName(12)), []byte("h-471-9.seg"), []byte("h-0471-9.seg"), []byte("0000000000000000.wal"),
 	} {
 		f.Add(b)
 	}
@@ -95,8 +95,8 @@ func FuzzLayout(f *testing.F) {
 			switch text, err := parseFormat(b); {
 			case err == nil:
 				same("FORMAT", text.encode())
-			case !errors.Is(err, errFormat) && !errors.Is(err, ErrNewerFormat):
-				t.Fatalf("parseFormat(%q) = %v, want nil, errFormat or ErrNewerFormat", b, err)
+			case !errors.Is(err, errBadFormatFile) && !errors.Is(err, ErrNewerFormat):
+				t.Fatalf("parseFormat(%q) = %v, want nil, errBadFormatFile or ErrNewerFormat", b, err)
 			}
 			if v := new(format); v.unmarshal(b) {
 				same("format", v.marshal())
@@ -107,10 +107,10 @@ func FuzzLayout(f *testing.F) {
 			if p, ok := parseSegmentLink(b); ok {
 				same("prev", p.marshal())
 			}
-			if seq, ok := parseWalName(string(b)); ok {
-				same("segment", []byte(walName(seq)))
+			if seq, ok := parseSegmentFileName(string(b)); ok {
+				same("segment", []byte(segmentFileName(seq)))
 			}
-			if e, ok := parseExpName(string(b)); ok {
+			if e, ok := parseExpiryFileName(string(b)); ok {
 				same("expiry file", []byte(e.name()))
 			}
 		})

@@ -10,11 +10,11 @@ import (
 // diskState is the state of a directory as inspect has found it: the valid files with their lengths, and the metadata.
 // Building it reads the last segment and the heads of the others, and changes nothing.
 type diskState struct {
-	format   format
-	listing  listing
-	segments []segment // the valid ones, oldest first; the log ends in the last one
-	files    []manifestEntry
-	meta     metadata
+	format      format
+	listing     listing
+	segments    []segment // the valid ones, oldest first; the log ends in the last one
+	expiryFiles []manifestEntry
+	meta        metadata
 
 	durableEnd      segmentLink // how far the log is known to be durable; the next segment's head frame links here
 	unsyncedRecords []byte      // records of the last frame, which may never have been fsynced
@@ -29,7 +29,7 @@ type segment struct {
 	firstSeen int64 // the Unix second at which Expire first saw the segment; 0: not yet
 }
 
-func (s segment) name() string { return path.Join(walDir, walName(s.seq)) }
+func (s segment) name() string { return path.Join(walDir, segmentFileName(s.seq)) }
 
 // inspect finds the valid files and the metadata of a directory whose FORMAT file holds f. The error is a *DamageError
 // if data is missing or unreadable.
@@ -60,10 +60,10 @@ func (d directory) inspect(f format) (*diskState, error) {
 // readLastSegment reads the segment with the highest number, in which the log ends. It sets the metadata and finds the
 // torn tail.
 func (m *diskState) readLastSegment(d directory) error {
-	if len(m.listing.wal) == 0 {
+	if len(m.listing.segmentIDs) == 0 {
 		return &DamageError{[]Damage{{File: walDir, Reason: "there are no segments"}}}
 	}
-	s := segment{seq: m.listing.wal[len(m.listing.wal)-1]}
+	s := segment{seq: m.listing.segmentIDs[len(m.listing.segmentIDs)-1]}
 	file, err := d.fs.Open(d.path(s.name()), false)
 	if err != nil {
 		return err
@@ -94,7 +94,7 @@ func (m *diskState) readLastSegment(d directory) error {
 		}
 		for _, e := range f.meta() {
 			switch e.Key {
-			case keyPrev:
+			case keyPrevSegment:
 				var ok bool
 				link, ok = parseSegmentLink(e.Value)
 				consistent = consistent && ok
@@ -133,7 +133,7 @@ func (m *diskState) readLastSegment(d directory) error {
 
 	// Decide where the next segment continues the log.
 	m.meta = meta
-	m.tornTail = sc.withoutReserve(tail)
+	m.tornTail = sc.trimFiller(tail)
 	switch last.typ {
 	case frameHead: // the segment has no commit, so the next segment replaces it and takes over its link
 		m.durableEnd = link
@@ -158,7 +158,7 @@ func (m *diskState) addOlderSegments(d directory, from uint64) []Damage {
 		if err != nil {
 			return []Damage{{File: first.name(), Reason: err.Error()}}
 		}
-		if link.segment < max(from, 1) || m.listing.tombstones[path.Join(walDir, walName(link.segment))] {
+		if link.segment < max(from, 1) || m.listing.tombstones[path.Join(walDir, segmentFileName(link.segment))] {
 			return nil
 		}
 
@@ -166,7 +166,7 @@ func (m *diskState) addOlderSegments(d directory, from uint64) []Damage {
 		if link.segment >= first.seq {
 			return []Damage{{File: first.name(), Reason: "the head names a later segment as the previous one"}}
 		}
-		if !slices.Contains(m.listing.wal, s.seq) {
+		if !slices.Contains(m.listing.segmentIDs, s.seq) {
 			return []Damage{{
 				File: s.name(), Bytes: s.end, Records: s.end / int64(m.format.recordSize),
 				Reason: "the file is missing",
@@ -193,7 +193,7 @@ func (m *diskState) readLink(d directory, s segment) (segmentLink, error) {
 	if !ok || f.typ != frameHead {
 		return segmentLink{}, errors.Join(errors.New("the head cannot be read"), sc.readErr)
 	}
-	p, ok := parseSegmentLink(f.metaValue(keyPrev))
+	p, ok := parseSegmentLink(f.metaValue(keyPrevSegment))
 	if !ok {
 		return segmentLink{}, errors.New("the head cannot be read")
 	}
@@ -207,12 +207,12 @@ func (m *diskState) addExpiryFiles(d directory, files []manifestEntry) (damage [
 		if m.listing.tombstones[name] {
 			continue
 		}
-		if _, ok := m.listing.exp[f.name()]; !ok {
+		if _, ok := m.listing.expiryFiles[f.name()]; !ok {
 			damage = append(damage,
 				Damage{File: name, Bytes: f.length, Records: f.records, Reason: "the file is missing"})
 			continue
 		}
-		m.files = append(m.files, f)
+		m.expiryFiles = append(m.expiryFiles, f)
 	}
 	return damage
 }
@@ -223,17 +223,17 @@ func (m *diskState) obsoleteFiles() []string {
 	for _, s := range m.segments {
 		used[s.name()] = true
 	}
-	for _, f := range m.files {
+	for _, f := range m.expiryFiles {
 		used[path.Join(expDir, f.name())] = true
 	}
 
 	list := slices.Clone(m.listing.tempFiles)
-	for _, seq := range m.listing.wal {
+	for _, seq := range m.listing.segmentIDs {
 		if name := (segment{seq: seq}).name(); !used[name] {
 			list = append(list, name)
 		}
 	}
-	for _, f := range m.listing.exp {
+	for _, f := range m.listing.expiryFiles {
 		if name := path.Join(expDir, f.name()); !used[name] {
 			list = append(list, name)
 		}

@@ -57,7 +57,7 @@ type Config struct {
 	QueueBatches int           // largest number of waiting batches; default 16384
 	QueueBytes   int           // largest size of waiting batches; default 64 MiB
 
-	reserveBytes int64 // overrides how many bytes are preallocated at once, for tests with small segments
+	preallocBytes int64 // overrides how many bytes are preallocated at once, for tests with small segments
 }
 
 // validate checks c and fills in the defaults.
@@ -138,15 +138,15 @@ type Journal struct {
 	pendingBytes   int      // bytes in the queue and in the current commit
 	pendingBatches int      // batches in the queue and in the current commit
 
-	meta   metadata      // the committed metadata, including the manifest
-	sealed []segment     // closed segments whose records have not moved to expiry files yet, oldest first
-	active segment       // the segment that is being written; its seq is 0 if there is none
-	files  []*expiryFile // the valid expiry files
+	meta           metadata      // the committed metadata, including the manifest
+	closedSegments []segment     // closed segments whose records have not moved to expiry files yet, oldest first
+	active         segment       // the segment that is being written; its seq is 0 if there is none
+	expiryFiles    []*expiryFile // the valid expiry files
 
 	failure           error  // why writes are refused at the moment, or nil
 	tornBytes         int64  // bytes of an incomplete last commit that Replay has discarded
 	failedPermanently bool   // failure is permanent, until the journal is reopened
-	lastID            uint64 // the highest number given to a segment or an expiry file so far
+	lastFileID        uint64 // the highest number given to a segment or an expiry file so far
 	stats             counters
 }
 
@@ -202,7 +202,7 @@ func (j *Journal) open() (err error) {
 		}
 	case errors.Is(err, ErrNewerFormat):
 		return err
-	case errors.Is(err, errFormat):
+	case errors.Is(err, errBadFormatFile):
 		return &DamageError{[]Damage{{File: formatName, Reason: err.Error()}}}
 	case err != nil:
 		return diskError("read "+formatName, err)
@@ -244,9 +244,9 @@ func (j *Journal) create(f format) error {
 	name := segment{seq: 1}.name()
 	errNoFormat := &DamageError{[]Damage{{File: formatName, Reason: "the file is missing"}}}
 	switch {
-	case len(l.exp)+len(l.tombstones) > 0 || len(l.wal) > 1:
+	case len(l.expiryFiles)+len(l.tombstones) > 0 || len(l.segmentIDs) > 1:
 		return errNoFormat
-	case len(l.wal) == 1:
+	case len(l.segmentIDs) == 1:
 		size, err := j.dir.size(name)
 		if err != nil && !notExist(err) {
 			return err
@@ -255,7 +255,7 @@ func (j *Journal) create(f format) error {
 		if err != nil {
 			return err
 		}
-		if l.wal[0] != 1 || size > int64(len(frame)) {
+		if l.segmentIDs[0] != 1 || size > int64(len(frame)) {
 			return errNoFormat
 		}
 		if err := j.dir.fs.Remove(j.dir.path(name)); err != nil {
@@ -425,17 +425,17 @@ func (j *Journal) finishRecovery(m *diskState) error {
 		last.end = m.durableEnd.length
 	}
 
-	files := make([]*expiryFile, len(m.files))
-	for i, f := range m.files {
+	files := make([]*expiryFile, len(m.expiryFiles))
+	for i, f := range m.expiryFiles {
 		files[i] = &expiryFile{manifestEntry: f}
 	}
 
 	// Rebuild the manifest from the files that were found. The stored one may still list files that were dropped while
 	// the disk was full: see replaceWithTombstones.
-	manifest := manifest{firstSegment: m.segments[0].seq, files: m.files}
+	manifest := manifest{firstSegment: m.segments[0].seq, files: m.expiryFiles}
 	j.mu.Lock()
-	j.sealed = sealed
-	j.files = files
+	j.closedSegments = sealed
+	j.expiryFiles = files
 	j.firstSegment = manifest.firstSegment
 	j.tornBytes = m.tornTail.bytes
 	j.meta.set(Meta{keyManifest, manifest.marshal()})
@@ -490,10 +490,10 @@ func (d directory) size(name string) (int64, error) {
 	return f.Size()
 }
 
-// newID returns a file number that has never been used.
-func (j *Journal) newID() uint64 {
+// newFileID returns a file number that has never been used.
+func (j *Journal) newFileID() uint64 {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.lastID++
-	return j.lastID
+	j.lastFileID++
+	return j.lastFileID
 }

@@ -62,7 +62,7 @@ func parseFormat(b []byte) (format, error) {
 	var version int
 	first, _, _ := strings.Cut(string(b), "\n")
 	if _, err := fmt.Sscanf(first, "journal %d", &version); err != nil {
-		return f, fmt.Errorf("%w: not a FORMAT file", errFormat)
+		return f, fmt.Errorf("%w: not a FORMAT file", errBadFormatFile)
 	}
 	if version > formatVersion {
 		return f, fmt.Errorf("%w: %d, this version reads up to %d", ErrNewerFormat, version, formatVersion)
@@ -71,13 +71,13 @@ func parseFormat(b []byte) (format, error) {
 	var incarnation string
 	if _, err := fmt.Sscanf(string(b), "journal %d\nrecord %d\nkey %x\nincarnation %s\n", &version, &f.recordSize,
 		&f.keyID, &incarnation); err != nil {
-		return f, fmt.Errorf("%w: not a FORMAT file", errFormat)
+		return f, fmt.Errorf("%w: not a FORMAT file", errBadFormatFile)
 	}
 
 	// Encoding the result again verifies the checksum, and refuses any other spelling of the same values.
 	raw, err := hex.DecodeString(incarnation)
 	if err != nil || copy(f.incarnation[:], raw) != len(f.incarnation) || string(f.encode()) != string(b) {
-		return f, fmt.Errorf("%w: the checksum does not match", errFormat)
+		return f, fmt.Errorf("%w: the checksum does not match", errBadFormatFile)
 	}
 	return f, nil
 }
@@ -99,11 +99,11 @@ func (f *format) unmarshal(b []byte) bool {
 	return f.recordSize > 0 && f.recordSize <= maxRecordSize
 }
 
-func walName(seq uint64) string { return fmt.Sprintf("%016d%s", seq, walSuffix) }
+func segmentFileName(seq uint64) string { return fmt.Sprintf("%016d%s", seq, walSuffix) }
 
-func parseWalName(name string) (uint64, bool) {
+func parseSegmentFileName(name string) (uint64, bool) {
 	seq, err := strconv.ParseUint(strings.TrimSuffix(name, walSuffix), 10, 63)
-	return seq, err == nil && seq > 0 && name == walName(seq)
+	return seq, err == nil && seq > 0 && name == segmentFileName(seq)
 }
 
 // bucket is an interval of deadlines. Records in the same bucket share files.
@@ -178,7 +178,7 @@ func (f manifestEntry) name() string {
 	return fmt.Sprintf("%c-%d-%d%s", f.unit, f.index, f.id, expSuffix)
 }
 
-func parseExpName(name string) (manifestEntry, bool) {
+func parseExpiryFileName(name string) (manifestEntry, bool) {
 	parts := strings.SplitN(strings.TrimSuffix(name, expSuffix), "-", 4)
 	if len(parts) != 3 || len(parts[0]) != 1 {
 		return manifestEntry{}, false
@@ -265,10 +265,10 @@ func (d directory) path(elem ...string) string {
 	return filepath.ToSlash(filepath.Join(append([]string{d.root}, elem...)...))
 }
 
-// errFormat: FORMAT is unreadable or malformed.
-var errFormat = errors.New("damaged")
+// errBadFormatFile: FORMAT is unreadable or malformed.
+var errBadFormatFile = errors.New("damaged")
 
-// readFormat reads FORMAT. The error matches fs.ErrNotExist if there is none, and errFormat if it is damaged.
+// readFormat reads FORMAT. The error matches fs.ErrNotExist if there is none, and errBadFormatFile if it is damaged.
 func (d directory) readFormat() (format, error) {
 	f, err := d.fs.Open(d.path(formatName), false)
 	if err != nil {
@@ -279,7 +279,7 @@ func (d directory) readFormat() (format, error) {
 	b := make([]byte, 1024)
 	n, err := f.ReadAt(b, 0)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return format{}, fmt.Errorf("%w: %w", errFormat, err)
+		return format{}, fmt.Errorf("%w: %w", errBadFormatFile, err)
 	}
 	return parseFormat(b[:n])
 }
@@ -358,15 +358,15 @@ func (d directory) makeDir(name string) error {
 
 // listing is the parsed list of file names in wal/ and exp/.
 type listing struct {
-	wal        []uint64                 // numbers of the segments in wal/, ascending
-	exp        map[string]manifestEntry // the files in exp/, by name; length and records are not filled in
-	tombstones map[string]bool          // original paths of the files that were emptied on a full disk
-	tempFiles  []string                 // paths of temporary files that an interrupted step has left
-	maxID      uint64                   // the highest number in the name of a segment or an expiry file
+	segmentIDs  []uint64                 // numbers of the segments in wal/, ascending
+	expiryFiles map[string]manifestEntry // the files in exp/, by name; length and records are not filled in
+	tombstones  map[string]bool          // original paths of the files that were emptied on a full disk
+	tempFiles   []string                 // paths of temporary files that an interrupted step has left
+	maxID       uint64                   // the highest number in the name of a segment or an expiry file
 }
 
 func (d directory) list() (listing, error) {
-	l := listing{exp: map[string]manifestEntry{}, tombstones: map[string]bool{}}
+	l := listing{expiryFiles: map[string]manifestEntry{}, tombstones: map[string]bool{}}
 	for _, sub := range []string{walDir, expDir} {
 		names, err := d.fs.ReadDir(d.path(sub))
 		if err != nil && !notExist(err) {
@@ -375,22 +375,22 @@ func (d directory) list() (listing, error) {
 
 		for _, name := range names {
 			base := strings.TrimSuffix(name, tombstoneSuffix)
-			seq, isWal := parseWalName(base)
-			f, isExp := parseExpName(base)
+			seq, isWal := parseSegmentFileName(base)
+			f, isExp := parseExpiryFileName(base)
 			switch {
 			case sub == walDir && isWal:
 				l.maxID = max(l.maxID, seq)
 				if base == name {
-					l.wal = append(l.wal, seq)
+					l.segmentIDs = append(l.segmentIDs, seq)
 				}
 			case sub == expDir && isExp:
 				l.maxID = max(l.maxID, f.id)
 				if base == name {
-					l.exp[name] = f
+					l.expiryFiles[name] = f
 				}
 			case strings.HasSuffix(name, tempSuffix):
 				l.tempFiles = append(l.tempFiles, path.Join(sub, name))
-				if seq, ok := parseWalName(strings.TrimSuffix(name, tempSuffix)); ok {
+				if seq, ok := parseSegmentFileName(strings.TrimSuffix(name, tempSuffix)); ok {
 					l.maxID = max(l.maxID, seq)
 				}
 				continue
@@ -404,6 +404,6 @@ func (d directory) list() (listing, error) {
 		}
 	}
 
-	slices.Sort(l.wal)
+	slices.Sort(l.segmentIDs)
 	return l, nil
 }

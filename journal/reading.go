@@ -26,14 +26,14 @@ type ReadConfig struct {
 // use by another process. It sees a snapshot of one moment, and perhaps some later records. It can also read a damaged
 // journal. It is not safe for concurrent use.
 type Reading struct {
-	dir       directory
-	format    format
-	meta      metadata
-	tornBytes int64 // bytes of an incomplete last commit, which are ignored
-	damage    []Damage
-	salvage   bool // the list of valid files was unusable, so all files were opened
-	listing   listing
-	files     []openedFile
+	dir            directory
+	format         format
+	meta           metadata
+	tornBytes      int64 // bytes of an incomplete last commit, which are ignored
+	damage         []Damage
+	openedAllFiles bool // the list of valid files was unusable, so all files were opened
+	listing        listing
+	files          []openedFile
 }
 
 // openedFile is an open file. It can still be read after another process has removed its name.
@@ -77,7 +77,8 @@ func OpenReading(cfg ReadConfig) (*Reading, error) {
 }
 
 func (l listing) equal(o listing) bool {
-	return slices.Equal(l.wal, o.wal) && maps.Equal(l.exp, o.exp) && maps.Equal(l.tombstones, o.tombstones)
+	return slices.Equal(l.segmentIDs, o.segmentIDs) && maps.Equal(l.expiryFiles, o.expiryFiles) &&
+		maps.Equal(l.tombstones, o.tombstones)
 }
 
 func (d directory) openReading(recordSize int, l listing) (*Reading, error) {
@@ -88,9 +89,9 @@ func (d directory) openReading(recordSize int, l listing) (*Reading, error) {
 	switch {
 	case errors.Is(err, ErrNewerFormat):
 		return nil, err
-	case notExist(err) && len(l.wal)+len(l.exp)+len(l.tombstones) == 0:
+	case notExist(err) && len(l.segmentIDs)+len(l.expiryFiles)+len(l.tombstones) == 0:
 		return nil, ErrNotJournal
-	case err != nil && !notExist(err) && !errors.Is(err, errFormat):
+	case err != nil && !notExist(err) && !errors.Is(err, errBadFormatFile):
 		return nil, err
 	case err != nil:
 		reason := err.Error()
@@ -158,7 +159,7 @@ func (r *Reading) open(s sourceFile, readToEOF bool) error {
 // recoverFormat sets r.format when the FORMAT file is lost or damaged. Each segment's head frame has a copy, and the
 // newest readable one is used.
 func (r *Reading) recoverFormat() {
-	for _, seq := range slices.Backward(r.listing.wal) {
+	for _, seq := range slices.Backward(r.listing.segmentIDs) {
 		file, err := r.dir.fs.Open(r.dir.path(segment{seq: seq}.name()), false)
 		if err != nil {
 			continue
@@ -179,13 +180,13 @@ func (r *Reading) recoverFormat() {
 // openAll opens every segment and expiry file, to salvage a journal whose list of valid files is unusable. Reading an
 // obsolete or uncommitted file does no harm: its records are unacknowledged, duplicates or expired.
 func (r *Reading) openAll() error {
-	r.salvage = true
+	r.openedAllFiles = true
 
 	// Scan the segments from the oldest on, to recover the newest metadata and the valid length of each segment.
 	var buf []byte
 	lengths := map[uint64]int64{} // valid length of each segment, which the next segment's head frame records
 	var list []sourceFile
-	for _, seq := range r.listing.wal {
+	for _, seq := range r.listing.segmentIDs {
 		s := segment{seq: seq}
 		size, err := r.dir.size(s.name())
 		if err != nil {
@@ -200,7 +201,7 @@ func (r *Reading) openAll() error {
 			}
 			for _, e := range f.meta() {
 				switch e.Key {
-				case keyPrev:
+				case keyPrevSegment:
 					if p, ok := parseSegmentLink(e.Value); ok {
 						lengths[p.segment] = p.length
 					}
@@ -214,7 +215,7 @@ func (r *Reading) openAll() error {
 		if err != nil {
 			return err
 		}
-		if seq == r.listing.wal[len(r.listing.wal)-1] {
+		if seq == r.listing.segmentIDs[len(r.listing.segmentIDs)-1] {
 			lengths[seq] = readable // inspect has already judged the bytes after the last valid frame
 		}
 		list = append(list, src)
@@ -235,7 +236,7 @@ func (r *Reading) openAll() error {
 		}
 		if _, ok := lengths[src.id]; !ok { // length unknown: count all but the preallocated space at the end
 			f := &r.files[len(r.files)-1]
-			f.length = (&scanner{file: f.file, limit: f.length}).withoutReserve(gap{bytes: f.length}).bytes
+			f.length = (&scanner{file: f.file, limit: f.length}).trimFiller(gap{bytes: f.length}).bytes
 		}
 	}
 
@@ -244,15 +245,15 @@ func (r *Reading) openAll() error {
 	for _, f := range files.files {
 		validLengths[f.name()] = f.length
 	}
-	for _, name := range slices.Sorted(maps.Keys(r.listing.exp)) {
-		src := sourceFile{path.Join(expDir, name), r.listing.exp[name].id, -1}
+	for _, name := range slices.Sorted(maps.Keys(r.listing.expiryFiles)) {
+		src := sourceFile{path.Join(expDir, name), r.listing.expiryFiles[name].id, -1}
 		size, err := r.dir.size(src.name)
 		if err != nil {
 			return err
 		}
 		if n, ok := validLengths[name]; ok {
 			src.length = min(n, size)
-		} else if !known || len(r.listing.wal) == 0 {
+		} else if !known || len(r.listing.segmentIDs) == 0 {
 			src.length = size
 		}
 		if err := r.open(src, true); err != nil {

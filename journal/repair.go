@@ -61,7 +61,7 @@ func repair(ctx context.Context, cfg RepairConfig) (RepairReport, error) {
 	if err != nil {
 		return RepairReport{}, err
 	}
-	if _, err := d.size(formatName); err != nil && len(l.wal)+len(l.exp)+len(l.tombstones) == 0 {
+	if _, err := d.size(formatName); err != nil && len(l.segmentIDs)+len(l.expiryFiles)+len(l.tombstones) == 0 {
 		return RepairReport{}, ErrNotJournal
 	}
 	lock, err := d.fs.Lock(d.path(lockName), true)
@@ -157,7 +157,7 @@ func (w *bulkWriter) salvage(
 // renameIntoPlace renames the segments into place, newest first. Each links to its predecessor, so until the oldest is
 // renamed the journal counts as damaged. An interrupted repair thus never looks like an intact journal with less data.
 func (w *bulkWriter) renameIntoPlace() error {
-	for _, seq := range slices.Backward(w.created) {
+	for _, seq := range slices.Backward(w.segmentIDs) {
 		err := w.dir.fs.Rename(w.dir.path(w.name(seq)), w.dir.path(segment{seq: seq}.name()))
 		if err == nil {
 			err = w.dir.fs.SyncDir(w.dir.path(walDir))
@@ -173,10 +173,10 @@ func (w *bulkWriter) renameIntoPlace() error {
 // next start removes what is left.
 func (d directory) quarantine(l listing, report *RepairReport) {
 	var old []string
-	for _, seq := range l.wal {
+	for _, seq := range l.segmentIDs {
 		old = append(old, segment{seq: seq}.name())
 	}
-	for _, name := range slices.Sorted(maps.Keys(l.exp)) {
+	for _, name := range slices.Sorted(maps.Keys(l.expiryFiles)) {
 		old = append(old, path.Join(expDir, name))
 	}
 	for name := range l.tombstones {

@@ -29,7 +29,7 @@ type sourceFile struct {
 // sources returns the valid files, oldest first.
 func (m *diskState) sources() []sourceFile {
 	var list []sourceFile
-	for _, f := range m.files {
+	for _, f := range m.expiryFiles {
 		list = append(list, sourceFile{path.Join(expDir, f.name()), f.id, f.length})
 	}
 	for _, s := range m.segments {

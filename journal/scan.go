@@ -38,7 +38,7 @@ func (s *scanner) scan(fn func(offset int64, f frame) error) ([]gap, error) {
 	for off := int64(0); off < s.limit; {
 		f, ok := s.frameAt(off)
 		if !ok {
-			next := s.resync(off + frameAlign)
+			next := s.nextFrameOffset(off + frameAlign)
 			gaps = append(gaps, gap{offset: off, bytes: next - off, atEnd: next == s.limit, err: s.readErr})
 			s.readErr = nil
 			off = next
@@ -57,20 +57,20 @@ func (s *scanner) scan(fn func(offset int64, f frame) error) ([]gap, error) {
 func (s *scanner) firstFrame() (frame, bool) { return s.frameAt(0) }
 
 func (s *scanner) frameAt(off int64) (frame, bool) {
-	b := s.window(off, headerSize)
+	b := s.bytesAt(off, headerSize)
 	h, err := parseHeader(b, s.recordSize)
 	if err != nil || h.segment != s.segment || int64(h.length) > s.limit-off-headerSize {
 		return frame{}, false
 	}
-	f, err := parseFrame(s.window(off, headerSize+h.length), s.recordSize, s.segment, off)
+	f, err := parseFrame(s.bytesAt(off, headerSize+h.length), s.recordSize, s.segment, off)
 	return f, err == nil
 }
 
-// resync returns the offset of the next valid frame at or after off, or s.limit if there is none. It tries only
-// multiples of frameAlign, where frames begin.
-func (s *scanner) resync(off int64) int64 {
+// nextFrameOffset returns the offset of the next valid frame at or after off, or s.limit if there is none. It tries
+// only multiples of frameAlign, where frames begin.
+func (s *scanner) nextFrameOffset(off int64) int64 {
 	for ; off <= s.limit-headerSize; off += frameAlign {
-		b := s.window(off, headerSize)
+		b := s.bytesAt(off, headerSize)
 		if binary.LittleEndian.Uint32(b) != frameMagic {
 			continue
 		}
@@ -81,8 +81,8 @@ func (s *scanner) resync(off int64) int64 {
 	return s.limit
 }
 
-// window returns the n bytes of the file at off, or fewer if s.limit comes first. They are valid until the next call.
-func (s *scanner) window(off int64, n int) []byte {
+// bytesAt returns the n bytes of the file at off, or fewer if s.limit comes first. They are valid until the next call.
+func (s *scanner) bytesAt(off int64, n int) []byte {
 	n = int(min(int64(n), s.limit-off))
 	if off < s.bufOffset || off+int64(n) > s.bufOffset+int64(len(s.buf)) {
 		size := int(min(int64(max(n, scanChunkBytes)), s.limit-off))

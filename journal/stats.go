@@ -72,23 +72,23 @@ func (h Histogram) Quantile(q float64) time.Duration {
 
 // counters are the running counts of Stats. Journal.mu guards them.
 type counters struct {
-	commits, batches, records, written, busy uint64
-	failures                                 uint64
-	lastError                                error
-	latency                                  Histogram
-	partitioned, kept, compacted, released   uint64
+	commits, batches, records, bytesWritten, refusedBatches   uint64
+	failures                                                  uint64
+	lastError                                                 error
+	latency                                                   Histogram
+	movedSegments, movedRecords, compactedFiles, expiredFiles uint64
 }
 
 func (c *counters) addCommit(batches, records, bytes int, took time.Duration) {
 	c.commits++
 	c.batches += uint64(batches)
 	c.records += uint64(records)
-	c.written += uint64(bytes)
+	c.bytesWritten += uint64(bytes)
 	c.latency.add(took)
 }
 
 func (c *counters) addSegment(bytes int, took time.Duration) {
-	c.written += uint64(bytes)
+	c.bytesWritten += uint64(bytes)
 	c.latency.add(took)
 }
 
@@ -101,20 +101,20 @@ func (j *Journal) Stats() Stats {
 	c := &j.stats
 	s := Stats{
 		Cut: j.tornBytes, MetaBytes: j.meta.size, Commits: c.commits, Batches: c.batches, Records: c.records,
-		Written: c.written, Busy: c.busy,
+		Written: c.bytesWritten, Busy: c.refusedBatches,
 		Failures: c.failures, LastError: c.lastError, Failed: failed, Latched: j.failedPermanently,
 		QueueBatches: j.pendingBatches, QueueBytes: j.pendingBytes, Commit: c.latency,
-		Partitioned: c.partitioned, Kept: c.kept, Compacted: c.compacted, Released: c.released,
-		Segments: len(j.sealed), ExpiryFiles: len(j.files), Bytes: j.active.end,
+		Partitioned: c.movedSegments, Kept: c.movedRecords, Compacted: c.compactedFiles, Released: c.expiredFiles,
+		Segments: len(j.closedSegments), ExpiryFiles: len(j.expiryFiles), Bytes: j.active.end,
 	}
 
 	if j.active.seq != 0 {
 		s.Segments++
 	}
-	for _, g := range j.sealed {
+	for _, g := range j.closedSegments {
 		s.Bytes += g.end
 	}
-	for _, f := range j.files {
+	for _, f := range j.expiryFiles {
 		s.Bytes += f.length
 	}
 	s.Files = s.Segments + s.ExpiryFiles

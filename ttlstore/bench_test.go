@@ -259,7 +259,7 @@ func rebuildAll(s *Store, now, rebuilt *atomic.Int64, done chan struct{}) {
 			_ = s.rebuild(n, sh, s.tables[n].Load().buckets())
 			sh.mu.Unlock()
 			rebuilt.Add(1)
-			if s.memory.wantsGC(gcBytes) {
+			if s.memory.wantsGC(writeGCThreshold) {
 				runtime.GC()
 			}
 		}

@@ -18,8 +18,8 @@
 //     sweeps, growth and rebuilds never hide it.
 //   - A lookup succeeds only after it has compared all 128 bits of the key. The filter can only reject.
 //   - A miss is wait-free: it takes no lock and never retries. A hit is validated by a seqlock: it retries if the shard
-//     is being written, and takes the shard's lock after [maxTries] attempts. No lookup allocates or returns a torn
-//     item.
+//     is being written, and takes the shard's lock after [maxSeqlockTries] attempts. No lookup allocates or returns a
+//     torn item.
 //   - MaxBytes limits the memory in use, and MaxItems the number of items. If the free memory is too fragmented for a
 //     table, up to a quarter more is mapped. The garbage collector scans only a few words for each shard and for each
 //     32 items.

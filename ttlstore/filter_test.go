@@ -28,7 +28,7 @@ func TestSharedLineLosesNoKey(t *testing.T) {
 		for _, first := range sides {
 			writers.Go(func() {
 				for i := range uint64(each) {
-					f.fill(first + i)
+					f.addUnpublished(first + i)
 				}
 			})
 		}

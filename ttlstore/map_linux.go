@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const canMap = true
+const canMmap = true
 
 // mapMemory maps size bytes, a multiple of hugePageBytes, at an aligned address, and asks for huge pages: with small
 // pages, TLB misses would cost more than cache misses. whole is the mapping, for unmapMemory, and use is its aligned

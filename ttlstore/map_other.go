@@ -4,7 +4,7 @@ package ttlstore
 
 import "errors"
 
-const canMap = false
+const canMmap = false
 
 func mapMemory(int) (whole, use []byte, err error) { return nil, nil, errors.ErrUnsupported }
 

@@ -17,30 +17,30 @@ const (
 	lineBytes = 64
 	lineWords = lineBytes / 8
 
-	minRegion = hugePageBytes // size of the smallest mapping; a large store maps 1/32 of its size at a time
-	maxRegion = 64 << 20
+	minRegionBytes = hugePageBytes // size of the smallest mapping; a large store maps 1/32 of its size at a time
+	maxRegionBytes = 64 << 20
 
 	// The memory of replaced tables and filters is freed only by a garbage collection. A write starts one when more
-	// than gcBytes are waiting, and a sweep when more than sweepGCBytes are. Sweeps are rare, so they can afford the
-	// lower threshold, which lets an idle store shrink after its items have expired.
-	gcBytes      = 8 << 20
-	sweepGCBytes = minRegion / 4
+	// than writeGCThreshold are waiting, and a sweep when more than sweepGCThreshold are. Sweeps are rare, so they can
+	// afford the lower threshold, which lets an idle store shrink after its items have expired.
+	writeGCThreshold = 8 << 20
+	sweepGCThreshold = minRegionBytes / 4
 )
 
 // memory is an allocator of whole cache lines. It uses mmap, or the Go heap if heap is set.
 type memory struct {
-	heap      bool
-	limit     int64        // Config.MaxBytes
-	size      atomic.Int64 // bytes mapped, or allocated on the heap
-	retired   atomic.Int64 // bytes of replaced blocks that may still have readers
-	gcRunning atomic.Bool  // a garbage collection that reclaim has started is still running
+	heap         bool
+	limit        int64        // Config.MaxBytes
+	size         atomic.Int64 // bytes mapped, or allocated on the heap
+	retiredBytes atomic.Int64 // bytes of replaced blocks that may still have readers
+	gcRunning    atomic.Bool  // a garbage collection that maybeStartGC has started is still running
 
-	mu        sync.Mutex // guards the fields below, which are used only for mapped memory
-	closed    bool       // all regions are unmapped, so cleanups that run later must not touch them
-	regions   []region
-	unused    []uint64              // unused part of the last region
-	free      map[uint64][][]uint64 // free list: pieces by their size in cache lines
-	freeBytes int64                 // total size of the pieces in free
+	mu         sync.Mutex // guards the fields below, which are used only for mapped memory
+	closed     bool       // all regions are unmapped, so cleanups that run later must not touch them
+	regions    []region
+	regionTail []uint64              // unused part of the last region
+	free       map[uint64][][]uint64 // free list: pieces by their size in cache lines
+	freeBytes  int64                 // total size of the pieces in free
 	// minFreeBytes is the lowest value of freeBytes since the last call of coalesce. Unless freeBytes is higher, too
 	// little has been freed for another call to help.
 	minFreeBytes int64
@@ -54,7 +54,7 @@ type block struct{ words []uint64 }
 
 func (m *memory) init(limit int64, heap bool) {
 	m.limit = limit
-	m.heap = heap || raceEnabled || !canMap
+	m.heap = heap || raceEnabled || !canMmap
 	m.free = make(map[uint64][][]uint64)
 }
 
@@ -83,20 +83,20 @@ func (m *memory) allocateBlock(lines uint64, isolate bool) (*block, error) {
 
 // retire records that a table or filter of this many 8-byte words has been replaced, so that a garbage collection could
 // free it.
-func (m *memory) retire(words int) { m.retired.Add(int64(words * 8)) }
+func (m *memory) retire(words int) { m.retiredBytes.Add(int64(words * 8)) }
 
-// wantsGC reports whether m.retired, the memory that a garbage collection could free, exceeds both threshold bytes and
-// 1/16 of the store. If so, it resets m.retired. threshold is capped at 1/32 of m.limit, so that garbage cannot fill a
-// small store.
+// wantsGC reports whether m.retiredBytes, the memory that a garbage collection could free, exceeds both threshold bytes
+// and 1/16 of the store. If so, it resets m.retiredBytes. threshold is capped at 1/32 of m.limit, so that garbage
+// cannot fill a small store.
 func (m *memory) wantsGC(threshold int64) bool {
-	r := m.retired.Load()
+	r := m.retiredBytes.Load()
 	return r > min(threshold, m.limit/32) && r > m.size.Load()/16 &&
-		!m.gcRunning.Load() && m.retired.CompareAndSwap(r, 0)
+		!m.gcRunning.Load() && m.retiredBytes.CompareAndSwap(r, 0)
 }
 
-// reclaim starts a garbage collection if wantsGC says so. It does not wait for the collection, because the caller may
-// hold locks.
-func (m *memory) reclaim(threshold int64) {
+// maybeStartGC starts a garbage collection if wantsGC says so. It does not wait for the collection, because the caller
+// may hold locks.
+func (m *memory) maybeStartGC(threshold int64) {
 	if !m.wantsGC(threshold) || !m.gcRunning.CompareAndSwap(false, true) {
 		return
 	}
@@ -142,20 +142,20 @@ func (m *memory) allocate(lines uint64, isolate bool) (unsafe.Pointer, error) {
 // allocateMapped is allocate for mapped memory. The caller holds m.mu.
 func (m *memory) allocateMapped(lines uint64, isolate bool) (unsafe.Pointer, error) {
 	n := int64(lines * lineBytes)
-	isolate = isolate && m.size.Load() > minRegion
-	if isolate && uint64(len(m.unused)) < lines*lineWords {
+	isolate = isolate && m.size.Load() > minRegionBytes
+	if isolate && uint64(len(m.regionTail)) < lines*lineWords {
 		isolate = m.mapRegion(n, m.limit) == nil
 	}
 
 	if !isolate {
-		if words := m.reuse(lines); words != nil {
+		if words := m.takeFromFreeList(lines); words != nil {
 			clear(words)
 			return unsafe.Pointer(unsafe.SliceData(words)), nil
 		}
 	}
 
 	// Allocate from the end of the last region, and map a new region if too little is left.
-	if uint64(len(m.unused)) < lines*lineWords {
+	if uint64(len(m.regionTail)) < lines*lineWords {
 		err := m.mapRegion(n, m.limit)
 		if err != nil && m.freeBytes > m.minFreeBytes { // the free memory may only be fragmented
 			m.coalesce()
@@ -171,14 +171,15 @@ func (m *memory) allocateMapped(lines uint64, isolate bool) (unsafe.Pointer, err
 		}
 	}
 
-	p := unsafe.Pointer(unsafe.SliceData(m.unused))
-	m.unused = m.unused[lines*lineWords:]
+	p := unsafe.Pointer(unsafe.SliceData(m.regionTail))
+	m.regionTail = m.regionTail[lines*lineWords:]
 	return p, nil
 }
 
-// reuse allocates from the smallest piece on the free list that is large enough, or returns nil if there is none. The
-// rest of the piece goes back on the list, so that the memory of one old table can hold several chunks of items.
-func (m *memory) reuse(lines uint64) []uint64 {
+// takeFromFreeList allocates from the smallest piece on the free list that is large enough, or returns nil if there is
+// none. The rest of the piece goes back on the list, so that the memory of one old table can hold several chunks of
+// items.
+func (m *memory) takeFromFreeList(lines uint64) []uint64 {
 	best := uint64(math.MaxUint64)
 	for size := range m.free {
 		if size >= lines && size < best {
@@ -213,7 +214,7 @@ func (m *memory) addFree(words []uint64) {
 func (m *memory) trim() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.freeBytes >= minRegion && m.freeBytes >= m.size.Load()/2 && m.freeBytes > m.minFreeBytes {
+	if m.freeBytes >= minRegionBytes && m.freeBytes >= m.size.Load()/2 && m.freeBytes > m.minFreeBytes {
 		m.coalesce()
 	}
 }
@@ -267,7 +268,7 @@ func (m *memory) coalesce() {
 func (m *memory) mapRegion(n, limit int64) error {
 	// Map more than is needed, so that mappings stay few, unless that would exceed the limit.
 	have := m.size.Load()
-	size := max(n, min(max(have/32, minRegion), maxRegion))
+	size := max(n, min(max(have/32, minRegionBytes), maxRegionBytes))
 	if have+size > limit {
 		size = n
 	}
@@ -281,8 +282,8 @@ func (m *memory) mapRegion(n, limit int64) error {
 		return fmt.Errorf("%w: %w", ErrFull, err)
 	}
 	m.regions = append(m.regions, region{whole, b})
-	m.addFree(m.unused)
-	m.unused = unsafe.Slice((*uint64)(unsafe.Pointer(unsafe.SliceData(b))), len(b)/8)
+	m.addFree(m.regionTail)
+	m.regionTail = unsafe.Slice((*uint64)(unsafe.Pointer(unsafe.SliceData(b))), len(b)/8)
 	m.size.Add(size)
 	return nil
 }
@@ -301,7 +302,7 @@ func (m *memory) close() error {
 		errs = append(errs, unmapMemory(r.whole))
 	}
 	m.regions = nil
-	m.unused = nil
+	m.regionTail = nil
 	m.free = nil
 	return errors.Join(errs...)
 }

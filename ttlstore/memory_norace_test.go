@@ -67,8 +67,8 @@ func TestChurnDoesNotGrowMemory(t *testing.T) {
 		if got := s.Sweep(now + 10_000); got.Expired != size {
 			t.Fatalf("round %d: Sweep() = %+v, want %d expired", round, got, size)
 		}
-		// Collect in every round. Otherwise up to gcBytes of garbage pile up, and a small store keeps the regions that
-		// it maps meanwhile.
+		// Collect in every round. Otherwise up to writeGCThreshold of garbage pile up, and a small store keeps the
+		// regions that it maps meanwhile.
 		got = settled()
 		if round == rounds/3 {
 			bytes = got
@@ -80,7 +80,7 @@ func TestChurnDoesNotGrowMemory(t *testing.T) {
 	}
 	for n := range s.tables {
 		for _, w := range s.tables[n].Load().slots {
-			if w&numberMask != 0 {
+			if w&itemNumberMask != 0 {
 				t.Fatalf("shard %d has the slot %x, want only empty slots", n, w)
 			}
 		}

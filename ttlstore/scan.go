@@ -57,7 +57,7 @@ func (s *Store) firstKey(n int) (k Key, more bool) {
 	if n >= len(s.shards) {
 		return Key{}, false
 	}
-	return Key{Hi: uint64(n) << s.shift}, true
+	return Key{Hi: uint64(n) << s.shardShift}, true
 }
 
 // next returns k+1. more is false if k is the largest possible key.

@@ -76,12 +76,12 @@ func (s *Store) checkInvariants(t interface {
 		// Each slot points to an item of its own, which a lookup finds.
 		seen := make(map[uint32]bool)
 		for i, w := range table.slots {
-			if w&numberMask == 0 {
+			if w&itemNumberMask == 0 {
 				continue
 			}
-			number := uint32(w&numberMask) - 1
+			number := uint32(w&itemNumberMask) - 1
 			k := table.key(w)
-			if seen[number] || number >= sh.nextNumber || !table.item(number).used() {
+			if seen[number] || number >= sh.nextItemNumber || !table.item(number).used() {
 				t.Fatalf("shard %d: slot %d has item %d, want a used item that no other slot has", n, i, number)
 			}
 			seen[number] = true
@@ -100,15 +100,15 @@ func (s *Store) checkInvariants(t interface {
 		free := 0
 		for at := sh.freeHead; at != 0; at = uint32(table.item(at - 1)[0]) {
 			free++
-			if seen[at-1] || free > int(sh.nextNumber) {
+			if seen[at-1] || free > int(sh.nextItemNumber) {
 				t.Fatalf("shard %d: the free list reaches item %d, want no used item and no cycle", n, at-1)
 			}
 		}
-		if len(seen) != sh.used || sh.used+free != int(sh.nextNumber) || sh.used > table.capacity() {
+		if len(seen) != sh.itemCount || sh.itemCount+free != int(sh.nextItemNumber) || sh.itemCount > table.capacity() {
 			t.Fatalf("shard %d: used = %d, want it to equal the %d slots and %d items minus %d free, and at most %d",
-				n, sh.used, len(seen), sh.nextNumber, free, table.capacity())
+				n, sh.itemCount, len(seen), sh.nextItemNumber, free, table.capacity())
 		}
-		items += sh.used
+		items += sh.itemCount
 		sh.mu.Unlock()
 	}
 

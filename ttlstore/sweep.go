@@ -22,7 +22,7 @@ func (s *Store) Sweep(now uint32) SweepStats {
 	}
 
 	s.sweeps.Add(1)
-	s.memory.reclaim(sweepGCBytes)
+	s.memory.maybeStartGC(sweepGCThreshold)
 	s.memory.trim()
 	return total
 }
@@ -41,14 +41,14 @@ func (s *Store) SweepShard(n int, now uint32) SweepStats {
 	// Compact a table that is three quarters empty. Rehash one that has freed many items: a bucket stays marked as
 	// overflowed when its items are freed, which makes lookups probe further than needed.
 	buckets := t.buckets()
-	if t.capacity() > 4*sh.used {
-		buckets = uint64(sh.used)/6 + 1
+	if t.capacity() > 4*sh.itemCount {
+		buckets = uint64(sh.itemCount)/6 + 1
 	}
 	renew := s.rebuild
 	switch {
 	case buckets < t.buckets()/2:
 		renew = s.compact
-	case sh.freed <= t.capacity():
+	case sh.freedSinceRebuild <= t.capacity():
 		return st
 	}
 
@@ -63,7 +63,7 @@ func (s *Store) SweepShard(n int, now uint32) SweepStats {
 func (s *Store) sweep(n int, sh *shard, now uint32) (st SweepStats) {
 	t := s.tables[n].Load()
 	minDeadline := ^uint32(0)
-	for number := range sh.nextNumber {
+	for number := range sh.nextItemNumber {
 		r := t.item(number)
 		if !r.used() {
 			continue
@@ -76,13 +76,13 @@ func (s *Store) sweep(n int, sh *shard, now uint32) (st SweepStats) {
 		}
 
 		// Free the item under the seqlock, because a lookup may have found it before it was unlinked.
-		t.unlink(it.Key, number)
+		t.clearSlot(it.Key, number)
 		t.seq.Add(1)
 		r.release(sh.freeHead)
 		t.seq.Add(1)
 		sh.freeHead = number + 1
-		sh.used--
-		sh.freed++
+		sh.itemCount--
+		sh.freedSinceRebuild++
 		st.Expired++
 	}
 

@@ -9,7 +9,7 @@ import (
 // onCaughtUp records which of the current voters a node has caught up with. It ignores an event for another
 // configuration, and nodes in e.With that are not current voters.
 func (m *Machine) onCaughtUp(e CaughtUp) {
-	if m.cur.IsZero() || (e.Hash != m.hash && !m.disabled(ruleRecorded)) || checkName(e.Name) != nil {
+	if m.cur.IsZero() || (e.Hash != m.hash && !m.disabled(ruleCatchUpSameList)) || checkName(e.Name) != nil {
 		return
 	}
 
@@ -20,34 +20,34 @@ func (m *Machine) onCaughtUp(e CaughtUp) {
 			mask |= 1 << i
 		}
 	}
-	m.addEvidence(nodeID{e.Name, e.Incarnation}, mask)
+	m.recordCatchUp(nodeID{e.Name, e.Incarnation}, mask)
 }
 
-// addEvidence records that node k has caught up with the voters in mask, in which bit i stands for m.cur.Voters[i]. It
-// then checks whether enough voters have caught up to allow the next change.
-func (m *Machine) addEvidence(k nodeID, mask uint64) {
-	old, known := m.evidence[k]
-	if m.cur.IsZero() || (!known && len(m.evidence) >= maxEvidence) {
+// recordCatchUp records that node k has caught up with the voters in mask, in which bit i stands for m.cur.Voters[i].
+// It then checks whether enough voters have caught up to allow the next change.
+func (m *Machine) recordCatchUp(k nodeID, mask uint64) {
+	old, known := m.caughtUpWith[k]
+	if m.cur.IsZero() || (!known && len(m.caughtUpWith) >= maxCatchUpReports) {
 		return
 	}
-	m.evidence[k] = old | mask
-	m.settle()
+	m.caughtUpWith[k] = old | mask
+	m.settleIfCaughtUp()
 }
 
 // caughtUpCount returns the number of voters whose records the given node has caught up with, including the node itself
 // if it is a voter. Silent voters, which may lack records themselves (see [Voter]), do not count.
 func (m *Machine) caughtUpCount(name string, inc Incarnation) int {
-	mask := m.evidence[nodeID{name, inc}]
+	mask := m.caughtUpWith[nodeID{name, inc}]
 	if i := m.cur.index(name, inc); i >= 0 {
 		mask |= 1 << i
 	}
 	return bits.OnesCount64(mask & m.votingMask)
 }
 
-// settle marks the configuration as settled, which allows the next change, once a majority of its voters have each
-// caught up with a majority. A majority then holds every record acknowledged under earlier configurations, so the next
-// change can remove a voter without losing a record.
-func (m *Machine) settle() {
+// settleIfCaughtUp marks the configuration as settled, which allows the next change, once a majority of its voters have
+// each caught up with a majority. A majority then holds every record acknowledged under earlier configurations, so the
+// next change can remove a voter without losing a record.
+func (m *Machine) settleIfCaughtUp() {
 	if m.settled || m.cur.IsZero() {
 		return
 	}
@@ -72,9 +72,10 @@ func (m *Machine) settle() {
 	}
 }
 
-// requestEvidence asks other nodes which voters they have caught up with. It asks the nodes that are to be added and,
-// while the configuration is not settled (see settle), the voters that are not known to have caught up with a majority.
-func (m *Machine) requestEvidence() {
+// requestCatchUpReports asks other nodes which voters they have caught up with. It asks the nodes that are to be added
+// and, while the configuration is not settled (see settleIfCaughtUp), the voters that are not known to have caught up
+// with a majority.
+func (m *Machine) requestCatchUpReports() {
 	var ask []string
 	if !m.settled {
 		for i, v := range m.cur.Voters {
@@ -90,12 +91,12 @@ func (m *Machine) requestEvidence() {
 	}
 	ask = slices.DeleteFunc(ask, func(n string) bool { return n == m.self.Name })
 
-	if len(ask) == 0 || !m.evidenceRetry.due(m.now) {
+	if len(ask) == 0 || !m.catchUpRetry.due(m.now) {
 		return
 	}
 	slices.Sort(ask)
 	for _, name := range slices.Compact(ask) {
-		m.send(name, message{kind: kindGetEvidence})
+		m.send(name, message{kind: kindCatchUpQuery})
 	}
 }
 
@@ -110,7 +111,7 @@ func (m *Machine) propose(p Propose) {
 		m.emitResult(p.ID, fmt.Errorf("%w: %d", ErrBusy, maxProposals))
 	default:
 		m.proposals = append(m.proposals, p)
-		m.evidenceRetry = retry{}
+		m.catchUpRetry = retry{}
 
 		// After a restore from a backup, this node adds the former voters back by itself. Cancel that for a voter that
 		// the operator removes.
@@ -139,7 +140,7 @@ func (m *Machine) expireProposals() {
 		if m.now < p.Until {
 			return false
 		}
-		_, why, _ := m.plan(p)
+		_, why, _ := m.planChange(p)
 		if why == "" {
 			why = "a majority of the voters"
 		}
@@ -162,7 +163,7 @@ func (m *Machine) answerProposals() {
 			return true
 		}
 
-		_, _, err := m.plan(p)
+		_, _, err := m.planChange(p)
 		if err != nil {
 			m.emitResult(p.ID, err)
 		}
@@ -170,9 +171,9 @@ func (m *Machine) answerProposals() {
 	})
 }
 
-// plan returns the configuration that a proposal leads to. If the proposal must wait, waits says for what. If it is
-// impossible, plan returns an error.
-func (m *Machine) plan(p Propose) (next Config, waits string, err error) {
+// planChange returns the configuration that a proposal leads to. If the proposal must wait, waits says for what. If it
+// is impossible, plan returns an error.
+func (m *Machine) planChange(p Propose) (next Config, waits string, err error) {
 	_, present := m.cur.find(p.Name)
 	switch {
 	case m.cur.IsZero():
@@ -187,7 +188,7 @@ func (m *Machine) plan(p Propose) (next Config, waits string, err error) {
 		return Config{}, "a majority that has caught up with a majority since the last change", nil
 	case p.Op == Remove:
 		next := m.cur.without(p.Name)
-		if next.count(func(Voter) bool { return true }) < next.Majority() && !m.disabled(ruleQuorumRemains) {
+		if next.countConfirmed(func(Voter) bool { return true }) < next.Majority() && !m.disabled(ruleQuorumRemains) {
 			return Config{}, "silent voters to vote again: those that would be left could make no quorum", nil
 		}
 		return next, "", nil
@@ -226,9 +227,12 @@ func (m *Machine) nextConfig() (Config, []string) {
 	if m.awaitsUnadoptedList() {
 		return Config{}, []string{m.unadoptedWaitReason()}
 	}
-	if m.cur.IsZero() && m.boot.Expect > 0 {
-		if n := len(m.bootCandidates()); n < m.boot.Expect || n > m.boot.Expect && m.unadoptedList().IsZero() {
-			return Config{}, []string{fmt.Sprintf("first list: %d nodes are seen, %d are expected", n, m.boot.Expect)}
+	if m.cur.IsZero() && m.bootstrap.Expect > 0 {
+		if n := len(m.bootstrapCandidates()); n < m.bootstrap.Expect ||
+			n > m.bootstrap.Expect && m.unadoptedList().IsZero() {
+			return Config{}, []string{
+				fmt.Sprintf("first list: %d nodes are seen, %d are expected", n, m.bootstrap.Expect),
+			}
 		}
 		return Config{}, []string{"first list: all of its nodes to accept it"}
 	}
@@ -261,7 +265,7 @@ func (m *Machine) nextConfig() (Config, []string) {
 
 	// Take the oldest proposal that need not wait.
 	for _, p := range m.pendingChanges() {
-		next, why, err := m.plan(p)
+		next, why, err := m.planChange(p)
 		if why == "" && err == nil {
 			return next, waits
 		}

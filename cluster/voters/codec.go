@@ -22,14 +22,14 @@ var (
 type kind byte
 
 const (
-	kindHello       kind = iota + 1 // only announces the adopted configuration, which every message carries
-	kindGetEvidence                 // asks with which voters the receiver has caught up
-	kindEvidence                    // answers kindGetEvidence
-	kindPrepare                     // Paxos phase 1a: starts a ballot
-	kindPromise                     // phase 1b: promises to reject lower ballots, and reports any accepted value
-	kindAccept                      // phase 2a: asks the receiver to accept a value
-	kindAccepted                    // phase 2b: confirms kindAccept
-	kindNack                        // refuses a ballot, because a higher one was promised
+	kindHello         kind = iota + 1 // only announces the adopted configuration, which every message carries
+	kindCatchUpQuery                  // asks with which voters the receiver has caught up
+	kindCatchUpReport                 // answers kindCatchUpQuery
+	kindPrepare                       // Paxos phase 1a: starts a ballot
+	kindPromise                       // phase 1b: promises to reject lower ballots, and reports any accepted value
+	kindAccept                        // phase 2a: asks the receiver to accept a value
+	kindAccepted                      // phase 2b: confirms kindAccept
+	kindNack                          // refuses a ballot, because a higher one was promised
 )
 
 // ballot is a Paxos ballot number. It includes the proposer's [Incarnation], because a proposer that lost its disk has
@@ -53,14 +53,14 @@ func (b ballot) less(c ballot) bool {
 // message is the single wire format of the package. Every message carries the sender's adopted configuration, so that a
 // lagging node learns it. A ballot always decides the successor of exactly that configuration.
 type message struct {
-	kind        kind
-	inc         Incarnation // the sender's incarnation
-	settled     bool        // enough voters of cur have caught up to allow the next change
-	cur         Config      // the sender's adopted configuration
-	ballot      ballot
-	priorBallot ballot // the ballot in which value was accepted; in kindNack, the promised ballot
-	value       Config // the proposed list; in kindPromise, the list that the sender has accepted
-	evidence    uint64 // in kindEvidence: the voters that the sender has caught up with, as bits by index in cur
+	kind         kind
+	inc          Incarnation // the sender's incarnation
+	settled      bool        // enough voters of cur have caught up to allow the next change
+	cur          Config      // the sender's adopted configuration
+	ballot       ballot
+	priorBallot  ballot // the ballot in which value was accepted; in kindNack, the promised ballot
+	value        Config // the proposed list; in kindPromise, the list that the sender has accepted
+	caughtUpWith uint64 // in kindCatchUpReport: the voters that the sender has caught up with, as bits by index in cur
 }
 
 func (m message) encode() []byte {
@@ -71,7 +71,7 @@ func (m message) encode() []byte {
 	b = appendBallot(b, m.ballot)
 	b = appendBallot(b, m.priorBallot)
 	b = appendConfig(b, m.value)
-	return binary.BigEndian.AppendUint64(b, m.evidence)
+	return binary.BigEndian.AppendUint64(b, m.caughtUpWith)
 }
 
 func decodeMessage(b []byte) (message, error) {
@@ -88,10 +88,10 @@ func decodeMessage(b []byte) (message, error) {
 	m.ballot = r.ballot()
 	m.priorBallot = r.ballot()
 	m.value = r.config()
-	m.evidence = r.uint64()
+	m.caughtUpWith = r.uint64()
 
 	switch {
-	case r.bad || len(r.b) > 0:
+	case r.malformed || len(r.b) > 0:
 		return message{}, fmt.Errorf("%w: form", ErrMessage)
 	case v != version || m.kind < kindHello || m.kind > kindNack:
 		return message{}, fmt.Errorf("%w: version %d, kind %d", ErrMessage, v, m.kind)
@@ -149,7 +149,7 @@ func readState(b []byte) (string, durable, error) {
 	d.value = r.config()
 
 	switch {
-	case r.bad || len(r.b) > 0:
+	case r.malformed || len(r.b) > 0:
 		return "", durable{}, fmt.Errorf("%w: form", ErrState)
 	case v != version:
 		return "", durable{}, fmt.Errorf("%w: version %d, this one reads %d", ErrState, v, version)
@@ -185,13 +185,13 @@ func appendConfig(b []byte, c Config) []byte {
 
 // reader consumes fields from b. After the first invalid field, bad stays set and all values are zero.
 type reader struct {
-	b   []byte
-	bad bool
+	b         []byte
+	malformed bool
 }
 
 func (r *reader) take(n int) []byte {
-	if r.bad || len(r.b) < n {
-		r.bad = true
+	if r.malformed || len(r.b) < n {
+		r.malformed = true
 		return nil
 	}
 	p := r.b[:n]
@@ -208,7 +208,7 @@ func (r *reader) byte() byte {
 
 func (r *reader) bool() bool {
 	v := r.byte()
-	r.bad = r.bad || v > 1
+	r.malformed = r.malformed || v > 1
 	return v == 1
 }
 
@@ -222,7 +222,7 @@ func (r *reader) uint64() uint64 {
 func (r *reader) string() string {
 	n := int(r.byte())
 	if n > MaxName {
-		r.bad = true
+		r.malformed = true
 	}
 	return string(r.take(n))
 }
@@ -245,8 +245,8 @@ func (r *reader) config() Config {
 
 	n := int(r.byte())
 	// An encoded voter takes at least 19 bytes. Checking n against the input keeps a corrupt count from allocating.
-	if r.bad || n > MaxVoters || len(r.b) < n*19 {
-		r.bad = true
+	if r.malformed || n > MaxVoters || len(r.b) < n*19 {
+		r.malformed = true
 		return Config{}
 	}
 
@@ -256,8 +256,8 @@ func (r *reader) config() Config {
 	for range n {
 		c.Voters = append(c.Voters, Voter{Name: r.string(), Incarnation: r.incarnation(), Silent: r.bool()})
 	}
-	if r.bad || c.validate() != nil {
-		r.bad = true
+	if r.malformed || c.validate() != nil {
+		r.malformed = true
 		return Config{}
 	}
 	return c

@@ -15,8 +15,8 @@ const (
 	MaxVoters = 64
 	MaxName   = 64 // bytes
 
-	maxNumber = 1 << 62 // largest Config.Number; low enough that incrementing it cannot overflow
-	maxLosses = 1 << 30
+	maxConfigNumber = 1 << 62 // largest Config.Number; low enough that incrementing it cannot overflow
+	maxLosses       = 1 << 30
 )
 
 // Errors for an invalid name, an invalid list, and a list that is not a valid successor.
@@ -81,17 +81,17 @@ func (c Config) Votes(name string, inc Incarnation) bool {
 // Quorum reports whether confirmed returns true for a majority of the voters. Voters with Silent set never count, and
 // confirmed is not called for them. Quorum does not allocate.
 func (c Config) Quorum(confirmed func(Voter) bool) bool {
-	return !c.IsZero() && c.count(confirmed) >= c.Majority()
+	return !c.IsZero() && c.countConfirmed(confirmed) >= c.Majority()
 }
 
 // All reports whether confirmed returns true for every voter. It returns false while any voter has Silent set, because
 // that voter may lack records.
 func (c Config) All(confirmed func(Voter) bool) bool {
-	return !c.IsZero() && c.count(confirmed) == len(c.Voters)
+	return !c.IsZero() && c.countConfirmed(confirmed) == len(c.Voters)
 }
 
-// count returns the number of non-silent voters for which confirmed returns true.
-func (c Config) count(confirmed func(Voter) bool) int {
+// countConfirmed returns the number of non-silent voters for which confirmed returns true.
+func (c Config) countConfirmed(confirmed func(Voter) bool) int {
 	n := 0
 	for _, v := range c.Voters {
 		if !v.Silent && confirmed(v) {
@@ -170,7 +170,7 @@ func (c Config) validate() error {
 		return nil
 	}
 
-	if c.Number > maxNumber || c.Losses > maxLosses {
+	if c.Number > maxConfigNumber || c.Losses > maxLosses {
 		return fmt.Errorf("%w: number beyond what a cluster can have reached", ErrList)
 	}
 	if len(c.Voters) == 0 || len(c.Voters) > MaxVoters {
@@ -199,15 +199,15 @@ func checkName(name string) error {
 type changeKind int
 
 const (
-	changeBoot changeKind = iota
+	changeBootstrap changeKind = iota
 	changeAdd
 	changeRemove
 	changeReplace // a voter is listed with a new data directory, and with Silent set
 	changePromote // a voter's Silent is cleared, because it has caught up
 )
 
-// changeTo returns the single change that leads from c to next.
-func (c Config) changeTo(next Config) (changeKind, error) {
+// classifyChange returns the single change that leads from c to next.
+func (c Config) classifyChange(next Config) (changeKind, error) {
 	if err := next.validate(); err != nil {
 		return 0, err
 	}
@@ -219,7 +219,7 @@ func (c Config) changeTo(next Config) (changeKind, error) {
 		if slices.ContainsFunc(next.Voters, func(v Voter) bool { return v.Silent }) {
 			return 0, fmt.Errorf("%w: the first list has a silent voter", ErrChange)
 		}
-		return changeBoot, nil
+		return changeBootstrap, nil
 	}
 
 	// Count the differences by kind. other counts those that are never allowed.

@@ -14,12 +14,12 @@ type history struct {
 }
 
 var histories = []history{
-	{"a count is not a configuration", countIsNoConfiguration, []rule{ruleBootstrap | ruleHash}},
+	{"a count is not a configuration", countIsNoConfiguration, []rule{ruleBootstrap | ruleSameHash}},
 	{"two names at once", twoNamesAtOnce, []rule{ruleOneChange}},
 	{"counts before it caught up", countsBeforeCaughtUp, []rule{ruleCatchUp}},
 	{"two joins without catching up", twoJoins, []rule{ruleCatchUp | ruleSettle}},
 	{"two removals in a row", twoRemovals, []rule{ruleSettle}},
-	{"acks under the old list", acksUnderOld, []rule{rulePersist, ruleHash}},
+	{"acks under the old list", acksUnderOld, []rule{rulePersist, ruleSameHash}},
 	{"a promise is forgotten", promiseForgotten, []rule{rulePersist}},
 	{"two lists of one number", twoLists, []rule{ruleFence}},
 	{"a list of lost directories", strayList, []rule{ruleUnrelatedList}},
@@ -30,7 +30,7 @@ var histories = []history{
 	{"a salvaged voter votes", salvagedVotes, []rule{ruleIncarnation, ruleSilent | ruleOneChange, ruleCatchUpEnough}},
 	{"the last holder is removed", lastHolderRemoved, []rule{ruleQuorumRemains, ruleQuorumRemains | ruleSettle}},
 	{"caught up with a wiped voter", caughtUpWithWiped, []rule{ruleIncarnation}},
-	{"caught up before recorded", caughtUpBeforeRecorded, []rule{ruleRecorded}},
+	{"caught up before recorded", caughtUpBeforeRecorded, []rule{ruleCatchUpSameList}},
 }
 
 // With all safety rules in force, no scripted history violates a guarantee. TestMutants, which needs the build tag

@@ -20,12 +20,12 @@ const (
 
 // peerReport records which voter list a peer had adopted when it sent its last message.
 type peerReport struct {
-	inc         Incarnation // the sender's incarnation
-	hash        uint64      // Config.Hash of the list
-	losses      uint32      // Config.Losses of the list
-	number      uint64      // Config.Number of the list
-	namesOthers bool        // the list names some node other than the local one
-	at          int64       // when the message arrived
+	inc            Incarnation // the sender's incarnation
+	hash           uint64      // Config.Hash of the list
+	losses         uint32      // Config.Losses of the list
+	number         uint64      // Config.Number of the list
+	hasOtherVoters bool        // the list names some node other than the local one
+	at             int64       // when the message arrived
 }
 
 // recordReport records which voter list the sender of msg has adopted. It ignores a message that seems to be out of
@@ -41,8 +41,8 @@ func (m *Machine) recordReport(from string, msg message, hash uint64) {
 	m.reports[from] = peerReport{msg.inc, hash, msg.cur.Losses, msg.cur.Number, other, m.now}
 }
 
-// followers returns how many voters of c have recently reported that they have adopted the list with this hash.
-func (m *Machine) followers(c Config, hash uint64) int {
+// countAdopters returns how many voters of c have recently reported that they have adopted the list with this hash.
+func (m *Machine) countAdopters(c Config, hash uint64) int {
 	n := 0
 	for _, v := range c.Voters {
 		if v.is(m.self.Name, m.self.Incarnation) {
@@ -58,9 +58,9 @@ func (m *Machine) followers(c Config, hash uint64) int {
 	return n
 }
 
-// hasMajority reports whether a majority of the voters of c have recently reported that they have adopted c.
-func (m *Machine) hasMajority(c Config) bool {
-	return !c.IsZero() && m.followers(c, c.Hash()) >= c.Majority()
+// adoptedByMajority reports whether a majority of the voters of c have recently reported that they have adopted c.
+func (m *Machine) adoptedByMajority(c Config) bool {
+	return !c.IsZero() && m.countAdopters(c, c.Hash()) >= c.Majority()
 }
 
 // unadoptedList returns the newest voter list that this node knows of but does not use, or the zero Config. The list
@@ -75,7 +75,7 @@ func (m *Machine) unadoptedList() Config {
 // awaitsUnadoptedList reports whether this node has no voter list, and must wait for the voters of unadoptedList
 // because it is not allowed to bootstrap a new one.
 func (m *Machine) awaitsUnadoptedList() bool {
-	return m.cur.IsZero() && !m.unadoptedList().IsZero() && (m.boot.Expect == 0 || !m.mayBootstrap())
+	return m.cur.IsZero() && !m.unadoptedList().IsZero() && (m.bootstrap.Expect == 0 || !m.mayBootstrap())
 }
 
 // unadoptedWaitReason returns the text that tells an operator what this node waits for while it knows a list but has
@@ -99,7 +99,7 @@ func (m *Machine) shouldAdopt(d Config) bool {
 
 	// d may belong to another cluster.
 	switch alone := len(m.cur.Voters) == 1 && m.cur.Contains(m.self.Name, m.self.Incarnation); {
-	case !m.hasMajority(d):
+	case !m.adoptedByMajority(d):
 		return false
 	case m.cur.IsZero():
 		return true
@@ -107,13 +107,13 @@ func (m *Machine) shouldAdopt(d Config) bool {
 		return newer > 0 || newer == 0 && d.Voters[0].Name < m.self.Name
 	case alone: // this node bootstrapped alone while it could not reach the others
 		return true
-	case m.followers(m.cur, d.Hash()) >= m.cur.Majority(): // a majority of this node's own voters has moved to d
+	case m.countAdopters(m.cur, d.Hash()) >= m.cur.Majority(): // a majority of this node's own voters has moved to d
 		return true
 	}
 
 	// Adopt d only if polling has shown that no majority uses this node's list any more. While a majority does, this
 	// cluster can be at most one change ahead. One change cannot replace all voters, so d would be another cluster's.
-	return newer > 0 && m.now >= m.pollingSince+pollTimeout && !m.hasMajority(m.cur)
+	return newer > 0 && m.now >= m.pollingSince+pollTimeout && !m.adoptedByMajority(m.cur)
 }
 
 // pollVoters handles a newer list d that this node cannot adopt yet. It polls the voters of d and of the current list
@@ -132,7 +132,7 @@ func (m *Machine) pollVoters(d Config) {
 	m.nextPollAt = m.now + pollInterval
 
 	// Every reply carries its sender's list, so send each voter a message that it will answer. A hello is answered only
-	// by nodes with a newer list, such as the voters of d. Nodes with the same list answer kindGetEvidence.
+	// by nodes with a newer list, such as the voters of d. Nodes with the same list answer kindCatchUpQuery.
 	for _, v := range d.Voters {
 		if v.Name != m.self.Name {
 			m.send(v.Name, message{kind: kindHello})
@@ -140,7 +140,7 @@ func (m *Machine) pollVoters(d Config) {
 	}
 	for _, v := range m.cur.Voters {
 		if v.Name != m.self.Name {
-			m.send(v.Name, message{kind: kindGetEvidence})
+			m.send(v.Name, message{kind: kindCatchUpQuery})
 		}
 	}
 }
@@ -153,13 +153,13 @@ func (m *Machine) mayBootstrap() bool {
 		return true
 	}
 
-	for _, v := range m.boot.Seen {
+	for _, v := range m.bootstrap.Seen {
 		if s, told := m.reports[v.Name]; v.Name != m.self.Name && (!told || s.inc != v.Incarnation) {
 			return false
 		}
 	}
 	for _, s := range m.reports {
-		if s.namesOthers {
+		if s.hasOtherVoters {
 			return false
 		}
 	}
@@ -171,7 +171,7 @@ func (m *Machine) mayBootstrap() bool {
 // incremented, so that it wins over the old list if some node still has that. Unlike the first bootstrap, this
 // tolerates more than Bootstrap.Expect nodes, because the cluster may have grown.
 func (m *Machine) rebootstrap() {
-	if m.boot.Expect == 0 || len(m.bootCandidates()) < m.boot.Expect || !m.mayBootstrap() {
+	if m.bootstrap.Expect == 0 || len(m.bootstrapCandidates()) < m.bootstrap.Expect || !m.mayBootstrap() {
 		return
 	}
 
@@ -186,14 +186,15 @@ func (m *Machine) rebootstrap() {
 	}
 }
 
-// lineage is the decoded Persist.History: the incarnation that wrote the state, and the voters from before a restore.
-type lineage struct {
+// restoreHistory is the decoded Persist.History: the incarnation that wrote the state, and the voters from before a
+// restore.
+type restoreHistory struct {
 	writtenBy    Incarnation
 	restoredList Config   // the list that this directory had before it was restored or repaired
 	formerVoters []string // former voters that this node will add back
 }
 
-func (h lineage) encode() []byte {
+func (h restoreHistory) encode() []byte {
 	b := append([]byte{version}, h.writtenBy[:]...)
 	b = appendConfig(b, h.restoredList)
 	b = append(b, byte(len(h.formerVoters)))
@@ -203,7 +204,7 @@ func (h lineage) encode() []byte {
 	return b
 }
 
-func decodeLineage(b []byte) (h lineage, err error) {
+func decodeRestoreHistory(b []byte) (h restoreHistory, err error) {
 	if len(b) > MaxMessage {
 		return h, fmt.Errorf("%w: history of %d bytes, at most %d", ErrState, len(b), MaxMessage)
 	}
@@ -215,7 +216,7 @@ func decodeLineage(b []byte) (h lineage, err error) {
 	for range min(int(r.byte()), MaxVoters) {
 		h.formerVoters = append(h.formerVoters, r.string())
 	}
-	if r.bad || len(r.b) > 0 || v != version {
+	if r.malformed || len(r.b) > 0 || v != version {
 		return h, fmt.Errorf("%w: history", ErrState)
 	}
 	return h, nil
@@ -241,9 +242,9 @@ func Open(self Voter, state, past []byte, seed uint64) (*Machine, error) {
 	if i, ok := d.cur.find(self.Name); ok && d.cur.Voters[i].Incarnation != self.Incarnation {
 		restored = true
 	}
-	var h lineage
+	var h restoreHistory
 	if len(past) > 0 {
-		if h, err = decodeLineage(past); err != nil {
+		if h, err = decodeRestoreHistory(past); err != nil {
 			return nil, err
 		}
 		restored = h.writtenBy != self.Incarnation

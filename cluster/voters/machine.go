@@ -13,9 +13,9 @@ const (
 	maxBallotTries = 6    // how often a Paxos request is sent before its ballot is abandoned
 	takeoverDelay  = 1000 // how long an acceptor waits for a decision before it proposes the accepted list itself
 
-	maxPeers     = 1024 // entries of Machine.peers, and of Machine.reports
-	maxProposals = 16
-	maxEvidence  = 128 // entries of Machine.evidence
+	maxPeers          = 1024 // entries of Machine.peers, and of Machine.reports
+	maxProposals      = 16
+	maxCatchUpReports = 128 // entries of Machine.caughtUpWith
 )
 
 // Errors in the [Result] of a [Propose] or an [AcceptLoss].
@@ -168,19 +168,19 @@ type rule uint
 func (m *Machine) disabled(r rule) bool { return canDisableRules && m.disabledRules&r != 0 }
 
 const (
-	ruleHash          rule = 1 << iota // an acknowledgement counts only in the configuration it was given under
-	ruleBootstrap                      // every node of the first list must accept it
-	ruleOneChange                      // acceptors check that a list differs by one change
-	ruleCatchUp                        // a new voter must catch up before it counts
-	ruleSettle                         // the voters must catch up (see settle) before the next change
-	rulePersist                        // adopted lists and promises must be durable
-	ruleIncarnation                    // replies count only from the data directory that is listed for a voter
-	ruleSilent                         // a voter with a new data directory must catch up before it votes
-	ruleCatchUpEnough                  // a silent voter must catch up with enough voters to overlap every majority
-	ruleRecorded                       // catching up counts only with voters that have adopted the current list
-	ruleQuorumRemains                  // a removal must leave a majority of non-silent voters
-	ruleFence                          // a node that is in two lists with the same number stops voting
-	ruleUnrelatedList                  // a list that shares no voter is adopted only if most of its voters use it
+	ruleSameHash        rule = 1 << iota // an acknowledgement counts only in the configuration it was given under
+	ruleBootstrap                        // every node of the first list must accept it
+	ruleOneChange                        // acceptors check that a list differs by one change
+	ruleCatchUp                          // a new voter must catch up before it counts
+	ruleSettle                           // the voters must catch up with each other before the next change
+	rulePersist                          // adopted lists and promises must be durable
+	ruleIncarnation                      // replies count only from the data directory that is listed for a voter
+	ruleSilent                           // a voter with a new data directory must catch up before it votes
+	ruleCatchUpEnough                    // a silent voter must catch up with enough voters to overlap every majority
+	ruleCatchUpSameList                  // catching up counts only with voters that have adopted the current list
+	ruleQuorumRemains                    // a removal must leave a majority of non-silent voters
+	ruleFence                            // a node that is in two lists with the same number stops voting
+	ruleUnrelatedList                    // a list that shares no voter is adopted only if most of its voters use it
 )
 
 // Machine is one node's state machine for agreeing on the voters. Create it with [New] or [Open].
@@ -198,17 +198,17 @@ type Machine struct {
 	acceptedAt     int64 // when this node last accepted a Paxos value, plus jitter; takeoverDelay counts from here
 	nextHelloAt    int64 // when the adopted list is next announced
 	nextHelloIndex int   // index in otherNodes of the node that gets the next announcement
-	evidenceRetry  retry // paces requestEvidence
+	catchUpRetry   retry // paces requestCatchUpReports
 	nextBallotAt   int64 // this node begins no ballot before this time
 	failedBallots  int   // ballots abandoned since cur was adopted; sets the backoff
 
-	peers     map[string]Incarnation // the latest PeerSeen of each other node
-	boot      Bootstrap              // the latest Bootstrap event; zero if there was none
-	bootList  []Voter                // another node's first list, which may be decided and so must be proposed next
-	evidence  map[nodeID]uint64      // the voters that each node has caught up with, as bits by index in cur
-	proposals []Propose              // proposals that have no Result yet, oldest first
-	proposer  *proposer              // the ballot that this node leads; nil if there is none
-	refused   uint64                 // number of malformed messages
+	peers              map[string]Incarnation // the latest PeerSeen of each other node
+	bootstrap          Bootstrap              // the latest Bootstrap event; zero if there was none
+	competingFirstList []Voter                // a peer's first list that may be decided, and so is proposed next
+	caughtUpWith       map[nodeID]uint64      // the voters that each node has caught up with, as bits by index in cur
+	proposals          []Propose              // proposals that have no Result yet, oldest first
+	proposer           *proposer              // the ballot that this node leads; nil if there is none
+	malformedMessages  uint64                 // number of malformed messages
 
 	// These fields track voter lists that may belong to another cluster: see lineage.go.
 	restoredList Config                // the list from before a restore or repair; cleared by adopt
@@ -256,12 +256,12 @@ func New(self Voter, state []byte, seed uint64) (*Machine, error) {
 	}
 
 	m := &Machine{
-		self:       Voter{Name: self.Name, Incarnation: self.Incarnation},
-		rand:       seed,
-		peers:      map[string]Incarnation{},
-		evidence:   map[nodeID]uint64{},
-		reports:    map[string]peerReport{},
-		nextPollAt: -2 * reportTTL, // long ago, so that the first call of pollVoters sets pollingSince
+		self:         Voter{Name: self.Name, Incarnation: self.Incarnation},
+		rand:         seed,
+		peers:        map[string]Incarnation{},
+		caughtUpWith: map[nodeID]uint64{},
+		reports:      map[string]peerReport{},
+		nextPollAt:   -2 * reportTTL, // long ago, so that the first call of pollVoters sets pollingSince
 	}
 	if len(state) > 0 {
 		d, err := decodeState(self.Name, state)
@@ -285,9 +285,9 @@ func (m *Machine) Step(e Event) []Output {
 		m.onPeerSeen(e)
 	case Bootstrap:
 		e.Seen = slices.Clone(e.Seen)
-		m.boot = e
-		if m.disabled(ruleBootstrap) && m.cur.IsZero() && len(m.bootCandidates()) == e.Expect {
-			m.adopt(Config{}.successor(m.bootCandidates()), true)
+		m.bootstrap = e
+		if m.disabled(ruleBootstrap) && m.cur.IsZero() && len(m.bootstrapCandidates()) == e.Expect {
+			m.adopt(Config{}.successor(m.bootstrapCandidates()), true)
 		}
 	case CaughtUp:
 		m.onCaughtUp(e)
@@ -308,7 +308,7 @@ func (m *Machine) Step(e Event) []Output {
 	// Persist comes first, because no other node may learn of state that a crash could still undo.
 	var outs []Output
 	if m.dirty && !m.disabled(rulePersist) {
-		past := lineage{m.self.Incarnation, m.restoredList, m.formerVoters}
+		past := restoreHistory{m.self.Incarnation, m.restoredList, m.formerVoters}
 		outs = append(outs, Persist{m.durable.encode(m.self.Name), past.encode()})
 	}
 	for _, a := range m.adoptions {
@@ -337,7 +337,7 @@ func (m *Machine) Votes() bool {
 // hash are the node's incarnation and configuration hash when it replied. If the configuration has changed since, the
 // reply does not count and must be requested again. Counts does not allocate.
 func (m *Machine) Counts(name string, inc Incarnation, hash uint64) bool {
-	if m.fenced || (hash != m.hash && !m.disabled(ruleHash)) {
+	if m.fenced || (hash != m.hash && !m.disabled(ruleSameHash)) {
 		return false
 	}
 	if i, ok := m.cur.find(name); ok && m.disabled(ruleIncarnation) {
@@ -354,7 +354,7 @@ func (m *Machine) Status() Status {
 		Votes:   m.Votes(),
 		Settled: m.settled,
 		Fenced:  m.fenced,
-		Refused: m.refused,
+		Refused: m.malformedMessages,
 		Before:  m.unadoptedList(),
 	}
 
@@ -398,7 +398,7 @@ func (m *Machine) tick(now int64) {
 	m.expireProposals()
 	m.sendHello()
 	if !m.fenced {
-		m.requestEvidence()
+		m.requestCatchUpReports()
 		m.driveBallot()
 	}
 }
@@ -462,7 +462,7 @@ func (m *Machine) emitResult(id uint64, err error) { m.out = append(m.out, Resul
 func (m *Machine) onReceived(from string, data []byte) {
 	msg, err := decodeMessage(data)
 	if err != nil || checkName(from) != nil || from == m.self.Name {
-		m.refused++
+		m.malformedMessages++
 		return
 	}
 
@@ -507,10 +507,11 @@ func (m *Machine) handle(from string, msg message) {
 	}
 
 	switch msg.kind {
-	case kindGetEvidence:
-		m.send(from, message{kind: kindEvidence, evidence: m.evidence[nodeID{m.self.Name, m.self.Incarnation}]})
-	case kindEvidence:
-		m.addEvidence(nodeID{from, msg.inc}, msg.evidence)
+	case kindCatchUpQuery:
+		m.send(from,
+			message{kind: kindCatchUpReport, caughtUpWith: m.caughtUpWith[nodeID{m.self.Name, m.self.Incarnation}]})
+	case kindCatchUpReport:
+		m.recordCatchUp(nodeID{from, msg.inc}, msg.caughtUpWith)
 	case kindPrepare:
 		m.onPrepare(from, msg)
 	case kindAccept:
@@ -539,18 +540,18 @@ func (m *Machine) adopt(c Config, settled bool) {
 
 	// Drop everything else that belonged to the old configuration.
 	m.proposer = nil
-	m.bootList = nil
+	m.competingFirstList = nil
 	m.failedBallots = 0
 	m.nextBallotAt = 0
-	m.evidenceRetry = retry{}
+	m.catchUpRetry = retry{}
 	m.restoredList = Config{}
 	m.reportedList = Config{}
 	m.formerVoters = slices.DeleteFunc(m.formerVoters, func(name string) bool {
 		_, there := c.find(name)
 		return there || !c.Contains(m.self.Name, m.self.Incarnation)
 	})
-	if !m.disabled(ruleRecorded) {
-		m.evidence = map[nodeID]uint64{}
+	if !m.disabled(ruleCatchUpSameList) {
+		m.caughtUpWith = map[nodeID]uint64{}
 	}
 
 	// Tell the caller and all known nodes, including a voter that c has removed.
@@ -558,5 +559,5 @@ func (m *Machine) adopt(c Config, settled bool) {
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(append(old, m.otherNodes()...)))) {
 		m.send(name, message{kind: kindHello})
 	}
-	m.settle()
+	m.settleIfCaughtUp()
 }

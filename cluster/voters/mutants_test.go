@@ -12,7 +12,7 @@ var rules = []struct {
 	rule
 	name, what string
 }{
-	{ruleHash, "voters-hash", "acknowledgements count under any list of voters"},
+	{ruleSameHash, "voters-hash", "acknowledgements count under any list of voters"},
 	{ruleBootstrap, "voters-bootstrap", "whoever has seen enough nodes makes the first list"},
 	{ruleOneChange, "voters-one-change", "a list may differ from the last one in two names"},
 	{ruleCatchUp, "voters-catch-up", "a new voter counts before it has caught up"},
@@ -21,7 +21,7 @@ var rules = []struct {
 	{ruleIncarnation, "voters-incarnation", "a voter that lost its disk counts as before"},
 	{ruleSilent, "voters-silent", "a new incarnation votes at once"},
 	{ruleCatchUpEnough, "voters-others", "a new incarnation need not catch up with enough others"},
-	{ruleRecorded, "voters-recorded", "the others it catches up with need not have recorded it"},
+	{ruleCatchUpSameList, "voters-recorded", "the others it catches up with need not have recorded it"},
 	{ruleQuorumRemains, "voters-left", "a removal may leave too few that vote"},
 	{ruleFence, "voters-fence", "two lists of one number both go on"},
 	{ruleUnrelatedList, "voters-stands", "a list of other directories is believed whoever follows it"},
@@ -77,7 +77,7 @@ func TestMutants(t *testing.T) {
 
 // Random histories are harsh enough to find a violation when one of these rules is disabled.
 func TestChaosFindsMutants(t *testing.T) {
-	for _, disabled := range []rule{ruleHash, ruleBootstrap, ruleSettle, rulePersist, ruleIncarnation, ruleRecorded} {
+	for _, disabled := range []rule{ruleSameHash, ruleBootstrap, ruleSettle, rulePersist, ruleIncarnation, ruleCatchUpSameList} {
 		name, _ := describe(disabled)
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(1000) {

@@ -27,7 +27,7 @@ func (m *Machine) driveBallot() {
 	if m.proposer != nil {
 		if m.proposer.retry.tries >= maxBallotTries && m.now >= m.proposer.retry.at {
 			m.abandonBallot()
-			m.bootList = nil
+			m.competingFirstList = nil
 			return
 		}
 		m.sendRequests()
@@ -48,11 +48,11 @@ func (m *Machine) driveBallot() {
 		if !m.mayBootstrap() {
 			return
 		}
-		p.voters = m.bootList
+		p.voters = m.competingFirstList
 		if p.voters == nil {
 			// Only the node with the lowest name proposes a first list, once it sees exactly the expected nodes.
-			p.voters = m.bootCandidates()
-			if len(p.voters) != m.boot.Expect || m.boot.Expect == 0 || p.voters[0] != m.self {
+			p.voters = m.bootstrapCandidates()
+			if len(p.voters) != m.bootstrap.Expect || m.bootstrap.Expect == 0 || p.voters[0] != m.self {
 				return
 			}
 		}
@@ -128,10 +128,10 @@ func (m *Machine) isAcceptor(value Config) bool {
 
 	// There are no voters yet, so value is proposed as the cluster's first list. Take part only if it agrees with this
 	// node's own Bootstrap event.
-	if m.boot.Named && !slices.Equal(value.Voters, m.bootCandidates()) {
+	if m.bootstrap.Named && !slices.Equal(value.Voters, m.bootstrapCandidates()) {
 		return false
 	}
-	return m.unadoptedList().IsZero() && len(value.Voters) == m.boot.Expect &&
+	return m.unadoptedList().IsZero() && len(value.Voters) == m.bootstrap.Expect &&
 		value.Contains(m.self.Name, m.self.Incarnation)
 }
 
@@ -182,7 +182,7 @@ func (m *Machine) onPromise(from string, msg message) {
 	default:
 		list, free := p.checkFirstList()
 		if !free {
-			m.bootList = list
+			m.competingFirstList = list
 			m.abandonBallot()
 			return
 		}
@@ -223,7 +223,8 @@ func (p *proposer) checkFirstList() (list []Voter, free bool) {
 
 // onAccept is the acceptor's side of Paxos phase 2. It accepts only a list that differs by one change.
 func (m *Machine) onAccept(from string, msg message) {
-	if _, err := m.cur.changeTo(msg.value); (err != nil && !m.disabled(ruleOneChange)) || !m.isAcceptor(msg.value) {
+	if _, err := m.cur.classifyChange(msg.value); (err != nil && !m.disabled(ruleOneChange)) ||
+		!m.isAcceptor(msg.value) {
 		return
 	}
 	if msg.ballot.less(m.promised) {
@@ -255,7 +256,7 @@ func (m *Machine) onAccepted(from string, msg message) {
 		return
 	}
 
-	kind, err := m.cur.changeTo(p.value)
+	kind, err := m.cur.classifyChange(p.value)
 	// After a voter is added or removed, a record may be on fewer than a majority, so the list is not settled until the
 	// voters have caught up. The other kinds of change have no such effect, and are settled at once.
 	m.adopt(p.value, err == nil && kind != changeAdd && kind != changeRemove)
@@ -272,15 +273,15 @@ func (m *Machine) onNack(msg message) {
 	m.abandonBallot()
 }
 
-// bootCandidates returns the candidates for the first voter list: this node and the nodes in the Bootstrap event,
+// bootstrapCandidates returns the candidates for the first voter list: this node and the nodes in the Bootstrap event,
 // sorted by name. If one voter is expected, it returns only this node.
-func (m *Machine) bootCandidates() []Voter {
+func (m *Machine) bootstrapCandidates() []Voter {
 	seen := []Voter{m.self}
-	if m.boot.Expect == 1 {
+	if m.bootstrap.Expect == 1 {
 		return seen
 	}
 
-	for _, v := range m.boot.Seen {
+	for _, v := range m.bootstrap.Seen {
 		if v.Name != m.self.Name && checkName(v.Name) == nil {
 			seen = append(seen, Voter{Name: v.Name, Incarnation: v.Incarnation})
 		}

@@ -273,7 +273,7 @@ func (s *simulation) onAdopted(n *node, c Config) {
 	s.decided[k] = c
 
 	if prev, ok := s.decided[[2]uint64{k[0], k[1] - 1}]; ok && c.Number > 1 {
-		if _, err := prev.changeTo(c); err != nil {
+		if _, err := prev.classifyChange(c); err != nil {
 			s.failf("%v after %v: %v", c, prev, err)
 		}
 		s.checkMajoritiesOverlap(prev, c)
@@ -298,7 +298,7 @@ func (s *simulation) onAdopted(n *node, c Config) {
 
 // lostMajority reports whether fewer than a majority of the voters of c still vote with their listed directory.
 func (s *simulation) lostMajority(c Config) bool {
-	return c.count(func(v Voter) bool { return s.nodes[v.Name].inc == v.Incarnation }) < c.Majority()
+	return c.countConfirmed(func(v Voter) bool { return s.nodes[v.Name].inc == v.Incarnation }) < c.Majority()
 }
 
 // checkMajoritiesOverlap checks that every majority of c shares a voter with every majority of its successor d.
@@ -416,7 +416,7 @@ func (s *simulation) check() {
 		var voters []*node
 		for _, v := range c.Voters {
 			p := s.nodes[v.Name]
-			same := p.last.Hash() == c.Hash() || s.disabled&ruleHash != 0
+			same := p.last.Hash() == c.Hash() || s.disabled&ruleSameHash != 0
 			if same && !v.Silent && (p.inc == v.Incarnation || s.disabled&ruleIncarnation != 0) {
 				voters = append(voters, p)
 			}

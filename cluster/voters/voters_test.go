@@ -121,7 +121,7 @@ func TestHashCoversEveryField(t *testing.T) {
 	}
 }
 
-// changeTo names the one change between two lists, and refuses every other kind of successor.
+// classifyChange names the one change between two lists, and refuses every other kind of successor.
 func TestSuccessorDiffersByExactlyOneChange(t *testing.T) {
 	base := configOf("ABC")
 	base.Voters[2].Silent = true
@@ -150,14 +150,14 @@ func TestSuccessorDiffersByExactlyOneChange(t *testing.T) {
 		"empty":               {Config{Number: 2}, 0, ErrList},
 		"twice":               {next(func(l []Voter) []Voter { return append(l, l[0]) }), 0, ErrList},
 	} {
-		got, err := base.changeTo(test.next)
+		got, err := base.classifyChange(test.next)
 		if got != test.want || !errors.Is(err, test.err) {
-			t.Errorf("%s: changeTo() = %v, %v; want %v, %v", name, got, err, test.want, test.err)
+			t.Errorf("%s: classifyChange() = %v, %v; want %v, %v", name, got, err, test.want, test.err)
 		}
 	}
 
-	if _, err := (Config{}).changeTo(base); !errors.Is(err, ErrChange) {
-		t.Errorf("changeTo(a first list with a silent voter) = %v, want %v", err, ErrChange)
+	if _, err := (Config{}).classifyChange(base); !errors.Is(err, ErrChange) {
+		t.Errorf("classifyChange(a first list with a silent voter) = %v, want %v", err, ErrChange)
 	}
 }
 
@@ -445,9 +445,9 @@ func TestMemoryForPeersIsBounded(t *testing.T) {
 		m.Step(PeerSeen{fmt.Sprint("peer", i), inc(1)})
 		m.Step(CaughtUp{fmt.Sprint("peer", i), inc(1), m.Hash(), nil})
 	}
-	if len(m.peers) != maxPeers || len(m.evidence) != maxEvidence {
+	if len(m.peers) != maxPeers || len(m.caughtUpWith) != maxCatchUpReports {
 		t.Errorf("len(peers) = %d, len(evidence) = %d; want %d, %d",
-			len(m.peers), len(m.evidence), maxPeers, maxEvidence)
+			len(m.peers), len(m.caughtUpWith), maxPeers, maxCatchUpReports)
 	}
 }
 
@@ -638,7 +638,7 @@ func FuzzMessage(f *testing.F) {
 		kind: kindAccept, inc: inc('B'), cur: configOf("AB"), ballot: ballot{3, "B", inc('B')},
 		value: configOf("AB").without("B"),
 	}.encode())
-	f.Add(message{kind: kindEvidence, inc: inc('B'), cur: configOf("AB"), evidence: 3}.encode())
+	f.Add(message{kind: kindCatchUpReport, inc: inc('B'), cur: configOf("AB"), caughtUpWith: 3}.encode())
 	f.Add(durable{cur: configOf("AB"), round: 3}.encode("A"))
 
 	f.Fuzz(func(t *testing.T, data []byte) {

@@ -19,7 +19,7 @@ import (
 // smallFilter returns a filter of two words with three keys, and its envelope.
 func smallFilter(tb testing.TB) (*Filter, []byte) {
 	tb.Helper()
-	f := mustSize(tb, 128, 3)
+	f := mustFromSize(tb, 128, 3)
 	f.SetLabel(0x1122334455667788, 1_795_521_600_000)
 	for i := range uint64(3) {
 		f.Add(i, i+1)
@@ -93,9 +93,17 @@ func TestFilterSurvivesARoundTrip(t *testing.T) {
 // A known filter is written as exactly these bytes, because programs in other languages parse them.
 func TestEnvelopeHasTheDocumentedLayout(t *testing.T) {
 	_, b := smallFilter(t)
-	want := "72766b626c6f6f6d" + "0000000000000001" + "1122334455667788" + "0000000000000003" + "000001a20d6d5a00" +
-		"0000000000000028" + "0000000000000080" + "0000000000000003" + "0000000000000080" +
-		"0000001000010005" + "0044040100000200" + "a48d3ddb"
+	want := "72766b626c6f6f6d" + // magic
+		"0000000000000001" + // version
+		"1122334455667788" + // key id
+		"0000000000000003" + // keys added
+		"000001a20d6d5a00" + // as of
+		"0000000000000028" + // length of the payload
+		"0000000000000080" + // m, the number of bits
+		"0000000000000003" + // k, the bits per key
+		"0000000000000080" + // m again
+		"0000001000010005" + "0044040100000200" + // the bits
+		"a48d3ddb" // checksum
 	if got := hex.EncodeToString(b); got != want {
 		t.Errorf("WriteTo wrote\n%s, want\n%s", got, want)
 	}
@@ -113,6 +121,7 @@ func TestLibraryReadsThePayload(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// The first 5000 of these keys were added, and the rest were not.
 	for i := range uint64(20_000) {
 		if got, want := lib.Test(key(i, ^i)), f.Has(i, ^i); got != want {
 			t.Fatalf("library: Test(key %d) = %t, want %t like Has", i, got, want)
@@ -138,7 +147,7 @@ func TestReadsWhatTheLibraryWrites(t *testing.T) {
 	}
 
 	// Wrap the payload in the header of an empty filter of the same size, and a checksum.
-	f := mustSize(t, 64000, 7)
+	f := mustFromSize(t, 64000, 7) // the same 1000 words of 64 bits
 	b := append(encode(t, f)[:headerSize], payload.Bytes()...)
 	f, err := ReadFrom(bytes.NewReader(withChecksum(append(b, 0, 0, 0, 0))), math.MaxInt64)
 	if err != nil {
@@ -184,7 +193,8 @@ func TestFlippedBitIsDetected(t *testing.T) {
 
 // A header with invalid or contradictory fields is refused, even if the checksum is correct.
 func TestInconsistentHeaderIsRefused(t *testing.T) {
-	// Offsets of fields in the envelope: see the package comment. again is the second copy of m.
+	// These are offsets of fields in the envelope. length is that of the payload, 24 + m/8. m is the number of bits,
+	// again is its second copy, and k is the bits per key. The intact filter has m = 128 and length = 40.
 	const length, m, k, again = 40, 48, 56, 64
 
 	for name, test := range map[string]struct {
@@ -272,10 +282,13 @@ func (w *failingWriter) Write(b []byte) (int, error) {
 }
 
 // If a header announces a gigabyte, ReadFrom allocates only in proportion to the data that arrives.
-func TestAllocatesAsItReads(t *testing.T) {
-	huge := mustSize(t, 64, 7)
+func TestReadFromAllocatesOnlyForReceivedData(t *testing.T) {
+	huge := mustFromSize(t, 64, 7)
 	head := encode(t, huge)[:headerSize+payloadHeaderSize]
-	for offset, value := range map[int]uint64{40: 24 + 1<<30, 48: 1 << 33, 64: 1 << 33} {
+
+	// Make the header announce 2^33 bits, which is 1 GiB. The constants are the offsets of its fields.
+	const payloadLength, bits, bitsAgain = 40, 48, 64
+	for offset, value := range map[int]uint64{payloadLength: 24 + 1<<30, bits: 1 << 33, bitsAgain: 1 << 33} {
 		binary.BigEndian.PutUint64(head[offset:], value)
 	}
 

@@ -19,7 +19,7 @@ func eachSize(b *testing.B, run func(b *testing.B, n uint64)) {
 
 // build returns a filter of n keys, with the parameters that a node uses.
 func build(b *testing.B, n uint64) *Filter {
-	f, rng := mustSize(b, 16*n, 11), rand.NewPCG(5, 6)
+	f, rng := mustFromSize(b, 16*n, 11), rand.NewPCG(5, 6)
 	for range n {
 		f.Add(rng.Uint64(), rng.Uint64())
 	}

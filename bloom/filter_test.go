@@ -18,7 +18,7 @@ func key(hi, lo uint64) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, hi), lo)
 }
 
-func mustSize(tb testing.TB, m, k uint64) *Filter {
+func mustFromSize(tb testing.TB, m, k uint64) *Filter {
 	tb.Helper()
 	f, err := FromSize(m, k)
 	if err != nil {
@@ -107,7 +107,7 @@ func TestFalsePositiveRateIsAsRequested(t *testing.T) {
 
 // FillRatio is the share of set bits. The estimated false positive rate is 0 for an empty filter and 1 for a full one.
 func TestFillRatioCountsTheSetBits(t *testing.T) {
-	f := mustSize(t, 640, 1)
+	f := mustFromSize(t, 640, 1)
 	if f.FillRatio() != 0 || f.FalsePositiveRate() != 0 {
 		t.Errorf("empty: FillRatio() = %g, FalsePositiveRate() = %g; want 0, 0", f.FillRatio(), f.FalsePositiveRate())
 	}

@@ -19,7 +19,7 @@ func TestFilterOfRelease04IsUnchanged(t *testing.T) {
 	}
 
 	// These are the size, label and keys that the golden filter was made with.
-	built := mustSize(t, 8000, 11)
+	built := mustFromSize(t, 8000, 11)
 	built.SetLabel(7, 1_795_521_600_000)
 	for i := range uint64(500) {
 		hi, lo := i*0x9e3779b97f4a7c15, -i*0xc2b2ae3d27d4eb4f

@@ -14,6 +14,8 @@ func TestLookupsBecomeLockFree(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	// An Add makes lookups take the lock. More lookups than the filter has 64-bit words freeze it again.
 	built.Add(8, 9)
 	for range built.M()/64 + 1 {
 		built.Has(1, 2)
@@ -41,7 +43,7 @@ func TestLookupsBecomeLockFree(t *testing.T) {
 
 // Add and Has do not wait for a WriteTo whose writer is blocked.
 func TestStalledWriteToBlocksNobody(t *testing.T) {
-	f := mustSize(t, 4*8*bufferSize, 3)
+	f := mustFromSize(t, 4*8*bufferSize, 3) // enough bits to fill WriteTo's buffer four times
 	r, w := io.Pipe()
 	defer r.Close()
 	go func() { _, _ = f.WriteTo(w) }() // it fails when r is closed

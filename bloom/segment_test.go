@@ -5,23 +5,25 @@ import (
 	"testing"
 )
 
+// line returns the line of segment that the hash lo selects.
 func line(segment []uint64, lo uint64) *[SegmentLine]uint64 {
 	return (*[SegmentLine]uint64)(segment[SegmentIndex(lo, uint64(len(segment)/SegmentLine)):])
 }
 
-// A segment has no false negatives, and about as few false positives as SegmentBits documents.
+// A segment has no false negatives, and about one false positive in 230, as SegmentBits documents.
 func TestSegmentHasTheDocumentedErrorRates(t *testing.T) {
 	const keys = 20_000
-	segment := make([]uint64, (keys*SegmentBits+511)/512*SegmentLine)
+	segment := make([]uint64, (keys*SegmentBits+511)/512*SegmentLine) // rounded up to lines of 512 bits
 	r := rand.New(rand.NewPCG(1, 2))
-	added := make([][2]uint64, keys)
+	type hashes struct{ hi, lo uint64 }
+	added := make([]hashes, keys)
 	for i := range added {
-		added[i] = [2]uint64{r.Uint64(), r.Uint64()}
-		SegmentAdd(line(segment, added[i][1]), added[i][0])
+		added[i] = hashes{hi: r.Uint64(), lo: r.Uint64()}
+		SegmentAdd(line(segment, added[i].lo), added[i].hi)
 	}
 
 	for _, k := range added {
-		if !SegmentHas(line(segment, k[1]), k[0]) {
+		if !SegmentHas(line(segment, k.lo), k.hi) {
 			t.Fatalf("SegmentHas(added key %x) = false, want true", k)
 		}
 	}

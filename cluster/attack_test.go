@@ -40,14 +40,14 @@ func metaBytes(t *testing.T, meta Meta) []byte {
 	return b
 }
 
-// forgedMessages returns all that a key holder can claim about a victim in one message: four packets, and four state
-// exchanges for streams.
+// forgedMessages returns messages that falsely declare victim suspect, dead, left or alive. Each of these four claims
+// comes once as a UDP packet, and once as a state exchange for a TCP stream.
 func forgedMessages(t *testing.T, victim string, addr netip.AddrPort, incarnation uint32) (packets, streams [][]byte) {
 	meta := metaBytes(t, Meta{State: Ready, Version: "forged"})
 	packets = [][]byte{
-		encodeMessage(msgSuspect, accusation{incarnation, victim, "n0"}),
-		encodeMessage(msgDead, accusation{incarnation, victim, "n0"}),
-		encodeMessage(msgDead, accusation{incarnation, victim, victim}),
+		encodeMessage(msgSuspect, accusation{Incarnation: incarnation, Node: victim, From: "n0"}),
+		encodeMessage(msgDead, accusation{Incarnation: incarnation, Node: victim, From: "n0"}),
+		encodeMessage(msgDead, accusation{Incarnation: incarnation, Node: victim, From: victim}),
 		encodeMessage(msgAlive,
 			aliveMessage{incarnation, victim, addr.Addr().AsSlice(), addr.Port(), meta, protocolVersions}),
 	}
@@ -58,8 +58,9 @@ func forgedMessages(t *testing.T, victim string, addr netip.AddrPort, incarnatio
 	return packets, streams
 }
 
-// No message with an incarnation number near the end of its 32 bits removes a member (memberlist issue 358).
-// The sample sends each of the eight forged messages with one of the numbers; the full sweep tries all pairs.
+// A member refutes a false report by incrementing the report's 32-bit incarnation number, which can overflow
+// (memberlist issue 358). A forged message with a very high number must still not remove the member. By default each of
+// the eight forged messages is sent with one of the numbers; REVOKD_SWEEP=full tries all pairs.
 func TestIncarnationOverflowRemovesNobody(t *testing.T) {
 	t.Parallel()
 	incarnations := []uint32{
@@ -146,7 +147,7 @@ func TestIncarnationOverflowRemovesAMemberOfStockMemberlist(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second) // for all to know each other
 
-		forged := encodeMessage(msgSuspect, accusation{math.MaxUint32, "n3", "n0"})
+		forged := encodeMessage(msgSuspect, accusation{Incarnation: math.MaxUint32, Node: "n3", From: "n0"})
 		for i := range nodes {
 			if _, err := s.net.listen(simAddr(66)).WriteTo(forged, simAddr(i)); err != nil {
 				t.Fatal(err)
@@ -175,8 +176,8 @@ func TestMembersRecoverFromReplayedPackets(t *testing.T) {
 			if err := nodes[4].Leave(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			<-nodes[4].done
-			nodes[4].done <- nil
+			<-nodes[4].done         // wait for Run to return
+			nodes[4].done <- nil    // the simulation's cleanup reads this channel too
 			time.Sleep(time.Second) // for some rounds of gossip about the departure
 			nodes = nodes[:4]
 			s.nodes = nodes
@@ -226,7 +227,7 @@ func TestBusyClusterSendsValidPacketsWithinTheMTU(t *testing.T) {
 				t.Errorf("%s: RefusedKind = %d, RefusedKey = %d; want 0, 0", n.cfg.Name, st.RefusedKind, st.RefusedKey)
 			}
 		}
-		if n := s.net.largest.Load(); n > 1280-48 || n < 700 {
+		if n := s.net.largest.Load(); n > 1280-48 || n < 700 { // the IPv6 and UDP headers take 48 bytes
 			t.Errorf("largest packet %d bytes, want it to be well used and to fit an MTU of 1280", n)
 		}
 	})
@@ -236,7 +237,7 @@ func TestBusyClusterSendsValidPacketsWithinTheMTU(t *testing.T) {
 func TestMembersRecoverFromPacketLoss(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		nodes := s.startCluster(7)
-		s.net.setCut(func(string, string) bool { return rand.IntN(5) == 0 })
+		s.net.dropTrafficIf(func(string, string) bool { return rand.IntN(5) == 0 })
 		time.Sleep(2 * time.Minute) // as long as packets are lost, enough for many suspicions
 		s.net.heal()
 		s.waitAllAlive(10*time.Second, nodes)
@@ -276,6 +277,7 @@ func TestOnChangeThatHangsDelaysNobody(t *testing.T) {
 // After UpdateMeta, every member has the node's new metadata.
 func TestMetadataReachesEverybody(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
+		// Node a reports the latest value that was sent to this channel as its metadata.
 		meta := make(chan Meta, 1)
 		current := Meta{State: Starting}
 		a := s.start("a", simAddr(0), nil, func(c *Config) {
@@ -340,7 +342,7 @@ func TestSeedsAreResolvedInEachRound(t *testing.T) {
 
 				names.set("10.0.0.99")
 				time.Sleep(10 * time.Second) // some rounds of joining at an address where nobody is
-				names.set("10.0.0.1")
+				names.set("10.0.0.1")        // the address of node a
 				s.waitAllAlive(10*time.Second, s.nodes)
 			})
 		})

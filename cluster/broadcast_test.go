@@ -28,8 +28,9 @@ func TestBroadcastReachesOnlyRecipients(t *testing.T) {
 		}
 		s.waitAllAlive(30*time.Second, s.nodes)
 
-		// n0 broadcasts while it cannot reach n2. Only n1 gets the message.
-		s.net.setCut(func(from, to string) bool { return from == simAddr(0) && to == simAddr(2) })
+		// n0 broadcasts while it cannot reach n2. Only n1 gets the message. Broadcasts are encrypted with one-time
+		// keys, so Stats.Sealed, which counts the uses of the gossip key, must not change.
+		s.net.dropTrafficIf(func(from, to string) bool { return from == simAddr(0) && to == simAddr(2) })
 		message := make([]byte, maxMessageSize)
 		synctest.Wait()
 		sealed := s.nodes[0].Stats().Sealed
@@ -70,6 +71,7 @@ func TestQueueRepeatsTheNewestMessageOfEachNode(t *testing.T) {
 		}
 	}
 
+	// b1 is sent only once before b2 replaces it. a1 and b2 are never replaced.
 	b.queue.QueueBroadcast(&broadcast{"a", []byte("a1")})
 	packet()
 	b.queue.QueueBroadcast(&broadcast{"b", []byte("b1")})
@@ -84,7 +86,7 @@ func TestQueueRepeatsTheNewestMessageOfEachNode(t *testing.T) {
 	}
 }
 
-// A salted packet decrypts only with the sender's label, and a keyring that has the sender's key.
+// A packet from sealSalted, which encrypts broadcasts, can be decrypted only with the sender's key and cluster label.
 func TestSaltedPacketNeedsTheKeyAndLabel(t *testing.T) {
 	label := []byte("label")
 	sender := newKeyring(t, key16)
@@ -132,7 +134,7 @@ func TestDamagedSaltedPacketIsRefused(t *testing.T) {
 // If Broadcast is given several messages, it sends each three times, because gossip repeats only the last.
 func TestBurstIsSentThreeTimes(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
-		var got [3]atomic.Int32
+		var got [3]atomic.Int32 // how often each message has arrived; a message's only byte is its index
 		for i := range 2 {
 			s.start(fmt.Sprint("n", i), simAddr(i), []string{simAddr(0)}, func(c *Config) {
 				c.OnMessage = func(b []byte) { got[b[0]].Add(1) }

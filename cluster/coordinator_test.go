@@ -8,6 +8,7 @@ import (
 // A key may become primary only if all members have it, and may be removed only if none encrypts with it. A member that
 // cannot be asked prevents both.
 func TestKeyChangeMustBeSafeForAllMembers(t *testing.T) {
+	// ring lists a node's keys. The first is the primary key, with which the node encrypts.
 	ring := func(node string, ids ...string) NodeKeys { return NodeKeys{Node: node, IDs: ids} }
 	silent := NodeKeys{Node: "n3", Err: errors.New("refused")}
 	type rings = []NodeKeys
@@ -56,7 +57,8 @@ func TestKeyChangeMustBeSafeForAllMembers(t *testing.T) {
 	} {
 		for remove, want := range map[bool]string{false: c.useErr, true: c.removeErr} {
 			got := ""
-			if err := checkKeyChange(c.rings, []string{"n1", "n2"}, "new", remove); err != nil {
+			voters := []string{"n1", "n2"}
+			if err := checkKeyChange(c.rings, voters, "new", remove); err != nil {
 				got = err.Error()
 				if reason, ok := errors.AsType[*ReasonError](err); ok {
 					got = reason.Why
@@ -74,7 +76,7 @@ func TestKeyChangeMustBeSafeForAllMembers(t *testing.T) {
 func TestMemberIsPresentWhileAliveConnectedOrAVoter(t *testing.T) {
 	for name, c := range map[string]struct {
 		seen Seen
-		why  string
+		why  string // empty if the member is gone
 	}{
 		"dead":               {Seen{Status: "dead"}, ""},
 		"left":               {Seen{Status: "left"}, ""},

@@ -39,7 +39,9 @@ func TestPausedPeerIsNotReportedAsWrongKey(t *testing.T) {
 
 	at := paused.Addr().String()
 	m := startNode(t, "a", []string{at}, func(c *Config) { c.Keys = [][]byte{newKey(t)} })
-	eventually(t, "the join has failed", func() bool { return len(m.Trouble()) > 0 })
+	eventually(t, "the join has failed", func() error {
+		return errorUnless(len(m.Trouble()) > 0, "Trouble() is empty, want a reason")
+	})
 	if got, want := m.Trouble()[0], at+" does not answer"; got != want {
 		t.Errorf("Trouble()[0] = %q, want %q", got, want)
 	}

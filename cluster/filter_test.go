@@ -24,26 +24,28 @@ func (nopObserver) sawLeft(string, uint32)    {}
 // The filter removes all but valid membership messages from a packet, and counts a refusal whenever it removes one.
 func TestFilterKeepsOnlyValidMembershipMessages(t *testing.T) {
 	ping := encodeMessage(msgPing, struct{ SeqNo uint32 }{1})
-	suspect := encodeMessage(msgSuspect, accusation{1, "b", "c"})
-	bad := encodeMessage(msgSuspect, accusation{maxAccusedIncarnation, "b", "c"})
-	user := []byte{8, 1, 2, 3}
+	suspect := encodeMessage(msgSuspect, accusation{Incarnation: 1, Node: "b", From: "c"})
+	bad := encodeMessage(msgSuspect, accusation{Incarnation: maxAccusedIncarnation, Node: "b", From: "c"})
+	user := []byte{msgUser, 1, 2, 3} // a broadcast, which this filter does not allow
 
 	for name, test := range map[string]struct{ in, want []byte }{
-		"ping":                 {ping, ping},
-		"suspect":              {suspect, suspect},
-		"incarnation too high": {bad, nil},
-		"user message":         {user, nil},
-		"compressed":           {[]byte{9, 1}, nil},
-		"empty":                {[]byte{}, nil},
-		"unknown":              {[]byte{200}, nil},
-		"good compound":        {encodeCompound([][]byte{ping, suspect}), encodeCompound([][]byte{ping, suspect})},
-		"partly bad compound": {
-			encodeCompound([][]byte{ping, bad, user, suspect}), encodeCompound([][]byte{ping, suspect}),
+		"ping":                 {in: ping, want: ping},
+		"suspect":              {in: suspect, want: suspect},
+		"incarnation too high": {in: bad, want: nil},
+		"user message":         {in: user, want: nil},
+		"compressed":           {in: []byte{9, 1}, want: nil}, // 9 is memberlist's type for compressed messages
+		"empty":                {in: []byte{}, want: nil},
+		"unknown":              {in: []byte{200}, want: nil},
+		"good compound": {
+			in: encodeCompound([][]byte{ping, suspect}), want: encodeCompound([][]byte{ping, suspect}),
 		},
-		"nothing left":         {encodeCompound([][]byte{bad, user}), nil},
-		"compound in compound": {encodeCompound([][]byte{encodeCompound([][]byte{ping})}), nil},
-		"compound cut short":   {encodeCompound([][]byte{ping, suspect})[:20], nil},
-		"wrong checksum":       {append([]byte{msgWithCRC, 0, 0, 0, 0}, ping...), nil},
+		"partly bad compound": {
+			in: encodeCompound([][]byte{ping, bad, user, suspect}), want: encodeCompound([][]byte{ping, suspect}),
+		},
+		"nothing left":         {in: encodeCompound([][]byte{bad, user}), want: nil},
+		"compound in compound": {in: encodeCompound([][]byte{encodeCompound([][]byte{ping})}), want: nil},
+		"compound cut short":   {in: encodeCompound([][]byte{ping, suspect})[:20], want: nil},
+		"wrong checksum":       {in: append([]byte{msgWithCRC, 0, 0, 0, 0}, ping...), want: nil},
 	} {
 		var refused refusalCounts
 		f := filter{self: "a", observer: nopObserver{}, refused: &refused}
@@ -62,7 +64,7 @@ func TestFilterKeepsOnlyValidMembershipMessages(t *testing.T) {
 func FuzzPacket(f *testing.F) {
 	f.Add(encodeMessage(msgPing, struct{ SeqNo uint32 }{1}))
 	f.Add(encodeCompound([][]byte{
-		encodeMessage(msgSuspect, accusation{1, "b", "c"}),
+		encodeMessage(msgSuspect, accusation{Incarnation: 1, Node: "b", From: "c"}),
 		encodeMessage(msgAlive, aliveMessage{1, "b", []byte{1, 2, 3, 4}, 5, nil, protocolVersions}),
 	}))
 	f.Add(encodeCompound(slices.Repeat([][]byte{{msgSuspect, 0x80}}, 255)))
@@ -94,7 +96,7 @@ func TestReadRawValueReadsExactlyOneValue(t *testing.T) {
 		map[string]any{"a": map[string]int{"c": 1}, "b": 2},
 		aliveMessage{1, "b", []byte{1, 2, 3, 4}, 5, nil, protocolVersions},
 	} {
-		for _, ext := range []bool{false, true} {
+		for _, ext := range []bool{false, true} { // the old and the new MessagePack encoding of strings and bytes
 			var b bytes.Buffer
 			h := new(codec.MsgpackHandle)
 			h.WriteExt = ext
@@ -140,7 +142,14 @@ func TestReadRawValueReadsExtensions(t *testing.T) {
 
 // readRawValue refuses the unused type 0xc1 and every kind of array, even within a map.
 func TestReadRawValueRefusesArrays(t *testing.T) {
-	for _, b := range [][]byte{{0xc1}, {0x90}, {0x9f}, {0xdc, 0, 0}, {0xdd, 0, 0, 0, 0}, {0x81, 0xdc, 0, 0}} {
+	for _, b := range [][]byte{
+		{0xc1},             // the unused type
+		{0x90},             // fixarray of 0 elements
+		{0x9f},             // fixarray of 15 elements
+		{0xdc, 0, 0},       // array 16
+		{0xdd, 0, 0, 0, 0}, // array 32
+		{0x81, 0xdc, 0, 0}, // a map whose key is an array
+	} {
 		if _, err := readRawValue(bytes.NewReader(b)); !errors.Is(err, errForbiddenContent) {
 			t.Errorf("readRawValue(%x) = %v, want %v", b, err, errForbiddenContent)
 		}

@@ -29,9 +29,9 @@ func newKeyring(t *testing.T, keys ...[]byte) *keyring {
 	return r
 }
 
-// threeKeys returns a keyring with a file. It was configured with key16, and then key24 and key32 were installed. Two
-// of the keys were given twice.
-func threeKeys(t *testing.T) *keyring {
+// keyringWithThreeKeys returns a keyring with a file. It was configured with key16, and then key24 and key32 were
+// installed. Two of the keys were given twice.
+func keyringWithThreeKeys(t *testing.T) *keyring {
 	t.Helper()
 	r, err := openKeyring(filepath.Join(t.TempDir(), "keys"), [][]byte{key16, key16})
 	if err != nil {
@@ -45,11 +45,11 @@ func threeKeys(t *testing.T) *keyring {
 	return r
 }
 
-// rotatedKeys is like threeKeys, but key32 has become the primary key. sealed is "hello" with the label "label",
-// encrypted with key16 before that.
-func rotatedKeys(t *testing.T) (r *keyring, sealed []byte) {
+// rotatedKeyring returns a keyring whose primary key has changed from key16 to key32, and that also has key24. sealed
+// is the message "hello" with the label "label", encrypted while key16 was the primary key.
+func rotatedKeyring(t *testing.T) (r *keyring, sealed []byte) {
 	t.Helper()
-	r = threeKeys(t)
+	r = keyringWithThreeKeys(t)
 	sealed = r.seal(nil, []byte("hello"), []byte("label"))
 	if err := r.use(KeyID(key32)); err != nil {
 		t.Fatal(err)
@@ -87,12 +87,12 @@ func checkKeys(t *testing.T, r *keyring, keys ...[]byte) {
 
 // Installed keys follow the primary key in the keyring and its file. A key that is given twice is kept once.
 func TestInstalledKeysAreSavedWithoutDuplicates(t *testing.T) {
-	checkKeys(t, threeKeys(t), key16, key24, key32)
+	checkKeys(t, keyringWithThreeKeys(t), key16, key24, key32)
 }
 
 // use moves a key to the front. Messages that the former primary key has encrypted can still be read.
 func TestFormerPrimaryKeyStillDecrypts(t *testing.T) {
-	r, sealed := rotatedKeys(t)
+	r, sealed := rotatedKeyring(t)
 	checkKeys(t, r, key32, key16, key24)
 	if got := r.open(sealed, []byte("label")); string(got) != "hello" {
 		t.Errorf("open() = %q, want hello", got)
@@ -101,7 +101,7 @@ func TestFormerPrimaryKeyStillDecrypts(t *testing.T) {
 
 // A message does not decrypt with another label, if it is truncated, or if any byte is changed.
 func TestDamagedMessageIsRefused(t *testing.T) {
-	r, sealed := rotatedKeys(t)
+	r, sealed := rotatedKeyring(t)
 	if got := r.open(sealed, []byte("other")); got != nil {
 		t.Errorf("open with another label = %q, want nil", got)
 	}
@@ -123,7 +123,7 @@ func TestDamagedMessageIsRefused(t *testing.T) {
 
 // The primary key cannot be removed, and an unknown key can be neither removed nor used.
 func TestInvalidKeyChangeIsRefused(t *testing.T) {
-	r, _ := rotatedKeys(t)
+	r, _ := rotatedKeyring(t)
 	if err := r.remove(KeyID(key32)); !errors.Is(err, ErrPrimaryKey) {
 		t.Errorf("remove(the primary key) = %v, want %v", err, ErrPrimaryKey)
 	}
@@ -138,7 +138,7 @@ func TestInvalidKeyChangeIsRefused(t *testing.T) {
 
 // A removed key is gone from the keyring and its file, and its messages can no longer be read.
 func TestRemovedKeyNoLongerDecrypts(t *testing.T) {
-	r, sealed := rotatedKeys(t)
+	r, sealed := rotatedKeyring(t)
 	if err := r.remove(KeyID(key16)); err != nil {
 		t.Fatalf("remove() = %v, want nil", err)
 	}
@@ -149,10 +149,10 @@ func TestRemovedKeyNoLongerDecrypts(t *testing.T) {
 	}
 }
 
-// overfilledKeys completes a rotation, and then tries to install MaxKeys more keys. It returns the last error.
-func overfilledKeys(t *testing.T) (r *keyring, err error) {
+// overfillKeyring completes a rotation, and then tries to install MaxKeys more keys. It returns the last error.
+func overfillKeyring(t *testing.T) (r *keyring, err error) {
 	t.Helper()
-	r, _ = rotatedKeys(t)
+	r, _ = rotatedKeyring(t)
 	if err := r.remove(KeyID(key16)); err != nil {
 		t.Fatal(err)
 	}
@@ -164,14 +164,14 @@ func overfilledKeys(t *testing.T) (r *keyring, err error) {
 
 // A keyring takes at most MaxKeys keys.
 func TestFullKeyringRefusesAKey(t *testing.T) {
-	if _, err := overfilledKeys(t); !errors.Is(err, ErrKeyLimit) {
+	if _, err := overfillKeyring(t); !errors.Is(err, ErrKeyLimit) {
 		t.Errorf("install() = %v, want %v", err, ErrKeyLimit)
 	}
 }
 
 // A change that cannot be written to the key file does not take effect, because a restart would undo it.
 func TestUnsavedKeyChangeHasNoEffect(t *testing.T) {
-	r, _ := overfilledKeys(t)
+	r, _ := overfillKeyring(t) // any keyring with a file would do; key24 is not its primary key
 	before := r.list()
 	r.path = filepath.Join(r.path, "impossible") // below a regular file
 
@@ -236,6 +236,7 @@ func TestMessageCounterSurvivesARestart(t *testing.T) {
 
 	for _, sealed := range []uint64{1, sealCountStep - 1, 5 * sealCountStep} {
 		before.all()[0].sealCount.Store(sealed)
+		// After the restart, key is the second key of the ring. The first is a new, unused one.
 		after := newKeyring(t, bytes.Repeat([]byte{8}, 32), key)
 		after.restoreSealCount("10.0.0.1:7956 n1\n") // another line of the peers file
 		after.restoreSealCount(before.formatSealCounts())

@@ -13,7 +13,7 @@ import (
 )
 
 // memberlist's warnings about a normal restart or shutdown are not logged as warnings. Its other warnings are.
-func TestRestartIsNoWarning(t *testing.T) {
+func TestNormalRestartLogsNoWarning(t *testing.T) {
 	for line, want := range map[string]bool{
 		"Refuting an alive message for 'n3' (127.0.0.1:7958) meta:([1] VS [2])": false,
 		"Failed to send ping: use of closed network connection":                 false,
@@ -40,7 +40,8 @@ func TestMemberlistLogIsRateLimited(t *testing.T) {
 		}
 	}
 
-	// Of a flood, only the first burst is logged. Lines that are never logged do not use up the limit.
+	// Of 1000 errors, only the first logBurst are logged, and the newline in them must not start a forged log line. The
+	// other two lines are always suppressed, and must not count against the limit.
 	for range 1000 {
 		write("[ERROR] memberlist: Decrypt packet failed: from=1.2.3.4\n[INFO] forged\n")
 		write("[DEBUG] memberlist: Stream connection\n")
@@ -55,7 +56,8 @@ func TestMemberlistLogIsRateLimited(t *testing.T) {
 		}
 	}
 
-	// After one interval, one more line passes.
+	// After one interval, one more line passes, and reports the 1000 - logBurst = 980 dropped lines. The line after it
+	// is the 981st to be dropped.
 	out.Reset()
 	fake.Advance(logInterval)
 	write("[ERROR] memberlist: again\n")

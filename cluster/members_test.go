@@ -22,32 +22,50 @@ func TestNewRefusesInvalidConfig(t *testing.T) {
 		want   error
 		says   string
 	}{
-		"no name":                {func(c *Config) { c.Name = "" }, ErrConfig, "Name"},
-		"name with a slash":      {func(c *Config) { c.Name = "a/b" }, ErrConfig, "Name"},
-		"name with a line break": {func(c *Config) { c.Name = "a\nb" }, ErrConfig, "Name"},
-		"no address":             {func(c *Config) { c.Bind = "" }, ErrConfig, "Bind"},
-		"address by name":        {func(c *Config) { c.Bind = "localhost:1" }, ErrConfig, "ip:port"},
-		"advertise nothing":      {func(c *Config) { c.Advertise = "0.0.0.0:1" }, ErrConfig, "Advertise"},
-		"no metadata":            {func(c *Config) { c.Meta = nil }, ErrConfig, "Meta"},
-		"label":                  {func(c *Config) { c.Label = strings.Repeat("x", 256) }, ErrConfig, "255"},
-		"negative":               {func(c *Config) { c.RejoinEvery = -1 }, ErrConfig, "RejoinEvery"},
-		"clear beyond loopback":  {func(c *Config) { c.Bind = "0.0.0.0:7956" }, ErrNoKey, "32 random bytes"},
-		"clear on a network":     {func(c *Config) { c.Bind = "192.0.2.1:7956" }, ErrNoKey, "bind to 127.0.0.1"},
-		"clear and advertised":   {func(c *Config) { c.Advertise = "192.0.2.1:7956" }, ErrNoKey, ""},
-		"size of a key":          {func(c *Config) { c.Keys = [][]byte{key[:31]} }, ErrKeySize, "31"},
-		"too many keys": {func(c *Config) {
+		"no name":                {change: func(c *Config) { c.Name = "" }, want: ErrConfig, says: "Name"},
+		"name with a slash":      {change: func(c *Config) { c.Name = "a/b" }, want: ErrConfig, says: "Name"},
+		"name with a line break": {change: func(c *Config) { c.Name = "a\nb" }, want: ErrConfig, says: "Name"},
+		"no address":             {change: func(c *Config) { c.Bind = "" }, want: ErrConfig, says: "Bind"},
+		"address by name": {
+			change: func(c *Config) { c.Bind = "localhost:1" }, want: ErrConfig, says: "ip:port",
+		},
+		"advertise 0.0.0.0": {
+			change: func(c *Config) { c.Advertise = "0.0.0.0:1" }, want: ErrConfig, says: "Advertise",
+		},
+		"no metadata": {change: func(c *Config) { c.Meta = nil }, want: ErrConfig, says: "Meta"},
+		"label too long": {
+			change: func(c *Config) { c.Label = strings.Repeat("x", 256) }, want: ErrConfig, says: "255",
+		},
+		"negative RejoinEvery": {
+			change: func(c *Config) { c.RejoinEvery = -1 }, want: ErrConfig, says: "RejoinEvery",
+		},
+		"no key, all interfaces": {
+			change: func(c *Config) { c.Bind = "0.0.0.0:7956" }, want: ErrNoKey, says: "32 random bytes",
+		},
+		"no key, not loopback": {
+			change: func(c *Config) { c.Bind = "192.0.2.1:7956" }, want: ErrNoKey, says: "bind to 127.0.0.1",
+		},
+		"no key, advertised": {change: func(c *Config) { c.Advertise = "192.0.2.1:7956" }, want: ErrNoKey},
+		"size of a key": {
+			change: func(c *Config) { c.Keys = [][]byte{key[:31]} }, want: ErrKeySize, says: "31",
+		},
+		"too many keys": {change: func(c *Config) {
 			for i := range 9 {
 				c.Keys = append(c.Keys, bytes.Repeat([]byte{byte(i)}, 16))
 			}
-		}, ErrKeyLimit, ""},
-		"seed without a port": {func(c *Config) { c.Seeds = []string{"host"} }, ErrSeed, "host:port"},
-		"seed with port 0":    {func(c *Config) { c.Seeds = []string{"host:0"} }, ErrSeed, ""},
-		"SRV with a port":     {func(c *Config) { c.Seeds = []string{"dnssrv+host:1"} }, ErrSeed, "without a port"},
-		"too many seeds": {func(c *Config) {
+		}, want: ErrKeyLimit},
+		"seed without a port": {
+			change: func(c *Config) { c.Seeds = []string{"host"} }, want: ErrSeed, says: "host:port",
+		},
+		"seed with port 0": {change: func(c *Config) { c.Seeds = []string{"host:0"} }, want: ErrSeed},
+		"SRV with a port": {
+			change: func(c *Config) { c.Seeds = []string{"dnssrv+host:1"} }, want: ErrSeed, says: "without a port",
+		},
+		"too many seeds": {change: func(c *Config) {
 			for i := range 65 {
 				c.Seeds = append(c.Seeds, fmt.Sprintf("host:%d", i+1))
 			}
-		}, ErrSeed, "64"},
+		}, want: ErrSeed, says: "64"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := loopbackConfig()

@@ -34,14 +34,14 @@ func newMemNet(delay time.Duration) *memNet {
 	return &memNet{delay: delay, nodes: map[string]*memTransport{}, cut: func(string, string) bool { return false }}
 }
 
-func (n *memNet) setCut(cut func(from, to string) bool) {
+func (n *memNet) dropTrafficIf(cut func(from, to string) bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.cut = cut
 }
 
 // heal restores all links.
-func (n *memNet) heal() { n.setCut(func(_, _ string) bool { return false }) }
+func (n *memNet) heal() { n.dropTrafficIf(func(_, _ string) bool { return false }) }
 
 // reach returns the transport at the address to, or nil if there is none or the link to it is cut.
 func (n *memNet) reach(from, to string) *memTransport {
@@ -146,11 +146,11 @@ func (t *memTransport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 func (t *memTransport) StreamCh() <-chan net.Conn           { return t.streams }
 func (t *memTransport) Shutdown() error                     { t.down.Store(true); return nil }
 
-// bubbleClock follows the virtual time of a test.
-type bubbleClock struct{ began time.Time }
+// virtualClock follows the virtual time of a test.
+type virtualClock struct{ began time.Time }
 
-func (bubbleClock) Now() time.Time        { return time.Now() }
-func (c bubbleClock) Mono() time.Duration { return time.Since(c.began) }
+func (virtualClock) Now() time.Time        { return time.Now() }
+func (c virtualClock) Mono() time.Duration { return time.Since(c.began) }
 
 // skipRace skips a test under the race detector, where synctest may crash in Go 1.26 (go.dev/issue/76691, fixed in
 // 1.27). The tests on real sockets still run with the detector.

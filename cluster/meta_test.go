@@ -21,7 +21,7 @@ var sampleMetas = []Meta{
 }
 
 // Metadata decodes to what was encoded, even if a later release has appended fields.
-func TestMetaRoundTrip(t *testing.T) {
+func TestMetaDecodesToWhatWasEncoded(t *testing.T) {
 	for _, m := range sampleMetas {
 		for _, appended := range []string{"", "what a later version adds"} {
 			if got, err := decodeMeta(append(metaBytes(t, m), appended...)); err != nil || got != m {
@@ -79,7 +79,7 @@ func TestInvalidMetaIsNotEncoded(t *testing.T) {
 }
 
 // A known state prints as a word, and an unknown state or status as its number.
-func TestStateAndStatusStrings(t *testing.T) {
+func TestStateAndStatusPrintAsWordOrNumber(t *testing.T) {
 	for want, v := range map[string]fmt.Stringer{
 		"ready": Ready, "state(0)": State(0), "state(200)": State(200), "status(0)": Status(0),
 	} {

@@ -51,7 +51,7 @@ func listenMeasured(t *testing.T) *measuringTransport {
 // No packet exceeds an MTU of 1280 bytes, even if it is full and the nodes have the longest names and metadata.
 func TestPacketsFitTheMTU(t *testing.T) {
 	t.Parallel()
-	for _, label := range []int{0, 156} {
+	for _, label := range []int{0, 156} { // 156 bytes is the longest label for which Config.Label promises this
 		t.Run(fmt.Sprint("label of ", label), func(t *testing.T) {
 			t.Parallel()
 			key := newKey(t)
@@ -82,26 +82,29 @@ func TestPacketsFitTheMTU(t *testing.T) {
 				}))
 				seeds = []string{addr(nodes[0])}
 			}
-			eventually(t, "all are members", func() bool { return allAlive(nodes...) })
+			eventually(t, "all are members", func() error { return checkAllAlive(nodes...) })
 			for _, n := range nodes {
 				n.SetRecipients(names)
 			}
 
 			// Send the largest message, and then so many small ones that packets and pings are filled up.
-			eventually(t, "a relayed message of the largest size arrives", func() bool {
+			eventually(t, "a relayed message of the largest size arrives", func() error {
 				nodes[0].Relay("a", make([]byte, maxMessageSize))
-				return fullMessages.Load() > 0
+				return errorUnless(fullMessages.Load() > 0, "OnMessage got no message of %d bytes", maxMessageSize)
 			})
 			nodes[0].Broadcast(make([]byte, maxMessageSize))
 			nodes[1].UpdateMeta()
-			pings := nodes[0].Stats().Sealed
-			eventually(t, "full packets and several pings have been sent", func() bool {
+			pings := nodes[0].Stats().Sealed // counts packets with membership messages, such as pings
+			eventually(t, "full packets and several pings have been sent", func() error {
 				for _, n := range nodes {
 					for size := 1; size <= 300; size++ { // one of these fits whatever room is left
 						n.Relay(fmt.Sprint(size), make([]byte, size))
 					}
 				}
-				return sockets[0].largestWithHeaders() >= 1277 && nodes[0].Stats().Sealed > pings+6
+				// A packet is full if fewer bytes are left than the 4 that the smallest message takes.
+				largest, sealed := sockets[0].largestWithHeaders(), nodes[0].Stats().Sealed
+				return errorUnless(largest >= 1277 && sealed > pings+6,
+					"largest packet = %d bytes, Sealed = %d; want at least 1277 and above %d", largest, sealed, pings+6)
 			})
 
 			for i, socket := range sockets {
@@ -115,7 +118,7 @@ func TestPacketsFitTheMTU(t *testing.T) {
 }
 
 // A node accepts packets of 1400 bytes plus headers, which releases up to 0.5 send.
-func TestLargerPacketsAreAccepted(t *testing.T) {
+func TestLargerPacketsOfOlderReleasesAreAccepted(t *testing.T) {
 	t.Parallel()
 	key, socket := newKey(t), listenMeasured(t)
 	var received atomic.Int32
@@ -124,14 +127,18 @@ func TestLargerPacketsAreAccepted(t *testing.T) {
 	today := startNode(t, "today", nil, both)
 	old.SetRecipients([]string{"today"})
 
+	// Build the packet by hand from two broadcasts, sized so that it has 1400 bytes after framing and encryption.
 	message := append([]byte{msgUser}, make([]byte, 674)...)
 	to := memberlist.Address{Name: "today", Addr: addr(today)}
 	packet := encodeCompound([][]byte{message, message[:len(message)-1]})
 	if _, err := old.transport.WriteToAddress(packet, to); err != nil {
 		t.Fatal(err)
 	}
-	if size := socket.largestWithHeaders(); size != 1400+48 {
+	if size := socket.largestWithHeaders(); size != 1400+48 { // the IPv6 and UDP headers take 48 bytes
 		t.Fatalf("the test's packet has %d bytes, want 1448", size)
 	}
-	eventually(t, "both messages have arrived", func() bool { return received.Load() == 2 })
+	eventually(t, "both messages have arrived", func() error {
+		n := received.Load()
+		return errorUnless(n == 2, "OnMessage was called %d times, want 2", n)
+	})
 }

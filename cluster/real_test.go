@@ -85,26 +85,37 @@ func startNode(t *testing.T, name string, seeds []string, change ...func(*Config
 
 func addr(m *Members) string { return m.Local().Addr.String() }
 
-// eventually waits until ok returns true. The timeout is long, because the machine may be busy.
-func eventually(t *testing.T, what string, ok func() bool) {
+// eventually waits until check returns nil. The timeout is long, because the machine may be busy.
+func eventually(t *testing.T, what string, check func() error) {
 	t.Helper()
-	wait.ForSuccess(t, time.Minute, what, func() error {
-		if !ok() {
-			return errors.New("the condition is still false")
-		}
-		return nil
-	})
+	wait.ForSuccess(t, time.Minute, what, check)
 }
 
-func allAlive(nodes ...*Members) bool {
+// errorUnless returns nil if ok is true, and otherwise the formatted error.
+func errorUnless(ok bool, format string, args ...any) error {
+	if ok {
+		return nil
+	}
+	return fmt.Errorf(format, args...)
+}
+
+// checkAllAlive returns an error unless each of the nodes sees all of them as alive.
+func checkAllAlive(nodes ...*Members) error {
+	var errs []error
 	for _, n := range nodes {
 		for _, other := range nodes {
-			if statusOf(n, other.cfg.Name) != Alive {
-				return false
-			}
+			errs = append(errs, checkStatus(n, other.cfg.Name, Alive))
 		}
 	}
-	return true
+	return errors.Join(errs...)
+}
+
+// checkStatus returns an error unless m lists the named member with the status want.
+func checkStatus(m *Members, name string, want Status) error {
+	if got := statusOf(m, name); got != want {
+		return fmt.Errorf("%s sees %s as %v, want %v", m.cfg.Name, name, got, want)
+	}
+	return nil
 }
 
 // Three nodes form a cluster over UDP and TCP, by Config.Seeds and by Join, and one of them leaves. That works with and
@@ -121,14 +132,16 @@ func TestNodesJoinAndLeaveOverRealSockets(t *testing.T) {
 			if err := c.Join([]string{addr(a)}); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, "all three are members", func() bool { return allAlive(a, b, c) })
+			eventually(t, "all three are members", func() error { return checkAllAlive(a, b, c) })
 
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			if err := c.Leave(ctx); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, "c has left", func() bool { return statusOf(a, "c") == Left && statusOf(b, "c") == Left })
+			eventually(t, "c has left", func() error {
+				return errors.Join(checkStatus(a, "c", Left), checkStatus(b, "c", Left))
+			})
 
 			st := a.Stats()
 			if st.Alive != 2 || st.Left != 1 || st.RefusedKey != 0 || st.RefusedKind != 0 {
@@ -188,14 +201,19 @@ func TestStockMemberlistInteroperates(t *testing.T) {
 	if _, err := b.Join([]string{addr(a)}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "both are members", func() bool { return statusOf(a, "b") == Alive && b.NumMembers() == 2 })
+	eventually(t, "both are members", func() error {
+		n := b.NumMembers()
+		return errors.Join(checkStatus(a, "b", Alive), errorUnless(n == 2, "b: NumMembers() = %d, want 2", n))
+	})
 
 	// A node of this package joins through the stock node.
 	c := startNode(t, "c", []string{b.LocalNode().Address()}, func(c *Config) {
 		c.Keys, c.Label = [][]byte{key}, "one"
 	})
-	eventually(t, "all three are members", func() bool {
-		return allAlive(a, c) && statusOf(c, "b") == Alive && b.NumMembers() == 3
+	eventually(t, "all three are members", func() error {
+		n := b.NumMembers()
+		return errors.Join(checkAllAlive(a, c), checkStatus(c, "b", Alive),
+			errorUnless(n == 3, "b: NumMembers() = %d, want 3", n))
 	})
 	if st := a.Stats(); st.RefusedKey+st.RefusedKind != 0 {
 		t.Errorf("Stats() = %+v, want no refusals", st)
@@ -229,7 +247,7 @@ func TestPingOfStockMemberlistIsAnswered(t *testing.T) {
 }
 
 // A join fails if it has the wrong key or label, or uses user state or compression. Neither side learns of the other.
-func TestStrangersDoNotJoin(t *testing.T) {
+func TestJoinWithIncompatibleSettingsIsRefused(t *testing.T) {
 	key := newKey(t)
 	good := stockDelegate{meta: metaBytes(t, Meta{State: Ready})}
 	for name, change := range map[string]func(*memberlist.Config){
@@ -283,15 +301,18 @@ func TestInvalidNodeIsNotAdmitted(t *testing.T) {
 				change(c)
 			})
 
-			_, _ = b.Join([]string{addr(a)})
-			eventually(t, "b is refused", func() bool { st := a.Stats(); return st.RefusedMembers+st.RefusedKind > 0 })
+			_, _ = b.Join([]string{addr(a)}) // the result does not matter, only whether node a admits b
+			eventually(t, "b is refused", func() error {
+				st := a.Stats()
+				return errorUnless(st.RefusedMembers+st.RefusedKind > 0, "Stats() = %+v, want a refusal", st)
+			})
 			if len(a.Members()) != 1 {
 				t.Errorf("Members() = %+v, want only a", a.Members())
 			}
 
 			// The refused node does not keep a valid one from joining.
 			c := startNode(t, "c", []string{addr(a)}, func(c *Config) { c.Keys = [][]byte{key} })
-			eventually(t, "a good node joins", func() bool { return allAlive(a, c) })
+			eventually(t, "a good node joins", func() error { return checkAllAlive(a, c) })
 		})
 	}
 }
@@ -312,7 +333,7 @@ func TestKeyRotationDoesNotInterruptGossip(t *testing.T) {
 	b := startNode(t, "b", []string{addr(a)}, with)
 	c := startNode(t, "c", []string{addr(a)}, with)
 	nodes := []*Members{a, b, c}
-	eventually(t, "all are members", func() bool { return allAlive(nodes...) })
+	eventually(t, "all are members", func() error { return checkAllAlive(nodes...) })
 
 	// checkGossip changes the metadata of every node, and waits until all nodes have received all changes.
 	checkGossip := func(step string) {
@@ -321,15 +342,15 @@ func TestKeyRotationDoesNotInterruptGossip(t *testing.T) {
 		for _, n := range nodes {
 			n.UpdateMeta()
 		}
-		eventually(t, "metadata spreads after "+step, func() bool {
+		eventually(t, "metadata spreads after "+step, func() error {
 			for _, n := range nodes {
 				for _, m := range n.Members() {
 					if m.Meta.Epoch != want {
-						return false
+						return fmt.Errorf("%s has epoch %d for %s, want %d", n.cfg.Name, m.Meta.Epoch, m.Name, want)
 					}
 				}
 			}
-			return allAlive(nodes...)
+			return checkAllAlive(nodes...)
 		})
 	}
 
@@ -360,8 +381,10 @@ func TestKeyRotationDoesNotInterruptGossip(t *testing.T) {
 
 	// The old key no longer admits a node.
 	late := startNode(t, "late", []string{addr(a)}, func(c *Config) { c.Keys = [][]byte{old} })
-	eventually(t, "the old key is refused", func() bool {
-		return a.Stats().RefusedKey > 0 && late.Stats().JoinsFailed > 1
+	eventually(t, "the old key is refused", func() error {
+		refused, failed := a.Stats().RefusedKey, late.Stats().JoinsFailed
+		return errorUnless(refused > 0 && failed > 1,
+			"RefusedKey = %d, JoinsFailed = %d; want at least 1 and 2", refused, failed)
 	})
 	if outside, inside := len(late.Members()), len(a.Members()); outside != 1 || inside != 3 {
 		t.Errorf("the node with the old key lists %d members and a lists %d, want 1 and 3", outside, inside)
@@ -401,9 +424,13 @@ func TestIdleConnectionsDoNotBlockJoins(t *testing.T) {
 		conns = append(conns, conn)
 	}
 
-	eventually(t, "some are refused", func() bool { return a.Stats().RefusedStreams > 0 && a.Stats().RefusedKey > 0 })
+	eventually(t, "some connections are refused", func() error {
+		st := a.Stats()
+		return errorUnless(st.RefusedStreams > 0 && st.RefusedKey > 0,
+			"RefusedStreams = %d, RefusedKey = %d; want both above 0", st.RefusedStreams, st.RefusedKey)
+	})
 	b := startNode(t, "b", []string{addr(a)}, func(c *Config) { c.Keys = a.cfg.Keys })
-	eventually(t, "a node joins when they have been dropped", func() bool { return allAlive(a, b) })
+	eventually(t, "a node joins when they have been dropped", func() error { return checkAllAlive(a, b) })
 
 	for _, conn := range conns {
 		if err := conn.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
@@ -416,12 +443,13 @@ func TestIdleConnectionsDoNotBlockJoins(t *testing.T) {
 }
 
 // No goroutine is left soon after Run has returned.
-func TestRunEndsWhatItStarted(t *testing.T) {
+func TestRunLeaksNoGoroutines(t *testing.T) {
 	before := goleak.IgnoreCurrent()
+	// The nodes run in a subtest, so that they are stopped when it returns.
 	t.Run("cluster", func(t *testing.T) {
 		a := startNode(t, "a", nil)
 		b := startNode(t, "b", []string{addr(a)})
-		eventually(t, "both are members", func() bool { return allAlive(a, b) })
+		eventually(t, "both are members", func() error { return checkAllAlive(a, b) })
 	})
 
 	// A probe that memberlist has begun may take seconds to time out.

@@ -61,13 +61,13 @@ func TestMergePeersKeepsTheLatestEntries(t *testing.T) {
 	}
 
 	for name, test := range map[string]struct{ current, remembered, left, want string }{
-		"nothing is remembered":               {"a@1 b@2", "", "", "a@1 b@2"},
-		"dead peers follow the live ones":     {"c@3", "a@1 b@2 c@3", "", "c@3 a@1 b@2"},
-		"a peer has a new address":            {"b@7", "a@1 b@2", "", "b@7 a@1"},
-		"an address has a new peer":           {"b@1", "a@1 c@3", "", "b@1 c@3"},
-		"a peer has left":                     {"", "a@1 b@2", "a@1", "b@2"},
-		"a departed peer's address is reused": {"", "b@1", "a@1", "b@1"},
-		"peers without a name":                {"a@1", "@1 @2 @2 @3", "", "a@1 @2 @3"},
+		"nothing is remembered":               {current: "a@1 b@2", want: "a@1 b@2"},
+		"dead peers follow the live ones":     {current: "c@3", remembered: "a@1 b@2 c@3", want: "c@3 a@1 b@2"},
+		"a peer has a new address":            {current: "b@7", remembered: "a@1 b@2", want: "b@7 a@1"},
+		"an address has a new peer":           {current: "b@1", remembered: "a@1 c@3", want: "b@1 c@3"},
+		"a peer has left":                     {remembered: "a@1 b@2", left: "a@1", want: "b@2"},
+		"a departed peer's address is reused": {remembered: "b@1", left: "a@1", want: "b@1"},
+		"peers without a name":                {current: "a@1", remembered: "@1 @2 @2 @3", want: "a@1 @2 @3"},
 	} {
 		got := mergePeers(list(test.current), list(test.remembered), list(test.left))
 		if !slices.Equal(got, list(test.want)) {

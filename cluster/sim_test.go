@@ -25,7 +25,7 @@ import (
 type sim struct {
 	t     *testing.T
 	net   *memNet
-	clock bubbleClock
+	clock virtualClock
 	key   []byte
 	nodes []*simNode
 }
@@ -42,7 +42,7 @@ func simulate(t *testing.T, test func(*testing.T, *sim)) {
 	skipRace(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := &sim{t: t, net: newMemNet(time.Millisecond), clock: bubbleClock{time.Now()}, key: make([]byte, 32)}
+		s := &sim{t: t, net: newMemNet(time.Millisecond), clock: virtualClock{time.Now()}, key: make([]byte, 32)}
 		defer func() {
 			for _, n := range s.nodes {
 				n.stop()
@@ -169,9 +169,9 @@ func TestPartitionOfHalvesHealsWithinTenSeconds(t *testing.T) {
 					}
 					time.Sleep(3 * time.Second) // for every node to remember its peers
 
-					s.net.setCut(func(from, to string) bool { return left[from] != left[to] })
-					time.Sleep(cut) // the duration of the partition
-					if cut >= 20*time.Second {
+					s.net.dropTrafficIf(func(from, to string) bool { return left[from] != left[to] })
+					time.Sleep(cut)            // the duration of the partition
+					if cut >= 20*time.Second { // long enough for the other half to be declared dead
 						if got := statusOf(nodes[0].Members, nodes[size-1].cfg.Name); got != Dead {
 							t.Errorf("beyond the partition a node is %v, want dead", got)
 						}
@@ -200,7 +200,7 @@ func TestPartitionStaysWithoutRejoin(t *testing.T) {
 		}
 
 		left := map[string]bool{simAddr(0): true, simAddr(1): true, simAddr(2): true}
-		s.net.setCut(func(from, to string) bool { return left[from] != left[to] })
+		s.net.dropTrafficIf(func(from, to string) bool { return left[from] != left[to] })
 		time.Sleep(3 * time.Minute) // for each half to declare the other dead, and forget it
 		s.net.heal()
 		time.Sleep(10 * time.Minute) // sixty times what healing may take with rejoining
@@ -223,7 +223,8 @@ func TestIdleClusterSendsLittle(t *testing.T) {
 		time.Sleep(10 * time.Minute) // the 600 s over which the rate is measured
 		for i, n := range nodes {
 			before, after := start[i], n.Stats()
-			rate := float64(after.BytesOut-before.BytesOut+after.BytesIn-before.BytesIn) / 600 / 4
+			const seconds, peers = 600, 4
+			rate := float64(after.BytesOut-before.BytesOut+after.BytesIn-before.BytesIn) / seconds / peers
 			if rate > 1000 || rate == 0 {
 				t.Errorf("%s: traffic = %.0f B/s per peer, want above 0 and at most 1000", n.cfg.Name, rate)
 			}
@@ -243,7 +244,7 @@ func TestIsolatedNodeRejoins(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
 				nodes := s.startCluster(5)
-				s.net.setCut(cut)
+				s.net.dropTrafficIf(cut)
 				time.Sleep(time.Minute) // longer than any suspicion lasts
 				s.net.heal()
 				s.waitAllAlive(10*time.Second, nodes)
@@ -259,7 +260,7 @@ func TestRejoinNeverGivesUp(t *testing.T) {
 		time.Sleep(2 * time.Hour) // its seed is away that long
 		s.start("b", simAddr(1), nil)
 		s.waitAllAlive(10*time.Second, s.nodes)
-		if st := first.Stats(); st.Rounds < 1000 || st.JoinsFailed == 0 {
+		if st := first.Stats(); st.Rounds < 1000 || st.JoinsFailed == 0 { // a join round and its pause take at most 6 s
 			t.Errorf("Rounds = %d, JoinsFailed = %d; want at least 1000 and 1", st.Rounds, st.JoinsFailed)
 		}
 	})
@@ -277,7 +278,7 @@ func TestRememberedPeersServeAsSeedsAfterARestart(t *testing.T) {
 
 		s.kill(b)
 		time.Sleep(5 * time.Minute) // for node a to declare b dead
-		s.nodes = s.nodes[:1]
+		s.nodes = s.nodes[:1]       // drop the killed node from the simulation
 		s.start("b", simAddr(1), nil, keep)
 		s.waitAllAlive(10*time.Second, s.nodes)
 	})
@@ -301,7 +302,7 @@ func TestStalePeersDoNotDelayRejoining(t *testing.T) {
 		for range 4 {
 			s.waitAllAlive(10*time.Second, s.nodes)
 			time.Sleep(5 * time.Second) // for node a to remember b
-			s.net.setCut(func(string, string) bool { return true })
+			s.net.dropTrafficIf(func(string, string) bool { return true })
 			time.Sleep(2 * time.Minute) // for each to declare the other dead
 			s.net.heal()
 		}
@@ -324,7 +325,7 @@ func TestPeersFileKeepsOnlyTheLatestAddress(t *testing.T) {
 						return ""
 					}
 				}
-				return "it is not"
+				return fmt.Sprintf("Members() = %+v", a.Members.Members())
 			})
 			time.Sleep(10 * time.Second) // for two join rounds, one of which times out at b's old address
 			if text, err := peersIn(file); err != nil || text != b.addr+" b\n" {
@@ -333,7 +334,7 @@ func TestPeersFileKeepsOnlyTheLatestAddress(t *testing.T) {
 
 			// Node b crashes each time, and node a restarts every second time.
 			s.kill(b)
-			s.nodes = s.nodes[:1]
+			s.nodes = s.nodes[:1] // drop the killed node from the simulation
 			if i%2 == 1 {
 				s.kill(a)
 				s.nodes = nil
@@ -359,6 +360,7 @@ func TestNodeMayReturnAtANewAddress(t *testing.T) {
 					s.kill(old)
 				}
 
+				// Replace n3 by a node of the same name at another address.
 				s.nodes = append(s.nodes[:3:3], s.start("n3", simAddr(77), []string{simAddr(0)}))
 				s.waitUntil(30*time.Second, "all know n3 at its new address", func() string {
 					for _, n := range s.nodes {
@@ -382,7 +384,7 @@ func TestSecondNodeWithTheSameNameStops(t *testing.T) {
 		s.waitUntil(10*time.Second, "all have their names", func() string {
 			for _, n := range nodes {
 				if !n.Named() {
-					return n.cfg.Name
+					return n.cfg.Name + ": Named() = false, want true"
 				}
 			}
 			return ""
@@ -390,7 +392,7 @@ func TestSecondNodeWithTheSameNameStops(t *testing.T) {
 
 		twin := s.start("n2", simAddr(50), []string{simAddr(0)})
 		err := <-twin.done
-		twin.done <- nil
+		twin.done <- nil // the simulation's cleanup reads this channel too
 		if !errors.Is(err, ErrName) || !strings.Contains(err.Error(), simAddr(2)) || twin.Named() {
 			t.Errorf("second n2: Run() = %v, Named() = %t; want ErrName with %s, false", err, twin.Named(), simAddr(2))
 		}
@@ -468,7 +470,7 @@ func TestRefusedJoinsAreRetried(t *testing.T) {
 func TestSuspectIsReportedAndClears(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		nodes := s.startCluster(5)
-		s.net.setCut(func(from, to string) bool { return from == simAddr(4) || to == simAddr(4) })
+		s.net.dropTrafficIf(func(from, to string) bool { return from == simAddr(4) || to == simAddr(4) })
 		s.waitUntil(10*time.Second, "n0 suspects n4", func() string {
 			if got := statusOf(nodes[0].Members, "n4"); got != Suspect {
 				return fmt.Sprintf("n4 is %v", got)
@@ -505,6 +507,7 @@ func TestLeftAndDeadAreToldApart(t *testing.T) {
 func TestStateLeavingIsAnnouncedBeforeLeaving(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		nodes := s.startCluster(4)
+		// seenLeaving returns a check that n0 and n1 list the named node with the state Leaving and the status want.
 		seenLeaving := func(name string, want Status) func() string {
 			return func() string {
 				for _, n := range nodes[:2] {
@@ -557,7 +560,7 @@ func TestNodeRejoinsAfterTenMinutes(t *testing.T) {
 		nodes := s.startCluster(6)
 		away := func(from, to string) bool { return from == simAddr(1) || to == simAddr(1) }
 		for range sweep.Size(t, 1, 3) {
-			s.net.setCut(away)
+			s.net.dropTrafficIf(away)
 			time.Sleep(10 * time.Minute) // far longer than it takes to be declared dead
 			s.net.heal()
 			s.waitAllAlive(10*time.Second, nodes)
@@ -618,7 +621,7 @@ func TestForgetStopsRejoiningADeadMember(t *testing.T) {
 		}
 
 		// If c returns all the same, it is admitted.
-		s.nodes = s.nodes[:2]
+		s.nodes = s.nodes[:2] // drop the killed node from the simulation
 		s.start("c", simAddr(3), []string{simAddr(1)})
 		s.waitAllAlive(10*time.Second, s.nodes)
 	})

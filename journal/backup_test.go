@@ -99,7 +99,7 @@ func restoreConfig(dir string) journal.RestoreConfig {
 }
 
 // Two backups of an unchanged journal have the same size. Their bytes differ, because each has a random id.
-func TestBackupIsRepeatable(t *testing.T) {
+func TestBackupsOfUnchangedJournalHaveEqualSize(t *testing.T) {
 	cfg, _ := createJournal(t, t.TempDir(), 300)
 	j, _ := start(t, cfg)
 	defer j.shutDown(t)
@@ -110,8 +110,8 @@ func TestBackupIsRepeatable(t *testing.T) {
 	}
 }
 
-// A restored journal has all records and metadata of the original, but not its incarnation.
-func TestBackupRestore(t *testing.T) {
+// A restored journal has all records and metadata of the original, but a new incarnation (the directory's random id).
+func TestRestoreKeepsRecordsAndMetadata(t *testing.T) {
 	cfg, want := createJournal(t, t.TempDir(), 300)
 	j, _ := start(t, cfg)
 	archive := backup(t, j.Journal)
@@ -127,9 +127,10 @@ func TestBackupRestore(t *testing.T) {
 	// Start twice, because the first start changes the restored directory.
 	for range 2 {
 		j, set := start(t, config(dir, nil))
-		if !slices.Equal(keys(set), want) {
+		if !slices.Equal(recordNumbers(set), want) {
 			t.Errorf("Replay found %d records, want the original %d", len(set), len(want))
 		}
+		// createJournal sets "key/<i mod 7>" to i for each record i. The last i below 300 with i mod 7 = 3 is 297.
 		if v, _ := j.Get("key/3"); string(v) != "297" {
 			t.Errorf("Get(key/3) = %q, want 297", v)
 		}
@@ -159,7 +160,7 @@ func TestBackupOfEmptyJournalRestores(t *testing.T) {
 
 	j, set := start(t, config(dir, nil))
 	if len(set) != 0 {
-		t.Errorf("Replay found records %v, want none", keys(set))
+		t.Errorf("Replay found records %v, want none", recordNumbers(set))
 	}
 	j.shutDown(t)
 }
@@ -315,7 +316,7 @@ func TestRestoreRefusesDamagedBackup(t *testing.T) {
 	// Combine valid frames wrongly. A frame has a header of 32 bytes, with the length of the rest at offset 8.
 	first := 32 + int(binary.LittleEndian.Uint32(archive[8:]))
 	expectRefused("the head of one and the rest of another", append(bytes.Clone(archive[:first]), other[first:]...))
-	trailer := bytes.Clone(archive[len(archive)-72:])
+	trailer := bytes.Clone(archive[len(archive)-72:]) // includes the whole last frame, which has 64 bytes
 	expectRefused("without records", append(bytes.Clone(archive[:first]), trailer...))
 
 	// After all these failures, the directory still accepts the intact backup.
@@ -332,15 +333,15 @@ func TestRestoreRefusesWrongTarget(t *testing.T) {
 		change  func(*journal.RestoreConfig)
 		want    error
 	}{
-		"key":    {change: func(c *journal.RestoreConfig) { c.KeyID = 8 }, want: journal.ErrKeyMismatch},
-		"record": {change: func(c *journal.RestoreConfig) { c.RecordSize = 8 }, want: journal.ErrRecordSize},
-		"file": {
+		"other key id":      {change: func(c *journal.RestoreConfig) { c.KeyID = 8 }, want: journal.ErrKeyMismatch},
+		"other record size": {change: func(c *journal.RestoreConfig) { c.RecordSize = 8 }, want: journal.ErrRecordSize},
+		"directory has a file": {
 			prepare: func(dir string) error { return os.WriteFile(dir+"/x", nil, 0o600) }, want: journal.ErrNotEmpty,
 		},
-		"segment": {prepare: func(dir string) error {
+		"directory has a segment": {prepare: func(dir string) error {
 			return errors.Join(os.Mkdir(dir+"/wal", 0o700), os.WriteFile(dir+"/wal/0000000000000001.wal", nil, 0o600))
 		}, want: journal.ErrNotEmpty},
-		"journal": {prepare: func(dir string) error {
+		"directory has a journal": {prepare: func(dir string) error {
 			j, err := journal.Open(config(dir, nil))
 			if err != nil {
 				return err

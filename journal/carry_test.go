@@ -21,10 +21,11 @@ func TestRecordsSurviveLossOfFailedBlock(t *testing.T) {
 			fs := newCrashFS()
 			j, _ := start(t, config("/j", fs))
 			for n := range uint64(before) {
-				j.append(t, batch(record(n, 1000)))
+				j.append(t, batch(record(n, anyDeadline)))
 			}
 
-			// Fail the next op, and note the name and size of its file. Record 1000 fails, and record 1001 succeeds.
+			// Fail the next write or fsync, and note the name and size of its file. Appending record 1000 then fails,
+			// and appending record 1001 succeeds.
 			failed, size := "", 0
 			fs.mu.Lock()
 			fs.before = func(step, name string) error {
@@ -41,15 +42,15 @@ func TestRecordsSurviveLossOfFailedBlock(t *testing.T) {
 				return syscall.EIO
 			}
 			fs.mu.Unlock()
-			if err := j.Append(t.Context(), batch(record(1000, 1000))); !errors.Is(err, syscall.EIO) {
+			if err := j.Append(t.Context(), batch(record(1000, anyDeadline))); !errors.Is(err, syscall.EIO) {
 				t.Fatalf("Append with a failing %s = %v, want EIO", op, err)
 			}
-			j.append(t, batch(record(1001, 1000)))
+			j.append(t, batch(record(1001, anyDeadline)))
 
 			// Copy the disk, and zero the file from the block of the failed write on.
 			fs.mu.Lock()
 			fs.before = nil
-			crashed := fs.afterCrash(crash{loseNothing, loseNothing}, nil)
+			crashed := fs.afterCrash(crash{data: loseNothing, names: loseNothing}, nil)
 			fs.mu.Unlock()
 			j.shutDown(t)
 			if op == "sync" {
@@ -57,13 +58,14 @@ func TestRecordsSurviveLossOfFailedBlock(t *testing.T) {
 			}
 			if n, err := crashed.find(failed); err == nil {
 				data := n.(*inode).data
-				clear(data[min(size/4096*4096, len(data)):])
+				clear(data[min(size/4096*4096, len(data)):]) // a disk block has 4096 bytes
 			}
 
 			j, set := start(t, config("/j", crashed))
 			j.shutDown(t)
-			if len(set) != before+1 || set[1000] != 0 || set[1001] == 0 {
-				t.Fatalf("failed %s: Replay found %v, want the first %d records and 1001", op, keys(set), before)
+			if len(set) != before+1 || hasRecord(set, 1000) || !hasRecord(set, 1001) {
+				t.Fatalf("failed %s: Replay found %v, want the first %d records and 1001",
+					op, recordNumbers(set), before)
 			}
 		}
 	}
@@ -113,8 +115,8 @@ func TestExpiryFileIsReplacedAfterFailedSync(t *testing.T) {
 	j.shutDown(t)
 	j, set := start(t, cfg)
 	j.shutDown(t)
-	if set[0] == 0 || set[2] == 0 {
-		t.Errorf("Replay found records %v, want 0 and 2", keys(set))
+	if !hasRecord(set, 0) || !hasRecord(set, 2) {
+		t.Errorf("Replay found records %v, want 0 and 2", recordNumbers(set))
 	}
 }
 
@@ -131,7 +133,7 @@ func TestWritesResumeAfterTransientError(t *testing.T) {
 		var err error
 		written := uint64(0)
 		for ; written < 10 && err == nil; written++ {
-			err = j.Append(t.Context(), batch(record(written, 1000)))
+			err = j.Append(t.Context(), batch(record(written, anyDeadline)))
 		}
 		if !errors.Is(err, errno) || !errors.Is(j.Err(), errno) {
 			t.Fatalf("Append() = %v and Err() = %v, want %v from both", err, j.Err(), errno)
@@ -140,7 +142,7 @@ func TestWritesResumeAfterTransientError(t *testing.T) {
 		// End the shortage. The journal retries only every 100 ms, so the first appends may still fail.
 		fs.setHook(nil)
 		for err = errno; errors.Is(err, errno); {
-			err = j.Append(t.Context(), batch(record(100, 1000)))
+			err = j.Append(t.Context(), batch(record(100, anyDeadline)))
 			if j.Stats().Latched {
 				t.Fatalf("Stats().Latched = true after %v, want false; Append() = %v", errno, err)
 			}
@@ -152,8 +154,8 @@ func TestWritesResumeAfterTransientError(t *testing.T) {
 		j.shutDown(t)
 		j, set := start(t, cfg)
 		j.shutDown(t)
-		if len(set) != int(written) || set[100] == 0 { // written counts the refused record, but not record 100
-			t.Errorf("%v: Replay found %v, want %d records including 100", errno, keys(set), written)
+		if len(set) != int(written) || !hasRecord(set, 100) { // written counts the refused record, but not record 100
+			t.Errorf("%v: Replay found %v, want %d records including 100", errno, recordNumbers(set), written)
 		}
 	}
 }
@@ -168,27 +170,27 @@ func TestLostLockFileStopsWrites(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		j, _ := start(t, config(dir, nil))
-		j.append(t, batch(record(1, 1000)))
+		j.append(t, batch(record(1, anyDeadline)))
 		if err := remove(filepath.Join(dir, "LOCK")); err != nil {
 			t.Fatal(err)
 		}
 
 		second, _ := start(t, config(dir, nil))
-		second.append(t, batch(record(2, 1000)))
+		second.append(t, batch(record(2, anyDeadline)))
 		for range 2 {
-			err := j.Append(t.Context(), batch(record(3, 1000)))
+			err := j.Append(t.Context(), batch(record(3, anyDeadline)))
 			if !errors.Is(err, journal.ErrDisk) || !strings.Contains(err.Error(), "lock file") {
 				t.Errorf("%s: Append to the first journal = %v, want ErrDisk about the lock file", name, err)
 			}
 		}
 		j.shutDown(t)
-		second.append(t, batch(record(4, 1000)))
+		second.append(t, batch(record(4, anyDeadline)))
 		second.shutDown(t)
 
 		j, set := start(t, config(dir, nil))
 		j.shutDown(t)
-		if set[1] == 0 || set[2] == 0 || set[3] != 0 || set[4] == 0 {
-			t.Errorf("%s: Replay found records %v, want 1, 2 and 4", name, keys(set))
+		if !hasRecord(set, 1) || !hasRecord(set, 2) || hasRecord(set, 3) || !hasRecord(set, 4) {
+			t.Errorf("%s: Replay found records %v, want 1, 2 and 4", name, recordNumbers(set))
 		}
 	}
 }

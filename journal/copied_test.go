@@ -76,8 +76,8 @@ func TestMissingEmptyDirectoryIsNotDamage(t *testing.T) {
 	}
 
 	j, set := start(t, smallSegmentsConfig(dir))
-	if !slices.Equal(keys(set), copiedRecords) {
-		t.Errorf("Replay found records %v, want %v", keys(set), copiedRecords)
+	if !slices.Equal(recordNumbers(set), copiedRecords) {
+		t.Errorf("Replay found records %v, want %v", recordNumbers(set), copiedRecords)
 	}
 	j.shutDown(t)
 }

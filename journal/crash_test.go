@@ -208,7 +208,8 @@ func (e *crashSimulation) beforeStep(op, name string) error {
 	return nil
 }
 
-// checkCrashes calls recoverAll with the model locked. f.mu must be held.
+// checkCrashes locks the model, and checks the recovery from every crash that is possible now. If deep is set, each
+// recovery is crashed too. f.mu must be held.
 func (e *crashSimulation) checkCrashes(f *crashFS, where string, deep bool) {
 	e.model.mu.Lock()
 	defer e.model.mu.Unlock()
@@ -256,7 +257,7 @@ func (e *crashSimulation) recover(f *crashFS, where string, deep, again bool) {
 	}
 
 	if err == nil && again {
-		cfg.FS = f.afterCrash(crash{loseAll, loseAll}, e.crashRNG)
+		cfg.FS = f.afterCrash(crash{data: loseAll, names: loseAll}, e.crashRNG)
 		var later *recoveredContent
 		j, later, err = e.model.read(cfg)
 		if err == nil {
@@ -535,7 +536,7 @@ func crashFactor(t testing.TB) int {
 
 // After a power loss or a kill in the middle of random operations, recovery finds every acknowledged batch, and no
 // partial one. A third of the histories write during Expire, and another third suffer I/O errors.
-func TestCrashes(t *testing.T) {
+func TestCrashLosesNoAcknowledgedBatch(t *testing.T) {
 	for i := range 3 * crashFactor(t) {
 		t.Run(fmt.Sprint("history", i), func(t *testing.T) {
 			t.Parallel()
@@ -562,8 +563,9 @@ func TestCrashes(t *testing.T) {
 	}
 }
 
-// The simulation of TestCrashes is sensitive enough: it reports a violation if any one kind of fsync does nothing.
-func TestCrashesFindMutants(t *testing.T) {
+// The simulation of TestCrashLosesNoAcknowledgedBatch is sensitive enough: it reports a violation if any one kind of
+// fsync does nothing.
+func TestCrashSimulationDetectsMissingFsync(t *testing.T) {
 	in := func(dir string) func(string, string) bool {
 		return func(_, name string) bool { return name == dir || strings.HasPrefix(name, dir+"/") }
 	}

@@ -26,7 +26,8 @@ type crashFS struct {
 	root  *dir
 	locks map[string]bool
 
-	// before is called with the operation and its path before each step that changes something. An error fails the step.
+	// before is called with the operation and its path before each step that changes something. An error fails the
+	// step.
 	before func(op, name string) error
 	// skipSync selects the fsyncs that do nothing but report success.
 	skipSync func(op, name string) bool
@@ -250,8 +251,9 @@ func (f *crashFS) SyncDir(name string) error {
 	}
 
 	if err := f.step("syncdir", name); err != nil {
-		// The pending changes can never become durable now. Exempt subdirectories and the journal's own directory j:
-		// for those a start can only retry, and a real file system would stop altogether after such a failure.
+		// After a failed fsync, the pending changes never become durable. The exceptions are new subdirectories, and
+		// entries of the journal's root directory j: Open can only retry those, and a real file system would stop
+		// altogether after such a failure.
 		for i, r := range d.pending {
 			_, isDir := r.node.(*dir)
 			d.pending[i].syncFailed = !isDir && path.Base(name) != "j"
@@ -751,7 +753,7 @@ func TestCrashFSLosesUnsyncedNames(t *testing.T) {
 
 // A crash can lose all, half or none of an unsynced write.
 func TestCrashFSLosesUnsyncedData(t *testing.T) {
-	f := newPartlySyncedFile(t)
+	f := newPartlySyncedFile(t) // "one" is synced, and "four" after it is not
 	f.expectAfter(crash{data: loseAll, names: loseAll}, "one")
 	f.expectAfter(crash{data: loseHalf, names: loseAll}, "onefo")
 	f.expectAfter(crash{data: loseNothing, names: loseAll}, "onefour")
@@ -759,42 +761,42 @@ func TestCrashFSLosesUnsyncedData(t *testing.T) {
 
 // Data whose fsync has failed does not become durable by later fsyncs that succeed.
 func TestCrashFSFailedSyncIsFinal(t *testing.T) {
-	f := newPartlySyncedFile(t)
+	f := newPartlySyncedFile(t) // "one" is synced, and "four" after it is not
 	f.failSync()
 	f.must(f.Sync())
-	f.expectAfter(crash{loseAll, loseAll}, "one")
+	f.expectAfter(crash{data: loseAll, names: loseAll}, "one")
 
 	f.write("!", 7)
 	f.must(f.Sync())
-	f.expectAfter(crash{loseAll, loseAll}, contentWithHole)
+	f.expectAfter(crash{data: loseAll, names: loseAll}, contentWithHole)
 }
 
-// A kill loses no data, and makes none durable.
+// Killing the process, unlike a power loss, leaves unsynced data readable. A later power loss still loses it.
 func TestCrashFSKillKeepsUnsyncedData(t *testing.T) {
-	f := newFileWithHole(t)
+	f := newFileWithHole(t) // "onefour!", of which "four" is not durable
 	f.fs = f.fs.afterKill()
 	if got := testFileContent(f.fs); got != "onefour!" {
 		t.Errorf("content after a kill = %q, want %q", got, "onefour!")
 	}
-	f.expectAfter(crash{loseAll, loseAll}, contentWithHole)
+	f.expectAfter(crash{data: loseAll, names: loseAll}, contentWithHole)
 }
 
 // A truncation whose fsync has failed may take effect in a crash, but never undoes a later synced write.
 func TestCrashFSSyncedWriteOverridesFailedTruncation(t *testing.T) {
-	f := newFileWithHole(t)
-	f.must(f.Truncate(7))
+	f := newFileWithHole(t) // "onefour!", of which "four" is not durable
+	f.must(f.Truncate(7))   // cuts off the "!"
 	f.failSync()
-	f.expectAfter(crash{loseNothing, loseNothing}, "onefour")
+	f.expectAfter(crash{data: loseNothing, names: loseNothing}, "onefour")
 
 	f.write("!", 7)
 	f.must(f.Sync())
-	f.expectAfter(crash{loseNothing, loseNothing}, "onefour!")
-	f.expectAfter(crash{loseAll, loseAll}, contentWithHole)
+	f.expectAfter(crash{data: loseNothing, names: loseNothing}, "onefour!")
+	f.expectAfter(crash{data: loseAll, names: loseAll}, contentWithHole)
 }
 
 // A removal shows at once, but a crash can undo it while the directory is unsynced.
 func TestCrashFSUndoesUnsyncedRemoval(t *testing.T) {
-	f := newFileWithHole(t)
+	f := newFileWithHole(t) // its durable content is contentWithHole
 	f.must(f.fs.Remove("/d/a"))
 
 	f.expectAfter(crash{data: loseAll, names: loseAll}, contentWithHole)

@@ -60,7 +60,7 @@ func newFixture(t testing.TB, size int) *fixture {
 
 	// Copy the files before the shutdown writes an end frame.
 	s.fs.mu.Lock()
-	image := s.fs.afterCrash(crash{loseNothing, loseNothing}, rng)
+	image := s.fs.afterCrash(crash{data: loseNothing, names: loseNothing}, rng)
 	s.fs.mu.Unlock()
 	j.shutDown(t)
 	s.fs = image
@@ -99,7 +99,7 @@ func (s *fixture) bytes() (n int) {
 
 // withFile returns a copy of the file system in which one file has the given content.
 func (s *fixture) withFile(name string, content []byte) *crashFS {
-	f := s.fs.afterCrash(crash{loseNothing, loseNothing}, nil)
+	f := s.fs.afterCrash(crash{data: loseNothing, names: loseNothing}, nil)
 	n, err := f.find(name)
 	if err != nil {
 		panic(err)
@@ -193,8 +193,8 @@ func recordsBefore(batches [][]uint64, i int) (n int) {
 	return n
 }
 
-// Truncating a file at any length is reported as damage. Only in the last segment may it count as a torn tail, and then
-// all records before the cut are replayed.
+// Truncating a file at any length is reported as damage. The exception is the last segment, where a truncation may look
+// like a write that a crash has interrupted (a torn tail). All records before the cut are then replayed.
 func TestTruncationIsDetected(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, 64<<10)
@@ -222,14 +222,15 @@ func TestTruncationIsDetected(t *testing.T) {
 
 	t.Logf("%d truncations of %d bytes in %d files: %d refused, %d torn tails",
 		tried, s.bytes(), len(files), count[damageReported], count[tornTail])
+	// Guard against a fixture that proves little: its 64 KiB should give about 65000 lengths.
 	if tried < 60_000 || count[damageReported] == 0 || count[tornTail] == 0 {
 		t.Errorf("%d truncations had the outcomes %v, want at least 60000 with both damage and torn tails",
 			tried, count)
 	}
 }
 
-// A flipped bit in any file is reported as damage. Only in the last commit does it count as a torn tail, because a
-// crash can leave the same bytes.
+// A flipped bit in any file is reported as damage. The exception is the last commit, which is discarded as an
+// interrupted write (a torn tail), because a crash can leave the same bytes.
 func TestBitFlipIsDetected(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, 8<<10*max(1, min(crashFactor(t)/2, 8))) // 8 KiB, or up to 64 KiB with REVOKD_CRASH_FACTOR
@@ -263,20 +264,22 @@ func TestBitFlipIsDetected(t *testing.T) {
 	}
 
 	t.Logf("%d flips in %d files: %d refused, %d torn tails", tried, len(files), count[damageReported], count[tornTail])
+	// Guard against a fixture that proves little: 8 KiB have about 65000 bits.
 	if tried < 60_000 || count[damageReported] == 0 || count[tornTail] == 0 {
 		t.Errorf("%d flips had the outcomes %v, want at least 60000 with both damage and torn tails", tried, count)
 	}
 }
 
-// After a clean shutdown, a flipped bit is reported as damage even in the last commit, because the end frame follows.
+// After a clean shutdown, a flipped bit is reported as damage even in the last commit. The shutdown appends an end
+// frame, which proves that no crash has interrupted that commit.
 func TestBitFlipAfterCleanShutdownIsDamage(t *testing.T) {
 	s := &fixture{fs: newCrashFS(), deadlines: map[uint64]int64{}}
 	s.cfg = config("/j", s.fs)
 	j, _ := start(t, s.cfg)
 	for n := range uint64(8) {
-		j.append(t, batch(record(n, 1000)))
+		j.append(t, batch(record(n, anyDeadline)))
 		s.batches = append(s.batches, []uint64{n})
-		s.deadlines[n] = 1000
+		s.deadlines[n] = anyDeadline
 	}
 	j.shutDown(t)
 
@@ -288,7 +291,7 @@ func TestBitFlipAfterCleanShutdownIsDamage(t *testing.T) {
 		b := slices.Clone(original)
 		b[bit/8] ^= 1 << (bit % 8)
 		got, missing, err := s.tryStart(s.withFile(name, b))
-		inEndFrame := bit/8 >= len(original)-32
+		inEndFrame := bit/8 >= len(original)-endFrameSize
 		switch {
 		case got == damageReported:
 			refusals++
@@ -297,8 +300,8 @@ func TestBitFlipAfterCleanShutdownIsDamage(t *testing.T) {
 			t.Fatalf("start with bit %d flipped: %s, %d lost (%v), want %s", bit, got, missing, err, damageReported)
 		}
 	}
-	if refusals < 8*(len(original)-32) {
-		t.Errorf("%d flips were reported as damage, want at least %d", refusals, 8*(len(original)-32))
+	if want := 8 * (len(original) - endFrameSize); refusals < want {
+		t.Errorf("%d flips were reported as damage, want at least %d", refusals, want)
 	}
 }
 

@@ -12,7 +12,8 @@ import (
 	"github.com/revokd/revokd/journal"
 )
 
-// An I/O error or a full disk at any step of a history loses no acknowledged data, even if a power loss follows.
+// An I/O error or a full disk loses no acknowledged data, even if a power loss follows. The test repeats one random
+// sequence of operations (a history), and each time fails another of its file system calls (a step).
 func TestDiskErrorAtAnyStepLosesNothing(t *testing.T) {
 	t.Parallel()
 	newSim := func(seed uint64) *crashSimulation {
@@ -33,7 +34,7 @@ func TestDiskErrorAtAnyStepLosesNothing(t *testing.T) {
 
 	// Repeat it with an error at one step, and with errors from that step on.
 	runs, fails := 0, 0
-	for step := 1; step <= clean.steps; step += sweepSize(t, 17, fullStride) {
+	for step := 1; step <= clean.steps; step += sweepSize(t, 17, fullStride) { // by default, only every 17th step
 		for _, errno := range []error{syscall.EIO, syscall.ENOSPC} {
 			for _, once := range []bool{true, false} {
 				e := newSim(7)
@@ -59,9 +60,9 @@ func TestFailedSegmentIsNeverWrittenAgain(t *testing.T) {
 	for _, op := range []string{"write", "sync"} {
 		fs := newCrashFS()
 		j, _ := start(t, config("/j", fs))
-		j.append(t, batch(record(1, 1000)))
+		j.append(t, batch(record(1, anyDeadline)))
 
-		// Fail the next op, and watch for later steps on its file.
+		// Fail the next write or fsync, and report any later operation on the same file.
 		failed := ""
 		fs.mu.Lock()
 		fs.before = func(step, name string) error {
@@ -75,12 +76,12 @@ func TestFailedSegmentIsNeverWrittenAgain(t *testing.T) {
 			return nil
 		}
 		fs.mu.Unlock()
-		err := j.Append(t.Context(), batch(record(2, 1000)))
+		err := j.Append(t.Context(), batch(record(2, anyDeadline)))
 		if !errors.Is(err, journal.ErrDisk) || !errors.Is(err, syscall.EIO) {
 			t.Fatalf("Append with a failing %s = %v, want ErrDisk and EIO", op, err)
 		}
 
-		j.append(t, batch(record(3, 1000)))
+		j.append(t, batch(record(3, anyDeadline)))
 		s := j.Stats()
 		if s.Failures != 1 || !errors.Is(s.LastError, syscall.EIO) || s.Failed != nil || j.Err() != nil {
 			t.Errorf("Stats() after a failed %s = %+v, want one past failure with EIO and no current one", op, s)
@@ -88,32 +89,32 @@ func TestFailedSegmentIsNeverWrittenAgain(t *testing.T) {
 
 		// After a power loss, exactly the acknowledged records are there.
 		fs.mu.Lock()
-		crashed := fs.afterCrash(crash{loseAll, loseAll}, nil)
+		crashed := fs.afterCrash(crash{data: loseAll, names: loseAll}, nil)
 		fs.before = nil
 		fs.mu.Unlock()
 		j.shutDown(t)
 		_, set := start(t, config("/j", crashed))
-		if set[1] == 0 || set[2] != 0 || set[3] == 0 {
-			t.Errorf("Replay after a failed %s and a power loss found %v, want 1 and 3", op, keys(set))
+		if !hasRecord(set, 1) || hasRecord(set, 2) || !hasRecord(set, 3) {
+			t.Errorf("Replay after a failed %s and a power loss found %v, want 1 and 3", op, recordNumbers(set))
 		}
 	}
 }
 
-// If the fsync of the replacement segment fails too, the journal refuses writes until it is reopened, even if the disk
-// recovers.
+// After a failed fsync the journal switches to a new segment. If that segment's fsync fails too, the journal refuses
+// writes until it is reopened, even if the disk recovers.
 func TestRepeatedSyncFailureStopsWritesUntilReopen(t *testing.T) {
 	fs := newCrashFS()
 	j, _ := start(t, config("/j", fs))
-	j.append(t, batch(record(1, 1000)))
+	j.append(t, batch(record(1, anyDeadline)))
 
 	fs.failEvery("sync", syscall.EIO)
-	if err := j.Append(t.Context(), batch(record(2, 1000))); !errors.Is(err, journal.ErrDisk) {
+	if err := j.Append(t.Context(), batch(record(2, anyDeadline))); !errors.Is(err, journal.ErrDisk) {
 		t.Fatalf("Append while all fsyncs fail = %v, want ErrDisk", err)
 	}
 
 	fs.setHook(nil) // the disk works again
 	for range 3 {
-		err := j.Append(t.Context(), batch(record(3, 1000)))
+		err := j.Append(t.Context(), batch(record(3, anyDeadline)))
 		if !errors.Is(err, journal.ErrDisk) || !errors.Is(j.Err(), journal.ErrDisk) {
 			t.Fatalf("after the disk has recovered, Append() = %v and Err() = %v, want ErrDisk from both", err, j.Err())
 		}
@@ -121,10 +122,10 @@ func TestRepeatedSyncFailureStopsWritesUntilReopen(t *testing.T) {
 
 	j.shutDown(t)
 	j, set := start(t, config("/j", fs))
-	if set[1] == 0 || set[3] != 0 {
-		t.Errorf("Replay found records %v, want 1 and not 3", keys(set))
+	if !hasRecord(set, 1) || hasRecord(set, 3) {
+		t.Errorf("Replay found records %v, want 1 and not 3", recordNumbers(set))
 	}
-	j.append(t, batch(record(3, 1000)))
+	j.append(t, batch(record(3, anyDeadline)))
 	j.shutDown(t)
 }
 
@@ -138,11 +139,11 @@ func TestSecondOpenIsRefused(t *testing.T) {
 			t.Errorf("%s: the second Open() = %v, want ErrLocked with the directory's name", name, err)
 		}
 
-		j.append(t, batch(record(1, 1000)))
+		j.append(t, batch(record(1, anyDeadline)))
 		j.shutDown(t)
 		j, set := start(t, cfg)
 		if len(set) != 1 {
-			t.Errorf("%s: Replay found records %v, want one", name, keys(set))
+			t.Errorf("%s: Replay found records %v, want one", name, recordNumbers(set))
 		}
 		j.shutDown(t)
 	}
@@ -202,13 +203,13 @@ func TestRemovedFilesStopWrites(t *testing.T) {
 	} {
 		dir := filepath.Join(t.TempDir(), "j")
 		j, _ := start(t, config(dir, nil))
-		j.append(t, batch(record(1, 1000)))
+		j.append(t, batch(record(1, anyDeadline)))
 		if err := remove(dir); err != nil {
 			t.Fatal(err)
 		}
 
 		for i := range uint64(3) {
-			err := j.Append(t.Context(), batch(record(2+i, 1000)))
+			err := j.Append(t.Context(), batch(record(2+i, anyDeadline)))
 			if !errors.Is(err, journal.ErrDisk) || !strings.Contains(err.Error(), "removed") {
 				t.Errorf("without %s: Append() = %v, want ErrDisk about a removed file", name, err)
 			}
@@ -229,13 +230,13 @@ func TestRemovedFilesStopWrites(t *testing.T) {
 }
 
 // On a read-only file system, Open fails with the cause and the directory's name, and the data stays intact.
-func TestReadOnlyDirectory(t *testing.T) {
+func TestOpenFailsOnReadOnlyFileSystem(t *testing.T) {
 	fs := newCrashFS()
 	j, _ := start(t, config("/j", fs))
-	j.append(t, batch(record(1, 1000)))
+	j.append(t, batch(record(1, anyDeadline)))
 	j.shutDown(t)
 
-	fs.before = func(string, string) error { return syscall.EROFS }
+	fs.before = func(string, string) error { return syscall.EROFS } // every change of the file system fails
 	_, err := journal.Open(config("/j", fs))
 	if !errors.Is(err, journal.ErrDisk) || !errors.Is(err, syscall.EROFS) || !strings.Contains(err.Error(), "/j") {
 		t.Errorf("Open() = %v, want ErrDisk and EROFS with the directory's name", err)
@@ -243,8 +244,8 @@ func TestReadOnlyDirectory(t *testing.T) {
 
 	fs.before = nil
 	j, set := start(t, config("/j", fs))
-	if fmt.Sprint(keys(set)) != "[1]" {
-		t.Errorf("Replay found records %v, want [1]", keys(set))
+	if fmt.Sprint(recordNumbers(set)) != "[1]" {
+		t.Errorf("Replay found records %v, want [1]", recordNumbers(set))
 	}
 	j.shutDown(t)
 }

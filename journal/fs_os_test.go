@@ -40,7 +40,7 @@ func TestOSRenamesAndRemovesOpenFile(t *testing.T) {
 }
 
 // A lock excludes a second lock until it is closed, but lets backup tools read the lock file.
-func TestOSLock(t *testing.T) {
+func TestOSLockIsExclusiveButAllowsReading(t *testing.T) {
 	name := filepath.Join(t.TempDir(), lockName)
 	for _, create := range []bool{true, false} {
 		lock, err := OS().Lock(name, create)

@@ -18,6 +18,10 @@ import (
 // A test record holds a number, a deadline, and the complement of the number, which reveals a corrupted record.
 const recordSize = 24
 
+// anyDeadline is the deadline of records in tests that never call Expire.
+const anyDeadline = 1000
+
+// record returns the test record with the number n.
 func record(n uint64, deadline int64) []byte {
 	b := binary.LittleEndian.AppendUint64(nil, n)
 	b = binary.LittleEndian.AppendUint64(b, uint64(deadline))
@@ -110,7 +114,10 @@ func (r runningJournal) expire(t testing.TB, times ...int64) {
 	}
 }
 
-func keys(m map[uint64]int64) []uint64 { return slices.Sorted(maps.Keys(m)) }
+// hasRecord reports whether record n is among the replayed records that start has returned.
+func hasRecord(deadlines map[uint64]int64, n uint64) bool { return deadlines[n] != 0 }
+
+func recordNumbers(m map[uint64]int64) []uint64 { return slices.Sorted(maps.Keys(m)) }
 
 // Each start replays the records and the latest metadata of all earlier runs.
 func TestRestartKeepsRecordsAndMetadata(t *testing.T) {
@@ -119,8 +126,8 @@ func TestRestartKeepsRecordsAndMetadata(t *testing.T) {
 	want := []uint64{}
 	for round := range 5 {
 		j, set := start(t, cfg)
-		if !slices.Equal(keys(set), want) {
-			t.Fatalf("round %d: Replay found records %v, want %v", round, keys(set), want)
+		if !slices.Equal(recordNumbers(set), want) {
+			t.Fatalf("round %d: Replay found records %v, want %v", round, recordNumbers(set), want)
 		}
 		if v, ok := j.Get("round"); round > 0 && (!ok || string(v) != fmt.Sprint(round-1)) {
 			t.Errorf("round %d: Get(round) = %q, %t, want %d", round, v, ok, round-1)
@@ -128,7 +135,7 @@ func TestRestartKeepsRecordsAndMetadata(t *testing.T) {
 
 		for i := range 3 {
 			n := uint64(round*10 + i)
-			b := batch(record(n, 1000))
+			b := batch(record(n, anyDeadline))
 			b.Meta = []journal.Meta{{Key: "round", Value: fmt.Append(nil, round)}}
 			j.append(t, b)
 			want = append(want, n)
@@ -149,7 +156,7 @@ func TestExpireKeepsUnexpiredRecords(t *testing.T) {
 	}
 
 	// The first call notes the age of the closed segments, and the second moves their records. Only record 0 expires.
-	j.expire(t, now, now+3600)
+	j.expire(t, now, now+3600) // record i expires after i hours
 	j.shutDown(t)
 	j, set := start(t, cfg)
 	for i := uint64(1); i < 100; i++ {
@@ -159,7 +166,7 @@ func TestExpireKeepsUnexpiredRecords(t *testing.T) {
 	}
 
 	// Expire also succeeds on the replayed files once all deadlines have passed.
-	j.expire(t, now+202*3600, now+402*3600)
+	j.expire(t, now+202*3600, now+402*3600) // the latest deadline is after 99 hours
 	j.shutDown(t)
 }
 
@@ -178,6 +185,7 @@ func TestExpireFreesDiskSpace(t *testing.T) {
 		t.Fatalf("after Append the directory has %d bytes, want at least %d", got, many*recordSize)
 	}
 
+	// Call Expire every minute. The segment is closed after an hour, and its live records are moved 15 minutes later.
 	for minute := range int64(92) {
 		j.expire(t, now+minute*60)
 	}

@@ -19,6 +19,7 @@ func TestAppendLaterWaitsForNextCommit(t *testing.T) {
 		"the end of Run": func(_ *testing.T, j runningJournal) { j.stop() },
 		"a full queue": func(t *testing.T, j runningJournal) {
 			ignore := func(error) {}
+			// Three batches are queued and the limit is four, so the second of these is refused.
 			err := errors.Join(j.AppendLater(new(journal.Batch), ignore), j.AppendLater(new(journal.Batch), ignore))
 			if !errors.Is(err, journal.ErrBusy) {
 				t.Fatalf("AppendLater beyond QueueBatches = %v, want ErrBusy", err)
@@ -31,7 +32,7 @@ func TestAppendLaterWaitsForNextCommit(t *testing.T) {
 			j, _ := start(t, cfg)
 			done := make(chan uint64, 3)
 			for n := range uint64(3) {
-				err := j.AppendLater(batch(record(n, 1000)), func(err error) {
+				err := j.AppendLater(batch(record(n, anyDeadline)), func(err error) {
 					if err != nil {
 						t.Errorf("the result of batch %d = %v, want nil", n, err)
 					}
@@ -54,7 +55,7 @@ func TestAppendLaterWaitsForNextCommit(t *testing.T) {
 			j, held := start(t, cfg)
 			defer j.shutDown(t)
 			if len(held) != 3 {
-				t.Errorf("Replay found records %v, want 3 records", keys(held))
+				t.Errorf("Replay found records %v, want 3 records", recordNumbers(held))
 			}
 		})
 	}

@@ -66,6 +66,19 @@ func editFile(t testing.TB, name string, f func([]byte) []byte) {
 	}
 }
 
+// damageOneCommit flips a bit near the end of a segment that createJournal has written. Its commits have one record and
+// take 72 bytes each, so this destroys one record, and valid commits follow it.
+func damageOneCommit(segment []byte) []byte {
+	segment[len(segment)-150] ^= 1
+	return segment
+}
+
+// damageHeadFrame flips a bit in the first frame of a segment, after that frame's 32-byte header.
+func damageHeadFrame(segment []byte) []byte {
+	segment[40] ^= 1
+	return segment
+}
+
 // A Reading finds all records of an intact journal, and changes no file.
 func TestReadingFindsAllRecords(t *testing.T) {
 	dir := t.TempDir()
@@ -178,50 +191,52 @@ func TestRepairKeepsReadableRecords(t *testing.T) {
 		maxLost int    // how many records may be unreadable
 		opens   bool   // Open succeeds, and only Replay finds the damage
 	}{
-		"nothing": {damage: func(*testing.T, string) {}},
+		"no damage": {damage: func(*testing.T, string) {}},
 		"torn tail": {damage: func(t *testing.T, dir string) {
 			list := globFiles(t, dir, "wal/*")
-			editFile(t, list[len(list)-1], func(b []byte) []byte { return append(b[:len(b)-32], "torn"...) })
+			editFile(t, list[len(list)-1], func(b []byte) []byte { return append(b[:len(b)-endFrameSize], "torn"...) })
 		}},
-		"last segment": {func(t *testing.T, dir string) {
+		"bit flipped in the last segment": {damage: func(t *testing.T, dir string) {
 			list := globFiles(t, dir, "wal/*")
-			editFile(t, list[len(list)-1], func(b []byte) []byte { b[len(b)-150] ^= 1; return b })
-		}, "wal/", 3, false},
-		"first segment": {func(t *testing.T, dir string) {
-			editFile(t, globFiles(t, dir, "wal/*")[0], func(b []byte) []byte { b[len(b)-150] ^= 1; return b })
-		}, "wal/", 3, true},
-		"head": {func(t *testing.T, dir string) {
-			editFile(t, globFiles(t, dir, "wal/*")[1], func(b []byte) []byte { b[40] ^= 1; return b })
-		}, "wal/", 3, false},
-		"all heads": {func(t *testing.T, dir string) {
+			editFile(t, list[len(list)-1], damageOneCommit)
+		}, file: "wal/", maxLost: 3},
+		"bit flipped in the first segment": {damage: func(t *testing.T, dir string) {
+			editFile(t, globFiles(t, dir, "wal/*")[0], damageOneCommit)
+		}, file: "wal/", maxLost: 3, opens: true},
+		"bit flipped in one head frame": {damage: func(t *testing.T, dir string) {
+			editFile(t, globFiles(t, dir, "wal/*")[1], damageHeadFrame)
+		}, file: "wal/", maxLost: 3},
+		"bit flipped in all head frames": {damage: func(t *testing.T, dir string) {
 			for _, f := range globFiles(t, dir, "wal/*") {
-				editFile(t, f, func(b []byte) []byte { b[40] ^= 1; return b })
+				editFile(t, f, damageHeadFrame)
 			}
-		}, "wal/", 3, false},
-		"segment missing": {func(t *testing.T, dir string) {
+		}, file: "wal/", maxLost: 3},
+		"segment missing": {damage: func(t *testing.T, dir string) {
 			if err := os.Remove(globFiles(t, dir, "wal/*")[1]); err != nil {
 				t.Fatal(err)
 			}
-		}, "wal/", 40, false},
-		"expiry file": {func(t *testing.T, dir string) {
+		}, file: "wal/", maxLost: 40},
+		"bit flipped in an expiry file": {damage: func(t *testing.T, dir string) {
+			// Byte 33 is in the first record, after the frame's 32-byte header.
 			editFile(t, globFiles(t, dir, "exp/*")[0], func(b []byte) []byte { b[33] ^= 1; return b })
-		}, "exp/", 40, true},
-		"expiry file cut": {func(t *testing.T, dir string) {
+		}, file: "exp/", maxLost: 40, opens: true},
+		"expiry file cut": {damage: func(t *testing.T, dir string) {
 			editFile(t, globFiles(t, dir, "exp/*")[0], func(b []byte) []byte { return b[:len(b)-1] })
-		}, "exp/", 40, true},
-		"expiry file missing": {func(t *testing.T, dir string) {
+		}, file: "exp/", maxLost: 40, opens: true},
+		"expiry file missing": {damage: func(t *testing.T, dir string) {
 			if err := os.Remove(globFiles(t, dir, "exp/*")[0]); err != nil {
 				t.Fatal(err)
 			}
-		}, "exp/", 40, false},
-		"format": {func(t *testing.T, dir string) {
+		}, file: "exp/", maxLost: 40},
+		"bit flipped in FORMAT": {damage: func(t *testing.T, dir string) {
+			// The file ends in its checksum.
 			editFile(t, filepath.Join(dir, "FORMAT"), func(b []byte) []byte { b[len(b)-3] ^= 1; return b })
-		}, "FORMAT", 0, false},
-		"format missing": {func(t *testing.T, dir string) {
+		}, file: "FORMAT", maxLost: 0},
+		"format missing": {damage: func(t *testing.T, dir string) {
 			if err := os.Remove(filepath.Join(dir, "FORMAT")); err != nil {
 				t.Fatal(err)
 			}
-		}, "FORMAT", 0, false},
+		}, file: "FORMAT", maxLost: 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -315,9 +330,10 @@ func TestRepairKeepsReadableRecords(t *testing.T) {
 func TestRepairDropsRejectedRecords(t *testing.T) {
 	dir := t.TempDir()
 	cfg, _ := createJournal(t, dir, 300)
-	editFile(t, globFiles(t, dir, "wal/*")[0], func(b []byte) []byte { b[len(b)-150] ^= 1; return b })
+	editFile(t, globFiles(t, dir, "wal/*")[0], damageOneCommit)
 	rc := repairConfig(dir)
 	rc.Keep = func(record []byte, get func(string) ([]byte, bool)) bool {
+		// createJournal sets "key/<i mod 7>" to i for each record i. The last i below 300 with i mod 7 = 3 is 297.
 		if v, ok := get("key/3"); !ok || string(v) != "297" {
 			t.Errorf("get(key/3) = %q, %t, want 297", v, ok)
 		}
@@ -325,6 +341,7 @@ func TestRepairDropsRejectedRecords(t *testing.T) {
 		return n%2 == 0
 	}
 
+	// Keep accepts half of the 300 records. The bound of 148 instead of 150 allows for what the damage has destroyed.
 	report, err := journal.Repair(context.Background(), rc)
 	if err != nil || report.Dropped < 148 || report.Kept < 148 {
 		t.Fatalf("Repair() = %+v, %v, want at least 148 records dropped and 148 kept", report, err)
@@ -343,13 +360,13 @@ func TestRepairDropsRejectedRecords(t *testing.T) {
 func TestCanceledRepairChangesNothing(t *testing.T) {
 	dir := t.TempDir()
 	cfg, _ := createJournal(t, dir, 300)
-	editFile(t, globFiles(t, dir, "wal/*")[0], func(b []byte) []byte { b[len(b)-150] ^= 1; return b })
+	editFile(t, globFiles(t, dir, "wal/*")[0], damageOneCommit)
 	rc := repairConfig(dir)
 	ctx, cancel := context.WithCancel(context.Background())
 	calls := 0
 	rc.Keep = func([]byte, func(string) ([]byte, bool)) bool {
 		calls++
-		if calls == 100 {
+		if calls == 100 { // a third of the 300 records
 			cancel()
 		}
 		return true
@@ -368,7 +385,7 @@ func TestCanceledRepairChangesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	j, set := start(t, cfg)
-	if len(set) < 299 {
+	if len(set) < 299 { // all but the damaged record
 		t.Errorf("Replay after the second Repair found %d records, want at least 299", len(set))
 	}
 	j.shutDown(t)

@@ -11,18 +11,21 @@ import (
 // commitSize is the size of a frame with one record: a header of 32 bytes, and the record.
 const commitSize = 32 + recordSize
 
-// startWithReserve runs a journal and commits 400 records, so that its segment ends in a reserve of preallocated space.
-// It returns the segment's name, and in used the offset at which the reserve begins.
-func startWithReserve(t *testing.T) (s *fixture, j runningJournal, name string, used int) {
+// endFrameSize is the size of the frame that a clean shutdown appends to a segment. It has only a header.
+const endFrameSize = 32
+
+// startWithPreallocation runs a journal and commits 400 records, so that its segment ends in a reserve of preallocated
+// space. It returns the segment's name, and in used the offset at which the reserve begins.
+func startWithPreallocation(t *testing.T) (s *fixture, j runningJournal, name string, used int) {
 	s = &fixture{fs: newCrashFS(), deadlines: map[uint64]int64{}}
 	s.cfg = config("/j", s.fs)
 	j, _ = start(t, s.cfg)
 	name = slices.Max(s.names("/j/wal"))
 	used = len(s.content(name))
 	for n := range uint64(400) {
-		j.append(t, batch(record(n, 1000)))
+		j.append(t, batch(record(n, anyDeadline)))
 		s.batches = append(s.batches, []uint64{n})
-		s.deadlines[n] = 1000
+		s.deadlines[n] = anyDeadline
 		used += commitSize
 	}
 	return s, j, name, used
@@ -31,11 +34,11 @@ func startWithReserve(t *testing.T) (s *fixture, j runningJournal, name string, 
 // A segment grows in large preallocated steps, and a clean shutdown truncates the unused rest. Bytes after the end
 // frame would count as damage.
 func TestSegmentIsPreallocatedUntilShutdown(t *testing.T) {
-	s, j, name, used := startWithReserve(t)
+	s, j, name, used := startWithPreallocation(t)
 	sizes := map[int]bool{}
-	commits := sweepSize(t, 1200, 2000) // more than one reserve holds, and fewer than two
+	commits := sweepSize(t, 1200, 2000) // enough to use up 64 KiB of preallocated space exactly once
 	for n := range uint64(commits) {
-		j.append(t, batch(record(400+n, 1000)))
+		j.append(t, batch(record(400+n, anyDeadline)))
 		sizes[len(s.content(name))] = true
 	}
 	if len(sizes) != 2 {
@@ -43,14 +46,15 @@ func TestSegmentIsPreallocatedUntilShutdown(t *testing.T) {
 	}
 
 	j.shutDown(t)
-	if got, want := len(s.content(name)), used+commits*commitSize+32; got != want {
+	if got, want := len(s.content(name)), used+commits*commitSize+endFrameSize; got != want {
 		t.Errorf("the segment has %d bytes after the shutdown, want %d, up to its end frame", got, want)
 	}
 }
 
-// After a crash, preallocated space is not reported as a torn tail, and hides neither a real torn tail nor damage.
+// After a crash, a segment ends in preallocated filler bytes. Recovery does not mistake them for an interrupted write
+// (a torn tail), and still detects a real torn tail or damage. used is the offset at which the filler begins.
 func TestPreallocationDoesNotAffectRecovery(t *testing.T) {
-	s, j, name, used := startWithReserve(t)
+	s, j, name, used := startWithPreallocation(t)
 	defer j.shutDown(t)
 
 	for what, c := range map[string]struct {
@@ -58,12 +62,22 @@ func TestPreallocationDoesNotAffectRecovery(t *testing.T) {
 		want   outcome
 		cut    int64 // the expected length of the torn tail
 	}{
-		"nothing":              {func([]byte) {}, allReplayed, 0},
-		"half a commit":        {func(b []byte) { copy(b[used-24:used], b[used:]) }, tornTail, 32},
-		"zeros for a commit":   {func(b []byte) { clear(b[used-commitSize : used]) }, tornTail, commitSize},
-		"a bit in the reserve": {func(b []byte) { b[used+9] ^= 1 }, allReplayed, 10},
-		"an earlier commit, lost": {
-			func(b []byte) { copy(b[used-2*commitSize:used-commitSize], b[used:]) }, damageReported, 0,
+		"no change": {change: func([]byte) {}, want: allReplayed},
+		"only the header of the last commit was written": {
+			change: func(b []byte) { copy(b[used-recordSize:used], b[used:]) },
+			want:   tornTail, cut: commitSize - recordSize,
+		},
+		"the last commit is zeroed": {
+			change: func(b []byte) { clear(b[used-commitSize : used]) },
+			want:   tornTail, cut: commitSize,
+		},
+		"the tenth byte of the filler is changed": {
+			change: func(b []byte) { b[used+9] ^= 1 },
+			want:   allReplayed, cut: 10,
+		},
+		"the commit before the last is lost": {
+			change: func(b []byte) { copy(b[used-2*commitSize:used-commitSize], b[used:]) },
+			want:   damageReported,
 		},
 	} {
 		b := bytes.Clone(s.content(name))
@@ -109,23 +123,25 @@ func (o *changingFS) Open(name string, write bool) (journal.File, error) {
 	return fs.Open(name, write)
 }
 
-// A read that races with two commits may see filler in place of the first, followed by the second. OpenReading then
-// reads again, and reports no damage.
+// Commits overwrite preallocated filler bytes. A read that races with two commits may still see filler in place of the
+// first, but already see the second, which looks like damage. OpenReading then reads again, and reports no damage.
 func TestReadingRetriesAfterRaceWithCommits(t *testing.T) {
-	s, j, name, used := startWithReserve(t)
+	s, j, name, used := startWithPreallocation(t)
 	defer j.shutDown(t)
+
+	// Only the first read of the segment gets a copy with filler in place of the commit before the last.
 	b := bytes.Clone(s.content(name))
 	copy(b[used-2*commitSize:used-commitSize], b[used:])
-	stats, damage := readStatsAndDamage(t, &changingFS{s.fs, name, s.withFile(name, b)})
+	stats, damage := readStatsAndDamage(t, &changingFS{FS: s.fs, name: name, first: s.withFile(name, b)})
 	if len(damage) > 0 || stats.Records != 400 {
 		t.Errorf("Records read %d records with damage %v, want 400 and none", stats.Records, damage)
 	}
 }
 
-// If a segment's head is destroyed, the valid length of the previous segment is unknown. The preallocated space at its
-// end must still not be reported as damage.
+// A segment's first frame, its head, records the valid length of the previous segment. If the head is destroyed, the
+// preallocated space at the end of the previous segment must still not be reported as damage.
 func TestPreallocationBeforeDamagedHeadIsNotDamage(t *testing.T) {
-	s, j, name, _ := startWithReserve(t)
+	s, j, name, _ := startWithPreallocation(t)
 	defer j.shutDown(t)
 
 	// Start on a copy, as after a crash. That begins a new segment and leaves the reserve in the old one.
@@ -133,6 +149,7 @@ func TestPreallocationBeforeDamagedHeadIsNotDamage(t *testing.T) {
 	again, _ := start(t, config("/j", s.fs))
 	again.shutDown(t)
 
+	// Replace the new segment by zeros.
 	next := slices.Max(s.names("/j/wal"))
 	_, damage := readStatsAndDamage(t, s.withFile(next, make([]byte, 100)))
 	if len(damage) != 1 || "/j/"+damage[0].File != next {

@@ -8,7 +8,7 @@ import (
 )
 
 // Slow callbacks, as for a large batch on a busy CPU, are not mistaken for a disk that hangs.
-func TestSlowCallbacksAreNoHang(t *testing.T) {
+func TestSlowCallbacksAreNotReportedAsHangingDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j, err := Open(Config{
 			Dir: t.TempDir(), RecordSize: 4,

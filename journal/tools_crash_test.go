@@ -16,6 +16,9 @@ import (
 	"github.com/revokd/revokd/journal"
 )
 
+// Values for the last argument of createJournalInMemory.
+const onlySegments, withExpiryFiles = true, false
+
 // createJournalInMemory creates a closed journal with 40 records in /a/j of a new crashFS, and returns their deadlines
 // by number. Unless segmentsOnly is set, some of the records are in expiry files.
 func createJournalInMemory(t testing.TB, segmentsOnly bool) (*crashFS, journal.Config, map[uint64]int64) {
@@ -117,7 +120,8 @@ func checkEveryCrash(t *testing.T, f *crashFS, do func() error, check func(f *cr
 func TestRepairIsCrashSafe(t *testing.T) {
 	for _, dir := range []string{"wal", "exp"} {
 		t.Run(dir, func(t *testing.T) {
-			f, cfg, want := createJournalInMemory(t, false)
+			// Damage the second file of dir, and note which records are still readable.
+			f, cfg, want := createJournalInMemory(t, withExpiryFiles)
 			flipBit(t, f, "/a/j/"+dir+"/"+sortedNames(t, f, "/a/j/"+dir)[1], 100)
 			old, set, damage := readJournalInMemory(t, f)
 			if len(damage) == 0 || len(set) == len(want) || len(set) == 0 {
@@ -143,7 +147,7 @@ func TestRepairIsCrashSafe(t *testing.T) {
 				if err == nil && j.Incarnation() == old {
 					err = errors.New("Incarnation() is unchanged, want a new one")
 				}
-				if err == nil && len(j.Keys("key/")) != 3 {
+				if err == nil && len(j.Keys("key/")) != 3 { // createJournalInMemory sets three keys
 					err = fmt.Errorf("Keys() = %q, want 3 keys", j.Keys(""))
 				}
 				return set, err
@@ -191,7 +195,7 @@ func readJournalInMemory(t testing.TB, f *crashFS) (journal.Incarnation, map[uin
 
 // A crash during RestoreBackup never leaves a partial journal that opens: the directory is refused, empty or complete.
 func TestRestoreIsCrashSafe(t *testing.T) {
-	_, cfg, want := createJournalInMemory(t, true)
+	_, cfg, want := createJournalInMemory(t, onlySegments)
 	j, _ := start(t, cfg)
 	archive := backup(t, j.Journal)
 	j.shutDown(t)
@@ -229,7 +233,7 @@ func TestRestoreIsCrashSafe(t *testing.T) {
 // If the disk fails at any step of RestoreBackup, the error names the cause, and a retry on a working disk succeeds.
 func TestRestoreCanBeRetriedAfterDiskError(t *testing.T) {
 	broken := errors.New("broken")
-	_, cfg, want := createJournalInMemory(t, true)
+	_, cfg, want := createJournalInMemory(t, onlySegments)
 	if len(want) == 0 {
 		t.Fatal("the journal to back up has no records, want some")
 	}
@@ -281,7 +285,8 @@ func TestRepairCanBeRetriedAfterDiskError(t *testing.T) {
 
 	// Let the disk fail after n steps, until n is large enough for a whole repair.
 	for n := 0; ; n++ {
-		f, _, _ := createJournalInMemory(t, false)
+		// Damage the second segment, and note which records are still readable.
+		f, _, _ := createJournalInMemory(t, withExpiryFiles)
 		flipBit(t, f, "/a/j/wal/"+sortedNames(t, f, "/a/j/wal")[1], 100)
 		_, set, _ := readJournalInMemory(t, f)
 		fail := true
@@ -327,6 +332,7 @@ func TestBackupWorksWhileDiskRefusesWrites(t *testing.T) {
 		for _, restarts := range []int{0, 1, 2} {
 			f := newCrashFS()
 			cfg := config("/a/j", f)
+			// A full disk fails only creations and writes. A disk with I/O errors fails every change.
 			refuse := func(op, _ string) error {
 				if op == "create" || op == "write" || errors.Is(cause, syscall.EIO) {
 					return cause

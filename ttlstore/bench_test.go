@@ -33,7 +33,7 @@ func eachSize(b *testing.B, fn func(b *testing.B, n int)) {
 func filledStore(b *testing.B, n int) *Store {
 	s := newStore(b, Config{})
 	for i := range n {
-		mustPut(b, s, key(i), 1000, 1, uint64(i))
+		mustPut(b, s, key(i), putArgs{deadline: 1000, now: 1, data: uint64(i)})
 	}
 	return s
 }
@@ -238,7 +238,7 @@ func writeAtRate(b *testing.B, s *Store, perSecond int, now, written *atomic.Int
 		at := min(1000, 1+passed.Milliseconds()/100)
 		now.Store(at)
 		for ; written.Load() < int64(passed.Seconds()*float64(perSecond)); written.Add(1) {
-			if err := put(s, key(i), uint32(at)+1, uint32(at), false, 0); err != nil {
+			if err := put(s, key(i), putArgs{deadline: uint32(at) + 1, now: uint32(at)}); err != nil {
 				b.Error(err)
 				return
 			}
@@ -290,7 +290,7 @@ func BenchmarkMemory(b *testing.B) {
 		s := newStore(b, Config{})
 		measure := func(from, to int) (stats, lookup, rss float64) {
 			for i := from; i < to; i++ {
-				mustPut(b, s, key(i), 1000, 1, 0)
+				mustPut(b, s, key(i), putArgs{deadline: 1000, now: 1})
 			}
 			runtime.GC()
 			runtime.GC()
@@ -331,7 +331,7 @@ func BenchmarkUpdate(b *testing.B) {
 		i := n
 		b.ReportAllocs()
 		for b.Loop() {
-			if err := put(s, key(i), 1000, 1, false, 0); err != nil {
+			if err := put(s, key(i), putArgs{deadline: 1000, now: 1}); err != nil {
 				b.Fatal(err)
 			}
 			i++

@@ -8,7 +8,7 @@ import (
 
 // A store takes Capacity items again after any share of them has expired, although compaction leaves its free memory in
 // small pieces.
-func TestCapacityAfterExpiry(t *testing.T) {
+func TestStoreRefillsToCapacityAfterExpiry(t *testing.T) {
 	s, err := New(Config{MaxBytes: minBytes})
 	if err != nil {
 		t.Fatal(err)
@@ -16,6 +16,7 @@ func TestCapacityAfterExpiry(t *testing.T) {
 	defer s.Close()
 
 	random := rand.New(rand.NewPCG(1, 2))
+	// Each round fills the store to its capacity, and then lets all but percentKept of the new items expire.
 	for round, percentKept := range []int{50, 20, 24, 5, 0, 22, 0} {
 		now := uint32(round + 1)
 		for items, _ := s.Size(); items < s.Capacity(); items++ {
@@ -30,7 +31,7 @@ func TestCapacityAfterExpiry(t *testing.T) {
 		}
 
 		s.Sweep(now + 1)
-		// The sweep has only started a collection. Cleanups run after one, and the second gives them time.
+		// Replaced tables are freed by cleanups that run after a garbage collection. Collect twice to give them time.
 		runtime.GC()
 		runtime.GC()
 	}

@@ -9,15 +9,16 @@ import (
 
 // Two neighbouring shards may fill the filter's cache line at their border concurrently, each under its own lock.
 // Non-atomic writes there would rarely lose a key, but the race detector reports them.
-func TestSharedLineLosesNoKey(t *testing.T) {
-	const border, each = 1 << 63, 16
+func TestFilterLineSharedByTwoShardsLosesNoKey(t *testing.T) {
+	const border = 1 << 63 // the lowest Key.Hi of the second shard
+	const each = 16        // keys on each side of the border
 	s := newStore(t, Config{Shards: 2})
 	f, err := s.newFilter(0, false)
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.lines-- // an odd number, so that the border lies within a line
-	sides := [2]uint64{border - each, border}
+	f.lines--                                 // an odd number, so that the border lies within a line
+	sides := [2]uint64{border - each, border} // the first key of each shard's writer
 	if f.line(sides[0]) != f.line(sides[1]) {
 		t.Fatal("the keys at the border are in different lines, want the test to use a shared one")
 	}
@@ -51,7 +52,7 @@ func TestFilterRebuildHidesNoKey(t *testing.T) {
 			wg.Go(func() {
 				for i := range each {
 					latest, earlier := key(w*each+i), key(w*each+i/2)
-					if err := put(s, latest, 10, 1, false, 0); err != nil {
+					if err := put(s, latest, putArgs{deadline: 10, now: 1}); err != nil {
 						t.Errorf("%d shards: put() = %v, want nil", shards, err)
 						return
 					}
@@ -77,6 +78,7 @@ func TestFilterRebuildHidesNoKey(t *testing.T) {
 
 // MayHaveEach agrees with MayHave, in a filter so full that many keys lack only one bit.
 func TestMayHaveEachAgreesWithMayHave(t *testing.T) {
+	// The size of 37 lines is arbitrary. With 150 keys per line, about half of all absent keys get "maybe".
 	words := make([]uint64, 37*lineWords)
 	f, r := &Filter{base: unsafe.Pointer(&words[0]), lines: 37}, rand.New(rand.NewPCG(1, 2))
 	for range 150 * f.lines {
@@ -97,7 +99,7 @@ func TestMayHaveEachAgreesWithMayHave(t *testing.T) {
 		}
 		seen[want] = true
 	}
-	if len(seen) != 16 {
+	if len(seen) != 16 { // every combination of four answers
 		t.Errorf("MayHaveEach gave %d different results, want all 16", len(seen))
 	}
 }
@@ -107,7 +109,7 @@ func storeWithSameHi(t *testing.T, hi, n uint64) *Store {
 	t.Helper()
 	s := newStore(t, Config{Shards: 1})
 	for lo := range n {
-		mustPut(t, s, Key{hi, lo}, 10, 1, 0)
+		mustPut(t, s, Key{hi, lo}, putArgs{deadline: 10, now: 1})
 	}
 	return s
 }
@@ -129,12 +131,13 @@ func TestHasHiFuncIsTrueDuringAWrite(t *testing.T) {
 	s := storeWithSameHi(t, hi, 3*bucketSlots)
 	seq := &s.tables[0].Load().seq // a write increments it when it begins and when it ends
 
-	seq.Add(1)
+	seq.Add(1) // begin a write
 	if !s.HasHiFunc(hi, func([3]uint64) bool { return false }) {
 		t.Error("HasHiFunc during a write = false, want true")
 	}
-	seq.Add(1)
+	seq.Add(1) // end it
 
+	// Each call of match now simulates a complete write, which HasHiFunc notices at the next item.
 	if !s.HasHiFunc(hi, func([3]uint64) bool { seq.Add(2); return false }) {
 		t.Error("HasHiFunc with a write between two items = false, want true")
 	}

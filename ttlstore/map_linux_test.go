@@ -7,7 +7,7 @@ import (
 
 // dropPages drops only the huge pages that lie entirely within the freed block, because its neighbours are in use.
 func TestDropPagesKeepsPartlyUsedPages(t *testing.T) {
-	const page = hugePageBytes / 8
+	const page = hugePageBytes / 8 // words in a huge page
 	whole, use, err := mapMemory(3 * hugePageBytes)
 	if err != nil {
 		t.Fatal(err)
@@ -17,10 +17,10 @@ func TestDropPagesKeepsPartlyUsedPages(t *testing.T) {
 
 	// The words from..to are freed. The words goneFrom..goneTo must be dropped, and then read as zero.
 	for _, c := range []struct{ from, to, goneFrom, goneTo int }{
-		{8, 16, 0, 0},
-		{8, 2*page - 8, 0, 0},
-		{8, 3*page - 8, page, 2 * page},
-		{0, 2 * page, 0, 2 * page},
+		{from: 8, to: 16},         // within one page: nothing is dropped
+		{from: 8, to: 2*page - 8}, // parts of two pages: nothing is dropped
+		{from: 8, to: 3*page - 8, goneFrom: page, goneTo: 2 * page},
+		{from: 0, to: 2 * page, goneFrom: 0, goneTo: 2 * page},
 	} {
 		for i := range words {
 			words[i] = 1

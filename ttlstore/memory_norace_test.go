@@ -19,7 +19,7 @@ func TestStoreAtMaxBytesRefusesNewKeys(t *testing.T) {
 		s := newStore(t, Config{MaxBytes: minBytes, Heap: heap})
 		n := 0
 		for ; ; n++ {
-			if err := put(s, key(n), 10, 1, false, uint64(n)); err != nil {
+			if err := put(s, key(n), putArgs{deadline: 10, now: 1, data: uint64(n)}); err != nil {
 				if !errors.Is(err, ErrFull) {
 					t.Fatalf("Heap=%t: put() = %v, want nil or ErrFull", heap, err)
 				}
@@ -37,7 +37,7 @@ func TestStoreAtMaxBytesRefusesNewKeys(t *testing.T) {
 				t.Fatalf("Heap=%t: Lookup(key %d) = %v, %t; want the item with data %d", heap, i, it, ok, i)
 			}
 		}
-		mustPut(t, s, key(0), 20, 1, 7)
+		mustPut(t, s, key(0), putArgs{deadline: 20, now: 1, data: 7})
 	}
 }
 
@@ -62,7 +62,7 @@ func TestChurnDoesNotGrowMemory(t *testing.T) {
 	for round := range rounds {
 		now := uint32(round * 10_000)
 		for i := range size {
-			mustPut(t, s, key(round*size+i), now+9_999, now, uint64(round))
+			mustPut(t, s, key(round*size+i), putArgs{deadline: now + 9_999, now: now, data: uint64(round)})
 		}
 		if got := s.Sweep(now + 10_000); got.Expired != size {
 			t.Fatalf("round %d: Sweep() = %+v, want %d expired", round, got, size)
@@ -99,7 +99,7 @@ func TestMemoryIsReturnedWhenFewItemsRemain(t *testing.T) {
 			if left > 0 && i%(n/left) == 0 {
 				deadline = 1000
 			}
-			mustPut(t, s, key(i), deadline, 1, uint64(i))
+			mustPut(t, s, key(i), putArgs{deadline: deadline, now: 1, data: uint64(i)})
 		}
 		full := s.Stats().Bytes
 

@@ -15,7 +15,7 @@ func TestHeapStoreIsCollected(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i := range uint64(1000) {
-			mustPut(t, s, Key{i << 40, i}, 2, 1, 0)
+			mustPut(t, s, Key{i << 40, i}, putArgs{deadline: 2, now: 1})
 		}
 		runtime.AddCleanup(s, func(int) { close(gone) }, 0)
 	}()
@@ -36,8 +36,8 @@ func TestHeapStoreIsCollected(t *testing.T) {
 func TestMemoryFallsAfterGradualExpiry(t *testing.T) {
 	const items, sweeps = 200_000, 4
 	s := newStore(t, Config{})
-	for i := range items {
-		mustPut(t, s, key(i), uint32(100+i*sweeps/items), 1, 0)
+	for i := range items { // the deadlines are 100 to 103, each for a quarter of the items
+		mustPut(t, s, key(i), putArgs{deadline: uint32(100 + i*sweeps/items), now: 1})
 	}
 	full := s.Stats().Bytes
 

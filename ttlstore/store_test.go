@@ -43,16 +43,23 @@ func newStore(t testing.TB, cfg Config) *Store {
 	return s
 }
 
-// put stores an item that has data in each of its three words.
-func put(s *Store, k Key, deadline, now uint32, limited bool, data uint64) error {
-	return s.Update(k, now, limited, func(Item, bool) (Item, bool) {
-		return Item{Deadline: deadline, Data: [3]uint64{data, data, data}}, true
+// putArgs are the arguments of put and mustPut. Times are in seconds.
+type putArgs struct {
+	deadline, now uint32
+	limited       bool   // leave Config.Reserve free
+	data          uint64 // stored in each of the item's three words
+}
+
+// put stores an item with the key k.
+func put(s *Store, k Key, a putArgs) error {
+	return s.Update(k, a.now, a.limited, func(Item, bool) (Item, bool) {
+		return Item{Deadline: a.deadline, Data: [3]uint64{a.data, a.data, a.data}}, true
 	})
 }
 
-func mustPut(t testing.TB, s *Store, k Key, deadline, now uint32, data uint64) {
+func mustPut(t testing.TB, s *Store, k Key, a putArgs) {
 	t.Helper()
-	if err := put(s, k, deadline, now, false, data); err != nil {
+	if err := put(s, k, a); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -129,8 +136,8 @@ func TestStoreAgreesWithAMap(t *testing.T) {
 		}
 		defer s.Close()
 
-		// The store may free an expired item at any time. So it must have an item of the model only if that was still
-		// live at the latest time that the clock has shown.
+		// The store may free an item as soon as it has expired, and the clock may then go back. So an item of the model
+		// must be in the store only if its deadline is not before latest, the highest time so far.
 		model := make(map[Key]Item)
 		live := func(k Key, now uint32) (Item, bool) {
 			it, ok := model[k]
@@ -216,7 +223,7 @@ func grownStore(t *testing.T, n int) *Store {
 	t.Helper()
 	s := newStore(t, Config{Shards: 4})
 	for i := range n {
-		mustPut(t, s, key(i), 100, 1, uint64(i))
+		mustPut(t, s, key(i), putArgs{deadline: 100, now: 1, data: uint64(i)})
 		if j := rand.IntN(i + 1); !s.Has(key(j), 1) {
 			t.Fatalf("Has(key %d) = false after %d insertions, want true", j, i+1)
 		}
@@ -257,7 +264,7 @@ func TestGrowthLosesNoItem(t *testing.T) {
 // When all items have expired, a sweep shrinks the tables, and as many new items fit in about the same memory.
 func TestSweptStoreReusesItsMemory(t *testing.T) {
 	const n = 100_000
-	s := grownStore(t, n)
+	s := grownStore(t, n) // all items have the deadline 100
 
 	if got := s.Sweep(101); got.Expired != n || got.Rebuilt == 0 {
 		t.Fatalf("Sweep() = %+v, want %d expired and some rebuilt", got, n)
@@ -269,7 +276,7 @@ func TestSweptStoreReusesItsMemory(t *testing.T) {
 	}
 
 	for i := range n {
-		mustPut(t, s, key(n+i), 200, 101, 1)
+		mustPut(t, s, key(n+i), putArgs{deadline: 200, now: 101, data: 1})
 	}
 	if after := s.Stats(); after.Bytes > before.Bytes*3/2 { // replaced tables count until they are collected
 		t.Fatalf("Bytes after refilling = %d, want at most 1.5 times %d", after.Bytes, before.Bytes)
@@ -294,7 +301,7 @@ func TestExpectAvoidsRepeatedGrowth(t *testing.T) {
 				s.Expect(expect)
 			}
 			k := Key{Hi: rng.Uint64(), Lo: rng.Uint64()}
-			mustPut(t, s, k, 9, 1, 0)
+			mustPut(t, s, k, putArgs{deadline: 9, now: 1})
 		}
 
 		st := s.Stats()
@@ -321,7 +328,7 @@ func storeWithEdgeDeadlines(t *testing.T) *Store {
 	t.Helper()
 	s := newStore(t, Config{})
 	for i, deadline := range edgeDeadlines {
-		mustPut(t, s, key(i), deadline, 0, 0)
+		mustPut(t, s, key(i), putArgs{deadline: deadline, now: 0})
 	}
 	return s
 }
@@ -347,8 +354,8 @@ func TestItemIsLiveThroughItsDeadline(t *testing.T) {
 // An update can lower a deadline. Once that has passed, the next update sees no item, and overwrites the expired one.
 func TestUpdateDoesNotSeeAnExpiredItem(t *testing.T) {
 	s := storeWithEdgeDeadlines(t)
-	s.Sweep(1000) // leaves two items
-	mustPut(t, s, key(2), 500, 400, 1)
+	s.Sweep(1000) // leaves key(2), with the deadline 1000, and key(3)
+	mustPut(t, s, key(2), putArgs{deadline: 500, now: 400, data: 1})
 	if s.Has(key(2), 501) {
 		t.Fatal("Has after the lowered deadline = true, want false")
 	}
@@ -368,21 +375,21 @@ func TestUpdateDoesNotSeeAnExpiredItem(t *testing.T) {
 func TestFullStoreRefusesNewKeysUntilItemsExpire(t *testing.T) {
 	s := newStore(t, Config{MaxItems: 1000, Reserve: 100, Shards: 8})
 
-	// Limited writes stop at the reserve.
+	// Writes with limited set may not use the reserve, so they stop at MaxItems - Reserve = 900 items.
 	for i := range 900 {
-		if err := put(s, key(i), 10, 1, true, 0); err != nil {
+		if err := put(s, key(i), putArgs{deadline: 10, now: 1, limited: true}); err != nil {
 			t.Fatalf("limited put at %d items = %v, want nil", i, err)
 		}
 	}
-	if err := put(s, key(900), 10, 1, true, 0); !errors.Is(err, ErrFull) {
+	if err := put(s, key(900), putArgs{deadline: 10, now: 1, limited: true}); !errors.Is(err, ErrFull) {
 		t.Fatalf("limited put at 900 items = %v, want ErrFull", err)
 	}
 
 	// Other writes stop at MaxItems.
 	for i := range 100 {
-		mustPut(t, s, key(900+i), 20, 1, 0)
+		mustPut(t, s, key(900+i), putArgs{deadline: 20, now: 1})
 	}
-	if err := put(s, key(1000), 20, 1, false, 0); !errors.Is(err, ErrFull) {
+	if err := put(s, key(1000), putArgs{deadline: 20, now: 1}); !errors.Is(err, ErrFull) {
 		t.Fatalf("put at 1000 items = %v, want ErrFull", err)
 	}
 
@@ -392,14 +399,14 @@ func TestFullStoreRefusesNewKeysUntilItemsExpire(t *testing.T) {
 			t.Fatalf("Has(key %d) = false, want true", i)
 		}
 	}
-	mustPut(t, s, key(5), 30, 1, 1)
+	mustPut(t, s, key(5), putArgs{deadline: 30, now: 1, data: 1})
 
 	// At time 11 most items have expired. A write frees only those of its own shard, which may be too few.
-	if err := put(s, key(1000), 40, 11, true, 0); err != nil && !errors.Is(err, ErrFull) {
+	if err := put(s, key(1000), putArgs{deadline: 40, now: 11, limited: true}); err != nil && !errors.Is(err, ErrFull) {
 		t.Fatalf("limited put before the sweep = %v, want nil or ErrFull", err)
 	}
 	s.Sweep(11)
-	if err := put(s, key(2000), 40, 11, true, 0); err != nil {
+	if err := put(s, key(2000), putArgs{deadline: 40, now: 11, limited: true}); err != nil {
 		t.Fatalf("limited put after the sweep = %v, want nil", err)
 	}
 	s.checkInvariants(t)
@@ -408,11 +415,11 @@ func TestFullStoreRefusesNewKeysUntilItemsExpire(t *testing.T) {
 // The store stays correct with badly distributed keys: many in one shard, or many in one bucket.
 func TestSkewedKeysAreFound(t *testing.T) {
 	s := newStore(t, Config{Shards: 16})
-	for i := range 20_000 {
-		mustPut(t, s, Key{uint64(i), key(i).Lo}, 10, 1, 0)
+	for i := range 20_000 { // the top bits of Hi choose the shard, and are all zero here
+		mustPut(t, s, Key{uint64(i), key(i).Lo}, putArgs{deadline: 10, now: 1})
 	}
-	for i := range 300 {
-		mustPut(t, s, Key{1 << 60, uint64(i) << 30}, 10, 1, 0)
+	for i := range 300 { // keys with the same Hi share a bucket
+		mustPut(t, s, Key{1 << 60, uint64(i) << 30}, putArgs{deadline: 10, now: 1})
 	}
 
 	s.checkInvariants(t)
@@ -427,17 +434,17 @@ func TestSkewedKeysAreFound(t *testing.T) {
 func TestAllBitsOfAKeyAreCompared(t *testing.T) {
 	s := newStore(t, Config{Shards: 1})
 	k := key(1)
-	mustPut(t, s, k, 10, 1, 0)
+	mustPut(t, s, k, putArgs{deadline: 10, now: 1})
 	for bit := range 64 {
 		for _, other := range []Key{{k.Hi ^ 1<<bit, k.Lo}, {k.Hi, k.Lo ^ 1<<bit}} {
 			if s.Has(other, 1) {
 				t.Fatalf("Has(a key that differs in bit %d of one half) = true, want false", bit)
 			}
-			mustPut(t, s, other, 10, 1, uint64(bit))
+			mustPut(t, s, other, putArgs{deadline: 10, now: 1, data: uint64(bit)})
 		}
 	}
 	s.checkInvariants(t)
-	if s.Stats().Items != 129 {
+	if s.Stats().Items != 129 { // k, and one key for each of its 128 bits
 		t.Fatalf("Items = %d, want 129", s.Stats().Items)
 	}
 
@@ -467,7 +474,7 @@ func TestLoadingInKeyOrderGrowsLessOften(t *testing.T) {
 		}
 		order(keys)
 		for _, k := range keys {
-			mustPut(t, s, k, 9, 1, 1)
+			mustPut(t, s, k, putArgs{deadline: 9, now: 1, data: 1})
 		}
 		s.checkInvariants(t)
 		return s.Stats()
@@ -475,6 +482,7 @@ func TestLoadingInKeyOrderGrowsLessOften(t *testing.T) {
 
 	random := fill(func([]Key) {})
 	ordered := fill(func(keys []Key) { slices.SortFunc(keys, Key.Compare) })
+	// In random order each shard grows at least 8 times. In key order only the first few should, and the rest twice.
 	if random.Grows < 8*shards || ordered.Grows > random.Grows/8+2*shards {
 		t.Errorf("Grows = %d in random order and %d in key order, want at least %d and at most %d",
 			random.Grows, ordered.Grows, 8*shards, random.Grows/8+2*shards)
@@ -502,12 +510,12 @@ func TestConcurrentLookupsFindEveryStoredItem(t *testing.T) {
 			for i := range rounds {
 				k := key(w<<32 | i)
 				s.Ahead([]Key{k, key(1<<50 | w<<32 | i)})
-				if err := put(s, k, 1000, 3, false, uint64(i)); err != nil {
+				if err := put(s, k, putArgs{deadline: 1000, now: 3, data: uint64(i)}); err != nil {
 					t.Errorf("put() = %v, want nil", err)
 					return
 				}
 				acked[w].Store(int64(i + 1))
-				_ = put(s, key(1<<50|w<<32|i), 2, 1, false, 1) // soon swept
+				_ = put(s, key(1<<50|w<<32|i), putArgs{deadline: 2, now: 1, data: 1}) // soon swept
 				if err := s.Update(k, 3, false, func(old Item, ok bool) (Item, bool) {
 					if !ok {
 						t.Errorf("Update(item %d) found no item, want the one just stored", i)
@@ -579,7 +587,7 @@ func TestConcurrentLookupsFindEveryStoredItem(t *testing.T) {
 func TestLookupNeverReturnsATornItem(t *testing.T) {
 	s := newStore(t, Config{Shards: 1})
 	k := key(1)
-	mustPut(t, s, k, 1000, 1, 0)
+	mustPut(t, s, k, putArgs{deadline: 1000, now: 1})
 
 	// The writer derives the deadline and all three words of data from one counter.
 	var wg sync.WaitGroup
@@ -590,7 +598,7 @@ func TestLookupNeverReturnsATornItem(t *testing.T) {
 			case <-done:
 				return
 			default:
-				if err := put(s, k, 1000+uint32(i%1000), 1, false, i); err != nil {
+				if err := put(s, k, putArgs{deadline: 1000 + uint32(i%1000), now: 1, data: i}); err != nil {
 					t.Errorf("put() = %v, want nil", err)
 				}
 			}
@@ -612,13 +620,13 @@ func TestLookupNeverReturnsATornItem(t *testing.T) {
 func TestStalledReaderKeepsItsTable(t *testing.T) {
 	s := newStore(t, Config{Shards: 1})
 	for i := range 100 {
-		mustPut(t, s, key(i), 1000, 1, uint64(i))
+		mustPut(t, s, key(i), putArgs{deadline: 1000, now: 1, data: uint64(i)})
 	}
 	old, filter := s.tables[0].Load(), s.filter.Load()
 
 	// Replace the table and the filter many times, collect the garbage, and reuse the freed memory.
 	for i := range 50_000 {
-		mustPut(t, s, key(1000+i), 2, 1, 0)
+		mustPut(t, s, key(1000+i), putArgs{deadline: 2, now: 1})
 		if i%10_000 == 0 {
 			s.Sweep(3)
 			runtime.GC()
@@ -628,7 +636,7 @@ func TestStalledReaderKeepsItsTable(t *testing.T) {
 		runtime.GC()
 	}
 	for i := range 20_000 {
-		mustPut(t, s, key(100_000+i), 1000, 3, 0)
+		mustPut(t, s, key(100_000+i), putArgs{deadline: 1000, now: 3})
 	}
 
 	for i := range 100 {
@@ -650,7 +658,7 @@ func thousandItems(t *testing.T) (s *Store, keys []Key) {
 	s = newStore(t, Config{Shards: 8})
 	for i := range 1000 {
 		keys = append(keys, key(i))
-		mustPut(t, s, key(i), 10, 1, uint64(i))
+		mustPut(t, s, key(i), putArgs{deadline: 10, now: 1, data: uint64(i)})
 	}
 	slices.SortFunc(keys, Key.Compare)
 	return s, keys
@@ -707,14 +715,14 @@ func TestEmptyStoreIsSmall(t *testing.T) {
 }
 
 // Lookups, prefetches, updates of existing items and sweeps with nothing to free do not allocate.
-func TestNothingAllocates(t *testing.T) {
+func TestCommonOperationsDoNotAllocate(t *testing.T) {
 	s := newStore(t, Config{})
 	for i := range 1000 {
-		mustPut(t, s, key(i), 10, 1, 0)
+		mustPut(t, s, key(i), putArgs{deadline: 10, now: 1})
 	}
 	keys, out := make([]Key, 128), make([]bool, 128)
 	for i := range keys {
-		keys[i] = key(i * 20)
+		keys[i] = key(i * 20) // the first 50 are stored, and the rest are absent
 	}
 
 	for name, f := range map[string]func(){
@@ -722,7 +730,7 @@ func TestNothingAllocates(t *testing.T) {
 		"Lookup":   func() { s.Lookup(keys[0], 1) },
 		"HasBatch": func() { s.HasBatch(keys, 1, out) },
 		"Probes":   func() { p := [2]Probe{{Key: keys[0]}, {Key: keys[1]}}; s.Prepare(p[:]); s.LookupProbe(&p[1], 1) },
-		"Update":   func() { _ = put(s, keys[0], 10, 1, false, 1) },
+		"Update":   func() { _ = put(s, keys[0], putArgs{deadline: 10, now: 1, data: 1}) },
 		"Sweep":    func() { s.Sweep(1) },
 		"Ahead":    func() { s.Ahead(keys[:MaxRun]) },
 	} {
@@ -755,7 +763,7 @@ func FuzzOperations(f *testing.F) {
 				s.Sweep(now)
 			default:
 				k := key(int(op))
-				if err := put(s, k, now+uint32(op%16), now, false, 0); err == nil {
+				if err := put(s, k, putArgs{deadline: now + uint32(op%16), now: now}); err == nil {
 					model[k] = now + uint32(op%16)
 				} else if !errors.Is(err, ErrFull) {
 					t.Fatalf("put() = %v, want nil or ErrFull", err)
@@ -780,10 +788,10 @@ func TestPutRefusesOnlyNewKeysInAFullStore(t *testing.T) {
 		item Item
 		want error
 	}{
-		{"inserts", Item{key(1), 100, [3]uint64{1}}, nil},
-		{"uses the reserve", Item{key(2), 100, [3]uint64{2}}, nil},
-		{"replaces in a full store", Item{key(1), 50, [3]uint64{3}}, nil},
-		{"refuses a new key in a full store", Item{key(3), 100, [3]uint64{4}}, ErrFull},
+		{"inserts", Item{Key: key(1), Deadline: 100, Data: [3]uint64{1}}, nil},
+		{"uses the reserve", Item{Key: key(2), Deadline: 100, Data: [3]uint64{2}}, nil},
+		{"replaces in a full store", Item{Key: key(1), Deadline: 50, Data: [3]uint64{3}}, nil},
+		{"refuses a new key in a full store", Item{Key: key(3), Deadline: 100, Data: [3]uint64{4}}, ErrFull},
 	} {
 		if err := s.Put(step.item, 10); !errors.Is(err, step.want) {
 			t.Fatalf("%s: Put() = %v, want %v", step.name, err, step.want)

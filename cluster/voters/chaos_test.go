@@ -15,7 +15,7 @@ var firstSeed = flag.Uint64("voters.from", 0, "the first seed")
 // In random histories of faults, lost disks and concurrent proposals, no guarantee is violated. When the faults end,
 // all nodes agree on one list and can change it again. histories_test.go has scripted versions of the failures that
 // this test has found.
-func TestChaos(t *testing.T) {
+func TestRandomFaultsViolateNoGuarantee(t *testing.T) {
 	t.Parallel()
 	n := *seeds
 	if n == 0 {
@@ -25,7 +25,7 @@ func TestChaos(t *testing.T) {
 	var completed, stuck, changes, acked int
 	for i := range uint64(n) {
 		seed := *firstSeed + i
-		s := chaos(seed, 0)
+		s := chaos(seed, noRuleDisabled)
 		if len(s.errs) > 0 {
 			t.Fatalf("seed %d: violations during the faults = %v, want none", seed, s.errs)
 		}
@@ -70,7 +70,8 @@ func TestChaos(t *testing.T) {
 			}
 		}
 
-		// Each node proposes to add the next one, and all proposals succeed.
+		// Each node proposes to add the next node as a voter, and all proposals succeed. The ID 1<<40 is one that the
+		// random history has not used.
 		for i, name := range s.names {
 			next := s.names[(i+1)%len(s.names)]
 			s.step(s.nodes[name], Propose{ID: 1 << 40, Op: Add, Name: next, Until: s.now + 15_000})

@@ -14,18 +14,18 @@ type history struct {
 }
 
 var histories = []history{
-	{"a count is not a configuration", countIsNoConfiguration, []rule{ruleBootstrap | ruleSameHash}},
-	{"two names at once", twoNamesAtOnce, []rule{ruleOneChange}},
+	{"a count is not a configuration", bootstrapBesideExistingCluster, []rule{ruleBootstrap | ruleSameHash}},
+	{"two names at once", addTwoVotersAtOnce, []rule{ruleOneChange}},
 	{"counts before it caught up", countsBeforeCaughtUp, []rule{ruleCatchUp}},
 	{"two joins without catching up", twoJoins, []rule{ruleCatchUp | ruleSettle}},
 	{"two removals in a row", twoRemovals, []rule{ruleSettle}},
-	{"acks under the old list", acksUnderOld, []rule{rulePersist, ruleSameHash}},
+	{"acks under the old list", acksUnderOldList, []rule{rulePersist, ruleSameHash}},
 	{"a promise is forgotten", promiseForgotten, []rule{rulePersist}},
-	{"two lists of one number", twoLists, []rule{ruleFence}},
+	{"two lists of one number", concurrentAcceptLoss, []rule{ruleFence}},
 	{"a list of lost directories", strayList, []rule{ruleUnrelatedList}},
 	{"a restored list", restoredList, nil},
-	{"begun alone", begunAlone, []rule{ruleUnrelatedList}},
-	{"all are lost", allLost, nil},
+	{"begun alone", bootstrapAloneInPartition, []rule{ruleUnrelatedList}},
+	{"all are lost", allDirectoriesLost, nil},
 	{"a wiped voter votes", wipedVotes, []rule{ruleIncarnation, ruleSilent | ruleOneChange, ruleCatchUpEnough}},
 	{"a salvaged voter votes", salvagedVotes, []rule{ruleIncarnation, ruleSilent | ruleOneChange, ruleCatchUpEnough}},
 	{"the last holder is removed", lastHolderRemoved, []rule{ruleQuorumRemains, ruleQuorumRemains | ruleSettle}},
@@ -38,7 +38,7 @@ var histories = []history{
 func TestHistories(t *testing.T) {
 	for _, h := range histories {
 		t.Run(h.name, func(t *testing.T) {
-			if err := h.play(0); err != nil {
+			if err := h.play(noRuleDisabled); err != nil {
 				t.Errorf("play with all rules = %v, want nil", err)
 			}
 		})
@@ -47,7 +47,7 @@ func TestHistories(t *testing.T) {
 
 // formedCluster returns a cluster in which the given number of nodes have formed the first list. The others are down.
 func formedCluster(disabled rule, voters int, names ...string) *simulation {
-	s := newSimulation(1, 0, names...)
+	s := newSimulation(1, noRuleDisabled, names...)
 	for _, name := range names[:voters] {
 		s.nodes[name].expect = voters
 		s.start(name)
@@ -101,8 +101,8 @@ func (s *simulation) propose(name string, op Op, subject string) {
 	s.step(s.nodes[name], Propose{ID: uint64(op)<<8 | uint64(subject[0]), Op: op, Name: subject, Until: s.now + 60_000})
 }
 
-// checkQuorumHolds returns an error if reader would count the given nodes as a quorum, although none of them holds the
-// acknowledged record r. Otherwise it returns any earlier violations.
+// checkQuorumHolds checks that the acknowledged record r is not lost. It returns an error if the node reader would
+// count the given nodes as a quorum, although none of them holds r. Otherwise it returns any earlier violations.
 func (s *simulation) checkQuorumHolds(r int, reader string, nodes ...string) error {
 	m := s.nodes[reader].m
 	fresh := m.Config().Quorum(func(v Voter) bool {
@@ -146,7 +146,7 @@ func (s *simulation) writeAckedBy(by ...string) int {
 
 // A, B and C are the voters, and A and B acknowledge a record. D and E then bootstrap with Expect 5. C, D and E, which
 // lack the record, must not count as a majority of five.
-func countIsNoConfiguration(disabled rule) error {
+func bootstrapBesideExistingCluster(disabled rule) error {
 	s := formedCluster(disabled, 3, letters(5)...)
 	r := s.writeAckedBy("A", "B")
 
@@ -172,13 +172,14 @@ func countIsNoConfiguration(disabled rule) error {
 }
 
 // A faulty proposer tries to add D and E in one step. The acceptors must refuse that.
-func twoNamesAtOnce(disabled rule) error {
+func addTwoVotersAtOnce(disabled rule) error {
 	s := formedCluster(disabled, 3, letters(5)...)
 	r := s.writeAckedBy("A", "B")
 	s.start("D")
 	s.start("E")
 	s.runFor(3000)
 
+	// Make C the faulty proposer, by building its accept request and its ballot by hand.
 	c := s.nodes["C"]
 	next := c.m.Config().
 		with(Voter{Name: "D", Incarnation: s.nodes["D"].inc}).
@@ -255,7 +256,7 @@ func twoRemovals(disabled rule) error {
 
 // B adopts a list without A and crashes. It must not return to the old list, and its replies under that list must no
 // longer count.
-func acksUnderOld(disabled rule) error {
+func acksUnderOldList(disabled rule) error {
 	s := formedCluster(disabled, 3, letters(3)...)
 	old := s.nodes["B"].m.Hash()
 	s.propose("B", Remove, "A")
@@ -265,8 +266,8 @@ func acksUnderOld(disabled rule) error {
 	}
 
 	s.stop("B")
-	s.partition("B") // so that B cannot learn the list from a peer
-	s.nodes["B"].last = Config{}
+	s.partition("B")             // so that B cannot learn the list from a peer
+	s.nodes["B"].last = Config{} // turn off the simulation's own check for a forgotten list
 	s.start("B")
 	if s.nodes["B"].m.Hash() == old {
 		return errors.New("B is back under the old list")
@@ -282,6 +283,7 @@ func promiseForgotten(disabled rule) error {
 	s := formedCluster(disabled, 3, letters(3)...)
 	a, b, c := s.nodes["A"], s.nodes["B"], s.nodes["C"]
 	base := b.m.Config()
+	// accept sends n a Paxos accept request for the list next, and reports whether n has accepted it.
 	accept := func(n *node, round uint64, from *node, next Config) bool {
 		msg := message{
 			kind: kindAccept, inc: from.inc, cur: base, settled: true,
@@ -313,14 +315,14 @@ func promiseForgotten(disabled rule) error {
 
 // Two operators accept a loss at the same time, which gives two lists with the same number. B is in both, and must stop
 // voting.
-func twoLists(disabled rule) error {
+func concurrentAcceptLoss(disabled rule) error {
 	s := formedCluster(disabled, 3, letters(3)...)
 	s.step(s.nodes["A"], AcceptLoss{ID: 1, Names: []string{"C"}})
-	delete(s.decided, [2]uint64{1, 2}) // or the simulation would report the second list as a violation
+	delete(s.decided, [2]uint64{1, 2}) // forget A's list {Losses, Number}, or C's would be reported as a violation
 	s.step(s.nodes["C"], AcceptLoss{ID: 1, Names: []string{"A"}})
 	clear(s.decided)
 	s.runFor(5000)
-	s.errs = nil
+	s.errs = nil // the two conflicting lists are intended
 
 	b := s.nodes["B"]
 	if b.m.Votes() || !b.m.Status().Fenced {
@@ -540,12 +542,13 @@ func restoredList(disabled rule) error {
 }
 
 // A loses its disk and bootstraps alone during a partition. Afterwards it must give up its list for that of B and C.
-func begunAlone(disabled rule) error {
+func bootstrapAloneInPartition(disabled rule) error {
 	s := formedCluster(disabled, 3, letters(3)...)
 	r := s.writeAckedBy("A", "B")
 
 	s.partition("A")
 	s.wipe("A", false)
+	// A's new list will also be number 1. Hide the original from the simulation, which would report a conflict.
 	list := s.decided[[2]uint64{0, 1}]
 	delete(s.decided, [2]uint64{0, 1})
 	s.nodes["A"].expect = 1
@@ -574,7 +577,7 @@ func begunAlone(disabled rule) error {
 
 // All directories are lost, A is restored from a backup, and all nodes start with their usual settings. The former
 // voters must vote again and hold A's records without an operator's help, even if there are more nodes than expected.
-func allLost(disabled rule) error {
+func allDirectoriesLost(disabled rule) error {
 	for _, tt := range []struct{ nodes, expect int }{{3, 3}, {3, 1}, {5, 3}} {
 		expect := tt.expect
 		s := formedCluster(disabled, 3, letters(tt.nodes)...)

@@ -45,7 +45,7 @@ func TestMutants(t *testing.T) {
 	var order []rule
 	var all rule
 	for _, h := range histories {
-		if err := h.play(0); err != nil {
+		if err := h.play(noRuleDisabled); err != nil {
 			t.Fatalf("%s: play with all rules = %v, want nil", h.name, err)
 		}
 		for _, disabled := range h.needs {
@@ -76,8 +76,10 @@ func TestMutants(t *testing.T) {
 }
 
 // Random histories are harsh enough to find a violation when one of these rules is disabled.
-func TestChaosFindsMutants(t *testing.T) {
-	for _, disabled := range []rule{ruleSameHash, ruleBootstrap, ruleSettle, rulePersist, ruleIncarnation, ruleCatchUpSameList} {
+func TestRandomFaultsDetectDisabledRules(t *testing.T) {
+	for _, disabled := range []rule{
+		ruleSameHash, ruleBootstrap, ruleSettle, rulePersist, ruleIncarnation, ruleCatchUpSameList,
+	} {
 		name, _ := describe(disabled)
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(1000) {

@@ -2,5 +2,5 @@
 
 package voters
 
-// With the tag long there are more histories.
+// These are the numbers of random histories to simulate, by default and with REVOKD_SWEEP=full.
 const sampleSeeds, fullSeeds = 10, 100

@@ -8,6 +8,9 @@ import (
 	"strings"
 )
 
+// noRuleDisabled runs a simulation with all safety rules in force.
+const noRuleDisabled rule = 0
+
 // simulation is a deterministic discrete-event simulation of a cluster of machines. Each node also has a minimal
 // replicated store: a set of numbered records, which spread by lossy messages and by catching up. After every event the
 // simulation checks the package's guarantees. Times are in milliseconds.

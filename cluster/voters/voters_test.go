@@ -51,7 +51,8 @@ func TestQuorumIsMoreThanHalfOfTheVoters(t *testing.T) {
 
 func allConfirm(Voter) bool { return true }
 
-// A silent voter is in the list, but its confirmation counts for neither Quorum nor All.
+// A voter with Silent set has lost its data and is still catching up. It is in the list, but its confirmation counts
+// for neither Quorum nor All.
 func TestSilentVoterDoesNotCount(t *testing.T) {
 	c := configOf("ABC")
 	c.Voters[1].Silent = true
@@ -85,7 +86,7 @@ func TestCountingDoesNotAllocate(t *testing.T) {
 		t.Errorf("Quorum and Votes allocate %v times, want 0", n)
 	}
 
-	m := settledPair(t)
+	m := machineWithTwoVoters(t)
 	if n := testing.AllocsPerRun(100, func() { m.Counts("B", inc('B'), m.Hash()) }); n != 0 {
 		t.Errorf("Counts allocates %v times, want 0", n)
 	}
@@ -133,22 +134,36 @@ func TestSuccessorDiffersByExactlyOneChange(t *testing.T) {
 		want changeKind
 		err  error
 	}{
-		"add":                 {base.with(Voter{Name: "D"}), changeAdd, nil},
-		"remove":              {base.without("A"), changeRemove, nil},
-		"replace":             {base.with(Voter{Name: "A", Incarnation: inc(9), Silent: true}), changeReplace, nil},
-		"replace silent":      {base.with(Voter{Name: "C", Incarnation: inc(9), Silent: true}), changeReplace, nil},
-		"promote":             {base.with(Voter{Name: "C", Incarnation: inc('C')}), changePromote, nil},
-		"nothing":             {next(func(l []Voter) []Voter { return l }), 0, ErrChange},
-		"add silent":          {base.with(Voter{Name: "D", Silent: true}), 0, ErrChange},
-		"replace and promote": {base.with(Voter{Name: "A", Incarnation: inc(9)}), 0, ErrChange},
-		"silenced":            {base.with(Voter{Name: "A", Incarnation: inc('A'), Silent: true}), 0, ErrChange},
-		"another name":        {next(func(l []Voter) []Voter { l[0].Name = "a"; return l }), 0, ErrChange},
-		"two added":           {next(addTwo), 0, ErrChange},
-		"two removed":         {next(func(l []Voter) []Voter { return l[2:] }), 0, ErrChange},
-		"number":              {Config{Number: 3, Voters: base.with(Voter{Name: "D"}).Voters}, 0, ErrChange},
-		"losses":              {Config{Losses: 1, Number: 2, Voters: base.with(Voter{Name: "D"}).Voters}, 0, ErrChange},
-		"empty":               {Config{Number: 2}, 0, ErrList},
-		"twice":               {next(func(l []Voter) []Voter { return append(l, l[0]) }), 0, ErrList},
+		"add":    {next: base.with(Voter{Name: "D"}), want: changeAdd},
+		"remove": {next: base.without("A"), want: changeRemove},
+		"replace": {
+			next: base.with(Voter{Name: "A", Incarnation: inc(9), Silent: true}), want: changeReplace,
+		},
+		"replace silent": {
+			next: base.with(Voter{Name: "C", Incarnation: inc(9), Silent: true}), want: changeReplace,
+		},
+		"promote": {
+			next: base.with(Voter{Name: "C", Incarnation: inc('C')}), want: changePromote,
+		},
+		"no change":           {next: next(func(l []Voter) []Voter { return l }), err: ErrChange},
+		"add silent":          {next: base.with(Voter{Name: "D", Silent: true}), err: ErrChange},
+		"replace and promote": {next: base.with(Voter{Name: "A", Incarnation: inc(9)}), err: ErrChange},
+		"silenced": {
+			next: base.with(Voter{Name: "A", Incarnation: inc('A'), Silent: true}), err: ErrChange,
+		},
+		"another name": {
+			next: next(func(l []Voter) []Voter { l[0].Name = "a"; return l }), err: ErrChange,
+		},
+		"two added":   {next: next(addTwo), err: ErrChange},
+		"two removed": {next: next(func(l []Voter) []Voter { return l[2:] }), err: ErrChange},
+		"number skipped": {
+			next: Config{Number: 3, Voters: base.with(Voter{Name: "D"}).Voters}, err: ErrChange,
+		},
+		"losses changed": {
+			next: Config{Losses: 1, Number: 2, Voters: base.with(Voter{Name: "D"}).Voters}, err: ErrChange,
+		},
+		"no voters":       {next: Config{Number: 2}, err: ErrList},
+		"duplicate voter": {next: next(func(l []Voter) []Voter { return append(l, l[0]) }), err: ErrList},
 	} {
 		got, err := base.classifyChange(test.next)
 		if got != test.want || !errors.Is(err, test.err) {
@@ -169,14 +184,15 @@ func singleVoter(t *testing.T) *Machine {
 		t.Fatal(err)
 	}
 	m.Step(Bootstrap{Expect: 1})
-	m.Step(Tick{0})
+	m.Step(Tick{Now: 0})
 	if c := m.Config(); len(c.Voters) != 1 || !m.Votes() || !m.Status().Settled {
 		t.Fatalf("Status() after Bootstrap = %+v, want a settled list in which only A votes", m.Status())
 	}
 	return m
 }
 
-// With Bootstrap.Named, a node is an acceptor only for the first list of exactly the named nodes.
+// Node B expects a first voter list of two nodes, and has seen C. With Bootstrap.Named it takes part only in deciding
+// the list of B and C. Without Named it also takes part for the list of A and B.
 func TestNamedBootstrapRefusesOtherFirstLists(t *testing.T) {
 	a, b := Voter{Name: "A", Incarnation: inc('A')}, Voter{Name: "B", Incarnation: inc('B')}
 	c := Voter{Name: "C", Incarnation: inc('C')}
@@ -205,8 +221,8 @@ func results(outs []Output) (errs []error) {
 	return errs
 }
 
-// stepWant passes e to m, and checks that it causes exactly one Result, whose error matches want.
-func stepWant(t *testing.T, m *Machine, e Event, want error) []Output {
+// stepAndCheckResult passes e to m, and checks that it causes exactly one Result, whose error matches want.
+func stepAndCheckResult(t *testing.T, m *Machine, e Event, want error) []Output {
 	t.Helper()
 	outs := m.Step(e)
 	if got := results(outs); len(got) != 1 || !errors.Is(got[0], want) {
@@ -221,25 +237,27 @@ func TestTrivialOrImpossibleProposalIsAnsweredAtOnce(t *testing.T) {
 		propose Propose
 		want    error
 	}{
-		"add a present voter":     {Propose{Op: Add, Name: "A"}, nil},
-		"add another incarnation": {Propose{Op: Add, Name: "A", Incarnation: inc(1)}, ErrPresent},
-		"remove an absent voter":  {Propose{Op: Remove, Name: "B"}, nil},
-		"remove the last voter":   {Propose{Op: Remove, Name: "A"}, ErrLast},
-		"no name":                 {Propose{Op: Add}, ErrName},
-		"long name":               {Propose{Op: Add, Name: strings.Repeat("n", MaxName+1)}, ErrName},
-		"no operation":            {Propose{Name: "B"}, ErrUnknown},
+		"add a present voter":     {propose: Propose{Op: Add, Name: "A"}, want: nil},
+		"add another incarnation": {propose: Propose{Op: Add, Name: "A", Incarnation: inc(1)}, want: ErrPresent},
+		"remove an absent voter":  {propose: Propose{Op: Remove, Name: "B"}, want: nil},
+		"remove the last voter":   {propose: Propose{Op: Remove, Name: "A"}, want: ErrLast},
+		"no name":                 {propose: Propose{Op: Add}, want: ErrName},
+		"long name": {
+			propose: Propose{Op: Add, Name: strings.Repeat("n", MaxName+1)}, want: ErrName,
+		},
+		"no operation": {propose: Propose{Name: "B"}, want: ErrUnknown},
 	} {
-		t.Run(name, func(t *testing.T) { stepWant(t, singleVoter(t), test.propose, test.want) })
+		t.Run(name, func(t *testing.T) { stepAndCheckResult(t, singleVoter(t), test.propose, test.want) })
 	}
 }
 
-// A node that knows no list has nothing to change.
+// A node that has no voter list yet refuses a proposal with ErrNoConfig.
 func TestProposalWithoutAListIsRefused(t *testing.T) {
 	m, err := New(Voter{Name: "A"}, nil, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	stepWant(t, m, Propose{Op: Add, Name: "B"}, ErrNoConfig)
+	stepAndCheckResult(t, m, Propose{Op: Add, Name: "B"}, ErrNoConfig)
 }
 
 // withPendingAdds returns the machine of a single voter A, with maxProposals pending proposals to add the unknown node
@@ -258,7 +276,7 @@ func withPendingAdds(t *testing.T) *Machine {
 // A proposal beyond maxProposals is refused, and not queued.
 func TestPendingProposalsAreLimited(t *testing.T) {
 	m := withPendingAdds(t)
-	stepWant(t, m, Propose{ID: maxProposals, Op: Add, Name: "B", Until: 1000}, ErrBusy)
+	stepAndCheckResult(t, m, Propose{ID: maxProposals, Op: Add, Name: "B", Until: 1000}, ErrBusy)
 	if got := len(m.Status().Waits); got != maxProposals {
 		t.Errorf("Status().Waits has %d entries, want %d", got, maxProposals)
 	}
@@ -271,12 +289,12 @@ func TestPendingProposalSaysWhatItWaitsFor(t *testing.T) {
 		t.Errorf("Waits[0] = %q, want %q", got, want)
 	}
 
-	m.Step(PeerSeen{"B", inc('B')})
+	m.Step(PeerSeen{Name: "B", Incarnation: inc('B')})
 	if got, want := m.Status().Waits[0], "B: the node to catch up with 1 voters, it has with 0"; got != want {
 		t.Errorf("Waits[0] after PeerSeen = %q, want %q", got, want)
 	}
 
-	got := results(m.Step(Tick{1000}))
+	got := results(m.Step(Tick{Now: 1000}))
 	if len(got) != maxProposals || !errors.Is(got[0], ErrTimeout) || !strings.Contains(got[0].Error(), "catch up") {
 		t.Errorf("results at the deadline = %v, want %d timeouts that say \"catch up\"", got, maxProposals)
 	}
@@ -287,45 +305,47 @@ func caughtUp(name, with string, hash uint64) CaughtUp {
 	return CaughtUp{name, inc(name[0]), hash, []Voter{{Name: with, Incarnation: inc(with[0])}}}
 }
 
-// addingB continues withPendingAdds: B is seen, the proposals expire, and a new one waits for B to catch up.
-func addingB(t *testing.T) *Machine {
+// machineWaitingToAddB returns the machine of a single voter A at time 1000, with one proposal to add B that waits for
+// B to catch up. Earlier proposals have expired.
+func machineWaitingToAddB(t *testing.T) *Machine {
 	t.Helper()
 	m := withPendingAdds(t)
-	m.Step(PeerSeen{"B", inc('B')})
-	m.Step(Tick{1000})
+	m.Step(PeerSeen{Name: "B", Incarnation: inc('B')})
+	m.Step(Tick{Now: 1000})
 	m.Step(Propose{ID: 1, Op: Add, Name: "B", Until: 9000})
 	return m
 }
 
 // A node is added only when it has caught up under the current configuration, not under another one.
 func TestAddWaitsForCatchUpUnderTheCurrentList(t *testing.T) {
-	m := addingB(t)
+	m := machineWaitingToAddB(t)
 	m.Step(caughtUp("B", "A", m.Hash()+1))
-	m.Step(Tick{2000})
+	m.Step(Tick{Now: 2000})
 	if c := m.Config(); len(c.Voters) != 1 {
 		t.Fatalf("Config() after CaughtUp with another hash = %v, want only A", c)
 	}
 
 	m.Step(caughtUp("B", "A", m.Hash()))
-	stepWant(t, m, Tick{3000}, nil)
+	stepAndCheckResult(t, m, Tick{Now: 3000}, nil) // the tick decides the proposal, whose Result has no error
 	if c := m.Config(); len(c.Voters) != 2 {
 		t.Errorf("Config() after CaughtUp with the current hash = %v, want A and B", c)
 	}
 }
 
-// unsettledPair continues addingB until B has just become a voter.
-func unsettledPair(t *testing.T) *Machine {
+// machineAfterAddingB returns the machine of voter A right after B was added, before the two have caught up under the
+// new list.
+func machineAfterAddingB(t *testing.T) *Machine {
 	t.Helper()
-	m := addingB(t)
+	m := machineWaitingToAddB(t)
 	m.Step(caughtUp("B", "A", m.Hash()))
-	stepWant(t, m, Tick{3000}, nil)
+	stepAndCheckResult(t, m, Tick{Now: 3000}, nil)
 	return m
 }
 
-// After a voter is added, the list is unsettled until the voters have caught up with each other. Settling does not
-// change its hash.
+// After a voter is added, the list is not Settled, and so allows no further change, until the voters have caught up
+// with each other. Settling does not change its hash.
 func TestListSettlesWhenVotersHaveCaughtUp(t *testing.T) {
-	m := unsettledPair(t)
+	m := machineAfterAddingB(t)
 	if m.Status().Settled {
 		t.Fatal("Settled = true right after the Add, want false")
 	}
@@ -338,10 +358,10 @@ func TestListSettlesWhenVotersHaveCaughtUp(t *testing.T) {
 	}
 }
 
-// settledPair continues unsettledPair until A and B have caught up with each other.
-func settledPair(t *testing.T) *Machine {
+// machineWithTwoVoters returns the machine of A, when the voters are A and B and have caught up with each other.
+func machineWithTwoVoters(t *testing.T) *Machine {
 	t.Helper()
-	m := unsettledPair(t)
+	m := machineAfterAddingB(t)
 	m.Step(caughtUp("A", "B", m.Hash()))
 	m.Step(caughtUp("B", "A", m.Hash()))
 	return m
@@ -349,17 +369,17 @@ func settledPair(t *testing.T) *Machine {
 
 // A reply counts only if it comes from a voter, with its listed incarnation, under the current configuration.
 func TestCountsNeedsVoterIncarnationAndHash(t *testing.T) {
-	m := settledPair(t)
+	m := machineWithTwoVoters(t)
 	for name, test := range map[string]struct {
 		node string
 		inc  Incarnation
 		hash uint64
 		want bool
 	}{
-		"a voter":             {"B", inc('B'), m.Hash(), true},
-		"another incarnation": {"B", inc(1), m.Hash(), false},
-		"not a voter":         {"C", inc('C'), m.Hash(), false},
-		"another hash":        {"B", inc('B'), m.Hash() + 1, false},
+		"a voter":             {node: "B", inc: inc('B'), hash: m.Hash(), want: true},
+		"another incarnation": {node: "B", inc: inc(1), hash: m.Hash(), want: false},
+		"not a voter":         {node: "C", inc: inc('C'), hash: m.Hash(), want: false},
+		"another hash":        {node: "B", inc: inc('B'), hash: m.Hash() + 1, want: false},
 	} {
 		if got := m.Counts(test.node, test.inc, test.hash); got != test.want {
 			t.Errorf("%s: Counts() = %t, want %t", name, got, test.want)
@@ -369,17 +389,18 @@ func TestCountsNeedsVoterIncarnationAndHash(t *testing.T) {
 
 // When one of two voters loses its disk, there is no quorum. AcceptLoss of that voter lets the other continue alone.
 func TestAcceptLossContinuesWithoutAQuorum(t *testing.T) {
-	m := settledPair(t)
-	m.Step(PeerSeen{"B", inc(9)})
+	m := machineWithTwoVoters(t)
+	m.Step(PeerSeen{Name: "B", Incarnation: inc(9)}) // B returns with a new incarnation, that is, a new data directory
 	if s := m.Status(); !s.TooFew || !slices.Equal(s.Changed, []string{"B"}) {
 		t.Errorf("TooFew = %t, Changed = %v; want true, [B]", s.TooFew, s.Changed)
 	}
 
-	// Naming the wrong node is refused.
-	stepWant(t, m, AcceptLoss{Names: []string{"C"}}, ErrUnknown)
-	stepWant(t, m, AcceptLoss{Names: []string{"A"}}, ErrNotVoter)
+	// AcceptLoss is refused for C, which is not a voter, and for A, which is this node itself.
+	stepAndCheckResult(t, m, AcceptLoss{Names: []string{"C"}}, ErrUnknown)
+	stepAndCheckResult(t, m, AcceptLoss{Names: []string{"A"}}, ErrNotVoter)
 
-	outs := stepWant(t, m, AcceptLoss{ID: 7, Names: []string{"B"}}, nil)
+	// List 1 had only A, and list 2 added B, so this creates list 3.
+	outs := stepAndCheckResult(t, m, AcceptLoss{ID: 7, Names: []string{"B"}}, nil)
 	if c := m.Config(); c.Losses != 1 || c.Number != 3 || len(c.Voters) != 1 || !m.Votes() || !m.Status().Settled {
 		t.Errorf("Status() = %+v, want the settled list 3 after 1 loss, in which only A votes", m.Status())
 	}
@@ -430,7 +451,7 @@ func TestLargestMessageAndStateFitTheLimit(t *testing.T) {
 // A list of more than MaxVoters can be neither proposed nor received.
 func TestTooManyVotersAreRefused(t *testing.T) {
 	c := largestConfig()
-	stepWant(t, machineWith(t, c), Propose{Op: Add, Name: "z"}, ErrFull)
+	stepAndCheckResult(t, machineWith(t, c), Propose{Op: Add, Name: "z"}, ErrFull)
 
 	c.Voters = append(c.Voters, Voter{Name: "z"})
 	if _, err := decodeMessage(message{kind: kindHello, cur: c}.encode()); !errors.Is(err, ErrMessage) {
@@ -442,7 +463,7 @@ func TestTooManyVotersAreRefused(t *testing.T) {
 func TestMemoryForPeersIsBounded(t *testing.T) {
 	m := machineWith(t, largestConfig())
 	for i := range maxPeers + 10 {
-		m.Step(PeerSeen{fmt.Sprint("peer", i), inc(1)})
+		m.Step(PeerSeen{Name: fmt.Sprint("peer", i), Incarnation: inc(1)})
 		m.Step(CaughtUp{fmt.Sprint("peer", i), inc(1), m.Hash(), nil})
 	}
 	if len(m.peers) != maxPeers || len(m.caughtUpWith) != maxCatchUpReports {
@@ -464,7 +485,8 @@ func TestNewResumesFromPersistedState(t *testing.T) {
 	}
 }
 
-// A repaired directory has its old state and a new incarnation. Its node does not vote.
+// A repaired data directory keeps its persisted state, but gets a new incarnation (its random id). The voter list still
+// has the old incarnation, so the node does not vote, and a list with no other voter has no quorum (TooFew).
 func TestNewIncarnationWithOldStateDoesNotVote(t *testing.T) {
 	m, err := New(Voter{Name: "A", Incarnation: inc(9)}, singleVoter(t).durable.encode("A"), 1)
 	if err != nil {
@@ -486,7 +508,7 @@ func TestNewRefusesInvalidState(t *testing.T) {
 	}
 
 	newer := slices.Clone(state)
-	newer[0]++
+	newer[0]++ // the first byte is the format version
 	for name, b := range map[string][]byte{
 		"longer": append(slices.Clone(state), 0), "newer": newer, "huge": make([]byte, MaxMessage+1),
 	} {
@@ -507,8 +529,8 @@ func TestNewRefusesEmptyName(t *testing.T) {
 	}
 }
 
-// afterStrayMessages returns the machine of a single voter A after messages that must not change its list to next: one
-// of each kind from X, which is not a voter, and three invalid ones.
+// afterStrayMessages returns the machine of a single voter A, and a list next that would add X. The machine has
+// received messages that must not make it adopt next: one of each kind from the non-voter X, and three invalid ones.
 func afterStrayMessages(t *testing.T) (m *Machine, next Config) {
 	t.Helper()
 	m = singleVoter(t)
@@ -532,11 +554,11 @@ func helloFromX(c Config) Received {
 	return Received{"X", message{kind: kindHello, inc: inc('X'), cur: c}.encode()}
 }
 
-// Paxos messages from a node that is not a voter decide nothing. A newer list that this node has adopted is disabled
-// over.
-func TestNonVoterCanOnlyPassOnAnAdoptedList(t *testing.T) {
+// Paxos messages from a non-voter do not change the voter list. But if the non-voter announces that it has adopted a
+// newer list, this node adopts that list too.
+func TestNonVoterCanAnnounceButNotDecideAList(t *testing.T) {
 	m, next := afterStrayMessages(t)
-	if s := m.Status(); s.Config.Number != 1 || s.Refused != 3 {
+	if s := m.Status(); s.Config.Number != 1 || s.Refused != 3 { // only the three invalid messages count as refused
 		t.Errorf("Config.Number = %d, Refused = %d; want 1, 3", s.Config.Number, s.Refused)
 	}
 
@@ -546,10 +568,11 @@ func TestNonVoterCanOnlyPassOnAnAdoptedList(t *testing.T) {
 	}
 }
 
-// A prepare from a node with an older list gets one reply, and no promise is persisted.
-func TestLaggingProposerOnlyGetsAReply(t *testing.T) {
+// A Paxos prepare request from a node with an outdated voter list gets no promise. The only output is one reply to that
+// node, and nothing is persisted.
+func TestProposerWithOutdatedListGetsNoPromise(t *testing.T) {
 	m, next := afterStrayMessages(t)
-	m.Step(helloFromX(next))
+	m.Step(helloFromX(next)) // m adopts list 2, while Y below still has list 1
 
 	prepare := message{kind: kindPrepare, inc: inc('Y'), cur: configOf("A"), ballot: ballot{99, "Y", inc('Y')}}
 	outs := m.Step(Received{"Y", prepare.encode()})
@@ -564,7 +587,7 @@ func TestLaggingProposerOnlyGetsAReply(t *testing.T) {
 // Another cluster's list with the same number has no effect on a node that is not in it.
 func TestListOfAnotherClusterIsIgnored(t *testing.T) {
 	m, next := afterStrayMessages(t)
-	m.Step(helloFromX(next))
+	m.Step(helloFromX(next)) // m adopts list 2, of A and X
 	before := m.Hash()
 
 	other := configOf("XY")
@@ -576,10 +599,10 @@ func TestListOfAnotherClusterIsIgnored(t *testing.T) {
 }
 
 // If nodes bootstrap with different, overlapping sets of nodes, all end up with the same first list.
-func TestCompetingFirstListsEndInOne(t *testing.T) {
+func TestCompetingBootstrapsAgreeOnOneList(t *testing.T) {
 	t.Parallel()
 	for seed := range sweep.Size[uint64](t, 15, 200) {
-		s := newSimulation(seed, 0, letters(4)...)
+		s := newSimulation(seed, noRuleDisabled, letters(4)...)
 		s.lossRate = 0.2
 		for _, name := range s.names {
 			s.start(name)
@@ -587,6 +610,7 @@ func TestCompetingFirstListsEndInOne(t *testing.T) {
 
 		abc, bcd := s.voters("A", "B", "C"), s.voters("B", "C", "D")
 		for name, seen := range map[string][]Voter{"A": abc, "B": bcd, "C": abc, "D": bcd} {
+			// The letter's code serves as a delay in ms, so the nodes bootstrap 1 ms apart, in alphabetical order.
 			s.after(int64(name[0]), func() { s.step(s.nodes[name], Bootstrap{Expect: 3, Seen: seen}) })
 		}
 
@@ -599,9 +623,9 @@ func TestCompetingFirstListsEndInOne(t *testing.T) {
 }
 
 // The simulation is deterministic: two runs with one seed send the same messages, so a failure can be reproduced.
-func TestSameSeedSameTrace(t *testing.T) {
+func TestSimulationIsDeterministic(t *testing.T) {
 	for seed := range uint64(5) {
-		if a, b := chaos(seed, 0).trace, chaos(seed, 0).trace; a != b || a == 0 {
+		if a, b := chaos(seed, noRuleDisabled).trace, chaos(seed, noRuleDisabled).trace; a != b || a == 0 {
 			t.Errorf("seed %d: the traces of two runs are %x and %x, want them equal and not 0", seed, a, b)
 		}
 	}
@@ -609,13 +633,14 @@ func TestSameSeedSameTrace(t *testing.T) {
 
 // Five voters with nothing to decide send at most 100 bytes per second to each peer, and persist nothing.
 func TestIdleVotersSendLittle(t *testing.T) {
-	s := formedCluster(0, 5, letters(5)...)
+	s := formedCluster(noRuleDisabled, 5, letters(5)...)
 
+	// Tick each machine for a minute, and add up the sizes of the messages that it sends.
 	bytes, start := 0, s.now
 	for _, name := range s.names {
 		m := s.nodes[name].m
 		for now := start; now < start+60_000; now += 50 {
-			for _, o := range m.Step(Tick{now}) {
+			for _, o := range m.Step(Tick{Now: now}) {
 				if p, ok := o.(Send); ok {
 					bytes += len(p.Data)
 				} else {
@@ -625,7 +650,8 @@ func TestIdleVotersSendLittle(t *testing.T) {
 		}
 	}
 
-	if perPeer := bytes / (5 * 4 * 60); perPeer > 100 {
+	const nodes, peers, seconds = 5, 4, 60
+	if perPeer := bytes / (nodes * peers * seconds); perPeer > 100 {
 		t.Errorf("traffic = %d B/s per peer, want at most 100", perPeer)
 	}
 }
@@ -663,7 +689,7 @@ func FuzzMessage(f *testing.F) {
 			t.Errorf("Step(Received) = %d outputs, want at most %d", len(outs), 2+MaxVoters+3)
 		}
 		for now := range int64(5) {
-			m.Step(Tick{now * 1000})
+			m.Step(Tick{Now: now * 1000})
 		}
 		if err := m.Config().validate(); err != nil {
 			t.Errorf("Config().validate() = %v, want nil", err)
@@ -678,13 +704,13 @@ func FuzzMessage(f *testing.F) {
 // nothing.
 func TestOnlyAMajorityDecides(t *testing.T) {
 	for seed := range uint64(20) {
-		s := formedCluster(0, 5, letters(6)...)
+		s := formedCluster(noRuleDisabled, 5, letters(6)...)
 		s.lossRate = 0.3
 		for range seed { // the cluster was formed with a fixed seed, so skip some random numbers
 			s.rng.Uint64()
 		}
 
-		// A and B, two of five voters, are cut off. They cannot remove E.
+		// The voters are A to E. A and B are cut off together with the non-voter F, so they cannot remove E.
 		s.partition("A", "B", "F")
 		s.start("F")
 		s.step(s.nodes["A"], Propose{ID: 1, Op: Remove, Name: "E", Until: s.now + 10_000})
@@ -703,9 +729,10 @@ func TestOnlyAMajorityDecides(t *testing.T) {
 		s.stop("E")
 		for id, p := range []Propose{{Op: Remove, Name: "D"}, {Op: Remove, Name: "E"}, {Op: Add, Name: "F"}} {
 			p.ID, p.Until = uint64(10+id), s.now+60_000
-			s.step(s.nodes[[]string{"A", "B", "F"}[id]], p)
+			proposer := []string{"A", "B", "F"}[id]
+			s.step(s.nodes[proposer], p)
 		}
-		for range 8 {
+		for range 8 { // each change must wait until the voters have caught up after the previous one
 			s.catchUpAll("A", "B", "C", "F")
 		}
 		c, err := s.agreedConfig("A", "B", "C", "F")

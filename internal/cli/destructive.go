@@ -9,9 +9,9 @@ import (
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 )
 
-// destructiveCommands maps the commands that stop a node, discard something, or re-admit rejected tokens to a warning,
-// which they show at a terminal before asking for confirmation. An empty warning means that the command asks by itself.
-// These commands are never suggested for a mistyped word.
+// destructiveCommands lists the commands that stop a node, discard data, or make rejected tokens valid again. The value
+// is the warning that precedes the confirmation prompt at a terminal. It is empty if the command has a prompt of its
+// own. These commands are never suggested for a mistyped word.
 var destructiveCommands = map[string]string{
 	"leave":                 "The node leaves its cluster and stops.",
 	"unblock":               "Tokens that only this block rejects are accepted again.",

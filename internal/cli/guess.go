@@ -55,8 +55,8 @@ var commandSuggestions = []struct {
 	{parent: "dev", words: "serve server start run up agent", advice: "did you mean 'revokd agent --dev'?"},
 }
 
-// checkUnknownCommand returns a usage error if args name a command that does not exist. Cobra alone would blame the
-// first flag after it, or print the parent's help without a word.
+// checkUnknownCommand returns a usage error if args name a command that does not exist. Cobra would instead report the
+// next flag as unknown, or print the parent command's help without any error.
 func checkUnknownCommand(root *cobra.Command, args []string) error {
 	if len(args) > 0 && args[0] == "help" {
 		args = args[1:]
@@ -96,7 +96,8 @@ func suggest(cmd *cobra.Command, word string) string {
 	near := cmd.SuggestionsFor(word)
 	for _, name := range near {
 		if _, ok := destructiveCommands[strings.TrimSpace(parent+" "+name)]; ok {
-			return "" // suggest nothing: the remaining matches may mean the opposite, such as block for unlock
+			// Suggest nothing. The other matches may mean the opposite: "unlock" is close to both unblock and block.
+			return ""
 		}
 	}
 	if len(near) == 0 {

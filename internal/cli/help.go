@@ -40,7 +40,7 @@ var agentFlagGroups = []helpGroup{
 	{"Audit log", "audit-dir audit-values audit-on-failure audit-key-file audit-file-size audit-file-age audit-files"},
 }
 
-// usageTemplate is cobra's, with the lists of commands and flags in groups.
+// usageTemplate is cobra's default usage template, changed to list commands and flags in groups.
 const usageTemplate = `Usage:
   {{.UseLine}}{{if .HasAvailableSubCommands}}
   {{.CommandPath}} [command]{{end}}{{if .HasExample}}

@@ -75,8 +75,8 @@ func restoreHyphens(args []string) []string {
 	return args
 }
 
-// expandJSON replaces --json in args with --output=json. That makes --json work before the command's name too, and
-// commands that accept only certain flags need not list it.
+// expandJSON replaces --json in args with --output=json. This makes --json work before the command's name too. It also
+// means that a command with an allowlist of flags only needs to allow --output.
 func expandJSON(root *cobra.Command, args []string) []string {
 	isJSON := func(a string) bool { return a == "--json" || a == "--json=true" }
 	cmd, _, _ := root.Find(slices.DeleteFunc(slices.Clone(args), isJSON))
@@ -161,7 +161,8 @@ found problems; 4 unknown.`,
 	root.SetFlagErrorFunc(cmdutil.FlagError)
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
 	root.SetUsageTemplate(usageTemplate)
-	root.Flags().BoolP("version", "v", false, "print the version") // see versionFlagToCommand
+	// This flag is declared for --help. versionFlagToCommand replaces it with the version command before parsing.
+	root.Flags().BoolP("version", "v", false, "print the version")
 
 	root.AddCommand(slices.Concat(
 		agentcmd.Commands(c), tokencmd.Commands(c), clustercmd.Commands(c), datacmd.Commands(c), setupcmd.Commands(c),

@@ -29,7 +29,8 @@ type agentSettings struct {
 	logs     *cmdutil.Loggers   // set by the config method
 }
 
-// agentHelp puts the examples before the description, which alone fills a screen.
+// agentHelp is the cobra help template of "revokd agent". It puts the examples first, because the description is long
+// enough to fill a screen.
 const agentHelp = `{{.Short}}.
 
 Examples:

@@ -174,7 +174,8 @@ func ReadLocalAgent(c *cmdutil.Env) cmdutil.LocalAgent {
 	switch a.settings.Sources["api-addr"] {
 	case cmdutil.FromDefault:
 		local.APIAddr = ""
-	case cmdutil.EnvName("api-addr"): // the variable selects one node, so the file's other nodes do not apply
+	// REVOKD_API_ADDR selects a single node, so ignore the other-nodes list of the configuration file.
+	case cmdutil.EnvName("api-addr"):
 	default:
 		local.OtherNodes = a.settings.OtherNodes
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/revokd/revokd/internal/process"
 )
 
-// applyLogFormat applies --log-format to what a server prints without its logger, and returns the writer for its
-// banner.
+// applyLogFormat makes the output that bypasses logger follow --log-format too: fatal errors, the standard log package
+// and the start-up banner. It returns the writer to which the server should print that banner.
 func applyLogFormat(c *cmdutil.Env, format string, logger hclog.Logger) io.Writer {
 	if format != "json" {
 		return c.Stdout
@@ -49,8 +49,8 @@ func (b jsonBanner) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
-// LogsJSON reports whether cmd, which has run with args, is a server with --log-format json. It reads the arguments and
-// the environment again, because a mistake in them may have stopped cmd before it came to that setting.
+// LogsJSON reports whether cmd, which has run with args, is a server with --log-format json. It parses the arguments
+// and the environment again, because cmd may have failed on another setting before it parsed --log-format.
 func LogsJSON(c *cmdutil.Env, cmd *cobra.Command, args []string) bool {
 	if cmd.Flag("log-format") == nil || cmd.Parent() != cmd.Root() { // "config print" has the flag, but no log
 		return false

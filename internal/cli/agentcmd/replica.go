@@ -16,7 +16,7 @@ import (
 	"github.com/revokd/revokd/internal/process"
 )
 
-// replicaHelp ends the help of gateway and sidecar.
+// replicaHelp is the last part of the help text of both gateway and sidecar.
 const replicaHelp = `
 
 Settings work as for "revokd agent": use flags, the environment, or the file that --config names.
@@ -120,7 +120,8 @@ from the nodes, and warns if its own flags say otherwise.` + replicaHelp,
 	}
 
 	addFlags := func(flags *pflag.FlagSet) {
-		_ = flags.MarkHidden("insecure") // accepted only so that the error can recommend --app-network
+		// A sidecar rejects --insecure. The flag is still declared, so that the error can recommend --app-network.
+		_ = flags.MarkHidden("insecure")
 		flags.StringArrayVar((*[]string)(&cfg.Apps), "app-network", nil, "network whose applications may check and "+
 			"revoke, such as 10.0.0.0/8, or attached for the networks of this container; may be repeated. The API then "+
 			"listens on all interfaces")

@@ -11,7 +11,8 @@ import (
 // maxElement is the largest size of an array element, including the white space around it.
 const maxElement = 1 << 20
 
-// arrayReader converts the elements of a JSON array to lines. It holds one element at a time.
+// arrayReader reads a JSON array and yields each element as one line of compact JSON. It keeps only one element in
+// memory.
 type arrayReader struct {
 	in        io.Reader
 	bytesLeft int // number of bytes that the current element may still take
@@ -47,7 +48,7 @@ func (a *arrayReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// next stores the next element in a.out as one line, or sets a.done at the end of the array.
+// next stores the next element in a.pending as one line, or sets a.done at the end of the array.
 func (a *arrayReader) next() error {
 	a.bytesLeft = maxElement
 	if a.decoder == nil {

@@ -24,8 +24,8 @@
 //
 // # Goroutines
 //
-// [Run] calls the callbacks in its Config on the caller's goroutine. Two others read the input. They end with it, or at
-// its next line once Run has returned.
+// [Run] calls the callbacks in its Config on the caller's goroutine, except Decode. Two other goroutines read and parse
+// the input. They exit at the end of the input or, if Run has returned early, when the next line arrives.
 package bulk
 
 import (
@@ -46,7 +46,8 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// maxIgnoredColumns limits how many names of ignored columns are reported. Each JSON object could add new ones.
+// maxIgnoredColumns limits how many names of ignored columns are reported. Without a limit the list could grow with the
+// input, because each JSON line can have different keys.
 const maxIgnoredColumns = 100
 
 // Retry limit and exponential backoff for a chunk.
@@ -95,7 +96,7 @@ type Config struct {
 	Settled  func(Progress) error  // called after each acknowledgment; may be nil
 	FailOver func(context.Context) // makes Service call another node, before each retry; may be nil
 
-	// Run calls these once, before it returns, if there is anything to tell. They may be nil.
+	// Run calls each of these callbacks once before it returns, unless the argument would be empty. They may be nil.
 	Confirmed func(*revokdv1.Receipt)       // gets the receipt that covers all confirmed lines
 	Noted     func([]*revokdv1.CountedNote) // gets the node's warnings, one of each kind
 	Ignored   func(columns []string)        // gets the quoted names of ignored columns, up to maxIgnoredColumns
@@ -105,7 +106,7 @@ type Config struct {
 }
 
 // Run sends lines until the input ends, and returns the progress. If it stops early, the error says why, and the
-// progress tells where to resume. When ctx ends, Run returns without waiting for a blocked read of the input.
+// progress tells where to resume. If ctx is canceled, Run returns without waiting for a blocked read of the input.
 func Run(ctx context.Context, cfg Config) (Progress, error) {
 	if cfg.pause == nil {
 		cfg.pause = pause
@@ -134,14 +135,14 @@ type sender struct {
 	cfg            Config
 	progress       Progress
 	notes          []*revokdv1.CountedNote
-	ignoredColumns []string // the columns that settled lines have ignored
+	ignoredColumns []string // distinct names of the input's columns that were not used
 
 	confirmed      receipts // of the chunks that enough nodes have confirmed
 	unconfirmed    receipts // of the chunks that too few nodes are known to hold
 	unconfirmedErr error    // the node's last error about missing confirmations
 }
 
-// sendAll sends and settles the chunks until the last one.
+// sendAll sends each chunk to the node and adds it to r.progress, until the input ends or an error occurs.
 func (r *sender) sendAll(ctx context.Context, chunks <-chan chunk) error {
 	var c chunk
 	for c.readErr == nil {
@@ -171,7 +172,8 @@ func (r *sender) sendAll(ctx context.Context, chunks <-chan chunk) error {
 	return nil
 }
 
-// send tries until a node has stored the valid lines of c, and returns its totals, or nil if there are no such lines.
+// send sends the valid lines of c to a node, with up to maxAttempts attempts, and returns the node's counts for them.
+// It returns nil if c has no valid line.
 func (r *sender) send(ctx context.Context, c chunk) (*revokdv1.RevokeStreamResponse, error) {
 	var numbers []int64
 	out := bulkstream.Chunk{Options: r.cfg.Options, Describe: func(e *revokdv1.IndexedError) error {
@@ -187,8 +189,9 @@ func (r *sender) send(ctx context.Context, c chunk) (*revokdv1.RevokeStreamRespo
 		return nil, nil
 	}
 
-	// Missing confirmations do not stop the list. Once a chunk is unconfirmed, full chunks ask only for a local ack, so
-	// that each does not wait for the ack timeout. The confirmation of a later chunk usually covers them.
+	// The run continues even if too few nodes have confirmed an earlier chunk. Each further chunk would probably wait
+	// for the whole ack timeout too, so full chunks ask only for a local ack. A partial chunk, usually the last, asks
+	// for the configured level again, and its confirmation includes the node's earlier writes.
 	const local = revokdv1.AckLevel_ACK_LEVEL_LOCAL
 	postponed := len(r.unconfirmed) > 0 && c.full()
 	if postponed {
@@ -225,7 +228,7 @@ func (r *sender) send(ctx context.Context, c chunk) (*revokdv1.RevokeStreamRespo
 	}
 }
 
-// pause waits before a retry, with exponential backoff and jitter, or until ctx ends.
+// pause waits before a retry, with exponential backoff and jitter. It returns early if ctx is canceled.
 func pause(ctx context.Context, attempt int) {
 	d := min(initialBackoff<<(attempt-1), maxBackoff)
 	select {
@@ -288,7 +291,7 @@ func (r *sender) settle(lines []parsedLine, totals *revokdv1.RevokeStreamRespons
 	return r.cfg.Settled(r.progress)
 }
 
-// addNotes adds the notes of a stream to those of the earlier streams.
+// addNotes merges the node's warnings about one chunk into r.notes, adding up the counts of those of the same kind.
 func (r *sender) addNotes(notes []*revokdv1.CountedNote) {
 	for _, n := range notes {
 		same := func(o *revokdv1.CountedNote) bool { return o.GetNote().GetKind() == n.GetNote().GetKind() }

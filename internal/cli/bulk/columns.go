@@ -29,10 +29,12 @@ var keyByColumnName = map[string]string{
 	"reason": "reason", "scope": "scope",
 }
 
-// cutoffKey is the key of the time beside a user, client or tenant. Only tokens that were issued before it are revoked.
+// cutoffKey is the JSON key of a line's cutoff time. A line that names a user, client or tenant and has this key
+// revokes only the tokens issued before that time.
 const cutoffKey = "issued_before"
 
-// cutoffNames are the column names that are read as a cutoff. created_at is not one: it may predate the logout.
+// cutoffNames are the normalized names of columns that hold a cutoff time. created_at is left out on purpose: a row may
+// have been created long before the logout.
 var cutoffNames = []string{
 	"issuedbefore", "time", "timestamp", "loggedoutat", "logoutat", "logouttime", "revokedat", "passwordchangedat",
 }
@@ -45,8 +47,8 @@ const (
 	revokedAtColumn   = "revoked_at" // the time of revocation; empty for a token that is not revoked
 )
 
-// stateColumns lists the columns that say whether the token of a row is revoked. To ignore them would revoke tokens in
-// use.
+// stateColumns maps the names of columns that say whether a row's token is revoked to their pseudo-keys. A table may
+// list valid tokens too, which would be revoked if these columns were ignored.
 var stateColumns = map[string]string{
 	"revoked":       revokedFlagColumn,
 	"isrevoked":     revokedFlagColumn,
@@ -72,7 +74,8 @@ type columns struct {
 	ignored      []string // the quoted names of the ignored columns
 	isTableDump  bool     // has columns such as created_at, so it is a dump of an application's table
 	tokenIDIndex int      // index of a token_id column that is used as the jti, or -1
-	// Indexes of the jti and token columns, or -1. Only one is sent, so each row's values must agree.
+	// Indexes of the jti and token columns, or -1. If a table has both, only one is sent to the node, so a row is
+	// rejected unless its token has its jti.
 	jtiIndex, tokenIndex int
 	note                 string // a warning for the user, or ""; see [Form.Note]
 }
@@ -80,7 +83,8 @@ type columns struct {
 const joinTablesAdvice = "the jti, but token_id is the number of a row in another table. Join the tables, " +
 	"and export its jti. If the numbers are the ids of the tokens, call the column jti"
 
-// parseHeader parses a header. as is the value of the --as flag, or empty. field is the Field of the returned errors.
+// parseHeader works out the meaning of each column from the names in a header. as is the value of the --as flag, or
+// empty. field names the header's position in error messages, such as "line 1".
 func parseHeader(field string, names []string, as string) (*columns, error) {
 	normalized := make([]string, len(names))
 	c := &columns{keys: make([]string, len(names))}
@@ -119,8 +123,9 @@ func parseHeader(field string, names []string, as string) (*columns, error) {
 			c.keys[i] = unnamedColumn
 		case tokenKey == "" && slices.Contains(cutoffNames, normalized[i]) && !slices.Contains(c.keys, cutoffKey):
 			c.keys[i] = cutoffKey
-		// Beside a jti or token, an unknown column can be ignored, unless it is a cutoff or a threshold, which ask for
-		// more than one token. Beside a user it is rejected, because it may be a condition.
+		// If each row names one token, an unknown column cannot change what is revoked, and is ignored. The exceptions
+		// are issued_before and below, which suggest that many tokens were meant. In other tables the next case rejects
+		// unknown columns, because they might be meant to narrow the revocation.
 		case key == "" && tokenKey != "" && normalized[i] != normalizeName(cutoffKey) && normalized[i] != "below":
 			c.keys[i] = cmp.Or(stateColumns[normalized[i]], ignoredColumn)
 			c.isTableDump = true
@@ -201,7 +206,8 @@ func (c *columns) rowToObject(cells []string) (*object, error) {
 	switch {
 	case blank:
 		return nil, nil
-	case missingValue: // without the empty cell's condition, the row would revoke more tokens
+	// The cells of a row narrow what it revokes. With an empty user, for example, it would revoke a whole tenant.
+	case missingValue:
 		return nil, missing("a value for each column of the header except exp, scope and reason")
 	case min(c.jtiIndex, c.tokenIndex) >= 0 && max(c.jtiIndex, c.tokenIndex) < len(cells) &&
 		jtiMismatch(cells[c.jtiIndex], cells[c.tokenIndex]):
@@ -287,7 +293,8 @@ func convertExportedRow(o *object, as string) (*object, error) {
 	for _, i := range nested {
 		switch c.keys[i] {
 		case ignoredColumn, revokedAtColumn:
-		case "exp": // without it, the revocation lasts as long as tokens can live
+		// The expiry is optional: by default, the revocation lasts for the maximum token lifetime.
+		case "exp":
 			c.keys[i] = ignoredColumn
 			c.ignored = append(c.ignored, fieldName(names[i]))
 		default:

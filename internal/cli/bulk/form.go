@@ -67,11 +67,12 @@ func Open(in io.Reader, plain Plain) (io.Reader, Form, error) {
 var (
 	// verticalRecordStart matches the start of a record in the vertical output of psql -x or mysql's \G.
 	verticalRecordStart = regexp.MustCompile(`^(-\[ RECORD \d+ \]|\*+ \d+\. row \*+$)`)
-	// scanCursorLine matches the first line of a SCAN reply in redis-cli, which a nested list follows.
+	// scanCursorLine matches the cursor, which redis-cli prints as the first line of a SCAN reply.
 	scanCursorLine = regexp.MustCompile(`^1\) "\d+"$`)
 )
 
-// recognise finds the form of a list that is not JSON. line is its first line.
+// recognise detects whether a non-JSON list is an ASCII table, CSV or bare ids, and records that in f. line is the
+// list's first line.
 func (f *Form) recognise(h *linePeeker, line string) error {
 	first := strings.TrimSpace(line)
 	at := h.line
@@ -122,7 +123,8 @@ func (f *Form) csvHeader(line string) (names []string, comma rune) {
 		}
 	}
 
-	// With --as user, a first line "user" may be a real id, so it is no header. No real id is "jti" or "token".
+	// A line with a single column name is a header too. But with --as user, the line "user" could be a real user id,
+	// and is treated as one; likewise for session, client and tenant. No real id is "jti" or "token".
 	if f.plain.isHeader(line) && (line != f.plain.As || line == "jti" || line == "token") {
 		return []string{line}, ','
 	}

@@ -60,7 +60,8 @@ type member struct {
 	used       bool   // the value has been used; see [object.firstUnusedKey]
 }
 
-// malformed returns the error for a field that has a value of this kind. limit says what is expected instead.
+// malformed returns the error for an invalid field. kind is the type of the value that was found, such as "number", and
+// limit describes what was expected.
 func malformed(field, kind, limit string) error {
 	return &revocation.FieldError{Field: field, Kind: "malformed", ValueKind: kind, Limit: limit}
 }
@@ -138,7 +139,7 @@ func valueEnd(s string) int {
 	return len(s)
 }
 
-// fieldName shortens a key for a message.
+// fieldName truncates a key to 40 bytes and quotes it, for use in a message.
 func fieldName(key string) string {
 	if len(key) > 40 {
 		key = key[:40]
@@ -293,13 +294,14 @@ func (o *object) fillWho(req *revokdv1.RevokeRequest) error {
 }
 
 // parseCutoff parses Unix seconds, Unix milliseconds, or a date with a time zone. It does not guess a missing zone: a
-// cutoff that is too early leaves tokens valid, and one that is too late ends later logins.
+// cutoff that is too early leaves tokens valid, and one that is too late revokes tokens issued after the logout.
 func parseCutoff(raw string) (*timestamppb.Timestamp, error) {
 	text := raw
 	_ = json.Unmarshal([]byte(raw), &text) // unquotes a string, and leaves a number as it is
 	at, err := textfile.Time(text)
 	switch n, _ := strconv.ParseFloat(text, 64); {
-	case err != nil && strings.Trim(text, "0123456789.") != "": // rejects 1.76986E+09 too: it has lost digits
+	// This also rejects a spreadsheet's scientific notation, such as 1.76986E+09, which has lost digits.
+	case err != nil && strings.Trim(text, "0123456789.") != "":
 		return nil, malformed(cutoffKey, jsonType(raw), err.Error())
 	case n >= year2000 && n < 10*year2000:
 		at = time.UnixMilli(int64(math.Ceil(n * 1000)))
@@ -334,8 +336,9 @@ func (o *object) fillJTI(req *revokdv1.RevokeRequest) error {
 	return o.fillReason(req)
 }
 
-// These detect a duration that was given as exp by mistake, which would lie in the past and revoke nothing. Most
-// durations are below year2000. Those of 11 to 20 days in milliseconds are not, but are multiples of dayMillis.
+// These constants help to detect a duration that was given as exp by mistake. Read as Unix seconds it would lie in the
+// past, and revoke nothing. Most durations are smaller than year2000. Durations of 11 to 20 days in milliseconds are
+// larger, and are recognized by being multiples of dayMillis.
 const (
 	year2000  = 946_684_800 // 2000-01-01 in Unix seconds
 	dayMillis = 86_400_000
@@ -411,8 +414,8 @@ func (o *object) fillMatch(req *revokdv1.RevokeRequest) error {
 	return o.fillReason(req)
 }
 
-// parseTime reads RFC 3339 or Unix milliseconds. It refuses a number that looks like another unit, because it would
-// mean 1970 or a far future.
+// parseTime parses RFC 3339 or Unix milliseconds. It rejects a number that looks like seconds or microseconds, which
+// read as milliseconds would lie in 1970 or in the far future.
 func parseTime(field, raw string) (time.Time, error) {
 	const limit = "RFC 3339, or Unix milliseconds"
 	switch jsonType(raw) {

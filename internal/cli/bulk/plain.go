@@ -20,7 +20,7 @@ type Plain struct {
 	Whole  bool   // accept ids that look like Redis keys, table rows or comments
 }
 
-// isHeader reports whether name is a known column name that agrees with p.As.
+// isHeader reports whether name is a known column name. If p.As is set, the column must hold that kind of id.
 func (p *Plain) isHeader(name string) bool {
 	key := keyByColumnName[normalizeName(name)]
 	return key != "" && (p.As == "" || key == p.As)
@@ -35,7 +35,8 @@ var (
 	redisErrorLine = regexp.MustCompile(`^(?:\(error\)|ERR|WRONGTYPE|NOAUTH|NOPERM|WRONGPASS|MOVED|LOADING|BUSY) `)
 	// personName matches a person's name of two to four words, which is a plausible id despite its spaces.
 	personName = regexp.MustCompile(`^\pL[\pL\pM.'’-]*(?: \pL[\pL\pM.'’-]*){1,3}$`)
-	// uriPrefix matches ids such as urn:x, whose colon does not separate a key prefix.
+	// uriPrefix matches ids that are URIs, such as urn:x. Their colon is part of the id, and does not end a Redis key
+	// prefix.
 	uriPrefix = regexp.MustCompile(`^(?:urn:|did:|arn:|mailto:|[a-z]+://)`)
 	// denylistPrefix matches the usual prefixes of denylist keys in Redis, such as "blacklist:".
 	denylistPrefix = regexp.MustCompile(
@@ -56,7 +57,8 @@ const (
 func (p *Plain) parseLine(text string) (string, error) {
 	text = strings.TrimSpace(text)
 
-	// Recognise the output of redis-cli. All its forms contain a space.
+	// Recognize the lists and errors that redis-cli prints. All of them contain a space, so other lines skip the
+	// regexps.
 	if strings.Contains(text, " ") {
 		if redisNestedElement.MatchString(text) {
 			return "", malformed("line", "text", flatListAdvice)
@@ -153,5 +155,5 @@ func isAuth0ID(id string) bool {
 	return ok && slices.Contains(auth0Connections, connection)
 }
 
-// isNull recognises a missing value as mysql and COPY print it.
+// isNull reports whether cell is an SQL NULL, as printed by mysql or by PostgreSQL's COPY.
 func isNull(cell string) bool { return cell == "NULL" || cell == `\N` }

@@ -11,14 +11,14 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// A chunk ends at the first of these limits.
+// A chunk is sent as soon as it reaches any of these limits.
 const (
 	maxChunkLines = 6000
 	maxChunkBytes = 4 << 20
-	maxChunkDelay = 250 * time.Millisecond // for a slow input
+	maxChunkDelay = 250 * time.Millisecond // since its first line, so that slow input is not held back
 )
 
-// chunk is a series of lines that are sent over one stream, and settled together.
+// chunk is a batch of consecutive lines. It is sent over one stream, and retried as a whole.
 type chunk struct {
 	lines   []parsedLine
 	bytes   int
@@ -37,7 +37,7 @@ type parsedLine struct {
 	ignoredColumns  []string // the quoted names of the columns that were left out
 }
 
-// readChunks parses the input into chunks, until it or ctx ends.
+// readChunks parses the input and sends it to out in chunks, until the input ends or ctx is canceled.
 func readChunks(ctx context.Context, cfg Config, out chan<- chunk) {
 	// Read in another goroutine, so that a blocked read does not delay the lines that have already arrived.
 	lines := make(chan parsedLine, 64)

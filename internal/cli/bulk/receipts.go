@@ -10,10 +10,12 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// receipts has the receipts of several chunks, without those that another one covers.
+// receipts collects the node's receipts for several chunks. A receipt identifies writes by their positions in the
+// replication log. Redundant receipts are dropped; see [covers].
 type receipts []*revokdv1.Receipt
 
-// covers reports whether a node that holds the writes of a also holds those of b.
+// covers reports whether receipt a includes all writes of receipt b: for each origin in b, a has the same or a higher
+// sequence number.
 func covers(a, b *revokdv1.Receipt) bool {
 	return b != nil && !slices.ContainsFunc(b.GetPositions(), func(p *revokdv1.Position) bool {
 		return !slices.ContainsFunc(a.GetPositions(), func(q *revokdv1.Position) bool {
@@ -22,7 +24,7 @@ func covers(a, b *revokdv1.Receipt) bool {
 	})
 }
 
-// without returns the receipts that r does not cover. A nil one, for writes at unknown positions, always stays.
+// without removes the receipts that r covers. A nil entry stands for a chunk that got no receipt, and is never removed.
 func (list receipts) without(r *revokdv1.Receipt) receipts {
 	return slices.DeleteFunc(list, func(old *revokdv1.Receipt) bool { return covers(r, old) })
 }
@@ -35,7 +37,8 @@ func (list receipts) with(r *revokdv1.Receipt) receipts {
 	return append(list.without(r), r)
 }
 
-// merged returns the last receipt, with the positions and consistency tokens of all. The list must not be empty.
+// merged combines the list into one receipt: a copy of the last, extended by the Positions and the After values of the
+// others. The list must not be empty.
 func (list receipts) merged() *revokdv1.Receipt {
 	all := proto.CloneOf(list[len(list)-1])
 	for _, r := range list[:len(list)-1] {
@@ -44,7 +47,7 @@ func (list receipts) merged() *revokdv1.Receipt {
 	}
 
 	if len(all.GetAfter()) > view.MaxAfter || slices.Contains(strings.Split(all.GetAfter(), ","), "") {
-		all.After = "" // too long or incomplete, so it is left out
+		all.After = "" // the joined value is too long, or a receipt had no After
 	}
 	return all
 }

@@ -21,7 +21,7 @@ type rowParser struct {
 func (r *rowParser) parse(line []byte) (*object, error) {
 	line = bytes.TrimPrefix(line, []byte("\ufeff")) // a byte order mark, left by concatenating files
 	if len(line) > MaxLine || !utf8.Valid(line) {
-		return parseObject(line) // for its error message
+		return parseObject(line) // rejects the line with the right error
 	}
 
 	isObject := len(line) > 0 && line[0] == '{'
@@ -67,7 +67,7 @@ func (r *rowParser) parse(line []byte) (*object, error) {
 	return r.columns.rowToObject(cells)
 }
 
-// parseID returns the id in a line of a list without names of columns.
+// parseID extracts the id from one line of a list that has no named columns.
 func (r *rowParser) parseID(line string) (string, error) {
 	switch {
 	case r.array && line[0] == '"':
@@ -88,7 +88,7 @@ func (r *rowParser) parseID(line string) (string, error) {
 	return r.plain.parseLine(line)
 }
 
-// cells splits a line below a header.
+// cells splits a data row of an ASCII table or of CSV into its cells.
 func (r *rowParser) cells(line string) ([]string, error) {
 	if r.table {
 		cells := splitTableRow(line)

@@ -21,8 +21,8 @@ func isHorizontalRule(line string) bool {
 // splitTableRow splits a table row into cells. Only a | with a space on each side separates cells, because ids may
 // contain | too.
 func splitTableRow(row string) []string {
-	// psql draws no outer border. A row of psql may begin with | (an empty first cell), so a border needs | at both
-	// ends.
+	// mysql draws an outer border, but psql does not. A psql row with an empty first cell also begins with |, so a row
+	// counts as framed only if it has | at both ends.
 	text := strings.ReplaceAll(strings.TrimSpace(row), "│", "|")
 	framed := strings.HasPrefix(text, "| ") && strings.HasSuffix(text, " |")
 	cells := strings.Split(" "+text+" ", " | ")
@@ -60,7 +60,8 @@ func (f *Form) tableHeader(h *linePeeker, line string) (names []string, err erro
 		return splitTableRow(line), nil
 	}
 
-	// Peek at the next line only if this one can be a header, so that an id typed on stdin is sent at once.
+	// In a table without a frame, a horizontal rule follows the header. Peeking at the next line blocks on interactive
+	// input, so do it only if this line could be a header.
 	name := normalizeName(line)
 	if isAuth0ID(line) || !strings.ContainsAny(line, verticalBars+" ") && keyByColumnName[name] == "" &&
 		!slices.Contains(genericHeaders, name) {

@@ -51,14 +51,15 @@ one at the address in REVOKD_API_ADDR or REVOKD_CONFIG, or else at 127.0.0.1:795
 	return cmd
 }
 
-// healthTarget is the node, sidecar or gateway that health asks.
+// healthTarget is the node, sidecar or gateway that "revokd health" queries.
 type healthTarget struct {
 	client       *http.Client
-	baseURL      string            // its URL, without a path
+	baseURL      string            // the target's URL, without a path
 	explainError func(error) error // adds advice to a connection error
 }
 
-// get requests a page once, without retries: a script that waits for a node polls.
+// get sends one GET request for path. It does not retry, because scripts that wait for a node run the command in a
+// loop.
 func (p *healthTarget) get(ctx context.Context, c *cmdutil.Env, path string) (status int, body []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
@@ -84,7 +85,8 @@ func (p *healthTarget) unexpectedStatus(path string, status int) error {
 		p.baseURL, path, status, http.StatusText(status))
 }
 
-// findHealthTarget returns the sidecar or gateway that runs in this environment, or else the node that commands call.
+// findHealthTarget returns the local sidecar or gateway if the environment configures one. Otherwise it returns the
+// node that any other command would call.
 func findHealthTarget(cmd *cobra.Command, c *cmdutil.Env) (*healthTarget, error) {
 	if addr, expected := sidecarAddr(cmd, c); addr != "" {
 		p := &healthTarget{

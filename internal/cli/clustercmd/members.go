@@ -144,19 +144,22 @@ func membersText(w io.Writer, m *revokdv1.MembersResponse) {
 	}
 }
 
-// stateText returns a member's state. What the member last said about itself counts only while it can be reached.
+// stateText returns the STATE column for a member: "down", "unreachable", or else the state that the member last
+// reported, such as "ready".
 func stateText(p *revokdv1.Member) string {
 	switch {
 	case p.GetSelf() || p.GetConnected():
 	case p.GetStatus() != "alive":
 		return "down"
-	case p.GetVoter(): // in a large cluster, other members may need no session with this node
+	// Only voters must be connected to this node. In a large cluster, a healthy non-voter may not be.
+	case p.GetVoter():
 		return "unreachable"
 	}
 	return p.GetState()
 }
 
-// unreachableText names the members that are down or unreachable, if any, and says if that has cost the quorum.
+// unreachableText lists the members that are down or unreachable, or returns "". It appends "no quorum" unless a
+// majority of the voters is reachable.
 func unreachableText(m *revokdv1.MembersResponse) string {
 	var list []string
 	reachable := 0

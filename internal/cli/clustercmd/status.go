@@ -43,7 +43,8 @@ The first lines say whether the node works and what needs attention. Details fol
 			}
 
 			return c.Print(res, func(w io.Writer) {
-				// The status is worth showing without the members, which a node outside a cluster does not have.
+				// Ignore the error: a node outside a cluster has no member list, but its status should still be
+				// printed.
 				members, _ := fetchMembers(c, cmd)
 				statusText(w, res, members)
 			})
@@ -64,7 +65,8 @@ func statusText(w io.Writer, s *revokdv1.StatusResponse, members *revokdv1.Membe
 	}
 }
 
-// summaryRows says whether the node works, how full it is, and what needs attention.
+// summaryRows returns the first rows of "revokd status": readiness, usage, the given rows about the cluster, and
+// warnings.
 func summaryRows(s *revokdv1.StatusResponse, cluster [][]string) [][]string {
 	ready := "yes"
 	if !s.GetReady() {
@@ -156,7 +158,8 @@ func storeRows(s *revokdv1.StatusResponse) [][]string {
 	}
 }
 
-// replicationRows describes the node's place in its cluster, if it has one.
+// replicationRows returns the rows about voters, peers and staleness for the two sections of "revokd status". It
+// returns none for a node without voters, peers and replicas.
 func replicationRows(r *revokdv1.ReplicationStatus) (summary, details [][]string) {
 	if r.GetVotersNumber() == 0 && r.GetPeers() == 0 && r.GetClients() == 0 {
 		return nil, nil

@@ -204,8 +204,8 @@ func setUpVoterCommand(
 	return cmd.RunE
 }
 
-// nodeTimeout returns how long the node may wait so that its response still arrives within timeout. It leaves a margin
-// of timeout/8, raised to 1 s but never above timeout/2, and stays below the node's limit of 30 s per call.
+// nodeTimeout returns how long the node may wait for a change of voters, given the command's own timeout. It subtracts
+// a margin so that the response arrives in time, and stays below the node's limit of 30 s per call.
 func nodeTimeout(timeout time.Duration) time.Duration {
 	return min(timeout-max(timeout/8, min(time.Second, timeout/2)), 28*time.Second)
 }

@@ -52,7 +52,8 @@ func FlagError(cmd *cobra.Command, err error) error {
 	return &UsageError{Err: err}
 }
 
-// DiscreetFlagError is [FlagError] without the offending argument, which may be an opaque token.
+// DiscreetFlagError is like [FlagError], but never quotes the offending argument. That argument may be an opaque token,
+// which [WithoutTokens] could not recognize and redact.
 func DiscreetFlagError(cmd *cobra.Command, err error) error {
 	if e, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		return Usagef("--%s: malformed value", e.GetFlag().Name)

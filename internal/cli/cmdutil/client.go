@@ -83,8 +83,8 @@ func (c *Env) HTTPClient() (client *http.Client, base string, err error) {
 	return &http.Client{Transport: currentNodeTransport{calls, n}}, base, err
 }
 
-// probableCause is an error that was diagnosed by a separate probe after a call had failed. It does not prove that the
-// failed request never reached the node.
+// probableCause wraps a certificate rejection that [certDiagnoser] found with a separate probe after a request had
+// failed. Unlike a handshake error of the request itself, it does not prove that the node never got the request.
 type probableCause struct{ error }
 
 func (e *probableCause) Unwrap() error { return e.error }
@@ -126,9 +126,9 @@ var retryDelays = []time.Duration{50 * time.Millisecond, 200 * time.Millisecond,
 // Method is a unary method of a generated client.
 type Method[Req, Res any] func(context.Context, *connect.Request[Req]) (*connect.Response[Res], error)
 
-// Call calls m within --timeout, and retries with backoff while the node is unavailable. Retrying a write is safe
-// because it carries an idempotency key. Only the node that received the key knows it, so a write fails over to another
-// node only if no node can have started it, or if the disk of that node has failed.
+// Call calls m within --timeout, and retries with backoff while the node is unavailable. A write can safely be retried
+// on the same node, which recognizes its idempotency key. Other nodes do not know that key, so a write fails over only
+// if it was certainly not executed, or if the first node's disk has failed.
 func Call[Req, Res any](ctx context.Context, c *Env, m Method[Req, Res], req *Req) (*Res, error) {
 	if c.Timeout <= 0 {
 		return nil, Usagef("--timeout: out of range: more than 0")

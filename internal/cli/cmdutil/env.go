@@ -51,7 +51,8 @@ type Env struct {
 	Timeout    time.Duration // --timeout
 	Output     string        // --output: text or json
 
-	// JSONLog says that the command is a server with --log-format json. The goroutine for signals reads it too.
+	// JSONLog is set if the command is a server with --log-format json. It is atomic because the goroutine that handles
+	// signals reads it too.
 	JSONLog atomic.Bool
 
 	localAgent *LocalAgent // cached by LocalAgent
@@ -61,7 +62,7 @@ type Env struct {
 // LocalAgent is the part of an agent's settings that client commands use as defaults.
 type LocalAgent struct {
 	APIAddr    string   // empty unless it is set explicitly
-	OtherNodes []string // see OtherNodesKey
+	OtherNodes []string // further API addresses, from other-nodes in the configuration file
 	TLS        TLSFiles
 	SecretFile string
 	RedisKeys  []string // values of --redis-key
@@ -129,7 +130,7 @@ func DefaultDataDir(getenv func(string) string) (string, error) {
 	if dir := getenv("XDG_STATE_HOME"); filepath.IsAbs(dir) { // the specification ignores relative paths
 		return filepath.Join(dir, "revokd"), nil
 	}
-	// This comes before HOME, which only some shells set on Windows: all of them must find the same data.
+	// On Windows only some shells set HOME. Prefer LOCALAPPDATA, so that the directory is the same in every shell.
 	if dir := getenv("LOCALAPPDATA"); runtime.GOOS == "windows" && dir != "" {
 		return filepath.Join(dir, "revokd"), nil
 	}

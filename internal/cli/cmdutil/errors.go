@@ -14,7 +14,7 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// PrintFatal writes to w why the program ends. With [Env.JSONLog] that is a line like the others in the log.
+// PrintFatal writes a fatal error message to w: as a JSON log line if [Env.JSONLog] is set, and otherwise as text.
 func (c *Env) PrintFatal(w io.Writer, message string) {
 	if c.JSONLog.Load() {
 		NewLoggers(w, true, LogLevels{}).Root.Error(message)
@@ -132,8 +132,8 @@ func OneLine(s string) string {
 	}, WithoutTokens(s))
 }
 
-// tokenPattern matches a JWT or a prefix of one, by the base64 of its JSON header, and revokd's bearer tokens and
-// cluster secrets.
+// tokenPattern matches secrets: a whole or truncated JWT (its base64 header begins with "ey"), a revokd bearer token
+// (rvk_) or a cluster secret (rvs1).
 var tokenPattern = regexp.MustCompile(`\bey[JAK0I][\w-]{6,}(\.[\w-]*)*|\brvk_[\w-]{6,}|\brvs1[\w-]{40,}`)
 
 // WithoutTokens redacts tokens. A token typed in the wrong place would otherwise be echoed in an error, which may end

@@ -226,7 +226,8 @@ func parseInstant(s string, now time.Time, seconds bool) (time.Time, error) {
 // plainDuration is a flag that stores a [time.Duration] directly. Unlike [DurationFlag] it cannot tell zero from unset.
 type plainDuration time.Duration
 
-// DurationVar adds a duration flag that also accepts days (30d). Zero means the default, which usage must state.
+// DurationVar adds a duration flag that also accepts days (30d). --help shows no default value for it, so usage should
+// say what applies if the flag is omitted.
 func DurationVar(flags *pflag.FlagSet, to *time.Duration, name, usage string) {
 	flags.Var((*plainDuration)(to), name, usage)
 	flags.Lookup(name).DefValue = "" // the usage text names the default

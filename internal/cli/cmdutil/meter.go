@@ -12,7 +12,7 @@ import (
 
 // Meter shows the progress of a bulk revocation: as a bar on a terminal, and otherwise as one line for every 10%.
 type Meter struct {
-	TerminalOnly bool // print no lines without a terminal
+	TerminalOnly bool // print nothing unless the output is a terminal
 
 	w           io.Writer
 	terminal    bool

@@ -51,7 +51,8 @@ func (c *Env) findNodes() (*nodes, error) {
 	}
 
 	n := &nodes{tls: c.TLSConfig(u)}
-	// As with certificates, a flag wins over the URL, and the URL over the other settings.
+	// Use the cluster secret if a flag names it. A secret from the environment or the configuration file ranks below
+	// REVOKD_URL, so it applies only if that URL is unset, or is https without a CA certificate.
 	if c.secretFile != "" || c.SecretFile() != "" && (u == nil || u.TLS && u.Authorities == nil) {
 		if err := c.useSecret(&n.tls); err != nil {
 			return nil, err
@@ -77,7 +78,7 @@ func (c *Env) findNodes() (*nodes, error) {
 		addrs = append([]string{c.localAddr()}, c.LocalAgent().OtherNodes...)
 		source = "REVOKD_CONFIG"
 		if n.tls.Derived != nil {
-			addrs[0] = strings.TrimPrefix(addrs[0], "http://") // the default address has TLS then
+			addrs[0] = strings.TrimPrefix(addrs[0], "http://") // a node with a cluster secret always serves TLS
 		}
 	}
 	for _, addr := range addrs {
@@ -120,7 +121,8 @@ func (c *Env) parseAddr(addr, scheme, source string, hasAuthority bool) (*url.UR
 
 	u, err := url.Parse(addr)
 	switch {
-	// Reject a token, which as a host name would leak to the DNS resolver. A short match may be a real host name.
+	// Reject a token given as the address: looking it up as a host name would leak it to the DNS resolver. A match of
+	// tokenPattern under 40 bytes is allowed, because it may be a real host name.
 	case strings.Contains(addr, "@"), len(tokenPattern.FindString(addr)) >= 40:
 		return nil, Usagef("%s: malformed: want a URL such as %s, or host:port. A URL with a token belongs in %s",
 			source, DefaultAddr, nodeurl.Variable)
@@ -207,8 +209,8 @@ const (
 	hedgeDelay   = 200 * time.Millisecond
 )
 
-// strayProbeTimeout limits [Env.Strays]. It is short, because one node that does not answer delays "revokd health" that
-// long.
+// strayProbeTimeout limits the probes of [Env.Strays]. It is short because "revokd health" waits for all probes, even
+// for that of an unresponsive node.
 const strayProbeTimeout = time.Second
 
 // pickFirst picks the first node to call, if there are several and none has been picked yet.
@@ -219,7 +221,7 @@ func (n *nodes) pickFirst(probe http.RoundTripper, timeout time.Duration) {
 	}
 }
 
-// FailOver picks a node again if there are several, probing the current one last.
+// FailOver switches later calls to a ready node, if several nodes are configured. It probes the current node last.
 func (c *Env) FailOver(ctx context.Context) {
 	if n := c.nodes; n.hasSeveral() {
 		n.pickReady(ctx, slices.Index(n.urls, n.current())+1, c.Timeout)
@@ -256,7 +258,8 @@ func (n *nodes) pickReady(ctx context.Context, from int, timeout time.Duration) 
 		if asked < len(n.urls) {
 			i := (from + asked) % len(n.urls)
 			asking.Go(func() {
-				status, _ := n.readyStatus(ctx, n.urls[i]) // the call itself reports an error
+				// The error can be dropped: if no node responds, the command's own call fails and reports why.
+				status, _ := n.readyStatus(ctx, n.urls[i])
 				answers <- answer{i, status}
 			})
 			asked++
@@ -279,8 +282,8 @@ func (n *nodes) pickReady(ctx context.Context, from int, timeout time.Duration) 
 	}
 }
 
-// Strays returns a warning for each configured node that runs outside any cluster, although several nodes are
-// configured. [Env.HTTPClient] must have been called.
+// Strays returns a warning for each configured node that is running standalone instead of in a cluster. It returns nil
+// if only one node is configured. [Env.HTTPClient] must have been called.
 func (c *Env) Strays(ctx context.Context) []string {
 	n := c.nodes
 	if !n.hasSeveral() {

@@ -85,9 +85,10 @@ func (c *Env) PrintValue(v any, text func(w io.Writer)) error {
 	return c.Write(out.Bytes())
 }
 
-// Protect restricts w, which is stdout or stderr, before a credential is printed to it. If w is an empty file, it gets
-// mode 0600, unless it is already limited to another group, such as that of a service. A file with content keeps its
-// mode, because it may have readers that would be locked out.
+// Protect makes w private before a credential is printed to it, in case w is stdout or stderr redirected to a file. An
+// empty file gets mode 0600, unless its owner has already restricted it to another group, such as that of a service. A
+// non-empty file keeps its mode, so that existing readers keep access; if it is world-readable, Protect prints a
+// warning.
 func (c *Env) Protect(w io.Writer) {
 	f, _ := w.(*os.File)
 	info, err := f.Stat() // fails for nil

@@ -21,8 +21,8 @@ func (c *Env) SecretFile() string {
 	return cmp.Or(c.secretFile, c.LocalAgent().SecretFile, c.Getenv("REVOKD_CLUSTER_SECRET_FILE"))
 }
 
-// useSecret makes cfg trust the CAs of the cluster secret. Without a certificate file, the command then issues itself
-// an admin's certificate.
+// useSecret makes cfg trust the CAs that are derived from the cluster secret. It also lets the command issue itself a
+// one-hour admin certificate, which is used if cfg names no certificate file.
 func (c *Env) useSecret(cfg *pki.Config) error {
 	f, err := clustersecret.Read(c.SecretFile())
 	if err != nil {

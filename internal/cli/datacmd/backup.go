@@ -20,8 +20,8 @@ const keepKeyHelp = "A backup is useless without the fingerprint key, which it d
 // backupNameLayout is the time layout for the names of backups in a directory. The names sort by age.
 const backupNameLayout = "revokd-20060102T150405Z.backup"
 
-// staleNameLayout replaces backupNameLayout for a forced backup of a stale node. Such a file does not match
-// backupNameLayout, so --keep and restore never prefer it to a good backup.
+// staleNameLayout names a backup that --force took from a node without a quorum, and that may lack revocations. The
+// name does not match backupNameLayout, so --keep and restore skip the file when they scan a directory.
 const staleNameLayout = "revokd-20060102T150405Z.stale.backup"
 
 // backupResult is the output of backup and restore.

@@ -29,8 +29,8 @@ func backupsIn(dir string) (files []string, err error) {
 	return files, err
 }
 
-// pruneBackups removes the oldest backups in the directory of latest, until n are left. Backups that another cluster
-// still needs are neither counted nor removed.
+// pruneBackups removes the oldest backups in the directory of the file latest, until n are left. Backups with unexpired
+// revocations of another cluster are neither counted nor removed.
 func pruneBackups(stderr io.Writer, latest string, n int) error {
 	files, listErr := backupsIn(filepath.Dir(latest))
 	cluster, err := lineage.Of(latest)
@@ -40,7 +40,8 @@ func pruneBackups(stderr io.Writer, latest string, n int) error {
 
 	for _, file := range slices.Backward(files) {
 		switch relation, err := cluster.Compare(file, time.Now()); {
-		case err != nil && !errors.Is(err, journal.ErrBackup): // a damaged file is of no use to any cluster
+		// ErrBackup means that the file is damaged. Such a file needs no protection, and is pruned by age.
+		case err != nil && !errors.Is(err, journal.ErrBackup):
 			fmt.Fprintf(stderr, "warning: %s is kept, because its cluster is unknown: %v\n", file, err)
 		case err == nil && (relation == lineage.Other || relation == lineage.OtherKey):
 			fmt.Fprintf(stderr, "warning: %s is from another cluster, and is kept. If this cluster started empty in "+
@@ -59,7 +60,8 @@ func pruneBackups(stderr io.Writer, latest string, n int) error {
 	return nil
 }
 
-// newestBackup returns the newest backup in dir, unless another one may be the right one to restore.
+// newestBackup returns the newest backup in dir. It fails if an older backup has unexpired revocations of another
+// cluster with the same fingerprint key, because restoring the newest would lose them.
 func newestBackup(stderr io.Writer, dir string) (string, error) {
 	files, err := backupsIn(dir)
 	if err != nil {

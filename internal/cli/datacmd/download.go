@@ -69,7 +69,8 @@ func (b *backupDownload) fetch(ctx context.Context, base string, w io.Writer) er
 		return backupResponseError(base, res)
 	}
 
-	// A node of 0.5 sends a backup however stale it is, and without this header.
+	// A node of release 0.5 sends a backup even if it is stale, and does not set this header. Check its staleness here
+	// instead.
 	if !b.Stale && res.Header.Get("Revokd-Complete") == "" {
 		if err := b.checkStaleness(ctx, base); err != nil {
 			return err
@@ -88,7 +89,7 @@ func (b *backupDownload) fetch(ctx context.Context, base string, w io.Writer) er
 	return nil
 }
 
-// checkStaleness returns an error unless the node has heard from a quorum as recently as a healthy one.
+// checkStaleness returns an error unless the node has heard from a quorum within [view.MaxHealthyStaleness].
 func (b *backupDownload) checkStaleness(ctx context.Context, base string) error {
 	res, err := revokdv1connect.NewRevocationServiceClient(b.client, base).
 		Status(ctx, connect.NewRequest(&revokdv1.StatusRequest{}))

@@ -22,7 +22,7 @@ import (
 const (
 	// expiryMargin is how long the demo's nodes keep an entry after its tokens have expired, and how often they sweep.
 	expiryMargin = time.Second
-	// waitTimeout limits each wait. A step takes a few seconds at most on an idle machine.
+	// waitTimeout limits how long the demo waits for any one event. On an idle machine, a few seconds are enough.
 	waitTimeout = time.Minute
 )
 
@@ -42,7 +42,7 @@ type node struct {
 	addr string
 	api  revokdv1connect.RevocationServiceClient
 	dev  revokdv1connect.DevServiceClient
-	stop func() // returns when the node has ended; may be called again
+	stop func() // shuts the node down and waits for it; safe to call twice
 }
 
 // startNode starts node i+1 on its data directory. All nodes but the first join the first.
@@ -60,7 +60,7 @@ func (d *demo) startNode(ctx context.Context, i int) error {
 	cfg.Node.Clock = &d.clock
 	cfg.Node.AckTimeout = waitTimeout
 
-	// Replication streams to and from node 3 wait here while d.blocked is locked.
+	// Replication streams to and from node 3 wait here while d.streamGate is locked.
 	cfg.Stall = func(peer string) {
 		if i == 2 || peer == "node-3" {
 			d.streamGate.RLock()
@@ -71,7 +71,7 @@ func (d *demo) startNode(ctx context.Context, i int) error {
 		cfg.Cluster.Gossip.Seeds = []string{d.nodes[0].addr}
 	}
 
-	// The node outlives ctx. Only its stop function ends it.
+	// Canceling ctx does not shut the node down. Only n.stop does.
 	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	ended := make(chan struct{})
 	go func() {
@@ -160,8 +160,9 @@ func retryWrite(ctx context.Context, write func() error) error {
 	return errors.Join(err, last)
 }
 
-// poll calls done at the given interval until it returns true or an error, or the limit has passed. One round
-// counts as a second at most, so that a stalled machine does not use up the limit.
+// poll calls done at the given interval until it returns true or an error, or limit has elapsed. Each iteration counts
+// as at most one second, so that a pause of the whole machine causes no timeout. what names the awaited event in the
+// error.
 func poll(ctx context.Context, what string, interval, limit time.Duration, done func() (bool, error)) error {
 	for limit > 0 {
 		began := time.Now()

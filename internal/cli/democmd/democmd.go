@@ -26,7 +26,9 @@ import (
 )
 
 const (
-	minRecords = 100_000 // memory is mapped in steps of 2 MiB, so fewer would distort the bytes per entry
+	// minRecords is the smallest --records. Memory is mapped in steps of 2 MiB, which would distort the reported bytes
+	// per entry for a smaller load.
+	minRecords = 100_000
 	maxRecords = 10_000_000
 )
 
@@ -75,7 +77,7 @@ type demo struct {
 	peak  tableUsage              // what node 1 holds after the load
 }
 
-// run runs the steps in order. If keep is set, the cluster then stays up until ctx ends.
+// run runs the steps in order. If keep is set, the cluster then stays up until ctx is canceled.
 func (d *demo) run(ctx context.Context, keep bool) (err error) {
 	ctx, d.abort = context.WithCancelCause(ctx)
 	defer d.abort(nil)
@@ -120,7 +122,8 @@ The cluster runs until Ctrl-C. Console: http://%[2]s/console/cluster
 	return nil
 }
 
-// stepError describes a failed step. If ctx has ended, err is only a consequence of that.
+// stepError returns the error to report for a failed step. If ctx was canceled, it reports the cause of the
+// cancellation instead of err.
 func stepError(ctx context.Context, step int, err error) error {
 	cause := context.Cause(ctx)
 	if errors.Is(cause, context.Canceled) {
@@ -132,7 +135,7 @@ func stepError(ctx context.Context, step int, err error) error {
 	return fmt.Errorf("demo: step %d failed: %w", step, err)
 }
 
-// printf prints one line.
+// printf prints one line, and aborts the demo if the output cannot be written.
 func (d *demo) printf(format string, args ...any) {
 	if _, err := fmt.Fprintf(d.out, format+"\n", args...); err != nil {
 		d.abort(err)

@@ -22,7 +22,7 @@ const (
 	emptyTableBytes = 4 << 20          // a table keeps up to two mappings of 2 MiB when its entries are gone
 )
 
-// tableUsage is what a node's table holds.
+// tableUsage is the number of revocations that a node holds, and the memory that they take.
 type tableUsage struct{ entries, bytes int64 }
 
 func (u tableUsage) String() string {
@@ -31,13 +31,13 @@ func (u tableUsage) String() string {
 
 func tokenID(i int) string { return fmt.Sprintf("00000000-0000-4000-8000-%012d", i) }
 
-// claimsOf returns the claims of token number i. The load revokes the tokens below d.records.
+// claimsOf returns the claims of the demo's token number i. [demo.revokeAll] revokes the numbers 0 to d.records-1.
 func claimsOf(i int, now time.Time) (*revocation.Claims, error) {
 	const payload = `{"iss":%q,"sub":"user-%d","jti":%q,"iat":%d,"exp":%d}`
 	return revocation.ParseClaims(fmt.Appendf(nil, payload, devissuer.Name, i, tokenID(i), now.Unix(), now.Unix()+900))
 }
 
-// revokeAll revokes the tokens below d.records. After a timeout it resumes at the first that was not acknowledged.
+// revokeAll revokes the tokens numbered 0 to d.records-1. After a timeout it resumes at the first unacknowledged token.
 func (d *demo) revokeAll(ctx context.Context, expires time.Time) error {
 	var done int64
 	items := func(yield func(client.Item) bool) {
@@ -83,7 +83,7 @@ func (d *demo) load(ctx context.Context) error {
 	}
 	took := time.Since(began)
 
-	// Nodes 2 and 3 are a quorum, so node 1 may not have all entries yet.
+	// The writes were acknowledged by a quorum, which may have been nodes 2 and 3. Wait for node 1 to catch up.
 	err = poll(ctx, "node 1 to hold all entries", 20*time.Millisecond, waitTimeout, func() (bool, error) {
 		s, err = d.nodes[0].status(ctx)
 		return s.GetRecords() >= want, err
@@ -125,7 +125,8 @@ func (d *demo) timeLookups(ctx context.Context) ([]time.Duration, error) {
 		if err != nil {
 			return nil, err
 		}
-		// After a stall the client answers Unknown until it hears from its node. Time only an Active answer.
+		// If the machine has paused, the client is stale and answers Unknown until it hears from its node. Repeat the
+		// check in that case, so that only Active answers are timed.
 		err = awaitVerdict(ctx, "the client", active, func() (pb.Verdict, error) {
 			start := d.elapsed()
 			verdict := d.client.Check(claims)
@@ -149,7 +150,8 @@ func (d *demo) evict(ctx context.Context) error {
 	var now tableUsage
 	var evicted int64
 
-	// Memory use drops a few sweeps after the count, because memory is unmapped only when no lookup can be reading it.
+	// Wait for both the entry count and the memory use to drop. Memory follows a few eviction sweeps later, because it
+	// is unmapped only when no lookup can be reading it.
 	err := poll(ctx, "the evictions", 100*time.Millisecond, ttl+waitTimeout, func() (bool, error) {
 		s, err := d.nodes[0].status(ctx)
 		now = tableUsage{s.GetRecords(), s.GetMemoryBytes()}

@@ -74,7 +74,7 @@ func awaitVerdict(ctx context.Context, who string, want pb.Verdict, check func()
 
 // awaitAll polls the three nodes and the client concurrently. It returns the times at which each first answered want.
 func (d *demo) awaitAll(ctx context.Context, jwt string, want pb.Verdict) (at [4]time.Duration, err error) {
-	claims, err := token.ParseUnverified(jwt) // an application has verified the signature before it asks
+	claims, err := token.ParseUnverified(jwt) // a real application would verify the signature first
 	if err != nil {
 		return at, err
 	}

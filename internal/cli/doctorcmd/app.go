@@ -54,16 +54,18 @@ const (
 	// because a load balancer may hide an instance that differs. The sum stays below the usual rate limits.
 	requiredAcceptances, requiredRefusals = 10, 20
 
-	// clockSkew is how far the application's clock may be ahead before an expiry could pass for a revocation.
+	// clockSkew is how far the application's clock is assumed to be ahead at most. A token that expires within this
+	// time is unfit for the test, because the application may reject it as expired and not as revoked.
 	clockSkew = 30 * time.Second
 
-	// Advice for mistakes that show both in the node's verdicts and in the responses of the routes.
+	// Suggested fixes that several checks print.
 	fixRevokesTooMuch = "log out only the session, or add --everywhere if the route is meant to end all"
 	fixEverywhere     = "log out everywhere in that route, and pass tokens of one user"
 	fixSession        = "give all tokens of a login the same random sid, also when they are renewed"
 )
 
-// appTest tests a running application from outside.
+// appTest implements doctor --url. It logs a session out, and checks over HTTP that a running application rejects that
+// session's tokens afterwards.
 type appTest struct {
 	urlFlags, headers, cookies []string
 	logoutFlag, refreshFlag    string
@@ -74,14 +76,14 @@ type appTest struct {
 	node            revokdv1connect.RevocationServiceClient
 	urls            []*route
 	refusingURLs    []*route // the urls that refuse the revoked token
-	logout, renewal *route   // nil without their flags
-	first, latest   login    // the login that is logged out: as given, and after its renewals
-	siblingToken    string   // another access token of that login, if it was renewed
+	logout, renewal *route   // from --logout-url and --refresh-url; nil if not given
+	first, latest   login    // tokens of the session under test: as given, and after renewals
+	siblingToken    string   // an access token of that session other than latest.access, if renewed
 	otherTokens     []string // the access tokens of other devices
-	othersRefused   int      // how often the urls have refused one of them after the logout
+	othersRefused   int      // number of (URL, other device) pairs refused after the logout
 }
 
-// A login has the tokens of one device.
+// A login holds the access token and the refresh token of one session.
 type login struct {
 	access, refresh string
 	scheme          *string // what precedes the token in Authorization; nil means "Bearer "
@@ -114,7 +116,8 @@ func (a *appTest) addFlags(cmd *cobra.Command) {
 	f.StringArrayVar(&a.headers, "header", nil, "another `header` for all routes, as \"Name: value\"; repeatable")
 }
 
-// run is called after the dry run. It sets r.App and adds problems. An error means that the test could not run.
+// run tests the application, if --url was given. r must already hold the node's diagnosis of the tokens; run sets r.App
+// and adds the problems that it finds. An error means that the test could not run.
 func (a *appTest) run(ctx context.Context, c *cmdutil.Env, r *report) (err error) {
 	access := r.rawTokens(false)
 	switch {
@@ -146,7 +149,8 @@ func (a *appTest) run(ctx context.Context, c *cmdutil.Env, r *report) (err error
 		return err
 	}
 
-	// Drop the dry run's doubt about the refresh token if this test will show whether the logout ends it.
+	// The dry run may have warned that a logout misses the refresh token unless it is passed along. Drop that warning
+	// if this test will observe what the application's logout does to the refresh token.
 	if a.logout != nil && (a.renewal != nil || a.first.refresh != "" && !r.hasOpaqueRefresh() && !a.everywhere) {
 		tested := func(p problem) bool { return p.Kind == revocation.NoteNeedsRefreshToken }
 		r.Problems = slices.DeleteFunc(r.Problems, tested)
@@ -166,7 +170,8 @@ func stopsTest(p problem) bool {
 	return !slices.Contains([]string{revocation.NoteNeedsRefreshToken, revocation.NoteMayMiss, "cut_short"}, p.Kind)
 }
 
-// checkExpiry reports tokens that the application might refuse without any logout.
+// checkExpiry adds a problem if a token is about to expire, because the application might then refuse it even without a
+// logout.
 func (a *appTest) checkExpiry(context.Context) error {
 	soon := func(t tokenReport) bool { return !t.EndsAt.IsZero() && time.Until(t.EndsAt) < clockSkew }
 	if slices.ContainsFunc(a.report.Tokens, soon) {
@@ -180,7 +185,9 @@ func (a *appTest) checkExpiry(context.Context) error {
 // checkBeforeLogout checks, before the logout, that each URL accepts the valid tokens and refuses a forged one.
 func (a *appTest) checkBeforeLogout(ctx context.Context) error {
 	for _, u := range a.urls {
-		a.tryForged(ctx, u) // first: if valid tokens pass afterwards, this was no outage or rate limit
+		// Send the forged token first. If valid tokens pass afterwards, its refusal was not due to an outage or a rate
+		// limit.
+		a.tryForged(ctx, u)
 		for _, access := range append(slices.Repeat([]string{a.latest.access}, requiredAcceptances), a.otherTokens...) {
 			if got := a.call(ctx, u, login{access: access}); got.result != accepted {
 				a.report.addProblem("not_accepted",
@@ -193,7 +200,8 @@ func (a *appTest) checkBeforeLogout(ctx context.Context) error {
 	return nil
 }
 
-// tryForged sends a forged token, and records the response in u.forged as the way in which this route refuses.
+// tryForged sends a token with a wrong signature to u, and adds a problem if it is accepted. It saves the response in
+// u.forgedResponse, by which later calls recognize how this route refuses a token.
 func (a *appTest) tryForged(ctx context.Context, u *route) {
 	u.forgedResponse = a.call(ctx, u, login{access: forge(a.latest.access), refresh: forge(a.latest.refresh)})
 	if u.forgedResponse.result == accepted {
@@ -202,9 +210,8 @@ func (a *appTest) tryForged(ctx context.Context, u *route) {
 	}
 }
 
-// renew checks that the refresh route works before the logout. A renewal may use up the refresh token, so renew
-// continues with the new one, as a client would. A second renewal proves that it has found the right one in the
-// response.
+// renew checks that the refresh route works before the logout. A refresh token may be single-use, so renew extracts its
+// successor from the response, as a client would. It renews twice, to verify that it has extracted the right value.
 func (a *appTest) renew(ctx context.Context) error {
 	if a.renewal == nil {
 		return nil
@@ -226,14 +233,15 @@ func (a *appTest) renew(ctx context.Context) error {
 		a.latest.refresh = a.nextRefresh(got)
 		a.siblingToken = a.nextAccess(got)
 		if a.latest.refresh == "" || a.call(ctx, a.urls[0], a.latest).result == refused {
-			// Switch to the new access token: it serves as the refresh token too, or the renewal ended the old one.
+			// Continue with the new access token. Either the application has no refresh tokens and renews with the
+			// access token, or the renewal has invalidated the old access token.
 			a.latest.access, a.siblingToken = a.siblingToken, a.first.access
 		}
 	}
 	return a.checkBeforeLogout(ctx) // a later refusal must come from the logout, not from these renewals
 }
 
-// logOut logs the first login out, and tests the effect.
+// logOut logs out the session of the first token, through --logout-url or else at the node, and checks the effect.
 func (a *appTest) logOut(ctx context.Context) error {
 	what := "the first token's login"
 	scope := revokdv1.LogoutScope_LOGOUT_SCOPE_UNSPECIFIED
@@ -250,7 +258,8 @@ func (a *appTest) logOut(ctx context.Context) error {
 	if a.logout == nil {
 		_, err := cmdutil.Call(ctx, a.env, a.node.Logout, &revokdv1.LogoutRequest{
 			Target: &revokdv1.LogoutRequest_Token{Token: a.latest.access}, Scope: scope,
-			RefreshToken: ifElse(a.report.hasOpaqueRefresh(), "", a.latest.refresh), // the node would fail the call
+			// The node rejects a logout with a refresh token that it cannot verify.
+			RefreshToken: ifElse(a.report.hasOpaqueRefresh(), "", a.latest.refresh),
 			Comment:      "revokd doctor", Options: &revokdv1.WriteOptions{IdempotencyKey: rand.Text()},
 		})
 		if err != nil {
@@ -271,7 +280,8 @@ func (a *appTest) logOut(ctx context.Context) error {
 
 // checkAfterLogout tests the node and all routes after the logout. logoutAt is the time at which the logout returned.
 func (a *appTest) checkAfterLogout(ctx context.Context, logoutAt time.Time) error {
-	// Each URL is asked once at first, so that its time does not include the repeated calls of the others.
+	// Call every URL once before polling any of them, so that the delay reported for one URL does not include the time
+	// spent on polling the others.
 	answers := make([]response, len(a.urls))
 	for i, u := range a.urls {
 		answers[i] = a.call(ctx, u, a.latest)
@@ -281,7 +291,8 @@ func (a *appTest) checkAfterLogout(ctx context.Context, logoutAt time.Time) erro
 		a.record(u, a.logoutTokenName(), answers[i], answers[i].at.Sub(logoutAt))
 	}
 
-	// The node is asked before the refresh route, whose reuse detection could make up for a failed logout.
+	// Ask the node before calling the refresh route. That route may revoke the session when it sees a reused refresh
+	// token, which would hide a failed logout.
 	if err := a.checkNodeVerdicts(ctx); err != nil || a.report.hasProblem("not_revoked") {
 		return err
 	}
@@ -296,15 +307,17 @@ func (a *appTest) checkAfterLogout(ctx context.Context, logoutAt time.Time) erro
 	a.checkSiblingToken(ctx, logoutAt)
 	a.checkRenewalRefused(ctx)
 
-	for _, u := range a.refusingURLs { // last, because a rate limit does the least harm here
+	// Do this last, so that its many requests cannot trigger a rate limit during the more important checks.
+	for _, u := range a.refusingURLs {
 		a.trySpellings(ctx, u)
 	}
 	return a.checkExpiry(ctx)
 }
 
-// awaitRefusal calls u until it refuses l many times in a row, and returns the first of these responses. After the
-// timeout it returns the last response. got is the response that the caller already has. The pauses grow, because each
-// new series is a chance to miss an instance that accepts the token.
+// awaitRefusal calls u until it refuses l requiredRefusals times in a row, and returns the first of these refusals.
+// After the timeout it returns the last response. got is the response that the caller already has. It backs off to keep
+// the number of attempts small: behind a load balancer, each attempt could by chance avoid the one instance that still
+// accepts the token.
 func (a *appTest) awaitRefusal(ctx context.Context, u *route, l login, got response, logoutAt time.Time) response {
 	for {
 		first := got
@@ -349,9 +362,9 @@ func (a *appTest) logoutTokenName() string {
 	return ifElse(a.latest.access == a.first.access, "first token", "renewed token")
 }
 
-// checkSiblingToken tries the login's other access token, which was not sent with the logout. Only a session id lets a
-// logout revoke it. Many applications have none and let it expire, so that case gets only a note from
-// [appTest.addNotShown].
+// checkSiblingToken checks that the session's other access token, which was not sent with the logout, is refused too.
+// That is expected only with a session id or --everywhere. Many applications have no session id, for which
+// [appTest.addNotShown] adds a note and not a problem.
 func (a *appTest) checkSiblingToken(ctx context.Context, logoutAt time.Time) {
 	// A route that still accepts the revoked token would accept this one for the same reason.
 	if a.siblingToken == "" || a.siblingToken == a.latest.access || a.report.hasProblem("still_accepted") {
@@ -368,9 +381,9 @@ func (a *appTest) checkSiblingToken(ctx context.Context, logoutAt time.Time) {
 	a.record(u, "same login", got, 0)
 }
 
-// checkRenewalRefused checks that the refresh route refuses after the logout. It does not retry, because one successful
-// renewal revives the session. The already used token is sent last: it may trigger the application's reuse detection,
-// which would end the session and hide a failed logout.
+// checkRenewalRefused checks that the refresh route refuses the refresh token after the logout. It does not wait for a
+// refusal, because one successful renewal revives the session. The original, already used refresh token is sent last:
+// it may trigger the application's reuse detection, which would revoke the session and hide a failed logout.
 func (a *appTest) checkRenewalRefused(ctx context.Context) {
 	if a.renewal == nil || a.logout == nil && a.report.hasOpaqueRefresh() { // the node cannot revoke an opaque token
 		return
@@ -405,7 +418,7 @@ func (a *appTest) record(u *route, whose string, got response, took time.Duratio
 	a.report.App.Steps = append(a.report.App.Steps, step{u.name, whose, got.result, got.status, millis})
 }
 
-// print writes the part of the report between the dry run and the problems.
+// print writes the steps as a table.
 func (a *appReport) print(w io.Writer) {
 	rows := [][]string{nil, {"ROUTE", "WITH", "RESULT"}}
 	for _, s := range a.Steps {

@@ -31,7 +31,8 @@ var directTransport = &http.Transport{DisableKeepAlives: true, MaxResponseHeader
 var (
 	routeSyntax  = regexp.MustCompile(`(?s)^(?:([A-Z]+) +)?(https?://\S+)\s*(.*)$`)
 	headerSyntax = regexp.MustCompile(`^[\w-]+:[^\x00-\x1f]*$`)
-	// namedToken finds a JSON field or a cookie whose value could be a token, unlike a number or a date.
+	// namedToken captures the name and value of a JSON field or cookie that could hold a token: a string of at least 12
+	// characters, all of which occur in tokens.
 	namedToken = regexp.MustCompile(`([\w.-]+)(?:"\s*:\s*"(?:Bearer )?|="?)([\w.~+/=%|-]{12,})[";]`)
 )
 
@@ -42,10 +43,11 @@ type route struct {
 	forgedResponse    response // how the route answered a forged token
 }
 
-// What an answer says about a token.
+// The values of response.result: whether the application has accepted the token.
 const accepted, refused, unclear = "accepted", "refused", "unclear"
 
-// An response is a response, or the lack of one. An application may echo tokens, so nothing that it wrote is printed.
+// A response is the outcome of one request to the application. Its location and content are never printed, because an
+// application may echo tokens in them.
 type response struct {
 	result   string // accepted, refused or unclear
 	status   int
@@ -57,7 +59,8 @@ type response struct {
 
 func (a response) String() string { return cmp.Or(a.failure, fmt.Sprint("status ", a.status)) }
 
-// parseRoutes validates the flags. Its errors quote no value, which may hold a token.
+// parseRoutes parses the route flags into a.urls, a.logout and a.renewal, and validates --header. Its errors never
+// quote a flag's value, which may hold a token.
 func (a *appTest) parseRoutes() (err error) {
 	parse := func(flag, method, text string) *route {
 		if m := routeSyntax.FindStringSubmatch(text); m != nil {
@@ -89,9 +92,11 @@ func (a *appTest) parseRoutes() (err error) {
 	return err
 }
 
-// request puts the tokens where the flags say, and by default into Authorization.
+// request builds the HTTP request for route u with the tokens of l. They go into placeholders or cookies if the flags
+// ask for that, and otherwise into the Authorization header.
 func (a *appTest) request(ctx context.Context, u *route, l login) (*http.Request, error) {
-	// The refresh route gets no access token by default: refusing that would hide an unchecked refresh token.
+	// By default the refresh route gets only the refresh token. If it got the revoked access token too, it might refuse
+	// the request for that reason, and hide that it never checks the refresh token.
 	credential := l.access
 	placeholder := "{token}"
 	cookie := a.cookies[0]
@@ -100,7 +105,8 @@ func (a *appTest) request(ctx context.Context, u *route, l login) (*http.Request
 		placeholder = "{refresh}"
 		cookie = cmp.Or(a.cookies[1], cookie)
 	} else if u != a.logout {
-		l.refresh = "" // some applications would renew with it on any route
+		// Withhold the refresh token from ordinary routes, where some applications would silently renew the session.
+		l.refresh = ""
 	}
 
 	plain := strings.NewReplacer("{token}", l.access, "{refresh}", l.refresh)
@@ -137,7 +143,7 @@ func (a *appTest) request(ctx context.Context, u *route, l login) (*http.Request
 	return req, nil
 }
 
-// call calls a route once.
+// call sends one request to u with the tokens of l, and classifies the response as accepted, refused or unclear.
 func (a *appTest) call(ctx context.Context, u *route, l login) response {
 	ctx, cancel := context.WithTimeout(ctx, a.env.Timeout)
 	defer cancel()
@@ -155,8 +161,10 @@ func (a *appTest) call(ctx context.Context, u *route, l login) response {
 
 	got := response{result: unclear, status: res.StatusCode, at: time.Now()}
 	got.location, _, _ = strings.Cut(res.Header.Get("Location"), "?")
-	if u == a.renewal || u == a.logout { // closing early could cancel the handler
-		body, _ := io.ReadAll(io.LimitReader(res.Body, maxResponseBytes)) // after an error, the next renewal fails
+	// Read the body, because closing the connection early could cancel the application's handler.
+	if u == a.renewal || u == a.logout {
+		// A read error is ignored. If it cuts off the new refresh token, the next renewal fails and is reported.
+		body, _ := io.ReadAll(io.LimitReader(res.Body, maxResponseBytes))
 		got.content = strings.Join(append(res.Header["Set-Cookie"], strings.ReplaceAll(string(body), `\/`, "/")), ";")
 	}
 
@@ -164,7 +172,8 @@ func (a *appTest) call(ctx context.Context, u *route, l login) response {
 	case s/100 == 2:
 		got.result = accepted
 	case s == u.forgedResponse.status && got.location == u.forgedResponse.location,
-		// HTTP itself defines these as refusals. Flask-JWT-Extended gives a forged token 422 and a revoked one 401.
+		// 401 and 403 are refusals even if the forged token got another status. Flask-JWT-Extended, for example, gives
+		// a forged token 422 and a revoked one 401.
 		s == http.StatusUnauthorized, s == http.StatusForbidden:
 		got.result = refused
 	}
@@ -195,7 +204,8 @@ func (a *appTest) nextRefresh(got response) (next string) {
 	return cmp.Or(next, a.latest.refresh)
 }
 
-// nextAccess returns the first JWT in a renewal that is not its refresh token.
+// nextAccess extracts the new access token from the refresh route's response: the first JWT that is not the refresh
+// token. If there is none, it returns the current access token.
 func (a *appTest) nextAccess(got response) string {
 	for _, m := range namedToken.FindAllStringSubmatch(got.content, -1) {
 		if strings.HasPrefix(m[2], "ey") && m[2] != a.latest.refresh {

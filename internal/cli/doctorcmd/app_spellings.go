@@ -10,7 +10,8 @@ import (
 // revocation check does not recognise, a revoked token works again.
 type spelling struct{ name, scheme, token string }
 
-// spellings returns the spellings of a JWT. The comments name verifiers that accept them.
+// spellings returns variants of the JWT raw that lenient verifiers treat as the same token. The trailing comments name
+// JWT libraries that accept each variant.
 func spellings(raw string) []spelling {
 	cut := strings.LastIndexByte(raw, '.') + 1
 	last := len(raw) - 1
@@ -41,7 +42,8 @@ func (a *appTest) trySpellings(ctx context.Context, u *route) {
 	for i, s := range spellings(a.latest.access) {
 		got := a.call(ctx, u, login{access: s.token, scheme: &s.scheme})
 		if got.result == accepted {
-			// The route may treat an unreadable token as an anonymous visitor. Then it accepts a forged one too.
+			// The route may just be serving an unparsable token as an anonymous visitor. If it accepts a forged token
+			// in the same spelling, the result proves nothing.
 			control := a.call(ctx, u, login{access: forged[i].token, scheme: &s.scheme})
 			got.result = ifElse(control.result == accepted, unclear, accepted)
 		} else if got.result == unclear && got.status != 0 {

@@ -89,7 +89,8 @@ func newReport(c *cmdutil.Env, args []string, refresh string) (*report, error) {
 		if errors.As(err, new(*cmdutil.UsageError)) {
 			return nil, err
 		}
-		if err != nil { // the token is an argument, so its number replaces the name of a flag
+		// ReadInput's error names the flag --token. Name the token's position instead.
+		if err != nil {
 			return nil, fmt.Errorf("token %d: %w", len(r.Tokens)+1, errors.Unwrap(err))
 		}
 		if raw, err = revocation.Clean("token", raw); err != nil {
@@ -121,7 +122,8 @@ func (r *report) dryRun(ctx context.Context, c *cmdutil.Env) error {
 		return err
 	}
 
-	// report has the JSON fields of the response, so copy them through JSON. The raw tokens are not among them.
+	// report has the same JSON field names as the response, so copy it through JSON. The response does not contain the
+	// tokens themselves, so restore them afterwards.
 	b, err := cmdutil.CompactJSON(res)
 	if err != nil {
 		return err

@@ -5,10 +5,12 @@ import (
 	"strings"
 )
 
-// addNotShown lists in r what these flags and tokens could not test, so that "0 problems" is not taken for more.
+// addNotShown lists in r.NotShown what could not be tested with the given flags and tokens, so that the user does not
+// mistake "0 problems" for a complete test.
 func (a *appTest) addNotShown(r *report) {
-	// Warn of a missing session id even if no renewal was seen: an application may renew tokens in any response. It
-	// does not matter if the logout has ended all logins.
+	// Without a session id, a logout misses the session's renewed tokens. Warn of that even if no renewal was seen,
+	// because an application may renew tokens in any response. Skip the warning if the logout has revoked the tokens of
+	// all devices.
 	endedAll := a.othersRefused > 0 && a.othersRefused == len(a.otherTokens)*len(a.refusingURLs)
 	sessionless := func(t tokenReport) bool { return t.Login == 1 && !t.Refresh && t.SessionClaim == "" }
 	if !endedAll && slices.ContainsFunc(r.Tokens, sessionless) {

@@ -19,7 +19,7 @@ type report struct {
 	App      *appReport     `json:"application,omitempty"`
 	Problems []problem      `json:"problems"`
 	Notes    []problem      `json:"notes"`    // do not change the exit code
-	NotShown []problem      `json:"notShown"` // what the run could not show; Fix says what would
+	NotShown []problem      `json:"notShown"` // what was not tested; Fix says how to test it
 }
 
 // tokenReport describes one of the given tokens.
@@ -28,7 +28,7 @@ type tokenReport struct {
 
 	Refresh bool   `json:"refresh"`
 	Key     string `json:"key"`   // empty if the node cannot verify the token
-	Login   int    `json:"login"` // counted from 1; 0 if the token has no part in the logouts
+	Login   int    `json:"login"` // number of the token's session, from 1; 0 if the dry run leaves it out
 
 	UserClaim      string    `json:"userClaim"`
 	SessionClaim   string    `json:"sessionClaim"`
@@ -39,12 +39,12 @@ type tokenReport struct {
 	Endless        bool      `json:"endless"`
 }
 
-// logoutReport says what a logout of the first login would do.
+// logoutReport is the node's prediction of what one kind of logout would do, if it were sent with the first token.
 type logoutReport struct {
 	Name     string   `json:"name"`
 	Fails    bool     `json:"fails"`
 	Claims   []string `json:"claims"`
-	Revokes  []int    `json:"revokes"` // tokens, counted from 1
+	Revokes  []int    `json:"revokes"` // positions in report.Tokens, counted from 1
 	LocksOut bool     `json:"locksOut"`
 }
 
@@ -68,7 +68,8 @@ func (r *report) hasOpaqueRefresh() bool {
 	return slices.ContainsFunc(r.Tokens, func(t tokenReport) bool { return t.Refresh && t.Key == "" })
 }
 
-// redact removes the given tokens, whatever their form, and all JWTs from a text that quotes a URL.
+// redact removes secrets from a text that quotes a URL: the tokens in r.Tokens, also percent-decoded, and anything else
+// that looks like a JWT.
 func (r *report) redact(text string) string {
 	for _, t := range r.Tokens {
 		inPath, _ := url.PathUnescape(t.raw)
@@ -77,8 +78,8 @@ func (r *report) redact(text string) string {
 	return cmdutil.WithoutTokens(text)
 }
 
-// rawTokens returns the refresh tokens, or the access tokens. The first of each belongs to the login that is logged
-// out.
+// rawTokens returns the refresh tokens if refresh is set, and otherwise the access tokens, in the order of the command
+// line.
 func (r *report) rawTokens(refresh bool) (tokens []string) {
 	for _, t := range r.Tokens {
 		if t.Refresh == refresh {

@@ -11,8 +11,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// A repeated import should compute the same expiry for each key. With a later expiry, the node would count the
-// revocation as new, not as one that it already has.
+// This file computes the expiry of imported revocations. A repeated import should get the same expiry for each key: if
+// it got a later one, the node would store the revocation again instead of recognizing a duplicate.
 
 // expiryQuery says how to read the expiry of keys from one Redis server.
 type expiryQuery struct {
@@ -60,8 +60,8 @@ const (
 	expiryRounding = 7 * 24 * time.Hour
 )
 
-// expiryOf converts Redis's reply to query.command into an expiry on the node's clock, or the zero time for the
-// default.
+// expiryOf converts Redis's reply to query.command into an expiry on the node's clock. It returns the zero time if the
+// node should choose the expiry.
 func (l *List) expiryOf(query *expiryQuery, reply int64) time.Time {
 	now := l.cfg.Now()
 	latest := now.Add(maxTTL)

@@ -33,8 +33,9 @@ func (l *List) importPage(c redis.Conn, query *expiryQuery, batch [][]byte, out 
 			continue
 		}
 		asked = append(asked, key)
-		// GETRANGE bounds the read, and fails for keys that are not strings. The range allows for a value that contains
-		// its key, plus a few bytes to detect an oversized value.
+		// Use GETRANGE instead of GET, so that a huge value is not downloaded. The range is a little longer than the
+		// largest acceptable value, which may contain a copy of its key, so that an oversized value is detected. For a
+		// key that is not a string, the command fails with WRONGTYPE.
 		err := errors.Join(c.Send("GETRANGE", key, 0, denylist.MaxValue+len(key)+8), c.Send(query.command, key))
 		if err != nil {
 			return err
@@ -60,7 +61,7 @@ func (l *List) importPage(c redis.Conn, query *expiryQuery, batch [][]byte, out 
 		}
 	}
 
-	// These need further commands, so they must wait until all pipelined replies are read.
+	// Keys that are not strings need further commands, which can be sent only after all pipelined replies are read.
 	for key, end := range others {
 		if err := l.importSet(c, []byte(key), l.expiryOf(query, end), out); err != nil {
 			return err
@@ -74,14 +75,15 @@ func isWrongType(err error) bool {
 	return refused && strings.HasPrefix(string(refusal), "WRONGTYPE")
 }
 
-// maxRecent caps List.recentIDs. A duplicate id matters only within one write batch on the node, which is far smaller.
+// maxRecent is the size at which List.recentIDs is cleared. Old ids can be forgotten, because duplicates matter only
+// within one write batch on the node, which is far smaller.
 const maxRecent = 1 << 20
 
 // skipReasonByLabel maps the error labels that [denylist.Problem] returns to reasons for skipping a key.
 var skipReasonByLabel = map[string]Why{"in_use": InUse, "session": Session, "time": NoTime}
 
-// importString writes a line for a key of type string, or counts why it is skipped. In a trial it classifies the key
-// instead. expiryReply is the reply to query.command.
+// importString writes the revocation for a key of type string to out, or counts the key as skipped. With Config.Trial
+// it adds the key to the findings instead. expiryReply is Redis's reply to query.command.
 func (l *List) importString(key, value []byte, query *expiryQuery, expiryReply int64, out io.Writer) error {
 	const gone = -2 // the reply of PTTL and PEXPIRETIME for a missing key
 	if l.cfg.Trial && expiryReply != gone {
@@ -113,7 +115,9 @@ func (l *List) importString(key, value []byte, query *expiryQuery, expiryReply i
 		}
 		id := maphash.Bytes(l.seed, e.ID)
 		if l.recentIDs[id] {
-			e.Attachment.Group = "" // only one key per id can share its value with a group
+			// The node can store one value for a whole group of keys, but only one key per id may use that. Another key
+			// has had this id, so store this value separately.
+			e.Attachment.Group = ""
 		}
 		l.recentIDs[id] = true
 		return l.write(out, &e, err == nil, l.expiryOf(query, expiryReply))
@@ -147,7 +151,8 @@ func (l *List) importSet(c redis.Conn, key []byte, until time.Time, out io.Write
 		}
 	}
 
-	// The key is not a denylist set. A trial classifies it by a command that writes its type.
+	// The key is not a denylist set. For import --check, predict how revokd would treat a command that creates a key of
+	// this type.
 	l.skip(key, Grouped)
 	if !l.cfg.Trial {
 		return nil
@@ -159,7 +164,8 @@ func (l *List) importSet(c redis.Conn, key []byte, until time.Time, out io.Write
 	return err
 }
 
-// write writes one revocation as a line of base64 protobuf. A zero until lets the node choose the expiry.
+// write writes the revocation for e to out, as a line of base64 protobuf. If withValue is set, it attaches the key's
+// Redis value. until is the expiry; the zero time lets the node choose.
 func (l *List) write(out io.Writer, e *denylist.Entry, withValue bool, until time.Time) error {
 	l.report.Found++
 	m := &pb.RevokeRequest{}

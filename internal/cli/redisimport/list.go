@@ -35,7 +35,8 @@ type Config struct {
 	Issuer   string         // iss for keys that hold an id and not a whole token; may be empty
 	Trial    bool           // for import --check: read all keys and fill Report.Findings
 
-	// Verify returns why the node does not accept a whole token, or "". Only a trial uses it. It may be nil.
+	// Verify returns the reason why the node rejects a JWT found in a key, or "" if it does not. It is used only if
+	// Trial is set, and may be nil.
 	Verify func(token string) (refusal string)
 
 	Now     func() time.Time        // the clock of the node
@@ -80,7 +81,7 @@ type Report struct {
 
 	// Set only with Config.Trial.
 	Commands int64
-	Tokens   bool // some key has a whole token
+	Tokens   bool // some key contains a complete JWT, not just an id
 	Findings map[Finding]Count
 }
 
@@ -94,9 +95,11 @@ type List struct {
 	recentIDs map[uint64]bool // hashes of recently imported ids, to detect duplicates
 
 	// These are used only with Config.Trial.
-	trial           *denylist.Trial
-	tokenKinds      map[denylist.TokenKind]verifyResult
-	revokedPrefixes map[string]bool   // prefixes that do not say "revoked", but have a value that does
+	trial      *denylist.Trial
+	tokenKinds map[denylist.TokenKind]verifyResult
+	// revokedPrefixes has the neutral key prefixes, such as "token:", under which a value such as "revoked" was seen.
+	// Such keys are a denylist and not a session store.
+	revokedPrefixes map[string]bool
 	ambiguousReads  map[Finding]int64 // counts monitored reads that may belong to a denylist; see [List.finishFindings]
 }
 
@@ -228,7 +231,7 @@ func (l *List) Databases(ctx context.Context) (numbers []string) {
 	return numbers
 }
 
-// otherDatabases returns the numbers of the databases in the answer to INFO keyspace, without own.
+// otherDatabases parses the reply to INFO keyspace, and returns the numbers of all databases except number own.
 func otherDatabases(info string, own int) (numbers []string) {
 	for line := range strings.Lines(info) {
 		if name, _, ok := strings.Cut(line, ":"); ok && strings.HasPrefix(name, "db") && name != fmt.Sprint("db", own) {

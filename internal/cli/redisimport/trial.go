@@ -23,7 +23,7 @@ type Outlook uint8
 const (
 	Works      Outlook = iota
 	Differs            // accepted; differs from Redis harmlessly, or in a way that a flag of the node fixes
-	Unverified         // has whole tokens that may be signed with a second key; only a node can tell
+	Unverified         // contains JWTs whose signing key the node may lack; needs --addr to tell
 	NeedsFlag          // accepted once --redis-key gives the key layout
 	Fails              // looks like part of a denylist, but would be rejected or misread
 	Foreign            // unrelated data, which would be rejected
@@ -36,9 +36,9 @@ type Finding struct {
 	Command string // name of the failing command; empty for keys
 	Advice  string // the suggested layout, or the reason for the failure
 
-	// For [List.reclassifyAccepted], which may still change the outlook of an accepted finding.
-	hasWholeTokens bool // it has whole tokens
-	maybeSession   bool // it may be about sessions
+	// [List.reclassifyAccepted] uses these to revise the outlook at the end of the scan.
+	hasWholeTokens bool // the keys contain complete JWTs, not just ids
+	maybeSession   bool // the keys could be a session store instead of a denylist
 }
 
 // Count is the number of keys and commands in a [Finding].
@@ -52,7 +52,8 @@ func (l *List) tryCommand(args [][]byte, isKey bool) {
 	}
 }
 
-// tryScripted is tryCommand for a command that a script has sent. revokd runs no scripts, so it never works.
+// tryScripted is like tryCommand for a command that a Lua script has issued. revokd runs no scripts, so a command that
+// touches a denylist is recorded as a failing EVAL.
 func (l *List) tryScripted(args [][]byte) {
 	if r := l.trial.Try(args, l.cfg.Now().UnixMilli()); r.Denylist {
 		eval := [][]byte{[]byte("EVAL")}
@@ -86,7 +87,8 @@ func (l *List) addFinding(r denylist.Result, args [][]byte, isKey bool) {
 		f.Outlook, f.Advice = Fails, reason
 	}
 
-	// Name the command if it is the cause. An unknown command's name is client data, and is left out.
+	// Name the command if the advice is about it. The name of an unknown command is left out, because it is arbitrary
+	// client input and may not be safe to print.
 	if !isKey && f.Advice != "" && f.Outlook != NeedsFlag && f.Advice != denylist.AdviceCommand {
 		f.Command = strings.ToUpper(string(args[0]))
 	}
@@ -132,7 +134,8 @@ func (l *List) classify(f *Finding, r denylist.Result, hasValue bool) {
 // maxVerified is how many tokens of each kind the node is asked about.
 const maxVerified = 100
 
-// verify returns why the node does not accept one of the tokens, or "". Without a node it only notes their kinds.
+// verify asks the node about the tokens, and returns the first reason for a rejection, or "". It also records their
+// kinds in l.tokenKinds, which is all that it does if Config.Verify is nil.
 func (l *List) verify(tokens []denylist.Token) (refusal string) {
 	for _, t := range tokens {
 		l.report.Tokens = true
@@ -157,8 +160,9 @@ type verifyResult struct {
 	refusal string
 }
 
-// reclassifyAccepted revises the accepted findings whose outlook can be known only after all keys and commands were
-// seen.
+// reclassifyAccepted downgrades findings that seemed to work, once all keys and commands have been seen. Keys that may
+// be sessions become [Fails] unless some value marked them as revoked. Keys with JWTs become [Unverified] if the tokens
+// may have different signing keys and no node has verified them.
 func (l *List) reclassifyAccepted() {
 	several := len(l.tokenKinds) > 1
 	for kind := range l.tokenKinds {
@@ -189,8 +193,8 @@ func isDelete(command []byte) bool {
 	return strings.EqualFold(string(command), "DEL") || strings.EqualFold(string(command), "UNLINK")
 }
 
-// recordAmbiguousRead records a read that looks unrelated ([Foreign]), but would work with the key pattern in f; see
-// [List.finishFindings].
+// recordAmbiguousRead counts a read command that was classified as [Foreign], but would be a denylist lookup under the
+// key layout in f.Advice. [List.finishFindings] decides later which it is.
 func (l *List) recordAmbiguousRead(f Finding) {
 	if l.ambiguousReads == nil {
 		l.ambiguousReads = map[Finding]int64{}

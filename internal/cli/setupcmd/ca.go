@@ -122,8 +122,8 @@ func addIssueFlags(c *cmdutil.Env, cmd *cobra.Command, i *issueOptions) {
 	c.AddOutputFlag(cmd)
 }
 
-// defaultToSetupDir makes --ca and --out default to the directory that "revokd setup" made, if that exists and ./ca
-// does not. The new certificate then lands in its subdirectory dir/name, where "ca renew" finds it.
+// defaultToSetupDir points the defaults of --ca and --out into ./cluster, if "revokd setup" has created a CA there and
+// ./ca does not exist. The new certificate then goes to cluster/<dir>/<name>, where "ca renew" finds it.
 func (i *issueOptions) defaultToSetupDir(flags *pflag.FlagSet, dir, name string) {
 	made := filepath.Join(defaultOut, caDir)
 	if flags.Changed("ca") || exists(i.ca) || !exists(filepath.Join(made, pki.AuthorityCert)) {
@@ -135,7 +135,8 @@ func (i *issueOptions) defaultToSetupDir(flags *pflag.FlagSet, dir, name string)
 	}
 }
 
-// issueCertificate issues the certificate that r describes. It prints the files as flags of the example command use.
+// issueCertificate issues the certificate that r describes, and prints an example command line with the new files. use
+// is the subcommand in that example, such as "status".
 func issueCertificate(c *cmdutil.Env, i *issueOptions, r pki.Request, use string) error {
 	authority, err := pki.Open(i.ca)
 	if errors.Is(err, os.ErrNotExist) {

@@ -21,8 +21,8 @@ const (
 	composeConfig = "agent.yaml"
 	composeKey    = "jwt.key"
 	composeToken  = "prometheus.token"
-	// legacyNodesDir holds the nodes' files in a volume that deploy/compose/certificates.yml has used. It is never
-	// changed, so that a cluster can return to that setup.
+	// legacyNodesDir exists if the cluster has run with certificates (deploy/compose/certificates.yml) instead of a
+	// cluster secret. Its files are never modified, so that the cluster can switch back.
 	legacyNodesDir = "all/nodes"
 )
 
@@ -46,7 +46,9 @@ changes nothing. A new directory without a key gets a random secret for trials.`
   JWT_KEY="$(cat secret.txt)" revokd setup compose /secrets`,
 		Args: cmdutil.Arguments(1, 1, "a directory"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			dir, err := filepath.Abs(args[0]) // relative paths in the settings would be resolved twice
+			// The paths written to agent.yaml must be absolute, because a node resolves relative ones against that
+			// file.
+			dir, err := filepath.Abs(args[0])
 			if err != nil {
 				return err
 			}
@@ -88,18 +90,21 @@ func (v volume) writeCredentials() (cluster string, err error) {
 	if err != nil {
 		return "", err
 	}
-	token, _ := secret.Token("prometheus") // empty if an admin has locked it out, which must not stop the nodes
+	// An admin may have removed Prometheus from the secret file. Write an empty token then, so that the nodes still
+	// start.
+	token, _ := secret.Token("prometheus")
 	return cluster, errors.Join(
 		atomicfile.Write(v.path(pki.AuthorityCert), secret.AuthoritiesPEM()),
 		atomicfile.Write(v.path(composeToken), []byte(token)),
 	)
 }
 
-// createSecret writes a new cluster secret, and returns a text for the user. It keeps the fingerprint key of a cluster
-// that ran with certificates.
+// createSecret writes a new cluster secret, and returns a description for the user. If the cluster has run with
+// certificates, the secret reuses its fingerprint key, without which the stored revocations would be useless.
 func (v volume) createSecret() (cluster string, err error) {
 	var key [16]byte
-	cluster = "a new cluster secret" // not "a new cluster": the nodes' own volumes may have data
+	// The text does not say "a new cluster", because the nodes may still have data in their own volumes.
+	cluster = "a new cluster secret"
 	if exists(v.path(legacyNodesDir)) {
 		cluster = "moved from certificates to a cluster secret: give applications the new REVOKD_URL"
 		if key, err = app.ReadKey(v.path(legacyNodesDir, "n1", fingerprintKeyFile)); err != nil {

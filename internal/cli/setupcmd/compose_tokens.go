@@ -23,7 +23,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/atomicfile"
 )
 
-// trialPrefix marks a generated JWT secret, so that every start can say that it is still in use.
+// trialPrefix begins the JWT secret that is generated if the user gives none. Later runs recognize the secret by it,
+// and remind the user to set JWT_KEY.
 const trialPrefix = "revokd-trial-"
 
 const raisedLifetimeNote = "If the lifetime has grown, tokens issued until an hour from now may still expire by the " +
@@ -46,8 +47,9 @@ type signer struct {
 	Issuers string `yaml:"issuers,omitempty"`
 }
 
-// writeTokenSettings applies the environment to the stored settings, if the result is valid, and describes them.
-// What the environment lacks is kept, so that a start from another shell changes no verdict.
+// writeTokenSettings updates agent.yaml from the environment variables, if the result is valid, and returns a summary
+// for the user. A setting whose variable is unset keeps its stored value, so that a start from a shell without the
+// variables does not change which tokens are accepted.
 func (v volume) writeTokenSettings(c *cmdutil.Env) (report string, err error) {
 	var s tokenSettings
 	text, err := os.ReadFile(v.path(composeConfig))
@@ -59,13 +61,14 @@ func (v volume) writeTokenSettings(c *cmdutil.Env) (report string, err error) {
 	}
 	before := s
 
-	// The signer comes from the environment, the stored settings or a former cluster. Otherwise make a trial key.
+	// Take the signer from the environment, else from the stored settings, else from an earlier setup with
+	// certificates. If none has one, generate a JWT secret for trying revokd out.
 	given, key, err := signerFromEnv(c)
 	if err != nil {
 		return "", err
 	}
 	switch {
-	case given.Issuers != "": // that file has its own claim names and lifetimes
+	case given.Issuers != "": // an issuers file has its own claim names and lifetimes
 		s = tokenSettings{Signer: given, Rest: s.Rest}
 	case given != signer{} || key != "":
 		s.Signer = given
@@ -99,7 +102,8 @@ func (v volume) writeTokenSettings(c *cmdutil.Env) (report string, err error) {
 	return report, err
 }
 
-// store validates and writes the settings, with key as the new JWT key unless it is empty, and describes the keys.
+// store validates s and writes it to agent.yaml. If key is not empty, it replaces the JWT key file. The result
+// describes the verification keys for the user.
 func (v volume) store(s tokenSettings, key string) (keys string, err error) {
 	// Validate a new key under another name, because running nodes reload the real file.
 	staged := v.path(composeKey + ".new")
@@ -111,7 +115,7 @@ func (v volume) store(s tokenSettings, key string) (keys string, err error) {
 		s.Signer.KeyFile = staged
 	}
 	if keys, err = s.validate(); err != nil {
-		err = explainPermission(err) // here, because the next line keeps only the text
+		err = explainPermission(err) // must come first: the next line drops the error chain
 		return "", errors.New(flagsToVariables.Replace(strings.ReplaceAll(err.Error(), staged+": ", "")))
 	}
 
@@ -125,13 +129,15 @@ func (v volume) store(s tokenSettings, key string) (keys string, err error) {
 	if err == nil {
 		err = atomicfile.Write(v.path(composeConfig), text)
 	}
-	if err == nil && cmp.Or(s.Signer.Issuer, s.Signer.JWKSURL) != "" { // an issuers file may name the key
+	// Remove the key file if the keys now come from a URL. Keep it with an issuers file, which may refer to it.
+	if err == nil && cmp.Or(s.Signer.Issuer, s.Signer.JWKSURL) != "" {
 		err = os.RemoveAll(v.path(composeKey))
 	}
 	return keys, err
 }
 
-// flagsToVariables turns the flags in an agent's messages into what a user of docker-compose.yml sets.
+// flagsToVariables rewrites an agent's error message for users of docker-compose.yml, by replacing each flag with the
+// environment variable that they set instead.
 var flagsToVariables = strings.NewReplacer(
 	"--jwt-secret-file", "JWT_KEY", "--issuers", "REVOKD_ISSUERS", "--issuer", "JWT_ISSUER",
 	"--jwks-url", "JWT_JWKS_URL", "--user-claim", "REVOKD_USER_CLAIM", "--session-claim", "REVOKD_SESSION_CLAIM",
@@ -218,7 +224,7 @@ func (v volume) legacyIssuers() (string, error) {
 	path := v.path(legacyNodesDir, "n1", issuersFile)
 	first, err := os.ReadFile(path)
 	for _, node := range []string{"n2", "n3"} {
-		other, _ := os.ReadFile(v.path(legacyNodesDir, node, issuersFile)) // an unreadable file differs
+		other, _ := os.ReadFile(v.path(legacyNodesDir, node, issuersFile)) // an unreadable file is reported as a conflict below
 		if err == nil && !bytes.Equal(first, other) {
 			err = fmt.Errorf("%s: conflict: it differs from the file of %s", path, node)
 		}

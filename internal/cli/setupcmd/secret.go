@@ -38,13 +38,14 @@ Nodes take a changed file within 5 s. To lock a caller out, delete its line on e
 
 // printText prints text, which must end with a newline. With --output json it prints {field: text} instead.
 func printText(c *cmdutil.Env, field, text string) error {
-	if field != "ca" { // all else is a credential
+	if field != "ca" { // every output except the CA certificate is secret
 		c.Protect(c.Stdout)
 	}
 	return c.PrintValue(map[string]string{field: strings.TrimSpace(text)}, func(w io.Writer) { fmt.Fprint(w, text) })
 }
 
-// printFromSecret sets up cmd to read the cluster secret and print the result of text. field is its key in JSON.
+// printFromSecret sets up cmd to read the cluster secret file, pass it to the function text, and print the result.
+// field is the result's key with --output json.
 func printFromSecret(
 	c *cmdutil.Env, cmd *cobra.Command, field string, text func(f *clustersecret.File, args []string) (string, error),
 ) *cobra.Command {

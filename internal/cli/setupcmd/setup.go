@@ -305,7 +305,8 @@ func (n *clusterSpec) addNodes(out string, now time.Time) (names []string, err e
 		}
 	}
 
-	staging, err := stagingDir(filepath.Join(out, nodesDir)) // inside out, whose owner the files then get
+	// Stage the files inside out, so that they get the same owner as that directory.
+	staging, err := stagingDir(filepath.Join(out, nodesDir))
 	if err != nil {
 		return nil, err
 	}

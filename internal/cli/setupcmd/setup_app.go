@@ -71,7 +71,8 @@ func (n *clusterSpec) addApplication(out string, now time.Time) error {
 		return err
 	}
 
-	// While this directory exists, a repeated run may overwrite the credentials files.
+	// The staging directory marks the run as unfinished. If it is interrupted, the check above lets the next run
+	// overwrite the credentials files.
 	if err := atomicfile.MkdirAll(staging); err != nil {
 		return err
 	}
@@ -110,8 +111,8 @@ type renewedToken struct {
 	Expires time.Time `json:"expires"`
 }
 
-// renewApplication extends the token of the applications' URL in the credentials file of each node in dir. A lifetime
-// of 0 means a year. It skips files without the token, from which an operator has removed it.
+// renewApplication extends the expiry of the applications' bearer token in each node's credentials file under dir. A
+// lifetime of 0 means a year. Files from which an operator has removed the token are skipped.
 func renewApplication(dir string, lifetime time.Duration, now time.Time) (renewed []renewedToken, err error) {
 	u, err := nodeurl.ReadFile(filepath.Join(dir, appName, urlFile))
 	if errors.Is(err, fs.ErrNotExist) {

@@ -68,7 +68,8 @@ A writer sees the entries that have a name within its grants. An administrator s
 	return cmd
 }
 
-// listBlocks fetches pages of the block list until it has at least most entries or the list ends.
+// listBlocks fetches and concatenates pages of the block list. It stops at the end of the list, or when the number of
+// entries reaches the parameter most.
 func listBlocks(ctx context.Context, c *cmdutil.Env, m *revokdv1.BlocksRequest, most int) (*revokdv1.BlocksResponse, error) {
 	svc, err := c.ClusterService()
 	if err != nil {
@@ -200,8 +201,8 @@ Only an administrator withdraws, or lifts an entry without a name. A withdrawal 
 	return cmd
 }
 
-// checkLifted returns an error if a record of the lifted entry is still in force. A block by --user has one record for
-// each claim that can hold a user id, and an unblock by the entry's match may miss some of them.
+// checkLifted returns an error if a part of block e is still in force after the unblock. "block --user" stores one
+// record for each claim that can hold a user id (sub, user_id and others), and the unblock may have missed some.
 func checkLifted(ctx context.Context, c *cmdutil.Env, e *revokdv1.BlockEntry) error {
 	for _, id := range e.GetRecords() {
 		left, err := listBlocks(ctx, c, &revokdv1.BlocksRequest{Id: id}, 1)
@@ -216,7 +217,8 @@ func checkLifted(ctx context.Context, c *cmdutil.Env, e *revokdv1.BlockEntry) er
 
 // undoRequest returns the request that undoes an entry: an unblock for a block, and otherwise a withdrawal.
 func undoRequest(e *revokdv1.BlockEntry, remains string, write *writeFlags) (*revokdv1.RehearseRequest, error) {
-	// An entry whose claims are unknown is addressed by the ids of its records.
+	// Nodes store only hashes, so an entry's claim values are known only if an audit log has them. Without them,
+	// identify the entry by the ids of its records.
 	var records []string
 	if e.GetMatch() == nil {
 		records = e.GetRecords()

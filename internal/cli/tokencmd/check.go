@@ -19,7 +19,7 @@ type checkFlags struct {
 	maxStaleness  cmdutil.DurationFlag
 }
 
-// addSubject adds --token and --claims, which rotate has too.
+// addSubject adds --token and --claims. It is separate from add because "revokd rotate" needs only these two flags.
 func (f *checkFlags) addSubject(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.token, "token", "", "a signed token, which the node verifies; @file reads it from a file, - from stdin")
 	cmd.Flags().StringVar(&f.claims, "claims", "", "the claims of a token that you have verified, as JSON; @file reads them from a file, - from stdin")

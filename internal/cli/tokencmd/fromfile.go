@@ -43,8 +43,8 @@ func (f *bulkFlags) add(cmd *cobra.Command) {
 
 const resumeSuffix = ".revokd-progress"
 
-// fromFileFlags are the flags of revoke that may be combined with --from-file, as may those of the connection. All
-// other values must be given per line.
+// fromFileFlags are the flags of revoke that may be combined with --from-file, in addition to connection flags such as
+// --addr. What the other flags would set must be given in each line of the file.
 var fromFileFlags = map[string]bool{
 	"from-file": true, "as": true, "prefix": true, "whole-ids": true,
 	"errors": true, "resume-file": true, "restart": true,
@@ -115,7 +115,8 @@ func revokeFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
 		fmt.Fprintf(c.Stderr, "%s %s (entries: %d)\n", noteLabel(n.GetNote()), n.GetNote().GetMessage(), n.GetItems())
 	}
 
-	// Missing confirmations leave nothing to resume: all lines are stored. They are reported after the summary.
+	// ErrUnconfirmed means that the node has stored all lines, but too few other nodes have confirmed them. There is
+	// nothing to resume, so print the summary first and report that error afterwards.
 	unconfirmed := errors.Is(err, bulk.ErrUnconfirmed) && cmd.Context().Err() == nil
 	if err != nil && !unconfirmed {
 		return checkpointAfterError(cmd.Context(), c, src, done, err)

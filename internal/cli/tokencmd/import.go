@@ -27,7 +27,8 @@ type importFlags struct {
 	keys   []string
 	issuer string
 	check  bool
-	verify bool // with --check: --addr names a node that verifies whole tokens
+	// --addr was given, so --check asks that node to verify the JWTs in keys
+	verify bool
 	watch  time.Duration
 }
 

@@ -33,7 +33,7 @@ type findingLine struct {
 var outlookNames = [...]string{"works", "differs", "unverified", "needs_flag", "fails", "other_data"}
 
 // checkImport implements import --check: it reports which keys and commands of an application would work if revokd
-// replaced its Redis. It needs no node, but with --addr it has one verify whole tokens.
+// replaced its Redis. It needs no node. If --addr names one, that node verifies the JWTs found in keys.
 func checkImport(ctx context.Context, c *cmdutil.Env, cfg redisimport.Config, f *importFlags) error {
 	cfg.Trial = true
 	cfg.Now = time.Now
@@ -112,7 +112,8 @@ func checkImport(ctx context.Context, c *cmdutil.Env, cfg redisimport.Config, f 
 	return err
 }
 
-// tokenRefusal returns why a node would not check a token against its revocations, or "".
+// tokenRefusal asks the node about token. It returns the reason if the node cannot give a verdict, for example because
+// the signature does not verify, and otherwise "".
 func tokenRefusal(
 	ctx context.Context, c *cmdutil.Env, svc revokdv1connect.RevocationServiceClient, token string,
 ) (string, error) {
@@ -124,7 +125,7 @@ func tokenRefusal(
 		return "the node cannot check the token: " + cmp.Or(v.GetHint(), v.GetUnknownCause()), nil
 	case refused == nil:
 		return "", err
-	case refused.Code() == connect.CodeFailedPrecondition: // the signature is valid, but the token is not current
+	case refused.Code() == connect.CodeFailedPrecondition: // correctly signed, but expired or not yet valid
 		return "", nil
 	case refused.Code() == connect.CodeInvalidArgument:
 		return refused.Message(), nil

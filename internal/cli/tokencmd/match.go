@@ -49,7 +49,7 @@ func (f *matchFlags) add(cmd *cobra.Command) {
 	for _, c := range claimFlags {
 		f.claims[c.flag] = onceVar(cmd.Flags(), c.flag, c.usage)
 	}
-	// Let a script override the --issuer in a shell alias.
+	// Unlike the other flags, --issuer may be repeated, so that a caller can override the value in a shell alias.
 	cmd.Flags().Lookup("issuer").Value.(*onceFlag).overridable = true
 	cmd.Flags().StringArrayVar(&f.match, "match", nil,
 		`claims that a token must have: name=string, name:=7 or name:=true, separated by commas (\, is a comma in a value); may be repeated`)
@@ -115,7 +115,7 @@ func (f *matchFlags) parse(cmd *cobra.Command) (*revokdv1.Match, *revokdv1.Who, 
 	return nil, who, nil
 }
 
-// who returns the ids that roleFlags name.
+// who returns the values of --user, --session, --client and --tenant as a Who message.
 func (f *matchFlags) who(cmd *cobra.Command) (*revokdv1.Who, error) {
 	if err := cmdutil.Exclusive(cmd, "user", "subject"); err != nil {
 		return nil, err
@@ -194,7 +194,7 @@ func (f *matchFlags) values(cmd *cobra.Command) (map[string]revocation.Value, er
 
 // tokenArg is a [cobra.PositionalArgs] that treats a positional argument as the value of --token.
 func tokenArg(cmd *cobra.Command, args []string) error {
-	text := strings.Join(args, " ") // "Bearer" and the token are two arguments
+	text := strings.Join(args, " ") // an unquoted "Bearer TOKEN" arrives as two arguments
 	switch token := text; {
 	case len(args) == 0:
 		return nil

@@ -214,7 +214,7 @@ func parseBelow(s string) (*revokdv1.Below, error) {
 	return &revokdv1.Below{Claim: claim, Value: n}, nil
 }
 
-// exemptions returns the exemptions: the sessions or tokens that the revocation must not affect.
+// exemptions returns the sessions or tokens that the --keep-* flags exclude from the revocation.
 func (f *revokeFlags) exemptions(c *cmdutil.Env, cmd *cobra.Command) ([]*revokdv1.Keep, error) {
 	switch flags := cmd.Flags(); {
 	case flags.Changed("keep-token"):

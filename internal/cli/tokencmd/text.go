@@ -116,7 +116,8 @@ func writeText(w io.Writer, res *revokdv1.RevokeResponse) {
 	}
 }
 
-// printNotes writes the notes of a write to stderr. One that says that the write matches no token is a warning.
+// printNotes prints the node's notes about a write to stderr. A note that the write matches no token is labeled as a
+// warning.
 func printNotes(c *cmdutil.Env, res *revokdv1.RevokeResponse) {
 	for _, note := range res.GetNotes() {
 		fmt.Fprintln(c.Stderr, noteLabel(note), cmdutil.OneLine(note.GetMessage()))

@@ -22,7 +22,7 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// writeFlags are the flags that all commands that write have in common.
+// writeFlags are the flags shared by the commands that change revocations, such as revoke, logout and block.
 type writeFlags struct {
 	reason, ack    cmdutil.ChoiceFlag
 	ackTimeout     cmdutil.DurationFlag
@@ -48,7 +48,7 @@ func (f *writeFlags) addRetryFlags(cmd *cobra.Command) {
 		"(default: a new key)")
 }
 
-// addShared adds the subset of the flags that also applies to bulk imports.
+// addShared adds --reason, --ack, --ack-timeout and --comment, the flags that "revokd import" has too.
 func (f *writeFlags) addShared(cmd *cobra.Command) {
 	f.reason.Allowed = enumNames(revokdv1.Reason_name, "REASON_")
 	cmdutil.ChoiceVar(cmd, &f.reason, "reason", "reason for the change")
@@ -67,8 +67,8 @@ func (f *writeFlags) reasonValue() revokdv1.Reason {
 	return revokdv1.Reason(revokdv1.Reason_value["REASON_"+strings.ToUpper(f.reason.Value)])
 }
 
-// options returns the options of a write. All attempts have the same idempotency key, so a retry does not move a
-// cutoff.
+// options returns the WriteOptions for the flags. It generates the idempotency key only once, so that the node
+// recognizes a retry. Otherwise a retried "revoke all tokens issued until now" would get a later cutoff.
 func (f *writeFlags) options() *revokdv1.WriteOptions {
 	if f.idempotencyKey == "" {
 		f.idempotencyKey = rand.Text()

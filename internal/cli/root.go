@@ -36,7 +36,7 @@ func Run(args []string, c *cmdutil.Env) int {
 	}()
 
 	root := NewRoot(c)
-	args = expandJSON(root, versionFlagToCommand(root, restoreHyphens(args)))
+	args = expandJSONFlag(root, versionFlagToCommand(root, restoreHyphens(args)))
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
 	switch unknown := checkUnknownCommand(root, args); {
@@ -63,21 +63,21 @@ func Run(args []string, c *cmdutil.Env) int {
 	return cmdutil.ExitError
 }
 
-// pastedFlag matches a flag whose leading hyphens have become an en dash or an em dash.
-var pastedFlag = regexp.MustCompile(`^[–—]-?([a-z][a-z-]+(=.*)?)$`)
+// typographicDashFlag matches a flag whose leading hyphens have become an en dash or an em dash.
+var typographicDashFlag = regexp.MustCompile(`^[–—]-?([a-z][a-z-]+(=.*)?)$`)
 
 // restoreHyphens repairs flags that were pasted from a word processor or web page, which turn "--" into a dash.
 func restoreHyphens(args []string) []string {
 	args = slices.Clone(args)
 	for i, a := range args {
-		args[i] = pastedFlag.ReplaceAllString(a, "--$1")
+		args[i] = typographicDashFlag.ReplaceAllString(a, "--$1")
 	}
 	return args
 }
 
-// expandJSON replaces --json in args with --output=json. This makes --json work before the command's name too. It also
-// means that a command with an allowlist of flags only needs to allow --output.
-func expandJSON(root *cobra.Command, args []string) []string {
+// expandJSONFlag replaces --json in args with --output=json. This makes --json work before the command's name too. It
+// also means that a command with an allowlist of flags only needs to allow --output.
+func expandJSONFlag(root *cobra.Command, args []string) []string {
 	isJSON := func(a string) bool { return a == "--json" || a == "--json=true" }
 	cmd, _, _ := root.Find(slices.DeleteFunc(slices.Clone(args), isJSON))
 

@@ -21,17 +21,17 @@ import (
 
 // agentSettings holds the agent's configuration and the flags that are bound to it.
 type agentSettings struct {
-	cfg      app.AgentConfig
-	trace    process.TraceConfig
-	settings *cmdutil.Settings
-	levels   cmdutil.LogLevels  // --log-level
-	format   cmdutil.ChoiceFlag // --log-format
-	logs     *cmdutil.Loggers   // set by the config method
+	cfg       app.AgentConfig
+	trace     process.TraceConfig
+	settings  *cmdutil.Settings
+	logLevels cmdutil.LogLevels  // --log-level
+	logFormat cmdutil.ChoiceFlag // --log-format
+	loggers   *cmdutil.Loggers   // set by resolveConfig
 }
 
-// agentHelp is the cobra help template of "revokd agent". It puts the examples first, because the description is long
-// enough to fill a screen.
-const agentHelp = `{{.Short}}.
+// agentHelpTemplate is the cobra help template of "revokd agent". It puts the examples first, because the description
+// is long enough to fill a screen.
+const agentHelpTemplate = `{{.Short}}.
 
 Examples:
 {{.Example}}
@@ -81,7 +81,7 @@ interface can come up later. Do the same with dnssrv+ on a machine with several 
     --tls-cert n1.crt --tls-key n1.key --tls-ca ca.crt`,
 		Args: cmdutil.NoArguments,
 	}
-	cmd.SetHelpTemplate(agentHelp)
+	cmd.SetHelpTemplate(agentHelpTemplate)
 	a := addAgentFlags(c, cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -89,12 +89,12 @@ interface can come up later. Do the same with dnssrv+ on a machine with several 
 		signal.Ignore(syscall.SIGPIPE)
 		log := cmdutil.NewLogWriter(c.Stderr)
 		c.Stderr = log
-		cfg, err := a.config(cmd, c)
+		cfg, err := a.resolveConfig(cmd, c)
 		if err != nil {
 			return err
 		}
 
-		cfg.Stdout = applyLogFormat(c, a.format.Value, cfg.Logger)
+		cfg.Stdout = applyLogFormat(c, a.logFormat.Value, cfg.Logger)
 		warnLost := func(lines int64) {
 			cfg.Logger.Warn("log lines were lost, because nobody read them", "lines", lines)
 		}
@@ -123,9 +123,9 @@ interface can come up later. Do the same with dnssrv+ on a machine with several 
 // new flag needs only a line here. Its environment variable and its key in the --config file follow from its name.
 func addAgentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 	a := &agentSettings{
-		cfg:    app.AgentConfig{Version: c.Version, Command: cmdutil.ProgramName()},
-		levels: cmdutil.LogLevels{Text: "info", Base: hclog.Info},
-		format: cmdutil.ChoiceFlag{Value: "text", Allowed: []string{"text", "json"}},
+		cfg:       app.AgentConfig{Version: c.Version, Command: cmdutil.ProgramName()},
+		logLevels: cmdutil.LogLevels{Text: "info", Base: hclog.Info},
+		logFormat: cmdutil.ChoiceFlag{Value: "text", Allowed: []string{"text", "json"}},
 	}
 	a.cfg.Trace = &a.trace
 	a.cfg.Profiles = process.Profiles()
@@ -275,10 +275,10 @@ func addAgentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 	flags.IntVar(&a.cfg.Audit.Files, "audit-files", 0, "number of files of the audit log that are kept (default 100)")
 
 	// The log.
-	flags.Var(&a.levels, "log-level", "lowest level to log: "+strings.Join(cmdutil.LevelNames, ", ")+
+	flags.Var(&a.logLevels, "log-level", "lowest level to log: "+strings.Join(cmdutil.LevelNames, ", ")+
 		". Components can have their own, as in warn,cluster=debug. They are "+strings.Join(cmdutil.Subsystems, ", "))
-	cmdutil.Complete(cmd, "log-level", a.levels.Completions())
-	cmdutil.ChoiceVar(cmd, &a.format, "log-format",
+	cmdutil.Complete(cmd, "log-level", a.logLevels.Completions())
+	cmdutil.ChoiceVar(cmd, &a.logFormat, "log-format",
 		"format of all output: \"text\", or \"json\" for one JSON object per line")
 
 	a.settings = cmdutil.NewSettings(flags)
@@ -317,8 +317,8 @@ func NoIssuerFlag(flags *pflag.FlagSet, d *app.DomainConfig) {
 	flags.BoolVar(&d.NoIssuer, "no-issuer", false, "verify no tokens, and answer about claims only; for API keys")
 }
 
-// config returns the configuration of the agent from flags, environment, file and defaults.
-func (a *agentSettings) config(cmd *cobra.Command, c *cmdutil.Env) (cfg app.AgentConfig, err error) {
+// resolveConfig returns the configuration of the agent from flags, environment, file and defaults.
+func (a *agentSettings) resolveConfig(cmd *cobra.Command, c *cmdutil.Env) (cfg app.AgentConfig, err error) {
 	if err := a.settings.Resolve(cmd, c.Environ); err != nil {
 		return cfg, err
 	}
@@ -333,8 +333,8 @@ func (a *agentSettings) config(cmd *cobra.Command, c *cmdutil.Env) (cfg app.Agen
 		}
 	}
 
-	a.logs = cmdutil.NewLoggers(c.Stderr, a.format.Value == "json", a.levels)
-	cfg.Logger = a.logs.Root
+	a.loggers = cmdutil.NewLoggers(c.Stderr, a.logFormat.Value == "json", a.logLevels)
+	cfg.Logger = a.loggers.Root
 	return cfg, nil
 }
 
@@ -373,9 +373,10 @@ func (a *agentSettings) reread(c *cmdutil.Env) (rates edge.Rates, apply func(), 
 	}
 
 	return next.cfg.Edge.Rates, func() {
-		a.logs.Set(next.levels)
+		a.loggers.Set(next.logLevels)
 		if len(restart) > 0 {
-			a.logs.Root.Warn("settings have changed in the file and need a restart", "settings", strings.Join(restart, ","))
+			a.loggers.Root.Warn("settings have changed in the file and need a restart",
+				"settings", strings.Join(restart, ","))
 		}
 	}, nil
 }

@@ -48,7 +48,7 @@ is an error. Here an unknown variable that begins with REVOKD_ is an error too.`
 	c.AddOutputFlag(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		cfg, err := agent.config(cmd, c)
+		cfg, err := agent.resolveConfig(cmd, c)
 		if err != nil {
 			return err
 		}
@@ -77,7 +77,7 @@ func configPrintCommand(c *cmdutil.Env) *cobra.Command {
 	c.AddOutputFlag(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if _, err := agent.config(cmd, c); err != nil {
+		if _, err := agent.resolveConfig(cmd, c); err != nil {
 			return err
 		}
 

@@ -29,17 +29,17 @@ func applyLogFormat(c *cmdutil.Env, format string, logger hclog.Logger) io.Write
 	process.RedirectTraceLog(log.Default())
 
 	// Scripts wait for the banner, so --log-level does not apply to it.
-	return jsonBanner{cmdutil.NewLoggers(c.Stdout, true, cmdutil.LogLevels{}).Root}
+	return jsonBannerWriter{cmdutil.NewLoggers(c.Stdout, true, cmdutil.LogLevels{}).Root}
 }
 
-// jsonBanner turns the start-up banner into one JSON log line, with a field for each row of the banner's table. The
-// message holds the whole text, because scripts written for earlier releases search it for the address.
-type jsonBanner struct{ out hclog.Logger }
+// jsonBannerWriter turns the start-up banner into one JSON log line, with a field for each row of the banner's table.
+// The message holds the whole text, because scripts written for earlier releases search it for the address.
+type jsonBannerWriter struct{ out hclog.Logger }
 
 // bannerRow matches a row of the start-up banner's table, and captures its name and value.
 var bannerRow = regexp.MustCompile(`(?m)^  (\w+)  +(.+)$`)
 
-func (b jsonBanner) Write(text []byte) (int, error) {
+func (b jsonBannerWriter) Write(text []byte) (int, error) {
 	values := map[string][]string{} // the row "keys" can repeat
 	for _, row := range bannerRow.FindAllStringSubmatch(string(text), -1) {
 		values[row[1]] = append(values[row[1]], row[2])

@@ -8,8 +8,8 @@ import (
 	"io"
 )
 
-// maxElement is the largest size of an array element, including the white space around it.
-const maxElement = 1 << 20
+// maxElementBytes is the largest size of an array element, including the white space around it.
+const maxElementBytes = 1 << 20
 
 // arrayReader reads a JSON array and yields each element as one line of compact JSON. It keeps only one element in
 // memory.
@@ -21,12 +21,12 @@ type arrayReader struct {
 	done      bool   // the closing bracket has been read
 }
 
-// elementLimitReader is the reader under the JSON decoder. It fails when the current element exceeds maxElement.
+// elementLimitReader is the reader under the JSON decoder. It fails when the current element exceeds maxElementBytes.
 type elementLimitReader struct{ *arrayReader }
 
 func (l elementLimitReader) Read(p []byte) (int, error) {
 	if l.bytesLeft <= 0 {
-		return 0, fmt.Errorf("too large: an entry has at most %d bytes", maxElement)
+		return 0, fmt.Errorf("too large: an entry has at most %d bytes", maxElementBytes)
 	}
 	n, err := l.in.Read(p[:min(len(p), l.bytesLeft)])
 	l.bytesLeft -= n
@@ -38,7 +38,7 @@ func (a *arrayReader) Read(p []byte) (int, error) {
 		if a.done {
 			return 0, io.EOF
 		}
-		if err := a.next(); err != nil {
+		if err := a.loadNextElement(); err != nil {
 			return 0, err
 		}
 	}
@@ -48,9 +48,9 @@ func (a *arrayReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// next stores the next element in a.pending as one line, or sets a.done at the end of the array.
-func (a *arrayReader) next() error {
-	a.bytesLeft = maxElement
+// loadNextElement stores the next element in a.pending as one line, or sets a.done at the end of the array.
+func (a *arrayReader) loadNextElement() error {
+	a.bytesLeft = maxElementBytes
 	if a.decoder == nil {
 		a.decoder = json.NewDecoder(elementLimitReader{a})
 		if _, err := a.decoder.Token(); err != nil { // the opening bracket

@@ -101,15 +101,15 @@ type Config struct {
 	Noted     func([]*revokdv1.CountedNote) // gets the node's warnings, one of each kind
 	Ignored   func(columns []string)        // gets the quoted names of ignored columns, up to maxIgnoredColumns
 
-	pause      func(ctx context.Context, attempt int) // for tests; nil: backoff with jitter
-	chunkDelay time.Duration                          // for tests; 0: maxChunkDelay
+	waitBeforeRetry func(ctx context.Context, attempt int) // for tests; nil: backoff with jitter
+	chunkDelay      time.Duration                          // for tests; 0: maxChunkDelay
 }
 
 // Run sends lines until the input ends, and returns the progress. If it stops early, the error says why, and the
 // progress tells where to resume. If ctx is canceled, Run returns without waiting for a blocked read of the input.
 func Run(ctx context.Context, cfg Config) (Progress, error) {
-	if cfg.pause == nil {
-		cfg.pause = pause
+	if cfg.waitBeforeRetry == nil {
+		cfg.waitBeforeRetry = waitBeforeRetry
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -154,9 +154,9 @@ func (r *sender) sendAll(ctx context.Context, chunks <-chan chunk) error {
 			return context.Cause(ctx)
 		}
 
-		totals, err := r.send(ctx, c)
+		totals, err := r.sendChunk(ctx, c)
 		if err == nil && len(c.lines) > 0 {
-			err = r.settle(c.lines, totals)
+			err = r.recordResults(c.lines, totals)
 		}
 		if err != nil {
 			return err
@@ -172,9 +172,9 @@ func (r *sender) sendAll(ctx context.Context, chunks <-chan chunk) error {
 	return nil
 }
 
-// send sends the valid lines of c to a node, with up to maxAttempts attempts, and returns the node's counts for them.
-// It returns nil if c has no valid line.
-func (r *sender) send(ctx context.Context, c chunk) (*revokdv1.RevokeStreamResponse, error) {
+// sendChunk sends the valid lines of c to a node, with up to maxAttempts attempts, and returns the node's counts for
+// them. It returns nil if c has no valid line.
+func (r *sender) sendChunk(ctx context.Context, c chunk) (*revokdv1.RevokeStreamResponse, error) {
 	var numbers []int64
 	out := bulkstream.Chunk{Options: r.cfg.Options, Describe: func(e *revokdv1.IndexedError) error {
 		return fmt.Errorf("line %d: %s", numbers[e.GetIndex()], e.GetError().GetMessage())
@@ -182,7 +182,7 @@ func (r *sender) send(ctx context.Context, c chunk) (*revokdv1.RevokeStreamRespo
 	for _, l := range c.lines {
 		if l.req != nil {
 			out.Items = append(out.Items, l.req)
-			numbers = append(numbers, l.line)
+			numbers = append(numbers, l.lineNumber)
 		}
 	}
 	if len(out.Items) == 0 {
@@ -205,31 +205,31 @@ func (r *sender) send(ctx context.Context, c chunk) (*revokdv1.RevokeStreamRespo
 		switch {
 		case err == nil || stored && r.cfg.Options.GetAck() == local:
 			if receipt != nil && postponed {
-				r.unconfirmed = r.unconfirmed.with(receipt)
+				r.unconfirmed = r.unconfirmed.add(receipt)
 			} else if receipt != nil {
-				r.confirmed = r.confirmed.with(receipt)
-				r.unconfirmed = r.unconfirmed.without(receipt)
+				r.confirmed = r.confirmed.add(receipt)
+				r.unconfirmed = r.unconfirmed.removeCoveredBy(receipt)
 			}
 			return totals, nil
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
 		case stored && (receipt != nil || attempt == maxAttempts):
-			r.unconfirmed = r.unconfirmed.with(receipt)
+			r.unconfirmed = r.unconfirmed.add(receipt)
 			r.unconfirmedErr = err
 			return totals, nil
 		case !retriable(err) || attempt == maxAttempts:
 			return nil, err
 		}
 
-		r.cfg.pause(ctx, attempt)
+		r.cfg.waitBeforeRetry(ctx, attempt)
 		if r.cfg.FailOver != nil {
 			r.cfg.FailOver(ctx)
 		}
 	}
 }
 
-// pause waits before a retry, with exponential backoff and jitter. It returns early if ctx is canceled.
-func pause(ctx context.Context, attempt int) {
+// waitBeforeRetry waits before a retry, with exponential backoff and jitter. It returns early if ctx is canceled.
+func waitBeforeRetry(ctx context.Context, attempt int) {
 	d := min(initialBackoff<<(attempt-1), maxBackoff)
 	select {
 	case <-time.After(d/2 + rand.N(d/2)):
@@ -247,8 +247,8 @@ func retriable(err error) bool {
 	return true
 }
 
-// settle adds the lines of a chunk to the progress, and reports those that were rejected.
-func (r *sender) settle(lines []parsedLine, totals *revokdv1.RevokeStreamResponse) error {
+// recordResults adds the lines of a chunk to the progress, and reports those that were rejected.
+func (r *sender) recordResults(lines []parsedLine, totals *revokdv1.RevokeStreamResponse) error {
 	refused := map[int64]*revokdv1.ItemError{} // by index among the lines that were sent
 	for _, e := range totals.GetErrors() {
 		refused[e.GetIndex()] = e.GetError()
@@ -256,7 +256,7 @@ func (r *sender) settle(lines []parsedLine, totals *revokdv1.RevokeStreamRespons
 
 	sent := int64(0)
 	for _, l := range lines {
-		refusal := Refusal{Line: l.line, Err: l.err}
+		refusal := Refusal{Line: l.lineNumber, Err: l.err}
 		if l.req != nil {
 			refusal.Item = refused[sent]
 			if l.usesExpKey {
@@ -278,7 +278,7 @@ func (r *sender) settle(lines []parsedLine, totals *revokdv1.RevokeStreamRespons
 				r.ignoredColumns = append(r.ignoredColumns, name)
 			}
 		}
-		r.progress.Line, r.progress.Offset = l.line, l.endOffset
+		r.progress.Line, r.progress.Offset = l.lineNumber, l.endOffset
 	}
 
 	r.addNotes(totals.GetNotes())

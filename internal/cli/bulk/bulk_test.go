@@ -217,7 +217,7 @@ func TestRunReportsNotesOnce(t *testing.T) {
 
 	var told []string
 	_, err := Run(t.Context(), Config{
-		Service: n.client(t), Input: strings.NewReader(text), pause: noPause,
+		Service: n.client(t), Input: strings.NewReader(text), waitBeforeRetry: noPause,
 		Ignored: func(columns []string) { told = append(told, columns...) },
 		Noted: func(notes []*revokdv1.CountedNote) {
 			for _, n := range notes {
@@ -318,7 +318,7 @@ func TestRunRetriesBrokenStreams(t *testing.T) {
 
 	client := n.client(t)
 	done, err := Run(t.Context(), Config{
-		Service: client, Input: bytes.NewReader(text), pause: noPause, chunkDelay: time.Hour,
+		Service: client, Input: bytes.NewReader(text), waitBeforeRetry: noPause, chunkDelay: time.Hour,
 	})
 	if err != nil || done.Line != 2000 {
 		t.Fatalf("Run = %+v, %v; want 2000 lines and no error", done, err)
@@ -348,7 +348,7 @@ func TestRunReportsMissingConfirmation(t *testing.T) {
 			n := &fakeNode{finalErr: tc.end}
 			var receipt *revokdv1.Receipt
 			done, err := Run(t.Context(), Config{
-				Service: n.client(t), Input: bytes.NewReader(text), Options: &revokdv1.WriteOptions{Ack: tc.ack}, pause: noPause,
+				Service: n.client(t), Input: bytes.NewReader(text), Options: &revokdv1.WriteOptions{Ack: tc.ack}, waitBeforeRetry: noPause,
 				Confirmed: func(r *revokdv1.Receipt) { receipt = r },
 			})
 
@@ -387,7 +387,7 @@ func TestRunGivesUpWithCause(t *testing.T) {
 			n := tc.node
 			client := n.client(t)
 
-			done, err := Run(t.Context(), Config{Service: client, Input: bytes.NewReader(text), pause: noPause})
+			done, err := Run(t.Context(), Config{Service: client, Input: bytes.NewReader(text), waitBeforeRetry: noPause})
 			if err == nil || !strings.Contains(err.Error(), tc.want) {
 				t.Errorf("Run = %v, want an error with %q", err, tc.want)
 			}
@@ -418,7 +418,7 @@ func TestRunCountsUnusualLines(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			n := &fakeNode{}
-			done, err := Run(t.Context(), Config{Service: n.client(t), Input: strings.NewReader(tc.text), pause: noPause})
+			done, err := Run(t.Context(), Config{Service: n.client(t), Input: strings.NewReader(tc.text), waitBeforeRetry: noPause})
 			if err != nil || done != tc.want {
 				t.Errorf("Run = %+v, %v; want %+v", done, err, tc.want)
 			}
@@ -440,7 +440,7 @@ func (r brokenReader) Read(p []byte) (int, error) {
 // After a read error, Run still sends the lines before it, and returns the error.
 func TestRunReturnsReadError(t *testing.T) {
 	n := &fakeNode{}
-	done, err := Run(t.Context(), Config{Service: n.client(t), Input: brokenReader{strings.NewReader("{\"jti\":\"a\"}\n")}, pause: noPause})
+	done, err := Run(t.Context(), Config{Service: n.client(t), Input: brokenReader{strings.NewReader("{\"jti\":\"a\"}\n")}, waitBeforeRetry: noPause})
 	if err == nil || !strings.Contains(err.Error(), "input/output error") || done.Revoked != 1 {
 		t.Errorf("Run = %+v, %v; want 1 revoked and the read error", done, err)
 	}
@@ -456,7 +456,7 @@ func TestCallbackErrorStops(t *testing.T) {
 		{Refused: func(Refusal) error { return full }},
 		{Settled: func(Progress) error { return full }},
 	} {
-		cfg.Service, cfg.Input, cfg.pause = client, bytes.NewReader(text), noPause
+		cfg.Service, cfg.Input, cfg.waitBeforeRetry = client, bytes.NewReader(text), noPause
 		if _, err := Run(t.Context(), cfg); !errors.Is(err, full) {
 			t.Errorf("Run = %v, want %v", err, full)
 		}
@@ -497,7 +497,7 @@ func TestFailOverRepeatsUnconfirmedLines(t *testing.T) {
 	}{dying.client(t)}
 
 	_, err := Run(t.Context(), Config{
-		Service: inUse, Input: bytes.NewReader(text), pause: noPause,
+		Service: inUse, Input: bytes.NewReader(text), waitBeforeRetry: noPause,
 		FailOver: func(context.Context) { inUse.RevocationServiceClient = next.client(t) },
 	})
 	if missing := next.countMissing(ids); err != nil || missing != 0 {

@@ -33,9 +33,9 @@ var keyByColumnName = map[string]string{
 // revokes only the tokens issued before that time.
 const cutoffKey = "issued_before"
 
-// cutoffNames are the normalized names of columns that hold a cutoff time. created_at is left out on purpose: a row may
-// have been created long before the logout.
-var cutoffNames = []string{
+// cutoffColumnNames are the normalized names of columns that hold a cutoff time. created_at is left out on purpose: a
+// row may have been created long before the logout.
+var cutoffColumnNames = []string{
 	"issuedbefore", "time", "timestamp", "loggedoutat", "logoutat", "logouttime", "revokedat", "passwordchangedat",
 }
 
@@ -47,9 +47,9 @@ const (
 	revokedAtColumn   = "revoked_at" // the time of revocation; empty for a token that is not revoked
 )
 
-// stateColumns maps the names of columns that say whether a row's token is revoked to their pseudo-keys. A table may
-// list valid tokens too, which would be revoked if these columns were ignored.
-var stateColumns = map[string]string{
+// revocationStateColumns maps the names of columns that say whether a row's token is revoked to their pseudo-keys. A
+// table may list valid tokens too, which would be revoked if these columns were ignored.
+var revocationStateColumns = map[string]string{
 	"revoked":       revokedFlagColumn,
 	"isrevoked":     revokedFlagColumn,
 	"blacklisted":   revokedFlagColumn,
@@ -60,18 +60,18 @@ var stateColumns = map[string]string{
 	"blacklistedon": revokedAtColumn,
 }
 
-// namePunctuation removes the characters that do not matter in a column name.
-var namePunctuation = strings.NewReplacer(" ", "", "_", "", "-", "", `"`, "", "'", "", "\ufeff", "")
+// punctuationRemover removes the characters that do not matter in a column name.
+var punctuationRemover = strings.NewReplacer(" ", "", "_", "", "-", "", `"`, "", "'", "", "\ufeff", "")
 
 // normalizeName normalizes a column name: lower case, without quotes, spaces, hyphens and underscores.
 func normalizeName(name string) string {
-	return strings.ToLower(namePunctuation.Replace(strings.TrimSpace(name)))
+	return strings.ToLower(punctuationRemover.Replace(strings.TrimSpace(name)))
 }
 
 // columns is a parsed header: keys has the JSON key or pseudo-key of each column.
 type columns struct {
 	keys         []string
-	ignored      []string // the quoted names of the ignored columns
+	ignoredNames []string // the quoted names of the ignored columns
 	isTableDump  bool     // has columns such as created_at, so it is a dump of an application's table
 	tokenIDIndex int      // index of a token_id column that is used as the jti, or -1
 	// Indexes of the jti and token columns, or -1. If a table has both, only one is sent to the node, so a row is
@@ -101,7 +101,7 @@ func parseHeader(field string, names []string, as string) (*columns, error) {
 	}
 	// Django SimpleJWT's blacklist table, where token_id is a foreign key.
 	if c.tokenIDIndex >= 0 && slices.Contains(normalized, "blacklistedat") && slices.Contains(normalized, "id") {
-		return nil, malformed(field, "header", joinTablesAdvice)
+		return nil, malformedError(field, "header", joinTablesAdvice)
 	}
 
 	// Prefer the jti to the raw token, which the node would have to verify. A scope column needs the token, whose
@@ -121,13 +121,13 @@ func parseHeader(field string, names []string, as string) (*columns, error) {
 		switch {
 		case normalized[i] == "" && i > 0:
 			c.keys[i] = unnamedColumn
-		case tokenKey == "" && slices.Contains(cutoffNames, normalized[i]) && !slices.Contains(c.keys, cutoffKey):
+		case tokenKey == "" && slices.Contains(cutoffColumnNames, normalized[i]) && !slices.Contains(c.keys, cutoffKey):
 			c.keys[i] = cutoffKey
 		// If each row names one token, an unknown column cannot change what is revoked, and is ignored. The exceptions
 		// are issued_before and below, which suggest that many tokens were meant. In other tables the next case rejects
 		// unknown columns, because they might be meant to narrow the revocation.
 		case key == "" && tokenKey != "" && normalized[i] != normalizeName(cutoffKey) && normalized[i] != "below":
-			c.keys[i] = cmp.Or(stateColumns[normalized[i]], ignoredColumn)
+			c.keys[i] = cmp.Or(revocationStateColumns[normalized[i]], ignoredColumn)
 			c.isTableDump = true
 		case key == "" || key != ignoredColumn && slices.Contains(headerKeys[:i], key):
 			return nil, &revocation.FieldError{Field: field, Kind: "not_allowed", ValueKind: "header", Limit: fmt.Sprintf(
@@ -142,7 +142,7 @@ func parseHeader(field string, names []string, as string) (*columns, error) {
 			c.keys[i] = ignoredColumn // redundant, because the jti or token already identifies the token
 		}
 		if c.keys[i] == ignoredColumn {
-			c.ignored = append(c.ignored, fieldName(strings.Trim(names[i], `" `)))
+			c.ignoredNames = append(c.ignoredNames, quoteKey(strings.Trim(names[i], `" `)))
 		}
 	}
 
@@ -157,7 +157,7 @@ func parseHeader(field string, names []string, as string) (*columns, error) {
 
 // rowToObject converts a row to a line's JSON object. It returns nil if the row is empty or marked as not revoked.
 func (c *columns) rowToObject(cells []string) (*object, error) {
-	o := &object{members: make([]member, 0, len(c.keys)), ignoredColumns: c.ignored}
+	o := &object{members: make([]member, 0, len(c.keys)), ignoredColumns: c.ignoredNames}
 	blank := true
 	missingValue := false
 	undated := false
@@ -176,11 +176,11 @@ func (c *columns) rowToObject(cells []string) (*object, error) {
 				key == cutoffKey
 			undated = undated || key == revokedAtColumn
 		case key == unnamedColumn:
-			return nil, malformed("line", "text", "no more values than the header has names")
+			return nil, malformedError("line", "text", "no more values than the header has names")
 		case key == ignoredColumn, key == revokedAtColumn:
 		case key == revokedFlagColumn:
 			if revoked, err := strconv.ParseBool(cell); err != nil {
-				return nil, malformed(revokedFlagColumn, "text", "true or false, or 1 or 0")
+				return nil, malformedError(revokedFlagColumn, "text", "true or false, or 1 or 0")
 			} else if !revoked {
 				return nil, nil
 			}
@@ -193,9 +193,9 @@ func (c *columns) rowToObject(cells []string) (*object, error) {
 		// Ignore an application's free-text reason.
 		case key == "reason" && c.isTableDump && reasonOf(cell) == revokdv1.Reason_REASON_UNSPECIFIED:
 		case i == c.tokenIDIndex && len(cell) <= 10 && strings.Trim(cell, "0123456789") == "":
-			return nil, malformed("line", "number", joinTablesAdvice)
+			return nil, malformedError("line", "number", joinTablesAdvice)
 		default:
-			o.members = append(o.members, member{key: key, value: quote(cell)})
+			o.members = append(o.members, member{key: key, value: quoteJSON(cell)})
 		}
 	}
 
@@ -248,7 +248,7 @@ func expFromCell(cell string) (string, error) {
 		at, err = textfile.Time(cell + "-12:00")
 	}
 	if err != nil {
-		return "", malformed("exp", "text", "seconds since 1970, or a time such as 2026-01-31 12:00:00. "+
+		return "", malformedError("exp", "text", "seconds since 1970, or a time such as 2026-01-31 12:00:00. "+
 			"Without this column, revocations last as long as tokens can live")
 	}
 	return strconv.FormatFloat(float64(at.UnixMicro())/1e6, 'f', 6, 64), nil
@@ -286,7 +286,7 @@ func convertExportedRow(o *object, as string) (*object, error) {
 
 	c, err := parseHeader("line", names, as)
 	if err != nil || c.jtiIndex < 0 && c.tokenIndex < 0 && !slices.Contains(c.keys, cutoffKey) {
-		return o, nil // o.request will reject the unknown key by name
+		return o, nil // o.toRequest will reject the unknown key by name
 	}
 
 	// An object or array is acceptable only in a column whose value is not needed.
@@ -296,7 +296,7 @@ func convertExportedRow(o *object, as string) (*object, error) {
 		// The expiry is optional: by default, the revocation lasts for the maximum token lifetime.
 		case "exp":
 			c.keys[i] = ignoredColumn
-			c.ignored = append(c.ignored, fieldName(names[i]))
+			c.ignoredNames = append(c.ignoredNames, quoteKey(names[i]))
 		default:
 			return o, nil
 		}

@@ -18,14 +18,14 @@ type Form struct {
 	plain       Plain
 	columns     *columns // nil without a header
 	headerLines int64    // the number of lines up to the end of the header
-	comma       rune     // the separator of columns in CSV
-	table       bool     // the list is an ASCII table from a database client
-	array       bool     // the list is a JSON array
+	separator   rune     // the separator of columns in CSV
+	isTable     bool     // the list is an ASCII table from a database client
+	isJSONArray bool     // the list is a JSON array
 }
 
 // Entries returns the noun for positions in the list, for messages: "entry" in a JSON array, otherwise "line".
 func (f *Form) Entries() string {
-	if f.array {
+	if f.isJSONArray {
 		return "entry"
 	}
 	return "line"
@@ -52,13 +52,13 @@ func Open(in io.Reader, plain Plain) (io.Reader, Form, error) {
 	case first == "" || first[0] == '{':
 		return h.in, Form{}, nil
 	case first[0] == '[':
-		return &arrayReader{in: textfile.JSONReader(h.in)}, Form{plain: plain, array: true}, nil
+		return &arrayReader{in: textfile.JSONReader(h.in)}, Form{plain: plain, isJSONArray: true}, nil
 	case !json.Valid([]byte(first)) && plain.As == "" && strings.HasPrefix(first, "ey") && strings.Count(first, ".") == 2:
 		return h.in, Form{plain: Plain{As: "token"}}, nil // the line looks like a JWT
 	}
 
 	f := Form{plain: plain}
-	if err := f.recognise(h, line); h.err != nil || err != nil {
+	if err := f.detectTextFormat(h, line); h.err != nil || err != nil {
 		return nil, Form{}, errors.Join(h.err, err)
 	}
 	return h.in, f, nil
@@ -71,12 +71,12 @@ var (
 	scanCursorLine = regexp.MustCompile(`^1\) "\d+"$`)
 )
 
-// recognise detects whether a non-JSON list is an ASCII table, CSV or bare ids, and records that in f. line is the
-// list's first line.
-func (f *Form) recognise(h *linePeeker, line string) error {
+// detectTextFormat detects whether a non-JSON list is an ASCII table, CSV or bare ids, and records that in f. line is
+// the list's first line.
+func (f *Form) detectTextFormat(h *linePeeker, line string) error {
 	first := strings.TrimSpace(line)
-	at := h.line
-	refuse := func(limit string) error { return malformed("line 1", "text", limit) }
+	at := h.lineNumber
+	refuse := func(limit string) error { return malformedError("line 1", "text", limit) }
 	switch {
 	case strings.Contains(first, "\r"):
 		return refuse("lines that end as on Linux or Windows: these lines end with a carriage return only")
@@ -86,12 +86,12 @@ func (f *Form) recognise(h *linePeeker, line string) error {
 		return refuse(flatListAdvice)
 	}
 
-	names, err := f.tableHeader(h, line)
+	names, err := f.detectTable(h, line)
 	if err != nil {
 		return err
 	}
-	if !f.table {
-		names, f.comma = f.csvHeader(first)
+	if !f.isTable {
+		names, f.separator = f.csvHeader(first)
 		if names != nil {
 			f.headerLines = at
 		}
@@ -117,7 +117,8 @@ func (f *Form) csvHeader(line string) (names []string, comma rune) {
 		names := strings.Split(line, string(comma))
 		for _, name := range names {
 			if len(names) > 1 &&
-				(keyByColumnName[normalizeName(name)] != "" || slices.Contains(cutoffNames, normalizeName(name))) {
+				(keyByColumnName[normalizeName(name)] != "" ||
+					slices.Contains(cutoffColumnNames, normalizeName(name))) {
 				return names, comma
 			}
 		}
@@ -133,10 +134,10 @@ func (f *Form) csvHeader(line string) (names []string, comma rune) {
 
 // linePeeker peeks at the first lines of a list without consuming them.
 type linePeeker struct {
-	in     *bufio.Reader
-	offset int   // offset of the next line in the buffer
-	line   int64 // number of the line that next returned last
-	err    error // read error
+	in         *bufio.Reader
+	offset     int   // offset of the next line in the buffer
+	lineNumber int64 // number of the line that next returned last
+	err        error // read error
 }
 
 // next returns the next line that is neither blank nor a comment, or "" at the end. It reads no further than that line,
@@ -156,7 +157,7 @@ func (h *linePeeker) next() string {
 				break
 			}
 			h.offset += len(line) + 1
-			h.line++
+			h.lineNumber++
 			text := strings.TrimRight(textfile.TrimMark(string(line)), "\r")
 			if !isIgnorableLine(text) && !isExcelSepLine(text) {
 				return text
@@ -169,7 +170,7 @@ func (h *linePeeker) next() string {
 		isJSON := len(start) > 0 && (start[0] == '{' || start[0] == '[')
 		if isJSON || errors.Is(err, io.EOF) || errors.Is(err, bufio.ErrBufferFull) {
 			h.offset = len(p)
-			h.line++
+			h.lineNumber++
 			if text := textfile.TrimMark(string(rest)); !isIgnorableLine(text) {
 				return text
 			}

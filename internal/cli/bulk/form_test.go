@@ -45,7 +45,7 @@ func parseList(in io.Reader, plain Plain) (list []string, err error) {
 			}
 			text = strings.ReplaceAll(strings.ReplaceAll(string(b), " ", ""), `"`, "")
 		}
-		list = append(list, fmt.Sprintf("%d %s", e.line, text))
+		list = append(list, fmt.Sprintf("%d %s", e.lineNumber, text))
 	}
 }
 
@@ -112,7 +112,7 @@ func TestUnusableListIsRejected(t *testing.T) {
 		{"array that does not end", `[{"user":"a"}`, "does not end"},
 		{"array with an error", `[{"user":"secret"},,]`, "no valid JSON"},
 		{"array and more", `[{"user":"a"}] x`, "there is more text"},
-		{"array with an element without end", `["` + strings.Repeat("a", maxElement), "too large"},
+		{"array with an element without end", `["` + strings.Repeat("a", maxElementBytes), "too large"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := parseList(strings.NewReader(c.text), Plain{})

@@ -21,10 +21,10 @@ import (
 // MaxLine is the size limit of a line in bytes, without the line ending. It leaves room for a token of 64 KiB.
 const MaxLine = 66 << 10
 
-// request converts o to a request. It rejects unknown keys and times in the wrong unit, because guessing could revoke
+// toRequest converts o to a request. It rejects unknown keys and times in the wrong unit, because guessing could revoke
 // the wrong tokens. exp reports whether the expiry came from the key "exp". Errors are *revocation.FieldError and never
 // quote a value.
-func (o *object) request() (req *revokdv1.RevokeRequest, exp bool, err error) {
+func (o *object) toRequest() (req *revokdv1.RevokeRequest, exp bool, err error) {
 	req = &revokdv1.RevokeRequest{}
 	switch {
 	case o.has("token"):
@@ -60,9 +60,9 @@ type member struct {
 	used       bool   // the value has been used; see [object.firstUnusedKey]
 }
 
-// malformed returns the error for an invalid field. kind is the type of the value that was found, such as "number", and
-// limit describes what was expected.
-func malformed(field, kind, limit string) error {
+// malformedError returns the error for an invalid field. kind is the type of the value that was found, such as
+// "number", and limit describes what was expected.
+func malformedError(field, kind, limit string) error {
 	return &revocation.FieldError{Field: field, Kind: "malformed", ValueKind: kind, Limit: limit}
 }
 
@@ -72,13 +72,13 @@ func parseObject(line []byte) (*object, error) {
 	case len(line) > MaxLine:
 		return nil, &revocation.FieldError{Field: "line", Kind: "too_large", ValueKind: "object", Limit: fmt.Sprintf("at most %d bytes", MaxLine)}
 	case !utf8.Valid(line):
-		return nil, malformed("line", "text", "valid UTF-8: the file "+textfile.CodePage)
+		return nil, malformedError("line", "text", "valid UTF-8: the file "+textfile.CodePage)
 	case !json.Valid(line):
-		return nil, malformed("line", "JSON", "one JSON object")
+		return nil, malformedError("line", "JSON", "one JSON object")
 	}
 	s := skipSpace(string(line))
 	if s[0] != '{' {
-		return nil, malformed("line", "JSON", "one JSON object")
+		return nil, malformedError("line", "JSON", "one JSON object")
 	}
 
 	// The text is valid JSON, so the members are found by counting brackets outside strings. With json.Decoder
@@ -96,7 +96,9 @@ func parseObject(line []byte) (*object, error) {
 		end = valueEnd(s)
 
 		if o.find(key) != nil {
-			return nil, &revocation.FieldError{Field: fieldName(key), Kind: "conflict", ValueKind: "key", Limit: "each key once"}
+			return nil, &revocation.FieldError{
+				Field: quoteKey(key), Kind: "conflict", ValueKind: "key", Limit: "each key once",
+			}
 		}
 		o.members = append(o.members, member{key: key, value: s[:end]})
 		s = s[end:]
@@ -139,8 +141,8 @@ func valueEnd(s string) int {
 	return len(s)
 }
 
-// fieldName truncates a key to 40 bytes and quotes it, for use in a message.
-func fieldName(key string) string {
+// quoteKey truncates a key to 40 bytes and quotes it, for use in a message.
+func quoteKey(key string) string {
 	if len(key) > 40 {
 		key = key[:40]
 	}
@@ -174,7 +176,7 @@ func (o *object) take(key string) (value string, ok bool) {
 func (o *object) firstUnusedKey() (field string, ok bool) {
 	for _, m := range o.members {
 		if !m.used {
-			return fieldName(m.key), true
+			return quoteKey(m.key), true
 		}
 	}
 	return "", false
@@ -187,7 +189,7 @@ func (o *object) takeString(key string) (s string, ok bool, err error) {
 	case !ok:
 		return "", false, nil
 	case raw[0] != '"':
-		return "", false, malformed(key, jsonType(raw), "a string")
+		return "", false, malformedError(key, jsonType(raw), "a string")
 	case raw == `""`:
 		return "", false, &revocation.FieldError{Field: key, Kind: "missing", ValueKind: "string", Limit: "at least 1 byte"}
 	case strings.IndexByte(raw, '\\') < 0:
@@ -195,11 +197,11 @@ func (o *object) takeString(key string) (s string, ok bool, err error) {
 	}
 
 	if err := json.Unmarshal([]byte(raw), &s); err != nil {
-		return "", false, malformed(key, "string", "a string")
+		return "", false, malformedError(key, "string", "a string")
 	}
 	// encoding/json replaces a lone surrogate with U+FFFD, which would silently change the id.
 	if strings.ContainsRune(s, utf8.RuneError) && !strings.Contains(raw, "\uFFFD") {
-		return "", false, malformed(key, "string", "no lone surrogate and no escaped U+FFFD")
+		return "", false, malformedError(key, "string", "no lone surrogate and no escaped U+FFFD")
 	}
 	return s, true, nil
 }
@@ -253,7 +255,7 @@ func (o *object) fillToken(req *revokdv1.RevokeRequest) error {
 	if ok {
 		n, known := revokdv1.Scope_value["SCOPE_"+strings.ToUpper(scope)]
 		if !known || n == 0 {
-			return malformed("scope", "string", "token, session or subject")
+			return malformedError("scope", "string", "token, session or subject")
 		}
 		req.Scope = revokdv1.Scope(n)
 	}
@@ -302,13 +304,13 @@ func parseCutoff(raw string) (*timestamppb.Timestamp, error) {
 	switch n, _ := strconv.ParseFloat(text, 64); {
 	// This also rejects a spreadsheet's scientific notation, such as 1.76986E+09, which has lost digits.
 	case err != nil && strings.Trim(text, "0123456789.") != "":
-		return nil, malformed(cutoffKey, jsonType(raw), err.Error())
+		return nil, malformedError(cutoffKey, jsonType(raw), err.Error())
 	case n >= year2000 && n < 10*year2000:
 		at = time.UnixMilli(int64(math.Ceil(n * 1000)))
 	case n >= 1000*year2000 && n < 10_000*year2000:
 		at = time.UnixMilli(int64(math.Ceil(n)))
 	case err != nil:
-		return nil, malformed(cutoffKey, jsonType(raw), "Unix seconds or milliseconds, or RFC 3339")
+		return nil, malformedError(cutoffKey, jsonType(raw), "Unix seconds or milliseconds, or RFC 3339")
 	}
 	return timestamppb.New(at), nil
 }
@@ -329,7 +331,7 @@ func (o *object) fillJTI(req *revokdv1.RevokeRequest) error {
 
 	if raw, ok := o.take("exp"); ok {
 		var err error
-		if req.ExpiresAt, err = numericDate(raw); err != nil {
+		if req.ExpiresAt, err = parseExp(raw); err != nil {
 			return err
 		}
 	}
@@ -344,13 +346,13 @@ const (
 	dayMillis = 86_400_000
 )
 
-// numericDate parses exp as a JWT NumericDate (seconds), and rounds it up to milliseconds.
-func numericDate(raw string) (*timestamppb.Timestamp, error) {
+// parseExp parses exp as a JWT NumericDate (seconds), and rounds it up to milliseconds.
+func parseExp(raw string) (*timestamppb.Timestamp, error) {
 	const limit = "seconds since 1970 (RFC 7519 NumericDate)"
 	f, err := strconv.ParseFloat(raw, 64)
 	switch {
 	case err != nil || jsonType(raw) != "number":
-		return nil, malformed("exp", jsonType(raw), limit)
+		return nil, malformedError("exp", jsonType(raw), limit)
 	case f < 0:
 		return nil, &revocation.FieldError{Field: "exp", Kind: "out_of_range", ValueKind: "negative number", Limit: limit}
 	case f >= 100_000_000_000:
@@ -380,7 +382,7 @@ func renameExpiryField(item *revokdv1.ItemError) *revokdv1.ItemError {
 func (o *object) fillMatch(req *revokdv1.RevokeRequest) error {
 	raw, _ := o.take("match")
 	if jsonType(raw) != "object" {
-		return malformed("match", jsonType(raw), "an object of claims")
+		return malformedError("match", jsonType(raw), "an object of claims")
 	}
 	var m revocation.Match
 	if err := m.UnmarshalJSON([]byte(raw)); err != nil {
@@ -438,14 +440,14 @@ func parseTime(field, raw string) (time.Time, error) {
 			return time.Time{}, &revocation.FieldError{Field: field, Kind: "out_of_range", ValueKind: "number", Limit: limit + " before the year 5138"}
 		}
 	}
-	return time.Time{}, malformed(field, jsonType(raw), limit)
+	return time.Time{}, malformedError(field, jsonType(raw), limit)
 }
 
 // parseBelow parses a threshold, such as {"claim":"token_version","value":7}.
 func parseBelow(raw string) (*revokdv1.Below, error) {
 	const limit = `an object such as {"claim":"token_version","value":7}`
 	if jsonType(raw) != "object" {
-		return nil, malformed("below", jsonType(raw), limit)
+		return nil, malformedError("below", jsonType(raw), limit)
 	}
 	o, err := parseObject([]byte(raw))
 	if err != nil {
@@ -454,15 +456,15 @@ func parseBelow(raw string) (*revokdv1.Below, error) {
 
 	claim, ok, err := o.takeString("claim")
 	if err != nil || !ok {
-		return nil, malformed("below", "object", limit)
+		return nil, malformedError("below", "object", limit)
 	}
 	value, ok := o.take("value")
 	if !ok {
-		return nil, malformed("below", "object", limit)
+		return nil, malformedError("below", "object", limit)
 	}
 	n, err := strconv.ParseInt(value, 10, 64)
 	if _, more := o.firstUnusedKey(); err != nil || more {
-		return nil, malformed("below", "object", limit)
+		return nil, malformedError("below", "object", limit)
 	}
 	return &revokdv1.Below{Claim: claim, Value: n}, nil
 }
@@ -475,7 +477,7 @@ func (o *object) fillReason(req *revokdv1.RevokeRequest) error {
 	}
 	req.Reason = reasonOf(s)
 	if req.Reason == revokdv1.Reason_REASON_UNSPECIFIED {
-		return malformed("reason", "string", "a reason of the closed list such as logout")
+		return malformedError("reason", "string", "a reason of the closed list such as logout")
 	}
 	return nil
 }
@@ -494,18 +496,18 @@ func ProtoMatch(m revocation.Match) *revokdv1.Match {
 	for _, name := range m.Names() {
 		v, _ := m.Get(name)
 		if s, ok := v.AsString(); ok {
-			put(&out.Claims, name, s)
+			setMapEntry(&out.Claims, name, s)
 		} else if n, ok := v.AsInt(); ok {
-			put(&out.Integers, name, n)
+			setMapEntry(&out.Integers, name, n)
 		} else if b, ok := v.AsBool(); ok {
-			put(&out.Booleans, name, b)
+			setMapEntry(&out.Booleans, name, b)
 		}
 	}
 	return out
 }
 
-// put sets an entry of *m, which it allocates if necessary.
-func put[V any](m *map[string]V, name string, v V) {
+// setMapEntry sets an entry of *m, which it allocates if necessary.
+func setMapEntry[V any](m *map[string]V, name string, v V) {
 	if *m == nil {
 		*m = make(map[string]V)
 	}

@@ -18,7 +18,7 @@ func parseLine(line []byte) (req *revokdv1.RevokeRequest, exp bool, err error) {
 	if err != nil {
 		return nil, false, err
 	}
-	return o.request()
+	return o.toRequest()
 }
 
 // Each form of a JSON line becomes the expected request.

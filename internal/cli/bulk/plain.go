@@ -61,15 +61,15 @@ func (p *Plain) parseLine(text string) (string, error) {
 	// regexps.
 	if strings.Contains(text, " ") {
 		if redisNestedElement.MatchString(text) {
-			return "", malformed("line", "text", flatListAdvice)
+			return "", malformedError("line", "text", flatListAdvice)
 		}
 		if redisErrorLine.MatchString(text) {
-			return "", malformed("line", "text", "an id, but this is an error of Redis")
+			return "", malformedError("line", "text", "an id, but this is an error of Redis")
 		}
 		if m := redisListElement.FindStringSubmatch(text); m != nil {
 			id, err := strconv.Unquote(m[1]) // redis-cli's escapes are a subset of Go's
 			if err != nil || !utf8.ValidString(id) {
-				return "", malformed("line", "text", "one text in UTF-8 after the number. Use redis-cli --raw")
+				return "", malformedError("line", "text", "one text in UTF-8 after the number. Use redis-cli --raw")
 			}
 			return p.stripPrefix(id)
 		}
@@ -83,13 +83,14 @@ func (p *Plain) parseLine(text string) (string, error) {
 	if len(text) > 2 && text[0] == '"' && text[len(text)-1] == '"' {
 		text = text[1 : len(text)-1]
 		if strings.Contains(text, `"`) || strings.Contains(text, `\x`) {
-			return "", malformed("line", "text", "one "+p.As+" on each line, without escapes. Use redis-cli --raw, or JSON")
+			return "", malformedError("line", "text",
+				"one "+p.As+" on each line, without escapes. Use redis-cli --raw, or JSON")
 		}
 		return p.stripPrefix(text)
 	}
 
 	if why := p.whyAmbiguous(text); why != "" {
-		return "", malformed("line", "text", "one "+p.As+" on each line"+why)
+		return "", malformedError("line", "text", "one "+p.As+" on each line"+why)
 	}
 	return p.stripPrefix(text)
 }
@@ -120,10 +121,10 @@ func (p *Plain) stripPrefix(text string) (string, error) {
 	id, ok := strings.CutPrefix(text, p.Prefix)
 	switch {
 	case !ok:
-		return "", malformed("line", "text", "a key that begins with the text of --prefix")
+		return "", malformedError("line", "text", "a key that begins with the text of --prefix")
 	case p.Whole || p.As == "token":
 	case strings.Contains(id, ":") && !uriPrefix.MatchString(id), hasDenylistPrefix(p.As, id):
-		return "", malformed("line", "text", "one "+p.As+" on each line"+keyPrefixAdvice)
+		return "", malformedError("line", "text", "one "+p.As+" on each line"+keyPrefixAdvice)
 	}
 	return id, nil
 }

@@ -87,7 +87,7 @@ func TestTableResumesAfterAnyRow(t *testing.T) {
 		if err != nil || e.req.GetMatch().GetClaims()["jti"] != want {
 			t.Fatalf("next() after line %d = %+v, %v; want the jti %s", at.Line, e, err, want)
 		}
-		at = Progress{Offset: e.endOffset, Line: e.line}
+		at = Progress{Offset: e.endOffset, Line: e.lineNumber}
 	}
 }
 

@@ -29,12 +29,12 @@ func (c *chunk) full() bool { return len(c.lines) >= maxChunkLines || c.bytes >=
 
 // parsedLine is a line of the input, with either its request or its error.
 type parsedLine struct {
-	line, endOffset int64 // the line number, and the input offset after the line
-	size            int   // in bytes, without the line ending
-	req             *revokdv1.RevokeRequest
-	usesExpKey      bool     // the line called its expiry "exp"; errors must use that name
-	err             error    // why the line is not sent; req is then nil
-	ignoredColumns  []string // the quoted names of the columns that were left out
+	lineNumber, endOffset int64 // the line number, and the input offset after the line
+	size                  int   // in bytes, without the line ending
+	req                   *revokdv1.RevokeRequest
+	usesExpKey            bool     // the line called its expiry "exp"; errors must use that name
+	err                   error    // why the line is not sent; req is then nil
+	ignoredColumns        []string // the quoted names of the columns that were left out
 }
 
 // readChunks parses the input and sends it to out in chunks, until the input ends or ctx is canceled.
@@ -108,15 +108,15 @@ func newLineReader(in io.Reader, form Form, at Progress) *lineReader {
 // next returns the next line that is not empty, or io.EOF.
 func (l *lineReader) next(defaults *revokdv1.RevokeRequest) (parsedLine, error) {
 	for {
-		size, err := l.read()
+		size, err := l.readLine()
 		if err != nil {
 			return parsedLine{}, err
 		}
 
 		l.position.Offset += size
 		l.position.Line++
-		e := parsedLine{line: l.position.Line, endOffset: l.position.Offset, size: len(l.line)}
-		if isBlank(l.line) || e.line <= l.parser.headerLines {
+		e := parsedLine{lineNumber: l.position.Line, endOffset: l.position.Offset, size: len(l.line)}
+		if isBlank(l.line) || e.lineNumber <= l.parser.headerLines {
 			continue
 		}
 
@@ -129,7 +129,7 @@ func (l *lineReader) next(defaults *revokdv1.RevokeRequest) (parsedLine, error) 
 				continue // the line names no token
 			}
 			if err == nil {
-				e.req, e.usesExpKey, err = o.request()
+				e.req, e.usesExpKey, err = o.toRequest()
 				e.ignoredColumns = o.ignoredColumns
 			}
 		}
@@ -154,9 +154,9 @@ func isBlank(line []byte) bool {
 	return true
 }
 
-// read stores the next line in l.line, without its line ending, and returns the number of input bytes consumed. An
+// readLine stores the next line in l.line, without its line ending, and returns the number of input bytes consumed. An
 // overlong line is truncated to just over MaxLine, so that parsing rejects it.
-func (l *lineReader) read() (size int64, err error) {
+func (l *lineReader) readLine() (size int64, err error) {
 	l.line = l.line[:0]
 	for {
 		part, err := l.in.ReadSlice('\n')

@@ -24,17 +24,18 @@ func covers(a, b *revokdv1.Receipt) bool {
 	})
 }
 
-// without removes the receipts that r covers. A nil entry stands for a chunk that got no receipt, and is never removed.
-func (list receipts) without(r *revokdv1.Receipt) receipts {
+// removeCoveredBy removes the receipts that r covers. A nil entry stands for a chunk that got no receipt, and is never
+// removed.
+func (list receipts) removeCoveredBy(r *revokdv1.Receipt) receipts {
 	return slices.DeleteFunc(list, func(old *revokdv1.Receipt) bool { return covers(r, old) })
 }
 
-// with adds r, unless a receipt in the list covers it, and drops the receipts that r covers.
-func (list receipts) with(r *revokdv1.Receipt) receipts {
+// add adds r, unless a receipt in the list covers it, and drops the receipts that r covers.
+func (list receipts) add(r *revokdv1.Receipt) receipts {
 	if slices.ContainsFunc(list, func(old *revokdv1.Receipt) bool { return covers(old, r) }) {
 		return list
 	}
-	return append(list.without(r), r)
+	return append(list.removeCoveredBy(r), r)
 }
 
 // merged combines the list into one receipt: a copy of the last, extended by the Positions and the After values of the

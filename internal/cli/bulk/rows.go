@@ -12,8 +12,8 @@ import (
 // rowParser converts the lines of a list to objects.
 type rowParser struct {
 	Form
-	line bytes.Buffer // the input of csv, refilled for each line
-	csv  *csv.Reader
+	csvInput bytes.Buffer // the input of csv, refilled for each line
+	csv      *csv.Reader
 }
 
 // parse parses a line into a JSON object, whatever the list's format. It returns nil for a line to skip, such as a
@@ -25,13 +25,14 @@ func (r *rowParser) parse(line []byte) (*object, error) {
 	}
 
 	isObject := len(line) > 0 && line[0] == '{'
-	mayHaveRules := r.table || r.columns == nil && r.plain.As != ""
-	if !isObject && !r.array && (isIgnorableLine(string(line)) || mayHaveRules && isHorizontalRule(string(line))) {
+	mayHaveRules := r.isTable || r.columns == nil && r.plain.As != ""
+	if !isObject && !r.isJSONArray &&
+		(isIgnorableLine(string(line)) || mayHaveRules && isHorizontalRule(string(line))) {
 		return nil, nil
 	}
 
 	// A JSON object.
-	if r.plain.As == "" && r.columns == nil || r.array && isObject {
+	if r.plain.As == "" && r.columns == nil || r.isJSONArray && isObject {
 		o, err := parseObject(line)
 		if err != nil {
 			return nil, err
@@ -45,11 +46,11 @@ func (r *rowParser) parse(line []byte) (*object, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &object{members: []member{{key: r.plain.As, value: quote(id)}}}, nil
+		return &object{members: []member{{key: r.plain.As, value: quoteJSON(id)}}}, nil
 	}
 
 	// A row below a header.
-	cells, err := r.cells(string(line))
+	cells, err := r.splitRow(string(line))
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +59,7 @@ func (r *rowParser) parse(line []byte) (*object, error) {
 		if key == r.plain.As && r.plain.Prefix != "" {
 			cells[i], err = r.plain.stripPrefix(strings.TrimSpace(cells[i]))
 		} else if key == "jti" && !r.plain.Whole && hasDenylistPrefix(key, strings.TrimSpace(cells[i])) {
-			err = malformed("line", "text", "a jti"+keyPrefixAdvice+". Both flags need --as jti")
+			err = malformedError("line", "text", "a jti"+keyPrefixAdvice+". Both flags need --as jti")
 		}
 		if err != nil {
 			return nil, err
@@ -70,30 +71,30 @@ func (r *rowParser) parse(line []byte) (*object, error) {
 // parseID extracts the id from one line of a list that has no named columns.
 func (r *rowParser) parseID(line string) (string, error) {
 	switch {
-	case r.array && line[0] == '"':
+	case r.isJSONArray && line[0] == '"':
 		id, _, err := (&object{members: []member{{key: r.plain.As, value: line}}}).takeString(r.plain.As)
 		if err != nil {
 			return "", err
 		}
 		return r.plain.stripPrefix(id)
-	case r.array && line[0] == '[':
-		return "", malformed("line", "array", "one "+r.plain.As+" in each entry")
-	case r.table:
+	case r.isJSONArray && line[0] == '[':
+		return "", malformedError("line", "array", "one "+r.plain.As+" in each entry")
+	case r.isTable:
 		cells := splitTableRow(line)
 		if len(cells) != 1 {
-			return "", malformed("line", "text", "one column, as in the first row")
+			return "", malformedError("line", "text", "one column, as in the first row")
 		}
 		line = cells[0]
 	}
 	return r.plain.parseLine(line)
 }
 
-// cells splits a data row of an ASCII table or of CSV into its cells.
-func (r *rowParser) cells(line string) ([]string, error) {
-	if r.table {
+// splitRow splits a data row of an ASCII table or of CSV into its cells.
+func (r *rowParser) splitRow(line string) ([]string, error) {
+	if r.isTable {
 		cells := splitTableRow(line)
 		if len(cells) != len(r.columns.keys) {
-			return nil, malformed("line", "text", "as many values as the header has names, on one line")
+			return nil, malformedError("line", "text", "as many values as the header has names, on one line")
 		}
 		return cells, nil
 	}
@@ -105,7 +106,7 @@ func (r *rowParser) cells(line string) ([]string, error) {
 	}
 	for i, key := range r.columns.keys[:min(len(cells), len(r.columns.keys))] {
 		if (key == "iss" || key != "token" && slices.Contains(Roles, key)) && mayHaveComment(cells[i]) {
-			return nil, malformed("line", "text",
+			return nil, malformedError("line", "text",
 				"values only"+commentAdvice+". If it belongs to the id, put quotes around it")
 		}
 	}
@@ -115,24 +116,24 @@ func (r *rowParser) cells(line string) ([]string, error) {
 // splitCSV parses one line of CSV. The next call reuses the returned slice.
 func (r *rowParser) splitCSV(line string) ([]string, error) {
 	if r.csv == nil {
-		r.csv = csv.NewReader(&r.line)
-		r.csv.Comma = r.comma
+		r.csv = csv.NewReader(&r.csvInput)
+		r.csv.Comma = r.separator
 		r.csv.FieldsPerRecord = -1
 		r.csv.ReuseRecord = true
 	}
 
-	r.line.Reset()
-	r.line.WriteString(line)
-	r.line.WriteByte('\n')
+	r.csvInput.Reset()
+	r.csvInput.WriteString(line)
+	r.csvInput.WriteByte('\n')
 	cells, err := r.csv.Read()
 	if err != nil {
-		return nil, malformed("line", "text", "values as in the header, each with its quotes, on one line")
+		return nil, malformedError("line", "text", "values as in the header, each with its quotes, on one line")
 	}
 	return cells, nil
 }
 
-// quote encodes s, which must be valid UTF-8, as a JSON string.
-func quote(s string) string {
+// quoteJSON encodes s, which must be valid UTF-8, as a JSON string.
+func quoteJSON(s string) string {
 	b, _ := json.Marshal(s) // a string can always be encoded
 	return string(b)
 }

@@ -38,21 +38,21 @@ func splitTableRow(row string) []string {
 
 const tableOnlyAdvice = "a table and nothing else. Remove what stands above it"
 
-// tableHeader finds out whether line begins a table, and returns the names of its columns if it has any.
-func (f *Form) tableHeader(h *linePeeker, line string) (names []string, err error) {
+// detectTable finds out whether line begins a table, and returns the names of its columns if it has any.
+func (f *Form) detectTable(h *linePeeker, line string) (names []string, err error) {
 	if isHorizontalRule(line) { // the top of a frame
-		f.table = true
+		f.isTable = true
 		line = h.next()
-		at := h.line
+		at := h.lineNumber
 		if strings.IndexAny(strings.TrimSpace(line), verticalBars) != 0 {
-			return nil, malformed("line 1", "text", tableOnlyAdvice)
+			return nil, malformedError("line 1", "text", tableOnlyAdvice)
 		}
 
 		// The first row is a header only if a horizontal line and more text follow it. Otherwise it is data, as in the
 		// output of mysql -N.
 		if !isHorizontalRule(h.next()) || h.next() == "" {
 			if len(splitTableRow(line)) > 1 {
-				return nil, malformed("line 1", "text", "a table with a header, or with one column")
+				return nil, malformedError("line 1", "text", "a table with a header, or with one column")
 			}
 			return nil, nil
 		}
@@ -73,14 +73,15 @@ func (f *Form) tableHeader(h *linePeeker, line string) (names []string, err erro
 		return nil, nil
 	}
 	if strings.IndexAny(rule, borderCorners) == 0 { // the top of a frame, below a prompt or a title
-		return nil, malformed("line 1", "text", tableOnlyAdvice)
+		return nil, malformedError("line 1", "text", tableOnlyAdvice)
 	}
 	if strings.Contains(strings.TrimSpace(rule), "- ") && !strings.ContainsAny(rule, verticalBars) {
-		return nil, malformed("line 1", "text", "columns with more than blanks between them. Print the table as CSV")
+		return nil, malformedError("line 1", "text",
+			"columns with more than blanks between them. Print the table as CSV")
 	}
 
-	f.table = true
-	f.headerLines = h.line
+	f.isTable = true
+	f.headerLines = h.lineNumber
 	return splitTableRow(line), nil
 }
 

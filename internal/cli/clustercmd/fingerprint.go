@@ -116,14 +116,14 @@ func setUpFingerprintCommand(
 		if err != nil {
 			return err
 		}
-		return c.Print(res, func(w io.Writer) { fingerprintText(w, res) })
+		return c.Print(res, func(w io.Writer) { printFingerprintKeys(w, res) })
 	}
 
 	c.AddClientFlags(cmd)
 	c.LongTimeout(cmd)
 }
 
-func fingerprintText(w io.Writer, m *revokdv1.FingerprintKeysResponse) {
+func printFingerprintKeys(w io.Writer, m *revokdv1.FingerprintKeysResponse) {
 	rows := [][]string{{"KEY", "IN USE", "REVOCATIONS", "UNTIL"}}
 	for _, k := range m.GetKeys() {
 		row := []string{k.GetId(), "-", strconv.FormatUint(k.GetRecords(), 10), "-"}

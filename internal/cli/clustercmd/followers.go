@@ -57,8 +57,8 @@ no node is not listed: see its own log.`,
 
 // followerList is the output of "revokd followers".
 type followerList struct {
-	Followers []listedFollower `json:"followers"`
-	Missing   []unlistedNode   `json:"missing,omitempty"`
+	Followers []listedFollower   `json:"followers"`
+	Missing   []nonReportingNode `json:"missing,omitempty"`
 }
 
 // listedFollower is one replica in a followerList.
@@ -74,8 +74,8 @@ type listedFollower struct {
 	staleness, connected *durationpb.Duration // View and Connected, for the text output
 }
 
-// unlistedNode is a node that did not list its replicas, because it is unreachable or runs an earlier release.
-type unlistedNode struct {
+// nonReportingNode is a node that did not list its replicas, because it is unreachable or runs an earlier release.
+type nonReportingNode struct {
 	Node   string `json:"node"`
 	Reason string `json:"reason"`
 }
@@ -85,10 +85,10 @@ func listFollowers(res *revokdv1.NodesResponse) followerList {
 	list := followerList{Followers: []listedFollower{}}
 	for _, n := range res.GetNodes() {
 		if count := n.GetStatus().GetReplication().GetClients(); n.GetStatus() == nil {
-			list.Missing = append(list.Missing, unlistedNode{n.GetName(), n.GetError()})
+			list.Missing = append(list.Missing, nonReportingNode{n.GetName(), n.GetError()})
 		} else if n.GetFollowers() == nil {
 			reason := fmt.Sprintf("it runs an earlier release, which only counts them: %d", count)
-			list.Missing = append(list.Missing, unlistedNode{n.GetName(), reason})
+			list.Missing = append(list.Missing, nonReportingNode{n.GetName(), reason})
 		}
 
 		for _, f := range n.GetFollowers().GetList() {

@@ -160,7 +160,7 @@ The key travels over the API, and is readable on the way unless the API has TLS.
 				fmt.Fprintf(w, "key        %s\n", key)
 			}
 			fmt.Fprintln(w)
-			keysText(w, res)
+			printGossipKeys(w, res)
 		})
 		return cmp.Or(err, keysExitCode(res))
 	}
@@ -193,7 +193,7 @@ func setUpKeysCommand(
 		if err != nil {
 			return err
 		}
-		err = c.Print(res, func(w io.Writer) { keysText(w, res) })
+		err = c.Print(res, func(w io.Writer) { printGossipKeys(w, res) })
 		return cmp.Or(err, keysExitCode(res))
 	}
 
@@ -218,7 +218,7 @@ func callGossipKeys(
 	return res, nil
 }
 
-func keysText(w io.Writer, m *revokdv1.GossipKeysResponse) {
+func printGossipKeys(w io.Writer, m *revokdv1.GossipKeysResponse) {
 	rows := [][]string{{"NODE", "IN USE", "OTHERS", "ERROR"}}
 	for _, n := range m.GetNodes() {
 		row := []string{n.GetNode(), "-", "-", cmdutil.OrDash(cmdutil.OneLine(n.GetError()))}

@@ -49,7 +49,7 @@ API port: gossip alone does not deliver everything.`,
 			if err != nil {
 				return err
 			}
-			return c.Print(res, func(w io.Writer) { membersText(w, res) })
+			return c.Print(res, func(w io.Writer) { printMembers(w, res) })
 		},
 	}
 
@@ -101,7 +101,7 @@ func fetchMembers(c *cmdutil.Env, cmd *cobra.Command) (*revokdv1.MembersResponse
 	return cmdutil.Call(cmd.Context(), c, svc.Members, &revokdv1.MembersRequest{})
 }
 
-func membersText(w io.Writer, m *revokdv1.MembersResponse) {
+func printMembers(w io.Writer, m *revokdv1.MembersResponse) {
 	rows := [][]string{{
 		"NAME", "STATUS", "STATE", "VOTER", "CONNECTED", "VERSION", "EPOCH", "RECORDS", "RTT", "CLOCK",
 		"BEHIND", "AHEAD", "STALENESS", "COMPARED", "LAG P50", "LAG P99",

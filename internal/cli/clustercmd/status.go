@@ -46,7 +46,7 @@ The first lines say whether the node works and what needs attention. Details fol
 				// Ignore the error: a node outside a cluster has no member list, but its status should still be
 				// printed.
 				members, _ := fetchMembers(c, cmd)
-				statusText(w, res, members)
+				printStatus(w, res, members)
 			})
 		},
 	}
@@ -55,7 +55,7 @@ The first lines say whether the node works and what needs attention. Details fol
 	return cmd
 }
 
-func statusText(w io.Writer, s *revokdv1.StatusResponse, members *revokdv1.MembersResponse) {
+func printStatus(w io.Writer, s *revokdv1.StatusResponse, members *revokdv1.MembersResponse) {
 	cluster, replication := replicationRows(s.GetReplication())
 	if text := unreachableText(members); text != "" {
 		cluster = append(cluster, []string{"unreachable", text})
@@ -75,7 +75,7 @@ func summaryRows(s *revokdv1.StatusResponse, cluster [][]string) [][]string {
 	rows := append([][]string{
 		{"node", s.GetNode()},
 		{"ready", ready},
-		{"records", usageText(s.GetRecords(), s.GetRecordsLimit())},
+		{"records", countWithLimit(s.GetRecords(), s.GetRecordsLimit())},
 		{"memory", textfile.FormatSize(s.GetMemoryBytes())},
 		{"clock", s.GetClock()},
 	}, cluster...)
@@ -96,8 +96,8 @@ func summaryRows(s *revokdv1.StatusResponse, cluster [][]string) [][]string {
 	return rows
 }
 
-// usageText formats a count and its limit, if there is one.
-func usageText(n, limit int64) string {
+// countWithLimit formats a count and its limit, if there is one.
+func countWithLimit(n, limit int64) string {
 	if limit == 0 {
 		return fmt.Sprint(n)
 	}
@@ -114,8 +114,8 @@ func detailRows(s *revokdv1.StatusResponse) [][]string {
 		{"expiry clock", cmdutil.FormatTime(s.GetGuarded())},
 		{"durability", cmdutil.EnumName(s.GetDurability().String(), "DURABILITY_")},
 	}, storeRows(s), [][]string{
-		{"claim sets", usageText(int64(s.GetLiveShapes()), int64(s.GetLiveShapesLimit()))},
-		{"key id", keyText(s)},
+		{"claim sets", countWithLimit(int64(s.GetLiveShapes()), int64(s.GetLiveShapesLimit()))},
+		{"key id", fingerprintKeyIDsText(s)},
 		{"issuers", cmdutil.IssuersText(s.GetIssuers())},
 	})
 
@@ -201,8 +201,9 @@ func replicationRows(r *revokdv1.ReplicationStatus) (summary, details [][]string
 	}, details
 }
 
-// keyText formats the id of the cluster's first fingerprint key and, after a key rotation, the ids of the current keys.
-func keyText(s *revokdv1.StatusResponse) string {
+// fingerprintKeyIDsText formats the id of the cluster's first fingerprint key and, after a key rotation, the ids of the
+// current keys.
+func fingerprintKeyIDsText(s *revokdv1.StatusResponse) string {
 	if keys := s.GetFingerprintKeys(); len(keys) > 1 || len(keys) == 1 && keys[0] != s.GetKeyId() {
 		return s.GetKeyId() + " (now " + strings.Join(keys, ", ") + ")"
 	}

@@ -43,8 +43,8 @@ func TestUnreachableNodesAreNamed(t *testing.T) {
 		}
 
 		var status, table strings.Builder
-		statusText(&status, &revokdv1.StatusResponse{Ready: true}, members)
-		membersText(&table, members)
+		printStatus(&status, &revokdv1.StatusResponse{Ready: true}, members)
+		printMembers(&table, members)
 		for command, out := range map[string]string{"status": status.String(), "members": table.String()} {
 			_, rest, _ := strings.Cut(out, "\nunreachable")
 			line, _, _ := strings.Cut(rest, "\n")

@@ -44,7 +44,7 @@ Keep three or five voters. With fewer than three, a write is by default acknowle
 			if err != nil {
 				return err
 			}
-			return c.Print(res.GetVoters(), func(w io.Writer) { votersText(w, res) })
+			return c.Print(res.GetVoters(), func(w io.Writer) { printVoters(w, res) })
 		}
 		c.AddClientFlags(cmd)
 	}
@@ -52,7 +52,7 @@ Keep three or five voters. With fewer than three, a write is by default acknowle
 	return cmd
 }
 
-func votersText(w io.Writer, m *revokdv1.MembersResponse) {
+func printVoters(w io.Writer, m *revokdv1.MembersResponse) {
 	v := m.GetVoters()
 	fmt.Fprintln(w, votersLine(v))
 	if v.GetPending() != "" {
@@ -111,8 +111,8 @@ voters become two, which acknowledge a write from one disk and lose the quorum i
 	return cmd
 }
 
-// lossText describes the consequences of accept-loss.
-const lossText = `The voter %[1]s is given up without asking the other voters.
+// acceptLossWarning describes the consequences of accept-loss.
+const acceptLossWarning = `The voter %[1]s is given up without asking the other voters.
 
   What is lost: revocations that only %[1]s has stored. Some were acknowledged by %[1]s alone (ack
   local), and some at quorum by nodes that are also gone. Their tokens are active until %[1]s comes
@@ -131,7 +131,7 @@ func votersAcceptLossCommand(c *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "accept-loss NAME...",
 		Short: "Continue without a voter when no majority is left",
-		Long: fmt.Sprintf(lossText, "NAME") + `The command asks for the name of the voter as a confirmation, unless --yes is given. Run it on one
+		Long: fmt.Sprintf(acceptLossWarning, "NAME") + `The command asks for the name of the voter as a confirmation, unless --yes is given. Run it on one
 node only, the one with the most records. If several voters are gone, name all of them. The node
 logs the change.`,
 		Example: `  revokd voters accept-loss n3
@@ -150,7 +150,7 @@ logs the change.`,
 			if yes {
 				break
 			}
-			prompt := fmt.Sprintf(lossText, name) + "Type the name of the voter to continue: "
+			prompt := fmt.Sprintf(acceptLossWarning, name) + "Type the name of the voter to continue: "
 			if err := c.Confirm(cmd.Context(), in, prompt, name, "the name"); err != nil {
 				return err
 			}
@@ -177,7 +177,7 @@ func setUpVoterCommand(
 	var after *revokdv1.Voters
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		req := request(args[0])
-		req.Timeout = durationpb.New(nodeTimeout(c.Timeout))
+		req.Timeout = durationpb.New(serverSideTimeout(c.Timeout))
 		svc, err := c.ClusterService()
 		if err != nil {
 			return err
@@ -204,9 +204,9 @@ func setUpVoterCommand(
 	return cmd.RunE
 }
 
-// nodeTimeout returns how long the node may wait for a change of voters, given the command's own timeout. It subtracts
-// a margin so that the response arrives in time, and stays below the node's limit of 30 s per call.
-func nodeTimeout(timeout time.Duration) time.Duration {
+// serverSideTimeout returns how long the node may wait for a change of voters, given the command's own timeout. It
+// subtracts a margin so that the response arrives in time, and stays below the node's limit of 30 s per call.
+func serverSideTimeout(timeout time.Duration) time.Duration {
 	return min(timeout-max(timeout/8, min(time.Second, timeout/2)), 28*time.Second)
 }
 

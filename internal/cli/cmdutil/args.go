@@ -80,14 +80,14 @@ func nearestFlag(cmd *cobra.Command, name string) string {
 		}
 	}
 
-	return nearest(name, func(yield func(string) bool) {
+	return mostSimilarWord(name, func(yield func(string) bool) {
 		more := true
 		cmd.Flags().VisitAll(func(f *pflag.Flag) { more = more && yield(f.Name) })
 	})
 }
 
-// nearest returns the entry of words that is most similar to word, or "" if none is close enough to suggest.
-func nearest(word string, words iter.Seq[string]) string {
+// mostSimilarWord returns the entry of words that is most similar to word, or "" if none is close enough to suggest.
+func mostSimilarWord(word string, words iter.Seq[string]) string {
 	best, distance := "", 3
 	for w := range words {
 		d := editDistance(word, w)

@@ -68,7 +68,7 @@ func (c *Env) HTTPClient() (client *http.Client, base string, err error) {
 		cfg = source.ClientConfig("")
 	}
 
-	token := n.token
+	token := n.bearerToken
 	if path := cmp.Or(c.tokenFile, c.Getenv("REVOKD_TOKEN_FILE")); path != "" {
 		if token, err = bearer.ReadFile(path); err != nil {
 			return nil, "", fmt.Errorf("--token-file: %w", err)
@@ -77,17 +77,17 @@ func (c *Env) HTTPClient() (client *http.Client, base string, err error) {
 
 	conn := transport.New(cfg, nil)
 	members := &transport.Members{Base: certDiagnoser{conn}, Addrs: n.addrs, Mono: clock.System().Mono}
-	n.pickFirst(members, c.Timeout)
+	n.pickInitialNode(members, c.Timeout)
 	base, err = c.BaseURL()
 	calls := &bearer.Transport{Base: &transport.Deadlines{Base: members}, Token: token}
 	return &http.Client{Transport: currentNodeTransport{calls, n}}, base, err
 }
 
-// probableCause wraps a certificate rejection that [certDiagnoser] found with a separate probe after a request had
+// probedCertError wraps a certificate rejection that [certDiagnoser] found with a separate probe after a request had
 // failed. Unlike a handshake error of the request itself, it does not prove that the node never got the request.
-type probableCause struct{ error }
+type probedCertError struct{ error }
 
-func (e *probableCause) Unwrap() error { return e.error }
+func (e *probedCertError) Unwrap() error { return e.error }
 
 // certDiagnoser is a transport that, after a failed request, checks whether the node rejects the client certificate.
 type certDiagnoser struct{ *transport.Transport }
@@ -96,7 +96,7 @@ func (t certDiagnoser) RoundTrip(r *http.Request) (*http.Response, error) {
 	res, err := transport.MissingMethods{RoundTripper: t.Transport}.RoundTrip(r)
 	if err != nil && r.Context().Err() == nil && !isHandshakeError(err) {
 		if refused := t.Refused(r.Context(), r.URL.Host, err); refused != nil {
-			return nil, &probableCause{refused}
+			return nil, &probedCertError{refused}
 		}
 	}
 	return res, err
@@ -161,7 +161,7 @@ func Call[Req, Res any](ctx context.Context, c *Env, m Method[Req, Res], req *Re
 		err = lastErr
 		responseLost = responseLost ||
 			!connect.IsWireError(err) && !errors.Is(err, platform.ErrConnRefused) && !stray &&
-				(!isHandshakeError(err) || errors.As(err, new(*probableCause)))
+				(!isHandshakeError(err) || errors.As(err, new(*probedCertError)))
 
 		// A connection that the server closes immediately can look like a cancellation. A retry finds the real cause.
 		closedEarly := connect.CodeOf(err) == connect.CodeCanceled && ctx.Err() == nil
@@ -179,7 +179,8 @@ func Call[Req, Res any](ctx context.Context, c *Env, m Method[Req, Res], req *Re
 		}
 
 		if c.nodes.hasSeveral() && !maybeExecuted && isDialError(err) {
-			return nil, fmt.Errorf("nobody listens at any of the %d addresses: %s", len(c.nodes.urls), rootCause(err))
+			return nil, fmt.Errorf("nobody listens at any of the %d addresses: %s",
+				len(c.nodes.urls), rootCauseText(err))
 		}
 		err = c.ExplainFailure(err)
 		if responseLost {
@@ -203,8 +204,8 @@ func isHandshakeError(err error) bool {
 		ok && op.Op == "remote error" // a TLS alert
 }
 
-// rootCause returns the text of an error without the prefixes of the HTTP layers.
-func rootCause(err error) string {
+// rootCauseText returns the text of an error without the prefixes of the HTTP layers.
+func rootCauseText(err error) string {
 	if op, ok := errors.AsType[*net.OpError](err); ok {
 		return op.Error()
 	}
@@ -239,7 +240,7 @@ func (c *Env) ExplainFailure(err error) error {
 	case errors.As(err, &remote) && connect.IsWireError(err):
 		return err
 	case errors.Is(err, bearer.ErrPlaintext):
-		if c.nodes.token != "" {
+		if c.nodes.bearerToken != "" {
 			return fmt.Errorf("%s: REVOKD_URL: not allowed: %w", base, bearer.ErrPlaintext)
 		}
 		return fmt.Errorf("%s: --token-file: not allowed: %w (--tls-ca)", base, bearer.ErrPlaintext)
@@ -247,14 +248,14 @@ func (c *Env) ExplainFailure(err error) error {
 		return fmt.Errorf("nobody listens at %s: is `revokd agent` running there? (--addr or REVOKD_ADDR names the node)", base)
 	case isHandshakeError(err) && c.nodes.tls.Derived != nil && c.nodes.tls.Cert == "":
 		return fmt.Errorf("%s does not use the secret of --cluster-secret-file, or a clock is wrong: %s",
-			base, rootCause(err))
+			base, rootCauseText(err))
 	case isHandshakeError(err) && errors.As(err, new(*net.OpError)):
-		return fmt.Errorf("%s does not accept the certificate of --tls-cert: is it from the node's CA and cluster, and not expired? (%s)", base, rootCause(err))
+		return fmt.Errorf("%s does not accept the certificate of --tls-cert: is it from the node's CA and cluster, and not expired? (%s)", base, rootCauseText(err))
 	case isHandshakeError(err) && c.nodes.tls.CAText != nil:
 		return fmt.Errorf("%s is not accepted as a node of the cluster of REVOKD_URL, which may be out of date: %s",
-			base, rootCause(err))
+			base, rootCauseText(err))
 	case isHandshakeError(err):
-		return fmt.Errorf("%s is not accepted as a node of the cluster of --tls-ca: %s", base, rootCause(err))
+		return fmt.Errorf("%s is not accepted as a node of the cluster of --tls-ca: %s", base, rootCauseText(err))
 	case isConnClosed(err) && strings.HasPrefix(base, "http:"):
 		return fmt.Errorf("%s closes the connection: does it want TLS? "+
 			"(--cluster-secret-file, or --tls-ca, --tls-cert, --tls-key) Or is this the gossip port? "+

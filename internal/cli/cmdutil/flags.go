@@ -53,8 +53,8 @@ func (c *Env) ReadInput(flag, value string) (string, error) {
 
 // fileFlag is a flag for the path of a file or directory, which it normalizes with [textfile.Path].
 type fileFlag struct {
-	path *string
-	dir  string // base of a relative path; empty: the working directory
+	path    *string
+	baseDir string // base of a relative path; empty: the working directory
 }
 
 // FileVar adds a flag for the path of a file or directory. value is its default.
@@ -72,10 +72,10 @@ func (f *fileFlag) String() string {
 
 func (f *fileFlag) Type() string { return "file" }
 
-func (f *fileFlag) relativeTo(dir string) { f.dir = dir }
+func (f *fileFlag) relativeTo(dir string) { f.baseDir = dir }
 
 func (f *fileFlag) Set(s string) error {
-	path, err := textfile.Path(f.dir, s)
+	path, err := textfile.Path(f.baseDir, s)
 	if err == nil {
 		*f.path = path
 	}
@@ -85,9 +85,9 @@ func (f *fileFlag) Set(s string) error {
 // ListFlag is a repeatable flag that also accepts comma-separated values. The values are addresses, or paths if Files
 // is set.
 type ListFlag struct {
-	To    *[]string
-	Files bool
-	dir   string // base of relative paths
+	To      *[]string
+	Files   bool
+	baseDir string // base of relative paths
 }
 
 func (f *ListFlag) String() string {
@@ -99,7 +99,7 @@ func (f *ListFlag) String() string {
 
 func (f *ListFlag) Type() string { return "list" }
 
-func (f *ListFlag) relativeTo(dir string) { f.dir = dir }
+func (f *ListFlag) relativeTo(dir string) { f.baseDir = dir }
 
 func (f *ListFlag) GetSlice() []string { return *f.To }
 
@@ -131,7 +131,7 @@ func (f *ListFlag) Set(s string) error {
 		}
 		if f.Files {
 			var err error
-			if value, err = textfile.Path(f.dir, value); err != nil {
+			if value, err = textfile.Path(f.baseDir, value); err != nil {
 				return err
 			}
 		}

@@ -46,7 +46,7 @@ func (l *LogLevels) Set(text string) error {
 			continue
 		case !slices.Contains(Subsystems, name):
 			hint := ""
-			if near := nearest(name, slices.Values(Subsystems)); near != "" {
+			if near := mostSimilarWord(name, slices.Values(Subsystems)); near != "" {
 				hint = "did you mean " + near + "? "
 			}
 			return fmt.Errorf("%s: unknown subsystem: %sthere are %s", name, hint, strings.Join(Subsystems, ", "))

@@ -58,14 +58,14 @@ func (w *LogWriter) run() {
 
 // Write queues a line. It never fails.
 func (w *LogWriter) Write(text []byte) (int, error) {
-	if !w.send(logLine{text: append([]byte(nil), text...)}) {
+	if !w.enqueue(logLine{text: append([]byte(nil), text...)}) {
 		w.lostLines.Add(1)
 	}
 	return len(text), nil
 }
 
-// send queues l, and reports false if it had to drop it.
-func (w *LogWriter) send(l logLine) bool {
+// enqueue queues l, and reports false if it had to drop it.
+func (w *LogWriter) enqueue(l logLine) bool {
 	select {
 	case w.lines <- l:
 		return true
@@ -90,7 +90,7 @@ func (w *LogWriter) send(l logLine) bool {
 // Flush waits until the queued lines are written. It gives up after a timeout if the reader has stalled.
 func (w *LogWriter) Flush() {
 	done := make(chan struct{})
-	if !w.send(logLine{done: done}) {
+	if !w.enqueue(logLine{done: done}) {
 		return
 	}
 	timer := time.NewTimer(logTimeout)

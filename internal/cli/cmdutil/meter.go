@@ -15,7 +15,7 @@ type Meter struct {
 	TerminalOnly bool // print nothing unless the output is a terminal
 
 	w           io.Writer
-	terminal    bool
+	isTerminal  bool
 	Unit        string // noun for the counted items, in the singular
 	size        int64  // offset at which the input ends; 0 if unknown
 	startTime   time.Time
@@ -34,7 +34,7 @@ const (
 func NewMeter(w io.Writer, size, start int64, now time.Time) *Meter {
 	f, ok := w.(*os.File)
 	m := &Meter{
-		w: w, terminal: ok && isatty.IsTerminal(f.Fd()), Unit: "line", size: size, startTime: now,
+		w: w, isTerminal: ok && isatty.IsTerminal(f.Fd()), Unit: "line", size: size, startTime: now,
 		startOffset: start,
 	}
 	if size > 0 {
@@ -49,26 +49,26 @@ func (m *Meter) Update(offset, count int64, now time.Time) {
 		offset = min(offset, m.size)
 	}
 	switch {
-	case m.terminal && now.Sub(m.lastDrawn) >= redrawInterval:
-		m.Show(m.line(offset, count, now), now)
-	case !m.terminal && !m.TerminalOnly && m.size > 0 && now.Sub(m.startTime) > quietPeriod &&
+	case m.isTerminal && now.Sub(m.lastDrawn) >= redrawInterval:
+		m.Show(m.progressText(offset, count, now), now)
+	case !m.isTerminal && !m.TerminalOnly && m.size > 0 && now.Sub(m.startTime) > quietPeriod &&
 		offset*10/m.size > m.lastDecile:
 		m.lastDecile = offset * 10 / m.size
-		fmt.Fprintln(m.w, m.line(offset, count, now))
+		fmt.Fprintln(m.w, m.progressText(offset, count, now))
 	}
 }
 
 // Show replaces the bar by a line of text. Without a terminal it does nothing.
 func (m *Meter) Show(line string, now time.Time) {
-	if m.terminal {
+	if m.isTerminal {
 		m.lastDrawn = now
 		m.onScreen = true
 		fmt.Fprintf(m.w, "\r%s\x1b[K", line)
 	}
 }
 
-// line returns the current text of the meter.
-func (m *Meter) line(offset, count int64, now time.Time) string {
+// progressText returns the current text of the meter.
+func (m *Meter) progressText(offset, count int64, now time.Time) string {
 	elapsed := now.Sub(m.startTime).Seconds()
 	moved := offset - m.startOffset
 	if m.size == 0 || moved <= 0 || elapsed <= 0 {
@@ -80,7 +80,7 @@ func (m *Meter) line(offset, count int64, now time.Time) string {
 	eta := time.Duration(float64(m.size-offset) / rate * float64(time.Second))
 	linesPerByte := float64(count) / float64(offset)
 	s := fmt.Sprintf("%3d%%  %s  %.0f/s  %s left", percent, Count(count, m.Unit), rate*linesPerByte, AgeText(eta))
-	if !m.terminal {
+	if !m.isTerminal {
 		return s
 	}
 

@@ -29,14 +29,14 @@ import (
 // nodes is the list of nodes that a command may call, with the credentials for them. A command sticks to one node
 // unless it fails, because idempotency keys and streams are local to a node.
 type nodes struct {
-	urls  []*url.URL
-	tls   pki.Config // for https
-	token string     // from REVOKD_URL
+	urls        []*url.URL
+	tls         pki.Config // for https
+	bearerToken string     // from REVOKD_URL
 
 	mu sync.Mutex
 	// currentIndex is the index in urls of the current node. Guarded by mu.
-	currentIndex int
-	probe        http.RoundTripper // for /readyz; sends no bearer token
+	currentIndex   int
+	probeTransport http.RoundTripper // for /readyz; sends no bearer token
 }
 
 // findNodes returns the configured nodes, and caches them. The first source that is set wins: --addr or REVOKD_ADDR
@@ -54,7 +54,7 @@ func (c *Env) findNodes() (*nodes, error) {
 	// Use the cluster secret if a flag names it. A secret from the environment or the configuration file ranks below
 	// REVOKD_URL, so it applies only if that URL is unset, or is https without a CA certificate.
 	if c.secretFile != "" || c.SecretFile() != "" && (u == nil || u.TLS && u.Authorities == nil) {
-		if err := c.useSecret(&n.tls); err != nil {
+		if err := c.applyClusterSecret(&n.tls); err != nil {
 			return nil, err
 		}
 	}
@@ -97,7 +97,7 @@ func (c *Env) findNodes() (*nodes, error) {
 		}
 		// If a flag supplies a certificate, send no token, because the node would use the token instead.
 		if first.Scheme == scheme && c.TLS.Cert == "" && c.secretFile == "" {
-			n.token = u.Token
+			n.bearerToken = u.Token
 		}
 	}
 
@@ -213,18 +213,18 @@ const (
 // for that of an unresponsive node.
 const strayProbeTimeout = time.Second
 
-// pickFirst picks the first node to call, if there are several and none has been picked yet.
-func (n *nodes) pickFirst(probe http.RoundTripper, timeout time.Duration) {
-	if n.hasSeveral() && n.probe == nil {
-		n.probe = probe
-		n.pickReady(context.Background(), 0, timeout)
+// pickInitialNode picks the first node to call, if there are several and none has been picked yet.
+func (n *nodes) pickInitialNode(probe http.RoundTripper, timeout time.Duration) {
+	if n.hasSeveral() && n.probeTransport == nil {
+		n.probeTransport = probe
+		n.switchToReadyNode(context.Background(), 0, timeout)
 	}
 }
 
 // FailOver switches later calls to a ready node, if several nodes are configured. It probes the current node last.
 func (c *Env) FailOver(ctx context.Context) {
 	if n := c.nodes; n.hasSeveral() {
-		n.pickReady(ctx, slices.Index(n.urls, n.current())+1, c.Timeout)
+		n.switchToReadyNode(ctx, slices.Index(n.urls, n.current())+1, c.Timeout)
 	}
 }
 
@@ -241,9 +241,9 @@ func (c *Env) EachNode(yield func(base string) bool) {
 	}
 }
 
-// pickReady probes the nodes round-robin, starting at index from, and switches to the first that is ready. If none is,
-// it prefers one that responded, because that node can report what is wrong. It uses at most half of timeout.
-func (n *nodes) pickReady(ctx context.Context, from int, timeout time.Duration) {
+// switchToReadyNode probes the nodes round-robin, starting at index from, and switches to the first that is ready. If
+// none is, it prefers one that responded, because that node can report what is wrong. It uses at most half of timeout.
+func (n *nodes) switchToReadyNode(ctx context.Context, from int, timeout time.Duration) {
 	limit := min(maxProbeTime, timeout/2)
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	var asking sync.WaitGroup
@@ -311,7 +311,7 @@ func (n *nodes) readyStatus(ctx context.Context, node *url.URL) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	res, err := n.probe.RoundTrip(req)
+	res, err := n.probeTransport.RoundTrip(req)
 	if err != nil {
 		return 0, err
 	}

@@ -31,7 +31,7 @@ func TestMeterDrawsBarOnTerminal(t *testing.T) {
 	begun := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	var out bytes.Buffer
 	m := NewMeter(&out, 1000, 500, begun) // resumed halfway
-	m.terminal = true
+	m.isTerminal = true
 
 	m.Update(750, 75, begun.Add(time.Second))
 	m.Update(751, 75, begun.Add(time.Second+time.Millisecond))

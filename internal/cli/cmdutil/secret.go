@@ -21,9 +21,9 @@ func (c *Env) SecretFile() string {
 	return cmp.Or(c.secretFile, c.LocalAgent().SecretFile, c.Getenv("REVOKD_CLUSTER_SECRET_FILE"))
 }
 
-// useSecret makes cfg trust the CAs that are derived from the cluster secret. It also lets the command issue itself a
-// one-hour admin certificate, which is used if cfg names no certificate file.
-func (c *Env) useSecret(cfg *pki.Config) error {
+// applyClusterSecret makes cfg trust the CAs that are derived from the cluster secret. It also lets the command issue
+// itself a one-hour admin certificate, which is used if cfg names no certificate file.
+func (c *Env) applyClusterSecret(cfg *pki.Config) error {
 	f, err := clustersecret.Read(c.SecretFile())
 	if err != nil {
 		return fmt.Errorf("--cluster-secret-file: %w", err)

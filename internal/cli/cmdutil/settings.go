@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	EnvPrefix     = "REVOKD_"
-	maxConfigFile = 1 << 20
+	EnvPrefix          = "REVOKD_"
+	maxConfigFileBytes = 1 << 20
 )
 
 // nonFlagVariables are the REVOKD_ variables that belong to client commands and test builds, and so are not reported as
@@ -136,7 +136,7 @@ func (s *Settings) set(f *pflag.Flag, source string, values []string) error {
 
 // loadFile applies the configuration file at path.
 func (s *Settings) loadFile(cmd *cobra.Command, path string) error {
-	b, err := textfile.Read(path, maxConfigFile)
+	b, err := textfile.Read(path, maxConfigFileBytes)
 	var file *os.PathError
 	if errors.As(err, &file) {
 		return fmt.Errorf("%s: %w", path, file.Err)
@@ -145,15 +145,15 @@ func (s *Settings) loadFile(cmd *cobra.Command, path string) error {
 		return err
 	}
 
-	if err := s.read(cmd, path, b); err != nil {
+	if err := s.applyYAML(cmd, path, b); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil
 }
 
-// read reads the content of a configuration file: one YAML mapping from names of flags to values. Each key must be a
-// flag and occur once.
-func (s *Settings) read(cmd *cobra.Command, path string, b []byte) error {
+// applyYAML reads the content of a configuration file: one YAML mapping from names of flags to values. Each key must be
+// a flag and occur once.
+func (s *Settings) applyYAML(cmd *cobra.Command, path string, b []byte) error {
 	decoder := yaml.NewDecoder(bytes.NewReader(b))
 	var document yaml.Node
 	err := decoder.Decode(&document)
@@ -181,7 +181,7 @@ func (s *Settings) read(cmd *cobra.Command, path string, b []byte) error {
 	for i := 0; i < len(root.Content); i += 2 {
 		key, value := root.Content[i], root.Content[i+1]
 		if key.Value == OtherNodesKey {
-			more, err := scalars(value, true)
+			more, err := yamlScalars(value, true)
 			if err != nil {
 				return fmt.Errorf("line %d: %s: %w", value.Line, OtherNodesKey, err)
 			}
@@ -199,7 +199,7 @@ func (s *Settings) read(cmd *cobra.Command, path string, b []byte) error {
 		seen[key.Value] = true
 
 		flag := s.Flags[at]
-		values, err := scalars(value, isRepeatable(flag))
+		values, err := yamlScalars(value, isRepeatable(flag))
 		// Paths are relative to the configuration file.
 		if in, ok := flag.Value.(interface{ relativeTo(dir string) }); ok {
 			in.relativeTo(filepath.Dir(path))
@@ -223,8 +223,8 @@ func (s *Settings) unknownKeyHint(cmd *cobra.Command, key string) string {
 	return "; did you mean " + near + "?"
 }
 
-// scalars returns the values of a YAML node: one scalar or, if several is set, also a sequence of scalars.
-func scalars(n *yaml.Node, several bool) ([]string, error) {
+// yamlScalars returns the values of a YAML node: one scalar or, if several is set, also a sequence of scalars.
+func yamlScalars(n *yaml.Node, several bool) ([]string, error) {
 	nodes := []*yaml.Node{n}
 	if several && n.Kind == yaml.SequenceNode {
 		nodes = n.Content

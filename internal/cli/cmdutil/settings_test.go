@@ -48,17 +48,17 @@ func FuzzConfig(f *testing.F) {
 		var err error
 		// The factor is large because a YAML node of one letter takes 160 bytes, and an unknown key is compared with
 		// all known ones.
-		alloctest.AtMost(t, 1000*min(len(b), maxConfigFile)+256<<10, func() {
+		alloctest.AtMost(t, 1000*min(len(b), maxConfigFileBytes)+256<<10, func() {
 			var cmd *cobra.Command
 			cmd, s = someFlags(t)
-			err = s.read(cmd, path, b)
+			err = s.applyYAML(cmd, path, b)
 		})
 		if err != nil {
 			return
 		}
 
 		cmd, again := someFlags(t)
-		if err := again.read(cmd, path, b); err != nil {
+		if err := again.applyYAML(cmd, path, b); err != nil {
 			t.Fatal(err)
 		}
 		for i, flag := range s.Flags {

@@ -107,7 +107,7 @@ rewrite a chain, and this command needs --key-file.`,
 		if err != nil {
 			return err
 		}
-		if err := c.PrintValue(r.JSON(), func(w io.Writer) { auditText(w, &r) }); err != nil {
+		if err := c.PrintValue(r.JSON(), func(w io.Writer) { printAuditReport(w, &r) }); err != nil {
 			return err
 		}
 		if !r.Whole() {
@@ -120,7 +120,7 @@ rewrite a chain, and this command needs --key-file.`,
 	return cmd
 }
 
-func auditText(w io.Writer, r *audit.Report) {
+func printAuditReport(w io.Writer, r *audit.Report) {
 	for _, t := range r.Torn {
 		fmt.Fprintf(w, "torn    %s\n", cmdutil.OneLine(t.String()))
 	}

@@ -90,7 +90,7 @@ unexpired revocations of another cluster, and warns of it. A restored cluster co
 			return err
 		}
 		defer client.CloseIdleConnections()
-		b := backupDownload{c: c, client: client, backupResult: backupResult{File: file}}
+		b := backupDownload{env: c, client: client, backupResult: backupResult{File: file}}
 		err = b.save(cmd.Context())
 		if *force && errors.Is(err, errUnavailable) {
 			if dir != "" {

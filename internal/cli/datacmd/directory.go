@@ -16,7 +16,7 @@ import (
 // This file decides which backups in a directory to keep or restore. The newest may come from an empty cluster that has
 // replaced a lost one, so backups are compared by age only if they are from the same cluster.
 
-const expiredNote = "which may be from another cluster, but has no unexpired revocation"
+const expiredBackupNote = "which may be from another cluster, but has no unexpired revocation"
 
 // backupsIn returns the files in dir whose names match backupNameLayout, oldest first.
 func backupsIn(dir string) (files []string, err error) {
@@ -53,7 +53,7 @@ func pruneBackups(stderr io.Writer, latest string, n int) error {
 				return err
 			}
 			if err == nil && relation == lineage.Expired {
-				fmt.Fprintf(stderr, "note: removed %s, %s\n", file, expiredNote)
+				fmt.Fprintf(stderr, "note: removed %s, %s\n", file, expiredBackupNote)
 			}
 		}
 	}
@@ -88,7 +88,7 @@ func newestBackup(stderr io.Writer, dir string) (string, error) {
 		case relation == lineage.OtherKey:
 			fmt.Fprintf(stderr, "warning: ignored %s, which has another fingerprint key than the newest\n", file)
 		case relation == lineage.Expired:
-			fmt.Fprintf(stderr, "note: ignored %s, %s\n", file, expiredNote)
+			fmt.Fprintf(stderr, "note: ignored %s, %s\n", file, expiredBackupNote)
 		}
 	}
 	return newest, nil

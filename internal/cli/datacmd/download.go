@@ -29,13 +29,13 @@ var errUnavailable = errors.New("no backup")
 // node.
 type backupDownload struct {
 	backupResult
-	c      *cmdutil.Env
+	env    *cmdutil.Env
 	client *http.Client
 }
 
 // save writes the backup of the node in use to b.File. If that node is unavailable, it tries all others.
 func (b *backupDownload) save(ctx context.Context) (failures error) {
-	for base := range b.c.EachNode {
+	for base := range b.env.EachNode {
 		err := atomicfile.CreateFrom(b.File, func(w io.Writer) error { return b.fetch(ctx, base, w) })
 		if err == nil {
 			b.reportStored(ctx, base)
@@ -53,13 +53,13 @@ func (b *backupDownload) save(ctx context.Context) (failures error) {
 func (b *backupDownload) fetch(ctx context.Context, base string, w io.Writer) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	silence := fmt.Errorf("no answer from %s for %s (--timeout)", base, b.c.Timeout)
-	timer := time.AfterFunc(b.c.Timeout, func() { cancel(silence) })
+	silence := fmt.Errorf("no answer from %s for %s (--timeout)", base, b.env.Timeout)
+	timer := time.AfterFunc(b.env.Timeout, func() { cancel(silence) })
 	defer timer.Stop()
 
 	res, err := b.post(ctx, fmt.Sprintf("%s/backup?confirm=true&force=%t", base, b.Stale))
 	if err != nil {
-		return cmp.Or(context.Cause(ctx), b.c.ExplainFailure(err))
+		return cmp.Or(context.Cause(ctx), b.env.ExplainFailure(err))
 	}
 	defer res.Body.Close()
 	if res.StatusCode == http.StatusServiceUnavailable {
@@ -77,7 +77,7 @@ func (b *backupDownload) fetch(ctx context.Context, base string, w io.Writer) er
 		}
 	}
 
-	info, err := node.CheckBackup(io.TeeReader(&idleTimeoutReader{res.Body, timer, b.c.Timeout}, w))
+	info, err := node.CheckBackup(io.TeeReader(&idleTimeoutReader{res.Body, timer, b.env.Timeout}, w))
 	if err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
@@ -94,7 +94,7 @@ func (b *backupDownload) checkStaleness(ctx context.Context, base string) error 
 	res, err := revokdv1connect.NewRevocationServiceClient(b.client, base).
 		Status(ctx, connect.NewRequest(&revokdv1.StatusRequest{}))
 	if err != nil {
-		return b.c.ExplainFailure(err)
+		return b.env.ExplainFailure(err)
 	}
 	age := res.Msg.GetReplication().GetQuorumAge()
 	if age == nil || age.AsDuration() > view.MaxHealthyStaleness {
@@ -110,7 +110,7 @@ func (b *backupDownload) reportStored(ctx context.Context, base string) {
 	if b.Stale {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, b.c.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, b.env.Timeout)
 	defer cancel()
 	if res, err := b.post(ctx, base+"/backup/stored"); err == nil {
 		res.Body.Close()

@@ -101,11 +101,12 @@ type journalReport struct {
 	Damage      []damageJSON `json:"damage"`
 }
 
-func reportOf(r *node.JournalReport) journalReport {
+func newJournalReport(r *node.JournalReport) journalReport {
 	return journalReport{
 		Dir: r.Dir, Whole: r.Whole(), KeyID: r.KeyID.String(), Incarnation: r.Incarnation, Files: r.Files, Bytes: r.Bytes, Torn: r.Torn,
 		Records: r.Records, Live: r.Live, Expired: r.Expired, Unusable: r.Unusable, Shapes: r.Shapes,
-		Oldest: timeOrNil(r.Oldest), Newest: timeOrNil(r.Newest), Earliest: timeOrNil(r.Earliest), Latest: timeOrNil(r.Latest), Damage: damageOf(r.Damage),
+		Oldest: timeOrNil(r.Oldest), Newest: timeOrNil(r.Newest),
+		Earliest: timeOrNil(r.Earliest), Latest: timeOrNil(r.Latest), Damage: damageToJSON(r.Damage),
 	}
 }
 
@@ -116,7 +117,7 @@ func timeOrNil(t time.Time) *time.Time {
 	return &t
 }
 
-func damageOf(list []node.Damage) []damageJSON {
+func damageToJSON(list []node.Damage) []damageJSON {
 	out := make([]damageJSON, len(list))
 	for i, d := range list {
 		out[i] = damageJSON{d.File, d.Offset, d.Bytes, d.Records, d.Reason}
@@ -124,7 +125,7 @@ func damageOf(list []node.Damage) []damageJSON {
 	return out
 }
 
-func damageText(w io.Writer, list []node.Damage) {
+func printDamage(w io.Writer, list []node.Damage) {
 	for _, d := range list {
 		fmt.Fprintf(w, "lost  %s\n", cmdutil.OneLine(d.String()))
 	}
@@ -150,7 +151,7 @@ write was never acknowledged, and the next start removes them.`,
 	data := addDataFlags(c, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return describeJournal(c, cmd, args, data, func(w io.Writer, r *node.JournalReport) {
-			damageText(w, r.Damage)
+			printDamage(w, r.Damage)
 			if r.Unusable > 0 {
 				fmt.Fprintf(w, "lost  %s that can be read but not understood\n", cmdutil.Count(r.Unusable, "record"))
 			}
@@ -182,7 +183,7 @@ func describeJournal(c *cmdutil.Env, cmd *cobra.Command, args []string, data fun
 		return err
 	}
 
-	if err := c.PrintValue(reportOf(&r), func(w io.Writer) { text(w, &r) }); err != nil {
+	if err := c.PrintValue(newJournalReport(&r), func(w io.Writer) { text(w, &r) }); err != nil {
 		return err
 	}
 	if !r.Whole() {
@@ -209,13 +210,13 @@ counts twice until the older record is removed. The exit code is 1 if there is d
 
 	data := addDataFlags(c, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return describeJournal(c, cmd, args, data, statText)
+		return describeJournal(c, cmd, args, data, printJournalStats)
 	}
 	c.AddOutputFlag(cmd)
 	return cmd
 }
 
-func statText(w io.Writer, r *node.JournalReport) {
+func printJournalStats(w io.Writer, r *node.JournalReport) {
 	instant := func(t time.Time) string {
 		if t.IsZero() {
 			return "-"
@@ -236,7 +237,7 @@ func statText(w io.Writer, r *node.JournalReport) {
 		{"first expires", instant(r.Earliest)},
 		{"last expires", instant(r.Latest)},
 	})
-	damageText(w, r.Damage)
+	printDamage(w, r.Damage)
 }
 
 func journalRepairCommand(c *cmdutil.Env) *cobra.Command {
@@ -276,14 +277,17 @@ node's vote until the node has caught up.`,
 			Incarnation string       `json:"incarnation"`
 			Quarantined []string     `json:"quarantined"`
 			Damage      []damageJSON `json:"damage"`
-		}{r.Dir, r.Repaired, r.Kept, r.Unusable, r.Incarnation, append([]string{}, r.Quarantined...), damageOf(r.Damage)}
+		}{
+			r.Dir, r.Repaired, r.Kept, r.Unusable, r.Incarnation,
+			append([]string{}, r.Quarantined...), damageToJSON(r.Damage),
+		}
 
 		return c.PrintValue(out, func(w io.Writer) {
 			if !out.Repaired {
 				fmt.Fprintf(w, "nothing to repair in %s: %s\n", r.Dir, cmdutil.Count(r.Kept, "record"))
 				return
 			}
-			damageText(w, r.Damage)
+			printDamage(w, r.Damage)
 			if r.Unusable > 0 {
 				fmt.Fprintf(w, "lost  %s that could be read, with the meaning in a damaged part\n", cmdutil.Count(r.Unusable, "record"))
 			}
@@ -345,7 +349,7 @@ exit code is 1.`,
 			return err
 		}
 
-		damageText(c.Stderr, r.Damage)
+		printDamage(c.Stderr, r.Damage)
 		if !r.Whole() {
 			return cmdutil.ExitCode(cmdutil.ExitError)
 		}

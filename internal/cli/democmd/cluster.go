@@ -119,8 +119,8 @@ func (n *node) status(ctx context.Context) (*pb.StatusResponse, error) {
 	return res.Msg, nil
 }
 
-// login returns a new JWT for the user, signed by the nodes' development issuer.
-func (n *node) login(ctx context.Context, user string) (string, error) {
+// mintToken returns a new JWT for the user, signed by the nodes' development issuer.
+func (n *node) mintToken(ctx context.Context, user string) (string, error) {
 	res, err := n.dev.MintToken(ctx, connect.NewRequest(&pb.MintTokenRequest{Sub: user}))
 	if err != nil {
 		return "", err

@@ -55,7 +55,9 @@ the end, also after Ctrl-C.`,
 			signal.Ignore(syscall.SIGPIPE)
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
 			defer stop()
-			d := &demo{out: c.Stdout, progress: c.Stderr, version: c.Version, records: records, elapsed: stopwatch()}
+			d := &demo{
+				out: c.Stdout, progress: c.Stderr, version: c.Version, recordCount: records, elapsed: stopwatch(),
+			}
 			return d.run(ctx, keep)
 		},
 	}
@@ -69,12 +71,12 @@ the end, also after Ctrl-C.`,
 type demo struct {
 	out, progress io.Writer
 	version       string
-	records       int
+	recordCount   int
 	elapsed       func() time.Duration // the clock for latencies
 
 	cluster
-	abort context.CancelCauseFunc // ends the run early: a node has failed, or nobody reads the output
-	peak  tableUsage              // what node 1 holds after the load
+	abort     context.CancelCauseFunc // ends the run early: a node has failed, or nobody reads the output
+	peakUsage tableUsage              // what node 1 holds after the load
 }
 
 // run runs the steps in order. If keep is set, the cluster then stays up until ctx is canceled.
@@ -96,9 +98,9 @@ func (d *demo) run(ctx context.Context, keep bool) (err error) {
 		{"Revoke a JWT on node 1, and every node rejects it", d.revokeToken},
 		{"Log out everywhere: one cutoff for all of a user's tokens", d.logOutEverywhere},
 		{"Streams fail, and gossip delivers", d.deliverByGossip},
-		{"A node goes down and catches up", d.catchUp},
-		{fmt.Sprintf("Load %s revocations", formatCount(int64(d.records))), d.load},
-		{"Entries are evicted when their tokens have expired", d.evict},
+		{"A node goes down and catches up", d.showCatchUp},
+		{fmt.Sprintf("Load %s revocations", formatCount(int64(d.recordCount))), d.loadRevocations},
+		{"Entries are evicted when their tokens have expired", d.awaitEviction},
 	} {
 		d.printf("%d. %s", i+1, step.title)
 		if err := step.run(ctx); err != nil {
@@ -142,8 +144,8 @@ func (d *demo) printf(format string, args ...any) {
 	}
 }
 
-// report prints one line of a step's results.
-func (d *demo) report(format string, args ...any) { d.printf("   "+format, args...) }
+// printResult prints one line of a step's results.
+func (d *demo) printResult(format string, args ...any) { d.printf("   "+format, args...) }
 
 // formatCount formats a count with commas between the thousands.
 func formatCount(n int64) string {

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	ttl             = 10 * time.Second // of the loaded revocations, from the start of the load
-	timedLookups    = 100_000          // number of checks that are timed, each with another token
-	emptyTableBytes = 4 << 20          // a table keeps up to two mappings of 2 MiB when its entries are gone
+	ttl              = 10 * time.Second // of the loaded revocations, from the start of the load
+	timedLookupCount = 100_000          // number of checks that are timed, each with another token
+	emptyTableBytes  = 4 << 20          // a table keeps up to two mappings of 2 MiB when its entries are gone
 )
 
 // tableUsage is the number of revocations that a node holds, and the memory that they take.
@@ -31,17 +31,18 @@ func (u tableUsage) String() string {
 
 func tokenID(i int) string { return fmt.Sprintf("00000000-0000-4000-8000-%012d", i) }
 
-// claimsOf returns the claims of the demo's token number i. [demo.revokeAll] revokes the numbers 0 to d.records-1.
+// claimsOf returns the claims of the demo's token number i. [demo.revokeAll] revokes the numbers 0 to d.recordCount-1.
 func claimsOf(i int, now time.Time) (*revocation.Claims, error) {
 	const payload = `{"iss":%q,"sub":"user-%d","jti":%q,"iat":%d,"exp":%d}`
 	return revocation.ParseClaims(fmt.Appendf(nil, payload, devissuer.Name, i, tokenID(i), now.Unix(), now.Unix()+900))
 }
 
-// revokeAll revokes the tokens numbered 0 to d.records-1. After a timeout it resumes at the first unacknowledged token.
+// revokeAll revokes the tokens numbered 0 to d.recordCount-1. After a timeout it resumes at the first unacknowledged
+// token.
 func (d *demo) revokeAll(ctx context.Context, expires time.Time) error {
 	var done int64
 	items := func(yield func(client.Item) bool) {
-		for i := int(done); i < d.records; i++ {
+		for i := int(done); i < d.recordCount; i++ {
 			match := client.Match{"iss": devissuer.Name, "jti": tokenID(i)}
 			if !yield(client.Item{Match: match, ExpiresAt: expires}) {
 				return
@@ -49,9 +50,9 @@ func (d *demo) revokeAll(ctx context.Context, expires time.Time) error {
 		}
 	}
 
-	bar := cmdutil.NewMeter(d.progress, int64(d.records), 0, time.Now())
+	bar := cmdutil.NewMeter(d.progress, int64(d.recordCount), 0, time.Now())
 	bar.Unit = "revocation"
-	bar.TerminalOnly = d.records < 1_000_000 // a short load logs no progress
+	bar.TerminalOnly = d.recordCount < 1_000_000 // a short load logs no progress
 	defer bar.Clear()
 
 	return retryWrite(ctx, func() error {
@@ -66,8 +67,8 @@ func (d *demo) revokeAll(ctx context.Context, expires time.Time) error {
 	})
 }
 
-// load is the step that revokes d.records tokens, and reports memory use and lookup latency.
-func (d *demo) load(ctx context.Context) error {
+// loadRevocations is the step that revokes d.recordCount tokens, and reports memory use and lookup latency.
+func (d *demo) loadRevocations(ctx context.Context) error {
 	// On a slow machine the load takes longer than the TTL, so stop expiry until the entries are counted and timed.
 	began := time.Now()
 	d.clock.Hold(began)
@@ -77,7 +78,7 @@ func (d *demo) load(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	want := s.GetRecords() + int64(d.records)
+	want := s.GetRecords() + int64(d.recordCount)
 	if err := d.revokeAll(ctx, began.Add(ttl)); err != nil {
 		return err
 	}
@@ -92,24 +93,24 @@ func (d *demo) load(ctx context.Context) error {
 		return err
 	}
 
-	d.peak = tableUsage{s.GetRecords(), s.GetMemoryBytes()}
-	d.report("fsynced on a quorum in %.1f s; the demo holds back expiry until step 7", took.Seconds())
-	d.report("node 1 holds %s: %d bytes per entry", d.peak, d.peak.bytes/d.peak.entries)
+	d.peakUsage = tableUsage{s.GetRecords(), s.GetMemoryBytes()}
+	d.printResult("fsynced on a quorum in %.1f s; the demo holds back expiry until step 7", took.Seconds())
+	d.printResult("node 1 holds %s: %d bytes per entry", d.peakUsage, d.peakUsage.bytes/d.peakUsage.entries)
 
 	times, err := d.timeLookups(ctx)
 	if err != nil {
 		return err
 	}
-	d.report("lookup latency in the client: p50 %d ns, p99 %d ns, timer included",
+	d.printResult("lookup latency in the client: p50 %d ns, p99 %d ns, timer included",
 		times[len(times)/2].Nanoseconds(), times[len(times)*99/100].Nanoseconds())
-	d.report("the Bloom filter (%s) alone answers %.2f%% of lookups for absent keys",
+	d.printResult("the Bloom filter (%s) alone answers %.2f%% of lookups for absent keys",
 		textfile.FormatSize(s.GetStore().GetFilterBytes()), 100*(1-s.GetStore().GetFilterFalsePositiveRate()))
 	return nil
 }
 
 // timeLookups checks tokens that are not revoked, and returns the sorted latencies.
 func (d *demo) timeLookups(ctx context.Context) ([]time.Duration, error) {
-	last, err := claimsOf(d.records-1, time.Now())
+	last, err := claimsOf(d.recordCount-1, time.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -118,10 +119,10 @@ func (d *demo) timeLookups(ctx context.Context) ([]time.Duration, error) {
 	}
 
 	runtime.GC() // so that the garbage of the load is not collected during the measurement
-	times := make([]time.Duration, timedLookups)
+	times := make([]time.Duration, timedLookupCount)
 	began := time.Now()
 	for i := range times {
-		claims, err := claimsOf(d.records+i, began)
+		claims, err := claimsOf(d.recordCount+i, began)
 		if err != nil {
 			return nil, err
 		}
@@ -142,9 +143,9 @@ func (d *demo) timeLookups(ctx context.Context) ([]time.Duration, error) {
 	return times, nil
 }
 
-// evict is the step that waits until node 1 has evicted the loaded entries and freed their memory.
-func (d *demo) evict(ctx context.Context) error {
-	d.report("TTL %.0f s plus a safety margin of %.0f s (real nodes: %.0f minutes)",
+// awaitEviction is the step that waits until node 1 has evicted the loaded entries and freed their memory.
+func (d *demo) awaitEviction(ctx context.Context) error {
+	d.printResult("TTL %.0f s plus a safety margin of %.0f s (real nodes: %.0f minutes)",
 		ttl.Seconds(), expiryMargin.Seconds(), revocation.DefaultSlack.Minutes())
 	line := cmdutil.NewMeter(d.progress, 0, 0, time.Now())
 	var now tableUsage
@@ -162,14 +163,14 @@ func (d *demo) evict(ctx context.Context) error {
 		} else {
 			line.Show(fmt.Sprintf("   node 1 holds %s", now), time.Now())
 		}
-		gone := min(evicted, d.peak.entries-now.entries) // during a sweep the two counts can differ
-		return gone >= int64(d.records) && now.bytes <= max(d.peak.bytes/2, emptyTableBytes), err
+		gone := min(evicted, d.peakUsage.entries-now.entries) // during a sweep the two counts can differ
+		return gone >= int64(d.recordCount) && now.bytes <= max(d.peakUsage.bytes/2, emptyTableBytes), err
 	})
 
 	line.Clear()
 	if err != nil {
 		return fmt.Errorf("%w; node 1 holds %s", err, now)
 	}
-	d.report("node 1 has evicted %s by itself, and holds %s", formatCount(evicted), now)
+	d.printResult("node 1 has evicted %s by itself, and holds %s", formatCount(evicted), now)
 	return nil
 }

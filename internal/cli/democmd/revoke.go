@@ -55,7 +55,7 @@ func (d *demo) startCluster(ctx context.Context) (err error) {
 		return err
 	}
 
-	d.report("%s, %s and %s, all in this process", d.nodes[0].addr, d.nodes[1].addr, d.nodes[2].addr)
+	d.printResult("%s, %s and %s, all in this process", d.nodes[0].addr, d.nodes[1].addr, d.nodes[2].addr)
 	return nil
 }
 
@@ -72,8 +72,11 @@ func awaitVerdict(ctx context.Context, who string, want pb.Verdict, check func()
 	})
 }
 
-// awaitAll polls the three nodes and the client concurrently. It returns the times at which each first answered want.
-func (d *demo) awaitAll(ctx context.Context, jwt string, want pb.Verdict) (at [4]time.Duration, err error) {
+// awaitVerdictEverywhere polls the three nodes and the client concurrently. It returns the times at which each first
+// answered want.
+func (d *demo) awaitVerdictEverywhere(
+	ctx context.Context, jwt string, want pb.Verdict,
+) (at [4]time.Duration, err error) {
 	claims, err := token.ParseUnverified(jwt) // a real application would verify the signature first
 	if err != nil {
 		return at, err
@@ -96,23 +99,23 @@ func (d *demo) awaitAll(ctx context.Context, jwt string, want pb.Verdict) (at [4
 	return at, err
 }
 
-// login returns a new token of the user, which all nodes and the client have accepted.
-func (d *demo) login(ctx context.Context, user string) (string, error) {
-	jwt, err := d.nodes[0].login(ctx, user)
+// mintAcceptedToken returns a new token of the user, which all nodes and the client have accepted.
+func (d *demo) mintAcceptedToken(ctx context.Context, user string) (string, error) {
+	jwt, err := d.nodes[0].mintToken(ctx, user)
 	if err != nil {
 		return "", err
 	}
-	_, err = d.awaitAll(ctx, jwt, active)
+	_, err = d.awaitVerdictEverywhere(ctx, jwt, active)
 	return jwt, err
 }
 
 // revokeToken is the step that measures how fast a revocation reaches the other nodes and the client.
 func (d *demo) revokeToken(ctx context.Context) error {
-	jwt, err := d.login(ctx, "alice")
+	jwt, err := d.mintAcceptedToken(ctx, "alice")
 	if err != nil {
 		return err
 	}
-	d.report("alice's token %.12s... is accepted by all three nodes and the client", jwt)
+	d.printResult("alice's token %.12s... is accepted by all three nodes and the client", jwt)
 
 	// Poll during the write, because a node may reject the token before the write returns.
 	g, ctx := errgroup.WithContext(ctx)
@@ -120,14 +123,14 @@ func (d *demo) revokeToken(ctx context.Context) error {
 	g.Go(func() error { return d.nodes[0].revoke(ctx, jwt) })
 	var at [4]time.Duration
 	g.Go(func() (err error) {
-		at, err = d.awaitAll(ctx, jwt, revoked)
+		at, err = d.awaitVerdictEverywhere(ctx, jwt, revoked)
 		return err
 	})
 	if err := g.Wait(); err != nil {
 		return err
 	}
 
-	d.report("rejected after %s on node 2, %s on node 3, %s in the client",
+	d.printResult("rejected after %s on node 2, %s on node 3, %s in the client",
 		formatMillis(at[1]-began), formatMillis(at[2]-began), formatMillis(at[3]-began))
 	return nil
 }
@@ -136,7 +139,7 @@ func (d *demo) revokeToken(ctx context.Context) error {
 func (d *demo) logOutEverywhere(ctx context.Context) (err error) {
 	var devices [3]string
 	for i := range devices {
-		if devices[i], err = d.login(ctx, "bob"); err != nil {
+		if devices[i], err = d.mintAcceptedToken(ctx, "bob"); err != nil {
 			return err
 		}
 	}
@@ -150,20 +153,20 @@ func (d *demo) logOutEverywhere(ctx context.Context) (err error) {
 	}
 
 	for _, jwt := range devices {
-		if _, err := d.awaitAll(ctx, jwt, revoked); err != nil {
+		if _, err := d.awaitVerdictEverywhere(ctx, jwt, revoked); err != nil {
 			return err
 		}
 	}
-	if _, err := d.login(ctx, "bob"); err != nil {
+	if _, err := d.mintAcceptedToken(ctx, "bob"); err != nil {
 		return err
 	}
-	d.report("bob's %d tokens are rejected everywhere, and his next login is accepted", len(devices))
+	d.printResult("bob's %d tokens are rejected everywhere, and his next login is accepted", len(devices))
 	return nil
 }
 
 // deliverByGossip is the step that blocks the streams of node 3, and shows that gossip delivers a revocation.
 func (d *demo) deliverByGossip(ctx context.Context) error {
-	jwt, err := d.login(ctx, "carol")
+	jwt, err := d.mintAcceptedToken(ctx, "carol")
 	if err != nil {
 		return err
 	}
@@ -175,7 +178,7 @@ func (d *demo) deliverByGossip(ctx context.Context) error {
 
 	d.streamGate.Lock()
 	defer d.streamGate.Unlock()
-	d.report("node 3's TCP streams are blocked, and node 1 revokes carol's token")
+	d.printResult("node 3's TCP streams are blocked, and node 1 revokes carol's token")
 	began := d.elapsed()
 	if err := d.nodes[0].revoke(ctx, jwt); err != nil {
 		return err
@@ -194,13 +197,13 @@ func (d *demo) deliverByGossip(ctx context.Context) error {
 	if after.GetReplication().GetGossiped() == before.GetReplication().GetGossiped() {
 		return errors.New("node 3 did not get the revocation by gossip")
 	}
-	d.report("node 3 gets it by gossip over UDP, and rejects the token after %s", formatMillis(took))
+	d.printResult("node 3 gets it by gossip over UDP, and rejects the token after %s", formatMillis(took))
 	return nil
 }
 
-// catchUp is the step that revokes a token while node 3 is down, and restarts that node.
-func (d *demo) catchUp(ctx context.Context) error {
-	jwt, err := d.login(ctx, "dave")
+// showCatchUp is the step that revokes a token while node 3 is down, and restarts that node.
+func (d *demo) showCatchUp(ctx context.Context) error {
+	jwt, err := d.mintAcceptedToken(ctx, "dave")
 	if err != nil {
 		return err
 	}
@@ -209,7 +212,7 @@ func (d *demo) catchUp(ctx context.Context) error {
 	if err := d.nodes[0].revoke(ctx, jwt); err != nil {
 		return err
 	}
-	d.report("node 3 is down; nodes 1 and 2 are a quorum and revoke dave's token")
+	d.printResult("node 3 is down; nodes 1 and 2 are a quorum and revoke dave's token")
 
 	began := d.elapsed()
 	if err := d.startNode(ctx, 2); err != nil {
@@ -225,6 +228,6 @@ func (d *demo) catchUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.report("node 3 restarts, never accepts the token, and rejects it after %s", formatMillis(d.elapsed()-began))
+	d.printResult("node 3 restarts, never accepts the token, and rejects it after %s", formatMillis(d.elapsed()-began))
 	return nil
 }

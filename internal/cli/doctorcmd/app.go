@@ -54,37 +54,37 @@ const (
 	// because a load balancer may hide an instance that differs. The sum stays below the usual rate limits.
 	requiredAcceptances, requiredRefusals = 10, 20
 
-	// clockSkew is how far the application's clock is assumed to be ahead at most. A token that expires within this
+	// maxClockSkew is how far the application's clock is assumed to be ahead at most. A token that expires within this
 	// time is unfit for the test, because the application may reject it as expired and not as revoked.
-	clockSkew = 30 * time.Second
+	maxClockSkew = 30 * time.Second
 
 	// Suggested fixes that several checks print.
-	fixRevokesTooMuch = "log out only the session, or add --everywhere if the route is meant to end all"
-	fixEverywhere     = "log out everywhere in that route, and pass tokens of one user"
-	fixSession        = "give all tokens of a login the same random sid, also when they are renewed"
+	adviceLogOutOnlySession = "log out only the session, or add --everywhere if the route is meant to end all"
+	adviceLogOutEverywhere  = "log out everywhere in that route, and pass tokens of one user"
+	adviceAddSessionID      = "give all tokens of a login the same random sid, also when they are renewed"
 )
 
 // appTest implements doctor --url. It logs a session out, and checks over HTTP that a running application rejects that
 // session's tokens afterwards.
 type appTest struct {
-	urlFlags, headers, cookies []string
-	logoutFlag, refreshFlag    string
-	everywhere                 bool
+	urlFlags, headers, cookieNames []string
+	logoutFlag, refreshFlag        string
+	everywhere                     bool
 
-	env             *cmdutil.Env
-	report          *report
-	node            revokdv1connect.RevocationServiceClient
-	urls            []*route
-	refusingURLs    []*route // the urls that refuse the revoked token
-	logout, renewal *route   // from --logout-url and --refresh-url; nil if not given
-	first, latest   login    // tokens of the session under test: as given, and after renewals
-	siblingToken    string   // an access token of that session other than latest.access, if renewed
-	otherTokens     []string // the access tokens of other devices
-	othersRefused   int      // number of (URL, other device) pairs refused after the logout
+	env                          *cmdutil.Env
+	report                       *report
+	node                         revokdv1connect.RevocationServiceClient
+	protectedRoutes              []*route
+	refusingRoutes               []*route      // the protectedRoutes that refuse the revoked token
+	logoutRoute, refreshRoute    *route        // from --logout-url and --refresh-url; nil if not given
+	initialTokens, currentTokens sessionTokens // tokens of the session under test: as given, and after renewals
+	siblingToken                 string        // a second access token of that session, if it was renewed
+	otherTokens                  []string      // the access tokens of other devices
+	otherDeviceRefusals          int           // number of (URL, other device) pairs refused after the logout
 }
 
-// A login holds the access token and the refresh token of one session.
-type login struct {
+// sessionTokens holds the access token and the refresh token of one session.
+type sessionTokens struct {
 	access, refresh string
 	scheme          *string // what precedes the token in Authorization; nil means "Bearer "
 }
@@ -111,7 +111,7 @@ func (a *appTest) addFlags(cmd *cobra.Command) {
 	f.StringVar(&a.refreshFlag, "refresh-url", "",
 		"the `route` that renews tokens (POST); without {refresh}, the refresh token takes the access token's place")
 	f.BoolVar(&a.everywhere, "everywhere", false, "test a logout of all devices")
-	f.StringSliceVar(&a.cookies, "cookie", nil,
+	f.StringSliceVar(&a.cookieNames, "cookie", nil,
 		"send the token in the cookie of this `name` instead of Authorization; a second name is for the refresh token")
 	f.StringArrayVar(&a.headers, "header", nil, "another `header` for all routes, as \"Name: value\"; repeatable")
 }
@@ -121,7 +121,7 @@ func (a *appTest) addFlags(cmd *cobra.Command) {
 func (a *appTest) run(ctx context.Context, c *cmdutil.Env, r *report) (err error) {
 	access := r.rawTokens(false)
 	switch {
-	case len(a.urlFlags)+len(a.headers)+len(a.cookies) == 0 && a.logoutFlag+a.refreshFlag == "" && !a.everywhere:
+	case len(a.urlFlags)+len(a.headers)+len(a.cookieNames) == 0 && a.logoutFlag+a.refreshFlag == "" && !a.everywhere:
 		return nil
 	case len(a.urlFlags) == 0:
 		return cmdutil.Usagef("missing argument: --url, a route of the application that needs a login")
@@ -134,13 +134,13 @@ func (a *appTest) run(ctx context.Context, c *cmdutil.Env, r *report) (err error
 	a.env = c
 	a.report = r
 	r.App = &appReport{Steps: []step{}}
-	a.first.access, a.otherTokens = access[0], access[1:]
+	a.initialTokens.access, a.otherTokens = access[0], access[1:]
 	for _, t := range r.Tokens {
 		if t.Refresh && t.Login <= 1 { // Login is 0 for an opaque refresh token
-			a.first.refresh = t.raw
+			a.initialTokens.refresh = t.raw
 		}
 	}
-	a.latest = a.first
+	a.currentTokens = a.initialTokens
 	if err := a.parseRoutes(); err != nil {
 		return err
 	}
@@ -151,12 +151,15 @@ func (a *appTest) run(ctx context.Context, c *cmdutil.Env, r *report) (err error
 
 	// The dry run may have warned that a logout misses the refresh token unless it is passed along. Drop that warning
 	// if this test will observe what the application's logout does to the refresh token.
-	if a.logout != nil && (a.renewal != nil || a.first.refresh != "" && !r.hasOpaqueRefresh() && !a.everywhere) {
+	if a.logoutRoute != nil &&
+		(a.refreshRoute != nil || a.initialTokens.refresh != "" && !r.hasOpaqueRefresh() && !a.everywhere) {
 		tested := func(p problem) bool { return p.Kind == revocation.NoteNeedsRefreshToken }
 		r.Problems = slices.DeleteFunc(r.Problems, tested)
 	}
 
-	for _, stage := range []func(context.Context) error{a.checkExpiry, a.checkBeforeLogout, a.renew, a.logOut} {
+	for _, stage := range []func(context.Context) error{
+		a.checkExpiry, a.checkBeforeLogout, a.checkRenewalWorks, a.logOutAndCheck,
+	} {
 		if err == nil && !slices.ContainsFunc(r.Problems, stopsTest) {
 			err = stage(ctx)
 		}
@@ -173,10 +176,10 @@ func stopsTest(p problem) bool {
 // checkExpiry adds a problem if a token is about to expire, because the application might then refuse it even without a
 // logout.
 func (a *appTest) checkExpiry(context.Context) error {
-	soon := func(t tokenReport) bool { return !t.EndsAt.IsZero() && time.Until(t.EndsAt) < clockSkew }
+	soon := func(t tokenReport) bool { return !t.EndsAt.IsZero() && time.Until(t.EndsAt) < maxClockSkew }
 	if slices.ContainsFunc(a.report.Tokens, soon) {
 		a.report.addProblem("unproven",
-			fmt.Sprintf("a token expires within %v, so its refusal proves nothing", clockSkew),
+			fmt.Sprintf("a token expires within %v, so its refusal proves nothing", maxClockSkew),
 			"pass new tokens, and for this test let them live a minute or more")
 	}
 	return nil
@@ -184,12 +187,13 @@ func (a *appTest) checkExpiry(context.Context) error {
 
 // checkBeforeLogout checks, before the logout, that each URL accepts the valid tokens and refuses a forged one.
 func (a *appTest) checkBeforeLogout(ctx context.Context) error {
-	for _, u := range a.urls {
+	for _, u := range a.protectedRoutes {
 		// Send the forged token first. If valid tokens pass afterwards, its refusal was not due to an outage or a rate
 		// limit.
 		a.tryForged(ctx, u)
-		for _, access := range append(slices.Repeat([]string{a.latest.access}, requiredAcceptances), a.otherTokens...) {
-			if got := a.call(ctx, u, login{access: access}); got.result != accepted {
+		for _, access := range append(slices.Repeat([]string{a.currentTokens.access}, requiredAcceptances),
+			a.otherTokens...) {
+			if got := a.call(ctx, u, sessionTokens{access: access}); got.result != accepted {
 				a.report.addProblem("not_accepted",
 					fmt.Sprintf("%s gives a valid token %v before the logout", u.name, got),
 					"check the URL and its method; if the token belongs elsewhere, add --cookie or --header")
@@ -203,70 +207,75 @@ func (a *appTest) checkBeforeLogout(ctx context.Context) error {
 // tryForged sends a token with a wrong signature to u, and adds a problem if it is accepted. It saves the response in
 // u.forgedResponse, by which later calls recognize how this route refuses a token.
 func (a *appTest) tryForged(ctx context.Context, u *route) {
-	u.forgedResponse = a.call(ctx, u, login{access: forge(a.latest.access), refresh: forge(a.latest.refresh)})
+	u.forgedResponse = a.call(ctx, u, sessionTokens{
+		access: corruptSignature(a.currentTokens.access), refresh: corruptSignature(a.currentTokens.refresh),
+	})
 	if u.forgedResponse.result == accepted {
 		a.report.addProblem("unprotected", fmt.Sprintf("%s gives a forged token %v", u.name, u.forgedResponse),
 			"verify the signature there, or name a route that needs a login and says so in its status")
 	}
 }
 
-// renew checks that the refresh route works before the logout. A refresh token may be single-use, so renew extracts its
-// successor from the response, as a client would. It renews twice, to verify that it has extracted the right value.
-func (a *appTest) renew(ctx context.Context) error {
-	if a.renewal == nil {
+// checkRenewalWorks checks that the refresh route works before the logout. A refresh token may be single-use, so it
+// extracts its successor from the response, as a client would. It renews twice, to verify that it has extracted the
+// right value.
+func (a *appTest) checkRenewalWorks(ctx context.Context) error {
+	if a.refreshRoute == nil {
 		return nil
 	}
 
-	fmt.Fprintf(a.env.Stderr, "Renewing twice with %s, which may spend the token.\n", a.renewal.name)
-	a.tryForged(ctx, a.renewal)
+	fmt.Fprintf(a.env.Stderr, "Renewing twice with %s, which may spend the token.\n", a.refreshRoute.name)
+	a.tryForged(ctx, a.refreshRoute)
 	for _, fix := range []string{
 		`pass an unspent --refresh-token, and say where it goes: --refresh-url 'URL {"refresh":"{refresh}"}'. ` +
 			"The route must renew a token of any age",
 		`the first renewal worked: return the next token in a JSON field or cookie with "refresh" in its name`,
 	} {
-		got := a.call(ctx, a.renewal, a.latest)
+		got := a.call(ctx, a.refreshRoute, a.currentTokens)
 		if got.result != accepted {
-			a.report.addProblem("not_accepted", fmt.Sprintf("%s gives %v before the logout", a.renewal.name, got), fix)
+			a.report.addProblem("not_accepted",
+				fmt.Sprintf("%s gives %v before the logout", a.refreshRoute.name, got), fix)
 			return nil
 		}
 
-		a.latest.refresh = a.nextRefresh(got)
-		a.siblingToken = a.nextAccess(got)
-		if a.latest.refresh == "" || a.call(ctx, a.urls[0], a.latest).result == refused {
+		a.currentTokens.refresh = a.extractRefreshToken(got)
+		a.siblingToken = a.extractAccessToken(got)
+		if a.currentTokens.refresh == "" || a.call(ctx, a.protectedRoutes[0], a.currentTokens).result == refused {
 			// Continue with the new access token. Either the application has no refresh tokens and renews with the
 			// access token, or the renewal has invalidated the old access token.
-			a.latest.access, a.siblingToken = a.siblingToken, a.first.access
+			a.currentTokens.access, a.siblingToken = a.siblingToken, a.initialTokens.access
 		}
 	}
 	return a.checkBeforeLogout(ctx) // a later refusal must come from the logout, not from these renewals
 }
 
-// logOut logs out the session of the first token, through --logout-url or else at the node, and checks the effect.
-func (a *appTest) logOut(ctx context.Context) error {
+// logOutAndCheck logs out the session of the first token, through --logout-url or else at the node, and checks the
+// effect.
+func (a *appTest) logOutAndCheck(ctx context.Context) error {
 	what := "the first token's login"
 	scope := revokdv1.LogoutScope_LOGOUT_SCOPE_UNSPECIFIED
 	if a.everywhere {
 		what = "all tokens of the first token's user"
 		scope = revokdv1.LogoutScope_LOGOUT_SCOPE_EVERYWHERE
 	}
-	through := cmp.Or(a.logout, &route{name: "revokd logout"})
+	through := cmp.Or(a.logoutRoute, &route{name: "revokd logout"})
 	fmt.Fprintf(a.env.Stderr, "Revoking %s with %s.\n", what, through.name)
 	a.report.App.LogoutSent = true
 
 	began := time.Now()
 	var got response
-	if a.logout == nil {
+	if a.logoutRoute == nil {
 		_, err := cmdutil.Call(ctx, a.env, a.node.Logout, &revokdv1.LogoutRequest{
-			Target: &revokdv1.LogoutRequest_Token{Token: a.latest.access}, Scope: scope,
+			Target: &revokdv1.LogoutRequest_Token{Token: a.currentTokens.access}, Scope: scope,
 			// The node rejects a logout with a refresh token that it cannot verify.
-			RefreshToken: ifElse(a.report.hasOpaqueRefresh(), "", a.latest.refresh),
+			RefreshToken: ifElse(a.report.hasOpaqueRefresh(), "", a.currentTokens.refresh),
 			Comment:      "revokd doctor", Options: &revokdv1.WriteOptions{IdempotencyKey: rand.Text()},
 		})
 		if err != nil {
 			return fmt.Errorf("logout: %w", err)
 		}
 	} else {
-		got = a.call(ctx, a.logout, a.latest)
+		got = a.call(ctx, a.logoutRoute, a.currentTokens)
 	}
 
 	if got.failure != "" || got.status >= http.StatusBadRequest {
@@ -274,7 +283,7 @@ func (a *appTest) logOut(ctx context.Context) error {
 			"see the application's log; --logout-url takes 'METHOD URL BODY', and --header a CSRF token")
 		return nil
 	}
-	a.record(through, a.logoutTokenName(), response{result: "logout", status: got.status}, time.Since(began))
+	a.addStep(through, a.logoutTokenName(), response{result: "logout", status: got.status}, time.Since(began))
 	return a.checkAfterLogout(ctx, time.Now())
 }
 
@@ -282,13 +291,13 @@ func (a *appTest) logOut(ctx context.Context) error {
 func (a *appTest) checkAfterLogout(ctx context.Context, logoutAt time.Time) error {
 	// Call every URL once before polling any of them, so that the delay reported for one URL does not include the time
 	// spent on polling the others.
-	answers := make([]response, len(a.urls))
-	for i, u := range a.urls {
-		answers[i] = a.call(ctx, u, a.latest)
+	answers := make([]response, len(a.protectedRoutes))
+	for i, u := range a.protectedRoutes {
+		answers[i] = a.call(ctx, u, a.currentTokens)
 	}
-	for i, u := range a.urls {
-		answers[i] = a.awaitRefusal(ctx, u, a.latest, answers[i], logoutAt)
-		a.record(u, a.logoutTokenName(), answers[i], answers[i].at.Sub(logoutAt))
+	for i, u := range a.protectedRoutes {
+		answers[i] = a.awaitRefusal(ctx, u, a.currentTokens, answers[i], logoutAt)
+		a.addStep(u, a.logoutTokenName(), answers[i], answers[i].at.Sub(logoutAt))
 	}
 
 	// Ask the node before calling the refresh route. That route may revoke the session when it sees a reused refresh
@@ -297,10 +306,10 @@ func (a *appTest) checkAfterLogout(ctx context.Context, logoutAt time.Time) erro
 		return err
 	}
 
-	for i, u := range a.urls {
+	for i, u := range a.protectedRoutes {
 		if a.expect(refused, answers[i], u, "the revoked token", "still_accepted",
 			"check tokens with revokd on this route, in every instance, against these nodes, and before any cache") {
-			a.refusingURLs = append(a.refusingURLs, u)
+			a.refusingRoutes = append(a.refusingRoutes, u)
 			a.checkOtherDevices(ctx, u, logoutAt)
 		}
 	}
@@ -308,7 +317,7 @@ func (a *appTest) checkAfterLogout(ctx context.Context, logoutAt time.Time) erro
 	a.checkRenewalRefused(ctx)
 
 	// Do this last, so that its many requests cannot trigger a rate limit during the more important checks.
-	for _, u := range a.refusingURLs {
+	for _, u := range a.refusingRoutes {
 		a.trySpellings(ctx, u)
 	}
 	return a.checkExpiry(ctx)
@@ -318,7 +327,9 @@ func (a *appTest) checkAfterLogout(ctx context.Context, logoutAt time.Time) erro
 // After the timeout it returns the last response. got is the response that the caller already has. It backs off to keep
 // the number of attempts small: behind a load balancer, each attempt could by chance avoid the one instance that still
 // accepts the token.
-func (a *appTest) awaitRefusal(ctx context.Context, u *route, l login, got response, logoutAt time.Time) response {
+func (a *appTest) awaitRefusal(
+	ctx context.Context, u *route, l sessionTokens, got response, logoutAt time.Time,
+) response {
 	for {
 		first := got
 		for n := 1; n < requiredRefusals && got.result == refused; n++ {
@@ -343,23 +354,23 @@ func (a *appTest) awaitRefusal(ctx context.Context, u *route, l login, got respo
 // checkOtherDevices checks that u still accepts the tokens of the other logins or, with --everywhere, refuses them.
 func (a *appTest) checkOtherDevices(ctx context.Context, u *route, logoutAt time.Time) {
 	for _, access := range a.otherTokens {
-		got := a.call(ctx, u, login{access: access})
+		got := a.call(ctx, u, sessionTokens{access: access})
 		if a.everywhere {
-			got = a.awaitRefusal(ctx, u, login{access: access}, got, logoutAt)
-			a.expect(refused, got, u, "the other device", "other_device_accepted", fixEverywhere)
+			got = a.awaitRefusal(ctx, u, sessionTokens{access: access}, got, logoutAt)
+			a.expect(refused, got, u, "the other device", "other_device_accepted", adviceLogOutEverywhere)
 		} else {
-			a.expect(accepted, got, u, "the other device", "other_device_refused", fixRevokesTooMuch)
+			a.expect(accepted, got, u, "the other device", "other_device_refused", adviceLogOutOnlySession)
 		}
-		a.record(u, "other device", got, 0)
+		a.addStep(u, "other device", got, 0)
 		if got.result == refused {
-			a.othersRefused++
+			a.otherDeviceRefusals++
 		}
 	}
 }
 
 // logoutTokenName returns the report's name for the access token that is sent with the logout.
 func (a *appTest) logoutTokenName() string {
-	return ifElse(a.latest.access == a.first.access, "first token", "renewed token")
+	return ifElse(a.currentTokens.access == a.initialTokens.access, "first token", "renewed token")
 }
 
 // checkSiblingToken checks that the session's other access token, which was not sent with the logout, is refused too.
@@ -367,37 +378,38 @@ func (a *appTest) logoutTokenName() string {
 // [appTest.addNotShown] adds a note and not a problem.
 func (a *appTest) checkSiblingToken(ctx context.Context, logoutAt time.Time) {
 	// A route that still accepts the revoked token would accept this one for the same reason.
-	if a.siblingToken == "" || a.siblingToken == a.latest.access || a.report.hasProblem("still_accepted") {
+	if a.siblingToken == "" || a.siblingToken == a.currentTokens.access || a.report.hasProblem("still_accepted") {
 		return
 	}
 
-	u := a.urls[0]
-	l := login{access: a.siblingToken}
+	u := a.protectedRoutes[0]
+	l := sessionTokens{access: a.siblingToken}
 	got := a.call(ctx, u, l)
 	if a.everywhere || a.report.Tokens[0].SessionClaim != "" {
 		got = a.awaitRefusal(ctx, u, l, got, logoutAt)
-		a.expect(refused, got, u, "another token of this login", "survives", fixSession)
+		a.expect(refused, got, u, "another token of this login", "survives", adviceAddSessionID)
 	}
-	a.record(u, "same login", got, 0)
+	a.addStep(u, "same login", got, 0)
 }
 
 // checkRenewalRefused checks that the refresh route refuses the refresh token after the logout. It does not wait for a
 // refusal, because one successful renewal revives the session. The original, already used refresh token is sent last:
 // it may trigger the application's reuse detection, which would revoke the session and hide a failed logout.
 func (a *appTest) checkRenewalRefused(ctx context.Context) {
-	if a.renewal == nil || a.logout == nil && a.report.hasOpaqueRefresh() { // the node cannot revoke an opaque token
+	// The node cannot revoke an opaque token.
+	if a.refreshRoute == nil || a.logoutRoute == nil && a.report.hasOpaqueRefresh() {
 		return
 	}
 
 	var got response
-	for _, l := range append(slices.Repeat([]login{a.latest}, requiredRefusals), a.first) {
-		got = a.call(ctx, a.renewal, l)
-		if !a.expect(refused, got, a.renewal, "the refresh token", "refresh_accepted",
+	for _, l := range append(slices.Repeat([]sessionTokens{a.currentTokens}, requiredRefusals), a.initialTokens) {
+		got = a.call(ctx, a.refreshRoute, l)
+		if !a.expect(refused, got, a.refreshRoute, "the refresh token", "refresh_accepted",
 			"call rotate or a fresh check there, and revoke the refresh token at logout or give both tokens one sid") {
 			break
 		}
 	}
-	a.record(a.renewal, "refresh token", got, 0)
+	a.addStep(a.refreshRoute, "refresh token", got, 0)
 }
 
 // expect reports whether got has the wanted result. If not, it adds a problem of the given kind, or of the kind
@@ -412,8 +424,8 @@ func (a *appTest) expect(want string, got response, u *route, whom, kind, fix st
 	return got.result == want
 }
 
-// record adds a row to the report. took is rounded up to milliseconds.
-func (a *appTest) record(u *route, whose string, got response, took time.Duration) {
+// addStep adds a row to the report. took is rounded up to milliseconds.
+func (a *appTest) addStep(u *route, whose string, got response, took time.Duration) {
 	millis := (took + time.Millisecond - 1).Milliseconds()
 	a.report.App.Steps = append(a.report.App.Steps, step{u.name, whose, got.result, got.status, millis})
 }
@@ -423,10 +435,10 @@ func (a *appReport) print(w io.Writer) {
 	rows := [][]string{nil, {"ROUTE", "WITH", "RESULT"}}
 	for _, s := range a.Steps {
 		result := fmt.Sprintf("%s (%d) after %d ms", s.Result, s.Status, s.Millis)
-		rows = append(rows, []string{s.Route, s.Token, withoutZeros.Replace(result)})
+		rows = append(rows, []string{s.Route, s.Token, zeroValueRemover.Replace(result)})
 	}
 	cmdutil.Table(w, rows)
 }
 
-// withoutZeros removes a status or a duration that does not apply from a row's result.
-var withoutZeros = strings.NewReplacer(" (0)", "", " after 0 ms", "")
+// zeroValueRemover removes a status or a duration that does not apply from a row's result.
+var zeroValueRemover = strings.NewReplacer(" (0)", "", " after 0 ms", "")

@@ -31,9 +31,9 @@ var directTransport = &http.Transport{DisableKeepAlives: true, MaxResponseHeader
 var (
 	routeSyntax  = regexp.MustCompile(`(?s)^(?:([A-Z]+) +)?(https?://\S+)\s*(.*)$`)
 	headerSyntax = regexp.MustCompile(`^[\w-]+:[^\x00-\x1f]*$`)
-	// namedToken captures the name and value of a JSON field or cookie that could hold a token: a string of at least 12
-	// characters, all of which occur in tokens.
-	namedToken = regexp.MustCompile(`([\w.-]+)(?:"\s*:\s*"(?:Bearer )?|="?)([\w.~+/=%|-]{12,})[";]`)
+	// tokenFieldPattern captures the name and value of a JSON field or cookie that could hold a token: a string of at
+	// least 12 characters, all of which occur in tokens.
+	tokenFieldPattern = regexp.MustCompile(`([\w.-]+)(?:"\s*:\s*"(?:Bearer )?|="?)([\w.~+/=%|-]{12,})[";]`)
 )
 
 // A route is a request to the application. Its URL and body may have placeholders for tokens.
@@ -59,7 +59,7 @@ type response struct {
 
 func (a response) String() string { return cmp.Or(a.failure, fmt.Sprint("status ", a.status)) }
 
-// parseRoutes parses the route flags into a.urls, a.logout and a.renewal, and validates --header. Its errors never
+// parseRoutes parses the route flags --url, --logout-url and --refresh-url, and validates --header. Its errors never
 // quote a flag's value, which may hold a token.
 func (a *appTest) parseRoutes() (err error) {
 	parse := func(flag, method, text string) *route {
@@ -77,34 +77,35 @@ func (a *appTest) parseRoutes() (err error) {
 	}
 
 	for _, text := range a.urlFlags {
-		a.urls = append(a.urls, parse("url", http.MethodGet, text))
+		a.protectedRoutes = append(a.protectedRoutes, parse("url", http.MethodGet, text))
 	}
-	a.logout = parse("logout-url", http.MethodPost, a.logoutFlag)
-	a.renewal = parse("refresh-url", http.MethodPost, a.refreshFlag)
-	a.cookies = append(a.cookies, "", "") // both names are optional
+	a.logoutRoute = parse("logout-url", http.MethodPost, a.logoutFlag)
+	a.refreshRoute = parse("refresh-url", http.MethodPost, a.refreshFlag)
+	a.cookieNames = append(a.cookieNames, "", "") // both names are optional
 
 	switch {
 	case slices.ContainsFunc(a.headers, func(h string) bool { return !headerSyntax.MatchString(h) }):
 		return cmdutil.Usagef(`--header: want "Name: value"`)
-	case a.first.refresh == "" && strings.Contains(fmt.Sprint(a.logoutFlag, a.refreshFlag, a.headers), "{refresh}"):
+	case a.initialTokens.refresh == "" &&
+		strings.Contains(fmt.Sprint(a.logoutFlag, a.refreshFlag, a.headers), "{refresh}"):
 		return cmdutil.Usagef("missing argument: --refresh-token, for {refresh}")
 	}
 	return err
 }
 
-// request builds the HTTP request for route u with the tokens of l. They go into placeholders or cookies if the flags
-// ask for that, and otherwise into the Authorization header.
-func (a *appTest) request(ctx context.Context, u *route, l login) (*http.Request, error) {
+// newRequest builds the HTTP request for route u with the tokens of l. They go into placeholders or cookies if the
+// flags ask for that, and otherwise into the Authorization header.
+func (a *appTest) newRequest(ctx context.Context, u *route, l sessionTokens) (*http.Request, error) {
 	// By default the refresh route gets only the refresh token. If it got the revoked access token too, it might refuse
 	// the request for that reason, and hide that it never checks the refresh token.
 	credential := l.access
 	placeholder := "{token}"
-	cookie := a.cookies[0]
-	if u == a.renewal && l.refresh != "" {
+	cookie := a.cookieNames[0]
+	if u == a.refreshRoute && l.refresh != "" {
 		credential = l.refresh
 		placeholder = "{refresh}"
-		cookie = cmp.Or(a.cookies[1], cookie)
-	} else if u != a.logout {
+		cookie = cmp.Or(a.cookieNames[1], cookie)
+	} else if u != a.logoutRoute {
 		// Withhold the refresh token from ordinary routes, where some applications would silently renew the session.
 		l.refresh = ""
 	}
@@ -137,19 +138,19 @@ func (a *appTest) request(ctx context.Context, u *route, l login) (*http.Request
 	default:
 		req.Header.Set("Authorization", *cmp.Or(l.scheme, new(bearer))+credential)
 	}
-	if u == a.logout && a.cookies[1] != "" {
-		req.AddCookie(&http.Cookie{Name: a.cookies[1], Value: l.refresh})
+	if u == a.logoutRoute && a.cookieNames[1] != "" {
+		req.AddCookie(&http.Cookie{Name: a.cookieNames[1], Value: l.refresh})
 	}
 	return req, nil
 }
 
 // call sends one request to u with the tokens of l, and classifies the response as accepted, refused or unclear.
-func (a *appTest) call(ctx context.Context, u *route, l login) response {
+func (a *appTest) call(ctx context.Context, u *route, l sessionTokens) response {
 	ctx, cancel := context.WithTimeout(ctx, a.env.Timeout)
 	defer cancel()
 
 	var res *http.Response
-	req, err := a.request(ctx, u, l)
+	req, err := a.newRequest(ctx, u, l)
 	if err == nil {
 		res, err = directTransport.RoundTrip(req)
 	}
@@ -162,7 +163,7 @@ func (a *appTest) call(ctx context.Context, u *route, l login) response {
 	got := response{result: unclear, status: res.StatusCode, at: time.Now()}
 	got.location, _, _ = strings.Cut(res.Header.Get("Location"), "?")
 	// Read the body, because closing the connection early could cancel the application's handler.
-	if u == a.renewal || u == a.logout {
+	if u == a.refreshRoute || u == a.logoutRoute {
 		// A read error is ignored. If it cuts off the new refresh token, the next renewal fails and is reported.
 		body, _ := io.ReadAll(io.LimitReader(res.Body, maxResponseBytes))
 		got.content = strings.Join(append(res.Header["Set-Cookie"], strings.ReplaceAll(string(body), `\/`, "/")), ";")
@@ -192,31 +193,31 @@ func printableCause(ctx context.Context, err error) error {
 	return cmp.Or(ctx.Err(), errors.New("malformed response"))
 }
 
-// nextRefresh returns the refresh token to use after a renewal. Of several candidates it takes the longest, because a
-// shorter one is probably a CSRF token.
-func (a *appTest) nextRefresh(got response) (next string) {
-	for _, m := range namedToken.FindAllStringSubmatch(got.content, -1) {
-		named := m[1] == a.cookies[1] || strings.Contains(strings.ToLower(m[1]), "refresh")
-		if named && a.latest.refresh != "" && len(m[2]) > len(next) {
+// extractRefreshToken returns the refresh token to use after a renewal. Of several candidates it takes the longest,
+// because a shorter one is probably a CSRF token.
+func (a *appTest) extractRefreshToken(got response) (next string) {
+	for _, m := range tokenFieldPattern.FindAllStringSubmatch(got.content, -1) {
+		named := m[1] == a.cookieNames[1] || strings.Contains(strings.ToLower(m[1]), "refresh")
+		if named && a.currentTokens.refresh != "" && len(m[2]) > len(next) {
 			next = m[2]
 		}
 	}
-	return cmp.Or(next, a.latest.refresh)
+	return cmp.Or(next, a.currentTokens.refresh)
 }
 
-// nextAccess extracts the new access token from the refresh route's response: the first JWT that is not the refresh
-// token. If there is none, it returns the current access token.
-func (a *appTest) nextAccess(got response) string {
-	for _, m := range namedToken.FindAllStringSubmatch(got.content, -1) {
-		if strings.HasPrefix(m[2], "ey") && m[2] != a.latest.refresh {
+// extractAccessToken extracts the new access token from the refresh route's response: the first JWT that is not the
+// refresh token. If there is none, it returns the current access token.
+func (a *appTest) extractAccessToken(got response) string {
+	for _, m := range tokenFieldPattern.FindAllStringSubmatch(got.content, -1) {
+		if strings.HasPrefix(m[2], "ey") && m[2] != a.currentTokens.refresh {
 			return m[2]
 		}
 	}
-	return a.latest.access
+	return a.currentTokens.access
 }
 
-// forge changes one character of a token's signature, but not the last, which has bits that decoders ignore.
-func forge(raw string) string {
+// corruptSignature changes one character of a token's signature, but not the last, which has bits that decoders ignore.
+func corruptSignature(raw string) string {
 	i := len(raw) - 5
 	switch {
 	case i < 0:

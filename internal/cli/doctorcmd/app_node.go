@@ -11,8 +11,8 @@ import (
 // checkNodeVerdicts compares the node's verdict on each token with what the logout should have done.
 func (a *appTest) checkNodeVerdicts(ctx context.Context) error {
 	// Check the token that was sent with the logout first. After a renewal it may not be among the given tokens.
-	for i, t := range append([]tokenReport{{raw: a.latest.access, Login: 1}}, a.report.Tokens...) {
-		if i > 0 && (t.Login == 0 || t.raw == a.latest.access) {
+	for i, t := range append([]tokenReport{{raw: a.currentTokens.access, Login: 1}}, a.report.Tokens...) {
+		if i > 0 && (t.Login == 0 || t.raw == a.currentTokens.access) {
 			continue
 		}
 		name := ifElse(i == 0, a.logoutTokenName(), fmt.Sprint("token ", i))
@@ -30,13 +30,13 @@ func (a *appTest) checkNodeVerdicts(ctx context.Context) error {
 		case revoked == (t.Login == 1 || a.everywhere): // as expected
 		case revoked:
 			a.report.addProblem("revokes_too_much", name+", of another login, is revoked at the node after the logout",
-				fixRevokesTooMuch)
+				adviceLogOutOnlySession)
 		case i == 0:
 			a.report.addProblem("not_revoked", "the token"+active,
 				"call revokd's logout in that route, do not hide its errors, and give the application these nodes")
 		case t.Login > 1:
-			a.report.addProblem("survives", name+", of another login,"+active, fixEverywhere)
-		case a.renewal != nil: // the application may have revoked it in its database, which the routes will show
+			a.report.addProblem("survives", name+", of another login,"+active, adviceLogOutEverywhere)
+		case a.refreshRoute != nil: // the application may have revoked it in its database, which the routes will show
 			a.report.Notes = append(a.report.Notes,
 				problem{Kind: "still_active", Message: name + active + ", so only the application can refuse it"})
 		default:
@@ -44,7 +44,7 @@ func (a *appTest) checkNodeVerdicts(ctx context.Context) error {
 				"call revokd's logout in that route, and pass it the refresh token ({refresh} in --logout-url) or "+
 					"give both tokens one sid; if the application revokes it elsewhere, show that with --refresh-url")
 		}
-		a.record(&route{name: "revokd check"}, name, response{result: ifElse(revoked, "revoked", "active")}, 0)
+		a.addStep(&route{name: "revokd check"}, name, response{result: ifElse(revoked, "revoked", "active")}, 0)
 	}
 	return nil
 }

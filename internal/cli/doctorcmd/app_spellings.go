@@ -38,18 +38,18 @@ var toStdAlphabet = strings.NewReplacer("-", "+", "_", "/")
 // trySpellings sends each spelling of the revoked token to u, which is known to refuse the original.
 func (a *appTest) trySpellings(ctx context.Context, u *route) {
 	names := map[string][]string{} // by result
-	forged := spellings(forge(a.latest.access))
-	for i, s := range spellings(a.latest.access) {
-		got := a.call(ctx, u, login{access: s.token, scheme: &s.scheme})
+	forged := spellings(corruptSignature(a.currentTokens.access))
+	for i, s := range spellings(a.currentTokens.access) {
+		got := a.call(ctx, u, sessionTokens{access: s.token, scheme: &s.scheme})
 		if got.result == accepted {
 			// The route may just be serving an unparsable token as an anonymous visitor. If it accepts a forged token
 			// in the same spelling, the result proves nothing.
-			control := a.call(ctx, u, login{access: forged[i].token, scheme: &s.scheme})
+			control := a.call(ctx, u, sessionTokens{access: forged[i].token, scheme: &s.scheme})
 			got.result = ifElse(control.result == accepted, unclear, accepted)
 		} else if got.result == unclear && got.status != 0 {
 			// Many routes answer a malformed header with 400. Count that as a refusal if the original token is still
 			// refused as usual, which rules out an outage or a rate limit.
-			control := a.call(ctx, u, a.latest)
+			control := a.call(ctx, u, a.currentTokens)
 			got.result = ifElse(control.result == refused, refused, unclear)
 		}
 		names[got.result] = append(names[got.result], fmt.Sprintf("%s (%v)", s.name, got))
@@ -69,5 +69,5 @@ func (a *appTest) trySpellings(ctx context.Context, u *route) {
 			u.name+" accepts the revoked token with "+strings.Join(names[accepted], ", "),
 			"check the very token or claims that the verifier has accepted, and refuse if the check fails")
 	}
-	a.record(u, "other spellings", response{result: result}, 0)
+	a.addStep(u, "other spellings", response{result: result}, 0)
 }

@@ -50,10 +50,10 @@ Exit codes: 0 no problem; 1 the test could not run; 2 wrong usage; 3 problems we
 			if err != nil {
 				return err
 			}
-			if err := r.dryRun(cmd.Context(), c); err != nil {
+			if err := r.fetchDiagnosis(cmd.Context(), c); err != nil {
 				return err
 			}
-			r.ignore(ignored) // before app.run, which skips its test while there are problems
+			r.demoteToNotes(ignored) // before app.run, which skips its test while there are problems
 
 			if err := app.run(cmd.Context(), c, r); err != nil {
 				return err
@@ -107,8 +107,8 @@ func newReport(c *cmdutil.Env, args []string, refresh string) (*report, error) {
 	return r, err
 }
 
-// dryRun fills r with the node's diagnosis of its tokens.
-func (r *report) dryRun(ctx context.Context, c *cmdutil.Env) error {
+// fetchDiagnosis fills r with the node's diagnosis of its tokens.
+func (r *report) fetchDiagnosis(ctx context.Context, c *cmdutil.Env) error {
 	svc, err := c.RevocationService()
 	if err != nil {
 		return err

@@ -89,8 +89,8 @@ func (r *report) rawTokens(refresh bool) (tokens []string) {
 	return tokens
 }
 
-// ignore turns the problems of these kinds into notes.
-func (r *report) ignore(kinds []string) {
+// demoteToNotes turns the problems of these kinds into notes.
+func (r *report) demoteToNotes(kinds []string) {
 	ignored := func(p problem) bool { return slices.Contains(kinds, p.Kind) }
 	for _, p := range r.Problems {
 		if ignored(p) {

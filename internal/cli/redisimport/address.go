@@ -100,7 +100,7 @@ func tlsConfig(query url.Values) (*tls.Config, error) {
 	}
 
 	if path := query.Get("ssl_ca_certs"); path != "" {
-		pem, err := textfile.ReadBytes(path, maxPEMFile)
+		pem, err := textfile.ReadBytes(path, maxPEMFileBytes)
 		if err != nil {
 			return nil, fmt.Errorf("ssl_ca_certs: %w", err)
 		}
@@ -124,12 +124,12 @@ func tlsConfig(query url.Values) (*tls.Config, error) {
 	return cfg, nil
 }
 
-const maxPEMFile = 1 << 20 // bytes
+const maxPEMFileBytes = 1 << 20 // bytes
 
 // loadKeyPair is like [tls.LoadX509KeyPair], but limits the size of the files.
 func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
-	cert, certErr := textfile.ReadBytes(certFile, maxPEMFile)
-	key, keyErr := textfile.ReadBytes(keyFile, maxPEMFile)
+	cert, certErr := textfile.ReadBytes(certFile, maxPEMFileBytes)
+	key, keyErr := textfile.ReadBytes(keyFile, maxPEMFileBytes)
 	if err := cmp.Or(certErr, textfile.HideName(keyErr)); err != nil {
 		return tls.Certificate{}, err
 	}
@@ -144,7 +144,7 @@ func (a *address) String() string {
 	return net.JoinHostPort(a.host, a.port)
 }
 
-func (a *address) options() []redis.DialOption {
+func (a *address) dialOptions() []redis.DialOption {
 	return []redis.DialOption{
 		redis.DialConnectTimeout(replyTimeout), redis.DialReadTimeout(replyTimeout), redis.DialWriteTimeout(replyTimeout),
 		redis.DialUsername(a.user), redis.DialPassword(a.password), redis.DialDatabase(a.database), redis.DialUseTLS(a.tls != nil), redis.DialTLSConfig(a.tls),

@@ -11,11 +11,11 @@ import (
 	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
-// A CA, certificate or key file above maxPEMFile is an error.
+// A CA, certificate or key file above maxPEMFileBytes is an error.
 func TestOversizedTLSFilesAreRejected(t *testing.T) {
 	dir := t.TempDir()
 	small, large := filepath.Join(dir, "small"), filepath.Join(dir, "large")
-	err := errors.Join(os.WriteFile(small, nil, 0o600), os.WriteFile(large, make([]byte, maxPEMFile+1), 0o600))
+	err := errors.Join(os.WriteFile(small, nil, 0o600), os.WriteFile(large, make([]byte, maxPEMFileBytes+1), 0o600))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -29,7 +29,7 @@ func (l *List) importPage(c redis.Conn, query *expiryQuery, batch [][]byte, out 
 		name, ok := l.cfg.Keys.Find(key)
 		_, revoked := denylist.Purpose(key)
 		if !l.cfg.Trial && (!ok && !revoked && !l.cfg.Keys.IsSet(key) || !utf8.Valid(name.ID)) {
-			l.skip(key, Other)
+			l.countSkipped(key, Other)
 			continue
 		}
 		asked = append(asked, key)
@@ -75,9 +75,9 @@ func isWrongType(err error) bool {
 	return refused && strings.HasPrefix(string(refusal), "WRONGTYPE")
 }
 
-// maxRecent is the size at which List.recentIDs is cleared. Old ids can be forgotten, because duplicates matter only
+// maxRecentIDs is the size at which List.recentIDs is cleared. Old ids can be forgotten, because duplicates matter only
 // within one write batch on the node, which is far smaller.
-const maxRecent = 1 << 20
+const maxRecentIDs = 1 << 20
 
 // skipReasonByLabel maps the error labels that [denylist.Problem] returns to reasons for skipping a key.
 var skipReasonByLabel = map[string]Why{"in_use": InUse, "session": Session, "time": NoTime}
@@ -93,24 +93,24 @@ func (l *List) importString(key, value []byte, query *expiryQuery, expiryReply i
 			left := max(until.Sub(l.cfg.Now()), time.Second)
 			set = append(set, []byte("PX"), strconv.AppendInt(nil, left.Milliseconds(), 10))
 		}
-		l.tryCommand(set, true)
+		l.classifyCommand(set, true)
 		return nil
 	}
 
 	e, err := l.cfg.Keys.Entry(key, value)
 	switch kind, _ := denylist.Problem(err); {
 	case e.ID == nil:
-		l.skip(key, Unclear)
+		l.countSkipped(key, Unclear)
 	case expiryReply == gone:
 		l.report.Ended++
 	case skipReasonByLabel[kind] != Other:
-		l.skip(key, skipReasonByLabel[kind])
+		l.countSkipped(key, skipReasonByLabel[kind])
 	default:
 		if err != nil { // the value is too long: revoke the token anyway, without the value
 			l.report.TooLong++
 		}
 
-		if len(l.recentIDs) == maxRecent {
+		if len(l.recentIDs) == maxRecentIDs {
 			clear(l.recentIDs)
 		}
 		id := maphash.Bytes(l.seed, e.ID)
@@ -120,7 +120,7 @@ func (l *List) importString(key, value []byte, query *expiryQuery, expiryReply i
 			e.Attachment.Group = ""
 		}
 		l.recentIDs[id] = true
-		return l.write(out, &e, err == nil, l.expiryOf(query, expiryReply))
+		return l.writeRevocation(out, &e, err == nil, l.expiryOf(query, expiryReply))
 	}
 	return nil
 }
@@ -139,11 +139,11 @@ func (l *List) importSet(c redis.Conn, key []byte, until time.Time, out io.Write
 		}
 
 		for _, m := range members {
-			l.tryCommand([][]byte{[]byte("SADD"), key, m}, true)
+			l.classifyCommand([][]byte{[]byte("SADD"), key, m}, true)
 			if name, ok := denylist.Member(m); !ok || !utf8.Valid(name.ID) {
-				l.skip(key, Unclear)
+				l.countSkipped(key, Unclear)
 			} else if err == nil {
-				err = l.write(out, &denylist.Entry{Name: name}, false, until)
+				err = l.writeRevocation(out, &denylist.Entry{Name: name}, false, until)
 			}
 		}
 		if err != nil || cursor == "0" {
@@ -153,20 +153,20 @@ func (l *List) importSet(c redis.Conn, key []byte, until time.Time, out io.Write
 
 	// The key is not a denylist set. For import --check, predict how revokd would treat a command that creates a key of
 	// this type.
-	l.skip(key, Grouped)
+	l.countSkipped(key, Grouped)
 	if !l.cfg.Trial {
 		return nil
 	}
 	kind, err := redis.String(c.Do("TYPE", key))
 	if command := map[string]string{"set": "SADD", "hash": "HSET"}; kind != "none" && err == nil {
-		l.tryCommand([][]byte{[]byte(cmp.Or(command[kind], "ZADD")), key, nil}, true)
+		l.classifyCommand([][]byte{[]byte(cmp.Or(command[kind], "ZADD")), key, nil}, true)
 	}
 	return err
 }
 
-// write writes the revocation for e to out, as a line of base64 protobuf. If withValue is set, it attaches the key's
-// Redis value. until is the expiry; the zero time lets the node choose.
-func (l *List) write(out io.Writer, e *denylist.Entry, withValue bool, until time.Time) error {
+// writeRevocation writes the revocation for e to out, as a line of base64 protobuf. If withValue is set, it attaches
+// the key's Redis value. until is the expiry; the zero time lets the node choose.
+func (l *List) writeRevocation(out io.Writer, e *denylist.Entry, withValue bool, until time.Time) error {
 	l.report.Found++
 	m := &pb.RevokeRequest{}
 	switch {

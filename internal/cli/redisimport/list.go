@@ -67,8 +67,8 @@ type Kind struct {
 	Words string // may be empty
 }
 
-// maxKinds caps the number of groups in a report, in case each key has its own prefix, such as a user name.
-const maxKinds = 1000
+// maxReportGroups caps the number of groups in a report, in case each key has its own prefix, such as a user name.
+const maxReportGroups = 1000
 
 // Report has the counts of a scan.
 type Report struct {
@@ -88,15 +88,15 @@ type Report struct {
 // List reads the keys of one Redis server, or of all masters of a cluster.
 type List struct {
 	cfg       Config
-	nodes     []*address
+	servers   []*address
 	totalKeys int64 // number of keys, according to DBSIZE
 	report    Report
 	seed      maphash.Seed
 	recentIDs map[uint64]bool // hashes of recently imported ids, to detect duplicates
 
 	// These are used only with Config.Trial.
-	trial      *denylist.Trial
-	tokenKinds map[denylist.TokenKind]verifyResult
+	trial         *denylist.Trial
+	verifyResults map[denylist.TokenKind]verifyResult
 	// revokedPrefixes has the neutral key prefixes, such as "token:", under which a value such as "revoked" was seen.
 	// Such keys are a denylist and not a session store.
 	revokedPrefixes map[string]bool
@@ -105,9 +105,9 @@ type List struct {
 
 func newList(cfg Config, first *address) *List {
 	return &List{
-		cfg: cfg, nodes: []*address{first}, report: Report{Skipped: map[Kind]int64{}, Findings: map[Finding]Count{}},
+		cfg: cfg, servers: []*address{first}, report: Report{Skipped: map[Kind]int64{}, Findings: map[Finding]Count{}},
 		seed: maphash.MakeSeed(), recentIDs: map[uint64]bool{},
-		trial: denylist.NewTrial(cfg.Keys), tokenKinds: map[denylist.TokenKind]verifyResult{},
+		trial: denylist.NewTrial(cfg.Keys), verifyResults: map[denylist.TokenKind]verifyResult{},
 		revokedPrefixes: map[string]bool{},
 	}
 }
@@ -142,14 +142,14 @@ func Open(ctx context.Context, cfg Config) (*List, error) {
 		if err != nil {
 			return err
 		}
-		l.nodes, err = masters(first, shards)
+		l.servers, err = parseMasters(first, shards)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
 
-	for _, node := range l.nodes {
+	for _, node := range l.servers {
 		err := l.withConn(ctx, node, func(c redis.Conn) error {
 			n, err := redis.Int64(c.Do("DBSIZE"))
 			l.totalKeys += n
@@ -162,8 +162,8 @@ func Open(ctx context.Context, cfg Config) (*List, error) {
 	return l, nil
 }
 
-// masters returns the nodes of a cluster that hold its keys.
-func masters(asked *address, shards []any) ([]*address, error) {
+// parseMasters returns the nodes of a cluster that hold its keys.
+func parseMasters(asked *address, shards []any) ([]*address, error) {
 	var nodes []*address
 	known := map[string]bool{}
 	for _, s := range shards {
@@ -201,7 +201,7 @@ func masters(asked *address, shards []any) ([]*address, error) {
 
 // withConn dials a and calls fn with the connection, which is closed when fn returns or ctx ends.
 func (l *List) withConn(ctx context.Context, a *address, fn func(redis.Conn) error) error {
-	c, err := redis.DialContext(ctx, a.network, a.String(), a.options()...)
+	c, err := redis.DialContext(ctx, a.network, a.String(), a.dialOptions()...)
 	if err == nil {
 		stop := context.AfterFunc(ctx, func() { c.Close() })
 		err = fn(c)
@@ -223,9 +223,10 @@ func (l *List) withConn(ctx context.Context, a *address, fn func(redis.Conn) err
 
 // Databases returns the numbers of the other databases that have keys, or none if the Redis does not tell.
 func (l *List) Databases(ctx context.Context) (numbers []string) {
-	_ = l.withConn(ctx, l.nodes[0], func(c redis.Conn) error { // best effort: the result only improves an error message
+	// Best effort: the result only improves an error message.
+	_ = l.withConn(ctx, l.servers[0], func(c redis.Conn) error {
 		text, err := redis.String(c.Do("INFO", "keyspace"))
-		numbers = otherDatabases(text, l.nodes[0].database)
+		numbers = otherDatabases(text, l.servers[0].database)
 		return err
 	})
 	return numbers
@@ -253,7 +254,7 @@ func (l *List) Report() *Report {
 // Read scans all keys and writes one line to w for each revocation. [Decode] parses the lines.
 func (l *List) Read(ctx context.Context, w io.Writer) error {
 	out := bufio.NewWriter(w)
-	for _, node := range l.nodes {
+	for _, node := range l.servers {
 		err := l.withConn(ctx, node, func(c redis.Conn) error {
 			query, err := l.chooseExpiryQuery(c)
 			if err != nil {
@@ -293,11 +294,11 @@ func (l *List) Read(ctx context.Context, w io.Writer) error {
 	return nil
 }
 
-// skip counts a skipped key in the report, under its prefix.
-func (l *List) skip(key []byte, why Why) {
+// countSkipped counts a skipped key in the report, under its prefix.
+func (l *List) countSkipped(key []byte, why Why) {
 	words, _ := denylist.Purpose(key)
 	kind := Kind{why, words}
-	if _, known := l.report.Skipped[kind]; !known && len(l.report.Skipped) >= maxKinds {
+	if _, known := l.report.Skipped[kind]; !known && len(l.report.Skipped) >= maxReportGroups {
 		kind.Words = ""
 	}
 	l.report.Skipped[kind]++

@@ -44,17 +44,17 @@ type Finding struct {
 // Count is the number of keys and commands in a [Finding].
 type Count struct{ Keys, Commands int64 }
 
-// tryCommand classifies a command and counts it in the findings. If isKey is set, args is a synthetic write that stands
-// for an existing key.
-func (l *List) tryCommand(args [][]byte, isKey bool) {
+// classifyCommand classifies a command and counts it in the findings. If isKey is set, args is a synthetic write that
+// stands for an existing key.
+func (l *List) classifyCommand(args [][]byte, isKey bool) {
 	if l.cfg.Trial {
 		l.addFinding(l.trial.Try(args, l.cfg.Now().UnixMilli()), args, isKey)
 	}
 }
 
-// tryScripted is like tryCommand for a command that a Lua script has issued. revokd runs no scripts, so a command that
-// touches a denylist is recorded as a failing EVAL.
-func (l *List) tryScripted(args [][]byte) {
+// classifyScriptCommand is like classifyCommand for a command that a Lua script has issued. revokd runs no scripts, so
+// a command that touches a denylist is recorded as a failing EVAL.
+func (l *List) classifyScriptCommand(args [][]byte) {
 	if r := l.trial.Try(args, l.cfg.Now().UnixMilli()); r.Denylist {
 		eval := [][]byte{[]byte("EVAL")}
 		_, r.Err = denylist.Unsupported(eval)
@@ -75,7 +75,7 @@ func (l *List) addFinding(r denylist.Result, args [][]byte, isKey bool) {
 	kind, reason := denylist.Problem(r.Err)
 	switch {
 	case r.Err == nil:
-		l.classify(&f, r, value != nil)
+		l.classifyAccepted(&f, r, value != nil)
 	case !r.Denylist && !denylist.Concerns(key, value) && kind != "session" && kind != "deletion" && kind != "tags":
 		f.Outlook = Foreign
 		if kind == "key" && value == nil && !isKey && !isDelete(args[0]) {
@@ -94,7 +94,7 @@ func (l *List) addFinding(r denylist.Result, args [][]byte, isKey bool) {
 	}
 
 	// Bound the number of findings by dropping the prefix from further ones.
-	if _, known := l.report.Findings[f]; !known && len(l.report.Findings) >= maxKinds {
+	if _, known := l.report.Findings[f]; !known && len(l.report.Findings) >= maxReportGroups {
 		f.Words = ""
 		if f.Outlook == NeedsFlag {
 			f.Advice = "prefix:{jti}"
@@ -110,8 +110,8 @@ func (l *List) addFinding(r denylist.Result, args [][]byte, isKey bool) {
 	l.report.Findings[f] = count
 }
 
-// classify sets the outlook of a command that the node would accept.
-func (l *List) classify(f *Finding, r denylist.Result, hasValue bool) {
+// classifyAccepted sets the outlook of a command that the node would accept.
+func (l *List) classifyAccepted(f *Finding, r denylist.Result, hasValue bool) {
 	refusal := l.verify(r.Tokens)
 	switch {
 	case r.Hazard != "" && !r.Hazard.Harmless():
@@ -126,35 +126,36 @@ func (l *List) classify(f *Finding, r denylist.Result, hasValue bool) {
 
 	f.hasWholeTokens = len(r.Tokens) > 0
 	f.maybeSession = r.Neutral
-	if r.Neutral && hasValue && len(l.revokedPrefixes) < maxKinds {
+	if r.Neutral && hasValue && len(l.revokedPrefixes) < maxReportGroups {
 		l.revokedPrefixes[f.Words] = true
 	}
 }
 
-// maxVerified is how many tokens of each kind the node is asked about.
-const maxVerified = 100
+// maxVerifyCallsPerKind is how many tokens of each kind the node is asked about.
+const maxVerifyCallsPerKind = 100
 
 // verify asks the node about the tokens, and returns the first reason for a rejection, or "". It also records their
-// kinds in l.tokenKinds, which is all that it does if Config.Verify is nil.
+// kinds in l.verifyResults, which is all that it does if Config.Verify is nil.
 func (l *List) verify(tokens []denylist.Token) (refusal string) {
 	for _, t := range tokens {
 		l.report.Tokens = true
-		k, known := l.tokenKinds[t.Kind]
-		if !known && len(l.tokenKinds) >= maxKinds {
+		k, known := l.verifyResults[t.Kind]
+		if !known && len(l.verifyResults) >= maxReportGroups {
 			continue
 		}
 
-		if k.calls < maxVerified && l.cfg.Verify != nil {
+		if k.calls < maxVerifyCallsPerKind && l.cfg.Verify != nil {
 			k.calls++
 			k.refusal = l.cfg.Verify(t.Raw)
 		}
-		l.tokenKinds[t.Kind] = k
+		l.verifyResults[t.Kind] = k
 		refusal = cmp.Or(refusal, k.refusal)
 	}
 	return refusal
 }
 
-// verifyResult is what the node has said about tokens of one kind. After maxVerified calls, its last answer is reused.
+// verifyResult is what the node has said about tokens of one kind. After maxVerifyCallsPerKind calls, its last answer
+// is reused.
 type verifyResult struct {
 	calls   int
 	refusal string
@@ -164,8 +165,8 @@ type verifyResult struct {
 // be sessions become [Fails] unless some value marked them as revoked. Keys with JWTs become [Unverified] if the tokens
 // may have different signing keys and no node has verified them.
 func (l *List) reclassifyAccepted() {
-	several := len(l.tokenKinds) > 1
-	for kind := range l.tokenKinds {
+	several := len(l.verifyResults) > 1
+	for kind := range l.verifyResults {
 		several = several || kind.Refresh
 	}
 
@@ -199,7 +200,7 @@ func (l *List) recordAmbiguousRead(f Finding) {
 	if l.ambiguousReads == nil {
 		l.ambiguousReads = map[Finding]int64{}
 	}
-	if l.ambiguousReads[f] > 0 || len(l.ambiguousReads) < maxKinds {
+	if l.ambiguousReads[f] > 0 || len(l.ambiguousReads) < maxReportGroups {
 		l.ambiguousReads[f]++
 	}
 }
@@ -214,7 +215,8 @@ func (l *List) finishFindings() {
 		if found[f] == (Count{}) {
 			f.Advice = strings.Replace(f.Advice, "{jti}", "{user}", 1)
 		}
-		// Once there are maxKinds findings, reads are counted without their prefix, so found[other] may lack them.
+		// Once there are maxReportGroups findings, reads are counted without their prefix, so found[other] may lack
+		// them.
 		if found[f] == (Count{}) || found[other].Commands < n {
 			continue
 		}
@@ -244,9 +246,9 @@ func (l *List) Watch(ctx context.Context, d time.Duration, begun func()) error {
 	defer stop()
 	g, watching := errgroup.WithContext(watching)
 	var mu sync.Mutex // guards waiting and l
-	waiting := len(l.nodes)
+	waiting := len(l.servers)
 
-	for _, node := range l.nodes {
+	for _, node := range l.servers {
 		g.Go(func() error {
 			return l.withConn(watching, node, func(c redis.Conn) error {
 				if _, err := c.Do("MONITOR"); err != nil {
@@ -271,9 +273,9 @@ func (l *List) Watch(ctx context.Context, d time.Duration, begun func()) error {
 						mu.Lock()
 						l.report.Commands++
 						if scriptedCommand.MatchString(line) {
-							l.tryScripted(args)
+							l.classifyScriptCommand(args)
 						} else {
-							l.tryCommand(args, false)
+							l.classifyCommand(args, false)
 						}
 						mu.Unlock()
 					}

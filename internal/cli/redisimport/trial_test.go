@@ -33,7 +33,7 @@ func TestReadsAndWritesGetOneLayout(t *testing.T) {
 	} {
 		l := newTrial(nil)
 		for command := range strings.SplitSeq(commands, ",") {
-			l.tryCommand(bytes.Fields([]byte(command)), false)
+			l.classifyCommand(bytes.Fields([]byte(command)), false)
 		}
 
 		found := l.Report().Findings
@@ -54,8 +54,8 @@ func TestUnrelatedDataIsForeign(t *testing.T) {
 		"GET app:cart:7", "SET min_iat:tenant:7 1700000000", "SET password_changed:7 mailed", "SET seen:7 1700000000",
 	} {
 		l := newTrial(nil)
-		l.tryCommand(bytes.Fields([]byte("SET app:9f86d081884c7d65 revoked")), false)
-		l.tryCommand(bytes.Fields([]byte(command)), false)
+		l.classifyCommand(bytes.Fields([]byte("SET app:9f86d081884c7d65 revoked")), false)
+		l.classifyCommand(bytes.Fields([]byte(command)), false)
 
 		words, _ := denylist.Purpose(bytes.Fields([]byte(command))[1])
 		if found := l.Report().Findings; found[Finding{Outlook: Foreign, Words: words}].Commands != 1 {
@@ -126,9 +126,9 @@ func TestOutlookOfCommands(t *testing.T) {
 		l := newTrial(c.verify)
 		for command := range strings.SplitSeq(tokens.Replace(c.commands), ",") {
 			if command, scripted := strings.CutPrefix(command, "script "); scripted {
-				l.tryScripted(bytes.Fields([]byte(command)))
+				l.classifyScriptCommand(bytes.Fields([]byte(command)))
 			} else {
-				l.tryCommand(bytes.Fields([]byte(command)), false)
+				l.classifyCommand(bytes.Fields([]byte(command)), false)
 			}
 		}
 

@@ -125,13 +125,13 @@ func addIssueFlags(c *cmdutil.Env, cmd *cobra.Command, i *issueOptions) {
 // defaultToSetupDir points the defaults of --ca and --out into ./cluster, if "revokd setup" has created a CA there and
 // ./ca does not exist. The new certificate then goes to cluster/<dir>/<name>, where "ca renew" finds it.
 func (i *issueOptions) defaultToSetupDir(flags *pflag.FlagSet, dir, name string) {
-	made := filepath.Join(defaultOut, caDir)
+	made := filepath.Join(defaultOutDir, caDir)
 	if flags.Changed("ca") || exists(i.ca) || !exists(filepath.Join(made, pki.AuthorityCert)) {
 		return
 	}
 	i.ca = made
 	if !flags.Changed("out") {
-		i.out = filepath.Join(defaultOut, dir, name)
+		i.out = filepath.Join(defaultOutDir, dir, name)
 	}
 }
 
@@ -279,8 +279,8 @@ file as well. The URL does not change, so applications need nothing.`,
 			dir := "."
 			if len(args) > 0 {
 				dir = args[0]
-			} else if _, err := os.Stat(filepath.Join(defaultOut, caDir, pki.AuthorityCert)); err == nil {
-				dir = defaultOut
+			} else if _, err := os.Stat(filepath.Join(defaultOutDir, caDir, pki.AuthorityCert)); err == nil {
+				dir = defaultOutDir
 			}
 			if ca == "" {
 				ca = filepath.Join(dir, caDir)
@@ -297,7 +297,7 @@ file as well. The URL does not change, so applications need nothing.`,
 			if len(renewed) == 0 {
 				return fmt.Errorf("%s: missing: no certificate of cluster %s has the CA certificate of --ca in a %s beside it", dir, authority.Cluster(), pki.AuthorityCert)
 			}
-			token, err := renewApplication(dir, lifetime.Value, time.Now())
+			token, err := renewAppToken(dir, lifetime.Value, time.Now())
 			if err != nil {
 				return fmt.Errorf("the certificates are renewed, but the applications' token is not: %w", err)
 			}
@@ -387,7 +387,7 @@ func caShowCommand(c *cmdutil.Env) *cobra.Command {
 					if i > 0 {
 						fmt.Fprintln(w)
 					}
-					certificateText(w, cert, now)
+					printCertificate(w, cert, now)
 				}
 			})
 		},
@@ -414,7 +414,7 @@ func certificateOf(d pki.Description, now time.Time) certificate {
 	return cert
 }
 
-func certificateText(w io.Writer, cert certificate, now time.Time) {
+func printCertificate(w io.Writer, cert certificate, now time.Time) {
 	whose := cert.Identity
 	switch {
 	case cert.Authority:

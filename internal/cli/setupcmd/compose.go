@@ -17,10 +17,10 @@ import (
 
 // Names in the volume that the nodes of docker-compose.yml share. Existing volumes have them, so they must not change.
 const (
-	composeSecret = "cluster.secret"
-	composeConfig = "agent.yaml"
-	composeKey    = "jwt.key"
-	composeToken  = "prometheus.token"
+	composeSecretFile   = "cluster.secret"
+	composeConfigFile   = "agent.yaml"
+	composeJWTKeyFile   = "jwt.key"
+	prometheusTokenFile = "prometheus.token"
 	// legacyNodesDir exists if the cluster has run with certificates (deploy/compose/certificates.yml) instead of a
 	// cluster secret. Its files are never modified, so that the cluster can switch back.
 	legacyNodesDir = "all/nodes"
@@ -80,13 +80,13 @@ func explainPermission(err error) error {
 // rotated.
 func (v volume) writeCredentials() (cluster string, err error) {
 	cluster = "the existing one"
-	if !exists(v.path(composeSecret)) {
+	if !exists(v.path(composeSecretFile)) {
 		if cluster, err = v.createSecret(); err != nil {
 			return "", err
 		}
 	}
 
-	secret, err := clustersecret.Read(v.path(composeSecret))
+	secret, err := clustersecret.Read(v.path(composeSecretFile))
 	if err != nil {
 		return "", err
 	}
@@ -95,7 +95,7 @@ func (v volume) writeCredentials() (cluster string, err error) {
 	token, _ := secret.Token("prometheus")
 	return cluster, errors.Join(
 		atomicfile.Write(v.path(pki.AuthorityCert), secret.AuthoritiesPEM()),
-		atomicfile.Write(v.path(composeToken), []byte(token)),
+		atomicfile.Write(v.path(prometheusTokenFile), []byte(token)),
 	)
 }
 
@@ -117,5 +117,5 @@ func (v volume) createSecret() (cluster string, err error) {
 	secret, _ := clustersecret.Parse([]byte(text))
 	admin, _ := secret.Add(clustersecret.Admin, "admin")
 	reader, _ := secret.Add(clustersecret.Reader, "prometheus")
-	return cluster, atomicfile.Create(v.path(composeSecret), []byte(text+admin+reader))
+	return cluster, atomicfile.Create(v.path(composeSecretFile), []byte(text+admin+reader))
 }

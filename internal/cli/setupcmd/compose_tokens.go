@@ -23,9 +23,9 @@ import (
 	"github.com/revokd/revokd/internal/shared/atomicfile"
 )
 
-// trialPrefix begins the JWT secret that is generated if the user gives none. Later runs recognize the secret by it,
-// and remind the user to set JWT_KEY.
-const trialPrefix = "revokd-trial-"
+// generatedSecretPrefix begins the JWT secret that is generated if the user gives none. Later runs recognize the secret
+// by it, and remind the user to set JWT_KEY.
+const generatedSecretPrefix = "revokd-trial-"
 
 const raisedLifetimeNote = "If the lifetime has grown, tokens issued until an hour from now may still expire by the " +
 	"former one, and their users have to log in again"
@@ -52,12 +52,12 @@ type signer struct {
 // variables does not change which tokens are accepted.
 func (v volume) writeTokenSettings(c *cmdutil.Env) (report string, err error) {
 	var s tokenSettings
-	text, err := os.ReadFile(v.path(composeConfig))
+	text, err := os.ReadFile(v.path(composeConfigFile))
 	if err == nil {
 		err = yaml.Unmarshal(text, &s)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return "", fmt.Errorf("%s: %w", composeConfig, err)
+		return "", fmt.Errorf("%s: %w", composeConfigFile, err)
 	}
 	before := s
 
@@ -76,7 +76,7 @@ func (v volume) writeTokenSettings(c *cmdutil.Env) (report string, err error) {
 	case exists(v.path(legacyNodesDir)):
 		s.Signer.Issuers, err = v.legacyIssuers()
 	default:
-		key = trialPrefix + rand.Text() + rand.Text()
+		key = generatedSecretPrefix + rand.Text() + rand.Text()
 	}
 	if err != nil {
 		return "", err
@@ -85,7 +85,7 @@ func (v volume) writeTokenSettings(c *cmdutil.Env) (report string, err error) {
 	s.UserClaim = cmp.Or(c.Getenv("REVOKD_USER_CLAIM"), s.UserClaim)
 	s.SessionClaim = cmp.Or(c.Getenv("REVOKD_SESSION_CLAIM"), s.SessionClaim)
 	s.Lifetime = cmp.Or(c.Getenv("REVOKD_TOKEN_LIFETIME"), s.Lifetime)
-	report, err = v.store(s, key)
+	report, err = v.validateAndStore(s, key)
 	if s.Signer.Issuers != "" {
 		return report, err
 	}
@@ -102,11 +102,11 @@ func (v volume) writeTokenSettings(c *cmdutil.Env) (report string, err error) {
 	return report, err
 }
 
-// store validates s and writes it to agent.yaml. If key is not empty, it replaces the JWT key file. The result
-// describes the verification keys for the user.
-func (v volume) store(s tokenSettings, key string) (keys string, err error) {
+// validateAndStore validates s and writes it to agent.yaml. If key is not empty, it replaces the JWT key file. The
+// result describes the verification keys for the user.
+func (v volume) validateAndStore(s tokenSettings, key string) (keys string, err error) {
 	// Validate a new key under another name, because running nodes reload the real file.
-	staged := v.path(composeKey + ".new")
+	staged := v.path(composeJWTKeyFile + ".new")
 	if key != "" {
 		defer os.Remove(staged)
 		if err := atomicfile.Write(staged, []byte(key)); err != nil {
@@ -120,18 +120,18 @@ func (v volume) store(s tokenSettings, key string) (keys string, err error) {
 	}
 
 	if key != "" {
-		s.Signer.KeyFile = v.path(composeKey)
+		s.Signer.KeyFile = v.path(composeJWTKeyFile)
 		if err := atomicfile.Write(s.Signer.KeyFile, []byte(key)); err != nil {
 			return "", err
 		}
 	}
 	text, err := yaml.Marshal(s)
 	if err == nil {
-		err = atomicfile.Write(v.path(composeConfig), text)
+		err = atomicfile.Write(v.path(composeConfigFile), text)
 	}
 	// Remove the key file if the keys now come from a URL. Keep it with an issuers file, which may refer to it.
 	if err == nil && cmp.Or(s.Signer.Issuer, s.Signer.JWKSURL) != "" {
-		err = os.RemoveAll(v.path(composeKey))
+		err = os.RemoveAll(v.path(composeJWTKeyFile))
 	}
 	return keys, err
 }
@@ -171,15 +171,15 @@ func (s tokenSettings) validate() (keys string, err error) {
 	}
 	keys = strings.Join(verifier.KeyKinds(), ", ")
 	key, err := readSharedFile(s.Signer.KeyFile)
-	if bytes.HasPrefix(key, []byte(trialPrefix)) {
+	if bytes.HasPrefix(key, []byte(generatedSecretPrefix)) {
 		keys += ", generated for trials: set JWT_KEY for your own tokens"
 	}
 	return keys, err
 }
 
-// keyLocation matches a path, URL or shell expression that was given instead of the key itself. Used as an HMAC secret,
-// it would be easy to guess. A leading slash alone does not match, because random base64 may have one.
-var keyLocation = regexp.MustCompile(`^(` + strings.Join([]string{
+// keyLocationPattern matches a path, URL or shell expression that was given instead of the key itself. Used as an HMAC
+// secret, it would be easy to guess. A leading slash alone does not match, because random base64 may have one.
+var keyLocationPattern = regexp.MustCompile(`^(` + strings.Join([]string{
 	`(\.\.?|~|[A-Z]:|/[a-z]{3,}|/Users)[/\\][\pL\d_ ./\\-]+`,       // a path
 	`\w+://\S+|(?i:https?):?/\S+`,                                  // a URL, even a mistyped one
 	`\$\((cat |<).*\)|\x60cat .*\x60|\$\{\w+\}|\$[A-Z]+(_[A-Z]+)+`, // what only a shell would have expanded
@@ -193,7 +193,7 @@ func signerFromEnv(c *cmdutil.Env) (s signer, key string, err error) {
 	switch {
 	case len(set) > 1:
 		err = fmt.Errorf("%s: conflict: set only one of them, in the shell or in .env", strings.Join(set, ", "))
-	case keyLocation.MatchString(c.Getenv("JWT_KEY")):
+	case keyLocationPattern.MatchString(c.Getenv("JWT_KEY")):
 		err = errors.New(`JWT_KEY: malformed: want the key itself, not a file name, a URL or a command. ` +
 			`In a shell, use JWT_KEY="$(cat FILE)", and for a URL JWT_ISSUER or JWT_JWKS_URL. ` +
 			`If this really is the secret, give it in base64`)
@@ -224,7 +224,7 @@ func (v volume) legacyIssuers() (string, error) {
 	path := v.path(legacyNodesDir, "n1", issuersFile)
 	first, err := os.ReadFile(path)
 	for _, node := range []string{"n2", "n3"} {
-		other, _ := os.ReadFile(v.path(legacyNodesDir, node, issuersFile)) // an unreadable file is reported as a conflict below
+		other, _ := os.ReadFile(v.path(legacyNodesDir, node, issuersFile)) // if unreadable, it counts as different
 		if err == nil && !bytes.Equal(first, other) {
 			err = fmt.Errorf("%s: conflict: it differs from the file of %s", path, node)
 		}

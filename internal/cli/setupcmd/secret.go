@@ -44,9 +44,9 @@ func printText(c *cmdutil.Env, field, text string) error {
 	return c.PrintValue(map[string]string{field: strings.TrimSpace(text)}, func(w io.Writer) { fmt.Fprint(w, text) })
 }
 
-// printFromSecret sets up cmd to read the cluster secret file, pass it to the function text, and print the result.
+// setUpSecretPrinter sets up cmd to read the cluster secret file, pass it to the function text, and print the result.
 // field is the result's key with --output json.
-func printFromSecret(
+func setUpSecretPrinter(
 	c *cmdutil.Env, cmd *cobra.Command, field string, text func(f *clustersecret.File, args []string) (string, error),
 ) *cobra.Command {
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
@@ -120,7 +120,7 @@ in its data directory, and "revokd setup" in the directory of each node.`,
 }
 
 func secretNextCommand(c *cmdutil.Env) *cobra.Command {
-	return printFromSecret(c, &cobra.Command{
+	return setUpSecretPrinter(c, &cobra.Command{
 		Use:   "next",
 		Short: "Print the line of a secret that replaces the current one",
 		Long: `Print a new secret with the same fingerprint key, so that all revocations and backups stay valid.
@@ -147,13 +147,13 @@ example in the console. For other limits, use --credentials beside the secret.`,
 	}
 
 	cmdutil.ChoiceVar(cmd, &role, "role", "what the caller may do")
-	return printFromSecret(c, cmd, "line", func(f *clustersecret.File, args []string) (string, error) {
+	return setUpSecretPrinter(c, cmd, "line", func(f *clustersecret.File, args []string) (string, error) {
 		return f.Add(clustersecret.Kind(role.Value), args[0])
 	})
 }
 
 func secretTokenCommand(c *cmdutil.Env) *cobra.Command {
-	return printFromSecret(c, &cobra.Command{
+	return setUpSecretPrinter(c, &cobra.Command{
 		Use:   "token NAME",
 		Short: "Print the bearer token of a caller",
 		Long: `Print the bearer token of a caller in the file: for Prometheus, the console, curl or a Redis client.
@@ -168,7 +168,7 @@ is used.`,
 }
 
 func secretCACommand(c *cmdutil.Env) *cobra.Command {
-	return printFromSecret(c, &cobra.Command{
+	return setUpSecretPrinter(c, &cobra.Command{
 		Use:   "ca",
 		Short: "Print the CA certificate with which callers verify the nodes",
 		Long: `Print the CA certificate of each secret in the file, in PEM. It is public. Never add it to the trust
@@ -213,7 +213,7 @@ base64url, several during a rotation. The URL has at most 32 KiB, and no other p
 	cmd.Flags().Var(&cmdutil.ListFlag{To: &nodes}, "nodes", "host or host:port of each node's API, with commas")
 	cmdutil.FileVar(cmd.Flags(), &c.TLS.CA, "tls-ca", "",
 		"file with a further CA to trust, while a cluster moves from certificates to the secret")
-	return printFromSecret(c, cmd, "url", func(f *clustersecret.File, args []string) (_ string, err error) {
+	return setUpSecretPrinter(c, cmd, "url", func(f *clustersecret.File, args []string) (_ string, err error) {
 		u := nodeurl.URL{TLS: true, Name: append(args, clustersecret.DefaultCaller)[0], Authorities: f.AuthoritiesPEM()}
 		if len(nodes) == 0 {
 			return "", cmdutil.Usagef("--nodes: missing: the hosts of the nodes, such as a,b,c")

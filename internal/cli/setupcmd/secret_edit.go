@@ -44,7 +44,7 @@ that exists keeps its secret. If there are revocations already, use "revokd secr
 		if err != nil {
 			return err
 		}
-		return printEdit(c, created || added, "the file has a secret")
+		return printEditResult(c, created || added, "the file has a secret")
 	}
 	return withSecretFlags(c, cmd)
 }
@@ -91,7 +91,7 @@ Callers trust the old secret's CA until you repeat step 2. Do that at once if th
 				if err != nil {
 					return err
 				}
-				return printEdit(c, changed, step.state)
+				return printEditResult(c, changed, step.state)
 			},
 		}))
 	}
@@ -116,8 +116,8 @@ func editSecret(c *cmdutil.Env, edit clustersecret.Edit) (changed bool, err erro
 	return true, atomicfile.Write(path, []byte(after))
 }
 
-// printEdit prints whether the file has changed, followed by state, which describes the file as it is now.
-func printEdit(c *cmdutil.Env, changed bool, state string) error {
+// printEditResult prints whether the file has changed, followed by state, which describes the file as it is now.
+func printEditResult(c *cmdutil.Env, changed bool, state string) error {
 	result := "unchanged"
 	if changed {
 		result = "changed"

@@ -45,12 +45,12 @@ const (
 
 // Names of the directories that setup makes.
 const (
-	defaultOut = "cluster"
-	caDir      = "ca"
-	nodesDir   = "nodes"
-	adminDir   = "admin"
-	appName    = "app"     // also the name of the applications' credential
-	clientsDir = "clients" // certificates from ca issue
+	defaultOutDir = "cluster"
+	caDir         = "ca"
+	nodesDir      = "nodes"
+	adminDir      = "admin"
+	appName       = "app"     // also the name of the applications' credential
+	clientsDir    = "clients" // certificates from ca issue
 )
 
 // urlFile is the file in the appName directory that holds the applications' REVOKD_URL.
@@ -63,10 +63,10 @@ const setupGossipPort = "7956"
 
 // clusterSpec is the cluster that the flags of setup describe.
 type clusterSpec struct {
-	name             string
-	nodes            []string // NAME or NAME=HOST,HOST
-	issuers, keyFile string
-	domain           app.DomainConfig
+	name                 string
+	nodes                []string // NAME or NAME=HOST,HOST
+	issuersPath, keyFile string
+	domain               app.DomainConfig
 }
 
 // nodeConfig is the configuration file that setup writes.
@@ -124,7 +124,7 @@ If OUT exists already, the command adds nodes to that cluster. They join it, and
 			case addApp && !ifMissing:
 				return cmdutil.Usagef("--add-app: conflict: it needs --if-missing")
 			case outExists && addApp && !exists(filepath.Join(out, appName)):
-				if err := n.addApplication(out, time.Now()); err != nil {
+				if err := n.addAppCredentials(out, time.Now()); err != nil {
 					return explainPKIError(err)
 				}
 				return c.Write(fmt.Appendf(nil, "%s was added: start each node with --credentials and the %s in its directory\n",
@@ -183,11 +183,11 @@ If OUT exists already, the command adds nodes to that cluster. They join it, and
 
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringArrayVar(&n.nodes, "node", nil, "name and addresses of a node: NAME or NAME=HOST,HOST; may be repeated")
-	agentcmd.DomainFlags(cmd.Flags(), &n.domain, &n.issuers)
+	agentcmd.DomainFlags(cmd.Flags(), &n.domain, &n.issuersPath)
 	agentcmd.NoIssuerFlag(cmd.Flags(), &n.domain)
 	cmdutil.FileVar(cmd.Flags(), &n.keyFile, "key-file", "", "file with the fingerprint key of an existing single node (default: a new key)")
 	cmd.Flags().StringVar(&n.name, "cluster", "", "name of the cluster in its certificates: lower-case letters, digits, dashes (default revokd)")
-	cmdutil.FileVar(cmd.Flags(), &out, "out", defaultOut, "directory for the files")
+	cmdutil.FileVar(cmd.Flags(), &out, "out", defaultOutDir, "directory for the files")
 	cmd.Flags().BoolVar(&ifMissing, "if-missing", false, "succeed without a change if the directory exists")
 	cmd.Flags().BoolVar(&addApp, "add-app", false,
 		"with --if-missing: add OUT/app and the credentials of the nodes, if an earlier release has made the directory")
@@ -233,11 +233,11 @@ func (n *clusterSpec) create(out string, now time.Time) (names []string, err err
 	}
 	template.FirstVoters = voters
 	template.Credentials = credentialsFile
-	if names, err = n.makeNodes(staging, authority, template, files, now); err != nil {
+	if names, err = n.writeNodeDirs(staging, authority, template, files, now); err != nil {
 		return nil, err
 	}
 
-	if err := writeApplication(staging, names, addrs, now); err != nil {
+	if err := writeAppCredentials(staging, names, addrs, now); err != nil {
 		return nil, err
 	}
 	if _, err := authority.Issue(filepath.Join(staging, adminDir), pki.Request{Role: pki.RoleAdmin, Name: "admin"},
@@ -271,7 +271,8 @@ func (n *clusterSpec) addNodes(out string, now time.Time) (names []string, err e
 	if err != nil {
 		return nil, fmt.Errorf("--out: %s exists already, and no node can be added to it: %w", out, err)
 	}
-	if n.name != "" && n.name != authority.Cluster() || n.issuers != "" || n.keyFile != "" || !reflect.DeepEqual(n.domain, app.DomainConfig{}) {
+	if n.name != "" && n.name != authority.Cluster() || n.issuersPath != "" || n.keyFile != "" ||
+		!reflect.DeepEqual(n.domain, app.DomainConfig{}) {
 		return nil, fmt.Errorf("--out: %s exists already: nothing is overwritten. To add a node, use only --node and --out", out)
 	}
 	n.name = authority.Cluster()
@@ -311,7 +312,7 @@ func (n *clusterSpec) addNodes(out string, now time.Time) (names []string, err e
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(staging)) }()
-	if names, err = n.makeNodes(staging, authority, template, files, now); err != nil {
+	if names, err = n.writeNodeDirs(staging, authority, template, files, now); err != nil {
 		return nil, err
 	}
 	for _, name := range names {
@@ -327,8 +328,8 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// makeNodes writes a directory for each node below dir, with its certificate, its config.yaml and a copy of files.
-func (n *clusterSpec) makeNodes(
+// writeNodeDirs writes a directory for each node below dir, with its certificate, its config.yaml and a copy of files.
+func (n *clusterSpec) writeNodeDirs(
 	dir string, authority *pki.Authority, template nodeConfig, files map[string][]byte, now time.Time,
 ) (names []string, err error) {
 	for _, text := range n.nodes {
@@ -337,7 +338,7 @@ func (n *clusterSpec) makeNodes(
 		if _, err := authority.Issue(at, pki.Request{Role: pki.RoleNode, Name: name, Hosts: append([]string{name}, hosts...)}, false, now); err != nil {
 			return nil, fmt.Errorf("--node %s: %w", name, err)
 		}
-		config, err := template.forNode(name, hosts[0])
+		config, err := template.marshalForNode(name, hosts[0])
 		if err != nil {
 			return nil, fmt.Errorf("--node %s: %w", name, err)
 		}
@@ -380,8 +381,8 @@ func (n *clusterSpec) findDuplicateAddress() (a, b string) {
 	return "", ""
 }
 
-// forNode returns the config.yaml of one node, with c as the template.
-func (c nodeConfig) forNode(name, host string) ([]byte, error) {
+// marshalForNode returns the config.yaml of one node, with c as the template.
+func (c nodeConfig) marshalForNode(name, host string) ([]byte, error) {
 	c.NodeName = name
 	c.TLSCert = name + ".crt"
 	c.TLSKey = name + ".key"
@@ -424,7 +425,7 @@ func (n *clusterSpec) sharedFiles() (files map[string][]byte, settings map[strin
 	}
 
 	// Without issuer flags, configure an example issuer for trials.
-	if n.issuers == "" && reflect.DeepEqual(n.domain, app.DomainConfig{}) {
+	if n.issuersPath == "" && reflect.DeepEqual(n.domain, app.DomainConfig{}) {
 		example, err := devissuer.New()
 		if err != nil {
 			return nil, nil, err
@@ -435,7 +436,7 @@ func (n *clusterSpec) sharedFiles() (files map[string][]byte, settings map[strin
 		return files, map[string]any{"issuers": issuersFile}, nil
 	}
 
-	if _, err := validateIssuers(n.issuers, n.domain); err != nil {
+	if _, err := validateIssuers(n.issuersPath, n.domain); err != nil {
 		return nil, nil, err
 	}
 	copyFile := func(flag, from, as string) error {
@@ -449,17 +450,17 @@ func (n *clusterSpec) sharedFiles() (files map[string][]byte, settings map[strin
 	}
 
 	settings = map[string]any{}
-	if n.issuers != "" {
+	if n.issuersPath != "" {
 		settings["issuers"] = issuersFile
-		if err := copyFile("issuers", n.issuers, issuersFile); err != nil {
+		if err := copyFile("issuers", n.issuersPath, issuersFile); err != nil {
 			return nil, nil, err
 		}
-		names, err := app.FilesOfIssuers(n.issuers)
+		names, err := app.FilesOfIssuers(n.issuersPath)
 		if err != nil {
 			return nil, nil, err
 		}
 		for _, name := range names {
-			if err := copyFile("issuers", filepath.Join(filepath.Dir(n.issuers), name), name); err != nil {
+			if err := copyFile("issuers", filepath.Join(filepath.Dir(n.issuersPath), name), name); err != nil {
 				return nil, nil, err
 			}
 		}

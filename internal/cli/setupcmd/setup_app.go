@@ -20,11 +20,11 @@ import (
 	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 )
 
-// applicationLifetime is the lifetime of the applications' bearer token. It equals that of the certificates.
-const applicationLifetime = 365 * 24 * time.Hour
+// appTokenLifetime is the lifetime of the applications' bearer token. It equals that of the certificates.
+const appTokenLifetime = 365 * 24 * time.Hour
 
-// applicationFiles returns the REVOKD_URL for a new cluster's applications, and a credentials file for its token.
-func applicationFiles(authorityDir string, addrs []string, now time.Time) (url, credentials []byte, err error) {
+// newAppCredentials returns the REVOKD_URL for a new cluster's applications, and a credentials file for its token.
+func newAppCredentials(authorityDir string, addrs []string, now time.Time) (url, credentials []byte, err error) {
 	u := nodeurl.URL{TLS: true, Name: appName, Token: bearer.New()}
 	if err := u.SetAddrs(addrs); err != nil {
 		return nil, nil, cmdutil.Usagef("--node: %w", err)
@@ -33,7 +33,7 @@ func applicationFiles(authorityDir string, addrs []string, now time.Time) (url, 
 		return nil, nil, err
 	}
 
-	e, err := access.NewEntry(u.Token, u.Name, pki.RoleSubscriberWriter, nil, 0, 0, now.Add(applicationLifetime), now)
+	e, err := access.NewEntry(u.Token, u.Name, pki.RoleSubscriberWriter, nil, 0, 0, now.Add(appTokenLifetime), now)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -46,9 +46,9 @@ func applicationFiles(authorityDir string, addrs []string, now time.Time) (url, 
 	return []byte(u.Secret() + "\n"), append([]byte(head), entry...), err
 }
 
-// addApplication adds the applications' URL, and the nodes' credentials files that accept it, to a directory from an
+// addAppCredentials adds the applications' URL, and the nodes' credentials files that accept it, to a directory from an
 // earlier release of setup. The URL is written last, so that an interrupted run can be repeated.
-func (n *clusterSpec) addApplication(out string, now time.Time) error {
+func (n *clusterSpec) addAppCredentials(out string, now time.Time) error {
 	app := filepath.Join(out, appName)
 	staging := app + ".tmp"
 	var addrs, files []string
@@ -66,7 +66,7 @@ func (n *clusterSpec) addApplication(out string, now time.Time) error {
 		files = append(files, file)
 	}
 
-	url, credentials, err := applicationFiles(filepath.Join(out, caDir), addrs, now)
+	url, credentials, err := newAppCredentials(filepath.Join(out, caDir), addrs, now)
 	if err != nil {
 		return err
 	}
@@ -87,9 +87,9 @@ func (n *clusterSpec) addApplication(out string, now time.Time) error {
 	return os.Rename(staging, app)
 }
 
-// writeApplication writes the URL for applications, and gives each node the credentials that accept it.
-func writeApplication(dir string, nodes, addrs []string, now time.Time) error {
-	url, credentials, err := applicationFiles(filepath.Join(dir, caDir), addrs, now)
+// writeAppCredentials writes the URL for applications, and gives each node the credentials that accept it.
+func writeAppCredentials(dir string, nodes, addrs []string, now time.Time) error {
+	url, credentials, err := newAppCredentials(filepath.Join(dir, caDir), addrs, now)
 	if err != nil {
 		return err
 	}
@@ -111,9 +111,9 @@ type renewedToken struct {
 	Expires time.Time `json:"expires"`
 }
 
-// renewApplication extends the expiry of the applications' bearer token in each node's credentials file under dir. A
+// renewAppToken extends the expiry of the applications' bearer token in each node's credentials file under dir. A
 // lifetime of 0 means a year. Files from which an operator has removed the token are skipped.
-func renewApplication(dir string, lifetime time.Duration, now time.Time) (renewed []renewedToken, err error) {
+func renewAppToken(dir string, lifetime time.Duration, now time.Time) (renewed []renewedToken, err error) {
 	u, err := nodeurl.ReadFile(filepath.Join(dir, appName, urlFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -127,7 +127,7 @@ func renewApplication(dir string, lifetime time.Duration, now time.Time) (renewe
 	}
 
 	// Nodes refuse an expiry beyond access.MaxLifetime. Leave a day of margin, because their clocks may be behind.
-	lifetime = min(cmp.Or(lifetime, applicationLifetime), access.MaxLifetime-24*time.Hour)
+	lifetime = min(cmp.Or(lifetime, appTokenLifetime), access.MaxLifetime-24*time.Hour)
 	until := now.Add(lifetime).UTC().Truncate(time.Second)
 
 	for _, name := range names {

@@ -53,7 +53,7 @@ A writer sees the entries that have a name within its grants. An administrator s
 			if err != nil {
 				return err
 			}
-			err = c.Print(list, func(w io.Writer) { blocksText(w, list) })
+			err = c.Print(list, func(w io.Writer) { printBlocks(w, list) })
 			if err == nil && list.GetStale() {
 				err = cmdutil.ExitCode(cmdutil.ExitError)
 			}
@@ -98,7 +98,7 @@ func listBlocks(ctx context.Context, c *cmdutil.Env, m *revokdv1.BlocksRequest, 
 	}
 }
 
-func blocksText(w io.Writer, list *revokdv1.BlocksResponse) {
+func printBlocks(w io.Writer, list *revokdv1.BlocksResponse) {
 	rows := [][]string{{"ID", "RULE", "NAME", "SINCE", "UNTIL", "AUTHOR", "COMMENT"}}
 	uncertain := false
 	for _, e := range list.GetEntries() {

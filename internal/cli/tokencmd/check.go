@@ -19,14 +19,14 @@ type checkFlags struct {
 	maxStaleness  cmdutil.DurationFlag
 }
 
-// addSubject adds --token and --claims. It is separate from add because "revokd rotate" needs only these two flags.
-func (f *checkFlags) addSubject(cmd *cobra.Command) {
+// addTokenFlags adds --token and --claims. It is separate from add because "revokd rotate" needs only these two flags.
+func (f *checkFlags) addTokenFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.token, "token", "", "a signed token, which the node verifies; @file reads it from a file, - from stdin")
 	cmd.Flags().StringVar(&f.claims, "claims", "", "the claims of a token that you have verified, as JSON; @file reads them from a file, - from stdin")
 }
 
 func (f *checkFlags) add(cmd *cobra.Command) {
-	f.addSubject(cmd)
+	f.addTokenFlags(cmd)
 	f.freshness.Allowed = enumNames(revokdv1.Freshness_name, "FRESHNESS_")
 	cmdutil.ChoiceVar(cmd, &f.freshness, "freshness", "which voters' records the answer must include to count as fresh: any (no requirement), quorum (a majority), all, or now (the node asks a majority first) (default quorum)")
 	cmd.Flags().Var(&f.maxStaleness, "max-staleness", "highest staleness to accept; beyond it the answer is unknown instead of active (default: as configured on the node, else 30s)")
@@ -90,7 +90,7 @@ revocation that it knows. With --freshness any, staleness is ignored.`,
 			if err := c.Print(res, func(w io.Writer) { fmt.Fprintln(w, verdictLine(res)) }); err != nil {
 				return err
 			}
-			return verdictExit(c, res)
+			return printHintAndExitCode(c, res)
 		},
 	}
 
@@ -123,10 +123,10 @@ that has live records, the claims that it compares, and the result for this toke
 				return err
 			}
 
-			if err := c.Print(res, func(w io.Writer) { explainText(w, res) }); err != nil {
+			if err := c.Print(res, func(w io.Writer) { printExplanation(w, res) }); err != nil {
 				return err
 			}
-			return verdictExit(c, res.GetVerdict())
+			return printHintAndExitCode(c, res.GetVerdict())
 		},
 	}
 
@@ -135,7 +135,7 @@ that has live records, the claims that it compares, and the result for this toke
 	return cmd
 }
 
-func explainText(w io.Writer, res *revokdv1.ExplainResponse) {
+func printExplanation(w io.Writer, res *revokdv1.ExplainResponse) {
 	fmt.Fprintln(w, verdictLine(res.GetVerdict()))
 	if len(res.GetSteps()) == 0 {
 		fmt.Fprintln(w, "nothing is revoked here: no kind of revocation has live records")

@@ -43,16 +43,16 @@ func (f *bulkFlags) add(cmd *cobra.Command) {
 
 const resumeSuffix = ".revokd-progress"
 
-// fromFileFlags are the flags of revoke that may be combined with --from-file, in addition to connection flags such as
-// --addr. What the other flags would set must be given in each line of the file.
-var fromFileFlags = map[string]bool{
+// allowedWithFromFile are the flags of revoke that may be combined with --from-file, in addition to connection flags
+// such as --addr. What the other flags would set must be given in each line of the file.
+var allowedWithFromFile = map[string]bool{
 	"from-file": true, "as": true, "prefix": true, "whole-ids": true,
 	"errors": true, "resume-file": true, "restart": true,
 	"reason": true, "comment": true, "ack": true, "ack-timeout": true,
 }
 
-// revokeFile implements revoke --from-file.
-func revokeFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
+// revokeFromFile implements revoke --from-file.
+func revokeFromFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
 	if err := checkFileFlags(cmd, f); err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func revokeFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
 	input, form, err := bulk.Open(src.in,
 		bulk.Plain{As: f.bulk.as.Value, Prefix: f.bulk.prefix, Whole: f.bulk.wholeIDs})
 	if err == nil {
-		_, err = io.CopyN(io.Discard, input, src.start.Offset)
+		_, err = io.CopyN(io.Discard, input, src.resumeFrom.Offset)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", src.name, err)
@@ -83,20 +83,20 @@ func revokeFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
 	if note := form.Note(); note != "" {
 		fmt.Fprintf(c.Stderr, "note: %s\n", note)
 	}
-	refusals, err := openRefusals(c.Stderr, src.name, form.Entries(), f.bulk.errorsFile)
+	refusals, err := newRefusalReporter(c.Stderr, src.name, form.Entries(), f.bulk.errorsFile)
 	if err != nil {
 		return err
 	}
 	defer refusals.close()
 
-	meter := cmdutil.NewMeter(c.Stderr, src.size, src.start.Offset, time.Now())
+	meter := cmdutil.NewMeter(c.Stderr, src.size, src.resumeFrom.Offset, time.Now())
 	refusals.beforePrint = meter.Clear
 	options := f.write.options()
 	options.IdempotencyKey = "" // idempotency keys apply to unary calls, not to streams
 	var receipt *revokdv1.Receipt
 	var notes []*revokdv1.CountedNote
 	done, err := bulk.Run(cmd.Context(), bulk.Config{
-		Service: svc, FailOver: c.FailOver, Input: input, Form: form, Start: src.start, Options: options,
+		Service: svc, FailOver: c.FailOver, Input: input, Form: form, Start: src.resumeFrom, Options: options,
 		Default: &revokdv1.RevokeRequest{Reason: f.write.reasonValue(), Comment: f.write.comment},
 		Refused: refusals.add, Confirmed: func(r *revokdv1.Receipt) { receipt = r },
 		Noted: func(of []*revokdv1.CountedNote) { notes = of },
@@ -157,7 +157,7 @@ func underReplicatedError(c *cmdutil.Env, err error) error {
 func checkFileFlags(cmd *cobra.Command, f *revokeFlags) error {
 	var err error
 	cmd.Flags().Visit(func(flag *pflag.Flag) {
-		if err == nil && !fromFileFlags[flag.Name] && !cmdutil.IsClientFlag(flag.Name) {
+		if err == nil && !allowedWithFromFile[flag.Name] && !cmdutil.IsClientFlag(flag.Name) {
 			err = cmdutil.Usagef("--%s: conflict: with --from-file, put it into the lines", flag.Name)
 		}
 	})

@@ -16,15 +16,15 @@ const maxShownRefusals = 50
 // refusalReporter reports rejected lines by number. It never shows their content, which may be a token.
 type refusalReporter struct {
 	stderr      io.Writer
-	name        string   // of the input
+	inputName   string   // of the input
 	entryNoun   string   // "line", or "entry" for a JSON array
 	file        *os.File // nil without --errors
 	beforePrint func()   // called before a line is written to stderr
 	count       int      // rejected lines so far; only the first maxShownRefusals are printed
 }
 
-func openRefusals(stderr io.Writer, name, entry, path string) (*refusalReporter, error) {
-	r := &refusalReporter{stderr: stderr, name: name, entryNoun: entry}
+func newRefusalReporter(stderr io.Writer, name, entry, path string) (*refusalReporter, error) {
+	r := &refusalReporter{stderr: stderr, inputName: name, entryNoun: entry}
 	if path == "" {
 		return r, nil
 	}
@@ -63,13 +63,13 @@ func (r *refusalReporter) add(x bulk.Refusal) error {
 	case r.count <= maxShownRefusals:
 		r.beforePrint()
 		if r.entryNoun == "line" {
-			fmt.Fprintf(r.stderr, "%s:%d: %s\n", r.name, x.Line, line.Message)
+			fmt.Fprintf(r.stderr, "%s:%d: %s\n", r.inputName, x.Line, line.Message)
 		} else {
-			fmt.Fprintf(r.stderr, "%s: %s %d: %s\n", r.name, r.entryNoun, x.Line, line.Message)
+			fmt.Fprintf(r.stderr, "%s: %s %d: %s\n", r.inputName, r.entryNoun, x.Line, line.Message)
 		}
 	case r.count == maxShownRefusals+1:
 		r.beforePrint()
-		fmt.Fprintf(r.stderr, "%s: more lines are refused; --errors FILE lists all of them\n", r.name)
+		fmt.Fprintf(r.stderr, "%s: more lines are refused; --errors FILE lists all of them\n", r.inputName)
 	}
 	return nil
 }

@@ -24,8 +24,8 @@ type listSource struct {
 	file       *os.File      // nil for stdin
 	size       int64         // 0 if unknown
 	resumePath string        // path of the resume file; empty if the source cannot be resumed
-	headHash   string        // SHA-256 of the first headBytes, to detect a changed file
-	start      bulk.Progress // the progress of an earlier run
+	headHash   string        // SHA-256 of the first hashedHeadBytes, to detect a changed file
+	resumeFrom bulk.Progress // the progress of an earlier run
 	savedAt    time.Time     // when the last checkpoint was written
 }
 
@@ -39,7 +39,7 @@ type resumeState struct {
 
 const (
 	resumeVersion      = 1
-	headBytes          = 64 << 10
+	hashedHeadBytes    = 64 << 10
 	checkpointInterval = 200 * time.Millisecond
 )
 
@@ -56,19 +56,19 @@ func openSource(c *cmdutil.Env, f *bulkFlags) (*listSource, error) {
 	if s.resumePath == "" {
 		s.resumePath = f.file + resumeSuffix
 	}
-	if err := s.open(f.restart); err != nil {
+	if err := s.prepareResume(f.restart); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
 
-	if s.start.Line > 0 {
+	if s.resumeFrom.Line > 0 {
 		fmt.Fprintf(c.Stderr, "revokd: continuing after line %d, according to %s (--restart begins anew)\n",
-			s.start.Line, s.resumePath)
+			s.resumeFrom.Line, s.resumePath)
 	}
 	return s, nil
 }
 
-// open records the size and hash that identify the file, and loads its checkpoint unless restart is set.
-func (s *listSource) open(restart bool) error {
+// prepareResume records the size and hash that identify the file, and loads its checkpoint unless restart is set.
+func (s *listSource) prepareResume(restart bool) error {
 	info, err := s.file.Stat()
 	switch {
 	case err != nil:
@@ -79,7 +79,7 @@ func (s *listSource) open(restart bool) error {
 	}
 
 	s.size = info.Size()
-	head, err := io.ReadAll(io.LimitReader(s.file, headBytes))
+	head, err := io.ReadAll(io.LimitReader(s.file, hashedHeadBytes))
 	if err != nil {
 		return fmt.Errorf("--from-file: %w", err)
 	}
@@ -117,7 +117,7 @@ func (s *listSource) loadCheckpoint() error {
 		return fmt.Errorf("%s: conflict: it belongs to another version of %s; --restart begins anew", s.resumePath,
 			s.name)
 	}
-	s.start = state.Progress
+	s.resumeFrom = state.Progress
 	return nil
 }
 

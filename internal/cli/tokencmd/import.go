@@ -23,13 +23,13 @@ import (
 )
 
 type importFlags struct {
-	write  writeFlags
-	keys   []string
-	issuer string
-	check  bool
+	write      writeFlags
+	keyLayouts []string
+	issuer     string
+	check      bool
 	// --addr was given, so --check asks that node to verify the JWTs in keys
-	verify bool
-	watch  time.Duration
+	verifyTokens bool
+	watch        time.Duration
 }
 
 func importCommand(c *cmdutil.Env) *cobra.Command {
@@ -75,16 +75,16 @@ With --check, the exit code is 0 if a denylist was found and all of it works or 
 			if cmd.Flags().Changed("watch") && !f.check || f.watch < 0 {
 				return cmdutil.Usagef("--watch: conflict: it is a duration for --check")
 			}
-			f.verify = cmd.Flags().Changed("addr")
+			f.verifyTokens = cmd.Flags().Changed("addr")
 			return runImport(cmd.Context(), c, f, args[0])
 		},
 	}
 
-	cmd.Flags().StringArrayVar(&f.keys, "redis-key", nil, "layout of keys that revokd does not recognise, such as app:{jti}; repeat the flag for others (default: those of the agent in the same environment)")
+	cmd.Flags().StringArrayVar(&f.keyLayouts, "redis-key", nil, "layout of keys that revokd does not recognise, such as app:{jti}; repeat the flag for others (default: those of the agent in the same environment)")
 	cmd.Flags().StringVar(&f.issuer, "issuer", "", "issuer of the tokens, if the node has several")
 	cmd.Flags().BoolVar(&f.check, "check", false, "write nothing, and say which keys and commands of the application will work")
 	cmd.Flags().DurationVar(&f.watch, "watch", 30*time.Second, "with --check: how long the commands are watched; 0 reads only the keys")
-	f.write.addShared(cmd)
+	f.write.addReasonAndAckFlags(cmd)
 	cmd.Flags().BoolVar(&f.write.dryRun, "dry-run", false, "write nothing, and print what the command would take over")
 	c.AddClientFlags(cmd)
 	return cmd
@@ -108,10 +108,10 @@ func runImport(ctx context.Context, c *cmdutil.Env, f *importFlags, text string)
 	if err != nil {
 		return err
 	}
-	if len(f.keys) == 0 {
-		f.keys = c.LocalAgent().RedisKeys
+	if len(f.keyLayouts) == 0 {
+		f.keyLayouts = c.LocalAgent().RedisKeys
 	}
-	layouts, err := denylist.NewKeys(f.keys...)
+	layouts, err := denylist.NewKeys(f.keyLayouts...)
 	if err != nil {
 		return cmdutil.Usagef("--redis-key: %w", err)
 	}
@@ -147,7 +147,7 @@ func runImport(ctx context.Context, c *cmdutil.Env, f *importFlags, text string)
 	meter = cmdutil.NewMeter(c.Stderr, list.Size(), 0, time.Now())
 	meter.Unit = "key"
 
-	t := &importRun{list: list, refused: map[string]int64{}}
+	t := &importRun{list: list, refusalCounts: map[string]int64{}}
 	if f.write.dryRun {
 		err = list.Read(ctx, io.Discard)
 	} else {
@@ -230,11 +230,11 @@ func withRedisAdvice(err error) error {
 
 // importRun pipes the revocations from Redis to a node and collects the results.
 type importRun struct {
-	list     *redisimport.List
-	progress bulk.Progress
-	receipt  *revokdv1.Receipt
-	notes    []*revokdv1.CountedNote
-	refused  map[string]int64 // number of rejected tokens, by error message
+	list          *redisimport.List
+	progress      bulk.Progress
+	receipt       *revokdv1.Receipt
+	notes         []*revokdv1.CountedNote
+	refusalCounts map[string]int64 // number of rejected tokens, by error message
 }
 
 // run reads Redis in a goroutine and sends its revocations to the node. It returns when both have ended.
@@ -259,7 +259,7 @@ func (t *importRun) run(ctx context.Context, cfg bulk.Config) error {
 		if r.Err != nil {
 			why = cmdutil.OneLine(r.Err.Error())
 		}
-		t.refused[why]++ // messages contain no ids, so the map stays small
+		t.refusalCounts[why]++ // messages contain no ids, so the map stays small
 		return nil
 	}
 
@@ -321,8 +321,8 @@ func (t *importRun) printNotes(w io.Writer) {
 	if n := t.list.Report().TooLong; n > 0 {
 		fmt.Fprintf(w, "note: tokens were revoked without their values, which are longer than %d bytes (tokens: %d)\n", denylist.MaxValue, n)
 	}
-	for _, why := range slices.Sorted(maps.Keys(t.refused)) {
-		fmt.Fprintf(w, "refused: %s (tokens: %d)\n", why, t.refused[why])
+	for _, why := range slices.Sorted(maps.Keys(t.refusalCounts)) {
+		fmt.Fprintf(w, "refused: %s (tokens: %d)\n", why, t.refusalCounts[why])
 	}
 	for _, n := range t.notes {
 		fmt.Fprintf(w, "%s %s (tokens: %d)\n", noteLabel(n.GetNote()), n.GetNote().GetMessage(), n.GetItems())

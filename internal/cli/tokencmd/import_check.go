@@ -39,14 +39,14 @@ func checkImport(ctx context.Context, c *cmdutil.Env, cfg redisimport.Config, f 
 	cfg.Now = time.Now
 	watch := f.watch
 	var nodeErr error // why the node could not be asked
-	if f.verify {
+	if f.verifyTokens {
 		svc, err := c.RevocationService()
 		if err != nil {
 			return err
 		}
 		cfg.Verify = func(token string) (refusal string) {
 			if nodeErr == nil {
-				refusal, nodeErr = tokenRefusal(ctx, c, svc, token)
+				refusal, nodeErr = whyUncheckable(ctx, c, svc, token)
 			}
 			return refusal
 		}
@@ -101,7 +101,7 @@ func checkImport(ctx context.Context, c *cmdutil.Env, cfg redisimport.Config, f 
 	err = c.PrintValue(out, func(w io.Writer) {
 		fmt.Fprintf(w, "%s and %s were read; nothing was written\n", cmdutil.Count(out.Keys, "key"), cmdutil.Count(out.Commands, "command"))
 		printFindings(w, by)
-		if report.Tokens && !f.verify {
+		if report.Tokens && !f.verifyTokens {
 			fmt.Fprintln(w, "no token was verified: one with a second secret would read as revoked. "+
 				"Start a node and add --addr to find out")
 		}
@@ -112,9 +112,9 @@ func checkImport(ctx context.Context, c *cmdutil.Env, cfg redisimport.Config, f 
 	return err
 }
 
-// tokenRefusal asks the node about token. It returns the reason if the node cannot give a verdict, for example because
-// the signature does not verify, and otherwise "".
-func tokenRefusal(
+// whyUncheckable asks the node about token. It returns the reason if the node cannot give a verdict, for example
+// because the signature does not verify, and otherwise "".
+func whyUncheckable(
 	ctx context.Context, c *cmdutil.Env, svc revokdv1connect.RevocationServiceClient, token string,
 ) (string, error) {
 	req := &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: token}}

@@ -65,10 +65,10 @@ issuer whose clock is not behind the node's, and a user who is not blocked.`,
 	flags.BoolVar(&f.otherDevices, "other-devices", false,
 		"revoke all tokens of the token's user, except this session or these tokens")
 	f.match.roles = map[string]*string{
-		"user": onceVar(flags, "user",
+		"user": singleValueVar(flags, "user",
 			"instead of a token: log out this user everywhere, by the id that the tokens have"),
-		"tenant": onceVar(flags, "tenant", "with --user: only the user's tokens of this tenant"),
-		"client": onceVar(flags, "client", "with --user: only the user's tokens of this client application"),
+		"tenant": singleValueVar(flags, "tenant", "with --user: only the user's tokens of this tenant"),
+		"client": singleValueVar(flags, "client", "with --user: only the user's tokens of this client application"),
 	}
 	f.match.claims = map[string]*string{
 		"issuer": flags.String("issuer", "", "with --user: the issuer of the tokens, if the node knows several"),

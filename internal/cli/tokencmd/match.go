@@ -44,13 +44,13 @@ func (f *matchFlags) add(cmd *cobra.Command) {
 	f.claims = map[string]*string{}
 	f.roles = map[string]*string{}
 	for _, r := range roleFlags {
-		f.roles[r.flag] = onceVar(cmd.Flags(), r.flag, r.usage)
+		f.roles[r.flag] = singleValueVar(cmd.Flags(), r.flag, r.usage)
 	}
 	for _, c := range claimFlags {
-		f.claims[c.flag] = onceVar(cmd.Flags(), c.flag, c.usage)
+		f.claims[c.flag] = singleValueVar(cmd.Flags(), c.flag, c.usage)
 	}
 	// Unlike the other flags, --issuer may be repeated, so that a caller can override the value in a shell alias.
-	cmd.Flags().Lookup("issuer").Value.(*onceFlag).overridable = true
+	cmd.Flags().Lookup("issuer").Value.(*singleValueFlag).overridable = true
 	cmd.Flags().StringArrayVar(&f.match, "match", nil,
 		`claims that a token must have: name=string, name:=7 or name:=true, separated by commas (\, is a comma in a value); may be repeated`)
 	cmd.Flags().BoolVar(&f.everything, "everything", false, "all tokens; no claims may be given")
@@ -74,14 +74,14 @@ func (f *matchFlags) hasRoleFlag(cmd *cobra.Command) bool {
 // parse converts the flags to a Who if one of roleFlags was used, and otherwise to a Match. An empty match selects
 // every token, so it requires --everything.
 func (f *matchFlags) parse(cmd *cobra.Command) (*revokdv1.Match, *revokdv1.Who, error) {
-	values, err := f.values(cmd)
+	values, err := f.claimValues(cmd)
 	if err != nil {
 		return nil, nil, err
 	}
 
 	var who *revokdv1.Who
 	if f.hasRoleFlag(cmd) {
-		if who, err = f.who(cmd); err != nil {
+		if who, err = f.parseWho(cmd); err != nil {
 			return nil, nil, err
 		}
 		for _, r := range roleFlags {
@@ -115,8 +115,8 @@ func (f *matchFlags) parse(cmd *cobra.Command) (*revokdv1.Match, *revokdv1.Who, 
 	return nil, who, nil
 }
 
-// who returns the values of --user, --session, --client and --tenant as a Who message.
-func (f *matchFlags) who(cmd *cobra.Command) (*revokdv1.Who, error) {
+// parseWho returns the values of --user, --session, --client and --tenant as a Who message.
+func (f *matchFlags) parseWho(cmd *cobra.Command) (*revokdv1.Who, error) {
 	if err := cmdutil.Exclusive(cmd, "user", "subject"); err != nil {
 		return nil, err
 	}
@@ -130,16 +130,16 @@ func (f *matchFlags) who(cmd *cobra.Command) (*revokdv1.Who, error) {
 		if *to, err = revocation.Clean("--"+flag, *f.roles[flag]); err != nil {
 			return nil, &cmdutil.UsageError{Err: err}
 		}
-		if isList(*to) {
+		if looksLikeIDList(*to) {
 			return nil, cmdutil.Usagef("--%s: the value is a list, but the flag takes one id: for several, use revoke --from-file FILE --as user", flag)
 		}
 	}
 	return who, nil
 }
 
-// isList recognises a value that stands for several ids: integers separated by commas, or @ and the name of an existing
-// file.
-func isList(id string) bool {
+// looksLikeIDList recognises a value that stands for several ids: integers separated by commas, or @ and the name of an
+// existing file.
+func looksLikeIDList(id string) bool {
 	if path, ok := strings.CutPrefix(id, "@"); ok {
 		_, err := os.Stat(path)
 		return err == nil
@@ -147,8 +147,8 @@ func isList(id string) bool {
 	return strings.Contains(id, ",") && strings.Trim(id, "0123456789, ") == ""
 }
 
-// values returns the claims of --match and of claimFlags, by name.
-func (f *matchFlags) values(cmd *cobra.Command) (map[string]revocation.Value, error) {
+// claimValues returns the claims of --match and of claimFlags, by name.
+func (f *matchFlags) claimValues(cmd *cobra.Command) (map[string]revocation.Value, error) {
 	values := map[string]revocation.Value{}
 	put := func(flag, name string, v revocation.Value) error {
 		if _, twice := values[name]; twice {
@@ -237,25 +237,25 @@ func readToken(c *cmdutil.Env, flag, value string) (string, error) {
 	return token, err
 }
 
-// onceFlag is a string flag that rejects a second, different value. pflag would silently keep only the last, and the
-// first user or token would not be revoked.
-type onceFlag struct {
+// singleValueFlag is a string flag that rejects a second, different value. pflag would silently keep only the last, and
+// the first user or token would not be revoked.
+type singleValueFlag struct {
 	value       string
 	given       bool
 	overridable bool // a later value replaces an earlier one
 }
 
-func onceVar(flags *pflag.FlagSet, name, usage string) *string {
-	f := &onceFlag{}
+func singleValueVar(flags *pflag.FlagSet, name, usage string) *string {
+	f := &singleValueFlag{}
 	flags.Var(f, name, usage)
 	return &f.value
 }
 
-func (f *onceFlag) String() string { return f.value }
+func (f *singleValueFlag) String() string { return f.value }
 
-func (f *onceFlag) Type() string { return "string" }
+func (f *singleValueFlag) Type() string { return "string" }
 
-func (f *onceFlag) Set(s string) error {
+func (f *singleValueFlag) Set(s string) error {
 	if f.given && s != f.value && !f.overridable {
 		return errors.New("the flag is given twice, and one call takes one value: for several, use revoke --from-file")
 	}

@@ -109,7 +109,7 @@ ignored.`,
 				return err
 			}
 			if f.bulk.file != "" {
-				return revokeFile(c, cmd, f)
+				return revokeFromFile(c, cmd, f)
 			}
 
 			req, err := f.request(c, cmd)
@@ -161,7 +161,7 @@ func (f *revokeFlags) request(c *cmdutil.Env, cmd *cobra.Command) (*revokdv1.Rev
 		return nil, err
 	}
 	var err error
-	if req.ExpiresAt, err = f.expiry.proto(cmd); err != nil {
+	if req.ExpiresAt, err = f.expiry.expiresAt(cmd); err != nil {
 		return nil, err
 	}
 	if cmd.Flags().Changed("below") {
@@ -262,7 +262,7 @@ after 400 days, or after the token lifetime if that is longer.`,
 			if err := write.extendTimeout(c, cmd); err != nil {
 				return err
 			}
-			until, err := expiry.proto(cmd)
+			until, err := expiry.expiresAt(cmd)
 			if err != nil {
 				return err
 			}

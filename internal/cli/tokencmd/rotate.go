@@ -55,11 +55,12 @@ answer.`,
 			if err := c.Print(res, func(w io.Writer) { fmt.Fprintln(w, rotationLine(res)) }); err != nil {
 				return err
 			}
-			return verdictExit(c, &revokdv1.CheckResponse{Verdict: rotationVerdicts[res.GetOutcome()], Hint: res.GetHint()})
+			return printHintAndExitCode(c,
+				&revokdv1.CheckResponse{Verdict: rotationVerdicts[res.GetOutcome()], Hint: res.GetHint()})
 		},
 	}
 
-	subject.addSubject(cmd)
+	subject.addTokenFlags(cmd)
 	cmd.Flags().Var(&grace, "grace", "how long a spent token gets the same answer again: 1s to 5m (default 30s)")
 	c.AddClientFlags(cmd)
 	return cmd

@@ -75,9 +75,9 @@ func verdictLine(v *revokdv1.CheckResponse) string {
 	return s
 }
 
-// verdictExit prints the node's hint, if any, to stderr and returns the exit code for the verdict, or nil for an active
-// token.
-func verdictExit(c *cmdutil.Env, v *revokdv1.CheckResponse) error {
+// printHintAndExitCode prints the node's hint, if any, to stderr and returns the exit code for the verdict, or nil for
+// an active token.
+func printHintAndExitCode(c *cmdutil.Env, v *revokdv1.CheckResponse) error {
 	if v.GetHint() != "" {
 		fmt.Fprintln(c.Stderr, "note:", v.GetHint())
 	}
@@ -90,8 +90,8 @@ func verdictExit(c *cmdutil.Env, v *revokdv1.CheckResponse) error {
 	return cmdutil.ExitCode(cmdutil.ExitUnknown)
 }
 
-// writeText prints the answer to revoke, block and unblock.
-func writeText(w io.Writer, res *revokdv1.RevokeResponse) {
+// printWriteResult prints the answer to revoke, block and unblock.
+func printWriteResult(w io.Writer, res *revokdv1.RevokeResponse) {
 	if res.GetOutcome() == revokdv1.Outcome_OUTCOME_ALREADY_EXPIRED {
 		fmt.Fprintln(w, "already_expired  nothing stored: all tokens that this names have expired")
 		return
@@ -131,10 +131,10 @@ func noteLabel(n *revokdv1.Note) string {
 	return "note:"
 }
 
-// dryRunText prints the result of --dry-run.
-func dryRunText(w io.Writer, m *revokdv1.RehearseResponse) {
+// printDryRun prints the result of --dry-run.
+func printDryRun(w io.Writer, m *revokdv1.RehearseResponse) {
 	fmt.Fprint(w, "nothing was written. The result would be\n  ")
-	writeText(w, m.GetResult())
+	printWriteResult(w, m.GetResult())
 	if m.GetResult().GetRule() != nil {
 		about := ""
 		if m.GetShapeRecordsEstimated() {

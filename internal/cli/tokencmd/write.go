@@ -24,23 +24,23 @@ import (
 
 // writeFlags are the flags shared by the commands that change revocations, such as revoke, logout and block.
 type writeFlags struct {
-	reason, ack    cmdutil.ChoiceFlag
-	ackTimeout     cmdutil.DurationFlag
-	comment        string
-	idempotencyKey string // --idempotency-key; options generates one if it is empty
-	confirm        string
-	dryRun         bool
+	reason, ack      cmdutil.ChoiceFlag
+	ackTimeout       cmdutil.DurationFlag
+	comment          string
+	idempotencyKey   string // --idempotency-key; options generates one if it is empty
+	confirmationCode string
+	dryRun           bool
 }
 
 func (f *writeFlags) add(cmd *cobra.Command) {
-	f.addShared(cmd)
+	f.addReasonAndAckFlags(cmd)
 	f.addRetryFlags(cmd)
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "write nothing, and print what the command would do and which checks of the last minutes it would have refused")
 }
 
 // addRetryFlags adds --confirm and --idempotency-key, the flags for repeating an earlier call.
 func (f *writeFlags) addRetryFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.confirm, "confirm", "",
+	cmd.Flags().StringVar(&f.confirmationCode, "confirm", "",
 		"code that confirms a command that would deny every token, every token of an issuer, "+
 			"or later logins too; the first call prints it")
 	cmd.Flags().StringVar(&f.idempotencyKey, "idempotency-key", "", "repeat an earlier call with the same key and "+
@@ -48,8 +48,8 @@ func (f *writeFlags) addRetryFlags(cmd *cobra.Command) {
 		"(default: a new key)")
 }
 
-// addShared adds --reason, --ack, --ack-timeout and --comment, the flags that "revokd import" has too.
-func (f *writeFlags) addShared(cmd *cobra.Command) {
+// addReasonAndAckFlags adds --reason, --ack, --ack-timeout and --comment, the flags that "revokd import" has too.
+func (f *writeFlags) addReasonAndAckFlags(cmd *cobra.Command) {
 	f.reason.Allowed = enumNames(revokdv1.Reason_name, "REASON_")
 	cmdutil.ChoiceVar(cmd, &f.reason, "reason", "reason for the change")
 	f.addAck(cmd)
@@ -75,7 +75,7 @@ func (f *writeFlags) options() *revokdv1.WriteOptions {
 	}
 	o := &revokdv1.WriteOptions{
 		Ack:            revokdv1.AckLevel(revokdv1.AckLevel_value["ACK_LEVEL_"+strings.ToUpper(f.ack.Value)]),
-		IdempotencyKey: f.idempotencyKey, Confirmation: f.confirm,
+		IdempotencyKey: f.idempotencyKey, Confirmation: f.confirmationCode,
 	}
 	if f.ackTimeout.Given {
 		o.AckTimeout = durationpb.New(f.ackTimeout.Value)
@@ -111,8 +111,8 @@ func (f *expiryFlags) add(cmd *cobra.Command, usage string) {
 	cmd.Flags().Var(&f.ttl, "ttl", "the same as a duration from now: 90s, 12h, 30d")
 }
 
-// proto returns the expiry, or nil if neither flag was given.
-func (f *expiryFlags) proto(cmd *cobra.Command) (*timestamppb.Timestamp, error) {
+// expiresAt returns the expiry, or nil if neither flag was given.
+func (f *expiryFlags) expiresAt(cmd *cobra.Command) (*timestamppb.Timestamp, error) {
 	if err := cmdutil.Exclusive(cmd, "expires-at", "ttl"); err != nil {
 		return nil, err
 	}
@@ -134,7 +134,7 @@ func dryRun(
 		return err
 	}
 	printNotes(c, res.GetResult())
-	return c.Print(res, func(w io.Writer) { dryRunText(w, res) })
+	return c.Print(res, func(w io.Writer) { printDryRun(w, res) })
 }
 
 // sendWrite sends a write and prints the result. If the node demands a confirmation, it asks the user and sends the
@@ -166,7 +166,7 @@ func sendWrite[Req any](ctx context.Context, c *cmdutil.Env, m cmdutil.Method[Re
 	}
 
 	printNotes(c, res)
-	return c.Print(res, func(w io.Writer) { writeText(w, res) })
+	return c.Print(res, func(w io.Writer) { printWriteResult(w, res) })
 }
 
 // askConfirmation prompts the user to confirm a dangerous write. Without a terminal, or with JSON output, it returns an

@@ -73,6 +73,7 @@ func (v composeVolume) files() map[string]string {
 	return all
 }
 
+// write creates or replaces a file in the volume.
 func (v composeVolume) write(name, text string) {
 	if err := os.WriteFile(v.path(name), []byte(text), 0o600); err != nil {
 		v.Fatal(err)
@@ -109,7 +110,7 @@ func TestComposeGeneratesSecretsOnce(t *testing.T) {
 // A setting whose variable is not set keeps its stored value, and so does a line that an operator has added.
 func TestComposeKeepsUnsetSettings(t *testing.T) {
 	v := composeVolume{t, t.TempDir()}
-	const rest = "user-claim: uid\nsession-claim: /s/id\ntoken-lifetime: 7d\nlog-level: debug\n"
+	const keptSettings = "user-claim: uid\nsession-claim: /s/id\ntoken-lifetime: 7d\nlog-level: debug\n"
 	v.wantSetup("HMAC", "REVOKD_USER_CLAIM=uid", "REVOKD_SESSION_CLAIM=/s/id", "REVOKD_TOKEN_LIFETIME=7d")
 	v.write("agent.yaml", v.files()["agent.yaml"]+"log-level: debug\n")
 
@@ -123,8 +124,8 @@ func TestComposeKeepsUnsetSettings(t *testing.T) {
 		v.wantSetup(c.want, c.env)
 		v.wantSetup(c.want)
 		v.wantNoTrialToken()
-		if got := v.files()["agent.yaml"]; !strings.HasSuffix(got, rest) {
-			t.Errorf("agent.yaml after %s = %q, want it to end with %q", c.env, got, rest)
+		if got := v.files()["agent.yaml"]; !strings.HasSuffix(got, keptSettings) {
+			t.Errorf("agent.yaml after %s = %q, want it to end with %q", c.env, got, keptSettings)
 		}
 	}
 
@@ -165,10 +166,10 @@ func TestComposeStoresSecretVerbatim(t *testing.T) {
 func TestComposeRejectsInvalidSettings(t *testing.T) {
 	fresh, used := composeVolume{t, t.TempDir()}, composeVolume{t, t.TempDir()}
 	used.wantSetup("HMAC", "JWT_KEY=the good one")
-	former := composeVolume{t, t.TempDir()}
-	former.mustRun("setup", "--node=n1", "--node=n2", "--node=n3", "--out", former.path("all"))
+	withCerts := composeVolume{t, t.TempDir()}
+	withCerts.mustRun("setup", "--node=n1", "--node=n2", "--node=n3", "--out", withCerts.path("all"))
 
-	for _, v := range []composeVolume{fresh, used, former} {
+	for _, v := range []composeVolume{fresh, used, withCerts} {
 		for _, location := range []string{
 			"./hunter2.txt", "./secret.txt\r", `"./keys/public.PEM"`, "../secret", "~/secret", "/run/secrets/jwt",
 			"/Users/Zoë B/key", `C:\keys\jwt`, `.\secret`, "https://id.example", "https//id.example",
@@ -189,6 +190,7 @@ func TestComposeRejectsInvalidSettings(t *testing.T) {
 		v.wantRefusal("a file in the containers", "REVOKD_ISSUERS="+v.path("missing.json"))
 	}
 
+	// A stored agent.yaml that is not valid YAML is reported too.
 	used.write("agent.yaml", "[")
 	used.wantRefusal("agent.yaml")
 }
@@ -219,8 +221,8 @@ func TestComposeUpdatesPrometheusCredentials(t *testing.T) {
 func TestComposeMigratesFromCertificates(t *testing.T) {
 	v := composeVolume{t, t.TempDir()}
 	v.write("old.key", "01000000000000000000000000000000")
-	former := []string{"setup", "--node=n1", "--node=n2", "--node=n3", "--key-file", v.path("old.key"), "--out"}
-	v.mustRun(append(former, v.path("all"))...)
+	certSetup := []string{"setup", "--node=n1", "--node=n2", "--node=n3", "--key-file", v.path("old.key"), "--out"}
+	v.mustRun(append(certSetup, v.path("all"))...)
 
 	// The move is refused while the nodes' issuers files differ.
 	const issuers = `{"issuers":[{"issuer":"https://id.example","discovery":true}]}`
@@ -240,11 +242,11 @@ func TestComposeMigratesFromCertificates(t *testing.T) {
 
 	// A cluster with the example issuer is told how to set its own key.
 	v = composeVolume{t, t.TempDir()}
-	v.mustRun(append(former, v.path("all"))...)
+	v.mustRun(append(certSetup, v.path("all"))...)
 	v.wantSetup("example issuer: set JWT_KEY")
 
 	// A cluster without an issuers file must not get a trial secret in place of its own key.
 	v = composeVolume{t, t.TempDir()}
-	v.mustRun(append(former, v.path("all"), "--issuer=https://id.example")...)
+	v.mustRun(append(certSetup, v.path("all"), "--issuer=https://id.example")...)
 	v.wantRefusal("set JWT_KEY, JWT_ISSUER or JWT_JWKS_URL")
 }

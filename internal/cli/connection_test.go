@@ -23,9 +23,9 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// earlierNode starts a server with TLS that answers every call as release 0.4 answers a method that it lacks. caller
-// gets the bearer token, or else the name in the certificate.
-func earlierNode(t *testing.T, cfg pki.Config, caller *atomic.Value) (addr string) {
+// startOldNode starts a TLS server that answers every call with PermissionDenied, as release 0.4 does for a method that
+// it lacks. It stores the request's bearer token in caller, or else the name in the client certificate.
+func startOldNode(t *testing.T, cfg pki.Config, caller *atomic.Value) (addr string) {
 	cfg.Clock = clock.System()
 	source, err := pki.Load(cfg)
 	if err != nil {
@@ -62,6 +62,7 @@ func TestEveryCommandSendsItsCredential(t *testing.T) {
 	defer stop()
 
 	dir, token := t.TempDir(), bearer.New()
+	// In the command lines below, DIR, JWT and REDIS are placeholders.
 	words := strings.NewReplacer("DIR/", dir+string(filepath.Separator), "JWT", jwt, "REDIS", "redis://:secret@"+redis)
 	run := func(line string) (code int, stdout, stderr string) {
 		args := strings.Fields(line)
@@ -96,20 +97,21 @@ func TestEveryCommandSendsItsCredential(t *testing.T) {
 
 	// Start two nodes that record who calls: one with the secret, and one with the CA.
 	var caller atomic.Value
-	withSecret := earlierNode(t, pki.Config{Derived: secret.Authorities(), Self: func() pki.Request {
+	withSecret := startOldNode(t, pki.Config{Derived: secret.Authorities(), Self: func() pki.Request {
 		return pki.Request{Role: pki.RoleNode, Name: "n1", Hosts: []string{"127.0.0.1"}, Lifetime: time.Hour}
 	}}, &caller)
-	withCA := earlierNode(t, pki.Config{
+	withCA := startOldNode(t, pki.Config{
 		CA: filepath.Join(dir, "ca", "ca.crt"), Cert: filepath.Join(dir, "n1.crt"), Key: filepath.Join(dir, "n1.key"),
 	}, &caller)
-	flagsOf := map[string]string{ // by caller
+	flagsFor := map[string]string{ // keyed by the identity that the node should see
 		"admin": "--addr " + withSecret + " --cluster-secret-file DIR/secret",
 		"ops":   "--addr " + withCA + " --tls-ca DIR/ca/ca.crt --tls-cert DIR/ops.crt --tls-key DIR/ops.key",
 		token:   "--addr " + withCA + " --tls-ca DIR/ca/ca.crt --token-file DIR/token",
 	}
 
 	// Run each command that has --addr with each credential.
-	arguments := map[string][]string{ // of the commands that need any, one for each mode
+	// These commands need arguments. One with several entries runs once with each.
+	arguments := map[string][]string{
 		"backup": {"DIR/backup"}, "block": {"--user ann"}, "unblock": {"--user ann"},
 		"doctor":      {"JWT"},
 		"blocks lift": {"00112233445566778899aabbccddeeff"},
@@ -121,7 +123,7 @@ func TestEveryCommandSendsItsCredential(t *testing.T) {
 		"keys fingerprint use": {"1"}, "keys fingerprint drop": {"1"},
 		"voters add": {"n2"}, "voters remove": {"n2"}, "voters accept-loss": {"n2 --yes"},
 	}
-	noCalls := []string{"backup", "health"} // they use plain HTTP, not RPC methods
+	nonRPCCommands := []string{"backup", "health"} // they use plain HTTP, not RPC methods
 	for path, cmd := range commandsByPath(NewRoot(&cmdutil.Env{})) {
 		if cmd.Flags().Lookup("addr") == nil || path == "credentials new" {
 			continue
@@ -130,13 +132,13 @@ func TestEveryCommandSendsItsCredential(t *testing.T) {
 			arguments[path] = []string{""}
 		}
 		for _, args := range arguments[path] {
-			for want, flags := range flagsOf {
+			for want, flags := range flagsFor {
 				caller.Store("")
 				_, _, stderr := run(path + " " + args + " " + flags + " --timeout 20s --json")
 				if caller.Load() != want {
 					t.Errorf("revokd %s %s %s: the node saw %q, want %q: %s",
 						path, args, flags, caller.Load(), want, stderr)
-				} else if strings.Contains(stderr, "role") && !slices.Contains(noCalls, path) {
+				} else if strings.Contains(stderr, "role") && !slices.Contains(nonRPCCommands, path) {
 					t.Errorf("revokd %s %s printed %q, want it not to blame the role", path, args, stderr)
 				}
 			}
@@ -144,7 +146,7 @@ func TestEveryCommandSendsItsCredential(t *testing.T) {
 	}
 
 	// This command calls no node, but needs their CA.
-	code, _, stderr := run("credentials new --name shop --role writer --url --out DIR/url " + flagsOf["admin"])
+	code, _, stderr := run("credentials new --name shop --role writer --url --out DIR/url " + flagsFor["admin"])
 	if u, err := nodeurl.ReadFile(filepath.Join(dir, "url")); code != cmdutil.ExitOK || err != nil ||
 		u.Authorities == nil {
 		t.Errorf("credentials new: exit code %d, %v, %s; want 0 and a URL with the CA", code, err, stderr)

@@ -16,8 +16,8 @@ import (
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 )
 
-// terminal returns a pseudo-terminal on which the user has typed input.
-func terminal(t *testing.T, input string) *os.File {
+// terminalWithInput returns a pseudo-terminal on which the user has typed input.
+func terminalWithInput(t *testing.T, input string) *os.File {
 	t.Helper()
 	check := func(err error) {
 		t.Helper()
@@ -68,6 +68,7 @@ func TestDestructiveCommandsAskAtTerminal(t *testing.T) {
 	}
 
 	const prompt, id = "Type yes to do it: ", " 9b1c0d2e3f405162"
+	// A key id has 16 hex digits and a block id has 32, so "blocks lift" gets id twice.
 	for _, line := range []string{
 		"leave", "leave --json", "unblock --user 1 --idempotency-key k",
 		"blocks lift" + id + id[1:], "members forget n1", "voters remove n1",
@@ -80,34 +81,34 @@ func TestDestructiveCommandsAskAtTerminal(t *testing.T) {
 		}
 
 		// At a terminal it does the same with --yes, or after the answer "yes".
-		if got := run(line+" --yes", terminal(t, "no\n")); got != script {
+		if got := run(line+" --yes", terminalWithInput(t, "no\n")); got != script {
 			t.Errorf("revokd %s --yes: %+v, want %+v", line, got, script)
 		}
-		got := run(line, terminal(t, "yes\n"))
+		got := run(line, terminalWithInput(t, "yes\n"))
 		_, got.stderr, _ = strings.Cut(got.stderr, prompt)
 		if got != script {
 			t.Errorf("revokd %s, confirmed: %+v, want %+v", line, got, script)
 		}
 
 		// Any other answer stops it.
-		got = run(line, terminal(t, "\n"))
+		got = run(line, terminalWithInput(t, "\n"))
 		if got.code != cmdutil.ExitError || got.called || !strings.Contains(got.stderr, "not confirmed") {
 			t.Errorf("revokd %s, declined = %+v, want exit code 1, no call and \"not confirmed\"", line, got)
 		}
 	}
 
 	// Ctrl-D declines, and a dry run needs no confirmation.
-	if got := run("leave", terminal(t, "\x04")); got.code == cmdutil.ExitOK || got.called {
+	if got := run("leave", terminalWithInput(t, "\x04")); got.code == cmdutil.ExitOK || got.called {
 		t.Errorf("revokd leave with Ctrl-D = %+v, want a failure and no call", got)
 	}
-	if got := run("unblock --user 1 --dry-run", terminal(t, "no\n")); !got.called {
+	if got := run("unblock --user 1 --dry-run", terminalWithInput(t, "no\n")); !got.called {
 		t.Errorf("revokd unblock --dry-run = %+v, want a call to the node", got)
 	}
 
 	// Ctrl-C ends the wait for an answer.
 	ctx, interrupt := context.WithCancel(t.Context())
 	interrupt()
-	root := NewRoot(&cmdutil.Env{Stdin: terminal(t, ""), Stdout: io.Discard, Stderr: io.Discard})
+	root := NewRoot(&cmdutil.Env{Stdin: terminalWithInput(t, ""), Stdout: io.Discard, Stderr: io.Discard})
 	root.SetArgs([]string{"leave", "--addr", node.URL})
 	if err := root.ExecuteContext(ctx); err == nil || !strings.Contains(err.Error(), "not confirmed") {
 		t.Errorf("revokd leave with Ctrl-C = %v, want \"not confirmed\"", err)

@@ -10,7 +10,7 @@ import (
 )
 
 // If the node lacks the Diagnose method, doctor names the release that it needs.
-func TestDoctorWithEarlierNode(t *testing.T) {
+func TestDoctorNamesRequiredReleaseIfNodeIsTooOld(t *testing.T) {
 	t.Parallel()
 	node := httptest.NewUnstartedServer(http.NotFoundHandler())
 	node.Config.Protocols = new(http.Protocols)

@@ -38,6 +38,8 @@ func (mixedCluster) Nodes(
 	}}), nil
 }
 
+// serveCluster starts a fake node that serves mixedCluster and is ready with the warning "one voter". It returns the
+// node's URL.
 func serveCluster(t *testing.T) string {
 	mux := http.NewServeMux()
 	mux.Handle(revokdv1connect.NewClusterServiceHandler(mixedCluster{}))
@@ -74,8 +76,8 @@ func TestFollowersReportsIncompleteList(t *testing.T) {
 	}
 }
 
-// A warning changes neither the exit code nor the line that scripts compare.
-func TestHealthWarns(t *testing.T) {
+// "revokd health" prints a node's warnings to stderr. It still prints only "ready" to stdout and exits with 0.
+func TestHealthPrintsWarningsButSucceeds(t *testing.T) {
 	code, stdout, stderr := runLine("health", "--addr", serveCluster(t))
 	if code != cmdutil.ExitOK || stdout != "ready\n" || stderr != "warning: one voter\n" {
 		t.Errorf("revokd health: exit code %d, stdout %q, stderr %q; want 0, ready and the warning",

@@ -26,7 +26,8 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// fakeNode acknowledges streamed revocations. If stopAfter is set, it calls onStop and hangs once it has that many.
+// fakeNode acknowledges streamed revocations. If stopAfter is set, then after that many revocations it calls onStop and
+// stops responding.
 type fakeNode struct {
 	revokdv1connect.UnimplementedRevocationServiceHandler
 
@@ -129,6 +130,8 @@ func TestRevokeFileResumesAfterInterrupt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// Progress is saved per chunk of up to 6000 lines, so it may lag the interruption by about one chunk. It cannot be
+	// past the 12 000 revocations plus the malformed lines.
 	var state bulk.Progress
 	if err := json.Unmarshal(b, &state); err != nil || state.Line < 5000 || state.Line > 12_002 || state.Refused != 1 {
 		t.Fatalf("resume file = %s, %v; want a line from 5000 to 12002, and 1 refused", b, err)

@@ -70,6 +70,7 @@ func TestNoDestructiveSuggestion(t *testing.T) {
 	}
 	for path := range destructiveCommands {
 		name := all[path].Name()
+		// The typos are: two abbreviations, a missing letter, an extra letter, and the wrong case.
 		words = append(words, name[:1], name[:3], name[1:], name+"x", strings.ToUpper(name))
 	}
 
@@ -89,15 +90,15 @@ func TestNoDestructiveSuggestion(t *testing.T) {
 // Each command is listed either as destructive or in this test, so the author of a new one must decide. A destructive
 // command has a flag that confirms it.
 func TestEveryCommandIsClassifiedAsDestructiveOrNot(t *testing.T) {
-	others := strings.Fields(`add agent backup bash bench block ca check client compose demo doctor dump explain fish
+	safe := strings.Fields(`add agent backup bash bench block ca check client compose demo doctor dump explain fish
 		followers gateway generate health import init install join list logout new next node powershell print renew
 		revoke rotate show sidecar stat status token url use validate verify version zsh begin switch`)
 	for path, cmd := range commandsByPath(NewRoot(new(cmdutil.Env))) {
-		_, listed := destructiveCommands[path]
-		if !cmd.HasSubCommands() && listed == slices.Contains(others, cmd.Name()) {
+		_, destructive := destructiveCommands[path]
+		if !cmd.HasSubCommands() && destructive == slices.Contains(safe, cmd.Name()) {
 			t.Errorf("revokd %s: list it either in destructiveCommands or in this test", path)
 		}
-		if listed && cmd.Flag("yes") == nil && cmd.Flag("confirm") == nil {
+		if destructive && cmd.Flag("yes") == nil && cmd.Flag("confirm") == nil {
 			t.Errorf("revokd %s has neither --yes nor --confirm, want one of them", path)
 		}
 	}
@@ -150,7 +151,7 @@ func TestHelpPrintsGroups(t *testing.T) {
 }
 
 // --version is short for the command version, and --json for --output json, wherever they stand.
-func TestVersionAndJSONFlags(t *testing.T) {
+func TestVersionAndJSONFlagsWorkInAnyPosition(t *testing.T) {
 	for line, same := range map[string]string{
 		"--version":            "version",
 		"-v":                   "version",

@@ -12,8 +12,8 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// healthServer stands in for a node that is ready, or for a sidecar that is not.
-func healthServer(t *testing.T, node bool) (addr string) {
+// startHealthServer starts a fake node that is ready if node is set, and otherwise a fake sidecar that is not ready.
+func startHealthServer(t *testing.T, node bool) (addr string) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/healthz", func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc("/readyz", func(w http.ResponseWriter, _ *http.Request) {
@@ -40,33 +40,40 @@ func healthServer(t *testing.T, node bool) (addr string) {
 // nodes are ready and the sidecar is not.
 func TestHealthPrefersLocalSidecar(t *testing.T) {
 	t.Parallel()
-	node, otherNode, sidecar := healthServer(t, true), healthServer(t, true), healthServer(t, false)
+	const asNode, asSidecar = true, false
+	node, otherNode := startHealthServer(t, asNode), startHealthServer(t, asNode)
+	sidecar := startHealthServer(t, asSidecar)
 	config := filepath.Join(t.TempDir(), "sidecar.yaml")
 	if err := os.WriteFile(config, fmt.Appendf(nil, "follow: %s\napi-addr: %s\n", node, sidecar), 0o600); err != nil {
 		t.Fatal(err)
 	}
 
-	// The variables in env are separated by newlines. Each case completes url with the local API address.
-	url := "REVOKD_URL=http://" + node + "\nREVOKD_API_ADDR="
+	// The variables in env are separated by newlines. Most cases append the value of REVOKD_API_ADDR to envWithAPIAddr.
+	// Nothing listens at 127.0.0.1:1.
+	envWithAPIAddr := "REVOKD_URL=http://" + node + "\nREVOKD_API_ADDR="
 	for _, c := range []struct {
-		env, args string
-		code      int
-		says      string
+		env, args  string
+		wantCode   int
+		wantOutput string
 	}{
-		{url + sidecar, "", 1, "not ready: a node"},
-		{url + strings.TrimPrefix(sidecar, "127.0.0.1"), "", 1, "not ready: a node"},
-		{"REVOKD_CONFIG=" + config, "", 1, "not ready: a node"},
-		{url + sidecar, "--live", 0, "alive"},
-		{url + sidecar, "--addr " + node, 0, "ready"},
-		{url + otherNode, "", 0, "ready"},
-		{url + "127.0.0.1:1\nREVOKD_TLS_CERT=n1.crt", "", 0, "ready"}, // a node's address: no sidecar is expected
-		{url + "127.0.0.1:1", "", 1, "the sidecar at"},
-		{url + "127.0.0.1:1", "--live", 1, "the sidecar at"},
+		{env: envWithAPIAddr + sidecar, wantCode: 1, wantOutput: "not ready: a node"},
+		{
+			env:      envWithAPIAddr + strings.TrimPrefix(sidecar, "127.0.0.1"),
+			wantCode: 1, wantOutput: "not ready: a node",
+		},
+		{env: "REVOKD_CONFIG=" + config, wantCode: 1, wantOutput: "not ready: a node"},
+		{env: envWithAPIAddr + sidecar, args: "--live", wantCode: 0, wantOutput: "alive"},
+		{env: envWithAPIAddr + sidecar, args: "--addr " + node, wantCode: 0, wantOutput: "ready"},
+		{env: envWithAPIAddr + otherNode, wantCode: 0, wantOutput: "ready"},
+		// With a certificate, these could be a node's settings, so a refused connection is no failure.
+		{env: envWithAPIAddr + "127.0.0.1:1\nREVOKD_TLS_CERT=n1.crt", wantCode: 0, wantOutput: "ready"},
+		{env: envWithAPIAddr + "127.0.0.1:1", wantCode: 1, wantOutput: "the sidecar at"},
+		{env: envWithAPIAddr + "127.0.0.1:1", args: "--live", wantCode: 1, wantOutput: "the sidecar at"},
 	} {
 		code, out := runCombined(strings.Split(c.env, "\n"), append([]string{"health"}, strings.Fields(c.args)...)...)
-		if code != c.code || !strings.Contains(out, c.says) {
+		if code != c.wantCode || !strings.Contains(out, c.wantOutput) {
 			t.Errorf("revokd health %s with %q: exit code %d, %s; want %d and %q",
-				c.args, c.env, code, out, c.code, c.says)
+				c.args, c.env, code, out, c.wantCode, c.wantOutput)
 		}
 	}
 }

@@ -20,7 +20,7 @@ type fakeRedis struct {
 	begun    time.Time
 	keys     []redisKey
 	cluster  []string // addresses of the masters
-	closesAt string   // the beginning of a command that ends the connection; may be empty
+	hangUpAt string   // if set, a command with this prefix makes the server hang up
 }
 
 type redisKey struct {
@@ -56,7 +56,7 @@ func (r *fakeRedis) start() (addr string, stop func(), err error) {
 
 func (r *fakeRedis) serve(conn net.Conn) error {
 	in := bufio.NewReader(conn)
-	known := r.password == ""
+	authenticated := r.password == ""
 	for {
 		var n int
 		if _, err := fmt.Fscanf(in, "*%d\r\n", &n); err != nil {
@@ -75,17 +75,17 @@ func (r *fakeRedis) serve(conn net.Conn) error {
 			args[i] = string(b[:size])
 		}
 
-		if r.closesAt != "" && strings.HasPrefix(strings.Join(args, " "), r.closesAt) {
+		if r.hangUpAt != "" && strings.HasPrefix(strings.Join(args, " "), r.hangUpAt) {
 			return nil
 		}
 
 		answer := "-NOAUTH Authentication required.\r\n"
 		if args[0] == "AUTH" {
-			known = args[len(args)-1] == r.password
-			if known {
+			authenticated = args[len(args)-1] == r.password
+			if authenticated {
 				answer = "+OK\r\n"
 			}
-		} else if known {
+		} else if authenticated {
 			answer = r.answer(args)
 		}
 		if _, err := io.WriteString(conn, answer); err != nil {

@@ -20,7 +20,8 @@ func TestImportReadsAllMasters(t *testing.T) {
 	for i := range shards {
 		shards[i] = &fakeRedis{}
 		for k := range 1000 {
-			shards[i].keys = append(shards[i].keys, redisKey{fmt.Sprintf("blacklist:%d-%d", i, k), "1", "60000"})
+			shards[i].keys = append(shards[i].keys,
+				redisKey{name: fmt.Sprintf("blacklist:%d-%d", i, k), value: "1", ttl: "60000"})
 		}
 		addr, stop, err := shards[i].start()
 		if err != nil {
@@ -43,16 +44,19 @@ func TestImportReadsAllMasters(t *testing.T) {
 // If Redis closes the connection or sends a malformed reply, import fails instead of reporting a complete list.
 func TestImportFailsIfRedisBreaksOff(t *testing.T) {
 	keys := []redisKey{
-		{"blacklist:1", "1", ""},
-		{"blacklist:2", "1", ""},
-		{"blacklist:3", "1", ""},
-		{"blacklist:4", "1", ""},
+		{name: "blacklist:1", value: "1"},
+		{name: "blacklist:2", value: "1"},
+		{name: "blacklist:3", value: "1"},
+		{name: "blacklist:4", value: "1"},
 	}
+	// The fake returns pageSize = 3 keys per SCAN, so the second page has the cursor 3 and holds blacklist:4.
 	for name, r := range map[string]*fakeRedis{
-		"a wrong answer":        {keys: []redisKey{{"blacklist:1", "1", ""}, {"blacklist:2", "1", "x"}}},
-		"closed between pages":  {keys: keys, closesAt: "SCAN 3"},
-		"closed within a page":  {keys: keys, closesAt: "PEXPIRETIME blacklist:4"},
-		"closed before any key": {keys: keys, closesAt: "SCAN 0 COUNT 1000"},
+		"malformed expiry reply": {keys: []redisKey{
+			{name: "blacklist:1", value: "1"}, {name: "blacklist:2", value: "1", ttl: "x"},
+		}},
+		"closed between pages":  {keys: keys, hangUpAt: "SCAN 3"},
+		"closed within a page":  {keys: keys, hangUpAt: "PEXPIRETIME blacklist:4"},
+		"closed before any key": {keys: keys, hangUpAt: "SCAN 0 COUNT 1000"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			url := new(fakeNode).start(t)

@@ -23,8 +23,12 @@ func TestServersPrintOnlyJSON(t *testing.T) {
 		{command: "agent --dev"},
 		{command: "sidecar --follow 127.0.0.1:1"},
 		{command: "gateway --follow 127.0.0.1:1"},
-		{"agent --dev", "GODEBUG=http2debug=2", "http2: "}, // net/http writes to the standard logger
-		{"agent --dev --trace-endpoint http://127.0.0.1:1", "OTEL_EXPORTER_OTLP_TIMEOUT=soon", "parse duration"},
+		// These variables make net/http and OpenTelemetry log on their own.
+		{command: "agent --dev", env: "GODEBUG=http2debug=2", want: "http2: "},
+		{
+			command: "agent --dev --trace-endpoint http://127.0.0.1:1", env: "OTEL_EXPORTER_OTLP_TIMEOUT=soon",
+			want: "parse duration",
+		},
 	} {
 		t.Run(c.command, func(t *testing.T) {
 			t.Parallel()
@@ -47,7 +51,8 @@ func TestServersPrintOnlyJSON(t *testing.T) {
 			}
 			defer p.Kill()
 
-			// Wait until the server answers. The first signal then starts the shutdown delay, and the second ends it.
+			// "revokd health" returns once the server answers. The first signal then begins a graceful shutdown, which
+			// --shutdown-delay keeps going, and the second makes the process exit at once.
 			Run([]string{"health", "--addr", p.URL}, &cmdutil.Env{Stdout: io.Discard, Stderr: io.Discard})
 			for _, s := range []os.Signal{syscall.SIGTERM, syscall.SIGINT} {
 				if err := p.Signal(s); err != nil {

@@ -89,6 +89,7 @@ func TestWriteFailsOverToHealthyNode(t *testing.T) {
 // After an error that leaves open whether the write was executed, all retries go to the same node.
 func TestCommandsDoNotRepeatAWriteElsewhere(t *testing.T) {
 	t.Parallel() // it waits for the retries
+	// Unlike the errors in TestWriteFailsOverToHealthyNode, one of the kind "audit" does not allow a failover.
 	a, b := newFaultyNode(t, "audit"), newFaultyNode(t, "audit")
 	code, out := runCombined([]string{"REVOKD_URL=http://" + a.addr + "," + b.addr}, "block", "--user", "1")
 	if one, other := a.writes.Load(), b.writes.Load(); code != cmdutil.ExitError || min(one, other) != 0 || one+other < 2 {
@@ -98,7 +99,7 @@ func TestCommandsDoNotRepeatAWriteElsewhere(t *testing.T) {
 }
 
 // Both the admin's config.yaml and the applications' URL from "revokd setup" name all nodes.
-func TestCommandsUseEveryNodeOfSetup(t *testing.T) {
+func TestSetupListsAllNodesInClientSettings(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "cluster")
 	code, out := runCombined(nil, "setup", "--out", dir, "--node", "a=127.0.0.1", "--node", "b=::1", "--node", "c")
 	url, err := os.ReadFile(filepath.Join(dir, "app", "revokd.url"))
@@ -140,7 +141,7 @@ func TestAddrSelectsOneOfSeveralNodes(t *testing.T) {
 // A command takes its default address and CA from the agent's settings in its environment, if these can be read.
 func TestCommandsDefaultToLocalAgent(t *testing.T) {
 	dir := t.TempDir()
-	put := func(name, text string) string {
+	write := func(name, text string) string {
 		t.Helper()
 		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -148,24 +149,27 @@ func TestCommandsDefaultToLocalAgent(t *testing.T) {
 		}
 		return path
 	}
-	config := put("config.yaml", "api-addr: 10.0.0.1:7000\ntls-ca: ca.crt\ntls-cert: n1.crt\ntls-key: n1.key\n")
+	config := write("config.yaml", "api-addr: 10.0.0.1:7000\ntls-ca: ca.crt\ntls-cert: n1.crt\ntls-key: n1.key\n")
 	ca := filepath.Join(dir, "ca.crt")
 
-	for _, x := range []struct{ env, addr, want, ca string }{
-		{"", "", cmdutil.DefaultAddr, ""},
-		{"REVOKD_CONFIG=" + config, "", "https://10.0.0.1:7000", ca},
-		{"REVOKD_CONFIG=" + config, "10.0.0.2:7000", "https://10.0.0.2:7000", ca},
-		{"REVOKD_CONFIG=" + config, "http://127.0.0.1:1", "http://127.0.0.1:1", ca},
-		{"REVOKD_CONFIG=" + filepath.Join(dir, "none.yaml"), "", cmdutil.DefaultAddr, ""},
-		{"REVOKD_CONFIG=" + put("wrong.yaml", "api-addr: 10.0.0.1:7000\nno-such: 1\n"), "", cmdutil.DefaultAddr, ""},
-		{"REVOKD_API_ADDR=0.0.0.0:7001", "", "http://127.0.0.1:7001", ""},
-		{"REVOKD_API_ADDR=:7001", "", "http://127.0.0.1:7001", ""},
-		{"REVOKD_API_ADDR=127.0.0.1:0", "", cmdutil.DefaultAddr, ""},
+	for _, x := range []struct{ env, addr, wantURL, wantCA string }{
+		{wantURL: cmdutil.DefaultAddr},
+		{env: "REVOKD_CONFIG=" + config, wantURL: "https://10.0.0.1:7000", wantCA: ca},
+		{env: "REVOKD_CONFIG=" + config, addr: "10.0.0.2:7000", wantURL: "https://10.0.0.2:7000", wantCA: ca},
+		{env: "REVOKD_CONFIG=" + config, addr: "http://127.0.0.1:1", wantURL: "http://127.0.0.1:1", wantCA: ca},
+		{env: "REVOKD_CONFIG=" + filepath.Join(dir, "none.yaml"), wantURL: cmdutil.DefaultAddr},
+		{
+			env:     "REVOKD_CONFIG=" + write("wrong.yaml", "api-addr: 10.0.0.1:7000\nno-such: 1\n"),
+			wantURL: cmdutil.DefaultAddr,
+		},
+		{env: "REVOKD_API_ADDR=0.0.0.0:7001", wantURL: "http://127.0.0.1:7001"},
+		{env: "REVOKD_API_ADDR=:7001", wantURL: "http://127.0.0.1:7001"},
+		{env: "REVOKD_API_ADDR=127.0.0.1:0", wantURL: cmdutil.DefaultAddr},
 	} {
 		c := &cmdutil.Env{Environ: []string{x.env}, Addr: x.addr, ReadLocalAgent: agentcmd.ReadLocalAgent}
-		if got, err := c.BaseURL(); got != x.want || err != nil || c.TLSConfig(nil).CA != x.ca {
+		if got, err := c.BaseURL(); got != x.wantURL || err != nil || c.TLSConfig(nil).CA != x.wantCA {
 			t.Errorf("BaseURL() with %s, --addr %q = %s, CA %s, %v; want %s, CA %s",
-				x.env, x.addr, got, c.TLSConfig(nil).CA, err, x.want, x.ca)
+				x.env, x.addr, got, c.TLSConfig(nil).CA, err, x.wantURL, x.wantCA)
 		}
 	}
 }

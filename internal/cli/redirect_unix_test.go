@@ -12,8 +12,10 @@ import (
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 )
 
-// redirect runs a command whose stdout, or stderr if it ends in 2>, is appended to a file that all may read.
-func redirect(t *testing.T, command, content string, env ...string) (path string, mode os.FileMode, other string) {
+// runRedirected runs command with its stdout appended to a new file that has mode 0644 and the given content. If
+// command ends in " 2>", stderr is redirected instead. It returns the file's path and final mode, and the output of the
+// other stream.
+func runRedirected(t *testing.T, command, content string, env ...string) (path string, mode os.FileMode, other string) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "out")
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
@@ -41,9 +43,9 @@ func redirect(t *testing.T, command, content string, env ...string) (path string
 
 // If a command prints a credential into an empty file, it makes that file private.
 func TestRedirectedCredentialsGetMode0600(t *testing.T) {
-	secret, _, _ := redirect(t, "secret new", "")
+	secret, _, _ := runRedirected(t, "secret new", "")
 	env := "REVOKD_CLUSTER_SECRET_FILE=" + secret
-	key, _, _ := redirect(t, "keys generate", "")
+	key, _, _ := runRedirected(t, "keys generate", "")
 	t.Chdir(filepath.Dir(key)) // the file "out" there serves as the JWT secret
 
 	const credentials = "credentials new --name a --role reader"
@@ -53,13 +55,13 @@ func TestRedirectedCredentialsGetMode0600(t *testing.T) {
 		credentials + " --json": 0o600, credentials + " 2>": 0o600,
 		credentials: 0o644, "secret ca": 0o644, // these print no secret
 	} {
-		if _, got, _ := redirect(t, command, "", env); got != want {
+		if _, got, _ := runRedirected(t, command, "", env); got != want {
 			t.Errorf("revokd %s: the file has mode %v, want %v", command, got, want)
 		}
 	}
 
 	// A file that already has content keeps its mode, with a warning.
-	_, mode, stderr := redirect(t, "url --nodes a", "REVOKD_URL=", env)
+	_, mode, stderr := runRedirected(t, "url --nodes a", "REVOKD_URL=", env)
 	if mode != 0o644 || !strings.Contains(stderr, "all users may read") {
 		t.Errorf("revokd url >>file: mode %v, stderr %q; want the same mode and a warning", mode, stderr)
 	}

@@ -12,8 +12,9 @@ import (
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 )
 
-// savedAs has the encodings and line endings with which editors save a text. "mark" is a byte order mark.
-var savedAs = map[string]func(string) []byte{
+// encoders maps the name of a text format to a function that encodes a string in it, as an editor would when saving.
+// "mark" is a byte order mark.
+var encoders = map[string]func(string) []byte{
 	"plain":       func(s string) []byte { return []byte(s) },
 	"mark":        func(s string) []byte { return []byte("\uFEFF" + s) },
 	"Windows":     func(s string) []byte { return []byte("\uFEFF" + strings.ReplaceAll(s, "\n", "\r\n")) },
@@ -39,7 +40,7 @@ func runCommand(environ []string, args ...string) (code int, stdout, stderr stri
 	return code, out.String(), errs.String()
 }
 
-// writeFiles writes files into a directory and returns it.
+// writeFiles encodes texts with save, writes them by name into a new temporary directory, and returns its path.
 func writeFiles(t *testing.T, save func(string) []byte, texts map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -51,7 +52,8 @@ func writeFiles(t *testing.T, save func(string) []byte, texts map[string]string)
 	return dir
 }
 
-var agentTexts = map[string]string{
+// agentFiles is a valid set of an agent's configuration files, by name.
+var agentFiles = map[string]string{
 	"config.yaml":      "issuers: issuers.json\nkey-file: fingerprint.key\ngossip-key-file: gossip.key\ncredentials: credentials.yaml\njoin: 127.0.0.1:7001, 127.0.0.1:7002\n",
 	"issuers.json":     `{"issuers":[{"issuer":"https://id.example/Zoë","keys_file":"jwks.json","algorithms":["HS256"]}]}` + "\n",
 	"jwks.json":        `{"keys":[{"kty":"oct","alg":"HS256","kid":"k1","k":"MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE"}]}` + "\n",
@@ -62,9 +64,9 @@ var agentTexts = map[string]string{
 
 // An agent's files may be in UTF-8 or UTF-16, with or without a byte order mark, and with any usual line ending.
 func TestAgentFilesAreReadInAnyEncoding(t *testing.T) {
-	for name, save := range savedAs {
+	for name, save := range encoders {
 		t.Run(name, func(t *testing.T) {
-			dir := writeFiles(t, save, agentTexts)
+			dir := writeFiles(t, save, agentFiles)
 			// Validate the credentials without config.yaml: it joins a cluster, where they would need TLS.
 			lone := []string{"--config", "", "--issuers", filepath.Join(dir, "issuers.json"), "--key-file", filepath.Join(dir, "fingerprint.key"), "--credentials", filepath.Join(dir, "credentials.yaml")}
 			if code, out, errs := runCommand(nil, append([]string{"config", "validate"}, lone...)...); code != 0 ||
@@ -88,8 +90,11 @@ func TestAgentFilesAreReadInAnyEncoding(t *testing.T) {
 
 // A file in Windows-1252 is rejected with an error that names the file, its encoding and the expected one.
 func TestLegacyCodePageIsRejected(t *testing.T) {
-	texts := map[string]string{"fingerprint.key": agentTexts["fingerprint.key"], "issuers.json": strings.Replace(agentTexts["issuers.json"], "ë", "\xeb", 1)}
-	dir := writeFiles(t, savedAs["plain"], texts)
+	texts := map[string]string{
+		"fingerprint.key": agentFiles["fingerprint.key"],
+		"issuers.json":    strings.Replace(agentFiles["issuers.json"], "ë", "\xeb", 1),
+	}
+	dir := writeFiles(t, encoders["plain"], texts)
 	code, _, errs := runCommand(nil, "validate", "--issuers", filepath.Join(dir, "issuers.json"))
 	if code != cmdutil.ExitError || !strings.Contains(errs, "issuers.json: malformed") || !strings.Contains(errs, "Windows-1252") || !strings.Contains(errs, "UTF-8") {
 		t.Errorf("revokd validate: exit code %d, %s; want 1, the file's name and both encodings", code, errs)
@@ -97,10 +102,10 @@ func TestLegacyCodePageIsRejected(t *testing.T) {
 }
 
 // Comments and trailing commas in JSON files are accepted. Typographic quotes are reported with their line.
-func TestHandEditedJSON(t *testing.T) {
-	dir := writeFiles(t, savedAs["plain"], map[string]string{
+func TestJSONFilesAllowCommentsButNotTypographicQuotes(t *testing.T) {
+	dir := writeFiles(t, encoders["plain"], map[string]string{
 		"issuers.json": "{\"issuers\": [\n  // the shop\n  {\"issuer\": \"https://id.example\", \"keys_file\": \"jwks.json\", \"algorithms\": [\"HS256\"],},\n]}\n",
-		"jwks.json":    strings.Replace(agentTexts["jwks.json"], "}]", "},]", 1),
+		"jwks.json":    strings.Replace(agentFiles["jwks.json"], "}]", "},]", 1),
 		"quotes.json":  "{\n“issuers”: []}",
 	})
 
@@ -141,7 +146,7 @@ func TestVariablesAreTrimmed(t *testing.T) {
 
 // Settings accept leftover quotes and spaces, and the common spellings of booleans, durations, lists and log levels.
 func TestSettingsAcceptCommonSpellings(t *testing.T) {
-	dir := writeFiles(t, savedAs["plain"], map[string]string{"config.yaml": "insecure: yes\nstart-alone: " +
+	dir := writeFiles(t, encoders["plain"], map[string]string{"config.yaml": "insecure: yes\nstart-alone: " +
 		"off\nmax-staleness: 45 seconds\njoin: \"127.0.0.1:7001 127.0.0.1 :7002;127.0.0.1: " +
 		"7003\"\nlog-level: WARNING\n", "a b.txt": "super-secret"})
 	code, out, errs := runCommand(nil, "config", "print", "--config", filepath.Join(dir, "config.yaml"),
@@ -161,9 +166,9 @@ func TestSettingsAcceptCommonSpellings(t *testing.T) {
 
 // Settings that stop the agent from starting fail config validate too, with the same message.
 func TestValidateRejectsWhatAgentRejects(t *testing.T) {
-	dir := writeFiles(t, savedAs["plain"], agentTexts)
+	dir := writeFiles(t, encoders["plain"], agentFiles)
 	always := []string{"--issuers", filepath.Join(dir, "issuers.json"), "--key-file", filepath.Join(dir, "fingerprint.key"), "--node-name", "n1", "--data-dir", filepath.Join(dir, "data"), "--api-addr", "127.0.0.1:0"}
-	for says, flags := range map[string][]string{
+	for wantErr, flags := range map[string][]string{
 		"--api-addr 0.0.0.0:0: not allowed": {"--api-addr", "0.0.0.0:0"},
 		"--api-addr 127.0.0.1: malformed":   {"--api-addr", "127.0.0.1"},
 		"--api-advertise: missing":          {"--api-addr", "0.0.0.0:0", "--insecure", "--bootstrap-expect", "1"},
@@ -175,17 +180,18 @@ func TestValidateRejectsWhatAgentRejects(t *testing.T) {
 		"node-name":                         {"--node-name", "a/b"},
 		"--audit-dir":                       {"--audit-file-size", "1"},
 	} {
-		code, _, validated := runCommand(nil, append(append([]string{"config", "validate"}, always...), flags...)...)
+		code, _, validateErr := runCommand(nil, append(append([]string{"config", "validate"}, always...), flags...)...)
 		if code == cmdutil.ExitOK {
 			t.Errorf("config validate %q succeeded, want an error", flags)
 			continue
 		}
 
-		started, _, agent := runCommand(nil, append(append([]string{"agent"}, always...), flags...)...)
+		agentCode, _, agentErr := runCommand(nil, append(append([]string{"agent"}, always...), flags...)...)
 		message := func(s string) string { _, s, _ = strings.Cut(s, "revokd: "); return strings.SplitN(s, "\n", 2)[0] }
-		if code == cmdutil.ExitOK || started == cmdutil.ExitOK || message(validated) != message(agent) || !strings.Contains(validated, says) {
+		if code == cmdutil.ExitOK || agentCode == cmdutil.ExitOK || message(validateErr) != message(agentErr) ||
+			!strings.Contains(validateErr, wantErr) {
 			t.Errorf("%q: config validate = %d, %s; agent = %d, %s; want the same error, with %q",
-				flags, code, validated, started, agent, says)
+				flags, code, validateErr, agentCode, agentErr, wantErr)
 		}
 	}
 }

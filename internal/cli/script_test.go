@@ -38,8 +38,8 @@ import (
 // TestMain installs this test binary as revokd in PATH. The binary links the whole program, so a change to the program
 // invalidates the cached test results.
 func TestMain(m *testing.M) {
-	// Most of these tests wait for processes, timeouts and retries, so more of them than there are cores run at once.
-	// The command line is parsed later and wins.
+	// Most of these tests wait for processes, timeouts and retries, so run six at once even on fewer cores. An explicit
+	// -parallel flag is parsed later and overrides this.
 	if err := flag.Set("test.parallel", "6"); err != nil {
 		panic(err)
 	}
@@ -56,16 +56,16 @@ var noRaceExitSleep = "GORACE=" + strings.TrimSpace("atexit_sleep_ms=0 "+os.Gete
 // TestScript runs the command line scenarios in testdata/script. Besides the commands of testscript, they can use:
 //
 //	agent [flags]           starts an agent with --dev and a free port; sets REVOKD_ADDR; see seedIdentity
-//	terminate, crash        ends it with SIGTERM and expects exit code 0; ends it with SIGKILL
+//	terminate, crash        stops the agent: with SIGTERM, expecting exit code 0, or with SIGKILL
 //	hangup                  sends it SIGHUP and waits until it has logged the result
 //	ended                   waits until the agent has ended by itself, with exit code 0
-//	log regexp...           the agent's log has it (or not, with !)
+//	log text...             expects each text in the agent's log (or not, with !)
 //	exits N program [args]  runs a program and expects that exit code; see canRunInProcess
 //	confirm [flags]         runs revoke, and repeats it with the confirmation code
 //	token NAME [flags]      sets a variable to a token of revokd dev token
-//	login NAME [flags]      the same, again and again until the token is active: a user who logs in anew
+//	login NAME [flags]      like token, but retries until the node accepts the new token
 //	claim NAME token name   sets a variable to a member of the token's header or payload
-//	active, revoked, unknown token   what revokd check says by its exit code
+//	active, revoked, unknown token   expects this verdict from revokd check
 //	http METHOD path [body] prints status and body of the answer
 //	write FILE line...      writes a file, variables expanded
 //	listen NAME             occupies a port and sets a variable to it
@@ -89,7 +89,7 @@ func TestScript(t *testing.T) {
 			}
 			env.Vars = append(env.Vars, noRaceExitSleep)
 			env.Setenv("ISS", "https://dev.revokd.test")
-			env.Setenv("SOON", strconv.FormatInt(time.Now().Add(time.Hour).Unix(), 10)) // an exp
+			env.Setenv("SOON", strconv.FormatInt(time.Now().Add(time.Hour).Unix(), 10)) // a valid exp claim
 			env.Values[agentKey{}] = &scriptAgent{}
 			return os.Mkdir(home, 0o700)
 		},
@@ -167,7 +167,7 @@ func (a *scriptAgent) take(ts *testscript.TestScript) *agentproc.Process {
 func cmdTerminate(ts *testscript.TestScript, _ bool, _ []string) {
 	p := agentOf(ts).take(ts)
 	ts.Check(p.Signal(syscall.SIGTERM))
-	awaitEnd(ts, p)
+	awaitCleanExit(ts, p)
 }
 
 func cmdHangup(ts *testscript.TestScript, _ bool, _ []string) {
@@ -176,10 +176,10 @@ func cmdHangup(ts *testscript.TestScript, _ bool, _ []string) {
 		ts.Fatalf("no agent is running")
 	}
 
-	said := func() int { return strings.Count(p.Stderr(), "reloaded") }
-	before := said()
+	reloadCount := func() int { return strings.Count(p.Stderr(), "reloaded") }
+	before := reloadCount()
 	ts.Check(p.Signal(syscall.SIGHUP))
-	if !eventually(func() bool { return said() != before }) {
+	if !eventually(func() bool { return reloadCount() != before }) {
 		ts.Fatalf("the agent has logged no reload after SIGHUP, want one; log:\n%s", p.Stderr())
 	}
 }
@@ -194,9 +194,11 @@ func eventually(ok func() bool) bool {
 	}) == nil
 }
 
-func cmdEnded(ts *testscript.TestScript, _ bool, _ []string) { awaitEnd(ts, agentOf(ts).take(ts)) }
+func cmdEnded(ts *testscript.TestScript, _ bool, _ []string) {
+	awaitCleanExit(ts, agentOf(ts).take(ts))
+}
 
-func awaitEnd(ts *testscript.TestScript, p *agentproc.Process) {
+func awaitCleanExit(ts *testscript.TestScript, p *agentproc.Process) {
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	code, err := p.Wait(ctx)
@@ -245,8 +247,9 @@ var (
 	fileArgument  = regexp.MustCompile(`^(-$|@|--tls-|--[a-z-]*file|--errors|accept-loss$)`)
 )
 
-// canRunInProcess reports whether runInProcess can run a command line. Starting a process costs 30 ms of CPU, ten times
-// as much as a typical command. The full sweep starts a process for every "exits".
+// canRunInProcess reports whether the script command "exits" may run args with runInProcess. That saves the 30 ms of
+// CPU of starting a process, ten times the cost of a typical command. If [sweep.Full] is true, TestScript sets
+// ALWAYS_EXEC to turn this shortcut off.
 func canRunInProcess(ts *testscript.TestScript, args []string) bool {
 	return len(args) > 1 && args[0] == "revokd" && clientCommand.MatchString(args[1]) &&
 		!slices.ContainsFunc(args, fileArgument.MatchString) && ts.Getenv("REVOKD_CONFIG")+ts.Getenv("ALWAYS_EXEC") == ""
@@ -285,7 +288,7 @@ func cmdExits(ts *testscript.TestScript, _ bool, args []string) {
 	}
 }
 
-func mint(ts *testscript.TestScript, args []string) string {
+func mintToken(ts *testscript.TestScript, args []string) string {
 	code, token := runInProcess(ts, append([]string{"dev", "token"}, args...)...)
 	if code != cmdutil.ExitOK {
 		ts.Fatalf("revokd dev token: exit code %d, want 0", code)
@@ -294,12 +297,12 @@ func mint(ts *testscript.TestScript, args []string) string {
 }
 
 func cmdToken(ts *testscript.TestScript, _ bool, args []string) {
-	ts.Setenv(args[0], mint(ts, args[1:]))
+	ts.Setenv(args[0], mintToken(ts, args[1:]))
 }
 
 func cmdLogin(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Check(wait.Poll(waitTimeout, 0, func() error {
-		token := mint(ts, args[1:])
+		token := mintToken(ts, args[1:])
 		code, _ := runInProcess(ts, "check", "--token", token)
 		if code == cmdutil.ExitOK {
 			ts.Setenv(args[0], token)
@@ -380,7 +383,7 @@ func cmdDamage(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Check(err)
 
 	// Find the journal's frames by their magic number.
-	const header = 32
+	const frameHeaderBytes = 32
 	frames := []int{}
 	for at := 0; ; {
 		next := bytes.Index(b[at:], []byte{0x7f, 0xab, 0x46, '\n'})
@@ -397,7 +400,7 @@ func cmdDamage(ts *testscript.TestScript, _ bool, args []string) {
 	if n < 0 || n >= len(frames) {
 		ts.Fatalf("%s has %d frames, want one with the index %s", names[0], len(frames), args[1])
 	}
-	b[frames[n]+header] ^= 1
+	b[frames[n]+frameHeaderBytes] ^= 1
 	ts.Check(os.WriteFile(names[0], b, 0o600))
 }
 

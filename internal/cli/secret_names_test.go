@@ -11,7 +11,7 @@ import (
 )
 
 // If a secret is given where the path of its file is expected, no error prints it, whatever it looks like.
-func TestSecretInPlaceOfItsFile(t *testing.T) {
+func TestSecretGivenAsPathIsNotEchoed(t *testing.T) {
 	dir := t.TempDir()
 	save := func(name, text string) {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {

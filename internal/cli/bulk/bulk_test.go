@@ -128,6 +128,7 @@ func (n *fakeNode) client(t *testing.T) revokdv1connect.RevocationServiceClient 
 	return revokdv1connect.NewRevocationServiceClient(&http.Client{Transport: transport}, srv.URL)
 }
 
+// noPause replaces the backoff between retries, so that tests do not wait.
 func noPause(context.Context, int) {}
 
 // makeList returns a list of n lines, of which every hundredth is malformed, with its ids and the numbers of the bad
@@ -163,6 +164,7 @@ func (n *fakeNode) countMissing(ids []string) int {
 // Lines that the parser or the node rejects are reported in order, and all other lines are revoked.
 func TestRunContinuesAfterRejectedLines(t *testing.T) {
 	text, ids, bad := makeList(20_000)
+	// The node rejects id-7777 and id-17777, which are on the lines with these numbers.
 	n := &fakeNode{refuse: func(jti string) *revokdv1.ItemError {
 		if strings.HasSuffix(jti, "7777") {
 			return &revokdv1.ItemError{Code: "invalid_argument", Message: "refused by the node"}
@@ -207,6 +209,8 @@ func TestRunContinuesAfterRejectedLines(t *testing.T) {
 
 // Each note and each ignored column is reported once, however many lines and retries there are.
 func TestRunReportsNotesOnce(t *testing.T) {
+	// The list has 2000 lines with the unused columns ip and userId. The fake node counts each line in a no_token_seen
+	// note. Its first stream breaks, so that lines are sent twice.
 	text := strings.Repeat(`{"jti":"a","ip":"x"}`+"\n"+`{"jti":"b","userId":7,"ip":"x"}`+"\n", 1000)
 	n := &fakeNode{fail: func(stream, message int) error {
 		if stream == 1 && message == 1 {
@@ -215,18 +219,18 @@ func TestRunReportsNotesOnce(t *testing.T) {
 		return nil
 	}}
 
-	var told []string
+	var reported []string
 	_, err := Run(t.Context(), Config{
 		Service: n.client(t), Input: strings.NewReader(text), waitBeforeRetry: noPause,
-		Ignored: func(columns []string) { told = append(told, columns...) },
+		Ignored: func(columns []string) { reported = append(reported, columns...) },
 		Noted: func(notes []*revokdv1.CountedNote) {
 			for _, n := range notes {
-				told = append(told, fmt.Sprint(n.GetNote().GetKind(), " ", n.GetItems()))
+				reported = append(reported, fmt.Sprint(n.GetNote().GetKind(), " ", n.GetItems()))
 			}
 		},
 	})
-	if want := []string{`"ip"`, `"userId"`, "no_token_seen 2000"}; err != nil || !slices.Equal(told, want) {
-		t.Errorf("Run told %q, %v; want %q", told, err, want)
+	if want := []string{`"ip"`, `"userId"`, "no_token_seen 2000"}; err != nil || !slices.Equal(reported, want) {
+		t.Errorf("Run reported %q, %v; want %q", reported, err, want)
 	}
 }
 
@@ -274,12 +278,12 @@ func TestRunResumesFromProgress(t *testing.T) {
 	}
 }
 
-// Run returns when its context ends, even while both the input and the node are blocked.
+// Run returns when its context is canceled, even while both the input and the node are blocked.
 func TestRunReturnsOnCancelWhileBlocked(t *testing.T) {
-	heard, release, settled := make(chan struct{}), make(chan struct{}), make(chan struct{}, 1)
+	nodeBlocked, release, settled := make(chan struct{}), make(chan struct{}), make(chan struct{}, 1)
 	n := &fakeNode{fail: func(stream, _ int) error {
 		if stream > 1 {
-			close(heard)
+			close(nodeBlocked)
 			<-release
 		}
 		return nil
@@ -299,7 +303,7 @@ func TestRunReturnsOnCancelWhileBlocked(t *testing.T) {
 	fmt.Fprintln(out, `{"jti":"a"}`)
 	<-settled
 	fmt.Fprintln(out, `{"jti":"b"}`)
-	<-heard
+	<-nodeBlocked
 	cancel()
 	if err := <-result; !errors.Is(err, context.Canceled) {
 		t.Errorf("Run = %v, want context.Canceled", err)
@@ -331,35 +335,50 @@ func TestRunRetriesBrokenStreams(t *testing.T) {
 // If the node stores all lines but sends no receipt, Run returns ErrUnconfirmed, unless the ack level is local.
 func TestRunReportsMissingConfirmation(t *testing.T) {
 	text, _, _ := makeList(50)
-	short := connect.NewError(connect.CodeDeadlineExceeded, errors.New("fewer than asked for"))
+	tooFew := connect.NewError(connect.CodeDeadlineExceeded, errors.New("fewer than asked for"))
 	for _, tc := range []struct {
-		name string
-		end  error // the node's error after it has stored all lines
-		ack  revokdv1.AckLevel
-		want bool // Run returns ErrUnconfirmed
+		name            string
+		finalErr        error // the node's error after it has stored all lines
+		ack             revokdv1.AckLevel
+		wantUnconfirmed bool
 	}{
-		{"the default", short, revokdv1.AckLevel_ACK_LEVEL_UNSPECIFIED, true},
-		{"quorum", short, revokdv1.AckLevel_ACK_LEVEL_QUORUM, true},
-		{"the node went away", connect.NewError(connect.CodeUnavailable, errors.New("gone")), revokdv1.AckLevel_ACK_LEVEL_ALL, true},
-		{"local", connect.NewError(connect.CodeUnavailable, errors.New("gone")), revokdv1.AckLevel_ACK_LEVEL_LOCAL, false},
-		{"confirmed", nil, revokdv1.AckLevel_ACK_LEVEL_QUORUM, false},
+		{
+			name: "too few confirm, default ack", finalErr: tooFew, ack: revokdv1.AckLevel_ACK_LEVEL_UNSPECIFIED,
+			wantUnconfirmed: true,
+		},
+		{
+			name: "too few confirm, ack quorum", finalErr: tooFew, ack: revokdv1.AckLevel_ACK_LEVEL_QUORUM,
+			wantUnconfirmed: true,
+		},
+		{
+			name: "the node went away", finalErr: connect.NewError(connect.CodeUnavailable, errors.New("gone")),
+			ack: revokdv1.AckLevel_ACK_LEVEL_ALL, wantUnconfirmed: true,
+		},
+		{
+			name:     "the node went away, ack local",
+			finalErr: connect.NewError(connect.CodeUnavailable, errors.New("gone")),
+			ack:      revokdv1.AckLevel_ACK_LEVEL_LOCAL, wantUnconfirmed: false,
+		},
+		{name: "confirmed", ack: revokdv1.AckLevel_ACK_LEVEL_QUORUM, wantUnconfirmed: false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			n := &fakeNode{finalErr: tc.end}
+			n := &fakeNode{finalErr: tc.finalErr}
 			var receipt *revokdv1.Receipt
 			done, err := Run(t.Context(), Config{
-				Service: n.client(t), Input: bytes.NewReader(text), Options: &revokdv1.WriteOptions{Ack: tc.ack}, waitBeforeRetry: noPause,
-				Confirmed: func(r *revokdv1.Receipt) { receipt = r },
+				Service: n.client(t), Input: bytes.NewReader(text), Options: &revokdv1.WriteOptions{Ack: tc.ack},
+				waitBeforeRetry: noPause,
+				Confirmed:       func(r *revokdv1.Receipt) { receipt = r },
 			})
 
-			if errors.Is(err, ErrUnconfirmed) != tc.want || (err == nil) == tc.want {
-				t.Errorf("Run = %v, want ErrUnconfirmed: %v", err, tc.want)
+			if errors.Is(err, ErrUnconfirmed) != tc.wantUnconfirmed || (err == nil) == tc.wantUnconfirmed {
+				t.Errorf("Run = %v, want ErrUnconfirmed: %v", err, tc.wantUnconfirmed)
 			}
-			if tc.want && connect.CodeOf(err) != connect.CodeOf(tc.end) {
-				t.Errorf("Run = %v, want the code of the node's error %v", err, tc.end)
+			if tc.wantUnconfirmed && connect.CodeOf(err) != connect.CodeOf(tc.finalErr) {
+				t.Errorf("Run = %v, want the code of the node's error %v", err, tc.finalErr)
 			}
-			if done.Line != 50 || (receipt == nil) != (tc.end != nil) {
-				t.Errorf("Run = %+v with receipt %v; want 50 lines, and a receipt: %v", done, receipt, tc.end == nil)
+			if done.Line != 50 || (receipt == nil) != (tc.finalErr != nil) {
+				t.Errorf("Run = %+v with receipt %v; want 50 lines, and a receipt: %v",
+					done, receipt, tc.finalErr == nil)
 			}
 		})
 	}
@@ -369,30 +388,44 @@ func TestRunReportsMissingConfirmation(t *testing.T) {
 func TestRunGivesUpWithCause(t *testing.T) {
 	text, _, _ := makeList(50)
 	for _, tc := range []struct {
-		name    string
-		node    *fakeNode
-		streams int
-		want    string
+		name        string
+		node        *fakeNode
+		wantStreams int
+		wantErr     string
 	}{
-		{"node gone", &fakeNode{fail: func(int, int) error { return connect.NewError(connect.CodeUnavailable, errors.New("disk")) }}, maxAttempts, "disk"},
-		{"not allowed", &fakeNode{fail: func(int, int) error { return connect.NewError(connect.CodePermissionDenied, errors.New("no writer")) }}, 1, "no writer"},
-		{"full", &fakeNode{refuse: func(jti string) *revokdv1.ItemError {
+		{
+			name: "node gone",
+			node: &fakeNode{fail: func(int, int) error {
+				return connect.NewError(connect.CodeUnavailable, errors.New("disk"))
+			}},
+			wantStreams: maxAttempts, wantErr: "disk",
+		},
+		{
+			name: "not allowed",
+			node: &fakeNode{fail: func(int, int) error {
+				return connect.NewError(connect.CodePermissionDenied, errors.New("no writer"))
+			}},
+			wantStreams: 1, wantErr: "no writer",
+		},
+		{name: "full", node: &fakeNode{refuse: func(jti string) *revokdv1.ItemError {
 			if jti == "id-20" {
 				return &revokdv1.ItemError{Code: "resource_exhausted", Message: "table is full"}
 			}
 			return nil
-		}}, maxAttempts, "line 20: table is full"},
+		}}, wantStreams: maxAttempts, wantErr: "line 20: table is full"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			n := tc.node
 			client := n.client(t)
 
-			done, err := Run(t.Context(), Config{Service: client, Input: bytes.NewReader(text), waitBeforeRetry: noPause})
-			if err == nil || !strings.Contains(err.Error(), tc.want) {
-				t.Errorf("Run = %v, want an error with %q", err, tc.want)
+			done, err := Run(t.Context(), Config{
+				Service: client, Input: bytes.NewReader(text), waitBeforeRetry: noPause,
+			})
+			if err == nil || !strings.Contains(err.Error(), tc.wantErr) {
+				t.Errorf("Run = %v, want an error with %q", err, tc.wantErr)
 			}
-			if n.streams != tc.streams {
-				t.Errorf("Run opened %d streams, want %d", n.streams, tc.streams)
+			if n.streams != tc.wantStreams {
+				t.Errorf("Run opened %d streams, want %d", n.streams, tc.wantStreams)
 			}
 			if done.Line >= 20 {
 				t.Errorf("Run = %+v, want it to stop before line 20, which was not stored", done)
@@ -401,7 +434,8 @@ func TestRunGivesUpWithCause(t *testing.T) {
 	}
 }
 
-// The progress is exact for blank, malformed and overlong lines, and for any line ending.
+// Run reports the right byte offset, line number and counts for blank, malformed and overlong lines, and for any line
+// ending. The expected Offset is the length of the text, or 0 if all lines are blank.
 func TestRunCountsUnusualLines(t *testing.T) {
 	line := `{"jti":"a"}`
 	for _, tc := range []struct {
@@ -418,7 +452,9 @@ func TestRunCountsUnusualLines(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			n := &fakeNode{}
-			done, err := Run(t.Context(), Config{Service: n.client(t), Input: strings.NewReader(tc.text), waitBeforeRetry: noPause})
+			done, err := Run(t.Context(), Config{
+				Service: n.client(t), Input: strings.NewReader(tc.text), waitBeforeRetry: noPause,
+			})
 			if err != nil || done != tc.want {
 				t.Errorf("Run = %+v, %v; want %+v", done, err, tc.want)
 			}
@@ -440,14 +476,16 @@ func (r brokenReader) Read(p []byte) (int, error) {
 // After a read error, Run still sends the lines before it, and returns the error.
 func TestRunReturnsReadError(t *testing.T) {
 	n := &fakeNode{}
-	done, err := Run(t.Context(), Config{Service: n.client(t), Input: brokenReader{strings.NewReader("{\"jti\":\"a\"}\n")}, waitBeforeRetry: noPause})
+	done, err := Run(t.Context(), Config{
+		Service: n.client(t), Input: brokenReader{strings.NewReader("{\"jti\":\"a\"}\n")}, waitBeforeRetry: noPause,
+	})
 	if err == nil || !strings.Contains(err.Error(), "input/output error") || done.Revoked != 1 {
 		t.Errorf("Run = %+v, %v; want 1 revoked and the read error", done, err)
 	}
 }
 
 // An error from the Refused or Settled callback ends Run with that error.
-func TestCallbackErrorStops(t *testing.T) {
+func TestRunStopsOnCallbackError(t *testing.T) {
 	text, _, _ := makeList(500)
 	full := errors.New("disk full")
 	n := &fakeNode{}
@@ -488,7 +526,8 @@ func TestRunSendsSlowInputPromptly(t *testing.T) {
 	}
 }
 
-// A node that dies before its peers have confirmed may take the lines with it, so the next node gets all of them.
+// If a node dies after storing a chunk but before its peers confirm it, the chunk may be lost. Run therefore sends the
+// whole chunk again to the next node.
 func TestFailOverRepeatsUnconfirmedLines(t *testing.T) {
 	text, ids, _ := makeList(50)
 	dying, next := &fakeNode{finalErr: connect.NewError(connect.CodeUnavailable, errors.New("gone"))}, new(fakeNode)
@@ -505,23 +544,29 @@ func TestFailOverRepeatsUnconfirmedLines(t *testing.T) {
 	}
 }
 
-// A list counts as confirmed only if each chunk is, by its own receipt or by a later one for the same origin.
+// Run succeeds only if every chunk is confirmed: by its own receipt, or by the receipt of a later chunk that went to
+// the same node. The final receipt combines the last receipt of each node.
 func TestReceiptCoversAllChunks(t *testing.T) {
+	// This list makes three chunks, each of which is sent over its own stream.
 	text, ids, _ := makeList(2*maxChunkLines + 1)
 	for _, c := range []struct {
-		name    string
-		origins [3]uint64 // of each chunk
-		short   int       // the chunk, from 1, that too few nodes confirm
-		want    string    // the consistency token; empty: ErrUnconfirmed
+		name             string
+		origins          [3]uint64 // the node that stores each chunk
+		unconfirmedChunk int       // the chunk, from 1, that too few nodes confirm
+		wantAfter        string    // After of the final receipt; empty: want ErrUnconfirmed
 	}{
-		{"one node", [3]uint64{1, 1, 1}, 0, "3"},
-		{"two nodes", [3]uint64{1, 1, 2}, 0, "3,2"},
-		{"a voter is back in time", [3]uint64{1, 1, 1}, 1, "3"},
-		{"the node with unconfirmed lines is gone", [3]uint64{1, 2, 2}, 1, ""},
-		{"the last chunk is unconfirmed", [3]uint64{1, 1, 1}, 3, ""},
+		{name: "one node", origins: [3]uint64{1, 1, 1}, wantAfter: "3"},
+		{name: "two nodes", origins: [3]uint64{1, 1, 2}, wantAfter: "3,2"},
+		{name: "a voter is back in time", origins: [3]uint64{1, 1, 1}, unconfirmedChunk: 1, wantAfter: "3"},
+		{
+			name: "the node with unconfirmed lines is gone", origins: [3]uint64{1, 2, 2}, unconfirmedChunk: 1,
+			wantAfter: "",
+		},
+		{name: "the last chunk is unconfirmed", origins: [3]uint64{1, 1, 1}, unconfirmedChunk: 3, wantAfter: ""},
 	} {
+		// The receipt of chunk N has the sequence number N, and "N" as its After value.
 		n := &fakeNode{confirm: func(stream int) (r *revokdv1.Receipt, err error) {
-			if stream == c.short {
+			if stream == c.unconfirmedChunk {
 				err = connect.NewError(connect.CodeDeadlineExceeded, errors.New("too few"))
 			}
 			position := &revokdv1.Position{Origin: c.origins[stream-1], Number: uint64(stream)}
@@ -533,8 +578,9 @@ func TestReceiptCoversAllChunks(t *testing.T) {
 			Service: n.client(t), Input: bytes.NewReader(text), chunkDelay: time.Hour,
 			Confirmed: func(r *revokdv1.Receipt) { after = r.GetAfter() },
 		})
-		if c.want == "" && !errors.Is(err, ErrUnconfirmed) || c.want != "" && (err != nil || after != c.want) {
-			t.Errorf("%s: Run = %v with the token %q, want %q", c.name, err, after, c.want)
+		if c.wantAfter == "" && !errors.Is(err, ErrUnconfirmed) ||
+			c.wantAfter != "" && (err != nil || after != c.wantAfter) {
+			t.Errorf("%s: Run = %v with After %q, want %q", c.name, err, after, c.wantAfter)
 		}
 		if missing := n.countMissing(ids); missing != 0 {
 			t.Errorf("%s: %d ids have not arrived, want 0", c.name, missing)

@@ -5,10 +5,12 @@ import (
 	"testing"
 )
 
-// A time beside a user or tenant becomes the cutoff. A time whose zone, unit or meaning is unclear is rejected.
+// In a row that names a user or tenant, a time column becomes issued_before. A time whose zone, unit or meaning is
+// unclear is rejected. The table maps each input to a part of the resulting request or error.
 func TestTimeColumnBecomesCutoff(t *testing.T) {
 	const noon = "{who:{user:a},issuedBefore:2026-01-31T12:00:00Z}"
 	for text, want := range map[string]string{
+		// All of these are accepted. 1769860800 is 2026-01-31T12:00:00Z in Unix seconds.
 		`{"user":"a","issued_before":"2026-01-31T12:00:00Z"}`:        noon,
 		`{"user":"a","issued_before":1769860800}`:                    noon,
 		`{"user":"a","issued_before":1769860800000}`:                 noon,
@@ -23,6 +25,7 @@ func TestTimeColumnBecomesCutoff(t *testing.T) {
 		`{"tenant":"t","issued_before":1769860800}`: "{who:{tenant:t}," +
 			"issuedBefore:2026-01-31T12:00:00Z}",
 
+		// In these, the time does not become a cutoff.
 		"user,time\na,2026-01-31 12:00:00":                          "with the time zone",
 		"user,time\na,2026-01-31":                                   "with the time zone",
 		"user,time\na,2026-01-31 12:00:00 CET":                      "issued_before: malformed",

@@ -55,40 +55,83 @@ func TestOpenDetectsFormat(t *testing.T) {
 		name, text, as string
 		want           []string // a prefix of each result of parseList
 	}{
-		{"JSON lines", "{\"user\":\"a\"}\n\n{\"user\":\"b\"}", "", []string{"1 {who:{user:a}}", "3 {who:{user:b}}"}},
-		{"JSON lines that were put together", "{\"user\":\"a\"}\n\ufeff{\"user\":\"b\"}", "", []string{"1 {who:{user:a}}", "2 {who:{user:b}}"}},
-		{"array", "[ {\"user\" : \"a\"},\n{\"user\":\"b\"} ]\n", "", []string{"1 {who:{user:a}}", "2 {who:{user:b}}"}},
-		{"array with a comma at its end and a comment", "[{\"user\":\"a\",},\n// old\n{\"user\":\"b\"},\n]\n", "", []string{"1 {who:{user:a}}", "2 {who:{user:b}}"}},
-		{"array of texts and numbers", `["0042",17]`, "user", []string{"1 {who:{user:0042}}", "2 {who:{user:17}}"}},
-		{"empty array", "[]", "", nil},
-		{"CSV", "user,reason\n0042,logout\n\"b\",\n", "", []string{"2 {who:{user:0042},reason:REASON_LOGOUT}", "3 {who:{user:b}}"}},
-		{"CSV of a spreadsheet", "\r\nJTI;Issuer;Expires at;;\r\na1;https://id.example;1767225600;;\r\n;;;;\r\na2;https://id.example;2026-01-01T00:00:00Z;;\r\n", "", []string{
-			"3 {match:{claims:{iss:https://id.example,jti:a1}},expiresAt:2026-01-01T00:00:00Z}", "5 {match:{claims:{iss:https://id.example,jti:a2}},expiresAt:2026-01-01T00:00:00Z}",
-		}},
-		{"CSV with a separator", "sep=;\r\nuser;reason\r\na;logout\r\n", "", []string{"3 {who:{user:a},reason:REASON_LOGOUT}"}},
-		{"CSV with tabs", "session_id\ttenant\ns1\tt1\ns2\t\ns3\n", "", []string{"2 {who:{session:s1,tenant:t1}}", "3 line: missing", "4 line: missing"}},
-		{"CSV with quotes", "user\n\"CN=a,OU=\"\"b\"\"\"\nCN=a,OU=b\n\"a\n", "", []string{`2 {who:{user:CN=a,OU=\b\}}`, "3 line: malformed", "4 line: malformed"}},
 		{
-			"exp that is not a time",
-			"jti;expires_at\na;46402.4375\nb;46402\nc;46402,4375\nd;3600\ne;1h\n" +
-				"f;01:00:00\ng;20270115\nh;1970-01-01 12:53:22\n", "",
-			[]string{
+			name: "JSON lines", text: "{\"user\":\"a\"}\n\n{\"user\":\"b\"}",
+			want: []string{"1 {who:{user:a}}", "3 {who:{user:b}}"},
+		},
+		{
+			name: "concatenated files with a byte order mark", text: "{\"user\":\"a\"}\n\ufeff{\"user\":\"b\"}",
+			want: []string{"1 {who:{user:a}}", "2 {who:{user:b}}"},
+		},
+		{
+			name: "array", text: "[ {\"user\" : \"a\"},\n{\"user\":\"b\"} ]\n",
+			want: []string{"1 {who:{user:a}}", "2 {who:{user:b}}"},
+		},
+		{
+			name: "array with a comma at its end and a comment",
+			text: "[{\"user\":\"a\",},\n// old\n{\"user\":\"b\"},\n]\n",
+			want: []string{"1 {who:{user:a}}", "2 {who:{user:b}}"},
+		},
+		{
+			name: "array of texts and numbers", text: `["0042",17]`, as: "user",
+			want: []string{"1 {who:{user:0042}}", "2 {who:{user:17}}"},
+		},
+		{name: "empty array", text: "[]", want: nil},
+		{
+			name: "CSV", text: "user,reason\n0042,logout\n\"b\",\n",
+			want: []string{"2 {who:{user:0042},reason:REASON_LOGOUT}", "3 {who:{user:b}}"},
+		},
+		{
+			name: "CSV of a spreadsheet",
+			text: "\r\nJTI;Issuer;Expires at;;\r\na1;https://id.example;1767225600" +
+				";;\r\n;;;;\r\na2;https://id.example;2026-01-01T00:00:00Z;;\r\n",
+			want: []string{
+				"3 {match:{claims:{iss:https://id.example,jti:a1}},expiresAt:2026-01-01T00:00:00Z}",
+				"5 {match:{claims:{iss:https://id.example,jti:a2}},expiresAt:2026-01-01T00:00:00Z}",
+			},
+		},
+		{
+			name: "CSV with a separator", text: "sep=;\r\nuser;reason\r\na;logout\r\n",
+			want: []string{"3 {who:{user:a},reason:REASON_LOGOUT}"},
+		},
+		{
+			name: "CSV with tabs", text: "session_id\ttenant\ns1\tt1\ns2\t\ns3\n",
+			want: []string{"2 {who:{session:s1,tenant:t1}}", "3 line: missing", "4 line: missing"},
+		},
+		{
+			name: "CSV with quotes", text: "user\n\"CN=a,OU=\"\"b\"\"\"\nCN=a,OU=b\n\"a\n",
+			want: []string{`2 {who:{user:CN=a,OU=\b\}}`, "3 line: malformed", "4 line: malformed"},
+		},
+		{
+			name: "exp that is not a time",
+			text: "jti;expires_at\na;46402.4375\nb;46402\nc;46402,4375\nd;3600\ne;1h\n" +
+				"f;01:00:00\ng;20270115\nh;1970-01-01 12:53:22\n",
+			want: []string{
 				"2 exp: out_of_range", "3 exp: out_of_range", "4 exp: malformed",
 				"5 exp: out_of_range", "6 exp: malformed",
 				"7 exp: malformed", "8 exp: out_of_range", "9 exp: out_of_range",
 			},
 		},
-		{"exp of a spreadsheet", "jti,exp\na1,1.76723E+09\n", "", []string{"2 exp: malformed"}},
-		{"tokens", jwt + "\nBearer " + jwt + "\n", "", []string{"1 " + jwt, "2 " + jwt}},
-		{"tokens by name", "\"" + jwt + "\"\n", "token", []string{"1 " + jwt}},
-		{"users", "0042\r\n b \r\n\r\n\"c\"\r\nundefined\r\n", "user", []string{"1 {who:{user:0042}}", "2 {who:{user:b}}", "4 {who:{user:c}}", "5 user: malformed"}},
-		{"users with a header", "User ID\na\n", "user", []string{"2 {who:{user:a}}"}},
-		{"users with other columns", "a;2026-01-01\n", "user", []string{"1 line: malformed"}},
-		{"jtis", "a1\n" + jwt + "\n", "jti", []string{"1 {match:{claims:{jti:a1}}}", "2 jti: malformed (token)"}},
-		{"tenants", "acme", "tenant", []string{"1 {who:{tenant:acme}}"}},
-		{"legacy code page", "user\nZo\xeb\n", "", []string{"2 line: malformed (text): valid UTF-8: the file seems to be in Windows-1252"}},
-		{"nothing", "", "user", nil},
-		{"blank", "\r\n \r\n", "", nil},
+		{name: "exp of a spreadsheet", text: "jti,exp\na1,1.76723E+09\n", want: []string{"2 exp: malformed"}},
+		{name: "tokens", text: jwt + "\nBearer " + jwt + "\n", want: []string{"1 " + jwt, "2 " + jwt}},
+		{name: "quoted token with --as token", text: "\"" + jwt + "\"\n", as: "token", want: []string{"1 " + jwt}},
+		{
+			name: "users", text: "0042\r\n b \r\n\r\n\"c\"\r\nundefined\r\n", as: "user",
+			want: []string{"1 {who:{user:0042}}", "2 {who:{user:b}}", "4 {who:{user:c}}", "5 user: malformed"},
+		},
+		{name: "users with a header", text: "User ID\na\n", as: "user", want: []string{"2 {who:{user:a}}"}},
+		{name: "users with other columns", text: "a;2026-01-01\n", as: "user", want: []string{"1 line: malformed"}},
+		{
+			name: "jtis", text: "a1\n" + jwt + "\n", as: "jti",
+			want: []string{"1 {match:{claims:{jti:a1}}}", "2 jti: malformed (token)"},
+		},
+		{name: "tenants", text: "acme", as: "tenant", want: []string{"1 {who:{tenant:acme}}"}},
+		{
+			name: "legacy code page", text: "user\nZo\xeb\n",
+			want: []string{"2 line: malformed (text): valid UTF-8: the file seems to be in Windows-1252"},
+		},
+		{name: "nothing", text: "", as: "user", want: nil},
+		{name: "blank", text: "\r\n \r\n", want: nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			for _, in := range []io.Reader{strings.NewReader(c.text), iotest.OneByteReader(strings.NewReader(c.text))} {
@@ -103,7 +146,7 @@ func TestOpenDetectsFormat(t *testing.T) {
 
 // A list whose format is unclear or broken fails as a whole, with an error that quotes none of its values.
 func TestUnusableListIsRejected(t *testing.T) {
-	for _, c := range []struct{ name, text, says string }{
+	for _, c := range []struct{ name, text, wantErr string }{
 		{"bare ids without --as", "a1\na2\n", "--as"},
 		{"carriage returns", "user\ra\rb\r", "carriage return"},
 		{"title", "Users that left;;\nuser;reason;\n", "Remove a title above the header"},
@@ -116,8 +159,8 @@ func TestUnusableListIsRejected(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := parseList(strings.NewReader(c.text), Plain{})
-			if err == nil || !strings.Contains(err.Error(), c.says) || strings.Contains(err.Error(), "secret") {
-				t.Errorf("parseList(%.60q) = %v, want an error with %q that quotes no value", c.text, err, c.says)
+			if err == nil || !strings.Contains(err.Error(), c.wantErr) || strings.Contains(err.Error(), "secret") {
+				t.Errorf("parseList(%.60q) = %v, want an error with %q that quotes no value", c.text, err, c.wantErr)
 			}
 		})
 	}
@@ -161,7 +204,7 @@ func TestListsAreStreamed(t *testing.T) {
 }
 
 // A line that is typed on stdin is parsed before the next one arrives.
-func TestFirstLineNeedsNoSecond(t *testing.T) {
+func TestFirstLineIsParsedWithoutReadAhead(t *testing.T) {
 	r, w := io.Pipe()
 	defer w.Close()
 	go func() { _, _ = io.WriteString(w, "a\n") }()

@@ -22,7 +22,7 @@ func parseLine(line []byte) (req *revokdv1.RevokeRequest, exp bool, err error) {
 }
 
 // Each form of a JSON line becomes the expected request.
-func TestParseLine(t *testing.T) {
+func TestJSONLineBecomesRequest(t *testing.T) {
 	for line, want := range map[string]string{
 		`{"jti":"a"}`: `{"match":{"claims":{"jti":"a"}}}`,
 		` { "jti" : "a" , "iss" : "i" , "exp" : 1767225600 } `:                        `{"match":{"claims":{"jti":"a","iss":"i"}},"expiresAt":"2026-01-01T00:00:00Z"}`,
@@ -58,7 +58,7 @@ func TestParseLine(t *testing.T) {
 }
 
 // An invalid line gets a short error that names the field and the mistake.
-func TestParseLineRefuses(t *testing.T) {
+func TestInvalidJSONLineGetsShortError(t *testing.T) {
 	for line, want := range map[string]string{
 		`x`:                         "line: malformed",
 		`[]`:                        "line: malformed",

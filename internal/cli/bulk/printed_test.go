@@ -12,7 +12,7 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-func testdata(t *testing.T, name string) string {
+func readTestdata(t *testing.T, name string) string {
 	t.Helper()
 	b, err := os.ReadFile("testdata/" + name)
 	if err != nil {
@@ -21,8 +21,9 @@ func testdata(t *testing.T, name string) string {
 	return string(b)
 }
 
-// parseAllVariants is like parseList without the line numbers. An error for the whole list begins with "all: ". It
-// checks that the result is the same byte by byte, with CRLF, and without the final newline.
+// parseAllVariants is like parseList without the line numbers. An error that rejects the whole list is returned as an
+// entry with the prefix "all: ". It also checks that the result is the same if the text is read one byte at a time, has
+// CRLF line endings, or lacks the final newline.
 func parseAllVariants(t *testing.T, text string, plain Plain) []string {
 	t.Helper()
 	var first []string
@@ -50,7 +51,8 @@ func parseAllVariants(t *testing.T, text string, plain Plain) []string {
 // The output of database clients works as a list. printed.txt has what redis-cli 7, sqlite3 3.40, psql 15 and mariadb
 // 10.11 have printed for the ids a1 and a2.
 func TestOutputOfDatabaseClientsIsParsed(t *testing.T) {
-	text := testdata(t, "printed.txt")
+	text := readTestdata(t, "printed.txt")
+	// Each sample in the file follows a title line such as "-- psql --".
 	title := regexp.MustCompile(`(?m)^-- (.*) --\n`)
 	lists := title.Split(text, -1)[1:]
 	want := []string{"{match:{claims:{jti:a1}}}", "{match:{claims:{jti:a2}}}"}
@@ -94,25 +96,29 @@ func TestTableResumesAfterAnyRow(t *testing.T) {
 // A line either yields exactly the intended id or is rejected with advice. A misread id would silently revoke nothing.
 func TestAmbiguousLinesAreRejected(t *testing.T) {
 	const (
-		a1, a2, ann = "{jti:a1}}}", "{jti:a2}}}", "{user:ann}}"    // the ends of accepted entries
-		key, note   = "a key with a prefix", "may begin a comment" // parts of errors
-		ofA1        = "eyJhbGciOiJIUzI1NiJ9.eyJqdGkiOiJhMSJ9.c2ln" // a JWT with the jti a1
+		a1, a2, ann        = "{jti:a1}}}", "{jti:a2}}}", "{user:ann}}"    // the ends of accepted entries
+		errKey, errComment = "a key with a prefix", "may begin a comment" // parts of errors
+		jwtA1              = "eyJhbGciOiJIUzI1NiJ9.eyJqdGkiOiJhMSJ9.c2ln" // a JWT with the jti a1
 	)
 	jti, user := Plain{As: "jti"}, Plain{As: "user"}
-	type want = []string // a part of each entry; "all" begins the refusal of the whole list
+	// A want has a substring of each result of parseAllVariants: either of the request, or of the error.
+	type want = []string
 	for _, c := range []struct {
 		name, text string
 		plain      Plain
 		want       want
 	}{
-		{"keys", "blacklist:a1\n\"jwt:a1\"\n1) \"x:a1\"\nblacklist_a1\nbl_a1\n", jti, want{key, key, key, key, key}},
-		{"keys of users", "user:7\nrevoked-7\nbl_smith\n", user, want{key, key, "{user:bl_smith}"}},
-		{"keys in an array", `["bl:a1","a2",["a3"]]`, jti, want{key, a2, "in each entry"}},
-		{"keys below a header", "jti\nblacklist:a1\nonrtro:a2\n", Plain{}, want{key, "{jti:onrtro:a2}"}},
+		{
+			"Redis keys", "blacklist:a1\n\"jwt:a1\"\n1) \"x:a1\"\nblacklist_a1\nbl_a1\n", jti,
+			want{errKey, errKey, errKey, errKey, errKey},
+		},
+		{"keys of users", "user:7\nrevoked-7\nbl_smith\n", user, want{errKey, errKey, "{user:bl_smith}"}},
+		{"keys in an array", `["bl:a1","a2",["a3"]]`, jti, want{errKey, a2, "in each entry"}},
+		{"keys below a header", "jti\nblacklist:a1\nonrtro:a2\n", Plain{}, want{errKey, "{jti:onrtro:a2}"}},
 		{
 			"prefix", "bl:a1\n2) \"bl:a2\"\nsession:a3\nbl:7:a4\n",
 			Plain{As: "jti", Prefix: "bl:"},
-			want{a1, a2, "begins with the text of --prefix", key},
+			want{a1, a2, "begins with the text of --prefix", errKey},
 		},
 		{"prefix below a header", "jti,id\nbl:a1,1\n", Plain{As: "jti", Prefix: "bl:"}, want{a1}},
 		{"prefix and colons", "bl:rt:a1\n", Plain{As: "jti", Prefix: "bl:", Whole: true}, want{"{jti:rt:a1}"}},
@@ -122,12 +128,19 @@ func TestAmbiguousLinesAreRejected(t *testing.T) {
 			want{"{user:f:1:ann}", "{user:#7}", "{user:a|b}", "{user:Team1}", "{user:x:y}"},
 		},
 		{
-			"ids with signs of their own", "auth0|7\nemail|8\nurn:x:1\nhttps://id.example/7\nann#EXT#@x\n\"#7\"\nAnn O'Neil\n",
+			"ids with punctuation", "auth0|7\nemail|8\nurn:x:1\nhttps://id.example/7\nann#EXT#@x\n\"#7\"\nAnn O'Neil\n",
 			user,
 			want{":auth0|7}", ":email|8}", ":urn:x:1}", "/7}", ":ann#EXT#@x}", ":#7}", ":AnnO'Neil}"},
 		},
-		{"comments", "# left\n#\n// old\n-- new\nann\n-----\n#bob\nbob # left\n", user, want{ann, note, note}},
-		{"comments in CSV", "# left\nuser\nann\n# old\n#bob\nbob # left\n\"#7\"\n", Plain{}, want{ann, note, note, ":#7}"}},
+		{
+			"comments", "# left\n#\n// old\n-- new\nann\n-----\n#bob\nbob # left\n", user,
+			want{ann, errComment, errComment},
+		},
+		{
+			"comments in CSV", "# left\nuser\nann\n# old\n#bob\nbob # left\n\"#7\"\n",
+			Plain{},
+			want{ann, errComment, errComment, ":#7}"},
+		},
 		{"comments in JSON", "# left\n{\"user\":\"ann\"}\n// old\n", Plain{}, want{ann}},
 		{"other text", "a1 2026-01-01\n1. a1\n- a1\n  jti = a1\nNULL\n(nil)\n", jti, want{
 			"a blank", "a blank", "a blank", "a blank", "missing value", "missing value",
@@ -155,10 +168,10 @@ func TestAmbiguousLinesAreRejected(t *testing.T) {
 		{"psql -x", "-[ RECORD 1 ]\njti | a1\n", jti, want{`without \x`}},
 		{"mysql -E", "****** 1. row ******\njti: a1\n", jti, want{`without \x`}},
 
-		// A date without a zone may be twelve hours behind UTC.
-		{"SimpleJWT, joined", testdata(t, "simplejwt.csv"), Plain{}, want{"}},expiresAt:"}},
+		// Exports of applications' tables. An expiry without a time zone is read as UTC-12, the latest possible time.
+		{"SimpleJWT, joined", readTestdata(t, "simplejwt.csv"), Plain{}, want{"}},expiresAt:"}},
 		{"SimpleJWT, rows only", "id,blacklisted_at,token_id\n1,2026-01-01 10:00:00,5\n", Plain{}, want{"Join the tables"}},
-		{"numbers of rows", "token_id\n5\na1\n", Plain{}, want{"Join the tables", a1}},
+		{"token_id as a foreign key", "token_id\n5\na1\n", Plain{}, want{"Join the tables", a1}},
 		{
 			"devise-jwt", "id,jti,exp,created_at,updated_at\n1,a1,2026-01-01 10:00:00.5,x,x\n2,a2,2026-01-01 10:00:00+01,x,x\n",
 			Plain{},
@@ -167,14 +180,18 @@ func TestAmbiguousLinesAreRejected(t *testing.T) {
 		{"dates", "jti,expiry_date\na1,2026-01-01\na2,NULL\na3,01/02/2026\n", Plain{}, want{
 			"expiresAt:2026-01-02T11:59:59.999Z", a2, "Without this column",
 		}},
-		{"a flag", "id,jti,revoked\n1,a1,t\n2,a2,0\n3,a3,\n4,a4,maybe\n", Plain{}, want{a1, "missing", "true or false"}},
+		{"a revoked column", "id,jti,revoked\n1,a1,t\n2,a2,0\n3,a3,\n4,a4,maybe\n", Plain{}, want{
+			a1, "missing", "true or false",
+		}},
 		{"no date of revocation", "jti,revoked_at\na1,2026-01-01\na2,\n", Plain{}, want{a1, "may be in use"}},
 		{"reasons in other words", "id,jti,reason\n1,a1,left\n2,a2,logout\n", Plain{}, want{a1, "REASON_LOGOUT"}},
 		{"whole tokens", "id,token,user_id,expires_at\n1," + jwt + ",7,2026-01-01\n", Plain{}, want{jwt}},
-		{"jti and token", "jti,token\na1," + ofA1 + "\na2," + ofA1 + "\n", Plain{}, want{a1, "does not have this jti"}},
+		{"jti and token", "jti,token\na1," + jwtA1 + "\na2," + jwtA1 + "\n", Plain{}, want{
+			a1, "does not have this jti",
+		}},
 		{"two tokens", "jti,access_token,refresh_token\na1,b,c\n", Plain{}, want{"column 3"}},
-		{"users are asked for", "user_id,jti\n7,a1\n", user, want{"each row names one token, and not a user"}},
-		{"bookkeeping beside a user", "user_id,created_at\n7,2026-01-01\n", user, want{"column 2 is unknown"}},
+		{"--as user with a jti", "user_id,jti\n7,a1\n", user, want{"each row names one token, and not a user"}},
+		{"created_at with a user", "user_id,created_at\n7,2026-01-01\n", user, want{"column 2 is unknown"}},
 		{"an unknown column", "jti,ip_address\na1,192.0.2.1\n", jti, want{a1}},
 		{"an unknown column and a flag", "jti,ip,is_revoked\na1,x,1\na2,x,0\n", jti, want{a1}},
 		{"a cutoff beside a jti", "user,jti,issued_before\n7,a1,1767225600\n", Plain{}, want{"column 3"}},
@@ -203,9 +220,9 @@ func TestAmbiguousLinesAreRejected(t *testing.T) {
 func TestFormNoteSaysWhichRowsAreRevoked(t *testing.T) {
 	for header, want := range map[string]string{
 		"id,token,created_at,expires_at,user_id,jti": "every row is revoked",
-		"jti,revoked":                "left out",
-		"id,jti,exp":                 "",
-		testdata(t, "simplejwt.csv"): "",
+		"jti,revoked":                    "left out",
+		"id,jti,exp":                     "",
+		readTestdata(t, "simplejwt.csv"): "",
 	} {
 		_, form, err := Open(strings.NewReader(header), Plain{})
 		if err != nil || !strings.Contains(form.Note(), want) || want == "" && form.Note() != "" {

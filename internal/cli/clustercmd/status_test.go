@@ -11,22 +11,31 @@ import (
 // Both status and members name a node that is down or unreachable, and say if the quorum is lost.
 func TestUnreachableNodesAreNamed(t *testing.T) {
 	for _, c := range []struct {
-		name      string
-		status    string // of n2, by gossip
-		voter     bool
-		connected bool
-		state     string // in the table of members
-		want      string
+		name            string
+		status          string // of n2, by gossip
+		voter           bool
+		connected       bool
+		wantState       string // in the table of members
+		wantUnreachable string // the line "unreachable" of both commands
 	}{
-		{"connected", "alive", true, true, "ready", ""},
-		{"only gossip fails", "dead", true, true, "ready", ""},
-		{"a non-voter needs no session", "alive", false, false, "ready", ""},
-		{"a non-voter has left", "left", false, false, "down", ""},
-		{"a dead non-voter", "dead", false, false, "down", "n2 (dead)"},
-		{"a dead voter", "dead", true, false, "down", "n2 (dead): no quorum"},
-		{"a voter has left", "left", true, false, "down", "n2 (left): no quorum"},
-		{"a voter was never seen", "unseen", true, false, "down", "n2 (unseen): no quorum"},
-		{"only streams fail", "alive", true, false, "unreachable", "n2 (alive, but no stream to b:7950): no quorum"},
+		{name: "connected", status: "alive", voter: true, connected: true, wantState: "ready"},
+		{name: "only gossip fails", status: "dead", voter: true, connected: true, wantState: "ready"},
+		{name: "a non-voter needs no session", status: "alive", wantState: "ready"},
+		{name: "a non-voter has left", status: "left", wantState: "down"},
+		{name: "a dead non-voter", status: "dead", wantState: "down", wantUnreachable: "n2 (dead)"},
+		{name: "a dead voter", status: "dead", voter: true, wantState: "down", wantUnreachable: "n2 (dead): no quorum"},
+		{
+			name: "a voter has left", status: "left", voter: true, wantState: "down",
+			wantUnreachable: "n2 (left): no quorum",
+		},
+		{
+			name: "a voter was never seen", status: "unseen", voter: true, wantState: "down",
+			wantUnreachable: "n2 (unseen): no quorum",
+		},
+		{
+			name: "only streams fail", status: "alive", voter: true, wantState: "unreachable",
+			wantUnreachable: "n2 (alive, but no stream to b:7950): no quorum",
+		},
 	} {
 		members := &revokdv1.MembersResponse{
 			Voters: &revokdv1.Voters{Number: 1, Names: []string{"n1"}},
@@ -48,11 +57,12 @@ func TestUnreachableNodesAreNamed(t *testing.T) {
 		for command, out := range map[string]string{"status": status.String(), "members": table.String()} {
 			_, rest, _ := strings.Cut(out, "\nunreachable")
 			line, _, _ := strings.Cut(rest, "\n")
-			if got := strings.TrimLeft(line, ": "); got != c.want {
-				t.Errorf("%s: %s calls %q unreachable, want %q:\n%s", c.name, command, got, c.want, out)
+			if got := strings.TrimLeft(line, ": "); got != c.wantUnreachable {
+				t.Errorf("%s: %s calls %q unreachable, want %q:\n%s", c.name, command, got, c.wantUnreachable, out)
 			}
 		}
-		if row := `(?m)^n2 +` + c.status + ` +` + c.state + ` `; !regexp.MustCompile(row).MatchString(table.String()) {
+		row := `(?m)^n2 +` + c.status + ` +` + c.wantState + ` `
+		if !regexp.MustCompile(row).MatchString(table.String()) {
 			t.Errorf("%s: membersText printed:\n%swant a row %s", c.name, &table, row)
 		}
 	}

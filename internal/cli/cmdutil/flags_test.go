@@ -7,7 +7,8 @@ import (
 )
 
 // A time flag accepts dates with a zone, Unix milliseconds and relative times, and explains what is wrong with others.
-func TestParseInstant(t *testing.T) {
+func TestTimeFlagAcceptsOnlyUnambiguousTimes(t *testing.T) {
+	const allowSeconds = false
 	now := time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 	for s, want := range map[string]string{
 		"2026-01-31T12:00:00Z":          "2026-01-31T12:00:00Z",
@@ -20,7 +21,8 @@ func TestParseInstant(t *testing.T) {
 		"1h ago":                        "2026-01-01T11:00:00Z",
 		"2026-01-31 12:00 UTC":          "2026-01-31T12:00:00Z",
 	} {
-		if got, err := parseInstant(s, now, false); err != nil || got.UTC().Format(time.RFC3339Nano) != want {
+		got, err := parseInstant(s, now, allowSeconds)
+		if err != nil || got.UTC().Format(time.RFC3339Nano) != want {
 			t.Errorf("parseInstant(%q) = %v, %v; want %s", s, got, err, want)
 		}
 	}
@@ -35,14 +37,14 @@ func TestParseInstant(t *testing.T) {
 		"2026-01-31":       "want RFC 3339",
 		"2026-01-31T12:00": "time zone",
 	} {
-		if _, err := parseInstant(s, now, false); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := parseInstant(s, now, allowSeconds); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("parseInstant(%q) = %v, want an error with %q", s, err, want)
 		}
 	}
 }
 
 // A size is a positive number of bytes, with an optional binary unit.
-func TestSizeFlag(t *testing.T) {
+func TestSizeFlagAcceptsBinaryUnits(t *testing.T) {
 	for s, want := range map[string]int64{
 		"1": 1, "512MiB": 512 << 20, "4GiB": 4 << 30, "1TiB": 1 << 40,
 		"": 0, "0": 0, "-1": 0, "4GB": 0, "9999999999TiB": 0, // 0 stands for an error

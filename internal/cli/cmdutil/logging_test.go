@@ -15,7 +15,7 @@ import (
 )
 
 // --log-level takes a base level and levels for subsystems. An invalid value is explained and changes nothing.
-func TestLogLevelsSet(t *testing.T) {
+func TestLogLevelFlagParsesSubsystemLevels(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{"debug", "debug"},
 		{"info,cluster=debug,journal=trace", "info cluster=debug journal=trace"},
@@ -54,36 +54,38 @@ func TestLogLevelsSet(t *testing.T) {
 // New levels apply both to existing sub-loggers and to those that are derived later.
 func TestSetChangesExistingLoggers(t *testing.T) {
 	var out bytes.Buffer
-	at := func(text string) (l LogLevels) {
+	parseLevels := func(text string) (l LogLevels) {
 		t.Helper()
 		if err := l.Set(text); err != nil {
 			t.Fatal(err)
 		}
 		return l
 	}
-	g := NewLoggers(&out, false, at("info,journal=trace"))
-	journal, node := g.Root.Named("journal"), g.Root.Named("node")
+	loggers := NewLoggers(&out, false, parseLevels("info,journal=trace"))
+	journal, node := loggers.Root.Named("journal"), loggers.Root.Named("node")
 
-	// lines logs one word with each kind of logger, and returns the words that were written.
-	lines := func() string {
+	// logWithEach logs one word with each kind of logger, and returns the words that were written.
+	logWithEach := func() string {
 		out.Reset()
-		g.Root.Info("root")
+		loggers.Root.Info("root")
 		journal.Trace("journal")
 		node.Debug("node")
-		g.Root.Named("node").Debug("again")
-		g.Root.With("key", "value").Debug("with")
-		var said []string
+		loggers.Root.Named("node").Debug("again")
+		loggers.Root.With("key", "value").Debug("with")
+		var messages []string
 		for line := range strings.Lines(out.String()) {
-			said = append(said, strings.TrimSuffix(strings.Fields(line[strings.Index(line, "revokd"):])[1], ":"))
+			// The message is the word after the logger's name, which begins with "revokd".
+			messages = append(messages,
+				strings.TrimSuffix(strings.Fields(line[strings.Index(line, "revokd"):])[1], ":"))
 		}
-		return strings.Join(said, " ")
+		return strings.Join(messages, " ")
 	}
 
 	for _, c := range []struct{ set, want string }{
 		{"info,journal=trace", "root journal"}, {"error,node=debug", "node again"}, {"debug", "root node again with"},
 	} {
-		g.Set(at(c.set))
-		if got := lines(); got != c.want {
+		loggers.Set(parseLevels(c.set))
+		if got := logWithEach(); got != c.want {
 			t.Errorf("after Set(%q), the log has %q, want %q", c.set, got, c.want)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // --addr may be a URL, host:port, a host or a port. Anything else is an error, shown as "" in the table.
-func TestBaseURL(t *testing.T) {
+func TestAddrFlagIsNormalizedOrRejected(t *testing.T) {
 	for addr, want := range map[string]string{
 		"":                       DefaultAddr,
 		"127.0.0.1:7000":         "http://127.0.0.1:7000",
@@ -39,7 +39,7 @@ func TestBaseURL(t *testing.T) {
 }
 
 // With --tls-ca the default scheme is https, and an http URL is an error.
-func TestBaseURLWithTLS(t *testing.T) {
+func TestTLSCAFlagRequiresHTTPS(t *testing.T) {
 	for addr, want := range map[string]string{"": "https://127.0.0.1:7950", "h:1": "https://h:1", "https://h": "https://h:7950", "http://h": ""} {
 		c := &Env{Addr: addr, TLS: TLSFiles{CA: "ca.crt"}}
 		if addr == "" {

@@ -11,6 +11,7 @@ import (
 func TestMeterPrintsLinesWithoutTerminal(t *testing.T) {
 	begun := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	var out bytes.Buffer
+	// The input has 100 lines of 10 bytes, and each line takes 100 ms.
 	m := NewMeter(&out, 1000, 0, begun)
 	for i := int64(1); i <= 100; i++ {
 		m.Update(10*i, i, begun.Add(time.Duration(i)*100*time.Millisecond))
@@ -33,6 +34,7 @@ func TestMeterDrawsBarOnTerminal(t *testing.T) {
 	m := NewMeter(&out, 1000, 500, begun) // resumed halfway
 	m.isTerminal = true
 
+	// 250 of the 1000 bytes, or 25 lines, are done in this run's first second. \x1b[K erases the rest of the line.
 	m.Update(750, 75, begun.Add(time.Second))
 	m.Update(751, 75, begun.Add(time.Second+time.Millisecond))
 	m.Clear()
@@ -53,7 +55,7 @@ func TestMeterIsSilentWithoutSize(t *testing.T) {
 }
 
 // Whole and truncated JWTs are redacted, and words that only resemble one are kept.
-func TestWithoutTokens(t *testing.T) {
+func TestWithoutTokensRedactsJWTs(t *testing.T) {
 	for text, want := range map[string]string{
 		`unknown flag: --eyJhbGciOiJIUzI1NiJ9.eyJzdWIi.c2ln`: "unknown flag: --(a token)",
 		`open "eyJhbGciOiJIUzI1NiJ9.e": no such file`:        `open "(a token)": no such file`,

@@ -10,8 +10,8 @@ import (
 	"github.com/revokd/revokd/internal/testkit/alloctest"
 )
 
-// someFlags has a flag of each kind that an agent has.
-func someFlags(t testing.TB) (*cobra.Command, *Settings) {
+// newSampleSettings returns a command and its Settings, with one flag of each type that the agent uses.
+func newSampleSettings(t testing.TB) (*cobra.Command, *Settings) {
 	t.Helper()
 	cmd, s := new(cobra.Command), new(Settings)
 	flags := cmd.Flags()
@@ -50,14 +50,14 @@ func FuzzConfig(f *testing.F) {
 		// all known ones.
 		alloctest.AtMost(t, 1000*min(len(b), maxConfigFileBytes)+256<<10, func() {
 			var cmd *cobra.Command
-			cmd, s = someFlags(t)
+			cmd, s = newSampleSettings(t)
 			err = s.applyYAML(cmd, path, b)
 		})
 		if err != nil {
 			return
 		}
 
-		cmd, again := someFlags(t)
+		cmd, again := newSampleSettings(t)
 		if err := again.applyYAML(cmd, path, b); err != nil {
 			t.Fatal(err)
 		}

@@ -38,11 +38,12 @@ type fakeApp struct {
 	sessionClaim            string
 	opaque                  bool   // the node cannot verify refresh tokens
 	missed                  string // a token that stays active at the node
-	excess                  string // a token that the node revokes with the laptop's
-	// How /lenient reads Authorization, if the check has not found a token there.
-	lenient     func(string) string
-	connections int
-	sinceLogout int // requests since the logout
+	wronglyRevoked          string // a token that the node revokes with the laptop's
+	// lenient extracts the token from the Authorization header on the route /lenient. That route's revocation check
+	// recognizes only the exact header "Bearer TOKEN".
+	lenient             func(string) string
+	connections         int
+	requestsSinceLogout int
 }
 
 func (s *fakeApp) refreshToken() string { return fmt.Sprintf("canary+%d/opaque", s.generation) }
@@ -64,7 +65,7 @@ func (s *fakeApp) Check(
 	if s.opaque && strings.HasSuffix(token, "/opaque") {
 		return nil, connect.NewError(connect.CodeInvalidArgument, errors.New("malformed token"))
 	}
-	if s.loggedOut && token != s.missed && (token != s.phone || s.allLoggedOut || token == s.excess) {
+	if s.loggedOut && token != s.missed && (token != s.phone || s.allLoggedOut || token == s.wronglyRevoked) {
 		return connect.NewResponse(&revokdv1.CheckResponse{Verdict: revokdv1.Verdict_VERDICT_REVOKED}), nil
 	}
 	return connect.NewResponse(&revokdv1.CheckResponse{Verdict: revokdv1.Verdict_VERDICT_ACTIVE}), nil
@@ -82,7 +83,7 @@ func (s *fakeApp) serve(t *testing.T, w http.ResponseWriter, r *http.Request) {
 		token, refresh = token+jar["at"], jar["rt"]
 	}
 	if s.loggedOut {
-		s.sinceLogout++
+		s.requestsSinceLogout++
 	}
 
 	signed := token == s.laptop || token == s.phone
@@ -97,7 +98,7 @@ func (s *fakeApp) serve(t *testing.T, w http.ResponseWriter, r *http.Request) {
 	case "/balanced": // one instance in seven ignores revocations
 		ok = ok || signed && s.connections%7 == 0
 	case "/lagging": // learns of the logout late
-		ok = ok || signed && s.sinceLogout < 3
+		ok = ok || signed && s.requestsSinceLogout < 3
 	case "/outage": // refuses everybody after the logout
 		ok = ok && !s.loggedOut
 	case "/status": // refuses with the status in the query, but only after the logout
@@ -106,7 +107,7 @@ func (s *fakeApp) serve(t *testing.T, w http.ResponseWriter, r *http.Request) {
 		}
 	case "/always": // always refuses with the status in the query
 		_, _ = fmt.Sscan(r.URL.RawQuery, &refusal)
-	case "/limited": // the valid tokens use the limit up
+	case "/limited": // starts rate limiting during the checks before the logout
 		if s.connections > requiredAcceptances+1 {
 			ok, refusal = false, http.StatusTooManyRequests
 		}
@@ -117,8 +118,8 @@ func (s *fakeApp) serve(t *testing.T, w http.ResponseWriter, r *http.Request) {
 		if !strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ") {
 			ok, refusal = false, http.StatusBadRequest
 		}
-	case "/limited-later": // the limit is used up when the spellings begin
-		if s.sinceLogout > requiredRefusals+1 {
+	case "/limited-later": // starts rate limiting when the doctor tries other spellings
+		if s.requestsSinceLogout > requiredRefusals+1 {
 			ok, refusal = false, http.StatusTooManyRequests
 		}
 	case "/visitors": // whoever has no bearer token is served as a visitor
@@ -243,63 +244,78 @@ func newFakeApp() *fakeApp {
 	return &fakeApp{laptop: "laptop.canary.a-signature_of_a_test0A", phone: "phone.canary.signature"}
 }
 
-// The doctor reports exactly the problems that an application's routes have, and logs out only if the test can go on.
+// The doctor reports exactly the problems that an application's routes have. It sends no logout if it has found a
+// problem before.
 func TestDoctorFindsApplicationProblems(t *testing.T) {
 	t.Parallel()
 	const logout = "|--header=X-Csrf: 1|--logout-url=PUT @"
-	var all sync.WaitGroup // the cases wait for --timeout, so -parallel must not limit them
+	// Many cases just wait for --timeout. Run them all at once, which t.Parallel's limit would not allow.
+	var all sync.WaitGroup
 	defer all.Wait()
 	for _, c := range []struct {
-		args  string // follows --url=; see runDoctor for | and @, and serve for the routes
-		kinds string // the expected problems
-		out   bool   // the user ends up logged out
+		args          string // follows --url=; see runDoctor for | and @, and serve for the routes
+		wantProblems  string // their kinds
+		wantLoggedOut bool
 	}{
 		// Applications that work.
-		{"@/me?t=canary|--url=POST @/lagging {}|--url=@/page|--url=@/status?403", "", true},
-		{"@/lagging", "", true},
-		{"@/always?400|--url=@/always?404|--url=@/always?422|--url=@/always?500", "", true},
-		{"@/me|--everywhere", "", true},
-		{"@/cookie/me|--header=Cookie: at={token}", "", true},
-		{"@/me|--refresh-url=@/refresh r={refresh}" + logout + "/logout r={refresh}", "", true},
-		{"@/cookie/me|--cookie=at,rt|--refresh-url=@/cookie/refresh" + logout + "/cookie/logout", "", true},
+		{args: "@/me?t=canary|--url=POST @/lagging {}|--url=@/page|--url=@/status?403", wantLoggedOut: true},
+		{args: "@/lagging", wantLoggedOut: true},
+		{args: "@/always?400|--url=@/always?404|--url=@/always?422|--url=@/always?500", wantLoggedOut: true},
+		{args: "@/me|--everywhere", wantLoggedOut: true},
+		{args: "@/cookie/me|--header=Cookie: at={token}", wantLoggedOut: true},
+		{args: "@/me|--refresh-url=@/refresh r={refresh}" + logout + "/logout r={refresh}", wantLoggedOut: true},
+		{
+			args:          "@/cookie/me|--cookie=at,rt|--refresh-url=@/cookie/refresh" + logout + "/cookie/logout",
+			wantLoggedOut: true,
+		},
 
 		// Problems that show before or during the logout.
-		{"@/me|--url=@/public", "unprotected", false},
-		{"@/always?200", "unprotected", false},
-		{"@/limited", "not_accepted", false},
-		{"@/bad-header", "not_accepted", false},
-		{"@/me|--refresh-url=@/bad-header r={refresh}", "not_accepted", false},
-		{"@/in-path/{token}|--url=@/in-path/phone.canary.signature", "not_accepted not_accepted", false},
-		{"@/me|--refresh-url=@/in-path/canary+0/opaque/canary%2B0%2Fopaque/{refresh}", "not_accepted", false},
-		{"@/cookie/me|--url=@/me|--cookie=at", "not_accepted", false},
-		{"@/hanging|--url=@/me", "not_accepted", false},
-		{"@/me|--refresh-url=@/refresh wrong={refresh}", "not_accepted", false},
-		{"@/me|--refresh-url=@/refresh-hidden r={refresh}", "not_accepted", true}, // by reuse detection
-		{"@/me|--logout-url=@/logout", "logout_failed", false},
-		{"@/me|--logout-url=@/idle", "not_revoked survives", false},
-		{"@/me|--logout-url=@/idle|--refresh-url=@/refresh r={refresh}", "not_revoked", false},
+		{args: "@/me|--url=@/public", wantProblems: "unprotected"},
+		{args: "@/always?200", wantProblems: "unprotected"},
+		{args: "@/limited", wantProblems: "not_accepted"},
+		{args: "@/bad-header", wantProblems: "not_accepted"},
+		{args: "@/me|--refresh-url=@/bad-header r={refresh}", wantProblems: "not_accepted"},
+		{args: "@/in-path/{token}|--url=@/in-path/phone.canary.signature", wantProblems: "not_accepted not_accepted"},
+		{
+			args:         "@/me|--refresh-url=@/in-path/canary+0/opaque/canary%2B0%2Fopaque/{refresh}",
+			wantProblems: "not_accepted",
+		},
+		{args: "@/cookie/me|--url=@/me|--cookie=at", wantProblems: "not_accepted"},
+		{args: "@/hanging|--url=@/me", wantProblems: "not_accepted"},
+		{args: "@/me|--refresh-url=@/refresh wrong={refresh}", wantProblems: "not_accepted"},
+		// The route hides the next refresh token, so the doctor reuses the old one, which revokes the session.
+		{args: "@/me|--refresh-url=@/refresh-hidden r={refresh}", wantProblems: "not_accepted", wantLoggedOut: true},
+		{args: "@/me|--logout-url=@/logout", wantProblems: "logout_failed"},
+		{args: "@/me|--logout-url=@/idle", wantProblems: "not_revoked survives"},
+		{args: "@/me|--logout-url=@/idle|--refresh-url=@/refresh r={refresh}", wantProblems: "not_revoked"},
 
 		// Problems that show after the logout.
-		{"@/unchecked|--url=@/me", "still_accepted", true},
-		{"@/me|--url=@/balanced", "still_accepted", true},
-		{"@/me|--refresh-url=@/refresh-unchecked r={refresh}", "refresh_accepted", true},
-		{"@/me|--everywhere" + logout + "/logout r={refresh}", "survives other_device_accepted", true},
-		{"@/outage", "other_device_refused", true},
-		{"@/status?400", "unproven", true},
-		{"@/status?404", "unproven", true},
-		{"@/status?429", "unproven", true},
-		{"@/status?503", "unproven", true},
-		{"@/moved", "unproven", true},
-		{"@/bad-redirect", "unproven", true},
-		{"@/garbled", "unproven", true},
+		{args: "@/unchecked|--url=@/me", wantProblems: "still_accepted", wantLoggedOut: true},
+		{args: "@/me|--url=@/balanced", wantProblems: "still_accepted", wantLoggedOut: true},
+		{
+			args: "@/me|--refresh-url=@/refresh-unchecked r={refresh}", wantProblems: "refresh_accepted",
+			wantLoggedOut: true,
+		},
+		{
+			args:         "@/me|--everywhere" + logout + "/logout r={refresh}",
+			wantProblems: "survives other_device_accepted", wantLoggedOut: true,
+		},
+		{args: "@/outage", wantProblems: "other_device_refused", wantLoggedOut: true},
+		{args: "@/status?400", wantProblems: "unproven", wantLoggedOut: true},
+		{args: "@/status?404", wantProblems: "unproven", wantLoggedOut: true},
+		{args: "@/status?429", wantProblems: "unproven", wantLoggedOut: true},
+		{args: "@/status?503", wantProblems: "unproven", wantLoggedOut: true},
+		{args: "@/moved", wantProblems: "unproven", wantLoggedOut: true},
+		{args: "@/bad-redirect", wantProblems: "unproven", wantLoggedOut: true},
+		{args: "@/garbled", wantProblems: "unproven", wantLoggedOut: true},
 	} {
 		all.Go(func() {
 			t.Run(c.args, func(t *testing.T) {
 				s := newFakeApp()
 				r, err := s.runDoctor(t, "--url="+c.args)
-				if err != nil || kinds(r.Problems) != c.kinds || s.loggedOut != c.out {
+				if err != nil || kinds(r.Problems) != c.wantProblems || s.loggedOut != c.wantLoggedOut {
 					t.Errorf("doctor: problems %v, logged out %v, error %v; want %q, %v",
-						r.Problems, s.loggedOut, err, c.kinds, c.out)
+						r.Problems, s.loggedOut, err, c.wantProblems, c.wantLoggedOut)
 				}
 			})
 		})
@@ -326,19 +342,19 @@ func TestNodeIsAskedAboutEveryToken(t *testing.T) {
 	t.Parallel()
 	refresh, phone := newFakeApp().refreshToken(), newFakeApp().phone
 	for _, c := range []struct {
-		args            string
-		missed, excess  string // the token that the node fails to revoke, or revokes by mistake
-		problems, notes string // the expected kinds
+		args                   string
+		missed, wronglyRevoked string // the token that the node fails to revoke, or revokes by mistake
+		problems, notes        string // the expected kinds
 	}{
 		{missed: refresh, problems: "survives"},
 		{args: withLogout, missed: refresh, problems: "survives"},
 		{args: "|--everywhere", missed: refresh, problems: "survives"},
 		{args: withLogout + withRenewal, missed: refresh, notes: "still_active"}, // the route refuses it
 		{args: "|--everywhere", missed: phone, problems: "survives"},
-		{excess: phone, problems: "revokes_too_much"},
+		{wronglyRevoked: phone, problems: "revokes_too_much"},
 	} {
 		s := newFakeApp()
-		s.missed, s.excess, s.sessionClaim = c.missed, c.excess, "sid"
+		s.missed, s.wronglyRevoked, s.sessionClaim = c.missed, c.wronglyRevoked, "sid"
 		r, err := s.runDoctor(t, "--url=@/me"+c.args)
 		if err != nil || kinds(r.Problems) != c.problems || kinds(r.Notes) != c.notes {
 			t.Errorf("doctor: problems %v, notes %v, error %v; want %+v", r.Problems, r.Notes, err, c)
@@ -350,33 +366,39 @@ func TestNodeIsAskedAboutEveryToken(t *testing.T) {
 func TestReportListsWhatWasNotTested(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		args           string
-		opaque         bool   // the node cannot verify the refresh token
-		problems, want string // the expected kinds in Problems and in NotShown
+		args                       string
+		opaque                     bool   // the node cannot verify the refresh token
+		wantProblems, wantNotShown string // the expected kinds in Problems and in NotShown
 	}{
-		{"", false, "", "application"},
-		{"--url=@/me", false, "", "logout_route renewal everywhere"},
-		{"--url=@/me|--everywhere" + withRenewal, false, "", "logout_route outage"},
-		{"--url=@/me" + withLogout + withRenewal, false, "", "everywhere"},
-		{"--url=@/visitors" + withLogout + withRenewal, false, "", "spellings everywhere"},
-		{"--url=@/strict" + withLogout + withRenewal, false, "", "everywhere"},
-		{"--url=@/limited-later", false, "", "spellings logout_route renewal everywhere"},
-		{"--url=@/public" + withLogout + withRenewal, false, "unprotected", "application everywhere"},
-
-		{"", true, "", "application refresh_token"},
-		{"--url=@/me", true, "", "logout_route refresh_token everywhere"},
-		{"--url=@/me|--refresh-url=@/refresh-unchecked r={refresh}", true, "", "logout_route refresh_token everywhere"},
-		{"--url=@/me" + withLogout, true, "", "refresh_token everywhere"},
-		{"--url=@/me" + withLogout + withRenewal, true, "", "everywhere"},
+		{wantNotShown: "application"},
+		{args: "--url=@/me", wantNotShown: "logout_route renewal everywhere"},
+		{args: "--url=@/me|--everywhere" + withRenewal, wantNotShown: "logout_route outage"},
+		{args: "--url=@/me" + withLogout + withRenewal, wantNotShown: "everywhere"},
+		{args: "--url=@/visitors" + withLogout + withRenewal, wantNotShown: "spellings everywhere"},
+		{args: "--url=@/strict" + withLogout + withRenewal, wantNotShown: "everywhere"},
+		{args: "--url=@/limited-later", wantNotShown: "spellings logout_route renewal everywhere"},
 		{
-			"--url=@/me|--refresh-url=@/refresh-unchecked r={refresh}" + withLogout, true,
-			"refresh_accepted", "everywhere",
+			args: "--url=@/public" + withLogout + withRenewal, wantProblems: "unprotected",
+			wantNotShown: "application everywhere",
+		},
+
+		{opaque: true, wantNotShown: "application refresh_token"},
+		{args: "--url=@/me", opaque: true, wantNotShown: "logout_route refresh_token everywhere"},
+		{
+			args: "--url=@/me|--refresh-url=@/refresh-unchecked r={refresh}", opaque: true,
+			wantNotShown: "logout_route refresh_token everywhere",
+		},
+		{args: "--url=@/me" + withLogout, opaque: true, wantNotShown: "refresh_token everywhere"},
+		{args: "--url=@/me" + withLogout + withRenewal, opaque: true, wantNotShown: "everywhere"},
+		{
+			args: "--url=@/me|--refresh-url=@/refresh-unchecked r={refresh}" + withLogout, opaque: true,
+			wantProblems: "refresh_accepted", wantNotShown: "everywhere",
 		},
 	} {
 		s := newFakeApp()
 		s.opaque = c.opaque
 		r, err := s.runDoctor(t, c.args)
-		if err != nil || kinds(r.Problems) != c.problems || kinds(r.NotShown) != c.want {
+		if err != nil || kinds(r.Problems) != c.wantProblems || kinds(r.NotShown) != c.wantNotShown {
 			t.Errorf("doctor: problems %v, not shown %v, error %v; want %+v", r.Problems, r.NotShown, err, c)
 		}
 	}
@@ -402,6 +424,7 @@ func TestDoctorNamesAcceptedSpelling(t *testing.T) {
 		}
 	}
 	after := func(prefix string) func(string) string {
+		// The "^" is removed only together with prefix, so a header without that prefix yields no valid token.
 		return func(header string) string { return strings.TrimPrefix("^"+header, "^"+prefix) }
 	}
 
@@ -431,8 +454,10 @@ func TestDoctorNamesAcceptedSpelling(t *testing.T) {
 // The base64 spellings differ from the token but decode to the same signature, whatever its length and last byte.
 func TestSpellingsKeepSignature(t *testing.T) {
 	t.Parallel()
+	// These are the signature sizes of HS256, ES256 and RS256.
 	for _, size := range []int{32, 64, 256} {
 		for last := range 256 {
+			// Bytes of 0xfb encode to "-" and "_", the two characters in which the base64 alphabets differ.
 			want := append(bytes.Repeat([]byte{0xfb}, size-1), byte(last))
 			raw := "h.p." + base64.RawURLEncoding.EncodeToString(want)
 			for _, s := range spellings(raw) {
@@ -454,8 +479,9 @@ func TestSpellingsKeepSignature(t *testing.T) {
 }
 
 // A renewed access token that survives the logout is a problem if tokens have a session id, and otherwise a note.
-func TestRenewedTokenSurvives(t *testing.T) {
+func TestDoctorReportsSurvivingRenewedToken(t *testing.T) {
 	t.Parallel()
+	// want is the beginning of the printed list of problems, followed by the list of notes.
 	for claim, want := range map[string]string{"": "[] [{no_session", "sid": "[{survives"} {
 		s := newFakeApp()
 		s.renewed, s.sessionClaim = "eyJ.canary.signature", claim
@@ -479,7 +505,7 @@ func TestHarmlessProblemDoesNotStopLogout(t *testing.T) {
 }
 
 // The doctor sends no request after a usage error, after a problem of the dry run, or with a token about to expire.
-func TestApplicationIsNotCalled(t *testing.T) {
+func TestDoctorSendsNoRequestIfPreconditionFails(t *testing.T) {
 	t.Parallel()
 	s := newFakeApp()
 	for _, args := range []string{
@@ -505,7 +531,8 @@ func TestApplicationIsNotCalled(t *testing.T) {
 	}
 }
 
-// Tokens are never sent through a proxy. No request could show that here, because Go uses no proxy for loopback.
+// The doctor never sends tokens through a proxy. The test inspects the transport instead of sending a request, because
+// Go bypasses proxies for loopback addresses anyway.
 func TestRequestsUseNoProxy(t *testing.T) {
 	if directTransport.Proxy != nil {
 		t.Error("directTransport.Proxy is set, want nil")

@@ -30,7 +30,7 @@ func TestOversizedTLSFilesAreRejected(t *testing.T) {
 }
 
 // parseAddress accepts the URL forms of common Redis clients, and fills in the default host and port.
-func TestParseAddress(t *testing.T) {
+func TestParseAddressAcceptsCommonURLForms(t *testing.T) {
 	for text, want := range map[string]address{
 		"redis://":                       {network: "tcp", host: "127.0.0.1", port: "6379"},
 		"127.0.0.1:7000":                 {network: "tcp", host: "127.0.0.1", port: "7000"},
@@ -52,7 +52,7 @@ func TestParseAddress(t *testing.T) {
 }
 
 // rediss:// turns on TLS, and verifies the server's certificate unless ssl_cert_reqs is none.
-func TestParseAddressWithTLS(t *testing.T) {
+func TestTLSAddressVerifiesCertificateByDefault(t *testing.T) {
 	a, err := parseAddress("rediss://h:1?ssl_cert_reqs=none")
 	if err != nil || a.tls == nil || !a.tls.InsecureSkipVerify {
 		t.Errorf("parseAddress with ssl_cert_reqs=none = %+v, %v; want TLS without verification", a, err)

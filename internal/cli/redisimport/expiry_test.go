@@ -25,11 +25,13 @@ func TestExpiryFollowsKey(t *testing.T) {
 		t.Errorf("expiryOf(PTTL of an hour) = %v, want %v", got, end)
 	}
 
-	// A key without a usable expiry outlasts the token lifetime, and gets the same expiry an hour later.
+	// For a key without a TTL, or with one above maxTTL, the revocation outlasts the token lifetime. Its expiry is
+	// rounded up to a week, so an import an hour later gets the same one.
+	const noTTL = -1 // Redis's reply for a key without a TTL
 	const century = 100 * 365 * 24 * time.Hour
 	for name, importAt := range map[string]func(time.Time) time.Time{
-		"without an end":          func(now time.Time) time.Time { return expiry(now, absolute, -1) },
-		"without an end, Redis 6": func(now time.Time) time.Time { return expiry(now, relative, -1) },
+		"no TTL":          func(now time.Time) time.Time { return expiry(now, absolute, noTTL) },
+		"no TTL, Redis 6": func(now time.Time) time.Time { return expiry(now, relative, noTTL) },
 		"in a hundred years": func(now time.Time) time.Time {
 			return expiry(now, absolute,
 				first.Add(century).UnixMilli())
@@ -38,7 +40,7 @@ func TestExpiryFollowsKey(t *testing.T) {
 			return expiry(now, relative,
 				century.Milliseconds())
 		},
-		"beyond any time, Redis 6": func(now time.Time) time.Time { return expiry(now, relative, 1<<63-1) },
+		"largest TTL, Redis 6": func(now time.Time) time.Time { return expiry(now, relative, 1<<63-1) },
 	} {
 		got, next := importAt(first), importAt(first.Add(time.Hour))
 		if got.Before(first.Add(time.Hour+lifetime)) || got.After(first.Add(maxTTL)) || !got.Equal(next) {
@@ -48,8 +50,9 @@ func TestExpiryFollowsKey(t *testing.T) {
 	}
 
 	// If that rounded expiry would exceed maxTTL, the choice is left to the node.
+	// just under maxTTL, which is about 400 days
 	lifetime = 399 * 24 * time.Hour
-	for _, answer := range []int64{-1, first.Add(century).UnixMilli()} {
+	for _, answer := range []int64{noTTL, first.Add(century).UnixMilli()} {
 		if got := expiry(first, absolute, answer); !got.IsZero() {
 			t.Errorf("expiryOf(%d) with a token lifetime of %v = %v, want the zero time", answer, lifetime, got)
 		}

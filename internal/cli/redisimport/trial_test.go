@@ -12,8 +12,9 @@ import (
 	"github.com/revokd/revokd/internal/denylist"
 )
 
-// The reads and writes of a key get one suggested layout, although a read has no value to guess from. Two layouts would
-// not work, because a node uses the first that matches.
+// For keys that revokd does not recognize, import --check suggests one --redis-key layout that fits both their reads
+// and their writes. Two layouts would not work, because a node uses only the first that matches. The table maps
+// comma-separated Redis commands to the expected layout.
 func TestReadsAndWritesGetOneLayout(t *testing.T) {
 	const id = "0b9f6c1e-7a52-4c0d-9e33-5d1f2a8b7c64"
 	for commands, want := range map[string]string{
@@ -70,8 +71,10 @@ func newTrial(verify func(string) string) *List {
 	return newList(Config{Keys: new(denylist.Keys), Trial: true, Now: now, Verify: verify}, nil)
 }
 
-// Commands get the outlook Works only if the node would not refuse, ignore or misread any of them. Others get advice.
-func TestOutlookOfCommands(t *testing.T) {
+// import --check predicts Works only if revokd would handle all commands as Redis does. Otherwise the finding with the
+// worst outlook explains the difference. The clock stands at 1800000000, and "script" marks a command from a Lua
+// script.
+func TestImportCheckPredictsWhichCommandsWork(t *testing.T) {
 	jwt := func(claims, signature string) string {
 		return "eyJhbGciOiJIUzI1NiJ9." + base64.RawURLEncoding.EncodeToString([]byte(claims)) + "." + signature
 	}
@@ -80,6 +83,7 @@ func TestOutlookOfCommands(t *testing.T) {
 		"LONGER", jwt(`{"iat":1799999000,"exp":1800090000}`, "second"),
 		"REFRESH", jwt(`{"type":"refresh"}`, "first"),
 	)
+	// This stands in for a node that has the first signing key but not the second.
 	node := func(token string) string {
 		if strings.HasSuffix(token, "second") {
 			return "wrong signature"
@@ -94,34 +98,41 @@ func TestOutlookOfCommands(t *testing.T) {
 		advice   string
 	}{
 		{
-			"SETEX bl:7 60 1,SETEX bl:7 59 1,EXPIRE bl:7 90,TTL bl:7,SENTINEL MASTERS,GET __Booksleeve_TieBreak",
-			nil, Works, "",
+			commands: "SETEX bl:7 60 1,SETEX bl:7 59 1,EXPIRE bl:7 90,TTL bl:7," +
+				"SENTINEL MASTERS,GET __Booksleeve_TieBreak",
+			worst: Works,
 		},
-		{"SETEX user_blacklist:42 86400 1800000000,DEL user_blacklist:42", nil, Fails, "ignores a deletion"},
-		{"SREM blacklist 7", nil, Fails, "ignores a deletion"},
-		{"EXPIRE bl:7 0", nil, Fails, "ignores a deletion"},
-		{"PERSIST bl:7", nil, Fails, "ignores PERSIST"},
-		{"SET revoked_before:7 1800000000,SET revoked_before:7 1700000000", nil, Fails, "never lowers"},
-		{"SET revoked_before:7 1800000000,EXPIRE revoked_before:7 9", nil, Fails, "never shortens"},
-		{"SET revoked_before:7 1800003600", nil, Fails, "5 s ahead"},
-		{"SET bl:undefined 1", nil, Fails, "missing value"},
-		{"SET bl:7 1 PXAT 1800000060", nil, Fails, "option or time"},
-		{"MGET bl:7 cart:7", nil, Fails, "Other data belongs in Redis"},
-		{"SCAN 0 MATCH blacklist:*", nil, Fails, "cannot list"},
-		{"EVALSHA 9f86 1 blacklist:7", nil, Fails, "no scripts"},
-		{"script SET 0b9f6c1e-7a52-4c0d-9e33-5d1f2a8b7c64 1", nil, Fails, "no scripts"},
-		{"CLIENT TRACKING ON", nil, Fails, "client-side caching"},
-		{"SET bl:7 1,EXPIRE bl:7 60", nil, Differs, "longer than in Redis"},
-		{"SET bl:access:7 1,GET bl:refresh:7", nil, Differs, "exist together"},
-		{`SET bl:7 {"value":"bob"}`, nil, Differs, "--redis-value"},
-		{"SET token:ACCESS 42", nil, Fails, "user 1"},
-		{"SET token:ACCESS 1", nil, Fails, "user 1"},
-		{"GET token:ACCESS", nil, Fails, "user 1"},
-		{"GET token:ACCESS,SET token:ACCESS revoked", nil, Works, ""},
-		{"GET bl:REFRESH", nil, Unverified, "second secret"},
-		{"GET bl:ACCESS,GET bl:LONGER", nil, Unverified, "second secret"},
-		{"GET bl:ACCESS,GET bl:REFRESH", node, Works, ""},
-		{"GET bl:ACCESS,SISMEMBER blacklist LONGER", node, Fails, "wrong signature"},
+		{
+			commands: "SETEX user_blacklist:42 86400 1800000000,DEL user_blacklist:42", worst: Fails,
+			advice: "ignores a deletion",
+		},
+		{commands: "SREM blacklist 7", worst: Fails, advice: "ignores a deletion"},
+		{commands: "EXPIRE bl:7 0", worst: Fails, advice: "ignores a deletion"},
+		{commands: "PERSIST bl:7", worst: Fails, advice: "ignores PERSIST"},
+		{
+			commands: "SET revoked_before:7 1800000000,SET revoked_before:7 1700000000", worst: Fails,
+			advice: "never lowers",
+		},
+		{commands: "SET revoked_before:7 1800000000,EXPIRE revoked_before:7 9", worst: Fails, advice: "never shortens"},
+		{commands: "SET revoked_before:7 1800003600", worst: Fails, advice: "5 s ahead"},
+		{commands: "SET bl:undefined 1", worst: Fails, advice: "missing value"},
+		{commands: "SET bl:7 1 PXAT 1800000060", worst: Fails, advice: "option or time"},
+		{commands: "MGET bl:7 cart:7", worst: Fails, advice: "Other data belongs in Redis"},
+		{commands: "SCAN 0 MATCH blacklist:*", worst: Fails, advice: "cannot list"},
+		{commands: "EVALSHA 9f86 1 blacklist:7", worst: Fails, advice: "no scripts"},
+		{commands: "script SET 0b9f6c1e-7a52-4c0d-9e33-5d1f2a8b7c64 1", worst: Fails, advice: "no scripts"},
+		{commands: "CLIENT TRACKING ON", worst: Fails, advice: "client-side caching"},
+		{commands: "SET bl:7 1,EXPIRE bl:7 60", worst: Differs, advice: "longer than in Redis"},
+		{commands: "SET bl:access:7 1,GET bl:refresh:7", worst: Differs, advice: "exist together"},
+		{commands: `SET bl:7 {"value":"bob"}`, worst: Differs, advice: "--redis-value"},
+		{commands: "SET token:ACCESS 42", worst: Fails, advice: "user 1"},
+		{commands: "SET token:ACCESS 1", worst: Fails, advice: "user 1"},
+		{commands: "GET token:ACCESS", worst: Fails, advice: "user 1"},
+		{commands: "GET token:ACCESS,SET token:ACCESS revoked", worst: Works},
+		{commands: "GET bl:REFRESH", worst: Unverified, advice: "second secret"},
+		{commands: "GET bl:ACCESS,GET bl:LONGER", worst: Unverified, advice: "second secret"},
+		{commands: "GET bl:ACCESS,GET bl:REFRESH", verify: node, worst: Works},
+		{commands: "GET bl:ACCESS,SISMEMBER blacklist LONGER", verify: node, worst: Fails, advice: "wrong signature"},
 	} {
 		l := newTrial(c.verify)
 		for command := range strings.SplitSeq(tokens.Replace(c.commands), ",") {
@@ -141,7 +152,7 @@ func TestOutlookOfCommands(t *testing.T) {
 }
 
 // otherDatabases lists the databases in a reply to INFO keyspace, except the one in use.
-func TestOtherDatabases(t *testing.T) {
+func TestOtherDatabasesOmitsCurrentDatabase(t *testing.T) {
 	const info = "# Keyspace\r\ndb0:keys=1\r\ndb1:keys=2\r\ndb10:keys=3\r\n"
 	for own, want := range map[int]string{0: "1 10", 1: "0 10", 2: "0 1 10"} {
 		if got := strings.Join(otherDatabases(info, own), " "); got != want {

@@ -4,19 +4,22 @@ import "strings"
 
 // Size limits of a command.
 const (
-	MaxCommand  = 1 << 20  // bytes
-	MaxArgs     = 10_000   // arguments
-	MaxArgument = 72 << 10 // bytes of an argument: a key with a JWT
+	MaxCommand  = 1 << 20  // total bytes of one command
+	MaxArgs     = 10_000   // number of arguments of one command
+	MaxArgument = 72 << 10 // bytes of one argument; enough for a key that contains a JWT
 )
 
 // Command describes the arguments of a Redis command.
 type Command struct {
-	Name   string // in upper case
-	Arity  int    // number of arguments, including the name; if negative, at least that many
-	Writes bool   // the client needs the right to write
+	Name string // in upper case
+	// Arity is the number of arguments, including the command's name. As in Redis, -n means at least n.
+	Arity  int
+	Writes bool // the client needs the right to write
 
-	keyStep     int  // distance from one key to the next; -1: only the first argument is a key; 0: no keys
-	valueOffset int  // distance from a key to its value; 0: no values
+	// keyStep says which arguments are keys: 1 means all, 2 every other one (MSET), -1 only the first, and 0 none.
+	keyStep int
+	// valueOffset is how many arguments after a key its value comes, or 0 if the command takes no values.
+	valueOffset int
 	onSet       bool // the key names a set
 }
 
@@ -94,7 +97,7 @@ var Commands = []Command{
 // findCommand returns the entry of [Commands] with this name, ignoring case, or nil.
 func findCommand(name []byte) *Command {
 	for i := range Commands {
-		// Comparing the lengths also rules out non-ASCII letters that fold to ASCII ones.
+		// EqualFold also equates some multi-byte letters with ASCII ones. The length check rules those out.
 		if c := &Commands[i]; len(name) == len(c.Name) && strings.EqualFold(string(name), c.Name) {
 			return c
 		}

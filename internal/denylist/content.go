@@ -175,7 +175,9 @@ const (
 	marshalMagic  = "\x04\x08"
 	rails61Prefix = marshalMagic + "o: ActiveSupport::Cache::Entry"
 	rails70Prefix = "\x00" + marshalMagic + "["
-	rails71Prefix = "\x00\x11" // followed by a type byte, the expiry as a double, and the length of the version
+	// In Rails 7.1, the prefix is followed by a type byte, the expiry as a float64, and the 4-byte length of the
+	// entry's version string.
+	rails71Prefix = "\x00\x11"
 )
 
 // fromRails decodes a Rails.cache entry in one of its three formats, or a scalar in Ruby's Marshal format.
@@ -199,7 +201,7 @@ func fromRails(s string) (text string, withoutExpiry []byte, ok bool) {
 			text, _, ok = fromMarshal(payload[len(marshalMagic):])
 			return text, withoutExpiry, ok
 		}
-		return payload, withoutExpiry, 2 <= kind && kind <= 4 // a string in one of three encodings
+		return payload, withoutExpiry, 2 <= kind && kind <= 4 // types 2 to 4 are plain strings
 	case strings.HasPrefix(s, marshalMagic):
 		text, _, ok = fromMarshal(s[len(marshalMagic):])
 		return text, []byte(s), ok
@@ -226,7 +228,8 @@ func fromMarshal(s string) (text string, n int, ok bool) {
 	case strings.HasPrefix(s, "l+"):
 		text, n, ok = counted(2, 2)
 		return formatLittleEndian(text), n, ok
-	case strings.HasPrefix(s, "f"): // a float; Marshal writes one that ends in 0 with an exponent
+	// A float is stored as text, possibly with an exponent, as in 1.7e9. Reformat it without the exponent.
+	case strings.HasPrefix(s, "f"):
 		text, n, ok = counted(1, 1)
 		number, err := strconv.ParseFloat(text, 64)
 		return strconv.FormatFloat(number, 'f', -1, 64), n, ok && err == nil

@@ -19,7 +19,8 @@ type Entry struct {
 	Wrapped bool // a cache library has serialized the value
 }
 
-// Entry interprets the write of a value to a key. [Problem] explains its errors.
+// Entry returns the revocation that "SET key value" stands for. If the write is refused, pass the error to [Problem]
+// for an explanation.
 func (k *Keys) Entry(key, value []byte) (e Entry, err error) {
 	var ok bool
 	e.Name, ok = k.Find(key)
@@ -54,7 +55,7 @@ func (k *Keys) Entry(key, value []byte) (e Entry, err error) {
 	return e, nil
 }
 
-// The first byte of a stored value.
+// The formats in which [Pack] stores a value. The first byte of the stored value is one of these.
 const (
 	storedVerbatim  = iota
 	storedWithoutID // the key's id is cut out of the value, and the next two bytes hold its offset; see [Pack]
@@ -84,7 +85,8 @@ func Unpack(stored, id []byte) []byte {
 // AppendGroup appends the group name for keys with this prefix. The keys of a group can share one stored value. The
 // name is the prefix without the segments that contain digits, such as user ids or dates, which vary within a denylist.
 func AppendGroup(group, prefix []byte) []byte {
-	group = append(group, ':') // never empty, which would mean "no group"
+	// The leading colon keeps the name from being empty, which would mean "no group".
+	group = append(group, ':')
 	begun := len(group)
 	digits := false
 	for _, c := range stripFraming(prefix) {
@@ -110,8 +112,8 @@ func IsConstant(value []byte) bool {
 	return !in.isObject && meansRevoked(in.text)
 }
 
-// PrefixValue turns the value of one key into a value for all keys with its prefix. ok is false if the value seems to
-// be the session of one user.
+// PrefixValue derives from one key's value a value that can be returned for every key with the same prefix. ok is false
+// if the value seems to be one user's session object, which must not be shown for other keys.
 func PrefixValue(prefix, value []byte) (shared []byte, ok bool) {
 	if in := decodeValue(value); !in.isObject {
 		return in.withoutExpiry, true // the expiry of one entry must not apply to the others

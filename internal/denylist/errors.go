@@ -32,8 +32,8 @@ const (
 
 const onlyTokensPrefix = "REFUSED revokd keeps revoked tokens, "
 
-// redisKeyAdvice suggests both forms of --redis-key: only the first refusal of a kind is logged, so it must fit any
-// key.
+// redisKeyAdvice is the end of several error messages. It suggests both forms of --redis-key, because only the first
+// refusal of each kind is logged, and its advice must also fit the keys that are refused later.
 const redisKeyAdvice = "If it is a revocation, state --redis-key '{jti}' for a key that is only the token or its id, " +
 	"or else 'prefix:{jti}'"
 
@@ -82,7 +82,8 @@ func WrongNumber(name string) Error {
 const errTracking Error = "ERR revokd does not support client-side caching: a client that has lost touch would go on " +
 	"accepting revoked tokens. Turn it off"
 
-// The errors of a [Trial] for commands that a node refuses outside this package. The node words them differently.
+// These errors are used only by [Trial]. A real node refuses the same commands in other packages, with different
+// messages.
 const (
 	badIDPrefix          = "REFUSED the key has no usable id: "
 	errCutoffAhead Error = "REFUSED a user's cutoff may be at most 5 s ahead: store the time of the logout"

@@ -25,8 +25,9 @@ func Concerns(key, value []byte) bool {
 	return len(id) >= 16 && !w.has(wordActive|wordUnrelated) && value != nil && !in.isObject && meansRevoked(in.text)
 }
 
-// isUserTime recognises key segments, such as password_changed_at, that commonly hold the time before which a user's
-// tokens are invalid. They do not say "revoked", so [Guess] relies on them but [Keys.Find] does not.
+// isUserTime reports whether a key segment is a name such as password_changed_at. Such a key commonly holds the time
+// before which a user's tokens are invalid. Without a word like "revoked" that is only a hint: [Guess] uses it for
+// suggestions, but [Keys.Find] does not accept the key for it.
 func isUserTime(part string) bool {
 	switch strings.ToLower(strings.ReplaceAll(strings.ReplaceAll(part, "_", ""), "-", "")) {
 	case "passwordchanged", "passwordchangedat", "pwdchanged", "pwdchangedat", "lastpasswordchange", "miniat":

@@ -4,7 +4,7 @@ package denylist
 // help, and has no data from the client. "revokd import --check" and the status of a node use the same texts.
 type Hazard string
 
-// The hazards.
+// The known hazards. Each text explains to the operator how revokd differs from Redis.
 const (
 	Sessions Hazard = "neither the key nor its value says that the token is revoked, so it may be a session. Never " +
 		"keep sessions in revokd: the key of a forged token exists, with a value such as 1, which would be user 1. " +
@@ -29,14 +29,14 @@ const (
 		"which the cache library may take for a miss: start the node with --redis-value and an entry that it reads"
 )
 
-// Harmless reports whether the hazard only rejects a token that is revoked or expired anyway, or a node's flag fixes
-// it.
+// Harmless reports whether the application can stay unchanged despite the hazard. That is so if the hazard only affects
+// tokens that are revoked or expired anyway, or if a flag of the node fixes it.
 func (h Hazard) Harmless() bool {
 	return h == ttlShortened || h == ttlDiffers || h == tokenExpired || h == idAliased || h == valueUnreadable
 }
 
-// MaybeSession reports whether a key may be the session of a token that is in use, and not its revocation. value is
-// the key's value, or nil if that is not known.
+// MaybeSession reports whether the key may belong to a session store rather than a denylist: it contains a JWT, and
+// neither the key nor its value has a word such as "revoked". value is nil if it is not known.
 func (n *Name) MaybeSession(value []byte) bool {
 	return n.JWT && n.Neutral && classOf([]byte(decodeValue(value).text))&wordRevoked == 0
 }

@@ -17,10 +17,11 @@ type Keys struct {
 
 // Name is the part of a key that names a token or a user. It shares the memory of the key.
 type Name struct {
-	Prefix  []byte // the bytes before the id
-	ID      []byte // the jti, a whole JWT, or the user
-	JWT     bool
-	User    bool // ID is a user, and the key's value is the cutoff for that user's tokens
+	Prefix []byte // the bytes before the id
+	ID     []byte // the jti, a whole JWT, or the user
+	JWT    bool
+	// User is true if ID is a user id. The key's value is then a time, and the user's older tokens are revoked.
+	User    bool
 	Neutral bool // nothing marks the key as part of a denylist: no word such as "revoked", no --redis-key pattern
 }
 
@@ -196,7 +197,7 @@ func findJWT(text []byte) (from, to int, ok bool) {
 	dot := -1
 	tries := 0
 	for at := 0; tries < maxJWTCandidates && at < len(text); at++ {
-		// Keep dot at the next dot, where a header that begins here would end.
+		// A JWT header that begins at text[at] would end at the next '.'. Find that dot, unless it is known already.
 		if dot < at {
 			next := bytes.IndexByte(text[at:], '.')
 			if next < 0 {
@@ -211,7 +212,8 @@ func findJWT(text []byte) (from, to int, ok bool) {
 			continue
 		}
 		at += e
-		// In base64, {" begins with "ey", and { plus white space with "ew" or "ey".
+		// A header is a JSON object, so its base64 form begins with "ey" or, if a tab or newline follows the brace,
+		// with "ew".
 		if text[at+1] != 'y' && text[at+1] != 'w' {
 			continue
 		}
@@ -249,8 +251,8 @@ func isJOSEHeader(text []byte) bool {
 	return json.Unmarshal(b, &header) == nil && header.Alg != nil
 }
 
-// isLabel reports whether text, the rest of a key after a UUID, is empty or only a known word, such as :access.
-// Anything else may be the real token id, with the UUID naming a user.
+// isLabel reports whether text, the rest of a key after a UUID, is empty or only a word such as ":access". Only then
+// can the UUID be taken for the token id: in blacklist:UUID:abc, the UUID may be a user and abc the token.
 func isLabel(text []byte) bool {
 	text = bytes.TrimFunc(text, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
 	c := classOf(text)
@@ -307,7 +309,8 @@ func idAfterWords(text []byte) int {
 		switch {
 		case len(id) > 0 && classOf(id) == 0 && before.namesToken(false):
 			return colon + 1
-		// The prefix may just name the application, as laravel_cache: does.
+		// The part before the colon may just name the application, as in laravel_cache:jwt_blacklist_7. Search the last
+		// segment on its own.
 		case !before.has(wordRevoked | wordNotToken):
 			if from := idAfterWords(id); from > 0 {
 				return colon + 1 + from
@@ -327,7 +330,8 @@ func idAfterWords(text []byte) int {
 		if from > 0 && scanWords(text[:from]).namesToken(false) {
 			c := classOf(word)
 			if len(word) < minWordLen && next >= 0 || bytes.ContainsFunc(word, unicode.IsUpper) {
-				c = 0 // more likely part of an id than a word
+				// A very short word, or one with capitals, is probably part of a random id. Treat it as unknown.
+				c = 0
 			}
 			switch {
 			case c == 0 && len(text) > from:

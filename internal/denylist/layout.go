@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// layout is a parsed key pattern, such as revoked:*:{jti}, with one field for each segment between colons.
+// layout is a parsed --redis-key pattern, such as revoked:*:{jti}, split into segments at its colons.
 type layout struct {
 	segments    []segment
 	placeholder string // the pattern's placeholder: tokenPlaceholder, userPlaceholder or setPlaceholder

@@ -11,8 +11,10 @@ import (
 
 // Now is the time by a node's two clocks, in Unix milliseconds. They differ after the wall clock has jumped.
 type Now struct {
-	Wall, Guarded int64         // the system clock, and jump-filtered time
-	Ceiling       time.Duration // the policy's limit on lifetimes; if it exceeds [Longest], it applies instead
+	// Wall is the system clock. Guarded is the node's own clock, which filters out sudden jumps of the system clock.
+	Wall, Guarded int64
+	// Ceiling is the node's configured limit on token lifetimes. A higher value than [Longest] raises the cap on TTLs.
+	Ceiling time.Duration
 }
 
 // Options are the conditions and the expiry of SET, GETEX, EXPIRE and their variants.
@@ -53,7 +55,8 @@ func (c *Command) Options(args [][]byte, now Now) (o Options, err error) {
 	return o, err
 }
 
-// setOptions parses the options of SET and GETEX. With a malformed expiry it returns the other options too.
+// setOptions parses the options of SET and GETEX. If only the expiry is invalid, it returns the other options together
+// with the error.
 func (c *Command) setOptions(args [][]byte, now Now) (o Options, err error) {
 	set := c.Name == "SET"
 	times := 0
@@ -86,7 +89,7 @@ func (c *Command) setOptions(args [][]byte, now Now) (o Options, err error) {
 	return o, err
 }
 
-// optionOf returns an option in capitals, or "". It allocates nothing.
+// optionOf returns arg in upper case if it is a known option such as "EX", and otherwise "". It does not allocate.
 func optionOf(arg []byte) string {
 	for _, name := range [...]string{"EX", "PX", "NX", "XX", "GET", "EXAT", "PXAT", "KEEPTTL", "PERSIST", "GT", "LT"} {
 		if len(arg) == len(name) && strings.EqualFold(string(arg), name) {

@@ -8,8 +8,8 @@ import (
 // tieBreakerKey is the key that StackExchange.Redis reads at each connect, to choose among several primaries.
 const tieBreakerKey = "__Booksleeve_TieBreak"
 
-// IsProbe reports whether client libraries and tools send this command by themselves, to learn what kind of server they
-// have. They work if it fails, and it is never about a token, so its refusal is no reason for an alarm.
+// IsProbe reports whether client libraries and tools send this command on their own, to learn what kind of server they
+// are connected to. They tolerate an error reply, so a refused probe is not reported to the operator.
 func IsProbe(args [][]byte) bool {
 	switch strings.ToUpper(string(args[0])) {
 	case "SENTINEL", "ROLE", "MODULE", "ACL", "ASKING", "LATENCY", "MEMORY", "SLOWLOG", "PUBSUB", "UNSUBSCRIBE",

@@ -12,29 +12,34 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Trial predicts what a node would do with the commands that a Redis gets. It parses them with the functions that the
-// node uses, and tracks the state of the keys in Redis to notice what the node would ignore. It is not safe for
-// concurrent use.
+// Trial is a dry run for a migration from Redis. Given the commands that an application sends to Redis, it predicts
+// which ones a node would refuse or treat differently. It uses the node's parsing functions, and tracks which keys
+// Redis would hold. It is not safe for concurrent use.
 type Trial struct {
-	keys         *Keys
-	seed         maphash.Seed
-	redisKeys    map[uint64]keyState // by the hash of the key, with the member for a set
-	revokedUntil map[uint64]int64    // by the hash of a token's id: until when the node has it, in Unix milliseconds
+	keys *Keys
+	seed maphash.Seed
+	// redisKeys has the keys that Redis would hold, indexed by a hash of the key. Each member of a set counts as a key
+	// of its own.
+	redisKeys map[uint64]keyState
+	// revokedUntil maps the hash of a token id to the expiry of its revocation on the node, in Unix milliseconds.
+	revokedUntil map[uint64]int64
 }
 
-// keyState is the expiry of a key in Redis and, for a user's key, its highest cutoff. Both are Unix milliseconds.
+// keyState is what a Trial tracks for a Redis key, in Unix milliseconds. until is the key's expiry. cutoff is the
+// latest logout time that was written to it, if the key names a user.
 type keyState struct{ until, cutoff int64 }
 
 const (
 	forever = 1<<63 - 1
-	// maxTrackedKeys bounds the keys that a Trial tracks. It then forgets them all: later keys show the same patterns.
+	// maxTrackedKeys bounds the memory of a Trial. At this number of keys it forgets them all and starts over. Little
+	// is lost, because an application uses later keys in the same way.
 	maxTrackedKeys = 1 << 20
 	// expiryTolerance is the difference in milliseconds up to which two expiries are the same. Applications round their
 	// TTLs.
 	expiryTolerance = 2000
 )
 
-// NewTrial returns a Trial of an empty Redis.
+// NewTrial returns a Trial that recognises keys with k, and assumes that Redis starts out empty.
 func NewTrial(k *Keys) *Trial {
 	return &Trial{k, maphash.MakeSeed(), map[uint64]keyState{}, map[uint64]int64{}}
 }
@@ -45,9 +50,10 @@ type Result struct {
 	Err    error  // the node refuses the command; see [Problem]
 	Hazard Hazard // the node accepts the command, but differs from Redis; may be empty
 
-	Denylist bool    // the node would understand some key of the command
-	Neutral  bool    // it has a key for which [Name.MaybeSession] depends on the value
-	Tokens   []Token // the whole tokens in its keys
+	Denylist bool // the node would understand some key of the command
+	// Neutral is true if a key contains a JWT but no word such as "revoked", so that it may be a session.
+	Neutral bool
+	Tokens  []Token // the JWTs that the command's keys contain
 }
 
 // Token is a whole JWT from a key, with some of its claims. It has not been verified.
@@ -58,11 +64,12 @@ type Token struct {
 	expires int64 // Unix milliseconds; 0: not stated
 }
 
-// TokenKind tells tokens apart that may be signed with different keys.
+// TokenKind groups tokens that probably share a signing key. Tokens of different kinds, such as access and refresh
+// tokens, may be signed with different keys.
 type TokenKind struct {
 	Refresh           bool
 	algorithm, issuer string
-	lifetimeMinutes   int64 // the lifetime
+	lifetimeMinutes   int64 // exp minus iat, rounded; 0 if either is missing
 }
 
 // readToken decodes the JWT in name.ID without verifying it.
@@ -73,7 +80,7 @@ func readToken(name *Name) Token {
 		Iat, Exp float64
 	}
 	payload := jwtpart.Payload(string(name.ID))
-	_ = json.Unmarshal(payload, &claims) // what cannot be read stays unknown
+	_ = json.Unmarshal(payload, &claims) // on error, the unreadable claims stay zero
 	_ = json.Unmarshal(jwtpart.Header(string(name.ID)), &header)
 
 	text := func(v any) string { s, _ := v.(string); return s }
@@ -121,7 +128,8 @@ func (t *Trial) Try(args [][]byte, now int64) (r Result) {
 	return r
 }
 
-// keyOfUnsupported returns the argument that shows best what a command is about, or nil.
+// keyOfUnsupported guesses which argument of an unsupported command is its key: usually the first. For SCAN and
+// scripts, it prefers the last one with a word such as "blacklist". It returns nil if there are no arguments.
 func keyOfUnsupported(args [][]byte) []byte {
 	if name := strings.ToUpper(string(args[0])); name == "SCAN" || strings.HasPrefix(name, "EVAL") || name == "FCALL" {
 		for _, arg := range slices.Backward(args[1:]) {
@@ -148,7 +156,7 @@ func checkSize(args [][]byte) error {
 	return nil
 }
 
-// keyTrial is the trial of one key of a command.
+// keyTrial is the working state of [Trial.Try] while it examines one key of a command.
 type keyTrial struct {
 	*Trial
 	*Result
@@ -158,7 +166,8 @@ type keyTrial struct {
 	now int64
 }
 
-// warn records a hazard, unless the command has a worse one.
+// warn records h in the result, unless that already has an error or a hazard. A harmful hazard does replace a harmless
+// one.
 func (s *keyTrial) warn(h Hazard) {
 	if s.Err == nil && (s.Hazard == "" || s.Hazard.Harmless() && !h.Harmless()) {
 		s.Key, s.Hazard = s.key, h
@@ -226,7 +235,8 @@ func (s *keyTrial) simulate(e *Entry, place string) error {
 		return errCutoffAhead
 	}
 
-	// Look for hazards in the command itself, or in what it reads.
+	// First find the hazards that do not depend on a change of the key: ignored deletions, and reads that the node
+	// would answer differently from Redis.
 	keyHash := maphash.String(s.seed, place)
 	idHash := maphash.String(s.seed, strings.ToLower(id))
 	was := s.redisKeys[keyHash]
@@ -247,7 +257,7 @@ func (s *keyTrial) simulate(e *Entry, place string) error {
 		s.warn(ttlDiffers)
 	}
 
-	// Look for hazards in the change that it makes.
+	// If the command changes the key, find the hazards of that change, such as a shortened TTL.
 	until, changes := s.expiry(was, exists, stores)
 	if !changes {
 		return nil
@@ -259,11 +269,13 @@ func (s *keyTrial) simulate(e *Entry, place string) error {
 		s.warn(userTTLShortened)
 	case !e.User && until < max(tok.expires, s.revokedUntil[idHash])-expiryTolerance:
 		s.warn(ttlShortened)
-	case !e.User && !exists && s.revokedUntil[idHash] > s.now: // the other key then lasts as long as this one
+	// The key is new, but its id is already revoked under a different key. The node keeps one revocation per id, so
+	// both keys would exist until the later expiry.
+	case !e.User && !exists && s.revokedUntil[idHash] > s.now:
 		s.warn(idAliased)
 	}
 
-	// Track the key as Redis has it, and the id as the node has it.
+	// Record the key's new state in Redis, and how long the node would keep the id revoked.
 	if len(s.redisKeys) == maxTrackedKeys {
 		clear(s.redisKeys)
 		clear(s.revokedUntil)

@@ -80,9 +80,10 @@ func classOf(text []byte) wordClass {
 
 // prefixWords summarizes the words in the part of a key that precedes the id.
 type prefixWords struct {
-	all, last           wordClass // the classes of all words, and of those in the last segment
-	unknownAfterRevoked bool      // unrecognised text follows a word such as "blacklist" (wordRevoked)
-	hasUnknown          bool      // the prefix has something other than known words
+	// all combines the classes of all words. last combines those in the last colon-separated segment.
+	all, last           wordClass
+	unknownAfterRevoked bool // unrecognised text follows a word such as "blacklist" (wordRevoked)
+	hasUnknown          bool // the prefix has something other than known words
 }
 
 func (w prefixWords) has(c wordClass) bool { return w.all&c != 0 }

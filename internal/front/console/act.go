@@ -36,7 +36,8 @@ const maxBlockDays = 399
 
 // action describes an action that the console offers, such as logging a user out or blocking one.
 type action struct {
-	Name, Text, Effect string          // an action name such as actBlock, the button's label, and what the action does
+	// Name is a constant such as actBlock, Text is the label of the button, and Effect describes what the action does.
+	Name, Text, Effect string
 	Reason             revokdv1.Reason // the revocation reason that the form preselects
 	Advice             string          // selects a section of the template "advice"
 }
@@ -128,13 +129,15 @@ func (s *subject) affectsManyUsers() bool {
 
 // offeredActions lists the actions that are available for the result of a lookup.
 type offeredActions struct {
-	Acts             []action
-	Keeps            bool // offer "log out all other devices", with a field for a token of the exempt session
-	Block            *action
-	First, Last, Day string // the earliest, latest and preset last day of a block
+	Acts []action
+	// Keeps is true to offer "log out all other devices", with a field for a token of the device that stays logged in.
+	Keeps bool
+	Block *action
+	// First, Last and Day are the minimum, maximum and default of the date input for the last day of a block.
+	First, Last, Day string
 }
 
-// offerActions returns the actions that apply to a lookup result and that the person may perform, or nil if there are
+// offerActions returns the actions that the signed-in person may perform on the result of a lookup, or nil if there are
 // none.
 func (v *request) offerActions(f *lookupResult) *offeredActions {
 	s := &subject{Kind: f.Kind}
@@ -188,12 +191,14 @@ type previewPage struct {
 	Listed  bool          // the person came from the Blocks page
 	Until   string        // the last day of a block, as typed
 	Offset  string        // the time zone of Until; see [request.utcOffset]
-	Remains string        // the minimum version that remains after a withdrawal, as typed
-	Ends    time.Time     // when the new block expires
-	Longer  time.Time     // the expiry of an existing block that outlasts Ends; zero if none
-	Wide    bool          // the action affects many users, so the person must tick a checkbox
-	Nothing string        // why the action would change nothing; empty if it has an effect
-	Later   string        // a sentence saying that a new login will work; may be empty
+	// Remains is the lower minimum, or "none", that was typed to replace a rule on the minimum value of a version
+	// claim.
+	Remains string
+	Ends    time.Time // when the new block expires
+	Longer  time.Time // the expiry of an existing block that outlasts Ends; zero if none
+	Wide    bool      // the action affects many users, so the person must tick a checkbox
+	Nothing string    // why the action would change nothing; empty if it has an effect
+	Later   string    // a sentence saying that a new login will work; may be empty
 	Notes   []string
 	Void    []string // why the action would match no token
 	Checks  *revokdv1.RehearseResponse
@@ -244,7 +249,7 @@ func (v *request) serveAction() error {
 		return v.returnWithError(s, err)
 	}
 
-	// Only the preview page's form has an idempotency key.
+	// Only the preview page's form has an idempotency key. If there is one, the person has confirmed the action.
 	if p.Once != "" {
 		return v.execute(&s, m, p)
 	}
@@ -317,8 +322,9 @@ func (v *request) apiRequest(s *subject, p *previewPage) (_ *revokdv1.RehearseRe
 	return &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Revoke{Revoke: m}}, nil
 }
 
-// ownerOf returns the match or the ids for the user of a token, narrowed to the scope of the person's credential, and
-// sets p.Whom. It does not verify the token: the node does that in the lookup.
+// ownerOf identifies the user of a token, as either a Match or a Who, and describes that user in p.Whom. If the
+// signed-in person is limited to a tenant or the like, the result is limited too. Both results are nil if no such user
+// is found. The token is not verified here: the lookup has done that.
 func (v *request) ownerOf(raw string, p *previewPage) (*revokdv1.Match, *revokdv1.Who, error) {
 	claims, err := token.ParseUnverified(raw)
 	if err != nil {
@@ -427,7 +433,7 @@ func noMatchNotes(r *revokdv1.RevokeResponse) (notes []string) {
 func otherNotes(r *revokdv1.RevokeResponse) (notes []string) {
 	void := slices.ContainsFunc(r.GetNotes(), isNoMatchNote)
 	for _, n := range r.GetNotes() {
-		// NoteClaimNotSeen is redundant beside a note that the write matches no token.
+		// If another note says that the write matches no token, NoteClaimNotSeen adds nothing.
 		if isNoMatchNote(n) || void && n.GetKind() == revocation.NoteClaimNotSeen {
 			continue
 		}
@@ -473,7 +479,8 @@ type resultPage struct {
 	Unchecked string         // why Now is nil
 }
 
-// execute sends the request and shows the receipt.
+// execute performs the confirmed action m and shows the result page. If the action is refused or needs another
+// confirmation, it shows the preview again.
 func (v *request) execute(s *subject, m *revokdv1.RehearseRequest, p *previewPage) error {
 	p.Subject = v.encrypt("subject", *s)
 	if p.Wide && v.form.Get("sure") == "" {
@@ -532,8 +539,8 @@ func (v *request) execute(s *subject, m *revokdv1.RehearseRequest, p *previewPag
 	return v.show("done", d)
 }
 
-// lookUpAfterAction looks the subject up after an action. After "log out all other devices" it looks up the exempt
-// token.
+// lookUpAfterAction looks the subject up again and stores its new state in d. After "log out all other devices", it
+// looks up the token that should have stayed valid instead.
 func (v *request) lookUpAfterAction(s *subject, d *resultPage) {
 	asked := *s
 	if d.Act.Name == actOthers {

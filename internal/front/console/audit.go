@@ -88,7 +88,7 @@ func (v *request) historyRowOf(m *revokdv1.AuditLine) historyRow {
 	return d
 }
 
-// describeLine returns a sentence on the action that the entry records, or on the attempt or dry run.
+// describeLine puts an audit log entry into words, such as "Blocked a user" or "Tried to sign in".
 func describeLine(l *audit.Line) string {
 	switch {
 	case l.Event == "lost":

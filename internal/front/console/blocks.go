@@ -32,7 +32,7 @@ type blocksPage struct {
 	Kinds      any
 	Kind       string
 	Entries    []blockRow
-	Silent     []*revokdv1.NodeStatus
+	Silent     []*revokdv1.NodeStatus // the nodes that did not answer
 	Stale      bool
 	Unsearched bool
 	Admin      bool
@@ -44,15 +44,16 @@ type blocksPage struct {
 type blockRow struct {
 	What, Reason    string
 	Whom            template.HTML
-	Named           bool
+	Named           bool // Whom includes the ids that the rule matches
 	Uncertain       bool
 	Author, Comment string
 	Since, Until    time.Time
 	Button          *undoButton
-	Instead         string
+	Instead         string // shown in place of Button: who can undo the rule
 }
 
-// serveBlocks lists the rules that also reject new logins: blocks, revoked signing keys and minimum versions.
+// serveBlocks serves the Blocks page. It lists the rules that, unlike a logout, also reject newly issued tokens:
+// blocks, revoked signing keys, and minimum values of a version claim.
 func (v *request) serveBlocks() error { return v.showBlocks(nil) }
 
 // showBlocks shows the Blocks page. problem, if not nil, is the error from an attempt to undo one of its rules.

@@ -23,9 +23,9 @@ type clusterPage struct {
 	Notes    []clusterNote
 	Rows     []clusterRow
 	Stores   []storeRow
-	Alone    bool
+	Alone    bool   // the cluster has only one node
 	Agent    bool   // the person is a support agent, so advice about commands and flags is hidden
-	Majority string // a sentence on how many voters must be up
+	Majority string // a sentence on how many voting nodes must be reachable
 	Every    int    // refresh interval in seconds
 }
 
@@ -50,8 +50,8 @@ func (v *request) serveCluster() error {
 	}
 	p := c.page()
 
-	// Hide operators' details from support agents, who may write but are not administrators. A person who may only
-	// read still gets them, because that may be an operator on call.
+	// Hide operational details from support agents, who are recognised by having write access without being
+	// administrators. Read-only visitors still see them, because they may be operators on call.
 	if v.caller.Writes && !v.caller.Admin {
 		p.Agent = true
 		p.Notes = nil
@@ -70,8 +70,9 @@ type peerCache struct {
 	nodes     []*revokdv1.NodeStatus // shared between requests, so it must not be modified
 }
 
-// get returns the status of the other nodes. Concurrent callers wait for a single request, which the API limits to a
-// few seconds.
+// get returns the status of the other nodes, and fetches it if the cache has expired. If followers is true, the fetch
+// includes the client replicas connected to each node. Concurrent callers wait for a single fetch, which the API limits
+// to a few seconds.
 func (o *peerCache) get(v *request, followers bool) ([]*revokdv1.NodeStatus, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -95,8 +96,8 @@ func (o *peerCache) get(v *request, followers bool) ([]*revokdv1.NodeStatus, err
 	return o.nodes, nil
 }
 
-// allNodes returns the status of all nodes. The call to this node is never cached, so it also checks the person's
-// permission.
+// allNodes returns the status of all nodes and, if followers is true, the client replicas connected to each. This
+// node's status is never cached, so that the API checks the visitor's permission on every call.
 func (v *request) allNodes(followers bool) (*revokdv1.NodesResponse, error) {
 	req := connect.NewRequest(&revokdv1.NodesRequest{Local: true, Followers: followers})
 	res, err := v.clusterAPI().Nodes(v.r.Context(), req)

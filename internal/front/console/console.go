@@ -59,20 +59,23 @@ type Caller struct {
 	Name, Role string
 	Writes     bool // may revoke
 	Audits     bool // may read the audit log
-	Admin      bool // may withdraw rules, and lift blocks whose claim values are not recorded
+	// Admin is true for an administrator, who may undo every rule on the Blocks page.
+	Admin bool
 }
 
-// Console answers requests for pages. See the package comment.
+// Console serves the pages of the web console. It is safe for concurrent use.
 type Console struct {
-	cfg               Config
-	aead              cipher.AEAD // encrypts cookies, hidden form fields and search URLs
-	cookieName        string      // name of the session cookie
-	pages             map[string]*page
-	menu              []*page
-	templates         map[string]*template.Template
-	assets            map[string]asset
-	peers             peerCache
-	peersWithReplicas peerCache // a second cache that includes each node's list of replicas, which can be long
+	cfg        Config
+	aead       cipher.AEAD // encrypts cookies, hidden form fields and search URLs
+	cookieName string      // name of the session cookie
+	pages      map[string]*page
+	menu       []*page
+	templates  map[string]*template.Template
+	assets     map[string]asset
+	peers      peerCache
+	// peersWithReplicas is like peers, but includes the client replicas of each node. Those lists can be long, so only
+	// the Replicas page fetches them.
+	peersWithReplicas peerCache
 }
 
 // page describes a URL of the console and its handlers: see [Console.pageTable].
@@ -82,8 +85,8 @@ type page struct {
 	// If needsAuditRight or needsBlockRight is set, the navigation lists the page only for people who may read the
 	// audit log, or who may make or lift blocks, respectively.
 	needsAuditRight, needsBlockRight bool
-	// allowedWhileStale marks a page that has no data about users. It is therefore shown even while the node is too
-	// stale to know whether the visitor's session was revoked by a sign-out.
+	// allowedWhileStale marks a page that is shown even if the node is out of date, and so cannot know whether the
+	// visitor has signed out on another node. Only pages without data about users have it.
 	allowedWhileStale bool
 	get               func(*request) error
 	post              func(*request) error

@@ -45,7 +45,8 @@ func (r formError) Mark(id string, help ...string) template.HTMLAttr {
 // formFieldIDs maps fields of API requests to the ids of form fields.
 var formFieldIDs = map[string]string{"comment": "comment", "token": "text", "caller": "caller"}
 
-// formErrorOf turns an error into the message for a form, and sets the HTTP status. For nil it returns the zero value.
+// formErrorOf returns the message and the invalid field that a form shows for err. It also sets the HTTP status of the
+// response, and logs an unexpected error. For nil it only returns the zero value.
 func (v *request) formErrorOf(err error) (r formError) {
 	if err == nil {
 		return r

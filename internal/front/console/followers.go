@@ -13,7 +13,8 @@ import (
 // maxFollowerRows limits the rows of the Replicas page, which the browser reloads every few seconds.
 const maxFollowerRows = 500
 
-// followersPage is the data of the Replicas page, which lists the replicas that follow each node.
+// followersPage is the data of the Replicas page. It lists each node's followers: the clients that keep a replica of
+// the revocations by streaming them from that node.
 type followersPage struct {
 	Rows    []followerRow
 	More    int      // number of followers omitted because of maxFollowerRows
@@ -25,8 +26,8 @@ type followersPage struct {
 type followerRow struct {
 	Name, Version, View, Node, Connected, Address, Credential string
 
-	// staleness is the sort key: the replica's staleness, but at least healthyStaleness, so that the rows of healthy
-	// replicas keep their order from one refresh to the next.
+	// staleness is how far the replica lags behind, for sorting. Values below healthyStaleness are raised to it, so
+	// that healthy rows keep their order from one refresh to the next.
 	staleness time.Duration
 }
 

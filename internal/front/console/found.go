@@ -32,11 +32,11 @@ type lookupResult struct {
 	formError   // why the last action failed, if it did
 	State       string
 	Kind        string
-	Whom        template.HTML // describes the id that was looked up; empty if a token was
+	Whom        template.HTML // describes the id that was looked up; empty for a token
 	Later       bool          // one of the rules also rejects new logins
 	Questions   []question
 	Told        string        // the claim values that the person has supplied so far, in words
-	Token       *tokenSummary // the claims of the token that was looked up; nil if an id was
+	Token       *tokenSummary // the claims of the token that was looked up; nil for an id
 	Why         string
 	Hint        string
 	Doubts      []string          // why the id matches no token, or may match none
@@ -57,7 +57,7 @@ func (f *lookupResult) Title() string {
 	}[f.State]
 }
 
-// tokenSummary are the claims of a token that the console shows.
+// tokenSummary holds the claims of a token that the console shows.
 type tokenSummary struct {
 	Issuer, User, Session, Tenant, Key string
 	Issued, Expires                    time.Time
@@ -70,7 +70,7 @@ func (f *tokenSummary) belongsTo(s *subject) bool {
 		(s.Issuer == nil || strings.TrimSuffix(*s.Issuer, "/") == strings.TrimSuffix(f.Issuer, "/"))
 }
 
-// uuidLength is the length of a UUID. Writes treat UUIDs as case-insensitive.
+// uuidLength is the length of a UUID. Ids of this length are compared ignoring case, as revocations do for UUIDs.
 const uuidLength = 36
 
 // serveLookupResult looks up the subject of a form and shows the result.
@@ -136,7 +136,7 @@ func (v *request) lookUp(s subject) (f *lookupResult, err error) {
 }
 
 // noMatchWarnings returns the node's warnings that the subject's id may match no token. Without them, a mistyped id
-// would look like a user who is not revoked. void is true if the id is known to match none.
+// would look like a user who is not revoked. void is true if a warning says that the id certainly matches none.
 func (v *request) noMatchWarnings(s subject) (texts []string, void bool) {
 	var place revocation.Place
 	var err error
@@ -164,7 +164,7 @@ func (v *request) noMatchWarnings(s subject) (texts []string, void bool) {
 	return texts, void
 }
 
-// lookUpToken explains the verdict on a token.
+// lookUpToken asks the API why the token s.Text is active or revoked, and fills in f with the answer.
 func (v *request) lookUpToken(f *lookupResult, s subject) error {
 	res, err := v.revocationAPI().Explain(v.r.Context(),
 		connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: s.Text}}))
@@ -173,7 +173,7 @@ func (v *request) lookUpToken(f *lookupResult, s subject) error {
 		return err
 	}
 
-	claims, err := token.ParseUnverified(s.Text) // the node has verified it
+	claims, err := token.ParseUnverified(s.Text) // Explain has already verified the signature
 	if err != nil {
 		return err
 	}
@@ -274,8 +274,9 @@ func (v *request) lookUpID(f *lookupResult, s subject) error {
 			"Name the issuer that is meant."}
 	}
 
-	// No rule certainly rejects the id. Find out what could still reject a new login: a rule on claims that the lookup
-	// did not have, or a cutoff if the issuer's tokens have no iat.
+	// No rule certainly rejects the id, but a new login could still fail in two ways. A rule may depend on a claim that
+	// the lookup did not have. Or the issuer's tokens lack iat, so that an earlier logout cannot tell new tokens from
+	// old ones.
 	v.askForMissingClaims(f, answers)
 	var next revocation.Outlook
 	for _, a := range answers {
@@ -296,8 +297,8 @@ func (e explanation) hasCutoff() bool {
 	})
 }
 
-// applyExplanations sets the state and the rules of a finding from the node's explanations. There are several if there
-// are several issuers, or several spellings of an id. For an id, the state says whether a new login would be accepted.
+// applyExplanations sets f's state and rules from the node's explanations. A lookup by id has one explanation for each
+// issuer and each claim that may hold the id, and its state says whether a new login would be accepted.
 func (f *lookupResult) applyExplanations(answers ...explanation) {
 	f.State = stateActive
 	for _, a := range answers {
@@ -333,12 +334,13 @@ func (f *lookupResult) applyExplanations(answers ...explanation) {
 	}
 }
 
-// collectRules adds the rules of an explanation to the finding. It reports whether one of them certainly rejects the
-// token. Cutoffs (rules that revoke tokens issued before some time) do not count.
+// collectRules adds the rules of an explanation to f. It reports whether one of them certainly rejects the token, not
+// counting rules that only revoke tokens issued before some time.
 func (f *lookupResult) collectRules(a explanation) (refused bool) {
 	for _, step := range a.GetSteps() {
-		// The record on noKeyID stays after a key's revocation is withdrawn, so a lookup by id ignores it.
-		// [request.askForMissingClaims] deals with the keys that are still revoked.
+		// Revoking a signing key also writes a helper rule on noKeyID, which remains even if the revocation is undone.
+		// A lookup by id therefore ignores that rule. [request.askForMissingClaims] handles the keys that are still
+		// revoked.
 		if step.GetFound() == nil || f.Token == nil && slices.Contains(step.GetFound().GetClaims(), noKeyID) {
 			continue
 		}
@@ -347,10 +349,12 @@ func (f *lookupResult) collectRules(a explanation) (refused bool) {
 		revokes := step.GetResult() == stepresult.Revokes
 		_, answered := f.knownClaims[step.GetCompared()]
 		switch {
-		// A cutoff lies at most seconds in the future, so it does not count as rejecting new logins.
+		// This rule only revokes tokens issued before a time that is at most seconds away, so it does not keep the user
+		// from logging in again.
 		case step.GetKind() == revokdv1.RuleKind_RULE_KIND_ISSUED_BEFORE:
 		case revokes && f.Token == nil && step.GetComparedClaim() == "missing" && !answered:
-			// The simulated token lacks the compared claim; ask for its value.
+			// The rule sets a minimum for a claim, such as a version, that a lookup by id does not have. Ask for its
+			// value.
 			f.addQuestion(step.GetCompared(), a.roles)
 		case revokes:
 			refused = true
@@ -372,8 +376,8 @@ func (f *lookupResult) collectRules(a explanation) (refused bool) {
 	return refused
 }
 
-// setFinalState sets the final state for an id that no rule certainly rejects. fresh says whether the node's replica is
-// up to date. next predicts whether the token of a new login would pass the cutoffs.
+// setFinalState sets the state and the explanation for an id that no rule certainly rejects. fresh says whether the
+// node's data is up to date. next predicts whether earlier logouts would also reject the token of a new login.
 func (f *lookupResult) setFinalState(fresh bool, next revocation.Outlook) {
 	switch {
 	case !fresh:

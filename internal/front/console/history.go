@@ -18,7 +18,7 @@ type historyFilter struct {
 	From, Until             string        // local times, as a datetime-local input sends them
 	FromOffset, UntilOffset time.Duration // the UTC offsets of From and Until
 	Caller                  string
-	Outcome                 string // a key of outcomes
+	Outcome                 string // the Key of one of outcomeOptions
 	Kind, Name              string // the kind of id (user, session, client or tenant), and the id
 	Before                  string // the paging cursor; see [revokdv1.AuditRequest]
 }
@@ -44,12 +44,13 @@ type historyPage struct {
 	formError
 	historyFilter
 	Outcomes any
-	Whose    any
-	Searched bool // the filter is not empty
-	Deeds    []historyRow
-	Silent   []*revokdv1.NodeStatus
-	Older    string    // URL of the next page
-	Back     time.Time // how far back an unfinished search has read; zero if it has filled the page
+	Whose    any                    // always idKindOptions, for the search form
+	Searched bool                   // the filter is not empty
+	Deeds    []historyRow           // the rows to show
+	Silent   []*revokdv1.NodeStatus // the nodes that did not answer
+	Older    string                 // URL of the next page
+	// Back is the time that the search had reached if it stopped before filling the page, and otherwise zero.
+	Back time.Time
 }
 
 const historyPath = "/history"

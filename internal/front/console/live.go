@@ -64,8 +64,8 @@ func (v *request) serveLive() error {
 	return v.show("live", p)
 }
 
-// plots draws the samples. The right edge is the time of the last sample, so that only the sampled node's clock
-// matters.
+// plots returns the charts of the Live page. Their time axis ends at the last sample and not at the current time,
+// because the samples may come from a node with a different clock.
 func plots(samples []*revokdv1.LoadSample) []plot {
 	if len(samples) == 0 {
 		return nil

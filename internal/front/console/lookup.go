@@ -18,13 +18,14 @@ import (
 
 // The kinds of a subject.
 const (
-	kindToken     = "token"
-	kindUser      = "user"
-	kindSession   = "session"
-	kindClient    = "client"
-	kindTenant    = "tenant"
-	kindKey       = "signing key"
-	kindEntry     = "entry" // an entry on the Blocks page whose claim values are not recorded
+	kindToken   = "token"
+	kindUser    = "user"
+	kindSession = "session"
+	kindClient  = "client"
+	kindTenant  = "tenant"
+	kindKey     = "signing key"
+	// kindEntry is a rule on the Blocks page whose subject is unknown, because only a hash of its ids is stored.
+	kindEntry     = "entry"
 	kindEverybody = "everybody"
 )
 
@@ -36,8 +37,8 @@ type subject struct {
 	Issuer *string          // nil if no issuer was given; "" for tokens without iss
 	Tenant string           // if set, limits the user, session or client id to this tenant
 	More   revocation.Match // further claims that the tokens must have
-	// Known has the claim values that the person gave in answer to a lookup's questions; "" means that the tokens lack
-	// the claim. Actions do not use them.
+	// Known has the claim values that the person typed in when a lookup asked for them. An empty value means that the
+	// tokens lack the claim. They only refine the lookup, and do not narrow a logout or a block.
 	Known  map[string]string
 	Keep   string      // the token that "log out all other devices" exempts
 	Undo   *undoTarget // the rule to take back
@@ -67,7 +68,7 @@ func (v *request) subject() (s subject, err error) {
 	switch issuer := strings.TrimSpace(v.form.Get("issuer")); {
 	case issuer == noIssuer:
 		s.Issuer = new(string)
-	case isPattern(issuer): // no token has a pattern as its iss
+	case isPattern(issuer): // a wildcard is valid in the configuration, but is never a token's iss
 		return s, fieldError{"issuer", "Name a single issuer, without a star, such as https://login.example.com."}
 	case issuer != "":
 		s.Issuer = &issuer
@@ -203,7 +204,7 @@ func (v *request) showLookupForm(problem error) error {
 		}
 	}
 
-	// If the request came from one of the extra forms, expand that form again.
+	// The page has collapsed forms to log out everybody and to revoke a key. If one was submitted, expand it again.
 	data.Open = map[string]string{kindEverybody: "all", kindKey: "key", "key": "key"}[data.Kind]
 	if data.Open != "" {
 		data.Kind = kindUser

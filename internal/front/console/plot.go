@@ -15,7 +15,7 @@ const (
 	plotStroke = 4
 )
 
-// A plot covers the time since its first value, within these limits.
+// The minimum and the maximum length of a plot's time axis. Between these, the axis begins at the oldest sample.
 const (
 	shortestPlot = 5 * time.Minute
 	longestPlot  = time.Hour
@@ -32,7 +32,7 @@ type plot struct {
 // plotLine is one line of a plot. Path is SVG path data.
 type plotLine struct {
 	Name, Class, Path string
-	Last, Most        string // the value of the latest period, and the highest; empty if there is none
+	Last, Most        string // the latest and the highest value, formatted; empty if there is none
 }
 
 // series is the data of one line. NaN leaves a gap.

@@ -111,9 +111,9 @@ func (s *subject) claims() ([]revocation.Match, error) {
 	return all, nil
 }
 
-// missingClaims returns the claims that a step of the explanation needs and the lookup did not have. It returns none if
-// the step's rules cannot apply to the whole subject: a session's rule misses a new login, which gets a new session,
-// and a rule for one user does not block that user's tenant.
+// missingClaims returns the claims that a step of the explanation needs and the lookup did not have. It returns nil if
+// asking for them is pointless, because the step's rules cannot lock out the whole subject. For example, a rule for one
+// session does not affect a user's next login, and a rule for one user does not block a tenant.
 func (f *lookupResult) missingClaims(step *revokdv1.ExplainResponse_Step, in explanation) (claims []string) {
 	for _, claim := range step.GetClaims() {
 		role := in.roles[claim]
@@ -131,8 +131,8 @@ func (f *lookupResult) missingClaims(step *revokdv1.ExplainResponse_Step, in exp
 	return claims
 }
 
-// askForTenantOrIssuer asks the person for the tenant or the issuer. A credential that is limited to one of these adds
-// it to the revocations it writes, and a lookup by id alone misses those.
+// askForTenantOrIssuer adds questions for the tenant and the issuer, if they are unknown. A writer whose credential is
+// limited to a tenant or an issuer stores revocations with that claim, so a lookup cannot find them by the id alone.
 func (f *lookupResult) askForTenantOrIssuer(in explanation) {
 	if _, answered := f.knownClaims["iss"]; !answered && in.claims.Lookup("iss").Kind() == revocation.KindMissing {
 		f.addQuestion("iss", in.roles)
@@ -177,7 +177,8 @@ func (v *request) askForMissingClaims(f *lookupResult, answers []explanation) {
 			if kind != revokdv1.RuleKind_RULE_KIND_ISSUED_BEFORE {
 				skipped[name(step.GetClaims(), step.GetCompared(), kind == revokdv1.RuleKind_RULE_KIND_BLOCK)] = ask
 			} else if f.Kind == kindSession {
-				// A cutoff cannot reject a new login, but it can reject the older tokens of a session.
+				// An issued-before rule does not affect a user's next login. But a session has older tokens, which it
+				// may revoke.
 				ask()
 			}
 		}
@@ -186,8 +187,8 @@ func (v *request) askForMissingClaims(f *lookupResult, answers []explanation) {
 		return
 	}
 
-	// Ask only if a rule with these claims still exists. A skipped step does not prove that: the node remembers a
-	// combination of claim names after its rules are gone, for 400 days in the case of a lifted block.
+	// The node has a step for each combination of claim names that rules have used, even after those rules are gone:
+	// for 400 days after a lifted block. So ask only if a rule with the step's claims is still in force.
 	v.cfg.Checker.EachStanding(func(s revocation.Standing) bool {
 		key := name(s.Shape.Names, s.Shape.Compared, s.Class == revocation.ClassBlock)
 		if ask := skipped[key]; ask != nil {

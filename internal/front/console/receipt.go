@@ -10,8 +10,8 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// maxPositions limits the positions (replication sequence numbers) in the URL of a receipt. A write from the console
-// has only a few, even if it stores an id in several forms, such as 1 and "1".
+// maxPositions limits the positions in the URL of a receipt page. A position identifies one replicated record by its
+// origin and sequence number. A write from the console makes only a few records.
 const maxPositions = 64
 
 // confirmations says which nodes have confirmed a write.
@@ -36,7 +36,7 @@ func confirmationsOf(r *revokdv1.Receipt) confirmations {
 	return h
 }
 
-// All returns the number of nodes.
+// All returns the total number of nodes, whether or not they have confirmed the write.
 func (h confirmations) All() int { return len(h.Confirmed) + len(h.Missing) }
 
 // parsePositions parses the positions that confirmationsOf has put into a URL.
@@ -58,7 +58,8 @@ func parsePositions(text string) (all []*revokdv1.Position, ok bool) {
 	return all, true
 }
 
-// serveReceipt shows which nodes hold a write. Its URL has only record positions, and no claim values.
+// serveReceipt shows which nodes have stored a write. The URL identifies the write by the sequence numbers of its
+// records, so it reveals no user ids.
 func (v *request) serveReceipt() error {
 	positions, ok := parsePositions(v.r.URL.Query().Get("at"))
 	if !ok {

@@ -92,7 +92,7 @@ func (v *request) readForm(limit int64) (url.Values, error) {
 	return form, nil
 }
 
-// redirectHome sends the browser to the first page.
+// redirectHome redirects the browser to the console's home page.
 func (v *request) redirectHome() error {
 	http.Redirect(v.w, v.r, Path+"/", http.StatusSeeOther)
 	return nil
@@ -100,9 +100,10 @@ func (v *request) redirectHome() error {
 
 // layoutData is the data of layout.html, which surrounds every page.
 type layoutData struct {
-	Menu          []menuItem
-	Caller        Caller
-	Known, Leaves bool // whether the visitor is authenticated, and whether there is a session to sign out of
+	Menu   []menuItem
+	Caller Caller
+	// Known is true if the visitor is authenticated. Leaves is true if there is a session to sign out of.
+	Known, Leaves bool
 	Node, Version string
 	Style, Script string
 	Data          any
@@ -144,12 +145,12 @@ func (v *request) show(name string, data any) error {
 	return nil
 }
 
-// revocationAPI returns a client of the revocation API that acts as the person.
+// revocationAPI returns an in-process client of the revocation API that uses the signed-in person's credential.
 func (v *request) revocationAPI() revokdv1connect.RevocationServiceClient {
 	return revokdv1connect.NewRevocationServiceClient(localClient{v}, "http://node")
 }
 
-// clusterAPI returns a client of the cluster API that acts as the person.
+// clusterAPI returns an in-process client of the cluster API that uses the signed-in person's credential.
 func (v *request) clusterAPI() revokdv1connect.ClusterServiceClient {
 	return revokdv1connect.NewClusterServiceClient(localClient{v}, "http://node")
 }

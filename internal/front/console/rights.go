@@ -13,7 +13,7 @@ import (
 
 // The API decides what a person may do. This file predicts it, so that a page offers nothing that would be refused.
 
-// hasRights reports whether the person's credential has all these actions.
+// hasRights reports whether the signed-in person may perform all actions in needs.
 func (v *request) hasRights(needs admission.Actions) bool {
 	return v.caller.Writes && (v.credential == nil || v.credential.Actions.Has(needs))
 }
@@ -30,7 +30,8 @@ func (v *request) mayDo(name string, s *subject) bool {
 	return v.hasRights(needs)
 }
 
-// withinGrants reports whether a subject is within the grants of the person's credential.
+// withinGrants reports whether the signed-in person's grants cover s. A grant limits a credential to tokens with
+// certain claim values, such as one tenant. A credential without grants covers everything.
 func (v *request) withinGrants(s subject) bool {
 	if v.credential == nil || len(v.credential.Grants) == 0 {
 		return true
@@ -56,7 +57,7 @@ func (v *request) withinGrants(s subject) bool {
 	return err == nil && v.credential.Granted(m)
 }
 
-// grantsSentence returns a sentence that names the grants of the person's credential.
+// grantsSentence returns a sentence that tells the signed-in person which tenants or issuers they may act on.
 func (v *request) grantsSentence() string {
 	var yours []string
 	for _, g := range v.grants() {

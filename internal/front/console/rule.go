@@ -12,26 +12,29 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// noKeyID is the pseudo-claim of the record that applies key revocations to checks that come without a key id.
+// noKeyID is a pseudo-claim that stands for "the check did not say which key signed the token". Revoking a signing key
+// also writes a rule on this claim, so that such checks do not bypass the revocation.
 const noKeyID = "token.nokid"
 
 // ruleView describes a revocation for display in a lookup result.
 type ruleView struct {
-	Text         template.HTML
-	InForce      bool
-	Ends         bool          // the rule also rejects new logins, so its expiry matters to people
+	Text    template.HTML
+	InForce bool
+	// Ends is true if the rule also rejects new logins, so that it matters when the rule expires.
+	Ends         bool
 	Whom         template.HTML // whose tokens it matches; set if it can be undone
 	Button       *undoButton
 	Instead      string // shown in place of Button: who can undo the rule, or where
 	undo         *undoTarget
-	rank         int // sort key: rules that reject more come first
+	rank         int // sort key: -2 if it rejects new logins, -1 if only this lookup, else 0
 	Claims       []string
 	Reason       string
 	Since, Until time.Time
 	Held         *confirmations // the nodes that hold it; nil if that is not known
 }
 
-// same reports whether two rules read alike, as do those for two forms of one id, such as 1 and "1".
+// same reports whether two rules would be displayed identically. That happens if an id is revoked both as the number 1
+// and as the string "1".
 func (r ruleView) same(o ruleView) bool {
 	return r.Text == o.Text && r.Until.Equal(o.Until) && slices.Equal(r.Claims, o.Claims)
 }
@@ -56,7 +59,8 @@ func (v *request) claimRoles(issuer string) map[string]string {
 	return names
 }
 
-// describeOwners describes the tokens that a match stands for: "this user", or "" for everybody.
+// describeOwners says whose tokens a rule on these claims matches, such as "this user and this tenant". It returns ""
+// if the rule matches everybody. roles is the result of [request.claimRoles].
 func describeOwners(claims []string, roles map[string]string) string {
 	var parts []string
 	for _, claim := range claims {
@@ -75,8 +79,9 @@ func describeOwners(claims []string, roles map[string]string) string {
 	return joinWithAnd(parts)
 }
 
-// ruleViewOf describes the rule that one step of an explanation has found. token is false for a lookup by id. A cutoff
-// (which revokes tokens issued before a time) then counts as in force, although new tokens pass it.
+// ruleViewOf describes the rule that one step of an explanation has found. token is true if a token was looked up, and
+// false for an id. For an id, a rule that revokes only older tokens counts as in force, although a new token would pass
+// it.
 func ruleViewOf(step *revokdv1.ExplainResponse_Step, in explanation, token bool) ruleView {
 	found := step.GetFound()
 	r := ruleView{
@@ -159,7 +164,8 @@ func ruleViewOf(step *revokdv1.ExplainResponse_Step, in explanation, token bool)
 	return r
 }
 
-// enumText converts the name of a protobuf enum value into the CLI's spelling.
+// enumText returns the name of a protobuf enum value in lower case and without prefix, such as "logout" for
+// REASON_LOGOUT.
 func enumText(name, prefix string) string { return strings.ToLower(strings.TrimPrefix(name, prefix)) }
 
 func reasonText(r revokdv1.Reason) string {

@@ -29,10 +29,12 @@ const (
 // session is the content of the cookie. It includes the bearer token, because the cluster's secret alone must not be
 // enough to forge a session. The token is checked on each request, so the session ends with the credential.
 type session struct {
-	ID          string // random; signing out revokes this id on all nodes
-	Token       string
-	Outage      string // the name of the node, if it was stale at sign-in; that node accepts the session while stale
-	Began, Used int64  // Unix seconds
+	ID    string // random; signing out revokes this id on all nodes
+	Token string
+	// Outage names the node that created the session, if that node was out of date at the time. Such a node refuses
+	// other sessions, whose sign-out it may have missed, but accepts this one.
+	Outage      string
+	Began, Used int64 // when the session began and was last used, in Unix seconds
 }
 
 // newAEAD returns the cipher for cookies and hidden fields.
@@ -44,8 +46,8 @@ func newAEAD(secret [32]byte) (cipher.AEAD, error) {
 	return cipher.NewGCMWithRandomNonce(block)
 }
 
-// encoding is base32, because random base64 can contain "eyJ", which people search for to find leaked JWTs in pages and
-// logs.
+// encoding turns encrypted values into text. It is base32 because random base64 can contain "eyJ", the usual beginning
+// of a JWT, and would then look like a leaked token.
 var encoding = base32.StdEncoding.WithPadding(base32.NoPadding)
 
 // encrypt encrypts and authenticates a value, so that only nodes of the cluster can read it. [Console.decrypt] accepts
@@ -101,7 +103,8 @@ func (v *request) identify() (why string, ok bool) {
 	}
 	v.authenticated = true
 
-	// A page's automatic refreshes do not keep the session alive.
+	// Renew the cookie only when the person navigates, so that a page's automatic refreshes do not keep an idle session
+	// alive.
 	if mode := v.r.Header.Get("Sec-Fetch-Mode"); v.hasSession && now-s.Used >= int64(cookieRenewInterval/time.Second) &&
 		(mode == "" || mode == "navigate") {
 		s.Used = now
@@ -133,8 +136,8 @@ func (v *request) setCookie(value string, age int) {
 
 // askToSignIn shows the sign-in page.
 func (v *request) askToSignIn(problem formError) {
-	// Browsers omit a SameSite=Strict cookie when they follow a link from another site. A reload from this page sends
-	// it.
+	// Browsers omit a SameSite=Strict cookie when they follow a link from another site, so the visitor may have a
+	// session after all. Make the browser reload the page, which sends the cookie.
 	if v.r.Method == http.MethodGet && v.r.Header.Get("Sec-Fetch-Site") == "cross-site" {
 		v.w.Header().Set("Refresh", "0")
 	}

@@ -20,7 +20,8 @@ func (v *request) claimOf(role string, issuer *string) string {
 	}[role]
 }
 
-// subjectOf returns the subject that a match stands for.
+// subjectOf converts a rule's claim values into a subject. For example, sub=42 and tenant_id=acme become user 42 of the
+// tenant acme.
 func (v *request) subjectOf(m revocation.Match) subject {
 	s := subject{Kind: kindEverybody}
 	rest := valuesOf(m)
@@ -59,8 +60,9 @@ func valuesOf(m revocation.Match) map[string]revocation.Value {
 	return values
 }
 
-// target converts a match into the target of a request; one result is nil. It prefers a Who (ids by role, not by claim
-// name), because the node then also covers the other claims in which the issuer puts the same id.
+// target converts m into one of the two ways in which an API request can select tokens; the other result is nil. A
+// Match names claims, such as sub. A Who names kinds of ids, such as the user, and is preferred: the node then also
+// covers the other claims in which the issuer puts that id.
 func (v *request) target(m revocation.Match) (*revokdv1.Match, *revokdv1.Who) {
 	s := v.subjectOf(m)
 	if w := s.who(); w != nil {
@@ -85,7 +87,8 @@ func (s subject) plainText() string {
 	return s.describe(func(before, id string) string { return before + " " + id })
 }
 
-// describe describes the subject. It calls id to format each value together with the words before it.
+// describe builds the text for Whom and plainText. The function id formats each value, such as "acme", with the words
+// that precede it, such as " of tenant".
 func (s subject) describe(id func(before, id string) string) string {
 	text := id(s.Kind, s.Text)
 	if s.Kind == kindEverybody {
@@ -104,7 +107,8 @@ func (s subject) describe(id func(before, id string) string) string {
 	return text
 }
 
-// grants returns the scopes that the person's credential is limited to.
+// grants returns the tenants, issuers or other subjects that the signed-in person's credential is limited to, or nil if
+// it is unlimited.
 func (v *request) grants() (all []subject) {
 	if v.credential != nil {
 		for _, g := range v.credential.Grants {
@@ -114,7 +118,8 @@ func (v *request) grants() (all []subject) {
 	return all
 }
 
-// narrowToGrant narrows a subject to one scope of the credential. ok is false if the two contradict each other.
+// narrowToGrant adds to s the claim values that a credential's grant requires, such as its tenant. ok is false if s
+// already has a different value for one of them.
 func (v *request) narrowToGrant(s subject, grant revocation.Match) (_ subject, ok bool) {
 	rest := valuesOf(grant)
 	if iss, named := rest["iss"]; named {
@@ -127,7 +132,8 @@ func (v *request) narrowToGrant(s subject, grant revocation.Match) (_ subject, o
 		delete(rest, "iss")
 	}
 
-	// If the grant names the subject's own id or its tenant, that value fills an empty field and must equal a set one.
+	// The grant may require a value for the subject's own id or for its tenant. Copy that value into s if the field is
+	// empty, and otherwise check that the two agree.
 	for claim, value := range rest {
 		id := &s.Text
 		if claim != v.claimOf(s.Kind, s.Issuer) {
@@ -147,9 +153,9 @@ func (v *request) narrowToGrant(s subject, grant revocation.Match) (_ subject, o
 	return s, true
 }
 
-// narrowToCredential restricts a typed id to the one scope of the person's credential that fits it. All pages then name
-// the tenant, so nobody assumes that an action reaches the user in other tenants. An id that no scope fits can only be
-// looked up.
+// narrowToCredential adds to s the tenant or issuer that the signed-in person's credential is limited to. The pages
+// then show that limit, so nobody assumes that an action reaches other tenants. If several tenants or issuers fit, the
+// error asks the person to choose. If none fits, s is returned unchanged, and can be looked up but not acted on.
 func (v *request) narrowToCredential(s subject) (subject, error) {
 	if v.credential == nil || !v.caller.Writes {
 		return s, nil

@@ -81,7 +81,7 @@ func (m *nodeState) conditions() (l health.List) {
 	return l
 }
 
-// problem is a condition, with the nodes that report it.
+// problem is a health condition for the Cluster page, with the names of the nodes that report it.
 type problem struct {
 	health.Condition
 	Nodes []string

@@ -26,7 +26,9 @@ type asset struct {
 }
 
 func (a asset) serve(w http.ResponseWriter, r *http.Request) {
-	if r.URL.RawQuery == a.hash { // a different hash is for another release's file, so it must not be cached
+	// Allow caching only if the URL has this file's hash. During an upgrade, a browser may ask for another release's
+	// version.
+	if r.URL.RawQuery == a.hash {
 		w.Header().Set("Cache-Control", "public, max-age=31536000, immutable")
 	}
 	w.Header().Set("Content-Type", a.contentType)

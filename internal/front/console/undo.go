@@ -15,10 +15,10 @@ import (
 type undoTarget struct {
 	Kind     revokdv1.RuleKind
 	Match    *revocation.Match // nil if the rule's claim values are not recorded
-	Records  []string          // the fingerprints of its records, from the Blocks page
+	Records  []string          // the fingerprints (hashes) under which the rule is stored
 	Of       string            // whose tokens the rule matches, without ids, such as "a user"
-	Compared string
-	Below    int64
+	Compared string            // if the rule is a minimum for a version claim: that claim
+	Below    int64             // the minimum value of the claim in Compared
 }
 
 // undoButton is the form that takes a rule back.
@@ -26,11 +26,13 @@ type undoButton struct {
 	Subject string // the encrypted subject, whose Undo field names the rule
 	Act     string
 	Text    string
-	Claim   string // for a minimum version: its claim; the form then asks for the new minimum
+	// Claim is set if the rule is a minimum for a version claim, and names that claim. The form then asks for the new
+	// minimum.
+	Claim string
 }
 
-// undoOf returns the undo for the rule that rejects a token. It returns nil if the rule cannot be undone, or if its
-// claim values cannot be derived from the token, as when a claim is an array.
+// undoOf returns the undoTarget for the rule that step has found for a token with these claims. It returns nil if the
+// rule cannot be undone, or if its claim values cannot be derived from the token, as when a claim is an array.
 func undoOf(step *revokdv1.ExplainResponse_Step, claims *revocation.Claims) *undoTarget {
 	found := step.GetFound()
 	if !refusesLogins(found) || step.GetActor() > 0 || claims == nil {
@@ -83,8 +85,8 @@ func (u *undoTarget) action() action {
 	}
 }
 
-// undoButtonFor returns the form that undoes a rule. If the person may write but may not undo this rule, b is nil and
-// instead says who may.
+// undoButtonFor returns the button that undoes a rule, or nil if the signed-in person may not do that. If the person
+// has other write access, the result named instead is a sentence to show in the button's place.
 func (v *request) undoButtonFor(s subject, u *undoTarget) (b *undoButton, instead string) {
 	a := u.action()
 	switch {
@@ -123,8 +125,9 @@ func (v *request) selectOnlyBlock(s *subject) error {
 	return nil
 }
 
-// undoRequest builds the request that undoes a rule. It names the rule by its claim values if they are known, and
-// otherwise by its records' fingerprints. Given the values, the node also removes the rule's auxiliary records.
+// undoRequest builds the API request that undoes a rule. It identifies the rule by its claim values if they are known,
+// because the node can then also remove the helper records written with the rule. Otherwise it uses the fingerprints in
+// u.Records.
 func (v *request) undoRequest(u *undoTarget, p *previewPage) (*revokdv1.RehearseRequest, error) {
 	var match *revokdv1.Match
 	var who *revokdv1.Who
@@ -137,7 +140,9 @@ func (v *request) undoRequest(u *undoTarget, p *previewPage) (*revokdv1.Rehearse
 	}
 
 	p.Wide = false
-	if p.Name == actUnblock { // a withdrawal needs no checkbox, because the API asks for a confirmation
+	// Lifting a block on many users needs a ticked checkbox. Undoing other rules does not, because the API itself asks
+	// for a confirmation.
+	if p.Name == actUnblock {
 		p.Wide = !strings.HasPrefix(u.Of, "a user")
 		if u.Match != nil {
 			p.Wide = !v.cfg.Checker.Policy().Single(*u.Match)
@@ -178,7 +183,7 @@ func (v *request) undoHeading(u *undoTarget, now *lookupResult) string {
 	case u.Compared == "" && slices.ContainsFunc(u.Records, stands), now != nil && now.Later:
 		return "Still refused"
 	case u.Kind == revokdv1.RuleKind_RULE_KIND_BLOCK && now != nil && len(now.Questions) > 0:
-		// A user id alone does not show whether the block of some tenant applies to this user.
+		// Another block may apply through a claim that the lookup did not have, such as the user's tenant.
 		return "This block is gone. To check the login, name " + now.describeQuestions()
 	case now == nil || now.State == stateUnsure || now.State == stateUnknown:
 		return "One rule is taken back, others may remain"

@@ -18,8 +18,9 @@ const (
 	maxEventDelay = time.Minute
 )
 
-// feed reads one of Keycloak's two lists of events, which are sorted newest first and have no cursor. The exported
-// fields are saved across restarts. They serve only to detect lost events: after a start, the whole backlog is read.
+// feed reads one of Keycloak's two lists of events: admin events or user events. Keycloak returns them newest first,
+// and offers no cursor to resume from. The exported fields are saved across restarts, but only to detect lost events:
+// after a restart, all events that still matter are read again.
 type feed struct {
 	Read      int64 `json:"read"`      // when the list was last read, in Unix milliseconds
 	Newest    int64 `json:"newest"`    // the time of the newest event at that read; 0 if the list was empty
@@ -28,9 +29,10 @@ type feed struct {
 	lastPollOK bool             // the last poll of this process has succeeded
 	since      int64            // events before this time, on Keycloak's clock, need not be read again
 	seen       map[string]int64 // maps the key of each recently returned event to its time
-	// An ordinary read stops at a page that ends in a known event. A deep read pages all the way back to since, to find
-	// events that Keycloak saved late. deepReadAt is the time of the last deep read, and deepReadNewest that of its
-	// newest event.
+	// Keycloak may save an event late, so that it appears behind events that were already read. An ordinary read misses
+	// it, because it stops at the first page that ends in a known event. So once per maxEventDelay, a "deep" read pages
+	// all the way back to the time in since. deepReadAt is when that last happened, and deepReadNewest is the time of
+	// the newest event that it saw.
 	deepReadAt, deepReadNewest int64
 }
 
@@ -83,7 +85,9 @@ func (f *feed) read(
 	}
 	maps.Copy(f.seen, found)
 	if deep {
-		reached := min(newest, now) // an event dated in the future must not hide the ones before it
+		// Cap the time at now. Otherwise an event dated in the future would move f.since past events that are yet to
+		// happen.
+		reached := min(newest, now)
 		f.since = max(f.since, f.deepReadNewest, reached-maxEventDelay.Milliseconds())
 		f.deepReadAt = now
 		f.deepReadNewest = reached
@@ -95,7 +99,9 @@ func (f *feed) read(
 	gone := f.Newest != 0 && atEnd && (last == 0 || last > max(f.Newest, oldest))
 	lost = resumed && (gone || f.Newest == 0 && f.Read != 0 && f.Retention > 0 && now-f.Read > f.Retention)
 	switch {
-	case gone && !resumed: // estimate the retention, which the API does not report for admin events
+	// The previous read's newest event was deleted during normal polling, so its age tells how long Keycloak keeps
+	// events. The API does not report that for admin events.
+	case gone && !resumed:
 		f.Retention = max(now-f.Newest, 1)
 	case last != 0 && now-last > 2*f.Retention:
 		f.Retention = 0
@@ -107,10 +113,11 @@ func (f *feed) read(
 	return events, lost, nil
 }
 
-// rewind makes the next read go back as far as the first one did.
+// rewind makes the next read page through the whole list again, as after a restart.
 func (f *feed) rewind() { f.since, f.deepReadAt, f.deepReadNewest = 0, 0, 0 }
 
-// key identifies an event. Earlier releases of Keycloak show no id.
+// key returns a string that identifies the event: its id or, for older Keycloak releases that send none, its main
+// fields.
 func (e *realmEvent) key() string {
 	if e.ID != "" {
 		return e.ID

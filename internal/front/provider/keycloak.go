@@ -23,9 +23,10 @@ func (f *Front) readAction(ctx context.Context, _ http.Header, body []byte) (ser
 	return f.checker.ReadKeycloakAction(ctx, string(body), keycloakActionLogout)
 }
 
-// keycloakActionLogout returns the revocations for an admin action that Keycloak pushes to an OAuth client. A
-// not-before policy revokes only that client's tokens: the message does not say whether it is for the whole realm, and
-// a realm's policy is pushed to each client that has an Admin URL anyway.
+// keycloakActionLogout returns the revocations for an admin action that Keycloak pushes to an OAuth client. The action
+// lists sessions to log out, or has a "not before" time that invalidates older tokens. That time is applied only to the
+// addressed client's tokens. The message does not say whether it is meant for the whole realm, but if it is, Keycloak
+// pushes it to every client that has an Admin URL.
 func keycloakActionLogout(t *token.Report, p *revocation.Policy, now int64) (l service.ProviderLogout, err error) {
 	var a struct {
 		Action, Resource      string

@@ -42,7 +42,8 @@ func newAdminAPI(i *token.Issuer) *adminAPI {
 	}
 }
 
-// get calls the admin API. It logs in again after a failure: the token may have expired, or lack a new role.
+// get fetches path from the realm's admin API, and decodes the JSON into answer. If a call with the cached access token
+// fails, it logs in again and retries once: that token may have expired, or lack a newly granted role.
 func (a *adminAPI) get(ctx context.Context, path string, answer any) error {
 	if a.accessToken != "" && a.call(ctx, "/admin"+a.realmPath+path, nil, answer) == nil {
 		return nil

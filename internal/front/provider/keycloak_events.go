@@ -45,7 +45,8 @@ type eventDetails struct {
 	RememberMe       string `json:"remember_me"`
 }
 
-// representation has the relevant parts of an administrator's request. Absent fields were not changed.
+// representation is the body of the admin request that caused an event, which Keycloak calls its "representation". Only
+// the fields that affect tokens are decoded. A field is absent if the request did not change it.
 type representation struct {
 	eventSettings
 	Enabled, ServiceAccountsEnabled, RememberMe *bool
@@ -60,7 +61,7 @@ type representation struct {
 	hasOfflineRole bool // the request names a role that grants offline tokens
 }
 
-// UnmarshalJSON reads the string in which Keycloak embeds the request.
+// UnmarshalJSON decodes a representation, which Keycloak sends as a JSON string that itself contains JSON.
 func (r *representation) UnmarshalJSON(b []byte) error {
 	var text string
 	if err := json.Unmarshal(b, &text); err != nil {
@@ -93,8 +94,9 @@ var resourcePathPattern = regexp.MustCompile(`^(users|sessions|clients|component
 	`(/logout|/reset-password|/role-mappings/realm|` +
 	`/(?:consents|members|groups|role-mappings/clients|(?:default|optional)-client-scopes)/(.+))?$`)
 
-// route returns what an admin event does, as in "ACTION USER users/*/consents/*", and the two ids that * stands for.
-// Keycloak saves the path decoded and normalized, except that it keeps a trailing slash.
+// route returns an admin event's operation, resource type and path as one string, with each id replaced by *, as in
+// "ACTION USER users/*/consents/*". id and inner are the first and the second of these ids. Keycloak has already
+// normalized the path, so only a trailing slash needs to be removed.
 func (e *realmEvent) route() (route, id, inner string) {
 	path := strings.Replace(strings.TrimSuffix(e.ResourcePath, "/"), "scim/v2/Users/", "users/", 1)
 	if m := resourcePathPattern.FindStringSubmatch(path); m != nil {
@@ -131,7 +133,9 @@ var (
 			"if it had earlier ones, set Not before of the realm")
 )
 
-// targets returns the tokens that an event invalidates. It may return both targets and an error.
+// targets returns the tokens that an event invalidates. If only some of them are known, it returns those and an error.
+// Targets cover only tokens issued up to the event, even if a user or client was disabled. That is enough, because
+// Keycloak issues no tokens while it is disabled, and nothing has to be undone when it is enabled again.
 //
 // All are cutoffs, also for a disabled user or client: Keycloak issues no new tokens meanwhile, and nothing has to be
 // undone when it is enabled again.
@@ -167,9 +171,12 @@ func (r *realm) targets(ctx context.Context, e *realmEvent) ([]target, error) {
 			list = append(list, target{until: e.Time, user: id, client: inner + "/"})
 		}
 		return list, nil
-	case "DELETE ORGANIZATION_MEMBERSHIP organizations/*/members/*": // deletes the user if the organization manages it
+	// If the organization manages the member's account, Keycloak deletes the user together with the membership.
+	case "DELETE ORGANIZATION_MEMBERSHIP organizations/*/members/*":
 		return []target{{until: e.Time, user: inner}}, nil
-	case "UPDATE REALM users/*": // a partial import has replaced the user, and the event has only the new id
+	// Keycloak's "partial import" has overwritten the user. The event has only the new user's id, so the old tokens are
+	// matched by username.
+	case "UPDATE REALM users/*":
 		if sent.Username != "" {
 			return []target{{until: e.Time, username: strings.ToLower(sent.Username)}}, nil
 		}
@@ -211,12 +218,13 @@ var offlineAccessResourceTypes = []string{
 	"CLIENT_SCOPE_MAPPING", "GROUP",
 }
 
-// offlineTargets is [realm.targets] for the events that may take offline_access away. Keycloak then rejects the access
-// tokens of offline sessions. An event may do so without naming that role, because other roles and groups can include
-// it.
+// offlineTargets is [realm.targets] for the events that may remove Keycloak's role offline_access from somebody. That
+// role permits offline sessions, which outlive a logout; without it, Keycloak rejects their access tokens. The event
+// need not name the role, because other roles and groups can include it.
 func (r *realm) offlineTargets(ctx context.Context, e *realmEvent) ([]target, error) {
 	route, id, _ := e.route()
-	// The saved logins may not reach back to the oldest session, so this always returns an error too.
+	// someOf returns the offline sessions that it finds in Keycloak's login events. Older sessions may have no such
+	// event any more, so it always returns an error too, to warn the operator.
 	someOf := func(query string) ([]target, error) {
 		list, err := r.offlineSessions(ctx, e, query)
 		return list, cmp.Or(err, error(errUnknownOfflineSessions))
@@ -258,9 +266,9 @@ func (r *realm) offlineTargets(ctx context.Context, e *realmEvent) ([]target, er
 	return nil, r.errorIfOfflineSessions(ctx, e)
 }
 
-// errorIfOfflineSessions handles a routine event that could invalidate any offline token, but hardly ever does.
-// Revoking would interrupt all offline sessions each time. So it only returns an error for the operator, if the realm
-// has any.
+// errorIfOfflineSessions returns errUnknownOfflineSessions if the realm has offline sessions. It is for routine events,
+// such as deleting a group, that could invalidate any offline token but hardly ever do. Revoking all offline sessions
+// each time would be too disruptive, so the operator is only warned.
 func (r *realm) errorIfOfflineSessions(ctx context.Context, e *realmEvent) error {
 	list, err := r.offlineSessions(ctx, e, "")
 	if len(list) > 0 {
@@ -320,15 +328,16 @@ func (r *realm) clientTargets(ctx context.Context, e *realmEvent, id string) (li
 	return append(list, account...), err
 }
 
-// The types of user events that end tokens.
+// The types of user events that invalidate tokens.
 var (
-	// Every realm must save these.
+	// requiredEventTypes must be saved by every realm. Otherwise each poll reports an error.
 	requiredEventTypes = []string{"LOGOUT", "REVOKE_GRANT", "DELETE_ACCOUNT", "USER_DISABLED_BY_PERMANENT_LOCKOUT"}
-	// These are for reused authorization codes and for client registration.
+	// defaultEventTypes report reused authorization codes and changes through the client registration API. Keycloak
+	// saves them by default, but revokd does not require them.
 	defaultEventTypes = []string{"CODE_TO_TOKEN_ERROR", "CLIENT_UPDATE", "CLIENT_DELETE"}
-	// A realm saves these only if they are added to its list.
+	// optionalEventTypes are saved only if an administrator adds them to the realm's event settings.
 	optionalEventTypes = []string{"REFRESH_TOKEN_ERROR", sessionDeleted}
-	// Earlier releases of Keycloak lack these: see [realm.probeTypes].
+	// newerEventTypes do not exist in older Keycloak releases. [realm.probeTypes] tests whether they are supported.
 	newerEventTypes = []string{"USER_DISABLED_BY_PERMANENT_LOCKOUT", sessionDeleted}
 )
 
@@ -364,7 +373,9 @@ func (r *realm) userTargets(ctx context.Context, e *realmEvent) (list []target, 
 		add(target{session: e.SessionID})
 	case "DELETE_ACCOUNT", "USER_DISABLED_BY_PERMANENT_LOCKOUT":
 		add(target{user: e.UserID})
-	case "CLIENT_UPDATE", "CLIENT_DELETE": // from the client registration API; any update may have disabled the client
+	// These come from the client registration API. An update does not say what changed, so assume that it disabled the
+	// client.
+	case "CLIENT_UPDATE", "CLIENT_DELETE":
 		add(target{client: e.ClientID})
 	case "REVOKE_GRANT":
 		switch {

@@ -34,7 +34,8 @@ func (r *realm) lookup(ctx context.Context, query string) (events []realmEvent, 
 	return events, nil
 }
 
-// latestEvents returns the latest events of some types. It asks for each type at most once in a poll.
+// latestEvents returns the realm's latest user events of the given types. The result for each type is cached until the
+// next poll.
 func (r *realm) latestEvents(ctx context.Context, types ...string) (all []realmEvent, err error) {
 	for _, name := range types {
 		if _, known := r.eventsByType[name]; !known {
@@ -57,8 +58,9 @@ func (e *realmEvent) succeededBefore(other *realmEvent) bool {
 // signUpWindow is how long after the creation of a user an event can be a step of the sign-up.
 const signUpWindow = time.Hour
 
-// isSignUpStep reports whether it is certain that a user had no token before the event. A backend that signs a user up
-// sets password and roles and logs in within a second, and a cutoff would revoke that first token.
+// isSignUpStep reports whether e only sets up a new user, who has certainly not logged in yet. Such an event must
+// revoke nothing. A backend may set a new user's password and log the user in within one second. As iat has only whole
+// seconds, a revocation for the password change would also hit that first token.
 func (r *realm) isSignUpStep(ctx context.Context, e *realmEvent, user string) bool {
 	s := &r.settings
 	if e.userCreatedAt <= r.incompleteUntil || !s.saves("LOGIN") ||
@@ -71,7 +73,7 @@ func (r *realm) isSignUpStep(ctx context.Context, e *realmEvent, user string) bo
 		!slices.ContainsFunc(all, func(earlier realmEvent) bool { return earlier.succeededBefore(e) })
 }
 
-// sessionTargets returns the sessions that began before the event, with a login for whose details fits returns true.
+// sessionTargets returns a target for each session that began before e and whose LOGIN event satisfies fits.
 func (r *realm) sessionTargets(ctx context.Context, e *realmEvent, fits func(*eventDetails) bool) ([]target, error) {
 	logins, err := r.latestEvents(ctx, "LOGIN")
 	var list []target
@@ -113,7 +115,8 @@ func (r *realm) serviceAccountTargets(ctx context.Context, e *realmEvent, client
 		}
 	}
 
-	// The login may lie beyond the limit of the lookup. To be safe, revoke all tokens of the client.
+	// The result was truncated, so the account's login may be among the omitted events. To be safe, revoke all tokens
+	// of the client.
 	if len(logins) >= maxLookupEvents {
 		return []target{{until: e.Time, client: client}}, nil
 	}
@@ -133,7 +136,9 @@ func (r *realm) reusedCodeTargets(ctx context.Context, e *realmEvent) (list []ta
 		if x.ClientID == e.ClientID {
 			return []target{t}, nil
 		}
-		list = append(list, t) // the code may belong to this client, although another one has presented it
+		// If the presenting client has no tokens in this session, the code was issued to another client. Collect all
+		// candidates.
+		list = append(list, t)
 	}
 	return list, err
 }
@@ -160,7 +165,9 @@ func (r *realm) listClients(ctx context.Context) {
 		r.listErr = r.api.call(ctx, "/admin"+r.api.realmPath+"/clients", nil, &clients)
 	}
 	r.clientsListed = true
-	for _, c := range clients { // a known name stays until the event that renames the client is read
+	// Do not overwrite a known name. If the client was renamed, the event for that still needs the old name to revoke
+	// its tokens.
+	for _, c := range clients {
 		r.Clients[c.ID] = cmp.Or(r.Clients[c.ID], c.ClientID)
 	}
 }

@@ -12,11 +12,13 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// An event names a user by Keycloak's id, and its time has milliseconds. But a token may have a different sub or none,
-// and its iat has whole seconds. Only session ids match exactly, so this file resolves an event to the user's sessions.
+// Revoking by user id and time alone is imprecise. A token's sub may differ from Keycloak's user id, or be missing. And
+// its iat has whole seconds, so it cannot be ordered against an event in the same second. Session ids have neither
+// problem, so this file finds the sessions that an event ends. It uses the "saved logins": the login events that
+// Keycloak still has.
 
-// sessionTypes are the user events with which a client joins or leaves a session. Failed logins are not among them, so
-// a stranger cannot push a user's logins out of a lookup.
+// sessionTypes are the types of user events with which a client joins or leaves a session. Failed logins are left out:
+// a lookup returns only maxLookupEvents events, and anybody could fill those by guessing passwords.
 var sessionTypes = []string{
 	"LOGIN", "IMPERSONATE", "CODE_TO_TOKEN", "OAUTH2_DEVICE_CODE_TO_TOKEN", "AUTHREQID_TO_TOKEN", "TOKEN_EXCHANGE",
 	"REVOKE_GRANT", "LOGOUT", sessionDeleted,
@@ -31,16 +33,16 @@ const (
 
 // The errors that postpone an event.
 var (
-	// errPartlyApplied moves an event that needs a lookup to the end of the round, so that the lookup does not delay
-	// the other events' revocations.
+	// errPartlyApplied means that the tokens which an event names directly are revoked, but its sessions still need a
+	// slow lookup. [realm.apply] handles the other events first, and then returns to this one.
 	errPartlyApplied = errors.New("only the tokens that the event names are revoked so far")
 	// errTooEarly postpones an event until the second in which it happened is over. A login later in that second must
 	// be exempt from the cutoff, and an exemption cannot be added afterwards.
 	errTooEarly = errors.New("more logins may follow in the second of the event")
 )
 
-// resolve returns the targets of an event, with those that follow from the saved logins. It may return both targets and
-// an error.
+// resolve returns all tokens that an event invalidates: those from [realm.targets], and the affected sessions that it
+// finds in Keycloak's login events. If only some are known, it returns those and an error.
 func (r *realm) resolve(ctx context.Context, e *realmEvent) (list []target, err error) {
 	named, err := r.targets(ctx, e)
 
@@ -69,8 +71,8 @@ func (r *realm) resolve(ctx context.Context, e *realmEvent) (list []target, err 
 	return list, err
 }
 
-// needsLogins reports whether resolving t needs the user's saved logins. It does if t is a user, or a client whose
-// grant the event has revoked.
+// needsLogins reports whether the user's login events must be looked up to find all sessions that end with t. That is
+// so if t names a user, or a client whose refresh token or consent e has revoked.
 func (e *realmEvent) needsLogins(t target) bool {
 	return t.user != "" || t.client != "" && t.client == e.Details.RevokedClient && e.UserID != ""
 }
@@ -84,8 +86,9 @@ func (e *realmEvent) certainPart(t target) target {
 	return t
 }
 
-// resolveUser returns targets for the user's sessions that began before the event, and a cutoff for the user that
-// exempts later sessions. The cutoff covers the logins that Keycloak has not saved.
+// resolveUser expands the target for a user. It returns one target for each session that began before the event, and
+// one for the user as a whole, which catches sessions whose login Keycloak has not saved. If the user may log in again,
+// sessions that began just after the event are exempt from the latter.
 func (r *realm) resolveUser(ctx context.Context, e *realmEvent, user target) ([]target, error) {
 	// A login that is saved after lastLogin cannot have a token that was issued in the event's second.
 	lastLogin := e.Time/1000*1000 + 1000 + loginSaveDelayMillis
@@ -109,8 +112,8 @@ func (r *realm) resolveUser(ctx context.Context, e *realmEvent, user target) ([]
 		return append([]target{user}, ended...), err
 	}
 
-	// An old session looks new if Keycloak no longer has its first login. In case such a session is exempted, add a
-	// cutoff without exemptions for the seconds before the event.
+	// An old session looks new if Keycloak has deleted its first login event, and is then exempted by mistake. So also
+	// revoke, without exemptions, all of the user's tokens from before the event's second.
 	earlier := e.certainPart(user)
 	copy(user.exemptSessions[:], spared)
 	return append([]target{earlier, user}, ended...), nil
@@ -138,8 +141,8 @@ func (e *realmEvent) allowsLogin() bool {
 		e.ResourceType == "GROUP_MEMBERSHIP" || slices.Contains(offlineAccessResourceTypes, e.ResourceType)
 }
 
-// resolveGrant returns grant, the target of a client's revoked refresh token, and the tokens of other clients that
-// Keycloak invalidates with it.
+// resolveGrant expands grant, the target for a client whose refresh token was revoked. If that was the last client in
+// its session, Keycloak removes the session, so the result also has the session's other tokens.
 func (r *realm) resolveGrant(ctx context.Context, e *realmEvent, grant target) ([]target, error) {
 	sessions, _, err := r.userSessions(ctx, e, e.UserID, e.Time)
 	if at := slices.IndexFunc(sessions, func(s *session) bool { return s.id == grant.session }); at >= 0 {
@@ -151,8 +154,8 @@ func (r *realm) resolveGrant(ctx context.Context, e *realmEvent, grant target) (
 	return []target{grant}, err
 }
 
-// userSessions returns the sessions that a user has begun up to a time, oldest first, as they were just before the
-// event. complete is false if there are signs that some are missing.
+// userSessions rebuilds a user's sessions from Keycloak's events, oldest first. It includes those begun by the time
+// until, each in the state that it had just before e. complete is false if sessions may be missing.
 func (r *realm) userSessions(
 	ctx context.Context, e *realmEvent, user string, until int64,
 ) (sessions []*session, complete bool, err error) {
@@ -185,8 +188,8 @@ func (r *realm) userSessions(
 		}
 	}
 
-	// The saved logins reach back far enough if the user is new, or if Keycloak keeps them for a session's whole
-	// lifetime and has one from before the event.
+	// Assume that no session is missing in two cases. Either the user was created recently. Or Keycloak keeps events
+	// for at least the maximum session lifetime, and a session from before e was found.
 	lifetime := cmp.Or(r.issuer.MaxSessionLifetime, revocation.DefaultMaxSessionLifetime).Milliseconds()
 	expire := r.settings.EventsExpiration > 0 && r.settings.EventsExpiration*1000 < lifetime
 	reachBack := e.userCreatedAt != 0 || !expire && len(sessions) > 0 && !sessions[0].beganAfterEvent
@@ -195,14 +198,16 @@ func (r *realm) userSessions(
 
 type clientSet map[string]bool
 
-// session is what the saved events say about a session id. Keycloak may have both an online and an offline session
-// under it.
+// session is the state of a Keycloak session id, rebuilt from its events. One id can stand for both an ordinary
+// ("online") session and an offline session, which outlives a logout.
 type session struct {
 	id              string
 	online, offline clientSet // the clients that keep the online and the offline session alive
-	exchanged       clientSet // the clients that got only an access token, by token exchange; it ends with the session
-	beganAfterEvent bool      // the session began after the event that is being resolved
-	ended           bool      // an earlier event has invalidated all tokens of the session
+	// exchanged has the clients that got only an access token, by token exchange. They do not keep the session alive,
+	// and their tokens become invalid when it ends.
+	exchanged       clientSet
+	beganAfterEvent bool // the session began after the event that is being resolved
+	ended           bool // an earlier event has invalidated all tokens of the session
 }
 
 // replay updates the session with one of its saved events.
@@ -225,14 +230,16 @@ func (s *session) replay(e *realmEvent) {
 	}
 }
 
-// removeClient removes a client whose refresh token or consent the event has revoked, and returns the tokens of other
-// clients that end too. Keycloak removes a session with its last client, and saves no event for that.
+// removeClient removes from the session a client whose refresh token or consent e has revoked. If that was the last
+// client, Keycloak silently removes the session too. removeClient then returns the further tokens that this
+// invalidates.
 func (s *session) removeClient(e *realmEvent, client string) (list []target) {
 	kind := e.Details.RefreshTokenType
 	joined := s.online[client] || s.offline[client]
 	isConsent := kind == "" && e.Details.TokenID == ""
 
-	// Decide which of the two sessions the event can remove. Revoking a consent never removes the online session.
+	// Decide whether the event can remove the online session, the offline session, or both. Revoking a consent never
+	// removes the online session.
 	online := kind == "Refresh" || kind == "Offline" && s.online[client]
 	offline := kind == "Offline" || isConsent && s.offline[client]
 
@@ -247,8 +254,8 @@ func (s *session) removeClient(e *realmEvent, client string) (list []target) {
 	case removed && joined && len(s.online)+len(s.offline) == 0:
 		return []target{s.target(e, "")}
 	case removed:
-		// Revoke only the exchanged tokens. The session id may still be in use: by the other one of the two sessions,
-		// or by clients whose logins are no longer saved.
+		// Revoke only the tokens from token exchanges, because the session id may still be in use. Either its online or
+		// its offline session may remain, or it may have clients whose login events Keycloak has deleted.
 		for _, name := range slices.Sorted(maps.Keys(s.exchanged)) {
 			list = append(list, s.target(e, name))
 		}

@@ -9,11 +9,13 @@ import (
 
 // target selects the tokens of a realm that were issued up to a time. Empty fields match all tokens.
 type target struct {
-	until                                int64 // Unix milliseconds
+	until                                int64 // the latest issue time to revoke, in Unix milliseconds
 	user, username, session, client, jti string
 
 	exemptSessions [revocation.MaxKeeps]string // sessions of the user that stay valid
-	inferred       bool                        // session comes from the saved logins; its later tokens stay valid
+	// inferred is true if session was found in the login events, and not named by the event itself. Such a session may
+	// continue, so it is never revoked beyond until.
+	inferred bool
 }
 
 // logout returns the revocations for a target.
@@ -50,7 +52,8 @@ func (t target) logout(issuer string, p *revocation.Policy, now int64) (service.
 		matches, err = userMatches(p, issuer, t.user)
 	case t.user != "":
 		find(revocation.Who{User: revocation.String(t.user)})
-		if _, bySub := matches[0].Get("sub"); !bySub { // Keycloak's id is in sub, whichever claim is configured
+		// The issuer is configured with another user claim, but Keycloak's events name users by sub. Match sub too.
+		if _, bySub := matches[0].Get("sub"); !bySub {
 			sub, failed := revocation.NewMatch(map[string]revocation.Value{"sub": revocation.String(t.user)})
 			err = cmp.Or(err, failed)
 			find(revocation.Who{Match: sub})

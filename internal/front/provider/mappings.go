@@ -27,8 +27,9 @@ var builtinMappings = map[string]func(e jsonDocument, logoutUser bool, now int64
 	"supabase": supabaseRule,
 }
 
-// clerkRule maps Clerk's events. Clerk never reuses the id of a session or of a deleted user, so those rules are Final
-// and need no event time. A ban can be lifted, so it only revokes the tokens issued up to its time.
+// clerkRule returns the rule for a webhook event of Clerk, or nil. Clerk never reuses the id of a session or of a
+// deleted user, so their rules are Final: they revoke regardless of the event's time. A ban can be lifted, so it
+// revokes only the tokens issued up to the event.
 func clerkRule(e jsonDocument, logoutUser bool, _ int64) *rule {
 	when := "/timestamp"
 	if e.text(when) == "" {
@@ -71,9 +72,9 @@ var (
 	farFuture = regexp.MustCompile(`^infinity$|^[1-9]\d{4,}-`)
 )
 
-// supabaseBan returns the rule for a user who is banned now, or nil. banned_until stays set after a ban has ended. The
-// cutoff is the current time, because a ban made in SQL may not change updated_at. That revokes no valid token, as a
-// banned user gets no new ones.
+// supabaseBan returns the rule for a user who is banned now, or nil. It compares banned_until with now, because that
+// column stays set after a ban. The rule revokes the tokens issued up to now and not up to updated_at, which a ban made
+// in SQL may leave unchanged. No valid token is hit, because a banned user gets no new ones.
 func supabaseBan(e jsonDocument, now int64) *rule {
 	const field = "/record/banned_until"
 	text := e.text(field)

@@ -59,7 +59,8 @@ func parseUnixSeconds(b json.RawMessage) (ms int64, ok bool) {
 	return int64(math.Floor(seconds * 1000)), true
 }
 
-// eventTime is like instant, but also accepts milliseconds, which Okta and Clerk use for the time of an event.
+// eventTime is like parseUnixSeconds, but also accepts Unix milliseconds, which Okta and Clerk use for the time of an
+// event.
 func eventTime(b json.RawMessage) (ms int64, ok bool) {
 	if ms, ok := parseUnixSeconds(b); ok {
 		return ms, true
@@ -100,7 +101,8 @@ func sessionLogout(
 	p *revocation.Policy, id revocation.Value, when, now int64, issuers ...string,
 ) (service.ProviderLogout, error) {
 	l, err := denySession(p, id, issuers...)
-	// If the provider's clock is too far ahead, the cutoff would miss tokens. Then set none: revoke the whole session.
+	// Limit the revocations to tokens issued up to when. If the provider's clock is too far ahead, nodes accept no such
+	// limit, and an earlier one would miss tokens. In that case the whole session stays revoked.
 	if cutoff, ahead := cutoffAt(when, now); !ahead {
 		for i := range l.Requests {
 			l.Requests[i].IssuedBefore = cutoff

@@ -48,8 +48,9 @@ var receivers = []receiver{
 	{WebhookPath, maxWebhookBytes, (*Front).readWebhook, answerPlain},
 }
 
-// authHeaders are the request headers that authenticate a message. A sidecar forwards only these to the node. A
-// [receiver] is given only these too, so that forgetting one here fails everywhere, not only behind a sidecar.
+// authHeaders are the request headers that authenticate a message. A sidecar proxy forwards only these to the node. The
+// node also hides all other headers from a [receiver], so that a header missing from this list is noticed even without
+// a sidecar.
 var authHeaders = func() []string {
 	names := []string{"Authorization"}
 	for _, scheme := range signatureSchemes {
@@ -79,7 +80,8 @@ type receiver struct {
 	answer func(w http.ResponseWriter, err error)
 }
 
-// Front answers identity providers. It is also the collector of its metrics.
+// Front serves the HTTP endpoints at which identity providers report logouts, and polls Keycloak's events. It also
+// collects the metrics for both.
 type Front struct {
 	// StateDir is the directory that stores how far each realm's events were read. If it is empty, nothing is stored.
 	// Set it before Run.
@@ -90,7 +92,7 @@ type Front struct {
 	*logoutStats
 }
 
-// New returns a Front.
+// New returns a Front that verifies messages with c and stores their revocations with w. It starts no goroutine.
 func New(c *service.Checker, w *service.Writer, clock func() time.Time, log hclog.Logger) *Front {
 	return &Front{checker: c, writer: w, logoutStats: newLogoutStats(c, clock, log)}
 }
@@ -140,7 +142,8 @@ func (f *Front) handler(kind receiver) http.HandlerFunc {
 	}
 }
 
-// write writes the revocations of a logout on behalf of its provider. It adds the consistency token to h.
+// write stores the revocations of a logout on behalf of its provider. It adds [server.HeaderAfter] to the response
+// headers h, so that the sender can make a later check wait for this write.
 func (f *Front) write(
 	ctx context.Context, by service.Call, l service.ProviderLogout, h http.Header,
 ) ([]service.Result, error) {

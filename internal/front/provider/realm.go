@@ -19,16 +19,20 @@ type realm struct {
 	issuer      *token.Issuer
 	api         *adminAPI
 	refetchKeys func()
-	revokeEarly func([]target) // revokes on a best-effort basis; the targets are revoked again once they are resolved
+	// revokeEarly revokes some of an event's targets before its slow lookups. It may fail silently, because all targets
+	// are revoked again afterwards.
+	revokeEarly func([]target)
 
-	settings         eventSettings
-	failing          bool             // the last poll could not read everything
-	pending          []*realmEvent    // the events that were read and not yet applied
-	userCreatedAt    map[string]int64 // when new users were created, by id
-	incompleteUntil  int64            // user events up to this time may have been deleted, or not saved
-	probedAt         int64            // when [realm.probeTypes] last queried Keycloak
-	lastUnresolvedAt int64            // time of the last event whose sessions may be missing from the saved logins
-	allInvalidUntil  int64            // all tokens issued up to this time have expired or are revoked
+	settings        eventSettings
+	failing         bool             // the last poll could not read everything
+	pending         []*realmEvent    // the events that were read and not yet applied
+	userCreatedAt   map[string]int64 // when new users were created, by id
+	incompleteUntil int64            // user events up to this time may have been deleted, or not saved
+	probedAt        int64            // when [realm.probeTypes] last queried Keycloak
+	// lastUnresolvedAt is the time of the last event for which Keycloak's login events may not have revealed all
+	// affected sessions.
+	lastUnresolvedAt int64
+	allInvalidUntil  int64 // all tokens issued up to this time have expired or are revoked
 
 	// The state of the current poll.
 	now            int64                   // when the poll began, in Unix milliseconds
@@ -46,7 +50,8 @@ func newRealm(i *token.Issuer, s realmState) *realm {
 	return &realm{realmState: s, issuer: i, api: newAdminAPI(i), userCreatedAt: map[string]int64{}}
 }
 
-// poll queues the new events that may concern a token of this lifetime. An error means that events are being missed.
+// poll fetches Keycloak's new events into r.pending. It ignores those older than lifetime, whose tokens have all
+// expired. It returns an error if events cannot be read, or if the realm does not save them.
 func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) error {
 	firstPoll := r.Admin.seen == nil
 	oldest := now - lifetime.Milliseconds()
@@ -91,7 +96,8 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 	}
 	for _, e := range slices.Backward(events) {
 		r.trackAdminEvent(e)
-		// Saving may have been switched off and on again since the last poll. Only the admin events reveal that gap.
+		// An administrator may have switched the saving of events off and on again since the last poll. The current
+		// settings would not show that, so record a gap for any admin event that may have switched it off.
 		route, _, _ := e.route()
 		wrong := changesSettings(route) && (!e.Representation.present || e.Representation.check() != nil)
 		if wrong && before.Read != 0 && e.Time > before.Newest {
@@ -114,7 +120,8 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 	return cmp.Or(err, settingsErr)
 }
 
-// readFeed puts the new events of a feed at the head of the queue, so that they do not wait for a backlog.
+// readFeed returns the new events of a feed, and adds them to r.pending. It sorts that queue newest first, with partly
+// applied events last, so that new events do not wait for a backlog. It records a gap if events were lost.
 func (r *realm) readFeed(ctx context.Context, f *feed, query string, oldest int64) ([]*realmEvent, error) {
 	from := f.Read
 	events, lost, err := f.read(ctx, r.api, query, oldest, r.now)
@@ -171,8 +178,9 @@ func (r *realm) trackAdminEvent(e *realmEvent) {
 // maxEventsPerRound is the most events that are applied between two polls.
 const maxEventsPerRound = 500
 
-// apply passes the targets of pending events to revoke, with the error of [realm.resolve]. If revoke returns false,
-// the event stays pending. apply reports whether it should be called again without a pause.
+// apply resolves up to maxEventsPerRound pending events, and calls revoke with the targets and the error of each. If
+// revoke returns false, the event stays pending. more is true if further events are ready, so that the caller should
+// not pause.
 func (r *realm) apply(ctx context.Context, revoke func([]target, error) bool) (more bool) {
 	round := slices.Clone(r.pending[:min(len(r.pending), maxEventsPerRound)])
 	clear(r.pending[:len(round)]) // otherwise the queue's array would keep these events from being collected
@@ -183,7 +191,8 @@ func (r *realm) apply(ctx context.Context, revoke func([]target, error) bool) (m
 	defer cancel()
 	for ; len(round) > 0; round = round[1:] {
 		e := round[0]
-		// New events must not wait for the lookups of a backlog.
+		// Once this round has taken a whole poll interval, leave the remaining lookups for the next one, so that new
+		// events are fetched in time.
 		if e.partlyApplied && turn.Err() != nil && !r.lookupTimedOut {
 			r.pending = append(r.pending, e)
 			more = true
@@ -204,7 +213,8 @@ func (r *realm) apply(ctx context.Context, revoke func([]target, error) bool) (m
 			continue
 		}
 
-		// A cutoff for the whole realm also ends the tokens that lost events would have ended.
+		// A target with only a time revokes all older tokens of the realm. Events that were lost before that time no
+		// longer matter, so their gap can be forgotten.
 		if at := slices.IndexFunc(list, func(t target) bool { return t == target{until: t.until} }); at >= 0 {
 			r.allInvalidUntil = max(r.allInvalidUntil, list[at].until+999)
 			if r.allInvalidUntil >= r.Gap.To {

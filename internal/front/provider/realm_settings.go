@@ -54,9 +54,10 @@ func (s *eventSettings) unsavedTypes() string {
 	return strings.Join(slices.DeleteFunc(types, s.saves), ", ")
 }
 
-// probeTypes finds out which types of user events Keycloak lacks. A realm can list such a type, but every query for it
-// fails. Keycloak logs that as an error, so a probe is repeated only after a start or a failure, or while the realm
-// lists a type that was lacking.
+// probeTypes finds out which of newerEventTypes this Keycloak does not support. It has to query each one, because a
+// realm's settings can list an unsupported type. Keycloak logs a failed query as an error, so probes are rare. They run
+// if resumed is true, which means the first poll or the one after a failure. They also run once per maxEventDelay while
+// the settings list an unsupported type.
 func (r *realm) probeTypes(ctx context.Context, resumed bool) {
 	if !resumed && (!eventDelayPassed(r.probedAt, r.now) ||
 		!slices.ContainsFunc(r.settings.unsupportedTypes, r.settings.saves)) {

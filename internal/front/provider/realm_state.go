@@ -24,7 +24,8 @@ type realmState struct {
 
 const realmStateVersion = 1
 
-// gap is a period whose events may never be read. Several are merged into one.
+// gap is a period whose Keycloak events may have been lost, so that logouts may have been missed. A realm keeps only
+// one gap, which grows to span all such periods.
 type gap struct {
 	From int64  `json:"from"` // Unix milliseconds
 	To   int64  `json:"to"`
@@ -55,7 +56,8 @@ func stateFile(dir, issuer string) string {
 	return filepath.Join(dir, fmt.Sprintf("%x.events.json", sum[:16]))
 }
 
-// readState returns the zero state if the file is missing, damaged or of another version.
+// readState loads a realm's saved state. It returns the zero state if the file is missing, damaged or of another
+// version.
 func readState(path string) (s realmState) {
 	b, err := os.ReadFile(path)
 	if err != nil || json.Unmarshal(b, &s) != nil || s.Version != realmStateVersion {

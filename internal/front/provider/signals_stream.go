@@ -18,7 +18,7 @@ var stoppedStreamErrors = map[string]error{
 	"disabled": errors.New("the provider has disabled the stream, and drops its events: enable it there"),
 }
 
-// streamState is what the newest message of a transmitter says about its stream.
+// streamState says whether a provider's Shared Signals event stream is running, according to its newest message.
 type streamState struct {
 	issued     int64 // the message's iat, in Unix milliseconds
 	stopReason error // why the stream is stopped; nil if it is running
@@ -48,14 +48,15 @@ func (s *logoutStats) recordStreamState(t *token.Report, now int64) {
 	}
 }
 
-// reportStreams reports each stream as if it had been polled, so that a stopped one keeps the alert firing.
+// reportStreams passes the state of each Shared Signals stream to [logoutStats.recordPoll]. Each call increments the
+// "unread" metric for a stopped stream, which keeps the alert on that metric firing.
 func (s *logoutStats) reportStreams() {
 	s.mu.Lock()
 	all := maps.Clone(s.streams)
 	s.mu.Unlock()
 
 	for issuer, state := range all {
-		// The suffix keeps this status apart from that of the issuer's polled realm.
+		// An issuer can have both a stream and a polled Keycloak realm. The suffix gives them separate entries.
 		s.recordPoll(issuer+" (Shared Signals)", state.stopReason, sourceStatus{})
 	}
 }

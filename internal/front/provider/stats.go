@@ -37,10 +37,12 @@ type logoutStats struct {
 
 	successesByKind map[logoutKind]logoutTally // the successful logouts by kind, for [logoutStats.recount]
 	realms          map[string]sourceStatus    // the status of each polled realm and each stream, by issuer
-	streams         map[string]streamState     // keyed by iss, because one configured issuer may be a pattern
+	// streams has the state of each Shared Signals stream, by the iss of its messages. The configured issuer name would
+	// not do as a key, because it may be a wildcard pattern.
+	streams map[string]streamState
 }
 
-// logoutKind groups the logouts that name tokens by the same claims.
+// logoutKind groups the logouts of one issuer that select tokens by the same claim names, such as "iss sid".
 type logoutKind struct{ issuer, claims string }
 
 // logoutTally has the number of successful logouts of one kind, and the latest of them.
@@ -49,14 +51,17 @@ type logoutTally struct {
 	last service.ProviderLogout
 }
 
-// sourceStatus is the state of the connection to the events of a realm, or of a Shared Signals stream.
+// sourceStatus says whether all events of a source are being received. A source is a Keycloak realm or a Shared Signals
+// stream.
 type sourceStatus struct {
 	failure      string // why events are being missed; empty if all are read
 	gap          gap
 	unsavedTypes string // the useful event types that the realm does not save
 
-	oldKeycloak   bool // Keycloak is older than 26.5
-	loginsMissing bool // sessions that an event has ended may be missing from the saved logins
+	oldKeycloak bool // Keycloak is older than 26.5
+	// loginsMissing is true if Keycloak may have lacked the login events needed to find all sessions of a logged-out
+	// user.
+	loginsMissing bool
 }
 
 func newLogoutStats(c *service.Checker, clock func() time.Time, log hclog.Logger) *logoutStats {
@@ -120,7 +125,8 @@ func (s *logoutStats) recordSuccess(l service.ProviderLogout, results []service.
 
 	kind := logoutKind{l.Issuer.Name, strings.Join(l.Requests[0].Match.Names(), " ")}
 	last := service.ProviderLogout{Issuer: l.Issuer, Claims: l.Claims, Requests: l.Requests}
-	// If the message has several events, keep only the first that revokes something as the sample.
+	// [logoutStats.recount] later tests whether last matches any token. If the message has several events, keep only
+	// the first one that revokes something.
 	if n := slices.IndexFunc(l.EventEndIndexes, func(end int) bool { return end > 0 }); n >= 0 {
 		last.Requests = slices.Clone(l.Requests[:l.EventEndIndexes[n]])
 	}
@@ -132,7 +138,7 @@ func (s *logoutStats) recordSuccess(l service.ProviderLogout, results []service.
 	s.logNew(l, results)
 }
 
-// logNew logs a logout, unless it is a repetition.
+// logNew logs a logout if it has stored a new revocation. Repeated deliveries are thus not logged.
 func (s *logoutStats) logNew(l service.ProviderLogout, results []service.Result) {
 	if slices.ContainsFunc(results, service.IsNewRevocation) && s.logLimiter.Allow() {
 		user := slices.ContainsFunc(l.Requests, func(o service.WriteRequest) bool {
@@ -195,7 +201,8 @@ func (s *logoutStats) forgetRealm(issuer string) {
 	delete(s.realms, issuer)
 }
 
-// Summary counts the logouts since the start. It is empty if there were none.
+// Summary returns a line for the node's status with the numbers of successful and failed logouts, or "" if there were
+// none.
 func (s *logoutStats) Summary() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -206,7 +213,8 @@ func (s *logoutStats) Summary() string {
 		s.succeeded, s.failed, s.lastFailure)
 }
 
-// Conditions is a [health.Source].
+// Conditions adds to l the problems with identity providers, such as missed events and failed logouts. It is a
+// [health.Source].
 func (s *logoutStats) Conditions(l *health.List) {
 	s.recount()
 	s.mu.Lock()

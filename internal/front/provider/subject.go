@@ -26,8 +26,8 @@ func permittedIssuers(t *token.Report, p *revocation.Policy) []string {
 	return t.Entry.LogoutFor
 }
 
-// findUser returns the matches for every claim that may hold the user's id, for each issuer whose users the sender may
-// log out.
+// findUser returns the matches that select the tokens of the user s. There is one for each claim that may hold the
+// user's id, under each of the [permittedIssuers] of the message t.
 func findUser(t *token.Report, s subject, p *revocation.Policy) (matches []revocation.Match, err error) {
 	issuers := permittedIssuers(t, p)
 	user := ""

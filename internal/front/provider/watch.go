@@ -27,7 +27,8 @@ type realmKey struct {
 	logoutUser bool
 }
 
-// Run reads the events of Keycloak until ctx ends. It begins when ready returns true. It also reports stopped streams.
+// Run polls the events of all configured Keycloak realms until ctx is canceled. Polling starts once ready returns true.
+// Run also keeps the metrics and the status of stopped Shared Signals streams up to date.
 func (f *Front) Run(ctx context.Context, ready func() bool) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -56,7 +57,8 @@ func (f *Front) Run(ctx context.Context, ready func() bool) {
 			if stops[w] == nil && ready() {
 				watching, cancel := context.WithCancel(ctx)
 				ended := make(chan struct{})
-				// Stopping waits for the goroutine, because the realm's next one reads the state that this one saves.
+				// Stopping waits until the goroutine has saved the realm's state, because a replacement for the same
+				// realm loads that state.
 				stops[w] = func() { cancel(); <-ended }
 				running.Go(func() { defer close(ended); f.watch(watching, i) })
 			}
@@ -66,7 +68,7 @@ func (f *Front) Run(ctx context.Context, ready func() bool) {
 	}
 }
 
-// watch polls the events of one realm and applies them, until ctx ends.
+// watch polls the events of one realm and applies them, until ctx is canceled.
 func (f *Front) watch(ctx context.Context, i *token.Issuer) {
 	defer f.forgetRealm(i.Name)
 	file := stateFile(f.StateDir, i.Name)
@@ -129,8 +131,8 @@ func (f *Front) applyEvent(ctx context.Context, i *token.Issuer, list []target, 
 	return status != http.StatusServiceUnavailable
 }
 
-// revokeEarly revokes some of an event's targets early. It ignores errors and counts nothing, because
-// [Front.applyEvent] handles the whole event later.
+// revokeEarly revokes those targets of an event that are already known while the rest still needs lookups. It ignores
+// errors and updates no statistics, because [Front.applyEvent] handles the whole event later.
 func (f *Front) revokeEarly(ctx context.Context, i *token.Issuer, list []target) {
 	if l, err := f.readTargets(i, list); err == nil && len(l.Requests) > 0 {
 		results, _ := f.write(ctx, eventCall(i), l, http.Header{})

@@ -21,14 +21,15 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// WebhookPath is where providers send webhooks. The secret says which issuer has sent one.
+// WebhookPath is where providers send webhooks. All issuers share it: the sender is identified by the secret that
+// authenticates the request.
 const WebhookPath = "/logout/webhook"
 
 // Limits of webhooks. They bound the work for an unauthenticated request, which is checked against every secret.
 const (
-	maxWebhookBytes    = 256 << 10 // bytes
+	maxWebhookBytes    = 256 << 10 // size of a request body
 	maxSecrets         = 32
-	minSecretLength    = 24 // characters
+	minSecretLength    = 24 // characters in a webhook secret
 	maxSecretFileBytes = 4096
 )
 

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	maxUnsentBytes = 64 << 20 // bytes in the backlogs of all connections
+	maxUnsentBytes = 64 << 20 // limit on the total size of all connections' backlogs
 	// backlogTimeout is how long a client may read none of its backlog. The connection is then closed, to free the
 	// memory.
 	backlogTimeout = 30 * time.Second
@@ -60,7 +60,8 @@ func (b *backlog) add(to net.Conn, p []byte) (room bool) {
 	return b.server.unsentBytes.Add(int64(len(p))) <= maxUnsentBytes
 }
 
-// extendDeadline extends the write deadline. If that fails, the write fails too.
+// extendDeadline gives the client another backlogTimeout to read. It ignores the error, because a broken connection
+// also fails the next write.
 func (b *backlog) extendDeadline() {
 	_ = b.conn.SetWriteDeadline(b.server.cfg.Now().Add(backlogTimeout))
 }
@@ -101,7 +102,8 @@ func (b *backlog) send() {
 	_ = to.SetWriteDeadline(time.Time{}) // the deadline must not apply to later writes that bypass the backlog
 }
 
-// drain waits until all answers have been sent, and reports whether they have. No call of add may be under way.
+// drain waits for the sending goroutine to exit, and reports whether all replies were sent. It must not be called
+// concurrently with add.
 func (b *backlog) drain() (ok bool) {
 	b.sender.Wait()
 	return b.err == nil

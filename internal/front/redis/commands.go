@@ -10,7 +10,7 @@ type command struct {
 	noAuth      bool // the command is allowed without a credential
 	neverQueued bool // inside MULTI, the command runs at once instead of being queued
 
-	// The documentation of our own commands, as redis-cli shows it.
+	// These fields are the help text that redis-cli shows. Only the REVOKD.* commands have them.
 	syntax, summary, complexity string
 
 	index int // the command's index in counters.calls

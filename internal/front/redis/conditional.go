@@ -86,8 +86,9 @@ func (c *conn) setConditionally(key []byte, r request, o denylist.Options, reply
 	}
 
 	if o.NX && e.revoked {
-		// NX found the key, but write anyway. The reply says that the token is revoked, and only a write waits for a
-		// quorum and refuses a token with an invalid signature. The stored value is not replaced.
+		// The key exists, so Redis would not write. Revoke anyway, but keep the stored value. The client takes the
+		// reply as proof that the token is revoked, and only a write verifies that: it waits for a quorum, and it
+		// refuses a forged token, whose key always reads as existing.
 		r.Attachment = nil
 		o.KeepTTL = r.Until == 0 || r.Until > e.expiresAt*1000
 	}

@@ -16,32 +16,40 @@ import (
 // conn is a connection with the state that Redis keeps for a client.
 type conn struct {
 	server *Server
-	ctx    context.Context // for commands; outlives the listener during shutdown
-	net    net.Conn
-	socket rawsock.Conn // the same connection, using raw system calls; nil with TLS, before login, or outside Linux
+	// ctx is the context for running commands. It stays alive at shutdown, so that received commands can finish.
+	ctx context.Context
+	net net.Conn
+	// socket wraps the connection for faster I/O through raw system calls. It is nil with TLS, before the client has
+	// logged in, and outside Linux.
+	socket rawsock.Conn
 	id     int64
 	name   string
 
 	identity
-	ids             service.IDs // the ids of the running check; kept here to save an allocation
-	scratch         service.Scratch
-	valueLookup     service.AttachmentLookup // the arguments of the running value lookup
-	groupBuf        []byte                   // buffer for the lookup's group name
-	valueBuf        [128]byte                // buffer for the lookup's result
-	lastSharedValue revocation.LastRead      // caches the last value read that several keys have in common
+	ids         service.IDs // the ids of the running check; kept here to save an allocation
+	scratch     service.Scratch
+	valueLookup service.AttachmentLookup // the arguments of the running value lookup
+	groupBuf    []byte                   // buffer for the lookup's group name
+	valueBuf    [128]byte                // buffer for the lookup's result
+	// lastSharedValue caches the most recently read shared value: one, such as "1", that is stored once for many keys.
+	lastSharedValue revocation.LastRead
 
-	in            reader
-	out           replies
-	backlog       backlog
-	command       *command // the running command
-	closing       bool     // close the connection once the pending replies are sent
-	closeWhenIdle bool     // close it after the commands already received, so that a load balancer picks another node
+	in      reader
+	out     replies
+	backlog backlog
+	command *command // the running command
+	closing bool     // close the connection once the pending replies are sent
+	// closeWhenIdle closes the connection once all received commands are answered. The client then reconnects, and a
+	// load balancer can pick a healthier node.
+	closeWhenIdle bool
 
 	// The revocations of consecutive commands are batched into one write, which is made before the next reply.
-	revocations    []request
-	deferred       []deferredReply
-	batchValues    map[string]string // the batch's Redis values by id; nil until it has a second command
-	confirmedPeers int               // number of other nodes that hold the last write, for WAIT
+	revocations []request
+	deferred    []deferredReply
+	// batchValues maps each id in revocations to the Redis value that is being set for it, to detect conflicting
+	// writes. It is nil until a second command joins the batch.
+	batchValues    map[string]string
+	confirmedPeers int // number of other nodes that hold the last write, for WAIT
 
 	transaction   *transaction // nil outside of MULTI
 	watched       []watchedKey
@@ -52,7 +60,9 @@ type conn struct {
 // deferredReply is the reply to a command whose revocations are not written yet.
 type deferredReply struct {
 	revocations int
-	reply       string // sent if all its revocations succeed; if empty, the reply is built from the result
+	// reply is sent if all of the command's revocations succeed. It is empty for REVOKD.REVOKE, whose reply describes
+	// the result of the write.
+	reply string
 }
 
 // flushThreshold is the number of buffered reply bytes at which they are sent before more commands are executed.
@@ -61,8 +71,9 @@ const flushThreshold = 32 << 10
 // serve carries out commands until the client or the server ends the connection.
 func (c *conn) serve() {
 	c.in.authenticated = c.needsNoLogin()
-	// Use the plain connection until the client has logged in. The server may evict such a client and must not block
-	// on that, but closing a rawsock.Conn waits for the running command.
+	// Do not switch to raw system calls before the client has logged in. The server may close an unauthenticated
+	// connection to make room for others. That must not block, and closing a rawsock.Conn would wait for the running
+	// command.
 	for !c.in.authenticated {
 		if c.readAndExecute(c.net) == rawsock.Ended {
 			return
@@ -162,13 +173,15 @@ func (c *conn) fail(text string) {
 	}
 }
 
-// appendError appends an error reply and counts it. Unlike fail, it does not complete earlier commands. cmd may be nil.
+// appendError appends an error reply to cmd, which may be nil, and reports the refusal to the operator. Unlike
+// [conn.fail], it does not first write and answer the batched commands.
 func (c *conn) appendError(text string, cmd *command) {
 	c.server.refusals.observe(text, cmd)
 	c.appendQuietly(text)
 }
 
-// appendQuietly is appendError for an error that is no reason to alarm the operator.
+// appendQuietly appends an error reply and counts it in the metrics, but does not report it as a refusal in the log and
+// the status. It is for expected errors, such as those during a client library's handshake.
 func (c *conn) appendQuietly(text string) {
 	c.out.fail(text)
 	code, _, _ := strings.Cut(text, " ")
@@ -193,8 +206,8 @@ func (c *conn) execute(args [][]byte) {
 		c.appendQuietly(string(why))
 	case cmd == nil:
 		known, why := denylist.Unsupported(args)
-		// Name the command, so that its refusal is reported and a write is audited. An unauthorized write is left out,
-		// because [conn.authorize] has already audited it.
+		// Set c.command, so that the refusal is reported under the command's name and, for a write, is audited. Skip
+		// that for an unauthorized write, which [conn.authorize] has just audited.
 		if known != nil && (!known.Writes || c.authorize(true) == nil) {
 			c.command = &command{Command: *known}
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/revokd/revokd/internal/service"
 )
 
-// errorCodes maps kinds of refusals to Redis error codes, the first word of an error, by which client libraries decide
-// what to do. For other kinds see errorLine. Libraries retry a command after LOADING and TRYAGAIN.
+// errorCodes maps the Kind of a [refusal.Refusal] to a Redis error code. The code is the first word of an error reply,
+// and tells a client library whether to retry. [conn.errorLine] chooses the code for all other kinds.
 var errorCodes = map[string]string{
 	"attempts":    "WRONGPASS",
 	"plaintext":   "NOPERM",
@@ -65,8 +65,8 @@ func (c *conn) check(q service.CheckRequest) (a service.CheckResult, err error) 
 	a = c.server.cfg.Checker.Check(c.ctx, q)
 	switch {
 	case a.Status == service.Unknown:
-		// If the node is shedding connections, close this one now. Some clients fail a command when their connection
-		// closes, which costs nothing while the checks fail anyway.
+		// The API server may have marked this connection to be closed, so that its client moves to another node. Now is
+		// a good time: closing can make a client's command fail, but its checks are failing anyway.
 		c.closeWhenIdle = server.IsShed(c.connCtx)
 		hint := c.server.cfg.Checker.Hint(new(a)) // a copy, so that a stays on the stack
 		why := strings.TrimSuffix(a.Cause+": "+hint, ": ")

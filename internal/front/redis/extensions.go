@@ -15,7 +15,8 @@ import (
 func (c *conn) checkCommand(args [][]byte) {
 	c.flushWrites() // an earlier command may have revoked the token
 
-	byToken := len(args)%2 == 0 // all arguments but a token come in pairs of keyword and value
+	// Keywords and values come in pairs. With the command name, an even count thus means that a token comes first.
+	byToken := len(args)%2 == 0
 	var asked request
 	var ok bool
 	if byToken {
@@ -69,7 +70,8 @@ func (c *conn) revokeCommand(args [][]byte) {
 	}
 }
 
-// appendOutcome appends the reply to REVOKD.REVOKE.
+// appendOutcome appends the reply to REVOKD.REVOKE. after is the write's consistency token, which a client can pass to
+// a later check to be sure that the check sees this write.
 func (c *conn) appendOutcome(result *service.Result, after string) {
 	notes := result.Notes()
 	r := &c.out

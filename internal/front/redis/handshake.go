@@ -244,7 +244,8 @@ func (c *conn) config(args [][]byte) {
 	}
 }
 
-// info answers like Redis for the sections that programs read.
+// info answers INFO with the fields that client libraries and monitoring tools commonly read. It ignores section names
+// in the arguments.
 func (c *conn) info([][]byte) {
 	n := c.server.cfg.Info()
 	c.reply().verbatim(fmt.Sprintf("# Server\r\nredis_version:%s\r\nredis_mode:standalone\r\n"+

@@ -19,7 +19,7 @@ type hazards struct {
 	last map[denylist.Hazard]time.Time // when each hazard last occurred; guarded by mu
 }
 
-// add records a hazard.
+// add records that the hazard has occurred just now.
 func (h *hazards) add(what denylist.Hazard) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

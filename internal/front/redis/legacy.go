@@ -21,10 +21,11 @@ import (
 // Older releases stored one value per key prefix in a file on the node, rather than one value per key. The first start
 // after an upgrade migrates that file into replicated records, which last until all those keys have expired.
 
-// legacyValues is the content of the file.
+// legacyValues is the content of [Config.ValuesFile], in which older releases kept one Redis value per key prefix.
 type legacyValues struct {
 	byPrefix map[string][]byte // the value for each key prefix
-	readAt   int64             // when the file was read, in Unix milliseconds; later keys have their own values
+	// readAt is when the file was read, in Unix milliseconds. Its values apply only to keys written up to then.
+	readAt int64
 }
 
 // legacyName, followed by a key prefix, is the name under which that prefix's value is stored. No denylist key begins
@@ -38,7 +39,9 @@ func readLegacy(path string, secret [32]byte, now int64) (*legacyValues, error) 
 		return nil, nil
 	}
 
-	var file struct{ Sealed []byte } // nonce and AES-256-GCM ciphertext; the first releases wrote the plain list
+	// Sealed is a nonce and the list of values, encrypted with AES-256-GCM. The earliest releases wrote the list as
+	// plain JSON instead.
+	var file struct{ Sealed []byte }
 	if err == nil && json.Unmarshal(b, &file) == nil {
 		block, _ := aes.NewCipher(secret[:]) // errors are impossible: the key has the right length, and the cipher is AES
 		aead, _ := cipher.NewGCMWithRandomNonce(block)
@@ -73,8 +76,9 @@ func (c *conn) legacyValue(prefix []byte) (value string, until int64, ok bool) {
 	return unsafeString(denylist.Unpack(a.Value, nil)), a.Stamp, a.Found && !a.Usual
 }
 
-// legacyCutoff reads a user's key, such as revoked_before:42, that an older release stored as if 42 were a jti. The
-// key's value becomes the time of that revocation, in the unit (seconds or milliseconds) of the prefix's old value.
+// legacyCutoff fills in e for a user's key, such as revoked_before:42, that was written under an older release. That
+// release took 42 for a jti, and did not keep the key's own value. So the time at which that jti was revoked serves as
+// the value, in seconds or milliseconds like the old value of the key's prefix.
 func (c *conn) legacyCutoff(e *keyState) error {
 	like, until, ok := c.legacyValue(e.key[:e.idStart])
 	digits := len(like)
@@ -95,8 +99,9 @@ func (c *conn) legacyCutoff(e *keyState) error {
 // as long.
 const migrateInterval = 500 * time.Millisecond
 
-// Migrate moves the values file of an earlier release into the records, and removes it. It returns when that is done or
-// ctx ends. It does not depend on [Server.Serve], because other nodes may serve Redis clients while this one does not.
+// Migrate stores the values from [Config.ValuesFile] as replicated records, and then removes the file. It returns when
+// that is done or ctx is canceled. It works without [Server.Serve], because other nodes may need the values even if
+// this one serves no Redis clients.
 func (s *Server) Migrate(ctx context.Context) {
 	warned := false
 	for s.legacy.Load() != nil {
@@ -124,8 +129,8 @@ func (s *Server) Migrate(ctx context.Context) {
 	}
 }
 
-// storeLegacyValues writes the file's values. A value needs a revocation to be attached to, so each gets one for a
-// random jti.
+// storeLegacyValues stores the file's values as replicated records. A value can only be stored as an attachment to a
+// revocation, so it revokes a random, unused jti for each.
 func (s *Server) storeLegacyValues(ctx context.Context, file *legacyValues) error {
 	var ids service.IDs
 	if names := s.cfg.Checker.Issuers(); len(names) > 1 {

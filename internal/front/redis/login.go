@@ -17,8 +17,8 @@ type identity struct {
 	decisions      [2]authDecision // cached decisions for reads (0) and for writes (1)
 }
 
-// authDecision caches whether the client may read, or write. The decision holds until the credentials are reloaded or
-// the caller's credential ends.
+// authDecision is a cached result of [conn.authorize]. It is valid until the node reloads its credentials or the
+// caller's credential expires.
 type authDecision struct {
 	cached      bool                // false until a decision is cached
 	credentials *access.Credentials // the node's credentials at the time of the decision
@@ -50,7 +50,8 @@ func (c *conn) authorize(write bool) error {
 	}
 
 	if r.err == nil {
-		// A refusal leaves c.caller alone. Batched writes still need it, and a nil caller would have all rights.
+		// Update c.caller only on success. Writes that are already batched will run as c.caller, and the nil caller of
+		// a failed authorization would give them all rights.
 		c.caller = r.caller
 	} else if write {
 		c.server.cfg.Writer.AuditRefusal(c.ctx, c.serviceCall(r.caller), r.err)

@@ -23,8 +23,8 @@ func isLogout(args [][]byte) bool {
 	return false
 }
 
-// logoutCommand answers REVOKD.REVOKE with LOGOUT. A logout waits until a new login works, so it is not batched with
-// other writes.
+// logoutCommand answers REVOKD.REVOKE with LOGOUT. A logout may delay its reply until newly issued tokens are no longer
+// covered by it, so it is not batched with other writes.
 func (c *conn) logoutCommand(args [][]byte) {
 	c.flushWrites()
 	l, ok := c.parseLogout(args)

@@ -9,7 +9,8 @@ import (
 // counters has the metrics for commands and errors.
 type counters struct {
 	commands, errors *meter.CounterVec
-	calls            []*meter.Counter // the series of commands by command.index, to save a lookup by label
+	// calls caches each command's counter from the field commands, indexed by command.index, to save a lookup by label.
+	calls []*meter.Counter
 }
 
 func newCounters() *counters {

@@ -9,22 +9,25 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// keyState is the result of reading a key: the revocation of the token that it names, or a user's cutoff.
+// keyState is the result of looking up a Redis key. The key exists if revoked is true: either its token is revoked, or
+// a logout time is stored for its user.
 type keyState struct {
 	key            []byte // points into the read buffer, so it is valid only while the command runs
 	idStart, idEnd int32  // the id is key[idStart:idEnd]
 	revoked        bool
-	tagged         bool               // the rule's time also identifies its stored value; see [revocation.Rule]
-	expiresAt      int64              // expiry in Unix seconds; 0: not revoked
-	revokedAt      int64              // the time of the rule that revokes the token, in Unix milliseconds
-	token          *revocation.Claims // the claims, if the key has a JWT with a valid signature
-	cutoffText     string             // for a user's key: its value, the cutoff as the client wrote it
+	// tagged is true if the last three digits of revokedAt identify a shared value; see [revocation.Rule.Tagged].
+	tagged    bool
+	expiresAt int64              // expiry in Unix seconds; 0: not revoked
+	revokedAt int64              // the time of the rule that revokes the token, in Unix milliseconds
+	token     *revocation.Claims // the claims, if the key has a JWT with a valid signature
+	// cutoffText is the value of a key that names a user: the logout time, exactly as the client wrote it.
+	cutoffText string
 }
 
-// readKey checks the token or the user that a key names.
+// readKey looks up whether the token or the user that a key names is revoked.
 func (c *conn) readKey(key []byte) (e keyState, err error) {
 	if len(c.deferred) > 0 {
-		c.flushWrites() // an earlier command may have revoked it
+		c.flushWrites() // a batched command may revoke this key's token
 	}
 
 	name, ok := c.server.keys.Find(key)
@@ -40,7 +43,8 @@ func (c *conn) readKey(key []byte) (e keyState, err error) {
 	}
 
 	a, err := c.checkName(&name)
-	// An expired or invalid token counts as revoked. The application would refuse it too, but may not expect an error.
+	// An expired or invalid token reads as revoked, and not as an error. The application must refuse such a token
+	// anyway, and may not handle a Redis error.
 	e.revoked = a.Status != service.Active
 	if e.revoked {
 		rule := &a.Verdict.Rule
@@ -51,8 +55,8 @@ func (c *conn) readKey(key []byte) (e keyState, err error) {
 			e.token = a.Token.Claims
 		}
 
-		// Warn if the key looks like a session rather than a denylist entry. This reads the stored value, so that all
-		// nodes warn, and not only the one that received the write.
+		// Warn if the key looks like a session rather than a denylist entry. SET warns too, but only on the node that
+		// receives it. Repeating the test on reads makes the other nodes warn as well.
 		if err == nil && name.MaybeSession(nil) {
 			if value, _ := c.storedValue(&e); name.MaybeSession([]byte(value)) {
 				c.server.hazards.add(denylist.Sessions)
@@ -73,11 +77,13 @@ func (c *conn) checkName(name *denylist.Name) (service.CheckResult, error) {
 // yet.
 const errCutoffIncomplete denylist.Error = "LOADING revokd cannot judge: the time of the user is not complete"
 
-// readUserKey reads a user's cutoff. It first runs a check, which fails if the replica is too stale to be trusted.
+// readUserKey fills in e for a key that names a user, such as revoked_before:42, from the stored logout time. It first
+// runs a check, only to fail if this node's data is too stale to be trusted.
 func (c *conn) readUserKey(e *keyState) error {
 	id := e.key[e.idStart:e.idEnd]
 	answer, err := c.check(c.checkRequestFor(service.IDs{Roles: wire.Roles{User: string(id)}}))
-	// Even a stale replica answers Revoked. Check a random jti, which is not revoked, to learn whether it is stale.
+	// A stale node reports an error only for ids that it does not know as revoked. So if the user is revoked, test for
+	// staleness with a random jti.
 	if answer.Status == service.Revoked {
 		_, err = c.check(c.checkRequestFor(service.IDs{JTI: rand.Text()}))
 	}

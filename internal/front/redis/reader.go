@@ -34,7 +34,7 @@ var errBuffersFull = errors.New("too many long commands at once")
 type reader struct {
 	buf   []byte
 	start int // offset of the current command
-	next  int // the first byte that was not looked at
+	next  int // offset of the first byte that has not been parsed yet
 	end   int // offset of the end of the received bytes
 
 	missingArgs int // number of the command's arguments that have not fully arrived
@@ -55,7 +55,8 @@ func (r *reader) shrink() {
 		return
 	}
 	r.start, r.next, r.end = 0, 0, 0
-	// Idle connections that once had a pipeline must give memory back when it is scarce.
+	// Shrink a very large buffer always, and a moderately grown one if all readers together have used half of their
+	// memory limit.
 	if len(r.buf) > largeBuffer || len(r.buf) > smallBuffer && r.totalExtraBytes != nil &&
 		r.totalExtraBytes.Load() > maxTotalBufferBytes/2 {
 		r.resize(smallBuffer)
@@ -63,7 +64,8 @@ func (r *reader) shrink() {
 	}
 }
 
-// fill reads once. It first makes room in the buffer, and keeps an incomplete command.
+// fill reads once from the client into the buffer. If the buffer is full, it first makes room, preserving any partly
+// received command.
 func (r *reader) fill(from io.Reader) error {
 	r.shrink()
 	if r.end == len(r.buf) {
@@ -75,7 +77,7 @@ func (r *reader) fill(from io.Reader) error {
 	n, err := from.Read(r.buf[r.end:])
 	r.end += n
 	if n > 0 {
-		return nil // the next read returns the error again
+		return nil // process the data first; the next Read will repeat any error
 	}
 	return err
 }
@@ -86,7 +88,8 @@ func (r *reader) makeRoom() error {
 		copy(r.buf, r.buf[r.start:r.end])
 		r.next, r.end, r.start = r.next-r.start, r.end-r.start, 0
 	}
-	// A client that fills the small buffer has a pipeline or a long command.
+	// Double the buffer if it is below largeBuffer, so that pipelines need fewer reads, or if it is still more than
+	// half full after compaction.
 	if len(r.buf) < largeBuffer || r.end > len(r.buf)/2 {
 		if !r.resize(max(smallBuffer, 2*len(r.buf))) && r.end == len(r.buf) {
 			return errBuffersFull
@@ -173,7 +176,8 @@ func (r *reader) nextCommand() ([][]byte, error) {
 	return r.args, nil
 }
 
-// readArgLength reads the length of the next argument.
+// readArgLength parses an argument's header, such as "$5", into r.argLength. ok is false if the header is incomplete or
+// invalid.
 func (r *reader) readArgLength() (ok bool, err error) {
 	if r.next == r.end {
 		return false, nil
@@ -198,6 +202,7 @@ func (r *reader) readArgLength() (ok bool, err error) {
 }
 
 // readNumber reads a line with a type byte and a number, such as "*3" or "$5". ok is false if the line is incomplete.
+// invalid is the error message for a malformed line.
 func (r *reader) readNumber(invalid string) (n int, ok bool, err error) {
 	at := r.next + 1
 	sign := 1

@@ -14,7 +14,7 @@ import (
 // Many applications treat a Redis error as "not revoked". So each kind of refusal is also reported to the operator, in
 // the metrics, the log and the status.
 
-// Kinds of refusals beside those of [denylist.Kinds].
+// The kinds of refusals that this package reports in addition to [denylist.Kinds]. They are metric labels.
 const (
 	kindNoValue   = "no_value"
 	kindCommand   = denylist.KindCommand
@@ -23,8 +23,8 @@ const (
 	kindNode      = denylist.KindNode
 )
 
-// adviceByKind has the text to log for each kind of refusal that has no error line fit for the log. The line may quote
-// the client's data, and kindNoValue sends no error at all.
+// adviceByKind has the explanations to log for the kinds of refusals whose error reply cannot be logged. Such a reply
+// may quote the client's data. For kindNoValue, the client gets no error reply at all.
 var adviceByKind = map[string]string{
 	kindNoValue: "a revoked token has no value under this key, and got the value 1, which a cache library may " +
 		"take for a missing entry. State one that it reads with --redis-value",
@@ -49,7 +49,8 @@ type refusalTally struct {
 	last                  time.Time
 }
 
-// statusRetention is how long the status shows a kind after its last refusal. The next one is then logged again.
+// statusRetention is how long the node's status shows a kind of refusal or hazard after it last occurred. If it occurs
+// again after that, it is logged as new.
 const statusRetention = 24 * time.Hour
 
 func newRefusals(now func() time.Time) *refusals {
@@ -74,19 +75,22 @@ func (r *refusals) observe(line string, cmd *command) {
 	switch kind := denylist.Error(line).Kind(); {
 	case kind != "":
 		r.add(kind, cmd, reason)
-	case code == "LOADING": // an Unknown verdict, which the check metrics count
+	case code == "LOADING": // the verdict was unknown; the metrics of checks already count that
 	case code == "NOAUTH", code == "NOPERM", code == "WRONGPASS", line == errNoPassword:
 		r.add(kindAccess, cmd, "")
 	case strings.HasPrefix(reason, "unknown command"):
 		r.add(kindCommand, nil, "")
 	case code == "REFUSED", code == "TRYAGAIN", code == "OOM":
 		r.add(kindNode, cmd, reason)
-	case cmd != nil && (cmd.HasKeys() || cmd.Writes): // libraries probe for other commands, and work without them
+	// Report other errors only for commands that have keys or write. Client libraries try out the remaining commands
+	// when they connect, and tolerate errors.
+	case cmd != nil && (cmd.HasKeys() || cmd.Writes):
 		r.add(kindMalformed, cmd, "")
 	}
 }
 
-// add counts a refusal, and keeps the first of its kind. reason must not contain data from the client.
+// add counts a refusal. For the first one of a kind, it also saves cmd and reason for the node's status. reason must
+// not contain data from the client; if it is empty, adviceByKind supplies it.
 func (r *refusals) add(kind string, cmd *command, reason string) {
 	r.counter.WithLabelValues(kind).Inc()
 	if reason == "" {
@@ -115,7 +119,8 @@ func (r *refusals) add(kind string, cmd *command, reason string) {
 	k.last = now
 }
 
-// inputKinds are the kinds of refusals that a visitor can cause, with a token that the application passes on.
+// inputKinds are the kinds of refusals that an end user can provoke by sending the application a bad token. They
+// therefore do not prove that the application is misconfigured.
 var inputKinds = []string{"key", "tokens", "size", "time", "member", kindMalformed, kindNode}
 
 // Conditions is a [health.Source] for the refusals and the hazards of the last day.
@@ -128,7 +133,8 @@ func (s *Server) Conditions(l *health.List) {
 	for _, k := range r.seen {
 		kind := health.RedisRefused
 		age := r.now().Sub(k.last)
-		// Use the milder condition if an end user can cause the refusal, or once its alert has ended, after an hour.
+		// Report the less severe condition if an end user can provoke this kind of refusal, or if it has not occurred
+		// for an hour.
 		if slices.Contains(inputKinds, k.kind) || age > time.Hour {
 			kind = health.RedisRefusedInput
 		}

@@ -30,7 +30,7 @@ func (r *replies) simple(s string) { r.line('+', s) }
 func (r *replies) integer(n int64) { r.numberLine(':', n) }
 func (r *replies) array(n int)     { r.numberLine('*', int64(n)) }
 
-// fail appends an error. Its first word says what kind it is.
+// fail appends an error reply. text must begin with a Redis error code, such as ERR.
 func (r *replies) fail(text string) { r.line('-', newlineReplacer.Replace(text)) }
 
 var newlineReplacer = strings.NewReplacer("\r", " ", "\n", " ")

@@ -58,7 +58,8 @@ func (c *conn) refuseRotation(err error) {
 	}
 }
 
-// appendRotation appends the reply to REVOKD.ROTATE.
+// appendRotation appends the reply to REVOKD.ROTATE, with the claims for the next refresh token. after is the write's
+// consistency token, or "" if there is none.
 func (c *conn) appendRotation(outcome, reason string, a *service.Rotation, after string) {
 	r := c.reply()
 	r.mapHeader(6) // add new fields at the end: RESP2 clients read by position

@@ -49,13 +49,15 @@ type Config struct {
 	Checker    Checker
 	Writer     Writer
 	Info       func() Info
-	ValuesFile string           // an older release's file of values, to migrate; may be empty
-	Secret     [32]byte         // decrypts ValuesFile
-	DeniesEnd  func() int64     // with ValuesFile: the latest possible expiry of a key, in Unix milliseconds
-	Now        func() time.Time // the clock of the system, for the deadlines of connections
-	Logger     hclog.Logger
-	// AnyPassword lets every login succeed if no credential is needed. A client that moves from a node to a sidecar can
-	// then keep its password.
+	ValuesFile string   // an older release's file of values, to migrate; may be empty
+	Secret     [32]byte // decrypts ValuesFile
+	// DeniesEnd returns the time by which all existing keys will have expired, in Unix milliseconds. The values from
+	// ValuesFile are kept until then.
+	DeniesEnd func() int64
+	Now       func() time.Time // the clock of the system, for the deadlines of connections
+	Logger    hclog.Logger
+	// AnyPassword makes AUTH accept any user and password if the server requires no credentials. An application can
+	// then switch from a node to a local sidecar proxy without removing its password.
 	AnyPassword bool
 }
 
@@ -67,7 +69,7 @@ type Info struct {
 	Uptime        int64 // seconds
 }
 
-// Server answers clients of Redis. See the package comment.
+// Server serves the Redis protocol. Setting a denylist key revokes its token, and reading the key checks that token.
 type Server struct {
 	cfg              Config
 	counters         *counters
@@ -114,8 +116,9 @@ func New(cfg Config) (*Server, error) {
 // acceptPause is the backoff after a failed Accept, as when file descriptors have run out.
 const acceptPause = 100 * time.Millisecond
 
-// Serve serves a listener until the context has ended and the server's Linger has passed. Then it executes the commands
-// that have already arrived, and returns nil when all connections have ended. It closes ln. Serve may be called once.
+// Serve accepts connections on ln. Once the context is canceled, it keeps serving for the API server's Linger period.
+// Then it closes ln, executes the commands that have already arrived, and returns nil when all connections are closed.
+// Serve may be called only once.
 func (s *Server) Serve(until context.Context, ln net.Listener) error {
 	commands, stop := context.WithCancel(context.WithoutCancel(until))
 	defer stop()
@@ -123,7 +126,7 @@ func (s *Server) Serve(until context.Context, ln net.Listener) error {
 	defer stopAccepting()
 	ln = s.cfg.Server.Limit(ln)
 	defer context.AfterFunc(until, func() { time.AfterFunc(s.cfg.Server.Linger, stopAccepting) })()
-	defer context.AfterFunc(ctx, func() { _ = ln.Close() })() // ends Accept
+	defer context.AfterFunc(ctx, func() { _ = ln.Close() })() // unblocks Accept
 	s.cfg.Logger.Info("listening", "address", ln.Addr().String())
 
 	var running sync.WaitGroup

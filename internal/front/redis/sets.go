@@ -7,7 +7,8 @@ import (
 	"github.com/revokd/revokd/internal/service"
 )
 
-// Sets are not stored. Every set that is a denylist has the same members: all revoked tokens.
+// revokd does not store Redis sets. SADD revokes its members, and SISMEMBER checks a token. So all denylist sets appear
+// to have the same members: every revoked token.
 
 // parseMembers returns the tokens that the members of a set name. If the key or a member is refused, it replies with an
 // error.

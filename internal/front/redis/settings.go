@@ -30,7 +30,7 @@ func (s *Settings) Flags(f *pflag.FlagSet) {
 			"token (default 1)")
 }
 
-// Validate returns an error that names the flag.
+// Validate reports malformed or conflicting settings, with an error that names the offending flag.
 func (s Settings) Validate() error {
 	switch _, err := denylist.NewKeys(s.Keys...); {
 	case (len(s.Keys) > 0 || s.Value != "") && s.Addr == "":

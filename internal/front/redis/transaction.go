@@ -72,7 +72,8 @@ func (c *conn) multi([][]byte) {
 		c.fail("ERR MULTI calls can not be nested")
 		return
 	}
-	c.reply().ok() // also answers earlier commands, whose errors do not concern the transaction
+	// This also writes and answers the batched commands, before the transaction begins.
+	c.reply().ok()
 	c.transaction = new(transaction)
 }
 
@@ -187,6 +188,8 @@ func (c *conn) watch(args [][]byte) {
 }
 
 func (c *conn) unwatch([][]byte) {
-	c.resetTransaction() // this cannot discard an open transaction, because UNWATCH is queued after MULTI
+	// This only drops the watched keys. No transaction can be open here, because inside MULTI, UNWATCH is queued until
+	// EXEC.
+	c.resetTransaction()
 	c.reply().ok()
 }

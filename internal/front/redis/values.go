@@ -29,8 +29,9 @@ func (c *conn) valueOf(e *keyState) string {
 	return value
 }
 
-// storedValue is like valueOf, but reports nothing to the operator. guessed is true if the value is a fallback that the
-// application may not understand. It depends only on replicated records and flags, so all nodes agree on it.
+// storedValue returns the value of a key that exists. guessed is true if the value is a fallback, such as "1", that the
+// application may not understand. Unlike valueOf, it does not warn the operator of that. All nodes with the same flags
+// return the same value.
 func (c *conn) storedValue(e *keyState) (value string, guessed bool) {
 	if e.cutoffText != "" {
 		return e.cutoffText, false

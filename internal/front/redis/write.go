@@ -14,13 +14,17 @@ type request struct {
 	Scope service.Scope // what to revoke for the JWT: the token, its session or its user
 	service.IDs
 
-	Cutoff     int64 // revokes tokens issued before this time, in Unix milliseconds; if 0, the node picks the rule
+	// Cutoff, if not 0, limits the revocation to tokens issued before this time, in Unix milliseconds.
+	Cutoff     int64
 	Attachment *revocation.Attachment
 
-	Until        int64 // the expiry in Unix milliseconds; if 0, the revocation lasts as long as such a token can live
-	Reason       revocation.Reason
-	WantsOutcome bool   // the reply describes the result, with a consistency token
-	After        string // only for checks: the consistency token of a write that the check must see
+	Until  int64 // the expiry in Unix milliseconds; if 0, the revocation lasts as long as such a token can live
+	Reason revocation.Reason
+	// WantsOutcome is true for REVOKD.REVOKE, whose reply describes the result of the write instead of being +OK.
+	WantsOutcome bool
+	// After is used only by checks. It is the "after" value from the reply to an earlier write, which the check must
+	// see.
+	After string
 }
 
 func (r *request) writeRequest() service.WriteRequest {
@@ -32,13 +36,16 @@ func (r *request) writeRequest() service.WriteRequest {
 	o.Reason = r.Reason
 	o.IssuedBefore = r.Cutoff
 	o.Attachment = r.Attachment
-	if r.Cutoff != 0 { // the client's TTL applies to the value; the cutoff lasts until all older tokens expire
+	// For a user's key, the client's TTL only limits how long the value can be read. The revocation itself must last
+	// until all tokens issued before the cutoff have expired.
+	if r.Cutoff != 0 {
 		o.ExpiresAt = 0
 		o.Attachment.Until = r.Until
 	}
 	return o
 }
 
+// size returns the length of the Redis value that the request stores.
 func (r *request) size() int {
 	if r.Attachment == nil {
 		return 0
@@ -62,8 +69,8 @@ func requestOf(name *denylist.Name) (r request) {
 	return r
 }
 
-// write executes requests in as few writes as possible. A single SET of an id may be batched with those of other
-// clients.
+// write passes the requests to the service in as few calls as its size limits allow, and returns the receipt of the
+// last call. A single request without a JWT may share a disk write with those of other clients.
 func (c *conn) write(list []request) (all []service.Result, receipt service.Receipt, err error) {
 	for rest := list; len(rest) > 0; {
 		chunk := rest[:service.CountFitting(rest, (*request).size)]
@@ -174,7 +181,7 @@ func reuse[T any](s []T) []T {
 	return s[:0]
 }
 
-// now returns the time for the expiries in a command.
+// now returns the node's clocks and lifetime limit, which are needed to convert a command's TTL into an expiry.
 func (c *conn) now() (now denylist.Now) {
 	now.Wall, now.Guarded = c.server.cfg.Checker.Clocks()
 	now.Ceiling = c.server.cfg.Checker.Policy().Ceiling
@@ -278,7 +285,9 @@ func (c *conn) mset(args [][]byte) {
 			return
 		}
 		if ids[r.id()] {
-			r.Attachment.Group = "" // a revocation can refer to only one shared value
+			// An earlier key of this MSET has the same id, and thus the same revocation. A revocation can refer to only
+			// one shared value, so store this key's value separately.
+			r.Attachment.Group = ""
 		}
 		ids[r.id()] = true
 
@@ -327,7 +336,8 @@ func (c *conn) expire(args [][]byte) {
 	}
 
 	e, err := c.readKey(args[1])
-	if err == denylist.ErrNoToken && c.server.keys.IsSet(args[1]) { // each member has its own expiry
+	// Accept EXPIRE on a denylist set, but ignore it: each member's revocation has its own expiry.
+	if err == denylist.ErrNoToken && c.server.keys.IsSet(args[1]) {
 		err = nil
 	}
 	if err != nil {

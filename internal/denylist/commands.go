@@ -20,7 +20,7 @@ type Command struct {
 	keyStep int
 	// valueOffset is how many arguments after a key its value comes, or 0 if the command takes no values.
 	valueOffset int
-	onSet       bool // the key names a set
+	keyIsSet    bool // the key names a set
 }
 
 // Takes reports whether the command accepts this number of arguments, including its name.
@@ -78,10 +78,10 @@ var Commands = []Command{
 	{Name: "DEL", Arity: -2, Writes: true, keyStep: 1},
 	{Name: "UNLINK", Arity: -2, Writes: true, keyStep: 1},
 
-	{Name: "SADD", Arity: -3, Writes: true, keyStep: -1, onSet: true},
-	{Name: "SREM", Arity: -3, Writes: true, keyStep: -1, onSet: true},
-	{Name: "SISMEMBER", Arity: 3, keyStep: -1, onSet: true},
-	{Name: "SMISMEMBER", Arity: -3, keyStep: -1, onSet: true},
+	{Name: "SADD", Arity: -3, Writes: true, keyStep: -1, keyIsSet: true},
+	{Name: "SREM", Arity: -3, Writes: true, keyStep: -1, keyIsSet: true},
+	{Name: "SISMEMBER", Arity: 3, keyStep: -1, keyIsSet: true},
+	{Name: "SMISMEMBER", Arity: -3, keyStep: -1, keyIsSet: true},
 
 	{Name: "MULTI", Arity: 1},
 	{Name: "EXEC", Arity: 1},
@@ -115,11 +115,11 @@ type unsupportedCommand struct {
 var unsupportedCommands = func() map[string]*unsupportedCommand {
 	m := map[string]*unsupportedCommand{}
 	for why, names := range map[Error][2]string{ // names of commands that read, and of commands that write
-		errListing: {"KEYS SCAN RANDOMKEY SMEMBERS SSCAN SCARD", ""},
-		errUndo:    {"", "FLUSHDB FLUSHALL GETDEL RENAME RENAMENX MOVE"},
-		errHash:    {"HEXISTS HGET HGETALL HKEYS HLEN HMGET", "HDEL HINCRBY HMSET HSET HSETNX"},
-		errCounter: {"", "DECR DECRBY INCR INCRBY INCRBYFLOAT"},
-		errScript:  {"EVAL_RO EVALSHA_RO SCRIPT", "EVAL EVALSHA FCALL"},
+		errListing:    {"KEYS SCAN RANDOMKEY SMEMBERS SSCAN SCARD", ""},
+		errCannotUndo: {"", "FLUSHDB FLUSHALL GETDEL RENAME RENAMENX MOVE"},
+		errHash:       {"HEXISTS HGET HGETALL HKEYS HLEN HMGET", "HDEL HINCRBY HMSET HSET HSETNX"},
+		errCounter:    {"", "DECR DECRBY INCR INCRBY INCRBYFLOAT"},
+		errScript:     {"EVAL_RO EVALSHA_RO SCRIPT", "EVAL EVALSHA FCALL"},
 		errOtherData: {
 			"BITCOUNT LLEN LRANGE PSUBSCRIBE SUBSCRIBE XREAD ZCARD ZCOUNT ZRANGE ZRANGEBYSCORE ZSCAN ZSCORE",
 			"APPEND BITOP BLPOP BRPOP LPOP LPUSH LREM LTRIM MSETNX PFADD PUBLISH RPOP RPUSH SETBIT SETRANGE XADD " +
@@ -142,8 +142,8 @@ func Unsupported(args [][]byte) (*Command, Error) {
 	switch {
 	case !ok:
 		return nil, unknownCommand(args)
-	case len(args) > 1 && isTagged(args[1]):
-		return &u.Command, errTagged
+	case len(args) > 1 && isCacheTagKey(args[1]):
+		return &u.Command, errTaggedCache
 	}
 	return &u.Command, u.err
 }
@@ -167,5 +167,5 @@ func Tracking(args [][]byte) error {
 	if len(args) > 2 && strings.EqualFold(string(args[2]), "off") {
 		return nil
 	}
-	return errTracking
+	return errClientSideCaching
 }

@@ -37,15 +37,15 @@ func (k *Keys) Entry(key, value []byte) (e Entry, err error) {
 	case e.User:
 		e.Cutoff, ok = parseTime(in.text)
 		if !ok || in.isObject || long {
-			return e, errNoTime
+			return e, errValueNotTime
 		}
 		return e, nil
 	case in.isObject && e.Neutral:
-		return e, errSession
+		return e, errLooksLikeSession
 	case long:
 		return e, errValueTooLong
 	case !in.isObject && meansActive(in.text):
-		return e, errInUse
+		return e, errValueMeansActive
 	case !in.isObject && meansRevoked(in.text) && len(in.withoutExpiry) < 256:
 		e.Attachment.Usual = Pack(in.withoutExpiry, nil)
 	}
@@ -89,7 +89,7 @@ func AppendGroup(group, prefix []byte) []byte {
 	group = append(group, ':')
 	begun := len(group)
 	digits := false
-	for _, c := range stripFraming(prefix) {
+	for _, c := range stripLibraryPrefix(prefix) {
 		group = append(group, c)
 		digits = digits || isDigit(c)
 		if c == ':' {
@@ -118,5 +118,5 @@ func PrefixValue(prefix, value []byte) (shared []byte, ok bool) {
 	if in := decodeValue(value); !in.isObject {
 		return in.withoutExpiry, true // the expiry of one entry must not apply to the others
 	}
-	return value, scanWords(stripFraming(prefix)).has(wordRevoked)
+	return value, scanWords(stripLibraryPrefix(prefix)).has(wordRevoked)
 }

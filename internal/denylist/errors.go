@@ -41,25 +41,27 @@ const redisKeyAdvice = "If it is a revocation, state --redis-key '{jti}' for a k
 const (
 	ErrNoToken Error = onlyTokensPrefix + "and this key does not name one. Other data belongs in Redis. If the key " +
 		"does name a token or a user, start the node with its layout, such as --redis-key 'app:{jti}' or 'app:{user}'"
-	errTwoTokens Error = "REFUSED the key has more than one token: send a key for each"
-	errTagged    Error = onlyTokensPrefix + "and no tagged cache. Use the cache without tags. " +
+	errTwoTokens   Error = "REFUSED the key has more than one token: send a key for each"
+	errTaggedCache Error = onlyTokensPrefix + "and no tagged cache. Use the cache without tags. " +
 		"For Laravel's jwt-auth use the class RevokdStorage of docs/guide/http.md"
-	errValueTooLong Error = "REFUSED the value is too long: revokd keeps at most 4096 bytes for a key"
-	errInUse        Error = "REFUSED the value says that the token is not revoked, and revokd keeps revoked " +
+	errValueTooLong     Error = "REFUSED the value is too long: revokd keeps at most 4096 bytes for a key"
+	errValueMeansActive Error = "REFUSED the value says that the token is not revoked, and revokd keeps revoked " +
 		"tokens only: keep a list of tokens in use in Redis"
-	errSession Error = onlyTokensPrefix + "and this looks like a session: the value is an object, and the key does " +
+	errLooksLikeSession Error = onlyTokensPrefix +
+		"and this looks like a session: the value is an object, and the key does " +
 		"not say that it is denied. Sessions belong in Redis. " + redisKeyAdvice
 	ErrDelete Error = "REFUSED a revocation cannot be taken back. If deleting this key is a logout, the key is a " +
 		"session and belongs in Redis. " + redisKeyAdvice
-	errNoTime Error = "REFUSED the key names a user, so its value must be the time of the logout: a Unix time, or " +
-		"RFC 3339. To ban a user, use revokd block. If the key names a token, state --redis-key 'prefix:{jti}'"
-	errNoSet Error = onlyTokensPrefix + "and the name of this set does not say that it has them. Other sets " +
+	errValueNotTime Error = "REFUSED the key names a user, so its value must be the time of the logout: " +
+		"a Unix time, or RFC 3339. To ban a user, use revokd block. " +
+		"If the key names a token, state --redis-key 'prefix:{jti}'"
+	errUnknownSet Error = onlyTokensPrefix + "and the name of this set does not say that it has them. Other sets " +
 		"belong in Redis. If it does have them, state --redis-key 'name{set}'"
-	errMember  Error = "REFUSED a member of the set must be one token or its id"
-	errListing Error = "REFUSED revokd stores fingerprints and cannot list keys or members: " +
+	errInvalidMember Error = "REFUSED a member of the set must be one token or its id"
+	errListing       Error = "REFUSED revokd stores fingerprints and cannot list keys or members: " +
 		"ask for one token with EXISTS or SISMEMBER"
-	errUndo Error = "REFUSED a revocation cannot be taken back"
-	errHash Error = onlyTokensPrefix + "and no hashes. Use SET and EXISTS: in .NET with StackExchange.Redis " +
+	errCannotUndo Error = "REFUSED a revocation cannot be taken back"
+	errHash       Error = onlyTokensPrefix + "and no hashes. Use SET and EXISTS: in .NET with StackExchange.Redis " +
 		"in place of IDistributedCache, in Spring with StringRedisTemplate in place of @RedisHash"
 	errCounter Error = onlyTokensPrefix + "and no counters. In place of a version for each user, " +
 		"use REVOKD.REVOKE USER id, or SET revoked_before:<id> to the time"
@@ -79,22 +81,24 @@ func WrongNumber(name string) Error {
 	return Error("ERR wrong number of arguments for '" + strings.ToLower(name) + "' command")
 }
 
-const errTracking Error = "ERR revokd does not support client-side caching: a client that has lost touch would go on " +
-	"accepting revoked tokens. Turn it off"
+const errClientSideCaching Error = "ERR revokd does not support client-side caching: a client that has lost " +
+	"touch would go on accepting revoked tokens. Turn it off"
 
 // These errors are used only by [Trial]. A real node refuses the same commands in other packages, with different
 // messages.
 const (
-	badIDPrefix          = "REFUSED the key has no usable id: "
-	errCutoffAhead Error = "REFUSED a user's cutoff may be at most 5 s ahead: store the time of the logout"
-	errTooLong     Error = "REFUSED the command is too long: at most 72 KiB for an argument, 1 MiB and 10000 arguments"
+	badIDPrefix             = "REFUSED the key has no usable id: "
+	errCutoffAhead    Error = "REFUSED a user's cutoff may be at most 5 s ahead: store the time of the logout"
+	errCommandTooLong Error = "REFUSED the command is too long: at most 72 KiB for an argument, " +
+		"1 MiB and 10000 arguments"
 )
 
 // errorKinds maps each error to its label in the metric revokd_redis_refusals_total.
 var errorKinds = map[Error]string{
-	ErrNoToken: "key", errTwoTokens: "tokens", errTagged: "tags", errValueTooLong: "size", errInUse: "in_use",
-	errSession: "session", ErrDelete: "deletion", errNoTime: "time", errNoSet: "set", errMember: "member",
-	errListing: "listing", errUndo: "undo", errHash: "hash", errCounter: "counter", errScript: "script",
+	ErrNoToken: "key", errTwoTokens: "tokens", errTaggedCache: "tags", errValueTooLong: "size",
+	errValueMeansActive: "in_use", errLooksLikeSession: "session", ErrDelete: "deletion", errValueNotTime: "time",
+	errUnknownSet: "set", errInvalidMember: "member",
+	errListing: "listing", errCannotUndo: "undo", errHash: "hash", errCounter: "counter", errScript: "script",
 	errOtherData: "data",
 }
 
@@ -106,7 +110,7 @@ func Problem(err error) (kind, reason string) {
 	switch {
 	case errorKinds[line] != "":
 		return errorKinds[line], reason
-	case code == "REFUSED", line == errTracking:
+	case code == "REFUSED", line == errClientSideCaching:
 		return KindNode, reason
 	case strings.HasPrefix(reason, "unknown command"):
 		return KindCommand, AdviceCommand
@@ -119,22 +123,22 @@ func KeyError(key []byte) Error {
 	if from, to, ok := findJWT(key); ok && hasOtherJWT(key, from, to) {
 		return errTwoTokens
 	}
-	if isTagged(key) {
-		return errTagged
+	if isCacheTagKey(key) {
+		return errTaggedCache
 	}
 	return ErrNoToken
 }
 
-// setError returns the error for a key that [Keys.IsSet] does not recognise.
-func setError(key []byte) Error {
-	if isTagged(key) {
-		return errTagged
+// unknownSetError returns the error for a key that [Keys.IsSet] does not recognise.
+func unknownSetError(key []byte) Error {
+	if isCacheTagKey(key) {
+		return errTaggedCache
 	}
-	return errNoSet
+	return errUnknownSet
 }
 
-// isTagged recognises the keys in which Laravel and Symfony keep the tags of a cache.
-func isTagged(key []byte) bool {
+// isCacheTagKey recognises the keys in which Laravel and Symfony keep the tags of a cache.
+func isCacheTagKey(key []byte) bool {
 	for _, mark := range []string{"tag:", "_ref", "\x00tags\x00", "\x01tags\x01"} {
 		if bytes.Contains(key, []byte(mark)) && (mark != "_ref" || bytes.HasSuffix(key, []byte(mark))) {
 			return true

@@ -9,14 +9,14 @@ import (
 // Concerns reports whether a key seems to belong to a denylist, by its words or by a value such as "revoked". value is
 // nil if it is not known.
 func Concerns(key, value []byte) bool {
-	text := stripFraming(key)
-	w := scanWords(text[:min(len(text), maxPrefix)])
+	text := stripLibraryPrefix(key)
+	w := scanWords(text[:min(len(text), maxPrefixLen)])
 	in := decodeValue(value)
-	if w.has(wordRevoked) || isTagged(key) && w.has(wordToken) ||
+	if w.has(wordRevoked) || isCacheTagKey(key) && w.has(wordToken) ||
 		bytes.Contains(bytes.ToLower(text), []byte("token_version")) {
 		return true
 	}
-	if _, isTime := parseTime(in.text); isTime && !w.has(wordUnrelated) && hasUserTime(string(text)) {
+	if _, isTime := parseTime(in.text); isTime && !w.has(wordUnrelated) && hasUserCutoffName(string(text)) {
 		return true
 	}
 
@@ -25,10 +25,10 @@ func Concerns(key, value []byte) bool {
 	return len(id) >= 16 && !w.has(wordActive|wordUnrelated) && value != nil && !in.isObject && meansRevoked(in.text)
 }
 
-// isUserTime reports whether a key segment is a name such as password_changed_at. Such a key commonly holds the time
-// before which a user's tokens are invalid. Without a word like "revoked" that is only a hint: [Guess] uses it for
+// isUserCutoffName reports whether a key segment is a name such as password_changed_at. Such a key commonly holds the
+// time before which a user's tokens are invalid. Without a word like "revoked" that is only a hint: [Guess] uses it for
 // suggestions, but [Keys.Find] does not accept the key for it.
-func isUserTime(part string) bool {
+func isUserCutoffName(part string) bool {
 	switch strings.ToLower(strings.ReplaceAll(strings.ReplaceAll(part, "_", ""), "-", "")) {
 	case "passwordchanged", "passwordchangedat", "pwdchanged", "pwdchangedat", "lastpasswordchange", "miniat":
 		return true
@@ -36,17 +36,19 @@ func isUserTime(part string) bool {
 	return false
 }
 
-func hasUserTime(key string) bool { return slices.ContainsFunc(strings.Split(key, ":"), isUserTime) }
+func hasUserCutoffName(key string) bool {
+	return slices.ContainsFunc(strings.Split(key, ":"), isUserCutoffName)
+}
 
 // Guess proposes a --redis-key pattern for a key that [Keys.Find] does not recognise. It assumes that the id is the
 // longest segment not made of known words, and returns "" if there is none. The pattern is safe to print: it keeps only
 // known words and the first segment. value is the key's value, or nil if that is not known.
 func Guess(key, value []byte) string {
 	placeholder := tokenPlaceholder
-	text := stripFraming(key)
-	w := scanWords(text[:min(len(text), maxPrefix)])
+	text := stripLibraryPrefix(key)
+	w := scanWords(text[:min(len(text), maxPrefixLen)])
 	_, isTime := parseTime(decodeValue(value).text)
-	namesTime := w.has(wordCutoff|wordTime) || hasUserTime(string(text))
+	namesTime := w.has(wordCutoff|wordTime) || hasUserCutoffName(string(text))
 	if !w.has(wordUnrelated) && (isTime && w.has(wordUser) || (isTime || value == nil) && namesTime) {
 		placeholder = userPlaceholder
 	}
@@ -57,7 +59,7 @@ func Guess(key, value []byte) string {
 	for i, part := range parts {
 		name := i == 0 && len(parts) > 1 && len(part) <= 16 && part != "" && isLetter(part[0]) &&
 			!strings.ContainsAny(part, "@ *{}'")
-		if name || isUserTime(part) || !scanWords([]byte(part)).hasUnknown {
+		if name || isUserCutoffName(part) || !scanWords([]byte(part)).hasUnknown {
 			continue
 		}
 		parts[i] = "*"

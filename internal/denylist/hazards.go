@@ -22,8 +22,8 @@ const (
 		"shortens a TTL, and keeps a whole token until its exp"
 	ttlDiffers Hazard = "the TTL is that of the token, or the longest token lifetime, and not that of the " +
 		"key in Redis"
-	tokenExpired Hazard = "a token that has expired reads as revoked"
-	idAliased    Hazard = "the id is revoked under another key, and in revokd all keys and sets with one id exist " +
+	tokenExpired   Hazard = "a token that has expired reads as revoked"
+	idSharedByKeys Hazard = "the id is revoked under another key, and in revokd all keys and sets with one id exist " +
 		"together. If the ids are those of different tokens, make them unique"
 	valueUnreadable Hazard = "a token that is revoked in another way, such as by support, gets the value 1, " +
 		"which the cache library may take for a miss: start the node with --redis-value and an entry that it reads"
@@ -32,7 +32,7 @@ const (
 // Harmless reports whether the application can stay unchanged despite the hazard. That is so if the hazard only affects
 // tokens that are revoked or expired anyway, or if a flag of the node fixes it.
 func (h Hazard) Harmless() bool {
-	return h == ttlShortened || h == ttlDiffers || h == tokenExpired || h == idAliased || h == valueUnreadable
+	return h == ttlShortened || h == ttlDiffers || h == tokenExpired || h == idSharedByKeys || h == valueUnreadable
 }
 
 // MaybeSession reports whether the key may belong to a session store rather than a denylist: it contains a JWT, and

@@ -11,8 +11,8 @@ import (
 // Keys finds the token or the user that a denylist key names. Its zero value recognises the keys that most applications
 // write, and accepts no others: sessions and caches are often kept in the same Redis. A Keys may be used concurrently.
 type Keys struct {
-	layouts, sets []layout
-	acceptBareIDs bool // the pattern "{jti}" was configured: any key without a colon is a token id
+	layouts, setLayouts []layout
+	acceptBareIDs       bool // the pattern "{jti}" was configured: any key without a colon is a token id
 }
 
 // Name is the part of a key that names a token or a user. It shares the memory of the key.
@@ -35,12 +35,12 @@ func NewKeys(layouts ...string) (*Keys, error) {
 			k.acceptBareIDs = true
 			continue
 		}
-		l, err := parseLayout(string(stripFraming([]byte(text))))
+		l, err := parseLayout(string(stripLibraryPrefix([]byte(text))))
 		if err != nil {
 			return nil, err
 		}
 		if l.placeholder == setPlaceholder {
-			k.sets = append(k.sets, l)
+			k.setLayouts = append(k.setLayouts, l)
 		} else {
 			k.layouts = append(k.layouts, l)
 		}
@@ -51,7 +51,7 @@ func NewKeys(layouts ...string) (*Keys, error) {
 // Find returns the token or the user that a key names. ok is false if the key names neither. A JWT is found anywhere in
 // a key, by its form alone: the caller must verify it. Find allocates nothing unless the key has a JWT.
 func (k *Keys) Find(key []byte) (name Name, ok bool) {
-	text := stripFraming(key)
+	text := stripLibraryPrefix(key)
 	from, to, isJWT := findJWT(text)
 	name.JWT = isJWT
 	if isJWT {
@@ -99,7 +99,7 @@ func (k *Keys) findID(text []byte, name *Name) (from, to int, ok bool) {
 		name.Neutral = !k.acceptBareIDs
 		return from, to, true
 	case ok && scanWords(text[:from]).namesToken(true):
-		if isLabel(text[to:]) {
+		if isLabelSuffix(text[to:]) {
 			return from, to, true
 		}
 		from, to, name.User = findUser(text)
@@ -120,9 +120,9 @@ func (k *Keys) findID(text []byte, name *Name) (from, to int, ok bool) {
 
 // IsSet reports whether a key can be a set of revoked tokens, such as blacklisted_tokens.
 func (k *Keys) IsSet(key []byte) bool {
-	text := stripFraming(key)
-	for i := range k.sets {
-		if _, _, ok := k.sets[i].match(text); ok {
+	text := stripLibraryPrefix(key)
+	for i := range k.setLayouts {
+		if _, _, ok := k.setLayouts[i].match(text); ok {
 			return true
 		}
 	}
@@ -135,7 +135,7 @@ func (k *Keys) IsSet(key []byte) bool {
 func Member(member []byte) (name Name, ok bool) {
 	text := member
 	if bytes.HasPrefix(text, []byte(javaMagic)) {
-		text = stripFraming(text)
+		text = stripLibraryPrefix(text)
 	}
 	if from, to, isJWT := findJWT(text); isJWT {
 		return Name{ID: text[from:to], JWT: true}, !hasOtherJWT(text, from, to)
@@ -146,12 +146,12 @@ func Member(member []byte) (name Name, ok bool) {
 // Members returns the tokens that the members of a set name. Errors are of type [Error].
 func (k *Keys) Members(key []byte, members [][]byte) (names []Name, err error) {
 	if !k.IsSet(key) {
-		return nil, setError(key)
+		return nil, unknownSetError(key)
 	}
 	for _, m := range members {
 		name, ok := Member(m)
 		if !ok {
-			return nil, errMember
+			return nil, errInvalidMember
 		}
 		names = append(names, name)
 	}
@@ -166,9 +166,9 @@ func hasOtherJWT(text []byte, from, to int) bool {
 	return before || behind
 }
 
-// stripFraming returns a key as the application wrote it, without the prefix that a library adds: the Java string
+// stripLibraryPrefix returns a key as the application wrote it, without the prefix that a library adds: the Java string
 // header of Spring's default serializer, or Django's cache version, as in :1:blacklist:7.
-func stripFraming(key []byte) []byte {
+func stripLibraryPrefix(key []byte) []byte {
 	const java = "\xac\xed\x00\x05t" // two bytes with the length follow
 	if len(key) >= len(java)+2 && string(key[:len(java)]) == java {
 		key = key[len(java)+2:]
@@ -251,9 +251,9 @@ func isJOSEHeader(text []byte) bool {
 	return json.Unmarshal(b, &header) == nil && header.Alg != nil
 }
 
-// isLabel reports whether text, the rest of a key after a UUID, is empty or only a word such as ":access". Only then
-// can the UUID be taken for the token id: in blacklist:UUID:abc, the UUID may be a user and abc the token.
-func isLabel(text []byte) bool {
+// isLabelSuffix reports whether text, the rest of a key after a UUID, is empty or only a word such as ":access". Only
+// then can the UUID be taken for the token id: in blacklist:UUID:abc, the UUID may be a user and abc the token.
+func isLabelSuffix(text []byte) bool {
 	text = bytes.TrimFunc(text, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
 	c := classOf(text)
 	return len(text) == 0 || c&(wordToken|wordRevoked) != 0 && c&wordNotToken == 0

@@ -30,11 +30,11 @@ type Options struct {
 func (c *Command) Options(args [][]byte, now Now) (o Options, err error) {
 	switch c.Name {
 	case "SET":
-		return c.setOptions(args[3:], now)
+		return c.parseSetOptions(args[3:], now)
 	case "GETEX":
-		return c.setOptions(args[2:], now)
+		return c.parseSetOptions(args[2:], now)
 	case "EXPIRE", "PEXPIRE", "EXPIREAT", "PEXPIREAT":
-		return c.expireOptions(args, now)
+		return c.parseExpireOptions(args, now)
 	case "SETEX":
 		o.Until, err = c.Deadline(args[2], "EX", now)
 	case "PSETEX":
@@ -55,13 +55,13 @@ func (c *Command) Options(args [][]byte, now Now) (o Options, err error) {
 	return o, err
 }
 
-// setOptions parses the options of SET and GETEX. If only the expiry is invalid, it returns the other options together
-// with the error.
-func (c *Command) setOptions(args [][]byte, now Now) (o Options, err error) {
+// parseSetOptions parses the options of SET and GETEX. If only the expiry is invalid, it returns the other options
+// together with the error.
+func (c *Command) parseSetOptions(args [][]byte, now Now) (o Options, err error) {
 	set := c.Name == "SET"
 	times := 0
 	for i := 0; i < len(args); i++ {
-		switch option := optionOf(args[i]); {
+		switch option := canonicalOption(args[i]); {
 		case set && option == "NX":
 			o.NX = true
 		case set && option == "XX":
@@ -89,8 +89,9 @@ func (c *Command) setOptions(args [][]byte, now Now) (o Options, err error) {
 	return o, err
 }
 
-// optionOf returns arg in upper case if it is a known option such as "EX", and otherwise "". It does not allocate.
-func optionOf(arg []byte) string {
+// canonicalOption returns arg in upper case if it is a known option such as "EX", and otherwise "". It does not
+// allocate.
+func canonicalOption(arg []byte) string {
 	for _, name := range [...]string{"EX", "PX", "NX", "XX", "GET", "EXAT", "PXAT", "KEEPTTL", "PERSIST", "GT", "LT"} {
 		if len(arg) == len(name) && strings.EqualFold(string(arg), name) {
 			return name
@@ -102,10 +103,10 @@ func optionOf(arg []byte) string {
 // expireUnits maps each variant of EXPIRE to the option of SET that has the same unit.
 var expireUnits = map[string]string{"EXPIRE": "EX", "PEXPIRE": "PX", "EXPIREAT": "EXAT", "PEXPIREAT": "PXAT"}
 
-// expireOptions parses the expiry and the conditions of EXPIRE and its variants.
-func (c *Command) expireOptions(args [][]byte, now Now) (o Options, err error) {
+// parseExpireOptions parses the expiry and the conditions of EXPIRE and its variants.
+func (c *Command) parseExpireOptions(args [][]byte, now Now) (o Options, err error) {
 	for _, a := range args[3:] {
-		switch optionOf(a) {
+		switch canonicalOption(a) {
 		case "NX":
 			o.NX = true
 		case "XX":

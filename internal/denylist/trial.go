@@ -72,8 +72,8 @@ type TokenKind struct {
 	lifetimeMinutes   int64 // exp minus iat, rounded; 0 if either is missing
 }
 
-// readToken decodes the JWT in name.ID without verifying it.
-func readToken(name *Name) Token {
+// parseUnverifiedToken decodes the JWT in name.ID without verifying it.
+func parseUnverifiedToken(name *Name) Token {
 	var header struct{ Alg string }
 	var claims struct {
 		Iss, Jti any
@@ -144,13 +144,13 @@ func keyOfUnsupported(args [][]byte) []byte {
 	return args[1]
 }
 
-// checkSize returns errTooLong if the command exceeds one of the size limits.
+// checkSize returns errCommandTooLong if the command exceeds one of the size limits.
 func checkSize(args [][]byte) error {
 	size := 0
 	for _, a := range args {
 		size += len("$00000\r\n\r\n") + len(a)
 		if len(a) > MaxArgument || size > MaxCommand || len(args) > MaxArgs {
-			return errTooLong
+			return errCommandTooLong
 		}
 	}
 	return nil
@@ -166,9 +166,9 @@ type keyTrial struct {
 	now int64
 }
 
-// warn records h in the result, unless that already has an error or a hazard. A harmful hazard does replace a harmless
-// one.
-func (s *keyTrial) warn(h Hazard) {
+// recordHazard records h in the result, unless that already has an error or a hazard. A harmful hazard does replace a
+// harmless one.
+func (s *keyTrial) recordHazard(h Hazard) {
 	if s.Err == nil && (s.Hazard == "" || s.Hazard.Harmless() && !h.Harmless()) {
 		s.Key, s.Hazard = s.key, h
 	}
@@ -176,7 +176,7 @@ func (s *keyTrial) warn(h Hazard) {
 
 // try predicts what the node does with s.key. args are the command's arguments from that key on.
 func (s *keyTrial) try(args [][]byte) error {
-	if s.cmd.onSet {
+	if s.cmd.keyIsSet {
 		names, err := s.keys.Members(s.key, args[1:])
 		for i := range names {
 			err = cmp.Or(err, s.simulate(&Entry{Name: names[i]}, string(s.key)+"\x00"+string(args[1+i])))
@@ -190,9 +190,9 @@ func (s *keyTrial) try(args [][]byte) error {
 	case !found && expireUnits[s.cmd.Name] != "" && s.keys.IsSet(s.key):
 		s.Denylist = true
 		if s.Delete {
-			s.warn(Deletion)
+			s.recordHazard(Deletion)
 		}
-		s.warn(ttlDiffers)
+		s.recordHazard(ttlDiffers)
 		return nil
 	case !found:
 		return KeyError(s.key)
@@ -203,9 +203,9 @@ func (s *keyTrial) try(args [][]byte) error {
 			return err
 		}
 		if name.MaybeSession(value) {
-			s.warn(Sessions)
+			s.recordHazard(Sessions)
 		} else if e.Wrapped && e.Attachment.Usual == "" {
-			s.warn(valueUnreadable)
+			s.recordHazard(valueUnreadable)
 		}
 	case name.Neutral && (s.cmd.Name == "DEL" || s.cmd.Name == "UNLINK"):
 		return ErrDelete
@@ -223,7 +223,7 @@ func (s *keyTrial) simulate(e *Entry, place string) error {
 	id := string(e.ID)
 	var err error
 	if e.JWT {
-		tok = readToken(&e.Name)
+		tok = parseUnverifiedToken(&e.Name)
 		s.Tokens = append(s.Tokens, tok)
 		id = cmp.Or(tok.jti, id)
 	} else {
@@ -245,34 +245,34 @@ func (s *keyTrial) simulate(e *Entry, place string) error {
 	reads := !s.cmd.Writes || !stores || s.NX || s.XX || s.Get
 	switch {
 	case s.Delete, s.Until != 0 && s.Until <= s.now:
-		s.warn(Deletion)
+		s.recordHazard(Deletion)
 	case s.Persist:
-		s.warn(persistIgnored)
+		s.recordHazard(persistIgnored)
 	case tok.expires != 0 && tok.expires <= s.now:
-		s.warn(tokenExpired)
+		s.recordHazard(tokenExpired)
 	case reads && !exists && !e.User && s.revokedUntil[idHash] > s.now:
-		s.warn(idAliased)
+		s.recordHazard(idSharedByKeys)
 	case exists && (e.JWT || was.until == forever || !e.User && s.revokedUntil[idHash] > was.until+expiryTolerance) &&
 		(strings.HasSuffix(s.cmd.Name, "TTL") || strings.HasSuffix(s.cmd.Name, "EXPIRETIME")):
-		s.warn(ttlDiffers)
+		s.recordHazard(ttlDiffers)
 	}
 
 	// If the command changes the key, find the hazards of that change, such as a shortened TTL.
-	until, changes := s.expiry(was, exists, stores)
+	until, changes := s.expiryAfterCommand(was, exists, stores)
 	if !changes {
 		return nil
 	}
 	switch {
 	case e.User && stores && e.Cutoff < was.cutoff:
-		s.warn(cutoffLowered)
+		s.recordHazard(cutoffLowered)
 	case e.User && exists && until < was.until-expiryTolerance:
-		s.warn(userTTLShortened)
+		s.recordHazard(userTTLShortened)
 	case !e.User && until < max(tok.expires, s.revokedUntil[idHash])-expiryTolerance:
-		s.warn(ttlShortened)
+		s.recordHazard(ttlShortened)
 	// The key is new, but its id is already revoked under a different key. The node keeps one revocation per id, so
 	// both keys would exist until the later expiry.
 	case !e.User && !exists && s.revokedUntil[idHash] > s.now:
-		s.warn(idAliased)
+		s.recordHazard(idSharedByKeys)
 	}
 
 	// Record the key's new state in Redis, and how long the node would keep the id revoked.
@@ -289,8 +289,9 @@ func (s *keyTrial) simulate(e *Entry, place string) error {
 	return nil
 }
 
-// expiry returns when the key expires in Redis after the command. changes is false if the command leaves it as it was.
-func (s *keyTrial) expiry(was keyState, exists, stores bool) (until int64, changes bool) {
+// expiryAfterCommand returns when the key expires in Redis after the command. changes is false if the command leaves it
+// as it was.
+func (s *keyTrial) expiryAfterCommand(was keyState, exists, stores bool) (until int64, changes bool) {
 	switch {
 	case stores && (s.NX && exists || s.XX && !exists):
 		return 0, false

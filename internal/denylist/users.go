@@ -27,7 +27,8 @@ func findUser(text []byte) (from, to int, ok bool) {
 		from = bytes.LastIndexByte(text[:colon], ':') + 1
 		id := text[from:colon]
 		ahead := scanWords(text[:from])
-		certain := ahead.last&wordUser != 0 || last.has(wordUser|wordCutoff) && ahead.last&wordToken == 0
+		certain := ahead.lastSegmentClasses&wordUser != 0 ||
+			last.has(wordUser|wordCutoff) && ahead.lastSegmentClasses&wordToken == 0
 		return from, colon, certain && len(id) > 0 && classOf(id) == 0
 	}
 	return 0, 0, false
@@ -59,7 +60,8 @@ func (w prefixWords) namesUser() bool {
 		return false
 	case w.has(wordCutoff):
 		// Such as revoked_before or tokens_valid_after.
-		return w.last&(wordCutoff|wordUser) != 0 && (w.has(wordRevoked) || w.has(wordToken) && w.has(wordActive))
+		return w.lastSegmentClasses&(wordCutoff|wordUser) != 0 &&
+			(w.has(wordRevoked) || w.has(wordToken) && w.has(wordActive))
 	}
-	return w.has(wordRevoked) && w.last&wordUser != 0 && w.last&wordToken == 0
+	return w.has(wordRevoked) && w.lastSegmentClasses&wordUser != 0 && w.lastSegmentClasses&wordToken == 0
 }

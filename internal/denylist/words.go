@@ -80,26 +80,27 @@ func classOf(text []byte) wordClass {
 
 // prefixWords summarizes the words in the part of a key that precedes the id.
 type prefixWords struct {
-	// all combines the classes of all words. last combines those in the last colon-separated segment.
-	all, last           wordClass
-	unknownAfterRevoked bool // unrecognised text follows a word such as "blacklist" (wordRevoked)
-	hasUnknown          bool // the prefix has something other than known words
+	// classes combines the classes of all words. lastSegmentClasses combines those in the last colon-separated segment.
+	classes, lastSegmentClasses wordClass
+	unknownAfterRevoked         bool // unrecognised text follows a word such as "blacklist" (wordRevoked)
+	hasUnknown                  bool // the prefix has something other than known words
 }
 
-func (w prefixWords) has(c wordClass) bool { return w.all&c != 0 }
+func (w prefixWords) has(c wordClass) bool { return w.classes&c != 0 }
 
 // namesToken reports whether the words, as in blacklist:jti:, imply that the id after them is a revoked token's.
 // certain means that the id is recognisable by itself, as a UUID is, so unrecognised text may precede it.
 func (w prefixWords) namesToken(certain bool) bool {
-	return w.has(wordRevoked) && w.last&wordNotToken == 0 && !w.has(wordCutoff) && (certain || !w.unknownAfterRevoked)
+	return w.has(wordRevoked) && w.lastSegmentClasses&wordNotToken == 0 && !w.has(wordCutoff) &&
+		(certain || !w.unknownAfterRevoked)
 }
 
-// maxPrefix is the length of the longest prefix that scanWords examines.
-const maxPrefix = 256
+// maxPrefixLen is the length of the longest prefix that scanWords examines.
+const maxPrefixLen = 256
 
 // scanWords splits the prefix of a key into words and classifies them.
 func scanWords(text []byte) (w prefixWords) {
-	if len(text) > maxPrefix {
+	if len(text) > maxPrefixLen {
 		return prefixWords{hasUnknown: true}
 	}
 
@@ -113,7 +114,7 @@ func scanWords(text []byte) (w prefixWords) {
 			continue
 		}
 		if colon {
-			w.last = 0
+			w.lastSegmentClasses = 0
 			colon = false
 		}
 		if !isLetter(c) {
@@ -142,8 +143,8 @@ func scanWords(text []byte) (w prefixWords) {
 		}
 
 		w.unknownAfterRevoked = w.unknownAfterRevoked || found == 0 && w.has(wordRevoked)
-		w.all |= found
-		w.last |= found
+		w.classes |= found
+		w.lastSegmentClasses |= found
 		unknown = -1
 		if found == 0 {
 			unknown = at
@@ -159,8 +160,8 @@ func scanWords(text []byte) (w prefixWords) {
 // the key is for without identifying anybody. revoked reports whether the key seems to belong to a denylist, even if
 // Find finds no token in it.
 func Purpose(key []byte) (words string, revoked bool) {
-	text := stripFraming(key)
-	revoked = scanWords(text[:min(len(text), maxPrefix)]).has(wordRevoked)
+	text := stripLibraryPrefix(key)
+	revoked = scanWords(text[:min(len(text), maxPrefixLen)]).has(wordRevoked)
 	if classOf(text) != 0 {
 		return string(text), revoked
 	}

@@ -218,7 +218,7 @@ type reasonOption struct {
 
 // serveAction previews an action, or executes it if the form comes from the preview page.
 func (v *request) serveAction() error {
-	s, err := v.subject()
+	s, err := v.subjectFromForm()
 	if err != nil {
 		return v.showLookupForm(err)
 	}
@@ -282,7 +282,7 @@ func (v *request) apiRequest(s *subject, p *previewPage) (_ *revokdv1.RehearseRe
 	var match *revokdv1.Match
 	switch {
 	case s.Kind == kindToken:
-		if match, who, err = v.ownerOf(s.Text, p); err != nil {
+		if match, who, err = v.resolveTokenOwner(s.Text, p); err != nil {
 			return nil, err
 		}
 		m.Target = &revokdv1.RevokeRequest_Token{Token: s.Text}
@@ -314,7 +314,7 @@ func (v *request) apiRequest(s *subject, p *previewPage) (_ *revokdv1.RehearseRe
 		}
 		return &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Block{Block: block}}, nil
 	case actOthers:
-		if p.Stays, err = v.exemptToken(s); err != nil {
+		if p.Stays, err = v.validateExemptToken(s); err != nil {
 			return nil, err
 		}
 		m.Keep = &revokdv1.Keep{Kept: &revokdv1.Keep_Token{Token: s.Keep}}
@@ -322,10 +322,10 @@ func (v *request) apiRequest(s *subject, p *previewPage) (_ *revokdv1.RehearseRe
 	return &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Revoke{Revoke: m}}, nil
 }
 
-// ownerOf identifies the user of a token, as either a Match or a Who, and describes that user in p.Whom. If the
-// signed-in person is limited to a tenant or the like, the result is limited too. Both results are nil if no such user
-// is found. The token is not verified here: the lookup has done that.
-func (v *request) ownerOf(raw string, p *previewPage) (*revokdv1.Match, *revokdv1.Who, error) {
+// resolveTokenOwner identifies the user of a token, as either a Match or a Who, and describes that user in p.Whom. If
+// the signed-in person is limited to a tenant or the like, the result is limited too. Both results are nil if no such
+// user is found. The token is not verified here: the lookup has done that.
+func (v *request) resolveTokenOwner(raw string, p *previewPage) (*revokdv1.Match, *revokdv1.Who, error) {
 	claims, err := token.ParseUnverified(raw)
 	if err != nil {
 		return nil, nil, userError("This is no token.")
@@ -341,17 +341,17 @@ func (v *request) ownerOf(raw string, p *previewPage) (*revokdv1.Match, *revokdv
 	}
 
 	p.Whom = v.subjectOf(m).Whom()
-	match, who := v.target(m)
+	match, who := v.matchOrWho(m)
 	return match, who, nil
 }
 
-// exemptToken validates the token that "log out all other devices" exempts. The form asks for a token and not a session
-// id, because a mistyped id would exempt nothing.
-func (v *request) exemptToken(s *subject) (*tokenSummary, error) {
+// validateExemptToken validates the token that "log out all other devices" exempts. The form asks for a token and not a
+// session id, because a mistyped id would exempt nothing.
+func (v *request) validateExemptToken(s *subject) (*tokenSummary, error) {
 	if s.Kind == kindToken {
 		s.Keep = s.Text
 	}
-	raw, ok := tokenIn(s.Keep)
+	raw, ok := extractJWT(s.Keep)
 	if !ok {
 		const advice = "Paste a whole token from the device that stays. Without one, log out all devices."
 		return nil, fieldError{"keep", advice}
@@ -384,7 +384,7 @@ func (v *request) preview(s *subject, m *revokdv1.RehearseRequest, p *previewPag
 
 	p.Subject = v.encrypt("subject", *s)
 	p.Checks = res.Msg
-	p.Notes = otherNotes(res.Msg.GetResult())
+	p.Notes = generalNotes(res.Msg.GetResult())
 	p.Later = newLoginSentence(res.Msg.GetResult())
 	p.Void = noMatchNotes(res.Msg.GetResult())
 	if p.Name == actBlock {
@@ -406,7 +406,7 @@ func (v *request) preview(s *subject, m *revokdv1.RehearseRequest, p *previewPag
 // showPreview shows the preview page. Its form carries an idempotency key, so submitting it twice writes only once.
 func (v *request) showPreview(p *previewPage) error {
 	p.Comment = v.redactedField("comment")
-	v.adaptMessages(p.Notes, p.Void)
+	v.hideAdminAdviceInAll(p.Notes, p.Void)
 	if p.Once == "" {
 		p.Once = rand.Text()
 	}
@@ -429,8 +429,8 @@ func noMatchNotes(r *revokdv1.RevokeResponse) (notes []string) {
 	return notes
 }
 
-// otherNotes returns the notes of r as sentences, except those that noMatchNotes returns.
-func otherNotes(r *revokdv1.RevokeResponse) (notes []string) {
+// generalNotes returns the notes of r as sentences, except those that noMatchNotes returns.
+func generalNotes(r *revokdv1.RevokeResponse) (notes []string) {
 	void := slices.ContainsFunc(r.GetNotes(), isNoMatchNote)
 	for _, n := range r.GetNotes() {
 		// If another note says that the write matches no token, NoteClaimNotSeen adds nothing.
@@ -485,13 +485,13 @@ func (v *request) execute(s *subject, m *revokdv1.RehearseRequest, p *previewPag
 	p.Subject = v.encrypt("subject", *s)
 	if p.Wide && v.form.Get("sure") == "" {
 		const advice = "Nothing was done. This concerns many people: tick the box if you mean it."
-		p.formError = v.formErrorOf(fieldError{"sure", advice})
+		p.formError = v.reportFormError(fieldError{"sure", advice})
 		return v.showPreview(p)
 	}
 
 	res, err := v.write(m, &revokdv1.WriteOptions{IdempotencyKey: p.Once, Confirmation: v.form.Get("confirmation")})
-	d := &resultPage{Act: p.action, Whom: p.Whom, Ends: p.Ends, Notes: otherNotes(res), Void: noMatchNotes(res)}
-	v.adaptMessages(d.Notes, d.Void)
+	d := &resultPage{Act: p.action, Whom: p.Whom, Ends: p.Ends, Notes: generalNotes(res), Void: noMatchNotes(res)}
+	v.hideAdminAdviceInAll(d.Notes, d.Void)
 
 	// An error with a receipt means that the write is stored, but not confirmed. Any other API error leads back to the
 	// preview page, which shows it or asks for a second confirmation.
@@ -499,7 +499,7 @@ func (v *request) execute(s *subject, m *revokdv1.RehearseRequest, p *previewPag
 		p.Confirm = wire.Detail[revokdv1.Confirmation](refused)
 		receipt := wire.Detail[revokdv1.Receipt](refused)
 		if p.Confirm == nil && receipt == nil {
-			p.formError = v.formErrorOf(err)
+			p.formError = v.reportFormError(err)
 		}
 		if receipt == nil {
 			return v.showPreview(p)

@@ -55,7 +55,7 @@ func (v *request) historyRowOf(m *revokdv1.AuditLine) historyRow {
 	d.Comment = l.Comment
 	d.Asked = l.Event == "rehearsal"
 	d.Reason = strings.ReplaceAll(l.Reason, "-", " ")
-	d.What = describeLine(&l)
+	d.What = describeAuditLine(&l)
 	d.Error = cmp.Or(refusalExplanations[l.Error], strings.ReplaceAll(l.Error, "_", " "))
 	var match revocation.Match
 	if l.Values != nil && l.Method != signOutMethod && match.UnmarshalJSON(l.Values) == nil {
@@ -88,8 +88,8 @@ func (v *request) historyRowOf(m *revokdv1.AuditLine) historyRow {
 	return d
 }
 
-// describeLine puts an audit log entry into words, such as "Blocked a user" or "Tried to sign in".
-func describeLine(l *audit.Line) string {
+// describeAuditLine puts an audit log entry into words, such as "Blocked a user" or "Tried to sign in".
+func describeAuditLine(l *audit.Line) string {
 	switch {
 	case l.Event == "lost":
 		return formatCount(l.Count) + " lines could not be written"
@@ -106,7 +106,7 @@ func describeLine(l *audit.Line) string {
 		}[l.Method], "call "+l.Method)
 	}
 
-	done, wanted, rest := verbOf(l)
+	done, wanted, rest := auditVerbForms(l)
 	switch {
 	case l.Event == "rehearsal":
 		return "Asked what it would do to " + wanted + rest
@@ -116,8 +116,8 @@ func describeLine(l *audit.Line) string {
 	return done + rest
 }
 
-// verbOf returns the entry's verb in the past tense and in the infinitive, and the rest of the sentence.
-func verbOf(l *audit.Line) (done, wanted, rest string) {
+// auditVerbForms returns the entry's verb in the past tense and in the infinitive, and the rest of the sentence.
+func auditVerbForms(l *audit.Line) (done, wanted, rest string) {
 	whom := " " + describeClaimNames(l.Claims)
 	// These fields are empty if the request was refused before it was parsed. Its target is then unknown.
 	if len(l.Claims) == 0 && l.Expires.IsZero() && l.Error != "confirm" {

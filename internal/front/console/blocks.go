@@ -15,8 +15,8 @@ import (
 
 const blocksPath = "/blocks"
 
-// blockKinds are the filters of the Blocks page.
-var blockKinds = []struct {
+// blockFilters are the filters of the Blocks page.
+var blockFilters = []struct {
 	Key, Text string
 	kind      revokdv1.RuleKind
 }{
@@ -59,9 +59,9 @@ func (v *request) serveBlocks() error { return v.showBlocks(nil) }
 // showBlocks shows the Blocks page. problem, if not nil, is the error from an attempt to undo one of its rules.
 func (v *request) showBlocks(problem error) error {
 	query := v.r.URL.Query()
-	p := blocksPage{formError: v.formErrorOf(problem), Kinds: blockKinds, Admin: v.caller.Admin}
+	p := blocksPage{formError: v.reportFormError(problem), Kinds: blockFilters, Admin: v.caller.Admin}
 	m := &revokdv1.BlocksRequest{Before: query.Get("before")}
-	for _, k := range blockKinds {
+	for _, k := range blockFilters {
 		if k.Key == query.Get("kind") {
 			p.Kind = k.Key
 			m.Kind = k.kind

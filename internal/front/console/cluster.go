@@ -260,8 +260,8 @@ func formatCount(n int64) string {
 	return s
 }
 
-// markdown converts a sentence with code spans to HTML.
-func markdown(text string) template.HTML {
+// codeSpansToHTML converts a sentence with code spans to HTML.
+func codeSpansToHTML(text string) template.HTML {
 	var b strings.Builder
 	for i, part := range strings.Split(text, "`") {
 		part = template.HTMLEscapeString(part)

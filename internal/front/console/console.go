@@ -125,7 +125,7 @@ func New(cfg Config) (*Console, error) {
 			c.menu = append(c.menu, p)
 		}
 	}
-	return c, c.readFiles()
+	return c, c.loadTemplatesAndAssets()
 }
 
 // Routes implements [server.Front].

@@ -45,15 +45,15 @@ func (r formError) Mark(id string, help ...string) template.HTMLAttr {
 // formFieldIDs maps fields of API requests to the ids of form fields.
 var formFieldIDs = map[string]string{"comment": "comment", "token": "text", "caller": "caller"}
 
-// formErrorOf returns the message and the invalid field that a form shows for err. It also sets the HTTP status of the
-// response, and logs an unexpected error. For nil it only returns the zero value.
-func (v *request) formErrorOf(err error) (r formError) {
+// reportFormError returns the message and the invalid field that a form shows for err. It also sets the HTTP status of
+// the response, and logs an unexpected error. For nil it only returns the zero value.
+func (v *request) reportFormError(err error) (r formError) {
 	if err == nil {
 		return r
 	}
 
 	r.Problem, v.status = messageAndStatus(err)
-	r.Problem = v.adaptMessage(r.Problem)
+	r.Problem = v.hideAdminAdvice(r.Problem)
 	if v.status == http.StatusInternalServerError {
 		r.Problem += " The log has the reason under " + v.cfg.Server.Unexpected(err, v.r.URL.Path) + "."
 	}
@@ -75,9 +75,9 @@ func errorField(err error) string { return wire.Detail[revokdv1.ErrorDetail](err
 // errorKind returns the kind of a refusal of the API, or "".
 func errorKind(err error) string { return wire.Detail[revokdv1.ErrorDetail](err).GetKind() }
 
-// fail shows an error on a page of its own.
-func (v *request) fail(err error) {
-	text := v.formErrorOf(err).Problem
+// showErrorPage shows an error on a page of its own.
+func (v *request) showErrorPage(err error) {
+	text := v.reportFormError(err).Problem
 	if v.show("error", text) != nil { // the error page cannot be rendered, so fall back to plain text
 		http.Error(v.w, text, http.StatusInternalServerError)
 	}

@@ -75,11 +75,11 @@ const uuidLength = 36
 
 // serveLookupResult looks up the subject of a form and shows the result.
 func (v *request) serveLookupResult() error {
-	s, err := v.subject()
+	s, err := v.subjectFromForm()
 	if err != nil {
 		return v.showLookupForm(err)
 	}
-	err = v.readAnswers(&s)
+	err = v.readClaimAnswers(&s)
 	return v.showLookupResult(s, err)
 }
 
@@ -90,7 +90,7 @@ func (v *request) showLookupResult(s subject, problem error) error {
 		return v.refillLookupForm(s, err)
 	}
 
-	f.formError = v.formErrorOf(problem)
+	f.formError = v.reportFormError(problem)
 	if v.caller.Writes && !v.withinGrants(s) {
 		f.Outside = v.grantsSentence()
 	} else {
@@ -130,8 +130,8 @@ func (v *request) lookUp(s subject) (f *lookupResult, err error) {
 		}
 	}
 
-	f.Hint = v.adaptMessage(f.Hint)
-	v.adaptMessages(f.Doubts)
+	f.Hint = v.hideAdminAdvice(f.Hint)
+	v.hideAdminAdviceInAll(f.Doubts)
 	return f, err
 }
 
@@ -185,7 +185,9 @@ func (v *request) lookUpToken(f *lookupResult, s subject) error {
 		f.Why = "No application accepts this token any more, whether it was revoked or not."
 		return nil
 	}
-	f.applyExplanations(explanation{ExplainResponse: res.Msg, roles: v.claimRoles(claims.Issuer()), claims: claims})
+	f.applyExplanations(explanation{
+		ExplainResponse: res.Msg, claimRoles: v.claimRoles(claims.Issuer()), claims: claims,
+	})
 	return nil
 }
 
@@ -193,14 +195,14 @@ func (v *request) summarizeToken(claims *revocation.Claims) *tokenSummary {
 	policy := v.cfg.Checker.Policy()
 	f := &tokenSummary{Issuer: claims.Issuer()}
 	if m, err := policy.User(claims); err == nil {
-		f.User = idIn(m)
+		f.User = idFromMatch(m)
 	}
 	if m, err := policy.Session(claims); err == nil {
-		f.Session = idIn(m)
+		f.Session = idFromMatch(m)
 	}
 	for claim, to := range map[string]*string{
-		v.claimOf(kindTenant, &f.Issuer): &f.Tenant,
-		revocation.HeaderKID:             &f.Key,
+		v.claimNameFor(kindTenant, &f.Issuer): &f.Tenant,
+		revocation.HeaderKID:                  &f.Key,
 	} {
 		if value := claims.Find(claim); value.Kind() == revocation.KindString || value.Kind() == revocation.KindInt {
 			*to = admission.Text(value)
@@ -216,8 +218,8 @@ func (v *request) summarizeToken(claims *revocation.Claims) *tokenSummary {
 	return f
 }
 
-// idIn returns the user or session id in a match, which is its claim other than iss.
-func idIn(m revocation.Match) string {
+// idFromMatch returns the user or session id in a match, which is its claim other than iss.
+func idFromMatch(m revocation.Match) string {
 	for _, name := range m.Names() {
 		value, _ := m.Get(name)
 		if n, ok := value.AsInt(); ok {
@@ -233,9 +235,9 @@ func idIn(m revocation.Match) string {
 // explanation is the node's explanation of a verdict, with the claims that it is about.
 type explanation struct {
 	*revokdv1.ExplainResponse
-	claims *revocation.Claims
-	roles  map[string]string
-	issuer string // the issuer to name on the page; empty if the lookup covers only one
+	claims     *revocation.Claims
+	claimRoles map[string]string
+	issuer     string // the issuer to name on the page; empty if the lookup covers only one
 }
 
 // lookUpID looks up a subject that is given by an id. If the subject names no issuer, it asks for each known issuer.
@@ -245,8 +247,8 @@ func (v *request) lookUpID(f *lookupResult, s subject) error {
 	if policy := v.cfg.Checker.Policy(); s.Issuer == nil && !policy.Together {
 		names := policy.IssuerNames()
 		issuers = nil
-		allIssuersKnown = len(names) > 0 && !slices.ContainsFunc(names, isPattern)
-		for _, name := range slices.DeleteFunc(names, isPattern) {
+		allIssuersKnown = len(names) > 0 && !slices.ContainsFunc(names, isIssuerPattern)
+		for _, name := range slices.DeleteFunc(names, isIssuerPattern) {
 			issuers = append(issuers, &name)
 		}
 	}
@@ -322,7 +324,7 @@ func (f *lookupResult) applyExplanations(answers ...explanation) {
 		}
 	}
 
-	slices.SortStableFunc(f.Rules, func(a, b ruleView) int { return a.rank - b.rank })
+	slices.SortStableFunc(f.Rules, func(a, b ruleView) int { return a.sortRank - b.sortRank })
 	switch {
 	case f.State == stateRevoked || f.State == stateUnknown:
 		f.Questions = nil
@@ -338,10 +340,10 @@ func (f *lookupResult) applyExplanations(answers ...explanation) {
 // counting rules that only revoke tokens issued before some time.
 func (f *lookupResult) collectRules(a explanation) (refused bool) {
 	for _, step := range a.GetSteps() {
-		// Revoking a signing key also writes a helper rule on noKeyID, which remains even if the revocation is undone.
-		// A lookup by id therefore ignores that rule. [request.askForMissingClaims] handles the keys that are still
-		// revoked.
-		if step.GetFound() == nil || f.Token == nil && slices.Contains(step.GetFound().GetClaims(), noKeyID) {
+		// Revoking a signing key also writes a helper rule on noKeyIDClaim, which remains even if the revocation is
+		// undone. A lookup by id therefore ignores that rule. [request.askForMissingClaims] handles the keys that are
+		// still revoked.
+		if step.GetFound() == nil || f.Token == nil && slices.Contains(step.GetFound().GetClaims(), noKeyIDClaim) {
 			continue
 		}
 
@@ -355,13 +357,13 @@ func (f *lookupResult) collectRules(a explanation) (refused bool) {
 		case revokes && f.Token == nil && step.GetComparedClaim() == "missing" && !answered:
 			// The rule sets a minimum for a claim, such as a version, that a lookup by id does not have. Ask for its
 			// value.
-			f.addQuestion(step.GetCompared(), a.roles)
+			f.addQuestion(step.GetCompared(), a.claimRoles)
 		case revokes:
 			refused = true
-			r.rank = -1
+			r.sortRank = -1
 			if r.Ends {
 				f.Later = true
-				r.rank = -2
+				r.sortRank = -2
 			}
 		}
 
@@ -369,7 +371,7 @@ func (f *lookupResult) collectRules(a explanation) (refused bool) {
 		if r.InForce {
 			list = &f.Rules
 		}
-		if !slices.ContainsFunc(*list, r.same) {
+		if !slices.ContainsFunc(*list, r.displaysSameAs) {
 			*list = append(*list, r)
 		}
 	}

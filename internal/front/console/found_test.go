@@ -83,7 +83,7 @@ func TestLookupResultFromExplanation(t *testing.T) {
 			}
 			verdict := &revokdv1.CheckResponse{Verdict: c.verdict, UnknownCause: c.cause}
 			response := &revokdv1.ExplainResponse{Verdict: verdict, Steps: c.steps}
-			f.applyExplanations(explanation{ExplainResponse: response, roles: roles})
+			f.applyExplanations(explanation{ExplainResponse: response, claimRoles: roles})
 			if !c.token && f.State == stateActive {
 				f.setFinalState(true, revocation.Outlook{})
 			}

@@ -68,7 +68,7 @@ func (v *request) serveHistory() error {
 	first := p.historyFilter
 	first.Before = ""
 	p.Searched = first != (historyFilter{})
-	query, err := p.request()
+	query, err := p.auditRequest()
 	if err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func (v *request) serveHistory() error {
 			if !p.Searched {
 				return err
 			}
-			p.formError = v.formErrorOf(err)
+			p.formError = v.reportFormError(err)
 			return v.show("history", p)
 		}
 		for _, l := range res.Msg.GetLines() {
@@ -114,7 +114,9 @@ func (v *request) serveHistory() error {
 func (v *request) serveHistorySearch() error {
 	f, err := v.parseHistoryFilter()
 	if err != nil {
-		p := historyPage{formError: v.formErrorOf(err), Outcomes: outcomeOptions, Whose: idKindOptions, Searched: true}
+		p := historyPage{
+			formError: v.reportFormError(err), Outcomes: outcomeOptions, Whose: idKindOptions, Searched: true,
+		}
 		p.historyFilter = historyFilter{
 			From: v.redactedField("from"), Until: v.redactedField("until"), Caller: v.redactedField("caller"),
 			Outcome: v.redactedField("outcome"), Kind: v.redactedField("kind"), Name: v.redactedField("name"),
@@ -132,7 +134,7 @@ func (v *request) parseHistoryFilter() (f historyFilter, err error) {
 	text := func(name string) string { return strings.TrimSpace(v.form.Get(name)) }
 	f = historyFilter{From: text("from"), Until: text("until"), Outcome: text("outcome")}
 	f.FromOffset, f.UntilOffset = v.utcOffset("from"), v.utcOffset("until")
-	if _, err = f.request(); err != nil {
+	if _, err = f.auditRequest(); err != nil {
 		return f, err
 	}
 
@@ -159,8 +161,8 @@ func (v *request) historyURL(f historyFilter) string {
 
 const rowsOnPage = 50
 
-// request returns the API request for the filter.
-func (f *historyFilter) request() (*revokdv1.AuditRequest, error) {
+// auditRequest returns the API request for the filter.
+func (f *historyFilter) auditRequest() (*revokdv1.AuditRequest, error) {
 	m := &revokdv1.AuditRequest{Caller: f.Caller, Before: f.Before, Most: rowsOnPage}
 	for _, t := range []struct {
 		field, label, text string
@@ -170,7 +172,7 @@ func (f *historyFilter) request() (*revokdv1.AuditRequest, error) {
 		if t.text == "" {
 			continue
 		}
-		at, err := parseLocal(t.text)
+		at, err := parseLocalTime(t.text)
 		if err != nil {
 			return nil, fieldError{t.field, t.label + ": a time looks like 2026-12-31 23:59."}
 		}
@@ -208,8 +210,8 @@ func (v *request) utcOffset(field string) time.Duration {
 	return time.Duration(minutes) * time.Minute
 }
 
-// parseLocal parses the value of a datetime-local input. Browsers that lack this input type send free text.
-func parseLocal(text string) (t time.Time, err error) {
+// parseLocalTime parses the value of a datetime-local input. Browsers that lack this input type send free text.
+func parseLocalTime(text string) (t time.Time, err error) {
 	text = strings.Replace(strings.TrimSuffix(strings.TrimSuffix(text, "Z"), " UTC"), "T", " ", 1)
 	for _, form := range []string{"2006-01-02 15:04", "2006-01-02 15:04:05", time.DateOnly} {
 		t, err = time.Parse(form, text)

@@ -48,8 +48,9 @@ type subject struct {
 // noIssuer is the value of a form's issuer field that selects tokens without an iss claim.
 const noIssuer = "(none)"
 
-// subject returns the subject of a form: from its encrypted hidden field if there is one, or else from what was typed.
-func (v *request) subject() (s subject, err error) {
+// subjectFromForm returns the subject of a form: from its encrypted hidden field if there is one, or else from what was
+// typed.
+func (v *request) subjectFromForm() (s subject, err error) {
 	if text := v.form.Get("subject"); text != "" {
 		if !v.decrypt("subject", text, &s) {
 			return s, userError("This page is too old. Look it up again.")
@@ -61,14 +62,14 @@ func (v *request) subject() (s subject, err error) {
 	if s.Kind == "key" {
 		s.Kind = kindKey
 	}
-	if raw, ok := tokenIn(v.form.Get("text")); ok && s.Kind != kindEverybody && s.Kind != kindKey {
+	if raw, ok := extractJWT(v.form.Get("text")); ok && s.Kind != kindEverybody && s.Kind != kindKey {
 		return subject{Kind: kindToken, Text: raw}, nil // a token needs no kind and no issuer
 	}
 
 	switch issuer := strings.TrimSpace(v.form.Get("issuer")); {
 	case issuer == noIssuer:
 		s.Issuer = new(string)
-	case isPattern(issuer): // a wildcard is valid in the configuration, but is never a token's iss
+	case isIssuerPattern(issuer): // a wildcard is valid in the configuration, but is never a token's iss
 		return s, fieldError{"issuer", "Name a single issuer, without a star, such as https://login.example.com."}
 	case issuer != "":
 		s.Issuer = &issuer
@@ -115,11 +116,11 @@ func cleanID(field, kind, text string) (id string, err error) {
 	return id, err
 }
 
-// isPattern reports whether an issuer name has a wildcard.
-func isPattern(issuer string) bool { return strings.Contains(issuer, "*") }
+// isIssuerPattern reports whether an issuer name has a wildcard.
+func isIssuerPattern(issuer string) bool { return strings.Contains(issuer, "*") }
 
-// tokenIn returns the JWT in pasted input. It recognises one by "eyJ", the base64 of a JSON object's beginning.
-func tokenIn(text string) (raw string, ok bool) {
+// extractJWT returns the JWT in pasted input. It recognises one by "eyJ", the base64 of a JSON object's beginning.
+func extractJWT(text string) (raw string, ok bool) {
 	raw, err := revocation.Clean(kindToken, text)
 	return raw, err == nil && strings.HasPrefix(raw, "eyJ")
 }
@@ -178,7 +179,7 @@ func (v *request) showLookupForm(problem error) error {
 	}
 
 	data := lookupPage{
-		formError: v.formErrorOf(problem), Kind: cmp.Or(v.form.Get("kind"), kindUser),
+		formError: v.reportFormError(problem), Kind: cmp.Or(v.form.Get("kind"), kindUser),
 		Text: v.redactedField("text"), Issuer: v.redactedField("issuer"),
 		Empty: res.Msg.GetRecords() == 0, Dev: res.Msg.GetDev(), Writes: v.hasRights(admission.Logout),
 	}
@@ -193,13 +194,13 @@ func (v *request) showLookupForm(problem error) error {
 
 	if policy := v.cfg.Checker.Policy(); !policy.Together {
 		names := policy.IssuerNames()
-		data.Several = len(names) != 1 || slices.ContainsFunc(names, isPattern)
+		data.Several = len(names) != 1 || slices.ContainsFunc(names, isIssuerPattern)
 		_, granted := v.credential.GrantedIssuer()
-		data.NeedsIssuer = !granted && (len(names) == 0 || slices.ContainsFunc(names, isPattern)) ||
+		data.NeedsIssuer = !granted && (len(names) == 0 || slices.ContainsFunc(names, isIssuerPattern)) ||
 			v.requiresField("issuer", subject{Kind: kindUser, Text: "any"})
 		data.ActsNeedIssuer = v.caller.Writes && v.cfg.Writer.NeedsIssuer(v.credential)
 		data.AllIssuers = !granted && !data.ActsNeedIssuer
-		for _, name := range slices.DeleteFunc(names, isPattern) {
+		for _, name := range slices.DeleteFunc(names, isIssuerPattern) {
 			data.Issuers = append(data.Issuers, cmp.Or(name, noIssuer))
 		}
 	}

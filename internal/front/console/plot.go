@@ -10,9 +10,9 @@ import (
 // The size of a plot's area, and the length of the stroke for an isolated value, in SVG units. Labels are outside of
 // the area.
 const (
-	plotWidth  = 600
-	plotHeight = 120
-	plotStroke = 4
+	plotWidth          = 600
+	plotHeight         = 120
+	isolatedPointWidth = 4
 )
 
 // The minimum and the maximum length of a plot's time axis. Between these, the axis begins at the oldest sample.
@@ -75,7 +75,7 @@ func newPlot(id, title string, now time.Time, text func(float64) string, all ...
 
 			y := plotHeight * (1 - v/edge)
 			if pen == 'M' { // start a little to the left, so that an isolated value is visible
-				fmt.Fprintf(&path, "M%.1f %.1f", max(x-plotStroke, 0), y)
+				fmt.Fprintf(&path, "M%.1f %.1f", max(x-isolatedPointWidth, 0), y)
 			}
 			pen = 'L'
 			fmt.Fprintf(&path, "L%.1f %.1f", min(x, plotWidth), y)

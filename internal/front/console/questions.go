@@ -20,7 +20,7 @@ type question struct {
 	Label string // the claim's name on the page, such as "tenant" or "claim org"
 }
 
-func labelOf(claim string, roles map[string]string) string {
+func claimLabel(claim string, roles map[string]string) string {
 	label := map[string]string{"iss": "issuer", revocation.HeaderKID: "id of the signing key"}[claim]
 	return cmp.Or(label, roles[claim], "claim "+claim)
 }
@@ -29,7 +29,7 @@ func labelOf(claim string, roles map[string]string) string {
 func (v *request) describeKnownClaims(s subject) string {
 	var all []string
 	for _, claim := range slices.Sorted(maps.Keys(s.Known)) {
-		label := labelOf(claim, v.claimRoles(*cmp.Or(s.Issuer, new(string))))
+		label := claimLabel(claim, v.claimRoles(*cmp.Or(s.Issuer, new(string))))
 		all = append(all, "the "+label+" is "+cmp.Or(s.Known[claim], "missing"))
 	}
 	return joinWithAnd(all)
@@ -37,7 +37,7 @@ func (v *request) describeKnownClaims(s subject) string {
 
 // addQuestion adds a question, unless it is there already.
 func (f *lookupResult) addQuestion(claim string, roles map[string]string) {
-	f.Questions = append(f.Questions, question{claim, labelOf(claim, roles)})
+	f.Questions = append(f.Questions, question{claim, claimLabel(claim, roles)})
 	slices.SortFunc(f.Questions, func(a, b question) int { return strings.Compare(a.Claim, b.Claim) })
 	f.Questions = slices.Compact(f.Questions)
 }
@@ -51,11 +51,11 @@ func (f *lookupResult) describeQuestions() string {
 	return joinWithAnd(labels)
 }
 
-// maxAnswers limits the claim values that a person can add to a lookup.
-const maxAnswers = 32
+// maxClaimAnswers limits the claim values that a person can add to a lookup.
+const maxClaimAnswers = 32
 
-// readAnswers copies the claim values from the form into s.Known.
-func (v *request) readAnswers(s *subject) (err error) {
+// readClaimAnswers copies the claim values from the form into s.Known.
+func (v *request) readClaimAnswers(s *subject) (err error) {
 	for _, claim := range v.form["claim"] {
 		text := strings.TrimSpace(v.form.Get("value-" + claim))
 		none := v.form.Get("none-"+claim) != ""
@@ -67,7 +67,7 @@ func (v *request) readAnswers(s *subject) (err error) {
 		case looksLikeBoolOrArray(text):
 			return userError("This value may be a list or a boolean, and rules distinguish these from strings. " +
 				"Paste a token of the user instead.")
-		case len(s.Known) == maxAnswers:
+		case len(s.Known) == maxClaimAnswers:
 			return userError("These are too many answers. Paste a token instead.")
 		case !none:
 			if text, err = cleanID("", "claim", text); err != nil {
@@ -89,8 +89,8 @@ func looksLikeBoolOrArray(answer string) bool {
 	return strings.EqualFold(answer, "true") || strings.EqualFold(answer, "false") || strings.ContainsAny(answer, "[,")
 }
 
-// claims returns the claim values, other than the subject's id, that its tokens are known to have.
-func (s *subject) claims() ([]revocation.Match, error) {
+// extraClaims returns the claim values, other than the subject's id, that its tokens are known to have.
+func (s *subject) extraClaims() ([]revocation.Match, error) {
 	all := []revocation.Match{s.More}
 	known := map[string]string{}
 	maps.Copy(known, s.Known)
@@ -116,7 +116,7 @@ func (s *subject) claims() ([]revocation.Match, error) {
 // session does not affect a user's next login, and a rule for one user does not block a tenant.
 func (f *lookupResult) missingClaims(step *revokdv1.ExplainResponse_Step, in explanation) (claims []string) {
 	for _, claim := range step.GetClaims() {
-		role := in.roles[claim]
+		role := in.claimRoles[claim]
 		_, none := f.knownClaims[claim]
 		switch {
 		case claim == "iss", in.claims.Find(claim).Kind() != revocation.KindMissing:
@@ -135,12 +135,12 @@ func (f *lookupResult) missingClaims(step *revokdv1.ExplainResponse_Step, in exp
 // limited to a tenant or an issuer stores revocations with that claim, so a lookup cannot find them by the id alone.
 func (f *lookupResult) askForTenantOrIssuer(in explanation) {
 	if _, answered := f.knownClaims["iss"]; !answered && in.claims.Lookup("iss").Kind() == revocation.KindMissing {
-		f.addQuestion("iss", in.roles)
+		f.addQuestion("iss", in.claimRoles)
 	}
 	for _, step := range in.GetSteps() {
 		for _, claim := range f.missingClaims(step, in) {
-			if in.roles[claim] == kindTenant {
-				f.addQuestion(claim, in.roles)
+			if in.claimRoles[claim] == kindTenant {
+				f.addQuestion(claim, in.claimRoles)
 			}
 		}
 	}
@@ -170,7 +170,7 @@ func (v *request) askForMissingClaims(f *lookupResult, answers []explanation) {
 
 			ask := func() {
 				for _, claim := range claims {
-					f.addQuestion(claim, a.roles)
+					f.addQuestion(claim, a.claimRoles)
 				}
 			}
 			kind := step.GetKind()

@@ -47,7 +47,7 @@ func (v *request) dispatch() {
 	limit := int64(maxFormBytes)
 	if v.page != nil && v.page.path == signInPath && v.r.Method == http.MethodPost {
 		limit = maxSignInBytes
-	} else if why, ok := v.identify(); !ok {
+	} else if why, ok := v.authenticateVisitor(); !ok {
 		if v.r.Method == http.MethodPost {
 			why = cmp.Or(why, "Nothing was done, because your session has ended.")
 		}
@@ -73,7 +73,7 @@ func (v *request) dispatch() {
 		err = v.show("error", "This address does not take such a request.")
 	}
 	if err != nil {
-		v.fail(err)
+		v.showErrorPage(err)
 	}
 }
 

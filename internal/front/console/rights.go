@@ -80,9 +80,9 @@ var (
 	beforeLastClause = regexp.MustCompile(`(?s)^(.+)(?:[:;] | \()`)
 )
 
-// adaptMessage adapts a message of the node to the person who reads it. Only an administrator can change a node's
+// hideAdminAdvice adapts a message of the node to the person who reads it. Only an administrator can change a node's
 // settings, so for others the message is cut off before the first clause that mentions one.
-func (v *request) adaptMessage(text string) string {
+func (v *request) hideAdminAdvice(text string) string {
 	text = strings.ReplaceAll(text, " as --kid", " here") // the console has a form field in place of this CLI flag
 	if v.caller.Admin || !settingPattern.MatchString(text) {
 		return text
@@ -103,11 +103,11 @@ func (v *request) adaptMessage(text string) string {
 	return kept.String() + "An administrator can help."
 }
 
-// adaptMessages applies [request.adaptMessage] to the messages in lists.
-func (v *request) adaptMessages(lists ...[]string) {
+// hideAdminAdviceInAll applies [request.hideAdminAdvice] to the messages in lists.
+func (v *request) hideAdminAdviceInAll(lists ...[]string) {
 	for _, list := range lists {
 		for i := range list {
-			list[i] = v.adaptMessage(list[i])
+			list[i] = v.hideAdminAdvice(list[i])
 		}
 	}
 }

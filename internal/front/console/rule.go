@@ -12,9 +12,9 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// noKeyID is a pseudo-claim that stands for "the check did not say which key signed the token". Revoking a signing key
-// also writes a rule on this claim, so that such checks do not bypass the revocation.
-const noKeyID = "token.nokid"
+// noKeyIDClaim is a pseudo-claim that stands for "the check did not say which key signed the token". Revoking a signing
+// key also writes a rule on this claim, so that such checks do not bypass the revocation.
+const noKeyIDClaim = "token.nokid"
 
 // ruleView describes a revocation for display in a lookup result.
 type ruleView struct {
@@ -26,16 +26,16 @@ type ruleView struct {
 	Button       *undoButton
 	Instead      string // shown in place of Button: who can undo the rule, or where
 	undo         *undoTarget
-	rank         int // sort key: -2 if it rejects new logins, -1 if only this lookup, else 0
+	sortRank     int // sort key: -2 if it rejects new logins, -1 if only this lookup, else 0
 	Claims       []string
 	Reason       string
 	Since, Until time.Time
 	Held         *confirmations // the nodes that hold it; nil if that is not known
 }
 
-// same reports whether two rules would be displayed identically. That happens if an id is revoked both as the number 1
-// and as the string "1".
-func (r ruleView) same(o ruleView) bool {
+// displaysSameAs reports whether two rules would be displayed identically. That happens if an id is revoked both as the
+// number 1 and as the string "1".
+func (r ruleView) displaysSameAs(o ruleView) bool {
 	return r.Text == o.Text && r.Until.Equal(o.Until) && slices.Equal(r.Claims, o.Claims)
 }
 
@@ -103,7 +103,7 @@ func ruleViewOf(step *revokdv1.ExplainResponse_Step, in explanation, token bool)
 	}
 
 	// Build the sentence: first whose tokens the rule matches, then what it does to them.
-	who := describeOwners(found.GetClaims(), in.roles)
+	who := describeOwners(found.GetClaims(), in.claimRoles)
 	if in.issuer != "" && who != "" && slices.Contains(found.GetClaims(), "iss") {
 		who += " from " + in.issuer
 	}
@@ -139,12 +139,12 @@ func ruleViewOf(step *revokdv1.ExplainResponse_Step, in explanation, token bool)
 	default:
 		r.Text = "A newer release has made a rule that this node does not understand."
 	}
-	if slices.Contains(found.GetClaims(), noKeyID) {
+	if slices.Contains(found.GetClaims(), noKeyIDClaim) {
 		r.Text = "A key of the issuer was revoked. Tokens that it has signed are refused."
 	}
 
 	if r.InForce && step.GetResult() == stepresult.Revokes {
-		r.undo = undoOf(step, in.claims)
+		r.undo = undoTargetOf(step, in.claims)
 	}
 
 	// If the rule has no effect, say why.

@@ -73,7 +73,7 @@ func (v *request) explainNewToken(s subject, issuer *string) (answers []explanat
 		ids = &service.IDs{Roles: wire.RolesOf(who)}
 	}
 	ids.Issuer = issuer
-	with, err := s.claims()
+	with, err := s.extraClaims()
 	if err != nil {
 		return nil, err
 	}
@@ -86,8 +86,9 @@ func (v *request) explainNewToken(s subject, issuer *string) (answers []explanat
 	for i := range found {
 		claims := found[i].Claims()
 		answers = append(answers, explanation{
-			ExplainResponse: connectapi.Explanation(v.cfg.Checker, &found[i]), roles: v.claimRoles(claims.Issuer()),
-			claims: claims,
+			ExplainResponse: connectapi.Explanation(v.cfg.Checker, &found[i]),
+			claimRoles:      v.claimRoles(claims.Issuer()),
+			claims:          claims,
 		})
 	}
 	return answers, nil

@@ -74,8 +74,8 @@ func cookieName(secret [32]byte) string {
 	return "revokd-" + hex.EncodeToString(sum[:4])
 }
 
-// identify authenticates the visitor. If ok is false, why may have an explanation for the sign-in page.
-func (v *request) identify() (why string, ok bool) {
+// authenticateVisitor authenticates the visitor. If ok is false, why may have an explanation for the sign-in page.
+func (v *request) authenticateVisitor() (why string, ok bool) {
 	now := v.cfg.Now().Unix()
 	var s session
 	if held, err := v.r.Cookie(v.cookieName); err == nil && v.decrypt("session", held.Value, &s) {
@@ -161,7 +161,7 @@ func (v *request) askToSignIn(problem formError) {
 	}
 
 	if err := v.show("sign-in", data); err != nil {
-		v.fail(err)
+		v.showErrorPage(err)
 	}
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// claimOf returns the name of the claim that holds an issuer's user, session or other id. issuer may be nil.
-func (v *request) claimOf(role string, issuer *string) string {
+// claimNameFor returns the name of the claim that holds an issuer's user, session or other id. issuer may be nil.
+func (v *request) claimNameFor(role string, issuer *string) string {
 	s := v.cfg.Checker.Policy().Settings(*cmp.Or(issuer, new(string)))
 	return map[string]string{
 		kindUser: cmp.Or(s.UserClaim, "sub"), kindSession: cmp.Or(s.SessionClaim, "sid"), kindKey: revocation.HeaderKID,
@@ -24,7 +24,7 @@ func (v *request) claimOf(role string, issuer *string) string {
 // tenant acme.
 func (v *request) subjectOf(m revocation.Match) subject {
 	s := subject{Kind: kindEverybody}
-	rest := valuesOf(m)
+	rest := claimValuesOf(m)
 	if iss, ok := rest["iss"]; ok {
 		s.Issuer = new(admission.Text(iss))
 		delete(rest, "iss")
@@ -32,7 +32,7 @@ func (v *request) subjectOf(m revocation.Match) subject {
 
 	// The first id found, in this order, becomes the subject. A tenant narrows it, and all other claims go to s.More.
 	for _, role := range []string{kindUser, kindSession, kindClient, kindTenant, kindKey} {
-		claim := v.claimOf(role, s.Issuer)
+		claim := v.claimNameFor(role, s.Issuer)
 		value, ok := rest[claim]
 		switch {
 		case !ok || value.Kind() == revocation.KindBool:
@@ -52,7 +52,7 @@ func (v *request) subjectOf(m revocation.Match) subject {
 	return s
 }
 
-func valuesOf(m revocation.Match) map[string]revocation.Value {
+func claimValuesOf(m revocation.Match) map[string]revocation.Value {
 	values := map[string]revocation.Value{}
 	for _, name := range m.Names() {
 		values[name], _ = m.Get(name)
@@ -60,10 +60,10 @@ func valuesOf(m revocation.Match) map[string]revocation.Value {
 	return values
 }
 
-// target converts m into one of the two ways in which an API request can select tokens; the other result is nil. A
+// matchOrWho converts m into one of the two ways in which an API request can select tokens; the other result is nil. A
 // Match names claims, such as sub. A Who names kinds of ids, such as the user, and is preferred: the node then also
 // covers the other claims in which the issuer puts that id.
-func (v *request) target(m revocation.Match) (*revokdv1.Match, *revokdv1.Who) {
+func (v *request) matchOrWho(m revocation.Match) (*revokdv1.Match, *revokdv1.Who) {
 	s := v.subjectOf(m)
 	if w := s.who(); w != nil {
 		who, err := wire.Who(w)
@@ -121,7 +121,7 @@ func (v *request) grants() (all []subject) {
 // narrowToGrant adds to s the claim values that a credential's grant requires, such as its tenant. ok is false if s
 // already has a different value for one of them.
 func (v *request) narrowToGrant(s subject, grant revocation.Match) (_ subject, ok bool) {
-	rest := valuesOf(grant)
+	rest := claimValuesOf(grant)
 	if iss, named := rest["iss"]; named {
 		if s.Issuer != nil {
 			if known, _ := v.cfg.Checker.Policy().KnownIssuer(*s.Issuer); known != admission.Text(iss) {
@@ -136,9 +136,9 @@ func (v *request) narrowToGrant(s subject, grant revocation.Match) (_ subject, o
 	// empty, and otherwise check that the two agree.
 	for claim, value := range rest {
 		id := &s.Text
-		if claim != v.claimOf(s.Kind, s.Issuer) {
+		if claim != v.claimNameFor(s.Kind, s.Issuer) {
 			id = &s.Tenant
-			if claim != v.claimOf(kindTenant, s.Issuer) || s.who() == nil {
+			if claim != v.claimNameFor(kindTenant, s.Issuer) || s.who() == nil {
 				continue
 			}
 		}

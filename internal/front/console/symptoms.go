@@ -29,7 +29,7 @@ type nodeState struct {
 // unreachableCondition returns the health condition for a node that does not answer.
 func (m *nodeState) unreachableCondition() health.Condition {
 	why := cmp.Or(m.Error, "this node has not met it since the start")
-	if m.onlyGossips() {
+	if m.isVoterWithUnreachableAPI() {
 		why += ". Its API address is " + m.Member.GetApiAddr()
 	}
 	c := health.NodeDown.New(m.Name, why).For(m.Name)
@@ -39,9 +39,9 @@ func (m *nodeState) unreachableCondition() health.Condition {
 	return c
 }
 
-// onlyGossips reports whether the node is a voter whose API does not answer, although gossip lists it as alive or
-// suspect.
-func (m *nodeState) onlyGossips() bool {
+// isVoterWithUnreachableAPI reports whether the node is a voter whose API does not answer, although gossip lists it as
+// alive or suspect.
+func (m *nodeState) isVoterWithUnreachableAPI() bool {
 	status := m.Member.GetStatus()
 	return m.Status == nil && m.Member.GetVoter() && (status == "alive" || status == "suspect")
 }
@@ -104,7 +104,7 @@ func (c *clusterState) clusterWideConditions() (l health.List, replaced []*healt
 	lost := c.votersMissingForQuorum()
 	if lost != nil {
 		kind := health.NoQuorum
-		if slices.ContainsFunc(c.nodes, (*nodeState).onlyGossips) {
+		if slices.ContainsFunc(c.nodes, (*nodeState).isVoterWithUnreachableAPI) {
 			kind = health.NoStream
 		}
 		what := "No majority of the voters is there. No answer from " + joinWithAnd(lost)

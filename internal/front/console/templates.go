@@ -35,8 +35,8 @@ func (a asset) serve(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(a.content) // fails only if the browser has disconnected
 }
 
-// readFiles reads the templates and the files that pages refer to.
-func (c *Console) readFiles() error {
+// loadTemplatesAndAssets reads the templates and the files that pages refer to.
+func (c *Console) loadTemplatesAndAssets() error {
 	c.assets = map[string]asset{}
 	c.templates = map[string]*template.Template{}
 	for name, kind := range map[string]string{"style.css": "text/css; charset=utf-8", "script.js": "text/javascript; charset=utf-8", "icon.svg": "image/svg+xml"} {
@@ -74,7 +74,7 @@ func (c *Console) functions() template.FuncMap {
 		// The time is rendered in UTC, and script.js converts it to local time.
 		"when":     timeElement,
 		"ago":      func(t time.Time) string { return relativeTime(t, c.cfg.Now()) }, // relative to now
-		"markdown": markdown,
+		"markdown": codeSpansToHTML,
 		"list":     joinWithAnd,
 	}
 }

@@ -31,9 +31,9 @@ type undoButton struct {
 	Claim string
 }
 
-// undoOf returns the undoTarget for the rule that step has found for a token with these claims. It returns nil if the
-// rule cannot be undone, or if its claim values cannot be derived from the token, as when a claim is an array.
-func undoOf(step *revokdv1.ExplainResponse_Step, claims *revocation.Claims) *undoTarget {
+// undoTargetOf returns the undoTarget for the rule that step has found for a token with these claims. It returns nil if
+// the rule cannot be undone, or if its claim values cannot be derived from the token, as when a claim is an array.
+func undoTargetOf(step *revokdv1.ExplainResponse_Step, claims *revocation.Claims) *undoTarget {
 	found := step.GetFound()
 	if !refusesLogins(found) || step.GetActor() > 0 || claims == nil {
 		return nil
@@ -93,7 +93,7 @@ func (v *request) undoButtonFor(s subject, u *undoTarget) (b *undoButton, instea
 	case !v.caller.Writes:
 		return nil, ""
 	case v.caller.Admin:
-	case a.Name == actWithdraw, u.Match == nil, !v.credential.Sees(*u.Match), v.forAllIssuers(*u.Match),
+	case a.Name == actWithdraw, u.Match == nil, !v.credential.Sees(*u.Match), v.appliesToAllIssuers(*u.Match),
 		!v.hasRights(admission.Unblock), !v.hasRights(admission.Wide) && !v.cfg.Checker.Policy().Single(*u.Match):
 		return nil, "An administrator can take this back."
 	}
@@ -102,9 +102,9 @@ func (v *request) undoButtonFor(s subject, u *undoTarget) (b *undoButton, instea
 	return &undoButton{v.encrypt("subject", s), a.Name, a.Text, u.Compared}, ""
 }
 
-// forAllIssuers reports whether a match applies to all issuers. Only an administrator can undo such a rule, because the
-// node adds an issuer to the requests of other writers.
-func (v *request) forAllIssuers(m revocation.Match) bool {
+// appliesToAllIssuers reports whether a match applies to all issuers. Only an administrator can undo such a rule,
+// because the node adds an issuer to the requests of other writers.
+func (v *request) appliesToAllIssuers(m revocation.Match) bool {
 	_, named := m.Get("iss")
 	return !named && !v.cfg.Checker.Policy().Together
 }
@@ -134,7 +134,7 @@ func (v *request) undoRequest(u *undoTarget, p *previewPage) (*revokdv1.Rehearse
 	records := u.Records
 	p.Whom = escapeHTML(u.Of + " whose name is not recorded")
 	if u.Match != nil {
-		match, who = v.target(*u.Match)
+		match, who = v.matchOrWho(*u.Match)
 		records = nil
 		p.Whom = v.subjectOf(*u.Match).Whom()
 	}

@@ -76,9 +76,9 @@ func answerBackchannel(w http.ResponseWriter, err error) {
 	if err == nil {
 		return
 	}
-	status, why := classify(err)
+	status, why := statusAndMessage(err)
 	if status != http.StatusServiceUnavailable {
 		status = http.StatusBadRequest
 	}
-	refuse(w, status, why)
+	writeOAuthError(w, status, why)
 }

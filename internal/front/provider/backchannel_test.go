@@ -122,7 +122,7 @@ func TestLogoutTokenValidation(t *testing.T) {
 			}
 		} else {
 			got = err.Error()
-			if status, why := classify(err); status == http.StatusServiceUnavailable ||
+			if status, why := statusAndMessage(err); status == http.StatusServiceUnavailable ||
 				strings.Contains(why, "example") {
 				t.Errorf("%s: classify = %d, %q, want a permanent error without claim values", name, status, why)
 			}

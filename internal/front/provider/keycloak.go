@@ -19,7 +19,7 @@ const KeycloakPath = "/logout/keycloak"
 // derived from that.
 const actionLifetime = 30 * time.Second
 
-func (f *Front) readAction(ctx context.Context, _ http.Header, body []byte) (service.ProviderLogout, error) {
+func (f *Front) readKeycloakAction(ctx context.Context, _ http.Header, body []byte) (service.ProviderLogout, error) {
 	return f.checker.ReadKeycloakAction(ctx, string(body), keycloakActionLogout)
 }
 

@@ -136,9 +136,6 @@ var (
 // targets returns the tokens that an event invalidates. If only some of them are known, it returns those and an error.
 // Targets cover only tokens issued up to the event, even if a user or client was disabled. That is enough, because
 // Keycloak issues no tokens while it is disabled, and nothing has to be undone when it is enabled again.
-//
-// All are cutoffs, also for a disabled user or client: Keycloak issues no new tokens meanwhile, and nothing has to be
-// undone when it is enabled again.
 func (r *realm) targets(ctx context.Context, e *realmEvent) ([]target, error) {
 	if e.Type != "" {
 		return r.userTargets(ctx, e)
@@ -336,13 +333,13 @@ var (
 	// saves them by default, but revokd does not require them.
 	defaultEventTypes = []string{"CODE_TO_TOKEN_ERROR", "CLIENT_UPDATE", "CLIENT_DELETE"}
 	// optionalEventTypes are saved only if an administrator adds them to the realm's event settings.
-	optionalEventTypes = []string{"REFRESH_TOKEN_ERROR", sessionDeleted}
+	optionalEventTypes = []string{"REFRESH_TOKEN_ERROR", sessionDeletedEvent}
 	// newerEventTypes do not exist in older Keycloak releases. [realm.probeTypes] tests whether they are supported.
-	newerEventTypes = []string{"USER_DISABLED_BY_PERMANENT_LOCKOUT", sessionDeleted}
+	newerEventTypes = []string{"USER_DISABLED_BY_PERMANENT_LOCKOUT", sessionDeletedEvent}
 )
 
-// sessionDeleted is the user event for a removed session. Keycloak has it since version 26.5.
-const sessionDeleted = "USER_SESSION_DELETED"
+// sessionDeletedEvent is the user event for a removed session. Keycloak has it since version 26.5.
+const sessionDeletedEvent = "USER_SESSION_DELETED"
 
 // userTargets is [realm.targets] for a user event.
 func (r *realm) userTargets(ctx context.Context, e *realmEvent) (list []target, err error) {
@@ -369,7 +366,7 @@ func (r *realm) userTargets(ctx context.Context, e *realmEvent) (list []target, 
 			login = target{user: e.UserID}
 		}
 		add(login)
-	case sessionDeleted:
+	case sessionDeletedEvent:
 		add(target{session: e.SessionID})
 	case "DELETE_ACCOUNT", "USER_DISABLED_BY_PERMANENT_LOCKOUT":
 		add(target{user: e.UserID})

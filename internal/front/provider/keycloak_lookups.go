@@ -13,23 +13,23 @@ import (
 // Some events do not say which tokens they invalidate. This file finds that out from the login events that Keycloak
 // still has, the "saved logins".
 
-// lookupTypes are the types of user events that revoke nothing, and are read only to interpret another event.
-var lookupTypes = []string{"LOGIN", "CODE_TO_TOKEN", "CLIENT_LOGIN"}
+// lookupEventTypes are the types of user events that revoke nothing, and are read only to interpret another event.
+var lookupEventTypes = []string{"LOGIN", "CODE_TO_TOKEN", "CLIENT_LOGIN"}
 
 // maxLookupEvents is the most events that one lookup reads.
 const maxLookupEvents = 1000
 
-// errLookup means that a query to Keycloak has failed. The event that needed it is retried in the next poll.
-var errLookup = errors.New("an event needs a lookup that Keycloak has not answered")
+// errLookupFailed means that a query to Keycloak has failed. The event that needed it is retried in the next poll.
+var errLookupFailed = errors.New("an event needs a lookup that Keycloak has not answered")
 
-// lookup returns the latest user events that fit a query, newest first.
-func (r *realm) lookup(ctx context.Context, query string) (events []realmEvent, err error) {
+// queryUserEvents returns the latest user events that fit a query, newest first.
+func (r *realm) queryUserEvents(ctx context.Context, query string) (events []realmEvent, err error) {
 	if r.lookupTimedOut {
-		return nil, errLookup
+		return nil, errLookupFailed
 	}
 	if err := r.api.get(ctx, fmt.Sprintf("/events?max=%d&%s", maxLookupEvents, query), &events); err != nil {
 		r.lookupTimedOut = errors.Is(err, context.DeadlineExceeded)
-		return nil, errLookup
+		return nil, errLookupFailed
 	}
 	return events, nil
 }
@@ -39,7 +39,7 @@ func (r *realm) lookup(ctx context.Context, query string) (events []realmEvent, 
 func (r *realm) latestEvents(ctx context.Context, types ...string) (all []realmEvent, err error) {
 	for _, name := range types {
 		if _, known := r.eventsByType[name]; !known {
-			events, err := r.lookup(ctx, "type="+name)
+			events, err := r.queryUserEvents(ctx, "type="+name)
 			if err != nil {
 				return nil, err
 			}
@@ -68,7 +68,7 @@ func (r *realm) isSignUpStep(ctx context.Context, e *realmEvent, user string) bo
 		return false // a login might be missing from the events
 	}
 
-	all, err := r.lookup(ctx, "user="+url.QueryEscape(user))
+	all, err := r.queryUserEvents(ctx, "user="+url.QueryEscape(user))
 	return err == nil && len(all) < maxLookupEvents &&
 		!slices.ContainsFunc(all, func(earlier realmEvent) bool { return earlier.succeededBefore(e) })
 }
@@ -92,7 +92,7 @@ func (r *realm) offlineSessions(ctx context.Context, e *realmEvent, query string
 	if query == "" {
 		logins, err = r.latestEvents(ctx, "LOGIN", "CODE_TO_TOKEN")
 	} else {
-		logins, err = r.lookup(ctx, query)
+		logins, err = r.queryUserEvents(ctx, query)
 	}
 
 	for _, l := range logins {
@@ -108,7 +108,7 @@ func (r *realm) offlineSessions(ctx context.Context, e *realmEvent, query string
 // serviceAccountTargets returns the tokens of a client's removed service account. The account's user id is taken from
 // its saved logins, because the event does not have it.
 func (r *realm) serviceAccountTargets(ctx context.Context, e *realmEvent, client string) ([]target, error) {
-	logins, err := r.lookup(ctx, "type=CLIENT_LOGIN&client="+url.QueryEscape(client))
+	logins, err := r.queryUserEvents(ctx, "type=CLIENT_LOGIN&client="+url.QueryEscape(client))
 	for _, l := range logins {
 		if l.succeededBefore(e) && l.UserID != "" { // a login after the event belongs to a new service account
 			return []target{{until: e.Time, user: l.UserID}}, nil
@@ -144,7 +144,7 @@ func (r *realm) reusedCodeTargets(ctx context.Context, e *realmEvent) (list []ta
 }
 
 // clientName returns the name that tokens use for the client with this internal id. If the name is not known, it
-// returns errLookup if a retry may help, and otherwise the error in the parameter unknown.
+// returns errLookupFailed if a retry may help, and otherwise the error in the parameter unknown.
 func (r *realm) clientName(ctx context.Context, e *realmEvent, id string, unknown error) (string, error) {
 	if cmp.Or(e.client, r.Clients[id]) == "" {
 		r.listClients(ctx)
@@ -152,8 +152,8 @@ func (r *realm) clientName(ctx context.Context, e *realmEvent, id string, unknow
 	switch name := cmp.Or(e.client, r.Clients[id]); {
 	case name != "":
 		return name, nil
-	case r.listErr != nil && !isDenied(r.listErr):
-		return "", errLookup
+	case r.listClientsErr != nil && !isDenied(r.listClientsErr):
+		return "", errLookupFailed
 	}
 	return "", unknown
 }
@@ -162,7 +162,7 @@ func (r *realm) clientName(ctx context.Context, e *realmEvent, id string, unknow
 func (r *realm) listClients(ctx context.Context) {
 	var clients []struct{ ID, ClientID string }
 	if !r.clientsListed {
-		r.listErr = r.api.call(ctx, "/admin"+r.api.realmPath+"/clients", nil, &clients)
+		r.listClientsErr = r.api.call(ctx, "/admin"+r.api.realmPath+"/clients", nil, &clients)
 	}
 	r.clientsListed = true
 	// Do not overwrite a known name. If the client was renamed, the event for that still needs the old name to revoke

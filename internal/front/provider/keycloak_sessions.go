@@ -17,11 +17,11 @@ import (
 // problem, so this file finds the sessions that an event ends. It uses the "saved logins": the login events that
 // Keycloak still has.
 
-// sessionTypes are the types of user events with which a client joins or leaves a session. Failed logins are left out:
-// a lookup returns only maxLookupEvents events, and anybody could fill those by guessing passwords.
-var sessionTypes = []string{
+// sessionEventTypes are the types of user events with which a client joins or leaves a session. Failed logins are left
+// out: a lookup returns only maxLookupEvents events, and anybody could fill those by guessing passwords.
+var sessionEventTypes = []string{
 	"LOGIN", "IMPERSONATE", "CODE_TO_TOKEN", "OAUTH2_DEVICE_CODE_TO_TOKEN", "AUTHREQID_TO_TOKEN", "TOKEN_EXCHANGE",
-	"REVOKE_GRANT", "LOGOUT", sessionDeleted,
+	"REVOKE_GRANT", "LOGOUT", sessionDeletedEvent,
 }
 
 const (
@@ -47,9 +47,9 @@ func (r *realm) resolve(ctx context.Context, e *realmEvent) (list []target, err 
 	named, err := r.targets(ctx, e)
 
 	// Lookups are slow. On the first pass, only revoke what is certain without them.
-	if !e.partlyApplied && slices.ContainsFunc(named, e.needsLogins) {
+	if !e.partlyApplied && slices.ContainsFunc(named, e.needsLoginLookup) {
 		for _, t := range named {
-			list = append(list, e.certainPart(t))
+			list = append(list, e.partKnownWithoutLookup(t))
 		}
 		e.partlyApplied = true
 		r.revokeEarly(list)
@@ -62,7 +62,7 @@ func (r *realm) resolve(ctx context.Context, e *realmEvent) (list []target, err 
 		switch {
 		case t.user != "":
 			more, failed = r.resolveUser(ctx, e, t)
-		case e.needsLogins(t):
+		case e.needsLoginLookup(t):
 			more, failed = r.resolveGrant(ctx, e, t)
 		}
 		list = append(list, more...)
@@ -71,15 +71,15 @@ func (r *realm) resolve(ctx context.Context, e *realmEvent) (list []target, err 
 	return list, err
 }
 
-// needsLogins reports whether the user's login events must be looked up to find all sessions that end with t. That is
-// so if t names a user, or a client whose refresh token or consent e has revoked.
-func (e *realmEvent) needsLogins(t target) bool {
+// needsLoginLookup reports whether the user's login events must be looked up to find all sessions that end with t. That
+// is so if t names a user, or a client whose refresh token or consent e has revoked.
+func (e *realmEvent) needsLoginLookup(t target) bool {
 	return t.user != "" || t.client != "" && t.client == e.Details.RevokedClient && e.UserID != ""
 }
 
-// certainPart returns the part of t that can be revoked without reading the saved logins. If the user can log in again,
-// that excludes the event's own second, in which a new token may have been issued.
-func (e *realmEvent) certainPart(t target) target {
+// partKnownWithoutLookup returns the part of t that can be revoked without reading the saved logins. If the user can
+// log in again, that excludes the event's own second, in which a new token may have been issued.
+func (e *realmEvent) partKnownWithoutLookup(t target) target {
 	if t.user != "" && e.allowsLogin() {
 		t.until = t.until/1000*1000 - 1
 	}
@@ -92,7 +92,7 @@ func (e *realmEvent) certainPart(t target) target {
 func (r *realm) resolveUser(ctx context.Context, e *realmEvent, user target) ([]target, error) {
 	// A login that is saved after lastLogin cannot have a token that was issued in the event's second.
 	lastLogin := e.Time/1000*1000 + 1000 + loginSaveDelayMillis
-	if e.allowsLogin() && r.now < lastLogin && e.postponements < maxPostponements && !r.failing {
+	if e.allowsLogin() && r.now < lastLogin && e.postponements < maxPostponements && !r.lastPollFailed {
 		if e.postponements == 0 { // the earlier sessions can be revoked at once
 			sessions, _, _ := r.userSessions(ctx, e, user.user, e.Time)
 			ended, _ := e.splitSessions(sessions, user.client)
@@ -114,7 +114,7 @@ func (r *realm) resolveUser(ctx context.Context, e *realmEvent, user target) ([]
 
 	// An old session looks new if Keycloak has deleted its first login event, and is then exempted by mistake. So also
 	// revoke, without exemptions, all of the user's tokens from before the event's second.
-	earlier := e.certainPart(user)
+	earlier := e.partKnownWithoutLookup(user)
 	copy(user.exemptSessions[:], spared)
 	return append([]target{earlier, user}, ended...), nil
 }
@@ -159,8 +159,8 @@ func (r *realm) resolveGrant(ctx context.Context, e *realmEvent, grant target) (
 func (r *realm) userSessions(
 	ctx context.Context, e *realmEvent, user string, until int64,
 ) (sessions []*session, complete bool, err error) {
-	types := slices.DeleteFunc(slices.Clone(sessionTypes), r.settings.isUnsupported)
-	events, err := r.lookup(ctx, url.Values{"user": {user}, "type": types}.Encode())
+	types := slices.DeleteFunc(slices.Clone(sessionEventTypes), r.settings.isUnsupported)
+	events, err := r.queryUserEvents(ctx, url.Values{"user": {user}, "type": types}.Encode())
 
 	// Replay the user's events, oldest first, to rebuild the state of each session.
 	byID := map[string]*session{}
@@ -171,7 +171,7 @@ func (r *realm) userSessions(
 		if saved.SessionID != "" && byID[saved.SessionID] == nil {
 			byID[saved.SessionID] = &session{
 				id: saved.SessionID, beganAfterEvent: saved.Type == "LOGIN" && !saved.succeededBefore(e),
-				online: clientSet{}, offline: clientSet{}, exchanged: clientSet{},
+				online: clientSet{}, offline: clientSet{}, exchangeClients: clientSet{},
 			}
 			sessions = append(sessions, byID[saved.SessionID])
 		}
@@ -203,9 +203,9 @@ type clientSet map[string]bool
 type session struct {
 	id              string
 	online, offline clientSet // the clients that keep the online and the offline session alive
-	// exchanged has the clients that got only an access token, by token exchange. They do not keep the session alive,
-	// and their tokens become invalid when it ends.
-	exchanged       clientSet
+	// exchangeClients has the clients that got only an access token, by token exchange. They do not keep the session
+	// alive, and their tokens become invalid when it ends.
+	exchangeClients clientSet
 	beganAfterEvent bool // the session began after the event that is being resolved
 	ended           bool // an earlier event has invalidated all tokens of the session
 }
@@ -214,7 +214,7 @@ type session struct {
 func (s *session) replay(e *realmEvent) {
 	s.ended = false
 	switch d := &e.Details; {
-	case e.Type == "LOGOUT", e.Type == sessionDeleted:
+	case e.Type == "LOGOUT", e.Type == sessionDeletedEvent:
 		s.ended = len(s.online) > 0 && len(s.offline) == 0
 		clear(s.online)
 	case e.Type == "REVOKE_GRANT":
@@ -224,7 +224,7 @@ func (s *session) replay(e *realmEvent) {
 		// No event says whether the client also stays in the online session. Assume not, which revokes more tokens.
 		delete(s.online, e.ClientID)
 	case e.Type == "TOKEN_EXCHANGE" && d.RefreshTokenType == "":
-		s.exchanged[e.ClientID] = true
+		s.exchangeClients[e.ClientID] = true
 	case e.Type != "IMPERSONATE":
 		s.online[e.ClientID] = true
 	}
@@ -256,7 +256,7 @@ func (s *session) removeClient(e *realmEvent, client string) (list []target) {
 	case removed:
 		// Revoke only the tokens from token exchanges, because the session id may still be in use. Either its online or
 		// its offline session may remain, or it may have clients whose login events Keycloak has deleted.
-		for _, name := range slices.Sorted(maps.Keys(s.exchanged)) {
+		for _, name := range slices.Sorted(maps.Keys(s.exchangeClients)) {
 			list = append(list, s.target(e, name))
 		}
 	}

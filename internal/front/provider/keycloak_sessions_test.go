@@ -144,7 +144,7 @@ func TestUserIsRevokedWhileLookupsHang(t *testing.T) {
 		w.addAdminEvent(w.now, fmt.Sprint("DELETE USER users/", n), "")
 	}
 
-	if list, err := w.pollAfter(t, pollInterval); len(list) != 10 || !errors.Is(err, errLookup) || w.lookups != 2 {
+	if list, err := w.pollAfter(t, pollInterval); len(list) != 10 || !errors.Is(err, errLookupFailed) || w.lookups != 2 {
 		t.Errorf("the poll revokes %q, %v after %d lookups; want 10 users, errLookup after 2",
 			describeTargets(list), err, w.lookups)
 	}
@@ -272,7 +272,7 @@ func TestIncompleteSavedLoginsAreReported(t *testing.T) {
 // Polling goes on if Keycloak fails every query for one event type, even if the realm's settings list that type.
 func TestUnsupportedEventTypeDoesNotStopPolling(t *testing.T) {
 	t.Parallel()
-	for lacks, want := range map[string]string{sessionDeleted: "old_keycloak", newerEventTypes[0]: ""} {
+	for lacks, want := range map[string]string{sessionDeletedEvent: "old_keycloak", newerEventTypes[0]: ""} {
 		w := newWatcher(t, "right")
 		w.unsupportedType = lacks
 		all := w.settings["enabledEventTypes"].([]string)

@@ -61,7 +61,7 @@ func supabaseRule(e jsonDocument, _ bool, now int64) *rule {
 	case "DELETE auth.users":
 		return &rule{User: "/old_record/id", Final: true}
 	case "UPDATE auth.users":
-		return supabaseBan(e, now)
+		return supabaseBanRule(e, now)
 	}
 	return nil
 }
@@ -72,10 +72,10 @@ var (
 	farFuture = regexp.MustCompile(`^infinity$|^[1-9]\d{4,}-`)
 )
 
-// supabaseBan returns the rule for a user who is banned now, or nil. It compares banned_until with now, because that
-// column stays set after a ban. The rule revokes the tokens issued up to now and not up to updated_at, which a ban made
-// in SQL may leave unchanged. No valid token is hit, because a banned user gets no new ones.
-func supabaseBan(e jsonDocument, now int64) *rule {
+// supabaseBanRule returns the rule for a user who is banned now, or nil. It compares banned_until with now, because
+// that column stays set after a ban. The rule revokes the tokens issued up to now and not up to updated_at, which a ban
+// made in SQL may leave unchanged. No valid token is hit, because a banned user gets no new ones.
+func supabaseBanRule(e jsonDocument, now int64) *rule {
 	const field = "/record/banned_until"
 	text := e.text(field)
 	until, dated := e.time(field)
@@ -226,7 +226,7 @@ func logoutByRule(
 // jsonDocument is a decoded JSON value whose members can be read by JSON pointer.
 type jsonDocument struct{ value any }
 
-var unescape = strings.NewReplacer("~1", "/", "~0", "~")
+var jsonPointerUnescaper = strings.NewReplacer("~1", "/", "~0", "~")
 
 // text returns the string, number or boolean at a JSON pointer (RFC 6901) as a string. It returns "" for anything else.
 func (d jsonDocument) text(pointer string) string {
@@ -237,7 +237,7 @@ func (d jsonDocument) text(pointer string) string {
 		if n, err := strconv.Atoi(name); err == nil && n >= 0 && n < len(list) {
 			v = list[n]
 		} else {
-			v = members[unescape.Replace(name)]
+			v = members[jsonPointerUnescaper.Replace(name)]
 		}
 	}
 
@@ -256,5 +256,5 @@ func (d jsonDocument) time(pointer string) (ms int64, ok bool) {
 	if t, err := textfile.Time(text); err == nil {
 		return t.UnixMilli(), true
 	}
-	return eventTime([]byte(text))
+	return parseEventTime([]byte(text))
 }

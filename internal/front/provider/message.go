@@ -59,9 +59,9 @@ func parseUnixSeconds(b json.RawMessage) (ms int64, ok bool) {
 	return int64(math.Floor(seconds * 1000)), true
 }
 
-// eventTime is like parseUnixSeconds, but also accepts Unix milliseconds, which Okta and Clerk use for the time of an
-// event.
-func eventTime(b json.RawMessage) (ms int64, ok bool) {
+// parseEventTime is like parseUnixSeconds, but also accepts Unix milliseconds, which Okta and Clerk use for the time of
+// an event.
+func parseEventTime(b json.RawMessage) (ms int64, ok bool) {
 	if ms, ok := parseUnixSeconds(b); ok {
 		return ms, true
 	}

@@ -41,11 +41,11 @@ import (
 
 var receivers = []receiver{
 	{BackchannelPath, server.MaxForm, (*Front).readBackchannel, answerBackchannel},
-	{UniversalPath, server.MaxForm, (*Front).readUniversal, answerPlain},
+	{UniversalPath, server.MaxForm, (*Front).readUniversal, answerNoContent},
 	{SignalsPath, server.MaxForm, (*Front).readSignals, answerSignals},
-	{KeycloakPath + "/k_logout", server.MaxForm, (*Front).readAction, answerPlain},
-	{KeycloakPath + "/k_push_not_before", server.MaxForm, (*Front).readAction, answerPlain},
-	{WebhookPath, maxWebhookBytes, (*Front).readWebhook, answerPlain},
+	{KeycloakPath + "/k_logout", server.MaxForm, (*Front).readKeycloakAction, answerNoContent},
+	{KeycloakPath + "/k_push_not_before", server.MaxForm, (*Front).readKeycloakAction, answerNoContent},
+	{WebhookPath, maxWebhookBytes, (*Front).readWebhook, answerNoContent},
 }
 
 // authHeaders are the request headers that authenticate a message. A sidecar proxy forwards only these to the node. The
@@ -241,23 +241,24 @@ func isNoMatchNote(n revocation.Note) bool {
 	return n.Void() || n.Kind == revocation.NoteClaimNotSeen || n.Kind == revocation.NoteFormNotSeen
 }
 
-// classify returns the HTTP status for an error, as Global Token Revocation defines it, and a message for the provider.
-func classify(err error) (status int, why string) {
+// statusAndMessage returns the HTTP status for an error, as Global Token Revocation defines it, and a message for the
+// provider.
+func statusAndMessage(err error) (status int, why string) {
 	r := refusal.Of(err)
 	why = r.Message
 	switch {
 	case errors.Is(err, service.ErrClockAhead):
 		return http.StatusServiceUnavailable, "the clock of the provider is too far ahead, so the youngest tokens stay"
-	case errors.Is(err, errSecretFile):
+	case errors.Is(err, errSecretUnreadable):
 		return http.StatusServiceUnavailable, "a file with a webhook secret cannot be read: revokd validate says why"
-	case errors.Is(err, errLookup):
-		return http.StatusServiceUnavailable, errLookup.Error()
+	case errors.Is(err, errLookupFailed):
+		return http.StatusServiceUnavailable, errLookupFailed.Error()
 	case !r.Final():
 		return http.StatusServiceUnavailable, why
 	case errors.Is(err, errWrongAudience):
 		return http.StatusForbidden, why
-	case errors.Is(err, errSubject), errors.Is(err, errUserMatchesNoToken), errors.Is(err, errSessionMatchesNoToken),
-		r.Kind == "lockout":
+	case errors.Is(err, errUnusableSubject), errors.Is(err, errUserMatchesNoToken),
+		errors.Is(err, errSessionMatchesNoToken), r.Kind == "lockout":
 		return http.StatusUnprocessableEntity, why
 	case errors.Is(err, errWebhookSecret), errors.Is(err, errWebhookTime):
 		return http.StatusUnauthorized, why
@@ -267,8 +268,8 @@ func classify(err error) (status int, why string) {
 	return http.StatusBadRequest, why
 }
 
-// refuse writes an OAuth error response.
-func refuse(w http.ResponseWriter, status int, why string) {
+// writeOAuthError writes an OAuth error response.
+func writeOAuthError(w http.ResponseWriter, status int, why string) {
 	body := map[string]string{"error": "invalid_request", "error_description": why}
 	switch status {
 	case http.StatusServiceUnavailable:

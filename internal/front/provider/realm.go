@@ -24,11 +24,11 @@ type realm struct {
 	revokeEarly func([]target)
 
 	settings        eventSettings
-	failing         bool             // the last poll could not read everything
+	lastPollFailed  bool             // the last poll could not read everything
 	pending         []*realmEvent    // the events that were read and not yet applied
 	userCreatedAt   map[string]int64 // when new users were created, by id
 	incompleteUntil int64            // user events up to this time may have been deleted, or not saved
-	probedAt        int64            // when [realm.probeTypes] last queried Keycloak
+	typesProbedAt   int64            // when [realm.probeTypes] last queried Keycloak
 	// lastUnresolvedAt is the time of the last event for which Keycloak's login events may not have revealed all
 	// affected sessions.
 	lastUnresolvedAt int64
@@ -39,7 +39,7 @@ type realm struct {
 	hasPostponed   bool                    // an event was postponed with [errTooEarly]
 	lookupTimedOut bool                    // a lookup has timed out, so further lookups fail at once
 	clientsListed  bool                    // the list of clients was requested
-	listErr        error                   // the error from requesting the list of clients
+	listClientsErr error                   // the error from requesting the list of clients
 	eventsByType   map[string][]realmEvent // caches the results of [realm.latestEvents] by event type
 }
 
@@ -55,8 +55,8 @@ func newRealm(i *token.Issuer, s realmState) *realm {
 func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) error {
 	firstPoll := r.Admin.seen == nil
 	oldest := now - lifetime.Milliseconds()
-	resumed := firstPoll || r.failing
-	if r.failing {
+	resumed := firstPoll || r.lastPollFailed
+	if r.lastPollFailed {
 		r.Admin.lastPollOK, r.User.lastPollOK = false, false
 	}
 
@@ -64,7 +64,7 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 	r.now = now
 	r.clientsListed = false
 	r.eventsByType = map[string][]realmEvent{}
-	r.failing = true
+	r.lastPollFailed = true
 	r.hasPostponed = false
 	r.lookupTimedOut = false
 	r.allInvalidUntil = max(r.allInvalidUntil, oldest)
@@ -84,7 +84,7 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 	r.User.Retention = settings.EventsExpiration * 1000
 	settingsErr := settings.check()
 	if settingsErr != nil || r.Off {
-		r.Gap.add(cmp.Or(r.Admin.Read, now), now, gapNotSaved)
+		r.Gap.add(cmp.Or(r.Admin.Read, now), now, reasonEventsNotSaved)
 	}
 	r.Off = settingsErr != nil
 
@@ -101,7 +101,7 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 		route, _, _ := e.route()
 		wrong := changesSettings(route) && (!e.Representation.present || e.Representation.check() != nil)
 		if wrong && before.Read != 0 && e.Time > before.Newest {
-			r.Gap.add(min(e.Time, now), now, gapNotSaved)
+			r.Gap.add(min(e.Time, now), now, reasonEventsNotSaved)
 		}
 	}
 	maps.DeleteFunc(r.userCreatedAt, func(_ string, at int64) bool { return now-at > signUpWindow.Milliseconds() })
@@ -116,7 +116,7 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 	if len(types) > 0 {
 		_, err = r.readFeed(ctx, &r.User, "/events?type="+strings.Join(types, "&type=")+"&", oldest)
 	}
-	r.failing = err != nil
+	r.lastPollFailed = err != nil
 	return cmp.Or(err, settingsErr)
 }
 
@@ -126,7 +126,7 @@ func (r *realm) readFeed(ctx context.Context, f *feed, query string, oldest int6
 	from := f.Read
 	events, lost, err := f.read(ctx, r.api, query, oldest, r.now)
 	if lost {
-		r.Gap.add(from, r.now, gapDeleted)
+		r.Gap.add(from, r.now, reasonEventsDeleted)
 		r.incompleteUntil = max(r.incompleteUntil, r.now)
 
 	}
@@ -229,7 +229,7 @@ func (r *realm) apply(ctx context.Context, revoke func([]target, error) bool) (m
 func (r *realm) status() sourceStatus {
 	return sourceStatus{
 		gap: r.Gap, unsavedTypes: r.settings.unsavedTypes(),
-		oldKeycloak:   r.settings.isUnsupported(sessionDeleted) && !r.failing,
+		oldKeycloak:   r.settings.isUnsupported(sessionDeletedEvent) && !r.lastPollFailed,
 		loginsMissing: r.lastUnresolvedAt > r.allInvalidUntil,
 	}
 }

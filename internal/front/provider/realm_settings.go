@@ -50,7 +50,7 @@ func (s *eventSettings) check() error {
 // unsavedTypes lists the useful, but not required, types of user events that Keycloak knows and the realm does not
 // save.
 func (s *eventSettings) unsavedTypes() string {
-	types := slices.DeleteFunc(slices.Concat(defaultEventTypes, optionalEventTypes, lookupTypes), s.isUnsupported)
+	types := slices.DeleteFunc(slices.Concat(defaultEventTypes, optionalEventTypes, lookupEventTypes), s.isUnsupported)
 	return strings.Join(slices.DeleteFunc(types, s.saves), ", ")
 }
 
@@ -59,7 +59,7 @@ func (s *eventSettings) unsavedTypes() string {
 // if resumed is true, which means the first poll or the one after a failure. They also run once per maxEventDelay while
 // the settings list an unsupported type.
 func (r *realm) probeTypes(ctx context.Context, resumed bool) {
-	if !resumed && (!eventDelayPassed(r.probedAt, r.now) ||
+	if !resumed && (!eventDelayPassed(r.typesProbedAt, r.now) ||
 		!slices.ContainsFunc(r.settings.unsupportedTypes, r.settings.saves)) {
 		return
 	}
@@ -76,5 +76,5 @@ func (r *realm) probeTypes(ctx context.Context, resumed bool) {
 		}
 	}
 	r.settings.unsupportedTypes = lacking
-	r.probedAt = r.now
+	r.typesProbedAt = r.now
 }

@@ -34,8 +34,8 @@ type gap struct {
 
 // The causes of a gap.
 const (
-	gapNotSaved = "the realm did not save them"
-	gapDeleted  = "they expired or were cleared before this node could read them"
+	reasonEventsNotSaved = "the realm did not save them"
+	reasonEventsDeleted  = "they expired or were cleared before this node could read them"
 )
 
 func (g *gap) add(from, to int64, why string) {

@@ -134,7 +134,7 @@ func newWatcher(t *testing.T, secret string) *watcher {
 	w := &watcher{now: noon.UnixMilli(), issuer: i}
 	w.fakeRealm = &fakeRealm{beforePage: func() {}, settings: map[string]any{
 		"adminEventsEnabled": true, "adminEventsDetailsEnabled": true, "eventsEnabled": true,
-		"enabledEventTypes": slices.Concat(requiredEventTypes, defaultEventTypes, optionalEventTypes, lookupTypes),
+		"enabledEventTypes": slices.Concat(requiredEventTypes, defaultEventTypes, optionalEventTypes, lookupEventTypes),
 	}}
 	w.lifetime = 24 * time.Hour
 	w.start(realmState{})
@@ -335,7 +335,7 @@ func TestEventIsRetriedIfClientListFailsTemporarily(t *testing.T) {
 		"DELETE CLIENT_SCOPE_CLIENT_MAPPING clients/c/optional-client-scopes/s": errUnknownOfflineSessions,
 	} {
 		for status, want := range map[int]error{
-			401: errLookup, 429: errLookup, 500: errLookup, 503: errLookup, 403: final, 404: final,
+			401: errLookupFailed, 429: errLookupFailed, 500: errLookupFailed, 503: errLookupFailed, 403: final, 404: final,
 		} {
 			w := newWatcher(t, "right")
 			w.listStatus = status
@@ -528,7 +528,7 @@ func TestPollSaysWhatIsWrong(t *testing.T) {
 
 		w.settings[setting] = right
 		if _, err := w.pollAfter(t, pollInterval); err != nil ||
-			w.r.Gap != (gap{noon.UnixMilli(), w.now, gapNotSaved}) {
+			w.r.Gap != (gap{noon.UnixMilli(), w.now, reasonEventsNotSaved}) {
 			t.Errorf("poll after fixing %s = %v with the gap %v, want nil and a gap from noon until now",
 				setting, err, w.r.Gap)
 		}
@@ -575,13 +575,13 @@ func TestGapIsRecordedOnlyIfEventsMayBeLost(t *testing.T) {
 		{"a restart", "", []action{restart}},
 		{"events expire after they were read", "", []action{expireAdmin, poll}},
 		{"user events outlast an outage", "", []action{keep(7200), expireUser, poll, outage}},
-		{"admin events expire in an outage", gapDeleted, []action{outage, expireAdmin}},
-		{"user events expire in a restart", gapDeleted, []action{restart, expireUser}},
-		{"admin events were seen to expire sooner", gapDeleted, []action{expireAdmin, poll, restart}},
-		{"user events are set to expire sooner", gapDeleted, []action{keep(60), expireUser, poll, restart}},
-		{"off and on between two polls", gapNotSaved, []action{switchOff}},
-		{"off and on during a restart", gapNotSaved, []action{restart, switchOff}},
-		{"representations off and on during a restart", gapNotSaved, []action{restart, changeWithoutDetails}},
+		{"admin events expire in an outage", reasonEventsDeleted, []action{outage, expireAdmin}},
+		{"user events expire in a restart", reasonEventsDeleted, []action{restart, expireUser}},
+		{"admin events were seen to expire sooner", reasonEventsDeleted, []action{expireAdmin, poll, restart}},
+		{"user events are set to expire sooner", reasonEventsDeleted, []action{keep(60), expireUser, poll, restart}},
+		{"off and on between two polls", reasonEventsNotSaved, []action{switchOff}},
+		{"off and on during a restart", reasonEventsNotSaved, []action{restart, switchOff}},
+		{"representations off and on during a restart", reasonEventsNotSaved, []action{restart, changeWithoutDetails}},
 	} {
 		for _, end := range []string{"expiry", "not-before"} {
 			w := newWatcher(t, "right")
@@ -615,7 +615,7 @@ func TestGapIsRecordedOnlyIfEventsMayBeLost(t *testing.T) {
 // A realm's state reads back from its file. An empty or damaged file, or one of another version, gives the zero state.
 func TestStateFileRoundTrip(t *testing.T) {
 	t.Parallel()
-	path, want := stateFile(t.TempDir()+"/new", "https://id.example"), gap{1, 2, gapNotSaved}
+	path, want := stateFile(t.TempDir()+"/new", "https://id.example"), gap{1, 2, reasonEventsNotSaved}
 	if err := (realmState{Gap: want}).write(path); err != nil || readState(path).Gap != want {
 		t.Fatalf("write = %v, then readState = %v, want the gap %v", err, readState(path), want)
 	}

@@ -18,8 +18,8 @@ import (
 const SignalsPath = "/ssf/push"
 
 const (
-	signalType  = "secevent+jwt"
-	eventPrefix = "https://schemas.openid.net/secevent/"
+	securityEventTokenType = "secevent+jwt"
+	eventPrefix            = "https://schemas.openid.net/secevent/"
 )
 
 // revokingEventTypes are the event types that revoke the tokens of their subject. Only tokens issued up to the event
@@ -51,7 +51,7 @@ func (f *Front) readSignals(ctx context.Context, _ http.Header, body []byte) (se
 func signalsLogout(t *token.Report, p *revocation.Policy, now int64) (l service.ProviderLogout, err error) {
 	var claims, events jsonObject
 	switch {
-	case t.Type != signalType:
+	case t.Type != securityEventTokenType:
 		return l, token.ErrType
 	case json.Unmarshal([]byte(t.Payload), &claims) != nil, json.Unmarshal(claims["events"], &events) != nil,
 		len(events) == 0:
@@ -78,7 +78,7 @@ func signalsLogout(t *token.Report, p *revocation.Policy, now int64) (l service.
 
 		when := issued
 		for _, stated := range []json.RawMessage{claims["toe"], e.Timestamp} {
-			if ms, ok := eventTime(stated); ok {
+			if ms, ok := parseEventTime(stated); ok {
 				when = min(ms, issued) // an event cannot happen after its report
 			}
 		}
@@ -105,7 +105,7 @@ func subjectLogout(
 
 	switch {
 	case s.Format == "jwt_id" && !slices.Contains(permittedIssuers(t, p), s.Iss):
-		return service.ProviderLogout{}, errSubject
+		return service.ProviderLogout{}, errUnusableSubject
 	case s.Format == "jwt_id":
 		m, err := matchOf(p, s.Iss, "jti", s.JTI)
 		lifetime := p.Settings(s.Iss).Retained().MaxTokenLifetime
@@ -116,13 +116,13 @@ func subjectLogout(
 	case s.User != nil:
 		s = *s.User
 	}
-	matches, err := findUser(t, s, p)
+	matches, err := subjectMatches(t, s, p)
 	return cutoffLogout(service.ScopeUser, when, now, matches...), err
 }
 
 // answerSignals answers with 202, 400 or 503 (RFC 8935, section 2).
 func answerSignals(w http.ResponseWriter, err error) {
-	status, why := classify(err)
+	status, why := statusAndMessage(err)
 	code := "invalid_request"
 	switch refusal.Of(err).Kind {
 	case "unknown_issuer":
@@ -135,7 +135,7 @@ func answerSignals(w http.ResponseWriter, err error) {
 	case err == nil:
 		w.WriteHeader(http.StatusAccepted)
 	case status == http.StatusServiceUnavailable:
-		refuse(w, status, why)
+		writeOAuthError(w, status, why)
 	default:
 		w.Header().Set("Content-Language", "en")
 		server.JSON(w, http.StatusBadRequest, map[string]string{"err": code, "description": why})

@@ -9,8 +9,9 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// streamUpdated announces a stream's new status: enabled, paused or disabled (Shared Signals Framework 1.0, 8.1.5).
-const streamUpdated = eventPrefix + "ssf/event-type/stream-updated"
+// streamUpdatedEvent announces a stream's new status: enabled, paused or disabled (Shared Signals Framework 1.0,
+// 8.1.5).
+const streamUpdatedEvent = eventPrefix + "ssf/event-type/stream-updated"
 
 // stoppedStreamErrors maps each status of a stopped stream to the error that the operator sees.
 var stoppedStreamErrors = map[string]error{
@@ -36,14 +37,14 @@ func (s *logoutStats) recordStreamState(t *token.Report, now int64) {
 	// in another object.
 	_ = cmp.Or(
 		json.Unmarshal([]byte(t.Payload), &claims), json.Unmarshal(claims["events"], &events),
-		json.Unmarshal(events[streamUpdated], &update), json.Unmarshal(update["status"], &status),
+		json.Unmarshal(events[streamUpdatedEvent], &update), json.Unmarshal(update["status"], &status),
 		json.Unmarshal(update["status"], &nested), json.Unmarshal(nested["status"], &status))
 	issued, err := issuedAt(claims, now)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	last := s.streams[t.Issuer].issued
-	if err == nil && t.Type == signalType && (issued > last || issued == last && status != "") {
+	if err == nil && t.Type == securityEventTokenType && (issued > last || issued == last && status != "") {
 		s.streams[t.Issuer] = streamState{issued, stoppedStreamErrors[status]}
 	}
 }

@@ -35,8 +35,8 @@ type logoutStats struct {
 	sessionlessIssuer string // an issuer whose last logout named a session, although its tokens have no session id
 	sessionlessAdvice string // what the operator can do about sessionlessIssuer; empty if there is no such issuer
 
-	successesByKind map[logoutKind]logoutTally // the successful logouts by kind, for [logoutStats.recount]
-	realms          map[string]sourceStatus    // the status of each polled realm and each stream, by issuer
+	successesByKind map[logoutKind]logoutTally // the successful logouts by kind, for [logoutStats.reclassifyUnmatched]
+	sources         map[string]sourceStatus    // the status of each polled realm and each stream, by issuer
 	// streams has the state of each Shared Signals stream, by the iss of its messages. The configured issuer name would
 	// not do as a key, because it may be a wildcard pattern.
 	streams map[string]streamState
@@ -67,7 +67,7 @@ type sourceStatus struct {
 func newLogoutStats(c *service.Checker, clock func() time.Time, log hclog.Logger) *logoutStats {
 	s := &logoutStats{
 		noMatchNotes: c.NoMatchNotes, clock: clock, log: log, logLimiter: rate.NewLimiter(10, 100),
-		successesByKind: map[logoutKind]logoutTally{}, realms: map[string]sourceStatus{},
+		successesByKind: map[logoutKind]logoutTally{}, sources: map[string]sourceStatus{},
 		streams: map[string]streamState{},
 	}
 	s.CounterVec = meter.NewCounterVec("revokd_provider_logouts_total",
@@ -81,7 +81,7 @@ func newLogoutStats(c *service.Checker, clock func() time.Time, log hclog.Logger
 
 // recordFailure counts and logs a logout that was not carried out.
 func (s *logoutStats) recordFailure(err error) {
-	status, why := classify(err)
+	status, why := statusAndMessage(err)
 	outcome := "refused"
 	if status == http.StatusServiceUnavailable {
 		outcome = "failed"
@@ -125,8 +125,8 @@ func (s *logoutStats) recordSuccess(l service.ProviderLogout, results []service.
 
 	kind := logoutKind{l.Issuer.Name, strings.Join(l.Requests[0].Match.Names(), " ")}
 	last := service.ProviderLogout{Issuer: l.Issuer, Claims: l.Claims, Requests: l.Requests}
-	// [logoutStats.recount] later tests whether last matches any token. If the message has several events, keep only
-	// the first one that revokes something.
+	// [logoutStats.reclassifyUnmatched] later tests whether last matches any token. If the message has several events,
+	// keep only the first one that revokes something.
 	if n := slices.IndexFunc(l.EventEndIndexes, func(end int) bool { return end > 0 }); n >= 0 {
 		last.Requests = slices.Clone(l.Requests[:l.EventEndIndexes[n]])
 	}
@@ -135,11 +135,11 @@ func (s *logoutStats) recordSuccess(l service.ProviderLogout, results []service.
 	s.succeeded++
 	s.successesByKind[kind] = logoutTally{s.successesByKind[kind].n + 1, last}
 	s.mu.Unlock()
-	s.logNew(l, results)
+	s.logIfNewRevocation(l, results)
 }
 
-// logNew logs a logout if it has stored a new revocation. Repeated deliveries are thus not logged.
-func (s *logoutStats) logNew(l service.ProviderLogout, results []service.Result) {
+// logIfNewRevocation logs a logout if it has stored a new revocation. Repeated deliveries are thus not logged.
+func (s *logoutStats) logIfNewRevocation(l service.ProviderLogout, results []service.Result) {
 	if slices.ContainsFunc(results, service.IsNewRevocation) && s.logLimiter.Allow() {
 		user := slices.ContainsFunc(l.Requests, func(o service.WriteRequest) bool {
 			return o.Scope == service.ScopeUser
@@ -148,9 +148,9 @@ func (s *logoutStats) logNew(l service.ProviderLogout, results []service.Result)
 	}
 }
 
-// recount reclassifies successful logouts as refused if they turn out to match no token. A node cannot know that at
-// the time of the logout if it has not yet seen a token of the issuer.
-func (s *logoutStats) recount() {
+// reclassifyUnmatched reclassifies successful logouts as refused if they turn out to match no token. A node cannot know
+// that at the time of the logout if it has not yet seen a token of the issuer.
+func (s *logoutStats) reclassifyUnmatched() {
 	s.mu.Lock()
 	all := maps.Clone(s.successesByKind)
 	s.mu.Unlock()
@@ -186,8 +186,8 @@ func (s *logoutStats) recordPoll(issuer string, err error, status sourceStatus) 
 	}
 
 	s.mu.Lock()
-	before, known := s.realms[issuer]
-	s.realms[issuer] = status
+	before, known := s.sources[issuer]
+	s.sources[issuer] = status
 	s.mu.Unlock()
 
 	if err == nil && (!known || before.failure != "") {
@@ -198,7 +198,7 @@ func (s *logoutStats) recordPoll(issuer string, err error, status sourceStatus) 
 func (s *logoutStats) forgetRealm(issuer string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.realms, issuer)
+	delete(s.sources, issuer)
 }
 
 // Summary returns a line for the node's status with the numbers of successful and failed logouts, or "" if there were
@@ -216,12 +216,12 @@ func (s *logoutStats) Summary() string {
 // Conditions adds to l the problems with identity providers, such as missed events and failed logouts. It is a
 // [health.Source].
 func (s *logoutStats) Conditions(l *health.List) {
-	s.recount()
+	s.reclassifyUnmatched()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for _, issuer := range slices.Sorted(maps.Keys(s.realms)) {
-		status := s.realms[issuer]
+	for _, issuer := range slices.Sorted(maps.Keys(s.sources)) {
+		status := s.sources[issuer]
 		switch {
 		case status.failure != "":
 			l.Add(health.EventsMissed.New().About(issuer,

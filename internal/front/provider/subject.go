@@ -16,7 +16,7 @@ type subject struct {
 	Identifiers                           []subject // if Format is "aliases": other names of the same subject
 }
 
-var errSubject = refusal.Bad("sub_id", "not_allowed", "", "the user is named in a way that no access token has")
+var errUnusableSubject = refusal.Bad("sub_id", "not_allowed", "", "the user is named in a way that no access token has")
 
 // permittedIssuers returns the issuers whose users the sender may log out.
 func permittedIssuers(t *token.Report, p *revocation.Policy) []string {
@@ -26,15 +26,15 @@ func permittedIssuers(t *token.Report, p *revocation.Policy) []string {
 	return t.Entry.LogoutFor
 }
 
-// findUser returns the matches that select the tokens of the user s. There is one for each claim that may hold the
-// user's id, under each of the [permittedIssuers] of the message t.
-func findUser(t *token.Report, s subject, p *revocation.Policy) (matches []revocation.Match, err error) {
+// subjectMatches returns the matches that select the tokens of the user s. There is one for each claim that may hold
+// the user's id, under each of the [permittedIssuers] of the message t.
+func subjectMatches(t *token.Report, s subject, p *revocation.Policy) (matches []revocation.Match, err error) {
 	issuers := permittedIssuers(t, p)
 	user := ""
 	var claims []string
 	switch s.Format {
 	case "aliases":
-		return findAliases(t, s.Identifiers, p)
+		return aliasMatches(t, s.Identifiers, p)
 	case "email":
 		user = s.Email
 		claims = []string{"email"}
@@ -48,12 +48,12 @@ func findUser(t *token.Report, s subject, p *revocation.Policy) (matches []revoc
 		if slices.Contains(issuers, s.Iss) {
 			issuers = []string{s.Iss}
 		} else if s.Iss != t.Issuer {
-			return nil, errSubject
+			return nil, errUnusableSubject
 		}
 	case "":
 		return nil, refusal.Bad("sub_id", "missing", "", "an object with format")
 	default:
-		return nil, errSubject
+		return nil, errUnusableSubject
 	}
 
 	spellings := []string{user}
@@ -81,15 +81,15 @@ func findUser(t *token.Report, s subject, p *revocation.Policy) (matches []revoc
 // ids are not matched against uid, where the same value could name a different user.
 func isOktaID(id string) bool { return strings.HasPrefix(id, "00u") }
 
-// findAliases is findUser for a list of aliases. It skips unusable aliases, and fails only if none is left.
-func findAliases(t *token.Report, aliases []subject, p *revocation.Policy) (matches []revocation.Match, err error) {
+// aliasMatches is subjectMatches for a list of aliases. It skips unusable aliases, and fails only if none is left.
+func aliasMatches(t *token.Report, aliases []subject, p *revocation.Policy) (matches []revocation.Match, err error) {
 	for _, alias := range aliases {
-		if more, err := findUser(t, alias, p); err == nil {
+		if more, err := subjectMatches(t, alias, p); err == nil {
 			matches = append(matches, more...)
 		}
 	}
 	if len(matches) == 0 {
-		return nil, errSubject
+		return nil, errUnusableSubject
 	}
 	return matches, nil
 }

@@ -55,7 +55,7 @@ func universalLogout(
 	if json.Unmarshal(body, &in) != nil {
 		return l, refusal.Bad("body", "malformed", "", "JSON with sub_id")
 	}
-	matches, err := findUser(t, *cmp.Or(in.SubID, in.Subject, &subject{}), p)
+	matches, err := subjectMatches(t, *cmp.Or(in.SubID, in.Subject, &subject{}), p)
 	return cutoffLogout(service.ScopeUser, issued, now, matches...), err
 }
 

@@ -39,10 +39,10 @@ func TestUniversalLogoutRevokesOnlyPermittedIssuers(t *testing.T) {
 		"by its own id":                 {jwt, claims, `{"sub_id":{"format":"iss_sub","iss":"https://org.example","sub":"7"}}`, `[{"iss":"https://api.example","uid":"7"} {"iss":"https://api.example","sub":"7"}]`},
 		"by the id of that issuer":      {jwt, claims, `{"sub_id":{"format":"iss_sub","iss":"https://api.example","sub":"7"}}`, `[{"iss":"https://api.example","uid":"7"} {"iss":"https://api.example","sub":"7"}]`},
 		"by aliases":                    {jwt, strings.Replace(claims, "org.", "self.", 1), `{"sub_id":{"format":"aliases","identifiers":[{"format":"phone_number"},{"format":"opaque","id":"7"},{"format":"opaque","id":"8"}]}}`, `[{"iss":"https://self.example","sub":"7"} {"iss":"https://self.example","sub":"8"}]`},
-		"by useless aliases":            {jwt, claims, `{"sub_id":{"format":"aliases","identifiers":[{"format":"phone_number"}]}}`, errSubject.Error()},
+		"by useless aliases":            {jwt, claims, `{"sub_id":{"format":"aliases","identifiers":[{"format":"phone_number"}]}}`, errUnusableSubject.Error()},
 		"for itself":                    {jwt, strings.Replace(claims, "org.", "self.", 1), email, `[{"iss":"https://self.example","sub":"ann@shop.example"} {"email":"ann@shop.example","iss":"https://self.example"}]`},
-		"for a stranger":                {jwt, claims, `{"sub_id":{"format":"iss_sub","iss":"https://self.example","sub":"7"}}`, errSubject.Error()},
-		"by telephone":                  {jwt, claims, `{"sub_id":{"format":"phone_number","phone_number":"+1"}}`, errSubject.Error()},
+		"for a stranger":                {jwt, claims, `{"sub_id":{"format":"iss_sub","iss":"https://self.example","sub":"7"}}`, errUnusableSubject.Error()},
+		"by telephone":                  {jwt, claims, `{"sub_id":{"format":"phone_number","phone_number":"+1"}}`, errUnusableSubject.Error()},
 		"by nothing":                    {jwt, claims, `{"sub_id":{"format":"email"}}`, "who.user: malformed"},
 		"nobody":                        {jwt, claims, `{}`, "sub_id: missing"},
 		"no JSON":                       {jwt, claims, `sub_id=7`, "body: malformed"},
@@ -99,14 +99,14 @@ func TestUniversalLogoutResponseStatus(t *testing.T) {
 		{token.ErrMalformed, 401},
 		{token.ErrSignature, 401},
 		{errWrongAudience, 403},
-		{errSubject, 422},
+		{errUnusableSubject, 422},
 		{&node.LockoutError{}, 422},
 		{token.ErrKeysUnavailable, 503},
 		{node.ErrAck, 503},
 		{errors.New("unforeseen"), 503},
 	} {
 		w := httptest.NewRecorder()
-		answerPlain(w, c.err)
+		answerNoContent(w, c.err)
 		if w.Code != c.status || (w.Code == 503) != (w.Header().Get("Retry-After") != "") ||
 			(w.Code == 401) != (w.Header().Get("WWW-Authenticate") != "") {
 			t.Errorf("answerPlain(%v) = %d %v, want %d, with Retry-After for 503 and WWW-Authenticate for 401",

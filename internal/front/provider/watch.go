@@ -35,7 +35,7 @@ func (f *Front) Run(ctx context.Context, ready func() bool) {
 
 	stops := map[realmKey]func(){}
 	for ctx.Err() == nil {
-		f.recount()
+		f.reclassifyUnmatched()
 		f.reportStreams()
 
 		wanted := map[realmKey]*token.Issuer{}
@@ -60,7 +60,7 @@ func (f *Front) Run(ctx context.Context, ready func() bool) {
 				// Stopping waits until the goroutine has saved the realm's state, because a replacement for the same
 				// realm loads that state.
 				stops[w] = func() { cancel(); <-ended }
-				running.Go(func() { defer close(ended); f.watch(watching, i) })
+				running.Go(func() { defer close(ended); f.watchRealm(watching, i) })
 			}
 		}
 
@@ -68,8 +68,8 @@ func (f *Front) Run(ctx context.Context, ready func() bool) {
 	}
 }
 
-// watch polls the events of one realm and applies them, until ctx is canceled.
-func (f *Front) watch(ctx context.Context, i *token.Issuer) {
+// watchRealm polls the events of one realm and applies them, until ctx is canceled.
+func (f *Front) watchRealm(ctx context.Context, i *token.Issuer) {
 	defer f.forgetRealm(i.Name)
 	file := stateFile(f.StateDir, i.Name)
 	var saved int64
@@ -104,7 +104,7 @@ func (f *Front) watch(ctx context.Context, i *token.Issuer) {
 		}
 
 		switch {
-		case r.failing:
+		case r.lastPollFailed:
 			pause(ctx, pauseAfterFailure)
 		case r.hasPostponed:
 			pause(ctx, pauseAfterPostponing)
@@ -117,7 +117,7 @@ func (f *Front) watch(ctx context.Context, i *token.Issuer) {
 // applyEvent revokes the targets of an event. resolveErr is the error of [realm.resolve]. It returns false if the event
 // should be retried.
 func (f *Front) applyEvent(ctx context.Context, i *token.Issuer, list []target, resolveErr error) bool {
-	l, err := f.readTargets(i, list)
+	l, err := f.logoutForTargets(i, list)
 	if err == nil && len(l.Requests) > 0 {
 		err = f.applyLogout(ctx, eventCall(i), l, http.Header{})
 	}
@@ -127,20 +127,20 @@ func (f *Front) applyEvent(ctx context.Context, i *token.Issuer, list []target, 
 		return err == nil
 	}
 	f.recordFailure(err)
-	status, _ := classify(err)
+	status, _ := statusAndMessage(err)
 	return status != http.StatusServiceUnavailable
 }
 
 // revokeEarly revokes those targets of an event that are already known while the rest still needs lookups. It ignores
 // errors and updates no statistics, because [Front.applyEvent] handles the whole event later.
 func (f *Front) revokeEarly(ctx context.Context, i *token.Issuer, list []target) {
-	if l, err := f.readTargets(i, list); err == nil && len(l.Requests) > 0 {
+	if l, err := f.logoutForTargets(i, list); err == nil && len(l.Requests) > 0 {
 		results, _ := f.write(ctx, eventCall(i), l, http.Header{})
-		f.logNew(l, results)
+		f.logIfNewRevocation(l, results)
 	}
 }
 
-func (f *Front) readTargets(i *token.Issuer, list []target) (service.ProviderLogout, error) {
+func (f *Front) logoutForTargets(i *token.Issuer, list []target) (service.ProviderLogout, error) {
 	return f.checker.ReadEvent(i, func(p *revocation.Policy, now int64) (l service.ProviderLogout, err error) {
 		for _, t := range list {
 			one, err := t.logout(i.Name, p, now)

@@ -37,8 +37,8 @@ var (
 	errWebhookSecret = refusal.Bad("signature", "not_allowed", "",
 		"a signature of Standard Webhooks, or Authorization, with the webhook secret of an issuer")
 	errWebhookTime = refusal.Bad("webhook-timestamp", "out_of_range", "", "seconds, at most 5 min from now")
-	// errSecretFile makes the provider retry, because the unreadable file may hold the secret of this message.
-	errSecretFile = fmt.Errorf("a file with a webhook secret cannot be read: %w", token.ErrKeysUnavailable)
+	// errSecretUnreadable makes the provider retry, because the unreadable file may hold the secret of this message.
+	errSecretUnreadable = fmt.Errorf("a file with a webhook secret cannot be read: %w", token.ErrKeysUnavailable)
 )
 
 // readSecret reads a secret from a file. It is called at each use, so a new secret needs no restart.
@@ -110,7 +110,7 @@ func (s signature) sender(issuers []*token.Issuer, body []byte) (*token.Issuer, 
 		}
 		for _, path := range i.Webhook.SecretFiles {
 			if secret, err := readWebhookSecret(path); err != nil {
-				unreadable = errSecretFile
+				unreadable = errSecretUnreadable
 			} else if s.madeWith(secret, body) {
 				return i, nil
 			}
@@ -157,14 +157,14 @@ func (s signature) sentAt(now int64) (int64, error) {
 	return seconds * 1000, nil
 }
 
-// answerPlain answers with 204, or with the status of the error.
-func answerPlain(w http.ResponseWriter, err error) {
+// answerNoContent answers with 204, or with the status of the error.
+func answerNoContent(w http.ResponseWriter, err error) {
 	if err == nil {
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}
-	status, why := classify(err)
-	refuse(w, status, why)
+	status, why := statusAndMessage(err)
+	writeOAuthError(w, status, why)
 }
 
 // Validate checks the settings for webhooks and for Keycloak, and reads their secrets. Only nodes need these files.

@@ -95,7 +95,7 @@ func TestWebhookSenderIsFoundBySecret(t *testing.T) {
 func TestUnreadableWebhookSecretIsTemporary(t *testing.T) {
 	for _, path := range []string{secretFile(t, ""), filepath.Join(t.TempDir(), "gone")} {
 		_, err := signatureOf(nil).sender([]*token.Issuer{{Webhook: &token.Webhook{SecretFiles: []string{path}}}}, nil)
-		if status, _ := classify(err); status != http.StatusServiceUnavailable {
+		if status, _ := statusAndMessage(err); status != http.StatusServiceUnavailable {
 			t.Errorf("sender with the file %s = %v, status %d, want 503", path, err, status)
 		}
 	}

@@ -19,9 +19,9 @@ const (
 // send a whole pipeline before they read. If the connection's goroutine blocked in a write to such a client, the two
 // would deadlock.
 type backlog struct {
-	server *Server
-	sender sync.WaitGroup
-	run    func() // b.send, bound once so that starting the goroutine does not allocate
+	server   *Server
+	sender   sync.WaitGroup
+	sendFunc func() // b.send, bound once so that starting the goroutine does not allocate
 
 	mu      sync.Mutex // guards the fields below; not held during a write
 	conn    net.Conn
@@ -50,12 +50,12 @@ func (b *backlog) add(to net.Conn, p []byte) (room bool) {
 	b.queued = append(b.queued, p...)
 	b.extendDeadline() // the client is still sending commands, so give it more time to read
 	if !b.sending {
-		if b.run == nil {
-			b.run = b.send
+		if b.sendFunc == nil {
+			b.sendFunc = b.send
 		}
 		b.sending = true
 		b.sender.Add(1)
-		go b.run()
+		go b.sendFunc()
 	}
 	return b.server.unsentBytes.Add(int64(len(p))) <= maxUnsentBytes
 }

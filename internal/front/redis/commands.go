@@ -13,7 +13,7 @@ type command struct {
 	// These fields are the help text that redis-cli shows. Only the REVOKD.* commands have them.
 	syntax, summary, complexity string
 
-	index int // the command's index in counters.calls
+	index int // the command's index in counters.byCommandIndex
 }
 
 // commands maps the names in [denylist.Commands], in upper case, to their handlers.
@@ -32,9 +32,9 @@ func init() {
 		"CLIENT":    {run: (*conn).clientCommand},
 		"COMMAND":   {run: (*conn).commandCommand},
 		"CONFIG":    {run: (*conn).config},
-		"CLUSTER":   {run: (*conn).cluster},
-		"READONLY":  {run: (*conn).cluster},
-		"READWRITE": {run: (*conn).cluster},
+		"CLUSTER":   {run: (*conn).refuseClusterCommand},
+		"READONLY":  {run: (*conn).refuseClusterCommand},
+		"READWRITE": {run: (*conn).refuseClusterCommand},
 		"INFO":      {run: (*conn).info},
 		"TIME":      {run: (*conn).time},
 		"DBSIZE":    {run: (*conn).dbsize},
@@ -104,16 +104,16 @@ func init() {
 	}
 }
 
-// maxCommandName is an upper bound on the length of a command name.
-const maxCommandName = 32
+// maxCommandNameLen is an upper bound on the length of a command name.
+const maxCommandNameLen = 32
 
 // findCommand returns the command with this name in any case, or nil. It does not allocate.
 func findCommand(name []byte) *command {
-	if len(name) > maxCommandName {
+	if len(name) > maxCommandNameLen {
 		return nil
 	}
 
-	var upper [maxCommandName]byte
+	var upper [maxCommandNameLen]byte
 	for i, c := range name {
 		if 'a' <= c && c <= 'z' {
 			c -= 'a' - 'A'

@@ -65,9 +65,9 @@ func (c *conn) setConditionally(key []byte, r request, o denylist.Options, reply
 	}
 	defer unlock()
 
-	e, err := c.readKey(key)
+	e, err := c.lookUpKey(key)
 	if err != nil {
-		c.refuse(err)
+		c.failWithError(err)
 		return
 	}
 
@@ -95,6 +95,6 @@ func (c *conn) setConditionally(key []byte, r request, o denylist.Options, reply
 	if o.KeepTTL && e.revoked && r.JWT == "" {
 		r.Until = e.expiresAt * 1000
 	}
-	c.revoke(reply, r)
+	c.queueRevocations(reply, r)
 	c.flushWrites()
 }

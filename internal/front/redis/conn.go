@@ -26,7 +26,7 @@ type conn struct {
 	name   string
 
 	identity
-	ids         service.IDs // the ids of the running check; kept here to save an allocation
+	checkIDs    service.IDs // the ids of the running check; kept here to save an allocation
 	scratch     service.Scratch
 	valueLookup service.AttachmentLookup // the arguments of the running value lookup
 	groupBuf    []byte                   // buffer for the lookup's group name
@@ -44,9 +44,9 @@ type conn struct {
 	closeWhenIdle bool
 
 	// The revocations of consecutive commands are batched into one write, which is made before the next reply.
-	revocations []request
-	deferred    []deferredReply
-	// batchValues maps each id in revocations to the Redis value that is being set for it, to detect conflicting
+	batchedRevocations []request
+	deferredReplies    []deferredReply
+	// batchValues maps each id in batchedRevocations to the Redis value that is being set for it, to detect conflicting
 	// writes. It is nil until a second command joins the batch.
 	batchValues    map[string]string
 	confirmedPeers int // number of other nodes that hold the last write, for WAIT
@@ -54,12 +54,12 @@ type conn struct {
 	transaction   *transaction // nil outside of MULTI
 	watched       []watchedKey
 	reservedBytes int        // bytes reserved for transaction and watched; see Server.reservedBytes
-	keyStates     []keyState // the results of readKeys for the running command
+	keyStates     []keyState // the results of lookUpKeys for the running command
 }
 
 // deferredReply is the reply to a command whose revocations are not written yet.
 type deferredReply struct {
-	revocations int
+	numRevocations int
 	// reply is sent if all of the command's revocations succeed. It is empty for REVOKD.REVOKE, whose reply describes
 	// the result of the write.
 	reply string
@@ -106,7 +106,7 @@ func (c *conn) recoverPanic() {
 func (c *conn) readAndExecute(from io.Reader) (p rawsock.Progress) {
 	err := c.in.fill(from)
 	if errors.Is(err, errBuffersFull) {
-		c.fail(errMemory)
+		c.fail(errReadBufferMemory)
 	}
 
 	c.closing = err != nil
@@ -155,7 +155,7 @@ func (c *conn) send() (ok bool) {
 
 // reply returns the buffer for the next reply. It first completes earlier commands, so that replies stay in order.
 func (c *conn) reply() *replies {
-	if len(c.deferred) > 0 {
+	if len(c.deferredReplies) > 0 {
 		c.flushWrites()
 	}
 	if len(c.out.b) >= flushThreshold && !c.send() {
@@ -169,7 +169,7 @@ func (c *conn) fail(text string) {
 	c.reply()
 	c.appendError(text, c.command)
 	if c.command != nil && c.command.Writes {
-		c.server.cfg.Writer.AuditRefusal(c.ctx, c.serviceCall(c.caller), errCommand)
+		c.server.cfg.Writer.AuditRefusal(c.ctx, c.serviceCall(c.caller), errRefusedCommand)
 	}
 }
 
@@ -177,20 +177,20 @@ func (c *conn) fail(text string) {
 // [conn.fail], it does not first write and answer the batched commands.
 func (c *conn) appendError(text string, cmd *command) {
 	c.server.refusals.observe(text, cmd)
-	c.appendQuietly(text)
+	c.appendExpectedError(text)
 }
 
-// appendQuietly appends an error reply and counts it in the metrics, but does not report it as a refusal in the log and
-// the status. It is for expected errors, such as those during a client library's handshake.
-func (c *conn) appendQuietly(text string) {
+// appendExpectedError appends an error reply and counts it in the metrics, but does not report it as a refusal in the
+// log and the status. It is for expected errors, such as those during a client library's handshake.
+func (c *conn) appendExpectedError(text string) {
 	c.out.fail(text)
 	code, _, _ := strings.Cut(text, " ")
 	c.server.counters.errors.WithLabelValues(code).Inc()
 }
 
-// refuse is like [conn.fail], but takes an error value. The metrics count it as a refused check.
-func (c *conn) refuse(err error) {
-	c.fail(c.errorLine(err, false))
+// failWithError is like [conn.fail], but takes an error value. The metrics count it as a refused check.
+func (c *conn) failWithError(err error) {
+	c.fail(c.countAndFormatError(err, false))
 }
 
 // execute runs a command, or queues it if a transaction is open.
@@ -203,7 +203,7 @@ func (c *conn) execute(args [][]byte) {
 	case cmd == nil && c.transaction == nil && denylist.IsProbe(args):
 		_, why := denylist.Unsupported(args)
 		c.reply()
-		c.appendQuietly(string(why))
+		c.appendExpectedError(string(why))
 	case cmd == nil:
 		known, why := denylist.Unsupported(args)
 		// Set c.command, so that the refusal is reported under the command's name and, for a write, is audited. Skip
@@ -211,9 +211,9 @@ func (c *conn) execute(args [][]byte) {
 		if known != nil && (!known.Writes || c.authorize(true) == nil) {
 			c.command = &command{Command: *known}
 		}
-		c.reject(string(why))
+		c.failAndAbortTransaction(string(why))
 	case !cmd.Takes(len(args)):
-		c.reject(wrongArgCount(cmd.Name))
+		c.failAndAbortTransaction(wrongArgCount(cmd.Name))
 	case !cmd.noAuth && !c.authorizeOrReject(cmd.Writes):
 	case c.transaction != nil && !cmd.neverQueued:
 		c.enqueue(cmd, args)
@@ -222,8 +222,9 @@ func (c *conn) execute(args [][]byte) {
 	}
 }
 
-// reject replies with an error to a command that is not executed. An open transaction then fails at EXEC.
-func (c *conn) reject(text string) {
+// failAndAbortTransaction replies with an error to a command that is not executed. An open transaction then fails at
+// EXEC.
+func (c *conn) failAndAbortTransaction(text string) {
 	c.fail(text)
 	if t := c.transaction; t != nil {
 		c.resetTransaction()
@@ -238,20 +239,20 @@ func (c *conn) run(cmd *command, args [][]byte) {
 	if cmd.noAuth {
 		c.flushWrites() // the command may change the identity, and earlier writes belong to the old one
 	}
-	c.server.counters.calls[cmd.index].Inc()
+	c.server.counters.byCommandIndex[cmd.index].Inc()
 	cmd.run(c, args)
 }
 
 // authorizeOrReject reports whether the client may read or, if write is true, write. If not, it replies with an error.
 func (c *conn) authorizeOrReject(write bool) bool {
 	if err := c.authorize(write); err != nil {
-		line := c.errorLine(err, write)
+		line := c.countAndFormatError(err, write)
 		greeting := !write && !c.command.HasKeys() && c.command.summary == ""
 		c.command = nil // [conn.authorize] has audited the refusal, so [conn.fail] must not do it again
 		if line == errNoAuth && greeting && c.transaction == nil {
 			c.askForLogin(line)
 		} else {
-			c.reject(line)
+			c.failAndAbortTransaction(line)
 		}
 		return false
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // errorCodes maps the Kind of a [refusal.Refusal] to a Redis error code. The code is the first word of an error reply,
-// and tells a client library whether to retry. [conn.errorLine] chooses the code for all other kinds.
+// and tells a client library whether to retry. [conn.countAndFormatError] chooses the code for all other kinds.
 var errorCodes = map[string]string{
 	"attempts":    "WRONGPASS",
 	"plaintext":   "NOPERM",
@@ -29,8 +29,8 @@ var errorCodes = map[string]string{
 // methodLabels has the labels under which the metrics count refused reads (0) and writes (1).
 var methodLabels = [2]string{"/revokd.v1.RevocationService/Check", "/revokd.v1.RevocationService/Revoke"}
 
-// errorLine counts the error of a read or a write in the metrics, and formats it as a Redis error line.
-func (c *conn) errorLine(err error, write bool) string {
+// countAndFormatError counts the error of a read or a write in the metrics, and formats it as a Redis error line.
+func (c *conn) countAndFormatError(err error, write bool) string {
 	if line, ok := errors.AsType[denylist.Error](err); ok {
 		return string(line)
 	}
@@ -89,35 +89,35 @@ func (c *conn) check(q service.CheckRequest) (a service.CheckResult, err error) 
 // checkRequestFor returns the request for a check by ids. The ids are stored in c, so that the request does not
 // allocate.
 func (c *conn) checkRequestFor(ids service.IDs) service.CheckRequest {
-	c.ids = ids
-	c.ids.Caller = c.caller
-	c.ids.Scratch = &c.scratch
-	return service.CheckRequest{IDs: &c.ids}
+	c.checkIDs = ids
+	c.checkIDs.Caller = c.caller
+	c.checkIDs.Scratch = &c.scratch
+	return service.CheckRequest{IDs: &c.checkIDs}
 }
 
 // Error lines of Redis that clients recognise by their exact wording.
 const (
-	errNoAuth      = "NOAUTH Authentication required."
-	errHelloNoAuth = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"
-	errWrongPass   = "WRONGPASS invalid username-password pair or user is disabled."
-	errNoPassword  = "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?"
-	errProto       = "NOPROTO unsupported protocol version"
-	errInteger     = string(denylist.ErrInteger)
-	errSyntax      = string(denylist.ErrSyntax)
-	errExecAbort   = "EXECABORT Transaction discarded because of previous errors."
-	errNoCluster   = "ERR This instance has cluster support disabled"
+	errNoAuth          = "NOAUTH Authentication required."
+	errHelloNoAuth     = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"
+	errWrongPass       = "WRONGPASS invalid username-password pair or user is disabled."
+	errNoPassword      = "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?"
+	errProtocolVersion = "NOPROTO unsupported protocol version"
+	errInteger         = string(denylist.ErrInteger)
+	errSyntax          = string(denylist.ErrSyntax)
+	errExecAbort       = "EXECABORT Transaction discarded because of previous errors."
+	errNoCluster       = "ERR This instance has cluster support disabled"
 )
 
 // Error lines of revokd's own. phpredis returns false for an error that begins with ERR, as it does for a missing key.
 // So errors that an application could mistake for "not revoked" use another code.
 const (
-	errMemory            = "TRYAGAIN too many long commands at once"
+	errReadBufferMemory  = "TRYAGAIN too many long commands at once"
 	errTransactionMemory = "TRYAGAIN the open transactions of all clients together have reached 64 MiB"
 	errLockTimeout       = "TRYAGAIN an earlier write has not ended"
 )
 
-// errCommand is recorded in the audit log for a write that this package refuses before it reaches the service.
-var errCommand = refusal.Bad("command", "malformed", "", "")
+// errRefusedCommand is recorded in the audit log for a write that this package refuses before it reaches the service.
+var errRefusedCommand = refusal.Bad("command", "malformed", "", "")
 
 func truncate(b []byte, most int) string { return string(b[:min(len(b), most)]) }
 

@@ -38,7 +38,7 @@ func (c *conn) checkCommand(args [][]byte) {
 
 	switch a, err := c.check(q); {
 	case err != nil:
-		c.refuse(err)
+		c.failWithError(err)
 	case a.Status == service.Active:
 		c.appendVerdict(2, a.Status.String(), "")
 	case a.Status == service.Revoked:
@@ -66,7 +66,7 @@ func (c *conn) revokeCommand(args [][]byte) {
 	}
 	asked, ok := c.parseKeywords(request{WantsOutcome: true}, args[1:], "TOKEN", "SCOPE", "EX", "EXAT", "REASON")
 	if ok {
-		c.revoke("", asked)
+		c.queueRevocations("", asked)
 	}
 }
 
@@ -121,7 +121,7 @@ func (c *conn) parseKeywords(asked request, args [][]byte, more ...string) (_ re
 		case word == "AFTER":
 			asked.After = value
 		case word == "SCOPE":
-			scope, known := scopes[strings.ToUpper(value)]
+			scope, known := revokeScopes[strings.ToUpper(value)]
 			asked.Scope = scope
 			if !known {
 				return refuse("SCOPE is TOKEN, SESSION or USER")
@@ -135,13 +135,13 @@ func (c *conn) parseKeywords(asked request, args [][]byte, more ...string) (_ re
 		case word == "ISSUED":
 			n, err := strconv.ParseInt(value, 10, 64)
 			s.IssuedAt = n * 1000
-			if err != nil || n <= 0 || n > maxSeconds {
+			if err != nil || n <= 0 || n > maxUnixSeconds {
 				return refuse("ISSUED is a time in Unix seconds, as in iat")
 			}
 		default: // EX or EXAT
 			var err error
 			if asked.Until, err = c.command.Deadline(args[1], word, c.now()); err != nil {
-				c.refuse(err)
+				c.failWithError(err)
 				return asked, false
 			}
 		}
@@ -156,9 +156,9 @@ func (c *conn) parseKeywords(asked request, args [][]byte, more ...string) (_ re
 	return asked, true
 }
 
-var scopes = map[string]service.Scope{
+var revokeScopes = map[string]service.Scope{
 	"TOKEN": service.ScopeDefault, "SESSION": service.ScopeSession, "USER": service.ScopeUser,
 }
 
-// maxSeconds is the largest accepted time in Unix seconds. A larger number is probably in milliseconds by mistake.
-const maxSeconds = 100_000_000_000
+// maxUnixSeconds is the largest accepted time in Unix seconds. A larger number is probably in milliseconds by mistake.
+const maxUnixSeconds = 100_000_000_000

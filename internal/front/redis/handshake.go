@@ -31,7 +31,7 @@ func (c *conn) hello(args [][]byte) {
 			return
 		}
 		if n != 2 && n != 3 {
-			c.fail(errProto)
+			c.fail(errProtocolVersion)
 			return
 		}
 		v3 = n == 3
@@ -61,7 +61,7 @@ func (c *conn) hello(args [][]byte) {
 		return
 	}
 	if err := c.authorize(false); err != nil {
-		if line := c.errorLine(err, false); line == errNoAuth {
+		if line := c.countAndFormatError(err, false); line == errNoAuth {
 			c.askForLogin(errHelloNoAuth)
 		} else {
 			c.fail(line)
@@ -121,7 +121,7 @@ func (c *conn) quit([][]byte) {
 func (c *conn) reset([][]byte) {
 	c.resetTransaction()
 	c.name = ""
-	c.logout()
+	c.clearLogin()
 	r := c.reply()
 	r.resp3 = false
 	r.simple("RESET")
@@ -191,7 +191,7 @@ func (c *conn) clientCommand(args [][]byte) {
 			c.net.LocalAddr(), c.name, proto))
 	case "tracking":
 		if err := denylist.Tracking(args); err != nil {
-			c.refuse(err)
+			c.failWithError(err)
 			return
 		}
 		c.reply().ok()
@@ -200,7 +200,7 @@ func (c *conn) clientCommand(args [][]byte) {
 	}
 }
 
-func (c *conn) cluster([][]byte) { c.fail(errNoCluster) }
+func (c *conn) refuseClusterCommand([][]byte) { c.fail(errNoCluster) }
 
 // configParameters are the parameters that CONFIG GET reports, with the values that describe revokd's behaviour.
 var configParameters = [][2]string{

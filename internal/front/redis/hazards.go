@@ -15,23 +15,23 @@ import (
 type hazards struct {
 	now func() time.Time
 
-	mu   sync.Mutex
-	last map[denylist.Hazard]time.Time // when each hazard last occurred; guarded by mu
+	mu         sync.Mutex
+	lastSeenAt map[denylist.Hazard]time.Time // when each hazard last occurred; guarded by mu
 }
 
 // add records that the hazard has occurred just now.
 func (h *hazards) add(what denylist.Hazard) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.last[what] = h.now()
+	h.lastSeenAt[what] = h.now()
 }
 
-func (h *hazards) conditions(l *health.List) {
+func (h *hazards) addConditions(l *health.List) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, what := range slices.Sorted(maps.Keys(h.last)) {
-		l.AddIf(h.now().Sub(h.last[what]) <= statusRetention, health.RedisDiffers.New().About(string(what),
+	for _, what := range slices.Sorted(maps.Keys(h.lastSeenAt)) {
+		l.AddIf(h.now().Sub(h.lastSeenAt[what]) <= statusRetention, health.RedisDiffers.New().About(string(what),
 			"clients of Redis get other answers than from Redis (the last at %s): %s",
-			h.last[what].UTC().Format(time.RFC3339), what))
+			h.lastSeenAt[what].UTC().Format(time.RFC3339), what))
 	}
 }

@@ -28,12 +28,12 @@ type legacyValues struct {
 	readAt int64
 }
 
-// legacyName, followed by a key prefix, is the name under which that prefix's value is stored. No denylist key begins
-// like that.
-const legacyName = "\x00values of earlier releases\x00"
+// legacyNamePrefix, followed by a key prefix, is the name under which that prefix's value is stored. No denylist key
+// begins like that.
+const legacyNamePrefix = "\x00values of earlier releases\x00"
 
-// readLegacy reads and decrypts the file. It returns nil if there is no file.
-func readLegacy(path string, secret [32]byte, now int64) (*legacyValues, error) {
+// readLegacyValues reads and decrypts the file. It returns nil if there is no file.
+func readLegacyValues(path string, secret [32]byte, now int64) (*legacyValues, error) {
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -71,15 +71,15 @@ func (c *conn) legacyValue(prefix []byte) (value string, until int64, ok bool) {
 		b, ok := file.byPrefix[string(prefix)]
 		return string(b), file.readAt, ok
 	}
-	c.groupBuf = append(append(c.groupBuf[:0], legacyName...), prefix...)
+	c.groupBuf = append(append(c.groupBuf[:0], legacyNamePrefix...), prefix...)
 	a := c.lookUpAttachment(revocation.Lookup{Name: unsafeString(c.groupBuf)}, nil)
 	return unsafeString(denylist.Unpack(a.Value, nil)), a.Stamp, a.Found && !a.Usual
 }
 
-// legacyCutoff fills in e for a user's key, such as revoked_before:42, that was written under an older release. That
-// release took 42 for a jti, and did not keep the key's own value. So the time at which that jti was revoked serves as
-// the value, in seconds or milliseconds like the old value of the key's prefix.
-func (c *conn) legacyCutoff(e *keyState) error {
+// lookUpLegacyUserKey fills in e for a user's key, such as revoked_before:42, that was written under an older release.
+// That release took 42 for a jti, and did not keep the key's own value. So the time at which that jti was revoked
+// serves as the value, in seconds or milliseconds like the old value of the key's prefix.
+func (c *conn) lookUpLegacyUserKey(e *keyState) error {
 	like, until, ok := c.legacyValue(e.key[:e.idStart])
 	digits := len(like)
 	if _, err := strconv.ParseUint(like, 10, 64); !ok || err != nil || digits != 10 && digits != 13 {
@@ -147,11 +147,11 @@ func (s *Server) storeLegacyValues(ctx context.Context, file *legacyValues) erro
 		requests = append(requests, o)
 	}
 	for prefix, value := range file.byPrefix {
-		add(revocation.Attachment{Name: legacyName + prefix, Value: denylist.Pack(value, nil)})
+		add(revocation.Attachment{Name: legacyNamePrefix + prefix, Value: denylist.Pack(value, nil)})
 		if denylist.IsConstant(value) && len(value) < 256 {
 			group := string(denylist.AppendGroup(nil, []byte(prefix)))
 			usual := denylist.Pack(value, nil)
-			add(revocation.Attachment{Name: legacyName, Value: usual, Group: group, Usual: usual})
+			add(revocation.Attachment{Name: legacyNamePrefix, Value: usual, Group: group, Usual: usual})
 		}
 	}
 	if len(requests) == 0 {

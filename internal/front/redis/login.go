@@ -91,7 +91,7 @@ func (c *conn) login(user, token string) bool {
 	}
 
 	c.identity = before
-	line := c.errorLine(err, false)
+	line := c.countAndFormatError(err, false)
 	if line == errNoAuth {
 		line = errWrongPass
 	}
@@ -99,7 +99,7 @@ func (c *conn) login(user, token string) bool {
 	return false
 }
 
-func (c *conn) logout() {
+func (c *conn) clearLogin() {
 	c.sender.Secret = ""
 	c.sender.HasSecret = false
 	c.decisions = [2]authDecision{}
@@ -110,7 +110,7 @@ func (c *conn) logout() {
 // that and then log in, so the operator is only told if the connection ends without a login.
 func (c *conn) askForLogin(line string) {
 	c.reply()
-	c.appendQuietly(line)
+	c.appendExpectedError(line)
 	c.loginRequested = true
 }
 

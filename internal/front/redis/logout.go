@@ -34,7 +34,7 @@ func (c *conn) logoutCommand(args [][]byte) {
 
 	result, receipt, err := c.server.cfg.Writer.Logout(c.ctx, c.serviceCall(c.caller), l, service.Options{})
 	if err != nil {
-		c.appendError(c.errorLine(err, true), nil)
+		c.appendError(c.countAndFormatError(err, true), nil)
 		return
 	}
 	c.confirmedPeers = max(0, len(receipt.Confirmed)-1)

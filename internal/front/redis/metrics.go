@@ -9,8 +9,9 @@ import (
 // counters has the metrics for commands and errors.
 type counters struct {
 	commands, errors *meter.CounterVec
-	// calls caches each command's counter from the field commands, indexed by command.index, to save a lookup by label.
-	calls []*meter.Counter
+	// byCommandIndex caches each command's counter from the field commands, indexed by command.index, to save a lookup
+	// by label.
+	byCommandIndex []*meter.Counter
 }
 
 func newCounters() *counters {
@@ -19,11 +20,11 @@ func newCounters() *counters {
 			"Commands of the Redis protocol that were carried out.", "command"),
 		errors: meter.NewCounterVec("revokd_redis_errors_total",
 			"Errors that clients of the Redis protocol got, by their first word.", "error"),
-		calls: make([]*meter.Counter, len(commands)),
+		byCommandIndex: make([]*meter.Counter, len(commands)),
 	}
 	c.errors.WithLabelValues("ERR")
 	for _, cmd := range commands {
-		c.calls[cmd.index] = c.commands.WithLabelValues(strings.ToLower(cmd.Name))
+		c.byCommandIndex[cmd.index] = c.commands.WithLabelValues(strings.ToLower(cmd.Name))
 	}
 	return c
 }

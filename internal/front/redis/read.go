@@ -19,14 +19,14 @@ type keyState struct {
 	tagged    bool
 	expiresAt int64              // expiry in Unix seconds; 0: not revoked
 	revokedAt int64              // the time of the rule that revokes the token, in Unix milliseconds
-	token     *revocation.Claims // the claims, if the key has a JWT with a valid signature
+	claims    *revocation.Claims // the claims, if the key has a JWT with a valid signature
 	// cutoffText is the value of a key that names a user: the logout time, exactly as the client wrote it.
 	cutoffText string
 }
 
-// readKey looks up whether the token or the user that a key names is revoked.
-func (c *conn) readKey(key []byte) (e keyState, err error) {
-	if len(c.deferred) > 0 {
+// lookUpKey looks up whether the token or the user that a key names is revoked.
+func (c *conn) lookUpKey(key []byte) (e keyState, err error) {
+	if len(c.deferredReplies) > 0 {
 		c.flushWrites() // a batched command may revoke this key's token
 	}
 
@@ -38,11 +38,11 @@ func (c *conn) readKey(key []byte) (e keyState, err error) {
 	e.idStart = int32(len(name.Prefix))
 	e.idEnd = int32(len(name.Prefix) + len(name.ID))
 	if name.User {
-		err = c.readUserKey(&e)
+		err = c.lookUpUserKey(&e)
 		return e, err
 	}
 
-	a, err := c.checkName(&name)
+	a, err := c.checkTokenOrJTI(&name)
 	// An expired or invalid token reads as revoked, and not as an error. The application must refuse such a token
 	// anyway, and may not handle a Redis error.
 	e.revoked = a.Status != service.Active
@@ -52,7 +52,7 @@ func (c *conn) readKey(key []byte) (e keyState, err error) {
 		e.revokedAt = rule.Value
 		e.tagged = rule.Tagged
 		if a.Token != nil {
-			e.token = a.Token.Claims
+			e.claims = a.Token.Claims
 		}
 
 		// Warn if the key looks like a session rather than a denylist entry. SET warns too, but only on the node that
@@ -66,7 +66,7 @@ func (c *conn) readKey(key []byte) (e keyState, err error) {
 	return e, err
 }
 
-func (c *conn) checkName(name *denylist.Name) (service.CheckResult, error) {
+func (c *conn) checkTokenOrJTI(name *denylist.Name) (service.CheckResult, error) {
 	if name.JWT {
 		return c.check(service.CheckRequest{Token: string(name.ID)})
 	}
@@ -77,9 +77,9 @@ func (c *conn) checkName(name *denylist.Name) (service.CheckResult, error) {
 // yet.
 const errCutoffIncomplete denylist.Error = "LOADING revokd cannot judge: the time of the user is not complete"
 
-// readUserKey fills in e for a key that names a user, such as revoked_before:42, from the stored logout time. It first
-// runs a check, only to fail if this node's data is too stale to be trusted.
-func (c *conn) readUserKey(e *keyState) error {
+// lookUpUserKey fills in e for a key that names a user, such as revoked_before:42, from the stored logout time. It
+// first runs a check, only to fail if this node's data is too stale to be trusted.
+func (c *conn) lookUpUserKey(e *keyState) error {
 	id := e.key[e.idStart:e.idEnd]
 	answer, err := c.check(c.checkRequestFor(service.IDs{Roles: wire.Roles{User: string(id)}}))
 	// A stale node reports an error only for ids that it does not know as revoked. So if the user is revoked, test for
@@ -94,7 +94,7 @@ func (c *conn) readUserKey(e *keyState) error {
 	a := c.lookUpAttachment(revocation.Lookup{Name: unsafeString(e.key), Cutoff: true}, nil)
 	switch {
 	case !a.Found && !a.Lost:
-		return c.legacyCutoff(e)
+		return c.lookUpLegacyUserKey(e)
 	case int64(a.ExpiresAt)*1000 <= min(c.server.cfg.Checker.Clocks()):
 	case a.Lost:
 		return errCutoffIncomplete
@@ -117,22 +117,22 @@ func (c *conn) appendValue(e *keyState) {
 }
 
 func (c *conn) get(args [][]byte) {
-	e, err := c.readKey(args[1])
+	e, err := c.lookUpKey(args[1])
 	if err != nil && !denylist.IsProbe(args) { // a client library's probe gets a null reply instead of the error
-		c.refuse(err)
+		c.failWithError(err)
 		return
 	}
 	c.appendValue(&e)
 }
 
-// readKeys checks several keys and stores the results in c.keyStates. If one cannot be checked, it replies with an
+// lookUpKeys checks several keys and stores the results in c.keyStates. If one cannot be checked, it replies with an
 // error.
-func (c *conn) readKeys(keys [][]byte) (ok bool) {
-	c.keyStates = reuse(c.keyStates)
+func (c *conn) lookUpKeys(keys [][]byte) (ok bool) {
+	c.keyStates = resetForReuse(c.keyStates)
 	for _, key := range keys {
-		e, err := c.readKey(key)
+		e, err := c.lookUpKey(key)
 		if err != nil {
-			c.refuse(err)
+			c.failWithError(err)
 			return false
 		}
 		c.keyStates = append(c.keyStates, e)
@@ -141,7 +141,7 @@ func (c *conn) readKeys(keys [][]byte) (ok bool) {
 }
 
 func (c *conn) mget(args [][]byte) {
-	if !c.readKeys(args[1:]) {
+	if !c.lookUpKeys(args[1:]) {
 		return
 	}
 	c.reply().array(len(c.keyStates))
@@ -151,7 +151,7 @@ func (c *conn) mget(args [][]byte) {
 }
 
 func (c *conn) exists(args [][]byte) {
-	if !c.readKeys(args[1:]) {
+	if !c.lookUpKeys(args[1:]) {
 		return
 	}
 	n := 0
@@ -167,10 +167,10 @@ func (c *conn) strlen(args [][]byte) {
 
 // replyKeyInteger replies with the integer that compute returns for the key, or with missing if the key does not exist.
 func (c *conn) replyKeyInteger(key []byte, missing int64, compute func(*keyState) int64) {
-	e, err := c.readKey(key)
+	e, err := c.lookUpKey(key)
 	switch {
 	case err != nil:
-		c.refuse(err)
+		c.failWithError(err)
 	case e.revoked:
 		c.reply().integer(compute(&e))
 	default:
@@ -206,10 +206,10 @@ func (c *conn) pexpireTime(args [][]byte) {
 }
 
 func (c *conn) typeOf(args [][]byte) {
-	e, err := c.readKey(args[1])
+	e, err := c.lookUpKey(args[1])
 	switch {
 	case err != nil:
-		c.refuse(err)
+		c.failWithError(err)
 	case e.revoked:
 		c.reply().simple("string")
 	default:

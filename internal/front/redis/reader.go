@@ -13,10 +13,10 @@ import (
 
 // Limits of what a client sends.
 const (
-	maxCommand  = denylist.MaxCommand
-	maxArgs     = denylist.MaxArgs
-	maxArgument = denylist.MaxArgument
-	maxInline   = 64 << 10 // bytes of an inline command
+	maxCommandBytes = denylist.MaxCommand
+	maxArgs         = denylist.MaxArgs
+	maxArgument     = denylist.MaxArgument
+	maxInlineBytes  = 64 << 10 // bytes of an inline command
 
 	// maxArgs and maxArgument for clients that have not authenticated yet.
 	maxArgsBeforeLogin, maxArgumentBeforeLogin = 10, 16 << 10
@@ -39,7 +39,7 @@ type reader struct {
 
 	missingArgs int // number of the command's arguments that have not fully arrived
 	argLength   int // length of the next argument; -1 until its header has been read
-	spans       []span
+	argSpans    []span
 	args        [][]byte
 
 	authenticated   bool          // the client has shown a credential, or needs none
@@ -60,7 +60,7 @@ func (r *reader) shrink() {
 	if len(r.buf) > largeBuffer || len(r.buf) > smallBuffer && r.totalExtraBytes != nil &&
 		r.totalExtraBytes.Load() > maxTotalBufferBytes/2 {
 		r.resize(smallBuffer)
-		r.spans, r.args = nil, nil
+		r.argSpans, r.args = nil, nil
 	}
 }
 
@@ -129,7 +129,7 @@ func (r *reader) nextCommand() ([][]byte, error) {
 		if r.next == r.end {
 			return nil, nil
 		}
-		r.spans = r.spans[:0]
+		r.argSpans = r.argSpans[:0]
 		r.argLength = -1
 		if r.buf[r.next] != '*' {
 			if args, ok, err := r.readInline(); len(args) > 0 || !ok {
@@ -163,13 +163,13 @@ func (r *reader) nextCommand() ([][]byte, error) {
 		if r.end-r.next < r.argLength+len("\r\n") {
 			return nil, nil
 		}
-		r.spans = append(r.spans, span{r.next - r.start, r.next - r.start + r.argLength})
+		r.argSpans = append(r.argSpans, span{r.next - r.start, r.next - r.start + r.argLength})
 		r.next += r.argLength + len("\r\n")
 		r.argLength = -1
 	}
 
 	r.args = r.args[:0]
-	for _, p := range r.spans {
+	for _, p := range r.argSpans {
 		r.args = append(r.args, r.buf[r.start+p.from:r.start+p.to:r.start+p.to])
 	}
 	r.start = r.next
@@ -194,8 +194,8 @@ func (r *reader) readArgLength() (ok bool, err error) {
 		return false, protocolError("unauthenticated bulk length")
 	case n < 0:
 		return false, protocolError("invalid bulk length")
-	case n > maxArgument || r.next-r.start+n > maxCommand:
-		return false, protocolError(fmt.Sprintf("invalid bulk length: at most %d bytes, and %d in a command: revokd keeps revocations, and nothing that needs more", maxArgument, maxCommand))
+	case n > maxArgument || r.next-r.start+n > maxCommandBytes:
+		return false, protocolError(fmt.Sprintf("invalid bulk length: at most %d bytes, and %d in a command: revokd keeps revocations, and nothing that needs more", maxArgument, maxCommandBytes))
 	}
 	r.argLength = n
 	return true, nil
@@ -238,7 +238,7 @@ func (r *reader) readNumber(invalid string) (n int, ok bool, err error) {
 func (r *reader) readInline() (args [][]byte, ok bool, err error) {
 	length := bytes.IndexByte(r.buf[r.next:r.end], '\n')
 	if length < 0 {
-		if r.end-r.next > maxInline {
+		if r.end-r.next > maxInlineBytes {
 			err = protocolError("too big inline request")
 		}
 		return nil, false, err

@@ -58,7 +58,7 @@ func TestReaderParsesCommands(t *testing.T) {
 		{"*1\r\n$-1\r\n", "invalid bulk length"},
 		{fmt.Sprintf("*1\r\n$%d\r\n", maxArgument+1), "invalid bulk length: at most 73728 bytes"},
 		{"*20\r\n" + strings.Repeat(fmt.Sprintf("$%d\r\n%s\r\n", len(long), long), 20), "invalid bulk length: at most"},
-		{strings.Repeat("x", maxInline+1), "too big inline request"},
+		{strings.Repeat("x", maxInlineBytes+1), "too big inline request"},
 		{`GET "a` + "\n", "unbalanced quotes"},
 		{`GET "a"b` + "\n", "unbalanced quotes"},
 	} {

@@ -38,8 +38,8 @@ type refusals struct {
 	counter *meter.CounterVec
 	now     func() time.Time
 
-	mu   sync.Mutex
-	seen []refusalTally // in order of first occurrence; guarded by mu
+	mu      sync.Mutex
+	tallies []refusalTally // in order of first occurrence; guarded by mu
 }
 
 // refusalTally counts the refusals of one kind. command and reason describe the first of them.
@@ -100,14 +100,14 @@ func (r *refusals) add(kind string, cmd *command, reason string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	i := 0
-	for i < len(r.seen) && r.seen[i].kind != kind {
+	for i < len(r.tallies) && r.tallies[i].kind != kind {
 		i++
 	}
-	if i == len(r.seen) {
-		r.seen = append(r.seen, refusalTally{})
+	if i == len(r.tallies) {
+		r.tallies = append(r.tallies, refusalTally{})
 	}
 
-	k := &r.seen[i]
+	k := &r.tallies[i]
 	now := r.now()
 	if k.count == 0 || now.Sub(k.last) > statusRetention {
 		*k = (refusalTally{kind: kind, reason: reason, command: "a command"})
@@ -119,23 +119,23 @@ func (r *refusals) add(kind string, cmd *command, reason string) {
 	k.last = now
 }
 
-// inputKinds are the kinds of refusals that an end user can provoke by sending the application a bad token. They
-// therefore do not prove that the application is misconfigured.
-var inputKinds = []string{"key", "tokens", "size", "time", "member", kindMalformed, kindNode}
+// endUserRefusalKinds are the kinds of refusals that an end user can provoke by sending the application a bad token.
+// They therefore do not prove that the application is misconfigured.
+var endUserRefusalKinds = []string{"key", "tokens", "size", "time", "member", kindMalformed, kindNode}
 
 // Conditions is a [health.Source] for the refusals and the hazards of the last day.
 func (s *Server) Conditions(l *health.List) {
-	s.hazards.conditions(l)
+	s.hazards.addConditions(l)
 	r := s.refusals
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	for _, k := range r.seen {
+	for _, k := range r.tallies {
 		kind := health.RedisRefused
 		age := r.now().Sub(k.last)
 		// Report the less severe condition if an end user can provoke this kind of refusal, or if it has not occurred
 		// for an hour.
-		if slices.Contains(inputKinds, k.kind) || age > time.Hour {
+		if slices.Contains(endUserRefusalKinds, k.kind) || age > time.Hour {
 			kind = health.RedisRefusedInput
 		}
 		l.AddIf(age <= statusRetention,

@@ -37,7 +37,7 @@ func (c *conn) rotateCommand(args [][]byte) {
 		c.appendRotation(service.Expired.String(), refusalText(refusal.Of(service.ErrTooOld)), a, "")
 	case a.Turn == service.TurnUnknown:
 		why := strings.TrimSuffix(a.Verdict.Cause.String()+": "+a.Hint, ": ")
-		c.refuse(denylist.Error("LOADING revokd cannot judge: " + why))
+		c.failWithError(denylist.Error("LOADING revokd cannot judge: " + why))
 	case a.Turn == service.TurnReused || a.Turn == service.TurnRevoked:
 		c.appendRotation(a.Turn.String(), a.Verdict.Rule.Reason.String(), a, receipt.After)
 	default:
@@ -54,7 +54,7 @@ func (c *conn) refuseRotation(err error) {
 	case r.Code == refusal.InvalidArgument && r.Field != "grace", r.Kind == "not_yet_valid":
 		c.appendRotation(service.Invalid.String(), refusalText(r), &service.Rotation{}, "")
 	default:
-		c.refuse(err)
+		c.failWithError(err)
 	}
 }
 

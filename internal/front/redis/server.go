@@ -99,11 +99,11 @@ func New(cfg Config) (*Server, error) {
 	s := &Server{
 		cfg: cfg, keys: keys, counters: newCounters(), locks: newIDLocks(), warningLimiter: rate.NewLimiter(10, 100),
 		conns: map[net.Conn]struct{}{}, refusals: newRefusals(cfg.Now),
-		hazards: &hazards{now: cfg.Now, last: map[denylist.Hazard]time.Time{}},
+		hazards: &hazards{now: cfg.Now, lastSeenAt: map[denylist.Hazard]time.Time{}},
 	}
 
 	if cfg.ValuesFile != "" {
-		file, err := readLegacy(cfg.ValuesFile, cfg.Secret, max(cfg.Checker.Clocks()))
+		file, err := readLegacyValues(cfg.ValuesFile, cfg.Secret, max(cfg.Checker.Clocks()))
 		s.legacy.Store(file)
 		if err != nil {
 			const warning = "the keys of an earlier release have lost their values: state --redis-value, and remove the file"

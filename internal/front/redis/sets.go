@@ -15,7 +15,7 @@ import (
 func (c *conn) parseMembers(key []byte, members [][]byte) (names []denylist.Name, ok bool) {
 	names, err := c.server.keys.Members(key, members)
 	if err != nil {
-		c.refuse(err)
+		c.failWithError(err)
 	}
 	return names, err == nil
 }
@@ -25,9 +25,9 @@ func (c *conn) checkMembers(key []byte, members [][]byte) (revoked []bool, ok bo
 	names, ok := c.parseMembers(key, members)
 	c.flushWrites()
 	for i := range names {
-		a, err := c.checkName(&names[i])
+		a, err := c.checkTokenOrJTI(&names[i])
 		if err != nil {
-			c.refuse(err)
+			c.failWithError(err)
 			return nil, false
 		}
 		revoked = append(revoked, a.Status != service.Active)
@@ -76,16 +76,16 @@ func (c *conn) sadd(args [][]byte) {
 	defer unlock()
 
 	for i := range names {
-		a, err := c.checkName(&names[i])
+		a, err := c.checkTokenOrJTI(&names[i])
 		if err != nil {
-			c.refuse(err)
+			c.failWithError(err)
 			return
 		}
 		if a.Status == service.Active {
 			added[ids[i]] = true
 		}
 	}
-	c.revoke(":"+strconv.Itoa(len(added))+"\r\n", list...)
+	c.queueRevocations(":"+strconv.Itoa(len(added))+"\r\n", list...)
 	c.flushWrites()
 }
 
@@ -97,7 +97,8 @@ func (c *conn) srem(args [][]byte) {
 	}
 	c.flushWrites()
 	for i := range names {
-		if a, _ := c.checkName(&names[i]); a.Status == service.Revoked { // if the check fails, only the warning is lost
+		// The check only decides whether to warn the operator, so its error can be ignored.
+		if a, _ := c.checkTokenOrJTI(&names[i]); a.Status == service.Revoked {
 			c.server.hazards.add(denylist.Deletion)
 		}
 	}

@@ -8,15 +8,15 @@ import (
 
 // transaction has the commands between MULTI and EXEC.
 type transaction struct {
-	queue  []queuedCommand
-	size   int  // bytes that the commands take
-	writes bool // at least one of the commands writes
-	failed bool // a command was refused, so none is carried out
+	queue     []queuedCommand
+	size      int  // bytes that the commands take
+	hasWrites bool // at least one of the commands writes
+	failed    bool // a command was refused, so none is carried out
 }
 
 const (
-	maxTransaction   = 4 << 20  // limits the bytes of one transaction's commands
-	maxReservedBytes = 64 << 20 // limits the bytes of all connections' transactions and watched keys
+	maxTransactionBytes = 4 << 20  // limits the bytes of one transaction's commands
+	maxReservedBytes    = 64 << 20 // limits the bytes of all connections' transactions and watched keys
 	// guaranteedBytes is the number of bytes that a connection may reserve even when maxReservedBytes is reached, so
 	// that a few clients cannot block the logouts of all others.
 	guaranteedBytes = 4 << 10
@@ -26,7 +26,7 @@ const (
 func (c *conn) reserveMemory(size int) (ok bool) {
 	if c.server.reservedBytes.Add(int64(size)) > maxReservedBytes && c.reservedBytes+size > guaranteedBytes {
 		c.server.reservedBytes.Add(-int64(size))
-		c.reject(errTransactionMemory)
+		c.failAndAbortTransaction(errTransactionMemory)
 		return false
 	}
 	c.reservedBytes += size
@@ -54,9 +54,9 @@ type watchedKey struct {
 
 // keyVersion is the state of a key that EXEC compares to detect a change.
 type keyVersion struct {
-	revoked bool
-	until   int64
-	value   uint64 // a hash of the key's value
+	revoked   bool
+	expiresAt int64
+	valueHash uint64 // a hash of the key's value
 }
 
 func (c *conn) versionOf(e *keyState) keyVersion {
@@ -84,11 +84,11 @@ func (c *conn) enqueue(cmd *command, args [][]byte) {
 		size += int(unsafe.Sizeof(a)) + len(a)
 	}
 	t.size += size
-	t.writes = t.writes || cmd.Writes
+	t.hasWrites = t.hasWrites || cmd.Writes
 
 	switch {
-	case t.size > maxTransaction || len(t.queue) == maxArgs:
-		c.reject("ERR the transaction is too long")
+	case t.size > maxTransactionBytes || len(t.queue) == maxArgs:
+		c.failAndAbortTransaction("ERR the transaction is too long")
 		return
 	case t.failed:
 		c.reply().simple("QUEUED")
@@ -120,8 +120,8 @@ func (c *conn) exec([][]byte) {
 
 	abort := func(why string) {
 		c.fail(why)
-		if t.writes { // the aborted write may have been a logout, so audit it
-			c.server.cfg.Writer.AuditRefusal(c.ctx, c.serviceCall(c.caller), errCommand)
+		if t.hasWrites { // the aborted write may have been a logout, so audit it
+			c.server.cfg.Writer.AuditRefusal(c.ctx, c.serviceCall(c.caller), errRefusedCommand)
 		}
 	}
 	if t.failed {
@@ -130,9 +130,9 @@ func (c *conn) exec([][]byte) {
 	}
 
 	for _, w := range watched {
-		e, err := c.readKey(w.key)
+		e, err := c.lookUpKey(w.key)
 		if err != nil {
-			abort(c.errorLine(err, false))
+			abort(c.countAndFormatError(err, false))
 			return
 		}
 		if c.versionOf(&e) != w.keyVersion {
@@ -174,10 +174,10 @@ func (c *conn) watch(args [][]byte) {
 	case c.transaction != nil:
 		c.fail("ERR WATCH inside MULTI is not allowed")
 		return
-	case len(c.watched)+len(args) > maxArgs || size > maxCommand:
+	case len(c.watched)+len(args) > maxArgs || size > maxCommandBytes:
 		c.fail("ERR too many watched keys")
 		return
-	case !c.readKeys(args[1:]) || !c.reserveMemory(more):
+	case !c.lookUpKeys(args[1:]) || !c.reserveMemory(more):
 		return
 	}
 

@@ -42,7 +42,7 @@ func (c *conn) storedValue(e *keyState) (value string, guessed bool) {
 	a := c.lookUpAttachment(revocation.Lookup{
 		Name: unsafeString(e.key), Group: unsafeString(c.groupBuf),
 		Rule: revocation.Rule{Value: e.revokedAt, Tagged: e.tagged},
-	}, e.token)
+	}, e.claims)
 	if a.Found && !a.Usual {
 		return unsafeString(denylist.Unpack(a.Value, id)), false
 	}

@@ -45,8 +45,8 @@ func (r *request) writeRequest() service.WriteRequest {
 	return o
 }
 
-// size returns the length of the Redis value that the request stores.
-func (r *request) size() int {
+// valueSize returns the length of the Redis value that the request stores.
+func (r *request) valueSize() int {
 	if r.Attachment == nil {
 		return 0
 	}
@@ -73,7 +73,7 @@ func requestOf(name *denylist.Name) (r request) {
 // last call. A single request without a JWT may share a disk write with those of other clients.
 func (c *conn) write(list []request) (all []service.Result, receipt service.Receipt, err error) {
 	for rest := list; len(rest) > 0; {
-		chunk := rest[:service.CountFitting(rest, (*request).size)]
+		chunk := rest[:service.CountFitting(rest, (*request).valueSize)]
 		rest = rest[len(chunk):]
 		requests := make([]service.WriteRequest, len(chunk))
 		o := service.Options{FirstItem: 1, WaitForRateLimit: len(chunk) > 1}
@@ -96,28 +96,28 @@ func (c *conn) write(list []request) (all []service.Result, receipt service.Rece
 	return all, receipt, err
 }
 
-// revoke adds revocations to the batch that is written before the next reply. reply is sent if all of them succeed. If
-// reply is empty, list must have one request, and the reply describes its result.
-func (c *conn) revoke(reply string, list ...request) {
-	if len(c.revocations)+len(list) > service.MaxWrites || c.conflictsWithBatch(list) {
+// queueRevocations adds revocations to the batch that is written before the next reply. reply is sent if all of them
+// succeed. If reply is empty, list must have one request, and the reply describes its result.
+func (c *conn) queueRevocations(reply string, list ...request) {
+	if len(c.batchedRevocations)+len(list) > service.MaxWrites || c.conflictsWithBatch(list) {
 		c.flushWrites()
 	}
 	for i := range list {
-		if r := &list[i]; r.Attachment != nil && len(c.deferred) > 0 {
+		if r := &list[i]; r.Attachment != nil && len(c.deferredReplies) > 0 {
 			c.batchValues[r.id()] = r.Attachment.Value
 		}
 	}
-	c.revocations = append(c.revocations, list...)
-	c.deferred = append(c.deferred, deferredReply{len(list), reply})
+	c.batchedRevocations = append(c.batchedRevocations, list...)
+	c.deferredReplies = append(c.deferredReplies, deferredReply{len(list), reply})
 }
 
 // conflictsWithBatch reports whether list gives a different value to an id that is already in the batch. The batch must
 // then be written first, because the revocations within one write are unordered.
 func (c *conn) conflictsWithBatch(list []request) bool {
-	if len(c.deferred) == 1 { // build the map only when a second command joins the batch
+	if len(c.deferredReplies) == 1 { // build the map only when a second command joins the batch
 		c.batchValues = map[string]string{}
-		for i := range c.revocations {
-			if r := &c.revocations[i]; r.Attachment != nil {
+		for i := range c.batchedRevocations {
+			if r := &c.batchedRevocations[i]; r.Attachment != nil {
 				c.batchValues[r.id()] = r.Attachment.Value
 			}
 		}
@@ -134,14 +134,14 @@ func (c *conn) conflictsWithBatch(list []request) bool {
 
 // flushWrites writes the batched revocations of earlier commands, and appends the replies to those commands.
 func (c *conn) flushWrites() {
-	if len(c.deferred) == 0 {
+	if len(c.deferredReplies) == 0 {
 		return
 	}
 
-	list := c.revocations
-	deferred := c.deferred
-	c.revocations = reuse(list)
-	c.deferred = reuse(deferred)
+	list := c.batchedRevocations
+	deferred := c.deferredReplies
+	c.batchedRevocations = resetForReuse(list)
+	c.deferredReplies = resetForReuse(deferred)
 	c.batchValues = nil
 	results, receipt, err := c.write(list)
 	if err == nil {
@@ -153,7 +153,7 @@ func (c *conn) flushWrites() {
 	for _, p := range deferred {
 		failed := err
 		if err == nil {
-			for _, r := range results[:p.revocations] {
+			for _, r := range results[:p.numRevocations] {
 				if failed == nil {
 					failed = r.Err
 				}
@@ -161,20 +161,21 @@ func (c *conn) flushWrites() {
 		}
 		switch {
 		case failed != nil:
-			c.appendError(c.errorLine(failed, true), nil)
+			c.appendError(c.countAndFormatError(failed, true), nil)
 		case p.reply == "":
 			c.appendOutcome(&results[0], receipt.After)
 		default:
 			c.out.raw(p.reply)
 		}
 		if err == nil {
-			results = results[p.revocations:]
+			results = results[p.numRevocations:]
 		}
 	}
 }
 
-// reuse empties a slice for the next commands. It drops a large one, so that idle connections hold little memory.
-func reuse[T any](s []T) []T {
+// resetForReuse empties a slice for the next commands. It drops a large one, so that idle connections hold little
+// memory.
+func resetForReuse[T any](s []T) []T {
 	if cap(s) > 256 {
 		return nil
 	}
@@ -192,7 +193,7 @@ func (c *conn) now() (now denylist.Now) {
 func (c *conn) parseOptions(args [][]byte) (o denylist.Options, ok bool) {
 	o, err := c.command.Options(args, c.now())
 	if err != nil {
-		c.refuse(err)
+		c.failWithError(err)
 	}
 	return o, err == nil
 }
@@ -204,7 +205,7 @@ func (c *conn) set(args [][]byte) {
 	if !ok {
 		return
 	}
-	r, ok := c.setRequest(args[1], c.command.Value(args))
+	r, ok := c.requestForSet(args[1], c.command.Value(args))
 	if !ok {
 		return
 	}
@@ -218,15 +219,15 @@ func (c *conn) set(args [][]byte) {
 	case o.NX || o.XX || o.Get || o.KeepTTL:
 		c.setConditionally(args[1], r, o, okReply)
 	default:
-		c.revoke(okReply, r)
+		c.queueRevocations(okReply, r)
 	}
 }
 
-// setRequest returns the request for setting a key to a value. If that is refused, it replies with an error.
-func (c *conn) setRequest(key, value []byte) (r request, ok bool) {
+// requestForSet returns the request for setting a key to a value. If that is refused, it replies with an error.
+func (c *conn) requestForSet(key, value []byte) (r request, ok bool) {
 	e, err := c.server.keys.Entry(key, value)
 	if err != nil {
-		c.refuse(err)
+		c.failWithError(err)
 		return r, false
 	}
 	if e.MaybeSession(value) {
@@ -240,9 +241,9 @@ func (c *conn) setRequest(key, value []byte) (r request, ok bool) {
 	return r, true
 }
 
-// extendRequest returns the request that moves the expiry of a key and its value to until. ok is false if the key
+// requestForExtension returns the request that moves the expiry of a key and its value to until. ok is false if the key
 // contains a JWT, which stays revoked until its own exp.
-func (c *conn) extendRequest(e *keyState, until int64) (r request, ok bool) {
+func (c *conn) requestForExtension(e *keyState, until int64) (r request, ok bool) {
 	if e.cutoffText != "" {
 		entry, err := c.server.keys.Entry(e.key, []byte(e.cutoffText))
 		r, ok = requestOf(&entry.Name), err == nil
@@ -280,7 +281,7 @@ func (c *conn) mset(args [][]byte) {
 	places := map[string]int{}
 	ids := map[string]bool{}
 	for i := 1; i < len(args); i += 2 {
-		r, ok := c.setRequest(args[i], args[i+1])
+		r, ok := c.requestForSet(args[i], args[i+1])
 		if !ok {
 			return
 		}
@@ -300,28 +301,28 @@ func (c *conn) mset(args [][]byte) {
 			list[at] = r
 		}
 	}
-	c.revoke(okReply, list...)
+	c.queueRevocations(okReply, list...)
 }
 
 func (c *conn) getex(args [][]byte) {
 	o, malformed := c.command.Options(args, c.now())
 	if malformed == denylist.ErrSyntax {
-		c.refuse(malformed)
+		c.failWithError(malformed)
 		return
 	}
 
-	e, err := c.readKey(args[1])
+	e, err := c.lookUpKey(args[1])
 	if err == nil && e.revoked { // Redis validates the expiry only if the key exists
 		err = malformed
 	}
 	if err != nil {
-		c.refuse(err)
+		c.failWithError(err)
 		return
 	}
 
 	if e.revoked && o.Until > e.expiresAt*1000 {
-		if r, ok := c.extendRequest(&e, o.Until); ok {
-			c.revoke(c.valueReply(&e), r)
+		if r, ok := c.requestForExtension(&e, o.Until); ok {
+			c.queueRevocations(c.valueReply(&e), r)
 			return
 		}
 	}
@@ -335,13 +336,13 @@ func (c *conn) expire(args [][]byte) {
 		return
 	}
 
-	e, err := c.readKey(args[1])
+	e, err := c.lookUpKey(args[1])
 	// Accept EXPIRE on a denylist set, but ignore it: each member's revocation has its own expiry.
 	if err == denylist.ErrNoToken && c.server.keys.IsSet(args[1]) {
 		err = nil
 	}
 	if err != nil {
-		c.refuse(err)
+		c.failWithError(err)
 		return
 	}
 
@@ -350,8 +351,8 @@ func (c *conn) expire(args [][]byte) {
 	}
 	end := (o.Until + 999) / 1000 // expiries are stored in whole seconds
 	if e.revoked && !o.NX && !o.LT && (end > e.expiresAt || end == e.expiresAt && !o.GT) {
-		if r, ok := c.extendRequest(&e, o.Until); ok {
-			c.revoke(oneReply, r)
+		if r, ok := c.requestForExtension(&e, o.Until); ok {
+			c.queueRevocations(oneReply, r)
 			return
 		}
 	}
@@ -364,19 +365,19 @@ func (c *conn) ignoreRemoval(args [][]byte) {
 	for _, key := range args[1:] {
 		name, ok := c.server.keys.Find(key)
 		if !ok {
-			c.refuse(denylist.KeyError(key))
+			c.failWithError(denylist.KeyError(key))
 			return
 		}
 		if c.command.Name == "PERSIST" {
 			continue
 		}
 
-		e, err := c.readKey(key)
+		e, err := c.lookUpKey(key)
 		switch revoked := e.expiresAt != 0; {
 		// If the key's prefix has no word such as "revoked", the key may be a session that the application means to end
 		// by deleting it. That must not fail silently.
 		case name.Neutral && (err != nil || revoked):
-			c.refuse(cmp.Or[error](err, denylist.ErrDelete))
+			c.failWithError(cmp.Or[error](err, denylist.ErrDelete))
 			return
 		case revoked:
 			c.server.hazards.add(denylist.Deletion)

@@ -12,7 +12,8 @@ const (
 	object   = "(object)"
 )
 
-// serializedValues maps serialized values to the scalars in them, or to the constant object.
+// serializedValues maps serialized values to the scalars that they contain. Values that are not scalars map to the
+// marker in the constant object.
 var serializedValues = map[string]string{
 	"":                                     "",
 	"1":                                    "1",
@@ -57,16 +58,16 @@ var serializedValues = map[string]string{
 
 // A cache entry of Rails 7.0 is a zero byte and a marshaled array of value, expiry and version. decodeValue finds the
 // value, and drops the rest from withoutExpiry. Ruby has generated these samples.
-func TestDecodeRails70Entry(t *testing.T) {
+func TestDecodeRails70EntryDropsExpiry(t *testing.T) {
 	const revoked, end = "I\"\x0crevoked\x06:\x06ET", "f\x111700000060.5"
-	for _, test := range []struct{ count, value, rest, want string }{
-		{"\x07", "T", end, "true"},
-		{"\x06", revoked, "", "revoked"},
-		{"\x08", revoked, end + "I\"\x07v1\x06;\x00T", "revoked"},
-		{"\x07", "l+\x07\x00\xf1\x53\x65", end, "1700000000"},
-		{"\x07", "f\x111.70000001e9", end, "1700000010"},
+	for _, test := range []struct{ arrayLength, value, rest, want string }{
+		{arrayLength: "\x07", value: "T", rest: end, want: "true"},
+		{arrayLength: "\x06", value: revoked, want: "revoked"},
+		{arrayLength: "\x08", value: revoked, rest: end + "I\"\x07v1\x06;\x00T", want: "revoked"},
+		{arrayLength: "\x07", value: "l+\x07\x00\xf1\x53\x65", rest: end, want: "1700000000"},
+		{arrayLength: "\x07", value: "f\x111.70000001e9", rest: end, want: "1700000010"},
 	} {
-		in := decodeValue([]byte("\x00\x04\x08[" + test.count + test.value + test.rest))
+		in := decodeValue([]byte("\x00\x04\x08[" + test.arrayLength + test.value + test.rest))
 		if in.isObject || in.text != test.want || string(in.withoutExpiry) != "\x00\x04\x08[\x06"+test.value {
 			t.Errorf("decodeValue with %q = %+v, want the scalar %q, and no expiry or version",
 				test.value, in, test.want)
@@ -75,7 +76,7 @@ func TestDecodeRails70Entry(t *testing.T) {
 }
 
 // decodeValue finds the scalar in the formats of Node.js, PHP, Python, Java and Rails, and marks all else as an object.
-func TestDecodeValue(t *testing.T) {
+func TestDecodeValueTellsScalarsFromObjects(t *testing.T) {
 	for value, want := range serializedValues {
 		in := decodeValue([]byte(value))
 		if in.isObject != (want == object) || !in.isObject && in.text != want {
@@ -104,7 +105,7 @@ func FuzzContent(f *testing.F) {
 }
 
 // A value that is truncated anywhere is decoded without a panic.
-func TestDecodeTruncatedValue(t *testing.T) {
+func TestDecodeTruncatedValueDoesNotPanic(t *testing.T) {
 	for value := range serializedValues {
 		for n := range len(value) {
 			decodeValue([]byte(value[:n]))
@@ -114,7 +115,7 @@ func TestDecodeTruncatedValue(t *testing.T) {
 }
 
 // parseTime accepts Unix times from seconds to nanoseconds, and dates with a zone. In the table, 0 means rejected.
-func TestParseTime(t *testing.T) {
+func TestParseTimeAcceptsUnixTimesAndZonedDates(t *testing.T) {
 	const at = 1_700_000_000_000
 	for text, want := range map[string]int64{
 		"1700000000": at, "1700000000000": at, "1700000000000000": at, "1700000000000000000": at, " 1700000000\n": at,
@@ -129,7 +130,7 @@ func TestParseTime(t *testing.T) {
 }
 
 // Find returns the user id in the usual keys for a user's logout time. In each form, % stands for the id.
-func TestFindUser(t *testing.T) {
+func TestFindReturnsUserOfLogoutKeys(t *testing.T) {
 	for _, id := range []string{"42", uuid, "ann@example.com", "auth0|5f7c"} {
 		for _, form := range []string{
 			"revoked_before:%", "revoked_before::%", "revokedBefore:%", "revoked_before_%", "app:revoked_before_%",
@@ -191,8 +192,8 @@ func TestGuessProposesValidLayout(t *testing.T) {
 }
 
 // If a key without a usual prefix is refused as a session, the error suggests the layout {jti}, which makes it work.
-func TestAdviceForABareKey(t *testing.T) {
-	stated, err := NewKeys("{jti}")
+func TestRefusalOfBareKeySuggestsWorkingLayout(t *testing.T) {
+	withLayout, err := NewKeys("{jti}")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -206,7 +207,7 @@ func TestAdviceForABareKey(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "--redis-key '{jti}'") {
 			t.Errorf("Try(%q) = %v, want an error that suggests --redis-key '{jti}'", command, err)
 		}
-		if err := NewTrial(stated).Try(args, Year2000).Err; err != nil {
+		if err := NewTrial(withLayout).Try(args, Year2000).Err; err != nil {
 			t.Errorf("Try(%q) with that layout = %v, want nil", command, err)
 		}
 	}

@@ -57,12 +57,12 @@ func TestFindIgnoresOtherKeys(t *testing.T) {
 		"user:42", "user:" + uuid, "jwt:abc", "token:" + uuid, "refresh_token:" + uuid, "ratelimit:logout", "laravel_cache:abc", "key:000000000001",
 		// A word without an id
 		"blacklist", "blacklist:", "bl_", "revoked_token", "blacklist:count", "blacklist:token", "logout_count", "user:42:logout_at", "stats:logout_total", "user:42:revoked", uuid + ":revoked",
-		// Something else that is denied
+		// Something other than a token is denied
 		"user:42:logout_7", "ratelimit:user:logout_7", "revoked:42:bl_7", "app:logout_count", "revoked:user:42", "revoked:user:" + uuid, "revoked_users:42", "user_blacklist:42", "ipBlacklist:10.0.0.1", "ipblacklist:10.0.0.1", "blacklist_user_42", "revoked:session:abc", "revoked-sessions:" + uuid,
-		// The id may be in two places
+		// More than one segment could be the id
 		"blacklist:abc:mobile", "blacklist:abc:access", "blacklist:prod:abc", "blacklist_abc:mobile", "blacklist:7:mobile",
 		"blacklist:" + uuid + ":9f86d081884c7d65", "blacklist:" + uuid + ":abc", "bl_" + uuid + "_7", "blacklist:" + uuid + ".7", "revoked:" + uuid + ":token:7", "revoked:" + uuid + ":count",
-		// JWTs in use
+		// JWTs in session stores, caches and allowlists
 		"session:" + jwt, "cache:token:" + jwt, "whitelist:" + jwt, "refresh_token:" + jwt, "user:42:" + jwt, "userSession_" + jwt,
 	} {
 		if got, ok := new(Keys).Find([]byte(key)); ok && !got.User {
@@ -71,8 +71,8 @@ func TestFindIgnoresOtherKeys(t *testing.T) {
 	}
 }
 
-// A --redis-key layout says where the id is, and the usual keys still work beside it. An empty want means no match.
-func TestFindWithLayouts(t *testing.T) {
+// A --redis-key layout says where the id is. The usual keys are still recognised as well. An empty want means no match.
+func TestFindUsesConfiguredLayouts(t *testing.T) {
 	for _, test := range []struct{ layouts, key, want string }{
 		{"app:{jti}", "app:abc", "abc"},
 		{"app:{jti}", ":1:app:abc", "abc"},
@@ -117,7 +117,8 @@ func TestNewKeysRejectsMalformedLayouts(t *testing.T) {
 	}
 }
 
-// For a usual prefix and a random id, Find returns exactly these two. If a JWT follows, it returns the JWT.
+// For a key made of a usual prefix and a random id, Find returns that prefix and that id. If a JWT is appended, it
+// returns the JWT instead.
 func TestFindSplitsPrefixAndID(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		prefix := rapid.SampledFrom([]string{"blacklist:", "bl_", "revoked:", "logout_", ":1:blacklist:", "jwt:denylist:", "token_blacklist:jti:"}).Draw(t, "prefix")
@@ -188,7 +189,7 @@ func BenchmarkFind(b *testing.B) {
 }
 
 // Only whole values such as "false" and "active", in any case, say that a token is not revoked.
-func TestMeansActive(t *testing.T) {
+func TestMeansActiveMatchesOnlyWholeValues(t *testing.T) {
 	for value, want := range map[string]bool{"false": true, "False": true, "0": true, "active": true, "true": false, "1": false, "": false, "revoked": false, "00": false, "falsetto": false, "activex": false, "1700000000": false} {
 		if got := meansActive(value); got != want {
 			t.Errorf("meansActive(%q) = %v, want %v", value, got, want)
@@ -197,7 +198,7 @@ func TestMeansActive(t *testing.T) {
 }
 
 // Purpose returns the leading words of a key, and nothing that looks like an id or an address.
-func TestPurpose(t *testing.T) {
+func TestPurposeReturnsLeadingWordsWithoutIDs(t *testing.T) {
 	for key, want := range map[string]string{
 		"session:ann": "session:", "spring:session:sessions:7": "spring:", "laravel_cache:7": "laravel_cache:", ":1:cart:7": "cart:", "{app}:x": "{app}:", "sess_ann": "sess_",
 		"blacklist": "blacklist", "revoked_tokens": "revoked_tokens", "blacklist:7:mobile": "blacklist:",

@@ -31,6 +31,7 @@ type helpDesk struct {
 	admin, agent *apitest.Person
 }
 
+// startHelpDesk starts a helpDesk. grants is inserted into the YAML list of the agent's grants.
 func startHelpDesk(t *testing.T, grants string, change ...func(*apitest.Setup)) *helpDesk {
 	f := apitest.Start(t, append(change, withNodeClock, func(c *apitest.Setup) {
 		const until = "expires: 2026-12-01T00:00:00Z"
@@ -50,6 +51,7 @@ func startHelpDesk(t *testing.T, grants string, change ...func(*apitest.Setup)) 
 
 const acmeGrant = "{iss: " + issuerA + ", tenant_id: acme}"
 
+// withAuditValues makes the audit log record claim values, such as user ids.
 func withAuditValues(c *apitest.Setup) { c.API.AuditValues = true }
 
 // mustPost calls an API method as the administrator, and ends the test if it fails.
@@ -71,6 +73,7 @@ func (d *helpDesk) isActive(token string) bool {
 	return d.Post("Check", `{"token":"`+token+`"}`).Field("verdict") == "VERDICT_ACTIVE"
 }
 
+// blockOf returns the body of a Block or Unblock request for ids, which are JSON members such as user42.
 func blockOf(ids string) string { return `{"who":{` + ids + `}}` }
 
 const (
@@ -123,15 +126,51 @@ func TestHeadingSaysLiftedOnlyAfterLastBlock(t *testing.T) {
 func TestLookupByIDAsksForMissingClaims(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		method, body, claim string
-		refused, passes     any
+		method, body, claim         string
+		refusedValue, acceptedValue any
 	}{
-		{"Block", blockOf(`"tenant":"acme",` + ofIssuerA), "tenant_id", "acme", "other"},
-		{"Block", blockOf(user42 + `,"tenant":"7",` + ofIssuerA), "tenant_id", 7, 8},
-		{"Block", blockOf(`"client":"shop"`), "client_id", "shop", "app"},
-		{"Block", `{"match":{"claims":{"department":"sales"}}}`, "department", "sales", "legal"},
-		{"Block", `{"match":{"claims":{"token.type":"api"}}}`, "token.type", "api", "web"},
-		{"Revoke", `{"who":{` + user42 + `},"below":{"claim":"ver","value":7}}`, "ver", 6, 7},
+		{
+			method:        "Block",
+			body:          blockOf(`"tenant":"acme",` + ofIssuerA),
+			claim:         "tenant_id",
+			refusedValue:  "acme",
+			acceptedValue: "other",
+		},
+		{
+			method:        "Block",
+			body:          blockOf(user42 + `,"tenant":"7",` + ofIssuerA),
+			claim:         "tenant_id",
+			refusedValue:  7,
+			acceptedValue: 8,
+		},
+		{
+			method:        "Block",
+			body:          blockOf(`"client":"shop"`),
+			claim:         "client_id",
+			refusedValue:  "shop",
+			acceptedValue: "app",
+		},
+		{
+			method:        "Block",
+			body:          `{"match":{"claims":{"department":"sales"}}}`,
+			claim:         "department",
+			refusedValue:  "sales",
+			acceptedValue: "legal",
+		},
+		{
+			method:        "Block",
+			body:          `{"match":{"claims":{"token.type":"api"}}}`,
+			claim:         "token.type",
+			refusedValue:  "api",
+			acceptedValue: "web",
+		},
+		{
+			method:        "Revoke",
+			body:          `{"who":{` + user42 + `},"below":{"claim":"ver","value":7}}`,
+			claim:         "ver",
+			refusedValue:  6,
+			acceptedValue: 7,
+		},
 	} {
 		t.Run(c.body, func(t *testing.T) {
 			d := startHelpDesk(t, acmeGrant)
@@ -142,7 +181,7 @@ func TestLookupByIDAsksForMissingClaims(t *testing.T) {
 
 			// Answer with a refused value, an accepted one, and none. The page must agree with the check of such a
 			// token.
-			for _, value := range []any{c.refused, c.passes, nil} {
+			for _, value := range []any{c.refusedValue, c.acceptedValue, nil} {
 				answer, claims := []string{"value-" + c.claim, fmt.Sprint(value)}, map[string]any{c.claim: value}
 				if value == nil {
 					answer, claims = []string{"none-" + c.claim, "yes"}, nil
@@ -173,24 +212,24 @@ func TestLookupRefusesAnswersOfAmbiguousType(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		blocked, typed string
-		held           any
+		inToken        any
 	}{
-		{`"booleans":{"vip":true}`, "true", true},
-		{`"booleans":{"vip":false}`, "False", false},
-		{`"claims":{"vip":"x"}`, "x, y", []string{"x", "y"}},
-		{`"claims":{"vip":"x"}`, `["x"]`, []string{"x"}},
+		{blocked: `"booleans":{"vip":true}`, typed: "true", inToken: true},
+		{blocked: `"booleans":{"vip":false}`, typed: "False", inToken: false},
+		{blocked: `"claims":{"vip":"x"}`, typed: "x, y", inToken: []string{"x", "y"}},
+		{blocked: `"claims":{"vip":"x"}`, typed: `["x"]`, inToken: []string{"x"}},
 	} {
 		d := startHelpDesk(t, acmeGrant)
 		d.mustPost("Block", `{"match":{`+c.blocked+`}}`)
-		if d.isActive(d.login(map[string]any{"vip": c.held})) {
-			t.Errorf("Check of a token with vip=%v is active, want it refused", c.held)
+		if d.isActive(d.login(map[string]any{"vip": c.inToken})) {
+			t.Errorf("Check of a token with vip=%v is active, want it refused", c.inToken)
 		}
 		page := d.admin.Press(d.admin.LookUpUser(), "Look up with this", "value-vip", c.typed)
 		d.admin.Reads(page, "Not sure yet", "Paste a token of the user")
 	}
 }
 
-// A second block replaces the first. The page warns if the user would then get in earlier.
+// A second block replaces the first. The preview warns if the new block would end earlier than the existing one.
 func TestConsoleWarnsOfAShorterBlock(t *testing.T) {
 	t.Parallel()
 	d := startHelpDesk(t, acmeGrant)
@@ -249,7 +288,8 @@ func TestAgentActsOnlyWithinGrant(t *testing.T) {
 				// The agent can look up the other tenant's token, but not act on it.
 				page = p.LookUpUser("text", stranger)
 				p.Reads(page, "Active", "You can act only for ")
-				_, page = p.Visit("/act", "text", stranger, "act", "all") // as from a page of an earlier release
+				// The page has no button for this, so post the form directly.
+				_, page = p.Visit("/act", "text", stranger, "act", "all")
 				p.Reads(page, "Active", "Nothing was done. You can act only for ")
 			})
 		}
@@ -443,7 +483,7 @@ func TestBlocksAreListedOnceAndLiftedByRecord(t *testing.T) {
 	}
 }
 
-// The list of blocks is not served to a network of applications.
+// The Blocks API refuses requests from a network that is configured only for applications.
 func TestBlocksAreHiddenFromApplicationNetworks(t *testing.T) {
 	t.Parallel()
 	const path = "/revokd.v1.ClusterService/Blocks"
@@ -507,14 +547,17 @@ func TestUnreadyNodeRequiresNewSignIn(t *testing.T) {
 func TestTypedTimesUseBrowserTimeZone(t *testing.T) {
 	t.Parallel()
 	d := startHelpDesk(t, acmeGrant)
+	// Offsets are in minutes. In UTC-5, 9 November ends at 05:00 UTC on the next day.
 	page := d.admin.Perform(d.admin.LookUpUser(), "Block the user", "until", "2026-11-09", "until-offset", "-300")
 	d.admin.Reads(page, "Blocked", "10 Nov 2026, 05:00:00 UTC")
+	// The block was made at 12:00 UTC. A search from 13:00 finds it in UTC+2, but not in UTC.
 	for offset, says := range map[string]string{"120": "Blocked a user", "": "Nothing matches"} {
 		_, page = d.admin.Visit("/history", "from", "2026-11-02T13:00", "from-offset", offset)
 		d.admin.Reads(page, "History", says)
 	}
 }
 
+// blocks calls the Blocks API with a request in JSON, and returns its response.
 func (d *helpDesk) blocks(body string) *revokdv1.BlocksResponse {
 	d.Helper()
 	m := new(revokdv1.BlocksRequest)

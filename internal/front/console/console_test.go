@@ -28,7 +28,7 @@ func TestLookUpLogOutAndBlockWithoutCredentials(t *testing.T) {
 	status, page := p.Visit("/", "kind", "user", "text", " Bearer "+token+"\r\n")
 	p.Says(status, page)(200, "<h1>Active</h1>", "Log out this session", "Log out all other devices", apitest.Canary)
 
-	// Log out its session. The user stays active.
+	// Log out its session, with reason 6 (credential stolen). The user stays active.
 	p.Says(p.Act(page, "session", "comment", `<script>alert(1)</script>`, "reason", "6"))(200, "Logged out",
 		"<b>n1</b> has it")
 	status, page = p.Visit("/", "subject", p.Field(page, "subject"))
@@ -125,66 +125,88 @@ func TestConsoleFormsKeepWhatWasTyped(t *testing.T) {
 	// Each invalid form comes back with its values, and with exactly one field marked.
 	comment := strings.Repeat("ä", 200)
 	for _, c := range []struct {
-		name, path string
-		fields     []string
-		id, says   string   // the id of the invalid field, and the error message
-		keeps      []string // what the page must still contain
+		name, path               string
+		fields                   []string
+		wantInvalid, wantMessage string   // the id of the invalid field, and the error message
+		wantKept                 []string // what the page must still contain
 	}{
 		{
-			"an issuer with a star", "/",
-			[]string{"kind", "client", "text", "shop", "issuer", "https://*.example"},
-			"issuer", "such as https://",
-			[]string{`value="shop"`, `value="client" checked`, `value="https://*.example"`},
+			name:        "an issuer with a star",
+			path:        "/",
+			fields:      []string{"kind", "client", "text", "shop", "issuer", "https://*.example"},
+			wantInvalid: "issuer",
+			wantMessage: "such as https://",
+			wantKept:    []string{`value="shop"`, `value="client" checked`, `value="https://*.example"`},
 		},
 		{
-			"a missing value", "/",
-			[]string{"kind", "tenant", "text", "undefined", "issuer", "https://b.example"},
-			"text", "no id of a tenant",
-			[]string{`value="undefined"`, `value="tenant" checked`, `value="https://b.example"`},
+			name:        "a missing value",
+			path:        "/",
+			fields:      []string{"kind", "tenant", "text", "undefined", "issuer", "https://b.example"},
+			wantInvalid: "text",
+			wantMessage: "no id of a tenant",
+			wantKept:    []string{`value="undefined"`, `value="tenant" checked`, `value="https://b.example"`},
 		},
 		{
-			"everybody of several issuers", "/act",
-			[]string{"kind", "everybody", "act", "all", "issuer", "https://*.example"},
-			"all-issuer",
-			"such as https://",
-			[]string{
+			name:        "everybody of several issuers",
+			path:        "/act",
+			fields:      []string{"kind", "everybody", "act", "all", "issuer", "https://*.example"},
+			wantInvalid: "all-issuer",
+			wantMessage: "such as https://",
+			wantKept: []string{
 				`value="https://*.example"`, `value="user" checked`,
 				"<details class=\"card\" open>",
 			},
 		},
 		{
-			"no day", "/act",
-			[]string{"subject", subject, "act", "block", "until", "next week"},
-			"until",
-			"from 2026-11-02 to 2027-12-06",
-			[]string{apitest.Canary, `value="next week"`},
-		},
-		{"a day that is over", "/act", []string{"subject", subject, "act", "block", "until", "2026-10-01"}, "until", "from 2026-11-02 to 2027-12-06", []string{apitest.Canary, `value="2026-10-01"`}},
-		{
-			"a day that is too late", "/act",
-			[]string{"subject", subject, "act", "block", "until", "2029-10-01"},
-			"until", "from 2026-11-02 to 2027-12-06",
-			[]string{apitest.Canary, `value="2029-10-01"`},
+			name:        "no day",
+			path:        "/act",
+			fields:      []string{"subject", subject, "act", "block", "until", "next week"},
+			wantInvalid: "until",
+			wantMessage: "from 2026-11-02 to 2027-12-06",
+			wantKept:    []string{apitest.Canary, `value="next week"`},
 		},
 		{
-			"no session", "/act",
-			[]string{"subject", subject, "act", "others", "keep", "null"},
-			"keep",
-			"Paste a whole token",
-			[]string{apitest.Canary},
+			name:        "a day that is over",
+			path:        "/act",
+			fields:      []string{"subject", subject, "act", "block", "until", "2026-10-01"},
+			wantInvalid: "until",
+			wantMessage: "from 2026-11-02 to 2027-12-06",
+			wantKept:    []string{apitest.Canary, `value="2026-10-01"`},
 		},
 		{
-			"no box", "/act", []string{
+			name:        "a day that is too late",
+			path:        "/act",
+			fields:      []string{"subject", subject, "act", "block", "until", "2029-10-01"},
+			wantInvalid: "until",
+			wantMessage: "from 2026-11-02 to 2027-12-06",
+			wantKept:    []string{apitest.Canary, `value="2029-10-01"`},
+		},
+		{
+			name:        "no session",
+			path:        "/act",
+			fields:      []string{"subject", subject, "act", "others", "keep", "null"},
+			wantInvalid: "keep",
+			wantMessage: "Paste a whole token",
+			wantKept:    []string{apitest.Canary},
+		},
+		{
+			name: "checkbox not ticked",
+			path: "/act",
+			fields: []string{
 				"subject", everybody, "act", "all", "once", "1", "reason", "6", "comment",
 				"ticket 7",
-			}, "sure", "tick the box", []string{`value="ticket 7"`, `value="6" selected`},
+			},
+			wantInvalid: "sure",
+			wantMessage: "tick the box",
+			wantKept:    []string{`value="ticket 7"`, `value="6" selected`},
 		},
 		{
-			"a long comment", "/act",
-			[]string{"subject", subject, "act", "all", "once", "1", "reason", "6", "comment", comment},
-			"comment",
-			"Comment: at most 256 bytes.",
-			[]string{comment, `value="6" selected`},
+			name:        "a long comment",
+			path:        "/act",
+			fields:      []string{"subject", subject, "act", "all", "once", "1", "reason", "6", "comment", comment},
+			wantInvalid: "comment",
+			wantMessage: "Comment: at most 256 bytes.",
+			wantKept:    []string{comment, `value="6" selected`},
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -192,9 +214,10 @@ func TestConsoleFormsKeepWhatWasTyped(t *testing.T) {
 			own.TB = t
 			p := &apitest.Person{Fixture: &own, HTTP: p.HTTP}
 			status, page := p.Visit(c.path, c.fields...)
-			p.Says(status, page)(400, append(c.keeps, c.says)...)
-			if m := regexp.MustCompile(`id="([a-z-]+)"[^>]* aria-invalid="true"`).FindAllStringSubmatch(page, -1); len(m) != 1 || m[0][1] != c.id {
-				t.Errorf("the fields marked as invalid are %q, want only %s:\n%s", m, c.id, page)
+			p.Says(status, page)(400, append(c.wantKept, c.wantMessage)...)
+			m := regexp.MustCompile(`id="([a-z-]+)"[^>]* aria-invalid="true"`).FindAllStringSubmatch(page, -1)
+			if len(m) != 1 || m[0][1] != c.wantInvalid {
+				t.Errorf("the fields marked as invalid are %q, want only %s:\n%s", m, c.wantInvalid, page)
 			}
 		})
 	}
@@ -299,7 +322,7 @@ func TestSessionHasRoleAndLifetimeOfItsToken(t *testing.T) {
 	writer.Says(writer.Visit("/act", "subject", subject, "act", "all", "once", "1234"))(401,
 		"Nothing was done, because your session has ended.")
 
-	// So does a session whose credential is removed.
+	// A session also ends when its credential is removed.
 	reader.Says(reader.Visit("/sign-in", "token", apitest.TokenOf("reader")))(200, "t-reader")
 	empty, err := access.Parse(nil, f.Clock.Now())
 	if err != nil {
@@ -318,9 +341,9 @@ func TestLogOutEverybodyNeedsTwoConfirmations(t *testing.T) {
 	p.Says(p.Visit("/", "kind", "user", "text", token))(200, "<h1>Active</h1>")
 
 	// Without the checkbox, the form is refused.
-	status, plan := p.Visit("/act", "kind", "everybody", "act", "all")
-	p.Says(status, plan)(200, "Log out everybody?", "many people")
-	fields := []string{"subject", p.Field(plan, "subject"), "act", "all", "once", p.Field(plan, "once")}
+	status, preview := p.Visit("/act", "kind", "everybody", "act", "all")
+	p.Says(status, preview)(200, "Log out everybody?", "many people")
+	fields := []string{"subject", p.Field(preview, "subject"), "act", "all", "once", p.Field(preview, "once")}
 	p.Says(p.Visit("/act", fields...))(400, "tick the box")
 
 	// With it, the node asks once more, and has not revoked anything yet.
@@ -375,7 +398,7 @@ func TestCrossSiteAndApplicationRequestsAreRefused(t *testing.T) {
 
 // The sign-in page suggests only the commands that fit the node's kind of credentials. For example, a cluster with a
 // shared secret has no CA on disk.
-func TestSignInAdvice(t *testing.T) {
+func TestSignInPageSuggestsOnlyApplicableCommands(t *testing.T) {
 	t.Parallel()
 	secret, err := clustersecret.Parse([]byte(clustersecret.New([16]byte{1})))
 	if err != nil {
@@ -385,9 +408,9 @@ func TestSignInAdvice(t *testing.T) {
 		credentials *access.Credentials
 		want        string
 	}{
-		{nil, "revokd ca issue"},
-		{apitest.Tokens(t), "revokd credentials new, revokd ca issue"},
-		{new(access.Credentials).WithSecret(secret), "revokd secret add, revokd secret token"},
+		{credentials: nil, want: "revokd ca issue"},
+		{credentials: apitest.Tokens(t), want: "revokd credentials new, revokd ca issue"},
+		{credentials: new(access.Credentials).WithSecret(secret), want: "revokd secret add, revokd secret token"},
 	} {
 		f := apitest.StartTLS(t, func(s *apitest.Setup) { s.API.Credentials = c.credentials })
 		anonymous := f.Source(t, "reader", "ann").ClientConfig("")

@@ -30,6 +30,7 @@ func TestReplicasPageListsStalestFirst(t *testing.T) {
 		{Name: "n4", Status: &revokdv1.StatusResponse{Replication: &revokdv1.ReplicationStatus{Clients: 7}}},
 	}}}
 
+	// With "<old>" and "shop", there are two replicas more than the page has rows.
 	status, text, _ := a.startConsole(t)(Path+"/followers", nil)
 	want := regexp.MustCompile(`(?s)n3 are missing: it cannot be reached.*n4 are missing: [^<]* counts them: 7.*` +
 		`shop</th><td data-label="Version">v2</td><td data-label="Staleness">60 s</td>` +

@@ -274,22 +274,27 @@ func TestClusterPageCachesPeerStatus(t *testing.T) {
 }
 
 // The Live page of an unreachable or unknown node says so, and links to the other nodes.
-func TestLivePageOfAnAbsentNode(t *testing.T) {
+func TestLivePageReportsAbsentNodeAndLinksOthers(t *testing.T) {
 	a := &fakeAPI{unreachableNode: "n3"}
 	_, a.members = threeNodes(noon)
 	absent := a.members.GetMembers()[2]
 	get := a.startConsole(t)
 	for _, c := range []struct {
-		status, says string
+		status, want string
 		since        *timestamppb.Timestamp
 	}{
-		{"alive", "Node n3 does not answer.", timestamppb.New(noon.Add(-time.Hour))},
-		{"dead", "Node n3 has been unreachable since <time datetime=\"2026-11-02T11:55:00Z\">2 Nov 2026, 11:55:00 UTC</time>, 5 minutes ago.", timestamppb.New(noon.Add(-5 * time.Minute))},
-		{"unseen", "Node n3 does not answer.", nil},
+		{status: "alive", want: "Node n3 does not answer.", since: timestamppb.New(noon.Add(-time.Hour))},
+		{
+			status: "dead",
+			want: "Node n3 has been unreachable since " +
+				"<time datetime=\"2026-11-02T11:55:00Z\">2 Nov 2026, 11:55:00 UTC</time>, 5 minutes ago.",
+			since: timestamppb.New(noon.Add(-5 * time.Minute)),
+		},
+		{status: "unseen", want: "Node n3 does not answer."},
 	} {
 		absent.Status, absent.Since = c.status, c.since
 		status, page, _ := get("/console/live?node=n3", nil)
-		wantInPage(t, page, c.says, "Choose another node", `href="/console/live?node=n2"`)
+		wantInPage(t, page, c.want, "Choose another node", `href="/console/live?node=n2"`)
 		if status != http.StatusOK || strings.Contains(page, `?node=n3"`) {
 			t.Errorf("Live page of the %s node n3 = %d %s, want 200 without a link to n3", c.status, status, page)
 		}
@@ -308,7 +313,7 @@ func TestLivePagePlotsLoadSamples(t *testing.T) {
 	_, page, _ := get("/console/live?node=n2", nil)
 	wantInPage(t, page, "Node n2 has just started", `href="/console/live?node=n3"`)
 
-	// An hour of samples, with checks in the later ones.
+	// An hour of 10 s samples. The later ones have 20,000 checks each, or 2,000 a second, of which 0.5 % are refused.
 	for i := range 360 {
 		s := &revokdv1.LoadSample{
 			Until:  timestamppb.New(noon.Add(time.Duration(i-359) * 10 * time.Second)),
@@ -342,6 +347,8 @@ func TestPlotLeavesGapsForMissingValues(t *testing.T) {
 		s.times, s.values = append(s.times, noon.Add(time.Duration(i-3)*100*time.Second)), append(s.values, v)
 	}
 
+	// The plot is 600 units wide for 300 s, and 120 high for the values 5 down to 0. So the points are (0, 24), (400,
+	// 48) and (600, 96). After the gap, the line starts 4 units early.
 	p := newPlot("x", "X", noon, formatCompact, s)
 	if want := "M0.0 24.0L0.0 24.0M396.0 48.0L400.0 48.0L600.0 96.0"; p.Lines[0].Path != want || p.Top != "5" ||
 		p.Lines[0].Last != "1" || p.Lines[0].Most != "4" || p.Span != "5 min" {
@@ -350,7 +357,7 @@ func TestPlotLeavesGapsForMissingValues(t *testing.T) {
 }
 
 // The top of a plot is rounded up to 1, 2 or 5 times a power of ten.
-func TestRoundUp(t *testing.T) {
+func TestRoundUpPicksOneTwoOrFive(t *testing.T) {
 	for in, want := range map[float64]float64{0: 1, 0.03: 0.05, 1: 1, 1.1: 2, 2000: 2000, 5001: 10_000} {
 		if got := roundUp(in); got < want*0.999 || got > want*1.001 {
 			t.Errorf("roundUp(%v) = %v, want %v", in, got, want)
@@ -359,7 +366,7 @@ func TestRoundUp(t *testing.T) {
 }
 
 // Numbers are shown with about three digits, and large ones with a suffix.
-func TestFormatCompact(t *testing.T) {
+func TestFormatCompactAbbreviatesLargeNumbers(t *testing.T) {
 	for v, want := range map[float64]string{
 		0: "0", 0.125: "0.125", 12.34: "12.3", 1234: "1,234", 12_345: "12.3 k", 2.5e6: "2.5 M", 3e9: "3 G",
 	} {
@@ -370,7 +377,7 @@ func TestFormatCompact(t *testing.T) {
 }
 
 // Durations are shown in a unit that suits their size.
-func TestFormatDuration(t *testing.T) {
+func TestFormatDurationPicksSuitableUnit(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		0: "0 µs", 250 * time.Microsecond: "250 µs", 2500 * time.Microsecond: "2.5 ms", 12 * time.Second: "12 s",
 		5 * time.Hour: "5 h",

@@ -13,21 +13,34 @@ func TestAgentSeesOnlyPermittedButtons(t *testing.T) {
 	t.Parallel()
 	const all = "{iss: " + issuerA + "}"
 	for _, c := range []struct {
-		grant, actions      string // of the agent's credential
-		first, user, tenant string // the controls on the home page, and in the lookups of a user and a tenant
+		grant, actions                 string // of the agent's credential
+		wantHome, wantUser, wantTenant string // the controls on the home page, and in user and tenant lookups
 	}{
-		{acmeGrant, "logout, block, unblock, wide", "Blocks", "Blocks unblock all others block", "Blocks"},
-		{all, "logout", "", "all others", ""},
-		{all, "block", "Blocks", "Blocks block", "Blocks"},
-		{all, "logout, unblock, wide", "Blocks Log out everybody", "Blocks unblock all others", "Blocks all"},
+		{
+			grant:      acmeGrant,
+			actions:    "logout, block, unblock, wide",
+			wantHome:   "Blocks",
+			wantUser:   "Blocks unblock all others block",
+			wantTenant: "Blocks",
+		},
+		{grant: all, actions: "logout", wantUser: "all others"},
+		{grant: all, actions: "block", wantHome: "Blocks", wantUser: "Blocks block", wantTenant: "Blocks"},
+		{
+			grant:      all,
+			actions:    "logout, unblock, wide",
+			wantHome:   "Blocks Log out everybody",
+			wantUser:   "Blocks unblock all others",
+			wantTenant: "Blocks all",
+		},
 	} {
+		// The bracket closes the YAML list of grants, to add a list of actions to the credential.
 		d := startHelpDesk(t, c.grant+"], actions: ["+c.actions)
 		d.mustPost("Block", blockOf(user42+`,"tenant":"acme",`+ofIssuerA))
 
 		_, first := d.agent.Visit("/")
 		for page, want := range map[string]string{
-			first: c.first, d.agent.LookUpUser("tenant", "acme"): c.user,
-			d.agent.LookUpUser("kind", "tenant", "text", "beta"): c.tenant,
+			first: c.wantHome, d.agent.LookUpUser("tenant", "acme"): c.wantUser,
+			d.agent.LookUpUser("kind", "tenant", "text", "beta"): c.wantTenant,
 		} {
 			var got []string
 			for _, m := range actButton.FindAllStringSubmatch(page, -1) {
@@ -59,7 +72,8 @@ func TestConsoleNamesRequiredFields(t *testing.T) {
 func TestOnlyAdministratorsAreToldAboutFlags(t *testing.T) {
 	t.Parallel()
 	d := startHelpDesk(t, "{iss: "+issuerA+"}")
-	d.isActive(d.login(nil)) // the node has seen a token, which names no tenant
+	// Check a token without a tenant claim, so that the node warns about lookups by tenant.
+	d.isActive(d.login(nil))
 
 	lookUp := []string{"kind", "tenant", "text", "acme", "issuer", issuerA}
 	d.admin.Reads(d.admin.LookUpUser(lookUp...), "Active", "matches none of them", "--issuers")
@@ -84,7 +98,7 @@ func TestOnlyAdministratorsAreToldAboutFlags(t *testing.T) {
 }
 
 // A block of one user in one tenant or client makes only that user's lookup uncertain, and not those of other users.
-func TestConsoleDoubtsOnlyTheBlockedUser(t *testing.T) {
+func TestLookupIsUnsureOnlyForUsersWithScopedBlock(t *testing.T) {
 	t.Parallel()
 	d := startHelpDesk(t, acmeGrant)
 	d.agent.Perform(d.agent.LookUpUser(), "Block the user", "until", "2026-11-09")

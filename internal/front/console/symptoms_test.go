@@ -40,6 +40,7 @@ func threeNodes(now time.Time) (*revokdv1.NodesResponse, *revokdv1.MembersRespon
 	return nodes, members
 }
 
+// setNotReady marks a node's status as not ready, for one reason.
 func setNotReady(n *revokdv1.NodeStatus, code, message string, names ...string) {
 	n.Status.Ready, n.Status.WaitingFor = false, []string{message}
 	n.Status.NotReadyReasons = []*revokdv1.NotReadyReason{{Message: message, Code: code, Names: names}}
@@ -50,78 +51,157 @@ func setNotReady(n *revokdv1.NodeStatus, code, message string, names ...string) 
 func TestProblemsAreDerivedFromNodeStatus(t *testing.T) {
 	now := time.Date(2026, 11, 2, 12, 0, 0, 0, time.UTC)
 	for name, c := range map[string]struct {
-		change            func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse)
-		what, means, help string // substrings of the first problem's heading, meaning and advice
+		change                               func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse)
+		wantHeading, wantMeaning, wantAdvice string // substrings of the first problem's heading, meaning and advice
 	}{
-		"all is well": {func(*revokdv1.NodesResponse, *revokdv1.MembersResponse) {}, "", "", ""},
-		"a node was killed": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-			n.Nodes[2] = &revokdv1.NodeStatus{Name: "n3", Error: "it cannot be reached"}
-		}, "n3 does not answer: it cannot be reached", "voter_missing", "`revokd voters remove n3`"},
-		"a node without a vote": {func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
-			n.Nodes[1] = &revokdv1.NodeStatus{Name: "n2", Error: "no answer within 2s"}
-			m.Members[1].Voter = false
-		}, "n2 does not answer: no answer within 2s", "node_down", "The log says why it exited"},
-		"a voter that was never met": {func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
-			n.Nodes, m.Members[2].Status = n.GetNodes()[:2], "unseen"
-		}, "n3 does not answer: this node has not met it", "voter_missing", "`revokd members forget n3`"},
-		"a voter only gossips": {func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
-			n.Nodes[2], m.Members[2].ApiAddr = &revokdv1.NodeStatus{Name: "n3"}, "192.0.2.9:7950"
-		}, "Its API address is 192.0.2.9:7950", "", ""},
-		"a majority only gossips": {func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
-			n.Nodes[1], n.Nodes[2] = &revokdv1.NodeStatus{Name: "n2"}, &revokdv1.NodeStatus{Name: "n3"}
-			n.Nodes[0].Status.Replication.QuorumAge, m.Members[1].Status = durationpb.New(20*time.Second), "dead"
-		}, "No majority of the voters is there", "Gossip reaches", "`--api-advertise`"},
+		"all is well": {change: func(*revokdv1.NodesResponse, *revokdv1.MembersResponse) {}},
+		"a node was killed": {
+			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
+				n.Nodes[2] = &revokdv1.NodeStatus{Name: "n3", Error: "it cannot be reached"}
+			},
+			wantHeading: "n3 does not answer: it cannot be reached",
+			wantMeaning: "voter_missing",
+			wantAdvice:  "`revokd voters remove n3`",
+		},
+		"a node without a vote": {
+			change: func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
+				n.Nodes[1] = &revokdv1.NodeStatus{Name: "n2", Error: "no answer within 2s"}
+				m.Members[1].Voter = false
+			},
+			wantHeading: "n2 does not answer: no answer within 2s",
+			wantMeaning: "node_down",
+			wantAdvice:  "The log says why it exited",
+		},
+		"a voter that was never met": {
+			change: func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
+				n.Nodes, m.Members[2].Status = n.GetNodes()[:2], "unseen"
+			},
+			wantHeading: "n3 does not answer: this node has not met it",
+			wantMeaning: "voter_missing",
+			wantAdvice:  "`revokd members forget n3`",
+		},
+		"a voter only gossips": {
+			change: func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
+				n.Nodes[2], m.Members[2].ApiAddr = &revokdv1.NodeStatus{Name: "n3"}, "192.0.2.9:7950"
+			},
+			wantHeading: "Its API address is 192.0.2.9:7950",
+		},
+		"a majority only gossips": {
+			change: func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
+				n.Nodes[1], n.Nodes[2] = &revokdv1.NodeStatus{Name: "n2"}, &revokdv1.NodeStatus{Name: "n3"}
+				n.Nodes[0].Status.Replication.QuorumAge, m.Members[1].Status = durationpb.New(20*time.Second), "dead"
+			},
+			wantHeading: "No majority of the voters is there",
+			wantMeaning: "Gossip reaches",
+			wantAdvice:  "`--api-advertise`",
+		},
 		"a majority is away": {
-			func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
+			change: func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
 				m.Members[1].Status, m.Members[2].Status = "dead", "dead"
 				n.Nodes[1], n.Nodes[2] = &revokdv1.NodeStatus{Name: "n2"}, &revokdv1.NodeStatus{Name: "n3"}
 				setNotReady(n.Nodes[0], health.NoQuorum.Name,
 					"no view of a majority of the voters: n2 is dead, n3 is dead")
-			}, "No majority of the voters is there. No answer from n2 and n3", "too many voters are unreachable",
-			"`revokd voters accept-loss n2 n3`",
+			},
+			wantHeading: "No majority of the voters is there. No answer from n2 and n3",
+			wantMeaning: "too many voters are unreachable",
+			wantAdvice:  "`revokd voters accept-loss n2 n3`",
 		},
-		"a wrong address": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-			setNotReady(n.Nodes[1], health.NoGossip.Name,
-				"no other node is connected", "192.0.2.9")
-		}, "n2 is not ready: no other node", "names another port", "`revokd join 192.0.2.9:7956`"},
-		"lost data": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-			setNotReady(n.Nodes[0], health.DataLost.Name,
-				"in any words", "b", "c")
-		}, "n1 is not ready", "comes from a cluster that was lost", "`revokd voters accept-loss b c`"},
-		"a node of 0.4 sends no codes": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-			n.Nodes[1].Status.Ready, n.Nodes[1].Status.WaitingFor = false, []string{"nobody gossips at 192.0.2.9:7957"}
-		}, "n2 is not ready: nobody gossips at 192.0.2.9:7957", "waiting for a peer", "Peers: check"},
-		"a code of a later release": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-			setNotReady(n.Nodes[1], "new", "something new")
-		}, "n2 is not ready: something new", "waiting for a peer", "Peers: check"},
-		"it reads its journal": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-			n.Nodes[1].Status.Ready, n.Nodes[1].Status.WaitingFor = false, []string{"the journal is being read: 12 %"}
-		}, "n2 is not ready: the journal is being read: 12 %", "replaying its journal", "Journal: wait"},
-		"the clock": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-			n.Nodes[1].Status.Clock = "has jumped"
-		}, "n2: the wall clock may be wrong (has jumped)", "", "check NTP"},
-		"full": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-			n.Nodes[1].Status.Records = 9600
-		}, "n2: records are above 95 %", "", "--max-memory"},
-		"filling up, after an eviction": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-			n.Nodes[1].Status.Records = 8100
-			n.Nodes[1].Status.MemoryBytes, n.Nodes[1].Status.MemoryLimitBytes = 96, 100
-		}, "n2: records are above 80 %", "", ""},
-		"an old list": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-			n.Nodes[1].Status.Replication.VotersNumber = 6
-		}, "n2 has an old list of voters", "", ""},
-		"an old view": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-			n.Nodes[1].Status.Replication.QuorumAge = durationpb.New(20 * time.Second)
-		}, "n2: no quorum has answered", "", ""},
-		"shapes": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-			n.Nodes[1].Status.LiveShapes = 60
-		}, "n2: 80 % of the 64 combinations", "", ""},
-		"repaired": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-			n.Nodes[1].Status.Replication.Repaired = 1
-		}, "n2: since the start, anti-entropy", "", "revokd journal verify"},
-		"urgent first": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-			n.Nodes[0].Status.LiveShapes, n.Nodes[2].Status.Clock = 60, "is behind"
-		}, "n3: the wall clock may be wrong (is behind)", "", ""},
+		"a wrong address": {
+			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
+				setNotReady(n.Nodes[1], health.NoGossip.Name,
+					"no other node is connected", "192.0.2.9")
+			},
+			wantHeading: "n2 is not ready: no other node",
+			wantMeaning: "names another port",
+			wantAdvice:  "`revokd join 192.0.2.9:7956`",
+		},
+		"lost data": {
+			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
+				setNotReady(n.Nodes[0], health.DataLost.Name,
+					"in any words", "b", "c")
+			},
+			wantHeading: "n1 is not ready",
+			wantMeaning: "comes from a cluster that was lost",
+			wantAdvice:  "`revokd voters accept-loss b c`",
+		},
+		"a node of 0.4 sends no codes": {
+			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
+				n.Nodes[1].Status.Ready = false
+				n.Nodes[1].Status.WaitingFor = []string{"nobody gossips at 192.0.2.9:7957"}
+			},
+			wantHeading: "n2 is not ready: nobody gossips at 192.0.2.9:7957",
+			wantMeaning: "waiting for a peer",
+			wantAdvice:  "Peers: check",
+		},
+		"a code of a later release": {
+			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
+				setNotReady(n.Nodes[1], "new", "something new")
+			},
+			wantHeading: "n2 is not ready: something new",
+			wantMeaning: "waiting for a peer",
+			wantAdvice:  "Peers: check",
+		},
+		"it reads its journal": {
+			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
+				n.Nodes[1].Status.Ready = false
+				n.Nodes[1].Status.WaitingFor = []string{"the journal is being read: 12 %"}
+			},
+			wantHeading: "n2 is not ready: the journal is being read: 12 %",
+			wantMeaning: "replaying its journal",
+			wantAdvice:  "Journal: wait",
+		},
+		"the clock has jumped": {
+			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
+				n.Nodes[1].Status.Clock = "has jumped"
+			},
+			wantHeading: "n2: the wall clock may be wrong (has jumped)",
+			wantAdvice:  "check NTP",
+		},
+		"records near their limit": {
+			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
+				n.Nodes[1].Status.Records = 9600
+			},
+			wantHeading: "n2: records are above 95 %",
+			wantAdvice:  "--max-memory",
+		},
+		"filling up, after an eviction": {
+			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
+				n.Nodes[1].Status.Records = 8100
+				n.Nodes[1].Status.MemoryBytes, n.Nodes[1].Status.MemoryLimitBytes = 96, 100
+			},
+			wantHeading: "n2: records are above 80 %",
+		},
+		"an old list of voters": {
+			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
+				n.Nodes[1].Status.Replication.VotersNumber = 6
+			},
+			wantHeading: "n2 has an old list of voters",
+		},
+		"no recent quorum": {
+			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
+				n.Nodes[1].Status.Replication.QuorumAge = durationpb.New(20 * time.Second)
+			},
+			wantHeading: "n2: no quorum has answered",
+		},
+		"many claim combinations": {
+			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
+				n.Nodes[1].Status.LiveShapes = 60
+			},
+			wantHeading: "n2: 80 % of the 64 combinations",
+		},
+		"records were repaired": {
+			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
+				n.Nodes[1].Status.Replication.Repaired = 1
+			},
+			wantHeading: "n2: since the start, anti-entropy",
+			wantAdvice:  "revokd journal verify",
+		},
+		"urgent first": {
+			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
+				n.Nodes[0].Status.LiveShapes, n.Nodes[2].Status.Clock = 60, "is behind"
+			},
+			wantHeading: "n3: the wall clock may be wrong (is behind)",
+		},
 	} {
 		nodes, members := threeNodes(now)
 		c.change(nodes, members)
@@ -131,9 +211,11 @@ func TestProblemsAreDerivedFromNodeStatus(t *testing.T) {
 			t.Errorf("%s: problems() = %+v, want only the lost quorum", name, list)
 		}
 
-		var first [3]string
+		// Check all problems backwards, so that first ends up as the first one.
+		type problemText struct{ heading, meaning, advice string }
+		var first problemText
 		for _, p := range slices.Backward(list) {
-			first = [3]string{p.What(), p.Name + " " + p.Meaning, p.Advice()}
+			first = problemText{p.What(), p.Name + " " + p.Meaning, p.Advice()}
 			if strings.Contains(name, "only gossips") && strings.Contains(p.Advice(), "accept-loss") {
 				t.Errorf("%s: problems() has %q, want no advice to accept a loss", name, first)
 			}
@@ -141,9 +223,10 @@ func TestProblemsAreDerivedFromNodeStatus(t *testing.T) {
 				t.Errorf("%s: problems() has %q, want all placeholders filled in", name, first)
 			}
 		}
-		if !strings.Contains(first[0], c.what) || (c.what == "") != (first[0] == "") ||
-			!strings.Contains(first[1], c.means) || !strings.Contains(first[2], c.help) {
-			t.Errorf("%s: the first problem is %q, want %q, %q, %q", name, first, c.what, c.means, c.help)
+		if !strings.Contains(first.heading, c.wantHeading) || (c.wantHeading == "") != (first.heading == "") ||
+			!strings.Contains(first.meaning, c.wantMeaning) || !strings.Contains(first.advice, c.wantAdvice) {
+			t.Errorf("%s: the first problem is %q, want %q, %q, %q",
+				name, first, c.wantHeading, c.wantMeaning, c.wantAdvice)
 		}
 	}
 }

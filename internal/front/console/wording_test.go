@@ -62,7 +62,7 @@ func TestTokenPastedAsKeyIDIsRefused(t *testing.T) {
 func TestPreviewPromisesNewLoginOnlyIfItWorks(t *testing.T) {
 	t.Parallel()
 	const promise = "A new login is accepted"
-	plan := func(p *apitest.Person) string {
+	previewLogout := func(p *apitest.Person) string {
 		_, page := p.Visit("/", "kind", "user", "text", "42")
 		status, page := p.Visit("/act", "subject", p.Field(page, "subject"), "act", "all")
 		p.Says(status, page)(200)
@@ -73,19 +73,19 @@ func TestPreviewPromisesNewLoginOnlyIfItWorks(t *testing.T) {
 	f := apitest.Start(t, withNodeClock)
 	f.Post("Check", `{"token":"`+f.Mint(devissuer.Params{Sub: "ann", Claims: map[string]any{"userId": 42}})+`"}`)
 	p := f.Person()
-	p.Says(200, plan(p))(200, promise, "matched by sub, and not by userId")
+	p.Says(200, previewLogout(p))(200, promise, "matched by sub, and not by userId")
 
 	// This node has seen a token without iat, which a cutoff cannot tell from a later one.
 	f = apitest.Start(t, withNodeClock, apitest.SingleKey)
 	f.Post("Check", fmt.Sprintf(`{"claims":{"sub":"42","exp":%d}}`, apitest.Noon.Add(time.Hour).Unix()))
 	p = f.Person()
-	first := plan(p)
-	p.Says(200, first)(200, "Later logins are refused too")
-	form := []string{"subject", p.Field(first, "subject"), "act", "all", "once", p.Field(first, "once")}
-	status, done := p.Visit("/act", form...)
-	p.Says(status, done)(200, "Logged out", "Later logins are refused too")
-	if strings.Contains(first+done, promise) {
-		t.Errorf("the preview or the result promises a new login, want no promise:\n%s", first+done)
+	preview := previewLogout(p)
+	p.Says(200, preview)(200, "Later logins are refused too")
+	form := []string{"subject", p.Field(preview, "subject"), "act", "all", "once", p.Field(preview, "once")}
+	status, result := p.Visit("/act", form...)
+	p.Says(status, result)(200, "Logged out", "Later logins are refused too")
+	if strings.Contains(preview+result, promise) {
+		t.Errorf("the preview or the result promises a new login, want no promise:\n%s", preview+result)
 	}
 }
 

@@ -25,6 +25,7 @@ var (
 	secret = []byte("a secret of an identity provider")
 )
 
+// sign returns a JWT with this JSON header and payload, signed with secret.
 func sign(header, payload string) string {
 	enc := base64.RawURLEncoding
 	signed := enc.EncodeToString([]byte(header)) + "." + enc.EncodeToString([]byte(payload))
@@ -35,7 +36,7 @@ func sign(header, payload string) string {
 
 // LogoutToken accepts the variants that real providers send, and refuses other tokens. In a payload, NOW stands for the
 // current Unix time, and MEMBER for the name of the logout event.
-func TestLogoutTokenValidation(t *testing.T) {
+func TestLogoutTokenAcceptsOnlyValidVariants(t *testing.T) {
 	strict := func(name string, change func(*token.Issuer)) token.Issuer {
 		i := issuer(name)
 		i.Audiences, i.Types = []string{"api"}, []string{"at+jwt"} // these must not apply to logout tokens
@@ -62,13 +63,13 @@ func TestLogoutTokenValidation(t *testing.T) {
 		"Keycloak":                 {jwt, good + `"typ":"Logout","sub":"u","sid":"s1","aud":["a","b"],"exp":` + at(time.Minute) + `}`, `{"iss":"https://id.example","sid":"s1"}`},
 		"Keycloak, offline":        {jwt, strings.Replace(good, "{}", `{"revoke_offline_access":true}`, 1) + `"sub":"u"}`, `{"iss":"https://id.example","sub":"u"}`},
 		"Hydra, without exp":       {jwt, good + `"aud":[],"sid":"s1"}`, `{"iss":"https://id.example","sid":"s1"}`},
-		"the type of its own":      {`{"alg":"HS256","typ":"application/Logout+JWT","kid":"k"}`, good + `"sid":"s1"}`, `{"iss":"https://id.example","sid":"s1"}`},
+		"typ logout+jwt":           {`{"alg":"HS256","typ":"application/Logout+JWT","kid":"k"}`, good + `"sid":"s1"}`, `{"iss":"https://id.example","sid":"s1"}`},
 		"no type, no kid":          {`{"alg":"HS256"}`, good + `"sid":"s1"}`, `{"iss":"https://id.example","sid":"s1"}`},
 		"numbers as text":          {jwt, strings.Replace(good, "NOW", `"NOW"`, 1) + `"sub":"7","exp":"` + at(time.Minute) + `"}`, `{"iss":"https://id.example","sub":"7"}`},
 		"numbers":                  {jwt, strings.Replace(good, "NOW", `NOW.5`, 1) + `"sub":7}`, `{"iss":"https://id.example","sub":7}`},
 		"an empty session":         {jwt, good + `"sub":"u","sid":""}`, `{"iss":"https://id.example","sub":"u"}`},
-		"a session means a user":   {jwt, strings.Replace(good, "id.", "user.", 1) + `"sub":"u","sid":"s1"}`, `{"iss":"https://user.example","sub":"u"}`},
-		"but has none":             {jwt, strings.Replace(good, "id.", "user.", 1) + `"sid":"s1"}`, `{"iss":"https://user.example","sid":"s1"}`},
+		"LogoutUser, with sub":     {jwt, strings.Replace(good, "id.", "user.", 1) + `"sub":"u","sid":"s1"}`, `{"iss":"https://user.example","sub":"u"}`},
+		"LogoutUser, no sub":       {jwt, strings.Replace(good, "id.", "user.", 1) + `"sid":"s1"}`, `{"iss":"https://user.example","sid":"s1"}`},
 		"a mapped session":         {jwt, strings.Replace(good, "id.", "mapped.", 1) + `"sub":"u","sid":"s1"}`, `{"/ext/sid":"s1","iss":"https://mapped.example"}`},
 		"a mapped user":            {jwt, strings.Replace(good, "id.", "mapped.", 1) + `"sub":"u"}`, `{"iss":"https://mapped.example","sub":"u"}`},
 		"a clock 3 s ahead":        {jwt, strings.Replace(good, "NOW", at(3*time.Second), 1) + `"sub":"u"}`, `{"iss":"https://id.example","sub":"u"}`},
@@ -77,7 +78,7 @@ func TestLogoutTokenValidation(t *testing.T) {
 		"a clock an hour ahead":    {jwt, strings.Replace(good, "NOW", at(time.Hour), 1) + `"sub":"u"}`, "iat: out_of_range"},
 		"expired":                  {jwt, good + `"sub":"u","exp":NOW}`, token.ErrExpired.Error()},
 		"old and without exp":      {jwt, strings.Replace(good, "NOW", at(-5*time.Minute), 1) + `"sub":"u"}`, token.ErrExpired.Error()},
-		"exp that is none":         {jwt, good + `"sub":"u","exp":null}`, "exp: malformed"},
+		"null as exp":              {jwt, good + `"sub":"u","exp":null}`, "exp: malformed"},
 		"null as the event":        {jwt, strings.Replace(good, "{}", "null", 1) + `"sub":"u"}`, "events: malformed"},
 		"an array as the event":    {jwt, strings.Replace(good, "{}", "[]", 1) + `"sub":"u"}`, "events: malformed"},
 		"a text as the event":      {jwt, strings.Replace(good, "{}", `"{}"`, 1) + `"sub":"u"}`, "events: malformed"},
@@ -95,8 +96,8 @@ func TestLogoutTokenValidation(t *testing.T) {
 		"an access token":          {`{"alg":"HS256","typ":"at+jwt"}`, good + `"sub":"u"}`, token.ErrType.Error()},
 		"a security event":         {`{"alg":"HS256","typ":"secevent+jwt"}`, good + `"sub":"u"}`, token.ErrType.Error()},
 		"a proof of possession":    {`{"alg":"HS256","typ":"dpop+jwt"}`, good + `"sub":"u"}`, token.ErrType.Error()},
-		"an issuer that is not":    {jwt, strings.Replace(good, "id.", "other.", 1) + `"sub":"u"}`, token.ErrUnknownIssuer.Error()},
-		"an algorithm that is not": {`{"alg":"HS512","typ":"JWT","kid":"k"}`, good + `"sub":"u"}`, token.ErrAlgorithm.Error()},
+		"an unknown issuer":        {jwt, strings.Replace(good, "id.", "other.", 1) + `"sub":"u"}`, token.ErrUnknownIssuer.Error()},
+		"an algorithm not allowed": {`{"alg":"HS512","typ":"JWT","kid":"k"}`, good + `"sub":"u"}`, token.ErrAlgorithm.Error()},
 	} {
 		payload := strings.NewReplacer("NOW", fmt.Sprint(noon.Unix()), "MEMBER", event).Replace(c.payload)
 		got, now := "", noon.UnixMilli()+250
@@ -147,35 +148,37 @@ func TestFormNeedsExactlyOneLogoutToken(t *testing.T) {
 }
 
 // A back-channel logout gets 200 for success, 400 for a permanent error, and 503 with Retry-After for any other.
-func TestBackchannelResponseStatus(t *testing.T) {
+func TestBackchannelStatusSaysWhetherToRetry(t *testing.T) {
 	for _, c := range []struct {
-		err    error
-		status int
-		retry  string
-		body   string
+		err        error
+		status     int
+		retryAfter string
+		body       string
 	}{
-		{nil, 200, "", ""},
+		{err: nil, status: 200},
 		{
-			fmt.Errorf("%w: payload", token.ErrMalformed), 400, "",
-			`{"error":"invalid_request","error_description":"` + token.ErrMalformed.Error() + `"}`,
+			err:    fmt.Errorf("%w: payload", token.ErrMalformed),
+			status: 400,
+			body:   `{"error":"invalid_request","error_description":"` + token.ErrMalformed.Error() + `"}`,
 		},
 		{
-			&revocation.FieldError{Field: "events", Kind: "malformed"}, 400, "",
-			`{"error":"invalid_request","error_description":"events: malformed"}`,
+			err:    &revocation.FieldError{Field: "events", Kind: "malformed"},
+			status: 400,
+			body:   `{"error":"invalid_request","error_description":"events: malformed"}`,
 		},
-		{&node.LockoutError{}, 400, "", ""},
-		{token.ErrKeysUnavailable, 503, "1", `{"error":"temporarily_unavailable"}`},
-		{node.ErrAck, 503, "1", ""},
-		{node.ErrNotReady, 503, "1", ""},
-		{journal.ErrFull, 503, "1", ""},
-		{errors.New("unforeseen"), 503, "1", ""},
+		{err: &node.LockoutError{}, status: 400},
+		{err: token.ErrKeysUnavailable, status: 503, retryAfter: "1", body: `{"error":"temporarily_unavailable"}`},
+		{err: node.ErrAck, status: 503, retryAfter: "1"},
+		{err: node.ErrNotReady, status: 503, retryAfter: "1"},
+		{err: journal.ErrFull, status: 503, retryAfter: "1"},
+		{err: errors.New("unforeseen"), status: 503, retryAfter: "1"},
 	} {
 		w := httptest.NewRecorder()
 		answerBackchannel(w, c.err)
-		if w.Code != c.status || w.Header().Get("Retry-After") != c.retry ||
+		if w.Code != c.status || w.Header().Get("Retry-After") != c.retryAfter ||
 			c.body != "" && strings.TrimSpace(w.Body.String()) != c.body {
 			t.Errorf("answerBackchannel(%v) = %d %v %s, want %d, Retry-After %q and the body %q",
-				c.err, w.Code, w.Header(), w.Body, c.status, c.retry, c.body)
+				c.err, w.Code, w.Header(), w.Body, c.status, c.retryAfter, c.body)
 		}
 	}
 }

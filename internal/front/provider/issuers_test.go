@@ -11,6 +11,7 @@ import (
 
 	"github.com/revokd/revokd/internal/front/provider"
 	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/token"
 )
 
@@ -32,6 +33,7 @@ func postAsProvider(f *apitest.Fixture, path, body string, header ...string) int
 	return w.Code
 }
 
+// sendLogoutToken posts a back-channel logout token with these JSON members, and returns the HTTP status.
 func sendLogoutToken(f *apitest.Fixture, t *testing.T, claims string) int {
 	return postAsProvider(f, provider.BackchannelPath, "logout_token="+apitest.Sign(t, "{"+claims+","+logoutEvents+"}"))
 }
@@ -62,7 +64,7 @@ func TestLogoutCutoffFollowsProviderClock(t *testing.T) {
 			event := apitest.Sign(t, `{"sub_id":{"format":"opaque","id":"`+id+`"},`+at+","+sessionRevoked+"}")
 			return postAsProvider(f, provider.SignalsPath, event) == 202
 		},
-		"handed on": func(id, at string) bool {
+		"via Revoke": func(id, at string) bool {
 			return f.Post("Revoke", `{"token":"`+apitest.Sign(t,
 				`{"sid":"`+id+`",`+at+","+logoutEvents+"}")+`"}`).Code == "ok"
 		},
@@ -89,9 +91,9 @@ func TestLogoutCutoffFollowsProviderClock(t *testing.T) {
 	}
 }
 
-// A node accepts no cutoff that is a minute ahead. A session is then revoked entirely. A user's logout gets 503 until a
-// retry can cover all tokens.
-func TestLogoutFromClockOneMinuteAhead(t *testing.T) {
+// If a provider's clock is a minute ahead, the node cannot revoke up to the logout's time. For a session, it revokes
+// the whole session instead. For a user, it revokes as much as it can and answers 503, so that the provider retries.
+func TestFastProviderClockRevokesSessionAndRetriesUser(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
 	send := func(who string) int { return sendLogoutToken(f, t, who+","+issuedAt(time.Minute)) }
@@ -102,6 +104,7 @@ func TestLogoutFromClockOneMinuteAhead(t *testing.T) {
 		t.Errorf("logout of a session = %d, want 200 and its token refused", got)
 	}
 
+	// Let the node see a token with sub, so that it knows that a user's logout can match.
 	gatewayAllows(f, login(user, 0))
 	if got := send(user); got != 503 || gatewayAllows(f, login(user, 50*time.Second)) {
 		t.Errorf("logout of a user = %d, want 503 and the user's older token refused", got)
@@ -114,8 +117,9 @@ func TestLogoutFromClockOneMinuteAhead(t *testing.T) {
 	}
 }
 
-// A session's logout revokes tokens without iat. It must not be refused as a lockout, as a user's cutoff would be.
-func TestLogoutOfUndatedSession(t *testing.T) {
+// A session's logout is accepted even if tokens have no iat, and revokes them. Unlike a user's logout, it cannot lock
+// the user out, because the next login gets a new session.
+func TestSessionLogoutRevokesTokensWithoutIAT(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
 	raw := apitest.Sign(t, `{"sub":"canary","sid":"canary","iat":null}`)
@@ -152,7 +156,7 @@ func TestEveryOktaSubjectFormatRevokesUser(t *testing.T) {
 }
 
 // A webhook with the right secret in Authorization revokes its session, and is audited once even if it is repeated.
-func TestWebhookWithSharedSecret(t *testing.T) {
+func TestWebhookWithSharedSecretRevokesSession(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, Webhook: &token.Webhook{Provider: "supabase"}})
 	raw := apitest.Sign(t, `{"sub":"canary","session_id":"canary-1"}`)
@@ -228,7 +232,12 @@ func TestKeycloakEventsAndActionsRevokeTokens(t *testing.T) {
 	}
 
 	// Ann was disabled a minute ago, and the whole realm was logged out an hour ago.
-	apitest.Eventually(t, "both events are carried out", func() bool { return len(f.AuditOf("write")) == 2 })
+	wait.ForSuccess(t, 20*time.Second, "both events are carried out", func() error {
+		if lines := f.AuditOf("write"); len(lines) != 2 {
+			return fmt.Errorf("the audited writes are %v, want 2", lines)
+		}
+		return nil
+	})
 	if passes(realm, "ann", "web", -time.Minute) || passes(realm, "bob", "web", -time.Hour) {
 		t.Error("the gateway allows a token from before its event, want it refused")
 	}
@@ -242,15 +251,15 @@ func TestKeycloakEventsAndActionsRevokeTokens(t *testing.T) {
 		t.Errorf("the audited write is %v, want a match by the realm, with the method keycloak-events", l)
 	}
 
-	// Keycloak also pushes actions, each for one client. The values are the action and the client.
-	for path, c := range map[string][2]string{
+	// Keycloak also pushes actions, each for one client.
+	for path, c := range map[string]struct{ action, client string }{
 		"/k_logout": {"LOGOUT", "web"}, "/k_push_not_before": {"PUSH_NOT_BEFORE", "app"},
 	} {
-		before := passes(realm, "bob", c[1], 0)
+		before := passes(realm, "bob", c.client, 0)
 		got := postAsProvider(f, provider.KeycloakPath+path, apitest.Sign(t, fmt.Sprintf(
 			`{"iss":null,"iat":null,"exp":null,"expiration":%d,"action":%q,"resource":%q,"notBefore":%d}`,
-			apitest.Noon.Unix()+30, c[0], c[1], apitest.Noon.Unix())))
-		if !before || got != 204 || passes(realm, "bob", c[1], 0) || !passes(realm, "bob", c[1], time.Second) {
+			apitest.Noon.Unix()+30, c.action, c.client, apitest.Noon.Unix())))
+		if !before || got != 204 || passes(realm, "bob", c.client, 0) || !passes(realm, "bob", c.client, time.Second) {
 			t.Errorf("POST %s = %d, token allowed before: %t; want 204, true, and only later tokens allowed",
 				path, got, before)
 		}
@@ -258,11 +267,15 @@ func TestKeycloakEventsAndActionsRevokeTokens(t *testing.T) {
 }
 
 // If a realm does not save admin events, the node's status and metrics report that events are missed.
-func TestKeycloakEventsMissed(t *testing.T) {
+func TestUnsavedAdminEventsAreReportedAsMissed(t *testing.T) {
 	t.Parallel()
 	f, _ := withKeycloak(t, false, "[]")
-	apitest.Eventually(t, "the status reports missed events", func() bool {
-		return strings.Contains(f.Post("Status", `{}`).Field("notes"), "keycloak_events")
+	wait.ForSuccess(t, 20*time.Second, "the status reports missed events", func() error {
+		notes := f.Post("Status", `{}`).Field("notes")
+		if !strings.Contains(notes, "keycloak_events") {
+			return fmt.Errorf("the status notes are %s, want 'keycloak_events'", notes)
+		}
+		return nil
 	})
 	text := f.ServeFrom("GET", apitest.LocalAddr, "localhost", "/metrics", "").Body.String()
 	if !regexp.MustCompile(`outcome="unread"} [1-9]`).MatchString(text) {
@@ -280,19 +293,25 @@ func TestDisabledSignalsStreamIsReported(t *testing.T) {
 		t.Fatalf("POST stream-updated = %d, want 202", got)
 	}
 
-	apitest.Eventually(t, "the status says so, and the metric of the alert keeps rising", func() bool {
+	wait.ForSuccess(t, 20*time.Second, "the status says so, and the metric of the alert keeps rising", func() error {
 		text := f.ServeFrom("GET", apitest.LocalAddr, "localhost", "/metrics", "").Body.String()
-		return regexp.MustCompile(`outcome="unread"} ([2-9]|\d\d)`).MatchString(text) &&
-			strings.Contains(f.Post("Status", `{}`).Field("notes"), "has disabled the stream")
+		if !regexp.MustCompile(`outcome="unread"} ([2-9]|\d\d)`).MatchString(text) {
+			return fmt.Errorf("GET /metrics = %s, want at least 2 for the outcome unread", text)
+		}
+		notes := f.Post("Status", `{}`).Field("notes")
+		if !strings.Contains(notes, "has disabled the stream") {
+			return fmt.Errorf("the status notes are %s, want 'has disabled the stream'", notes)
+		}
+		return nil
 	})
 }
 
 // A logout counts as carried out only if it can match a token.
-func TestLogoutThatMatchesNothing(t *testing.T) {
+func TestLogoutMatchingNoTokenDoesNotCountAsDone(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, Webhook: &token.Webhook{}})
 
-	// The user's logout is older than any token can be, so only the session's counts.
+	// The user's logout is so old that all its tokens have expired, so only the session's logout is counted.
 	for event, age := range map[string]time.Duration{"session": 0, "user": 1000 * time.Hour} {
 		body := fmt.Sprintf(`{%q:"canary","time":%d}`, event, apitest.Noon.Add(-age).Unix())
 		if got := postAsProvider(f, provider.WebhookPath, body, "Authorization", apitest.OtherSecret); got != 204 {
@@ -303,10 +322,14 @@ func TestLogoutThatMatchesNothing(t *testing.T) {
 		t.Errorf("the status notes are %s, want \"1 carried out, 0 not\"", notes)
 	}
 
+	// The first token that the node sees has no session id, so the session's logout is recounted as failed.
 	gatewayAllows(f, apitest.Sign(t, `{"sub":"canary",`+issuedAt(-time.Minute)+`}`))
-	apitest.Eventually(t, "the first token shows that tokens name no session", func() bool {
+	wait.ForSuccess(t, 20*time.Second, "the first token shows that tokens name no session", func() error {
 		notes := f.Post("Status", `{}`).Field("notes")
-		return strings.Contains(notes, "0 carried out, 1 not") && strings.Contains(notes, "unnamed_sessions")
+		if !strings.Contains(notes, "0 carried out, 1 not") || !strings.Contains(notes, "unnamed_sessions") {
+			return fmt.Errorf("the status notes are %s, want '0 carried out, 1 not' and 'unnamed_sessions'", notes)
+		}
+		return nil
 	})
 }
 

@@ -30,7 +30,7 @@ func (w *watcher) addUserEvent(at int64, event string) {
 		at, words[0], words[1], words[2], details))
 }
 
-// conditions returns the names of the conditions after a poll.
+// conditions returns the concatenated names of the health conditions that the last poll has raised.
 func (w *watcher) conditions() (names string) {
 	s := newLogoutStats(nil, time.Now, hclog.NewNullLogger())
 	s.recordPoll(w.issuer.Name, nil, w.r.status())
@@ -74,7 +74,7 @@ func TestEventEndsSessions(t *testing.T) {
 		{"LOGIN s web", consent, "user:u client:web; " + web},
 		{"LOGIN s web Offline", consent, "user:u client:web; " + web + session},
 	} {
-		w := newWatcher(t, "right")
+		w := newWatcher(t, validSecret)
 		for event := range strings.SplitSeq(c.before, ", ") {
 			w.addUserEvent(w.now, event)
 			_, _ = w.pollAfter(t, time.Minute)
@@ -86,17 +86,18 @@ func TestEventEndsSessions(t *testing.T) {
 			w.addUserEvent(w.now, c.event)
 		}
 		if list, err := w.pollAfter(t, pollInterval); describeTargets(list) != c.want || err != nil {
-			t.Errorf("%s, then %s: %q, %v, want %q", c.before, c.event, describeTargets(list), err, c.want)
+			t.Errorf("after %s, the poll of %s revokes %q, %v, want %q",
+				c.before, c.event, describeTargets(list), err, c.want)
 		}
 	}
 }
 
 // A password reset is postponed until its second is over, so that a login in that second can be exempted. A user's
 // deletion is applied at once.
-func TestEventWaitsForItsSecond(t *testing.T) {
+func TestPasswordResetExemptsLaterLoginInSameSecond(t *testing.T) {
 	t.Parallel()
 	for _, ahead := range []int64{0, 30_000} { // how many milliseconds Keycloak's clock is ahead
-		w := newWatcher(t, "right")
+		w := newWatcher(t, validSecret)
 		var list []target
 		poll := func() {
 			_ = w.r.poll(t.Context(), w.now, w.lifetime)
@@ -116,6 +117,7 @@ func TestEventWaitsForItsSecond(t *testing.T) {
 		for range maxPostponements {
 			poll()
 		}
+		// The targets are the deleted user, u before the second of the reset, and u up to the reset except for "new".
 		if len(list) != 3 || list[2].exemptSessions != [revocation.MaxKeeps]string{"new"} || w.r.hasPostponed {
 			t.Errorf("%d ms ahead: the polls revoke %+v, want 3 targets, the last exempting \"new\"", ahead, list)
 		}
@@ -134,18 +136,19 @@ func TestInferredSessionGetsCutoff(t *testing.T) {
 	}
 }
 
-// If lookups of logins time out, the deleted users are still revoked, and only the first event waits for its lookup and
-// one retry.
+// If Keycloak's login lookups time out, all deleted users are still revoked. Only two requests are made, the first
+// lookup and its retry, and the other events skip theirs.
 func TestUserIsRevokedWhileLookupsHang(t *testing.T) {
 	t.Parallel()
-	w := newWatcher(t, "right")
+	w := newWatcher(t, validSecret)
 	w.lookupErr = context.DeadlineExceeded
 	for n := range 10 {
 		w.addAdminEvent(w.now, fmt.Sprint("DELETE USER users/", n), "")
 	}
 
-	if list, err := w.pollAfter(t, pollInterval); len(list) != 10 || !errors.Is(err, errLookupFailed) || w.lookups != 2 {
-		t.Errorf("the poll revokes %q, %v after %d lookups; want 10 users, errLookup after 2",
+	if list, err := w.pollAfter(t, pollInterval); len(list) != 10 || !errors.Is(err, errLookupFailed) ||
+		w.lookups != 2 {
+		t.Errorf("the poll revokes %q, %v after %d lookups; want 10 users, errLookupFailed after 2",
 			describeTargets(list), err, w.lookups)
 	}
 }
@@ -153,31 +156,32 @@ func TestUserIsRevokedWhileLookupsHang(t *testing.T) {
 // The tokens that events name directly are revoked before the first lookup of logins.
 func TestNamedTokensDoNotWaitForLookups(t *testing.T) {
 	t.Parallel()
-	w := newWatcher(t, "right")
+	w := newWatcher(t, validSecret)
 	at := w.now + 300
 	w.addAdminEvent(at, resetPassword, "")
 	w.addAdminEvent(at-1, "DELETE USER users/other", "")
 	w.addUserEvent(at-2, "REVOKE_GRANT s web Refresh")
 
-	var ahead []target
+	var revokedEarly []target
 	w.r.revokeEarly = func(list []target) {
 		if w.lookups == 0 {
-			ahead = append(ahead, list...)
+			revokedEarly = append(revokedEarly, list...)
 		}
 	}
+	// The password reset is at first applied only up to the previous second, because u may log in again in this one.
 	want := []target{
 		{until: w.now - 1, user: "u"}, {until: at - 1, user: "other"}, {until: at - 2, session: "s", client: "web"},
 	}
-	if _, err := w.pollAfter(t, pollInterval); !slices.Equal(ahead, want) || err != nil {
-		t.Errorf("revoked before the first lookup: %+v, %v, want %+v", ahead, err, want)
+	if _, err := w.pollAfter(t, pollInterval); !slices.Equal(revokedEarly, want) || err != nil {
+		t.Errorf("revoked before the first lookup: %+v, %v, want %+v", revokedEarly, err, want)
 	}
 }
 
-// Revoking an access token removes the clients that have exchanged it from the user's online sessions, although the
-// event names no session.
+// If an access token is revoked, the clients that got tokens in exchange for it leave the user's online sessions,
+// although the event names no session. Offline sessions are not affected.
 func TestRevokedAccessTokenDetachesClients(t *testing.T) {
 	t.Parallel()
-	w := newWatcher(t, "right")
+	w := newWatcher(t, validSecret)
 	for n, event := range []string{"LOGIN s web", "TOKEN_EXCHANGE s api Refresh", "LOGIN t api Offline"} {
 		w.addUserEvent(w.now-9+int64(n), event)
 	}
@@ -199,7 +203,7 @@ func TestRevokedAccessTokenDetachesClients(t *testing.T) {
 func TestNewEventOvertakesSlowLookups(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWatcher(t, "right")
+		w := newWatcher(t, validSecret)
 		w.lookupTime = pollInterval * 2 / 3
 		for n := range int64(5) {
 			w.addAdminEvent(w.now-n, fmt.Sprint("DELETE USER users/", n), "")
@@ -211,6 +215,7 @@ func TestNewEventOvertakesSlowLookups(t *testing.T) {
 		waited := 0
 		w.r.revokeEarly = func([]target) { waited = w.lookups }
 		list, err := w.pollAfter(t, pollInterval)
+		// Two of the five lookups use up the first round. The second round has the other three events and the new one.
 		if !more || waited != 2 || len(list) != 4 || err != nil {
 			t.Errorf("more: %t, the new event waited for %d lookups, targets %q, %v; want true, 2, 4 targets",
 				more, waited, describeTargets(list), err)
@@ -221,14 +226,15 @@ func TestNewEventOvertakesSlowLookups(t *testing.T) {
 // The node reports logins_unsaved if some sessions of a deleted user may be missing from Keycloak's saved logins.
 func TestIncompleteSavedLoginsAreReported(t *testing.T) {
 	t.Parallel()
-	many := func(kind string) func(*watcher) {
+	floodWith := func(kind string) func(*watcher) {
 		return func(w *watcher) {
 			for n := range int64(3 * maxLookupEvents) {
 				w.addUserEvent(w.now-n, fmt.Sprint(kind, " s", n, " web"))
 			}
 		}
 	}
-	keep := func(days int) func(*watcher) {
+	// The default maximum session lifetime is 30 days, so keeping events for 29 is too short.
+	keepEventsForDays := func(days int) func(*watcher) {
 		return func(w *watcher) { w.settings["eventsExpiration"] = days * 86400 }
 	}
 
@@ -237,15 +243,15 @@ func TestIncompleteSavedLoginsAreReported(t *testing.T) {
 		before func(*watcher)
 		want   string
 	}{
-		{"events outlast sessions", keep(30), ""},
-		{"a stranger guesses passwords", many("LOGIN_ERROR"), ""},
+		{"events outlast sessions", keepEventsForDays(30), ""},
+		{"a stranger guesses passwords", floodWith("LOGIN_ERROR"), ""},
 		{"a new user", func(w *watcher) { w.user = nil; w.addAdminEvent(w.now-1, "CREATE USER users/u", "") }, ""},
-		{"sessions outlast events", keep(29), "logins_unsaved"},
-		{"thousands of logins", many("LOGIN"), "logins_unsaved"},
+		{"sessions outlast events", keepEventsForDays(29), "logins_unsaved"},
+		{"thousands of logins", floodWith("LOGIN"), "logins_unsaved"},
 		{"no login", func(w *watcher) { w.user = nil }, "logins_unsaved"},
 	} {
 		for _, end := range []string{"expiry", "not-before"} {
-			w := newWatcher(t, "right")
+			w := newWatcher(t, validSecret)
 			w.addUserEvent(w.now-time.Hour.Milliseconds(), "LOGIN s web")
 			c.before(w)
 			w.addAdminEvent(w.now, "DELETE USER users/u", "")
@@ -272,10 +278,14 @@ func TestIncompleteSavedLoginsAreReported(t *testing.T) {
 // Polling goes on if Keycloak fails every query for one event type, even if the realm's settings list that type.
 func TestUnsupportedEventTypeDoesNotStopPolling(t *testing.T) {
 	t.Parallel()
-	for lacks, want := range map[string]string{sessionDeletedEvent: "old_keycloak", newerEventTypes[0]: ""} {
-		w := newWatcher(t, "right")
+	for lacks, want := range map[string]string{
+		sessionDeletedEvent: "old_keycloak", "USER_DISABLED_BY_PERMANENT_LOCKOUT": "",
+	} {
+		w := newWatcher(t, validSecret)
 		w.unsupportedType = lacks
 		all := w.settings["enabledEventTypes"].([]string)
+		// Poll with the type missing from the realm's settings, unless it is a required one, and then with all types
+		// listed.
 		listed := slices.DeleteFunc(slices.Clone(all), func(name string) bool { return name == lacks && want != "" })
 		for _, types := range [][]string{listed, all} {
 			w.settings["enabledEventTypes"] = types
@@ -303,24 +313,25 @@ func TestUnsupportedEventTypeDoesNotStopPolling(t *testing.T) {
 	}
 }
 
-// While an event waits for the logins of its second, the sessions from before it are revoked already.
-func TestEarlierSessionsDoNotWaitForTheSecond(t *testing.T) {
+// A password reset is postponed until its second is over. Sessions that began before the reset are revoked at once
+// nevertheless.
+func TestPostponedEventRevokesEarlierSessionsAtOnce(t *testing.T) {
 	t.Parallel()
-	w := newWatcher(t, "right")
+	w := newWatcher(t, validSecret)
 	w.addUserEvent(w.now+100, "LOGIN before web")
 	w.addAdminEvent(w.now+200, resetPassword, "")
 	w.addUserEvent(w.now+300, "LOGIN after web")
 
-	var ahead []target
-	w.r.revokeEarly = func(list []target) { ahead = append(ahead, list...) }
+	var revokedEarly []target
+	w.r.revokeEarly = func(list []target) { revokedEarly = append(revokedEarly, list...) }
 	for range 2 {
 		_ = w.r.poll(t.Context(), w.now+400, w.lifetime)
 		w.r.apply(t.Context(), func([]target, error) bool { return true })
 	}
 
 	want := []target{{until: w.now - 1, user: "u"}, {until: w.now + 200, session: "before", inferred: true}}
-	if !slices.Equal(ahead, want) || !w.r.hasPostponed || w.lookups != 1 {
+	if !slices.Equal(revokedEarly, want) || !w.r.hasPostponed || w.lookups != 1 {
 		t.Errorf("two polls revoke %+v after %d lookups (waiting: %t), want %+v after one, and waiting",
-			ahead, w.lookups, w.r.hasPostponed, want)
+			revokedEarly, w.lookups, w.r.hasPostponed, want)
 	}
 }

@@ -7,9 +7,11 @@ import (
 )
 
 // A pushed LOGOUT or PUSH_NOT_BEFORE action revokes its client's tokens or its sessions. Other messages are refused.
-func TestKeycloakActionLogout(t *testing.T) {
+func TestKeycloakActionRevokesClientOrSessions(t *testing.T) {
 	v, policy := verifier(t, issuer("https://id.example/realms/shop"))
 	start := fmt.Sprintf(`{"id":"1","expiration":%d,"resource":"shop",`, noon.Unix()+30)
+	// Each key is the end of an action's JSON, in which HOUR is the time an hour ago. Each value is the result of
+	// describeLogout, or the beginning of the error.
 	for rest, want := range map[string]string{
 		`"action":"LOGOUT","notBefore":HOUR}`:                           "client_id:shop -1h0m0s",
 		`"action":"PUSH_NOT_BEFORE","notBefore":HOUR}`:                  "client_id:shop -1h0m0s",

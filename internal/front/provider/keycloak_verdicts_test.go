@@ -10,15 +10,16 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/token"
 )
 
 // A user logs in just before and just after an event, within one second. The first login is revoked, whatever its sub.
 // The second stays active, unless the user was disabled or deleted.
-func TestVerdictsAfterEventOfUser(t *testing.T) {
+func TestEventTellsLoginsInSameSecondApart(t *testing.T) {
 	t.Parallel()
 	second := apitest.Noon.Add(-time.Minute).Unix()
-	for event, after := range map[string]string{
+	for event, laterLoginVerdict := range map[string]string{
 		"ACTION users/u/reset-password": "ACTIVE",
 		"ACTION users/u/logout":         "ACTIVE",
 		"ACTION users/u/consents/web":   "ACTIVE",
@@ -29,11 +30,15 @@ func TestVerdictsAfterEventOfUser(t *testing.T) {
 			t.Parallel()
 			issuer := serveRealm(t, event, second)
 			f := apitest.WithIssuers(t, token.Issuer{Name: issuer, Keycloak: &token.Keycloak{}})
-			apitest.Eventually(t, "the event is applied twice, as by two nodes", func() bool {
-				return strings.Contains(f.Post("Status", "{}").Field("notes"), "2 carried out, 0 not")
+			wait.ForSuccess(t, 20*time.Second, "the event is applied twice, as by two nodes", func() error {
+				notes := f.Post("Status", `{}`).Field("notes")
+				if !strings.Contains(notes, "2 carried out, 0 not") {
+					return fmt.Errorf("the status notes are %s, want '2 carried out, 0 not'", notes)
+				}
+				return nil
 			})
 
-			want := func(verdict, sub, sid string, iat int64) {
+			checkVerdict := func(verdict, sub, sid string, iat int64) {
 				claims := fmt.Sprintf(`{"iss":%q,"azp":"web","sub":%s,"sid":%q,"iat":%d}`, issuer, sub, sid, iat)
 				got := f.Post("Check", `{"token":"`+apitest.Sign(t, claims)+`"}`).Field("verdict")
 				if got != "VERDICT_"+verdict {
@@ -41,18 +46,20 @@ func TestVerdictsAfterEventOfUser(t *testing.T) {
 				}
 			}
 			for _, sub := range []string{`"u"`, `"pairwise"`, `null`} {
-				want("REVOKED", sub, "before", second)
-				want("ACTIVE", sub, "before", second+1)
-				want(after, sub, "after", second)
+				checkVerdict("REVOKED", sub, "before", second)
+				checkVerdict("ACTIVE", sub, "before", second+1)
+				checkVerdict(laterLoginVerdict, sub, "after", second)
 			}
-			want("REVOKED", `"u"`, "unsaved", second)
-			want("REVOKED", `"u"`, "after", second-1) // its first login is no longer saved
-			want("ACTIVE", `"other"`, "other", second)
+			checkVerdict("REVOKED", `"u"`, "unsaved", second)
+			// Even in the exempt session, a token from before the event's second is revoked.
+			checkVerdict("REVOKED", `"u"`, "after", second-1)
+			checkVerdict("ACTIVE", `"other"`, "other", second)
 		})
 	}
 }
 
-// serveRealm returns the issuer of a realm that has saved a login, two copies of an admin event, and another login.
+// serveRealm starts a fake Keycloak realm and returns its issuer URL. Within the given Unix second, the realm has the
+// login of the session "before" at 100 ms, two copies of event at 200 ms, and the login of "after" at 300 ms.
 func serveRealm(t *testing.T, event string, second int64) string {
 	operation, resource, _ := strings.Cut(event, " ")
 	admin := fmt.Sprintf(`"time":%d200,"operationType":%q,"resourceType":"USER","resourcePath":%q,"representation":%q`,

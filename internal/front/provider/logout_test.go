@@ -13,6 +13,7 @@ import (
 	"github.com/revokd/revokd/internal/front/provider"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -20,7 +21,7 @@ import (
 )
 
 // A logout token revokes its session or its user, and is audited and counted. Sending it again changes nothing.
-func TestBackchannelLogout(t *testing.T) {
+func TestBackchannelLogoutRevokesSessionOrUser(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) {
 		c.API.Dev, c.API.Credentials, c.API.Now = nil, apitest.Tokens(t), func() time.Time { return apitest.Noon }
@@ -46,34 +47,49 @@ func TestBackchannelLogout(t *testing.T) {
 	later := f.Mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-3"})
 
 	for _, c := range []struct {
-		name, token      string
-		status           int
-		old, phone, line string // the verdicts of the two sessions afterwards, and the new audit line
+		name, token                   string
+		status                        int
+		wantOld, wantPhone, wantAudit string // the verdicts of the two sessions afterwards, and the new audit line
 	}{
-		{"no token", "a.b.c", 400, "ACTIVE", "ACTIVE", ""},
-		{"an access token", old, 400, "ACTIVE", "ACTIVE", ""},
+		{name: "no token", token: "a.b.c", status: 400, wantOld: "ACTIVE", wantPhone: "ACTIVE"},
+		{name: "an access token", token: old, status: 400, wantOld: "ACTIVE", wantPhone: "ACTIVE"},
 		{
-			"a session", one, 200, "REVOKED", "ACTIVE",
-			"/logout/backchannel|revoked|session|issued_before|[iss sid]|iat|logout||||",
+			name:      "a session",
+			token:     one,
+			status:    200,
+			wantOld:   "REVOKED",
+			wantPhone: "ACTIVE",
+			wantAudit: "/logout/backchannel|revoked|session|issued_before|[iss sid]|iat|logout||||",
 		},
-		{"the same again", one, 200, "REVOKED", "ACTIVE", ""},
+		{name: "the same again", token: one, status: 200, wantOld: "REVOKED", wantPhone: "ACTIVE"},
 		{
-			"a user", all, 200, "REVOKED", "REVOKED",
-			"/logout/backchannel|revoked|subject|issued_before|[iss sub]|iat|logout||||",
+			name:      "a user",
+			token:     all,
+			status:    200,
+			wantOld:   "REVOKED",
+			wantPhone: "REVOKED",
+			wantAudit: "/logout/backchannel|revoked|subject|issued_before|[iss sub]|iat|logout||||",
 		},
-		{"the same again, after the next login", all, 200, "REVOKED", "REVOKED", ""},
+		{
+			name:      "the same again, after the next login",
+			token:     all,
+			status:    200,
+			wantOld:   "REVOKED",
+			wantPhone: "REVOKED",
+		},
 	} {
 		before, _ := f.AuditLines()
 		res, text := f.SendForm(provider.BackchannelPath, url.Values{"logout_token": {c.token}})
-		if res.StatusCode != c.status || res.Header.Get("Cache-Control") != "no-store" || verdict(old) != c.old ||
-			verdict(phone) != c.phone || verdict(later) != "ACTIVE" {
+		if res.StatusCode != c.status || res.Header.Get("Cache-Control") != "no-store" || verdict(old) != c.wantOld ||
+			verdict(phone) != c.wantPhone || verdict(later) != "ACTIVE" {
 			t.Errorf("%s: POST = %s %s, verdicts %s, %s, %s; want %d with no-store, and %s, %s, ACTIVE",
-				c.name, res.Status, text, verdict(old), verdict(phone), verdict(later), c.status, c.old, c.phone)
+				c.name, res.Status, text, verdict(old), verdict(phone), verdict(later),
+				c.status, c.wantOld, c.wantPhone)
 		}
 		f.NoSecrets("an answer", text)
 		lines, _ := f.AuditLines()
-		if got := strings.Join(lines[len(before):], " "); got != c.line {
-			t.Errorf("%s: the audit has %q, want %q", c.name, got, c.line)
+		if got := strings.Join(lines[len(before):], " "); got != c.wantAudit {
+			t.Errorf("%s: the audit has %q, want %q", c.name, got, c.wantAudit)
 		}
 	}
 
@@ -111,9 +127,11 @@ func TestLogoutCanBeRetriedAfterDiskFailure(t *testing.T) {
 	}
 
 	disk.On.Store(false)
-	apitest.Eventually(t, "the same token is taken", func() bool {
-		res, _ := f.SendForm(provider.BackchannelPath, form)
-		return res.StatusCode == 200
+	wait.ForSuccess(t, 20*time.Second, "the same token is taken", func() error {
+		if res, _ := f.SendForm(provider.BackchannelPath, form); res.StatusCode != 200 {
+			return fmt.Errorf("retried logout = %s, want 200", res.Status)
+		}
+		return nil
 	})
 	sameSecond := f.Mint(devissuer.Params{Sub: "canary"})
 	if r := f.Post("Check", `{"token":"`+sameSecond+`"}`); r.Field("verdict") != "VERDICT_REVOKED" {
@@ -123,27 +141,34 @@ func TestLogoutCanBeRetriedAfterDiskFailure(t *testing.T) {
 
 // If access tokens have no session id, a session's logout fails and the status gives advice. With "logout": "user" it
 // revokes the user instead, unless the logout token has no sub, like those of Ory Hydra.
-func TestLogoutOfUnnamedSession(t *testing.T) {
+func TestSessionLogoutNeedsSIDInTokensOrLogoutUser(t *testing.T) {
 	t.Parallel()
 	const setting = `"logout": "user"`
 	for _, c := range []struct {
-		user  bool   // the issuer has the setting
-		sub   string // in the logout token
-		want  string // the kinds of the status notes, and the access token's verdict
-		helps string // the advice in the status; empty if the logout succeeds
+		logoutUser bool   // the issuer has the setting
+		sub        string // in the logout token
+		want       string // the kinds of the status notes, and the access token's verdict
+		advice     string // the advice in the status; empty if the logout succeeds
 	}{
-		{false, "canary-ann", "unnamed_sessions provider_logouts_refused logouts VERDICT_ACTIVE", setting},
-		{true, "canary-ann", "logouts VERDICT_REVOKED", ""},
-		{true, "", "unnamed_sessions provider_logouts_refused logouts VERDICT_ACTIVE", "access tokens"},
+		{sub: "canary-ann", want: "unnamed_sessions provider_logouts_refused logouts VERDICT_ACTIVE", advice: setting},
+		{logoutUser: true, sub: "canary-ann", want: "logouts VERDICT_REVOKED"},
+		{
+			logoutUser: true,
+			want:       "unnamed_sessions provider_logouts_refused logouts VERDICT_ACTIVE",
+			advice:     "access tokens",
+		},
 	} {
-		f := apitest.Start(t, func(s *apitest.Setup) { s.Issuer = func(i *token.Issuer) { i.LogoutUser = c.user } })
+		f := apitest.Start(t, func(s *apitest.Setup) {
+			s.Issuer = func(i *token.Issuer) { i.LogoutUser = c.logoutUser }
+		})
 		raw := f.Mint(devissuer.Params{Sub: "canary-ann"})
 		if r := f.Post("Check", `{"token":"`+raw+`"}`); r.Field("verdict") != "VERDICT_ACTIVE" {
 			t.Fatalf("Check before the logout = %v, want VERDICT_ACTIVE", r)
 		}
 
-		if res, text := f.SendForm(provider.BackchannelPath, url.Values{"logout_token": {f.LogoutToken(devissuer.Params{Sub: c.sub, Sid: "canary-1"})}}); (res.StatusCode == 200) != (c.helps == "") {
-			t.Fatalf("logout = %s %s, want success: %t", res.Status, text, c.helps == "")
+		form := url.Values{"logout_token": {f.LogoutToken(devissuer.Params{Sub: c.sub, Sid: "canary-1"})}}
+		if res, text := f.SendForm(provider.BackchannelPath, form); (res.StatusCode == 200) != (c.advice == "") {
+			t.Fatalf("logout = %s %s, want success: %t", res.Status, text, c.advice == "")
 		}
 
 		kinds, said := "", ""
@@ -151,16 +176,16 @@ func TestLogoutOfUnnamedSession(t *testing.T) {
 			kinds, said = kinds+n.GetKind()+" ", said+n.GetMessage()
 		}
 		verdict := f.Post("Check", `{"token":"`+raw+`"}`).Field("verdict")
-		if kinds+verdict != c.want || !strings.Contains(said, c.helps) ||
-			strings.Contains(said, setting) != (c.helps == setting) {
+		if kinds+verdict != c.want || !strings.Contains(said, c.advice) ||
+			strings.Contains(said, setting) != (c.advice == setting) {
 			t.Errorf("notes and verdict are %q with the text %q, want %q with the advice %q",
-				kinds+verdict, said, c.want, c.helps)
+				kinds+verdict, said, c.want, c.advice)
 		}
 	}
 }
 
 // An application that receives a logout token can pass it to Revoke, but not with options that change its meaning.
-func TestRevokeByLogoutToken(t *testing.T) {
+func TestRevokeAcceptsLogoutTokenWithoutOptions(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	raw := f.Mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-1"})
@@ -186,7 +211,7 @@ func TestRevokeByLogoutToken(t *testing.T) {
 }
 
 // A Universal Logout by email address revokes the tokens with that email claim. If tokens have none, it gets 422.
-func TestUniversalLogout(t *testing.T) {
+func TestUniversalLogoutRevokesByEmailClaim(t *testing.T) {
 	t.Parallel()
 	const address = "https://shop.example/global-token-revocation"
 	secret := filepath.Join(t.TempDir(), "secret.txt")
@@ -226,7 +251,7 @@ func TestUniversalLogout(t *testing.T) {
 }
 
 // A pushed account-disabled event revokes its user's tokens. An account-enabled event is accepted, and revokes nothing.
-func TestSharedSignals(t *testing.T) {
+func TestAccountDisabledSignalRevokesUser(t *testing.T) {
 	t.Parallel()
 	secret := filepath.Join(t.TempDir(), "secret.txt")
 	if err := os.WriteFile(secret, []byte(apitest.AppSecret), 0o600); err != nil {
@@ -260,7 +285,7 @@ func TestSharedSignals(t *testing.T) {
 
 // An event whose id looks unlike all tokens seen so far gets an error, but is stored anyway: a node that has just
 // started has seen few tokens.
-func TestSignalsAboutUnseenTokens(t *testing.T) {
+func TestSignalWithUnseenIDFormatFailsButIsStored(t *testing.T) {
 	t.Parallel()
 	secret := filepath.Join(t.TempDir(), "secret.txt")
 	if err := os.WriteFile(secret, []byte(apitest.AppSecret), 0o600); err != nil {

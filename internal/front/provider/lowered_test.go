@@ -12,11 +12,11 @@ import (
 )
 
 // A token that is revoked while the maximum token lifetime is lowered stays revoked after the lifetime is raised again.
-func TestRevokedUnderLoweredLifetime(t *testing.T) {
+func TestRevocationOutlastsTemporarilyLoweredLifetime(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, MaxTokenLifetime: 100 * day})
-	set := func(d time.Duration) {
+	setMaxLifetime := func(d time.Duration) {
 		s := revocation.Settings{MaxTokenLifetime: d, OneDate: true}
 		p := revocation.Policy{Issuers: map[string]revocation.Settings{apitest.AppIssuer: s}}
 		if err := f.Node.SetPolicy(t.Context(), p); err != nil {
@@ -25,14 +25,16 @@ func TestRevokedUnderLoweredLifetime(t *testing.T) {
 	}
 	signaled, revoked := apitest.Sign(t, `{"jti":"key-1","exp":null}`), apitest.Sign(t, `{"jti":"key-2","exp":null}`)
 
-	set(time.Hour)
+	// While the lifetime is an hour, revoke one token by a Shared Signals event and the other through the API.
+	setMaxLifetime(time.Hour)
 	event := apitest.Sign(t, fmt.Sprintf(`{"header":{"typ":"secevent+jwt"},"iat":%d,"exp":null,`+
 		`"sub_id":{"iss":%q,"format":"jwt_id","jti":"key-1"},`+
 		`"events":{"https://schemas.openid.net/secevent/caep/event-type/session-revoked":{}}}`,
 		apitest.Noon.Unix(), apitest.AppIssuer))
 	f.ServeFrom("POST", "203.0.113.9:443", "shop.example", provider.SignalsPath, event)
 	f.Post("Revoke", fmt.Sprintf(`{"token":%q,"expiresAt":%q}`, revoked, apitest.Noon.Add(day).Format(time.RFC3339)))
-	set(100 * day)
+	// Restore the lifetime, and go to a time at which both tokens would otherwise be valid.
+	setMaxLifetime(100 * day)
 
 	f.Advance(50 * day)
 	for name, raw := range map[string]string{"signaled": signaled, "revoked": revoked} {

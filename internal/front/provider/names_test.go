@@ -20,7 +20,8 @@ const (
 // confirmedWrite sends a request, confirms it if need be, and returns the answer as text.
 func confirmedWrite(f *apitest.Fixture, method, fields string) string {
 	f.Helper()
-	f.Advance(999 * time.Millisecond) // a logout waits for the next second
+	// A logout blocks until the next whole second. Move the fake clock there first, so that the call returns.
+	f.Advance(999 * time.Millisecond)
 	defer f.Advance(time.Millisecond)
 	r := f.Post(method, "{"+fields+"}")
 	if r.Confirm != "" {
@@ -131,10 +132,10 @@ func TestCutoffLastsForLongestLivedIssuerName(t *testing.T) {
 		idTokenIssuer, apitest.Noon.Add(-48*time.Hour).Format(time.RFC3339)))
 	sendLogoutToken(f, t, `"iss":"`+idTokenIssuer+`","sub":"bob"`)
 
-	for user, want := range map[string]bool{"ann": false, "bob": false, "cy": true} {
+	for user, wantAllowed := range map[string]bool{"ann": false, "bob": false, "cy": true} {
 		raw := apitest.Sign(t, fmt.Sprintf(`{"iss":%q,"sub":%q,%s}`, cookieIssuer, user, issuedAt(-72*time.Hour)))
-		if gatewayAllows(f, raw) != want {
-			t.Errorf("gatewayAllows(cookie of %s) = %t, want %t", user, !want, want)
+		if gatewayAllows(f, raw) != wantAllowed {
+			t.Errorf("gatewayAllows(cookie of %s) = %t, want %t", user, !wantAllowed, wantAllowed)
 		}
 	}
 }
@@ -160,10 +161,10 @@ func TestGrantAppliesToAllNamesOfIssuer(t *testing.T) {
 		}
 		confirmedWrite(f, "Revoke", who)
 
-		for firm, want := range map[string]bool{"acme": false, "other": otherTenant} {
+		for firm, wantActive := range map[string]bool{"acme": false, "other": otherTenant} {
 			r := f.Post("Check", `{"token":"`+apitest.Sign(t, `{"iss":"b","sub":"ann","firm":"`+firm+`"}`)+`"}`)
-			if r.Code != "ok" || (r.Field("verdict") == "VERDICT_ACTIVE") != want {
-				t.Errorf("grants %q: Check of ann in %s = %+v, want active: %t", grants, firm, r, want)
+			if r.Code != "ok" || (r.Field("verdict") == "VERDICT_ACTIVE") != wantActive {
+				t.Errorf("grants %q: Check of ann in %s = %+v, want active: %t", grants, firm, r, wantActive)
 			}
 		}
 	}
@@ -171,7 +172,7 @@ func TestGrantAppliesToAllNamesOfIssuer(t *testing.T) {
 
 // A write for a user gets an other_issuer note if it leaves out an issuer that seems to have the same users. A write
 // for one session or token does not.
-func TestOtherIssuerLeftOut(t *testing.T) {
+func TestUserWriteWarnsOfRelatedIssuerLeftOut(t *testing.T) {
 	t.Parallel()
 	for why, entries := range map[string][]token.Issuer{
 		"same key":             {{Name: "a"}, {Name: "b", UserPool: "shop"}},
@@ -183,16 +184,16 @@ func TestOtherIssuerLeftOut(t *testing.T) {
 		iss := entries[0].Name
 		raw := `"token":"` + apitest.Sign(t, `{"iss":"`+iss+`","sub":"ann","sid":"first-9f3b7c1e58d2-ann"}`) + `"`
 
-		for request, want := range map[[2]string]bool{
+		for request, want := range map[struct{ method, fields string }]bool{
 			{"Logout", raw + `,"scope":"LOGOUT_SCOPE_EVERYWHERE"`}:    true,
 			{"Revoke", `"who":{"issuer":"` + iss + `","user":"ann"}`}: true,
 			{"Block", `"who":{"issuer":"` + iss + `","user":"bob"}`}:  true,
 			{"Logout", raw}: false,
 			{"Revoke", raw}: false,
 		} {
-			answer := confirmedWrite(f, request[0], request[1])
+			answer := confirmedWrite(f, request.method, request.fields)
 			if strings.Contains(answer, "other_issuer") != want || want && !strings.Contains(answer, why) {
-				t.Errorf("%s = %s, want an other_issuer note with %q: %t", request[0], answer, why, want)
+				t.Errorf("%s = %s, want an other_issuer note with %q: %t", request.method, answer, why, want)
 			}
 		}
 	}
@@ -205,9 +206,9 @@ func TestSharedSessionIDRevokesOnlyItsUser(t *testing.T) {
 	f := apitest.WithIssuers(t, token.Issuer{Name: "a", UserPool: "shop"},
 		token.Issuer{Name: "b", UserPool: "shop", UserClaim: "person"})
 	confirmedWrite(f, "Logout", `"token":"`+apitest.Sign(t, `{"iss":"a","sub":"ann","sid":"web"}`)+`"`)
-	for user, want := range map[string]bool{"ann": false, "bob": true} {
-		if gatewayAllows(f, apitest.Sign(t, `{"iss":"b","sid":"web","person":"`+user+`"}`)) != want {
-			t.Errorf("gatewayAllows(token of %s) = %t, want %t", user, !want, want)
+	for user, wantAllowed := range map[string]bool{"ann": false, "bob": true} {
+		if gatewayAllows(f, apitest.Sign(t, `{"iss":"b","sid":"web","person":"`+user+`"}`)) != wantAllowed {
+			t.Errorf("gatewayAllows(token of %s) = %t, want %t", user, !wantAllowed, wantAllowed)
 		}
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// Receivers see exactly the headers that their routes make a sidecar forward.
-func TestProofHeaders(t *testing.T) {
+// A receiver is given exactly the headers in its route's ProofHeaders, which are those that a sidecar proxy forwards.
+func TestReceiversSeeOnlyForwardedHeaders(t *testing.T) {
 	for _, route := range new(Front).Routes() {
 		h := http.Header{"Unlisted-Signature": {"x"}}
 		for _, name := range route.ProofHeaders {

@@ -18,6 +18,9 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
+// validSecret is the client secret that a fakeRealm accepts.
+const validSecret = "right"
+
 // fakeRealm is an [http.RoundTripper] that imitates the admin API of a Keycloak realm.
 type fakeRealm struct {
 	admin, user     []fakeEvent
@@ -93,7 +96,7 @@ func (k *fakeRealm) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch path := strings.TrimPrefix(r.URL.Host+r.URL.Path, "keycloak/auth"); {
 	case k.down:
 		w.WriteHeader(http.StatusBadGateway)
-	case path == "/realms/shop/protocol/openid-connect/token" && r.FormValue("client_secret") == "right" &&
+	case path == "/realms/shop/protocol/openid-connect/token" && r.FormValue("client_secret") == validSecret &&
 		r.FormValue("client_id") == "revokd":
 		k.logins++
 		fmt.Fprintf(w, `{"access_token":"%d"}`, k.logins)
@@ -127,7 +130,7 @@ type watcher struct {
 	lifetime time.Duration
 }
 
-// newWatcher returns a watcher that logs in with secret. The fake realm accepts only "right".
+// newWatcher returns a watcher that logs in with secret. The fake realm accepts only validSecret.
 func newWatcher(t *testing.T, secret string) *watcher {
 	account := &token.Keycloak{SecretFile: secretFile(t, secret+"\r\n"), URL: "http://keycloak/auth/"}
 	i := &token.Issuer{Name: "https://id.example/realms/shop", Keycloak: account}
@@ -141,6 +144,7 @@ func newWatcher(t *testing.T, secret string) *watcher {
 	return w
 }
 
+// start replaces the poller with a new one that begins from the saved state s.
 func (w *watcher) start(s realmState) {
 	w.r = newRealm(w.issuer, s)
 	w.r.api.client.Transport, w.r.refetchKeys = w.fakeRealm, func() {}
@@ -167,11 +171,12 @@ func (w *watcher) pollAfter(t *testing.T, d time.Duration) (all []target, err er
 	return all, err
 }
 
-// Each admin event revokes the right tokens. These cases add to the real events of TestRecordedEvents.
-func TestAdminEventTargets(t *testing.T) {
+// Each admin event revokes the right tokens. These cases add to the real events of
+// TestRecordedEventsRevokeWhatKeycloakRejects.
+func TestAdminEventsRevokeAffectedTokens(t *testing.T) {
 	t.Parallel()
 	_, policy := verifier(t, issuer("https://id.example"))
-	w := newWatcher(t, "right")
+	w := newWatcher(t, validSecret)
 	// Each event happened a minute ago. want is the error, or each revocation's claims and its cutoff relative to now.
 	for _, c := range []struct{ event, representation, want string }{
 		{"DELETE USER_SESSION sessions/s", `{"offline":false}`, "sid:s -1m0s"},
@@ -256,41 +261,86 @@ func TestAdminEventTargets(t *testing.T) {
 }
 
 // If an event does not say whose tokens it invalidates, the node finds them in the logins from before the event.
-func TestEventsThatNeedLogins(t *testing.T) {
+func TestAffectedSessionsAreFoundInLoginEvents(t *testing.T) {
 	t.Parallel()
 	const ann, bob = "session:ann-offline client:app; ", "session:bob-offline client:cli; "
 	for _, c := range []struct {
-		event, sent, want string
-		err               error
+		event, representation, want string
+		wantErr                     error
 	}{
 		{
-			"DELETE IDENTITY_PROVIDER identity-provider/instances/up", "", "session:brokered; ",
-			errUnknownBrokeredSessions,
+			event:   "DELETE IDENTITY_PROVIDER identity-provider/instances/up",
+			want:    "session:brokered; ",
+			wantErr: errUnknownBrokeredSessions,
 		},
-		{"DELETE IDENTITY_PROVIDER identity-provider/instances/other", "", "", errUnknownBrokeredSessions},
-		{"UPDATE REALM ", `{"rememberMe":false}`, "session:remembered; ", nil},
-		{"UPDATE REALM ", `{"rememberMe":true}`, "", nil},
-		{"DELETE GROUP_MEMBERSHIP users/ann/groups/g", `{"name":"staff"}`, ann, nil},
-		{"DELETE GROUP_MEMBERSHIP users/cy/groups/g", `{"name":"staff"}`, "", nil},
-		{"DELETE REALM_ROLE_MAPPING users/bob/role-mappings/realm", `[{"name":"staff"}]`, bob, nil},
-		{"DELETE CLIENT_ROLE_MAPPING users/bob/role-mappings/clients/c", `[{"name":"staff"}]`, bob, nil},
-		{"DELETE CLIENT_SCOPE_CLIENT_MAPPING clients/c/optional-client-scopes/s", "", ann, errUnknownOfflineSessions},
-		{"DELETE REALM_ROLE ui-ext/role-mapping-delete/roles/r", "", bob + ann, errUnknownOfflineSessions},
-		{"DELETE CLIENT_ROLE ui-ext/role-mapping-delete/roles/r", "", bob + ann, errUnknownOfflineSessions},
-		{"DELETE CLIENT_ROLE_MAPPING ui-ext/role-mapping-delete/users/bob", `[{"name":"staff"}]`, bob, nil},
 		{
-			"DELETE REALM_ROLE_MAPPING groups/g/role-mappings/realm", `[{"name":"offline_access"}]`,
-			bob + ann, errUnknownOfflineSessions,
+			event:   "DELETE IDENTITY_PROVIDER identity-provider/instances/other",
+			want:    "",
+			wantErr: errUnknownBrokeredSessions,
 		},
-		{"DELETE REALM_ROLE_MAPPING ui-ext/role-mapping-delete/groups/g", "", "", errUnknownOfflineSessions},
-		{"DELETE REALM_ROLE roles-by-id/r", "", "", errUnknownOfflineSessions},
-		{"DELETE GROUP groups/g", `{"name":"staff"}`, "", errUnknownOfflineSessions},
-		{"DELETE CLIENT_SCOPE client-scopes/s", "", "", errUnknownOfflineSessions},
-		{"UPDATE REALM groups/g", `{"name":"staff"}`, "", errUnknownOfflineSessions},
-		{"DELETE GROUP default-groups/g", "", "", nil},
-		{"UPDATE CLIENT clients/c", `{"serviceAccountsEnabled":false}`, "user:former; ", nil},
+		{event: "UPDATE REALM ", representation: `{"rememberMe":false}`, want: "session:remembered; "},
+		{event: "UPDATE REALM ", representation: `{"rememberMe":true}`, want: ""},
+		{event: "DELETE GROUP_MEMBERSHIP users/ann/groups/g", representation: `{"name":"staff"}`, want: ann},
+		{event: "DELETE GROUP_MEMBERSHIP users/cy/groups/g", representation: `{"name":"staff"}`, want: ""},
+		{
+			event:          "DELETE REALM_ROLE_MAPPING users/bob/role-mappings/realm",
+			representation: `[{"name":"staff"}]`,
+			want:           bob,
+		},
+		{
+			event:          "DELETE CLIENT_ROLE_MAPPING users/bob/role-mappings/clients/c",
+			representation: `[{"name":"staff"}]`,
+			want:           bob,
+		},
+		{
+			event:   "DELETE CLIENT_SCOPE_CLIENT_MAPPING clients/c/optional-client-scopes/s",
+			want:    ann,
+			wantErr: errUnknownOfflineSessions,
+		},
+		{
+			event:   "DELETE REALM_ROLE ui-ext/role-mapping-delete/roles/r",
+			want:    bob + ann,
+			wantErr: errUnknownOfflineSessions,
+		},
+		{
+			event:   "DELETE CLIENT_ROLE ui-ext/role-mapping-delete/roles/r",
+			want:    bob + ann,
+			wantErr: errUnknownOfflineSessions,
+		},
+		{
+			event:          "DELETE CLIENT_ROLE_MAPPING ui-ext/role-mapping-delete/users/bob",
+			representation: `[{"name":"staff"}]`,
+			want:           bob,
+		},
+		{
+			event:          "DELETE REALM_ROLE_MAPPING groups/g/role-mappings/realm",
+			representation: `[{"name":"offline_access"}]`,
+			want:           bob + ann,
+			wantErr:        errUnknownOfflineSessions,
+		},
+		{
+			event:   "DELETE REALM_ROLE_MAPPING ui-ext/role-mapping-delete/groups/g",
+			want:    "",
+			wantErr: errUnknownOfflineSessions,
+		},
+		{event: "DELETE REALM_ROLE roles-by-id/r", want: "", wantErr: errUnknownOfflineSessions},
+		{
+			event:          "DELETE GROUP groups/g",
+			representation: `{"name":"staff"}`,
+			want:           "",
+			wantErr:        errUnknownOfflineSessions,
+		},
+		{event: "DELETE CLIENT_SCOPE client-scopes/s", want: "", wantErr: errUnknownOfflineSessions},
+		{
+			event:          "UPDATE REALM groups/g",
+			representation: `{"name":"staff"}`,
+			want:           "",
+			wantErr:        errUnknownOfflineSessions,
+		},
+		{event: "DELETE GROUP default-groups/g", want: ""},
+		{event: "UPDATE CLIENT clients/c", representation: `{"serviceAccountsEnabled":false}`, want: "user:former; "},
 	} {
-		w := newWatcher(t, "right")
+		w := newWatcher(t, validSecret)
 		w.clients = `[{"id":"c","clientId":"app"}]`
 		for _, login := range []struct {
 			after                                int64 // milliseconds after the event
@@ -310,14 +360,16 @@ func TestEventsThatNeedLogins(t *testing.T) {
 				w.now+login.after, login.kind, login.user, login.client, login.session, login.details))
 		}
 
-		w.addAdminEvent(w.now, c.event, c.sent)
+		w.addAdminEvent(w.now, c.event, c.representation)
 		list, err := w.pollAfter(t, time.Second)
-		if got := describeTargets(list); got != c.want || !errors.Is(err, c.err) {
-			t.Errorf("the event %q with %s revokes %q, %v, want %q, %v", c.event, c.sent, got, err, c.want, c.err)
+		if got := describeTargets(list); got != c.want || !errors.Is(err, c.wantErr) {
+			t.Errorf("the event %q with %s revokes %q, %v, want %q, %v",
+				c.event, c.representation, got, err, c.want, c.wantErr)
 		}
 	}
 }
 
+// describeTargets formats targets as in "user:u; session:s client:web; ".
 func describeTargets(list []target) (text string) {
 	for _, t := range list {
 		parts := []string{"user:" + t.user, "session:" + t.session, "client:" + t.client}
@@ -335,13 +387,14 @@ func TestEventIsRetriedIfClientListFailsTemporarily(t *testing.T) {
 		"DELETE CLIENT_SCOPE_CLIENT_MAPPING clients/c/optional-client-scopes/s": errUnknownOfflineSessions,
 	} {
 		for status, want := range map[int]error{
-			401: errLookupFailed, 429: errLookupFailed, 500: errLookupFailed, 503: errLookupFailed, 403: final, 404: final,
+			401: errLookupFailed, 429: errLookupFailed, 500: errLookupFailed, 503: errLookupFailed,
+			403: final, 404: final,
 		} {
-			w := newWatcher(t, "right")
+			w := newWatcher(t, validSecret)
 			w.listStatus = status
 			w.addAdminEvent(w.now, event, "")
 			if _, err := w.pollAfter(t, time.Second); !errors.Is(err, want) {
-				t.Errorf("%s, status %d: %v, want %v", event, status, err, want)
+				t.Errorf("poll of %s while the client list gets %d = %v, want %v", event, status, err, want)
 			}
 		}
 	}
@@ -354,7 +407,7 @@ func TestReusedAuthorizationCodeRevokesItsClient(t *testing.T) {
 	for by, want := range map[string]string{
 		"web": "session:s client:web; ", "thief": "session:s client:app; session:s client:web; ",
 	} {
-		w := newWatcher(t, "right")
+		w := newWatcher(t, validSecret)
 		for _, client := range []string{"web", "app"} {
 			w.add(fmt.Sprintf(`{"time":%d,"type":"CODE_TO_TOKEN","sessionId":"s","clientId":%q}`, w.now, client))
 		}
@@ -367,10 +420,11 @@ func TestReusedAuthorizationCodeRevokesItsClient(t *testing.T) {
 	}
 }
 
-// An event that names nobody does not end the tokens of everybody, and a made-up session is not stored.
-func TestUserEventsThatEndNothing(t *testing.T) {
+// A user event revokes nothing if it names no user or session, names a session that never existed, or reports something
+// harmless. In particular, missing ids must not be taken to mean "all tokens".
+func TestIncompleteOrHarmlessUserEventsRevokeNothing(t *testing.T) {
 	t.Parallel()
-	w := newWatcher(t, "right")
+	w := newWatcher(t, validSecret)
 	for _, name := range slices.Concat(requiredEventTypes, defaultEventTypes, optionalEventTypes) {
 		w.add(fmt.Sprintf(`{"time":%d,"type":%q}`, w.now, name))
 	}
@@ -397,37 +451,54 @@ func TestSignUpStepsRevokeNothing(t *testing.T) {
 	}
 
 	for _, c := range []struct {
-		name    string
-		before  func(*watcher)
-		revokes bool
+		name        string
+		before      func(*watcher)
+		wantRevoked bool
 	}{
-		{"no login", func(*watcher) {}, false},
-		{"a later login", event("LOGIN", 1, ""), false},
-		{"a failed login", event("LOGIN_ERROR", -1, `,"error":"invalid_user_credentials"`), false},
-		{"an earlier login", event("LOGIN", -1, ""), true},
-		{"a login at the same time", event("LOGIN", 0, ""), true},
-		{"an impersonation", event("IMPERSONATE", -1, ""), true},
-		{"the creation is not known", func(w *watcher) { w.admin = nil }, true},
-		{"an old user", func(w *watcher) { w.now += signUpWindow.Milliseconds() }, true},
-		{"logins are not saved", func(w *watcher) { w.settings["enabledEventTypes"] = requiredEventTypes }, true},
-		{"user events are off", func(w *watcher) { w.settings["eventsEnabled"] = false }, true},
+		{name: "no login", before: func(*watcher) {}, wantRevoked: false},
+		{name: "a later login", before: event("LOGIN", 1, ""), wantRevoked: false},
 		{
-			"they may have been off", func(w *watcher) { w.addAdminEvent(w.now-1, "UPDATE REALM events/config", "{}") },
-			true,
+			name:        "a failed login",
+			before:      event("LOGIN_ERROR", -1, `,"error":"invalid_user_credentials"`),
+			wantRevoked: false,
 		},
-		{"they may have expired", func(w *watcher) { w.settings["eventsExpiration"] = 5 }, true},
+		{name: "an earlier login", before: event("LOGIN", -1, ""), wantRevoked: true},
+		{name: "a login at the same time", before: event("LOGIN", 0, ""), wantRevoked: true},
+		{name: "an impersonation", before: event("IMPERSONATE", -1, ""), wantRevoked: true},
+		{name: "the creation is not known", before: func(w *watcher) { w.admin = nil }, wantRevoked: true},
+		{name: "an old user", before: func(w *watcher) { w.now += signUpWindow.Milliseconds() }, wantRevoked: true},
+		{
+			name:        "logins are not saved",
+			before:      func(w *watcher) { w.settings["enabledEventTypes"] = requiredEventTypes },
+			wantRevoked: true,
+		},
+		{
+			name:        "user events are off",
+			before:      func(w *watcher) { w.settings["eventsEnabled"] = false },
+			wantRevoked: true,
+		},
+		{
+			name:        "user events may have been off",
+			before:      func(w *watcher) { w.addAdminEvent(w.now-1, "UPDATE REALM events/config", "{}") },
+			wantRevoked: true,
+		},
+		{
+			name:        "logins may have expired",
+			before:      func(w *watcher) { w.settings["eventsExpiration"] = 5 },
+			wantRevoked: true,
+		},
 	} {
 		// These are the steps of a sign-up that would otherwise revoke the user's tokens.
 		for step, sent := range map[string]string{
 			"ACTION USER users/u/reset-password":                    "",
 			"DELETE REALM_ROLE_MAPPING users/u/role-mappings/realm": `[{"name":"default-roles-shop"}]`,
 		} {
-			w := newWatcher(t, "right")
+			w := newWatcher(t, validSecret)
 			w.addAdminEvent(w.now-10_000, "CREATE USER users/u", "{}")
 			c.before(w)
 			w.addAdminEvent(w.now, step, sent)
-			if list, _ := w.pollAfter(t, time.Second); (len(list) > 0) != c.revokes {
-				t.Errorf("%s: %s revokes %+v, want any target: %t", c.name, step, list, c.revokes)
+			if list, _ := w.pollAfter(t, time.Second); (len(list) > 0) != c.wantRevoked {
+				t.Errorf("%s: %s revokes %+v, want any target: %t", c.name, step, list, c.wantRevoked)
 			}
 		}
 	}
@@ -438,7 +509,7 @@ func TestSignUpStepsRevokeNothing(t *testing.T) {
 func TestPollAppliesEachEventOnce(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(3) {
-		random, w := rand.New(rand.NewPCG(seed, 1)), newWatcher(t, "right")
+		random, w := rand.New(rand.NewPCG(seed, 1)), newWatcher(t, validSecret)
 		add := func(n int, age time.Duration) {
 			for range n {
 				w.addAdminEvent(w.now-random.Int64N(age.Milliseconds()), fmt.Sprint("DELETE USER users/", len(w.admin)),
@@ -487,7 +558,7 @@ func TestPollAppliesEachEventOnce(t *testing.T) {
 func TestBacklogIsReadOnce(t *testing.T) {
 	t.Parallel()
 	const backlog, polls = 1200, 70
-	w := newWatcher(t, "right")
+	w := newWatcher(t, validSecret)
 	for n := range int64(backlog) {
 		w.add(fmt.Sprintf(`{"time":%d,"type":"LOGOUT","sessionId":"%d"}`, w.now-n*10_000, n))
 	}
@@ -497,6 +568,7 @@ func TestBacklogIsReadOnce(t *testing.T) {
 		list, _ := w.pollAfter(t, pollInterval)
 		applied += len(list)
 	}
+	// The extra tenth allows for the overlap between pages.
 	if applied != backlog || w.eventsServed > backlog*11/10+polls*firstPageSize {
 		t.Errorf("the polls applied %d events and read %d, want %d applied and about one more page read per poll",
 			applied, w.eventsServed, backlog)
@@ -516,7 +588,7 @@ func TestPollSaysWhatIsWrong(t *testing.T) {
 		"adminEventsEnabled": "Admin events", "adminEventsDetailsEnabled": "Include representation",
 		"eventsEnabled": "User events", "enabledEventTypes": "LOGOUT",
 	} {
-		w := newWatcher(t, "right")
+		w := newWatcher(t, validSecret)
 		right := w.settings[setting]
 		w.settings[setting] = false
 		if setting == "enabledEventTypes" {
@@ -536,7 +608,7 @@ func TestPollSaysWhatIsWrong(t *testing.T) {
 }
 
 // With Keycloak's default settings, unsavedTypes names the two useful event types that are not saved.
-func TestUnsavedTypes(t *testing.T) {
+func TestDefaultSettingsLeaveOptionalTypesUnsaved(t *testing.T) {
 	t.Parallel()
 	const want = "REFRESH_TOKEN_ERROR, USER_SESSION_DELETED"
 	if got := new(eventSettings).unsavedTypes(); got != want {
@@ -563,7 +635,7 @@ func TestGapIsRecordedOnlyIfEventsMayBeLost(t *testing.T) {
 	changeWithoutDetails := func(_ *testing.T, w *watcher) {
 		w.addAdminEvent(w.now+1, "UPDATE REALM events/config", "")
 	}
-	keep := func(seconds int) action {
+	keepSeconds := func(seconds int) action {
 		return func(_ *testing.T, w *watcher) { w.settings["eventsExpiration"] = seconds }
 	}
 
@@ -571,20 +643,32 @@ func TestGapIsRecordedOnlyIfEventsMayBeLost(t *testing.T) {
 		name, want string
 		steps      []action
 	}{
-		{"an outage", "", []action{outage}},
-		{"a restart", "", []action{restart}},
-		{"events expire after they were read", "", []action{expireAdmin, poll}},
-		{"user events outlast an outage", "", []action{keep(7200), expireUser, poll, outage}},
-		{"admin events expire in an outage", reasonEventsDeleted, []action{outage, expireAdmin}},
-		{"user events expire in a restart", reasonEventsDeleted, []action{restart, expireUser}},
-		{"admin events were seen to expire sooner", reasonEventsDeleted, []action{expireAdmin, poll, restart}},
-		{"user events are set to expire sooner", reasonEventsDeleted, []action{keep(60), expireUser, poll, restart}},
-		{"off and on between two polls", reasonEventsNotSaved, []action{switchOff}},
-		{"off and on during a restart", reasonEventsNotSaved, []action{restart, switchOff}},
-		{"representations off and on during a restart", reasonEventsNotSaved, []action{restart, changeWithoutDetails}},
+		{name: "an outage", want: "", steps: []action{outage}},
+		{name: "a restart", want: "", steps: []action{restart}},
+		{name: "events expire after they were read", want: "", steps: []action{expireAdmin, poll}},
+		{name: "user events outlast an outage", want: "", steps: []action{keepSeconds(7200), expireUser, poll, outage}},
+		{name: "admin events expire in an outage", want: reasonEventsDeleted, steps: []action{outage, expireAdmin}},
+		{name: "user events expire in a restart", want: reasonEventsDeleted, steps: []action{restart, expireUser}},
+		{
+			name:  "admin events were seen to expire sooner",
+			want:  reasonEventsDeleted,
+			steps: []action{expireAdmin, poll, restart},
+		},
+		{
+			name:  "user events are set to expire sooner",
+			want:  reasonEventsDeleted,
+			steps: []action{keepSeconds(60), expireUser, poll, restart},
+		},
+		{name: "off and on between two polls", want: reasonEventsNotSaved, steps: []action{switchOff}},
+		{name: "off and on during a restart", want: reasonEventsNotSaved, steps: []action{restart, switchOff}},
+		{
+			name:  "representations off and on during a restart",
+			want:  reasonEventsNotSaved,
+			steps: []action{restart, changeWithoutDetails},
+		},
 	} {
 		for _, end := range []string{"expiry", "not-before"} {
-			w := newWatcher(t, "right")
+			w := newWatcher(t, validSecret)
 			w.addAdminEvent(w.now, "DELETE USER users/u", "")
 			w.add(fmt.Sprintf(`{"time":%d,"type":"LOGOUT","sessionId":"s"}`, w.now))
 			for _, step := range slices.Concat([]action{poll}, c.steps, []action{poll}) {

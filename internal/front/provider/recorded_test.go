@@ -11,7 +11,7 @@ import (
 
 // Events recorded from Keycloak 26.7.3 revoke the expected tokens. TestNightlyKeycloak compares those verdicts with
 // Keycloak's introspection, and writes the file with -keycloak.record. Empty lines in it separate realms.
-func TestRecordedEvents(t *testing.T) {
+func TestRecordedEventsRevokeWhatKeycloakRejects(t *testing.T) {
 	t.Parallel()
 	b, err := os.ReadFile("testdata/keycloak.jsonl")
 	if err != nil {
@@ -29,7 +29,7 @@ func TestRecordedEvents(t *testing.T) {
 	}
 	for round := range strings.SplitSeq(strings.TrimSpace(string(b)), "\n\n") {
 		// Each line is either an event or an expected verdict.
-		w, verdicts := newWatcher(t, "right"), []verdict(nil)
+		w, verdicts := newWatcher(t, validSecret), []verdict(nil)
 		for line := range strings.Lines(round) {
 			var v verdict
 			if json.Unmarshal([]byte(line), &v) == nil && v.Way != "" {

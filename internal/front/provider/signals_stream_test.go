@@ -12,32 +12,56 @@ import (
 )
 
 // A stream that its transmitter stops is reported as missed events, until a later message arrives.
-func TestStoppedStream(t *testing.T) {
+func TestStoppedStreamIsReportedUntilNewerMessage(t *testing.T) {
 	const updated, verification = "stream-updated", "verification"
 	var log strings.Builder
 	v, _ := verifier(t, issuer("https://id.example"))
 	s := newLogoutStats(nil, time.Now, hclog.New(&hclog.LoggerOptions{Output: &log}))
 	for _, c := range []struct {
-		what           string
-		second         int64
+		name           string
+		iatOffset      int64
 		event, members string
-		missed         bool
+		wantMissed     bool
 	}{
-		{"a new stream", 0, verification, ``, false},
-		{"paused", 0, updated, `"status":"paused"`, true},
-		{"a message from the same second", 0, verification, ``, true},
-		{"enabled", 1, updated, `"status":"enabled"`, false},
-		{"a replay of the pause", 0, updated, `"status":"paused"`, false},
-		{"disabled", 2, updated, `"status":"disabled","reason":"canary"`, true},
-		{"a replay of the enabling", 1, updated, `"status":"enabled"`, true},
-		{"a later message", 3, verification, ``, false},
-		{"disabled by Keycloak", 4, updated, `"status":{"stream_id":"s","status":"disabled"}`, true},
-		{"a message dated next year", 4e7, verification, ``, true},
-		{"enabled by Keycloak", 4, updated, `"status":{"stream_id":"s","status":"enabled"}`, false},
+		{name: "a new stream", event: verification, members: ``, wantMissed: false},
+		{name: "paused", event: updated, members: `"status":"paused"`, wantMissed: true},
+		{name: "a message from the same second", event: verification, members: ``, wantMissed: true},
+		{name: "enabled", iatOffset: 1, event: updated, members: `"status":"enabled"`, wantMissed: false},
+		{name: "a replay of the pause", event: updated, members: `"status":"paused"`, wantMissed: false},
+		{
+			name:       "disabled",
+			iatOffset:  2,
+			event:      updated,
+			members:    `"status":"disabled","reason":"canary"`,
+			wantMissed: true,
+		},
+		{
+			name:       "a replay of the enabling",
+			iatOffset:  1,
+			event:      updated,
+			members:    `"status":"enabled"`,
+			wantMissed: true,
+		},
+		{name: "a later message", iatOffset: 3, event: verification, members: ``, wantMissed: false},
+		{
+			name:       "disabled by Keycloak",
+			iatOffset:  4,
+			event:      updated,
+			members:    `"status":{"stream_id":"s","status":"disabled"}`,
+			wantMissed: true,
+		},
+		{name: "a message dated next year", iatOffset: 4e7, event: verification, members: ``, wantMissed: true},
+		{
+			name:       "enabled by Keycloak",
+			iatOffset:  4,
+			event:      updated,
+			members:    `"status":{"stream_id":"s","status":"enabled"}`,
+			wantMissed: false,
+		},
 	} {
 		report, err := v.VerifyReport(t.Context(), sign(`{"alg":"HS256","typ":"secevent+jwt","kid":"k"}`, fmt.Sprintf(
 			`{"iss":"https://id.example","iat":%d,"events":{"%sssf/event-type/%s":{%s}}}`,
-			noon.Unix()+c.second, eventPrefix, c.event, c.members)))
+			noon.Unix()+c.iatOffset, eventPrefix, c.event, c.members)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -48,11 +72,11 @@ func TestStoppedStream(t *testing.T) {
 		for _, condition := range health.Gather(s.Conditions) {
 			notes += condition.Private()
 		}
-		if got := strings.Contains(notes, "are missed"); got != c.missed {
-			t.Errorf("%s: the conditions are %q, want missed events: %t", c.what, notes, c.missed)
+		if got := strings.Contains(notes, "are missed"); got != c.wantMissed {
+			t.Errorf("%s: the conditions are %q, want missed events: %t", c.name, notes, c.wantMissed)
 		}
 		if got := notes + log.String(); strings.Contains(got, "canary") {
-			t.Errorf("%s: the conditions and the log are %q, want none of the transmitter's text", c.what, got)
+			t.Errorf("%s: the conditions and the log are %q, want none of the transmitter's text", c.name, got)
 		}
 	}
 }

@@ -19,13 +19,14 @@ func TestSignalsRevokeTheirSubject(t *testing.T) {
 	wide.LogoutUser = true
 	v, policy := verifier(t, issuer("https://id.example"), wide)
 	const (
-		set     = `{"alg":"HS256","typ":"secevent+jwt","kid":"k"}`
-		revoked = "caep/event-type/session-revoked"
-		user    = `"format":"iss_sub","iss":"https://id.example","sub":"7"`
+		eventHeader = `{"alg":"HS256","typ":"secevent+jwt","kid":"k"}`
+		revoked     = "caep/event-type/session-revoked"
+		user        = `"format":"iss_sub","iss":"https://id.example","sub":"7"`
 	)
 	hour := noon.Add(-time.Hour).Unix()
-	// of returns the payload of a token with one event, which has happened an hour ago.
-	of := func(event, subject, more string) string {
+	// payloadOf returns the payload of a token with one event, which happened an hour ago. more has further members of
+	// the event.
+	payloadOf := func(event, subject, more string) string {
 		return fmt.Sprintf(`{"iss":"https://id.example","jti":"j","aud":"any","iat":%d,"sub_id":%s,"events":{"https://schemas.openid.net/secevent/%s":{"event_timestamp":%d%s}}}`, noon.Unix(), subject, event, hour, more)
 	}
 
@@ -33,27 +34,112 @@ func TestSignalsRevokeTheirSubject(t *testing.T) {
 		header, claims string
 		want           string // the match and its cutoff, or the beginning of the error
 	}{
-		"a user":                       {set, of(revoked, "{"+user+"}", ""), fmt.Sprintf(`{"iss":"https://id.example","sub":"7"} %d999`, hour)},
-		"a session":                    {set, of(revoked, `{"format":"complex","user":{`+user+`},"session":{"format":"opaque","id":"s1"}}`, ""), fmt.Sprintf(`{"iss":"https://id.example","sid":"s1"} %d999`, hour)},
-		"a session by its id":          {set, of(revoked, `{"format":"opaque","id":"s1"}`, ""), fmt.Sprintf(`{"iss":"https://id.example","sid":"s1"} %d999`, hour)},
-		"a session, where none has it": {set, strings.ReplaceAll(of(revoked, `{"format":"complex","user":{`+user+`},"session":{"format":"opaque","id":"s1"}}`, ""), "id.ex", "wide.ex"), fmt.Sprintf(`{"iss":"https://wide.example","sub":"7"} %d999`, hour)},
-		"all sessions":                 {set, of(revoked, `{"format":"complex","user":{`+user+`},"session":{"format":"opaque","id":"ALL"}}`, ""), fmt.Sprintf(`{"iss":"https://id.example","sub":"7"} %d999`, hour)},
-		"all sessions of nobody":       {set, of(revoked, `{"format":"opaque","id":"ALL"}`, ""), errUnusableSubject.Error()},
-		"a time in milliseconds":       {set, strings.Replace(of(revoked, "{"+user+"}", ""), fmt.Sprint(hour), fmt.Sprint(hour, "250"), 1), fmt.Sprintf(`{"iss":"https://id.example","sub":"7"} %d999`, hour)},
-		"a token":                      {set, of(revoked, `{"format":"jwt_id","iss":"https://id.example","jti":"j7"}`, ""), `{"iss":"https://id.example","jti":"j7"} 0`},
-		"a new password":               {set, of("caep/event-type/credential-change", "{"+user+"}", `,"change_type":"update"`), fmt.Sprintf(`{"iss":"https://id.example","sub":"7"} %d999`, hour)},
-		"as Okta says it":              {set, strings.Replace(of(revoked, "null", `,"subject":{"user":{`+user+`}}`), `"sub_id":null,`, "", 1), fmt.Sprintf(`{"iss":"https://id.example","sub":"7"} %d999`, hour)},
-		"an account":                   {set, of("risc/event-type/account-disabled", "{"+user+"}", `,"reason":"hijacking"`), fmt.Sprintf(`{"iss":"https://id.example","sub":"7"} %d999`, hour)},
-		"an account that is back":      {set, of("risc/event-type/account-enabled", "{"+user+"}", ""), ""},
-		"one more key":                 {set, of("caep/event-type/credential-change", "{"+user+"}", `,"change_type":"create"`), ""},
-		"a verification":               {set, of("ssf/event-type/verification", `{"format":"opaque","id":"stream"}`, `,"state":"x"`), ""},
-		"an event to come":             {set, strings.Replace(of(revoked, "{"+user+"}", ""), fmt.Sprint(hour), fmt.Sprint(noon.Add(time.Hour).Unix()), 1), fmt.Sprintf(`{"iss":"https://id.example","sub":"7"} %d999`, noon.Unix())},
-		"a user of another issuer":     {set, of(revoked, strings.Replace("{"+user+"}", "id.", "wide.", 1), ""), errUnusableSubject.Error()},
-		"a token of another issuer":    {set, of(revoked, `{"format":"jwt_id","iss":"https://wide.example","jti":"j7"}`, ""), errUnusableSubject.Error()},
-		"a device":                     {set, of(revoked, `{"format":"complex","device":{"format":"opaque","id":"d1"}}`, ""), errUnusableSubject.Error()},
-		"nobody":                       {set, of(revoked, "null", ""), "sub_id: missing"},
-		"null as the event":            {set, `{"iss":"https://id.example","iat":` + fmt.Sprint(noon.Unix()) + `,"events":{"a":null}}`, "events: malformed"},
-		"a logout token":               {`{"alg":"HS256","typ":"logout+jwt","kid":"k"}`, of(revoked, "{"+user+"}", ""), token.ErrType.Error()},
+		"a user": {
+			header: eventHeader,
+			claims: payloadOf(revoked, "{"+user+"}", ""),
+			want:   fmt.Sprintf(`{"iss":"https://id.example","sub":"7"} %d999`, hour),
+		},
+		"a session": {
+			header: eventHeader,
+			claims: payloadOf(revoked,
+				`{"format":"complex","user":{`+user+`},"session":{"format":"opaque","id":"s1"}}`, ""),
+			want: fmt.Sprintf(`{"iss":"https://id.example","sid":"s1"} %d999`, hour),
+		},
+		"a session by its id": {
+			header: eventHeader,
+			claims: payloadOf(revoked, `{"format":"opaque","id":"s1"}`, ""),
+			want:   fmt.Sprintf(`{"iss":"https://id.example","sid":"s1"} %d999`, hour),
+		},
+		"a session, with LogoutUser": {
+			header: eventHeader,
+			claims: strings.ReplaceAll(payloadOf(revoked,
+				`{"format":"complex","user":{`+user+`},"session":{"format":"opaque","id":"s1"}}`, ""), "id.ex", "wide.ex"),
+			want: fmt.Sprintf(`{"iss":"https://wide.example","sub":"7"} %d999`, hour),
+		},
+		"all sessions": {
+			header: eventHeader,
+			claims: payloadOf(revoked,
+				`{"format":"complex","user":{`+user+`},"session":{"format":"opaque","id":"ALL"}}`, ""),
+			want: fmt.Sprintf(`{"iss":"https://id.example","sub":"7"} %d999`, hour),
+		},
+		"all sessions of nobody": {
+			header: eventHeader,
+			claims: payloadOf(revoked, `{"format":"opaque","id":"ALL"}`, ""),
+			want:   errUnusableSubject.Error(),
+		},
+		"a time in milliseconds": {
+			header: eventHeader,
+			claims: strings.Replace(payloadOf(revoked, "{"+user+"}", ""), fmt.Sprint(hour), fmt.Sprint(hour, "250"), 1),
+			want:   fmt.Sprintf(`{"iss":"https://id.example","sub":"7"} %d999`, hour),
+		},
+		"a token": {
+			header: eventHeader,
+			claims: payloadOf(revoked, `{"format":"jwt_id","iss":"https://id.example","jti":"j7"}`, ""),
+			want:   `{"iss":"https://id.example","jti":"j7"} 0`,
+		},
+		"a new password": {
+			header: eventHeader,
+			claims: payloadOf("caep/event-type/credential-change", "{"+user+"}", `,"change_type":"update"`),
+			want:   fmt.Sprintf(`{"iss":"https://id.example","sub":"7"} %d999`, hour),
+		},
+		"subject inside the event, as from Okta": {
+			header: eventHeader,
+			claims: strings.Replace(payloadOf(revoked, "null", `,"subject":{"user":{`+user+`}}`),
+				`"sub_id":null,`, "", 1),
+			want: fmt.Sprintf(`{"iss":"https://id.example","sub":"7"} %d999`, hour),
+		},
+		"an account": {
+			header: eventHeader,
+			claims: payloadOf("risc/event-type/account-disabled", "{"+user+"}", `,"reason":"hijacking"`),
+			want:   fmt.Sprintf(`{"iss":"https://id.example","sub":"7"} %d999`, hour),
+		},
+		"a re-enabled account": {
+			header: eventHeader, claims: payloadOf("risc/event-type/account-enabled", "{"+user+"}", ""), want: "",
+		},
+		"an added credential": {
+			header: eventHeader,
+			claims: payloadOf("caep/event-type/credential-change", "{"+user+"}", `,"change_type":"create"`),
+			want:   "",
+		},
+		"a verification": {
+			header: eventHeader,
+			claims: payloadOf("ssf/event-type/verification", `{"format":"opaque","id":"stream"}`, `,"state":"x"`),
+			want:   "",
+		},
+		"an event dated in the future": {
+			header: eventHeader,
+			claims: strings.Replace(payloadOf(revoked, "{"+user+"}", ""),
+				fmt.Sprint(hour), fmt.Sprint(noon.Add(time.Hour).Unix()), 1),
+			want: fmt.Sprintf(`{"iss":"https://id.example","sub":"7"} %d999`, noon.Unix()),
+		},
+		"a user of another issuer": {
+			header: eventHeader,
+			claims: payloadOf(revoked, strings.Replace("{"+user+"}", "id.", "wide.", 1), ""),
+			want:   errUnusableSubject.Error(),
+		},
+		"a token of another issuer": {
+			header: eventHeader,
+			claims: payloadOf(revoked, `{"format":"jwt_id","iss":"https://wide.example","jti":"j7"}`, ""),
+			want:   errUnusableSubject.Error(),
+		},
+		"a device": {
+			header: eventHeader,
+			claims: payloadOf(revoked, `{"format":"complex","device":{"format":"opaque","id":"d1"}}`, ""),
+			want:   errUnusableSubject.Error(),
+		},
+		"nobody": {
+			header: eventHeader, claims: payloadOf(revoked, "null", ""), want: "sub_id: missing",
+		},
+		"null as the event": {
+			header: eventHeader,
+			claims: `{"iss":"https://id.example","iat":` + fmt.Sprint(noon.Unix()) + `,"events":{"a":null}}`,
+			want:   "events: malformed",
+		},
+		"a logout token": {
+			header: `{"alg":"HS256","typ":"logout+jwt","kid":"k"}`,
+			claims: payloadOf(revoked, "{"+user+"}", ""),
+			want:   token.ErrType.Error(),
+		},
 	} {
 		report, err := v.VerifyReport(t.Context(), sign(c.header, c.claims))
 		if err != nil {
@@ -79,18 +165,18 @@ func TestSignalsRevokeTheirSubject(t *testing.T) {
 }
 
 // A pushed event gets 202, 400 with an error code of RFC 8935, or 503.
-func TestSignalsResponseStatus(t *testing.T) {
+func TestSignalsResponsesFollowRFC8935(t *testing.T) {
 	for _, c := range []struct {
 		err    error
 		status int
 		body   string
 	}{
-		{nil, 202, ""},
-		{errUnusableSubject, 400, `"err":"invalid_request"`},
-		{token.ErrUnknownIssuer, 400, `"err":"invalid_issuer"`},
-		{token.ErrSignature, 400, `"err":"invalid_key"`},
-		{token.ErrType, 400, `"err":"invalid_request"`},
-		{node.ErrAck, 503, ""},
+		{err: nil, status: 202},
+		{err: errUnusableSubject, status: 400, body: `"err":"invalid_request"`},
+		{err: token.ErrUnknownIssuer, status: 400, body: `"err":"invalid_issuer"`},
+		{err: token.ErrSignature, status: 400, body: `"err":"invalid_key"`},
+		{err: token.ErrType, status: 400, body: `"err":"invalid_request"`},
+		{err: node.ErrAck, status: 503},
 	} {
 		w := httptest.NewRecorder()
 		answerSignals(w, c.err)

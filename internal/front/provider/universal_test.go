@@ -34,34 +34,95 @@ func TestUniversalLogoutRevokesOnlyPermittedIssuers(t *testing.T) {
 		header, claims, body string
 		want                 string
 	}{
-		"by e-mail, for another issuer": {jwt, claims, email, `[{"iss":"https://api.example","uid":"ann@shop.example"} {"iss":"https://api.example","sub":"ann@shop.example"} {"email":"ann@shop.example","iss":"https://api.example"}]`},
-		"as older senders say it":       {jwt, claims, `{"subject":{"format":"opaque","id":"7"}}`, `[{"iss":"https://api.example","uid":"7"} {"iss":"https://api.example","sub":"7"}]`},
-		"by its own id":                 {jwt, claims, `{"sub_id":{"format":"iss_sub","iss":"https://org.example","sub":"7"}}`, `[{"iss":"https://api.example","uid":"7"} {"iss":"https://api.example","sub":"7"}]`},
-		"by the id of that issuer":      {jwt, claims, `{"sub_id":{"format":"iss_sub","iss":"https://api.example","sub":"7"}}`, `[{"iss":"https://api.example","uid":"7"} {"iss":"https://api.example","sub":"7"}]`},
-		"by aliases":                    {jwt, strings.Replace(claims, "org.", "self.", 1), `{"sub_id":{"format":"aliases","identifiers":[{"format":"phone_number"},{"format":"opaque","id":"7"},{"format":"opaque","id":"8"}]}}`, `[{"iss":"https://self.example","sub":"7"} {"iss":"https://self.example","sub":"8"}]`},
-		"by useless aliases":            {jwt, claims, `{"sub_id":{"format":"aliases","identifiers":[{"format":"phone_number"}]}}`, errUnusableSubject.Error()},
-		"for itself":                    {jwt, strings.Replace(claims, "org.", "self.", 1), email, `[{"iss":"https://self.example","sub":"ann@shop.example"} {"email":"ann@shop.example","iss":"https://self.example"}]`},
-		"for a stranger":                {jwt, claims, `{"sub_id":{"format":"iss_sub","iss":"https://self.example","sub":"7"}}`, errUnusableSubject.Error()},
-		"by telephone":                  {jwt, claims, `{"sub_id":{"format":"phone_number","phone_number":"+1"}}`, errUnusableSubject.Error()},
-		"by nothing":                    {jwt, claims, `{"sub_id":{"format":"email"}}`, "who.user: malformed"},
-		"nobody":                        {jwt, claims, `{}`, "sub_id: missing"},
-		"no JSON":                       {jwt, claims, `sub_id=7`, "body: malformed"},
-		"for another address": {
-			jwt, strings.Replace(claims, "shop.", "other.", 1), email,
-			errWrongAudience.Error(),
+		"by e-mail, for another issuer": {
+			header: jwt,
+			claims: claims,
+			body:   email,
+			want: `[{"iss":"https://api.example","uid":"ann@shop.example"} ` +
+				`{"iss":"https://api.example","sub":"ann@shop.example"} ` +
+				`{"email":"ann@shop.example","iss":"https://api.example"}]`,
 		},
-		"from an issuer without one": {
-			jwt, strings.Replace(claims, "org.", "silent.", 1), email,
-			errWrongAudience.Error(),
+		"subject instead of sub_id": {
+			header: jwt,
+			claims: claims,
+			body:   `{"subject":{"format":"opaque","id":"7"}}`,
+			want:   `[{"iss":"https://api.example","uid":"7"} {"iss":"https://api.example","sub":"7"}]`,
+		},
+		"by its own id": {
+			header: jwt,
+			claims: claims,
+			body:   `{"sub_id":{"format":"iss_sub","iss":"https://org.example","sub":"7"}}`,
+			want:   `[{"iss":"https://api.example","uid":"7"} {"iss":"https://api.example","sub":"7"}]`,
+		},
+		"by the id of that issuer": {
+			header: jwt,
+			claims: claims,
+			body:   `{"sub_id":{"format":"iss_sub","iss":"https://api.example","sub":"7"}}`,
+			want:   `[{"iss":"https://api.example","uid":"7"} {"iss":"https://api.example","sub":"7"}]`,
+		},
+		"by aliases": {
+			header: jwt,
+			claims: strings.Replace(claims, "org.", "self.", 1),
+			body: `{"sub_id":{"format":"aliases","identifiers":[{"format":"phone_number"},` +
+				`{"format":"opaque","id":"7"},{"format":"opaque","id":"8"}]}}`,
+			want: `[{"iss":"https://self.example","sub":"7"} {"iss":"https://self.example","sub":"8"}]`,
+		},
+		"by useless aliases": {
+			header: jwt,
+			claims: claims,
+			body:   `{"sub_id":{"format":"aliases","identifiers":[{"format":"phone_number"}]}}`,
+			want:   errUnusableSubject.Error(),
+		},
+		"for itself": {
+			header: jwt,
+			claims: strings.Replace(claims, "org.", "self.", 1),
+			body:   email,
+			want: `[{"iss":"https://self.example","sub":"ann@shop.example"} ` +
+				`{"email":"ann@shop.example","iss":"https://self.example"}]`,
+		},
+		"for an issuer that is not permitted": {
+			header: jwt,
+			claims: claims,
+			body:   `{"sub_id":{"format":"iss_sub","iss":"https://self.example","sub":"7"}}`,
+			want:   errUnusableSubject.Error(),
+		},
+		"by telephone": {
+			header: jwt,
+			claims: claims,
+			body:   `{"sub_id":{"format":"phone_number","phone_number":"+1"}}`,
+			want:   errUnusableSubject.Error(),
+		},
+		"an empty email": {
+			header: jwt, claims: claims, body: `{"sub_id":{"format":"email"}}`, want: "who.user: malformed",
+		},
+		"nobody":  {header: jwt, claims: claims, body: `{}`, want: "sub_id: missing"},
+		"no JSON": {header: jwt, claims: claims, body: `sub_id=7`, want: "body: malformed"},
+		"for another address": {
+			header: jwt,
+			claims: strings.Replace(claims, "shop.", "other.", 1),
+			body:   email,
+			want:   errWrongAudience.Error(),
+		},
+		"from an issuer without LogoutAddress": {
+			header: jwt,
+			claims: strings.Replace(claims, "org.", "silent.", 1),
+			body:   email,
+			want:   errWrongAudience.Error(),
 		},
 		"no address at all": {
-			jwt, strings.Replace(claims, "aud", "for", 1), email,
-			errWrongAudience.Error(),
+			header: jwt,
+			claims: strings.Replace(claims, "aud", "for", 1),
+			body:   email,
+			want:   errWrongAudience.Error(),
 		},
-		"an access token": {`{"alg":"HS256","typ":"at+jwt"}`, claims, email, token.ErrType.Error()},
-		"an expired one": {
-			jwt, strings.Replace(claims, fmt.Sprint(noon.Add(5*time.Minute).Unix()), fmt.Sprint(noon.Unix()), 1),
-			email, token.ErrExpired.Error(),
+		"an access token": {
+			header: `{"alg":"HS256","typ":"at+jwt"}`, claims: claims, body: email, want: token.ErrType.Error(),
+		},
+		"an expired token": {
+			header: jwt,
+			claims: strings.Replace(claims, fmt.Sprint(noon.Add(5*time.Minute).Unix()), fmt.Sprint(noon.Unix()), 1),
+			body:   email,
+			want:   token.ErrExpired.Error(),
 		},
 	} {
 		report, err := v.VerifyReport(t.Context(), sign(c.header, c.claims))
@@ -89,7 +150,7 @@ func TestUniversalLogoutRevokesOnlyPermittedIssuers(t *testing.T) {
 }
 
 // Each error of a Universal Logout gets its own HTTP status, with the headers that belong to it.
-func TestUniversalLogoutResponseStatus(t *testing.T) {
+func TestUniversalLogoutMapsErrorsToStatuses(t *testing.T) {
 	for _, c := range []struct {
 		err    error
 		status int

@@ -39,6 +39,7 @@ func describeLogout(t testing.TB, l service.ProviderLogout, err error) string {
 	return strings.Join(orders, ", ")
 }
 
+// secretFile writes text to a temporary file and returns its path.
 func secretFile(t *testing.T, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "secret.txt")
@@ -67,25 +68,27 @@ func TestWebhookSenderIsFoundBySecret(t *testing.T) {
 		}
 
 		for name, c := range map[string]struct {
-			header  http.Header
-			body    string
-			genuine bool
+			header http.Header
+			body   string
+			wantOK bool
 		}{
-			"signed":           {signed("Webhook", id, at, sig), body, true},
-			"by Svix":          {signed("Svix", id, at, sig), body, true},
-			"among others":     {signed("Svix", id, at, "v1,AAAA v1a,AAAA "+sig), body, true},
-			"another body":     {signed("Svix", id, at, sig), body + " ", false},
-			"another id":       {signed("Svix", id+"x", at, sig), body, false},
-			"another time":     {signed("Svix", id, at+"0", sig), body, false},
-			"another version":  {signed("Svix", id, at, "v2"+sig[2:]), body, false},
-			"shared":           {http.Header{"Authorization": {"bearer " + plain}}, body, true},
-			"without a scheme": {http.Header{"Authorization": {plain}}, body, true},
-			"a part of it":     {http.Header{"Authorization": {plain[:len(plain)-1]}}, body, false},
-			"nothing":          {http.Header{}, body, false},
+			"signed":           {header: signed("Webhook", id, at, sig), body: body, wantOK: true},
+			"by Svix":          {header: signed("Svix", id, at, sig), body: body, wantOK: true},
+			"among others":     {header: signed("Svix", id, at, "v1,AAAA v1a,AAAA "+sig), body: body, wantOK: true},
+			"another body":     {header: signed("Svix", id, at, sig), body: body + " ", wantOK: false},
+			"another id":       {header: signed("Svix", id+"x", at, sig), body: body, wantOK: false},
+			"another time":     {header: signed("Svix", id, at+"0", sig), body: body, wantOK: false},
+			"another version":  {header: signed("Svix", id, at, "v2"+sig[2:]), body: body, wantOK: false},
+			"shared":           {header: http.Header{"Authorization": {"bearer " + plain}}, body: body, wantOK: true},
+			"without a scheme": {header: http.Header{"Authorization": {plain}}, body: body, wantOK: true},
+			"a part of it": {
+				header: http.Header{"Authorization": {plain[:len(plain)-1]}}, body: body, wantOK: false,
+			},
+			"nothing": {header: http.Header{}, body: body, wantOK: false},
 		} {
 			got, err := signatureOf(c.header).sender([]*token.Issuer{{}, other, ours}, []byte(c.body))
-			if c.genuine && got != ours || !c.genuine && !errors.Is(err, errWebhookSecret) {
-				t.Errorf("secret %q, %s: sender = %v, %v, want it authenticated: %t", saved, name, got, err, c.genuine)
+			if c.wantOK && got != ours || !c.wantOK && !errors.Is(err, errWebhookSecret) {
+				t.Errorf("secret %q, %s: sender = %v, %v, want it authenticated: %t", saved, name, got, err, c.wantOK)
 			}
 		}
 	}
@@ -102,7 +105,7 @@ func TestUnreadableWebhookSecretIsTemporary(t *testing.T) {
 }
 
 // A signature's timestamp may be at most five minutes from now.
-func TestWebhookTimestampTolerance(t *testing.T) {
+func TestWebhookTimestampMustBeWithinFiveMinutes(t *testing.T) {
 	for by, ok := range map[int64]bool{-301: false, -300: true, 300: true, 301: false} {
 		s := signature{list: "v1,AAAA", timestamp: fmt.Sprint(noon.Unix() + by)}
 		if _, err := s.sentAt(noon.UnixMilli()); ok != (err == nil) {
@@ -171,7 +174,7 @@ const updatedUser = `{"type":"UPDATE","schema":"auth","table":"users",
 var hourAgo = strings.NewReplacer("HOUR", fmt.Sprint(noon.Add(-time.Hour).Unix()))
 
 // The built-in, default and custom mappings turn each of webhookEvents into the expected revocations.
-func TestWebhookMappings(t *testing.T) {
+func TestWebhookEventsMapToRevocations(t *testing.T) {
 	_, policy := verifier(t, issuer("https://id.example"))
 	for _, c := range webhookEvents {
 		from := &token.Issuer{Name: "https://id.example", Webhook: webhookMappings[c.mapping]}
@@ -184,7 +187,7 @@ func TestWebhookMappings(t *testing.T) {
 }
 
 // With "logout": "user", the end of a session revokes all tokens of its user, if the event names one.
-func TestWebhookMappingsWithLogoutUser(t *testing.T) {
+func TestSessionWebhookRevokesUserWithLogoutUser(t *testing.T) {
 	_, policy := verifier(t, issuer("https://id.example"))
 	for _, c := range []struct{ mapping, body, want string }{
 		{"clerk", `{"type":"session.ended","timestamp":HOUR000,"data":{"id":"s","user_id":"u"}}`, "sub:u -1h0m0s"},

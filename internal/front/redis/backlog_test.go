@@ -62,10 +62,10 @@ func smallBufferPair(t *testing.T) (client, served net.Conn) {
 }
 
 // The server does not deadlock with a client that sends a whole pipeline before it reads, as redis-py does.
-func TestPipelineBeforeReading(t *testing.T) {
+func TestUnreadPipelineDoesNotDeadlock(t *testing.T) {
 	for name, connect := range map[string]func(*testing.T) (net.Conn, net.Conn){
 		"TCP":              smallBufferPair,
-		"without a socket": func(*testing.T) (net.Conn, net.Conn) { return net.Pipe() }, // as with TLS
+		"without a socket": func(*testing.T) (net.Conn, net.Conn) { return net.Pipe() }, // no raw socket, as with TLS
 	} {
 		t.Run(name, func(t *testing.T) {
 			client, served := connect(t)
@@ -79,7 +79,9 @@ func TestPipelineBeforeReading(t *testing.T) {
 
 			// Ask for 4 MB of replies without reading any. The writes behind them must still be executed.
 			commands, answers := echoes(4000)
-			for _, before := range []string{commands, ""} { // the second SET comes alone
+			// The first SETEX follows the ECHO commands. The second is sent alone, while their replies are still
+			// unread.
+			for _, before := range []string{commands, ""} {
 				if _, err := io.WriteString(client, before+"SETEX blacklist:a 10 a\r\n"); err != nil {
 					t.Fatal(err)
 				}
@@ -104,25 +106,25 @@ func TestPipelineBeforeReading(t *testing.T) {
 // A client gets all replies as long as it keeps reading or sending, even if the backlogs are nearly full. A client that
 // stalls is disconnected.
 func TestSlowClientIsServedAndStalledOneClosed(t *testing.T) {
-	const pause, little = backlogTimeout * 9 / 10, maxUnsentBytes - 100_000
+	const pause, nearlyFull = backlogTimeout * 9 / 10, maxUnsentBytes - 100_000
 	commands, answers := echoes(1000)
 	for name, c := range map[string]struct {
-		others    int64 // bytes in other backlogs
-		sendPause time.Duration
-		readPause time.Duration
-		whole     bool // the client gets all replies
+		otherBytes int64 // bytes in other backlogs
+		sendPause  time.Duration
+		readPause  time.Duration
+		whole      bool // the client gets all replies
 	}{
 		"reads slowly":              {readPause: pause, whole: true},
-		"reads slowly at the limit": {others: little, readPause: pause, whole: true},
+		"reads slowly at the limit": {otherBytes: nearlyFull, readPause: pause, whole: true},
 		"sends slowly, then reads":  {sendPause: pause, whole: true},
 		"stalls":                    {readPause: 2 * backlogTimeout},
-		"stalls at the limit":       {others: little, readPause: 2 * backlogTimeout},
+		"stalls at the limit":       {otherBytes: nearlyFull, readPause: 2 * backlogTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				client, served := net.Pipe()
 				s, ended := serveInBackground(t, served, fakeNode{})
-				s.unsentBytes.Add(c.others)
+				s.unsentBytes.Add(c.otherBytes)
 
 				sent := make(chan struct{})
 				go func() {
@@ -151,8 +153,8 @@ func TestSlowClientIsServedAndStalledOneClosed(t *testing.T) {
 
 				<-sent
 				<-ended
-				if s.unsentBytes.Load() != c.others {
-					t.Errorf("unsentBytes = %d at the end, want %d", s.unsentBytes.Load(), c.others)
+				if s.unsentBytes.Load() != c.otherBytes {
+					t.Errorf("unsentBytes = %d at the end, want %d", s.unsentBytes.Load(), c.otherBytes)
 				}
 			})
 		})

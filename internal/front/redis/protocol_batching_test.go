@@ -14,6 +14,7 @@ import (
 
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/node"
 )
@@ -58,8 +59,12 @@ func TestBatchedClientsKeepOwnRepliesAndQuotas(t *testing.T) {
 	}
 	running.Wait()
 
-	const wrong, right = clients / 2, clients / 2 * (each - 1)
-	if want := map[string]int{"writer +OK": 100, "writer -OOM": right - 100, "admin +OK": right, "writer -REFUSED": wrong, "admin -REFUSED": wrong}; fmt.Sprint(answers) != fmt.Sprint(want) {
+	const invalidPerRole, validPerRole = clients / 2, clients / 2 * (each - 1)
+	want := map[string]int{
+		"writer +OK": 100, "writer -OOM": validPerRole - 100, "admin +OK": validPerRole,
+		"writer -REFUSED": invalidPerRole, "admin -REFUSED": invalidPerRole,
+	}
+	if fmt.Sprint(answers) != fmt.Sprint(want) {
 		t.Errorf("the replies to SETEX are %v, want %v", answers, want)
 	}
 
@@ -145,12 +150,13 @@ func (panickingTracer) Start(context.Context, string, ...trace.SpanStartOption) 
 
 // With more concurrent clients than fit in one batch, each command gets its own reply, and each acknowledged id is
 // stored.
-func TestMoreWritersThanFitInOneBatch(t *testing.T) {
+func TestWritersBeyondOneBatchAreAllServed(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.Node.Durability, c.Node.Dir = node.DurabilityDisk, t.TempDir() })
 	addr := f.ServeRedis()
 
-	const clients, each = 2*64 + 1, 40
+	const batchSize = 64 // maxUrgentRequests in package service
+	const clients, each = 2*batchSize + 1, 40
 	var running sync.WaitGroup
 	for i := range clients {
 		c := apitest.DialRedis(t, addr)
@@ -224,7 +230,12 @@ func TestStalledAuditDoesNotDelayRevocations(t *testing.T) {
 	defer resume()
 	for i, c := range clients {
 		c.Send("SETEX", fmt.Sprint("blacklist:canary-", i), "100", "1")
-		apitest.Eventually(f, "the id is revoked", func() bool { return recordCount(f) == i+1+sharedValueRecords })
+		wait.ForSuccess(t, 20*time.Second, "the id is revoked", func() error {
+			if got, want := recordCount(f), i+1+sharedValueRecords; got != want {
+				return fmt.Errorf("the node has %d records, want %d", got, want)
+			}
+			return nil
+		})
 	}
 
 	resume()

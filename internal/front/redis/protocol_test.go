@@ -22,7 +22,9 @@ func TestRepliesMatchRedis(t *testing.T) {
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
 
-	// The handshake, and then reading, setting and extending keys.
+	// Each line is "command -> expected reply". First the handshake, then reading, setting and extending keys. The
+	// clock stands just after noon, Unix time 1793620800. A key without a TTL lasts for the maximum token lifetime of
+	// one day (86400 s), and TTLs are capped at denylist.Longest (34556400 s).
 	c.Script(`
 		PING -> +PONG
 		ping a -> "a"
@@ -144,9 +146,12 @@ func TestKeysAndRevokdCommandsShareRevocations(t *testing.T) {
 	other := f.Mint(devissuer.Params{Sub: "canary-ann", Claims: map[string]any{"jti": "canary-2"}})
 	expired := f.Mint(devissuer.Params{Sub: "canary-ann", IssuedAt: apitest.Noon.Add(-2 * time.Hour), TTL: time.Hour})
 	forged := raw[:len(raw)-8] + "AAAAAAAA"
+	// Revoke an unrelated id, and cut the value of "after", the last field, out of the reply.
 	after := strings.Trim(c.Do("REVOKD.REVOKE", "ID",
 		"canary-0")[len(`["outcome" "revoked" "until" 1793707201 "usable-after" 0 "notes" [] "after" `):], `"]`)
 
+	// The clock stands just after Unix time 1793620800. The tokens expire an hour later (1793624400). The maximum token
+	// lifetime is one day, so a user's revocation lasts until 1793707201, and a token issued at 1793534400 has expired.
 	c.Script(strings.NewReplacer("AFTER-0", after, "RAW", raw, "OTHER", other, "EXPIRED", expired, "FORGED", forged).Replace(`
 		GET blacklist:RAW -> nil
 		REVOKD.CHECK RAW -> ["verdict" "active" "reason" ""]
@@ -236,7 +241,7 @@ func TestPipelineRepliesStayInOrder(t *testing.T) {
 }
 
 // Redis clients are authenticated, limited by roles and grants, and audited as clients of the API are.
-func TestRedisCredentials(t *testing.T) {
+func TestClientsAreAuthenticatedAuthorizedAndAudited(t *testing.T) {
 	t.Parallel()
 	now := apitest.Noon
 	f := apitest.Start(t, func(s *apitest.Setup) {
@@ -352,6 +357,7 @@ func TestWritesAndReadsAgreeOnIssuerSpelling(t *testing.T) {
 // On a node with one issuer, a check without an issuer finds the revocations that name it.
 func TestOnlyIssuerNeedNotBeNamed(t *testing.T) {
 	t.Parallel()
+	// The result is the same whether or not the node treats all issuers as one.
 	for _, together := range []bool{false, true} {
 		f := apitest.Start(t, func(s *apitest.Setup) { s.API.Dev, s.Tokens.Together = nil, together })
 		apitest.DialRedis(t, f.ServeRedis()).Script(`
@@ -421,11 +427,11 @@ func TestConcurrentConditionalSetsHaveOneWinner(t *testing.T) {
 		clients[i] = apitest.DialRedis(t, addr)
 	}
 
-	for n, c := range []struct{ command, first, later string }{
-		{"SET %s 1 NX EX 60", "+OK", "nil"},
-		{"SETNX %s 1", "1", "0"},
-		{"GETSET %s 1", "nil", `"1"`},
-		{"SET %s 1 GET EX 60", "nil", `"1"`},
+	for n, c := range []struct{ command, winner, losers string }{
+		{command: "SET %s 1 NX EX 60", winner: "+OK", losers: "nil"},
+		{command: "SETNX %s 1", winner: "1", losers: "0"},
+		{command: "GETSET %s 1", winner: "nil", losers: `"1"`},
+		{command: "SET %s 1 GET EX 60", winner: "nil", losers: `"1"`},
 	} {
 		for round := range 20 {
 			for _, client := range clients {
@@ -435,8 +441,8 @@ func TestConcurrentConditionalSetsHaveOneWinner(t *testing.T) {
 			for _, client := range clients {
 				answers[client.Answer()]++
 			}
-			if answers[c.first] != 1 || answers[c.later] != len(clients)-1 {
-				t.Fatalf("%q gets the replies %v, want one %s and otherwise %s", c.command, answers, c.first, c.later)
+			if answers[c.winner] != 1 || answers[c.losers] != len(clients)-1 {
+				t.Fatalf("%q gets the replies %v, want one %s and otherwise %s", c.command, answers, c.winner, c.losers)
 			}
 		}
 	}
@@ -448,6 +454,7 @@ func TestExpiredRevocationDoesNotHideLiveOne(t *testing.T) {
 	const dev, other = "https://dev.revokd.test", "https://other.revokd.test"
 	for _, issuers := range [][2]string{{dev, other}, {other, dev}, {dev, ""}, {"", dev}} {
 		f := apitest.Start(t, func(s *apitest.Setup) { s.Others = []string{other} })
+		// Revoke the id for 2 s under the first issuer, and for a minute under the second. "" means any issuer.
 		for i, lasts := range []time.Duration{2 * time.Second, time.Minute} {
 			values := map[string]revocation.Value{"jti": revocation.String("canary")}
 			if issuers[i] != "" {
@@ -471,8 +478,9 @@ func TestExpiredRevocationDoesNotHideLiveOne(t *testing.T) {
 	}
 }
 
-// A write that waits in a pipeline keeps its author when a later command finds that the credential has ended.
-func TestRedisCredentialEndsInPipeline(t *testing.T) {
+// If a credential expires in the middle of a pipeline, the writes that were accepted before are still audited under
+// that credential, and the later ones are refused.
+func TestBatchedWritesKeepCallerWhenCredentialExpires(t *testing.T) {
 	t.Parallel()
 	var calls atomic.Int64
 	f := apitest.Start(t, func(s *apitest.Setup) {
@@ -482,7 +490,8 @@ func TestRedisCredentialEndsInPipeline(t *testing.T) {
 	c := apitest.DialRedis(t, f.ServeRedis())
 	c.Script("AUTH " + apitest.TokenOf("writer") + " -> +OK")
 
-	const n = 100 // each command takes a minute, and the credential lasts an hour
+	// Each reading of the clock advances it by a minute, so the one-hour credential expires within n commands.
+	const n = 100
 	if _, err := io.WriteString(c, strings.Repeat("SETEX blacklist:canary 10 1\r\n", n)); err != nil {
 		t.Fatal(err)
 	}
@@ -513,7 +522,7 @@ func TestClockJumpDoesNotExpireTokens(t *testing.T) {
 
 // REVOKD.ROTATE rotates a refresh token once, allows a repetition within the grace period, and revokes it if it is
 // reused later.
-func TestRotateOverRedis(t *testing.T) {
+func TestRotateRevokesTokenReusedAfterGrace(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	redis, r0 := apitest.DialRedis(t, f.ServeRedis()),
@@ -522,20 +531,20 @@ func TestRotateOverRedis(t *testing.T) {
 
 	// R0 stands for the refresh token. Each step first advances the clock.
 	for _, step := range []struct {
-		after         time.Duration
+		advance       time.Duration
 		command, want string
 	}{
-		{0, "R0 GRACE 0", "1 s to 5 min"},
-		{0, "R0 GRACE 1.5", "1 s to 5 min"},
-		{0, "R0 GRACE", "syntax error"},
-		{0, "a.b.c", `"outcome" "invalid"`},
-		{0, "R0", `"outcome" "rotated" ` + next},
-		{time.Minute, "R0 grace 60", `"outcome" "repeated" ` + next},
-		{0, "R0", `"outcome" "reused" "reason" "token-reused" "sid" "" "gen" 0`},
-		{0, "R0 GRACE 60", `"outcome" "revoked"`},
-		{2 * time.Hour, "R0", `"outcome" "expired"`},
+		{command: "R0 GRACE 0", want: "1 s to 5 min"},
+		{command: "R0 GRACE 1.5", want: "1 s to 5 min"},
+		{command: "R0 GRACE", want: "syntax error"},
+		{command: "a.b.c", want: `"outcome" "invalid"`},
+		{command: "R0", want: `"outcome" "rotated" ` + next},
+		{advance: time.Minute, command: "R0 grace 60", want: `"outcome" "repeated" ` + next},
+		{command: "R0", want: `"outcome" "reused" "reason" "token-reused" "sid" "" "gen" 0`},
+		{command: "R0 GRACE 60", want: `"outcome" "revoked"`},
+		{advance: 2 * time.Hour, command: "R0", want: `"outcome" "expired"`},
 	} {
-		f.Advance(step.after)
+		f.Advance(step.advance)
 		got := redis.Do(strings.Fields("REVOKD.ROTATE " + strings.Replace(step.command, "R0", r0, 1))...)
 		if !strings.Contains(got, step.want) {
 			t.Errorf("REVOKD.ROTATE %s = %s, want %s in it", step.command, got, step.want)

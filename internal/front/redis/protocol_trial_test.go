@@ -96,18 +96,19 @@ func TestTrialAgreesWithNode(t *testing.T) {
 		}
 
 		trial, redis := denylist.NewTrial(new(denylist.Keys)), redisModel{}
-		var story []string
+		var history []string
 		// try returns the node's answer, and whether the trial says that the command works.
 		try := func(args ...string) (answer string, works bool) {
-			story = append(story, strings.Join(args, " "))
+			history = append(history, strings.Join(args, " "))
 			r := trial.Try(bytes.Fields([]byte(strings.Join(args, " "))), f.Clock.Now().UnixMilli())
 			answer = c.Do(args...)
 			refused := strings.HasPrefix(answer, "-") && answer != "-1" && answer != "-2"
-			// The node notices some faults only if it has to write, and refuses a deletion only if the key exists.
+			// Only two outcomes count as disagreement: an unpredicted refusal, and a SET that succeeds despite a
+			// predicted one. The node may accept other invalid commands if they turn out to change nothing.
 			wrote := strings.HasPrefix(args[0], "SET") && (answer == "+OK" || answer == "1")
 			if r.Err == nil && refused || r.Err != nil && wrote {
 				t.Fatalf("seed %d, %q: Try = %v and the node replies %s, want them to agree",
-					seed, story, r.Err, answer)
+					seed, history, r.Err, answer)
 			}
 			return answer, r.Err == nil && r.Hazard == ""
 		}
@@ -142,9 +143,9 @@ func TestTrialAgreesWithNode(t *testing.T) {
 			// Compare the keys on the node with those in the model.
 			agree := func(want string, args ...string) {
 				if got, works := try(args...); works && got != want {
-					t.Fatalf("seed %d, %q: the node replies %s, want %s as from Redis", seed, story, got, want)
+					t.Fatalf("seed %d, %q: the node replies %s, want %s as from Redis", seed, history, got, want)
 				}
-				story = story[:len(story)-1]
+				history = history[:len(history)-1]
 			}
 			for _, key := range keys[:3] {
 				k, exists := redis[key]
@@ -166,7 +167,7 @@ func TestTrialAgreesWithNode(t *testing.T) {
 }
 
 // The status warns of commands that the node accepts, but answers differently from Redis.
-func TestRedisHazardsAreSeen(t *testing.T) {
+func TestStatusWarnsOfDifferencesFromRedis(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
@@ -209,6 +210,7 @@ func TestRedisHazardsAreSeen(t *testing.T) {
 		f.NoSecrets("the status", after)
 	}
 
+	// The warning about --redis-value counts as a refusal. The other three are hazards.
 	if notes := f.Post("Status", "{}").Field("notes"); strings.Count(notes, "redis_differs") != 3 {
 		t.Errorf("the status notes are %s, want three of the kind redis_differs", notes)
 	}

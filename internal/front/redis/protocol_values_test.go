@@ -15,9 +15,11 @@ import (
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
-// sharedValueRecords is the number of records that store the value "1", which all keys of a test share.
+// sharedValueRecords is the number of extra records in which a node stores the value "1" once, for all keys that have
+// it.
 const sharedValueRecords = 4
 
+// recordCount returns the number of records that the node stores.
 func recordCount(f *apitest.Fixture) int { return f.Node.Status().Table.Items }
 
 // A key returns the value that was last set for it, up to the limit of 4096 bytes.
@@ -120,7 +122,7 @@ func TestKeysWithSameValueTakeOneRecordEach(t *testing.T) {
 }
 
 // An MSET succeeds even if its values do not fit into one write.
-func TestMSetLargerThanOneWrite(t *testing.T) {
+func TestMSetLargerThanOneWriteSucceeds(t *testing.T) {
 	t.Parallel()
 	c := apitest.DialRedis(t, apitest.Start(t).ServeRedis())
 	args := []string{"MSET"}
@@ -160,17 +162,18 @@ func TestUserKeySetsCutoff(t *testing.T) {
 	f := apitest.Start(t, func(s *apitest.Setup) { s.API.Redis.Keys = []string{"out:{user}"} })
 	c := apitest.DialRedis(t, f.ServeRedis())
 
-	// Each user has another layout of the key and another format of the time.
+	// Each user has a different key layout and time format. Every time revokes a token issued at 1793620699, and not
+	// one issued at 1793620700, which is 100 s before the node's clock.
 	const uuid = "3f1c2b9e-8d4a-4f6b-9c1d-2e5a7b8c9d01"
-	for user, form := range map[string][2]string{
+	for user, form := range map[string]struct{ key, value string }{
 		uuid: {"revoked_before:%s", "1793620700"}, "42": {"blacklist:user:%s", "1793620700000"},
 		"canary-a": {"app:auth:user:%s:revoked_at", "1793620699.5"}, "canary-b": {"out:%s", "2026-11-02T12:58:20+01:00"},
 		"canary-c": {"keyv:logout_all:%s", `{"value":1793620700,"expires":1793624400000}`},
 	} {
 		early := f.Mint(devissuer.Params{Sub: user, IssuedAt: time.Unix(1793620699, 0)})
 		late := f.Mint(devissuer.Params{Sub: user, IssuedAt: time.Unix(1793620700, 0)})
-		c.Script(strings.NewReplacer("KEY", fmt.Sprintf(form[0], user), "QUOTED", strconv.Quote(form[1]), "VALUE",
-			form[1],
+		c.Script(strings.NewReplacer("KEY", fmt.Sprintf(form.key, user), "QUOTED", strconv.Quote(form.value), "VALUE",
+			form.value,
 			"EARLY", early, "LATE", late, "WHO", user).Replace(`
 			GET KEY -> nil
 			SET KEY VALUE EX 60 -> +OK
@@ -214,7 +217,7 @@ func TestUserKeySetsCutoff(t *testing.T) {
 }
 
 // A set of tokens works as a denylist. Keys that look like a session store, or that have several tokens, are refused.
-func TestRedisSessionsAndSets(t *testing.T) {
+func TestTokenSetsWorkAndSessionKeysAreRefused(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(s *apitest.Setup) { s.API.Redis.Keys = []string{"OUT_{jti}", "kong:*:jwts{set}"} })
 	ann, bob := f.Mint(devissuer.Params{Sub: "canary-ann"}), f.Mint(devissuer.Params{Sub: "canary-bob"})
@@ -247,7 +250,7 @@ func TestRedisSessionsAndSets(t *testing.T) {
 }
 
 // Each kind of refusal appears in the log and the status. Refused writes, which may be lost logouts, are audited too.
-func TestRedisRefusalsAreSeen(t *testing.T) {
+func TestRefusalsAppearInLogStatusAndAudit(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
@@ -258,17 +261,17 @@ func TestRedisRefusalsAreSeen(t *testing.T) {
 
 	for _, test := range []struct {
 		kind, command, advice string
-		audited               int
+		auditLines            int
 	}{
-		{"key", "SET app7:canary 1", "--redis-key", 1},
-		{"listing", "KEYS logout_canary*", "EXISTS", 0},
-		{"hash", "HSET blacklist:canary a b", "IDistributedCache", 1},
-		{"counter", "INCR token_version:canary", "REVOKD.REVOKE USER", 1},
-		{"tags", "GET laravel:tag:canary:key", "RevokdStorage", 0},
-		{"set", "SADD canary canary", "{set}", 1},
-		{"time", "SET revoked_before:canary 3", "revokd block", 1},
-		{"command", "canary canary", "use Redis", 0},
-		{"malformed", "SETEX blacklist:canary canary 1", "wrong number", 1},
+		{kind: "key", command: "SET app7:canary 1", advice: "--redis-key", auditLines: 1},
+		{kind: "listing", command: "KEYS logout_canary*", advice: "EXISTS"},
+		{kind: "hash", command: "HSET blacklist:canary a b", advice: "IDistributedCache", auditLines: 1},
+		{kind: "counter", command: "INCR token_version:canary", advice: "REVOKD.REVOKE USER", auditLines: 1},
+		{kind: "tags", command: "GET laravel:tag:canary:key", advice: "RevokdStorage"},
+		{kind: "set", command: "SADD canary canary", advice: "{set}", auditLines: 1},
+		{kind: "time", command: "SET revoked_before:canary 3", advice: "revokd block", auditLines: 1},
+		{kind: "command", command: "canary canary", advice: "use Redis"},
+		{kind: "malformed", command: "SETEX blacklist:canary canary 1", advice: "wrong number", auditLines: 1},
 	} {
 		before := len(f.AuditOf("access"))
 		for range 2 {
@@ -284,12 +287,12 @@ func TestRedisRefusalsAreSeen(t *testing.T) {
 		if n := strings.Count(f.Logs.String(), "refused ("+test.kind+": "); n != 1 {
 			t.Errorf("%s twice makes %d log lines, want 1", test.command, n)
 		}
-		if n := len(f.AuditOf("access")) - before; n != 2*test.audited {
-			t.Errorf("%s twice makes %d audit lines, want %d", test.command, n, 2*test.audited)
+		if n := len(f.AuditOf("access")) - before; n != 2*test.auditLines {
+			t.Errorf("%s twice makes %d audit lines, want %d", test.command, n, 2*test.auditLines)
 		}
 	}
 
-	// A write in an aborted transaction is lost too.
+	// A write in an aborted transaction is never executed, so it is audited too.
 	before := len(f.AuditOf("access"))
 	c.Script("MULTI -> +OK\nSET blacklist:canary 1 -> +QUEUED\nKEYS * -> -REFUSED ...\nEXEC -> -EXECABORT ...")
 	if n := len(f.AuditOf("access")) - before; n != 1 {
@@ -323,7 +326,7 @@ func TestValuesAreSeparateForEachIssuer(t *testing.T) {
 		GET revoked_before:7 -> "1793620700"`))
 }
 
-// The values file of an earlier release is migrated into records, and removed. TestPromisedFiles uses a real file.
+// The values file of an earlier release is migrated into records, and then removed.
 func TestLegacyValuesFileIsMigrated(t *testing.T) {
 	t.Parallel()
 	const user = "3f1c2b9e-8d4a-4f6b-9c1d-2e5a7b8c9d01"

@@ -12,7 +12,7 @@ import (
 	"testing/iotest"
 )
 
-// readAll returns the commands that a client sends, and the error that ends them.
+// readAll parses commands until an error occurs, and returns both. At the end of valid input, the error is io.EOF.
 func readAll(r *reader, from io.Reader) (commands [][]string, err error) {
 	for {
 		args, err := r.nextCommand()
@@ -91,7 +91,7 @@ func TestReaderLimitsBeforeLogin(t *testing.T) {
 func TestReadBuffersShareOneLimit(t *testing.T) {
 	var shared atomic.Int64
 
-	// Announced lengths allocate nothing.
+	// A header that only announces many long arguments does not grow the buffer.
 	r := reader{authenticated: true, totalExtraBytes: &shared}
 	if _, err := readAll(&r, strings.NewReader("*10000\r\n$70000\r\n")); !errors.Is(err, io.EOF) ||
 		len(r.buf) != smallBuffer || shared.Load() != 0 {
@@ -133,7 +133,7 @@ func TestReadBuffersShareOneLimit(t *testing.T) {
 		t.Errorf("the total is %d, want it unchanged at %d", shared.Load(), maxTotalBufferBytes)
 	}
 
-	// A reader that ends gives its memory back.
+	// Releasing a reader subtracts its buffer from the total.
 	r = reader{totalExtraBytes: &shared, buf: make([]byte, largeBuffer)}
 	r.release()
 	if want := int64(maxTotalBufferBytes - largeBuffer + smallBuffer); shared.Load() != want {

@@ -43,6 +43,7 @@ func (fakeNode) Rotate(context.Context, service.Call, []service.Renewal) ([]serv
 
 func (fakeNode) AuditRefusal(context.Context, service.Call, error) {}
 
+// Check finds every id active, except that it panics for the jti "panic".
 func (fakeNode) Check(_ context.Context, q service.CheckRequest) service.CheckResult {
 	if q.IDs.JTI == "panic" {
 		panic("panic")
@@ -57,7 +58,7 @@ func (f fakeNode) Write(
 	return make([]service.Result, len(orders)), service.Receipt{}, nil
 }
 
-// newServer returns a Server on a stand-in for the service. Without credentials its clients need none.
+// newServer returns a Server that uses a fake node. If guard has no credentials, clients need not log in.
 func newServer(t testing.TB, guard access.Config, node interface {
 	Checker
 	Writer

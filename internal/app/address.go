@@ -16,7 +16,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 )
 
-// With a cluster secret all machines run the same command, so each node finds out its own addresses.
+// With --cluster-secret-file, all machines of a cluster can be started with the same command line. That line cannot
+// contain each machine's own address, so the code in this file discovers it.
 
 const (
 	gossipPort     = "7956"
@@ -24,8 +25,8 @@ const (
 	probeTimeout   = time.Second     // for the test connection that peerURL makes
 )
 
-// setSecretDefaults fills in the addresses that may be left out with a cluster secret, and lets --join name the first
-// voters.
+// setSecretDefaults applies the defaults of a node that has a cluster secret: the API listens on all interfaces, the
+// seeds (the entries of --join) need no port, and they may serve as the first voters of a new cluster.
 func (c *AgentConfig) setSecretDefaults() {
 	if !c.hasSecret() {
 		return
@@ -45,8 +46,8 @@ func (c *AgentConfig) setSecretDefaults() {
 	c.Cluster.SeedsVote = true
 }
 
-// completeAdvertised adds the default port to the advertised gossip address if it has none, and validates it. The
-// advertised API address is left as it is; see [peerURL].
+// completeAdvertised adds the default port to --gossip-advertise if it has none, and validates the address. It leaves
+// --api-advertise unchanged, because [peerURL] chooses a missing API port at the time of each connection.
 func (c *AgentConfig) completeAdvertised() error {
 	g := &c.Cluster.Gossip
 	g.Advertise = withoutIPv4Brackets(withPort(g.Advertise, gossipPort))
@@ -56,13 +57,14 @@ func (c *AgentConfig) completeAdvertised() error {
 	return nil
 }
 
-// peerURL returns the URL of the API that a member advertises. An address without a port gets defaultPort if that
-// accepts connections. Otherwise it has the port of the scheme, as behind a port mapping from 443.
+// peerURL returns the base URL for addr, the API address that another node advertises. If addr has no port, peerURL
+// tests whether defaultPort accepts a connection, and uses it if so. Otherwise the URL has no port, which suits a node
+// that is published on the standard port 443.
 func peerURL(scheme, addr, defaultPort string) string {
 	if full := withPort(addr, defaultPort); full != addr {
 		conn, err := net.DialTimeout("tcp", full, probeTimeout)
 		if err == nil {
-			_ = conn.Close() // nothing was sent
+			_ = conn.Close() // the connection was only a test
 			addr = full
 		}
 	}
@@ -78,8 +80,9 @@ func withPort(addr, port string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// completeAddrs completes the addresses at which other nodes reach this one. Gossip listens where the API does. If that
-// is all interfaces, the node advertises found, the result of [agent.awaitAddr].
+// completeAddrs fills in the gossip address and the advertised addresses of a cluster member that has a cluster secret.
+// By default, gossip listens on the same IP address as the API. If both listen on all interfaces, the node advertises
+// the IP address in found, which comes from [agent.awaitAddr].
 func (a *agent) completeAddrs(ctx context.Context, found netip.Addr, resolve resolveFunc) error {
 	c := &a.cfg.Cluster
 	g := &a.cfg.Cluster.Gossip
@@ -105,11 +108,11 @@ func (a *agent) completeAddrs(ctx context.Context, found netip.Addr, resolve res
 	// Find the gossip address to advertise.
 	gossipAddr, err := netip.ParseAddrPort(withoutIPv4Brackets(g.Bind))
 	if err != nil {
-		return nil // package cluster reports it
+		return nil // package cluster reports the malformed address later
 	}
 	switch {
 	case g.Advertise != "":
-		gossipAddr, _ = netip.ParseAddrPort(g.Advertise) // package cluster reports a malformed one
+		gossipAddr, _ = netip.ParseAddrPort(g.Advertise) // package cluster reports a malformed address later
 	case gossipAddr.Addr().IsUnspecified():
 		ip := api.Addr()
 		if ip.IsUnspecified() {
@@ -140,9 +143,11 @@ func withoutIPv4Brackets(addr string) string {
 
 func isRemote(ip netip.Addr) bool { return !ip.IsLoopback() }
 
-// ownAddr returns this machine's address among the seeds, or else the one from which it reaches them. own lists the
-// machine's addresses, and complete says that every seed was resolved. The result is loopback only if all seeds are,
-// because many systems resolve their own host name to 127.0.1.1. It is the zero Addr if no seed is reachable.
+// ownAddr chooses the IP address that this machine advertises, given the addresses of --join (seeds) and of its own
+// interfaces (own). It prefers an address that is in both lists, and otherwise takes the source address of the route to
+// a seed. Loopback seeds are skipped, because many systems resolve their own host name to 127.0.1.1. The result is
+// loopback only if every entry of --join was resolved (complete is true) and all are loopback. It is the zero Addr if
+// no seed has a route.
 func ownAddr(seeds []netip.Addr, complete bool, own []netip.Addr, route func(netip.Addr) netip.Addr) netip.Addr {
 	remote := slices.DeleteFunc(slices.Clone(seeds), netip.Addr.IsLoopback)
 	if complete && len(seeds) > 0 && len(remote) == 0 {
@@ -160,7 +165,8 @@ func ownAddr(seeds []netip.Addr, complete bool, own []netip.Addr, route func(net
 	return netip.Addr{}
 }
 
-// routeSource returns the address from which this machine reaches another. Connecting a UDP socket sends nothing.
+// routeSource returns the source address that this machine would use for packets to the given address, or the zero Addr
+// if there is no route. It finds that out by connecting a UDP socket, which sends no packet.
 func routeSource(to netip.Addr) netip.Addr {
 	c, err := net.Dial("udp", net.JoinHostPort(to.String(), gossipPort))
 	if err != nil {

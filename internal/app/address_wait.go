@@ -14,9 +14,9 @@ import (
 
 const (
 	dnsRetryInterval = time.Second
-	// maxDNSWait is how long a node waits for the names of --join to resolve before it guesses its own address. After
-	// a power cut, the right interface may come up as late as DNS does. The wait is short enough that the default
-	// liveness probe of Kubernetes does not restart the pod.
+	// maxDNSWait is how long a node waits for the host names in --join to resolve before it guesses its own address. An
+	// immediate guess could be wrong, because the right interface may still be down just after a boot. A much longer
+	// wait would make the default liveness probe of Kubernetes restart the pod.
 	maxDNSWait = 15 * time.Second
 )
 
@@ -39,10 +39,10 @@ func (c *AgentConfig) mustFindAddr() bool {
 	return c.hasSecret() && c.Cluster.enabled() && g.Advertise == "" && anywhere(c.APIAddr) && anywhere(g.Bind)
 }
 
-// awaitAddr returns the address to advertise. Gossip keeps it until the next start, so a wrong guess would leave the
-// node cut off, and awaitAddr waits for the names of --join first. One name that resolves is enough, so a machine that
-// is gone does not delay the start. The result is the zero Addr if ctx has ended, or if the machine has no address and
-// there is no name to wait for.
+// awaitAddr returns the IP address that the node should advertise. Gossip cannot change its address without a restart,
+// so a wrong choice would leave the node unreachable. awaitAddr therefore waits until at least one host name in --join
+// resolves, which shows the network that the cluster is on. It returns the zero Addr if ctx is canceled, or if the
+// machine has no address and --join has no name to wait for.
 func (a *agent) awaitAddr(ctx context.Context, n network) netip.Addr {
 	join := a.cfg.Cluster.Gossip.Seeds
 	log := a.cfg.Logger
@@ -83,14 +83,14 @@ func (a *agent) awaitAddr(ctx context.Context, n network) netip.Addr {
 const waitingForDNSMessage = "waiting until a name of --join resolves to an address with a route, " +
 	"which tells this node its own address. With --gossip-addr IP:PORT it starts at once"
 
-// isAloneInFamily reports whether the first address is the only one of its family.
+// isAloneInFamily reports whether no other element of ips has the same IP version (4 or 6) as ips[0].
 func isAloneInFamily(ips []netip.Addr) bool {
 	return !slices.ContainsFunc(ips[1:], func(ip netip.Addr) bool { return ip.Is4() == ips[0].Is4() })
 }
 
 // formerPeers returns the addresses that the other members had during the last run.
 func (a *agent) formerPeers() (ips []netip.Addr) {
-	text, _ := os.ReadFile(filepath.Join(a.dir, peersFile)) // a new node has none
+	text, _ := os.ReadFile(filepath.Join(a.dir, peersFile)) // a new node has no such file
 	for word := range strings.FieldsSeq(string(text)) {
 		if at, err := netip.ParseAddrPort(word); err == nil {
 			ips = append(ips, at.Addr())

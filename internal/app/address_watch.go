@@ -12,10 +12,11 @@ import (
 
 const addressPollInterval = 5 * time.Second
 
-// addressWatch notices when the machine loses the address that gossip advertises, as a container may when it is
-// reconnected to its network. Streams can follow a host name, but memberlist keeps its address until a restart.
+// addressWatch notices when the machine loses the IP address that gossip advertises, as a container may when it is
+// reconnected to its network. The operator must be warned, because gossip keeps advertising the old address until the
+// node is restarted.
 type addressWatch struct {
-	lostAddr atomic.Pointer[netip.Addr] // nil unless the address is missing
+	lostAddr atomic.Pointer[netip.Addr] // the advertised address while no interface has it; otherwise nil
 }
 
 // run compares the advertised address with those of the machine until ctx ends.

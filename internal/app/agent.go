@@ -82,17 +82,22 @@ type AgentConfig struct {
 	Version string
 	Command string // name of this program in printed commands; default revokd
 
-	Dev      bool   // a development node, which needs no configuration and mints tokens
-	APIAddr  string // default DefaultAPIAddr, or its port on all interfaces with ClusterSecretFile
-	NodeName string // default: dev with Dev, else the node that has data in DataDir, else the host name
+	Dev     bool   // run a development node, which needs no configuration and mints tokens
+	APIAddr string // default DefaultAPIAddr, or its port on all interfaces with ClusterSecretFile
+	// NodeName defaults to "dev" if Dev is set. Otherwise it defaults to the name of the node that already has data in
+	// DataDir, or to the host name if there is no such node.
+	NodeName string
 	DataDir  string // required; the node uses a subdirectory with its name
 
 	IssuersFile string // without Dev, either this or Domain is required
 	Domain      DomainConfig
-	KeyFile     string // fingerprint key; required in a cluster without a secret, rejected with Dev, else generated
+	// KeyFile holds the fingerprint key, with which claims are hashed. A cluster needs it unless ClusterSecretFile is
+	// set. Without either, a single node generates its own key. KeyFile must be empty if Dev is set.
+	KeyFile string
 
-	// ClusterSecretFile supplies TLS, the gossip key, the fingerprint key and bearer tokens; see package clustersecret.
-	// While a cluster moves to it, TLS and Cluster.GossipKeyFile may be set too.
+	// ClusterSecretFile holds the secret that supplies the TLS certificates, the gossip key, the fingerprint key and
+	// bearer tokens; see package clustersecret. While a cluster migrates from separate key files to the secret, TLS and
+	// Cluster.GossipKeyFile may be set too.
 	ClusterSecretFile string
 	TLSHosts          []string // further host names for the certificate that the node issues itself from the secret
 	// Impatient makes a node guess its own address at once, if it can, instead of waiting for the names of its seeds to
@@ -114,9 +119,10 @@ type AgentConfig struct {
 	Audit   AuditConfig
 	Edge    edge.Config
 
-	// These affect the whole process, so only commands set them, using package process. Each may be nil.
+	// Trace, FitMemory and Profiles affect the whole process. The revokd command therefore sets them (from package
+	// process), but a program that embeds a node does not. Each may be nil.
 	Trace     Tracing
-	FitMemory func(maxBytes int64, log hclog.Logger) int64 // adjusts Node.Store.MaxBytes
+	FitMemory func(maxBytes int64, log hclog.Logger) int64 // returns the value to use for Node.Store.MaxBytes
 	Profiles  http.Handler
 	PprofAddr string // loopback address for Profiles; empty: none
 
@@ -131,10 +137,11 @@ type AgentConfig struct {
 	Stdout io.Writer    // for the startup banner; nil: not printed
 	// Listening, unless nil, is told the address of the API once that accepts connections.
 	Listening func(addr string)
-	// Assembled, unless nil, is given the protocols before Listening is called, for their readiness and metrics.
+	// Assembled, unless nil, is called before Listening with the node's API server, so that the caller can read its
+	// readiness and metrics.
 	Assembled func(*edge.Edge)
-	// Stall, unless nil, is called for each message, in both directions, of the streams that this node opens to other
-	// nodes. The message waits until it returns.
+	// Stall, unless nil, can simulate a blocked network. It is called for each message sent or received on a
+	// replication stream that this node has opened, and the message is held back until Stall returns.
 	Stall func(peer string)
 }
 
@@ -234,7 +241,7 @@ type agent struct {
 	journalLost  bool                     // the node started empty although it has run before
 	nameWarnings atomic.Pointer[[]string] // warnings about names that differ only in case or spaces
 
-	seeds            []string                   // for a joining dev node: gossip address of the node it joins
+	seeds            []string                   // gossip address of the dev node that this dev node joins, if any
 	identityTemplate *revokdv1.IdentityResponse // template for the responses of identityResponse
 	leftCluster      chan struct{}              // closed when the node was told to leave its cluster
 
@@ -242,7 +249,7 @@ type agent struct {
 	auth             authFiles // once the node runs, only the reloader's goroutine uses it
 	formerGossipKeys [][]byte  // the keys that the cluster used before it had a cluster secret
 
-	trusted   trust.Set   // the connections and long calls to end if their CA or credential is removed
+	trusted   trust.Set   // open connections and calls, to be closed if their CA or credential is removed
 	tls       *pki.Source // nil without TLS
 	clientTLS *pki.Source // for AgentConfig.ClientTLS; may be nil
 	peersMu   sync.Mutex
@@ -286,8 +293,8 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 		return err
 	}
 
-	// Open the ports. Wait for the node's own address first, so that callers are refused meanwhile and try another
-	// node.
+	// Open the ports, but only after the node has found its own address, which may take a while. A closed port makes
+	// clients try another node at once, whereas an open port would keep them waiting.
 	var own netip.Addr
 	if cfg.mustFindAddr() {
 		own = a.awaitAddr(ctx, network{net.DefaultResolver.LookupNetIP, interfaceAddrs, routeSource})
@@ -365,7 +372,8 @@ func (a *agent) nodeConfig(key revocation.Key, members *node.ClusterConfig) node
 	c.Policy = a.cfg.Domain.policy(a.verifier)
 	c.Cluster = members
 
-	// Nodes compare digests of their issuer settings. A node with only --dev has no settings to compare.
+	// To detect differences in configuration, nodes compare hashes of their issuer settings. A dev node that has only
+	// its built-in issuer has nothing to compare.
 	if !a.cfg.Dev || a.cfg.IssuersFile != "" || len(a.cfg.Domain.issuerFlags()) > 0 {
 		c.Digests = a.verifier.Digests
 	}
@@ -375,11 +383,13 @@ func (a *agent) nodeConfig(key revocation.Key, members *node.ClusterConfig) node
 	return c
 }
 
-// conditions reports what is wrong with the way in which the node was started.
+// conditions adds health warnings to l: for a lost journal, --insecure, a missing --join, and certificates or
+// credentials that expire soon.
 func (a *agent) conditions(l *health.List) {
 	l.AddIf(a.journalLost, health.JournalLost.New())
 	l.AddIf(a.cfg.Edge.Insecure, health.Insecure.New())
-	// Clients that have the cluster secret would take a node that was started without --join for a member.
+	// A node with the cluster secret but no cluster is dangerous: clients trust it like a member, although it does not
+	// have the cluster's revocations.
 	l.AddIf(a.cfg.hasSecret() && a.node.Alone(), health.Alone.New())
 	a.expiryConditions(l, clock.System().Now())
 }
@@ -392,7 +402,8 @@ func (a *agent) allowsRemote() bool {
 // assemble creates the verifier, the node, the audit log and the protocols, but runs none of them. If it succeeds, the
 // caller must close the node.
 func (a *agent) assemble(ctx context.Context) (err error) {
-	if a.cfg.FitMemory != nil { // first, because the verifier's cache depends on it
+	// FitMemory must run before the verifier is built, because the size of the token cache depends on the heap limit.
+	if a.cfg.FitMemory != nil {
 		a.cfg.Node.Store.MaxBytes = a.cfg.FitMemory(a.cfg.Node.Store.MaxBytes, a.cfg.Logger)
 	}
 	if a.verifier, err = a.buildVerifier(); err != nil { // fail on bad issuers before anything is written
@@ -431,7 +442,9 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	c.Verifier = a.verifier
 	c.Dev = a.dev
 	c.Audit = a.audit
-	if a.allowsRemote() || a.cfg.KeyFile != "" { // else the node cannot be mistaken for a member
+	// Let the server refuse clients that mistake a single node for a member of their cluster. That mistake is possible
+	// only if the node is reachable from other machines or has a shared fingerprint key.
+	if a.allowsRemote() || a.cfg.KeyFile != "" {
 		c.Alone = a.node.Alone
 	}
 	c.Version = a.cfg.Version
@@ -497,7 +510,7 @@ func (a *agent) setUpIdentity(ctx context.Context) (key revocation.Key, err erro
 		return key, fmt.Errorf("--data-dir: %w", err)
 	}
 
-	// An identity that an earlier run has stored must be that of the cluster which the node joins now.
+	// If the identity was stored by an earlier run, make sure that it belongs to the cluster being joined.
 	if join != nil {
 		theirs, err := join()
 		if err != nil {

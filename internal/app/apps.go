@@ -18,7 +18,7 @@ const attachedNetworks = "attached"
 // get neither keys nor administration. The zero AppNetworks is empty.
 type AppNetworks []string
 
-// parse returns the prefixes, and whether the attached networks are included.
+// parse returns the networks in n as prefixes. attached reports whether n also contains the keyword "attached".
 func (n AppNetworks) parse() (prefixes []netip.Prefix, attached bool, err error) {
 	for _, text := range n {
 		text = strings.TrimSpace(text)
@@ -61,7 +61,8 @@ func (c *AgentConfig) validateApps() error {
 		return errors.New("--app-network: conflict: the nodes of a cluster need TLS: use --tls-cert, --tls-key and --tls-ca, and give applications a bearer token (--credentials)")
 	}
 
-	if c.APIAddr == DefaultAPIAddr { // loopback is unreachable from those networks: listen on all interfaces
+	// Applications on other machines cannot reach the default loopback address, so listen on all interfaces.
+	if c.APIAddr == DefaultAPIAddr {
 		c.APIAddr = strings.TrimPrefix(DefaultAPIAddr, "127.0.0.1")
 	}
 	_, _, err := c.Apps.parse()

@@ -15,7 +15,7 @@ import (
 // AuditConfig configures the audit log. Zero fields mean the defaults. Dir defaults to audit in the node's directory.
 type AuditConfig struct {
 	audit.Config
-	KeyFile string // file with the key of the hash chain, in hex; empty: no key
+	KeyFile string // file with the hex key that authenticates the chained log entries; empty: no key
 }
 
 // auditDir is the default directory of the audit log, within the node's directory.

@@ -10,9 +10,8 @@ import (
 	"github.com/revokd/revokd/node"
 )
 
-// printBanner prints the node's addresses and commands to try. It uses a single write, so that log lines cannot
-// interleave with it. With --log-format json, out turns that write into one object, whose fields are named after the
-// rows.
+// printBanner prints the node's addresses and commands to try. It writes the whole banner with a single Write, so that
+// log lines cannot interleave with it, and so that --log-format json can convert it to one JSON object.
 func (a *agent) printBanner(out io.Writer) {
 	w := new(bytes.Buffer)
 	defer func() { _, _ = w.WriteTo(out) }()

@@ -118,21 +118,23 @@ func (a *agent) disconnectUntrusted() {
 	a.node.Reauthenticate()
 }
 
-// loadSecret is the [fileGroup.load] of --cluster-secret-file.
+// loadSecret rereads --cluster-secret-file, and returns the function that applies it. It is a [fileGroup.load].
 func (a *agent) loadSecret(bool) (applyFunc, error) {
 	next := a.auth
 	err := a.readSecret(&next)
 	return func(context.Context) error { return a.applyAuthFiles(next) }, err
 }
 
-// loadCredentials is the [fileGroup.load] of --credentials.
+// loadCredentials rereads --credentials, and returns the function that applies it. signaled is true if SIGHUP has
+// caused the reload, and false if polling has.
 func (a *agent) loadCredentials(signaled bool) (applyFunc, error) {
 	next := a.auth
 	if err := a.readCredentials(&next); err != nil {
 		return nil, err
 	}
 
-	// A half-written file may be valid and lack a caller's limits. So remove limits only on the operator's SIGHUP.
+	// Polling may see a half-written file that parses but lacks the lines that restrict a caller. So an empty file, or
+	// one that removes restrictions, is accepted only after an explicit SIGHUP.
 	if old := a.auth.credentials; !signaled && next.credentials != old &&
 		(len(bytes.TrimSpace(next.credentialsText)) == 0 || next.credentials.DropsLimits(old)) {
 		return nil, errors.New("--credentials: the file is empty or lifts the limits of a caller, " +
@@ -140,7 +142,8 @@ func (a *agent) loadCredentials(signaled bool) (applyFunc, error) {
 	}
 
 	return func(context.Context) error {
-		// Keep the current secret, which the same reload may have replaced since next was copied.
+		// SIGHUP loads all files first and then applies them in turn, so the cluster secret may have been replaced
+		// since next was copied from a.auth. Do not put the old secret back.
 		next.secret, next.secretText = a.auth.secret, a.auth.secretText
 		return a.applyAuthFiles(next)
 	}, nil

@@ -19,7 +19,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// lastBackupFile has the time of a node's last good backup.
+// lastBackupFile is the file in a node's directory that records the time of its last successful backup.
 const lastBackupFile = "last-backup"
 
 // Data locates a node's data directory, for commands that work on its files directly. Either Path or DataDir is
@@ -115,7 +115,8 @@ func (d Data) Describe(ctx context.Context, now time.Time, each func(node.Journa
 	return node.DescribeJournal(ctx, dir, now, each)
 }
 
-// Repair repairs the journal. See [node.RepairJournal].
+// Repair makes a damaged journal usable by keeping only its readable records; see [node.RepairJournal]. The node must
+// be stopped.
 func (d Data) Repair(ctx context.Context, now time.Time) (node.RepairReport, error) {
 	dir, err := d.journal()
 	if err != nil {
@@ -188,8 +189,9 @@ func (d Data) key(dir string) (revocation.Key, error) {
 	return id.key, nil
 }
 
-// lostJournal reports whether a single node is about to start empty in a directory that it has used before. A node of a
-// cluster gets the revocations from its peers, unless it forms the cluster by itself.
+// lostJournal reports whether the node has lost its revocations: its directory has files of an earlier run, but no
+// journal. It returns false for a node with peers, which can copy the revocations from them, and for dev nodes and
+// in-memory nodes.
 func (a *agent) lostJournal() bool {
 	hasPeers := a.cfg.Cluster.enabled() && a.cfg.Cluster.BootstrapExpect != 1
 	if a.cfg.Dev || hasPeers || a.cfg.Node.Durability == node.DurabilityMemory || hasJournal(a.dir) {

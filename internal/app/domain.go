@@ -16,17 +16,18 @@ import (
 // DomainConfig configures a single token issuer by flags, instead of an --issuers file. All tokens then share one
 // namespace of users and sessions, whatever their iss is.
 type DomainConfig struct {
-	SecretFiles []string // files with a secret or a public key; a token may be signed with any of them
-	// Secret and PublicKey take the place of SecretFiles in a node inside another program; see [token.Issuer].
+	// SecretFiles hold one HMAC secret or public key each. A token may be signed with any of these keys.
+	SecretFiles []string
+	// Secret and PublicKey let a program that embeds a node pass its key directly, instead of in SecretFiles.
 	Secret    []byte
 	PublicKey any
 	JWKSURL   string
 	Issuer    string // accept only tokens of this issuer, whose keys are found by discovery
 	// NoIssuer means that the node verifies no tokens and only checks claims that callers have verified.
 	NoIssuer bool
-	// TokenLifetime is the longest lifetime of a token. If it is zero, tokens with an iat claim are assumed to live at
-	// most 90 days, and nothing is assumed about the others. But if the node's journal or its cluster already has a
-	// longer lifetime, that one is kept.
+	// TokenLifetime is the longest lifetime of a token. Zero means 90 days for tokens with an iat claim, and an unknown
+	// lifetime for tokens without it. Zero never shortens a longer lifetime that is already recorded in the node's
+	// journal or its cluster.
 	TokenLifetime time.Duration
 	// UserClaim and SessionClaim are the claims that identify user and session. Empty: sub, sid or common equivalents.
 	UserClaim, SessionClaim string
@@ -87,7 +88,7 @@ func (d *DomainConfig) validate(issuersFile string, dev bool) error {
 		}
 	}
 
-	// Refuse URLs that stand for all customers of a provider.
+	// Refuse URLs that all customers of an identity provider share, because they do not identify the operator's tenant.
 	if d.JWKSURL != "" {
 		if u, err := url.Parse(d.JWKSURL); err == nil &&
 			slices.Contains(sharedKeyHosts, strings.ToLower(u.Hostname())) {
@@ -133,12 +134,12 @@ func (d *DomainConfig) Verifier() (*token.Verifier, error) {
 	if err := d.validate("", false); err != nil {
 		return nil, err
 	}
-	issuer, _ := d.issuer() // validate has made sure that there is one
+	issuer, _ := d.issuer() // validate has made sure that an issuer is configured
 	return token.NewVerifier(token.Config{Issuers: []token.Issuer{issuer}, Together: true})
 }
 
-// policy returns the policy of v, which was built from d or from an issuers file. It sets Omitted wherever the operator
-// has not stated a token lifetime.
+// policy returns the issuer settings of v, which was built from d or from an issuers file. It marks each token lifetime
+// that is only a default as Omitted, so that the node can tell it from a lifetime that the operator has chosen.
 func (d *DomainConfig) policy(v *token.Verifier) revocation.Policy {
 	p := v.Policy()
 	p.Default.Omitted = p.Together && d.TokenLifetime == 0
@@ -158,7 +159,9 @@ func (d *DomainConfig) issuer() (i token.Issuer, ok bool) {
 	switch {
 	case lifetime == 0:
 		lifetime = defaultTokenLifetime
-	case lifetime%revocation.Year == 0: // whole years are a rough bound, so exp does not tell when a token was issued
+	// For a token without iat, the issue time is estimated as exp minus the lifetime. That needs the exact lifetime. A
+	// whole number of years is taken to be only an upper bound, so turn the estimate off.
+	case lifetime%revocation.Year == 0:
 		withoutIAT = 0
 	}
 

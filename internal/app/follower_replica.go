@@ -11,8 +11,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// A follower implements [service.Replica] by delegating to its current replica. It has none until a node has answered,
-// and reports no token as Active until then.
+// A follower implements [service.Replica] by delegating to its current replica. Until the first node has been reached
+// there is no replica, and every check returns Unknown.
 var _ service.Replica = (*follower)(nil)
 
 var notReady = revocation.Verdict{Cause: revocation.CauseNotReady}
@@ -81,7 +81,7 @@ func (f *follower) Feed() service.Feed {
 	return service.NoFeed{}
 }
 
-// nodes returns what a sidecar forwards its writes to, or nil until a node has answered.
+// nodes returns the client with which a sidecar forwards writes to the nodes, or nil until a node has answered.
 func (f *follower) nodes() clientapi.Nodes {
 	if r := f.replica.Load(); r != nil {
 		return client.Inside(r)

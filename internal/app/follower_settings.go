@@ -10,8 +10,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Policy returns the issuer settings of the nodes, because the records were written under those. Until a node has been
-// reached, it returns the follower's own.
+// Policy returns the issuer settings received from the nodes, because revocations must be checked with the settings
+// that they were written with. Until a node has been reached, it returns the follower's own settings.
 func (f *follower) Policy() *revocation.Policy {
 	if replica := f.replica.Load(); replica != nil {
 		return client.Inside(replica).Policy()
@@ -19,8 +19,9 @@ func (f *follower) Policy() *revocation.Policy {
 	return f.localPolicy.Load()
 }
 
-// userClaim returns the claim from which a gateway fills its user header. The follower's own setting takes precedence
-// over that of the nodes. known is false if the follower has no setting and has not reached a node yet.
+// userClaim returns the name of the claim whose value a gateway passes to the proxy as the user's id. The follower's
+// own setting takes precedence over that of the nodes. known is false if the follower has no setting and has not
+// reached a node yet.
 func (f *follower) userClaim(issuer string) (claim string, known bool) {
 	own := f.localPolicy.Load().Settings(issuer).UserClaim
 	connected := f.replica.Load() != nil
@@ -33,7 +34,8 @@ func (f *follower) ignoredSettings() []settings.Difference {
 	own := f.cfg.Domain.policy(f.verifier)
 	theirs := *f.Policy()
 	if list := f.verifier.Issuers(); own.Together && len(list) == 1 {
-		if name, known := theirs.KnownIssuer(list[0].Name); known { // the nodes' other issuers do not matter here
+		// The follower has a single issuer, so compare only with the nodes' settings for that issuer.
+		if name, known := theirs.KnownIssuer(list[0].Name); known {
 			theirs = revocation.Policy{Together: true, Default: theirs.Settings(name)}
 		}
 	}

@@ -43,13 +43,13 @@ type GatewayConfig struct {
 	APIAddr  string // address to listen on; default DefaultAPIAddr
 	Insecure bool   // allow addresses beyond loopback; tokens then cross the network unencrypted
 
-	MetricsAddr string // address that serves metrics to anybody, and no API; empty: none
+	MetricsAddr string // address of an extra port that serves /metrics without authentication; empty: none
 
 	IssuersFile string // either this or Domain is required
 	Domain      DomainConfig
 	Gateway     gateway.Settings
 
-	ShutdownDelay time.Duration    // how long to keep serving, while not ready, after ctx ends
+	ShutdownDelay time.Duration    // how long to keep serving after shutdown begins, while /readyz fails
 	Reload        <-chan os.Signal // each signal reloads the issuers and the TLS files at once; may be nil
 	Supervisor    Supervisor
 	Process       meter.Collector // the metrics of the process; nil: none
@@ -96,7 +96,7 @@ type follower struct {
 func newFollower(cfg GatewayConfig) (f *follower, err error) {
 	f = &follower{cfg: cfg, health: health.Tracker{Log: cfg.Logger}}
 	f.cfg.Client.Logger = cfg.Logger
-	// Nothing needs to follow a TLS reload here, because the client rechecks its own connections.
+	// The callback after a TLS reload is empty, because the client itself closes connections that it no longer trusts.
 	f.reloader = newReloader(cfg.Logger,
 		issuerFiles(&cfg.Domain, cfg.IssuersFile, f.loadIssuers),
 		tlsFiles(cfg.TLS, func() *pki.Source { return f.tls }, func() {}))
@@ -143,7 +143,8 @@ func Gateway(ctx context.Context, cfg GatewayConfig) error {
 	f.health.Watch(s.Conditions, checker.Conditions)
 
 	fronts := []server.Front{gateway.New(cfg.Gateway, checker)}
-	// Register "/" so that a proxy that sends its auth subrequests there by mistake gets 421.
+	// A proxy may be misconfigured to send its auth subrequests to "/". The gateway handler answers those with 421, but
+	// it can intercept only requests for routes that are open to anybody. So register "/" as such a route.
 	root := server.Route{Path: "/", Open: server.Anybody, Handler: http.NotFound}
 	_, err = edge.Mount(s, cfg.Version, fronts, checker, metrics.Follower(f.status), cfg.Process)
 	if err := cmp.Or(err, s.Add(root)); err != nil {
@@ -252,7 +253,9 @@ func (f *follower) status() metrics.Replica {
 func (f *follower) loadIssuers(bool) (applyFunc, error) {
 	next, err := newVerifier(&f.cfg.Domain, f.cfg.IssuersFile, "", f.cfg.Logger)
 	return func(context.Context) error {
-		f.setPolicy(next) // first, or the token cache that Replace empties could refill using the old user claim
+		// Set the policy first. Replace empties the token cache, and the entries added after that must already use the
+		// new user claim.
+		f.setPolicy(next)
 		f.verifier.Replace(next)
 		return nil
 	}, err
@@ -289,8 +292,8 @@ func (f *follower) follow(ctx context.Context) error {
 		case <-ticker.C:
 		}
 
-		// Replace the replica only if the fingerprint key has changed, not for other errors: it may hold revocations
-		// that the nodes have lost, which a fresh replica would not get.
+		// Replace the replica only if the fingerprint key has changed. After other errors the old replica is safer,
+		// because it may hold revocations that the nodes have lost.
 		keyChangedPolls++
 		if !errors.Is(replica.Status().LastError, client.ErrKeyChanged) {
 			keyChangedPolls = 0

@@ -23,7 +23,7 @@ import (
 const (
 	identityFile = "identity.json"
 	journalDir   = "journal"
-	ringFile     = "fingerprint.ring" // the key ring, written once the fingerprint key has been rotated
+	ringFile     = "fingerprint.ring" // the fingerprint keys in use; written only after a key rotation
 	ownKeyFile   = "fingerprint.key"  // the key that a single node generates if it has no --key-file
 )
 
@@ -72,8 +72,9 @@ func devIdentity(dir string, join func() (*identity, error)) (*identity, error) 
 	return loadIdentity(path)
 }
 
-// hasJournal reports whether dir has, or may have, a journal. A new key must not be generated then: no stored
-// revocation would match, and the node would still look healthy.
+// hasJournal reports whether dir has a journal. If the directory cannot be read, it assumes so. Callers must not
+// generate a new fingerprint key for an existing journal: its revocations are hashed with the old key, and would
+// silently stop matching.
 func hasJournal(dir string) bool {
 	entries, err := os.ReadDir(filepath.Join(dir, journalDir))
 	return err == nil && len(entries) > 0 || err != nil && !errors.Is(err, os.ErrNotExist)

@@ -20,7 +20,7 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// maxIssuersFile has room for token.MaxIssuers entries with the longest names.
+// maxIssuersFile is the size limit of the --issuers file. It allows token.MaxIssuers entries with the longest names.
 const maxIssuersFile = 4 << 20
 
 // tokenCacheBytes returns the size to which the cache of verified tokens may grow: enough for about 800 000 tokens, but
@@ -115,14 +115,16 @@ func readIssuers(path string) ([]token.Issuer, error) {
 	return parseIssuers(b, path)
 }
 
-// fetchDigests fetches the keyed digests of another node's issuers and keys. Nodes of older releases return none.
+// fetchDigests fetches the hashes of another node's issuer settings and signing keys, so that the two nodes'
+// configurations can be compared. Nodes of older releases return no hashes.
 func (a *agent) fetchDigests(ctx context.Context, name, addr string) (map[string]string, error) {
 	peer := a.peerClient(cluster.Member{Name: name, Meta: cluster.Meta{APIAddr: addr}})
 	res, err := peer.Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{}))
 	if err != nil {
 		return nil, err
 	}
-	fetchVerifiedKeys(ctx, a.verifier, peer) // while the connection is open anyway
+	// Use the open connection to also learn which of our signing keys have verified a token on that node.
+	fetchVerifiedKeys(ctx, a.verifier, peer)
 	return res.Msg.GetDigests(), nil
 }
 

@@ -44,12 +44,13 @@ func (c *AgentConfig) chooseNodeName() error {
 		return c.validateDefaultName(named)
 	}
 	if own, _, err := journal.InUse(filepath.Join(c.DataDir, c.NodeName, journalDir)); own || err != nil {
-		return c.validateDefaultName(named) // an error here is reported later, when the journal is opened
+		return c.validateDefaultName(named) // an error of InUse comes up again when the journal is opened
 	}
 
 	// The node would start empty. Look for data that it may have written under another name.
 	stopped, err := stoppedNodes(c.DataDir)
-	if joins { // in a new cluster, consider only the data of a single node that is becoming a member
+	// A node that joins others needs local data only if it used to be a single node, so ignore all other data.
+	if joins {
 		stopped = slices.DeleteFunc(stopped, func(d nodeData) bool { return !c.ranAlone(d.name) })
 	}
 	switch {
@@ -84,9 +85,9 @@ func (c *AgentConfig) siblingJournals() map[string]string {
 	return journals
 }
 
-// ranAlone reports whether --key-file holds the key that the named node generated while it ran as a single node. With a
-// cluster secret, it reports true for any former single node. If the secret has a different fingerprint key than that
-// node, a later step refuses to start.
+// ranAlone reports whether the named data directory belongs to a former single node that is now becoming this cluster
+// member. With --key-file, that is so if the file holds the key which that node generated. With a cluster secret, any
+// former single node counts, and a mismatch of the keys is reported later during startup.
 func (c *AgentConfig) ranAlone(name string) bool {
 	theirs, err := ReadKey(filepath.Join(c.DataDir, name, ownKeyFile))
 	if c.hasSecret() {
@@ -101,7 +102,8 @@ func (c *AgentConfig) ranAlone(name string) bool {
 	return err == nil && key == theirs
 }
 
-// validateDefaultName returns an error if the node's name defaulted to the host name (named is false) and is not valid.
+// validateDefaultName returns an error if the host name is used as the node's name but is not valid as such. named is
+// true if --node-name was given, in which case there is nothing to check.
 func (c *AgentConfig) validateDefaultName(named bool) error {
 	if !named && !validName.MatchString(c.NodeName) {
 		return fmt.Errorf("--node-name: missing, and the host name %q cannot be the name of a node", c.NodeName)

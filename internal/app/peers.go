@@ -113,8 +113,8 @@ func (a *agent) clusterConfig() (*node.ClusterConfig, error) {
 // devLockFile is locked by the dev node that owns the directory, to reserve its node name.
 const devLockFile = "dev.lock"
 
-// claimDevName returns the first name for a dev node that no running process uses, and keeps it until lock is closed. A
-// second node that is started with --join and no other flags becomes dev-2, and gets the same name after a restart.
+// claimDevName reserves the first of the names dev-2, dev-3, ... that no running process uses. It is for a dev node
+// that is started with --join but without --node-name. The name stays reserved until lock is closed.
 func claimDevName(dataDir string) (name string, lock io.Closer, err error) {
 	for i := 2; i < 1000; i++ {
 		name = fmt.Sprintf("dev-%d", i)

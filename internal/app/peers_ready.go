@@ -13,8 +13,9 @@ import (
 // peersReadyTimeout limits peerReady. It is shorter than the timeout of the readiness probe that waits for the result.
 const peersReadyTimeout = time.Second
 
-// peerReady reports whether another node passes /readyz. It caches nothing: with old answers, nodes that fail at the
-// same time would each think the others ready, and all drop out of the load balancer.
+// peerReady reports whether another node passes /readyz. A node that cannot write takes itself out of the load balancer
+// only if so. The result is not cached: nodes that fail together would each remember the others as ready, and all would
+// drop out.
 func (a *agent) peerReady(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, peersReadyTimeout)
 	defer cancel()

@@ -13,9 +13,8 @@ import (
 )
 
 // A process warns about signing keys that have never verified a token, because they may be misconfigured. That can be a
-// false alarm: applications stick to one node, so the others may see only invalid tokens, and a sidecar forgets at each
-// restart what it has verified. So a process asks the nodes for proof, that is, whether the same keys have verified a
-// token there. A node also asks whenever it fetches a peer's settings.
+// false alarm, for example if all valid tokens go to another node, or if a sidecar has just restarted. So the code in
+// this file asks the nodes whether the same keys have verified a token there.
 
 const (
 	proofPollInterval = 5 * time.Second // the pause after asking all nodes
@@ -25,8 +24,9 @@ const (
 // nodeClients returns a client for each node that can be asked.
 type nodeClients func(context.Context) []revokdv1connect.ClusterServiceClient
 
-// pollVerifiedKeys asks the nodes for proofs whenever a health condition suggests wrong signing keys, until ctx ends.
-// If pending is set, it also asks once as soon as the process is ready.
+// pollVerifiedKeys asks the nodes which of v's signing keys have verified a token, whenever the health tracker warns
+// that the keys may be wrong. If pending is true, it also asks once without a warning, as soon as the process is ready.
+// It runs until ctx is canceled.
 func pollVerifiedKeys(
 	ctx context.Context, v *token.Verifier, t *health.Tracker, nodes nodeClients, pending bool,
 ) error {
@@ -46,8 +46,8 @@ func pollVerifiedKeys(
 	return nil
 }
 
-// fetchVerifiedKeys asks one node which of v's unverified keys have verified a token there. An error counts as none,
-// and so does the answer of a 0.6 node.
+// fetchVerifiedKeys sends a node the ids of the signing keys that have not verified a token in v yet, and tells v which
+// of them have done so on that node. If the call fails or the node runs release 0.6, v learns nothing.
 func fetchVerifiedKeys(ctx context.Context, v *token.Verifier, node revokdv1connect.ClusterServiceClient) {
 	ctx, cancel := context.WithTimeout(ctx, proofTimeout)
 	defer cancel()
@@ -68,7 +68,7 @@ func (a *agent) livePeers(context.Context) (list []revokdv1connect.ClusterServic
 	return list
 }
 
-// allNodes returns a client for each node. The follower must have been ready.
+// allNodes returns a client for each node. It must not be called before the follower has opened its replica.
 func (f *follower) allNodes(ctx context.Context) (list []revokdv1connect.ClusterServiceClient) {
 	for _, n := range f.nodes().All(ctx) {
 		list = append(list, revokdv1connect.NewClusterServiceClient(n.HTTP, n.URL))

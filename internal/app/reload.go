@@ -20,8 +20,8 @@ import (
 // policyTimeout limits the wait for the disk when changed issuer settings are journaled.
 const policyTimeout = 30 * time.Second
 
-// newReloader returns the reloader of all files that may change while the node runs. The issuers come first, because
-// the node may still refuse them when they are applied.
+// newReloader returns the reloader of all files that may change while the node runs. The issuers are applied first
+// because the node can reject even a valid issuers file, and the reload must then fail before anything has changed.
 func (a *agent) newReloader() *reloader {
 	c := &a.cfg
 	return newReloader(c.Logger,
@@ -33,10 +33,11 @@ func (a *agent) newReloader() *reloader {
 	)
 }
 
-// applyNothing is the [applyFunc] that does nothing.
+// applyNothing is the [applyFunc] for files that the server is not configured to use.
 func applyNothing(context.Context) error { return nil }
 
-// issuerFiles returns the group of the --issuers file and the files that it or the flags name.
+// issuerFiles returns the files to watch for changes of the issuers: the --issuers file and the key files that it
+// names, or else the files of --jwt-secret-file.
 func issuerFiles(d *DomainConfig, issuersFile string, load func(bool) (applyFunc, error)) *fileGroup {
 	if issuersFile == "" {
 		return &fileGroup{flag: "--jwt-secret-file", paths: fixedPaths(d.SecretFiles...), load: load}
@@ -117,11 +118,12 @@ func (a *agent) buildVerifier() (*token.Verifier, error) {
 	return v, nil
 }
 
-// issuerDir, in the node's directory, caches the issuers' public keys and records how far their events have been read.
+// issuerDir is the subdirectory of a node's directory that caches the issuers' public keys. It also records how far the
+// node has read the event logs of identity providers.
 const issuerDir = "issuers"
 
-// newVerifier builds a verifier for the issuer in d, or else those in issuersFile, plus more. Fetched keys are cached
-// in keyDir, unless that is empty.
+// newVerifier builds a token verifier. It accepts the issuer that d configures or, if there is none, the issuers in
+// issuersFile. It always accepts the issuers in more. Fetched keys are cached in keyDir, unless that is empty.
 func newVerifier(
 	d *DomainConfig, issuersFile, keyDir string, log hclog.Logger, more ...token.Issuer,
 ) (*token.Verifier, error) {

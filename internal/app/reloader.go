@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// filePollInterval is the interval at which files are compared. A change counts once two polls in a row have seen
-	// it, because scp and editors write in place, and half of a file may be valid.
+	// filePollInterval is how often the files are checked for changes. A change is applied only after two polls in a
+	// row have seen the same content, because scp and editors write in place, and a half-written file may still parse.
 	filePollInterval = 2 * time.Second
 	// retryPolls is the number of polls after which refused files are tried again although they have not changed: the
 	// cause may be a full disk, or a certificate that is not valid yet.
@@ -32,7 +32,7 @@ type applyFunc func(context.Context) error
 // fileGroup is a set of files that only make sense together, such as a certificate and its key.
 type fileGroup struct {
 	flag  string          // names the group in messages
-	paths func() []string // empty ones are ignored
+	paths func() []string // returns the paths of the files; empty strings are ignored
 	// load reads and validates the files, but applies nothing. signaled is true after SIGHUP, when the files can be
 	// assumed to be completely written.
 	load func(signaled bool) (applyFunc, error)
@@ -43,8 +43,8 @@ type fileGroup struct {
 
 func fixedPaths(list ...string) func() []string { return func() []string { return list } }
 
-// digest identifies the content of the files. Size and mtime would miss a change of the same length whose time was
-// preserved. Pipes are left out, because they can be read only once.
+// digest returns a string of hashes that changes whenever the content of the files does. Comparing size and mtime would
+// be cheaper, but would miss some changes. Pipes are not read, because they can be read only once.
 func (g *fileGroup) digest() string {
 	var sums []byte
 	for _, path := range g.paths() {
@@ -73,8 +73,8 @@ func newReloader(log hclog.Logger, groups ...*fileGroup) *reloader {
 	return &reloader{log: log, groups: groups}
 }
 
-// run polls the files, and reloads all of them at each signal, until ctx ends. loaded returns the key-value pairs for
-// the log line that answers a signal.
+// run polls the files until ctx is canceled, and reloads all of them whenever a signal arrives. After a successful
+// reload by signal, it logs the key-value pairs that loaded returns.
 func (r *reloader) run(ctx context.Context, signals <-chan os.Signal, loaded func() []any) {
 	for {
 		select {
@@ -92,8 +92,8 @@ func (r *reloader) run(ctx context.Context, signals <-chan os.Signal, loaded fun
 	}
 }
 
-// poll applies the groups that have changed. A mistake in one does not hold up the others, which may remove a leaked
-// key or token.
+// poll reloads each group whose files have changed. An invalid group does not block the other groups, because their
+// change may be urgent, such as the removal of a leaked key.
 func (r *reloader) poll(ctx context.Context) {
 	r.polls++
 	for _, g := range r.groups {
@@ -106,7 +106,7 @@ func (r *reloader) poll(ctx context.Context) {
 		}
 
 		apply, err := g.load(false)
-		if g.digest() != g.polledDigest { // load may have read half of the next version
+		if g.digest() != g.polledDigest { // the files changed during load, which may have read a partial write
 			continue
 		}
 		if err == nil {
@@ -126,7 +126,7 @@ func (r *reloader) poll(ctx context.Context) {
 	}
 }
 
-// reloadAll applies all groups, changed or not, or none if one cannot be loaded.
+// reloadAll reloads every group, whether or not it has changed. If any group fails to load, none is applied.
 func (r *reloader) reloadAll(ctx context.Context) (err error) {
 	changes := make([]applyFunc, len(r.groups))
 	for i, g := range r.groups {
@@ -146,7 +146,7 @@ func (r *reloader) reloadAll(ctx context.Context) (err error) {
 	return nil
 }
 
-// conditions reports the groups that were refused.
+// conditions adds a health warning to l for each group whose changed files could not be loaded or applied.
 func (r *reloader) conditions(l *health.List) {
 	for _, g := range r.groups {
 		if why := g.lastError.Load(); why != nil {

@@ -36,7 +36,7 @@ func (c *AgentConfig) validateSecret() error {
 	return nil
 }
 
-// secretKey returns the fingerprint key in the cluster secret. It must be the one that the node has used so far.
+// secretKey returns the fingerprint key in the cluster secret. It fails if the node has used a different key so far.
 func (a *agent) secretKey() (revocation.Key, error) {
 	key := revocation.Key(a.auth.secret.Key())
 	flag, path := "--key-file", a.cfg.KeyFile
@@ -59,7 +59,8 @@ func (a *agent) secretKey() (revocation.Key, error) {
 }
 
 // gossipKeys returns the gossip keys of a node with a cluster secret. The first key encrypts, and all decrypt. While a
-// cluster migrates from certificates to the secret, its former keys come first until --tls-cert is removed.
+// cluster migrates to the secret, some nodes may know only the former keys. So those keys stay first until the operator
+// removes --tls-cert.
 func (a *agent) gossipKeys(secret *clustersecret.File) [][]byte {
 	if a.cfg.TLS.Cert != "" {
 		return slices.Concat(a.formerGossipKeys, secret.GossipKeys())
@@ -71,7 +72,7 @@ func (a *agent) gossipKeys(secret *clustersecret.File) [][]byte {
 func (a *agent) useSecretForGossip(g *cluster.Config) error {
 	a.formerGossipKeys = g.Keys
 	if a.cfg.Cluster.GossipKeyFile != "" || a.cfg.TLS.Cert != "" {
-		// If the former keys were ever rotated, the current ones are in the node's directory.
+		// A key rotation does not update --gossip-key-file, but stores the new keys in g.KeyFile. Prefer those.
 		rotated, err := readGossipKeys(g.KeyFile)
 		if err == nil {
 			a.formerGossipKeys = rotated

@@ -25,7 +25,7 @@ func SupervisorFromEnv(getenv func(string) string, pid int) (Supervisor, error) 
 	if s.socket == "" {
 		return s, nil
 	}
-	if s.socket[0] != '/' && s.socket[0] != '@' { // @ is the abstract namespace, as in package net
+	if s.socket[0] != '/' && s.socket[0] != '@' { // @ starts the name of a Linux abstract socket
 		return Supervisor{}, errors.New("NOTIFY_SOCKET: malformed: want an absolute path, or @ and a name")
 	}
 
@@ -72,7 +72,7 @@ func (a *agent) notify(lines ...string) bool {
 type supervisedServer interface {
 	Ready() []string // reasons why the server is not ready; empty if it is
 	Replayed() bool
-	Now() int64 // advances while the node is alive
+	Now() int64 // the server's clock, which stands still if the server hangs
 }
 
 // maxClockStall is how long a server's clock may stand still before the watchdog pings stop. A healthy node advances it

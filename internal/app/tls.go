@@ -15,7 +15,7 @@ import (
 )
 
 // TLSConfig holds the paths of a certificate, its key and the CA certificate. A node needs all three or none, and its
-// certificate must be issued for its node name. Beside a cluster secret it may also have only the CA certificate.
+// certificate must be issued for its node name. As an exception, a node with a cluster secret may set only CA.
 type TLSConfig struct{ Cert, Key, CA string }
 
 func (c TLSConfig) enabled() bool { return c != TLSConfig{} }
@@ -66,8 +66,9 @@ func (a *agent) loadTLS() error {
 	return nil
 }
 
-// nodeCertificateLifetime is the lifetime of a self-issued certificate. It is renewed after a third, long before the
-// expiry alert. A shorter one would gain nothing, because the CA's key is on the same machine.
+// nodeCertificateLifetime is the lifetime of the certificate that a node issues itself from the cluster secret. The
+// certificate is renewed after a third of that time, long before the expiry alert. A shorter lifetime would add no
+// security, because the CA's key is on the same machine.
 const nodeCertificateLifetime = 90 * 24 * time.Hour
 
 // certificateRequest returns the function for [pki.Config.Self], which describes the certificate that the node issues

@@ -9,13 +9,13 @@ import (
 	"github.com/revokd/revokd/cluster/voters"
 )
 
-// minSeedVoters is the minimum number of --join entries that are taken as the first voters. A shorter list usually
-// names only some nodes of an existing cluster.
+// minSeedVoters is how many entries --join must have to be used as the list of a new cluster's voters (the nodes that
+// count toward a quorum). A shorter list usually names only some nodes of an existing cluster.
 const minSeedVoters = 3
 
-// chooseFirstVoters decides which nodes are the first voters of a new cluster, and sets BootstrapExpect to their
-// number. They come from --first-voters, which it validates, or else from --join if the caller has set SeedsVote. If
-// neither names them, BootstrapExpect is unchanged.
+// chooseFirstVoters decides which nodes are the initial voters of a new cluster (the nodes that count toward a quorum),
+// and sets BootstrapExpect to their number. It uses --first-voters if that is given, and otherwise --join if SeedsVote
+// is set. If neither names the voters, BootstrapExpect is unchanged.
 func (c *AgentConfig) chooseFirstVoters() error {
 	k := &c.Cluster
 	names := k.FirstVoters
@@ -46,7 +46,7 @@ func (c *AgentConfig) chooseFirstVoters() error {
 	return nil
 }
 
-// IsLookup reports whether a seed is a DNS lookup, which stands for any number of nodes and so names no voter.
+// IsLookup reports whether an entry of --join is a DNS query for any number of nodes, rather than one node's address.
 func IsLookup(seed string) bool {
 	return strings.HasPrefix(seed, "dns+") || strings.HasPrefix(seed, "dnssrv+")
 }

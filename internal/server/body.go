@@ -61,7 +61,8 @@ func (b *Body) Read(p []byte) (int, error) {
 	return n, b.err
 }
 
-// addReserved records that this body accounts for n more bytes of server.pendingBytes. The caller adds them there.
+// addReserved records that this body uses n more bytes of the server's memory budget, [Limits.Total]. The caller is
+// responsible for adding n to server.pendingBytes.
 func (b *Body) addReserved(n int64) {
 	b.bytesSinceTake.Add(n)
 	b.mu.Lock()
@@ -79,7 +80,7 @@ func (b *Body) tooLargeError() error {
 	return refusal.Verbose(fmt.Errorf("%w: %w", refusal.ErrTooLarge, refusal.Bad("body", "too_large", "", limit)))
 }
 
-// Take returns the number of bytes that were read since the last call.
+// Take returns the number of bytes that were read or reserved since the last call of Take.
 func (b *Body) Take() int64 { return b.bytesSinceTake.Swap(0) }
 
 // Release returns at most n of the bytes read so far to [Limits.Total], the memory budget that all requests share.

@@ -51,8 +51,8 @@ func (d *lazyTimeoutContext) Err() error {
 	return d.start().Err()
 }
 
-// Value delegates to the timed context once it exists. Package context then finds its cancelCtx, and needs no goroutine
-// for each child context.
+// Value delegates to timerCtx once that exists. Package context uses Value to find a parent of its own type, and would
+// otherwise start a goroutine for each child context to watch for cancellation.
 func (d *lazyTimeoutContext) Value(key any) any {
 	d.mu.Lock()
 	from := d.timerCtx

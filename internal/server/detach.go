@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// disconnectWatchDelay is how long a detached call on the fast path runs before it starts watching for a disconnect.
-// Most writes end sooner, and so avoid the goroutine and the reads of [disconnectContext].
+// disconnectWatchDelay is how long a revocation on the fast path runs before the server starts watching whether its
+// caller has disconnected. Watching costs a goroutine (see [disconnectContext]), and most writes finish before the
+// delay is over.
 const disconnectWatchDelay = 20 * time.Millisecond
 
 // detachedContext is the context of a call that continues after its caller disconnects. It has the values of the
@@ -16,8 +17,8 @@ type detachedContext struct {
 	request context.Context
 }
 
-// Value asks the server's context first. Package context finds a parent's cancellation through Value, and must find
-// that of the server rather than that of the request.
+// Value looks in the server's context first, and then in the request's. The order matters because package context uses
+// Value to find the parent whose cancellation a child inherits, which must not be the request.
 func (d detachedContext) Value(key any) any {
 	if v := d.Context.Value(key); v != nil {
 		return v
@@ -25,7 +26,7 @@ func (d detachedContext) Value(key any) any {
 	return d.request.Value(key)
 }
 
-// logIfCallerGone logs the failure of a detached call if its caller has gone.
+// logIfCallerGone logs a failed revocation if its caller has disconnected, and so will never see the error.
 func (r *Request) logIfCallerGone(code string) {
 	if r.callerCtx != nil && r.callerCtx.Err() != nil {
 		r.server.Logger.Warn("a write has failed after its caller left, so its tokens may still be accepted",

@@ -7,13 +7,13 @@ import (
 	"sync/atomic"
 )
 
-// fastConns tracks the connections on the fast path, which net/http no longer knows. It is also the listener from which
-// net/http accepts the connections that are handed back.
+// fastConns tracks the connections that the fast path has hijacked from net/http, so that shutdown can close them. It
+// also implements net.Listener: net/http accepts from it the connections that the fast path hands back.
 type fastConns struct {
 	addr     net.Addr
-	returned chan net.Conn // from handBack to Accept
+	returned chan net.Conn // carries connections from handBack to Accept
 	closed   chan struct{}
-	closing  atomic.Bool // set, under mu, when the channel above is closed
+	closing  atomic.Bool // Close has been called; written under mu
 
 	mu      sync.Mutex
 	conns   map[*fastConn]struct{} // guarded by mu
@@ -67,7 +67,7 @@ func (l *fastConns) Accept() (net.Conn, error) {
 	}
 }
 
-// Close ends the idle connections. A busy one ends after its response.
+// Close closes the idle connections. Each busy connection is closed after its current response.
 func (l *fastConns) Close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

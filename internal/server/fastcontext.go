@@ -10,7 +10,8 @@ import (
 )
 
 // disconnectContext is the context of the requests on a fast-path connection. It is canceled when the client
-// disconnects. Detecting that needs a goroutine that reads, which starts only when a handler calls Done, as few do.
+// disconnects. Detecting a disconnect takes a goroutine that reads from the connection. Few handlers need that, so the
+// goroutine is started only when a handler calls Done.
 type disconnectContext struct {
 	context.Context
 	cancel context.CancelFunc
@@ -29,7 +30,7 @@ func (h *disconnectContext) Done() <-chan struct{} {
 	defer h.mu.Unlock()
 	if h.serving && h.readAhead == nil {
 		h.readAhead = make(chan []byte, 1)
-		_ = h.stream.SetReadDeadline(time.Time{}) // on failure the read fails too
+		_ = h.stream.SetReadDeadline(time.Time{}) // if this fails, so does the read in watch
 		go h.watch(h.readAhead)
 	}
 	return h.Context.Done()

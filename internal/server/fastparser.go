@@ -67,7 +67,7 @@ func (h *headParser) read(b []byte, r *http.Request) (size int, result parseResu
 		}
 	}
 
-	clear(h.fields[count:]) // or lines cached from earlier requests would accumulate
+	clear(h.fields[count:]) // free the cached lines that this request does not have
 	if !h.fill(r, h.fields[:count]) {
 		return 0, parseUnsupported
 	}
@@ -116,7 +116,7 @@ func (f *headerField) read(line string) bool {
 		name = f.name
 	}
 
-	// Leave a request to net/http if that would reject one of its headers or treat it specially.
+	// Leave the request to net/http if it has a header that net/http rejects or treats specially.
 	switch name {
 	case "Transfer-Encoding", "Te", "Trailer", "Expect", "Pragma":
 		return false

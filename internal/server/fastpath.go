@@ -22,9 +22,9 @@ import (
 // hands the connection back, with all unprocessed bytes, at the first request that it does not fully understand.
 
 const (
-	maxFastRequest = MaxHeaderBytes // bytes of a request, including its body
-	// fastPathBackoff is how many requests of a connection are left to net/http before the fast path tries again, if
-	// its last takeover of the connection served no request.
+	maxFastRequest = MaxHeaderBytes // size limit in bytes of a fast-path request, including its body
+	// fastPathBackoff avoids useless hijacking. If the fast path hands a connection back without having served a
+	// request, net/http serves this many requests before the fast path takes the connection again.
 	fastPathBackoff = 16
 )
 
@@ -34,7 +34,7 @@ type fastConn struct {
 	registry *fastConns
 	accepted *conn
 	stream   net.Conn     // what requests are read from: accepted itself, or a TLS connection over it
-	state    atomic.Int32 // what shutdown must do with the connection; see the constants below
+	state    atomic.Int32 // connBusy, connIdle or connClosing
 	ctx      disconnectContext
 
 	unread        []byte // received bytes that are not processed yet
@@ -69,7 +69,8 @@ func (s *Server) switchToFastPath(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	// Only a response with Content-Length is complete before its handler returns.
+	// The response must be complete before the connection is hijacked. Without Content-Length, net/http would finish it
+	// only after the handler has returned.
 	if h := w.Header(); h["Content-Length"] == nil || h["Connection"] != nil || r.Header["Expect"] != nil {
 		return
 	}
@@ -156,7 +157,7 @@ func (c *fastConn) serveLoop(early []byte, first *http.Request) (handBack bool) 
 		Proto: first.Proto, ProtoMajor: 1, ProtoMinor: 1, RemoteAddr: first.RemoteAddr, TLS: first.TLS, Body: &c.body,
 	}).WithContext(&c.ctx)
 
-	// The backoff stays set only if the connection is handed back before a request has been served here.
+	// Assume for now that hijacking this connection was useless. The loop clears the backoff once it serves a request.
 	c.accepted.backoffRequests = fastPathBackoff
 	c.prepareNextRequest(first.Method, time.Now())
 	for {
@@ -178,21 +179,24 @@ func (c *fastConn) serveLoop(early []byte, first *http.Request) (handBack bool) 
 	}
 }
 
-// timeoutSlack is how late a timeout may fire on the fast path.
+// timeoutSlack returns how late a timeout may fire on the fast path, which does not renew deadlines for every request.
 func (l Limits) timeoutSlack() time.Duration { return min(l.Headers, l.Read, l.Idle) / 16 }
 
-// prepareNextRequest prepares the connection for its next request.
+// prepareNextRequest renews the connection's deadlines if they are due, and sets how many line breaks may precede the
+// next request. method is the HTTP method of the request that was just served.
 func (c *fastConn) prepareNextRequest(method string, now time.Time) {
 	c.skippableCRLF = 0
 	if method == http.MethodPost {
 		c.skippableCRLF = 4 // as in net/http: old clients end a body with a line break
 	}
 
-	// Setting deadlines for each request would cost too much. Renew them once per slack, and extend them by as much.
+	// Setting deadlines for each request would cost too much, so renew them only when they are older than slack. Add
+	// slack to them, so that they never fire early.
 	l := &c.server.Limits
 	if slack := l.timeoutSlack(); now.Sub(c.deadlinesSetAt) > slack {
 		c.deadlinesSetAt = now
-		_ = c.stream.SetReadDeadline(now.Add(l.Idle + slack)) // the next read or write reports an error
+		// Errors can be ignored: on a broken connection, the next read or write fails too.
+		_ = c.stream.SetReadDeadline(now.Add(l.Idle + slack))
 		_ = c.stream.SetWriteDeadline(now.Add(l.Read + l.Deadline + slack))
 	}
 }
@@ -232,7 +236,7 @@ func (c *fastConn) readRequest() bool {
 			return false
 		case !waits: // headers and body often arrive separately, so wait briefly; net/http handles slow clients
 			c.deadlinesSetAt = time.Time{}
-			// On failure the read fails too.
+			// If this fails, so does the read below.
 			_ = c.stream.SetReadDeadline(time.Now().Add(c.server.Limits.timeoutSlack()))
 		}
 
@@ -241,7 +245,7 @@ func (c *fastConn) readRequest() bool {
 			c.buf = make([]byte, maxFastRequest)
 		}
 		have := copy(c.buf, c.unread)
-		n, _ := c.stream.Read(c.buf[have:]) // after the hand-back, net/http gets the same error
+		n, _ := c.stream.Read(c.buf[have:]) // after an error, net/http takes over and sees the error itself
 		c.unread = c.buf[:have+n]
 		if n == 0 {
 			return false

@@ -18,7 +18,9 @@ import (
 
 // Headers that several protocols use.
 const (
-	HeaderAfter     = "Revokd-After" // consistency token: a write returns it, and a check that sends it sees that write
+	// HeaderAfter carries a consistency token. The response to a write returns it, and a check that sends it back is
+	// guaranteed to take that write into account.
+	HeaderAfter     = "Revokd-After"
 	HeaderRequestID = "X-Request-Id" // identifies the request in the audit log or the server's log
 )
 
@@ -34,7 +36,9 @@ type Request struct {
 	route          *Route
 	responseHeader http.Header
 	began          time.Time
-	callerCtx      context.Context // in a detached call, ends when the caller disconnects; otherwise nil
+	// callerCtx is canceled when the caller disconnects. It is set only for a call that continues after a disconnect;
+	// see [Route.Revokes].
+	callerCtx context.Context
 }
 
 type requestKey struct{}
@@ -53,12 +57,13 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer s.recoverPanic(w, r.URL.Path)
 	closeIfShed(w, r)
 
-	// Requests of proxies and identity providers have rules of their own.
+	// Reverse proxies and identity providers send no revokd credential, so their routes get special treatment.
 	route := s.route(r.URL.Path)
 	sender := access.Sender{Addr: r.RemoteAddr, Zone: zoneOf(r.Context()), TLS: r.TLS}
 	if sender.Zone != access.Outside {
 		if route.Open == Proxy || route.Open == Signed {
-			// Marking protects the connection from eviction. Defer it, so that a client must first finish a request.
+			// A trusted connection is never evicted. Mark it only after the request has finished, so that a client
+			// cannot hold on to a connection by stalling its first request.
 			defer markTrusted(r.Context(), sender)
 		}
 		if route.Open == Proxy {
@@ -99,8 +104,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// callForProxy runs the handler of a [Proxy] route. A body of ordinary size is exempt from [Limits.Total], because some
-// proxies let a request pass if its auth subrequest fails.
+// callForProxy runs the handler of a [Proxy] route. A body of ordinary size is read even if the memory budget
+// [Limits.Total] is used up. Refusing it could let a revoked token pass, because some proxies allow a request when
+// their auth subrequest fails.
 func (s *Server) callForProxy(w http.ResponseWriter, r *http.Request, route *Route) {
 	if route.MaxBody > 0 {
 		body := &Body{
@@ -188,7 +194,8 @@ var crossOrigin http.CrossOriginProtection
 // accepted, because the browser checks it against the certificate.
 func (s *Server) checkHostAndOrigin(r *http.Request, zone access.Zone) error {
 	if zone == access.Usual {
-		if s.TLS == nil && r.Host != "" && !s.ownsHost(r.Host) { // browsers always send it; health checks may not
+		// Allow a missing Host header: some health checks omit it, but browsers never do.
+		if s.TLS == nil && r.Host != "" && !s.ownsHost(r.Host) {
 			return refusal.ErrHost
 		}
 		if crossOrigin.Check(r) != nil {
@@ -197,8 +204,9 @@ func (s *Server) checkHostAndOrigin(r *http.Request, zone access.Zone) error {
 		return nil
 	}
 
-	// From an application network (access.Apps) the node may be reached by any name, so there is no list of hosts. But
-	// browsers send Origin with every POST, and a GET that uses DNS rebinding has a host name with a dot.
+	// Callers on an --app-network may know the node by any name, so Host cannot be compared with a list. Recognize web
+	// pages by other signs: their POST requests have an Origin header, and their GET requests after DNS rebinding have
+	// the attacker's domain as Host, which contains a dot.
 	name := hostName(r.Host)
 	_, notAddr := netip.ParseAddr(name)
 	probe := r.URL.Path == "/healthz" || r.URL.Path == "/readyz"
@@ -225,7 +233,7 @@ func (s *Server) runHandler(w http.ResponseWriter, r *http.Request, req *Request
 		defer s.detachedSlots.Free()
 		req.callerCtx = ctx
 		ctx = detachedContext{s.detachedCtx, ctx}
-		// On the fast path, it takes a call of Done to start watching for the disconnect.
+		// The fast path watches for a disconnect only once Done is called. Call it, so that logIfCallerGone works.
 		defer time.AfterFunc(disconnectWatchDelay, func() { req.callerCtx.Done() }).Stop()
 	}
 
@@ -245,7 +253,9 @@ func (s *Server) runHandler(w http.ResponseWriter, r *http.Request, req *Request
 		if strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
 			limit += envelopeBytes
 		}
-	default: // a download has no deadline, and may share its connection with other callers
+	// A download has no deadline. If its credential is removed, cancel the call itself, because the connection may stay
+	// open for other callers behind the same proxy.
+	default:
 		ctx, done = s.Guard.CallContext(ctx, req.Caller)
 	}
 	defer done()
@@ -263,7 +273,8 @@ func (s *Server) runHandler(w http.ResponseWriter, r *http.Request, req *Request
 		return
 	}
 
-	// For a unary RPC, refusals of the body are audited here, because the method is never called.
+	// An RPC method normally writes its own audit entry. It is not called if the body is too large or unreadable, so
+	// those refusals are audited here.
 	if r.ContentLength > limit {
 		req.Refuse(ctx, req.Body.tooLargeError())
 		s.refuse(w, r, req.Body.tooLargeError())

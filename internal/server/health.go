@@ -11,7 +11,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/health"
 )
 
-// Conditions is a [health.Source] for the server and its callers.
+// Conditions adds the access guard's health warnings to l, and reports a shutdown in progress. It is a [health.Source].
 func (s *Server) Conditions(l *health.List) {
 	s.Guard.Conditions(l)
 	select {
@@ -52,8 +52,9 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 // user has accepted the certificate, so it does not mean that a client is locked out.
 const browserAlert tls.AlertError = 46
 
-// countFailedHandshake counts a client as locked out if either side has rejected the other's certificate. That is the
-// only trace of an application whose REVOKD_URL predates a rotation of the secret, since it never gets to send a token.
+// countFailedHandshake is the ConnState hook of the http.Server. If a connection was closed because either side
+// rejected the other's certificate, it reports the client to the guard as locked out. Otherwise nobody would notice an
+// application that still trusts the CA of an old cluster secret, because it never gets to send a request.
 func (s *Server) countFailedHandshake(c net.Conn, state http.ConnState) {
 	secure, ok := c.(*tls.Conn)
 	if !ok || state != http.StateClosed {

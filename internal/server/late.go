@@ -15,9 +15,9 @@ import (
 // DeadlineNow returns the time with which [transport.HeaderDeadline] is compared, in Unix milliseconds.
 func DeadlineNow() int64 { return time.Now().UnixMilli() }
 
-// withDeadline returns a context in which a write is refused after the [transport.HeaderDeadline] of r, if it has one.
-// If that has passed already, withDeadline answers the request and returns false. [transport.Deadlines] is the caller's
-// side.
+// withDeadline enforces the optional request header [transport.HeaderDeadline], the time after which the caller no
+// longer wants its write applied. It returns a context that makes the write fail after that time. If the header is
+// malformed or the time has already passed, it sends an error response and returns false.
 func (s *Server) withDeadline(ctx context.Context, w http.ResponseWriter, r *http.Request) (context.Context, bool) {
 	text := r.Header[transport.HeaderDeadline]
 	if text == nil {
@@ -40,8 +40,8 @@ func (s *Server) withDeadline(ctx context.Context, w http.ResponseWriter, r *htt
 		return admission.WithLate(ctx, late), true
 	}
 
-	// Clients learn the server's time from this refusal, so it is neither counted nor audited. Read the body first,
-	// because net/http may close a connection with an unread one.
+	// This refusal is routine, because clients use it to learn the server's clock. So it appears neither in the metrics
+	// nor in the audit log. Discard the body first, or net/http may close the connection.
 	_, _ = io.CopyN(io.Discard, r.Body, int64(s.Limits.Batch)) // it ends with io.EOF, or the caller has gone
 	s.refuse(w, r, connectError(refusal.Of(admission.ErrLate), admission.ErrLate))
 	return nil, false

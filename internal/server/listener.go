@@ -40,14 +40,15 @@ func (s *Server) newListener(ln net.Listener) *listener {
 // Limit applies the connection limits to the listener of another protocol. Pass its connections to [Server.Open].
 func (s *Server) Limit(ln net.Listener) net.Listener { return s.newListener(ln) }
 
-// Open finishes the TLS handshake of a connection from [Server.Limit]. It returns the connection to use, its sender,
-// and a context for [MarkCaller].
+// Open prepares a connection that was accepted from a [Server.Limit] listener, and does the TLS handshake if the server
+// has TLS. It returns a context for [MarkCaller], the connection to use, and a description of the client for access
+// checks.
 func (s *Server) Open(ctx context.Context, c net.Conn) (context.Context, net.Conn, access.Sender, error) {
 	ctx = s.ConnContext(ctx, c)
 	sender := access.Sender{Addr: c.RemoteAddr().String(), Zone: zoneOf(ctx)}
 	if s.TLS == nil {
 		if own, ok := c.(*conn); ok {
-			c = own.Conn // the protocol may use the socket directly
+			c = own.Conn // unwrap it, so that the caller can reach the underlying socket
 		}
 		return ctx, c, sender, nil
 	}
@@ -83,15 +84,18 @@ type conn struct {
 	ctx      context.Context // ends when the connection is closed
 	cancel   context.CancelFunc
 
-	authenticated atomic.Bool // atomic, so that the client's requests need no lock
+	authenticated atomic.Bool // protects from eviction; atomic, so that requests need not take listener.mu
 	retired       atomic.Bool // its credential or CA was removed; see [conn.retire]
-	// callers has what [MarkCaller] has recorded. Requests read it without a lock; listener.mu is held to replace it.
+	// callers lists the callers that have authenticated on this connection. Readers need no lock, and writers hold
+	// listener.mu.
 	callers atomic.Pointer[[]*access.Caller]
 
 	// Only the goroutine that serves HTTP/1 changes these:
-	socket          io.ReadWriter        // Conn, or a rawsock.Conn over it while the fast path has the connection
-	backoffRequests int                  // requests to leave to net/http before the fast path tries again
-	tls             *tls.ConnectionState // saved by the fast path, because net/http cannot see it after a hand-back
+	socket          io.ReadWriter // Conn, or a rawsock.Conn over it while the fast path has the connection
+	backoffRequests int           // requests to leave to net/http before the fast path tries again
+	// tls is the TLS state, saved when the fast path hijacks the connection. net/http cannot obtain it from the wrapped
+	// connection that it later gets back.
+	tls *tls.ConnectionState
 
 	// Guarded by listener.mu:
 	unregistered          bool          // no longer counted in listener.open
@@ -133,7 +137,7 @@ func (l *listener) admit(raw net.Conn) *conn {
 
 	if evicted != nil {
 		l.server.stats.evicted.Add(1)
-		_ = evicted.Conn.Close() // its handler notices that and closes it again
+		_ = evicted.Conn.Close() // the goroutine that serves it fails to read, and cleans up
 	}
 	return c
 }
@@ -163,7 +167,7 @@ func (l *listener) closeUnauthenticated() {
 	}
 	l.mu.Unlock()
 	for _, c := range all {
-		_ = c.Conn.Close() // its handler notices that and closes it again
+		_ = c.Conn.Close() // the goroutine that serves it fails to read, and cleans up
 	}
 }
 
@@ -231,7 +235,8 @@ func zoneOf(ctx context.Context) access.Zone {
 	return zone
 }
 
-// LowerRTO applies [rawsock.LowerRTO] to the connection of a request.
+// LowerRTO lowers the TCP retransmission timeout of a request's connection, so that a lost packet stalls it only
+// briefly; see [rawsock.LowerRTO].
 func LowerRTO(ctx context.Context) {
 	if c, ok := ctx.Value(connKey{}).(*conn); ok {
 		rawsock.LowerRTO(c.Conn)

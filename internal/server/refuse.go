@@ -40,7 +40,8 @@ func (s *Server) logError(err error, method, id string) {
 	s.Logger.Error("request failed", "method", method, "request", id, "type", fmt.Sprintf("%T", err), "error", err)
 }
 
-// Error is [Server.Refusal] for Connect and gRPC. It returns a *connect.Error unchanged, and does not count it again.
+// Error converts err to an error for a Connect or gRPC client, and counts and logs it like [Server.Refusal]. If err
+// already is a *connect.Error, it is returned unchanged and not counted again.
 func (s *Server) Error(err error, method, id string) *connect.Error {
 	if coded, ok := errors.AsType[*connect.Error](err); ok {
 		return coded
@@ -54,7 +55,7 @@ func (s *Server) Error(err error, method, id string) *connect.Error {
 	return coded
 }
 
-// connectError converts r, the refusal for err.
+// connectError builds the Connect error for err. r is the description of err that may be shown to the caller.
 func connectError(r refusal.Refusal, err error) *connect.Error {
 	code := connect.CodeInternal
 	_ = code.UnmarshalText([]byte(r.Code)) // refusal codes have the names of Connect's codes
@@ -120,7 +121,7 @@ func (r *Request) Done(err error) (coded *connect.Error) {
 		if r.route.Audit != "" && !isRPCPath(path) && refusal.Of(err).BadInput() {
 			r.responseHeader.Set(HeaderBadInput, "1")
 		}
-		// Behind a load balancer, a retry reaches another node only on a new connection.
+		// If this node cannot write, close the connection, so that a load balancer can send the retry to another node.
 		if r.route.Audit != "" && wire.NodeTakesNoWrites(coded) {
 			r.responseHeader.Set("Connection", "close")
 		}
@@ -134,7 +135,8 @@ func (r *Request) Done(err error) (coded *connect.Error) {
 	return coded
 }
 
-// Decoded restarts the call's timer, so that a slow upload does not count as latency.
+// Decoded is called once the request has been received. It restarts the latency measurement, so that a slow upload does
+// not count.
 func (r *Request) Decoded() { r.began = time.Now() }
 
 // refuse answers a request before it reaches a handler, in the protocol of the caller.

@@ -19,7 +19,7 @@ const retireGrace = time.Second
 // retire ends the connection after its next response, or after retireGrace at the latest.
 func (c *conn) retire() {
 	c.retired.Store(true)
-	time.AfterFunc(retireGrace, func() { _ = c.Close() }) // its handler notices that and closes it again
+	time.AfterFunc(retireGrace, func() { _ = c.Close() }) // harmless if the connection is already closed
 }
 
 // tlsConfig returns a copy of s.TLS that registers each connection in the guard's [trust.Set] during the handshake. It

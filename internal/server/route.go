@@ -16,10 +16,11 @@ import (
 type Route struct {
 	Path    string
 	Subtree bool   // the route also matches all paths below Path, which are not cleaned
-	Method  string // GET includes HEAD; empty: the handler decides
+	Method  string // the allowed HTTP method, where GET also allows HEAD; empty: the handler checks it
 	Handler http.HandlerFunc
 
-	// Exactly one must be set: the Roles that may call the route, or in Open the reason why it needs no credential.
+	// Roles lists the roles that may call the route. For a route that needs no credential, Open gives the reason
+	// instead. Exactly one of the two must be set.
 	Roles []pki.Role
 	Open  Openness
 	// Authorization extracts the credential of a request as "Bearer ..." header values. If it is nil, the Authorization
@@ -104,7 +105,8 @@ func (s *Server) Routes() (list []Route) {
 	return list
 }
 
-// noRoute handles unknown paths. Any authenticated caller gets 404, by which clients know a node that lacks a method.
+// noRoute handles unknown paths. It answers 404 to callers of any role, rather than 403, so that a client can tell that
+// the node is too old to have a method.
 var noRoute = Route{Roles: access.Readers, Handler: http.NotFound}
 
 func (s *Server) route(path string) *Route {

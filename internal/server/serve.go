@@ -34,14 +34,15 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	failed := make(chan error, 1)
 	limited := s.newListener(ln)
 
-	// A second Serve accepts the connections that the fast path hands back. net/http configures HTTP/2 in its first
-	// Serve, which must be the one for the port, so the second one starts from BaseContext, which is called after that.
+	// srv serves two listeners: the real port, and fast, which yields the connections that the fast path hands back.
+	// net/http sets up HTTP/2 only in the first call of Serve, so the real port must go first. BaseContext is called
+	// after that setup, which makes it a safe place to start the second Serve.
 	var secondServe sync.WaitGroup
 	fast := newFastConns(ln.Addr())
 	s.fastConns.Store(fast)
 	srv.BaseContext = func(from net.Listener) context.Context {
 		if from != fast {
-			secondServe.Go(func() { _ = srv.Serve(fast) }) // it fails only when the server ends
+			secondServe.Go(func() { _ = srv.Serve(fast) }) // returns only when the server shuts down
 		}
 		return context.Background()
 	}
@@ -74,7 +75,8 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		// Stop accepting requests, and let the running ones finish.
 		drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.Drain)
 		defer cancel()
-		// Shutdown does not wait for a call whose HTTP/2 connection has ended.
+		// Revocations keep running after their caller disconnects, so closing connections does not stop them. Cancel
+		// them when the drain time is over.
 		context.AfterFunc(drain, s.cancelDetached)
 		defer time.AfterFunc(unauthenticatedGrace, limited.closeUnauthenticated).Stop()
 		if late := srv.Shutdown(drain) != nil; fast.drain(drain) || late {
@@ -107,7 +109,7 @@ func (s *Server) rootHandler(w http.ResponseWriter, r *http.Request) {
 	}
 	defer s.running.Done()
 
-	// net/http does not know that a connection from the fast path has TLS.
+	// net/http does not set r.TLS on a connection that the fast path has handed back, so restore it.
 	if own, ok := r.Context().Value(connKey{}).(*conn); ok && r.TLS == nil {
 		r.TLS = own.tls
 	}

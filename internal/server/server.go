@@ -53,8 +53,9 @@ import (
 // Config of a [Server]. Zero fields mean the defaults.
 type Config struct {
 	Guard  *access.Guard   // required
-	Health *health.Tracker // what /readyz shows; nil: nothing is ever wrong
-	// Alone reports whether to refuse callers that have the addresses of several nodes. It may be nil.
+	Health *health.Tracker // the source of /readyz; nil: always ready
+	// Alone reports whether this node belongs to no cluster. If so, the server refuses clients that are configured with
+	// several nodes, because this node lacks the revocations of the others. It may be nil.
 	Alone func() bool
 	// PeerReady reports whether another node of the cluster is ready. It may be nil.
 	PeerReady func(context.Context) bool
@@ -66,8 +67,8 @@ type Config struct {
 	// to prevent DNS rebinding.
 	Hosts  []string
 	Limits Limits
-	// Linger is how long Serve accepts requests after its context has ended, while the server is not ready. A load
-	// balancer needs that time to notice.
+	// Linger is how long Serve keeps accepting requests after shutdown has begun. /readyz fails during that time, so
+	// that load balancers can stop sending traffic before the port closes.
 	Linger time.Duration
 	// Drain is how long running calls may continue after Linger. The default of 6 s is longer than a write waits for
 	// other nodes, and still lets the node stop within Docker's 10 s grace period.
@@ -96,7 +97,7 @@ func (l Limits) Share() int { return max(1, l.Untrusted/10) }
 // Fixed limits.
 const (
 	MaxHeaderBytes  = 16 << 10
-	MaxProxyHeaders = 64 << 10 // proxies forward all cookies
+	MaxProxyHeaders = 64 << 10 // header limit of Proxy routes; larger, because proxies forward all cookies
 	HTTP2Streams    = 250      // concurrent streams on one connection
 	http2ConnWindow = 512 << 10
 	// http2StreamWindow is the flow-control window of one stream. It is smaller than the connection's, so that a
@@ -138,14 +139,14 @@ type Server struct {
 	subtrees     []*Route
 	interceptor  Interceptor                   // may be nil
 	fastConns    atomic.Pointer[fastConns]     // set by Serve
-	shed         atomic.Pointer[chan struct{}] // for new connections; see [Server.Shed]
+	shed         atomic.Pointer[chan struct{}] // each new connection gets this channel; Shed closes and replaces it
 	runID        string                        // random; identifies this run of the process
 	errorWriter  *connect.ErrorWriter
 	stats        stats
-	serverTLS    *tls.Config  // see [Server.tlsConfig]
+	serverTLS    *tls.Config  // Config.TLS plus the handshake hook of [Server.tlsConfig]; nil without TLS
 	pendingBytes atomic.Int64 // bytes of all requests in progress
 
-	detachedSlots  Slots           // limits the number of detached calls; see [Route.Revokes]
+	detachedSlots  Slots           // limits the calls that continue after a disconnect; see [Route.Revokes]
 	detachedCtx    context.Context // the parent of detached calls; canceled when Drain has passed
 	cancelDetached context.CancelFunc
 

@@ -5,8 +5,8 @@ import (
 	"net/http"
 )
 
-// A load balancer picks a node for each connection, and leaves open connections alone when the node fails its health
-// check. So only the node can move the callers that it should no longer serve, by making them connect again.
+// A load balancer picks a node once for each connection, and leaves open connections alone when that node becomes
+// unhealthy. To move its clients to another node, the node itself must make them reconnect. This is called shedding.
 
 // Shed asks the callers on all open connections to reconnect. A connection ends after its next response, in HTTP/2 with
 // GOAWAY. An idle one stays open, because its next request may be on the way, and few HTTP clients repeat a POST. Shed
@@ -22,7 +22,8 @@ func Shed(ctx context.Context) <-chan struct{} {
 	return nil
 }
 
-// IsShed reports whether the channel of [Shed] is closed, or the connection's credential has been removed.
+// IsShed reports whether the client of ctx should reconnect, because [Server.Shed] was called or because the
+// connection's credential was removed.
 func IsShed(ctx context.Context) bool {
 	c, ok := ctx.Value(connKey{}).(*conn)
 	if !ok {
@@ -36,13 +37,14 @@ func IsShed(ctx context.Context) bool {
 	}
 }
 
-// closeIfShed makes the response the last one of a connection that was shed.
+// closeIfShed sets "Connection: close" in the response if the client should reconnect; see [IsShed].
 func closeIfShed(w http.ResponseWriter, r *http.Request) {
 	if IsShed(r.Context()) {
 		w.Header().Set("Connection", "close")
 	}
 }
 
-// FailOpen keeps a shed connection open after this request. It is for callers that accept verdicts of any staleness: if
-// all nodes lag, their load balancer would have no node for a new connection.
+// FailOpen keeps the request's connection open even if [Server.Shed] has asked its client to reconnect. It is for
+// clients that accept stale verdicts. They are better off staying, because their load balancer may have no healthy node
+// for a new connection.
 func FailOpen(ctx context.Context) { RequestOf(ctx).responseHeader.Del("Connection") }

@@ -33,7 +33,7 @@ func Upgrade(ctx context.Context, protocol string) (net.Conn, error) {
 		own.socket = raw
 	}
 
-	_ = c.SetDeadline(time.Now().Add(r.server.Limits.Read)) // on failure the write fails too
+	_ = c.SetDeadline(time.Now().Add(r.server.Limits.Read)) // if this fails, so does the write below
 	if buffered.Reader.Buffered() > 0 {
 		err = errors.New("data before the answer to an upgrade")
 	} else {

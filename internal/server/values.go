@@ -8,15 +8,16 @@ import (
 	"github.com/revokd/revokd/internal/refusal"
 )
 
-// Limits on the values in a request. Two bytes on the wire can decode to a hundred in memory, so a limit on bytes is
-// not enough: the values are counted before they are decoded, and count within [Limits.Total].
+// Limits on the number of values in a request, such as list elements and nested objects. A limit on bytes is not
+// enough, because two bytes on the wire can decode to a hundred in memory. So the values are counted before decoding,
+// and their memory is charged to [Limits.Total].
 const (
 	ValuesOfOne  = 4096    // for a message about one token
 	ValuesOfMany = 100_000 // for a batch: 100 for each of its at most 1000 items
 	MaxNesting   = 128
 
-	// FewValues is how many values a request may have without [Body.Reserve]. So few take no more memory than the
-	// connection itself.
+	// FewValues is the number of values up to which a request is decoded without reserving memory in [Limits.Total].
+	// That many values take no more memory than the connection itself.
 	FewValues = 256
 	// valueBytes is about the memory of one decoded value.
 	valueBytes = 128
@@ -26,8 +27,8 @@ const (
 var ErrValues = refusal.Bad("body", "too_large", "",
 	fmt.Sprintf("at most %d values, %d in a batch, nested at most %d deep", ValuesOfOne, ValuesOfMany, MaxNesting))
 
-// CountJSON returns the number of objects, arrays and values after a comma, or [math.MaxInt] if they are nested too
-// deeply. b need not be valid.
+// CountJSON estimates the number of values in b by counting the opening brackets and commas outside strings. It returns
+// [math.MaxInt] if the nesting exceeds [MaxNesting]. b need not be valid JSON.
 func CountJSON(b []byte) (n int) {
 	depth := 0
 	quoted := false
@@ -53,15 +54,16 @@ func CountJSON(b []byte) (n int) {
 	return n
 }
 
-// Reserve counts the memory that decoding this many values takes, as if it had been read from the body. After an error
-// the caller must not decode them.
+// Reserve charges the memory for decoding the given number of values to the server's budget, [Limits.Total]. If the
+// budget is used up, it returns an error, and the caller must not decode them.
 func (b *Body) Reserve(values int) error {
 	if values <= FewValues {
 		return nil
 	}
 
 	n := int64(values) * valueBytes
-	// Take nothing unless all fits. Otherwise requests that arrive together would refuse each other.
+	// Add n only if it fits. Adding first and checking afterwards could make concurrent requests all fail, although
+	// there is room for one of them.
 	for {
 		total := b.server.pendingBytes.Load()
 		if total+n > b.server.Limits.Total {
@@ -74,7 +76,8 @@ func (b *Body) Reserve(values int) error {
 	}
 }
 
-// JSON is [Body.All] for a body that will be decoded as JSON, and may have at most this many values.
+// JSON reads the whole body like [Body.All], and reserves the memory for decoding it as JSON. It returns [ErrValues] if
+// the number of values exceeds most.
 func (b *Body) JSON(size int64, most int) ([]byte, error) {
 	text, err := b.All(size)
 	if err != nil {
@@ -83,7 +86,7 @@ func (b *Body) JSON(size int64, most int) ([]byte, error) {
 	return text, b.reserveAtMost(CountJSON(text), most)
 }
 
-// Text is [Body.All] for a body that will be decoded as a form or as JSON, such as a list of events.
+// Text reads the whole body like [Body.All], and reserves the memory for decoding it either as a form or as JSON.
 func (b *Body) Text(size int64) ([]byte, error) {
 	text, err := b.All(size)
 	if err != nil {

@@ -49,7 +49,9 @@ type Settings struct {
 	Gateway gateway.Settings
 	Redis   redis.Settings
 
-	AppActions admission.Actions // see [access.Config]
+	// AppActions limits the kinds of write that callers without a credential may make from an --app-network. Zero
+	// allows all.
+	AppActions admission.Actions
 }
 
 // Flags declares the flags of all protocols.
@@ -73,14 +75,14 @@ type Config struct {
 	Clock       clock.Clock       // the node's clock
 	Dev         *devissuer.Issuer // nil disables DevService
 	Version     string            // the program's version
-	RedisValues string            // see [redis.Config.ValuesFile]
-	IssuerDir   string            // see [provider.Front.StateDir]
+	RedisValues string            // file in which older releases kept the values of Redis keys; may be empty
+	IssuerDir   string            // directory that records how far identity providers' events have been read
 
 	TLS           *tls.Config
 	Credentials   *access.Credentials
 	Trusted       *trust.Set
 	Apps          func(local, remote netip.Addr) bool
-	Insecure      bool // serving beyond loopback without TLS; any Host header is accepted
+	Insecure      bool // the API is open to other machines without TLS, so accept any Host header
 	Alone         func() bool
 	PeerReady     func(context.Context) bool
 	Hosts         []string
@@ -105,12 +107,12 @@ type Edge struct {
 	Admin   *admin.Front
 	Peer    *peer.Front
 	Recent  meter.Collector // the metrics from which Admin samples its history of recent load
-	Scraped meter.Collector // all that /metrics shows
+	Scraped meter.Collector // all metrics that /metrics serves
 
 	checker   *service.Checker
 	writer    *service.Writer
 	providers *provider.Front
-	lagging   func() bool // while it returns true, callers are asked to reconnect
+	lagging   func() bool // reports whether the node is behind its cluster; see [shedWhile]
 }
 
 // New returns an Edge. It starts no goroutine.
@@ -235,7 +237,7 @@ func (e *Edge) Serve(ctx context.Context, ln net.Listener) error {
 	running.Go(func() { e.Redis.Migrate(background) })
 	running.Go(func() { e.providers.Run(background, func() bool { return len(e.WaitingFor()) == 0 }) })
 
-	// The audit summaries outlive ctx, so that they include the requests during shutdown.
+	// Keep writing audit summaries after ctx is canceled, so that they cover the requests served during shutdown.
 	auditCtx, stopAudit := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopAudit()
 	running.Go(func() { e.writer.RunAuditSummaries(auditCtx) })

@@ -10,12 +10,14 @@ import (
 
 // Limits of a [NewMetricsServer], which asks for no credential.
 const (
-	maxScrapers         = 100         // open connections
-	metricsDrainTimeout = time.Second // short, because the API drains first and Docker allows only 10 s for both
+	maxScrapers = 100 // open connections
+	// metricsDrainTimeout is how long running scrapes may continue at shutdown. It is short because this server stops
+	// after the API server, and Docker kills a process that takes more than 10 s to stop.
+	metricsDrainTimeout = time.Second
 )
 
-// NewMetricsServer returns a server that shows the /metrics of a sidecar's or gateway's API to anybody. It has no
-// protocol, so its callers can neither check nor write. It starts no goroutine.
+// NewMetricsServer returns a server that exposes the /metrics route of api, the server of a sidecar or gateway, on a
+// separate port without authentication. It has no routes for checking or revoking tokens. It starts no goroutine.
 func NewMetricsServer(api *server.Server) (*server.Server, error) {
 	s, err := server.New(server.Config{
 		Guard: access.NewGuard(access.Config{Now: time.Now}), Health: api.Health, Hosts: []string{"*"},

@@ -7,13 +7,16 @@ import (
 
 const (
 	lagPollInterval = 100 * time.Millisecond
-	// A shed caller reconnects to this node until its load balancer notices the lag, and for as long as all nodes lag.
-	// So shedding backs off: the pause between two rounds is half the duration of the lag so far, within these limits.
+	// minShedPause and maxShedPause bound the pause between two requests to clients to reconnect. The pause grows with
+	// the duration of the lag, because reconnecting may not help: the load balancer may not have noticed the lag yet,
+	// or all nodes may lag.
 	minShedPause = time.Second
 	maxShedPause = 30 * time.Second
 )
 
-// shedWhile calls shed repeatedly, with growing pauses, while lagging returns true. It returns when ctx ends.
+// shedWhile moves clients away from a node that is behind its cluster. While lagging returns true, it calls shed
+// repeatedly, which asks the clients to reconnect. Each pause is half as long as the lag had lasted before it, but
+// between minShedPause and maxShedPause. shedWhile returns when ctx is canceled.
 func shedWhile(ctx context.Context, lagging func() bool, shed func()) {
 	tick := time.NewTicker(lagPollInterval)
 	defer tick.Stop()

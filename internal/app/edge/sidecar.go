@@ -31,20 +31,22 @@ import (
 // SidecarConfig configures a [Sidecar]. The first group of fields is required.
 type SidecarConfig struct {
 	Replica  service.Replica
-	Nodes    func() clientapi.Nodes // returns nil until a node has answered
-	Health   *health.Tracker        // the protocols add their conditions
+	Nodes    func() clientapi.Nodes // returns the client for calls to the nodes, or nil before the first contact
+	Health   *health.Tracker        // NewSidecar registers the health checks of the protocols here
 	Status   func() metrics.Replica
 	Verifier *token.Verifier
 
 	Gateway gateway.Settings
 	Redis   redis.Settings
-	Apps    func(local, remote netip.Addr) bool // see [access.Config]
+	Apps    func(local, remote netip.Addr) bool // reports whether a connection comes from an --app-network
 	Linger  time.Duration
 	Version string
 	Process meter.Collector // the metrics of the process; nil: none
 	Logger  hclog.Logger
 
-	UserClaim func(issuer string) (claim string, known bool) // see [service.Checker]
+	// UserClaim returns the name of the claim that identifies the users of an issuer. known is false if the name is
+	// only a guess.
+	UserClaim func(issuer string) (claim string, known bool)
 }
 
 // Sidecar offers applications the API of a node. It answers checks from its own replica, and forwards writes and other
@@ -90,7 +92,8 @@ func NewSidecar(cfg SidecarConfig) (*Sidecar, error) {
 	}
 	s.Health.Watch(s.Conditions, c.Conditions, e.relay.Conditions, e.Redis.Conditions)
 
-	// This is every protocol of a sidecar. None gets a service.Writer, so e.relay must forward all writes to a node.
+	// Mount the protocols. A sidecar cannot write revocations itself, so they get a nil service.Writer, and every route
+	// that writes must be forwarded to a node by e.relay.
 	_, err = Mount(s, cfg.Version, []server.Front{
 		e.relay,
 		e.localRoutes(rpc.New(s, c, nil, nil)),
@@ -115,7 +118,8 @@ func (e *Sidecar) localRoutes(f server.Front) routes {
 	})
 }
 
-// forwardWrites returns the routes of f, with those that write forwarded to the nodes; see [relay.Front.Pass].
+// forwardWrites returns the routes of f, changed so that those which write are forwarded to a node. If credential is
+// true, forwarded requests use the sidecar's credential. Otherwise they carry the caller's own authentication.
 func (e *Sidecar) forwardWrites(f server.Front, credential bool) routes {
 	list := f.Routes()
 	for i, r := range list {

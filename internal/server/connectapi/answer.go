@@ -136,7 +136,7 @@ func Durability(d node.Durability) pb.Durability {
 	return pb.Durability_DURABILITY_DISK
 }
 
-// Written reports whether r is the receipt of a write, and not the zero Receipt of a call that ended before writing.
+// Written reports whether the call that returned r got as far as writing. Otherwise r is the zero Receipt.
 func Written(r *service.Receipt) bool { return r.Ack != node.AckDefault }
 
 // Receipt converts a receipt to its protobuf message.

@@ -5,7 +5,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// AttachmentOf converts a request's attachment, the value of a Redis key. It returns nil if there is none.
+// AttachmentOf converts an attachment from protobuf, and returns nil if m is nil. An attachment is the value that a
+// Redis client has stored together with a revocation.
 func AttachmentOf(m *pb.Attachment) (*revocation.Attachment, error) {
 	if m == nil {
 		return nil, nil
@@ -17,7 +18,7 @@ func AttachmentOf(m *pb.Attachment) (*revocation.Attachment, error) {
 	}, err
 }
 
-// Attachment is the reverse of [AttachmentOf].
+// Attachment converts an attachment to its protobuf message. It returns nil if a is nil.
 func Attachment(a *revocation.Attachment) *pb.Attachment {
 	if a == nil {
 		return nil

@@ -111,8 +111,9 @@ func decodeProto(b []byte, msg proto.Message) {
 	}
 }
 
-// postponeDecoding reports whether the message b has too many values to be decoded now. If so, it stores an error in
-// msg if b exceeds the limit, and otherwise b itself, for [finishDecoding] to decode.
+// postponeDecoding reports whether the encoded message b, which has the given number of values, is too large to be
+// decoded right away. A message above the limit is replaced by an error in msg. A large message within the limit is
+// stored undecoded in msg, with its format (postponedJSON or postponedProto), for [finishDecoding].
 func postponeDecoding(msg proto.Message, b []byte, values int, format uint64) bool {
 	switch {
 	case values > maxValues(msg):
@@ -129,8 +130,9 @@ func postponeDecoding(msg proto.Message, b []byte, values int, format uint64) bo
 	return true
 }
 
-// finishDecoding decodes a message that a codec has postponed, within the memory that all requests share. It returns an
-// error for a message that exceeds a limit. The interceptor calls it for every message.
+// finishDecoding decodes m if [postponeDecoding] has left it undecoded, after reserving the memory for it in the
+// server's budget. It returns an error if m has too many values or the budget is used up. The interceptor calls it for
+// every message.
 func finishDecoding(r *server.Request, m any) error {
 	msg, _ := m.(proto.Message)
 	b := codecField(msg)
@@ -157,9 +159,9 @@ func finishDecoding(r *server.Request, m any) error {
 	return nil
 }
 
-// rejectsUnknownFields reports whether unknown fields in m are an error. They are in writes and checks, because an
-// ignored field could change the meaning. Nodes and replicas ignore each other's unknown fields, so that two releases
-// can run in one cluster.
+// rejectsUnknownFields reports whether unknown fields in m are an error. That is the case for writes and checks, where
+// an ignored field could change the meaning of the request. Messages between nodes and replicas may have unknown
+// fields, so that two releases can run in one cluster.
 func rejectsUnknownFields(m proto.Message) bool {
 	switch m.(type) {
 	case *pb.RevokeRequest, *pb.RevokeBatchRequest, *pb.RevokeStreamRequest, *pb.BlockRequest, *pb.UnblockRequest,
@@ -170,7 +172,7 @@ func rejectsUnknownFields(m proto.Message) bool {
 	return false
 }
 
-// maxValues returns the limit on the values of a message.
+// maxValues returns how many values, such as list elements and nested messages, a message of m's type may contain.
 func maxValues(m proto.Message) int {
 	switch m.(type) {
 	case *pb.RevokeBatchRequest, *pb.CheckBatchRequest, *pb.RevokeStreamRequest, *pb.RotateBatchRequest:
@@ -260,14 +262,16 @@ type decodeFailure struct {
 	detail             string // the field or the expected value; never text from the request
 }
 
-// The kinds of content that the field codecFieldNumber can have.
+// The first varint in the field codecFieldNumber says what a codec has stored there: a kind of decoding error, or an
+// undecoded message.
 const (
 	notProto uint64 = iota
 	notJSON
 	unknownMember
 	tooManyValues
 	unknownField
-	postponedJSON // this and the next are not errors; see postponeDecoding
+	// postponedJSON and postponedProto mark a message that is still to be decoded; see [postponeDecoding].
+	postponedJSON
 	postponedProto
 )
 

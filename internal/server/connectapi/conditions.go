@@ -7,8 +7,9 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// AddCondition adds c to a status, and also to the older fields that clients before 0.7 read. prefix is put before the
-// message. A nonempty prefix means that the condition is not the node's own, so it does not affect m.Ready.
+// AddCondition adds the health condition c to m.Conditions, and also to the older fields that clients before 0.7 read.
+// prefix is prepended to its message. It must be empty for a condition of the node itself, and only such a condition
+// can set m.Ready to false.
 func AddCondition(m *pb.StatusResponse, c health.Condition, prefix string) {
 	message := prefix + c.Private()
 	m.Conditions = append(m.Conditions, &pb.Condition{

@@ -13,8 +13,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/pki"
 )
 
-// FastPath is [Unary] for a hot method. A plain call in JSON or Protobuf bypasses Connect, and may take the server's
-// HTTP/1.1 fast path.
+// FastPath is like [Unary], for a method that is called very often. An ordinary call in JSON or Protobuf bypasses the
+// Connect library, and may take the server's HTTP/1.1 fast path.
 func FastPath[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Method[Q, A]) server.Route {
 	route := Unary(s, procedure, roles, fn)
 	errorWriter := connect.NewErrorWriter()
@@ -48,7 +48,7 @@ func FastPath[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn
 	return route
 }
 
-// FastPathAudited is [FastPath] for a method that is [Audited].
+// FastPathAudited is like [FastPath], for a method that changes state and is recorded in the audit log.
 func FastPathAudited[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Method[Q, A]) server.Route {
 	r := FastPath(s, procedure, roles, fn)
 	r.Audit = path.Base(procedure)
@@ -58,8 +58,8 @@ func FastPathAudited[Q, A any](s *server.Server, procedure string, roles []pki.R
 // noCompression is the Accept-Encoding value with which Connect says that it supports no compression.
 var noCompression = []string{""}
 
-// plainCall reports whether r is a POST in JSON or Protobuf without any header that Connect would reject or act on,
-// apart from a timeout, which it returns.
+// plainCall reports whether r can be served without the Connect library: it is an uncompressed POST in JSON or Protobuf
+// with valid Connect headers. timeout is the value of Connect-Timeout-Ms, or 0 if there is none.
 func plainCall(r *http.Request) (timeout time.Duration, ok bool) {
 	h := r.Header
 	version := h["Connect-Protocol-Version"]

@@ -34,7 +34,7 @@ func (c foreignCodec) Unmarshal(b []byte, m any) error {
 	switch {
 	case values > server.ValuesOfOne:
 		return server.ErrValues
-	case decode(b, msg) != nil: // its error would quote the message
+	case decode(b, msg) != nil: // drop the decoder's error, which may quote a token
 		return refusal.Bad("body", "malformed", "", "")
 	}
 	return nil

@@ -7,14 +7,15 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Undoing is a request that lifts a rule: an UnblockRequest or a WithdrawRequest.
+// Undoing is a request that undoes a block or a revocation: an UnblockRequest or a WithdrawRequest.
 type Undoing interface {
 	GetMatch() *pb.Match
 	GetWho() *pb.Who
 	GetRecords() []string
 }
 
-// Undone returns a write request for the rule that m names, either by claims or by the fingerprints of its records.
+// Undone returns a write request whose target is the block or revocation that m wants to undo. m selects it either by
+// claims or by the fingerprints of its stored records. If m is invalid, the result has Err set.
 func Undone(m Undoing) (o service.WriteRequest) {
 	if len(m.GetRecords()) == 0 {
 		return Named(m.GetMatch(), m.GetWho())

@@ -38,7 +38,7 @@ func Named(m *pb.Match, w *pb.Who) (o service.WriteRequest) {
 		o.Match, o.Err = wire.Match(m)
 	}
 
-	// An invalid request has no match, so keep the names of its claims for the audit log.
+	// The audit log normally takes the claim names from o.Match. An invalid request has none, so list them separately.
 	if o.Err != nil {
 		o.ClaimNames = slices.AppendSeq(slices.Collect(maps.Keys(m.GetClaims())), maps.Keys(m.GetIntegers()))
 		o.ClaimNames = slices.AppendSeq(o.ClaimNames, maps.Keys(m.GetBooleans()))
@@ -72,7 +72,7 @@ var acks = map[pb.AckLevel]node.Ack{
 	pb.AckLevel_ACK_LEVEL_QUORUM: node.AckQuorum, pb.AckLevel_ACK_LEVEL_ALL: node.AckAll,
 }
 
-// WriteOptions converts the options of a write.
+// WriteOptions validates the options of a write, and converts them from protobuf.
 func WriteOptions(m *pb.WriteOptions) (o service.Options, err error) {
 	ack, known := acks[m.GetAck()]
 	o.Ack = ack

@@ -6,7 +6,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// ResultOf is the inverse of [Result]. Of the rule it keeps only the expiry.
+// ResultOf converts the response to a write from protobuf. In r.Rule, only ExpiresAt is set.
 func ResultOf(m *pb.RevokeResponse) (r service.Result) {
 	for ours, theirs := range outcomes {
 		if theirs == m.GetOutcome() {

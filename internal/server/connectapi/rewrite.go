@@ -13,7 +13,8 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// This file rewrites JSON requests whose meaning protojson would refuse or lose.
+// This file rewrites some JSON requests before they are decoded, because protojson would reject them (a numeric user
+// id, an unknown reason) or lose information (an empty user id).
 
 // reasonAsNumber returns a logout request with its reason as a number. protojson refuses an unknown name, but a
 // misspelled reason must not stop a logout.
@@ -31,7 +32,7 @@ func reasonAsNumber(b []byte) []byte {
 		}
 		var name string
 		if key == "reason" && json.Unmarshal(value, &name) == nil {
-			// Padding keeps the positions in later error messages right.
+			// Pad the number to the length of the name, so that decoding errors report the caller's own columns.
 			number := strconv.AppendInt(nil, int64(wire.LogoutReason(name)), 10)
 			end := int(decoder.InputOffset())
 			padding := bytes.Repeat([]byte(" "), max(0, len(value)-len(number)))
@@ -43,7 +44,7 @@ func reasonAsNumber(b []byte) []byte {
 
 var emptyUser = regexp.MustCompile(`"user"\s*:\s*(""|null)`)
 
-// hasEmptyUser reports whether b, the JSON of m, may be a write that states an empty user.
+// hasEmptyUser reports whether m is a write request and its JSON text b has a "user" member that is "" or null.
 func hasEmptyUser(m proto.Message, b []byte) bool {
 	switch m.(type) {
 	case *pb.RevokeRequest, *pb.RevokeBatchRequest, *pb.RevokeStreamRequest, *pb.BlockRequest, *pb.UnblockRequest,
@@ -92,7 +93,8 @@ func eachWho(value any, change func(who map[string]any) bool) (changed bool) {
 	return changed
 }
 
-// rewriteIDs rewrites the ids of a Who object, and reports whether it changed any.
+// rewriteIDs turns the integer ids in a "who" object into strings, and an empty user id into a space. It reports
+// whether it changed anything.
 func rewriteIDs(who map[string]any) (changed bool) {
 	// The schema requires strings, but many applications have numeric ids.
 	for _, name := range []string{"user", "session", "client", "tenant"} {
@@ -103,8 +105,9 @@ func rewriteIDs(who map[string]any) (changed bool) {
 		}
 	}
 
-	// Protobuf cannot tell an empty user from none, so the write would hit the whole tenant or client. Use a space
-	// instead: it survives decoding and forwarding, and the node then refuses only this item, for its empty id.
+	// Protobuf cannot tell an empty user from an absent one, so {"user":"","tenant":"a"} would revoke the whole tenant.
+	// Replace the empty id with a space, which survives decoding and forwarding. The node refuses a blank id, without
+	// failing the other items of a batch.
 	empty := func(name string) bool { return who[name] == nil || who[name] == "" }
 	if _, stated := who["user"]; stated && empty("user") && empty("session") {
 		who["user"] = " "

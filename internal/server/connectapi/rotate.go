@@ -27,7 +27,7 @@ func Rotation(r *service.Rotation) *pb.RotateResponse {
 	return m
 }
 
-// RotationOf is the reverse of [Rotation]. Of the rule it keeps only the reason.
+// RotationOf converts the response to a refresh token rotation from protobuf. In r.Verdict.Rule, only Reason is set.
 func RotationOf(m *pb.RotateResponse) (r service.Rotation) {
 	for ours, theirs := range rotationOutcomes {
 		if theirs == m.GetOutcome() {

@@ -44,13 +44,13 @@ func Unary[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Me
 }
 
 // Revokes is the set of methods that revoke tokens, and so continue after their caller disconnects; see
-// [server.Route.Revokes]. RevokeStream is not among them, because its caller resumes it.
+// [server.Route.Revokes]. RevokeStream is left out, because a client resumes an interrupted stream itself.
 var Revokes = map[string]bool{
 	rpc.RevocationServiceLogoutProcedure: true, rpc.RevocationServiceRevokeProcedure: true,
 	rpc.RevocationServiceBlockProcedure: true, rpc.RevocationServiceRevokeBatchProcedure: true,
 }
 
-// setAfter copies the consistency token of a write's answer to the headers.
+// setAfter sets the response header [server.HeaderAfter] from the receipt in answer, if answer has a receipt.
 func setAfter(h http.Header, answer any) {
 	if m, ok := answer.(interface{ GetReceipt() *pb.Receipt }); ok && m.GetReceipt().GetAfter() != "" {
 		h.Set(server.HeaderAfter, m.GetReceipt().GetAfter())
@@ -103,7 +103,8 @@ func (i interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	}
 }
 
-// unary calls method, unless the message is malformed and the route is not audited.
+// unary finishes decoding the message, calls method, and records the result. For a malformed message, it calls method
+// only if the route is audited, with r.Err set, so that the attempt gets into the audit log.
 func (i interceptor) unary(r *server.Request, message any, method func() error) (err error) {
 	r.Decoded()
 	defer func() { err = i.end(r, err, recover()) }()

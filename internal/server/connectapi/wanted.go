@@ -44,7 +44,8 @@ func describeExpectedValue(b []byte, d protoreflect.MessageDescriptor, line, col
 	return strings.Join(names, ".") + " must be " + want
 }
 
-// validFieldNames lists the valid field names of the object in which an unknown JSON member stands at this position.
+// validFieldNames returns the field names to suggest for the unknown JSON member at the given line and column of b.
+// They are the fields of the message that contains the member. d describes the outermost message.
 func validFieldNames(b []byte, d protoreflect.MessageDescriptor, line, column int) string {
 	at := offsetOf(b, line, column)
 	colon := bytes.IndexByte(b[at:], ':')

@@ -46,9 +46,9 @@ func (c *AgentConfig) setSecretDefaults() {
 	c.Cluster.SeedsVote = true
 }
 
-// completeAdvertised adds the default port to --gossip-advertise if it has none, and validates the address. It leaves
-// --api-advertise unchanged, because [peerURL] chooses a missing API port at the time of each connection.
-func (c *AgentConfig) completeAdvertised() error {
+// normalizeGossipAdvertise adds the default port to --gossip-advertise if it has none, and validates the address. It
+// leaves --api-advertise unchanged, because [peerURL] chooses a missing API port at the time of each connection.
+func (c *AgentConfig) normalizeGossipAdvertise() error {
 	g := &c.Cluster.Gossip
 	g.Advertise = withoutIPv4Brackets(withPort(g.Advertise, gossipPort))
 	if _, err := netip.ParseAddrPort(g.Advertise); err != nil && g.Advertise != "" && c.Cluster.enabled() {
@@ -82,7 +82,7 @@ func withPort(addr, port string) string {
 
 // completeAddrs fills in the gossip address and the advertised addresses of a cluster member that has a cluster secret.
 // By default, gossip listens on the same IP address as the API. If both listen on all interfaces, the node advertises
-// the IP address in found, which comes from [agent.awaitAddr].
+// the IP address in found, which comes from [agent.awaitOwnAddr].
 func (a *agent) completeAddrs(ctx context.Context, found netip.Addr, resolve resolveFunc) error {
 	c := &a.cfg.Cluster
 	g := &a.cfg.Cluster.Gossip
@@ -143,12 +143,12 @@ func withoutIPv4Brackets(addr string) string {
 
 func isRemote(ip netip.Addr) bool { return !ip.IsLoopback() }
 
-// ownAddr chooses the IP address that this machine advertises, given the addresses of --join (seeds) and of its own
-// interfaces (own). It prefers an address that is in both lists, and otherwise takes the source address of the route to
-// a seed. Loopback seeds are skipped, because many systems resolve their own host name to 127.0.1.1. The result is
-// loopback only if every entry of --join was resolved (complete is true) and all are loopback. It is the zero Addr if
-// no seed has a route.
-func ownAddr(seeds []netip.Addr, complete bool, own []netip.Addr, route func(netip.Addr) netip.Addr) netip.Addr {
+// chooseOwnAddr chooses the IP address that this machine advertises, given the addresses of --join (seeds) and of its
+// own interfaces (own). It prefers an address that is in both lists, and otherwise takes the source address of the
+// route to a seed. Loopback seeds are skipped, because many systems resolve their own host name to 127.0.1.1. The
+// result is loopback only if every entry of --join was resolved (complete is true) and all are loopback. It is the zero
+// Addr if no seed has a route.
+func chooseOwnAddr(seeds []netip.Addr, complete bool, own []netip.Addr, route func(netip.Addr) netip.Addr) netip.Addr {
 	remote := slices.DeleteFunc(slices.Clone(seeds), netip.Addr.IsLoopback)
 	if complete && len(seeds) > 0 && len(remote) == 0 {
 		return netip.AddrFrom4([4]byte{127, 0, 0, 1})

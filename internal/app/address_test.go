@@ -21,7 +21,7 @@ func TestAdvertisedGossipPort(t *testing.T) {
 	} {
 		var cfg AgentConfig
 		cfg.Cluster.BootstrapExpect, cfg.Cluster.Gossip.Advertise = 1, given
-		err := cfg.completeAdvertised()
+		err := cfg.normalizeGossipAdvertise()
 
 		got := cfg.Cluster.Gossip.Advertise
 		if err != nil {

@@ -20,16 +20,16 @@ const (
 	maxDNSWait = 15 * time.Second
 )
 
-// network holds the DNS, interface and route lookups of [agent.awaitAddr], so that tests can replace them.
-type network struct {
+// networkLookups holds the DNS, interface and route lookups of [agent.awaitOwnAddr], so that tests can replace them.
+type networkLookups struct {
 	resolve resolveFunc
 	addrs   func() []netip.Addr
 	route   func(to netip.Addr) netip.Addr
 }
 
-// mustFindAddr reports whether the node is a member of a cluster that listens on all interfaces, and was not told which
-// address to advertise.
-func (c *AgentConfig) mustFindAddr() bool {
+// mustDiscoverOwnAddr reports whether the node is a member of a cluster that listens on all interfaces, and was not
+// told which address to advertise.
+func (c *AgentConfig) mustDiscoverOwnAddr() bool {
 	anywhere := func(addr string) bool {
 		host := strings.TrimSpace(seedHost(addr))
 		ip, _ := netip.ParseAddr(host)
@@ -39,11 +39,11 @@ func (c *AgentConfig) mustFindAddr() bool {
 	return c.hasSecret() && c.Cluster.enabled() && g.Advertise == "" && anywhere(c.APIAddr) && anywhere(g.Bind)
 }
 
-// awaitAddr returns the IP address that the node should advertise. Gossip cannot change its address without a restart,
-// so a wrong choice would leave the node unreachable. awaitAddr therefore waits until at least one host name in --join
-// resolves, which shows the network that the cluster is on. It returns the zero Addr if ctx is canceled, or if the
-// machine has no address and --join has no name to wait for.
-func (a *agent) awaitAddr(ctx context.Context, n network) netip.Addr {
+// awaitOwnAddr returns the IP address that the node should advertise. Gossip cannot change its address without a
+// restart, so a wrong choice would leave the node unreachable. awaitOwnAddr therefore waits until at least one host
+// name in --join resolves, which shows the network that the cluster is on. It returns the zero Addr if ctx is canceled,
+// or if the machine has no address and --join has no name to wait for.
+func (a *agent) awaitOwnAddr(ctx context.Context, n networkLookups) netip.Addr {
 	join := a.cfg.Cluster.Gossip.Seeds
 	log := a.cfg.Logger
 	named := slices.ContainsFunc(join, func(seed string) bool { return seedHost(seed) != "" })
@@ -53,15 +53,16 @@ func (a *agent) awaitAddr(ctx context.Context, n network) netip.Addr {
 	for {
 		seeds, complete := resolveSeeds(ctx, join, n.resolve)
 		own := slices.DeleteFunc(n.addrs(), func(ip netip.Addr) bool { return !ip.IsGlobalUnicast() })
-		if ip := ownAddr(seeds, complete, own, n.route); ip.IsValid() {
+		if ip := chooseOwnAddr(seeds, complete, own, n.route); ip.IsValid() {
 			return ip
 		}
 
 		// The names may not resolve for a long time: DNS may be down, Kubernetes may publish a pod's name only once it
 		// is ready, or the other machines may not exist yet. So guess from the peers of the last run, or else from the
 		// machine's interfaces.
-		ip := ownAddr(a.formerPeers(), true, own, n.route)
-		if !ip.IsValid() && len(own) > 0 && (!named || a.cfg.Cluster.BootstrapExpect == 1 || isAloneInFamily(own)) {
+		ip := chooseOwnAddr(a.lastKnownPeerAddrs(), true, own, n.route)
+		if !ip.IsValid() && len(own) > 0 &&
+			(!named || a.cfg.Cluster.BootstrapExpect == 1 || firstIsOnlyOfIPVersion(own)) {
 			ip = own[0]
 		}
 		if !named || ip.IsValid() && (a.cfg.Impatient || clock.System().Now().Sub(began) >= maxDNSWait) {
@@ -71,7 +72,7 @@ func (a *agent) awaitAddr(ctx context.Context, n network) netip.Addr {
 
 		if !warned {
 			log.Warn(waitingForDNSMessage, "join", strings.Join(join, ","))
-			a.notify("STATUS=" + waitingForDNSMessage)
+			a.notifySystemd("STATUS=" + waitingForDNSMessage)
 			warned = true
 		}
 		if !sleep(ctx, dnsRetryInterval) {
@@ -83,13 +84,13 @@ func (a *agent) awaitAddr(ctx context.Context, n network) netip.Addr {
 const waitingForDNSMessage = "waiting until a name of --join resolves to an address with a route, " +
 	"which tells this node its own address. With --gossip-addr IP:PORT it starts at once"
 
-// isAloneInFamily reports whether no other element of ips has the same IP version (4 or 6) as ips[0].
-func isAloneInFamily(ips []netip.Addr) bool {
+// firstIsOnlyOfIPVersion reports whether no other element of ips has the same IP version (4 or 6) as ips[0].
+func firstIsOnlyOfIPVersion(ips []netip.Addr) bool {
 	return !slices.ContainsFunc(ips[1:], func(ip netip.Addr) bool { return ip.Is4() == ips[0].Is4() })
 }
 
-// formerPeers returns the addresses that the other members had during the last run.
-func (a *agent) formerPeers() (ips []netip.Addr) {
+// lastKnownPeerAddrs returns the addresses that the other members had during the last run.
+func (a *agent) lastKnownPeerAddrs() (ips []netip.Addr) {
 	text, _ := os.ReadFile(filepath.Join(a.dir, peersFile)) // a new node has no such file
 	for word := range strings.FieldsSeq(string(text)) {
 		if at, err := netip.ParseAddrPort(word); err == nil {

@@ -23,8 +23,8 @@ func parseIPs(text string) (list []netip.Addr) {
 	return list
 }
 
-// awaitAddr waits for the names of --join to tell the node its address, and guesses only if it has a good hint. In all
-// cases the node is m1, the cluster is on 10.77.0.0/24, and m1 may have a second interface with the default route.
+// awaitOwnAddr waits for the names of --join to tell the node its address, and guesses only if it has a good hint. In
+// all cases the node is m1, the cluster is on 10.77.0.0/24, and m1 may have a second interface with the default route.
 func TestAwaitAddr(t *testing.T) {
 	t.Parallel()
 	const (
@@ -41,7 +41,7 @@ func TestAwaitAddr(t *testing.T) {
 		impatient     bool
 		expect        int           // --bootstrap-expect
 		want          string        // empty: no address
-		took          time.Duration // how long awaitAddr must wait
+		took          time.Duration // how long awaitOwnAddr must wait
 	}{
 		"all names":         {before: state{"m1 m2 m3", both}, want: own},
 		"only its own name": {before: state{"m1", both}, want: own},
@@ -102,7 +102,7 @@ func TestAwaitAddr(t *testing.T) {
 
 				ctx, cancel := context.WithTimeout(t.Context(), stopped)
 				defer cancel()
-				got := a.awaitAddr(ctx, network{
+				got := a.awaitOwnAddr(ctx, networkLookups{
 					resolve: func(_ context.Context, _, host string) ([]netip.Addr, error) {
 						if !strings.Contains(now().names, host) {
 							return nil, errors.New("no such host")
@@ -149,7 +149,7 @@ func TestMustFindAddr(t *testing.T) {
 		g.Seeds = []string{"m1:7956"}
 		g.Bind = c.bind
 		g.Advertise = c.advertise
-		if got := cfg.mustFindAddr(); got != c.want {
+		if got := cfg.mustDiscoverOwnAddr(); got != c.want {
 			t.Errorf("mustFindAddr() with %+v = %v, want %v", c, got, c.want)
 		}
 	}

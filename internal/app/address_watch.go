@@ -51,6 +51,6 @@ func (a *agent) watchAddress(ctx context.Context) {
 	select {
 	case <-ctx.Done():
 	case <-g.Started():
-		a.address.run(ctx, g.Local().Addr.Addr(), interfaceAddrs)
+		a.addressWatch.run(ctx, g.Local().Addr.Addr(), interfaceAddrs)
 	}
 }

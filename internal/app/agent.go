@@ -154,8 +154,8 @@ type Tracing interface {
 // maxShutdownDelay caps --shutdown-delay, so that the service manager does not kill the process during the delay.
 const maxShutdownDelay = time.Minute
 
-// validName matches the names of nodes, which are also names of directories.
-var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
+// nodeNamePattern matches the names of nodes, which are also names of directories.
+var nodeNamePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 
 var errBadName = errors.New("--node-name: malformed: 1 to 64 letters, digits, dots, dashes and underscores, the first a letter or digit")
 
@@ -175,7 +175,7 @@ func (c *AgentConfig) validate() error {
 		c.Stdout = io.Discard
 	}
 
-	if err := cmp.Or(c.chooseFirstVoters(), c.completeAdvertised()); err != nil {
+	if err := cmp.Or(c.chooseFirstVoters(), c.normalizeGossipAdvertise()); err != nil {
 		return err
 	}
 	switch {
@@ -216,7 +216,7 @@ func (c *AgentConfig) validate() error {
 		return errors.New("--key-file: missing: the nodes of a cluster share a fingerprint key, 16 random bytes in hex " +
 			"(openssl rand -hex 16 >key; keep it: without it the journal is useless). " +
 			"A former single node has its own key: " +
-			ownKeyFile + " in its directory. " +
+			generatedKeyFile + " in its directory. " +
 			"--cluster-secret-file replaces this key and TLS with one file (revokd secret new)")
 	}
 
@@ -225,23 +225,23 @@ func (c *AgentConfig) validate() error {
 
 // agent is a node with its listeners, token verifier, audit log and other components.
 type agent struct {
-	cfg      AgentConfig
-	dir      string            // the node's data directory
-	dev      *devissuer.Issuer // nil without --dev
-	node     *node.Node
-	audit    *audit.Log
-	verifier *token.Verifier
-	edge     *edge.Edge
-	listener net.Listener
-	apiAddr  string       // address of the API
-	redis    net.Listener // may be nil
-	pprof    *pprofServer // may be nil
-	address  addressWatch
+	cfg           AgentConfig
+	dir           string            // the node's data directory
+	devIssuer     *devissuer.Issuer // nil without --dev
+	node          *node.Node
+	audit         *audit.Log
+	verifier      *token.Verifier
+	edge          *edge.Edge
+	listener      net.Listener
+	apiAddr       string       // address of the API
+	redisListener net.Listener // may be nil
+	pprof         *pprofServer // may be nil
+	addressWatch  addressWatch
 
 	journalLost  bool                     // the node started empty although it has run before
 	nameWarnings atomic.Pointer[[]string] // warnings about names that differ only in case or spaces
 
-	seeds            []string                   // gossip address of the dev node that this dev node joins, if any
+	devGossipSeeds   []string                   // gossip address of the dev node that this dev node joins, if any
 	identityTemplate *revokdv1.IdentityResponse // template for the responses of identityResponse
 	leftCluster      chan struct{}              // closed when the node was told to leave its cluster
 
@@ -249,11 +249,11 @@ type agent struct {
 	auth             authFiles // once the node runs, only the reloader's goroutine uses it
 	formerGossipKeys [][]byte  // the keys that the cluster used before it had a cluster secret
 
-	trusted   trust.Set   // open connections and calls, to be closed if their CA or credential is removed
-	tls       *pki.Source // nil without TLS
-	clientTLS *pki.Source // for AgentConfig.ClientTLS; may be nil
-	peersMu   sync.Mutex
-	peers     map[string]*http.Client // by node name; guarded by peersMu
+	trustedConns trust.Set   // open connections and calls, to be closed if their CA or credential is removed
+	tls          *pki.Source // nil without TLS
+	clientTLS    *pki.Source // for AgentConfig.ClientTLS; may be nil
+	peersMu      sync.Mutex
+	peerClients  map[string]*http.Client // by node name; guarded by peersMu
 }
 
 // Agent runs a node until ctx ends. It then stops accepting requests, drains the accepted ones, and returns nil. An
@@ -296,8 +296,8 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 	// Open the ports, but only after the node has found its own address, which may take a while. A closed port makes
 	// clients try another node at once, whereas an open port would keep them waiting.
 	var own netip.Addr
-	if cfg.mustFindAddr() {
-		own = a.awaitAddr(ctx, network{net.DefaultResolver.LookupNetIP, interfaceAddrs, routeSource})
+	if cfg.mustDiscoverOwnAddr() {
+		own = a.awaitOwnAddr(ctx, networkLookups{net.DefaultResolver.LookupNetIP, interfaceAddrs, routeSource})
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -316,8 +316,8 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 	if err := a.listenRedis(ctx); err != nil {
 		return err
 	}
-	if a.redis != nil {
-		defer a.redis.Close()
+	if a.redisListener != nil {
+		defer a.redisListener.Close()
 	}
 	if cfg.PprofAddr != "" {
 		a.pprof, err = listenProfiles(ctx, cfg.PprofAddr, cfg.Profiles, net.DefaultResolver.LookupNetIP, cfg.Logger)
@@ -345,7 +345,7 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 	if cfg.Node.Durability == node.DurabilityMemory {
 		cfg.Logger.Warn("revocations are lost when this process exits, because of --durability=memory")
 	}
-	a.logApps()
+	a.logAppNetworks()
 	a.printBanner(cfg.Stdout)
 	if cfg.ClientTLS != nil {
 		cfg.ClientTLS(a.clientTLS.ClientConfig(""))
@@ -367,7 +367,7 @@ func (a *agent) nodeConfig(key revocation.Key, members *node.ClusterConfig) node
 	c.Version = a.cfg.Version
 	c.Logger = a.cfg.Logger
 	c.Dir = filepath.Join(a.dir, journalDir)
-	c.RingFile = filepath.Join(a.dir, ringFile)
+	c.RingFile = filepath.Join(a.dir, keyRingFile)
 	c.Key = key
 	c.Policy = a.cfg.Domain.policy(a.verifier)
 	c.Cluster = members
@@ -419,7 +419,7 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if a.dev != nil { // rebuild the verifier, now with the dev issuer
+	if a.devIssuer != nil { // rebuild the verifier, now with the dev issuer
 		if a.verifier, err = a.buildVerifier(); err != nil {
 			return err
 		}
@@ -440,7 +440,7 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	c := a.cfg.Edge
 	c.Node = a.node
 	c.Verifier = a.verifier
-	c.Dev = a.dev
+	c.Dev = a.devIssuer
 	c.Audit = a.audit
 	// Let the server refuse clients that mistake a single node for a member of their cluster. That mistake is possible
 	// only if the node is reachable from other machines or has a shared fingerprint key.
@@ -456,8 +456,8 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	c.IssuerDir = filepath.Join(a.dir, issuerDir)
 	c.LastBackupFile = filepath.Join(a.dir, lastBackupFile)
 
-	c.Trusted = &a.trusted
-	c.PeerReady = a.peerReady
+	c.Trusted = &a.trustedConns
+	c.PeerReady = a.anyPeerReady
 	c.KeyFile = a.keyFile()
 	c.Identity = a.identityResponse
 	c.Peer = a.peerClient
@@ -473,7 +473,7 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	}
 
 	a.updateNameWarnings()
-	a.node.Health().Watch(a.conditions, a.nameConditions, a.reloader.conditions, a.address.conditions)
+	a.node.Health().Watch(a.conditions, a.nameConditions, a.reloader.conditions, a.addressWatch.conditions)
 	return nil
 }
 
@@ -482,7 +482,7 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 func (a *agent) setUpIdentity(ctx context.Context) (key revocation.Key, err error) {
 	if !a.cfg.Dev {
 		if a.cfg.hasSecret() {
-			key, err = a.secretKey()
+			key, err = a.fingerprintKeyFromSecret()
 		} else if a.cfg.KeyFile == "" {
 			key, err = loadOrCreateKey(a.dir)
 		} else if key, err = ReadKey(a.cfg.KeyFile); err != nil {
@@ -497,12 +497,12 @@ func (a *agent) setUpIdentity(ctx context.Context) (key revocation.Key, err erro
 
 	var join func() (*identity, error)
 	if addrs := a.cfg.Cluster.Gossip.Seeds; len(addrs) > 0 {
-		answer, err := a.devJoin(ctx, addrs)
+		answer, err := a.fetchDevIdentity(ctx, addrs)
 		if err != nil {
 			return key, err
 		}
-		a.seeds = []string{answer.GetGossipAddr()}
-		join = func() (*identity, error) { return joinedIdentity(answer) }
+		a.devGossipSeeds = []string{answer.GetGossipAddr()}
+		join = func() (*identity, error) { return identityFromResponse(answer) }
 	}
 
 	id, err := devIdentity(a.dir, join)
@@ -521,7 +521,7 @@ func (a *agent) setUpIdentity(ctx context.Context) (key revocation.Key, err erro
 		}
 	}
 
-	a.dev = id.issuer
+	a.devIssuer = id.issuer
 	a.identityTemplate = &revokdv1.IdentityResponse{
 		KeyId: id.key.ID().String(), FingerprintKey: id.key[:],
 		DevIssuer: id.issuer.Marshal(),
@@ -531,9 +531,9 @@ func (a *agent) setUpIdentity(ctx context.Context) (key revocation.Key, err erro
 
 // keyFile returns the path of the file that holds the fingerprint key.
 func (a *agent) keyFile() string {
-	path := filepath.Join(a.dir, ownKeyFile)
+	path := filepath.Join(a.dir, generatedKeyFile)
 	switch {
-	case a.dev != nil:
+	case a.devIssuer != nil:
 		path = filepath.Join(a.dir, identityFile)
 	case a.cfg.hasSecret():
 		path = a.cfg.ClusterSecretFile
@@ -567,7 +567,9 @@ func (a *agent) run(ctx context.Context) error {
 	g, background := errgroup.WithContext(background)
 	g.Go(func() error { return a.node.Run(background) })
 	g.Go(func() error { return a.verifier.Run(background) })
-	g.Go(func() error { return pollVerifiedKeys(background, a.verifier, a.node.Health(), a.livePeers, false) })
+	g.Go(func() error {
+		return pollVerifiedKeys(background, a.verifier, a.node.Health(), a.livePeerClients, false)
+	})
 	g.Go(func() error { return a.audit.Run(background) })
 	g.Go(func() error { a.watchAddress(background); return nil })
 	if a.pprof != nil {
@@ -579,19 +581,19 @@ func (a *agent) run(ctx context.Context) error {
 		a.reloader.run(background, a.cfg.Reload, loaded)
 		return nil
 	})
-	if a.cfg.Dev && len(a.seeds) == 0 {
+	if a.cfg.Dev && len(a.devGossipSeeds) == 0 {
 		g.Go(func() error { a.adviseReset(background, a.node); return nil })
 	}
 
 	// Keep systemd informed, and tell it and the other nodes as soon as shutdown begins.
 	g.Go(func() error {
-		supervise(background, a.cfg.Supervisor.watchdog, a.node, a.notify)
+		supervise(background, a.cfg.Supervisor.watchdog, a.node, a.notifySystemd)
 		return nil
 	})
 	g.Go(func() error {
 		select {
 		case <-ctx.Done():
-			a.notify("STOPPING=1")
+			a.notifySystemd("STOPPING=1")
 			if g := a.node.Gossip(); g != nil {
 				g.AnnounceLeaving() // the API keeps serving for --shutdown-delay
 			}

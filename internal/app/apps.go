@@ -10,9 +10,9 @@ import (
 	"strings"
 )
 
-// attachedNetworks is the value of --app-network that means all networks in which this machine or container has an
+// attachedKeyword is the value of --app-network that means all networks in which this machine or container has an
 // address.
-const attachedNetworks = "attached"
+const attachedKeyword = "attached"
 
 // AppNetworks are the networks from which applications may call without TLS. The applications may check and revoke, but
 // get neither keys nor administration. The zero AppNetworks is empty.
@@ -22,7 +22,7 @@ type AppNetworks []string
 func (n AppNetworks) parse() (prefixes []netip.Prefix, attached bool, err error) {
 	for _, text := range n {
 		text = strings.TrimSpace(text)
-		if text == attachedNetworks {
+		if text == attachedKeyword {
 			attached = true
 			continue
 		}
@@ -31,7 +31,7 @@ func (n AppNetworks) parse() (prefixes []netip.Prefix, attached bool, err error)
 		if err != nil || p.Addr().Is4In6() {
 			ip, ipErr := netip.ParseAddr(text)
 			if ipErr != nil {
-				return nil, false, fmt.Errorf("--app-network %s: malformed: want a network such as 10.0.0.0/8, an address, or %s for the networks of this machine or container", text, attachedNetworks)
+				return nil, false, fmt.Errorf("--app-network %s: malformed: want a network such as 10.0.0.0/8, an address, or %s for the networks of this machine or container", text, attachedKeyword)
 			}
 			p = netip.PrefixFrom(ip.Unmap(), ip.Unmap().BitLen())
 		}
@@ -108,9 +108,9 @@ func attachedPrefixes() (networks []netip.Prefix) {
 	return networks
 }
 
-// logApps logs the networks that may call the API, so that an operator notices one that is too wide. In a container
-// that listens only on loopback, it suggests --app-network.
-func (a *agent) logApps() {
+// logAppNetworks logs the networks that may call the API, so that an operator notices one that is too wide. In a
+// container that listens only on loopback, it suggests --app-network.
+func (a *agent) logAppNetworks() {
 	if len(a.cfg.Apps) == 0 {
 		at, _ := a.listener.Addr().(*net.TCPAddr)
 		allowed := !a.cfg.Dev && !a.cfg.Cluster.enabled() && !a.cfg.hasSecret() // each conflicts with --app-network

@@ -20,7 +20,7 @@ func TestAppNetworksMatchCallers(t *testing.T) {
 
 	// "attached" stands for the networks of the machine that runs this test.
 	for _, p := range attachedPrefixes() {
-		in := AppNetworks{attachedNetworks}.matcher()
+		in := AppNetworks{attachedKeyword}.matcher()
 		if !in(p.Addr().Next(), p.Addr()) {
 			t.Errorf("matcher() refuses a caller from the attached network %s, want it admitted", p)
 		}

@@ -27,8 +27,8 @@ func (a *agent) printBanner(out io.Writer) {
 
 	fmt.Fprintf(w, "revokd %s, node %s\n  API          %s\n  console      %s/console\n",
 		a.cfg.Version, a.cfg.NodeName, scheme+a.listener.Addr().String(), scheme+a.localAddr())
-	if a.redis != nil {
-		fmt.Fprintf(w, "  Redis        %s\n", a.redis.Addr())
+	if a.redisListener != nil {
+		fmt.Fprintf(w, "  Redis        %s\n", a.redisListener.Addr())
 	}
 	fmt.Fprintf(w, "  revocations  %s\n%s", durability, bannerKeyLines(a.verifier))
 	if a.cfg.hasSecret() && !a.cfg.Cluster.enabled() {

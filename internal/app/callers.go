@@ -112,7 +112,7 @@ func (a *agent) setSecret(secret *clustersecret.File) error {
 // disconnectUntrusted ends the connections and calls whose CA or credential has been removed. It must be called after
 // each change of the CAs, the cluster secret or the credentials.
 func (a *agent) disconnectUntrusted() {
-	if n := a.trusted.Recheck(); n > 0 {
+	if n := a.trustedConns.Recheck(); n > 0 {
 		a.cfg.Logger.Info("ended the connections and calls whose CA or credential has changed", "count", n)
 	}
 	a.node.Reauthenticate()

@@ -44,14 +44,14 @@ func (d Data) dir() (string, error) {
 	case d.DataDir == "":
 		return "", errors.New("--data-dir: missing")
 	case d.NodeName != "":
-		if !validName.MatchString(d.NodeName) {
+		if !nodeNamePattern.MatchString(d.NodeName) {
 			return "", errBadName
 		}
 		return filepath.Join(d.DataDir, d.NodeName), nil
 	}
 
 	// No node was named, so there must be exactly one.
-	names, err := d.nodes()
+	names, err := d.nodeNames()
 	if err != nil {
 		return "", err
 	}
@@ -73,29 +73,29 @@ func (d Data) Exists() bool {
 	return err == nil
 }
 
-// nodes returns the names of the nodes that have data in DataDir.
-func (d Data) nodes() (names []string, err error) {
+// nodeNames returns the names of the nodes that have data in DataDir.
+func (d Data) nodeNames() (names []string, err error) {
 	entries, err := os.ReadDir(d.DataDir)
 	if err != nil {
 		return nil, fmt.Errorf("--data-dir: %w", err)
 	}
 	for _, e := range entries {
-		if e.IsDir() && validName.MatchString(e.Name()) {
+		if e.IsDir() && nodeNamePattern.MatchString(e.Name()) {
 			names = append(names, e.Name())
 		}
 	}
 	return names, nil
 }
 
-// journal returns the directory of the journal. The node must have data.
-func (d Data) journal() (string, error) {
+// journalPath returns the directory of the journal. The node must have data.
+func (d Data) journalPath() (string, error) {
 	dir, err := d.dir()
 	if err != nil {
 		return "", err
 	}
 
 	if d.Path == "" {
-		names, err := d.nodes()
+		names, err := d.nodeNames()
 		if err != nil {
 			return "", err
 		}
@@ -108,7 +108,7 @@ func (d Data) journal() (string, error) {
 
 // Describe reads the journal without changing it. The node may be running. See [node.DescribeJournal].
 func (d Data) Describe(ctx context.Context, now time.Time, each func(node.JournalRecord) error) (node.JournalReport, error) {
-	dir, err := d.journal()
+	dir, err := d.journalPath()
 	if err != nil {
 		return node.JournalReport{}, err
 	}
@@ -118,7 +118,7 @@ func (d Data) Describe(ctx context.Context, now time.Time, each func(node.Journa
 // Repair makes a damaged journal usable by keeping only its readable records; see [node.RepairJournal]. The node must
 // be stopped.
 func (d Data) Repair(ctx context.Context, now time.Time) (node.RepairReport, error) {
-	dir, err := d.journal()
+	dir, err := d.journalPath()
 	if err != nil {
 		return node.RepairReport{}, err
 	}
@@ -138,17 +138,17 @@ func (d Data) Restore(ctx context.Context, backup io.Reader) (dir string, info n
 	if err != nil {
 		return "", info, err
 	}
-	ring, err := node.LoadRing(filepath.Join(dir, ringFile), key)
+	ring, err := node.LoadRing(filepath.Join(dir, keyRingFile), key)
 	if err != nil {
 		return "", info, err
 	}
 
-	where := filepath.Join(dir, ringFile)
+	where := filepath.Join(dir, keyRingFile)
 	dir = filepath.Join(dir, journalDir)
 	info, err = node.RestoreJournal(ctx, dir, ring, backup)
 	switch {
 	case errors.Is(err, revocation.ErrKey):
-		err = fmt.Errorf("%w: first copy the %s of the node that made the backup to %s", err, ringFile, where)
+		err = fmt.Errorf("%w: first copy the %s of the node that made the backup to %s", err, keyRingFile, where)
 	case errors.Is(err, journal.ErrNotEmpty):
 		err = fmt.Errorf("stop the node and move its journal away first: %w", err)
 	}
@@ -173,7 +173,7 @@ func (d Data) key(dir string) (revocation.Key, error) {
 	}
 
 	// No flag names a key. Look for one that a single node or a dev node has generated.
-	if key, err := ReadKey(filepath.Join(dir, ownKeyFile)); !errors.Is(err, os.ErrNotExist) {
+	if key, err := ReadKey(filepath.Join(dir, generatedKeyFile)); !errors.Is(err, os.ErrNotExist) {
 		return key, err
 	}
 	id, err := loadIdentity(filepath.Join(dir, identityFile))
@@ -182,7 +182,7 @@ func (d Data) key(dir string) (revocation.Key, error) {
 		return revocation.Key{}, fmt.Errorf("--key-file: missing: a backup is of no use without the fingerprint "+
 			"key that the node had. A cluster secret has it (--cluster-secret-file). If the node made it, "+
 			"it is in its %s, or of a dev node in its %s, which must be in %s first",
-			ownKeyFile, identityFile, dir)
+			generatedKeyFile, identityFile, dir)
 	case err != nil:
 		return revocation.Key{}, err
 	}
@@ -197,7 +197,7 @@ func (a *agent) lostJournal() bool {
 	if a.cfg.Dev || hasPeers || a.cfg.Node.Durability == node.DurabilityMemory || hasJournal(a.dir) {
 		return false
 	}
-	return slices.ContainsFunc([]string{ownKeyFile, auditDir}, func(name string) bool {
+	return slices.ContainsFunc([]string{generatedKeyFile, auditDir}, func(name string) bool {
 		_, err := os.Stat(filepath.Join(a.dir, name))
 		return err == nil
 	})

@@ -151,7 +151,7 @@ func TestLoadOrCreateKey(t *testing.T) {
 	if err != nil || first == (revocation.Key{}) {
 		t.Fatalf("loadOrCreateKey() = %v, %v, want a new key", first, err)
 	}
-	path := filepath.Join(dir, ownKeyFile)
+	path := filepath.Join(dir, generatedKeyFile)
 	if info, err := os.Stat(path); err != nil || !modetest.Has(info, 0o600) {
 		t.Errorf("Stat of the key file = %v, %v, want mode 0600", info, err)
 	}

@@ -15,7 +15,7 @@ import (
 // there is no replica, and every check returns Unknown.
 var _ service.Replica = (*follower)(nil)
 
-var notReady = revocation.Verdict{Cause: revocation.CauseNotReady}
+var notReadyVerdict = revocation.Verdict{Cause: revocation.CauseNotReady}
 
 func (f *follower) Wall() (ms int64, believed bool) { return f.Now(), true }
 func (*follower) Now() int64                        { return clock.System().Now().UnixMilli() }
@@ -26,7 +26,7 @@ func (f *follower) CheckAfter(
 	if r := f.replica.Load(); r != nil {
 		return client.Inside(r).CheckAfter(ctx, c, clientFreshness(want), after)
 	}
-	return notReady
+	return notReadyVerdict
 }
 
 func (f *follower) Summarize(c *revocation.Claims, s revocation.Summary) revocation.Summary {
@@ -40,7 +40,7 @@ func (f *follower) Clears(s revocation.Summary, want service.Freshness) revocati
 	if r := f.replica.Load(); r != nil {
 		return client.Inside(r).Clears(s, clientFreshness(want))
 	}
-	return notReady
+	return notReadyVerdict
 }
 
 func (f *follower) ReadNow(ctx context.Context) error {
@@ -64,7 +64,7 @@ func (f *follower) Explain(c *revocation.Claims) (revocation.Verdict, []revocati
 	if r := f.replica.Load(); r != nil {
 		return client.Inside(r).Explain(c)
 	}
-	return notReady, nil
+	return notReadyVerdict, nil
 }
 
 func (f *follower) Attached(l *revocation.Lookup) revocation.Attached {

@@ -190,7 +190,7 @@ func (f *follower) run(ctx context.Context, s *server.Server, banner string, ser
 
 	g.Go(func() error { return f.follow(background) })
 	g.Go(func() error { return f.verifier.Run(background) })
-	g.Go(func() error { return pollVerifiedKeys(background, f.verifier, &f.health, f.allNodes, true) })
+	g.Go(func() error { return pollVerifiedKeys(background, f.verifier, &f.health, f.allNodeClients, true) })
 	g.Go(func() error { return f.health.Run(background) })
 	g.Go(func() error {
 		f.reloader.run(background, cfg.Reload, func() []any { return []any{"issuers", len(f.verifier.Keys())} })

@@ -21,10 +21,10 @@ import (
 
 // Names of files in the directory of a node.
 const (
-	identityFile = "identity.json"
-	journalDir   = "journal"
-	ringFile     = "fingerprint.ring" // the fingerprint keys in use; written only after a key rotation
-	ownKeyFile   = "fingerprint.key"  // the key that a single node generates if it has no --key-file
+	identityFile     = "identity.json"
+	journalDir       = "journal"
+	keyRingFile      = "fingerprint.ring" // the fingerprint keys in use; written only after a key rotation
+	generatedKeyFile = "fingerprint.key"  // the key that a single node generates if it has no --key-file
 )
 
 const (
@@ -83,7 +83,7 @@ func hasJournal(dir string) bool {
 // loadOrCreateKey loads the fingerprint key of a single node without --key-file. It generates the key if dir has
 // neither a key nor a journal.
 func loadOrCreateKey(dir string) (revocation.Key, error) {
-	path := filepath.Join(dir, ownKeyFile)
+	path := filepath.Join(dir, generatedKeyFile)
 	key, err := ReadKey(path)
 	if !errors.Is(err, os.ErrNotExist) {
 		return key, err
@@ -109,7 +109,7 @@ func loadIdentity(path string) (*identity, error) {
 	}
 
 	var stored storedIdentity
-	if err := strictJSON(b, &stored); err != nil {
+	if err := unmarshalStrict(b, &stored); err != nil {
 		return nil, fmt.Errorf("%s: malformed: %w", path, err)
 	}
 	if stored.Version != identityVersion {
@@ -134,8 +134,8 @@ func makeIdentity() (*identity, error) {
 	return id, err
 }
 
-// joinedIdentity decodes the identity sent by the dev node that this one is joining.
-func joinedIdentity(answer *revokdv1.IdentityResponse) (*identity, error) {
+// identityFromResponse decodes the identity sent by the dev node that this one is joining.
+func identityFromResponse(answer *revokdv1.IdentityResponse) (*identity, error) {
 	id := &identity{}
 	if copy(id.key[:], answer.GetFingerprintKey()) != len(id.key) || id.key == (revocation.Key{}) {
 		return nil, errors.New("the joined node sent no fingerprint key")
@@ -180,8 +180,8 @@ func parseKey(text string) (key revocation.Key, err error) {
 	return key, nil
 }
 
-// strictJSON reads one JSON value. It refuses unknown keys and data after the value.
-func strictJSON(b []byte, to any) error {
+// unmarshalStrict reads one JSON value. It refuses unknown keys and data after the value.
+func unmarshalStrict(b []byte, to any) error {
 	dec := json.NewDecoder(bytes.NewReader(b))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(to); err != nil {

@@ -20,8 +20,9 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// maxIssuersFile is the size limit of the --issuers file. It allows token.MaxIssuers entries with the longest names.
-const maxIssuersFile = 4 << 20
+// maxIssuersFileBytes is the size limit of the --issuers file. It allows token.MaxIssuers entries with the longest
+// names.
+const maxIssuersFileBytes = 4 << 20
 
 // tokenCacheBytes returns the size to which the cache of verified tokens may grow: enough for about 800 000 tokens, but
 // at most a third of the heap's limit.
@@ -108,7 +109,7 @@ func (d *jsonDuration) UnmarshalJSON(b []byte) error {
 }
 
 func readIssuers(path string) ([]token.Issuer, error) {
-	b, err := textfile.Read(path, maxIssuersFile)
+	b, err := textfile.Read(path, maxIssuersFileBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -167,7 +168,7 @@ func referencedFiles(list []token.Issuer) (files []string) {
 func parseIssuers(b []byte, path string) ([]token.Issuer, error) {
 	var file issuersFile
 	b = textfile.JSON(b)
-	if err := strictJSON(b, &file); err != nil {
+	if err := unmarshalStrict(b, &file); err != nil {
 		err = textfile.JSONError(b, err)
 		if strings.Contains(err.Error(), "unknown field") {
 			err = fmt.Errorf("%w; the file has a list of issuers, and each entry can have %s", err, strings.Join(issuerFields(), ", "))

@@ -28,7 +28,7 @@ type resolveFunc func(ctx context.Context, network, host string) ([]netip.Addr, 
 // --insecure or --app-network), because anybody who reached the port could revoke every token. A dev node is always
 // limited to loopback, and falls back to a free port if its port is taken.
 func listen(ctx context.Context, flag, addr string, dev, allowRemote bool, resolve resolveFunc) (net.Listener, error) {
-	at, err := serverAddress(ctx, flag, addr, dev, allowRemote, resolve)
+	at, err := resolveListenAddr(ctx, flag, addr, dev, allowRemote, resolve)
 	if err != nil {
 		return nil, err
 	}
@@ -50,9 +50,9 @@ func listen(ctx context.Context, flag, addr string, dev, allowRemote bool, resol
 	return ln, nil
 }
 
-// serverAddress resolves addr, the value of flag. It must be a loopback address unless allowRemote is set and dev is
-// not.
-func serverAddress(
+// resolveListenAddr resolves addr, the value of flag. It must be a loopback address unless allowRemote is set and dev
+// is not.
+func resolveListenAddr(
 	ctx context.Context, flag, addr string, dev, allowRemote bool, resolve resolveFunc,
 ) (netip.AddrPort, error) {
 	check := resolveLoopback
@@ -139,7 +139,8 @@ const redisValuesFile = "redis-values.json"
 // listenRedis listens on --redis-addr, if it is set. The same addresses are allowed as for the API.
 func (a *agent) listenRedis(ctx context.Context) (err error) {
 	if addr := a.cfg.Edge.Redis.Addr; addr != "" {
-		a.redis, err = listen(ctx, redisFlag, addr, a.cfg.Dev, a.allowsRemote(), net.DefaultResolver.LookupNetIP)
+		a.redisListener,
+			err = listen(ctx, redisFlag, addr, a.cfg.Dev, a.allowsRemote(), net.DefaultResolver.LookupNetIP)
 	}
 	return err
 }
@@ -148,8 +149,8 @@ func (a *agent) listenRedis(ctx context.Context) (err error) {
 func (a *agent) serve(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return a.edge.Serve(ctx, a.listener) })
-	if a.redis != nil {
-		g.Go(func() error { return a.edge.Redis.Serve(ctx, a.redis) })
+	if a.redisListener != nil {
+		g.Go(func() error { return a.edge.Redis.Serve(ctx, a.redisListener) })
 	}
 	return g.Wait()
 }

@@ -25,7 +25,7 @@ import (
 func (c *AgentConfig) chooseNodeName() error {
 	named := c.NodeName != ""
 	switch {
-	case named && !validName.MatchString(c.NodeName):
+	case named && !nodeNamePattern.MatchString(c.NodeName):
 		return errBadName
 	case !named && c.Dev:
 		c.NodeName = "dev"
@@ -51,7 +51,7 @@ func (c *AgentConfig) chooseNodeName() error {
 	stopped, err := stoppedNodes(c.DataDir)
 	// A node that joins others needs local data only if it used to be a single node, so ignore all other data.
 	if joins {
-		stopped = slices.DeleteFunc(stopped, func(d nodeData) bool { return !c.ranAlone(d.name) })
+		stopped = slices.DeleteFunc(stopped, func(d stoppedNode) bool { return !c.isFormerSingleNode(d.name) })
 	}
 	switch {
 	case err != nil:
@@ -76,7 +76,7 @@ func (c *AgentConfig) chooseNodeName() error {
 // siblingJournals returns the journals of the other nodes in the data directory, by name. A dev node ignores them.
 func (c *AgentConfig) siblingJournals() map[string]string {
 	journals := map[string]string{}
-	names, _ := Data{DataDir: c.DataDir}.nodes() // a new machine has no directory yet
+	names, _ := Data{DataDir: c.DataDir}.nodeNames() // a new machine has no directory yet
 	for _, name := range names {
 		if name != c.NodeName && !c.Dev {
 			journals[name] = filepath.Join(c.DataDir, name, journalDir)
@@ -85,11 +85,11 @@ func (c *AgentConfig) siblingJournals() map[string]string {
 	return journals
 }
 
-// ranAlone reports whether the named data directory belongs to a former single node that is now becoming this cluster
-// member. With --key-file, that is so if the file holds the key which that node generated. With a cluster secret, any
-// former single node counts, and a mismatch of the keys is reported later during startup.
-func (c *AgentConfig) ranAlone(name string) bool {
-	theirs, err := ReadKey(filepath.Join(c.DataDir, name, ownKeyFile))
+// isFormerSingleNode reports whether the named data directory belongs to a former single node that is now becoming this
+// cluster member. With --key-file, that is so if the file holds the key which that node generated. With a cluster
+// secret, any former single node counts, and a mismatch of the keys is reported later during startup.
+func (c *AgentConfig) isFormerSingleNode(name string) bool {
+	theirs, err := ReadKey(filepath.Join(c.DataDir, name, generatedKeyFile))
 	if c.hasSecret() {
 		_, noPeers := os.Stat(filepath.Join(c.DataDir, name, peersFile))
 		return err == nil || noPeers != nil
@@ -105,21 +105,21 @@ func (c *AgentConfig) ranAlone(name string) bool {
 // validateDefaultName returns an error if the host name is used as the node's name but is not valid as such. named is
 // true if --node-name was given, in which case there is nothing to check.
 func (c *AgentConfig) validateDefaultName(named bool) error {
-	if !named && !validName.MatchString(c.NodeName) {
+	if !named && !nodeNamePattern.MatchString(c.NodeName) {
 		return fmt.Errorf("--node-name: missing, and the host name %q cannot be the name of a node", c.NodeName)
 	}
 	return nil
 }
 
-// nodeData describes the directory of a node that is not running.
-type nodeData struct {
+// stoppedNode describes the directory of a node that is not running.
+type stoppedNode struct {
 	name    string
 	written time.Time
 }
 
 // stoppedNodes returns the nodes that have data in a directory but do not run, the most recently written first. It
 // skips dev nodes, whose data is useless to others.
-func stoppedNodes(dataDir string) ([]nodeData, error) {
+func stoppedNodes(dataDir string) ([]stoppedNode, error) {
 	entries, err := os.ReadDir(dataDir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -128,10 +128,10 @@ func stoppedNodes(dataDir string) ([]nodeData, error) {
 		return nil, err
 	}
 
-	var found []nodeData
+	var found []stoppedNode
 	for _, e := range entries {
 		dir := filepath.Join(dataDir, e.Name())
-		if !validName.MatchString(e.Name()) {
+		if !nodeNamePattern.MatchString(e.Name()) {
 			continue
 		}
 		if _, err := os.Stat(filepath.Join(dir, identityFile)); err == nil {
@@ -144,10 +144,10 @@ func stoppedNodes(dataDir string) ([]nodeData, error) {
 		if !exists || used { // no journal, or a running node has locked it
 			continue
 		}
-		found = append(found, nodeData{e.Name(), lastWritten(dir)})
+		found = append(found, stoppedNode{e.Name(), lastWritten(dir)})
 	}
 
-	slices.SortFunc(found, func(a, b nodeData) int { return b.written.Compare(a.written) })
+	slices.SortFunc(found, func(a, b stoppedNode) int { return b.written.Compare(a.written) })
 	return found, nil
 }
 

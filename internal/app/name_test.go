@@ -16,7 +16,7 @@ import (
 // stopped node, unless it needs no local data.
 func TestChooseNodeName(t *testing.T) {
 	host, err := os.Hostname()
-	if err != nil || !validName.MatchString(host) {
+	if err != nil || !nodeNamePattern.MatchString(host) {
 		t.Fatalf("os.Hostname() = %q, %v, want a valid node name", host, err)
 	}
 	alone := AgentConfig{}
@@ -82,7 +82,7 @@ func TestChooseNodeName(t *testing.T) {
 					}
 				}
 				if kind == "single" {
-					if err := os.Link(key, filepath.Join(dir, ownKeyFile)); err != nil {
+					if err := os.Link(key, filepath.Join(dir, generatedKeyFile)); err != nil {
 						t.Fatal(err)
 					}
 				}

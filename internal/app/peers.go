@@ -82,8 +82,8 @@ func (a *agent) clusterConfig() (*node.ClusterConfig, error) {
 	g.PeersFile = filepath.Join(a.dir, peersFile)
 	if a.cfg.Dev {
 		g.Bind = cmp.Or(g.Bind, "127.0.0.1:0") // any port: a joining node asks the API for the gossip address
-		g.Seeds = a.seeds
-		if len(a.seeds) == 0 {
+		g.Seeds = a.devGossipSeeds
+		if len(a.devGossipSeeds) == 0 {
 			c.BootstrapExpect = 1
 		}
 	}
@@ -263,8 +263,8 @@ func awaitIdentity(ctx context.Context, service revokdv1connect.ClusterServiceCl
 	}
 }
 
-// devJoin asks a running dev node for the secrets of its cluster and for its gossip address.
-func (a *agent) devJoin(ctx context.Context, addrs []string) (*revokdv1.IdentityResponse, error) {
+// fetchDevIdentity asks a running dev node for the secrets of its cluster and for its gossip address.
+func (a *agent) fetchDevIdentity(ctx context.Context, addrs []string) (*revokdv1.IdentityResponse, error) {
 	var errs error
 	for _, addr := range addrs {
 		addr = strings.TrimPrefix(strings.TrimPrefix(addr, "http://"), "https://")

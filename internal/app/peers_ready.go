@@ -10,13 +10,14 @@ import (
 	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 )
 
-// peersReadyTimeout limits peerReady. It is shorter than the timeout of the readiness probe that waits for the result.
+// peersReadyTimeout limits anyPeerReady. It is shorter than the timeout of the readiness probe that waits for the
+// result.
 const peersReadyTimeout = time.Second
 
-// peerReady reports whether another node passes /readyz. A node that cannot write takes itself out of the load balancer
-// only if so. The result is not cached: nodes that fail together would each remember the others as ready, and all would
-// drop out.
-func (a *agent) peerReady(ctx context.Context) bool {
+// anyPeerReady reports whether another node passes /readyz. A node that cannot write takes itself out of the load
+// balancer only if so. The result is not cached: nodes that fail together would each remember the others as ready, and
+// all would drop out.
+func (a *agent) anyPeerReady(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, peersReadyTimeout)
 	defer cancel()
 

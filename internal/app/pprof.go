@@ -25,8 +25,8 @@ type pprofServer struct {
 	server   *http.Server
 }
 
-// profilesAddress resolves --pprof-addr, which must be a loopback address even if the node has TLS.
-func profilesAddress(ctx context.Context, addr string, resolve resolveFunc) (netip.AddrPort, error) {
+// resolvePprofAddr resolves --pprof-addr, which must be a loopback address even if the node has TLS.
+func resolvePprofAddr(ctx context.Context, addr string, resolve resolveFunc) (netip.AddrPort, error) {
 	at, err := resolveLoopback(ctx, addr, resolve)
 	if errors.Is(err, errNotLoopback) {
 		return at, fmt.Errorf("--pprof-addr %s: %w: profiles need no credentials, "+
@@ -42,7 +42,7 @@ func profilesAddress(ctx context.Context, addr string, resolve resolveFunc) (net
 func listenProfiles(
 	ctx context.Context, addr string, h http.Handler, resolve resolveFunc, log hclog.Logger,
 ) (*pprofServer, error) {
-	at, err := profilesAddress(ctx, addr, resolve)
+	at, err := resolvePprofAddr(ctx, addr, resolve)
 	if err != nil {
 		return nil, err
 	}

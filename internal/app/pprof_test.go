@@ -21,7 +21,7 @@ func TestPprofOnlyOnLoopback(t *testing.T) {
 	}
 
 	for _, addr := range []string{"lan.example:6060", "nowhere.example:6060"} { // names go to the fake resolver
-		_, err := profilesAddress(t.Context(), addr, fakeResolver)
+		_, err := resolvePprofAddr(t.Context(), addr, fakeResolver)
 		if err == nil || !strings.HasPrefix(err.Error(), "--pprof-addr "+addr+": ") ||
 			strings.Contains(err.Error(), "--tls-cert") {
 			t.Errorf("profilesAddress(%q) = %v, want an error about --pprof-addr that does not suggest TLS", addr, err)

@@ -17,8 +17,8 @@ import (
 // this file asks the nodes whether the same keys have verified a token there.
 
 const (
-	proofPollInterval = 5 * time.Second // the pause after asking all nodes
-	proofTimeout      = 2 * time.Second
+	verifiedKeysPollInterval = 5 * time.Second // the pause after asking all nodes
+	verifiedKeysTimeout      = 2 * time.Second
 )
 
 // nodeClients returns a client for each node that can be asked.
@@ -41,7 +41,7 @@ func pollVerifiedKeys(
 			fetchVerifiedKeys(ctx, v, node)
 		}
 		pending = false
-		sleep(ctx, proofPollInterval)
+		sleep(ctx, verifiedKeysPollInterval)
 	}
 	return nil
 }
@@ -49,7 +49,7 @@ func pollVerifiedKeys(
 // fetchVerifiedKeys sends a node the ids of the signing keys that have not verified a token in v yet, and tells v which
 // of them have done so on that node. If the call fails or the node runs release 0.6, v learns nothing.
 func fetchVerifiedKeys(ctx context.Context, v *token.Verifier, node revokdv1connect.ClusterServiceClient) {
-	ctx, cancel := context.WithTimeout(ctx, proofTimeout)
+	ctx, cancel := context.WithTimeout(ctx, verifiedKeysTimeout)
 	defer cancel()
 	v.LearnVerified(func(ids []string) []string {
 		res, err := node.Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{Unverified: ids}))
@@ -60,16 +60,16 @@ func fetchVerifiedKeys(ctx context.Context, v *token.Verifier, node revokdv1conn
 	})
 }
 
-// livePeers returns a client for each other node that is alive.
-func (a *agent) livePeers(context.Context) (list []revokdv1connect.ClusterServiceClient) {
+// livePeerClients returns a client for each other node that is alive.
+func (a *agent) livePeerClients(context.Context) (list []revokdv1connect.ClusterServiceClient) {
 	for _, m := range a.liveMembers() {
 		list = append(list, a.peerClient(m))
 	}
 	return list
 }
 
-// allNodes returns a client for each node. It must not be called before the follower has opened its replica.
-func (f *follower) allNodes(ctx context.Context) (list []revokdv1connect.ClusterServiceClient) {
+// allNodeClients returns a client for each node. It must not be called before the follower has opened its replica.
+func (f *follower) allNodeClients(ctx context.Context) (list []revokdv1connect.ClusterServiceClient) {
 	for _, n := range f.nodes().All(ctx) {
 		list = append(list, revokdv1connect.NewClusterServiceClient(n.HTTP, n.URL))
 	}

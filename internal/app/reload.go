@@ -17,8 +17,8 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// policyTimeout limits the wait for the disk when changed issuer settings are journaled.
-const policyTimeout = 30 * time.Second
+// setPolicyTimeout limits the wait for the disk when changed issuer settings are journaled.
+const setPolicyTimeout = 30 * time.Second
 
 // newReloader returns the reloader of all files that may change while the node runs. The issuers are applied first
 // because the node can reject even a valid issuers file, and the reload must then fail before anything has changed.
@@ -72,7 +72,7 @@ func tlsFiles(c TLSConfig, source func() *pki.Source, reloaded func()) *fileGrou
 func (a *agent) loadIssuers(bool) (applyFunc, error) {
 	next, err := a.buildVerifier()
 	return func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, policyTimeout)
+		ctx, cancel := context.WithTimeout(ctx, setPolicyTimeout)
 		defer cancel()
 		if err := a.node.SetPolicy(ctx, a.cfg.Domain.policy(next)); err != nil {
 			return fmt.Errorf("the settings of the issuers: %w", err)
@@ -104,8 +104,8 @@ func (a *agent) loadSettings(signaled bool) (applyFunc, error) {
 // there is one.
 func (a *agent) buildVerifier() (*token.Verifier, error) {
 	var dev []token.Issuer
-	if a.dev != nil {
-		dev = append(dev, a.dev.TokenIssuer())
+	if a.devIssuer != nil {
+		dev = append(dev, a.devIssuer.TokenIssuer())
 	}
 
 	v, err := newVerifier(&a.cfg.Domain, a.cfg.IssuersFile, filepath.Join(a.dir, issuerDir), a.cfg.Logger, dev...)

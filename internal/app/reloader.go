@@ -19,11 +19,11 @@ const (
 	// filePollInterval is how often the files are checked for changes. A change is applied only after two polls in a
 	// row have seen the same content, because scp and editors write in place, and a half-written file may still parse.
 	filePollInterval = 2 * time.Second
-	// retryPolls is the number of polls after which refused files are tried again although they have not changed: the
-	// cause may be a full disk, or a certificate that is not valid yet.
-	retryPolls = 30
-	// maxPolledFile is the size in bytes above which a poll does not read a file. No valid file is that large.
-	maxPolledFile = 4 << 20
+	// pollsBetweenRetries is the number of polls after which refused files are tried again although they have not
+	// changed: the cause may be a full disk, or a certificate that is not valid yet.
+	pollsBetweenRetries = 30
+	// maxPolledFileBytes is the size in bytes above which a poll does not read a file. No valid file is that large.
+	maxPolledFileBytes = 4 << 20
 )
 
 // applyFunc applies files that have been read and validated to the running server.
@@ -50,7 +50,7 @@ func (g *fileGroup) digest() string {
 	for _, path := range g.paths() {
 		var text []byte
 		info, err := os.Stat(path)
-		if err == nil && info.Mode().IsRegular() && info.Size() <= maxPolledFile {
+		if err == nil && info.Mode().IsRegular() && info.Size() <= maxPolledFileBytes {
 			text, err = os.ReadFile(path)
 		}
 		sums = fmt.Appendf(sums, "%x %v\n", sha256.Sum256(text), err)
@@ -100,7 +100,7 @@ func (r *reloader) poll(ctx context.Context) {
 		// Skip files that are still changing, and those that were already tried unless a retry is due.
 		before := g.polledDigest
 		g.polledDigest = g.digest()
-		retry := g.lastError.Load() != nil && r.polls%retryPolls == 0
+		retry := g.lastError.Load() != nil && r.polls%pollsBetweenRetries == 0
 		if g.polledDigest != before || g.polledDigest == g.triedDigest && !retry {
 			continue
 		}

@@ -79,7 +79,7 @@ func TestReloader(t *testing.T) {
 		}
 		a.applied, b.applied = nil, nil
 	}
-	step("no change", 2*retryPolls, "", 0, 0)
+	step("no change", 2*pollsBetweenRetries, "", 0, 0)
 
 	// A change is detected by content.
 	written := must(os.Stat(a.path)).ModTime()
@@ -104,11 +104,11 @@ func TestReloader(t *testing.T) {
 	// An invalid file causes a warning until it is repaired.
 	writeFile(t, a.path, "bad")
 	writeFile(t, b.path, "five")
-	step("a broken file beside a good one", 2*retryPolls, "five", 1, 1)
+	step("a broken file beside a good one", 2*pollsBetweenRetries, "five", 1, 1)
 	if err := os.Remove(a.path); err != nil {
 		t.Fatal(err)
 	}
-	step("missing", 2*retryPolls, "", 1, 2)
+	step("missing", 2*pollsBetweenRetries, "", 1, 2)
 	writeFile(t, a.path, "three")
 	step("restored", 2, "three", 0, 2)
 
@@ -119,7 +119,7 @@ func TestReloader(t *testing.T) {
 	a.applyErr = errors.New("the disk is full")
 	step("cannot be applied", 1, "", 1, 3)
 	a.applyErr = nil
-	step("tried again", retryPolls, "six", 0, 3)
+	step("tried again", pollsBetweenRetries, "six", 0, 3)
 
 	// A signal reloads all groups together.
 	writeFile(t, a.path, "seven")

@@ -36,12 +36,13 @@ func (c *AgentConfig) validateSecret() error {
 	return nil
 }
 
-// secretKey returns the fingerprint key in the cluster secret. It fails if the node has used a different key so far.
-func (a *agent) secretKey() (revocation.Key, error) {
+// fingerprintKeyFromSecret returns the fingerprint key in the cluster secret. It fails if the node has used a different
+// key so far.
+func (a *agent) fingerprintKeyFromSecret() (revocation.Key, error) {
 	key := revocation.Key(a.auth.secret.Key())
 	flag, path := "--key-file", a.cfg.KeyFile
 	if path == "" {
-		flag, path = "--data-dir", filepath.Join(a.dir, ownKeyFile)
+		flag, path = "--data-dir", filepath.Join(a.dir, generatedKeyFile)
 	}
 
 	former, err := ReadKey(path)

@@ -194,7 +194,7 @@ func TestSecretKeepsData(t *testing.T) {
 	if err := Agent(ctx, alone); err != nil {
 		t.Fatal(err)
 	}
-	keyFile := filepath.Join(dir, "former-host", ownKeyFile)
+	keyFile := filepath.Join(dir, "former-host", generatedKeyFile)
 	key := must(ReadKey(keyFile))
 
 	for _, c := range []struct {
@@ -255,7 +255,7 @@ func TestLostJournal(t *testing.T) {
 		{"first start", nil, false},
 		{"second start", nil, false},
 		{"only the key is left", []string{journalDir, auditDir}, true},
-		{"only the audit is left", []string{journalDir, ownKeyFile}, true},
+		{"only the audit is left", []string{journalDir, generatedKeyFile}, true},
 	} {
 		for _, name := range c.remove {
 			if err := os.RemoveAll(filepath.Join(dir, "n1", name)); err != nil {
@@ -371,8 +371,8 @@ func TestRereadAndExpiry(t *testing.T) {
 	}
 }
 
-// ownAddr prefers the machine's address among the seeds, and then the source address of the route to them. It returns
-// loopback only if all seeds are known to be there.
+// chooseOwnAddr prefers the machine's address among the seeds, and then the source address of the route to them. It
+// returns loopback only if all seeds are known to be there.
 func TestOwnAddr(t *testing.T) {
 	t.Parallel()
 	route := func(netip.Addr) netip.Addr { return netip.MustParseAddr("10.0.0.9") }
@@ -386,7 +386,7 @@ func TestOwnAddr(t *testing.T) {
 		{"others not in DNS yet", "127.0.1.1", false, "invalid IP"},
 		{"all on loopback", "127.0.0.1", true, "127.0.0.1"},
 	} {
-		got := ownAddr(parseIPs(c.seeds), c.complete, parseIPs("127.0.0.1 172.17.0.1 10.0.0.9 10.0.0.1"), route)
+		got := chooseOwnAddr(parseIPs(c.seeds), c.complete, parseIPs("127.0.0.1 172.17.0.1 10.0.0.9 10.0.0.1"), route)
 		if got.String() != c.want {
 			t.Errorf("%s: ownAddr() = %s, want %s", c.name, got, c.want)
 		}

@@ -64,7 +64,7 @@ func (s Supervisor) tryNotify(log hclog.Logger, lines ...string) bool {
 	return err == nil
 }
 
-func (a *agent) notify(lines ...string) bool {
+func (a *agent) notifySystemd(lines ...string) bool {
 	return a.cfg.Supervisor.tryNotify(a.cfg.Logger, lines...)
 }
 

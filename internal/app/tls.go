@@ -91,8 +91,8 @@ func (a *agent) certificateRequest(role pki.Role) func() pki.Request {
 // closePeers closes all connections to other nodes. Later calls open new ones.
 func (a *agent) closePeers() {
 	a.peersMu.Lock()
-	clients := a.peers
-	a.peers = nil
+	clients := a.peerClients
+	a.peerClients = nil
 	a.peersMu.Unlock()
 	for _, c := range clients {
 		_ = c.Transport.(*transport.Transport).Close() // it never fails
@@ -111,7 +111,7 @@ func (a *agent) peerTransport(name string) (client *http.Client, scheme string) 
 
 	a.peersMu.Lock()
 	defer a.peersMu.Unlock()
-	if c := a.peers[name]; c != nil {
+	if c := a.peerClients[name]; c != nil {
 		return c, scheme
 	}
 
@@ -119,13 +119,13 @@ func (a *agent) peerTransport(name string) (client *http.Client, scheme string) 
 	if a.tls != nil {
 		cfg = a.tls.ClientConfig(name)
 	}
-	if a.peers == nil {
-		a.peers = map[string]*http.Client{}
+	if a.peerClients == nil {
+		a.peerClients = map[string]*http.Client{}
 	}
 	t := transport.New(cfg, transport.DialPeer)
-	t.Trusted = &a.trusted
-	a.peers[name] = &http.Client{Transport: t}
-	return a.peers[name], scheme
+	t.Trusted = &a.trustedConns
+	a.peerClients[name] = &http.Client{Transport: t}
+	return a.peerClients[name], scheme
 }
 
 // clientFlags returns the --addr and TLS flags that the commands in the banner need to reach this node.

@@ -32,7 +32,7 @@ func ValidateConfig(cfg AgentConfig) (issuers []string, err error) {
 		problems = append(problems, a.loadTLS())
 	}
 	if a.auth.secret != nil {
-		_, err := a.secretKey()
+		_, err := a.fingerprintKeyFromSecret()
 		problems = append(problems, err)
 	}
 	if cfg.IssuersFile == "" {
@@ -62,12 +62,12 @@ func (a *agent) dryRun(ctx context.Context) error {
 	fakeResolve := func(context.Context, string, string) ([]netip.Addr, error) {
 		return []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1})}, nil
 	}
-	at, err := serverAddress(ctx, apiFlag, a.cfg.APIAddr, a.cfg.Dev, a.allowsRemote(), fakeResolve)
+	at, err := resolveListenAddr(ctx, apiFlag, a.cfg.APIAddr, a.cfg.Dev, a.allowsRemote(), fakeResolve)
 	if err != nil {
 		return err
 	}
 	if addr := a.cfg.Edge.Redis.Addr; addr != "" {
-		if _, err := serverAddress(ctx, redisFlag, addr, a.cfg.Dev, a.allowsRemote(), fakeResolve); err != nil {
+		if _, err := resolveListenAddr(ctx, redisFlag, addr, a.cfg.Dev, a.allowsRemote(), fakeResolve); err != nil {
 			return err
 		}
 	}
@@ -78,7 +78,7 @@ func (a *agent) dryRun(ctx context.Context) error {
 		return err
 	}
 	if addr := a.cfg.PprofAddr; addr != "" {
-		if _, err := profilesAddress(ctx, addr, fakeResolve); err != nil {
+		if _, err := resolvePprofAddr(ctx, addr, fakeResolve); err != nil {
 			return err
 		}
 	}

@@ -25,7 +25,7 @@ func (c *AgentConfig) chooseFirstVoters() error {
 		return errors.New("--first-voters: conflict: nodes with --dev become voters by themselves")
 	case len(names) > voters.MaxVoters:
 		return fmt.Errorf("--first-voters: out of range: at most %d names", voters.MaxVoters)
-	case slices.ContainsFunc(names, func(name string) bool { return !validName.MatchString(name) }):
+	case slices.ContainsFunc(names, func(name string) bool { return !nodeNamePattern.MatchString(name) }):
 		return errors.New("--first-voters: malformed: want the --node-name of each node, such as n1,n2,n3")
 	case len(slices.Compact(slices.Sorted(slices.Values(names)))) != len(names):
 		return errors.New("--first-voters: conflict: a name occurs twice")

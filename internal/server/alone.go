@@ -7,9 +7,9 @@ import (
 	"github.com/revokd/revokd/internal/shared/transport"
 )
 
-// refuseAlone answers 421 if the caller expects a cluster and this node belongs to none. It reports whether it has
-// answered. [transport.Members] is the client side of this check.
-func (s *Server) refuseAlone(w http.ResponseWriter, r *http.Request) bool {
+// refuseIfClusterExpected answers 421 if the caller expects a cluster and this node belongs to none. It reports whether
+// it has answered. [transport.Members] is the client side of this check.
+func (s *Server) refuseIfClusterExpected(w http.ResponseWriter, r *http.Request) bool {
 	if r.Header[transport.HeaderCluster] == nil || s.Alone == nil || !s.Alone() {
 		return false
 	}

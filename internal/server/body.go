@@ -25,10 +25,10 @@ const MaxForm = 64 << 10
 // time. Its errors are counted in the metrics, and are Connect errors, which Connect passes on to the caller.
 type Body struct {
 	io.ReadCloser
-	server      *Server
-	limit, read int64 // in bytes
-	exemptBytes int64 // a body below this size is read even if Limits.Total is used up
-	err         error // once set, every Read returns it
+	server            *Server
+	limit, read       int64 // in bytes
+	budgetExemptBytes int64 // a body below this size is read even if Limits.Total is used up
+	err               error // once set, every Read returns it
 
 	bytesSinceTake atomic.Int64 // bytes read since the last call of Take
 	mu             sync.Mutex
@@ -47,7 +47,7 @@ func (b *Body) Read(p []byte) (int, error) {
 	switch total := b.server.pendingBytes.Add(int64(n)); {
 	case b.read > b.limit:
 		n, err = 0, b.tooLargeError()
-	case total > b.server.Limits.Total && b.read >= b.exemptBytes:
+	case total > b.server.Limits.Total && b.read >= b.budgetExemptBytes:
 		n, err = 0, b.overloadError()
 	case err == nil || errors.Is(err, io.EOF):
 		return n, err
@@ -94,7 +94,7 @@ func (b *Body) Release(n int64) {
 
 // All reads the whole body. size is the request's Content-Length, or -1.
 func (b *Body) All(size int64) ([]byte, error) {
-	text := make([]byte, 0, min(max(size, 0), maxFastRequest)+1) // one more byte, so that reading EOF needs no growth
+	text := make([]byte, 0, min(max(size, 0), maxFastRequestBytes)+1) // +1 leaves room for the read that finds EOF
 	for {
 		n, err := b.Read(text[len(text):cap(text)])
 		text = text[:len(text)+n]
@@ -143,7 +143,7 @@ func OnlyValue(form url.Values, field string) (string, error) {
 func SendFile(w http.ResponseWriter, r *http.Request, write func(io.Writer) error) {
 	req := RequestOf(r.Context())
 	s := req.server
-	file := &download{Request: req, w: w}
+	file := &downloadWriter{Request: req, w: w}
 	_ = req.Control.SetReadDeadline(time.Time{}) // an expired read deadline would abort a long download
 	// Making the file may take seconds before the first byte. Each write sets its own deadline.
 	_ = req.Control.SetWriteDeadline(time.Now().Add(s.Limits.Read + s.Limits.Deadline))
@@ -156,14 +156,15 @@ func SendFile(w http.ResponseWriter, r *http.Request, write func(io.Writer) erro
 	}
 }
 
-// download is the writer of [SendFile]. Each write has a deadline, so a client that stops reading is disconnected.
-type download struct {
+// downloadWriter is the writer of [SendFile]. Each write has a deadline, so a client that stops reading is
+// disconnected.
+type downloadWriter struct {
 	*Request
 	w     http.ResponseWriter
 	begun bool
 }
 
-func (d *download) Write(p []byte) (int, error) {
+func (d *downloadWriter) Write(p []byte) (int, error) {
 	select {
 	case <-d.server.stopping:
 		return 0, refusal.ErrStopping

@@ -10,32 +10,32 @@ import (
 // is called.
 type lazyTimeoutContext struct {
 	context.Context // the parent
-	at              time.Time
+	deadline        time.Time
 
 	mu       sync.Mutex      // guards the fields below
 	timerCtx context.Context // nil until Done is called
 	cancel   context.CancelFunc
-	ended    bool // the cancel function of WithTimeout has been called
+	stopped  bool // the cancel function of WithTimeout has been called
 }
 
 func (d *lazyTimeoutContext) Deadline() (time.Time, bool) {
-	if at, ok := d.Context.Deadline(); ok && at.Before(d.at) {
+	if at, ok := d.Context.Deadline(); ok && at.Before(d.deadline) {
 		return at, true
 	}
-	return d.at, true
+	return d.deadline, true
 }
 
 func (d *lazyTimeoutContext) Done() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.start().Done()
+	return d.ensureTimerCtx().Done()
 }
 
-// start returns the context with the timer, and creates it on first use. d.mu must be held.
-func (d *lazyTimeoutContext) start() context.Context {
+// ensureTimerCtx returns the context with the timer, and creates it on first use. d.mu must be held.
+func (d *lazyTimeoutContext) ensureTimerCtx() context.Context {
 	if d.timerCtx == nil {
-		d.timerCtx, d.cancel = context.WithDeadline(d.Context, d.at)
-		if d.ended {
+		d.timerCtx, d.cancel = context.WithDeadline(d.Context, d.deadline)
+		if d.stopped {
 			d.cancel()
 		}
 	}
@@ -45,10 +45,10 @@ func (d *lazyTimeoutContext) start() context.Context {
 func (d *lazyTimeoutContext) Err() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.timerCtx == nil && !d.ended && d.Context.Err() == nil && time.Until(d.at) > 0 {
+	if d.timerCtx == nil && !d.stopped && d.Context.Err() == nil && time.Until(d.deadline) > 0 {
 		return nil
 	}
-	return d.start().Err()
+	return d.ensureTimerCtx().Err()
 }
 
 // Value delegates to timerCtx once that exists. Package context uses Value to find a parent of its own type, and would
@@ -63,10 +63,10 @@ func (d *lazyTimeoutContext) Value(key any) any {
 	return from.Value(key)
 }
 
-func (d *lazyTimeoutContext) end() {
+func (d *lazyTimeoutContext) stop() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.ended = true
+	d.stopped = true
 	if d.cancel != nil {
 		d.cancel()
 	}
@@ -74,6 +74,6 @@ func (d *lazyTimeoutContext) end() {
 
 // WithTimeout is like [context.WithTimeout], but cheaper for calls that seldom block: it creates its timer lazily.
 func WithTimeout(ctx context.Context, limit time.Duration) (context.Context, func()) {
-	d := &lazyTimeoutContext{Context: ctx, at: time.Now().Add(limit)}
-	return d, d.end
+	d := &lazyTimeoutContext{Context: ctx, deadline: time.Now().Add(limit)}
+	return d, d.stop
 }

@@ -92,9 +92,9 @@ func TestDetachedCallWatchesLate(t *testing.T) {
 			h.stream = closedConn{}
 			r := httptest.NewRequestWithContext(h, http.MethodPost, "http://localhost/out", nil)
 			r.RemoteAddr = "127.0.0.1:1"
-			h.begin()
+			h.beginRequest()
 			s.ServeHTTP(httptest.NewRecorder(), r)
-			_, watched := h.end()
+			_, watched := h.endRequest()
 			logged := strings.Contains(log.String(), "after its caller left")
 			if want := lasts > disconnectWatchDelay; watched != want || logged != want {
 				t.Errorf("a call of %v: watched = %v, logged = %v, want both %v", lasts, watched, logged, want)

@@ -76,7 +76,7 @@ func (l *fastConns) Close() error {
 	}
 	for c := range l.conns {
 		if c.state.CompareAndSwap(connIdle, connClosing) {
-			_ = c.stream.SetReadDeadline(longAgo) // wakes the connection's goroutine, which closes it
+			_ = c.stream.SetReadDeadline(expiredDeadline) // wakes the connection's goroutine, which closes it
 		}
 	}
 	return nil

@@ -22,8 +22,8 @@ type disconnectContext struct {
 	readAhead chan []byte // receives the byte that watch has read, if any; nil while watch is not running
 }
 
-// longAgo is a deadline that ends a read at once.
-var longAgo = time.Unix(1, 0)
+// expiredDeadline is a deadline that ends a read at once.
+var expiredDeadline = time.Unix(1, 0)
 
 func (h *disconnectContext) Done() <-chan struct{} {
 	h.mu.Lock()
@@ -46,15 +46,15 @@ func (h *disconnectContext) watch(read chan<- []byte) {
 	read <- b[:n]
 }
 
-func (h *disconnectContext) begin() {
+func (h *disconnectContext) beginRequest() {
 	h.mu.Lock()
 	h.serving = true
 	h.mu.Unlock()
 }
 
-// end is called after the handler has returned, and stops watch. If watch was running, the caller must set a new read
-// deadline, and early may hold the first byte of the next request.
-func (h *disconnectContext) end() (early []byte, watched bool) {
+// endRequest is called after the handler has returned, and stops watch. If watch was running, the caller must set a new
+// read deadline, and early may hold the first byte of the next request.
+func (h *disconnectContext) endRequest() (early []byte, watched bool) {
 	h.mu.Lock()
 	read := h.readAhead
 	h.serving = false
@@ -63,6 +63,6 @@ func (h *disconnectContext) end() (early []byte, watched bool) {
 	if read == nil {
 		return nil, false
 	}
-	_ = h.stream.SetReadDeadline(longAgo) // interrupts watch; if this fails, so does watch's read
+	_ = h.stream.SetReadDeadline(expiredDeadline) // interrupts watch; if this fails, so does watch's read
 	return <-read, true
 }

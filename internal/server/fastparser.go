@@ -36,8 +36,8 @@ type headerField struct {
 	value      []string // has one element; shared between requests, so handlers must not change it
 }
 
-// maxFields is the most header lines that a request on the fast path may have.
-const maxFields = 64
+// maxFastHeaderLines is the most header lines that a request on the fast path may have.
+const maxFastHeaderLines = 64
 
 // read parses the head at the start of b into r, and returns its size in bytes. r is valid until the next call.
 func (h *headParser) read(b []byte, r *http.Request) (size int, result parseResult) {
@@ -62,13 +62,13 @@ func (h *headParser) read(b []byte, r *http.Request) (size int, result parseResu
 		if count == len(h.fields) {
 			h.fields = append(h.fields, headerField{})
 		}
-		if f := &h.fields[count]; count == maxFields || f.line != string(line) && !f.read(string(line)) {
+		if f := &h.fields[count]; count == maxFastHeaderLines || f.line != string(line) && !f.read(string(line)) {
 			return 0, parseUnsupported
 		}
 	}
 
 	clear(h.fields[count:]) // free the cached lines that this request does not have
-	if !h.fill(r, h.fields[:count]) {
+	if !h.fillRequest(r, h.fields[:count]) {
 		return 0, parseUnsupported
 	}
 	return len(b) - len(rest), parseComplete
@@ -134,9 +134,9 @@ func (f *headerField) read(line string) bool {
 	return true
 }
 
-// fill sets the fields of r as net/http would. It returns false if Host is missing or repeated, or if Content-Length is
-// repeated or invalid.
-func (h *headParser) fill(r *http.Request, fields []headerField) bool {
+// fillRequest sets the fields of r as net/http would. It returns false if Host is missing or repeated, or if
+// Content-Length is repeated or invalid.
+func (h *headParser) fillRequest(r *http.Request, fields []headerField) bool {
 	if h.header == nil {
 		h.header = http.Header{}
 	}

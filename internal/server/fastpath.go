@@ -22,7 +22,7 @@ import (
 // hands the connection back, with all unprocessed bytes, at the first request that it does not fully understand.
 
 const (
-	maxFastRequest = MaxHeaderBytes // size limit in bytes of a fast-path request, including its body
+	maxFastRequestBytes = MaxHeaderBytes // size limit in bytes of a fast-path request, including its body
 	// fastPathBackoff avoids useless hijacking. If the fast path hands a connection back without having served a
 	// request, net/http serves this many requests before the fast path takes the connection again.
 	fastPathBackoff = 16
@@ -127,7 +127,7 @@ func (s *Server) suitsFastPath(r *http.Request) bool {
 	case r.Method == http.MethodGet:
 		return r.ContentLength == 0
 	}
-	return r.ContentLength > 0 && r.ContentLength <= maxFastRequest && (IsJSON(r.Header) || IsProto(r.Header))
+	return r.ContentLength > 0 && r.ContentLength <= maxFastRequestBytes && (IsJSON(r.Header) || IsProto(r.Header))
 }
 
 // IsJSON reports whether a request has one of the two usual content types of JSON.
@@ -223,16 +223,16 @@ func (c *fastConn) awaitRequest() bool {
 func (c *fastConn) readRequest() bool {
 	for waits := false; ; waits = true {
 		head, result := c.parser.read(c.unread, c.request)
-		size := head + int(min(c.request.ContentLength, maxFastRequest))
+		size := head + int(min(c.request.ContentLength, maxFastRequestBytes))
 		switch {
 		case result == parseUnsupported, result == parseComplete &&
-			(size > maxFastRequest || !c.server.suitsFastPath(c.request)):
+			(size > maxFastRequestBytes || !c.server.suitsFastPath(c.request)):
 			return false
 		case result == parseComplete && size <= len(c.unread):
 			c.body.Reset(c.unread[head:size])
 			c.unread = c.unread[size:]
 			return true
-		case len(c.unread) >= maxFastRequest:
+		case len(c.unread) >= maxFastRequestBytes:
 			return false
 		case !waits: // headers and body often arrive separately, so wait briefly; net/http handles slow clients
 			c.deadlinesSetAt = time.Time{}
@@ -242,7 +242,7 @@ func (c *fastConn) readRequest() bool {
 
 		// The request is incomplete. Move it to the start of the buffer, and read more.
 		if len(c.unread) >= len(c.buf) {
-			c.buf = make([]byte, maxFastRequest)
+			c.buf = make([]byte, maxFastRequestBytes)
 		}
 		have := copy(c.buf, c.unread)
 		n, _ := c.stream.Read(c.buf[have:]) // after an error, net/http takes over and sees the error itself
@@ -257,9 +257,9 @@ func (c *fastConn) readRequest() bool {
 func (c *fastConn) serveRequest() bool {
 	s := c.server
 	s.stats.fastRequests.Inc()
-	c.ctx.begin()
+	c.ctx.beginRequest()
 	s.ServeHTTP(&c.response, c.request)
-	if early, watched := c.ctx.end(); watched {
+	if early, watched := c.ctx.endRequest(); watched {
 		c.unread = append(slices.Clip(c.unread), early...)
 		c.deadlinesSetAt = time.Time{}
 	}

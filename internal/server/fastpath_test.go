@@ -190,7 +190,7 @@ func TestFastPathConversations(t *testing.T) {
 	}
 
 	var sizes string // requests around the size of each buffer
-	for _, size := range []int{4000, 4096, 9000, maxFastRequest - 100, maxFastRequest, 20_000} {
+	for _, size := range []int{4000, 4096, 9000, maxFastRequestBytes - 100, maxFastRequestBytes, 20_000} {
 		sizes += get + get + post("", strings.Repeat("a", size))
 	}
 	sizes += strings.Repeat(post("", "1"), 300)

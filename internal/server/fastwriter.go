@@ -37,7 +37,7 @@ func (a *fastWriter) WriteHeader(status int) {
 		}
 		for _, v := range values {
 			if strings.IndexByte(v, '\n') >= 0 || strings.IndexByte(v, '\r') >= 0 {
-				v = lineBreaks.Replace(v)
+				v = lineBreaksToSpaces.Replace(v)
 			}
 			b = append(append(append(append(b, name...), ": "...), v...), "\r\n"...)
 		}
@@ -45,7 +45,7 @@ func (a *fastWriter) WriteHeader(status int) {
 	a.head = b
 }
 
-var lineBreaks = strings.NewReplacer("\r", " ", "\n", " ")
+var lineBreaksToSpaces = strings.NewReplacer("\r", " ", "\n", " ")
 
 func (a *fastWriter) Write(p []byte) (int, error) {
 	a.WriteHeader(http.StatusOK)
@@ -75,7 +75,7 @@ func (a *fastWriter) finish(now time.Time, last bool) []byte {
 	a.head = b[:0]
 	a.body = a.body[:0]
 	a.hasContentType = false
-	if cap(b) > maxFastRequest { // an idle connection must not keep a large buffer
+	if cap(b) > maxFastRequestBytes { // an idle connection must not keep a large buffer
 		a.head, a.body = nil, nil
 	}
 	return b

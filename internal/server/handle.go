@@ -67,7 +67,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			defer markTrusted(r.Context(), sender)
 		}
 		if route.Open == Proxy {
-			s.callForProxy(w, r, route)
+			s.serveProxyRoute(w, r, route)
 			return
 		}
 		if route.Open == Anybody && s.interceptor != nil && s.interceptor.Intercept(w, r) {
@@ -89,7 +89,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.refuse(w, r, err)
 		return
 	}
-	if s.refuseAlone(w, r) {
+	if s.refuseIfClusterExpected(w, r) {
 		return
 	}
 
@@ -104,14 +104,14 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// callForProxy runs the handler of a [Proxy] route. A body of ordinary size is read even if the memory budget
+// serveProxyRoute runs the handler of a [Proxy] route. A body of ordinary size is read even if the memory budget
 // [Limits.Total] is used up. Refusing it could let a revoked token pass, because some proxies allow a request when
 // their auth subrequest fails.
-func (s *Server) callForProxy(w http.ResponseWriter, r *http.Request, route *Route) {
+func (s *Server) serveProxyRoute(w http.ResponseWriter, r *http.Request, route *Route) {
 	if route.MaxBody > 0 {
 		body := &Body{
-			ReadCloser: r.Body, server: s, limit: int64(route.MaxBody + envelopeBytes),
-			exemptBytes: 2 * MaxProxyHeaders,
+			ReadCloser: r.Body, server: s, limit: int64(route.MaxBody + grpcPrefixBytes),
+			budgetExemptBytes: 2 * MaxProxyHeaders,
 		}
 		defer body.Release(math.MaxInt64)
 		r = r.WithContext(r.Context()) // a copy, because a handler must not change its request
@@ -195,7 +195,7 @@ var crossOrigin http.CrossOriginProtection
 func (s *Server) checkHostAndOrigin(r *http.Request, zone access.Zone) error {
 	if zone == access.Usual {
 		// Allow a missing Host header: some health checks omit it, but browsers never do.
-		if s.TLS == nil && r.Host != "" && !s.ownsHost(r.Host) {
+		if s.TLS == nil && r.Host != "" && !s.isAllowedHost(r.Host) {
 			return refusal.ErrHost
 		}
 		if crossOrigin.Check(r) != nil {
@@ -221,7 +221,7 @@ func (s *Server) checkHostAndOrigin(r *http.Request, zone access.Zone) error {
 
 // runHandler runs the handler within the limits of its route.
 func (s *Server) runHandler(w http.ResponseWriter, r *http.Request, req *Request) {
-	ctx, inTime := s.withDeadline(context.WithValue(r.Context(), requestKey{}, req), w, r)
+	ctx, inTime := s.applyDeadlineHeader(context.WithValue(r.Context(), requestKey{}, req), w, r)
 	if !inTime {
 		return
 	}
@@ -251,7 +251,7 @@ func (s *Server) runHandler(w http.ResponseWriter, r *http.Request, req *Request
 	case limit > 0:
 		ctx, done = context.WithTimeout(ctx, s.Limits.Deadline)
 		if strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
-			limit += envelopeBytes
+			limit += grpcPrefixBytes
 		}
 	// A download has no deadline. If its credential is removed, cancel the call itself, because the connection may stay
 	// open for other callers behind the same proxy.

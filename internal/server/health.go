@@ -48,9 +48,9 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	JSON(w, status, answer)
 }
 
-// browserAlert is the TLS alert certificate_unknown. Chromium sends it on each visit to the console, even after the
-// user has accepted the certificate, so it does not mean that a client is locked out.
-const browserAlert tls.AlertError = 46
+// alertCertificateUnknown is the TLS alert certificate_unknown. Chromium sends it on each visit to the console, even
+// after the user has accepted the certificate, so it does not mean that a client is locked out.
+const alertCertificateUnknown tls.AlertError = 46
 
 // countFailedHandshake is the ConnState hook of the http.Server. If a connection was closed because either side
 // rejected the other's certificate, it reports the client to the guard as locked out. Otherwise nobody would notice an
@@ -64,7 +64,7 @@ func (s *Server) countFailedHandshake(c net.Conn, state http.ConnState) {
 	err := secure.Handshake() // the handshake is over, so this only returns its result
 	_, ours := errors.AsType[*tls.CertificateVerificationError](err)
 	theirs, _ := errors.AsType[*net.OpError](err)
-	if ours || theirs != nil && theirs.Op == "remote error" && theirs.Err.Error() != browserAlert.Error() {
+	if ours || theirs != nil && theirs.Op == "remote error" && theirs.Err.Error() != alertCertificateUnknown.Error() {
 		s.Guard.LockedOut(access.HostOf(c.RemoteAddr().String()))
 	}
 }

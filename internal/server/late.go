@@ -15,10 +15,12 @@ import (
 // DeadlineNow returns the time with which [transport.HeaderDeadline] is compared, in Unix milliseconds.
 func DeadlineNow() int64 { return time.Now().UnixMilli() }
 
-// withDeadline enforces the optional request header [transport.HeaderDeadline], the time after which the caller no
-// longer wants its write applied. It returns a context that makes the write fail after that time. If the header is
+// applyDeadlineHeader enforces the optional request header [transport.HeaderDeadline], the time after which the caller
+// no longer wants its write applied. It returns a context that makes the write fail after that time. If the header is
 // malformed or the time has already passed, it sends an error response and returns false.
-func (s *Server) withDeadline(ctx context.Context, w http.ResponseWriter, r *http.Request) (context.Context, bool) {
+func (s *Server) applyDeadlineHeader(
+	ctx context.Context, w http.ResponseWriter, r *http.Request,
+) (context.Context, bool) {
 	text := r.Header[transport.HeaderDeadline]
 	if text == nil {
 		return ctx, true

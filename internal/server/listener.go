@@ -78,14 +78,14 @@ func (l *listener) Accept() (net.Conn, error) {
 // conn is an accepted connection that counts against the limits of its listener.
 type conn struct {
 	net.Conn
-	listener *listener
-	network  netip.Prefix
-	shed     chan struct{}   // closed when the client should reconnect; see [Shed]
-	ctx      context.Context // ends when the connection is closed
-	cancel   context.CancelFunc
+	listener        *listener
+	network         netip.Prefix
+	reconnectSignal chan struct{}   // closed when the client should reconnect; see [Shed]
+	ctx             context.Context // ends when the connection is closed
+	cancel          context.CancelFunc
 
-	authenticated atomic.Bool // protects from eviction; atomic, so that requests need not take listener.mu
-	retired       atomic.Bool // its credential or CA was removed; see [conn.retire]
+	authenticated     atomic.Bool // protects from eviction; atomic, so that requests need not take listener.mu
+	credentialRemoved atomic.Bool // also set if its CA was removed; see [conn.closeAfterGrace]
 	// callers lists the callers that have authenticated on this connection. Readers need no lock, and writers hold
 	// listener.mu.
 	callers atomic.Pointer[[]*access.Caller]
@@ -106,7 +106,7 @@ type conn struct {
 func (l *listener) admit(raw net.Conn) *conn {
 	c := &conn{
 		Conn: raw, socket: raw, listener: l, network: clientNetwork(raw.RemoteAddr()),
-		shed: *l.server.shed.Load(),
+		reconnectSignal: *l.server.reconnectSignal.Load(),
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.callers.Store(new([]*access.Caller))
@@ -117,7 +117,7 @@ func (l *listener) admit(raw net.Conn) *conn {
 		evicted = l.evictionCandidate(c.network)
 		if evicted == nil {
 			l.mu.Unlock()
-			l.server.stats.dropped.Add(1)
+			l.server.stats.refusedConns.Add(1)
 			return nil
 		}
 		l.unregister(evicted)
@@ -132,11 +132,11 @@ func (l *listener) admit(raw net.Conn) *conn {
 	}
 	c.listElem = l.unauthenticated.PushBack(c)
 	c.networkElem = sameNetwork.PushBack(c)
-	l.server.stats.open.Add(1)
+	l.server.stats.openConns.Add(1)
 	l.mu.Unlock()
 
 	if evicted != nil {
-		l.server.stats.evicted.Add(1)
+		l.server.stats.evictedConns.Add(1)
 		_ = evicted.Conn.Close() // the goroutine that serves it fails to read, and cleans up
 	}
 	return c
@@ -178,7 +178,7 @@ func (l *listener) unregister(c *conn) {
 	}
 	c.unregistered = true
 	l.open--
-	l.server.stats.open.Add(-1)
+	l.server.stats.openConns.Add(-1)
 	l.removeUnauthenticated(c)
 }
 

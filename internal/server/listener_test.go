@@ -34,7 +34,7 @@ func admitFrom(l *listener, from string) (*conn, *fakeConn) {
 
 func newTestListener(connections, unauthenticated int) (*listener, *stats) {
 	s := &Server{Config: Config{Limits: Limits{Connections: connections, Untrusted: unauthenticated}}}
-	s.shed.Store(new(make(chan struct{})))
+	s.reconnectSignal.Store(new(make(chan struct{})))
 	s.stats.init()
 	return s.newListener(nil), &s.stats
 }
@@ -78,9 +78,9 @@ func TestListener(t *testing.T) {
 		t.Errorf("the first network's connections were closed %d, %d and %d times, want 1, 0 and 0",
 			few[0].closed, few[1].closed, third.closed)
 	}
-	if valueOf(m.evicted) != 41 || valueOf(m.dropped) != 0 || valueOf(m.open) != 20 {
+	if valueOf(m.evictedConns) != 41 || valueOf(m.refusedConns) != 0 || valueOf(m.openConns) != 20 {
 		t.Errorf("the metrics have %d evicted, %d dropped and %d open, want 41, 0 and 20",
-			valueOf(m.evicted), valueOf(m.dropped), valueOf(m.open))
+			valueOf(m.evictedConns), valueOf(m.refusedConns), valueOf(m.openConns))
 	}
 }
 
@@ -102,9 +102,9 @@ func TestListenerFull(t *testing.T) {
 			t.Errorf("authenticated connection %d is closed, want it open", i)
 		}
 	}
-	if valueOf(m.dropped) != 1 || valueOf(m.evicted) != 0 || valueOf(m.open) != 3 {
+	if valueOf(m.refusedConns) != 1 || valueOf(m.evictedConns) != 0 || valueOf(m.openConns) != 3 {
 		t.Errorf("the metrics have %d dropped, %d evicted and %d open, want 1, 0 and 3",
-			valueOf(m.dropped), valueOf(m.evicted), valueOf(m.open))
+			valueOf(m.refusedConns), valueOf(m.evictedConns), valueOf(m.openConns))
 	}
 
 	// If one of the connections is unauthenticated, it is evicted to make room.
@@ -178,7 +178,7 @@ func TestListenerInvariants(t *testing.T) {
 			if unauthenticated > min(l.server.Limits.Untrusted, connections) ||
 				unauthenticated != l.unauthenticated.Len() ||
 				unauthenticated != waiting || len(open) > connections ||
-				len(open) != l.open || l.open != valueOf(m.open) {
+				len(open) != l.open || l.open != valueOf(m.openConns) {
 				t.Fatalf("want %d open and %d unauthenticated, within the limits; got %d, %d and %d by network",
 					len(open), unauthenticated, l.open, l.unauthenticated.Len(), waiting)
 			}

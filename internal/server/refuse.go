@@ -62,7 +62,7 @@ func connectError(r refusal.Refusal, err error) *connect.Error {
 	coded := connect.NewError(code, &publicError{r.Message, err})
 
 	details := []proto.Message{Detail(r)}
-	if more, ok := errors.AsType[*withDetail](err); ok {
+	if more, ok := errors.AsType[*errorWithDetail](err); ok {
 		details = append(details, more.detail)
 		if receipt, ok := more.detail.(*pb.Receipt); ok && receipt.GetAfter() != "" {
 			coded.Meta().Set(HeaderAfter, receipt.GetAfter())
@@ -95,14 +95,14 @@ func (e *publicError) Error() string { return e.message }
 func (e *publicError) Unwrap() error { return e.cause }
 
 // WithDetail wraps err so that [Server.Error] also sends detail, such as a write's receipt, to the caller.
-func WithDetail(err error, detail proto.Message) error { return &withDetail{err, detail} }
+func WithDetail(err error, detail proto.Message) error { return &errorWithDetail{err, detail} }
 
-type withDetail struct {
+type errorWithDetail struct {
 	error
 	detail proto.Message
 }
 
-func (e *withDetail) Unwrap() error { return e.error }
+func (e *errorWithDetail) Unwrap() error { return e.error }
 
 // HeaderBadInput marks an error response as the caller's fault; see [refusal.Refusal.BadInput]. A sidecar needs it for
 // the endpoints that are not RPCs, whose errors have no ErrorDetail.

@@ -12,14 +12,15 @@ import (
 // This file closes a connection when the CA of its client certificate, or every credential that it has used, is
 // removed. To that end it registers the connection in the guard's [trust.Set].
 
-// retireGrace is how long a connection stays open after its credential was removed. In a rotation, a client may have a
-// new certificate and still use a connection that it opened with the old one. Closing that at once would fail requests.
-const retireGrace = time.Second
+// removedCredentialGrace is how long a connection stays open after its credential was removed. In a rotation, a client
+// may have a new certificate and still use a connection that it opened with the old one. Closing that at once would
+// fail requests.
+const removedCredentialGrace = time.Second
 
-// retire ends the connection after its next response, or after retireGrace at the latest.
-func (c *conn) retire() {
-	c.retired.Store(true)
-	time.AfterFunc(retireGrace, func() { _ = c.Close() }) // harmless if the connection is already closed
+// closeAfterGrace ends the connection after its next response, or after removedCredentialGrace at the latest.
+func (c *conn) closeAfterGrace() {
+	c.credentialRemoved.Store(true)
+	time.AfterFunc(removedCredentialGrace, func() { _ = c.Close() }) // harmless if the connection is already closed
 }
 
 // tlsConfig returns a copy of s.TLS that registers each connection in the guard's [trust.Set] during the handshake. It
@@ -35,7 +36,7 @@ func (s *Server) tlsConfig() *tls.Config {
 			return nil, err
 		}
 		c := hello.Conn.(*conn)
-		return s.Guard.Trusted().Handshake(c.ctx, current, c.retire), nil
+		return s.Guard.Trusted().Handshake(c.ctx, current, c.closeAfterGrace), nil
 	}
 	return cfg
 }
@@ -57,7 +58,7 @@ func MarkCaller(ctx context.Context, caller *access.Caller) {
 	c.callers.Store(new(append(slices.Clip(before), caller)))
 	c.listener.mu.Unlock()
 	if before == nil {
-		c.listener.server.Guard.Trusted().Add(c.ctx, c.hasCredential, c.retire)
+		c.listener.server.Guard.Trusted().Add(c.ctx, c.hasCredential, c.closeAfterGrace)
 	}
 }
 

@@ -91,7 +91,7 @@ func (s *Server) Add(routes ...Route) error {
 		}
 		s.routes[r.Path] = &r
 		if r.Subtree {
-			s.subtrees = append(s.subtrees, &r)
+			s.subtreeRoutes = append(s.subtreeRoutes, &r)
 		}
 	}
 	return nil
@@ -105,12 +105,12 @@ func (s *Server) Routes() (list []Route) {
 	return list
 }
 
-// noRoute handles unknown paths. It answers 404 to callers of any role, rather than 403, so that a client can tell that
-// the node is too old to have a method.
-var noRoute = Route{Roles: access.Readers, Handler: http.NotFound}
+// notFoundRoute handles unknown paths. It answers 404 to callers of any role, rather than 403, so that a client can
+// tell that the node is too old to have a method.
+var notFoundRoute = Route{Roles: access.Readers, Handler: http.NotFound}
 
 func (s *Server) route(path string) *Route {
-	for _, r := range s.subtrees {
+	for _, r := range s.subtreeRoutes {
 		if Under(path, r.Path) {
 			return r
 		}
@@ -118,7 +118,7 @@ func (s *Server) route(path string) *Route {
 	if r := s.routes[path]; r != nil {
 		return r
 	}
-	return &noRoute
+	return &notFoundRoute
 }
 
 // Under reports whether a path is root or lies below it.

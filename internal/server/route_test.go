@@ -38,7 +38,8 @@ func TestAddRefusesInvalidRoutes(t *testing.T) {
 func TestDownloadStopsAtShutdown(t *testing.T) {
 	s := newOpenServer(t)
 	close(s.stopping)
-	if _, err := (&download{Request: &Request{server: s}}).Write([]byte{1}); !errors.Is(err, refusal.ErrStopping) {
+	w := &downloadWriter{Request: &Request{server: s}}
+	if _, err := w.Write([]byte{1}); !errors.Is(err, refusal.ErrStopping) {
 		t.Errorf("Write() = %v, want ErrStopping", err)
 	}
 }

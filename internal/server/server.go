@@ -103,7 +103,7 @@ const (
 	// http2StreamWindow is the flow-control window of one stream. It is smaller than the connection's, so that a
 	// stalled stream does not block the others, and large enough for a message from another node.
 	http2StreamWindow = 256 << 10
-	envelopeBytes     = 5 // the length prefix of a gRPC message
+	grpcPrefixBytes   = 5 // the length prefix of a gRPC message
 )
 
 // validate fills in the defaults, and rejects negative limits.
@@ -135,16 +135,16 @@ func (c *Config) validate() error {
 type Server struct {
 	Config // with the defaults filled in; not to be changed
 
-	routes       map[string]*Route
-	subtrees     []*Route
-	interceptor  Interceptor                   // may be nil
-	fastConns    atomic.Pointer[fastConns]     // set by Serve
-	shed         atomic.Pointer[chan struct{}] // each new connection gets this channel; Shed closes and replaces it
-	runID        string                        // random; identifies this run of the process
-	errorWriter  *connect.ErrorWriter
-	stats        stats
-	serverTLS    *tls.Config  // Config.TLS plus the handshake hook of [Server.tlsConfig]; nil without TLS
-	pendingBytes atomic.Int64 // bytes of all requests in progress
+	routes          map[string]*Route
+	subtreeRoutes   []*Route
+	interceptor     Interceptor                   // may be nil
+	fastConns       atomic.Pointer[fastConns]     // set by Serve
+	reconnectSignal atomic.Pointer[chan struct{}] // each new connection gets this channel; Shed closes and replaces it
+	runID           string                        // random; identifies this run of the process
+	errorWriter     *connect.ErrorWriter
+	stats           stats
+	serverTLS       *tls.Config  // Config.TLS plus the handshake hook of [Server.tlsConfig]; nil without TLS
+	pendingBytes    atomic.Int64 // bytes of all requests in progress
 
 	detachedSlots  Slots           // limits the calls that continue after a disconnect; see [Route.Revokes]
 	detachedCtx    context.Context // the parent of detached calls; canceled when Drain has passed
@@ -165,7 +165,7 @@ func New(cfg Config) (*Server, error) {
 	s := &Server{Config: cfg, routes: map[string]*Route{}, errorWriter: connect.NewErrorWriter()}
 	s.stopping = make(chan struct{})
 	s.runID = rand.Text()[:8]
-	s.shed.Store(new(make(chan struct{})))
+	s.reconnectSignal.Store(new(make(chan struct{})))
 	s.detachedSlots = make(Slots, cfg.Limits.Connections)
 	s.detachedCtx, s.cancelDetached = context.WithCancel(context.Background())
 	s.stats.init()
@@ -180,8 +180,8 @@ func New(cfg Config) (*Server, error) {
 // Stopping returns a channel that is closed when shutdown begins. Streams must end then.
 func (s *Server) Stopping() <-chan struct{} { return s.stopping }
 
-// ownsHost reports whether a Host header names this server.
-func (s *Server) ownsHost(host string) bool {
+// isAllowedHost reports whether a Host header names this server.
+func (s *Server) isAllowedHost(host string) bool {
 	name := hostName(host)
 	return bearer.Loopback(name) ||
 		slices.ContainsFunc(s.Hosts, func(own string) bool { return own == "*" || strings.EqualFold(own, name) })

@@ -11,13 +11,13 @@ import (
 // Shed asks the callers on all open connections to reconnect. A connection ends after its next response, in HTTP/2 with
 // GOAWAY. An idle one stays open, because its next request may be on the way, and few HTTP clients repeat a POST. Shed
 // must not be called concurrently.
-func (s *Server) Shed() { close(*s.shed.Swap(new(make(chan struct{})))) }
+func (s *Server) Shed() { close(*s.reconnectSignal.Swap(new(make(chan struct{})))) }
 
 // Shed returns a channel that is closed when [Server.Shed] asks the connection of ctx to reconnect. A stream or long
 // poll should end then.
 func Shed(ctx context.Context) <-chan struct{} {
 	if c, ok := ctx.Value(connKey{}).(*conn); ok {
-		return c.shed
+		return c.reconnectSignal
 	}
 	return nil
 }
@@ -30,10 +30,10 @@ func IsShed(ctx context.Context) bool {
 		return false
 	}
 	select {
-	case <-c.shed:
+	case <-c.reconnectSignal:
 		return true
 	default:
-		return c.retired.Load()
+		return c.credentialRemoved.Load()
 	}
 }
 

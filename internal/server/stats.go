@@ -3,11 +3,11 @@ package server
 import "github.com/revokd/revokd/internal/meter"
 
 type stats struct {
-	calls, refusals          *meter.CounterVec
-	latency                  *meter.HistogramVec
-	open                     *meter.Gauge
-	dropped, evicted, panics *meter.Counter
-	fastRequests             *meter.Counter
+	calls, refusals                    *meter.CounterVec
+	latency                            *meter.HistogramVec
+	openConns                          *meter.Gauge
+	refusedConns, evictedConns, panics *meter.Counter
+	fastRequests                       *meter.Counter
 }
 
 func (m *stats) init() {
@@ -20,9 +20,11 @@ func (m *stats) init() {
 		[]float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 10, 30},
 		"method", "code")
 
-	m.open = meter.NewGauge(api+"connections", "Open connections.")
-	m.dropped = meter.NewCounter(api+"connections_refused_total", "Connections closed because there were too many.")
-	m.evicted = meter.NewCounter(api+"connections_evicted_total", "Unauthenticated connections closed to make room.")
+	m.openConns = meter.NewGauge(api+"connections", "Open connections.")
+	m.refusedConns = meter.NewCounter(api+"connections_refused_total",
+		"Connections closed because there were too many.")
+	m.evictedConns = meter.NewCounter(api+"connections_evicted_total",
+		"Unauthenticated connections closed to make room.")
 	m.fastRequests = meter.NewCounter(api+"lean_requests_total", "Requests that took the HTTP/1.1 fast path.")
 	m.panics = meter.NewCounter(api+"panics_total", "Handlers that panicked.")
 }
@@ -31,7 +33,7 @@ func (m *stats) init() {
 func (s *Server) Metrics() meter.Collector {
 	m := &s.stats
 	return meter.Group{
-		m.calls, m.refusals, m.latency, m.open, m.dropped, m.evicted, m.panics, m.fastRequests,
+		m.calls, m.refusals, m.latency, m.openConns, m.refusedConns, m.evictedConns, m.panics, m.fastRequests,
 		meter.NewGaugeFunc("revokd_api_pending_bytes", "Bytes of requests in progress.",
 			func() float64 { return float64(s.pendingBytes.Load()) }),
 	}

@@ -19,8 +19,8 @@ const (
 	// FewValues is the number of values up to which a request is decoded without reserving memory in [Limits.Total].
 	// That many values take no more memory than the connection itself.
 	FewValues = 256
-	// valueBytes is about the memory of one decoded value.
-	valueBytes = 128
+	// bytesPerDecodedValue is about the memory of one decoded value.
+	bytesPerDecodedValue = 128
 )
 
 // ErrValues is the refusal of a request with too many values.
@@ -61,7 +61,7 @@ func (b *Body) Reserve(values int) error {
 		return nil
 	}
 
-	n := int64(values) * valueBytes
+	n := int64(values) * bytesPerDecodedValue
 	// Add n only if it fits. Adding first and checking afterwards could make concurrent requests all fail, although
 	// there is room for one of them.
 	for {

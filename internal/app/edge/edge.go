@@ -112,7 +112,7 @@ type Edge struct {
 	checker   *service.Checker
 	writer    *service.Writer
 	providers *provider.Front
-	lagging   func() bool // reports whether the node is behind its cluster; see [shedWhile]
+	lagging   func() bool // reports whether the node is behind its cluster; see [shedWhileLagging]
 }
 
 // New returns an Edge. It starts no goroutine.
@@ -154,11 +154,11 @@ func New(cfg Config) (_ *Edge, err error) {
 		OnPanic:        e.Panicked, Audit: cfg.Audit, AuditValues: cfg.AuditValues, AuditFailOpen: cfg.AuditFailOpen,
 		Tracer: cfg.Tracer, Logger: cfg.Logger.Named("api"),
 	})
-	return e, e.addFronts(&cfg)
+	return e, e.mountProtocols(&cfg)
 }
 
-// addFronts creates every protocol and mounts it on the server. A new protocol is added here.
-func (e *Edge) addFronts(cfg *Config) error {
+// mountProtocols creates every protocol and mounts it on the server. A new protocol is added here.
+func (e *Edge) mountProtocols(cfg *Config) error {
 	s := e.Server
 	c := e.checker
 	w := e.writer
@@ -233,7 +233,7 @@ func (e *Edge) Serve(ctx context.Context, ln net.Listener) error {
 	defer stop()
 
 	running.Go(func() { e.Admin.Run(background) })
-	running.Go(func() { shedWhile(background, e.lagging, e.Shed) })
+	running.Go(func() { shedWhileLagging(background, e.lagging, e.Shed) })
 	running.Go(func() { e.Redis.Migrate(background) })
 	running.Go(func() { e.providers.Run(background, func() bool { return len(e.WaitingFor()) == 0 }) })
 

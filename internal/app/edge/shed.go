@@ -14,10 +14,10 @@ const (
 	maxShedPause = 30 * time.Second
 )
 
-// shedWhile moves clients away from a node that is behind its cluster. While lagging returns true, it calls shed
+// shedWhileLagging moves clients away from a node that is behind its cluster. While lagging returns true, it calls shed
 // repeatedly, which asks the clients to reconnect. Each pause is half as long as the lag had lasted before it, but
-// between minShedPause and maxShedPause. shedWhile returns when ctx is canceled.
-func shedWhile(ctx context.Context, lagging func() bool, shed func()) {
+// between minShedPause and maxShedPause. shedWhileLagging returns when ctx is canceled.
+func shedWhileLagging(ctx context.Context, lagging func() bool, shed func()) {
 	tick := time.NewTicker(lagPollInterval)
 	defer tick.Stop()
 

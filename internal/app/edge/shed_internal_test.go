@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// roundsOf returns when shedWhile sheds in a run of the given length.
+// roundsOf returns when shedWhileLagging sheds in a run of the given length.
 func roundsOf(t *testing.T, length time.Duration, lags func(time.Duration) bool) (rounds []time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), length)
 		defer cancel()
 		began := time.Now()
-		shedWhile(ctx, func() bool { return lags(time.Since(began)) }, func() {
+		shedWhileLagging(ctx, func() bool { return lags(time.Since(began)) }, func() {
 			rounds = append(rounds, time.Since(began))
 		})
 	})

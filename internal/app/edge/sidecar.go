@@ -105,13 +105,13 @@ func NewSidecar(cfg SidecarConfig) (*Sidecar, error) {
 	return e, err
 }
 
-// routes is a [server.Front] that consists of a fixed list of routes.
-type routes []server.Route
+// routeList is a [server.Front] that consists of a fixed list of routes.
+type routeList []server.Route
 
-func (r routes) Routes() []server.Route { return r }
+func (r routeList) Routes() []server.Route { return r }
 
 // localRoutes returns the routes of f that the sidecar answers itself: read-only ones that e.relay does not serve.
-func (e *Sidecar) localRoutes(f server.Front) routes {
+func (e *Sidecar) localRoutes(f server.Front) routeList {
 	passed := e.relay.Routes()
 	return slices.DeleteFunc(f.Routes(), func(r server.Route) bool {
 		return r.Audit != "" || slices.ContainsFunc(passed, func(p server.Route) bool { return p.Path == r.Path })
@@ -120,7 +120,7 @@ func (e *Sidecar) localRoutes(f server.Front) routes {
 
 // forwardWrites returns the routes of f, changed so that those which write are forwarded to a node. If credential is
 // true, forwarded requests use the sidecar's credential. Otherwise they carry the caller's own authentication.
-func (e *Sidecar) forwardWrites(f server.Front, credential bool) routes {
+func (e *Sidecar) forwardWrites(f server.Front, credential bool) routeList {
 	list := f.Routes()
 	for i, r := range list {
 		if r.Audit != "" {

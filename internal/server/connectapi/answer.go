@@ -27,7 +27,7 @@ func Verdict(c *service.Checker, a *service.CheckResult) *pb.CheckResponse {
 		m.Verdict = pb.Verdict_VERDICT_ACTIVE
 	case service.Revoked:
 		m.Verdict = pb.Verdict_VERDICT_REVOKED
-		m.Rule = rule(a.Verdict.Rule)
+		m.Rule = ruleToProto(a.Verdict.Rule)
 	default:
 		m.Verdict = pb.Verdict_VERDICT_UNKNOWN
 		m.UnknownCause = a.Verdict.Cause.String()
@@ -42,7 +42,7 @@ var ruleKinds = map[revocation.Class]pb.RuleKind{
 	revocation.ClassUnblock: pb.RuleKind_RULE_KIND_UNBLOCK, revocation.ClassKeep: pb.RuleKind_RULE_KIND_KEEP,
 }
 
-func rule(r revocation.Rule) *pb.Rule {
+func ruleToProto(r revocation.Rule) *pb.Rule {
 	m := &pb.Rule{
 		Kind: ruleKinds[r.Class], Reason: pb.Reason(r.Reason),
 		ExpiresAt: timestamp(int64(r.ExpiresAt) * 1000),
@@ -80,7 +80,7 @@ func Explanation(c *service.Checker, e *service.Explanation) *pb.ExplainResponse
 			step.Compared = s.Shape.Compared
 		}
 		if s.Found != nil {
-			step.Found = rule(*s.Found)
+			step.Found = ruleToProto(*s.Found)
 		}
 		if s.HeldBy != nil {
 			step.Held = Receipt(s.HeldBy)
@@ -90,20 +90,20 @@ func Explanation(c *service.Checker, e *service.Explanation) *pb.ExplainResponse
 	return m
 }
 
-var outcomes = map[node.Outcome]pb.Outcome{
+var outcomeToProto = map[node.Outcome]pb.Outcome{
 	node.OutcomeRevoked: pb.Outcome_OUTCOME_REVOKED, node.OutcomeAlreadyExpired: pb.Outcome_OUTCOME_ALREADY_EXPIRED,
 	node.OutcomeCovered: pb.Outcome_OUTCOME_COVERED, node.OutcomeUnblocked: pb.Outcome_OUTCOME_UNBLOCKED,
 	node.OutcomeWithdrawn: pb.Outcome_OUTCOME_WITHDRAWN,
 }
 
 // Outcome returns the protobuf enum for the outcome of a write.
-func Outcome(r *service.Result) pb.Outcome { return outcomes[r.Outcome] }
+func Outcome(r *service.Result) pb.Outcome { return outcomeToProto[r.Outcome] }
 
 // Result converts the result of a successful write to its protobuf response.
 func Result(r *service.Result) *pb.RevokeResponse {
 	m := &pb.RevokeResponse{Outcome: Outcome(r)}
 	if r.Rule.Class != 0 {
-		m.Rule = rule(r.Rule)
+		m.Rule = ruleToProto(r.Rule)
 	}
 	if r.UsableAfter != 0 {
 		m.UsableAfter = timestamp(r.UsableAfter)
@@ -143,7 +143,7 @@ func Written(r *service.Receipt) bool { return r.Ack != node.AckDefault }
 func Receipt(r *service.Receipt) *pb.Receipt {
 	m := &pb.Receipt{Durability: Durability(r.Durability), Confirmed: r.Confirmed, Unconfirmed: r.Unconfirmed}
 	m.After = r.After
-	for level, ack := range acks {
+	for level, ack := range ackFromProto {
 		if ack == r.Ack {
 			m.Ack = level
 		}

@@ -11,14 +11,14 @@ import (
 // Decoding with protojson costs more than the check itself. This file has fast paths for the common JSON request and
 // response of Check. For any other message they return false, and the caller falls back to protojson.
 
-var checkMembers = []string{"token", "payload", "keyId", "key_id"}
+var fastCheckJSONKeys = []string{"token", "payload", "keyId", "key_id"}
 
 // fastDecodeCheck decodes a CheckRequest that has only a token or a payload, and perhaps a key id.
 func fastDecodeCheck(b []byte, m *pb.CheckRequest) bool {
 	var read pb.CheckRequest
 	r := quickjson.New(b)
 	ok := true
-	r.Object(checkMembers, func(name string) {
+	r.Object(fastCheckJSONKeys, func(name string) {
 		switch name {
 		case "token":
 			ok = ok && read.Subject == nil

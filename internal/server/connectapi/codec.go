@@ -92,7 +92,7 @@ func (protoCodec) Unmarshal(b []byte, m any) error {
 	values, unknown := countProto(b, msg)
 	refused := unknown.message != nil && rejectsUnknownFields(msg) && values <= maxValues(msg)
 	switch {
-	case unknown.forged, refused && values <= server.FewValues && proto.Unmarshal(b, msg) != nil:
+	case unknown.usesCodecField, refused && values <= server.FewValues && proto.Unmarshal(b, msg) != nil:
 		storeFailure(msg, decodeFailure{kind: notProto})
 	case refused:
 		storeFailure(msg, decodeFailure{
@@ -197,9 +197,9 @@ type protoScan struct {
 
 // unknownFieldInfo is a field that is not in the schema.
 type unknownFieldInfo struct {
-	number  protowire.Number
-	message protoreflect.MessageDescriptor // the message that has the field; nil if all fields are known
-	forged  bool                           // the sender has used codecFieldNumber, which is reserved for the codecs
+	number         protowire.Number
+	message        protoreflect.MessageDescriptor // the message that has the field; nil if all fields are known
+	usesCodecField bool                           // the sender has used the reserved codecFieldNumber
 }
 
 // count subtracts the number of values in b from p.remaining. It stops at the first malformed field.
@@ -221,7 +221,7 @@ func (p *protoScan) count(b []byte, d protoreflect.MessageDescriptor, nesting in
 		// Protobuf treats a field of the wrong wire type as unknown, unless it is a packed list.
 		f := d.Fields().ByNumber(number)
 		if f == nil || kind != wireType(f) && !(f.IsList() && kind == protowire.BytesType) {
-			p.unknown = unknownFieldInfo{number, d, p.unknown.forged || number == codecFieldNumber}
+			p.unknown = unknownFieldInfo{number, d, p.unknown.usesCodecField || number == codecFieldNumber}
 			continue
 		}
 		if f.Message() == nil {

@@ -21,7 +21,7 @@ func FastPath[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn
 	connectHandler := route.Handler
 	route.FastPathMethod = http.MethodPost
 	route.Handler = func(w http.ResponseWriter, r *http.Request) {
-		timeout, ok := plainCall(r)
+		timeout, ok := canBypassConnect(r)
 		if !ok {
 			connectHandler(w, r)
 			return
@@ -58,9 +58,9 @@ func FastPathAudited[Q, A any](s *server.Server, procedure string, roles []pki.R
 // noCompression is the Accept-Encoding value with which Connect says that it supports no compression.
 var noCompression = []string{""}
 
-// plainCall reports whether r can be served without the Connect library: it is an uncompressed POST in JSON or Protobuf
-// with valid Connect headers. timeout is the value of Connect-Timeout-Ms, or 0 if there is none.
-func plainCall(r *http.Request) (timeout time.Duration, ok bool) {
+// canBypassConnect reports whether r can be served without the Connect library: it is an uncompressed POST in JSON or
+// Protobuf with valid Connect headers. timeout is the value of Connect-Timeout-Ms, or 0 if there is none.
+func canBypassConnect(r *http.Request) (timeout time.Duration, ok bool) {
 	h := r.Header
 	version := h["Connect-Protocol-Version"]
 	if r.Method != http.MethodPost || r.ContentLength <= 0 || !server.IsJSON(h) && !server.IsProto(h) ||
@@ -109,6 +109,6 @@ func callMethod[Q, A any](
 	if err != nil {
 		return nil, connect.NewError(connect.CodeInternal, err)
 	}
-	setAfter(h, answer)
+	setAfterHeader(h, answer)
 	return text, nil
 }

@@ -13,14 +13,14 @@ import (
 // Connect does, but refuses a message with too many values before it decodes it.
 func ForeignCodecs() connect.HandlerOption {
 	return connect.WithHandlerOptions(
-		connect.WithCodec(foreignCodec{protoCodec{}}), connect.WithCodec(foreignCodec{jsonCodec{"json"}}),
-		connect.WithCodec(foreignCodec{jsonCodec{"json; charset=utf-8"}}),
+		connect.WithCodec(lenientCodec{protoCodec{}}), connect.WithCodec(lenientCodec{jsonCodec{"json"}}),
+		connect.WithCodec(lenientCodec{jsonCodec{"json; charset=utf-8"}}),
 	)
 }
 
-type foreignCodec struct{ connect.Codec }
+type lenientCodec struct{ connect.Codec }
 
-func (c foreignCodec) Unmarshal(b []byte, m any) error {
+func (c lenientCodec) Unmarshal(b []byte, m any) error {
 	msg := m.(proto.Message)
 	values := 0
 	decode := proto.Unmarshal

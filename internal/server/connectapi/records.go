@@ -36,4 +36,4 @@ func Undone(m Undoing) (o service.WriteRequest) {
 }
 
 // Rule converts a rule to its protobuf message.
-func Rule(r revocation.Rule) *pb.Rule { return rule(r) }
+func Rule(r revocation.Rule) *pb.Rule { return ruleToProto(r) }

@@ -67,14 +67,14 @@ func Freshness(m *pb.CheckRequest) (f service.Freshness, err error) {
 	return f, err
 }
 
-var acks = map[pb.AckLevel]node.Ack{
+var ackFromProto = map[pb.AckLevel]node.Ack{
 	pb.AckLevel_ACK_LEVEL_UNSPECIFIED: node.AckDefault, pb.AckLevel_ACK_LEVEL_LOCAL: node.AckLocal,
 	pb.AckLevel_ACK_LEVEL_QUORUM: node.AckQuorum, pb.AckLevel_ACK_LEVEL_ALL: node.AckAll,
 }
 
 // WriteOptions validates the options of a write, and converts them from protobuf.
 func WriteOptions(m *pb.WriteOptions) (o service.Options, err error) {
-	ack, known := acks[m.GetAck()]
+	ack, known := ackFromProto[m.GetAck()]
 	o.Ack = ack
 	o.Confirmation = m.GetConfirmation()
 	o.IdempotencyKey = m.GetIdempotencyKey()

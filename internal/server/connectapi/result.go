@@ -8,7 +8,7 @@ import (
 
 // ResultOf converts the response to a write from protobuf. In r.Rule, only ExpiresAt is set.
 func ResultOf(m *pb.RevokeResponse) (r service.Result) {
-	for ours, theirs := range outcomes {
+	for ours, theirs := range outcomeToProto {
 		if theirs == m.GetOutcome() {
 			r.Outcome = ours
 		}

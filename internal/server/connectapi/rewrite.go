@@ -42,19 +42,19 @@ func reasonAsNumber(b []byte) []byte {
 	return b
 }
 
-var emptyUser = regexp.MustCompile(`"user"\s*:\s*(""|null)`)
+var emptyUserPattern = regexp.MustCompile(`"user"\s*:\s*(""|null)`)
 
 // hasEmptyUser reports whether m is a write request and its JSON text b has a "user" member that is "" or null.
 func hasEmptyUser(m proto.Message, b []byte) bool {
 	switch m.(type) {
 	case *pb.RevokeRequest, *pb.RevokeBatchRequest, *pb.RevokeStreamRequest, *pb.BlockRequest, *pb.UnblockRequest,
 		*pb.WithdrawRequest, *pb.RehearseRequest:
-		return emptyUser.Match(b)
+		return emptyUserPattern.Match(b)
 	}
 	return false
 }
 
-// rewriteWho returns a JSON message with [rewriteIDs] applied to each "who", or nil if that changes nothing.
+// rewriteWho returns a JSON message with [normalizeIDs] applied to each "who", or nil if that changes nothing.
 func rewriteWho(b []byte) []byte {
 	if !bytes.Contains(b, []byte(`"who"`)) {
 		return nil
@@ -63,7 +63,7 @@ func rewriteWho(b []byte) []byte {
 	decoder := json.NewDecoder(bytes.NewReader(b))
 	decoder.UseNumber()
 	var message any
-	if decoder.Decode(&message) != nil || decoder.More() || !eachWho(message, rewriteIDs) {
+	if decoder.Decode(&message) != nil || decoder.More() || !eachWho(message, normalizeIDs) {
 		return nil
 	}
 
@@ -93,9 +93,9 @@ func eachWho(value any, change func(who map[string]any) bool) (changed bool) {
 	return changed
 }
 
-// rewriteIDs turns the integer ids in a "who" object into strings, and an empty user id into a space. It reports
+// normalizeIDs turns the integer ids in a "who" object into strings, and an empty user id into a space. It reports
 // whether it changed anything.
-func rewriteIDs(who map[string]any) (changed bool) {
+func normalizeIDs(who map[string]any) (changed bool) {
 	// The schema requires strings, but many applications have numeric ids.
 	for _, name := range []string{"user", "session", "client", "tenant"} {
 		n, _ := who[name].(json.Number)

@@ -32,7 +32,7 @@ func Unary[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Me
 			return nil, err
 		}
 		answer := connect.NewResponse(m)
-		setAfter(answer.Header(), m)
+		setAfterHeader(answer.Header(), m)
 		return answer, nil
 	}
 
@@ -50,8 +50,8 @@ var Revokes = map[string]bool{
 	rpc.RevocationServiceBlockProcedure: true, rpc.RevocationServiceRevokeBatchProcedure: true,
 }
 
-// setAfter sets the response header [server.HeaderAfter] from the receipt in answer, if answer has a receipt.
-func setAfter(h http.Header, answer any) {
+// setAfterHeader sets the response header [server.HeaderAfter] from the receipt in answer, if answer has a receipt.
+func setAfterHeader(h http.Header, answer any) {
 	if m, ok := answer.(interface{ GetReceipt() *pb.Receipt }); ok && m.GetReceipt().GetAfter() != "" {
 		h.Set(server.HeaderAfter, m.GetReceipt().GetAfter())
 	}
@@ -107,7 +107,7 @@ func (i interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 // only if the route is audited, with r.Err set, so that the attempt gets into the audit log.
 func (i interceptor) unary(r *server.Request, message any, method func() error) (err error) {
 	r.Decoded()
-	defer func() { err = i.end(r, err, recover()) }()
+	defer func() { err = i.finishCall(r, err, recover()) }()
 
 	r.Err = finishDecoding(r, message)
 	if r.Err == nil {
@@ -125,7 +125,7 @@ func (i interceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) con
 			if cause := context.Cause(ctx); err != nil && errors.Is(cause, refusal.ErrNoCredential) {
 				err = cause
 			}
-			err = i.end(server.RequestOf(ctx), err, recover())
+			err = i.finishCall(server.RequestOf(ctx), err, recover())
 		}()
 		return next(ctx, decodingStream{conn, server.RequestOf(ctx)})
 	}
@@ -148,8 +148,8 @@ func (interceptor) WrapStreamingClient(next connect.StreamingClientFunc) connect
 	return next
 }
 
-// end records the end of a call and returns the error for the client. p is the result of recover.
-func (i interceptor) end(r *server.Request, err error, p any) error {
+// finishCall records the end of a call and returns the error for the client. p is the result of recover.
+func (i interceptor) finishCall(r *server.Request, err error, p any) error {
 	if p != nil {
 		i.server.Panicked(r.Path(), p)
 		err = refusal.ErrPanic

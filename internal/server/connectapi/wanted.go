@@ -35,9 +35,9 @@ func describeExpectedValue(b []byte, d protoreflect.MessageDescriptor, line, col
 		d = f.Message()
 	}
 
-	want := typeText(f)
+	want := describeJSONType(f)
 	if f.IsMap() {
-		want = "an object, and each value in it " + typeText(f.MapValue())
+		want = "an object, and each value in it " + describeJSONType(f.MapValue())
 	} else if f.IsList() {
 		want = "a list, and each element " + want
 	}
@@ -76,8 +76,8 @@ func validFieldNames(b []byte, d protoreflect.MessageDescriptor, line, column in
 	return strings.Join(names, ", ")
 }
 
-// typeText describes the JSON value that a field takes, for an error message.
-func typeText(f protoreflect.FieldDescriptor) string {
+// describeJSONType describes the JSON value that a field takes, for an error message.
+func describeJSONType(f protoreflect.FieldDescriptor) string {
 	switch f.Kind() {
 	case protoreflect.StringKind:
 		return "a string in quotes"

@@ -7,7 +7,7 @@ import (
 )
 
 // --gossip-advertise gets the default port if it has none, and must be an IP address.
-func TestAdvertisedGossipPort(t *testing.T) {
+func TestGossipAdvertiseGetsDefaultPort(t *testing.T) {
 	for given, want := range map[string]string{
 		"":                "",
 		"10.0.0.1":        "10.0.0.1:7956",
@@ -28,29 +28,29 @@ func TestAdvertisedGossipPort(t *testing.T) {
 			got, _, _ = strings.Cut(err.Error(), ": want")
 		}
 		if got != want {
-			t.Errorf("completeAdvertised() of %q gives %q, want %q", given, got, want)
+			t.Errorf("normalizeGossipAdvertise() of %q gives %q, want %q", given, got, want)
 		}
 	}
 }
 
 // An advertised API host without a port gets the default port if the node listens there. Otherwise its URL has no port,
 // which means 443, as in 0.5.
-func TestAdvertisedAPIPort(t *testing.T) {
+func TestPeerURLUsesDefaultPortOnlyIfOpen(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	_, open, _ := net.SplitHostPort(ln.Addr().String())
+	_, openPort, _ := net.SplitHostPort(ln.Addr().String())
 
-	for _, c := range []struct{ addr, port, want string }{
-		{"127.0.0.1", open, "https://127.0.0.1:" + open},
-		{"localhost", open, "https://localhost:" + open},
-		{"127.0.0.1:8000", open, "https://127.0.0.1:8000"},
-		{"127.0.0.1", "0", "https://127.0.0.1"}, // nothing can listen on port 0
+	for _, c := range []struct{ addr, defaultPort, want string }{
+		{addr: "127.0.0.1", defaultPort: openPort, want: "https://127.0.0.1:" + openPort},
+		{addr: "localhost", defaultPort: openPort, want: "https://localhost:" + openPort},
+		{addr: "127.0.0.1:8000", defaultPort: openPort, want: "https://127.0.0.1:8000"},
+		{addr: "127.0.0.1", defaultPort: "0", want: "https://127.0.0.1"}, // nothing can listen on port 0
 	} {
-		if got := peerURL("https", c.addr, c.port); got != c.want {
-			t.Errorf("peerURL(%q) with the default port %s = %q, want %q", c.addr, c.port, got, c.want)
+		if got := peerURL("https", c.addr, c.defaultPort); got != c.want {
+			t.Errorf("peerURL(%q) with the default port %s = %q, want %q", c.addr, c.defaultPort, got, c.want)
 		}
 	}
 }

@@ -25,67 +25,70 @@ func parseIPs(text string) (list []netip.Addr) {
 
 // awaitOwnAddr waits for the names of --join to tell the node its address, and guesses only if it has a good hint. In
 // all cases the node is m1, the cluster is on 10.77.0.0/24, and m1 may have a second interface with the default route.
-func TestAwaitAddr(t *testing.T) {
+func TestAwaitOwnAddrWaitsForDNSBeforeGuessing(t *testing.T) {
 	t.Parallel()
 	const (
 		own, other = "10.77.0.1", "10.1.0.15"
 		both       = other + " " + own
 		peers      = "10.77.0.2:7956 m2\n10.77.0.3:7956 m3\n"
-		stopped    = time.Hour + time.Second/2 // when the test cancels a call that still waits
+		canceledAt = time.Hour + time.Second/2 // when the test cancels a call that still waits
 	)
 	type state struct{ names, addrs string } // the names that resolve, and the machine's addresses
 	for name, c := range map[string]struct {
-		join, peers   string // default join: m1 m2 m3
-		before, after state
-		change        time.Duration // from before to after; 0: never
-		impatient     bool
-		expect        int           // --bootstrap-expect
-		want          string        // empty: no address
-		took          time.Duration // how long awaitOwnAddr must wait
+		join, peers     string // default join: m1 m2 m3
+		before, after   state
+		changeAt        time.Duration // from before to after; 0: never
+		impatient       bool
+		bootstrapExpect int           // --bootstrap-expect
+		want            string        // empty: no address
+		wantWait        time.Duration // how long awaitOwnAddr must wait
 	}{
-		"all names":         {before: state{"m1 m2 m3", both}, want: own},
-		"only its own name": {before: state{"m1", both}, want: own},
-		"a machine is gone": {before: state{"m1 m2", both}, want: own},
-		"only another name": {before: state{"m3", both}, want: own},
-		"not listed":        {join: "m2 m3", before: state{"m2 m3", both}, want: own},
+		"all names":         {before: state{names: "m1 m2 m3", addrs: both}, want: own},
+		"only its own name": {before: state{names: "m1", addrs: both}, want: own},
+		"a machine is gone": {before: state{names: "m1 m2", addrs: both}, want: own},
+		"only another name": {before: state{names: "m3", addrs: both}, want: own},
+		"not in --join":     {join: "m2 m3", before: state{names: "m2 m3", addrs: both}, want: own},
 		"late names": {
-			before: state{"", both}, after: state{"m2", both},
-			change: 5 * time.Second, want: own, took: 5 * time.Second,
+			before: state{addrs: both}, after: state{names: "m2", addrs: both},
+			changeAt: 5 * time.Second, want: own, wantWait: 5 * time.Second,
 		},
 		"very late names": {
-			before: state{"", both}, after: state{"m2", both},
-			change: time.Minute, want: own, took: time.Minute,
+			before: state{addrs: both}, after: state{names: "m2", addrs: both},
+			changeAt: time.Minute, want: own, wantWait: time.Minute,
 		},
 		"late lookup": {
-			join: "dns+m2", before: state{"", both}, after: state{"m2", both},
-			change: time.Minute, want: own, took: time.Minute,
+			join: "dns+m2", before: state{addrs: both}, after: state{names: "m2", addrs: both},
+			changeAt: time.Minute, want: own, wantWait: time.Minute,
 		},
 		"late interface too": {
-			peers: peers, before: state{"", other}, after: state{"m2", both},
-			change: 5 * time.Second, want: own, took: 5 * time.Second,
+			peers: peers, before: state{addrs: other}, after: state{names: "m2", addrs: both},
+			changeAt: 5 * time.Second, want: own, wantWait: 5 * time.Second,
 		},
 		"no network yet": {
-			join: "10.77.0.2", after: state{"", both},
-			change: time.Minute, want: own, took: time.Minute,
+			join: "10.77.0.2", after: state{addrs: both},
+			changeAt: time.Minute, want: own, wantWait: time.Minute,
 		},
 		"own on loopback": {
-			join: "127.0.1.1 m2", before: state{"", both}, after: state{"m2", both},
-			change: time.Minute, want: own, took: time.Minute,
+			join: "127.0.1.1 m2", before: state{addrs: both}, after: state{names: "m2", addrs: both},
+			changeAt: time.Minute, want: own, wantWait: time.Minute,
 		},
-		"DNS stays down":     {peers: peers, before: state{"", both}, want: own, took: maxDNSWait},
-		"a pod":              {before: state{"", own + " fd00::1"}, want: own, took: maxDNSWait},
-		"embedded in a pod":  {impatient: true, before: state{"", own}, want: own},
-		"embedded, no guess": {impatient: true, before: state{"", both}, took: stopped},
-		"a first node alone": {expect: 1, before: state{"", both}, want: other, took: maxDNSWait},
-		"no guess":           {before: state{"", both}, took: stopped},
-		"nothing to resolve": {join: "dnssrv+x", before: state{"", both}, want: other},
-		"nor an address":     {join: "dnssrv+x"},
+		"DNS stays down":            {peers: peers, before: state{addrs: both}, want: own, wantWait: maxDNSWait},
+		"a pod":                     {before: state{addrs: own + " fd00::1"}, want: own, wantWait: maxDNSWait},
+		"embedded in a pod":         {impatient: true, before: state{addrs: own}, want: own},
+		"impatient, two interfaces": {impatient: true, before: state{addrs: both}, wantWait: canceledAt},
+		"a first node alone": {
+			bootstrapExpect: 1, before: state{addrs: both}, want: other,
+			wantWait: maxDNSWait,
+		},
+		"two interfaces, no DNS": {before: state{addrs: both}, wantWait: canceledAt},
+		"nothing to resolve":     {join: "dnssrv+x", before: state{addrs: both}, want: other},
+		"no name, no address":    {join: "dnssrv+x"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				began, logged := time.Now(), new(logtest.Buffer)
-				now := func() state {
-					if c.change > 0 && time.Since(began) >= c.change {
+				currentState := func() state {
+					if c.changeAt > 0 && time.Since(began) >= c.changeAt {
 						return c.after
 					}
 					return c.before
@@ -96,34 +99,36 @@ func TestAwaitAddr(t *testing.T) {
 					Logger: hclog.New(&hclog.LoggerOptions{Output: logged}),
 				}}
 				a.cfg.Cluster.Gossip.Seeds = strings.Fields(cmp.Or(c.join, "m1 m2 m3"))
-				a.cfg.Cluster.BootstrapExpect = c.expect
+				a.cfg.Cluster.BootstrapExpect = c.bootstrapExpect
 				a.cfg.setSecretDefaults()
 				writeFile(t, filepath.Join(a.dir, peersFile), c.peers)
 
-				ctx, cancel := context.WithTimeout(t.Context(), stopped)
+				ctx, cancel := context.WithTimeout(t.Context(), canceledAt)
 				defer cancel()
 				got := a.awaitOwnAddr(ctx, networkLookups{
 					resolve: func(_ context.Context, _, host string) ([]netip.Addr, error) {
-						if !strings.Contains(now().names, host) {
+						if !strings.Contains(currentState().names, host) {
 							return nil, errors.New("no such host")
 						}
 						return parseIPs("10.77.0." + host[1:]), nil
 					},
-					addrs: func() []netip.Addr { return parseIPs("127.0.0.1 " + now().addrs) },
+					addrs: func() []netip.Addr { return parseIPs("127.0.0.1 " + currentState().addrs) },
 					route: func(netip.Addr) netip.Addr {
-						ip, _ := netip.ParseAddr(now().addrs)
-						if strings.Contains(now().addrs, own) {
+						ip, _ := netip.ParseAddr(currentState().addrs)
+						if strings.Contains(currentState().addrs, own) {
 							return netip.MustParseAddr(own)
 						}
 						return ip
 					},
 				})
 
-				if want, _ := netip.ParseAddr(c.want); got != want || time.Since(began) != c.took {
-					t.Errorf("awaitAddr() = %s after %s, want %s after %s", got, time.Since(began), want, c.took)
+				if want, _ := netip.ParseAddr(c.want); got != want || time.Since(began) != c.wantWait {
+					t.Errorf("awaitOwnAddr() = %s after %s, want %s after %s",
+						got, time.Since(began), want, c.wantWait)
 				}
-				if n := strings.Count(logged.String(), waitingForDNSMessage); n != int(min(c.took, 1)) {
-					t.Errorf("the log has %d warnings about the wait, want %d:\n%s", n, min(c.took, 1), logged)
+				// A call that waits must warn exactly once, and any other call not at all.
+				if n := strings.Count(logged.String(), waitingForDNSMessage); n != int(min(c.wantWait, 1)) {
+					t.Errorf("the log has %d warnings about the wait, want %d:\n%s", n, min(c.wantWait, 1), logged)
 				}
 			})
 		})
@@ -131,18 +136,18 @@ func TestAwaitAddr(t *testing.T) {
 }
 
 // A node must find its own address only if no flag names one.
-func TestMustFindAddr(t *testing.T) {
+func TestOwnAddrIsDiscoveredOnlyIfNoFlagNamesIt(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		api, bind, advertise string
 		want                 bool
 	}{
-		{":7950", "", "", true},
-		{"0.0.0.0:7950", "[::]:7956", "", true},
-		{"10.0.0.1:7950", "", "", false},
-		{"m1:7950", "0.0.0.0:7956", "", false},
-		{"0.0.0.0:7950", "[10.0.0.1]:7956", "", false}, // the manifests for Kubernetes
-		{":7950", "", "10.0.0.1:7956", false},
+		{api: ":7950", want: true},
+		{api: "0.0.0.0:7950", bind: "[::]:7956", want: true},
+		{api: "10.0.0.1:7950", want: false},
+		{api: "m1:7950", bind: "0.0.0.0:7956", want: false},
+		{api: "0.0.0.0:7950", bind: "[10.0.0.1]:7956", want: false}, // the manifests for Kubernetes
+		{api: ":7950", advertise: "10.0.0.1:7956", want: false},
 	} {
 		cfg := AgentConfig{ClusterSecretFile: "secret", APIAddr: c.api}
 		g := &cfg.Cluster.Gossip
@@ -150,7 +155,7 @@ func TestMustFindAddr(t *testing.T) {
 		g.Bind = c.bind
 		g.Advertise = c.advertise
 		if got := cfg.mustDiscoverOwnAddr(); got != c.want {
-			t.Errorf("mustFindAddr() with %+v = %v, want %v", c, got, c.want)
+			t.Errorf("mustDiscoverOwnAddr() with %+v = %v, want %v", c, got, c.want)
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // While the machine has lost its advertised address the status has a note, and the log gets one warning.
-func TestAddressWatch(t *testing.T) {
+func TestLostAdvertisedAddressCausesWarning(t *testing.T) {
 	advertised := netip.MustParseAddr("192.0.2.1")
 	other := netip.MustParseAddr("192.0.2.2")
 	for _, tt := range []struct {
@@ -23,11 +23,11 @@ func TestAddressWatch(t *testing.T) {
 		own             [][]netip.Addr // the machine's addresses, minute by minute
 		notes, warnings int
 	}{
-		{"changed", [][]netip.Addr{{advertised}, {other}}, 1, 1},
-		{"restored", [][]netip.Addr{{advertised}, {other}, {advertised}}, 0, 1},
-		{"added", [][]netip.Addr{{advertised}, {other, advertised}}, 0, 0},
-		{"behind NAT", [][]netip.Addr{{other}, {other.Next()}}, 0, 0},
-		{"unreadable", [][]netip.Addr{{advertised}, nil}, 0, 0},
+		{name: "changed", own: [][]netip.Addr{{advertised}, {other}}, notes: 1, warnings: 1},
+		{name: "restored", own: [][]netip.Addr{{advertised}, {other}, {advertised}}, notes: 0, warnings: 1},
+		{name: "added", own: [][]netip.Addr{{advertised}, {other, advertised}}, notes: 0, warnings: 0},
+		{name: "behind NAT", own: [][]netip.Addr{{other}, {other.Next()}}, notes: 0, warnings: 0},
+		{name: "unreadable", own: [][]netip.Addr{{advertised}, nil}, notes: 0, warnings: 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

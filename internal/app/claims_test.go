@@ -11,7 +11,7 @@ import (
 )
 
 // A write that names a user and a session matches the claims of --user-claim and --session-claim.
-func TestClaimFlags(t *testing.T) {
+func TestClaimFlagsSelectUserAndSessionClaims(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "secret.txt")
 	if err := os.WriteFile(file, []byte("super-secret\n"), 0o600); err != nil {
 		t.Fatal(err)

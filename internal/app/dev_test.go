@@ -33,18 +33,21 @@ func (f fakeStartingNode) Status() node.Status { return node.Status{Voters: f.vo
 
 // A restarted dev node whose peers are gone may lack their revocations, so it stays unready. It logs once how to
 // restart the peers or reset the node.
-func TestDevNodeOfFormerCluster(t *testing.T) {
+func TestDevNodeWithoutItsPeersLogsResetAdvice(t *testing.T) {
 	t.Parallel()
 	const advice = `others="dev-2,dev-3" start="revokd agent --dev --join 127.0.0.1:1" reset="rm -r '/my data/dev'"`
 	waiting, three := []string{"something"}, []string{"dev", "dev-2", "dev-3"}
 	for name, c := range map[string]struct {
-		node  fakeStartingNode
-		lines int
+		node      fakeStartingNode
+		wantLines int
 	}{
-		"peers are gone":      {fakeStartingNode{waiting, three, true}, 1},
-		"peers are there":     {fakeStartingNode{nil, three, true}, 0},
-		"reading the journal": {fakeStartingNode{waiting, three, false}, 0},
-		"single node":         {fakeStartingNode{waiting, three[:1], true}, 0},
+		"peers are gone":      {node: fakeStartingNode{waiting: waiting, voters: three, replayed: true}, wantLines: 1},
+		"peers are there":     {node: fakeStartingNode{waiting: nil, voters: three, replayed: true}, wantLines: 0},
+		"reading the journal": {node: fakeStartingNode{waiting: waiting, voters: three, replayed: false}, wantLines: 0},
+		"single node": {
+			node:      fakeStartingNode{waiting: waiting, voters: three[:1], replayed: true},
+			wantLines: 0,
+		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			log := new(logtest.Buffer)
@@ -55,19 +58,19 @@ func TestDevNodeOfFormerCluster(t *testing.T) {
 			defer cancel()
 
 			a.adviseReset(ctx, c.node)
-			if s := log.String(); strings.Count(s, "\n") != c.lines || strings.Count(s, advice) != c.lines {
-				t.Errorf("%s: want %d lines of advice, got %q", name, c.lines, s)
+			if s := log.String(); strings.Count(s, "\n") != c.wantLines || strings.Count(s, advice) != c.wantLines {
+				t.Errorf("%s: want %d lines of advice, got %q", name, c.wantLines, s)
 			}
 		})
 	}
 
 	if sweep.Full(t) { // forming and stopping a cluster takes seconds
-		restartAfterCluster(t)
+		checkAdviceWithRealNodes(t)
 	}
 }
 
-// restartAfterCluster tests the same advice with real nodes.
-func restartAfterCluster(t *testing.T) {
+// checkAdviceWithRealNodes tests the same advice with real nodes.
+func checkAdviceWithRealNodes(t *testing.T) {
 	data := t.TempDir()
 	dir := filepath.Join(data, "dev")
 	start := func(seeds ...string) (addr string, log *logtest.Buffer, stop func()) {

@@ -15,6 +15,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/revokd/revokd/internal/testkit/modetest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/revocation"
@@ -52,13 +53,18 @@ func TestSecretFileIsEnough(t *testing.T) {
 			res, err := service.Check(t.Context(),
 				connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: raw}}))
 			if err != nil {
-				t.Log(err) // while it starts
+				t.Log(err) // expected while the node is starting
 				return 0
 			}
 			return res.Msg.GetVerdict()
 		}
 
-		eventually(t, "the token is active", func() bool { return verdict() == revokdv1.Verdict_VERDICT_ACTIVE })
+		wait.ForSuccess(t, 30*time.Second, "the token is active", func() error {
+			if got := verdict(); got != revokdv1.Verdict_VERDICT_ACTIVE {
+				return fmt.Errorf("Check = %s, want VERDICT_ACTIVE", got)
+			}
+			return nil
+		})
 		if _, err := service.Revoke(t.Context(), connect.NewRequest(&revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Token{Token: raw}})); err != nil {
 			t.Fatal(err)
 		}
@@ -78,59 +84,62 @@ func TestSecretFileIsEnough(t *testing.T) {
 }
 
 // Issuer flags that conflict or are unsafe are refused, with an error that says what to do.
-func TestDomainConflicts(t *testing.T) {
+func TestConflictingIssuerFlagsAreRefused(t *testing.T) {
 	const file = "issuers.json"
 	for _, c := range []struct {
-		domain  DomainConfig
-		issuers string
-		dev     bool
-		want    string // part of the error; empty: valid
+		domain      DomainConfig
+		issuersFile string
+		dev         bool
+		wantErr     string // part of the error; empty: valid
 	}{
-		{DomainConfig{SecretFiles: []string{"a", "b"}}, "", false, ""},
-		{DomainConfig{Issuer: "https://id.example", TokenLifetime: time.Hour}, "", false, ""},
-		{DomainConfig{JWKSURL: "https://id.example/keys"}, "", true, ""},
-		{DomainConfig{SecretFiles: []string{"a"}, UserClaim: "/user/id", SessionClaim: "family"}, "", false, ""},
-		{DomainConfig{UserClaim: "userId"}, file, false, "its own user_claim"},
-		{DomainConfig{SessionClaim: "family"}, "", true, "--session-claim: conflict: it needs"},
-		{DomainConfig{SecretFiles: []string{"a"}, UserClaim: "userId,sub"}, "", false, "the name of one claim"},
-		{DomainConfig{SecretFiles: []string{"a"}, UserClaim: "/a~"}, "", false, "RFC 6901"},
-		{DomainConfig{SecretFiles: []string{"a"}, SessionClaim: "iss"}, "", false, "names no session"},
-		{DomainConfig{NoIssuer: true, TokenLifetime: time.Hour}, "", false, ""},
-		{DomainConfig{NoIssuer: true, SecretFiles: []string{"a"}}, "", false, "remove --no-issuer"},
-		{DomainConfig{NoIssuer: true}, file, false, "remove --no-issuer"},
-		{DomainConfig{NoIssuer: true}, "", true, "remove --no-issuer"},
-		{DomainConfig{}, file, false, ""},
-		{DomainConfig{}, "", true, ""},
-		{DomainConfig{}, "", false, "--jwt-secret-file, --issuer, --jwks-url or --issuers: missing"},
-		{DomainConfig{SecretFiles: []string{"a"}}, file, false, "Add an entry to it"},
+		{domain: DomainConfig{SecretFiles: []string{"a", "b"}}},
+		{domain: DomainConfig{Issuer: "https://id.example", TokenLifetime: time.Hour}},
+		{domain: DomainConfig{JWKSURL: "https://id.example/keys"}, dev: true},
+		{domain: DomainConfig{SecretFiles: []string{"a"}, UserClaim: "/user/id", SessionClaim: "family"}},
+		{domain: DomainConfig{UserClaim: "userId"}, issuersFile: file, wantErr: "its own user_claim"},
+		{domain: DomainConfig{SessionClaim: "family"}, dev: true, wantErr: "--session-claim: conflict: it needs"},
 		{
-			DomainConfig{SecretFiles: []string{"a"}, Issuer: "https://id.example"},
-			"", false,
-			"use a file with --issuers",
+			domain:  DomainConfig{SecretFiles: []string{"a"}, UserClaim: "userId,sub"},
+			wantErr: "the name of one claim",
 		},
-		{DomainConfig{TokenLifetime: time.Hour}, file, false, "max_token_lifetime"},
-		{DomainConfig{TokenLifetime: time.Hour}, "", true, "it needs --jwt-secret-file"},
-		{DomainConfig{Issuer: "https://id.example", TokenLifetime: 51 * year}, "", false, "out of range"},
+		{domain: DomainConfig{SecretFiles: []string{"a"}, UserClaim: "/a~"}, wantErr: "RFC 6901"},
+		{domain: DomainConfig{SecretFiles: []string{"a"}, SessionClaim: "iss"}, wantErr: "names no session"},
+		{domain: DomainConfig{NoIssuer: true, TokenLifetime: time.Hour}},
+		{domain: DomainConfig{NoIssuer: true, SecretFiles: []string{"a"}}, wantErr: "remove --no-issuer"},
+		{domain: DomainConfig{NoIssuer: true}, issuersFile: file, wantErr: "remove --no-issuer"},
+		{domain: DomainConfig{NoIssuer: true}, dev: true, wantErr: "remove --no-issuer"},
+		{domain: DomainConfig{}, issuersFile: file},
+		{domain: DomainConfig{}, dev: true},
+		{domain: DomainConfig{}, wantErr: "--jwt-secret-file, --issuer, --jwks-url or --issuers: missing"},
+		{domain: DomainConfig{SecretFiles: []string{"a"}}, issuersFile: file, wantErr: "Add an entry to it"},
 		{
-			DomainConfig{JWKSURL: "https://login.microsoftonline.com/common/discovery/v2.0/keys"},
-			"", false,
-			"Use --issuer",
+			domain:  DomainConfig{SecretFiles: []string{"a"}, Issuer: "https://id.example"},
+			wantErr: "use a file with --issuers",
 		},
+		{domain: DomainConfig{TokenLifetime: time.Hour}, issuersFile: file, wantErr: "max_token_lifetime"},
+		{domain: DomainConfig{TokenLifetime: time.Hour}, dev: true, wantErr: "it needs --jwt-secret-file"},
+		{domain: DomainConfig{Issuer: "https://id.example", TokenLifetime: 51 * year}, wantErr: "out of range"},
 		{
-			DomainConfig{Issuer: "https://login.microsoftonline.com/common/v2.0"},
-			"", false,
-			"Put the id of your tenant into it",
+			domain:  DomainConfig{JWKSURL: "https://login.microsoftonline.com/common/discovery/v2.0/keys"},
+			wantErr: "Use --issuer",
 		},
 		{
-			DomainConfig{Issuer: "https://login.microsoftonline.com/9188040d-6c67-4c5b-b112-36a304b66dad/v2.0"},
-			"", false,
-			"",
+			domain:  DomainConfig{Issuer: "https://login.microsoftonline.com/common/v2.0"},
+			wantErr: "Put the id of your tenant into it",
 		},
-		{DomainConfig{JWKSURL: "https://www.googleapis.com/service_accounts/v1/jwk/securetoken@system.gserviceaccount.com"}, "", false, "Use --issuer"},
+		{
+			domain: DomainConfig{Issuer: "https://login.microsoftonline.com/9188040d-6c67-4c5b-b112-36a304b66dad/v2.0"},
+		},
+		{
+			domain: DomainConfig{
+				JWKSURL: "https://www.googleapis.com/service_accounts/v1/jwk/securetoken@system.gserviceaccount.com",
+			},
+			wantErr: "Use --issuer",
+		},
 	} {
-		err := c.domain.validate(c.issuers, c.dev)
-		if err == nil != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
-			t.Errorf("validate() of %+v with --issuers %q = %v, want %q", c.domain, c.issuers, err, c.want)
+		err := c.domain.validate(c.issuersFile, c.dev)
+		if err == nil != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
+			t.Errorf("validate() of %+v with --issuers %q = %v, want %q", c.domain, c.issuersFile, err, c.wantErr)
 		}
 	}
 }
@@ -145,7 +154,7 @@ func TestIssuerFlagAcceptsDiscoveryURL(t *testing.T) {
 
 // A single node generates its fingerprint key once, in a file that only its user can read. It never replaces the lost
 // key of an existing journal.
-func TestLoadOrCreateKey(t *testing.T) {
+func TestFingerprintKeyIsGeneratedOnlyOnce(t *testing.T) {
 	dir := t.TempDir()
 	first, err := loadOrCreateKey(dir)
 	if err != nil || first == (revocation.Key{}) {

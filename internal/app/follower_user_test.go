@@ -15,7 +15,7 @@ import (
 
 // A gateway or sidecar that has not reached a node does not know the nodes' user claim. On a route that fails open, it
 // then sets the user header only if it has a --user-claim of its own.
-func TestUserHeaderWithoutANode(t *testing.T) {
+func TestUnconnectedFollowerNeedsOwnUserClaim(t *testing.T) {
 	t.Parallel()
 	claims := jwt.MapClaims{"sub": "7", "uid": 42, "iat": time.Now().Unix(), "exp": time.Now().Unix() + 600}
 	raw, _ := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString([]byte(oneSecret)) // HMAC cannot fail
@@ -60,8 +60,10 @@ func TestFollowersTakeNoRefreshTokenAsLogin(t *testing.T) {
 
 	for kind := range followers {
 		url, _ := runFollower(t, kind, node.url, GatewayConfig{Domain: domain})
-		for _, c := range []struct{ tokenType, mode, want string }{
-			{"access", "require", "200 ann"}, {"refresh", "check", "200 "}, {"refresh", "require", "401 "},
+		for _, c := range []struct{ tokenType, mode, wantStatusAndUser string }{
+			{tokenType: "access", mode: "require", wantStatusAndUser: "200 ann"}, {
+				tokenType: "refresh", mode: "check", wantStatusAndUser: "200 ",
+			}, {tokenType: "refresh", mode: "require", wantStatusAndUser: "401 "},
 		} {
 			now := time.Now().Unix()
 			claims := jwt.MapClaims{"sub": "ann", "type": c.tokenType, "iat": now - 10, "exp": now + 600}
@@ -75,9 +77,9 @@ func TestFollowersTakeNoRefreshTokenAsLogin(t *testing.T) {
 					t.Fatal(err)
 				}
 				res.Body.Close()
-				if got := fmt.Sprint(res.StatusCode, " ", res.Header.Get("X-User")); got != c.want {
+				if got := fmt.Sprint(res.StatusCode, " ", res.Header.Get("X-User")); got != c.wantStatusAndUser {
 					t.Errorf("%s: status and X-User for a %s token at /gateway/%s = %q, want %q",
-						kind, c.tokenType, c.mode, got, c.want)
+						kind, c.tokenType, c.mode, got, c.wantStatusAndUser)
 				}
 			}
 		}

@@ -56,7 +56,7 @@ func TestDevIdentitySurvivesRestart(t *testing.T) {
 }
 
 // Processes that start together in one directory agree on one identity.
-func TestDevIdentityConcurrentStarts(t *testing.T) {
+func TestConcurrentStartsShareOneDevIdentity(t *testing.T) {
 	dir := t.TempDir()
 	keys := make([]revocation.Key, 8)
 	var wg sync.WaitGroup
@@ -151,7 +151,7 @@ func TestDevIdentityRefusesBadFiles(t *testing.T) {
 }
 
 // A key file must have exactly 32 hex digits, which are not all zero.
-func TestReadKey(t *testing.T) {
+func TestReadKeyRequires32HexDigits(t *testing.T) {
 	dir := t.TempDir()
 	for text, want := range map[string]string{
 		"000102030405060708090a0b0c0d0e0f\n": "",
@@ -179,7 +179,7 @@ func TestReadKey(t *testing.T) {
 }
 
 // readIssuers parses durations, resolves file names relative to the issuers file, and explains what is malformed.
-func TestReadIssuers(t *testing.T) {
+func TestReadIssuersParsesFileOrExplainsError(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "issuers.json")
 	read := func(text string) ([]string, error) {

@@ -12,7 +12,7 @@ import (
 
 // Each issuers file in the docs about identity providers is valid once the secret files that it names exist, and
 // FilesOfIssuers lists exactly those.
-func TestDocumentedIssuersFiles(t *testing.T) {
+func TestDocumentedIssuersFilesAreValid(t *testing.T) {
 	guide, err := os.ReadFile("../../docs/guide/identity-providers.md")
 	if err != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 
 // The token cache gets a third of the heap limit, but at most 64 MiB.
 func TestTokenCacheFollowsTheHeap(t *testing.T) {
+	// Restore the limit afterwards. SetMemoryLimit(-1) only reads it.
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
 	for heap, want := range map[int64]int64{math.MaxInt64: 64 << 20, 192 << 20: 64 << 20, 48 << 20: 16 << 20} {
 		debug.SetMemoryLimit(heap)
@@ -22,17 +23,18 @@ func TestTokenCacheFollowsTheHeap(t *testing.T) {
 }
 
 // Validate enforces the limits on the number of issuers, the size of their settings, and the issuers in one user pool.
-func TestValidateManyIssuers(t *testing.T) {
+func TestValidateEnforcesIssuerLimits(t *testing.T) {
 	for _, c := range []struct {
-		count            int
-		name, pool, want string
+		count               int
+		name, pool, wantErr string
 	}{
-		{1000, strings.Repeat("n", 508), "", ""},
-		{1001, "n", "", "at most 1000"},
-		{1000, strings.Repeat("&", 508), "", "at most 2 MiB"}, // each takes six bytes in JSON
-		{1, "n", strings.Repeat("p", 2<<20), "at most 2 MiB"},
-		{256, "n", "p", ""},
-		{257, "n", "p", "at most 256"},
+		// Each name gets a suffix of 4 digits, so 508 bytes make a name of 512.
+		{count: 1000, name: strings.Repeat("n", 508)},
+		{count: 1001, name: "n", wantErr: "at most 1000"},
+		{count: 1000, name: strings.Repeat("&", 508), wantErr: "at most 2 MiB"}, // each takes six bytes in JSON
+		{count: 1, name: "n", pool: strings.Repeat("p", 2<<20), wantErr: "at most 2 MiB"},
+		{count: 256, name: "n", pool: "p"},
+		{count: 257, name: "n", pool: "p", wantErr: "at most 256"},
 	} {
 		entries := make([]string, c.count)
 		for i := range entries {
@@ -45,8 +47,8 @@ func TestValidateManyIssuers(t *testing.T) {
 		}
 
 		_, err := Validate(file, "")
-		if (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
-			t.Errorf("Validate() of %d issuers = %v, want %q", c.count, err, c.want)
+		if (err == nil) != (c.wantErr == "") || !strings.Contains(fmt.Sprint(err), c.wantErr) {
+			t.Errorf("Validate() of %d issuers = %v, want %q", c.count, err, c.wantErr)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func TestIssuerFieldsAreDocumented(t *testing.T) {
 }
 
 // Validate accepts the usual ways to write an issuers file. For a mistake, its error names the field or the fix.
-func TestValidateIssuersFile(t *testing.T) {
+func TestValidateNamesMistakesInIssuersFile(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "s"), []byte("secret\n"), 0o600); err != nil {
 		t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 const year = revocation.Year
 
 // A lifetime parses the same as a flag, as JSON, and from its own String. In the table, 0 means an error.
-func TestParseLifetime(t *testing.T) {
+func TestLifetimeParsesAlikeAsFlagAndJSON(t *testing.T) {
 	for text, want := range map[string]time.Duration{
 		"30m": 30 * time.Minute, "3650d": 87600 * time.Hour, "10y": 10 * year, "10 Years": 10 * year, "P1Y": year,
 		"1.5y": 0, "unlimited": revocation.Unlimited, " 'Unlimited' ": revocation.Unlimited,

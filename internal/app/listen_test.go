@@ -30,7 +30,7 @@ func fakeResolver(_ context.Context, _, host string) ([]netip.Addr, error) {
 }
 
 // resolveLoopback accepts a host only if all its addresses are loopback addresses.
-func TestResolveLoopback(t *testing.T) {
+func TestResolveLoopbackRejectsOtherAddresses(t *testing.T) {
 	for addr, want := range map[string]string{
 		"127.0.0.1:7950":          "127.0.0.1:7950",
 		"127.8.9.10:1":            "127.8.9.10:1",
@@ -76,7 +76,8 @@ func TestResolveLoopback(t *testing.T) {
 // Listening on all interfaces is refused without TLS. A dev node is refused even if remote callers are allowed.
 func TestListenRefusesNonLoopback(t *testing.T) {
 	for _, dev := range []bool{false, true} {
-		ln, err := listen(t.Context(), apiFlag, "0.0.0.0:0", dev, dev, fakeResolver)
+		allowRemote := dev
+		ln, err := listen(t.Context(), apiFlag, "0.0.0.0:0", dev, allowRemote, fakeResolver)
 		if err == nil {
 			ln.Close()
 			t.Fatalf("listen(0.0.0.0:0) with dev=%v succeeds, want an error", dev)
@@ -88,7 +89,7 @@ func TestListenRefusesNonLoopback(t *testing.T) {
 }
 
 // If remote callers are allowed, as with TLS, a node may listen on any well-formed address.
-func TestResolveAny(t *testing.T) {
+func TestResolveAnyAcceptsNonLoopback(t *testing.T) {
 	for addr, want := range map[string]string{
 		"127.0.0.1:7950":   "127.0.0.1:7950",
 		"0.0.0.0:7950":     "0.0.0.0:7950",
@@ -108,7 +109,8 @@ func TestResolveAny(t *testing.T) {
 		}
 	}
 
-	ln, err := listen(t.Context(), apiFlag, "0.0.0.0:0", false, true, fakeResolver)
+	const dev, allowRemote = false, true
+	ln, err := listen(t.Context(), apiFlag, "0.0.0.0:0", dev, allowRemote, fakeResolver)
 	if err != nil {
 		t.Fatalf("listen(0.0.0.0:0) = %v, want no error", err)
 	}
@@ -116,20 +118,21 @@ func TestResolveAny(t *testing.T) {
 }
 
 // A port that is in use is an error, except for a dev node, which takes a free port instead.
-func TestListenOnTakenPort(t *testing.T) {
+func TestOnlyDevNodeFallsBackToFreePort(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer taken.Close()
 	addr := taken.Addr().String()
+	const withDev, withoutDev, allowRemote = true, false, false
 
-	if ln, err := listen(t.Context(), apiFlag, addr, false, false, fakeResolver); err == nil {
+	if ln, err := listen(t.Context(), apiFlag, addr, withoutDev, allowRemote, fakeResolver); err == nil {
 		ln.Close()
 		t.Error("listen() on a taken port succeeds without --dev, want an error")
 	}
 
-	ln, err := listen(t.Context(), apiFlag, addr, true, false, fakeResolver)
+	ln, err := listen(t.Context(), apiFlag, addr, withDev, allowRemote, fakeResolver)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -141,7 +144,7 @@ func TestListenOnTakenPort(t *testing.T) {
 }
 
 // --insecure shows up as a health condition, and conflicts with --dev and with TLS.
-func TestInsecureFlag(t *testing.T) {
+func TestInsecureWarnsAndConflictsWithDevAndTLS(t *testing.T) {
 	a := &agent{cfg: AgentConfig{Edge: edge.Config{Insecure: true}}, verifier: withSecret(DomainConfig{}).verifier(t)}
 	a.edge = &edge.Edge{Server: must(server.New(server.Config{Guard: access.NewGuard(access.Config{Now: time.Now})}))}
 	if got := notesOf(a.conditions); !strings.Contains(got, "insecure: anybody who reaches the API") {
@@ -152,7 +155,7 @@ func TestInsecureFlag(t *testing.T) {
 		"dev": {Dev: true, DataDir: "d", Edge: edge.Config{Insecure: true}},
 		"TLS": {
 			DataDir: "d", NodeName: "n", KeyFile: "k", IssuersFile: "i", Edge: edge.Config{Insecure: true},
-			TLS: TLSConfig{"a", "b", "c"},
+			TLS: TLSConfig{Cert: "a", Key: "b", CA: "c"},
 		},
 	} {
 		if err := cfg.validate(); err == nil || !strings.Contains(err.Error(), "--insecure: conflict") {

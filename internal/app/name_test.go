@@ -14,7 +14,7 @@ import (
 
 // A node without --node-name takes the name of the existing data. It refuses to start empty next to the data of a
 // stopped node, unless it needs no local data.
-func TestChooseNodeName(t *testing.T) {
+func TestNodeNameFollowsExistingData(t *testing.T) {
 	host, err := os.Hostname()
 	if err != nil || !nodeNamePattern.MatchString(host) {
 		t.Fatalf("os.Hostname() = %q, %v, want a valid node name", host, err)
@@ -39,31 +39,31 @@ func TestChooseNodeName(t *testing.T) {
 		want     string // the chosen name
 		wantErrs string // parts of the error, separated by "; "
 	}{
-		{"an empty directory", alone, "", "", host, ""},
-		{"an empty directory and a name", alone, "n1", "", "n1", ""},
-		{"a recreated container", alone, "", "5c1f3a", "5c1f3a", ""},
-		{"a host that has its data", alone, "", "5c1f3a " + host, host, ""},
+		{desc: "an empty directory", cfg: alone, want: host},
+		{desc: "an empty directory and a name", cfg: alone, name: "n1", want: "n1"},
+		{desc: "a recreated container", cfg: alone, data: "5c1f3a", want: "5c1f3a"},
+		{desc: "a host that has its data", cfg: alone, data: "5c1f3a " + host, want: host},
 		{
-			"several containers", alone, "", "5c1f3a 77aa01", "",
-			"5c1f3a (last written ; 77aa01 (last written ; --node-name",
+			desc: "several containers", cfg: alone, data: "5c1f3a 77aa01",
+			wantErrs: "5c1f3a (last written ; 77aa01 (last written ; --node-name",
 		},
-		{"a name beside its data", alone, "n1", "n1 n2", "n1", ""},
+		{desc: "a name beside its data", cfg: alone, name: "n1", data: "n1 n2", want: "n1"},
 		{
-			"a new name", alone, "n2", "n1", "",
-			"no data; n1 (last written ; --node-name n1 to continue; another --data-dir",
+			desc: "a new name", cfg: alone, name: "n2", data: "n1",
+			wantErrs: "no data; n1 (last written ; --node-name n1 to continue; another --data-dir",
 		},
-		{"a second node of a machine", alone, "n2", "n1:running", "n2", ""},
-		{"a second node without a name", alone, "", "n1:running", host, ""},
-		{"data of dev nodes", alone, "", "dev:dev dev-2:dev", host, ""},
-		{"a new node of a cluster", joins, "n2", "n1", "n2", ""},
-		{"a new cluster", newCluster, "n1", "n2", "n1", ""},
-		{"a node that ran alone", newCluster, "n1", "n1:single", "n1", ""},
+		{desc: "a second node of a machine", cfg: alone, name: "n2", data: "n1:running", want: "n2"},
+		{desc: "a second node without a name", cfg: alone, data: "n1:running", want: host},
+		{desc: "data of dev nodes", cfg: alone, data: "dev:dev dev-2:dev", want: host},
+		{desc: "a new node of a cluster", cfg: joins, name: "n2", data: "n1", want: "n2"},
+		{desc: "a new cluster", cfg: newCluster, name: "n1", data: "n2", want: "n1"},
+		{desc: "a node that ran alone", cfg: newCluster, name: "n1", data: "n1:single", want: "n1"},
 		{
-			"a node that ran alone, by another name", newCluster, "n1", "web:single n2", "",
-			"no data; web (last written ; --node-name web to continue",
+			desc: "a node that ran alone, by another name", cfg: newCluster, name: "n1", data: "web:single n2",
+			wantErrs: "no data; web (last written ; --node-name web to continue",
 		},
-		{"a node in memory", memory, "n2", "n1", "n2", ""},
-		{"unrelated directories", alone, "", ".snapshots lost+found", host, ""},
+		{desc: "a node in memory", cfg: memory, name: "n2", data: "n1", want: "n2"},
+		{desc: "unrelated directories", cfg: alone, data: ".snapshots lost+found", want: host},
 	} {
 		t.Run(c.desc, func(t *testing.T) {
 			c.cfg.DataDir = filepath.Join(t.TempDir(), "data")

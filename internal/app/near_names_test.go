@@ -19,18 +19,21 @@ func TestSimilarNamesWarn(t *testing.T) {
 			`"},{"issuer":"b","jwks_url":"https://b.example/keys","user_pool":"` + b + `"`)
 	}
 	for _, c := range []struct {
-		settings tokenSettings
-		granted  string // the issuer in a grant of --credentials; the settings have the issuer "a"
-		voter    string // --first-voters; the node is called n1
-		want     string // part of the warning; empty: none
+		settings    tokenSettings
+		granted     string // the issuer in a grant of --credentials; the settings have the issuer "a"
+		voter       string // --first-voters; the node is called n1
+		wantWarning string // part of the warning; empty: none
 	}{
-		{pools("shop", "shop"), "a", "n1", ""},
-		{pools("shop", "staff"), "c", "n2", ""},
-		{pools("shop", "Shop"), "a", "n1", `user_pool: "Shop" and "shop"`},
-		{pools("shop", "shop "), "a", "n1", `"shop" and "shop "`},
-		{pools("my shop", `my\u00a0shop\u200b`), "a", "n1", `"my\u00a0shop\u200b"`},
-		{issuerEntry(""), "A", "n1", `--credentials: "A" and "a"`},
-		{issuerEntry(""), "a", "N1", `--node-name: "N1" and "n1"`},
+		{settings: pools("shop", "shop"), granted: "a", voter: "n1"},
+		{settings: pools("shop", "staff"), granted: "c", voter: "n2"},
+		{settings: pools("shop", "Shop"), granted: "a", voter: "n1", wantWarning: `user_pool: "Shop" and "shop"`},
+		{settings: pools("shop", "shop "), granted: "a", voter: "n1", wantWarning: `"shop" and "shop "`},
+		{
+			settings: pools("my shop", `my\u00a0shop\u200b`), granted: "a", voter: "n1",
+			wantWarning: `"my\u00a0shop\u200b"`,
+		},
+		{settings: issuerEntry(""), granted: "A", voter: "n1", wantWarning: `--credentials: "A" and "a"`},
+		{settings: issuerEntry(""), granted: "a", voter: "N1", wantWarning: `--node-name: "N1" and "n1"`},
 	} {
 		guard := access.NewGuard(access.Config{Now: time.Now})
 		file := fmt.Appendf(nil, "certificates: [{name: till, grants: [{iss: %q}]}]", c.granted)
@@ -42,8 +45,9 @@ func TestSimilarNamesWarn(t *testing.T) {
 		a.edge = &edge.Edge{Server: must(server.New(server.Config{Guard: guard}))}
 
 		a.updateNameWarnings()
-		if notes := notesOf(a.nameConditions); !strings.Contains(notes, c.want) || (notes == "") != (c.want == "") {
-			t.Errorf("%+v: the status says %q, want %q", c, notes, c.want)
+		if notes := notesOf(a.nameConditions); !strings.Contains(notes, c.wantWarning) ||
+			(notes == "") != (c.wantWarning == "") {
+			t.Errorf("%+v: the status says %q, want %q", c, notes, c.wantWarning)
 		}
 	}
 }

@@ -9,12 +9,13 @@ import (
 	"connectrpc.com/connect"
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
 // A node with --no-issuer checks claims that the caller has verified, and refuses every raw token.
-func TestNoIssuer(t *testing.T) {
+func TestNoIssuerChecksClaimsButRefusesTokens(t *testing.T) {
 	r := startAgent(t, AgentConfig{
 		NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), Domain: DomainConfig{NoIssuer: true},
 	})
@@ -26,13 +27,18 @@ func TestNoIssuer(t *testing.T) {
 			Subject: &revokdv1.CheckRequest_Payload{Payload: payload},
 		}))
 		if err != nil {
-			t.Log(err) // while it starts
+			t.Log(err) // expected while the node is starting
 			return 0
 		}
 		return res.Msg.GetVerdict()
 	}
 
-	eventually(t, "the claims are active", func() bool { return verdict("ann") == revokdv1.Verdict_VERDICT_ACTIVE })
+	wait.ForSuccess(t, 30*time.Second, "the claims are active", func() error {
+		if got := verdict("ann"); got != revokdv1.Verdict_VERDICT_ACTIVE {
+			return fmt.Errorf("Check = %s, want VERDICT_ACTIVE", got)
+		}
+		return nil
+	})
 	ann := &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Who{Who: &revokdv1.Who{User: "ann"}}}
 	if _, err := service.Revoke(t.Context(), connect.NewRequest(ann)); err != nil {
 		t.Fatal(err)

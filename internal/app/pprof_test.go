@@ -24,7 +24,7 @@ func TestPprofOnlyOnLoopback(t *testing.T) {
 		_, err := resolvePprofAddr(t.Context(), addr, fakeResolver)
 		if err == nil || !strings.HasPrefix(err.Error(), "--pprof-addr "+addr+": ") ||
 			strings.Contains(err.Error(), "--tls-cert") {
-			t.Errorf("profilesAddress(%q) = %v, want an error about --pprof-addr that does not suggest TLS", addr, err)
+			t.Errorf("resolvePprofAddr(%q) = %v, want an error about --pprof-addr that does not suggest TLS", addr, err)
 		}
 	}
 }

@@ -36,7 +36,7 @@ func TestReloadIsAllOrNothing(t *testing.T) {
 	}
 	put(filepath.Join(dir, "jwks.json"), string(id.issuer.JWKS()))
 	put(filepath.Join(dir, "key"), "000102030405060708090a0b0c0d0e0f\n")
-	issuers := func(names ...string) {
+	writeIssuers := func(names ...string) {
 		t.Helper()
 		var list []string
 		for _, name := range names {
@@ -46,7 +46,7 @@ func TestReloadIsAllOrNothing(t *testing.T) {
 	}
 
 	// Start a node with one issuer.
-	issuers("https://a.example")
+	writeIssuers("https://a.example")
 	signals := make(chan os.Signal)
 	logged := new(logtest.Buffer)
 	var applied atomic.Int32 // counts only signals, because there is no ConfigFile to poll
@@ -57,7 +57,7 @@ func TestReloadIsAllOrNothing(t *testing.T) {
 		Reload: signals, Logger: hclog.New(&hclog.LoggerOptions{Output: logged}),
 	})
 	service := revokdv1connect.NewRevocationServiceClient(r.client(files), r.url)
-	known := func() []string {
+	activeIssuers := func() []string {
 		t.Helper()
 		res, err := service.Status(t.Context(), connect.NewRequest(&revokdv1.StatusRequest{}))
 		if err != nil {
@@ -65,10 +65,11 @@ func TestReloadIsAllOrNothing(t *testing.T) {
 		}
 		return res.Msg.GetIssuers()
 	}
-	eventually(t, "the journal is read", func() bool { return slices.Equal(known(), []string{"https://a.example"}) })
+	eventually(t, "the journal is read",
+		func() bool { return slices.Equal(activeIssuers(), []string{"https://a.example"}) })
 
-	// reload sends SIGHUP until the log has a new line with want.
-	reload := func(want string) {
+	// reloadUntilLogged sends SIGHUP until the log has a new line with want.
+	reloadUntilLogged := func(want string) {
 		t.Helper()
 		before := strings.Count(logged.String(), want)
 		eventually(t, want, func() bool { // a node that is still reading its journal refuses to reload
@@ -78,29 +79,30 @@ func TestReloadIsAllOrNothing(t *testing.T) {
 	}
 
 	// A broken certificate fails the reload, although the new issuers file is valid.
-	issuers("https://a.example", "https://b.example")
+	writeIssuers("https://a.example", "https://b.example")
 	certificate, err := os.ReadFile(files.Cert)
 	if err != nil {
 		t.Fatal(err)
 	}
 	put(files.Cert, "half a certificate")
-	reload("nothing was reloaded")
+	reloadUntilLogged("nothing was reloaded")
 	if applied.Load() != 0 {
 		t.Error("a failed reload has applied the settings, want nothing applied")
 	}
 
 	// With the certificate repaired, everything is applied.
 	put(files.Cert, string(certificate))
-	reload("reloaded: issuers=2 tls=true")
-	if got := known(); !slices.Equal(got, []string{"https://a.example", "https://b.example"}) || applied.Load() == 0 {
+	reloadUntilLogged("reloaded: issuers=2 tls=true")
+	if got := activeIssuers(); !slices.Equal(got, []string{"https://a.example", "https://b.example"}) ||
+		applied.Load() == 0 {
 		t.Errorf("the reload gives the issuers %q and applies the settings %d times, want a and b, and at least 1",
 			got, applied.Load())
 	}
 
 	// An issuer without keys is invalid, so the former issuers stay.
 	put(filepath.Join(dir, "issuers.json"), `{"issuers":[{"issuer":"https://c.example"}]}`)
-	reload("nothing was reloaded")
-	if got := known(); len(got) != 2 {
+	reloadUntilLogged("nothing was reloaded")
+	if got := activeIssuers(); len(got) != 2 {
 		t.Errorf("after a failed reload the issuers are %q, want the former two", got)
 	}
 }

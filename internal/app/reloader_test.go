@@ -53,7 +53,7 @@ func newWatchedFile(t *testing.T, flag string) *watchedFile {
 
 // The reloader applies a changed file once it is stable, and warns as long as a file is refused. A poll treats each
 // group of files separately, but a signal applies all or none.
-func TestReloader(t *testing.T) {
+func TestReloaderAppliesOnlyStableValidFiles(t *testing.T) {
 	t.Parallel()
 	a := newWatchedFile(t, "--a")
 	b := newWatchedFile(t, "--b")
@@ -61,9 +61,13 @@ func TestReloader(t *testing.T) {
 	r := newReloader(hclog.New(&hclog.LoggerOptions{Output: logged}), &a.fileGroup, &b.fileGroup)
 	subjects := map[string]bool{} // the distinct errors so far, each of which would be logged once
 
-	// step polls, and then checks the contents applied since the last step, the number of current warnings, and the
-	// number of distinct errors since the start.
-	step := func(what string, polls int, applied string, warnings, errorLines int) {
+	type outcome struct {
+		applied     string // the file contents applied since the previous check
+		warnings    int    // the current health warnings
+		errorsSoFar int    // the distinct errors since the start of the test
+	}
+	// pollAndCheck polls the given number of times. A change takes two polls to be applied.
+	pollAndCheck := func(what string, polls int, want outcome) {
 		t.Helper()
 		for range polls {
 			r.poll(t.Context())
@@ -73,53 +77,57 @@ func TestReloader(t *testing.T) {
 		}
 		got := strings.Join(slices.Concat(a.applied, b.applied), " ")
 		lines := len(subjects)
-		if got != applied || len(health.Gather(r.conditions).Lines()) != warnings || lines != errorLines {
-			t.Fatalf("%s: applied %q with the warnings %q and %d errors so far, want %q, %d and %d; log:\n%s",
-				what, got, health.Gather(r.conditions).Lines(), lines, applied, warnings, errorLines, logged)
+		if got != want.applied || len(health.Gather(r.conditions).Lines()) != want.warnings ||
+			lines != want.errorsSoFar {
+			t.Fatalf("%s: applied %q with the warnings %q and %d errors so far, want %+v; log:\n%s",
+				what, got, health.Gather(r.conditions).Lines(), lines, want, logged)
 		}
 		a.applied, b.applied = nil, nil
 	}
-	step("no change", 2*pollsBetweenRetries, "", 0, 0)
+	pollAndCheck("no change", 2*pollsBetweenRetries, outcome{})
 
 	// A change is detected by content.
 	written := must(os.Stat(a.path)).ModTime()
 	if err := os.Chtimes(writeFile(t, a.path, "two"), written, written); err != nil {
 		t.Fatal(err)
 	}
-	step("same size and mtime", 5, "two", 0, 0)
+	pollAndCheck("same size and mtime", 5, outcome{applied: "two"})
 
 	// A file that is still being written is not applied.
 	for _, half := range []string{"", "th"} {
 		writeFile(t, a.path, half)
-		step("half written", 1, "", 0, 0)
+		pollAndCheck("half written", 1, outcome{})
 	}
 	writeFile(t, a.path, "three")
-	step("complete", 2, "three", 0, 0)
+	pollAndCheck("complete", 2, outcome{applied: "three"})
 
 	writeFile(t, a.path, "four")
 	a.onLoad = func() { writeFile(t, a.path, "fi") }
-	step("written while it is loaded", 2, "", 0, 0)
+	pollAndCheck("written while it is loaded", 2, outcome{})
 	a.onLoad = func() {}
 
 	// An invalid file causes a warning until it is repaired.
 	writeFile(t, a.path, "bad")
 	writeFile(t, b.path, "five")
-	step("a broken file beside a good one", 2*pollsBetweenRetries, "five", 1, 1)
+	pollAndCheck("a broken file beside a good one", 2*pollsBetweenRetries, outcome{
+		applied: "five", warnings: 1,
+		errorsSoFar: 1,
+	})
 	if err := os.Remove(a.path); err != nil {
 		t.Fatal(err)
 	}
-	step("missing", 2*pollsBetweenRetries, "", 1, 2)
+	pollAndCheck("missing", 2*pollsBetweenRetries, outcome{warnings: 1, errorsSoFar: 2})
 	writeFile(t, a.path, "three")
-	step("restored", 2, "three", 0, 2)
+	pollAndCheck("restored", 2, outcome{applied: "three", errorsSoFar: 2})
 
 	// A valid file that the node cannot apply is tried again.
 	writeFile(t, a.path, "six")
 	a.applyErr = node.ErrNotReady
-	step("the journal is being read", 3, "", 0, 2)
+	pollAndCheck("the journal is being read", 3, outcome{errorsSoFar: 2})
 	a.applyErr = errors.New("the disk is full")
-	step("cannot be applied", 1, "", 1, 3)
+	pollAndCheck("cannot be applied", 1, outcome{warnings: 1, errorsSoFar: 3})
 	a.applyErr = nil
-	step("tried again", pollsBetweenRetries, "six", 0, 3)
+	pollAndCheck("tried again", pollsBetweenRetries, outcome{applied: "six", errorsSoFar: 3})
 
 	// A signal reloads all groups together.
 	writeFile(t, a.path, "seven")
@@ -127,13 +135,13 @@ func TestReloader(t *testing.T) {
 	if r.reloadAll(t.Context()) == nil {
 		t.Error("reloadAll() with a broken file = nil, want an error")
 	}
-	step("a signal applies all or none", 0, "", 0, 3)
-	step("polls go on after it", 2, "seven", 1, 4)
+	pollAndCheck("a signal applies all or none", 0, outcome{errorsSoFar: 3})
+	pollAndCheck("polls go on after it", 2, outcome{applied: "seven", warnings: 1, errorsSoFar: 4})
 	writeFile(t, b.path, "eight")
 	if err := r.reloadAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	step("polls do not repeat a signal's work", 3, "seven eight", 0, 4)
+	pollAndCheck("polls do not repeat a signal's work", 3, outcome{applied: "seven eight", errorsSoFar: 4})
 }
 
 // An empty --config file is loaded only on SIGHUP. It is valid, but may be half written, and would reset the rates.
@@ -253,6 +261,7 @@ func TestFollowerReloadsTLS(t *testing.T) {
 	f := must(newFollower(GatewayConfig{TLS: files, Domain: anyIssuer, Logger: hclog.NewNullLogger()}))
 	presented := func() *x509.Certificate { return must(f.cfg.Client.TLS.GetClientCertificate(nil)).Leaf }
 	first := presented()
+	// replace overwrites a file and polls twice, because the reloader applies a change only once it is stable.
 	replace := func(path, from string) {
 		writeFile(t, path, string(must(os.ReadFile(from))))
 		f.reloader.poll(t.Context())

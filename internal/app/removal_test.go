@@ -31,6 +31,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/internal/shared/transport/exchange"
 	"github.com/revokd/revokd/internal/testkit/logtest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
@@ -220,17 +221,22 @@ func removals(t *testing.T) map[string]removal {
 	own := nextCA.issue(pki.RoleNode, "n1", trusted)
 
 	parse := func(text string) *clustersecret.File { return must(clustersecret.Parse([]byte(text))) }
+	// Keep only the secret of a new file, without its default caller.
 	old, _, _ := strings.Cut(clustersecret.New([16]byte{}), "app ")
 	next := must(parse(old).Next())
 	const ann, bob = "admin ann a\n", "admin bob b\n"
-	bySecret := func(secrets string) testCaller {
+	bySecretCert := func(secrets string) testCaller {
 		return testCaller{tls: must(pki.Load(pki.Config{
 			Derived: parse(secrets).Authorities(), Clock: clock.System(),
 			Self: func() pki.Request { return pki.Request{Role: pki.RoleAdmin, Name: "ann", Lifetime: time.Hour} },
 		})).ClientConfig("")}
 	}
-	byLine := func(secret, name string) testCaller { return byToken(must(parse(secret + ann + bob).Token(name))) }
-	ofSecret := func(text string, gone, kept testCaller) removal {
+	bySecretToken := func(secret,
+		name string,
+	) testCaller {
+		return byToken(must(parse(secret + ann + bob).Token(name)))
+	}
+	secretRemoval := func(text string, gone, kept testCaller) removal {
 		path := file(next + old + ann + bob)
 		return removal{AgentConfig{ClusterSecretFile: path}, path, text, gone, kept}
 	}
@@ -241,15 +247,15 @@ func removals(t *testing.T) map[string]removal {
 			AgentConfig{TLS: TLSConfig{own.Cert, own.Key, both}, CredentialsFile: credentials},
 			credentials, "tokens:\n" + entry(b), byToken(a), byToken(b),
 		},
-		"secret, for certificates": ofSecret(next+ann+bob, bySecret(old+next), bySecret(next+old)),
-		"secret, for tokens":       ofSecret(next+ann+bob, byLine(old, "ann"), byLine(next, "ann")),
-		"line of the secret":       ofSecret(next+old+bob, byLine(next, "ann"), byLine(next, "bob")),
+		"secret, for certificates": secretRemoval(next+ann+bob, bySecretCert(old+next), bySecretCert(next+old)),
+		"secret, for tokens":       secretRemoval(next+ann+bob, bySecretToken(old, "ann"), bySecretToken(next, "ann")),
+		"line of the secret":       secretRemoval(next+old+bob, bySecretToken(next, "ann"), bySecretToken(next, "bob")),
 	}
 }
 
 // Removing a CA, a token or a cluster secret closes the incoming connections that have used it, in every protocol. All
 // other connections stay open.
-func TestRemovalClosesAccepted(t *testing.T) {
+func TestRemovedCredentialClosesIncomingConnections(t *testing.T) {
 	t.Parallel()
 	for name, r := range removals(t) {
 		t.Run(name, func(t *testing.T) {
@@ -281,16 +287,16 @@ func TestRemovalClosesAccepted(t *testing.T) {
 
 			// Both callers open one connection of each kind.
 			open := func(v testCaller) map[string]*closeCounter {
-				taps := map[string]*closeCounter{}
+				counters := map[string]*closeCounter{}
 				for kind, connect := range connectionKinds {
 					if kind == "unused" && v.token != "" { // it has shown no token yet
 						continue
 					}
 					v.closeCounter, v.api, v.redis = &closeCounter{t: t}, api, redis
 					connect(v)
-					taps[kind] = v.closeCounter
+					counters[kind] = v.closeCounter
 				}
-				return taps
+				return counters
 			}
 			gone, kept := open(r.gone), open(r.kept)
 			for kind, p := range gone {
@@ -323,7 +329,7 @@ func idleNode(t *testing.T) *node.Node {
 }
 
 // A node closes the connections that it has dialed to a node of a removed CA, and no others.
-func TestRemovalClosesDialed(t *testing.T) {
+func TestRemovedCAClosesOutgoingConnections(t *testing.T) {
 	t.Parallel()
 	old, next := newCA(t), newCA(t)
 	both := writeFile(t, filepath.Join(t.TempDir(), "ca"), old.text()+next.text())
@@ -348,7 +354,7 @@ func TestRemovalClosesDialed(t *testing.T) {
 			_, err := a.fetchPolicy(t.Context(), name, addr)
 			return err
 		}
-		eventually(t, name+" answers", func() bool { return call() == nil })
+		wait.ForSuccess(t, 30*time.Second, name+" answers", call)
 		s := must(a.dial(t.Context(), name, addr))
 		t.Cleanup(s.Close)
 		return call, s
@@ -372,7 +378,7 @@ func TestRemovalClosesDialed(t *testing.T) {
 
 // A gateway, sidecar or Go client disconnects from a node once it no longer trusts that node's CA, even though the node
 // still accepts it.
-func TestRemovalClosesReplicas(t *testing.T) {
+func TestReplicaDisconnectsFromNodeOfRemovedCA(t *testing.T) {
 	t.Parallel()
 	kinds := map[string]func(context.Context, GatewayConfig) error{
 		"gateway": followers["gateway"], "sidecar": followers["sidecar"],
@@ -400,7 +406,7 @@ func TestRemovalClosesReplicas(t *testing.T) {
 				NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), TLS: own, Domain: domain,
 			})
 			probe := r.client(own)
-			follows := func() bool {
+			replicaConnected := func() bool {
 				res := must(probe.Get(r.url + "/metrics"))
 				defer res.Body.Close()
 				return strings.Contains(string(must(io.ReadAll(res.Body))), `replication_sessions{kind="client"} 1`)
@@ -419,11 +425,11 @@ func TestRemovalClosesReplicas(t *testing.T) {
 					t.Error(err)
 				}
 			})
-			eventually(t, "it follows", follows)
+			eventually(t, "the replica is connected", replicaConnected)
 
 			writeFile(t, trusted, next.text())
 			signals <- syscall.SIGHUP
-			eventually(t, "it has left", func() bool { return !follows() })
+			eventually(t, "the replica has disconnected", func() bool { return !replicaConnected() })
 		})
 	}
 }

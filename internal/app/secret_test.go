@@ -27,6 +27,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/testkit/logtest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -48,11 +49,12 @@ func writeFile(t *testing.T, path, text string) string {
 }
 
 // Removing a secret or a caller from the cluster secret file closes exactly the connections that depend on it.
-func TestRemovalClosesConnections(t *testing.T) {
+func TestRemovedSecretClosesOnlyItsConnections(t *testing.T) {
 	t.Parallel()
 
 	// Start a node in the middle of a rotation: it has two secrets, and the callers shop and blog.
 	parse := func(text string) *clustersecret.File { return must(clustersecret.Parse([]byte(text))) }
+	// Keep only the secret of a new file, without its default caller.
 	old, _, _ := strings.Cut(clustersecret.New([16]byte{}), "app ")
 	next := must(parse(old).Next())
 	const callers = "app shop a\napp blog b\n"
@@ -62,11 +64,11 @@ func TestRemovalClosesConnections(t *testing.T) {
 		NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), ClusterSecretFile: path, Reload: signals,
 		Domain: DomainConfig{NoIssuer: true}, Logger: hclog.New(&hclog.LoggerOptions{Output: logged}),
 	}
-	told := make(chan *tls.Config, 1)
-	cfg.ClientTLS = func(c *tls.Config) { told <- c }
+	clientTLS := make(chan *tls.Config, 1)
+	cfg.ClientTLS = func(c *tls.Config) { clientTLS <- c }
 	r := startAgent(t, cfg)
-	own := <-told
-	change := func(text string) {
+	inProcessTLS := <-clientTLS
+	reloadSecret := func(text string) {
 		t.Helper()
 		writeFile(t, path, text)
 		before := strings.Count(logged.String(), "secret file is in use")
@@ -76,7 +78,7 @@ func TestRemovalClosesConnections(t *testing.T) {
 		})
 	}
 
-	admin := func(secrets string) *tls.Config {
+	adminTLS := func(secrets string) *tls.Config {
 		return must(pki.Load(pki.Config{
 			Derived: parse(secrets).Authorities(), Clock: clock.System(),
 			Self: func() pki.Request { return pki.Request{Role: pki.RoleAdmin, Name: "ann", Lifetime: time.Hour} },
@@ -108,52 +110,53 @@ func TestRemovalClosesConnections(t *testing.T) {
 	}
 
 	// Open a connection for each combination of credentials.
+	const closed = 0
 	conns := []struct {
-		name   string
-		tls    *tls.Config
-		tokens []string // used before the changes; the last one also afterwards
-		want   [2]int   // the status after removing blog, and after removing the old secret; 0: closed
-		ask    func(string) int
+		name       string
+		tls        *tls.Config
+		tokens     []string // used before the changes; the last one also afterwards
+		want       [2]int   // the status after removing blog, and after removing the old secret
+		statusWith func(string) int
 	}{
-		{name: "old admin", tls: admin(old + next), tokens: []string{""}, want: [2]int{200, 0}},
-		{name: "new admin", tls: admin(next + old), tokens: []string{""}, want: [2]int{200, 200}},
-		{name: "old token", tokens: []string{token(old, "shop")}, want: [2]int{200, 0}},
+		{name: "old admin", tls: adminTLS(old + next), tokens: []string{""}, want: [2]int{200, closed}},
+		{name: "new admin", tls: adminTLS(next + old), tokens: []string{""}, want: [2]int{200, 200}},
+		{name: "old token", tokens: []string{token(old, "shop")}, want: [2]int{200, closed}},
 		{name: "new token", tokens: []string{token(next, "shop")}, want: [2]int{200, 200}},
-		{name: "removed caller", tokens: []string{token(next, "blog")}, want: [2]int{0, 0}},
+		{name: "removed caller", tokens: []string{token(next, "blog")}, want: [2]int{closed, closed}},
 		{name: "switched token", tokens: []string{token(old, "shop"), token(next, "shop")}, want: [2]int{200, 200}},
 		{name: "proxy", tokens: []string{token(next, "shop"), token(next, "blog")}, want: [2]int{401, 401}},
-		{name: "both", tls: admin(old + next), tokens: []string{"", token(next, "shop")}, want: [2]int{200, 0}},
+		{name: "both", tls: adminTLS(old + next), tokens: []string{"", token(next, "shop")}, want: [2]int{200, closed}},
 	}
 	for i := range conns {
 		c := &conns[i]
 		if c.tls == nil {
 			c.tls = anonymous.ClientConfig("")
 		}
-		c.ask = dial(c.tls)
+		c.statusWith = dial(c.tls)
 		for _, token := range c.tokens {
-			if got := c.ask(token); got != 200 {
+			if got := c.statusWith(token); got != 200 {
 				t.Fatalf("%s: status %d before any removal, want 200", c.name, got)
 			}
 		}
 	}
-	unused := dial(admin(old + next))
+	unused := dial(adminTLS(old + next))
 
 	// A gateway check needs no role, so only the handshake ties this connection to the old secret.
-	gateway := must(tls.Dial("tcp", strings.TrimPrefix(r.url, "https://"), admin(old+next)))
+	gateway := must(tls.Dial("tcp", strings.TrimPrefix(r.url, "https://"), adminTLS(old+next)))
 	defer gateway.Close()
 	fmt.Fprint(gateway, "GET /gateway/check HTTP/1.1\r\nHost: n1\r\n\r\n")
 	must(gateway.Read(make([]byte, 1)))
 
 	// First remove the caller blog, and then the old secret.
 	for step, text := range []string{next + old + "app shop a\n", next + "app shop a\n"} {
-		change(text)
+		reloadSecret(text)
 		for _, c := range conns {
-			if got := c.ask(c.tokens[len(c.tokens)-1]); got != c.want[step] {
+			if got := c.statusWith(c.tokens[len(c.tokens)-1]); got != c.want[step] {
 				t.Errorf("%s, step %d: status %d, want %d", c.name, step, got, c.want[step])
 			}
 		}
 	}
-	if got := unused(""); got != 0 {
+	if got := unused(""); got != closed {
 		t.Errorf("the first request on a connection opened with the old secret gets %d, want it closed", got)
 	}
 	_ = gateway.SetDeadline(time.Now().Add(30 * time.Second)) // an error means that it is closed
@@ -162,7 +165,7 @@ func TestRemovalClosesConnections(t *testing.T) {
 	}
 
 	// The client in the node's process has followed the change, and is limited like an application.
-	transport := &http.Transport{TLSClientConfig: own}
+	transport := &http.Transport{TLSClientConfig: inProcessTLS}
 	defer transport.CloseIdleConnections()
 	service := revokdv1connect.NewRevocationServiceClient(&http.Client{Transport: transport}, r.url)
 	revoke := func(who *revokdv1.Who) error {
@@ -170,7 +173,9 @@ func TestRemovalClosesConnections(t *testing.T) {
 		_, err := service.Revoke(t.Context(), connect.NewRequest(req))
 		return err
 	}
-	eventually(t, "it logs a user out", func() bool { return revoke(&revokdv1.Who{User: "ann"}) == nil })
+	wait.ForSuccess(t, 30*time.Second, "the in-process client can log a user out", func() error {
+		return revoke(&revokdv1.Who{User: "ann"})
+	})
 	if err := revoke(&revokdv1.Who{Tenant: "acme"}); connect.CodeOf(err) != connect.CodePermissionDenied {
 		t.Errorf("Revoke of a tenant = %v, want permission_denied", err)
 	}
@@ -181,7 +186,7 @@ func TestRemovalClosesConnections(t *testing.T) {
 
 // A single node that joins a cluster with a secret keeps its data. It is refused if it would start empty under another
 // name, or if the secret has another fingerprint key.
-func TestSecretKeepsData(t *testing.T) {
+func TestSingleNodeKeepsDataWhenJoiningWithSecret(t *testing.T) {
 	t.Parallel()
 
 	// Run a single node, which generates its key.
@@ -198,18 +203,19 @@ func TestSecretKeepsData(t *testing.T) {
 	key := must(ReadKey(keyFile))
 
 	for _, c := range []struct {
-		name, want string   // --node-name, and part of the error
-		key        [16]byte // the fingerprint key in the secret; zero: a random one
+		name, wantErr string   // --node-name, and part of the error
+		key           [16]byte // the fingerprint key in the secret; zero: a random one
 	}{
-		{"", "", key},
-		{"", "secret new --key-file " + shellQuote(keyFile), [16]byte{}},
-		{"n1", "Use --node-name former-host", key},
+		{key: key},
+		{wantErr: "secret new --key-file " + shellQuote(keyFile), key: [16]byte{}},
+		{name: "n1", wantErr: "Use --node-name former-host", key: key},
 	} {
 		cfg := alone
 		cfg.NodeName, cfg.Cluster = c.name, joinConfig("127.0.0.1:1")
 		cfg.ClusterSecretFile = writeFile(t, filepath.Join(t.TempDir(), "secret"), clustersecret.New(c.key))
-		if _, err := ValidateConfig(cfg); (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
-			t.Errorf("ValidateConfig() with the name %q = %v, want %q", c.name, err, c.want)
+		if _, err := ValidateConfig(cfg); (err == nil) != (c.wantErr == "") ||
+			!strings.Contains(fmt.Sprint(err), c.wantErr) {
+			t.Errorf("ValidateConfig() with the name %q = %v, want %q", c.name, err, c.wantErr)
 		}
 		if err := cfg.validate(); err == nil && cfg.NodeName != "former-host" {
 			t.Errorf("validate() chooses the name %s, want former-host", cfg.NodeName)
@@ -219,7 +225,7 @@ func TestSecretKeepsData(t *testing.T) {
 
 // A node that is restarted with a different cluster secret fails, and says that its directory may be removed if it was
 // never ready. That happens to new nodes if the first secret lacked the key of the single node that they join.
-func TestAdviceForAnotherSecret(t *testing.T) {
+func TestRestartWithAnotherSecretFailsWithAdvice(t *testing.T) {
 	t.Parallel()
 	cfg := AgentConfig{
 		NodeName: "b", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), Domain: DomainConfig{NoIssuer: true},
@@ -244,18 +250,18 @@ func TestAdviceForAnotherSecret(t *testing.T) {
 
 // A single node warns if its journal is missing but other files of an earlier run are there. The cases run in order, on
 // one directory.
-func TestLostJournal(t *testing.T) {
+func TestSingleNodeWarnsOfLostJournal(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for _, c := range []struct {
-		name   string
-		remove []string
-		warns  bool
+		name        string
+		remove      []string
+		wantWarning bool
 	}{
-		{"first start", nil, false},
-		{"second start", nil, false},
-		{"only the key is left", []string{journalDir, auditDir}, true},
-		{"only the audit is left", []string{journalDir, generatedKeyFile}, true},
+		{name: "first start"},
+		{name: "second start"},
+		{name: "only the key is left", remove: []string{journalDir, auditDir}, wantWarning: true},
+		{name: "only the audit is left", remove: []string{journalDir, generatedKeyFile}, wantWarning: true},
 	} {
 		for _, name := range c.remove {
 			if err := os.RemoveAll(filepath.Join(dir, "n1", name)); err != nil {
@@ -282,8 +288,9 @@ func TestLostJournal(t *testing.T) {
 			service := revokdv1connect.NewRevocationServiceClient(http.DefaultClient, "http://"+at)
 			status := must(service.Status(ctx, connect.NewRequest(&revokdv1.StatusRequest{}))).Msg.String()
 			for where, text := range map[string]string{"readiness": ready, "status": status, "log": logged.String()} {
-				if strings.Contains(text, "the journal was missing") != c.warns {
-					t.Errorf("%s: the %s is %s, want a warning about the journal: %v", c.name, where, text, c.warns)
+				if strings.Contains(text, "the journal was missing") != c.wantWarning {
+					t.Errorf("%s: the %s is %s, want a warning about the journal: %v", c.name, where, text,
+						c.wantWarning)
 				}
 			}
 		}
@@ -310,7 +317,7 @@ func TestRedisValuesMoveWithoutRedis(t *testing.T) {
 
 // The node rereads its credentials file. The status has a note if the file was refused, or if a token or the node's
 // certificate expires within 30 days.
-func TestRereadAndExpiry(t *testing.T) {
+func TestStatusWarnsOfBadOrExpiringCredentials(t *testing.T) {
 	t.Parallel()
 	logged, now := new(logtest.Buffer), time.Now()
 	path := writeFile(t, filepath.Join(t.TempDir(), "credentials"), "")
@@ -325,6 +332,7 @@ func TestRereadAndExpiry(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.edge = &edge.Edge{Server: must(server.New(server.Config{Guard: access.NewGuard(access.Config{Now: time.Now})}))}
+	// entry returns the YAML for a bearer token that expires in the given number of days.
 	entry := func(token, name string, days time.Duration) string {
 		end := now.Add(days*24*time.Hour + time.Hour)
 		e := must(access.NewEntry(strings.Repeat(token, 30), name, pki.RoleReader, nil, 0, 0, end, now))
@@ -333,30 +341,34 @@ func TestRereadAndExpiry(t *testing.T) {
 
 	// Each case replaces the file of the previous one. A refused file leaves the former tokens valid.
 	for _, c := range []struct {
-		file, note string
-		tokens     int
+		file, wantNote string
+		wantTokens     int
 	}{
-		{"tokens:\n" + entry("a", "shop", 31), "", 1},
-		{"tokens:\n" + entry("a", "shop", 29), "expiry: the token or certificate of shop (reader) expires in 29", 1},
-		{"tokens:\n" + entry("a", "shop", 3) + entry("b", "shop", 90), "", 2},
-		{"tokens: [", "access_file: a changed file cannot be used", 2},
-		{"\n", "access_file:", 2},
-		{"tokens:\n" + entry("a", "shop", -2), "", 0},
+		{file: "tokens:\n" + entry("a", "shop", 31), wantTokens: 1},
+		{
+			file:     "tokens:\n" + entry("a", "shop", 29),
+			wantNote: "expiry: the token or certificate of shop (reader) expires in 29", wantTokens: 1,
+		},
+		{file: "tokens:\n" + entry("a", "shop", 3) + entry("b", "shop", 90), wantTokens: 2},
+		{file: "tokens: [", wantNote: "access_file: a changed file cannot be used", wantTokens: 2},
+		{file: "\n", wantNote: "access_file:", wantTokens: 2},
+		{file: "tokens:\n" + entry("a", "shop", -2), wantTokens: 0},
 		// A file that is cut off must not widen anybody's rights.
-		{"tokens:\n" + entry("a", "shop", 90) + "  grants: [{iss: a}]\n", "", 1},
-		{"tokens:\n" + entry("a", "shop", 90), "access_file:", 1},
-		{"certificates:\n- name: till\n  actions: [logout]\n", "", 0},
-		{"certificates:\n- name: till\n", "access_file:", 0},
-		{"tokens:\n" + entry("a", "shop", 90), "access_file:", 0},
+		{file: "tokens:\n" + entry("a", "shop", 90) + "  grants: [{iss: a}]\n", wantTokens: 1},
+		{file: "tokens:\n" + entry("a", "shop", 90), wantNote: "access_file:", wantTokens: 1},
+		{file: "certificates:\n- name: till\n  actions: [logout]\n", wantTokens: 0},
+		{file: "certificates:\n- name: till\n", wantNote: "access_file:", wantTokens: 0},
+		{file: "tokens:\n" + entry("a", "shop", 90), wantNote: "access_file:", wantTokens: 0},
 	} {
 		writeFile(t, path, c.file)
+		// The reloader applies a change at the second poll that sees it.
 		a.reloader.poll(t.Context())
 		a.reloader.poll(t.Context())
 		notes := notesOf(a.conditions, a.reloader.conditions)
 		got := a.edge.Guard.Credentials().Tokens(now)
-		if got != c.tokens || (notes == "") != (c.note == "") || !strings.HasPrefix(notes, c.note) {
+		if got != c.wantTokens || (notes == "") != (c.wantNote == "") || !strings.HasPrefix(notes, c.wantNote) {
 			t.Errorf("after loading %q: %d tokens and the notes %q, want %d and %q",
-				c.file, got, notes, c.tokens, c.note)
+				c.file, got, notes, c.wantTokens, c.wantNote)
 		}
 	}
 
@@ -373,28 +385,29 @@ func TestRereadAndExpiry(t *testing.T) {
 
 // chooseOwnAddr prefers the machine's address among the seeds, and then the source address of the route to them. It
 // returns loopback only if all seeds are known to be there.
-func TestOwnAddr(t *testing.T) {
+func TestChooseOwnAddrPrefersSeedThenRoute(t *testing.T) {
 	t.Parallel()
 	route := func(netip.Addr) netip.Addr { return netip.MustParseAddr("10.0.0.9") }
 	for _, c := range []struct {
 		name, seeds string
-		complete    bool
+		allResolved bool
 		want        string
 	}{
-		{"listed", "10.0.0.2 10.0.0.1", true, "10.0.0.1"},
-		{"own name on loopback", "127.0.1.1 10.0.0.2", true, "10.0.0.9"},
-		{"others not in DNS yet", "127.0.1.1", false, "invalid IP"},
-		{"all on loopback", "127.0.0.1", true, "127.0.0.1"},
+		{name: "listed", seeds: "10.0.0.2 10.0.0.1", allResolved: true, want: "10.0.0.1"},
+		{name: "own name on loopback", seeds: "127.0.1.1 10.0.0.2", allResolved: true, want: "10.0.0.9"},
+		{name: "others not in DNS yet", seeds: "127.0.1.1", allResolved: false, want: "invalid IP"},
+		{name: "all on loopback", seeds: "127.0.0.1", allResolved: true, want: "127.0.0.1"},
 	} {
-		got := chooseOwnAddr(parseIPs(c.seeds), c.complete, parseIPs("127.0.0.1 172.17.0.1 10.0.0.9 10.0.0.1"), route)
+		got := chooseOwnAddr(parseIPs(c.seeds), c.allResolved, parseIPs("127.0.0.1 172.17.0.1 10.0.0.9 10.0.0.1"),
+			route)
 		if got.String() != c.want {
-			t.Errorf("%s: ownAddr() = %s, want %s", c.name, got, c.want)
+			t.Errorf("%s: chooseOwnAddr() = %s, want %s", c.name, got, c.want)
 		}
 	}
 }
 
 // In a cluster, a missing journal counts as lost only if the node has no peers from which to get the revocations.
-func TestLostJournalInCluster(t *testing.T) {
+func TestJournalCountsAsLostOnlyWithoutPeers(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, auditDir), 0o700); err != nil {

@@ -59,7 +59,7 @@ func (s tokenSettings) verifier(t *testing.T) *token.Verifier {
 }
 
 // Comparing the token settings of two nodes names the flags that differ, and ignores equivalent spellings.
-func TestCompareSettings(t *testing.T) {
+func TestCompareNamesDifferingSettings(t *testing.T) {
 	t.Parallel()
 	const keys, issuers = "the JWT keys (--jwt-secret-file, --jwks-url, --issuers)", "the issuers (--issuer, --issuers)"
 	secrets := func(texts ...string) tokenSettings { return tokenSettings{secrets: texts} }
@@ -67,9 +67,9 @@ func TestCompareSettings(t *testing.T) {
 	plain := withSecret(DomainConfig{})
 	b := `,{"issuer":"b","jwks_url":"https://b.example/keys"}`
 	for _, c := range []struct {
-		ours, theirs tokenSettings
-		want         string // the names of the differences
-		digest       bool   // the difference shows only in the digests
+		ours, theirs  tokenSettings
+		want          string // the names of the differences
+		onlyInDigests bool   // the difference shows only in the digests
 	}{
 		{ours: plain, theirs: plain},
 		{ours: plain, theirs: withSecret(DomainConfig{UserClaim: "sub", SessionClaim: "sid"})},
@@ -84,31 +84,33 @@ func TestCompareSettings(t *testing.T) {
 			theirs: issuerEntry(`,"audiences":["y","x"],"max_token_lifetime":"1d"`),
 		},
 
-		{plain, withSecret(DomainConfig{UserClaim: "account"}), "--user-claim", false},
-		{plain, withSecret(DomainConfig{SessionClaim: "family"}), "--session-claim", false},
-		{plain, withSecret(DomainConfig{TokenLifetime: time.Hour}), "--token-lifetime", false},
-		{plain, secrets(otherSecret), keys, true},
-		{plain, secrets(oneSecret, otherSecret), keys, true},
+		{ours: plain, theirs: withSecret(DomainConfig{UserClaim: "account"}), want: "--user-claim"},
+		{ours: plain, theirs: withSecret(DomainConfig{SessionClaim: "family"}), want: "--session-claim"},
+		{ours: plain, theirs: withSecret(DomainConfig{TokenLifetime: time.Hour}), want: "--token-lifetime"},
+		{ours: plain, theirs: secrets(otherSecret), want: keys, onlyInDigests: true},
+		{ours: plain, theirs: secrets(oneSecret, otherSecret), want: keys, onlyInDigests: true},
 		{
-			flags(DomainConfig{JWKSURL: "https://a.example"}),
-			flags(DomainConfig{JWKSURL: "https://b.example"}), keys, true,
+			ours:   flags(DomainConfig{JWKSURL: "https://a.example"}),
+			theirs: flags(DomainConfig{JWKSURL: "https://b.example"}), want: keys, onlyInDigests: true,
 		},
 		{
-			flags(DomainConfig{Issuer: "https://a.example"}),
-			flags(DomainConfig{Issuer: "https://b.example"}), issuers, true,
+			ours:   flags(DomainConfig{Issuer: "https://a.example"}),
+			theirs: flags(DomainConfig{Issuer: "https://b.example"}), want: issuers, onlyInDigests: true,
 		},
-		{plain, flags(DomainConfig{NoIssuer: true}), issuers, true},
-		{issuerEntry(""), tokenSettings{entries: issuerEntry("").entries + b}, issuers, false},
+		{ours: plain, theirs: flags(DomainConfig{NoIssuer: true}), want: issuers, onlyInDigests: true},
+		{ours: issuerEntry(""), theirs: tokenSettings{entries: issuerEntry("").entries + b}, want: issuers},
 		{
-			issuerEntry(""), issuerEntry(`,"client_claim":"c","tenant_claim":"t","actor_claim":"x"`),
-			"client_claim, tenant_claim, actor_claim", false,
+			ours: issuerEntry(""), theirs: issuerEntry(`,"client_claim":"c","tenant_claim":"t","actor_claim":"x"`),
+			want: "client_claim, tenant_claim, actor_claim",
 		},
-		{issuerEntry(""), issuerEntry(`,"max_token_lifetime":"2h","skew":"1s"`), "max_token_lifetime, skew", false},
-		{issuerEntry(""), issuerEntry(`,"user_pool":"shop"`), "user_pool", false},
 		{
-			issuerEntry(""), issuerEntry(`,"audiences":"x","leeway":"1s"`),
-			"audiences in --issuers, leeway in --issuers",
-			true,
+			ours: issuerEntry(""), theirs: issuerEntry(`,"max_token_lifetime":"2h","skew":"1s"`),
+			want: "max_token_lifetime, skew",
+		},
+		{ours: issuerEntry(""), theirs: issuerEntry(`,"user_pool":"shop"`), want: "user_pool"},
+		{
+			ours: issuerEntry(""), theirs: issuerEntry(`,"audiences":"x","leeway":"1s"`),
+			want: "audiences in --issuers, leeway in --issuers", onlyInDigests: true,
 		},
 	} {
 		set := func(s tokenSettings) settings.Set {
@@ -123,7 +125,7 @@ func TestCompareSettings(t *testing.T) {
 
 		// A node of an earlier release sends no digests, which must not count as a difference.
 		theirs.Digests = nil
-		if got := settings.Compare(ours, theirs); (len(got) == 0) != (c.digest || c.want == "") {
+		if got := settings.Compare(ours, theirs); (len(got) == 0) != (c.onlyInDigests || c.want == "") {
 			t.Errorf("Compare() of %+v without their digests = %+v, want only differences of the policy", c, got)
 		}
 	}
@@ -131,7 +133,7 @@ func TestCompareSettings(t *testing.T) {
 
 // The digest of a setting never changes, because nodes store it, and it depends on the key. The vector was computed
 // with Python's hmac.
-func TestDigestVector(t *testing.T) {
+func TestSettingDigestIsStableAndKeyed(t *testing.T) {
 	t.Parallel()
 	v := issuerEntry(`,"audiences":["y","x"]`).verifier(t)
 	const want = "751add5e49ab722d6b15974aa2653f17"
@@ -187,7 +189,7 @@ func revokeSomething(t *testing.T, n *node.Node) {
 
 // A restarted node compares its token settings with those of its data. It refuses to start if a claim name was dropped
 // although it has revocations, and warns of other changes that matter.
-func TestRestartWithChangedSettings(t *testing.T) {
+func TestRestartRefusesOrWarnsOfChangedSettings(t *testing.T) {
 	t.Parallel()
 	plain := withSecret(DomainConfig{})
 	account := withSecret(DomainConfig{UserClaim: "account"})
@@ -195,31 +197,37 @@ func TestRestartWithChangedSettings(t *testing.T) {
 	for _, c := range []struct {
 		name           string
 		before, after  tokenSettings
-		earlier        bool   // an earlier release wrote the data
-		blank          bool   // the first run revokes nothing
-		refusal, warns string // parts of the second run's error and warnings; empty: none
+		oldRelease     bool   // an earlier release wrote the data
+		noRevocations  bool   // the first run revokes nothing
+		wantErr, warns string // parts of the second run's error and warnings; empty: none
 	}{
 		{name: "same", before: account, after: account},
-		{name: "upgrade", before: account, after: account, earlier: true},
-		{name: "dropped", before: account, after: plain, refusal: "Set --user-claim to account again, or to sub"},
-		{name: "dropped in an upgrade", before: account, after: plain, earlier: true, refusal: "--user-claim"},
+		{name: "upgrade", before: account, after: account, oldRelease: true},
 		{
-			name: "session", before: withSecret(DomainConfig{SessionClaim: "f"}), after: plain,
-			refusal: "--session-claim",
+			name: "user claim dropped", before: account, after: plain,
+			wantErr: "Set --user-claim to account again, or to sub",
+		},
+		{name: "dropped in an upgrade", before: account, after: plain, oldRelease: true, wantErr: "--user-claim"},
+		{
+			name: "session claim dropped", before: withSecret(DomainConfig{SessionClaim: "f"}), after: plain,
+			wantErr: "--session-claim",
 		},
 		{
-			name: "file", before: issuerEntry(`,"tenant_claim":"t"`), after: issuerEntry(""),
-			refusal: "tenant_claim of a",
+			name: "tenant claim dropped", before: issuerEntry(`,"tenant_claim":"t"`), after: issuerEntry(""),
+			wantErr: "tenant_claim of a",
 		},
-		{name: "dropped without data", before: account, after: plain, blank: true, warns: "--user-claim"},
-		{name: "set without data", before: plain, after: account, blank: true},
-		{name: "set", before: plain, after: account, warns: "--user-claim"},
-		{name: "on purpose", before: account, after: withSecret(DomainConfig{UserClaim: "sub"}), warns: "--user-claim"},
+		{name: "dropped without data", before: account, after: plain, noRevocations: true, warns: "--user-claim"},
+		{name: "set without data", before: plain, after: account, noRevocations: true},
+		{name: "user claim set", before: plain, after: account, warns: "--user-claim"},
+		{
+			name: "reset to sub", before: account, after: withSecret(DomainConfig{UserClaim: "sub"}),
+			warns: "--user-claim",
+		},
 		{name: "default dropped", before: withSecret(DomainConfig{UserClaim: "sub"}), after: plain},
-		{name: "moved to a file", before: account, after: issuerEntry(""), refusal: "user_claim of a"},
+		{name: "moved to a file", before: account, after: issuerEntry(""), wantErr: "user_claim of a"},
 		{name: "one of several", before: account, after: several, warns: "user_claim"},
 		{
-			name: "lifetime", before: withSecret(DomainConfig{TokenLifetime: time.Hour}), after: plain,
+			name: "short lifetime dropped", before: withSecret(DomainConfig{TokenLifetime: time.Hour}), after: plain,
 			warns: "--token-lifetime",
 		},
 		{name: "longer lifetime", before: withSecret(DomainConfig{TokenLifetime: 200 * 24 * time.Hour}), after: plain},
@@ -228,13 +236,16 @@ func TestRestartWithChangedSettings(t *testing.T) {
 			name: "default lifetime stated", before: issuerEntry(`,"max_token_lifetime":"7d"`),
 			after: issuerEntry(`,"max_token_lifetime":"24h"`), warns: "max_token_lifetime",
 		},
-		{name: "key", before: plain, after: tokenSettings{secrets: []string{otherSecret}}, warns: "--jwt-secret-file"},
+		{
+			name: "new key", before: plain, after: tokenSettings{secrets: []string{otherSecret}},
+			warns: "--jwt-secret-file",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			err := runNodeIn(t, dir, c.before, !c.earlier, func(n *node.Node) {
-				if !c.blank {
+			err := runNodeIn(t, dir, c.before, !c.oldRelease, func(n *node.Node) {
+				if !c.noRevocations {
 					revokeSomething(t, n)
 				}
 			})
@@ -246,8 +257,8 @@ func TestRestartWithChangedSettings(t *testing.T) {
 			var warnings string
 			read := func(n *node.Node) { warnings = strings.Join(n.Warnings(), "; ") }
 			err = runNodeIn(t, dir, c.after, true, read)
-			if (err != nil) != (c.refusal != "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
-				t.Fatalf("the restart returns %v, want %q", err, c.refusal)
+			if (err != nil) != (c.wantErr != "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
+				t.Fatalf("the restart returns %v, want %q", err, c.wantErr)
 			}
 			if (warnings != "") != (c.warns != "") || !strings.Contains(warnings, c.warns) {
 				t.Errorf("Warnings() = %q, want %q", warnings, c.warns)
@@ -256,9 +267,9 @@ func TestRestartWithChangedSettings(t *testing.T) {
 			// In two cases, a third start shows which settings are stored now.
 			kept := c.after
 			switch {
-			case c.name == "dropped": // a refused start has changed nothing
+			case c.name == "user claim dropped": // a refused start has changed nothing
 				kept = c.before
-			case c.name != "key": // the new settings are stored; one case shows that
+			case c.name != "new key": // the new settings are stored; one case shows that
 				return
 			}
 			if err := runNodeIn(t, dir, kept, true, read); err != nil || warnings != "" {

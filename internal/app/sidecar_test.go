@@ -88,19 +88,23 @@ func TestFollowersTakeSettingsFromNodes(t *testing.T) {
 	}
 
 	for _, c := range []struct {
-		flags       DomainConfig
-		user, warns string
+		flags             DomainConfig
+		user, wantWarning string
 	}{
-		{DomainConfig{}, "7", ""},
-		{DomainConfig{UserClaim: "account", TokenLifetime: long}, "7", ""},
-		{DomainConfig{UserClaim: "nick", TokenLifetime: time.Hour}, "ann", "--user-claim, --token-lifetime"},
+		{flags: DomainConfig{}, user: "7"},
+		{flags: DomainConfig{UserClaim: "account", TokenLifetime: long}, user: "7"},
+		{
+			flags: DomainConfig{UserClaim: "nick", TokenLifetime: time.Hour}, user: "ann",
+			wantWarning: "--user-claim, --token-lifetime",
+		},
 	} {
 		for kind := range followers {
 			t.Run(fmt.Sprint(kind, c.flags.UserClaim, c.flags.TokenLifetime), func(t *testing.T) {
 				c.flags.SecretFiles = secret
 				url, readiness := runFollower(t, kind, node.url, GatewayConfig{Domain: c.flags})
-				if strings.Contains(readiness, "warnings") != (c.warns != "") || !strings.Contains(readiness, c.warns) {
-					t.Errorf("GET /readyz = %s, want the warnings %q", readiness, c.warns)
+				if strings.Contains(readiness, "warnings") != (c.wantWarning != "") ||
+					!strings.Contains(readiness, c.wantWarning) {
+					t.Errorf("GET /readyz = %s, want the warnings %q", readiness, c.wantWarning)
 				}
 
 				for range 2 { // the second answer comes from the cache
@@ -138,11 +142,14 @@ func TestFollowersAnswerAsTheirNode(t *testing.T) {
 		status            int
 		cause             string
 	}{
-		{"no Revokd-After", "check", "", http.StatusOK, ""},
-		{"that of another cluster", "check", foreign, http.StatusOK, ""},
-		{"too long", "check", tooLong, http.StatusServiceUnavailable, "after"},
-		{"too long by repetition", "check", strings.Repeat(foreign+",", 50), http.StatusServiceUnavailable, "after"},
-		{"too long, on a route that fails open", "open", tooLong, http.StatusOK, ""},
+		{name: "no Revokd-After", mode: "check", status: http.StatusOK},
+		{name: "that of another cluster", mode: "check", after: foreign, status: http.StatusOK},
+		{name: "too long", mode: "check", after: tooLong, status: http.StatusServiceUnavailable, cause: "after"},
+		{
+			name: "too long by repetition", mode: "check", after: strings.Repeat(foreign+",", 50),
+			status: http.StatusServiceUnavailable, cause: "after",
+		},
+		{name: "too long, on a route that fails open", mode: "open", after: tooLong, status: http.StatusOK},
 	} {
 		for kind, url := range urls {
 			req := must(http.NewRequestWithContext(t.Context(), http.MethodGet, url+"/gateway/"+c.mode, nil))

@@ -36,59 +36,62 @@ func (p *fakeSupervised) Now() int64 {
 
 // supervise sends READY=1 once the journal is replayed, even if the node still waits for peers. It pings the watchdog
 // only while the node's clock advances.
-func TestSupervise(t *testing.T) {
+func TestSuperviseSendsReadyAndWatchdogPings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		node := &fakeSupervised{waiting: []string{"no other node\nhas been met"}}
-		var refuse atomic.Bool
-		refuse.Store(true)
-		heard := make(chan string, 200)
+		var notifyFails atomic.Bool
+		notifyFails.Store(true)
+		sent := make(chan string, 200)
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
 			supervise(ctx, 3*time.Second, node, func(lines ...string) bool {
-				if refuse.Load() {
+				if notifyFails.Load() {
 					return false
 				}
 				for _, line := range lines {
-					heard <- line
+					sent <- line
 				}
 				return true
 			})
 		}()
 
-		// pass lets time pass, and returns the lines sent meanwhile.
-		pass := func(d time.Duration) []string {
+		// sentDuring lets time pass, and returns the lines sent meanwhile.
+		sentDuring := func(d time.Duration) []string {
 			time.Sleep(d) // virtual time; supervise reports once a second
 			synctest.Wait()
 			var said []string
-			for len(heard) > 0 {
-				said = append(said, <-heard)
+			for len(sent) > 0 {
+				said = append(said, <-sent)
 			}
 			return said
 		}
 
 		// The first notification fails, so the status must be sent again.
-		pass(time.Second)
-		refuse.Store(false)
-		if got := pass(time.Second); !slices.Equal(got, []string{"STATUS=no other node has been met", "WATCHDOG=1"}) {
+		sentDuring(time.Second)
+		notifyFails.Store(false)
+		if got := sentDuring(time.Second); !slices.Equal(got, []string{
+			"STATUS=no other node has been met",
+			"WATCHDOG=1",
+		}) {
 			t.Errorf("before the replay, supervise sends %q, want the status and one ping", got)
 		}
 
 		node.replayed.Store(true)
-		if got := pass(2 * time.Second); !slices.Equal(got, []string{"READY=1", "WATCHDOG=1", "WATCHDOG=1"}) {
+		if got := sentDuring(2 * time.Second); !slices.Equal(got, []string{"READY=1", "WATCHDOG=1", "WATCHDOG=1"}) {
 			t.Errorf("after the replay, supervise sends %q, want READY=1 and two pings", got)
 		}
 
 		node.stopped.Store(true)
-		pass(2 * time.Second)
-		if got := pass(time.Minute); len(got) > 0 {
+		sentDuring(2 * time.Second)
+		if got := sentDuring(time.Minute); len(got) > 0 {
 			t.Errorf("while the clock is stopped, supervise sends %q, want nothing", got)
 		}
 
 		node.stopped.Store(false)
-		if got := pass(time.Second); !slices.Contains(got, "WATCHDOG=1") {
+		if got := sentDuring(time.Second); !slices.Contains(got, "WATCHDOG=1") {
 			t.Errorf("once the clock advances again, supervise sends %q, want a ping", got)
 		}
 
@@ -98,7 +101,7 @@ func TestSupervise(t *testing.T) {
 }
 
 // SupervisorFromEnv validates systemd's variables, and ignores a watchdog that is meant for another process.
-func TestSupervisorFromEnv(t *testing.T) {
+func TestSupervisorFromEnvValidatesVariables(t *testing.T) {
 	for _, c := range []struct {
 		socket, usec, pid string
 		want              Supervisor

@@ -25,7 +25,7 @@ func TestAgentTellsItsSupervisor(t *testing.T) {
 		Dev: true, NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), Cluster: joinConfig(),
 		Supervisor: Supervisor{socket: path, watchdog: 300 * time.Millisecond},
 	})
-	hear := func(want string) {
+	waitForLine := func(want string) {
 		t.Helper()
 		b := make([]byte, 4096)
 		if err := socket.SetReadDeadline(time.Now().Add(30 * time.Second)); err != nil {
@@ -42,8 +42,8 @@ func TestAgentTellsItsSupervisor(t *testing.T) {
 		}
 	}
 
-	hear("READY=1")
-	hear("WATCHDOG=1")
+	waitForLine("READY=1")
+	waitForLine("WATCHDOG=1")
 	r.stop()
-	hear("STOPPING=1")
+	waitForLine("STOPPING=1")
 }

@@ -91,7 +91,7 @@ func startAgent(t *testing.T, cfg AgentConfig) *runningAgent {
 		}
 	})
 
-	eventually(t, "it says where it listens", func() bool {
+	eventually(t, "the banner shows the API address", func() bool {
 		select {
 		case err := <-r.done:
 			r.done <- nil
@@ -177,22 +177,25 @@ func TestNodesReplicateOverTLS(t *testing.T) {
 	n2 := start("n2", files["n2"], n1.url)
 	c2 := revokdv1connect.NewRevocationServiceClient(n2.client(files["n1"]), n2.url)
 	eventually(t, "n2 is ready", ready(c2))
-	week := fmt.Appendf(nil, `{"iss":"x","iat":%d,"exp":%d}`, time.Now().Add(-25*time.Hour).Unix(),
+	issued25HoursAgo := fmt.Appendf(nil, `{"iss":"x","iat":%d,"exp":%d}`, time.Now().Add(-25*time.Hour).Unix(),
 		time.Now().Add(5*24*time.Hour).Unix())
-	if res, err := c2.Check(t.Context(), connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Payload{Payload: week}})); err != nil || res.Msg.GetUnknownCause() != "expired" {
+	check := &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Payload{Payload: issued25HoursAgo}}
+	if res, err := c2.Check(t.Context(), connect.NewRequest(check)); err != nil ||
+		res.Msg.GetUnknownCause() != "expired" {
 		t.Errorf("Check at n2 of a token older than n1's lifetime = %v, %v, want the cause expired", res, err)
 	}
 
 	// A write at n1 reaches n2.
 	revoke("s1")
-	eventually(t, "n2 knows", func() bool {
+	eventually(t, "n2 reports session s1 as revoked", func() bool {
 		res, err := c2.Check(t.Context(), connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Payload{Payload: []byte(`{"iss":"https://dev.revokd.test","sid":"s1"}`)}}))
 		return err == nil && res.Msg.GetVerdict() == revokdv1.Verdict_VERDICT_REVOKED
 	})
 
-	stranger := issueCertificates(t, "prod", "n3")["n3"]
+	// Each call of issueCertificates creates a new CA, so n1 does not trust this certificate.
+	fromOtherCA := issueCertificates(t, "prod", "n3")["n3"]
 	err := Agent(t.Context(), AgentConfig{
-		Dev: true, NodeName: "n3", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), TLS: stranger,
+		Dev: true, NodeName: "n3", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), TLS: fromOtherCA,
 		Cluster: joinConfig(n1.url),
 	})
 	if err == nil || !strings.Contains(err.Error(), "--join") {
@@ -225,7 +228,7 @@ func TestTLSFilesAreChecked(t *testing.T) {
 
 // There is one HTTP client for each peer, and it accepts only that peer's certificate. The client for the empty name
 // accepts any node.
-func TestPeerTransport(t *testing.T) {
+func TestPeerTransportAcceptsOnlyNamedPeer(t *testing.T) {
 	files := issueCertificates(t, "prod", "n1", "n2", "n3")
 	a := &agent{cfg: AgentConfig{NodeName: "n1", TLS: files["n1"]}}
 	if err := a.cfg.validate(); err == nil { // called for the defaults that it fills in

@@ -7,25 +7,25 @@ import (
 )
 
 // The first voters come from --first-voters or, with a cluster secret, from a --join list of at least three addresses.
-func TestChooseFirstVoters(t *testing.T) {
+func TestFirstVotersComeFromFlagOrJoinList(t *testing.T) {
 	for _, c := range []struct {
 		names, join string // --first-voters and --join
 		expect      int    // --bootstrap-expect
 		secret, dev bool
 		want        string // BootstrapExpect, FirstVoters and SeedsVote, or the start of the error
 	}{
-		{names: "a b c", want: "3 [a b c] false"},
-		{names: "a b c", expect: 3, want: "3 [a b c] false"},
-		{names: "a b c", expect: 1, want: "1 [] false"},
-		{names: "a", want: "1 [a] false"},
-		{names: "a b", join: "a:1 b:1 c:1", secret: true, want: "2 [a b] false"},
-		{join: "a:1 b:1 c:1", secret: true, want: "3 [] true"},
-		{join: "a:1 b:1 c:1", secret: true, expect: 3, want: "3 [] true"},
-		{join: "a:1 b:1 c:1", secret: true, expect: 1, want: "1 [] false"},
-		{join: "a:1 b:1", secret: true, want: "0 [] false"},
-		{join: "a:1 b:1 dns+c:1", secret: true, want: "0 [] false"},
-		{join: "a:1 b:1 c:1", want: "0 [] false"}, // without a secret, --join names no voters
-		{join: "a:1 b:1 c:1", expect: 3, want: "3 [] false"},
+		{names: "a b c", want: "expect=3 voters=[a b c] seedsVote=false"},
+		{names: "a b c", expect: 3, want: "expect=3 voters=[a b c] seedsVote=false"},
+		{names: "a b c", expect: 1, want: "expect=1 voters=[] seedsVote=false"},
+		{names: "a", want: "expect=1 voters=[a] seedsVote=false"},
+		{names: "a b", join: "a:1 b:1 c:1", secret: true, want: "expect=2 voters=[a b] seedsVote=false"},
+		{join: "a:1 b:1 c:1", secret: true, want: "expect=3 voters=[] seedsVote=true"},
+		{join: "a:1 b:1 c:1", secret: true, expect: 3, want: "expect=3 voters=[] seedsVote=true"},
+		{join: "a:1 b:1 c:1", secret: true, expect: 1, want: "expect=1 voters=[] seedsVote=false"},
+		{join: "a:1 b:1", secret: true, want: "expect=0 voters=[] seedsVote=false"},
+		{join: "a:1 b:1 dns+c:1", secret: true, want: "expect=0 voters=[] seedsVote=false"},
+		{join: "a:1 b:1 c:1", want: "expect=0 voters=[] seedsVote=false"}, // without a secret, --join names no voters
+		{join: "a:1 b:1 c:1", expect: 3, want: "expect=3 voters=[] seedsVote=false"},
 		{names: "a b c", expect: 2, want: "--bootstrap-expect, --first-voters: conflict"},
 		{names: "a b a", want: "--first-voters: conflict: a name occurs twice"},
 		{names: "a:7956 b:7956", want: "--first-voters: malformed"},
@@ -38,7 +38,7 @@ func TestChooseFirstVoters(t *testing.T) {
 		k.BootstrapExpect, k.SeedsVote = c.expect, c.secret
 
 		err := cfg.chooseFirstVoters()
-		got := fmt.Sprint(k.BootstrapExpect, k.FirstVoters, k.SeedsVote)
+		got := fmt.Sprintf("expect=%d voters=%v seedsVote=%t", k.BootstrapExpect, k.FirstVoters, k.SeedsVote)
 		if err != nil {
 			got = err.Error()
 		}

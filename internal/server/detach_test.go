@@ -18,9 +18,9 @@ import (
 	"github.com/revokd/revokd/internal/shared/transport"
 )
 
-// A call that revokes continues after its caller disconnects, until shutdown cancels it. A hedged call, and one beyond
-// the limit of detached calls, end with their caller.
-func TestDetachedCalls(t *testing.T) {
+// A call that revokes continues after its caller disconnects, until shutdown cancels it. A call that opts out with
+// HeaderHedged, and one beyond the limit of detached calls, are canceled by the disconnect.
+func TestRevocationContinuesAfterDisconnect(t *testing.T) {
 	t.Parallel()
 	var log bytes.Buffer
 	s, err := New(Config{
@@ -44,10 +44,10 @@ func TestDetachedCalls(t *testing.T) {
 
 	// Make three calls whose caller has already gone. The first is hedged, the second takes the only slot for detached
 	// calls, and the third finds none.
-	gone, cancel := context.WithCancel(t.Context())
+	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	for i, header := range []http.Header{{transport.HeaderHedged: {"1"}}, {}, {}} {
-		r := httptest.NewRequestWithContext(gone, http.MethodPost, "http://localhost/out", nil)
+		r := httptest.NewRequestWithContext(canceled, http.MethodPost, "http://localhost/out", nil)
 		r.Header, r.RemoteAddr = header, "127.0.0.1:1"
 		go s.rootHandler(httptest.NewRecorder(), r)
 		if got := <-alive; got != (i == 1) {
@@ -60,14 +60,14 @@ func TestDetachedCalls(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Serve(gone, ln); err != nil || strings.Count(log.String(), "after its caller left") != 1 {
+	if err := s.Serve(canceled, ln); err != nil || strings.Count(log.String(), "after its caller left") != 1 {
 		t.Errorf("Serve() = %v, want nil and one warning about the detached call in the log:\n%s", err, &log)
 	}
 }
 
 // On the fast path, a detached call watches for a disconnect only after disconnectWatchDelay. If it fails later than
 // that and its caller has gone, the failure is logged.
-func TestDetachedCallWatchesLate(t *testing.T) {
+func TestDisconnectIsWatchedOnlyAfterDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		s, err := New(Config{
@@ -76,9 +76,9 @@ func TestDetachedCallWatchesLate(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var lasts time.Duration
+		var callDuration time.Duration
 		handler := func(_ http.ResponseWriter, r *http.Request) {
-			time.Sleep(lasts) // the call must be shorter or longer than disconnectWatchDelay
+			time.Sleep(callDuration) // the call must be shorter or longer than disconnectWatchDelay
 			_ = RequestOf(r.Context()).Done(context.DeadlineExceeded)
 		}
 		err = s.Add(Route{Path: "/out", Roles: access.Writers, MaxBody: 1, Revokes: true, Handler: handler})
@@ -86,7 +86,7 @@ func TestDetachedCallWatchesLate(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		for _, lasts = range []time.Duration{disconnectWatchDelay / 2, 2 * disconnectWatchDelay} {
+		for _, callDuration = range []time.Duration{disconnectWatchDelay / 2, 2 * disconnectWatchDelay} {
 			h := new(disconnectContext)
 			h.Context, h.cancel = context.WithCancel(t.Context())
 			h.stream = closedConn{}
@@ -96,8 +96,8 @@ func TestDetachedCallWatchesLate(t *testing.T) {
 			s.ServeHTTP(httptest.NewRecorder(), r)
 			_, watched := h.endRequest()
 			logged := strings.Contains(log.String(), "after its caller left")
-			if want := lasts > disconnectWatchDelay; watched != want || logged != want {
-				t.Errorf("a call of %v: watched = %v, logged = %v, want both %v", lasts, watched, logged, want)
+			if want := callDuration > disconnectWatchDelay; watched != want || logged != want {
+				t.Errorf("a call of %v: watched = %v, logged = %v, want both %v", callDuration, watched, logged, want)
 			}
 		}
 	})

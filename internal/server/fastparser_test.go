@@ -30,23 +30,23 @@ var unusualHeads = func() (list []string) {
 }()
 
 // The parser reports each unusual head as unsupported, whatever it has cached, and a truncated one as incomplete.
-func TestHeadParserResults(t *testing.T) {
+func TestHeadParserDeclinesUnusualAndPartialHeads(t *testing.T) {
 	const plain = getLine + hostLine + "A: b\r\n\r\n"
 	var h headParser
 	for _, text := range unusualHeads {
-		if size, is := h.read([]byte(plain), new(http.Request)); is != parseComplete || size != len(plain) {
-			t.Fatalf("read(%q) = %d, %d, want %d, parseComplete", plain, size, is, len(plain))
+		if size, result := h.read([]byte(plain), new(http.Request)); result != parseComplete || size != len(plain) {
+			t.Fatalf("read(%q) = %d, %d, want %d, parseComplete", plain, size, result, len(plain))
 		}
 		for range 2 { // twice, to show that a refused line is not cached as valid
-			if _, is := h.read([]byte(text), new(http.Request)); is != parseUnsupported {
-				t.Errorf("read(%q) = %d, want parseUnsupported", text, is)
+			if _, result := h.read([]byte(text), new(http.Request)); result != parseUnsupported {
+				t.Errorf("read(%q) = %d, want parseUnsupported", text, result)
 			}
 		}
 	}
 
 	for n := range len(plain) {
-		if _, is := h.read([]byte(plain[:n]), new(http.Request)); is != parseIncomplete {
-			t.Errorf("read(%q) = %d, want parseIncomplete", plain[:n], is)
+		if _, result := h.read([]byte(plain[:n]), new(http.Request)); result != parseIncomplete {
+			t.Errorf("read(%q) = %d, want parseIncomplete", plain[:n], result)
 		}
 	}
 }
@@ -62,8 +62,8 @@ func FuzzHead(f *testing.F) {
 	f.Fuzz(func(t *testing.T, one, two []byte) {
 		h, got := new(headParser), new(http.Request)
 		for _, b := range [][]byte{one, two, one} {
-			size, is := h.read(b, got)
-			if is != parseComplete {
+			size, result := h.read(b, got)
+			if result != parseComplete {
 				continue
 			}
 

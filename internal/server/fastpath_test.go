@@ -29,6 +29,9 @@ type echoServer struct {
 	ended          chan error // the error of the context of each request that has waited
 }
 
+// Values for the parameter fast of startEcho.
+const withFastPath, withoutFastPath = true, false
+
 func startEcho(t testing.TB, fast bool, cfg Config) *echoServer {
 	cfg.Guard = access.NewGuard(access.Config{})
 	cfg.Logger = hclog.NewNullLogger()
@@ -124,8 +127,8 @@ func (c rawClient) nextResponse() string {
 	return fmt.Sprintf("%d close=%v %v %s\n", res.StatusCode, res.Close, res.Header, body)
 }
 
-// converse sends pieces of text, and returns all answers.
-func (e *echoServer) converse(t testing.TB, pieces ...string) (all string) {
+// sendAndReadAll sends pieces of text, and returns all answers.
+func (e *echoServer) sendAndReadAll(t testing.TB, pieces ...string) (all string) {
 	c := e.dial(t)
 	defer c.Close()
 	for _, piece := range pieces {
@@ -169,14 +172,14 @@ var conversations = map[string]int{
 }
 
 // The fast path gives the same responses as net/http, whether the requests arrive at once or byte by byte.
-func TestFastPathConversations(t *testing.T) {
+func TestFastPathAnswersPipelinesLikeNetHTTP(t *testing.T) {
 	t.Parallel()
-	fast := startEcho(t, true, Config{})
-	plain := startEcho(t, false, Config{})
+	fast := startEcho(t, withFastPath, Config{})
+	plain := startEcho(t, withoutFastPath, Config{})
 
 	for text, count := range conversations {
-		want, before := plain.converse(t, text), fast.fastRequests()
-		if got := fast.converse(t, text); got != want || want == "" || fast.fastRequests()-before != count {
+		want, before := plain.sendAndReadAll(t, text), fast.fastRequests()
+		if got := fast.sendAndReadAll(t, text); got != want || want == "" || fast.fastRequests()-before != count {
 			t.Errorf("%q: %d requests took the fast path, want %d; responses:\n%s\nwant:\n%s",
 				text, fast.fastRequests()-before, count, got, want)
 		}
@@ -184,7 +187,7 @@ func TestFastPathConversations(t *testing.T) {
 		if strings.Contains(text, "close") || strings.Contains(text, get+"\r\n") {
 			continue // a server that closes before it has read everything resets the connection
 		}
-		if got := fast.converse(t, strings.Split(text, "")...); got != want {
+		if got := fast.sendAndReadAll(t, strings.Split(text, "")...); got != want {
 			t.Errorf("responses to %q, sent byte by byte:\n%s\nwant:\n%s", text, got, want)
 		}
 	}
@@ -194,7 +197,7 @@ func TestFastPathConversations(t *testing.T) {
 		sizes += get + get + post("", strings.Repeat("a", size))
 	}
 	sizes += strings.Repeat(post("", "1"), 300)
-	if got, want := fast.converse(t, sizes), plain.converse(t, sizes); got != want {
+	if got, want := fast.sendAndReadAll(t, sizes), plain.sendAndReadAll(t, sizes); got != want {
 		t.Errorf("the responses to long requests (%d bytes) differ, want those of net/http (%d bytes)",
 			len(got), len(want))
 	}
@@ -211,8 +214,8 @@ func FuzzFastPath(f *testing.F) {
 		f.Add(text)
 	}
 
-	fast := startEcho(f, true, Config{})
-	plain := startEcho(f, false, Config{})
+	fast := startEcho(f, withFastPath, Config{})
+	plain := startEcho(f, withoutFastPath, Config{})
 	f.Fuzz(func(t *testing.T, text string) {
 		// Skip inputs that cannot be compared. A server that closes before it has read a long input resets the
 		// connection. A connection that is handed back may begin HTTP/2, like a new one. The header Wait would block,
@@ -223,18 +226,18 @@ func FuzzFastPath(f *testing.F) {
 			return
 		}
 
-		if got, want := fast.converse(t, text+get), plain.converse(t, text+get); got != want {
+		if got, want := fast.sendAndReadAll(t, text+get), plain.sendAndReadAll(t, text+get); got != want {
 			t.Fatalf("responses to %q:\n%s\nwant those of net/http:\n%s", text, got, want)
 		}
 	})
 }
 
 // The context of a blocked request ends for the same reasons on the fast path as with net/http.
-func TestFastPathCancellation(t *testing.T) {
+func TestFastPathCancelsRequestsLikeNetHTTP(t *testing.T) {
 	waiting := post("Wait: yes\r\n", "1")
 	for _, fast := range []bool{false, true} {
-		// scene sends a request that blocks, calls act, and checks the error of the request's context.
-		scene := func(name string, cfg Config, want error, act func(*testing.T, *echoServer, rawClient)) {
+		// runCase sends a request that blocks, calls act, and checks the error of the request's context.
+		runCase := func(name string, cfg Config, want error, act func(*testing.T, *echoServer, rawClient)) {
 			t.Run(fmt.Sprint(name, ", fast path ", fast), func(t *testing.T) {
 				e := startEcho(t, fast, cfg)
 				c := e.dial(t)
@@ -248,8 +251,8 @@ func TestFastPathCancellation(t *testing.T) {
 			})
 		}
 
-		// answers checks how the next responses start. "" stands for the end of the connection.
-		answers := func(t *testing.T, c rawClient, starts ...string) {
+		// wantResponses checks how the next responses start. "" stands for the end of the connection.
+		wantResponses := func(t *testing.T, c rawClient, starts ...string) {
 			t.Helper()
 			for _, want := range starts {
 				if got := c.nextResponse(); !strings.HasPrefix(got, want) || want == "" && got != "" {
@@ -258,48 +261,51 @@ func TestFastPathCancellation(t *testing.T) {
 			}
 		}
 
-		scene("the caller hangs up", Config{}, context.Canceled,
+		runCase("the caller hangs up", Config{}, context.Canceled,
 			func(_ *testing.T, _ *echoServer, c rawClient) { _ = c.Close() })
-		scene("a further request", Config{}, nil, func(t *testing.T, e *echoServer, c rawClient) {
+		runCase("a pipelined request arrives", Config{}, nil, func(t *testing.T, e *echoServer, c rawClient) {
 			c.send(get)
 			close(e.release)
-			answers(t, c, "200 close=false", "200 close=false")
+			wantResponses(t, c, "200 close=false", "200 close=false")
 		})
 		short := Config{Limits: Limits{Deadline: time.Millisecond}}
-		scene("the deadline", short, context.DeadlineExceeded, func(t *testing.T, _ *echoServer, c rawClient) {
+		runCase("the deadline passes", short, context.DeadlineExceeded, func(t *testing.T, _ *echoServer, c rawClient) {
 			c.send(get)
-			answers(t, c, "200", "200")
+			wantResponses(t, c, "200", "200")
 		})
-		scene("the server ends", Config{Drain: time.Minute}, nil, func(t *testing.T, e *echoServer, c rawClient) {
+		runCase("graceful shutdown", Config{Drain: time.Minute}, nil, func(t *testing.T, e *echoServer, c rawClient) {
 			unused := e.dial(t)
-			go func() { _ = e.stop() }() // the cleanup has the error
-			answers(t, unused, "")
+			go func() { _ = e.stop() }() // startEcho's cleanup checks the error
+			wantResponses(t, unused, "")
 			close(e.release)
-			answers(t, c, "200 close=true", "")
+			wantResponses(t, c, "200 close=true", "")
 		})
-		scene("the drain ends", Config{Drain: time.Millisecond}, context.Canceled,
+		runCase("the drain times out", Config{Drain: time.Millisecond}, context.Canceled,
 			func(t *testing.T, e *echoServer, c rawClient) {
-				_ = e.stop() // the cleanup has the error
-				answers(t, c, "")
+				_ = e.stop() // startEcho's cleanup checks the error
+				wantResponses(t, c, "")
 			})
 	}
 }
 
 // A connection on the fast path is closed if it stays idle, or stalls in its headers or its body.
-func TestFastPathTimeouts(t *testing.T) {
+func TestFastPathClosesStalledConnections(t *testing.T) {
 	t.Parallel()
 	const short = time.Second
 	checks := map[string]func(*testing.T){} // run after all connections are set up, so that their timeouts overlap
 	for name, x := range map[string]struct {
-		limits     Limits
-		text, want string
+		limits               Limits
+		partialRequest, want string
 	}{
-		"idle":    {Limits{Idle: short}, "", ""},
-		"headers": {Limits{Headers: short}, getLine, ""},
-		"body":    {Limits{Read: short}, postHead + "Content-Length: 9\r\n\r\n1", "deadline_exceeded"},
+		"idle":    {limits: Limits{Idle: short}},
+		"headers": {limits: Limits{Headers: short}, partialRequest: getLine},
+		"body": {
+			limits: Limits{Read: short}, partialRequest: postHead + "Content-Length: 9\r\n\r\n1",
+			want: "deadline_exceeded",
+		},
 	} {
-		c := startEcho(t, true, Config{Limits: x.limits}).dial(t)
-		c.send(x.text)
+		c := startEcho(t, withFastPath, Config{Limits: x.limits}).dial(t)
+		c.send(x.partialRequest)
 		checks[name] = func(t *testing.T) {
 			if rest, err := io.ReadAll(c.in); err != nil || !strings.Contains(string(rest), x.want) {
 				t.Errorf("ReadAll() = %q, %v, want %q and a closed connection", rest, err, x.want)

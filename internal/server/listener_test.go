@@ -41,8 +41,9 @@ func newTestListener(connections, unauthenticated int) (*listener, *stats) {
 
 // At the limit of unauthenticated connections, a new one evicts the oldest of its own network if that network exceeds
 // its share, and otherwise the oldest of all.
-func TestListener(t *testing.T) {
-	l, m := newTestListener(100, 20) // the share of a network is 2
+func TestListenerEvictsFloodingNetworkFirst(t *testing.T) {
+	const maxConns, maxUnauthenticated, floodSize = 100, 20, 40
+	l, m := newTestListener(maxConns, maxUnauthenticated) // a network's share is a tenth of 20
 
 	// Reach the limit with 2 connections from one network and 18 from another.
 	var few, many []*fakeConn
@@ -56,7 +57,7 @@ func TestListener(t *testing.T) {
 	}
 
 	// A flood from the second network evicts only its own connections.
-	for i := range 40 {
+	for i := range floodSize {
 		if c, v := admitFrom(l, fmt.Sprintf("192.0.2.1:%d", i+100)); c == nil {
 			t.Fatal("admit() = nil during the flood, want a connection")
 		} else {
@@ -64,7 +65,11 @@ func TestListener(t *testing.T) {
 		}
 	}
 	for i, v := range many {
-		if want := map[bool]int{true: 1}[i < 40]; v.closed != want {
+		want := 0
+		if i < floodSize {
+			want = 1
+		}
+		if v.closed != want {
 			t.Errorf("connection %d of the flooding network was closed %d times, want %d", i, v.closed, want)
 		}
 	}
@@ -78,17 +83,19 @@ func TestListener(t *testing.T) {
 		t.Errorf("the first network's connections were closed %d, %d and %d times, want 1, 0 and 0",
 			few[0].closed, few[1].closed, third.closed)
 	}
-	if valueOf(m.evictedConns) != 41 || valueOf(m.refusedConns) != 0 || valueOf(m.openConns) != 20 {
+	if valueOf(m.evictedConns) != floodSize+1 || valueOf(m.refusedConns) != 0 ||
+		valueOf(m.openConns) != maxUnauthenticated {
 		t.Errorf("the metrics have %d evicted, %d dropped and %d open, want 41, 0 and 20",
 			valueOf(m.evictedConns), valueOf(m.refusedConns), valueOf(m.openConns))
 	}
 }
 
 // Authenticated connections are never evicted. If they take all the room, a new connection is refused.
-func TestListenerFull(t *testing.T) {
-	l, m := newTestListener(3, 2)
+func TestListenerNeverEvictsAuthenticated(t *testing.T) {
+	const maxConns, maxUnauthenticated = 3, 2
+	l, m := newTestListener(maxConns, maxUnauthenticated)
 	var all []*fakeConn
-	for i := range 3 {
+	for i := range maxConns {
 		c, v := admitFrom(l, fmt.Sprintf("192.0.2.1:%d", i+1))
 		c.markAuthenticated()
 		all = append(all, v)
@@ -123,7 +130,7 @@ func TestListenerFull(t *testing.T) {
 func TestListenerInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		connections := rapid.IntRange(1, 12).Draw(t, "connections")
-		l, m := newTestListener(connections, rapid.IntRange(1, 12).Draw(t, "strangers"))
+		l, m := newTestListener(connections, rapid.IntRange(1, 12).Draw(t, "unauthenticated"))
 		open, authenticated := map[*conn]*fakeConn{}, map[*conn]bool{}
 		var admitted []*conn
 		drawConn := func() *conn {
@@ -131,7 +138,7 @@ func TestListenerInvariants(t *testing.T) {
 			if len(admitted) == 0 {
 				return nil
 			}
-			return rapid.SampledFrom(admitted).Draw(t, "guest")
+			return rapid.SampledFrom(admitted).Draw(t, "conn")
 		}
 
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {

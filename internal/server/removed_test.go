@@ -18,7 +18,7 @@ import (
 )
 
 // A proxy's connection carries the downloads of two callers. Removing one token ends only that caller's download.
-func TestRemovalOnSharedConnection(t *testing.T) {
+func TestRemovedTokenCancelsOnlyItsOwnDownload(t *testing.T) {
 	t.Parallel()
 	check := func(err error) {
 		t.Helper()

@@ -48,17 +48,17 @@ func statusOf(s *apitest.TLSFixture, method, path string) (int, string) {
 }
 
 // The metrics list each client whose certificate expires within 30 days, until an hour after its last call.
-func TestClientCertificatesEnding(t *testing.T) {
+func TestMetricsListExpiringClientCertificates(t *testing.T) {
 	t.Parallel()
-	var later atomic.Int64 // the time since Noon
+	var elapsed atomic.Int64 // the time since Noon
 	s := apitest.StartTLS(t, func(c *apitest.Setup) {
-		c.API.Now = func() time.Time { return apitest.Noon.Add(time.Duration(later.Load())) }
+		c.API.Now = func() time.Time { return apitest.Noon.Add(time.Duration(elapsed.Load())) }
 	})
 
-	// shown fetches the metrics as the named client, and returns the clients that they list.
-	shown := func(as string) string {
+	// listedClients fetches the metrics as the named client, and returns the clients that they list.
+	listedClients := func(caller string) string {
 		t.Helper()
-		s.As(s.Source(t, pki.RoleReader, as).ClientConfig("n1"))
+		s.As(s.Source(t, pki.RoleReader, caller).ClientConfig("n1"))
 		code, text := statusOf(s, http.MethodGet, "/metrics")
 		if code != http.StatusOK {
 			t.Fatalf("GET /metrics = %d %s, want 200", code, text)
@@ -73,23 +73,24 @@ func TestClientCertificatesEnding(t *testing.T) {
 
 	// The certificates are valid for a year.
 	for _, x := range []struct {
-		later    time.Duration
-		as, want string
+		elapsed      time.Duration
+		caller, want string
 	}{
-		{0, "a", ""},
-		{340 * 24 * time.Hour, "b", "b"},
-		{340*24*time.Hour + time.Minute, "c", "b c"},
-		{340*24*time.Hour + time.Hour + time.Second, "d", "c d"},
+		{elapsed: 0, caller: "a", want: ""},
+		// With 25 days left, each caller is listed. An hour after its call, b drops out.
+		{elapsed: 340 * 24 * time.Hour, caller: "b", want: "b"},
+		{elapsed: 340*24*time.Hour + time.Minute, caller: "c", want: "b c"},
+		{elapsed: 340*24*time.Hour + time.Hour + time.Second, caller: "d", want: "c d"},
 	} {
-		later.Store(int64(x.later))
-		if got := shown(x.as); got != x.want {
-			t.Errorf("after %s the metrics list %q, want %q", x.later, got, x.want)
+		elapsed.Store(int64(x.elapsed))
+		if got := listedClients(x.caller); got != x.want {
+			t.Errorf("after %s the metrics list %q, want %q", x.elapsed, got, x.want)
 		}
 	}
 }
 
 // A node with TLS serves an ordinary HTTP/1.1 client that trusts its CA, with any Host header. It refuses plain HTTP.
-func TestTLSWithOrdinaryClient(t *testing.T) {
+func TestTLSNodeServesHTTPSAndRefusesHTTP(t *testing.T) {
 	t.Parallel()
 	s := apitest.StartTLS(t)
 	pem, err := os.ReadFile(filepath.Join(s.Dir, pki.AuthorityCert))

@@ -36,10 +36,10 @@ func TestActionsLimitWrites(t *testing.T) {
 		{"Unblock", `{"who":{"tenant":"canary"}}`, "unblock wide"},
 	}
 
-	for _, has := range []string{"", "logout, block, unblock", "logout", "block, wide"} {
+	for _, granted := range []string{"", "logout, block, unblock", "logout", "block, wide"} {
 		entry := ""
-		if has != "" {
-			entry = ", actions: [" + has + "]"
+		if granted != "" {
+			entry = ", actions: [" + granted + "]"
 		}
 		f := apitest.LimitedTo(t, entry)
 		f.UseToken(apitest.TokenOf("writer"))
@@ -47,7 +47,7 @@ func TestActionsLimitWrites(t *testing.T) {
 		for _, c := range calls {
 			allowed := true
 			for need := range strings.FieldsSeq(c.needs) {
-				allowed = allowed && (has == "" || strings.Contains(" "+has, " "+need))
+				allowed = allowed && (granted == "" || strings.Contains(" "+granted, " "+need))
 			}
 
 			r := f.Post(c.method, c.body)
@@ -55,14 +55,14 @@ func TestActionsLimitWrites(t *testing.T) {
 				!allowed && (r.Code != "permission_denied" || r.Detail.GetKind() != "action" ||
 					!strings.Contains(r.Detail.GetLimit(), "lacks")) {
 				t.Errorf("with the actions [%s], %s %s = %s %v, want allowed: %v",
-					has, c.method, c.body, r.Code, r.Detail, allowed)
+					granted, c.method, c.body, r.Code, r.Detail, allowed)
 			}
 		}
 	}
 }
 
 // A credential without the action logout cannot revoke through OAuth, Redis, the console, a dry run or a batch.
-func TestActionsOnEveryFront(t *testing.T) {
+func TestActionsAreEnforcedInEveryProtocol(t *testing.T) {
 	t.Parallel()
 	f := apitest.LimitedTo(t, ", actions: [unblock]")
 	raw := f.Mint(devissuer.Params{Sub: "canary-ann"})
@@ -100,7 +100,7 @@ func TestActionsOnEveryFront(t *testing.T) {
 }
 
 // A caller without a credential on an application network gets the actions of --app-actions.
-func TestActionsOfANetwork(t *testing.T) {
+func TestAppNetworkCallerGetsAppActions(t *testing.T) {
 	t.Parallel()
 	guard := access.NewGuard(access.Config{AppActions: admission.OfApplications, Now: time.Now})
 	c, err := guard.Authorize(access.Sender{Addr: "10.0.0.2:1", Zone: access.Apps}, access.Writers)
@@ -110,7 +110,7 @@ func TestActionsOfANetwork(t *testing.T) {
 }
 
 // The credentials file can also limit the actions of a client certificate.
-func TestActionsOfACertificate(t *testing.T) {
+func TestActionsLimitClientCertificate(t *testing.T) {
 	t.Parallel()
 	s := apitest.StartTLS(t, func(c *apitest.Setup) {
 		c.API.Credentials = apitest.ParseCredentials(t, "certificates: [{name: shop, actions: logout}]")

@@ -22,11 +22,11 @@ import (
 
 // Every write returns a consistency token in Revokd-After. A check that sends it to a node which lacks the write gets
 // Unknown, in every protocol.
-func TestRevokdAfter(t *testing.T) {
+func TestRevokdAfterGivesUnknownAtLaggingNode(t *testing.T) {
 	t.Parallel()
-	front := func(s *apitest.Setup) { s.Gateway = &gateway.Settings{} }
+	withGateway := func(s *apitest.Setup) { s.Gateway = &gateway.Settings{} }
 	// Two single nodes with one key act like a partitioned cluster.
-	writer, behind := apitest.Start(t, front), apitest.Start(t, front)
+	writer, behind := apitest.Start(t, withGateway), apitest.Start(t, withGateway)
 	user := writer.Mint(devissuer.Params{Sub: "canary-ann"})
 	other := writer.Mint(devissuer.Params{Sub: "canary-bob"})
 	match := fmt.Sprintf(`"match":{"claims":{"iss":%q,"sub":"canary-ann"}}`, devissuer.Name)
@@ -61,7 +61,7 @@ func TestRevokdAfter(t *testing.T) {
 	// Ask the node that lacks the writes. Each request with the token waits for view.AfterWait, so run them together.
 	var waiting sync.WaitGroup
 	for _, token := range []string{user, other} {
-		one := `{"token":"` + token + `"}`
+		checkBody := `{"token":"` + token + `"}`
 		unknown := `"verdict":"VERDICT_UNKNOWN","unknownCause":"after"`
 		check := func(method, body, want string, headers ...string) {
 			f := ownConnection(behind)
@@ -72,16 +72,16 @@ func TestRevokdAfter(t *testing.T) {
 				}
 			}
 			waiting.Go(func() {
-				call("Check", one, `"VERDICT_ACTIVE"`) // this also moves the connection to the HTTP/1.1 fast path
+				call("Check", checkBody, `"VERDICT_ACTIVE"`) // this also moves the connection to the HTTP/1.1 fast path
 				call(method, body, want, headers...)
 			})
 		}
-		check("Check", one, `"VERDICT_ACTIVE"`, "Revokd-After", "anything else")
-		check("Check", one, unknown, "Revokd-After", last)
-		check("Check", one, unknown, "Revokd-After", "anything else", "revokd-after", `"`+last+`", anything`)
-		check("CheckBatch", `{"items":[`+one+`,`+one+`]}`, unknown, "Revokd-After", last)
-		check("Explain", one, unknown, "Revokd-After", last)
-		check("Check", one, unknown, "Revokd-After", strings.Repeat(last+",", 100))
+		check("Check", checkBody, `"VERDICT_ACTIVE"`, "Revokd-After", "anything else")
+		check("Check", checkBody, unknown, "Revokd-After", last)
+		check("Check", checkBody, unknown, "Revokd-After", "anything else", "revokd-after", `"`+last+`", anything`)
+		check("CheckBatch", `{"items":[`+checkBody+`,`+checkBody+`]}`, unknown, "Revokd-After", last)
+		check("Explain", checkBody, unknown, "Revokd-After", last)
+		check("Check", checkBody, unknown, "Revokd-After", strings.Repeat(last+",", 100))
 
 		waiting.Go(func() {
 			res, body := behind.Send(http.MethodPost, oauth.IntrospectPath, "application/x-www-form-urlencoded",
@@ -121,7 +121,7 @@ func TestRevokdAfter(t *testing.T) {
 }
 
 // In gRPC, the consistency token is in the header of a unary write, and in the trailer of a stream.
-func TestRevokdAfterGRPC(t *testing.T) {
+func TestGRPCWritesReturnRevokdAfter(t *testing.T) {
 	t.Parallel()
 	writer, behind := apitest.Start(t), apitest.Start(t)
 	raw := writer.Mint(devissuer.Params{Sub: "canary-ann"})
@@ -172,10 +172,10 @@ func TestRevokdAfterGRPC(t *testing.T) {
 
 // If a node has a block but lacks the unblock that a consistency token names, a check gets Unknown instead of Revoked.
 // Only the gateway still rejects the token, because a proxy may let Unknown pass.
-func TestRevokdAfterUnblock(t *testing.T) {
+func TestRevokdAfterOfMissingUnblockGivesUnknown(t *testing.T) {
 	t.Parallel()
-	front := func(s *apitest.Setup) { s.Gateway = &gateway.Settings{} }
-	writer, behind := apitest.Start(t, front), apitest.Start(t, front) // like a partitioned cluster
+	withGateway := func(s *apitest.Setup) { s.Gateway = &gateway.Settings{} }
+	writer, behind := apitest.Start(t, withGateway), apitest.Start(t, withGateway) // like a partitioned cluster
 	token := writer.Mint(devissuer.Params{Sub: "canary-ann"})
 	match := fmt.Sprintf(`{"match":{"claims":{"iss":%q,"sub":"canary-ann"}}}`, devissuer.Name)
 
@@ -185,11 +185,14 @@ func TestRevokdAfterUnblock(t *testing.T) {
 	}
 	res, _ := writer.Send(http.MethodPost, apitest.RevocationPath+"Unblock", "application/json", match)
 	after := res.Header.Get("Revokd-After")
-	one := `{"token":"` + token + `"}`
+	checkBody := `{"token":"` + token + `"}`
 
 	var waiting sync.WaitGroup // the waits for the missing unblock overlap
 	defer waiting.Wait()
-	for method, body := range map[string]string{"Check": one, "Explain": one, "CheckBatch": `{"items":[` + one + `]}`} {
+	for method, body := range map[string]string{
+		"Check": checkBody, "Explain": checkBody,
+		"CheckBatch": `{"items":[` + checkBody + `]}`,
+	} {
 		waiting.Go(func() {
 			for _, c := range []struct {
 				at          *apitest.Fixture

@@ -13,7 +13,7 @@ import (
 
 // Callers on an application network may check and revoke, under any host name, but get neither keys nor administration.
 // Web pages and callers from other networks are refused.
-func TestAppNetworkAccess(t *testing.T) {
+func TestAppNetworkMayRevokeButNotAdminister(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, apitest.OnNetwork)
 	token := f.Mint(devissuer.Params{Sub: "canary"})
@@ -21,41 +21,117 @@ func TestAppNetworkAccess(t *testing.T) {
 	const metrics = "/metrics"
 
 	for _, c := range []struct {
-		of, method, from, host, path, body string
-		header                             []string
-		status                             int
-		says                               string
+		name, method, from, host, path, body string
+		header                               []string
+		status                               int
+		wantText                             string
 	}{
-		{"a check", "POST", apitest.ContainerAddr, "revokd:7950", apitest.CheckPath, body, nil, 200, "VERDICT_ACTIVE"},
-		{"a check by address", "POST", apitest.ContainerAddr, "172.18.0.2:7950", apitest.CheckPath, body, nil, 200, "VERDICT_ACTIVE"},
-		{"a name with dots", "POST", apitest.ContainerAddr, "revokd.shop.svc.cluster.local:7950", apitest.CheckPath, body, nil, 200, "VERDICT_ACTIVE"},
-		{"a revocation", "POST", apitest.ContainerAddr, "revokd:7950", revokdv1connect.RevocationServiceRevokeProcedure, body, nil, 200, "OUTCOME_REVOKED"},
-		{"its effect", "POST", apitest.ContainerAddr, "revokd:7950", apitest.CheckPath, body, nil, 200, "VERDICT_REVOKED"},
-		{"a block", "POST", apitest.ContainerAddr, "revokd:7950", revokdv1connect.RevocationServiceBlockProcedure, `{"match":{"claims":{"iss":"https://dev.revokd.test","sub":"canary-b"}}}`, nil, 200, "OUTCOME_REVOKED"},
-		{"metrics", "GET", apitest.ContainerAddr, "revokd:7950", metrics, "", nil, 200, "revokd_"},
-		{"health", "GET", apitest.ContainerAddr, "revokd.example.com", "/healthz", "", nil, 200, ""},
+		{
+			name: "a check", method: "POST", from: apitest.ContainerAddr, host: "revokd:7950", path: apitest.CheckPath,
+			body: body, status: 200, wantText: "VERDICT_ACTIVE",
+		},
+		{
+			name: "a check by address", method: "POST", from: apitest.ContainerAddr, host: "172.18.0.2:7950",
+			path: apitest.CheckPath, body: body, status: 200, wantText: "VERDICT_ACTIVE",
+		},
+		{
+			name: "a name with dots", method: "POST", from: apitest.ContainerAddr,
+			host: "revokd.shop.svc.cluster.local:7950", path: apitest.CheckPath, body: body, status: 200,
+			wantText: "VERDICT_ACTIVE",
+		},
+		{
+			name: "a revocation", method: "POST", from: apitest.ContainerAddr, host: "revokd:7950",
+			path: revokdv1connect.RevocationServiceRevokeProcedure, body: body, status: 200,
+			wantText: "OUTCOME_REVOKED",
+		},
+		{
+			name: "its effect", method: "POST", from: apitest.ContainerAddr, host: "revokd:7950",
+			path: apitest.CheckPath, body: body, status: 200, wantText: "VERDICT_REVOKED",
+		},
+		{
+			name: "a block", method: "POST", from: apitest.ContainerAddr, host: "revokd:7950",
+			path: revokdv1connect.RevocationServiceBlockProcedure,
+			body: `{"match":{"claims":{"iss":"https://dev.revokd.test","sub":"canary-b"}}}`, status: 200,
+			wantText: "OUTCOME_REVOKED",
+		},
+		{
+			name: "metrics", method: "GET", from: apitest.ContainerAddr, host: "revokd:7950", path: metrics,
+			status: 200, wantText: "revokd_",
+		},
+		{
+			name: "health", method: "GET", from: apitest.ContainerAddr, host: "revokd.example.com", path: "/healthz",
+			status: 200,
+		},
 
-		{"the fingerprint key", "POST", apitest.ContainerAddr, "revokd:7950", revokdv1connect.ClusterServiceIdentityProcedure, "{}", nil, 403, `"kind":"network"`},
-		{"a replica", "POST", apitest.ContainerAddr, "revokd:7950", revokdv1connect.ReplicationServiceExchangeProcedure, "{}", nil, 403, ""},
-		{"a filter", "GET", apitest.ContainerAddr, "revokd:7950", "/filter", "", nil, 403, "need TLS"},
-		{"a backup", "POST", apitest.ContainerAddr, "revokd:7950", "/backup", "", nil, 403, "need TLS"},
-		{"gossip keys", "POST", apitest.ContainerAddr, "revokd:7950", revokdv1connect.ClusterServiceGossipKeysProcedure, "{}", nil, 403, `"kind":"network"`},
-		{"fingerprint keys", "POST", apitest.ContainerAddr, "revokd:7950", revokdv1connect.ClusterServiceFingerprintKeysProcedure, "{}", nil, 403, `"kind":"network"`},
+		{
+			name: "the fingerprint key", method: "POST", from: apitest.ContainerAddr, host: "revokd:7950",
+			path: revokdv1connect.ClusterServiceIdentityProcedure, body: "{}", status: 403,
+			wantText: `"kind":"network"`,
+		},
+		{
+			name: "a replica", method: "POST", from: apitest.ContainerAddr, host: "revokd:7950",
+			path: revokdv1connect.ReplicationServiceExchangeProcedure, body: "{}", status: 403,
+		},
+		{
+			name: "a filter", method: "GET", from: apitest.ContainerAddr, host: "revokd:7950", path: "/filter",
+			status: 403, wantText: "need TLS",
+		},
+		{
+			name: "a backup", method: "POST", from: apitest.ContainerAddr, host: "revokd:7950", path: "/backup",
+			status: 403, wantText: "need TLS",
+		},
+		{
+			name: "gossip keys", method: "POST", from: apitest.ContainerAddr, host: "revokd:7950",
+			path: revokdv1connect.ClusterServiceGossipKeysProcedure, body: "{}", status: 403,
+			wantText: `"kind":"network"`,
+		},
+		{
+			name: "fingerprint keys", method: "POST", from: apitest.ContainerAddr, host: "revokd:7950",
+			path: revokdv1connect.ClusterServiceFingerprintKeysProcedure, body: "{}", status: 403,
+			wantText: `"kind":"network"`,
+		},
 
-		{"a rebound page", "POST", apitest.ContainerAddr, "evil.example:7950", apitest.CheckPath, body, []string{"Origin", "http://evil.example:7950"}, 403, `"kind":"cross_site"`},
-		{"a cross-site page", "POST", apitest.ContainerAddr, "172.18.0.2:7950", apitest.CheckPath, body, []string{"Origin", "http://evil.example"}, 403, `"kind":"cross_site"`},
-		{"a rebound page that reads", "GET", apitest.ContainerAddr, "evil.example:7950", metrics, "", nil, 403, "Host"},
+		{
+			name: "a rebound page", method: "POST", from: apitest.ContainerAddr, host: "evil.example:7950",
+			path: apitest.CheckPath, body: body, header: []string{"Origin", "http://evil.example:7950"}, status: 403,
+			wantText: `"kind":"cross_site"`,
+		},
+		{
+			name: "a cross-site page", method: "POST", from: apitest.ContainerAddr, host: "172.18.0.2:7950",
+			path: apitest.CheckPath, body: body, header: []string{"Origin", "http://evil.example"}, status: 403,
+			wantText: `"kind":"cross_site"`,
+		},
+		{
+			name: "a rebound page that reads", method: "GET", from: apitest.ContainerAddr, host: "evil.example:7950",
+			path: metrics, status: 403, wantText: "Host",
+		},
 
-		{"a published port", "POST", apitest.PublicAddr, "revokd:7950", apitest.CheckPath, body, nil, 403, `"kind":"network"`},
-		{"the metrics of a published port", "GET", apitest.PublicAddr, "revokd:7950", metrics, "", nil, 403, "none of the networks"},
-		{"the health of a published port", "GET", apitest.PublicAddr, "10.0.0.1:7950", "/healthz", "", nil, 200, ""},
+		{
+			name: "a published port", method: "POST", from: apitest.PublicAddr, host: "revokd:7950",
+			path: apitest.CheckPath, body: body, status: 403, wantText: `"kind":"network"`,
+		},
+		{
+			name: "the metrics of a published port", method: "GET", from: apitest.PublicAddr, host: "revokd:7950",
+			path: metrics, status: 403, wantText: "none of the networks",
+		},
+		{
+			name: "the health of a published port", method: "GET", from: apitest.PublicAddr, host: "10.0.0.1:7950",
+			path: "/healthz", status: 200,
+		},
 
-		{"the machine itself", "POST", apitest.LocalAddr, "localhost:7950", revokdv1connect.ClusterServiceFingerprintKeysProcedure, "{}", nil, 200, "keys"},
-		{"a page on the machine", "POST", apitest.LocalAddr, "evil.example:7950", apitest.CheckPath, body, nil, 403, `"kind":"host"`},
+		{
+			name: "the machine itself", method: "POST", from: apitest.LocalAddr, host: "localhost:7950",
+			path: revokdv1connect.ClusterServiceFingerprintKeysProcedure, body: "{}", status: 200, wantText: "keys",
+		},
+		{
+			name: "a page on the machine", method: "POST", from: apitest.LocalAddr, host: "evil.example:7950",
+			path: apitest.CheckPath, body: body, status: 403, wantText: `"kind":"host"`,
+		},
 	} {
 		w := f.ServeFrom(c.method, c.from, c.host, c.path, c.body, c.header...)
-		if w.Code != c.status || !strings.Contains(w.Body.String(), c.says) {
-			t.Errorf("%s: %s %s = %d %s, want %d with %q", c.of, c.method, c.path, w.Code, w.Body, c.status, c.says)
+		if w.Code != c.status || !strings.Contains(w.Body.String(), c.wantText) {
+			t.Errorf("%s: %s %s = %d %s, want %d with %q", c.name, c.method, c.path, w.Code, w.Body, c.status,
+				c.wantText)
 		}
 	}
 
@@ -66,7 +142,7 @@ func TestAppNetworkAccess(t *testing.T) {
 
 // If the node has credentials, a caller on an application network needs a token. Even an admin's token gives no access
 // to keys or backups from there.
-func TestAppNetworkWithCredentials(t *testing.T) {
+func TestAppNetworkNeedsTokenIfNodeHasCredentials(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, apitest.OnNetwork, func(c *apitest.Setup) {
 		c.API.Now = func() time.Time { return apitest.Noon }

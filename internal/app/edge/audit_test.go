@@ -22,7 +22,7 @@ import (
 
 // Every write gets an audit line with its request id, whether it succeeds or is refused. A check gets none. The
 // fixture's cleanup also verifies that no line has a token or the value of a claim.
-func TestAuditOfWrites(t *testing.T) {
+func TestEveryWriteIsAudited(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	token := f.Mint(devissuer.Params{Sub: apitest.Canary, Sid: apitest.Canary})
@@ -86,6 +86,7 @@ func TestAuditOfWrites(t *testing.T) {
 		}
 	}
 
+	// The last line is that of the empty batch. The line before it is the last item of the first batch.
 	if lines, _ := f.AuditLines(); !strings.HasPrefix(lines[len(lines)-2],
 		"RevokeBatch|refused|token|||||malformed|token||") {
 		t.Errorf("the audit line of the batch's malformed item is %q, want a refusal", lines[len(lines)-2])
@@ -94,32 +95,32 @@ func TestAuditOfWrites(t *testing.T) {
 
 // Each attempt to change the cluster is audited with the name of the node or the id of the key, but never the key
 // itself. Calls that only read are not audited.
-func TestAuditOfCluster(t *testing.T) {
+func TestClusterChangesAreAuditedWithoutKeys(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.Paired = true })
 	service := revokdv1connect.NewClusterServiceClient(f.HTTP, f.URL)
 
 	// Make changes, of which some are refused. A request without a Change only reads.
-	voters := func(r *revokdv1.ChangeVotersRequest) {
+	changeVoters := func(r *revokdv1.ChangeVotersRequest) {
 		_, _ = service.ChangeVoters(t.Context(), connect.NewRequest(r)) // the outcome is checked in the audit log
 	}
-	keys := func(r *revokdv1.GossipKeysRequest) { _, _ = service.GossipKeys(t.Context(), connect.NewRequest(r)) }
+	gossipKeys := func(r *revokdv1.GossipKeysRequest) { _, _ = service.GossipKeys(t.Context(), connect.NewRequest(r)) }
 	secret := base64.StdEncoding.EncodeToString(make([]byte, 32))
-	voters(&revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_Add{Add: "n1"}})
-	voters(&revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_Remove{Remove: "n1"}})
-	voters(&revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_AcceptLoss{AcceptLoss: "n7"}})
-	keys(&revokdv1.GossipKeysRequest{})
-	keys(&revokdv1.GossipKeysRequest{Change: &revokdv1.GossipKeysRequest_Install{Install: secret}})
-	ring := func(r *revokdv1.FingerprintKeysRequest) *revokdv1.FingerprintKeysResponse {
+	changeVoters(&revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_Add{Add: "n1"}})
+	changeVoters(&revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_Remove{Remove: "n1"}})
+	changeVoters(&revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_AcceptLoss{AcceptLoss: "n7"}})
+	gossipKeys(&revokdv1.GossipKeysRequest{})
+	gossipKeys(&revokdv1.GossipKeysRequest{Change: &revokdv1.GossipKeysRequest_Install{Install: secret}})
+	fingerprintKeys := func(r *revokdv1.FingerprintKeysRequest) *revokdv1.FingerprintKeysResponse {
 		res, err := service.FingerprintKeys(t.Context(), connect.NewRequest(r))
 		if err != nil {
 			return nil
 		}
 		return res.Msg
 	}
-	first := ring(&revokdv1.FingerprintKeysRequest{}).GetKeys()[0]
-	ring(&revokdv1.FingerprintKeysRequest{Change: &revokdv1.FingerprintKeysRequest_Add{Add: true}})
-	ring(&revokdv1.FingerprintKeysRequest{Change: &revokdv1.FingerprintKeysRequest_Use{Use: first.GetId()}})
+	first := fingerprintKeys(&revokdv1.FingerprintKeysRequest{}).GetKeys()[0]
+	fingerprintKeys(&revokdv1.FingerprintKeysRequest{Change: &revokdv1.FingerprintKeysRequest_Add{Add: true}})
+	fingerprintKeys(&revokdv1.FingerprintKeysRequest{Change: &revokdv1.FingerprintKeysRequest_Use{Use: first.GetId()}})
 	if _, err := service.Join(t.Context(),
 		connect.NewRequest(&revokdv1.JoinRequest{Addresses: []string{"127.0.0.1:9"}})); err != nil {
 		t.Errorf("Join() = %v, want no error", err)
@@ -153,7 +154,7 @@ func TestAuditOfCluster(t *testing.T) {
 }
 
 // Each item of a stream gets an audit line with the stream's request id, and the stream gets one receipt.
-func TestAuditOfStream(t *testing.T) {
+func TestEveryStreamItemIsAudited(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 
@@ -190,7 +191,7 @@ func TestAuditOfStream(t *testing.T) {
 
 // An audit line has the caller's address, the fingerprint, the expiry and the durability of a write. It has the values
 // of the claims only with AuditValues.
-func TestAuditLineFields(t *testing.T) {
+func TestAuditLineHasClaimValuesOnlyIfEnabled(t *testing.T) {
 	t.Parallel()
 	for _, values := range []bool{false, true} {
 		f := apitest.Start(t, func(c *apitest.Setup) { c.API.AuditValues = values })
@@ -202,6 +203,7 @@ func TestAuditLineFields(t *testing.T) {
 		if len(lines) != 3 {
 			t.Fatalf("the audit log has %v, want 3 lines", lines)
 		}
+		// Check the block (line 0) and the valid item of the batch (line 2). Line 1 is the malformed item.
 		for i, l := range []map[string]any{lines[0], lines[2]} {
 			from, _ := l["from"].(string)
 			match, _ := l["match"].(string)
@@ -221,7 +223,7 @@ func TestAuditLineFields(t *testing.T) {
 
 // While the audit log cannot be written, the node refuses writes and is not ready, unless AuditFailOpen is set.
 // Afterwards the audit log records how many lines were lost.
-func TestAuditLogFailure(t *testing.T) {
+func TestAuditFailureStopsWritesUnlessFailOpen(t *testing.T) {
 	t.Parallel()
 	for _, failOpen := range []bool{false, true} {
 		disk := &apitest.FaultyFS{FS: journal.OS()}
@@ -285,7 +287,7 @@ func TestAuditLogFailure(t *testing.T) {
 }
 
 // Rehearse is a dry run: it is validated and audited like the write, and predicts its effect, but changes nothing.
-func TestRehearse(t *testing.T) {
+func TestRehearsePredictsWithoutWriting(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	token := f.Mint(devissuer.Params{Sub: apitest.Canary, Sid: apitest.Canary})
@@ -353,7 +355,7 @@ func TestRehearse(t *testing.T) {
 }
 
 // A write that a protocol refuses before it reaches the service gets one audit line. A refused read gets none.
-func TestAuditOfUnreadWrites(t *testing.T) {
+func TestWritesRefusedByProtocolAreAudited(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())

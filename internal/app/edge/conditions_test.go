@@ -40,8 +40,9 @@ func TestEveryViewShowsEveryCondition(t *testing.T) {
 			status := f.Post("Status", "{}")
 			series := fmt.Sprintf("revokd_condition{kind=%q,severity=%q} 1", k.Name, k.Severity)
 			for view, shown := range map[string]bool{
-				"/readyz":    strings.Contains(ready, "the message") && !strings.Contains(ready, "the detail"),
-				"/metrics":   strings.Contains(metrics, series),
+				"/readyz":  strings.Contains(ready, "the message") && !strings.Contains(ready, "the detail"),
+				"/metrics": strings.Contains(metrics, series),
+				// The first letter is left out, so that the text also matches if it is capitalized.
 				"console":    strings.Contains(console, "he detail"),
 				"conditions": strings.Contains(status.Field("conditions"), k.Name),
 				"status":     strings.Contains(status.Field("notes")+status.Field("waitingFor"), "the detail"),
@@ -62,7 +63,7 @@ func TestEveryViewShowsEveryCondition(t *testing.T) {
 func lockedOut(f *apitest.Fixture) bool { return len(f.Node.Health().List().Of(health.LockedOut)) > 0 }
 
 // The node reports locked_out after ten calls with an unknown token, until ten minutes after the last one.
-func TestLockedOutByToken(t *testing.T) {
+func TestUnknownTokensRaiseLockedOutWarning(t *testing.T) {
 	t.Parallel()
 	var minutes atomic.Int64
 	f := apitest.Start(t, func(c *apitest.Setup) {
@@ -93,7 +94,7 @@ func TestLockedOutByToken(t *testing.T) {
 
 // Failed TLS handshakes make the node report locked_out. That is how an application fails if its URL predates a
 // rotation of the cluster secret.
-func TestLockedOutByCA(t *testing.T) {
+func TestFailedHandshakesRaiseLockedOutWarning(t *testing.T) {
 	t.Parallel()
 	f := apitest.StartTLS(t)
 	apitest.Eventually(t, "the node warns", func() bool {

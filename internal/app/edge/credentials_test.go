@@ -32,29 +32,33 @@ func TestGrantsLimitWrites(t *testing.T) {
 	})
 	shop := s.Source(t, pki.RoleWriter, "shop").ClientConfig("n1")
 	inside := s.Mint(devissuer.Params{Sub: "canary-a", Sid: "canary-s", Claims: map[string]any{"tenant_id": "acme"}})
-	elsewhere := s.Mint(devissuer.Params{Sub: "canary-c", Sid: "canary-u", Claims: map[string]any{"org_id": "acme"}})
+	insideByOrgID := s.Mint(devissuer.Params{
+		Sub: "canary-c", Sid: "canary-u",
+		Claims: map[string]any{"org_id": "acme"},
+	})
 	outside := s.Mint(devissuer.Params{
 		Sub: "canary-b", Sid: "canary-t",
 		Claims: map[string]any{"tenant_id": "canary-other"},
 	})
 
-	m := func(claims string) string { return `{"match":{"claims":{` + claims + `}}}` }
+	match := func(claims string) string { return `{"match":{"claims":{` + claims + `}}}` }
 	const iss, tenant, sub = `"iss":"https://dev.revokd.test"`, `"tenant_id":"acme"`, `"sub":"canary-x"`
+	// want is "ok", or "grant" for a write that must be refused because it reaches beyond the grant.
 	rows := []struct{ method, body, want string }{
-		{"Revoke", m(iss + "," + tenant + "," + sub), "ok"},
-		{"Revoke", m(iss + "," + tenant), "ok"},
-		{"Revoke", m(iss + "," + sub), "grant"},
-		{"Revoke", m(iss), "grant"},
-		{"Revoke", m(`"iss":"https://other.example",` + tenant), "grant"},
-		{"Revoke", m(iss + `,"tenant_id":"canary-other"`), "grant"},
+		{"Revoke", match(iss + "," + tenant + "," + sub), "ok"},
+		{"Revoke", match(iss + "," + tenant), "ok"},
+		{"Revoke", match(iss + "," + sub), "grant"},
+		{"Revoke", match(iss), "grant"},
+		{"Revoke", match(`"iss":"https://other.example",` + tenant), "grant"},
+		{"Revoke", match(iss + `,"tenant_id":"canary-other"`), "grant"},
 		{"Revoke", `{"match":{"claims":{` + iss + `},"integers":{"tenant_id":"7"}}}`, "grant"},
 		{"Revoke", `{"match":{}}`, "grant"},
-		{"Block", m(iss + "," + tenant + "," + sub), "ok"},
-		{"Block", m(iss + "," + sub), "grant"},
-		{"Unblock", m(iss + "," + tenant + "," + sub), "ok"},
-		{"Unblock", m(iss + "," + sub), "grant"},
+		{"Block", match(iss + "," + tenant + "," + sub), "ok"},
+		{"Block", match(iss + "," + sub), "grant"},
+		{"Unblock", match(iss + "," + tenant + "," + sub), "ok"},
+		{"Unblock", match(iss + "," + sub), "grant"},
 		// For a raw token, the tenant comes from the token, under any of the usual claim names.
-		{"Revoke", `{"token":"` + elsewhere + `"}`, "ok"},
+		{"Revoke", `{"token":"` + insideByOrgID + `"}`, "ok"},
 		{"Revoke", `{"token":"` + inside + `","scope":"SCOPE_SUBJECT"}`, "ok"},
 		{"Revoke", `{"token":"` + inside + `"}`, "ok"},
 		{"Revoke", `{"token":"` + outside + `"}`, "grant"},
@@ -72,14 +76,14 @@ func TestGrantsLimitWrites(t *testing.T) {
 		{"Revoke", `{"match":{"claims":{` + iss + "," + tenant + `,"sub":"canary-y"}},"keep":{"token":"` + outside + `"}}`, "ok"},
 	}
 
-	for who, as := range map[string]func(){
+	for who, authenticate := range map[string]func(){
 		"revokd://prod/writer/shop": func() { s.As(shop) },
 		"token:till/": func() {
 			s.As(s.Source(t, pki.RoleReader, "bare").ClientConfig("n1"))
 			s.UseToken(apitest.TokenOf("writer"))
 		},
 	} {
-		as()
+		authenticate()
 		for _, row := range rows {
 			before := strings.Count(s.AuditText(), `"who":"`+who)
 			r := s.Post(row.method, row.body)
@@ -128,25 +132,26 @@ func TestGrantsLimitWrites(t *testing.T) {
 }
 
 // A caller may have two bearer tokens at once. When one is removed or expires, it is refused and its open streams end.
-func TestBearerTokenRotation(t *testing.T) {
+func TestRemovedOrExpiredBearerTokenIsRefused(t *testing.T) {
 	t.Parallel()
 	now := apitest.Noon
-	// Here "writer" and "reader" only select two test tokens. Both entries have the same name and role.
+	// These select two of apitest's tokens. Despite their labels, both get the same name and role here.
+	const oldToken, newToken = "writer", "reader"
 	entry := func(role, expires string) string {
 		return "{name: login, sha256: $" + strings.ToUpper(role) + ", role: 'subscriber,writer', expires: '" + expires + "'}"
 	}
-	const late = "2026-12-01T00:00:00Z"
-	both := apitest.ParseCredentials(t, "tokens: ["+entry("writer", late)+","+entry("reader", late)+"]")
+	const farExpiry = "2026-12-01T00:00:00Z"
+	both := apitest.ParseCredentials(t, "tokens: ["+entry(oldToken, farExpiry)+","+entry(newToken, farExpiry)+"]")
 	s := apitest.StartTLS(t, func(c *apitest.Setup) {
 		c.API.Credentials, c.API.Now = both,
 			func() time.Time { return now }
 	})
 	s.As(s.Source(t, pki.RoleReader, "bare").ClientConfig("n1"))
-	code := func(token string) string {
+	statusWith := func(token string) string {
 		s.UseToken(apitest.TokenOf(token))
 		return s.Post("Status", "{}").Code
 	}
-	open := func(token string) *connect.BidiStreamForClient[revokdv1.RevokeStreamRequest,
+	openStream := func(token string) *connect.BidiStreamForClient[revokdv1.RevokeStreamRequest,
 		revokdv1.RevokeStreamResponse] {
 		s.UseToken(apitest.TokenOf(token))
 		stream := s.Client().RevokeStream(t.Context())
@@ -159,20 +164,20 @@ func TestBearerTokenRotation(t *testing.T) {
 		return stream
 	}
 
-	if code("writer") != "ok" || code("reader") != "ok" {
+	if statusWith(oldToken) != "ok" || statusWith(newToken) != "ok" {
 		t.Error("Status fails with one of the two tokens, want both accepted")
 	}
 
 	// Remove one token while both have a stream open.
-	old, fresh := open("writer"), open("reader")
-	s.Server.Guard.SetCredentials(apitest.ParseCredentials(t, "tokens: ["+entry("reader", late)+"]"))
+	old, fresh := openStream(oldToken), openStream(newToken)
+	s.Server.Guard.SetCredentials(apitest.ParseCredentials(t, "tokens: ["+entry(newToken, farExpiry)+"]"))
 	s.Server.Guard.Trusted().Recheck()
 	if _, err := old.Receive(); connect.CodeOf(err) != connect.CodeUnauthenticated {
 		t.Errorf("Receive() on the removed token's stream = %v, want unauthenticated", err)
 	}
-	if code("writer") != "unauthenticated" || code("reader") != "ok" {
+	if statusWith(oldToken) != "unauthenticated" || statusWith(newToken) != "ok" {
 		t.Errorf("Status = %s with the removed token and %s with the other, want unauthenticated and ok",
-			code("writer"), code("reader"))
+			statusWith(oldToken), statusWith(newToken))
 	}
 	// The other token's stream still works.
 	if err := fresh.CloseRequest(); err != nil {
@@ -185,21 +190,21 @@ func TestBearerTokenRotation(t *testing.T) {
 	_ = old.CloseResponse()
 
 	// Let the remaining token expire.
-	s.Server.Guard.SetCredentials(apitest.ParseCredentials(t, "tokens: ["+entry("reader", "2026-11-02T12:00:01Z")+"]"))
-	ending := open("reader") // half a second is left
+	s.Server.Guard.SetCredentials(apitest.ParseCredentials(t, "tokens: ["+entry(newToken, "2026-11-02T12:00:01Z")+"]"))
+	ending := openStream(newToken) // half a second is left
 	if _, err := ending.Receive(); connect.CodeOf(err) != connect.CodeUnauthenticated {
 		t.Errorf("Receive() on the expired token's stream = %v, want unauthenticated", err)
 	}
 	_ = ending.CloseResponse()
 	now = apitest.Noon.Add(time.Second / 2)
-	if code("reader") != "unauthenticated" {
-		t.Errorf("Status with the expired token = %s, want unauthenticated", code("reader"))
+	if statusWith(newToken) != "unauthenticated" {
+		t.Errorf("Status with the expired token = %s, want unauthenticated", statusWith(newToken))
 	}
 
 	// Without a credentials file, the client certificate authenticates the caller.
 	s.Server.Guard.SetCredentials(nil)
-	if code("reader") != "ok" {
-		t.Errorf("Status without a credentials file = %s, want ok", code("reader"))
+	if statusWith(newToken) != "ok" {
+		t.Errorf("Status without a credentials file = %s, want ok", statusWith(newToken))
 	}
 
 	for _, role := range pki.ClientRoles() {
@@ -218,7 +223,7 @@ func TestFailedAuthenticationsAreLimited(t *testing.T) {
 		c.API.Credentials = apitest.Tokens(t)
 		c.API.Now = func() time.Time { return now }
 	})
-	ask := func(addr, header string) (int, http.Header, string) {
+	statusFrom := func(addr, header string) (int, http.Header, string) {
 		r := httptest.NewRequest(http.MethodPost, "http://localhost"+revokdv1connect.RevocationServiceStatusProcedure,
 			strings.NewReader("{}"))
 		r.RemoteAddr = addr
@@ -233,40 +238,41 @@ func TestFailedAuthenticationsAreLimited(t *testing.T) {
 
 	// Use up the attempts of address a.
 	const a, b = "127.0.0.1:1", "127.0.0.2:1"
-	_, _, uniform := ask(b, "") // the response without any token
+	_, _, wantBody := statusFrom(b, "") // the response without any token
 	wrong := []string{
 		"Bearer " + apitest.TokenOf("nobody"), "Bearer x", "Basic dXNlcjpwYXNz", "Bearer",
 		"bearer " + strings.Repeat("a", 4000),
 	}
 	for i := range access.FailuresPerMinute {
-		code, header, text := ask(a, wrong[i%len(wrong)])
-		if code != http.StatusUnauthorized || text != uniform ||
+		code, header, text := statusFrom(a, wrong[i%len(wrong)])
+		if code != http.StatusUnauthorized || text != wantBody ||
 			header.Get("WWW-Authenticate") != `Bearer realm="revokd"` {
-			t.Errorf("wrong token %d gets %d %s, want 401 with WWW-Authenticate and %s", i+1, code, text, uniform)
+			t.Errorf("wrong token %d gets %d %s, want 401 with WWW-Authenticate and %s", i+1, code, text, wantBody)
 		}
 	}
-	if code, header, text := ask(a, wrong[0]); code != http.StatusTooManyRequests || header.Get("Retry-After") == "" ||
+	if code, header, text := statusFrom(a, wrong[0]); code != http.StatusTooManyRequests ||
+		header.Get("Retry-After") == "" ||
 		!strings.Contains(text, `"kind":"attempts"`) {
 		t.Errorf("the eleventh wrong token gets %d %v %s, want 429 attempts with Retry-After", code, header, text)
 	}
 
-	if code, _, text := ask(a, "Bearer "+apitest.TokenOf("reader")); code != http.StatusOK {
+	if code, _, text := statusFrom(a, "Bearer "+apitest.TokenOf("reader")); code != http.StatusOK {
 		t.Errorf("a valid token from the same address gets %d %s, want 200", code, text)
 	}
-	if code, _, _ := ask(b, wrong[0]); code != http.StatusUnauthorized {
+	if code, _, _ := statusFrom(b, wrong[0]); code != http.StatusUnauthorized {
 		t.Errorf("a wrong token from another address gets %d, want 401", code)
 	}
-	if code, _, _ := ask(a, ""); code != http.StatusUnauthorized {
+	if code, _, _ := statusFrom(a, ""); code != http.StatusUnauthorized {
 		t.Errorf("a request without a token gets %d, want 401", code)
 	}
 
 	// The address gets a new attempt after six seconds.
 	now = now.Add(6*time.Second - time.Millisecond)
-	if code, _, _ := ask(a, wrong[0]); code != http.StatusTooManyRequests {
+	if code, _, _ := statusFrom(a, wrong[0]); code != http.StatusTooManyRequests {
 		t.Errorf("a wrong token after 5.999 s gets %d, want 429", code)
 	}
 	now = now.Add(time.Millisecond)
-	if code, _, _ := ask(a, wrong[0]); code != http.StatusUnauthorized {
+	if code, _, _ := statusFrom(a, wrong[0]); code != http.StatusUnauthorized {
 		t.Errorf("a wrong token after 6 s gets %d, want 401", code)
 	}
 
@@ -275,7 +281,7 @@ func TestFailedAuthenticationsAreLimited(t *testing.T) {
 		"10.0.0.1:1": http.StatusForbidden, "[::1]:1": http.StatusOK,
 		"[::ffff:10.0.0.1]:1": http.StatusForbidden, "nonsense": http.StatusForbidden,
 	} {
-		if code, _, text := ask(addr, "Bearer "+apitest.TokenOf("reader")); code != want ||
+		if code, _, text := statusFrom(addr, "Bearer "+apitest.TokenOf("reader")); code != want ||
 			want != http.StatusOK && !strings.Contains(text, `"kind":"plaintext"`) {
 			t.Errorf("a valid token from %s gets %d %s, want %d", addr, code, text, want)
 		}
@@ -283,7 +289,7 @@ func TestFailedAuthenticationsAreLimited(t *testing.T) {
 }
 
 // Each writer has a rate limit, and all writers of an issuer share another. Admins have none.
-func TestWriteRateLimits(t *testing.T) {
+func TestWriteRateIsLimitedPerWriterAndIssuer(t *testing.T) {
 	t.Parallel()
 	s := apitest.StartTLS(t, func(c *apitest.Setup) {
 		c.API.Rates.Writer = 1000
@@ -302,7 +308,7 @@ func TestWriteRateLimits(t *testing.T) {
 		}
 		return connect.NewRequest(m)
 	}
-	const a, b = "https://dev.revokd.test", "https://other.example"
+	const issuerA, issuerB = "https://dev.revokd.test", "https://other.example"
 	as := func(role pki.Role, name string) { s.As(s.Source(t, role, name).ClientConfig("n1")) }
 
 	// write sends n items. It returns "ok", or the field that names the exceeded limit and the Retry-After.
@@ -318,7 +324,9 @@ func TestWriteRateLimits(t *testing.T) {
 		}
 		return r.Detail.GetField(), r.Retry
 	}
-	want := func(what string, n int, iss, field, retry string) {
+	// checkWrite sends n items. field is "ok", or the limit that must refuse them: "writer" or "match.iss" (the
+	// issuer's). retry is the expected Retry-After, in seconds.
+	checkWrite := func(what string, n int, iss, field, retry string) {
 		t.Helper()
 		if f, after := write(n, iss); f != field || after != retry {
 			t.Errorf("%s: RevokeBatch = %s with Retry-After %q, want %s with %q", what, f, after, field, retry)
@@ -327,36 +335,36 @@ func TestWriteRateLimits(t *testing.T) {
 
 	// One writer may write 1000 records a second.
 	as(pki.RoleWriter, "w1")
-	want("as many as may come in a second", 1000, a, "ok", "")
-	want("one more", 1, a, "writer", "1")
+	checkWrite("exactly the writer's limit", 1000, issuerA, "ok", "")
+	checkWrite("one more", 1, issuerA, "writer", "1")
 	s.Clock.Advance(time.Second / 2)
-	want("half a second later, too many", 501, a, "writer", "1")
-	want("half a second later", 500, a, "ok", "")
+	checkWrite("half a second later, too many", 501, issuerA, "writer", "1")
+	checkWrite("half a second later", 500, issuerA, "ok", "")
 
 	// Several writers together reach the issuer's limit of 2500.
 	as(pki.RoleWriter, "w2")
-	want("another writer", 1000, a, "ok", "")
+	checkWrite("another writer", 1000, issuerA, "ok", "")
 	as(pki.RoleWriter, "w3")
-	want("all of an issuer", 1000, a, "ok", "")
+	checkWrite("still within the issuer's limit", 1000, issuerA, "ok", "")
 	as(pki.RoleWriter, "w4")
-	want("more than all of an issuer", 1000, a, "match.iss", "1")
+	checkWrite("beyond the issuer's limit", 1000, issuerA, "match.iss", "1")
 	as(pki.RoleWriter, "w5")
-	want("another issuer", 1000, b, "ok", "")
+	checkWrite("another issuer", 1000, issuerB, "ok", "")
 
 	// A credential may set a lower rate, which still allows one full batch.
 	as(pki.RoleWriter, "slow")
-	want("at once a whole message", 1000, b, "ok", "")
-	want("a rate of its own", 100, b, "writer", "3") // a wait of 2 s is reported as 3
+	checkWrite("one full batch", 1000, issuerB, "ok", "")
+	checkWrite("beyond the lower rate", 100, issuerB, "writer", "3") // 100 at 50/s take 2 s, reported as 3
 
 	as(pki.RoleAdmin, "root")
 	for range 4 {
-		want("an admin", 1000, a, "ok", "")
+		checkWrite("an admin", 1000, issuerA, "ok", "")
 	}
 }
 
 // A writer with a grant stores its revocations with the tenant. A Redis check by id that names no tenant must not
 // report them as active: it fails instead.
-func TestGrantsAndChecksByID(t *testing.T) {
+func TestCheckWithoutTenantFailsForTenantRevocation(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) {
 		c.API.Dev = nil
@@ -372,19 +380,22 @@ func TestGrantsAndChecksByID(t *testing.T) {
 
 	redis := apitest.DialRedis(t, f.ServeRedis())
 	redis.Do("AUTH", apitest.TokenOf("writer"))
-	says := func(command, want string) {
+	wantReply := func(command, want string) {
 		t.Helper()
 		if got := redis.Do(strings.Fields(command)...); !strings.Contains(got, want) {
 			t.Errorf("Redis command %s = %q, want %q", command, got, want)
 		}
 	}
 
-	says("EXISTS blacklist:canary-1", "cannot judge: text")
-	says("EXISTS blacklist:canary-2", "0")
-	says("REVOKD.CHECK USER canary-bob", "text")
-	says("REVOKD.CHECK USER canary-bob TENANT canary-zeta", "active")
-	says("REVOKD.CHECK ID x USER canary-bob SESSION s CLIENT c TENANT canary-acme ISSUER "+devissuer.Name, "revoked")
+	// canary-1 and canary-bob are revoked only within their tenant. Without it, the verdict is unknown with the cause
+	// "text".
+	wantReply("EXISTS blacklist:canary-1", "cannot judge: text")
+	wantReply("EXISTS blacklist:canary-2", "0")
+	wantReply("REVOKD.CHECK USER canary-bob", "text")
+	wantReply("REVOKD.CHECK USER canary-bob TENANT canary-zeta", "active")
+	wantReply("REVOKD.CHECK ID x USER canary-bob SESSION s CLIENT c TENANT canary-acme ISSUER "+devissuer.Name,
+		"revoked")
 
 	f.Post("Unblock", `{"who":{"user":"canary-bob","tenant":"canary-acme"}}`)
-	says("REVOKD.CHECK USER canary-bob", "active")
+	wantReply("REVOKD.CHECK USER canary-bob", "active")
 }

@@ -53,7 +53,7 @@ func counters(c meter.Collector) map[string]float64 {
 }
 
 // A request gets the same response and changes the same metrics on the fast path as through net/http and Connect.
-func TestFastPathIsTheSame(t *testing.T) {
+func TestFastPathMatchesNetHTTPAndConnect(t *testing.T) {
 	t.Parallel()
 	const reader = "tokens: [{name: shop, sha256: $READER, role: reader, expires: 2026-12-01T00:00:00Z}]"
 	limits := func(c *apitest.Setup) {
@@ -67,19 +67,19 @@ func TestFastPathIsTheSame(t *testing.T) {
 		compareFastPath(f, t, "", func(addr string) (net.Conn, error) { return net.Dial("tcp", addr) })
 	})
 
-	for name, shown := range map[string]string{"certificate": "", "token": apitest.TokenOf("reader")} {
+	for name, credential := range map[string]string{"certificate": "", "token": apitest.TokenOf("reader")} {
 		t.Run(name, func(t *testing.T) {
 			s := apitest.StartTLS(t, limits,
 				func(c *apitest.Setup) { c.API.Credentials = apitest.ParseCredentials(t, reader) })
 			cfg := s.Source(t, pki.RoleWriter, "till").ClientConfig("n1")
 			s.As(cfg.Clone())
 			cfg.NextProtos = []string{"http/1.1"}
-			if shown != "" {
+			if credential != "" {
 				cfg.Certificates = nil
 				cfg.GetClientCertificate = nil
-				shown = "Authorization: Bearer " + shown + "\r\n"
+				credential = "Authorization: Bearer " + credential + "\r\n"
 			}
-			compareFastPath(s.Fixture, t, shown,
+			compareFastPath(s.Fixture, t, credential,
 				func(addr string) (net.Conn, error) { return tls.Dial("tcp", addr, cfg) })
 		})
 	}
@@ -89,12 +89,12 @@ func TestFastPathIsTheSame(t *testing.T) {
 func compareFastPath(f *apitest.Fixture, t *testing.T, credential string, dial func(addr string) (net.Conn, error)) {
 	const check, fastCount = apitest.RevocationPath + "Check", "revokd_api_lean_requests_total[]"
 	good := f.Mint(devissuer.Params{Sub: "canary-a"})
-	dead := f.Mint(devissuer.Params{Sub: "canary-b"})
-	f.LogOut(t, dead)
+	revoked := f.Mint(devissuer.Params{Sub: "canary-b"})
+	f.LogOut(t, revoked)
 
 	// Check valid, revoked and malformed tokens in each protocol.
 	var requests []string
-	for _, token := range []string{good, dead, good[:len(good)-4], "a.YQ.b"} {
+	for _, token := range []string{good, revoked, good[:len(good)-4], "a.YQ.b"} {
 		payload, _ := base64.RawURLEncoding.DecodeString(strings.Split(token, ".")[1])
 		for _, body := range []string{
 			`{"token":"` + token + `"}`, `{"payload":"` + base64.StdEncoding.EncodeToString(payload) + `","keyId":"k"}`,
@@ -136,9 +136,10 @@ func compareFastPath(f *apitest.Fixture, t *testing.T, credential string, dial f
 	}
 	for _, method := range []string{"Check", "Revoke", "RevokeBatch", "Logout", "Rotate"} {
 		path := apitest.RevocationPath + method
+		// In Protobuf: a malformed token, a truncated message, an unknown field, and a body above the size limit.
 		bodies := []string{message("a.YQ.b"), "\x0a", "\xf8\x07\x01", message(strings.Repeat("a", 3000))}
 		if method == "Check" {
-			bodies = append(bodies, message(good), message(dead))
+			bodies = append(bodies, message(good), message(revoked))
 		}
 		for _, body := range bodies {
 			requests = append(requests, strings.Replace(rawPost(path, credential, body), "/json", "/proto", 1))
@@ -170,45 +171,47 @@ func compareFastPath(f *apitest.Fixture, t *testing.T, credential string, dial f
 			if res.Header.Get("X-Request-Id") != "" {
 				res.Header.Set("X-Request-Id", "random")
 			}
-			risen := counters(f.Server.Recent)
-			for name := range risen {
-				risen[name] -= before[name]
-				if risen[name] == 0 {
-					delete(risen, name)
+			increase := counters(f.Server.Recent)
+			for name := range increase {
+				increase[name] -= before[name]
+				if increase[name] == 0 {
+					delete(increase, name)
 				}
 			}
-			return fmt.Sprintln(res.Status, res.Header, string(body), err), risen
+			return fmt.Sprintln(res.Status, res.Header, string(body), err), increase
 		}
 	}
 
 	// The first request moves a connection to the fast path.
 	fast, general := connect(), connect()
-	warm := rawPost(check, credential, `{"token":"`+good+`"}`)
-	if answer, _ := fast(warm); !strings.Contains(answer, "VERDICT_ACTIVE") {
+	plainCheck := rawPost(check, credential, `{"token":"`+good+`"}`)
+	if answer, _ := fast(plainCheck); !strings.Contains(answer, "VERDICT_ACTIVE") {
 		t.Fatalf("the first Check = %s, want VERDICT_ACTIVE", answer)
 	}
 	for _, request := range requests {
-		got, counted := fast(request)
+		got, gotCounts := fast(request)
 		// These headers do not change the response, but TE forces net/http, and Content-Encoding forces Connect.
 		other := strings.Replace(request, "\r\n", "\r\nTE: trailers\r\n", 1)
 		if !strings.Contains(other, "Content-Encoding") {
 			other = strings.Replace(other, "\r\n", "\r\nContent-Encoding: identity\r\n", 1)
 		}
-		want, wanted := general(other)
-		wanted[fastCount]++
-		if got != want || !maps.Equal(counted, wanted) {
+		want, wantCounts := general(other)
+		wantCounts[fastCount]++
+		if got != want || !maps.Equal(gotCounts, wantCounts) {
 			t.Errorf("%.200q on the fast path:\n%s%v\nwant as with net/http and Connect:\n%s%v",
-				request, got, counted, want, wanted)
+				request, got, gotCounts, want, wantCounts)
 		}
 	}
 
 	// Explain hands the connection back to net/http, which must still know its caller. After one more check there, the
 	// connection returns to the fast path.
-	explain := strings.Replace(warm, "/Check", "/Explain", 1)
-	for i, request := range []string{explain, warm, warm} {
-		answer, counted := fast(request)
-		if !strings.Contains(answer, "VERDICT_ACTIVE") || counted[fastCount] != float64(i/2) {
-			t.Errorf("request %d = %s%v, want VERDICT_ACTIVE and %d on the fast path", i, answer, counted, i/2)
+	explain := strings.Replace(plainCheck, "/Check", "/Explain", 1)
+	wantFast := []int{0, 0, 1}
+	for i, request := range []string{explain, plainCheck, plainCheck} {
+		answer, gotCounts := fast(request)
+		if !strings.Contains(answer, "VERDICT_ACTIVE") || gotCounts[fastCount] != float64(wantFast[i]) {
+			t.Errorf("request %d = %s%v, want VERDICT_ACTIVE and %d on the fast path", i, answer, gotCounts,
+				wantFast[i])
 		}
 	}
 }

@@ -51,10 +51,12 @@ func FuzzCalls(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	f.Add(byte(4), byte(1), binary)
-	f.Add(byte(4), byte(2), append([]byte{0, 0, 0, 0, byte(len(binary))}, binary...))
-	f.Add(byte(4), byte(0), []byte(`{"claims":{"a":[`+strings.Repeat(`0,`, 3000)+`0]}}`))
-	f.Add(byte(1), byte(0), []byte(`{"items":[`+strings.Repeat(`{},`, 999)+`{}]}`))
+	const revokeBatch, check byte = 1, 4            // indexes in fuzzMethods
+	const asJSON, asProto, asGRPCWeb byte = 0, 1, 2 // indexes in fuzzTypes
+	f.Add(check, asProto, binary)
+	f.Add(check, asGRPCWeb, append([]byte{0, 0, 0, 0, byte(len(binary))}, binary...))
+	f.Add(check, asJSON, []byte(`{"claims":{"a":[`+strings.Repeat(`0,`, 3000)+`0]}}`))
+	f.Add(revokeBatch, asJSON, []byte(`{"items":[`+strings.Repeat(`{},`, 999)+`{}]}`))
 
 	seen, calls := map[bool]bool{}, 0
 	f.Cleanup(func() {
@@ -86,6 +88,7 @@ func FuzzCalls(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		// The gRPC statuses 13 and 2 are Internal and Unknown. They are tolerated only for broken gRPC-Web framing.
 		web := strings.HasPrefix(content, "application/grpc-web")
 		switch {
 		case w.Code >= 500 || bytes.Contains(answer, []byte("grpc-status: 13")) ||

@@ -9,7 +9,7 @@ import (
 
 // A request without Host passes the check against DNS rebinding. HAProxy's health check sends none, but browsers always
 // do.
-func TestHealthCheckWithoutHost(t *testing.T) {
+func TestHealthCheckNeedsNoHostHeader(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	for host, want := range map[string]int{"": http.StatusOK, "rebound.example": http.StatusForbidden} {

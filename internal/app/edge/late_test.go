@@ -44,7 +44,7 @@ func TestSyncReportsTimeOfDeadlines(t *testing.T) {
 }
 
 // A write after its deadline changes nothing, and its caller learns the node's time.
-func TestLateWrite(t *testing.T) {
+func TestWriteAfterDeadlineIsRefused(t *testing.T) {
 	t.Parallel()
 	for _, method := range []string{"Revoke", "Block", "Unblock"} {
 		f := apitest.Start(t)
@@ -53,6 +53,7 @@ func TestLateWrite(t *testing.T) {
 				transport.HeaderDeadline, deadline)
 		}
 
+		// A deadline is in Unix milliseconds, so 0 has long passed.
 		res, body := send("0")
 		now, err := strconv.ParseInt(res.Header.Get(transport.HeaderTime), 10, 64)
 		if res.StatusCode != http.StatusConflict || !strings.Contains(body, `"late"`) || err != nil || res.Close {
@@ -77,7 +78,7 @@ func TestLateWrite(t *testing.T) {
 }
 
 // A write is refused if its headers arrive before its deadline, but its body after it.
-func TestLateBody(t *testing.T) {
+func TestWriteWithBodyAfterDeadlineIsRefused(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c, err := net.Dial("tcp", strings.TrimPrefix(f.URL, "http://"))
@@ -130,7 +131,7 @@ func (g gatedFile) Sync() error {
 }
 
 // A write whose call ends during the fsync takes effect all the same, so the audit log must not call it failed.
-func TestAuditOfInterruptedWrite(t *testing.T) {
+func TestInterruptedWriteIsAuditedAsUnconfirmed(t *testing.T) {
 	t.Parallel()
 	disk := gatedFS{journal.OS(), new(sync.RWMutex)}
 	f := apitest.Start(t, func(c *apitest.Setup) {
@@ -139,6 +140,7 @@ func TestAuditOfInterruptedWrite(t *testing.T) {
 		c.Node.FS = disk
 	})
 
+	// Block fsync until the call has timed out.
 	disk.gate.Lock()
 	f.Send("POST", "/revokd.v1.RevocationService/Revoke", "application/json", userWriteBody, "Connect-Timeout-Ms",
 		"1000")

@@ -44,28 +44,31 @@ type limit struct {
 
 func limitsOfNode(l server.Limits) []limit {
 	return []limit{
-		{"connections", count(l.Connections), "10 000", "", "internal/app/edge TestConnectionLimit"},
+		{"connections", count(l.Connections), "10 000", "", "internal/app/edge TestConnectionBeyondLimitIsClosed"},
 		{
 			"unauthenticated connections (the oldest is closed)", count(l.Untrusted), "1000", "",
-			"internal/server TestListener",
+			"internal/server TestListenerEvictsFloodingNetworkFirst",
 		},
 		{
 			"of these, from one address or IPv6 /64, while over that limit", count(l.Share()), "100", "",
-			"internal/server TestListener",
+			"internal/server TestListenerEvictsFloodingNetworkFirst",
 		},
 		{
 			"concurrent calls on a connection", count(server.HTTP2Streams), "250", "",
 			"internal/app/edge TestHTTP2StreamLimit",
 		},
 		{"bulk loads", count(l.Streams), "64", "", "internal/front/rpc TestStreamLimit"},
-		{"headers", size(server.MaxHeaderBytes), "16 KiB", "", "internal/app/edge TestHeaderLimit"},
+		{"headers", size(server.MaxHeaderBytes), "16 KiB", "", "internal/app/edge TestOversizedHeadersGet431"},
 		{
 			"headers of a gateway check", size(server.MaxProxyHeaders), "64 KiB", "",
 			"internal/front/gateway TestGatewayAcceptsWhatProxiesForward",
 		},
 		{"request body", size(l.Message), "1 MiB", "", "internal/app/edge/edgetest TestRequestSizeLimitsAreExact"},
 		{"batch or stream message", size(l.Batch), "8 MiB", "", "internal/app/edge/edgetest TestRequestSizeLimitsAreExact"},
-		{"all requests in flight", size(l.Total), "64 MiB", "", "internal/app/edge TestTotalBodyLimit"},
+		{
+			"all requests in flight", size(l.Total), "64 MiB", "",
+			"internal/app/edge TestBodyBeyondSharedBudgetIsRefused",
+		},
 		{"items in a message", count(service.MaxWrites), "1000", "", "internal/front/rpc TestBatchLimit"},
 		{"values in a request", count(server.ValuesOfOne), "4096", "", "internal/front/rpc TestDecodingLimitsValuesAndDepth"},
 		{"values in a batch", count(server.ValuesOfMany), "100 000", "", "internal/front/rpc TestDecodingLimitsValuesAndDepth"},
@@ -81,26 +84,29 @@ func limitsOfNode(l server.Limits) []limit {
 			"revocation TestRevocationMatchesActorsInAct",
 		},
 		{"claim value", size(revocation.MaxValueBytes), "512 bytes", "", "revocation TestParseMatch"},
-		{"live claim sets", count(revocation.MaxLiveShapes), "64", "", "internal/app/edge TestShapeLimit"},
+		{
+			"live claim sets", count(revocation.MaxLiveShapes), "64", "",
+			"internal/app/edge TestClaimCombinationsAreLimitedPerNode",
+		},
 		{
 			"of these, introduced by one writer", count(revocation.WriterShapes), "16", "",
-			"internal/app/edge TestShapesOfWriters",
+			"internal/app/edge TestClaimCombinationsAreLimitedPerWriter",
 		},
 		{
 			"of these, reserved for admins", count(revocation.AdminShapes), "8", "",
-			"internal/app/edge TestShapesOfWriters",
+			"internal/app/edge TestClaimCombinationsAreLimitedPerWriter",
 		},
 		{"comment", size(service.MaxCommentBytes), "256 bytes", "", "internal/app/edge/edgetest TestScripts"},
 		{"idempotency key", size(connectapi.MaxKey), "64 bytes", "", "internal/app/edge/edgetest TestScripts"},
 		{
 			"timeout for headers and the TLS handshake", span(l.Headers), "10 s", "",
-			"internal/app/edge TestHeaderTimeout",
+			"internal/app/edge TestStalledHandshakeOrHeadersTimeOut",
 		},
 		{
 			"timeout for reading a request or a stream's response", span(l.Read), "15 s", "",
-			"internal/app/edge TestSlowBody",
+			"internal/app/edge TestStalledBodyTimesOut",
 		},
-		{"call timeout", span(l.Deadline), "30 s", "", "internal/app/edge TestCallDeadline"},
+		{"call timeout", span(l.Deadline), "30 s", "", "internal/app/edge TestServerDeadlineOverridesCallerTimeout"},
 		{"idle timeout of connections and streams", span(l.Idle), "2 min", "", "internal/front/rpc TestIdleStreamTimesOut"},
 		{
 			"failed authentications from one address", count(access.FailuresPerMinute), "10", " a minute",
@@ -108,23 +114,24 @@ func limitsOfNode(l server.Limits) []limit {
 		},
 		{
 			"a writer's records, in calls", count(edge.DefaultWriterRate), "1000",
-			" a second (`--writer-rate`, or `rate:` of a credential)", "internal/app/edge TestWriteRateLimits",
+			" a second (`--writer-rate`, or `rate:` of a credential)",
+			"internal/app/edge TestWriteRateIsLimitedPerWriterAndIssuer",
 		},
 		{
 			"a writer's records, in bulk loads", count(edge.DefaultBulkRate), "50 000",
-			" a second (`--bulk-rate`, or that `rate:`)", "internal/app/edge TestWriteRateLimits",
+			" a second (`--bulk-rate`, or that `rate:`)", "internal/app/edge TestWriteRateIsLimitedPerWriterAndIssuer",
 		},
 		{
 			"an issuer's records", count(edge.DefaultIssuerRate), "50 000", " a second (`--issuer-rate`)",
-			"internal/app/edge TestWriteRateLimits",
+			"internal/app/edge TestWriteRateIsLimitedPerWriterAndIssuer",
 		},
 		{
 			"quota of an issuer", count(new(node.Config).IssuerRecords), "none", " (`--issuer-records`)",
-			"internal/app/edge TestQuotas",
+			"internal/app/edge TestQuotasLimitGrantsAndIssuers",
 		},
 		{
 			"quota of a grant", count(new(access.Caller).Records), "none", " (a credential's `records:`)",
-			"internal/app/edge TestQuotas",
+			"internal/app/edge TestQuotasLimitGrantsAndIssuers",
 		},
 		{
 			"issuers and grants with separate quotas", count(admission.MaxAccounts), "1024", "; the rest share one",
@@ -144,7 +151,7 @@ func limitsOfNode(l server.Limits) []limit {
 		{
 			"issuers", count(token.MaxIssuers), "1000",
 			", within [the size of their file](../guide/tokens.md#the-issuers-file)",
-			"internal/app TestValidateManyIssuers",
+			"internal/app TestValidateEnforcesIssuerLimits",
 		},
 	}
 }
@@ -246,7 +253,7 @@ func TestHTTP2StreamLimit(t *testing.T) {
 	}
 
 	// Open one stream more than the limit.
-	block := func() []byte {
+	headerBlock := func() []byte {
 		var b bytes.Buffer
 		e := hpack.NewEncoder(&b)
 		e.SetMaxDynamicTableSize(0)
@@ -265,7 +272,7 @@ func TestHTTP2StreamLimit(t *testing.T) {
 	}
 	for i := range uint32(server.HTTP2Streams + 1) { // no body follows, so the calls stay open
 		if err := framer.WriteHeaders(http2.HeadersFrameParam{
-			StreamID: 2*i + 1, BlockFragment: block(),
+			StreamID: 2*i + 1, BlockFragment: headerBlock(),
 			EndHeaders: true,
 		}); err != nil {
 			t.Fatal(err)
@@ -273,8 +280,9 @@ func TestHTTP2StreamLimit(t *testing.T) {
 	}
 
 	// Read up to the first reset, which must be for the last stream.
-	const last = 2*server.HTTP2Streams + 1
-	told := uint32(0)
+	// A client's streams have the odd ids 1, 3, 5, ...
+	const lastStreamID = 2*server.HTTP2Streams + 1
+	announcedLimit := uint32(0)
 	for {
 		frame, err := framer.ReadFrame()
 		if err != nil {
@@ -283,13 +291,13 @@ func TestHTTP2StreamLimit(t *testing.T) {
 		switch frame := frame.(type) {
 		case *http2.SettingsFrame:
 			if v, ok := frame.Value(http2.SettingMaxConcurrentStreams); ok {
-				told = v
+				announcedLimit = v
 			}
 			continue
 		case *http2.RSTStreamFrame:
-			if frame.StreamID != last || told != server.HTTP2Streams {
+			if frame.StreamID != lastStreamID || announcedLimit != server.HTTP2Streams {
 				t.Errorf("call %d was refused and the announced limit is %d, want 251 and 250",
-					frame.StreamID/2+1, told)
+					frame.StreamID/2+1, announcedLimit)
 			}
 		default:
 			continue
@@ -303,24 +311,24 @@ func TestHTTP2StreamLimit(t *testing.T) {
 }
 
 // The server closes a connection that stalls before or during the TLS handshake or the request headers.
-func TestHeaderTimeout(t *testing.T) {
+func TestStalledHandshakeOrHeadersTimeOut(t *testing.T) {
 	t.Parallel()
-	soon := func(c *apitest.Setup) { c.API.Limits.Headers = time.Second }
-	plain, secure := apitest.Start(t, soon), apitest.StartTLS(t, soon)
+	shortTimeout := func(c *apitest.Setup) { c.API.Limits.Headers = time.Second }
+	plain, secure := apitest.Start(t, shortTimeout), apitest.StartTLS(t, shortTimeout)
 
 	conns := map[string]net.Conn{} // opened first, so that their timeouts overlap
 	for name, c := range map[string]struct {
-		at   *apitest.Fixture
-		says string
+		node *apitest.Fixture
+		send string
 		tls  bool
 	}{
-		"no handshake":       {secure.Fixture, "", false},
-		"half a handshake":   {secure.Fixture, "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", false},
-		"no headers":         {plain, "", false},
-		"half of a header":   {plain, "GET /healthz HTTP/1.1\r\nHost: local", false},
-		"no headers, secure": {secure.Fixture, "", true},
+		"no handshake":       {node: secure.Fixture},
+		"half a handshake":   {node: secure.Fixture, send: "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"},
+		"no headers":         {node: plain},
+		"half of a header":   {node: plain, send: "GET /healthz HTTP/1.1\r\nHost: local"},
+		"no headers, secure": {node: secure.Fixture, tls: true},
 	} {
-		conn, err := net.Dial("tcp", strings.NewReplacer("http://", "", "https://", "").Replace(c.at.URL))
+		conn, err := net.Dial("tcp", strings.NewReplacer("http://", "", "https://", "").Replace(c.node.URL))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -335,8 +343,8 @@ func TestHeaderTimeout(t *testing.T) {
 			}
 			conn = secured
 		}
-		if c.says != "" {
-			if _, err := io.WriteString(conn, c.says); err != nil {
+		if c.send != "" {
+			if _, err := io.WriteString(conn, c.send); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -353,7 +361,7 @@ func TestHeaderTimeout(t *testing.T) {
 }
 
 // A call ends at Limits.Deadline, even if the caller asks for a longer timeout.
-func TestCallDeadline(t *testing.T) {
+func TestServerDeadlineOverridesCallerTimeout(t *testing.T) {
 	t.Parallel()
 	wait := func(w http.ResponseWriter, r *http.Request) {
 		select {

@@ -125,13 +125,14 @@ func TestEveryMethodHasARow(t *testing.T) {
 			return true
 		})
 	}
+	// Guard against passing only because the loop has found no methods.
 	if n < 18 {
 		t.Errorf("the descriptors have %d methods, want at least 18", n)
 	}
 }
 
 // The routes, with their roles and limits, match the golden file testdata/routes and have rows in the access matrix.
-func TestRoutes(t *testing.T) {
+func TestRoutesMatchGoldenFile(t *testing.T) {
 	t.Parallel()
 	var got strings.Builder
 	for _, r := range apitest.Start(t).Server.Routes() {
@@ -166,8 +167,8 @@ func TestAccessMatrix(t *testing.T) {
 		return src.ClientConfig("")
 	}
 
-	// try requests every row of the matrix as who, and checks whether it is refused.
-	try := func(t *testing.T, s *apitest.TLSFixture, who, token string, allowed func(roles []string) bool) {
+	// checkAllRows requests every row of the matrix as who, and checks whether it is refused.
+	checkAllRows := func(t *testing.T, s *apitest.TLSFixture, who, token string, allowed func(roles []string) bool) {
 		t.Helper()
 		s.Bearer = token
 		for row, roles := range matrix {
@@ -192,7 +193,7 @@ func TestAccessMatrix(t *testing.T) {
 			}
 		}
 	}
-	has := func(who string) func([]string) bool {
+	rowLists := func(who string) func([]string) bool {
 		return func(roles []string) bool { return slices.Contains(roles, who) }
 	}
 
@@ -200,38 +201,38 @@ func TestAccessMatrix(t *testing.T) {
 		s := apitest.StartTLS(t, clockNoon)
 		for _, who := range append(callers, "node") {
 			s.As(s.Source(t, pki.Role(who), "a-"+strings.ReplaceAll(who, "+", "-")).ClientConfig("n1"))
-			try(t, s, who, "", has(who))
+			checkAllRows(t, s, who, "", rowLists(who))
 		}
 		s.As(withoutCertificate(s))
-		try(t, s, "nobody", "", has("nobody"))
+		checkAllRows(t, s, "nobody", "", rowLists("nobody"))
 		// Without a credentials file, no token is valid.
-		try(t, s, "stranger", apitest.TokenOf("admin"), has("stranger"))
+		checkAllRows(t, s, "stranger", apitest.TokenOf("admin"), rowLists("stranger"))
 	})
 	t.Run("tokens over TLS", func(t *testing.T) {
 		s := apitest.StartTLS(t, withTokens, clockNoon)
 		s.As(withoutCertificate(s))
 		for _, who := range callers {
-			try(t, s, who, apitest.TokenOf(who), has(who))
+			checkAllRows(t, s, who, apitest.TokenOf(who), rowLists(who))
 		}
-		try(t, s, "nobody", "", has("nobody"))
-		try(t, s, "stranger", apitest.TokenOf("nobody"), has("stranger"))
+		checkAllRows(t, s, "nobody", "", rowLists("nobody"))
+		checkAllRows(t, s, "stranger", apitest.TokenOf("nobody"), rowLists("stranger"))
 
 		// A token takes precedence over a certificate, even if it is wrong or has fewer rights.
 		s.As(s.Source(t, pki.RoleAdmin, "root").ClientConfig("n1"))
-		try(t, s, "stranger", apitest.TokenOf("nobody"), has("stranger"))
-		try(t, s, "reader", apitest.TokenOf("reader"), has("reader"))
-		try(t, s, "admin", "", has("admin"))
+		checkAllRows(t, s, "stranger", apitest.TokenOf("nobody"), rowLists("stranger"))
+		checkAllRows(t, s, "reader", apitest.TokenOf("reader"), rowLists("reader"))
+		checkAllRows(t, s, "admin", "", rowLists("admin"))
 	})
 	t.Run("tokens on loopback", func(t *testing.T) {
 		s := &apitest.TLSFixture{Fixture: apitest.Start(t, withTokens, clockNoon)}
 		for _, who := range callers {
-			try(t, s, who, apitest.TokenOf(who), has(who))
+			checkAllRows(t, s, who, apitest.TokenOf(who), rowLists(who))
 		}
-		try(t, s, "nobody", "", has("nobody"))
-		try(t, s, "stranger", apitest.TokenOf("nobody"), has("stranger"))
+		checkAllRows(t, s, "nobody", "", rowLists("nobody"))
+		checkAllRows(t, s, "stranger", apitest.TokenOf("nobody"), rowLists("stranger"))
 	})
 	t.Run("open", func(t *testing.T) { // on loopback, without TLS or credentials
 		s := &apitest.TLSFixture{Fixture: apitest.Start(t, clockNoon)}
-		try(t, s, "anybody", "", func([]string) bool { return true })
+		checkAllRows(t, s, "anybody", "", func([]string) bool { return true })
 	})
 }

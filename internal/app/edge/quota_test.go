@@ -29,7 +29,7 @@ func matchItems(claims map[string]string, names ...string) (items []*revokdv1.Re
 
 // A grant and an issuer each have a quota of live revocations, which applies to every write method. A refusal names the
 // quota, and is counted and audited. Repeated writes, checks and admins are not limited.
-func TestQuotas(t *testing.T) {
+func TestQuotasLimitGrantsAndIssuers(t *testing.T) {
 	t.Parallel()
 	const grant = "grants: [{iss: https://dev.revokd.test, tenant_id: canary-acme}], records: 4"
 	s := apitest.StartTLS(t, func(c *apitest.Setup) {
@@ -41,44 +41,46 @@ func TestQuotas(t *testing.T) {
 	})
 	const iss = `"iss":"https://dev.revokd.test"`
 	shop := s.Source(t, pki.RoleWriter, "shop").ClientConfig("n1")
-	free := s.Source(t, pki.RoleWriter, "free").ClientConfig("n1")
+	withoutGrant := s.Source(t, pki.RoleWriter, "free").ClientConfig("n1")
 	root := s.Source(t, pki.RoleAdmin, "root").ClientConfig("n1")
 	bare := s.Source(t, pki.RoleReader, "bare").ClientConfig("n1")
-	till := func() { s.As(bare); s.UseToken(apitest.TokenOf("writer")) }
+	useTillToken := func() { s.As(bare); s.UseToken(apitest.TokenOf("writer")) }
 	acme := func(jti string) string {
 		return `{"match":{"claims":{` + iss + `,"tenant_id":"canary-acme","jti":"canary-` + jti + `"}}}`
 	}
 	other := func(jti string) string { return `{"match":{"claims":{` + iss + `,"jti":"canary-` + jti + `"}}}` }
-	ok := func(what string, r apitest.Reply) {
+	wantOK := func(what string, r apitest.Reply) {
 		t.Helper()
 		if r.Code != "ok" {
 			t.Errorf("%s: the write returns %+v, want ok", what, r)
 		}
 	}
-	refused := func(what string, r apitest.Reply, field, limit string) {
+	wantOverQuota := func(what string, r apitest.Reply, field, limit string) {
 		t.Helper()
 		if d := r.Detail; r.Code != "resource_exhausted" || d.GetKind() != "quota" || d.GetField() != field ||
 			d.GetLimit() != limit || r.Retry != "30" {
 			t.Errorf("%s: the write returns %+v, want the refusal quota for %s: %s", what, r, field, limit)
 		}
 	}
-	const ofGrant = "at most 4 live revocations for one {iss,tenant_id}: records of the credential"
-	const ofIssuer = "at most 6 live revocations for one {iss}: --issuer-records"
+	const grantLimit = "at most 4 live revocations for one {iss,tenant_id}: records of the credential"
+	const issuerLimit = "at most 6 live revocations for one {iss}: --issuer-records"
 
 	// The certificate shop and the token till have the same grant, and so share its quota of 4.
 	s.As(shop)
-	ok("the first", s.Post("Revoke", acme("a")))
-	ok("the second", s.Post("Block", `{"match":{"claims":{`+iss+`,"tenant_id":"canary-acme","sub":"canary-b"}}}`))
-	ok("the same user", s.Post("Unblock", `{"match":{"claims":{`+iss+`,"tenant_id":"canary-acme","sub":"canary-b"}}}`))
-	till()
-	ok("the third, with a token", s.Post("Revoke", acme("c")))
-	ok("the fourth", s.Post("Revoke", acme("d")))
-	refused("the fifth", s.Post("Revoke", acme("e")), "match", ofGrant)
-	refused("a block", s.Post("Block", `{"match":{"claims":{`+iss+`,"tenant_id":"canary-acme","sub":"canary-f"}}}`),
-		"match", ofGrant)
-	ok("what is there", s.Post("Revoke", acme("a")))
+	wantOK("the first", s.Post("Revoke", acme("a")))
+	wantOK("the second", s.Post("Block", `{"match":{"claims":{`+iss+`,"tenant_id":"canary-acme","sub":"canary-b"}}}`))
+	wantOK("the same user",
+		s.Post("Unblock", `{"match":{"claims":{`+iss+`,"tenant_id":"canary-acme","sub":"canary-b"}}}`))
+	useTillToken()
+	wantOK("the third, with a token", s.Post("Revoke", acme("c")))
+	wantOK("the fourth", s.Post("Revoke", acme("d")))
+	wantOverQuota("the fifth", s.Post("Revoke", acme("e")), "match", grantLimit)
+	wantOverQuota("a block",
+		s.Post("Block", `{"match":{"claims":{`+iss+`,"tenant_id":"canary-acme","sub":"canary-f"}}}`),
+		"match", grantLimit)
+	wantOK("a repeat of the first", s.Post("Revoke", acme("a")))
 	s.As(shop)
-	refused("the fifth, with a certificate", s.Post("Revoke", acme("e")), "match", ofGrant)
+	wantOverQuota("the fifth, with a certificate", s.Post("Revoke", acme("e")), "match", grantLimit)
 
 	// The quota also applies to gRPC and to a dry run.
 	fifth := matchItems(map[string]string{"iss": "https://dev.revokd.test", "tenant_id": "canary-acme"}, "canary-e")[0]
@@ -93,12 +95,12 @@ func TestQuotas(t *testing.T) {
 	}
 
 	// A writer without a grant uses up the issuer's quota of 6.
-	s.As(free)
-	ok("the fifth of the issuer", s.Post("Revoke", other("a")))
+	s.As(withoutGrant)
+	wantOK("the fifth of the issuer", s.Post("Revoke", other("a")))
 	items := matchItems(map[string]string{"iss": "https://dev.revokd.test"}, "canary-a", "canary-b", "canary-c")
 	batch, err := s.Client().RevokeBatch(t.Context(), connect.NewRequest(&revokdv1.RevokeBatchRequest{Items: items}))
 	if err != nil || batch.Msg.GetResults()[1].GetResponse() == nil ||
-		batch.Msg.GetResults()[2].GetError().GetDetail().GetLimit() != ofIssuer {
+		batch.Msg.GetResults()[2].GetError().GetDetail().GetLimit() != issuerLimit {
 		t.Errorf("RevokeBatch = %v, %v, want the second item stored and the third over the issuer's quota", batch, err)
 	}
 	stream := s.Client().RevokeStream(t.Context())
@@ -113,17 +115,18 @@ func TestQuotas(t *testing.T) {
 	if err := stream.CloseResponse(); err != nil {
 		t.Error(err)
 	}
-	refused("beyond the issuer's", s.Post("Revoke", other("c")), "match.iss", ofIssuer)
-	ok("another issuer", s.Post("Revoke", `{"match":{"claims":{"iss":"https://other.example","jti":"canary-a"}}}`))
+	wantOverQuota("beyond the issuer's", s.Post("Revoke", other("c")), "match.iss", issuerLimit)
+	wantOK("another issuer", s.Post("Revoke", `{"match":{"claims":{"iss":"https://other.example","jti":"canary-a"}}}`))
 	if r := s.Post("CheckBatch", `{"items":[{"claims":{`+iss+`,"jti":"canary-b","iat":1793620000,"exp":1793630000}}]}`); r.Field("results.0.response.verdict") != "VERDICT_REVOKED" {
 		t.Errorf("CheckBatch = %s, want VERDICT_REVOKED", r.Field("results.0"))
 	}
 
 	s.As(root)
 	for i := range 10 {
-		ok("an admin", s.Post("Revoke", acme(fmt.Sprint("root", i))))
+		wantOK("an admin", s.Post("Revoke", acme(fmt.Sprint("root", i))))
 	}
 
+	// Revoke was refused four times above, and Block, Rehearse, RevokeBatch and RevokeStream once each.
 	if _, text := s.Get("/metrics"); !strings.Contains(text,
 		`revokd_api_refused_total{kind="quota",method="/revokd.v1.RevocationService/Revoke"} 4`) {
 		t.Error("/metrics has another count of quota refusals for Revoke, want 4")
@@ -135,14 +138,14 @@ func TestQuotas(t *testing.T) {
 
 // One writer may introduce only 16 of the 64 live shapes (combinations of claim names), and the last 8 are reserved for
 // admins.
-func TestShapesOfWriters(t *testing.T) {
+func TestClaimCombinationsAreLimitedPerWriter(t *testing.T) {
 	t.Parallel()
 	s := apitest.StartTLS(t)
 	shape := func(i int) string {
 		return fmt.Sprintf(`{"match":{"claims":{"iss":"https://dev.revokd.test","claim%d":"canary"}}}`, i)
 	}
 	next := 0
-	// must writes count new shapes as the given caller.
+	// addShapes writes count new shapes as the given caller.
 	addShapes := func(count int, role pki.Role, name string) {
 		t.Helper()
 		s.As(s.Source(t, role, name).ClientConfig("n1"))

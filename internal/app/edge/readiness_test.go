@@ -12,11 +12,11 @@ import (
 )
 
 // A node that can check but not write passes /readyz?fallback=true, unless another node is ready.
-func TestReadyAsFallback(t *testing.T) {
+func TestReadOnlyNodeIsReadyOnlyAsFallback(t *testing.T) {
 	t.Parallel()
 	disk := &apitest.FaultyFS{FS: journal.OS()}
 	var peerReady atomic.Bool
-	full := apitest.Start(t, func(c *apitest.Setup) {
+	diskFull := apitest.Start(t, func(c *apitest.Setup) {
 		c.Node.Durability = node.DurabilityDisk
 		c.Node.Dir = t.TempDir()
 		c.Node.FS = disk
@@ -24,10 +24,10 @@ func TestReadyAsFallback(t *testing.T) {
 	})
 	disk.On.Store(true)
 	defer disk.On.Store(false)
-	if r := full.Post("Revoke", `{"match":{"claims":{"iss":"i","jti":"a"}}}`); r.Detail.GetKind() != "disk_full" {
+	if r := diskFull.Post("Revoke", `{"match":{"claims":{"iss":"i","jti":"a"}}}`); r.Detail.GetKind() != "disk_full" {
 		t.Fatalf("Revoke = %+v, want disk_full", r)
 	}
-	lonely := apitest.Start(t, func(c *apitest.Setup) { c.NoRun, c.Node.Cluster = true, &node.ClusterConfig{} })
+	noQuorum := apitest.Start(t, func(c *apitest.Setup) { c.NoRun, c.Node.Cluster = true, &node.ClusterConfig{} })
 
 	for _, test := range []struct {
 		name string
@@ -35,9 +35,9 @@ func TestReadyAsFallback(t *testing.T) {
 		path string
 		want int
 	}{
-		{"a full disk", full, "/readyz", http.StatusServiceUnavailable},
-		{"a full disk", full, "/readyz?fallback=true", http.StatusOK},
-		{"no quorum", lonely, "/readyz?fallback=true", http.StatusServiceUnavailable},
+		{"a full disk", diskFull, "/readyz", http.StatusServiceUnavailable},
+		{"a full disk", diskFull, "/readyz?fallback=true", http.StatusOK},
+		{"no quorum", noQuorum, "/readyz?fallback=true", http.StatusServiceUnavailable},
 	} {
 		if res, body := test.node.Get(test.path); res.StatusCode != test.want {
 			t.Errorf("GET %s with %s = %d %s, want %d", test.path, test.name, res.StatusCode, body, test.want)
@@ -45,7 +45,7 @@ func TestReadyAsFallback(t *testing.T) {
 	}
 
 	peerReady.Store(true)
-	if res, body := full.Get("/readyz?fallback=true"); res.StatusCode != http.StatusServiceUnavailable {
+	if res, body := diskFull.Get("/readyz?fallback=true"); res.StatusCode != http.StatusServiceUnavailable {
 		t.Errorf("GET /readyz?fallback=true with a full disk and a ready peer = %d %s, want 503", res.StatusCode, body)
 	}
 }

@@ -74,7 +74,7 @@ func TestRefusalsInTheManual(t *testing.T) {
 }
 
 // Each refusal in testdata/refusals really occurs: its script provokes it, or cites a test that mentions it.
-func TestRefusals(t *testing.T) {
+func TestEveryDocumentedRefusalOccurs(t *testing.T) {
 	t.Parallel()
 	for _, r := range refusals(t) {
 		t.Run(r.section+" "+r.kind, func(t *testing.T) {

@@ -18,8 +18,8 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// summariesOf stops the server, and returns the lines about requests that changed nothing.
-func summariesOf(f *apitest.Fixture) (lines []string) {
+// stopAndReadSummaries stops the server, and returns the lines about requests that changed nothing.
+func stopAndReadSummaries(f *apitest.Fixture) (lines []string) {
 	f.Helper()
 	if err := f.Stop(); err != nil {
 		f.Fatal(err)
@@ -33,7 +33,7 @@ func summariesOf(f *apitest.Fixture) (lines []string) {
 
 // On the routes that need no credential, a request that changes nothing gets no audit line of its own. It is counted in
 // a summary line instead.
-func TestRepeatsAreSummedUp(t *testing.T) {
+func TestRepeatedWritesAreAuditedAsSummary(t *testing.T) {
 	t.Parallel()
 	const address, proxy = "https://shop.example/global-token-revocation", "203.0.113.9"
 	secret := filepath.Join(t.TempDir(), "secret.txt")
@@ -91,6 +91,7 @@ func TestRepeatsAreSummedUp(t *testing.T) {
 
 	dev := " issuer:" + devissuer.Name + " " + proxy
 	app := " issuer:" + apitest.AppIssuer + " " + proxy
+	// Each summary has the path, the caller, its address, the outcome and the count. "covered" means already revoked.
 	want := []string{
 		provider.UniversalPath + app + " covered 2",
 		provider.BackchannelPath + dev + " covered 2",
@@ -100,14 +101,14 @@ func TestRepeatsAreSummedUp(t *testing.T) {
 		provider.SignalsPath + app + " covered 2",
 		provider.SignalsPath + app + " ignored 3",
 	}
-	if got := summariesOf(f); !slices.Equal(got, want) {
+	if got := stopAndReadSummaries(f); !slices.Equal(got, want) {
 		t.Errorf("the sums are\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
 
 // Requests that change nothing use up neither rate limits nor quotas, so they cannot block real logouts from the same
 // address. The clock stands still, so the limits never refill.
-func TestRepeatsUseNoRate(t *testing.T) {
+func TestRepeatedWritesDoNotUseUpLimits(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) {
 		c.API.Rates = edge.Rates{Writer: 50, Bulk: 50, Issuer: 50}
@@ -142,14 +143,14 @@ func TestRepeatsUseNoRate(t *testing.T) {
 
 // A flood of malformed requests cannot crowd refused credentials out of the audit log. Every refusal has a line or is
 // counted in a summary.
-func TestRefusedCredentialsKeepTheirLine(t *testing.T) {
+func TestRefusedCredentialsAreAuditedDuringFlood(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) {
 		c.API.Dev = nil
 		c.API.Credentials = apitest.Tokens(t)
 		c.API.Now = func() time.Time { return apitest.Noon }
 	})
-	const malformed = 150
+	const malformed = 150 // more than the 100 refusals that are audited one by one
 	flood := func() {
 		for range malformed {
 			f.SendForm(provider.BackchannelPath, nil)
@@ -162,7 +163,7 @@ func TestRefusedCredentialsKeepTheirLine(t *testing.T) {
 	f.ServeFrom("POST", apitest.LocalAddr, "localhost", "/console/sign-in", "token=wrong", "Content-Type",
 		apitest.FormType)
 	flood()
-	summariesOf(f) // stops the server, which writes the summaries
+	stopAndReadSummaries(f) // stops the server, which writes the summaries
 
 	var all float64
 	var methods []any
@@ -180,7 +181,7 @@ func TestRefusedCredentialsKeepTheirLine(t *testing.T) {
 }
 
 // A node that is not ready limits the audit lines for refused anonymous writes to 100, plus 10 a second.
-func TestRepeatsAtANodeThatIsNotReady(t *testing.T) {
+func TestUnreadyNodeLimitsAuditOfRefusals(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.NoRun = true })
 	form := url.Values{"token": {f.Mint(devissuer.Params{Sub: "canary-ann"})}}

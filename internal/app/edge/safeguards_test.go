@@ -15,7 +15,7 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// voidNotes returns the kinds and messages of the void notes in the answer to a write.
+// voidNotes returns the kinds and messages of the notes which warn that a write matches no token (is "void").
 func voidNotes(r apitest.Reply) (text string) {
 	res, _ := r.Message.(*revokdv1.RevokeResponse)
 	for _, n := range res.GetNotes() {
@@ -27,7 +27,7 @@ func voidNotes(r apitest.Reply) (text string) {
 }
 
 // A write that can match none of the tokens which the node has seen succeeds, but gets a "void" note that says why.
-func TestVoidWrites(t *testing.T) {
+func TestWriteThatMatchesNoTokenGetsNote(t *testing.T) {
 	t.Parallel()
 	who := func(ids string) string { return `{"who":{"issuer":"` + apitest.AppIssuer + `",` + ids + `}}` }
 	key := func(iss, kid string) string {
@@ -37,43 +37,46 @@ func TestVoidWrites(t *testing.T) {
 		userClaim    string // the issuer's user_claim
 		token        string // the claims of a token that is checked before and after the write; empty: none
 		method, body string // the write
-		void         string // a part of the note; empty: there is none
+		wantNote     string // a part of the note; empty: there is none
 		revoked      bool   // whether the write revokes the token
 	}{
 		{method: "Revoke", body: who(`"user":"7"`)}, // no token yet
 		{token: `{"sub":"8"}`, method: "Revoke", body: who(`"user":"7"`)},
 		{
 			token: `{"ID":"7"}`, method: "Revoke", body: who(`"user":"7"`),
-			void: "void_claim: no token that this node has seen names a user",
+			wantNote: "void_claim: no token that this node has seen names a user",
 		},
-		{token: `{"ID":"7"}`, method: "Block", body: who(`"user":"7"`), void: "set user_claim"},
+		{token: `{"ID":"7"}`, method: "Block", body: who(`"user":"7"`), wantNote: "set user_claim"},
 		{token: `{"ID":"7"}`, method: "Unblock", body: who(`"user":"7"`)},
 		{token: `{"ID":"7"}`, userClaim: "ID", method: "Revoke", body: who(`"user":"7"`), revoked: true},
-		{token: `{"sub":"7"}`, userClaim: "ID", method: "Revoke", body: who(`"user":"7"`), void: "names a user, in ID"},
-		{token: `{"sub":{"no":7}}`, method: "Revoke", body: who(`"user":"8"`), void: "/sub/NAME"},
+		{
+			token: `{"sub":"7"}`, userClaim: "ID", method: "Revoke", body: who(`"user":"7"`),
+			wantNote: "names a user, in ID",
+		},
+		{token: `{"sub":{"no":7}}`, method: "Revoke", body: who(`"user":"8"`), wantNote: "/sub/NAME"},
 		{token: `{"sub":{"id":7}}`, method: "Revoke", body: who(`"user":"7"`), revoked: true},
-		{token: `{"sub":""}`, method: "Revoke", body: who(`"user":"7"`), void: "names a user"},
+		{token: `{"sub":""}`, method: "Revoke", body: who(`"user":"7"`), wantNote: "names a user"},
 		{
 			token: `{"account":7,"email":"a@b.example"}`, method: "Revoke", body: who(`"user":"7"`),
-			void: "only by email",
+			wantNote: "only by email",
 		},
 		{
 			token: `{"account":7,"email":"a@b.example"}`, method: "Revoke", body: who(`"user":"a@b.example"`),
 			revoked: true,
 		},
-		{token: `{"sub":"7"}`, method: "Revoke", body: who(`"session":"7"`), void: "names a session"},
-		{token: `{"sub":"7"}`, method: "Revoke", body: who(`"user":"7","tenant":"a"`), void: "names a tenant"},
+		{token: `{"sub":"7"}`, method: "Revoke", body: who(`"session":"7"`), wantNote: "names a session"},
+		{token: `{"sub":"7"}`, method: "Revoke", body: who(`"user":"7","tenant":"a"`), wantNote: "names a tenant"},
 
 		{token: `{"sub":12345678}`, method: "Revoke", body: who(`"user":"1.2345678e+07"`), revoked: true},
 		{token: `{"sub":"12345678"}`, method: "Block", body: who(`"user":"%!s(float64=1.2345678e+07)"`), revoked: true},
 		{token: `{"sub":"1.2345678e+07"}`, method: "Revoke", body: who(`"user":"1.2345678e+07"`), revoked: true},
 		{token: `{"sub":"1e+21"}`, method: "Revoke", body: who(`"user":"1e+21"`), revoked: true},
-		{token: `{"sub":12345700}`, method: "Revoke", body: who(`"user":"1.23457e+07"`), void: "void_number"},
-		{method: "Revoke", body: who(`"user":"1e+21"`), void: "void_number"},
+		{token: `{"sub":12345700}`, method: "Revoke", body: who(`"user":"1.23457e+07"`), wantNote: "void_number"},
+		{method: "Revoke", body: who(`"user":"1e+21"`), wantNote: "void_number"},
 
-		{method: "Revoke", body: key(devissuer.Name, "k9"), void: "void_key"},
+		{method: "Revoke", body: key(devissuer.Name, "k9"), wantNote: "void_key"},
 		{method: "Revoke", body: key(apitest.AppIssuer, "k9")}, // a secret signs under any key id
-		{method: "Revoke", body: `{"who":{"issuer":"https://*.example","user":"7"}}`, void: "void_issuer"},
+		{method: "Revoke", body: `{"who":{"issuer":"https://*.example","user":"7"}}`, wantNote: "void_issuer"},
 	} {
 		t.Run(c.token+c.method+c.body, func(t *testing.T) {
 			t.Parallel()
@@ -87,8 +90,10 @@ func TestVoidWrites(t *testing.T) {
 			}
 
 			r := f.Post(c.method, c.body)
-			if got := voidNotes(r); r.Code != "ok" || (got == "") != (c.void == "") || !strings.Contains(got, c.void) {
-				t.Errorf("%s = %s %s with the void notes %q, want ok with %q", c.method, r.Code, r.Text, got, c.void)
+			if got := voidNotes(r); r.Code != "ok" || (got == "") != (c.wantNote == "") ||
+				!strings.Contains(got, c.wantNote) {
+				t.Errorf("%s = %s %s with the void notes %q, want ok with %q", c.method, r.Code, r.Text, got,
+					c.wantNote)
 			}
 			if c.token != "" && (check() == "VERDICT_REVOKED") != c.revoked {
 				t.Errorf("Check after the write = %s, want revoked: %v", check(), c.revoked)
@@ -97,9 +102,10 @@ func TestVoidWrites(t *testing.T) {
 	}
 }
 
-// Replicas report which claims their tokens have, and the node uses that to flag a logout as void or as a lockout. The
-// report of a limited credential has that effect only on its own logouts. Other writers just get a note.
-func TestReportsOfLimitedCredentials(t *testing.T) {
+// Replicas report which claims their tokens have, and the node uses that to flag a logout that matches no token, or
+// that would also reject the user's next login. The report of a limited credential has that effect only on its own
+// logouts. Other writers just get a note.
+func TestLimitedReporterAffectsOnlyOwnLogouts(t *testing.T) {
 	t.Parallel()
 	const entry = "{name: %s, sha256: $%s, role: %s, expires: 2026-12-01T00:00:00Z%s}"
 	for _, c := range []struct {
@@ -107,12 +113,15 @@ func TestReportsOfLimitedCredentials(t *testing.T) {
 		reporter, writer string // the roles that send the report and the logout
 		binding          bool   // the report must flag the logout
 	}{
-		{"", "subscriber+writer", "writer", true},
-		{"", "admin", "writer", true},
-		{"", "subscriber", "writer", false},
-		{", grants: [{iss: '" + devissuer.Name + "'}]", "subscriber+writer", "writer", false},
-		{", actions: [logout]", "subscriber+writer", "writer", false},
-		{", actions: [logout]", "subscriber+writer", "subscriber+writer", true},
+		{reporter: "subscriber+writer", writer: "writer", binding: true},
+		{reporter: "admin", writer: "writer", binding: true},
+		{reporter: "subscriber", writer: "writer", binding: false},
+		{
+			limits: ", grants: [{iss: '" + devissuer.Name + "'}]", reporter: "subscriber+writer", writer: "writer",
+			binding: false,
+		},
+		{limits: ", actions: [logout]", reporter: "subscriber+writer", writer: "writer", binding: false},
+		{limits: ", actions: [logout]", reporter: "subscriber+writer", writer: "subscriber+writer", binding: true},
 	} {
 		f := apitest.Start(t, func(s *apitest.Setup) {
 			var list []string

@@ -21,13 +21,14 @@ import (
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/revocation"
 )
 
 // The node serves its pages with headers that forbid caching and sniffing, and answers 404 for other paths.
-func TestPages(t *testing.T) {
+func TestPagesAreServedWithSecurityHeaders(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	for path, want := range map[string]string{
@@ -54,7 +55,7 @@ func TestPages(t *testing.T) {
 }
 
 // A node without --dev has no routes for minting tokens. If it has several issuers, it refuses a match without iss.
-func TestWithoutDev(t *testing.T) {
+func TestNodeWithoutDevHasNoDevFeatures(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Dev, c.Others = nil, []string{"https://other.example"} })
 	for _, path := range []string{"/.well-known/jwks.json", revokdv1connect.DevServiceMintTokenProcedure} {
@@ -80,7 +81,7 @@ func TestWithoutDev(t *testing.T) {
 }
 
 // With AnyIssuer, a match needs no iss.
-func TestAnyIssuer(t *testing.T) {
+func TestAnyIssuerAllowsMatchWithoutIss(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Dev, c.API.AnyIssuer = nil, true })
 	if r := f.Post("Revoke", `{"match":{"claims":{"sub":"canary"}}}`); r.Code != "ok" {
@@ -102,36 +103,40 @@ func TestRequestsOfWebPagesAreRefused(t *testing.T) {
 		status     int
 		kind       string
 	}{
-		{"curl", "", nil, 200, ""},
-		{"localhost", "localhost" + port, nil, 200, ""},
-		{"no port", "LOCALHOST", nil, 200, ""},
-		{"another loopback", "127.8.9.10" + port, nil, 200, ""},
-		{"IPv6", "[::1]" + port, nil, 200, ""},
-		{"IPv4 in IPv6", "[::ffff:127.0.0.1]", nil, 200, ""},
-		{"configured", "revokd.internal" + port, nil, 200, ""},
-		{"rebound", "evil.example" + port, nil, 403, "host"},
-		{"suffix", "localhost.evil.example", nil, 403, "host"},
-		{"prefix", "127.0.0.1.evil.example", nil, 403, "host"},
-		{"not loopback", "10.0.0.1" + port, nil, 403, "host"},
-		{"same origin", "", map[string]string{"Sec-Fetch-Site": "same-origin", "Origin": f.URL}, 200, ""},
-		{"typed in", "", map[string]string{"Sec-Fetch-Site": "none"}, 200, ""},
+		{name: "curl", status: 200},
+		{name: "localhost", host: "localhost" + port, status: 200},
+		{name: "no port", host: "LOCALHOST", status: 200},
+		{name: "another loopback", host: "127.8.9.10" + port, status: 200},
+		{name: "IPv6", host: "[::1]" + port, status: 200},
+		{name: "IPv4 in IPv6", host: "[::ffff:127.0.0.1]", status: 200},
+		{name: "configured", host: "revokd.internal" + port, status: 200},
+		{name: "rebound", host: "evil.example" + port, status: 403, kind: "host"},
+		{name: "suffix", host: "localhost.evil.example", status: 403, kind: "host"},
+		{name: "prefix", host: "127.0.0.1.evil.example", status: 403, kind: "host"},
+		{name: "not loopback", host: "10.0.0.1" + port, status: 403, kind: "host"},
 		{
-			"cross site", "",
-			map[string]string{"Sec-Fetch-Site": "cross-site", "Origin": "https://evil.example"},
-			403,
-			"cross_site",
+			name: "same origin", header: map[string]string{"Sec-Fetch-Site": "same-origin", "Origin": f.URL},
+			status: 200,
+		},
+		{name: "typed in", header: map[string]string{"Sec-Fetch-Site": "none"}, status: 200},
+		{
+			name:   "cross site",
+			header: map[string]string{"Sec-Fetch-Site": "cross-site", "Origin": "https://evil.example"}, status: 403,
+			kind: "cross_site",
 		},
 		{
-			"another port", "",
-			map[string]string{"Sec-Fetch-Site": "same-site", "Origin": "http://127.0.0.1:3000"},
-			403,
-			"cross_site",
+			name:   "another port",
+			header: map[string]string{"Sec-Fetch-Site": "same-site", "Origin": "http://127.0.0.1:3000"}, status: 403,
+			kind: "cross_site",
 		},
-		{"old browser", "", map[string]string{"Origin": "https://evil.example"}, 403, "cross_site"},
-		{"sandbox", "", map[string]string{"Origin": "null"}, 403, "cross_site"},
-		{"old browser, same origin", "", map[string]string{"Origin": f.URL}, 200, ""},
-		{"form", "", map[string]string{"Content-Type": "text/plain"}, 415, ""},
-		{"form", "", map[string]string{"Content-Type": "application/x-www-form-urlencoded"}, 415, ""},
+		{
+			name: "old browser", header: map[string]string{"Origin": "https://evil.example"}, status: 403,
+			kind: "cross_site",
+		},
+		{name: "sandbox", header: map[string]string{"Origin": "null"}, status: 403, kind: "cross_site"},
+		{name: "old browser, same origin", header: map[string]string{"Origin": f.URL}, status: 200},
+		{name: "form", header: map[string]string{"Content-Type": "text/plain"}, status: 415},
+		{name: "form", header: map[string]string{"Content-Type": "application/x-www-form-urlencoded"}, status: 415},
 	} {
 		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, f.URL+apitest.CheckPath,
 			strings.NewReader(`{"token":"`+token+`"}`))
@@ -177,7 +182,7 @@ func TestRequestsOfWebPagesAreRefused(t *testing.T) {
 }
 
 // With "*" in Hosts, any Host header is accepted.
-func TestAnyHost(t *testing.T) {
+func TestWildcardAllowsAnyHostHeader(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Hosts = []string{"*"} })
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, f.URL+"/healthz", nil)
@@ -191,7 +196,7 @@ func TestAnyHost(t *testing.T) {
 }
 
 // A request is refused as busy if the bodies of all requests in progress would exceed Limits.Total.
-func TestTotalBodyLimit(t *testing.T) {
+func TestBodyBeyondSharedBudgetIsRefused(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Limits.Total = 100_000 })
 
@@ -230,11 +235,11 @@ func TestTotalBodyLimit(t *testing.T) {
 	if got := <-answered; got != http.StatusOK {
 		t.Errorf("the first Check = %d, want 200", got)
 	}
-	apitest.Eventually(t, "the bytes are given back", func() bool { return f.Gauge("pending_bytes") == 0 })
+	waitForNoPendingBytes(f)
 }
 
 // A request whose body stalls gets 504 after Limits.Read, and releases its bytes.
-func TestSlowBody(t *testing.T) {
+func TestStalledBodyTimesOut(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Limits.Read = 200 * time.Millisecond })
 	c := dialAPI(f)
@@ -245,7 +250,7 @@ func TestSlowBody(t *testing.T) {
 		t.Errorf("the response is %s, want 504 deadline_exceeded", b)
 	}
 	f.NoSecrets("the answer", string(b))
-	apitest.Eventually(t, "the bytes are given back", func() bool { return f.Gauge("pending_bytes") == 0 })
+	waitForNoPendingBytes(f)
 }
 
 // unfinishedCheck is a request that lacks most of its body.
@@ -300,11 +305,12 @@ func TestServerSurvivesGarbage(t *testing.T) {
 	if res, _ := f.Get("/healthz"); res.StatusCode != http.StatusOK {
 		t.Errorf("GET /healthz afterwards = %d, want 200", res.StatusCode)
 	}
-	apitest.Eventually(t, "connections are counted out", func() bool { return f.Gauge("connections") <= 1 })
+	apitest.Eventually(t, "the closed connections are no longer counted",
+		func() bool { return f.Gauge("connections") <= 1 })
 }
 
 // A request with more than 16 KiB of headers gets 431.
-func TestHeaderLimit(t *testing.T) {
+func TestOversizedHeadersGet431(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	for n, want := range map[int]string{14 << 10: " 200 ", 21 << 10: " 431 "} {
@@ -318,7 +324,7 @@ func TestHeaderLimit(t *testing.T) {
 }
 
 // A connection beyond Limits.Connections is closed. Once another one ends, there is room again.
-func TestConnectionLimit(t *testing.T) {
+func TestConnectionBeyondLimitIsClosed(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Limits.Connections = 2 })
 
@@ -326,7 +332,7 @@ func TestConnectionLimit(t *testing.T) {
 	a, b := dialAPI(f), dialAPI(f)
 	for _, c := range []net.Conn{a, b} {
 		fmt.Fprintf(c, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n")
-		if _, err := io.ReadAtLeast(c, make([]byte, 4096), 12); err != nil {
+		if _, err := io.ReadAtLeast(c, make([]byte, 4096), len("HTTP/1.1 200")); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -337,7 +343,7 @@ func TestConnectionLimit(t *testing.T) {
 	}
 
 	_ = a.Close()
-	apitest.Eventually(t, "a place is free", func() bool { return f.Gauge("connections") == 1 })
+	apitest.Eventually(t, "only one connection is open", func() bool { return f.Gauge("connections") == 1 })
 	if res, _ := f.Get("/metrics"); res.StatusCode != http.StatusOK {
 		t.Errorf("GET /metrics on a new connection = %d, want 200", res.StatusCode)
 	}
@@ -345,7 +351,7 @@ func TestConnectionLimit(t *testing.T) {
 
 // A panic in a page, a unary call or a stream becomes an internal error, and is counted. The log has its stack but not
 // its value "canary", which the fixture's cleanup looks for.
-func TestHandlerPanic(t *testing.T) {
+func TestHandlerPanicBecomesInternalError(t *testing.T) {
 	t.Parallel()
 	const path, streamPath = "/revokd.v1.Test/Panic", "/revokd.v1.Test/PanicStream"
 	page := func(http.ResponseWriter, *http.Request) { panic("canary") }
@@ -394,7 +400,7 @@ func TestHandlerPanic(t *testing.T) {
 		strings.Contains(err.Error(), apitest.Canary) {
 		t.Errorf("Receive() = %v, want an internal error without the panic's value", err)
 	}
-	_ = st.CloseRequest() // it has ended
+	_ = st.CloseRequest() // the stream has already failed
 
 	if n := int(f.Gauge("panics_total")); n != 3 {
 		t.Errorf("panics_total = %d, want 3", n)
@@ -405,7 +411,7 @@ func TestHandlerPanic(t *testing.T) {
 }
 
 // At shutdown the server refuses new connections, but lets a running call finish.
-func TestDrain(t *testing.T) {
+func TestShutdownLetsRunningCallFinish(t *testing.T) {
 	f := apitest.Start(t)
 
 	// Begin a call, and hold back the end of its body.
@@ -461,7 +467,7 @@ func TestDrain(t *testing.T) {
 }
 
 // During Linger a stopping server still accepts connections but fails /readyz, so that load balancers can notice.
-func TestLinger(t *testing.T) {
+func TestLingeringServerServesButIsNotReady(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Linger = 3 * time.Second })
 	stopped := make(chan error, 1)
@@ -480,7 +486,7 @@ func TestLinger(t *testing.T) {
 }
 
 // Shutdown interrupts a call that is still running after Drain, and logs that.
-func TestDrainTimeout(t *testing.T) {
+func TestShutdownInterruptsCallAfterDrain(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Drain = 50 * time.Millisecond })
 	c := dialAPI(f)
@@ -496,7 +502,7 @@ func TestDrainTimeout(t *testing.T) {
 }
 
 // Serve returns an error if its listener fails.
-func TestServeFails(t *testing.T) {
+func TestServeReturnsListenerError(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	s, err := edge.New(edge.Config{Node: f.Node, Verifier: f.Config.Verifier})
@@ -535,8 +541,9 @@ func TestNewRefusesInvalidConfig(t *testing.T) {
 func TestFullNodeRefusesWrites(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) {
-		c.Node.Store.MaxItems, c.Node.Store.Reserve,
-			c.Node.Store.Shards = 200, 100, 1
+		c.Node.Store.MaxItems = 200
+		c.Node.Store.Reserve = 100
+		c.Node.Store.Shards = 1
 	})
 
 	var last apitest.Reply
@@ -556,7 +563,7 @@ func TestFullNodeRefusesWrites(t *testing.T) {
 }
 
 // A node accepts MaxLiveShapes combinations of claim names, and refuses the next.
-func TestShapeLimit(t *testing.T) {
+func TestClaimCombinationsAreLimitedPerNode(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	var last apitest.Reply
@@ -588,4 +595,15 @@ func TestUnexpectedErrorIsLoggedOnce(t *testing.T) {
 	if f.Server.Error(err, "/m", "") != err || strings.Count(f.Logs.String(), "a surprise") != 1 {
 		t.Error("Error() of its own result wraps or logs it again, want it returned unchanged")
 	}
+}
+
+// waitForNoPendingBytes waits until no request body counts against Limits.Total.
+func waitForNoPendingBytes(f *apitest.Fixture) {
+	f.Helper()
+	wait.ForSuccess(f, 20*time.Second, "all request bodies are released", func() error {
+		if n := f.Gauge("pending_bytes"); n != 0 {
+			return fmt.Errorf("pending_bytes = %v, want 0", n)
+		}
+		return nil
+	})
 }

@@ -17,8 +17,8 @@ import (
 
 const checkPath = "/revokd.v1.RevocationService/Check"
 
-// connOf posts JSON, and returns the response and the connection that has carried it.
-func connOf(f *apitest.Fixture, c *http.Client, path, body string) (used net.Conn, text string) {
+// postAndTraceConn posts JSON, and returns the response and the connection that has carried it.
+func postAndTraceConn(f *apitest.Fixture, c *http.Client, path, body string) (used net.Conn, text string) {
 	f.Helper()
 	trace := &httptrace.ClientTrace{GotConn: func(i httptrace.GotConnInfo) { used = i.Conn }}
 	ctx := httptrace.WithClientTrace(f.Context(), trace)
@@ -45,15 +45,16 @@ func TestShedMovesCallers(t *testing.T) {
 	for _, test := range []struct {
 		name, path, body string
 		http2            bool
-		// stays is how many of the 5 calls after Shed may use the old connection. If it is 5, all must.
-		stays int
+		// maxOnOldConn is how many of the 5 calls after Shed may use the old connection. If it is 5, all must.
+		maxOnOldConn int
 	}{
-		{"fast path", checkPath, claims, false, 1},
-		{"library", "/v1/sync", "", false, 1},
-		{"net/http", "/revokd.v1.RevocationService/Status", "", false, 1},
-		{"HTTP/2", checkPath, claims, true, 2}, // GOAWAY may arrive after the response
-		{"fails open", checkPath, claims + anyAge, false, 5},
-		{"fails open in HTTP/2", checkPath, claims + anyAge, true, 5},
+		{name: "fast path", path: checkPath, body: claims, maxOnOldConn: 1},
+		{name: "library", path: "/v1/sync", maxOnOldConn: 1},
+		{name: "net/http", path: "/revokd.v1.RevocationService/Status", maxOnOldConn: 1},
+		// GOAWAY may arrive after the first response, so a second call may use the old connection.
+		{name: "HTTP/2", path: checkPath, body: claims, http2: true, maxOnOldConn: 2},
+		{name: "fails open", path: checkPath, body: claims + anyAge, maxOnOldConn: 5},
+		{name: "fails open in HTTP/2", path: checkPath, body: claims + anyAge, http2: true, maxOnOldConn: 5},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
@@ -63,7 +64,7 @@ func TestShedMovesCallers(t *testing.T) {
 				c = f.H2C()
 			}
 			call := func() net.Conn {
-				used, _ := connOf(f, c, test.path, "{"+test.body+"}")
+				used, _ := postAndTraceConn(f, c, test.path, "{"+test.body+"}")
 				return used
 			}
 			first := call()
@@ -78,8 +79,8 @@ func TestShedMovesCallers(t *testing.T) {
 					stayed++
 				}
 			}
-			if stayed > test.stays || test.stays == 5 && stayed < 5 {
-				t.Errorf("%d of 5 calls after Shed use the old connection, want %d", stayed, test.stays)
+			if stayed > test.maxOnOldConn || test.maxOnOldConn == 5 && stayed < 5 {
+				t.Errorf("%d of 5 calls after Shed use the old connection, want %d", stayed, test.maxOnOldConn)
 			}
 			if next := call(); call() != next {
 				t.Error("two later calls use two connections, want one")
@@ -105,6 +106,7 @@ func TestShedAnswersIdleConnections(t *testing.T) {
 				}
 				in := bufio.NewReader(c)
 
+				// Send two ordinary requests, and a third after Shed.
 				for _, last := range []bool{false, false, true} {
 					if last {
 						f.Server.Shed()
@@ -132,7 +134,8 @@ func TestShedAnswersIdleConnections(t *testing.T) {
 func TestShedEndsLongPolls(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
-	_, text := connOf(f, f.HTTP, "/v1/sync", "{}")
+	// Fetch the node's run id, which the long poll sends back.
+	_, text := postAndTraceConn(f, f.HTTP, "/v1/sync", "{}")
 	_, run, _ := strings.Cut(text, `"run":`)
 	run, _, _ = strings.Cut(run, ",")
 
@@ -158,7 +161,7 @@ func TestShedEndsLongPolls(t *testing.T) {
 
 // A shed Redis connection is closed only after an error reply, because some clients fail a command if they find their
 // connection closed.
-func TestShedRedis(t *testing.T) {
+func TestShedClosesRedisOnlyAfterErrorReply(t *testing.T) {
 	t.Parallel()
 	healthy := apitest.Start(t, apitest.SingleKey)
 	c := apitest.DialRedis(t, healthy.ServeRedis())
@@ -171,12 +174,12 @@ func TestShedRedis(t *testing.T) {
 	}
 
 	// A node that is not ready replies with an error.
-	lonely := apitest.Start(t, apitest.SingleKey, func(c *apitest.Setup) {
+	unready := apitest.Start(t, apitest.SingleKey, func(c *apitest.Setup) {
 		c.NoRun, c.Node.Cluster = true, &node.ClusterConfig{}
 	})
-	c = apitest.DialRedis(t, lonely.ServeRedis())
+	c = apitest.DialRedis(t, unready.ServeRedis())
 	c.Do("PING")
-	lonely.Server.Shed()
+	unready.Server.Shed()
 	if got := c.Do("EXISTS", "revoked:a"); !strings.Contains(got, "LOADING") || c.Answer() != "closed" {
 		t.Fatalf("EXISTS at an unready node after Shed = %s, want LOADING and a closed connection", got)
 	}

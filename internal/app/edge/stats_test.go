@@ -115,17 +115,17 @@ func sectionOfMetric(name string) string {
 	return "Node"
 }
 
-// closedLabel matches the labels that have all their values from the start. Most others depend on the traffic.
-var closedLabel = regexp.MustCompile(
+// fixedValueLabel matches the labels that have all their values from the start. Most others depend on the traffic.
+var fixedValueLabel = regexp.MustCompile(
 	`\{(by|direction|freshness|outcome|reason|remembered|result|status|verdict|what)\}|` +
 		`(logouts_failing|sync_resets_total|journal_files|replication_sessions)\{`)
 
-// labelsOf lists the labels of a metric, and the values of the closed ones.
+// labelsOf lists the labels of a metric, and the values of those that fixedValueLabel matches.
 func labelsOf(family *dto.MetricFamily) string {
 	var labels []string
 	for i, label := range family.Metric[0].Label {
 		text := "`" + label.GetName() + "`"
-		if closedLabel.MatchString(family.GetName() + "{" + label.GetName() + "}") {
+		if fixedValueLabel.MatchString(family.GetName() + "{" + label.GetName() + "}") {
 			var values []string
 			for _, m := range family.Metric {
 				values = append(values, m.Label[i].GetValue())
@@ -167,7 +167,7 @@ var metricOf = map[string]string{
 
 // noMetric gives the reason for each field that has no metric.
 var noMetric = map[string]string{
-	"TableStats.Stats":  "its fields are",
+	"TableStats.Stats":  "its fields are listed separately",
 	"TableStats.Shapes": "shapes without records are no load, and the live ones are shown",
 	"Stats.LookupBytes": "a part of Bytes that only benchmarks ask for", "Stats.Shards": "a constant",
 	"Stats.Sweeps": "how the store works, nothing to act on", "Stats.Rebuilds": "the same", "Stats.Grows": "the same",

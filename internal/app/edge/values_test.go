@@ -89,15 +89,16 @@ func (recorder) SetWriteDeadline(time.Time) error { return nil }
 // one whose decoded values would exceed Limits.Total. Either refusal allocates only a few times the body's size.
 //
 // The test is not parallel, because it measures the allocations of the process.
-func TestValuesOfEveryRoute(t *testing.T) {
+func TestEveryRouteLimitsValuesBeforeDecoding(t *testing.T) {
 	routes, err := os.ReadFile("testdata/routes")
 	if err != nil {
 		t.Fatal(err)
 	}
-	const total = 400_000 // more than each body, and less than 4000 decoded values
+	const total = 400_000   // bytes; more than any body here
+	const overBudget = 4000 // values; allowed in a request, but at 128 bytes each they exceed total
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Limits.Total = total })
 
-	reading := 0
+	bodiesRead := 0
 	for line := range strings.Lines(string(routes)) {
 		method := strings.Fields(line)[0]
 		path := strings.Replace(strings.Fields(line)[1], "/console", "/console/", 1)
@@ -105,7 +106,7 @@ func TestValuesOfEveryRoute(t *testing.T) {
 		if strings.Contains(line, " body=1048576 ") { // takes no batch
 			tooMany = 5 * server.ValuesOfOne
 		}
-		for _, n := range []int{4000, tooMany} {
+		for _, n := range []int{overBudget, tooMany} {
 			for _, b := range tinyBodies(path, n) {
 				body := bytes.NewReader(b.body)
 				verb := strings.Replace(method, "*", http.MethodPost, 1)
@@ -131,12 +132,12 @@ func TestValuesOfEveryRoute(t *testing.T) {
 				limit := "at most "
 				switch {
 				case body.Len() == len(b.body),
-					n == 4000 && path == gateway.EnvoyPath: // a proxy is not refused for load
+					n == overBudget && path == gateway.EnvoyPath: // a proxy is not refused for load
 					continue
-				case n == 4000:
+				case n == overBudget:
 					limit = fmt.Sprint(total, " bytes for all requests")
 				}
-				reading++
+				bodiesRead++
 				if !strings.Contains(w.Body.String(), limit) {
 					t.Errorf("request to %s = %d %.300q, want the limit %q", what, w.Code, w.Body, limit)
 				}
@@ -144,7 +145,7 @@ func TestValuesOfEveryRoute(t *testing.T) {
 		}
 	}
 
-	if pending := f.Gauge("pending_bytes"); pending != 0 || reading < 100 {
-		t.Errorf("pending_bytes = %v after %d bodies were read, want 0 after at least 100", pending, reading)
+	if pending := f.Gauge("pending_bytes"); pending != 0 || bodiesRead < 100 {
+		t.Errorf("pending_bytes = %v after %d bodies were read, want 0 after at least 100", pending, bodiesRead)
 	}
 }

@@ -25,13 +25,14 @@ var checkTexts = map[string]bool{
 }
 
 // fastDecodeCheck decodes only plain requests, and leaves all others to protojson.
-func TestFastDecodeCheck(t *testing.T) {
+func TestFastDecodeCheckAcceptsOnlyPlainRequests(t *testing.T) {
 	for text, want := range checkTexts {
 		if fastDecodeCheck([]byte(text), new(pb.CheckRequest)) != want {
 			t.Errorf("fastDecodeCheck(%q) = %v, want %v", text, !want, want)
 		}
 	}
 
+	// fastEncodeActive would silently drop a field that is added to the response.
 	if n := new(pb.CheckResponse).ProtoReflect().Descriptor().Fields().Len(); n != 5 {
 		t.Errorf("CheckResponse has %d fields, want the 5 that fastEncodeActive knows", n)
 	}
@@ -56,7 +57,8 @@ func FuzzCheckJSON(f *testing.F) {
 }
 
 // fastEncodeActive encodes a plain active verdict exactly as protojson does, and declines all other responses.
-func TestFastEncodeActive(t *testing.T) {
+func TestFastEncodeActiveMatchesProtojson(t *testing.T) {
+	// The last value is the longest duration that Protobuf allows.
 	for _, seconds := range []int64{0, 1, 1000, 315_576_000_000} {
 		for _, nanos := range []int32{0, 1, 10, 1000, 1001, 120_000, 1_000_000, 100_000_000, 999_999_999} {
 			age := &durationpb.Duration{Seconds: seconds, Nanos: nanos}

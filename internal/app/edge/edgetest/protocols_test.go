@@ -160,7 +160,7 @@ func TestRequestSizeLimitsAreExact(t *testing.T) {
 
 // The role in the caller's certificate applies over every protocol: a writer may check and revoke, and a reader may
 // only check.
-func TestTLSProtocols(t *testing.T) {
+func TestCertificateRoleAppliesInEveryProtocol(t *testing.T) {
 	t.Parallel()
 	s := apitest.StartTLS(t)
 	for _, role := range []pki.Role{pki.RoleWriter, pki.RoleReader} {

@@ -26,12 +26,14 @@ type Call struct {
 type Caller struct {
 	admission.Caller
 	Role pki.Role
-	// Expires is the expiry of a bearer token. It is zero for a token of the cluster secret, which has none, and for a
-	// certificate, whose expiry the TLS handshake checks.
+	// Expires is when the caller's bearer token expires. It is zero for a token that is derived from the cluster
+	// secret, because those never expire. It is also zero for a certificate, whose expiry the TLS handshake checks.
 	Expires time.Time
 
-	cluster       string // the cluster name in the certificate, if there is one
-	anonymousKind string // for a caller without a credential: "network" if Name is an address, or "issuer"
+	cluster string // the cluster name in the certificate, if there is one
+	// anonymousKind says how a caller without a credential is known: "network" if Name is its IP address, or "issuer"
+	// if it is an identity provider. It is empty for a caller with a credential.
+	anonymousKind string
 	tokenID       string // the first 8 hex digits of the bearer token's SHA-256, for logs; empty without a token
 	tokenHash     string // the whole SHA-256 of the bearer token, as raw bytes
 	derived       bool   // the token is derived from the cluster secret

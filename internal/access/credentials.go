@@ -28,11 +28,13 @@ const (
 	MaxFile          = 1 << 20
 	MaxEntries       = 1000
 	MaxGrants        = 16
-	MaxLifetime      = 400 * 24 * time.Hour // from the time when the file is read
-	maxTokensPerName = 2                    // valid tokens with the same name: the old one and the new one
-	minRate          = 50                   // records per second; any slower, a full stream message would time out
-	maxRate          = 1_000_000
-	maxRecords       = 1_000_000_000
+	MaxLifetime      = 400 * 24 * time.Hour // how far in the future a token may expire when the file is read
+	maxTokensPerName = 2                    // unexpired tokens per name; two overlap while one replaces the other
+	// minRate and maxRate bound an entry's rate limit, in records per second. A stream waits for its rate limit, and
+	// below minRate a message with a full batch would time out.
+	minRate    = 50
+	maxRate    = 1_000_000
+	maxRecords = 1_000_000_000
 )
 
 // ErrFile means that a credentials file cannot be used. The message says where and why.
@@ -44,7 +46,7 @@ type Credentials struct {
 	tokens       []token
 	certificates map[string]limits // by name, and by name in lower case
 	issuers      []string          // the iss of every grant in the file
-	hasSecret    bool              // see [Credentials.WithSecret]
+	hasSecret    bool              // the credentials derived from the cluster secret are included
 }
 
 // token is a valid entry of a bearer token: its hash, and the caller that it authenticates.
@@ -55,9 +57,11 @@ type token struct {
 
 // limits has the fields that certificates and tokens share in the file.
 type limits struct {
-	Name    string    `yaml:"name"`
-	Grants  []Claims  `yaml:"grants,omitempty,flow"`
-	Actions yaml.Node `yaml:"actions,omitempty"` // a yaml.Node, so that an empty value is not read as "all actions"
+	Name   string   `yaml:"name"`
+	Grants []Claims `yaml:"grants,omitempty,flow"`
+	// Actions is kept as a yaml.Node to tell a missing key, which allows all actions, from an empty value, which is an
+	// error.
+	Actions yaml.Node `yaml:"actions,omitempty"`
 	Rate    int       `yaml:"rate,omitempty"`
 	Records int       `yaml:"records,omitempty"`
 
@@ -69,7 +73,8 @@ type limits struct {
 // Claims maps claim names to the required values: strings, integers or booleans.
 type Claims map[string]any
 
-// UnmarshalYAML keeps a numeric id as it was written. YAML would read 0042 as the octal number 34.
+// UnmarshalYAML decodes the claims, and keeps an unquoted id such as 0042 as a string. The YAML library would otherwise
+// read it as the octal number 34.
 func (c *Claims) UnmarshalYAML(n *yaml.Node) error {
 	var nodes map[string]yaml.Node
 	if err := n.Decode(&nodes); err != nil {
@@ -216,7 +221,8 @@ func (s *Credentials) Token(text string, now time.Time) (c Caller, ok bool) {
 }
 
 // Certificate returns the caller for a verified certificate, with the certificate's role and the limits that s lists
-// for its name. A node has no limits, and a certificate of the cluster secret has fixed ones.
+// for its name. Nodes are never limited. A certificate whose CA is derived from the cluster secret is limited by its
+// role alone, whatever the file says.
 func (s *Credentials) Certificate(id pki.Identity) Caller {
 	c := Caller{Caller: admission.Caller{Name: id.Name}, Role: id.Role, cluster: id.Cluster}
 	if s.isDerived(id) {
@@ -234,7 +240,8 @@ func (s *Credentials) Certificate(id pki.Identity) Caller {
 	return c.asRemote()
 }
 
-// DropsLimits reports whether a token or certificate that has grants or actions in before has none in s.
+// DropsLimits reports whether replacing before with s would lift a restriction entirely: some token or certificate is
+// limited to certain grants, or to certain actions, in before but not in s.
 func (s *Credentials) DropsLimits(before *Credentials) bool {
 	for name, old := range before.certificates {
 		if e := s.certificates[name]; old.grants != nil && e.grants == nil || old.actions != 0 && e.actions == 0 {
@@ -250,8 +257,8 @@ func (s *Credentials) DropsLimits(before *Credentials) bool {
 	})
 }
 
-// Has reports whether s has the token with which a caller has authenticated, with whatever rights. It is true for a
-// caller without a token.
+// Has reports whether s still lists the bearer token with which c has authenticated, even if the token has expired or
+// its rights have changed. It is true for a caller without a bearer token.
 func (s *Credentials) Has(c *Caller) bool {
 	return !c.ByToken() ||
 		s != nil && slices.ContainsFunc(s.tokens, func(t token) bool { return t.caller.SameCredential(c) })
@@ -323,7 +330,7 @@ var (
 	validName  = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 )
 
-// toToken validates the entry and converts it.
+// toToken validates the entry, and returns the token's hash together with the Caller that it authenticates.
 func (e *TokenEntry) toToken(now time.Time) (t token, err error) {
 	role, roleErr := pki.ParseRole(strings.ToLower(strings.ReplaceAll(e.Role, " ", "")))
 	b, hexErr := hex.DecodeString(e.SHA256)
@@ -353,7 +360,7 @@ func (e *TokenEntry) toToken(now time.Time) (t token, err error) {
 	return t, nil
 }
 
-// validate validates the limits, and sets e.grants and e.actions.
+// validate checks the name and the ranges of the limits. It also parses Grants and Actions into e.grants and e.actions.
 func (e *limits) validate() error {
 	switch {
 	case !validName.MatchString(e.Name):
@@ -396,7 +403,7 @@ func (e *limits) readActions() (err error) {
 	return nil
 }
 
-// parseGrant converts the claims of one grant to a match.
+// parseGrant converts a grant, the claim values that a writer is restricted to, from its YAML form to a Match.
 func parseGrant(claims Claims) (revocation.Match, error) {
 	if len(claims) == 0 {
 		return revocation.Match{}, errors.New("malformed: want claims such as iss: https://id.example")

@@ -13,7 +13,7 @@ const EndsSoon = 30 * 24 * time.Hour
 // The metrics show client credentials that expire within EndsSoon, if the client has called within recentUseWindow.
 const (
 	recentUseWindow = time.Hour
-	maxExpiring     = 64
+	maxExpiring     = 64 // the most credentials that are tracked at a time
 )
 
 // expiryTracker tracks the client certificates and tokens that expire soon. An entry is dropped once its credential has
@@ -26,7 +26,8 @@ type expiryTracker struct {
 // expiringCredential holds when a credential expires, and when it was last used.
 type expiringCredential struct{ expires, lastUsed time.Time }
 
-// recordUse records that a credential which expires at end was used now.
+// recordUse records that the credential id, which expires at end, was used now. It ignores nodes, and credentials that
+// do not expire within EndsSoon.
 func (e *expiryTracker) recordUse(id pki.Identity, end, now time.Time) {
 	if id.Role == pki.RoleNode || end.IsZero() || end.Sub(now) > EndsSoon {
 		return
@@ -68,8 +69,8 @@ func (g *Guard) EndingCertificates() map[pki.Identity]time.Time {
 	return list
 }
 
-// Ending is like [Guard.EndingCertificates], and adds the tokens that expire soon whether or not they are in use. It
-// leaves out an unused token that has a successor with the same name.
+// Ending is like [Guard.EndingCertificates], but also lists unused bearer tokens that expire soon. An unused token is
+// left out if it has been replaced, that is, if another token with the same name expires later.
 func (g *Guard) Ending() map[pki.Identity]time.Time {
 	list := g.EndingCertificates()
 	now := g.cfg.Now()

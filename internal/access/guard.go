@@ -38,14 +38,16 @@ var (
 type Config struct {
 	TLS         bool         // all connections have TLS
 	Credentials *Credentials // nil: no tokens are accepted
-	// Apps reports whether a connection is from a network whose applications may check and revoke without TLS. If Apps
-	// is set, all other connections except from loopback are refused. Nil: any address is allowed. It must be nil with
-	// TLS.
+	// Apps reports whether a connection comes from a network that the operator trusts, so that applications there may
+	// check and revoke tokens without TLS. If Apps is set, connections from all other networks except loopback are
+	// refused. If it is nil, any address is allowed. It must be nil if TLS is set.
 	Apps func(local, remote netip.Addr) bool
 	// AppActions limits the applications that show no credential. 0: no limit.
 	AppActions admission.Actions
 	Now        func() time.Time // the wall clock, for the expiry of credentials; required
-	Trusted    *trust.Set       // see [Guard.Trusted]; nil: a new one
+	// Trusted tracks running calls, so that they can be canceled when their credential is removed. If it is nil, the
+	// Guard creates its own set.
+	Trusted *trust.Set
 }
 
 // Guard identifies callers.
@@ -71,8 +73,8 @@ type Zone int
 
 // The zones.
 const (
-	Usual   Zone = iota // loopback, or any address if addresses do not matter
-	Apps                // a network of applications
+	Usual   Zone = iota // loopback, or any address if Config.Apps is nil
+	Apps                // a network that Config.Apps trusts
 	Outside             // any other network
 )
 
@@ -218,10 +220,12 @@ func (g *Guard) identifyByToken(s Sender, known *Credentials) (*Caller, error) {
 // LockedOut records that a caller at host was refused because its credential is not accepted.
 func (g *Guard) LockedOut(host string) { g.lockedOut.Add(host, g.cfg.Now()) }
 
-// minLockedOut is the number of refusals at which they are reported. A person who mistypes a token causes fewer.
+// minLockedOut is how many recent refusals it takes until Conditions reports them. A person who mistypes a token stays
+// below it.
 const minLockedOut = 10
 
-// Conditions is a [health.Source] for callers that keep being refused.
+// Conditions adds the health condition [health.LockedOut] to l if credentials have been refused repeatedly in the last
+// minutes. It is a [health.Source].
 func (g *Guard) Conditions(l *health.List) {
 	count, host := g.lockedOut.Get(g.cfg.Now())
 	l.AddIf(count >= minLockedOut,
@@ -236,7 +240,7 @@ func (g *Guard) Ended(c *Caller) bool {
 	return c != nil && !c.Expires.IsZero() && c.expired(g.cfg.Now()) // reads the clock only if necessary
 }
 
-// Trusted returns the set that holds the connections and the long calls of authenticated callers.
+// Trusted returns the set of open connections and long-running calls that are aborted if their credential is removed.
 func (g *Guard) Trusted() *trust.Set { return g.cfg.Trusted }
 
 // SetCredentials replaces the credentials for new requests. [trust.Set.Recheck] applies them to running calls.
@@ -245,8 +249,8 @@ func (g *Guard) SetCredentials(known *Credentials) {
 	g.expiring.reset() // a token may have been renewed
 }
 
-// CallContext returns a context that is canceled when the caller's token is removed. The call must call done at its
-// end. The caller may be nil.
+// CallContext returns a context that is canceled when caller's bearer token is removed from the credentials. Call done
+// when the request is finished. caller may be nil.
 func (g *Guard) CallContext(ctx context.Context, caller *Caller) (_ context.Context, done func()) {
 	if caller == nil {
 		return ctx, func() {}
@@ -255,7 +259,7 @@ func (g *Guard) CallContext(ctx context.Context, caller *Caller) (_ context.Cont
 }
 
 // StreamContext is like CallContext, but the context is also canceled when the token expires or the caller's rights
-// change, because a stream goes on using them.
+// change. A stream is authorized only at its start, so it would otherwise keep its old rights.
 func (g *Guard) StreamContext(ctx context.Context, caller *Caller) (_ context.Context, done func()) {
 	stopTimer := func() {}
 	if caller == nil {

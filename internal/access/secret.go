@@ -10,8 +10,9 @@ import (
 	"github.com/revokd/revokd/internal/shared/pki"
 )
 
-// WithSecret returns s together with the credentials that derive from a cluster secret: the tokens of its callers,
-// which never expire, and the certificates of its CAs. Both s and secret may be nil.
+// WithSecret returns a copy of s that also accepts the credentials derived from the cluster secret, the one secret that
+// all nodes share. These are bearer tokens that never expire, and certificates from the CAs derived from the secret.
+// Both s and secret may be nil.
 func (s *Credentials) WithSecret(secret *clustersecret.File) *Credentials {
 	if secret == nil {
 		return s
@@ -37,8 +38,8 @@ func (s *Credentials) WithSecret(secret *clustersecret.File) *Credentials {
 // HasSecret reports whether s includes the callers of a cluster secret. s may be nil.
 func (s *Credentials) HasSecret() bool { return s != nil && s.hasSecret }
 
-// derivedActions returns the actions that a token or certificate of the cluster secret is limited to. Such a credential
-// with the role writer always belongs to an application.
+// derivedActions returns the kinds of writes that are allowed to a credential derived from the cluster secret, or 0 for
+// no limit. A derived writer credential is always meant for an application, so it gets only what those need.
 func derivedActions(role pki.Role) admission.Actions {
 	if role.Has(pki.RoleWriter) {
 		return admission.OfApplications
@@ -46,8 +47,8 @@ func derivedActions(role pki.Role) admission.Actions {
 	return 0
 }
 
-// isDerived reports whether a verified certificate with this identity is from a CA of the cluster secret. Package pki
-// lets no other CA use that cluster name.
+// isDerived reports whether a verified certificate with this identity was issued by a CA derived from the cluster
+// secret. The identity's cluster name is enough to tell, because package pki lets no other CA use [pki.DerivedCluster].
 func (s *Credentials) isDerived(id pki.Identity) bool {
 	return s.HasSecret() && id.Cluster == pki.DerivedCluster
 }

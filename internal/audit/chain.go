@@ -108,7 +108,7 @@ const (
 	hashMember = `,"hash":"`
 	lineEnd    = `"}`
 	tailBytes  = len(hashMember) + 2*sha256.Size + len(lineEnd)
-	maxLine    = 1 << 20 // bytes; lines from Append are much shorter, see maxField
+	maxLine    = 1 << 20 // maximum line size in bytes; Append truncates fields, so its lines are much shorter
 )
 
 // line is a well-formed line. Its hash is not verified yet.

@@ -11,7 +11,7 @@ import (
 
 // Event is the content of a line. Empty fields are left out. No field may contain a token or a key.
 type Event struct {
-	Kind string    // write, receipt, cluster, access, rehearsal
+	Kind string    // "write", "receipt", "cluster", "access" or "rehearsal" (a dry run)
 	Time time.Time // zero: the time of Append
 
 	// The caller and the call.
@@ -22,13 +22,17 @@ type Event struct {
 	From    string // remote address of the connection
 
 	// The subject of the call.
-	Item     int // position in a batch or a stream, from 1; 0: the call has only one item
-	Target   string
-	Match    [16]byte // keyed hash of the revoked claims and the rule; zero if there is none
-	Also     []string // like Match, in hex, for equivalent values (1 and "1"), if later logins are denied too
-	About    []string // keyed hashes in hex of the tenant alone and of the other claims, for searches
+	Item   int // position in a batch or a stream, from 1; 0: the call has only one item
+	Target string
+	Match  [16]byte // keyed hash of the revoked claims and the rule; zero if there is none
+	// Also has further hashes like Match, in hex, for equivalent spellings of the claim values, such as 1 and "1". It
+	// is set only if the revocation also denies tokens that are issued later.
+	Also []string
+	// About has keyed hashes, in hex, of parts of the revoked claims: the tenant alone, and the claims without the
+	// tenant. They let a search find the line by either part.
+	About    []string
 	Claims   []string // names of the claims in the match
-	Values   []byte   // the match as JSON, if the operator wants values
+	Values   []byte   // the revoked claims with their values, as JSON; only if the operator has enabled that
 	Rule     string
 	Compared string
 	Expires  int64 // Unix seconds
@@ -43,7 +47,7 @@ type Event struct {
 	Field      string
 	Durability string
 	Ack        string
-	Confirmed  []string // names of nodes
+	Confirmed  []string // names of the nodes that have confirmed the write
 	Count      uint64   // number of operations that the line stands for
 }
 
@@ -120,7 +124,8 @@ const timeFormat = "2006-01-02T15:04:05.000000Z"
 func appendTime(b []byte, t time.Time) []byte {
 	b = t.UTC().AppendFormat(b, time.RFC3339)
 	zone := len(b) - 1
-	b = strconv.AppendInt(b[:zone], int64(1e6+t.Nanosecond()/1e3), 10) // 1e6 pads to 6 digits; '.' replaces its 1
+	// Adding 1e6 gives a leading 1 and six zero-padded digits. The decimal point then overwrites that 1.
+	b = strconv.AppendInt(b[:zone], int64(1e6+t.Nanosecond()/1e3), 10)
 	b[zone] = '.'
 	return append(b, 'Z')
 }
@@ -211,8 +216,8 @@ func (c *chain) appendLine(b, content []byte) []byte {
 	return append(b, '"', '}', '\n')
 }
 
-// beginContent returns the content of a file's first line. t describes the remains of an interrupted write before it,
-// if any.
+// beginContent returns the JSON members of the "begin" line that starts each file. If an interrupted write has left a
+// partial line just before, t has its size and hash, which the "begin" line then records.
 func (c *chain) beginContent(now time.Time, node string, t tornWrite) []byte {
 	b := append([]byte(nil), `,"event":"begin","time":"`...)
 	b = appendTime(b, now)
@@ -224,7 +229,8 @@ func (c *chain) beginContent(now time.Time, node string, t tornWrite) []byte {
 	return t.appendMembers(b)
 }
 
-// content returns the content of a "torn" line, which describes t.
+// content returns the JSON members of a "torn" line. That line records the size and hash of the partial line before it,
+// so that Verify can tell an interrupted write from tampering.
 func (t tornWrite) content(now time.Time) []byte {
 	b := append([]byte(nil), `,"event":"torn","time":"`...)
 	b = appendTime(b, now)

@@ -56,7 +56,8 @@ func (l *Log) fileNames() ([]string, error) {
 	return all, nil
 }
 
-// resume finds the end of the chain and opens the last file for appending. It is called by Open, and after a failure.
+// resume continues the hash chain from the last complete line on disk, and opens the newest file for appending. If
+// there is no file, it creates one. It is called by Open, and to recover from a failed write.
 func (l *Log) resume() error {
 	l.fileMu.Lock()
 	defer l.fileMu.Unlock()
@@ -94,7 +95,7 @@ func (l *Log) resume() error {
 func (l *Log) resumeIn(f journal.File, names []string, end fileEnd) error {
 	head := end.last
 	if head.n == 0 && len(names) > 1 {
-		// The file has no line yet, so the chain ends in the one before.
+		// The newest file has no complete line yet, so the last line of the chain is in the previous file.
 		before, err := l.cfg.FS.Open(l.path(names[len(names)-2]), false)
 		if err != nil {
 			return err
@@ -123,7 +124,7 @@ func (l *Log) resumeIn(f journal.File, names []string, end fileEnd) error {
 		return l.useFile(f, end, now, l.chain.beginContent(now, l.cfg.Node, end.torn))
 	}
 
-	// The "begin" line names the key for the whole file, so another key needs another file.
+	// The "begin" line names the HMAC key for the whole file, so start a new file if the configured key has changed.
 	first, err := readBeginLine(f)
 	if err != nil {
 		return err
@@ -139,7 +140,8 @@ func (l *Log) resumeIn(f journal.File, names []string, end fileEnd) error {
 	return l.useFile(f, end, first.Time, content)
 }
 
-// useFile makes f the current file. If content is not nil, it first appends it to f as a line and fsyncs f.
+// useFile makes f, which was started at began, the file that the log appends to. If content is not nil, useFile first
+// writes a line with that content to f and fsyncs it.
 func (l *Log) useFile(f journal.File, end fileEnd, began time.Time, content []byte) error {
 	next := l.chain
 	if content != nil {
@@ -280,8 +282,8 @@ func readEnd(f journal.File) (end fileEnd, err error) {
 	}
 }
 
-// newTornWrite returns the size and hash of b, the remains of an interrupted write. If open is set, b does not end in a
-// newline, and both include the newline that the writer will add.
+// newTornWrite returns the size and hash of b, the remains of an interrupted write. open means that b does not end in a
+// newline. The log adds one before its next line, so the size and the hash then include that newline.
 func newTornWrite(b []byte, open bool) tornWrite {
 	if len(b) == 0 {
 		return tornWrite{}
@@ -314,7 +316,7 @@ func (l *line) decodeControl() (s controlLine, err error) {
 	return s, json.Unmarshal(append(slices.Clone(l.content), '}'), &s)
 }
 
-// readBeginLine returns the first line of a file, which must have one.
+// readBeginLine decodes the first well-formed line of f. It returns an error unless that is a "begin" line.
 func readBeginLine(f journal.File) (controlLine, error) {
 	r := newLineReader(io.NewSectionReader(f, 0, 1<<62))
 	for {

@@ -46,7 +46,7 @@ const (
 	typicalLineBytes = 320         // typical size of a line in bytes, for sizing buffers
 	maxReusedBytes   = 1 << 20     // largest buffer that is reused
 	syncEvery        = time.Second // interval between fsyncs, and between retries after a failure
-	logHeadEvery     = 3600        // the last line's number and hash are logged once in this many intervals
+	logHeadEvery     = 3600        // seconds between two log messages with the last line's number and hash
 )
 
 // Config configures a [Log]. Zero fields mean the defaults.
@@ -117,14 +117,14 @@ type Log struct {
 	head   atomic.Pointer[Head]
 	files  atomic.Int64
 
-	// The writer goroutine owns the fields from chain to out. Other goroutines may read file while they hold fileMu,
-	// which guards its replacement.
+	// Only the writer goroutine uses the fields from chain to out, except that the syncer goroutine also reads file.
+	// fileMu keeps the writer from replacing file during an fsync.
 	chain        chain
 	file         *file
 	lostReported uint64 // number of lost lines that a "lost" line has already reported
 	needsNewFile bool   // an fsync has failed, so the log must start a new file
 	mayRetry     bool   // after a failure: a second has passed, so writing may be tried again
-	tornLogged   bool   // a warning about a torn line has been logged since the last complete one
+	tornLogged   bool   // a partial line was warned about; keeps retries from repeating the warning
 	out          []byte // the buffer for a write, reused
 	fileMu       sync.Mutex
 	unsynced     atomic.Bool // lines were written since the last fsync
@@ -210,7 +210,8 @@ func (l *Log) AppendEach(ctx context.Context, n int, line func(i int, e *Event))
 	return err
 }
 
-// buffers pools the groups into which callers encode their lines, outside the lock.
+// buffers is a pool of scratch groups. AppendEach encodes its lines into one, so that it need not hold Log.mu
+// meanwhile.
 var buffers = sync.Pool{New: func() any { return new(group) }}
 
 // enqueue adds lines to the queue and waits until they are written.
@@ -452,7 +453,7 @@ func (l *Log) fail(err error) error {
 	return err
 }
 
-// logStall logs the start or the end of a hang.
+// logStall logs that a disk operation has begun to hang or, if hangs is false, that it has finished.
 func (l *Log) logStall(hangs bool) {
 	if hangs {
 		l.log.Error("the audit log cannot be written", "error", errOverdue)

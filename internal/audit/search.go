@@ -27,12 +27,12 @@ const (
 
 // Query selects lines for [Log.Search]. Empty fields select every line.
 type Query struct {
-	From, Until time.Time // From <= time < Until
-	Who         string    // a case-insensitive substring of the caller's name
-	Outcomes    []string  // the outcome must be one of these
-	Matches     [][16]byte
-	Before      Mark // only lines before this position; see Found.Next
-	Most        int  // number of lines; default and limit MaxFound
+	From, Until time.Time  // From <= time < Until
+	Who         string     // a case-insensitive substring of the caller's name
+	Outcomes    []string   // the outcome must be one of these
+	Matches     [][16]byte // the line's Event.Match or Event.About must have one of these hashes
+	Before      Mark       // only lines before this position; see Found.Next
+	Most        int        // maximum number of lines to return; MaxFound if 0 or above MaxFound
 }
 
 // Found is the result of a [Query].
@@ -110,7 +110,7 @@ func (l *Log) Search(ctx context.Context, q Query) (Found, error) {
 type search struct {
 	Query
 	from, until string // in timeFormat, which sorts as a string
-	stopBefore  string // lines before this time end the search
+	stopBefore  string // the backward scan stops at the first line that is older than this time
 	matches     map[string]bool
 	found       Found
 	bytesLeft   int64 // bytes that may still be read

@@ -29,7 +29,7 @@ type Report struct {
 	Lost    uint64  // lines that could not be written, according to the chain
 	Torn    []Place // remains of interrupted writes that a later line describes, so the chain is intact
 	Open    int64   // bytes of an incomplete line at the end: a write is under way, or a crash has interrupted it
-	Missing *Head   // the anchor given to Verify, if the chain does not contain it
+	Missing *Head   // the line that Verify was told to expect (its anchor), if the chain lacks it
 	Break   *Place  // the first line that breaks the chain; nil if none does
 }
 
@@ -126,8 +126,8 @@ func Verify(ctx context.Context, files []string, keys []Key, anchor *Head) (Repo
 type verifier struct {
 	report      Report
 	hashers     map[string]*lineHasher // hashers by key id; "" is plain SHA-256
-	anchor      *Head
-	anchorFound bool // whether the anchor was found
+	anchor      *Head                  // a line that the chain must contain; may be nil
+	anchorFound bool                   // the chain has a line with the number and hash of anchor
 
 	lines     *lineReader // reader of the current file, with a buffer for the longest line
 	chain     chain
@@ -297,7 +297,8 @@ func (v *verifier) verifyLine(name string, number int, l *line, first bool) {
 	}
 }
 
-// verifyBegin checks the first line of a file against the chain before it.
+// verifyBegin reports whether the "begin" line l, decoded in s, continues the chain of the previous file, and selects
+// the hash algorithm and key that it names. first says that l is the first well-formed line of its file.
 func (v *verifier) verifyBegin(name string, number int, l *line, s *controlLine, first bool) bool {
 	if !first {
 		v.reportBreak(name, number, "a begin line is in the middle of a file: files were joined, or lines were removed")
@@ -323,7 +324,7 @@ func (v *verifier) verifyBegin(name string, number int, l *line, s *controlLine,
 		v.reportBreak(name, number, "the line does not say what the last line before it was")
 		return false
 	}
-	if v.chain.hasher == nil { // this is the oldest file, so its "prev" has to be trusted
+	if v.chain.hasher == nil { // this is the oldest file, so there is no previous hash to compare prev with
 		v.chain.n, v.chain.sum = l.n-1, prev
 	} else if l.n == v.chain.n+1 && prev != v.chain.sum {
 		v.reportBreak(name, number, "the file before has another end than when this file was begun")
@@ -364,7 +365,8 @@ func (v *verifier) verifyTorn(name string, number int, s *controlLine) bool {
 	return true
 }
 
-// verifyEnd checks the bytes after the last line.
+// verifyEnd runs after the last file. It checks that at most one unfinished line follows the last valid one, and that
+// the chain contained the expected line v.anchor, if any.
 func (v *verifier) verifyEnd() {
 	if j := v.malformed; j != nil {
 		if j.lines > 1 || !j.unterminated {

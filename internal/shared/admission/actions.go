@@ -9,8 +9,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// ErrAction means that the caller is limited to other actions. It may come with a [*revocation.FieldError] that names
-// them.
+// ErrAction means that the caller may not make this kind of write. It may be joined with a [*revocation.FieldError]
+// that lists the actions that the caller has and lacks.
 var ErrAction = errors.New("the caller is limited to other actions")
 
 // Actions is a set of the kinds of writes that a caller may make. The empty set allows all of them.
@@ -88,7 +88,8 @@ func (a Actions) allow(p *revocation.Policy, r *revocation.Request) error {
 	default:
 		return ErrAction
 	}
-	if !p.Single(r.Match) { // r.Also names the same users by other claims, so r.Match decides
+	// Checking r.Match is enough: the extra matches in r.Also only identify the same users by other claims.
+	if !p.Single(r.Match) {
 		needs |= Wide
 	}
 	if a.Has(needs) {

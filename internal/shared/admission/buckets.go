@@ -10,8 +10,9 @@ import (
 // MaxBuckets is the number of keys that a [Buckets] counts separately.
 const MaxBuckets = 4096
 
-// Buckets has a token bucket for each key. At [MaxBuckets] it drops the buckets that have refilled, which loses
-// nothing. If none has, new keys share one bucket. It may be used concurrently, and the zero Buckets is ready for use.
+// Buckets is a rate limiter with one token bucket for each key. When it holds [MaxBuckets] buckets, it drops the full
+// ones, because a new bucket starts full anyway. If none is full, further keys share one overflow bucket. It may be
+// used concurrently, and the zero Buckets is ready for use.
 type Buckets[K comparable] struct {
 	mu       sync.Mutex
 	buckets  map[K]*rate.Limiter

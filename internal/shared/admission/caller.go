@@ -27,7 +27,7 @@ type Caller struct {
 	Admin bool
 	// ID names the credential in logs. A confirmation code (see [ConfirmError]) is valid only for the ID that got it.
 	ID string
-	// Rate is the number of records per second that the caller may write. 0: see [Rates].
+	// Rate is the number of records per second that the caller may write. If it is 0, the node's default [Rates] apply.
 	Rate int
 	// Stream says that the caller uses a stream. It gets the rate limit of streams, and backpressure instead of a
 	// refusal.
@@ -41,7 +41,8 @@ type Caller struct {
 // isLimited reports whether limits apply to the caller. The nil Caller has none.
 func (c *Caller) isLimited() bool { return c != nil && !c.Admin }
 
-// definer returns the identity by which the table limits how many shapes (sets of claim names) each writer adds.
+// definer returns the id under which the revocation table counts this caller's shapes. A shape is a set of claim names
+// to revoke by, and each writer may introduce only a few. Admins are exempt.
 func (c *Caller) definer() revocation.Definer {
 	if !c.isLimited() {
 		return revocation.Admin
@@ -54,9 +55,11 @@ func (c *Caller) Granted(m revocation.Match) bool {
 	return len(c.Grants) == 0 || slices.ContainsFunc(c.Grants, func(g revocation.Match) bool { return m.Contains(g) })
 }
 
-// Narrow returns m, a match built from a token, plus the claims of the first grant that the token is within. That lets
-// a caller who is limited to one tenant, say, revoke by token. lookup returns the token's claims. If the token is
-// within no grant, Narrow returns m unchanged. An error means that the result would have too many claims.
+// Narrow adds the claims of one of the caller's Grants to m, the match that revokes a certain token. A caller that is
+// limited to tenant=acme may not revoke {jti=x}, for example, but it may revoke {jti=x, tenant=acme}.
+//
+// lookup returns the token's claims. Narrow uses the first grant whose claim values the token has, and returns m
+// unchanged if there is none. An error means that the result would have too many claims.
 func (c *Caller) Narrow(m revocation.Match, lookup func(claim string) revocation.Value) (revocation.Match, error) {
 	for _, g := range c.Grants {
 		values := map[string]revocation.Value{}

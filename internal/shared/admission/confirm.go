@@ -27,9 +27,9 @@ type ConfirmError struct {
 	Code    string
 	Ends    time.Time
 	Effect  string   // a description of what the request would deny
-	Issuers []string // the known issuers that are concerned
-	// Refusal, if not nil, is the error that the code overrides: [ErrWithdrawal]. The ConfirmError then matches it
-	// instead of [ErrConfirm].
+	Issuers []string // the configured issuers whose tokens the request would affect
+	// Refusal, if not nil, replaces [ErrConfirm] as the error that this one wraps. It is [ErrWithdrawal] if the request
+	// would undo a revocation.
 	Refusal error
 }
 
@@ -93,8 +93,9 @@ func (g *Gate) checkConfirmation(by *Caller, r *revocation.Request, code string)
 	return g.askConfirmation(by.ID, r, &ConfirmError{Effect: effectOf(r)})
 }
 
-// lockoutID returns the caller id of the codes with which nodes of release 0.5 ask to confirm a lockout. The caller may
-// bring such a code to this node.
+// lockoutID returns the caller id that nodes of release 0.5 sign into the confirmation code for a lockout, a request
+// that also denies future logins. In a cluster of mixed releases, a caller may get such a code from an old node and
+// send it to this one.
 func lockoutID(by *Caller) string {
 	if by == nil {
 		return "lockout\x00"
@@ -113,7 +114,7 @@ func (g *Gate) askConfirmation(id string, r *revocation.Request, asked *ConfirmE
 		return err
 	}
 
-	// List all known issuers or, if the request names one, that issuer and its other names.
+	// List all configured issuers or, if the request is for one issuer, only that issuer and its aliases.
 	iss, one := r.Match.Get("iss")
 	text, _ := iss.AsString()
 	policy := g.cfg.Table.Policy()
@@ -152,7 +153,8 @@ func effectOf(r *revocation.Request) string {
 	return tokens + " issued before now"
 }
 
-// ErrWithdrawal means that withdrawing a rule needs a confirmation code. The [*ConfirmError] contains it.
+// ErrWithdrawal means that a request to withdraw (undo) a revocation must be repeated with the confirmation code in the
+// [*ConfirmError].
 var ErrWithdrawal = errors.New("the withdrawal is to be confirmed")
 
 // ConfirmWithdrawal returns a [*ConfirmError] unless code confirms the withdrawal of a rule. effect describes the rule

@@ -33,8 +33,8 @@ type Config struct {
 	// OwnRecords limits the live records that this node itself has written, and Own returns their current number.
 	OwnRecords    int
 	Own           func() int
-	IssuerRecords int // largest number of live records on this node from writers for one issuer; 0: no limit
-	Rotations     int // largest number of rotations in a second; 0: no limit
+	IssuerRecords int // quota of live records that non-admins write on this node for one issuer; 0: no limit
+	Rotations     int // largest number of refresh token rotations per second; 0: no limit
 }
 
 // Gate checks the writes on a node. It may be used concurrently.
@@ -66,7 +66,8 @@ func (g *Gate) Enter(
 
 	for i := range requests {
 		err := by.authorize(g.cfg.Table.Policy(), &requests[i])
-		if err == nil && requests[i].Action != revocation.Withdraw { // see ConfirmWithdrawal
+		// A withdrawal (the undoing of a revocation) is confirmed later, by Ticket.ConfirmWithdrawal.
+		if err == nil && requests[i].Action != revocation.Withdraw {
 			err = g.checkConfirmation(by, &requests[i], code)
 		}
 		if err != nil {
@@ -105,7 +106,7 @@ func (c *Caller) authorize(p *revocation.Policy, r *revocation.Request) error {
 		return c.grantError()
 	}
 	if _, one := r.Match.Get(revocation.TokenSHA256); one {
-		return nil // r.Also only names the same token in other ways
+		return nil // the extra matches in r.Also identify the same single token, so they need no grant
 	}
 	for _, m := range r.Also {
 		if !c.Granted(m) {
@@ -123,7 +124,8 @@ type Ticket struct {
 	dryRun  bool
 	records int      // this ticket's share of Gate.pending
 	charges []charge // quota charges, which are refunded if the write fails
-	// chargedUntil maps each record of this call to the (rounded) expiry time up to which its quota is already charged.
+	// chargedUntil keeps a record that occurs twice in one call from being charged twice. It maps each charged record
+	// to the Unix second until which it counts towards the quotas.
 	chargedUntil map[revocation.Fingerprint]uint32
 }
 
@@ -178,8 +180,8 @@ func (t *Ticket) Admit(plan *revocation.Plan, records []revocation.Record, now i
 	return nil
 }
 
-// Close ends the ticket when the records are in the table or the write has failed. After a failure it refunds the
-// quotas.
+// Close releases the ticket's reservation of memory. Call it when the records are in the table, or with failed set when
+// the write has failed, which also refunds the quotas.
 func (t *Ticket) Close(failed bool) {
 	if t.gate == nil {
 		return
@@ -195,18 +197,19 @@ func (t *Ticket) Close(failed bool) {
 // Pending returns the number of admitted records that are not in the table yet.
 func (g *Gate) Pending() int { return int(g.pending.Load()) }
 
-// Full returns the error that a logout would get for lack of room, or nil. The error names the setting that helps.
+// Full returns the error that a logout would get because the node has no room for more records, or nil. The error names
+// the flag to raise.
 func (g *Gate) Full() error {
 	const recordsPerLogout = 2 // the records of a user's logout
 	return g.checkCapacity(g.cfg.Records, recordsPerLogout)
 }
 
-// checkCapacity returns an error if a write of n records must be refused, so that this happens before they reach the
-// disk.
+// checkCapacity returns [revocation.ErrFull] if there is no room for a write of n records. It runs before they are
+// written to disk.
 //
-// It refuses once the table has reached limit, or a little earlier, because some pending records will only replace
-// existing ones. The last write may exceed limit, so that a full node is full for writes of any size. OwnRecords is
-// never exceeded, because peers enforce it exactly.
+// The node is full once its stored and pending records together reach limit. That test ignores n, so that a full node
+// refuses small and large writes alike, and the last write may overshoot. The test of OwnRecords does include n,
+// because peers enforce that limit exactly.
 func (g *Gate) checkCapacity(limit, n int) error {
 	records, _ := g.cfg.Table.Size()
 	c := &g.cfg

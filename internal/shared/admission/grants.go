@@ -8,7 +8,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// maxNamedGrants is the number of grants that a refusal names.
+// maxNamedGrants limits how many of the caller's grants an error message lists.
 const maxNamedGrants = 8
 
 // grantError returns the error for a match that none of the caller's Grants allows. The error lists those grants, which
@@ -30,7 +30,7 @@ func (c *Caller) grantError() error {
 	return fmt.Errorf("%w: %w", ErrGrant, &revocation.FieldError{Field: "match", Kind: "not_allowed", Limit: limit})
 }
 
-// Text returns the value of a claim in a match as people type it.
+// Text formats a claim value without quotes, such as acme, 7 or true.
 func Text(v revocation.Value) string {
 	if text, ok := v.AsString(); ok {
 		return text
@@ -58,14 +58,16 @@ func (c *Caller) Respell(m revocation.Match) revocation.Match {
 	if c.Granted(m) {
 		return m
 	}
-	spelled, _ := c.Narrow(m, func(claim string) revocation.Value { // it adds no claim, so it cannot fail
+	// Narrow fails only if it adds too many claims. Here it can pick only a grant whose claims m already has.
+	spelled, _ := c.Narrow(m, func(claim string) revocation.Value {
 		v, _ := m.Get(claim)
 		return v
 	})
 	return spelled
 }
 
-// Sees reports whether a block of m may be shown to the caller when it lists blocks.
+// Sees reports whether the caller's list of blocks may include the block with the claims m. That requires the right to
+// block or unblock, and m must be within the caller's Grants.
 func (c *Caller) Sees(m revocation.Match) bool {
 	return (c.Actions == 0 || c.Actions&(Block|Unblock) != 0) && c.Granted(c.Respell(m))
 }

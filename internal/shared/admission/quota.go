@@ -33,7 +33,7 @@ func (e *QuotaError) Unwrap() error { return ErrQuota }
 // MaxAccounts is the number of quotas that are counted separately. Further ones share a counter until there is room.
 const MaxAccounts = 1024
 
-// minBucketSeconds is the smallest width of an expiry bucket, in seconds.
+// minBucketSeconds is the finest granularity, in seconds, at which quotas group records by their expiry time.
 const minBucketSeconds = 64
 
 // quotas counts the records that writers have written on this node and that may still be live. Each quota has an
@@ -58,11 +58,11 @@ type bucketCount struct {
 	onDisk bool // whether the bucket may have been saved to disk
 }
 
-// charge is the cost of one record to one quota's account, counted until the Unix second until.
+// charge says that one record counts towards one quota until the record expires.
 type charge struct {
-	account revocation.Fingerprint
-	until   uint32
-	quota   QuotaError
+	account revocation.Fingerprint // identifies the quota's counters
+	until   uint32                 // the record's expiry in Unix seconds, rounded up by expiryBucket
+	quota   QuotaError             // the quota's limit, and the error to return if it is reached
 }
 
 func newQuotas() *quotas { return &quotas{accounts: make(map[revocation.Fingerprint]*account)} }
@@ -112,8 +112,8 @@ func (q *quotas) take(wanted []charge, now uint32, rehearsal bool) error {
 	return nil
 }
 
-// accountFor returns the account of a charge. If there is no room for a new account, it changes the charge to the
-// shared one.
+// accountFor returns the account that c is charged to, and creates it if necessary. If there are MaxAccounts already,
+// it redirects c to the overflow account that all further quotas share. q.mu must be held.
 func (q *quotas) accountFor(c *charge) *account {
 	if a := q.accounts[c.account]; a != nil {
 		return a
@@ -173,7 +173,8 @@ func (q *quotas) dropBucket(f revocation.Fingerprint, a *account, until uint32) 
 	delete(a.buckets, until)
 }
 
-// Sweep stops counting expired records towards quotas. now is the time by which records expire, in Unix seconds.
+// Sweep stops counting expired records towards quotas. now is the current time of the node's expiry clock, in Unix
+// seconds.
 func (g *Gate) Sweep(now uint32) { g.quotas.sweep(now) }
 
 func (q *quotas) sweep(now uint32) {
@@ -243,7 +244,9 @@ func (q *quotas) forget(put func(key string, value []byte)) {
 	later := q.toDelete[min(len(q.toDelete), maxDeletesPerBatch):]
 	for _, c := range q.toDelete[:len(q.toDelete)-len(later)] {
 		if a := q.accounts[c.account]; a != nil {
-			if _, again := a.buckets[c.until]; again { // it is in use again, and may be on disk again
+			// If the bucket was created again after it was queued, its key may hold a live counter. Postpone the
+			// deletion.
+			if _, again := a.buckets[c.until]; again {
 				later = append(later, c)
 				continue
 			}
@@ -272,7 +275,7 @@ func (q *quotas) restore(key string, value []byte) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	of := revocation.Fingerprint{Hi: binary.BigEndian.Uint64(f), Lo: binary.BigEndian.Uint64(f[8:])}
-	a := q.accounts[of] // MaxAccounts does not apply: the account had its own counter before
+	a := q.accounts[of] // MaxAccounts is not enforced here, so that each saved account is restored as it was
 	if a == nil {
 		a = &account{buckets: make(map[uint32]bucketCount)}
 		q.accounts[of] = a
@@ -282,7 +285,9 @@ func (q *quotas) restore(key string, value []byte) error {
 	return nil
 }
 
-// These values are hashed into the ids of quota accounts, only to tell an issuer's from a grant's. They are on disk.
+// One of these tags is hashed into the id of each quota account, so that an issuer and a grant with the same claims get
+// different accounts. Their meaning as classes is irrelevant. The ids are stored on disk, so the values must not
+// change.
 const (
 	classIssuer = revocation.ClassDeny
 	classGrant  = revocation.ClassBlock
@@ -298,7 +303,9 @@ func (t *Ticket) chargeQuotas(plan *revocation.Plan, records []revocation.Record
 
 	// Collect the expiry bucket of each record that has to be charged.
 	var until []uint32
-	var part uint32 // latest expiry of an auxiliary record; these cost one charge, only if nothing else is charged
+	// Auxiliary records, which store the history of another record, are free if the write is charged for anything else.
+	// Otherwise they cost one charge together. part is their latest expiry.
+	var part uint32
 	for i, r := range records {
 		paid := t.chargedUntil[r.Fingerprint]
 		if held, _, _ := g.cfg.Table.Covering(plan.Revocations[i], r, now); held.Class != 0 {

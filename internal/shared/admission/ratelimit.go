@@ -51,7 +51,8 @@ type writerKey struct {
 	stream bool
 }
 
-// SetRates changes the rates. Earlier writes still count.
+// SetRates changes the rate limits. It does not refill the token buckets, so recent writes count against the new
+// limits.
 func (g *Gate) SetRates(r Rates) { g.limiters.rates.Store(&r) }
 
 // chargeRates charges the requests of a call to the rates of their writer and their issuers. After an error nothing has

@@ -38,15 +38,17 @@ func (g *Gate) EnterRotations(by *Caller, n int) error {
 	return nil
 }
 
-// MayRotate returns an error unless the caller may rotate a refresh token. That takes the right to write end, the
-// request that would revoke the token's session. verified says that the node has verified the token's signature.
+// MayRotate returns an error unless the caller may rotate a refresh token. The caller needs the right to revoke the
+// token's session, and the parameter end is the request that would do so. verified says that the node has verified the
+// token's signature.
 func (c *Caller) MayRotate(p *revocation.Policy, end *revocation.Request, verified bool) error {
 	if err := c.authorize(p, end); err != nil || verified || len(c.Grants) == 0 {
 		return err
 	}
 
-	// The record of a session's current refresh token is keyed without the tenant. With unverified claims, a caller
-	// limited to one tenant could advance it for another tenant's session. So require a grant for the whole issuer.
+	// The claims are unverified, so a caller that is limited to one tenant could lie about the tenant. The record that
+	// tracks a session's current refresh token does not include the tenant in its key, so the caller could then rotate
+	// another tenant's session. To prevent that, require a grant for the whole issuer.
 	for _, g := range c.Grants {
 		if _, ok := g.Get("iss"); ok && len(g.Names()) == 1 && end.Match.Contains(g) {
 			return nil
@@ -65,8 +67,9 @@ const (
 	classGrantMarks  = revocation.ClassBelow
 )
 
-// AdmitMark is [Ticket.Admit] for a mark, the record of a session's current refresh token generation. c has the token's
-// claims. Only a session's first mark needs room, because later ones replace it.
+// AdmitMark is like [Ticket.Admit] for a mark: the record that says which refresh token of a session is the current
+// one. c has the token's claims. first says that the session has no mark yet. Only then are memory and quota reserved,
+// because each later mark replaces the previous one.
 func (t *Ticket) AdmitMark(
 	rev *revocation.Revocation, r revocation.Record, c *revocation.Claims, first bool, now int64,
 ) error {

@@ -45,7 +45,8 @@ func writeBytes(content []byte) func(io.Writer) error {
 	}
 }
 
-// writeAtomically fills a temporary file with write, and calls put to give it the name path. For keep, see [inherit].
+// writeAtomically fills a temporary file with write, and calls put to give it the name path. If root replaces an
+// existing file, keep selects the permission bits that are copied from that file.
 func writeAtomically(
 	path string, write func(io.Writer) error, put func(from, to string) error, keep os.FileMode,
 ) (err error) {

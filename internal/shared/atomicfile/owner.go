@@ -13,8 +13,8 @@ import (
 // can use what an administrator leaves for it. It does nothing for other users.
 func Inherit(f *os.File) { inherit(f, "", 0) }
 
-// inherit is [Inherit] for a file that is about to replace the one called old in the same directory. If that is a
-// regular file, f takes its owner and group instead, and those of its permissions that are in keep.
+// inherit implements [Inherit]. old is the name of the file in the same directory that f is about to replace, or "". If
+// old is a regular file, f gets its owner and group instead of the directory's, and its permission bits masked by keep.
 //
 // The directory's owner may have planted symbolic links, and may rename files at any time. So inherit never takes the
 // owner from a link, changes only the open file, and first checks that this file is in the directory that it has
@@ -30,7 +30,7 @@ func inherit(f *os.File, old string, keep fs.FileMode) {
 	}
 	defer dir.Close()
 
-	opened, _ := f.Stat() // SameFile is false for nil
+	opened, _ := f.Stat() // after an error the info is nil, and os.SameFile below returns false
 	named, _ := dir.Lstat(filepath.Base(f.Name()))
 	model, err := dir.Stat(".")
 	if err != nil || !os.SameFile(opened, named) || model.Mode()&0o002 != 0 {
@@ -57,7 +57,7 @@ func Mkdir(dir string) error {
 	return f.Close()
 }
 
-// MkdirAll is [Mkdir] for a directory that may exist, and whose parents may not.
+// MkdirAll is like [Mkdir], but also creates missing parents, and succeeds if the directory exists.
 func MkdirAll(dir string) error {
 	parent := filepath.Dir(filepath.Clean(dir))
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) && parent != dir && MkdirAll(parent) == nil {

@@ -21,7 +21,7 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// Limits of one message. It has at least one item.
+// A stream message is sent once it has reached one of these limits, so its last item may exceed maxMessageBytes.
 const (
 	maxMessageItems = 1000
 	maxMessageBytes = 512 << 10
@@ -31,7 +31,8 @@ const (
 type Chunk struct {
 	Items   []*revokdv1.RevokeRequest
 	Options *revokdv1.WriteOptions
-	// Describe makes the error for an item that has failed for a temporary reason, which fails the whole attempt.
+	// Describe converts the node's report of a temporary failure of one item to an error. Send then stops and returns
+	// that error, wrapped, so that the caller can retry the whole chunk.
 	Describe func(*revokdv1.IndexedError) error
 }
 
@@ -55,7 +56,8 @@ func Send(
 	writeErr := <-sent
 	cancel()
 	_ = s.CloseResponse()
-	if err == nil || connect.CodeOf(writeErr) == connect.CodeInternal { // an item cannot be encoded
+	// The reader's error takes precedence, unless the sender has failed to encode an item (CodeInternal).
+	if err == nil || connect.CodeOf(writeErr) == connect.CodeInternal {
 		err = writeErr
 	}
 	return totals, err

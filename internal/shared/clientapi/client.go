@@ -25,20 +25,21 @@ type Client interface {
 	Attached(l *revocation.Lookup) revocation.Attached
 }
 
-// Freshness limits the staleness that a check accepts. The zero Freshness means a quorum, within the client's
-// configured MaxStaleness.
+// Freshness says how up to date the client's replica must be for a check to accept a token. The zero Freshness requires
+// that it was in sync with a majority of the voting nodes within the client's configured MaxStaleness.
 type Freshness struct {
-	All, Any     bool
+	All, Any     bool // All: in sync with all voting nodes, not just a majority; Any: accept any staleness
 	MaxStaleness time.Duration
-	Synthetic    bool // the claims are made up, so they are not reported to the nodes
+	Synthetic    bool // the claims are not from a real token, so they are not reported to the nodes
 }
 
 // Nodes calls the nodes with the client's retries and failover.
 type Nodes interface {
 	// Write calls nodes until one succeeds, or returns a Connect error that a retry on another node cannot fix.
 	Write(ctx context.Context, call Call) Outcome
-	// Logout is Write for the method Logout, which answers only once a new login would be accepted. If a node lacks the
-	// method and no other succeeds, the error matches [ErrNoLogout].
+	// Logout is like Write, for calls of the RPC Logout. A node delays its answer to that RPC until a newly issued
+	// token would no longer be revoked by it. If a node is too old to have the RPC and no other node succeeds, the
+	// error matches [ErrNoLogout].
 	Logout(ctx context.Context, call Call) Outcome
 	// Read is Write with one attempt for each node.
 	Read(ctx context.Context, call Call) Outcome
@@ -67,8 +68,9 @@ type Outcome struct {
 	Value any
 	Err   error
 	Node  Node // the node that returned Value or Err; zero if no node gave a final answer
-	// Later is nonzero if the write was also sent to another node (hedging). That node may have revoked the tokens
-	// issued before a later time than Value says, and Later bounds the difference.
+	// Later is nonzero if the write was also sent to a second node (hedging). Each node revokes the tokens issued
+	// before the moment at which it handles the write, so the second node's cutoff time may be later than the one in
+	// Value. Later is an upper bound for that difference.
 	Later time.Duration
 }
 

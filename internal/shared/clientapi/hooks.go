@@ -16,8 +16,10 @@ type Hooks struct {
 	Reword    func(error) error                         // wraps the errors of nodes; may be nil
 	Opened    func(client any)                          // gets the *client.Client that Open returns; may be nil
 
-	FirstSyncWait time.Duration // how long checks wait after Open, if that is longer than the default
-	NoStandIn     bool          // do not ask a node for verdicts during the first sync; for programs that wait for it
+	FirstSyncWait time.Duration // how long checks wait for the replica's first sync, if longer than the default
+	// NoStandIn keeps the client from forwarding checks to a node while its replica is still loading. It is for
+	// programs that wait for the first sync anyway.
+	NoStandIn bool
 }
 
 type hooksKey struct{}
@@ -29,8 +31,8 @@ func WithHooks(ctx context.Context, h Hooks) context.Context {
 
 var hooksByAddr sync.Map
 
-// SetHooks has client.Open use h for the node at addr, until remove is called. That reaches the clients which the code
-// under test opens with a context of its own.
+// SetHooks makes client.Open use h for clients of the node at addr, until remove is called. Tests need it where
+// [WithHooks] cannot help, because the code under test passes its own context to Open.
 func SetHooks(addr string, h Hooks) (remove func()) {
 	hooksByAddr.Store(addr, h)
 	return func() { hooksByAddr.Delete(addr) }

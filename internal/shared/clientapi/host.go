@@ -8,12 +8,13 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Host is the part of a client that a verifier with a cache of tokens uses.
+// Host is what a JWT verifier that caches verified tokens needs from the client that it is attached to.
 type Host interface {
-	// Summarize and Clears are documented on node.Node, which has the same methods.
+	// Summarize returns a compact summary of verified claims, for the cache. s is their previous summary, or zero.
 	Summarize(c *revocation.Claims, s revocation.Summary) revocation.Summary
+	// Clears checks a cached token by its summary. After any verdict but Active, the full claims must be checked.
 	Clears(s revocation.Summary, f Freshness) revocation.Verdict
-	// Freshness returns the level that the client is configured with.
+	// Freshness returns how up to date the client's configuration requires its replica to be.
 	Freshness() Freshness
 	// UserClaim returns the claim that names the users of an issuer. It may not be known until a node has answered.
 	UserClaim(issuer string) (claim string, known bool)
@@ -21,11 +22,13 @@ type Host interface {
 	Limited(issuer string) bool
 	Policy() *revocation.Policy
 	Logger() hclog.Logger
-	// AdviceLogger is Logger, or slog.Default if the client has no log. It is for what a developer must not miss.
+	// AdviceLogger returns the logger for messages that a developer must see even if the client's log is off: the
+	// client's logger if it has one, and otherwise slog.Default.
 	AdviceLogger() hclog.Logger
-	// AddProvider marks an issuer, which may be a pattern, as an identity provider. It affects hints, but no verdicts.
+	// AddProvider records that an issuer, which may be a pattern, is an identity provider. That changes only the advice
+	// in messages, and never a verdict.
 	AddProvider(issuer string)
-	// Go calls run in a goroutine. Closing the client cancels its context and waits for it. The error is
-	// client.ErrClosed.
+	// Go calls run in a goroutine. Closing the client cancels run's context and waits for run to return. If the client
+	// is already closed, Go returns client.ErrClosed.
 	Go(run func(context.Context)) error
 }

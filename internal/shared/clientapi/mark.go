@@ -2,7 +2,8 @@ package clientapi
 
 import "errors"
 
-// Mark returns err with the same text, which also matches sentinel. It returns nil for nil.
+// Mark wraps err so that errors.Is also matches sentinel, without changing the error's text. It returns nil if err is
+// nil.
 func Mark(err, sentinel error) error {
 	if err == nil {
 		return nil

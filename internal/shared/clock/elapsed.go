@@ -15,14 +15,14 @@ import (
 // usable; see [NewElapsed]. It is safe for concurrent use.
 type Elapsed struct {
 	clock       Clock
-	missed      atomic.Int64 // nanoseconds that the monotonic clock has missed; never decreases
+	missed      atomic.Int64 // total nanoseconds that the wall clock has gained on the monotonic one; never decreases
 	nextCompare atomic.Int64 // monotonic time at which the wall clock is read again
 
 	// The cached result of Recent, and the CPU's cycle counter when it was computed.
 	cached         atomic.Int64
 	cachedAtCycles atomic.Uint64
 
-	skew   atomic.Int64 // the skew that the system clock reported just before both clocks were last compared
+	skew   atomic.Int64 // wall minus runtime clock (see readFast) at fastMono's last full comparison, in nanoseconds
 	system systemClock  // the same as clock if that is the system clock, and otherwise nil
 
 	mu          sync.Mutex
@@ -39,10 +39,14 @@ type systemClock interface {
 }
 
 const (
-	compareEvery = time.Millisecond // interval between wall clock reads; preemption can cause as much error
-	minStepBack  = time.Second      // smaller steps back are ignored: they may be a delay between two reads
-	maxMissed    = 100 * 365 * 24 * time.Hour
-	oldestWall   = -maxMissed // lower clamp for a wall clock that shows nonsense
+	// compareEvery is how often Mono compares the two clocks. More often would gain nothing, because the scheduler can
+	// delay a caller by as much.
+	compareEvery = time.Millisecond
+	// minStepBack is the smallest backward step of the wall clock that is taken as real. A delay between reading the
+	// two clocks looks like a small step back.
+	minStepBack = time.Second
+	maxMissed   = 100 * 365 * 24 * time.Hour // caps Elapsed.missed and wall readings, so that sums cannot overflow
+	oldestWall  = -maxMissed                 // lower clamp for a wall clock that shows nonsense
 )
 
 // NewElapsed returns an Elapsed that reads c.
@@ -89,8 +93,9 @@ func (e *Elapsed) compareClocks() time.Duration {
 	return now + time.Duration(e.missed.Load())
 }
 
-// Recent is like [Elapsed.Mono], but may return a value cached up to a millisecond ago, by the CPU's cycle counter.
-// Reading a clock costs as much as the rest of a token check; reading the counter costs a fraction of that.
+// Recent is like [Elapsed.Mono], but may return a value that is up to a millisecond old. Reading a clock costs as much
+// as the rest of a token check, so Recent caches the time, and uses the CPU's much cheaper cycle counter to tell when
+// to refresh it.
 func (e *Elapsed) Recent() time.Duration {
 	if e.system == nil {
 		return e.Mono()
@@ -110,10 +115,12 @@ func (e *Elapsed) Recent() time.Duration {
 	return mono
 }
 
-// fastMono is like Mono, but usually avoids the system call and the lock that Mono needs once a millisecond. A suspend
-// or a pause advances only the wall clock, so as long as the skew is unchanged, none has happened.
+// fastMono is like Mono, but usually avoids the system call and the lock with which Mono looks for a suspend or a pause
+// of the machine. Those advance the wall clock but not the Go runtime's monotonic clock. So fastMono takes the slow
+// path only if the difference between the two clocks (the skew) has changed.
 func (e *Elapsed) fastMono() time.Duration {
-	known := time.Duration(e.skew.Load()) // load it first, so that the offsets read below are at least as new
+	// Load e.skew first. It is stored last, so e.missed is then sure to include every pause that known reflects.
+	known := time.Duration(e.skew.Load())
 	mono, skew := e.system.readFast()
 	if (skew - known).Abs() < compareEvery {
 		return mono + time.Duration(e.missed.Load())

@@ -8,10 +8,10 @@ import (
 
 // GuardConfig configures a [Guard]. Zero fields mean the defaults.
 type GuardConfig struct {
-	// Step is the largest step of the wall clock, relative to the monotonic clock, that the jump-filtered clock
-	// follows. Default 5 s.
+	// Step is the largest sudden change of the wall clock that the Guard follows as a normal adjustment. Default 5 s.
 	Step time.Duration
-	// Drift is the rate per hour at which the budget for following forward steps refills, up to Step. Default Step.
+	// Drift limits how much the Guard may gain per hour by following small forward steps. Each such step is paid from a
+	// budget that holds at most Step, and that refills by Drift per hour. Default Step.
 	Drift time.Duration
 	// Distrust is how long Reading.Trusted stays false after the wall clock has moved by more than [Jump]. Default 1
 	// min.
@@ -19,8 +19,8 @@ type GuardConfig struct {
 	// Grace applies if the wall clock differs from HighWater at startup. It is how long the wall clock must then run
 	// without a jump before the Guard accepts it. Default 10 min.
 	Grace time.Duration
-	// HighWater is the last jump-filtered time that an earlier run wrote to disk, from a reading that was not
-	// Unconfirmed. It is zero if there is none.
+	// HighWater is the last [Reading.Guarded] that the previous run of the process saved to disk, or zero if there is
+	// none. Readings with Unconfirmed set must not be saved.
 	HighWater time.Time
 }
 
@@ -63,14 +63,14 @@ type Guard struct {
 	clock Clock
 
 	mu           sync.Mutex    // guards the fields below
-	expected     time.Time     // expected wall time at mono; an upper bound for jump-filtered time
+	expected     time.Time     // what the wall clock should have shown at the last reading, had it never jumped
 	mono         time.Duration // monotonic clock at the last reading
 	budget       time.Duration // how far the expected time may still follow the wall clock forward
 	jumpOffset   time.Duration // wall minus expected time at the last jump; new jumps are measured from it
 	stableSince  time.Duration // mono at the last jump, or at the start
 	jumped       bool          // whether there has been a jump
 	aheadOfPeers time.Duration // how far the wall clock is ahead of the median of other machines
-	unconfirmed  bool          // the wall clock was not accepted at the start, and still is not
+	unconfirmed  bool          // the wall clock was unset or far from HighWater at startup, and is not accepted yet
 }
 
 // Reading is the result of [Guard.Read]: the time by which records expire, and the state of the wall clock.
@@ -81,8 +81,8 @@ type Reading struct {
 	// Offset is how far the wall clock is ahead of the time expected from its earlier readings and the monotonic clock.
 	// It is 0 while the jump-filtered clock follows the wall clock.
 	Offset time.Duration
-	// Unconfirmed is true during the grace period, if at the start the wall clock differed from HighWater or was not
-	// set.
+	// Unconfirmed is true while the Guard doubts the wall clock after startup, because it was not set or differed from
+	// the last time saved on disk. That lasts for [GuardConfig.Grace], or until [Guard.Confirm].
 	Unconfirmed bool
 	// Trusted reports whether Wall may be used to revoke the tokens "issued before now". It is false for a while after
 	// a jump, and before [Earliest].

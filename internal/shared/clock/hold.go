@@ -13,13 +13,14 @@ type Holder struct {
 	heldAt atomic.Pointer[time.Time]
 }
 
-// Hold keeps the time by which records expire from passing at, until Release.
+// Hold stops the expiry clock at the time at: records that expire later stay until Release is called.
 func (h *Holder) Hold(at time.Time) { h.heldAt.Store(new(at.Round(0))) }
 
-// Release lets expiry catch up.
+// Release undoes Hold, so that records expire by the real time again.
 func (h *Holder) Release() { h.heldAt.Store(nil) }
 
-// ExpiryTime returns t, or the earlier time at which c is held, if c is a [Holder].
+// ExpiryTime returns the time to use for expiring records when the real time is t. That is t, unless c is a [Holder]
+// that is held at an earlier time.
 func ExpiryTime(c Clock, t time.Time) time.Time {
 	if h, ok := c.(*Holder); ok {
 		if at := h.heldAt.Load(); at != nil && at.Before(t) {

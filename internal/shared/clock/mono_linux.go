@@ -41,7 +41,8 @@ func (system) readFast() (mono, skew time.Duration) {
 
 func (system) noticeSuspends() { updateSuspendOffset() }
 
-// updateSuspendOffset updates the offset and returns the time of the runtime's clock.
+// updateSuspendOffset reads CLOCK_BOOTTIME and raises suspended.offset to include all suspends so far. It returns the
+// Go runtime's monotonic time, in nanoseconds since the process started.
 func updateSuspendOffset() (now int64) {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {

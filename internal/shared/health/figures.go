@@ -6,14 +6,15 @@ import "time"
 // of a node before release 0.7, which does not report any itself.
 type Figures struct {
 	Clock                 string        // "ok", or what is wrong with it
-	Staleness             time.Duration // relative to a quorum; 0 before the first contact
+	Staleness             time.Duration // how long ago the node was last in sync with a quorum; 0 if it never was
 	Records, RecordsLimit int
 	Shapes, ShapesLimit   int
 	BlocksEnding          int
 	Repaired              uint64
 }
 
-// Conditions is a [Source]. The alert rules have the same thresholds.
+// Conditions adds a condition to l for each figure that exceeds its threshold. It is a [Source]. The Prometheus alert
+// rules use the same thresholds.
 func (f Figures) Conditions(l *List) {
 	used := float64(f.Records) / float64(max(f.RecordsLimit, 1))
 	l.AddIf(f.Clock != "" && f.Clock != "ok", ClockWrong.New(f.Clock))

@@ -16,19 +16,21 @@ import (
 // Severity says how soon a person must act. The alert rules use the same labels.
 type Severity string
 
-// The severities. A condition that any visitor of an application can trigger on a healthy node must be Info.
+// The severities. If an application's anonymous visitors can trigger a condition on a healthy node, such as with a bad
+// token, it must be Info, so that they cannot raise alerts.
 const (
-	Page   Severity = "page"   // now
-	Ticket Severity = "ticket" // on the next working day
-	Info   Severity = "info"   // perhaps never
+	Page   Severity = "page"   // act now
+	Ticket Severity = "ticket" // act on the next working day
+	Info   Severity = "info"   // may need no action
 )
 
-// Kind defines a condition.
+// Kind is the definition of one type of problem: its name, severity, message and remedy. A [Condition] is an occurrence
+// of it.
 type Kind struct {
 	Name     string // never changes: alerts match it, and nodes send it to each other
 	Severity Severity
-	Message  string // a format for [Kind.New]
-	Remedy   string // Markdown; NAMES stands for [Condition.Names]
+	Message  string // a format for fmt.Sprintf, whose arguments are passed to [Kind.New]
+	Remedy   string // what to do, in Markdown; the word NAMES is replaced by [Condition.Names]
 	Alert    string // the Prometheus alert that fires for it; empty: the general alert for its severity
 
 	Unready bool // the process is not ready
@@ -36,8 +38,8 @@ type Kind struct {
 	Warns   bool // it is among the warnings of /readyz, although its severity is Info
 	Outside bool // only the console and Prometheus can detect it, and not the node itself
 
-	// Meaning is set for a cause of unreadiness whose remedy is too long for one line, and explains that cause. Example
-	// is an excerpt of the message, under which the manual lists it.
+	// Meaning and Example are for the manual's list of reasons why a node is not ready. Example is a typical excerpt of
+	// the message, and Meaning explains it. A kind with a Meaning has a long remedy, which [Condition.Line] leaves out.
 	Meaning, Example string
 
 	// Level is the level of the condition's log line, by default Warn. It is Off if the package that detects the
@@ -45,7 +47,7 @@ type Kind struct {
 	Level   hclog.Level
 	Passing bool // the condition is normal during a start or a reconnection, and is logged only if it lasts
 
-	Note  string // the kind of the note that reports the condition in the status; default Name
+	Note  string // the value of "kind" under which a node's status lists the condition; default Name
 	Cause string // the condition's label in the metric revokd_logouts_failing, if it has one
 
 	rank int // the index in Kinds
@@ -57,10 +59,10 @@ func Named(name string) *Kind { return byName[name] }
 // Condition is something that is wrong now.
 type Condition struct {
 	*Kind
-	Public  string   // the message for anybody, because /readyz needs no credential
+	Public  string   // the message in /readyz, which anybody can read, so it has nothing confidential
 	Detail  string   // replaces Public in the status and the log; may name issuers, files and settings
 	Subject string   // distinguishes conditions of the same kind; must not change while the condition lasts
-	Names   []string // fill in the remedy: hosts, nodes, or the settings that help
+	Names   []string // the hosts, nodes or settings that replace the word NAMES in the remedy
 }
 
 // New returns a condition of this kind. args become part of the public message, so they must not be confidential.
@@ -68,7 +70,7 @@ func (k *Kind) New(args ...any) Condition {
 	return Condition{Kind: k, Public: fmt.Sprintf(k.Message, args...)}
 }
 
-// About sets the subject and the detail.
+// About returns a copy of c with Subject set to subject, and Detail set to the formatted text.
 func (c Condition) About(subject, format string, args ...any) Condition {
 	c.Subject = subject
 	c.Detail = fmt.Sprintf(format, args...)
@@ -78,14 +80,15 @@ func (c Condition) About(subject, format string, args ...any) Condition {
 // Detailed sets both the detail and the subject to text, which must not change while the condition lasts.
 func (c Condition) Detailed(text string) Condition { return c.About(text, "%s", text) }
 
-// For sets the names that the remedy applies to.
+// For returns a copy of c with the hosts, nodes or settings that replace the word NAMES in its remedy.
 func (c Condition) For(names ...string) Condition {
 	c.Names = names
 	return c
 }
 
-// Because appends the messages of causes to that of c, with sep between them. Of the kinds of c and the causes, the
-// result has the one that comes first in [Kinds].
+// Because returns c with the messages of causes appended, separated by sep. The result takes the kind, and so the
+// remedy, of the root cause. That is whichever of c and the causes comes first in [Kinds], where causes precede their
+// effects.
 func (c Condition) Because(causes List, sep string) Condition {
 	var messages []string
 	for _, cause := range causes {
@@ -109,7 +112,8 @@ func (c Condition) Advice() string {
 	return strings.ReplaceAll(c.Remedy, "NAMES", cmp.Or(strings.Join(c.Names, " "), "NAMES"))
 }
 
-// Line returns one of the condition's messages as plain text, followed by the remedy if that is short.
+// Line returns message, followed by the condition's remedy as plain text. Long remedies, those of kinds with a Meaning,
+// are left out.
 func (c Condition) Line(message string) string {
 	if c.Meaning != "" || c.Remedy == "" {
 		return message
@@ -153,5 +157,6 @@ func (l List) WaitingFor() []string {
 	return l.Where(func(c Condition) bool { return c.Unready }).Lines()
 }
 
-// Compare orders conditions as the table does, so a cause comes before its effects.
+// Compare orders conditions by the position of their kinds in [Kinds], where a cause precedes its effects, and then by
+// subject.
 func Compare(a, b Condition) int { return cmp.Or(a.rank-b.rank, strings.Compare(a.Subject, b.Subject)) }

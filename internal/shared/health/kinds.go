@@ -130,7 +130,8 @@ var (
 	})
 )
 
-// Conditions of the issuers' signing keys. Anybody can send a bad token, so those that tokens trigger never page.
+// Conditions of the issuers' signing keys. Anybody can send a bad token, so no condition that a token can trigger has
+// the severity Page.
 var (
 	KeysUnavailable = define(Kind{
 		Name: "keys_unavailable", Severity: Ticket, Note: "keys", Level: hclog.Off,
@@ -147,7 +148,8 @@ var (
 		Message: "the keys of an issuer have not been used yet, and many tokens name other keys or algorithms",
 		Remedy:  "if its users are rejected, check its keys in `--issuers`",
 	})
-	// These two have vague names and messages, so as not to tell strangers where to attack.
+	// ShortSecret and KeysWithoutTLS have vague names and messages on purpose: /readyz is public, and must not point
+	// attackers to a weakness.
 	ShortSecret = define(Kind{
 		Name: "key_file", Severity: Info, Note: "short_secret", Level: hclog.Off,
 		Message: "an issuer's key file needs attention",
@@ -171,8 +173,8 @@ var (
 	})
 )
 
-// Reasons why a node is not ready. NoStream takes precedence over those whose remedy is accept-loss, because a peer
-// that still gossips is not lost.
+// Reasons why a node is not ready. If several apply, the first one supplies the remedy. NoStream therefore comes before
+// the kinds that advise "revokd voters accept-loss": a peer that still gossips must not be given up as lost.
 var (
 	UnusedData = defineNotReady(Kind{
 		Name: "unused_data",
@@ -293,7 +295,8 @@ var (
 	})
 )
 
-// Conditions of the cluster. OneVoter and TwoVoters are logged at level Info, because a growing cluster passes both.
+// Conditions of the cluster. OneVoter and TwoVoters are logged only at level Info, because they are normal while a
+// cluster grows from one node to three.
 var (
 	ManyRestarts = define(Kind{
 		Name: "many_restarts", Severity: Ticket, Alert: "RevokdManyRestarts", Note: "lifetime",

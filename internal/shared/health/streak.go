@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// streakTTL is how long a streak lasts after its last refusal. The callers may have moved to another node, and then no
-// success would end it.
+// streakTTL is how long a Streak is remembered after its last refusal. Without this limit it would last forever if the
+// callers moved to another node, because no successful call would reset it.
 const streakTTL = 10 * time.Minute
 
-// Streak counts refusals that follow each other. The zero value is ready for concurrent use.
+// Streak counts consecutive refused requests. The zero value is ready for concurrent use.
 type Streak struct{ state atomic.Pointer[streakState] }
 
 type streakState struct {
@@ -18,20 +18,21 @@ type streakState struct {
 	at          time.Time
 }
 
-// Add counts a refusal. Concurrent ones may count as one.
+// Add counts a refused request, which what describes. Concurrent calls may be counted as one.
 func (s *Streak) Add(what string, now time.Time) {
 	count, _ := s.Get(now)
 	s.state.Store(&streakState{count + 1, what, now})
 }
 
-// End ends the streak.
+// End resets the count to zero. Call it when a request succeeds.
 func (s *Streak) End() {
-	if s.state.Load() != nil { // a store for each success would make the cores contend
+	if s.state.Load() != nil { // this runs for each successful request, and a needless store would cause contention
 		s.state.Store(nil)
 	}
 }
 
-// Get returns the length of the streak, and what Add was given last.
+// Get returns the number of consecutive refusals and the description of the last one. It returns 0 and "" once the last
+// one is older than streakTTL.
 func (s *Streak) Get(now time.Time) (count int, what string) {
 	if last := s.state.Load(); last != nil && now.Sub(last.at) < streakTTL {
 		return last.count, last.description

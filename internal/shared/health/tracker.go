@@ -26,8 +26,8 @@ func Gather(sources ...Source) (l List) {
 
 const (
 	pollEvery    = time.Second
-	startupGrace = 10 * time.Second // a Passing condition is not logged this soon after the start
-	passingGrace = 3 * time.Second  // a Passing condition is logged only once it has lasted this long
+	startupGrace = 10 * time.Second // transient conditions (Kind.Passing) are not logged this soon after startup
+	passingGrace = 3 * time.Second  // a transient condition is logged only once it has lasted this long
 	remindEvery  = 24 * time.Hour   // a lasting condition is logged again, because old logs get deleted
 )
 
@@ -50,7 +50,7 @@ type logState struct {
 	announced bool          // the condition has been logged, so its end must be logged too
 }
 
-// Watch adds sources.
+// Watch registers sources, which each later call of List asks for their conditions.
 func (t *Tracker) Watch(sources ...Source) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -101,7 +101,7 @@ func (t *Tracker) Run(ctx context.Context) error {
 	}
 }
 
-// Log writes the line that says that c is in force.
+// Log logs c's message for operators at the given level. It does nothing if level is hclog.Off.
 func (c Condition) Log(log hclog.Logger, level hclog.Level) {
 	line := c.Line(c.Private())
 	if c.Unready {

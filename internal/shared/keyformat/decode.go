@@ -22,7 +22,8 @@ var (
 	toRawBase64   = strings.NewReplacer(" ", "", "\t", "", "\r", "", "\n", "", "=", "", "-", "+", "_", "/")
 )
 
-// unwrap removes the outermost encoding of b. It returns nothing if b has none.
+// unwrap removes the outermost encoding of b, such as quotes, UTF-16, percent escapes, hex or base64. The result is
+// empty if it recognizes none.
 func unwrap(b []byte) []byte {
 	var quoted string
 	if json.Unmarshal(b, &quoted) == nil {
@@ -55,7 +56,8 @@ func unwrap(b []byte) []byte {
 	return DecodeBase64(b)
 }
 
-// DecodeBase64 decodes both alphabets, with or without padding and line breaks. It returns nil for anything else.
+// DecodeBase64 decodes standard or URL-safe base64, with or without padding and line breaks. It returns nil for
+// anything else.
 func DecodeBase64(text []byte) []byte {
 	b, err := base64.RawStdEncoding.DecodeString(toRawBase64.Replace(string(text)))
 	if err != nil {
@@ -67,7 +69,7 @@ func DecodeBase64(text []byte) []byte {
 const (
 	base64Digits = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/-_"
 	hexDigits    = "0123456789abcdefABCDEF"
-	minDigits    = 24 // fewer cannot hold even the header of a key
+	minDigits    = 24 // base64 or hex with fewer digits is too short to hold even the header of a key
 )
 
 // decodeEmbedded decodes the base64 and the hex anywhere in b, without knowing where they begin: it drops all other

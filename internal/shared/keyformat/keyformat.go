@@ -20,7 +20,7 @@ type Format int
 
 // The formats.
 const (
-	None Format = iota // a secret, unless [Value.Public] is set
+	None Format = iota // no known format; usable as an HMAC secret unless [Value.Public] is set
 	PEM
 	DER
 	JWKSet
@@ -29,7 +29,7 @@ const (
 // Value is the classification of a key file or setting.
 type Value struct {
 	Format  Format
-	Content []byte // decoded, in that format; a single JWK or an array has become a set
+	Content []byte // the input without its outer encodings; a single JWK or an array of JWKs is wrapped in a JWK set
 	// Public names the public key that the value contains, such as "a public key in XML", even if it is damaged or part
 	// of a larger document. It is empty if the value may be used as a secret.
 	Public string
@@ -63,14 +63,16 @@ func CheckSecret(b []byte) error {
 	return nil
 }
 
-// recognize returns the format of b without removing any encoding. It sets Public if that needs no deeper search.
+// recognize returns the format of b without removing any encoding. It sets Public only in the obvious cases, and leaves
+// the search for embedded keys to Classify.
 func recognize(b []byte) Value {
 	has := func(s string) bool { return bytes.Contains(b, []byte(s)) }
 	if has("-----BEGIN ") {
 		return Value{PEM, b, findPublic(b, 0)}
 	}
 	if ParseDER(b) != nil {
-		if _, err := x509.ParsePKCS1PublicKey(b); err == nil { // the one public format without an OID
+		// findPublic detects DER keys mainly by the object identifier of their algorithm, which PKCS #1 lacks.
+		if _, err := x509.ParsePKCS1PublicKey(b); err == nil {
 			return Value{DER, b, publicInDER}
 		}
 		return Value{DER, b, ""}
@@ -91,7 +93,7 @@ func recognize(b []byte) Value {
 
 // ParseDER returns the public or private key in b, or the key of a certificate. It returns nil for anything else.
 func ParseDER(b []byte) any {
-	if len(b) == 0 || b[0] != 0x30 { // all of them are a SEQUENCE
+	if len(b) == 0 || b[0] != 0x30 { // each of the formats below is an ASN.1 SEQUENCE, whose tag is 0x30
 		return nil
 	}
 	if k, err := x509.ParsePKIXPublicKey(b); err == nil {

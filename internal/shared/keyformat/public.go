@@ -16,8 +16,9 @@ const (
 	maxDepth = 3
 )
 
-// markers occur in public keys. Each has at least five bytes, so that a random secret has none. Zero bytes are left
-// out, because they are removed before the search.
+// markers lists byte strings that reveal a public key, each group with a description for error messages. Each string
+// has at least five bytes, so a random secret is very unlikely to contain one. They have no zero bytes, because
+// findPublic removes those from its input.
 var markers = []struct {
 	what  string
 	texts []string
@@ -44,7 +45,8 @@ var markers = []struct {
 // looseJWK matches a JWK in YAML, in source code, or with escaped quotes.
 var looseJWK = regexp.MustCompile(`kty\W{0,8}[:=]\W{0,8}(RSA|EC|OKP)\b`)
 
-// findPublic names a public key anywhere in b, under at most depth encodings. It returns "" if there is none.
+// findPublic searches b for a public key, and decodes up to depth nested encodings to find it. It returns a description
+// such as "a public key in PEM", or "" if it finds none.
 func findPublic(b []byte, depth int) string {
 	for _, curve := range []elliptic.Curve{elliptic.P256(), elliptic.P384(), elliptic.P521()} {
 		if _, err := ecdsa.ParseUncompressedPublicKey(curve, b); err == nil {

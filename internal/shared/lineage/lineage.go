@@ -1,13 +1,16 @@
 // Package lineage tells whether two backups are from the same cluster.
 //
-// The fingerprint key cannot tell: nodes that have lost all disks form a new, empty cluster with the same key. So a
-// cluster is known by the random ids in a backup's metadata, and two backups that share one are related:
+// Comparing their fingerprint keys (the secret with which revoked claims are hashed) is not enough: nodes that have
+// lost all disks form a new, empty cluster with the same key. Instead, two backups count as from the same cluster if
+// their metadata has one of these random ids in common:
 //
-//   - The origins of records. Every node has them, also after a restore, until their records have expired.
-//   - The incarnations of the voters, which identify a cluster that has no records.
-//   - The id of the journal, which identifies a single node that has no records. A restore keeps it.
+//   - The id of an origin, which is one run of a node that has written records. Every node keeps it, also after a
+//     restore, until those records have expired.
+//   - The incarnation id of a voting node. It identifies a cluster that has no records.
+//   - The id of the journal. It identifies a single node that has no records, and a restore keeps it.
 //
-// Releases before 0.7 store the first two as well, and the nodes need not agree on anything.
+// Unlike a dedicated cluster id, these ids need no agreement among the nodes, and backups from releases before 0.7
+// already have the first two.
 package lineage
 
 import (
@@ -22,7 +25,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// The keys of a journal's metadata that have those ids. Package node writes them.
+// The keys under which package node stores the ids of origins, voters and the journal in a journal's metadata.
 const (
 	OriginPrefix = "origin/" // the value begins with the id, 8 bytes
 	VotersKey    = "voters"
@@ -67,7 +70,8 @@ func (c Cluster) addIDs(m journal.Meta) {
 	case len(m.Value) >= 8 && (m.Key == IDKey || strings.HasPrefix(m.Key, OriginPrefix)):
 		c.ids[string(m.Value[:8])] = true
 	case m.Key == VotersKey:
-		// With a name that no node has, Open treats the state as restored, and lists its voters in Status.Before.
+		// Decode the saved list of voters. voters.Open takes state that was saved under another node name for a
+		// restored backup, and exposes its voters in Status.Before. So pass "?", which is no node's name.
 		if machine, err := voters.Open(voters.Voter{Name: "?"}, m.Value, nil, 0); err == nil {
 			for _, v := range machine.Status().Before.Voters {
 				c.ids[string(v.Incarnation[:])] = true

@@ -12,7 +12,8 @@ import (
 // address is the address that every Network reports. No socket is opened for it.
 var address = &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 7950}
 
-// errCut names revokdtest, because the users of that package see it.
+// errCut is the error of Dial between Cut and Restore. Its text names revokdtest, the public package through which
+// users see it.
 var errCut = errors.New("revokdtest: the connection is cut")
 
 // Network joins clients and one server with pipes. It is the clients' dialer and the server's [net.Listener], and is
@@ -57,7 +58,7 @@ func (n *Network) Forward(port net.Listener) {
 			return
 		}
 		if !n.track(c) {
-			_ = c.Close() // the port stays open during a cut, so that no other program takes it
+			_ = c.Close() // the listener stays open during a cut, or another program could take its port
 			continue
 		}
 

@@ -1,5 +1,7 @@
-// Package nowait marks a call that may wait for a fetch of signing keys, but not for the rate limit on such fetches.
-// The server passes that to package token in the context, because the public API has no such option.
+// Package nowait lets the server tell package token not to wait for a rate-limited fetch of signing keys. A token with
+// an unknown key id makes the verifier fetch the issuer's keys again, but only so often. With this flag, a call may
+// wait for a fetch, but not for the time when the next one is allowed. The flag travels in the context, because the
+// public API has no such option.
 package nowait
 
 import (
@@ -9,10 +11,10 @@ import (
 
 type key struct{}
 
-// With returns a context with the mark.
+// With returns a context whose calls do not wait for the rate limit on fetching signing keys.
 func With(ctx context.Context) context.Context { return context.WithValue(ctx, key{}, true) }
 
-// In reports whether ctx has the mark.
+// In reports whether ctx descends from a context that [With] has returned.
 func In(ctx context.Context) bool { return ctx.Value(key{}) != nil }
 
 // ErrRefetchPending accompanies token.ErrKeysUnavailable if the provider is healthy, and the call has merely declined

@@ -167,7 +167,8 @@ func (a *Authority) Issue(dir string, r Request, force bool, now time.Time) (Iss
 		return Issued{}, err
 	}
 
-	// Write the CA certificate first, so that no new certificate is left behind if dir has another CA's.
+	// Write the CA certificate first. That fails if dir belongs to another CA, and then no other file has been written
+	// yet.
 	if err := a.writeCACert(out.Root, force); err != nil {
 		return Issued{}, err
 	}
@@ -230,7 +231,8 @@ func (a *Authority) Renew(dir string, lifetime time.Duration, now time.Time) ([]
 	return list, nil
 }
 
-// renew returns, in PEM, a renewal of the certificate in the file r.Cert, or nil if it has none for this CA to renew.
+// renew signs a replacement for the certificate in the file r.Cert, returns it in PEM, and fills in the rest of r. It
+// returns nil without an error if the file has no certificate that this CA is responsible for.
 func (a *Authority) renew(r *Renewed, lifetime time.Duration, now time.Time) ([]byte, error) {
 	b, err := readFile(r.Cert)
 	if err != nil {
@@ -269,7 +271,8 @@ func (a *Authority) renew(r *Renewed, lifetime time.Duration, now time.Time) ([]
 	return b, err
 }
 
-// writeCACert writes the CA certificate to path, unless the file already contains it.
+// writeCACert writes the CA certificate to path, unless the file already contains it. A file with other content is
+// replaced only if force is set.
 func (a *Authority) writeCACert(path string, force bool) error {
 	b, err := readFile(path)
 	switch {
@@ -355,9 +358,9 @@ func (a *Authority) template(r Request, now time.Time) (*x509.Certificate, error
 	return t, nil
 }
 
-// writeKeyPair writes a key and its certificate. While it replaces a pair, the two files do not match for a moment.
-// That is harmless: a [Source] that reloads them meanwhile keeps the former pair, and an interrupted call can be
-// repeated.
+// writeKeyPair writes a private key, and the certificate that certify returns for it. With force it replaces existing
+// files, which then do not match for a moment. That is harmless: a [Source] that reloads them meanwhile keeps the
+// former pair, and an interrupted call can be repeated.
 func writeKeyPair(certFile, keyFile string, force bool, certify func(*ecdsa.PrivateKey) ([]byte, error)) error {
 	if err := atomicfile.MkdirAll(filepath.Dir(certFile)); err != nil {
 		return err
@@ -382,7 +385,8 @@ func writeKeyPair(certFile, keyFile string, force bool, certify func(*ecdsa.Priv
 		return err
 	}
 
-	// Write the key first: a repeated call can reuse a key without a certificate.
+	// Write the key first. After a crash in between, the next call can reuse the key, whereas a certificate without its
+	// key would be useless.
 	if fresh {
 		der, err := x509.MarshalPKCS8PrivateKey(key)
 		if err != nil {
@@ -439,7 +443,8 @@ func readKey(path string) (*ecdsa.PrivateKey, error) {
 	return nil, fmt.Errorf("%s: %w: want a P-256 key as PKCS #8 in PEM", path, ErrFile)
 }
 
-// parseCerts reads the certificates in a PEM file, at least one. It refuses other content, which may be a key.
+// parseCerts parses the certificates in a PEM file. It fails if there is none, or if the file has any other PEM block,
+// such as a private key.
 func parseCerts(b []byte) ([]*x509.Certificate, error) {
 	var certs []*x509.Certificate
 	for {

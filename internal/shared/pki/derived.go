@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// DerivedCluster is the cluster name in all certificates of a derived CA. Such a CA belongs to one cluster, so the name
-// need not tell clusters apart.
+// DerivedCluster is the cluster name in all certificates whose CA is derived from a cluster secret (see [Derive]). A
+// fixed name is enough, because each cluster has its own secret, and so its own CA.
 const DerivedCluster = "cluster-secret"
 
 // selfIssuedBackdateBy is how far NotBefore is set in the past in self-issued certificates. They are often brand new,
@@ -76,7 +76,8 @@ func (a *Authority) issueSelf(r Request, now time.Time) (tls.Certificate, error)
 	return tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key, Leaf: cert}, nil
 }
 
-// SetDerived replaces [Config.Derived] as [Source.Reload] replaces the files. The list must not be empty.
+// SetDerived replaces the CAs that are derived from the cluster secret ([Config.Derived]). New connections use them at
+// once. After an error the former ones stay in use. The list must not be empty.
 func (s *Source) SetDerived(list []*Authority) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -88,8 +89,9 @@ func (s *Source) SetDerived(list []*Authority) error {
 	return nil
 }
 
-// renewIfDue returns the material for a new connection. It first replaces a self-issued certificate that has spent a
-// third of its life. No timer is involved, so this also holds after a suspend or a step of the clock.
+// renewIfDue returns the current certificates and CAs. If the Source has issued its own certificate, and a third of
+// that certificate's lifetime has passed, it first issues a new one. Checking on each use, unlike a timer, also works
+// after a suspend or a jump of the clock.
 func (s *Source) renewIfDue() *tlsMaterial {
 	if m := s.current.Load(); !m.renewalDue(s.cfg.Clock.Now()) {
 		return m
@@ -98,7 +100,7 @@ func (s *Source) renewIfDue() *tlsMaterial {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m := s.current.Load()
-	if !m.renewalDue(s.cfg.Clock.Now()) { // another connection was faster
+	if !m.renewalDue(s.cfg.Clock.Now()) { // another goroutine has renewed it while we waited for the lock
 		return m
 	}
 

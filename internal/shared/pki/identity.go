@@ -81,7 +81,7 @@ var (
 	validName    = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 )
 
-// String returns the URI for certificates.
+// String returns the identity as the URI that certificates contain, such as revokd://prod/node/n1.
 func (id Identity) String() string {
 	return scheme + "://" + id.Cluster + "/" + string(id.Role) + "/" + id.Name
 }
@@ -113,7 +113,7 @@ func identityOf(c *x509.Certificate) (Identity, error) {
 
 	role, name, _ := strings.Cut(strings.TrimPrefix(found[0].Path, "/"), "/")
 	id := Identity{Cluster: found[0].Host, Role: Role(role), Name: name}
-	// The comparison excludes all other parts of a URI: user, port, query and escapes.
+	// Comparing with the canonical form rejects a URI that has anything extra, such as a user, a query or escapes.
 	if id.validate() != nil || id.String() != found[0].String() {
 		return Identity{}, fmt.Errorf("%w: its URI is malformed", ErrNoIdentity)
 	}

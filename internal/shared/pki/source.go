@@ -30,7 +30,8 @@ type Config struct {
 	// Derived are further trusted CAs, from [Derive]. If there is no Cert, the first one issues our certificate, and
 	// the Source renews it by itself.
 	Derived []*Authority
-	// Self describes that certificate. It is required with Derived, and is called for each renewal.
+	// Self returns the role, name and hosts for the certificate that the Source issues to itself. It is required with
+	// Derived, and is called for each renewal.
 	Self func() Request
 
 	Clock  clock.Clock  // required: decides whether certificates are valid
@@ -44,7 +45,8 @@ type Source struct {
 	current atomic.Pointer[tlsMaterial]
 }
 
-// tlsMaterial is one consistent, parsed version of the files.
+// tlsMaterial is an immutable snapshot of the trusted CAs and our own certificate and key. A reload replaces it as a
+// whole.
 type tlsMaterial struct {
 	files    [3][]byte // CA, Cert and Key as read
 	derived  []*Authority
@@ -111,7 +113,8 @@ func (s *Source) Check() error {
 	return err
 }
 
-// read returns the content of the files, or nil if it has not changed.
+// read reads and validates the CA, certificate and key files. It returns nil without an error if none of them has
+// changed.
 func (s *Source) read() (*tlsMaterial, error) {
 	files := [3][]byte{s.cfg.CAText}
 	for i, path := range []string{s.cfg.CA, s.cfg.Cert, s.cfg.Key} {
@@ -201,7 +204,8 @@ func (s *Source) parse(files [3][]byte, derived []*Authority) (*tlsMaterial, err
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 
-	// A node with a cluster secret must be able to tell the certificates of other CAs by their cluster name.
+	// A node recognizes certificates that stem from the cluster secret by their cluster name, DerivedCluster. So each
+	// other CA that it trusts must be tied to a known, different cluster name.
 	for _, c := range authorities {
 		if cluster := m.clusterOf(c); len(derived) > 0 && m.id.Role == RoleNode && !m.isDerived(c) &&
 			(cluster == "" || cluster == DerivedCluster) {
@@ -287,7 +291,8 @@ func (s *Source) ServerConfig() *tls.Config {
 	return c
 }
 
-// acceptClient checks the identity in a certificate whose chain has been verified, perhaps with earlier material.
+// acceptClient checks that a client's certificate, if it has sent one, belongs to our cluster and that its CA is still
+// trusted. crypto/tls has already verified the chain, but the CAs may have been reloaded since.
 func (m *tlsMaterial) acceptClient(cs tls.ConnectionState) error {
 	if len(cs.PeerCertificates) == 0 {
 		return nil
@@ -309,7 +314,8 @@ func (m *tlsMaterial) acceptClient(cs tls.ConnectionState) error {
 	return fmt.Errorf("%w: its CA has been removed", ErrUntrusted)
 }
 
-// acceptCluster checks that an identity which root vouches for is of our cluster.
+// acceptCluster returns an error if id, from a certificate that the CA root has issued, names another cluster than
+// ours.
 func (m *tlsMaterial) acceptCluster(id Identity, root *x509.Certificate) error {
 	if want := m.clusterOf(root); want != "" && id.Cluster != want {
 		return fmt.Errorf("%w: of cluster %s, want %s", ErrWrongPeer, id.Cluster, want)
@@ -317,8 +323,9 @@ func (m *tlsMaterial) acceptCluster(id Identity, root *x509.Certificate) error {
 	return nil
 }
 
-// clusterOf returns the name that our cluster has in the certificates of a trusted CA. A CA from a file may also serve
-// other clusters. The result is empty if we cannot know the name, which parse allows only for clients.
+// clusterOf returns the cluster name that a certificate issued by root must have for us to accept it. The signature
+// alone is not enough, because a CA from a file may serve several clusters. The result is empty if the name is unknown,
+// which can happen only in a client.
 func (m *tlsMaterial) clusterOf(root *x509.Certificate) string {
 	switch names := root.Subject.Organization; {
 	case m.isDerived(root):
@@ -361,7 +368,8 @@ func (m *tlsMaterial) acceptNode(cs tls.ConnectionState, node string, now time.T
 		return fmt.Errorf("%w: there is no certificate", ErrNoIdentity)
 	}
 
-	// When an open connection is checked again, the expiry of its certificate must not end it.
+	// HandshakeComplete means that package trust is checking an open connection again. Such a connection may outlive
+	// its certificate, so clamp now to the certificate's validity period.
 	if leaf := cs.PeerCertificates[0]; cs.HandshakeComplete {
 		now = time.Unix(min(max(now.Unix(), leaf.NotBefore.Unix()), leaf.NotAfter.Unix()), 0)
 	}

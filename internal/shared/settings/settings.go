@@ -16,8 +16,8 @@ import (
 // Set is the settings of one process, or those that a journal was written with.
 type Set struct {
 	Policy revocation.Policy
-	// Digests are those of token.Verifier.Digests. Earlier releases have none, and only digests that both sets have are
-	// compared.
+	// Digests has keyed hashes of the issuers, the JWT keys and other settings, by the setting's name (see
+	// token.Verifier.Digests). Earlier releases have none, so a digest is compared only if both sets have it.
 	Digests map[string]string
 }
 
@@ -25,10 +25,10 @@ type Set struct {
 type Difference struct {
 	Setting      string // as the operator knows it: a flag, or a field of the issuers file
 	Issuer       string // the entry of the issuers file, if any
-	Ours, Theirs string // empty if only digests were compared
+	Ours, Theirs string // the two values; empty if only their hashes were compared
 
-	// Role is set if the setting is the claim that names the user, session, client or tenant of the same issuer's
-	// tokens. A logout under the wrong name revokes nobody.
+	// Role is set if the two sides read the user, session, client or tenant of the same tokens from different claims.
+	// That is serious, because a logout by the wrong claim revokes nobody.
 	Role bool
 	// Unset is true if our value is a default that the operator has not spelled out.
 	Unset bool
@@ -49,7 +49,7 @@ func (d Difference) Text(there string) string {
 // field is a field of [revocation.Settings] that an operator can set.
 type field struct {
 	key, flag    string                            // its name in the issuers file, and its flag if it has one
-	role         bool                              // see [Difference.Role]
+	role         bool                              // it selects the claim for the user, session, client or tenant
 	defaultValue string                            // the value if get returns ""
 	get          func(*revocation.Settings) string // "" if the field is not set
 }
@@ -82,12 +82,13 @@ var fields = []field{
 
 const lifetimeKey = "max_token_lifetime"
 
-// unset reports whether f has its default in s, which is not validated yet.
+// unset reports whether the operator has left f out of s. s must not have been validated yet, because that fills in the
+// defaults.
 func (f *field) unset(s *revocation.Settings) bool {
 	return f.get(s) == "" || f.key == lifetimeKey && s.Omitted
 }
 
-// The names of two digests, and what operators call these settings.
+// The keys of the issuers and the JWT keys in Set.Digests, and the names of these two settings in messages.
 const (
 	issuersDigest, keysDigest = "issuers", "keys"
 
@@ -110,8 +111,9 @@ func Compare(ours, theirs Set) (list []Difference) {
 	issuersDiffer := a.Together != b.Together || !slices.Equal(a.IssuerNames(), b.IssuerNames()) ||
 		differs(issuersDigest)
 
-	// If one side is configured by flags and the issuers differ, it is unknown which tokens the flags were meant for.
-	// With at most one issuer on each side, assume the same tokens: the opposite mistake would let logouts miss tokens.
+	// Decide whether both sides describe the same tokens. That is uncertain if the issuers differ and one side is
+	// configured by flags, which apply to all issuers (Together). If each side has at most one issuer, assume that they
+	// do: overlooking a real difference in claim names would let logouts miss tokens.
 	sameTokens := !issuersDiffer || !a.Together && !b.Together || len(a.IssuerNames()) <= 1 && len(b.IssuerNames()) <= 1
 
 	for _, name := range commonIssuers(&a, &b) {
@@ -150,8 +152,8 @@ func Compare(ours, theirs Set) (list []Difference) {
 	return list
 }
 
-// commonIssuers returns the issuers whose tokens both policies describe. A policy from flags describes those of any
-// issuer.
+// commonIssuers returns the issuers for which both policies have settings. A policy with Together set has one group of
+// settings, which applies to every issuer.
 func commonIssuers(a, b *revocation.Policy) []string {
 	switch {
 	case a.Together && b.Together:

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// limitSeconds is the number of seconds after which an operation is overdue. A busy disk stays well below it, and a
-// caller that allows ten seconds still has time for another node.
+// limitSeconds is the number of seconds after which an operation is overdue. A disk that is merely busy stays well
+// below it, and a client with a timeout of ten seconds still has time to retry on another node.
 const limitSeconds = 5
 
 // ErrOverdue describes an operation that has exceeded the limit.
@@ -27,8 +27,8 @@ type Detector struct {
 	overdue     chan struct{} // closed while the operation is overdue
 }
 
-// New returns a Detector that calls changed when an operation becomes overdue, and when that operation ends. It holds
-// no lock then, because a log may hang on the same disk.
+// New returns a Detector that calls changed(true) when an operation becomes overdue, and changed(false) when that
+// operation finishes. No lock is held during these calls, because changed may block while it logs to the same disk.
 func New(changed func(stalled bool)) *Detector {
 	return &Detector{onChange: changed, overdue: make(chan struct{})}
 }

@@ -7,11 +7,11 @@ const (
 	Miss          = "miss"           // there is no record
 	Revokes       = "revokes"        // the record revokes the token
 	MayRevoke     = "may_revoke"     // the check cannot tell whether the record applies to this token
-	Kept          = "kept"           // the token is exempt from the cutoff
-	NotBelow      = "not_below"      // the token's claim has reached the threshold
+	Kept          = "kept"           // the token was exempted from a "log out everywhere"
+	NotBelow      = "not_below"      // the record revokes claim values below a threshold, and the token's is not
 	Lifted        = "lifted"         // an unblock has ended the block
-	Ended         = "ended"          // the block has reached its end
-	Withdrawn     = "withdrawn"      // the rule was withdrawn
+	Ended         = "ended"          // the block has expired
+	Withdrawn     = "withdrawn"      // an admin has undone the revocation
 	UnknownClass  = "unknown_class"  // a later release wrote a type of rule that this one cannot apply
 	MissingClaim  = "missing_claim"  // the token lacks a claim, so nothing was looked up
 	UnusableClaim = "unusable_claim" // a claim cannot be compared, such as an object

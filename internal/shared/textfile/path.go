@@ -49,7 +49,9 @@ func Path(dir, name string) (string, error) {
 			home = u.HomeDir
 		}
 	}
-	if err != nil && tildePrefix == name && name != "~" { // keep it as a shell would; an error might quote a secret
+	// A name such as ~xyz, without a slash and for an unknown user, stays literal, as in a shell. It may be a secret
+	// that was passed in place of a file name, and the error below would print it.
+	if err != nil && tildePrefix == name && name != "~" {
 		return plain, nil
 	}
 	if err != nil {

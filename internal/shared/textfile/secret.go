@@ -9,7 +9,8 @@ import (
 	"strings"
 )
 
-// ReadSecret is [Read] for a file with a secret. Its errors have been through [HideName].
+// ReadSecret is like [Read], for a file that holds a secret. If the file does not exist, the error leaves out its name,
+// which may be the secret itself, passed by mistake.
 func ReadSecret(path string, limit int64) ([]byte, error) {
 	b, err := Read(path, limit)
 	return b, HideName(err)

@@ -110,7 +110,7 @@ func Time(s string) (time.Time, error) {
 	return time.Time{}, errTime
 }
 
-// normalize is [Value], and also replaces a leading Unicode minus or en dash with "-".
+// normalize trims white space and quotes, and replaces a leading Unicode minus or en dash with "-".
 func normalize(s string) string {
 	s = Value(s)
 	for _, dash := range []string{"\u2212", "\u2013"} {

@@ -13,19 +13,22 @@ import (
 const (
 	// HeaderDeadline is the time after which a node must not begin a write, in Unix milliseconds of the node's clock.
 	HeaderDeadline = "Revokd-Deadline"
-	// HeaderTime is the node's clock, in the response that refuses a write as late. Nothing has been written then.
+	// HeaderTime has the node's current time in Unix milliseconds. A node sends it when it refuses a write whose
+	// deadline has passed, so it also means that nothing was written.
 	HeaderTime = "Revokd-Time"
-	// HeaderHedged lets a node drop a write that its caller has canceled. It is what release 0.5 has in place of
-	// HeaderDeadline.
+	// HeaderHedged tells a node that the caller also tries other nodes, so the node may drop the write if the caller
+	// cancels it. It is for nodes of release 0.5, which do not know HeaderDeadline.
 	HeaderHedged = "Revokd-Hedged"
 
-	// WriteWindow is how long a write may take to begin, unless its node has proved slower.
+	// WriteWindow is the time from sending a write until its deadline. A write that a slow node has refused as late is
+	// sent again with a longer window.
 	WriteWindow = time.Second
 
-	// nodeClockTTL is how long a node's time is extrapolated. Clocks drift by a few milliseconds in that time.
+	// nodeClockTTL is how long a time that a node has reported is used to estimate that node's clock. The two clocks
+	// drift apart by only a few milliseconds meanwhile.
 	nodeClockTTL = time.Minute
-	// maxSends limits the requests for one attempt: one to learn the time, one to find that the node is slow, and one
-	// with a longer window.
+	// maxSends is how often RoundTrip sends one write at most. The first request may be refused because the node's
+	// clock is still unknown, and the second because the node is slow. The third then has a longer deadline.
 	maxSends = 3
 )
 
@@ -71,7 +74,9 @@ func (d *Deadlines) RoundTrip(r *http.Request) (*http.Response, error) {
 			return res, err
 		}
 
-		ms, _ := strconv.ParseInt(res.Header.Get(HeaderTime), 10, 64) // without a time, the next request is late too
+		// The node has refused the write as late, and reported its clock. A malformed time is read as 0, which only
+		// makes the node refuse the next request too.
+		ms, _ := strconv.ParseInt(res.Header.Get(HeaderTime), 10, 64)
 		d.clocks.Store(r.URL.Host, nodeClock{ms, time.Now()})
 		_, _ = io.CopyN(io.Discard, res.Body, 4<<10) // so that the connection is used again
 		_ = res.Body.Close()
@@ -86,8 +91,9 @@ func (d *Deadlines) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
-// request returns a copy of r that must begin within window, and before its caller gives up. If the node's time is
-// unknown, the deadline is 0.
+// request returns a copy of r with a deadline by the node's clock: window from now, or the deadline of r's context if
+// that is sooner. If the node's clock is unknown, the deadline is 0, so that the node refuses the write and reports its
+// time.
 func (d *Deadlines) request(r *http.Request, body io.ReadCloser, window time.Duration) *http.Request {
 	r = r.Clone(r.Context())
 	r.Body = body

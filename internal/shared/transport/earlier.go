@@ -6,12 +6,13 @@ import (
 	"net/http"
 )
 
-// noRoleMarker is in the error with which a node of releases 0.1 to 0.4 refuses a method that it lacks, if it has TLS
-// or credentials. For a method that it has, it names the roles that may call it.
+// noRoleMarker tells an unknown method from a real denial in the body of a 403. With TLS or credentials, nodes of
+// releases 0.1 to 0.4 answer an unknown method with 403 and say that "no role" may call it. A real denial lists the
+// allowed roles instead.
 var noRoleMarker = []byte(`"limit":"no role"`)
 
-// MissingMethods is a transport that reports a method that a node lacks as 404, as Connect expects, also if a node of
-// an earlier release has answered 403.
+// MissingMethods is a transport that turns the 403 with which old nodes answer an unknown RPC method into a 404, which
+// Connect reports as unimplemented.
 type MissingMethods struct{ http.RoundTripper }
 
 // RoundTrip implements [http.RoundTripper].

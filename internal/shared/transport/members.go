@@ -16,11 +16,12 @@ import (
 )
 
 const (
-	// HeaderCluster says that the caller has the addresses of several nodes.
+	// HeaderCluster tells a node that the caller is configured with several addresses, and so expects a cluster.
 	HeaderCluster = "Revokd-Cluster"
-	// HeaderAlone is in the response with which a single node refuses such a caller. Its value identifies the process.
+	// HeaderAlone is in the response with which a node that is in no cluster refuses a request with HeaderCluster. Its
+	// value identifies the node's process.
 	HeaderAlone = "Revokd-Alone"
-	// AloneFor is how long [Members] uses a single node before it asks the other addresses again.
+	// AloneFor is how long [Members] uses a node that is in no cluster before it probes the other addresses again.
 	AloneFor = 5 * time.Second
 )
 
@@ -46,7 +47,7 @@ type Members struct {
 // singleNode is a node without a cluster that may be used for a limited time.
 type singleNode struct {
 	addrs []string      // the addresses that lead to the node
-	until time.Duration // by Members.Mono
+	until time.Duration // when the other addresses must be probed again, on the clock Members.Mono
 }
 
 // RoundTrip implements [http.RoundTripper].
@@ -78,8 +79,9 @@ func (m *Members) expectCluster(r *http.Request) (*http.Response, error) {
 	return res, err
 }
 
-// acceptsSingleNode reports whether r is for a single node, and each other address leads to that node too or has no
-// server. An address that times out does not count as having no server, because a node may be there behind a partition.
+// acceptsSingleNode reports whether r is addressed to a node that is in no cluster, and that node is safe to use. It is
+// safe if each other address leads to the same process or certainly has no server. A timeout is not certain enough,
+// because a cluster may be there behind a partition.
 func (m *Members) acceptsSingleNode(r *http.Request, addrs []string) bool {
 	if n := m.accepted.Load(); n != nil && m.Mono() < n.until {
 		return slices.Contains(n.addrs, r.URL.Host)
@@ -104,7 +106,8 @@ func (m *Members) acceptsSingleNode(r *http.Request, addrs []string) bool {
 	return true
 }
 
-// probe returns the [HeaderAlone] of the server at addr, with the scheme and the context of r.
+// probe asks the server at addr whether it is a node without a cluster. If so, it returns the id of that node's
+// process, and otherwise "". It takes the URL scheme and the context from r.
 func (m *Members) probe(r *http.Request, addr string) (run string, err error) {
 	ctx, cancel := context.WithTimeout(r.Context(), dialTimeout)
 	defer cancel()

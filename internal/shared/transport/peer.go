@@ -14,14 +14,16 @@ import (
 const (
 	// hedgeEvery is how often an unanswered dial is repeated. The kernel repeats a lost SYN only after a second.
 	hedgeEvery = 200 * time.Millisecond
-	// hedgeTimeout ends a repeated attempt, which limits the open sockets. Only the first attempt waits longer.
+	// hedgeTimeout is the timeout of each extra dial. It is shorter than that of the first dial, so that few sockets
+	// are open at a time.
 	hedgeTimeout = time.Second
 )
 
 // DialPeer is the dial function for connections between nodes, which must recover quickly from packet loss and
 // partitions. It does not suit clients: thousands of them would flood a node that is slow to accept.
 func DialPeer(ctx context.Context, network, addr string) (net.Conn, error) {
-	// Only the first attempt resolves the name. The others go to the address that it has tried last.
+	// Only the first attempt does a DNS lookup. The extra attempts dial the IP address that the first one has tried
+	// most recently.
 	var resolved atomic.Pointer[string]
 	first := net.Dialer{Timeout: dialTimeout, Control: func(_, address string, _ syscall.RawConn) error {
 		resolved.Store(&address)
@@ -42,8 +44,9 @@ func DialPeer(ctx context.Context, network, addr string) (net.Conn, error) {
 	return c, nil
 }
 
-// hedge calls first, and until that returns starts a call of again every hedgeEvery. When all have ended it returns
-// the earliest connection, or else the error of first. again returns nil if it fails.
+// hedge dials with the function first. While that dial is pending, it starts an extra dial with the function again
+// every hedgeEvery; again returns nil on failure. hedge waits for all dials to finish, and returns the connection that
+// was established earliest or, if there is none, the error of the first dial.
 func hedge(
 	ctx context.Context, first func(context.Context) (net.Conn, error), again func(context.Context) net.Conn,
 ) (net.Conn, error) {

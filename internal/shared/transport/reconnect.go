@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// reconnectEvery limits how often the connections are replaced, because a silent node may only be overloaded.
+// reconnectEvery is the minimum time between two replacements of the connections. A node that does not answer may only
+// be overloaded, and constant reconnecting would add to its load.
 const reconnectEvery = 200 * time.Millisecond
 
 // Reconnect makes later calls use new connections, which a load balancer may give to other nodes. Running calls and

@@ -1,5 +1,6 @@
 // Package transport connects clients, nodes and commands to the API of a node. It uses HTTP/2, which bidirectional
-// streams need, and HTTP/1.1 for protocol upgrades and the calls beside them: see upgrade.go.
+// streams need. It uses HTTP/1.1 for protocol upgrades, and for unary calls to a host while an upgraded stream to it is
+// open (see upgrade.go).
 //
 // It sends each message of a Connect stream in one write. Connect itself writes a message's five-byte prefix
 // separately, which would cost a frame, a TLS record, a packet and a wake-up of the receiver. A Transport may be used
@@ -7,7 +8,7 @@
 //
 // # Goroutines
 //
-// [DialPeer] has one that starts further attempts to connect, and one for each of these. All end before it returns.
+// [DialPeer] starts one goroutine that schedules extra dials, and one for each extra dial. All exit before it returns.
 package transport
 
 import (
@@ -31,7 +32,7 @@ import (
 const (
 	dialTimeout      = 3 * time.Second
 	handshakeTimeout = 5 * time.Second
-	// recheckEvery is the interval of [Transport.Watch].
+	// recheckEvery is how often [Transport.Watch] verifies the certificates of the open connections again.
 	recheckEvery = time.Second
 	// idleTimeout is how long an unused connection is kept. It is shorter than the server's idle timeout, so that no
 	// call uses a connection that the server is closing.
@@ -41,18 +42,20 @@ const (
 	maxFrameBytes = 256 << 10
 )
 
-// errHandshakeTimeout does not match [context.DeadlineExceeded], which would say that the request may have arrived.
+// errHandshakeTimeout is the error of a TLS handshake that takes too long. It deliberately does not match
+// [context.DeadlineExceeded], from which callers conclude that the request may have reached the node.
 var errHandshakeTimeout = errors.New("TLS handshake timeout")
 
 // Transport is an [http.Transport] that sends each stream message in one write, and whose Close ends all connections.
 // CloseIdleConnections alone would miss those that are being dialed or have just lost their last stream.
 type Transport struct {
 	*http.Transport
-	// Trusted holds the TLS connections. It may be replaced by a shared set before the first request.
+	// Trusted tracks the open TLS connections, so that they can be closed when their CA is removed. It may be replaced
+	// by a shared set before the first request.
 	Trusted *trust.Set
 
 	pool   atomic.Pointer[http.Transport] // serves new calls: the embedded Transport, or a clone after Reconnect
-	config *tls.Config                    // nil without TLS; net/http sets TLSClientConfig even then
+	config *tls.Config                    // nil without TLS, unlike TLSClientConfig, which net/http always fills in
 	dial   func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	reconnected atomic.Bool        // Reconnect has run within the last reconnectEvery
@@ -119,7 +122,8 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 	return t
 }
 
-// dialTLS replaces the handshake of net/http, which does not tell VerifyConnection which connection it verifies.
+// dialTLS opens a TLS connection and adds it to t.Trusted. The handshake of net/http cannot be used for that, because
+// its VerifyConnection callback gets no handle with which to close the connection later.
 func (t *Transport) dialTLS(ctx context.Context, network, addr string) (net.Conn, error) {
 	raw, err := t.DialContext(ctx, network, addr)
 	if err != nil {
@@ -141,8 +145,8 @@ func (t *Transport) dialTLS(ctx context.Context, network, addr string) (net.Conn
 	return c, nil
 }
 
-// Watch checks the open connections again every second until ctx ends, and so closes those to servers whose CA has been
-// removed. It is for an owner who is not told when the TLS configuration changes.
+// Watch verifies the certificates of the open connections every second until ctx is done, and closes the connections
+// whose CA is no longer trusted. Use it if nothing calls Trusted.Recheck when the CAs change.
 func (t *Transport) Watch(ctx context.Context) {
 	for t.config != nil {
 		select {
@@ -167,7 +171,8 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	case r.Body != nil && r.ContentLength < 0: // a stream
 		r = r.WithContext(r.Context()) // a copy, because the caller's request must not change
 		e := &envelopeReader{ReadCloser: r.Body}
-		// net/http notices the end of the context only at the next read or write, so a silent stream would continue.
+		// net/http notices a canceled context only at the next read or write. Close the body, so that an idle stream is
+		// aborted too.
 		e.stopAfterFunc = context.AfterFunc(r.Context(), func() { _ = e.ReadCloser.Close() })
 		r.Body = e
 	}
@@ -279,7 +284,7 @@ type trackedConn struct {
 }
 
 func (c *trackedConn) Close() error {
-	err := c.Conn.Close() // first, so that Transport.Close misses no connection that is still open
+	err := c.Conn.Close() // close before untracking, or Transport.Close could return while c is still open
 	c.cancel()
 	c.owner.mu.Lock()
 	delete(c.owner.open, c)
@@ -295,7 +300,7 @@ const prefixBytes = 5
 type envelopeReader struct {
 	io.ReadCloser
 	left          uint32      // bytes of the current message that were not read yet
-	stopAfterFunc func() bool // cancels the closing of the body at the end of the request's context
+	stopAfterFunc func() bool // unregisters the context.AfterFunc that closes the body on cancellation
 }
 
 func (e *envelopeReader) Close() error {

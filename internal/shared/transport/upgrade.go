@@ -21,15 +21,18 @@ import (
 const (
 	// http1Calls is how many calls to a host use HTTP/1.1 at a time. Each needs a connection, so the rest use HTTP/2.
 	http1Calls = 4
-	// http1Grace is how long those calls may continue after the stream has ended.
+	// http1Grace is how long running HTTP/1.1 calls may continue after the upgraded stream to their host was closed.
 	http1Grace = 5 * time.Second
-	// http1Timeout ends a call on a dead connection. A node answers within 30 s.
+	// http1Timeout is how long an HTTP/1.1 call waits for a response. A node answers within 30 s, so after that the
+	// connection must be dead.
 	http1Timeout = 35 * time.Second
-	// http1Buffer is the size of the largest request that takes one write. It has room for a usual batch.
+	// http1Buffer is the size of an HTTP/1.1 connection's write buffer. A request that fits, as a usual batch does, is
+	// sent in one write.
 	http1Buffer = 16 << 10
 )
 
-// upgradedConn is a connection that has switched protocols, and the HTTP/1.1 connections that depend on it.
+// upgradedConn is a connection that has switched protocols by an HTTP upgrade. It also owns the pool of HTTP/1.1
+// connections that unary calls to the same host use while it is open.
 type upgradedConn struct {
 	io.ReadWriteCloser
 	parent *Transport
@@ -73,9 +76,10 @@ func (t *Transport) upgrade(r *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-// askUpgrade sends r, which has no body, first without its Upgrade header. A proxy that speaks HTTP/2 to the node
-// cannot forward an upgrade, and Caddy counts that as a failure of the node. So the header follows only if the node
-// says that it was reached over HTTP/1.1: with 426, or up to release 0.4 with 505.
+// askUpgrade sends the upgrade request r, which has no body, in two steps. A proxy that speaks HTTP/2 to the node
+// cannot forward an upgrade, and Caddy counts the attempt as a failure of the node. So askUpgrade first sends r without
+// its Upgrade header. It sends the real request only if the status shows that the node was reached over HTTP/1.1: 426,
+// or 505 from releases up to 0.4.
 func (u *upgradedConn) askUpgrade(r *http.Request) (*http.Response, error) {
 	plain := r.Clone(r.Context())
 	plain.Header.Del("Connection")
@@ -146,8 +150,8 @@ func (t *Transport) unary(r *http.Request) (*http.Response, error) {
 	return t.pool.Load().RoundTrip(r)
 }
 
-// call sends r over HTTP/1.1. net/http writes the header apart from the body, and so wakes the node twice, unless the
-// body is one of the standard library's readers in memory.
+// call sends r over HTTP/1.1. It first copies a small body into a bytes.Reader. net/http sends the header and the body
+// in one write only for such in-memory readers, and two writes would wake the node twice.
 func (u *upgradedConn) call(r *http.Request) (*http.Response, error) {
 	if r.ContentLength > 0 && r.ContentLength < http1Buffer {
 		body := make([]byte, r.ContentLength)
@@ -161,7 +165,7 @@ func (u *upgradedConn) call(r *http.Request) (*http.Response, error) {
 	return u.http1.Transport.RoundTrip(r)
 }
 
-// Close ends the stream now, and the running calls after http1Grace.
+// Close closes the upgraded connection at once. Running HTTP/1.1 calls to the same host get http1Grace to finish.
 func (u *upgradedConn) Close() error {
 	u.once.Do(func() {
 		t := u.parent

@@ -22,11 +22,12 @@ type entry struct {
 	end     func()
 }
 
-// Add holds a connection or a call until ctx ends. If trusted reports false, now or at a Recheck, end is called. It
-// must make ctx end soon. Both functions may be called repeatedly and concurrently.
+// Add tracks a connection or a call until ctx is done. If trusted returns false, now or during a Recheck, the Set calls
+// end, which must abort the connection or call and so cancel ctx. Both functions may be called repeatedly and
+// concurrently.
 func (s *Set) Add(ctx context.Context, trusted func() bool, end func()) {
 	s.add(ctx, trusted, end)
-	if !trusted() { // a Recheck may have run since the caller's own check
+	if !trusted() { // the credential may have been removed after the caller checked it, but before it was added here
 		end()
 	}
 }
@@ -37,15 +38,17 @@ func (s *Set) add(ctx context.Context, trusted func() bool, end func()) {
 	context.AfterFunc(ctx, func() { s.open.Delete(e) })
 }
 
-// Handshake returns a copy of cfg for one connection, whose handshake adds that connection as in [Set.Add]. The check
-// is cfg.VerifyConnection, which sees HandshakeComplete when it is repeated.
+// Handshake returns a copy of cfg for a single connection. During the TLS handshake, that copy adds the connection to
+// s, with ctx and end as in [Set.Add]. Each Recheck then calls cfg.VerifyConnection again, with HandshakeComplete set
+// in the state.
 func (s *Set) Handshake(ctx context.Context, cfg *tls.Config, end func()) *tls.Config {
 	own := cfg.Clone()
 	if verify := cfg.VerifyConnection; verify != nil {
 		own.VerifyConnection = func(state tls.ConnectionState) error {
 			later := state
 			later.HandshakeComplete = true
-			// In this order, either a concurrent Recheck finds the connection or verify sees the removal.
+			// Add the connection before verifying it. If its CA is removed concurrently, either the Recheck finds the
+			// connection, or verify already fails.
 			s.add(ctx, func() bool { return verify(later) == nil }, end)
 			return verify(state)
 		}
@@ -53,7 +56,8 @@ func (s *Set) Handshake(ctx context.Context, cfg *tls.Config, end func()) *tls.C
 	return own
 }
 
-// Recheck ends the connections and calls that are no longer trusted, waits for their end, and returns their number.
+// Recheck aborts the connections and calls that are no longer trusted, waits until their contexts are done, and returns
+// how many there were.
 func (s *Set) Recheck() int {
 	var ending []*entry
 	for key := range s.open.Range {

@@ -5,5 +5,5 @@ package version
 // .ci/version reads this line, and TestVersions in test/docs checks that the libraries have the same version.
 const number = "0.7.0"
 
-// Module returns the version of this module, as its tag is spelled.
+// Module returns the version of this module in the form of its Git tag, with a leading "v".
 func Module() string { return "v" + number }

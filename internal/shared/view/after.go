@@ -25,19 +25,21 @@ type Position struct {
 
 // Limits of the header Revokd-After.
 const (
-	// AfterLife is how long a consistency token is valid: an hour. Replicas remember an origin (one run of a node) for
-	// longer, so if a valid token names an unknown origin, the replica has yet to hear of it and has not forgotten it.
+	// AfterLife is how long a consistency token (see [After]) is valid: an hour. A token names origins, which are runs
+	// of nodes, and replicas forget old origins. AfterLife is shorter than that takes, so an unknown origin in a valid
+	// token always means that the replica is behind.
 	AfterLife = replication.ForgetAfter / 2
 	// MaxAfter limits the total length of the consistency tokens of one check, in bytes.
 	MaxAfter = 2048
 	// AfterWait is how long a check waits for the writes that its consistency tokens name. The wait never takes more
 	// than half of the caller's remaining time.
 	AfterWait = 500 * time.Millisecond
-	// MaxWaiting is how many checks may wait at the same time. Further ones are answered at once.
+	// MaxWaiting is how many checks may wait for missing writes at the same time. Further checks are answered without
+	// waiting.
 	MaxWaiting = 1024
 
 	maxPositions  = 64 // per consistency token
-	minTokenBytes = 32 // bytes; every token of version 1 is longer
+	minTokenBytes = 32 // every consistency token is longer than this, so shorter header items are skipped
 )
 
 // After encodes and decodes the consistency tokens of the header Revokd-After. A token names the positions of a write,

@@ -27,12 +27,13 @@ const (
 	maxHeaderBytes = 8 << 20 // limit for the JSON header, in bytes
 	scanBatch      = 20_000  // how much of the table is scanned between two checks for cancellation
 
-	// smallFilterBytes is the size up to which a filter is built and sent in no time, even over a slow link.
+	// smallFilterBytes is the size of the largest filter that a starting client waits for (see Brief). It is quick to
+	// build and send, even over a slow link.
 	smallFilterBytes = 16 << 10
 )
 
-// Brief is a special value for the maximum age in a request for a filter. A starting client sends it because it cannot
-// wait for a large filter, and gets only the [Outline] if the filter is large.
+// Brief is a special value for the maximum age in a request for a Bloom filter. It asks the node to leave the filter
+// out if it is large, and to send only the metadata ([Outline]). A starting client uses it to be ready quickly.
 const Brief time.Duration = -1
 
 // Filtered is a Bloom filter of all live records of a replica, plus the state that a client needs to resume replication
@@ -52,9 +53,9 @@ type FilteredOrigin struct {
 	Number uint64
 }
 
-// Filter builds a Bloom filter of the live records in table. The caller must read origins and vector (the version
-// vector) before the call, so that the filter has every record that they claim. now is jump-filtered time in Unix
-// milliseconds.
+// Filter builds a Bloom filter of the live records in table. origins and vector (the version vector) say up to which
+// sequence number the table has each writer's records. The caller must read them before the call, or they could cover
+// records that the scan has missed. now is the time of the expiry clock ([clock.Guard]) in Unix milliseconds.
 func Filter(
 	ctx context.Context, table *revocation.Table, keyID uint64, origins []replication.Origin,
 	vector []replication.VectorEntry, now int64,
@@ -75,13 +76,15 @@ func Filter(
 		})
 	}
 
-	f := Outline(table, keyID, origins, vector, now) // after the scan, so that it has every scanned record's class
+	// Collect the metadata after the scan, so that it also lists the kinds of records that were added during the scan.
+	f := Outline(table, keyID, origins, vector, now)
 	f.Filter = filter
 	return f, nil
 }
 
-// Outline is [Filter] without the Bloom filter, so it takes no time at any size. It tells a client which kinds of
-// records exist, and the client has to look up each of a token's fingerprints on a node.
+// Outline is like [Filter], but returns only the metadata, without scanning the table for a Bloom filter. That tells a
+// client which kinds of records exist. To check a token, the client then has to ask a node about each record that could
+// apply.
 func Outline(
 	table *revocation.Table, keyID uint64, origins []replication.Origin, vector []replication.VectorEntry,
 	now int64,
@@ -132,15 +135,15 @@ type headerKey struct {
 type headerLiveClass struct {
 	Shape      []byte `json:"shape"` // the encoded shape (claim names)
 	Class      uint8  `json:"class"`
-	Key        uint8  `json:"key,omitempty"` // number of the fingerprint key
+	Key        uint8  `json:"key,omitempty"` // which of the keys in filterHeader.Keys the records were hashed with
 	Until      uint32 `json:"until"`
 	MarkedFrom uint32 `json:"marked_from,omitempty"`
 }
 
 const filteredVersion = 1
 
-// WriteTo writes the length of a JSON document (four bytes, big-endian), the document, and the filter in its envelope.
-// An [Outline] ends after the document.
+// WriteTo writes the length of the JSON header (four bytes, big-endian), the header, and then the Bloom filter, if f
+// has one, in the format of [bloom.Filter.WriteTo].
 func (f *Filtered) WriteTo(w io.Writer) (int64, error) {
 	d := filterHeader{Version: filteredVersion, KeyID: f.KeyID, Guarded: f.Guarded}
 	for _, k := range f.Keys {
@@ -181,8 +184,9 @@ func ReadFiltered(r io.Reader, limit int64) (*Filtered, error) {
 	return f.readFilter(in, limit)
 }
 
-// ReadBrief reads the answer to a request with [Brief]: a small filter, or the [Outline] of a large one. Nodes up to
-// release 0.6 send the large filter too. ReadBrief leaves it unread, and reports that as unread.
+// ReadBrief reads the answer to a request with [Brief]: the metadata, and the Bloom filter only if it is small. Nodes
+// up to release 0.6 send a large filter anyway. ReadBrief then returns only the metadata, and sets unread to say that r
+// has data left.
 func ReadBrief(r io.Reader) (f *Filtered, unread bool, err error) {
 	in := bufio.NewReader(r)
 	if f, err = readOutline(in); err != nil {
@@ -199,7 +203,7 @@ func ReadBrief(r io.Reader) (f *Filtered, unread bool, err error) {
 	return whole, false, err
 }
 
-// readOutline reads what precedes the Bloom filter.
+// readOutline reads and validates the JSON header, and returns it as a Filtered without a Bloom filter.
 func readOutline(in io.Reader) (*Filtered, error) {
 	var size [4]byte
 	if _, err := io.ReadFull(in, size[:]); err != nil {

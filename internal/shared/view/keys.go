@@ -10,8 +10,9 @@ import (
 // Keys is what a node tells its peers about its fingerprint keys, the secrets with which it hashes revoked claims.
 type Keys struct {
 	Ring revocation.Ring
-	// LiveUntil is the last Unix second at which the node may still hold records hashed with Ring's non-primary key,
-	// including the time that the table keeps records past their expiry. It is 0 if there have been no such records.
+	// LiveUntil is for key rotation, during which Ring has a second key besides the primary one. It is the last Unix
+	// second at which the node may still hold records hashed with that second key, including the time that the table
+	// keeps records past their expiry. It is 0 if there have been no such records.
 	LiveUntil uint32
 }
 

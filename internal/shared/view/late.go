@@ -12,13 +12,13 @@ import (
 
 // Times of [LateTokens], in milliseconds.
 const (
-	// lateTolerance is how long after a logout, beyond the issuer's skew, a token may be issued without being reported:
-	// a renewal may have been in flight, and clocks differ.
+	// lateTolerance is added to the issuer's configured clock skew. A token that was issued within that time after its
+	// session's logout is not reported, because a refresh may have been in flight during the logout.
 	lateTolerance = int64(10 * time.Second / time.Millisecond)
 	// lateWarnEvery is the minimum time between two warnings.
 	lateWarnEvery = int64(time.Minute / time.Millisecond)
-	// lateConditionTTL is how long the health condition lasts after a warning. Nothing signals that the issuer was
-	// fixed.
+	// lateConditionTTL is how long the health condition is reported after the last warning. It has to time out, because
+	// revokd cannot tell when the issuer has been fixed.
 	lateConditionTTL = int64(10 * time.Minute / time.Millisecond)
 )
 
@@ -29,13 +29,14 @@ type LateTokens struct {
 	FromProvider func(issuer string) bool
 
 	warnedAt atomic.Int64                // the time of the last warning, in Unix milliseconds
-	kind     atomic.Pointer[health.Kind] // the condition that it reported
+	kind     atomic.Pointer[health.Kind] // the health condition of the last warning
 }
 
 type warner interface{ Warn(msg string, args ...any) }
 
-// Note logs a warning, at most once a minute, if the token c was issued well after the rule that revokes it by its id.
-// c must be from a real token. now is in Unix milliseconds.
+// Note is called when the rule by has revoked a token with the claims c. It logs a warning, at most once a minute, if
+// the rule revokes a session or jti and the token was issued well after the rule was written. c must be from a real
+// token. now is in Unix milliseconds.
 func (l *LateTokens) Note(log warner, p *revocation.Policy, c *revocation.Claims, by revocation.Rule, now int64) {
 	issued, dated := p.IssuedAt(c)
 	last := l.warnedAt.Load()
@@ -56,7 +57,8 @@ func (l *LateTokens) Note(log warner, p *revocation.Policy, c *revocation.Claims
 	log.Warn(kind.Message, "hint", strings.ReplaceAll(kind.Remedy, "`", ""), "condition", kind.Name)
 }
 
-// ProviderSession reports whether deny, the rule that has revoked c by an id, names a session of an identity provider.
+// ProviderSession reports whether the token c is from an identity provider, and was revoked by its session id rather
+// than its jti. deny is the rule that has revoked it by one of the two.
 func (l *LateTokens) ProviderSession(c *revocation.Claims, deny revocation.Rule) bool {
 	return !slices.Contains(deny.Shape.Names, "jti") && l.FromProvider(c.Issuer())
 }

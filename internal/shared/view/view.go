@@ -47,9 +47,9 @@ func RetainUntil(rec *replication.Record) uint32 {
 // writer. The relaying node accepted the record by its own clock, which may be a little ahead of this node's.
 const relayTolerance = 10 * time.Minute
 
-// Merge validates a record and merges it into the table. If the clock is trusted, it also rejects times too far in the
-// future. That check only loosens as time passes, so a node with a correct clock never rejects a record that another
-// node rightly accepted.
+// Merge validates a record and merges it into the table with the version d. direct says that it comes straight from the
+// node that wrote it. If the clock is trusted, Merge also rejects times too far in the future. That check only loosens
+// as time passes, so a node with a correct clock never rejects a record that another node rightly accepted.
 func (s *Store) Merge(
 	rec *replication.Record, d replication.Dot, now replication.Now, direct bool,
 ) (replication.Merged, error) {
@@ -147,7 +147,8 @@ func (s *Store) Definition(id uint64) []byte {
 	return b
 }
 
-// Define registers an encoded shape (a set of claim names), and retains it until its first record has time to arrive.
+// Define registers an encoded shape (a set of claim names) from a peer. The table keeps the unused shape long enough
+// for the first record that uses it to arrive.
 func (s *Store) Define(definition []byte, now replication.Now) error {
 	shape, err := revocation.ParseShape(definition)
 	if err != nil {
@@ -157,27 +158,31 @@ func (s *Store) Define(definition []byte, now replication.Now) error {
 	return err
 }
 
-// MaxHealthyStaleness is twice the longest default interval of a node's probes. The libraries count on this value: a
-// node that is not lagging has every write that a quorum confirmed 5 s ago.
+// MaxHealthyStaleness is the staleness above which a node counts as lagging. It is twice the longest default interval
+// at which a node probes its peers. The client libraries depend on it: they assume that a node that is not lagging has
+// every write that a quorum confirmed 5 s ago.
 const MaxHealthyStaleness = 4 * time.Second
 
 // Oldest is the staleness reported for a replica that has never caught up.
 const Oldest = time.Duration(math.MaxInt64)
 
-// Freshness says how up to date a replica is. At the monotonic time quorum, a majority of the voters had no record that
-// the replica lacks now. all is the same for all voters.
+// Freshness says how up to date a replica is, compared with the voters (the nodes that count towards a quorum).
 type Freshness struct {
+	// The replica has every record that a majority of the voters had at the monotonic time quorum, and every record
+	// that any voter had at the monotonic time all.
 	quorum, all time.Duration
 	known       bool
 	alone       bool // this replica is a majority by itself
 }
 
-// NewFreshness converts the result of [replication.Replica.FreshSince].
+// NewFreshness returns the Freshness of a replica that was last in sync with a majority of the voters, and with all of
+// them, at these monotonic times. They come from [replication.Replica.FreshSince].
 func NewFreshness(quorum, all time.Duration) *Freshness {
 	return &Freshness{quorum: quorum, all: all, known: true, alone: quorum == math.MaxInt64}
 }
 
-// Age returns the replica's staleness at the monotonic time now, relative to a majority of the voters or to all.
+// Age returns how long before the monotonic time now the replica was last in sync with a majority of the voters or, if
+// all is set, with all of them.
 func (f *Freshness) Age(now time.Duration, all bool) time.Duration {
 	since := f.quorum
 	if all {
@@ -204,7 +209,8 @@ func (f *Freshness) Judge(v *revocation.Verdict, elapsed *clock.Elapsed, all, an
 	}
 }
 
-// NotReady takes the place of [Freshness.Judge] while a replica is incomplete: Active becomes Unknown, Revoked stays.
+// NotReady adjusts the verdict of a replica that is still loading. It may lack revocations, so Active becomes Unknown.
+// Revoked stays.
 func NotReady(v *revocation.Verdict) {
 	if v.Status == revocation.Active {
 		*v = revocation.Verdict{Cause: revocation.CauseNotReady}

@@ -17,7 +17,7 @@ type Replica interface {
 	Reach(ctx context.Context, needs []Position) bool
 }
 
-// Reached reports whether a state machine, which may be nil, has everything up to these positions.
+// Reached reports whether the replica core has all records up to the positions in needs. A nil core has no records.
 func Reached(core *replication.Replica, needs []Position) bool {
 	missing := func(p Position) bool { return core == nil || !core.ReachedOrigin(p.Origin, p.Number) }
 	return !slices.ContainsFunc(needs, missing)
@@ -29,8 +29,9 @@ func (a *After) Holds(ctx context.Context, r Replica, values []string, now int64
 	return readable && (r.Holds(needs) || a.wait(ctx, r, needs))
 }
 
-// Check runs check for a caller that sent consistency tokens, and also reports whether r holds the writes that they
-// name. needs and readable are the results of [After.Read].
+// Check gets a verdict from check for a caller that must see its own earlier writes. needs has the positions of those
+// writes, and readable is false if the caller's header was too long; both come from [After.Read]. held reports whether
+// r has the writes.
 //
 // If the writes are missing and could change the verdict, Check waits for them and calls check again. If they are still
 // missing, [Lacking] adjusts the verdict.
@@ -53,8 +54,8 @@ func (a *After) Check(
 }
 
 // Lacking adjusts the verdict of a replica that lacks writes named by the caller's consistency tokens. A verdict that a
-// write could change becomes Unknown with the cause [revocation.CauseAfter]. That cause also replaces
-// [revocation.CauseStale], which some callers tolerate.
+// write could change becomes Unknown with the cause [revocation.CauseAfter]. Even an Unknown with
+// [revocation.CauseStale] gets that cause, because some callers accept a token if the replica is merely stale.
 //
 // If readable is false (the Revokd-After header was too long), Revoked stays: anybody can send such a header, and some
 // proxies let a request pass on Unknown.
@@ -64,9 +65,9 @@ func Lacking(v *revocation.Verdict, readable bool) {
 	}
 }
 
-// mayChange reports whether a missing write could change the verdict. That includes Revoked, because a consistency
-// token does not say what was written, and some writes lift a revocation. Only the denial of a single JWT counts as
-// final: its withdrawal accepts no token that was issued before.
+// mayChange reports whether a write that the replica lacks could change the verdict. Even Revoked can change, because
+// the missing write may be an unblock, for example. Only the revocation of a single JWT, by its jti or hash, is final:
+// undoing it affects only tokens that are issued afterwards.
 func mayChange(v *revocation.Verdict) bool {
 	switch v.Status {
 	case revocation.Active:

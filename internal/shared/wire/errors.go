@@ -21,7 +21,7 @@ func Detail[T any](err error) *T {
 	return nil
 }
 
-// ItemError returns e as the error of a whole call.
+// ItemError converts the protobuf error of one item to a *connect.Error with the same code, message and detail.
 func ItemError(e *pb.ItemError) error {
 	code := connect.CodeUnknown
 	_ = code.UnmarshalText([]byte(e.GetCode())) // an unknown name leaves the code as it is

@@ -11,7 +11,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Match converts the claims of a message. Errors are *revocation.FieldError.
+// Match validates the claims in a protobuf Match, and converts them to a [revocation.Match]. Errors are
+// *revocation.FieldError.
 func Match(m *pb.Match) (none revocation.Match, err error) {
 	if m == nil {
 		return none, fieldError("match", "missing", "", "claims; an empty match is every token")
@@ -62,7 +63,8 @@ func Who(w *pb.Who) (revocation.Who, error) {
 	return who, err
 }
 
-// Roles holds ids as a caller has written them, before normalization. An empty id matches any token.
+// Roles holds the user, session, client and tenant ids of a request as the caller has written them, before
+// normalization. An empty id matches any token.
 type Roles struct {
 	User, Session, Client, Tenant string
 
@@ -96,7 +98,8 @@ func (r Roles) Who() (who revocation.Who, err error) {
 	return who, err
 }
 
-// UnknownReason stands for a reason that is not in the list. A logout with it succeeds, and has a note.
+// UnknownReason stands for a logout reason that [revocation.ParseReason] does not know. Such a logout still succeeds,
+// and its response points out the unknown reason.
 const UnknownReason revocation.Reason = math.MaxUint8
 
 // LogoutReason returns the reason with a name such as "password-changed" or REASON_PASSWORD_CHANGED, or UnknownReason.

@@ -19,7 +19,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
-// Limits of a token. 22 characters of base64 have 128 bits, which RFC 6750 recommends.
+// The shortest and longest length of a bearer token. It takes 22 characters of base64 to hold 128 random bits.
 const (
 	MinBytes = 22
 	MaxBytes = 256

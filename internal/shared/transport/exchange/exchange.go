@@ -31,8 +31,9 @@ type Stream interface {
 	Receive() (*pb.ExchangeMessage, error)
 }
 
-// Dial opens a stream to the node at baseURL, and returns it with the message by which the node accepts it. The stream
-// ends with ctx, which the caller must cancel in any case. The client's transport must be of package transport.
+// Dial opens a replication stream to the node at baseURL. It also returns the node's first message, which confirms that
+// the node accepts the stream. Canceling ctx closes the stream, and the caller must eventually do so even after an
+// error. client must use a transport from package transport.
 func Dial(
 	ctx context.Context, client *http.Client, baseURL string, header http.Header,
 ) (Stream, *pb.ExchangeMessage, error) {
@@ -47,14 +48,15 @@ func Dial(
 	res, err := client.Do(r)
 	if err != nil {
 		if op, _ := errors.AsType[*net.OpError](err); ctx.Err() != nil || op != nil && op.Op == "dial" {
-			return nil, nil, connect.NewError(connect.CodeUnavailable, errors.Unwrap(err)) // no URL, as in Connect
+			// Unwrap drops the *url.Error, so that the message has no URL, like Connect's own errors.
+			return nil, nil, connect.NewError(connect.CodeUnavailable, errors.Unwrap(err))
 		}
 		return DialGRPC(ctx, client, baseURL, header) // a proxy may speak only HTTP/2
 	}
 
 	conn, upgraded := res.Body.(io.ReadWriteCloser)
 	if !upgraded || res.Header.Get("Upgrade") != Protocol {
-		_ = res.Body.Close() // if this is a refusal, gRPC gets it too, with its details
+		_ = res.Body.Close() // if the node has refused the caller, the gRPC attempt will return the reason
 		return DialGRPC(ctx, client, baseURL, header)
 	}
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
@@ -74,7 +76,8 @@ func DialGRPC(
 	return awaitAccept(stream)
 }
 
-// awaitAccept waits for the message without frames by which a node accepts a stream.
+// awaitAccept receives the node's first message, which has no replication data and confirms that the node accepts the
+// stream.
 func awaitAccept(s Stream) (Stream, *pb.ExchangeMessage, error) {
 	first, err := s.Receive()
 	if err != nil {

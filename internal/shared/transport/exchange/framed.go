@@ -19,7 +19,8 @@ const (
 	kindMessage = 0 // an ExchangeMessage
 	kindEnd     = 1 // an ItemError: why the node ends the stream
 	headerBytes = 5
-	// idleBufferBytes is the size of the buffers that a stream keeps between messages. A node has thousands of streams.
+	// idleBufferBytes is the size of the buffers that a stream keeps between messages. It is small because a node may
+	// have thousands of streams.
 	idleBufferBytes = 4 << 10
 )
 
@@ -95,7 +96,8 @@ func (f *Framed) Receive() (*pb.ExchangeMessage, error) {
 	return m, nil
 }
 
-// read returns the next size bytes. Its buffer grows as they arrive, so that a length alone reserves no memory.
+// read returns the next size bytes. Its buffer grows as they arrive, so that a peer cannot cause a large allocation
+// just by announcing a large size.
 func (f *Framed) read(size int) ([]byte, error) {
 	var b []byte
 	for have := 0; have < size; have = len(b) {

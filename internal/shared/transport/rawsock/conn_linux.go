@@ -109,8 +109,9 @@ func (c *conn) Serve(turn func(io.Reader) Progress) {
 	ready := func(fd uintptr) (done bool) {
 		r.fd = fd
 		r.last = turn(r)
-		// Returning false waits for the poller, which is safe only if nothing is left to read. TCP_INQ (r.drained)
-		// misses a connection reset, so trust it only after a response was written: the write would have failed.
+		// Returning false waits for the poller, which is safe only if nothing is left to read. That is certain if the
+		// read found no data (r.empty). r.drained says the same without an extra read, but misses a connection reset.
+		// So rely on it only after a response was written, because a reset would have made that write fail.
 		return r.last == Ended || !r.empty && !(r.drained && r.last == Answered)
 	}
 	for c.raw.Read(ready) == nil && r.last != Ended {
@@ -119,10 +120,10 @@ func (c *conn) Serve(turn func(io.Reader) Progress) {
 
 // turnReader is the non-blocking reader that Serve passes to its callback. A turn is one call of that callback.
 type turnReader struct {
-	fd      uintptr  // valid only during a turn
+	fd      uintptr  // the socket; valid only while Serve's callback runs
 	empty   bool     // the last read found no data
 	drained bool     // the last read left nothing queued, not even the end of the stream
-	last    Progress // the result of the last turn
+	last    Progress // what Serve's callback returned last
 }
 
 func (r *turnReader) Read(p []byte) (int, error) {

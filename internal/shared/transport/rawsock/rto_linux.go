@@ -19,7 +19,8 @@ func LowerRTO(c net.Conn) {
 		return
 	}
 	_ = raw.Control(func(fd uintptr) {
-		// The kernel rounds up to jiffies and refuses fewer than two, which are 20 ms at HZ=100.
+		// The kernel rounds the value up to timer ticks, and refuses fewer than two. With 100 ticks a second it
+		// therefore refuses 5 ms, and 20 ms is the minimum.
 		if err := unix.SetsockoptInt(int(fd), unix.SOL_TCP, unix.TCP_RTO_MIN_US, 5_000); err != nil {
 			_ = unix.SetsockoptInt(int(fd), unix.SOL_TCP, unix.TCP_RTO_MIN_US, 20_000)
 		}
